@@ -11,24 +11,24 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
-// liveClients names the clients of TiKV that PD takes for running, and that this run has not
+// findLiveClients names the clients of TiKV that PD takes for running, and that this run has not
 // stopped. It names none if TiKV runs since an interrupted run: they may have started after it.
-func (r *run) liveClients(ctx context.Context) (names []string, err error) {
+func (r *run) findLiveClients(ctx context.Context) (names []string, err error) {
 	all, err := r.pd.Registered(ctx)
 	for _, c := range all {
 		if r.Launcher == nil || !slices.Contains(r.Launcher.Clients, c.Address) {
 			names = append(names, fmt.Sprintf("%s %q", c.Program, c.Address))
 		}
 	}
-	if err != nil || len(names)+len(r.m.TiFlash) == 0 {
+	if err != nil || len(names)+len(r.saved.TiFlash) == 0 {
 		return nil, err
 	}
 	stores, err := r.pd.Stores(ctx)
 	up := func(s api.Store) bool { return s.Reported && s.State == "Up" }
-	if len(among(stores, r.m.kept(), up)) == len(r.m.kept()) {
+	if len(filterStores(stores, r.saved.keptStores(), up)) == len(r.saved.keptStores()) {
 		return nil, err
 	}
-	for _, id := range among(stores, r.m.TiFlash, up) {
+	for _, id := range filterStores(stores, r.saved.TiFlash, up) {
 		names = append(names, fmt.Sprintf("TiFlash on store %d", id))
 	}
 	return names, err
@@ -37,33 +37,34 @@ func (r *run) liveClients(ctx context.Context) (names []string, err error) {
 // awaitClients waits until PD shows no client that would work with its state from before the
 // repair.
 func (r *run) awaitClients(ctx context.Context) error {
-	if !restart.Has(r.m.Steps, restart.KindStartClients) {
+	if !restart.Has(r.saved.Steps, restart.KindStartClients) {
 		return nil
 	}
 	var live []string
 	explain := func() string {
-		names := strings.Join(live[:min(len(live), named)], ", ")
-		if len(live) > named {
-			names += fmt.Sprintf(" and %d more", len(live)-named)
+		names := strings.Join(live[:min(len(live), maxNamed)], ", ")
+		if len(live) > maxNamed {
+			names += fmt.Sprintf(" and %d more", len(live)-maxNamed)
 		}
 		return "PD shows " + names + ". Stop them, and keep them stopped. PD forgets a stopped " +
 			"client within a minute"
 	}
 	said := false
-	return r.wait(ctx, waiting{what: "waiting until the clients have stopped", unit: "clients",
-		explain: explain,
-		check: func(ctx context.Context) (left int, err error) {
-			if live, err = r.liveClients(ctx); len(live) > 0 && !said {
-				r.Say("TiKV must not start yet: %s", explain())
-				said = true
-			}
-			return len(live), err
-		}})
+	return r.wait(ctx,
+		waitCondition{what: "waiting until the clients have stopped", unit: "clients",
+			explain: explain,
+			check: func(ctx context.Context) (left int, err error) {
+				if live, err = r.findLiveClients(ctx); len(live) > 0 && !said {
+					r.Say("TiKV must not start yet: %s", explain())
+					said = true
+				}
+				return len(live), err
+			}})
 }
 
 // startClients starts TiDB, or tells people to.
 func (r *run) startClients(ctx context.Context, s restart.Step) error {
-	counters := slices.DeleteFunc(slices.Clone(r.m.Steps),
+	counters := slices.DeleteFunc(slices.Clone(r.saved.Steps),
 		func(s restart.Step) bool { return s.Kind != restart.KindCounters })
 	if r.Launcher != nil && r.Launcher.TiDB != nil && len(counters) == 0 {
 		return r.Launcher.TiDB(ctx)
@@ -81,9 +82,9 @@ func (r *run) retryAtEnd(ctx context.Context, s restart.Step, err error) error {
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
-	if !restart.Has(r.m.Steps[:r.m.Done], s.Kind) {
+	if !restart.Has(r.saved.Steps[:r.saved.Done], s.Kind) {
 		r.Say("warning: TiDB has not started: %s. resume tries again at its end", base.Reason(err))
-		r.m.Steps = append(r.m.Steps, s)
+		r.saved.Steps = append(r.saved.Steps, s)
 	}
 	return nil
 }

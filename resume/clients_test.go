@@ -20,8 +20,8 @@ func TestTiFlashIsAClientWhileItSendsHeartbeats(t *testing.T) {
 		store("9", "Up") + "," + store("1", "Up") + "," + store("2", "Up"): nil,
 	} {
 		f := newFake(t)
-		f.stores, f.m.TiFlash = stores, []uint64{9}
-		if got, err := f.liveClients(t.Context()); err != nil || !slices.Equal(got, want) {
+		f.stores, f.saved.TiFlash = stores, []uint64{9}
+		if got, err := f.findLiveClients(t.Context()); err != nil || !slices.Equal(got, want) {
 			t.Errorf("%s: %q, %v", stores, got, err)
 		}
 	}
@@ -33,7 +33,7 @@ func TestTiDBIsNotStartedOverCountersThatAreBehind(t *testing.T) {
 		f := newFake(t)
 		var shown []restart.Step
 		started := false
-		f.m.Steps, f.Preview = c.Steps(), func(s []restart.Step) { shown = s }
+		f.saved.Steps, f.Preview = c.Steps(), func(s []restart.Step) { shown = s }
 		f.Launcher = &Launcher{TiDB: func(context.Context) error { started = true; return nil }}
 		err := f.startClients(t.Context(), restart.Step{})
 		if err != nil || started != c.Holds() || len(shown) != len(c.Behind) {

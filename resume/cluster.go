@@ -13,43 +13,46 @@ import (
 // Store ids repeat from cluster to cluster. So the steps of one cluster would destroy stores of
 // another one, and these functions keep them apart.
 
-// stateFile is the default name of the state file.
-func stateFile(cluster uint64) string { return fmt.Sprintf("resume-%d.json", cluster) }
+// defaultStateFile is the default name of the state file.
+func defaultStateFile(cluster uint64) string { return fmt.Sprintf("resume-%d.json", cluster) }
 
-// claim refuses unless the state file of an unfinished run, and the stores, belong to PD's cluster.
-func (r *run) claim(ctx context.Context, in restart.Input, p *backup.Outline, pd uint64) error {
+// checkStateCluster refuses unless the state file of an unfinished run, and the stores, belong to
+// the cluster with the id pd. It fills in the cluster id of a state that lacks it.
+func (r *run) checkStateCluster(ctx context.Context, in restart.Input, p *backup.Outline,
+	pd uint64) error {
 	for _, s := range in.Stores {
 		if s.ClusterID != pd {
-			return r.otherCluster(pd, s.Dir, s.ClusterID)
+			return r.otherClusterError(pd, s.Dir, s.ClusterID)
 		}
 	}
-	switch r.m.ClusterID = r.owner(ctx, p, pd); r.m.ClusterID {
+	switch r.saved.ClusterID = r.findStateCluster(ctx, p, pd); r.saved.ClusterID {
 	case pd:
 		return nil
 	case 0:
 		return &base.Error{Class: base.ErrPlanMismatch, Op: "resume", Path: r.State,
 			Reason: "this file does not name its cluster",
 			Advice: advice.Say("give the plan or the data directories of its first run. Or, if "+
-				"you are sure that it is for cluster %d, rename it to %s", pd, stateFile(pd))}
+				"you are sure that it is for cluster %d, rename it to %s", pd, defaultStateFile(pd))}
 	}
-	return r.otherCluster(pd, r.State, r.m.ClusterID)
+	return r.otherClusterError(pd, r.State, r.saved.ClusterID)
 }
 
-// owner returns the cluster of the state file; 0: unknown. A file of 0.2.0 names only its plan.
-// The stores have that plan in their backups, also while TiKV runs.
-func (r *run) owner(ctx context.Context, p *backup.Outline, pd uint64) uint64 {
+// findStateCluster returns the cluster of the state file; 0: unknown. A file of 0.2.0 names only
+// its plan. The stores have that plan in their backups, also while TiKV runs.
+func (r *run) findStateCluster(ctx context.Context, p *backup.Outline, pd uint64) uint64 {
 	switch {
-	case r.m.ClusterID != 0:
-		return r.m.ClusterID
-	case p != nil && p.PlanID == r.m.PlanID:
+	case r.saved.ClusterID != 0:
+		return r.saved.ClusterID
+	case p != nil && p.PlanID == r.saved.PlanID:
 		return p.ClusterID
 	}
 	for i := range r.dirs.Stores {
-		if p, err := r.dirs.Outline(ctx, i, r.m.PlanID); err == nil { // idle stores have no backup
+		// Idle stores have no backup.
+		if p, err := r.dirs.Outline(ctx, i, r.saved.PlanID); err == nil {
 			return p.ClusterID
 		}
 	}
-	if r.fs.PathBase(r.State) == stateFile(pd) {
+	if r.fs.PathBase(r.State) == defaultStateFile(pd) {
 		return pd
 	}
 	return 0
@@ -58,21 +61,22 @@ func (r *run) owner(ctx context.Context, p *backup.Outline, pd uint64) uint64 {
 // checkCluster refuses if the URL no longer leads to the cluster of the state file.
 func (r *run) checkCluster(ctx context.Context) error {
 	id, err := r.pd.ClusterID(ctx)
-	if err == nil && id != r.m.ClusterID {
-		return r.otherCluster(id, r.State, r.m.ClusterID)
+	if err == nil && id != r.saved.ClusterID {
+		return r.otherClusterError(id, r.State, r.saved.ClusterID)
 	}
 	return err
 }
 
-// sameCluster is checkCluster for a PD that may be restarting. After Ctrl-C it still tries once,
-// so that a finished step is recorded.
-func (r *run) sameCluster(ctx context.Context) error {
-	return r.wait(ctx, waiting{what: "waiting for PD", check: func(context.Context) (int, error) {
-		return 0, r.checkCluster(context.WithoutCancel(ctx))
-	}})
+// awaitSameCluster is checkCluster for a PD that may be restarting. After Ctrl-C it still tries
+// once, so that a finished step is recorded.
+func (r *run) awaitSameCluster(ctx context.Context) error {
+	return r.wait(ctx,
+		waitCondition{what: "waiting for PD", check: func(context.Context) (int, error) {
+			return 0, r.checkCluster(context.WithoutCancel(ctx))
+		}})
 }
 
-func (r *run) otherCluster(pd uint64, what string, cluster uint64) error {
+func (r *run) otherClusterError(pd uint64, what string, cluster uint64) error {
 	return &base.Error{Class: base.ErrPlanMismatch, Op: "resume", Path: r.pd.URL(),
 		Reason: fmt.Sprintf("this is the PD of cluster %d, and %s is for cluster %d", pd, what,
 			cluster),

@@ -20,7 +20,7 @@ const (
 	onlyPDPrefix = "pd-"
 )
 
-func copyOf(cache, planID string) string {
+func copyPath(cache, planID string) string {
 	return path.Join(cache, copyPrefix+url.PathEscape(planID)+".json")
 }
 
@@ -31,13 +31,13 @@ func (r *run) saveCopy(state []byte) {
 	}
 	err := r.fs.MkdirAll(r.Cache, 0o700)
 	if err == nil {
-		err = base.ReplacePrivate(r.fs, copyOf(r.Cache, r.m.PlanID), ".tmp", state)
+		err = base.ReplacePrivate(r.fs, copyPath(r.Cache, r.saved.PlanID), ".tmp", state)
 	}
-	if err == nil && r.replaced != "" {
-		_ = r.fs.Remove(copyOf(r.Cache, r.replaced)) // it may have none
+	if err == nil && r.replacedPlan != "" {
+		_ = r.fs.Remove(copyPath(r.Cache, r.replacedPlan)) // it may have none
 	}
-	if err != nil && !r.uncopied {
-		r.uncopied = true
+	if err != nil && !r.warnedOfCopy {
+		r.warnedOfCopy = true
 		r.Say("warning: %v. If resume is interrupted, status will not know that: run resume "+
 			"again in this directory", err)
 	}
@@ -45,7 +45,7 @@ func (r *run) saveCopy(state []byte) {
 
 // readCopy returns the copy for some stores; nil if there is none that can be read. That is the
 // copy for their repair, unless a repair of only their PD is unfinished.
-func readCopy(fs base.FS, cache string, repair backup.State, stores []string) *memory {
+func readCopy(fs base.FS, cache string, repair backup.State, stores []string) *savedState {
 	if cache == "" {
 		return nil
 	}
@@ -55,12 +55,12 @@ func readCopy(fs base.FS, cache string, repair backup.State, stores []string) *m
 		if !strings.HasPrefix(name, copyPrefix+onlyPDPrefix) || path.Ext(name) != ".json" {
 			continue
 		}
-		m, _ := readMemory(fs, path.Join(cache, name))
+		m, _ := readState(fs, path.Join(cache, name))
 		if m != nil && m.Finished == "" && slices.ContainsFunc(m.Dirs, isGiven) {
 			return m
 		}
 	}
-	m, _ := readMemory(fs, copyOf(cache, repair.RepairID))
+	m, _ := readState(fs, copyPath(cache, repair.RepairID))
 	return m
 }
 
@@ -92,8 +92,8 @@ func (r *run) flagsForPD() []advice.Flag {
 }
 
 // parseCopy returns a state that a Launcher has kept; nil if there is none that can be read.
-func parseCopy(state []byte) *memory {
-	m, _ := parseMemory("", state)
+func parseCopy(state []byte) *savedState {
+	m, _ := parseState("", state)
 	return m
 }
 
@@ -103,20 +103,21 @@ func ResultOf(state []byte) *Result {
 	if m == nil || m.Finished == "" {
 		return nil
 	}
-	return &Result{State: StateDone, ClusterID: m.ClusterID, Steps: m.Steps, Left: m.left()}
+	return &Result{State: StateDone, ClusterID: m.ClusterID, Steps: m.Steps,
+		Left: m.stepsForPeople()}
 }
 
 // takeIfFurther replaces the state of the working directory, if a run elsewhere has come further.
-func (r *run) takeIfFurther(m *memory, clusterID uint64) {
-	own := r.m
+func (r *run) takeIfFurther(m *savedState, clusterID uint64) {
+	own := r.saved
 	switch {
 	case m == nil:
 	case m.ClusterID != clusterID && m.PlanID != r.Cluster.RepairID: // it only had the same paths
 	case own == nil || own.PlanID != m.PlanID:
 		if m.Finished == "" {
-			r.m = m
+			r.saved = m
 		}
 	case own.Finished == "" && (m.Done > own.Done || m.Finished != ""):
-		r.m = m
+		r.saved = m
 	}
 }

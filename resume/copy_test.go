@@ -14,7 +14,8 @@ import (
 // A repair of only PD leaves no trace on a store, so its directories have to find the copy.
 func TestUnfinishedRepairOfOnlyPD(t *testing.T) {
 	r := &run{fs: base.NewMem(vfs.NewMem()), Options: Options{State: "/state", Cache: "/cache"},
-		m: &memory{Format: memoryFormat, PlanID: onlyPDPrefix + "1", Dirs: []string{"h1:/kv"},
+		saved: &savedState{Format: stateFormat, PlanID: onlyPDPrefix + "1",
+			Dirs: []string{"h1:/kv"},
 			Flags: []advice.Flag{{Name: "pd-url", Value: "https://pd"},
 				{Name: "cacert", Value: "/ca"}},
 			Steps: []restart.Step{{Kind: restart.KindStart}}}}
@@ -30,6 +31,6 @@ func TestUnfinishedRepairOfOnlyPD(t *testing.T) {
 	}
 	want("h1:/kv", "tikv-repair resume --pd-url https://pd --cacert /ca h1:/kv")
 	want("h2:/kv", "")
-	r.replaced, r.m.PlanID = r.m.PlanID, "recover-1"
+	r.replacedPlan, r.saved.PlanID = r.saved.PlanID, "recover-1"
 	want("h1:/kv", "")
 }

@@ -31,8 +31,9 @@ func TestLeadersCoverAllKeys(t *testing.T) {
 	} {
 		for _, planned := range []int{0, 3, 9000} {
 			f := newFake(t)
-			f.regions, f.m.Regions, f.stores = c.regions, planned, `{"status":{"leader_count":5}}`
-			if left, err := f.leaders().check(t.Context()); err != nil ||
+			f.regions, f.saved.Regions, f.stores = c.regions, planned,
+				`{"status":{"leader_count":5}}`
+			if left, err := f.untilAllKeysHaveLeaders().check(t.Context()); err != nil ||
 				(left == 0) != c.covered {
 				t.Errorf("%s, %d planned: %d left, %v", name, planned, left, err)
 			}
@@ -43,7 +44,7 @@ func TestLeadersCoverAllKeys(t *testing.T) {
 // A poll continues at the first key without a leader, also if a merge has moved the borders.
 func TestLeadersContinue(t *testing.T) {
 	f := newFake(t)
-	w := f.leaders()
+	w := f.untilAllKeysHaveLeaders()
 	f.regions = cover(3000)[:2999]
 	if left, err := w.check(t.Context()); err != nil || left == 0 {
 		t.Fatal(left, err)
@@ -88,7 +89,7 @@ func TestRejected(t *testing.T) {
 			x.Epoch.Version, x.Epoch.ConfVer = c.version, c.confVer
 			f.regions = append(f.regions, x)
 		}
-		known, stale, err := f.remembered(t.Context(), &backup.Outline{Plan: p})
+		known, stale, err := f.countPDRegions(t.Context(), &backup.Outline{Plan: p})
 		if err != nil || known != len(f.regions) || stale != c.stale {
 			t.Errorf("%+v: %d of %d, %v", c, stale, known, err)
 		}

@@ -16,76 +16,77 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
-// do carries out the steps that are left.
-func (r *run) do(ctx context.Context) error {
-	if err := r.sameCluster(ctx); err != nil {
+// doSteps carries out the steps that are left. It sends the requests of each, waits for their
+// effect, and records the step in the state file.
+func (r *run) doSteps(ctx context.Context) error {
+	if err := r.awaitSameCluster(ctx); err != nil {
 		return err
 	}
 	if err := r.save(); err != nil {
 		return err
 	}
 	r.begun = true
-	if !r.Launcher.holds() { // such a Launcher keeps them
+	if !r.Launcher.holds() { // a Launcher that holds the stores keeps the state itself
 		r.Say("the old settings of PD are in %s: keep this file until resume is done", r.State)
 	}
-	for r.m.Done < len(r.m.Steps) {
-		s := r.m.Steps[r.m.Done]
+	for r.saved.Done < len(r.saved.Steps) {
+		s := r.saved.Steps[r.saved.Done]
 		switch {
 		case s.Automatic():
 			r.Say("%s", s.What)
 		case s.Kind == "":
 			r.Say("for you: %s: %s", s.What, strings.Join(s.Commands, "; "))
 		}
-		err := r.begin(ctx, s)
+		err := r.beginStep(ctx, s)
 		if err != nil && s.Kind == restart.KindRules && r.postpone(err) {
 			continue
 		}
 		if errors.Is(err, base.ErrIO) { // PD may have done it, and only its answer is lost
-			r.sent = r.m.Done + 1
+			r.sent = r.saved.Done + 1
 		}
 		if err == nil {
-			r.sent = r.m.Done + 1
+			r.sent = r.saved.Done + 1
 			err = r.awaitEffect(ctx, s)
 		}
 		if err == nil { // PD may have restarted meanwhile
-			err = r.sameCluster(ctx)
+			err = r.awaitSameCluster(ctx)
 		}
 		if err != nil {
-			return partial(err)
+			return adviseRerun(err)
 		}
-		r.m.Done++
+		r.saved.Done++
 		progress.Unwind(r.fs) // a step that is done must be recorded
 		if err := r.save(); err != nil {
-			return partial(err)
+			return adviseRerun(err)
 		}
 	}
-	r.m.Finished = r.Now().UTC().Format(time.RFC3339)
+	r.saved.Finished = r.Now().UTC().Format(time.RFC3339)
 	return r.save()
 }
 
-// begin sends the requests of a step, as soon as PD is ready for them.
-func (r *run) begin(ctx context.Context, s restart.Step) error {
+// beginStep sends the requests of a step, as soon as PD is ready for them.
+func (r *run) beginStep(ctx context.Context, s restart.Step) error {
 	switch s.Kind {
-	case restart.KindReplace: // replace sends them, as often as needed
+	case restart.KindReplace: // removePeersUntilGone sends them, as often as needed
 		return nil
 	case restart.KindAnyLabels:
-		if ok, err := r.mayAcceptAnyLabels(ctx, s.Stores); !ok || err != nil {
+		if ok, err := r.awaitAllTombstones(ctx, s.Stores); !ok || err != nil {
 			return err
 		}
 	}
 	err := r.send(ctx, s)
-	if temporary(err) != "" {
-		err = r.wait(ctx, r.expired(s))
+	if blockingTTLSetting(err) != "" {
+		err = r.wait(ctx, r.retryUntilTTLExpires(s))
 	}
 	if no := new(api.Refusal); s.Kind == restart.KindStrictLabels && errors.As(err, &no) {
 		r.Say("%v. So TiKV must wait for the tombstones", no)
-		return r.wait(ctx, r.tombstoned(s.Stores))
+		return r.wait(ctx, r.untilTombstones(s.Stores))
 	}
 	return err
 }
 
-// partial gives the error of a step the advice to run the same command again.
-func partial(err error) error {
+// adviseRerun gives the error of a step the advice to run the same command again.
+func adviseRerun(err error) error {
 	const next = "run the same command again: it continues"
 	switch {
 	case errors.Is(err, base.ErrPartial):
@@ -118,16 +119,16 @@ func (r *run) send(ctx context.Context, s restart.Step) error {
 	return first
 }
 
-// startOf returns the index of the step that starts TiKV.
-func startOf(steps []restart.Step) int {
+// indexOfStart returns the index of the step that starts TiKV.
+func indexOfStart(steps []restart.Step) int {
 	return slices.IndexFunc(steps, func(s restart.Step) bool { return s.Kind == restart.KindStart })
 }
 
 // postpone moves a change of placement rules after the start of TiKV, if PD refuses it because no
 // registered store fits.
 func (r *run) postpone(err error) bool {
-	m := r.m
-	start := startOf(m.Steps)
+	m := r.saved
+	start := indexOfStart(m.Steps)
 	if start < m.Done || !strings.Contains(err.Error(), "can not match any store") {
 		return false
 	}
@@ -140,15 +141,15 @@ func (r *run) postpone(err error) bool {
 func (r *run) awaitEffect(ctx context.Context, s restart.Step) error {
 	switch s.Kind {
 	case restart.KindLeader:
-		return r.elect(ctx)
+		return r.reelectPDLeader(ctx)
 	case restart.KindCancelScaleIn:
-		return r.wait(ctx, r.admitted(s.Stores))
+		return r.wait(ctx, r.admitUntilAccepted(s.Stores))
 	case restart.KindTombstone:
-		if !restart.Has(r.m.Steps, restart.KindStrictLabels) {
-			return r.wait(ctx, r.tombstoned(s.Stores))
+		if !restart.Has(r.saved.Steps, restart.KindStrictLabels) {
+			return r.wait(ctx, r.untilTombstones(s.Stores))
 		}
 	case restart.KindStart:
-		if err := r.wait(ctx, r.admitted(s.Stores)); err != nil {
+		if err := r.wait(ctx, r.admitUntilAccepted(s.Stores)); err != nil {
 			return err
 		}
 		if err := r.awaitClients(ctx); err != nil {
@@ -162,25 +163,25 @@ func (r *run) awaitEffect(ctx context.Context, s restart.Step) error {
 		for _, w := range s.Warnings {
 			r.Say("careful: %s", w)
 		}
-		return r.wait(ctx, r.leaders())
+		return r.wait(ctx, r.untilAllKeysHaveLeaders())
 	case restart.KindStartClients:
 		return r.retryAtEnd(ctx, s, r.startClients(ctx, s))
 	case restart.KindReplace:
-		if err := r.wait(ctx, r.replace(s)); err != nil {
+		if err := r.wait(ctx, r.removePeersUntilGone(s)); err != nil {
 			return err
 		}
 		fallthrough
 	case restart.KindComplete:
-		last := !slices.ContainsFunc(r.m.Steps[r.m.Done+1:], func(s restart.Step) bool {
+		last := !slices.ContainsFunc(r.saved.Steps[r.saved.Done+1:], func(s restart.Step) bool {
 			return s.Kind == restart.KindReplace
 		})
-		return r.wait(ctx, r.replicas(last))
+		return r.wait(ctx, r.untilReplicated(last))
 	}
 	return nil
 }
 
-// elect lets PD elect its leader again.
-func (r *run) elect(ctx context.Context) error {
+// reelectPDLeader lets PD elect its leader again.
+func (r *run) reelectPDLeader(ctx context.Context) error {
 	old, err := r.pd.Lease(ctx)
 	if err == nil && old != 0 {
 		err = r.pd.Revoke(ctx, old)
@@ -188,7 +189,7 @@ func (r *run) elect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = r.wait(ctx, waiting{what: "waiting for a new leader of PD",
+	err = r.wait(ctx, waitCondition{what: "waiting for a new leader of PD",
 		check: func(ctx context.Context) (int, error) {
 			now, err := r.pd.Lease(ctx)
 			if now == 0 || now == old {
@@ -200,19 +201,20 @@ func (r *run) elect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return r.leader(ctx)
+	return r.awaitPDLeader(ctx)
 }
 
-// leader waits until PD has a leader. Without a majority of its members, PD does not answer at all.
-func (r *run) leader(ctx context.Context) error {
+// awaitPDLeader waits until PD has a leader. Without a majority of its members, PD does not answer
+// at all.
+func (r *run) awaitPDLeader(ctx context.Context) error {
 	var silence error // why the last request has got no answer
-	return r.wait(ctx, waiting{what: "waiting for a leader of PD",
+	return r.wait(ctx, waitCondition{what: "waiting for a leader of PD",
 		check: func(ctx context.Context) (int, error) {
 			ready, err := r.pd.Ready(ctx)
 			if ready {
 				return 0, err
 			}
-			if r.Launcher.holds() && !final(err) {
+			if r.Launcher.holds() && !isPermanent(err) {
 				silence, err = err, nil
 			}
 			return 1, err
@@ -235,7 +237,7 @@ func (r *run) withAddresses(ids []uint64) string {
 	const few = 6
 	var addresses []string
 	for _, id := range ids {
-		for _, s := range r.known {
+		for _, s := range r.pdStores {
 			if s.ID == id {
 				addresses = append(addresses, s.Address)
 			}

@@ -77,11 +77,11 @@ func TestRaisesIDsOfOldPD(t *testing.T) {
 	old := &pdstate.Summary{ClusterID: 7, Voters: 3, Given: 1, MemberIDs: []uint64{1, 2, 3},
 		AllocID: pdstate.IDFound{Value: 5000}}
 	steps := restart.Steps(restart.Input{Live: live, PD: old, URL: s.URL})
-	r := &run{fs: fs, pd: client, m: &memory{ClusterID: 7, Steps: steps[:1]},
+	r := &run{fs: fs, pd: client, saved: &savedState{ClusterID: 7, Steps: steps[:1]},
 		Options: Options{State: filepath.Join(t.TempDir(), "state"), Now: time.Now,
 			Say:   func(string, ...any) {},
 			Sleep: func(context.Context, time.Duration) error { return nil }}}
-	if err := r.do(t.Context()); err != nil {
+	if err := r.doSteps(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if p.ids != 5000+restart.IDMargin || p.gap != 0 {

@@ -58,7 +58,7 @@ func newFake(t *testing.T) *fake {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.run = &run{fs: base.NewOS(), pd: client, m: &memory{Format: memoryFormat, ClusterID: 7,
+	f.run = &run{fs: base.NewOS(), pd: client, saved: &savedState{Format: stateFormat, ClusterID: 7,
 		Steps: []restart.Step{{Kind: restart.KindStart, Stores: []uint64{1, 2}}}},
 		Options: Options{State: filepath.Join(t.TempDir(), "state"),
 			Now: func() time.Time { return time.Unix(0, 0).Add(f.slept) },

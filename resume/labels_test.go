@@ -27,7 +27,7 @@ func TestLostStoreIsNeverAccepted(t *testing.T) {
 		{name: "no tombstone", hasRegions: true, atOnce: true, strictAtTheEnd: true},
 	} {
 		f := newFake(t)
-		f.regions, f.m.Steps = cover(1), restart.Steps(restart.Input{NoRegions: true,
+		f.regions, f.saved.Steps = cover(1), restart.Steps(restart.Input{NoRegions: true,
 			Stores: []restart.KeptStore{{StoreID: 1}},
 			Live:   &pdstate.Summary{MaxReplicas: 1, Stores: []pdstate.Store{{ID: 1}, {ID: 3}}}})
 		var labelled, strict, started bool
@@ -70,9 +70,9 @@ func TestLostStoreIsNeverAccepted(t *testing.T) {
 				f.stores = `{"store":{"id":3,"state_name":"Offline"},"status":{"region_count":1}}`
 			}
 		}
-		if err := f.do(t.Context()); err != nil || !started || strict != c.strictAtTheEnd ||
-			strict != (len(f.unmet) == 1) {
-			t.Errorf("%s: %v, strict: %t, left: %v", c.name, err, strict, f.unmet)
+		if err := f.doSteps(t.Context()); err != nil || !started || strict != c.strictAtTheEnd ||
+			strict != (len(f.unmetWaits) == 1) {
+			t.Errorf("%s: %v, strict: %t, left: %v", c.name, err, strict, f.unmetWaits)
 		}
 	}
 }
@@ -81,7 +81,7 @@ func TestLostStoreIsNeverAccepted(t *testing.T) {
 func TestLostStoreRuns(t *testing.T) {
 	f := newFake(t)
 	f.stores = store(1, "Up", "0B") + "," + store(3, "Up", "1TiB")
-	err := f.stopped(t.Context(), append(f.m.Steps,
+	err := f.checkTiKVStopped(t.Context(), append(f.saved.Steps,
 		restart.Step{Kind: restart.KindTombstone, Stores: []uint64{3}}))
 	if !errors.Is(err, base.ErrInUse) || !strings.Contains(err.Error(), "store 3, which") {
 		t.Error(err)

@@ -14,7 +14,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
-// Launcher lets Run start the servers itself.
+// Launcher lets Run start the servers itself, through a deployment. If PD cannot start as it is, as
+// after the loss of its majority, it needs a revival: one member becomes the only one.
 type Launcher struct {
 	// Stopped reads the directories of PD; nil if none is left. Run calls it if PD does not answer.
 	Stopped func() (*pdstate.Summary, error)
@@ -42,20 +43,21 @@ type Launcher struct {
 	Kept []byte
 }
 
+// holds returns l.Holds; false if there is no Launcher.
 func (l *Launcher) holds() bool { return l != nil && l.Holds }
 
 // probeFor is how long a running PD may take to answer.
 const probeFor = 3 * time.Second
 
-// launch starts a stopped PD. Its question is then the only one of the run, so it shows the steps
-// that the directories of PD and of the stores lead to. It returns a result only for a dry run.
+// launch starts PD if it does not answer. First it shows the steps, as they follow from the stopped
+// directories of PD and the stores, and asks the operator. It returns a result only for a dry run.
 func (r *run) launch(ctx context.Context) (*Result, error) {
 	probe, cancel := context.WithTimeout(ctx, probeFor)
 	defer cancel()
 	if ready, _ := r.pd.Ready(probe); ready {
 		return nil, nil
 	}
-	in, p, err := r.read(ctx)
+	in, p, err := r.readRepair(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -78,17 +80,17 @@ func (r *run) launch(ctx context.Context) (*Result, error) {
 		in, p = r.withOnlyPD(in)
 	}
 	if p == nil {
-		return nil, r.noRepair()
+		return nil, r.refuseNoRepair()
 	}
 	if stopped != nil && !stopped.New && stopped.ClusterID != p.ClusterID {
-		return nil, r.otherCluster(stopped.ClusterID, "the plan", p.ClusterID)
+		return nil, r.otherClusterError(stopped.ClusterID, "the plan", p.ClusterID)
 	}
 	if revival != nil {
 		url := ""
 		if in.ReviveAt, url, err = r.Launcher.Choose(*revival); err != nil {
 			return nil, err
 		}
-		if r.pd, err = r.client(r.fs, url); err != nil {
+		if r.pd, err = r.newClient(r.fs, url); err != nil {
 			return nil, err
 		}
 	}
@@ -108,14 +110,15 @@ func (r *run) launch(ctx context.Context) (*Result, error) {
 		return &Result{State: StateDryRun, URL: r.pd.URL(), ClusterID: p.ClusterID, Steps: list,
 			Left: []restart.Step{}}, nil
 	}
-	if err := r.confirm(ctx); err != nil {
+	if err := r.confirmAndStartPD(ctx); err != nil {
 		return nil, err
 	}
 	r.confirmed = true
 	return nil, nil
 }
 
-// withOnlyPD gives stores that no plan has changed the steps of a repair that has lost no store.
+// withOnlyPD returns the input and the plan for a repair of only PD. Its steps are those after a
+// repair that has lost no store.
 func (r *run) withOnlyPD(in restart.Input) (restart.Input, *backup.Outline) {
 	in.Edited, in.Repair = false, &restart.AfterRepair{Replicas: r.Launcher.Stores}
 	return in, &backup.Outline{Plan: r.onlyPD}
@@ -140,9 +143,10 @@ func (r *run) refuseLost(in restart.Input) error {
 	return nil
 }
 
-// confirm asks whether to go on, and then stops the clients and starts all members of PD. Each
-// run before the start of TiKV stops the clients, because they may have started since the last one.
-func (r *run) confirm(ctx context.Context) error {
+// confirmAndStartPD asks whether to go on, and then stops the clients and starts all members of PD.
+// Each run before the start of TiKV stops the clients, because they may have started since the last
+// one.
+func (r *run) confirmAndStartPD(ctx context.Context) error {
 	if r.confirmed {
 		return nil
 	}
@@ -155,7 +159,7 @@ func (r *run) confirm(ctx context.Context) error {
 	case r.Launcher == nil:
 		return nil
 	}
-	if r.m == nil || r.m.Done <= startOf(r.m.Steps) {
+	if r.saved == nil || r.saved.Done <= indexOfStart(r.saved.Steps) {
 		if err := r.Launcher.StopClients(ctx); err != nil {
 			return err
 		}

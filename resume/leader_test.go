@@ -37,7 +37,7 @@ func TestAsksForOtherMembers(t *testing.T) {
 			now = now.Add(d)
 			return nil
 		}}}
-	if err := r.leader(t.Context()); err != nil {
+	if err := r.awaitPDLeader(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if strings.Count(said.String(), "\n") != 1 ||

@@ -79,8 +79,8 @@ type Server struct {
 // reviveFor bounds the run of pd-server. A member with a large database needs minutes.
 const reviveFor = 15 * time.Minute
 
-// keptDir makes the directory for the old files of a member.
-func keptDir(fs base.FS, dir string, now time.Time) (string, error) {
+// makeKeptDir makes the directory for the old files of a member.
+func makeKeptDir(fs base.FS, dir string, now time.Time) (string, error) {
 	kept := fs.PathJoin(dir, "before-resume-"+now.UTC().Format("20060102T150405.000Z"))
 	return kept, base.IO("create", kept, fs.MkdirAll(kept, 0o700))
 }
@@ -92,7 +92,7 @@ func Retire(fs base.FS, dir string, now time.Time) (kept string, err error) {
 		old := fs.PathJoin(dir, name)
 		there, err := base.Exists(fs, old)
 		if there && kept == "" {
-			kept, err = keptDir(fs, dir, now)
+			kept, err = makeKeptDir(fs, dir, now)
 		}
 		if there && err == nil {
 			err = fs.Rename(old, fs.PathJoin(kept, name))
@@ -114,7 +114,7 @@ func Revive(ctx context.Context, fs base.FS, dir string, s Server, r restart.Rev
 	var force []string
 	if r.Dir == "" {
 		kept, err = Retire(fs, dir, now)
-	} else if kept, err = keptDir(fs, dir, now); err == nil {
+	} else if kept, err = makeKeptDir(fs, dir, now); err == nil {
 		force = []string{"--force-new-cluster"}
 		err = copyTree(fs, fs.PathJoin(dir, "member"), fs.PathJoin(kept, "member"))
 		if err == nil {

@@ -11,13 +11,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
-const memoryFormat = 1
+const stateFormat = 1
 
-// memory is the file with which an interrupted run continues. Done steps are not repeated.
-type memory struct {
+// savedState is the content of the file of --state, with which an interrupted run continues.
+// run.prepare makes it, and run.doSteps saves it after each step. Done steps are not repeated.
+type savedState struct {
 	Format int    `json:"format"`
 	PlanID string `json:"plan_id"`
-	// ClusterID is 0 in files of 0.2.0: see run.owner.
+	// ClusterID is 0 in files of 0.2.0. run.findStateCluster then finds it by the plan.
 	ClusterID uint64 `json:"cluster_id,omitempty"`
 	// Flags say how the first run has reached PD, and Dirs are its stores. They are for status.
 	Flags []advice.Flag `json:"flags,omitempty"`
@@ -28,38 +29,43 @@ type memory struct {
 	DefaultAddPeer float64            `json:"default_add_peer,omitempty"`
 	MaxReplicas    int                `json:"max_replicas,omitempty"`
 
+	// TiFlash are the ids of the TiFlash stores that PD knew at the first run.
 	TiFlash []uint64 `json:"tiflash_stores,omitempty"`
-	Regions int      `json:"regions"`
+	// Regions is the expected number of regions, for the display of progress.
+	Regions int `json:"regions"`
 
-	// Earlier are the steps that unfinished runs for other plans have done and that people take
-	// back later, the last run first.
+	// Earlier comes from unfinished runs for other plans, the last run first. It has their done
+	// steps that people must revert later.
 	Earlier []restart.Step `json:"earlier_steps,omitempty"`
 
-	// Runs has Step.Run by Step.What. These commands get the flags of each run. Older files have
-	// only Discard, that of the step that deletes the backups.
+	// Runs has the command (Step.Run) of each step that has one, by Step.What. It is kept apart, so
+	// that each run can add its own flags. Older files have only Discard, the command that deletes
+	// the backups.
 	Runs    map[string]advice.Text `json:"runs,omitempty"`
 	Discard advice.Text            `json:"discard,omitempty"`
 
+	// Steps are all steps in their order, and the first Done of them are done. Finished is the time
+	// at which the last one was done; "" until then.
 	Steps    []restart.Step `json:"steps"`
 	Done     int            `json:"steps_done"`
 	Finished string         `json:"finished,omitempty"` // RFC 3339
 }
 
-// old returns the settings that the last step restores.
-func (m *memory) old() *pdstate.Summary {
+// oldSettings returns the settings that the last step restores.
+func (m *savedState) oldSettings() *pdstate.Summary {
 	return &pdstate.Summary{Limits: m.Limits, AddPeer: m.AddPeer, DefaultAddPeer: m.DefaultAddPeer}
 }
 
-// kept returns the stores on which TiKV starts.
-func (m *memory) kept() []uint64 {
-	if i := startOf(m.Steps); i >= 0 {
+// keptStores returns the stores on which TiKV starts.
+func (m *savedState) keptStores() []uint64 {
+	if i := indexOfStart(m.Steps); i >= 0 {
 		return m.Steps[i].Stores
 	}
 	return nil
 }
 
-// lost returns the stores that become tombstones.
-func lost(steps []restart.Step) []uint64 {
+// lostStores returns the stores that become tombstones.
+func lostStores(steps []restart.Step) []uint64 {
 	for _, s := range steps {
 		if s.Kind == restart.KindTombstone {
 			return s.Stores
@@ -68,8 +74,8 @@ func lost(steps []restart.Step) []uint64 {
 	return nil
 }
 
-// left returns the steps that people do after resume.
-func (m *memory) left() []restart.Step {
+// stepsForPeople returns the steps that people do after resume.
+func (m *savedState) stepsForPeople() []restart.Step {
 	left := []restart.Step{}
 	for _, s := range m.Steps {
 		s.Run = m.Runs[s.What]
@@ -89,14 +95,15 @@ func (m *memory) left() []restart.Step {
 	return left
 }
 
-// lasting returns Earlier for a run that takes the place of this one.
-func (m *memory) lasting() []restart.Step {
+// stepsToRevertLater returns the done steps, of this run and of earlier ones, that people must
+// revert later. If a run for another plan replaces this state, it keeps them as Earlier.
+func (m *savedState) stepsToRevertLater() []restart.Step {
 	return slices.DeleteFunc(slices.Concat(m.Steps[:m.Done], m.Earlier),
 		func(s restart.Step) bool { return s.Later == "" })
 }
 
-// readMemory returns nil if there is no file.
-func readMemory(fs base.FS, file string) (*memory, error) {
+// readState reads a state file. It returns nil if there is none.
+func readState(fs base.FS, file string) (*savedState, error) {
 	if there, err := base.Exists(fs, file); err != nil || !there {
 		return nil, err
 	}
@@ -104,13 +111,13 @@ func readMemory(fs base.FS, file string) (*memory, error) {
 	if err != nil {
 		return nil, err
 	}
-	return parseMemory(file, b)
+	return parseState(file, b)
 }
 
-func parseMemory(file string, b []byte) (*memory, error) {
-	m := new(memory)
-	if err := json.Unmarshal(b, m); err != nil || m.Format != memoryFormat ||
-		m.Done < 0 || m.Done > len(m.Steps) || startOf(m.Steps) < 0 {
+func parseState(file string, b []byte) (*savedState, error) {
+	m := new(savedState)
+	if err := json.Unmarshal(b, m); err != nil || m.Format != stateFormat ||
+		m.Done < 0 || m.Done > len(m.Steps) || indexOfStart(m.Steps) < 0 {
 		return nil, &base.Error{Class: base.ErrUnsupported, Op: "read", Path: file, Err: err,
 			Reason: "this is not a file of this version of resume",
 			Advice: advice.Say("give another file with `--state`")}
@@ -120,9 +127,9 @@ func parseMemory(file string, b []byte) (*memory, error) {
 
 // save makes the progress durable.
 func (r *run) save() error {
-	b, err := json.Marshal(r.m)
+	b, err := json.Marshal(r.saved)
 	if err == nil && len(b) < 1<<20 { // else it has many placement rules, and nobody reads it
-		b, err = json.MarshalIndent(r.m, "", "  ")
+		b, err = json.MarshalIndent(r.saved, "", "  ")
 	}
 	if err != nil {
 		return err

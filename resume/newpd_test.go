@@ -37,7 +37,7 @@ func TestNewPDBehindTheData(t *testing.T) {
 	clock := slices.IndexFunc(steps, func(s restart.Step) bool {
 		return s.Automatic() && s.Requests[0].Path == "admin/reset-ts"
 	})
-	err = partial((&run{pd: client}).send(t.Context(), steps[clock]))
+	err = adviseRerun((&run{pd: client}).send(t.Context(), steps[clock]))
 	if !strings.Contains(base.Next(err), `{"force-use-larger":true,"tso":"`) {
 		t.Errorf("%v; next: %s", err, base.Next(err))
 	}

@@ -17,9 +17,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
-// remembered counts the regions that PD knows, and those of them for which it would reject a
-// repaired region. It reads both kinds side by side, in the order of their keys.
-func (r *run) remembered(ctx context.Context, p *backup.Outline) (known, stale int, err error) {
+// countPDRegions counts the regions that PD knows. stale counts those because of which PD would
+// reject a repaired region. It walks PD's regions and those of the plan together, in key order.
+func (r *run) countPDRegions(ctx context.Context, p *backup.Outline) (known, stale int, err error) {
 	var next func() (raftstate.Region, error, bool)
 	var n raftstate.Region // the first repaired region that does not end before x
 	var start, end string  // of n
@@ -38,7 +38,7 @@ func (r *run) remembered(ctx context.Context, p *backup.Outline) (known, stale i
 		for more {
 			if n.ID != 0 {
 				if (x.End == "" || start < x.End) && (end == "" || x.Start < end) {
-					rejects = rejects || newer(x, n)
+					rejects = rejects || wouldReject(x, n)
 				}
 				if end == "" || x.End != "" && x.End <= end {
 					break
@@ -54,20 +54,20 @@ func (r *run) remembered(ctx context.Context, p *backup.Outline) (known, stale i
 	return known, stale, nil
 }
 
-// newer tells whether PD, which remembers x, would reject the region n that overlaps it (tikv/pd
-// release-8.5 pkg/core/region.go PreCheckPutRegion).
-func newer(x api.Region, n raftstate.Region) bool {
+// wouldReject tells whether PD, which remembers x, would reject the region n that overlaps it
+// (tikv/pd release-8.5 pkg/core/region.go PreCheckPutRegion).
+func wouldReject(x api.Region, n raftstate.Region) bool {
 	return x.Epoch.Version > n.Epoch.Version || x.ID == n.ID && x.Epoch.ConfVer > n.Epoch.ConfVer
 }
 
-// leaders waits until regions with a leader cover all keys. No number of regions can decide this:
-// TiKV finishes splits and merges by itself.
-func (r *run) leaders() waiting {
+// untilAllKeysHaveLeaders returns the condition that regions with a leader cover all keys. No
+// number of regions can decide this: TiKV finishes splits and merges by itself.
+func (r *run) untilAllKeysHaveLeaders() waitCondition {
 	var stores []api.Store
 	var from string     // all keys before it have a leader; so a poll reads one page, as a rule
 	var next api.Region // the first region at from or after it; without an id if PD knows none
-	return waiting{what: "waiting for the leaders of all regions", unit: "regions",
-		total: r.m.Regions,
+	return waitCondition{what: "waiting for the leaders of all regions", unit: "regions",
+		total: r.saved.Regions,
 		check: func(ctx context.Context) (left int, err error) {
 			if stores, err = r.pd.Stores(ctx); err != nil {
 				return 0, err
@@ -85,7 +85,7 @@ func (r *run) leaders() waiting {
 					return 0, nil
 				}
 			}
-			left = r.m.Regions
+			left = r.saved.Regions
 			for _, s := range stores {
 				left -= s.Leaders
 			}
@@ -97,50 +97,52 @@ func (r *run) leaders() waiting {
 			if next.ID != 0 && next.Start <= from {
 				gap = fmt.Sprintf("region %d has no leader", next.ID)
 			}
-			return gap + ". " + cmp.Or(r.silent(stores), "All stores run: search the logs of TiKV "+
-				"for errors, and the log of PD for \"region is stale\"")
+			return gap + ". " + cmp.Or(r.describeSilentStores(stores),
+				"All stores run: search the logs of TiKV "+
+					"for errors, and the log of PD for \"region is stale\"")
 		}}
 }
 
 // replicaStall is how long PD may make no progress with replicas. The cluster serves meanwhile.
 const replicaStall = 10 * time.Minute
 
-// named is how many regions a message names.
-const named = 5
+// maxNamed is how many regions or clients a message names.
+const maxNamed = 5
 
-// some counts regions, and keeps the ids of the first ones.
-type some struct {
+// regionSample counts regions, and keeps the ids of the first ones.
+type regionSample struct {
+	// n counts the regions, and ids has the first maxNamed of them.
 	n   int
 	ids []uint64
 }
 
-func (s *some) add(id uint64) {
-	if s.n++; s.n <= named {
+func (s *regionSample) add(id uint64) {
+	if s.n++; s.n <= maxNamed {
 		s.ids = append(s.ids, id)
 	}
 }
 
-func (s some) String() string {
+func (s regionSample) String() string {
 	if more := s.n - len(s.ids); more > 0 {
 		return fmt.Sprintf("%s and %d more", text.Regions(s.ids), more)
 	}
 	return text.Regions(s.ids)
 }
 
-// replicas waits until all regions have their voters. With pending it also waits for replicas that
-// lag: PD lists a destroyed one among them.
-func (r *run) replicas(pending bool) waiting {
+// untilReplicated returns the condition that all regions have their voters. With pending, no
+// replica may lag either: PD lists a destroyed one among those that lag.
+func (r *run) untilReplicated(pending bool) waitCondition {
 	var stores []api.Store
-	var short, lagging some
-	return waiting{what: "waiting for all replicas", unit: "regions", total: r.m.Regions,
+	var short, lagging regionSample
+	return waitCondition{what: "waiting for all replicas", unit: "regions", total: r.saved.Regions,
 		stall: replicaStall,
 		check: func(ctx context.Context) (left int, err error) {
 			if stores, err = r.pd.Stores(ctx); err != nil {
 				return 0, err
 			}
-			short, lagging, err = r.incomplete(ctx)
+			short, lagging, err = r.findIncompleteRegions(ctx)
 			if !pending {
-				lagging = some{}
+				lagging = regionSample{}
 			}
 			return short.n + lagging.n, err
 		},
@@ -152,16 +154,17 @@ func (r *run) replicas(pending bool) waiting {
 			if lagging.n > 0 {
 				out += fmt.Sprintf("a replica lags in %s. ", lagging)
 			}
-			return out + cmp.Or(r.silent(stores), "All stores run: check their free space, and "+
-				"that the placement rules fit their labels")
+			return out + cmp.Or(r.describeSilentStores(stores),
+				"All stores run: check their free space, and "+
+					"that the placement rules fit their labels")
 		}}
 }
 
-// incomplete finds the regions that lack a voter, and those with a replica that lags. It reads all
-// regions page by page, because PD sends its own lists of them in one piece.
-func (r *run) incomplete(ctx context.Context) (short, lagging some, err error) {
-	want := min(r.m.MaxReplicas, len(r.m.kept()))
-	onTiKV := func(p api.Peer) bool { return !slices.Contains(r.m.TiFlash, p.Store) }
+// findIncompleteRegions finds the regions that lack a voter, and those with a replica that lags. It
+// reads all regions page by page, because PD sends its own lists of them in one piece.
+func (r *run) findIncompleteRegions(ctx context.Context) (short, lagging regionSample, err error) {
+	want := min(r.saved.MaxReplicas, len(r.saved.keptStores()))
+	onTiKV := func(p api.Peer) bool { return !slices.Contains(r.saved.TiFlash, p.Store) }
 	for x, err := range r.pd.Regions(ctx, "") {
 		if err != nil {
 			return short, lagging, err
@@ -178,23 +181,24 @@ func (r *run) incomplete(ctx context.Context) (short, lagging some, err error) {
 	// Rules can want fewer voters than max-replicas, or learners. And PD's list of regions that
 	// lack a peer is out of date if the rules have changed since a leader reported.
 	if done, err := r.pd.Replicated(ctx); err != nil || done {
-		return some{}, lagging, err
+		return regionSample{}, lagging, err
 	}
 	if short.n == 0 { // rules can also want more
-		short.n, short.ids, err = r.pd.Short(ctx, named)
+		short.n, short.ids, err = r.pd.Short(ctx, maxNamed)
 	}
 	return short, lagging, err
 }
 
-// replace removes destroyed peers until PD knows none of them. PD refuses a removal while it works
-// on the region, and forgets it when it restarts. The new peer on the same store has another id.
-func (r *run) replace(s restart.Step) waiting {
+// removePeersUntilGone returns the condition that PD knows none of the destroyed peers of a step.
+// Its check sends the removals every 30 s: PD refuses a removal while it works on the region, and
+// forgets it when it restarts. The new peer on the same store has another id.
+func (r *run) removePeersUntilGone(s restart.Step) waitCondition {
 	const again = 30 * time.Second
 	gone := make([]bool, len(s.Peers))
 	var sent time.Time
-	var left some
+	var left regionSample
 	var refusal string
-	return waiting{what: "waiting until PD has removed the destroyed peers", unit: "regions",
+	return waitCondition{what: "waiting until PD has removed the destroyed peers", unit: "regions",
 		stall: replicaStall,
 		check: func(ctx context.Context) (int, error) {
 			send := r.Now().Sub(sent) >= again
@@ -203,7 +207,7 @@ func (r *run) replace(s restart.Step) waiting {
 					return 0, err
 				}
 			}
-			left = some{}
+			left = regionSample{}
 			for i, x := range s.Peers {
 				if gone[i] {
 					continue

@@ -30,10 +30,10 @@ func TestDestroyedPeerIsRemovedUntilItIsGone(t *testing.T) {
 			fmt.Fprint(w, `{"count":0,"regions":[]}`)
 		}
 	})
-	f.m.Steps = []restart.Step{{Kind: restart.KindReplace,
+	f.saved.Steps = []restart.Step{{Kind: restart.KindReplace,
 		Peers:    []restart.DestroyedPeer{{Region: 7, Store: 4, Peer: 70}},
 		Requests: []pdstate.Request{{Method: "POST", Path: "operators", Body: "{}"}}}}
-	if err := f.do(t.Context()); err != nil {
+	if err := f.doSteps(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if removals != 3 {

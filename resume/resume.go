@@ -38,7 +38,7 @@ type Options struct {
 	Reach func(dirs []string) (steps.Dirs, error)
 	// ReadResults reads one of Results; nil: backup.ReadResults.
 	ReadResults func(path string, p *plan.Plan) ([]*agent.Result, error)
-	State       string // file; empty: stateFile
+	State       string // file; empty: defaultStateFile
 	Cache       string // directory for copies of State; empty: none
 	Release     string // of the TiKV that starts; empty: the same as before
 	DryRun      bool
@@ -73,33 +73,49 @@ type Result struct {
 	Changed restart.Changed `json:"changed,omitzero"`
 }
 
+// run is the state of one call of Run.
 type run struct {
 	Options
-	fs  base.FS
-	pd  *api.Client
-	m   *memory
+	fs base.FS
+	// pd is the client for Options.URL. If launch revives PD from one member, it replaces the
+	// client with one for that member.
+	pd *api.Client
+	// saved is the content of the state file: the steps, and how many are done. Run reads that of
+	// an earlier run; nil if there is none. prepare makes a new one for a new repair.
+	saved *savedState
+	// res is the result. Run creates it when PD has answered.
 	res *Result
-	// known are the stores of PD at the beginning of the run.
-	known []pdstate.Store
-	// dirs are those of Options.Dirs, once read has reached them.
+	// pdStores are the stores that PD knew at the beginning of the run.
+	pdStores []pdstate.Store
+	// dirs are those of Options.Dirs, once readRepair has connected to them.
 	dirs steps.Dirs
-	// begun: this run, or an earlier one, may have changed PD. sent is the number of steps sent.
+	// begun means that this run, or an earlier one, may have changed PD. An error then says how to
+	// restore the settings. prepare and doSteps set it.
 	begun bool
-	sent  int
-	// staysStrict: PD must go on refusing the lost stores by their labels.
+	// sent counts the steps whose requests may have reached PD. doSteps sets it. It is one more
+	// than saved.Done while a step waits for its effect.
+	sent int
+	// staysStrict is set by awaitAllTombstones if a lost store is no tombstone yet. PD must then
+	// keep strictly-match-label on, which refuses that store.
 	staysStrict bool
-	// replaced is the plan of an unfinished run whose place this one takes; "": there is none.
-	replaced string
-	// uncopied: the run has warned that it cannot write the copy of its state.
-	uncopied bool
-	// confirmed: the operator has answered before PD was started.
+	// replacedPlan is set by prepare if it finds the unfinished run of another plan. It is the id
+	// of that plan, whose cached state saveCopy deletes.
+	replacedPlan string
+	// warnedOfCopy is set when saveCopy has warned that it cannot write, so that it warns only
+	// once.
+	warnedOfCopy bool
+	// confirmed is set by launch when the operator has said yes before the start of PD. The run
+	// does not ask again.
 	confirmed bool
-	// onlyPD stands for a plan if this run has revived PD, and the stores needed no repair.
+	// onlyPD stands in for a plan if PD needs a revival, and the stores needed no repair. launch
+	// sets it.
 	onlyPD *plan.Plan
-	unmet  []restart.Step // for people: the waits that ended without success
+	// unmetWaits has a step for people for each wait that ended without success. These steps go
+	// into Result.Left.
+	unmetWaits []restart.Step
 }
 
-func (o *Options) client(fs base.FS, url string) (*api.Client, error) {
+func (o *Options) newClient(fs base.FS, url string) (*api.Client, error) {
 	way := o.Way
 	way.URL, way.CACert, way.Cert, way.Key = url, o.CACert, o.Cert, o.Key
 	return api.New(fs, way)
@@ -107,7 +123,7 @@ func (o *Options) client(fs base.FS, url string) (*api.Client, error) {
 
 // Run brings the cluster back to service. If it is interrupted, the same call continues.
 func Run(ctx context.Context, fs base.FS, o Options) (*Result, error) {
-	pd, err := o.client(fs, o.URL)
+	pd, err := o.newClient(fs, o.URL)
 	if err != nil {
 		return nil, err
 	}
@@ -122,20 +138,20 @@ func Run(ctx context.Context, fs base.FS, o Options) (*Result, error) {
 			return dry, err
 		}
 	}
-	if err := r.leader(ctx); err != nil {
+	if err := r.awaitPDLeader(ctx); err != nil {
 		return nil, err
 	}
 	live, err := r.pd.State(ctx)
 	if err != nil {
 		return nil, err
 	}
-	r.known = live.Stores
+	r.pdStores = live.Stores
 	if o.State == "" {
-		r.State = stateFile(live.ClusterID)
+		r.State = defaultStateFile(live.ClusterID)
 	}
 	r.res = &Result{URL: r.pd.URL(), ClusterID: live.ClusterID, File: r.State,
 		Left: []restart.Step{}}
-	if r.m, err = readMemory(fs, r.State); err != nil {
+	if r.saved, err = readState(fs, r.State); err != nil {
 		return nil, err
 	}
 	if o.State == "" {
@@ -144,50 +160,52 @@ func Run(ctx context.Context, fs base.FS, o Options) (*Result, error) {
 	if o.Launcher != nil {
 		r.takeIfFurther(parseCopy(o.Launcher.Kept), live.ClusterID)
 	}
-	res, err := r.finish(ctx, live)
+	res, err := r.confirmAndDoSteps(ctx, live)
 	if err != nil && r.begun {
-		err = r.withChanges(ctx, err)
+		err = r.addRestoreAdvice(ctx, err)
 	}
 	return res, err
 }
 
-// finish shows the steps that are left, asks, and does them.
-func (r *run) finish(ctx context.Context, live *pdstate.Summary) (*Result, error) {
+// confirmAndDoSteps shows the steps that are left, asks, and does them.
+func (r *run) confirmAndDoSteps(ctx context.Context, live *pdstate.Summary) (*Result, error) {
 	if err := r.prepare(ctx, live); err != nil {
 		return nil, err
 	}
-	if r.m.Finished == "" {
-		// Beside one held store, TiDB has never stopped.
+	if r.saved.Finished == "" {
+		// If the Launcher holds only one store, TiDB has never stopped, and needs no start.
 		starts := r.Launcher != nil && (r.Launcher.TiDB != nil || !r.Launcher.Holds)
-		r.m.Steps = restart.WithStartOfTiDB(r.m.Steps, r.m.Done, starts)
+		r.saved.Steps = restart.WithStartOfTiDB(r.saved.Steps, r.saved.Done, starts)
 	}
-	r.res.Steps, r.res.Left = r.m.Steps, r.m.left()
-	if r.m.Finished != "" {
+	r.res.Steps, r.res.Left = r.saved.Steps, r.saved.stepsForPeople()
+	if r.saved.Finished != "" {
 		r.res.State = StateBefore
 		return r.res, nil
 	}
 	if !r.confirmed {
-		r.Preview(r.m.Steps[r.m.Done:])
+		r.Preview(r.saved.Steps[r.saved.Done:])
 	}
 	if r.DryRun {
 		r.res.State = StateDryRun
 		return r.res, nil
 	}
-	if err := r.confirm(ctx); err != nil {
+	if err := r.confirmAndStartPD(ctx); err != nil {
 		return nil, err
 	}
 	r.res.State = StateDone
-	if err := r.do(ctx); err != nil {
+	if err := r.doSteps(ctx); err != nil {
 		return r.res, err
 	}
-	r.res.Changed, r.res.Left = r.changed(ctx), slices.Concat(r.unmet, r.res.Left)
+	r.res.Changed, r.res.Left = r.findChangedSettings(ctx), slices.Concat(r.unmetWaits, r.res.Left)
 	return r.res, nil
 }
 
-// prepare finds the steps: in the file of an interrupted run, or from the plan.
+// prepare sets r.saved. It keeps the state of an earlier run for the same plan, or else computes
+// the steps from the plan and the live PD. It refuses if there is no repair, if PD is of another
+// cluster or remembers newer regions, or if TiKV has started too early.
 func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
-	in, p, err := r.read(ctx)
-	unfinished := r.m != nil && r.m.Finished == ""
+	in, p, err := r.readRepair(ctx)
+	unfinished := r.saved != nil && r.saved.Finished == ""
 	if err != nil && !(unfinished && errors.Is(err, base.ErrInUse)) {
 		return err
 	}
@@ -195,49 +213,49 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 		return err
 	}
 	if p != nil && p.ClusterID != live.ClusterID {
-		return r.otherCluster(live.ClusterID, "the plan", p.ClusterID)
+		return r.otherClusterError(live.ClusterID, "the plan", p.ClusterID)
 	}
 	if c := r.Cluster; c.Phase == backup.Undone && r.onlyPD == nil &&
 		(r.Plan != "" && p != nil && p.PlanID == c.RepairID ||
-			unfinished && r.m.PlanID == c.RepairID) {
-		return r.noRepair()
+			unfinished && r.saved.PlanID == c.RepairID) {
+		return r.refuseNoRepair()
 	}
 	if unfinished {
-		if err := r.claim(ctx, in, p, live.ClusterID); err != nil {
+		if err := r.checkStateCluster(ctx, in, p, live.ClusterID); err != nil {
 			return err
 		}
 		r.begun = true
 	}
-	if unfinished && (p == nil || p.PlanID == r.m.PlanID) {
+	if unfinished && (p == nil || p.PlanID == r.saved.PlanID) {
 		r.Say("continuing from %s", r.State)
-		if r.m.Done < startOf(r.m.Steps) {
-			return r.stopped(ctx, r.m.Steps)
+		if r.saved.Done < indexOfStart(r.saved.Steps) {
+			return r.checkTiKVStopped(ctx, r.saved.Steps)
 		}
 		return nil // TiKV runs since the interrupted run
 	}
 	if p == nil {
-		return r.noRepair()
+		return r.refuseNoRepair()
 	}
-	if r.m != nil && r.m.Finished != "" && r.m.PlanID == p.PlanID {
+	if r.saved != nil && r.saved.Finished != "" && r.saved.PlanID == p.PlanID {
 		return nil
 	}
 	old, earlier := live, []restart.Step(nil)
 	in.LeftStrict = restart.LeftStrict(live)
 	if unfinished { // of an earlier repair: PD still has its settings
-		old, earlier = r.m.old(), r.m.lasting()
-		r.replaced = r.m.PlanID
+		old, earlier = r.saved.oldSettings(), r.saved.stepsToRevertLater()
+		r.replacedPlan = r.saved.PlanID
 	} else if restart.Halted(live) { // by a run whose file is lost
 		old = r.findOwnLimits(live, in.PD, p.PD)
 	}
 	live.Limits, live.AddPeer, live.DefaultAddPeer = old.Limits, old.AddPeer, old.DefaultAddPeer
 	in.Live, in.URL, in.Release = live, r.pd.URL(), r.Release
-	known, stale, err := r.remembered(ctx, p)
+	known, stale, err := r.countPDRegions(ctx, p)
 	if err != nil {
 		return err
 	}
 	in.NoRegions = known == 0
 	list := r.steps(in)
-	if err := r.stopped(ctx, list); err != nil {
+	if err := r.checkTiKVStopped(ctx, list); err != nil {
 		return err
 	}
 	if stale > 0 {
@@ -247,26 +265,26 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 			Advice: advice.Say("stop all PD members, run on each: `clean PD-DIR`. Then start PD, " +
 				"and run the same command again")}
 	}
-	r.m = &memory{Format: memoryFormat, PlanID: p.PlanID, ClusterID: p.ClusterID,
+	r.saved = &savedState{Format: stateFormat, PlanID: p.PlanID, ClusterID: p.ClusterID,
 		Flags: r.flagsForPD(), Dirs: r.Dirs,
 		Limits: live.Limits, AddPeer: live.AddPeer, DefaultAddPeer: live.DefaultAddPeer,
 		MaxReplicas: live.MaxReplicas, Regions: in.Regions, Steps: list, Earlier: earlier,
 		Runs: map[string]advice.Text{}}
 	for _, s := range list {
 		if s.Run != nil {
-			r.m.Runs[s.What] = s.Run
+			r.saved.Runs[s.What] = s.Run
 		}
 	}
 	for _, s := range live.Stores {
 		if s.TiFlash() {
-			r.m.TiFlash = append(r.m.TiFlash, s.ID)
+			r.saved.TiFlash = append(r.saved.TiFlash, s.ID)
 		}
 	}
 	return nil
 }
 
-// noRepair is the refusal if no repair waits for its start.
-func (r *run) noRepair() error {
+// refuseNoRepair returns the error for stores on which no repair waits for resume.
+func (r *run) refuseNoRepair() error {
 	c, reason := r.Cluster, "these stores were not repaired since TiKV last ran"
 	next := advice.Say("start TiKV as usual. To resume after a repair, give the plan with " +
 		"`--plan`, or the data directories of the repaired stores")
@@ -291,15 +309,16 @@ func (e noRepairError) Unwrap() error { return e.error }
 // FoundNoRepair tells whether Run has refused because no repair waits for it.
 func FoundNoRepair(err error) bool { return errors.As(err, new(noRepairError)) }
 
-// read returns the repair that was done.
-func (r *run) read(ctx context.Context) (restart.Input, *backup.Outline, error) {
+// readRepair reads the repair that was done, from the plan file or from the data directories. The
+// outline of the plan is nil if it finds no repair.
+func (r *run) readRepair(ctx context.Context) (restart.Input, *backup.Outline, error) {
 	var in restart.Input
 	var p *backup.Outline
 	var err error
 	switch {
 	case r.Plan != "":
 		if p, err = backup.ReadOutline(r.fs, r.Plan); err == nil {
-			in, err = plan.RestartOf(p.Plan), r.applied(p.Plan)
+			in, err = plan.RestartOf(p.Plan), r.checkApplied(p.Plan)
 		}
 	case len(r.Dirs) > 0:
 		if r.dirs, err = r.Reach(r.Dirs); err != nil {
@@ -312,17 +331,17 @@ func (r *run) read(ctx context.Context) (restart.Input, *backup.Outline, error) 
 		if p != nil && in.PD == nil {
 			in.PD, in.PDUnseen = p.PD, p.PD == nil
 		}
-	case r.m == nil || r.m.Finished != "":
+	case r.saved == nil || r.saved.Finished != "":
 		err = &base.Error{Class: base.ErrUsage, Op: "usage",
 			Reason: "missing argument: the data directories of the repaired stores, or --plan PLAN"}
 	}
 	return in, p, err
 }
 
-// applied refuses if a store has not applied the plan. Without any result, it names the stores to
-// look at.
-func (r *run) applied(p *plan.Plan) error {
-	all := r.beside(p)
+// checkApplied refuses if a store has not applied the plan. Without any result, it names the stores
+// to look at.
+func (r *run) checkApplied(p *plan.Plan) error {
+	all := r.readResultsBesidePlan(p)
 	for _, path := range r.Results {
 		some, err := r.ReadResults(path, p)
 		if err != nil {
@@ -352,9 +371,9 @@ func (r *run) applied(p *plan.Plan) error {
 			"that file to this command")}
 }
 
-// beside returns the results of the plan that lie in its directory, where the scripts for fleets
-// put them.
-func (r *run) beside(p *plan.Plan) (out []*agent.Result) {
+// readResultsBesidePlan returns the results of the plan that lie in its directory, where the
+// scripts for fleets put them.
+func (r *run) readResultsBesidePlan(p *plan.Plan) (out []*agent.Result) {
 	dir := r.fs.PathDir(r.Plan)
 	names, err := r.fs.List(dir)
 	if err != nil {

@@ -14,25 +14,31 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
-// temporary returns the setting because of which PD has refused a change: somebody has set it with
-// ttlSecond, as BR and Lightning do (tikv/pd release-8.5 server/api/config.go). Else it returns "".
-func temporary(err error) (setting string) {
+// resume halts PD's scheduling by changing its settings, and restores them at the end. This file
+// handles the exceptions: another tool has a temporary setting in the way, the old values are lost,
+// or the run ends early.
+
+// blockingTTLSetting returns the setting because of which PD has refused a change: somebody has set
+// it with ttlSecond, as BR and Lightning do (tikv/pd release-8.5 server/api/config.go). Else it
+// returns "".
+func blockingTTLSetting(err error) (setting string) {
 	if no := new(api.Refusal); errors.As(err, &no) {
 		_, setting, _ = strings.Cut(no.Text, "need to clean up TTL first for ")
 	}
 	return setting
 }
 
-// expired sends a step again until no temporary setting is in its way. They survive PD's restart.
-func (r *run) expired(s restart.Step) waiting {
+// retryUntilTTLExpires returns a condition whose check sends a step again, until no temporary
+// setting is in its way. Such settings survive a restart of PD.
+func (r *run) retryUntilTTLExpires(s restart.Step) waitCondition {
 	var setting string
-	return waiting{what: "waiting until PD's temporary settings expire",
+	return waitCondition{what: "waiting until PD's temporary settings expire",
 		check: func(ctx context.Context) (int, error) {
 			err := r.checkCluster(ctx)
 			if err == nil {
 				err = r.send(ctx, s)
 			}
-			if setting = temporary(err); setting != "" {
+			if setting = blockingTTLSetting(err); setting != "" {
 				return 1, nil
 			}
 			return 0, err
@@ -60,30 +66,31 @@ func (r *run) findOwnLimits(live *pdstate.Summary, earlier ...*pdstate.Summary) 
 	return &defaults
 }
 
-// changed compares PD's settings with the old ones. It also works after Ctrl-C.
-func (r *run) changed(ctx context.Context) restart.Changed {
+// findChangedSettings compares PD's settings with the old ones. It also works after Ctrl-C.
+func (r *run) findChangedSettings(ctx context.Context) restart.Changed {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
 	now, err := r.pd.Settings(ctx)
-	if err != nil || now.ClusterID != r.m.ClusterID {
+	if err != nil || now.ClusterID != r.saved.ClusterID {
 		now = nil
-		if r.m.Finished != "" { // PD has accepted the old values
-			now = r.m.old()
+		if r.saved.Finished != "" { // PD has accepted the old values
+			now = r.saved.oldSettings()
 			now.StrictLabels = r.staysStrict
 		}
 	}
-	c := restart.Compare(r.pd.URL(), r.m.old(), now, r.m.Steps, max(r.sent, r.m.Done))
-	c.Add(r.m.Earlier)
+	c := restart.Compare(r.pd.URL(), r.saved.oldSettings(), now, r.saved.Steps,
+		max(r.sent, r.saved.Done))
+	c.Add(r.saved.Earlier)
 	return c
 }
 
-// withChanges adds to the error of an unfinished run how to get PD's old settings back.
-func (r *run) withChanges(ctx context.Context, err error) error {
+// addRestoreAdvice adds to the error of an unfinished run how to get PD's old settings back.
+func (r *run) addRestoreAdvice(ctx context.Context, err error) error {
 	var e *base.Error
 	if !errors.As(err, &e) {
 		return err
 	}
-	c := r.changed(ctx)
+	c := r.findChangedSettings(ctx)
 	r.res.Changed = c
 	if len(c.Settings) == 0 {
 		e.Advice = advice.Say("%s\nPD has its old settings.", base.Next(err))

@@ -16,8 +16,8 @@ import (
 // storeStall is how long PD may take to make a tombstone. It looks at its stores every 10 s.
 const storeStall = time.Minute
 
-// among returns those of the ids whose stores meet a condition.
-func among(stores []api.Store, ids []uint64, is func(api.Store) bool) (out []uint64) {
+// filterStores returns those of the ids whose stores meet a condition.
+func filterStores(stores []api.Store, ids []uint64, is func(api.Store) bool) (out []uint64) {
 	for _, s := range stores {
 		if slices.Contains(ids, s.ID) && is(s) {
 			out = append(out, s.ID)
@@ -33,14 +33,15 @@ func without(ids, others []uint64) []uint64 {
 	})
 }
 
-// stopped refuses if TiKV runs: PD must be ready before the first store registers.
-func (r *run) stopped(ctx context.Context, steps []restart.Step) error {
+// checkTiKVStopped refuses if TiKV runs: PD must be ready before the first store registers.
+func (r *run) checkTiKVStopped(ctx context.Context, steps []restart.Step) error {
 	stores, err := r.pd.Stores(ctx)
 	reported := func(s api.Store) bool { return s.Reported }
 	reason := ", and PD is not ready for it"
-	running := among(stores, steps[startOf(steps)].Stores, reported)
+	running := filterStores(stores, steps[indexOfStart(steps)].Stores, reported)
 	if len(running) == 0 || r.Launcher.holds() {
-		running, reason = among(stores, lost(steps), reported), ", which the repair has given up"
+		running, reason = filterStores(stores, lostStores(steps), reported),
+			", which the repair has given up"
 	}
 	if len(running) == 0 {
 		return err
@@ -50,31 +51,33 @@ func (r *run) stopped(ctx context.Context, steps []restart.Step) error {
 		Advice: advice.Words("stop TiKV on all stores, restart PD, and run the same command again")}
 }
 
-// silent names the kept stores that send no heartbeats, and says what to do; "" if there are none.
-func (r *run) silent(stores []api.Store) string {
-	ids := without(r.m.kept(), among(stores, r.m.kept(), func(s api.Store) bool {
-		return s.Reported && s.State != "Disconnected" && s.State != "Down"
-	}))
+// describeSilentStores names the kept stores that send no heartbeats, and says what to do; "" if
+// there are none.
+func (r *run) describeSilentStores(stores []api.Store) string {
+	ids := without(r.saved.keptStores(),
+		filterStores(stores, r.saved.keptStores(), func(s api.Store) bool {
+			return s.Reported && s.State != "Disconnected" && s.State != "Down"
+		}))
 	if len(ids) == 0 {
 		return ""
 	}
 	how := ""
-	if restart.Has(r.m.Steps[r.m.Done:], restart.KindAnyLabels) {
+	if restart.Has(r.saved.Steps[r.saved.Done:], restart.KindAnyLabels) {
 		how = ", with the labels that it had before"
 	}
 	return advice.Say("PD hears nothing from %s: start TiKV there%s. If it does not start, read "+
 		"its log, and run: `check DIR`", text.Stores(ids), how).String()
 }
 
-// tombstoned waits until PD has made tombstones of lost stores, so that their old disks cannot
-// join. It does not wait for a store with regions: PD first replaces their replicas.
-func (r *run) tombstoned(ids []uint64) waiting {
+// untilTombstones returns the condition that PD has made tombstones of lost stores, so that their
+// old disks cannot join. It ignores a store with regions: PD first replaces their replicas.
+func (r *run) untilTombstones(ids []uint64) waitCondition {
 	var left []uint64
-	return waiting{what: "waiting until the lost stores are tombstones", unit: "stores",
+	return waitCondition{what: "waiting until the lost stores are tombstones", unit: "stores",
 		stall: storeStall,
 		check: func(ctx context.Context) (int, error) {
 			stores, err := r.pd.Stores(ctx)
-			left = among(stores, ids, func(s api.Store) bool {
+			left = filterStores(stores, ids, func(s api.Store) bool {
 				return s.State != pdstate.StoreTombstone && s.Regions == 0
 			})
 			return len(left), err
@@ -85,25 +88,31 @@ func (r *run) tombstoned(ids []uint64) waiting {
 		}}
 }
 
-// mayAcceptAnyLabels waits for the tombstones of lost stores, and tells whether PD has made all.
-func (r *run) mayAcceptAnyLabels(ctx context.Context, ids []uint64) (bool, error) {
-	if err := r.wait(ctx, r.tombstoned(ids)); err != nil {
+// awaitAllTombstones waits for the tombstones of lost stores, and tells whether PD has made all. If
+// not, strictly-match-label must stay on, and it notes that for the operator.
+func (r *run) awaitAllTombstones(ctx context.Context, ids []uint64) (bool, error) {
+	if err := r.wait(ctx, r.untilTombstones(ids)); err != nil {
 		return false, err
 	}
 	stores, err := r.pd.Stores(ctx)
-	left := among(stores, ids, func(s api.Store) bool { return s.State != pdstate.StoreTombstone })
+	left := filterStores(stores, ids, func(s api.Store) bool {
+		return s.State != pdstate.StoreTombstone
+	})
 	if r.staysStrict = len(left) > 0; r.staysStrict {
-		r.unmet = append(r.unmet, restart.Step{What: "Keep strictly-match-label on until PD has " +
-			"made tombstones of " + text.Stores(left), Why: "else PD would accept their old disks"})
+		r.unmetWaits = append(r.unmetWaits,
+			restart.Step{What: "Keep strictly-match-label on until PD has " +
+				"made tombstones of " + text.Stores(left),
+				Why: "else PD would accept their old disks"})
 	}
 	return !r.staysStrict, err
 }
 
-// admitted waits until PD accepts stores that stay. PD makes a tombstone of an Offline store as
-// soon as it knows no regions on it, which can be at any moment after a repair.
-func (r *run) admitted(ids []uint64) waiting {
+// admitUntilAccepted returns the condition that PD accepts the stores that stay. Its check calls
+// admit for each that PD may refuse. PD makes a tombstone of an Offline store as soon as it knows
+// no regions on it, which can be at any moment after a repair.
+func (r *run) admitUntilAccepted(ids []uint64) waitCondition {
 	var left []uint64
-	return waiting{what: "waiting until PD accepts all stores that stay", unit: "stores",
+	return waitCondition{what: "waiting until PD accepts all stores that stay", unit: "stores",
 		stall: storeStall,
 		check: func(ctx context.Context) (int, error) {
 			stores, err := r.pd.Stores(ctx)
@@ -111,7 +120,7 @@ func (r *run) admitted(ids []uint64) waiting {
 				return 0, err
 			}
 			left = nil
-			for _, id := range without(ids, among(stores, ids, func(s api.Store) bool {
+			for _, id := range without(ids, filterStores(stores, ids, func(s api.Store) bool {
 				return s.State != pdstate.StoreOffline && s.State != pdstate.StoreTombstone
 			})) {
 				if accepted, err := r.admit(ctx, id); err != nil {

@@ -70,9 +70,9 @@ func TestSurvivorIsAccepted(t *testing.T) {
 		}{{"Offline", false, "Up"}, {"Offline", true, ""}, {"Tombstone", false, ""},
 			{"", false, ""}} {
 			f := newFake(t)
-			f.regions, f.m.Steps = cover(1), []restart.Step{stepOf(kind, in)}
+			f.regions, f.saved.Steps = cover(1), []restart.Step{stepOf(kind, in)}
 			state := scaleIn(f, c.state, c.destroyed)
-			if err := f.do(t.Context()); err != nil || *state != c.want {
+			if err := f.doSteps(t.Context()); err != nil || *state != c.want {
 				t.Errorf("%s, %+v: the store is %q, %v", kind, c, *state, err)
 			}
 		}
@@ -85,9 +85,9 @@ func TestTombstoneAgain(t *testing.T) {
 		Live: &pdstate.Summary{Stores: []pdstate.Store{{ID: 1}, {ID: 2}}}}
 	for _, was := range []string{"Up", "Offline", "Tombstone", ""} {
 		f := newFake(t)
-		f.m.Steps = []restart.Step{stepOf(restart.KindTombstone, in)}
+		f.saved.Steps = []restart.Step{stepOf(restart.KindTombstone, in)}
 		state := scaleIn(f, was, true)
-		if err := f.do(t.Context()); err != nil || was != "" && *state != "Tombstone" {
+		if err := f.doSteps(t.Context()); err != nil || was != "" && *state != "Tombstone" {
 			t.Errorf("%q: the store is %q, %v", was, *state, err)
 		}
 	}

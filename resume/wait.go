@@ -12,11 +12,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
-// waiting is a state of PD that takes time.
-type waiting struct {
+// waitCondition is a state of the cluster for which run.wait polls.
+type waitCondition struct {
+	// what is the title of the wait, such as "waiting for all replicas". unit names the things that
+	// check counts, such as "regions"; "" shows no count.
 	what, unit string
-	total      int // of the unit, if more than the first check finds
-	// check returns how many are left.
+	// total is the full count for the display of progress, unless the first check finds more.
+	total int
+	// check returns how many things are left; 0 ends the wait. It may also send requests.
 	check func(context.Context) (int, error)
 	// explain says what the last check has missed, and what people can do.
 	explain func() string
@@ -36,8 +39,10 @@ const (
 
 // wait polls until nothing is left. Polls take at most a fifth of the time, so that a cluster with
 // many regions is asked less often.
-func (r *run) wait(ctx context.Context, w waiting) error {
+func (r *run) wait(ctx context.Context, w waitCondition) error {
 	var ph *progress.Phase
+	// best is the lowest count so far, and moved is when it was reached. The next explanation
+	// comes when there has been no progress for the time due.
 	best, failures := -1, 0
 	moved, due := r.Now(), explainAfter
 	for every := firstPoll; ; every = min(2*every, pollEvery) {
@@ -47,7 +52,7 @@ func (r *run) wait(ctx context.Context, w waiting) error {
 		if err == nil {
 			failures = 0
 		}
-		if err == nil && left == 0 || failures > maxFailures || final(err) {
+		if err == nil && left == 0 || failures > maxFailures || isPermanent(err) {
 			return err
 		}
 		if ph == nil {
@@ -69,8 +74,9 @@ func (r *run) wait(ctx context.Context, w waiting) error {
 		switch idle := now.Sub(moved); {
 		case err == nil && w.stall > 0 && idle > w.stall:
 			r.Say("warning: no progress for %s, so resume goes on: %s", w.stall, w.explain())
-			r.unmet = append(r.unmet, restart.Step{What: "Look at PD: resume has stopped " + w.what,
-				Why: w.explain()})
+			r.unmetWaits = append(r.unmetWaits,
+				restart.Step{What: "Look at PD: resume has stopped " + w.what,
+					Why: w.explain()})
 			return nil
 		case err == nil && idle > giveUp:
 			return &base.Error{Class: base.ErrPartial, Op: "resume",
@@ -90,8 +96,8 @@ func (r *run) wait(ctx context.Context, w waiting) error {
 	}
 }
 
-// final tells whether it is useless to try again after an error.
-func final(err error) bool {
+// isPermanent tells whether it is useless to try again after an error.
+func isPermanent(err error) bool {
 	return errors.Is(err, base.ErrInterrupted) || errors.Is(err, base.ErrUnsupported) ||
 		errors.Is(err, base.ErrPlanMismatch)
 }

@@ -21,7 +21,9 @@ import (
 func TestWaitAfterFailures(t *testing.T) {
 	for away := maxFailures - 1; away <= maxFailures+1; away++ {
 		f, polls := newFake(t), 0
-		err := f.wait(t.Context(), waiting{what: "waiting", explain: func() string { return "" },
+		err := f.wait(t.Context(), waitCondition{what: "waiting", explain: func() string {
+			return ""
+		},
 			check: func(context.Context) (int, error) {
 				if polls++; polls <= away {
 					return 0, errors.New("connection refused")
@@ -38,7 +40,7 @@ func TestWaitAfterFailures(t *testing.T) {
 // Polls that take long are rare.
 func TestSlowPolls(t *testing.T) {
 	f, polls := newFake(t), 0
-	if err := f.wait(t.Context(), waiting{check: func(context.Context) (int, error) {
+	if err := f.wait(t.Context(), waitCondition{check: func(context.Context) (int, error) {
 		f.slept += 10 * time.Second
 		polls++
 		return 4 - polls, nil
@@ -61,10 +63,10 @@ func TestWaitsExplain(t *testing.T) {
 		change(&all[3])
 		return all
 	}
-	leaders := func(f *fake) waiting { return f.leaders() }
-	replicas := func(f *fake) waiting { return f.replicas(true) }
+	leaders := func(f *fake) waitCondition { return f.untilAllKeysHaveLeaders() }
+	replicas := func(f *fake) waitCondition { return f.untilReplicated(true) }
 	for _, c := range []struct {
-		wait    func(*fake) waiting
+		wait    func(*fake) waitCondition
 		stores  string
 		regions []api.Region
 		want    string
@@ -81,16 +83,25 @@ func TestWaitsExplain(t *testing.T) {
 			"a voter is missing in region 4. All stores run: check their free space", true},
 		{replicas, store(1, "Up", "1TiB"), with(func(x *api.Region) { x.Pending = x.Peers }),
 			"a replica lags in region 4. PD hears nothing from store 2", true},
-		{func(f *fake) waiting { f.m.MaxReplicas = 3; return f.replicas(true) }, up, cover(9),
+		{func(f *fake) waitCondition {
+			f.saved.MaxReplicas = 3
+			return f.untilReplicated(true)
+		}, up, cover(9),
 			"missing in regions 1, 2, 3, 4, 5 and 4 more", true},
-		{func(f *fake) waiting { f.missing = cover(1); return f.replicas(true) }, up, cover(9),
+		{func(f *fake) waitCondition {
+			f.missing = cover(1)
+			return f.untilReplicated(true)
+		}, up, cover(9),
 			"missing in region 1.", true},
-		{func(f *fake) waiting { return f.tombstoned([]uint64{5}) }, store(5, "Offline", "0B"), nil,
+		{func(f *fake) waitCondition { return f.untilTombstones([]uint64{5}) },
+			store(5, "Offline", "0B"), nil,
 			"PD still accepts store 5. Start no TiKV on a lost store", true},
-		{func(f *fake) waiting { return f.admitted([]uint64{5}) }, store(5, "Offline", "0B"), nil,
+		{func(f *fake) waitCondition { return f.admitUntilAccepted([]uint64{5}) },
+			store(5, "Offline", "0B"), nil,
 			"PD has store 5 as physically destroyed", true},
-		{func(f *fake) waiting {
-			return f.replace(restart.Step{Peers: []restart.DestroyedPeer{{Region: 7, Store: 4}},
+		{func(f *fake) waitCondition {
+			return f.removePeersUntilGone(restart.Step{Peers: []restart.DestroyedPeer{{Region: 7,
+				Store: 4}},
 				Requests: []pdstate.Request{{Method: "POST", Path: "operators"}}})
 		}, up, nil, "left in region 7. PD's last refusal: physically destroyed", true},
 	} {
@@ -109,7 +120,7 @@ func TestWaitsExplain(t *testing.T) {
 		}
 		err := f.wait(t.Context(), c.wait(f))
 		first, _, _ := strings.Cut(f.said.String(), "\n")
-		if (err == nil) != c.ends || len(f.unmet) != plan.Btoi(c.ends) ||
+		if (err == nil) != c.ends || len(f.unmetWaits) != plan.Btoi(c.ends) ||
 			!c.ends && !(errors.Is(err, base.ErrPartial) &&
 				strings.Contains(err.Error(), c.want)) ||
 			!strings.Contains(first, c.want) || strings.Count(f.said.String(), "\n") > 15 {
@@ -121,10 +132,11 @@ func TestWaitsExplain(t *testing.T) {
 // TiFlash is stopped while resume runs. Its learners, which lag, hold nothing up.
 func TestReplicasOfTiFlash(t *testing.T) {
 	f, flash := newFake(t), api.Peer{Store: 9, Role: "Learner"}
-	f.regions, f.m.TiFlash, f.m.MaxReplicas = cover(2500), []uint64{9}, 1
+	f.regions, f.saved.TiFlash, f.saved.MaxReplicas = cover(2500), []uint64{9}, 1
 	x := &f.regions[2000]
 	x.Peers, x.Pending = append(x.Peers, flash), []api.Peer{flash}
-	if left, err := f.replicas(true).check(t.Context()); left != 0 || err != nil || f.pages != 3 {
+	if left, err := f.untilReplicated(true).check(t.Context()); left != 0 || err != nil ||
+		f.pages != 3 {
 		t.Errorf("%d left after %d pages, %v", left, f.pages, err)
 	}
 }
@@ -132,7 +144,7 @@ func TestReplicasOfTiFlash(t *testing.T) {
 // PD refuses to change a setting that somebody has set for some time. The text is that of PD 8.5.7.
 func TestTemporarySettings(t *testing.T) {
 	f := newFake(t)
-	f.m.Steps = []restart.Step{{
+	f.saved.Steps = []restart.Step{{
 		Requests: []pdstate.Request{{Method: "POST", Path: "config/schedule"}}}}
 	f.HandleFunc("POST /pd/api/v1/config/schedule", func(w http.ResponseWriter, _ *http.Request) {
 		if f.slept < time.Minute {
@@ -140,7 +152,7 @@ func TestTemporarySettings(t *testing.T) {
 				http.StatusBadRequest)
 		}
 	})
-	if err := f.do(t.Context()); err != nil || f.slept < time.Minute ||
+	if err := f.doSteps(t.Context()); err != nil || f.slept < time.Minute ||
 		!strings.Contains(f.said.String(),
 			`?ttlSecond=0' -d '{"schedule.merge-schedule-limit":0}'`) {
 		t.Errorf("%v after %s\n%s", err, f.slept, &f.said)
