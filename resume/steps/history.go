@@ -18,7 +18,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// readRepairs reads the backups of a store, and adds what they tell about PD.
+// readRepairs reads the backups of a store, the oldest first. It notes the last repair with a plan,
+// the edits of this store alone, and the peers that these have destroyed. It forgets them if the
+// store's fingerprint shows that TiKV has run since. It also raises Store.MaxTS to the newest
+// commit before any rewind.
 func (d *facts) readRepairs(s *scan.Store) error {
 	txs, err := edit.List(s.FS, s.Layout.Dir)
 	if err != nil {
@@ -54,7 +57,7 @@ func (d *facts) readRepairs(s *scan.Store) error {
 			if !beganAt(t, after) {
 				d.PlanID, d.Destroyed = "", nil // TiKV has run before this edit
 			}
-			d.EditID, d.Destroyed = t.J.PlanID, append(d.Destroyed, destroyedBy(t, s)...)
+			d.EditID, d.Destroyed = t.J.PlanID, append(d.Destroyed, destroyedPeers(t, s)...)
 		}
 		after = res.After
 	}
@@ -68,14 +71,14 @@ func (d *facts) readRepairs(s *scan.Store) error {
 	return err
 }
 
-// beganAt tells whether an edit has found the store with this fingerprint.
+// beganAt tells whether the store had the fingerprint f when an edit began.
 func beganAt(t *edit.Tx, f plan.Fingerprint) bool {
 	var began commit.Record
 	return t.Plan(&began) == nil && strings.HasPrefix(began.Fingerprint, hex.EncodeToString(f[:]))
 }
 
-// destroyedBy returns the peers that an edit has destroyed, and that their regions still list.
-func destroyedBy(t *edit.Tx, s *scan.Store) (peers []restart.DestroyedPeer) {
+// destroyedPeers returns the peers that an edit has destroyed, and that their regions still list.
+func destroyedPeers(t *edit.Tx, s *scan.Store) (peers []restart.DestroyedPeer) {
 	var res struct {
 		Lines []agent.Line `json:"regions"`
 	}

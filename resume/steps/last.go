@@ -30,7 +30,8 @@ type LastRepair struct {
 	Undone  bool
 }
 
-// Supersedes tells whether r counts, if two stores give different answers.
+// Supersedes tells whether to prefer r to other, if two stores name different last repairs. A
+// repair that is not undone wins, and then the later one.
 func (r LastRepair) Supersedes(other LastRepair) bool {
 	switch {
 	case r.ID == "" || other.ID == "":
@@ -45,8 +46,8 @@ func (r LastRepair) Supersedes(other LastRepair) bool {
 	return r.Made > other.Made
 }
 
-// Last reads the backups of a store. It returns a repair that is undone only if there is no other.
-// It takes no lock, so TiKV may run.
+// Last returns the newest repair of the cluster in the backups of a store. It returns a repair that
+// is undone only if there is no other. It takes no lock, so TiKV may run.
 func Last(fs base.FS, dir string) (last LastRepair, err error) {
 	txs, err := edit.List(fs, dir)
 	if err != nil {
@@ -60,13 +61,13 @@ func Last(fs base.FS, dir string) (last LastRepair, err error) {
 			continue
 		}
 		if t.InPlace() {
-			inPlace, later = inPlace && unchangedUntil(fs, t, later), t
+			inPlace, later = inPlace && isUnchangedUntil(fs, t, later), t
 		}
 		p, err := backup.ReadOutline(fs, fs.PathJoin(t.Backup(), "plan.json"))
 		if err != nil || p.Mend != nil { // a command for one store
 			continue
 		}
-		r := lostBy(p)
+		r := lastRepairOf(p)
 		for _, older := range txs[:i] {
 			r.Earlier = append(r.Earlier, older.J.PlanID)
 		}
@@ -82,8 +83,8 @@ func Last(fs base.FS, dir string) (last LastRepair, err error) {
 	return last, err
 }
 
-// unchangedUntil tells whether TiKV has not run between an edit and a later one; nil: until now.
-func unchangedUntil(fs base.FS, t, later *edit.Tx) bool {
+// isUnchangedUntil tells whether TiKV has not run between an edit and a later one; nil: until now.
+func isUnchangedUntil(fs base.FS, t, later *edit.Tx) bool {
 	if later == nil {
 		return t.J.State != edit.Done || t.CheckUndo() == nil
 	}
@@ -94,7 +95,9 @@ func unchangedUntil(fs base.FS, t, later *edit.Tx) bool {
 		beganAt(later, res.After)
 }
 
-func lostBy(p *backup.Outline) LastRepair {
+// lastRepairOf returns the fields of LastRepair that follow from a plan. The address of a failed
+// store does not count as lost if a store of the plan has it, too.
+func lastRepairOf(p *backup.Outline) LastRepair {
 	r := LastRepair{Made: p.Made, LostNodes: p.LostNodes, FailedStores: p.FailedStores,
 		Highest: slices.Max(append([]uint64{0}, p.FailedStores...))}
 	for _, s := range p.Stores {

@@ -31,24 +31,30 @@ func Attach(l *ask.Local, fs base.FS, o scan.Options) {
 }
 
 var (
-	readFacts = ask.New("steps/read", local.facts)
+	readFacts = ask.New("steps/read", local.collectFacts)
 	// readPlan is no stream: its output goes to a file, so it needs the limit of an answer.
-	readPlan = ask.NewOutput("steps/plan", local.plan)
+	readPlan = ask.NewOutput("steps/plan", local.writePlan)
 )
 
-// facts is what the steps need of one data directory.
+// facts is what the steps need of one data directory. collectFacts sets Store, and readRepairs the
+// other fields.
 type facts struct {
-	Store     *restart.KeptStore      // nil: the directory is PD's
-	Destroyed []restart.DestroyedPeer // that field of Store
+	Store *restart.KeptStore // nil: the directory is PD's
+	// Destroyed are the peers that edits have destroyed, and that their regions still list.
+	// Dirs.Read copies them into Store.
+	Destroyed []restart.DestroyedPeer
 	// PlanID names the last repair with a plan, and EditID the last mend, tombstone or other edit
 	// of this store alone. Both are empty if TiKV has run since.
 	PlanID, EditID string
-	RepairDirs     []string // of PlanID; see agent.Result
-	Started        string   // of PlanID; see edit.Journal
+	// RepairDirs are all directories of the repair PlanID, and Started is the time at which it
+	// began.
+	RepairDirs []string
+	Started    string
 }
 
-// facts refuses a store of partitioned-raft-kv, unless tablets is set.
-func (l local) facts(_ context.Context, tablets bool) (facts, error) {
+// collectFacts reads the ids, the highest timestamp and the repairs of a store. It returns empty
+// facts for a directory of PD. It refuses a store of partitioned-raft-kv, unless tablets is set.
+func (l local) collectFacts(_ context.Context, tablets bool) (facts, error) {
 	if pd.Is(l.fs, l.dir) || pd.Inside(l.fs, l.dir) {
 		return facts{}, nil
 	}
@@ -73,8 +79,8 @@ func (l local) facts(_ context.Context, tablets bool) (facts, error) {
 	return d, s.Close()
 }
 
-// plan writes the plan in the backup of a repair.
-func (l local) plan(_ context.Context, planID string, out io.Writer) (ask.None, error) {
+// writePlan copies the plan from the backup of a repair to out.
+func (l local) writePlan(_ context.Context, planID string, out io.Writer) (ask.None, error) {
 	path := planFile(l.fs, l.dir, planID)
 	f, err := l.fs.Open(path)
 	if err == nil {

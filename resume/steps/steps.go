@@ -61,7 +61,7 @@ func (d Dirs) Read(ctx context.Context) (restart.Input, *backup.Outline, error) 
 		return in, nil, err
 	}
 	cluster, from := uint64(0), ""
-	one := func(id uint64, dir, otherwise string) error {
+	checkCluster := func(id uint64, dir, otherwise string) error {
 		if from != "" && id != cluster {
 			return &base.Error{Class: base.ErrUsage, Op: "compute the steps for PD", Path: dir,
 				Reason: fmt.Sprintf("it belongs to cluster %d, %s to cluster %d", id,
@@ -79,7 +79,7 @@ func (d Dirs) Read(ctx context.Context) (restart.Input, *backup.Outline, error) 
 			pds = append(pds, d.Stores[i])
 			continue
 		}
-		if err := one(f.Store.ClusterID, dirs[i], ""); err != nil {
+		if err := checkCluster(f.Store.ClusterID, dirs[i], ""); err != nil {
 			return in, nil, err
 		}
 		f.Store.Dir, f.Store.Destroyed = dirs[i], f.Destroyed
@@ -89,7 +89,7 @@ func (d Dirs) Read(ctx context.Context) (restart.Input, *backup.Outline, error) 
 		}
 		editID = max(editID, f.EditID)
 	}
-	repaired, err := d.intactOutline(ctx, last.PlanID, all)
+	repaired, err := d.readIntactOutline(ctx, last.PlanID, all)
 	if err != nil {
 		return in, nil, err
 	}
@@ -100,7 +100,7 @@ func (d Dirs) Read(ctx context.Context) (restart.Input, *backup.Outline, error) 
 		}
 		if !p.New && p.ClusterID != 0 {
 			const lost = "; if the PD of these stores is lost, name no directory of PD"
-			if err := one(p.ClusterID, pds[0].Dir(), lost); err != nil {
+			if err := checkCluster(p.ClusterID, pds[0].Dir(), lost); err != nil {
 				return in, nil, err
 			}
 		}
@@ -112,7 +112,7 @@ func (d Dirs) Read(ctx context.Context) (restart.Input, *backup.Outline, error) 
 		}
 		in.PD = p
 	}
-	in.Backups = backups(last.RepairDirs, in.Stores, dirs)
+	in.Backups = backupDirs(last.RepairDirs, in.Stores, dirs)
 	if repaired != nil {
 		in = plan.Repaired(in, repaired.Plan)
 	} else if editID != "" {
@@ -129,9 +129,9 @@ func (d Dirs) names() (dirs []string) {
 	return dirs
 }
 
-// intactOutline reads a plan from the first backup in which it is intact. It returns nil for an
+// readIntactOutline reads a plan from the first backup in which it is intact. It returns nil for an
 // empty id.
-func (d Dirs) intactOutline(ctx context.Context, id string, all []facts) (o *backup.Outline,
+func (d Dirs) readIntactOutline(ctx context.Context, id string, all []facts) (o *backup.Outline,
 	err error) {
 	if id == "" {
 		return nil, nil
@@ -150,9 +150,9 @@ func (d Dirs) intactOutline(ctx context.Context, id string, all []facts) (o *bac
 			"and run it again", id, d.names())}
 }
 
-// backups returns the directories of a repair: all that it has recorded, unless the given stores
+// backupDirs returns the directories of a repair: all that it has recorded, unless the given stores
 // have other names now.
-func backups(recorded []string, stores []restart.KeptStore, dirs []string) []string {
+func backupDirs(recorded []string, stores []restart.KeptStore, dirs []string) []string {
 	for _, s := range stores {
 		if !slices.Contains(recorded, s.Dir) {
 			return dirs
