@@ -29,11 +29,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Host is what the machine of a store has of its own.
+// Host has the file system and the settings of the machine on which a store lies.
 type Host struct {
-	FS      base.FS
-	Scan    scan.Options
-	Threads int // see Job.Threads
+	FS   base.FS
+	Scan scan.Options
+	// Threads is shared by the stores that work side by side, unless Job.Threads is set.
+	Threads int
 }
 
 // Attach makes a directory answer the questions of this package. It opens nothing.
@@ -43,27 +44,32 @@ func attach(at *ask.Local, h Host) *agent {
 	a := &agent{at: at, host: h, writer: writer{fs: h.FS, dir: at.Dir(), o: &Options{}}}
 	at.Attach(a)
 	at.Attach(&a.writer)
-	at.Defer(func() error { a.free(); return nil })
+	at.Defer(func() error { a.closeStore(); return nil })
 	return a
 }
 
-// agent is the state of one store.
+// agent is the state that one store keeps between the questions of the driver.
 type agent struct {
 	writer
-	at      *ask.Local
-	host    Host
-	memo    scan.Memo
-	job     Job
-	opened  *opened    // nil while the store is closed
-	plan    *plan.Plan // see TakePlan
-	planned *planned   // nil until Prepare
+	at   *ask.Local
+	host Host
+	// memo keeps facts that Open has read, so that a second Open need not read them again.
+	memo scan.Memo
+	// job is the running command. FindEarlier and Open set it, through begin.
+	job Job
+	// opened is set by Open, plan by TakePlan, and planned by Prepare. closeStore sets all three
+	// back to nil.
+	opened  *openedStore
+	plan    *plan.Plan
+	planned *plannedPart
 }
 
 // Job is the command for which a store works.
 type Job struct {
 	Command string
-	Typed   []advice.Flag // see commit.Record
-	Version string        // of the tool
+	// Typed are the flags that the backup keeps, so that status can print the command again.
+	Typed   []advice.Flag
+	Version string // of the tool
 	DryRun  bool
 	Now     time.Time
 	// Threads is 0 if the store takes its share of Host.Threads: AtOnce stores of the host work
@@ -82,7 +88,7 @@ type Job struct {
 	// StoreID and ClusterID are for a store that has lost its identity; 0: unknown.
 	StoreID, ClusterID uint64
 	// Mend is set for the one store that a mend may write, and OnlyAnswers for its other stores.
-	// The ids, and the flags that name directories, are not about these.
+	// The other stores ignore StoreID, ClusterID and the flags that name directories.
 	Mend        *plan.Mend
 	OnlyAnswers bool
 }
@@ -99,10 +105,11 @@ const (
 	ReadStrict
 )
 
-// Options are what the change of a store knows of its command.
+// Options are the settings of a command that a store needs to plan and write its change.
 type Options struct {
 	Command string
-	Typed   []advice.Flag   // see commit.Record
+	// Typed are the flags that the backup keeps, so that status can print the command again.
+	Typed   []advice.Flag
 	Version string          // of the tool
 	Force   map[string]bool // accepted problems
 	DryRun  bool
@@ -113,8 +120,10 @@ type Options struct {
 	// StayFenced: the operator repairs the stores one by one, and release removes the fence.
 	StayFenced bool
 
-	started time.Time // of this run
-	began   time.Time // the same by the clock: tests set Now
+	// started is the start of this run as the result shows it; tests fix that time. began is the
+	// same moment by the real clock, for durations. Prepare or Begin sets both.
+	started time.Time
+	began   time.Time
 }
 
 // begin forgets an earlier job, and returns the options with which this one opens the store.

@@ -27,8 +27,8 @@ type Arguments struct {
 	FailedStores []uint64 // sorted
 }
 
-// made tells whether a plan was made with these arguments.
-func (a Rerun) made(p *plan.Plan) bool {
+// matchesPlan tells whether a plan was made with these arguments.
+func (a Rerun) matchesPlan(p *plan.Plan) bool {
 	return (p.ToTS == a.ToTS && !a.Consistent || p.Consistent && a.Consistent) &&
 		a.Mend.Made(p.Mend) &&
 		slices.Equal(p.ByHand, a.ByHand) && slices.Equal(p.FailedStores, a.FailedStores)
@@ -59,12 +59,12 @@ func (e *Earlier) Locate(h ask.Host) {
 }
 
 // FindEarlier looks for an earlier run of the same command. The store must not be open.
-var FindEarlier = ask.New("store/earlier", (*agent).earlier)
+var FindEarlier = ask.New("store/earlier", (*agent).findEarlier)
 
-func (a *agent) earlier(ctx context.Context, r Rerun) (Earlier, error) {
-	e, err := a.unfinished(ctx, r, a.begin(ctx, r.Job))
+func (a *agent) findEarlier(ctx context.Context, r Rerun) (Earlier, error) {
+	e, err := a.findUnfinished(ctx, r, a.begin(ctx, r.Job))
 	if e == nil && err == nil && r.Mend == nil { // a second mend finds nothing to do by itself
-		e, err = a.finished(r)
+		e, err = a.findFinished(r)
 	}
 	return *cmp.Or(e, &Earlier{}), err
 }
@@ -82,9 +82,9 @@ func (a *agent) storedPlan(_ context.Context, id string) (f PlanFile, _ error) {
 }
 
 // Fenced tells whether a repair keeps TiKV from starting. It works after an interruption.
-var Fenced = ask.New("store/fenced", (*agent).fenced)
+var Fenced = ask.New("store/fenced", (*agent).isFenced)
 
-func (a *agent) fenced(context.Context, ask.None) (bool, error) {
+func (a *agent) isFenced(context.Context, ask.None) (bool, error) {
 	progress.Unwind(a.fs)
 	f, err := engine.ReadFence(a.fs, a.dir)
 	return f != nil && f.Ours, err
@@ -95,12 +95,12 @@ var Fingerprint = ask.New("store/fingerprint", (*agent).fingerprint)
 
 func (a *agent) fingerprint(context.Context, ask.None) (plan.Fingerprint, error) {
 	f, err := report.Fingerprint(a.opened.Store)
-	return f, a.stopped(err)
+	return f, a.explainStop(err)
 }
 
-// unfinished returns the run that has fenced the store; nil if there is none. It refuses if that
-// was another command.
-func (a *agent) unfinished(ctx context.Context, r Rerun, so scan.Options) (*Earlier,
+// findUnfinished returns the run that has fenced the store; nil if there is none. It refuses if
+// that was another command. If the run has no plan, finishUnplanned ends it at once.
+func (a *agent) findUnfinished(ctx context.Context, r Rerun, so scan.Options) (*Earlier,
 	error) {
 	f, err := engine.ReadFence(a.fs, a.dir)
 	if err != nil || f == nil || !f.Ours {
@@ -118,17 +118,17 @@ func (a *agent) unfinished(ctx context.Context, r Rerun, so scan.Options) (*Earl
 		return &base.Error{Class: base.ErrPlanMismatch, Op: r.Command, Path: a.dir,
 			Reason: fmt.Sprintf(format, args...), Advice: advice.Say("`status %D`", a.dir)}
 	}
-	if own.Cluster == nil && (own.Command == CommandReset || r.Mend != nil && mendedFiles(tx)) {
+	if own.Cluster == nil && (own.Command == CommandReset || r.Mend != nil && isMendOfFiles(tx)) {
 		return a.finishUnplanned(ctx, r, so, tx, &own.Record)
 	}
 	if own.Cluster == nil {
 		return nil, refuse("the store is fenced by an unfinished %s, repair %s", own.Command,
 			f.PlanID)
 	}
-	switch p, err := own.cluster(); {
+	switch p, err := own.decodeClusterPlan(); {
 	case err != nil:
 		return nil, refuse("cannot read the plan in its backup: %v", err)
-	case !r.made(p):
+	case !r.matchesPlan(p):
 		return nil, refuse("the store is fenced by plan %s, which was made with other arguments",
 			f.PlanID)
 	case r.DryRun:
@@ -137,8 +137,8 @@ func (a *agent) unfinished(ctx context.Context, r Rerun, so scan.Options) (*Earl
 	return &Earlier{PlanID: f.PlanID, PlanHash: own.PlanHash, Unfinished: true}, nil
 }
 
-// finished returns the newest finished repair with a plan, if it had the same arguments.
-func (a *agent) finished(args Rerun) (*Earlier, error) {
+// findFinished returns the newest finished repair with a plan, if it had the same arguments.
+func (a *agent) findFinished(args Rerun) (*Earlier, error) {
 	txs, err := edit.List(a.fs, a.dir)
 	if err != nil {
 		return &Earlier{}, nil // Open says what is wrong with the directory
@@ -148,8 +148,8 @@ func (a *agent) finished(args Rerun) (*Earlier, error) {
 		if tx.J.State != edit.Done || tx.Plan(&own) != nil || own.Cluster == nil {
 			continue // such as clean
 		}
-		p, err := own.cluster()
-		if err != nil || !args.made(p) {
+		p, err := own.decodeClusterPlan()
+		if err != nil || !args.matchesPlan(p) {
 			break
 		}
 		res, err := ReadResult(a.fs, a.dir, p)

@@ -11,6 +11,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// This file estimates how much a repair reads and writes on one store, for the expected time that
+// the operator sees.
+
 // Load is how much a repair has to read of a store. It needs no SST to be opened.
 type Load struct {
 	All, Quick int64 // bytes, without and with Job.Quick
@@ -39,13 +42,14 @@ func countPassed(s *scan.Store, j Job) (n int) {
 	return n
 }
 
+// loadOf estimates how much a job has to read of a store. threads are those of its host.
 func loadOf(s *scan.Store, j Job, threads int) Load {
 	if s.Layout.Tablets {
 		return Load{}
 	}
 	l := Load{All: s.DataBytes(), Replicas: len(s.LiveRegions()), Threads: threads}
 	l.Passed = l.OfReplicas(countPassed(s, j))
-	if len(s.Damage()) > 0 { // see ReadQuick
+	if len(s.Damage()) > 0 { // a quick run reads all of a damaged store
 		l.Quick = l.All
 	} else if j.Rewinds {
 		l.Quick = min(l.All, unsettledBytes(s)+int64(float64(l.All)*comparedShare(s, j.Failed)))
@@ -134,14 +138,14 @@ func hashWork(s *scan.Store, p *plan.Plan) int64 {
 }
 
 // expectPreview forecasts the rest when the plan is known, and its rewind has yet to read.
-func (a *planned) expectPreview(o *Options) {
+func (a *plannedPart) expectPreview(o *Options) {
 	s, left := a.Store, int64(0)
-	a.workAfter = hashWork(s, a.p)
+	a.workAfter = hashWork(s, a.plan)
 	if a.Change != nil {
 		rewritten := a.damagedBytes()
 		if a.part.Rewind {
 			left = rewindReads(s, a.readsValues())
-			rewritten += newerBytes(s, a.p)
+			rewritten += newerBytes(s, a.plan)
 		}
 		left += changeWork(s, rewritten, o.DryRun)
 	}
@@ -166,7 +170,7 @@ func newerBytes(s *scan.Store, p *plan.Plan) (n int64) {
 }
 
 // damagedBytes returns the size of the SSTs that are healed.
-func (a *planned) damagedBytes() (n int64) {
+func (a *plannedPart) damagedBytes() (n int64) {
 	if a.heal == nil {
 		return 0
 	}
@@ -182,11 +186,11 @@ func (a *planned) damagedBytes() (n int64) {
 
 // expectChange forecasts the rest after the preview. rewritten is the size of the SSTs that the
 // rewind has yet to write.
-func (a *planned) expectChange(o *Options, rewritten int64) {
+func (a *plannedPart) expectChange(o *Options, rewritten int64) {
 	s := a.Store
 	rewritten += a.damagedBytes()
 	a.work = progress.WorkOn(s.FS)
-	a.work.Left, a.work.Known = changeWork(s, rewritten, false)+hashWork(s, a.p), true
+	a.work.Left, a.work.Known = changeWork(s, rewritten, false)+hashWork(s, a.plan), true
 	if o.DryRun {
 		progress.Expect(s.FS, changeWork(s, rewritten, true))
 	} else {

@@ -17,6 +17,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// Damage can destroy the identity record of a store (its cluster id and store id), and records of
+// its regions. This file restores them in the store's view. The sources are the peers of its own
+// regions, PD, the other stores, or a plan.
+
 // Identity is the argument of Identify.
 type Identity struct {
 	// ClusterID is 0 if the store has to find its id from its own regions, or else fail.
@@ -31,7 +35,7 @@ var Identify = ask.New("store/identify", (*agent).identify).Checked(ask.NotNil)
 
 func (a *agent) identify(_ context.Context, r Identity) (*Opened, error) {
 	if err := identify(a.opened.Store, r); err != nil {
-		return nil, a.stopped(a.unreadable(err))
+		return nil, a.explainStop(a.explainUnreadable(err))
 	}
 	a.opened.problems = report.StoreProblems(a.opened.Store)
 	return a.state(), nil
@@ -55,7 +59,7 @@ func (a *agent) restoreRegions(_ context.Context, known []raftstate.Region) (ask
 	if err == nil {
 		a.opened.problems = report.StoreProblems(a.opened.Store)
 	}
-	return ask.None{}, a.stopped(err)
+	return ask.None{}, a.explainStop(err)
 }
 
 // identifyByRegions gives a store the only id that fits its regions. Its cluster stays unknown,
@@ -79,7 +83,8 @@ func LostIdentity(dir string, possible []uint64) error {
 		Reason: problem.What(p), Advice: problem.Advice(p)}
 }
 
-// identify gives a store its lost identity back, if only one id fits. See Identity.
+// identify gives a store its lost identity back, if only one id fits. If several fit and r names
+// the cluster, the store stays without an id, and there is no error.
 func identify(s *scan.Store, r Identity) error {
 	if r.ClusterID == 0 {
 		return identifyByRegions(s)
@@ -124,14 +129,17 @@ func identifyAlone(s *scan.Store, pds []*plan.PDReport) error {
 	return err
 }
 
-// identifyBy gives a store its lost records back: the plan was made from its report.
-func identifyBy(p *plan.Plan, s *scan.Store) error {
+// identifyByPlan gives a store its lost identity and region records from a plan that was made from
+// its report. It fails if the store still has no id.
+func identifyByPlan(p *plan.Plan, s *scan.Store) error {
 	if err := restoreRecords(p, s); err != nil || s.Ident.StoreID != 0 {
 		return err
 	}
 	return LostIdentity(s.Layout.Dir, nil)
 }
 
+// recallOf returns the lost records of a store, as the plan has them from PD and the other stores;
+// nil if it has none.
 func recallOf(p *plan.Plan, store uint64) *plan.Recall {
 	for i := range p.Recalls {
 		if p.Recalls[i].StoreID == store {
@@ -141,8 +149,8 @@ func recallOf(p *plan.Plan, store uint64) *plan.Recall {
 	return nil
 }
 
-// restoreRecords gives a store the lost records back with which a plan knows it. It leaves a store
-// without an id if the plan does not know it.
+// restoreRecords gives a store its lost identity and region records from a plan. If the plan does
+// not know the store, the store stays without an id.
 func restoreRecords(p *plan.Plan, s *scan.Store) error {
 	id, err := plannedID(p, s)
 	if err != nil || id == 0 {
@@ -161,7 +169,8 @@ func restoreRecords(p *plan.Plan, s *scan.Store) error {
 	return heal.RestoreRegions(s, r.Regions, false)
 }
 
-// plannedID returns the id of a store in a plan; 0 if it has none.
+// plannedID returns the id of a store. If the store has lost its id, plannedID looks for the
+// store's fingerprint in the plan. It returns 0 if the id stays unknown.
 func plannedID(p *plan.Plan, s *scan.Store) (uint64, error) {
 	if s.Ident.StoreID != 0 {
 		return s.Ident.StoreID, nil

@@ -61,8 +61,9 @@ func rewindOf(tx *edit.Tx) (*Rewind, error) {
 	return res.Rewind, nil
 }
 
-// loss adds the problems of a rewind that concern the readers of this store alone.
-func (a *planned) loss() {
+// addLossProblems adds the problems that the preview of a rewind shows on this store: an earlier
+// rewind past T, unreadable values, and the loss of most rows.
+func (a *plannedPart) addLossProblems() {
 	p, id := a.Result.Preview, a.part.StoreID
 	if p.RewoundBefore != nil {
 		a.Problems = append(a.Problems, p.RewoundBefore)

@@ -21,18 +21,19 @@ const CommandMend = "mend"
 
 // describeMend copies the facts of a plan for one store into its result. That result is all that
 // the command prints, and later reports read it.
-func (a *planned) describeMend() {
-	r, m := a.Result, a.p.Mend
-	r.Command, r.Losses, r.MayLack = CommandMend, a.p.Losses, a.p.Summary.Data
-	r.Gaps, r.Kept, r.Unseen, r.Counters = m.Kept, len(m.Kept) > 0, m.Unseen, a.p.Counters
-	for _, p := range a.p.Problems {
+func (a *plannedPart) describeMend() {
+	r, m := a.Result, a.plan.Mend
+	r.Command, r.Losses, r.MayLack = CommandMend, a.plan.Losses, a.plan.Summary.Data
+	r.Gaps, r.Kept, r.Unseen, r.Counters = m.Kept, len(m.Kept) > 0, m.Unseen, a.plan.Counters
+	for _, p := range a.plan.Problems {
 		a.Problems = append(slices.Clip(a.Problems), p.At(0))
 	}
 	r.Problems = problem.Describe(a.Problems)
 }
 
-// finishMend adds the records that a mend deletes to its change, and words its lines.
-func (a *planned) finishMend() error {
+// finishMend describes the action on each region for the operator. It then completes the healing,
+// and adds the records that the mend deletes to the result.
+func (a *plannedPart) finishMend() error {
 	deleted := map[uint64]bool{}
 	for i := range a.Result.Lines {
 		switch l := &a.Result.Lines[i]; l.Kind {
@@ -54,8 +55,8 @@ func (a *planned) finishMend() error {
 	return err
 }
 
-// identifyAsTold gives the store of a mend the identity that the operator has stated. An id that
-// is missing there may follow from its regions. It returns the ids that these allow.
+// identifyAsTold gives the store of a mend the identity that the operator has stated. Without a
+// stated store id, it takes the only id that fits the regions. It returns all ids that fit.
 func identifyAsTold(s *scan.Store, j Job) (possible []uint64, err error) {
 	if possible, err = heal.Candidates(s, nil, nil); err != nil {
 		return nil, err

@@ -22,29 +22,36 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// opened is a store that is open for a plan.
-type opened struct {
+// openedStore is a store that is open for a plan.
+type openedStore struct {
 	*scan.Store
-	problems []problem.Problem // that opening it has shown; the planner knows the others
-	heal     *heal.Healing     // nil: no file is damaged
-	possible []uint64          // see Opened.Possible
-	unread   bool              // nobody has looked for damage in the SSTs
+	// problems are those of report.StoreProblems; the planner finds all others. They are computed
+	// again after salvage, and whenever the store gets lost records back.
+	problems []problem.Problem
+	// heal has the damage that salvage has found; nil: no file is known to be damaged.
+	heal *heal.Healing
+	// possible are the store ids that fit the regions. Open sets them if the store of a mend has
+	// lost its identity.
+	possible []uint64
+	// unread is true if salvage has skipped the search for damage in the SSTs.
+	unread bool
 }
 
 // openAny opens a store for a plan, also a damaged one, unless it is read strictly.
-func openAny(so scan.Options, how Reading, open func(scan.Options) (*scan.Store, error)) (*opened,
+func openAny(so scan.Options, how Reading,
+	open func(scan.Options) (*scan.Store, error)) (*openedStore,
 	error) {
 	so.History = how == ReadAll
 	if how == ReadStrict {
 		s, err := open(so)
-		return &opened{Store: s}, err
+		return &openedStore{Store: s}, err
 	}
 	s, err := commit.OpenDamaged(so, open)
-	return &opened{Store: s}, err
+	return &openedStore{Store: s}, err
 }
 
 // salvage takes everything that cannot be read out of the store's view, and keeps all the rest.
-func (s *opened) salvage(threads int, how Reading, mend *plan.Mend) (err error) {
+func (s *openedStore) salvage(threads int, how Reading, mend *plan.Mend) (err error) {
 	if s.unread = how != ReadAll && !s.showsDamage(); !s.unread && !s.Layout.Tablets {
 		s.heal, err = heal.All(s.Store, threads, mend)
 	}
@@ -52,11 +59,11 @@ func (s *opened) salvage(threads int, how Reading, mend *plan.Mend) (err error) 
 	return err
 }
 
-// met tells whether reading the store has met damage that salvage has not looked for.
-func (s *opened) met() bool { return s.unread && s.showsDamage() }
+// hasMetDamage tells whether reading the store has met damage that salvage has not looked for.
+func (s *openedStore) hasMetDamage() bool { return s.unread && s.showsDamage() }
 
 // showsDamage tells whether all that was read so far has shown any damage.
-func (s *opened) showsDamage() bool {
+func (s *openedStore) showsDamage() bool {
 	return len(s.Damage()) > 0 || slices.ContainsFunc(s.Databases(), (*rocks.DB).HasSalvaged)
 }
 
@@ -69,7 +76,8 @@ type Opened struct {
 	// RegionsLost: PD may know regions whose records are lost. RecordsUnreadable: a damaged SST
 	// has region records.
 	RegionsLost, RecordsUnreadable bool
-	Unrecorded                     []uint64 // see plan.StoreReport
+	// Unrecorded are the regions that have a raft log, and whose record was in a damaged SST.
+	Unrecorded []uint64
 	// Possible are the ids that the regions allow, if the store of a mend has lost its identity.
 	Possible []uint64
 	// Unread: Salvage has not read the SSTs.
@@ -77,7 +85,8 @@ type Opened struct {
 	Load   Load // only Open sets it
 	// Warnings are no reason to refuse. Notes are those that are usual after a restore.
 	Warnings, Notes []string
-	DroppedTails    []string // see scan.Store
+	// DroppedTails describes the incomplete ends of files, as a killed process leaves them.
+	DroppedTails []string
 }
 
 // Locate implements ask.Located.
@@ -101,7 +110,7 @@ func (a *agent) state() *Opened {
 var Open = ask.New("store/open", (*agent).open).Checked(ask.NotNil)
 
 func (a *agent) open(ctx context.Context, j Job) (*Opened, error) {
-	a.free()
+	a.closeStore()
 	so := a.begin(ctx, j)
 	so.Memo = &a.memo
 	if j.Sums != nil {
@@ -111,14 +120,14 @@ func (a *agent) open(ctx context.Context, j Job) (*Opened, error) {
 		return scan.Open(a.fs, a.dir, so)
 	})
 	if err != nil {
-		return nil, a.stopped(a.unreadable(err))
+		return nil, a.explainStop(a.explainUnreadable(err))
 	}
 	a.opened = s
 	if j.OnlyAnswers {
 		a.at.Attach(Guarded(s.Store, j.Now))
 	} else if j.Mend != nil && s.IdentLost {
 		if s.possible, err = identifyAsTold(s.Store, j); err != nil {
-			return nil, a.stopped(err)
+			return nil, a.explainStop(err)
 		}
 	}
 	s.problems = report.StoreProblems(s.Store)
@@ -135,11 +144,11 @@ func (a *agent) open(ctx context.Context, j Job) (*Opened, error) {
 
 // Close frees the lock, and keeps the fence. The store can be opened again.
 var Close = ask.New("store/close", func(a *agent, _ context.Context, _ ask.None) (ask.None, error) {
-	a.free()
+	a.closeStore()
 	return ask.None{}, nil
 })
 
-func (a *agent) free() {
+func (a *agent) closeStore() {
 	if a.opened != nil {
 		a.opened.Close()
 	}
@@ -157,7 +166,7 @@ func (a *agent) salvage(context.Context, ask.None) (*Opened, error) {
 	if err == nil && a.job.Rewinds && !o.Damaged && !s.unread && s.heal == nil {
 		err = s.FailAtDamage() // a rewind must not pass over a block that has failed since
 	}
-	return o, a.stopped(err)
+	return o, a.explainStop(err)
 }
 
 // Suspicion is the argument of MetDamage.
@@ -168,17 +177,17 @@ type Suspicion struct {
 }
 
 // MetDamage tells whether the store has damage that nobody has looked for.
-var MetDamage = ask.New("store/met-damage", (*agent).metDamage)
+var MetDamage = ask.New("store/met-damage", (*agent).hasMetDamage)
 
-func (a *agent) metDamage(_ context.Context, s Suspicion) (bool, error) {
-	if met := a.opened.met(); met || !s.Logs {
+func (a *agent) hasMetDamage(_ context.Context, s Suspicion) (bool, error) {
+	if met := a.opened.hasMetDamage(); met || !s.Logs {
 		return met, nil
 	}
 	behind, err := relog.IsBehind(a.opened.Store)
 	if base.Unreadable(err) {
 		return true, nil
 	}
-	return behind || a.opened.met(), a.stopped(err)
+	return behind || a.opened.hasMetDamage(), a.explainStop(err)
 }
 
 // Examine makes the store answer the questions of an examination: as it is before Prepare, or after
@@ -215,8 +224,8 @@ func (a *agent) id() uint64 {
 	return s.Ident.StoreID
 }
 
-// unreadable adds to err how to continue without a store whose regions cannot be read.
-func (a *agent) unreadable(err error) error {
+// explainUnreadable adds to err how to continue without a store whose regions cannot be read.
+func (a *agent) explainUnreadable(err error) error {
 	if !base.Unreadable(err) || errors.Is(err, base.ErrNotStore) || a.job.Command == CommandMend {
 		return err
 	}

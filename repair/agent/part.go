@@ -34,32 +34,41 @@ const (
 	CommandReset   = "reset"
 )
 
-// planned is one store's part of a plan.
-type planned struct {
+// plannedPart turns one store's part of a plan into a commit.Change. Prepare creates it, and calls
+// resume and planChange. MakePreview then adds the rewind. The changes go into the store's view, an
+// overlay over its files, until Commit writes them.
+type plannedPart struct {
 	Part
-	p        *plan.Plan
-	part     *plan.StorePlan
-	threads  int
-	memory   int64
-	heal     *heal.Healing // nil: no file is damaged
-	quick    bool          // do not read the values at T
-	raftLost bool          // see Job
-	unasked  bool          // see Preparation
-	hashes   bool          // the result needs Hashes
-	alone    bool          // the plan has no evidence about locks but that of this store
+	// plan is the plan of the cluster, and part this store's share, which resume looks up. TakePlan
+	// replaces both when the previews have amended the plan.
+	plan    *plan.Plan
+	part    *plan.StorePlan
+	threads int
+	memory  int64
+	heal    *heal.Healing // nil: no file is damaged
+	quick   bool          // do not read the values at T
+	// raftLost: a raft directory that is missing is lost for good.
+	raftLost bool
+	// unasked: nobody waits for the preview, so a rewind may write SSTs while it reads.
+	unasked bool
+	hashes  bool // the result needs Hashes
+	alone   bool // the plan has no evidence about locks but that of this store
 
-	records *rocks.Run // of the raft column family
+	// records, batch and save collect the output of planChange. records are new records of the raft
+	// column family, and batch has the changes of the raft store.
+	records *rocks.Run
 	batch   raftlog.Batch
 	save    []string // SSTs that TiKV deletes at its next start
-	// regions that TiKV would not start before the plan, and that the plan does not change
+	// broken are the regions that TiKV would not start before the plan, and that the plan does not
+	// change. planChange finds them, unless resume has taken them from an earlier run.
 	broken []uint64
-	// unapplied are the regions with unapplied entries that the plan rewinds
+	// unapplied are the rewound regions that have unapplied entries. describeUnapplied adds them.
 	unapplied []RegionLine
 }
 
 // newPlanned returns the part of a plan for an opened store.
-func newPlanned(s *opened, p *plan.Plan, threads int, memory int64) *planned {
-	a := &planned{p: p, threads: threads, memory: memory, heal: s.heal,
+func newPlanned(s *openedStore, p *plan.Plan, threads int, memory int64) *plannedPart {
+	a := &plannedPart{plan: p, threads: threads, memory: memory, heal: s.heal,
 		records: &rocks.Run{}, unapplied: []RegionLine{}}
 	a.Store, a.Problems = s.Store, s.problems
 	a.Result = &Result{RepairID: p.PlanID, PlanID: p.PlanID, ClusterID: p.ClusterID,
@@ -67,9 +76,9 @@ func newPlanned(s *opened, p *plan.Plan, threads int, memory int64) *planned {
 	if p.Mend != nil {
 		a.describeMend()
 	}
-	a.Record, a.erased = a.record, map[uint64]guard.Erased{}
+	a.Record, a.erased = a.buildRecord, map[uint64]guard.Erased{}
 	a.Verify = func(ctx context.Context) (string, error) {
-		found, err := verify.Part(ctx, s.Store, a.p, a.part, a.Tx, a.broken, threads)
+		found, err := verify.Part(ctx, s.Store, a.plan, a.part, a.Tx, a.broken, threads)
 		if err == nil && len(found) == 0 && a.hashes {
 			a.Result.Hashes, err = a.hashReplicas(ctx)
 		}
@@ -82,24 +91,24 @@ func newPlanned(s *opened, p *plan.Plan, threads int, memory int64) *planned {
 }
 
 // hashReplicas returns the hashes of the replicas that a rewind keeps on several stores.
-func (a *planned) hashReplicas(ctx context.Context) (map[uint64]scan.RegionHash, error) {
+func (a *plannedPart) hashReplicas(ctx context.Context) (map[uint64]scan.RegionHash, error) {
 	phase := progress.Begin(a.Store.FS, "verify").Needs(progress.Bytes, 0, "")
 	defer phase.End()
-	return verify.Hashes(ctx, a.Store, a.p, phase.Meter)
+	return verify.Hashes(ctx, a.Store, a.plan, phase.Meter)
 }
 
 // plannedRecord is the record of one store's part of a plan.
 type plannedRecord struct {
 	commit.Record
 	PlanHash string `json:"plan_hash"`
-	// Cluster is the whole plan with its hash. A command for several stores continues with it.
+	// Cluster is the entire plan with its hash. A command for several stores continues with it.
 	Cluster json.RawMessage `json:"cluster_plan"`
 	Preview *Result         `json:"preview"`
 }
 
-// cluster returns the whole plan. Older releases have indented the record, but the hash of the plan
-// is that of one line.
-func (p *plannedRecord) cluster() (*plan.Plan, error) {
+// decodeClusterPlan returns the entire plan. Older releases have indented the record, but the hash
+// of the plan is that of one line.
+func (p *plannedRecord) decodeClusterPlan() (*plan.Plan, error) {
 	var line bytes.Buffer
 	if err := json.Compact(&line, p.Cluster); err != nil {
 		return nil, err
@@ -107,40 +116,42 @@ func (p *plannedRecord) cluster() (*plan.Plan, error) {
 	return plan.DecodePlan(line.Bytes())
 }
 
-func (a *planned) record(r *commit.Record) (any, error) {
-	r.RepairID, r.T, r.ToTime, r.Broken = a.p.PlanID, a.p.ToTS, a.p.ToTS.RFC3339(), a.broken
+// buildRecord implements Part.Record. It completes r, and returns the JSON of a plannedRecord.
+func (a *plannedPart) buildRecord(r *commit.Record) (any, error) {
+	r.RepairID, r.T, r.ToTime, r.Broken = a.plan.PlanID, a.plan.ToTS, a.plan.ToTS.RFC3339(),
+		a.broken
 	r.Damaged, r.RaftLost = a.heal != nil, a.raftLost
-	a.Result.Command, a.Result.PlanHash = r.Command, a.p.Hash
-	cluster, err := a.p.Encode()
+	a.Result.Command, a.Result.PlanHash = r.Command, a.plan.Hash
+	cluster, err := a.plan.Encode()
 	if err != nil {
 		return nil, err
 	}
 	// As a field, the plan would be parsed once more.
-	rest, err := json.Marshal(&plannedRecord{Record: *r, PlanHash: a.p.Hash, Preview: a.Result})
+	rest, err := json.Marshal(&plannedRecord{Record: *r, PlanHash: a.plan.Hash, Preview: a.Result})
 	const key = `"cluster_plan":`
 	before, after, _ := bytes.Cut(rest, []byte(key+"null"))
 	return edit.Line{before, []byte(key), bytes.TrimSpace(cluster), after}, err
 }
 
-func (a *planned) mismatch(reason string, next advice.Text) error {
-	return commit.Mismatch(a.Store, a.p, reason, next)
+func (a *plannedPart) mismatchError(reason string, next advice.Text) error {
+	return commit.Mismatch(a.Store, a.plan, reason, next)
 }
 
 // resume looks for an earlier run of the same plan and continues it. It returns true if nothing is
 // left to plan.
-func (a *planned) resume(o *Options) (done bool, err error) {
+func (a *plannedPart) resume(o *Options) (done bool, err error) {
 	s, dir := a.Store, a.Store.Layout.Dir
-	if a.part, err = commit.PartOf(s, a.p); err != nil {
+	if a.part, err = commit.PartOf(s, a.plan); err != nil {
 		return false, err
 	}
 	a.Result.Before, a.Result.After = a.part.Fingerprint, a.part.Fingerprint
-	a.Result.PlanHash, a.Idle = a.p.Hash, a.part.Idle()
+	a.Result.PlanHash, a.Idle = a.plan.Hash, a.part.Idle()
 	f, err := engine.ReadFence(s.FS, dir)
 	if err != nil {
 		return false, err
 	}
-	if f != nil && f.Ours && f.PlanID != a.p.PlanID {
-		return false, a.mismatch("the store is fenced by the unfinished plan "+f.PlanID,
+	if f != nil && f.Ours && f.PlanID != a.plan.PlanID {
+		return false, a.mismatchError("the store is fenced by the unfinished plan "+f.PlanID,
 			advice.Say("finish that plan first, or undo it: `undo %D`", dir))
 	}
 	all, err := edit.List(s.FS, dir)
@@ -148,14 +159,14 @@ func (a *planned) resume(o *Options) (done bool, err error) {
 		return false, err
 	}
 	i := slices.IndexFunc(all, func(t *edit.Tx) bool {
-		return t.J.PlanID == a.p.PlanID && t.J.State != ""
+		return t.J.PlanID == a.plan.PlanID && t.J.State != ""
 	})
 	if i < 0 {
-		return a.Idle, a.unchanged()
+		return a.Idle, a.checkUnchanged()
 	}
 	tx := all[i]
 	if tx.J.State == edit.Unreadable {
-		return false, a.mismatch("the journal of an earlier run of this plan cannot be read",
+		return false, a.mismatchError("the journal of an earlier run of this plan cannot be read",
 			advice.Say("`status %D`", dir))
 	}
 	var p plannedRecord
@@ -163,18 +174,18 @@ func (a *planned) resume(o *Options) (done bool, err error) {
 		return false, err
 	}
 	switch {
-	case p.PlanHash != a.p.Hash:
-		return false, a.mismatch("another plan with the same id was applied to this store",
+	case p.PlanHash != a.plan.Hash:
+		return false, a.mismatchError("another plan with the same id was applied to this store",
 			advice.Say("`undo %D`", dir))
 	case tx.J.State == edit.Undone && (f == nil || !f.Ours) || tx.J.State == edit.Discarding:
-		return false, a.mismatch("this plan was undone on this store",
+		return false, a.mismatchError("this plan was undone on this store",
 			advice.Say("`discard --plan-id %s %D`, then apply again; or make a new plan",
-				a.p.PlanID, dir))
+				a.plan.PlanID, dir))
 	case o.DryRun:
-		return false, a.mismatch("cannot preview: apply has started or finished this plan on "+
+		return false, a.mismatchError("cannot preview: apply has started or finished this plan on "+
 			"this store", advice.Say("`status %D`", dir))
 	}
-	a.broken = append([]uint64{}, p.Broken...) // not nil: edit must keep it
+	a.broken = append([]uint64{}, p.Broken...) // not nil: planChange must keep it
 	published, err := a.Resume(tx, &p.Record, o)
 	switch {
 	case err != nil:
@@ -187,27 +198,27 @@ func (a *planned) resume(o *Options) (done bool, err error) {
 	case published:
 		a.Result = p.Preview
 	default:
-		return a.Idle, a.unchanged()
+		return a.Idle, a.checkUnchanged()
 	}
 	return true, nil
 }
 
-// unchanged refuses to begin if this version cannot carry the plan out. It also refuses if the
+// checkUnchanged refuses to begin if this version cannot carry the plan out. It also refuses if the
 // store, or a region that the plan changes, differs from the report that the plan was made from.
-func (a *planned) unchanged() error {
-	if a.p.Outdated != "" {
-		return a.mismatch("an older version of tikv-repair made the plan: "+a.p.Outdated,
-			Instead(a.p))
+func (a *plannedPart) checkUnchanged() error {
+	if a.plan.Outdated != "" {
+		return a.mismatchError("an older version of tikv-repair made the plan: "+a.plan.Outdated,
+			Instead(a.plan))
 	}
 	if a.part.Heal && a.heal == nil { // an interrupted run, or apply
 		var err error
-		if a.heal, err = heal.All(a.Store, a.threads, a.p.Mend.Asked()); err != nil {
+		if a.heal, err = heal.All(a.Store, a.threads, a.plan.Mend.Asked()); err != nil {
 			return err
 		}
 		a.Problems = report.StoreProblems(a.Store)
 	}
 	for _, act := range a.part.Actions {
-		now, err := a.peerNow(act.RegionID)
+		now, err := a.peerFingerprint(act.RegionID)
 		if err != nil {
 			return err
 		}
@@ -216,7 +227,7 @@ func (a *planned) unchanged() error {
 			continue // the plan may replace an older tombstone, whatever it contains
 		}
 		if now != act.Old {
-			return a.mismatch(fmt.Sprintf("region %d has changed since the plan was made",
+			return a.mismatchError(fmt.Sprintf("region %d has changed since the plan was made",
 				act.RegionID), commit.PlanAgain(a.Store))
 		}
 	}
@@ -224,21 +235,21 @@ func (a *planned) unchanged() error {
 }
 
 // checkFingerprint refuses if the store differs from the report that the plan was made from.
-func (a *planned) checkFingerprint() error {
+func (a *plannedPart) checkFingerprint() error {
 	now, err := report.Fingerprint(a.Store)
 	if err != nil {
 		return err
 	}
 	if now != a.part.Fingerprint {
-		return a.mismatch("the store has changed since its report: TiKV was started on it, or "+
+		return a.mismatchError("the store has changed since its report: TiKV was started on it, or "+
 			"another repair was done", commit.PlanAgain(a.Store))
 	}
 	return nil
 }
 
-// peerNow returns the fingerprint of a region on this store. It is zero if the region has no
-// record.
-func (a *planned) peerNow(id uint64) (plan.Fingerprint, error) {
+// peerFingerprint returns the fingerprint of a region on this store. It is zero if the region has
+// no record.
+func (a *plannedPart) peerFingerprint(id uint64) (plan.Fingerprint, error) {
 	r, ok := a.Store.Region(id)
 	if !ok {
 		return plan.Fingerprint{}, nil
@@ -254,9 +265,9 @@ func (a *planned) peerNow(id uint64) (plan.Fingerprint, error) {
 	return report.PeerFingerprint(r, raw, first, last), err
 }
 
-// healed prepares the healing of damaged files. Their problems are solved by it: the plan says what
-// is lost.
-func (a *planned) healed() {
+// describeHealing copies the counts of the healing into the result. It moves the problems that the
+// healing solves to Result.Lost, so that they do not refuse the repair.
+func (a *plannedPart) describeHealing() {
 	if a.heal == nil {
 		return
 	}
@@ -274,9 +285,9 @@ func (a *planned) healed() {
 	a.Result.Restored, a.Result.DamagedSSTs = a.heal.Restored, a.heal.Paths()
 }
 
-// forget deletes the logs and apply states of regions of which the store has no record, so that
-// TiKV can create replicas of them.
-func (a *planned) forget() error {
+// deleteOrphanRaftRecords deletes the logs and apply states of regions of which the store has no
+// record, so that TiKV can create replicas of them.
+func (a *plannedPart) deleteOrphanRaftRecords() error {
 	remains, err := heal.FindRemains(a.Store)
 	if err != nil {
 		return err
@@ -292,7 +303,7 @@ func (a *planned) forget() error {
 		if err := commit.Forget(a.Store, r.Region, a.records, &a.batch); err != nil {
 			return err
 		}
-		if a.p.Mend != nil {
+		if a.plan.Mend != nil {
 			a.Result.Lines = append(a.Result.Lines, Line{Region: r.Region, Replaced: true,
 				Action: "delete its raft records, so that TiKV can create a replica again",
 				Before: "no replica", After: "not on this store"})
@@ -303,7 +314,7 @@ func (a *planned) forget() error {
 
 // dropWithoutValue deletes the write records whose values were in lost log entries, or are missing
 // among adopted rows. It ends the transactions of which a region has taken a part from others.
-func (a *planned) dropWithoutValue() (err error) {
+func (a *plannedPart) dropWithoutValue() (err error) {
 	h := &heal.Healing{Store: a.Store}
 	all := slices.ContainsFunc(a.part.Actions, func(act plan.Action) bool {
 		return act.Join != nil || act.Apply != nil && act.Apply.Holes
@@ -326,12 +337,13 @@ func (a *planned) dropWithoutValue() (err error) {
 	return err
 }
 
-// edit plans the changes of single regions. Log entries are applied on top of the store's view.
-func (a *planned) edit(ctx context.Context, o *Options) error {
+// planChange turns the actions of the store's part and the healing into a.Change. It applies log
+// entries to the store's view. readRewind adds the change of the SSTs later.
+func (a *plannedPart) planChange(ctx context.Context, o *Options) error {
 	a.Problems = slices.DeleteFunc(slices.Clone(a.Problems),
 		func(p problem.Problem) bool { return plan.Solve(a.part.Actions, p) })
-	a.healed()
-	if err := a.forget(); err != nil {
+	a.describeHealing()
+	if err := a.deleteOrphanRaftRecords(); err != nil {
 		return err
 	}
 	broken, err := commit.WontStart(a.Store)
@@ -346,7 +358,7 @@ func (a *planned) edit(ctx context.Context, o *Options) error {
 		a.broken = slices.DeleteFunc(broken, func(id uint64) bool { return changed[id] })
 	}
 	for _, act := range a.part.Actions {
-		line, err := a.act(ctx, &act)
+		line, err := a.planAction(ctx, &act)
 		if err != nil {
 			return err
 		}
@@ -355,7 +367,7 @@ func (a *planned) edit(ctx context.Context, o *Options) error {
 	if err := a.dropWithoutValue(); err != nil {
 		return err
 	}
-	if a.p.Mend != nil {
+	if a.plan.Mend != nil {
 		if err := a.finishMend(); err != nil {
 			return err
 		}

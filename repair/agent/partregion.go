@@ -25,9 +25,9 @@ import (
 // it can, because they slow down every read of the range.
 const maxPointDeletes = 100_000
 
-// act plans one action of the plan. The changes go into the overlay of the data, the new records of
-// the raft column family and the raft batch.
-func (a *planned) act(ctx context.Context, act *plan.Action) (*Line, error) {
+// planAction plans one action of the plan. The changes go into the overlay of the data, the new
+// records of the raft column family and the raft batch.
+func (a *plannedPart) planAction(ctx context.Context, act *plan.Action) (*Line, error) {
 	r, found := a.Store.Region(act.RegionID)
 	line := &Line{Region: act.RegionID, Kind: act.Kind, Reason: act.Reason,
 		Before: "not on this store", After: replay.PeersText(act.New.Region)}
@@ -37,11 +37,11 @@ func (a *planned) act(ctx context.Context, act *plan.Action) (*Line, error) {
 	switch act.Kind {
 	case plan.ActionTombstone, plan.ActionRewrite, plan.ActionCreate:
 	default:
-		return nil, a.mismatch(fmt.Sprintf("region %d: this version has no action %q",
+		return nil, a.mismatchError(fmt.Sprintf("region %d: this version has no action %q",
 			act.RegionID, act.Kind), advice.Say("use the version that made the plan"))
 	}
 	if act.Kind == plan.ActionRewrite && !found {
-		return nil, a.mismatch(fmt.Sprintf("region %d is not on this store", act.RegionID),
+		return nil, a.mismatchError(fmt.Sprintf("region %d is not on this store", act.RegionID),
 			advice.Say("make the plan again from fresh reports"))
 	}
 	if act.Kind == plan.ActionCreate {
@@ -54,7 +54,7 @@ func (a *planned) act(ctx context.Context, act *plan.Action) (*Line, error) {
 		}
 	}
 	if act.Join != nil {
-		joined, err := rows.Join(a.Store, act.Join, cmp.Or(a.p.ToTS, mvcc.MaxTS))
+		joined, err := rows.Join(a.Store, act.Join, cmp.Or(a.plan.ToTS, mvcc.MaxTS))
 		if err != nil {
 			return nil, err
 		}
@@ -65,7 +65,7 @@ func (a *planned) act(ctx context.Context, act *plan.Action) (*Line, error) {
 	if act.Kind == plan.ActionTombstone {
 		// The entries above are applied even if the peer is destroyed: after a merge, the data of
 		// the source belong to the target.
-		return line, a.tombstone(act, r, line)
+		return line, a.writeTombstone(act, r, line)
 	}
 	if act.DeleteData {
 		n := act.New.Region
@@ -86,10 +86,10 @@ func (a *planned) act(ctx context.Context, act *plan.Action) (*Line, error) {
 	if n := len(act.Commits); n > 0 {
 		line.After += "; " + text.Plural(n, "key", "keys") + " of finished transactions committed"
 	}
-	if err := a.rewrite(act, r); err != nil {
+	if err := a.writeRegionRecords(act, r); err != nil {
 		return nil, err
 	}
-	if err := a.raft(act); err != nil {
+	if err := a.writeRaftState(act); err != nil {
 		return nil, err
 	}
 	if err := a.describeUnapplied(act, r, line); err != nil {
@@ -103,28 +103,29 @@ func (a *planned) act(ctx context.Context, act *plan.Action) (*Line, error) {
 	return line, nil
 }
 
-func (a *planned) put(key, value []byte) {
+// put adds a new record of the raft column family to the change.
+func (a *plannedPart) put(key, value []byte) {
 	a.records.Add(ikey.Key{User: key, Kind: ikey.KindPut}, value)
 }
 
-// corrupt returns the error for a region record that cannot be changed.
-func (a *planned) corrupt(op string, region uint64, err error) error {
+// corruptError returns the error for a region record that cannot be changed.
+func (a *plannedPart) corruptError(op string, region uint64, err error) error {
 	return &base.Error{Class: base.ErrCorrupt, Op: op, Path: a.Store.Layout.KVDir, CF: scan.CFRaft,
-		Region: region, Err: err, Advice: a.look(region)}
+		Region: region, Err: err, Advice: a.regionAdvice(region)}
 }
 
-// look returns the next step after an error in the records of a region.
-func (a *planned) look(region uint64) advice.Text {
+// regionAdvice returns the next step after an error in the records of a region.
+func (a *plannedPart) regionAdvice(region uint64) advice.Text {
 	return advice.Say("`region --region %d %D`; then plan again with --tombstone %d@%d if other "+
 		"replicas are sound", region, a.dir(), region, a.Store.Ident.StoreID)
 }
 
-// tombstone marks a peer as destroyed. At the next start, TiKV deletes the data of the peer,
+// writeTombstone marks a peer as destroyed. At the next start, TiKV deletes the data of the peer,
 // because no region covers them any more. The backup keeps the SSTs that hold these data.
-func (a *planned) tombstone(act *plan.Action, r scan.Region, line *Line) error {
+func (a *plannedPart) writeTombstone(act *plan.Action, r scan.Region, line *Line) error {
 	next, err := r.State.Rewrite(raftstate.Tombstone, act.New.Region, false)
 	if err != nil {
-		return a.corrupt("write a tombstone", act.RegionID, err)
+		return a.corruptError("write a tombstone", act.RegionID, err)
 	}
 	a.put(raftstate.RegionStateKey(act.RegionID), next.Raw)
 	if err := commit.Forget(a.Store, act.RegionID, a.records, &a.batch); err != nil {
@@ -139,13 +140,13 @@ func (a *planned) tombstone(act *plan.Action, r scan.Region, line *Line) error {
 }
 
 // applyEntries applies the log entries of an action to the overlay of the data.
-func (a *planned) applyEntries(act *plan.Action, r scan.Region, line *Line) error {
+func (a *plannedPart) applyEntries(act *plan.Action, r scan.Region, line *Line) error {
 	t, reason, err := replay.ApplyPlanned(a.Store, r, act.Apply)
 	if err != nil {
 		return err
 	}
 	if reason != "" {
-		e := commit.Mismatch(a.Store, a.p, reason, Instead(a.p))
+		e := commit.Mismatch(a.Store, a.plan, reason, Instead(a.plan))
 		e.Region = r.ID
 		return e
 	}
@@ -160,7 +161,7 @@ func bounds(r raftstate.Region) (lower, upper []byte) {
 
 // deleteRange deletes all records of a region's range in the data column families, and returns
 // their number.
-func (a *planned) deleteRange(want raftstate.Region) (int64, error) {
+func (a *plannedPart) deleteRange(want raftstate.Region) (int64, error) {
 	lower, upper := bounds(want)
 	total := int64(0)
 	for _, name := range []string{scan.CFDefault, scan.CFLock, scan.CFWrite} {
@@ -198,10 +199,10 @@ func (a *planned) deleteRange(want raftstate.Region) (int64, error) {
 	return total, nil
 }
 
-// rewrite writes the region state and the apply state of a kept or new peer.
-func (a *planned) rewrite(act *plan.Action, r scan.Region) error {
+// writeRegionRecords writes the region state and the apply state of a kept or new peer.
+func (a *plannedPart) writeRegionRecords(act *plan.Action, r scan.Region) error {
 	n := act.New
-	corrupt := func(op string, err error) error { return a.corrupt(op, act.RegionID, err) }
+	corrupt := func(op string, err error) error { return a.corruptError(op, act.RegionID, err) }
 	next, err := r.State.Rewrite(n.State, n.Region, n.State == raftstate.Merging)
 	if err != nil {
 		return corrupt("rewrite the region state", err)
@@ -241,8 +242,9 @@ func (a *planned) rewrite(act *plan.Action, r scan.Region) error {
 	return nil
 }
 
-// raft writes the raft state of a kept or new peer, and deletes its log if the plan says so.
-func (a *planned) raft(act *plan.Action) error {
+// writeRaftState writes the raft state of a kept or new peer, and deletes its log if the plan says
+// so.
+func (a *plannedPart) writeRaftState(act *plan.Action) error {
 	id, n := act.RegionID, act.New
 	old := raftstate.RaftLocalState{}
 	if act.Kind == plan.ActionRewrite {
@@ -257,7 +259,7 @@ func (a *planned) raft(act *plan.Action) error {
 	next, err := old.With(raftstate.HardState{Term: n.Term, Vote: n.Vote, Commit: n.Commit}, n.Last)
 	if err != nil {
 		return &base.Error{Class: base.ErrCorrupt, Op: "rewrite the raft state",
-			Path: a.Store.Layout.RaftDir, Region: id, Err: err, Advice: a.look(id)}
+			Path: a.Store.Layout.RaftDir, Region: id, Err: err, Advice: a.regionAdvice(id)}
 	}
 	switch {
 	case act.Kind == plan.ActionCreate || act.Strategy == plan.DropUnapplied:
@@ -269,7 +271,7 @@ func (a *planned) raft(act *plan.Action) error {
 }
 
 // describeUnapplied notes what a rewind does with the unapplied entries of a region.
-func (a *planned) describeUnapplied(act *plan.Action, r scan.Region, line *Line) error {
+func (a *plannedPart) describeUnapplied(act *plan.Action, r scan.Region, line *Line) error {
 	if !a.part.Rewind || act.Kind != plan.ActionRewrite {
 		return nil
 	}

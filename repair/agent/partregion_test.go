@@ -71,9 +71,9 @@ func TestSourceTakesItsEntriesFromTheMerge(t *testing.T) {
 		New: plan.NewState{State: raftstate.Tombstone, Region: r.State.Region},
 		Apply: &plan.ApplyLog{From: from, To: from + 2, Term: 99,
 			Merge: &plan.MergeEntries{RegionID: 14, Index: 7777}}}
-	a := newPlanned(&opened{Store: s}, &plan.Plan{}, 1, 0)
+	a := newPlanned(&openedStore{Store: s}, &plan.Plan{}, 1, 0)
 	a.part = &plan.StorePlan{}
-	line, err := a.act(t.Context(), act)
+	line, err := a.planAction(t.Context(), act)
 	if err != nil || line.Applied == nil || line.Applied.Records != 2 {
 		t.Fatalf("%+v, %v", line, err)
 	}
@@ -84,7 +84,7 @@ func TestSourceTakesItsEntriesFromTheMerge(t *testing.T) {
 		}
 	}
 	act.Apply.Merge.Index--
-	if _, err := a.act(t.Context(), act); !errors.Is(err, base.ErrPlanMismatch) {
+	if _, err := a.planAction(t.Context(), act); !errors.Is(err, base.ErrPlanMismatch) {
 		t.Errorf("a merge that is not there: %v", err)
 	}
 }

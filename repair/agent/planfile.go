@@ -45,10 +45,11 @@ func ReadPlan(fs base.FS, path string) (*plan.Plan, error) {
 	return p, nil
 }
 
+// decodePlan decodes a plan file, or the plan inside the plan.json of a backup.
 func decodePlan(b []byte) (*plan.Plan, error) {
 	var inBackup plannedRecord
 	if json.Unmarshal(b, &inBackup) == nil && inBackup.Cluster != nil {
-		return inBackup.cluster()
+		return inBackup.decodeClusterPlan()
 	}
 	return plan.DecodePlan(b)
 }
@@ -91,5 +92,5 @@ func PlanOf(tx *edit.Tx) (*plan.Plan, error) {
 	if err := tx.Plan(&r); err != nil {
 		return nil, err
 	}
-	return r.cluster()
+	return r.decodeClusterPlan()
 }

@@ -46,14 +46,14 @@ type SentPlan = ask.Shared[PlanFile]
 // Send returns the argument of TakePlan for a sealed plan.
 func Send(p *plan.Plan) *SentPlan { return &SentPlan{Value: PlanFile{p}} }
 
-// TakePlan gives the store the plan. After Prepare, it is the same plan as the previews have
-// amended it.
+// TakePlan gives the store the plan. The driver may send the plan again after Prepare, when the
+// previews have amended it.
 var TakePlan = ask.New("store/take-plan", (*agent).takePlan)
 
 func (a *agent) takePlan(_ context.Context, sent *SentPlan) (ask.None, error) {
 	a.plan = sent.Value.Plan
 	if p := a.planned; p != nil {
-		p.p, p.part = a.plan, a.plan.Store(p.part.StoreID)
+		p.plan, p.part = a.plan, a.plan.Store(p.part.StoreID)
 		if p.Idle = p.part.Idle(); p.Idle {
 			p.Change = nil
 		}
@@ -63,10 +63,12 @@ func (a *agent) takePlan(_ context.Context, sent *SentPlan) (ask.None, error) {
 
 // Preparation is the argument of Prepare.
 type Preparation struct {
-	Force   map[string]bool // accepted problems
-	PDDirs  []string        // see Result.PDDirs
-	Dirs    []string        // see Result.RepairDirs
-	Elapsed time.Duration   // since the command began
+	Force map[string]bool // accepted problems
+	// PDDirs are the directories of PD whose region-meta the repair sets aside. Dirs are all
+	// directories in which it may make a backup. The result records both for undo.
+	PDDirs  []string
+	Dirs    []string
+	Elapsed time.Duration // since the command began
 	// Unasked: nobody waits for the preview, so a rewind may write SSTs while it reads.
 	Unasked bool
 	// OnePart: the run has no other store. This one takes its lost identity and region records
@@ -86,7 +88,7 @@ type Prepared struct {
 	// Begun: the store has the backup of this repair. Accepted are the problems in its record.
 	Begun    bool
 	Accepted []string
-	// StayFenced: see Options.
+	// StayFenced: the operator repairs the stores one by one, and release removes the fence.
 	StayFenced bool
 	// Work is the work on the store so far, and that which the change takes.
 	Work progress.Work
@@ -110,8 +112,8 @@ var Prepare = ask.New("store/prepare", (*agent).prepare).Checked(hasResult)
 
 func (a *agent) prepare(ctx context.Context, r Preparation) (*Prepared, error) {
 	if s := a.opened; r.OnePart {
-		if err := identifyBy(a.plan, s.Store); err != nil {
-			return nil, a.stopped(err)
+		if err := identifyByPlan(a.plan, s.Store); err != nil {
+			return nil, a.explainStop(err)
 		}
 		s.problems = report.StoreProblems(s.Store)
 	}
@@ -120,12 +122,12 @@ func (a *agent) prepare(ctx context.Context, r Preparation) (*Prepared, error) {
 	p.raftLost = a.job.RaftLost
 	p.Result.PDDirs, p.Result.RepairDirs = r.PDDirs, r.Dirs
 	a.planned = p
-	a.follow(a.at, p)
+	a.attachPart(a.at, p)
 	a.o.Say, a.o.Force = ask.SayOf(ctx), maps.Clone(r.Force)
 	a.o.started, a.o.began = a.job.Now, time.Now().Add(-r.Elapsed)
 	if a.o.Command == CommandApply {
 		if err := commit.Blocked(p.Store, a.plan); err != nil {
-			return nil, a.stopped(err)
+			return nil, a.explainStop(err)
 		}
 		p.hashes = verify.Compares(a.plan)
 	}
@@ -134,17 +136,18 @@ func (a *agent) prepare(ctx context.Context, r Preparation) (*Prepared, error) {
 	busy := a.plan.Busy()
 	a.o.StayFenced = a.o.Command == CommandApply && (busy > 1 || busy == 1 && r.OnePart && p.Idle)
 	if err == nil && !done {
-		err = p.edit(ctx, a.o)
+		err = p.planChange(ctx, a.o)
 	}
 	if err != nil {
-		return nil, a.stopped(err)
+		return nil, a.explainStop(err)
 	}
-	return a.prepared(), nil
+	return a.describeChange(), nil
 }
 
-// follow makes a store answer about its data as a part of a plan leaves them.
-func (w *writer) follow(at *ask.Local, p *planned) {
-	w.take(at, &p.Part)
+// attachPart makes a store answer the guard, package rewindlimits and MakePreview. The answers
+// describe the data as p leaves them.
+func (w *writer) attachPart(at *ask.Local, p *plannedPart) {
+	w.setPart(at, &p.Part)
 	rewindlimits.Attach(at, p.Store)
 	at.Attach(reader{w, p})
 }
@@ -153,7 +156,7 @@ func (w *writer) follow(at *ask.Local, p *planned) {
 // but none of agent or writer: collect must not write.
 type reader struct {
 	w *writer
-	p *planned
+	p *plannedPart
 }
 
 // MakePreview reads the rows that the plan rewinds, and completes the change.
@@ -164,19 +167,19 @@ func hasResult[A any](_ A, p *Prepared) bool { return p != nil && p.Result != ni
 func (v reader) preview(ctx context.Context, _ ask.None) (*Prepared, error) {
 	v.w.o.Say = ask.SayOf(ctx)
 	if err := v.p.complete(ctx, v.w.o); err != nil {
-		return nil, v.w.stopped(err)
+		return nil, v.w.explainStop(err)
 	}
-	return v.w.prepared(), nil
+	return v.w.describeChange(), nil
 }
 
 // complete reads the rows that the plan rewinds, and puts all problems into the result.
-func (a *planned) complete(ctx context.Context, o *Options) error {
+func (a *plannedPart) complete(ctx context.Context, o *Options) error {
 	if a.Change != nil {
-		if err := a.read(ctx, o); err != nil {
+		if err := a.readRewind(ctx, o); err != nil {
 			return err
 		}
-		if o.Command == CommandApply && a.part.Rewind && !a.p.Previewed {
-			a.loss()
+		if o.Command == CommandApply && a.part.Rewind && !a.plan.Previewed {
+			a.addLossProblems()
 		}
 	}
 	problem.Sort(a.Problems)

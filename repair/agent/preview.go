@@ -47,9 +47,9 @@ func (p *Preview) Takes() time.Duration {
 	return time.Duration(p.SecondsNeeded * float64(time.Second))
 }
 
-// read reads the rows that the plan rewinds, and completes the change. It sees the data after the
-// log entries of all regions were applied. Without a rewind, it reads nothing.
-func (a *planned) read(ctx context.Context, o *Options) (err error) {
+// readRewind reads the rows that the plan rewinds, and completes the change. It sees the data after
+// the log entries of all regions were applied. Without a rewind, it reads nothing.
+func (a *plannedPart) readRewind(ctx context.Context, o *Options) (err error) {
 	ro := rewrite.Options{T: mvcc.MaxTS, Threads: a.threads, Memory: a.memory, Now: o.Now}
 	c := a.Change
 	if a.heal != nil {
@@ -64,8 +64,8 @@ func (a *planned) read(ctx context.Context, o *Options) (err error) {
 		return err
 	}
 	ro.Values = !a.quick && len(a.Store.Unchecked()) > 0
-	ro.T, ro.Served = a.p.ToTS, served(a.p, a.Store)
-	general, err := a.general()
+	ro.T, ro.Served = a.plan.ToTS, servedSpans(a.plan, a.Store)
+	general, err := a.problemsBeforeReading()
 	if err != nil {
 		return err
 	}
@@ -86,7 +86,7 @@ func (a *planned) read(ctx context.Context, o *Options) (err error) {
 	if a.alone {
 		locks, err = c.SSTs.DecideLocks(c.Effect)
 	} else {
-		locks, err = c.SSTs.DecideLocksBy(c.Effect, a.p.Txns)
+		locks, err = c.SSTs.DecideLocksBy(c.Effect, a.plan.Txns)
 	}
 	if err != nil {
 		return err
@@ -101,12 +101,12 @@ func (a *planned) read(ctx context.Context, o *Options) (err error) {
 		a.Problems = append(a.Problems, &problem.RawData{Store: a.part.StoreID,
 			APIVersion: a.Store.Ident.APIVersion.String(), Keys: uint64(c.Effect.RawRemoved)})
 	}
-	return a.preview(ctx, o, ro)
+	return a.fillPreview(ctx, o, ro)
 }
 
 // refuseLostSSTs fails if a rewind that heals nothing would keep an SST that cannot be opened. It
 // may need no record of that file, but RocksDB would not open the result.
-func (a *planned) refuseLostSSTs(o *Options) error {
+func (a *plannedPart) refuseLostSSTs(o *Options) error {
 	if a.heal != nil {
 		return nil
 	}
@@ -121,14 +121,14 @@ func (a *planned) refuseLostSSTs(o *Options) error {
 }
 
 // readsValues tells whether the preview of a rewind reads the values of all rows at T.
-func (a *planned) readsValues() bool {
+func (a *plannedPart) readsValues() bool {
 	return !a.quick && plan.HasSpan(a.Store.Unchecked(), nil, nil)
 }
 
-// served returns the keys of which a store has the best replica after a plan with a rewind. Each
-// key of the cluster belongs to one store. The replicas that the plan does not rewrite are equal,
-// so the lowest store id decides.
-func served(p *plan.Plan, s *scan.Store) []plan.Span {
+// servedSpans returns the keys of which a store has the best replica after a plan with a rewind.
+// Each key of the cluster belongs to one store. The replicas that the plan does not rewrite are
+// equal, so the lowest store id decides.
+func servedSpans(p *plan.Plan, s *scan.Store) []plan.Span {
 	var spans []plan.Span
 	me, rewritten := s.Ident.StoreID, map[uint64]bool{}
 	for i := range p.Regions {
@@ -153,9 +153,9 @@ func served(p *plan.Plan, s *scan.Store) []plan.Span {
 	return plan.Union(spans)
 }
 
-// general returns the problems of a rewind that are known before any data is read.
-func (a *planned) general() (ps []problem.Problem, err error) {
-	if !a.p.KnowsSafePoint() && !a.p.Consistent { // else the plan has dealt with it
+// problemsBeforeReading returns the problems of a rewind that are known before any data is read.
+func (a *plannedPart) problemsBeforeReading() (ps []problem.Problem, err error) {
+	if !a.plan.KnowsSafePoint() && !a.plan.Consistent { // else the plan has dealt with it
 		ps = append(ps, &problem.UnknownSafePoint{})
 	}
 	raw, err := report.RawProblem(a.Store)
@@ -165,7 +165,9 @@ func (a *planned) general() (ps []problem.Problem, err error) {
 	return ps, err
 }
 
-func (a *planned) preview(ctx context.Context, o *Options, ro rewrite.Options) error {
+// fillPreview sets Result.Preview and Result.Rewind from the effect that readRewind has computed.
+// It adds estimates of the space and the time that the change takes.
+func (a *plannedPart) fillPreview(ctx context.Context, o *Options, ro rewrite.Options) error {
 	e, s, c := a.Change.Effect, a.Store, a.Change
 	newest, err := s.NewestCommit()
 	if err != nil {

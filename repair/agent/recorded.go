@@ -12,21 +12,28 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/guard"
 )
 
+// In a repair without ssh, the operator carries questions in plan files, and answers in reports.
+// This file translates between these files and the questions of package ask.
+//
 // A plan file has the questions of the driver beside those of the planner, and a store answers them
 // after it has prepared its part of that plan. In the files, the argument is a field of the
 // question, and the answer is the field with the name of the kind.
 
-// form is how a question stands in a plan file.
-type form struct {
+// questionForm says how a question of package ask is written in a plan file.
+type questionForm struct {
+	// name is that of the ask.Question, and kind that of the plan.Question.
 	name, kind string
-	path       []string // of its argument
-	reason     string
+	// path has the nested JSON fields that lead to the argument; nil: there is no argument.
+	path []string
+	// reason tells the operator why the plan asks.
+	reason string
 }
 
 const forGuard = "the replicas that stay must have the rows of those that the plan deletes"
 
-// releasedForms are those that releases have written and read. No new question needs one.
-var releasedForms = []form{
+// releasedForms are the forms that released versions write and read, so they must not change. All
+// other questions use newForm.
+var releasedForms = []questionForm{
 	{guard.Digests.Name(), plan.AskDigests, []string{"query"}, forGuard},
 	{guard.Rows.Name(), plan.AskVersions, []string{"query"}, forGuard},
 	{rewindlimits.TakeSurvey.Name(), plan.AskHistory, []string{"history", "survey"},
@@ -36,23 +43,27 @@ var releasedForms = []form{
 	{MakePreview.Name(), plan.AskPreview, nil, "the rewind deletes rows"},
 }
 
-func newForm(name string) form {
-	return form{name, name, []string{"argument"}, "the answer can change the plan"}
+func newForm(name string) questionForm {
+	return questionForm{name, name, []string{"argument"}, "the answer can change the plan"}
 }
 
-// Poser turns questions into those of a plan.
+// Poser turns the questions of the driver into questions of a plan file.
 type Poser struct {
 	Plan *plan.Plan
 
-	shared plan.Fingerprint // see rewindInput
-	strays *plan.Question   // the guard's question for all stores, once it is known
+	// shared is the rewindInput of Plan. The first call of Pose computes it.
+	shared plan.Fingerprint
+	// strays is the guard's question about rows outside of live replicas. All stores get the same
+	// question, so Pose builds it once.
+	strays *plan.Question
 }
 
 // Pose returns a question for a store. Its id covers all of the plan that the answer depends on, so
 // that no answer counts for another plan. It has no stores yet.
 func (p *Poser) Pose(store uint64, name string, arg any) (q plan.Question, err error) {
 	f := newForm(name)
-	if i := slices.IndexFunc(releasedForms, func(f form) bool { return f.name == name }); i >= 0 {
+	if i := slices.IndexFunc(releasedForms,
+		func(f questionForm) bool { return f.name == name }); i >= 0 {
 		f = releasedForms[i]
 	}
 	nested := func(path []string) any {

@@ -23,10 +23,11 @@ import (
 var Report = ask.NewOutput("store/report", (*agent).report)
 
 func (a *agent) report(ctx context.Context, o report.Options, out io.Writer) (ask.None, error) {
-	return ask.None{}, a.stopped(a.unreadable(a.opened.report(ctx, out, o)))
+	return ask.None{}, a.explainStop(a.explainUnreadable(a.opened.report(ctx, out, o)))
 }
 
-func (s *opened) report(ctx context.Context, out io.Writer, o report.Options) (err error) {
+// report calls report.Collect, and tells it which damage the healing has found.
+func (s *openedStore) report(ctx context.Context, out io.Writer, o report.Options) (err error) {
 	o.Harm = nil
 	if s.heal != nil {
 		o.Harm = s.heal.Harms
@@ -89,7 +90,9 @@ func Collect(ctx context.Context, out io.Writer, so scan.Options, o CollectOptio
 	if o.Healed == nil || o.Healed(s.Ident.StoreID) {
 		err = s.salvage(o.Threads, how, nil)
 	}
-	after := sync.OnceValues(func() (*ask.Local, error) { return afterPart(ctx, s, o, so.Memory) })
+	after := sync.OnceValues(func() (*ask.Local, error) {
+		return applyPartToView(ctx, s, o, so.Memory)
+	})
 	o.AfterPlan = func(q plan.Question) (json.RawMessage, error) {
 		at, err := after()
 		if err != nil {
@@ -100,7 +103,7 @@ func Collect(ctx context.Context, out io.Writer, so scan.Options, o CollectOptio
 	if err == nil {
 		err = s.report(ctx, out, o.Options)
 	}
-	if err == nil && s.met() {
+	if err == nil && s.hasMetDamage() {
 		err = ErrDamageMet
 	}
 	if s.heal != nil && err == nil {
@@ -160,17 +163,18 @@ func reportUnidentified(out io.Writer, s *scan.Store, o report.Options) (err err
 	return base.IO("write", "the report", err)
 }
 
-// afterPart returns a store that answers about its data as its part of a plan leaves them. Only its
-// view changes, and it answers no question that writes.
-func afterPart(ctx context.Context, s *opened, o CollectOptions, memory int64) (*ask.Local, error) {
+// applyPartToView plans the store's part of o.Plan in its view, and changes no file. The returned
+// store answers about the changed data, and answers no question that writes.
+func applyPartToView(ctx context.Context, s *openedStore, o CollectOptions,
+	memory int64) (*ask.Local, error) {
 	s.problems = report.StoreProblems(s.Store)
 	p := newPlanned(s, o.Plan, o.Threads, memory)
 	if p.part = o.Plan.Store(s.Ident.StoreID); p.part == nil {
-		return nil, p.mismatch("the plan has no part for this store",
+		return nil, p.mismatchError("the plan has no part for this store",
 			advice.Say("make the plan again"))
 	}
 	at := ask.NewLocal(p.dir())
 	w := &writer{fs: s.FS, dir: at.Dir(), o: &Options{Command: "collect", DryRun: true, Now: o.Now}}
-	w.follow(at, p)
-	return at, p.edit(ctx, w.o)
+	w.attachPart(at, p)
+	return at, p.planChange(ctx, w.o)
 }

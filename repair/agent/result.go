@@ -194,7 +194,8 @@ type RegionLine struct {
 	NewEpoch       string `json:"new_epoch"`
 }
 
-func (r *Result) wrote(d *rewrite.Draft) {
+// addWriteCounts copies the numbers of written files and bytes from d.
+func (r *Result) addWriteCounts(d *rewrite.Draft) {
 	r.Written = d.BytesWritten
 	if w := r.Rewind; w != nil {
 		w.FilesRewritten, w.FilesDropped, w.FilesKept = d.Rewritten, d.Dropped, d.Kept
@@ -203,8 +204,9 @@ func (r *Result) wrote(d *rewrite.Draft) {
 	}
 }
 
-// finished copies what the result and its rewind have in common.
-func (r *Result) finished(verifying time.Duration) {
+// syncRewind makes the fields equal that the result and its Rewind both have, and adds the time of
+// the verification. It runs when the result is complete.
+func (r *Result) syncRewind(verifying time.Duration) {
 	if w := r.Rewind; w != nil {
 		w.RepairID, w.PlanID, w.State, w.Backup = r.RepairID, r.RepairID, r.State, r.Backup
 		w.Seconds, w.Problems = r.Seconds, r.Problems

@@ -16,8 +16,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// unplanned is the record of a reset or a mend of a release that kept no plan for these commands.
-type unplanned struct {
+// unplannedRecord is the record of a reset or a mend of a release that kept no plan for these
+// commands.
+type unplannedRecord struct {
 	Preview json.RawMessage `json:"preview"` // of reset; it has the numbers of the result
 	Args    struct {
 		Keys []string `json:"keys"`
@@ -26,15 +27,16 @@ type unplanned struct {
 	Gaps  []plan.KeptReplica `json:"gaps"`
 }
 
-// mendedFiles tells whether a repair is a mend, and not the edit of single keys.
-func mendedFiles(tx *edit.Tx) bool {
-	var u unplanned
+// isMendOfFiles tells whether a repair is a mend, and not the edit of single keys.
+func isMendOfFiles(tx *edit.Tx) bool {
+	var u unplannedRecord
 	return tx.J.Command == CommandMend && tx.Plan(&u) == nil &&
 		(len(u.Args.Keys) == 0 || slices.Contains(u.Args.Keys, "all"))
 }
 
-// finishUnplanned finishes such a repair. If it has published nothing, its files are deleted, and
-// this run plans anew.
+// finishUnplanned finishes an interrupted reset or mend whose backup has an unplannedRecord. If
+// that repair has published nothing, its files are deleted, and this run plans anew. Only a
+// finished mend returns an Earlier.
 func (a *agent) finishUnplanned(ctx context.Context, job Rerun, so scan.Options, tx *edit.Tx,
 	r *commit.Record) (*Earlier, error) {
 	dir := a.dir
@@ -65,7 +67,8 @@ func (a *agent) finishUnplanned(ctx context.Context, job Rerun, so scan.Options,
 	return &Earlier{Finished: res}, nil
 }
 
-// publishUnplanned completes res. It returns nil if it has taken the repair back.
+// publishUnplanned publishes and verifies the staged files of tx, and completes res. If the files
+// were incomplete, it undoes and discards the repair, and returns nil.
 func (a *agent) publishUnplanned(ctx context.Context, so scan.Options, tx *edit.Tx,
 	r *commit.Record, res *Result) (*Result, error) {
 	how := ReadStrict
@@ -91,7 +94,7 @@ func (a *agent) publishUnplanned(ctx context.Context, so scan.Options, tx *edit.
 	if err := verifyUnplanned(ctx, s.Store, tx, r, a.job.Threads); err != nil {
 		return nil, err
 	}
-	var u unplanned
+	var u unplannedRecord
 	if err = tx.Plan(&u); err == nil && r.T != 0 {
 		res.Rewind = &Rewind{}
 		err = json.Unmarshal(u.Preview, res.Rewind)
@@ -102,10 +105,12 @@ func (a *agent) publishUnplanned(ctx context.Context, so scan.Options, tx *edit.
 	if err != nil {
 		return nil, err
 	}
-	res.finished(0)
+	res.syncRewind(0)
 	return res, tx.Finish(res)
 }
 
+// verifyUnplanned verifies the published store. It ignores the regions that TiKV would not have
+// started before the repair, either.
 func verifyUnplanned(ctx context.Context, s *scan.Store, tx *edit.Tx, r *commit.Record,
 	threads int) error {
 	if err := commit.VerifyPublished(s, tx, nil); err != nil {

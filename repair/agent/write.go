@@ -25,7 +25,7 @@ import (
 type Part struct {
 	Store    *scan.Store
 	Problems []problem.Problem
-	// Result is the preview. Run makes it the result.
+	// Result is the preview. Commit makes it the result.
 	Result *Result
 	// Change is nil if there is nothing to write: the store needs no change, or has it already.
 	Change *commit.Change
@@ -39,16 +39,20 @@ type Part struct {
 	// Verify returns why the published store is not as planned; "" if it is.
 	Verify func(ctx context.Context) (string, error)
 
-	erased map[uint64]guard.Erased // see guard.Local
-	// work is Prepared.Work. workAfter is the part of it that follows Commit.
+	// erased tells the guard which rows planAction has already deleted from the view, by region.
+	erased map[uint64]guard.Erased
+	// work is the forecast that expectChange makes for Prepared.Work. workAfter is the share that
+	// follows Commit; expectPreview sets it.
 	work      progress.Work
 	workAfter int64
 }
 
-// writer carries out a Part.
+// writer carries out a Part. It answers the questions of this file: the checks, then Fence, Commit
+// and Release.
 type writer struct {
-	fs   base.FS
-	dir  string
+	fs  base.FS
+	dir string
+	// o are the options of the running command. agent.begin replaces them for each job.
 	o    *Options
 	part *Part // nil until the change is planned
 }
@@ -66,21 +70,21 @@ func Begin(at *ask.Local, part *Part, o *Options) Planning {
 	}
 	w := &writer{fs: part.Store.FS, dir: at.Dir(), o: o}
 	at.Attach(w)
-	w.take(at, part)
+	w.setPart(at, part)
 	return Planning{w}
 }
 
 // Stopped adds the state of the store and the next step to an error.
-func (p Planning) Stopped(err error) error { return p.w.stopped(err) }
+func (p Planning) Stopped(err error) error { return p.w.explainStop(err) }
 
 // Prepared describes the change, when it is planned.
-func (p Planning) Prepared() *Prepared { return p.w.prepared() }
+func (p Planning) Prepared() *Prepared { return p.w.describeChange() }
 
-// take sets the part, and shows its result to the guard.
-func (w *writer) take(at *ask.Local, part *Part) {
+// setPart sets the part, and shows its result to the guard.
+func (w *writer) setPart(at *ask.Local, part *Part) {
 	w.part = part
 	g := Guarded(part.Store, w.o.Now)
-	g.Erased, g.Failed = part.erased, w.stopped
+	g.Erased, g.Failed = part.erased, w.explainStop
 	at.Attach(g)
 }
 
@@ -96,8 +100,9 @@ func Guarded(s *scan.Store, now time.Time) guard.Local {
 	return guard.Local{Store: s, Now: now, Schema: schema}
 }
 
-// stopped adds the state of the store and the next step to an error, and notes it in the journal.
-func (w *writer) stopped(err error) error {
+// explainStop adds the state of the store and the next step to an error, and notes it in the
+// journal.
+func (w *writer) explainStop(err error) error {
 	var tx *edit.Tx
 	if w.part != nil {
 		tx = w.part.Tx
@@ -106,7 +111,7 @@ func (w *writer) stopped(err error) error {
 	return commit.Stopped(w.fs, w.dir, w.o.Command, tx != nil && tx.J.State != edit.Done, err)
 }
 
-func (w *writer) prepared() *Prepared {
+func (w *writer) describeChange() *Prepared {
 	part := w.part
 	return &Prepared{Result: part.Result, Preview: part.Result.Preview,
 		Problems: problem.Describe(part.Problems), Changes: part.Change != nil,
@@ -129,9 +134,9 @@ func (w *writer) measure(ctx context.Context, _ ask.None) (*Result, error) {
 	if c := w.part.Change; c != nil {
 		d, err := c.Write(ctx, rewrite.CountingSink{})
 		if err != nil {
-			return nil, w.stopped(err)
+			return nil, w.explainStop(err)
 		}
-		w.part.Result.wrote(d)
+		w.part.Result.addWriteCounts(d)
 	}
 	return w.part.Result, nil
 }
@@ -145,7 +150,7 @@ func (w *writer) checkSpace(ctx context.Context, _ ask.None) (_ ask.None, err er
 	} else if w.part.Tx == nil {
 		err = commit.CheckIdleSpace(w.part.Store)
 	}
-	return ask.None{}, w.stopped(err)
+	return ask.None{}, w.explainStop(err)
 }
 
 // Consent is the argument of Fence.
@@ -161,7 +166,7 @@ var Fence = ask.New("store/fence", (*writer).fence)
 func (w *writer) fence(ctx context.Context, c Consent) (ask.None, error) {
 	r := w.part.Result
 	r.Problems = problem.Merge(r.Problems, c.Guarded)
-	return ask.None{}, w.stopped(w.part.fence(w.o, c.Force, ask.SayOf(ctx)))
+	return ask.None{}, w.explainStop(w.part.fence(w.o, c.Force, ask.SayOf(ctx)))
 }
 
 // Commit writes and verifies the change, and records its result. The store stays fenced.
@@ -181,7 +186,7 @@ func (w *writer) commit(ctx context.Context, _ ask.None) (_ *Result, err error) 
 	default:
 		err = part.verify(ctx, w.o, d)
 	}
-	return part.Result, w.stopped(err)
+	return part.Result, w.explainStop(err)
 }
 
 // RecordExamination writes into the journal why the examination of all repaired stores has failed;
@@ -189,14 +194,14 @@ func (w *writer) commit(ctx context.Context, _ ask.None) (_ *Result, err error) 
 var RecordExamination = ask.New("store/record-examination", (*writer).recordExamination)
 
 func (w *writer) recordExamination(_ context.Context, failure string) (ask.None, error) {
-	return ask.None{}, w.stopped(w.part.Tx.Reject(failure))
+	return ask.None{}, w.explainStop(w.part.Tx.Reject(failure))
 }
 
 // Release lets TiKV start again.
 var Release = ask.New("store/release", (*writer).release)
 
 func (w *writer) release(context.Context, ask.None) (ask.None, error) {
-	return ask.None{}, w.stopped(w.part.Tx.RemoveFence())
+	return ask.None{}, w.explainStop(w.part.Tx.RemoveFence())
 }
 
 func (p *Part) dir() string { return p.Store.Layout.Dir }
@@ -225,7 +230,8 @@ func (p *Part) fence(o *Options, force map[string]bool, say func(string, ...any)
 	return err
 }
 
-// finishIdle records the result of a store that has not changed. Each start of TiKV writes CURRENT.
+// finishIdle records the result of a store that has not changed. The journal remembers CURRENT, so
+// that undo notices a start of TiKV: each start writes that file.
 func (p *Part) finishIdle(o *Options) error {
 	r := p.Result
 	r.State, r.Fenced, r.Backup = commit.StateUnchanged, o.StayFenced, p.Tx.Backup()
@@ -239,7 +245,7 @@ func (p *Part) verify(ctx context.Context, o *Options, d *rewrite.Draft) error {
 	defer progress.Begin(p.Store.FS, "verifying").End()
 	began := time.Now()
 	p.Store.Strict() // mend opens damaged stores
-	if err := commit.VerifyPublished(p.Store, p.Tx, p.raft()); err != nil {
+	if err := commit.VerifyPublished(p.Store, p.Tx, p.raftEdit()); err != nil {
 		return err
 	}
 	why, err := p.Verify(ctx)
@@ -256,19 +262,19 @@ func (p *Part) verify(ctx context.Context, o *Options, d *rewrite.Draft) error {
 		return err
 	}
 	if d != nil {
-		r.wrote(d)
+		r.addWriteCounts(d)
 	}
 	r.State, r.Fenced = commit.StateDone, o.StayFenced
 	r.Backup, r.Saved = p.Tx.Backup(), len(p.Tx.J.Saved)
 	r.Started, r.Ended = commit.ToSecond(p.Tx.J.Started),
 		o.started.Add(time.Since(o.began)).UTC().Format(time.RFC3339)
 	r.Seconds = time.Since(o.began).Seconds()
-	r.finished(time.Since(began))
+	r.syncRewind(time.Since(began))
 	return p.Tx.FinishFenced(r)
 }
 
-// raft returns the edit of the raft store; nil after a resume that only had to publish.
-func (p *Part) raft() raftlog.Edit {
+// raftEdit returns the edit of the raft store; nil after a resume that only had to publish.
+func (p *Part) raftEdit() raftlog.Edit {
 	if p.Change == nil {
 		return nil
 	}
