@@ -36,7 +36,8 @@ type DirStatus struct {
 	// Err says why StatusAll could not read the directory.
 	Err error `json:"-"`
 
-	recorded bool // the operator has not named it, but a repair has
+	// recorded is true if the operator has not named the directory, but Survey has added it.
+	recorded bool
 }
 
 // Locate implements ask.Located.
@@ -46,7 +47,7 @@ func (s *DirStatus) Locate(h ask.Host) {
 	}
 }
 
-// choice is the argument of askChoose. See Options.
+// choice is the argument of askChoose. RepairID and Plan choose the repair, as in Options.
 type choice struct {
 	Discard  bool // else undo
 	RepairID string
@@ -115,7 +116,7 @@ func UndoAll(ctx context.Context, dirs []ask.Store, o Options) ([]*Backup, error
 	if err := g.findOthers(ctx); err != nil {
 		return nil, err
 	}
-	if err := g.mayWait(); err != nil {
+	if err := g.checkAllCanBeFenced(); err != nil {
 		return nil, err
 	}
 	if o.Until == UndoCheck {
@@ -124,7 +125,7 @@ func UndoAll(ctx context.Context, dirs []ask.Store, o Options) ([]*Backup, error
 	if err := g.confirm(); err != nil {
 		return nil, err
 	}
-	stayFenced := g.waits()
+	stayFenced := g.hasOthersToUndo()
 	err := g.each(ctx, func(ctx context.Context, d *groupDir) error {
 		return askFence.Do(ctx, d, ask.None{})
 	})
@@ -137,15 +138,15 @@ func UndoAll(ctx context.Context, dirs []ask.Store, o Options) ([]*Backup, error
 		})
 	}
 	if err == nil && o.Until == "" {
-		err = g.otherPDs(ctx)
+		err = g.runInRecordedPDs(ctx)
 	}
 	if err == nil && o.Until == "" {
 		err = g.each(ctx, func(ctx context.Context, d *groupDir) error {
-			return d.keep(askRelease.Of(ctx, d, stayFenced))
+			return d.setBackup(askRelease.Of(ctx, d, stayFenced))
 		})
 	}
 	if err != nil {
-		return nil, g.stopped(err)
+		return nil, g.explainStop(err)
 	}
 	return g.results(), nil
 }
@@ -161,14 +162,14 @@ func DiscardAll(ctx context.Context, dirs []ask.Store, o Options) ([]*Backup, er
 	if err := g.confirm(); err != nil {
 		return nil, err
 	}
-	err := g.otherPDs(ctx) // first: only the backups of the stores name them
+	err := g.runInRecordedPDs(ctx) // first: only the backups of the stores name them
 	if err == nil {
 		err = g.each(ctx, func(ctx context.Context, d *groupDir) error {
-			return d.keep(askDiscard.Of(ctx, d, ask.None{}))
+			return d.setBackup(askDiscard.Of(ctx, d, ask.None{}))
 		})
 	}
 	if err != nil {
-		return nil, g.stopped(err)
+		return nil, g.explainStop(err)
 	}
 	return g.results(), nil
 }
@@ -177,28 +178,34 @@ func DiscardAll(ctx context.Context, dirs []ask.Store, o Options) ([]*Backup, er
 type group struct {
 	o       Options
 	discard bool
-	dirs    []*groupDir
-	id      string // of the repair; "" until it is known
-	// others are the stores of the repair that were not given. missing are those that were not
-	// reached, either.
+	// dirs are the directories that the operator has given.
+	dirs []*groupDir
+	id   string // of the repair; "" until it is known
+	// others are the stores of the repair that were not given, but that findOthers has reached.
+	// missing are the ids of the stores that it has not reached. Only an undo sets them.
 	others  []*groupDir
 	missing []uint64
-	// discarded is a store that the repair has not changed, and that has lost its backup.
+	// discarded is the directory of a store that the repair has not changed, and that has lost its
+	// backup. Such a store cannot be fenced. identify sets it.
 	discarded string
 }
 
+// groupDir is one directory of a group. request is the argument of its askChoose, and Chosen the
+// answer.
 type groupDir struct {
 	ask.Store
 	Chosen
 	request choice
-	// cache: this is PD, of which the repair has only moved region-meta. PD works without it, so
-	// that a failure here stops nothing.
-	cache bool
-	other bool     // it is one of group.others
-	notes []string // of otherPDs
+	// onlyPDCache is true for a directory of PD in which the repair has only moved region-meta. PD
+	// works without it, so a failure here stops nothing. agreeOnRepair sets the field.
+	onlyPDCache bool
+	other       bool // it is one of group.others
+	// notes tell the operator the outcome of runInRecordedPDs.
+	notes []string
 }
 
-func (d *groupDir) keep(b *Backup, err error) error {
+// setBackup stores the answer of a step, unless the step has failed. It returns err.
+func (d *groupDir) setBackup(b *Backup, err error) error {
 	if err == nil {
 		d.Backup = b
 	}
@@ -225,7 +232,8 @@ func (g *group) command() string {
 	return "undo"
 }
 
-// close has no error to report: a far end that loses its link frees the lock itself.
+// close unlocks all directories. It ignores errors: a host that loses its link frees the lock
+// itself.
 func (g *group) close() {
 	for _, d := range slices.Concat(g.dirs, g.others) {
 		_ = askUnlock.Do(context.Background(), d, ask.None{})
@@ -240,11 +248,11 @@ func (g *group) each(ctx context.Context, step func(context.Context, *groupDir) 
 			return nil
 		}
 		err := step(ctx, d)
-		if err == nil || !d.cache || remote.Unreachable(err) || base.IsInterrupted(err) {
+		if err == nil || !d.onlyPDCache || remote.Unreachable(err) || base.IsInterrupted(err) {
 			return err
 		}
 		d.Backup = &Backup{RepairID: g.id, PlanID: g.id, Unchanged: true,
-			Notes: []string{metaStays(g.discard, d.Dir(), err)}}
+			Notes: []string{metaFailureNote(g.discard, d.Dir(), err)}}
 		return nil
 	}
 	if err := ask.Each(ctx, g.others, ask.InTurn, one); err != nil {
@@ -266,7 +274,7 @@ func (g *group) choose(ctx context.Context) error {
 				return s.Err
 			}
 		}
-		g.agree(all)
+		g.agreeOnRepair(all)
 	}
 	return g.each(ctx, func(ctx context.Context, d *groupDir) error {
 		c, err := askChoose.Of(ctx, d, d.request)
@@ -277,24 +285,26 @@ func (g *group) choose(ctx context.Context) error {
 	})
 }
 
-// agree names the repair for each directory. Each would choose its newest one by itself, and after
-// an interrupted run these differ.
-func (g *group) agree(all []*DirStatus) {
+// agreeOnRepair names the repair for each directory. Each would choose its newest one by itself,
+// and after an interrupted run these differ.
+func (g *group) agreeOnRepair(all []*DirStatus) {
 	target := g.target(all)
 	if target == nil {
-		return // Choose says what is missing
+		return // askChoose says what is missing
 	}
 	g.id = target.RepairID
 	withPD := slices.ContainsFunc(all, func(s *DirStatus) bool { return s.PD })
 	for i, d := range g.dirs {
 		r := &d.request
 		r.RepairID, r.Optional, r.LeavePD = g.id, true, withPD
-		if d.cache = all[i].PD && target.ofPlan(); d.cache {
+		if d.onlyPDCache = all[i].PD && target.hasClusterWideID(); d.onlyPDCache {
 			r.Plan.Plan = nil
 		}
 		// A command that repairs directories one by one gives each an id of its own.
-		if own := g.next(all[i]); own != nil && g.o.RepairID == "" && !target.ofPlan() &&
-			!own.ofPlan() && own.Command == target.Command && own.Fenced == target.Fenced {
+		if own := g.defaultRepair(all[i]); own != nil && g.o.RepairID == "" &&
+			!target.hasClusterWideID() &&
+			!own.hasClusterWideID() && own.Command == target.Command &&
+			own.Fenced == target.Fenced {
 			r.RepairID = own.RepairID
 		}
 	}
@@ -316,9 +326,9 @@ func (g *group) target(all []*DirStatus) (newest *Backup) {
 			case g.id == b.RepairID, g.id == "" && b.Fenced:
 				return b
 			case g.id != "":
-			case b == g.next(s) && !g.covered(b, all):
+			case b == g.defaultRepair(s) && !g.isCovered(b, all):
 				newest = later(newest, b)
-			case b.Undone() && !g.covered(b, all):
+			case b.Undone() && !g.isCovered(b, all):
 				undone = later(undone, b)
 			}
 		}
@@ -326,19 +336,20 @@ func (g *group) target(all []*DirStatus) (newest *Backup) {
 	return cmp.Or(newest, undone)
 }
 
-// next returns the repair that the command would choose in one directory; nil if there is none.
-func (g *group) next(s *DirStatus) *Backup {
+// defaultRepair returns the repair that the command would choose in one directory; nil if there is
+// none.
+func (g *group) defaultRepair(s *DirStatus) *Backup {
 	for _, b := range slices.Backward(s.Repairs) {
-		if g.discard || b.inPlace() {
+		if g.discard || b.isInPlace() {
 			return b
 		}
 	}
 	return nil
 }
 
-// covered tells whether some directory has a newer repair on top of b: one in place, or one that is
-// undone like b.
-func (g *group) covered(b *Backup, all []*DirStatus) bool {
+// isCovered tells whether some directory has a newer repair on top of b: one in place, or one that
+// is undone like b.
+func (g *group) isCovered(b *Backup, all []*DirStatus) bool {
 	return slices.ContainsFunc(all, func(s *DirStatus) bool {
 		i := slices.IndexFunc(s.Repairs, func(r *Backup) bool { return r.RepairID == b.RepairID })
 		switch {
@@ -347,10 +358,11 @@ func (g *group) covered(b *Backup, all []*DirStatus) bool {
 		case b.Undone() && !g.discard:
 			return slices.ContainsFunc(s.Repairs[i+1:], (*Backup).Undone)
 		}
-		return (g.discard || s.Repairs[i].inPlace()) && s.Repairs[i] != g.next(s)
+		return (g.discard || s.Repairs[i].isInPlace()) && s.Repairs[i] != g.defaultRepair(s)
 	})
 }
 
+// confirm asks the operator once for all given directories that will change.
 func (g *group) confirm() error {
 	var chosen []*Backup
 	for _, d := range g.dirs {
@@ -365,6 +377,8 @@ func (g *group) confirm() error {
 		func() (bool, error) { return g.o.Confirm(chosen) })
 }
 
+// results returns the repair of each given directory. The first changed one gets the notes about
+// the stores that were not given.
 func (g *group) results() (all []*Backup) {
 	for _, d := range g.dirs {
 		d.Backup.Notes = append(d.Backup.Notes, d.notes...)
@@ -376,8 +390,8 @@ func (g *group) results() (all []*Backup) {
 	return all
 }
 
-// stopped adds the next step to an error after the first write.
-func (g *group) stopped(err error) error {
+// explainStop adds the next step to an error after the first write.
+func (g *group) explainStop(err error) error {
 	if len(g.dirs)+len(g.others) == 1 && !remote.Unreachable(err) {
 		return err
 	}
@@ -389,15 +403,15 @@ func (g *group) stopped(err error) error {
 	if errors.Is(err, context.Canceled) && !remote.Unreachable(err) {
 		e.Class = base.ErrInterrupted
 	}
-	e.Advice = advice.Say("remove the cause, then: %s", g.again(g.id, dirs...))
+	e.Advice = advice.Say("remove the cause, then: %s", g.rerunCommand(g.id, dirs...))
 	if !g.discard {
 		e.Advice = advice.Say("start no TiKV; %s", e.Advice)
 	}
 	return e
 }
 
-// again returns this command for one repair.
-func (g *group) again(id string, dirs ...string) advice.Text {
+// rerunCommand returns this command for one repair.
+func (g *group) rerunCommand(id string, dirs ...string) advice.Text {
 	if g.discard {
 		return advice.Say("`discard --plan-id %s %D`", id, dirs)
 	}

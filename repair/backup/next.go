@@ -14,12 +14,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/clean"
 )
 
-// next returns State.Next. It never says that TiKV can start while a panic_mark_file exists.
-func (r *wholeRepair) next(s State) advice.Text {
-	stores, pds := r.names()
+// This file builds the commands that status suggests for a repair: how to finish it, to take it
+// back, or to delete its backup. It runs none of them.
+
+// nextStep returns the advice for a repair in state s: one command, then remarks. The first case
+// that fits wins. It never says that TiKV can start while a panic_mark_file exists.
+func (r *clusterRepair) nextStep(s State) advice.Text {
+	stores, pds := r.dirNames()
 	all, undo := slices.Concat(stores, pds), s.Undo
 	var back advice.Text
-	if !r.any(func(p part) bool { return p.ofStore() && p.Changed }) {
+	if !r.hasPart(func(p part) bool { return p.isStore() && p.Changed }) {
 		back = advice.Say("; to go back: %s", undo)
 	}
 	discard := advice.Say("`discard --plan-id %s %D`", r.RepairID, all)
@@ -28,7 +32,7 @@ func (r *wholeRepair) next(s State) advice.Text {
 	if len(stores) == 0 {
 		start = "start PD"
 	}
-	unnamed := s.NotGiven > len(r.elsewhere())
+	unnamed := s.NotGiven > len(r.placesNotAsked())
 	broken := slices.IndexFunc(r.parts, func(p part) bool {
 		return p.Fenced && (p.State == edit.Unreadable || p.State == "")
 	})
@@ -42,7 +46,7 @@ func (r *wholeRepair) next(s State) advice.Text {
 	case s.Phase == Unfinished && s.Rejected != "": // the same command would fail again
 		return advice.Say("%s; after that, `check %D` shows what is wrong", undo, all)
 	case s.Phase == Unfinished:
-		if finish := r.finish(stores, pds, unnamed); finish != nil {
+		if finish := r.finishCommand(stores, pds, unnamed); finish != nil {
 			return slices.Concat(finish, back)
 		} else if r.Plan == nil || r.Plan.Mend {
 			return advice.Say("%s; the interrupted %s can also finish the repair, with its old "+
@@ -51,7 +55,7 @@ func (r *wholeRepair) next(s State) advice.Text {
 		fallthrough
 	case s.Phase == PartlyUndone:
 		if unnamed {
-			return advice.Say("%s; %s", undo, undoOthers(s))
+			return advice.Say("%s; %s", undo, undoOthersText(s))
 		}
 		return undo
 	case len(s.Marked) > 0:
@@ -61,22 +65,22 @@ func (r *wholeRepair) next(s State) advice.Text {
 		func(d *DirStatus) bool { return d.Err != nil && !d.recorded }):
 		return advice.Say("`status %D`; first make all directories readable", all)
 	case s.Phase == Undone && unnamed:
-		return advice.Say("%s; after that: %s", undoOthers(s), discard)
+		return advice.Say("%s; after that: %s", undoOthersText(s), discard)
 	case s.Phase == Undone && s.NotGiven > 0:
-		return advice.Say("%s; %s", undo, undoOthers(s))
+		return advice.Say("%s; %s", undo, undoOthersText(s))
 	case s.Phase == Undone:
 		return advice.Say("%s; this deletes the backup. With or without it, %s as usual", discard,
 			start)
 	case s.Phase == InService:
 		return advice.Say("%s; this deletes the backup: wait until all is well. Undo is no longer "+
 			"possible", discard)
-	case s.Phase == Untouched && r.any(func(p part) bool { return inPlace(p.State) }):
+	case s.Phase == Untouched && r.hasPart(func(p part) bool { return isInPlace(p.State) }):
 		return advice.Say("%s; this closes a repair that has stopped before its first change", undo)
 	case s.Phase == Untouched && r.RepairID != "":
 		return advice.Say("%s; this deletes the rest of a backup", discard)
 	case s.Phase == Untouched:
 		return advice.Say("`check %D`", all)
-	case r.any(func(p part) bool { return p.Kept }):
+	case r.hasPart(func(p part) bool { return p.Kept }):
 		return advice.Say("%s; name all stores that are left, and PD. Start no TiKV before%s",
 			command(advice.Say("`recover`"), pds, stores), back)
 	case r.Command == agent.CommandApply || r.Command == agent.CommandReset ||
@@ -91,7 +95,7 @@ func (r *wholeRepair) next(s State) advice.Text {
 	return advice.Say("`check %D`; then %s%s", all, start, later)
 }
 
-func undoOthers(s State) string {
+func undoOthersText(s State) string {
 	return fmt.Sprintf("before you start any store, %s must be undone on %s, too", s.RepairID,
 		s.Missing())
 }
@@ -104,8 +108,9 @@ func (s State) Missing() string {
 	return text.Stores(s.Absent)
 }
 
-// names returns the directories for a command. A recorded one that has not answered may be lost.
-func (r *wholeRepair) names() (stores, pds []string) {
+// dirNames returns the directories that a suggested command must name. It leaves out a directory
+// that the operator has not given and that has not answered: that store may be lost.
+func (r *clusterRepair) dirNames() (stores, pds []string) {
 	for _, d := range r.dirs {
 		switch {
 		case d.recorded && d.Err != nil:
@@ -115,60 +120,64 @@ func (r *wholeRepair) names() (stores, pds []string) {
 			stores = append(stores, d.Dir)
 		}
 	}
-	return append(stores, r.elsewhere()...), pds
+	return append(stores, r.placesNotAsked()...), pds
 }
 
-// undo returns State.Undo. It has the id if undo could choose another repair.
-func (r *wholeRepair) undo() advice.Text {
-	all := slices.Concat(r.names())
-	if slices.ContainsFunc(repairsOf(r.dirs), func(other *wholeRepair) bool {
+// undoCommand returns the command that takes the repair back on all stores. The command names the
+// repair if undo could choose another one.
+func (r *clusterRepair) undoCommand() advice.Text {
+	all := slices.Concat(r.dirNames())
+	if slices.ContainsFunc(repairsOf(r.dirs), func(other *clusterRepair) bool {
 		return other.RepairID != r.RepairID && other.compare(r) >= 0 &&
-			other.any(func(p part) bool { return inPlace(p.State) })
+			other.hasPart(func(p part) bool { return isInPlace(p.State) })
 	}) {
 		return advice.Say("`undo --plan-id %s %D`", r.RepairID, all)
 	}
 	return advice.Say("`undo %D`", all)
 }
 
-// finish returns the command that finishes the repair; nil if the journals do not tell one.
+// finishCommand returns the command that finishes the repair; nil if the journals do not tell one.
 // unnamed: the command cannot name all stores.
-func (r *wholeRepair) finish(stores, pds []string, unnamed bool) advice.Text {
+func (r *clusterRepair) finishCommand(stores, pds []string, unnamed bool) advice.Text {
 	var open []string
 	for _, p := range r.parts {
-		if p.Fenced || p.halfWay() {
+		if p.Fenced || p.isHalfWay() {
 			open = append(open, p.dir.Dir)
 		}
 	}
-	fenced, p := r.any(part.fenced), r.Plan
-	writes := r.any(func(p part) bool { return p.ofStore() && p.State != edit.Done })
+	fenced, p := r.hasPart(part.isFenced), r.Plan
+	writes := r.hasPart(func(p part) bool { return p.isStore() && p.State != edit.Done })
 	switch {
 	case r.Command == clean.Command || !fenced && !writes: // the rest of a repair is in PD
 		return advice.Say("`clean %D`", open)
 	case !fenced: // a rerun finds the repair by its fence
 		return nil
 	case r.Typed != nil && slices.Contains(oneStoreCommands, r.Command):
-		return r.withTyped(allFlags, advice.Say("`%s %D`", r.Command, open))
+		return r.withTypedFlags(allFlags, advice.Say("`%s %D`", r.Command, open))
 	case p == nil && r.Command == agent.CommandReset:
 		return advice.Say("`reset --to-ts %s %D`", r.ToTS, open)
 	case p == nil || p.Mend ||
-		p.Outdated && r.any(func(p part) bool { return p.State == edit.Begun }):
+		p.Outdated && r.hasPart(func(p part) bool { return p.State == edit.Begun }):
 		return nil
-	case r.any(func(p part) bool { return p.Fenced && p.Plan == nil }): // its plan.json is damaged
+	// Its plan.json is damaged.
+	case r.hasPart(func(p part) bool { return p.Fenced && p.Plan == nil }):
 		return nil
-	case !agent.OneCommand(r.RepairID) && (unnamed || r.local() != ""):
-		return r.finishByParts(stores, unnamed)
+	case !agent.OneCommand(r.RepairID) && (unnamed || r.localPlanFile() != ""):
+		return r.finishApplyCommand(stores, unnamed)
 	case unnamed,
-		r.Typed == nil && r.any(func(p part) bool { return p.LookedIn && p.State != edit.Done }):
+		r.Typed == nil && r.hasPart(func(p part) bool {
+			return p.LookedIn && p.State != edit.Done
+		}):
 		return nil
 	}
-	if len(pds) == 0 && r.recorded() {
+	if len(pds) == 0 && r.isAtRecordedPlaces() {
 		pds = r.PDs
 	}
-	return r.withTyped(clusterFlags, command(r.rerun(), pds, stores))
+	return r.withTypedFlags(clusterFlags, command(r.rerunCommand(), pds, stores))
 }
 
-// local returns a plan.json of the repair on this machine; "" if there is none.
-func (r *wholeRepair) local() string {
+// localPlanFile returns a plan.json of the repair on this machine; "" if there is none.
+func (r *clusterRepair) localPlanFile() string {
 	for _, p := range r.parts {
 		if p.Plan != nil && !remote.Parse(p.dir.Dir).Remote() {
 			return p.dir.Dir + "/" + edit.BackupRoot + "/" + r.RepairID + "/plan.json"
@@ -177,28 +186,30 @@ func (r *wholeRepair) local() string {
 	return ""
 }
 
-// finishByParts is finish for a plan that apply has begun.
-func (r *wholeRepair) finishByParts(stores []string, unnamed bool) advice.Text {
-	file, done := cmp.Or(r.local(), "PLAN"), 0
+// finishApplyCommand returns the apply or release command that continues a plan file. unnamed: the
+// command cannot name all stores.
+func (r *clusterRepair) finishApplyCommand(stores []string, unnamed bool) advice.Text {
+	file, done := cmp.Or(r.localPlanFile(), "PLAN"), 0
 	for _, p := range r.parts {
-		if p.ofStore() && p.State == edit.Done {
+		if p.isStore() && p.State == edit.Done {
 			done++
 		}
 	}
 	switch {
-	case done < len(stores) && (unnamed || r.lacksPart()):
-		return r.withTyped(applyFlags, advice.Say("`apply --plan %F %D`", file, stores))
+	case done < len(stores) && (unnamed || r.hasUnfinishedStore()):
+		return r.withTypedFlags(applyFlags, advice.Say("`apply --plan %F %D`", file, stores))
 	case unnamed:
-		return r.withTyped(storeFlags, advice.Say("`release --plan %F %D RESULT…`; RESULT is the "+
-			"result.json of each other store, when all are done", file, stores))
+		return r.withTypedFlags(storeFlags,
+			advice.Say("`release --plan %F %D RESULT…`; RESULT is the "+
+				"result.json of each other store, when all are done", file, stores))
 	}
-	return r.withTyped(storeFlags, advice.Say("`release --plan %F %D`", file, stores))
+	return r.withTypedFlags(storeFlags, advice.Say("`release --plan %F %D`", file, stores))
 }
 
-// lacksPart tells whether a store has not done its part.
-func (r *wholeRepair) lacksPart() bool {
-	return r.any(func(p part) bool { return p.ofStore() && p.State != edit.Done }) ||
+// hasUnfinishedStore tells whether a store has not done its part.
+func (r *clusterRepair) hasUnfinishedStore() bool {
+	return r.hasPart(func(p part) bool { return p.isStore() && p.State != edit.Done }) ||
 		slices.ContainsFunc(r.Plan.Changes, func(id uint64) bool {
-			return !r.any(func(p part) bool { return p.StoreID == id })
+			return !r.hasPart(func(p part) bool { return p.StoreID == id })
 		})
 }

@@ -17,8 +17,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
-// An undo of some stores of a repair looks for the others. A store that is not trusted names their
-// places, so the undo writes only to a directory that has a backup of the same repair.
+// If the operator gives undo only some stores of a repair, undo looks for the others and fences
+// them. The backup of a given store has their places: DIR or HOST:DIR. That store is not trusted,
+// so undo writes only to a directory that has a backup of the same repair.
 
 // recordedStores returns the names by which a repair has reached its stores.
 func recordedStores(t *edit.Tx) []string {
@@ -30,9 +31,10 @@ func recordedStores(t *edit.Tx) []string {
 		func(dir string) bool { return slices.Contains(r.Preview.PDDirs, dir) })
 }
 
-// neighbours returns the recorded places, if the store is still at its own. Anywhere else it may be
-// a copy, and the other stores belong to the original.
-func (d *groupDir) neighbours() (places []string) {
+// otherPlaces returns the places of the repair's stores, as this machine reaches them. It returns
+// none if d is not at its own recorded place. Then d may be a copy, and the other stores belong to
+// the original.
+func (d *groupDir) otherPlaces() (places []string) {
 	at := remote.Parse(d.Dir())
 	if at.Remote() && slices.Contains(d.Places, d.Dir()) {
 		// Without a host, a name is one of the machine on which the repair was typed.
@@ -69,7 +71,7 @@ func (g *group) findOthers(ctx context.Context) error {
 	var places []string
 	for _, d := range g.dirs {
 		delete(missing, d.Backup.StoreID)
-		places = append(places, d.neighbours()...)
+		places = append(places, d.otherPlaces()...)
 	}
 	for _, d := range g.dirs {
 		if err := g.identify(ctx, d, first, missing); err != nil {
@@ -114,10 +116,10 @@ func (g *group) addOther(ctx context.Context, s ask.Store, first *groupDir,
 	return g.identify(ctx, d, first, missing)
 }
 
-// identify takes a store without a backup out of the missing ones. It refuses if the repair has
-// changed that store.
+// identify finds out which store a directory without a backup is, and deletes its id from missing.
+// It refuses if the repair has changed that store. first is a store that has the backup.
 func (g *group) identify(ctx context.Context, d, first *groupDir, missing map[uint64]bool) error {
-	if len(missing) == 0 || d.Backup.StoreID != 0 || d.cache {
+	if len(missing) == 0 || d.Backup.StoreID != 0 || d.onlyPDCache {
 		return nil
 	}
 	now, err := askFingerprint.Of(ctx, d, ask.None{})
@@ -143,17 +145,18 @@ func (g *group) identify(ctx context.Context, d, first *groupDir, missing map[ui
 		Advice: advice.Say("keep the repair, or restore that directory from a copy")}
 }
 
-// waits tells whether a store that was not given has files to take back.
-func (g *group) waits() bool {
+// hasOthersToUndo tells whether a store that was not given has files to take back.
+func (g *group) hasOthersToUndo() bool {
 	return slices.ContainsFunc(g.others, func(d *groupDir) bool {
 		_, changed := d.Before[d.Backup.StoreID]
-		return changed && d.Backup.inPlace()
+		return changed && d.Backup.isInPlace()
 	})
 }
 
-// mayWait refuses to leave the cluster mixed while one of its stores cannot be fenced.
-func (g *group) mayWait() error {
-	if g.discarded == "" || !g.waits() {
+// checkAllCanBeFenced refuses to undo only some stores while another one cannot be fenced: TiKV
+// could start there before all stores are undone.
+func (g *group) checkAllCanBeFenced() error {
+	if g.discarded == "" || !g.hasOthersToUndo() {
 		return nil
 	}
 	var all []string

@@ -23,8 +23,9 @@ import (
 // descriptors of the regions in AfterRepair.RemovePeers.
 type Outline struct {
 	*plan.Plan
-	fs   base.FS
-	path string // "": Plan is whole
+	fs base.FS
+	// path is the file that NewRegions reads again; "" if Plan is complete.
+	path string
 }
 
 // ReadOutline reads the same files as ReadPlan, and refuses a plan that was edited.
@@ -44,10 +45,11 @@ func ReadOutline(fs base.FS, path string) (*Outline, error) {
 		}
 		return &Outline{Plan: p}, nil
 	}
-	return o, o.keepRemoved()
+	return o, o.loadRegionsOfRemovedPeers()
 }
 
-func (o *Outline) keepRemoved() error {
+// loadRegionsOfRemovedPeers fills o.Regions with the regions that AfterRepair.RemovePeers names.
+func (o *Outline) loadRegionsOfRemovedPeers() error {
 	if o.AfterRepair == nil || len(o.AfterRepair.RemovePeers) == 0 {
 		return nil
 	}
@@ -95,7 +97,7 @@ func (o *Outline) NewRegions() iter.Seq2[raftstate.Region, error] {
 	}
 }
 
-// skim returns the plan without its long lists, and the hash of the whole plan. It calls region
+// skim returns the plan without its long lists, and the hash of the entire plan. It calls region
 // with each element of Plan.Regions, until that returns false.
 func (o *Outline) skim(region func(json.RawMessage) bool) (kept []byte, sum string, err error) {
 	st, err := o.fs.Stat(o.path)
@@ -103,7 +105,7 @@ func (o *Outline) skim(region func(json.RawMessage) bool) (kept []byte, sum stri
 		return nil, "", base.IO("open", o.path, err)
 	}
 	defer progress.Begin(o.fs, "reading "+o.path).Reads(st.Size()).End()
-	const inBackup = ".cluster_plan" // see plannedRecord
+	const inBackup = ".cluster_plan" // the field that has the plan in the plan.json of a backup
 	hash, enough := sha256.New(), errors.New("enough")
 	err = skimFile(o.fs, o.path, planFile, func(s *skimmer) error {
 		s.visit = func(path string, index int) error {

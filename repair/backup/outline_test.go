@@ -15,7 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
-// The outline of a plan comes from its own file or from a backup, without reading it whole. An edit
+// The outline of a plan comes from its own file or from a backup, without a complete read. An edit
 // is found also in a part that the outline leaves out.
 func TestOutline(t *testing.T) {
 	p := &plan.Plan{Format: plan.PlanFormat, PlanID: "recover-1", ClusterID: 1 << 63,

@@ -11,22 +11,24 @@ import (
 )
 
 // The result of a store names the directories of PD whose region-meta the repair has set aside. If
-// the operator names none, a store sees to those on its own host, and the group to all others.
+// the operator gives undo or discard no such directory, each store handles those on its own host
+// (regionmeta.go). This file handles the directories on other hosts.
 
 // recordedPD is a directory of PD that the result of a store names.
 type recordedPD struct {
+	// by is the store whose result names the directory. It gets the notes.
 	by *groupDir
 	// places are where it may be. A name without a host is that of the machine on which the repair
 	// ran: this one, or the store's.
 	places []string
 }
 
-// recorded returns the directories of PD that the results name, and the operator has not.
-func (g *group) recorded() (all []recordedPD) {
+// recordedPDs returns the directories of PD that the results name, and the operator has not.
+func (g *group) recordedPDs() (all []recordedPD) {
 	seen, given := map[string]bool{}, 0
 	for _, d := range g.dirs {
 		seen[d.Dir()] = true
-		if d.cache {
+		if d.onlyPDCache {
 			given++
 		}
 	}
@@ -49,16 +51,16 @@ func (g *group) recorded() (all []recordedPD) {
 	return all
 }
 
-// otherPDs runs the command in the recorded directories, and notes the outcomes. It fails only if
-// it is interrupted: PD works without its region-meta.
-func (g *group) otherPDs(ctx context.Context) error {
+// runInRecordedPDs runs the command in the recorded directories, and notes the outcomes. It fails
+// only if it is interrupted: PD works without its region-meta.
+func (g *group) runInRecordedPDs(ctx context.Context) error {
 	var open []recordedPD
 	var places []string
-	for _, pd := range g.recorded() {
+	for _, pd := range g.recordedPDs() {
 		local := pd.by.Host() == "" && !remote.Parse(pd.places[0]).Remote()
 		switch {
 		case pd.by.request.LeavePD || g.o.Reach == nil && !local:
-			g.left(pd, pd.places[0], "it was not given")
+			g.noteSkippedPD(pd, pd.places[0], "it was not given")
 		case !local:
 			open, places = append(open, pd), append(places, pd.places...)
 		}
@@ -70,7 +72,7 @@ func (g *group) otherPDs(ctx context.Context) error {
 	status := StatusAll(ctx, dirs)
 	for _, pd := range open {
 		n := len(pd.places)
-		if err := g.otherPD(ctx, pd, dirs[:n], status[:n]); err != nil {
+		if err := g.runInRecordedPD(ctx, pd, dirs[:n], status[:n]); err != nil {
 			return err
 		}
 		dirs, status = dirs[n:], status[n:]
@@ -78,7 +80,9 @@ func (g *group) otherPDs(ctx context.Context) error {
 	return nil
 }
 
-func (g *group) otherPD(ctx context.Context, pd recordedPD, dirs []ask.Store,
+// runInRecordedPD undoes or discards the repair in the first place of pd that has its backup. dirs
+// and status belong to pd.places. A failure becomes a note, unless it is an interruption.
+func (g *group) runInRecordedPD(ctx context.Context, pd recordedPD, dirs []ask.Store,
 	status []*DirStatus) (err error) {
 	o, dir := Options{RepairID: pd.by.Backup.RepairID}, pd.places[0]
 	var backup *Backup
@@ -93,7 +97,7 @@ func (g *group) otherPD(ctx context.Context, pd recordedPD, dirs []ask.Store,
 	case i < 0 && slices.ContainsFunc(status, func(s *DirStatus) bool { return s.PD }):
 		return nil // the backup was discarded, or never made
 	case i < 0 && status[0].Err == nil:
-		g.left(pd, dir, "PD is not there")
+		g.noteSkippedPD(pd, dir, "PD is not there")
 		return nil
 	case i < 0:
 		err = status[0].Err
@@ -107,15 +111,15 @@ func (g *group) otherPD(ctx context.Context, pd recordedPD, dirs []ask.Store,
 		}
 	}
 	if err != nil && !base.IsInterrupted(err) {
-		g.left(pd, dir, err.Error())
+		g.noteSkippedPD(pd, dir, err.Error())
 		return nil
 	}
 	return err
 }
 
-// left notes that the command is still to be done in a directory of PD.
-func (g *group) left(pd recordedPD, dir, reason string) {
-	next := g.again(pd.by.Backup.RepairID, dir)
+// noteSkippedPD notes that the command is still to be done in a directory of PD.
+func (g *group) noteSkippedPD(pd recordedPD, dir, reason string) {
+	next := g.rerunCommand(pd.by.Backup.RepairID, dir)
 	if g.o.Spell != nil {
 		next = g.o.Spell(next)
 	}

@@ -30,9 +30,10 @@ func pdDirsOf(t *edit.Tx, notes *[]string) []string {
 	return r.PDDirs
 }
 
-// metaBack gives region-meta back to the PD directories of a repair, and says so in b.
-func metaBack(fs base.FS, t *edit.Tx, b *[]string) error {
-	for _, dir := range pdDirsOf(t, b) {
+// restoreMeta gives region-meta back to the PD directories of a repair, and adds the outcomes to
+// notes. It fails only if it is interrupted.
+func restoreMeta(fs base.FS, t *edit.Tx, notes *[]string) error {
+	for _, dir := range pdDirsOf(t, notes) {
 		if tx, err := edit.Open(fs, dir, t.J.PlanID); err != nil || tx.J.State == edit.Undone {
 			continue // it was undone with another store, or discarded
 		}
@@ -41,9 +42,9 @@ func metaBack(fs base.FS, t *edit.Tx, b *[]string) error {
 		case errors.Is(err, base.ErrInterrupted):
 			return err
 		case err != nil:
-			*b = append(*b, metaStays(false, dir, err))
+			*notes = append(*notes, metaFailureNote(false, dir, err))
 		default:
-			*b = append(*b, metaIsBack+dir)
+			*notes = append(*notes, metaIsBack+dir)
 		}
 	}
 	return nil
@@ -56,14 +57,14 @@ func discardMeta(fs base.FS, t *edit.Tx) (notes []string) {
 			continue
 		}
 		if _, err := Discard(fs, dir, Options{RepairID: t.J.PlanID}); err != nil {
-			notes = append(notes, metaStays(true, dir, err))
+			notes = append(notes, metaFailureNote(true, dir, err))
 		}
 	}
 	return notes
 }
 
-// metaStays says that undo, or discard, has failed for the region-meta of a directory.
-func metaStays(discard bool, dir string, err error) string {
+// metaFailureNote says that undo, or discard, has failed for the region-meta of a directory.
+func metaFailureNote(discard bool, dir string, err error) string {
 	if discard {
 		return advice.Say("the backup of region-meta is still there: %v. When PD is stopped: "+
 			"`discard %D`", err, dir).String()

@@ -45,7 +45,7 @@ func ReadResults(fs base.FS, path string, p *plan.Plan) ([]*agent.Result, error)
 				return fmt.Errorf("the file has more than %d results", maxResults)
 			}
 			out = append(out, new(agent.Result))
-			err = s.result(out[len(out)-1])
+			err = s.decodeResult(out[len(out)-1])
 		}
 		if err == nil { // More is false at an error, too
 			if _, err = s.d.Token(); err == io.EOF {

@@ -36,12 +36,12 @@ func Repeatable(typed []advice.Flag) []advice.Flag {
 		func(f advice.Flag) bool { return !slices.Contains(allFlags, f.Name) })
 }
 
-// withTyped adds flags of the repair to the command with which a text begins: those with one of
-// some names.
-func (r *wholeRepair) withTyped(names []string, t advice.Text) advice.Text {
+// withTypedFlags inserts the flags that the operator typed for the repair into the first command of
+// t. It takes only the flags in names.
+func (r *clusterRepair) withTypedFlags(names []string, t advice.Text) advice.Text {
 	// apply can run once for each store, and then with the paths of that store alone.
-	differs := func(p part) bool { return p.ofStore() && !slices.Equal(p.Typed, r.Typed) }
-	if r.Command == agent.CommandApply && (r.any(differs) || len(r.parts) < len(r.dirs)) {
+	differs := func(p part) bool { return p.isStore() && !slices.Equal(p.Typed, r.Typed) }
+	if r.Command == agent.CommandApply && (r.hasPart(differs) || len(r.parts) < len(r.dirs)) {
 		return t
 	}
 	var flags []advice.Arg
@@ -54,14 +54,15 @@ func (r *wholeRepair) withTyped(names []string, t advice.Text) advice.Text {
 	return t
 }
 
-// rerun returns the command that continues the plan, without directories. See agent.Arguments.
-func (r *wholeRepair) rerun() advice.Text {
+// rerunCommand returns the command that continues the plan, without directories. See
+// agent.Arguments.
+func (r *clusterRepair) rerunCommand() advice.Text {
 	p, t := r.Plan, advice.Say("`recover`")
 	add := func(format string, args ...any) { t = append(t, advice.Say(format, args...)...) }
 	if strings.HasPrefix(r.RepairID, "reset-") {
 		t = advice.Say("`reset`")
 	}
-	if r.any(func(p part) bool { return p.RaftLost }) {
+	if r.hasPart(func(p part) bool { return p.RaftLost }) {
 		add("`--raft-lost`")
 	}
 	if p.Quick { // without it, the command can meet damage that the plan does not know
@@ -76,7 +77,7 @@ func (r *wholeRepair) rerun() advice.Text {
 		add("`--to-ts %s`", r.ToTS)
 	}
 	for _, h := range p.ByHand {
-		t = append(t, byHand(h)...)
+		t = append(t, byHandFlag(h)...)
 	}
 	if len(p.Forced) > 0 {
 		add("`--force=%s`", strings.Join(p.Forced, ","))
@@ -84,7 +85,8 @@ func (r *wholeRepair) rerun() advice.Text {
 	return t
 }
 
-func byHand(h plan.ByHand) advice.Text {
+// byHandFlag returns the flag that repeats the operator's decision about one region.
+func byHandFlag(h plan.ByHand) advice.Text {
 	switch h.What {
 	case "winner":
 		return advice.Say("`--winner %d=%d`", h.Region, h.Store)

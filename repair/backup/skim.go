@@ -22,9 +22,10 @@ type skimmer struct {
 	// visit is called before each value, and reads it with enter, keep or skip. A path looks like
 	// ".stores[].actions". index counts the elements of an array.
 	visit func(path string, index int) error
-	kept  bytes.Buffer
-	all   io.Writer       // gets the skipped values, too, and no white space
-	raw   json.RawMessage // the value that keep or skip has read
+	// kept is the JSON without the skipped values. keep and enter write it.
+	kept bytes.Buffer
+	all  io.Writer       // gets the skipped values, too, and no white space
+	raw  json.RawMessage // the value that keep or skip has read
 }
 
 // jsonFile is a kind of file with its limits, in bytes.
@@ -56,7 +57,7 @@ func skimFile(fs base.FS, path string, kind jsonFile, read func(*skimmer) error)
 		return err
 	}
 	defer f.Close()
-	in := &jsonSource{r: bufio.NewReaderSize(f, 64<<10), most: kind.value}
+	in := &jsonSource{r: bufio.NewReaderSize(f, 64<<10), limit: kind.value}
 	in.d = json.NewDecoder(in)
 	in.d.UseNumber()
 	switch err := read(&skimmer{d: in.d, all: io.Discard}); {
@@ -70,16 +71,19 @@ func skimFile(fs base.FS, path string, kind jsonFile, read func(*skimmer) error)
 
 // jsonSource is the input of a decoder. It counts the lines, and bounds what the decoder buffers.
 type jsonSource struct {
-	r          io.Reader
-	d          *json.Decoder
-	read, most int64
-	lines      int
-	err        error // of the disk, and not in the JSON
+	r io.Reader
+	// d is the decoder that reads from this source.
+	d *json.Decoder
+	// read counts the bytes given to d. Read fails if d holds more than limit undecoded bytes.
+	read, limit int64
+	// lines counts the newlines given to d.
+	lines int
+	err   error // of the disk, and not in the JSON
 }
 
 func (s *jsonSource) Read(b []byte) (int, error) {
-	if s.read-s.d.InputOffset() > s.most {
-		return 0, fmt.Errorf("a value has more than %d MiB", s.most>>20)
+	if s.read-s.d.InputOffset() > s.limit {
+		return 0, fmt.Errorf("a value has more than %d MiB", s.limit>>20)
 	}
 	n, err := s.r.Read(b[:min(len(b), 64<<10)])
 	if err != nil && err != io.EOF {
@@ -105,6 +109,7 @@ func (s *jsonSource) locate(err error) error {
 		err)
 }
 
+// skip reads the next value into s.raw and s.all, but not into s.kept.
 func (s *skimmer) skip() error {
 	if err := s.d.Decode(&s.raw); err != nil {
 		return err
@@ -120,6 +125,7 @@ func (s *skimmer) skip() error {
 	return err
 }
 
+// keep reads the next value like skip, and adds it to s.kept.
 func (s *skimmer) keep() error {
 	err := s.skip()
 	s.kept.Write(s.raw)
@@ -171,8 +177,8 @@ func (s *skimmer) enter(path string) error {
 	return nil
 }
 
-// result decodes the next value, the result of a repair, without its list of regions.
-func (s *skimmer) result(into any) error {
+// decodeResult decodes the next value, the result of a repair, without its list of regions.
+func (s *skimmer) decodeResult(into any) error {
 	s.kept.Reset()
 	s.visit = func(path string, _ int) error {
 		switch path {
@@ -193,5 +199,5 @@ func (s *skimmer) result(into any) error {
 
 // SkimResult reads the result in the backup of a repair, and leaves out its list of regions.
 func SkimResult(fs base.FS, path string, into any) error {
-	return skimFile(fs, path, backupResult, func(s *skimmer) error { return s.result(into) })
+	return skimFile(fs, path, backupResult, func(s *skimmer) error { return s.decodeResult(into) })
 }

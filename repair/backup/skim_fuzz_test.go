@@ -39,7 +39,7 @@ func TestBadResults(t *testing.T) {
 		{"result", 4 << 20, 1 << 20}: "a value has more than 1 MiB",
 	} {
 		err := skimFile(long, "f", kind,
-			func(s *skimmer) error { return s.result(new(agent.Result)) })
+			func(s *skimmer) error { return s.decodeResult(new(agent.Result)) })
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: %v, want %s", kind, err, want)
 		}

@@ -79,7 +79,7 @@ func (s State) Refusal(command string) error {
 // StateOf returns the state of the cluster that has these directories of stores and of PD. It is
 // about the repair that needs attention first, and else about the newest one.
 func StateOf(dirs []*DirStatus) State {
-	var r *wholeRepair
+	var r *clusterRepair
 	all := repairsOf(dirs)
 	for _, other := range all {
 		if r == nil || cmp.Or(other.urgency()-r.urgency(), other.compare(r)) > 0 {
@@ -87,7 +87,7 @@ func StateOf(dirs []*DirStatus) State {
 		}
 	}
 	if r == nil {
-		r = &wholeRepair{dirs: dirs, phase: Untouched}
+		r = &clusterRepair{dirs: dirs, phase: Untouched}
 	}
 	s := State{Phase: r.phase, RepairID: r.RepairID}
 	for _, other := range all {
@@ -114,18 +114,20 @@ func StateOf(dirs []*DirStatus) State {
 			s.Rejected = cmp.Or(s.Rejected, p.Rejected)
 		}
 	}
-	s.GivenFenced = r.any(func(p part) bool { return p.Fenced && !p.dir.recorded })
+	s.GivenFenced = r.hasPart(func(p part) bool { return p.Fenced && !p.dir.recorded })
 	s.OldPD = r.phase == Done && r.Plan != nil && r.Plan.OldPD
-	s.NotGiven, s.Absent = r.notGiven()
-	s.Undo = r.undo()
-	s.Next = r.next(s)
+	s.NotGiven, s.Absent = r.storesNotGiven()
+	s.Undo = r.undoCommand()
+	s.Next = r.nextStep(s)
 	return s
 }
 
-// wholeRepair is one repair in all its directories. Its Journal is that of a store, if any.
-type wholeRepair struct {
+// clusterRepair is one repair in all its directories. Its Journal is that of a store, if any.
+type clusterRepair struct {
 	Journal
-	dirs  []*DirStatus // all of the cluster
+	dirs []*DirStatus // all of the cluster
+	// parts has the journal of each directory that knows the repair, and phase follows from them.
+	// repairsOf sets both.
 	parts []part
 	phase Phase
 }
@@ -137,13 +139,14 @@ type part struct {
 	index int // in dir.Journals
 }
 
-func repairsOf(dirs []*DirStatus) (all []*wholeRepair) {
-	byID := map[string]*wholeRepair{}
+// repairsOf groups the journals of all directories by repair.
+func repairsOf(dirs []*DirStatus) (all []*clusterRepair) {
+	byID := map[string]*clusterRepair{}
 	for _, d := range dirs {
 		for i, j := range d.Journals {
 			r := byID[j.RepairID]
 			if r == nil {
-				r = &wholeRepair{Journal: j, dirs: dirs}
+				r = &clusterRepair{Journal: j, dirs: dirs}
 				all, byID[j.RepairID] = append(all, r), r
 			}
 			r.parts = append(r.parts, part{j, d, i})
@@ -153,33 +156,34 @@ func repairsOf(dirs []*DirStatus) (all []*wholeRepair) {
 		}
 	}
 	for _, r := range all {
-		r.phase = r.judge()
+		r.phase = r.derivePhase()
 	}
 	return all
 }
 
-func (r *wholeRepair) any(is func(part) bool) bool { return slices.ContainsFunc(r.parts, is) }
+func (r *clusterRepair) hasPart(is func(part) bool) bool { return slices.ContainsFunc(r.parts, is) }
 
-func (p part) fenced() bool   { return p.Fenced }
-func (p part) ofStore() bool  { return !p.dir.PD }
-func (p part) goesBack() bool { return p.State == edit.Undoing || p.State == edit.Undone }
+func (p part) isFenced() bool     { return p.Fenced }
+func (p part) isStore() bool      { return !p.dir.PD }
+func (p part) hasBegunUndo() bool { return p.State == edit.Undoing || p.State == edit.Undone }
 
-// halfWay tells whether the files of a directory are neither all old nor all new. A run that has
+// isHalfWay tells whether the files of a directory are neither all old nor all new. A run that has
 // stopped before the first fence has changed nothing, and its rerun makes a new journal.
-func (p part) halfWay() bool {
+func (p part) isHalfWay() bool {
 	return p.State == edit.Published || p.State == edit.Undoing ||
 		p.State == edit.Staged && (p.dir.PD || p.Command != clean.Command)
 }
 
-// judge returns the phase of one repair. Releases wrote no journal on a store that they did not
-// change, and no fence on the other stores if one was undone. So neither is required.
-func (r *wholeRepair) judge() Phase {
+// derivePhase returns the phase that follows from the journals of the repair. It requires no
+// journal on an unchanged store, and no fence on the other stores if one is undone: older releases
+// write neither.
+func (r *clusterRepair) derivePhase() Phase {
 	// A repair moves only a cache of PD. It counts while it moves, and if no store takes part.
-	onlyPD := !r.any(part.ofStore)
+	onlyPD := !r.hasPart(part.isStore)
 	var done, changed, undone, open, idle int
 	for _, p := range r.parts {
 		switch {
-		case p.Fenced || p.halfWay() && !p.Changed:
+		case p.Fenced || p.isHalfWay() && !p.Changed:
 			open++
 		case p.dir.PD && !onlyPD:
 			continue
@@ -190,7 +194,7 @@ func (r *wholeRepair) judge() Phase {
 		case p.State == edit.Done:
 			done++
 		}
-		if p.goesBack() {
+		if p.hasBegunUndo() {
 			undone++
 		}
 	}
@@ -209,13 +213,14 @@ func (r *wholeRepair) judge() Phase {
 	return Untouched
 }
 
-// urgency orders the repairs of a cluster. A finished clean hides no other repair.
-func (r *wholeRepair) urgency() int {
+// urgency ranks the repairs of a cluster: StateOf describes the one with the highest rank. A
+// finished clean hides no other repair.
+func (r *clusterRepair) urgency() int {
 	switch {
 	case r.phase == Untouched:
 		return 0
 	case r.phase == Unfinished || r.phase == PartlyUndone:
-		if r.any(part.fenced) { // it keeps every other repair of its stores from going on
+		if r.hasPart(part.isFenced) { // it keeps every other repair of its stores from going on
 			return 5
 		}
 		return 4
@@ -228,7 +233,7 @@ func (r *wholeRepair) urgency() int {
 }
 
 // compare is positive if r is newer. The order in a directory counts more than the clocks of hosts.
-func (r *wholeRepair) compare(other *wholeRepair) int {
+func (r *clusterRepair) compare(other *clusterRepair) int {
 	for _, p := range r.parts {
 		for _, q := range other.parts {
 			if p.dir == q.dir {
@@ -239,18 +244,18 @@ func (r *wholeRepair) compare(other *wholeRepair) int {
 	return cmp.Compare(r.Started, other.Started)
 }
 
-// notGiven returns how many stores of the plan are in none of the directories, and their possible
-// ids.
-func (r *wholeRepair) notGiven() (n int, among []uint64) {
+// storesNotGiven returns how many stores of the plan are in none of the directories, and their
+// possible ids.
+func (r *clusterRepair) storesNotGiven() (n int, among []uint64) {
 	if r.Plan == nil {
 		return 0, nil
 	}
 	among = slices.DeleteFunc(slices.Clone(r.Plan.Stores), func(id uint64) bool {
-		return r.any(func(p part) bool { return p.StoreID == id })
+		return r.hasPart(func(p part) bool { return p.StoreID == id })
 	})
 	n = len(among)
 	for _, d := range r.dirs {
-		if !d.PD && !r.any(func(p part) bool { return p.dir == d }) {
+		if !d.PD && !r.hasPart(func(p part) bool { return p.dir == d }) {
 			n--
 		}
 	}
@@ -260,10 +265,10 @@ func (r *wholeRepair) notGiven() (n int, among []uint64) {
 	return n, among
 }
 
-// elsewhere returns the stores that the repair has recorded, and that nobody has asked.
+// placesNotAsked returns the stores that the repair has recorded, and that nobody has asked.
 // It returns none if a store has another name now: that may be a copy.
-func (r *wholeRepair) elsewhere() []string {
-	if !r.recorded() {
+func (r *clusterRepair) placesNotAsked() []string {
+	if !r.isAtRecordedPlaces() {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(r.Places), func(place string) bool {
@@ -272,7 +277,9 @@ func (r *wholeRepair) elsewhere() []string {
 	})
 }
 
-// recorded tells whether the stores are where the repair has reached them.
-func (r *wholeRepair) recorded() bool {
-	return !r.any(func(p part) bool { return p.ofStore() && !slices.Contains(r.Places, p.dir.Dir) })
+// isAtRecordedPlaces tells whether the stores are where the repair has reached them.
+func (r *clusterRepair) isAtRecordedPlaces() bool {
+	return !r.hasPart(func(p part) bool {
+		return p.isStore() && !slices.Contains(r.Places, p.dir.Dir)
+	})
 }

@@ -57,13 +57,14 @@ type Backup struct {
 	// Notes tell what undo and discard did to PD, and to the stores that were not given.
 	Notes []string `json:"notes,omitempty"`
 	// Operations are the parts of the repair. All have the same state and times, because a repair
-	// is published as a whole.
+	// is published at once.
 	Operations []Operation `json:"operations"`
 	// Result exists once the repair is done; clean has none.
 	Result *agent.Result `json:"result,omitempty"`
-	// Cluster is the state of the whole cluster. Only the command status sets it.
+	// Cluster is the state of the entire cluster. Only the command status sets it.
 	Cluster *State `json:"cluster_state,omitempty"`
 
+	// journal has the facts for StateOf. describeBackup sets it.
 	journal Journal
 }
 
@@ -78,7 +79,7 @@ func (b *Backup) Spell(spell advice.Speller) {
 // Operation is one thing that a repair does to a store.
 type Operation struct {
 	ID     int    `json:"id"`                  // within the plan, from 1
-	Region uint64 `json:"region_id,omitempty"` // 0: the whole store
+	Region uint64 `json:"region_id,omitempty"` // 0: the entire store
 	// such as rewrite, tombstone, create, rewind, cut-tail
 	Kind    string `json:"kind"`
 	Store   uint64 `json:"store_id,omitempty"`
@@ -125,7 +126,7 @@ func describeBackup(t *edit.Tx, f *engine.Fence, newer, dir string) *Backup {
 		if res := new(agent.Result); t.J.Command != clean.Command && t.Result(res) == nil {
 			res.RepairID, res.PlanID = t.J.PlanID, t.J.PlanID
 			if is, _ := t.IsCopy(); is {
-				res.PDDirs = nil // see pdDirsOf
+				res.PDDirs = nil // they belong to the original store
 			}
 			b.Result = res
 		}
@@ -138,7 +139,7 @@ func describeBackup(t *edit.Tx, f *engine.Fence, newer, dir string) *Backup {
 	if again, err := t.Again(); err == nil {
 		b.WrittenAgain = again
 	}
-	b.operations(&p)
+	b.addOperations(&p)
 	var refused error
 	if t.InPlace() {
 		refused = t.CheckUndo()
@@ -153,12 +154,12 @@ func describeBackup(t *edit.Tx, f *engine.Fence, newer, dir string) *Backup {
 	if p.Preview != nil {
 		j.Places, j.PDs = p.Preview.Dirs, p.Preview.PDDirs
 	}
-	if whole := planOf(t); whole != nil {
-		j.Plan = decisionsOf(whole)
-		j.Plan.Forced = slices.Compact(slices.Sorted(slices.Values(slices.Concat(whole.Forced,
+	if clusterPlan := planOf(t); clusterPlan != nil {
+		j.Plan = decisionsOf(clusterPlan)
+		j.Plan.Forced = slices.Compact(slices.Sorted(slices.Values(slices.Concat(clusterPlan.Forced,
 			p.Force))))
 		j.Idle = !slices.Contains(j.Plan.Changes, b.StoreID)
-		b.OtherStores = otherStores(whole, b.StoreID, t.J.Sequence > 0 && len(j.Places) > 0)
+		b.OtherStores = otherStores(clusterPlan, b.StoreID, t.J.Sequence > 0 && len(j.Places) > 0)
 	}
 	alone := &DirStatus{Dir: dir, PD: t.J.Unfenced, Journals: []Journal{*j}}
 	if f != nil && !b.Fenced {
@@ -194,7 +195,8 @@ func otherStores(p *plan.Plan, own uint64, withIdle bool) []uint64 {
 	return out
 }
 
-func (b *Backup) operations(p *anyRecord) {
+// addOperations fills b.Operations from the record of the repair.
+func (b *Backup) addOperations(p *anyRecord) {
 	add := func(region uint64, kind string) {
 		b.Operations = append(b.Operations, Operation{ID: len(b.Operations) + 1, Region: region,
 			Kind: kind, Store: b.StoreID, State: b.State, Started: b.Started, Ended: b.Ended,
@@ -221,13 +223,14 @@ func (b *Backup) operations(p *anyRecord) {
 // Done tells whether the repair is complete on this store. The fence may still be there.
 func (b *Backup) Done() bool { return b.State == string(edit.Done) }
 
-// inPlace is edit.Tx.InPlace.
-func inPlace(s edit.State) bool { return (&edit.Tx{J: edit.Journal{State: s}}).InPlace() }
+// isInPlace tells whether a directory with a journal in state s holds the repair, or a part of it,
+// so that undo has work to do.
+func isInPlace(s edit.State) bool { return (&edit.Tx{J: edit.Journal{State: s}}).InPlace() }
 
-func (b *Backup) inPlace() bool { return inPlace(edit.State(b.State)) }
+func (b *Backup) isInPlace() bool { return isInPlace(edit.State(b.State)) }
 
-// ofPlan tells whether the repair has the same id in all directories of a cluster.
-func (b *Backup) ofPlan() bool {
+// hasClusterWideID tells whether the repair has the same id in all directories of a cluster.
+func (b *Backup) hasClusterWideID() bool {
 	return agent.OneCommand(b.RepairID) || b.Command == agent.CommandApply
 }
 

@@ -46,10 +46,11 @@ type Decisions struct {
 	Stores, Changes, Failed    []uint64
 	Consistent, Mend, Outdated bool
 	Quick                      bool
-	OldPD                      bool // see plan.Plan.HasOldPD
-	ByHand                     []plan.ByHand
-	Forced                     []string
-	PDURL                      string // a client URL, if the plan has seen PD
+	// OldPD: the plan was made with a directory of PD that is behind a store.
+	OldPD  bool
+	ByHand []plan.ByHand
+	Forced []string
+	PDURL  string // a client URL, if the plan has seen PD
 }
 
 func decisionsOf(p *plan.Plan) *Decisions {
@@ -68,16 +69,18 @@ func decisionsOf(p *plan.Plan) *Decisions {
 	return d
 }
 
-// Survey is StatusAll. It also asks the other stores of the repairs, if reach returns them, and
-// appends their answers. They are where a repair has recorded them, or else among known.
+// Survey returns the status of dirs, followed by that of the other stores of their repairs. It
+// looks for these stores at the places that a repair has recorded, or else among known. reach
+// connects to the places.
 func Survey(ctx context.Context, dirs []ask.Store, known []string,
 	reach func(places []string) []ask.Store) []*DirStatus {
 	all := StatusAll(ctx, dirs)
 	var places []string
 	unrecorded := !slices.ContainsFunc(all, func(s *DirStatus) bool { return !s.PD })
 	for _, r := range repairsOf(all) {
-		if n, _ := r.notGiven(); n > 0 && r.phase != InService && r.phase != Untouched {
-			places, unrecorded = append(places, r.elsewhere()...), unrecorded || !r.recorded()
+		if n, _ := r.storesNotGiven(); n > 0 && r.phase != InService && r.phase != Untouched {
+			places, unrecorded = append(places, r.placesNotAsked()...), unrecorded ||
+				!r.isAtRecordedPlaces()
 		}
 	}
 	if unrecorded { // PD and apply record no stores
@@ -97,9 +100,9 @@ func Survey(ctx context.Context, dirs []ask.Store, known []string,
 	return all
 }
 
-// busy tells whether a run of tikv-repair has locked a store. It takes no lock itself: that could
+// isBusy tells whether a run of tikv-repair has locked a store. It takes no lock itself: that could
 // stop a TiKV that starts.
-func busy(fs base.FS, dir string) bool {
+func isBusy(fs base.FS, dir string) bool {
 	c, err := fs.LockFile(fs.PathJoin(dir, "db", "LOCK"), base.Fcntl, base.LockProbe)
 	if err == nil {
 		c.Close()

@@ -54,7 +54,7 @@ type Options struct {
 // fence, it compares the store with the fingerprint from before the repair. It refuses if TiKV has
 // been started since. If every repair is undone already, it returns no error.
 func Undo(fs base.FS, dir string, o Options) (*Backup, error) {
-	all, err := UndoAll(context.Background(), []ask.Store{local(fs, dir, o)}, o)
+	all, err := UndoAll(context.Background(), []ask.Store{attachLocal(fs, dir, o)}, o)
 	if err != nil {
 		return nil, err
 	}
@@ -63,14 +63,14 @@ func Undo(fs base.FS, dir string, o Options) (*Backup, error) {
 
 // Discard deletes the backup of a finished or undone repair.
 func Discard(fs base.FS, dir string, o Options) (*Backup, error) {
-	all, err := DiscardAll(context.Background(), []ask.Store{local(fs, dir, o)}, o)
+	all, err := DiscardAll(context.Background(), []ask.Store{attachLocal(fs, dir, o)}, o)
 	if err != nil {
 		return nil, err
 	}
 	return all[0], nil
 }
 
-func local(fs base.FS, dir string, o Options) ask.Store {
+func attachLocal(fs base.FS, dir string, o Options) ask.Store {
 	at := ask.NewLocal(dir)
 	Attach(at, fs, o)
 	return at
@@ -78,32 +78,38 @@ func local(fs base.FS, dir string, o Options) ask.Store {
 
 // Attach makes a directory answer StatusAll, UndoAll and DiscardAll.
 func Attach(at *ask.Local, fs base.FS, o Options) {
-	l := &directory{fs: fs, dir: at.Dir(), o: o, metaBack: metaBack, discardMeta: discardMeta}
+	l := &directory{fs: fs, dir: at.Dir(), o: o, restoreMeta: restoreMeta, discardMeta: discardMeta}
 	at.Attach(l)
 	at.Defer(func() error { l.free(); return nil })
 }
 
-// directory is the state of one directory.
+// directory is the side of status, undo and discard that runs beside the data of one store or PD.
+// An undo asks askChoose, askFence, askUndo and askRelease, in this order. A discard asks askChoose
+// and askDiscard.
 type directory struct {
-	fs      base.FS
-	dir     string
-	o       Options
+	fs  base.FS
+	dir string
+	o   Options
+	// request, layout, locks and tx are set by askChoose. free releases the locks, and forgets tx.
 	request choice
 	layout  *engine.Layout // nil for PD
 	locks   io.Closer
-	tx      *edit.Tx // nil: there is nothing to do
-	notes   []string // about PD
-	// These ask the directories of PD in turn. A question must not refer to itself.
-	metaBack    func(base.FS, *edit.Tx, *[]string) error
+	// tx is the chosen repair; nil: there is nothing to do.
+	tx *edit.Tx
+	// notes say what askUndo has done in the directories of PD. askRelease returns them.
+	notes []string
+	// restoreMeta and discardMeta are the functions of the same names. They ask the questions of
+	// this file, so a direct call would be an initialization cycle.
+	restoreMeta func(base.FS, *edit.Tx, *[]string) error
 	discardMeta func(base.FS, *edit.Tx) []string
 }
 
-// askStatus takes no lock.
+// askStatus lists the repairs of a directory. It takes no lock.
 var askStatus = ask.New("backups/status", (*directory).status).Checked(ask.NotNil)
 
 func (l *directory) status(context.Context, ask.None) (s *DirStatus, err error) {
 	_, noDB := l.fs.Stat(l.fs.PathJoin(l.dir, "db"))
-	s = &DirStatus{PD: pd.Is(l.fs, l.dir), Busy: busy(l.fs, l.dir), Empty: noDB != nil}
+	s = &DirStatus{PD: pd.Is(l.fs, l.dir), Busy: isBusy(l.fs, l.dir), Empty: noDB != nil}
 	there, err := base.Exists(l.fs, l.dir)
 	s.Absent = err == nil && !there
 	s.Repairs, err = Status(l.fs, l.dir)
@@ -143,11 +149,13 @@ func (l *directory) choose(_ context.Context, r choice) (*Chosen, error) {
 		// mend may have been interrupted before it made a raft store.
 		command, l.o.Overrides.RaftLost = "undo", true
 	}
-	c, err := l.lock()
+	c, err := l.lockAndChoose()
 	return c, commit.Stopped(l.fs, l.dir, command, false, err)
 }
 
-func (l *directory) lock() (*Chosen, error) {
+// lockAndChoose locks the directory, and finds the repair that l.request means. It fails if that
+// repair cannot be undone or discarded. Some discards work without the lock: see needsNoLock.
+func (l *directory) lockAndChoose() (*Chosen, error) {
 	layout, locks, err := commit.LockDir(l.fs, l.dir, l.o.Overrides, base.LockExclusive)
 	r, inUse := l.request, error(nil)
 	if r.Discard && errors.Is(err, base.ErrInUse) {
@@ -211,6 +219,8 @@ func (l *directory) withoutBackup(r choice) (*Chosen, error) {
 		Unchanged: true}}, err
 }
 
+// find returns the repair with an id, or the default one if id is empty. A discard also takes a
+// backup whose journal is missing or unreadable.
 func (l *directory) find(id string) (*edit.Tx, error) {
 	if !l.request.Discard {
 		return chooseRepair(l.fs, l.dir, id, (*edit.Tx).InPlace,
@@ -242,7 +252,7 @@ func (l *directory) undo(context.Context, ask.None) (ask.None, error) {
 		if err := verifyUndone(l.fs, l.layout, l.tx, l.o); err != nil || l.request.LeavePD {
 			return err
 		}
-		return l.metaBack(l.fs, l.tx, &l.notes)
+		return l.restoreMeta(l.fs, l.tx, &l.notes)
 	}))
 }
 
@@ -290,8 +300,8 @@ func (l *directory) open() (*scan.Store, error) {
 	})
 }
 
-// identified is a store as it is now.
-type identified struct {
+// storeIdentity has the ids and the present fingerprint of a store.
+type storeIdentity struct {
 	ClusterID, StoreID uint64
 	Fingerprint        plan.Fingerprint
 }
@@ -299,7 +309,7 @@ type identified struct {
 // askFingerprint is agent.Fingerprint for a locked directory.
 var askFingerprint = ask.New("backups/fingerprint", (*directory).fingerprint)
 
-func (l *directory) fingerprint(context.Context, ask.None) (f identified, err error) {
+func (l *directory) fingerprint(context.Context, ask.None) (f storeIdentity, err error) {
 	if l.layout == nil { // PD
 		return f, nil
 	}
