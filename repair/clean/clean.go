@@ -88,10 +88,15 @@ type target struct {
 	store *engine.Layout // nil: the directory is one of PD
 	locks io.Closer
 	o     *Options
-	known *pd.Knowledge // of PD; nil if its data cannot be read
-	tx    *edit.Tx      // the interrupted clean that this run continues
-	plan  cleanRecord
-	res   *Dir
+	// known is the data of a PD, from readPD; nil for a store, or if they cannot be read.
+	known *pd.Knowledge
+	// tx is the repair: an interrupted one that resume has found, or the one that apply begins.
+	tx *edit.Tx
+	// record is the plan.json of the backup. begin makes it, or resume reads it. It has no RepairID
+	// if there is nothing to move.
+	record cleanRecord
+	// res is the preview, which apply turns into the result.
+	res *Dir
 }
 
 // Run moves stale files into a backup before a restart: last_tikv.toml of a store, region-meta of a
@@ -116,14 +121,14 @@ func Run(fs base.FS, dirs []string, o Options) (*Result, error) {
 		c, err := open(fs, dir, &o)
 		if err == nil {
 			all = append(all, c)
-			err = c.read()
+			err = c.readPD()
 		}
 		if err != nil {
 			return nil, commit.Stopped(fs, dir, Command, false, err)
 		}
 	}
 	for _, c := range all {
-		if err := c.look(all); err != nil {
+		if err := c.planChange(all); err != nil {
 			return nil, commit.Stopped(fs, c.dir, Command, false, err)
 		}
 		res.Dirs = append(res.Dirs, c.res)
@@ -152,6 +157,7 @@ func Run(fs base.FS, dirs []string, o Options) (*Result, error) {
 	return res, nil
 }
 
+// open locks the directory of a store or of PD. The caller must close the locks.
 func open(fs base.FS, dir string, o *Options) (*target, error) {
 	l, locks, err := commit.LockDir(fs, dir, o.Overrides, base.LockToWrite(o.DryRun))
 	if err != nil {
@@ -164,18 +170,19 @@ func open(fs base.FS, dir string, o *Options) (*target, error) {
 	return &target{fs: fs, dir: dir, store: l, locks: locks, o: o, res: res}, nil
 }
 
-// look plans the change of the directory, and compares it with the other directories. It writes
-// nothing.
-func (c *target) look(all []*target) error {
+// planChange plans the change of the directory, and compares it with the other directories. It
+// writes nothing.
+func (c *target) planChange(all []*target) error {
 	if c.store == nil {
-		return c.lookAtPD(all)
+		return c.planPD(all)
 	}
-	return c.lookAtStore(all)
+	return c.planStore(all)
 }
 
-// resume looks for an interrupted clean and continues it.
+// resume looks for an interrupted clean, and loads it so that apply continues it. It refuses if
+// another repair is unfinished.
 func (c *target) resume() error {
-	tx, err := c.interrupted()
+	tx, err := c.findInterrupted()
 	if err != nil || tx == nil {
 		return err
 	}
@@ -191,11 +198,11 @@ func (c *target) resume() error {
 	case c.o.DryRun:
 		return commit.CannotPreview(c.dir, tx)
 	}
-	if err := tx.Plan(&c.plan); err != nil {
+	if err := tx.Plan(&c.record); err != nil {
 		return err
 	}
 	c.tx, c.res.State = tx, string(tx.J.State)
-	c.res.Settings, c.res.RegionMeta = c.plan.Settings, c.plan.RegionMeta
+	c.res.Settings, c.res.RegionMeta = c.record.Settings, c.record.RegionMeta
 	for _, r := range tx.J.Renames {
 		c.res.SetAside = append(c.res.SetAside, r.Path)
 	}
@@ -203,9 +210,9 @@ func (c *target) resume() error {
 	return nil
 }
 
-// interrupted returns the unfinished repair of the directory; nil if there is none. The fence of a
-// store names it. PD has no fence, and its journals tell.
-func (c *target) interrupted() (*edit.Tx, error) {
+// findInterrupted returns the unfinished repair of the directory; nil if there is none. The fence
+// of a store names it. PD has no fence, and its journals tell.
+func (c *target) findInterrupted() (*edit.Tx, error) {
 	if c.store != nil {
 		f, err := engine.ReadFence(c.fs, c.dir)
 		if err != nil || f == nil || !f.Ours {
@@ -227,7 +234,7 @@ func (c *target) interrupted() (*edit.Tx, error) {
 
 // begin plans a new repair.
 func (c *target) begin(id, fingerprint string) {
-	c.plan = cleanRecord{Settings: c.res.Settings, RegionMeta: c.res.RegionMeta,
+	c.record = cleanRecord{Settings: c.res.Settings, RegionMeta: c.res.RegionMeta,
 		Record: commit.Record{Format: commit.Format, Command: Command, Tool: c.o.Version,
 			RepairID: id, Fingerprint: fingerprint, Written: c.o.Now}}
 	c.res.State = commit.StateDryRun
@@ -242,7 +249,7 @@ func (c *target) apply() error {
 		}
 		c.res.KeysFrom = c.store.KeysFrom
 	}
-	if c.tx == nil && c.plan.RepairID == "" { // there is no last_tikv.toml
+	if c.tx == nil && c.record.RepairID == "" { // there is no last_tikv.toml
 		c.res.State = commit.StateDone
 		return nil
 	}
@@ -251,7 +258,8 @@ func (c *target) apply() error {
 			return err
 		}
 		var err error
-		if c.tx, err = edit.BeginMoves(c.fs, c.dir, c.plan.RepairID, Command, &c.plan, c.moves(),
+		if c.tx, err = edit.BeginMoves(c.fs, c.dir, c.record.RepairID, Command, &c.record,
+			c.moves(),
 			c.o.Now); err != nil {
 			return err
 		}
@@ -264,6 +272,8 @@ func (c *target) apply() error {
 	return c.finish()
 }
 
+// moves lists the files or directories that move into the backup. For a store, the CURRENT files
+// are the witnesses: they show whether TiKV has been started since.
 func (c *target) moves() edit.Moves {
 	if c.store == nil {
 		var m edit.Moves
@@ -272,7 +282,7 @@ func (c *target) moves() edit.Moves {
 		}
 		return m
 	}
-	m := edit.Moves{Files: []string{c.config()},
+	m := edit.Moves{Files: []string{c.lastConfigPath()},
 		Witness: []string{c.fs.PathJoin(c.store.KVDir, "CURRENT")}, Fence: true}
 	if c.store.Raft == engine.RaftRocks {
 		m.Witness = append(m.Witness, c.fs.PathJoin(c.store.RaftDir, "CURRENT"))

@@ -68,7 +68,7 @@ func RegionMetaOf(fs base.FS, dir, id, tool string, now time.Time) error {
 		return err
 	}
 	if c.tx == nil {
-		if err := c.choose(); err != nil || len(c.res.SetAside) == 0 {
+		if err := c.chooseCaches(); err != nil || len(c.res.SetAside) == 0 {
 			return err
 		}
 		c.begin(id, "")
@@ -76,14 +76,14 @@ func RegionMetaOf(fs base.FS, dir, id, tool string, now time.Time) error {
 	return c.apply()
 }
 
-// choose names the LevelDBs of PD that clean moves into the backup: the damaged ones, and
+// chooseCaches names the LevelDBs of PD that clean moves into the backup: the damaged ones, and
 // region-meta. No fence can keep PD from starting. So each moves by a single rename, and a rerun
 // finds an interrupted clean by its journal.
 //
 //	crash before the rename: PD starts as before. A rerun or undo ends the repair.
 //	crash after the rename: PD starts with an empty cache. A rerun ends the repair, or undo if PD was
 //	not started.
-func (c *target) choose() error {
+func (c *target) chooseCaches() error {
 	there, err := base.Exists(c.fs, c.fs.PathJoin(c.dir, regionmeta.Dir))
 	if err != nil {
 		return err
@@ -101,17 +101,19 @@ func (c *target) choose() error {
 	return err
 }
 
-func (c *target) lookAtPD(all []*target) error {
-	c.others(all)
+// planPD chooses the LevelDBs that clean moves, and describes the regions that PD forgets with
+// them. all are the directories of this run.
+func (c *target) planPD(all []*target) error {
+	c.listOtherMembers(all)
 	if err := c.resume(); err != nil || c.tx != nil {
 		return err
 	}
-	if err := c.choose(); err != nil || len(c.res.SetAside) == 0 {
+	if err := c.chooseCaches(); err != nil || len(c.res.SetAside) == 0 {
 		return err
 	}
 	if c.known != nil && slices.Contains(c.res.SetAside, regionmeta.Dir) {
-		c.leaving()
-		if err := c.compare(all); err != nil {
+		c.noteOfflineStores()
+		if err := c.compareRegionMeta(all); err != nil {
 			return err
 		}
 	}
@@ -119,9 +121,9 @@ func (c *target) lookAtPD(all []*target) error {
 	return nil
 }
 
-// read reads the data of a PD. If they cannot be decoded, clean continues: a damaged region-meta is
-// a reason to clean it.
-func (c *target) read() (err error) {
+// readPD reads the data of a PD. If they cannot be decoded, clean continues: a damaged region-meta
+// is a reason to clean it.
+func (c *target) readPD() (err error) {
 	if c.store != nil {
 		return nil
 	}
@@ -135,8 +137,8 @@ func (c *target) read() (err error) {
 	return err
 }
 
-// others lists the members of the PD cluster whose directories were not given.
-func (c *target) others(all []*target) {
+// listOtherMembers lists the members of the PD cluster whose directories were not given.
+func (c *target) listOtherMembers(all []*target) {
 	if c.known == nil {
 		return
 	}
@@ -157,8 +159,8 @@ func (c *target) others(all []*target) {
 	}
 }
 
-// leaving names the stores that PD will take for empty when it has no region-meta.
-func (c *target) leaving() {
+// noteOfflineStores names the stores that PD will take for empty when it has no region-meta.
+func (c *target) noteOfflineStores() {
 	for _, s := range c.known.Stores {
 		if s.State == pdstate.StoreOffline {
 			c.res.Notes = append(c.res.Notes, fmt.Sprintf("a scale-in of store %d is under way. "+
@@ -168,8 +170,8 @@ func (c *target) leaving() {
 	}
 }
 
-// compare counts the regions that region-meta has, but etcd or the given stores lack.
-func (c *target) compare(all []*target) error {
+// compareRegionMeta counts the regions that region-meta has, but etcd or the given stores lack.
+func (c *target) compareRegionMeta(all []*target) error {
 	k := c.known
 	if k.RegionMeta == nil {
 		c.res.Notes = append(c.res.Notes, "the contents of region-meta are unknown: "+
@@ -197,7 +199,7 @@ func (c *target) compare(all []*target) error {
 		for _, p := range r.Peers {
 			m.MaxID = max(m.MaxID, p.ID)
 		}
-		if e, ok := inEtcd[r.ID]; !ok || later(r.Epoch, e) {
+		if e, ok := inEtcd[r.ID]; !ok || isLater(r.Epoch, e) {
 			m.BeyondEtcd++
 		}
 		if len(m.Stores) == 0 {
@@ -207,9 +209,9 @@ func (c *target) compare(all []*target) error {
 		switch {
 		case !ok:
 			m.Elsewhere = append(m.Elsewhere, Region{Region: r.ID, Epoch: r.Epoch})
-		case later(r.Epoch, e):
+		case isLater(r.Epoch, e):
 			m.Newer = append(m.Newer, Region{Region: r.ID, Epoch: r.Epoch, Stores: &e})
-		case later(e, r.Epoch):
+		case isLater(e, r.Epoch):
 			m.Older++
 		}
 	}
@@ -217,15 +219,15 @@ func (c *target) compare(all []*target) error {
 	return nil
 }
 
-// later tells whether PD, after it has seen epoch a, would reject a heartbeat with epoch b as
+// isLater tells whether PD, after it has seen epoch a, would reject a heartbeat with epoch b as
 // stale.
-func later(a, b raftstate.Epoch) bool { return a.Version > b.Version || a.ConfVer > b.ConfVer }
+func isLater(a, b raftstate.Epoch) bool { return a.Version > b.Version || a.ConfVer > b.ConfVer }
 
 // storeEpochs returns the highest epoch of each region that lives on one of the given stores.
 func (c *target) storeEpochs(all []*target, m *RegionMeta) (map[uint64]raftstate.Epoch, error) {
 	var seen []Seen
 	for _, x := range all {
-		s, err := x.seen()
+		s, err := x.summarize()
 		if err != nil {
 			return nil, err
 		}

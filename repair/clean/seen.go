@@ -8,7 +8,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Seen is what the clean of one directory needs to know of another one.
+// Seen has the facts of one directory that the clean of another one needs. With them, clean
+// compares region-meta with the stores, and names the members of PD that were not given.
 type Seen struct {
 	Dir      string
 	PD       bool
@@ -26,13 +27,15 @@ func See(fs base.FS, dir string, o Options) (Seen, error) {
 		return Seen{}, err
 	}
 	defer c.locks.Close()
-	if err := c.read(); err != nil {
+	if err := c.readPD(); err != nil {
 		return Seen{}, err
 	}
-	return c.seen()
+	return c.summarize()
 }
 
-func (c *target) seen() (Seen, error) {
+// summarize returns the etcd member id of a PD, or the ids and region epochs of a store. If the
+// store is damaged or unsupported, it sets Seen.Unread and returns no error.
+func (c *target) summarize() (Seen, error) {
 	out := Seen{Dir: c.dir, PD: c.store == nil}
 	if c.known != nil {
 		out.MemberID = c.known.Etcd.MemberID

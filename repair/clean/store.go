@@ -16,10 +16,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 )
 
-// config is the file of a store that clean moves into the backup.
-func (c *target) config() string { return c.fs.PathJoin(c.dir, engine.LastConfig) }
+// lastConfigPath is the file of a store that clean moves into the backup.
+func (c *target) lastConfigPath() string { return c.fs.PathJoin(c.dir, engine.LastConfig) }
 
-func (c *target) lookAtStore(all []*target) error {
+// planStore plans to move last_tikv.toml away, and lists the settings that are lost with it. all
+// are the directories of this run.
+func (c *target) planStore(all []*target) error {
 	if err := c.resume(); err != nil || c.tx != nil {
 		return err
 	}
@@ -30,30 +32,30 @@ func (c *target) lookAtStore(all []*target) error {
 			"compare PD with it, and its directory has not changed")
 		return nil
 	}
-	there, err := base.Exists(c.fs, c.config())
+	there, err := base.Exists(c.fs, c.lastConfigPath())
 	if from := c.store.KeysFrom; from != "" {
 		c.res.KeysFrom, c.res.State = from, commit.StateDryRun
 	}
 	if err != nil || !there {
 		return err
 	}
-	raw, err := base.ReadFile(c.fs, c.config())
+	raw, err := base.ReadFile(c.fs, c.lastConfigPath())
 	if err != nil {
 		return err
 	}
-	if c.res.Settings, err = c.settings(raw); err != nil {
+	if c.res.Settings, err = c.findLostSettings(raw); err != nil {
 		return err
 	}
 	sum := sha256.Sum256(raw)
 	fingerprint := hex.EncodeToString(sum[:])
 	c.begin(commit.NewID(Command, fingerprint, c.dir, c.o.Now), fingerprint)
-	return c.earlier()
+	return c.noteEarlierClean()
 }
 
-// settings returns the settings that change without last_tikv.toml. If the file cannot be parsed,
-// clean moves it away all the same: TiKV does not start with it.
-func (c *target) settings(raw []byte) ([]restart.Setting, error) {
-	last, err := engine.Settings(c.config(), raw)
+// findLostSettings returns the settings that change without last_tikv.toml. If the file cannot be
+// parsed, clean moves it away all the same: TiKV does not start with it.
+func (c *target) findLostSettings(raw []byte) ([]restart.Setting, error) {
+	last, err := engine.Settings(c.lastConfigPath(), raw)
 	if errors.Is(err, base.ErrCorrupt) {
 		c.res.Notes = append(c.res.Notes, fmt.Sprintf("the settings in %s are unknown: %v",
 			engine.LastConfig, err))
@@ -105,8 +107,9 @@ func rawFormat(collectors []string) restart.RawFormat {
 	return f
 }
 
-// earlier adds a note if an earlier clean has moved the file away, and TiKV has written it again.
-func (c *target) earlier() error {
+// noteEarlierClean adds a note if an earlier clean has moved the file away, and TiKV has written it
+// again.
+func (c *target) noteEarlierClean() error {
 	txs, err := edit.List(c.fs, c.dir)
 	if err != nil {
 		return err
