@@ -35,10 +35,12 @@ type Change struct {
 	Raft    raftlog.Edit      // raft states and log entries
 	Save    []string          // SSTs that TiKV deletes at its next start
 	Titan   [][]byte          // records of a new MANIFEST for Titan; nil keeps the old one
-	// files of snap/ and import/ from which TiKV could read newer versions
+	// Remove are files of snap/ and import/ from which TiKV could read newer versions.
 	Remove []string
 
-	space int64 // that CheckSpace has computed
+	// space is the most bytes that one file system needs. CheckSpace sets it, for the error of a
+	// full disk.
+	space int64
 }
 
 // Write writes the new SSTs into a sink. A dry run passes a sink that only counts.
@@ -104,10 +106,10 @@ func checkSpace(s *scan.Store, need map[string]int64) (most int64, _ error) {
 	return most, nil
 }
 
-// full adds the space that the change needs to the error of a full disk.
-func (c *Change) full(err error) error {
+// addNeededSpace adds the space that the change needs to the error of a full disk.
+func (c *Change) addNeededSpace(err error) error {
 	if errors.Is(err, syscall.ENOSPC) {
-		return &fullDisk{err, c.space}
+		return &fullDiskError{err, c.space}
 	}
 	return err
 }
@@ -129,9 +131,9 @@ func (c *Change) Begin(r *Record, file any) (*edit.Tx, error) {
 	}
 	tx, err := edit.Begin(fs, dir, r.RepairID, r.Command, file, dirs, r.Written)
 	if err == nil {
-		err = keepKeys(c.Store, tx.Backup())
+		err = backUpDamagedDicts(c.Store, tx.Backup())
 	}
-	return tx, c.full(err)
+	return tx, c.addNeededSpace(err)
 }
 
 // Commit writes the change to the disk. Begin has made the fence. The comment of each step gives
@@ -148,7 +150,7 @@ func (c *Change) Commit(ctx context.Context, tx *edit.Tx,
 		// rerun deletes the new files, plans again and writes them again.
 		{"writing new SSTs", func() (err error) {
 			// Files are published in the order in which they are staged, see "publishing".
-			if err = c.putBack(tx); err == nil {
+			if err = c.stageFoundFiles(tx); err == nil {
 				err = c.Raft.Stage(tx)
 			}
 			if err == nil {
@@ -186,7 +188,7 @@ func (c *Change) Commit(ctx context.Context, tx *edit.Tx,
 	} {
 		say(step.name)
 		if err := step.run(); err != nil {
-			return nil, c.full(err)
+			return nil, c.addNeededSpace(err)
 		}
 	}
 	return d, nil

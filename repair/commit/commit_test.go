@@ -235,7 +235,7 @@ func TestStoppedTellsTheStateOfTheStore(t *testing.T) {
 		{intact, io("write", syscall.ENOSPC), base.ErrIO, "", "tikv-repair inspect --space /data"},
 		{fenced, io("write", syscall.EIO), base.ErrPartial, "the store is fenced", again},
 		{fenced, io("read", syscall.EIO), base.ErrPartial, "fenced", "tikv-repair undo COPY"},
-		{fenced, &fullDisk{io("write", syscall.ENOSPC), 300 << 20}, base.ErrPartial, "fenced",
+		{fenced, &fullDiskError{io("write", syscall.ENOSPC), 300 << 20}, base.ErrPartial, "fenced",
 			"about 300 MiB are needed"},
 		{fenced, fmt.Errorf("write: %w", context.Canceled), base.ErrInterrupted, "fenced", again},
 	} {

@@ -27,11 +27,11 @@ func OpenDamaged(so scan.Options, open func(scan.Options) (*scan.Store, error)) 
 	if err != nil || len(s.DB.Log.Problems) == 0 || s.DB.Salvaged {
 		return s, err
 	}
-	if allGoOn(s, s.EachRegion) {
+	if canAllContinue(s, s.EachRegion) {
 		return s, nil
 	}
-	cut, err := catchesUp(s)
-	if err == nil && cut && logsReachData(s) {
+	cut, err := canCatchUp(s)
+	if err == nil && cut && logsHaveAppliedEntries(s) {
 		return s, nil
 	}
 	if err = errors.Join(err, s.Close()); err != nil {
@@ -41,8 +41,9 @@ func OpenDamaged(so scan.Options, open func(scan.Options) (*scan.Store, error)) 
 	return open(so)
 }
 
-// allGoOn tells whether all regions can continue.
-func allGoOn(s *scan.Store, each func(func(scan.Region) error) error) bool {
+// canAllContinue tells whether TiKV would start every live region that each yields, and could apply
+// its log. It is false after an error, and if there is no region record.
+func canAllContinue(s *scan.Store, each func(func(scan.Region) error) error) bool {
 	all, recorded := true, false
 	err := each(func(r scan.Region) error {
 		recorded = true
@@ -55,14 +56,14 @@ func allGoOn(s *scan.Store, each func(func(scan.Region) error) error) bool {
 	return err == nil && all && recorded // without region records TiKV deletes all rows
 }
 
-// catchesUp tells whether all regions can continue when they have applied compacted entries.
-func catchesUp(s *scan.Store) (bool, error) {
+// canCatchUp tells whether all regions can continue when they have applied compacted entries.
+func canCatchUp(s *scan.Store) (bool, error) {
 	c, err := (&relog.Logs{Store: s}).PlanCatchUp()
 	if c == nil {
 		return false, err
 	}
 	regions, _, err := c.Regions()
-	return err == nil && allGoOn(s, func(fn func(scan.Region) error) (err error) {
+	return err == nil && canAllContinue(s, func(fn func(scan.Region) error) (err error) {
 		for _, r := range regions {
 			err = cmp.Or(err, fn(r))
 		}
@@ -70,9 +71,9 @@ func catchesUp(s *scan.Store) (bool, error) {
 	}), err
 }
 
-// logsReachData tells whether the raft logs have the last entry that each region has applied, also
-// after the damage in the write-ahead logs.
-func logsReachData(s *scan.Store) bool {
+// logsHaveAppliedEntries tells whether the raft logs have the last entry that each region has
+// applied, also after the damage in the write-ahead logs.
+func logsHaveAppliedEntries(s *scan.Store) bool {
 	applied := map[uint64]uint64{}
 	err := s.EachRegion(func(r scan.Region) error {
 		if r.Apply != nil {
@@ -94,7 +95,8 @@ func logsReachData(s *scan.Store) bool {
 	return err == nil && !s.LogCut()
 }
 
-// Forgotten: the database has lost its newest writes, and the raft log has been cut after them.
+// Forgotten is the reason that CannotGoOn gives if the database has lost its newest writes, and the
+// raft log no longer has their entries.
 const Forgotten = "the newest writes are lost"
 
 // CannotGoOn returns why TiKV would not start a region, or would stop when it applies the log; ""

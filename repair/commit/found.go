@@ -13,8 +13,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 )
 
-// putBack stages the SSTs and blob files that were found elsewhere.
-func (c *Change) putBack(tx *edit.Tx) error {
+// Found files are files that a damaged store lacks, and that were found elsewhere, as with
+// --look-in. The store reads them from there until the repair puts them back.
+
+// stageFoundFiles stages the SSTs and blob files that were found elsewhere.
+func (c *Change) stageFoundFiles(tx *edit.Tx) error {
 	for _, f := range c.Store.Found.Files {
 		if f.Kept() {
 			if err := tx.PutBack(f.Path); err != nil {
@@ -25,7 +28,8 @@ func (c *Change) putBack(tx *edit.Tx) error {
 	return nil
 }
 
-// publish publishes the change. From then on the store has its found files itself.
+// publish puts the staged files in place. The found files are then in the store's own directories,
+// so the store stops reading them from elsewhere.
 func (c *Change) publish(tx *edit.Tx) error {
 	err := tx.Publish()
 	if err == nil && c.Store.Found.View != nil {

@@ -6,9 +6,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// keepKeys copies damaged dictionaries into the backup. The first new file of the repair makes them
-// intact, and undo leaves them so.
-func keepKeys(s *scan.Store, backup string) error {
+// backUpDamagedDicts copies the dictionaries of an encrypted store into the backup, if they are
+// damaged. The first new file of the repair makes them intact, and undo leaves them so.
+func backUpDamagedDicts(s *scan.Store, backup string) error {
 	if s.Layout.BadKeys == nil {
 		return nil
 	}
@@ -23,7 +23,7 @@ func keepKeys(s *scan.Store, backup string) error {
 			b, err = base.ReadFile(s.FS, file)
 		}
 		if err == nil {
-			// Another name: a directory with a file.dict is a store.
+			// The copy gets a suffix, because a directory with a file.dict counts as a store.
 			err = base.WriteFileSync(s.FS, s.FS.PathJoin(backup, name+".damaged"), b, file)
 		}
 		if err != nil {

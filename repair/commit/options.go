@@ -58,8 +58,8 @@ func stageOptions(s *scan.Store, tx *edit.Tx) error {
 	return nil
 }
 
-// newOptions returns an OPTIONS file for a database without any. The settings of the last start
-// have the options.
+// newOptions returns an OPTIONS file for a database without any. It takes dynamic-level-bytes of
+// each column family from the configuration of TiKV's last start.
 func newOptions(s *scan.Store, dir string) ([]byte, error) {
 	db, section := s.DB, "rocksdb"
 	if dir != s.Layout.KVDir {

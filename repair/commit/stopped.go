@@ -32,7 +32,7 @@ func Stopped(fs base.FS, dir, command string, begun bool, err error) error {
 	var e *base.Error
 	if errors.As(err, &e) {
 		class = e.Class
-	} else if !isOS(err) {
+	} else if !isOSError(err) {
 		class = nil // interrupted, or a bug: its own class is right
 	}
 	switch class {
@@ -46,7 +46,7 @@ func Stopped(fs base.FS, dir, command string, begun bool, err error) error {
 		if command == "undo" {
 			next = advice.Say("`undo %D`", dir)
 		}
-		next = advice.Say("%s%s", room(fs, dir, command, f, err), next)
+		next = advice.Say("%s%s", fullDiskAdvice(fs, dir, command, f, err), next)
 		if errors.Is(err, context.Canceled) {
 			return &base.Error{Class: base.ErrInterrupted,
 				Op: command + " was interrupted; the store is fenced, no data is lost", Err: err,
@@ -69,7 +69,7 @@ func Stopped(fs base.FS, dir, command string, begun bool, err error) error {
 	}
 	next := advice.Say("no repair is unfinished: look for the cause in the kernel's log, free " +
 		"space and permissions, then run the same command again")
-	if full := room(fs, dir, command, f, err); full != nil {
+	if full := fullDiskAdvice(fs, dir, command, f, err); full != nil {
 		next = advice.Say("%srun the same command again; no repair is unfinished", full)
 	}
 	if begun && pd.Is(fs, dir) {
@@ -87,17 +87,17 @@ func Stopped(fs base.FS, dir, command string, begun bool, err error) error {
 // CopyAndUndo is the next step if the disk fails during a repair.
 var CopyAndUndo = advice.Say(base.CopyFirst + "; then, on the copy: `undo COPY`")
 
-// fullDisk is an error of a change that needs a known amount of space.
-type fullDisk struct {
+// fullDiskError is an error of a change that needs a known amount of space.
+type fullDiskError struct {
 	error
 	needed int64
 }
 
-func (e *fullDisk) Unwrap() error { return e.error }
+func (e *fullDiskError) Unwrap() error { return e.error }
 
-// room returns the first step after an error of a full disk, with the space that the command needs.
-// After other errors it returns nil.
-func room(fs base.FS, dir, command string, f *engine.Fence, err error) advice.Text {
+// fullDiskAdvice returns the first step after an error of a full disk, with the space that the
+// command needs. After other errors it returns nil.
+func fullDiskAdvice(fs base.FS, dir, command string, f *engine.Fence, err error) advice.Text {
 	if !errors.Is(err, syscall.ENOSPC) {
 		return nil
 	}
@@ -106,7 +106,7 @@ func room(fs base.FS, dir, command string, f *engine.Fence, err error) advice.Te
 		where = fs.PathDir(e.Path)
 	}
 	needed := int64(edit.MinSpace)
-	if full, ok := errors.AsType[*fullDisk](err); ok {
+	if full, ok := errors.AsType[*fullDiskError](err); ok {
 		needed = max(needed, full.needed)
 	} else if f != nil && f.Ours && command == "undo" {
 		if tx, err := edit.Open(fs, dir, f.PlanID); err == nil {
@@ -131,8 +131,8 @@ func FreeSome(fs base.FS, dir, where string, needed int64) advice.Text {
 	return advice.Say("%s; to find files that are not needed: `inspect --space %D`", text, dir)
 }
 
-// isOS tells whether an error comes from the operating system.
-func isOS(err error) bool {
+// isOSError tells whether an error comes from the operating system.
+func isOSError(err error) bool {
 	var path *os.PathError
 	var link *os.LinkError
 	var no syscall.Errno
