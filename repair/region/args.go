@@ -77,24 +77,30 @@ func init() { Define[Args](ApplyTail, CutTail, Tombstone, SetPeers) }
 type regionEdit struct {
 	*Edits
 	args Args
-	left []scan.Region // the chosen regions that are not planned yet
+	// pending are the regions that are not planned yet. choose sets them, and planNext takes them
+	// from the front.
+	pending []scan.Region
 
-	sources []*source      // of apply-tail
-	temp    string         // directory for the SSTs of sources
-	copying io.WriteCloser // the last of them; nil: it is complete
+	// sources has the last batch of logs that apply-tail has received from the stores of Args.From.
+	// take replaces it.
+	sources []*source
+	// temp is the directory for copies of the sources' SSTs. copying is the copy that appendTo is
+	// writing; nil if all are complete.
+	temp    string
+	copying io.WriteCloser
 }
 
 // Plan plans the change of the chosen regions that are left.
 func (a Args) Plan(e *Edits) (bool, error) {
-	err := e.hand.planNext(len(e.hand.left))
+	err := e.regionEdit.planNext(len(e.regionEdit.pending))
 	return len(e.Result.Lines) > 0, err
 }
 
-// choose finds the regions to change, and returns the entries of theirs that sources must send:
-// from the one at which replay.BringTo begins to compare the logs.
+// choose finds the regions to change. For each, it returns the log entries that the stores of
+// Args.From must send. They begin where replay.BringTo begins to compare the logs.
 func (h *regionEdit) choose() (wanted []cluster.LogRange, err error) {
 	h.Problems = append(h.Problems, report.StoreProblems(h.Store)...)
-	if h.left, err = h.chosen(); err != nil {
+	if h.pending, err = h.chosenRegions(); err != nil {
 		return nil, err
 	}
 	if h.args.To != 0 && len(h.args.Regions) != 1 {
@@ -104,7 +110,7 @@ func (h *regionEdit) choose() (wanted []cluster.LogRange, err error) {
 	if len(h.args.From) == 0 {
 		return nil, nil
 	}
-	for _, r := range h.left {
+	for _, r := range h.pending {
 		raft, err := h.Store.RaftStateOf(r.ID)
 		if err != nil {
 			return nil, err
@@ -118,8 +124,8 @@ func (h *regionEdit) choose() (wanted []cluster.LogRange, err error) {
 
 // planNext plans the change of the next n regions.
 func (h *regionEdit) planNext(n int) error {
-	regions := h.left[:n]
-	h.left = h.left[n:]
+	regions := h.pending[:n]
+	h.pending = h.pending[n:]
 	ph := progress.Begin(h.Store.FS, "planning the edits").Items(len(regions), "regions")
 	defer ph.End()
 	for _, r := range regions {
@@ -131,7 +137,7 @@ func (h *regionEdit) planNext(n int) error {
 		if err != nil {
 			return err
 		}
-		line, err := h.region(&rp)
+		line, err := h.planRegion(&rp)
 		if err != nil {
 			return err
 		}
@@ -148,8 +154,8 @@ func (h *regionEdit) refuse(region uint64, reason string) error {
 		Advice: advice.Say("`region %D`", h.Store.Layout.Dir)}
 }
 
-// chosen returns the regions to look at, in the order of ids.
-func (h *regionEdit) chosen() ([]scan.Region, error) {
+// chosenRegions returns the regions to look at, in the order of ids.
+func (h *regionEdit) chosenRegions() ([]scan.Region, error) {
 	var out []scan.Region
 	all := len(h.args.Regions) == 0
 	if all && h.command != ApplyTail && h.command != CutTail {

@@ -14,8 +14,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
-// region plans the change of one region. It returns nil if there is nothing to do.
-func (h *regionEdit) region(rp *replay.RegionPlan) (*agent.Line, error) {
+// planRegion plans the change of one region. It returns nil if there is nothing to do.
+func (h *regionEdit) planRegion(rp *replay.RegionPlan) (*agent.Line, error) {
 	switch h.command {
 	case ApplyTail:
 		return h.applyTail(rp)
@@ -181,18 +181,18 @@ func (h *regionEdit) setPeers(rp *replay.RegionPlan) (*agent.Line, error) {
 // applySkipped applies the log up to the last entry that TiKV would skip with a higher conf_ver. It
 // returns nil if there is no such entry. An entry that cannot be applied is a problem.
 func (h *regionEdit) applySkipped(rp *replay.RegionPlan) (*replay.Applied, error) {
-	_, last, err := h.skipped(rp)
+	_, last, err := h.findSkipped(rp)
 	if last == 0 || err != nil {
 		return nil, err
 	}
-	// If the new list has its only voter on this store, the whole log counts as committed.
+	// If the new list has its only voter on this store, the entire log counts as committed.
 	rp.Region.State.Region.Peers = h.args.Peers
 	t, found, err := replay.BringTo(h.Store, &h.Batch, rp, replay.Goal{To: last})
 	h.Problems = append(h.Problems, found...)
 	if err != nil {
 		return nil, err
 	}
-	if first, _, err := h.skipped(rp); err != nil {
+	if first, _, err := h.findSkipped(rp); err != nil {
 		return nil, err
 	} else if first != nil {
 		h.Problems = append(h.Problems, first)
@@ -203,10 +203,10 @@ func (h *regionEdit) applySkipped(rp *replay.RegionPlan) (*replay.Applied, error
 	return &t, err
 }
 
-// skipped looks for unapplied entries, except conf changes, that TiKV would skip with a higher
+// findSkipped looks for unapplied entries, except conf changes, that TiKV would skip with a higher
 // conf_ver. It returns the first one, and the index of the last one. Both are zero if there is
 // none.
-func (h *regionEdit) skipped(rp *replay.RegionPlan) (first *problem.SkippedEntry, last uint64,
+func (h *regionEdit) findSkipped(rp *replay.RegionPlan) (first *problem.SkippedEntry, last uint64,
 	err error) {
 	id, now := rp.Region.ID, rp.Region.State.Region.Epoch
 	pending := func(e raftstate.Epoch) bool {

@@ -27,7 +27,8 @@ type Options struct {
 	Threads int // 0: those of agent.Host
 	Now     time.Time
 	Version string
-	Typed   []advice.Flag // see commit.Record
+	// Typed are the flags that the backup keeps, so that status can print the command again.
+	Typed   []advice.Flag
 	Preview func(*agent.Result)
 	Confirm func() (bool, error)
 	Say     func(format string, args ...any)
@@ -80,7 +81,7 @@ func Edit(ctx context.Context, store ask.Store, o Options) (*agent.Result, error
 			b, err := askBegin.Of(ctx, store, request{o.Command, args, o.Force, o.DryRun,
 				o.Threads, o.Now, o.Version, o.Typed})
 			if err == nil && len(o.Sources) > 0 && !b.Published {
-				err = b.stopped(store, handLogs(ctx, store, b, o.Sources))
+				err = b.explainSourceError(store, forwardLogs(ctx, store, b, o.Sources))
 			}
 			if err != nil {
 				return nil, nil, err
@@ -90,8 +91,9 @@ func Edit(ctx context.Context, store ask.Store, o Options) (*agent.Result, error
 		})
 }
 
-// stopped gives an error of a source the state of the store. Those of the store have it already.
-func (b begun) stopped(store ask.Store, err error) error {
+// explainSourceError adds to the read error of a source that the edited store is fenced, if it is.
+// Errors of the edited store say so already.
+func (b editStart) explainSourceError(store ask.Store, err error) error {
 	if !b.Fenced || errors.Is(err, base.ErrPartial) ||
 		!errors.Is(err, base.ErrIO) && !base.Unreadable(err) {
 		return err

@@ -24,13 +24,18 @@ type Edits struct {
 	// Actions are the replicas that the change writes or deletes. The guard compares their rows.
 	Actions []plan.Action
 
+	// directory.begin sets the fields from command to regionEdit when it opens the store.
 	command   Command
 	arguments Arguments
 	threads   int
 	o         *agent.Options
-	planning  agent.Planning
-	hand      *regionEdit // nil unless the arguments are Args
-	broken    []uint64    // regions that TiKV would not start before the edit, either
+	// planning connects the edit to package agent, which writes it.
+	planning agent.Planning
+	// regionEdit plans the commands of this package; nil unless the arguments are Args.
+	regionEdit *regionEdit
+	// broken are the regions that TiKV would not start before the edit, either. complete or resume
+	// sets them, and verify ignores them.
+	broken []uint64
 }
 
 // Put writes a record of the raft column family.

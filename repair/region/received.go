@@ -16,20 +16,23 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
-// These questions give the store of apply-tail what the control host has from the sources.
+// This file is the receiving side of apply-tail --from. A source is a store named by --from. For
+// each batch of regions, the control host (sources.go) sends the logs of the sources with askTake,
+// and missing SSTs with askTakeFile. Then askPlanTaken plans these regions.
 var (
 	askTake      = ask.New("region/take", (*regionEdit).take)
 	askTakeFile  = ask.New("region/take-file", (*regionEdit).takeFile)
 	askPlanTaken = ask.New("region/plan-taken", (*regionEdit).planTaken)
 )
 
-// batch has, for each source, the logs of the same next regions.
+// batch has the raft logs of the next regions to plan. Logs[i][k] is the log that source i has for
+// the region regionEdit.pending[k].
 type batch struct {
 	Logs   [][]cluster.Log
 	Damage []problem.Portable // of the sources
 }
 
-// source is what the store has received of another one.
+// source has the logs and SSTs that the edited store has received from one other store.
 type source struct {
 	logs  map[uint64]*cluster.SentLog // of the last batch, by region
 	files map[string]string           // paths, by fileKey
@@ -61,18 +64,18 @@ func (h *regionEdit) take(_ context.Context, b batch) (lacking []raftstate.SST, 
 	for _, logs := range b.Logs {
 		s := &source{map[uint64]*cluster.SentLog{}, map[string]string{}}
 		for i, log := range logs {
-			if s.logs[h.left[i].ID], err = log.Source(h.left[i].ID); err != nil {
+			if s.logs[h.pending[i].ID], err = log.Source(h.pending[i].ID); err != nil {
 				return nil, err
 			}
 		}
 		h.sources = append(h.sources, s)
 	}
 	own := replay.StoreSource(h.Store)
-	for _, r := range h.left[:len(b.Logs[0])] {
-		if err := h.needsSource(r.ID); err != nil {
+	for _, r := range h.pending[:len(b.Logs[0])] {
+		if err := h.checkSourceHasLog(r.ID); err != nil {
 			return nil, err
 		}
-		more, err := h.lacking(own, r)
+		more, err := h.missingSSTs(own, r)
 		if err != nil {
 			return nil, err
 		}
@@ -81,9 +84,9 @@ func (h *regionEdit) take(_ context.Context, b batch) (lacking []raftstate.SST, 
 	return lacking, nil
 }
 
-// needsSource refuses if no source has a log for a region that the operator has named: the command
-// could not change that region.
-func (h *regionEdit) needsSource(region uint64) error {
+// checkSourceHasLog refuses if no source has a log for a region that the operator has named: the
+// command could not change that region.
+func (h *regionEdit) checkSourceHasLog(region uint64) error {
 	var why string
 	for _, s := range h.sources {
 		_, absent, _ := s.logs[region].Log(region) // a log in memory has no error
@@ -96,9 +99,9 @@ func (h *regionEdit) needsSource(region uint64) error {
 		Region: region, Reason: why, Advice: advice.Say("`region %D`", h.args.From[0])}
 }
 
-// lacking returns the SSTs that the unapplied entries of a region ingest, in its own log and in
+// missingSSTs returns the SSTs that the unapplied entries of a region ingest, in its own log and in
 // those of the sources, and that are not in import/.
-func (h *regionEdit) lacking(own replay.Source, r scan.Region) (out []raftstate.SST, _ error) {
+func (h *regionEdit) missingSSTs(own replay.Source, r scan.Region) (out []raftstate.SST, _ error) {
 	logs, seen := []replay.Source{own}, map[string]bool{}
 	for _, s := range h.sources {
 		logs = append(logs, s.logs[r.ID])
@@ -139,7 +142,8 @@ type filePart struct {
 	Path   string
 }
 
-// takeFile keeps an SST until the run ends. By its suffix, a copy is encrypted if the store is.
+// takeFile receives the path or the next bytes of a source's SST, and keeps the SST until the run
+// ends.
 func (h *regionEdit) takeFile(_ context.Context, p filePart) (ask.None, error) {
 	s, key := h.sources[p.Source], fileKey(&p.SST)
 	if p.Path != "" {
@@ -149,6 +153,8 @@ func (h *regionEdit) takeFile(_ context.Context, p filePart) (ask.None, error) {
 	return ask.None{}, h.planning.Stopped(h.appendTo(s, key, p.Data))
 }
 
+// appendTo appends data to the temporary copy of an SST, and creates the copy if it is new. In an
+// encrypted store, base.SpillSuffix makes the file system encrypt the copy, too.
 func (h *regionEdit) appendTo(s *source, key string, data []byte) (err error) {
 	if fs := h.Store.FS; s.files[key] == "" {
 		if err := cmp.Or(h.endCopy(), fs.MkdirAll(h.temp, 0o700)); err != nil {

@@ -24,14 +24,15 @@ import (
 //
 //	source ── entries, ingested SSTs ──> control host ──> store (received.go)
 var (
-	askSource = ask.New("region/source", (*beside).openSource)
-	askLogs   = ask.New("region/logs", openedSource.logs).Checked(
+	askSource = ask.New("region/source", (*directory).openSource)
+	askLogs   = ask.New("region/logs", openedSource.readLogs).Checked(
 		func(q []cluster.LogRange, a []cluster.Log) bool { return 0 < len(a) && len(a) <= len(q) })
 	askImport = ask.NewOutput("region/import", openedSource.importFile)
 )
 
-// handLogs lets a store plan all its regions with the logs of the sources.
-func handLogs(ctx context.Context, store ask.Store, b begun, sources []ask.Store) error {
+// forwardLogs sends the logs of the sources to the store in batches, until the store has planned
+// all its regions. A batch has the regions for which every source has answered.
+func forwardLogs(ctx context.Context, store ask.Store, b editStart, sources []ask.Store) error {
 	next := batch{Logs: make([][]cluster.Log, len(sources))}
 	for _, s := range sources {
 		damage, err := checkSource(ctx, s, store, b)
@@ -58,7 +59,7 @@ func handLogs(ctx context.Context, store ask.Store, b begun, sources []ask.Store
 				next.Logs[i][k].Dir = s.Dir()
 			}
 		}
-		if err := handBatch(ctx, store, next, sources); err != nil {
+		if err := forwardBatch(ctx, store, next, sources); err != nil {
 			return err
 		}
 		wanted = wanted[n:]
@@ -68,7 +69,7 @@ func handLogs(ctx context.Context, store ask.Store, b begun, sources []ask.Store
 
 // checkSource opens a source, and returns its damage. It must be another stopped store of the same
 // cluster, without an unfinished repair.
-func checkSource(ctx context.Context, source, store ask.Store, b begun) ([]problem.Portable,
+func checkSource(ctx context.Context, source, store ask.Store, b editStart) ([]problem.Portable,
 	error) {
 	const another = "give the directory of another store of the cluster to --from"
 	dir := source.Dir()
@@ -97,16 +98,16 @@ func badSource(dir, reason, next string) error {
 		Advice: advice.Words(next)}
 }
 
-// handBatch gives a store some logs, and the SSTs that it lacks for them. Then it plans their
+// forwardBatch gives a store some logs, and the SSTs that it lacks for them. Then it plans their
 // regions.
-func handBatch(ctx context.Context, store ask.Store, b batch, sources []ask.Store) error {
+func forwardBatch(ctx context.Context, store ask.Store, b batch, sources []ask.Store) error {
 	lacking, err := askTake.Of(ctx, store, b)
 	if err != nil {
 		return err
 	}
 	for _, sst := range lacking {
 		for i, s := range sources {
-			if err := handFile(ctx, store, filePart{Source: i, SST: sst}, s); err != nil {
+			if err := forwardSST(ctx, store, filePart{Source: i, SST: sst}, s); err != nil {
 				return err
 			}
 		}
@@ -114,8 +115,8 @@ func handBatch(ctx context.Context, store ask.Store, b batch, sources []ask.Stor
 	return askPlanTaken.Do(ctx, store, ask.None{})
 }
 
-// handFile copies an SST, if the source has it. If both stores are here, its path is enough.
-func handFile(ctx context.Context, store ask.Store, f filePart, source ask.Store) (err error) {
+// forwardSST copies an SST, if the source has it. If both stores are here, its path is enough.
+func forwardSST(ctx context.Context, store ask.Store, f filePart, source ask.Store) (err error) {
 	if store.Host() == "" && source.Host() == "" {
 		if f.Path, err = askImport.Of(ctx, source, importRequest{SST: f.SST}); f.Path == "" {
 			return err
@@ -163,8 +164,9 @@ type openedSource struct {
 	fs base.FS
 }
 
-// openSource opens a store for reading. The flags that name directories are not for it.
-func (b *beside) openSource(context.Context, ask.None) (sourceInfo, error) {
+// openSource opens a store for reading. It ignores flags such as --raft-dir, which belong to the
+// edited store.
+func (b *directory) openSource(context.Context, ask.None) (sourceInfo, error) {
 	s, err := scan.Open(b.FS, b.at.Dir(), scan.Options{Mode: base.LockShared})
 	if err != nil {
 		return sourceInfo{}, err
@@ -174,8 +176,9 @@ func (b *beside) openSource(context.Context, ask.None) (sourceInfo, error) {
 	return sourceInfo{s.Ident.ClusterID, s.Ident.StoreID, s.Fenced(), problem.Pack(s.Damage())}, nil
 }
 
-// logs returns the first ranges, at least one.
-func (s openedSource) logs(_ context.Context, ranges []cluster.LogRange) (out []cluster.Log,
+// readLogs reads the entries of the first ranges, at least one, until they exceed
+// cluster.LogBudget.
+func (s openedSource) readLogs(_ context.Context, ranges []cluster.LogRange) (out []cluster.Log,
 	_ error) {
 	for size := 0; len(out) < len(ranges) && size <= cluster.LogBudget; {
 		log, err := cluster.ReadLog(s, ranges[len(out)])

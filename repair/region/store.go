@@ -27,29 +27,30 @@ import (
 
 // These questions take a store to a planned change. Those of package agent carry it out.
 var (
-	askBegin = ask.New("region/begin", (*beside).begin)
-	askPlan  = ask.New("region/plan", (*Edits).plan).Checked(func(_ ask.None, p planned) bool {
+	askBegin = ask.New("region/begin", (*directory).begin)
+	askPlan  = ask.New("region/plan", (*Edits).plan).Checked(func(_ ask.None, p plannedEdit) bool {
 		return p.Prepared != nil && p.Result != nil
 	})
-	askClose = ask.New("region/close", (*beside).close)
+	askClose = ask.New("region/close", (*directory).close)
 )
 
-// beside is the state of a directory that is changed, or that is a source.
-type beside struct {
+// directory is the state of a directory that is changed, or that is a source.
+type directory struct {
 	agent.Host
-	at     *ask.Local
+	at *ask.Local
+	// opened are the stores that begin and openSource have opened. They stay locked until close.
 	opened []io.Closer
 }
 
 // Attach makes a directory answer Edit. It opens nothing.
 func Attach(at *ask.Local, h agent.Host) {
-	b := &beside{Host: h, at: at}
+	b := &directory{Host: h, at: at}
 	at.Attach(b)
 	at.Defer(func() error { return askClose.Do(context.Background(), at, ask.None{}) })
 }
 
-// close has no error to report: all that was written has been synced.
-func (b *beside) close(context.Context, ask.None) (ask.None, error) {
+// close closes the opened stores. It ignores errors, because all writes have been synced.
+func (b *directory) close(context.Context, ask.None) (ask.None, error) {
 	for _, c := range b.opened {
 		c.Close()
 	}
@@ -69,8 +70,8 @@ type request struct {
 	Typed   []advice.Flag
 }
 
-// begun describes a store that is open for an edit.
-type begun struct {
+// editStart describes a store that is open for an edit.
+type editStart struct {
 	ClusterID, StoreID uint64
 	// Fenced: an interrupted edit continues. Published: it only has to be finished.
 	Fenced, Published bool
@@ -79,7 +80,7 @@ type begun struct {
 }
 
 // begin opens the store, and looks for an interrupted edit. It writes nothing for a new one.
-func (b *beside) begin(ctx context.Context, r request) (out begun, err error) {
+func (b *directory) begin(ctx context.Context, r request) (out editStart, err error) {
 	args, err := decoders[r.Command](r.Args)
 	if err != nil {
 		return out, err
@@ -94,49 +95,51 @@ func (b *beside) begin(ctx context.Context, r request) (out begun, err error) {
 	e := &Edits{command: r.Command, arguments: args, threads: cmp.Or(r.Threads, b.Threads),
 		o: &agent.Options{Command: string(r.Command), Version: r.Version, Force: r.Force,
 			DryRun: r.DryRun, Now: r.Now, Typed: r.Typed, Say: ask.SayOf(ctx)}}
-	e.Store, e.Record, e.Verify = s, e.record, e.verify
+	e.Store, e.Record, e.Verify = s, e.buildRecord, e.verify
 	e.Result = &agent.Result{Command: string(r.Command), Lines: []agent.Line{},
 		Problems: []problem.JSON{}, ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID}
 	e.planning = agent.Begin(b.at, &e.Part, e.o)
 	b.at.Attach(e)
 	published, err := e.resume()
-	out = begun{ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID, Fenced: e.Tx != nil,
+	out = editStart{ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID, Fenced: e.Tx != nil,
 		Published: published}
 	if err != nil || published {
 		return out, e.planning.Stopped(err)
 	}
 	e.Change = &commit.Change{Store: s, Effect: rewrite.NewEffect(), Records: &rocks.Run{}}
 	if own, ok := args.(Args); ok {
-		e.hand = &regionEdit{Edits: e, args: own, temp: so.TempDir}
-		b.at.Attach(e.hand)
-		out.Wanted, err = e.hand.choose()
+		e.regionEdit = &regionEdit{Edits: e, args: own, temp: so.TempDir}
+		b.at.Attach(e.regionEdit)
+		out.Wanted, err = e.regionEdit.choose()
 	}
 	return out, e.planning.Stopped(err)
 }
 
-// planned is the planned change, with the replicas that it writes or deletes.
-type planned struct {
+// plannedEdit is the planned change, with the replicas that it writes or deletes.
+type plannedEdit struct {
 	*agent.Prepared
 	Actions []plan.Action
 }
 
 // Locate implements ask.Located.
-func (p *planned) Locate(h ask.Host) {
+func (p *plannedEdit) Locate(h ask.Host) {
 	if p.Prepared != nil {
 		p.Prepared.Locate(h)
 	}
 }
 
 // plan completes the change. It writes nothing.
-func (e *Edits) plan(context.Context, ask.None) (planned, error) {
+func (e *Edits) plan(context.Context, ask.None) (plannedEdit, error) {
 	if e.Change != nil {
 		if err := e.complete(); err != nil {
-			return planned{}, e.planning.Stopped(err)
+			return plannedEdit{}, e.planning.Stopped(err)
 		}
 	}
-	return planned{e.planning.Prepared(), e.Actions}, nil
+	return plannedEdit{e.planning.Prepared(), e.Actions}, nil
 }
 
+// complete lets the command plan its edits, and builds e.Change from them. It sets e.Change to nil
+// if there is nothing to change.
 func (e *Edits) complete() error {
 	s := e.Store
 	changes, err := e.arguments.Plan(e)
@@ -202,7 +205,8 @@ func (e *Edits) resume() (published bool, err error) {
 	return published, err
 }
 
-func (e *Edits) record(r *commit.Record) (any, error) {
+// buildRecord implements agent.Part.Record. It also gives the repair its id.
+func (e *Edits) buildRecord(r *commit.Record) (any, error) {
 	r.RepairID = commit.NewID(r.Command, r.Fingerprint, fmt.Sprint(withoutHosts(e.arguments)),
 		r.Written)
 	r.Broken = e.broken
