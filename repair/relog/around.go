@@ -10,11 +10,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Around has applied indexes of a region: one from before the first lost record was written, and
-// one from after the last. 0: unknown.
+// Around has two applied indexes of a region, between which the log has all entries that wrote lost
+// records. Before is from before the first lost record was written, and After from after the last.
+// 0: unknown.
 type Around struct{ Before, After uint64 }
 
-// AppliedAround reads the old apply states that the raft column family still has.
+// AppliedAround returns an Around for each region. RocksDB keeps overwritten apply states until a
+// compaction, and their sequence numbers tell whether they are older or newer than the lost
+// records. The result is nil if the raft column family turns out to be unreadable.
 func AppliedAround(s *scan.Store, lost rows.Lost) (map[uint64]Around, error) {
 	_, end := raftstate.RegionStateRange()
 	p, err := s.DB.CF(scan.CFRaft).NewPass(raftstate.ApplyStateKey(0), end)
@@ -47,8 +50,9 @@ func AppliedAround(s *scan.Store, lost rows.Lost) (map[uint64]Around, error) {
 			}
 		case raftstate.KeyRegionState: // TiKV writes the rows of a snapshot after its apply state
 			// A flush may have dropped the record with Applying, and kept only the later one.
-			if r, _ := raftstate.ParseRegionLocalState(p.Value()); before &&
-				r.State == raftstate.Applying || !before && fresh[id] && !lost.Unflushed {
+			r, _ := raftstate.ParseRegionLocalState(p.Value())
+			wasApplying := before && r.State == raftstate.Applying
+			if wasApplying || !before && fresh[id] && !lost.Unflushed {
 				at.Before = 0
 			}
 		}

@@ -18,30 +18,44 @@ import (
 // CatchUp is the plan for a database that has lost its newest writes, and whose regions need log
 // entries again that TiKV has compacted since. It applies these entries, with their splits and
 // merges, until the rest of each log is one that TiKV can apply.
+//
+// PlanCatchUp moves only the descriptors and indexes, in memory. Apply then writes them and the
+// rows to the store's view. A segment is a run of entries with one epoch version, and its step is
+// the split or merge command that ends it.
 type CatchUp struct {
 	s *scan.Store
 	*history
+	// replicas has the planned state of each region. readReplicas fills it from the database;
+	// bootstrap and applyStep add new regions.
 	replicas map[uint64]*replica
-	sought   map[uint64]bool // regions without a record
-	parts    []part
+	// sought are the regions without a record whose split findOrCreateReplica has looked for.
+	sought map[uint64]bool
+	// parts are the entries that advance has passed, in order. Apply restores their writes.
+	parts []logPart
 }
 
-// replica is a region on the way through its log.
+// replica is the state of one region while the plan follows its log.
 type replica struct {
-	stored  scan.Region // without Raw if a split of the lost part has created it
+	// stored has the records in the database. It has only an id if the plan creates the region.
+	stored scan.Region
+	// region, state and applied begin as in stored. applyEntry and applyStep move them on.
 	region  raftstate.Region
 	state   raftstate.PeerState
 	applied uint64
-	// unmerged is the replica before a PrepareMerge of the lost part. If the merge is not finished,
-	// the replica stays there.
-	unmerged  *replica
-	truncated raftstate.TruncatedState // zero: as stored
-	term      uint64                   // of applied; 0: it has not moved
-	// fixed: the replica cannot apply entries, or does so right now.
-	fixed bool
+	// beforeMerge is the replica before applyStep applied a PrepareMerge. If the plan does not
+	// finish that merge, Regions returns this older state.
+	beforeMerge *replica
+	// truncated is the last compacted entry, once applyCompacted has reached it; zero: as stored.
+	truncated raftstate.TruncatedState
+	// term is that of the entry at applied; 0: the replica has applied nothing new.
+	term uint64
+	// frozen: the replica cannot apply entries. advance also sets it while it runs, against
+	// recursion, and leaves it set if an entry stops the replica.
+	frozen bool
 }
 
-// PlanCatchUp returns nil if no region needs a compacted entry. Then it has read no log entry.
+// PlanCatchUp plans the CatchUp of the store, and changes nothing. It returns nil if no region
+// needs a compacted entry. Then it has read no log entry.
 func (l *Logs) PlanCatchUp() (*CatchUp, error) {
 	s := l.Store
 	if behind, err := IsBehind(s); !behind || err != nil {
@@ -56,25 +70,25 @@ func (l *Logs) PlanCatchUp() (*CatchUp, error) {
 	if err := c.readReplicas(); err != nil {
 		return nil, err
 	}
-	anew, err := c.bootstrap()
+	bootstrapped, err := c.bootstrap()
 	if err != nil {
 		return nil, err
 	}
 	for _, id := range slices.Sorted(maps.Keys(h.Runs)) {
-		if err := c.need(id); err != nil {
+		if err := c.applyCompacted(id); err != nil {
 			return nil, err
 		}
 	}
 	// A merged region has lost its log, also if it never had an entry of its own.
 	for _, id := range slices.Sorted(maps.Keys(h.Targets)) {
-		if err := c.needMerge(id); err != nil {
+		if err := c.finishMerge(id); err != nil {
 			return nil, err
 		}
 	}
 	// TiKV applies the logs side by side, and could reach a merge before the split of its source.
 	for _, id := range slices.Sorted(maps.Keys(h.Parents)) {
-		if (anew || len(c.parts) > 0) && err == nil {
-			_, err = c.replica(id)
+		if (bootstrapped || len(c.parts) > 0) && err == nil {
+			_, err = c.findOrCreateReplica(id)
 		}
 	}
 	if err = cmp.Or(err, h.err); err != nil {
@@ -130,12 +144,14 @@ func firstLive(s *scan.Store, id uint64) (uint64, error) {
 	return raft.LastIndex + 1, nil
 }
 
+// readReplicas fills c.replicas from the region records. It freezes the replicas that cannot apply
+// entries, and those whose ranges overlap.
 func (c *CatchUp) readReplicas() error {
 	var live []*replica
 	err := c.s.EachRegion(func(r scan.Region) error {
 		own, _ := r.State.Region.PeerOn(c.s.Ident.StoreID)
 		x := &replica{stored: r, region: r.State.Region, state: r.State.State}
-		x.fixed = !r.Live() || r.Apply == nil || own.IsWitness ||
+		x.frozen = !r.Live() || r.Apply == nil || own.IsWitness ||
 			x.state != raftstate.Normal && x.state != raftstate.Merging
 		c.replicas[r.ID] = x
 		if r.Live() {
@@ -150,7 +166,7 @@ func (c *CatchUp) readReplicas() error {
 	var widest *replica
 	for _, x := range live {
 		if widest != nil && plan.StartBeforeEnd(x.region.StartKey, widest.region.EndKey) {
-			x.fixed, widest.fixed = true, true
+			x.frozen, widest.frozen = true, true
 		}
 		if widest == nil || plan.CompareEnds(x.region.EndKey, widest.region.EndKey) > 0 {
 			widest = x
@@ -159,15 +175,15 @@ func (c *CatchUp) readReplicas() error {
 	return err
 }
 
-// need brings a region to the last compacted entry of its log.
-func (c *CatchUp) need(id uint64) error {
+// applyCompacted brings a region to the last compacted entry of its log.
+func (c *CatchUp) applyCompacted(id uint64) error {
 	first, err := firstLive(c.s, id)
 	if err != nil || first <= raftstate.InitLogIndex+1 {
 		return ignoreDamage(err)
 	}
 	compacted := first - 1
 	done := func(x *replica) bool {
-		return x.fixed || compacted <= raftstate.Derive(nil, x.stored.Apply).Truncated.Index
+		return x.frozen || compacted <= raftstate.Derive(nil, x.stored.Apply).Truncated.Index
 	}
 	if x := c.replicas[id]; x != nil && done(x) { // most regions: their logs are not read
 		return nil
@@ -176,7 +192,7 @@ func (c *CatchUp) need(id uint64) error {
 	if g == nil {
 		return err
 	}
-	x, err := c.replica(id)
+	x, err := c.findOrCreateReplica(id)
 	if x == nil || done(x) {
 		return err
 	}
@@ -188,8 +204,8 @@ func (c *CatchUp) need(id uint64) error {
 	return err
 }
 
-// needMerge finishes the merge of a region whose raft state TiKV has deleted.
-func (c *CatchUp) needMerge(source uint64) error {
+// finishMerge finishes the merge of a region whose raft state TiKV has deleted.
+func (c *CatchUp) finishMerge(source uint64) error {
 	if x := c.replicas[source]; x != nil && x.state == raftstate.Tombstone {
 		return nil
 	}
@@ -197,27 +213,28 @@ func (c *CatchUp) needMerge(source uint64) error {
 		return ignoreDamage(err)
 	}
 	if g := c.mergeOf(source); g != nil {
-		_, err := c.pass(g)
+		_, err := c.advancePastStep(g)
 		return err
 	}
 	return nil
 }
 
-// pass brings a region past the split or merge that ends a segment, if that entry is committed.
-func (c *CatchUp) pass(g *segment) (bool, error) {
-	if ok, err := c.committed(g); !ok {
+// advancePastStep brings a region past the split or merge that ends a segment, if that entry is
+// committed.
+func (c *CatchUp) advancePastStep(g *segment) (bool, error) {
+	if ok, err := c.isCommitted(g); !ok {
 		return false, err
 	}
-	x, err := c.replica(g.region)
+	x, err := c.findOrCreateReplica(g.region)
 	if x == nil || x.applied >= g.last {
 		return false, err
 	}
 	return c.advance(x, g, g.last)
 }
 
-// committed tells whether the last entry of a segment is known to be committed in today's log of
+// isCommitted tells whether the last entry of a segment is known to be committed in today's log of
 // its region, or in its log at the time of a committed merge.
-func (c *CatchUp) committed(g *segment) (bool, error) {
+func (c *CatchUp) isCommitted(g *segment) (bool, error) {
 	raft, err := c.s.RaftStateOf(g.region)
 	if err != nil {
 		return false, ignoreDamage(err)
@@ -226,12 +243,12 @@ func (c *CatchUp) committed(g *segment) (bool, error) {
 		live, err := c.liveSegment(g.region, g.last, raftstate.Derived{})
 		return live == g && (g.last <= raft.HardState.Commit || c.hasSplit(g)), err
 	}
-	target, merged := c.mergeOf(g.region), segmentAt(c.merged(g.region), g.last)
+	target, merged := c.mergeOf(g.region), segmentAt(c.mergeSourceSegments(g.region), g.last)
 	if merged == nil || merged.last != g.last || merged.version != g.version ||
 		target.after.version <= g.version {
 		return false, nil
 	}
-	return c.committed(target)
+	return c.isCommitted(target)
 }
 
 // hasSplit tells whether a region that the step of a segment creates has a log from its beginning.
@@ -242,14 +259,15 @@ func (c *CatchUp) hasSplit(g *segment) bool {
 	})
 }
 
-// replica returns a region. If the database has no record of it, its parent applies the split.
-func (c *CatchUp) replica(id uint64) (*replica, error) {
+// findOrCreateReplica returns a region. If the database has no record of it, its parent applies the
+// split.
+func (c *CatchUp) findOrCreateReplica(id uint64) (*replica, error) {
 	if c.replicas[id] != nil || c.sought[id] {
 		return c.replicas[id], nil
 	}
 	c.sought[id] = true
 	if g := c.splitOf(id); g != nil {
-		if _, err := c.pass(g); err != nil {
+		if _, err := c.advancePastStep(g); err != nil {
 			return nil, err
 		}
 	}
@@ -259,7 +277,7 @@ func (c *CatchUp) replica(id uint64) (*replica, error) {
 // advance applies the entries up to index, which is in the segment last. It returns false if the
 // replica does not get there.
 func (c *CatchUp) advance(x *replica, last *segment, index uint64) (bool, error) {
-	if x.fixed || x.applied >= index {
+	if x.frozen || x.applied >= index {
 		return x.applied >= index, nil
 	}
 	g := last
@@ -269,9 +287,9 @@ func (c *CatchUp) advance(x *replica, last *segment, index uint64) (bool, error)
 	if g == nil || g.version != 0 && g.version != x.region.Epoch.Version {
 		return false, nil
 	}
-	x.fixed = true
+	x.frozen = true
 	for ; x.applied < index; g = g.after {
-		p := part{g, x.applied + 1, min(g.last, index),
+		p := logPart{g, x.applied + 1, min(g.last, index),
 			[]plan.Span{{Start: x.region.StartKey, End: x.region.EndKey}}}
 		var step *raftstate.Entry
 		err := g.read(p.from, p.to+1, func(e raftstate.Entry) error {
@@ -279,12 +297,12 @@ func (c *CatchUp) advance(x *replica, last *segment, index uint64) (bool, error)
 				step = &raftstate.Entry{Index: e.Index, Term: e.Term}
 				return nil
 			}
-			return x.follow(e)
+			return x.applyEntry(e)
 		})
 		p.to = x.applied
 		c.parts = append(c.parts, p)
 		if err == nil && step != nil {
-			err = c.step(x, g, *step)
+			err = c.applyStep(x, g, *step)
 		}
 		if errors.Is(err, errStop) {
 			return false, nil
@@ -292,12 +310,12 @@ func (c *CatchUp) advance(x *replica, last *segment, index uint64) (bool, error)
 			return false, err
 		}
 	}
-	x.fixed = false
+	x.frozen = false
 	return true, nil
 }
 
-// follow applies an entry that does not change the range of the region.
-func (x *replica) follow(e raftstate.Entry) error {
+// applyEntry applies an entry that does not change the range of the region.
+func (x *replica) applyEntry(e raftstate.Entry) error {
 	cmd, err := raftstate.Decode(e)
 	if err != nil {
 		return err
@@ -313,15 +331,15 @@ func (x *replica) follow(e raftstate.Entry) error {
 	return nil
 }
 
-// step applies the split or the merge command with which a segment ends.
-func (c *CatchUp) step(x *replica, g *segment, e raftstate.Entry) error {
+// applyStep applies the split or the merge command with which a segment ends.
+func (c *CatchUp) applyStep(x *replica, g *segment, e raftstate.Entry) error {
 	next, state, children := x.region.After(x.state, g.step)
 	if next.Epoch.Version != g.after.version || slices.ContainsFunc(children,
 		func(r raftstate.Region) bool { return c.replicas[r.ID] != nil }) {
 		return errStop
 	}
 	if source := g.step.Source; source != nil {
-		if err := c.merge(*source, g.step.Commit); err != nil {
+		if err := c.finishMergeSource(*source, g.step.Commit); err != nil {
 			return err
 		}
 	}
@@ -333,17 +351,18 @@ func (c *CatchUp) step(x *replica, g *segment, e raftstate.Entry) error {
 	if state == raftstate.Merging {
 		unmerged = new(*x)
 	}
-	x.region, x.state, x.unmerged, x.applied, x.term = next, state, unmerged, e.Index, e.Term
+	x.region, x.state, x.beforeMerge, x.applied, x.term = next, state, unmerged, e.Index, e.Term
 	return nil
 }
 
-// merge brings the source of a merge to its end.
-func (c *CatchUp) merge(source raftstate.Region, commit uint64) error {
-	x, err := c.replica(source.ID)
+// finishMergeSource advances the source of a merge to the commit index of the CommitMerge, and
+// makes it a tombstone. It returns errStop if the source does not reach the expected state.
+func (c *CatchUp) finishMergeSource(source raftstate.Region, commit uint64) error {
+	x, err := c.findOrCreateReplica(source.ID)
 	if x == nil {
 		return cmp.Or(err, errStop)
 	}
-	if g := segmentAt(c.merged(source.ID), commit); g != nil {
+	if g := segmentAt(c.mergeSourceSegments(source.ID), commit); g != nil {
 		if _, err := c.advance(x, g, commit); err != nil {
 			return err
 		}
@@ -351,7 +370,7 @@ func (c *CatchUp) merge(source raftstate.Region, commit uint64) error {
 	if x.state != raftstate.Merging || x.region.Epoch != source.Epoch {
 		return errStop
 	}
-	x.state, x.unmerged, x.fixed = raftstate.Tombstone, nil, true
+	x.state, x.beforeMerge, x.frozen = raftstate.Tombstone, nil, true
 	return nil
 }
 
@@ -359,8 +378,8 @@ func (c *CatchUp) merge(source raftstate.Region, commit uint64) error {
 func (c *CatchUp) Regions() (all, changed []scan.Region, err error) {
 	for _, id := range slices.Sorted(maps.Keys(c.replicas)) {
 		x := c.replicas[id]
-		if x.unmerged != nil {
-			x.unmerged.truncated, x = x.truncated, x.unmerged
+		if x.beforeMerge != nil {
+			x.beforeMerge.truncated, x = x.truncated, x.beforeMerge
 		}
 		r := x.stored
 		if x.term != 0 || x.truncated.Index != 0 || x.state != r.State.State {

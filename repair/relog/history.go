@@ -31,6 +31,8 @@ type reader func(from, to uint64, fn func(raftstate.Entry) error) error
 // segment is a part of one region's log in which the region has one version, and so one range. All
 // its entries can be read.
 type segment struct {
+	// region is the id of the region. first and last are indexes, both included. cutter.add raises
+	// last; it is first-1 while the segment is empty.
 	region, first, last uint64
 	version             uint64 // 0: no entry has a command
 	read                reader
@@ -46,8 +48,9 @@ type segment struct {
 // its segments are first asked for.
 type history struct {
 	*raftlog.Past
-	s             *scan.Store
-	logs, sources map[uint64][]*segment // by region, the oldest first
+	s *scan.Store
+	// logs caches the results of segments, and sources those of mergeSourceSegments, by region.
+	logs, sources map[uint64][]*segment
 	// err is the first error of reading. The answers are incomplete from then on.
 	err error
 }
@@ -55,14 +58,15 @@ type history struct {
 // Logs are the raft logs of a store. They are read when they are first needed.
 type Logs struct {
 	Store *scan.Store
-	read  *history
+	// cached is nil until the first call of history.
+	cached *history
 }
 
 func (l *Logs) history() (h *history, err error) {
-	if l.read == nil {
-		l.read, err = readHistory(l.Store)
+	if l.cached == nil {
+		l.cached, err = readHistory(l.Store)
 	}
-	return l.read, err
+	return l.cached, err
 }
 
 func readHistory(s *scan.Store) (*history, error) {
@@ -108,6 +112,8 @@ func (h *history) mergeOf(id uint64) *segment {
 		func(a *raftstate.Admin) bool { return a.Source != nil && a.Source.ID == id })
 }
 
+// lastStep returns the last segment, in the logs of some regions, whose step satisfies is; nil if
+// there is none.
 func (h *history) lastStep(regions []uint64, is func(*raftstate.Admin) bool) (last *segment) {
 	for _, id := range regions {
 		for _, g := range h.segments(id) {
@@ -119,22 +125,23 @@ func (h *history) lastStep(regions []uint64, is func(*raftstate.Admin) bool) (la
 	return last
 }
 
-// merged returns the result of sourceLog for a region; nil if the logs do not have its merge.
-func (h *history) merged(id uint64) []*segment {
+// mergeSourceSegments returns the result of readSourceLog for a region; nil if the logs do not have
+// its merge.
+func (h *history) mergeSourceSegments(id uint64) []*segment {
 	all, known := h.sources[id]
 	if known {
 		return all
 	}
 	if target := h.mergeOf(id); target != nil && h.err == nil {
-		all, h.err = h.sourceLog(id, target)
+		all, h.err = h.readSourceLog(id, target)
 	}
 	h.sources[id] = all
 	return all
 }
 
-// sourceLog returns the log of a region up to its merge. The store may not have written the last
-// entries, so the command of the target carries them.
-func (h *history) sourceLog(id uint64, target *segment) ([]*segment, error) {
+// readSourceLog returns the log of a region up to its merge. The store may not have written the
+// last entries, so the command of the target carries them.
+func (h *history) readSourceLog(id uint64, target *segment) ([]*segment, error) {
 	var carried []raftstate.Entry
 	if err := target.read(target.last, target.last+1, func(e raftstate.Entry) (err error) {
 		_, carried, err = raftstate.MergeEntries(e)
@@ -189,16 +196,21 @@ func (g *segment) termAt(index uint64) (term uint64, err error) {
 	return term, err
 }
 
-// cutter cuts a log into segments. It has no descriptor of the region.
+// cutter cuts a log into segments. It has no descriptor of the region, and learns the epoch from
+// the headers of the commands.
 type cutter struct {
 	region uint64
 	read   reader
-	out    []*segment
+	// out has the segments so far. begin appends to it.
+	out []*segment
 
-	open       *segment // nil at a hole
+	// open is the segment that the next entry may continue; nil at a hole.
+	open *segment
+	// next is the index after the last added entry, and term is the term of that entry.
 	next, term uint64
-	log        raftstate.Follower
-	stepConf   uint64 // conf_ver in the header of the last step
+	// log follows the epoch, and tells which commands TiKV has refused. add resets it after a hole.
+	log      raftstate.Follower
+	stepConf uint64 // conf_ver in the header of the last step
 }
 
 // cut returns the segments of the entries from first to last.
@@ -217,6 +229,7 @@ func cut(region, first, last uint64, read reader) ([]*segment, error) {
 	return c.out, nil
 }
 
+// begin opens an empty segment at index. before is the segment that it continues; nil after a hole.
 func (c *cutter) begin(index uint64, before *segment, version uint64) {
 	c.open = &segment{region: c.region, first: index, last: index - 1, version: version,
 		read: c.read, before: before}
@@ -226,6 +239,8 @@ func (c *cutter) begin(index uint64, before *segment, version uint64) {
 	}
 }
 
+// add adds the next entry. An entry that is not understood becomes a hole. One that raises the
+// version ends its segment.
 func (c *cutter) add(e raftstate.Entry) {
 	cmd, err := raftstate.Decode(e)
 	if err != nil || cmd.Unknown || cmd.Kind == raftstate.CommandOther {
@@ -288,6 +303,7 @@ func (g *segment) eachWrite(first, last uint64, fn func([]raftstate.Request) err
 	})
 }
 
+// errStop ends the walk through a log early. It is no failure.
 var errStop = errors.New("stop")
 
 func ignoreDamage(err error) error {

@@ -37,7 +37,7 @@ func (l *Logs) Refill(lost rows.Lost) (records int64, reached []plan.Span, err e
 	return records, reached, err
 }
 
-// refill is Refill with the logs of the chosen regions.
+// refill is Refill with the logs of the chosen regions. end is Restorer.Restore or RestoreAlone.
 func (l *Logs) refill(lost rows.Lost, applied map[uint64]Around, chosen func(raftstate.Region) bool,
 	end func(*rows.Restorer) (int64, error)) (records int64, reached []plan.Span, err error) {
 	s := l.Store
@@ -46,7 +46,7 @@ func (l *Logs) refill(lost rows.Lost, applied map[uint64]Around, chosen func(raf
 		return 0, nil, err
 	}
 	t := tracer{history: h, applied: applied, keys: map[*segment][]plan.Span{},
-		waiting: map[uint64][]*segment{}, ends: map[*segment]uint64{}, ssts: !lost.Unflushed}
+		waiting: map[uint64][]*segment{}, ends: map[*segment]uint64{}, lostInSSTs: !lost.Unflushed}
 	if err := s.EachRegion(func(r scan.Region) error {
 		if !chosen(r.State.Region) {
 			return nil
@@ -66,16 +66,17 @@ func (l *Logs) refill(lost rows.Lost, applied map[uint64]Around, chosen func(raf
 	return records, plan.Outside(plan.Union(t.reached), plan.Union(ingested)), err
 }
 
-// part is a part of a segment, for some keys.
-type part struct {
+// logPart names entries of a segment whose writes are restored, as far as they lie in keys.
+type logPart struct {
 	*segment
+	// from and to are indexes, both included.
 	from, to uint64
 	keys     []plan.Span
 }
 
 // restore applies parts of logs in the given order, as far as the store has lost their records. It
 // also returns the keys of the parts that ingest files: the logs do not have those records.
-func restore(s *scan.Store, lost rows.Lost, parts []part,
+func restore(s *scan.Store, lost rows.Lost, parts []logPart,
 	end func(*rows.Restorer) (int64, error)) (n int64, ingested []plan.Span, err error) {
 	defer progress.Begin(s.FS, "taking records from the raft logs").End()
 	r := rows.NewRestorer(s, lost)
@@ -96,21 +97,30 @@ func restore(s *scan.Store, lost rows.Lost, parts []part,
 	return n, ingested, err
 }
 
-// tracer follows the keys of the live regions back through the logs.
+// tracer finds the log entries that Refill may use. It follows the keys of each live region from
+// the applied index backwards, until a hole or an entry from before the loss.
+//
+// It moves by segments: runs of entries with one epoch version. A step is the split or merge that
+// ends a segment. If region B was split from A, the keys of B pass through B's log, and then
+// through A's log before that step.
 type tracer struct {
 	*history
+	// applied is the result of AppliedAround.
 	applied map[uint64]Around
-	// keys are those for which all later history is known.
+	// keys has, for each segment, the keys whose later history is complete. add and endAt set them.
 	keys map[*segment][]plan.Span
 	// waiting has the segments with keys that trace has not reached yet, by version.
 	waiting map[uint64][]*segment
-	// ends has the applied index, if it is in the middle of a segment.
-	ends    map[*segment]uint64
+	// ends has the applied index for each segment at which begin has started.
+	ends map[*segment]uint64
+	// reached collects the keys whose logs reach back to before the first lost record.
 	reached []plan.Span
-	ssts    bool // the lost records can have any age
+	// lostInSSTs: the lost records were in SSTs, so they can have any age.
+	lostInSSTs bool
 }
 
-// begin starts at the applied index of a region.
+// begin starts the trace of a region at its applied index. It skips a region whose log does not fit
+// its records.
 func (t *tracer) begin(s *scan.Store, r scan.Region) error {
 	d := r.State.Region
 	if own, _ := d.PeerOn(s.Ident.StoreID); !r.Live() || own.IsWitness ||
@@ -140,7 +150,7 @@ func (t *tracer) begin(s *scan.Store, r scan.Region) error {
 		return nil
 	}
 	if end == raftstate.InitLogIndex {
-		t.born(r.ID, d.Epoch.Version, keys)
+		t.traceToParent(r.ID, d.Epoch.Version, keys)
 		return nil
 	}
 	g, err := t.liveSegment(r.ID, end, at)
@@ -150,7 +160,7 @@ func (t *tracer) begin(s *scan.Store, r scan.Region) error {
 	switch {
 	case g.version == 0:
 		if g.first == raftstate.InitLogIndex+1 {
-			t.born(r.ID, d.Epoch.Version, keys)
+			t.traceToParent(r.ID, d.Epoch.Version, keys)
 		}
 	case end == g.last && g.step != nil:
 		t.endAt(g.after, end, keys)
@@ -178,14 +188,14 @@ func (h *history) liveSegment(id, index uint64, at raftstate.Derived) (*segment,
 	return segmentAt(h.segments(id), index), nil
 }
 
-// born hands the keys of a region to the region from which it was split.
-func (t *tracer) born(id, version uint64, keys []plan.Span) {
+// traceToParent hands the keys of a region to the region from which it was split.
+func (t *tracer) traceToParent(id, version uint64, keys []plan.Span) {
 	if t.applied[id].Before != 0 && version != 1 {
 		return
 	}
 	if g := t.splitOf(id); g != nil && g.after.version == version && t.applied[id].Before == 0 {
 		t.handBack(g, keys)
-	} else if g == nil && version == 1 && t.ssts { // no split has made it: it began empty
+	} else if g == nil && version == 1 && t.lostInSSTs { // no split has made it: it began empty
 		t.reached = append(t.reached, keys...)
 	}
 }
@@ -204,6 +214,7 @@ func (t *tracer) endAt(g *segment, applied uint64, keys []plan.Span) {
 	t.keys[g], t.ends[g] = keys, applied
 }
 
+// add adds keys to a segment, and queues the segment for trace if it is new.
 func (t *tracer) add(g *segment, keys []plan.Span) {
 	if _, known := t.keys[g]; !known {
 		t.waiting[g.version] = append(t.waiting[g.version], g)
@@ -213,18 +224,18 @@ func (t *tracer) add(g *segment, keys []plan.Span) {
 
 // trace returns the parts of the logs that count, in the order in which TiKV has applied them: each
 // split and each merge raises the version of its keys.
-func (t *tracer) trace() (out []part) {
+func (t *tracer) trace() (out []logPart) {
 	for g := range t.newestFirst {
 		keys := plan.Union(t.keys[g])
 		intact := t.applied[g.region].Before
-		out = append(out, part{g, max(g.first, intact+1), cmp.Or(t.ends[g], g.last), keys})
+		out = append(out, logPart{g, max(g.first, intact+1), cmp.Or(t.ends[g], g.last), keys})
 		switch {
 		case intact+1 >= g.first:
 			t.reached = append(t.reached, keys...)
 		case g.before != nil:
-			t.back(g.before, keys)
+			t.traceAcrossStep(g.before, keys)
 		case g.first == raftstate.InitLogIndex+1:
-			t.born(g.region, g.version, keys)
+			t.traceToParent(g.region, g.version, keys)
 		}
 	}
 	slices.Reverse(out)
@@ -254,8 +265,8 @@ func (t *tracer) newestFirst(yield func(*segment) bool) {
 	}
 }
 
-// back hands keys to the regions that had them before the step of a segment.
-func (t *tracer) back(g *segment, keys []plan.Span) {
+// traceAcrossStep hands keys to the regions that had them before the step of a segment.
+func (t *tracer) traceAcrossStep(g *segment, keys []plan.Span) {
 	source := g.step.Source
 	if source == nil {
 		t.handBack(g, keys)
@@ -264,7 +275,7 @@ func (t *tracer) back(g *segment, keys []plan.Span) {
 	theirs := []plan.Span{{Start: source.StartKey, End: source.EndKey}}
 	own := plan.Outside(keys, theirs)
 	t.handBack(g, own)
-	if from := segmentAt(t.merged(source.ID), g.step.Commit); from != nil &&
+	if from := segmentAt(t.mergeSourceSegments(source.ID), g.step.Commit); from != nil &&
 		from.versionAfter(g.step.Commit) == source.Epoch.Version {
 		t.handBack(from, plan.Outside(keys, own))
 	}
