@@ -17,17 +17,23 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// activity gathers the plan.Activity of one replica.
+// activity gathers when one replica was written, from its raft log, locks and recent versions. The
+// report has it as a plan.Activity, by which the planner judges up to which time the replica is
+// complete.
 type activity struct {
+	// Recent has the newest timestamps in the data and in committed entries. Mark returns the
+	// newest of them.
 	consistent.Recent
+	// tables has the newest timestamps by table id, committed or not. addWrite adds them.
 	tables map[int64]*consistent.Recent
 	// ingested are the tables with an ingest after the last compaction of the log, or with a file
 	// in import/.
 	ingested []int64
 	// importing: a file in import/ cannot be read, so it may be of any table.
 	importing bool
-	bound     mvcc.TS
-	split     bool // an unapplied split was seen: later entries are of a part of the range
+	// bound is at or above every timestamp that was seen, committed or not.
+	bound mvcc.TS
+	split bool // an unapplied split was seen: later entries are of a part of the range
 }
 
 // add adds timestamps of the replica. sure: they are in the data, or in committed entries.
@@ -40,8 +46,8 @@ func (a *activity) add(sure bool, stamps ...mvcc.TS) {
 	}
 }
 
-// wrote adds a write to an encoded key.
-func (a *activity) wrote(sure bool, key []byte, stamps ...mvcc.TS) {
+// addWrite adds a write to an encoded key.
+func (a *activity) addWrite(sure bool, key []byte, stamps ...mvcc.TS) {
 	a.add(sure, stamps...)
 	t := a.table(plan.TableOf(key))
 	for _, ts := range stamps {
@@ -49,21 +55,22 @@ func (a *activity) wrote(sure bool, key []byte, stamps ...mvcc.TS) {
 	}
 }
 
-// wroteVersion adds a write record. A start_ts after its commit_ts is damage, and no sign of a late
+// addVersion adds a write record. A start_ts after its commit_ts is damage, and no sign of a late
 // write: it would hide the loss of all writes before it.
-func (a *activity) wroteVersion(sure bool, key []byte, commit, start mvcc.TS) {
-	a.wrote(sure, key, commit, min(start, commit))
+func (a *activity) addVersion(sure bool, key []byte, commit, start mvcc.TS) {
+	a.addWrite(sure, key, commit, min(start, commit))
 }
 
-// ingest adds an ingest at an encoded key. Its rows have timestamps of any age, which prove
+// addIngest adds an ingest at an encoded key. Its rows have timestamps of any age, which prove
 // nothing.
-func (a *activity) ingest(key []byte) {
+func (a *activity) addIngest(key []byte) {
 	if id := plan.TableOf(key); !slices.Contains(a.ingested, id) {
 		a.ingested = append(a.ingested, id)
 		a.table(id)
 	}
 }
 
+// table returns the timestamps of a table, and adds the table if it is new.
 func (a *activity) table(id int64) *consistent.Recent {
 	t := a.tables[id]
 	if t == nil {
@@ -91,8 +98,8 @@ func (a *activity) line(store, region uint64) *plan.Activity {
 	return l
 }
 
-// stamps adds the timestamps and the transactions of one log entry.
-func (g *grouper) stamps(index uint64, cmd *raftstate.Command) {
+// addTimestamps adds the timestamps and the transactions of one log entry.
+func (g *grouper) addTimestamps(index uint64, cmd *raftstate.Command) {
 	a, region := &g.activity, g.p.Region
 	applied := index <= g.p.Applied
 	committed := applied || index <= g.p.Commit
@@ -106,12 +113,12 @@ func (g *grouper) stamps(index uint64, cmd *raftstate.Command) {
 	for i := range cmd.Requests {
 		switch q := &cmd.Requests[i]; {
 		case q.SST != nil:
-			a.ingest(q.SST.Start)
+			a.addIngest(q.SST.Start)
 		case q.Op != raftstate.OpPut:
 		case q.CF == scan.CFLock:
 			locks, shared, _ := mvcc.ParseLocks(q.Value) // check reports those that do not decode
 			for _, l := range locks {
-				a.wrote(committed && !a.split, q.Key, l.StartTS, l.ForUpdateTS)
+				a.addWrite(committed && !a.split, q.Key, l.StartTS, l.ForUpdateTS)
 				if committed && !shared {
 					g.then.Do(func() { g.c.logged.Prewrite(region, l) })
 				}
@@ -122,7 +129,7 @@ func (g *grouper) stamps(index uint64, cmd *raftstate.Command) {
 			if !ok || err != nil {
 				continue
 			}
-			a.wroteVersion(committed && !a.split, q.Key, ts, w.StartTS)
+			a.addVersion(committed && !a.split, q.Key, ts, w.StartTS)
 			// TiKV skips an entry with another version. For applied ones, the data tell.
 			if committed && w.Type != mvcc.WriteRollback &&
 				(applied || !a.split && epoch.Version == region.Epoch.Version) {
@@ -146,9 +153,9 @@ func (c *collector) watch(p *plan.PeerReport, a activity) {
 	}
 }
 
-// watched returns the activity of a replica; nil if the report has none. Many replicas may have
+// activityOf returns the activity of a replica; nil if the report has none. Many replicas may have
 // empty logs, so their activity takes no memory until it is needed.
-func (c *collector) watched(region uint64) *activity {
+func (c *collector) activityOf(region uint64) *activity {
 	a, ok := c.active[region]
 	if ok && a == nil {
 		a = new(activity)
@@ -157,23 +164,23 @@ func (c *collector) watched(region uint64) *activity {
 	return a
 }
 
-// activityLines adds the timestamps of the data to the watched replicas, and writes their lines.
-func (c *collector) activityLines() error {
-	if err := c.waitingImports(); err != nil || len(c.active) == 0 {
+// writeActivity adds the timestamps of the data to the watched replicas, and writes their lines.
+func (c *collector) writeActivity() error {
+	if err := c.addWaitingImports(); err != nil || len(c.active) == 0 {
 		return err
 	}
 	err := c.s.EachLoggedVersion(func(v *scan.Version) {
-		if a := c.watched(c.finder.ID(v.Key)); a != nil {
-			a.wroteVersion(true, v.Key[1:], v.TS, v.StartTS)
+		if a := c.activityOf(c.finder.ID(v.Key)); a != nil {
+			a.addVersion(true, v.Key[1:], v.TS, v.StartTS)
 		}
 	})
-	if err = cmp.Or(err, c.activityInSSTs()); err != nil {
+	if err = cmp.Or(err, c.addActivityInSSTs()); err != nil {
 		return err
 	}
 	for _, id := range slices.Sorted(maps.Keys(c.active)) {
 		if a := c.active[id]; a != nil && (a.Mark() != 0 || a.ingested != nil || a.importing) {
 			c.end.Evidence++
-			if err := c.line(a.line(c.head.StoreID, id)); err != nil {
+			if err := c.writeLine(a.line(c.head.StoreID, id)); err != nil {
 				return err
 			}
 		}
@@ -181,9 +188,9 @@ func (c *collector) activityLines() error {
 	return nil
 }
 
-// waitingImports adds the files in import/. An importer writes a file to all replicas before it
+// addWaitingImports adds the files in import/. An importer writes a file to all replicas before it
 // proposes the ingest, and TiKV deletes the file afterwards.
-func (c *collector) waitingImports() error {
+func (c *collector) addWaitingImports() error {
 	files, err := pending.Imports(c.s)
 	for _, f := range files {
 		key, id := f.FirstKey(c.s.FS), f.Region
@@ -194,7 +201,7 @@ func (c *collector) waitingImports() error {
 			c.active[id] = new(activity)
 		}
 		if len(key) > 0 {
-			c.active[id].ingest(key[1:])
+			c.active[id].addIngest(key[1:])
 		} else {
 			c.active[id].importing = true
 		}
@@ -203,9 +210,9 @@ func (c *collector) waitingImports() error {
 	return unlessUnreadable(err)
 }
 
-// activityInSSTs reads the recent SSTs of the replicas that the logs do not show to be busy. In a
-// region of several tables, the logs may show only some of those that are being written.
-func (c *collector) activityInSSTs() error {
+// addActivityInSSTs reads the recent SSTs of the replicas that the logs do not show to be busy. In
+// a region of several tables, the logs may show only some of those that are being written.
+func (c *collector) addActivityInSSTs() error {
 	bounds, err := c.s.TimeBounds(scan.CFWrite)
 	if bounds == nil { // otherwise the error is of lost SSTs, which the head of the report names
 		return err
@@ -222,7 +229,7 @@ func (c *collector) activityInSSTs() error {
 		var spans []plan.Span
 		var of []*activity // by span
 		c.finder.EachTouching(f.Smallest, f.Largest, func(id uint64, start, end []byte) {
-			a := c.watched(id)
+			a := c.activityOf(id)
 			if a == nil {
 				return
 			}
@@ -243,7 +250,7 @@ func (c *collector) activityInSSTs() error {
 		if err := c.s.InOrder(parts, func(part int, _ base.Then) error {
 			from, to := part*len(spans)/parts, (part+1)*len(spans)/parts
 			return c.s.EachVersionIn(f, spans[from:to], func(i int, v *scan.Version) {
-				of[from+i].wroteVersion(true, v.Key[1:], v.TS, v.StartTS)
+				of[from+i].addVersion(true, v.Key[1:], v.TS, v.StartTS)
 			})
 		}); err != nil {
 			return err
@@ -252,9 +259,9 @@ func (c *collector) activityInSSTs() error {
 	return nil
 }
 
-// txnLines writes the committed transactions of the raft logs. It leaves out those whose commit
+// writeTxns writes the committed transactions of the raft logs. It leaves out those whose commit
 // the store has applied and does not have: TiKV has refused the entry, or a rewind has deleted it.
-func (c *collector) txnLines() error {
+func (c *collector) writeTxns() error {
 	ev, err := c.s.Evidence()
 	if err != nil {
 		return unlessUnreadable(err)
@@ -279,7 +286,7 @@ func (c *collector) txnLines() error {
 		}
 		t.StoreID = c.head.StoreID
 		c.end.Evidence++
-		if err := c.line(&t.LoggedTxn); err != nil {
+		if err := c.writeLine(&t.LoggedTxn); err != nil {
 			return err
 		}
 	}

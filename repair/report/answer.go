@@ -28,8 +28,8 @@ func Define[S, A, R any](kind plan.Kind[A, R],
 	return ask.New(string(kind), f)
 }
 
-// answers writes one line for each question that names this store.
-func (c *collector) answers(ctx context.Context) (err error) {
+// writeAnswers writes one line for each question that names this store.
+func (c *collector) writeAnswers(ctx context.Context) (err error) {
 	if c.evidence, err = c.s.Evidence(); err != nil {
 		return err
 	}
@@ -38,7 +38,7 @@ func (c *collector) answers(ctx context.Context) (err error) {
 	defer ph.End()
 	here := ask.NewLocal(c.s.Layout.Dir, c)
 	for _, q := range slices.SortedStableFunc(slices.Values(c.o.Questions),
-		func(a, b plan.Question) int { return turn(a) - turn(b) }) {
+		func(a, b plan.Question) int { return answerOrder(a) - answerOrder(b) }) {
 		if err := step(ctx, ph); err != nil {
 			return err
 		}
@@ -50,7 +50,7 @@ func (c *collector) answers(ctx context.Context) (err error) {
 			return err
 		}
 		c.end.Answers++
-		if err := c.line(&plan.Answer{StoreID: c.s.Ident.StoreID, Question: q.ID,
+		if err := c.writeLine(&plan.Answer{StoreID: c.s.Ident.StoreID, Question: q.ID,
 			PlanID: c.o.PlanID, Fingerprint: c.head.Fingerprint, Value: value}); err != nil {
 			return err
 		}
@@ -58,13 +58,14 @@ func (c *collector) answers(ctx context.Context) (err error) {
 	return nil
 }
 
-// turn puts the driver's questions last, and among them the preview: they change the store's view.
-func turn(q plan.Question) int {
+// answerOrder puts the driver's questions last, and among them the preview: they change the store's
+// view.
+func answerOrder(q plan.Question) int {
 	return plan.Btoi(kinds[q.Kind] == nil) + plan.Btoi(q.Kind == plan.AskPreview)
 }
 
-// answer returns an error if this version does not know the kind of a question, or a field of its
-// argument.
+// answer answers one question of the planner, or passes it to Options.AfterPlan. It returns an
+// error if this version does not know the kind of the question, or a field of its argument.
 func (c *collector) answer(ctx context.Context, here *ask.Local,
 	q plan.Question) (json.RawMessage, error) {
 	fault := fmt.Sprintf("the unknown kind %q", q.Kind)

@@ -8,12 +8,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
-var _ = Define(plan.AskDeleteRanges, (*collector).deleteRanges)
+var _ = Define(plan.AskDeleteRanges, (*collector).readDeleteRanges)
 
-// deleteRanges also returns the rows that TiDB has deleted since. It skips unreadable ones.
-func (c *collector) deleteRanges(ctx context.Context, q plan.KeptRows) (a plan.DeleteRanges,
+// readDeleteRanges reads TiDB's lists of key ranges that GC must delete, such as those of dropped
+// tables. It includes the rows that TiDB has deleted from the lists since, and skips unreadable
+// ones.
+func (c *collector) readDeleteRanges(ctx context.Context, q plan.KeptRows) (a plan.DeleteRanges,
 	err error) {
-	_, err = c.eachKept(ctx, q, func(r *keptRow) error {
+	_, err = c.eachKeptRow(ctx, q, func(r *keptRow) error {
 		for _, v := range r.versions {
 			if v.Type != mvcc.WritePut {
 				continue

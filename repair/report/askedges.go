@@ -9,10 +9,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
-var _ = Define(plan.AskEdges, (*collector).edges)
+var _ = Define(plan.AskEdges, (*collector).readEdges)
 
-func (c *collector) edges(ctx context.Context, q plan.EdgesQuery) (a plan.SpanEdges, _ error) {
-	err := c.afterLogs(q.Logs, func(unapplied []plan.Span) error {
+// readEdges returns the first and the last row of each span, with the entries of q.Logs applied.
+// The result is Unsure if a region of the span could not apply all its entries.
+func (c *collector) readEdges(ctx context.Context, q plan.EdgesQuery) (a plan.SpanEdges, _ error) {
+	err := c.withLogsApplied(q.Logs, func(unapplied []plan.Span) error {
 		for i, s := range q.Spans {
 			e, err := c.s.Edges(ctx, s, q.SeekOf(i), q.Committed)
 			if err != nil {
@@ -28,9 +30,9 @@ func (c *collector) edges(ctx context.Context, q plan.EdgesQuery) (a plan.SpanEd
 	return a, err
 }
 
-// afterLogs calls read while the store's view has some log entries applied. unapplied are the
+// withLogsApplied calls read while the store's view has some log entries applied. unapplied are the
 // ranges of the regions whose entries could not all be applied.
-func (c *collector) afterLogs(logs []plan.KeptLog,
+func (c *collector) withLogsApplied(logs []plan.KeptLog,
 	read func(unapplied []plan.Span) error) (err error) {
 	if len(logs) == 0 {
 		return read(nil)

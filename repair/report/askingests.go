@@ -14,9 +14,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
-var _ = Define(plan.AskIngests, (*collector).ingests)
+var _ = Define(plan.AskIngests, (*collector).findIngests)
 
-func (c *collector) ingests(ctx context.Context, q plan.IngestsQuery) (a plan.Ingests, err error) {
+// findIngests returns the SSTs, and the log entries of q.Regions, that show an ingest after q.At.
+// Ingested rows can have older timestamps, so a rewind to that time may keep them.
+func (c *collector) findIngests(ctx context.Context, q plan.IngestsQuery) (a plan.Ingests,
+	err error) {
 	if a.SSTs, err = c.lateSSTs(ctx, q.At); err != nil {
 		return a, err
 	}
@@ -107,7 +110,7 @@ func (c *collector) lateSSTs(ctx context.Context, at mvcc.TS) ([]plan.Span, erro
 		if b := bounds.Of(f.Number); f.OldestAncesterTime <= second || b.Trust && b.Max > at {
 			continue
 		}
-		late, err := c.cameAfter(f, second)
+		late, err := c.isIngestedAfter(f, second)
 		if err = cmp.Or(unlessUnreadable(err), context.Cause(ctx)); err != nil {
 			return nil, err
 		}
@@ -120,9 +123,10 @@ func (c *collector) lateSSTs(ctx context.Context, at mvcc.TS) ([]plan.Span, erro
 	return plan.Union(spans), nil
 }
 
-// cameAfter tells whether an SST whose oldest ancestor is newer than a second was ingested. RocksDB
-// often compacts an ingested SST on the last level at once, and the result keeps only that time.
-func (c *collector) cameAfter(f rocks.LevelFile, second uint64) (bool, error) {
+// isIngestedAfter tells whether an SST came by an ingest. Its oldest ancestor must be newer than
+// the Unix time second. RocksDB often compacts an ingested SST on the last level at once, and the
+// result keeps only that time.
+func (c *collector) isIngestedAfter(f rocks.LevelFile, second uint64) (bool, error) {
 	t, done, err := c.s.DB.CF(scan.CFWrite).Table(f.FileMeta)
 	if err != nil {
 		return false, err

@@ -8,9 +8,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
-var _ = Define(plan.AskJobs, (*collector).jobs)
+var _ = Define(plan.AskJobs, (*collector).readJobs)
 
-func (c *collector) jobs(ctx context.Context, q plan.JobsQuery) (a plan.Jobs, err error) {
+// readJobs returns TiDB's jobs, such as DDL, each with the period in which it was open. It finds
+// them in the old versions of the rows that q names.
+func (c *collector) readJobs(ctx context.Context, q plan.JobsQuery) (a plan.Jobs, err error) {
 	tables := make([]*tidb.TableInfo, len(q.Tables))
 	for i, info := range q.Tables {
 		if tables[i], err = tidb.ParseTableInfo(info); err != nil {
@@ -18,7 +20,7 @@ func (c *collector) jobs(ctx context.Context, q plan.JobsQuery) (a plan.Jobs, er
 		}
 	}
 	reader := tidb.NewJobs(tables)
-	_, err = c.eachKept(ctx, q.KeptRows, func(r *keptRow) error {
+	_, err = c.eachKeptRow(ctx, q.KeptRows, func(r *keptRow) error {
 		jobs, err := r.jobs(reader)
 		a.Jobs = append(a.Jobs, jobs...)
 		return err
@@ -26,8 +28,8 @@ func (c *collector) jobs(ctx context.Context, q plan.JobsQuery) (a plan.Jobs, er
 	return a, err
 }
 
-// jobs returns a job for each run of versions that show one. A version that cannot be read
-// continues the run.
+// jobs reads the versions of the row, the oldest first. A job begins with the first version that
+// shows it as open, and ends with the next one that does not. Unreadable versions are skipped.
 func (r *keptRow) jobs(reader *tidb.Jobs) (jobs []plan.Job, _ error) {
 	_, _, isTable := tidb.TableKey(r.user)
 	if _, _, _, counter := tidb.CounterKey(r.user); counter || isTable && len(r.versions) < 2 {
@@ -37,7 +39,7 @@ func (r *keptRow) jobs(reader *tidb.Jobs) (jobs []plan.Job, _ error) {
 	for _, v := range slices.Backward(r.versions) {
 		var job *tidb.Job
 		value, err := r.value(v)
-		if err != nil && !hidesRow(err) {
+		if err != nil && !isUnreadableRow(err) {
 			return jobs, err
 		} else if err == nil && value != nil {
 			job, err = reader.Open(r.user, value)

@@ -14,16 +14,18 @@ import (
 
 // The planner's questions about the rows and the raft logs of replicas.
 var (
-	_ = Define(plan.AskLog, (*collector).entries)
+	_ = Define(plan.AskLog, (*collector).readEntries)
 	_ = Define(plan.AskSums, (*collector).sums)
-	_ = Define(plan.AskRows, (*collector).differing)
-	_ = Define(plan.AskRowsAfter, (*collector).differing)
+	_ = Define(plan.AskRows, (*collector).differingRows)
+	_ = Define(plan.AskRowsAfter, (*collector).differingRows)
 	_ = Define(plan.AskReplicaSum, (*collector).replicaSums)
 	_ = Define(plan.AskRecordSum, (*collector).recordSums)
-	_ = Define(plan.AskHeld, (*collector).held)
+	_ = Define(plan.AskHeld, (*collector).heldRows)
 )
 
-func (c *collector) entries(_ context.Context, q plan.LogQuery) (a plan.LogEntries, err error) {
+// readEntries returns the encoded log entries from q.First to q.Last, up to the first one that is
+// missing or unreadable.
+func (c *collector) readEntries(_ context.Context, q plan.LogQuery) (a plan.LogEntries, err error) {
 	err = c.s.Raft.Entries(q.RegionID, q.First, q.Last+1, func(e raftstate.Entry) error {
 		if e.Index == q.First+uint64(len(a.Entries)) {
 			a.Entries = append(a.Entries, bytes.Clone(e.Raw))
@@ -38,7 +40,9 @@ func (c *collector) sums(_ context.Context, q plan.SumsQuery) (a plan.RowSums, e
 	return a, err
 }
 
-func (c *collector) differing(_ context.Context, q plan.DiffQuery) (a plan.DifferingRows,
+// differingRows returns the rows of a live replica where they differ from the checksums of another
+// one.
+func (c *collector) differingRows(_ context.Context, q plan.DiffQuery) (a plan.DifferingRows,
 	err error) {
 	if r, ok := c.s.Region(q.RegionID); ok && r.Live() {
 		a.Rows, err = rows.Differing(c.s, r, q)
@@ -69,7 +73,7 @@ func (c *collector) sumsOf(q plan.ReplicaQuery, sum func(*scan.Store, scan.Regio
 	return plan.RowSums{Sums: sums}, err
 }
 
-func (c *collector) held(ctx context.Context, q plan.HeldQuery) (a plan.HeldRows, err error) {
+func (c *collector) heldRows(ctx context.Context, q plan.HeldQuery) (a plan.HeldRows, err error) {
 	a.Held, err = guard.Held(ctx, c.s, q.Spans...)
 	return a, err
 }

@@ -12,9 +12,10 @@ import (
 
 var _ = Define(plan.AskSchema, (*collector).schemaAt)
 
+// schemaAt reads TiDB's databases, tables and id counters as they were at q.At.
 func (c *collector) schemaAt(ctx context.Context, q plan.SchemaQuery) (s plan.Schema, err error) {
 	s.Databases = map[int64]string{}
-	s.Partial, err = c.eachKept(ctx, q.KeptRows, func(r *keptRow) error {
+	s.Partial, err = c.eachKeptRow(ctx, q.KeptRows, func(r *keptRow) error {
 		var written mvcc.TS
 		for _, v := range r.versions {
 			if v.commit <= q.At {
@@ -61,6 +62,7 @@ func addToSchema(s *plan.Schema, key, value []byte, written mvcc.TS) (err error)
 	return err
 }
 
+// schemaTable decodes TiDB's description of a table in database db.
 func schemaTable(db int64, value []byte) (plan.SchemaTable, error) {
 	info, err := tidb.ParseTableInfo(value)
 	if err != nil {

@@ -16,11 +16,13 @@ import (
 // The planner's questions about transactions.
 var (
 	_ = Define(plan.AskKey, (*collector).keyFacts)
-	_ = Define(plan.AskCommits, (*collector).commits)
-	_ = Define(plan.AskNewer, (*collector).newer)
-	_ = Define(plan.AskCollected, (*collector).collected)
+	_ = Define(plan.AskCommits, (*collector).findCommits)
+	_ = Define(plan.AskNewer, (*collector).sampleNewerTxns)
+	_ = Define(plan.AskCollected, (*collector).findGCTraces)
 )
 
+// keyFacts returns the lock, commit and rollback of one transaction at one key: first those in the
+// data, then those in unapplied entries.
 func (c *collector) keyFacts(_ context.Context, q plan.KeyQuery) (plan.KeyFacts, error) {
 	a, err := c.appliedFacts(q)
 	if err != nil || !a.Here {
@@ -72,7 +74,10 @@ func (c *collector) appliedFacts(q plan.KeyQuery) (a plan.KeyFacts, _ error) {
 	return a, err
 }
 
-func (c *collector) commits(_ context.Context, q plan.CommitsQuery) (a plan.FoundCommits, _ error) {
+// findCommits looks for commit records of the transactions q.Starts, in the data and in unapplied
+// entries.
+func (c *collector) findCommits(_ context.Context, q plan.CommitsQuery) (a plan.FoundCommits,
+	_ error) {
 	u, err := c.unapplied()
 	if err != nil {
 		return a, err
@@ -89,7 +94,9 @@ func (c *collector) commits(_ context.Context, q plan.CommitsQuery) (a plan.Foun
 	return a, err
 }
 
-func (c *collector) newer(_ context.Context, q plan.TimeQuery) (plan.NewerTxns, error) {
+// sampleNewerTxns returns a sample of the transactions that committed after q.At, in the data or in
+// unapplied entries.
+func (c *collector) sampleNewerTxns(_ context.Context, q plan.TimeQuery) (plan.NewerTxns, error) {
 	u, err := c.unapplied()
 	if err != nil {
 		return plan.NewerTxns{}, err
@@ -107,7 +114,8 @@ func (c *collector) newer(_ context.Context, q plan.TimeQuery) (plan.NewerTxns, 
 	})
 }
 
-func (c *collector) collected(_ context.Context, q plan.TimeQuery) (plan.Collected, error) {
+// findGCTraces tells whether GC can have deleted versions that were visible at q.At.
+func (c *collector) findGCTraces(_ context.Context, q plan.TimeQuery) (plan.Collected, error) {
 	a, err := c.s.Collected(q.At)
 	if c.repaired {
 		a.Trace = problem.GCRepaired

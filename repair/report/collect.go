@@ -7,7 +7,6 @@ import (
 	"context"
 	"encoding/json"
 	"io"
-	"slices"
 	"sync"
 	"time"
 
@@ -15,14 +14,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
-	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/pending"
 )
 
 // Options of Collect.
@@ -66,7 +63,7 @@ type Options struct {
 // memory. To answer questions, the store must be opened without NoRegions.
 func Collect(ctx context.Context, s *scan.Store, out io.Writer, o Options) error {
 	c := &collector{s: s, out: out, o: o, end: plan.EndReport{StoreID: s.Ident.StoreID},
-		active: map[uint64]*activity{}, named: map[regionTxn]bool{}}
+		active: map[uint64]*activity{}, reportedTxns: map[regionTxn]bool{}}
 	c.unapplied = sync.OnceValues(c.readUnapplied)
 	return c.run(ctx)
 }
@@ -81,35 +78,49 @@ func WritePD(out io.Writer, p *plan.PDReport) error {
 	return base.IO("write", "the report", err)
 }
 
+// collector is the state of one call of Collect.
 type collector struct {
-	s    *scan.Store
-	out  io.Writer
-	o    Options
+	s   *scan.Store
+	out io.Writer
+	o   Options
+	// head is the first line of the report; fillHead and run fill it. end is the last line, and
+	// counts the lines as they are written.
 	head plan.StoreReport
 	end  plan.EndReport
 
+	// finder maps keys to regions. fillHead sets the fields from here to overlaps, and addHarm adds
+	// to gaps and gapKeys. The maps are by region id.
 	finder   scan.RegionFinder
-	bytes    map[uint64]uint64 // by region
-	lost     map[uint64]error  // by region: the error of an SST that may hold its data
-	gaps     map[uint64]string // by region: why records may be missing in its data
-	gapKeys  map[uint64][]plan.Gap
-	mendGaps map[uint64]string // the part of gaps that mend has left
-	kept     map[uint64]plan.KeptReplica
-	overlaps map[uint64]uint64 // see scan.RegionFinder.Overlapped
-	regions  int               // number of regions
+	bytes    map[uint64]uint64           // the estimated size of its data
+	lost     map[uint64]error            // the error of an SST that may hold its data
+	gaps     map[uint64]string           // why records may be missing in its data
+	gapKeys  map[uint64][]plan.Gap       // where they may be missing; empty: anywhere
+	mendGaps map[uint64]string           // the part of gaps that mend has left
+	kept     map[uint64]plan.KeptReplica // mend's details, if the store is unchanged since
+	overlaps map[uint64]uint64           // a region of a higher version with some of its keys
+	// regions is the number of regions, for the progress display. run sets it.
+	regions int
 
-	unappliedLocks []plan.LockReport    // that unapplied entries would write
-	named          map[regionTxn]bool   // see reports
-	active         map[uint64]*activity // by region
-	logged         consistent.Logged
-	repaired       bool // an earlier repair has changed the store
+	// unappliedLocks are the locks that unapplied entries would write. The pass over the raft logs
+	// collects them for writeLocks.
+	unappliedLocks []plan.LockReport
+	// reportedTxns are the transactions of which selectLock has already taken a lock in a region.
+	reportedTxns map[regionTxn]bool
+	// active has the replicas whose activity is gathered, by region. watch and addWaitingImports
+	// add them. A value is nil until it is needed.
+	active map[uint64]*activity
+	// logged collects the committed transactions of the raft logs, for writeTxns.
+	logged consistent.Logged
+	// repaired: addEarlierRepairs has found a repair that has changed the store.
+	repaired bool
 
-	// For the answers.
-	evidence  *scan.Evidence
-	unapplied func() (*unapplied, error)
+	// evidence looks up the records of transactions. It is open while writeAnswers runs.
+	evidence *scan.Evidence
+	// unapplied calls readUnapplied once, for the first answer that needs it.
+	unapplied func() (*unappliedFacts, error)
 }
 
-func (c *collector) line(v any) error {
+func (c *collector) writeLine(v any) error {
 	b, err := plan.MarshalLine(v)
 	if err != nil {
 		return err
@@ -122,19 +133,20 @@ func (c *collector) write(line []byte) error {
 	return base.IO("write", "the report", err)
 }
 
+// run writes all lines: the answers if the options name a plan, and otherwise the report.
 func (c *collector) run(ctx context.Context) error {
-	if err := c.store(); err != nil {
+	if err := c.fillHead(); err != nil {
 		return err
 	}
 	c.head.Answers = c.o.PlanID
 	if c.o.PlanID != "" {
-		if err := c.line(&c.head); err != nil {
+		if err := c.writeLine(&c.head); err != nil {
 			return err
 		}
-		if err := c.answers(ctx); err != nil {
+		if err := c.writeAnswers(ctx); err != nil {
 			return err
 		}
-		return c.line(&c.end)
+		return c.writeLine(&c.end)
 	}
 	// The head is the first line, but it needs numbers from all raft logs. To hold no region in
 	// memory, Collect reads the regions twice.
@@ -144,10 +156,10 @@ func (c *collector) run(ctx context.Context) error {
 	}
 	c.head.NewestCommit, c.head.NewestTime = m.Newest, m.Newest.RFC3339()
 	c.regions, c.head.MaxID, c.head.MaxTS = m.Regions, m.ID, m.TS
-	if c.head.Logs, err = c.logs(); err != nil {
+	if c.head.Logs, err = c.logsWithoutRecord(); err != nil {
 		return err
 	}
-	if err := c.line(&c.head); err != nil {
+	if err := c.writeLine(&c.head); err != nil {
 		return err
 	}
 	ph := progress.Begin(c.s.FS, "collecting the regions").Items(c.regions, "regions")
@@ -156,7 +168,7 @@ func (c *collector) run(ctx context.Context) error {
 		if err := step(ctx, ph); err != nil {
 			return err
 		}
-		p, err := c.peer(ctx, r, then)
+		p, err := c.describePeer(ctx, r, then)
 		if err != nil {
 			return err
 		}
@@ -175,19 +187,20 @@ func (c *collector) run(ctx context.Context) error {
 	if c.o.Regions != nil {
 		*c.o.Regions = c.end.Regions
 	}
-	if err := c.schema(ctx); err != nil {
+	if err := c.writeSchema(ctx); err != nil {
 		return err
 	}
-	for _, lines := range []func() error{c.locks, c.activityLines, c.txnLines} {
+	for _, lines := range []func() error{c.writeLocks, c.writeActivity, c.writeTxns} {
 		if err := lines(); err != nil {
 			return err
 		}
 	}
-	return c.line(&c.end)
+	return c.writeLine(&c.end)
 }
 
-// logs returns the last log entry of each region that has a complete log and no record.
-func (c *collector) logs() (map[uint64]uint64, error) {
+// logsWithoutRecord returns the last log entry of each region that has a complete log and no
+// record.
+func (c *collector) logsWithoutRecord() (map[uint64]uint64, error) {
 	ids, err := c.s.Raft.Regions()
 	if err != nil {
 		return nil, err
@@ -215,8 +228,9 @@ func (c *collector) logs() (map[uint64]uint64, error) {
 	return out, nil
 }
 
-// store fills the head.
-func (c *collector) store() error {
+// fillHead fills the head, except for the numbers that need a pass over the regions. It also finds
+// the size, the gaps and the lost SSTs of each region.
+func (c *collector) fillHead() error {
 	s := c.s
 	print, err := Fingerprint(s)
 	if err != nil {
@@ -250,19 +264,19 @@ func (c *collector) store() error {
 	if err != nil {
 		return err
 	}
-	if err := c.earlier(repairs); err != nil {
+	if err := c.addEarlierRepairs(repairs); err != nil {
 		return err
 	}
 	if c.finder, err = s.LeanFinder(); err != nil {
 		return err
 	}
 	c.bytes, c.overlaps = dataBytes(s, c.finder), c.finder.Overlapped()
-	if err := c.mended(repairs); err != nil {
+	if err := c.loadMendGaps(repairs); err != nil {
 		return err
 	}
 	if c.o.Harm == nil {
-		c.unreadable()
-		if err := c.lostSSTs(); err != nil {
+		c.findUnreadableRegions()
+		if err := c.findLostSSTs(); err != nil {
 			return err
 		}
 	}
@@ -271,8 +285,8 @@ func (c *collector) store() error {
 	return nil
 }
 
-// lostSSTs finds the regions whose data may be in an SST that is missing or does not open.
-func (c *collector) lostSSTs() error {
+// findLostSSTs finds the regions whose data may be in an SST that is missing or does not open.
+func (c *collector) findLostSSTs() error {
 	c.lost = map[uint64]error{}
 	for _, name := range dataFamilies {
 		heads, err := c.s.DB.CF(name).Heads()
@@ -302,143 +316,6 @@ func raftStoreName(l *engine.Layout) string {
 	return "raftdb"
 }
 
-// peer returns the line of one region. It is an item of scan.Store.InOrder.
-func (c *collector) peer(ctx context.Context, r scan.Region, then base.Then) (*plan.PeerReport,
-	error) {
-	s := c.s
-	p := &plan.PeerReport{StoreID: s.Ident.StoreID, Bytes: c.bytes[r.ID],
-		PeerRecords: &plan.PeerRecords{RegionID: r.ID, State: r.State.State,
-			Region: &r.State.Region, MergeState: r.State.MergeState}}
-	raft, raw, bad := c.raftState(r.ID)
-	if bad != nil && !base.Unreadable(bad) {
-		return nil, bad
-	}
-	first, last, _, err := s.Raft.Bounds(r.ID)
-	if err != nil && !base.Unreadable(err) {
-		return nil, err
-	}
-	p.Fingerprint = PeerFingerprint(r, raw, first, last)
-	p.NoRaft, p.NoApply = raft == nil, r.Apply == nil
-	if r.State.State == raftstate.Tombstone {
-		p.Reason = plan.IsTombstone
-		return p, nil
-	}
-	if !r.State.Region.Initialized() {
-		p.Reason = "it has no range yet, because it has received no snapshot"
-		return p, nil
-	}
-	p.Overlaps = c.overlaps[r.ID]
-	if err := c.numbers(p, r, raft); err != nil {
-		return nil, err
-	}
-	if err := c.startRules(p, r, raft, bad); err != nil {
-		return nil, err
-	}
-	p.OnlyLog = r.Apply != nil
-	if c.o.Harm != nil {
-		c.harm(p, r)
-	}
-	if err := c.usable(ctx, p, r, raft); err != nil {
-		return nil, err
-	}
-	err = c.log(p, r, first, then)
-	p.OnlyLog = p.OnlyLog && p.Usable && p.Gaps == "" && p.Stops() != ""
-	p.PastCut = c.head.LogCut && c.s.LogAfterDamage(r.ID, min(p.Applied+1, p.Last))
-	return p, err
-}
-
-// raftState returns the raft state of a region; nil if there is none. If the raft state cannot be
-// read, it is nil, and err gives the reason. The region then lacks its log, but not its data.
-func (c *collector) raftState(region uint64) (st *raftstate.RaftLocalState, raw []byte, err error) {
-	raw, ok, err := c.s.Raft.RaftState(region)
-	if err != nil || !ok {
-		return nil, nil, err
-	}
-	parsed, err := raftstate.ParseRaftLocalState(raw)
-	if err != nil {
-		return nil, raw, &base.Error{Class: base.ErrCorrupt, Op: "read raft state",
-			Path: c.s.Layout.RaftDir, Region: region, Err: err}
-	}
-	return &parsed, raw, nil
-}
-
-// numbers sets the indexes and terms of a region.
-func (c *collector) numbers(p *plan.PeerReport, r scan.Region,
-	raft *raftstate.RaftLocalState) error {
-	d := raftstate.Derive(raft, r.Apply)
-	terms := &raftlog.Terms{Store: c.s.Raft, Region: r.ID}
-	p.Truncated, p.Applied, p.Last, p.Commit, p.CommitTerm, p.HardTerm = d.Truncated, d.Applied,
-		d.Last, d.Commit, d.CommitTerm, d.Term
-	p.AppliedTerm, _ = d.TermOf(d.Applied, terms.Term)
-	if a := r.Apply; p.AppliedTerm == 0 && a != nil && a.CommitIndex >= d.Applied {
-		// Terms never decrease along a log. So the term of a later entry is right, or too high.
-		p.AppliedTerm = a.CommitTerm
-	}
-	p.AppliedTerm = cmp.Or(p.AppliedTerm, d.Term)
-	p.LastTerm, _ = d.TermOf(d.Last, terms.Term)
-	hard := raftstate.InitialRaftState().HardState // TiKV assumes it if there is no raft state
-	if raft != nil {
-		hard = raft.HardState
-	}
-	p.Vote, p.HardCommit = hard.Vote, hard.Commit
-	if terms.Err != nil && !base.Unreadable(terms.Err) {
-		return terms.Err
-	}
-	return nil
-}
-
-// startRules lists the start rules of TiKV that the region breaks. An unreadable log entry counts
-// only if TiKV needs the entry. badRaft is the error of a raft state that exists but cannot be
-// read.
-func (c *collector) startRules(p *plan.PeerReport, r scan.Region, raft *raftstate.RaftLocalState,
-	badRaft error) error {
-	vs, err := c.s.StartCheck(r, raft)
-	if err != nil && !base.Unreadable(err) {
-		return err
-	}
-	if badRaft != nil {
-		same := func(v raftstate.Violation) bool { return v.Rule == raftstate.RuleMissingRaft }
-		vs = append(slices.DeleteFunc(vs, same),
-			raftstate.Violation{Rule: raftstate.RuleMissingRaft,
-				Consequence: raftstate.StopsStart, Message: badRaft.Error()})
-	}
-	for _, v := range vs {
-		p.StartRules = append(p.StartRules, plan.StartRule{Rule: int(v.Rule),
-			Consequence: v.Consequence.String(), Message: v.Message})
-	}
-	return nil
-}
-
-// usable tells the planner whether it may use the data of this replica. The data must be complete,
-// and their applied index must be known. The raft state and the log may be missing.
-func (c *collector) usable(ctx context.Context, p *plan.PeerReport, r scan.Region,
-	raft *raftstate.RaftLocalState) error {
-	own, here := r.State.Region.PeerOn(c.s.Ident.StoreID)
-	switch {
-	case !here:
-		p.Reason = "its own store is not among its peers"
-	case own.IsWitness:
-		p.Reason = "it is a witness and holds no data"
-	case r.State.State == raftstate.Applying:
-		p.Reason = "it waits for a snapshot to be applied"
-		return c.snapshot(ctx, p, r)
-	case r.State.State != raftstate.Normal && r.State.State != raftstate.Merging:
-		p.Reason = "its state is " + r.State.State.String()
-	case c.lost[r.ID] != nil:
-		p.Reason = "a table that may hold its data is lost: " + c.lost[r.ID].Error()
-	case r.ApplyErr != nil:
-		p.Reason = "its apply state cannot be read: " + r.ApplyErr.Error()
-	case r.Apply == nil && (raft == nil || raft.LastIndex > raftstate.InitLogIndex):
-		p.Reason = "it has no apply state"
-	default:
-		if p.Usable, p.Gaps = true, c.gaps[r.ID]; p.Gaps != "" {
-			p.GapKeys = c.gapKeys[r.ID]
-			c.keptByMend(p)
-		}
-	}
-	return nil
-}
-
 // dataFamilies are the column families that hold the data of regions.
 var dataFamilies = []string{scan.CFDefault, scan.CFLock, scan.CFWrite}
 
@@ -455,27 +332,6 @@ func dataBytes(s *scan.Store, at scan.RegionFinder) map[uint64]uint64 {
 		}
 	}
 	return out
-}
-
-// snapshot reports whether the store has the complete snapshot that an Applying peer waits for.
-func (c *collector) snapshot(ctx context.Context, p *plan.PeerReport, r scan.Region) error {
-	key := raftstate.AppliedSnapshot(r.ID, r.Apply)
-	p.Snapshot = &plan.SnapshotReport{Index: key.Index, Term: key.Term,
-		Reason: "all its files are missing"}
-	all, err := pending.Snapshots(c.s)
-	if err != nil {
-		return err
-	}
-	for _, sn := range all {
-		if !sn.Received || sn.Key != key {
-			continue
-		}
-		if p.Snapshot.Reason, err = sn.Incomplete(ctx, true, func(int64) {}); err != nil {
-			return err
-		}
-		p.Snapshot.Complete = p.Snapshot.Reason == ""
-	}
-	return nil
 }
 
 // step counts one item of a phase. It returns an error if the run was interrupted.

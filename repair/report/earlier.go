@@ -18,9 +18,9 @@ type earlierPlan struct {
 	Mend        *struct{}         `json:"mend"` // such a plan decides no transactions
 }
 
-// earlier adds what earlier repairs of this store knew: the stores that are failed for good, and
-// doubts about transactions. It finds only repairs whose backup still exists.
-func (c *collector) earlier(repairs []*edit.Tx) error {
+// addEarlierRepairs adds what earlier repairs of this store knew: the stores that are failed for
+// good, and doubts about transactions. It finds only repairs whose backup still exists.
+func (c *collector) addEarlierRepairs(repairs []*edit.Tx) error {
 	for _, tx := range repairs {
 		if tx.J.State != edit.Done && tx.J.State != edit.Unreadable {
 			continue

@@ -13,8 +13,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// mended notes what earlier runs of mend have left.
-func (c *collector) mended(repairs []*edit.Tx) error {
+// loadMendGaps reads from the backups which replicas earlier runs of mend have kept with gaps, and
+// whether they have deleted replicas.
+func (c *collector) loadMendGaps(repairs []*edit.Tx) error {
 	m, err := c.s.Mended(repairs)
 	c.gaps, c.gapKeys = m.Gaps, map[uint64][]plan.Gap{}
 	c.mendGaps = maps.Clone(m.Gaps)
@@ -29,16 +30,17 @@ func (c *collector) mended(repairs []*edit.Tx) error {
 	return err
 }
 
-// keptByMend adds what the last mend knew about the gaps of a replica that has no newer ones.
-func (c *collector) keptByMend(p *plan.PeerReport) {
+// addMendDetails adds what the last mend knew about the gaps of a replica that has no newer ones.
+func (c *collector) addMendDetails(p *plan.PeerReport) {
 	if p.Mended = p.Gaps != "" && p.Gaps == c.mendGaps[p.RegionID]; p.Mended {
 		k := c.kept[p.RegionID]
 		p.GapKeys, p.Damage, p.Restored, p.Doubt = k.GapKeys, k.Damage, k.Restored, k.Doubt
 	}
 }
 
-// unreadable finds the regions that may have rows in a part of an SST that cannot be read.
-func (c *collector) unreadable() {
+// findUnreadableRegions finds the regions that may have rows in a part of an SST that cannot be
+// read.
+func (c *collector) findUnreadableRegions() {
 	for _, g := range c.s.DB.Gaps() {
 		if !slices.Contains(dataFamilies, g.CF) {
 			continue
@@ -65,12 +67,14 @@ type Harm struct {
 	Damage []plan.Damage
 	Doubt  plan.Doubt // counts only with Lacks
 	// Guessed: its apply state was lost, and the new one is a guess.
-	Guessed  bool
-	LockedAt uint64 // see plan.PeerRecords
+	Guessed bool
+	// LockedAt is an index at or after the log entries that wrote the stale locks that the repair
+	// deletes; 0: there are none.
+	LockedAt uint64
 }
 
-// harm adds what damaged files have taken from a region.
-func (c *collector) harm(p *plan.PeerReport, r scan.Region) {
+// addHarm adds what damaged files have taken from a region.
+func (c *collector) addHarm(p *plan.PeerReport, r scan.Region) {
 	h := c.o.Harm(r)
 	p.LockedAt = h.LockedAt
 	if h.Lacks != "" {

@@ -13,11 +13,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// keptRow is a key with its committed puts and deletes, the newest first.
+// keptRow is a row as the repair will leave it. The questions about TiDB's schema, jobs and dropped
+// ranges read such rows, through eachKeptRow.
 type keptRow struct {
+	// user is the decoded key, and versions are its committed Puts and Deletes, the newest first.
+	// read sets both.
 	user     []byte
 	versions []version
-	cursor   *scan.Cursor
+	// cursor is at this row, and reads its values.
+	cursor *scan.Cursor
 }
 
 type version struct {
@@ -28,7 +32,7 @@ type version struct {
 // errUnread is the error of a row whose value is missing, or does not decode.
 var errUnread = errors.New("the row cannot be read")
 
-func hidesRow(err error) bool { return base.Unreadable(err) || errors.Is(err, errUnread) }
+func isUnreadableRow(err error) bool { return base.Unreadable(err) || errors.Is(err, errUnread) }
 
 // at returns the value that the row has at a time; nil if it has none.
 func (r *keptRow) at(ts mvcc.TS) ([]byte, error) {
@@ -51,18 +55,18 @@ func (r *keptRow) value(v version) ([]byte, error) {
 	return value, err
 }
 
-// eachKept calls fn for rows as the repair leaves them: with the unapplied entries, and with the
+// eachKeptRow calls fn for rows as the repair leaves them: with the unapplied entries, and with the
 // locks of committed transactions as versions. partial is true if damage or errUnread hides a row.
-func (c *collector) eachKept(ctx context.Context, q plan.KeptRows,
+func (c *collector) eachKeptRow(ctx context.Context, q plan.KeptRows,
 	fn func(*keptRow) error) (partial bool, _ error) {
 	readable := func(err error) error {
-		if hidesRow(err) {
+		if isUnreadableRow(err) {
 			partial = true
 			return nil
 		}
 		return err
 	}
-	err := c.afterLogs(q.Logs, func(unapplied []plan.Span) error {
+	err := c.withLogsApplied(q.Logs, func(unapplied []plan.Span) error {
 		partial = len(unapplied) > 0
 		evidence, err := c.s.Evidence()
 		if err != nil {

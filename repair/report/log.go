@@ -13,14 +13,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
-// log sets the groups of the log entries in (truncated, last]. An unreadable entry counts as
-// missing.
-func (c *collector) log(p *plan.PeerReport, r scan.Region, first uint64, then base.Then) error {
+// summarizeLog describes the log entries in (truncated, last] as groups of similar entries, in
+// p.Log. An unreadable entry counts as missing. first is the first index that the raft store has.
+func (c *collector) summarizeLog(p *plan.PeerReport, r scan.Region, first uint64,
+	then base.Then) error {
 	g := grouper{c: c, r: r, p: p, then: then, next: p.Truncated.Index + 1}
 	from, met := max(g.next, first), c.s.MetThen(then)
 	err := raftlog.Readable(c.s.Raft, r.ID, from, p.Last+1, met, func(e raftstate.Entry) error {
-		g.missing(e.Index)
-		if err := g.entry(e); err != nil {
+		g.addMissing(e.Index)
+		if err := g.addEntry(e); err != nil {
 			return err
 		}
 		if e.Index > p.Applied && p.Last-e.Index < plan.MaxEntrySums {
@@ -29,7 +30,7 @@ func (c *collector) log(p *plan.PeerReport, r scan.Region, first uint64, then ba
 		g.next = e.Index + 1
 		return nil
 	})
-	g.missing(p.Last + 1)
+	g.addMissing(p.Last + 1)
 	p.Log = g.out
 	then.Do(func() { c.watch(p, g.activity) })
 	return err
@@ -37,18 +38,21 @@ func (c *collector) log(p *plan.PeerReport, r scan.Region, first uint64, then ba
 
 // grouper combines similar log entries that follow each other.
 type grouper struct {
-	c    *collector
-	r    scan.Region
-	p    *plan.PeerReport
-	then base.Then // for changes of c
-	next uint64    // index of the next entry
-	out  []plan.LogGroup
+	c *collector
+	r scan.Region
+	p *plan.PeerReport
+	// then runs the changes of c in order, because several regions are read in parallel.
+	then base.Then
+	next uint64 // index of the next entry
+	// out has the groups so far. add extends the last group, or appends one.
+	out []plan.LogGroup
 
+	// activity has the timestamps of the entries so far, from addTimestamps.
 	activity activity
 }
 
-// missing adds the missing entries in front of index.
-func (g *grouper) missing(index uint64) {
+// addMissing adds the missing entries in front of index.
+func (g *grouper) addMissing(index uint64) {
 	for g.next < index {
 		// A group never crosses applied or commit.
 		last := index - 1
@@ -69,8 +73,8 @@ func (g *grouper) runLimit(index uint64) uint64 {
 	return max(8, d/4)
 }
 
-// entry adds one log entry to the groups.
-func (g *grouper) entry(e raftstate.Entry) error {
+// addEntry adds one log entry to the groups.
+func (g *grouper) addEntry(e raftstate.Entry) error {
 	one := plan.LogGroup{First: e.Index, Last: e.Index, Term: e.Term}
 	cmd, err := raftstate.Decode(e)
 	if err != nil {
@@ -80,7 +84,7 @@ func (g *grouper) entry(e raftstate.Entry) error {
 		return nil
 	}
 	one.Epoch, _ = cmd.Epoch()
-	g.stamps(e.Index, &cmd)
+	g.addTimestamps(e.Index, &cmd)
 	switch {
 	case cmd.Kind == raftstate.CommandConfChange:
 		one.Kind = plan.GroupConfChange
@@ -114,7 +118,7 @@ func (g *grouper) entry(e raftstate.Entry) error {
 	if c, index := g.c, e.Index; index > g.p.Applied {
 		for _, q := range cmd.Requests {
 			if q.Op == raftstate.OpPut && q.CF == scan.CFLock {
-				g.then.Do(func() { c.unappliedLock(g.r.ID, index, q) })
+				g.then.Do(func() { c.addUnappliedLock(g.r.ID, index, q) })
 			}
 		}
 	}
@@ -162,9 +166,11 @@ type regionTxn struct {
 	start  mvcc.TS
 }
 
-// reports tells whether the report has a line for a lock: see plan.StoreReport.ToTS. Without T, a
-// transaction with millions of locks needs few lines.
-func (c *collector) reports(region uint64, user []byte, l mvcc.Lock) bool {
+// selectLock decides whether the report gets a line for a lock. Pessimistic locks get none. With T,
+// it takes the locks that began at or before T. Without T, it takes primary locks, those of async
+// commit, and the first lock of each transaction in a region. So a transaction with millions of
+// locks needs few lines.
+func (c *collector) selectLock(region uint64, user []byte, l mvcc.Lock) bool {
 	switch {
 	case l.Pessimistic() || c.o.NoLocks:
 		return false
@@ -172,13 +178,13 @@ func (c *collector) reports(region uint64, user []byte, l mvcc.Lock) bool {
 		return l.StartTS <= c.o.ToTS
 	}
 	at := regionTxn{region, l.StartTS}
-	first := !c.named[at]
-	c.named[at] = true
+	first := !c.reportedTxns[at]
+	c.reportedTxns[at] = true
 	return first || l.AsyncCommit || bytes.Equal(l.Primary, user)
 }
 
-// unappliedLock collects the locks that a put of an unapplied entry would write.
-func (c *collector) unappliedLock(region, index uint64, q raftstate.Request) {
+// addUnappliedLock collects the locks that a put of an unapplied entry would write.
+func (c *collector) addUnappliedLock(region, index uint64, q raftstate.Request) {
 	user, _, err := mvcc.DecodeBytes(q.Key)
 	if err != nil {
 		return // WriteSum.Unstamped counts the request
@@ -188,27 +194,27 @@ func (c *collector) unappliedLock(region, index uint64, q raftstate.Request) {
 		return
 	}
 	for _, l := range locks {
-		if !shared && c.reports(region, user, l) {
+		if !shared && c.selectLock(region, user, l) {
 			c.unappliedLocks = append(c.unappliedLocks, reportLock(c.s.Ident.StoreID, region, index,
 				slices.Clone(user), l))
 		}
 	}
 }
 
-// locks writes the lines of the locks: first those in the lock column family, then those in
+// writeLocks writes the lines of the locks: first those in the lock column family, then those in
 // unapplied entries.
-func (c *collector) locks() error {
+func (c *collector) writeLocks() error {
 	err := c.s.EachLock(func(l scan.LockAt) error {
 		key := mvcc.LockKey(l.User)
 		region := c.finder.ID(key)
 		for _, one := range l.Locks {
-			if a := c.watched(region); a != nil {
-				a.wrote(true, key[1:], one.StartTS, one.ForUpdateTS)
+			if a := c.activityOf(region); a != nil {
+				a.addWrite(true, key[1:], one.StartTS, one.ForUpdateTS)
 			}
-			if l.Shared || !c.reports(region, l.User, one) {
+			if l.Shared || !c.selectLock(region, l.User, one) {
 				continue
 			}
-			if err := c.lock(reportLock(c.head.StoreID, region, 0, l.User, one)); err != nil {
+			if err := c.writeLock(reportLock(c.head.StoreID, region, 0, l.User, one)); err != nil {
 				return err
 			}
 		}
@@ -221,14 +227,14 @@ func (c *collector) locks() error {
 		return err
 	}
 	for _, l := range c.unappliedLocks {
-		if err := c.lock(l); err != nil {
+		if err := c.writeLock(l); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (c *collector) lock(l plan.LockReport) error {
+func (c *collector) writeLock(l plan.LockReport) error {
 	c.end.Locks++
-	return c.line(&l)
+	return c.writeLine(&l)
 }

@@ -15,18 +15,18 @@ import (
 // schemaLine is the number of tables and partitions after which a new line begins.
 const schemaLine = 2000
 
-// schema writes the names of all tables that this store knows.
-func (c *collector) schema(ctx context.Context) error {
+// writeSchema writes the names of all tables that this store knows.
+func (c *collector) writeSchema(ctx context.Context) error {
 	out := plan.SchemaReport{StoreID: c.s.Ident.StoreID}
 	err := EachTable(ctx, c.s, c.finder, func(t plan.TableName) (err error) {
 		if out.Tables = append(out.Tables, t); len(out.Tables) >= schemaLine {
-			err = c.line(&out)
+			err = c.writeLine(&out)
 			out.Tables = out.Tables[:0]
 		}
 		return err
 	})
 	if err == nil && len(out.Tables) > 0 {
-		err = c.line(&out)
+		err = c.writeLine(&out)
 	}
 	return err
 }

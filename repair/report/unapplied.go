@@ -10,9 +10,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// unapplied is what the unapplied entries of a store say to the questions about transactions.
-type unapplied struct {
-	asked   map[string][]plan.KeyQuery // by encoded key
+// unappliedFacts has the locks, commits and rollbacks in the unapplied entries of a store, for the
+// planner's questions about transactions. readUnapplied fills it.
+type unappliedFacts struct {
+	// asked has the plan's questions about single keys, by encoded key.
+	asked map[string][]plan.KeyQuery
+	// facts has the changes that concern each of these questions, in the order of the log.
 	facts   map[regionKey][]plan.KeyFact
 	commits []plan.FoundCommit // one for each transaction and entry
 }
@@ -25,11 +28,11 @@ type regionKey struct {
 }
 
 // readUnapplied reads the unapplied entries of all regions, once for all questions.
-func (c *collector) readUnapplied() (*unapplied, error) {
-	u := &unapplied{asked: map[string][]plan.KeyQuery{}, facts: map[regionKey][]plan.KeyFact{}}
+func (c *collector) readUnapplied() (*unappliedFacts, error) {
+	u := &unappliedFacts{asked: map[string][]plan.KeyQuery{}, facts: map[regionKey][]plan.KeyFact{}}
 	for _, q := range c.o.Questions {
 		if plan.AskKey.Is(q) {
-			at, _ := plan.AskKey.Argument(q) // answers refuses a bad one
+			at, _ := plan.AskKey.Argument(q) // writeAnswers refuses a bad one
 			key := string(mvcc.EncodeBytes(nil, at.Key))
 			u.asked[key] = append(u.asked[key], at)
 		}
@@ -60,7 +63,9 @@ func (c *collector) readUnapplied() (*unapplied, error) {
 	return u, nil
 }
 
-func (c *collector) addUnapplied(u *unapplied, region, index uint64, requests []raftstate.Request) {
+// addUnapplied adds the commits of one log entry to u, and its changes of the keys in u.asked.
+func (c *collector) addUnapplied(u *unappliedFacts, region, index uint64,
+	requests []raftstate.Request) {
 	for _, req := range requests {
 		key := req.Key
 		if req.CF == scan.CFWrite {

@@ -1,0 +1,178 @@
+package report
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/pending"
+)
+
+// This file builds the line of a report that describes one replica: its raft indexes, whether TiKV
+// would start it, and whether the planner may use its data.
+
+// describePeer returns the line of one region. Several calls may run in parallel. Their changes of
+// shared state go through the callback then, which runs them in the order of the regions.
+func (c *collector) describePeer(ctx context.Context, r scan.Region,
+	then base.Then) (*plan.PeerReport,
+	error) {
+	s := c.s
+	p := &plan.PeerReport{StoreID: s.Ident.StoreID, Bytes: c.bytes[r.ID],
+		PeerRecords: &plan.PeerRecords{RegionID: r.ID, State: r.State.State,
+			Region: &r.State.Region, MergeState: r.State.MergeState}}
+	raft, raw, bad := c.raftState(r.ID)
+	if bad != nil && !base.Unreadable(bad) {
+		return nil, bad
+	}
+	first, last, _, err := s.Raft.Bounds(r.ID)
+	if err != nil && !base.Unreadable(err) {
+		return nil, err
+	}
+	p.Fingerprint = PeerFingerprint(r, raw, first, last)
+	p.NoRaft, p.NoApply = raft == nil, r.Apply == nil
+	if r.State.State == raftstate.Tombstone {
+		p.Reason = plan.IsTombstone
+		return p, nil
+	}
+	if !r.State.Region.Initialized() {
+		p.Reason = "it has no range yet, because it has received no snapshot"
+		return p, nil
+	}
+	p.Overlaps = c.overlaps[r.ID]
+	if err := c.setIndexes(p, r, raft); err != nil {
+		return nil, err
+	}
+	if err := c.addStartRules(p, r, raft, bad); err != nil {
+		return nil, err
+	}
+	p.OnlyLog = r.Apply != nil
+	if c.o.Harm != nil {
+		c.addHarm(p, r)
+	}
+	if err := c.setUsable(ctx, p, r, raft); err != nil {
+		return nil, err
+	}
+	err = c.summarizeLog(p, r, first, then)
+	p.OnlyLog = p.OnlyLog && p.Usable && p.Gaps == "" && p.Stops() != ""
+	p.PastCut = c.head.LogCut && c.s.LogAfterDamage(r.ID, min(p.Applied+1, p.Last))
+	return p, err
+}
+
+// raftState returns the raft state of a region; nil if there is none. If the raft state cannot be
+// read, it is nil, and err gives the reason. The region then lacks its log, but not its data.
+func (c *collector) raftState(region uint64) (st *raftstate.RaftLocalState, raw []byte, err error) {
+	raw, ok, err := c.s.Raft.RaftState(region)
+	if err != nil || !ok {
+		return nil, nil, err
+	}
+	parsed, err := raftstate.ParseRaftLocalState(raw)
+	if err != nil {
+		return nil, raw, &base.Error{Class: base.ErrCorrupt, Op: "read raft state",
+			Path: c.s.Layout.RaftDir, Region: region, Err: err}
+	}
+	return &parsed, raw, nil
+}
+
+// setIndexes sets the indexes and terms of a region.
+func (c *collector) setIndexes(p *plan.PeerReport, r scan.Region,
+	raft *raftstate.RaftLocalState) error {
+	d := raftstate.Derive(raft, r.Apply)
+	terms := &raftlog.Terms{Store: c.s.Raft, Region: r.ID}
+	p.Truncated, p.Applied, p.Last, p.Commit, p.CommitTerm, p.HardTerm = d.Truncated, d.Applied,
+		d.Last, d.Commit, d.CommitTerm, d.Term
+	p.AppliedTerm, _ = d.TermOf(d.Applied, terms.Term)
+	if a := r.Apply; p.AppliedTerm == 0 && a != nil && a.CommitIndex >= d.Applied {
+		// Terms never decrease along a log. So the term of a later entry is right, or too high.
+		p.AppliedTerm = a.CommitTerm
+	}
+	p.AppliedTerm = cmp.Or(p.AppliedTerm, d.Term)
+	p.LastTerm, _ = d.TermOf(d.Last, terms.Term)
+	hard := raftstate.InitialRaftState().HardState // TiKV assumes it if there is no raft state
+	if raft != nil {
+		hard = raft.HardState
+	}
+	p.Vote, p.HardCommit = hard.Vote, hard.Commit
+	if terms.Err != nil && !base.Unreadable(terms.Err) {
+		return terms.Err
+	}
+	return nil
+}
+
+// addStartRules lists the start rules of TiKV that the region breaks. An unreadable log entry
+// counts only if TiKV needs the entry. badRaft is the error of a raft state that exists but cannot
+// be read.
+func (c *collector) addStartRules(p *plan.PeerReport, r scan.Region, raft *raftstate.RaftLocalState,
+	badRaft error) error {
+	vs, err := c.s.StartCheck(r, raft)
+	if err != nil && !base.Unreadable(err) {
+		return err
+	}
+	if badRaft != nil {
+		same := func(v raftstate.Violation) bool { return v.Rule == raftstate.RuleMissingRaft }
+		vs = append(slices.DeleteFunc(vs, same),
+			raftstate.Violation{Rule: raftstate.RuleMissingRaft,
+				Consequence: raftstate.StopsStart, Message: badRaft.Error()})
+	}
+	for _, v := range vs {
+		p.StartRules = append(p.StartRules, plan.StartRule{Rule: int(v.Rule),
+			Consequence: v.Consequence.String(), Message: v.Message})
+	}
+	return nil
+}
+
+// setUsable tells the planner whether it may use the data of this replica. The data must be
+// complete, and their applied index must be known. The raft state and the log may be missing.
+func (c *collector) setUsable(ctx context.Context, p *plan.PeerReport, r scan.Region,
+	raft *raftstate.RaftLocalState) error {
+	own, here := r.State.Region.PeerOn(c.s.Ident.StoreID)
+	switch {
+	case !here:
+		p.Reason = "its own store is not among its peers"
+	case own.IsWitness:
+		p.Reason = "it is a witness and holds no data"
+	case r.State.State == raftstate.Applying:
+		p.Reason = "it waits for a snapshot to be applied"
+		return c.describeSnapshot(ctx, p, r)
+	case r.State.State != raftstate.Normal && r.State.State != raftstate.Merging:
+		p.Reason = "its state is " + r.State.State.String()
+	case c.lost[r.ID] != nil:
+		p.Reason = "a table that may hold its data is lost: " + c.lost[r.ID].Error()
+	case r.ApplyErr != nil:
+		p.Reason = "its apply state cannot be read: " + r.ApplyErr.Error()
+	case r.Apply == nil && (raft == nil || raft.LastIndex > raftstate.InitLogIndex):
+		p.Reason = "it has no apply state"
+	default:
+		if p.Usable, p.Gaps = true, c.gaps[r.ID]; p.Gaps != "" {
+			p.GapKeys = c.gapKeys[r.ID]
+			c.addMendDetails(p)
+		}
+	}
+	return nil
+}
+
+// describeSnapshot reports whether the store has the complete snapshot that an Applying peer waits
+// for.
+func (c *collector) describeSnapshot(ctx context.Context, p *plan.PeerReport, r scan.Region) error {
+	key := raftstate.AppliedSnapshot(r.ID, r.Apply)
+	p.Snapshot = &plan.SnapshotReport{Index: key.Index, Term: key.Term,
+		Reason: "all its files are missing"}
+	all, err := pending.Snapshots(c.s)
+	if err != nil {
+		return err
+	}
+	for _, sn := range all {
+		if !sn.Received || sn.Key != key {
+			continue
+		}
+		if p.Snapshot.Reason, err = sn.Incomplete(ctx, true, func(int64) {}); err != nil {
+			return err
+		}
+		p.Snapshot.Complete = p.Snapshot.Reason == ""
+	}
+	return nil
+}
