@@ -17,17 +17,18 @@ import (
 //	crash in between: the journal says discarding and is deleted last; a rerun deletes the rest.
 //	crash after the journal is deleted: a directory without a journal remains, as after an edit that never began; discard deletes it, too.
 //
-// The functions of keep save what has to outlast the backup. They run if the discard is allowed.
+// If the discard is allowed, Discard first calls each function in keep. There the caller saves data
+// that must outlast the backup.
 func (t *Tx) Discard(keep ...func() error) error {
-	if err := inOrder(t.MayDiscard, t.freeReserve, t.keepReplaced); err != nil {
+	if err := runInOrder(t.MayDiscard, t.freeReserve, t.keepReplaced); err != nil {
 		return err
 	}
-	if err := inOrder(keep...); err != nil {
+	if err := runInOrder(keep...); err != nil {
 		return err
 	}
 	if t.J.State == Done || t.J.State == Undone {
 		t.J.State = Discarding
-		if err := t.save(); err != nil {
+		if err := t.saveJournal(); err != nil {
 			return err
 		}
 	}

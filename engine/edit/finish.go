@@ -29,11 +29,12 @@ func (t *Tx) FinishFenced(result any) error {
 		return err
 	}
 	t.J.State, t.J.Rejected = Done, ""
-	return t.save()
+	return t.saveJournal()
 }
 
-// FinishIdle is FinishFenced for an edit that has staged nothing. The file witness shows later
-// whether TiKV has been started since.
+// FinishIdle is FinishFenced for an edit that has staged nothing. witness is the path of a file
+// that TiKV rewrites at each start, such as CURRENT. The journal keeps its content, so that undo
+// can tell whether TiKV has been started since.
 func (t *Tx) FinishIdle(result any, witness string) error {
 	if err := t.addWitness(witness); err != nil {
 		return err
@@ -42,13 +43,13 @@ func (t *Tx) FinishIdle(result any, witness string) error {
 	return t.FinishFenced(result)
 }
 
-// Reject records why the result of an edit must not be used. "" takes that back.
+// Reject records why the result of an edit must not be used. An empty why clears the rejection.
 func (t *Tx) Reject(why string) error {
 	if t.J.Rejected == why {
 		return nil
 	}
 	t.J.Rejected = why
-	return t.save()
+	return t.saveJournal()
 }
 
 // RemoveFence removes our fence, if there is one. An idle edit has repaired nothing, so it puts

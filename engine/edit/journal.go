@@ -60,7 +60,7 @@ const journalFormat = 1
 const startedLayout = "2006-01-02T15:04:05.000000Z07:00"
 
 // Journal is the durable record of one edit, backup/journal.json. Each change of state replaces the
-// whole file by rename.
+// entire file by rename.
 //
 // Invariants:
 //   - Paths are relative to the data directory if they lie below it, else absolute.
@@ -137,7 +137,8 @@ func writeJSON(fs base.FS, path string, v any) error {
 	return base.ReplaceFile(fs, path, ".tmp", append(b, '\n'), like)
 }
 
-// Line is one line of JSON without its end, in pieces. Begin writes such a plan as it is.
+// Line is encoded JSON in pieces, without a newline. If the plan passed to Begin is a Line, Begin
+// joins the pieces instead of encoding the plan.
 type Line [][]byte
 
 // writeLine is writeJSON without indentation, for a private file: a plan can hold rows.
@@ -194,8 +195,8 @@ func (t *Tx) abs(path string) string {
 	return t.fs.PathJoin(t.dir, path)
 }
 
-// bare returns the journal without the fields that staging fills.
-func (j Journal) bare() Journal {
+// withoutStaging returns the journal without the fields that staging fills.
+func (j Journal) withoutStaging() Journal {
 	j.Created, j.Saved, j.Moved, j.Switches, j.Cuts, j.Logs = nil, nil, nil, nil, nil, nil
 	j.Renames, j.Witness, j.Proof, j.Replaced = nil, nil, "", nil
 	return j
@@ -233,9 +234,9 @@ func (j *Journal) paths() []*string {
 	return out
 }
 
-// mend converts the paths of a journal that an older version wrote. If the data directory was typed
-// as ./x or /a//x, those paths began with x or /a/x.
-func (j *Journal) mend() {
+// upgradePaths converts the paths of a journal that an older version wrote. If the data directory
+// was typed as ./x or /a//x, those paths began with x or /a/x.
+func (j *Journal) upgradePaths() {
 	home := ""
 	if len(j.Dirs) > 0 {
 		// the directory of the key-value database
@@ -272,7 +273,8 @@ func (j *Journal) check(file string) error {
 	return nil
 }
 
-// IsCopy tells whether the directory in which the repair ran is another one, and still has it.
+// IsCopy tells whether this data directory is a copy: the repair ran in another directory, and that
+// directory still has the repair's journal.
 func (t *Tx) IsCopy() (bool, error) {
 	if t.J.Dir == "" || base.SameDir(t.fs, t.J.Dir, t.dir) {
 		return false, nil

@@ -45,7 +45,7 @@ func TestUndoWithOlderJournals(t *testing.T) {
 		for _, p := range tx.J.paths() {
 			*p = home + *p
 		}
-		if err := tx.save(); err != nil {
+		if err := tx.saveJournal(); err != nil {
 			t.Fatal(err)
 		}
 		tx, err := Open(fs, "/data", "p")
@@ -121,7 +121,7 @@ func TestFenceIsDurable(t *testing.T) {
 func TestJournalStaysInItsDirectory(t *testing.T) {
 	fs, tx := published(t)
 	tx.J.Saved[0].Path = "../other/db/CURRENT"
-	if err := tx.save(); err != nil {
+	if err := tx.saveJournal(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Open(fs, "/data", "p"); !errors.Is(err, base.ErrCorrupt) {

@@ -11,22 +11,23 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// keep makes a hard link of a file in a part of the backup. If a hard link is not possible, it
-// copies the file.
-func (t *Tx) keep(path, part string) (kept string, copied bool, err error) {
+// backUpFile makes a hard link of a file below part, a subdirectory of the backup, and returns the
+// link's path. If a hard link is not possible, it copies the file.
+func (t *Tx) backUpFile(path, part string) (kept string, copied bool, err error) {
 	r, err := t.rel(path)
 	if err != nil {
 		return "", false, err
 	}
 	kept = t.fs.PathJoin(t.backup, part, strings.TrimPrefix(r, "/"))
-	// Not left to link: after an error of link, the file is copied.
+	// Make the directory here, although link does it too: this error must end the call, while an
+	// error of link only leads to a copy.
 	if err := base.MakeDir(t.fs, t.fs.PathDir(kept)); err != nil {
 		return "", false, err
 	}
 	err = t.link(path, kept)
 	if errors.Is(err, syscall.EXDEV) {
 		var dir string
-		if dir, err = t.beside(t.fs.PathDir(path), part); err != nil {
+		if dir, err = t.makeBackupBeside(t.fs.PathDir(path), part); err != nil {
 			return "", false, err
 		}
 		kept = t.fs.PathJoin(dir, t.fs.PathBase(path))
@@ -38,10 +39,10 @@ func (t *Tx) keep(path, part string) (kept string, copied bool, err error) {
 	return kept, true, t.copyFile(path, kept)
 }
 
-// beside makes a part of the backup inside dir, a directory on another file system than the data
-// directory. Links and renames between file systems are not possible. No engine reads this part.
-// The journal names it before it exists, so that discard finds it.
-func (t *Tx) beside(dir, part string) (string, error) {
+// makeBackupBeside makes the backup's subdirectory part inside dir, a directory on another file
+// system than the data directory. Links and renames between file systems are not possible. No
+// engine reads this part. The journal names it before it exists, so that discard finds it.
+func (t *Tx) makeBackupBeside(dir, part string) (string, error) {
 	root := t.fs.PathJoin(dir, BackupRoot+"-"+t.J.PlanID)
 	r, err := t.rel(root)
 	if err != nil {
@@ -49,7 +50,7 @@ func (t *Tx) beside(dir, part string) (string, error) {
 	}
 	if !slices.Contains(t.J.Beside, r) {
 		t.J.Beside = append(t.J.Beside, r)
-		if err := t.save(); err != nil {
+		if err := t.saveJournal(); err != nil {
 			return "", err
 		}
 	}
@@ -57,6 +58,8 @@ func (t *Tx) beside(dir, part string) (string, error) {
 	return root, mkdirDurable(t.fs, dir, root)
 }
 
+// link makes a hard link of path at dest. It creates the directory of dest, and replaces an
+// existing dest.
 func (t *Tx) link(path, dest string) error {
 	if err := base.MakeDir(t.fs, t.fs.PathDir(dest)); err != nil {
 		return err

@@ -14,6 +14,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
+// This file handles the two changes that log files need: a Cut truncates a file in place, and a Log
+// adds or replaces a file that an engine appends to. For each, it has the staging, the check that
+// nobody has changed the file since, and the undo. The "tail" is the bytes that a Cut removes.
+
 // Cut is one file that is truncated in place. The backup keeps the bytes that are cut off.
 //
 // Invariant: New ≤ Old. In states begun and staged the file has Old or New bytes. In states
@@ -52,10 +56,10 @@ func (t *Tx) Cut(path string, size int64) error {
 	if size < 0 || size > st.Size() {
 		return fmt.Errorf("cannot cut %s to %d bytes: it has %d", path, size, st.Size())
 	}
-	if t.saved(r) != nil {
+	if t.findSaved(r) != nil {
 		return fmt.Errorf("%s is saved by a hard link, which would be cut too", path)
 	}
-	if t.cut(path) >= 0 {
+	if t.cutIndex(path) >= 0 {
 		return fmt.Errorf("%s is cut twice", path)
 	}
 	tail := t.fs.PathJoin(t.backup, "tails", strings.TrimPrefix(r, "/"))
@@ -67,8 +71,8 @@ func (t *Tx) Cut(path string, size int64) error {
 	return err
 }
 
-// cut returns the index of a path in Cuts, or -1.
-func (t *Tx) cut(path string) int {
+// cutIndex returns the index of a path in Cuts, or -1.
+func (t *Tx) cutIndex(path string) int {
 	return slices.IndexFunc(t.J.Cuts, func(c Cut) bool { return t.abs(c.Path) == path })
 }
 
@@ -115,14 +119,15 @@ func (t *Tx) Log(final, next string) error {
 	if l.Old, err = base.Exists(t.fs, final); err != nil {
 		return err
 	}
-	if l.Old && t.saved(l.Path) == nil {
+	if l.Old && t.findSaved(l.Path) == nil {
 		return fmt.Errorf("cannot replace %s: it is not saved", final)
 	}
 	t.J.Logs = append(t.J.Logs, l)
 	return nil
 }
 
-func (t *Tx) saved(path string) *Saved {
+// findSaved returns the entry of Journal.Saved for a path in the journal's form, or nil.
+func (t *Tx) findSaved(path string) *Saved {
 	for i := range t.J.Saved {
 		if t.J.Saved[i].Path == path {
 			return &t.J.Saved[i]
@@ -143,15 +148,16 @@ func (t *Tx) digest(path string) (size int64, sum string, err error) {
 	return size, hex.EncodeToString(h.Sum(nil)), base.IO("read", path, err)
 }
 
-func (t *Tx) changed(path, format string, args ...any) error {
+// changedError returns the error for a file that no longer matches the journal.
+func (t *Tx) changedError(path, format string, args ...any) error {
 	return &base.Error{Class: base.ErrPlanMismatch, Op: "compare with journal", Path: path,
 		Reason: fmt.Sprintf(format, args...) + ": TiKV or another tool has changed the store since",
 		Advice: advice.Words("the saved files are in " + t.backup)}
 }
 
-// published is true if every file of Cuts must have its new length. Once the first created file is
-// in place, the old length is an error.
-func (t *Tx) published() bool { return t.J.State == Published || t.J.State == Done }
+// isPublished is true if every file of Cuts must have its new length. Once the first created file
+// is in place, the old length is an error.
+func (t *Tx) isPublished() bool { return t.J.State == Published || t.J.State == Done }
 
 // checkCuts compares the length and the tail of each file in Cuts with the journal.
 func (t *Tx) checkCuts() error {
@@ -159,7 +165,7 @@ func (t *Tx) checkCuts() error {
 		p := t.abs(c.Path)
 		st, err := t.fs.Stat(p)
 		if isNotExist(err) {
-			return t.changed(p, "the file is missing")
+			return t.changedError(p, "the file is missing")
 		}
 		if err != nil {
 			return base.IO("stat", p, err)
@@ -168,25 +174,25 @@ func (t *Tx) checkCuts() error {
 		case size == c.New:
 		case t.J.State == Undoing && size > c.New && size <= c.Old:
 			// An interrupted undo has written back a part of the tail.
-		case size == c.Old && !t.published():
-			same, err := t.sameTail(p, c)
+		case size == c.Old && !t.isPublished():
+			same, err := t.hasSameTail(p, c)
 			if err != nil {
 				return err
 			}
 			if !same {
-				return t.changed(p,
+				return t.changedError(p,
 					"the bytes from offset %d on have changed since the repair began", c.New)
 			}
 		default:
-			return t.changed(p, "it has %d bytes; before the repair it had %d, after it %d", size,
+			return t.changedError(p, "it has %d bytes; before the repair it had %d, after it %d", size,
 				c.Old, c.New)
 		}
 	}
 	return nil
 }
 
-// sameTail compares the bytes [New, Old) of a file with their copy in the backup.
-func (t *Tx) sameTail(path string, c Cut) (bool, error) {
+// hasSameTail compares the bytes [New, Old) of a file with their copy in the backup.
+func (t *Tx) hasSameTail(path string, c Cut) (bool, error) {
 	a, err := t.fs.Open(path)
 	if err != nil {
 		return false, base.IO("open", path, err)
@@ -222,7 +228,7 @@ func (t *Tx) checkLogs() error {
 		if there, err := base.Exists(t.fs, next); err != nil {
 			return err
 		} else if there && l.Next != "" {
-			return t.changed(next, "there is a newer raft log file than those of the repair")
+			return t.changedError(next, "there is a newer raft log file than those of the repair")
 		}
 		final := t.abs(l.Path)
 		staged, err := base.Exists(t.fs, final+StagedSuffix)
@@ -248,11 +254,11 @@ func (t *Tx) checkLogs() error {
 				return err
 			}
 			if !isNew && !(isOld && (staged || t.J.State == Undoing)) {
-				return t.changed(final, "it is neither the old file nor the new one")
+				return t.changedError(final, "it is neither the old file nor the new one")
 			}
 		case isNew, staged && !there, t.J.State == Undoing && !there:
 		default:
-			return t.changed(final, "the new log file differs from what was written")
+			return t.changedError(final, "the new log file differs from what was written")
 		}
 	}
 	return nil
@@ -271,7 +277,7 @@ func (t *Tx) checkStagedLogs() error {
 		if n, sum, err := t.digest(p); err != nil {
 			return err
 		} else if n != l.Bytes || sum != l.SHA256 {
-			return t.changed(p, "the staged log file differs from what was written")
+			return t.changedError(p, "the staged log file differs from what was written")
 		}
 	}
 	return nil
@@ -279,7 +285,7 @@ func (t *Tx) checkStagedLogs() error {
 
 // isSaved tells whether the file at the path of a log is the old one, whose copy is in the backup.
 func (t *Tx) isSaved(l Log, there bool, size int64, sum string) (bool, error) {
-	s := t.saved(l.Path)
+	s := t.findSaved(l.Path)
 	if !there || s == nil {
 		return false, nil
 	}
@@ -322,7 +328,7 @@ func (t *Tx) restoreLogs() error {
 		} else if isOld {
 			continue
 		}
-		kept, _, err := t.keep(p, undonePart)
+		kept, _, err := t.backUpFile(p, undonePart)
 		if err != nil {
 			return err
 		}
@@ -331,7 +337,7 @@ func (t *Tx) restoreLogs() error {
 		}
 		// An engine will append to this file, and so to its link in the backup. Nobody needs the
 		// link then: an undone repair can only be discarded.
-		old := t.abs(t.saved(l.Path).Backup)
+		old := t.abs(t.findSaved(l.Path).Backup)
 		if t.link(old, p+StagedSuffix) != nil {
 			if err := t.copyFile(old, p+StagedSuffix); err != nil {
 				return err
@@ -358,7 +364,7 @@ func (t *Tx) restoreTails() error {
 			return base.IO("stat", t.abs(c.Tail), err)
 		}
 		if st.Size() == c.Old && tail.Size() == c.Old-c.New {
-			same, err := t.sameTail(p, c)
+			same, err := t.hasSameTail(p, c)
 			if err != nil {
 				return err
 			}
@@ -366,7 +372,8 @@ func (t *Tx) restoreTails() error {
 				continue
 			}
 		}
-		// A copy of the store may share the file. Truncate ends that before the tail is written.
+		// A copy of the store may share the file through a hard link. Truncate gives this store a
+		// file of its own, even if the size stays the same.
 		if err := t.fs.Truncate(p, st.Size()); err != nil {
 			return err
 		}
@@ -390,7 +397,7 @@ func (t *Tx) writeTail(path string, c Cut, left int64) error {
 	for left > 0 {
 		off := (left - 1) / tailPart * tailPart
 		part := b[:left-off]
-		if err := t.movePart(path, tail, part, c.New, off); err != nil {
+		if err := t.copyPart(path, tail, part, c.New, off); err != nil {
 			return err
 		}
 		if err := t.fs.Truncate(tail, off); err != nil {
@@ -401,8 +408,8 @@ func (t *Tx) writeTail(path string, c Cut, left int64) error {
 	return nil
 }
 
-// movePart copies a part of a tail into the file.
-func (t *Tx) movePart(path, tail string, part []byte, start, off int64) error {
+// copyPart copies a part of a tail into the file.
+func (t *Tx) copyPart(path, tail string, part []byte, start, off int64) error {
 	in, err := t.fs.Open(tail)
 	if err != nil {
 		return base.IO("open", tail, err)

@@ -12,6 +12,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
+// This file has the edits that write no new files, and only move files or directories into the
+// backup, such as TiKV's last_tikv.toml or PD's region-meta. A server that starts meanwhile
+// recreates them. The recreated ones move into the backup, too, below again/.
+
 // Witness is a file that an engine writes anew at each start, with its content before the edit.
 // CURRENT of a RocksDB names another MANIFEST after each open (tikv/rocksdb 8.10.tikv
 // db/version_set.cc). Any other content means that an engine has used the directory since.
@@ -20,7 +24,7 @@ type Witness struct {
 	Content string `json:"content"`
 }
 
-// Rename is a directory that moves into the backup as a whole.
+// Rename is a directory that moves into the backup with one rename.
 //
 // Invariant: in states begun and staged the directory is at Path or, after a crash, at Backup. In
 // states published and done it is at Backup, in state undone at Path.
@@ -35,15 +39,15 @@ type Moves struct {
 	// moved by link and remove: the link in the backup exists before the original is removed
 	Files   []string
 	Dirs    []string // moved by rename
-	Witness []string // see Witness
+	Witness []string // not moved: their content shows later whether an engine was started
 	// Fence keeps TiKV from starting meanwhile. PD has no such file: only the journal shows that an
 	// edit of its directory was interrupted.
 	Fence bool
 }
 
-// againDir is the part of the backup for files and directories that a server has made again after
-// the edit moved them away.
-const againDir = "again"
+// recreatedDir is the part of the backup for files and directories that a server has made again
+// after the edit moved them away.
+const recreatedDir = "again"
 
 // BeginMoves begins an edit that only moves files and directories away. It saves everything before
 // it writes the fence. A start of TiKV that the fence stops still overwrites last_tikv.toml, so
@@ -139,7 +143,7 @@ func (t *Tx) moveDirAway(path string) error {
 // yet. It can be called twice.
 func (t *Tx) Abandon() error {
 	t.J.State = Undone
-	return t.save()
+	return t.saveJournal()
 }
 
 // applyRenames moves the directories into the backup. It is idempotent.
@@ -150,6 +154,8 @@ func (t *Tx) applyRenames() error { return t.moveDirs(false) }
 // renameBack is the inverse of applyRenames.
 func (t *Tx) renameBack() error { return t.moveDirs(true) }
 
+// moveDirs renames each directory of Renames into the backup, or out of it if back is set. It skips
+// the rename if an earlier run has done it.
 func (t *Tx) moveDirs(back bool) error {
 	for _, r := range t.J.Renames {
 		p, b := t.abs(r.Path), t.abs(r.Backup)
@@ -160,7 +166,7 @@ func (t *Tx) moveDirs(back bool) error {
 		}
 		if there && moved {
 			// PD was started after a crash and has made a new directory.
-			if err := t.setDirAgainAside(p); err != nil {
+			if err := t.setRecreatedDirAside(p); err != nil {
 				return err
 			}
 			there = false
@@ -171,7 +177,7 @@ func (t *Tx) moveDirs(back bool) error {
 		}
 		switch {
 		case !there && !moved:
-			return t.changed(p, "the directory is missing, and it is not in the backup")
+			return t.changedError(p, "the directory is missing, and it is not in the backup")
 		case moved == back:
 			if err := t.fs.Rename(from, to); err != nil {
 				return base.IO("rename to", to, err)
@@ -197,7 +203,7 @@ func (t *Tx) checkWitness() error {
 			return err
 		}
 		if string(now) != w.Content {
-			return t.changed(p, "it holds %q, before the repair it held %q",
+			return t.changedError(p, "it holds %q, before the repair it held %q",
 				strings.TrimSpace(string(now)), strings.TrimSpace(w.Content))
 		}
 	}
@@ -224,7 +230,7 @@ func (t *Tx) checkRenames() error {
 		if same, err := t.sameDir(p, b); err != nil {
 			return err
 		} else if !same {
-			return t.changed(p, "there is a new directory: PD has been started")
+			return t.changedError(p, "there is a new directory: PD has been started")
 		}
 	}
 	return nil
@@ -261,10 +267,10 @@ func (t *Tx) sameDir(a, b string) (bool, error) {
 	return true, nil
 }
 
-// startRewrites tells whether TiKV writes the file even if the fence stops its start (tikv/tikv
-// master components/server/src/setup.rs validate_and_persist_config runs before common.rs checks
-// panic_mark_file).
-func startRewrites(path string) bool { return path == engine.LastConfig }
+// isRewrittenAtStart tells whether TiKV writes the file even if the fence stops its start
+// (tikv/tikv master components/server/src/setup.rs validate_and_persist_config runs before
+// common.rs checks panic_mark_file).
+func isRewrittenAtStart(path string) bool { return path == engine.LastConfig }
 
 // SetAgainAside moves into the backup what a server has made again after this edit moved it away.
 // That is last_tikv.toml after a start that the fence stopped, and region-meta after a start of PD.
@@ -276,10 +282,10 @@ func (t *Tx) SetAgainAside() error {
 		if err != nil {
 			return err
 		}
-		if !there || !startRewrites(m) {
+		if !there || !isRewrittenAtStart(m) {
 			continue
 		}
-		if kept, err := t.setFileAgainAside(m); err != nil {
+		if kept, err := t.setRecreatedFileAside(m); err != nil {
 			return err
 		} else if kept != "" {
 			continue
@@ -298,7 +304,7 @@ func (t *Tx) SetAgainAside() error {
 		if !there {
 			continue
 		}
-		if err := t.setDirAgainAside(p); err != nil {
+		if err := t.setRecreatedDirAside(p); err != nil {
 			return err
 		}
 	}
@@ -307,7 +313,7 @@ func (t *Tx) SetAgainAside() error {
 
 // Again lists the files and directories that SetAgainAside has moved.
 func (t *Tx) Again() ([]string, error) {
-	dir := t.fs.PathJoin(t.backup, againDir)
+	dir := t.fs.PathJoin(t.backup, recreatedDir)
 	names, err := t.fs.List(dir)
 	if isNotExist(err) {
 		return nil, nil
@@ -322,13 +328,13 @@ func (t *Tx) Again() ([]string, error) {
 	return names, nil
 }
 
-// setFileAgainAside moves a file that a stopped start has written again into the backup. It returns
-// the new path, or "" if there is no file or it equals the saved one. The new name is durable
-// before the old one is removed.
-func (t *Tx) setFileAgainAside(moved string) (string, error) {
+// setRecreatedFileAside moves a file that a stopped start has written again into the backup. It
+// returns the new path, or "" if there is no file or it equals the saved one. The new name is
+// durable before the old one is removed.
+func (t *Tx) setRecreatedFileAside(moved string) (string, error) {
 	p := t.abs(moved)
-	s := t.saved(moved)
-	if !startRewrites(moved) || s == nil {
+	s := t.findSaved(moved)
+	if !isRewrittenAtStart(moved) || s == nil {
 		return "", nil
 	}
 	if there, err := base.Exists(t.fs, p); err != nil || !there {
@@ -345,17 +351,17 @@ func (t *Tx) setFileAgainAside(moved string) (string, error) {
 	if bytes.Equal(now, old) {
 		return "", nil
 	}
-	kept, err := t.keepAgain(p, now)
+	kept, err := t.backUpRecreatedFile(p, now)
 	if err != nil {
 		return "", err
 	}
 	return kept, t.remove(p)
 }
 
-// keepAgain makes a link of a file in the backup. If the backup has a file with the same content,
-// that is enough: every stopped start writes the same.
-func (t *Tx) keepAgain(p string, content []byte) (string, error) {
-	dest, err := t.againName(t.fs.PathBase(p), func(have string) (bool, error) {
+// backUpRecreatedFile makes a link of a file in the backup. If the backup has a file with the same
+// content, that is enough: every stopped start writes the same.
+func (t *Tx) backUpRecreatedFile(p string, content []byte) (string, error) {
+	dest, err := t.chooseRecreatedName(t.fs.PathBase(p), func(have string) (bool, error) {
 		b, err := base.ReadFile(t.fs, have)
 		return bytes.Equal(b, content), err
 	})
@@ -378,8 +384,11 @@ func (t *Tx) keepAgain(p string, content []byte) (string, error) {
 	return dest, base.SyncDir(t.fs, t.fs.PathDir(dest))
 }
 
-func (t *Tx) setDirAgainAside(p string) error {
-	dest, err := t.againName(t.fs.PathBase(p), func(string) (bool, error) { return false, nil })
+// setRecreatedDirAside durably moves a directory that a server has recreated into the backup.
+func (t *Tx) setRecreatedDirAside(p string) error {
+	dest, err := t.chooseRecreatedName(t.fs.PathBase(p), func(string) (bool, error) {
+		return false, nil
+	})
 	if err != nil {
 		return err
 	}
@@ -392,9 +401,9 @@ func (t *Tx) setDirAgainAside(p string) error {
 	return base.SyncDir(t.fs, t.fs.PathDir(p))
 }
 
-// againName returns a free name in the backup, or one for which same is true.
-func (t *Tx) againName(name string, same func(string) (bool, error)) (string, error) {
-	dir := t.fs.PathJoin(t.backup, againDir)
+// chooseRecreatedName returns a free name in the backup, or one for which same is true.
+func (t *Tx) chooseRecreatedName(name string, same func(string) (bool, error)) (string, error) {
+	dir := t.fs.PathJoin(t.backup, recreatedDir)
 	if err := mkdirDurable(t.fs, t.dir, dir); err != nil {
 		return "", err
 	}

@@ -7,6 +7,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/crypt"
 )
 
+// Package found finds missing files of a store elsewhere, for example in lost+found. Its result is
+// a view: a file system that shows those files at their proper paths, although nothing has moved.
+// This file copies them into the store as a part of an edit.
+
 // PutBack stages a copy of the file that the view of the store shows at path. If there is another
 // file at path, the copy replaces it, and undo restores it.
 func (t *Tx) PutBack(path string) error {
@@ -23,7 +27,7 @@ func (t *Tx) PutBack(path string) error {
 	if err := base.Finish(out, err); err != nil {
 		return base.IO("copy to", t.Staged(path), err)
 	}
-	if err := t.Add(path, path); err != nil || t.onlyShown(path) {
+	if err := t.Add(path, path); err != nil || t.isOnlyInView(path) {
 		return err
 	}
 	if err := t.Save(path); err != nil {
@@ -32,8 +36,8 @@ func (t *Tx) PutBack(path string) error {
 	return t.Log(path, "")
 }
 
-// onlyShown tells whether a file exists only in the view of the store.
-func (t *Tx) onlyShown(path string) bool {
+// isOnlyInView tells whether a file exists only in the view of the store.
+func (t *Tx) isOnlyInView(path string) bool {
 	if !t.view.Shows(path) {
 		return false
 	}
@@ -47,5 +51,5 @@ func (t *Tx) needsNoSaving(path string) bool {
 		return false
 	}
 	r, err := t.rel(path)
-	return t.onlyShown(path) || err == nil && t.saved(r) != nil
+	return t.isOnlyInView(path) || err == nil && t.findSaved(r) != nil
 }

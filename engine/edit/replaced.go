@@ -9,11 +9,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 )
 
+// The SSTs and write-ahead logs that a repair has replaced stay in the database directory until
+// TiKV starts. If the MANIFEST is lost before that, a rebuild from the SSTs must not bring them
+// back. So the journal lists them, and discard copies that list into the data directory.
+
 // replacedPrefix begins the name of a file in the data directory that outlasts a backup. It has
 // Journal.Replaced.
 const replacedPrefix = BackupRoot + ".replaced-"
 
-// keepReplaced saves Journal.Replaced, if TiKV has not deleted the files yet.
+// keepReplaced writes Journal.Replaced to a file outside the backup, if TiKV has not yet deleted
+// all replaced files.
 func (t *Tx) keepReplaced() error {
 	if t.J.Replaced == nil || t.J.State != Done {
 		return nil

@@ -11,12 +11,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/crypt"
 )
 
-// reserveFile is a file of the backup without meaning. Undo and discard delete it before they write
-// anything, so that they work on a full disk.
+// reserveFile is a file of the backup that only occupies disk space. Undo and discard delete it
+// before they write anything, so that they work on a full disk.
 const reserveFile = "reserve"
 
-// undoSlack is enough for what every undo writes: the fence, CURRENT, some directories, and a part
-// of a tail.
+// undoSlack is enough for what every undo writes: the fence, CURRENT, some directories, and one
+// piece of a truncated log that undo writes back.
 const undoSlack = 2 * tailPart
 
 // MinSpace is how many bytes an edit writes at least, with its reserve.
@@ -33,7 +33,7 @@ func (t *Tx) UndoBytes() int64 {
 		n += 4 * int64(len(b)) // old and new, both indented
 	}
 	for _, l := range t.J.Logs {
-		if s := t.saved(l.Path); l.Old && s != nil && s.Copied {
+		if s := t.findSaved(l.Path); l.Old && s != nil && s.Copied {
 			n += s.Bytes
 		}
 	}
@@ -44,7 +44,7 @@ func (t *Tx) UndoBytes() int64 {
 // get reserves of their own.
 func (t *Tx) reserveSpace() error {
 	need := t.UndoBytes()
-	for _, p := range t.reserves() {
+	for _, p := range t.reservePaths() {
 		if st, err := t.fs.Stat(p); err == nil && st.Size() >= need {
 			continue
 		}
@@ -62,7 +62,7 @@ func (t *Tx) reserveSpace() error {
 	return nil
 }
 
-func (t *Tx) reserves() []string {
+func (t *Tx) reservePaths() []string {
 	out := []string{t.fs.PathJoin(t.backup, reserveFile)}
 	for _, b := range t.J.Beside {
 		out = append(out, t.fs.PathJoin(t.abs(b), reserveFile))
@@ -73,7 +73,7 @@ func (t *Tx) reserves() []string {
 // freeReserve deletes the reserve. If the run is interrupted after that, the next one needs as much
 // free space.
 func (t *Tx) freeReserve() error {
-	for _, p := range t.reserves() {
+	for _, p := range t.reservePaths() {
 		there, err := base.Exists(t.fs, p)
 		if err != nil {
 			return err
@@ -97,7 +97,7 @@ func (t *Tx) prepareBeside() error {
 		if engine.SameDisk(t.fs, d, t.backup) {
 			continue
 		}
-		if _, err := t.beside(d, undonePart); err != nil {
+		if _, err := t.makeBackupBeside(d, undonePart); err != nil {
 			return err
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// Switch is a small file whose whole content is replaced by rename, such as CURRENT.
+// Switch is a small file whose entire content is replaced by rename, such as CURRENT.
 type Switch struct {
 	Path string `json:"path"`
 	Old  string `json:"old"`
@@ -16,22 +16,22 @@ type Switch struct {
 	Damaged []byte `json:"damaged,omitempty"`
 }
 
-// old returns the old content of the file.
-func (s *Switch) old() string {
+// oldContent returns the old content of the file.
+func (s *Switch) oldContent() string {
 	if s.Damaged != nil {
 		return string(s.Damaged)
 	}
 	return s.Old
 }
 
-// side tells whether the file has its old or its new content now; both are false if it has another
-// one.
-func (s *Switch) side(t *Tx) (isOld, isNew bool, now []byte, err error) {
+// compareContent tells whether the file has its old or its new content now; both are false if it
+// has another one.
+func (s *Switch) compareContent(t *Tx) (isOld, isNew bool, now []byte, err error) {
 	now, err = base.ReadFile(t.fs, t.abs(s.Path))
 	if s.Absent && isNotExist(err) {
 		return true, false, nil, nil
 	}
-	return !s.Absent && string(now) == s.old(), string(now) == s.New, now, err
+	return !s.Absent && string(now) == s.oldContent(), string(now) == s.New, now, err
 }
 
 // Replace stages new content for a small file that is switched at the end of publishing.
@@ -66,12 +66,12 @@ func (t *Tx) switchBack(s Switch) error {
 	if s.Absent {
 		return t.remove(p)
 	}
-	if saved := t.saved(s.Path); saved != nil {
+	if saved := t.findSaved(s.Path); saved != nil {
 		kept := t.abs(saved.Backup)
 		old, err := base.ReadFile(t.fs, kept)
-		if err == nil && string(old) == s.old() && t.link(kept, p+StagedSuffix) == nil {
+		if err == nil && string(old) == s.oldContent() && t.link(kept, p+StagedSuffix) == nil {
 			return base.RenameSync(t.fs, p+StagedSuffix, p)
 		}
 	}
-	return base.ReplaceFile(t.fs, p, StagedSuffix, []byte(s.old()), p)
+	return base.ReplaceFile(t.fs, p, StagedSuffix, []byte(s.oldContent()), p)
 }

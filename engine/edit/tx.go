@@ -48,7 +48,7 @@ func Begin(fs base.FS, dataDir, planID, command string, plan any, dirs []string,
 	if err := t.keepForeignMark(); err != nil {
 		return nil, err
 	}
-	if err := t.save(); err != nil {
+	if err := t.saveJournal(); err != nil {
 		return nil, err
 	}
 	return t, engine.TakeOverMark(t.fs, dataDir, planID)
@@ -81,7 +81,7 @@ func begin(fs base.FS, dataDir, planID, command string, plan any, dirs []string,
 	fs = t.fs
 	t.J = Journal{Format: journalFormat, PlanID: planID, Command: command, State: Begun, Dir: t.dir,
 		Started: now.UTC().Format(startedLayout)}
-	t.J.Host, _ = os.Hostname() // see OnSameHost
+	t.J.Host, _ = os.Hostname() // without a name, OnSameHost is false
 	earlier, err := List(fs, t.dir)
 	if err != nil {
 		return nil, err
@@ -148,7 +148,7 @@ func Open(fs base.FS, dataDir, planID string) (*Tx, error) {
 			Reason: fmt.Sprintf("journal of format %d for plan %q", t.J.Format, t.J.PlanID),
 			Advice: advice.Words("use the version of tikv-repair that wrote the journal")}
 	}
-	t.J.mend()
+	t.J.upgradePaths()
 	return t, t.J.check(file)
 }
 
@@ -160,10 +160,10 @@ func (t *Tx) Result(v any) error {
 	return readJSON(t.fs, t.fs.PathJoin(t.backup, "result.json"), v)
 }
 
-func (t *Tx) save() error {
+func (t *Tx) saveJournal() error {
 	j := t.J
 	if j.State == Begun {
-		j = j.bare() // the journal lists staged files only when all of them exist
+		j = j.withoutStaging() // the journal lists staged files only when all of them exist
 	}
 	return writeJSON(t.fs, t.fs.PathJoin(t.backup, "journal.json"), &j)
 }
@@ -177,7 +177,7 @@ func (t *Tx) Restart() error {
 	if err := t.checkOwner(); err != nil {
 		return err
 	}
-	t.J = t.J.bare()
+	t.J = t.J.withoutStaging()
 	return t.removeStaged()
 }
 
@@ -252,7 +252,7 @@ func (t *Tx) Link(path, final, like string) (copied bool, err error) {
 // Save makes a hard link in the backup of a file that the edit stops referring to. Then undo still
 // has the file if the engine or another tool deletes the original.
 func (t *Tx) Save(path string) error {
-	if t.cut(path) >= 0 {
+	if t.cutIndex(path) >= 0 {
 		return fmt.Errorf("cannot save %s by a hard link: the file is to be cut, and the link "+
 			"would be cut too", path)
 	}
@@ -267,7 +267,7 @@ func (t *Tx) Save(path string) error {
 	if s.Path, err = t.rel(path); err != nil {
 		return err
 	}
-	kept, copied, err := t.keep(path, "files")
+	kept, copied, err := t.backUpFile(path, "files")
 	if err != nil {
 		return err
 	}
@@ -281,7 +281,7 @@ func (t *Tx) Save(path string) error {
 
 // MoveAway saves a file that publishing removes from its place. Undo puts the file back.
 func (t *Tx) MoveAway(path string) error {
-	if err := t.Save(path); err != nil || t.onlyShown(path) {
+	if err := t.Save(path); err != nil || t.isOnlyInView(path) {
 		return err
 	}
 	r, err := t.rel(path)
@@ -293,7 +293,7 @@ func (t *Tx) MoveAway(path string) error {
 func (t *Tx) applyMoves() error {
 	for _, m := range t.J.Moved {
 		// A start that the fence stopped may have written this file again. Keep that version, too.
-		if _, err := t.setFileAgainAside(m); err != nil {
+		if _, err := t.setRecreatedFileAside(m); err != nil {
 			return err
 		}
 		if err := t.remove(t.abs(m)); err != nil {
@@ -314,6 +314,8 @@ func (t *Tx) Stage() error {
 	if err := t.reserveSpace(); err != nil {
 		return err
 	}
+	// Collect the directories with new entries: those of the staged files, and those on the way to
+	// each saved file and each tail in the backup.
 	seen := map[string]bool{}
 	var dirs []string
 	note := func(d string) {
@@ -351,7 +353,7 @@ func (t *Tx) Stage() error {
 		}
 	}
 	t.J.State = Staged
-	return t.save()
+	return t.saveJournal()
 }
 
 // Publish renames the staged files to their final names, then replaces the files of Switches. It is
@@ -359,11 +361,11 @@ func (t *Tx) Stage() error {
 //
 //	crash between the cuts: what is cut off was not readable, and an engine would have cut it off itself.
 //	crash between the renames: the new files are unreferenced; an engine that ignored the fence would purge them and run on the
-//	old version; a rerun renames the rest. An engine reads a new log file from its rename on, as a whole.
+//	old version; a rerun renames the rest. An engine reads all of a new log file from its rename on.
 //	crash around the switch: the directory is on the old version or on the new one, never between; a rerun finds out by content.
 func (t *Tx) Publish() error {
 	defer progress.Begin(t.fs, "publishing").End()
-	if err := inOrder(t.Check, t.checkStagedLogs, t.applyCuts); err != nil {
+	if err := runInOrder(t.Check, t.checkStagedLogs, t.applyCuts); err != nil {
 		return err
 	}
 	for _, c := range t.J.Created {
@@ -389,7 +391,7 @@ func (t *Tx) Publish() error {
 	}
 	for _, s := range t.J.Switches {
 		p := t.abs(s.Path)
-		_, isNew, _, err := s.side(t)
+		_, isNew, _, err := s.compareContent(t)
 		if err != nil {
 			return err
 		}
@@ -408,15 +410,15 @@ func (t *Tx) Publish() error {
 	}
 	// Remove old files last. The store is complete with them and without them, and their links in
 	// the backup are durable since staging.
-	if err := inOrder(t.syncDirs, t.applyMoves, t.applyRenames); err != nil {
+	if err := runInOrder(t.syncDirs, t.applyMoves, t.applyRenames); err != nil {
 		return err
 	}
 	t.J.State = Published
-	return t.save()
+	return t.saveJournal()
 }
 
-// inOrder takes steps until one fails.
-func inOrder(steps ...func() error) error {
+// runInOrder calls the steps until one fails.
+func runInOrder(steps ...func() error) error {
 	for _, step := range steps {
 		if err := step(); err != nil {
 			return err
@@ -438,11 +440,11 @@ func (t *Tx) syncDirs() error {
 // content or its new content. Anything else means that an engine or another tool has changed the
 // store since.
 func (t *Tx) Check() error {
-	if err := inOrder(t.checkOwner, t.checkCuts, t.checkLogs, t.checkWitness); err != nil {
+	if err := runInOrder(t.checkOwner, t.checkCuts, t.checkLogs, t.checkWitness); err != nil {
 		return err
 	}
 	for _, s := range t.J.Switches {
-		isOld, isNew, now, err := s.side(t)
+		isOld, isNew, now, err := s.compareContent(t)
 		if err != nil {
 			return err
 		}
@@ -451,7 +453,8 @@ func (t *Tx) Check() error {
 				Path: t.abs(s.Path),
 				Reason: fmt.Sprintf("it holds %q; before the repair it held %q, after it %q: "+
 					"TiKV or another tool has changed the store since",
-					bytes.TrimSpace(now), strings.TrimSpace(s.old()), strings.TrimSpace(s.New)),
+					bytes.TrimSpace(now), strings.TrimSpace(s.oldContent()),
+					strings.TrimSpace(s.New)),
 				Advice: advice.Words("the saved files are in " + t.backup)}
 		}
 	}

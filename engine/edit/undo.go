@@ -27,7 +27,7 @@ import (
 //	crash at any point: the fence is there (it is written first), the journal says undoing; a rerun of undo continues.
 //	crash after the journal says undone: a rerun verifies again and removes the fence.
 func (t *Tx) Undo(verify func() error) error {
-	return inOrder(t.BeginUndo, func() error { return t.Restore(verify) }, t.EndUndo)
+	return runInOrder(t.BeginUndo, func() error { return t.Restore(verify) }, t.EndUndo)
 }
 
 // MayUndo returns why Undo would refuse. It writes nothing.
@@ -44,7 +44,7 @@ func (t *Tx) MayUndo() error {
 		return err
 	}
 	f, err := engine.ReadFence(t.fs, t.dir)
-	return cmp.Or(err, t.otherFence(f))
+	return cmp.Or(err, t.refuseOtherFence(f))
 }
 
 // BeginUndo, Restore and EndUndo are the steps of Undo, for the stores of a cluster, which take
@@ -53,7 +53,7 @@ func (t *Tx) BeginUndo() error {
 	if t.J.State == Undone {
 		return nil
 	}
-	if err := inOrder(t.MayUndo, t.freeReserve, t.freeStaged); err != nil {
+	if err := runInOrder(t.MayUndo, t.freeReserve, t.freeStaged); err != nil {
 		return err
 	}
 	if !t.J.Unfenced {
@@ -62,7 +62,7 @@ func (t *Tx) BeginUndo() error {
 		}
 	}
 	t.J.State = Undoing
-	return t.save()
+	return t.saveJournal()
 }
 
 // Restore puts the old files back, and calls verify. The fence stays.
@@ -73,12 +73,13 @@ func (t *Tx) Restore(verify func() error) error {
 	// The old version must be complete before CURRENT names it again. The new files are moved away
 	// after that. Only the last log file may have an unreadable tail. So the tails come back after
 	// the newer files are gone.
-	if err := inOrder(t.giveAllBack, t.syncSavedDirs, t.renameBack, t.switchAllBack, t.syncDirs,
-		t.setAside, t.restoreLogs, t.restoreTails); err != nil {
+	if err := runInOrder(t.restoreSavedFiles, t.syncSavedDirs, t.renameBack, t.switchAllBack,
+		t.syncDirs,
+		t.moveCreatedToBackup, t.restoreLogs, t.restoreTails); err != nil {
 		return err
 	}
 	t.J.State = Undone
-	if err := t.save(); err != nil {
+	if err := t.saveJournal(); err != nil {
 		return err
 	}
 	return t.verifyUndo(verify)
@@ -97,8 +98,8 @@ func (t *Tx) freeStaged() error {
 	return t.removeStaged()
 }
 
-// giveAllBack restores the saved files, except those that later steps put back.
-func (t *Tx) giveAllBack() error {
+// restoreSavedFiles restores the saved files, except those that later steps put back.
+func (t *Tx) restoreSavedFiles() error {
 	later := map[string]bool{}
 	for _, s := range t.J.Switches {
 		later[s.Path] = true // switchAllBack: the journal holds their old content
@@ -117,7 +118,7 @@ func (t *Tx) giveAllBack() error {
 		if later[s.Path] {
 			continue
 		}
-		if err := t.giveBack(s); err != nil {
+		if err := t.restoreSavedFile(s); err != nil {
 			return err
 		}
 	}
@@ -128,7 +129,7 @@ func (t *Tx) giveAllBack() error {
 // databases only in combinations that publishing can leave, too.
 func (t *Tx) switchAllBack() error {
 	for _, s := range slices.Backward(t.J.Switches) {
-		isOld, _, _, err := s.side(t)
+		isOld, _, _, err := s.compareContent(t)
 		switch {
 		case err != nil:
 		case isOld:
@@ -161,10 +162,10 @@ func (t *Tx) verifyUndo(verify func() error) error {
 	// After the last step of the undo, a start that the fence stopped may have overwritten
 	// last_tikv.toml.
 	for _, s := range t.J.Saved {
-		if !startRewrites(s.Path) {
+		if !isRewrittenAtStart(s.Path) {
 			continue
 		}
-		if err := t.giveBack(s); err != nil {
+		if err := t.restoreSavedFile(s); err != nil {
 			return err
 		}
 		if err := base.SyncDir(t.fs, t.dir); err != nil {
@@ -188,7 +189,7 @@ func (t *Tx) Fence() error {
 		// The run that wrote the fence may have ended before it was durable.
 		return base.SyncDir(t.fs, t.dir)
 	}
-	if err := t.otherFence(f); err != nil {
+	if err := t.refuseOtherFence(f); err != nil {
 		return err
 	}
 	if f != nil && !t.J.ForeignPanicMark {
@@ -196,15 +197,15 @@ func (t *Tx) Fence() error {
 		if err := t.keepMark(f); err != nil {
 			return err
 		}
-		if err := t.save(); err != nil {
+		if err := t.saveJournal(); err != nil {
 			return err
 		}
 	}
 	return engine.TakeOverMark(t.fs, t.dir, t.J.PlanID)
 }
 
-// otherFence refuses if f is the fence of another repair.
-func (t *Tx) otherFence(f *engine.Fence) error {
+// refuseOtherFence refuses if f is the fence of another repair.
+func (t *Tx) refuseOtherFence(f *engine.Fence) error {
 	if f == nil || !f.Ours || f.PlanID == t.J.PlanID {
 		return nil
 	}
@@ -231,10 +232,10 @@ func (t *Tx) removeOwnFence() error {
 	return base.ReplaceFile(t.fs, t.fs.PathJoin(t.dir, engine.PanicMark), ".tmp", raw, old)
 }
 
-// giveBack restores a saved file if it is missing from its place.
-func (t *Tx) giveBack(s Saved) error {
+// restoreSavedFile restores a saved file if it is missing from its place.
+func (t *Tx) restoreSavedFile(s Saved) error {
 	p, b := t.abs(s.Path), t.abs(s.Backup)
-	if _, err := t.setFileAgainAside(s.Path); err != nil {
+	if _, err := t.setRecreatedFileAside(s.Path); err != nil {
 		return err
 	}
 	st, err := t.fs.Stat(p)
@@ -276,9 +277,9 @@ func (t *Tx) syncSavedDirs() error {
 // undonePart is the part of the backup for files that an undo removes from the store.
 const undonePart = "undone"
 
-// setAside moves the published files into the backup. Files that an engine may have used are
-// deleted only by discard.
-func (t *Tx) setAside() error {
+// moveCreatedToBackup moves the published files into the backup. Files that an engine may have used
+// are deleted only by discard.
+func (t *Tx) moveCreatedToBackup() error {
 	if err := t.removeStaged(); err != nil {
 		return err
 	}
@@ -313,7 +314,7 @@ func (t *Tx) setAside() error {
 			}
 			err := t.fs.Rename(p, t.fs.PathJoin(aside, n))
 			if errors.Is(err, syscall.EXDEV) {
-				if aside, err = t.beside(d, undonePart); err != nil {
+				if aside, err = t.makeBackupBeside(d, undonePart); err != nil {
 					return err
 				}
 				err = t.fs.Rename(p, t.fs.PathJoin(aside, n))
