@@ -65,12 +65,16 @@ type Options struct {
 
 // search is the state of one Search.
 type search struct {
-	fs         base.FS
-	l          *engine.Layout
-	o          Options
+	fs base.FS
+	l  *engine.Layout
+	o  Options
+	// candidates are the files that may be missing ones. listCandidates finds them, and
+	// prepareCandidates removes those of other stores.
 	candidates []*candidate
-	closed     []string
-	identities map[string]bool // of the store's databases
+	// unreadable are the files and folders that these two steps could not read.
+	unreadable []string
+	// identities has the RocksDB ids (IDENTITY) of the store's databases. readIdentities sets it.
+	identities map[string]bool
 }
 
 // Search looks for the files that are missing in a store, or damaged. If the places have no files,
@@ -78,16 +82,16 @@ type search struct {
 func Search(fs base.FS, l *engine.Layout, o Options) (*Result, error) {
 	s := &search{fs: fs, l: l, o: o}
 	r := Result{View: base.NewView(fs)}
-	err := s.list()
-	r.Closed = s.closed
+	err := s.listCandidates()
+	r.Closed = s.unreadable
 	if err != nil || len(s.candidates) == 0 {
 		return &r, err
 	}
 	defer progress.Begin(fs, "looking for missing files").End()
-	if err := s.prepare(); err != nil {
+	if err := s.prepareCandidates(); err != nil {
 		return nil, err
 	}
-	r.Closed = s.closed
+	r.Closed = s.unreadable
 	dbs := []database{{dir: l.KVDir, walDir: l.KVWALDir, families: o.Families}}
 	if l.Raft == engine.RaftRocks && !l.NoRaft {
 		dbs = append(dbs, database{dir: l.RaftDir, walDir: l.RaftWALDir, families: o.Families[:1],
@@ -95,29 +99,30 @@ func Search(fs base.FS, l *engine.Layout, o Options) (*Result, error) {
 	}
 	var logs []guess
 	for _, db := range dbs {
-		more, err := s.database(&r, db)
+		more, err := s.searchDatabase(&r, db)
 		if err != nil {
 			return nil, err
 		}
 		logs = append(logs, more...)
 	}
-	if err := s.blobs(&r); err != nil {
+	if err := s.addBlobs(&r); err != nil {
 		return nil, err
 	}
-	if err := s.logs(&r, logs); err != nil {
+	if err := s.addLogs(&r, logs); err != nil {
 		return nil, err
 	}
 	return &r, nil
 }
 
-// placed is a candidate at the place where it belongs.
-type placed struct {
+// placement is a candidate at the place where it belongs.
+type placement struct {
 	File
+	// source opens the candidate when the view is asked for File.Path.
 	source base.Source
 }
 
 // with returns the result with more files.
-func (r Result) with(files ...placed) Result {
+func (r Result) with(files ...placement) Result {
 	for _, f := range files {
 		r.View = r.View.With(f.Path, f.source)
 		r.Files = append(r.Files[:len(r.Files):len(r.Files)], f.File)
@@ -125,55 +130,60 @@ func (r Result) with(files ...placed) Result {
 	return r
 }
 
-// guess is a run of log files that may belong to the store.
+// guess is a run of log files that may belong to the store. addLogs accepts or rejects the files
+// together: it counts the misfits (Options.Misfits) with and without them, and applies the
+// condition.
 type guess struct {
-	files []placed
-	proof proof
+	files     []placement
+	condition condition
 }
 
-// proof says how much the other files show about a guess.
-type proof int
+// condition is the test that a guess must pass. The less the store's own logs show about the files,
+// the stricter it is. The strictest is first.
+type condition int
 
 const (
-	// cures: nothing, and the store may not need the files. It must have misfits without them, and
-	// none with them.
-	cures proof = iota
-	// alone: nothing, but the store has no such files. It must have no misfits with them.
-	alone
-	// before: the run ends where the store's logs begin. It may be obsolete, so it must help.
-	before
-	// joined: the run continues the store's logs. It must do no harm.
-	joined
+	// mustCure: nothing links the files to the store, and it may not need them. It must have
+	// misfits without them, and none with them.
+	mustCure condition = iota
+	// mustFit: nothing links the files to the store, but it has no such logs. It must have no
+	// misfits with them.
+	mustFit
+	// mustHelp: the run ends where the store's logs begin. It may be obsolete, so it must reduce
+	// the misfits.
+	mustHelp
+	// mustNotHarm: the run continues the store's logs. It must not add misfits.
+	mustNotHarm
 )
 
-// logs adds the guesses that agree with the rest of the store. Write-ahead logs and raft logs prove
-// each other, so it first tries all together.
-func (s *search) logs(r *Result, wals []guess) error {
-	raft, err := s.raftLogs(r)
+// addLogs adds the guesses that agree with the rest of the store. Write-ahead logs and raft logs
+// prove each other, so it first tries all together.
+func (s *search) addLogs(r *Result, wals []guess) error {
+	raft, err := s.guessRaftLogs(r)
 	if err != nil {
 		return err
 	}
 	var all guess
-	all.proof = joined
+	all.condition = mustNotHarm
 	for _, g := range wals {
-		all = guess{append(all.files, g.files...), min(all.proof, g.proof)}
+		all = guess{append(all.files, g.files...), min(all.condition, g.condition)}
 	}
 	var tries []guess
 	if len(wals) > 0 {
 		for _, g := range raft {
-			if g.proof == cures {
+			if g.condition == mustCure {
 				continue
 			}
 			tries = append(tries, guess{append(g.files[:len(g.files):len(g.files)], all.files...),
-				min(all.proof, g.proof)})
+				min(all.condition, g.condition)})
 		}
 	}
 	if len(wals) > 1 {
 		tries = append(tries, all)
 	}
-	now := -1
+	now := -1 // misfits of r; counted at the first use
 	for _, g := range append(append(tries, wals...), raft...) {
-		if g.shownIn(r.View) {
+		if g.isShownIn(r.View) {
 			continue
 		}
 		if now < 0 {
@@ -186,16 +196,16 @@ func (s *search) logs(r *Result, wals []guess) error {
 		if err != nil {
 			return err
 		}
-		if map[proof]bool{cures: n == 0 && now > 0, alone: n == 0, before: n < now,
-			joined: n <= now}[g.proof] {
+		if map[condition]bool{mustCure: n == 0 && now > 0, mustFit: n == 0, mustHelp: n < now,
+			mustNotHarm: n <= now}[g.condition] {
 			*r, now = next, n
 		}
 	}
 	return nil
 }
 
-// shownIn tells whether the view already has a file for one of the places.
-func (g guess) shownIn(v *base.View) bool {
+// isShownIn tells whether the view already has a file for one of the places.
+func (g guess) isShownIn(v *base.View) bool {
 	for _, f := range g.files {
 		if v.Shows(f.Path) {
 			return true
@@ -204,7 +214,7 @@ func (g guess) shownIn(v *base.View) bool {
 	return false
 }
 
-// other tells whether an error only means that a file is not the expected one.
-func other(err error) bool {
+// isWrongFile tells whether an error only means that a file is not the expected one.
+func isWrongFile(err error) bool {
 	return base.Unreadable(err) || errors.Is(err, base.ErrUnsupported)
 }

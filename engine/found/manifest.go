@@ -9,6 +9,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 )
 
+// This file chooses the MANIFEST of a database, which then says which SSTs and write-ahead logs to
+// look for. A candidate is a stray file, for example in lost+found, that may be one of the store's.
+
 // database is a RocksDB of the store.
 type database struct {
 	dir, walDir string
@@ -16,44 +19,48 @@ type database struct {
 	raft        bool
 }
 
-// database adds the MANIFEST and the SSTs of a database. It returns the write-ahead logs that may
-// belong to it.
-func (s *search) database(r *Result, db database) ([]guess, error) {
+// searchDatabase adds the missing MANIFEST and SSTs of a database to r. It returns the write-ahead
+// logs that may belong to the database.
+//
+// It keeps the store's own MANIFEST if that is complete and not the work of ldb repair. Otherwise
+// it takes the newest candidate that acceptManifest accepts.
+func (s *search) searchDatabase(r *Result, db database) ([]guess, error) {
 	st, err := manifest.Load(s.fs, db.dir)
-	if err != nil && !other(err) {
+	if err != nil && !isWrongFile(err) {
 		return nil, err
 	}
 	if err != nil { // CURRENT alone may be damaged
-		if st, err = manifest.LoadNewest(s.fs, db.dir, db.families); err != nil && !other(err) {
+		if st, err = manifest.LoadNewest(s.fs, db.dir, db.families); err != nil &&
+			!isWrongFile(err) {
 			return nil, err
 		}
 	}
 	if st != nil && !st.Repaired() {
 		next := *r
-		if err := s.tables(&next, db, st); err != nil {
+		if err := s.addSSTs(&next, db, st); err != nil {
 			return nil, err
 		}
 		if err := st.Complete(next.View, db.dir, db.families); err == nil {
 			*r = next
-			return s.wals(r.View, db, st)
-		} else if !other(err) {
+			return s.guessWALs(r.View, db, st)
+		} else if !isWrongFile(err) {
 			return nil, err
 		}
 	}
-	all, err := s.manifests(r, db)
+	all, err := s.readManifestCandidates(r, db)
 	if err != nil {
 		return nil, err
 	}
 	for _, m := range all {
-		next := r.with(m.placed)
-		if err := s.tables(&next, db, m.State); err != nil {
+		next := r.with(m.placement)
+		if err := s.addSSTs(&next, db, m.State); err != nil {
 			return nil, err
 		}
-		wals, err := s.wals(next.View, db, m.State)
+		wals, err := s.guessWALs(next.View, db, m.State)
 		if err != nil {
 			return nil, err
 		}
-		if ok, err := s.current(&next, db, m.State, wals); err != nil {
+		if ok, err := s.acceptManifest(&next, db, m.State, wals); err != nil {
 			return nil, err
 		} else if ok {
 			*r = next
@@ -63,19 +70,21 @@ func (s *search) database(r *Result, db database) ([]guess, error) {
 	if st == nil {
 		return nil, nil
 	}
-	return nil, s.tables(r, db, st)
+	return nil, s.addSSTs(r, db, st)
 }
 
-// version is a candidate that reads as a MANIFEST.
-type version struct {
-	placed
+// manifestCandidate is a candidate that reads as a MANIFEST.
+type manifestCandidate struct {
+	placement
 	*manifest.State
 }
 
-// manifests returns the candidates that read as a MANIFEST of such a database, the newest first.
-func (s *search) manifests(r *Result, db database) (all []version, err error) {
+// readManifestCandidates returns the candidates that read as a MANIFEST of such a database, the
+// newest first.
+func (s *search) readManifestCandidates(r *Result, db database) (all []manifestCandidate,
+	err error) {
 	path, number, err := manifest.Current(s.fs, db.dir)
-	if err != nil && !other(err) {
+	if err != nil && !isWrongFile(err) {
 		return nil, err
 	}
 	for _, c := range s.candidates {
@@ -88,32 +97,34 @@ func (s *search) manifests(r *Result, db database) (all []version, err error) {
 			number = max(n, 1<<32)
 			at = s.fs.PathJoin(db.dir, manifest.ManifestName(number))
 		}
-		p := s.at(c, Manifest, at, db.raft)
+		p := s.placeAt(c, Manifest, at, db.raft)
 		if named { // an encrypted file has the key of its own name
-			p.source = s.at(c, Manifest, s.fs.PathJoin(db.dir, c.name(s.fs)), db.raft).source
+			p.source = s.placeAt(c, Manifest, s.fs.PathJoin(db.dir, c.name(s.fs)), db.raft).source
 		}
 		st, err := manifest.LoadFile(r.View.With(at, p.source), at, number)
-		if err != nil && !other(err) {
+		if err != nil && !isWrongFile(err) {
 			return nil, err
 		}
 		if err == nil && !st.Repaired() && len(st.CFs) == len(db.families) {
-			all = append(all, version{p, st})
+			all = append(all, manifestCandidate{p, st})
 		}
 	}
-	slices.SortStableFunc(all, func(a, b version) int {
+	slices.SortStableFunc(all, func(a, b manifestCandidate) int {
 		return cmp.Or(cmp.Compare(b.NextFile, a.NextFile),
 			cmp.Compare(len(b.Records), len(a.Records)))
 	})
 	return all, nil
 }
 
-// current tells whether a MANIFEST is the last one of this database. It notes the SSTs that ldb
-// repair has added since.
+// acceptManifest tells whether st is the latest MANIFEST of this database. It adds to r.Surplus the
+// SSTs that ldb repair has made since.
 //
-// The store's SSTs must be those that the MANIFEST names. An SST that it cannot know yet shows
-// that it is of an earlier time. There are two exceptions: ldb repair has made the SST, or the same
-// process has, and the write-ahead logs still have all that was written since.
-func (s *search) current(r *Result, db database, st *manifest.State, wals []guess) (bool, error) {
+// The store's SSTs must be those that st names. An SST with a number that st has not given out yet
+// shows that st is outdated. There are two exceptions. One is an SST of ldb repair. The other is an
+// SST from the same RocksDB session as a live SST, if the write-ahead logs still have all later
+// writes.
+func (s *search) acceptManifest(r *Result, db database, st *manifest.State, wals []guess) (bool,
+	error) {
 	names, err := s.fs.List(db.dir)
 	if err != nil {
 		return false, base.IO("list", db.dir, err)
@@ -122,14 +133,14 @@ func (s *search) current(r *Result, db database, st *manifest.State, wals []gues
 		if f.Kind != SST {
 			continue
 		}
-		if o, err := rocks.ReadOrigin(r.View, f.Path); err != nil || !s.ours(o) {
+		if o, err := rocks.ReadOrigin(r.View, f.Path); err != nil || !s.mayBeOurs(o) {
 			return false, err
 		}
 	}
-	sessions := map[string]bool{}
-	var newer []rocks.Origin
+	sessions := map[string]bool{} // RocksDB sessions that wrote the live SSTs
+	var newer []rocks.Origin      // SSTs that were written after st
 	var surplus []string
-	own, unnamed := 0, 0
+	own, unnamed := 0, 0 // SSTs in the directory that st names, and that it does not
 	for _, name := range names {
 		kind, n, ok := manifest.ParseFileName(name)
 		if !ok || kind != manifest.FileTable {
@@ -144,7 +155,7 @@ func (s *search) current(r *Result, db database, st *manifest.State, wals []gues
 			o, err = rocks.ReadOrigin(s.fs, path)
 		}
 		switch {
-		case other(err): // damaged, or still being written
+		case isWrongFile(err): // damaged, or still being written
 		case err != nil || !ok:
 			return false, err
 		case live:
@@ -164,11 +175,11 @@ func (s *search) current(r *Result, db database, st *manifest.State, wals []gues
 	}) {
 		return false, nil
 	}
-	whole := *r
+	withWALs := *r
 	for _, g := range wals {
-		whole = whole.with(g.files...)
+		withWALs = withWALs.with(g.files...)
 	}
-	rep, _, err := s.replay(whole.View, db, st)
+	rep, _, err := s.replay(withWALs.View, db, st)
 	if err != nil {
 		return false, err
 	}
@@ -177,7 +188,7 @@ func (s *search) current(r *Result, db database, st *manifest.State, wals []gues
 	}
 	r.Surplus = append(r.Surplus, surplus...)
 	if err := st.Complete(r.View, db.dir, db.families); unnamed > 0 && err != nil {
-		if other(err) {
+		if isWrongFile(err) {
 			err = nil
 		}
 		return false, err

@@ -26,13 +26,14 @@ import (
 // candidate is a file that may be one of the missing ones.
 type candidate struct {
 	path string
-	data string // path, or its unpacked copy
-	info vfs.FileInfo
-	// shared: other stores on the same file system lose their files to this place, too.
+	data string       // path, or its unpacked copy
+	info vfs.FileInfo // of data
+	// shared: the file is in a lost+found above the store, which may have files of other stores.
 	shared bool
-	// copied: the operator has named its folder, which may be a backup.
-	copied bool
-	// rekeyed: the file is read with the key of the place where it is tried.
+	// maybeBackup: the file is from a folder that the operator has named, so it may be an old copy.
+	maybeBackup bool
+	// rekeyed: the file is decrypted with the key of the path at which it is tried. In an encrypted
+	// store, prepareCandidates lists each file twice, with and without this flag.
 	rekeyed bool
 }
 
@@ -47,8 +48,8 @@ func (c *candidate) name(fs base.FS) string {
 	return ""
 }
 
-// at returns the candidate as the file at path.
-func (s *search) at(c *candidate, kind Kind, path string, raft bool) placed {
+// placeAt returns a placement that makes a view show the candidate at path. It moves no file.
+func (s *search) placeAt(c *candidate, kind Kind, path string, raft bool) placement {
 	open := func(o ...vfs.OpenOption) (vfs.File, error) {
 		f, err := s.fs.Open(c.data, o...)
 		if err != nil || !c.rekeyed {
@@ -56,12 +57,13 @@ func (s *search) at(c *candidate, kind Kind, path string, raft bool) placed {
 		}
 		return crypt.As(s.fs, f, path)
 	}
-	return placed{File{Kind: kind, Path: path, From: c.path, Bytes: c.info.Size(), Raft: raft},
+	return placement{File{Kind: kind, Path: path, From: c.path, Bytes: c.info.Size(), Raft: raft},
 		base.Source{Open: open, Info: c.info}}
 }
 
-// list finds the candidates.
-func (s *search) list() error {
+// listCandidates collects the files in lost+found, lost and archive, the renamed files in the
+// store's directories, and all files below Options.Folders.
+func (s *search) listCandidates() error {
 	seen := map[string]*candidate{}
 	add := func(shared bool) func(string, vfs.FileInfo) {
 		return func(path string, st vfs.FileInfo) {
@@ -76,7 +78,7 @@ func (s *search) list() error {
 	own, above := s.directories()
 	for _, dir := range slices.Concat(own, above) {
 		shared := !slices.Contains(own, dir)
-		names, _ := s.fs.List(dir) // who needs the directory reports the error
+		names, _ := s.fs.List(dir) // opening the store reports the error
 		if shared {
 			names = []string{"lost+found"}
 		}
@@ -87,9 +89,9 @@ func (s *search) list() error {
 				if err := base.Walk(s.fs, path, add(shared)); base.IsInterrupted(err) {
 					return err
 				} else if err != nil {
-					s.closed = append(s.closed, path)
+					s.unreadable = append(s.unreadable, path)
 				}
-			} else if setAside(n) {
+			} else if isRenamedStoreFile(n) {
 				if st, err := s.fs.Stat(path); err == nil && st.Mode().IsRegular() {
 					add(false)(path, st)
 				}
@@ -107,13 +109,14 @@ func (s *search) list() error {
 		}
 	}
 	for _, c := range s.candidates[usual:] {
-		c.copied = true
+		c.maybeBackup = true
 	}
 	return nil
 }
 
-// setAside tells whether a name in a directory of the store is that of a file with an addition.
-func setAside(name string) bool {
+// isRenamedStoreFile tells whether name is that of a store's file with an added suffix, such as
+// 000031.log.bak. The suffixes of raft-engine and of this tool do not count.
+func isRenamedStoreFile(name string) bool {
 	if strings.HasSuffix(name, ".sst") { // there can be very many
 		return false
 	}
@@ -147,8 +150,8 @@ func (s *search) sameDisk(a, b string) bool {
 		x.DeviceID() == y.DeviceID())
 }
 
-// prepare leaves out the files of other stores, and unpacks the others.
-func (s *search) prepare() error {
+// prepareCandidates leaves out the files of other stores, and unpacks the others.
+func (s *search) prepareCandidates() error {
 	if err := s.readIdentities(); err != nil {
 		return err
 	}
@@ -157,7 +160,7 @@ func (s *search) prepare() error {
 	for i, c := range s.candidates {
 		dir := s.fs.PathDir(c.path)
 		if _, known := strangers[dir]; !known {
-			strangers[dir] = s.stranger(dir)
+			strangers[dir] = s.isOfOtherStore(dir)
 		}
 		if strangers[dir] {
 			continue
@@ -217,8 +220,8 @@ func (s *search) identity(dir string) string {
 	return ""
 }
 
-// stranger tells whether a directory is a part of another store.
-func (s *search) stranger(dir string) bool {
+// isOfOtherStore tells whether a directory is a part of another store.
+func (s *search) isOfOtherStore(dir string) bool {
 	up := s.fs.PathDir(dir)
 	dbs := []string{dir}
 	switch s.fs.PathBase(dir) {
@@ -244,7 +247,7 @@ func (s *search) unpack(c *candidate, n int) (ok bool, err error) {
 	if base.IsInterrupted(err) {
 		return false, err
 	} else if err != nil {
-		s.closed = append(s.closed, c.path)
+		s.unreadable = append(s.unreadable, c.path)
 		return false, nil
 	}
 	defer f.Close()
@@ -263,25 +266,25 @@ func (s *search) unpack(c *candidate, n int) (ok bool, err error) {
 	}
 	c.data = s.fs.PathJoin(s.o.Temp, fmt.Sprintf("%06d%s", n, base.SpillSuffix))
 	if err := s.fs.MkdirAll(s.o.Temp, 0o700); err != nil {
-		return false, noSpace(c, err)
+		return false, unpackError(c, err)
 	}
 	out, err := s.fs.Create(c.data, base.DiskWriteCategory)
 	if err != nil {
-		return false, noSpace(c, err)
+		return false, unpackError(c, err)
 	}
 	_, err = io.Copy(struct{ io.Writer }{out}, struct{ io.Reader }{in})
 	if err = errors.Join(err, out.Close()); errors.Is(err, gzip.ErrChecksum) ||
 		errors.Is(err, io.ErrUnexpectedEOF) || errors.As(err, new(flate.CorruptInputError)) {
-		s.closed = append(s.closed, c.path)
+		s.unreadable = append(s.unreadable, c.path)
 		return false, nil
 	}
 	if err == nil {
 		c.info, err = s.fs.Stat(c.data)
 	}
-	return err == nil, noSpace(c, err)
+	return err == nil, unpackError(c, err)
 }
 
-func noSpace(c *candidate, err error) error {
+func unpackError(c *candidate, err error) error {
 	if err == nil || base.IsInterrupted(err) {
 		return err
 	}

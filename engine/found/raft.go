@@ -10,17 +10,23 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 )
 
+// This file looks for missing files of raft-engine among the candidates, the stray files that the
+// search has listed. raft-engine numbers its files in two queues, append and rewrite. A candidate
+// fits into the append queue if its raft entries continue those of the neighbouring files. The
+// results are only guesses: addLogs tests each against the key-value database.
+
 // raftFile is a candidate that reads as file seq of raft-engine.
 type raftFile struct {
 	*candidate
 	seq uint64 // 0: a file of version 1, which can have any number
 }
 
-// queue has the sound files of the append queue, by number.
+// queue has the usable files of the append queue, by number. Only the last of a run may have a
+// damaged end.
 type queue map[uint64]*raftlog.Outline
 
-// raftLogs returns the candidates that may be files of the store's raft-engine.
-func (s *search) raftLogs(r *Result) (out []guess, err error) {
+// guessRaftLogs returns the candidates that may be files of the store's raft-engine.
+func (s *search) guessRaftLogs(r *Result) (out []guess, err error) {
 	if s.l.Raft != engine.RaftEngine || s.l.NoRaft {
 		return nil, nil
 	}
@@ -28,31 +34,31 @@ func (s *search) raftLogs(r *Result) (out []guess, err error) {
 	if err != nil {
 		return nil, err
 	}
-	files, err := s.raftFiles(r.View, own)
+	files, err := s.readRaftCandidates(r.View, own)
 	if len(files) == 0 {
 		return nil, err
 	}
-	sound := queue{}
+	intact := queue{}
 	for seq, path := range own[raftlog.Append] {
 		o, err := raftlog.ReadOutline(s.fs, path, seq)
 		if err != nil {
 			return nil, err
 		}
 		if _, more := own[raftlog.Append][seq+1]; o != nil && (o.Whole || !more) {
-			sound[seq] = o
+			intact[seq] = o
 		}
 	}
-	if len(sound) > 0 {
-		first := slices.Min(slices.Collect(maps.Keys(sound)))
-		all, err := s.extend(r.View, sound, files)
+	if len(intact) > 0 {
+		first := slices.Min(slices.Collect(maps.Keys(intact)))
+		all, err := s.extendQueue(r.View, intact, files)
 		if err != nil {
 			return nil, err
 		}
-		g := guess{proof: before}
+		g := guess{condition: mustHelp}
 		for _, seq := range slices.Sorted(maps.Keys(all)) {
 			g.files = append(g.files, all[seq])
 			if seq > first || own[raftlog.Append][seq] != "" {
-				g.proof = joined
+				g.condition = mustNotHarm
 			}
 		}
 		if len(all) > 0 {
@@ -60,7 +66,7 @@ func (s *search) raftLogs(r *Result) (out []guess, err error) {
 		}
 	}
 	for _, f := range files {
-		g, err := s.lone(r.View, f, files, own, len(sound) == 0)
+		g, err := s.guessWithoutNeighbour(r.View, f, files, own, len(intact) == 0)
 		if err != nil {
 			return nil, err
 		}
@@ -69,24 +75,26 @@ func (s *search) raftLogs(r *Result) (out []guess, err error) {
 	return out, nil
 }
 
-// lone returns the guesses for a file that has no neighbour: it begins an append queue of which
-// nothing is left, or is a file of the rewrite queue, whose entries are in no order.
-func (s *search) lone(view *base.View, f raftFile, files []raftFile, own [2]map[uint64]string,
+// guessWithoutNeighbour returns at most one guess for f that needs no neighbour in the store. With
+// noQueue, the store has no usable append file, and the guess is a queue built around f. Otherwise
+// f is tried as a missing or damaged file of the rewrite queue, whose entries are in no order.
+func (s *search) guessWithoutNeighbour(view *base.View, f raftFile, files []raftFile,
+	own [2]map[uint64]string,
 	noQueue bool) (out []guess, err error) {
 	if f.shared && noQueue {
 		return nil, nil // it may be the log of another replica on this disk
 	}
 	if noQueue {
 		seq := cmp.Or(f.seq, 1<<20)
-		p := s.raftAt(f, raftlog.Append, seq)
+		p := s.placeRaftFile(f, raftlog.Append, seq)
 		o, err := raftlog.ReadOutline(view.With(p.Path, p.source), p.Path, seq)
 		if o == nil {
 			return nil, err
 		}
-		more, err := s.extend(view, queue{seq: o}, files)
-		p.Unproven = f.copied && more[seq+1].Path == ""
+		more, err := s.extendQueue(view, queue{seq: o}, files)
+		p.Unproven = f.maybeBackup && more[seq+1].Path == ""
 		more[seq] = p
-		g := guess{proof: alone}
+		g := guess{condition: mustFit}
 		for _, seq := range slices.Sorted(maps.Keys(more)) {
 			g.files = append(g.files, more[seq])
 		}
@@ -101,17 +109,18 @@ func (s *search) lone(view *base.View, f raftFile, files []raftFile, own [2]map[
 	if path, there := rewrites[f.seq]; there {
 		o, err := raftlog.ReadOutline(s.fs, path, f.seq)
 		if st, e := s.fs.Stat(path); err != nil || e != nil || o != nil && o.Whole ||
-			o == nil && st.Size() > 0 { // most stores have one with nothing but a header
+			o == nil && st.Size() > 0 { // most stores have a rewrite file with only a header
 			return nil, err
 		}
 	} else if !below && !above && len(rewrites) > 0 || f.seq == 0 {
 		return nil, nil
 	}
-	return []guess{{[]placed{s.raftAt(f, raftlog.Rewrite, f.seq)}, cures}}, nil
+	return []guess{{[]placement{s.placeRaftFile(f, raftlog.Rewrite, f.seq)}, mustCure}}, nil
 }
 
-func (s *search) raftAt(f raftFile, q raftlog.Queue, seq uint64) placed {
-	return s.at(f.candidate, RaftLog, s.fs.PathJoin(s.l.RaftDir, raftlog.FileName(q, seq)), true)
+func (s *search) placeRaftFile(f raftFile, q raftlog.Queue, seq uint64) placement {
+	return s.placeAt(f.candidate, RaftLog, s.fs.PathJoin(s.l.RaftDir, raftlog.FileName(q, seq)),
+		true)
 }
 
 // ownRaftFiles returns the paths of the store's files, by queue and number.
@@ -122,7 +131,7 @@ func (s *search) ownRaftFiles() (own [2]map[uint64]string, err error) {
 			continue
 		}
 		names, err := s.fs.List(dir)
-		if err != nil && !other(err) {
+		if err != nil && !isWrongFile(err) {
 			return own, base.IO("list", dir, err)
 		}
 		for _, name := range names {
@@ -134,8 +143,9 @@ func (s *search) ownRaftFiles() (own [2]map[uint64]string, err error) {
 	return own, nil
 }
 
-// raftFiles returns the candidates that read as files of raft-engine.
-func (s *search) raftFiles(view *base.View, own [2]map[uint64]string) (out []raftFile, err error) {
+// readRaftCandidates returns the candidates that read as files of raft-engine.
+func (s *search) readRaftCandidates(view *base.View, own [2]map[uint64]string) (out []raftFile,
+	err error) {
 	near := map[uint64]bool{1: true} // the numbers whose keys an encrypted file may have
 	for seq := range own[raftlog.Append] {
 		near[seq-1], near[seq], near[seq+1] = true, true, true
@@ -150,9 +160,9 @@ func (s *search) raftFiles(view *base.View, own [2]map[uint64]string) (out []raf
 			tries = slices.Sorted(maps.Keys(near))
 		}
 		for _, try := range tries {
-			p := s.raftAt(raftFile{c, try}, raftlog.Append, try)
+			p := s.placeRaftFile(raftFile{c, try}, raftlog.Append, try)
 			seq, ok, err := raftlog.NumberOf(view.With(p.Path, p.source), p.Path)
-			if err != nil && !other(err) {
+			if err != nil && !isWrongFile(err) {
 				return nil, err
 			}
 			if ok {
@@ -161,16 +171,18 @@ func (s *search) raftFiles(view *base.View, own [2]map[uint64]string) (out []raf
 			}
 		}
 	}
-	// Of several copies of a file, the longest has most.
+	// Of several copies of a file, try the longest first: it has the most entries.
 	slices.SortStableFunc(out, func(a, b raftFile) int {
 		return cmp.Compare(b.info.Size(), a.info.Size())
 	})
 	return out, nil
 }
 
-// extend adds to a queue the files that continue its files, or that they continue.
-func (s *search) extend(view *base.View, q queue, files []raftFile) (map[uint64]placed, error) {
-	added := map[uint64]placed{}
+// extendQueue adds to q each candidate that fits directly before or after one of its files, until
+// no more fits. It uses a candidate only once, and returns the added files by number.
+func (s *search) extendQueue(view *base.View, q queue, files []raftFile) (map[uint64]placement,
+	error) {
+	added := map[uint64]placement{}
 	files = slices.Clone(files)
 	for grown := true; grown; {
 		grown = false
@@ -187,14 +199,14 @@ func (s *search) extend(view *base.View, q queue, files []raftFile) (map[uint64]
 				if f.candidate == nil || seq == 0 || q[seq] != nil || left == nil && right == nil {
 					continue
 				}
-				p := s.raftAt(f, raftlog.Append, seq)
+				p := s.placeRaftFile(f, raftlog.Append, seq)
 				o, err := raftlog.ReadOutline(view.With(p.Path, p.source), p.Path, seq)
 				if err != nil {
 					return added, err
 				}
 				if o != nil && (left == nil || o.Continues(left)) &&
 					(right == nil || o.Whole && right.Continues(o)) {
-					p.Unproven = f.copied
+					p.Unproven = f.maybeBackup
 					q[seq], added[seq], files[i].candidate, grown = o, p, nil, true
 					break
 				}

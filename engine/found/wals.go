@@ -8,6 +8,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
 )
 
+// This file looks for missing write-ahead logs among the candidates, the stray files that the
+// search has listed. A log has no id, and fsck loses its name, so it is recognised by its sequence
+// numbers. If log 7 ends at 100 and log 12 begins at 301, candidates with 101-200 and 201-300 fill
+// the hole.
+
 // replay reads the write-ahead logs of a version, and keeps no records.
 func (s *search) replay(fs base.FS, db database, st *manifest.State) (*wal.Report, *wal.Witness,
 	error) {
@@ -23,19 +28,23 @@ func (s *search) replay(fs base.FS, db database, st *manifest.State) (*wal.Repor
 
 // hole is a run of write-ahead logs that are missing or damaged.
 type hole struct {
-	left, right *wal.LogReport // the sound logs around it; nil: there is none
-	numbers     []uint64       // that are known to be in it
-	sizes       map[uint64]int64
+	// left and right are the intact logs around the hole; nil if there is none on that side.
+	left, right *wal.LogReport
+	// numbers are the log numbers that are known to be in the hole, ascending.
+	numbers []uint64
+	// sizes has the bytes that are left of each damaged log, by number. A replacement must not be
+	// shorter.
+	sizes map[uint64]int64
 }
 
-// holes finds the runs.
-func holes(rep *wal.Report, st *manifest.State) (out []*hole) {
+// findHoles returns the holes before, between and after the intact logs of a replay.
+func findHoles(rep *wal.Report, st *manifest.State) (out []*hole) {
 	bad := map[uint64]bool{}
 	for _, p := range rep.Problems {
 		bad[p.Log] = true
 	}
 	sizes := map[uint64]int64{}
-	var sound []*wal.LogReport
+	var intact []*wal.LogReport
 	for _, l := range rep.Logs {
 		tracked, ok := st.WALs[l.Number]
 		short := ok && tracked != wal.NoSyncedSize && tracked > uint64(l.Size)
@@ -47,11 +56,11 @@ func holes(rep *wal.Report, st *manifest.State) (out []*hole) {
 		case l.Records == 0 || short || damaged:
 			bad[l.Number], sizes[l.Number] = true, l.Size-l.Zeros
 		default:
-			sound = append(sound, l)
+			intact = append(intact, l)
 		}
 	}
 	var left *wal.LogReport
-	for _, right := range append(sound, nil) {
+	for _, right := range append(intact, nil) {
 		h := &hole{left: left, right: right, sizes: sizes}
 		for n := range bad {
 			if h.has(n) {
@@ -72,45 +81,50 @@ func (h *hole) has(n uint64) bool {
 	return (h.left == nil || n > h.left.Number) && (h.right == nil || n < h.right.Number)
 }
 
-// piece is a candidate that reads as a write-ahead log.
-type piece struct {
+// walCandidate is a candidate that reads as a write-ahead log.
+type walCandidate struct {
 	*candidate
 	wal.Span
-	number uint64 // 0: unknown
+	number uint64 // the log's file number; 0 if unknown
 }
 
-// wals returns the candidates whose sequence numbers continue the logs of a version.
-func (s *search) wals(view *base.View, db database, st *manifest.State) (out []guess, err error) {
+// guessWALs returns one guess for each hole that candidates can fill, at least in part. It chains
+// candidates forward from the log before the hole, and backward from the log after it.
+func (s *search) guessWALs(view *base.View, db database, st *manifest.State) (out []guess,
+	err error) {
 	rep, w, err := s.replay(view, db, st)
 	if err != nil || w == nil {
 		return nil, err
 	}
-	for _, h := range holes(rep, st) {
-		pieces, err := s.pieces(view, db, st, h)
+	for _, h := range findHoles(rep, st) {
+		pieces, err := s.readWALCandidates(view, db, st, h)
 		if err != nil {
 			return nil, err
 		}
-		var forward, backward []piece
-		g := guess{proof: joined}
+		var forward, backward []walCandidate
+		g := guess{condition: mustNotHarm}
 		switch {
 		case h.left != nil:
-			forward = chain(pieces, w, h.left.LastSeq, true)
+			forward = buildChain(pieces, w, h.left.LastSeq, true)
 		case h.right == nil:
-			forward, g.proof = longest(pieces, w, st), alone
+			forward, g.condition = longestChain(pieces, w, st), mustFit
 		}
 		if n := len(forward); h.right != nil && (n == 0 || !w.Follows(forward[n-1].Last,
 			h.right.FirstSeq)) {
-			backward = chain(slices.DeleteFunc(slices.Clone(pieces), func(p piece) bool {
-				return n > 0 && p.First <= forward[n-1].Last
-			}), w, h.right.FirstSeq, false)
+			backward = buildChain(slices.DeleteFunc(slices.Clone(pieces),
+				func(p walCandidate) bool {
+					return n > 0 && p.First <= forward[n-1].Last
+				}), w, h.right.FirstSeq, false)
 		}
 		if h.left == nil && len(h.numbers) > 0 { // the logs before the oldest one are obsolete
-			oldest := func(p piece) bool { return uint64(p.info.Size()) == st.WALs[h.numbers[0]] }
+			oldest := func(p walCandidate) bool {
+				return uint64(p.info.Size()) == st.WALs[h.numbers[0]]
+			}
 			forward = forward[max(0, slices.IndexFunc(forward, oldest)):]
 			backward = backward[max(0, slices.IndexFunc(backward, oldest)):]
 		}
-		for _, p := range h.number(st, forward, backward) {
-			g.files = append(g.files, s.at(p.candidate, WAL,
+		for _, p := range h.assignNumbers(st, forward, backward) {
+			g.files = append(g.files, s.placeAt(p.candidate, WAL,
 				s.fs.PathJoin(db.walDir, wal.FileName(p.number)), db.raft))
 		}
 		if len(g.files) > 0 {
@@ -120,8 +134,9 @@ func (s *search) wals(view *base.View, db database, st *manifest.State) (out []g
 	return out, nil
 }
 
-// pieces reads the candidates that may lie in a hole.
-func (s *search) pieces(view *base.View, db database, st *manifest.State, h *hole) (out []piece,
+// readWALCandidates reads the candidates that may lie in a hole.
+func (s *search) readWALCandidates(view *base.View, db database, st *manifest.State,
+	h *hole) (out []walCandidate,
 	err error) {
 	for _, c := range s.candidates {
 		numbers := []uint64{0}
@@ -136,24 +151,26 @@ func (s *search) pieces(view *base.View, db database, st *manifest.State, h *hol
 		}
 		for _, n := range numbers {
 			path := s.fs.PathJoin(db.walDir, wal.FileName(n))
-			span, ok, err := wal.ReadSpan(view.With(path, s.at(c, WAL, path, db.raft).source), path)
-			if err != nil && !other(err) {
+			span, ok, err := wal.ReadSpan(view.With(path, s.placeAt(c, WAL, path, db.raft).source),
+				path)
+			if err != nil && !isWrongFile(err) {
 				return nil, err
 			}
 			if ok && (h.left == nil || span.First > h.left.LastSeq) &&
 				(h.right == nil || span.Last < h.right.FirstSeq) {
-				out = append(out, piece{c, span, n})
+				out = append(out, walCandidate{c, span, n})
 			}
 		}
 	}
 	return out, nil
 }
 
-// chain returns the pieces that follow each other after the sequence number at, or before it. Of
-// several copies of a log it takes the longest.
-func chain(pieces []piece, w *wal.Witness, at uint64, forward bool) (out []piece) {
+// buildChain returns the candidates that follow each other after the sequence number at, or before
+// it. Of several copies of a log it takes the longest.
+func buildChain(pieces []walCandidate, w *wal.Witness, at uint64,
+	forward bool) (out []walCandidate) {
 	for {
-		var best *piece
+		var best *walCandidate
 		for i, p := range pieces {
 			if (forward && w.Follows(at, p.First) || !forward && w.Follows(p.Last, at)) &&
 				(best == nil || p.Last-p.First > best.Last-best.First) {
@@ -171,20 +188,21 @@ func chain(pieces []piece, w *wal.Witness, at uint64, forward bool) (out []piece
 	}
 }
 
-// longest returns the longest chain around the last sequence number of the MANIFEST. It is for a
-// store without any log, so a log from a shared place may as well be that of a neighbour.
-func longest(pieces []piece, w *wal.Witness, st *manifest.State) (best []piece) {
+// longestChain is for a store without any intact log. It returns the longest chain that spans the
+// MANIFEST's last sequence number, or whose first log has a known number. If that sequence number
+// is 0, any store's first log would fit, so candidates from a shared lost+found are left out.
+func longestChain(pieces []walCandidate, w *wal.Witness, st *manifest.State) (best []walCandidate) {
 	const inFlight = 256 // records that are in a log before the MANIFEST counts them
 	last, end := st.LastSeq, st.LastSeq
 	if len(w.Logs) == 0 { // a recovery or a repair has flushed all logs that end there
 		end++
 	}
-	pieces = slices.DeleteFunc(slices.Clone(pieces), func(p piece) bool {
+	pieces = slices.DeleteFunc(slices.Clone(pieces), func(p walCandidate) bool {
 		return p.shared && last == 0
 	})
-	length := func(c []piece) uint64 { return c[len(c)-1].Last - c[0].First }
+	length := func(c []walCandidate) uint64 { return c[len(c)-1].Last - c[0].First }
 	for _, p := range pieces {
-		c := append([]piece{p}, chain(pieces, w, p.Last, true)...)
+		c := append([]walCandidate{p}, buildChain(pieces, w, p.Last, true)...)
 		around := p.First <= last+inFlight && c[len(c)-1].Last >= end
 		if (around || p.number != 0) && (best == nil || length(c) > length(best)) {
 			best = c
@@ -193,9 +211,14 @@ func longest(pieces []piece, w *wal.Witness, st *manifest.State) (best []piece) 
 	return best
 }
 
-// number gives the pieces their numbers, and leaves out those that do not fit. The number decides
-// which column families need the records. In doubt it is too high: then no record is left out.
-func (h *hole) number(st *manifest.State, forward, backward []piece) (out []piece) {
+// assignNumbers gives each candidate a log number in the hole, and stops at the first that does not
+// fit. A candidate without a number gets that of a tracked log of the same size, or else the next
+// free one.
+//
+// The number decides which column families replay the records. In doubt it is too high, so that no
+// record is skipped.
+func (h *hole) assignNumbers(st *manifest.State, forward,
+	backward []walCandidate) (out []walCandidate) {
 	at := max(st.OldestLog(), 1) - 1
 	if h.left != nil {
 		at = h.left.Number
