@@ -8,15 +8,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// Batch is a list of changes to a raft store, in order. It takes effect as a whole and means the
+// Batch is a list of changes to a raft store, in order. It takes effect atomically and means the
 // same for both kinds of raft store.
 //
 // There is no compact operation. raft-engine forgets a compaction when it purges the file with the
 // record, and the deleted entries come back. Only Clean can empty a log or let it begin at a later
 // index.
 type Batch struct {
-	ops  []batchOp
-	size int64
+	ops  []batchOp // in the order of the calls
+	size int64     // estimated bytes of ops on disk
 }
 
 type batchOp struct {
@@ -27,7 +27,7 @@ type batchOp struct {
 	entries []raftstate.Entry // opEntries: indexes ascending by one
 }
 
-// internalPrefix begins the keys that some lines of raft-engine keep to themselves (src/lib.rs,
+// internalPrefix begins the keys that some releases of raft-engine keep to themselves (src/lib.rs,
 // is_internal_key).
 const internalPrefix = "__"
 
@@ -93,15 +93,18 @@ func (b *Batch) Entries(region uint64, list []raftstate.Entry) error {
 //
 // Invariant: the log then has the old entries below keepBelow, followed by added, without a gap.
 type outcome struct {
-	region    uint64
-	cleaned   bool
-	keepBelow uint64 // with cleaned or an empty log 0
-	first     uint64 // of the old entries, if keepBelow > 0
-	added     []raftstate.Entry
-	put       map[string][]byte
+	region uint64
+	// cleaned is set if the batch deletes all old entries and keys of the region.
+	cleaned bool
+	// The old entries [first, keepBelow) stay. keepBelow is 0 if none stays.
+	keepBelow uint64
+	first     uint64
+	// added and put are the entries and the keys that the batch writes after its last Clean.
+	added []raftstate.Entry
+	put   map[string][]byte
 }
 
-// bounds of the log afterwards.
+// bounds returns the first and last index of the log after the batch. ok is false if it is empty.
 func (o *outcome) bounds() (first, last uint64, ok bool) {
 	if n := len(o.added); n > 0 {
 		first, last, ok = o.added[0].Index, o.added[n-1].Index, true
@@ -115,7 +118,8 @@ func (o *outcome) bounds() (first, last uint64, ok bool) {
 	return first, last, ok
 }
 
-func (o *outcome) take(list []raftstate.Entry) error {
+// appendEntries replaces the log from the first index of list on. It fails if that leaves a hole.
+func (o *outcome) appendEntries(list []raftstate.Entry) error {
 	i := list[0].Index
 	if first, last, ok := o.bounds(); ok && i > last+1 {
 		return &base.Error{Class: base.ErrUnsupported, Op: "plan raft edit", Region: o.region,
@@ -135,8 +139,8 @@ func (o *outcome) take(list []raftstate.Entry) error {
 	return nil
 }
 
-// outcomes applies the batch to what a store holds, region by region in the order in which they
-// appear.
+// outcomes computes the state that each region of the batch would have in s, in the order in which
+// the regions appear. It changes nothing.
 func (b *Batch) outcomes(s Store) ([]*outcome, error) {
 	var list []*outcome
 	byRegion := map[uint64]*outcome{}
@@ -161,7 +165,7 @@ func (b *Batch) outcomes(s Store) ([]*outcome, error) {
 		case opPut:
 			o.put[string(op.key)] = op.value
 		case opEntries:
-			if err := o.take(op.entries); err != nil {
+			if err := o.appendEntries(op.entries); err != nil {
 				return nil, err
 			}
 		}

@@ -9,11 +9,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// soundBatch finds a batch of this file behind bytes that do not decode at off. If there is one,
-// these bytes are damaged, such as sectors that ddrescue could not read. Without one, they are the
-// end of the log: preallocated space, or the former content of a recycled file, whose batches have
-// another signature. It returns 0 if there is none.
-func soundBatch(fs base.FS, lf *logFile, version uint64, off int64) (int64, error) {
+// findIntactBatchAfter returns the offset of an intact batch of this file after off, where decoding
+// has failed; 0 if there is none within longestBatch bytes.
+//
+// That tells damage from the end of the log. If a batch follows, the bytes at off are damaged, such
+// as sectors that ddrescue could not read. Otherwise they are preallocated space, or the former
+// content of a recycled file. Former batches fail their checksum, because raft-engine XORs it with
+// a signature: the file's number.
+func findIntactBatchAfter(fs base.FS, lf *logFile, version uint64, off int64) (int64, error) {
 	f, err := fs.Open(lf.path)
 	if err != nil {
 		return 0, base.IO("open", lf.path, err)
@@ -36,7 +39,8 @@ func soundBatch(fs base.FS, lf *logFile, version uint64, off int64) (int64, erro
 		part = slices.Clone(part) // readBatch uses the window, too
 		for start := off; off < next; off++ {
 			head := part[off-start:]
-			// A length begins with a zero, and an offset is not 0. This excludes most bytes.
+			// In a batch header, the top byte of the length is 0, and the offset of the items is
+			// not. This cheap test excludes most positions.
 			if head[0] != 0 || head[13]|head[14]|head[15] == 0 {
 				continue
 			}
@@ -44,7 +48,7 @@ func soundBatch(fs base.FS, lf *logFile, version uint64, off int64) (int64, erro
 			if err != nil {
 				continue
 			}
-			if former, err := formerBatch(w, off, hdr, sig); err != nil {
+			if former, err := isFormerBatch(w, off, hdr, sig); err != nil {
 				return 0, err
 			} else if former {
 				off += hdr.total - 1
@@ -62,9 +66,10 @@ func soundBatch(fs base.FS, lf *logFile, version uint64, off int64) (int64, erro
 	return 0, nil
 }
 
-// formerBatch tells whether a whole batch with the signature of an older file is at off. No other
-// batch can be inside it. Its header, shifted by a byte, would look like that of a huge batch.
-func formerBatch(w *window, off int64, hdr batchHeader, sig uint32) (bool, error) {
+// isFormerBatch tells whether an intact batch with the signature of an older file is at off. No
+// other batch can be inside it. Its header, shifted by a byte, would look like that of a huge
+// batch.
+func isFormerBatch(w *window, off int64, hdr batchHeader, sig uint32) (bool, error) {
 	if hdr.total > windowSize {
 		return false, nil
 	}
@@ -72,11 +77,11 @@ func formerBatch(w *window, off int64, hdr batchHeader, sig uint32) (bool, error
 	if err != nil {
 		return false, err
 	}
-	mixedIn := func(part []byte) uint32 {
+	signatureOf := func(part []byte) uint32 {
 		n := len(part) - 4
 		return crc(part[:n]) ^ binary.LittleEndian.Uint32(part[n:])
 	}
 	entries := b[batchHeaderLen:hdr.itemOff]
-	return mixedIn(b[hdr.itemOff:]) < sig &&
-		(len(entries) == 0 || len(entries) > 4 && mixedIn(entries) == 0), nil
+	return signatureOf(b[hdr.itemOff:]) < sig &&
+		(len(entries) == 0 || len(entries) > 4 && signatureOf(entries) == 0), nil
 }

@@ -15,19 +15,22 @@ func errIndex(want, got uint64) error {
 	return fmt.Errorf("the entry stored under index %d says that it is %d", want, got)
 }
 
-// blockCursor holds one open file and one decoded block: entries that follow each other mostly
+// blockCursor reads raft entries from the files of raft-engine. A block has all entries of one log
+// batch. The cursor caches one open file and one decoded block, because consecutive entries mostly
 // share them.
 type blockCursor struct {
-	e    *Engine
-	file vfs.File
-	open uint32 // index of file in e.files
-	data []byte
-	at   uint32 // index of data in e.blocks
-	have bool
+	e *Engine
+	// file is the file that readRaw has read last; nil if none is open.
+	file      vfs.File
+	fileIndex uint32 // index of file in e.files
+	// data is the block that load has decoded last. It is valid if hasData is set.
+	data       []byte
+	blockIndex uint32 // index of data in e.blocks
+	hasData    bool
 }
 
-// cursor returns the cursor that was closed last, or a new one.
-func (e *Engine) cursor() (c *blockCursor) {
+// acquireCursor returns the cursor that was closed last, or a new one.
+func (e *Engine) acquireCursor() (c *blockCursor) {
 	e.idleMu.Lock()
 	defer e.idleMu.Unlock()
 	n := len(e.idle)
@@ -38,6 +41,7 @@ func (e *Engine) cursor() (c *blockCursor) {
 	return c
 }
 
+// close closes the file, and returns the cursor to the engine for reuse with its decoded block.
 func (c *blockCursor) close() {
 	c.closeFile()
 	c.e.idleMu.Lock()
@@ -54,55 +58,58 @@ func (c *blockCursor) closeFile() {
 
 // load returns the decoded entries block i, valid until the next call.
 func (c *blockCursor) load(i uint32) ([]byte, error) {
-	if c.have && c.at == i {
+	if c.hasData && c.blockIndex == i {
 		return c.data, nil
 	}
-	c.at, c.have = i, false
-	raw, err := c.stored(i)
+	c.blockIndex, c.hasData = i, false
+	raw, err := c.readRaw(i)
 	if _, bad := err.(*badBatch); bad {
-		return nil, c.corrupt(err)
+		return nil, c.corruptError(err)
 	}
 	if err != nil {
 		return nil, err
 	}
 	data, err := DecodeBlock(raw, c.e.blocks[i].compression)
 	if err != nil {
-		return nil, c.corrupt(err)
+		return nil, c.corruptError(err)
 	}
-	c.data, c.have = data, true
+	c.data, c.hasData = data, true
 	return data, nil
 }
 
-// stored returns block i as it is in its file.
-func (c *blockCursor) stored(i uint32) ([]byte, error) {
-	if raw := c.e.kept.get(i); raw != nil {
+// readRaw returns block i as it is in its file.
+func (c *blockCursor) readRaw(i uint32) ([]byte, error) {
+	if raw := c.e.cache.get(i); raw != nil {
 		return raw, nil
 	}
 	ref := c.e.blocks[i]
 	lf := &c.e.files[ref.file]
-	if c.file == nil || c.open != ref.file {
+	if c.file == nil || c.fileIndex != ref.file {
 		c.closeFile()
 		f, err := c.e.fs.Open(lf.path)
 		if err != nil {
 			return nil, base.IO("open", lf.path, err)
 		}
-		c.file, c.open = f, ref.file
+		c.file, c.fileIndex = f, ref.file
 	}
 	raw, err := readBlock(newWindow(c.file, lf.path, lf.size), ref, nil)
 	if err == nil {
-		c.e.kept.offer(i, raw)
+		c.e.cache.offer(i, raw)
 	}
 	return raw, err
 }
 
-// keptBlocks has the first entries blocks that were read. Later views of the same files share it.
-type keptBlocks struct {
-	stored []atomic.Pointer[[]byte] // by index in Engine.blocks; each view reads later ones back
-	room   atomic.Int64             // bytes
+// blockCache keeps undecoded entries blocks in memory until it is full, and never evicts one. An
+// Engine that is reopened with Options.Before shares it.
+type blockCache struct {
+	// stored is indexed like Engine.blocks. It never grows, so the blocks that an edit adds are
+	// always read from disk.
+	stored []atomic.Pointer[[]byte]
+	room   atomic.Int64 // bytes that are still free
 }
 
 // get returns a block, or nil. k may be nil.
-func (k *keptBlocks) get(i uint32) []byte {
+func (k *blockCache) get(i uint32) []byte {
 	if k != nil && int(i) < len(k.stored) {
 		if raw := k.stored[i].Load(); raw != nil {
 			return *raw
@@ -112,7 +119,7 @@ func (k *keptBlocks) get(i uint32) []byte {
 }
 
 // offer keeps a block if there is room. k may be nil.
-func (k *keptBlocks) offer(i uint32, raw []byte) {
+func (k *blockCache) offer(i uint32, raw []byte) {
 	const overhead = 32 // bytes
 	if k == nil || int(i) >= len(k.stored) {
 		return
@@ -123,9 +130,9 @@ func (k *keptBlocks) offer(i uint32, raw []byte) {
 	}
 }
 
-// corrupt places an error at the block that was loaded last.
-func (c *blockCursor) corrupt(err error) error {
-	ref := c.e.blocks[c.at]
+// corruptError places an error at the block that was loaded last.
+func (c *blockCursor) corruptError(err error) error {
+	ref := c.e.blocks[c.blockIndex]
 	return base.Corruptf(c.e.files[ref.file].path, ref.off, "%v", err)
 }
 
@@ -135,7 +142,7 @@ func (c *blockCursor) corrupt(err error) error {
 // and those of fn.
 func (e *Engine) VerifyBlocks(dead func(region, index uint64) bool,
 	fn func(region uint64, err error) error) error {
-	c := e.cursor()
+	c := e.acquireCursor()
 	defer c.close()
 	for file := range e.files {
 		if err := e.verifyFile(c, uint32(file), dead, fn); err != nil {
@@ -178,7 +185,7 @@ func (e *Engine) verifyFile(c *blockCursor, file uint32, dead func(region, index
 			}
 			broken = int64(l.block)
 		} else if _, cerr := cutEntry(data, l.span, l.index); cerr != nil {
-			err = c.corrupt(cerr)
+			err = c.corruptError(cerr)
 		}
 		if err != nil {
 			if err := fn(l.region, withRegion(err, l.region)); err != nil {

@@ -10,7 +10,7 @@ import (
 
 // Digest returns a SHA-256 in hex that changes with every change that a Batch can make. For each
 // region it covers the raft state, the bounds of the log and the bytes of the last entry. An entry
-// that cannot be read is recorded as unreadable, because it may be a dead one.
+// that cannot be read is recorded as unreadable, because it may lie outside the log that TiKV uses.
 func Digest(s Store) (string, error) {
 	ids, err := s.Regions()
 	if err != nil {

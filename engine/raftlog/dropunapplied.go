@@ -33,13 +33,15 @@ type Dropped struct {
 	History bool
 }
 
-// DropUnapplied adds to b what makes the log of a region end at its applied index A, and gives the
-// new records. With A > last_index (entries applied before they were persisted) the log becomes an
-// ordinary one again; that is for a single kept replica only. Unapplied entries of quorums are
-// lost: whether they may be is the caller's decision.
+// DropUnapplied adds operations to b that truncate a region's log at its applied index A, and
+// returns the new records. It also deletes entries that a quorum has committed: the caller decides
+// whether that is acceptable.
+//
+// A can be above last_index if TiKV applied entries before it persisted them. Then last_index is
+// raised to A. Use that only for a single kept replica.
 //
 //	                 raft state                              apply state                         log
-//	universal        last = commit = A, term >= term(A)      truncated = commit = A, term(A)     empty
+//	default          last = commit = A, term >= term(A)      truncated = commit = A, term(A)     empty
 //	keep history     the same                                commit = A, term(A)                 (truncated, A]
 //
 // Source: the start rules, raftstate.StartCheck. The error is of class ErrProblems when the term of
@@ -86,7 +88,7 @@ func DropUnapplied(b *Batch, s Store, d Drop) (Dropped, error) {
 		return Dropped{}, err
 	}
 	if out.History {
-		entry, err := wholeHistory(s, d.Region, apply.TruncatedState.Index, a)
+		entry, err := checkIntactHistory(s, d.Region, apply.TruncatedState.Index, a)
 		if err != nil {
 			return Dropped{}, err
 		}
@@ -105,14 +107,14 @@ func DropUnapplied(b *Batch, s Store, d Drop) (Dropped, error) {
 	return out, b.PutState(d.Region, out.Raft)
 }
 
-// wholeHistory returns the last entry of (truncated, applied], or an error if an entry in that
-// range is missing.
-func wholeHistory(s Store, region, truncated, applied uint64) (raftstate.Entry, error) {
+// checkIntactHistory returns the last entry of (truncated, applied], or an error if an entry in
+// that range is missing.
+func checkIntactHistory(s Store, region, truncated, applied uint64) (raftstate.Entry, error) {
 	next := truncated + 1
 	var last raftstate.Entry
 	err := s.Entries(region, next, applied+1, func(e raftstate.Entry) error {
 		if e.Index != next {
-			return missing(region, next)
+			return missingEntryError(region, next)
 		}
 		next++
 		if e.Index == applied {
@@ -122,12 +124,12 @@ func wholeHistory(s Store, region, truncated, applied uint64) (raftstate.Entry, 
 		return nil
 	})
 	if err == nil && next != applied+1 {
-		err = missing(region, next)
+		err = missingEntryError(region, next)
 	}
 	return last, err
 }
 
-func missing(region, index uint64) error {
+func missingEntryError(region, index uint64) error {
 	return &base.Error{Class: base.ErrProblems, Op: "keep the history of the log", Region: region,
 		Reason: fmt.Sprintf("entry %d is not there", index)}
 }

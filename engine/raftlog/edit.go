@@ -62,7 +62,7 @@ type Edit interface {
 
 // Summary describes an edit for a preview.
 type Summary struct {
-	File     string `json:"file"`                // new log file or table
+	File     string `json:"file"`                // new log file or SST
 	Regions  int    `json:"regions"`             // changed
 	Entries  int    `json:"entries"`             // written
 	Deleted  int    `json:"deleted,omitempty"`   // records deleted one by one; raft RocksDB only
@@ -104,8 +104,8 @@ func PlanEdit(s Store, b *Batch, now time.Time) (Edit, error) {
 		Advice: advice.Words("open the raft database with OpenDB")}
 }
 
-// readBack returns the error for an edited store with unexpected content.
-func readBack(region uint64, format string, args ...any) error {
+// readBackError returns the error for an edited store with unexpected content.
+func readBackError(region uint64, format string, args ...any) error {
 	return &base.Error{Class: base.ErrCorrupt, Op: "read the edited raft log back", Region: region,
 		Reason: fmt.Sprintf(format, args...)}
 }
@@ -129,7 +129,7 @@ func verify(before, after Store, out []*outcome) error {
 		if changed[id] != nil {
 			continue
 		}
-		if err := sameRegion(before, after, id); err != nil {
+		if err := verifyUnchanged(before, after, id); err != nil {
 			return err
 		}
 	}
@@ -141,7 +141,8 @@ func verify(before, after Store, out []*outcome) error {
 	return nil
 }
 
-func sameRegion(before, after Store, id uint64) error {
+// verifyUnchanged returns an error if the raft state or the bounds of a region's log have changed.
+func verifyUnchanged(before, after Store, id uint64) error {
 	a, aok, err := before.RaftState(id)
 	if err != nil {
 		return err
@@ -151,7 +152,7 @@ func sameRegion(before, after Store, id uint64) error {
 		return err
 	}
 	if aok != bok || !bytes.Equal(a, b) {
-		return readBack(id, "its raft state changed from %X to %X", a, b)
+		return readBackError(id, "its raft state changed from %X to %X", a, b)
 	}
 	f1, l1, ok1, err := before.Bounds(id)
 	if err != nil {
@@ -162,11 +163,12 @@ func sameRegion(before, after Store, id uint64) error {
 		return err
 	}
 	if f1 != f2 || l1 != l2 || ok1 != ok2 {
-		return readBack(id, "its entries changed from %d..%d to %d..%d", f1, l1, f2, l2)
+		return readBackError(id, "its entries changed from %d..%d to %d..%d", f1, l1, f2, l2)
 	}
 	return nil
 }
 
+// verify checks that the region in after has the expected raft state, bounds and new entries.
 func (o *outcome) verify(before, after Store) error {
 	want, have := o.put[stateKey]
 	if !have && !o.cleaned {
@@ -180,7 +182,7 @@ func (o *outcome) verify(before, after Store) error {
 		return err
 	}
 	if ok != have || !bytes.Equal(got, want) {
-		return readBack(o.region, "its raft state is %X, want %X", got, want)
+		return readBackError(o.region, "its raft state is %X, want %X", got, want)
 	}
 	first, last, ok := o.bounds()
 	f, l, k, err := after.Bounds(o.region)
@@ -188,7 +190,7 @@ func (o *outcome) verify(before, after Store) error {
 		return err
 	}
 	if f != first || l != last || k != ok {
-		return readBack(o.region, "its entries are %d..%d, want %d..%d", f, l, first, last)
+		return readBackError(o.region, "its entries are %d..%d, want %d..%d", f, l, first, last)
 	}
 	if len(o.added) == 0 {
 		return nil
@@ -196,13 +198,13 @@ func (o *outcome) verify(before, after Store) error {
 	i := 0
 	err = after.Entries(o.region, o.added[0].Index, last+1, func(e raftstate.Entry) error {
 		if i >= len(o.added) || e.Index != o.added[i].Index || !bytes.Equal(e.Raw, o.added[i].Raw) {
-			return readBack(o.region, "entry %d is not the one that was written", e.Index)
+			return readBackError(o.region, "entry %d is not the one that was written", e.Index)
 		}
 		i++
 		return nil
 	})
 	if err == nil && i != len(o.added) {
-		err = readBack(o.region, "%d of %d new entries are there", i, len(o.added))
+		err = readBackError(o.region, "%d of %d new entries are there", i, len(o.added))
 	}
 	return err
 }

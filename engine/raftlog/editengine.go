@@ -18,33 +18,38 @@ import (
 // A last file without a readable header holds nothing, but would be fatal if another followed: the
 // new file takes its place.
 type engineEdit struct {
-	e   *Engine
-	b   *Batch
-	out []*outcome
+	e *Engine
+	b *Batch
+	// outcomes are the expected states of the regions that b changes.
+	outcomes []*outcome
 
+	// choosePaths sets the fields from here to cutBytes. version and seq are the format version and
+	// the number of the new file.
 	version, seq uint64
 	final        string // path of the new file
 	like         string // file whose owner and mode it gets
 	next         string // the file that an engine would begin after it
-	replace      bool   // final is there
+	replace      bool   // final exists without a readable header, and is replaced
 	cut          string // last file with a tail; "" when there is none
-	cutTo        int64
-	cutBytes     int64
-	size         int64
+	cutTo        int64  // its length after the cut
+	cutBytes     int64  // length of its tail
+
+	size int64 // of the new file; planEngine measures it with a dry write
 }
 
 // maxSeq bounds file numbers: a name has sixteen digits.
 const maxSeq = 1e16 - 2
 
+// planEngine is PlanEdit for raft-engine.
 func planEngine(e *Engine, b *Batch, out []*outcome) (Edit, error) {
-	p := &engineEdit{e: e, b: b, out: out}
+	p := &engineEdit{e: e, b: b, outcomes: out}
 	if b.Empty() {
 		return p, nil
 	}
-	if err := p.place(); err != nil {
+	if err := p.choosePaths(); err != nil {
 		return nil, err
 	}
-	if err := p.refuse(); err != nil {
+	if err := p.checkAllowed(); err != nil {
 		return nil, err
 	}
 	var err error
@@ -52,14 +57,14 @@ func planEngine(e *Engine, b *Batch, out []*outcome) (Edit, error) {
 	return p, err
 }
 
-// place chooses the name of the new file, and the file to truncate.
-func (p *engineEdit) place() error {
+// choosePaths chooses the name of the new file, and the file to truncate.
+func (p *engineEdit) choosePaths() error {
 	e := p.e
 	var last *FileReport
 	for i := range e.report.Files {
 		f := &e.report.Files[i]
 		if f.Skipped {
-			return behindSkipped(f)
+			return skippedBatchesError(f)
 		}
 		p.like = f.Path
 		if f.Version != 0 {
@@ -70,7 +75,7 @@ func (p *engineEdit) place() error {
 		}
 	}
 	if p.version == 0 {
-		// every line reads it, and the engine itself makes such a file anew as version 1
+		// every release reads version 1, and the engine itself makes such a file anew as version 1
 		p.version = 1
 	}
 	name := func(seq uint64) string { return e.fs.PathJoin(e.dir, FileName(Append, seq)) }
@@ -106,11 +111,11 @@ func (p *engineEdit) place() error {
 	return nil
 }
 
-// behindSkipped returns the error for an edit after a corruption in the middle of the log. The
-// content of the lost batches is unknown: perhaps a vote of this replica, or the deletion of a log.
-// A new state on top would make a guess permanent. Also, a server could then open the directory
-// only with a setting that may change before it starts.
-func behindSkipped(f *FileReport) error {
+// skippedBatchesError returns the error for an edit after a corruption in the middle of the log.
+// The content of the lost batches is unknown: perhaps a vote of this replica, or the deletion of a
+// log. A new state on top would make a guess permanent. Also, a server could then open the
+// directory only with a setting that may change before it starts.
+func skippedBatchesError(f *FileReport) error {
 	return &base.Error{Class: base.ErrCorrupt, Op: "plan raft edit", Path: f.Path, Offset: f.Valid,
 		Reason: fmt.Sprintf("%s; %d bytes are skipped there because %s is %q, and newer files "+
 			"follow: raft states may be older than what the replicas have promised, so nothing "+
@@ -120,8 +125,8 @@ func behindSkipped(f *FileReport) error {
 			"replicas serve and add this store anew")}
 }
 
-// refuse returns an error if this store does not allow the change.
-func (p *engineEdit) refuse() error {
+// checkAllowed returns an error if this store does not allow the change.
+func (p *engineEdit) checkAllowed() error {
 	cleaned := map[uint64]bool{}
 	for _, op := range p.b.ops {
 		switch first, have := p.e.appendFirst[op.region]; op.kind {
@@ -138,7 +143,7 @@ func (p *engineEdit) refuse() error {
 			}
 		}
 	}
-	for _, o := range p.out {
+	for _, o := range p.outcomes {
 		if !o.cleaned {
 			continue
 		}
@@ -166,7 +171,7 @@ func (p *engineEdit) Dirs() []string {
 func (p *engineEdit) Bytes() int64 { return p.size + p.cutBytes }
 
 func (p *engineEdit) Summary() Summary {
-	s := Summary{File: p.final, Regions: len(p.out), Cut: p.cut, CutBytes: p.cutBytes,
+	s := Summary{File: p.final, Regions: len(p.outcomes), Cut: p.cut, CutBytes: p.cutBytes,
 		Replaced: p.replace}
 	for _, op := range p.b.ops {
 		s.Entries += len(op.entries)
@@ -218,14 +223,15 @@ func (p *engineEdit) Staged(suffix string) (Store, error) {
 			o.size[p.cut] = p.cutTo
 		}
 	}
-	return p.open(o)
+	return p.openAndVerify(o)
 }
 
-func (p *engineEdit) Published() (Store, error) { return p.open(p.e.fs) }
+func (p *engineEdit) Published() (Store, error) { return p.openAndVerify(p.e.fs) }
 
-// open reads the new file, and compares the result with what was there before and with the batch.
-func (p *engineEdit) open(fs base.FS) (Store, error) {
-	after, rep, err := Open(fs, p.e.dir, Options{SpillDir: p.e.spill, Mode: p.e.asked,
+// openAndVerify reads the new file, and compares the result with what was there before and with the
+// batch.
+func (p *engineEdit) openAndVerify(fs base.FS) (Store, error) {
+	after, rep, err := Open(fs, p.e.dir, Options{SpillDir: p.e.spill, Mode: p.e.requestedMode,
 		Salvage: p.e.mode == Salvage, Before: p.e})
 	if err != nil {
 		return nil, err
@@ -236,25 +242,25 @@ func (p *engineEdit) open(fs base.FS) (Store, error) {
 	if i := slices.IndexFunc(rep.Files, func(f FileReport) bool {
 		return f.Queue == Append && f.Seq == p.seq
 	}); i < 0 {
-		return nil, readBack(0, "the new file %s is not among the live ones", p.final)
+		return nil, readBackError(0, "the new file %s is not among the live ones", p.final)
 	} else if f := rep.Files[i]; f.Stop != "" || f.Size != p.size || f.Path != p.final {
-		return nil, readBack(0, "%s: %d bytes of %d, %s", f.Path, f.Size, p.size, f.Stop)
+		return nil, readBackError(0, "%s: %d bytes of %d, %s", f.Path, f.Size, p.size, f.Stop)
 	}
-	if err := p.sameEntries(after); err != nil {
+	if err := p.verifyKeptEntries(after); err != nil {
 		return nil, err
 	}
-	return after, verify(p.e, after, p.out)
+	return after, verify(p.e, after, p.outcomes)
 }
 
-// sameEntries verifies that every kept entry is still read from the same place.
-func (p *engineEdit) sameEntries(after *Engine) error {
+// verifyKeptEntries verifies that every kept entry is still read from the same place.
+func (p *engineEdit) verifyKeptEntries(after *Engine) error {
 	before := p.e
 	if n := len(before.blocks); n > len(after.blocks) ||
 		!slices.Equal(before.blocks, after.blocks[:n]) {
-		return readBack(0, "the batches of the old files are not the same")
+		return readBackError(0, "the batches of the old files are not the same")
 	}
 	keep := map[uint64]uint64{}
-	for _, o := range p.out {
+	for _, o := range p.outcomes {
 		keep[o.region] = o.keepBelow
 	}
 	for id, g := range before.groups {
@@ -268,7 +274,7 @@ func (p *engineEdit) sameEntries(after *Engine) error {
 		h := after.groups[id]
 		if h == nil || h.first != g.first || len(h.entries) < n ||
 			!slices.Equal(g.entries[:n], h.entries[:n]) {
-			return readBack(id, "the old entries from %d on are not the same", g.first)
+			return readBackError(id, "the old entries from %d on are not the same", g.first)
 		}
 	}
 	return nil

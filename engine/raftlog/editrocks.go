@@ -22,16 +22,16 @@ const defaultCF = "default"
 type dbStore struct {
 	rocksStore
 	db *rocks.DB
-	// own: db was opened here.
-	own bool
+	// ownsDB is set if this package has opened db. Then Close closes it.
+	ownsDB bool
 }
 
 func (s *dbStore) Close() error {
-	if k, ok := s.kv.(*dbKV); ok && k.near != nil {
-		_ = k.near.Close() // its errors concerned single lookups
-		k.near = nil
+	if k, ok := s.kv.(*dbKV); ok && k.stream != nil {
+		_ = k.stream.Close() // its errors concerned single lookups
+		k.stream = nil
 	}
-	if s.own {
+	if s.ownsDB {
 		return s.db.Close()
 	}
 	return nil
@@ -41,28 +41,31 @@ func (s *dbStore) Close() error {
 //
 // Most callers look up one region after the other. So dbKV keeps a stream open: the block that it
 // has decoded also has the next regions. If the stream is in use or damaged, each lookup opens its
-// own, which reads only the tables that it needs.
+// own, which reads only the SSTs that it needs.
 type dbKV struct {
-	cf     *rocks.CF
-	mu     sync.Mutex // of the fields below
-	near   *rocks.Stream
+	cf *rocks.CF
+	mu sync.Mutex // of the fields below
+	// stream is the shared stream. The first jump opens it and sets opened; it stays nil if that
+	// fails.
+	stream *rocks.Stream
 	opened bool
 }
 
-// jump moves the open stream to the first record at or behind key. It returns nil if that fails.
+// jump moves the open stream to the first record at or after key. It returns nil if that fails.
 func (k *dbKV) jump(key []byte) *rocks.Stream {
 	if !k.opened {
 		k.opened = true
-		k.near, _ = k.cf.NewStream(nil, nil, nil) // a lookup with its own stream has the error, too
+		// A lookup with its own stream has the error, too.
+		k.stream, _ = k.cf.NewStream(nil, nil, nil)
 	}
-	if k.near == nil {
+	if k.stream == nil {
 		return nil
 	}
-	k.near.Jump(key)
-	if k.near.Err() != nil {
+	k.stream.Jump(key)
+	if k.stream.Err() != nil {
 		return nil
 	}
-	return k.near
+	return k.stream
 }
 
 func (k *dbKV) Get(key []byte) ([]byte, bool, error) {
@@ -117,31 +120,38 @@ func errBlob(key []byte) error {
 		Reason: "the raft database keeps values in Titan blob files"}
 }
 
-// rocksEdit adds one L0 table to a raft RocksDB. The table has the content of the WALs and the
+// rocksEdit adds one L0 SST to a raft RocksDB. The SST has the content of the WALs and the
 // changed records on top. The WALs must be removed in the same step: RocksDB reads replayed records
 // first, whatever their sequence numbers are. All changes take effect when CURRENT is replaced.
 type rocksEdit struct {
-	s   *dbStore
-	b   *Batch
-	out []*outcome
-	now time.Time
+	s *dbStore
+	b *Batch
+	// outcomes are the expected states of the regions that b changes.
+	outcomes []*outcome
+	now      time.Time
 
-	// anew: the table has everything that can be read of the store, and replaces all others.
-	anew bool
+	// rewriteAll: the new SST has every readable record of the store, and replaces all other SSTs.
+	rewriteAll bool
 
+	// run has the puts and deletions that b needs, and deleted counts the deletions. planRocks sets
+	// both.
 	run     *rocks.Run
 	deleted int
-	table   string // path of the new table
+	// sstPath and number name the new SST. The new MANIFEST gets number+1.
+	sstPath string
 	number  uint64
-	after   *manifest.State // nil until staged
+	// after is the version that the new MANIFEST describes. Stage sets it.
+	after *manifest.State
 }
 
-func planRocks(s *dbStore, b *Batch, out []*outcome, now time.Time, anew bool) (Edit, error) {
-	p := &rocksEdit{s: s, b: b, out: out, now: now, run: &rocks.Run{}, anew: anew}
+// planRocks is PlanEdit for a raft RocksDB. With rewriteAll it is PlanRenewal, and accepts damaged
+// write-ahead logs.
+func planRocks(s *dbStore, b *Batch, out []*outcome, now time.Time, rewriteAll bool) (Edit, error) {
+	p := &rocksEdit{s: s, b: b, outcomes: out, now: now, run: &rocks.Run{}, rewriteAll: rewriteAll}
 	if p.Empty() {
 		return p, nil
 	}
-	if err := s.db.Log.Err(); err != nil && !anew {
+	if err := s.db.Log.Err(); err != nil && !rewriteAll {
 		return nil, &base.Error{Class: base.ErrCorrupt, Op: "plan raft edit", Path: s.db.WALDir,
 			Err:    err,
 			Reason: "the write-ahead logs of the raft database are damaged"}
@@ -153,7 +163,7 @@ func planRocks(s *dbStore, b *Batch, out []*outcome, now time.Time, anew bool) (
 		}
 	}
 	for _, o := range out {
-		if err := p.records(o); err != nil {
+		if err := p.addRecords(o); err != nil {
 			return nil, err
 		}
 	}
@@ -165,12 +175,13 @@ func planRocks(s *dbStore, b *Batch, out []*outcome, now time.Time, anew bool) (
 	if p.number, err = s.db.FreeNumber(); err != nil {
 		return nil, err
 	}
-	p.table = s.db.FS.PathJoin(s.db.Dir, manifest.TableName(p.number))
+	p.sstPath = s.db.FS.PathJoin(s.db.Dir, manifest.TableName(p.number))
 	return p, nil
 }
 
-// records turns the outcome of one region into puts and deletions, one for each key that changes.
-func (p *rocksEdit) records(o *outcome) error {
+// addRecords turns the outcome of one region into puts and deletions, one for each key that
+// changes.
+func (p *rocksEdit) addRecords(o *outcome) error {
 	put := func(key, value []byte) { p.run.Add(ikey.Key{User: key, Kind: ikey.KindPut}, value) }
 	del := func(key []byte) {
 		p.run.Add(ikey.Key{User: key, Kind: ikey.KindDelete}, nil)
@@ -223,7 +234,7 @@ func (p *rocksEdit) records(o *outcome) error {
 	return nil
 }
 
-func (p *rocksEdit) Empty() bool { return p.b.Empty() && !p.anew }
+func (p *rocksEdit) Empty() bool { return p.b.Empty() && !p.rewriteAll }
 
 func (p *rocksEdit) Dirs() []string {
 	if p.Empty() {
@@ -242,23 +253,23 @@ func (p *rocksEdit) Bytes() int64 {
 	for _, r := range p.s.db.State.Records {
 		n += int64(len(r))
 	}
-	for _, f := range p.replaced() {
+	for _, f := range p.replacedSSTs() {
 		n += int64(f.Size)
 	}
 	return n
 }
 
-// replaced are the tables that the new one replaces.
-func (p *rocksEdit) replaced() []rocks.LevelFile {
-	if !p.anew {
+// replacedSSTs returns the SSTs that the new one replaces.
+func (p *rocksEdit) replacedSSTs() []rocks.LevelFile {
+	if !p.rewriteAll {
 		return nil
 	}
 	return p.s.db.CF(defaultCF).Files()
 }
 
 func (p *rocksEdit) Summary() Summary {
-	s := Summary{File: p.table, Regions: len(p.out), Deleted: p.deleted}
-	for _, o := range p.out {
+	s := Summary{File: p.sstPath, Regions: len(p.outcomes), Deleted: p.deleted}
+	for _, o := range p.outcomes {
 		s.Entries += len(o.added)
 	}
 	if !p.Empty() {
@@ -274,7 +285,7 @@ func (p *rocksEdit) Stage(sink Sink) error {
 	db := p.s.db
 	change := rocks.Change{FoldLogs: true, LastSeq: db.LastSeq + uint64(p.run.Len()),
 		NextNumber: p.number + 2}
-	meta, err := p.writeTable(sink)
+	meta, err := p.writeSST(sink)
 	if err != nil {
 		return err
 	}
@@ -283,7 +294,7 @@ func (p *rocksEdit) Stage(sink Sink) error {
 			Meta: rocks.MetaOf(p.number, *meta, nil, p.now)}}
 	}
 	save := []string{db.FS.PathJoin(db.Dir, "CURRENT"), db.State.Path}
-	for _, f := range p.replaced() {
+	for _, f := range p.replacedSSTs() {
 		change.Delete = append(change.Delete, rocks.Deleted{CF: defaultCF, LevelFile: f})
 		save = append(save, db.TablePath(f.Number))
 	}
@@ -313,7 +324,7 @@ func (p *rocksEdit) Stage(sink Sink) error {
 	for _, l := range db.Log.Logs {
 		save = append(save, l.Path)
 	}
-	if p.anew { // what is gone already cannot be saved
+	if p.rewriteAll { // what is gone already cannot be saved
 		if save, err = base.Existing(db.FS, save); err != nil {
 			return err
 		}
@@ -327,15 +338,15 @@ func (p *rocksEdit) Stage(sink Sink) error {
 	return nil
 }
 
-// writeTable writes the L0 table; without a record there is none.
-func (p *rocksEdit) writeTable(sink Sink) (*sst.Meta, error) {
+// writeSST writes the L0 SST. Without any record it writes nothing, and returns nil.
+func (p *rocksEdit) writeSST(sink Sink) (*sst.Meta, error) {
 	old, dels := p.log().Iter(), p.log().RangeDels()
-	if p.anew {
+	if p.rewriteAll {
 		all, err := p.s.db.CF(defaultCF).NewStream(nil, nil, nil)
 		if err != nil {
 			return nil, err
 		}
-		old, dels = visible{all}, nil
+		old, dels = visibleIter{all}, nil
 	}
 	it := rocks.Newest(rocks.Merge(p.run.Iter(), old))
 	defer it.Close()
@@ -343,11 +354,11 @@ func (p *rocksEdit) writeTable(sink Sink) (*sst.Meta, error) {
 	if !more && len(dels) == 0 {
 		return nil, it.Err()
 	}
-	o, like, err := p.tableOptions()
+	o, like, err := p.sstOptions()
 	if err != nil {
 		return nil, err
 	}
-	f, err := sink.Create(p.table)
+	f, err := sink.Create(p.sstPath)
 	if err != nil {
 		return nil, err
 	}
@@ -366,18 +377,21 @@ func (p *rocksEdit) writeTable(sink Sink) (*sst.Meta, error) {
 		meta, err = w.Finish()
 	}
 	if err := base.Finish(f, err); err != nil {
-		return nil, base.IO("write", p.table, err)
+		return nil, base.IO("write", p.sstPath, err)
 	}
-	return &meta, sink.Add(p.table, like)
+	return &meta, sink.Add(p.sstPath, like)
 }
 
-// visible shows the visible records of a database as an iterator that can be merged.
-type visible struct{ *rocks.Stream }
+// visibleIter shows the visible records of a database as an iterator that can be merged.
+type visibleIter struct{ *rocks.Stream }
 
-func (v visible) Key() ikey.Key { return ikey.Key{User: v.User(), Seq: v.Seq(), Kind: v.Kind()} }
+func (v visibleIter) Key() ikey.Key {
+	return ikey.Key{User: v.User(), Seq: v.Seq(), Kind: v.Kind()}
+}
 
-// tableOptions are those of the newest live table; as RocksDB flushes it, not compressed.
-func (p *rocksEdit) tableOptions() (o sst.WriterOptions, like string, err error) {
+// sstOptions returns the options of the newest live SST, without compression, as for a flush. like
+// is the file whose owner and mode the new SST gets.
+func (p *rocksEdit) sstOptions() (o sst.WriterOptions, like string, err error) {
 	cf := p.s.db.CF(defaultCF)
 	var newest *manifest.FileMeta
 	for _, f := range cf.Files() {
@@ -386,7 +400,7 @@ func (p *rocksEdit) tableOptions() (o sst.WriterOptions, like string, err error)
 		}
 	}
 	o = sst.WriterOptions{CFID: cf.Meta.ID, CFName: defaultCF}
-	if newest == nil || p.anew { // the old tables may be damaged
+	if newest == nil || p.rewriteAll { // the old tables may be damaged
 		like, err = base.Like(p.s.db.FS, p.s.db.State.Path)
 		if err != nil {
 			return o, "", err
@@ -414,9 +428,9 @@ func (p *rocksEdit) Staged(suffix string) (Store, error) {
 	if p.after == nil {
 		return nil, errors.New("the edit has not been staged")
 	}
-	return p.open(rocks.Options{State: p.after, TablePath: func(n uint64) string {
+	return p.openAndVerify(rocks.Options{State: p.after, TablePath: func(n uint64) string {
 		if n == p.number {
-			return p.table + suffix
+			return p.sstPath + suffix
 		}
 		return ""
 	}})
@@ -426,10 +440,10 @@ func (p *rocksEdit) Published() (Store, error) {
 	if p.Empty() {
 		return p.s, nil
 	}
-	return p.open(rocks.Options{})
+	return p.openAndVerify(rocks.Options{})
 }
 
-func (p *rocksEdit) open(o rocks.Options) (Store, error) {
+func (p *rocksEdit) openAndVerify(o rocks.Options) (Store, error) {
 	o.WALDir = p.s.db.WALDir
 	db, err := rocks.Open(p.s.db.FS, p.s.db.Dir, o)
 	if err != nil {
@@ -442,16 +456,18 @@ func (p *rocksEdit) open(o rocks.Options) (Store, error) {
 	return s, nil
 }
 
+// check runs RocksDB's consistency rules on the edited database, and compares its regions with the
+// expected outcomes. The returned store owns db.
 func (p *rocksEdit) check(db *rocks.DB) (Store, error) {
 	if found := db.SelfCheck(func(_ string, f rocks.LevelFile) bool {
 		return f.Number == p.number
 	}); len(found) > 0 {
-		return nil, readBack(0, "%s", found[0])
+		return nil, readBackError(0, "%s", found[0])
 	}
 	s, err := OpenDB(db)
 	if err != nil {
 		return nil, err
 	}
-	s.(*dbStore).own = true
-	return s, verify(p.s, s, p.out)
+	s.(*dbStore).ownsDB = true
+	return s, verify(p.s, s, p.outcomes)
 }

@@ -176,10 +176,10 @@ func readsBlocksOnce(t *testing.T, s *dbStore) {
 		size += int64(f.Size)
 	}
 	// Regions and RaftState each begin at the first block.
-	if read := kv.near.Read(); size == 0 || read > 3*size {
+	if read := kv.stream.Read(); size == 0 || read > 3*size {
 		t.Errorf("%d regions: read %d bytes of tables of %d bytes", len(ids), read, size)
 	}
-	must(t, kv.near.Close())
+	must(t, kv.stream.Close())
 }
 
 // tree is the content of a directory.

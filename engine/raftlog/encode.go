@@ -21,16 +21,16 @@ func AppendHeader(b []byte, version uint64) []byte {
 	return b
 }
 
-// batchWriter collects the operations of one log batch. The format stands at decodeBatchHeader.
+// batchWriter collects the operations of one log batch. format.go describes its layout.
 type batchWriter struct {
-	n       uint64
-	entries []byte
-	items   []byte
+	n       uint64 // number of items that add has encoded
+	entries []byte // the entries block so far
+	items   []byte // the item section so far, without its count
 }
 
-func (w *batchWriter) empty() bool { return w.n == 0 }
+func (w *batchWriter) isEmpty() bool { return w.n == 0 }
 
-func (w *batchWriter) full() bool {
+func (w *batchWriter) isFull() bool {
 	return len(w.entries) >= maxBatchEntries || len(w.items) >= maxBatchItems
 }
 
@@ -83,8 +83,8 @@ func (w *batchWriter) appendTo(dst []byte, sig uint32) []byte {
 	return dst
 }
 
-// WriteLog writes a whole log file of the given version and number: the header, then the batch in
-// pieces of moderate size. It returns the length and the number of log batches.
+// WriteLog writes a complete log file of the given version and number: the header, then the batch
+// in pieces of moderate size. It returns the length and the number of log batches.
 func WriteLog(w io.Writer, version, seq uint64, b *Batch) (size int64, batches int, err error) {
 	l := &logWriter{w: w, sig: signature(version, seq), buf: AppendHeader(nil, version)}
 	if err := l.flush(); err != nil {
@@ -92,7 +92,7 @@ func WriteLog(w io.Writer, version, seq uint64, b *Batch) (size int64, batches i
 	}
 	err = l.add(b)
 	if err == nil {
-		err = l.end()
+		err = l.endBatch()
 	}
 	return l.size, l.batches, err
 }
@@ -100,11 +100,11 @@ func WriteLog(w io.Writer, version, seq uint64, b *Batch) (size int64, batches i
 // logWriter writes the log batches of one file.
 type logWriter struct {
 	w       io.Writer
-	sig     uint32
-	bw      batchWriter
-	buf     []byte
-	size    int64
-	batches int
+	sig     uint32      // the file's signature, which is XORed into the item checksums
+	bw      batchWriter // the log batch that is being filled
+	buf     []byte      // encoded bytes that flush has not written yet
+	size    int64       // bytes written so far
+	batches int         // log batches written so far
 }
 
 func (l *logWriter) flush() error {
@@ -114,9 +114,9 @@ func (l *logWriter) flush() error {
 	return err
 }
 
-// end writes the operations that wait for a full log batch.
-func (l *logWriter) end() error {
-	if l.bw.empty() {
+// endBatch writes the current log batch, even if it is not full.
+func (l *logWriter) endBatch() error {
+	if l.bw.isEmpty() {
 		return nil
 	}
 	l.buf = l.bw.appendTo(l.buf, l.sig)
@@ -124,11 +124,12 @@ func (l *logWriter) end() error {
 	return l.flush()
 }
 
+// add encodes the operations of b, and writes each log batch that becomes full.
 func (l *logWriter) add(b *Batch) error {
 	for _, op := range b.ops {
 		for more := true; more; {
-			if op, more = l.bw.add(op); more || l.bw.full() {
-				if err := l.end(); err != nil {
+			if op, more = l.bw.add(op); more || l.bw.isFull() {
+				if err := l.endBatch(); err != nil {
 					return err
 				}
 			}

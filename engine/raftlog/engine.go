@@ -19,27 +19,32 @@ const stateKey = "\x52"
 // Engine is a stopped raft-engine directory. It keeps 12 bytes per entry and opens files when
 // entries are read. Several goroutines may read at the same time.
 type Engine struct {
-	fs     base.FS
-	files  []logFile
+	fs base.FS
+	// files are the live files, rewrite queue first. Open sets them, and blocks and groups.
+	files []logFile
+	// blocks says where the entries of each log batch are, in the order of the files.
 	blocks []block
-	groups table
+	// groups has the entry positions and the keys of each raft group, after both queues.
+	groups memtables
 
 	// idle are the cursors that no reader uses. Each keeps the block that it decoded last: a
 	// region's entries are asked for several times in a row.
 	idle   []*blockCursor
 	idleMu sync.Mutex
-	kept   *keptBlocks // nil without Options.Keep
+	cache  *blockCache // nil without Options.Keep
 
 	dir, spill string
-	mode       Mode
-	report     *Report
+	// mode is the recovery mode in force: requestedMode, or Salvage if Open had to tolerate damage.
+	mode   Mode
+	report *Report
 	// appendFirst has the first index that each group holds in the append queue alone.
 	appendFirst map[uint64]uint64
-	// apart has the two parts of each group of which the rewrite queue holds something. With them,
-	// a later Open can go on where this one has ended.
-	apart map[uint64]queued
-	asked Mode      // mode is Salvage if damage has made Open give this one up
-	past  *pastRuns // nil unless Options.History has kept it
+	// byQueue keeps the parts from the two queues separately, for each group with data in the
+	// rewrite queue. An Open with Options.Before needs them to continue the replay.
+	byQueue map[uint64]groupByQueue
+	// requestedMode is Options.Mode, or its default.
+	requestedMode Mode
+	past          *historyBuilder // nil unless Options.History has kept it
 }
 
 // Tail is the kind of bytes after the last batch of a file.
@@ -59,11 +64,11 @@ type FileReport struct {
 	Seq     uint64 `json:"seq"`
 	Version uint64 `json:"version"` // of the header; 0 when it does not decode
 	Size    int64  `json:"size"`    // bytes
-	// offset behind the last good batch: what TiKV truncates the file to
+	// offset after the last good batch: what TiKV truncates the file to
 	Valid   int64 `json:"valid"`
 	Batches int   `json:"batches"`
 	Tail    Tail  `json:"tail"`
-	// Torn is set when the final batch was dropped because its entries block is broken: lines
+	// Torn is set when the final batch was dropped because its entries block is broken: releases
 	// before 7.4 accept it.
 	Torn bool `json:"torn,omitempty"`
 	// BadHeader is set when the header does not decode: TiKV empties such a file and goes on.
@@ -74,7 +79,7 @@ type FileReport struct {
 	// batches after Valid are lost, but the newer files are read. This happens only with
 	// TolerateAny.
 	Skipped bool `json:"skipped,omitempty"`
-	// Behind is the offset of a sound batch behind the bytes at Valid that do not decode: these
+	// Behind is the offset of an intact batch after the bytes at Valid that do not decode: these
 	// bytes are damaged. It is 0 if Valid is the end of the log.
 	Behind int64 `json:"-"`
 }
@@ -180,7 +185,7 @@ func (e *Engine) entriesOf(g *group, region, from, to uint64,
 		return nil
 	}
 	from, to = max(from, g.first), min(to-1, g.last())+1
-	c := e.cursor()
+	c := e.acquireCursor()
 	defer c.close()
 	for i, p := range g.entries[from-g.first : to-g.first] {
 		index := from + uint64(i)
@@ -190,7 +195,7 @@ func (e *Engine) entriesOf(g *group, region, from, to uint64,
 		}
 		entry, err := cutEntry(data, p.span, index)
 		if err != nil {
-			return withRegion(c.corrupt(err), region)
+			return withRegion(c.corruptError(err), region)
 		}
 		if err := fn(entry); err != nil {
 			return err
@@ -199,14 +204,14 @@ func (e *Engine) entriesOf(g *group, region, from, to uint64,
 	return nil
 }
 
-// within tells whether a decoded block has the place of an entry.
-func (s span) within(data []byte) bool {
+// isWithin tells whether the span lies inside the decoded block data.
+func (s span) isWithin(data []byte) bool {
 	return s != badSpan && uint64(s.off)+uint64(s.len) <= uint64(len(data))
 }
 
 // cutEntry takes an entry out of its decoded block.
 func cutEntry(data []byte, s span, index uint64) (raftstate.Entry, error) {
-	if !s.within(data) {
+	if !s.isWithin(data) {
 		return raftstate.Entry{}, errors.New("the place of an entry is outside of its block")
 	}
 	entry, err := raftstate.ParseEntry(data[s.off : s.off+s.len : s.off+s.len])

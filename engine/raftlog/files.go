@@ -96,25 +96,26 @@ func FileName(q Queue, seq uint64) string {
 
 // logFile is one file of a queue.
 type logFile struct {
-	queue   Queue
-	seq     uint64
-	path    string
-	size    int64
-	changed time.Time
-	version uint64 // of its header; 0 until it is read
-	final   int64  // offset of its last good batch; 0 until it is read
+	queue Queue
+	seq   uint64
+	path  string
+	// size and modTime are from the listing. A reopen uses them to detect a change.
+	size      int64
+	modTime   time.Time
+	version   uint64 // of its header; 0 until it is read
+	lastBatch int64  // offset of its last good batch; 0 until it is read
 }
 
 // listing is what the directories hold.
 type listing struct {
 	queues   [2][]logFile // indexed by Queue, contiguous
-	ignored  []string     // cut by the hole rule
-	reserved []string
-	odd      []string // names that would make the engine panic
+	ignored  []string     // files before a hole in the numbers, which the engine ignores
+	reserved []string     // recycled or prefilled files
+	odd      []string     // names that would make the engine panic
 }
 
-// scanDirs lists the main directory, then the spill directory, merges them by number and applies
-// the hole rule.
+// scanDirs lists the main directory, then the spill directory, merges them by number and drops the
+// files before a hole in the numbers.
 func scanDirs(fs base.FS, dirs ...string) (listing, error) {
 	var l listing
 	for _, dir := range dirs {
@@ -153,7 +154,7 @@ func scanDirs(fs base.FS, dirs ...string) (listing, error) {
 					q = Rewrite
 				}
 				l.queues[q] = append(l.queues[q],
-					logFile{queue: q, seq: seq, path: path, size: st.Size(), changed: st.ModTime()})
+					logFile{queue: q, seq: seq, path: path, size: st.Size(), modTime: st.ModTime()})
 			}
 		}
 	}

@@ -202,6 +202,8 @@ func decodeItems(dst []item, section []byte) ([]item, error) {
 	return dst, r.err
 }
 
+// itemReader consumes fields from the front of b. err keeps the first failure; all later reads
+// return zero values.
 type itemReader struct {
 	b   []byte
 	err error

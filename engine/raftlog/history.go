@@ -9,6 +9,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// Compacting a raft log only marks its entries as deleted. Their bytes stay until raft-engine
+// purges the file, or until RocksDB compacts the SST. This file finds these entries again, together
+// with the live ones.
+
 // Run is a part of a region's log without a hole. It can have compacted entries. An entry that a
 // later one with the same index has replaced is not in it, unless the file with the later one is
 // gone. Entries may never have been committed.
@@ -55,7 +59,7 @@ func eachAdmin(b *batch, plain *[]byte, fn func(region uint64, a *raftstate.Admi
 	data, _ := decodeBlock(b.stored, b.hdr.compression, plain)
 	for i := range b.items {
 		for _, s := range b.items[i].spans {
-			if !s.within(data) {
+			if !s.isWithin(data) {
 				continue
 			}
 			if a := adminOf(data[s.off : s.off+s.len]); a != nil {
@@ -65,8 +69,8 @@ func eachAdmin(b *batch, plain *[]byte, fn func(region uint64, a *raftstate.Admi
 	}
 }
 
-// note notes a split or a merge command of a region.
-func (p *Past) note(region uint64, a *raftstate.Admin) {
+// addAdmin adds a split or merge command from the log of region to Parents or Targets.
+func (p *Past) addAdmin(region uint64, a *raftstate.Admin) {
 	add := func(to map[uint64][]uint64, id uint64) {
 		if i, known := slices.BinarySearch(to[id], region); !known {
 			to[id] = slices.Insert(to[id], i, region)
@@ -92,35 +96,41 @@ func History(s Store) (*Past, error) {
 	return newPast(), nil
 }
 
-// pastRuns replays the files of raft-engine without their compactions. The rewrite queue comes
-// first. An atomic group without its end has copies of entries that the append queue still has, so
-// its batches count like all others.
-type pastRuns struct {
-	steps  *Past   // without Runs
-	files  *Engine // has the blocks
-	open   table
+// historyBuilder replays the files of raft-engine without their compactions. The rewrite queue
+// comes first. An atomic group without its end has copies of entries that the append queue still
+// has, so its batches count like all others.
+type historyBuilder struct {
+	// lineage collects the splits and merges. Its Runs stay empty.
+	lineage *Past
+	// engine has the files and blocks that the entry positions refer to.
+	engine *Engine
+	// open has the current run of each region.
+	open memtables
+	// closed has the earlier runs of each region, oldest first. A Clean or a hole closes a run.
 	closed map[uint64][]closedRun
-	room   int64  // bytes
-	plain  []byte // memory for a decoded block
+	// room is the memory that is left, in bytes. Once it is negative, the history is incomplete.
+	room  int64
+	plain []byte // memory for a decoded block
 }
 
+// closedRun is a finished run. cleaned is set if a Clean has ended it, rather than a hole.
 type closedRun struct {
 	*group
 	cleaned bool
 }
 
-func newPastRuns(files *Engine, room int64) *pastRuns {
-	return &pastRuns{steps: newPast(), files: files, open: table{},
+func newHistoryBuilder(files *Engine, room int64) *historyBuilder {
+	return &historyBuilder{lineage: newPast(), engine: files, open: memtables{},
 		closed: map[uint64][]closedRun{}, room: room}
 }
 
-// in returns the same runs for another view of the same files. p may be nil.
-func (p *pastRuns) in(files *Engine) *pastRuns {
+// withEngine returns the same runs for another view of the same files. p may be nil.
+func (p *historyBuilder) withEngine(files *Engine) *historyBuilder {
 	if p == nil {
 		return nil
 	}
 	same := *p
-	same.files = files
+	same.engine = files
 	return &same
 }
 
@@ -128,11 +138,11 @@ func (e *Engine) history() (*Past, error) {
 	if e.past != nil {
 		return e.past.result(), nil
 	}
-	p := newPastRuns(&Engine{fs: e.fs}, math.MaxInt64)
+	p := newHistoryBuilder(&Engine{fs: e.fs}, math.MaxInt64)
 	for _, lf := range e.files {
-		p.files.files = append(p.files.files, lf)
+		p.engine.files = append(p.engine.files, lf)
 		if _, err := scanFile(e.fs, &lf, true, func(b *batch) error {
-			p.add(b, p.files.addBlock(b))
+			p.add(b, p.engine.addBlock(b))
 			return nil
 		}); err != nil {
 			return nil, err
@@ -141,27 +151,27 @@ func (e *Engine) history() (*Past, error) {
 	return p.result(), nil
 }
 
-// full tells whether the runs take no more batches: they need too much memory, or p is nil.
-func (p *pastRuns) full() bool { return p == nil || p.room < 0 }
+// isFull tells whether the runs take no more batches: they need too much memory, or p is nil.
+func (p *historyBuilder) isFull() bool { return p == nil || p.room < 0 }
 
 // add adds a batch with its entries block.
-func (p *pastRuns) add(b *batch, block uint32) {
-	if !p.full() {
-		eachAdmin(b, &p.plain, p.steps.note)
-		p.place(b, block)
+func (p *historyBuilder) add(b *batch, block uint32) {
+	if !p.isFull() {
+		eachAdmin(b, &p.plain, p.lineage.addAdmin)
+		p.addPositions(b, block)
 	}
 }
 
-// place notes where the entries of a batch are.
-func (p *pastRuns) place(b *batch, block uint32) {
+// addPositions notes where the entries of a batch are.
+func (p *historyBuilder) addPositions(b *batch, block uint32) {
 	const perEntry, perRun = 12, 100 // bytes
 	for i := range b.items {
 		switch it := &b.items[i]; {
 		case it.op == opClean:
-			p.end(it.group, true)
+			p.closeRun(it.group, true)
 		case it.op == opEntries && len(it.spans) > 0:
 			if g := p.open[it.group]; g != nil && it.index > g.last()+1 {
-				p.end(it.group, false)
+				p.closeRun(it.group, false)
 			}
 			p.room -= int64(perEntry * len(it.spans))
 			if p.open[it.group] == nil {
@@ -172,20 +182,20 @@ func (p *pastRuns) place(b *batch, block uint32) {
 	}
 }
 
-// end closes the open run of a region.
-func (p *pastRuns) end(id uint64, cleaned bool) {
+// closeRun closes the open run of a region.
+func (p *historyBuilder) closeRun(id uint64, cleaned bool) {
 	if g := p.open[id]; g != nil {
 		delete(p.open, id)
 		p.closed[id] = append(p.closed[id], closedRun{g, cleaned})
 	}
 }
 
-func (p *pastRuns) result() *Past {
-	out := &Past{Runs: map[uint64][]Run{}, Parents: p.steps.Parents, Targets: p.steps.Targets}
+func (p *historyBuilder) result() *Past {
+	out := &Past{Runs: map[uint64][]Run{}, Parents: p.lineage.Parents, Targets: p.lineage.Targets}
 	add := func(id uint64, g *group, cleaned bool) {
 		out.Runs[id] = append(out.Runs[id], Run{First: g.first, Last: g.last(), Ended: cleaned,
 			Entries: func(from, to uint64, fn func(raftstate.Entry) error) error {
-				return p.files.entriesOf(g, id, from, to, fn)
+				return p.engine.entriesOf(g, id, from, to, fn)
 			}})
 	}
 	for id, runs := range p.closed {
@@ -206,7 +216,7 @@ func (s *dbStore) history() (*Past, error) {
 	start, end := raftstate.RaftRange()
 	err := s.eachWritten(start, end, func(region, index uint64, raw []byte) error {
 		if a := adminOf(raw); a != nil {
-			past.note(region, a)
+			past.addAdmin(region, a)
 		}
 		runs := out[region]
 		if n := len(runs); n > 0 && runs[n-1].Last+1 == index {
@@ -215,7 +225,7 @@ func (s *dbStore) history() (*Past, error) {
 		}
 		out[region] = append(runs, Run{First: index, Last: index,
 			Entries: func(from, to uint64, fn func(raftstate.Entry) error) error {
-				return s.written(region, from, to, fn)
+				return s.entriesWithDeleted(region, from, to, fn)
 			}})
 		return nil
 	})
@@ -229,8 +239,9 @@ func (s *dbStore) history() (*Past, error) {
 	return past, nil
 }
 
-// written is Entries with the deleted entries.
-func (s *dbStore) written(region, from, to uint64, fn func(raftstate.Entry) error) error {
+// entriesWithDeleted is Entries with the deleted entries.
+func (s *dbStore) entriesWithDeleted(region, from, to uint64,
+	fn func(raftstate.Entry) error) error {
 	if from >= to {
 		return nil
 	}

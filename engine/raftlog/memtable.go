@@ -6,6 +6,11 @@ import (
 	"slices"
 )
 
+// This file is the in-memory index that a replay of raft-engine's files builds: for each raft group
+// (a region), the positions of its entries and its key-value pairs. raft-engine has two queues of
+// files. New writes go to the append queue; a purge moves old live data to the rewrite queue. Each
+// queue is replayed into its own memtables, which are joined at the end.
+
 // block is where the entries block of one batch is, checksum included.
 type block struct {
 	off, len    int64
@@ -29,8 +34,8 @@ type group struct {
 	kv      pairs
 }
 
-// pairs are the key-value pairs of a group: TiKV has one in each region's, which a map of its own
-// would make ten times as large.
+// pairs are the key-value pairs of a group. A region of TiKV has only one, its raft state, and a
+// map would take ten times the memory.
 type pairs []pair
 
 type pair struct {
@@ -65,11 +70,11 @@ func (p *pairs) drop(key string) {
 
 func (g *group) last() uint64 { return g.first + uint64(len(g.entries)) - 1 }
 
-// table is the result of replaying one queue; the rules are those of tikv/raft-engine 0.4.2
+// memtables is the result of replaying one queue; the rules are those of tikv/raft-engine 0.4.2
 // src/memtable.rs.
-type table map[uint64]*group
+type memtables map[uint64]*group
 
-func (t table) at(id uint64) *group {
+func (t memtables) getOrCreate(id uint64) *group {
 	g := t[id]
 	if g == nil {
 		g = &group{}
@@ -102,7 +107,7 @@ func (g *group) prepareAppend(i uint64, allowHole bool) error {
 // append adds entries that the caller has made room for.
 func (g *group) append(block uint32, spans []span) {
 	if len(g.entries) == 0 {
-		// what a purge has written together stays as it is
+		// Allocate once: a group that a purge has rewritten often gets no more entries.
 		g.entries = slices.Grow(g.entries, len(spans))
 	}
 	for _, s := range spans {
@@ -123,10 +128,10 @@ func (g *group) compact(i uint64) {
 }
 
 // apply replays one item. block is the index of the batch's entries block.
-func (t table) apply(it *item, block uint32, allowHole bool) error {
+func (t memtables) apply(it *item, block uint32, allowHole bool) error {
 	switch it.op {
 	case opEntries:
-		g := t.at(it.group)
+		g := t.getOrCreate(it.group)
 		if len(it.spans) == 0 {
 			return nil
 		}
@@ -138,25 +143,25 @@ func (t table) apply(it *item, block uint32, allowHole bool) error {
 		if bytes.Equal(it.key, atomicKey) {
 			return nil // the engine's own marker
 		}
-		t.at(it.group).kv.put(string(it.key), bytes.Clone(it.value))
+		t.getOrCreate(it.group).kv.put(string(it.key), bytes.Clone(it.value))
 	default:
-		t.bury(it)
+		t.applyDeletion(it)
 	}
 	return nil
 }
 
-// bury applies the operations that delete: clean, compact and delete. Those of the append queue
-// also apply to the table of the rewrite queue, because a purge may have moved the records there.
-// As in the engine, compact and delete create an empty group if there is none.
-func (t table) bury(it *item) {
+// applyDeletion applies the operations that delete: clean, compact and delete. Those of the append
+// queue also apply to the memtables of the rewrite queue, because a purge may have moved the
+// records there. As in the engine, compact and delete create an empty group if there is none.
+func (t memtables) applyDeletion(it *item) {
 	switch it.op {
 	case opClean:
 		delete(t, it.group)
 	case opCompact:
-		t.at(it.group).compact(it.index)
+		t.getOrCreate(it.group).compact(it.index)
 	case opDelete:
 		if !bytes.Equal(it.key, atomicKey) {
-			t.at(it.group).kv.drop(string(it.key))
+			t.getOrCreate(it.group).kv.drop(string(it.key))
 		}
 	}
 }
@@ -165,11 +170,11 @@ func (g *group) clone() *group {
 	return &group{first: g.first, entries: slices.Clone(g.entries), kv: slices.Clone(g.kv)}
 }
 
-// queued is what each of the two queues holds of one group. appended may be nil.
-type queued struct{ rewritten, appended *group }
+// groupByQueue is what each of the two queues holds of one group. appended may be nil.
+type groupByQueue struct{ rewritten, appended *group }
 
-// joined returns the append queue's part on top of the other one. It changes neither.
-func (q queued) joined() *group {
+// join returns the append queue's part on top of the other one. It changes neither.
+func (q groupByQueue) join() *group {
 	n := q.appended
 	if n == nil {
 		return q.rewritten

@@ -17,7 +17,7 @@ import (
 //	file that others follow, batch           refuses    refuses                cut: its later batches are lost, newer files count
 //
 // The entries block of a file's final batch counts as part of it. "Bytes that do not decode" takes
-// in the preallocated or recycled space behind the last batch, so that absolute-consistency refuses
+// in the preallocated or recycled space after the last batch, so that absolute-consistency refuses
 // nearly every TiKV that did not close its engine.
 type Mode string
 
@@ -27,7 +27,7 @@ const (
 	Absolute     Mode = "absolute-consistency"
 	TolerateAny  Mode = "tolerate-any-corruption"
 	// Salvage is no mode of TiKV. It reads what TolerateAny reads. A log with a hole, where TiKV
-	// panics, then begins behind the hole. A directory without files is an empty store.
+	// panics, then begins after the hole. A directory without files is an empty store.
 	Salvage Mode = "salvage"
 )
 
@@ -46,10 +46,10 @@ func ParseMode(s string) (Mode, error) {
 	return "", fmt.Errorf("%q is not a recovery mode of raft-engine", s)
 }
 
-// judge decides whether the engine accepts the file lf, whose bytes at off do not decode. It
-// returns nil to continue without these bytes, or the error with which the engine refuses to open.
-// last is true if no newer file of the queue follows.
-func (m Mode) judge(lf *logFile, last bool, off int64, cause error) error {
+// checkTolerated decides whether the engine accepts the file lf, whose bytes at off do not decode.
+// It returns nil to continue without these bytes, or the error with which the engine refuses to
+// open. last is true if no newer file of the queue follows.
+func (m Mode) checkTolerated(lf *logFile, last bool, off int64, cause error) error {
 	if m == TolerateAny || m == Salvage || m == TolerateTail && last {
 		return nil
 	}

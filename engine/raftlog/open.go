@@ -43,9 +43,10 @@ func OpenEngineMode(fs base.FS, dir, spillDir string, mode Mode) (*Engine, *Repo
 // encrypted, ErrNotStore when there is no log file, ErrIO.
 func Open(fs base.FS, dir string, o Options) (*Engine, *Report, error) {
 	mode := cmp.Or(o.Mode, TolerateTail)
-	r := &recovery{salvage: o.Salvage, threads: o.Threads, rewritten: table{}, appended: table{},
-		Engine: &Engine{fs: fs, dir: dir, spill: o.SpillDir, mode: mode, asked: mode}}
-	l, err := r.list()
+	r := &recovery{salvage: o.Salvage, threads: o.Threads, rewritten: memtables{},
+		appended: memtables{},
+		Engine:   &Engine{fs: fs, dir: dir, spill: o.SpillDir, mode: mode, requestedMode: mode}}
+	l, err := r.listFiles()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -55,15 +56,15 @@ func Open(fs base.FS, dir string, o Options) (*Engine, *Report, error) {
 	if resumed, err := r.resume(o.Before, files); err != nil {
 		return nil, nil, err
 	} else if !resumed && o.History > 0 {
-		r.past = newPastRuns(r.Engine, o.History)
+		r.past = newHistoryBuilder(r.Engine, o.History)
 	}
 	if err := r.replay(files[len(r.files):]); err != nil {
 		return nil, nil, err
 	}
-	r.join()
-	if r.kept == nil && o.Keep > 0 {
-		r.kept = &keptBlocks{stored: make([]atomic.Pointer[[]byte], len(r.blocks))}
-		r.kept.room.Store(o.Keep)
+	r.joinQueues()
+	if r.cache == nil && o.Keep > 0 {
+		r.cache = &blockCache{stored: make([]atomic.Pointer[[]byte], len(r.blocks))}
+		r.cache.room.Store(o.Keep)
 	}
 	return r.Engine, r.report, nil
 }
@@ -71,32 +72,36 @@ func Open(fs base.FS, dir string, o Options) (*Engine, *Report, error) {
 // recovery is an Engine whose files are being read.
 type recovery struct {
 	*Engine
-	salvage             bool // see Options
-	threads             int  // likewise
-	rewritten, appended table
+	// salvage and threads are copied from Options.
+	salvage bool
+	threads int
+	// rewritten and appended are the results of replaying each queue so far. joinQueues combines
+	// them into Engine.groups.
+	rewritten, appended memtables
 }
 
-// tolerates tells whether the recovery goes on although TiKV would refuse to open.
-func (r *recovery) tolerates() bool {
+// trySalvage is called where TiKV would refuse to open. It switches to the mode Salvage if the
+// options allow that, and tells whether the recovery may go on.
+func (r *recovery) trySalvage() bool {
 	if r.salvage {
 		r.mode = Salvage
 	}
 	return r.mode == Salvage
 }
 
-// list lists the files, and refuses directories that are not those of a readable raft-engine.
-func (r *recovery) list() (listing, error) {
+// listFiles lists the files, and refuses directories that are not those of a readable raft-engine.
+func (r *recovery) listFiles() (listing, error) {
 	dirs := []string{r.dir}
 	if r.spill != "" {
 		dirs = append(dirs, r.spill)
 	}
 	l, err := scanDirs(r.fs, dirs...)
 	switch {
-	case errors.Is(err, os.ErrNotExist) && r.tolerates():
+	case errors.Is(err, os.ErrNotExist) && r.trySalvage():
 		return l, nil
 	case err != nil || r.mode == Salvage:
 		return l, err
-	case len(l.queues[Append])+len(l.queues[Rewrite]) == 0 && !r.tolerates():
+	case len(l.queues[Append])+len(l.queues[Rewrite]) == 0 && !r.trySalvage():
 		return l, &base.Error{Class: base.ErrNotStore, Op: "open raft-engine", Path: r.dir,
 			Reason: "it holds no .raftlog and no .rewrite file"}
 	}
@@ -170,7 +175,7 @@ func (r *recovery) replayFile(lf logFile, last bool, pending atomicGroups) error
 			err = r.applyAppend(b, block)
 		}
 		if err != nil {
-			return replayFailed(lf.path, b.off, err)
+			return replayError(lf.path, b.off, err)
 		}
 		return nil
 	}
@@ -179,44 +184,45 @@ func (r *recovery) replayFile(lf logFile, last bool, pending atomicGroups) error
 	if err = cmp.Or(work.finish(), err); err != nil {
 		return err
 	}
-	if r.past.full() {
+	if r.past.isFull() {
 		r.past = nil
 	}
 	fr := FileReport{Path: lf.path, Queue: lf.queue, Seq: lf.seq, Version: s.header.Version,
 		Size: lf.size, Valid: s.valid, Batches: s.batches, Torn: s.torn, Tail: TailNone}
-	lf.version, lf.final = s.header.Version, s.final
+	lf.version, lf.lastBatch = s.header.Version, s.lastBatch
 	r.files[len(r.files)-1] = lf
 	if s.badHead != nil {
 		fr.BadHeader, s.bad = s.badHead.Error(), s.badHead
 	}
 	if s.bad != nil {
-		if err := r.mode.judge(&lf, last, s.valid, s.bad); err != nil && !r.tolerates() {
+		if err := r.mode.checkTolerated(&lf, last, s.valid, s.bad); err != nil && !r.trySalvage() {
 			return err
 		}
 		fr.Stop, fr.Skipped = s.bad.Error(), !last
 		if last && s.badHead == nil {
-			if fr.Behind, err = soundBatch(r.fs, &lf, s.header.Version, s.valid); err != nil {
+			if fr.Behind, err = findIntactBatchAfter(r.fs, &lf, s.header.Version,
+				s.valid); err != nil {
 				return err
 			}
 		}
 	}
-	if fr.Tail, err = r.tailOf(&lf, s.valid); err != nil {
+	if fr.Tail, err = r.classifyTail(&lf, s.valid); err != nil {
 		return err
 	}
 	r.report.Files = append(r.report.Files, fr)
 	return nil
 }
 
-// replayFailed is the error of a batch that does not fit what was read before it. An engine that
+// replayError is the error of a batch that does not fit what was read before it. An engine that
 // reads with several threads replays parts of the queue on their own, and a Clean or Compact of a
 // later part may hide from it what it would panic on otherwise.
-func replayFailed(path string, off int64, cause error) error {
+func replayError(path string, off int64, cause error) error {
 	return base.Corruptf(path, off, "%v: batches before it are lost; TiKV panics here too, or, with "+
 		"several raft-engine.recovery-threads, may start without noticing", cause)
 }
 
-// tailOf looks at the first 64 KiB after off.
-func (e *Engine) tailOf(lf *logFile, off int64) (Tail, error) {
+// classifyTail tells from the first 64 KiB after off whether the rest of a file is zeros.
+func (e *Engine) classifyTail(lf *logFile, off int64) (Tail, error) {
 	if off >= lf.size {
 		return TailNone, nil
 	}
@@ -240,7 +246,8 @@ func (e *Engine) tailOf(lf *logFile, off int64) (Tail, error) {
 	return TailOther, nil
 }
 
-// addBlock registers the entries block of b if an item refers to it.
+// addBlock registers the entries block of b, and returns its index in e.blocks. If no item of b has
+// entries, it registers nothing, and the result has no meaning.
 func (e *Engine) addBlock(b *batch) uint32 {
 	for i := range b.items {
 		if len(b.items[i].spans) > 0 {
@@ -251,6 +258,8 @@ func (e *Engine) addBlock(b *batch) uint32 {
 	return uint32(len(e.blocks) - 1)
 }
 
+// applyRewrite replays a batch of the rewrite queue. The batches of an atomic group wait in pending
+// until the group's last batch arrives.
 func (r *recovery) applyRewrite(b *batch, blk uint32, pending atomicGroups) error {
 	id, m, ok := marker(b.items)
 	if !ok {
@@ -270,7 +279,8 @@ func (r *recovery) applyRewrite(b *batch, blk uint32, pending atomicGroups) erro
 		}
 		for i := range items {
 			if !bytes.Equal(items[i].key, atomicKey) {
-				r.rewritten.at(items[i].group) // as in the engine: there, though it may be empty
+				// As in the engine: there, though it may be empty.
+				r.rewritten.getOrCreate(items[i].group)
 			}
 		}
 	}
@@ -292,20 +302,20 @@ func (r *recovery) applyAppend(b *batch, blk uint32) error {
 	for i := range b.items {
 		it := &b.items[i]
 		err := r.appended.apply(it, blk, false)
-		if err != nil && r.tolerates() {
+		if err != nil && r.trySalvage() {
 			err = r.appended.apply(it, blk, true)
 		}
 		if err != nil {
 			return err
 		}
-		r.rewritten.bury(it)
+		r.rewritten.applyDeletion(it)
 	}
 	return nil
 }
 
-// join ends the recovery: it puts the groups of the append queue on top of the others.
-func (r *recovery) join() {
-	r.groups, r.apart, r.appendFirst = r.appended, map[uint64]queued{}, map[uint64]uint64{}
+// joinQueues ends the recovery: it puts the groups of the append queue on top of the others.
+func (r *recovery) joinQueues() {
+	r.groups, r.byQueue, r.appendFirst = r.appended, map[uint64]groupByQueue{}, map[uint64]uint64{}
 	for id, g := range r.appended {
 		if len(g.entries) > 0 {
 			r.appendFirst[id] = g.first
@@ -313,11 +323,11 @@ func (r *recovery) join() {
 	}
 	for id, old := range r.rewritten {
 		if len(old.entries)+len(old.kv) == 0 {
-			r.groups.at(id)
+			r.groups.getOrCreate(id)
 			continue
 		}
-		q := queued{old, r.appended[id]}
-		r.apart[id], r.groups[id] = q, q.joined()
+		q := groupByQueue{old, r.appended[id]}
+		r.byQueue[id], r.groups[id] = q, q.join()
 	}
 	r.report.Mode, r.report.Groups = r.mode, len(r.groups)
 	for _, g := range r.groups {

@@ -8,7 +8,7 @@ import (
 
 // Outline describes one file of raft-engine, so that its place among the others can be found.
 type Outline struct {
-	// Whole: only zeros follow the last batch.
+	// Whole: the file decodes to its end. Preallocated zeros after the last batch make it false.
 	Whole bool
 	// first and next are, by region, the first entry of the file, and the one after its last.
 	first, next map[uint64]uint64
@@ -41,9 +41,10 @@ func ReadOutline(fs base.FS, path string, seq uint64) (*Outline, error) {
 	return o, nil
 }
 
-// Continues tells whether the file was written directly after another one: the logs of its regions
-// go on where they end there. Elections and snapshots are the exceptions. In the file of another
-// replica they go on elsewhere.
+// Continues tells whether this file was written directly after the file before: the log of each
+// shared region must go on at the next index. Elections and snapshots break that rule, so one
+// mismatch for every eight matches is allowed. In the file of another replica, the indexes do not
+// match.
 func (o *Outline) Continues(before *Outline) bool {
 	exact, odd := 0, 0
 	for region, first := range o.first {

@@ -10,7 +10,8 @@ import (
 )
 
 // Renewal writes a raft store anew: one raft-engine file with everything that can be read, and then
-// a batch. It is for a store on which TiKV does not start, whatever a new file says.
+// a batch. It is for a store whose damaged files keep TiKV from starting, so that adding a file is
+// not enough. PlanRenewal sets all fields.
 //
 //	… N-1 | N                    before
 //	… N-1 | N | N+1 [ours]       after the rename: TiKV still does not start
@@ -19,21 +20,27 @@ type Renewal struct {
 	fs  base.FS
 	old Store
 	b   *Batch
-	out []*outcome
+	// outcomes are the expected states of the regions that b changes.
+	outcomes []*outcome
 
+	// final is the path of the new file in dir.
 	dir, final string
 	next       string // the file that an engine would begin after final
-	version    uint64
-	seq        uint64
-	replaced   []string
-	needed     func(region uint64) uint64
-	bytes      int64
+	// version and seq are the format version and the number of the new file.
+	version uint64
+	seq     uint64
+	// replaced are the old files, which the caller removes after publishing.
+	replaced []string
+	// firstNeeded returns the first entry of a region that is copied.
+	firstNeeded func(region uint64) uint64
+	// bytes is the estimated size of the new file.
+	bytes int64
 }
 
 // PlanRenewal prepares the new store in dir and writes nothing. old is what can be read of the old
 // store, and replaced are its files. The caller removes them after it has published the edit.
 // needed returns the first log entry of a region that is still in use. The batch must clean every
-// region whose later entries cannot be read. A raft RocksDB stays one: it gets one new table.
+// region whose later entries cannot be read. A raft RocksDB stays one: it gets one new SST.
 func PlanRenewal(fs base.FS, old Store, dir string, replaced []string,
 	needed func(region uint64) uint64, b *Batch, now time.Time) (Edit, error) {
 	out, err := b.outcomes(old)
@@ -43,8 +50,9 @@ func PlanRenewal(fs base.FS, old Store, dir string, replaced []string,
 	if s, ok := old.(*dbStore); ok {
 		return planRocks(s, b, out, now, true)
 	}
-	r := &Renewal{fs: fs, old: old, b: b, out: out, dir: dir, version: 1, seq: 1, bytes: b.Size(),
-		replaced: replaced, needed: needed}
+	r := &Renewal{fs: fs, old: old, b: b, outcomes: out, dir: dir, version: 1, seq: 1,
+		bytes:    b.Size(),
+		replaced: replaced, firstNeeded: needed}
 	if e, ok := old.(*Engine); ok {
 		for _, f := range e.report.Files {
 			r.version, r.seq, r.bytes = max(r.version, f.Version), max(r.seq, f.Seq+1),
@@ -64,7 +72,7 @@ func (r *Renewal) Dirs() []string { return []string{r.dir} }
 func (r *Renewal) Bytes() int64 { return r.bytes }
 
 func (r *Renewal) Summary() Summary {
-	return Summary{File: r.final, Regions: len(r.out), Replaced: true}
+	return Summary{File: r.final, Regions: len(r.outcomes), Replaced: true}
 }
 
 func (r *Renewal) Stage(sink Sink) error {
@@ -97,10 +105,10 @@ func (r *Renewal) write(w io.Writer) error {
 	}
 	for _, id := range ids {
 		cleaned := func(o *outcome) bool { return o.region == id && o.cleaned }
-		if slices.ContainsFunc(r.out, cleaned) {
+		if slices.ContainsFunc(r.outcomes, cleaned) {
 			continue
 		}
-		b, err := contentOf(r.old, id, r.needed(id))
+		b, err := contentOf(r.old, id, r.firstNeeded(id))
 		if err == nil {
 			err = l.add(b)
 		}
@@ -110,12 +118,13 @@ func (r *Renewal) write(w io.Writer) error {
 	}
 	err = l.add(r.b)
 	if err == nil {
-		err = l.end()
+		err = l.endBatch()
 	}
 	return err
 }
 
-// contentOf returns the operations that make what a store has of one region, from an entry on.
+// contentOf returns a batch that recreates a region of s: its keys, and its entries from the index
+// from on.
 func contentOf(s Store, id, from uint64) (*Batch, error) {
 	b := &Batch{}
 	if e, ok := s.(*Engine); ok {
@@ -147,28 +156,28 @@ func (r *Renewal) Staged(suffix string) (Store, error) {
 	for _, f := range r.replaced {
 		gone[f] = true
 	}
-	return r.open(overlay{FS: r.fs, staged: map[string]string{r.final: r.final + suffix},
+	return r.openAndVerify(overlay{FS: r.fs, staged: map[string]string{r.final: r.final + suffix},
 		gone: gone})
 }
 
-func (r *Renewal) Published() (Store, error) { return r.open(r.fs) }
+func (r *Renewal) Published() (Store, error) { return r.openAndVerify(r.fs) }
 
-// open reads the new store, and compares its regions with the old ones and the batch.
-func (r *Renewal) open(fs base.FS) (Store, error) {
+// openAndVerify reads the new store, and compares its regions with the old ones and the batch.
+func (r *Renewal) openAndVerify(fs base.FS) (Store, error) {
 	after, _, err := OpenEngineMode(fs, r.dir, "", Absolute)
 	if err != nil {
 		return nil, err
 	}
-	return after, verify(inUse{r.old, r.needed}, after, r.out)
+	return after, verify(trimmedStore{r.old, r.firstNeeded}, after, r.outcomes)
 }
 
-// inUse is a store without the log entries that are not in use any more.
-type inUse struct {
+// trimmedStore is a store without the log entries that are not in use any more.
+type trimmedStore struct {
 	Store
 	needed func(region uint64) uint64
 }
 
-func (u inUse) Bounds(region uint64) (first, last uint64, ok bool, err error) {
+func (u trimmedStore) Bounds(region uint64) (first, last uint64, ok bool, err error) {
 	first, last, ok, err = u.Store.Bounds(region)
 	if first = max(first, u.needed(region)); first > last || !ok {
 		return 0, 0, false, err

@@ -7,11 +7,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// resume takes the result of an earlier view, so that only newer files are left to read. It does
-// nothing unless a recovery of all files would have the same result.
+// resume copies the state of before, an Engine that has read the same directory earlier, so that
+// Open only replays the newer files. That makes it cheap to verify an edit. files is the present
+// listing.
+//
+// It returns false and changes nothing unless a full replay would have the same result. The old
+// files must be unchanged, except that the last one may have lost its unreadable tail.
 func (r *recovery) resume(before *Engine, files []logFile) (resumed bool, err error) {
 	if before == nil || len(before.files) == 0 || len(files) < len(before.files) ||
-		before.asked != r.asked || before.mode != before.asked && !r.salvage {
+		before.requestedMode != r.requestedMode || before.mode != before.requestedMode &&
+		!r.salvage {
 		return false, nil
 	}
 	known, reports := slices.Clone(before.files), slices.Clone(before.report.Files)
@@ -27,16 +32,17 @@ func (r *recovery) resume(before *Engine, files []logFile) (resumed bool, err er
 			if cut, err := endsAtValid(r.fs, now, *was, *rep); !cut {
 				return false, err
 			}
-			was.size, was.changed = now.size, now.changed
+			was.size, was.modTime = now.size, now.modTime
 			rep.Size, rep.Stop, rep.Tail, rep.Behind = now.size, "", TailNone, 0
-		case now.size != was.size || !now.changed.Equal(was.changed):
+		case now.size != was.size || !now.modTime.Equal(was.modTime):
 			return false, nil
 		}
 	}
-	r.mode, r.files, r.blocks, r.kept = before.mode, known, slices.Clip(before.blocks), before.kept
+	r.mode, r.files, r.blocks, r.cache = before.mode, known, slices.Clip(before.blocks),
+		before.cache
 	r.report.Files, r.report.DroppedAtomic = reports, before.report.DroppedAtomic
 	for id, g := range before.groups {
-		if q, ok := before.apart[id]; ok {
+		if q, ok := before.byQueue[id]; ok {
 			r.rewritten[id], g = q.rewritten.clone(), q.appended
 		}
 		if g != nil {
@@ -44,7 +50,7 @@ func (r *recovery) resume(before *Engine, files []logFile) (resumed bool, err er
 		}
 	}
 	if len(added) == 0 {
-		r.past = before.past.in(r.Engine)
+		r.past = before.past.withEngine(r.Engine)
 	}
 	return true, nil
 }
@@ -62,7 +68,8 @@ func endsAtValid(fs base.FS, now, was logFile, rep FileReport) (bool, error) {
 	}
 	defer f.Close()
 	b := new(batch)
-	err = readBatch(newWindow(f, now.path, now.size), was.final, signature(was.version, was.seq), b)
+	err = readBatch(newWindow(f, now.path, now.size), was.lastBatch,
+		signature(was.version, was.seq), b)
 	if errors.As(err, new(*badBatch)) || errors.As(err, new(*badHeader)) {
 		return false, nil
 	}

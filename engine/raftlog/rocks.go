@@ -110,7 +110,7 @@ func rocksEntry(region, index uint64, raw []byte) (raftstate.Entry, error) {
 }
 
 // Bounds finds the last entry by a scan that begins at last_index: a RocksDB of TiKV normally has
-// nothing above it, and the interface has no step backwards. Without a usable state the whole
+// nothing above it, and the interface has no step backwards. Without a usable state the entire
 // region is scanned.
 func (r rocksStore) Bounds(region uint64) (first, last uint64, ok bool, err error) {
 	logStart, logEnd := raftstate.RaftLogKey(region, 0), raftstate.RaftStateKey(region)

@@ -17,29 +17,34 @@ type heldBatch struct {
 	block uint32
 }
 
-// rounds gathers the batches of a file. While one round is read, the round before it is replayed,
-// and joins the history. With one thread, a round is one batch, and nothing overlaps.
+// rounds lets the reading of a raft-engine file overlap with its replay. It gathers log batches
+// into rounds of roundSize bytes. While the caller reads the next round, goroutines replay the
+// previous one and add it to the history. With one thread, each batch is handled at once.
 type rounds struct {
 	threads int
-	replay  func(b *batch, block uint32) error
-	past    *pastRuns // may be nil
+	// replay applies one batch to the memtables. It is called in the order of the file.
+	replay func(b *batch, block uint32) error
+	// past collects the compacted entries for History; nil if they are not wanted.
+	past *historyBuilder
 
-	next, last []heldBatch
-	size       int         // of next
-	busy       *base.Group // works on last; nil: nobody
+	// filling is the round that add appends to. replaying is the round before it. start swaps them.
+	filling, replaying []heldBatch
+	size               int         // bytes of filling
+	busy               *base.Group // the goroutines that work on replaying; nil if there are none
 }
 
-// add takes the buffers of b, and gives it those of a batch that is done.
+// add queues b, and starts the round if it is full. To avoid a copy, it takes the buffers of b, and
+// gives b those of a batch that is already replayed.
 func (r *rounds) add(b *batch, block uint32) error {
 	if r.threads <= 1 {
 		r.past.add(b, block)
 		return r.replay(b, block)
 	}
 	var spare batch
-	if n := len(r.next); n < cap(r.next) {
-		spare = r.next[:n+1][n].batch
+	if n := len(r.filling); n < cap(r.filling) {
+		spare = r.filling[:n+1][n].batch
 	}
-	r.next = append(r.next, heldBatch{*b, block})
+	r.filling = append(r.filling, heldBatch{*b, block})
 	r.size += int(unsafe.Sizeof(*b)) + cap(b.stored) + cap(b.section) +
 		cap(b.items)*int(unsafe.Sizeof(item{}))
 	b.stored, b.section, b.items = spare.stored, spare.section, spare.items
@@ -49,15 +54,15 @@ func (r *rounds) add(b *batch, block uint32) error {
 	return r.start()
 }
 
-// start begins the work on the batches that add has gathered.
+// start waits for the previous round, and then starts the goroutines for the gathered batches.
 func (r *rounds) start() error {
 	if err := r.wait(); err != nil {
-		r.next = nil
+		r.filling = nil
 		return err
 	}
-	round := r.next
+	round := r.filling
 	clear(round[len(round):cap(round)]) // size has not counted these buffers
-	r.next, r.last, r.size = r.last[:0], round, 0
+	r.filling, r.replaying, r.size = r.replaying[:0], round, 0
 	r.busy, _ = base.NewGroup(context.Background())
 	r.busy.Go(func() error {
 		for i := range round {
@@ -82,7 +87,7 @@ func (r *rounds) wait() error {
 
 // finish returns when all batches are replayed.
 func (r *rounds) finish() error {
-	if len(r.next) > 0 {
+	if len(r.filling) > 0 {
 		if err := r.start(); err != nil {
 			return err
 		}
@@ -91,8 +96,8 @@ func (r *rounds) finish() error {
 }
 
 // addRound is add for many batches. It decodes their entries side by side.
-func (p *pastRuns) addRound(round []heldBatch, threads int) error {
-	if p.full() {
+func (p *historyBuilder) addRound(round []heldBatch, threads int) error {
+	if p.isFull() {
 		return nil
 	}
 	parts := min(threads, len(round))
@@ -101,12 +106,12 @@ func (p *pastRuns) addRound(round []heldBatch, threads int) error {
 		var plain []byte
 		for k := range part {
 			eachAdmin(&part[k].batch, &plain, func(region uint64, a *raftstate.Admin) {
-				then.Do(func() { p.steps.note(region, a) })
+				then.Do(func() { p.lineage.addAdmin(region, a) })
 			})
 		}
 		then.Do(func() {
 			for k := range part {
-				p.place(&part[k].batch, part[k].block)
+				p.addPositions(&part[k].batch, part[k].block)
 			}
 		})
 		return nil

@@ -32,7 +32,7 @@ func TestOpenWithThreads(t *testing.T) {
 		if e.past == nil {
 			return []any{dump(t, e), rep}
 		}
-		return []any{dump(t, e), rep, e.past.open, e.past.closed, e.past.steps}
+		return []any{dump(t, e), rep, e.past.open, e.past.closed, e.past.lineage}
 	}
 	same := func(what string, o Options, parts int) {
 		want := open(o)

@@ -162,12 +162,12 @@ type badHeader struct{ badBatch }
 
 // fileScan is the outcome of reading one file.
 type fileScan struct {
-	header  Header
-	badHead error // the file header does not decode
-	valid   int64 // offset after the last good batch; 0 with a bad header
-	final   int64 // offset of that batch
-	batches int
-	bad     error // what stands at valid, nil at a clean end of the file
+	header    Header
+	badHead   error // the file header does not decode
+	valid     int64 // offset after the last good batch; 0 with a bad header
+	lastBatch int64 // offset of that batch
+	batches   int   // number of good batches
+	bad       error // why the bytes at valid do not decode; nil at a clean end of the file
 	// torn is set when the final batch was dropped because its entries block is broken.
 	torn bool
 }
@@ -204,7 +204,7 @@ func scanFile(fs base.FS, lf *logFile, entries bool, fn func(b *batch) error) (f
 		found := off >= 0
 		if have {
 			if !found && cur.hasEntries() {
-				ok, err := blockGood(w, cur)
+				ok, err := isBlockIntact(w, cur)
 				if err != nil {
 					return s, err
 				}
@@ -217,7 +217,7 @@ func scanFile(fs base.FS, lf *logFile, entries bool, fn func(b *batch) error) (f
 			if err := fn(cur); err != nil {
 				return s, err
 			}
-			s.batches, s.final = s.batches+1, cur.off
+			s.batches, s.lastBatch = s.batches+1, cur.off
 		}
 		if !found {
 			return s, nil
@@ -227,7 +227,7 @@ func scanFile(fs base.FS, lf *logFile, entries bool, fn func(b *batch) error) (f
 	}
 }
 
-// nextBatch decodes what stands at s.valid and returns its offset, or -1 at the end or at bad
+// nextBatch decodes the batch at s.valid and returns its offset, or -1 at the end or at bad
 // content (then s.bad is set).
 func nextBatch(w *window, s *fileScan, sig uint32, b *batch) (int64, error) {
 	off := s.valid
@@ -279,8 +279,8 @@ func skipPadding(w *window, off int64, alignment uint64) (int64, bool, error) {
 	return next, true, nil
 }
 
-// blockGood tells whether the entries block of b has its checksum and decompresses.
-func blockGood(w *window, b *batch) (bool, error) {
+// isBlockIntact tells whether the entries block of b has its checksum and decompresses.
+func isBlockIntact(w *window, b *batch) (bool, error) {
 	ref := b.blockRef(0)
 	raw, err := readBlock(w, ref, nil)
 	if err != nil {

@@ -29,7 +29,8 @@ type Store interface {
 	Close() error
 }
 
-// After is the exclusive bound behind an index, which may be the largest there is.
+// After returns index+1 as an exclusive bound. For the largest uint64 it returns index, to avoid an
+// overflow.
 func After(index uint64) uint64 {
 	if index == ^uint64(0) {
 		return index
@@ -76,7 +77,7 @@ func Readable(s Store, region, from, to uint64, bad func(error),
 			return err
 		}
 		bad(err)
-		from++ // the entry there, or the next one, is what did not read
+		from++ // skip one index; if a later entry has failed, the next try fails again
 	}
 	return nil
 }
