@@ -45,6 +45,7 @@ func ParseIndex(b []byte) (Index, error) {
 	return x, nil
 }
 
+// clip shortens b for an error message.
 func clip(b []byte) []byte { return b[:min(len(b), 32)] }
 
 // Blob file NNNNNN.blob, little endian (tikv/titan master src/blob_format.h,
@@ -80,9 +81,9 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // header is a blob file's decoded header.
 type header struct {
 	version   uint32
-	flags     uint32
-	blockSize uint64
-	size      int // bytes of the header
+	flags     uint32 // 0 before version 2
+	blockSize uint64 // alignment of the records; 0 if there is none
+	size      int    // bytes of the header
 }
 
 func parseHeader(path string, b []byte) (header, error) {
@@ -117,7 +118,7 @@ func parseHeader(path string, b []byte) (header, error) {
 		return header{}, base.Unsupportedf(path, "blob file is compressed with a dictionary "+
 			"(zstd-dict-size)")
 	case h.blockSize > maxRecord || h.blockSize&(h.blockSize-1) != 0 ||
-		h.blockSize > 0 && h.blockSize < 512: // it is that of a file system
+		h.blockSize > 0 && h.blockSize < 512: // a file system has no smaller blocks
 		return header{}, base.Corruptf(path, 12, "block size %d is not plausible", h.blockSize)
 	}
 	return h, nil
@@ -138,8 +139,8 @@ func parseFooter(path string, off int64, b []byte) (hasMeta bool, err error) {
 	return !allZero(b[:20]), nil
 }
 
-// decodeRecord takes a whole record, header included, and gives its key and value. They may alias
-// b.
+// decodeRecord takes a complete record, header included, and gives its key and value. They may
+// alias b.
 func decodeRecord(b []byte) (key, value []byte, err error) {
 	if len(b) < recordHeader {
 		return nil, nil, errors.New("record is shorter than its header")
@@ -182,15 +183,15 @@ var errCompression = errors.New("compression is not supported")
 // util/compression.h).
 func decompress(typ byte, b []byte) ([]byte, error) {
 	switch typ {
-	case 0:
+	case 0: // none
 		return b, nil
-	case 1:
+	case 1: // snappy
 		n, err := snappy.DecodedLen(b)
 		if err != nil || n > maxRecord || n > 64*len(b)+64 {
 			return nil, fmt.Errorf("snappy stream of %d bytes claims %d (%v)", len(b), n, err)
 		}
 		return snappy.Decode(nil, b)
-	case 4, 5, 7, 0x40:
+	case 4, 5, 7, 0x40: // LZ4, LZ4HC, and the two codes of zstd
 	default:
 		return nil, fmt.Errorf("type %d: %w", typ, errCompression)
 	}

@@ -86,7 +86,7 @@ func LoadManifest(fs base.FS, dir string) (*Manifest, error) {
 	return ParseManifest(path, b)
 }
 
-// ParseManifest decodes a whole MANIFEST of titandb; path is for errors only.
+// ParseManifest decodes an entire MANIFEST of titandb; path is for errors only.
 func ParseManifest(path string, b []byte) (*Manifest, error) {
 	m := &Manifest{Path: path, Files: map[uint64]File{}}
 	torn, err := eachRecord(path, b, func(off int64, record []byte) error {
@@ -150,7 +150,7 @@ const (
 	tagAddedV3        = 14
 )
 
-// apply adds one edit. The column family applies to the whole edit wherever its tag stands.
+// apply adds one edit. The column family applies to the entire edit wherever its tag stands.
 func (m *Manifest) apply(record []byte) error {
 	d := decoder{b: record}
 	var cf uint32

@@ -37,7 +37,8 @@ func Salvage(fs base.FS, dir string) (*Store, error) {
 	return s, nil
 }
 
-// describe reads a blob file that no MANIFEST describes. Of a damaged one, it knows only the size.
+// describe reads a blob file, and returns the description that a MANIFEST would have. For a damaged
+// file it returns only the number and the size, with the error.
 func (s *Store) describe(number uint64) (File, error) {
 	st, err := s.fs.Stat(s.Path(number))
 	if err != nil {
@@ -107,7 +108,7 @@ func (m *Manifest) Records(missing []File, number uint64) [][]byte {
 				continue
 			}
 			tag, fields := byte(tagAddedV2), []uint64{f.Number, f.Size, f.Entries, uint64(f.Level)}
-			if f.BlockSize > 0 { // older lines do not know the other tag
+			if f.BlockSize > 0 { // only if needed: older releases do not know tagAddedV3
 				tag, fields = tagAddedV3, append(fields, f.BlockSize)
 			}
 			b = append(b, tag)

@@ -35,22 +35,23 @@ type Store struct {
 	ReadDamaged bool
 	damage      map[uint64]error // what FindDamage has found
 
-	mu   sync.Mutex
+	mu sync.Mutex
+	// open has the cached handles by file number, at most maxOpen. mu guards it and lru.
 	open map[uint64]*handle
 	lru  list.List // of *handle; least recently used at the back
 }
 
 // handle is an open blob file. It is closed when it left the cache and nobody reads from it.
 type handle struct {
-	number uint64
-	path   string
-	f      vfs.File
-	header header
-	damage error // what is wrong with the header, the footer or the size
-	meta   bool  // has meta blocks before the footer
-	end    int64 // of the records
-	refs   int
-	elem   *list.Element // nil once evicted
+	number  uint64
+	path    string
+	f       vfs.File
+	header  header
+	damage  error         // what is wrong with the header, the footer or the size
+	hasMeta bool          // has meta blocks before the footer
+	end     int64         // of the records
+	refs    int           // calls of acquire without a release
+	elem    *list.Element // nil once evicted
 }
 
 // Open reads the MANIFEST of dir, normally <data-dir>/db/titandb. Where Titan was never on the
@@ -91,8 +92,8 @@ func (s *Store) Gone(number uint64) error {
 		Err:    os.ErrNotExist}
 }
 
-// Damage returns why a file of Missing is there: what FindDamage has found in it, or that it is not
-// on the disk.
+// Damage returns why a file is listed in Missing: the damage that FindDamage has found, or that the
+// file is not on the disk.
 func (s *Store) Damage(number uint64) error {
 	if err := s.damage[number]; err != nil {
 		return err
@@ -273,7 +274,7 @@ func (h *handle) readEnds() error {
 	if err := readAt(h.f, h.path, foot, size-footerSize); err != nil {
 		return err
 	}
-	if h.meta, err = parseFooter(h.path, size-footerSize, foot); err == nil {
+	if h.hasMeta, err = parseFooter(h.path, size-footerSize, foot); err == nil {
 		h.end = size - footerSize
 	}
 	return err
@@ -290,19 +291,19 @@ func (s *Store) Walk(number uint64, fn func(off, size int64, key, value []byte) 
 	if h.damage != nil {
 		return h.damage
 	}
-	if h.meta {
+	if h.hasMeta {
 		return base.Unsupportedf(h.path, "blob file has meta blocks")
 	}
 	in := window{h: h}
 	end, count := h.end, uint64(0)
-	if err := in.padding(int64(h.header.size), min(h.firstRecord(), end)); err != nil {
+	if err := in.checkPadding(int64(h.header.size), min(h.firstRecord(), end)); err != nil {
 		return err
 	}
 	for off := h.firstRecord(); off < end; {
 		if end-off < recordHeader {
 			return base.Corruptf(h.path, off, "%d stray bytes before the footer", end-off)
 		}
-		head, err := in.at(off, recordHeader)
+		head, err := in.read(off, recordHeader)
 		if err != nil {
 			return err
 		}
@@ -316,7 +317,7 @@ func (s *Store) Walk(number uint64, fn func(off, size int64, key, value []byte) 
 		if n > end-off {
 			return base.Corruptf(h.path, off, "record of %d bytes runs into the footer", n)
 		}
-		buf, err := in.at(off, n)
+		buf, err := in.read(off, n)
 		if err != nil {
 			return err
 		}
@@ -327,7 +328,7 @@ func (s *Store) Walk(number uint64, fn func(off, size int64, key, value []byte) 
 		if err := fn(off, n, key, value); err != nil {
 			return err
 		}
-		if err := in.padding(off+n, min(h.align(off+n), end)); err != nil {
+		if err := in.checkPadding(off+n, min(h.align(off+n), end)); err != nil {
 			return err
 		}
 		off = h.align(off + n)
@@ -344,8 +345,8 @@ func (s *Store) Walk(number uint64, fn func(off, size int64, key, value []byte) 
 // with the first record.
 type window struct {
 	h   *handle
-	b   []byte
-	off int64 // of b
+	b   []byte // the bytes that were read last
+	off int64  // file offset of b
 }
 
 const (
@@ -353,8 +354,8 @@ const (
 	largestWindow = 512 << 10
 )
 
-// at gives n bytes in front of the footer, valid until the next call.
-func (w *window) at(off, n int64) ([]byte, error) {
+// read gives n bytes in front of the footer, valid until the next call.
+func (w *window) read(off, n int64) ([]byte, error) {
 	if off < w.off || off+n > w.off+int64(len(w.b)) {
 		size := min(max(n, firstWindow, min(2*int64(len(w.b)), largestWindow)), w.h.end-off)
 		if int64(cap(w.b)) < size {
@@ -369,13 +370,14 @@ func (w *window) at(off, n int64) ([]byte, error) {
 	return w.b[off-w.off:][:n], nil
 }
 
-// padding checks that the bytes up to the next block border are zeros. Otherwise the block size in
-// the header is wrong. Its first bytes are enough, because a record begins with its checksum.
-func (w *window) padding(from, to int64) error {
+// checkPadding checks that the bytes up to the next block border are zeros. Otherwise the block
+// size in the header is wrong. Its first bytes are enough, because a record begins with its
+// checksum.
+func (w *window) checkPadding(from, to int64) error {
 	if from == to {
 		return nil
 	}
-	b, err := w.at(from, min(to-from, recordHeader))
+	b, err := w.read(from, min(to-from, recordHeader))
 	if err == nil && !allZero(b) {
 		err = base.Corruptf(w.h.path, from, "there is data where the block size %d of the header "+
 			"leaves a gap", w.h.header.blockSize)
