@@ -1,6 +1,7 @@
 package rocks
 
-// NoteGap notes a record that has a good checksum, and that its reader cannot use.
+// NoteGap adds one user key to DB.Gaps, the list of unreadable keys. It is for a record that has a
+// good checksum, but that the caller cannot use. err says why.
 func (cf *CF) NoteGap(user []byte, err error) { cf.NoteGaps(user, user, err) }
 
 // NoteGaps is NoteGap for the keys from first to last.

@@ -48,7 +48,7 @@ func (m *arena) grow(n int) {
 	m.chunks = append(m.chunks, c)
 }
 
-// get returns n bytes, from skip bytes behind the place on.
+// get returns n bytes, starting skip bytes after the place.
 func (m *arena) get(at place, skip, n uint64) []byte {
 	off := uint64(at&(1<<32-1)) + skip
 	return m.chunks[at>>32][off : off+n]

@@ -170,8 +170,8 @@ func epochs(m *manifest.CF) (largest uint64, all bool) {
 	return largest, all
 }
 
-// BehindDamage calls fn with the records that LogsWhole would give a column family, from the first
-// damaged write-ahead log on. Their keys and values are valid during the call only.
+// BehindDamage calls fn with every readable record of the column family in the first damaged
+// write-ahead log and in all later logs. Keys and values are valid during the call only.
 func (cf *CF) BehindDamage(fn func(k ikey.Key, value []byte)) error {
 	in, first := cf.db.replayInput(), uint64(math.MaxUint64)
 	for _, p := range cf.db.Log.Problems {
@@ -187,7 +187,8 @@ func (cf *CF) BehindDamage(fn func(k ikey.Key, value []byte)) error {
 	return err
 }
 
-// replayInput returns what the version says about the logs.
+// replayInput returns the arguments of wal.Replay for this database: which logs the MANIFEST needs,
+// and how much may be read ahead within the memory limit.
 func (db *DB) replayInput() wal.ReplayInput {
 	in := db.State.ReplayInput(db.WALDir)
 	in.Witness, in.ReadAhead = db.witness, runtime.GOMAXPROCS(0)-1

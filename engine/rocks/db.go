@@ -45,9 +45,9 @@ type Options struct {
 	Bound     func(values [][]byte) Bound
 	// TablePath gives the path of a staged table. Nil or "" means the usual path.
 	TablePath func(number uint64) string
-	// SkipDamage makes iterators continue behind damaged blocks and tables. DB.Gaps lists them.
+	// SkipDamage makes iterators continue after damaged blocks and tables. DB.Gaps lists them.
 	SkipDamage bool
-	// Logs says what counts of damaged write-ahead logs.
+	// Logs says which records of damaged write-ahead logs the view has.
 	Logs LogUse
 	// Logged: all writes go through the logs, so that a missing log shows even if the MANIFEST does
 	// not track it.
@@ -64,7 +64,8 @@ type Options struct {
 	// since. What that view has read of the ends of tables is not read again.
 	Before *DB
 
-	joined []string // see Join: the paths of the tables 1, 2, ...
+	// joinedPaths is set only by Join. Table number n of its view is the file joinedPaths[n-1].
+	joinedPaths []string
 }
 
 // DB is a read view of a stopped database. Several goroutines may use iterators and methods of
@@ -78,7 +79,7 @@ type DB struct {
 	// Log is the report of the replay of the write-ahead logs.
 	Log *wal.Report
 	// Salvaged: RocksDB refuses to open with these logs. The view has every readable record in
-	// them, also those behind the damage.
+	// them, also those after the damage.
 	Salvaged bool
 	// Mended is the damage in CURRENT or the MANIFEST that Open has passed over. Rebuilt is the
 	// report of a version that was made from the tables; nil if a MANIFEST has it.
@@ -90,29 +91,42 @@ type DB struct {
 	// LastSeq is the largest sequence number in use, logs included.
 	LastSeq uint64
 
-	witness   *wal.Witness
+	// witness lets the replay notice a missing log that the MANIFEST does not track. Open sets it
+	// with Options.Logged, unless the version is rebuilt.
+	witness *wal.Witness
+	// spill, headProps and bound are copied from Options.
 	spill     Spill
 	headProps []string
 	bound     func([][]byte) Bound
 	// staged gives the path of a staged table, "" for others; it may be nil
-	staged     func(number uint64) string
-	written    []string          // see rebuild.Options
-	joined     []string          // see Join
-	legacy     map[uint64]bool   // tables with LevelDB's name
-	before     map[string]*Heads // of Options.Before
-	cfs        map[string]*CF
-	tables     *tableCache
-	overlaid   uint64
-	ingested   []string // paths of the ingested tables, see firstIngested
+	staged func(number uint64) string
+	// walOnlyCFs are the families into which no table is ingested (rebuild.Options.Written).
+	walOnlyCFs []string
+	// joinedPaths has the path of table n at index n-1. It is nil unless Join made the view.
+	joinedPaths []string
+	// legacy has the tables that exist only as .ldb, LevelDB's name. findLost sets it.
+	legacy map[uint64]bool
+	// earlierHeads has the table properties that Options.Before has read, by family.
+	earlierHeads map[string]*Heads
+	cfs          map[string]*CF
+	tables       *tableCache
+	// overlaid counts the records that overlays have added. Overlay.Close raises it.
+	overlaid uint64
+	// ingested has the paths that Overlay.Ingest has added. Index i is table firstIngested+i.
+	ingested []string
+	// external caches the results of External by path. externalMu guards it.
 	external   map[string]*External
 	externalMu sync.Mutex
-	gaps       gaps
+	// gaps grows whenever a reader skips damage.
+	gaps gaps
 }
 
 // CF is one column family of a DB.
 type CF struct {
 	db   *DB
 	Meta *manifest.CF
+	// log has the records that are in no live table: Open adds those of the write-ahead logs, and
+	// overlays add theirs.
 	log  Log
 	lost []LostTable // live tables that were missing when the database was opened
 
@@ -120,7 +134,8 @@ type CF struct {
 	rangeDels sync.Map
 
 	headsMu sync.Mutex
-	heads   atomic.Pointer[Heads]
+	// heads is nil until Heads or FindDamage has read the properties of all live tables.
+	heads atomic.Pointer[Heads]
 }
 
 // Open rebuilds the version from CURRENT and the MANIFEST and replays the logs into memory, as
@@ -132,14 +147,14 @@ type CF struct {
 func Open(fs base.FS, dir string, o Options) (*DB, error) {
 	db := &DB{FS: fs, Dir: dir, WALDir: o.WALDir, State: o.State, spill: o.Spill,
 		headProps: o.HeadProps, bound: o.Bound, staged: o.TablePath,
-		written: o.Rebuild.Written, joined: o.joined,
+		walOnlyCFs: o.Rebuild.Written, joinedPaths: o.joinedPaths,
 		cfs: map[string]*CF{}}
 	if o.Before != nil {
-		db.before = o.Before.heads()
+		db.earlierHeads = o.Before.heads()
 	}
 	if db.State == nil {
 		var err error
-		if db.State, db.Rebuilt, db.Mended, err = version(fs, dir, o); err != nil {
+		if db.State, db.Rebuilt, db.Mended, err = loadVersion(fs, dir, o); err != nil {
 			return nil, err
 		}
 	}
@@ -161,9 +176,9 @@ func Open(fs base.FS, dir string, o Options) (*DB, error) {
 		}
 		return db.TablePath(n)
 	})
-	db.tables.clip = db.joined != nil
+	db.tables.clip = db.joinedPaths != nil
 	if o.SkipDamage {
-		db.tables.skip = db.skipper
+		db.tables.skip = db.gapRecorder
 	}
 	byID := map[uint32]*CF{}
 	for _, m := range st.CFs {
@@ -187,7 +202,7 @@ func Open(fs base.FS, dir string, o Options) (*DB, error) {
 		rep, err = db.replay(byID, o.Stop, true, nil)
 	}
 	if err == nil && !db.Salvaged && o.Logs == LogsCut && rep.Hole() != nil {
-		// RocksDB would go on behind the hole, with apply states that are newer than the rows.
+		// RocksDB would go on after the hole, with apply states that are newer than the rows.
 		found, in := rep.Problems, db.replayInput()
 		db.Salvaged = len(in.Ahead(rep.Hole().Log)) > 0
 		rep, err = db.replay(byID, o.Stop, db.Salvaged, rep.Hole())
@@ -199,15 +214,15 @@ func Open(fs base.FS, dir string, o Options) (*DB, error) {
 		return nil, errors.Join(err, db.Close())
 	}
 	db.Log, db.LastSeq = rep, max(st.LastSeq, rep.LastSequence)
-	db.lostTables()
-	db.tornTables()
+	db.addGapsOfLostTables()
+	db.addGapsOfTornTables()
 	for _, cf := range byID {
-		if err := db.endLog(cf); err != nil {
+		if err := db.finishLog(cf); err != nil {
 			return nil, errors.Join(err, db.Close())
 		}
 	}
 	if o.Manifest == ManifestMended && o.State == nil {
-		if mended, err := db.endLost(); mended != nil || err != nil {
+		if mended, err := db.detectLostManifestEnd(); mended != nil || err != nil {
 			if err = errors.Join(err, db.Close()); err != nil {
 				return nil, err
 			}
@@ -222,7 +237,8 @@ func Open(fs base.FS, dir string, o Options) (*DB, error) {
 }
 
 // replay reads the write-ahead logs into the column families. It first removes the records of an
-// earlier replay.
+// earlier replay. With salvage it reads every readable record. Otherwise it follows RocksDB's
+// rules, and stops at end if that is not nil.
 func (db *DB) replay(cfs map[uint32]*CF, stop func() error, salvage bool, end *wal.Problem) (
 	*wal.Report, error) {
 	if err := db.clearLogs(); err != nil {
@@ -254,8 +270,8 @@ func (db *DB) replay(cfs map[uint32]*CF, stop func() error, salvage bool, end *w
 
 // usualPath is the staged path of a table, or its .sst name. It does not look for the legacy name.
 func (db *DB) usualPath(n uint64) string {
-	if db.joined != nil {
-		return db.joined[n-1]
+	if db.joinedPaths != nil {
+		return db.joinedPaths[n-1]
 	}
 	if db.staged != nil {
 		if p := db.staged(n); p != "" {
@@ -268,8 +284,8 @@ func (db *DB) usualPath(n uint64) string {
 // TablePath is the path where RocksDB looks for SST number n: the .sst name, or the legacy .ldb
 // name if only that file exists.
 func (db *DB) TablePath(n uint64) string {
-	if db.joined != nil {
-		return db.joined[n-1]
+	if db.joinedPaths != nil {
+		return db.joinedPaths[n-1]
 	}
 	if db.legacy[n] {
 		return db.FS.PathJoin(db.Dir, legacyTableName(n))
@@ -444,8 +460,8 @@ func (cf *CF) fileRangeDels(f *manifest.FileMeta) ([]ikey.RangeDel, error) {
 // TableRangeDels returns the range tombstones of a live file, cut to the file's boundaries. The
 // result shares no memory with the table.
 //
-// A compaction writes a tombstone whole into every output file that it touches. Readers apply only
-// the part inside the boundaries that the MANIFEST gives. The rest must not be applied: at the
+// A compaction writes the entire tombstone into every output file that it touches. Readers apply
+// only the part inside the boundaries that the MANIFEST gives. The rest must not be applied: at the
 // bottom level RocksDB sets sequences to zero, so a live record of a neighbour file can look older
 // than the tombstone.
 //

@@ -5,12 +5,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 )
 
-// Follow is called for each table that a Pass opens. The function that it returns, unless nil, gets
-// each batch of the table when the pass has left the last record of the batch. At the end of the
-// table it gets nil. It must not keep the batch.
+// Follow lets a caller see the decoded batches of a Pass, table by table, without reading the
+// tables again.
+//
+// The pass calls Follow for each table that it opens. Follow returns a callback, or nil to ignore
+// the table. The callback gets each batch after the pass has left the batch's last record, and nil
+// at the end of the table. It must not keep the batch.
 type Follow func(f *manifest.FileMeta, r *sst.Reader) func(*sst.Batches)
 
-// nextBatch decodes the next batch of the current table.
+// nextBatch hands the finished batch to the Follow callback, if there is one, and decodes the next
+// batch of the current table.
 func (s *passSource) nextBatch() bool {
 	if s.follow == nil {
 		return s.b.Next()
@@ -26,8 +30,9 @@ func (s *passSource) nextBatch() bool {
 	return ok
 }
 
-// FollowRest gives Follow the rest of the tables that reach beyond the upper bound. The pass must
-// be at its end. If a table cannot be read, it has no end for Follow.
+// FollowRest reads the open tables from the upper bound to their ends, only for the Follow
+// callbacks. The pass must be at its end. If a read fails, that table's callback does not get the
+// final nil.
 func (p *Pass) FollowRest() {
 	for _, s := range p.sources {
 		if s.follow == nil || s.b == nil {

@@ -26,9 +26,11 @@ type Gap struct {
 
 // gaps collects the gaps that iterators have skipped.
 type gaps struct {
-	mu  sync.Mutex
+	mu sync.Mutex
+	// all has the gaps in the order in which add got them. mu guards it.
 	all []Gap
-	n   atomic.Int64 // of all
+	// n is len(all), and can be read without the lock.
+	n atomic.Int64
 }
 
 // add notes a gap once.
@@ -71,12 +73,12 @@ func (db *DB) Gaps() []Gap {
 // Gaps need not list it, because all its records may be readable. RocksDB does not open it.
 func (db *DB) HasSalvaged() bool { return db.tables.salvaged.Load() }
 
-// logged tells whether the write-ahead logs have all records of a lost table. RocksDB deletes a log
-// some time after it has flushed the records.
-func (db *DB) logged(cf string, t *manifest.FileMeta) bool {
+// isCoveredByWALs tells whether the write-ahead logs have all records of a lost table. RocksDB
+// deletes a log some time after it has flushed the records.
+func (db *DB) isCoveredByWALs(cf string, t *manifest.FileMeta) bool {
 	from, to := t.SmallestSeq, t.LargestSeq
 	if from == 0 { // a compaction has cleared the numbers, or the table was ingested
-		if !slices.Contains(db.written, cf) {
+		if !slices.Contains(db.walOnlyCFs, cf) {
 			return false
 		}
 		from = 1
@@ -86,13 +88,13 @@ func (db *DB) logged(cf string, t *manifest.FileMeta) bool {
 			to = max(to, l.LastSeq)
 		}
 	}
-	first, next := uint64(0), uint64(0) // of logs that follow each other without a hole
+	first, next := uint64(0), uint64(0) // sequence range of the current run of intact logs
 	for _, l := range db.Log.Logs {
-		whole := len(l.Damage) == 0 && l.LastSeq-l.FirstSeq+1 == uint64(l.Records)
+		intact := len(l.Damage) == 0 && l.LastSeq-l.FirstSeq+1 == uint64(l.Records)
 		switch {
 		case l.Records == 0 || l.Skipped:
 			continue
-		case !whole:
+		case !intact:
 			first, next = 0, 0
 			continue
 		case next == 0 || l.FirstSeq != next:
@@ -105,9 +107,10 @@ func (db *DB) logged(cf string, t *manifest.FileMeta) bool {
 	return false
 }
 
-// tornTables notes the missing ends of tables in a version made from the tables. A table that was
-// just being flushed is whole in the logs.
-func (db *DB) tornTables() {
+// addGapsOfTornTables adds a gap for the missing end of each truncated table, if the version was
+// rebuilt without a MANIFEST. A table that was just being flushed makes no gap: the logs still have
+// all its records.
+func (db *DB) addGapsOfTornTables() {
 	if db.Rebuilt == nil {
 		return
 	}
@@ -127,15 +130,15 @@ func (db *DB) tornTables() {
 	}
 }
 
-// lostTables notes the tables that are missing in a version made from the tables. Without the
-// MANIFEST, a table that does not open may have had any key of any column family.
-func (db *DB) lostTables() {
+// addGapsOfLostTables notes the tables that are missing in a version made from the tables. Without
+// the MANIFEST, a table that does not open may have had any key of any column family.
+func (db *DB) addGapsOfLostTables() {
 	if db.Rebuilt == nil {
 		return
 	}
 	for _, cf := range db.State.CFs {
 		for _, l := range db.Rebuilt.Lost {
-			if l.CF == cf.ID && !db.logged(cf.Name, l.FileMeta) {
+			if l.CF == cf.ID && !db.isCoveredByWALs(cf.Name, l.FileMeta) {
 				db.gaps.add(Gap{cf.Name, l.Path, l.Number, l.Smallest.User, l.Largest.User,
 					base.Corruptf(l.Path, 0, "the SST was in the database, and it does not open")})
 			}
@@ -171,8 +174,8 @@ func (db *DB) FailAtDamage() error {
 	return db.tables.closeIdle()
 }
 
-// skipper returns the function that notes the gaps of one table.
-func (db *DB) skipper(cf string, f *manifest.FileMeta) func(sst.Gap) {
+// gapRecorder returns the function that notes the gaps of one table.
+func (db *DB) gapRecorder(cf string, f *manifest.FileMeta) func(sst.Gap) {
 	return func(g sst.Gap) {
 		if g.After == nil {
 			g.After = f.Smallest.User
@@ -230,14 +233,14 @@ func (db *DB) FindDamage(threads int, good map[uint64]bool) (map[uint64]bool, er
 				if len(found) == 0 {
 					return nil
 				}
-				// Without an error, the records read, and contradict each other.
+				// A violation without Err is damage, too: readable records break a rule.
 				if err := found[0].Err; err != nil && !base.Unreadable(err) {
 					return err
 				}
 				mu.Lock()
 				damaged[f.Number] = true
 				mu.Unlock()
-				return cf.walk(f.FileMeta)
+				return cf.readForGaps(f.FileMeta)
 			})
 		}
 	}
@@ -253,8 +256,8 @@ func (db *DB) FindDamage(threads int, good map[uint64]bool) (map[uint64]bool, er
 	return damaged, nil
 }
 
-// walk reads a table, so that its gaps are noted.
-func (cf *CF) walk(f *manifest.FileMeta) error {
+// readForGaps reads a table, so that its gaps are noted.
+func (cf *CF) readForGaps(f *manifest.FileMeta) error {
 	r, done, err := cf.Table(f)
 	if err != nil {
 		return err

@@ -7,11 +7,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 )
 
+// This file is a fast path of Pass. It moves by groups of records instead of merging them one by
+// one. A group has all records whose user keys differ only in their last 8 bytes. In TiKV these
+// bytes are the timestamp, so a group is all MVCC versions of one key. A source is one of the
+// sorted streams that the pass merges.
+
 // Part is a range of records of one table, or of the logs: records From to To-1 of a batch.
 type Part struct {
 	*sst.Batch
 	From, To int
 
+	// source is the stream that has the records. nextGroup sets it.
 	source *passSource
 }
 
@@ -29,13 +35,15 @@ const groupSuffix = 8
 // with such records, in key order. They are valid during the call.
 //
 // Groups stops in front of a group if take returns false, or if the batches in memory do not show
-// the whole group: a batch ends with it, its parts overlap, another key has its prefix, or there
+// the entire group: a batch ends with it, its parts overlap, another key has its prefix, or there
 // are range tombstones.
 func (p *Pass) Groups(take func([]Part) bool) (records int) {
 	if p.dels != nil {
 		return 0
 	}
-	var alone *passSource // the only source of the last group
+	// alone is the only source of the last group. If two groups in a row come from one table,
+	// takeGroupsOf continues in that table without comparing the sources each time.
+	var alone *passSource
 	for p.nextGroup() && take(p.group) {
 		for i := range p.group {
 			part := &p.group[i]
@@ -47,12 +55,12 @@ func (p *Pass) Groups(take func([]Part) bool) (records int) {
 		} else if s := p.group[0].source; s != alone || s.mem != nil {
 			alone = s
 		} else {
-			records += p.groupsOf(s, take)
+			records += p.takeGroupsOf(s, take)
 			alone = nil
 		}
 	}
 	for i := len(p.heap)/2 - 1; i >= 0 && records > 0; i-- {
-		p.down(i)
+		p.siftDown(i)
 	}
 	return records
 }
@@ -93,7 +101,8 @@ func (p *Pass) nextGroup() bool {
 		}
 	}
 	for i := range g {
-		if !p.fill(&g[i]) || i > 0 && suffix(g[i-1].User(g[i-1].To-1)) >= suffix(g[i].source.user) {
+		if !p.fillPart(&g[i]) || i > 0 &&
+			suffix(g[i-1].User(g[i-1].To-1)) >= suffix(g[i].source.user) {
 			return false
 		}
 	}
@@ -102,13 +111,14 @@ func (p *Pass) nextGroup() bool {
 
 func suffix(user []byte) uint64 { return binary.BigEndian.Uint64(user[len(user)-groupSuffix:]) }
 
-// fill makes a part of the records that its source has of the group of its current record. It
-// returns false unless the source shows another record of the pass after them.
-func (p *Pass) fill(part *Part) bool {
+// fillPart sets part to the records that part.source has of its current group. It returns false if
+// the group may be incomplete: the source must have a later record in memory, below the upper
+// bound.
+func (p *Pass) fillPart(part *Part) bool {
 	s := part.source
 	if s.mem == nil {
 		part.Batch, part.From = &s.b.Batch, s.at
-		return part.extend(p.shown(s))
+		return part.extend(p.recordsInBounds(s))
 	}
 	s.copied.Reset()
 	run, prefix := s.mem.m, s.user[:len(s.user)-groupSuffix]
@@ -127,15 +137,17 @@ func (p *Pass) fill(part *Part) bool {
 // maxCopied limits the records of the logs in one group, and so the memory for their copies.
 const maxCopied = 256
 
-// shown is the number of records in the batch of a source that are known to be in the pass.
-func (p *Pass) shown(s *passSource) int {
+// recordsInBounds returns how many records of the source's batch are known to be below the upper
+// bound.
+func (p *Pass) recordsInBounds(s *passSource) int {
 	if p.upper == nil {
 		return s.b.Len()
 	}
 	return s.inside
 }
 
-// extend sets To behind the group of record From. It returns false unless that is below end.
+// extend sets To to the first record after the group of record From. It returns false if To reaches
+// end, or if a key of another length has the group's prefix.
 func (t *Part) extend(end int) bool {
 	b, to := t.Batch, t.From+1
 	size := len(b.User(t.From))
@@ -148,9 +160,9 @@ func (t *Part) extend(end int) bool {
 	return to < end
 }
 
-// groupsOf is Groups for the records of one table that come before those of all other sources.
-func (p *Pass) groupsOf(s *passSource, take func([]Part) bool) int {
-	end := p.shown(s)
+// takeGroupsOf is Groups for the records of one table that come before those of all other sources.
+func (p *Pass) takeGroupsOf(s *passSource, take func([]Part) bool) int {
+	end := p.recordsInBounds(s)
 	for _, o := range p.heap {
 		if o != s && bytes.Compare(s.b.User(end-1), o.user) >= 0 {
 			if end = s.b.Search(s.at, o.user); end == s.at {

@@ -14,6 +14,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 )
 
+// The head of a table is a summary that needs no data block: the properties in Options.HeadProps,
+// and whether the table has range tombstones. Despite the name, it is stored at the end of the
+// file. This file reads and caches the heads of all live tables, and finds the tables that are
+// lost.
+
 const (
 	// manyUnknown: if more tables than this have unknown range tombstones, the heads of all tables
 	// are read instead.
@@ -24,7 +29,9 @@ const (
 	headReaders = 32
 )
 
-// Bound is the result of Options.Bound for one table.
+// Bound is the caller's summary of one table's properties, made by Options.Bound. This package only
+// stores it. For TiKV, Min and Max bound the table's timestamps, and Trust says whether they can be
+// relied on.
 type Bound struct {
 	Min, Max uint64
 	Trust    bool
@@ -35,6 +42,7 @@ type Bound struct {
 
 // Heads has the properties that were read from the ends of all live tables of a family.
 type Heads struct {
+	// bounds has an entry for each table whose head was read, by file number.
 	bounds map[uint64]Bound
 	// dels are the files with range tombstones, and the lost files, which may have some.
 	dels []*manifest.FileMeta
@@ -61,7 +69,7 @@ func (cf *CF) Seen(f LevelFile) bool {
 		_, ok := h.bounds[f.Number]
 		return ok
 	}
-	_, ok := cf.known().bounds[f.Number]
+	_, ok := cf.earlierHeads().bounds[f.Number]
 	return ok && !slices.ContainsFunc(cf.lost, func(l LostTable) bool {
 		return l.Number == f.Number
 	})
@@ -78,14 +86,14 @@ func (h *Heads) result() (*Heads, error) {
 // findLost lists the database directory and notes the live tables that are missing. One listing
 // costs less than opening every table.
 func (db *DB) findLost() error {
-	if db.joined != nil {
-		return nil // the pieces have found theirs
+	if db.joinedPaths != nil {
+		return nil // each database of a joined view was checked when it was opened
 	}
 	names, err := db.FS.List(db.Dir)
 	if err != nil {
 		return base.IO("list", db.Dir, err)
 	}
-	there := make(map[uint64]bool, len(names)) // with the name .sst, or only that of LevelDB
+	there := make(map[uint64]bool, len(names)) // true: exists as .sst; false: only as .ldb
 	for _, name := range names {
 		if kind, n, ok := manifest.ParseFileName(name); ok && kind == manifest.FileTable {
 			there[n] = there[n] || strings.HasSuffix(name, ".sst")
@@ -139,12 +147,12 @@ func (cf *CF) Heads() (*Heads, error) {
 	ph := progress.Begin(cf.db.FS, "reading the properties of family "+
 		cf.Meta.Name).Items(len(files), "SSTs")
 	defer ph.End()
-	known := cf.known()
+	known := cf.earlierHeads()
 	var next atomic.Int64
 	g, _ := base.NewGroup(context.Background())
 	for range min(headReaders, (len(files)+headBatch-1)/headBatch) {
 		g.Go(func() error {
-			in := newHeads(cf)
+			in := newHeadsReader(cf)
 			for {
 				end := next.Add(headBatch)
 				for i := int(end - headBatch); i < min(int(end), len(files)); i++ {
@@ -185,6 +193,7 @@ func (cf *CF) Heads() (*Heads, error) {
 	return h.result()
 }
 
+// add records the head of one table. lost is the error if the table cannot be opened.
 func (h *Heads) add(f LevelFile, b Bound, dels bool, lost error) {
 	if lost != nil {
 		h.Lost = append(h.Lost, LostTable{f, lost})
@@ -203,9 +212,9 @@ func (h *Heads) hasDels(number uint64) bool {
 	})
 }
 
-// known returns what Options.Before has read of the family.
-func (cf *CF) known() *Heads {
-	if h := cf.db.before[cf.Meta.Name]; h != nil {
+// earlierHeads returns what Options.Before has read of the family.
+func (cf *CF) earlierHeads() *Heads {
+	if h := cf.db.earlierHeads[cf.Meta.Name]; h != nil {
 		return h
 	}
 	return &Heads{}
@@ -222,7 +231,7 @@ func (db *DB) heads() map[string]*Heads {
 	return out
 }
 
-// headOf is the end of an opened table, as Heads reads it.
+// headOf returns the Bound of an open table, and whether it may have range tombstones.
 func (db *DB) headOf(r *sst.Reader) (b Bound, dels bool) {
 	if db.bound != nil {
 		values := make([][]byte, len(db.headProps))
@@ -244,7 +253,7 @@ type headsReader struct {
 	dir string // with the separator
 }
 
-func newHeads(cf *CF) *headsReader {
+func newHeadsReader(cf *CF) *headsReader {
 	db := cf.db
 	dir, _ := strings.CutSuffix(db.FS.PathJoin(db.Dir, "x"), "x")
 	return &headsReader{cf: cf, in: sst.NewHeadReader(db.FS, db.headProps), dir: dir}
@@ -254,7 +263,7 @@ func (r *headsReader) read(f *manifest.FileMeta) (*sst.Head, error) {
 	db := r.cf.db
 	o := sst.ReaderOptions{CF: r.cf.Meta.Name, Size: int64(f.Size), LargestSeq: f.LargestSeq}
 	path := r.dir + manifest.TableName(f.Number)
-	if db.staged != nil || db.joined != nil {
+	if db.staged != nil || db.joinedPaths != nil {
 		path = db.usualPath(f.Number)
 	}
 	h, err := r.in.Read(path, o)

@@ -62,7 +62,7 @@ func Join(fs base.FS, dir string, families []string, pieces []Piece, o Options) 
 	if err := st.Apply(edits...); err != nil {
 		return nil, err
 	}
-	o.State, o.joined = st, paths
+	o.State, o.joinedPaths = st, paths
 	return Open(fs, dir, o)
 }
 
@@ -94,8 +94,8 @@ func (p Piece) cut(f *manifest.FileMeta) *manifest.FileMeta {
 	return &c
 }
 
-// clip returns the bounds of the records that a joined view shows of a table.
-func clip(f *manifest.FileMeta) (lower, upper []byte) {
+// clipBounds returns the bounds of the records that a joined view shows of a table.
+func clipBounds(f *manifest.FileMeta) (lower, upper []byte) {
 	upper = f.Largest.User
 	if f.Largest.Seq != ikey.MaxSeq || f.Largest.Kind != ikey.KindRangeDelete {
 		upper = append(bytes.Clone(upper), 0)

@@ -18,8 +18,10 @@ import (
 // The last chunk is in memory and takes new records. The others were closed because the logs may be
 // larger than the memory, or because a table was ingested.
 type Log struct {
+	// closed are the chunks that take no more records, the oldest first.
 	closed []*LogChunk
-	mem    *Run
+	// mem is the last chunk. The replay and overlays add their records to it.
+	mem *Run
 }
 
 // LogChunk is one part of a Log, which a flush would write as one table: records in memory, a table
@@ -102,9 +104,9 @@ func (c *LogChunk) Iter() ikey.Iter {
 // Ingested is the ingested table of the chunk, nil if the chunk is of another kind.
 func (c *LogChunk) Ingested() *Ingested { return c.ingested }
 
-// outside tells whether the chunk is known to have no point record with a user key of [lower,
+// isOutside tells whether the chunk is known to have no point record with a user key of [lower,
 // upper); nil bounds are open.
-func (c *LogChunk) outside(lower, upper []byte) bool {
+func (c *LogChunk) isOutside(lower, upper []byte) bool {
 	return c.ingested != nil && !overlaps(&c.ingested.Meta, lower, upper)
 }
 
@@ -146,7 +148,7 @@ const spillBlock = 32 << 10
 // with the same internal key it writes one.
 func (s Spill) spill(fs base.FS, name string, run *Run) (path string, err error) {
 	if s.Temp != "" {
-		defer func() { err = s.unusable(err) }()
+		defer func() { err = s.explainTempDirError(err) }()
 		if ok, err := base.Exists(fs, s.Temp); err != nil || !ok {
 			return "", cmp.Or(err, base.IO("find", s.Temp, os.ErrNotExist))
 		}
@@ -181,9 +183,9 @@ func (s Spill) spill(fs base.FS, name string, run *Run) (path string, err error)
 	return path, nil
 }
 
-// unusable makes clear that a file operation failed in the directory for temporary files, not in
-// the store.
-func (s Spill) unusable(err error) error {
+// explainTempDirError makes clear that a file operation failed in the directory for temporary
+// files, not in the store.
+func (s Spill) explainTempDirError(err error) error {
 	if !errors.Is(err, base.ErrIO) {
 		return err
 	}
@@ -214,9 +216,9 @@ func (db *DB) spillLog(cf *CF) error {
 	return nil
 }
 
-// endLog makes the log records of a family readable, after the last one. If some of them had no
-// place in memory, the others give their memory free, too.
-func (db *DB) endLog(cf *CF) error {
+// finishLog sorts the log records of a family after the replay, so that they can be read. If some
+// records were spilled to disk, it spills the rest too, and frees their memory.
+func (db *DB) finishLog(cf *CF) error {
 	if len(cf.log.closed) > 0 {
 		if err := db.spillLog(cf); err != nil {
 			return err

@@ -6,21 +6,25 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
 )
 
+// RocksDB's own files do not always show that a write-ahead log is missing. These methods serve a
+// caller that infers such a loss from the data, and let it record the loss.
+
 // LogsUnsure tells whether a write-ahead log can be missing without a sign in RocksDB's own files.
 func (db *DB) LogsUnsure() bool {
 	return db.Rebuilt != nil || db.witness != nil && !db.witness.Exact
 }
 
-// MayLackLog tells whether a column family may need a write-ahead log that does not exist. It does
-// not if it was empty while that log was written.
+// MayLackLog tells whether a column family may need a write-ahead log that does not exist: all
+// existing logs are newer than the family's log number, or the MANIFEST is lost. That is no proof
+// of a loss, because the family may have had no writes in the missing log.
 func (db *DB) MayLackLog(cf string) bool {
 	return db.Rebuilt != nil || !slices.ContainsFunc(db.Log.Logs, func(l *wal.LogReport) bool {
 		return l.Number <= db.cfs[cf].Meta.LogNumber
 	})
 }
 
-// FlushedUpTo returns a sequence number from which on no SST has had records of the column family.
-// known is false if a compaction has erased the numbers, and the MANIFEST is lost.
+// FlushedUpTo returns an upper bound of the sequence numbers that the column family has flushed to
+// SSTs. known is false if a compaction has erased the numbers, and the MANIFEST is lost.
 func (cf *CF) FlushedUpTo() (seq uint64, known bool) {
 	files := cf.Files()
 	for _, f := range files {

@@ -10,7 +10,7 @@ import (
 type mergeIter struct {
 	all  []ikey.Iter
 	heap []int // indexes into all, a binary min-heap on their current keys
-	err  error
+	err  error // of the source that failed; First and SeekGE clear it
 }
 
 func newMergeIter(sources []ikey.Iter) *mergeIter { return &mergeIter{all: sources} }
@@ -28,7 +28,7 @@ func (m *mergeIter) start(move func(ikey.Iter) bool) bool {
 		}
 	}
 	for i := len(m.heap)/2 - 1; i >= 0; i-- {
-		m.down(i)
+		m.siftDown(i)
 	}
 	return len(m.heap) > 0
 }
@@ -53,11 +53,11 @@ func (m *mergeIter) Next() bool {
 		m.heap[0] = m.heap[last]
 		m.heap = m.heap[:last]
 	}
-	m.down(0)
+	m.siftDown(0)
 	return len(m.heap) > 0
 }
 
-func (m *mergeIter) down(i int) {
+func (m *mergeIter) siftDown(i int) {
 	for {
 		c := 2*i + 1
 		if c >= len(m.heap) {
@@ -94,8 +94,9 @@ func (m *mergeIter) Close() error {
 
 // ingestedIter iterates over an ingested table. It opens the table with the first move.
 type ingestedIter struct {
-	cf  *CF
-	f   *manifest.FileMeta
+	cf *CF
+	f  *manifest.FileMeta
+	// t and err are the result of opening f. Both are nil before the first move.
 	t   *tableIter
 	err error
 }

@@ -13,25 +13,30 @@ import (
 // meet an older put in another table.
 type newest struct {
 	ikey.Iter
+	// last is the user key of the last returned record. It is valid if hasLast is set, which First
+	// and SeekGE clear.
 	last    []byte
-	have    bool
+	hasLast bool
 	keepAll bool // the current key's newest record is a single delete
 }
 
 // Newest filters a stream in internal-key order as newest describes.
 func Newest(it ikey.Iter) ikey.Iter { return &newest{Iter: it} }
 
-func (n *newest) First() bool { n.have = false; return n.settle(n.Iter.First()) }
+func (n *newest) First() bool { n.hasLast = false; return n.skipHidden(n.Iter.First()) }
 
-func (n *newest) SeekGE(user []byte) bool { n.have = false; return n.settle(n.Iter.SeekGE(user)) }
+func (n *newest) SeekGE(user []byte) bool {
+	n.hasLast = false
+	return n.skipHidden(n.Iter.SeekGE(user))
+}
 
-func (n *newest) Next() bool { return n.settle(n.Iter.Next()) }
+func (n *newest) Next() bool { return n.skipHidden(n.Iter.Next()) }
 
-func (n *newest) settle(ok bool) bool {
+func (n *newest) skipHidden(ok bool) bool {
 	for ; ok; ok = n.Iter.Next() {
 		k := n.Iter.Key()
-		if !n.have || !bytes.Equal(k.User, n.last) {
-			n.last, n.have = append(n.last[:0], k.User...), true
+		if !n.hasLast || !bytes.Equal(k.User, n.last) {
+			n.last, n.hasLast = append(n.last[:0], k.User...), true
 			n.keepAll = k.Kind == ikey.KindSingleDelete
 			return true
 		}

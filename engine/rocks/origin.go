@@ -15,7 +15,7 @@ import (
 type Origin struct {
 	DB       string // the content of IDENTITY
 	Session  string // random, for each start
-	Number   uint64 // that the file got
+	Number   uint64 // the file number that the SST was written with
 	Created  uint64 // unix seconds
 	CF       uint32
 	Ingested bool
@@ -43,6 +43,8 @@ func ReadOrigin(fs base.FS, path string) (Origin, error) {
 // MANIFEST is that of the SST. It begins with the low 64 bits of the session, which is a number to
 // the base 36 (table/unique_id.cc, DecodeSessionId).
 func (o Origin) Fits(f manifest.Filed) (fits, proven bool) {
+	// An SST that the database wrote itself must agree in column family, file number and creation
+	// time (within a second), as far as these are recorded.
 	if !o.Ingested && (o.CF != f.CF || o.Number != 0 && o.Number != f.Number ||
 		o.Created != 0 && f.FileCreationTime != 0 && o.Session != "" &&
 			max(o.Created, f.FileCreationTime)-min(o.Created, f.FileCreationTime) > 1) {

@@ -11,19 +11,21 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 )
 
-// Overlay adds records and whole tables to the view as the newest ones, with new sequences, as if
+// Overlay adds records and entire tables to the view as the newest ones, with new sequences, as if
 // they were the last entries of the logs. The view shows them at once. They become durable with an
 // edit that folds the logs (Change.FoldLogs). Do not use an overlay while iterators are open.
 type Overlay struct {
-	db   *DB
-	seq  uint64
-	runs map[*CF]bool
+	db *DB
+	// seq is the last sequence number given out. Close makes it the database's LastSeq.
+	seq uint64
+	// unsorted has the families that Add has added records to. Close sorts them.
+	unsorted map[*CF]bool
 }
 
 // NewOverlay starts an overlay. The caller must close it.
 func (db *DB) NewOverlay() *Overlay {
 	return &Overlay{db: db, seq: db.LastSeq,
-		runs: map[*CF]bool{}}
+		unsorted: map[*CF]bool{}}
 }
 
 func (o *Overlay) family(name string) (*CF, error) {
@@ -43,7 +45,7 @@ func (o *Overlay) Add(cf string, kind ikey.Kind, user, value []byte) error {
 	}
 	o.seq++
 	f.log.mem.Add(ikey.Key{User: user, Seq: o.seq, Kind: kind}, value)
-	o.runs[f] = true
+	o.unsorted[f] = true
 	return o.spillIfFull(f)
 }
 
@@ -58,7 +60,7 @@ func (o *Overlay) spillIfFull(f *CF) error {
 
 // Close makes the records visible and returns how many there are; an ingested table counts as one.
 func (o *Overlay) Close() uint64 {
-	for f := range o.runs {
+	for f := range o.unsorted {
 		f.log.mem.Sort()
 	}
 	n := o.seq - o.db.LastSeq
@@ -81,8 +83,8 @@ type External struct {
 
 	cf   string
 	meta manifest.FileMeta // without number and sequence
-	dels []ikey.RangeDel
-	used bool
+	dels []ikey.RangeDel   // the range tombstones
+	used bool              // an earlier ingest has written a sequence into the file
 }
 
 // Within tells whether all records and range tombstones of the table lie in [lower, upper).
@@ -126,6 +128,7 @@ func (db *DB) External(cf, path string) (*External, error) {
 	return x, nil
 }
 
+// read verifies the table and fills in x.
 func (x *External) read(r *sst.Reader) (err error) {
 	seq, global := r.GlobalSeq()
 	if !global {
@@ -145,7 +148,7 @@ func (x *External) read(r *sst.Reader) (err error) {
 	return err
 }
 
-// Ingest adds a whole table as the newest one, as RocksDB's IngestExternalFile does: all its
+// Ingest adds an entire table as the newest one, as RocksDB's IngestExternalFile does: all its
 // records get the next sequence. If older records in memory are in the key range of the table, they
 // become a chunk of their own. The edit then writes them to an older table.
 //
@@ -216,7 +219,7 @@ func (c *LogChunk) Level() (int, error) {
 	return last, nil
 }
 
-// span returns a range of user keys that covers the whole table; upper is exclusive.
+// span returns a range of user keys that covers the entire table; upper is exclusive.
 func span(f *manifest.FileMeta) (lower, upper []byte) {
 	return f.Smallest.User, append(bytes.Clone(f.Largest.User), 0)
 }

@@ -16,13 +16,20 @@ import (
 type Pass struct {
 	lower, upper []byte
 	dels         *tombstones
-	heap         []*passSource // a binary min-heap
-	sources      []*passSource
-	aside        []*passSource // those of sources that only Join reads
-	watch        Watch         // may be nil
-	follow       Follow        // may be nil
-	err          error
+	// heap has the sources that are on a record, as a binary min-heap. heap[0] has the current
+	// record.
+	heap []*passSource
+	// sources are all streams of the pass, also the exhausted ones. newPass sets them.
+	sources []*passSource
+	// aside are the last of sources: the tables that are read only between Join and Leave.
+	aside  []*passSource
+	watch  Watch  // may be nil
+	follow Follow // may be nil
+	// err is the read error that has ended the pass.
+	err error
 
+	// touched counts the calls of Touch by file number. A source adds its count when it closes a
+	// file.
 	touched map[uint64]uint64
 	read    int64 // bytes of tables that are closed again
 
@@ -35,25 +42,27 @@ type passSource struct {
 	cf    *CF
 	level int
 	files []*manifest.FileMeta
-	i     int // index of the current file
-	t     *cachedTable
-	b     *sst.Batches
-	at    int // index of the current record in the batch
+	i     int          // index of the current file
+	t     *cachedTable // the current file; nil while none is open
+	b     *sst.Batches // decodes t or log, and holds the current batch
+	at    int          // index of the current record in the batch
 
 	mem   *memIter    // instead of files: log records in memory
 	log   *sst.Reader // instead of files: spilled log records
 	begun bool        // the source has a position: seek only goes forward
 	// ingested: the file is outside the database and counts as a part of the logs.
 	ingested bool
-	aside    bool // see Join
-	landing  landing
+	aside    bool // the source is read only between Pass.Join and Pass.Leave
+	lastJump jumpResult
 
+	// user and trailer are the internal key of the current record. Every move sets them.
 	user    []byte
 	trailer uint64
 	inside  int       // records of the batch before this index are below the upper bound
 	touched uint64    // calls of Touch for the current file
 	copied  sst.Batch // of mem: the records of the current group, see Groups
-	follow  func(*sst.Batches)
+	// follow is the callback that Pass.follow has returned for the current file, or nil.
+	follow func(*sst.Batches)
 }
 
 // NewPass opens a pass. The caller must close it.
@@ -79,7 +88,7 @@ func (cf *CF) newPass(lower, upper []byte, aside map[uint64]bool, watch Watch, f
 	p.sources = append(p.sources, &passSource{cf: cf, mem: &memIter{m: cf.log.mem}})
 	for _, c := range cf.log.closed {
 		switch {
-		case c.outside(lower, upper):
+		case c.isOutside(lower, upper):
 		case c.mem != nil:
 			p.sources = append(p.sources, &passSource{cf: cf, mem: &memIter{m: c.mem}})
 		case c.ingested != nil:
@@ -114,6 +123,8 @@ func (cf *CF) newPass(lower, upper []byte, aside map[uint64]bool, watch Watch, f
 	return p, nil
 }
 
+// passSources returns the sources for files of one level: one for each file of L0, because these
+// overlap, and a single one for a deeper level.
 func passSources(cf *CF, level int, files []*manifest.FileMeta) []*passSource {
 	if len(files) == 0 {
 		return nil
@@ -134,7 +145,7 @@ func (p *Pass) add(s *passSource, ok bool, err error) {
 		p.err = err
 		return
 	}
-	if !ok || p.beyond(s) {
+	if !ok || p.isPastUpper(s) {
 		return
 	}
 	p.heap = append(p.heap, s)
@@ -188,27 +199,27 @@ func (p *Pass) Valid() bool { return len(p.heap) > 0 && p.err == nil }
 // Next goes to the next physical record.
 func (p *Pass) Next() {
 	ok, err := p.heap[0].next(p)
-	p.moved(ok, err)
+	p.fixHeap(ok, err)
 }
 
-// moved restores the heap after its first source has moved. ok tells whether that source is on a
+// fixHeap restores the heap after its first source has moved. ok tells whether that source is on a
 // record.
-func (p *Pass) moved(ok bool, err error) {
+func (p *Pass) fixHeap(ok bool, err error) {
 	if err != nil {
 		p.err = err
 		return
 	}
-	if !ok || p.beyond(p.heap[0]) {
+	if !ok || p.isPastUpper(p.heap[0]) {
 		n := len(p.heap) - 1
 		p.heap[0] = p.heap[n]
 		p.heap = p.heap[:n]
 	}
-	p.down(0)
+	p.siftDown(0)
 }
 
-// beyond tells whether a source has reached the upper bound of the pass. It caches the result for
-// the batch in inside, so that most calls compare no keys.
-func (p *Pass) beyond(s *passSource) bool {
+// isPastUpper tells whether a source has reached the upper bound of the pass. It caches the result
+// for the batch in inside, so that most calls compare no keys.
+func (p *Pass) isPastUpper(s *passSource) bool {
 	if p.upper == nil || s.mem == nil && s.at < s.inside {
 		return false
 	}
@@ -224,8 +235,8 @@ func (p *Pass) beyond(s *passSource) bool {
 	return false
 }
 
-// down moves source i of the heap down to its place.
-func (p *Pass) down(i int) {
+// siftDown moves source i of the heap down to its place.
+func (p *Pass) siftDown(i int) {
 	h := p.heap
 	for {
 		c := 2*i + 1
@@ -271,22 +282,23 @@ func (p *Pass) Level() int { return p.heap[0].level }
 
 // File is the file of the current record, nil for the logs.
 func (p *Pass) File() *manifest.FileMeta {
-	if s := p.heap[0]; !s.logs() {
+	if s := p.heap[0]; !s.isLog() {
 		return s.files[s.i]
 	}
 	return nil
 }
 
-// logs tells whether the source is a part of the logs.
-func (s *passSource) logs() bool { return len(s.files) == 0 || s.ingested }
+// isLog tells whether the source is a part of the logs.
+func (s *passSource) isLog() bool { return len(s.files) == 0 || s.ingested }
 
-// Touch counts the current record for Touched and LogTouched.
+// Touch marks the current record as one that the caller cares about. Touched and LogTouched then
+// tell which files have such records.
 func (p *Pass) Touch() { p.heap[0].touched++ }
 
 // LogTouched tells whether Touch was called on a record of the logs.
 func (p *Pass) LogTouched() bool {
 	for _, s := range p.sources {
-		if s.logs() && s.touched > 0 {
+		if s.isLog() && s.touched > 0 {
 			return true
 		}
 	}
@@ -350,7 +362,7 @@ func (s *passSource) close(p *Pass) error {
 	if s.t == nil {
 		return nil
 	}
-	if s.touched > 0 && !s.logs() {
+	if s.touched > 0 && !s.isLog() {
 		p.touched[s.files[s.i].Number] += s.touched
 		s.touched = 0
 	}
@@ -374,7 +386,7 @@ func (s *passSource) takeMemRecord(ok bool) (bool, error) {
 }
 
 func (s *passSource) next(p *Pass) (bool, error) {
-	s.landing.there = false
+	s.lastJump.valid = false
 	if s.mem != nil {
 		return s.takeMemRecord(s.mem.Next())
 	}
@@ -404,7 +416,7 @@ func (s *passSource) next(p *Pass) (bool, error) {
 
 // seek goes to the first record with a user key >= user. If begun is set, it never goes back.
 func (s *passSource) seek(user []byte, p *Pass) (bool, error) {
-	s.landing.there = false
+	s.lastJump.valid = false
 	if s.mem != nil {
 		return s.takeMemRecord(s.mem.SeekGE(user))
 	}
@@ -426,7 +438,7 @@ func (s *passSource) seek(user []byte, p *Pass) (bool, error) {
 		if !s.b.SeekGE(user) {
 			return false, s.b.Err()
 		}
-		s.at = s.b.Search(s.start(user), user)
+		s.at = s.b.Search(s.searchStart(user), user)
 		s.takeRecord()
 		return true, nil
 	}
@@ -443,7 +455,7 @@ func (s *passSource) seek(user []byte, p *Pass) (bool, error) {
 			}
 		}
 		if s.b.SeekGE(user) {
-			s.at = s.b.Search(s.start(user), user)
+			s.at = s.b.Search(s.searchStart(user), user)
 			s.takeRecord()
 			return true, nil
 		}
@@ -454,8 +466,8 @@ func (s *passSource) seek(user []byte, p *Pass) (bool, error) {
 	return false, nil
 }
 
-// start is the index from which a search in the current batch may begin.
-func (s *passSource) start(user []byte) int {
+// searchStart is the index from which a search in the current batch may begin.
+func (s *passSource) searchStart(user []byte) int {
 	if s.at < s.b.Len() && bytes.Compare(s.b.User(s.at), user) < 0 {
 		return s.at
 	}

@@ -15,11 +15,12 @@ import (
 // so a record takes only 32 bytes more than its key and value.
 type Run struct {
 	arena  arena
-	recs   []memRec
-	ranges []ikey.RangeDel
-	sorted int // the first so many records are in order
+	recs   []memRec        // the point records
+	ranges []ikey.RangeDel // the range tombstones, in the order of Add
+	sorted int             // the first so many records are in order
 }
 
+// memRec is one point record of a Run.
 type memRec struct {
 	at         place // of the user key; the value follows it
 	klen, vlen uint32
@@ -90,7 +91,7 @@ func (m *Run) holds(lower, upper []byte) bool {
 }
 
 // sort orders the records by internal key. It skips the prefix that all keys share and compares the
-// next sixteen bytes as two numbers. For keys of one table that is mostly enough: table id to
+// next sixteen bytes as two numbers. For keys of one SQL table that is mostly enough: table id to
 // encoded handle take twelve bytes.
 func (m *Run) sort() {
 	first := m.user(0)
@@ -105,7 +106,7 @@ func (m *Run) sort() {
 	}
 	type ranked struct {
 		head, next uint64 // big-endian, filled up with zeros
-		at         int
+		at         int    // index in m.recs; -1 once this position has its record
 	}
 	order := make([]ranked, len(m.recs))
 	for i := range order {
@@ -156,7 +157,7 @@ func (m *Run) Iter() ikey.Iter { return &memIter{m: m} }
 // memIter walks a sorted run.
 type memIter struct {
 	m *Run
-	i int
+	i int // index of the current record
 }
 
 func (it *memIter) First() bool { it.i = 0; return it.valid() }
@@ -175,7 +176,7 @@ func (it *memIter) Value() []byte { return it.m.value(it.i) }
 func (it *memIter) Err() error    { return nil }
 func (it *memIter) Close() error  { return nil }
 
-// Append adds copies of all records of o behind the records of m.
+// Append adds copies of all records of o after the records of m.
 func (m *Run) Append(o *Run) {
 	m.recs = slices.Grow(m.recs, len(o.recs))
 	for _, r := range o.recs {

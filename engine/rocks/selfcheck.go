@@ -77,7 +77,7 @@ type SelfCheckOptions struct {
 
 // SelfCheckWith is SelfCheck with options.
 func (db *DB) SelfCheckWith(o SelfCheckOptions) []Violation {
-	c := &selfCheck{db: db, o: o, seen: map[uint64]string{}}
+	c := &selfCheck{db: db, o: o, cfOfFile: map[uint64]string{}}
 	type task struct {
 		cf *CF
 		f  LevelFile
@@ -103,19 +103,19 @@ func (db *DB) SelfCheckWith(o SelfCheckOptions) []Violation {
 	for _, t := range tasks {
 		g.Go(func() error {
 			if o.Skip != nil && o.Skip(t.cf.Meta.Name, t.f) {
-				t.c.present(t.cf, t.f)
+				t.c.checkPresent(t.cf, t.f)
 				return nil
 			}
-			t.c.file(t.cf, t.f, o.Deep != nil && o.Deep(t.cf.Meta.Name, t.f))
+			t.c.checkFile(t.cf, t.f, o.Deep != nil && o.Deep(t.cf.Meta.Name, t.f))
 			return nil
 		})
 	}
-	_ = g.Wait() // the tasks return no errors: violations are in out
+	_ = g.Wait() // the tasks return no errors: they collect violations
 	for _, t := range tasks {
-		c.out = append(c.out, t.c.out...)
+		c.violations = append(c.violations, t.c.violations...)
 	}
 	for _, m := range db.State.CFs {
-		c.levels(m)
+		c.checkLevels(m)
 		if m.LogNumber > db.State.NextFile {
 			c.add(7, m.Name, "", "log number %d is above the next file number %d", m.LogNumber,
 				db.State.NextFile)
@@ -124,32 +124,35 @@ func (db *DB) SelfCheckWith(o SelfCheckOptions) []Violation {
 	if db.LastSeq >= ikey.MaxSeq {
 		c.add(5, "", db.State.Path, "the last sequence is %d", db.LastSeq)
 	}
-	c.numbers()
-	return c.out
+	c.checkFileNumbers()
+	return c.violations
 }
 
+// selfCheck collects violations of the rules of DB.SelfCheck. Files are checked in parallel, each
+// with a selfCheck of its own.
 type selfCheck struct {
-	db   *DB
-	o    SelfCheckOptions
-	seen map[uint64]string
-	out  []Violation
+	db *DB
+	o  SelfCheckOptions
+	// cfOfFile has the column family of each live file, by number. checkMeta fills it.
+	cfOfFile   map[uint64]string
+	violations []Violation
 	// filter is the filter of the table that is checked. It is nil if the table has none, or if it
 	// is not to be checked.
 	filter *sst.Filter
 }
 
 func (c *selfCheck) add(rule int, cf, path, format string, args ...any) {
-	c.out = append(c.out, Violation{Rule: rule, CF: cf, Path: path,
+	c.violations = append(c.violations, Violation{Rule: rule, CF: cf, Path: path,
 		Reason: fmt.Sprintf(format, args...)})
 }
 
 // checkMeta checks what the MANIFEST alone says about a file.
 func (c *selfCheck) checkMeta(cf *CF, f LevelFile) {
 	name := cf.Meta.Name
-	if other, dup := c.seen[f.Number]; dup {
+	if other, dup := c.cfOfFile[f.Number]; dup {
 		c.add(1, name, c.db.tables.path(f.Number), "the number is also in column family %s", other)
 	}
-	c.seen[f.Number] = name
+	c.cfOfFile[f.Number] = name
 	if f.LargestSeq > c.db.LastSeq {
 		c.add(5, name, c.db.tables.path(f.Number),
 			"largest sequence %d is above the last sequence %d", f.LargestSeq, c.db.LastSeq)
@@ -184,7 +187,7 @@ func checkTable(fs base.FS, path, cf string, f LevelFile,
 	if err != nil {
 		return []Violation{{Rule: 1, CF: cf, Path: path, Err: err}}
 	}
-	return c.out
+	return c.violations
 }
 
 // CheckTable reads one live table completely, as SelfCheckWith does with the tables that Deep
@@ -192,12 +195,12 @@ func checkTable(fs base.FS, path, cf string, f LevelFile,
 func (cf *CF) CheckTable(f LevelFile,
 	batch func(cf string, f LevelFile, n int, b *sst.Batches) error) []Violation {
 	c := &selfCheck{db: cf.db, o: SelfCheckOptions{Batch: batch}}
-	c.file(cf, f, true)
-	return c.out
+	c.checkFile(cf, f, true)
+	return c.violations
 }
 
-// present checks that a file exists and has the size that the MANIFEST says.
-func (c *selfCheck) present(cf *CF, f LevelFile) {
+// checkPresent checks that a file exists and has the size that the MANIFEST says.
+func (c *selfCheck) checkPresent(cf *CF, f LevelFile) {
 	name, path := cf.Meta.Name, c.db.usualPath(f.Number)
 	st, err := c.db.FS.Stat(path)
 	if errors.Is(err, os.ErrNotExist) {
@@ -206,18 +209,19 @@ func (c *selfCheck) present(cf *CF, f LevelFile) {
 	}
 	switch {
 	case err != nil:
-		c.out = append(c.out, Violation{Rule: 1, CF: name, Path: path,
+		c.violations = append(c.violations, Violation{Rule: 1, CF: name, Path: path,
 			Err: base.IO("stat", path, err)})
 	case f.Size != 0 && uint64(st.Size()) != f.Size:
 		c.add(1, name, path, "file has %d bytes, the MANIFEST says %d", st.Size(), f.Size)
 	}
 }
 
-func (c *selfCheck) file(cf *CF, f LevelFile, deep bool) {
+// checkFile checks that a live file opens (rule 1). If deep is set, it also reads the entire file.
+func (c *selfCheck) checkFile(cf *CF, f LevelFile, deep bool) {
 	name, path := cf.Meta.Name, c.db.tables.path(f.Number)
 	r, done, err := cf.Table(f.FileMeta)
 	if err != nil {
-		c.out = append(c.out, Violation{Rule: 1, CF: name, Path: path, Err: err})
+		c.violations = append(c.violations, Violation{Rule: 1, CF: name, Path: path, Err: err})
 		return
 	}
 	defer done()
@@ -226,7 +230,7 @@ func (c *selfCheck) file(cf *CF, f LevelFile, deep bool) {
 	}
 	// readAll verifies the checksums of the data blocks.
 	if err := r.VerifyMetaChecksums(); err != nil {
-		c.out = append(c.out, Violation{Rule: 1, CF: name, Path: path, Err: err})
+		c.violations = append(c.violations, Violation{Rule: 1, CF: name, Path: path, Err: err})
 		return
 	}
 	c.readAll(name, path, f, r)
@@ -243,7 +247,7 @@ func (c *selfCheck) readAll(name, path string, f LevelFile, r *sst.Reader) {
 		if !good {
 			continue // read on: in.Next verifies the checksums of the later blocks
 		}
-		if n == 0 && before(in.Key(0), f.Smallest) {
+		if n == 0 && isBefore(in.Key(0), f.Smallest) {
 			c.add(3, name, path, "first record %s is below the boundary %s", in.Key(0), f.Smallest)
 		}
 		for i := 0; good && i < in.Len(); i++ {
@@ -261,7 +265,8 @@ func (c *selfCheck) readAll(name, path string, f LevelFile, r *sst.Reader) {
 		}
 		if c.o.Batch != nil {
 			if err := c.o.Batch(name, f, n, in); err != nil {
-				c.out = append(c.out, Violation{Rule: 3, CF: name, Path: path, Err: err})
+				c.violations = append(c.violations,
+					Violation{Rule: 3, CF: name, Path: path, Err: err})
 				return
 			}
 		}
@@ -273,18 +278,18 @@ func (c *selfCheck) readAll(name, path string, f LevelFile, r *sst.Reader) {
 		if errors.Is(err, base.ErrIO) {
 			rule = 1
 		}
-		c.out = append(c.out, Violation{Rule: rule, CF: name, Path: path, Err: err})
+		c.violations = append(c.violations, Violation{Rule: rule, CF: name, Path: path, Err: err})
 		return
 	}
 	if !good {
 		return
 	}
-	if n > 0 && before(f.Largest, last) {
+	if n > 0 && isBefore(f.Largest, last) {
 		c.add(3, name, path, "last record %s is above the boundary %s", last, f.Largest)
 	}
 	dels, err := r.RangeDels()
 	if err != nil {
-		c.out = append(c.out, Violation{Rule: 3, CF: name, Path: path, Err: err})
+		c.violations = append(c.violations, Violation{Rule: 3, CF: name, Path: path, Err: err})
 		return
 	}
 	// A tombstone may end outside the boundaries, see TableRangeDels.
@@ -296,14 +301,15 @@ func (c *selfCheck) readAll(name, path string, f LevelFile, r *sst.Reader) {
 	}
 }
 
-// before compares by user key and sequence only. Titan changes a Put into a blob index after the
+// isBefore compares by user key and sequence only. Titan changes a Put into a blob index after the
 // flush has set the boundary, so the kinds can differ.
-func before(a, b ikey.Key) bool {
+func isBefore(a, b ikey.Key) bool {
 	a.Kind, b.Kind = 0, 0
 	return ikey.Compare(a, b) < 0
 }
 
-func (c *selfCheck) levels(m *manifest.CF) {
+// checkLevels checks the order of the files within each level (rules 2 and 4).
+func (c *selfCheck) checkLevels(m *manifest.CF) {
 	for l, files := range m.Levels {
 		for i := 1; l > 0 && i < len(files); i++ {
 			a, b := files[i-1], files[i]
@@ -320,22 +326,24 @@ func (c *selfCheck) levels(m *manifest.CF) {
 		// even if the key ranges overlap, as long as no key is in both files.
 		for i, a := range files {
 			for _, b := range files[i+1:] {
-				if touch(a, b) && b.LargestSeq > a.SmallestSeq {
-					c.order(m.Name, a, b)
+				if keyRangesOverlap(a, b) && b.LargestSeq > a.SmallestSeq {
+					c.checkL0Order(m.Name, a, b)
 				}
 			}
 		}
 	}
 }
 
-// order reports a user key for which level order and sequence disagree. By level order a is newer
-// than b. The order is wrong if b has a newer record of a key in a, or a range tombstone over it.
-func (c *selfCheck) order(name string, a, b *manifest.FileMeta) {
+// checkL0Order reports a user key for which level order and sequence disagree. By level order a is
+// newer than b. The order is wrong if b has a newer record of a key in a, or a range tombstone over
+// it.
+func (c *selfCheck) checkL0Order(name string, a, b *manifest.FileMeta) {
 	cf := c.db.cfs[name]
 	key, bad, err := newerInOlder(cf, a, b)
 	if err != nil {
-		c.out = append(c.out, Violation{Rule: 4, CF: name, Path: c.db.tables.path(a.Number),
-			Err: err})
+		c.violations = append(c.violations,
+			Violation{Rule: 4, CF: name, Path: c.db.tables.path(a.Number),
+				Err: err})
 	} else if bad {
 		c.add(4, name, "", "L0: file %d (epoch %d, up to sequence %d) counts as newer than file "+
 			"%d (epoch %d, up to sequence %d), which has a newer record or tombstone for %s",
@@ -383,17 +391,19 @@ func newerInOlder(cf *CF, a, b *manifest.FileMeta) (key ikey.Key, bad bool, err 
 	return key, false, ib.Err()
 }
 
-func touch(a, b *manifest.FileMeta) bool {
+func keyRangesOverlap(a, b *manifest.FileMeta) bool {
 	return strings.Compare(string(a.Smallest.User), string(b.Largest.User)) <= 0 &&
 		strings.Compare(string(b.Smallest.User), string(a.Largest.User)) <= 0
 }
 
-func (c *selfCheck) numbers() {
+// checkFileNumbers reports live files and a MANIFEST above the next file number (rule 6).
+func (c *selfCheck) checkFileNumbers() {
 	next := c.db.State.NextFile
 	for _, dir := range []string{c.db.Dir, c.db.WALDir} {
 		names, err := c.db.FS.List(dir)
 		if err != nil {
-			c.out = append(c.out, Violation{Rule: 6, Path: dir, Err: base.IO("list", dir, err)})
+			c.violations = append(c.violations,
+				Violation{Rule: 6, Path: dir, Err: base.IO("list", dir, err)})
 			continue
 		}
 		for _, n := range names {
@@ -403,7 +413,7 @@ func (c *selfCheck) numbers() {
 			if !ok || no <= next || kind == manifest.FileLog {
 				continue
 			}
-			if _, live := c.seen[no]; live || kind == manifest.FileManifest &&
+			if _, live := c.cfOfFile[no]; live || kind == manifest.FileManifest &&
 				no == c.db.State.Number {
 				c.add(6, "", c.db.FS.PathJoin(dir, n),
 					"number %d is above the next file number %d: the engine would delete it", no,
@@ -411,7 +421,7 @@ func (c *selfCheck) numbers() {
 			}
 		}
 	}
-	for no, cf := range c.seen {
+	for no, cf := range c.cfOfFile {
 		if no > next {
 			c.add(6, cf, c.db.tables.path(no), "number %d is above the next file number %d", no,
 				next)

@@ -12,12 +12,14 @@ import (
 // Spool collects new records of one family, one for each key. Records that do not fit into memory
 // go into files of ascending key ranges. Only Used shows where the records are.
 type Spool struct {
-	fs    base.FS
-	s     Spill
-	name  string
+	fs   base.FS
+	s    Spill
+	name string
+	// files are the paths that Flush has written, in key order.
 	files []string
 	mem   Run // has the keys above those of the files
 
+	// records and bytes count everything that Add got, flushed or not.
 	records int
 	bytes   int64
 }

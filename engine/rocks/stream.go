@@ -13,16 +13,16 @@ import (
 // unless it is a deletion or a range tombstone covers it. For a blob index, Value is the index, not
 // the value in the blob file.
 //
-// Stream decodes whole blocks and can return many records in one step. It is for one goroutine and
+// Stream decodes entire blocks and can return many records in one step. It is for one goroutine and
 // must be closed.
 //
 // The position is before the first record, on a visible record, or at the end.
 type Stream struct {
 	p *Pass
-	// last is the user key of the last record that settle has looked at. Older records of the same
-	// key are hidden.
-	last []byte
-	have bool
+	// last is the user key of the last record that skipHidden has looked at. Older records of the
+	// same key are hidden.
+	last    []byte
+	hasLast bool
 }
 
 // Watch is called for each table that a Stream opens. The function that it returns, unless nil, is
@@ -63,7 +63,7 @@ func (cf *CF) NewStreamOfLogs() (*Stream, error) {
 }
 
 // First goes to the first visible record; it must not be called after another move.
-func (s *Stream) First() bool { return s.settle() }
+func (s *Stream) First() bool { return s.skipHidden() }
 
 // Valid tells, after a move, whether the stream is on a visible record.
 func (s *Stream) Valid() bool { return s.p.Valid() }
@@ -74,34 +74,34 @@ func (s *Stream) Next() bool {
 		return false
 	}
 	s.p.Next()
-	return s.settle()
+	return s.skipHidden()
 }
 
 // SeekGE goes forward to the first visible record with a user key >= user. If the stream is already
-// there or behind, it does not move.
+// there or further, it does not move.
 func (s *Stream) SeekGE(user []byte) bool {
-	if s.have && s.p.Valid() && bytes.Compare(s.p.User(), user) >= 0 {
+	if s.hasLast && s.p.Valid() && bytes.Compare(s.p.User(), user) >= 0 {
 		return true
 	}
 	s.p.SeekGE(user)
-	return s.settle()
+	return s.skipHidden()
 }
 
 // Jump is SeekGE in both directions, for lookups in any order. It also works after an error.
 func (s *Stream) Jump(user []byte) bool {
-	s.have = false
+	s.hasLast = false
 	s.p.jump(user)
-	return s.settle()
+	return s.skipHidden()
 }
 
-// settle goes to the next visible record, which may be the current one.
-func (s *Stream) settle() bool {
+// skipHidden goes to the next visible record, which may be the current one.
+func (s *Stream) skipHidden() bool {
 	for ; s.p.Valid(); s.p.Next() {
 		u := s.p.User()
-		if s.have && bytes.Equal(u, s.last) {
+		if s.hasLast && bytes.Equal(u, s.last) {
 			continue
 		}
-		s.last, s.have = append(s.last[:0], u...), true
+		s.last, s.hasLast = append(s.last[:0], u...), true
 		if k := s.p.Kind(); k != ikey.KindDelete && k != ikey.KindSingleDelete && !s.p.Covered() {
 			return true
 		}
@@ -139,7 +139,8 @@ func (s *Stream) Stretch(limit []byte) (b *sst.Batch, from, to int) {
 	if limit == nil {
 		limit = s.p.upper
 	}
-	if next := s.p.second(); limit == nil || next != nil && bytes.Compare(next, limit) < 0 {
+	if next := s.p.nextKeyOfOthers(); limit == nil || next != nil &&
+		bytes.Compare(next, limit) < 0 {
 		limit = next
 	}
 	if limit != nil && bytes.Compare(b.User(to-1), limit) >= 0 {
@@ -148,8 +149,8 @@ func (s *Stream) Stretch(limit []byte) (b *sst.Batch, from, to int) {
 	return b, from, to
 }
 
-// Skip goes to the first visible record at or behind record to of a stretch. The stretch must begin
-// with the current record.
+// Skip goes to the first visible record at or after the index to of a stretch. The stretch must
+// begin with the current record.
 func (s *Stream) Skip(to int) bool {
 	src := s.p.heap[0]
 	if to == src.at {
@@ -158,7 +159,7 @@ func (s *Stream) Skip(to int) bool {
 	s.last = append(s.last[:0], src.b.User(to-1)...)
 	src.at = to - 1
 	s.p.Next()
-	return s.settle()
+	return s.skipHidden()
 }
 
 // Covered tells whether a range tombstone hides a record.
@@ -175,8 +176,8 @@ func (s *Stream) Err() error { return s.p.Err() }
 // Close releases the tables and returns the first error of the stream.
 func (s *Stream) Close() error { return s.p.Close() }
 
-// second is the next user key of all sources but the current one, nil if there is none.
-func (p *Pass) second() []byte {
+// nextKeyOfOthers is the next user key of all sources but the current one, nil if there is none.
+func (p *Pass) nextKeyOfOthers() []byte {
 	switch {
 	case len(p.heap) < 2:
 		return nil
@@ -187,11 +188,11 @@ func (p *Pass) second() []byte {
 }
 
 // SeekGE goes forward to the first record with a user key >= user. If the pass is already there or
-// behind, it does not move.
+// further, it does not move.
 func (p *Pass) SeekGE(user []byte) {
 	for p.Valid() && bytes.Compare(p.heap[0].user, user) < 0 {
 		ok, err := p.heap[0].seek(user, p)
-		p.moved(ok, err)
+		p.fixHeap(ok, err)
 	}
 }
 
@@ -202,8 +203,8 @@ func (p *Pass) jump(user []byte) {
 	}
 	p.heap, p.err = p.heap[:0], nil
 	for _, s := range p.sources {
-		l := &s.landing
-		if l.there && bytes.Compare(l.sought, user) <= 0 &&
+		l := &s.lastJump
+		if l.valid && bytes.Compare(l.sought, user) <= 0 &&
 			(!l.found || bytes.Compare(user, s.user) <= 0) {
 			p.add(s, l.found, nil)
 			continue
@@ -213,17 +214,17 @@ func (p *Pass) jump(user []byte) {
 		}
 		s.begun = false
 		ok, err := s.seek(user, p)
-		l.sought, l.found, l.there = append(l.sought[:0], user...), ok, err == nil
+		l.sought, l.found, l.valid = append(l.sought[:0], user...), ok, err == nil
 		p.add(s, ok, err)
 	}
 }
 
-// landing is the result of the last jump of a source. The source has no record between the sought
-// key and its position, so a jump to a key between them need not read a block again.
-type landing struct {
-	sought []byte
-	found  bool // false: the source has no later record
-	there  bool // the source has not moved since
+// jumpResult is the result of the last jump of a source. The source has no record between the
+// sought key and its position, so a jump to a key between them need not read a block again.
+type jumpResult struct {
+	sought []byte // the user key that jump was called with
+	found  bool   // false: the source has no later record
+	valid  bool   // the source has not moved since
 }
 
 // Get reads one user key as the database would; ok is false if the key does not exist. The caller

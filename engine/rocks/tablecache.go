@@ -25,15 +25,16 @@ type tableCache struct {
 	salvaged atomic.Bool
 
 	mu    sync.Mutex
-	open  map[uint64]*cachedTable
-	idle  *list.List // *cachedTable without users, the longest unused first
+	open  map[uint64]*cachedTable // all readers, used or idle, by file number
+	idle  *list.List              // *cachedTable without users, the longest unused first
 	limit int
 }
 
+// cachedTable is a reader that its users share. The first acquire opens it, and sets r or err.
 type cachedTable struct {
 	number uint64
 	r      *sst.Reader
-	users  int
+	users  int           // calls of acquire without a release; tableCache.mu guards it
 	elem   *list.Element // element of tableCache.idle
 	ready  chan struct{} // closed when r or err is set
 	err    error
@@ -70,7 +71,7 @@ func (c *tableCache) acquire(cf string, f *manifest.FileMeta) (*cachedTable, err
 		o.Skip = c.skip(cf, f)
 	}
 	if c.clip && f.Number < firstIngested {
-		o.Lower, o.Upper = clip(f)
+		o.Lower, o.Upper = clipBounds(f)
 	} else if f.Number < firstIngested {
 		o.Smallest, o.Largest = f.Smallest.User, f.Largest.User
 	}
@@ -135,7 +136,7 @@ func (c *tableCache) close() error {
 type tableIter struct {
 	ikey.Iter
 	c *tableCache
-	t *cachedTable
+	t *cachedTable // nil after Close
 }
 
 func (it *tableIter) Close() error {

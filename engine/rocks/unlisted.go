@@ -24,11 +24,11 @@ type Unlisted struct {
 	Ingested bool
 
 	db  *DB
-	seq uint64 // the largest one; ikey.MaxSeq: unknown
+	seq uint64 // the largest sequence number; ikey.MaxSeq if unknown
 }
 
-// Unlisted returns the SSTs that are not live, although RocksDB has not deleted them from the
-// MANIFEST: the newest first. It leaves out unfinished files, which were never live.
+// Unlisted returns the SSTs of the directory that are not live, although no edit of RocksDB's own
+// has deleted them. The newest is first. It leaves out unfinished files, which were never live.
 func (db *DB) Unlisted() (out []*Unlisted, err error) {
 	numbers, err := db.State.Unlisted(db.FS, db.Dir)
 	if len(numbers) == 0 {
@@ -129,7 +129,7 @@ func (u *Unlisted) EachMissing(fn func([]Record) error) (err error) {
 			batch = append(batch, Record{Key: it.Key().Clone(), Value: bytes.Clone(it.Value())})
 			size += len(it.Key().User) + len(it.Value()) + 64
 		}
-		if batch, err = u.db.cfs[u.CF].missing(batch); err != nil {
+		if batch, err = u.db.cfs[u.CF].filterMissing(batch); err != nil {
 			return err
 		}
 		if err := fn(batch); err != nil {
@@ -139,8 +139,10 @@ func (u *Unlisted) EachMissing(fn func([]Record) error) (err error) {
 	return it.Err()
 }
 
-// missing returns those of some sorted records that would change what the family shows.
-func (cf *CF) missing(records []Record) (out []Record, err error) {
+// filterMissing returns the records that would change what the family shows. records must be
+// sorted. It drops a record that is already hidden or present, a deletion of an absent key, and a
+// put of the current value.
+func (cf *CF) filterMissing(records []Record) (out []Record, err error) {
 	lower := records[0].Key.User
 	upper := append(bytes.Clone(records[len(records)-1].Key.User), 0)
 	dels, err := cf.RangeDels(lower, upper)

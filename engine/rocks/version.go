@@ -11,13 +11,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
 )
 
+// This file chooses where Open gets the version from, that is, the live tables and their levels.
+// The sources are, in this order: the MANIFEST that CURRENT names, the newest intact MANIFEST, and
+// the tables themselves (package rebuild).
+
 // ManifestUse says what Open does with CURRENT and the MANIFEST.
 type ManifestUse uint8
 
 const (
 	// ManifestNeeded: damage in them is an error.
 	ManifestNeeded ManifestUse = iota
-	// ManifestMended: if they are damaged, the newest MANIFEST that reads whole counts. If there is
+	// ManifestMended: if they are damaged, the newest intact MANIFEST counts. If there is
 	// none, the version is made from the tables.
 	ManifestMended
 	// ManifestIgnored: the version is made from the tables in any case.
@@ -33,13 +37,13 @@ const (
 	// LogsCut: those before the first damage, as after a power failure. If a column family has
 	// newer tables, all that can be read.
 	LogsCut
-	// LogsWhole: all that can be read, also behind damage.
+	// LogsWhole: all that can be read, also after damage.
 	LogsWhole
 )
 
-// version returns the version of the database. The report is nil unless it was made from the
+// loadVersion returns the version of the database. The report is nil unless it was made from the
 // tables. mended is the error that ManifestMended has passed over.
-func version(fs base.FS, dir string, o Options) (st *manifest.State, rep *rebuild.Report,
+func loadVersion(fs base.FS, dir string, o Options) (st *manifest.State, rep *rebuild.Report,
 	mended, err error) {
 	if o.Manifest != ManifestIgnored {
 		st, err = manifest.Load(fs, dir)
@@ -66,15 +70,16 @@ func version(fs base.FS, dir string, o Options) (st *manifest.State, rep *rebuil
 			return st, nil, mended, err
 		}
 	}
-	if o.Rebuild.Logged, err = firstLogged(fs, cmp.Or(o.WALDir, dir)); err != nil {
+	if o.Rebuild.Logged, err = readFirstWALSeq(fs, cmp.Or(o.WALDir, dir)); err != nil {
 		return nil, nil, nil, err
 	}
 	st, rep, err = rebuild.State(fs, dir, o.Rebuild)
 	return st, rep, mended, err
 }
 
-// firstLogged returns the first sequence number in the write-ahead logs; 0 if no log begins well.
-func firstLogged(fs base.FS, dir string) (uint64, error) {
+// readFirstWALSeq returns the first sequence number in the write-ahead logs; 0 if no log begins
+// well.
+func readFirstWALSeq(fs base.FS, dir string) (uint64, error) {
 	names, err := fs.List(dir)
 	if err != nil {
 		return 0, base.IO("list", dir, err)
@@ -102,10 +107,12 @@ func firstLogged(fs base.FS, dir string) (uint64, error) {
 	return first, nil
 }
 
-// endLost returns an error if the last records of the MANIFEST are lost, although it reads whole:
-// a table that it does not name has records from before the write-ahead logs. RocksDB deletes a log
-// only after the MANIFEST has its flush.
-func (db *DB) endLost() (mended, err error) {
+// detectLostManifestEnd detects a MANIFEST that reads without an error, but has lost its last
+// records. It returns that damage as mended; err is a failure of the check itself.
+//
+// The sign is a table that the MANIFEST does not name, with records from before the write-ahead
+// logs. RocksDB deletes a log only after the MANIFEST has its flush.
+func (db *DB) detectLostManifestEnd() (mended, err error) {
 	if db.Rebuilt != nil || len(db.Log.Logs) == 0 {
 		return nil, nil
 	}
