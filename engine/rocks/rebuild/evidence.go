@@ -8,41 +8,62 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
+// This file collects evidence of which table a compaction made from which other table.
+// builder.relate calls compareKey once for each user key of a column family. The evidence
+// accumulates in each table's facts, and live.go decides from it.
+//
+// Tables are "older" or "younger" by file number. Records are "older" or "newer" by the time of the
+// write, which the sequence number shows unless a compaction has set it to 0.
+
 // facts are what the records of one table show about it.
 //
 // A compaction copies records of older tables into new ones with higher numbers. On the last level
 // it sets their sequence number to 0.
 type facts struct {
-	// own: a record is in no older table, or the table was ingested.
-	own bool
-	// sources has, for each record of a table that is not own, the older tables with the same
-	// record. Equal sets are in it once.
+	// hasOriginal is set if one of the table's records is in no older table, or if the table was
+	// ingested. Such a table is more than a copy of older tables.
+	hasOriginal bool
+	// sources has, for each record, the set of older tables with the same record. Equal sets appear
+	// once. It is nil once hasOriginal is set.
 	sources [][]*table
-	// unplaced: it has a range tombstone of which nobody knows whether it hides newer records.
-	unplaced bool
-	records  uint64
-	// only counts the keys whose newest record is a put that no other table has.
-	only int
+	// unorderedRangeDel is set by compareRangeDels if the table has a range tombstone that may be
+	// older or newer than the records of another table in its range.
+	unorderedRangeDel bool
+	// records counts the point records of the table.
+	records uint64
+	// newestPuts counts the keys whose newest record is a put of this table, and has no copy in a
+	// younger table.
+	newestPuts int
 	// links are to younger tables that may have been made from this one.
 	links map[*table]*link
-	above above
+	// seqEvidence is filled only for an ingested table whose sequence number is guessed.
+	seqEvidence seqEvidence
 }
 
 // link counts the keys that show whether a younger table was made from an older one.
 type link struct {
-	same int // the younger table has the same record, or the older one cannot be live beside it
-	// The record of the younger table has the sequence number 0. So a newer write of the same value
-	// looks like a copy.
-	alike int // the value is the same
-	other int // the value differs
-	newer int // of other: the older table has the newer value
-	over  int // the younger table has a newer record
+	// copied counts the keys that prove the compaction: both records have the same sequence number,
+	// or Options.Rank shows that the older table would hide a newer value.
+	copied int
+	// The next three count keys whose sequence numbers prove nothing: the younger table's is 0, or
+	// the older table's is guessed.
+	//
+	// equalValue counts equal values. Each is a copy, or a second write of the same value.
+	equalValue int
+	// otherValue counts different values.
+	otherValue int
+	// refuting counts the signs that the older table has the newer one of two different values. A
+	// compaction of the older table would have kept that value.
+	refuting int
+	// overwritten counts the records for which the younger table has a higher sequence number.
+	overwritten int
 	// absent counts puts that only the older table has, although the younger one has the keys
 	// around them.
 	absent int
 }
 
-func (f *facts) link(t *table) *link {
+// linkTo returns the link to the younger table t, and creates it if necessary.
+func (f *facts) linkTo(t *table) *link {
 	l := f.links[t]
 	if l == nil {
 		l = &link{}
@@ -51,13 +72,14 @@ func (f *facts) link(t *table) *link {
 	return l
 }
 
-// source notes the older tables that have a record of the table.
-func (f *facts) source(older []*table) {
-	if f.own {
+// addSources notes which older tables also have one record of this table. An empty list means that
+// the record is an original.
+func (f *facts) addSources(older []*table) {
+	if f.hasOriginal {
 		return
 	}
 	if len(older) == 0 {
-		f.own, f.sources = true, nil
+		f.hasOriginal, f.sources = true, nil
 		return
 	}
 	for _, s := range f.sources {
@@ -68,13 +90,13 @@ func (f *facts) source(older []*table) {
 	f.sources = append(f.sources, slices.Clone(older))
 }
 
-// copies tells whether the record b of a younger table can be a copy of a.
-func copies(a, b record) bool {
+// mayBeCopy tells whether the record b of a younger table can be a copy of a.
+func mayBeCopy(a, b record) bool {
 	equal := a.kind == b.kind && a.value == b.value
 	switch {
 	case a.t.Number >= b.t.Number || b.t.ingested:
 		return false
-	case a.t.guessed: // its true sequence number is not known
+	case a.t.seqGuessed: // its true sequence number is not known
 		return equal
 	case b.seq == 0:
 		return equal
@@ -82,13 +104,15 @@ func copies(a, b record) bool {
 	return a.seq == b.seq // a filter may have changed the value
 }
 
-// older tells whether the record a was surely written before b.
-func older(a, b record) bool {
+// isOlder tells whether the record a was surely written before b.
+func isOlder(a, b record) bool {
 	return a.seq < b.seq && (a.seq > 0 || a.t.Number < b.t.Number)
 }
 
-// compare notes what all records of one key show. open has all tables with keys on both sides.
-func (b *builder) compare(r *relations, key []byte, group []record, open cursors) {
+// compareKey adds the evidence of one user key to r and to the facts of the tables. group has the
+// key's records from all tables, and is sorted here, newest first. open has the cursors of the
+// tables that are being read and have more keys.
+func (b *builder) compareKey(r *relations, key []byte, group []record, open cursors) {
 	if len(group) == 0 {
 		return
 	}
@@ -99,63 +123,65 @@ func (b *builder) compare(r *relations, key []byte, group []record, open cursors
 	for _, b := range group {
 		f := b.t.facts
 		f.records++
-		if f.own {
+		if f.hasOriginal {
 			continue
 		}
 		older = older[:0]
 		for _, a := range group {
-			if copies(a, b) && !slices.Contains(older, a.t) {
+			if mayBeCopy(a, b) && !slices.Contains(older, a.t) {
 				older = append(older, a.t)
 			}
 		}
 		slices.SortFunc(older, func(x, y *table) int { return cmp.Compare(x.Number, y.Number) })
-		f.source(older)
+		f.addSources(older)
 	}
-	b.newest(r, key, group, open)
+	b.noteNewestRecord(r, key, group, open)
 	if len(group) > 1 {
-		b.pairs(r, key, group)
+		b.comparePairs(r, key, group)
 	}
 }
 
-// newest notes which tables have older records of a key than another table, and which lack its
-// newest one. If several tables have a copy of the newest record, the youngest one counts.
-func (b *builder) newest(r *relations, key []byte, group []record, open cursors) {
+// noteNewestRecord notes which tables have older records of a key than another table, and which
+// lack its newest one. If several tables have a copy of the newest record, the youngest one counts.
+func (b *builder) noteNewestRecord(r *relations, key []byte, group []record, open cursors) {
 	top, last := group[0], group[0] // last may have lost its sequence number on the last level
 	for _, b := range group[1:] {
 		if b.t.Number > top.t.Number && b.seq == top.seq {
 			top = b
 		}
-		if b.t.Number > last.t.Number && copies(group[0], b) {
+		if b.t.Number > last.t.Number && mayBeCopy(group[0], b) {
 			last = b
 		}
 	}
 	if !isPut(top.kind) || last.t != top.t {
 		for _, b := range group {
-			if b.t != top.t && !b.t.ingested && older(b, top) {
-				note(r.hidden, b.t, top.t)
+			if b.t != top.t && !b.t.ingested && isOlder(b, top) {
+				addToSet(r.hiddenBy, b.t, top.t)
 			}
 		}
 	}
 	if !isPut(top.kind) {
 		return
 	}
-	last.t.facts.only++
+	last.t.facts.newestPuts++
 	for _, c := range open {
-		if c.t.facts.own || c.t.Number <= last.t.Number ||
+		if c.t.facts.hasOriginal || c.t.Number <= last.t.Number ||
 			bytes.Compare(c.t.Smallest.User, key) > 0 ||
 			slices.ContainsFunc(group, func(b record) bool { return b.t == c.t }) {
 			continue
 		}
-		last.t.facts.link(c.t).absent++
+		last.t.facts.linkTo(c.t).absent++
 	}
 }
 
-// pairs compares the records of one key with each other.
-func (b *builder) pairs(r *relations, key []byte, group []record) {
+// comparePairs compares every two records of one key that are in different tables. It notes in
+// r.newerThan which table has the newer record, and counts the pair in the link from the older
+// table to the younger one. group is sorted newest first.
+func (b *builder) comparePairs(r *relations, key []byte, group []record) {
 	for i, a := range group {
-		if a.t.guessed {
+		if a.t.seqGuessed {
 			for _, b := range group {
-				a.t.facts.above.meet(a, b)
+				a.t.facts.seqEvidence.observe(a, b)
 			}
 		}
 		first := !slices.ContainsFunc(group[:i], func(b record) bool { return b.t == a.t })
@@ -163,52 +189,54 @@ func (b *builder) pairs(r *relations, key []byte, group []record) {
 			if a.t == b.t {
 				continue
 			}
-			if a.seq == b.seq && !a.t.guessed && !b.t.guessed {
+			if a.seq == b.seq && !a.t.seqGuessed && !b.t.seqGuessed {
 				from, to := a.t, b.t
 				if from.Number > to.Number {
 					from, to = to, from
 				}
 				if !to.ingested {
-					from.facts.link(to).same++
+					from.facts.linkTo(to).copied++
 				}
 				continue
 			}
-			if !copies(a, b) {
-				note(r.newer, a.t, b.t)
+			if !mayBeCopy(a, b) {
+				addToSet(r.newerThan, a.t, b.t)
 			}
 			if a.t.Number > b.t.Number && !a.t.ingested && !b.t.ingested {
-				b.t.facts.link(a.t).over++
+				b.t.facts.linkTo(a.t).overwritten++
 			}
-			if first && (b.seq == 0 || a.t.guessed) && a.t.Number < b.t.Number && !b.t.ingested {
-				l := a.t.facts.link(b.t)
+			if first && (b.seq == 0 || a.t.seqGuessed) && a.t.Number < b.t.Number && !b.t.ingested {
+				l := a.t.facts.linkTo(b.t)
 				l.count(a, b)
-				if !copies(a, b) && slices.ContainsFunc(group, func(m record) bool {
-					return m.t.Number < b.t.Number && copies(m, b) && older(m, a)
+				if !mayBeCopy(a, b) && slices.ContainsFunc(group, func(m record) bool {
+					return m.t.Number < b.t.Number && mayBeCopy(m, b) && isOlder(m, a)
 				}) {
-					l.newer++
+					l.refuting++
 				}
 			}
 		}
 	}
 }
 
-// count compares the newest record of a table with one that may be its copy.
+// count classifies a pair whose sequence numbers prove nothing, by its values. a is the older
+// table's newest record of a key, and b is the younger table's record.
 func (l *link) count(a, b record) {
 	ranked := a.rank != 0 && b.rank != 0
 	switch {
-	case copies(a, b):
-		l.alike++
+	case mayBeCopy(a, b):
+		l.equalValue++
 	case ranked && a.rank < b.rank:
-		l.same++
+		l.copied++
 	case ranked && a.rank > b.rank:
-		l.newer++
-		l.other++
+		l.refuting++
+		l.otherValue++
 	default:
-		l.other++
+		l.otherValue++
 	}
 }
 
-func note[K comparable](m map[*table]map[K]bool, a *table, b K) {
+// addToSet adds b to the set m[a].
+func addToSet[K comparable](m map[*table]map[K]bool, a *table, b K) {
 	if m[a] == nil {
 		m[a] = map[K]bool{}
 	}

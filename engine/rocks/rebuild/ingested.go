@@ -9,66 +9,77 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 )
 
-// unknownCF is the column family of an ingested table without puts, see adopt.
+// This file recovers two things that only the MANIFEST knew about an ingested table: its sequence
+// number, and its column family if it has only deletions. guessIngestedSeqs makes a first guess of
+// the sequence number. correctIngestedSeqs improves it after the tables were compared.
+
+// unknownCF is the column family of a table whose properties do not name one. It lasts until a put
+// of the table shows the family, or until assignUnknownCFs.
 const unknownCF = sst.NoCF
 
-// above is what tables with higher numbers show about an ingested table whose sequence number was
-// only in the lost MANIFEST. Such a table may have been flushed later. But the output of a later
-// compaction can also have records that are older than the ingested ones.
-type above struct {
-	seq     uint64 // of the copies of its records
-	mixed   bool   // the copies have different numbers: they were written one by one
-	deleted uint64 // the largest number of a deletion of its keys
-	written bool   // one of its keys has another value
-	by      *table // has a deletion
+// seqEvidence is what tables with higher numbers show about an ingested table whose sequence number
+// was only in the lost MANIFEST. Such a table may have been flushed later. But the output of a
+// later compaction can also have records that are older than the ingested ones.
+type seqEvidence struct {
+	// copySeq is the sequence number of a record with the same key and value; 0 if none was seen.
+	copySeq uint64
+	// mixed is set if such records have different sequence numbers. Then they are separate writes,
+	// because all records of an ingested table share one number.
+	mixed bool
+	// deletionSeq is the largest sequence number of a deletion of an ingested key; 0 if none.
+	deletionSeq uint64
+	// overwritten is set if an ingested key has another value in a table with a higher number.
+	overwritten bool
+	// deletedBy is the table that has the deletion with deletionSeq.
+	deletedBy *table
 }
 
-// meet compares the record a of an ingested table with one of the same key.
-func (f *above) meet(a, b record) {
+// observe updates f with the record b, which has the same key as the ingested record a.
+func (f *seqEvidence) observe(a, b record) {
 	switch {
 	case b.t.Number <= a.t.Number || b.seq < a.seq:
 	case a.kind == b.kind && a.value == b.value:
-		f.mixed = f.mixed || f.seq != 0 && f.seq != b.seq
-		f.seq = b.seq
+		f.mixed = f.mixed || f.copySeq != 0 && f.copySeq != b.seq
+		f.copySeq = b.seq
 	case b.kind == ikey.KindDelete || b.kind == ikey.KindSingleDelete:
-		if b.seq > f.deleted {
-			f.deleted, f.by = b.seq, b.t
+		if b.seq > f.deletionSeq {
+			f.deletionSeq, f.deletedBy = b.seq, b.t
 		}
 	default:
-		f.written = true
+		f.overwritten = true
 	}
 }
 
-// numberIngested gives the records of ingested tables a sequence number. Only the lost MANIFEST had
-// the true one. RocksDB writes all older records of these keys into tables before it ingests one,
-// so the number must be above those of all tables that existed then.
-func (b *builder) numberIngested() {
+// guessIngestedSeqs gives the records of ingested tables a sequence number. Only the lost MANIFEST
+// had the true one. RocksDB writes all older records of these keys into tables before it ingests
+// one, so the number must be above those of all tables that existed then.
+func (b *builder) guessIngestedSeqs() {
 	newest := uint64(0)
 	for _, t := range b.tables { // in the order of their numbers
-		if t.guessed {
-			t.number(newest + 1)
+		if t.seqGuessed {
+			t.setSeq(newest + 1)
 		}
 		newest = max(newest, t.LargestSeq)
 	}
 }
 
-// renumber corrects the sequence numbers of ingested tables by what the other tables show. It tells
-// whether one has changed.
+// correctIngestedSeqs corrects the sequence numbers of ingested tables by what the other tables
+// show. It tells whether one has changed.
 //
 // Before TiKV ingests a snapshot, it deletes the old rows of the region. So if a table of unknown
 // age has only deletions for the ingested keys, the rows stay.
-func (b *builder) renumber(tables []*table, r *relations) (changed bool) {
+func (b *builder) correctIngestedSeqs(tables []*table, r *relations) (changed bool) {
 	for _, t := range tables {
-		f := &t.facts.above
+		f := &t.facts.seqEvidence
 		switch {
-		case !t.guessed || t.known:
+		case !t.seqGuessed || t.inManifest:
 			continue
-		case f.seq != 0 && !f.mixed:
-			t.guessed = false
-			t.number(f.seq)
-		case f.deleted != 0 && !f.written:
-			t.number(f.deleted + 1)
-			b.rep.Unsure = append(b.rep.Unsure, b.doubt(t, f.by))
+		case f.copySeq != 0 && !f.mixed:
+			t.seqGuessed = false
+			t.setSeq(f.copySeq)
+		case f.deletionSeq != 0 && !f.overwritten:
+			t.setSeq(f.deletionSeq + 1)
+			b.rep.Unsure = append(b.rep.Unsure, b.newDoubt(t, f.deletedBy))
 		default:
 			continue
 		}
@@ -77,17 +88,17 @@ func (b *builder) renumber(tables []*table, r *relations) (changed bool) {
 	return changed
 }
 
-// adopt finds the column families of ingested tables that have only deletions. TiKV writes such
-// tables to delete the rows of a region, so their keys are in older tables of the same family. A
-// table that deletes nothing is left out.
-func (b *builder) adopt() error {
+// assignUnknownCFs finds the column families of ingested tables that have only deletions. TiKV
+// writes such tables to delete the rows of a region, so their keys are in older tables of the same
+// family. A table that deletes nothing is left out.
+func (b *builder) assignUnknownCFs() error {
 	for _, t := range b.tables {
 		if t.cf != unknownCF {
 			continue
 		}
 		most := 0
-		for id := range b.h.CFs {
-			n, err := b.shared(t, id)
+		for id := range b.history.CFs {
+			n, err := b.countSharedKeys(t, id)
 			if err != nil {
 				return err
 			}
@@ -103,8 +114,9 @@ func (b *builder) adopt() error {
 	return nil
 }
 
-// shared counts the first keys of a table that are in tables of a column family.
-func (b *builder) shared(t *table, cf uint32) (n int, err error) {
+// countSharedKeys samples the first keys of t, and counts how often they occur in the tables of the
+// column family cf.
+func (b *builder) countSharedKeys(t *table, cf uint32) (n int, err error) {
 	const enough = 1000
 	r, err := t.open(b.fs)
 	if err != nil {
@@ -120,7 +132,7 @@ func (b *builder) shared(t *table, cf uint32) (n int, err error) {
 		if o.cf != cf || !overlap(t, o) {
 			continue
 		}
-		found, err := b.has(o, &in.Batch, min(in.Len(), enough))
+		found, err := b.countKeysIn(o, &in.Batch, min(in.Len(), enough))
 		if err != nil {
 			return 0, err
 		}
@@ -129,8 +141,8 @@ func (b *builder) shared(t *table, cf uint32) (n int, err error) {
 	return n, nil
 }
 
-// has counts the keys that a table has of the first ones of a batch.
-func (b *builder) has(o *table, keys *sst.Batch, limit int) (n int, err error) {
+// countKeysIn returns how many of the first limit keys of a batch are in the table o.
+func (b *builder) countKeysIn(o *table, keys *sst.Batch, limit int) (n int, err error) {
 	r, err := o.open(b.fs)
 	if err != nil {
 		return 0, err
@@ -149,7 +161,7 @@ func (b *builder) has(o *table, keys *sst.Batch, limit int) (n int, err error) {
 	return n, in.Err()
 }
 
-// number gives all records of an ingested table a sequence number.
-func (t *table) number(seq uint64) {
+// setSeq gives all records of an ingested table a sequence number.
+func (t *table) setSeq(seq uint64) {
 	t.SmallestSeq, t.LargestSeq, t.Smallest.Seq, t.Largest.Seq = seq, seq, seq, seq
 }

@@ -10,15 +10,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 )
 
-// levels returns a level for each table. Readers look at the levels from 0 down, and take the first
-// record of a key. So a table with a newer record of a key must be above those with older ones, and
-// below level 0 no two tables of a level may overlap. Range tombstones hide keys of all tables that
-// they meet, so these tables are in the order of their newest records.
+// assignLevels returns a level for each table. Readers look at the levels from 0 down, and take the
+// first record of a key. So a table with a newer record of a key must be above those with older
+// ones, and below level 0 no two tables of a level may overlap. Range tombstones hide keys of all
+// tables that they meet, so these tables are in the order of their newest records.
 //
 // Each table gets the lowest level that this allows. RocksDB sorts level 0 by sequence numbers,
 // which do not show the order of tables that a compaction made.
-func (r *relations) levels(tables []*table) ([]int, error) {
-	order, err := r.sort(tables)
+func (r *relations) assignLevels(tables []*table) ([]int, error) {
+	order, err := r.sortNewestFirst(tables)
 	if err != nil {
 		return nil, err
 	}
@@ -27,7 +27,7 @@ func (r *relations) levels(tables []*table) ([]int, error) {
 	var ranged []*table        // those with range tombstones
 	for _, t := range slices.Backward(order) {
 		h := 0
-		for o := range r.newer[t] {
+		for o := range r.newerThan[t] {
 			if below, live := height[o]; live {
 				h = max(h, below+1)
 			}
@@ -38,7 +38,7 @@ func (r *relations) levels(tables []*table) ([]int, error) {
 			}
 		}
 		for i := h; i < len(rows); i++ {
-			if (len(t.dels) > 0 || i == h) && meets(rows[i], t) {
+			if (len(t.dels) > 0 || i == h) && overlapsRow(rows[i], t) {
 				h = i + 1
 			}
 		}
@@ -46,7 +46,7 @@ func (r *relations) levels(tables []*table) ([]int, error) {
 			rows = append(rows, nil)
 		}
 		height[t] = h
-		rows[h] = slices.Insert(rows[h], behind(rows[h], t.Largest.User), t)
+		rows[h] = slices.Insert(rows[h], firstAfter(rows[h], t.Largest.User), t)
 		if len(t.dels) > 0 {
 			ranged = append(ranged, t)
 		}
@@ -58,16 +58,16 @@ func (r *relations) levels(tables []*table) ([]int, error) {
 	return out, nil
 }
 
-// behind returns the first table of a row that begins behind a key.
-func behind(row []*table, key []byte) int {
+// firstAfter returns the index of the first table of a sorted row that begins after key.
+func firstAfter(row []*table, key []byte) int {
 	return sort.Search(len(row), func(i int) bool {
 		return bytes.Compare(row[i].Smallest.User, key) > 0
 	})
 }
 
-// meets tells whether a table overlaps with one of a row.
-func meets(row []*table, t *table) bool {
-	i := behind(row, t.Largest.User)
+// overlapsRow tells whether a table overlaps with one of a row.
+func overlapsRow(row []*table, t *table) bool {
+	i := firstAfter(row, t.Largest.User)
 	return i > 0 && overlap(row[i-1], t)
 }
 
@@ -76,16 +76,16 @@ func overlap(a, b *table) bool {
 		bytes.Compare(b.Smallest.User, a.Largest.User) <= 0
 }
 
-// sort sorts the tables so that a table with a newer record of a key comes first. Among the others,
-// the one with the newest record comes first.
-func (r *relations) sort(tables []*table) ([]*table, error) {
+// sortNewestFirst sorts the tables so that a table with a newer record of a key comes first. Among
+// the others, the one with the newest record comes first.
+func (r *relations) sortNewestFirst(tables []*table) ([]*table, error) {
 	rest := slices.Clone(tables)
 	slices.SortFunc(rest, func(a, b *table) int {
 		return cmp.Or(cmp.Compare(b.LargestSeq, a.LargestSeq), cmp.Compare(b.Number, a.Number))
 	})
 	above := map[*table]int{} // number of the tables that must come before
 	for _, t := range rest {
-		for o := range r.newer[t] {
+		for o := range r.newerThan[t] {
 			above[o]++
 		}
 	}
@@ -96,7 +96,7 @@ func (r *relations) sort(tables []*table) ([]*table, error) {
 			return nil, base.Corruptf(rest[0].path, 0, "the SST and others of its column family "+
 				"each have newer records than the other: they cannot be live at the same time")
 		}
-		for o := range r.newer[rest[i]] {
+		for o := range r.newerThan[rest[i]] {
 			above[o]--
 		}
 		out = append(out, rest[i])

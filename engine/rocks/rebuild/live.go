@@ -11,93 +11,115 @@ import (
 // records of a table are still in older tables, the older ones are a complete version without it:
 // the compaction that made the table may not have finished. Otherwise an input is gone, so that
 // compaction was complete, and its other inputs are replaced, too.
+//
+// So a table is live if it is needed and not replaced. The evidence is in the links of each table:
+// counts of the keys that it shares with a younger table, one with a higher file number. Equal
+// values are only a hint of a compaction, so one refuting key weighs as much as 16 of them.
 type choice struct {
 	*relations
-	tables   []*table
-	filtered bool   // see Options.Filtered
-	alone    bool   // the database has no other column family
-	lost     bool   // a record is missing that may have been the copy of a deletion
-	logged   uint64 // the first sequence number in the write-ahead logs
-	needed   map[*table]bool
-	kept     map[*table]bool // made from a replaced table that still exists
-	gone     map[*table]fate // replaced tables
+	tables []*table
+	// filtered is set if a compaction filter drops records of this column family. A record that is
+	// absent from an output then proves nothing.
+	filtered bool
+	// onlyCF is set if the database has no other column family.
+	onlyCF bool
+	// recordsLost is set if a table is missing or unreadable, or if a needed table lacks its end.
+	// The lost records may have included the copy of a deletion.
+	recordsLost bool
+	// firstWALSeq is the first sequence number in the write-ahead logs; 0 if there are none.
+	firstWALSeq uint64
+	// needed has the tables that count as having reached the MANIFEST, so they cannot be dropped as
+	// unfinished outputs. It starts with the tables that are known to be live, and only grows.
+	needed map[*table]bool
+	// hasSurvivingInput has the tables that were made from a certainly replaced table whose file
+	// still exists. Each round of propagate computes it again.
+	hasSurvivingInput map[*table]bool
+	// replaced says how sure it is that a compaction has replaced a table. propagate only raises
+	// it.
+	replaced map[*table]certainty
 }
 
-// fate tells how sure it is that a table was replaced.
-type fate uint8
+// certainty tells how sure it is that a table was replaced. 0 means that the table counts as not
+// replaced.
+type certainty uint8
 
 const (
-	likely fate = iota + 1
+	likely certainty = iota + 1
 	certain
 )
 
-// live returns the live tables.
-func (b *builder) live(tables []*table, r *relations) []*table {
+// chooseLive returns the live tables of one column family. It adds the other tables, and each
+// doubtful decision, to the report.
+func (b *builder) chooseLive(tables []*table, r *relations) []*table {
 	lost := func(l Lost) bool { return len(tables) > 0 && l.CF == tables[0].cf }
-	c := &choice{relations: r, tables: tables, needed: map[*table]bool{}, gone: map[*table]fate{},
-		logged: b.o.Logged, lost: len(b.broken) > 0 || slices.ContainsFunc(b.rep.Lost, lost)}
-	c.alone = len(b.h.CFs) == 1
-	c.filtered = len(tables) > 0 && slices.Contains(b.o.Filtered, b.h.CFs[tables[0].cf])
+	c := &choice{relations: r, tables: tables, needed: map[*table]bool{},
+		replaced:    map[*table]certainty{},
+		firstWALSeq: b.o.Logged,
+		recordsLost: len(b.broken) > 0 || slices.ContainsFunc(b.rep.Lost, lost)}
+	c.onlyCF = len(b.history.CFs) == 1
+	c.filtered = len(tables) > 0 && slices.Contains(b.o.Filtered, b.history.CFs[tables[0].cf])
 	for _, t := range tables {
-		c.needed[t] = t.live
+		c.needed[t] = t.knownLive
 	}
-	c.settle()
-	for t := c.lacking(); t != nil; t = c.lacking() {
+	c.propagate()
+	for t := c.findOutputLackingRecord(); t != nil; t = c.findOutputLackingRecord() {
 		c.needed[t] = true
-		c.settle()
+		c.propagate()
 	}
 	var out []*table
 	for _, t := range tables {
-		if c.needed[t] && c.gone[t] == 0 {
+		if c.needed[t] && c.replaced[t] == 0 {
 			out = append(out, t)
 		} else {
 			b.rep.Replaced = append(b.rep.Replaced, t.path)
-			if t.facts.unplaced && c.gone[t] != certain || c.gone[t] == likely && len(t.dels) > 0 {
-				b.rep.Ranges = append(b.rep.Ranges, b.doubt(t, t))
+			if t.facts.unorderedRangeDel && c.replaced[t] != certain ||
+				c.replaced[t] == likely && len(t.dels) > 0 {
+				b.rep.Ranges = append(b.rep.Ranges, b.newDoubt(t, t))
 			}
 		}
 	}
-	traces := c.traces()
+	traces := c.findTraces()
 	for _, t := range out {
-		if t.live {
+		if t.knownLive {
 			continue
 		}
-		if by := cmp.Or(c.unfinished(t), traceless(t, traces)); by != nil {
-			b.rep.Unfinished = append(b.rep.Unfinished, b.doubt(t, by))
+		if by := cmp.Or(c.findUnfinishedOutput(t), findOutputOfSmallTable(t, traces)); by != nil {
+			b.rep.Unfinished = append(b.rep.Unfinished, b.newDoubt(t, by))
 		}
-		if by := c.unsure(t); by != nil {
-			b.rep.Unsure = append(b.rep.Unsure, b.doubt(t, by))
+		if by := c.findPossibleOutput(t); by != nil {
+			b.rep.Unsure = append(b.rep.Unsure, b.newDoubt(t, by))
 		}
 	}
 	return out
 }
 
-// settle follows from table to table which are needed, and which are replaced.
-func (c *choice) settle() {
+// propagate marks tables as needed or replaced until nothing changes. One decision can lead to the
+// next: if an input is replaced, the output with its records is needed.
+func (c *choice) propagate() {
 	for more := true; more; {
 		more = false
 		for _, t := range c.tables {
 			if !c.needed[t] && c.isNeeded(t) {
 				c.needed[t], more = true, true
-				c.lost = c.lost || t.torn
+				c.recordsLost = c.recordsLost || t.torn
 			}
 		}
-		c.keep()
+		c.markSurvivingInputs()
 		for _, t := range c.tables {
-			if f := c.fate(t); f > c.gone[t] {
-				c.gone[t], more = f, true
+			if f := c.replacedCertainty(t); f > c.replaced[t] {
+				c.replaced[t], more = f, true
 			}
 		}
 	}
 }
 
-// keep notes which tables were made from a replaced table that still exists.
-func (c *choice) keep() {
-	c.kept = map[*table]bool{}
-	for t, f := range c.gone {
+// markSurvivingInputs notes which tables were made from a replaced table that still exists.
+func (c *choice) markSurvivingInputs() {
+	c.hasSurvivingInput = map[*table]bool{}
+	for t, f := range c.replaced {
 		for to, l := range t.facts.links {
-			if f == certain && l.same+l.alike > 0 {
-				c.kept[to] = true
+			if f == certain && l.copied+l.equalValue > 0 {
+				c.hasSurvivingInput[to] = true
 			}
 		}
 	}
@@ -108,25 +130,25 @@ func (c *choice) keep() {
 func (c *choice) isNeeded(t *table) bool {
 	f := t.facts
 	for _, l := range f.links {
-		if l.same > 0 {
+		if l.copied > 0 {
 			return true
 		}
 	}
-	return f.own || slices.ContainsFunc(f.sources, func(older []*table) bool {
-		return !slices.ContainsFunc(older, func(o *table) bool { return c.gone[o] == 0 })
+	return f.hasOriginal || slices.ContainsFunc(f.sources, func(older []*table) bool {
+		return !slices.ContainsFunc(older, func(o *table) bool { return c.replaced[o] == 0 })
 	})
 }
 
-// lacking returns the oldest table that does not seem to be needed, but lacks a record of a live
-// table from which it was made; nil if there is none. The table with the deletion of that record is
-// gone, so the compaction was complete.
-func (c *choice) lacking() (oldest *table) {
+// findOutputLackingRecord returns the oldest table that does not seem to be needed, but lacks a
+// record of a live table from which it was made; nil if there is none. The table with the deletion
+// of that record is gone, so the compaction was complete.
+func (c *choice) findOutputLackingRecord() (oldest *table) {
 	for _, from := range c.tables {
-		if c.filtered || c.gone[from] > 0 {
+		if c.filtered || c.replaced[from] > 0 {
 			continue
 		}
 		for t, l := range from.facts.links {
-			if !c.needed[t] && l.absent > 0 && (l.same > 0 || l.alike > l.other) &&
+			if !c.needed[t] && l.absent > 0 && (l.copied > 0 || l.equalValue > l.otherValue) &&
 				(oldest == nil || t.Number < oldest.Number) {
 				oldest = t
 			}
@@ -135,53 +157,59 @@ func (c *choice) lacking() (oldest *table) {
 	return oldest
 }
 
-// fate tells whether a complete compaction has replaced a table.
-func (c *choice) fate(t *table) fate {
-	if t.live {
+// replacedCertainty returns how sure it is that a finished compaction has replaced t. It first
+// looks for an output that was made from t. Without such proof, t inherits the certainty of the
+// tables that hide its records, and equal values in the outputs make a replacement likely. A table
+// with the last copy of a newest put is only given up if the replacement is certain.
+func (c *choice) replacedCertainty(t *table) certainty {
+	if t.knownLive {
 		return 0
 	}
-	sum := c.sum(t)
-	if sum.same > 0 || sum.alike+sum.other > 16*sum.newer && c.flushed(t) && c.overtaken(t) {
+	sum := c.sumLinks(t)
+	if sum.copied > 0 ||
+		sum.equalValue+sum.otherValue > 16*sum.refuting && c.looksLikeFlush(t) &&
+			c.isNextFlushGone(t) {
 		return certain
 	}
 	for to, l := range t.facts.links {
-		if c.finished(to) && c.input(l, c.kept[to], sum.newer) {
+		if c.isFinishedOutput(to) && c.wasInput(l, c.hasSurvivingInput[to], sum.refuting) {
 			return certain
 		}
 	}
-	var above fate // of the tables with newer records
-	for by := range c.hidden[t] {
-		if l := by.facts.links[t]; !c.lost && (l == nil || l.same+l.alike == 0) {
-			above = max(above, c.gone[by])
+	var above certainty // of the tables with newer records
+	for by := range c.hiddenBy[t] {
+		if l := by.facts.links[t]; !c.recordsLost && (l == nil || l.copied+l.equalValue == 0) {
+			above = max(above, c.replaced[by])
 		}
 	}
-	if above != certain && t.facts.only > 0 {
+	if above != certain && t.facts.newestPuts > 0 {
 		return 0
 	}
-	if sum.alike > sum.other+16*sum.newer {
+	if sum.equalValue > sum.otherValue+16*sum.refuting {
 		return max(above, likely)
 	}
 	return above
 }
 
-// input tells whether the compaction that made the younger table of a link took the older one.
+// wasInput tells whether the compaction that made the younger table of a link took the older one.
 // There are two proofs:
 //   - The younger table has newer records of some keys, so it is not below the older one. Others
 //     are on the last level, so it is not above.
 //   - Another input still exists, because a read keeps it. Then that read keeps all of them, and
 //     equal values are copies.
-func (c *choice) input(l *link, kept bool, newer int) bool {
-	return l.over > 0 && l.alike+l.other > 0 || kept && l.alike > l.other+16*newer
+func (c *choice) wasInput(l *link, hasSurvivingInput bool, refuting int) bool {
+	return l.overwritten > 0 && l.equalValue+l.otherValue > 0 ||
+		hasSurvivingInput && l.equalValue > l.otherValue+16*refuting
 }
 
-// overtaken tells whether the table that was written after this one is gone: no table has records
-// of that time, and no log. A compaction to the last level takes the older tables, too.
-func (c *choice) overtaken(t *table) bool {
+// isNextFlushGone tells whether the table that was written after this one is gone: no table has
+// records of that time, and no log. A compaction to the last level takes the older tables, too.
+func (c *choice) isNextFlushGone(t *table) bool {
 	after := t.LargestSeq + 1 + (t.LargestSeq-t.SmallestSeq)/8
-	if t.LargestSeq == 0 || c.logged > 0 && c.logged <= after {
+	if t.LargestSeq == 0 || c.firstWALSeq > 0 && c.firstWALSeq <= after {
 		return false
 	}
-	later := c.logged > 0
+	later := c.firstWALSeq > 0
 	for _, o := range c.tables {
 		if o.ingested {
 			continue // it was not written
@@ -194,33 +222,34 @@ func (c *choice) overtaken(t *table) bool {
 	return later
 }
 
-// flushed tells whether a table has most records of its time, as flushes write them. That shows
-// only in a database with one column family, because all families share the sequence numbers.
-func (c *choice) flushed(t *table) bool {
-	return c.alone && 2*t.facts.records > t.LargestSeq-t.SmallestSeq
+// looksLikeFlush tells whether a table has most records of its time, as flushes write them. That
+// shows only in a database with one column family, because all families share the sequence numbers.
+func (c *choice) looksLikeFlush(t *table) bool {
+	return c.onlyCF && 2*t.facts.records > t.LargestSeq-t.SmallestSeq
 }
 
-// finished tells whether the compaction that made a table was complete.
-func (c *choice) finished(t *table) bool { return c.needed[t] || c.gone[t] > 0 }
+// isFinishedOutput tells whether the compaction that made a table was complete.
+func (c *choice) isFinishedOutput(t *table) bool { return c.needed[t] || c.replaced[t] > 0 }
 
-// sum adds up the links to the younger tables that stay or were replaced themselves.
-func (c *choice) sum(t *table) (sum link) {
+// sumLinks adds up the links to the younger tables that stay or were replaced themselves.
+func (c *choice) sumLinks(t *table) (sum link) {
 	for to, l := range t.facts.links {
-		if c.finished(to) {
-			sum.same += l.same
-			sum.alike += l.alike
-			sum.other += l.other
-			sum.newer += l.newer
+		if c.isFinishedOutput(to) {
+			sum.copied += l.copied
+			sum.equalValue += l.equalValue
+			sum.otherValue += l.otherValue
+			sum.refuting += l.refuting
 		}
 	}
 	return sum
 }
 
-// unfinished returns a table that may have replaced a live one, if the compaction had finished; nil
-// if there is none.
-func (c *choice) unfinished(t *table) (by *table) {
+// findUnfinishedOutput returns the oldest table that seems to be made from the live table t, but
+// was dropped as the output of an unfinished compaction; nil if there is none. If that compaction
+// did finish, t is in fact replaced.
+func (c *choice) findUnfinishedOutput(t *table) (by *table) {
 	for to, l := range t.facts.links {
-		if !c.needed[to] && l.same+l.alike+l.other > l.newer &&
+		if !c.needed[to] && l.copied+l.equalValue+l.otherValue > l.refuting &&
 			(by == nil || to.Number < by.Number) {
 			by = to
 		}
@@ -228,57 +257,63 @@ func (c *choice) unfinished(t *table) (by *table) {
 	return by
 }
 
-// unsure returns a table that may have been made from a live one; nil if there is none.
-func (c *choice) unsure(t *table) (by *table) {
-	sum := c.sum(t)
-	if 16*sum.alike <= sum.other+t.facts.only+16*sum.newer &&
-		(sum.alike+sum.other <= 16*sum.newer || !c.overtaken(t)) {
+// findPossibleOutput returns the oldest table that may have been made from the live table t, if the
+// evidence is too strong to ignore. Otherwise it returns nil.
+func (c *choice) findPossibleOutput(t *table) (by *table) {
+	sum := c.sumLinks(t)
+	if 16*sum.equalValue <= sum.otherValue+t.facts.newestPuts+16*sum.refuting &&
+		(sum.equalValue+sum.otherValue <= 16*sum.refuting || !c.isNextFlushGone(t)) {
 		return nil
 	}
 	for to, l := range t.facts.links {
-		if l.alike+l.other > 0 && (by == nil || to.Number < by.Number) {
+		if l.equalValue+l.otherValue > 0 && (by == nil || to.Number < by.Number) {
 			by = to
 		}
 	}
 	return by
 }
 
-// small is how many records a table can have of which no other table shows any trace.
+// small is the largest number of records of a table that a compaction is assumed to drop entirely.
+// findTraces also uses it as a distance between file numbers.
 const small = 32
 
-// trace is a table that was made from another one that still exists.
+// trace is the sign of a recent compaction: an output, one of whose inputs still exists.
 type trace struct {
-	by    *table
-	below uint64 // tables with lower numbers may have been replaced, too
+	output *table
+	below  uint64 // tables with lower numbers may have been replaced, too
 }
 
-// traces returns what is left of compactions whose inputs still exist, the oldest outputs first.
-func (c *choice) traces() (out []trace) {
+// findTraces returns what is left of compactions whose inputs still exist, the oldest outputs
+// first.
+func (c *choice) findTraces() (out []trace) {
 	for _, t := range c.tables {
 		for to, l := range t.facts.links {
-			if (c.gone[t] == certain || !c.needed[to]) && l.same+l.alike > 0 {
+			if (c.replaced[t] == certain || !c.needed[to]) && l.copied+l.equalValue > 0 {
 				out = append(out, trace{to, min(to.Number, t.Number+small)})
 			}
 		}
 	}
-	slices.SortFunc(out, func(a, b trace) int { return cmp.Compare(a.by.Number, b.by.Number) })
+	slices.SortFunc(out, func(a, b trace) int {
+		return cmp.Compare(a.output.Number, b.output.Number)
+	})
 	return out
 }
 
-// traceless returns a table that may have replaced a small one whose rows are all deleted since: no
-// other table shows it then.
-func traceless(t *table, traces []trace) *table {
+// findOutputOfSmallTable returns an output that may have replaced t, if t is small and shares no
+// key with a younger table; otherwise nil. If all rows of t were deleted, their compaction left no
+// record that points to t.
+func findOutputOfSmallTable(t *table, traces []trace) *table {
 	if t.facts.records > small {
 		return nil
 	}
 	for _, l := range t.facts.links {
-		if l.same+l.alike+l.other+l.over > 0 {
+		if l.copied+l.equalValue+l.otherValue+l.overwritten > 0 {
 			return nil
 		}
 	}
 	for _, r := range traces {
 		if t.Number < r.below {
-			return r.by
+			return r.output
 		}
 	}
 	return nil

@@ -2,10 +2,10 @@
 // directory and from what the damaged MANIFEST still says.
 //
 // Two things are not in the tables: which of them are live, and on which level they are. RocksDB's
-// info log says which are live, see settle. Without it, the records that two tables share show
-// which one was made from the other, see facts. If a compaction may not have finished, its inputs
-// are live, see choice. The sequence numbers of shared keys show which of two live tables is newer,
-// and so on which levels they can be, see levels.
+// info log says which are live, see applyInfoLog. Without it, the records that two tables share
+// show which one was made from the other, see facts. If a compaction may not have finished, its
+// inputs are live, see choice. The sequence numbers of shared keys show which of two live tables is
+// newer, and so on which levels they can be, see assignLevels.
 package rebuild
 
 import (
@@ -80,8 +80,9 @@ type Doubt struct {
 	First, Last []byte // keys of the table
 }
 
-func (b *builder) doubt(t, by *table) Doubt {
-	return Doubt{b.h.CFs[t.cf], t.path, by.path, t.Smallest.User, t.Largest.User}
+// newDoubt describes the table t, which the table by may have replaced.
+func (b *builder) newDoubt(t, by *table) Doubt {
+	return Doubt{b.history.CFs[t.cf], t.path, by.path, t.Smallest.User, t.Largest.User}
 }
 
 // Lost is a table that does not open. If only the info log names it, it can have had any keys.
@@ -90,18 +91,27 @@ type Lost struct {
 	manifest.Filed
 }
 
-// table is one table of the directory.
+// table is one SST of the directory. readTable fills it in, unless a field says otherwise.
 type table struct {
 	*manifest.FileMeta
-	path     string
-	cf       uint32
-	ingested bool // the MANIFEST had the sequence number of its records
-	guessed  bool // the sequence number of an ingested table is not the true one
-	torn     bool // its end is missing
-	dels     []ikey.RangeDel
-	facts    *facts
-	known    bool // the MANIFEST still names it, with its keys and sequence numbers
-	live     bool // the info log says so
+	path string
+	// cf is the id of the column family, or unknownCF.
+	cf uint32
+	// ingested is set for an ingested table. All its records have one sequence number.
+	ingested bool
+	// seqGuessed is set while the true sequence number of an ingested table is unknown.
+	seqGuessed bool
+	// torn is set if the end of the file is missing.
+	torn bool
+	// dels are the range tombstones.
+	dels []ikey.RangeDel
+	// facts is the result of the comparison with the other tables. relate sets it.
+	facts *facts
+	// inManifest is set if the damaged MANIFEST still has the table's keys and sequence numbers.
+	inManifest bool
+	// knownLive is set before the comparison, if the info log shows that the table is live, or if a
+	// repair has added the table.
+	knownLive bool
 }
 
 // State returns the version that the tables of a directory make.
@@ -118,23 +128,23 @@ func State(fs base.FS, dir string, o Options) (*manifest.State, *Report, error) 
 	for _, n := range o.Replaced.Tables {
 		h.Gone[n] = true
 	}
-	b := &builder{fs: fs, dir: dir, o: o, h: h, rep: &Report{}}
-	if err := b.read(); err != nil {
+	b := &builder{fs: fs, dir: dir, o: o, history: h, rep: &Report{}}
+	if err := b.readTables(); err != nil {
 		return nil, nil, err
 	}
-	if err := b.adopt(); err != nil {
+	if err := b.assignUnknownCFs(); err != nil {
 		return nil, nil, err
 	}
-	if err := b.settle(); err != nil {
+	if err := b.applyInfoLog(); err != nil {
 		return nil, nil, err
 	}
 	for _, t := range b.tables {
-		t.live = t.live || slices.Contains(o.Replaced.Added, t.Number)
+		t.knownLive = t.knownLive || slices.Contains(o.Replaced.Added, t.Number)
 	}
-	b.numberIngested()
+	b.guessIngestedSeqs()
 	var edits []*manifest.Edit
 	for _, id := range slices.Sorted(keys(h.CFs)) {
-		e, err := b.family(id)
+		e, err := b.buildFamilyEdit(id)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -145,7 +155,7 @@ func State(fs base.FS, dir string, o Options) (*manifest.State, *Report, error) 
 		}
 		edits = append(edits, e)
 	}
-	s, err := b.state(edits)
+	s, err := b.buildState(edits)
 	return s, b.rep, err
 }
 
@@ -159,21 +169,25 @@ func keys[K comparable, V any](m map[K]V) func(func(K) bool) {
 	}
 }
 
+// builder holds the state of one call of State.
 type builder struct {
-	fs     base.FS
-	dir    string
-	o      Options
-	h      *manifest.History
-	rep    *Report
+	fs  base.FS
+	dir string
+	o   Options
+	// history has the readable rest of the MANIFESTs, completed from Options and the info log.
+	history *manifest.History
+	rep     *Report
+	// tables are the readable tables that may be live, by ascending number. readTables sets them;
+	// assignUnknownCFs and applyInfoLog remove some.
 	tables []*table
 	// broken are the numbers of the tables that do not open. The last one of a crashed process may
 	// be the unfinished output of a compaction.
-	broken []uint64
-	last   uint64 // the largest file number
+	broken        []uint64
+	maxFileNumber uint64 // the largest file number
 }
 
-// read reads the keys and sequence numbers of all tables.
-func (b *builder) read() error {
+// readTables reads the keys and sequence numbers of all tables.
+func (b *builder) readTables() error {
 	names, err := b.fs.List(b.dir)
 	if err != nil {
 		return base.IO("list", b.dir, err)
@@ -185,8 +199,8 @@ func (b *builder) read() error {
 	var todo, empty []*table
 	for _, name := range names {
 		kind, n, ok := manifest.ParseFileName(name)
-		b.last = max(b.last, n)
-		if !ok || kind != manifest.FileTable || b.h.Gone[n] {
+		b.maxFileNumber = max(b.maxFileNumber, n)
+		if !ok || kind != manifest.FileTable || b.history.Gone[n] {
 			continue
 		}
 		t := &table{path: b.fs.PathJoin(b.dir, name), FileMeta: &manifest.FileMeta{Number: n}}
@@ -214,7 +228,7 @@ func (b *builder) read() error {
 			defer mu.Unlock()
 			if err != nil {
 				b.broken = append(b.broken, t.Number)
-				if _, named := b.h.Files[t.Number]; !named {
+				if _, named := b.history.Files[t.Number]; !named {
 					b.rep.Unreadable = append(b.rep.Unreadable, t.path)
 				}
 				return nil
@@ -226,22 +240,23 @@ func (b *builder) read() error {
 	err = g.Wait()
 	slices.SortFunc(b.tables, func(x, y *table) int { return cmp.Compare(x.Number, y.Number) })
 	for _, t := range empty {
-		b.empty(t)
+		b.reportEmptyTable(t)
 	}
 	slices.Sort(b.rep.Unreadable)
-	for _, n := range slices.Sorted(keys(b.h.Files)) {
+	for _, n := range slices.Sorted(keys(b.history.Files)) {
 		here := func(t *table) bool { return t.Number == n }
-		if !b.h.Gone[n] && !slices.ContainsFunc(b.tables, here) && !b.replaced(b.h.Files[n]) {
+		if !b.history.Gone[n] && !slices.ContainsFunc(b.tables, here) &&
+			!b.wasCompacted(b.history.Files[n]) {
 			path := b.fs.PathJoin(b.dir, manifest.TableName(n))
-			b.rep.Lost = append(b.rep.Lost, Lost{path, b.h.Files[n]})
+			b.rep.Lost = append(b.rep.Lost, Lost{path, b.history.Files[n]})
 		}
 	}
 	return err
 }
 
-// empty leaves out an empty table. RocksDB names a table in the MANIFEST only after it has synced
-// it. So if the table is one of the newest, it was being written when the process ended.
-func (b *builder) empty(t *table) {
+// reportEmptyTable leaves out an empty table. RocksDB names a table in the MANIFEST only after it
+// has synced it. So if the table is one of the newest, it was being written when the process ended.
+func (b *builder) reportEmptyTable(t *table) {
 	const written = 32 // at most, at the same time
 	later := 0
 	for _, o := range b.tables {
@@ -249,7 +264,7 @@ func (b *builder) empty(t *table) {
 			later++
 		}
 	}
-	_, named := b.h.Files[t.Number]
+	_, named := b.history.Files[t.Number]
 	switch {
 	case named:
 		b.broken = append(b.broken, t.Number)
@@ -260,13 +275,13 @@ func (b *builder) empty(t *table) {
 	}
 }
 
-// replaced tells whether a compaction has replaced a missing table, although the MANIFEST does not
-// say so. Then the MANIFEST does not name the new tables either. They have the keys of the old one,
-// and as old records, which a flush does not write.
-func (b *builder) replaced(f manifest.Filed) bool {
+// wasCompacted tells whether a compaction has replaced the missing table f, although the MANIFEST
+// does not say so. The sign is that younger tables, which the MANIFEST does not name, span the keys
+// of f and have records as old as those of f. A later flush would have only newer records.
+func (b *builder) wasCompacted(f manifest.Filed) bool {
 	var first, last []byte
 	for _, t := range b.tables {
-		if t.known || t.cf != f.CF || t.Number < f.Number || t.SmallestSeq > f.LargestSeq {
+		if t.inManifest || t.cf != f.CF || t.Number < f.Number || t.SmallestSeq > f.LargestSeq {
 			continue
 		}
 		if first == nil || bytes.Compare(t.Smallest.User, first) < 0 {
@@ -280,18 +295,19 @@ func (b *builder) replaced(f manifest.Filed) bool {
 		bytes.Compare(last, f.Largest.User) >= 0
 }
 
-// log returns the number of the first write-ahead log that a column family needs. After a flush,
-// the family does not need the older logs. But if a table is lost, they may be the only copy.
-func (b *builder) log(id uint32) uint64 {
+// firstNeededWAL returns the number of the first write-ahead log that a column family needs. After
+// a flush, the family does not need the older logs. But if a table is lost, they may be the only
+// copy.
+func (b *builder) firstNeededWAL(id uint32) uint64 {
 	lost := func(l Lost) bool { return l.CF == id }
 	if len(b.rep.Unreadable) > 0 || slices.ContainsFunc(b.rep.Lost, lost) ||
 		slices.ContainsFunc(b.rep.Torn, lost) {
 		return b.o.Replaced.Next
 	}
-	return max(b.h.Logs[id], b.o.Replaced.Next)
+	return max(b.history.Logs[id], b.o.Replaced.Next)
 }
 
-// open opens a table. Iterators continue behind damaged blocks.
+// open opens a table. Iterators continue after damaged blocks.
 func (t *table) open(fs base.FS) (*sst.Reader, error) {
 	seq := ikey.MaxSeq
 	if t.ingested {
@@ -313,7 +329,7 @@ func (b *builder) readTable(t *table) error {
 	}
 	p := r.Props()
 	t.LargestSeq, t.ingested = r.GlobalSeq()
-	t.guessed = t.ingested && t.LargestSeq == 0
+	t.seqGuessed = t.ingested && t.LargestSeq == 0
 	t.cf, t.torn = p.CFID, gap != nil
 	if p.Comparator == "" {
 		t.cf = unknownCF // the properties are lost
@@ -322,8 +338,8 @@ func (b *builder) readTable(t *table) error {
 	if err := cmp.Or(err, r.Close()); err != nil {
 		return err
 	}
-	if f, ok := b.h.Files[t.Number]; ok && f.Size == t.Size {
-		t.FileMeta, t.cf, t.known, t.guessed = f.FileMeta, f.CF, true, false
+	if f, ok := b.history.Files[t.Number]; ok && f.Size == t.Size {
+		t.FileMeta, t.cf, t.inManifest, t.seqGuessed = f.FileMeta, f.CF, true, false
 		t.torn = t.torn && !bytes.Equal(gap.After, f.Largest.User)
 		return nil
 	}
@@ -333,15 +349,16 @@ func (b *builder) readTable(t *table) error {
 	if r, err = t.open(b.fs); err != nil {
 		return err
 	}
-	err = b.bounds(t, r)
+	err = b.scanBounds(t, r)
 	if e := r.Close(); err == nil {
 		err = e
 	}
 	return err
 }
 
-// bounds reads all records of a table.
-func (b *builder) bounds(t *table, r *sst.Reader) error {
+// scanBounds reads all records of t, and sets its smallest and largest key and sequence number. If
+// the column family is unknown, it tries to derive it from a put.
+func (b *builder) scanBounds(t *table, r *sst.Reader) error {
 	in := r.NewBatches()
 	defer in.Close()
 	name := ""
@@ -380,21 +397,21 @@ func (b *builder) bounds(t *table, r *sst.Reader) error {
 		}
 	}
 	if t.cf == unknownCF {
-		for id, n := range b.h.CFs {
+		for id, n := range b.history.CFs {
 			if n == name {
 				t.cf = id
 			}
 		}
 	}
 	deletes := t.cf == unknownCF && in.Loaded() > 0 && name == ""
-	if _, ok := b.h.CFs[t.cf]; !ok && !deletes || t.Smallest.User == nil {
+	if _, ok := b.history.CFs[t.cf]; !ok && !deletes || t.Smallest.User == nil {
 		return base.Corruptf(t.path, 0, "the SST has no records, or its column family is not known")
 	}
 	return nil
 }
 
-// family returns the edit that adds the live tables of one column family.
-func (b *builder) family(id uint32) (*manifest.Edit, error) {
+// buildFamilyEdit returns the edit that adds the live tables of one column family.
+func (b *builder) buildFamilyEdit(id uint32) (*manifest.Edit, error) {
 	var tables []*table
 	for _, t := range b.tables {
 		if t.cf == id {
@@ -402,23 +419,23 @@ func (b *builder) family(id uint32) (*manifest.Edit, error) {
 		}
 	}
 	r, err := b.relate(tables)
-	if err == nil && b.renumber(tables, r) {
+	if err == nil && b.correctIngestedSeqs(tables, r) {
 		r, err = b.relate(tables)
 	}
 	if err != nil {
 		return nil, err
 	}
-	tables = b.live(tables, r)
+	tables = b.chooseLive(tables, r)
 	for _, t := range tables {
 		if t.torn {
-			b.rep.Torn = append(b.rep.Torn, b.end(t))
+			b.rep.Torn = append(b.rep.Torn, b.lostEnd(t))
 		}
 	}
-	levels, err := r.levels(tables)
+	levels, err := r.assignLevels(tables)
 	if err != nil {
 		return nil, err
 	}
-	e := &manifest.Edit{CF: id, LogNumber: manifest.Ptr(b.log(id))}
+	e := &manifest.Edit{CF: id, LogNumber: manifest.Ptr(b.firstNeededWAL(id))}
 	for i, t := range tables {
 		f := *t.FileMeta
 		f.Epoch = 0 // it says nothing without those of all tables
@@ -428,33 +445,35 @@ func (b *builder) family(id uint32) (*manifest.Edit, error) {
 	return e, nil
 }
 
-// end returns the missing end of a table.
-func (b *builder) end(t *table) Lost {
+// lostEnd describes the keys that a truncated table may have lost: from its last readable key to
+// the largest key in the MANIFEST, or else to the end of all keys.
+func (b *builder) lostEnd(t *table) Lost {
 	f := *t.FileMeta
 	f.Smallest, f.Largest = t.Largest, ikey.Key{User: []byte{0xFF}}
-	if old, ok := b.h.Files[t.Number]; ok {
+	if old, ok := b.history.Files[t.Number]; ok {
 		f.Largest = old.Largest
 	}
 	return Lost{t.path, manifest.Filed{CF: t.cf, FileMeta: &f}}
 }
 
-// state applies the edits, and completes the counters.
-func (b *builder) state(edits []*manifest.Edit) (*manifest.State, error) {
+// buildState applies the edits, and completes the counters.
+func (b *builder) buildState(edits []*manifest.Edit) (*manifest.State, error) {
 	newest := uint64(0)
 	for _, t := range b.tables {
 		newest = max(newest, t.LargestSeq)
 	}
-	for n, f := range b.h.Files {
-		newest, b.last = max(newest, f.LargestSeq), max(b.last, n)
+	for n, f := range b.history.Files {
+		newest, b.maxFileNumber = max(newest, f.LargestSeq), max(b.maxFileNumber, n)
 	}
 	head := &manifest.Edit{Comparator: manifest.Ptr(manifest.Comparator),
 		LogNumber: manifest.Ptr(uint64(0)), PrevLogNumber: manifest.Ptr(uint64(0)),
-		NextFileNumber: manifest.Ptr(b.last + 1), LastSequence: manifest.Ptr(newest)}
-	if b.h.DBID != "" {
-		head.DBID = &b.h.DBID
+		NextFileNumber: manifest.Ptr(b.maxFileNumber + 1), LastSequence: manifest.Ptr(newest)}
+	if b.history.DBID != "" {
+		head.DBID = &b.history.DBID
 	}
 	s := manifest.NewState()
-	s.Path, s.Number = b.fs.PathJoin(b.dir, manifest.ManifestName(b.h.Number)), b.h.Number
+	s.Path, s.Number = b.fs.PathJoin(b.dir, manifest.ManifestName(b.history.Number)),
+		b.history.Number
 	for _, e := range append([]*manifest.Edit{head}, edits...) {
 		if err := s.Apply(e); err != nil {
 			return nil, fmt.Errorf("make a version of the tables: %w", err)

@@ -16,12 +16,13 @@ import (
 
 // relations is what the shared keys of the tables of one column family show.
 type relations struct {
-	// newer has the tables with older records of the same keys.
-	newer map[*table]map[*table]bool
-	// hidden has the tables with the newest record of a key, by the tables with older ones, if it
-	// is a deletion, or has a copy on the last level. If the table with the newest record was
-	// replaced, so were those with older ones.
-	hidden map[*table]map[*table]bool
+	// newerThan[a][b] is set if table a has a newer record of some key than table b. Then a must be
+	// on a level above b.
+	newerThan map[*table]map[*table]bool
+	// hiddenBy[a][b] is set if table b has the newest record of a key of table a, and that record
+	// is a deletion or has a copy on the last level. If a compaction has replaced b, it has also
+	// replaced a.
+	hiddenBy map[*table]map[*table]bool
 }
 
 // cursor walks the records of one table.
@@ -29,7 +30,8 @@ type cursor struct {
 	t  *table
 	r  *sst.Reader
 	in *sst.Batches
-	i  int
+	// i is the index of the current record in the current batch.
+	i int
 }
 
 // cursors is a heap by user key.
@@ -66,17 +68,17 @@ type record struct {
 	t     *table
 	seq   uint64
 	kind  ikey.Kind
-	value uint64 // its hash
-	rank  uint64 // see Options.Rank
+	value uint64 // the hash of the value
+	rank  uint64 // higher for a newer value, from Options.Rank; 0 if unknown
 }
 
 // relate reads all tables in the order of their keys, and compares the records of shared keys. At
 // any time, only the tables are open that have the current key in their range.
 func (b *builder) relate(tables []*table) (*relations, error) {
-	r := &relations{newer: map[*table]map[*table]bool{},
-		hidden: map[*table]map[*table]bool{}}
+	r := &relations{newerThan: map[*table]map[*table]bool{},
+		hiddenBy: map[*table]map[*table]bool{}}
 	for _, t := range tables {
-		t.facts = &facts{own: t.ingested, links: map[*table]*link{}}
+		t.facts = &facts{hasOriginal: t.ingested, links: map[*table]*link{}}
 	}
 	waiting := slices.Clone(tables)
 	slices.SortFunc(waiting, func(x, y *table) int {
@@ -110,7 +112,7 @@ func (b *builder) relate(tables []*table) (*relations, error) {
 		}
 		c := open[0]
 		if user := c.in.User(c.i); !bytes.Equal(user, key) {
-			b.compare(r, key, group, open)
+			b.compareKey(r, key, group, open)
 			key, group = append(key[:0], user...), group[:0]
 		}
 		k := c.in.Key(c.i)
@@ -129,8 +131,8 @@ func (b *builder) relate(tables []*table) (*relations, error) {
 			heap.Pop(&open)
 		}
 	}
-	b.compare(r, key, group, open)
-	r.ranges(tables)
+	b.compareKey(r, key, group, open)
+	r.compareRangeDels(tables)
 	return r, nil
 }
 

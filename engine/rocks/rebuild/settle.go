@@ -9,9 +9,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 )
 
-// settle takes from RocksDB's info log which tables are live, the sequence numbers of ingested
-// tables, and the write-ahead logs that count. It leaves out tables that were not live any more.
-func (b *builder) settle() error {
+// applyInfoLog takes from RocksDB's info log which tables are live, the sequence numbers of
+// ingested tables, and the write-ahead logs that count. It leaves out tables that were not live any
+// more.
+func (b *builder) applyInfoLog() error {
 	sizes := map[uint64]uint64{}
 	for _, t := range b.tables {
 		sizes[t.Number] = t.Size
@@ -22,8 +23,8 @@ func (b *builder) settle() error {
 	}
 	families := map[uint64]string{}
 	for _, t := range b.tables {
-		if !t.torn { // else the tables that it replaced may have the rest
-			families[t.Number] = b.h.CFs[t.cf]
+		if !t.torn { // keep the inputs of a truncated table: they may have its lost end
+			families[t.Number] = b.history.CFs[t.cf]
 		}
 	}
 	v := log.Version(families)
@@ -32,10 +33,10 @@ func (b *builder) settle() error {
 			b.rep.Replaced = append(b.rep.Replaced, t.path)
 			return true
 		}
-		t.live = v.Fates[t.Number] == infolog.Live
-		if seqs, ok := log.Seqs(t.Number); ok && t.guessed && seqs.Last > 0 {
-			t.guessed = false
-			t.number(seqs.Last)
+		t.knownLive = v.Fates[t.Number] == infolog.Live
+		if seqs, ok := log.Seqs(t.Number); ok && t.seqGuessed && seqs.Last > 0 {
+			t.seqGuessed = false
+			t.setSeq(seqs.Last)
 		}
 		return false
 	})
@@ -46,21 +47,22 @@ func (b *builder) settle() error {
 	}
 	for _, n := range slices.Sorted(maps.Keys(v.Missing)) {
 		seqs, _ := log.Seqs(n)
-		b.miss(n, v.Missing[n], seqs)
+		b.reportMissingTable(n, v.Missing[n], seqs)
 	}
-	for id, name := range b.h.CFs {
-		b.h.Logs[id] = max(b.h.Logs[id], v.WALs[name])
+	for id, name := range b.history.CFs {
+		b.history.Logs[id] = max(b.history.Logs[id], v.WALs[name])
 	}
 	return nil
 }
 
-// miss notes a missing table. It can have had any keys.
-func (b *builder) miss(n uint64, family string, seqs infolog.Seqs) {
+// reportMissingTable reports table n as lost, with all possible keys, if only the info log knows
+// it. If family is "", it reports the table for every column family.
+func (b *builder) reportMissingTable(n uint64, family string, seqs infolog.Seqs) {
 	path := b.fs.PathJoin(b.dir, manifest.TableName(n))
-	if _, named := b.h.Files[n]; named || b.h.Gone[n] || slices.Contains(b.broken, n) {
+	if _, named := b.history.Files[n]; named || b.history.Gone[n] || slices.Contains(b.broken, n) {
 		return
 	}
-	for id, name := range b.h.CFs {
+	for id, name := range b.history.CFs {
 		if name == family || family == "" {
 			b.rep.Lost = append(b.rep.Lost, Lost{path, manifest.Filed{CF: id,
 				FileMeta: &manifest.FileMeta{Number: n, SmallestSeq: seqs.First,
