@@ -43,6 +43,8 @@ func (r Record) Inverted() bool {
 	return r.Key.Kind == ikey.KindRangeDelete && string(r.Key.User) > string(r.Value)
 }
 
+// tagShape says what follows a tag in a write batch. refused is the name of a record type that the
+// tool does not support, else "".
 type tagShape struct {
 	kind    ikey.Kind
 	cf      bool // a CF id follows
@@ -128,12 +130,13 @@ func walkBatch(payload []byte, each func(Record)) (batch, *base.Error) {
 
 func (b batch) records() batchIter { return batchIter{seq: b.seq, rest: b.body} }
 
+// batchIter walks the data records of a write batch.
 type batchIter struct {
-	seq  uint64
-	n    uint64 // data records so far
-	rest []byte
-	rec  Record
-	err  *base.Error
+	seq  uint64      // of the first record
+	n    uint64      // data records so far
+	rest []byte      // not decoded yet
+	rec  Record      // the current record, after next has returned true
+	err  *base.Error // why next has returned false; nil at the end
 }
 
 // next moves to the next data record; false at the end or on an error.

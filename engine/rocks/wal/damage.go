@@ -71,20 +71,21 @@ type Damage struct {
 	Kind   DamageKind
 	Path   string
 	Offset int64 // file offset where the lost bytes begin
-	Bytes  int64 // length of the lost part; reading continues behind it
+	Bytes  int64 // length of the lost part; reading continues after it
 	Reason string
 	// Silent: RocksDB continues without an error, although records may be missing.
 	Silent bool
 	// AtTail: only zeros follow in the file, so the damage may be a torn write that the file system
 	// filled with zeros. Replay sets it. It is always true for torn kinds.
 	AtTail bool
-	// RecordsBehind: a sound record follows in the block, so a TornBody is really a damaged length.
-	// RocksDB treats it as a torn end.
+	// RecordsBehind: an intact record follows in the block, so a TornBody is really a damaged
+	// length. RocksDB treats it as a torn end.
 	RecordsBehind bool
 	// Lost is the number of sequences that are missing between the batches around the damage. Only
 	// Replay with Salvage sets it.
 	Lost uint64
 
+	// restZero: the rest of the block is zeros. Reader sets it, and Replay derives AtTail from it.
 	restZero bool
 }
 

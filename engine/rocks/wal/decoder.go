@@ -21,23 +21,30 @@ const (
 	readBytes     = 8 * BlockSize
 )
 
-// decoder does the part of a replay that needs no other WAL: it reads one, checks its batches, and
-// keeps the records that a column family needs. These are few in most WALs, because one family that
-// has not been flushed keeps them all alive. So several decoders can work ahead of the replay.
+// decoder does the part of a replay that needs no other WAL, so several decoders can work ahead of
+// the replay in parallel. It reads one WAL, checks its batches, and keeps the records that are not
+// flushed yet. These are few in most WALs: one unflushed column family keeps all WALs alive.
+//
+// fill produces the results in pieces of about pieceBytes. The replay consumes them with next.
 type decoder struct {
-	fs     base.FS
-	log    *LogReport
+	fs  base.FS
+	log *LogReport
+	// minLog has the first WAL that each column family needs.
 	minLog map[uint32]uint64
 
-	f  vfs.File // nil before the first piece
+	// f and rd read the WAL. The first fill opens them.
+	f  vfs.File
 	rd *Reader
 
-	// ready is nil unless a goroutine fills the pieces.
+	// start makes these channels for its goroutine; without one they are nil. ready carries filled
+	// pieces to next, free returns used ones, and closing quit stops the goroutine.
 	ready, free chan *piece
 	quit        chan struct{}
 
-	now     *piece
-	at      int // of the next entry in now
+	// current is the piece that next is reading.
+	current *piece
+	at      int // of the next entry in current
+	// records and data are the rest of current's slices, from the entry that next returned last.
 	records []keptRecord
 	data    []byte
 }
@@ -61,13 +68,15 @@ type entry struct {
 	bytes       int
 }
 
+// keptRecord describes a record whose key and value are in piece.data. index is its position in its
+// batch.
 type keptRecord struct {
 	cf, index, key, value uint32 // key and value are lengths
 	kind                  ikey.Kind
 }
 
-// last tells whether no entry can follow.
-func (e *entry) last() bool {
+// isLast tells whether no entry can follow.
+func (e *entry) isLast() bool {
 	if e.err == nil {
 		return false
 	}
@@ -117,35 +126,35 @@ func (d *decoder) close() {
 
 // next returns the next entry. It must not be called after the last one.
 func (d *decoder) next() *entry {
-	if d.now == nil || d.at == len(d.now.entries) {
+	if d.current == nil || d.at == len(d.current.entries) {
 		switch {
-		case d.ready != nil && d.now != nil:
-			d.free <- d.now
+		case d.ready != nil && d.current != nil:
+			d.free <- d.current
 			fallthrough
 		case d.ready != nil:
-			d.now = <-d.ready
-		case d.now == nil:
-			d.now = new(piece)
+			d.current = <-d.ready
+		case d.current == nil:
+			d.current = new(piece)
 			fallthrough
 		default:
-			d.fill(d.now)
+			d.fill(d.current)
 		}
-		d.at, d.records, d.data = 0, d.now.records, d.now.data
+		d.at, d.records, d.data = 0, d.current.records, d.current.data
 	} else {
-		before := &d.now.entries[d.at-1]
+		before := &d.current.entries[d.at-1]
 		d.records, d.data = d.records[before.kept:], d.data[before.bytes:]
 	}
 	d.at++
-	e := &d.now.entries[d.at-1]
+	e := &d.current.entries[d.at-1]
 	if p, ok := e.err.(*base.Panic); ok {
 		panic(p)
 	}
 	return e
 }
 
-// needed yields the needed records of the current entry.
-func (d *decoder) needed(yield func(Record) bool) {
-	e, data := &d.now.entries[d.at-1], d.data
+// neededRecords yields the needed records of the current entry.
+func (d *decoder) neededRecords(yield func(Record) bool) {
+	e, data := &d.current.entries[d.at-1], d.data
 	for _, r := range d.records[:e.kept] {
 		end := r.key + r.value
 		if !yield(Record{CF: r.cf, Value: data[r.key:end:end], Key: ikey.Key{
@@ -179,7 +188,7 @@ func (d *decoder) fill(p *piece) (more bool) {
 			d.keep(p, &e, payload)
 		}
 		p.entries = append(p.entries, e)
-		if e.last() {
+		if e.isLast() {
 			return false
 		}
 	}

@@ -9,22 +9,22 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// ProblemKind names a reason not to write behind the WALs of a directory.
+// ProblemKind names a fault in the WALs of a directory that makes it unsafe to change the database.
 type ProblemKind uint8
 
 const (
-	// SSTAhead: one column family has SSTs with data from behind the damage, while others have lost
+	// SSTAhead: one column family has SSTs with data from after the damage, while others have lost
 	// theirs. RocksDB does not open.
 	SSTAhead ProblemKind = iota + 1
 	// MissingWAL, ShortWAL: a WAL is missing, or has lost its end. If the MANIFEST tracks it,
 	// RocksDB does not open. If not, RocksDB opens without the records: see Witness.
 	MissingWAL
 	ShortWAL
-	// MidCorruption: damage with data behind it.
+	// MidCorruption: damage with data after it.
 	MidCorruption
-	// TailCorruption: damage in the last record, with only zeros behind it. It may be a torn write.
+	// TailCorruption: damage in the last record, with only zeros after it. It may be a torn write.
 	TailCorruption
-	// DroppedWAL: records of a sound WAL are not replayed because an earlier WAL is damaged.
+	// DroppedWAL: records of an intact WAL are not replayed because an earlier WAL is damaged.
 	DroppedWAL
 	// SilentLoss: RocksDB skips a part of the WAL without an error, although the part may have held
 	// records.
@@ -58,7 +58,7 @@ type Problem struct {
 	Kind   ProblemKind
 	Log    uint64 // WAL number
 	Path   string // the WAL, or its directory if its number is not known
-	Offset int64  // 0: the whole WAL
+	Offset int64  // 0: the entire WAL
 	Reason string
 	// CFs are the column families that were flushed after the damage, for SSTAhead and MissingWAL.
 	CFs []uint32
@@ -80,7 +80,7 @@ func (p *Problem) Unwrap() error {
 	return base.ErrCorrupt
 }
 
-func (p *replayer) problem(kind ProblemKind, log uint64, path string, off int64, format string,
+func (p *replayer) addProblem(kind ProblemKind, log uint64, path string, off int64, format string,
 	args ...any) *Problem {
 	q := &Problem{Kind: kind, Log: log, Path: path, Offset: off,
 		Reason: fmt.Sprintf(format, args...)}
@@ -100,28 +100,28 @@ func (p *replayer) conclude(minLog uint64) {
 	if p.next != noSequence {
 		rep.NextSequence = p.next
 	}
-	p.zeroEnds()
+	p.reportZeroEnds()
 	if p.in.Salvage {
-		p.salvaged()
+		p.reportSkippedDamage()
 	}
 	var dropped bool
 	for i := len(rep.Logs) - 1; i >= 0; i-- {
 		l := rep.Logs[i]
 		rep.Batches += l.Batches
 		rep.Emitted += l.Emitted
-		switch d := l.fatal(); {
-		case p.in.Salvage: // see salvaged
+		switch d := l.fatalDamage(); {
+		case p.in.Salvage: // reportSkippedDamage has done this
 		case d != nil:
-			rep.TornTail = p.classify(l, d, dropped) || rep.TornTail
+			rep.TornTail = p.reportFatalDamage(l, d, dropped) || rep.TornTail
 		case l.DroppedBatches > 0:
-			p.problem(DroppedWAL, l.Number, l.Path, 0,
+			p.addProblem(DroppedWAL, l.Number, l.Path, 0,
 				"not replayed because an earlier WAL is damaged (batches: %d, records: %d)",
 				l.DroppedBatches, l.DroppedRecords)
 		}
-		dropped = dropped || l.DroppedBatches > 0 || l.fatal() != nil
+		dropped = dropped || l.DroppedBatches > 0 || l.fatalDamage() != nil
 		for _, d := range l.Damage {
 			if d.Silent {
-				p.problem(SilentLoss, l.Number, l.Path, d.Offset, "%s", d.Reason)
+				p.addProblem(SilentLoss, l.Number, l.Path, d.Offset, "%s", d.Reason)
 			}
 		}
 	}
@@ -140,9 +140,10 @@ func (p *replayer) conclude(minLog uint64) {
 	})
 }
 
-// classify reports the damage that ended a WAL as a problem. If the damage is the normal torn end,
-// it returns true instead. dropped: a later WAL has content that was not replayed, readable or not.
-func (p *replayer) classify(l *LogReport, d *Damage, dropped bool) (tornTail bool) {
+// reportFatalDamage reports the damage that ended a WAL as a problem. If the damage is the normal
+// torn end, it returns true instead. dropped: a later WAL has content that was not replayed,
+// readable or not.
+func (p *replayer) reportFatalDamage(l *LogReport, d *Damage, dropped bool) (tornTail bool) {
 	kind := MidCorruption
 	switch {
 	case d.Kind == BadBatch:
@@ -152,13 +153,13 @@ func (p *replayer) classify(l *LogReport, d *Damage, dropped bool) (tornTail boo
 	case d.AtTail && !dropped && !l.Cleared:
 		kind = TailCorruption
 	}
-	p.problem(kind, l.Number, l.Path, d.Offset, "%s (%s); nothing from here on is replayed "+
+	p.addProblem(kind, l.Number, l.Path, d.Offset, "%s (%s); nothing from here on is replayed "+
 		"(bytes: %d, readable records: %d)",
 		d.Reason, d.Kind, l.DroppedBytes, l.DroppedRecords)
 	return false
 }
 
-// Ahead returns the column families that have tables with records from behind a WAL.
+// Ahead returns the column families that have tables with records from after a WAL.
 func (in *ReplayInput) Ahead(log uint64) (ahead []uint32) {
 	for _, cf := range sortedKeys(in.MinLog) {
 		if in.MinLog[cf] > log && (in.HasSST == nil || in.HasSST(cf)) {
@@ -168,7 +169,8 @@ func (in *ReplayInput) Ahead(log uint64) (ahead []uint32) {
 	return ahead
 }
 
-// checkAhead does RocksDB's consistency check from the end of RecoverLogFiles.
+// checkAhead reports SSTAhead if the replay ended in damage, and a column family has flushed
+// records from a later WAL. RocksDB does the same check at the end of RecoverLogFiles.
 func (p *replayer) checkAhead() {
 	if !p.stopped && len(p.openDamage) == 0 {
 		return
@@ -178,7 +180,7 @@ func (p *replayer) checkAhead() {
 		return
 	}
 	l := p.corrupted
-	q := p.problem(SSTAhead, l.Number, l.Path, p.damage.Offset,
+	q := p.addProblem(SSTAhead, l.Number, l.Path, p.damage.Offset,
 		"SST file is ahead of WALs: column families %d hold data from behind the damage in WAL %d",
 		ahead, l.Number)
 	q.CFs = ahead

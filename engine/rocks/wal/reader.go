@@ -67,7 +67,7 @@ func checksum(b []byte) uint32 {
 
 // Reader reads the logical records of a WAL or a MANIFEST.
 //
-// Next returns a record, a *Damage, or io.EOF. After a *Damage the next call continues behind it,
+// Next returns a record, a *Damage, or io.EOF. After a *Damage the next call continues after it,
 // exactly where RocksDB would. Every other error is final: a failed read, or a record type that the
 // tool refuses.
 type Reader struct {
@@ -78,11 +78,13 @@ type Reader struct {
 	logNumber uint64
 
 	buf      []byte // unread part of the block
-	end      int64  // file offset behind buf
+	end      int64  // file offset after buf
 	eof      bool   // the block in buf is the last one
 	recycled bool   // a recyclable record with the number of this log was read
-	err      error
+	// err is final: io.EOF or a failure. Every later Next returns it.
+	err error
 
+	// inFragment is set between a First record and its Last. scratch collects their payloads.
 	inFragment bool
 	scratch    []byte
 	start      int64 // file offset of the First record in scratch
@@ -98,8 +100,8 @@ type Reader struct {
 	zeroDirty bool
 
 	// waiting is a physical record that is held while Next reports the gap before it.
-	waiting phys
-	waits   bool
+	waiting    phys
+	hasWaiting bool
 }
 
 // NewReader reads the log file path from r, from its first byte on. logNumber is the number in the
@@ -150,8 +152,8 @@ func (r *Reader) Next() ([]byte, int64, error) {
 		return nil, r.Offset(), r.err
 	}
 	for {
-		p := r.physical()
-		if d := r.gap(p); d != nil {
+		p := r.readPhysical()
+		if d := r.checkZeroGap(p); d != nil {
 			return nil, d.Offset, d
 		}
 		switch p.kind {
@@ -165,13 +167,14 @@ func (r *Reader) Next() ([]byte, int64, error) {
 			}
 		case physZero:
 			if r.inFragment {
-				return r.damaged(r.abandon(ZeroInFragment, p, "zeros inside a fragmented record"))
+				return r.damageResult(r.abandon(ZeroInFragment, p,
+					"zeros inside a fragmented record"))
 			}
 		case physChecksum:
-			return r.damaged(r.abandon(ChecksumMismatch, p, "checksum mismatch"))
+			return r.damageResult(r.abandon(ChecksumMismatch, p, "checksum mismatch"))
 		case physBadLength:
 			if !r.eof {
-				return r.damaged(r.abandon(BadLength, p, "bad record length"))
+				return r.damageResult(r.abandon(BadLength, p, "bad record length"))
 			}
 			return r.finish(r.abandon(TornBody, p, "truncated record body"))
 		case physTornHeader:
@@ -210,7 +213,7 @@ func (r *Reader) Zeros() int64 {
 	return r.end - r.zeroFrom
 }
 
-func (r *Reader) damaged(d *Damage) ([]byte, int64, error) { return nil, d.Offset, d }
+func (r *Reader) damageResult(d *Damage) ([]byte, int64, error) { return nil, d.Offset, d }
 
 // finish reports damage that ends the file: the next call of Next returns io.EOF.
 func (r *Reader) finish(d *Damage) ([]byte, int64, error) {
@@ -221,8 +224,9 @@ func (r *Reader) finish(d *Damage) ([]byte, int64, error) {
 // abandon drops the unfinished record, if there is one, and describes the damage. The damage begins
 // where that record begins, else at p.
 func (r *Reader) abandon(kind DamageKind, p phys, reason string) *Damage {
-	d := &Damage{Kind: kind, Path: r.path, Offset: p.off, Reason: reason, RecordsBehind: p.behind,
-		restZero: p.restZero}
+	d := &Damage{Kind: kind, Path: r.path, Offset: p.off, Reason: reason,
+		RecordsBehind: p.recordFollows,
+		restZero:      p.restZero}
 	if r.inFragment {
 		d.Offset = r.start
 	}
@@ -234,9 +238,10 @@ func (r *Reader) abandon(kind DamageKind, p phys, reason string) *Damage {
 	return d
 }
 
-// gap reports skipped space that is not the end of the file: it holds or precedes bytes that are
-// not zero. RocksDB skips such space without an error, and so loses the records that were there.
-func (r *Reader) gap(p phys) *Damage {
+// checkZeroGap reports skipped space that is not the end of the file: it holds or precedes bytes
+// that are not zero. RocksDB skips such space without an error, and so loses the records that were
+// there.
+func (r *Reader) checkZeroGap(p phys) *Damage {
 	if p.kind == physZero {
 		if r.zeroFrom < 0 {
 			r.zeroFrom = p.off
@@ -255,11 +260,11 @@ func (r *Reader) gap(p phys) *Damage {
 		Reason: "space that looks preallocated has data in it or behind it; RocksDB skips it " +
 			"without an error"}
 	r.zeroFrom, r.zeroDirty = -1, false
-	r.waiting, r.waits = p, true
+	r.waiting, r.hasWaiting = p, true
 	return d
 }
 
-// assemble adds one sound physical record to the logical record. done tells that payload is
+// assemble adds one intact physical record to the logical record. done tells that payload is
 // complete.
 func (r *Reader) assemble(p phys) (payload []byte, off int64, done bool, d *Damage) {
 	switch p.typ {
@@ -310,19 +315,19 @@ const (
 
 // phys is one physical record, or the reason why there is none.
 type phys struct {
-	kind     physKind
-	typ      byte // legacy type
-	restZero bool // the rest of the block is zeros (physZero, physTornHeader: this record too)
-	behind   bool // physBadLength: a sound record follows in the block
-	payload  []byte
-	off      int64
-	err      error
+	kind          physKind
+	typ           byte // legacy type
+	restZero      bool // the rest of the block is zeros (physZero, physTornHeader: this record too)
+	recordFollows bool // physBadLength: an intact record follows in the block
+	payload       []byte
+	off           int64
+	err           error
 }
 
-// physical returns the next physical record. It reads the next block if the buffer is used up.
-func (r *Reader) physical() phys {
-	if r.waits {
-		r.waits = false
+// readPhysical returns the next physical record. It reads the next block if the buffer is used up.
+func (r *Reader) readPhysical() phys {
+	if r.hasWaiting {
+		r.hasWaiting = false
 		return r.waiting
 	}
 	for {
@@ -333,7 +338,7 @@ func (r *Reader) physical() phys {
 			header = recyclableHeader
 		}
 		if len(r.buf) < header {
-			if p, ok := r.more(); !ok {
+			if p, ok := r.readBlock(); !ok {
 				return p
 			}
 			continue
@@ -346,7 +351,7 @@ func (r *Reader) physical() phys {
 		}
 		size := header + length
 		if size > len(r.buf) {
-			p := phys{kind: physBadLength, off: off, behind: soundRecord(r.buf[1:])}
+			p := phys{kind: physBadLength, off: off, recordFollows: hasIntactRecord(r.buf[1:])}
 			r.buf = nil
 			return p
 		}
@@ -356,14 +361,14 @@ func (r *Reader) physical() phys {
 			return p
 		}
 		if binary.LittleEndian.Uint32(r.buf) != checksum(r.buf[6:size]) {
-			if e := r.unsupported(typ, length, off); e != nil {
+			if e := r.checkSupported(typ, length, off); e != nil {
 				return phys{kind: physError, off: off, err: e}
 			}
 			p := phys{kind: physChecksum, off: off, restZero: allZero(r.buf[size:])}
 			r.buf = nil
 			return p
 		}
-		if e := r.unsupported(typ, length, off); e != nil {
+		if e := r.checkSupported(typ, length, off); e != nil {
 			return phys{kind: physError, off: off, err: e}
 		}
 		p := phys{kind: physRecord, typ: typ, payload: r.buf[header:size], off: off}
@@ -376,9 +381,9 @@ func (r *Reader) physical() phys {
 	}
 }
 
-// unsupported returns an error for the record types that TiKV never writes. It checks the checksum
-// first, because a damaged type byte must not look like an unsupported feature.
-func (r *Reader) unsupported(typ byte, length int, off int64) error {
+// checkSupported returns an error for the record types that TiKV never writes. It checks the
+// checksum first, because a damaged type byte must not look like an unsupported feature.
+func (r *Reader) checkSupported(typ byte, length int, off int64) error {
 	name, size := "", legacyHeader+length
 	switch typ {
 	case typeSetCompression:
@@ -396,9 +401,9 @@ func (r *Reader) unsupported(typ byte, length int, off int64) error {
 	return base.Unsupportedf(r.path, "log record type %d (%s) at offset %d", typ, name, off)
 }
 
-// more reads the next block. The remaining bytes of the current block are padding, or, at the end
-// of the file, a torn header.
-func (r *Reader) more() (phys, bool) {
+// readBlock reads the next block. The remaining bytes of the current block are padding, or, at the
+// end of the file, a torn header.
+func (r *Reader) readBlock() (phys, bool) {
 	off := r.Offset()
 	if r.eof {
 		p := phys{kind: physEOF, off: off}
@@ -422,9 +427,9 @@ func (r *Reader) more() (phys, bool) {
 
 func allZero(b []byte) bool { return len(bytes.TrimLeft(b, "\x00")) == 0 }
 
-// soundRecord tells whether b holds a physical record with a correct checksum at any offset. If so,
-// the length before it is damaged. Behind a torn write there is no record.
-func soundRecord(b []byte) bool {
+// hasIntactRecord tells whether b holds a physical record with a correct checksum at any offset. If
+// so, the length before it is damaged. After a torn write there is no record.
+func hasIntactRecord(b []byte) bool {
 	for ; len(b) >= legacyHeader; b = b[1:] {
 		size := legacyHeader + int(binary.LittleEndian.Uint16(b[4:]))
 		if typ := b[6]; typ < typeFull || typ > typeLast || size > len(b) {

@@ -40,7 +40,7 @@ type ReplayInput struct {
 	// HasSST tells whether the column family has live SSTs that are not empty. Nil means that all
 	// families have.
 	HasSST func(cf uint32) bool
-	// Salvage continues behind damage, in the same WAL and in later ones. See Report.Refused.
+	// Salvage continues after damage, in the same WAL and in later ones. See Report.Refused.
 	Salvage bool
 	// End ends the replay at the place of a problem; nil: it goes on to the last record.
 	End *Problem
@@ -73,7 +73,7 @@ type LogReport struct {
 	// Zeros is the length of the zeros at the end of the WAL, if nothing proves that they hide
 	// records.
 	Zeros int64
-	// Dropped* count the content that was not replayed: the part from the damage on, or the whole
+	// Dropped* count the content that was not replayed: the part from the damage on, or the entire
 	// WAL if an earlier one is damaged. Bytes without records are the damaged ones.
 	DroppedBytes                   int64
 	DroppedBatches, DroppedRecords uint64
@@ -87,8 +87,8 @@ type Repeat struct {
 	Sequence, After uint64
 }
 
-// fatal returns the damage that ended the replay of this WAL, or nil.
-func (l *LogReport) fatal() *Damage {
+// fatalDamage returns the damage that ended the replay of this WAL, or nil.
+func (l *LogReport) fatalDamage() *Damage {
 	if n := len(l.Damage); n > 0 && !l.Damage[n-1].Silent {
 		return l.Damage[n-1]
 	}
@@ -105,7 +105,7 @@ type Report struct {
 	// replayed ones. If no batch was replayed (see Batches), RocksDB expects no sequence, and a
 	// damaged WAL cannot be continued.
 	NextSequence uint64
-	// Intact is the first sequence that may be missing behind damage; 0: none is.
+	// Intact is the first sequence that may be missing after damage; 0: none is.
 	Intact uint64
 	// Batches and Emitted are sums over Logs.
 	Batches, Emitted uint64
@@ -158,7 +158,7 @@ func (r *Report) TornPath() string {
 //     is ahead of WALs".
 func Replay(fs base.FS, in ReplayInput, emit func(rec Record) error) (*Report, error) {
 	p := &replayer{fs: fs, in: in, emit: emit, rep: &Report{}, next: noSequence}
-	if err := p.list(); err != nil {
+	if err := p.listLogs(); err != nil {
 		return nil, err
 	}
 	p.checkTracked()
@@ -193,7 +193,7 @@ func Replay(fs base.FS, in ReplayInput, emit func(rec Record) error) (*Report, e
 		for _, d := range decoders[:min(in.ReadAhead+1, len(decoders))] {
 			d.start()
 		}
-		if err := p.log(decoders[0]); err != nil {
+		if err := p.replayLog(decoders[0]); err != nil {
 			return nil, err
 		}
 		decoders[0].close()
@@ -202,18 +202,21 @@ func Replay(fs base.FS, in ReplayInput, emit func(rec Record) error) (*Report, e
 	return p.rep, nil
 }
 
+// replayer holds the state of one Replay.
 type replayer struct {
 	fs   base.FS
 	in   ReplayInput
 	emit func(Record) error
 	rep  *Report
 
-	// next is RocksDB's next_sequence: the sequence behind the last replayed batch, MaxSeq before
+	// next is RocksDB's next_sequence: the sequence after the last replayed batch, MaxSeq before
 	// the first.
 	next uint64
 	// maxNext is the highest end of any batch, 0 before the first.
-	maxNext   uint64
-	stopped   bool       // the stop flag, see Replay
+	maxNext uint64
+	// stopped is RocksDB's stop flag. Damage raises it, and later WALs are then dropped. A batch
+	// with exactly the next sequence lowers it.
+	stopped   bool
 	corrupted *LogReport // the WAL that raised the flag last, or would have without Salvage
 	damage    *Damage    // the damage in corrupted that did it
 	halted    bool       // a record that no version of RocksDB opens ended the replay
@@ -222,8 +225,8 @@ type replayer struct {
 	openDamage []*Damage
 }
 
-// list adds the WALs of the directory to the report, by number.
-func (p *replayer) list() error {
+// listLogs adds the WALs of the directory to the report, by number.
+func (p *replayer) listLogs() error {
 	names, err := p.fs.List(p.in.Dir)
 	if err != nil {
 		return base.IO("list", p.in.Dir, err)
@@ -276,20 +279,20 @@ func (p *replayer) checkTracked() {
 		switch l := onDisk[n]; {
 		case l == nil:
 			p.missing = cmp.Or(p.missing, n)
-			p.problem(MissingWAL, n, p.fs.PathJoin(p.in.Dir, FileName(n)), 0, "the MANIFEST "+
+			p.addProblem(MissingWAL, n, p.fs.PathJoin(p.in.Dir, FileName(n)), 0, "the MANIFEST "+
 				"records WAL %d with a synced size of %d, but the file is missing", n, size)
 		case uint64(l.Size) < size:
-			p.problem(ShortWAL, n, l.Path, l.Size,
+			p.addProblem(ShortWAL, n, l.Path, l.Size,
 				"WAL %d has size %d, but its synced size is %d", n, l.Size, size)
 		}
 	}
 }
 
-// log replays one WAL.
-func (p *replayer) log(in *decoder) error {
+// replayLog replays one WAL.
+func (p *replayer) replayLog(in *decoder) error {
 	l := in.log
 	if p.missing != 0 && p.missing < l.Number {
-		p.lose()
+		p.markPossibleLoss()
 	}
 	for {
 		e := in.next()
@@ -297,7 +300,7 @@ func (p *replayer) log(in *decoder) error {
 		if err == io.EOF {
 			l.Zeros, l.next = in.rd.Zeros(), p.next
 			if n := p.in.Tracked[l.Number]; l.Zeros > 0 || n != NoSyncedSize && n > uint64(l.Size) {
-				p.lose()
+				p.markPossibleLoss()
 			}
 			return nil
 		}
@@ -309,7 +312,7 @@ func (p *replayer) log(in *decoder) error {
 		switch {
 		case errors.As(err, &d) && d.Silent:
 			l.Damage = append(l.Damage, d)
-			p.lose()
+			p.markPossibleLoss()
 			continue
 		case d == nil && errors.Is(err, base.ErrUnsupported):
 			p.refuse(l, off, err)
@@ -317,7 +320,7 @@ func (p *replayer) log(in *decoder) error {
 		case d == nil && err != nil:
 			return err
 		case d == nil:
-			stop, err := p.batch(in, e)
+			stop, err := p.replayBatch(in, e)
 			if err != nil || p.halted {
 				return err
 			}
@@ -336,7 +339,7 @@ func (p *replayer) log(in *decoder) error {
 		default:
 			l.Damage = append(l.Damage, d)
 		}
-		p.lose()
+		p.markPossibleLoss()
 		p.corrupted, p.damage = l, d
 		if p.in.Salvage {
 			p.openDamage = append(p.openDamage, d)
@@ -353,8 +356,9 @@ func (p *replayer) log(in *decoder) error {
 	}
 }
 
-// lose notes that records may be missing from here on.
-func (p *replayer) lose() {
+// markPossibleLoss sets Report.Intact to the next expected sequence, unless an earlier loss has set
+// it.
+func (p *replayer) markPossibleLoss() {
 	if p.rep.Intact == 0 {
 		p.rep.Intact = 1
 		if p.next != noSequence {
@@ -363,9 +367,9 @@ func (p *replayer) lose() {
 	}
 }
 
-// batch replays one batch. If stop is true, this WAL ends here. If the batch itself is the reason,
-// its damage is appended to l.Damage.
-func (p *replayer) batch(in *decoder, b *entry) (stop bool, err error) {
+// replayBatch replays one batch. If stop is true, this WAL ends here. If the batch itself is the
+// reason, its damage is appended to l.Damage.
+func (p *replayer) replayBatch(in *decoder, b *entry) (stop bool, err error) {
 	l, off := in.log, b.off
 	damage := func(kind DamageKind, reason string, silent bool) {
 		l.Damage = append(l.Damage, &Damage{Kind: kind, Path: l.Path, Offset: off,
@@ -399,7 +403,7 @@ func (p *replayer) batch(in *decoder, b *entry) (stop bool, err error) {
 		l.Repeat = &Repeat{Offset: off, Sequence: b.seq, After: p.maxNext - 1}
 	}
 	count := uint64(b.count)
-	for rec := range in.needed {
+	for rec := range in.neededRecords {
 		if rec.Inverted() {
 			damage(InvertedRange, "range deletion that ends before it begins", false)
 			count, stop = rec.Key.Seq-b.seq, true
@@ -427,7 +431,7 @@ func (p *replayer) batch(in *decoder, b *entry) (stop bool, err error) {
 func (p *replayer) clearStop() {
 	if p.stopped {
 		for _, l := range p.rep.Logs {
-			if l.fatal() != nil {
+			if l.fatalDamage() != nil {
 				l.Cleared = true
 			}
 		}
@@ -435,11 +439,11 @@ func (p *replayer) clearStop() {
 	p.stopped = false
 }
 
-// refuse reports a record that no version of TiKV writes, and ends the whole replay. RocksDB fails
+// refuse reports a record that no version of TiKV writes, and ends the entire replay. RocksDB fails
 // at such a record in every mode.
 func (p *replayer) refuse(l *LogReport, off int64, err error) {
 	p.halted = true
-	p.problem(Unsupported, l.Number, l.Path, off, "%v", reasonOf(err))
+	p.addProblem(Unsupported, l.Number, l.Path, off, "%v", reasonOf(err))
 	l.DroppedBytes = l.Size - off
 }
 

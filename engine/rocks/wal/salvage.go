@@ -2,6 +2,10 @@ package wal
 
 import "slices"
 
+// RocksDB stops replaying a WAL at its first damage. A replay with ReplayInput.Salvage skips the
+// damage instead, and emits every readable batch. This file helps a caller to choose between the
+// two, and reports what a salvage has skipped.
+
 // Refused tells whether RocksDB refuses to open with these WALs, or would if it tracked them. To
 // read the remaining records anyway, replay again with ReplayInput.Salvage.
 func (r *Report) Refused() bool {
@@ -11,8 +15,8 @@ func (r *Report) Refused() bool {
 	})
 }
 
-// CanEnd tells whether the replayed records are the state of the database at one moment: no column
-// family has tables with newer records.
+// CanEnd tells whether the replay may end at the damage, as after a power failure. The result is
+// the state of the database at one moment only if no column family has SSTs with newer records.
 func (r *Report) CanEnd() bool {
 	return !slices.ContainsFunc(r.Problems, func(p *Problem) bool {
 		return len(p.CFs) > 0 || p.Kind == Unsupported
@@ -28,18 +32,18 @@ func (p *replayer) countLost(seq uint64) {
 	p.openDamage = nil
 }
 
-// salvaged reports the damage that a replay with Salvage has skipped. A torn end is no problem if
-// no sequence is missing behind it, or if no batch follows at all.
-func (p *replayer) salvaged() {
+// reportSkippedDamage reports the damage that a replay with Salvage has skipped. A torn end is no
+// problem if no sequence is missing after it, or if no batch follows at all.
+func (p *replayer) reportSkippedDamage() {
 	for _, l := range p.rep.Logs {
 		for _, d := range l.Damage {
-			last := slices.Contains(p.openDamage, d)
+			last := slices.Contains(p.openDamage, d) // no batch follows d
 			switch {
 			case d.Silent || d.Torn() && d.Lost == 0 && !last:
 			case d.Torn() && last:
 				p.rep.TornTail = true
 			default:
-				p.problem(MidCorruption, l.Number, l.Path, d.Offset,
+				p.addProblem(MidCorruption, l.Number, l.Path, d.Offset,
 					"%s (%s); records lost here: %d",
 					d.Reason, d.Kind, d.Lost)
 			}

@@ -10,7 +10,7 @@ import (
 // Span is the first and the last sequence number of a WAL.
 type Span struct{ First, Last uint64 }
 
-// ReadSpan reads a whole file. ok is false if it is no WAL, has no records, or has other damage
+// ReadSpan reads an entire file. ok is false if it is no WAL, has no records, or has other damage
 // than a torn end.
 func ReadSpan(fs base.FS, path string) (s Span, ok bool, err error) {
 	f, err := fs.Open(path)
@@ -46,6 +46,6 @@ func ReadSpan(fs base.FS, path string) (s Span, ok bool, err error) {
 // Follows tells whether a WAL that begins at first continues one that ends at last. Only ingested
 // SSTs may have taken the numbers between them.
 func (w *Witness) Follows(last, first uint64) bool {
-	const most = 16 // at the same time
+	const most = 16 // ingestions that are accepted between two WALs
 	return first > last && first-last-1 <= min(w.ingestedSince(last), most)
 }

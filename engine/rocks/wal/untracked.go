@@ -61,10 +61,11 @@ func (p *replayer) checkNamed(logs []*LogReport, minLog uint64) {
 		switch {
 		case there || n < minLog:
 		case at == 0 && !newest && !w.Exact:
+			// It is older than all existing WALs, so RocksDB 6.4 may have deleted it as obsolete.
 		case newest && !w.Exact && at > 0 && at == len(logs) && n == p.rep.MaxLog+1:
 			// RocksDB 6.4 was killed during a recovery, which gives this number to each family.
 		default:
-			p.lost(MissingWAL, n, 0, "the file is missing: the MANIFEST shows that RocksDB has "+
+			p.reportLost(MissingWAL, n, 0, "the file is missing: the MANIFEST shows that RocksDB has "+
 				"created it, and still needs it")
 		}
 	}
@@ -77,7 +78,7 @@ func (p *replayer) checkEmptied(logs []*LogReport) {
 	for i, l := range logs {
 		if l.Size == 0 && (len(named) > 0 && named[len(named)-1] > l.Number ||
 			slices.ContainsFunc(logs[i+1:], func(l *LogReport) bool { return l.Records > 0 })) {
-			p.lost(ShortWAL, l.Number, 0, "the file is empty, but it had records: RocksDB has "+
+			p.reportLost(ShortWAL, l.Number, 0, "the file is empty, but it had records: RocksDB has "+
 				"continued in a newer log")
 		}
 	}
@@ -89,10 +90,10 @@ func (p *replayer) checkOldest(logs []*LogReport, minLog uint64) {
 	if w.Opened == 0 || len(logs) > 0 && (!w.Exact || logs[0].Number <= max(minLog, w.Opened)) {
 		return
 	}
-	if len(logs) == 0 && !p.reported(0, ^uint64(0)) {
-		p.lostUnknown(minLog, "there is no write-ahead log, but RocksDB always leaves one")
-	} else if len(logs) > 0 && !p.reported(0, logs[0].Number-1) {
-		p.lostUnknown(minLog, fmt.Sprintf("a write-ahead log before %s is missing",
+	if len(logs) == 0 && !p.isReported(0, ^uint64(0)) {
+		p.reportLostUnknown(minLog, "there is no write-ahead log, but RocksDB always leaves one")
+	} else if len(logs) > 0 && !p.isReported(0, logs[0].Number-1) {
+		p.reportLostUnknown(minLog, fmt.Sprintf("a write-ahead log before %s is missing",
 			FileName(logs[0].Number)))
 	}
 }
@@ -105,37 +106,38 @@ func (p *replayer) checkSequences(logs []*LogReport) {
 		skipped := l.LastSeq - l.FirstSeq + 1 - min(l.Records, l.LastSeq-l.FirstSeq+1)
 		if l.FirstSeq >= w.From && len(l.Damage) == 0 &&
 			skipped > w.ingestedSince(l.FirstSeq) {
-			return // writes without a WAL take numbers here, too
+			return // some writes have bypassed the WAL, so a gap proves nothing
 		}
 	}
 	for i := 1; i < len(logs); i++ {
 		a, b := logs[i-1], logs[i]
 		if b.FirstSeq <= a.LastSeq+1 || a.LastSeq < w.From || len(a.Damage) > 0 || a.Zeros > 0 ||
-			p.reported(a.Number, b.Number-1) {
+			p.isReported(a.Number, b.Number-1) {
 			continue
 		}
 		gap := b.FirstSeq - a.LastSeq - 1
 		if gap > w.ingestedSince(a.LastSeq) {
-			p.lost(ShortWAL, a.Number, a.Size, fmt.Sprintf("%s continues %d sequence numbers "+
-				"later: a log between the two is missing, or this one has lost its end",
-				FileName(b.Number), gap))
+			p.reportLost(ShortWAL, a.Number, a.Size,
+				fmt.Sprintf("%s continues %d sequence numbers "+
+					"later: a log between the two is missing, or this one has lost its end",
+					FileName(b.Number), gap))
 		}
 	}
 }
 
-// reported tells whether there is a problem with a WAL from first to last.
-func (p *replayer) reported(first, last uint64) bool {
+// isReported tells whether there is a problem with a WAL from first to last.
+func (p *replayer) isReported(first, last uint64) bool {
 	return slices.ContainsFunc(p.rep.Problems, func(q *Problem) bool {
 		return q.Log >= first && q.Log <= last
 	})
 }
 
-// lost reports that records are missing from an offset of a WAL on, unless that is known.
-func (p *replayer) lost(kind ProblemKind, log uint64, off int64, reason string) {
-	if p.reported(log, log) {
+// reportLost reports that records are missing from an offset of a WAL on, unless that is known.
+func (p *replayer) reportLost(kind ProblemKind, log uint64, off int64, reason string) {
+	if p.isReported(log, log) {
 		return
 	}
-	p.problem(kind, log, p.fs.PathJoin(p.in.Dir, FileName(log)), off, "%s", reason)
+	p.addProblem(kind, log, p.fs.PathJoin(p.in.Dir, FileName(log)), off, "%s", reason)
 	intact := uint64(1)
 	for _, l := range p.rep.Logs {
 		if l.Number <= log && l.Records > 0 {
@@ -147,8 +149,8 @@ func (p *replayer) lost(kind ProblemKind, log uint64, off int64, reason string) 
 	}
 }
 
-// lostUnknown reports a missing WAL of which only the lowest possible number is known.
-func (p *replayer) lostUnknown(log uint64, reason string) {
-	p.lost(MissingWAL, log, 0, reason)
+// reportLostUnknown reports a missing WAL of which only the lowest possible number is known.
+func (p *replayer) reportLostUnknown(log uint64, reason string) {
+	p.reportLost(MissingWAL, log, 0, reason)
 	p.rep.Problems[len(p.rep.Problems)-1].Path = p.in.Dir
 }

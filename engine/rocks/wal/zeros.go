@@ -2,15 +2,15 @@ package wal
 
 import "fmt"
 
-// zeroEnds reports the WALs that end in zeros where other files prove that records were. RocksDB
-// takes such an end for preallocated space, and continues with the next WAL without an error. A
-// copy by ddrescue has zeros for everything that the disk could not read.
-func (p *replayer) zeroEnds() {
+// reportZeroEnds reports the WALs that end in zeros where other files prove that records were.
+// RocksDB takes such an end for preallocated space, and continues with the next WAL without an
+// error. A copy by ddrescue has zeros for everything that the disk could not read.
+func (p *replayer) reportZeroEnds() {
 	for i, l := range p.rep.Logs {
 		if l.Zeros == 0 {
 			continue
 		}
-		if why := p.zerosHide(i); why != "" {
+		if why := p.proofOfZeroedRecords(i); why != "" {
 			l.Damage = append(l.Damage, &Damage{Kind: ZeroGap, Path: l.Path, Silent: true,
 				Offset: l.Size - l.Zeros, Bytes: l.Zeros, Reason: fmt.Sprintf("the last %d bytes "+
 					"are zeros, and records are missing there: %s", l.Zeros, why)})
@@ -19,9 +19,10 @@ func (p *replayer) zeroEnds() {
 	}
 }
 
-// zerosHide returns what proves that the zeros at the end of a WAL hide records; "" if nothing
-// does. After a power failure, such an end is normal: these writes had not reached the disk.
-func (p *replayer) zerosHide(i int) string {
+// proofOfZeroedRecords returns what proves that the zeros at the end of a WAL hide records; "" if
+// nothing does. After a power failure, such an end is normal: these writes had not reached the
+// disk.
+func (p *replayer) proofOfZeroedRecords(i int) string {
 	l := p.rep.Logs[i]
 	if n, ok := p.in.Tracked[l.Number]; ok && n != NoSyncedSize && n > uint64(l.Size-l.Zeros) {
 		return fmt.Sprintf("the MANIFEST records that %d bytes were synced", n)
@@ -46,7 +47,7 @@ func (p *replayer) zerosHide(i int) string {
 	return ""
 }
 
-// Hole returns the first place where records are missing, and behind which the replay continues;
+// Hole returns the first place where records are missing, and after which the replay continues;
 // nil if there is none.
 func (r *Report) Hole() *Problem {
 	for _, p := range r.Problems {
