@@ -25,7 +25,7 @@ func decodeEdit(b []byte) (*Edit, error) {
 	for len(d.b) > 0 && d.err == nil {
 		tag := d.v32("tag")
 		if d.err == nil {
-			d.field(e, tag)
+			d.decodeField(e, tag)
 		}
 	}
 	if d.err != nil {
@@ -36,16 +36,16 @@ func decodeEdit(b []byte) (*Edit, error) {
 
 // decoder reads primitive values. After the first error it returns zero values.
 type decoder struct {
-	b     []byte
-	size  int
-	err   error
+	b     []byte     // not decoded yet
+	size  int        // offset of the end of b in the record, for the position of an error
+	err   error      // the first failure
 	files []FileMeta // memory for the next files
 	made  int        // number of FileMeta allocated so far
 }
 
-// file returns memory for one more file. It allocates a block at a time, and larger blocks for
+// allocFile returns memory for one more file. It allocates a block at a time, and larger blocks for
 // edits with many files.
-func (d *decoder) file() *FileMeta {
+func (d *decoder) allocFile() *FileMeta {
 	if len(d.files) == 0 {
 		d.files = make([]FileMeta, min(d.made+1, 512))
 		d.made += len(d.files)
@@ -89,6 +89,7 @@ func (d *decoder) v32(name string) uint32 {
 	return uint32(v)
 }
 
+// lp reads a length-prefixed string. Here and in the other readers, name is for the error.
 func (d *decoder) lp(name string) []byte {
 	n := d.v32(name)
 	if d.err != nil || uint64(n) > uint64(len(d.b)) {
@@ -131,7 +132,8 @@ func (d *decoder) key(name string) ikey.Key {
 	return k
 }
 
-func (d *decoder) field(e *Edit, tag uint32) {
+// decodeField decodes the payload of one tag into e.
+func (d *decoder) decodeField(e *Edit, tag uint32) {
 	switch tag {
 	case tagComparator:
 		e.Comparator = d.str("comparator")
@@ -148,7 +150,7 @@ func (d *decoder) field(e *Edit, tag uint32) {
 		e.DeletedFiles = append(e.DeletedFiles,
 			DeletedFile{Level: d.level(), Number: d.v64("deleted file")})
 	case tagNewFile, tagNewFile2, tagNewFile3, tagNewFile4:
-		d.newFile(e, tag)
+		d.decodeNewFile(e, tag)
 	case tagPrevLogNumber:
 		e.PrevLogNumber = Ptr(d.v64("previous log number"))
 	case tagMinLogToKeep:
@@ -228,13 +230,13 @@ func (d *decoder) walAddition() WALAddition {
 	return a
 }
 
-func (d *decoder) newFile(e *Edit, tag uint32) {
-	f := d.file()
+func (d *decoder) decodeNewFile(e *Edit, tag uint32) {
+	f := d.allocFile()
 	f.ChecksumFunc = ChecksumFuncNone
 	level := d.level()
 	f.Number = d.v64("file number")
 	if tag == tagNewFile3 {
-		d.pathID(uint64(d.v32("path id")))
+		d.checkPathID(uint64(d.v32("path id")))
 	}
 	f.Size = d.v64("file size")
 	f.Smallest, f.Largest = d.key("smallest key"), d.key("largest key")
@@ -246,18 +248,19 @@ func (d *decoder) newFile(e *Edit, tag uint32) {
 		if custom == customTerminate {
 			break
 		}
-		d.custom(e, f, custom)
+		d.decodeCustomField(e, f, custom)
 	}
 	e.NewFiles = append(e.NewFiles, NewFile{Level: level, File: f})
 }
 
-func (d *decoder) pathID(id uint64) {
+func (d *decoder) checkPathID(id uint64) {
 	if d.err == nil && id != 0 {
 		d.refuse("version edit: path id %d; TiKV has one data path", id)
 	}
 }
 
-func (d *decoder) custom(e *Edit, f *FileMeta, tag uint32) {
+// decodeCustomField decodes one custom field of a NewFile4 record into f.
+func (d *decoder) decodeCustomField(e *Edit, f *FileMeta, tag uint32) {
 	value := d.lp("custom field")
 	if d.err != nil {
 		return
@@ -313,7 +316,7 @@ func (d *decoder) custom(e *Edit, f *FileMeta, tag uint32) {
 		if id > 3 {
 			sub.fail("version edit: path id %d", id)
 		}
-		sub.pathID(uint64(id))
+		sub.checkPathID(uint64(id))
 	default:
 		if tag&customNonSafeIgnoreMask != 0 {
 			sub.fail("version edit: unknown custom field %d, which must not be skipped", tag)

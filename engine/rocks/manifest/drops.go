@@ -6,6 +6,10 @@ import (
 	"time"
 )
 
+// TiKV deletes a large key range, such as a dropped SQL table, by removing its SSTs with
+// DeleteFilesInRange. That leaves no tombstone for these records, only an edit in the MANIFEST.
+// This file collects such edits, and dates them roughly by the flushes and ingests around them.
+
 // Drop is an edit that deletes SSTs and adds none. DeleteFilesInRange writes such an edit, and so
 // does a compaction whose output is empty.
 type Drop struct {
@@ -15,6 +19,7 @@ type Drop struct {
 	// and a compaction takes its tombstones from above the last level.
 	Top int
 
+	// edit lets noteDrop put the files of one edit into one Drop.
 	edit *Edit
 }
 
@@ -25,8 +30,9 @@ type tick struct {
 	drops int    // the number of earlier drops
 }
 
-// noteDrop remembers a file that an edit deletes. The edits of a repair have a LogNumber.
-func (p *past) noteDrop(e *Edit, f placed) {
+// noteDrop records a file that e deletes, if e is a Drop. It ignores an edit with a LogNumber, such
+// as that of a repair.
+func (p *editTrail) noteDrop(e *Edit, f liveFile) {
 	if len(e.NewFiles) > 0 || e.LogNumber != nil {
 		return
 	}
@@ -39,7 +45,7 @@ func (p *past) noteDrop(e *Edit, f placed) {
 
 // noteTime remembers when a change was made, if it tells that. A compaction does not: it may have
 // begun hours before its edit, and a file that only changes its level keeps its time.
-func (p *past) noteTime(s *State, e *Edit) {
+func (p *editTrail) noteTime(s *State, e *Edit) {
 	if e.AddCF != nil {
 		p.created = append(p.created, e.CF)
 	}
@@ -72,13 +78,13 @@ type Since struct {
 
 // Since returns the edits of a column family that follow the last flush or ingest before t.
 func (s *State) Since(cf uint32, t time.Time) Since {
-	out := Since{Complete: slices.Contains(s.past.created, cf) && !s.Repaired()}
-	drops := s.past.drops
-	for _, c := range s.past.clock {
+	out := Since{Complete: slices.Contains(s.trail.created, cf) && !s.Repaired()}
+	drops := s.trail.drops
+	for _, c := range s.trail.clock {
 		if c.at.Unix() >= t.Unix() {
 			break
 		}
-		drops, out.Seq, out.Complete = s.past.drops[c.drops:], c.seq, true
+		drops, out.Seq, out.Complete = s.trail.drops[c.drops:], c.seq, true
 	}
 	for _, d := range drops {
 		if d.CF == cf {

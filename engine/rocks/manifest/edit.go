@@ -12,7 +12,7 @@ import (
 //	tag (v32)                     payload
 //	   1  Comparator              lp(name)
 //	   2  LogNumber               v64, per column family
-//	   3  NextFileNumber          v64, whole directory, as are 4, 9, 10, 203
+//	   3  NextFileNumber          v64, entire directory, as are 4, 9, 10, 203
 //	   4  LastSequence            v64
 //	   5  CompactCursor           v32 level, lp(ikey)
 //	   6  DeletedFile             v32 level, v64 number
@@ -236,6 +236,8 @@ func (e *Edit) Encode() []byte {
 	return w.b
 }
 
+// editWriter appends encoded fields to b: v writes varints, and lp a length-prefixed string. num
+// and str write a tag with its value, unless the value is nil.
 type editWriter struct{ b []byte }
 
 func (w *editWriter) v(vs ...uint64) {

@@ -41,7 +41,7 @@ func (a *annotator) edit(t *testing.T, raw []byte) {
 		if tag == tagNewFile4 {
 			a.file(d, before, e)
 		} else {
-			d.field(e, tag)
+			d.decodeField(e, tag)
 			a.line(before[:len(before)-len(d.b)], "%s", meaning(e, tag))
 		}
 		if d.err != nil {
@@ -71,7 +71,7 @@ func (a *annotator) file(d *decoder, from []byte, e *Edit) {
 			return
 		}
 		f := &FileMeta{}
-		d.custom(e, f, custom)
+		d.decodeCustomField(e, f, custom)
 		took("  %s", customMeaning(e, f, custom))
 	}
 }

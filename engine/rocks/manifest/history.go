@@ -31,7 +31,7 @@ type Filed struct {
 
 // ReadHistory reads all MANIFESTs of a directory as far as possible. Damaged records are skipped.
 func ReadHistory(fs base.FS, dir string) (*History, error) {
-	numbers, err := manifests(fs, dir)
+	numbers, err := listManifests(fs, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -46,6 +46,8 @@ func ReadHistory(fs base.FS, dir string) (*History, error) {
 	return h, nil
 }
 
+// read adds the decodable edits of one MANIFEST. A MANIFEST begins with a snapshot, whose edits
+// have no NextFileNumber. The first edit after it shows whether ldb has removed an SST.
 func (h *History) read(fs base.FS, path string) error {
 	f, err := fs.Open(path)
 	if err != nil {
@@ -68,7 +70,7 @@ func (h *History) read(fs base.FS, path string) error {
 			h.add(e)
 			if snapshot && e.NextFileNumber != nil {
 				snapshot = false
-				if removes(e) {
+				if isUnsafeRemove(e) {
 					h.Removed[e.DeletedFiles[0].Number] = true
 				}
 			}
@@ -95,8 +97,8 @@ func (h *History) add(e *Edit) {
 	}
 }
 
-// manifests returns the numbers of all MANIFESTs of a directory, the oldest first.
-func manifests(fs base.FS, dir string) ([]uint64, error) {
+// listManifests returns the numbers of all MANIFESTs of a directory, the oldest first.
+func listManifests(fs base.FS, dir string) ([]uint64, error) {
 	names, err := fs.List(dir)
 	if err != nil {
 		return nil, base.IO("list", dir, err)
@@ -111,21 +113,21 @@ func manifests(fs base.FS, dir string) ([]uint64, error) {
 	return out, nil
 }
 
-// LoadNewest rebuilds the state from the newest MANIFEST that reads whole, whatever CURRENT says. A
-// MANIFEST counts only if all its tables exist, and if a newer one is damaged, only if no table was
-// made since. The state is nil if there is none.
+// LoadNewest rebuilds the state from the newest intact MANIFEST whose tables all exist, whatever
+// CURRENT says. If it has to pass over a newer MANIFEST, the older one counts only if no table was
+// made after its last record. The state is nil if no MANIFEST counts.
 func LoadNewest(fs base.FS, dir string, families []string) (*State, error) {
-	numbers, err := manifests(fs, dir)
+	numbers, err := listManifests(fs, dir)
 	if err != nil {
 		return nil, err
 	}
 	for i, n := range slices.Backward(numbers) {
 		s, err := LoadFile(fs, fs.PathJoin(dir, ManifestName(n)), n)
 		if err == nil {
-			err = cmp.Or(s.Complete(fs, dir, families), s.present(fs, dir))
+			err = cmp.Or(s.Complete(fs, dir, families), s.checkTablesExist(fs, dir))
 		}
 		if err == nil && i < len(numbers)-1 {
-			err = s.outdated(fs, dir)
+			err = s.checkNotOutdated(fs, dir)
 		}
 		if err == nil {
 			return s, nil
@@ -137,8 +139,8 @@ func LoadNewest(fs base.FS, dir string, families []string) (*State, error) {
 	return nil, nil
 }
 
-// outdated returns an error if a table is newer than the last record.
-func (s *State) outdated(fs base.FS, dir string) error {
+// checkNotOutdated returns an error if a table is newer than the last record.
+func (s *State) checkNotOutdated(fs base.FS, dir string) error {
 	last, err := s.Unnamed(fs, dir)
 	if err == nil && last >= s.NextFile {
 		err = base.Corruptf(s.Path, 0, "it is older than table %d", last)
@@ -146,9 +148,9 @@ func (s *State) outdated(fs base.FS, dir string) error {
 	return err
 }
 
-// present returns an error if a table does not exist.
-func (s *State) present(fs base.FS, dir string) error {
-	there, err := tables(fs, dir)
+// checkTablesExist returns an error if a table does not exist.
+func (s *State) checkTablesExist(fs base.FS, dir string) error {
+	there, err := listTables(fs, dir)
 	if err != nil {
 		return err
 	}
@@ -162,15 +164,16 @@ func (s *State) present(fs base.FS, dir string) error {
 	return nil
 }
 
-// Complete returns an error if the end of the MANIFEST is lost: a column family is missing, or
-// tables exist that are not named, and named ones do not exist or the last record is torn.
+// Complete returns an error if the end of the MANIFEST is lost. One sign is that a column family is
+// missing. The other is a table on disk that is not live, together with a torn last record or with
+// a live table that is missing.
 func (s *State) Complete(fs base.FS, dir string, families []string) error {
 	for _, name := range families {
 		if s.CF(name) == nil {
 			return base.Corruptf(s.Path, 0, "it has no column family %q: its end is lost", name)
 		}
 	}
-	err := s.present(fs, dir)
+	err := s.checkTablesExist(fs, dir)
 	if err == nil && s.TornTail {
 		err = base.Corruptf(s.Path, 0, "it ends in the middle of a record, and tables are not named")
 	}
@@ -192,7 +195,7 @@ func (s *State) Unnamed(fs base.FS, dir string) (last uint64, err error) {
 
 // Unlisted returns the numbers of the tables that exist and are not live.
 func (s *State) Unlisted(fs base.FS, dir string) (out []uint64, err error) {
-	there, err := tables(fs, dir)
+	there, err := listTables(fs, dir)
 	for n := range there {
 		if _, _, _, live := s.File(n); !live {
 			out = append(out, n)
@@ -201,8 +204,8 @@ func (s *State) Unlisted(fs base.FS, dir string) (out []uint64, err error) {
 	return out, err
 }
 
-// tables returns the numbers of all tables in a directory.
-func tables(fs base.FS, dir string) (map[uint64]bool, error) {
+// listTables returns the numbers of all tables in a directory.
+func listTables(fs base.FS, dir string) (map[uint64]bool, error) {
 	names, err := fs.List(dir)
 	if err != nil {
 		return nil, base.IO("list", dir, err)

@@ -17,7 +17,7 @@ import (
 // more levels or paths.
 //
 // Load is stricter than RocksDB. These are errors too: zeros between records, a length beyond the
-// end of the file with sound records behind it, a file number in two column families, and two
+// end of the file with intact records after it, a file number in two column families, and two
 // families of one name.
 // Source: tikv/rocksdb 8.10.tikv db/version_set.cc (Recover, GetCurrentManifestPath),
 // db/version_edit_handler.cc.
@@ -94,18 +94,18 @@ func read(r io.Reader, path string, number uint64) (*State, error) {
 		raw := append([]byte(nil), payload...)
 		e, err := decodeEdit(raw)
 		if err != nil {
-			return nil, at(err, path, off)
+			return nil, withPosition(err, path, off)
 		}
 		if err := group.add(s, e, raw); err != nil {
-			return nil, at(err, path, off)
+			return nil, withPosition(err, path, off)
 		}
 	}
 }
 
 // finish checks the counters and sorts the levels after the last record.
 func (s *State) finish(end int64) error {
-	if err := s.complete(); err != nil {
-		return at(err, s.Path, end)
+	if err := s.checkCountersSet(); err != nil {
+		return withPosition(err, s.Path, end)
 	}
 	for _, cf := range s.CFs {
 		cf.arrange()
@@ -113,8 +113,8 @@ func (s *State) finish(end int64) error {
 	return nil
 }
 
-// at adds path and offset to the error of an edit.
-func at(err error, path string, off int64) error {
+// withPosition adds path and offset to the error of an edit.
+func withPosition(err error, path string, off int64) error {
 	var e *base.Error
 	if !errors.As(err, &e) {
 		return err
@@ -127,11 +127,12 @@ func at(err error, path string, off int64) error {
 // groupBuffer collects the edits of an atomic group until the group is complete. Each edit has the
 // number of edits that follow, so the last one has 0.
 type groupBuffer struct {
-	edits     []*Edit
-	records   [][]byte
-	remaining uint32
+	edits     []*Edit  // of the open group; empty between groups
+	records   [][]byte // the same edits, encoded
+	remaining uint32   // edits that must still follow
 }
 
+// add applies e to s at once, or, in an atomic group, together with the group's last edit.
 func (g *groupBuffer) add(s *State, e *Edit, raw []byte) error {
 	open := len(g.edits) > 0
 	if e.AtomicRemaining == nil {

@@ -6,17 +6,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
 )
 
-// past is what the edits of a MANIFEST show beside the version. A MANIFEST begins with a snapshot
-// of the version, whose edits have no NextFileNumber. The changes follow.
-type past struct {
-	changes int
-	from    uint64 // LastSeq after the first change
-	removed bool   // see removes
-	logs    []logNumber
-	ingests []uint64 // LastSeq after each ingested SST
-	created []uint32 // the column families that a change has added
-	clock   []tick
-	drops   []Drop
+// editTrail keeps facts about the sequence of edits in a MANIFEST that the final version no longer
+// shows. State.apply adds each edit.
+//
+// A MANIFEST begins with a snapshot of the version, whose edits have no NextFileNumber. The later
+// edits are called changes here.
+type editTrail struct {
+	changes int         // number of changes so far
+	from    uint64      // LastSeq after the first change
+	removed bool        // the first change is that of ldb unsafe_remove_sst_file
+	logs    []logNumber // of each edit that has one, in order
+	ingests []uint64    // LastSeq after each ingested SST
+	created []uint32    // the column families that a change has added
+	clock   []tick      // the flushes and ingests whose time is known
+	drops   []Drop      // the edits that only delete SSTs
 }
 
 // logNumber is the LogNumber of one edit.
@@ -28,11 +31,11 @@ type logNumber struct {
 }
 
 // note remembers an edit that s has just applied.
-func (p *past) note(s *State, e *Edit) {
+func (p *editTrail) note(s *State, e *Edit) {
 	snapshot := e.NextFileNumber == nil
 	if !snapshot {
 		if p.changes++; p.changes == 1 {
-			p.from, p.removed = s.LastSeq, removes(e)
+			p.from, p.removed = s.LastSeq, isUnsafeRemove(e)
 		}
 		p.noteTime(s, e)
 	}
@@ -48,28 +51,28 @@ func (p *past) note(s *State, e *Edit) {
 
 // FlushedAt returns the last sequence number at the last flush of a column family, or a later one.
 func (s *State) FlushedAt(cf uint32) uint64 {
-	for _, l := range slices.Backward(s.past.logs) {
+	for _, l := range slices.Backward(s.trail.logs) {
 		if l.cf == cf && !l.snapshot {
 			return l.seq
 		}
 	}
-	if s.past.changes == 0 {
+	if s.trail.changes == 0 {
 		return s.LastSeq
 	}
-	return s.past.from
+	return s.trail.from
 }
 
-// removes tells whether the first change of a MANIFEST is that of ldb unsafe_remove_sst_file. When
-// RocksDB opens a database, its first change has a LogNumber.
-func removes(first *Edit) bool {
+// isUnsafeRemove tells whether the first change of a MANIFEST is that of ldb
+// unsafe_remove_sst_file. When RocksDB opens a database, its first change has a LogNumber.
+func isUnsafeRemove(first *Edit) bool {
 	return len(first.DeletedFiles) == 1 && len(first.NewFiles) == 0 && first.LogNumber == nil
 }
 
 // Tampered tells whether ldb unsafe_remove_sst_file has made the MANIFEST, and no RocksDB has
 // opened the database since.
-func (s *State) Tampered() bool { return s.past.removed }
+func (s *State) Tampered() bool { return s.trail.removed }
 
-func (p past) clone() past {
+func (p editTrail) clone() editTrail {
 	p.logs, p.ingests = slices.Clip(p.logs), slices.Clip(p.ingests)
 	p.created, p.clock, p.drops = slices.Clip(p.created), slices.Clip(p.clock), slices.Clip(p.drops)
 	return p
@@ -88,8 +91,8 @@ func (s *State) Witness(names []string) *wal.Witness {
 	if s.Repaired() {
 		return nil
 	}
-	w := &wal.Witness{From: s.past.from, Ingests: s.past.ingests,
-		// TiKV's first write is to the default family, which so keeps the first WAL.
+	w := &wal.Witness{From: s.trail.from, Ingests: s.trail.ingests,
+		// TiKV's first write is to the default family, so that family needs the first WAL.
 		Exact: s.MinLogToKeep > 0 || s.CFs[0].LogNumber == 0}
 	for _, name := range names {
 		// RocksDB writes a new MANIFEST when it opens, then a WAL, and then OPTIONS.
@@ -98,11 +101,12 @@ func (s *State) Witness(names []string) *wal.Witness {
 			w.Opened = n
 		}
 	}
-	// A flush gives one family the number of a new WAL. A recovery and a repair give all families a
-	// number that no WAL needs to have. That can only be the lowest one.
+	// A flush sets the LogNumber of one family to a WAL that exists. A recovery or a repair sets
+	// that of all families to a number that may be no WAL's. Only the lowest LogNumber can be of
+	// that kind. So it counts as a WAL only if changes gave it to some families, but not to all.
 	lowest := s.lowestLog()
 	given := map[uint32]bool{}
-	for _, l := range s.past.logs {
+	for _, l := range s.trail.logs {
 		if l.log > lowest {
 			w.Logs = append(w.Logs, l.log)
 		} else if l.log == lowest && !l.snapshot {

@@ -17,8 +17,8 @@ type Replaced struct {
 	Next uint64 `json:"next_file"`
 }
 
-// JoinReplaced joins the repairs of the database in dir. If it has no file from the time of a
-// repair or later, an older copy has been put in its place, and the repair does not count.
+// JoinReplaced merges the lists of several repairs of the database in dir. It ignores a repair if
+// dir has no file numbered Next or higher: then somebody has restored an older copy.
 func JoinReplaced(fs base.FS, dir string, repairs []Replaced) (all Replaced, err error) {
 	if len(repairs) == 0 {
 		return all, nil
@@ -38,7 +38,8 @@ func JoinReplaced(fs base.FS, dir string, repairs []Replaced) (all Replaced, err
 			continue
 		}
 		all.Tables, all.Next = append(all.Tables, r.Tables...), max(all.Next, r.Next)
-		// RocksDB writes an OPTIONS file and a write-ahead log when it starts.
+		// RocksDB writes an OPTIONS file and a write-ahead log when it starts. Without them it has
+		// not run since the repair, so no compaction can have replaced the added tables.
 		if !has(func(kind FileKind, n uint64) bool {
 			return kind != FileTable && kind != FileManifest && n >= r.Next
 		}) {

@@ -21,13 +21,14 @@ type CF struct {
 	// Levels has the files of each level: L0 newest first (see sortL0), the others by smallest key.
 	Levels [NumLevels][]*FileMeta
 
-	files map[uint64]placed
+	// files has the live files by number. Each edit updates it; arrange then derives Levels.
+	files map[uint64]liveFile
 	// added has the files in the order in which edits added them, nil for deleted files. That is
 	// nearly the order of Levels, so sorting is cheap.
 	added []*FileMeta
 }
 
-type placed struct {
+type liveFile struct {
 	level int
 	file  *FileMeta
 	at    int // index in added
@@ -61,9 +62,12 @@ type State struct {
 	TornTail bool
 	DBID     string
 
-	minWAL                   uint64 // WAL additions below it are forgotten
+	minWAL uint64 // WAL additions below it are forgotten
+	// These say that an edit has set a LogNumber, the NextFileNumber and the LastSequence. A
+	// MANIFEST needs all three.
 	sawLog, sawNext, sawLast bool
-	past                     past
+	// trail has the flushes, ingests and drops that the edits show.
+	trail editTrail
 }
 
 // NewState returns the state before the first edit: only the empty column family default.
@@ -72,7 +76,7 @@ func NewState() *State {
 }
 
 func newCF(id uint32, name string) *CF {
-	return &CF{ID: id, Name: name, files: map[uint64]placed{}}
+	return &CF{ID: id, Name: name, files: map[uint64]liveFile{}}
 }
 
 // CF returns a column family by name, nil if there is none.
@@ -172,7 +176,7 @@ func (s *State) Clone() *State {
 	for k, v := range s.WALs {
 		c.WALs[k] = v
 	}
-	c.Records, c.past = slices.Clone(s.Records), s.past.clone()
+	c.Records, c.trail = slices.Clone(s.Records), s.trail.clone()
 	return &c
 }
 
@@ -232,8 +236,8 @@ func (s *State) apply(e *Edit) error {
 			return err
 		}
 	}
-	err := s.counters(cf, e)
-	s.past.note(s, e)
+	err := s.applyCounters(cf, e)
+	s.trail.note(s, e)
 	return err
 }
 
@@ -288,27 +292,27 @@ func (s *State) applyFiles(cf *CF, e *Edit) error {
 			return s.corrupt("deletes file %d from level %d of column family %s, it is on level %d",
 				d.Number, d.Level, cf.Name, p.level)
 		}
-		s.past.noteDrop(e, p)
+		s.trail.noteDrop(e, p)
 		delete(cf.files, d.Number)
 		cf.added[p.at] = nil
 	}
 	if len(cf.files) == 0 {
-		cf.files = make(map[uint64]placed, len(e.NewFiles))
+		cf.files = make(map[uint64]liveFile, len(e.NewFiles))
 	}
 	for _, n := range e.NewFiles {
 		if other, level, _, there := s.File(n.File.Number); there {
 			return s.corrupt("adds file %d, which is on level %d of column family %s",
 				n.File.Number, level, other.Name)
 		}
-		cf.files[n.File.Number] = placed{n.Level, n.File, len(cf.added)}
+		cf.files[n.File.Number] = liveFile{n.Level, n.File, len(cf.added)}
 		cf.added = append(cf.added, n.File)
 	}
 	return nil
 }
 
-// counters applies the counters of an edit, as VersionEditHandler::ExtractInfoFromVersionEdit does.
-// cf is nil if the edit does not change a family.
-func (s *State) counters(cf *CF, e *Edit) error {
+// applyCounters applies the counters of an edit, as VersionEditHandler::ExtractInfoFromVersionEdit
+// does. cf is nil if the edit does not change a family.
+func (s *State) applyCounters(cf *CF, e *Edit) error {
 	if cf != nil {
 		if e.LogNumber != nil {
 			cf.LogNumber = max(cf.LogNumber, *e.LogNumber)
@@ -346,8 +350,8 @@ func (s *State) counters(cf *CF, e *Edit) error {
 	return nil
 }
 
-// complete checks that the edits have set all required counters.
-func (s *State) complete() error {
+// checkCountersSet checks that the edits have set all required counters.
+func (s *State) checkCountersSet() error {
 	switch {
 	case !s.sawNext:
 		return base.Corruptf(s.Path, 0, "MANIFEST without a next file number")

@@ -76,6 +76,7 @@ func checkNew(s *State, e *Edit) error {
 	return nil
 }
 
+// checkCounters returns an error if a counter of s is below that of old, or below a number in use.
 func checkCounters(old, s *State) error {
 	if s.NextFile < old.NextFile || s.LastSeq < old.LastSeq {
 		return fmt.Errorf("next file number or last sequence would go back: %d to %d, %d to %d",
