@@ -36,25 +36,33 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 )
 
-// Log is what the info log of one database says.
+// Log is what the info log of one database says. Read builds it by passing each event to add.
+// Tables are identified by their file numbers.
 type Log struct {
-	made     map[uint64]*job // by table
-	replaced map[uint64]*job // tables that a finished compaction has read
-	running  map[int]*job    // by RocksDB's number, which begins anew with each process
-	seqs     map[uint64]Seqs
-	sizes    map[uint64]uint64
-	first    uint64 // the first table that it names as new
-	// By column family: the flushes that are not finished, or that have to wait for an older one,
-	// and the first write-ahead log that the others have left over.
+	// createdBy has the job that wrote each table, until the log shows the table's deletion.
+	createdBy map[uint64]*job
+	// replacedBy has the finished compaction that read each table; an empty job for a deleted
+	// table.
+	replacedBy map[uint64]*job
+	// running has the unfinished compactions by job id. The ids begin anew with each process.
+	running map[int]*job
+	// seqs and sizes are the sequence numbers and the bytes of each created table.
+	seqs  map[uint64]Seqs
+	sizes map[uint64]uint64
+	// firstTable is the first table whose creation is logged. Lower numbers predate the log.
+	firstTable uint64
+	// flushes has, by column family, the flushes that are unfinished or wait for an older one.
 	flushes map[string][]flush
-	wals    map[string]uint64
+	// wals has, by column family, the first write-ahead log that is needed after the other flushes.
+	wals map[string]uint64
 }
 
 // flush writes a memtable into a table. Then its column family needs only the write-ahead logs from
 // next on.
 type flush struct {
-	job           int
-	next          uint64
+	job  int
+	next uint64
+	// written is set when the flush has created its table, and done when it has then finished.
 	written, done bool
 }
 
@@ -63,10 +71,10 @@ type Seqs struct{ First, Last uint64 }
 
 // job is a flush, a compaction or an ingestion.
 type job struct {
-	cf       string // "" for an ingestion
-	in, out  []uint64
-	finished bool
-	failed   bool // it may have failed
+	cf            string   // "" for an ingestion
+	in, out       []uint64 // the tables that it has read and written
+	finished      bool     // false only for a compaction whose end is not logged
+	mayHaveFailed bool     // some compaction failed while this one ran; the log does not say which
 }
 
 // Read reads the info logs at some paths, and the older ones beside them: RocksDB names them
@@ -95,8 +103,10 @@ func Read(fs base.FS, paths ...string) (*Log, error) {
 	if len(all) == 0 {
 		return nil, nil
 	}
-	slices.SortFunc(all, func(a, b []event) int { return cmp.Compare(newest(a), newest(b)) })
-	l := &Log{made: map[uint64]*job{}, replaced: map[uint64]*job{}, running: map[int]*job{},
+	slices.SortFunc(all, func(a, b []event) int {
+		return cmp.Compare(latestTime(a), latestTime(b))
+	})
+	l := &Log{createdBy: map[uint64]*job{}, replacedBy: map[uint64]*job{}, running: map[int]*job{},
 		seqs: map[uint64]Seqs{}, sizes: map[uint64]uint64{},
 		flushes: map[string][]flush{}, wals: map[string]uint64{}}
 	for _, events := range all {
@@ -117,17 +127,18 @@ type event struct {
 	Size   uint64 `json:"file_size"`
 	First  uint64 `json:"smallest_seqno"`
 	Last   uint64 `json:"largest_seqno"`
+	// inputs are the input tables of a compaction, from the fields files_L0 to files_L6.
 	inputs []uint64
 }
 
-func newest(events []event) (t int64) {
+func latestTime(events []event) (t int64) {
 	for _, e := range events {
 		t = max(t, e.Time)
 	}
 	return t
 }
 
-// These are no names of RocksDB's.
+// Event names that parse gives to plain text lines. RocksDB has no such events.
 const (
 	failed   = "failed"
 	ingested = "ingested"
@@ -222,21 +233,21 @@ func (l *Log) add(e event) {
 		clear(l.flushes)
 	case flushing:
 		l.flushes[e.CF] = append(l.flushes[e.CF], flush{job: e.Job, next: e.Number})
-	case failed: // of one of them
+	case failed: // the line does not name the compaction
 		for _, j := range l.running {
-			j.failed = true
+			j.mayHaveFailed = true
 		}
 	case "compaction_finished":
 		if j := l.running[e.Job]; j != nil {
 			j.finished = true
 			for _, n := range j.in {
-				l.replaced[n] = j
+				l.replacedBy[n] = j
 			}
 			delete(l.running, e.Job)
 		}
 	case "flush_finished":
 		for cf := range l.flushes {
-			l.flushed(cf, e.Job)
+			l.finishFlush(cf, e.Job)
 		}
 	case "table_file_creation":
 		j := l.running[e.Job]
@@ -247,17 +258,18 @@ func (l *Log) add(e event) {
 			}
 		}
 		j.cf = e.CF
-		l.make(e, j)
+		l.addTable(e, j)
 	case ingested:
-		l.make(e, &job{finished: true})
-	case "table_file_deletion": // if it is there, somebody has put it back
-		delete(l.made, e.Number)
-		l.replaced[e.Number] = &job{}
+		l.addTable(e, &job{finished: true})
+	case "table_file_deletion": // if the file exists, somebody has put it back
+		delete(l.createdBy, e.Number)
+		l.replacedBy[e.Number] = &job{}
 	}
 }
 
-// flushed notes the end of a flush. The MANIFEST gets new tables in the order of their memtables.
-func (l *Log) flushed(cf string, job int) {
+// finishFlush notes the end of a flush. The MANIFEST gets new tables in the order of their
+// memtables.
+func (l *Log) finishFlush(cf string, job int) {
 	all := l.flushes[cf]
 	for i, f := range all {
 		all[i].done = f.done || f.written && f.job == job
@@ -268,15 +280,16 @@ func (l *Log) flushed(cf string, job int) {
 	l.flushes[cf] = all
 }
 
-// make notes a new table. After a repair was taken back, its number can have had another one.
-func (l *Log) make(e event, j *job) {
-	if l.first == 0 {
-		l.first = e.Number
+// addTable records a table that j has created. It forgets an earlier table of the same number:
+// RocksDB can use a number again after a repair was undone.
+func (l *Log) addTable(e event, j *job) {
+	if l.firstTable == 0 {
+		l.firstTable = e.Number
 	}
 	j.out = append(j.out, e.Number)
-	l.made[e.Number], l.seqs[e.Number] = j, Seqs{e.First, e.Last}
+	l.createdBy[e.Number], l.seqs[e.Number] = j, Seqs{e.First, e.Last}
 	l.sizes[e.Number] = e.Size
-	delete(l.replaced, e.Number)
+	delete(l.replacedBy, e.Number)
 }
 
 // Seqs returns the sequence numbers in a table.
@@ -287,6 +300,6 @@ func (l *Log) Seqs(table uint64) (s Seqs, ok bool) {
 
 // Replaced tells whether a table was replaced or deleted.
 func (l *Log) Replaced(table uint64) bool {
-	by := l.replaced[table]
-	return by != nil && !by.failed
+	by := l.replacedBy[table]
+	return by != nil && !by.mayHaveFailed
 }

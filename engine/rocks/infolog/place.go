@@ -12,7 +12,7 @@ type Place struct {
 // Of reads the info log of the database in dir, whose tables have these sizes, by number. It
 // returns nil if there is none. A log outside of the store counts only if it knows these tables.
 func Of(fs base.FS, dir string, p Place, sizes map[uint64]uint64) (*Log, error) {
-	paths := []string{fs.PathJoin(dir, "LOG")} // other programs than TiKV write it
+	paths := []string{fs.PathJoin(dir, "LOG")} // RocksDB's default, for programs other than TiKV
 	if p.Path != "" {
 		paths = append(paths, p.Path)
 	}
@@ -20,14 +20,14 @@ func Of(fs base.FS, dir string, p Place, sizes map[uint64]uint64) (*Log, error) 
 	switch {
 	case base.Unreadable(err):
 		return nil, nil
-	case l == nil || !p.Outside || l.knows(sizes):
+	case l == nil || !p.Outside || l.matchesSizes(sizes):
 		return l, err
 	}
 	return Of(fs, dir, Place{}, sizes)
 }
 
-// knows tells whether most of the tables that the log names have the size that it says.
-func (l *Log) knows(sizes map[uint64]uint64) bool {
+// matchesSizes tells whether most of the tables that the log names have the size that it says.
+func (l *Log) matchesSizes(sizes map[uint64]uint64) bool {
 	votes := 0
 	for n, size := range sizes {
 		if logged := l.sizes[n]; logged == size {

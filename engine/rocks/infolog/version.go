@@ -24,55 +24,62 @@ type Version struct {
 	WALs map[string]uint64
 }
 
-// Version looks at the tables that exist. They are given by number, with their column families.
+// Version decides which of the tables on disk were live when the process ended. tables has the
+// column family of each, by file number.
 //
 // The last lines of a log can be missing. That shows if a live table does not exist: then it is not
 // known which others of its family are still live. Without such a table, the version is complete.
 func (l *Log) Version(tables map[uint64]string) *Version {
 	v := &Version{map[uint64]Fate{}, map[uint64]string{}, map[string]uint64{}}
-	here := func(n uint64) bool { _, ok := tables[n]; return ok }
-	later := map[string]bool{} // families with tables of compactions that the log does not finish
+	exists := func(n uint64) bool { _, ok := tables[n]; return ok }
+	// Find the families with tables that the log does not know yet, or whose compaction it does not
+	// finish. Such a table may have replaced a missing one.
+	hasLaterTables := map[string]bool{}
 	for n, cf := range tables {
-		from := l.made[n]
-		later[cf] = later[cf] || from == nil && n >= l.first || from != nil && !from.finished
+		from := l.createdBy[n]
+		hasLaterTables[cf] = hasLaterTables[cf] || from == nil && n >= l.firstTable ||
+			from != nil && !from.finished
 	}
-	// A compaction has finished if its inputs are deleted.
+	// A compaction has finished if its inputs are deleted. If the log does not say so, the log is
+	// incomplete for that family.
 	deleted, incomplete := map[uint64]bool{}, map[string]bool{}
 	for _, j := range l.running {
 		for _, n := range j.in {
-			if !here(n) {
+			if !exists(n) {
 				deleted[n], incomplete[j.cf] = true, true
 			}
 		}
 	}
-	unclear := map[string]bool{}
-	for n, j := range l.made {
-		if !j.finished || l.replaced[n] != nil || here(n) || deleted[n] {
+	// Find the tables that are live by the log, but not on disk.
+	lacksLiveTable := map[string]bool{}
+	for n, j := range l.createdBy {
+		if !j.finished || l.replacedBy[n] != nil || exists(n) || deleted[n] {
 			continue
 		}
-		incomplete[j.cf], unclear[j.cf] = true, true
-		if !later[j.cf] {
+		incomplete[j.cf], lacksLiveTable[j.cf] = true, true
+		if !hasLaterTables[j.cf] {
 			v.Missing[n] = j.cf
 		}
 	}
 	for n, cf := range tables {
-		by, from := l.replaced[n], l.made[n]
+		by, from := l.replacedBy[n], l.createdBy[n]
 		switch {
 		case by != nil:
-			if !by.failed && !slices.ContainsFunc(by.out, func(o uint64) bool {
-				return l.made[o] == by && l.replaced[o] == nil && !here(o)
+			// An input counts as replaced only if no live output of its compaction is missing.
+			if !by.mayHaveFailed && !slices.ContainsFunc(by.out, func(o uint64) bool {
+				return l.createdBy[o] == by && l.replacedBy[o] == nil && !exists(o)
 			}) {
 				v.Fates[n] = Replaced
 			}
-		case incomplete[cf] || incomplete[""]:
-		case from == nil && n < l.first, from != nil && from.finished && !from.failed:
+		case incomplete[cf] || incomplete[""]: // the fate stays Unknown
+		case from == nil && n < l.firstTable, from != nil && from.finished && !from.mayHaveFailed:
 			v.Fates[n] = Live
 		case from != nil && !from.finished:
 			v.Fates[n] = Replaced
 		}
 	}
 	for cf, n := range l.wals {
-		if !unclear[cf] && !unclear[""] {
+		if !lacksLiveTable[cf] && !lacksLiveTable[""] {
 			v.WALs[cf] = n
 		}
 	}
