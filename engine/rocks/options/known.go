@@ -37,7 +37,7 @@ var (
 func checkOption(name, value string) error {
 	wrong := false
 	switch kind := known[name]; {
-	case kind == "" && (!validName.MatchString(name) || misspelled(name)):
+	case kind == "" && (!validName.MatchString(name) || isMisspelled(name)):
 		return fmt.Errorf("%q is not the name of an option", clip(name))
 	case strings.HasPrefix(value, "{"):
 		return checkGroup(value)
@@ -49,7 +49,7 @@ func checkOption(name, value string) error {
 		wrong = !validNumber.MatchString(value)
 	case kind == "word":
 		for word := range strings.SplitSeq(value, ":") {
-			wrong = wrong || known[word] == "" && misspelled(word)
+			wrong = wrong || known[word] == "" && isMisspelled(word)
 		}
 	}
 	if wrong {
@@ -76,8 +76,8 @@ func checkGroup(text string) error {
 	return nil
 }
 
-// misspelled tells whether a word differs from a known one in a single byte.
-func misspelled(word string) bool {
+// isMisspelled tells whether a word differs from a known one in a single byte.
+func isMisspelled(word string) bool {
 	for w := range known {
 		if len(w) != len(word) {
 			continue

@@ -38,15 +38,15 @@ func FileNumber(name string) (uint64, bool) {
 
 // Newest returns the name of the OPTIONS file with the highest number in dir, "" if there is none.
 func Newest(fs base.FS, dir string) (string, error) {
-	names, err := sorted(fs, dir)
+	names, err := listNewestFirst(fs, dir)
 	if len(names) == 0 {
 		return "", err
 	}
 	return names[0], nil
 }
 
-// sorted returns the names of the OPTIONS files, the newest first.
-func sorted(fs base.FS, dir string) ([]string, error) {
+// listNewestFirst returns the names of the OPTIONS files, the newest first.
+func listNewestFirst(fs base.FS, dir string) ([]string, error) {
 	names, err := fs.List(dir)
 	if err != nil {
 		return nil, base.IO("list", dir, err)
@@ -68,9 +68,9 @@ type Damage struct {
 }
 
 // Load reads the newest OPTIONS file in dir. If that is missing or damaged, Load returns the
-// damage, and the newest file that is whole; nil if there is none.
+// damage, and the newest file that is intact; nil if there is none.
 func Load(fs base.FS, dir string) (*Options, *Damage, error) {
-	names, err := sorted(fs, dir)
+	names, err := listNewestFirst(fs, dir)
 	if err != nil {
 		return nil, nil, err
 	}
