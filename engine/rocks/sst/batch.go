@@ -16,27 +16,27 @@ type Batches struct {
 	// Watch, unless nil, is called for every decoded batch, also for those that SeekGE skips. Its
 	// arguments are the number of the block, whether the batch ends the block, and the batch.
 	Watch func(block int, end bool, b *Batch)
-	// Until, unless nil, is a user key behind which the caller reads little: nothing is read ahead
+	// Until, unless nil, is a user key after which the caller reads little: nothing is read ahead
 	// there.
 	Until []byte
 
 	r   *Reader
-	buf *batchBuffers
-	blk int // number of the loaded block, -1 if there is none
-	// ahead holds whole blocks of the file, from offset aheadOff on.
+	buf *batchBuffers // from batchPool; nil after Close
+	blk int           // number of the loaded block, -1 if there is none
+	// ahead holds entire blocks of the file, from offset aheadOff on.
 	ahead    []byte
 	aheadOff uint64
 	// sinceSeek is the number of bytes that were read since the last seek; 0 without a seek.
 	sinceSeek uint64
 
-	block   block
+	block   block  // the loaded block, decompressed
 	off     int    // offset of the next entry in the block
 	last    []byte // encoded key of the last record before the batch
 	ordered bool   // last is the direct predecessor of the next entry
 	jumped  bool   // the next block is read because of a seek, not in order
 	sought  []byte // the user key of that seek
-	loaded  int64
-	err     error
+	loaded  int64  // stored bytes of all blocks loaded so far
+	err     error  // once set, every move returns false
 }
 
 // Batch holds the records of one step of Batches: all records of a block, or a part of them. A
@@ -47,7 +47,8 @@ type Batch struct {
 	arena   []byte // encoded keys
 	payload []byte // of the block
 	stored  []byte // the block as it is in the file, with its trailer
-	whole   bool
+	// entireBlock is set by decode if the batch has all records of its block. clip may clear it.
+	entireBlock bool
 }
 
 type batchRec struct {
@@ -140,22 +141,22 @@ func (b *Batches) Next() bool {
 	if b.err != nil {
 		return false
 	}
-	b.remember()
+	b.saveLastKey()
 	b.recs = b.recs[:0]
 	for len(b.recs) == 0 {
 		if b.off >= len(b.block.entries) {
 			if b.blk+1 >= len(b.r.index) {
 				return false
 			}
-			if !b.load(b.blk+1) || !b.begin() {
-				if !b.skip() {
+			if !b.load(b.blk+1) || !b.beginBlock() {
+				if !b.skipDamagedBlock() {
 					return false
 				}
 				continue
 			}
 		}
 		if !b.decode() || !b.vet() {
-			if !b.skip() {
+			if !b.skipDamagedBlock() {
 				return false
 			}
 			continue
@@ -168,18 +169,18 @@ func (b *Batches) Next() bool {
 	return true
 }
 
-// skip gives up the loaded block after an error, if the reader continues behind damage.
-func (b *Batches) skip() bool {
+// skipDamagedBlock gives up the loaded block after an error, if the reader continues after damage.
+func (b *Batches) skipDamagedBlock() bool {
 	b.recs = b.recs[:0]
-	if !b.r.skips(b.blk, b.err) {
+	if !b.r.trySkipBlock(b.blk, b.err) {
 		return false
 	}
 	b.err, b.block, b.off, b.sought = nil, block{}, 0, nil
 	return true
 }
 
-// remember keeps the key of the last record, before which the next batch must not begin.
-func (b *Batches) remember() {
+// saveLastKey keeps the key of the last record, before which the next batch must not begin.
+func (b *Batches) saveLastKey() {
 	if n := len(b.recs); n > 0 {
 		r := &b.recs[n-1]
 		// The stored trailer, not the effective one, orders the keys of a file with a global
@@ -189,16 +190,16 @@ func (b *Batches) remember() {
 	}
 }
 
-// clip removes the records outside the bounds of the reader from the batch. Behind the upper bound
+// clip removes the records outside the bounds of the reader from the batch. After the upper bound
 // the table ends.
 func (b *Batches) clip() {
 	lower, upper := b.r.o.Lower, b.r.o.Upper
 	if lower != nil && len(b.recs) > 0 && bytes.Compare(b.User(0), lower) < 0 {
-		b.remember()
-		b.recs, b.whole = b.recs[b.Search(0, lower):], false
+		b.saveLastKey()
+		b.recs, b.entireBlock = b.recs[b.Search(0, lower):], false
 	}
 	if n := len(b.recs); upper != nil && n > 0 && bytes.Compare(b.User(n-1), upper) >= 0 {
-		b.recs, b.whole = b.recs[:b.Search(0, upper)], false
+		b.recs, b.entireBlock = b.recs[:b.Search(0, upper)], false
 		b.blk, b.block, b.off = len(b.r.index)-1, block{}, 0
 	}
 }
@@ -250,9 +251,11 @@ func (b *Batches) SeekGE(user []byte) bool {
 	return false
 }
 
-func (b *Batches) corrupt(why string, args ...any) bool {
+// failCorrupt sets b.err to a corruption of the loaded block, and returns false.
+func (b *Batches) failCorrupt(why string, args ...any) bool {
 	h := b.r.index[b.blk].h
-	b.err = b.r.corrupt(h.off, "data block of %d bytes: "+why, append([]any{h.size}, args...)...)
+	b.err = b.r.corruptError(h.off, "data block of %d bytes: "+why,
+		append([]any{h.size}, args...)...)
 	return false
 }
 
@@ -267,7 +270,7 @@ func (b *Batches) load(i int) bool {
 	}
 	if err == nil {
 		var p []byte
-		p, b.buf.dec, err = b.r.decompressed(h, raw, b.buf.dec)
+		p, b.buf.dec, err = b.r.decompressBlock(h, raw, b.buf.dec)
 		b.payload, b.stored = p, raw
 	}
 	if err != nil {
@@ -276,15 +279,15 @@ func (b *Batches) load(i int) bool {
 	}
 	var bad string
 	if b.block, bad = parseBlock(b.payload); bad != "" {
-		return b.corrupt("%s", bad)
+		return b.failCorrupt("%s", bad)
 	}
 	b.off = 0
 	return true
 }
 
-// begin checks the first record of the loaded block. After a seek, it leaves out the records before
-// the last restart point below the key.
-func (b *Batches) begin() bool {
+// beginBlock checks the first record of the loaded block. After a seek, it leaves out the records
+// before the last restart point below the key.
+func (b *Batches) beginBlock() bool {
 	user := b.sought
 	b.sought = nil
 	if len(b.block.entries) == 0 {
@@ -294,10 +297,10 @@ func (b *Batches) begin() bool {
 	if b.blk > 0 {
 		first, ok := c.restartKey(0)
 		if !ok {
-			return b.corrupt("%s", c.bad)
+			return b.failCorrupt("%s", c.bad)
 		}
 		if !b.r.aboveSeparator(first, b.blk-1) {
-			return b.corrupt("first record is not above the separator of the block before")
+			return b.failCorrupt("first record is not above the separator of the block before")
 		}
 	}
 	if user == nil || b.Watch != nil {
@@ -306,7 +309,7 @@ func (b *Batches) begin() bool {
 	at, ok := c.restartBelow(user)
 	b.off = at
 	if !ok {
-		return b.corrupt("%s", c.bad)
+		return b.failCorrupt("%s", c.bad)
 	}
 	return true
 }
@@ -317,7 +320,7 @@ func (b *Batches) read(i int, sequential bool) ([]byte, error) {
 	r := b.r
 	h := r.index[i].h
 	if bad := r.foot.check(h); bad != "" {
-		return nil, r.corrupt(min(h.off, uint64(r.size)), "%s", bad)
+		return nil, r.corruptError(min(h.off, uint64(r.size)), "%s", bad)
 	}
 	end := h.off + h.size + trailerSize
 	most := uint64(cmp.Or(r.o.ReadAhead, readAhead))

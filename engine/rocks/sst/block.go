@@ -139,8 +139,8 @@ type cursor struct {
 	block
 	off     int    // offset of the next entry
 	key     []byte // encoded internal key of the current entry, valid after next returned true
-	val     []byte
-	tmp     []byte
+	val     []byte // value of the current entry
+	tmp     []byte // scratch memory of ascends
 	fresh   bool   // the next entry must not share bytes with the key in the buffer
 	ordered bool   // key holds the predecessor of the next entry
 	bad     string // why the block is damaged
@@ -272,12 +272,12 @@ func (c *cursor) seekGE(user []byte) bool {
 
 // blockBuilder makes blocks in the form that block describes, without a hash index.
 type blockBuilder struct {
-	interval int // entries per restart point
-	buf      []byte
-	restarts []uint32
-	count    int // entries since the last restart point
-	n        int // entries
-	last     []byte
+	interval int      // entries per restart point
+	buf      []byte   // the encoded entries
+	restarts []uint32 // offsets of the restart points in buf
+	count    int      // entries since the last restart point
+	n        int      // entries
+	last     []byte   // the key that add got last
 }
 
 func (b *blockBuilder) reset() {

@@ -8,7 +8,7 @@ import (
 const (
 	bloomLineBytes = 64
 	bloomLineBits  = bloomLineBytes * 8
-	bloomTail      = 5 // metadata behind the bits
+	bloomTail      = 5 // metadata after the bits
 
 	bloomBitsPerKey = 10 // TiKV's bloom-filter-bits-per-key
 	bloomProbes     = 6
@@ -46,14 +46,14 @@ func bloomFilter(hashes []uint32) []byte {
 
 // Filter is the decoded filter of a table, in the form that bloomFilter writes.
 type Filter struct {
-	lines   []byte
-	probes  int
+	lines   []byte // the bits, in lines of bloomLineBytes
+	probes  int    // bits that each key sets in its line
 	extract func(user []byte) ([]byte, bool)
 }
 
 // Filter reads the filter of the table. It returns nil if there is none, or one of another form.
 func (r *Reader) Filter() (*Filter, error) {
-	h, ok := r.filter()
+	h, ok := r.filterHandle()
 	if !ok {
 		return nil, nil
 	}
@@ -62,7 +62,7 @@ func (r *Reader) Filter() (*Filter, error) {
 		return nil, err
 	}
 	f := parseFilter(b, r.props.PrefixExtractor)
-	whole, prefix := filtering(r.props.PrefixExtractor)
+	whole, prefix := filterProps(r.props.PrefixExtractor)
 	if whole != r.props.WholeKeyFilter || prefix != r.props.PrefixFilter {
 		return nil, nil
 	}
@@ -72,7 +72,7 @@ func (r *Reader) Filter() (*Filter, error) {
 // parseFilter decodes a block of bloomFilter. It returns nil for any other block.
 func parseFilter(b []byte, extractor string) *Filter {
 	n := len(b) - bloomTail
-	f := &Filter{extract: filtered(extractor)}
+	f := &Filter{extract: filterKeyFunc(extractor)}
 	if n < bloomLineBytes || f.extract == nil || b[n] == 0 || b[n] > 127 ||
 		uint64(binary.LittleEndian.Uint32(b[n+1:]))*bloomLineBytes != uint64(n) {
 		return nil

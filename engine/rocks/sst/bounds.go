@@ -39,7 +39,7 @@ func (r *Reader) Bounds() (smallest, largest ikey.Key, err error) {
 		take(ikey.Key{User: d.End, Seq: ikey.MaxSeq, Kind: ikey.KindRangeDelete})
 	}
 	if smallest.User == nil {
-		return smallest, largest, r.corrupt(0, "the SST is empty")
+		return smallest, largest, r.corruptError(0, "the SST is empty")
 	}
 	return smallest, largest, nil
 }

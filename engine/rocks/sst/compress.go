@@ -106,10 +106,10 @@ func decompress(code byte, version uint32, src, dst []byte) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		if dst, err = sized(code, dst, uint64(n), len(src)); err != nil {
+		if dst, err = sizeBuffer(code, dst, uint64(n), len(src)); err != nil {
 			return nil, err
 		}
-		return exact(snappy.Decode(dst[:n], src))(n)
+		return expectSize(snappy.Decode(dst[:n], src))(n)
 	case CompressionXpress:
 		return nil, errCompression(code)
 	case CompressionZlib, CompressionBZip2, CompressionLZ4, CompressionLZ4HC, CompressionZSTD,
@@ -139,7 +139,7 @@ func decompress(code byte, version uint32, src, dst []byte) ([]byte, error) {
 	if stream {
 		return inflate(code, src, dst, size, known)
 	}
-	dst, err := sized(code, dst, size, len(src))
+	dst, err := sizeBuffer(code, dst, size, len(src))
 	if err != nil {
 		return nil, err
 	}
@@ -148,21 +148,21 @@ func decompress(code byte, version uint32, src, dst []byte) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		return exact(dst[:n], nil)(int(size))
+		return expectSize(dst[:n], nil)(int(size))
 	}
 	dec, err := zstdDecoder()
 	if err != nil {
 		return nil, err
 	}
-	return exact(dec.DecodeAll(src, dst[:0:size+zstdSlack]))(int(size))
+	return expectSize(dec.DecodeAll(src, dst[:0:size+zstdSlack]))(int(size))
 }
 
-// zstdSlack is the room behind a block with which the ZSTD decoder uses its fast copies.
+// zstdSlack is the room after a block with which the ZSTD decoder uses its fast copies.
 const zstdSlack = 16
 
-// sized returns a buffer of size bytes, with room for zstdSlack more. It returns an error if that
-// size is impossible.
-func sized(code byte, dst []byte, size uint64, stored int) ([]byte, error) {
+// sizeBuffer returns a buffer of size bytes, with room for zstdSlack more. It returns an error if
+// that size is impossible.
+func sizeBuffer(code byte, dst []byte, size uint64, stored int) ([]byte, error) {
 	if size > maxBlock || size > maxExpansion(code, stored) {
 		return nil, fmt.Errorf("%s block of %d bytes claims to decompress to %d",
 			CompressionName(code), stored, size)
@@ -175,7 +175,9 @@ func sized(code byte, dst []byte, size uint64, stored int) ([]byte, error) {
 	return dst[:size], nil
 }
 
-func exact(b []byte, err error) func(want int) ([]byte, error) {
+// expectSize takes the results of a decompressor. The function that it returns passes them on, but
+// fails unless there are exactly want bytes.
+func expectSize(b []byte, err error) func(want int) ([]byte, error) {
 	return func(want int) ([]byte, error) {
 		if err != nil {
 			return nil, err
@@ -248,22 +250,23 @@ func encodeZSTD(pool *sync.Pool, raw, out []byte) ([]byte, error) {
 
 // compressor compresses blocks for one Writer in the form of footer version 2.
 type compressor struct {
-	code byte
-	buf  []byte
+	code byte            // the compression to use
+	buf  []byte          // memory for the result; the next block overwrites it
 	lz4  *lz4.Compressor // nil until needed: both are large
 	hc   *lz4.CompressorHC
 	// zstd is the pool for the next ZSTD blocks. Coding by frequency takes a quarter of the time,
 	// and does not shrink timestamps and numbers, of which write records consist.
-	zstd   *sync.Pool
-	blocks int    // ZSTD blocks so far
-	second []byte // a block from zstdPlainEncoders, to compare
-	snappy int    // size of the last block for which compressWithin has tried Snappy
+	zstd           *sync.Pool
+	blocks         int    // ZSTD blocks so far
+	plainBuf       []byte // a block from zstdPlainEncoders, to compare
+	lastSnappySize int    // size of the last block for which compressWithin has tried Snappy
 }
 
 // tryEvery is the number of blocks after which both kinds of encoder try a block again.
 const tryEvery = 32
 
-// compressZSTD returns the form of a block with its size prefix.
+// compressZSTD returns the compressed block with its size prefix. Every tryEvery blocks it tries
+// both kinds of encoder. It goes on with the faster, plain one if that costs at most 1% in size.
 func (c *compressor) compressZSTD(raw []byte) ([]byte, error) {
 	c.blocks++
 	if c.blocks%tryEvery != 1 {
@@ -273,11 +276,11 @@ func (c *compressor) compressZSTD(raw []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if c.second, err = encodeZSTD(zstdPlainEncoders, raw, c.second); err != nil {
+	if c.plainBuf, err = encodeZSTD(zstdPlainEncoders, raw, c.plainBuf); err != nil {
 		return nil, err
 	}
 	c.zstd = zstdEncoders
-	if len(c.second) <= len(out)+len(out)/100 {
+	if len(c.plainBuf) <= len(out)+len(out)/100 {
 		c.zstd = zstdPlainEncoders
 	}
 	return out, nil
@@ -286,11 +289,11 @@ func (c *compressor) compressZSTD(raw []byte) ([]byte, error) {
 // compressWithin is compress, but takes Snappy instead of ZSTD if the result has at most room
 // bytes. It does not try if the last block would not have fitted.
 func (c *compressor) compressWithin(raw []byte, room int) ([]byte, byte, error) {
-	if c.code != CompressionZSTD || room <= c.snappy {
+	if c.code != CompressionZSTD || room <= c.lastSnappySize {
 		return c.compress(raw, c.code)
 	}
 	out, code, err := c.compress(raw, CompressionSnappy)
-	c.snappy = len(out)
+	c.lastSnappySize = len(out)
 	if len(out) > room {
 		return c.compress(raw, c.code)
 	}

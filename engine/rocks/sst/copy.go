@@ -2,17 +2,20 @@ package sst
 
 import "encoding/binary"
 
-// AddBatch appends each record i of a batch unless drop[i] is set. The table is the same as with
-// Add. But the batch has checked the order of its keys, and knows which bytes they share.
+// AddBatch appends each record i of a batch unless drop[i] is set. The result is the same as with
+// Add, but faster: the batch has already checked the order of its keys, and knows their shared
+// prefixes.
 func (w *Writer) AddBatch(b *Batch, drop []bool) error {
 	var last []byte // the last encoded key, if the writer has no copy of it yet
-	keep := func() {
+	saveLast := func() {
 		if last != nil {
 			w.last, w.data.last = append(w.last[:0], last...), append(w.data.last[:0], last...)
 			last = nil
 		}
 	}
-	shared, before := 0, 0 // with the last added user key, and its length; 0 before the first one
+	// shared is the length of the prefix that record i has in common with the last added user key,
+	// and lastLen is the length of that key. Both are 0 before the first record.
+	shared, lastLen := 0, 0
 	for i := range b.recs {
 		r := &b.recs[i]
 		shared = min(shared, int(r.shared))
@@ -21,20 +24,22 @@ func (w *Writer) AddBatch(b *Batch, drop []bool) error {
 		}
 		n := int(r.klen)
 		key, value := b.arena[r.key:][:n+8], b.Value(i)
-		if shared < min(n, before) && binary.LittleEndian.Uint64(key[n:]) == r.trailer &&
-			len(key)+len(value) <= maxRecord && !w.cutBefore(len(key), len(value)) {
+		// The fast path needs user keys that differ before either ends, a stored trailer without a
+		// global sequence number to apply, and room in the current block.
+		if shared < min(n, lastLen) && binary.LittleEndian.Uint64(key[n:]) == r.trailer &&
+			len(key)+len(value) <= maxRecord && !w.shouldCutBefore(len(key), len(value)) {
 			w.data.addSharing(key, shared, value)
 			w.count(b.Key(i), value)
 			last = key
 		} else {
-			keep()
+			saveLast()
 			if err := w.Add(b.Key(i), value); err != nil {
 				return err
 			}
 		}
-		shared, before = n, n
+		shared, lastLen = n, n
 	}
-	keep()
+	saveLast()
 	return nil
 }
 
@@ -48,7 +53,7 @@ func (w *Writer) CopyBlock(b *Batches) (bool, error) {
 	}
 	foot := &b.r.foot
 	n := b.Len()
-	if n == 0 || !b.whole || b.r.global || foot.checksum != w.o.Checksum || foot.base != 0 ||
+	if n == 0 || !b.entireBlock || b.r.global || foot.checksum != w.o.Checksum || foot.base != 0 ||
 		foot.version < 2 {
 		return false, nil
 	}
@@ -62,7 +67,7 @@ func (w *Writer) CopyBlock(b *Batches) (bool, error) {
 	if err := w.flushData(); err != nil {
 		return false, err
 	}
-	if err := w.inOrder(b.Key(0)); err != nil {
+	if err := w.checkOrder(b.Key(0)); err != nil {
 		return false, err
 	}
 	for i := range n {
@@ -72,7 +77,7 @@ func (w *Writer) CopyBlock(b *Batches) (bool, error) {
 	h := handle{w.off, uint64(size)}
 	w.out = append(w.out, b.stored...)
 	w.off += uint64(len(b.stored))
-	w.indexed(h)
+	w.addIndexEntry(h)
 	if len(w.out) < flushAt {
 		return true, nil
 	}

@@ -8,7 +8,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
-// decode decodes entries until the block ends or the arena is full.
+// decode fills the batch with the next entries of the loaded data block. A block stores each key
+// without the prefix that it shares with the key before, so decode builds the complete keys in an
+// arena. It stops when the block ends or the arena is full. On damage it sets b.err and returns
+// false.
 func (b *Batches) decode() bool {
 	start := b.off
 	d := decoder{entries: b.block.entries, off: b.off, prev: b.last, ordered: b.ordered,
@@ -20,14 +23,14 @@ func (b *Batches) decode() bool {
 		if !b.decodeEntry(&d) {
 			return false
 		}
-		d.usualEntries()
+		d.decodeSimplePuts()
 	}
 	b.buf.arena, b.buf.recs, b.arena, b.recs, b.off = d.arena, d.recs, d.arena, d.recs, d.off
 	ended := d.off >= len(d.entries)
-	b.whole = start == 0 && ended
+	b.entireBlock = start == 0 && ended
 	if ended && len(d.recs) > 0 &&
 		b.r.aboveSeparator(d.prev, b.blk) {
-		return b.corrupt("last record is above the block's separator")
+		return b.failCorrupt("last record is above the block's separator")
 	}
 	return true
 }
@@ -35,11 +38,11 @@ func (b *Batches) decode() bool {
 // decoder is the state of decode.
 type decoder struct {
 	entries []byte
-	off     int    // of the next entry
-	prev    []byte // encoded key before the next entry
-	ordered bool   // the next key must be above prev
-	arena   []byte
-	recs    []batchRec
+	off     int        // of the next entry
+	prev    []byte     // encoded key before the next entry
+	ordered bool       // the next key must be above prev
+	arena   []byte     // the complete keys decoded so far
+	recs    []batchRec // the records decoded so far
 	// fixed are the bits that all Puts have in common in their stored trailers. global is the
 	// global sequence number, in its place in a trailer.
 	fixed, global uint64
@@ -50,19 +53,19 @@ func (b *Batches) decodeEntry(d *decoder) bool {
 	off := d.off
 	shared, unshared, vlen, n := entryHeader(d.entries[off:])
 	if n == 0 {
-		return b.corrupt("entry at %d of the block has no valid header", off)
+		return b.failCorrupt("entry at %d of the block has no valid header", off)
 	}
 	p := off + n
 	if uint64(unshared)+uint64(vlen) > uint64(len(d.entries)-p) {
-		return b.corrupt("entry at %d of the block reaches beyond it", off)
+		return b.failCorrupt("entry at %d of the block reaches beyond it", off)
 	}
 	s := int(shared)
 	if s > len(d.prev) || off == 0 && s != 0 {
-		return b.corrupt("entry at %d of the block shares %d bytes with no key", off, s)
+		return b.failCorrupt("entry at %d of the block shares %d bytes with no key", off, s)
 	}
 	size := s + int(unshared)
 	if size < 8 {
-		return b.corrupt("entry at %d of the block has a key of %d bytes, less than a trailer",
+		return b.failCorrupt("entry at %d of the block has a key of %d bytes, less than a trailer",
 			off, size)
 	}
 	at := len(d.arena)
@@ -79,11 +82,11 @@ func (b *Batches) decodeEntry(d *decoder) bool {
 		same = commonPrefix(before, user)
 		if c := bytes.Compare(before[same:], user[same:]); c > 0 ||
 			c == 0 && binary.LittleEndian.Uint64(d.prev[len(before):]) <= trailer {
-			return b.corrupt("entry at %d of the block is not above its predecessor %X", off,
+			return b.failCorrupt("entry at %d of the block is not above its predecessor %X", off,
 				d.prev)
 		}
 	}
-	if b.err = b.r.badRecord(b.blk, user, trailer); b.err != nil {
+	if b.err = b.r.checkRecord(b.blk, user, trailer); b.err != nil {
 		return false
 	}
 	p += int(unshared)
@@ -93,13 +96,13 @@ func (b *Batches) decodeEntry(d *decoder) bool {
 	return true
 }
 
-// word is the unit in which usualEntries copies keys. One instruction moves it.
+// word is the unit in which decodeSimplePuts copies keys. One instruction moves it.
 type word = [16]byte
 
-// usualEntries is the fast form of decodeEntry, and must follow a call of it. It decodes Puts with
-// short lengths whose first unshared byte shows that they are in order. It stops in front of any
-// other entry, and calls no function, so that its variables stay in registers.
-func (d *decoder) usualEntries() {
+// decodeSimplePuts is the fast form of decodeEntry, and must follow a call of it. It decodes Puts
+// with short lengths whose first unshared byte shows that they are in order. It stops in front of
+// any other entry, and calls no function, so that its variables stay in registers.
+func (d *decoder) decodeSimplePuts() {
 	const slack = len(word{})
 	entries, arena, recs := d.entries, d.arena[:min(cap(d.arena), arenaLimit)], d.recs
 	off, at := d.off, len(d.arena)
@@ -111,6 +114,8 @@ func (d *decoder) usualEntries() {
 			vlen, p = vlen&0x7f|int(head>>24)<<7, p+1
 		}
 		val, end := p+unshared, at+s+unshared
+		// Leave to decodeEntry: longer varints, a shared prefix that covers either user key, and an
+		// entry too near the end of the block or of the arena for copies by words.
 		if head&0x8080 != 0 || vlen >= 1<<14 || unshared <= 8 || prev+s >= at-8 ||
 			val+max(vlen, slack) > len(entries) || end+slack > len(arena) {
 			break

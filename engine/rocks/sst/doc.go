@@ -1,5 +1,5 @@
-// Package sst reads and writes RocksDB's block-based tables, as the three RocksDB lines of TiKV
-// (6.4, 6.29, 8.10) write them.
+// Package sst reads and writes RocksDB's block-based tables, as the three RocksDB release lines of
+// TiKV (6.4, 6.29, 8.10) write them.
 //
 // A table is a sequence of blocks and a footer with their positions. There is no header: reading
 // starts at the end.
@@ -27,5 +27,5 @@
 // three lines can write. It refuses by name what it does not decode.
 //
 // The writer writes footer version 2, which all three lines read, with a full filter and a binary
-// index of whole keys. It writes no properties that identify the database.
+// index of entire keys. It writes no properties that identify the database.
 package sst

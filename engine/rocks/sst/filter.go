@@ -11,17 +11,17 @@ const (
 // prefixSuffix is the length of the commit_ts at the end of a key in the write CF.
 const prefixSuffix = 8
 
-// filtered returns a function that gives the filter entry of a user key: the whole key, or the
+// filterKeyFunc returns a function that gives the filter entry of a user key: the whole key, or the
 // prefix that the extractor makes of it. The function returns false for a key without a prefix.
-// filtered returns nil for an unknown extractor. Such a table gets no filter: that is slower, but
-// never wrong.
+// filterKeyFunc returns nil for an unknown extractor. Such a table gets no filter: that is slower,
+// but never wrong.
 //
 // The filter must match the extractor in the properties of the table. If RocksDB is opened with the
 // same extractor, it asks the filter for prefixes and ignores the property prefix_filtering. A
 // filter of whole keys would then hide every row. Source: tikv/rocksdb 8.10.tikv
 // table/block_based/block_based_table_reader.cc (PrefixRangeMayMatch, FullFilterKeyMayMatch);
 // 6.29.tikv and 6.4.tikv do the same.
-func filtered(extractor string) func(user []byte) ([]byte, bool) {
+func filterKeyFunc(extractor string) func(user []byte) ([]byte, bool) {
 	switch extractor {
 	case "", "nullptr", extractorNoop, extractorRocksNoop:
 		return func(user []byte) ([]byte, bool) { return user, true }
@@ -34,9 +34,9 @@ func filtered(extractor string) func(user []byte) ([]byte, bool) {
 	return nil
 }
 
-// filtering returns the two properties that describe the filter: whether it holds whole keys, and
+// filterProps returns the two properties that describe the filter: whether it holds whole keys, and
 // whether it holds prefixes.
-func filtering(extractor string) (whole, prefix bool) {
+func filterProps(extractor string) (whole, prefix bool) {
 	return extractor != extractorSuffix, extractor == extractorSuffix ||
 		extractor == extractorNoop || extractor == extractorRocksNoop
 }
@@ -47,8 +47,8 @@ const FilterBytesPerKey = 4
 // filterBuilder collects the hashes of a table's keys.
 type filterBuilder struct {
 	extract func(user []byte) ([]byte, bool) // nil: no filter
-	hashes  []uint32
-	last    []byte
+	hashes  []uint32                         // one for each filter entry
+	last    []byte                           // the last entry, so that add can skip its repetitions
 }
 
 // add takes user keys in ascending order.

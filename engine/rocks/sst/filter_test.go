@@ -19,7 +19,7 @@ func goldenKeys(n int) [][]byte {
 }
 
 func builderFor(keys [][]byte) *filterBuilder {
-	b := &filterBuilder{extract: filtered("")}
+	b := &filterBuilder{extract: filterKeyFunc("")}
 	for _, k := range keys {
 		b.add(k)
 	}
@@ -90,7 +90,7 @@ func TestFilterHoldsWhatTheExtractorMakes(t *testing.T) {
 				t.Fatal(err)
 			}
 			f, err := r.Filter()
-			_, has := r.filter()
+			_, has := r.filterHandle()
 			if err != nil || (f != nil) != (c.held != nil) || has != (f != nil) {
 				t.Fatalf("extractor %q, %s: a filter: %v, %v", c.extractor, how, f != nil, err)
 			}

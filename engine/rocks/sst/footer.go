@@ -31,7 +31,7 @@ const (
 // handle is the position of a block. size is without the 5-byte trailer.
 type handle struct{ off, size uint64 }
 
-// decodeHandle returns the handle and the bytes behind it.
+// decodeHandle returns the handle and the bytes after it.
 func decodeHandle(b []byte) (handle, []byte, bool) {
 	off, n := binary.Uvarint(b)
 	if n <= 0 {
@@ -73,7 +73,7 @@ type footer struct {
 	version  uint32
 	checksum ChecksumType
 	base     uint32 // context of the checksums; 0 before version 6
-	meta     handle
+	meta     handle // of the metaindex
 	index    handle // zero in version 6
 	off      uint64 // where the footer starts: no block reaches beyond
 }
@@ -90,7 +90,7 @@ func decodeFooter(path string, tail []byte, size uint64) (footer, error) {
 	switch magic {
 	case magicLegacyBlockBased:
 		f := footer{checksum: ChecksumCRC32C, off: size - footerLegacySize}
-		return f, f.handles(path, tail[len(tail)-footerLegacySize:])
+		return f, f.decodeHandles(path, tail[len(tail)-footerLegacySize:])
 	case magicBlockBased:
 	case magicPlain, magicLegacyPlain:
 		return footer{}, base.Unsupportedf(path, "this is a plain table, not a block-based one")
@@ -121,7 +121,7 @@ func decodeFooter(path string, tail []byte, size uint64) (footer, error) {
 		return footer{}, base.Unsupportedf(path, "%v of the blocks is not known", f.checksum)
 	}
 	if f.version < 6 {
-		return f, f.handles(path, b[1:])
+		return f, f.decodeHandles(path, b[1:])
 	}
 	if [4]byte(b[1:5]) != footerV6Marker {
 		return footer{}, base.Corruptf(path, at(footerSize-1),
@@ -152,7 +152,8 @@ func decodeFooter(path string, tail []byte, size uint64) (footer, error) {
 	return f, nil
 }
 
-func (f *footer) handles(path string, b []byte) error {
+// decodeHandles sets f.meta and f.index from a footer before version 6, and checks them.
+func (f *footer) decodeHandles(path string, b []byte) error {
 	var ok bool
 	b = b[:40]
 	if f.meta, b, ok = decodeHandle(b); ok {

@@ -14,8 +14,10 @@ type Gap struct {
 	Err         error
 }
 
-// skips tells whether an iterator continues behind block i, which err is about. It reports the gap.
-func (r *Reader) skips(i int, err error) bool {
+// trySkipBlock reports block i, which has failed with err, to ReaderOptions.Skip as a gap. It
+// returns false, and reports nothing, if there is no Skip or if err does not mean that the block is
+// unreadable.
+func (r *Reader) trySkipBlock(i int, err error) bool {
 	if r.o.Skip == nil || !base.Unreadable(err) {
 		return false
 	}
@@ -27,9 +29,9 @@ func (r *Reader) skips(i int, err error) bool {
 	return true
 }
 
-// lost returns an empty reader in place of a table that cannot be opened, and reports all of it as
-// a gap.
-func lost(path string, o ReaderOptions, err error) *Reader {
+// newLostReader returns an empty reader in place of a table that cannot be opened, and reports all
+// of it as a gap.
+func newLostReader(path string, o ReaderOptions, err error) *Reader {
 	o.Skip(Gap{Err: err})
 	return &Reader{path: path, o: o, props: &Properties{}}
 }

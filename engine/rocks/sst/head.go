@@ -25,6 +25,8 @@ type HeadReader struct {
 	names   []string
 	lengths uint64 // bit i%64 is set if a name has i bytes
 
+	// Memory that each Read reuses: the end of the file, and the current and the previous key of a
+	// meta block.
 	buf, key, last []byte
 	head           Head
 }
@@ -51,7 +53,7 @@ func NewHeadReader(fs base.FS, names []string) *HeadReader {
 // Read reads one table. The result is valid until the next call.
 func (h *HeadReader) Read(path string, o ReaderOptions) (*Head, error) {
 	end, size, err := base.ReadEnd(h.fs, path, o.Size, h.buf)
-	if err == nil && (o.Size == 0 || o.Size == size) && h.quick(path, end, size) {
+	if err == nil && (o.Size == 0 || o.Size == size) && h.tryDecodeEnd(path, end, size) {
 		return &h.head, nil
 	}
 	// The end does not hold everything, or something is wrong. open reads the rest or returns the
@@ -59,9 +61,9 @@ func (h *HeadReader) Read(path string, o ReaderOptions) (*Head, error) {
 	return &h.head, h.open(path, o)
 }
 
-// quick decodes a head that lies completely in the end of the file. It accepts nothing that open
-// would refuse.
-func (h *HeadReader) quick(path string, end []byte, size int64) bool {
+// tryDecodeEnd decodes a head that lies completely in the end of the file. It accepts nothing that
+// open would refuse.
+func (h *HeadReader) tryDecodeEnd(path string, end []byte, size int64) bool {
 	foot, err := decodeFooter(path, end, uint64(size))
 	if err != nil {
 		return false
@@ -115,12 +117,12 @@ func (h *HeadReader) quick(path string, end []byte, size int64) bool {
 		return false
 	}
 	clear(h.head.Values)
-	return h.take(payload, false) == ""
+	return h.extractProps(payload, false) == ""
 }
 
-// take finds the requested properties in their block. The values alias payload unless copied is
-// set.
-func (h *HeadReader) take(payload []byte, copied bool) (bad string) {
+// extractProps finds the requested properties in their block. The values alias payload unless
+// copied is set.
+func (h *HeadReader) extractProps(payload []byte, copied bool) (bad string) {
 	return eachEntryIn(payload, &h.key, func(key, value []byte, _ int) string {
 		if h.lengths&(1<<(len(key)%64)) == 0 {
 			return ""
@@ -150,8 +152,8 @@ func (h *HeadReader) open(path string, o ReaderOptions) error {
 	}
 	clear(h.head.Values)
 	if err == nil {
-		if bad := h.take(payload, true); bad != "" {
-			err = r.corrupt(r.foot.meta.off, "properties block: %s", bad)
+		if bad := h.extractProps(payload, true); bad != "" {
+			err = r.corruptError(r.foot.meta.off, "properties block: %s", bad)
 		}
 	}
 	if e := r.Close(); err == nil {
@@ -176,7 +178,8 @@ func (r *Reader) readEnd(buf []byte) error {
 	}
 	r.size = st.Size()
 	if r.o.Size != 0 && r.o.Size != r.size {
-		return r.corrupt(uint64(min(r.size, r.o.Size)), "file has %d bytes, the MANIFEST says %d",
+		return r.corruptError(uint64(min(r.size, r.o.Size)),
+			"file has %d bytes, the MANIFEST says %d",
 			r.size, r.o.Size)
 	}
 	r.tail = buf[:min(r.size, int64(len(buf)))]

@@ -35,7 +35,7 @@ func TestHeadSaysWhatOpenSays(t *testing.T) {
 		want := fmt.Sprintf("%X %v", values, r.Props().NumRangeDels > 0)
 		h := NewHeadReader(fs, headNames)
 		end, size, err := base.ReadEnd(fs, name, r.Size(), h.buf)
-		if err != nil || !h.quick(name, end, size) {
+		if err != nil || !h.tryDecodeEnd(name, end, size) {
 			t.Errorf("not in one read: %v", err)
 		}
 		for _, size := range []int64{r.Size(), 0} {
@@ -43,7 +43,7 @@ func TestHeadSaysWhatOpenSays(t *testing.T) {
 				t.Errorf("size %d: %s, %v; want %s", size, got, err, want)
 			}
 		}
-		if quick := h.quick(name, end[len(end)-footerSize:], size); quick {
+		if quick := h.tryDecodeEnd(name, end[len(end)-footerSize:], size); quick {
 			t.Error("read quickly from a footer alone")
 		}
 		if err := h.open(name, ReaderOptions{}); err != nil ||
@@ -65,7 +65,7 @@ func FuzzHead(f *testing.F) {
 		h := NewHeadReader(memFile(t, b), headNames)
 		h.buf = h.buf[:min(len(h.buf), max(2, len(b)))] // not always the whole file
 		end, size, err := base.ReadEnd(h.fs, testFile, int64(len(b)), h.buf)
-		if err != nil || !h.quick(testFile, end, size) {
+		if err != nil || !h.tryDecodeEnd(testFile, end, size) {
 			return
 		}
 		quick := fmt.Sprintf("%X %v", h.head.Values, h.head.RangeDels)
@@ -83,11 +83,12 @@ func TestHeadTakesNoMemory(t *testing.T) {
 	for name, b := range smallTables(t) {
 		h := NewHeadReader(memFile(t, b), headNames)
 		end := bytes.Clone(b[max(0, len(b)-headRead):])
-		if !h.quick(testFile, end, int64(len(b))) {
+		if !h.tryDecodeEnd(testFile, end, int64(len(b))) {
 			continue // its properties are compressed, or patched
 		}
 		// a footer of version 6 is copied
-		if n := testing.AllocsPerRun(10, func() { h.quick(testFile, end, int64(len(b))) }); n > 1 {
+		if n := testing.AllocsPerRun(10,
+			func() { h.tryDecodeEnd(testFile, end, int64(len(b))) }); n > 1 {
 			t.Errorf("%v: %v allocations", name, n)
 		}
 	}

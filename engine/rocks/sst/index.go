@@ -158,7 +158,7 @@ func (r *Reader) readIndex(h handle) error {
 	case indexBinaryFirstKey:
 		r.form.firstKey = true
 	default:
-		return r.unsupported("index type %d", r.props.IndexType)
+		return r.unsupportedError("index type %d", r.props.IndexType)
 	}
 	top, err := r.indexBlock(h, r.form)
 	if err != nil {
@@ -174,13 +174,13 @@ func (r *Reader) readIndex(h handle) error {
 			return err
 		}
 		if n := len(es); n > 0 && r.form.compare(es[n-1].sep, part.sep) > 0 {
-			return r.corrupt(part.h.off, "index partition %d ends above its separator", i)
+			return r.corruptError(part.h.off, "index partition %d ends above its separator", i)
 		}
 		if n := len(r.index); n > 0 && len(es) > 0 {
 			last := r.index[n-1]
 			if r.form.compare(last.sep, es[0].sep) >= 0 || es[0].h.off < last.h.off+last.h.size+
 				trailerSize {
-				return r.corrupt(part.h.off, "index partition %d does not follow its predecessor",
+				return r.corruptError(part.h.off, "index partition %d does not follow its predecessor",
 					i)
 			}
 		}
@@ -197,18 +197,18 @@ func (r *Reader) indexBlock(h handle, form indexForm) ([]indexEntry, error) {
 	}
 	es, bad := decodeIndex(b, form, r.foot.check)
 	if bad != "" {
-		return nil, r.corrupt(h.off, "%s", bad)
+		return nil, r.corruptError(h.off, "%s", bad)
 	}
 	return es, nil
 }
 
-func (r *Reader) corrupt(off uint64, format string, args ...any) error {
+func (r *Reader) corruptError(off uint64, format string, args ...any) error {
 	e := base.Corruptf(r.path, int64(off), format, args...)
 	e.CF = r.o.CF
 	return e
 }
 
-func (r *Reader) unsupported(format string, args ...any) error {
+func (r *Reader) unsupportedError(format string, args ...any) error {
 	e := base.Unsupportedf(r.path, format, args...)
 	e.CF = r.o.CF
 	return e

@@ -21,14 +21,14 @@ const maxPooled = 4 << 20
 type iter struct {
 	r            *Reader
 	lower, upper []byte
-	c            cursor
-	buf          *blockBuffers
-	blk          int // number of the current block, -1 if there is none
+	c            cursor        // the position in the current block
+	buf          *blockBuffers // from bufferPool; nil after Close
+	blk          int           // number of the current block, -1 if there is none
 	held         block
-	heldAt       int // number of held, the verified block in the buffers; -1 if there is none
-	key          ikey.Key
-	valid        bool
-	err          error
+	heldAt       int      // number of held, the verified block in the buffers; -1 if there is none
+	key          ikey.Key // of the current record, with its effective sequence number
+	valid        bool     // the iterator is on a record
+	err          error    // once set, every move returns false
 }
 
 // NewIter returns an iterator over all point records with their effective sequence numbers. It
@@ -58,7 +58,7 @@ func (it *iter) loadBlock(i int) bool {
 		if it.readBlock(i) {
 			return true
 		}
-		if !it.r.skips(i, it.err) {
+		if !it.r.trySkipBlock(i, it.err) {
 			return false
 		}
 		it.err = nil
@@ -83,7 +83,7 @@ func (it *iter) readBlock(i int) bool {
 	}
 	b, bad := parseBlock(payload)
 	if bad != "" {
-		return it.corrupt(e.h, bad)
+		return it.failCorrupt(e.h, bad)
 	}
 	if err := it.r.vet(i, b); err != nil {
 		return it.fail(err)
@@ -96,13 +96,13 @@ func (it *iter) readBlock(i int) bool {
 	}
 	first, ok := it.c.restartKey(0)
 	if !ok {
-		return it.corrupt(e.h, it.c.bad)
+		return it.failCorrupt(e.h, it.c.bad)
 	}
 	if it.r.aboveSeparator(first, i-1) {
 		it.held, it.heldAt = b, i
 		return true
 	}
-	return it.corrupt(e.h, "first record is not above the separator of the block before")
+	return it.failCorrupt(e.h, "first record is not above the separator of the block before")
 }
 
 // aboveSeparator tells whether an encoded internal key lies above separator i.
@@ -119,8 +119,8 @@ func (it *iter) fail(err error) bool {
 	return false
 }
 
-func (it *iter) corrupt(h handle, why string) bool {
-	return it.fail(it.r.corrupt(h.off, "data block of %d bytes: %s", h.size, why))
+func (it *iter) failCorrupt(h handle, why string) bool {
+	return it.fail(it.r.corruptError(h.off, "data block of %d bytes: %s", h.size, why))
 }
 
 // First goes to the first record within the bounds.
@@ -160,7 +160,7 @@ func (it *iter) SeekGE(user []byte) bool {
 		return it.accept()
 	}
 	if it.c.bad != "" {
-		return it.corrupt(it.r.index[i].h, it.c.bad)
+		return it.failCorrupt(it.r.index[i].h, it.c.bad)
 	}
 	return it.advance()
 }
@@ -178,10 +178,10 @@ func (it *iter) advance() bool {
 	for !it.c.next() {
 		h := it.r.index[it.blk].h
 		if it.c.bad != "" {
-			return it.corrupt(h, it.c.bad)
+			return it.failCorrupt(h, it.c.bad)
 		}
 		if it.c.ordered && it.r.aboveSeparator(it.c.key, it.blk) {
-			return it.corrupt(h, "last record is above the block's separator")
+			return it.failCorrupt(h, "last record is above the block's separator")
 		}
 		if it.blk+1 == len(it.r.index) || it.beyondUpper() {
 			it.valid = false
@@ -203,7 +203,7 @@ func (it *iter) beyondUpper() bool {
 // accept decodes and checks the record of the cursor.
 func (it *iter) accept() bool {
 	k, _ := ikey.Decode(it.c.key)
-	if err := it.r.badRecord(it.blk, k.User, ikey.Pack(k.Seq, k.Kind)); err != nil {
+	if err := it.r.checkRecord(it.blk, k.User, ikey.Pack(k.Seq, k.Kind)); err != nil {
 		return it.fail(err)
 	}
 	if it.r.global {

@@ -167,7 +167,7 @@ func describe(t *testing.T, b []byte) string {
 			return quoted(v)
 		})
 	}
-	if h, ok := r.filter(); ok {
+	if h, ok := r.filterHandle(); ok {
 		block("-- filter block", h, nil, nil)
 	}
 	block("-- index block", r.foot.index, internalKey, handleText)

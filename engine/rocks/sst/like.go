@@ -18,6 +18,8 @@ func OptionsLike(r *Reader) WriterOptions {
 	}
 }
 
+// likeCompression returns the compression for a new version of r. If the properties name none that
+// is known, it looks at some data blocks.
 func likeCompression(r *Reader) byte {
 	code, ok := CompressionCode(r.props.Compression)
 	if !ok {

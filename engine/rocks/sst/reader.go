@@ -29,13 +29,13 @@ type ReaderOptions struct {
 	// IgnoreStoredSeq ignores the sequence number that is stored in a file made for ingestion. An
 	// ingest that a crash interrupted leaves one there.
 	IgnoreStoredSeq bool
-	// Skip is called for each data block that cannot be read, and iterators continue behind the
+	// Skip is called for each data block that cannot be read, and iterators continue after the
 	// block. If a table has lost its index, its blocks are found by their checksums. If Skip is
 	// nil, damage is an error.
 	// Several goroutines may call Skip.
 	Skip func(Gap)
 	// Lower and Upper bound the user keys of the records that iterators and batches return; nil is
-	// open. Range tombstones are returned whole.
+	// open. Range tombstones are not cut to these bounds.
 	Lower, Upper []byte
 	// ReadAhead is the number of bytes that one read takes if the table is read in order; 0 means
 	// the usual number.
@@ -45,25 +45,28 @@ type ReaderOptions struct {
 // Reader reads one table. Its methods may be called from several goroutines, each with its own
 // iterators.
 type Reader struct {
-	path  string
-	f     vfs.File
-	o     ReaderOptions
+	path string
+	f    vfs.File
+	o    ReaderOptions
+	// Open sets the fields from size to salvaged. They do not change afterwards.
 	size  int64
 	tail  []byte // the end of the file, only while Open reads footer, metaindex and properties
 	foot  footer
-	meta  map[string]handle
+	meta  map[string]handle // the metaindex: meta blocks by name
 	props *Properties
 	form  indexForm
-	index []indexEntry
+	index []indexEntry // one entry for each data block
 	// partitions are the top level of a partitioned index.
 	partitions []indexEntry
 	// global tells that every record has the sequence number globalSeq.
 	global    bool
 	globalSeq uint64
-	// whole: a table without its index has all its data blocks, see salvage.
-	whole    bool
-	salvaged bool // see Salvaged
-	vetted   blockSet
+	// foundAllData: salvage has found every data block, so the table has no gap at its end.
+	foundAllData bool
+	// salvaged: the normal open has failed, and salvage has rebuilt the index from the data blocks.
+	salvaged bool
+	// vetted has the data blocks that have passed vet, so that they need no second check.
+	vetted blockSet
 }
 
 // Keys of the metaindex. Source: tikv/rocksdb 8.10.tikv
@@ -105,7 +108,7 @@ func Open(fs base.FS, path string, o ReaderOptions) (*Reader, error) {
 	if !base.Unreadable(err) {
 		return nil, err
 	}
-	return lost(path, o, err), nil
+	return newLostReader(path, o, err), nil
 }
 
 func open(fs base.FS, path string, o ReaderOptions) (*Reader, error) {
@@ -143,7 +146,7 @@ func (r *Reader) open() error {
 	if r.foot.version >= 6 {
 		h, ok := r.meta[metaIndex]
 		if !ok {
-			return r.corrupt(r.foot.meta.off, "metaindex does not name the index")
+			return r.corruptError(r.foot.meta.off, "metaindex does not name the index")
 		}
 		index = h
 	}
@@ -156,7 +159,7 @@ func (r *Reader) readAt(b []byte, off uint64) error {
 		return nil
 	}
 	if err == nil || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return r.corrupt(off, "file ends within a block: %d of %d bytes", n, len(b))
+		return r.corruptError(off, "file ends within a block: %d of %d bytes", n, len(b))
 	}
 	return base.IO("read", r.path, err)
 }
@@ -165,7 +168,7 @@ func (r *Reader) readAt(b []byte, off uint64) error {
 // is large enough.
 func (r *Reader) rawBlock(h handle, buf []byte) ([]byte, error) {
 	if bad := r.foot.check(h); bad != "" {
-		return nil, r.corrupt(min(h.off, uint64(r.size)), "%s", bad)
+		return nil, r.corruptError(min(h.off, uint64(r.size)), "%s", bad)
 	}
 	n := int(h.size) + trailerSize
 	if cap(buf) < n {
@@ -183,7 +186,7 @@ func (r *Reader) rawBlock(h handle, buf []byte) ([]byte, error) {
 func (r *Reader) checksumError(h handle, raw []byte) error {
 	stored, got := r.foot.checksums(h, raw)
 	if got != stored {
-		return r.corrupt(h.off, "checksum (%v) of a block of %d bytes is %08x, computed %08x",
+		return r.corruptError(h.off, "checksum (%v) of a block of %d bytes is %08x, computed %08x",
 			r.foot.checksum, h.size, stored, got)
 	}
 	return nil
@@ -199,22 +202,23 @@ func (r *Reader) readBlock(h handle, raw, dec []byte) (payload, raw2, dec2 []byt
 	if err := r.checksumError(h, b); err != nil {
 		return nil, b, dec, err
 	}
-	payload, dec, err = r.decompressed(h, b, dec)
+	payload, dec, err = r.decompressBlock(h, b, dec)
 	return payload, b, dec, err
 }
 
-// decompressed returns the payload of a raw block. It uses the memory of dec if that is large
+// decompressBlock returns the payload of a raw block. It uses the memory of dec if that is large
 // enough, and returns the buffer for the next call.
-func (r *Reader) decompressed(h handle, raw, dec []byte) (payload, dec2 []byte, err error) {
+func (r *Reader) decompressBlock(h handle, raw, dec []byte) (payload, dec2 []byte, err error) {
 	code, stored := raw[h.size], raw[:h.size]
 	payload, err = decompress(code, r.foot.version, stored, dec)
 	if err != nil {
 		var u errCompression
 		if errors.As(err, &u) {
-			return nil, dec, r.unsupported("%v (block at offset %d)", u, h.off)
+			return nil, dec, r.unsupportedError("%v (block at offset %d)", u, h.off)
 		}
-		return nil, dec, r.corrupt(h.off, "%s block does not decompress: %v", CompressionName(code),
-			err)
+		return nil, dec,
+			r.corruptError(h.off, "%s block does not decompress: %v", CompressionName(code),
+				err)
 	}
 	if code != CompressionNone && cap(payload) > cap(dec) {
 		dec = payload
@@ -253,10 +257,11 @@ func (r *Reader) readMetaindex() error {
 		return ""
 	})
 	if bad != "" {
-		return r.corrupt(r.foot.meta.off, "metaindex: %s", bad)
+		return r.corruptError(r.foot.meta.off, "metaindex: %s", bad)
 	}
 	if _, ok := r.meta[metaCompressionDict]; ok {
-		return r.unsupported("blocks are compressed with a dictionary (%s)", metaCompressionDict)
+		return r.unsupportedError("blocks are compressed with a dictionary (%s)",
+			metaCompressionDict)
 	}
 	return nil
 }
@@ -272,7 +277,7 @@ func (r *Reader) readProperties() error {
 		return err
 	}
 	if c := r.props.Comparator; c != "" && c != comparatorName {
-		return r.unsupported("comparator %s", c)
+		return r.unsupportedError("comparator %s", c)
 	}
 	return nil
 }
@@ -293,7 +298,7 @@ func (r *Reader) propertiesHandle() handle {
 func (r *Reader) propertiesBlock() ([]byte, error) {
 	h := r.propertiesHandle()
 	if h == (handle{}) {
-		return nil, r.corrupt(r.foot.meta.off, "metaindex does not name a properties block")
+		return nil, r.corruptError(r.foot.meta.off, "metaindex does not name a properties block")
 	}
 	raw, err := r.rawBlock(h, nil)
 	if err != nil {
@@ -301,21 +306,21 @@ func (r *Reader) propertiesBlock() ([]byte, error) {
 	}
 	payload := raw[:h.size]
 	if err := r.checksumError(h, raw); err != nil {
-		if !r.patchedProperties(h, raw) {
+		if !r.hasPatchedGlobalSeq(h, raw) {
 			return nil, err
 		}
 	}
 	if raw[h.size] != CompressionNone {
 		if payload, err = decompress(raw[h.size], r.foot.version, payload, nil); err != nil {
-			return nil, r.corrupt(h.off, "properties block does not decompress: %v", err)
+			return nil, r.corruptError(h.off, "properties block does not decompress: %v", err)
 		}
 	}
 	return payload, nil
 }
 
-// patchedProperties tells whether the checksum of the properties block is correct if the global
+// hasPatchedGlobalSeq tells whether the checksum of the properties block is correct if the global
 // sequence number is zeroed.
-func (r *Reader) patchedProperties(h handle, raw []byte) bool {
+func (r *Reader) hasPatchedGlobalSeq(h handle, raw []byte) bool {
 	at, ok := globalSeqIn(raw[:h.size])
 	if !ok {
 		return false
@@ -363,12 +368,12 @@ func (r *Reader) readGlobalSeq() error {
 	v := r.props.ExternalVersion
 	switch {
 	case !hasVersion && hasSeq:
-		return r.corrupt(off, "property %s in a file that was not made for ingestion",
+		return r.corruptError(off, "property %s in a file that was not made for ingestion",
 			propGlobalSeqno)
 	case !hasVersion:
 		return nil
 	case v < 2 && (hasSeq || v != 1):
-		return r.corrupt(off, "property %s is %d, with a global sequence number: %v",
+		return r.corruptError(off, "property %s is %d, with a global sequence number: %v",
 			propExternalVersion, v, hasSeq)
 	case v < 2:
 		return nil
@@ -379,12 +384,12 @@ func (r *Reader) readGlobalSeq() error {
 			r.globalSeq = known
 		}
 		if r.globalSeq != known {
-			return r.corrupt(off, "global sequence number is %d, the MANIFEST says %d", r.globalSeq,
+			return r.corruptError(off, "global sequence number is %d, the MANIFEST says %d", r.globalSeq,
 				known)
 		}
 	}
 	if r.globalSeq > ikey.MaxSeq {
-		return r.corrupt(off, "global sequence number %d is too large", r.globalSeq)
+		return r.corruptError(off, "global sequence number %d is too large", r.globalSeq)
 	}
 	return nil
 }
@@ -440,7 +445,7 @@ func (r *Reader) rangeDels(h handle) ([]ikey.RangeDel, error) {
 		return ""
 	})
 	if bad != "" {
-		return nil, r.corrupt(h.off, "range tombstone block: %s", bad)
+		return nil, r.corruptError(h.off, "range tombstone block: %s", bad)
 	}
 	return out, nil
 }
@@ -465,8 +470,8 @@ func (r *Reader) BlockBounds() []Block {
 // Blocks is the number of data blocks.
 func (r *Reader) Blocks() int { return len(r.index) }
 
-// filter returns the handle of a full filter.
-func (r *Reader) filter() (handle, bool) {
+// filterHandle returns the handle of a full filter.
+func (r *Reader) filterHandle() (handle, bool) {
 	for name, h := range r.meta {
 		if strings.HasPrefix(name, metaFullFilter) {
 			return h, true
@@ -487,7 +492,7 @@ func (r *Reader) Path() string { return r.path }
 
 // Close closes the file. Close the iterators first.
 func (r *Reader) Close() error {
-	if r.f == nil { // see lost
+	if r.f == nil { // the empty reader of newLostReader
 		return nil
 	}
 	return base.IO("close", r.path, r.f.Close())

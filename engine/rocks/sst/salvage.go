@@ -10,7 +10,8 @@ import (
 
 // salvage opens a table without its footer and index. A block has no length, but its end is where
 // the bytes since its beginning fit the checksum that follows. So the data blocks are found one
-// after the other, up to the first damaged one. why is the error of the usual way.
+// after the other, up to the first damaged one. why is the error of the normal open; it becomes the
+// error of the gap if data blocks are missing.
 //
 // That works for CRC32C, which TiKV uses, and for the format versions 2 to 5. The result is nil if
 // no block is found.
@@ -31,7 +32,7 @@ func salvage(fs base.FS, path string, o ReaderOptions, why error) *Reader {
 		f.Close()
 		return nil
 	}
-	if !r.whole {
+	if !r.foundAllData {
 		o.Skip(Gap{After: bytes.Clone(r.form.user(r.index[len(r.index)-1].sep)), Err: why})
 	}
 	return r
@@ -41,13 +42,13 @@ func salvage(fs base.FS, path string, o ReaderOptions, why error) *Reader {
 func (r *Reader) Salvaged() bool { return r.salvaged }
 
 // findBlocks makes the index from the data blocks, and finds the properties and the range
-// tombstones behind them.
+// tombstones after them.
 func (r *Reader) findBlocks() error {
 	var c cursor
-	var largest, end uint64
-	data, buf := true, make([]byte, min(64<<10, r.size))
+	var largest, end uint64 // highest sequence number and end offset of the data blocks so far
+	inData, buf := true, make([]byte, min(64<<10, r.size))
 	for off := uint64(0); ; {
-		h, ok, err := r.blockAt(off, buf)
+		h, ok, err := r.findBlockAt(off, buf)
 		if err != nil || !ok {
 			break
 		}
@@ -59,35 +60,37 @@ func (r *Reader) findBlocks() error {
 			return err
 		}
 		var seq uint64
-		if data {
-			seq, data = c.data(payload)
+		if inData {
+			seq, inData = c.scanDataBlock(payload)
 		}
-		if data {
+		if inData {
 			largest = max(largest, seq)
 			r.index = append(r.index, indexEntry{sep: bytes.Clone(c.key), h: h})
 			end = h.off + h.size + trailerSize
 		} else {
-			r.whole = true // the end of the data is known
-			r.metaOf(h, payload)
+			r.foundAllData = true // the end of the data is known
+			r.adoptMetaBlock(h, payload)
 		}
 		off = h.off + h.size + trailerSize
 	}
 	if n := r.props.DataSize; n > 0 {
-		r.whole = n == end
+		r.foundAllData = n == end
 	}
 	if _, external := r.props.All[propExternalVersion]; external {
 		return r.readGlobalSeq()
 	}
 	if known := r.o.LargestSeq; largest == 0 && known > 0 && known < ikey.MaxSeq {
-		r.global, r.globalSeq = true, known // only then the MANIFEST has another number
+		// All stored sequence numbers are 0, but that in the MANIFEST is not: the table was
+		// ingested.
+		r.global, r.globalSeq = true, known
 	}
 	return nil
 }
 
-// data reads a whole data block that follows the last one. ok is false if it is a block of another
-// kind. The entries of an index look like records, but do not ascend, or have the sequence number
-// of a separator.
-func (c *cursor) data(payload []byte) (largest uint64, ok bool) {
+// scanDataBlock tries to read payload as the next data block, and returns its largest sequence
+// number. c.key is then its last key. ok is false for a block of another kind. The entries of an
+// index look like records, but do not ascend, or have the sequence number of a separator.
+func (c *cursor) scanDataBlock(payload []byte) (largest uint64, ok bool) {
 	b, bad := parseBlock(payload)
 	if bad != "" || len(b.entries) == 0 {
 		return 0, false
@@ -114,8 +117,9 @@ func (c *cursor) data(payload []byte) (largest uint64, ok bool) {
 	return largest, c.bad == ""
 }
 
-// metaOf keeps the properties and the range tombstones.
-func (r *Reader) metaOf(h handle, payload []byte) {
+// adoptMetaBlock registers a block in r if its content is that of the properties or of the range
+// tombstones. It ignores all other blocks.
+func (r *Reader) adoptMetaBlock(h handle, payload []byte) {
 	if p, err := decodeProperties(r.path, int64(h.off), payload); err == nil &&
 		p.Comparator == comparatorName {
 		r.props, r.meta[metaProperties] = p, h
@@ -132,9 +136,9 @@ func (r *Reader) metaOf(h handle, payload []byte) {
 	}
 }
 
-// blockAt finds the end of the block that begins at off. ok is false if no checksum fits. buf is
-// memory to use.
-func (r *Reader) blockAt(off uint64, buf []byte) (h handle, ok bool, err error) {
+// findBlockAt finds the end of the block that begins at off. ok is false if no checksum fits. buf
+// is memory to use.
+func (r *Reader) findBlockAt(off uint64, buf []byte) (h handle, ok bool, err error) {
 	crc := ^uint32(0)
 	for at := off; at+trailerSize <= uint64(r.size); {
 		buf = buf[:min(uint64(cap(buf)), uint64(r.size)-at)]

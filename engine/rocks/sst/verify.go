@@ -36,7 +36,7 @@ func (r *Reader) blocks(data bool) ([]handle, error) {
 	for name, h := range r.meta {
 		switch {
 		case name == metaProperties || name == metaPropertiesLegacy:
-			continue // Open has verified it, see propertiesBlock
+			continue // Open has verified it, allowing for a patched global sequence number
 		case strings.HasPrefix(name, metaPartFilter):
 			top, err := r.indexBlock(h, indexForm{userKey: r.form.userKey, delta: r.form.delta})
 			if err != nil {
@@ -65,7 +65,7 @@ func (r *Reader) verify(data bool, step func(n int) error) error {
 		}
 	}()
 	for len(all) > 0 {
-		run, end, err := r.stretch(all)
+		run, end, err := r.nextReadRun(all)
 		if err != nil {
 			return err
 		}
@@ -83,7 +83,7 @@ func (r *Reader) verify(data bool, step func(n int) error) error {
 			if err := r.checksumError(h, b); err != nil {
 				return err
 			}
-			if _, buf.dec, err = r.decompressed(h, b, buf.dec); err != nil {
+			if _, buf.dec, err = r.decompressBlock(h, b, buf.dec); err != nil {
 				return err
 			}
 		}
@@ -97,15 +97,15 @@ func (r *Reader) verify(data bool, step func(n int) error) error {
 	return nil
 }
 
-// stretch returns the first blocks of all that lie close enough to each other for one read. end is
-// the offset behind them.
-func (r *Reader) stretch(all []handle) (run []handle, end uint64, err error) {
+// nextReadRun returns the first blocks of all that lie close enough to each other for one read. end
+// is the offset after them.
+func (r *Reader) nextReadRun(all []handle) (run []handle, end uint64, err error) {
 	for i, h := range all {
 		if bad := r.foot.check(h); bad != "" {
 			if i > 0 {
 				break // verify the blocks before it first
 			}
-			return nil, 0, r.corrupt(min(h.off, uint64(r.size)), "%s", bad)
+			return nil, 0, r.corruptError(min(h.off, uint64(r.size)), "%s", bad)
 		}
 		to := h.off + h.size + trailerSize
 		if i > 0 && (h.off < end || h.off-end >= 4096 || to > all[0].off+readAhead) {

@@ -10,8 +10,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
-// Bad memory can change a block before its checksum is computed. A reader that continues behind
-// damage treats such a block like one with a wrong checksum. So it vets the whole block before it
+// Bad memory can change a block before its checksum is computed. A reader that continues after
+// damage treats such a block like one with a wrong checksum. So it vets the entire block before it
 // returns a record: otherwise the records would depend on where a seek has begun.
 
 // blockSet is a set of block numbers.
@@ -35,7 +35,8 @@ func (s *blockSet) add(i int) {
 	s.bits[i/64] |= 1 << (i % 64)
 }
 
-// vet returns the fault of data block i, if the reader continues behind damage.
+// vet decodes all of data block i, and returns its first fault. It does nothing without
+// ReaderOptions.Skip, or if the block has passed before.
 func (r *Reader) vet(i int, block block) error {
 	if r.o.Skip == nil || r.vetted.has(i) {
 		return nil
@@ -43,9 +44,9 @@ func (r *Reader) vet(i int, block block) error {
 	b := r.NewBatches()
 	defer b.Close()
 	b.blk, b.block = i, block
-	for ok := b.begin(); ok && b.off < len(block.entries); b.remember() {
+	for ok := b.beginBlock(); ok && b.off < len(block.entries); b.saveLastKey() {
 		from := b.off
-		ok = b.decode() && b.fits(from)
+		ok = b.decode() && b.checkPlausible(from)
 	}
 	if b.err == nil {
 		r.vetted.add(i)
@@ -53,20 +54,22 @@ func (r *Reader) vet(i int, block block) error {
 	return b.err
 }
 
-// vet is Reader.vet for the block of the batch. It does not decode a whole batch again.
+// vet is Reader.vet for the block of the batch. If the batch has the entire block, it does not
+// decode the block again. On a fault it sets b.err and returns false.
 func (b *Batches) vet() bool {
 	switch {
-	case !b.whole:
+	case !b.entireBlock:
 		b.err = b.r.vet(b.blk, b.block)
-	case b.r.o.Skip != nil && b.fits(0):
+	case b.r.o.Skip != nil && b.checkPlausible(0):
 		b.r.vetted.add(b.blk)
 	}
 	return b.err == nil
 }
 
-// fits compares a batch, which begins at an offset of its block, with the restart points and with
-// the MANIFEST.
-func (b *Batches) fits(from int) bool {
+// checkPlausible checks the batch, which begins at offset from of its block. Each restart point
+// must be an entry with a complete key. Keys and sequence numbers must lie within the MANIFEST's
+// bounds. On a fault it sets b.err and returns false.
+func (b *Batches) checkPlausible(from int) bool {
 	restarts, highest := b.block.restarts, uint64(0)
 	for len(restarts) > 0 && int(binary.LittleEndian.Uint32(restarts)) < from {
 		restarts = restarts[4:]
@@ -85,20 +88,20 @@ func (b *Batches) fits(from int) bool {
 	case n == 0:
 	case len(restarts) > 0 &&
 		(binary.LittleEndian.Uint32(restarts) < at || int(at) == len(b.block.entries)):
-		return b.corrupt("restart point at %d is no entry with a whole key",
+		return b.failCorrupt("restart point at %d is no entry with a whole key",
 			binary.LittleEndian.Uint32(restarts))
 	case o.Largest == nil:
 	case highest > o.LargestSeq:
-		return b.corrupt("sequence %d is above the largest one in the MANIFEST, %d", highest,
+		return b.failCorrupt("sequence %d is above the largest one in the MANIFEST, %d", highest,
 			o.LargestSeq)
 	case bytes.Compare(b.User(0), o.Smallest) < 0 || bytes.Compare(b.User(n-1), o.Largest) > 0:
-		return b.corrupt("a key is outside the boundaries in the MANIFEST")
+		return b.failCorrupt("a key is outside the boundaries in the MANIFEST")
 	}
 	return true
 }
 
-// badRecord returns an error if a point record of block i cannot have this stored trailer.
-func (r *Reader) badRecord(i int, user []byte, trailer uint64) error {
+// checkRecord returns an error if a point record of block i cannot have this stored trailer.
+func (r *Reader) checkRecord(i int, user []byte, trailer uint64) error {
 	why := "record has a sequence number of its own in a file with a global one"
 	switch kind := ikey.Kind(trailer); kind {
 	case ikey.KindPut, ikey.KindDelete, ikey.KindSingleDelete, ikey.KindBlobIndex:
@@ -116,7 +119,7 @@ func (r *Reader) badRecord(i int, user []byte, trailer uint64) error {
 		why = fmt.Sprintf("no SST has records of type %#02x", uint8(kind))
 	}
 	h := r.index[i].h
-	return r.corrupt(h.off, "data block of %d bytes: %s", h.size, why)
+	return r.corruptError(h.off, "data block of %d bytes: %s", h.size, why)
 }
 
 // foreignKinds are the types of point records that RocksDB has, and that TiKV does not write.

@@ -29,7 +29,7 @@ type WriterOptions struct {
 	// Checksum is the checksum type of the blocks. ChecksumNone means ChecksumCRC32C: the writer
 	// never leaves out checksums.
 	Checksum ChecksumType
-	// Filter adds a Bloom filter. The function filtered describes its entries.
+	// Filter adds a Bloom filter. It has the user keys, or their prefixes by PrefixExtractor.
 	Filter bool
 	// CFID and CFName of the column family.
 	CFID   uint32
@@ -53,7 +53,7 @@ const DefaultBlockSize = 32 << 10
 
 const (
 	// writerVersion is the format version of the footer. RocksDB 6.4 to 8.10 read it. The
-	// properties say that index separators are whole internal keys and that handles are not delta
+	// properties say that index separators are entire internal keys and that handles are not delta
 	// encoded.
 	writerVersion   = 2
 	restartInterval = 16 // of data blocks
@@ -88,18 +88,19 @@ type Writer struct {
 	o      WriterOptions
 	out    []byte // bytes that are not yet written to f
 	off    uint64 // file offset of the next block
-	allow  uint64 // see Allow
+	allow  uint64 // set by Allow: up to this offset, Snappy may replace ZSTD
 	data   blockBuilder
 	index  blockBuilder
 	comp   compressor
 	filter filterBuilder
-	dels   []ikey.RangeDel
-	last   []byte // encoded internal key of the last record
-	handle []byte // encoded handle of the last data block
-	titan  bool   // leave blob indexes out of raw.value.size, as Titan does
-	props  Properties
-	meta   Meta
-	err    error
+	dels   []ikey.RangeDel // from AddRangeDel; Finish writes them
+	last   []byte          // encoded internal key of the last record
+	handle []byte          // encoded handle of the last data block
+	titan  bool            // leave blob indexes out of raw.value.size, as Titan does
+	// props and meta accumulate with each record. Finish completes them.
+	props Properties
+	meta  Meta
+	err   error
 }
 
 // NewWriter starts a table in f, which must be empty. The writer neither syncs nor closes f.
@@ -120,7 +121,7 @@ func NewWriter(f vfs.File, o WriterOptions) *Writer {
 		w.comp.code = CompressionSnappy
 	}
 	if o.Filter {
-		w.filter.extract = filtered(o.PrefixExtractor)
+		w.filter.extract = filterKeyFunc(o.PrefixExtractor)
 	}
 	switch o.Compression {
 	case CompressionNone, CompressionSnappy, CompressionLZ4, CompressionLZ4HC, CompressionZSTD:
@@ -154,10 +155,10 @@ func (w *Writer) Add(k ikey.Key, value []byte) error {
 		return w.fail(fmt.Errorf("write table: record of %d bytes is larger than %d", len(k.User)+
 			len(value), maxRecord))
 	}
-	if err := w.inOrder(k); err != nil {
+	if err := w.checkOrder(k); err != nil {
 		return err
 	}
-	if w.cutBefore(len(k.User)+8, len(value)) {
+	if w.shouldCutBefore(len(k.User)+8, len(value)) {
 		if err := w.flushData(); err != nil {
 			return err
 		}
@@ -172,8 +173,9 @@ func (w *Writer) Add(k ikey.Key, value []byte) error {
 // Snappy is several times as fast as ZSTD, and its blocks are larger.
 func (w *Writer) Allow(size int64) { w.allow = uint64(size) }
 
-// inOrder checks that k comes after the last record.
-func (w *Writer) inOrder(k ikey.Key) error {
+// checkOrder checks that k comes after the last record. If k is the first, it becomes
+// meta.Smallest.
+func (w *Writer) checkOrder(k ikey.Key) error {
 	n := len(w.last) - 8
 	if n < 0 {
 		w.meta.Smallest = k.Clone()
@@ -197,14 +199,14 @@ func (w *Writer) count(k ikey.Key, value []byte) {
 	if k.Kind == ikey.KindDelete || k.Kind == ikey.KindSingleDelete {
 		w.props.NumDeletions++
 	}
-	w.seq(k.Seq)
+	w.countSeq(k.Seq)
 	for _, c := range w.o.Collectors {
 		c.Add(k.User, byte(k.Kind), value)
 	}
 }
 
-// seq counts an entry and extends the sequence range.
-func (w *Writer) seq(s uint64) {
+// countSeq counts an entry and extends the sequence range.
+func (w *Writer) countSeq(s uint64) {
 	if w.props.NumEntries == 0 || s < w.meta.SmallestSeq {
 		w.meta.SmallestSeq = s
 	}
@@ -212,10 +214,10 @@ func (w *Writer) seq(s uint64) {
 	w.props.NumEntries++
 }
 
-// cutBefore tells whether a new block starts before the record. It is RocksDB's flush policy, so a
-// rewritten table has the same block boundaries. Source: tikv/rocksdb 8.10.tikv
+// shouldCutBefore tells whether a new block starts before the record. It is RocksDB's flush policy,
+// so a rewritten table has the same block boundaries. Source: tikv/rocksdb 8.10.tikv
 // table/block_based/flush_block_policy.cc (FlushBlockBySizePolicy; deviation 10 percent).
-func (w *Writer) cutBefore(key, value int) bool {
+func (w *Writer) shouldCutBefore(key, value int) bool {
 	if w.data.n == 0 {
 		return false
 	}
@@ -277,7 +279,7 @@ func (w *Writer) flushOut() error {
 	return nil
 }
 
-// flushData ends and writes the data block. Its index key is its whole last key. A shortened
+// flushData ends and writes the data block. Its index key is its entire last key. A shortened
 // separator would need the pseudo kind for seeks, which differs between the RocksDB lines.
 func (w *Writer) flushData() error {
 	if w.data.n == 0 {
@@ -288,12 +290,12 @@ func (w *Writer) flushData() error {
 		return err
 	}
 	w.data.reset()
-	w.indexed(h)
+	w.addIndexEntry(h)
 	return nil
 }
 
-// indexed adds a data block to the index. The last record must be the last one of the block.
-func (w *Writer) indexed(h handle) {
+// addIndexEntry adds a data block to the index. The last record must be the last one of the block.
+func (w *Writer) addIndexEntry(h handle) {
 	w.handle = appendHandle(w.handle[:0], h)
 	w.index.add(w.last, w.handle)
 	w.props.NumDataBlocks++
@@ -402,7 +404,7 @@ func (w *Writer) finishRangeDels() []byte {
 		w.props.RawValueSize += uint64(len(d.End))
 		w.props.NumDeletions++
 		w.props.NumRangeDels++
-		w.seq(d.Seq)
+		w.countSeq(d.Seq)
 		for _, c := range w.o.Collectors {
 			c.Add(d.Start, byte(ikey.KindRangeDelete), d.End)
 		}

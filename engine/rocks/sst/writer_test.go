@@ -73,7 +73,7 @@ func TestWriteThenRead(t *testing.T) {
 					if d := cmp.Diff(m.Props, r.Props()); d != "" {
 						t.Errorf("Meta.Props is not what the file has:\n%s", d)
 					}
-					if _, has := r.filter(); has != (o.Filter && len(content1[0]) > 0) {
+					if _, has := r.filterHandle(); has != (o.Filter && len(content1[0]) > 0) {
 						t.Errorf("filter: %v", has)
 					}
 					like := OptionsLike(r)

@@ -55,7 +55,7 @@ func (w *Writer) properties() (map[string]string, error) {
 	all[propCollectors] = "[" + strings.Join(names, ",") + "]"
 	all[propCompression] = CompressionName(o.Compression)
 	all[propIndexType] = fixed32Prop(indexBinary)
-	whole, prefix := filtering(o.PrefixExtractor)
+	whole, prefix := filterProps(o.PrefixExtractor)
 	all[propWholeKey], all[propPrefixFiltering] = boolProp(whole), boolProp(prefix)
 	return all, nil
 }
