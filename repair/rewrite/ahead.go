@@ -18,39 +18,47 @@ import (
 )
 
 const (
-	// aheadLevels is how many levels ahead follows. A shard reads one table of each level at a
-	// time, and nearly all data are in the lowest two.
+	// aheadLevels is how many of the lowest levels the shards write ahead. A shard reads one SST of
+	// each level at a time, and nearly all data are in the lowest two.
 	aheadLevels = 2
-	// aheadSpace is how much free space there must be, as a multiple of the tables that change: the
+	// aheadSpace is how much free space there must be, as a multiple of the SSTs that change: the
 	// logs and new records need space, too.
 	aheadSpace = 4
 )
 
-// ahead writes changed tables during the logical pass, so that they are read only once. The
-// physical pass takes them. Until then they are in the spill directory: before the fence, no other
-// directory of the store may change.
+// aheadWriter writes changed SSTs already during the logical pass (Read), so that they are read
+// only once. The physical pass (Write) moves the new files to their places. Until then they are in
+// the spill directory: before the fence, no other directory of the store may change.
 //
-// ahead takes the tables that surely change. One of the lowest levels is written by the shard in
-// which it begins. Those of the upper levels are in many shards: ahead reads them by itself, while
-// the logical pass keeps the processors busy. The physical pass writes all other tables, and those
-// that ahead could not write. So ahead has no errors.
-type ahead struct {
-	p       *physical // its sink is ahead itself
-	fs      base.FS
-	certain map[uint64]rocks.LevelFile
-	failed  atomic.Bool // a table could not be written: write no more
-	ending  *base.Group
-	upper   *base.Group
-	stop    context.CancelFunc // ends upper
+// It writes only SSTs whose properties show a version above T. The logical pass reads key ranges,
+// the shards, in parallel. An SST of the lowest levels is written by the shard in which it begins.
+// An SST of the upper levels spans many shards, so separate goroutines read it.
+//
+// The physical pass writes all other SSTs, and those that have failed here. So aheadWriter reports
+// no errors.
+type aheadWriter struct {
+	p  *physical // its sink is this aheadWriter
+	fs base.FS
+	// followed are the SSTs of the lowest levels that the shards write, by number. newAhead sets
+	// them, and starts ending and upper.
+	followed map[uint64]rocks.LevelFile
+	failed   atomic.Bool // an SST could not be written: write no more
+	// ending has the goroutines that complete these SSTs, so that their shards can read on.
+	ending *base.Group
+	// upper has the goroutines that rewrite the SSTs of the upper levels.
+	upper *base.Group
+	stop  context.CancelFunc // ends upper
 
 	mu   sync.Mutex
-	open map[*replacement]bool // incomplete tables
-	// done has the new forms by old number; nil if no record is left.
+	open map[*replacement]bool // incomplete SSTs
+	// done has the complete new SSTs by old number; nil if no record is left. recordOutcome adds
+	// them.
 	done map[uint64]*manifest.FileMeta
 }
 
-// newAhead returns nil if no table can be written ahead.
-func (w *Rewriter) newAhead(ctx context.Context) *ahead {
+// newAhead chooses the SSTs to write ahead, and starts on those of the upper levels. It returns nil
+// if no SST can be written ahead.
+func (w *Rewriter) newAhead(ctx context.Context) *aheadWriter {
 	s := w.store
 	if !w.o.Ahead || w.spill.Dir == "" || w.o.Damaged != nil {
 		return nil
@@ -65,8 +73,8 @@ func (w *Rewriter) newAhead(ctx context.Context) *ahead {
 	if err != nil {
 		return nil
 	}
-	a := &ahead{p: &physical{w: w, ctx: ctx, d: newDraft()}, fs: base.Intact(s.FS),
-		certain: map[uint64]rocks.LevelFile{}, open: map[*replacement]bool{},
+	a := &aheadWriter{p: &physical{w: w, ctx: ctx, d: newDraft()}, fs: base.Intact(s.FS),
+		followed: map[uint64]rocks.LevelFile{}, open: map[*replacement]bool{},
 		done: map[uint64]*manifest.FileMeta{}}
 	a.p.sink = a
 	a.ending, _ = base.NewGroup(ctx)
@@ -79,15 +87,15 @@ func (w *Rewriter) newAhead(ctx context.Context) *ahead {
 		case !b.Trust || b.Max <= w.o.T:
 			continue
 		case f.Level > max(0, files[len(files)-1].Level-aheadLevels):
-			a.certain[f.Number] = f
-		case b.Min > w.o.T: // see onlyAbove
+			a.followed[f.Number] = f
+		case b.Min > w.o.T: // the physical pass drops this SST without reading it
 			continue
 		default:
 			upper = append(upper, f)
 		}
 		size += f.Size
 	}
-	if a.p.numbers, _, err = w.numbers(); err != nil || size == 0 ||
+	if a.p.numbers, _, err = w.assignFileNumbers(); err != nil || size == 0 ||
 		a.fs.MkdirAll(w.spill.Dir, 0o700) != nil || !engine.SameDisk(s.FS, w.spill.Dir, s.DB.Dir) {
 		return nil
 	}
@@ -101,7 +109,7 @@ func (w *Rewriter) newAhead(ctx context.Context) *ahead {
 		a.upper.Go(func() error {
 			for i := first; i < len(upper) && !a.failed.Load(); i += workers {
 				now, err := a.write(ctx, upper[i])
-				a.ended(upper[i].Number, now, err == nil)
+				a.recordOutcome(upper[i].Number, now, err == nil)
 			}
 			return nil
 		})
@@ -109,8 +117,8 @@ func (w *Rewriter) newAhead(ctx context.Context) *ahead {
 	return a
 }
 
-// write reads a table and writes its new form.
-func (a *ahead) write(ctx context.Context, f rocks.LevelFile) (*manifest.FileMeta, error) {
+// write reads an SST and writes its new form.
+func (a *aheadWriter) write(ctx context.Context, f rocks.LevelFile) (*manifest.FileMeta, error) {
 	w := a.p.w
 	r, done, err := w.store.DB.CF(scan.CFWrite).Table(f.FileMeta)
 	if err != nil {
@@ -118,16 +126,18 @@ func (a *ahead) write(ctx context.Context, f rocks.LevelFile) (*manifest.FileMet
 	}
 	defer done()
 	w.expect(dataSize(r))
-	return a.p.filtered(ctx, scan.CFWrite, f, a.p.numbers[f.Number], r, each(w.rule(scan.CFWrite)))
+	return a.p.writeFiltered(ctx, scan.CFWrite, f, a.p.numbers[f.Number], r,
+		eachRecord(w.rule(scan.CFWrite)))
 }
 
-// follow returns the function that takes the batches of a shard, see rocks.Follow.
-func (a *ahead) follow(p *pass, lower, upper []byte) rocks.Follow {
+// follow returns the hook by which the shard from lower to upper passes on the batches that it
+// reads. The hook writes the followed SSTs that begin in the shard. A nil batch ends an SST.
+func (a *aheadWriter) follow(p *pass, lower, upper []byte) rocks.Follow {
 	if a == nil {
 		return nil
 	}
 	return func(f *manifest.FileMeta, r *sst.Reader) func(*sst.Batches) {
-		old, certain := a.certain[f.Number]
+		old, certain := a.followed[f.Number]
 		if !certain || a.failed.Load() || bytes.Compare(f.Smallest.User, lower) < 0 {
 			return nil
 		}
@@ -137,7 +147,7 @@ func (a *ahead) follow(p *pass, lower, upper []byte) rocks.Follow {
 		}
 		a.begin(t)
 		left := r.Props().NumEntries - r.Props().NumRangeDels // records
-		rule := each(a.p.w.rule(scan.CFWrite))
+		rule := eachRecord(a.p.w.rule(scan.CFWrite))
 		return func(b *sst.Batches) {
 			if t == nil {
 				return
@@ -149,7 +159,7 @@ func (a *ahead) follow(p *pass, lower, upper []byte) rocks.Follow {
 				if p.e.gcFenced[f.Number] || bytes.Compare(b.User(b.Len()-1), upper) >= 0 {
 					now = rule
 				}
-				if err = t.batch(b, now); err == nil {
+				if err = t.writeBatch(b, now); err == nil {
 					return
 				}
 			}
@@ -159,31 +169,31 @@ func (a *ahead) follow(p *pass, lower, upper []byte) rocks.Follow {
 	}
 }
 
-func (a *ahead) begin(t *replacement) {
+func (a *aheadWriter) begin(t *replacement) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.open[t] = true
 }
 
-// end completes a table if whole is set. Otherwise it deletes the table.
-func (a *ahead) end(t *replacement, whole bool) {
+// end finishes a new SST in the background if it is complete. Otherwise it deletes the SST.
+func (a *aheadWriter) end(t *replacement, complete bool) {
 	a.ending.Go(func() error {
 		var now *manifest.FileMeta
 		var err error
-		if whole {
+		if complete {
 			now, err = t.end()
 		}
 		t.abandon()
 		a.mu.Lock()
 		delete(a.open, t)
 		a.mu.Unlock()
-		a.ended(t.old.Number, now, whole && err == nil)
+		a.recordOutcome(t.old.Number, now, complete && err == nil)
 		return nil
 	})
 }
 
-// ended notes the new form of a table if ok is set. Otherwise it deletes the new file.
-func (a *ahead) ended(old uint64, now *manifest.FileMeta, ok bool) {
+// recordOutcome notes the new form of an SST if ok is set. Otherwise it deletes the new file.
+func (a *aheadWriter) recordOutcome(old uint64, now *manifest.FileMeta, ok bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if ok {
@@ -196,11 +206,11 @@ func (a *ahead) ended(old uint64, now *manifest.FileMeta, ok bool) {
 
 // remove deletes a file that nobody needs any more: the disk may be full. If it cannot, the file is
 // deleted with the spill directory.
-func (a *ahead) remove(final string) { _ = a.fs.Remove(a.Staged(final)) }
+func (a *aheadWriter) remove(final string) { _ = a.fs.Remove(a.Staged(final)) }
 
-// wait returns when all tables are complete or given up. If the logical pass has failed, it gives
+// wait returns when all SSTs are complete or given up. If the logical pass has failed, it gives
 // up as early as possible.
-func (a *ahead) wait(failed bool) {
+func (a *aheadWriter) wait(failed bool) {
 	if a == nil {
 		return
 	}
@@ -215,9 +225,9 @@ func (a *ahead) wait(failed bool) {
 	}
 }
 
-// has tells whether the new form of a table is complete. A table does not count if its properties
+// has tells whether the new form of an SST is complete. An SST does not count if its properties
 // were wrong, so that it does not change.
-func (a *ahead) has(old uint64) bool {
+func (a *aheadWriter) has(old uint64) bool {
 	if a == nil {
 		return false
 	}
@@ -225,9 +235,9 @@ func (a *ahead) has(old uint64) bool {
 	return ok && a.p.w.changed[old] > 0
 }
 
-// take moves a table that was written ahead to its place. It returns false if there is no such
-// table, or if the file cannot be moved. Then the table must be written again.
-func (p *physical) take(f rocks.LevelFile) (bool, error) {
+// takeWrittenAhead moves an SST that was written ahead to its place. It returns false if there is
+// no such SST, or if the file cannot be moved. Then the SST must be written again.
+func (p *physical) takeWrittenAhead(f rocks.LevelFile) (bool, error) {
 	a := p.w.ahead
 	if !a.has(f.Number) {
 		return false, nil
@@ -240,7 +250,7 @@ func (p *physical) take(f rocks.LevelFile) (bool, error) {
 			a.remove(final)
 			return false, nil
 		}
-		if err := p.staged(now.Number, final, p.w.store.DB.TablePath(f.Number),
+		if err := p.addToSink(now.Number, final, p.w.store.DB.TablePath(f.Number),
 			now.Size); err != nil {
 			return false, err
 		}
@@ -251,23 +261,23 @@ func (p *physical) take(f rocks.LevelFile) (bool, error) {
 		p.d.checked[now.Number] = true
 	}
 	p.mu.Unlock()
-	p.replaced(scan.CFWrite, f, now)
-	p.w.progress(int64(f.Size))
+	p.recordReplacement(scan.CFWrite, f, now)
+	p.w.reportBytes(int64(f.Size))
 	return true, nil
 }
 
-// Create opens a file in the spill directory. ahead is the Sink of its own tables.
-func (a *ahead) Create(final string) (vfs.File, error) {
+// Create opens a file in the spill directory. aheadWriter is the Sink of its own SSTs.
+func (a *aheadWriter) Create(final string) (vfs.File, error) {
 	return a.fs.Create(a.Staged(final), base.DiskWriteCategory)
 }
 
 // Staged returns the path in the spill directory.
-func (a *ahead) Staged(final string) string {
+func (a *aheadWriter) Staged(final string) string {
 	return a.fs.PathJoin(a.p.w.spill.Dir, a.fs.PathBase(final))
 }
 
-// Add does nothing: take gives the file its owner and mode.
-func (a *ahead) Add(string, string) error { return nil }
+// Add does nothing: takeWrittenAhead gives the file its owner and mode.
+func (a *aheadWriter) Add(string, string) error { return nil }
 
-// Link is not used: no table is ingested during the logical pass.
-func (a *ahead) Link(string, string, string) (bool, error) { return false, nil }
+// Link is not used: no SST is ingested during the logical pass.
+func (a *aheadWriter) Link(string, string, string) (bool, error) { return false, nil }

@@ -20,21 +20,22 @@ type Effect struct {
 	// Locks is never nil. Its records are added like writeRecords and defaultRecords.
 	Locks *LockEdit
 
-	// writeRecords are new write records without the gc_fence that the old ones have in tables that
+	// writeRecords are new write records without the gc_fence that the old ones have in SSTs that
 	// are not rewritten. defaultRecords delete default-CF rows. Both get new sequence numbers, so
 	// that they replace the old records.
 	writeRecords, defaultRecords rocks.Spools
-	// changed counts the records that the rewind deletes or changes, by the number of their table.
+	// changed counts the records that the rewind deletes or changes, by the number of their SST.
 	changed map[uint64]uint64
-	// gcFenced are the numbers of the changed tables with a gc_fence above T on a record that is
+	// gcFenced are the numbers of the changed SSTs with a gc_fence above T on a record that is
 	// kept.
 	gcFenced map[uint64]bool
 	// logChanged tells whether the rewind deletes or changes a record of the WAL.
 	logChanged bool
-	// bytesRead counts the bytes of tables that Read has read.
+	// bytesRead counts the bytes of SSTs that Read has read.
 	bytesRead int64
 }
 
+// NewEffect returns an effect that changes nothing.
 func NewEffect() *Effect {
 	return &Effect{changed: map[uint64]uint64{}, gcFenced: map[uint64]bool{}, Locks: &LockEdit{}}
 }
@@ -55,8 +56,8 @@ func (e *Effect) merge(o *Effect) {
 	e.logChanged = e.logChanged || o.logChanged
 }
 
-// added returns the new records of a column family: those of the rows, and those of the locks.
-func (e *Effect) added(cf string) (rows, locks rocks.Spools) {
+// newRecords returns the new records of a column family: those of the rows, and those of the locks.
+func (e *Effect) newRecords(cf string) (rows, locks rocks.Spools) {
 	if s := e.Locks.spools[cf]; s != nil {
 		locks = rocks.Spools{s}
 	}

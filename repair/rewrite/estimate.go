@@ -10,7 +10,7 @@ import (
 // Estimate says which files Write will change, before it writes.
 type Estimate struct {
 	FilesLive, FilesToRewrite int
-	// LogBytes is the size of the records in the WAL. Write puts them into tables.
+	// LogBytes is the size of the records in the WAL. Write puts them into SSTs.
 	LogBytes int64
 	// LogChanges tells whether any record in the WAL is deleted or changed.
 	LogChanges bool
@@ -21,16 +21,17 @@ type Estimate struct {
 	Rewritten int64
 }
 
-// Estimate needs the effect that Read has returned.
+// Estimate returns how many SSTs Write will change, and the space that it needs. e is the result of
+// Read.
 func (w *Rewriter) Estimate(ctx context.Context, e *Effect) (*Estimate, error) {
 	out := &Estimate{}
 	ph := &physical{w: w}
 	for _, name := range w.store.DB.Names() {
 		cf := w.store.DB.CF(name)
 		out.LogBytes += cf.Log().Bytes()
-		rows, locks := e.added(name)
+		rows, locks := e.newRecords(name)
 		_, added := slices.Concat(rows, locks).Size()
-		out.Space += 2 * added // in the spill directory, and as tables
+		out.Space += 2 * added // in the spill directory, and as SSTs
 		rule := w.rule(name)
 		for _, f := range cf.Files() {
 			out.FilesLive++
@@ -51,7 +52,7 @@ func (w *Rewriter) Estimate(ctx context.Context, e *Effect) (*Estimate, error) {
 			}
 		}
 	}
-	// New tables, the records of the WAL with an index and a filter, and a MANIFEST like the old
+	// New SSTs, the records of the WAL with an index and a filter, and a MANIFEST like the old
 	// one. The backup needs no space: it consists of hard links.
 	out.Space += out.Rewritten + out.LogBytes + out.LogBytes/8 + 1<<20
 	var err error

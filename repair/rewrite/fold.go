@@ -15,37 +15,41 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// To fold the WAL is to write its records into L0 SSTs, as a flush does, so that RocksDB has no WAL
+// to replay. Write does that for each column family, and adds the new records of the repair. A rule
+// (ruleFunc) drops the records that the rewind deletes.
+
 const (
-	// fewBytes is the size up to which new records go into the table of the WAL.
+	// fewBytes is the size up to which new records go into the SST of the WAL.
 	fewBytes = 2 << 20
-	// More records go into about newTables tables. With many, TiKV would throttle writes.
-	newTables = 4
-	// minTableRecords is the size below which a table is not worth its place on level 0.
-	minTableRecords = 1 << 18
+	// More records go into about targetSSTs SSTs. With many, TiKV would throttle writes.
+	targetSSTs = 4
+	// minSSTRecords is the size below which an SST is not worth its place on level 0.
+	minSSTRecords = 1 << 18
 )
 
-// filterKeys returns how many keys the tables with new records may have at the same time. A writer
+// filterKeys returns how many keys the SSTs with new records may have at the same time. A writer
 // holds some bytes of each until it writes the filter.
 func (w *Rewriter) filterKeys() int {
 	if w.spill.Limit == 0 {
 		return math.MaxInt
 	}
-	return int(max(w.spill.Limit/(2*sst.FilterBytesPerKey), minTableRecords))
+	return int(max(w.spill.Limit/(2*sst.FilterBytesPerKey), minSSTRecords))
 }
 
-// fold adds the jobs that write the records of the WAL and the new records into L0 tables.
+// fold adds the jobs that write the records of the WAL and the new records into L0 SSTs.
 func (p *physical) fold(cf *rocks.CF, e *Effect, raft *rocks.Run) error {
 	run := &rocks.Run{}
 	if cf.Meta.Name == scan.CFRaft && raft != nil {
 		run.Append(raft)
 	}
 	var large []rocks.Spools
-	rows, locks := e.added(cf.Meta.Name)
+	rows, locks := e.newRecords(cf.Meta.Name)
 	for _, s := range []rocks.Spools{rows, locks} {
 		n, size := s.Size()
 		if size > fewBytes || p.w.spill.Limit > 0 && size > p.w.spill.Limit/4 {
 			large = append(large,
-				s.Split(min(max(n/newTables, minTableRecords), p.w.filterKeys()))...)
+				s.Split(min(max(n/targetSSTs, minSSTRecords), p.w.filterKeys()))...)
 		} else if err := s.Each(0, func(k ikey.Key, v []byte) error {
 			run.Add(k, v)
 			return nil
@@ -62,7 +66,7 @@ func (p *physical) fold(cf *rocks.CF, e *Effect, raft *rocks.Run) error {
 	return nil
 }
 
-// foldLog adds a job for each part of the WAL that fits into memory: each becomes a table, as after
+// foldLog adds a job for each part of the WAL that fits into memory: each becomes an SST, as after
 // a flush. The last one also gets the records of run.
 func (p *physical) foldLog(cf *rocks.CF, run *rocks.Run) {
 	if cf.Log().Empty() && run.Empty() {
@@ -77,7 +81,7 @@ func (p *physical) foldLog(cf *rocks.CF, run *rocks.Run) {
 		}
 		p.w.expect(c.Bytes() + added.Bytes())
 		p.jobs = append(p.jobs, func(ctx context.Context) error {
-			defer p.w.progress(c.Bytes() + added.Bytes())
+			defer p.w.reportBytes(c.Bytes() + added.Bytes())
 			if in := c.Ingested(); in != nil && !in.Used && p.w.o.T == mvcc.MaxTS {
 				return p.ingest(cf.Meta.Name, c, number)
 			}
@@ -86,6 +90,8 @@ func (p *physical) foldLog(cf *rocks.CF, run *rocks.Run) {
 	}
 }
 
+// foldChunk writes one part of the WAL, without the records that the rewind deletes, into an L0
+// SST. The SST also gets the records of added.
 func (p *physical) foldChunk(ctx context.Context, cf *rocks.CF, c *rocks.LogChunk, added *rocks.Run,
 	number uint64) error {
 	rule := p.w.rule(cf.Meta.Name)
@@ -99,9 +105,9 @@ func (p *physical) foldChunk(ctx context.Context, cf *rocks.CF, c *rocks.LogChun
 	}
 	// Apply the rule before choosing the newest copy of each record: a dropped copy must not hide
 	// an older one.
-	it := rocks.Newest(rocks.Merge(added.Iter(), &ruled{Iter: c.Iter(), rule: rule}))
+	it := rocks.Newest(rocks.Merge(added.Iter(), &ruleIter{Iter: c.Iter(), rule: rule}))
 	defer it.Close()
-	return p.level0(ctx, p.w.foldOptions(cf, number), c.RangeDels(), func(add addFunc) error {
+	return p.writeLevel0(ctx, p.w.foldOptions(cf, number), c.RangeDels(), func(add addFunc) error {
 		for ok := it.First(); ok; ok = it.Next() {
 			if err := add(it.Key(), it.Value()); err != nil {
 				return err
@@ -111,14 +117,14 @@ func (p *physical) foldChunk(ctx context.Context, cf *rocks.CF, c *rocks.LogChun
 	})
 }
 
-// foldSpools adds a job that writes a table of new records. They share one sequence number, because
+// foldSpools adds a job that writes an SST of new records. They share one sequence number, because
 // each key has only one.
 func (p *physical) foldSpools(cf *rocks.CF, s rocks.Spools) {
 	number, seq := p.number, p.seq
 	p.number, p.seq = number+1, seq+1
 	p.jobs = append(p.jobs, func(ctx context.Context) error {
 		o := p.w.foldOptions(cf, number)
-		// Without a filter, TiKV only reads more, until it compacts the table.
+		// Without a filter, TiKV only reads more, until it compacts the SST.
 		if n, _ := s.Size(); n > p.w.filterKeys() {
 			o.Filter = false
 		} else if err := p.filters.Acquire(ctx, int64(n)); err != nil {
@@ -126,13 +132,13 @@ func (p *physical) foldSpools(cf *rocks.CF, s rocks.Spools) {
 		} else {
 			defer p.filters.Release(int64(n))
 		}
-		return p.level0(ctx, o, nil, func(add addFunc) error { return s.Each(seq, add) })
+		return p.writeLevel0(ctx, o, nil, func(add addFunc) error { return s.Each(seq, add) })
 	})
 }
 
 // newestOnly drops the records of the WAL that are not the newest ones of their keys. Without the
-// MANIFEST, it is not known which records are in tables already. A table of level 0 with an older
-// record would hide the newer one in a table below. Then the next rule, if any, decides.
+// MANIFEST, it is not known which records are in SSTs already. An SST of level 0 with an older
+// record would hide the newer one in an SST below. Then the next rule, if any, decides.
 func newestOnly(v *rocks.Stream, next ruleFunc) ruleFunc {
 	return func(k ikey.Key, value []byte) (fate, []byte, error) {
 		there := v.Jump(k.User) && bytes.Equal(v.User(), k.User)
@@ -147,7 +153,7 @@ func newestOnly(v *rocks.Stream, next ruleFunc) ruleFunc {
 	}
 }
 
-// ingest adds a table that an ingest command of a raft log names. The table does not change.
+// ingest adds an SST that an ingest command of a raft log names. The SST does not change.
 func (p *physical) ingest(cf string, c *rocks.LogChunk, number uint64) error {
 	level, err := c.Level()
 	if err != nil {
@@ -179,10 +185,10 @@ func (p *physical) ingest(cf string, c *rocks.LogChunk, number uint64) error {
 
 type addFunc = func(ikey.Key, []byte) error
 
-// level0 writes one L0 table with the records that fill adds, unless it would be empty.
-func (p *physical) level0(ctx context.Context, o sst.WriterOptions, dels []ikey.RangeDel,
+// writeLevel0 writes one L0 SST with the records that fill adds, unless it would be empty.
+func (p *physical) writeLevel0(ctx context.Context, o sst.WriterOptions, dels []ikey.RangeDel,
 	fill func(addFunc) error) error {
-	t, n := p.newTable(o), 0
+	t, n := p.newSST(o), 0
 	defer t.abandon()
 	err := fill(func(k ikey.Key, value []byte) error {
 		if n++; n&4095 == 0 && ctx.Err() != nil {
@@ -207,20 +213,24 @@ func (p *physical) level0(ctx context.Context, o sst.WriterOptions, dels []ikey.
 	return p.readBack(o.CFName, rocks.LevelFile{FileMeta: now})
 }
 
-// ruled is an iterator that applies a rule: it skips dropped records and returns changed values.
-type ruled struct {
+// ruleIter is an iterator that applies a rule: it skips dropped records and returns changed values.
+type ruleIter struct {
 	ikey.Iter
-	rule    ruleFunc
+	rule ruleFunc
+	// value replaces the value of the current record if changed is true. err is the error of the
+	// rule. skipDropped sets all three.
 	value   []byte
 	changed bool
 	err     error
 }
 
-func (r *ruled) First() bool             { return r.settle(r.Iter.First()) }
-func (r *ruled) SeekGE(user []byte) bool { return r.settle(r.Iter.SeekGE(user)) }
-func (r *ruled) Next() bool              { return r.settle(r.Iter.Next()) }
+func (r *ruleIter) First() bool             { return r.skipDropped(r.Iter.First()) }
+func (r *ruleIter) SeekGE(user []byte) bool { return r.skipDropped(r.Iter.SeekGE(user)) }
+func (r *ruleIter) Next() bool              { return r.skipDropped(r.Iter.Next()) }
 
-func (r *ruled) settle(ok bool) bool {
+// skipDropped moves on until the rule keeps or changes the current record. ok tells whether there
+// is a current record.
+func (r *ruleIter) skipDropped(ok bool) bool {
 	for ; ok && r.rule != nil; ok = r.Iter.Next() {
 		f, v, err := r.rule(r.Iter.Key(), r.Iter.Value())
 		if err != nil {
@@ -235,32 +245,32 @@ func (r *ruled) settle(ok bool) bool {
 	return ok
 }
 
-func (r *ruled) Value() []byte {
+func (r *ruleIter) Value() []byte {
 	if r.changed {
 		return r.value
 	}
 	return r.Iter.Value()
 }
 
-func (r *ruled) Err() error {
+func (r *ruleIter) Err() error {
 	if r.err != nil {
 		return r.err
 	}
 	return r.Iter.Err()
 }
 
-// foldOptions are the options of a new L0 table: those of the newest table of the column family, or
+// foldOptions are the options of a new L0 SST: those of the newest SST of the column family, or
 // TiKV's defaults.
 func (w *Rewriter) foldOptions(cf *rocks.CF, number uint64) sst.WriterOptions {
 	o, names := w.likeNewest(cf)
-	o.CFID, o.CFName = cf.Meta.ID, cf.Meta.Name // ingested tables can have others
+	o.CFID, o.CFName = cf.Meta.ID, cf.Meta.Name // ingested SSTs can have others
 	now := uint64(w.o.Now.Unix())
 	o.FileNumber, o.CreationTime, o.OldestKeyTime, o.FileCreationTime = number, now, now, now
 	o.Collectors = w.collectors(cf.Meta.Name, names, nil)
 	return o
 }
 
-// likeNewest returns the options of the newest table of a column family, and the names of its
+// likeNewest returns the options of the newest SST of a column family, and the names of its
 // collectors.
 func (w *Rewriter) likeNewest(cf *rocks.CF) (sst.WriterOptions, []string) {
 	var newest *manifest.FileMeta
@@ -305,7 +315,7 @@ func (w *Rewriter) defaults(cf *rocks.CF) (sst.WriterOptions, []string) {
 	return o, names
 }
 
-// collectors returns the property collectors of the given names, so that new tables have the same
+// collectors returns the property collectors of the given names, so that new SSTs have the same
 // properties as TiKV's own. It skips unknown names: TiKV can handle a missing property, but trusts
 // a wrong one.
 func (w *Rewriter) collectors(cf string, names []string, old map[string]string) []sst.Collector {

@@ -16,7 +16,7 @@ type Leftover struct {
 	Err      error // not nil: the record cannot be decoded
 }
 
-// MayChange tells whether a table may hold a record that the rewind deletes or changes.
+// MayChange tells whether an SST may hold a record that the rewind deletes or changes.
 func (w *Rewriter) MayChange(number uint64) bool {
 	return w.candidates[number] || w.rawCandidates[number]
 }

@@ -12,13 +12,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// LockEdit holds the records that resolve the locks of a store. They are in spools, because there
-// can be millions of locks.
+// LockEdit holds the records that resolve the locks of a store. There can be millions of locks, so
+// the records are in spools: lists that move to disk when they grow. DecideLocks or DecideLocksBy
+// fills it.
 type LockEdit struct {
 	Rows   int64 // deleted default-CF rows
 	counts tallies
 	Lines  []LockLine
-	at     map[LockLine]int
+	// lineIndex has the index in Lines for each decision and reason. count maintains both.
+	lineIndex map[LockLine]int
+	// spools has the new records, by column family.
 	spools map[string]*rocks.Spool
 	spill  rocks.Spill
 	last   []byte // the last key that was added to the lock column family
@@ -29,7 +32,8 @@ const maxLockLines = 1000
 
 func (w *Rewriter) newLockEdit() *LockEdit {
 	s := w.store
-	e := &LockEdit{at: map[LockLine]int{}, spools: map[string]*rocks.Spool{}, spill: s.Spill(),
+	e := &LockEdit{lineIndex: map[LockLine]int{}, spools: map[string]*rocks.Spool{},
+		spill:  s.Spill(),
 		counts: tallies{spans: w.o.Served}}
 	for _, cf := range []string{scan.CFLock, scan.CFWrite, scan.CFDefault} {
 		e.spools[cf] = rocks.NewSpool(s.FS, e.spill, "locks-"+cf)
@@ -49,10 +53,10 @@ type LockLine struct {
 func (w *Rewriter) DecideLocks(e *Effect) ([]problem.Problem, error) {
 	e.Locks = w.newLockEdit()
 	defer e.Locks.counts.addTo(e)
-	values := newValues(w.store, []byte{'z' + 1}, &e.Unreadable)
+	values := newValueChecker(w.store, []byte{'z' + 1}, &e.Unreadable)
 	ps, err := w.store.DecideLocks(w.o.T, func(d txn.LockDecision) error {
 		if d.Act == txn.Commit && d.Record().NeedsDefault() && w.o.Values {
-			if err := values.need(mvcc.LockKey(d.UserKey), d.Lock.StartTS); err != nil {
+			if err := values.check(mvcc.LockKey(d.UserKey), d.Lock.StartTS); err != nil {
 				return err
 			}
 		}
@@ -72,12 +76,12 @@ func (w *Rewriter) DecideLocksBy(e *Effect, verdicts []txn.TxnVerdict) ([]proble
 // add takes the next decision, in key order. It deletes every lock; undecided ones only get here if
 // the operator accepted them. A committed lock becomes a write record. With a removed Put, its
 // default-CF row is deleted. The inner locks of a shared lock are all removed or have no data, so
-// that the whole record of the key is deleted.
+// that the entire record of the key is deleted.
 func (e *LockEdit) add(d txn.LockDecision) error {
 	e.count(d)
 	if key := mvcc.LockKey(d.UserKey); !bytes.Equal(key, e.last) {
 		e.last = key
-		if err := e.record(scan.CFLock, ikey.Key{User: key, Kind: ikey.KindDelete},
+		if err := e.addRecord(scan.CFLock, ikey.Key{User: key, Kind: ikey.KindDelete},
 			nil); err != nil {
 			return err
 		}
@@ -86,19 +90,19 @@ func (e *LockEdit) add(d txn.LockDecision) error {
 	switch {
 	case d.Act == txn.Commit:
 		t.LocksCommitted++
-		return e.record(scan.CFWrite, ikey.Key{User: mvcc.DataKey(d.UserKey, d.CommitTS),
+		return e.addRecord(scan.CFWrite, ikey.Key{User: mvcc.DataKey(d.UserKey, d.CommitTS),
 			Kind: ikey.KindPut}, d.Record().Append(nil))
 	case ownsDefaultRow(d):
 		e.Rows++
 		t.LocksRemoved++
-		return e.record(scan.CFDefault, ikey.Key{User: mvcc.DataKey(d.UserKey, d.Lock.StartTS),
+		return e.addRecord(scan.CFDefault, ikey.Key{User: mvcc.DataKey(d.UserKey, d.Lock.StartTS),
 			Kind: ikey.KindDelete}, nil)
 	}
 	t.LocksRemoved++
 	return nil
 }
 
-func (e *LockEdit) record(cf string, k ikey.Key, value []byte) error {
+func (e *LockEdit) addRecord(cf string, k ikey.Key, value []byte) error {
 	s := e.spools[cf]
 	s.Add(k, value)
 	if e.spill.Dir != "" && s.Used() > e.spill.Limit/4 {
@@ -110,14 +114,14 @@ func (e *LockEdit) record(cf string, k ikey.Key, value []byte) error {
 // count counts the lock under its reason, or under "other reasons" if there are too many.
 func (e *LockEdit) count(d txn.LockDecision) {
 	k := LockLine{Decision: string(d.Act), Reason: d.Reason}
-	i, ok := e.at[k]
+	i, ok := e.lineIndex[k]
 	if !ok && len(e.Lines) >= maxLockLines {
 		k.Reason = "other reasons"
-		i, ok = e.at[k]
+		i, ok = e.lineIndex[k]
 	}
 	if !ok {
 		i = len(e.Lines)
-		e.at[k] = i
+		e.lineIndex[k] = i
 		e.Lines = append(e.Lines, k)
 	}
 	e.Lines[i].Locks++

@@ -25,7 +25,7 @@ func (w *Rewriter) Read(ctx context.Context) (*Effect, error) {
 }
 
 // logicalPass computes the effect on the write column family. It reads every write record outside
-// the settled tables, and in them the rows that have newer records. A gc_fence above T hides a row
+// the settled SSTs, and in them the rows that have newer records. A gc_fence above T hides a row
 // from later readers, and only the record itself shows the gc_fence.
 // The version that the gc_fence names may not exist any more: tikv-ctl reset-to-version and BR
 // delete such versions, but not the gc_fence.
@@ -76,30 +76,37 @@ func (w *Rewriter) logicalPass(ctx context.Context) (_ *Effect, err error) {
 	return total, nil
 }
 
-// pass is the logical pass over one shard.
+// pass is the logical pass over one shard, a range of keys. It counts the changes that readers will
+// see, and notes which SSTs must be written again. A settled SST is too old for any change, so the
+// pass reads it only for rows that other SSTs have, too.
 type pass struct {
 	w   *Rewriter
 	e   *Effect
 	ctx context.Context
-	in  *rocks.Pass
+	// in yields the write records of the shard, hidden ones included. run opens it.
+	in *rocks.Pass
 
-	counts           tallies
-	writes, defaults *rocks.Spool // see Effect.writeRecords
+	counts tallies
+	// writes collects write records without their gc_fence, and defaults the deletions of values.
+	writes, defaults *rocks.Spool
 
-	row         []byte         // prefix of the current row
-	rewind      mvcc.RowRewind // of the current row
-	values      *values        // nil without Options.Values
+	row    []byte         // prefix of the current row
+	rewind mvcc.RowRewind // of the current row
+	values *valueChecker  // nil without Options.Values
+	// table counts the loss in the SQL table of the current row, and tally has the row's other
+	// counts. beginRow clears table. countRemoved sets both at the first deleted version.
 	table       *TableLoss
 	names       tableNames
-	removedData bool     // the rewind deletes a Put or a Delete of the current row
-	tally       *counter // of the current row; nil while table is
-	changed     bool     // the rewind deletes or changes a record of the current row
-	last        []byte   // user key of the record in the last call of visible
-	n           int      // records since the last call of meter
-	rows        int
-	read        int64 // bytes that were reported to the progress display
+	removedData bool // the rewind deletes a Put or a Delete of the current row
+	tally       *counter
+	changed     bool   // the rewind deletes or changes a record of the current row
+	last        []byte // user key of the record in the last call of isVisible
+	n           int    // records since the last call of reportBytes
+	rows        int    // rows handled so far
+	read        int64  // bytes that were reported to the progress display
 
-	atDefault []byte
+	// defaultKey is the buffer in which countRemoved builds the key of a value.
+	defaultKey []byte
 }
 
 func (w *Rewriter) newPass(ctx context.Context, shard int) *pass {
@@ -113,6 +120,7 @@ func (w *Rewriter) newPass(ctx context.Context, shard int) *pass {
 // rowsBetweenChecks is the number of rows after which a pass checks its memory.
 const rowsBetweenChecks = 256
 
+// run handles all rows from lower to upper, and leaves the result in p.e.
 func (p *pass) run(lower, upper []byte) (err error) {
 	cf := p.w.store.DB.CF(scan.CFWrite)
 	if p.in, err = cf.NewPassWithout(p.w.settled, lower, upper,
@@ -120,10 +128,10 @@ func (p *pass) run(lower, upper []byte) (err error) {
 		return err
 	}
 	if p.w.o.Values {
-		p.values = newValues(p.w.store, upper, &p.e.Unreadable)
+		p.values = newValueChecker(p.w.store, upper, &p.e.Unreadable)
 	}
 	defer func() {
-		p.meter()
+		p.reportBytes()
 		if err == nil {
 			p.in.FollowRest()
 		}
@@ -132,18 +140,18 @@ func (p *pass) run(lower, upper []byte) (err error) {
 		p.e.bytesRead = p.read
 		p.e.changed, p.e.logChanged = p.in.Touched(), p.in.LogTouched()
 	}()
-	for held := 0; p.in.Valid(); {
-		if err := p.plainRows(held + rowsBetweenChecks); err != nil {
+	for checkedAt := 0; p.in.Valid(); {
+		if err := p.handlePlainRows(checkedAt + rowsBetweenChecks); err != nil {
 			return err
 		}
-		if p.rows < held+rowsBetweenChecks {
+		if p.rows < checkedAt+rowsBetweenChecks {
 			p.rows++
-			if err := p.nextRow(); err != nil {
+			if err := p.handleNextRow(); err != nil {
 				return err
 			}
 		}
-		if p.rows >= held+rowsBetweenChecks {
-			held = p.rows
+		if p.rows >= checkedAt+rowsBetweenChecks {
+			checkedAt = p.rows
 			if err := p.limitMemory(false); err != nil {
 				return err
 			}
@@ -176,7 +184,8 @@ func (p *pass) limitMemory(ended bool) error {
 	return p.defaults.Flush()
 }
 
-func (p *pass) begin(prefix []byte) {
+// beginRow resets the state for the row with a key prefix.
+func (p *pass) beginRow(prefix []byte) {
 	p.row = append(p.row[:0], prefix...)
 	p.removedData, p.changed, p.table = false, false, nil
 	p.rewind = mvcc.NewRowRewind(p.w.o.T)
@@ -197,32 +206,33 @@ func (p *pass) count(row []byte, now, then *mvcc.Reading, changed bool) error {
 	if then.Start == 0 || p.values == nil || !changed && !p.in.Whole() {
 		return nil
 	}
-	return p.values.need(row, then.Start)
+	return p.values.check(row, then.Start)
 }
 
-// plainRows handles the next rows as long as they are simple, as most rows are, and until it has
-// counted limit rows. nextRow handles all others. Both do the same to a row, but plainRows does not
-// merge the tables record by record.
-func (p *pass) plainRows(limit int) (err error) {
+// handlePlainRows handles the next rows as long as they are simple, as most rows are, and until it
+// has counted limit rows. handleNextRow handles all others. Both do the same to a row, but
+// handlePlainRows does not merge the SSTs record by record.
+func (p *pass) handlePlainRows(limit int) (err error) {
 	n := p.in.Groups(func(row []rocks.Part) (plain bool) {
 		if p.rows >= limit || err != nil {
 			return false
 		}
 		if prefix, _, ok := mvcc.SplitKey(row[0].User(row[0].From)); ok {
-			plain, err = p.plainRow(row, prefix)
+			plain, err = p.handlePlainRow(row, prefix)
 		}
 		if plain {
 			p.rows++
 		}
 		return plain
 	})
-	return cmp.Or(err, p.moved(n))
+	return cmp.Or(err, p.countProgress(n))
 }
 
-// plainRow handles one complete row. It returns false, and does nothing, if the row has a gc_fence
-// above T, a blob index or a damaged record, or if it changes and a settled table may have more of
-// it. Without such a fence, readers find the same today and at T, unless a record above T decides.
-func (p *pass) plainRow(row []rocks.Part, prefix []byte) (bool, error) {
+// handlePlainRow handles one complete row. It returns false, and does nothing, if the row has a
+// gc_fence above T, a blob index or a damaged record, or if it changes and a settled SST may have
+// more of it. Without such a fence, readers find the same today and at T, unless a record above T
+// decides.
+func (p *pass) handlePlainRow(row []rocks.Part, prefix []byte) (bool, error) {
 	then, above := mvcc.Reading{T: p.w.o.T}, false
 	var w mvcc.Peeked
 	for i := range row {
@@ -254,7 +264,7 @@ func (p *pass) plainRow(row []rocks.Part, prefix []byte) (bool, error) {
 	if !p.in.Whole() {
 		return false, nil
 	}
-	p.begin(prefix)
+	p.beginRow(prefix)
 	for i := range row {
 		if err := p.countRemovedIn(&row[i]); err != nil {
 			return false, err
@@ -281,19 +291,19 @@ func (p *pass) countRemovedIn(part *rocks.Part) error {
 	return nil
 }
 
-// nextRow handles the next row record by record.
-func (p *pass) nextRow() error {
+// handleNextRow handles the next row record by record.
+func (p *pass) handleNextRow() error {
 	prefix, _, ok := mvcc.SplitKey(p.in.User())
 	if !ok {
-		return cmp.Or(p.oddKey(), p.step())
+		return cmp.Or(p.handleNonTxnKey(), p.step())
 	}
-	p.begin(prefix)
+	p.beginRow(prefix)
 	p.last = p.last[:0]
 	p.in.Join(p.row)
 	for p.in.Valid() && bytes.HasPrefix(p.in.User(), p.row) {
-		handle := p.record
+		handle := p.handleRecord
 		if len(p.in.User()) != len(p.row)+8 {
-			handle = p.oddKey
+			handle = p.handleNonTxnKey
 		}
 		if err := handle(); err != nil {
 			return err
@@ -309,9 +319,9 @@ func (p *pass) nextRow() error {
 	return p.count(p.row, &p.rewind.Before, &p.rewind.After, p.changed)
 }
 
-// record handles the current record of nextRow.
-func (p *pass) record() error {
-	u, seen := p.in.User(), p.visible()
+// handleRecord handles the current record of handleNextRow.
+func (p *pass) handleRecord() error {
+	u, seen := p.in.User(), p.isVisible()
 	ts := mvcc.KeyTS(u)
 	above := ts > p.w.o.T
 	if above {
@@ -320,7 +330,7 @@ func (p *pass) record() error {
 	}
 	switch {
 	case p.in.Kind() != ikey.KindPut && seen:
-		return p.blob()
+		return p.blobError()
 	case p.in.Kind() != ikey.KindPut || above && !seen:
 		return nil
 	case above:
@@ -339,26 +349,27 @@ func (p *pass) record() error {
 	}
 	if w.Rewind(p.w.o.T, ts) == mvcc.ClearGCFence {
 		p.changed = true
-		p.gcFence(w, seen)
+		p.clearGCFence(w, seen)
 	}
 	return nil
 }
 
-// oddKey handles a record whose key is not transactional. It is an error until mend has deleted it.
-func (p *pass) oddKey() error {
-	if !p.visible() {
+// handleNonTxnKey handles a record whose key is not transactional. It is an error until mend has
+// deleted it.
+func (p *pass) handleNonTxnKey() error {
+	if !p.isVisible() {
 		return nil
 	}
-	// The deletion may be in a table that the pass leaves out.
+	// The deletion may be in an SST that the pass leaves out.
 	if _, _, there, err := p.w.store.DB.CF(scan.CFWrite).Get(p.in.User()); !there {
 		return err
 	}
 	return p.w.store.BadRecord("read write record", scan.CFWrite, p.in.User(), scan.ErrNotTxn)
 }
 
-// visible tells whether a reader would find the current record. It must be called for every record,
-// in order.
-func (p *pass) visible() bool {
+// isVisible tells whether a reader would find the current record. It must be called for every
+// record, in order.
+func (p *pass) isVisible() bool {
 	u := p.in.User()
 	if bytes.Equal(u, p.last) {
 		return false
@@ -373,14 +384,15 @@ func (p *pass) visible() bool {
 
 func (p *pass) step() error {
 	p.in.Next()
-	return p.moved(1)
+	return p.countProgress(1)
 }
 
-// moved must be called after the pass has moved on by n records.
-func (p *pass) moved(n int) error {
+// countProgress notes that the pass has moved on by n records. After every 4096, it updates the
+// progress display and checks for an interruption.
+func (p *pass) countProgress(n int) error {
 	if p.n += n; p.n >= 4096 {
 		p.n = 0
-		p.meter()
+		p.reportBytes()
 		if p.ctx.Err() != nil {
 			return context.Cause(p.ctx)
 		}
@@ -388,10 +400,10 @@ func (p *pass) moved(n int) error {
 	return p.in.Err()
 }
 
-// meter reports the bytes that the pass has read since the last call.
-func (p *pass) meter() {
+// reportBytes reports the bytes that the pass has read since the last call.
+func (p *pass) reportBytes() {
 	read := p.in.Read() + p.values.read()
-	p.w.progress(read - p.read)
+	p.w.reportBytes(read - p.read)
 	p.read = read
 }
 
@@ -402,8 +414,8 @@ func (p *pass) peek(w *mvcc.Peeked, user, value []byte) error {
 	return nil
 }
 
-// blob returns the error for a write record in a Titan blob file.
-func (p *pass) blob() error {
+// blobError returns the error for a write record in a Titan blob file.
+func (p *pass) blobError() error {
 	return &base.Error{Class: base.ErrUnsupported, Op: "rewind", Path: p.w.store.Layout.KVDir,
 		CF: scan.CFWrite, Key: bytes.Clone(p.in.User()),
 		Reason: "a write record is in a Titan blob file, although TiKV writes none there",
@@ -434,16 +446,16 @@ func (p *pass) countRemoved(u, value []byte) error {
 	}
 	if d.NeedsDefault() {
 		p.e.DefaultRows++
-		p.atDefault = mvcc.AppendTS(append(p.atDefault[:0], p.row...), d.StartTS)
-		p.defaults.Add(ikey.Key{User: p.atDefault, Kind: ikey.KindDelete}, nil)
+		p.defaultKey = mvcc.AppendTS(append(p.defaultKey[:0], p.row...), d.StartTS)
+		p.defaults.Add(ikey.Key{User: p.defaultKey, Kind: ikey.KindDelete}, nil)
 	}
 	return nil
 }
 
-// gcFence handles a gc_fence above T of the current record. If the record is in the WAL or in a
-// candidate, the physical pass removes the gc_fence. Otherwise, gcFence adds a new record without
-// gc_fence, which replaces the old one.
-func (p *pass) gcFence(w mvcc.Peeked, seen bool) {
+// clearGCFence handles a gc_fence above T of the current record. If the record is in the WAL or in
+// a candidate, the physical pass removes the gc_fence. Otherwise, clearGCFence adds a new record
+// without gc_fence, which replaces the old one.
+func (p *pass) clearGCFence(w mvcc.Peeked, seen bool) {
 	if seen {
 		p.e.GCFencesCleared++
 	}

@@ -284,7 +284,7 @@ func (w *Rewriter) plainly(ctx context.Context) (*Effect, error) {
 		return nil, err
 	}
 	for err == nil && p.in.Valid() {
-		err = p.nextRow()
+		err = p.handleNextRow()
 	}
 	err = cmp.Or(err, p.in.Err())
 	if e := p.in.Close(); err == nil {

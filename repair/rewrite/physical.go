@@ -51,15 +51,15 @@ func (*nullFile) Close() error                      { return nil }
 func (*nullFile) Preallocate(int64, int64) error    { return nil }
 func (*nullFile) ReadAt([]byte, int64) (int, error) { return 0, io.EOF }
 
-// Draft is the new version that the physical pass has written into a sink.
+// Draft is the new RocksDB version, the set of SSTs, that Write has written into a sink.
 type Draft struct {
 	Change rocks.Change
-	// Rewritten, Dropped and Kept count the old tables.
+	// Rewritten, Dropped and Kept count the old SSTs.
 	Rewritten, Dropped, Kept int
 	BytesRead, BytesWritten  int64
-	// Outputs are the paths of the new tables, ingested ones included, by file number.
+	// Outputs are the paths of the new SSTs, ingested ones included, by file number.
 	Outputs map[uint64]string
-	// Verifying is the time that it took to read the staged tables back.
+	// Verifying is the time that it took to read the staged SSTs back.
 	Verifying time.Duration
 
 	checked map[uint64]bool // outputs that have been read back
@@ -76,27 +76,27 @@ func (w *Rewriter) Write(ctx context.Context, sink Sink, e *Effect, raft *rocks.
 	return w.physicalPass(ctx, sink, e, raft)
 }
 
-// physicalPass writes the new version. It replaces every table that changes by a new one on the
-// same level. The records of the WAL and the new records become L0 tables, so that RocksDB has no
+// physicalPass writes the new version. It replaces every SST that changes by a new one on the
+// same level. The records of the WAL and the new records become L0 SSTs, so that RocksDB has no
 // WAL to replay.
 func (w *Rewriter) physicalPass(ctx context.Context, sink Sink, e *Effect,
 	raft *rocks.Run) (*Draft, error) {
 	db := w.store.DB
-	numbers, next, err := w.numbers()
+	numbers, next, err := w.assignFileNumbers()
 	if err != nil {
 		return nil, err
 	}
 	p := &physical{w: w, sink: sink, ctx: ctx, d: newDraft(), numbers: numbers,
 		filters: semaphore.NewWeighted(int64(w.filterKeys()))}
 	p.number, p.seq = next, db.LastSeq+1
-	// The jobs have their numbers before any of them runs. New tables are first, as they are large.
+	// The jobs have their numbers before any of them runs. New SSTs are first, as they are large.
 	for _, name := range db.Names() {
 		if err := p.fold(db.CF(name), e, raft); err != nil {
 			return nil, err
 		}
 	}
 	for _, name := range db.Names() {
-		p.tables(db.CF(name))
+		p.addRewriteJobs(db.CF(name))
 	}
 	g, ctx := base.NewGroup(ctx)
 	g.SetLimit(w.writers())
@@ -113,7 +113,7 @@ func (w *Rewriter) physicalPass(ctx context.Context, sink Sink, e *Effect,
 	if w.ahead != nil {
 		p.d.Verifying += w.ahead.p.d.Verifying
 	}
-	p.d.BytesRead = max(p.d.BytesRead, e.bytesRead) // count a table once that both passes read
+	p.d.BytesRead = max(p.d.BytesRead, e.bytesRead) // count an SST once that both passes read
 	p.d.Change.LastSeq = p.seq - 1
 	p.d.Change.FoldLogs = true
 	p.d.Change.NextNumber = p.number
@@ -121,23 +121,29 @@ func (w *Rewriter) physicalPass(ctx context.Context, sink Sink, e *Effect,
 	return p.d, nil
 }
 
+// physical is the state of the physical pass, which writes the new SSTs. The logical pass (Read)
+// has found before which SSTs of the write column family change.
 type physical struct {
-	w       *Rewriter
+	w *Rewriter
+	// sink gets the new files: it is the argument of Write, or an aheadWriter.
 	sink    Sink
 	ctx     context.Context
-	numbers map[uint64]uint64 // see Rewriter.numbers
+	numbers map[uint64]uint64 // new file numbers, by old number
 	number  uint64            // next free file number
 	seq     uint64            // next free sequence number
+	// jobs each write at most one SST. fold and addRewriteJobs add them; then they run in parallel.
 	jobs    []func(context.Context) error
 	filters *semaphore.Weighted // keys whose filter is being built
 
+	// mu guards d, to which the jobs add their results.
 	mu sync.Mutex
 	d  *Draft
 }
 
-// numbers gives a new file number to each table that may change, by its old number. It also returns
-// the next free number. Two runs over the same store give the same numbers, and so the same files.
-func (w *Rewriter) numbers() (numbers map[uint64]uint64, next uint64, err error) {
+// assignFileNumbers gives a new file number to each SST that may change, by its old number. It also
+// returns the next free number. Two runs over the same store give the same numbers, and so the same
+// files.
+func (w *Rewriter) assignFileNumbers() (numbers map[uint64]uint64, next uint64, err error) {
 	if next, err = w.store.DB.FreeNumber(); err != nil {
 		return nil, 0, err
 	}
@@ -157,8 +163,8 @@ func (w *Rewriter) numbers() (numbers map[uint64]uint64, next uint64, err error)
 	return numbers, next, nil
 }
 
-// tables adds a job for each table of a column family that the rule may change.
-func (p *physical) tables(cf *rocks.CF) {
+// SSTs adds a job for each SST of a column family that the rule may change.
+func (p *physical) addRewriteJobs(cf *rocks.CF) {
 	for _, f := range cf.Files() {
 		number, ok := p.numbers[f.Number]
 		if !ok {
@@ -166,7 +172,7 @@ func (p *physical) tables(cf *rocks.CF) {
 			continue
 		}
 		p.jobs = append(p.jobs, func(ctx context.Context) error {
-			if done, err := p.take(f); done || err != nil {
+			if done, err := p.takeWrittenAhead(f); done || err != nil {
 				return err
 			}
 			return p.rewrite(ctx, cf, f, number, p.w.rule(cf.Meta.Name))
@@ -174,8 +180,11 @@ func (p *physical) tables(cf *rocks.CF) {
 	}
 }
 
+// ruleFunc, a rule, decides whether the rewind keeps, drops or changes one record. For a changed
+// record, it also returns the new value.
 type ruleFunc func(ikey.Key, []byte) (fate, []byte, error)
 
+// rewrite keeps, drops or replaces one SST, as the rule requires. number is that of the new file.
 func (p *physical) rewrite(ctx context.Context, cf *rocks.CF, f rocks.LevelFile, number uint64,
 	rule ruleFunc) error {
 	r, done, err := cf.Table(f.FileMeta)
@@ -195,26 +204,28 @@ func (p *physical) rewrite(ctx context.Context, cf *rocks.CF, f rocks.LevelFile,
 	p.mu.Unlock()
 	if !changed {
 		if cf.Meta.Name != scan.CFWrite || p.w.changed == nil {
-			p.w.progress(int64(f.Size)) // candidateBytes counts it
+			p.w.reportBytes(int64(f.Size)) // candidateBytes counts it
 		}
 		return nil
 	}
-	if p.w.onlyAbove(cf.Meta.Name, f, r) {
-		p.w.progress(int64(f.Size))
-		p.replaced(cf.Meta.Name, f, nil)
+	if p.w.isAllAboveT(cf.Meta.Name, f, r) {
+		p.w.reportBytes(int64(f.Size))
+		p.recordReplacement(cf.Meta.Name, f, nil)
 		return nil
 	}
-	// Data blocks are counted while they are read, the rest of the table here.
-	defer p.w.progress(int64(f.Size) - dataSize(r))
-	now, err := p.filtered(ctx, cf.Meta.Name, f, number, r, p.w.batchRule(cf.Meta.Name, f, rule))
+	// Data blocks are counted while they are read, the rest of the SST here.
+	defer p.w.reportBytes(int64(f.Size) - dataSize(r))
+	now, err := p.writeFiltered(ctx, cf.Meta.Name, f, number, r,
+		p.w.batchRule(cf.Meta.Name, f, rule))
 	if err == nil {
-		p.replaced(cf.Meta.Name, f, now)
+		p.recordReplacement(cf.Meta.Name, f, now)
 	}
 	return err
 }
 
-// filtered writes the new form of a table and reads it back. It returns nil if no record is left.
-func (p *physical) filtered(ctx context.Context, cf string, old rocks.LevelFile, number uint64,
+// writeFiltered writes the new form of an SST and reads it back. It returns nil if no record is
+// left.
+func (p *physical) writeFiltered(ctx context.Context, cf string, old rocks.LevelFile, number uint64,
 	r *sst.Reader, rule batchRule) (*manifest.FileMeta, error) {
 	t, err := p.replace(cf, old, number, r)
 	if err != nil {
@@ -227,9 +238,9 @@ func (p *physical) filtered(ctx context.Context, cf string, old rocks.LevelFile,
 	return t.end()
 }
 
-// onlyAbove tells whether the rewind deletes all records of a table, so that nobody has to read it
+// isAllAboveT tells whether the rewind deletes all records of an SST, so that nobody has to read it
 // again. The logical pass must have counted them, and the properties must agree.
-func (w *Rewriter) onlyAbove(cf string, f rocks.LevelFile, r *sst.Reader) bool {
+func (w *Rewriter) isAllAboveT(cf string, f rocks.LevelFile, r *sst.Reader) bool {
 	props := r.Props()
 	if cf != scan.CFWrite || w.o.Damaged[f.Number] || w.gcFenced[f.Number] ||
 		w.changed[f.Number] != props.NumEntries {
@@ -239,16 +250,16 @@ func (w *Rewriter) onlyAbove(cf string, f rocks.LevelFile, r *sst.Reader) bool {
 	return trust && oldest > w.o.T
 }
 
-// replacement is the new form of a table.
+// replacement is the new form of an SST.
 type replacement struct {
-	*tableOut
+	*sstOut
 	cf   string
 	old  rocks.LevelFile
-	like string // path of the old table
+	like string // path of the old SST
 	dels []ikey.RangeDel
 }
 
-// replace begins the new form of a table. The caller adds its records.
+// replace begins the new form of an SST. The caller adds its records.
 func (p *physical) replace(cf string, old rocks.LevelFile, number uint64, r *sst.Reader) (
 	*replacement, error) {
 	o := sst.OptionsLike(r)
@@ -256,7 +267,7 @@ func (p *physical) replace(cf string, old rocks.LevelFile, number uint64, r *sst
 	o.FileCreationTime = uint64(p.w.o.Now.Unix())
 	o.Collectors = p.w.collectors(cf, collectorNames(r.Props().Collectors), r.Props().User)
 	dels, err := r.RangeDels()
-	return &replacement{p.newTable(o), cf, old, r.Path(), dels}, err
+	return &replacement{p.newSST(o), cf, old, r.Path(), dels}, err
 }
 
 // end completes the new form and reads it back. It returns nil if no record is left.
@@ -275,8 +286,8 @@ func (t *replacement) end() (*manifest.FileMeta, error) {
 	return now, t.p.readBack(t.cf, rocks.LevelFile{Level: t.old.Level, FileMeta: now})
 }
 
-// replaced adds the new form of a table to the draft; nil if no record is left.
-func (p *physical) replaced(cf string, old rocks.LevelFile, now *manifest.FileMeta) {
+// recordReplacement adds the new form of an SST to the draft; nil if no record is left.
+func (p *physical) recordReplacement(cf string, old rocks.LevelFile, now *manifest.FileMeta) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.d.Change.Delete = append(p.d.Change.Delete, rocks.Deleted{CF: cf, LevelFile: old})
@@ -288,7 +299,7 @@ func (p *physical) replaced(cf string, old rocks.LevelFile, now *manifest.FileMe
 	p.d.Change.Add = append(p.d.Change.Add, rocks.Added{CF: cf, Level: old.Level, Meta: now})
 }
 
-// dataSize is the size of the data blocks of a table.
+// dataSize is the size of the data blocks of an SST.
 func dataSize(r *sst.Reader) int64 {
 	var n uint64
 	for _, b := range r.BlockBounds() {
@@ -297,8 +308,8 @@ func dataSize(r *sst.Reader) int64 {
 	return int64(n)
 }
 
-// readBack reads a staged table completely and verifies it: the table must follow the rules of
-// RocksDB, and have no record that the rule would delete or change. This happens while other tables
+// readBack reads a staged SST completely and verifies it: the SST must follow the rules of
+// RocksDB, and have no record that the rule would delete or change. This happens while other SSTs
 // are written, so that the processor does not wait for the disk.
 func (p *physical) readBack(cf string, f rocks.LevelFile) error {
 	final := p.w.store.FS.PathJoin(p.w.store.DB.Dir, manifest.TableName(f.Number))
@@ -309,8 +320,8 @@ func (p *physical) readBack(cf string, f rocks.LevelFile) error {
 	began := time.Now()
 	finder := &leftoverFinder{w: p.w, ctx: p.ctx}
 	p.w.expect(int64(f.Size))
-	defer p.w.progress(int64(f.Size))
-	found := rocks.CheckTable(p.w.store.FS, path, cf, f, finder.look)
+	defer p.w.reportBytes(int64(f.Size))
+	found := rocks.CheckTable(p.w.store.FS, path, cf, f, finder.checkBatch)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.d.Verifying += time.Since(began) / time.Duration(p.w.writers())
@@ -333,11 +344,11 @@ func (p *physical) mustChange(ctx context.Context, cf *rocks.CF, f rocks.LevelFi
 		return false, err
 	}
 	defer done()
-	return p.changes(ctx, r, rule)
+	return p.hasChanges(ctx, r, rule)
 }
 
-// changes tells whether the rule deletes or changes any record of a table.
-func (p *physical) changes(ctx context.Context, r *sst.Reader, rule ruleFunc) (bool, error) {
+// hasChanges tells whether the rule deletes or changes any record of an SST.
+func (p *physical) hasChanges(ctx context.Context, r *sst.Reader, rule ruleFunc) (bool, error) {
 	it := r.NewIter()
 	defer it.Close()
 	n := 0

@@ -1,4 +1,4 @@
-// Package rewrite writes the tables of a stopped store again, without the versions that are newer
+// Package rewrite writes the SSTs of a stopped store again, without the versions that are newer
 // than a timestamp T.
 package rewrite
 
@@ -28,9 +28,9 @@ type Options struct {
 	Served []plan.Span
 	// Values makes Read look up the value of every row that a reader finds at T.
 	//
-	// In a store with settled tables, these are the rows that the rewind changes.
+	// In a store with settled SSTs, these are the rows that the rewind changes.
 	Values bool
-	// ReadAll makes Read read the settled tables, too.
+	// ReadAll makes Read read the settled SSTs, too.
 	ReadAll bool
 	// Memory is the maximum memory of the passes, in bytes; 0 means no limit. Records that do not
 	// fit are written into the store's spill directory.
@@ -39,61 +39,64 @@ type Options struct {
 	Threads int
 	// NoBlockCopy encodes every block again, even if none of its records changes: for tests.
 	NoBlockCopy bool
-	// Ahead makes Read write new tables into the spill directory, where Write takes them. Set it if
+	// Ahead makes Read write new SSTs into the spill directory, where Write takes them. Set it if
 	// nobody has to confirm the effect.
 	Ahead bool
-	// Damaged are tables to write again without the parts that cannot be read. The store must be
+	// Damaged are SSTs to write again without the parts that cannot be read. The store must be
 	// open with SkipDamage.
 	Damaged map[uint64]bool
-	// Now is the creation time of new tables.
+	// Now is the creation time of new SSTs.
 	Now time.Time
 	// Meter counts the bytes that the passes must read, and those that they have read. It can be
 	// nil.
 	Meter *scan.Meter
 }
 
-// Rewriter writes the tables of one opened store again, without the versions newer than T.
+// Rewriter writes the SSTs of one opened store again, without the versions newer than T. It works
+// in three steps. Read, the logical pass, counts the changes and finds the SSTs that have them.
+// Write, the physical pass, writes the new SSTs. Stage verifies them, and writes the MANIFEST.
 type Rewriter struct {
 	store *scan.Store
 	o     Options
 
-	// candidates are the numbers of the write-CF tables that may hold a record above T.
+	// candidates are the numbers of the write-CF SSTs that may hold a record above T.
 	// rawCandidates are those of the default CF that may hold an API V2 raw entry above T. No other
-	// table is rewritten.
+	// SST is rewritten.
 	candidates, rawCandidates map[uint64]bool
 	// changed counts the records that the rewind deletes or changes in each candidate; nil before
 	// the logical pass has found them.
 	changed map[uint64]uint64
 	// gcFenced are the candidates with a gc_fence above T on a record that is kept.
 	gcFenced map[uint64]bool
-	// settled are the write-CF tables that Read leaves out; settledRows estimates their rows, and
-	// settledServed those in Options.Served.
+	// settled are the write-CF SSTs that are too old to change, so that Read leaves them out.
+	// settledRows estimates their rows, and settledServed those in Options.Served. findSettled sets
+	// all three.
 	settled                    map[uint64]bool
 	settledRows, settledServed int64
 
-	rawV2   bool
-	staleTS bool // new tables get the stale-version properties
-	titan   bool // new tables get the properties of Titan's collector
+	rawV2   bool // the store uses API V2, so it may have raw entries; set by New
+	staleTS bool // new SSTs get the stale-version properties
+	titan   bool // new SSTs get the properties of Titan's collector
 
-	ahead *ahead // nil unless tables are written ahead
+	ahead *aheadWriter // nil unless SSTs are written ahead
 
 	spill         rocks.Spill
 	finishedBytes atomic.Int64 // bytes of new records in memory, of finished shards
 }
 
-// KeepAll returns a Rewriter that keeps all records of the tables. It only adds new ones.
+// KeepAll returns a Rewriter that keeps all records of the SSTs. It only adds new ones.
 func KeepAll(s *scan.Store, o Options) *Rewriter {
 	return &Rewriter{store: s, o: o, staleTS: true, titan: s.Titan != nil}
 }
 
-// New returns a Rewriter that rewinds a store to o.T. It reads the properties of the tables to find
+// New returns a Rewriter that rewinds a store to o.T. It reads the properties of the SSTs to find
 // those that it may have to rewrite.
 func New(ctx context.Context, s *scan.Store, o Options) (*Rewriter, error) {
 	w := &Rewriter{store: s, o: o, candidates: map[uint64]bool{}, rawCandidates: map[uint64]bool{},
 		staleTS: true,
 		titan:   s.Titan != nil, spill: s.Spill()}
 	w.rawV2 = s.HasRawV2()
-	sample, err := w.choose(scan.CFWrite, w.candidates)
+	sample, err := w.findCandidates(scan.CFWrite, w.candidates)
 	if err != nil {
 		return nil, err
 	}
@@ -102,17 +105,17 @@ func New(ctx context.Context, s *scan.Store, o Options) (*Rewriter, error) {
 		w.titan = slices.Contains(collectorNames(sample.Collectors), sst.NewBlobCollector().Name())
 	}
 	if w.rawV2 {
-		if _, err := w.choose(scan.CFDefault, w.rawCandidates); err != nil {
+		if _, err := w.findCandidates(scan.CFDefault, w.rawCandidates); err != nil {
 			return nil, err
 		}
 	}
-	return w, w.settle()
+	return w, w.findSettled()
 }
 
-// choose adds to set the tables of a column family, except those whose properties prove that they
-// hold nothing above T. It returns the properties of the newest table as a sample of what this TiKV
-// writes; nil without a table.
-func (w *Rewriter) choose(cfName string, set map[uint64]bool) (*sst.Properties, error) {
+// findCandidates adds to set the SSTs of a column family, except those whose properties prove that
+// they hold nothing above T. It returns the properties of the newest SST as a sample of what this
+// TiKV writes; nil without an SST.
+func (w *Rewriter) findCandidates(cfName string, set map[uint64]bool) (*sst.Properties, error) {
 	bounds, err := w.store.TimeBounds(cfName)
 	if err != nil {
 		return nil, err
@@ -148,11 +151,11 @@ func (w *Rewriter) Threads() int {
 	return n
 }
 
-// writers returns how many tables are written at the same time. There are more writers than cores
+// writers returns how many SSTs are written at the same time. There are more writers than cores
 // because some of them wait for the disk.
 func (w *Rewriter) writers() int { return 2 * w.Threads() }
 
-// passes returns how many shards are read at the same time. If they also write tables, there are as
+// passes returns how many shards are read at the same time. If they also write SSTs, there are as
 // many as writers, unless that takes too much memory.
 func (w *Rewriter) passes() int {
 	n := w.Threads()
@@ -171,7 +174,7 @@ func (w *Rewriter) Phase(name string) (end func()) {
 	return func() { w.o.Meter = before; ph.End() }
 }
 
-// candidateBytes returns the size of the tables that the physical pass may have to rewrite.
+// candidateBytes returns the size of the SSTs that the physical pass may have to rewrite.
 func (w *Rewriter) candidateBytes() (n int64) {
 	for _, name := range w.store.DB.Names() {
 		for _, f := range w.store.DB.CF(name).Files() {
@@ -192,14 +195,14 @@ func (w *Rewriter) expect(n int64) {
 	}
 }
 
-// progress tells the meter that the passes have read n bytes.
-func (w *Rewriter) progress(n int64) {
+// reportBytes tells the meter that the passes have read n bytes.
+func (w *Rewriter) reportBytes(n int64) {
 	if w.o.Meter != nil {
 		w.o.Meter.Done.Add(n)
 	}
 }
 
-// fate is what happens to one physical record of a table or of the WAL. It depends on this record
+// fate is what happens to one physical record of an SST or of the WAL. It depends on this record
 // alone, not on newer or older copies.
 type fate uint8
 
@@ -241,7 +244,7 @@ func (f *writeFate) of(k ikey.Key, value []byte) (fate, []byte, error) {
 	}
 	p, err := mvcc.PeekWrite(value)
 	if err != nil {
-		return recordKept, nil, f.undecodable(k.User, value, err)
+		return recordKept, nil, f.decodeError(k.User, value, err)
 	}
 	if p.Rewind(f.w.o.T, mvcc.KeyTS(k.User)) == mvcc.ClearGCFence {
 		return recordChanged, p.WithoutGCFence(value), nil
@@ -249,8 +252,8 @@ func (f *writeFate) of(k ikey.Key, value []byte) (fate, []byte, error) {
 	return recordKept, nil, nil
 }
 
-// undecodable returns an error for a write record that does not decode, unless mend has deleted it.
-func (f *writeFate) undecodable(key, value []byte, why error) error {
+// decodeError returns an error for a write record that does not decode, unless mend has deleted it.
+func (f *writeFate) decodeError(key, value []byte, why error) error {
 	visible, _, there, err := f.w.store.DB.CF(scan.CFWrite).Get(key)
 	if f.w.store.Healed && base.Unreadable(err) { // the record is a gap, and deleted
 		return nil
@@ -295,6 +298,8 @@ func (w *Rewriter) rule(cf string) func(ikey.Key, []byte) (fate, []byte, error) 
 
 // fates says what happens to each record of a batch.
 type fates struct {
+	// drop has a flag for each record, and dropped counts the set flags. reset clears the fields
+	// before each batch, and a batchRule fills them.
 	drop    []bool
 	dropped int
 	changed []changedRecord // in order
@@ -313,20 +318,20 @@ func (f *fates) reset(n int) {
 // batchRule decides the records of a batch.
 type batchRule func(*sst.Batch, *fates) error
 
-// batchRule returns the rule for the batches of one table, in order. If the table has no gc_fence
+// batchRule returns the rule for the batches of one SST, in order. If the SST has no gc_fence
 // above T, the rule reads only the keys.
 func (w *Rewriter) batchRule(cf string, file rocks.LevelFile, rule ruleFunc) batchRule {
-	if rule == nil { // the table is damaged, and keeps all records that can be read
+	if rule == nil { // the SST is damaged, and keeps all records that can be read
 		return func(*sst.Batch, *fates) error { return nil }
 	}
 	if cf == scan.CFWrite && w.changed != nil && !w.gcFenced[file.Number] {
 		return w.dropAbove
 	}
-	return each(rule)
+	return eachRecord(rule)
 }
 
-// each applies a rule to each record of a batch.
-func each(rule ruleFunc) batchRule {
+// eachRecord applies a rule to each record of a batch.
+func eachRecord(rule ruleFunc) batchRule {
 	return func(b *sst.Batch, f *fates) error {
 		for i := range f.drop {
 			switch fate, v, err := rule(b.Key(i), b.Value(i)); {
@@ -343,7 +348,7 @@ func each(rule ruleFunc) batchRule {
 	}
 }
 
-// dropAbove drops the transactional records above T. It is the fast form of writeFate for tables
+// dropAbove drops the transactional records above T. It is the fast form of writeFate for SSTs
 // without a gc_fence above T: TestLogicalPassShortcuts compares both.
 func (w *Rewriter) dropAbove(b *sst.Batch, f *fates) error {
 	row := -1 // length of the row's prefix; -1: not a transactional key

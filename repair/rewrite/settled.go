@@ -12,49 +12,49 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// SettledBefore is how many seconds before T a table must have been written to be settled. It is
+// SettledBefore is how many seconds before T an SST must have been written to be settled. It is
 // the longest time for which two other bounds hold by default:
 //   - An operator can set the clock of PD ahead by a day (max-gap-reset-ts).
 //   - TiDB lets a transaction live for a day (tidb_gc_max_wait_time).
 const SettledBefore = 24 * 60 * 60
 
-// table has the facts about one table that settled needs.
-type table struct {
+// sstFacts has the facts about one SST that settledSSTs and rowsOf need.
+type sstFacts struct {
 	number uint64
 	level  int
 	scan.TimeBound
 }
 
-// settled returns the numbers of the tables that hold neither a version nor a gc_fence newer than
+// settledSSTs returns the numbers of the SSTs that hold neither a version nor a gc_fence newer than
 // t. A rewind to t changes nothing in them.
 //
-// A gc_fence names a commit that existed when the gc_fence was written. So a table that was written
+// A gc_fence names a commit that existed when the gc_fence was written. So an SST that was written
 // before t cannot hold a gc_fence newer than t, unless a clock was wrong:
-//   - If TiKV's clock was behind that of PD, a table has commits newer than its creation time. The
-//     largest such difference of all tables is added to each creation time.
-//   - If TiKV's clock was set back, a table looks older than one that was written before it. File
-//     numbers ascend, so each table counts as no older than those with smaller numbers.
-//   - SettledBefore covers what the tables do not show.
+//   - If TiKV's clock was behind that of PD, an SST has commits newer than its creation time. The
+//     largest such difference of all SSTs is added to each creation time.
+//   - If TiKV's clock was set back, an SST looks older than one that was written before it. File
+//     numbers ascend, so each SST counts as no older than those with smaller numbers.
+//   - SettledBefore covers what the SSTs do not show.
 //
 // There is a second reason, which needs no clock. A gc_fence belongs to a transaction that was
 // rolled back at the commit timestamp of the record, after another commit. The versions of a
-// settled table are older than t by SettledBefore, and no transaction lives that long.
+// settled SST are older than t by SettledBefore, and no transaction lives that long.
 //
-// RocksDB gives no creation time to received, restored and other ingested tables. They are never
+// RocksDB gives no creation time to received, restored and other ingested SSTs. They are never
 // settled, because their records come from another machine.
-func settled(tables []table, t mvcc.TS) map[uint64]bool {
-	tables = slices.SortedFunc(slices.Values(tables), func(a, b table) int {
+func settledSSTs(ssts []sstFacts, t mvcc.TS) map[uint64]bool {
+	ssts = slices.SortedFunc(slices.Values(ssts), func(a, b sstFacts) int {
 		return cmp.Compare(a.number, b.number)
 	})
 	seconds := func(ts mvcc.TS) uint64 { return uint64(ts.Physical()) / 1000 }
 	var behind, latest uint64
-	for _, f := range tables {
+	for _, f := range ssts {
 		if newest := seconds(f.Max); f.Trust && f.Created != 0 && newest > f.Created {
 			behind = max(behind, newest-f.Created)
 		}
 	}
 	out := map[uint64]bool{}
-	for _, f := range tables {
+	for _, f := range ssts {
 		latest = max(latest, f.Created)
 		if f.Trust && f.Created != 0 && f.Max <= t && latest+behind+SettledBefore <= seconds(t) {
 			out[f.number] = true
@@ -63,9 +63,9 @@ func settled(tables []table, t mvcc.TS) map[uint64]bool {
 	return out
 }
 
-// settle finds the settled tables of the write column family. There are none in a store that has
-// lost files: its tables prove less.
-func (w *Rewriter) settle() error {
+// findSettled finds the settled SSTs of the write column family. There are none in a store that has
+// lost files: its SSTs prove less.
+func (w *Rewriter) findSettled() error {
 	db := w.store.DB
 	if w.o.ReadAll || w.o.Damaged != nil || db.Rebuilt != nil || db.Mended != nil {
 		return nil
@@ -74,15 +74,15 @@ func (w *Rewriter) settle() error {
 	if err != nil {
 		return err
 	}
-	var tables []table
+	var ssts []sstFacts
 	for _, f := range db.CF(scan.CFWrite).Files() {
-		tables = append(tables, table{f.Number, f.Level, bounds.Of(f.Number)})
+		ssts = append(ssts, sstFacts{f.Number, f.Level, bounds.Of(f.Number)})
 	}
-	w.settled = settled(tables, w.o.T)
-	var all, served []table
+	w.settled = settledSSTs(ssts, w.o.T)
+	var all, served []sstFacts
 	share := w.servedShare()
 	for i, f := range db.CF(scan.CFWrite).Files() {
-		if t := tables[i]; w.settled[t.number] {
+		if t := ssts[i]; w.settled[t.number] {
 			all = append(all, t)
 			t.Rows = int64(float64(t.Rows) * share(f.Smallest.User, f.Largest.User))
 			served = append(served, t)
@@ -113,11 +113,11 @@ func (w *Rewriter) servedShare() func(first, last []byte) float64 {
 	}
 }
 
-// rowsOf estimates how many rows tables hold together. The tables of a level below 0 have no row in
+// rowsOf estimates how many rows SSTs hold together. The SSTs of a level below 0 have no row in
 // common, but another level can have the same rows.
-func rowsOf(tables []table) (rows int64) {
+func rowsOf(ssts []sstFacts) (rows int64) {
 	below := map[int]int64{}
-	for _, f := range tables {
+	for _, f := range ssts {
 		if f.level == 0 {
 			rows = max(rows, f.Rows)
 			continue
@@ -128,7 +128,7 @@ func rowsOf(tables []table) (rows int64) {
 	return rows
 }
 
-// addSettled adds the rows of the settled tables to those that the logical pass has counted. The
+// addSettled adds the rows of the settled SSTs to those that the logical pass has counted. The
 // pass has seen each row that the rewind changes, so that only the rows that stay are estimated.
 func (t *Tally) addSettled(rows int64) {
 	if more := rows - t.RowsAtT; more > 0 {
@@ -139,5 +139,5 @@ func (t *Tally) addSettled(rows int64) {
 	t.Estimated = true
 }
 
-// isSettled tells whether the logical pass leaves a table out.
+// isSettled tells whether the logical pass leaves an SST out.
 func (w *Rewriter) isSettled(f rocks.LevelFile) bool { return w.settled[f.Number] }

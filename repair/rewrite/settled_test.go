@@ -35,13 +35,13 @@ type life struct {
 type liveRecord struct{ commit, fence uint64 }
 
 type liveTable struct {
-	table
+	sstFacts
 	records []liveRecord
 }
 
 func (l *life) flush(records []liveRecord, level int, created uint64) {
 	l.number++
-	f := table{number: l.number, level: level, TimeBound: scan.TimeBound{Trust: true,
+	f := sstFacts{number: l.number, level: level, TimeBound: scan.TimeBound{Trust: true,
 		Created: created, Min: mvcc.MaxTS}}
 	for _, r := range records {
 		ts := mvcc.TS(r.commit*1000) << 18
@@ -116,13 +116,13 @@ func TestSettledTablesHoldNothingNewer(t *testing.T) {
 			for range 20 + rng.IntN(200) {
 				l.step()
 			}
-			var tables []table
+			var tables []sstFacts
 			for _, f := range l.tables {
-				tables = append(tables, f.table)
+				tables = append(tables, f.sstFacts)
 			}
 			for range 5 {
 				at := l.newest - rng.Uint64N(10*day)
-				set := settled(tables, mvcc.TS(at*1000)<<18)
+				set := settledSSTs(tables, mvcc.TS(at*1000)<<18)
 				found, of = found+len(set), of+len(tables)
 				for _, f := range l.tables {
 					for _, r := range f.records {
@@ -131,7 +131,7 @@ func TestSettledTablesHoldNothingNewer(t *testing.T) {
 						}
 						if set[f.number] && max(r.commit, r.fence) > at {
 							t.Fatalf("%s: T %d, table %+v is settled and has %+v", c.name, at,
-								f.table, r)
+								f.sstFacts, r)
 						}
 					}
 				}
@@ -174,11 +174,11 @@ func TestSettledNeedsEveryFact(t *testing.T) {
 		{"written before a newer table", []scan.TimeBound{old, {Trust: true, Created: t0}, old},
 			false},
 	} {
-		var tables []table
+		var tables []sstFacts
 		for i, b := range c.tables {
-			tables = append(tables, table{uint64(i), 6, b})
+			tables = append(tables, sstFacts{uint64(i), 6, b})
 		}
-		if got := settled(tables, at)[uint64(len(tables)-1)]; got != c.want {
+		if got := settledSSTs(tables, at)[uint64(len(tables)-1)]; got != c.want {
 			t.Errorf("%s: settled %v, want %v", c.name, got, c.want)
 		}
 	}

@@ -18,9 +18,11 @@ const (
 	minShards, maxShards = 8, 1024
 )
 
-// shards splits the data range into parts with about the same number of bytes to read. They do not
-// depend on the threads, because the tables with new records end where shards do. If there are
-// enough tables, shards end with those of the lowest level: ahead then reads these only once.
+// shards splits the data range into parts with about the same number of bytes to read. The parts do
+// not depend on the number of threads, because the SSTs with new records end where shards do.
+//
+// If the lowest level has enough SSTs, the shards end where these SSTs end. Then one shard reads
+// all of such an SST, and aheadWriter can rewrite it without reading any block twice.
 func (w *Rewriter) shards() []shard {
 	var lowest []*manifest.FileMeta
 	cf := w.store.DB.CF(scan.CFWrite)
@@ -40,7 +42,7 @@ func (w *Rewriter) shards() []shard {
 	out := []shard{{Lower: []byte{'z'}}}
 	for _, at := range w.store.Cuts(n, scan.RawNone, read, scan.CFWrite) {
 		if len(w.settled) == 0 && 2*len(lowest) >= n {
-			at = tableBorder(lowest, at)
+			at = sstBorder(lowest, at)
 		}
 		last := &out[len(out)-1]
 		if bytes.Compare(at, last.Lower) > 0 {
@@ -52,9 +54,9 @@ func (w *Rewriter) shards() []shard {
 	return out
 }
 
-// tableBorder returns the first row behind the table that has the row at; nil if it is the last
-// table. Outside of tables, it returns at.
-func tableBorder(files []*manifest.FileMeta, at []byte) []byte {
+// sstBorder returns the first row after the SST that has the row at; nil if it is the last
+// SST. Outside of SSTs, it returns at.
+func sstBorder(files []*manifest.FileMeta, at []byte) []byte {
 	i := sort.Search(len(files), func(i int) bool {
 		return bytes.Compare(files[i].Largest.User, at) >= 0
 	})

@@ -17,7 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 )
 
-// Stage verifies the staged tables of a draft, stages its MANIFEST and CURRENT, and adds the files
+// Stage verifies the staged SSTs of a draft, stages its MANIFEST and CURRENT, and adds the files
 // that they replace to the backup.
 func (w *Rewriter) Stage(ctx context.Context, tx *edit.Tx, d *Draft) error {
 	s, db := w.store, w.store.DB
@@ -83,7 +83,7 @@ func (w *Rewriter) Stage(ctx context.Context, tx *edit.Tx, d *Draft) error {
 }
 
 // checkStaged verifies the new version before it is published: it must follow the rules of
-// rocks.SelfCheck, and no staged table may have a record that the rewind would delete or change.
+// rocks.SelfCheck, and no staged SST may have a record that the rewind would delete or change.
 func (w *Rewriter) checkStaged(ctx context.Context, after *manifest.State, d *Draft) error {
 	s := w.store
 	db, err := rocks.Open(s.FS, s.Layout.KVDir,
@@ -97,7 +97,7 @@ func (w *Rewriter) checkStaged(ctx context.Context, after *manifest.State, d *Dr
 		return err
 	}
 	defer db.Close()
-	// Read the staged tables that readBack has not read.
+	// Read the staged SSTs that readBack has not read.
 	unread := func(_ string, f rocks.LevelFile) bool {
 		_, ours := d.Outputs[f.Number]
 		return ours && !d.checked[f.Number]
@@ -108,7 +108,7 @@ func (w *Rewriter) checkStaged(ctx context.Context, after *manifest.State, d *Dr
 	}
 	finder := &leftoverFinder{w: w, ctx: ctx}
 	if err := w.stagedError(db.SelfCheckWith(rocks.SelfCheckOptions{Deep: unread, Skip: others,
-		Seen: s.DB, Batch: finder.look, Threads: w.Threads()})); err != nil {
+		Seen: s.DB, Batch: finder.checkBatch, Threads: w.Threads()})); err != nil {
 		return err
 	}
 	if db.Log.Emitted > 0 {
@@ -118,7 +118,7 @@ func (w *Rewriter) checkStaged(ctx context.Context, after *manifest.State, d *Dr
 	return nil
 }
 
-// stagedError returns the first violation in staged tables as an error; nil if there is none.
+// stagedError returns the first violation in staged SSTs as an error; nil if there is none.
 func (w *Rewriter) stagedError(found []rocks.Violation) error {
 	if len(found) == 0 {
 		return nil
@@ -131,7 +131,7 @@ func (w *Rewriter) stagedError(found []rocks.Violation) error {
 }
 
 // leftoverFinder looks for records that the rewind would delete or change. It gets the batches that
-// another check of the table reads anyway.
+// another check of the SST reads anyway.
 type leftoverFinder struct {
 	w     *Rewriter
 	ctx   context.Context
@@ -140,7 +140,9 @@ type leftoverFinder struct {
 
 var errLeftover = errors.New("it contains a record above T, or a gc_fence above T")
 
-func (l *leftoverFinder) look(cf string, f rocks.LevelFile, n int, b *sst.Batches) error {
+// checkBatch fails if a batch of an SST has a record that the rewind would delete or change. n is 0
+// for the first batch of the SST.
+func (l *leftoverFinder) checkBatch(cf string, f rocks.LevelFile, n int, b *sst.Batches) error {
 	var rule ruleFunc
 	if n == 0 {
 		rule = l.w.rule(cf)

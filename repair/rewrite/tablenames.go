@@ -6,12 +6,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// tableNames finds the table of a row. It remembers the last one, because neighbours are mostly in
-// the same table.
+// tableNames finds the SQL table of a row. It remembers the last table, because neighbouring rows
+// are mostly in the same one.
 type tableNames struct {
 	start []byte // rows whose keys have this prefix are in the table; empty: not in a table
-	name  string
-	id    int64
+	// name and id are the last result of the method of.
+	name string
+	id   int64
 }
 
 // of names the table of a row, or another part of the key space. It returns the name and
@@ -38,7 +39,7 @@ func (t *tableNames) of(prefix []byte) (string, int64) {
 // the key is not in a table.
 //
 // After 'z', the key of a table has 't' and the 8 bytes of the id. In a keyspace, 4 bytes precede
-// 't'. The encoding puts a marker behind every 8 bytes.
+// 't'. The encoding puts a marker after every 8 bytes.
 func tableStart(prefix []byte) int {
 	const group, marker2 = 9, 1 + 9 + 8
 	if len(prefix) <= marker2 || prefix[group] != 0xFF {

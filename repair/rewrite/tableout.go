@@ -11,28 +11,31 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 )
 
-// tableOut is a new table. Its file is created with the first record.
-type tableOut struct {
-	p     *physical
-	o     sst.WriterOptions
+// sstOut is a new SST. Its file is created with the first record.
+type sstOut struct {
+	p *physical
+	o sst.WriterOptions
+	// final is the path that the SST has once it is published.
 	final string
-	file  vfs.File
+	// file is nil before open, and again after finish or abandon.
+	file vfs.File
+	// fates is the buffer that writeBatch reuses for each batch.
 	fates fates
-	// read is the size of the old table's blocks before the current batch. The new table may take
+	// read is the size of the old SST's blocks before the current batch. The new SST may take
 	// as much: the room of deleted versions pays for a faster compression.
 	read int64
 	*sst.Writer
 }
 
-func (p *physical) newTable(o sst.WriterOptions) *tableOut {
+func (p *physical) newSST(o sst.WriterOptions) *sstOut {
 	fs := p.w.store.FS
 	o.Quick = true
-	return &tableOut{p: p, o: o,
+	return &sstOut{p: p, o: o,
 		final: fs.PathJoin(p.w.store.DB.Dir, manifest.TableName(o.FileNumber))}
 }
 
 // open creates the file, unless that is done.
-func (t *tableOut) open() (err error) {
+func (t *sstOut) open() (err error) {
 	if t.Writer != nil {
 		return nil
 	}
@@ -43,8 +46,8 @@ func (t *tableOut) open() (err error) {
 	return err
 }
 
-// abandon closes the file of an incomplete table.
-func (t *tableOut) abandon() {
+// abandon closes the file of an incomplete SST.
+func (t *sstOut) abandon() {
 	if t.file != nil {
 		t.file.Close()
 		t.file = nil
@@ -52,26 +55,26 @@ func (t *tableOut) abandon() {
 }
 
 // filter adds the records of r that the rule keeps or changes.
-func (t *tableOut) filter(ctx context.Context, r *sst.Reader, rule batchRule) error {
+func (t *sstOut) filter(ctx context.Context, r *sst.Reader, rule batchRule) error {
 	in := r.NewBatches()
 	defer in.Close()
 	var reported int64
 	for in.Next() {
-		t.p.w.progress(in.Loaded() - reported)
+		t.p.w.reportBytes(in.Loaded() - reported)
 		reported = in.Loaded()
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		if err := t.batch(in, rule); err != nil {
+		if err := t.writeBatch(in, rule); err != nil {
 			return err
 		}
 	}
 	return in.Err()
 }
 
-// batch adds the records of a batch that the rule keeps or changes. If it keeps all of them, batch
-// copies the block.
-func (t *tableOut) batch(in *sst.Batches, rule batchRule) error {
+// writeBatch adds the records of a batch that the rule keeps or changes. If it keeps all of them,
+// batch copies the block.
+func (t *sstOut) writeBatch(in *sst.Batches, rule batchRule) error {
 	f, room := &t.fates, t.read
 	t.read = in.Loaded()
 	f.reset(in.Len())
@@ -109,8 +112,8 @@ func (t *tableOut) batch(in *sst.Batches, rule batchRule) error {
 	return nil
 }
 
-// finish completes a table and hands it to the sink. It returns nil if the table would be empty.
-func (t *tableOut) finish(dels []ikey.RangeDel, like string) (*sst.Meta, error) {
+// finish completes an SST and hands it to the sink. It returns nil if the SST would be empty.
+func (t *sstOut) finish(dels []ikey.RangeDel, like string) (*sst.Meta, error) {
 	p := t.p
 	if t.Writer == nil && len(dels) == 0 {
 		return nil, nil
@@ -140,11 +143,11 @@ func (t *tableOut) finish(dels []ikey.RangeDel, like string) (*sst.Meta, error) 
 			return nil, err
 		}
 	}
-	return &meta, p.staged(t.o.FileNumber, t.final, like, meta.Size)
+	return &meta, p.addToSink(t.o.FileNumber, t.final, like, meta.Size)
 }
 
-// staged hands a complete table to the sink.
-func (p *physical) staged(number uint64, final, like string, size uint64) error {
+// addToSink hands a complete SST to the sink.
+func (p *physical) addToSink(number uint64, final, like string, size uint64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := p.sink.Add(final, like); err != nil {

@@ -76,7 +76,8 @@ func (t *Tally) table(name string, id int64) *TableLoss {
 	return t.Tables[name]
 }
 
-// counter fills a Tally. It keeps what would cost an access to a map for each version.
+// counter fills a Tally. It caches the last table and the recent histogram buckets, so that most
+// versions need no map access.
 type counter struct {
 	Tally
 	last *TableLoss // of the last call of table
@@ -114,8 +115,8 @@ func (t *counter) countRemoved(ts mvcc.TS, size int64, table *TableLoss) {
 	r.n++
 }
 
-// done completes the tally.
-func (t *counter) done() *Tally {
+// flush adds the recent versions to the histogram, and returns the complete tally.
+func (t *counter) flush() *Tally {
 	for _, r := range t.recent {
 		if r.n > 0 {
 			t.Histogram.add(r.ts, r.n)
@@ -155,7 +156,7 @@ func (s *tallies) of(key []byte) *counter {
 
 // addTo adds the counts to an effect.
 func (s *tallies) addTo(e *Effect) {
-	e.Served.Add(s.served.done())
-	e.Add(s.served.done())
-	e.Add(s.rest.done())
+	e.Served.Add(s.served.flush())
+	e.Add(s.served.flush())
+	e.Add(s.rest.flush())
 }

@@ -10,18 +10,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// values checks that the values of rows can be read. Its methods accept nil, except need.
-type values struct {
+// valueChecker checks that the values of rows can be read from the default column family. read and
+// close accept a nil receiver.
+type valueChecker struct {
 	store     *scan.Store
 	in        *scan.Values
 	unchecked []plan.Span // the other rows are known to have their values
-	key       []byte
-	lost      *LostValues
-	regions   *scan.RegionFinder // nil until a value is lost
+	// key is the buffer for the key that check looks up. check adds the unreadable values to lost.
+	key     []byte
+	lost    *LostValues
+	regions *scan.RegionFinder // nil until a value is lost
 }
 
-func newValues(s *scan.Store, upper []byte, lost *LostValues) *values {
-	return &values{store: s, in: s.Values(upper), unchecked: s.Unchecked(), lost: lost}
+func newValueChecker(s *scan.Store, upper []byte, lost *LostValues) *valueChecker {
+	return &valueChecker{store: s, in: s.Values(upper), unchecked: s.Unchecked(), lost: lost}
 }
 
 // LostValues are the rows whose value cannot be read, by the region that has them; region 0: none.
@@ -49,10 +51,10 @@ func (l *LostValues) merge(o LostValues) {
 	}
 }
 
-// need reads the value that the transaction with the given start_ts wrote to a row: 'z' and the
+// check reads the value that the transaction with the given start_ts wrote to a row: 'z' and the
 // encoded user key. It counts the row if the value is damaged or missing. Rows must come in key
 // order.
-func (v *values) need(row []byte, start mvcc.TS) error {
+func (v *valueChecker) check(row []byte, start mvcc.TS) error {
 	if !plan.HasKey(v.unchecked, row[1:]) {
 		return nil
 	}
@@ -74,14 +76,14 @@ func (v *values) need(row []byte, start mvcc.TS) error {
 }
 
 // read returns the number of stored bytes that have been read.
-func (v *values) read() int64 {
+func (v *valueChecker) read() int64 {
 	if v == nil {
 		return 0
 	}
 	return v.in.Read()
 }
 
-func (v *values) close() error {
+func (v *valueChecker) close() error {
 	if v == nil {
 		return nil
 	}
