@@ -11,16 +11,18 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// inSum is the number of keys in a sum. If one row is missing, as many rows travel.
-const inSum = 128
+// rowsPerSum is the number of rows in one checksum. If one of them differs, the other replica sends
+// all its rows of that span.
+const rowsPerSum = 128
 
-// Sums sums up the rows of a store in some spans.
+// Sums returns checksums of the rows of a store in some spans, one for every rowsPerSum rows. The
+// stores of the other replicas pass them to Differing.
 func Sums(s *scan.Store, q plan.SumsQuery) (out []plan.RowSum, err error) {
 	for _, span := range q.Spans {
-		c := open(s, span, nil)
+		c := openCursor(s, span, nil)
 		var have []*row
 		for x := range rowsIn(c, span, nil) {
-			if len(have) == inSum {
+			if len(have) == rowsPerSum {
 				border := x.key[1:] // without the prefix of data keys
 				out = append(out, plan.RowSum{Span: plan.Span{Start: span.Start, End: border},
 					Sum: sumOf(have, q.Resolved)})
@@ -36,12 +38,12 @@ func Sums(s *scan.Store, q plan.SumsQuery) (out []plan.RowSum, err error) {
 	return out, nil
 }
 
-// sumOf sums up the records that some rows would send, without their values. So a replica with the
-// same sum has nothing to add.
+// sumOf hashes the locks and the needed write records of some rows, without their values in the
+// default column family. A replica with the same sum has nothing to add.
 func sumOf(rows []*row, resolved mvcc.TS) plan.Fingerprint {
 	var parts [][]byte
 	for _, x := range rows {
-		needed := x.needed(resolved)
+		needed := x.neededWrites(resolved)
 		if len(needed) == 0 && x.lock == nil {
 			continue
 		}
@@ -57,9 +59,9 @@ func sumOf(rows []*row, resolved mvcc.TS) plan.Fingerprint {
 	return plan.FingerprintOf(parts...)
 }
 
-// needed returns the write records that a reader or a lock may need: all above resolved, and the
-// newest Put or Delete at or below it. See plan.JoinRows.Resolved.
-func (x *row) needed(resolved mvcc.TS) []version {
+// neededWrites returns the write records that a reader or a lock may need: all above resolved, and
+// the newest Put or Delete at or below it. See plan.JoinRows.Resolved.
+func (x *row) neededWrites(resolved mvcc.TS) []version {
 	above := slices.IndexFunc(x.writes, func(v version) bool { return v.ts <= resolved })
 	if above < 0 {
 		return x.writes
@@ -78,7 +80,7 @@ func Differing(s *scan.Store, region scan.Region, q plan.DiffQuery) (out []plan.
 	for _, c := range q.Sums {
 		spans = append(spans, c.Span)
 	}
-	log, err := logged(s, region, spans, q)
+	log, err := readUnapplied(s, region, spans, q)
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +99,7 @@ func Differing(s *scan.Store, region scan.Region, q plan.DiffQuery) (out []plan.
 		}
 	}
 	d := region.State.Region
-	c := open(s, plan.Span{Start: d.StartKey, End: d.EndKey}, log)
+	c := openCursor(s, plan.Span{Start: d.StartKey, End: d.EndKey}, log)
 	for _, theirs := range q.Sums {
 		have := slices.Collect(rowsIn(c, theirs.Span, log))
 		if sumOf(have, q.Resolved) != theirs.Sum {
@@ -122,7 +124,7 @@ func (x *row) appendTo(out []plan.Record, s *scan.Store, resolved mvcc.TS) ([]pl
 		}
 		return err
 	}
-	for _, v := range x.needed(resolved) {
+	for _, v := range x.neededWrites(resolved) {
 		out = append(out, plan.Record{CF: scan.CFWrite, Key: mvcc.AppendTS(x.key, v.ts),
 			Value: v.raw})
 		if v.NeedsDefault() {

@@ -23,7 +23,7 @@ func TestDifferingSendsEachRow(t *testing.T) {
 		d := r.State.Region
 		whole := plan.Span{Start: d.StartKey, End: d.EndKey}
 		var want [][]byte
-		in := open(s, whole, nil)
+		in := openCursor(s, whole, nil)
 		for x := range rowsIn(in, whole, nil) {
 			want = append(want, x.key)
 		}
@@ -72,7 +72,7 @@ func TestDifferingSendsEachRow(t *testing.T) {
 // needed tells whether a row has a record that travels.
 func needed(t *testing.T, s *scan.Store, key []byte) bool {
 	t.Helper()
-	in := open(s, SpanOf(key, key), nil)
+	in := openCursor(s, SpanOf(key, key), nil)
 	found := slices.Collect(rowsIn(in, SpanOf(key, key), nil))
 	if err := in.Close(); err != nil || len(found) != 1 {
 		t.Fatal(found, err)

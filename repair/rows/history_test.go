@@ -129,7 +129,7 @@ func (h *history) collected() (out []version) {
 }
 
 // replicaOf returns a replica with these records. A healed replica has the value of each.
-func (h *history) replicaOf(writes []version, lock []byte, whole plan.Intact) offer {
+func (h *history) replicaOf(writes []version, lock []byte, whole plan.Intact) replicaRow {
 	x := newRow(h.now.key)
 	for _, v := range writes {
 		x.put(v.ts, v.raw)
@@ -141,12 +141,12 @@ func (h *history) replicaOf(writes []version, lock []byte, whole plan.Intact) of
 	if l, ok := x.holder(); ok && l.NeedsDefault() {
 		x.setValue(l.StartTS, valueOf(l.StartTS))
 	}
-	return offer{row: x, intact: whole}
+	return replicaRow{row: x, intact: whole}
 }
 
 // replicas returns all that GC and damage can make of a history. Write records with a gap are any
 // of those ever written. A lock with a gap is any of those ever written, or none.
-func (h *history) replicas() (out []offer) {
+func (h *history) replicas() (out []replicaRow) {
 	add := func(writes []version, whole bool) {
 		out = append(out, h.replicaOf(writes, h.now.lock, plan.Intact{Writes: whole, Locks: true}))
 		for _, l := range append(slices.Clip(h.locks), nil) {
@@ -168,10 +168,10 @@ func (h *history) replicas() (out []offer) {
 }
 
 // left returns the write records that some replicas have: of each timestamp, the last one written.
-func (h *history) left(copies []offer) *row {
+func (h *history) left(copies []replicaRow) *row {
 	var out []version
 	for _, v := range h.writes {
-		if slices.ContainsFunc(copies, func(c offer) bool { return c.has(v) }) {
+		if slices.ContainsFunc(copies, func(c replicaRow) bool { return c.has(v) }) {
 			out = append(out, v)
 		}
 	}
@@ -199,7 +199,7 @@ func (x *row) read(at mvcc.TS) string {
 	return ""
 }
 
-func (c offer) String() string {
+func (c replicaRow) String() string {
 	out := fmt.Sprintf("whole %+v, lock %q, writes", c.intact, c.lock)
 	for _, v := range c.writes {
 		out += fmt.Sprintf(" %c@%d", v.Type, v.ts)

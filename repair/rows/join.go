@@ -16,8 +16,8 @@ type change struct {
 	plan.Record
 }
 
-// offer is the row of one replica.
-type offer struct {
+// replicaRow is the row of one replica.
+type replicaRow struct {
 	*row
 	intact plan.Intact
 	// resolved: at or below it, the row may have only its newest Put or Delete.
@@ -26,7 +26,7 @@ type offer struct {
 	someLocks bool
 }
 
-// joined is one user key in a replica with gaps, and in the others.
+// keyJoin is one user key in a replica with gaps, and in the others.
 //
 // # The rule
 //
@@ -39,7 +39,7 @@ type offer struct {
 // reasons only:
 //
 //  1. GC deletes write records at or below the safe point, on each store at its own pace. Only one
-//     of them does harm if it comes back: a Put whose later Delete is gone. See collected. The
+//     of them does harm if it comes back: a Put whose later Delete is gone. See isCollected. The
 //     replica takes all other write records, of every type: a lock at another key may need them.
 //  2. A transaction replaces its lock, or ends and deletes it. See trueLock.
 //  3. A rollback deletes the value. The value comes back only with a commit record or a lock that
@@ -50,29 +50,32 @@ type offer struct {
 //  5. A dropped table is deleted as a range, on each store by itself. Nobody reads its keys again.
 //
 // No record is added without its value: a read would fail instead of finding the version before.
-type joined struct {
-	own    offer
-	others []offer
-	// safePoint and resolved are those of plan.JoinRows.
+type keyJoin struct {
+	// own is the row of the replica with gaps, on this store. others are the rows that the other
+	// replicas have sent. joinSpan sets all fields but changes.
+	own    replicaRow
+	others []replicaRow
+	// GC may have deleted versions up to safePoint. No lock that began before resolved is open.
 	safePoint, resolved mvcc.TS
 	// value reads a value of the own replica; nil if the replica lacks it.
-	value   func(start mvcc.TS) ([]byte, error)
+	value func(start mvcc.TS) ([]byte, error)
+	// changes is the result of join: the records to put into the own replica, or to delete from it.
 	changes []change
 }
 
-func (j *joined) put(cf string, key, value []byte) {
+func (j *keyJoin) put(cf string, key, value []byte) {
 	j.changes = append(j.changes, change{ikey.KindPut, plan.Record{CF: cf, Key: key, Value: value}})
 }
 
-func (j *joined) delete(cf string, key []byte) {
+func (j *keyJoin) delete(cf string, key []byte) {
 	j.changes = append(j.changes, change{ikey.KindDelete, plan.Record{CF: cf, Key: key}})
 }
 
 // replicas returns all replicas, the own one first.
-func (j *joined) replicas() []offer { return append([]offer{j.own}, j.others...) }
+func (j *keyJoin) replicas() []replicaRow { return append([]replicaRow{j.own}, j.others...) }
 
 // join plans what the replica with gaps must change at this key.
-func (j *joined) join() error {
+func (j *keyJoin) join() error {
 	for _, v := range j.own.writes {
 		if j.isUncovered(v) {
 			j.delete(scan.CFWrite, mvcc.AppendTS(j.own.key, v.ts))
@@ -81,11 +84,12 @@ func (j *joined) join() error {
 	taken := newRow(j.own.key)
 	for _, o := range j.others {
 		for _, v := range o.writes {
-			if !v.replaces(j.own.row) || !v.replaces(taken) || j.collected(v) || j.rolledBack(v) {
+			if !v.replaces(j.own.row) || !v.replaces(taken) || j.isCollected(v) ||
+				j.isRolledBack(v) {
 				continue
 			}
 			if v.NeedsDefault() {
-				if ok, err := j.bring(v.StartTS, o); err != nil {
+				if ok, err := j.copyValue(v.StartTS, o); err != nil {
 					return err
 				} else if !ok {
 					continue
@@ -100,11 +104,11 @@ func (j *joined) join() error {
 	return j.joinLock()
 }
 
-// collected tells whether an intact replica proves that GC has deleted a write record, and every
+// isCollected tells whether an intact replica proves that GC has deleted a write record, and every
 // version before it. If that replica has an earlier Put or Delete, the record can only be one that
 // a later version hides from all readers.
-func (j *joined) collected(v version) bool {
-	return v.ts <= j.safePoint && slices.ContainsFunc(j.replicas(), func(c offer) bool {
+func (j *keyJoin) isCollected(v version) bool {
+	return v.ts <= j.safePoint && slices.ContainsFunc(j.replicas(), func(c replicaRow) bool {
 		return c.intact.Writes && !slices.ContainsFunc(c.writes, func(o version) bool {
 			return o.ts == v.ts || o.changesRow() && o.ts <= max(v.ts, c.resolved)
 		})
@@ -113,9 +117,11 @@ func (j *joined) collected(v version) bool {
 
 // findGivenUp returns the Put that the join deletes, although a reader of the own replica finds it
 // at a time, and no replica has a later version by then. It returns false if there is none.
-func (j *joined) findGivenUp(at mvcc.TS) (version, bool) {
+func (j *keyJoin) findGivenUp(at mvcc.TS) (version, bool) {
 	for _, v := range j.own.writes {
-		hidden := j.any(func(o version) bool { return o.changesRow() && v.ts < o.ts && o.ts <= at })
+		hidden := j.hasVersion(func(o version) bool {
+			return o.changesRow() && v.ts < o.ts && o.ts <= at
+		})
 		if v.ts <= at && !hidden && j.isUncovered(v) {
 			return v, true
 		}
@@ -124,8 +130,8 @@ func (j *joined) findGivenUp(at mvcc.TS) (version, bool) {
 }
 
 // isUncovered tells whether an own record is a Put that GC had deleted before the damage.
-func (j *joined) isUncovered(v version) bool {
-	return v.Type == mvcc.WritePut && !j.own.intact.Writes && j.collected(v)
+func (j *keyJoin) isUncovered(v version) bool {
+	return v.Type == mvcc.WritePut && !j.own.intact.Writes && j.isCollected(v)
 }
 
 // replaces tells whether a row lacks a version, or has an earlier record with its timestamp.
@@ -146,25 +152,27 @@ func (v version) rank() int {
 	return plan.Btoi(v.Protected())
 }
 
-// rolledBack tells whether a replica has a rollback record for the transaction of a commit record.
-func (j *joined) rolledBack(v version) bool {
-	return v.Type != mvcc.WriteRollback && slices.ContainsFunc(j.replicas(), func(c offer) bool {
-		o, ok := c.at(v.StartTS)
-		return ok && (o.Type == mvcc.WriteRollback || o.OverlappedRollback)
-	})
+// isRolledBack tells whether a replica has a rollback record for the transaction of a commit
+// record.
+func (j *keyJoin) isRolledBack(v version) bool {
+	return v.Type != mvcc.WriteRollback &&
+		slices.ContainsFunc(j.replicas(), func(c replicaRow) bool {
+			o, ok := c.at(v.StartTS)
+			return ok && (o.Type == mvcc.WriteRollback || o.OverlappedRollback)
+		})
 }
 
-// any tells whether a version of any replica fits.
-func (j *joined) any(fits func(version) bool) bool {
-	return slices.ContainsFunc(j.replicas(), func(c offer) bool {
+// hasVersion tells whether a version of any replica fits.
+func (j *keyJoin) hasVersion(fits func(version) bool) bool {
+	return slices.ContainsFunc(j.replicas(), func(c replicaRow) bool {
 		return slices.ContainsFunc(c.writes, fits)
 	})
 }
 
-// bring gives the own replica the value of a record that it takes from a replica. It returns false
-// if no replica has the value. That of the same replica comes first: pipelined DML overwrites its
-// values.
-func (j *joined) bring(start mvcc.TS, from offer) (bool, error) {
+// copyValue gives the own replica the value of a record that it takes from a replica. It returns
+// false if no replica has the value. That of the same replica comes first: pipelined DML overwrites
+// its values.
+func (j *keyJoin) copyValue(start mvcc.TS, from replicaRow) (bool, error) {
 	have, err := j.value(start)
 	if err != nil {
 		return false, err
@@ -186,6 +194,8 @@ type Joined struct {
 	// order. An intact replica may also lack a row by a fault, so the guard has to judge them.
 	GivenUp []plan.Row
 
+	// changes collects the changes of all keys in joinSpan. Join writes them to the store's view at
+	// the end.
 	changes []change
 }
 
@@ -222,19 +232,19 @@ func intactOf(r plan.Rows) plan.Intact {
 	return r.IntactIn.Or(plan.Intact{Writes: r.Intact, Locks: r.Intact})
 }
 
-// readOwn replaces the rows by those of the store. If a replica is intact, all own rows are needed:
-// the intact replica may have deleted some.
+// readOwn reads this store's rows for the keys of all, and puts them into all. If a replica is
+// intact, it reads every row of the span: the intact replica may have deleted some.
 func readOwn(s *scan.Store, all map[string]*row, sent []plan.Rows) error {
 	spans := []plan.Span{sent[0].Span}
 	if !slices.ContainsFunc(sent, func(r plan.Rows) bool {
 		return intactOf(r).Or(r.KeptIntactIn).Any()
 	}) {
 		spans = nil
-		for _, x := range sorted(all) {
+		for _, x := range sortedRows(all) {
 			spans = append(spans, plan.Span{Start: x.key[1:], End: append(x.key[1:], 0)})
 		}
 	}
-	own := open(s, sent[0].Span, nil)
+	own := openCursor(s, sent[0].Span, nil)
 	for _, span := range spans {
 		for x := range rowsIn(own, span, nil) {
 			all[string(x.key)] = x
@@ -264,15 +274,15 @@ func (out *Joined) joinSpan(s *scan.Store, sent []plan.Rows, p *plan.JoinRows,
 	if err := readOwn(s, all, sent); err != nil {
 		return err
 	}
-	for _, x := range sorted(all) {
-		j := joined{own: offer{row: x, intact: sent[0].KeptIntactIn}, safePoint: p.SafePoint,
+	for _, x := range sortedRows(all) {
+		j := keyJoin{own: replicaRow{row: x, intact: sent[0].KeptIntactIn}, safePoint: p.SafePoint,
 			resolved: p.Resolved, value: func(ts mvcc.TS) ([]byte, error) { return x.value(s, ts) }}
 		for i, r := range sent {
 			o := others[i][string(x.key)]
 			if o == nil {
 				o = newRow(x.key)
 			}
-			c := offer{row: o, intact: intactOf(r), resolved: p.Resolved}
+			c := replicaRow{row: o, intact: intactOf(r), resolved: p.Resolved}
 			if !r.AllTypes {
 				c.resolved, c.someLocks = p.SafePoint, true
 			}

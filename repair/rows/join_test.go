@@ -16,12 +16,12 @@ import (
 
 // answered is a replica with its sum, and with the records that it sends if its sum differs.
 type answered struct {
-	offer
+	replicaRow
 	sum  plan.Fingerprint
 	sent *row
 }
 
-func answer(t *testing.T, c offer, resolved mvcc.TS) answered {
+func answer(t *testing.T, c replicaRow, resolved mvcc.TS) answered {
 	t.Helper()
 	records, err := c.appendTo(nil, nil, resolved)
 	if err != nil {
@@ -50,11 +50,11 @@ func TestJoinRestoresTheKey(t *testing.T) {
 				for k, second := range all {
 					for m := (i + k + fixtures.Offset(every)) % every; m < len(all); m += every {
 						got := exchange(t, p, own, second, all[m])
-						copies := []offer{own.offer, second.offer, all[m].offer}
+						copies := []replicaRow{own.replicaRow, second.replicaRow, all[m].replicaRow}
 						if why := h.judge(got, copies, p.Resolved); why != "" {
 							t.Fatalf("%s, safe points %d and %d: %s\n%v\n%v\n%v\nresult: %v",
 								h.name, p.Resolved, p.SafePoint, why, copies[0], copies[1],
-								copies[2], offer{row: got})
+								copies[2], replicaRow{row: got})
 						}
 						n++
 					}
@@ -67,19 +67,20 @@ func TestJoinRestoresTheKey(t *testing.T) {
 
 // exchange joins replicas as a plan does: a replica with the sum of the own one sends nothing.
 func exchange(t *testing.T, p plan.JoinRows, own answered, others ...answered) *row {
-	j := joined{own: own.offer, safePoint: p.SafePoint, resolved: p.Resolved}
+	j := keyJoin{own: own.replicaRow, safePoint: p.SafePoint, resolved: p.Resolved}
 	for _, o := range others {
 		if o.sum == own.sum {
 			j.own.intact = j.own.intact.Or(o.intact)
 		} else {
-			j.others = append(j.others, offer{row: o.sent, intact: o.intact, resolved: p.Resolved})
+			j.others = append(j.others,
+				replicaRow{row: o.sent, intact: o.intact, resolved: p.Resolved})
 		}
 	}
 	return result(t, j)
 }
 
 // judge returns what is wrong with the result of a join; "" if nothing is.
-func (h *history) judge(got *row, copies []offer, resolved mvcc.TS) string {
+func (h *history) judge(got *row, copies []replicaRow, resolved mvcc.TS) string {
 	var whole plan.Intact
 	for _, c := range copies {
 		whole = whole.Or(c.intact)
@@ -96,7 +97,7 @@ func (h *history) judge(got *row, copies []offer, resolved mvcc.TS) string {
 	for _, v := range want.writes {
 		// Only resolved, or an intact replica that has collected it, shows that no lock needs a
 		// record.
-		if v.ts > resolved && !got.has(v) && !slices.ContainsFunc(copies, func(c offer) bool {
+		if v.ts > resolved && !got.has(v) && !slices.ContainsFunc(copies, func(c replicaRow) bool {
 			return c.intact.Writes && !c.has(v)
 		}) {
 			return fmt.Sprintf("the write record at %d is missing", v.ts)
@@ -114,7 +115,9 @@ func (h *history) judge(got *row, copies []offer, resolved mvcc.TS) string {
 	}
 	truth, _, _ := mvcc.ParseLocks(h.now.lock)
 	survives := len(truth) > 0 && !truth[0].Pessimistic() &&
-		slices.ContainsFunc(copies, func(c offer) bool { return bytes.Equal(c.lock, h.now.lock) })
+		slices.ContainsFunc(copies, func(c replicaRow) bool {
+			return bytes.Equal(c.lock, h.now.lock)
+		})
 	switch {
 	case bytes.Equal(got.lock, h.now.lock):
 	case whole.Locks:
@@ -130,7 +133,7 @@ func (h *history) judge(got *row, copies []offer, resolved mvcc.TS) string {
 }
 
 // result joins the replicas, and returns the row that the own one then has.
-func result(t *testing.T, j joined) *row {
+func result(t *testing.T, j keyJoin) *row {
 	x := &row{key: j.own.key, writes: slices.Clone(j.own.writes), lock: j.own.lock,
 		values: maps.Clone(j.own.values)}
 	j.value = func(ts mvcc.TS) ([]byte, error) { return j.own.value(nil, ts) }
@@ -158,10 +161,10 @@ func TestJoinOfOlderPlans(t *testing.T) {
 		h := historyOf("", txn(mvcc.LockPut, 10), txn(mvcc.LockPut, 20), lock(kind, 60, 0))
 		sent := h.replicaOf(h.now.writes[:1], nil, intactOf(plan.Rows{Intact: true}))
 		sent.resolved, sent.someLocks = mvcc.MaxTS, true
-		got := result(t, joined{own: h.replicaOf(h.now.writes, h.now.lock, plan.Intact{}),
-			others: []offer{sent}, safePoint: mvcc.MaxTS})
+		got := result(t, keyJoin{own: h.replicaOf(h.now.writes, h.now.lock, plan.Intact{}),
+			others: []replicaRow{sent}, safePoint: mvcc.MaxTS})
 		if len(got.writes) != 2 || (got.lock != nil) != (kind == mvcc.LockLock) {
-			t.Errorf("with a lock of type %c: %v", kind, offer{row: got})
+			t.Errorf("with a lock of type %c: %v", kind, replicaRow{row: got})
 		}
 	}
 }
@@ -169,9 +172,10 @@ func TestJoinOfOlderPlans(t *testing.T) {
 // A commit record or a lock never comes without its value.
 func TestJoinNeedsValues(t *testing.T) {
 	h := historyOf("", txn(mvcc.LockPut, 10), txn(mvcc.LockPut, 60), lock(mvcc.LockPut, 80, 0))
-	got := result(t, joined{own: offer{row: newRow(h.now.key)}, others: []offer{{row: h.now}}})
+	got := result(t,
+		keyJoin{own: replicaRow{row: newRow(h.now.key)}, others: []replicaRow{{row: h.now}}})
 	if got.read(90) != string(valueOf(10)) || got.lock != nil {
-		t.Error(offer{row: got})
+		t.Error(replicaRow{row: got})
 	}
 }
 
@@ -198,8 +202,8 @@ func TestJoinTellsWhatItGivesUp(t *testing.T) {
 		"written after T":   {nil, 15, false},
 		"a later lock only": {map[mvcc.TS]byte{30: mvcc.WriteLock}, mvcc.MaxTS, true},
 	} {
-		j := joined{own: offer{row: rowWith(map[mvcc.TS]byte{20: mvcc.WritePut})},
-			others:    []offer{{row: rowWith(c.theirs), intact: plan.Intact{Writes: true}}},
+		j := keyJoin{own: replicaRow{row: rowWith(map[mvcc.TS]byte{20: mvcc.WritePut})},
+			others:    []replicaRow{{row: rowWith(c.theirs), intact: plan.Intact{Writes: true}}},
 			safePoint: mvcc.MaxTS}
 		if v, got := j.findGivenUp(c.until); got != c.givenUp || got && v.ts != 20 {
 			t.Errorf("%s: gives up %d: %t, want %t", name, v.ts, got, c.givenUp)

@@ -10,18 +10,23 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// held is the lock record of a replica, without the holders that have ended.
-type held struct {
+// This file decides which lock a key gets when Join fills a replica with gaps, the own replica,
+// from the others. Damage can have destroyed the key's lock, or uncovered an older one. A holder is
+// one transaction in a lock record; a shared lock has several.
+
+// heldLock is the lock record of a replica, without the holders that have ended.
+type heldLock struct {
 	mvcc.Lock // of a shared lock, that of its latest holder
-	raw       []byte
-	from      offer
+	// raw is the encoded record; nil: there is no lock. from is the replica that has it.
+	raw  []byte
+	from replicaRow
 }
 
 // joinLock gives the own replica the lock that the key had before the damage, or none.
-func (j *joined) joinLock() error {
+func (j *keyJoin) joinLock() error {
 	l := j.trueLock()
 	if l.raw != nil && l.NeedsDefault() {
-		if ok, err := j.bring(l.StartTS, l.from); err != nil {
+		if ok, err := j.copyValue(l.StartTS, l.from); err != nil {
 			return err
 		} else if !ok {
 			l.raw = nil
@@ -39,7 +44,7 @@ func (j *joined) joinLock() error {
 
 // trueLock returns the lock of a replica whose locks are intact; its raw is nil if there is none.
 // Without such a replica, it returns the latest lock that is not known to have ended.
-func (j *joined) trueLock() (latest held) {
+func (j *keyJoin) trueLock() (latest heldLock) {
 	for _, c := range j.replicas() {
 		if !c.intact.Locks {
 			continue
@@ -48,20 +53,20 @@ func (j *joined) trueLock() (latest held) {
 			l.Type != mvcc.LockPut && l.Type != mvcc.LockDelete {
 			c = j.own // the intact replica does not tell
 		}
-		return c.open(j.recorded)
+		return c.liveLock(j.hasOutcome)
 	}
 	for _, c := range j.replicas() {
-		if l := c.open(j.ended); l.raw != nil && (latest.raw == nil || l.after(latest)) {
+		if l := c.liveLock(j.hasEnded); l.raw != nil && (latest.raw == nil || l.isAfter(latest)) {
 			latest = l
 		}
 	}
 	return latest
 }
 
-// open returns the lock of a replica without the holders that have ended. A record that does not
-// decode stays as it is.
-func (c offer) open(ended func(l mvcc.Lock, shared bool) bool) held {
-	h := held{raw: c.lock, from: c}
+// liveLock returns the lock of a replica without the holders that have ended. A record that does
+// not decode stays as it is.
+func (c replicaRow) liveLock(ended func(l mvcc.Lock, shared bool) bool) heldLock {
+	h := heldLock{raw: c.lock, from: c}
 	locks, shared, err := mvcc.ParseLocks(c.lock)
 	if err != nil || len(locks) == 0 {
 		return h
@@ -69,7 +74,7 @@ func (c offer) open(ended func(l mvcc.Lock, shared bool) bool) held {
 	drop := func(l mvcc.Lock) bool { return ended(l, shared) }
 	left := slices.DeleteFunc(slices.Clone(locks), drop)
 	if len(left) == 0 {
-		return held{}
+		return heldLock{}
 	}
 	h.Lock = slices.MaxFunc(left, compareLocks)
 	if len(left) < len(locks) {
@@ -80,27 +85,27 @@ func (c offer) open(ended func(l mvcc.Lock, shared bool) bool) held {
 	return h
 }
 
-// recorded tells whether a replica has the commit record or the rollback record of a lock.
-func (j *joined) recorded(l mvcc.Lock, _ bool) bool {
-	return j.any(func(v version) bool {
+// hasOutcome tells whether a replica has the commit record or the rollback record of a lock.
+func (j *keyJoin) hasOutcome(l mvcc.Lock, _ bool) bool {
+	return j.hasVersion(func(v version) bool {
 		return v.StartTS == l.StartTS || v.OverlappedRollback && v.ts == l.StartTS
 	})
 }
 
-// ended tells whether the records of this key show that a lock was deleted: its transaction has a
-// record, or another one has committed later. Only holders of a shared lock commit side by side.
+// hasEnded tells whether the records of this key show that a lock was deleted: its transaction has
+// a record, or another one has committed later. Only holders of a shared lock commit side by side.
 //
 // A lock from before j.resolved has ended, too. It stays if its commit record may be lost: then the
 // lock has the only copy of the change.
-func (j *joined) ended(l mvcc.Lock, shared bool) bool {
-	return j.recorded(l, shared) || j.any(func(v version) bool {
+func (j *keyJoin) hasEnded(l mvcc.Lock, shared bool) bool {
+	return j.hasOutcome(l, shared) || j.hasVersion(func(v version) bool {
 		return v.ts > max(l.StartTS, l.ForUpdateTS) &&
 			(v.changesRow() || v.Type == mvcc.WriteLock && !shared)
 	}) || l.StartTS < j.resolved &&
-		slices.ContainsFunc(j.replicas(), func(c offer) bool { return c.intact.Writes })
+		slices.ContainsFunc(j.replicas(), func(c replicaRow) bool { return c.intact.Writes })
 }
 
-func (h held) after(o held) bool { return compareLocks(h.Lock, o.Lock) > 0 }
+func (h heldLock) isAfter(o heldLock) bool { return compareLocks(h.Lock, o.Lock) > 0 }
 
 // compareLocks orders the locks of one key by when they were written. A prewritten lock counts as
 // later than any pessimistic one, which can end without a record and stands for no data. A

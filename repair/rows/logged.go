@@ -56,18 +56,22 @@ func (l *Lost) Touches(r raftstate.Region) bool {
 	return false
 }
 
-// Restorer gives a store lost records back from the write commands that it has applied.
+// Restorer gives a store lost records back from the write commands that it has applied. The caller
+// passes the commands to Add, the oldest first, and then calls Restore.
 type Restorer struct {
 	s    *scan.Store
 	lost Lost
-	// logged has the last change of each record. Records of RawKV have families of their own.
+	// logged is a temporary database with the last change that the commands make to each record.
+	// Add writes to it through in. Records of RawKV have column families of their own.
 	logged *rocks.DB
 	in     *rocks.Overlay
 	// dropped are the ranges that commands have deleted, by column family.
 	dropped map[string][]plan.Span
-	alone   bool // see RestoreAlone
+	// alone is set by RestoreAlone: the commands are only those of the regions with lost records.
+	alone bool
 }
 
+// rawFamily names the column family of Restorer.logged that has the RawKV records of cf.
 func rawFamily(cf string) string { return "raw " + cf }
 
 // NewRestorer returns a Restorer. The caller must close it.
@@ -97,7 +101,7 @@ func (r *Restorer) Add(requests []raftstate.Request, keys []plan.Span) error {
 		case q.Op == raftstate.OpDeleteRange:
 			err = r.deleteRange(q, keys)
 		case (q.Op == raftstate.OpPut || q.Op == raftstate.OpDelete) && plan.HasKey(keys, q.Key):
-			err = r.record(q, raw)
+			err = r.addRecord(q, raw)
 		}
 		if err != nil {
 			return err
@@ -106,7 +110,9 @@ func (r *Restorer) Add(requests []raftstate.Request, keys []plan.Span) error {
 	return nil
 }
 
-func (r *Restorer) record(q raftstate.Request, raw bool) error {
+// addRecord notes one put or delete in r.logged. raw: the command touches only the default column
+// family, as those of RawKV do.
+func (r *Restorer) addRecord(q raftstate.Request, raw bool) error {
 	key := append([]byte{mvcc.DataPrefix}, q.Key...)
 	_, _, txn := split(q.CF, key)
 	// Write records outside the gaps show whether the store has been rewound: see findRewinds.

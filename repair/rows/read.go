@@ -20,7 +20,8 @@ import (
 
 // row has the records of one user key in one replica.
 type row struct {
-	key    []byte // database key without a timestamp
+	key []byte // database key without a timestamp
+	// writes are the write records, the newest first. put keeps that order.
 	writes []version
 	lock   []byte // nil: none
 	// values are those that do not have to be read from the store, by start_ts.
@@ -105,8 +106,8 @@ func split(cf string, key []byte) (row []byte, ts mvcc.TS, ok bool) {
 	return mvcc.SplitKey(key)
 }
 
-// open returns a cursor for the rows that a store has in a span. log may be nil.
-func open(s *scan.Store, data plan.Span, log *scan.LogOverlay) *scan.Cursor {
+// openCursor returns a cursor for the rows that a store has in a span. log may be nil.
+func openCursor(s *scan.Store, data plan.Span, log *scan.LogOverlay) *scan.Cursor {
 	lower, upper := scan.Bounds(data)
 	return s.NewCursor(context.Background(), scan.Selection{Lower: lower, Upper: upper, Log: log})
 }
@@ -165,11 +166,12 @@ func (x *row) value(s *scan.Store, start mvcc.TS) ([]byte, error) {
 	return append([]byte{}, v...), err
 }
 
-// logged returns the records that the readable unapplied entries of a log write in the given spans.
-// Entries after a hole, or after a merge that cannot be finished, are never applied. But their
-// commit records show what clients were told. The question names the entries that do not count, and
-// has those that continue the log.
-func logged(s *scan.Store, r scan.Region, spans []plan.Span, q plan.DiffQuery) (*scan.LogOverlay,
+// readUnapplied returns the records that the readable unapplied entries of a log write in the given
+// spans. Entries after a hole, or after a merge that cannot be finished, are never applied. But
+// their commit records show what clients were told. The question names the entries that do not
+// count, and has those that continue the log.
+func readUnapplied(s *scan.Store, r scan.Region, spans []plan.Span,
+	q plan.DiffQuery) (*scan.LogOverlay,
 	error) {
 	raft, err := s.RaftStateOf(r.ID)
 	if err != nil || r.Apply == nil {
@@ -206,7 +208,7 @@ func logged(s *scan.Store, r scan.Region, spans []plan.Span, q plan.DiffQuery) (
 	return log, nil
 }
 
-func sorted(rows map[string]*row) []*row {
+func sortedRows(rows map[string]*row) []*row {
 	out := make([]*row, 0, len(rows))
 	for _, x := range rows {
 		out = append(out, x)

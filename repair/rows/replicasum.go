@@ -29,6 +29,7 @@ func RecordSums(s *scan.Store, r scan.Region, q plan.ReplicaQuery) ([]plan.RowSu
 	return spanSums(s, r, q, (*replicaSum).addRecords)
 }
 
+// spanSums reads the unapplied entries of r and of q.Sources, and then hashes each span with add.
 func spanSums(s *scan.Store, r scan.Region, q plan.ReplicaQuery,
 	add func(*replicaSum, plan.Span) error) (out []plan.RowSum, err error) {
 	h := replicaSum{Hash: sha256.New(), s: s, q: q,
@@ -52,10 +53,14 @@ func spanSums(s *scan.Store, r scan.Region, q plan.ReplicaQuery,
 	return out, err
 }
 
+// replicaSum hashes the records of one replica, span by span, so that the planner can tell whether
+// two replicas are equal.
 type replicaSum struct {
 	hash.Hash
-	s   *scan.Store
-	q   plan.ReplicaQuery
+	s *scan.Store
+	q plan.ReplicaQuery
+	// log has the writes of the unapplied entries, from readLog. They count as if they were
+	// applied.
 	log *scan.LogOverlay
 	key []byte // of the current record
 }
@@ -90,6 +95,8 @@ func (h *replicaSum) addRecords(span plan.Span) (err error) {
 	return err
 }
 
+// addRows hashes the locks and the write records of a span, with their values. q.Until leaves out
+// the locks, and q.OnlyLocks the write records.
 func (h *replicaSum) addRows(span plan.Span) error {
 	if h.q.Until != 0 {
 		return h.addWrites(span)
@@ -137,8 +144,9 @@ func (h *replicaSum) addLock(c *scan.Cursor, r scan.Record) error {
 	return nil
 }
 
-// addWrites adds the write records that GC must keep, except for the old ones that are not in
-// doubt.
+// addWrites hashes the write records above the horizon, the later one of q.SafePoint and q.Since.
+// Of the older records, only the Put counts that a reader finds at the horizon: GC may have deleted
+// the others. If q.Since is the later time, that Put must also be the newest version of its row.
 func (h *replicaSum) addWrites(span plan.Span) error {
 	var row []byte
 	// hidden: the row has a newer Put or Delete. passed: it has one that is not after the horizon.

@@ -13,7 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// restoring decides which records of the logs a store gets.
+// restorePass decides which records of the logs a store gets.
 //
 // # The rule
 //
@@ -23,32 +23,39 @@ import (
 //  1. GC deletes versions. If a compaction does it, there is no trace, and a version can come back
 //     together with the later one that hides it. If the store shows that a Put or a Delete was
 //     deleted, by its tombstone or by its missing value, no earlier version comes back.
-//  2. A dropped table is deleted like that, too, unless whole files are deleted.
+//  2. A dropped table is deleted like that, too, unless entire files are deleted.
 //  3. A rewind deletes versions and locks: see scan.Rewind.
 //  4. A record that is newer than all lost ones stays, whatever wrote it.
 //
 // A value comes back only for a write record or a lock, and these come back only with their value.
-type restoring struct {
+type restorePass struct {
 	*Restorer
+	// rewinds are the earlier rewinds of the store. findRewinds sets them in the first step.
 	rewinds []scan.Rewind
-	out     *rocks.Overlay
-	stored  map[string]*rocks.Pass // of the store, by column family
-	values  *rocks.Pass            // of the logs
-	// timed: the rewinds decide whether the current step brings a record back.
-	timed bool
+	// out collects the changes, which Restore then copies to the store's view.
+	out    *rocks.Overlay
+	stored map[string]*rocks.Pass // of the store, by column family
+	values *rocks.Pass            // of the logs
+	// dependsOnRewinds: the rewinds decide whether the current step brings a record back. decide
+	// sets it before each step.
+	dependsOnRewinds bool
 }
 
-// stored is the newest record that a store has for a key.
-type stored struct {
-	there, deleted bool
+// storedRecord is the newest record that a store has for a key.
+type storedRecord struct {
+	// exists: a reader finds the record. deleted: the record is a point tombstone. Both are false
+	// if the key has no record, or if a range tombstone covers it.
+	exists, deleted bool
 	// newer: the record is newer than all lost ones.
 	newer bool
 	value []byte // until the next lookup in the column family
 	kind  ikey.Kind
 }
 
+// decide compares the records of the logs with the store, and writes the necessary puts and deletes
+// to changes.
 func (r *Restorer) decide(changes *rocks.DB) (err error) {
-	x := &restoring{Restorer: r, out: changes.NewOverlay(), stored: map[string]*rocks.Pass{}}
+	x := &restorePass{Restorer: r, out: changes.NewOverlay(), stored: map[string]*rocks.Pass{}}
 	defer func() {
 		x.out.Close()
 		for _, p := range x.stored {
@@ -70,9 +77,10 @@ func (r *Restorer) decide(changes *rocks.DB) (err error) {
 	for _, step := range []struct {
 		run   func() error
 		timed bool
-	}{{x.findRewinds, false}, {x.ranges, false}, {x.raw, true}, {x.neededValues, false},
-		{x.writes, true}, {x.locks, true}} {
-		x.timed = step.timed
+	}{{x.findRewinds, false}, {x.redoRangeDeletes, false}, {x.restoreRaw, true},
+		{x.restoreNeededValues, false},
+		{x.restoreWrites, true}, {x.restoreLocks, true}} {
+		x.dependsOnRewinds = step.timed
 		if err := step.run(); err != nil {
 			return err
 		}
@@ -81,44 +89,45 @@ func (r *Restorer) decide(changes *rocks.DB) (err error) {
 }
 
 // find looks a key up in the store.
-func (x *restoring) find(cf string, key []byte) (stored, error) {
+func (x *restorePass) find(cf string, key []byte) (storedRecord, error) {
 	p := x.stored[cf]
 	if !p.Find(key) {
-		return stored{}, p.Err()
+		return storedRecord{}, p.Err()
 	}
-	have := stored{newer: p.Seq() > x.lost.Newest, kind: p.Kind()}
+	have := storedRecord{newer: p.Seq() > x.lost.Newest, kind: p.Kind()}
 	switch {
 	case p.Covered():
 	case have.kind == ikey.KindDelete || have.kind == ikey.KindSingleDelete:
 		have.deleted = true
 	default:
-		have.there, have.value = true, p.Value()
+		have.exists, have.value = true, p.Value()
 	}
 	return have, nil
 }
 
 // set gives a record that may be lost the state that it has in the logs.
-func (x *restoring) set(cf string, kind ikey.Kind, key, value []byte, have stored) error {
-	if !x.lost.has(cf, key) || have.newer || kind == ikey.KindDelete && !have.there {
+func (x *restorePass) set(cf string, kind ikey.Kind, key, value []byte, have storedRecord) error {
+	if !x.lost.has(cf, key) || have.newer || kind == ikey.KindDelete && !have.exists {
 		return nil
 	}
-	if kind == ikey.KindPut && have.there {
+	if kind == ikey.KindPut && have.exists {
 		old, err := x.s.Value(cf, have.kind, key, have.value)
 		if err == nil && bytes.Equal(old, value) || err != nil && !base.Unreadable(err) {
 			return err
 		}
 	}
-	if x.alone && x.timed && (kind == ikey.KindPut || cf != scan.CFLock) {
+	if x.alone && x.dependsOnRewinds && (kind == ikey.KindPut || cf != scan.CFLock) {
 		return ErrMayBeRewound
 	}
 	return x.out.Add(cf, kind, key, value)
 }
 
-// ranges deletes the records that a range deletion has deleted, and that the damage has uncovered.
-func (x *restoring) ranges() error {
+// redoRangeDeletes deletes the records that a range deletion has deleted, and that the damage has
+// uncovered.
+func (x *restorePass) redoRangeDeletes() error {
 	for _, cf := range Families {
-		lost := plan.Outside([]plan.Span{{}}, x.lost.Spans[cf])
-		for _, s := range plan.Outside(plan.Union(x.dropped[cf]), lost) {
+		intact := plan.Outside([]plan.Span{{}}, x.lost.Spans[cf])
+		for _, s := range plan.Outside(plan.Union(x.dropped[cf]), intact) {
 			if err := x.deleteUnlogged(cf, s); err != nil {
 				return err
 			}
@@ -128,7 +137,7 @@ func (x *restoring) ranges() error {
 }
 
 // deleteUnlogged deletes the records of a span that no command has written since its deletion.
-func (x *restoring) deleteUnlogged(cf string, s plan.Span) error {
+func (x *restorePass) deleteUnlogged(cf string, s plan.Span) error {
 	lower, upper := scan.Bounds(s)
 	v, err := x.s.DB.CF(cf).NewStream(lower, upper, nil)
 	if err != nil {
@@ -148,8 +157,8 @@ func (x *restoring) deleteUnlogged(cf string, s plan.Span) error {
 	return cmp.Or(err, v.Close())
 }
 
-// raw restores the records of RawKV. Those of API V2 have versions, which GC collects.
-func (x *restoring) raw() error {
+// restoreRaw restores the records of RawKV. Those of API V2 have versions, which GC collects.
+func (x *restorePass) restoreRaw() error {
 	var collected []byte // the row
 	versions := x.s.HasRawV2()
 	for _, cf := range []string{scan.CFDefault, scan.CFWrite} {
@@ -162,7 +171,7 @@ func (x *restoring) raw() error {
 				if have.deleted {
 					collected = append(collected[:0], row...)
 				}
-				if bytes.Equal(row, collected) || rewound(x.rewinds, ts) {
+				if bytes.Equal(row, collected) || isRewound(x.rewinds, ts) {
 					return nil
 				}
 			}
@@ -175,8 +184,8 @@ func (x *restoring) raw() error {
 	return nil
 }
 
-// neededValues restores the values of the write records and the locks that the store has.
-func (x *restoring) neededValues() error {
+// restoreNeededValues restores the values of the write records and the locks that the store has.
+func (x *restorePass) restoreNeededValues() error {
 	var row []byte
 	var needed []mvcc.TS
 	return eachNewest(x.logged.CF(scan.CFDefault), func(p *rocks.Pass) (err error) {
@@ -189,22 +198,22 @@ func (x *restoring) neededValues() error {
 		}
 		_, needs := slices.BinarySearch(needed, start)
 		have, err := x.find(scan.CFDefault, p.User())
-		if err != nil || p.Kind() == ikey.KindPut && (!needs || x.removed(have)) {
+		if err != nil || p.Kind() == ikey.KindPut && (!needs || x.isRemoved(have)) {
 			return err
 		}
 		return x.set(scan.CFDefault, p.Kind(), p.User(), p.Value(), have)
 	})
 }
 
-// removed tells whether the store has deleted a value after the logs have written it.
-func (x *restoring) removed(have stored) bool {
+// isRemoved tells whether the store has deleted a value after the logs have written it.
+func (x *restorePass) isRemoved(have storedRecord) bool {
 	return have.deleted && !x.lost.Unflushed && !x.lost.Needed
 }
 
 // startsOf returns the transactions whose values a row of the store needs, ascending.
-func (x *restoring) startsOf(row []byte) (out []mvcc.TS, err error) {
+func (x *restorePass) startsOf(row []byte) (out []mvcc.TS, err error) {
 	have, err := x.find(scan.CFLock, row)
-	if l, bad := mvcc.ParseLock(have.value); have.there && bad == nil && l.NeedsDefault() {
+	if l, bad := mvcc.ParseLock(have.value); have.exists && bad == nil && l.NeedsDefault() {
 		out = append(out, l.StartTS)
 	}
 	p, last := x.stored[scan.CFWrite], mvcc.TS(0)
@@ -233,15 +242,15 @@ const (
 )
 
 // valueOf looks for a value. For valueLogged, x.values is at the value.
-func (x *restoring) valueOf(row []byte, start mvcc.TS) (valueState, stored, error) {
+func (x *restorePass) valueOf(row []byte, start mvcc.TS) (valueState, storedRecord, error) {
 	key := mvcc.AppendTS(slices.Clip(row), start)
 	have, err := x.find(scan.CFDefault, key)
 	switch lost := x.lost.has(scan.CFDefault, key); {
-	case err != nil || x.removed(have) || !lost && !have.there:
+	case err != nil || x.isRemoved(have) || !lost && !have.exists:
 		return valueDeleted, have, err
 	case lost && x.values.Find(key) && x.values.Kind() == ikey.KindPut && !x.values.Covered():
 		return valueLogged, have, nil
-	case have.there:
+	case have.exists:
 		return valueThere, have, x.values.Err()
 	case have.deleted:
 		return valueDeleted, have, x.values.Err()
@@ -249,8 +258,8 @@ func (x *restoring) valueOf(row []byte, start mvcc.TS) (valueState, stored, erro
 	return valueLost, have, x.values.Err()
 }
 
-// bring restores the value of a transaction if that is necessary and possible.
-func (x *restoring) bring(row []byte, start mvcc.TS) (valueState, error) {
+// restoreValue restores the value of a transaction if that is necessary and possible.
+func (x *restorePass) restoreValue(row []byte, start mvcc.TS) (valueState, error) {
 	state, have, err := x.valueOf(row, start)
 	if state != valueLogged {
 		return state, err
@@ -258,12 +267,12 @@ func (x *restoring) bring(row []byte, start mvcc.TS) (valueState, error) {
 	return valueThere, x.set(scan.CFDefault, ikey.KindPut, x.values.User(), x.values.Value(), have)
 }
 
-// writes restores the write records, the newest of each row first.
-func (x *restoring) writes() error {
+// restoreWrites restores the write records, the newest of each row first.
+func (x *restorePass) restoreWrites() error {
 	var collected []byte // the row
 	return eachNewest(x.logged.CF(scan.CFWrite), func(p *rocks.Pass) error {
 		row, ts, _ := mvcc.SplitKey(p.User())
-		if !x.lost.has(scan.CFWrite, p.User()) || rewound(x.rewinds, ts) {
+		if !x.lost.has(scan.CFWrite, p.User()) || isRewound(x.rewinds, ts) {
 			return nil
 		}
 		have, err := x.find(scan.CFWrite, p.User())
@@ -272,7 +281,7 @@ func (x *restoring) writes() error {
 			return cmp.Or(err, x.set(scan.CFWrite, p.Kind(), p.User(), p.Value(), have))
 		}
 		v := version{ts, afterRewinds(x.rewinds, ts, p.Value()), w}
-		if old, bad := mvcc.ParseWrite(have.value); have.there && bad == nil &&
+		if old, bad := mvcc.ParseWrite(have.value); have.exists && bad == nil &&
 			v.rank() <= (version{Write: old}).rank() {
 			return nil
 		}
@@ -281,7 +290,7 @@ func (x *restoring) writes() error {
 		case have.deleted || bytes.Equal(row, collected):
 			state = valueDeleted
 		case v.NeedsDefault():
-			if state, err = x.bring(row, v.StartTS); err != nil {
+			if state, err = x.restoreValue(row, v.StartTS); err != nil {
 				return err
 			}
 		}
@@ -295,8 +304,8 @@ func (x *restoring) writes() error {
 	})
 }
 
-// locks restores the locks, and deletes those that have ended.
-func (x *restoring) locks() error {
+// restoreLocks restores the locks, and deletes those that have ended.
+func (x *restorePass) restoreLocks() error {
 	return eachNewest(x.logged.CF(scan.CFLock), func(p *rocks.Pass) error {
 		have, err := x.find(scan.CFLock, p.User())
 		if err != nil || have.newer {
@@ -306,11 +315,11 @@ func (x *restoring) locks() error {
 		holders, _, _ := mvcc.ParseLocks(value)
 		for _, l := range holders {
 			state := valueThere
-			if lockRewound(x.rewinds, l) {
+			if isLockRewound(x.rewinds, l) {
 				return nil
 			}
 			if l.NeedsDefault() {
-				if state, err = x.bring(p.User(), l.StartTS); err != nil {
+				if state, err = x.restoreValue(p.User(), l.StartTS); err != nil {
 					return err
 				}
 			}

@@ -11,20 +11,25 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// rewound tells whether a rewind has deleted the versions with a timestamp.
-func rewound(rewinds []scan.Rewind, ts mvcc.TS) bool {
+// The raft logs can still have the versions and locks that an earlier rewind has deleted. A
+// Restorer must not bring them back. This file finds these rewinds; each has deleted the versions
+// in (T, Until].
+
+// isRewound tells whether a rewind has deleted the versions with a timestamp.
+func isRewound(rewinds []scan.Rewind, ts mvcc.TS) bool {
 	return slices.ContainsFunc(rewinds, func(r scan.Rewind) bool {
 		return r.T < ts && ts <= r.Until
 	})
 }
 
-func lockRewound(rewinds []scan.Rewind, l mvcc.Lock) bool {
+// isLockRewound tells whether a lock began before a rewind, which deletes all locks.
+func isLockRewound(rewinds []scan.Rewind, l mvcc.Lock) bool {
 	return slices.ContainsFunc(rewinds, func(r scan.Rewind) bool { return l.StartTS <= r.Until })
 }
 
 // afterRewinds returns a write record that no rewind has deleted, as the rewinds have left it.
 func afterRewinds(rewinds []scan.Rewind, ts mvcc.TS, value []byte) []byte {
-	if w, err := mvcc.ParseWrite(value); err == nil && rewound(rewinds, w.GCFence) {
+	if w, err := mvcc.ParseWrite(value); err == nil && isRewound(rewinds, w.GCFence) {
 		if d, _ := mvcc.Rewind(ts, ts, value); d.Action == mvcc.ClearGCFence {
 			return d.Value
 		}
@@ -32,14 +37,14 @@ func afterRewinds(rewinds []scan.Rewind, ts mvcc.TS, value []byte) []byte {
 	return value
 }
 
-// mostTraces is how many rewinds findRewinds tells apart. Each lookup tries all of them.
-const mostTraces = 64
+// maxInferredRewinds is how many rewinds findRewinds tells apart. Each lookup tries all of them.
+const maxInferredRewinds = 64
 
 // findRewinds finds the rewinds of the store. One without a backup or a mark shows in the data: GC
 // never deletes the newest Put of a row. So if the logs have such a Put, and the store lacks it or
 // its value although no damage explains that, somebody has deleted it. All versions around it count
 // as deleted, too, up to the nearest ones that the store has.
-func (x *restoring) findRewinds() (err error) {
+func (x *restorePass) findRewinds() (err error) {
 	if x.rewinds, err = scan.Rewinds(x.s.FS, x.s.Layout.Dir); err != nil || x.lost.Unflushed {
 		return err
 	}
@@ -49,14 +54,14 @@ func (x *restoring) findRewinds() (err error) {
 		row, ts, _ := mvcc.SplitKey(p.User())
 		w, bad := mvcc.ParseWrite(p.Value())
 		if p.Kind() != ikey.KindPut || bad != nil || !(version{Write: w}).changesRow() ||
-			rewound(x.rewinds, ts) {
+			isRewound(x.rewinds, ts) {
 			return nil
 		}
 		newest := !bytes.Equal(row, seen) && w.Type == mvcc.WritePut
 		seen = append(seen[:0], row...)
 		have, err := x.find(scan.CFWrite, p.User())
 		switch {
-		case have.there:
+		case have.exists:
 			kept = append(kept, ts)
 		case have.deleted || err != nil:
 		case !x.lost.has(scan.CFWrite, p.User()):
@@ -65,7 +70,7 @@ func (x *restoring) findRewinds() (err error) {
 			}
 		case w.NeedsDefault():
 			var state valueState
-			if state, have, err = x.valueOf(row, w.StartTS); have.there {
+			if state, have, err = x.valueOf(row, w.StartTS); have.exists {
 				kept = append(kept, ts)
 			} else if state == valueDeleted && newest {
 				gone = append(gone, ts)
@@ -76,14 +81,16 @@ func (x *restoring) findRewinds() (err error) {
 	if err == nil && x.alone && len(gone) > 0 {
 		return ErrMayBeRewound
 	}
-	x.rewinds = append(x.rewinds, traces(kept, gone)...)
+	x.rewinds = append(x.rewinds, inferRewinds(kept, gone)...)
 	return err
 }
 
-// traces returns the times around deleted versions in which no version is kept. A rewind deletes
-// all versions of its time. So it leaves one such time, and a dropped table leaves many short ones:
-// of too many, the longest count.
-func traces(kept, gone []mvcc.TS) (out []scan.Rewind) {
+// inferRewinds returns the periods around deleted versions in which no version is kept. For
+// example, kept 10 and 50 with gone 20 and 30 give the period (10, 49].
+//
+// A rewind deletes all versions of its period, so it leaves one such period. A dropped table leaves
+// many short ones. If there are too many, the longest count.
+func inferRewinds(kept, gone []mvcc.TS) (out []scan.Rewind) {
 	slices.Sort(kept)
 	slices.Sort(gone)
 	for _, ts := range gone {
@@ -103,5 +110,5 @@ func traces(kept, gone []mvcc.TS) (out []scan.Rewind) {
 	slices.SortStableFunc(out, func(a, b scan.Rewind) int {
 		return cmp.Compare(b.Until-b.T, a.Until-a.T)
 	})
-	return out[:min(len(out), mostTraces)]
+	return out[:min(len(out), maxInferredRewinds)]
 }
