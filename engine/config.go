@@ -35,7 +35,7 @@ type Config struct {
 	APIVersion int    // storage.api-version: 1 or 2; default 1
 	EnableTTL  bool   // storage.enable-ttl
 
-	Capacity     uint64 // raftstore.capacity; 0: the whole disk
+	Capacity     uint64 // raftstore.capacity; 0: the entire disk
 	ReserveSpace uint64 // storage.reserve-space; default 5 GiB
 
 	KV   DBConfig // [rocksdb]
@@ -93,13 +93,14 @@ func LoadConfig(fs base.FS, dir string) (*Config, []string, error) {
 	return c, warnings, err
 }
 
-// loadConfig also returns why TiKV would stop at the file.
+// loadConfig is LoadConfig with one more result: damage is the reason why TiKV would refuse to
+// start with this file, or nil.
 func loadConfig(fs base.FS, dir string) (c *Config, warnings []string, damage, err error) {
 	name := fs.PathJoin(dir, LastConfig)
 	ok, err := base.Exists(fs, name)
 	aside := err == nil && !ok
 	if aside {
-		if name, err = setAside(fs, dir); err == nil && name != "" {
+		if name, err = findConfigInBackups(fs, dir); err == nil && name != "" {
 			if ok, err = base.Exists(fs, name); ok {
 				warnings = append(warnings, fmt.Sprintf(
 					"a repair has moved %s; the paths are read from %s", LastConfig, name))
@@ -227,7 +228,7 @@ func (t tomlTree) get(path string) any {
 	return v
 }
 
-func (t tomlTree) odd(path string, v any) {
+func (t tomlTree) warnUnreadable(path string, v any) {
 	t.warn(fmt.Sprintf("%s = %v cannot be read and is ignored", path, v))
 }
 
@@ -238,7 +239,7 @@ func setting[T any](t tomlTree, path string, otherwise T) T {
 	case T:
 		return v
 	default:
-		t.odd(path, v)
+		t.warnUnreadable(path, v)
 	}
 	return otherwise
 }
@@ -253,14 +254,14 @@ func (t tomlTree) size(path string, otherwise uint64) uint64 {
 		if v >= 0 {
 			return uint64(v)
 		}
-		t.odd(path, v)
+		t.warnUnreadable(path, v)
 	case string:
 		if n, err := ParseSize(v); err == nil {
 			return n
 		}
-		t.odd(path, v)
+		t.warnUnreadable(path, v)
 	default:
-		t.odd(path, v)
+		t.warnUnreadable(path, v)
 	}
 	return otherwise
 }
@@ -297,7 +298,7 @@ func ParseSize(s string) (uint64, error) {
 		}
 		unit <<= 10 * (i + 1)
 	}
-	// Parse whole numbers exactly: a float would round the default "9223372036854775807B".
+	// Parse integers exactly: a float would round the default "9223372036854775807B".
 	if n, err := strconv.ParseUint(m[1], 10, 64); err == nil && n <= math.MaxUint64/unit {
 		return n * unit, nil
 	}

@@ -49,7 +49,7 @@ func ReadFence(fs base.FS, dir string) (*Fence, error) {
 	}
 	f := parseFence(b)
 	if len(b) > 0 && len(bytes.Trim(b, "\x00")) == 0 {
-		f.PlanID = lostFence(fs, dir, len(b))
+		f.PlanID = guessZeroedFencePlan(fs, dir, len(b))
 		f.Ours = f.PlanID != ""
 	}
 	return &f, nil
@@ -61,14 +61,17 @@ type editOrder struct {
 	Started  string
 }
 
-func (o editOrder) after(p editOrder) bool {
+func (o editOrder) isAfter(p editOrder) bool {
 	return cmp.Or(cmp.Compare(o.Sequence, p.Sequence), cmp.Compare(o.Started, p.Started)) > 0
 }
 
-// lostFence returns the plan of a fence that the disk cannot read, and that is zeros in a copy of
-// the disk; "" if no repair has a backup. TiKV's own file is empty. The size of the fence tells
-// repairs apart, and after that their order: none begins while the store has the fence of another.
-func lostFence(fs base.FS, dir string, size int) (id string) {
+// guessZeroedFencePlan returns the plan id for a panic_mark_file that consists of size NUL bytes;
+// "" if no repair has a backup. A copy of a failing disk has zeros for unreadable blocks. TiKV's
+// own file is empty, so such a file was a fence.
+//
+// It prefers the repairs whose fence has this size. Among equals it takes the newest, because no
+// repair begins while the store has the fence of another.
+func guessZeroedFencePlan(fs base.FS, dir string, size int) (id string) {
 	root := fs.PathJoin(dir, backupRoot)
 	names, err := fs.List(root)
 	if err != nil {
@@ -85,7 +88,7 @@ func lostFence(fs base.FS, dir string, size int) (id string) {
 			continue
 		}
 		fit := len(fenceText(j.Dir, name)) == size
-		if id == "" || fit && !fits || fit == fits && j.after(last) {
+		if id == "" || fit && !fits || fit == fits && j.isAfter(last) {
 			id, fits, last = name, fit, j.editOrder
 		}
 	}
@@ -105,8 +108,8 @@ func parseFence(b []byte) Fence {
 		if !ok {
 			continue
 		}
-		id, whole := strings.CutSuffix(id, "\n")
-		if !whole || f.Ours || checkPlanID(id) != nil {
+		id, complete := strings.CutSuffix(id, "\n")
+		if !complete || f.Ours || checkPlanID(id) != nil {
 			return Fence{Raw: b}
 		}
 		f.PlanID, f.Ours = id, true
@@ -146,7 +149,7 @@ func RemoveFence(fs base.FS, dir, planID string) error {
 	if there != nil {
 		name := fs.PathJoin(dir, PanicMark)
 		if there.PlanID != planID {
-			return mismatch(name, there, planID)
+			return fenceMismatchError(name, there, planID)
 		}
 		if err := base.IO("remove", name, fs.Remove(name)); err != nil {
 			return err
@@ -155,7 +158,7 @@ func RemoveFence(fs base.FS, dir, planID string) error {
 	return base.SyncDir(fs, dir)
 }
 
-func mismatch(name string, there *Fence, planID string) error {
+func fenceMismatchError(name string, there *Fence, planID string) error {
 	e := &base.Error{Class: base.ErrPlanMismatch, Op: "fence", Path: name}
 	if there.Ours {
 		e.Reason = fmt.Sprintf("the store has the fence of plan %s, this is plan %s", there.PlanID,

@@ -11,6 +11,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
+// The "given" configuration is TiKV's configuration file that the operator names with --config.
+// Discover looks in the usual places first: the defaults and those of last_tikv.toml. It takes a
+// directory from the given file only if that directory has files that the usual places lack.
+
 // MaxConfig is the largest configuration file in bytes. TiKV's template has about 60 KiB.
 const MaxConfig = 1 << 20
 
@@ -19,7 +23,7 @@ func ReadConfig(fs base.FS, path string) (*Config, error) {
 	return readGiven(fs, path, ParseConfig)
 }
 
-// ReadSettings is ReadConfig for all settings, see Settings.
+// ReadSettings reads the same file as ReadConfig, and returns all its settings by dotted name.
 func ReadSettings(fs base.FS, path string) (map[string]string, error) {
 	return readGiven(fs, path, Settings)
 }
@@ -41,12 +45,17 @@ func readGiven[T any](fs base.FS, path string, parse func(string, []byte) (T, er
 
 // givenDir is a directory that Overrides.Config names.
 type givenDir struct {
+	// setting is the name in the file, such as rocksdb.wal-dir. path is its value, translated to
+	// the present place of the store.
 	setting, path string
-	flag          string   // that names such a directory; "" if there is none
-	override      *string  // the value of that flag
-	used          *string  // in the layout
-	suffix        string   // of the files that belong there
-	usual         []string // where these files are without Overrides.Config
+	// flag names such a directory on the command line; "" if there is no flag.
+	flag string
+	// override points to the value of that flag. applyGivenConfig stores path there to use it.
+	override *string
+	// used points to the field of Layout with the directory that Discover has chosen.
+	used   *string
+	suffix string   // of the files that belong there
+	usual  []string // where these files are without Overrides.Config
 }
 
 // givenDirs lists the directories of Overrides.Config, except those that a flag replaces.
@@ -55,14 +64,14 @@ func (d *discovery) givenDirs() []givenDir {
 	if c == nil {
 		return nil
 	}
-	rocks := d.candidates(RaftRocks)
+	rocks := d.raftDirCandidates(RaftRocks)
 	all := []givenDir{
 		{"rocksdb.wal-dir", c.KV.WALDir, "--wal-dir", &d.o.WALDir, &l.KVWALDir, ".log",
 			[]string{l.KVDir, d.resolve(last.KV.WALDir)}},
 		{"rocksdb.titan.dirname", c.TitanDir, "--titan-dir", &d.o.TitanDir, &l.TitanDir, ".blob",
 			[]string{d.join(l.KVDir, "titandb"), d.resolve(last.TitanDir)}},
 		{"raft-engine.dir", c.RaftEngine.Dir, "--raft-dir", &d.o.RaftDir, &l.RaftDir, ".raftlog",
-			d.candidates(RaftEngine)},
+			d.raftDirCandidates(RaftEngine)},
 		{"raft-engine.spill-dir", c.RaftEngine.SpillDir, "", &d.spillDir, &l.SpillDir, "",
 			[]string{d.resolve(last.RaftEngine.SpillDir)}},
 		{"raftstore.raftdb-path", c.RaftDBPath, "--raft-dir", &d.o.RaftDir, &l.RaftDir, "CURRENT",
@@ -74,32 +83,32 @@ func (d *discovery) givenDirs() []givenDir {
 	for i, g := range all {
 		all[i].path = d.resolve(g.path)
 		if rel, err := filepath.Rel(c.DataDir, g.path); err == nil && c.DataDir != "" &&
-			below(c.DataDir, g.path) {
+			containsPath(c.DataDir, g.path) {
 			all[i].path = d.join(l.Dir, rel)
 		}
 	}
 	return all
 }
 
-// needed tells whether a directory has files that are in none of the usual places.
-func (d *discovery) needed(g givenDir) bool {
+// isNeeded tells whether a directory has files that are in none of the usual places.
+func (d *discovery) isNeeded(g givenDir) bool {
 	has := func(suffix string) func(string) bool {
 		return func(dir string) bool {
-			there, _ := hasFile(d.fs, dir, suffix) // a directory that cannot be read is only named
+			there, _ := hasFile(d.fs, dir, suffix) // an unreadable directory counts as empty
 			return dir != "" && there
 		}
 	}
 	// The raft log is in one of two engines. The other one can have left files.
-	hasRaft := slices.ContainsFunc(d.candidates(RaftEngine), has(".raftlog")) ||
-		slices.ContainsFunc(d.candidates(RaftRocks), has("CURRENT"))
+	hasRaft := slices.ContainsFunc(d.raftDirCandidates(RaftEngine), has(".raftlog")) ||
+		slices.ContainsFunc(d.raftDirCandidates(RaftRocks), has("CURRENT"))
 	return has(g.suffix)(g.path) && !slices.ContainsFunc(g.usual, has(g.suffix)) &&
 		!(g.override == &d.o.RaftDir && hasRaft)
 }
 
-// givenConfig reads Overrides.Config, and uses its directories if they have files that the store
-// lacks. One file serves all stores of a command, and a copy has the file of its original. So a
-// directory outside the store is used only if storage.data-dir of the file is this store.
-func (d *discovery) givenConfig() (err error) {
+// applyGivenConfig reads Overrides.Config, and uses its directories if they have files that the
+// store lacks. One file serves all stores of a command, and a copy has the file of its original. So
+// a directory outside the store is used only if storage.data-dir of the file is this store.
+func (d *discovery) applyGivenConfig() (err error) {
 	if d.o.Config == "" {
 		return nil
 	}
@@ -107,21 +116,22 @@ func (d *discovery) givenConfig() (err error) {
 		return err
 	}
 	for _, w := range d.given.Warnings {
-		d.unusedf("%s", w)
+		d.warnUnusedf("%s", w)
 	}
 	ours := filepath.IsAbs(d.given.DataDir) && base.SameDir(d.fs, d.given.DataDir, d.l.Dir)
 	for _, g := range d.givenDirs() {
-		if *g.override == "" && (ours || d.inside(g.path)) && d.needed(g) {
+		if *g.override == "" && (ours || d.isInside(g.path)) && d.isNeeded(g) {
 			*g.override = g.path
 		}
 	}
 	return nil
 }
 
-// needsGiven refuses a store that lacks the files of a directory which givenConfig has not used.
-func (d *discovery) needsGiven() error {
+// refuseUnusedNeededDir refuses a store that lacks the files of a directory which applyGivenConfig
+// has not used.
+func (d *discovery) refuseUnusedNeededDir() error {
 	for _, g := range d.givenDirs() {
-		if base.SameDir(d.fs, g.path, *g.used) || !d.needed(g) {
+		if base.SameDir(d.fs, g.path, *g.used) || !d.isNeeded(g) {
 			continue
 		}
 		how := "set storage.data-dir of that file to " + d.l.Dir
@@ -137,9 +147,10 @@ func (d *discovery) needsGiven() error {
 	return nil
 }
 
-// givenPaths names the directories of Overrides.Config that are not used.
-func (d *discovery) givenPaths() error {
-	if err := d.needsGiven(); err != nil {
+// checkUnusedGivenDirs warns about each directory of Overrides.Config that the layout does not use.
+// If the store needs the files of such a directory, it returns an error instead.
+func (d *discovery) checkUnusedGivenDirs() error {
+	if err := d.refuseUnusedNeededDir(); err != nil {
 		return err
 	}
 	for _, g := range d.givenDirs() {
@@ -152,12 +163,12 @@ func (d *discovery) givenPaths() error {
 		if g.flag != "" {
 			how = "; to use it, name it with " + g.flag
 		}
-		d.unusedf("%s of %s is %s, which is not used%s", g.setting, d.given.Path, g.path, how)
+		d.warnUnusedf("%s of %s is %s, which is not used%s", g.setting, d.given.Path, g.path, how)
 	}
 	return nil
 }
 
-func (d *discovery) unusedf(format string, args ...any) {
+func (d *discovery) warnUnusedf(format string, args ...any) {
 	if d.o.Warn != nil {
 		d.o.Warn(fmt.Sprintf(format, args...))
 	}

@@ -1,7 +1,8 @@
 package engine
 
-// infoLogs finds the info logs of the two RocksDBs: in info-log-dir, else in the data directory.
-func (d *discovery) infoLogs() error {
+// findInfoLogs finds the info logs of the two RocksDBs: in info-log-dir, else in the data
+// directory.
+func (d *discovery) findInfoLogs() error {
 	kv, raft := d.l.Dir, d.l.Dir
 	for _, c := range []*Config{d.l.Config, d.given} {
 		if c == nil {
@@ -17,12 +18,12 @@ func (d *discovery) infoLogs() error {
 	if c := d.given; c != nil {
 		for _, dir := range []string{c.KV.InfoLogDir, c.Raft.InfoLogDir} {
 			if dir != "" && !isDir(d.fs, d.resolve(dir)) {
-				d.unusedf("info-log-dir of %s is %s, which is not there", c.Path, dir)
+				d.warnUnusedf("info-log-dir of %s is %s, which is not there", c.Path, dir)
 			}
 		}
 	}
-	d.l.InfoLog = InfoLog{d.join(kv, "rocksdb.info"), !d.inside(kv)}
-	d.l.RaftInfoLog = InfoLog{d.join(raft, "raftdb.info"), !d.inside(raft)}
+	d.l.InfoLog = InfoLog{d.join(kv, "rocksdb.info"), !d.isInside(kv)}
+	d.l.RaftInfoLog = InfoLog{d.join(raft, "raftdb.info"), !d.isInside(raft)}
 	return nil
 }
 

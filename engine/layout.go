@@ -1,4 +1,4 @@
-// Package engine describes a stopped TiKV data directory as a whole: where its parts are, which
+// Package engine describes a stopped TiKV data directory: where its parts are, which
 // processes use it, and how a fence keeps TiKV from starting during a repair.
 package engine
 
@@ -23,7 +23,8 @@ type Overrides struct {
 	RaftDir    string // raft-engine's directory or the raft RocksDB's
 	RaftWALDir string // WAL of the raft RocksDB
 	TitanDir   string
-	// Config is TiKV's configuration file, see discovery.givenConfig.
+	// Config is the path of TiKV's configuration file (--config). Its directories are used only if
+	// they have files that the store lacks.
 	Config string
 	// Warn gets a sentence for each directory of Config that is not used; it may be nil.
 	Warn func(string) `json:"-"`
@@ -74,7 +75,7 @@ type Layout struct {
 	// the data directory according to last_tikv.toml; "" if it is still the same
 	MovedFrom string
 	Config    *Config          // nil without a readable last_tikv.toml
-	Options   *options.Options // the newest whole OPTIONS file of the kv database; nil without one
+	Options   *options.Options // the newest intact OPTIONS file of the kv database, or nil
 	// BadOptions are reasons why TiKV does not start, in the kv database and the raft RocksDB.
 	BadOptions []*options.Damage
 	// BadConfig is why TiKV stops at last_tikv.toml; nil if it does not.
@@ -116,7 +117,7 @@ const migratingMarker = "MIGRATING-RAFT"
 //   - ErrUsage: an override does not fit.
 func Discover(fs base.FS, dir string, o Overrides) (*Layout, error) {
 	if err := checkStore(fs, dir, o.Tablets); errors.Is(err, base.ErrNotStore) {
-		return nil, cmp.Or(aroundTiFlash(fs, dir), err)
+		return nil, cmp.Or(refuseTiFlashParent(fs, dir), err)
 	} else if err != nil {
 		return nil, err
 	}
@@ -135,12 +136,14 @@ func Discover(fs base.FS, dir string, o Overrides) (*Layout, error) {
 		return nil, TiFlashError(dir, sign)
 	}
 	d := &discovery{fs: fs, l: l, o: o}
-	d.origin()
-	steps := []func() error{d.givenConfig, d.encryption, d.names, d.titanDir, d.raftStore,
-		d.kvOptions, d.walDirs, d.givenPaths, d.titan, d.infoLogs, d.links}
+	d.detectMove()
+	steps := []func() error{d.applyGivenConfig, d.unlockEncryption, d.readMarkers, d.findTitanDir,
+		d.findRaftStore,
+		d.loadKVOptions, d.findWALDirs, d.checkUnusedGivenDirs, d.detectBlobs, d.findInfoLogs,
+		d.findSharedLinks}
 	for _, step := range steps {
 		if err := step(); errors.Is(err, base.ErrCorrupt) {
-			return nil, cmp.Or(d.needsGiven(), err)
+			return nil, cmp.Or(d.refuseUnusedNeededDir(), err)
 		} else if err != nil {
 			return nil, err
 		}
@@ -148,16 +151,18 @@ func Discover(fs base.FS, dir string, o Overrides) (*Layout, error) {
 	return l, nil
 }
 
-// discovery is the state of one Discover.
+// discovery is the state of one Discover. Each step fills in a part of the layout l.
 type discovery struct {
 	fs base.FS
 	l  *Layout
 	o  Overrides
 
-	given    *Config // of o.Config; nil without one
-	spillDir string  // of given, if it replaces that of last_tikv.toml
-	recorded string  // storage.data-dir of last_tikv.toml; "" if unknown
-	moved    bool    // last_tikv.toml was written for another directory, or for an unknown one
+	// given is the parsed file o.Config, or nil. spillDir is its raft-engine.spill-dir, if that
+	// replaces the one of last_tikv.toml. applyGivenConfig sets both.
+	given       *Config
+	spillDir    string
+	recordedDir string // storage.data-dir of last_tikv.toml; "" if unknown
+	moved       bool   // last_tikv.toml was written for another directory, or for an unknown one
 }
 
 func (d *discovery) warnf(format string, args ...any) {
@@ -210,16 +215,17 @@ func hasFile(fs base.FS, dir, suffix string) (bool, error) {
 	return false, nil
 }
 
-// origin compares the data directory that last_tikv.toml names with the present one.
-func (d *discovery) origin() {
+// detectMove compares the data directory that last_tikv.toml names with the present one, and sets
+// recordedDir and moved. In a moved or copied store, recorded paths may belong to another store.
+func (d *discovery) detectMove() {
 	c := d.l.Config
 	if c == nil || c.DataDir == "" || !filepath.IsAbs(c.DataDir) {
 		d.moved = true
 		return
 	}
-	d.recorded = filepath.Clean(c.DataDir)
-	if d.moved = !base.SameDir(d.fs, d.recorded, d.l.Dir); d.moved {
-		d.l.MovedFrom = d.recorded
+	d.recordedDir = filepath.Clean(c.DataDir)
+	if d.moved = !base.SameDir(d.fs, d.recordedDir, d.l.Dir); d.moved {
+		d.l.MovedFrom = d.recordedDir
 		d.warnf("%s", d.l.MovedWarning())
 	}
 }
@@ -239,8 +245,8 @@ func (l *Layout) StaleConfig() bool {
 	return l.MovedFrom != "" && l.Config.Path == filepath.Join(l.Dir, LastConfig)
 }
 
-// inside tells whether path is the data directory or below it.
-func (d *discovery) inside(path string) bool { return below(d.l.Dir, path) }
+// isInside tells whether path is the data directory or below it.
+func (d *discovery) isInside(path string) bool { return containsPath(d.l.Dir, path) }
 
 // resolve converts a recorded path into a present one. A path below the recorded data directory has
 // moved with it. Any other path is unchanged.
@@ -252,13 +258,13 @@ func (d *discovery) resolve(recorded string) string {
 		return d.join(d.l.Dir, filepath.Clean(recorded))
 	}
 	recorded = filepath.Clean(recorded)
-	if d.recorded == "" {
+	if d.recordedDir == "" {
 		return recorded
 	}
-	if recorded == d.recorded {
+	if recorded == d.recordedDir {
 		return d.l.Dir
 	}
-	if rest, ok := strings.CutPrefix(recorded, strings.TrimSuffix(d.recorded, "/")+"/"); ok {
+	if rest, ok := strings.CutPrefix(recorded, strings.TrimSuffix(d.recordedDir, "/")+"/"); ok {
 		return d.join(d.l.Dir, rest)
 	}
 	return recorded
@@ -267,7 +273,7 @@ func (d *discovery) resolve(recorded string) string {
 // useOutside records that a directory outside the data directory is used. It does so only if the
 // store was moved, because then the setting that names the directory may be wrong.
 func (d *discovery) useOutside(path, setting string) {
-	if !d.moved || d.inside(path) {
+	if !d.moved || d.isInside(path) {
 		return
 	}
 	d.l.Foreign = append(d.l.Foreign, path)
@@ -275,8 +281,8 @@ func (d *discovery) useOutside(path, setting string) {
 		"to this store", path, setting)
 }
 
-// names reads the marker files in the data directory itself.
-func (d *discovery) names() error {
+// readMarkers reads the marker files in the data directory itself.
+func (d *discovery) readMarkers() error {
 	names, err := list(d.fs, d.l.Dir)
 	if err != nil {
 		return err
@@ -305,8 +311,8 @@ func (d *discovery) names() error {
 	return nil
 }
 
-// titanDir finds titandb.
-func (d *discovery) titanDir() error {
+// findTitanDir finds titandb.
+func (d *discovery) findTitanDir() error {
 	if d.o.TitanDir != "" {
 		if !isDir(d.fs, d.o.TitanDir) {
 			return notADir("--titan-dir", d.o.TitanDir)
@@ -324,7 +330,8 @@ func (d *discovery) titanDir() error {
 			d.useOutside(path, setting)
 			return nil
 		case !d.moved || !isDir(d.fs, local):
-			return missingPart(d.l.Dir, fmt.Sprintf("%s is %s, which is not there", setting, path),
+			return missingPartError(d.l.Dir,
+				fmt.Sprintf("%s is %s, which is not there", setting, path),
 				"name the directory with --titan-dir")
 		}
 		d.warnf("%s is %s, which is not there; %s is used", setting, path, local)
@@ -335,8 +342,8 @@ func (d *discovery) titanDir() error {
 	return nil
 }
 
-// titan sets HasTitan.
-func (d *discovery) titan() error {
+// detectBlobs sets HasTitan if the store has blob files, or may have had some.
+func (d *discovery) detectBlobs() error {
 	if d.l.TitanDir == "" {
 		return nil
 	}
@@ -360,9 +367,9 @@ func (d *discovery) titan() error {
 	return nil
 }
 
-// kvOptions reads the newest OPTIONS file of the kv database, or that of any tablet: all have the
-// same options.
-func (d *discovery) kvOptions() (err error) {
+// loadKVOptions reads the newest OPTIONS file of the kv database, or that of any tablet: all have
+// the same options.
+func (d *discovery) loadKVOptions() (err error) {
 	dir := d.l.KVDir
 	if d.l.Tablets {
 		names, err := list(d.fs, dir)
@@ -375,12 +382,13 @@ func (d *discovery) kvOptions() (err error) {
 		}
 		dir = d.join(dir, names[i])
 	}
-	d.l.Options, err = d.options(dir)
+	d.l.Options, err = d.loadOptions(dir)
 	return err
 }
 
-// options reads the newest whole OPTIONS file of a database, and notes the damage of a newer one.
-func (d *discovery) options(dir string) (*options.Options, error) {
+// loadOptions reads the newest intact OPTIONS file of a database, and notes the damage of a newer
+// one.
+func (d *discovery) loadOptions(dir string) (*options.Options, error) {
 	o, damage, err := options.Load(d.fs, dir)
 	if damage != nil {
 		d.l.BadOptions = append(d.l.BadOptions, damage)
@@ -388,12 +396,12 @@ func (d *discovery) options(dir string) (*options.Options, error) {
 	return o, err
 }
 
-func missingPart(path, reason, next string) *base.Error {
+func missingPartError(path, reason, next string) *base.Error {
 	return &base.Error{Class: base.ErrCorrupt, Op: "open store", Path: path, Reason: reason,
 		Advice: advice.Words(next)}
 }
 
-func refused(path, reason, next string) error {
+func unsupportedError(path, reason, next string) error {
 	return &base.Error{Class: base.ErrUnsupported, Op: "open store", Path: path, Reason: reason,
 		Advice: advice.Words(next)}
 }

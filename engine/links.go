@@ -24,14 +24,15 @@ func (s SharedLink) String() string {
 
 // refusal is the error of a command that would write through the link.
 func (s SharedLink) refusal(dir string) error {
-	return refused(dir, s.String()+": a repair would change both stores",
+	return unsupportedError(dir, s.String()+": a repair would change both stores",
 		fmt.Sprintf("in the store that is the copy, replace the link by a copy of %s; if the other "+
 			"store is not needed, remove its link or its db", advice.Quote(s.Target)))
 }
 
-// links finds the shared links of a store that was moved. A store in the place where TiKV last ran
-// owns the targets of its links. A directory that the operator has named is not questioned.
-func (d *discovery) links() error {
+// findSharedLinks finds the shared links of a store that was moved. A store in the place where TiKV
+// last ran owns the targets of its links. A directory that the operator has named is not
+// questioned.
+func (d *discovery) findSharedLinks() error {
 	l := d.l
 	home, err := base.RealPath(d.fs, l.Dir)
 	if err != nil || !d.moved {
@@ -41,7 +42,7 @@ func (d *discovery) links() error {
 	homes := []string{home} // a part below a linked part is not named again
 	for _, part := range []string{l.KVDir, l.KVWALDir, l.TitanDir, l.RaftDir, l.RaftWALDir,
 		l.SpillDir, l.SnapDir, l.ImportDir, d.join(l.Dir, backupRoot)} {
-		if slices.Contains(seen, part) || !d.inside(part) || !isDir(d.fs, part) {
+		if slices.Contains(seen, part) || !d.isInside(part) || !isDir(d.fs, part) {
 			continue
 		}
 		seen = append(seen, part)
@@ -49,11 +50,11 @@ func (d *discovery) links() error {
 		if err != nil {
 			return err
 		}
-		if slices.ContainsFunc(homes, func(h string) bool { return below(h, target) }) {
+		if slices.ContainsFunc(homes, func(h string) bool { return containsPath(h, target) }) {
 			continue
 		}
 		homes = append(homes, target)
-		if other := d.otherUser(part, target); other != "" {
+		if other := d.findOtherUser(part, target); other != "" {
 			s := SharedLink{part, target, other}
 			l.Shared = append(l.Shared, s)
 			d.warnf("%s", s)
@@ -65,9 +66,9 @@ func (d *discovery) links() error {
 	return nil
 }
 
-// otherUser returns another store that has the target of a link; "" if it finds none. Nothing in
-// the target names its users, so this searches the places where an original usually is.
-func (d *discovery) otherUser(part, target string) string {
+// findOtherUser returns another store that has the target of a link; "" if it finds none. Nothing
+// in the target names its users, so this searches the places where an original usually is.
+func (d *discovery) findOtherUser(part, target string) string {
 	isOther := func(dir string) bool {
 		marks, _ := base.Existing(d.fs, []string{d.join(dir, lockName), d.join(dir, LastConfig)})
 		return len(marks) > 0 && isDir(d.fs, d.join(dir, "db")) && !base.SameDir(d.fs, dir, d.l.Dir)
@@ -76,7 +77,7 @@ func (d *discovery) otherUser(part, target string) string {
 		return dir
 	}
 	rel, _ := filepath.Rel(d.l.Dir, part) // part is inside
-	for _, dir := range append([]string{d.recorded}, d.similarPaths()...) {
+	for _, dir := range append([]string{d.recordedDir}, d.similarPaths()...) {
 		if dir != "" && base.SameDir(d.fs, d.join(dir, rel), target) && isOther(dir) {
 			return dir
 		}
@@ -100,8 +101,8 @@ func (d *discovery) similarPaths() (out []string) {
 	return out
 }
 
-// below tells whether path is dir or below it.
-func below(dir, path string) bool {
+// containsPath tells whether path is dir or below it.
+func containsPath(dir, path string) bool {
 	rel, err := filepath.Rel(dir, path)
 	return err == nil && rel != ".." && !strings.HasPrefix(rel, "../")
 }

@@ -28,7 +28,7 @@ type lockFile struct {
 //
 //	<data-dir>/LOCK, raft-engine/LOCK, spill-dir/LOCK   fs2: flock(2) upstream; TiKV pins a fork that may use fcntl(2),
 //	                                                    and the two do not see each other: both
-//	db/LOCK, raft/LOCK, titandb/LOCK                    fcntl(2) record lock over the whole file
+//	db/LOCK, raft/LOCK, titandb/LOCK                    fcntl(2) record lock over the entire file
 func (l *Layout) lockFiles(fs base.FS) []lockFile {
 	both, fcntl := []base.LockKind{base.Flock, base.Fcntl}, []base.LockKind{base.Fcntl}
 	out := []lockFile{{l.Dir, both}, {l.KVDir, fcntl}}

@@ -40,7 +40,7 @@ func checkStore(fs base.FS, dir string, tablets bool) error {
 	has := func(name string) bool { return slices.Contains(names, name) }
 	switch {
 	case has("tablets") && has("db"):
-		return refused(dir,
+		return unsupportedError(dir,
 			"db/ and tablets/ are both there: TiKV does not start on such a directory",
 			"find out which of the two belongs here and move the other one away")
 	case has("tablets") && tablets:
@@ -54,12 +54,12 @@ func checkStore(fs base.FS, dir string, tablets bool) error {
 		return noData(dir, errEmpty, "if a file system belongs there, mount it")
 	case isDir(fs, fs.PathJoin(dir, "member", "snap")) ||
 		isDir(fs, fs.PathJoin(dir, "member", "wal")):
-		return advised(notStore(dir, "this is a PD data directory, not a TiKV one", ""),
+		return withAdvice(notStore(dir, "this is a PD data directory, not a TiKV one", ""),
 			advice.Say("a repair takes it with `--pd %D`; to look into it: `inspect %D`", dir, dir))
 	}
-	if part := insideStore(names); part != "" {
+	if part := describeStorePart(names); part != "" {
 		// db/titandb and raft/raft-engine are two levels deep.
-		for _, up := range []string{above(dir), above(above(dir))} {
+		for _, up := range []string{parentDir(dir), parentDir(parentDir(dir))} {
 			if isDir(fs, fs.PathJoin(up, "db")) {
 				return notStore(dir, fmt.Sprintf("this is %s; the data directory is %s", part, up),
 					"name "+advice.Quote(up)+" instead")
@@ -73,7 +73,7 @@ func checkStore(fs base.FS, dir string, tablets bool) error {
 			"name "+advice.Quote(data)+" instead")
 	}
 	if found := findDataDirs(fs, dir, names); len(found) > 1 {
-		return advised(notStore(dir, "there is no db/ in it, but it has data directories", ""),
+		return withAdvice(notStore(dir, "there is no db/ in it, but it has data directories", ""),
 			advice.Say("name these instead: `check %D`", found))
 	}
 	for _, n := range names {
@@ -154,7 +154,7 @@ func checkKV(fs base.FS, dir string) error {
 	if err != nil {
 		return err
 	}
-	for _, n := range names { // a missing CURRENT is damage, see manifest.Load
+	for _, n := range names { // a missing CURRENT is damage, which manifest.Load reports
 		if n == "CURRENT" || strings.HasPrefix(n, "MANIFEST-") || strings.HasSuffix(n, ".sst") ||
 			strings.HasSuffix(n, ".log") {
 			return nil
@@ -163,9 +163,9 @@ func checkKV(fs base.FS, dir string) error {
 	return noData(dir, errEmptyDB, "")
 }
 
-// insideStore says which part of a data directory has files with these names. It returns "" for any
-// other directory.
-func insideStore(names []string) string {
+// describeStorePart says which part of a data directory has files with these names. It returns ""
+// for any other directory.
+func describeStorePart(names []string) string {
 	ends := func(suffix string) bool {
 		return slices.ContainsFunc(names, func(n string) bool {
 			return strings.HasSuffix(n, suffix)
@@ -187,8 +187,8 @@ func notStore(dir, reason, next string) *base.Error {
 		Advice: advice.Words(next)}
 }
 
-// above returns the parent of dir. dir can be relative.
-func above(dir string) string {
+// parentDir returns the parent of dir. dir can be relative.
+func parentDir(dir string) string {
 	dir = filepath.Clean(dir)
 	if base := filepath.Base(dir); base == "." || base == ".." {
 		return filepath.Join(dir, "..")
@@ -196,8 +196,8 @@ func above(dir string) string {
 	return filepath.Dir(dir)
 }
 
-// advised gives an error a next step with commands.
-func advised(e *base.Error, next advice.Text) error {
+// withAdvice gives an error a next step with commands.
+func withAdvice(e *base.Error, next advice.Text) error {
 	e.Advice = next
 	return e
 }

@@ -49,7 +49,7 @@ func FindClosed(fs base.FS, l *Layout) *Closed {
 		f.groups = append(f.groups, groups...)
 	}
 	var roots []string
-	names, _ := list(fs, l.Dir) // who opens the store reports this error
+	names, _ := list(fs, l.Dir) // opening the store reports this error
 	for _, n := range names {
 		if n == "LOCK" || n == LastConfig || strings.HasSuffix(n, ".info") ||
 			strings.HasSuffix(n, ".dict") {
@@ -59,7 +59,7 @@ func FindClosed(fs base.FS, l *Layout) *Closed {
 	roots = append(roots, l.KVDir, l.KVWALDir, l.TitanDir, l.RaftDir, l.RaftWALDir, l.SpillDir,
 		l.SnapDir, l.ImportDir)
 	f.seen = map[string]bool{"": true}
-	if f.closed(l.Dir) {
+	if f.addIfClosed(l.Dir) {
 		f.Roots = append(f.Roots, l.Dir)
 	}
 	for _, root := range roots {
@@ -75,11 +75,13 @@ func FindClosed(fs base.FS, l *Layout) *Closed {
 	return &f.Closed
 }
 
+// closedFinder walks a store, and collects in Closed the files for which its owner lacks
+// permissions.
 type closedFinder struct {
 	Closed
 	fs     base.FS
-	groups []string
-	seen   map[string]bool
+	groups []string        // ids of the groups that TiKV is assumed to be in
+	seen   map[string]bool // paths that walk has visited; the parts of a store can overlap
 }
 
 // notOpened are directories in which other programs keep files that TiKV never opens.
@@ -90,7 +92,7 @@ func (f *closedFinder) walk(path string) {
 		return
 	}
 	f.seen[path] = true
-	f.closed(path)
+	f.addIfClosed(path)
 	if !isDir(f.fs, path) {
 		return
 	}
@@ -102,8 +104,9 @@ func (f *closedFinder) walk(path string) {
 	}
 }
 
-// closed notes a file if the owner of the store lacks a permission for it.
-func (f *closedFinder) closed(path string) bool {
+// addIfClosed adds path to Files and returns true if the owner of the store lacks a permission for
+// it.
+func (f *closedFinder) addIfClosed(path string) bool {
 	st, err := f.fs.Stat(path)
 	if err != nil {
 		return false

@@ -12,25 +12,29 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
+// This file is the step of Discover that finds the raft log. A "raft data set" is TiKV's term for
+// the directory of either engine: raft-engine or the raft RocksDB. A store has one, or both while
+// TiKV migrates between them. The marker file MIGRATING-RAFT then names the source.
+
 // raftSet is one raft data set that was found.
 type raftSet struct {
 	kind RaftKind
 	dir  string
 }
 
-// raftStore finds the live raft data set. TiKV's rules (tikv/tikv master
+// findRaftStore finds the live raft data set. TiKV's rules (tikv/tikv master
 // components/tikv_util/src/config.rs RaftDataStateMachine): raft RocksDB exists = CURRENT in its
 // directory; raft-engine exists = a *.raftlog in its own.
-func (d *discovery) raftStore() error { return d.withoutRaft(d.wholeRaft()) }
+func (d *discovery) findRaftStore() error { return d.tolerateMissingRaft(d.findRaftAndSpillDir()) }
 
-// withoutRaft turns an error about missing raft data into a warning if the caller does not need the
-// data. The regions of partitioned-raft-kv are in the raft data, so such a store needs it.
-func (d *discovery) withoutRaft(err error) error {
+// tolerateMissingRaft turns an error about missing raft data into a warning if the caller does not
+// need the data. The regions of partitioned-raft-kv are in the raft data, so such a store needs it.
+func (d *discovery) tolerateMissingRaft(err error) error {
 	if !d.o.NoRaft || d.l.Tablets || !errors.Is(err, base.ErrCorrupt) {
 		return err
 	}
 	if d.l.RaftDir == "" {
-		d.l.Raft, d.l.RaftDir = RaftEngine, d.candidates(RaftEngine)[0]
+		d.l.Raft, d.l.RaftDir = RaftEngine, d.raftDirCandidates(RaftEngine)[0]
 	}
 	d.l.NoRaft = true
 	d.warnf("%s has no raft log: writes that TiKV had only there (acknowledged, not yet applied) "+
@@ -38,8 +42,9 @@ func (d *discovery) withoutRaft(err error) error {
 	return nil
 }
 
-// wholeRaft is raftStore for callers that need all raft data.
-func (d *discovery) wholeRaft() error {
+// findRaftAndSpillDir finds the raft data set and, for raft-engine, its spill directory. It fails
+// if either is missing.
+func (d *discovery) findRaftAndSpillDir() error {
 	if err := d.findRaft(); err != nil {
 		return err
 	}
@@ -57,8 +62,9 @@ func (d *discovery) wholeRaft() error {
 	const setting = "raft-engine.spill-dir of last_tikv.toml"
 	spill := d.resolve(c.RaftEngine.SpillDir)
 	if !isDir(d.fs, spill) {
-		return missingPart(d.l.RaftDir, fmt.Sprintf("%s is %s, which is not there: it may hold "+
-			"the newest raft log files", setting, spill),
+		return missingPartError(d.l.RaftDir,
+			fmt.Sprintf("%s is %s, which is not there: it may hold "+
+				"the newest raft log files", setting, spill),
 			"mount or copy that directory; if it held no *.raftlog and *.rewrite files, create it empty")
 	}
 	d.l.SpillDir = spill
@@ -66,9 +72,10 @@ func (d *discovery) wholeRaft() error {
 	return nil
 }
 
+// findRaft sets Layout.Raft and Layout.RaftDir, from --raft-dir or by a search for both engines.
 func (d *discovery) findRaft() error {
 	if d.o.RaftDir != "" {
-		return d.overriddenRaft()
+		return d.useRaftOverride()
 	}
 	rocks, err := d.locate(RaftRocks)
 	if err != nil {
@@ -91,8 +98,8 @@ func (d *discovery) findRaft() error {
 	return d.warnAboutOther(set)
 }
 
-// overriddenRaft uses the directory that the operator named, and finds out which engine wrote it.
-func (d *discovery) overriddenRaft() error {
+// useRaftOverride uses the directory that the operator named, and finds out which engine wrote it.
+func (d *discovery) useRaftOverride() error {
 	dir := d.o.RaftDir
 	if !isDir(d.fs, dir) {
 		return notADir("--raft-dir", dir)
@@ -107,7 +114,7 @@ func (d *discovery) overriddenRaft() error {
 	}
 	switch {
 	case isRocks && isEngine:
-		return refused(dir, "--raft-dir holds both a RocksDB and raft-engine files", "")
+		return unsupportedError(dir, "--raft-dir holds both a RocksDB and raft-engine files", "")
 	case isRocks:
 		d.l.Raft = RaftRocks
 	case isEngine:
@@ -131,10 +138,10 @@ func (d *discovery) hasData(kind RaftKind, dir string) (bool, error) {
 	return hasFile(d.fs, dir, ".raftlog")
 }
 
-// candidates lists where the data set of kind may be. The first is the configured place when
+// raftDirCandidates lists where the data set of kind may be. The first is the configured place when
 // last_tikv.toml is there. raft-engine's default moved: <data-dir>/raft-engine, and from 7.6 on
 // <raftdb-path>/raft-engine when that path is set.
-func (d *discovery) candidates(kind RaftKind) []string {
+func (d *discovery) raftDirCandidates(kind RaftKind) []string {
 	var out []string
 	add := func(path string) {
 		same := func(p string) bool { return base.SameDir(d.fs, p, path) }
@@ -162,8 +169,8 @@ func (d *discovery) candidates(kind RaftKind) []string {
 	return out
 }
 
-// configured tells whether the first candidate of kind comes from last_tikv.toml.
-func (d *discovery) configured(kind RaftKind) bool {
+// isConfigured tells whether the first candidate of kind comes from last_tikv.toml.
+func (d *discovery) isConfigured(kind RaftKind) bool {
 	c := d.l.Config
 	return c != nil && (kind == RaftRocks && c.RaftDBPath != "" || kind == RaftEngine &&
 		c.RaftEngine.Dir != "")
@@ -171,7 +178,7 @@ func (d *discovery) configured(kind RaftKind) bool {
 
 // locate finds the directory with the data set of kind; "" when there is none.
 func (d *discovery) locate(kind RaftKind) (string, error) {
-	all := d.candidates(kind)
+	all := d.raftDirCandidates(kind)
 	var with []string
 	for _, dir := range all {
 		if ok, err := d.hasData(kind, dir); err != nil {
@@ -183,12 +190,12 @@ func (d *discovery) locate(kind RaftKind) (string, error) {
 	if len(with) == 0 {
 		return "", nil
 	}
-	configured := d.configured(kind)
+	configured := d.isConfigured(kind)
 	switch {
 	case configured && with[0] != all[0] && !d.moved:
 		// The store was not moved, so the configured directory is right. It is empty, probably
 		// because it is not mounted. Then the data in a default place is old.
-		return "", missingPart(d.l.Dir, fmt.Sprintf(
+		return "", missingPartError(d.l.Dir, fmt.Sprintf(
 			"last_tikv.toml says that %s is in %s, but it is in %s", kind, all[0], with[0]),
 			"mount the configured directory, or name the right one with --raft-dir")
 	case len(with) == 1:
@@ -196,8 +203,8 @@ func (d *discovery) locate(kind RaftKind) (string, error) {
 			d.warnf("last_tikv.toml says that %s is in %s, which has none; %s is used", kind,
 				all[0], with[0])
 		}
-	case !configured || with[0] != all[0] || d.moved && !d.inside(with[0]):
-		return "", refused(d.l.Dir, fmt.Sprintf("%s data is in several places: %s", kind,
+	case !configured || with[0] != all[0] || d.moved && !d.isInside(with[0]):
+		return "", unsupportedError(d.l.Dir, fmt.Sprintf("%s data is in several places: %s", kind,
 			strings.Join(with, ", ")), "name the right one with --raft-dir")
 	default:
 		d.warnf("%s data is also in %s; %s is used, as last_tikv.toml says", kind,
@@ -221,21 +228,21 @@ func (d *discovery) choose(rocks, eng string) (raftSet, error) {
 	marker := d.join(d.l.Dir, migratingMarker)
 	r, e := raftSet{RaftRocks, rocks}, raftSet{RaftEngine, eng}
 	if rocks == "" && eng == "" {
-		damaged, err := d.withoutCurrent()
+		damaged, err := d.findRaftDBWithoutCurrent()
 		if damaged != "" || err != nil {
 			set := raftSet{RaftRocks, damaged}
 			return set, cmp.Or(err, d.checkExpected(set))
 		}
 		if d.o.RaftLost {
 			// If the store was moved, a directory of its old machine is no place for a new log.
-			places := slices.DeleteFunc(d.candidates(RaftEngine),
-				func(dir string) bool { return d.moved && !d.inside(dir) && !isDir(d.fs, dir) })
+			places := slices.DeleteFunc(d.raftDirCandidates(RaftEngine),
+				func(dir string) bool { return d.moved && !d.isInside(dir) && !isDir(d.fs, dir) })
 			return raftSet{RaftEngine, places[0]}, nil
 		}
-		return raftSet{}, advised(missingPart(d.l.Dir,
+		return raftSet{}, withAdvice(missingPartError(d.l.Dir,
 			fmt.Sprintf("there is no raft data: neither *.raftlog in %s nor CURRENT in %s",
-				strings.Join(d.candidates(RaftEngine), ", "),
-				strings.Join(d.candidates(RaftRocks), ", ")), ""),
+				strings.Join(d.raftDirCandidates(RaftEngine), ", "),
+				strings.Join(d.raftDirCandidates(RaftRocks), ", ")), ""),
 			advice.Say("mount the raft directory, or name it with --raft-dir (raft-engine.dir or "+
 				"raftstore.raftdb-path of TiKV's configuration); if it is lost for good: "+
 				"`mend --raft-lost %D`", d.l.Dir))
@@ -248,14 +255,14 @@ func (d *discovery) choose(rocks, eng string) (raftSet, error) {
 	source, complete := strings.CutSuffix(d.l.Migrating, "//")
 	switch {
 	case d.l.Migrating == "" && both:
-		return raftSet{}, refused(d.l.Dir, fmt.Sprintf(
+		return raftSet{}, unsupportedError(d.l.Dir, fmt.Sprintf(
 			"there are two raft data sets, %s and %s; TiKV does not start on them", rocks, eng),
 			"find out which one TiKV used last (raft-engine.enable of its configuration, file "+
 				"times) and name it with --raft-dir")
 	case d.l.Migrating == "":
 		return only, d.checkExpected(only)
 	case !complete && both:
-		return raftSet{}, refused(marker, "the marker is incomplete, so no raft data was copied "+
+		return raftSet{}, unsupportedError(marker, "the marker is incomplete, so no raft data was copied "+
 			"yet, but there are two raft data sets", "name the right one with --raft-dir")
 	case !complete:
 		d.warnf("%s is incomplete: TiKV was about to move the raft data and had not started",
@@ -266,9 +273,10 @@ func (d *discovery) choose(rocks, eng string) (raftSet, error) {
 	isRocks, isEngine := d.isSource(path, RaftRocks, rocks), d.isSource(path, RaftEngine, eng)
 	switch {
 	case isRocks == isEngine:
-		return raftSet{}, refused(marker, fmt.Sprintf("TiKV was moving the raft data from %s, "+
-			"which is not a known raft directory of this store", source),
-			"name the raft data set from which TiKV moved the data, with --raft-dir")
+		return raftSet{},
+			unsupportedError(marker, fmt.Sprintf("TiKV was moving the raft data from %s, "+
+				"which is not a known raft directory of this store", source),
+				"name the raft data set from which TiKV moved the data, with --raft-dir")
 	case isRocks && rocks != "" || isEngine && eng != "":
 		if isEngine {
 			r, rocks = e, eng
@@ -276,18 +284,19 @@ func (d *discovery) choose(rocks, eng string) (raftSet, error) {
 		d.warnf("%s: TiKV was moving the raft data from %s; that side is complete and is used",
 			marker, rocks)
 		return r, nil
-	case !d.inside(path):
-		return raftSet{}, refused(marker, fmt.Sprintf("TiKV was moving the raft data from %s, "+
-			"which has none now: the move is finished, or the directory is not mounted", path),
-			"mount that directory, or name the complete raft data set with --raft-dir")
+	case !d.isInside(path):
+		return raftSet{},
+			unsupportedError(marker, fmt.Sprintf("TiKV was moving the raft data from %s, "+
+				"which has none now: the move is finished, or the directory is not mounted", path),
+				"mount that directory, or name the complete raft data set with --raft-dir")
 	}
 	d.warnf("%s is stale: the raft data was moved from %s and the move is finished", marker, path)
 	return only, nil
 }
 
-// withoutCurrent finds a raft RocksDB that has lost its CURRENT.
-func (d *discovery) withoutCurrent() (string, error) {
-	for _, dir := range d.candidates(RaftRocks) {
+// findRaftDBWithoutCurrent finds a raft RocksDB that has lost its CURRENT.
+func (d *discovery) findRaftDBWithoutCurrent() (string, error) {
+	for _, dir := range d.raftDirCandidates(RaftRocks) {
 		if !isDir(d.fs, dir) {
 			continue
 		}
@@ -307,8 +316,8 @@ func (d *discovery) withoutCurrent() (string, error) {
 // isSource tells whether the path in the marker is the directory of kind. Without last_tikv.toml
 // the old data directory is unknown, so only the last path element is compared.
 func (d *discovery) isSource(path string, kind RaftKind, found string) bool {
-	for _, c := range append(d.candidates(kind), found) {
-		if c != "" && (base.SameDir(d.fs, c, path) || d.recorded == "" &&
+	for _, c := range append(d.raftDirCandidates(kind), found) {
+		if c != "" && (base.SameDir(d.fs, c, path) || d.recordedDir == "" &&
 			filepath.Base(c) == filepath.Base(path)) {
 			return true
 		}
@@ -328,9 +337,10 @@ func (d *discovery) checkExpected(set raftSet) error {
 	if set.kind == RaftEngine {
 		other = RaftRocks
 	}
-	if want := d.candidates(other)[0]; d.configured(other) && !d.inside(want) {
-		return missingPart(d.l.Dir, fmt.Sprintf("last_tikv.toml says that the raft log is %s in "+
-			"%s, which has none, but %s has %s", other, want, set.dir, set.kind),
+	if want := d.raftDirCandidates(other)[0]; d.isConfigured(other) && !d.isInside(want) {
+		return missingPartError(d.l.Dir,
+			fmt.Sprintf("last_tikv.toml says that the raft log is %s in "+
+				"%s, which has none, but %s has %s", other, want, set.dir, set.kind),
 			"mount the configured directory, or name the right one with --raft-dir")
 	}
 	d.warnf("raft-engine.enable is %t in last_tikv.toml but the raft data is %s",
@@ -344,8 +354,8 @@ func (d *discovery) warnAboutOther(set raftSet) error {
 	if set.kind == RaftEngine {
 		other = RaftRocks
 	}
-	for _, dir := range d.candidates(other) {
-		if !isDir(d.fs, dir) || d.moved && !d.inside(dir) {
+	for _, dir := range d.raftDirCandidates(other) {
+		if !isDir(d.fs, dir) || d.moved && !d.isInside(dir) {
 			continue
 		}
 		names, err := list(d.fs, dir)

@@ -47,9 +47,9 @@ func flatten(prefix string, v any, out map[string]string) {
 	}
 }
 
-// setAside returns the newest last_tikv.toml that a repair has moved into its backup, or "".
-// Without the file, nothing else in the store names a raft directory outside of it.
-func setAside(fs base.FS, dir string) (string, error) {
+// findConfigInBackups returns the newest last_tikv.toml that a repair has moved into its backup, or
+// "". Without the file, nothing else in the store names a raft directory outside of it.
+func findConfigInBackups(fs base.FS, dir string) (string, error) {
 	root := fs.PathJoin(dir, backupRoot)
 	plans, err := list(fs, root)
 	if err != nil {
@@ -74,7 +74,7 @@ func setAside(fs base.FS, dir string) (string, error) {
 		}
 		// Ignore a journal that does not parse. The commands that need it report the damage.
 		if json.Unmarshal(b, &j) != nil || !slices.Contains(j.Moved, LastConfig) ||
-			bestAt.after(j.editOrder) {
+			bestAt.isAfter(j.editOrder) {
 			continue
 		}
 		for _, s := range j.Saved {

@@ -33,8 +33,8 @@ func TiFlashError(dir, sign string) error {
 			"start, remove its store from PD, and start it on empty directories")}
 }
 
-// Labelled tells whether last_tikv.toml shows the labels of the store. A file that is cut off
-// before storage.data-dir may have lost them.
+// Labelled tells whether last_tikv.toml is complete enough to show the labels of the store, if it
+// has any. A file that is cut off before storage.data-dir may have lost them.
 func (c *Config) Labelled() bool { return c != nil && c.DataDir != "" }
 
 // proxySign returns what shows that a directory with the files of a store is that of TiFlash's
@@ -53,7 +53,7 @@ func proxySign(fs base.FS, dir string, c *Config) string {
 	}
 	if abs, err := filepath.Abs(dir); err == nil &&
 		slices.Contains([]string{"flash", "proxy"}, filepath.Base(abs)) &&
-		hasTiFlashFiles(fs, above(dir)) {
+		hasTiFlashFiles(fs, parentDir(dir)) {
 		return "the other files of TiFlash are beside it"
 	}
 	return ""
@@ -66,9 +66,9 @@ func hasTiFlashFiles(fs base.FS, dir string) bool {
 	return deployed || has("metadata") && has("data") || has("db", "metadata") && has("db", "data")
 }
 
-// aroundTiFlash returns an error if a directory that is no store has the files of TiFlash, or the
-// directory of its proxy.
-func aroundTiFlash(fs base.FS, dir string) error {
+// refuseTiFlashParent returns an error if a directory that is no store has the files of TiFlash, or
+// the directory of its proxy.
+func refuseTiFlashParent(fs base.FS, dir string) error {
 	if hasTiFlashFiles(fs, dir) {
 		return TiFlashError(dir, "it has the files of TiFlash")
 	}

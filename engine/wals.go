@@ -8,8 +8,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/crypt"
 )
 
-// walDirs finds the WALs of the kv database and of the raft RocksDB.
-func (d *discovery) walDirs() (err error) {
+// findWALDirs finds the WALs of the kv database and of the raft RocksDB.
+func (d *discovery) findWALDirs() (err error) {
 	var kvSetting string
 	var raftSetting string
 	if c := d.l.Config; c != nil {
@@ -19,7 +19,7 @@ func (d *discovery) walDirs() (err error) {
 	if d.l.Options != nil {
 		optionsDir = d.l.Options.WALDir
 	}
-	d.l.KVWALDir, err = d.walDir(wal{
+	d.l.KVWALDir, err = d.chooseWALDir(walDirHints{
 		db: d.l.KVDir, override: d.o.WALDir, flag: "--wal-dir", setting: kvSetting,
 		name: "rocksdb.wal-dir", options: optionsDir,
 	})
@@ -30,32 +30,32 @@ func (d *discovery) walDirs() (err error) {
 		return err
 	}
 	optionsDir = ""
-	o, err := d.options(d.l.RaftDir)
+	o, err := d.loadOptions(d.l.RaftDir)
 	if err != nil {
 		return err
 	}
 	if o != nil {
 		optionsDir = o.WALDir
 	}
-	d.l.RaftWALDir, err = d.walDir(wal{
+	d.l.RaftWALDir, err = d.chooseWALDir(walDirHints{
 		db: d.l.RaftDir, override: d.o.RaftWALDir, flag: "--raft-wal-dir", setting: raftSetting,
 		name: "raftdb.wal-dir", options: optionsDir,
 	})
-	return d.withoutRaft(err)
+	return d.tolerateMissingRaft(err)
 }
 
-// wal is what is known about the WAL directory of one database.
-type wal struct {
+// walDirHints is what is known about the WAL directory of one database.
+type walDirHints struct {
 	db             string // directory of the database
-	override, flag string
-	setting, name  string // of last_tikv.toml
+	override, flag string // the value of the command-line flag, and its name
+	setting, name  string // the value in last_tikv.toml, and its name
 	options        string // wal_dir of OPTIONS
 }
 
-// walDir decides where the WALs of a database are. last_tikv.toml, from the last start, comes
+// chooseWALDir decides where the WALs of a database are. last_tikv.toml, from the last start, comes
 // first. Without it, OPTIONS from the last open decides. If the WALs are in the database's own
 // directory, RocksDB 6.4 writes that directory to OPTIONS, and later versions write nothing.
-func (d *discovery) walDir(w wal) (string, error) {
+func (d *discovery) chooseWALDir(w walDirHints) (string, error) {
 	if w.override != "" {
 		if !isDir(d.fs, w.override) {
 			return "", notADir(w.flag, w.override)
@@ -71,7 +71,7 @@ func (d *discovery) walDir(w wal) (string, error) {
 		return w.db, nil
 	}
 	there := isDir(d.fs, path)
-	if there && d.inside(path) || there && !d.moved {
+	if there && d.isInside(path) || there && !d.moved {
 		return path, nil
 	}
 	local, err := hasFile(d.fs, w.db, ".log")
@@ -80,8 +80,9 @@ func (d *discovery) walDir(w wal) (string, error) {
 	}
 	switch {
 	case there && local:
-		return "", missingPart(w.db, fmt.Sprintf("this directory has WALs, but %s names %s", source,
-			path), "name the right directory with "+w.flag)
+		return "",
+			missingPartError(w.db, fmt.Sprintf("this directory has WALs, but %s names %s", source,
+				path), "name the right directory with "+w.flag)
 	case there:
 		d.useOutside(path, source)
 		return path, nil
@@ -89,29 +90,29 @@ func (d *discovery) walDir(w wal) (string, error) {
 		d.warnf("%s is %s, which is not there; the WALs in %s are used", source, path, w.db)
 		return w.db, nil
 	}
-	return "", missingPart(w.db, fmt.Sprintf(
+	return "", missingPartError(w.db, fmt.Sprintf(
 		"%s is %s, which is not there: newest writes would be missing", source, path),
 		"mount it, or name the directory with the WALs with "+w.flag)
 }
 
-// outside returns the directories of the store that are not in the data directory.
-func (d *discovery) outside() (out []string) {
+// outsideDirs returns the directories of the store that are not in the data directory.
+func (d *discovery) outsideDirs() (out []string) {
 	dirs := []string{d.o.WALDir, d.o.RaftDir, d.o.RaftWALDir, d.o.TitanDir, d.spillDir}
 	if c := d.l.Config; c != nil {
 		dirs = append(dirs, c.KV.WALDir, c.Raft.WALDir, c.RaftDBPath, c.RaftEngine.Dir,
 			c.RaftEngine.SpillDir, c.TitanDir)
 	}
 	for _, dir := range dirs {
-		if path := d.resolve(dir); path != "" && !d.inside(path) && isDir(d.fs, path) {
+		if path := d.resolve(dir); path != "" && !d.isInside(path) && isDir(d.fs, path) {
 			out = append(out, path)
 		}
 	}
 	return out
 }
 
-// encryption makes sure that the encrypted files of the store can be read.
-func (d *discovery) encryption() error {
-	dict, encrypted, err := crypt.Unlock(d.fs, d.l.Dir, d.outside()...)
+// unlockEncryption makes sure that the encrypted files of the store can be read.
+func (d *discovery) unlockEncryption() error {
+	dict, encrypted, err := crypt.Unlock(d.fs, d.l.Dir, d.outsideDirs()...)
 	if err != nil {
 		return err
 	}
