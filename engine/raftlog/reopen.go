@@ -15,8 +15,8 @@ import (
 // files must be unchanged, except that the last one may have lost its unreadable tail.
 func (r *recovery) resume(before *Engine, files []logFile) (resumed bool, err error) {
 	if before == nil || len(before.files) == 0 || len(files) < len(before.files) ||
-		before.requestedMode != r.requestedMode || before.mode != before.requestedMode &&
-		!r.salvage {
+		before.requestedMode != r.requestedMode ||
+		before.mode != before.requestedMode && !r.salvage {
 		return false, nil
 	}
 	known, reports := slices.Clone(before.files), slices.Clone(before.report.Files)

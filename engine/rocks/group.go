@@ -101,8 +101,8 @@ func (p *Pass) nextGroup() bool {
 		}
 	}
 	for i := range g {
-		if !p.fillPart(&g[i]) || i > 0 &&
-			suffix(g[i-1].User(g[i-1].To-1)) >= suffix(g[i].source.user) {
+		if !p.fillPart(&g[i]) ||
+			i > 0 && suffix(g[i-1].User(g[i-1].To-1)) >= suffix(g[i].source.user) {
 			return false
 		}
 	}

@@ -139,8 +139,8 @@ func (s *Stream) Stretch(limit []byte) (b *sst.Batch, from, to int) {
 	if limit == nil {
 		limit = s.p.upper
 	}
-	if next := s.p.nextKeyOfOthers(); limit == nil || next != nil &&
-		bytes.Compare(next, limit) < 0 {
+	if next := s.p.nextKeyOfOthers(); limit == nil ||
+		next != nil && bytes.Compare(next, limit) < 0 {
 		limit = next
 	}
 	if limit != nil && bytes.Compare(b.User(to-1), limit) >= 0 {
