@@ -8,6 +8,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// This file has the lines of a report that show until when each replica was written. From them,
+// package consistent finds a time at which no transaction is torn.
+
 // Activity tells when a replica was last written. A report has such a line only for replicas with
 // recent writes, and for those whose raft log is not Quiet.
 type Activity struct {

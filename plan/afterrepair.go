@@ -13,18 +13,21 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// After a repair, PD needs some steps before TiKV may start. Package restart lists them. This file
+// makes its input from a plan, and looks up stores in the reports of PD.
+
 // RestartOf returns the input of package restart for the stores of a plan.
 func RestartOf(p *Plan) restart.Input {
 	return Repaired(restart.Input{PD: p.PD, PDUnseen: p.PD == nil}, p)
 }
 
-// Repaired adds to in the steps that PD needs after the plan, and the stores of the plan that in
-// lacks.
+// Repaired returns in with the facts of a plan: the work that is left to PD, the highest id and
+// timestamp, and the stores that the input does not list yet.
 func Repaired(in restart.Input, p *Plan) restart.Input {
 	const where = "the plan of the repair"
 	if a := p.AfterRepair; a != nil {
 		with := *a
-		with.RemovePeers, with.Counters = peerIDs(p, a.RemovePeers), p.Counters
+		with.RemovePeers, with.Counters = withPeerIDs(p, a.RemovePeers), p.Counters
 		if len(in.Stores) > 0 && len(in.Stores) >= len(p.Stores) { // clean may have run since
 			with.MovedDirs = nil
 			for _, s := range in.Stores {
@@ -49,8 +52,9 @@ func Repaired(in restart.Input, p *Plan) restart.Input {
 	return in
 }
 
-// peerIDs adds the ids of the peers, which the regions of the plan still list.
-func peerIDs(p *Plan, peers []restart.DestroyedPeer) []restart.DestroyedPeer {
+// withPeerIDs returns a copy of peers with the peer ids filled in. The descriptors in the plan
+// still list the destroyed peers.
+func withPeerIDs(p *Plan, peers []restart.DestroyedPeer) []restart.DestroyedPeer {
 	if len(peers) == 0 {
 		return nil
 	}
@@ -129,26 +133,27 @@ func AfterRepair(p *Plan, in Input) *restart.AfterRepair {
 func sqlName(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
 
 // JoinPDSummaries joins the reports of a PD's members, which may have been made on different
-// machines.
+// machines. The result is the summary of the newest member, with the highest ids and timestamps of
+// all members. It is nil if no report has a summary.
 func JoinPDSummaries(pds []*PDReport) *pdstate.Summary {
-	var all []*pdstate.Summary
+	var members []*pdstate.Summary
 	for _, pd := range pds {
 		if pd.Left != nil {
-			all = append(all, pd.Left)
+			members = append(members, pd.Left)
 		}
 	}
-	if len(all) == 0 {
+	if len(members) == 0 {
 		return nil
 	}
-	newest := all[0]
-	for _, p := range all { // a member that starts comes before one that does not
+	newest := members[0]
+	for _, p := range members { // a member that starts comes before one that does not
 		if newest.Dead && !p.Dead || newest.Dead == p.Dead && p.Index > newest.Index {
 			newest = p
 		}
 	}
 	out := *newest
 	out.Dirs, out.Faults = nil, nil
-	for _, p := range all {
+	for _, p := range members {
 		out.Lost = slices.DeleteFunc(slices.Clone(out.Lost), func(name string) bool {
 			return !p.Dead && !slices.Contains(p.Lost, name)
 		})
@@ -188,14 +193,14 @@ func FindStores(names []string, pds []*PDReport) ([]uint64, error) {
 			continue
 		}
 		var found []uint64
-		gone := 0
+		tombstones := 0
 		for _, p := range pds {
 			for _, s := range p.Stores {
 				host := s.Address[:max(strings.LastIndexByte(s.Address, ':'), 0)]
 				switch {
 				case s.Address != name && strings.Trim(host, "[]") != name:
 				case s.State == pdstate.StoreTombstone: // another store may have its address now
-					gone++
+					tombstones++
 				default:
 					found = append(found, s.ID)
 				}
@@ -212,7 +217,7 @@ func FindStores(names []string, pds []*PDReport) ([]uint64, error) {
 		case len(pds) == 0:
 			return nil, fmt.Errorf("%q is not a store id; to find a store by its address, give "+
 				"--pd PD-DIR", name)
-		case gone > 0:
+		case tombstones > 0:
 			return nil, fmt.Errorf("PD has removed the store with the address %s before", name)
 		default:
 			return nil, fmt.Errorf("PD knows no store with the address %q: %s lists all stores",

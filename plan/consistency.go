@@ -39,7 +39,8 @@ type Consistency struct {
 	Newest mvcc.TS `json:"newest_commit_ts,omitempty"`
 	// Price is what a rewind to TS deletes; nil if the stores have not counted it.
 	Price *Price `json:"price,omitempty"`
-	// Step is set if --to-ts consistent goes further back, because a job is open at that time.
+	// Step is set if --to-ts consistent goes further back than TS, because a DDL job, an import or
+	// a restore is open at TS.
 	Step *JobStep `json:"before_job,omitempty"`
 	// SetBy is the sign of a lag that has set TS; nil without TS.
 	SetBy *Lag `json:"set_by,omitempty"`
@@ -47,14 +48,14 @@ type Consistency struct {
 	Proven     mvcc.TS `json:"proven_ts,omitempty"`
 	ProvenTime string  `json:"proven_time,omitempty"`
 
-	// The remaining fields say why the result is not proven to be whole.
+	// The remaining fields say why the transactions are not proven to be whole.
 
-	// Behind have replicas that end before the time of the result, although they were being
-	// written.
+	// Behind are the tables with replicas that end before the time of the result, although they
+	// were being written.
 	Behind Tables `json:"behind,omitzero"`
-	// Unproven were being written, and have replicas whose last write is before the time of the
-	// result. They show no lag, but the files cannot tell whether nothing was written later, or
-	// nothing was received.
+	// Unproven are the tables that were being written, and have replicas whose last write is before
+	// the time of the result. They show no lag, but the files cannot tell whether nothing was
+	// written later, or nothing was received.
 	Unproven Tables `json:"unproven,omitzero"`
 	// SafeTS is the newest time at which all replicas with recent writes are proven complete; 0 if
 	// it is not between the safe point and TS. SafePrice is what a rewind to it deletes.
@@ -63,15 +64,16 @@ type Consistency struct {
 	SafePrice *Price  `json:"safe_price,omitempty"`
 	// Idle are like Unproven, but show no recent write.
 	Idle Tables `json:"taken_for_idle,omitzero"`
-	// Silent were being written until SilentSince, long before the end. Either their work has
-	// ended, or they lag.
+	// Silent are the tables that were being written until SilentSince, long before the end. Either
+	// their work has ended, or they lag.
 	Silent          Tables  `json:"silent,omitzero"`
 	SilentSince     mvcc.TS `json:"silent_since_ts,omitempty"`
 	SilentSinceTime string  `json:"silent_since_time,omitempty"`
-	// Incomplete lack rows at every time: they have no replica, or only damaged ones.
+	// Incomplete are the tables that lack rows at every time: they have no replica, or only damaged
+	// ones.
 	Incomplete Tables `json:"incomplete,omitzero"`
-	// GivenUp have rows in which the result contradicts a replica, and no majority shows that it is
-	// right. The operator has accepted that, or has to.
+	// GivenUp are the tables with rows in which the result contradicts a replica, and no majority
+	// shows that it is right. The operator has accepted that, or has to.
 	GivenUp Tables `json:"given_up,omitzero"`
 	// Collected: GC may have deleted versions that were visible at the T of the rewind.
 	Collected bool `json:"maybe_collected,omitempty"`
@@ -86,7 +88,8 @@ type Consistency struct {
 	// CheckSQL has an ADMIN CHECK TABLE for each table of TornIn, Behind, Silent and Unproven that
 	// the schema names. Users' tables come first.
 	CheckSQL []string `json:"check_sql,omitempty"`
-	// Written were written shortly before the end of their replicas, and may lack later writes.
+	// Written are the tables that were written shortly before the end of their replicas, and may
+	// lack later writes.
 	Written Tables `json:"recently_written,omitzero"`
 	// Completed counts committed transactions whose locks the plan commits. Clients would roll them
 	// back, or fail on them.
@@ -97,7 +100,7 @@ type Consistency struct {
 type Lag struct {
 	Sign  LagSign `json:"sign"`
 	Store uint64  `json:"store_id,omitempty"`
-	// In has the data of the replica that shows the sign. It is empty for a whole store.
+	// In has the data of the replica that shows the sign. It is empty if an entire store shows it.
 	In Tables `json:"in,omitzero"`
 	// Torn counts the transactions that are proven to be torn without a rewind.
 	Torn int `json:"torn_without_rewind"`

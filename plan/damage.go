@@ -7,7 +7,7 @@ import "github.com/tikv-repair/tikv-repair/mvcc"
 type Damage struct {
 	Gap
 	Cause LossCause `json:"cause"`
-	// Certain: write records or values are lost. Else the file may have had none in the span.
+	// Certain: write records or values are lost. Otherwise the file may have had none in the span.
 	Certain bool `json:"certain,omitempty"`
 	// Rows estimates the lost rows; 0: unknown.
 	Rows int64 `json:"about_rows,omitempty"`
@@ -32,8 +32,11 @@ func (p *PeerReport) Damages() (out []Damage) {
 	return out
 }
 
-// Doubt says in which records a replica with gaps can differ from an intact one. Locks always can.
+// Doubt says in which kinds of records a replica with gaps can differ from an intact one. A
+// comparison of the two replicas must cover these records. The locks can always differ.
 type Doubt struct {
+	// Writes and Values: the write records, and the values in the default column family, can
+	// differ.
 	Writes bool `json:"write,omitempty"`
 	Values bool `json:"values,omitempty"`
 	// Since: the damage cannot have changed the write records up to this time, except for the

@@ -5,7 +5,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// AskEdges asks a store for the first and the last row of some spans. The store only seeks.
+// AskEdges asks a store for the edges of some spans: the first and the last row of each. The store
+// seeks to both ends, and does not read the rows between them.
 const AskEdges Kind[EdgesQuery, SpanEdges] = "edges"
 
 // EdgesQuery names spans that the store serves after the repair.
@@ -60,7 +61,7 @@ type Edges struct {
 	Unsure bool `json:"unsure,omitempty"`
 }
 
-// Edge is a row.
+// Edge is the first or the last row of a span.
 type Edge struct {
 	Key raftstate.Key `json:"key"` // raw user key
 	// TS is the commit_ts of the version that counts, or the start_ts of a lock.

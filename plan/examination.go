@@ -8,7 +8,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
-// Examination is what a comparison of the stores has found. No report of a single store shows it.
+// Examination is the result of a comparison of all stores: where their replicas contradict each
+// other. No report of a single store shows that. The planner gets it in Options.
 type Examination struct {
 	// At is the time at which the rows were compared; 0: now, or not at all.
 	At          mvcc.TS
@@ -55,17 +56,17 @@ func (e Examination) Before(t mvcc.TS) Examination {
 // Fork is a committed log entry that differs between two replicas with the same rows, and that a
 // third one has yet to receive.
 type Fork struct {
-	Receiver RegionStore // the third one
+	Receiver RegionStore // the replica that lacks the entry
 	Conflict *problem.LogConflict
 }
 
 // Difference is a region whose replicas differ at the same log index.
 type Difference struct {
 	problem.Replicas
-	// Odd are the stores that contradict the majority. Damaged are those of which known damage
-	// explains that, or GC after the time of the comparison.
+	// Odd are the stores whose replicas contradict the majority. Damaged are the stores whose
+	// difference has a known cause: damage, or GC after the time of the comparison.
 	Odd, Damaged []uint64
-	// Faults says what is the matter with each of them, by store.
+	// Faults says how each of these replicas differs, by store id.
 	Faults map[uint64]ReplicaFault
 	// Disputed covers the keys that differ, if they were read.
 	Disputed []Span

@@ -8,8 +8,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
-// plan1 is a plan of format 1. Its own fields differ from those of Plan, or are missing there. The
-// embedded structs have all other fields.
+// plan1 is a plan file of format 1, which DecodePlan still reads and converts to a Plan. It
+// declares only the fields that Plan lacks, or has in another form: the embedded Plan takes the
+// rest. The other types whose names end in 1 do the same for the parts of a plan.
 type plan1 struct {
 	Plan
 	// The actions of the plan contain the effect of these two options.
@@ -55,7 +56,8 @@ type regionPlan1 struct {
 	WinnerPeer unused `json:"winner_peer"`
 }
 
-// unused is a field that has no effect on the repair.
+// unused decodes any JSON value, and drops it. DecodePlan refuses unknown fields, so a field
+// without an effect on the repair needs a declaration, too.
 type unused struct{}
 
 func (unused) UnmarshalJSON([]byte) error { return nil }
@@ -64,17 +66,18 @@ func (unused) UnmarshalJSON([]byte) error { return nil }
 // distinguishes it from KeepWrites.
 const neutralise1 UnappliedStrategy = "neutralise"
 
-// plan returns the plan in today's form. If that form has no words for a change, Outdated says why.
-func (old *plan1) plan() *Plan {
+// toPlan converts the plan to the current format. If that format cannot express one of its changes,
+// Plan.Outdated says why.
+func (old *plan1) toPlan() *Plan {
 	p := &old.Plan
 	p.Format, p.Summary = PlanFormat, old.Summary.Summary
-	p.Summary.Data, p.Summary.DataGone = old.affected()
+	p.Summary.Data, p.Summary.DataGone = old.affectedData()
 	for _, s := range old.Stores {
 		for _, a := range s.Actions {
-			if why := a.outdated(); why != "" && p.Outdated == "" {
+			if why := a.outdatedReason(); why != "" && p.Outdated == "" {
 				p.Outdated = fmt.Sprintf("region %d on store %d: %s", a.RegionID, s.StoreID, why)
 			}
-			s.StorePlan.Actions = append(s.StorePlan.Actions, a.action())
+			s.StorePlan.Actions = append(s.StorePlan.Actions, a.toAction())
 		}
 		p.Stores = append(p.Stores, s.StorePlan)
 	}
@@ -89,8 +92,8 @@ func (old *plan1) plan() *Plan {
 	return p
 }
 
-// affected names the data that may lack writes, and the data that are lost completely.
-func (old *plan1) affected() (data, gone string) {
+// affectedData names the data that may lack writes, and the data that are lost completely.
+func (old *plan1) affectedData() (data, gone string) {
 	var names []string
 	if len(old.Summary.MetaRegions) > 0 {
 		names = append(names, "the schema")
@@ -104,7 +107,7 @@ func (old *plan1) affected() (data, gone string) {
 	return strings.Join(names, ", "), gone
 }
 
-func (a *action1) action() Action {
+func (a *action1) toAction() Action {
 	if a.Apply != nil {
 		a.Action.Apply = &a.Apply.ApplyLog
 	}
@@ -114,8 +117,8 @@ func (a *action1) action() Action {
 	return a.Action
 }
 
-// outdated returns why Action cannot express the change; "" if it can.
-func (a *action1) outdated() string {
+// outdatedReason returns why Action cannot express the change; "" if it can.
+func (a *action1) outdatedReason() string {
 	switch {
 	case a.KeepMergeState, a.Apply != nil && a.Kind == ActionTombstone:
 		return "it ends a merge in a way that this version does not support"

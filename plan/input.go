@@ -16,12 +16,16 @@ import (
 // line. The order of the reports does not matter.
 type Input struct {
 	Stores []*StoreReport
-	// Peers are the live ones, and those without a range, of all regions that are not in Packed.
-	Peers    []*PeerReport
-	Packed   Packed
+	// Peers are the peers of all regions that are not in Packed, except for tombstones. A peer that
+	// TiKV has only created for a raft message is among them, and has no range.
+	Peers []*PeerReport
+	// Packed holds the regions that look healthy, in a compact form. Close fills it.
+	Packed Packed
+	// Tombs and the following lists have the other lines of all reports, by kind. Close drops the
+	// tombstones that no decision needs.
 	Tombs    []Tombstone
 	Locks    []*LockReport
-	Activity []*Activity // see ActivityOf
+	Activity []*Activity // sorted by Close, so that ActivityOf can search it
 	Logged   []*LoggedTxn
 	Answers  []*Answer
 	PD       []*PDReport
@@ -32,11 +36,17 @@ type Input struct {
 	// TablesOf has the ids in the schema of each store.
 	TablesOf map[uint64][]int64
 
-	open     *StoreReport // the store whose report is being read
-	skipping bool         // another report replaces that one
-	counts   EndReport
-	packing  *packing
-	store    reportStore
+	// current is the first line of the report that Add is reading; nil between two reports.
+	current *StoreReport
+	// skipping is true while Add ignores the current report, because the input has a better report
+	// of that store. beginReport sets it, and the end line clears it.
+	skipping bool
+	// counts has the number of lines of the current report so far. They must match its end line.
+	counts EndReport
+	// packing holds the regions that may go into Packed, from the first region line until Close.
+	packing *packing
+	// allocator has the memory of Peers, and of the peer lists in Tombs.
+	allocator peerAllocator
 }
 
 // TableName returns the name of a table for messages: "db.table". For the id of a partition, it
@@ -67,24 +77,26 @@ func (in *Input) addTableNames(store uint64, tables []TableName) {
 	}
 }
 
-// AddPeer adds a copy of the report of one peer. It changes p.
+// AddPeer adds a copy of the report of one peer, which belongs to the last of Stores. If possible,
+// it keeps the copy in packed form. It changes p: it simplifies the summary of the log, and sets
+// Gaps if the store's WAL was salvaged.
 func (in *Input) AddPeer(p *PeerReport) {
-	head := new(StoreReport)
+	storeLine := new(StoreReport)
 	if n := len(in.Stores); n > 0 {
-		head = in.Stores[n-1]
+		storeLine = in.Stores[n-1]
 	}
 	// The planner has to see a peer outside of the report of its store, to refuse it.
-	k, packs := in.reopen(), len(in.Stores) > 0 && head.StoreID == p.StoreID
+	k, mayPack := in.openPacking(), len(in.Stores) > 0 && storeLine.StoreID == p.StoreID
 	if p.State == raftstate.Tombstone {
-		if t := k.tombstoneOf(p); !packs || !k.addTombstone(t) {
+		if t := k.tombstoneOf(p); !mayPack || !k.addTombstone(t) {
 			in.keepTombstone(t)
 		}
 		return
 	}
-	if len(in.Stores) > 0 && head.ToTS == 0 && !head.Consistent {
+	if len(in.Stores) > 0 && storeLine.ToTS == 0 && !storeLine.Consistent {
 		p.joinApplied()
 	}
-	if head.Salvaged && p.Gaps == "" {
+	if storeLine.Salvaged && p.Gaps == "" {
 		p.Gaps = "its store has lost records in the middle of its write-ahead logs"
 	}
 	for i, g := range p.Log {
@@ -92,8 +104,8 @@ func (in *Input) AddPeer(p *PeerReport) {
 			p.Log[i].Admin = compactLog
 		}
 	}
-	if !packs || !p.packable() || !k.addPeer(p) {
-		p = in.store.peer(p, k.shared[p.RegionID])
+	if !mayPack || !p.isPackable() || !k.addPeer(p) {
+		p = in.allocator.copyPeer(p, k.shared[p.RegionID])
 		in.Peers, k.shared[p.RegionID] = append(in.Peers, p), p.PeerRecords
 	}
 }
@@ -113,7 +125,7 @@ func (k *packing) tombstoneOf(p *PeerReport) Tombstone {
 }
 
 func (in *Input) keepTombstone(t Tombstone) {
-	t.Peers = in.store.ids.add(t.Peers...)
+	t.Peers = in.allocator.ids.add(t.Peers...)
 	in.Tombs = append(in.Tombs, t)
 }
 
@@ -164,41 +176,46 @@ func equalAdmin(a, b *raftstate.Admin) bool {
 	return a == b || a != nil && b != nil && a.Type == b.Type && reflect.DeepEqual(a, b)
 }
 
-// compactLog stands for all such commands. Every log has one, and no decision needs its details.
+// compactLog replaces each CompactLog command in the input. Every log has one, and no decision
+// needs its details.
 var compactLog = &raftstate.Admin{Type: raftstate.AdminCompactLog}
 
-// usual tells whether a peer has no problem, no merge and no snapshot.
-func (r *PeerRecords) usual() bool {
+// isUsual tells whether a peer is usable and in the state Normal, has all its state records, and
+// has no gaps, no merge and no snapshot.
+func (r *PeerRecords) isUsual() bool {
 	return r.Usable && r.State == raftstate.Normal && !r.NoRaft && !r.NoApply && r.Reason == "" &&
 		r.Gaps == "" && r.MergeState == nil && r.Snapshot == nil && len(r.StartRules) == 0
 }
 
-// ordinary tells whether a peer is usual, and has only a descriptor, raft numbers and a log.
-func (r *PeerRecords) ordinary() bool {
-	return r.usual() && !r.OnlyLog && !r.PastCut && r.Overlaps == 0 && !r.Mended && !r.Differs &&
+// hasOnlyBasics tells whether isUsual is true, and no field about damage or overlaps is set. Then
+// the descriptor, the raft numbers and the log say everything about the peer.
+func (r *PeerRecords) hasOnlyBasics() bool {
+	return r.isUsual() && !r.OnlyLog && !r.PastCut && r.Overlaps == 0 && !r.Mended && !r.Differs &&
 		!r.Outvoted && !r.Restored && r.GapKeys == nil && r.Damage == nil && r.Doubt == nil &&
 		r.LockedAt == 0
 }
 
-// Plain tells whether a peer is usual, and its log holds only writes and CompactLog.
+// Plain tells whether a peer has no problem, no merge and no snapshot, and its log holds only
+// writes and CompactLog.
 func (r *PeerRecords) Plain() bool {
-	return r.usual() && r.Applied <= r.Last && !slices.ContainsFunc(r.Log, func(g LogGroup) bool {
+	return r.isUsual() && r.Applied <= r.Last && !slices.ContainsFunc(r.Log, func(g LogGroup) bool {
 		return g.Kind > GroupWrite && g.Admin != compactLog || g.Blocked != ""
 	})
 }
 
-// equal tells whether two ordinary replicas have the same records.
+// equal tells whether two replicas can share one PeerRecords. It is false unless hasOnlyBasics is
+// true for both.
 func (r *PeerRecords) equal(o *PeerRecords) bool {
 	return r.RegionID == o.RegionID && r.RaftNumbers == o.RaftNumbers && r.Sums == o.Sums &&
 		slices.EqualFunc(r.Log, o.Log, LogGroup.equal) && equalRegions(r.Region, o.Region) &&
-		r.ordinary() && o.ordinary()
+		r.hasOnlyBasics() && o.hasOnlyBasics()
 }
 
-// Whole returns an error if the last report has no end.
+// Whole returns an error if the last report is incomplete: its end line is missing.
 func (in *Input) Whole() error {
-	if in.open != nil {
+	if in.current != nil {
 		return fmt.Errorf("the report of store %d is incomplete: its end is missing; run "+
-			"collect on that store again", in.open.StoreID)
+			"collect on that store again", in.current.StoreID)
 	}
 	return nil
 }
@@ -210,7 +227,7 @@ func (in *Input) Close() error {
 		return err
 	}
 	if in.packing != nil {
-		in.pack()
+		in.finishPacking()
 	}
 	slices.SortFunc(in.Peers, comparePeers)
 	in.shareRegions()
@@ -220,8 +237,8 @@ func (in *Input) Close() error {
 	return nil
 }
 
-// shareRegions lets the replicas of a region use one copy of equal descriptors. The planner takes
-// its short ways only for such replicas.
+// shareRegions lets the replicas of a region use one copy of equal descriptors. The planner has
+// fast paths that compare these pointers.
 func (in *Input) shareRegions() {
 	for r := range in.Regions() {
 		for i, p := range r.Live {
@@ -234,10 +251,10 @@ func (in *Input) shareRegions() {
 	}
 }
 
-// idle tells whether no decision needs a tombstone. Every peer of its region is newer, does not
-// list the tombstone's store, and has no unapplied admin command that could add it. In a cluster
-// that moves regions, this is true for nearly all tombstones.
-func (t Tombstone) idle(peers []*PeerReport) bool {
+// isIrrelevant tells whether no decision needs a tombstone. Every peer of its region is newer, does
+// not list the tombstone's store, and has no unapplied admin command that could add it. In a
+// cluster that moves regions, this is true for nearly all tombstones.
+func (t Tombstone) isIrrelevant(peers []*PeerReport) bool {
 	return len(peers) > 0 && !slices.ContainsFunc(peers, func(p *PeerReport) bool {
 		_, listed := p.Region.PeerOn(t.StoreID)
 		return listed || !p.Live() || p.Region.Epoch.ConfVer < t.Epoch.ConfVer ||
@@ -247,7 +264,8 @@ func (t Tombstone) idle(peers []*PeerReport) bool {
 	})
 }
 
-// dropTombstones drops the idle tombstones, unless a split will create their region.
+// dropTombstones drops the tombstones that no decision needs, unless a split will create their
+// region.
 func (in *Input) dropTombstones() {
 	created := map[uint64]bool{} // regions that unapplied splits will create
 	for _, p := range in.Peers {
@@ -261,7 +279,9 @@ func (in *Input) dropTombstones() {
 	}
 	peersOf := in.PeersOf()
 	in.Tombs = slices.DeleteFunc(in.Tombs,
-		func(t Tombstone) bool { return !created[t.RegionID] && t.idle(peersOf(t.RegionID)) })
+		func(t Tombstone) bool {
+			return !created[t.RegionID] && t.isIrrelevant(peersOf(t.RegionID))
+		})
 }
 
 // Sorted returns the input with sorted reports. It does not change in.
@@ -293,7 +313,7 @@ func sortedCopy[T any](s []T, order func(a, b T) int) []T {
 type RegionPeers struct {
 	ID   uint64
 	Live []*PeerReport // those with a range
-	Bare []*PeerReport // TiKV created them for a raft message
+	Bare []*PeerReport // those without a range: TiKV created them for a raft message
 }
 
 // Keyspaces tells whether the cluster has API V2.
@@ -305,13 +325,13 @@ func (in Input) Keyspaces() bool {
 func (in Input) Regions() iter.Seq[RegionPeers] {
 	return func(yield func(RegionPeers) bool) {
 		for i := 0; i < len(in.Peers); {
-			id, j, live := in.Peers[i].RegionID, i, i
+			id, j, liveEnd := in.Peers[i].RegionID, i, i
 			for ; j < len(in.Peers) && in.Peers[j].RegionID == id; j++ {
 				if in.Peers[j].Live() {
-					live = j + 1
+					liveEnd = j + 1
 				}
 			}
-			if !yield(RegionPeers{id, in.Peers[i:live:live], in.Peers[live:j]}) {
+			if !yield(RegionPeers{id, in.Peers[i:liveEnd:liveEnd], in.Peers[liveEnd:j]}) {
 				return
 			}
 			i = j

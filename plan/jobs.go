@@ -9,13 +9,18 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
+// A job is a DDL job of TiDB, an import or a restore. It consists of many transactions, so a rewind
+// to a time at which it is open leaves it half done. With the questions of this file, the planner
+// finds such times, and the SSTs that were ingested after T.
+
 // AskJobs asks a store for all jobs in its kept replicas, as far back as GC has left them.
 const AskJobs Kind[JobsQuery, Jobs] = "jobs"
 
 // JobsQuery names the keys in which jobs show.
 type JobsQuery struct {
 	KeptRows
-	Tables []json.RawMessage `json:"job_tables,omitempty"` // see SchemaTable.Info
+	// Tables has the TableInfo of each table in which TiDB records jobs, from SchemaTable.Info.
+	Tables []json.RawMessage `json:"job_tables,omitempty"`
 }
 
 // Jobs answers AskJobs.
@@ -42,14 +47,15 @@ type Period struct {
 // Has tells whether a time is in the period.
 func (p Period) Has(ts mvcc.TS) bool { return p.Begin <= ts && (p.End == 0 || ts < p.End) }
 
-// JobPeriod is a period in which some job is open all the time. None is just before it, or at its
-// end.
+// JobPeriod is a period in which at least one job is open at every moment. No job is open just
+// before Begin, or at End.
 type JobPeriod struct {
 	Period
 	Jobs []Job `json:"jobs"` // by Begin
 }
 
-// JobPeriods returns the periods of some jobs, in order. It reorders its argument.
+// JobPeriods joins jobs that overlap or touch into periods, and returns these in the order of time.
+// It reorders its argument.
 func JobPeriods(jobs []Job) (out []JobPeriod) {
 	slices.SortStableFunc(jobs, func(a, b Job) int { return cmp.Compare(a.Begin, b.Begin) })
 	for _, j := range jobs {

@@ -7,6 +7,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// If the reports are not enough for a decision, the planner puts questions into the plan, and runs
+// again with the answers of the stores. Each Ask constant is one kind of question. The types of its
+// argument and of its answer follow it.
+
 // AskKey asks a store for its facts about one transaction at one key.
 const AskKey Kind[KeyQuery, KeyFacts] = "key"
 
@@ -102,8 +106,8 @@ type Destroyed struct {
 	// Early: the tombstones precede the store's first record after that time. They are later only
 	// if the store has lagged.
 	Early bool `json:"early,omitempty"`
-	// OldSSTs: SSTs from before that time were deleted whole. With MaybeCompacted, tombstones may
-	// have hidden all their records already.
+	// OldSSTs: SSTs from before that time were deleted as entire files. With MaybeCompacted,
+	// tombstones may have hidden all their records already.
 	OldSSTs        bool `json:"old_ssts,omitempty"`
 	MaybeCompacted bool `json:"maybe_compacted,omitempty"`
 }
@@ -138,17 +142,19 @@ type LogEntries struct {
 	Entries [][]byte `json:"entries,omitempty"`
 }
 
-// AskSums asks the store of a kept replica with gaps for sums of its rows.
+// AskSums asks for checksums of the rows of a replica that the plan keeps although it has gaps.
+// AskRows then takes these checksums to the other replicas, so that they send only the rows that
+// differ.
 const AskSums Kind[SumsQuery, RowSums] = "sums"
 
 // SumsQuery names rows of a replica.
 type SumsQuery struct {
 	RegionID uint64  `json:"region_id,omitempty"`
 	Spans    []Span  `json:"spans,omitempty"`
-	Resolved mvcc.TS `json:"safe_point,omitempty"` // see JoinRows
+	Resolved mvcc.TS `json:"safe_point,omitempty"` // the value of JoinRows.Resolved
 }
 
-// RowSums has sums in key order.
+// RowSums answers AskSums, AskReplicaSum and AskRecordSum with checksums, in key order.
 type RowSums struct {
 	Sums []RowSum `json:"sums,omitempty"`
 }
@@ -164,7 +170,7 @@ const (
 type DiffQuery struct {
 	RegionID uint64    `json:"region_id,omitempty"`
 	Spans    []Span    `json:"spans,omitempty"`        // here only the rows of the raft log count
-	Resolved mvcc.TS   `json:"safe_point,omitempty"`   // see JoinRows
+	Resolved mvcc.TS   `json:"safe_point,omitempty"`   // the value of JoinRows.Resolved
 	Sums     []RowSum  `json:"sums,omitempty"`         // of the kept replica
 	Void     []Indexes `json:"void_entries,omitempty"` // log entries that must not count
 	Entries  [][]byte  `json:"entries,omitempty"`      // they continue the replica's log
@@ -176,8 +182,8 @@ type DifferingRows struct {
 }
 
 const (
-	// AskReplicaSum asks stores for one sum for each span of a replica. A store that lacks a value
-	// or a log entry has no sums.
+	// AskReplicaSum asks stores for one checksum for each span of a replica. A store that lacks a
+	// value or a log entry has no sums.
 	AskReplicaSum Kind[ReplicaQuery, RowSums] = "replica-sum"
 	// AskRecordSum is AskReplicaSum over all records, whatever their keys are, as RawKV needs it.
 	AskRecordSum Kind[ReplicaQuery, RowSums] = "record-sum"
@@ -191,10 +197,10 @@ type ReplicaQuery struct {
 	SafePoint mvcc.TS `json:"safe_point,omitempty"`
 	OnlyLocks bool    `json:"only_locks,omitempty"`
 	NoValues  bool    `json:"no_values,omitempty"`
-	Since     mvcc.TS `json:"since_ts,omitempty"` // see Doubt
+	Since     mvcc.TS `json:"since_ts,omitempty"` // the value of Doubt.Since
 	// Until leaves out the later versions, and all locks; 0: none.
 	Until mvcc.TS `json:"until_ts,omitempty"`
-	// Sources: their entries count before those of RegionID.
+	// Sources are regions that merge into this one. Their entries count before those of RegionID.
 	Sources []MergeSource `json:"merge_sources,omitempty"`
 }
 

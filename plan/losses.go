@@ -72,8 +72,9 @@ var lossCauses = map[LossCause]string{
 
 func (c LossCause) String() string { return lossCauses[c] }
 
-// Losses is the loss statement of a repair. It leaves out the versions that a rewind was asked to
-// delete.
+// Losses is the loss statement of a repair: it tells the operator which keys have lost writes,
+// which may have, and which are proven complete. It leaves out the versions that a rewind was asked
+// to delete.
 type Losses struct {
 	// Tables sum up the ranges that are not complete: one entry for each table and fate. The worst
 	// fate comes first, then the most rows, then the lowest key.
@@ -105,7 +106,7 @@ type Missing struct {
 type LossRange struct {
 	Span
 	// Keys describes the range for people, within its table: "rows 41000..58999", "index 2",
-	// `keys from "a" to "m"`. It is "" for a whole table, and for a complete range.
+	// `keys from "a" to "m"`. It is "" for an entire table, and for a complete range.
 	Keys  string `json:"keys,omitempty"`
 	Table int64  `json:"table_id,omitempty"` // 0: no table
 	// Tables is set instead of Table if a loss is certain for several tables together, and nothing
@@ -125,7 +126,7 @@ const SchemaName = "TiDB's schema"
 type TableLoss struct {
 	Table int64  `json:"table_id,omitempty"`
 	Name  string `json:"table,omitempty"`
-	// Keys reaches from the first range to the last one, as in LossRange; "": the whole table.
+	// Keys reaches from the first range to the last one, as in LossRange; "": the entire table.
 	Keys   string `json:"keys,omitempty"`
 	Ranges int    `json:"ranges"`
 	Missing
@@ -165,13 +166,13 @@ func (l *Losses) At(key []byte) *LossRange {
 	return &l.Ranges[i]
 }
 
-// Loss returns the loss statement of a plan. It is nil for a plan of an older version, and for one
-// that rewinds a store without its cluster.
+// Loss returns the loss statement of a plan, with the rows that the guard has found since. It is
+// nil for a plan of an older version, and for one that rewinds a store without its cluster.
 func (p *Plan) Loss() *Losses { return cmp.Or(p.Guarded, p.Losses) }
 
 // Verdict returns what a plan says about transactions, with the rows that the guard has found
 // since. It is nil for a plan of an older version.
 func (p *Plan) Verdict() *Consistency { return cmp.Or(p.GuardedConsistency, p.Consistency) }
 
-// KeepGuarded makes the findings of the guard a part of the plan. The caller must seal it.
+// KeepGuarded makes the findings of the guard a part of the plan. The caller must then call Seal.
 func (p *Plan) KeepGuarded() { p.Losses, p.Consistency = p.Loss(), p.Verdict() }

@@ -9,20 +9,24 @@ import (
 	"sync"
 )
 
-// marshal writes the bytes of json.Marshal(p), in pieces: all of them would take more memory than
-// the plan. Nearly all are actions, regions and questions, which it encodes side by side.
+// marshal writes the same bytes as json.Marshal(p), but in pieces: the entire JSON would take more
+// memory than the plan.
+//
+// Nearly all bytes belong to a few long lists: actions, regions and questions. marshal encodes a
+// frame, which is a copy of the plan with a stub in place of each long list. Then it writes the
+// frame, and replaces each stub by the real list.
 func (p *Plan) marshal(w io.Writer) error {
 	frame := *p
 	frame.Stores = slices.Clone(p.Stores)
 	var lists []*longList // in the order of the file
-	if len(frame.Stores) >= longFrom {
+	if len(frame.Stores) >= minLongList {
 		lists = takeList(lists, "stores", &frame.Stores, 1)
 	} else {
 		for i := range frame.Stores {
-			lists = takeList(lists, "actions", &frame.Stores[i].Actions, smallItems)
+			lists = takeList(lists, "actions", &frame.Stores[i].Actions, itemsPerPiece)
 		}
 	}
-	lists = takeList(lists, "regions", &frame.Regions, smallItems)
+	lists = takeList(lists, "regions", &frame.Regions, itemsPerPiece)
 	lists = takeList(lists, "optional_questions", &frame.Optional, 1) // one may have megabytes
 	rest, err := json.Marshal(&frame)
 	if err != nil {
@@ -52,30 +56,33 @@ func writeAll(w io.Writer, pieces ...[]byte) error {
 
 // longList is a list that marshal has taken out of the plan.
 type longList struct {
-	key   string
-	stub  []byte // stands in its place
+	// key is the JSON before the list, such as `"regions":`.
+	key string
+	// stub is the JSON that the frame has in place of the list.
+	stub []byte
+	// write encodes the real list, several pieces in parallel, and writes it.
 	write func(io.Writer) error
 }
 
 const (
-	longFrom   = 64 // items of a long list
-	smallItems = 32 // actions or regions in a piece
-	mostPieces = 32 // encoded at a time
+	minLongList    = 64 // items of a long list
+	itemsPerPiece  = 32 // actions or regions in a piece
+	parallelPieces = 32 // encoded at a time
 )
 
 // takeList replaces a long list by one empty item, which no plan has, and adds it to lists. A
 // piece has n items.
 func takeList[T any](lists []*longList, name string, list *[]T, n int) []*longList {
 	all := *list
-	if len(all) < longFrom {
+	if len(all) < minLongList {
 		return lists
 	}
 	*list = make([]T, 1)
-	stub, _ := json.Marshal(*list) // the frame has the same error
+	stub, _ := json.Marshal(*list) // if this fails, so does the encoding of the frame
 	return append(lists, &longList{key: `"` + name + `":`, stub: stub,
 		write: func(w io.Writer) error {
 			before := byte('[')
-			for batch := range slices.Chunk(all, mostPieces*n) {
+			for batch := range slices.Chunk(all, parallelPieces*n) {
 				parts := slices.Collect(slices.Chunk(batch, n))
 				pieces, errs := make([][]byte, len(parts)), make([]error, len(parts))
 				var wg sync.WaitGroup

@@ -8,10 +8,10 @@ import (
 
 // The pieces of a plan are the bytes of json.Marshal, on which the hashes of stored plans rest.
 func TestPiecesOfPlan(t *testing.T) {
-	for _, n := range []int{0, 1, longFrom - 1, longFrom, longFrom + 1,
-		3*mostPieces*smallItems + 5} {
+	for _, n := range []int{0, 1, minLongList - 1, minLongList, minLongList + 1,
+		3*parallelPieces*itemsPerPiece + 5} {
 		p := &Plan{Format: PlanFormat, PlanID: "p", Tool: `"regions":[{}]`,
-			Stores: make([]StorePlan, 4+longFrom*Btoi(n == longFrom+1))}
+			Stores: make([]StorePlan, 4+minLongList*Btoi(n == minLongList+1))}
 		for i := range n {
 			p.Regions = append(p.Regions, RegionPlan{ID: uint64(i + 1), Reason: "a <b>"})
 			p.Optional = append(p.Optional, Question{Stores: []uint64{uint64(i)}})
@@ -25,7 +25,7 @@ func TestPiecesOfPlan(t *testing.T) {
 		p.Seal()
 		want, _ := json.Marshal(p)
 		got, err := p.Encode()
-		if err != nil || !bytes.Equal(got, append(want, '\n')) || !sealed(want, p.Hash) {
+		if err != nil || !bytes.Equal(got, append(want, '\n')) || !matchesHash(want, p.Hash) {
 			t.Errorf("%d regions: %d bytes, want %d: %v", n, len(got), len(want)+1, err)
 		}
 	}

@@ -2,9 +2,9 @@ package plan
 
 import "github.com/tikv-repair/tikv-repair/raftstate"
 
-// reportStore keeps the reports of many peers in a few large allocations. This saves memory and
+// peerAllocator keeps the reports of many peers in a few large allocations. This saves memory and
 // work for the garbage collector.
-type reportStore struct {
+type peerAllocator struct {
 	peers   slab[PeerReport]
 	all     slab[PeerRecords]
 	regions slab[raftstate.Region]
@@ -15,29 +15,29 @@ type reportStore struct {
 	ids     slab[uint64]
 }
 
-// peer copies a peer. It shares what it can with old, the records of another replica, or nil.
-func (s *reportStore) peer(p *PeerReport, old *PeerRecords) *PeerReport {
+// copyPeer copies a peer. It shares what it can with old, the records of another replica, or nil.
+func (s *peerAllocator) copyPeer(p *PeerReport, old *PeerRecords) *PeerReport {
 	if p = &s.peers.add(*p)[0]; old != nil && p.equal(old) {
 		p.PeerRecords = old
 	} else {
-		p.PeerRecords = s.records(p.PeerRecords, old)
+		p.PeerRecords = s.copyRecords(p.PeerRecords, old)
 	}
 	return p
 }
 
-// add appends copies of the peers of one region to a list.
-func (s *reportStore) add(list, peers []*PeerReport) []*PeerReport {
+// appendCopies appends copies of the peers of one region to a list.
+func (s *peerAllocator) appendCopies(list, peers []*PeerReport) []*PeerReport {
 	var old *PeerRecords
 	for _, p := range peers {
-		p = s.peer(p, old)
+		p = s.copyPeer(p, old)
 		list, old = append(list, p), p.PeerRecords
 	}
 	return list
 }
 
-// records copies the records of a peer. It shares the region descriptor with old, the records of
-// another replica, if they are equal.
-func (s *reportStore) records(r, old *PeerRecords) *PeerRecords {
+// copyRecords copies the records of a peer. It shares the region descriptor with old, the records
+// of another replica, if they are equal.
+func (s *peerAllocator) copyRecords(r, old *PeerRecords) *PeerRecords {
 	r = &s.all.add(*r)[0]
 	if old != nil && equalRegions(r.Region, old.Region) {
 		r.Region = old.Region
@@ -56,10 +56,10 @@ func (s *reportStore) records(r, old *PeerRecords) *PeerRecords {
 	return r
 }
 
-// slab allocates values one behind the other. It holds the allocation that is being filled.
+// slab allocates values one after the other. It holds the allocation that is being filled.
 type slab[T any] []T
 
-// add returns a replica of values; nil if there are none.
+// add returns a copy of values; nil if there are none.
 func (s *slab[T]) add(values ...T) []T {
 	if len(values) == 0 {
 		return nil

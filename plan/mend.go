@@ -6,8 +6,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// Mend limits a plan to one store. The other stores may be running, or may start as they are. So
-// the plan changes no descriptor, and uses no new id.
+// Mend has the arguments of the command mend, which limits a plan to one store. The other stores
+// may be running, or may start as they are. So the plan changes no descriptor, and uses no new id.
 type Mend struct {
 	Store uint64 `json:"store_id"`
 	// ClusterID is that of the command line, for a store that has lost its identity; 0: none.
@@ -32,7 +32,8 @@ const (
 	OthersLost  OtherReplicas = "lost"  // damaged replicas stay with their gaps
 )
 
-// Made tells whether the plan o was made with the same arguments. Both are nil for other commands.
+// Made tells whether o, the Plan.Mend of an existing plan, has the same arguments as m. For other
+// commands than mend, both are nil, and the result is true.
 func (m *Mend) Made(o *Mended) bool {
 	if m == nil || o == nil {
 		return m == nil && o == nil

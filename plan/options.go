@@ -24,7 +24,7 @@ type Options struct {
 	Consistent bool
 	// FindsT: the plan does not rewind, and the next one takes its T from it.
 	FindsT bool
-	// Found is the result of the plan without T that has found ToTS: see At.
+	// Found is the result of the earlier plan without T that has found ToTS. At sets both.
 	Found      *Consistency
 	SafePoint  mvcc.TS // as stated by the operator; 0: not stated
 	GCNeverRan bool    // as stated by the operator
@@ -32,7 +32,8 @@ type Options struct {
 	// stated.
 	AllocID uint64
 
-	// region → the store whose replica is kept, even if another one has a better log
+	// Winners maps a region id to the store whose replica is kept, even if another one has a better
+	// log.
 	Winners    map[uint64]uint64
 	Tombstones []RegionStore // peers to destroy
 	Recreate   []uint64      // regions whose peers are all destroyed

@@ -9,12 +9,19 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// packable tells whether a peer is a member of its region with nothing wrong in its records, and
-// with only writes and CompactLog in its log. packer.peer keeps all fields of such a peer.
-func (p *PeerReport) packable() bool {
+// This file has the encoding of packed peers. A cluster can have a million regions, and nearly all
+// are healthy. To save memory, Input keeps their reports as varints in an arena, and decodes them
+// on demand. packer encodes, and peerBuffer decodes.
+//
+// The records of one region form a linked list, the newest first. The record of a peer has three
+// parts: descriptor, raft numbers and log. Store id, size and fingerprint follow.
+
+// isPackable tells whether a peer is a member of its region with nothing wrong in its records, and
+// with only writes and CompactLog in its log. packer.packPeer keeps all fields of such a peer.
+func (p *PeerReport) isPackable() bool {
 	r := p.Region
 	own, listed := r.PeerOn(p.StoreID)
-	if !listed || own.IsWitness || !p.ordinary() || r.ID != p.RegionID || r.IsInFlashback ||
+	if !listed || own.IsWitness || !p.hasOnlyBasics() || r.ID != p.RegionID || r.IsInFlashback ||
 		r.FlashbackStartTS != 0 || !StartBeforeEnd(r.StartKey, r.EndKey) ||
 		p.Truncated.Index > p.Applied || max(p.Applied, p.Commit, p.HardCommit) > p.Last ||
 		p.CommitTerm > p.HardTerm {
@@ -37,7 +44,8 @@ func (p *PeerReport) packable() bool {
 // earlier one, so that the records of a region form a list.
 type arena [][]byte
 
-// ref is the position of a record in an arena; 0: none.
+// ref is the position of a record in an arena; 0: none. The low chunkBits are the offset in a
+// chunk, and the high bits are the number of the chunk, counted from 1.
 type ref uint32
 
 const chunkBits = 16
@@ -73,28 +81,33 @@ const (
 	partCount
 )
 
-// parts returns the parts of the last peer of a list.
+// parts returns the parts of the last peer of a list. It takes an empty part from the nearest
+// earlier record that has it.
 func (a arena) parts(at ref) (parts [partCount]packedBytes) {
-	for open := partCount; at != 0 && open > 0; {
+	for missing := partCount; at != 0 && missing > 0; {
 		var r packedBytes
 		r, at = a.record(at)
 		for i := range parts {
-			if part := r.bytes(); parts[i] == nil && len(part) > 0 {
-				parts[i], open = part, open-1
+			if part := r.readBytes(); parts[i] == nil && len(part) > 0 {
+				parts[i], missing = part, missing-1
 			}
 		}
 	}
 	return parts
 }
 
-// packer writes packed records. They are valid until its next call.
-type packer struct{ record, part packedBytes }
+// packer encodes records. It reuses its buffers for the record and for the current part, so a
+// result is valid only until the next call.
+type packer struct {
+	record packedBytes // the result of the last call
+	part   packedBytes // the part that packPeer is encoding
+}
 
-// peer packs a packable peer. before are the parts of the peer before it in its list.
-func (w *packer) peer(p *PeerReport, before [partCount]packedBytes) []byte {
+// packPeer packs a packable peer. before are the parts of the peer before it in its list.
+func (w *packer) packPeer(p *PeerReport, before [partCount]packedBytes) []byte {
 	w.record = w.record[:0]
 	for i, pack := range [partCount]func(*packedBytes, *PeerRecords){
-		(*packedBytes).putRegion, (*packedBytes).putNumbers, (*packedBytes).putLog} {
+		(*packedBytes).putRegion, (*packedBytes).putRaftNumbers, (*packedBytes).putLog} {
 		w.part = w.part[:0]
 		pack(&w.part, p.PeerRecords)
 		if bytes.Equal(w.part, before[i]) {
@@ -107,7 +120,7 @@ func (w *packer) peer(p *PeerReport, before [partCount]packedBytes) []byte {
 	return w.record
 }
 
-func (w *packer) tombstone(t Tombstone) []byte {
+func (w *packer) packTombstone(t Tombstone) []byte {
 	w.record = w.record[:0]
 	w.record.put(t.StoreID, t.Epoch.ConfVer, t.Epoch.Version, uint64(Btoi(t.Merged)),
 		uint64(len(t.Peers)))
@@ -128,7 +141,7 @@ func (b *packedBytes) put(numbers ...uint64) {
 	}
 }
 
-func (b *packedBytes) number() (n uint64) {
+func (b *packedBytes) readNumber() (n uint64) {
 	for s, i := *b, 0; ; i++ {
 		n |= uint64(s[i]&0x7f) << (7 * i & 63)
 		if s[i] < 0x80 {
@@ -141,8 +154,9 @@ func (b *packedBytes) number() (n uint64) {
 // putNear writes a number that is often close to base.
 func (b *packedBytes) putNear(n, base uint64) { *b = binary.AppendVarint(*b, int64(n-base)) }
 
-func (b *packedBytes) near(base uint64) uint64 {
-	n := b.number()
+// readNear reads the result of putNear: a difference from base, in zigzag encoding.
+func (b *packedBytes) readNear(base uint64) uint64 {
+	n := b.readNumber()
 	return base + (n>>1 ^ -(n & 1))
 }
 
@@ -151,14 +165,16 @@ func (b *packedBytes) putBytes(s []byte) {
 	*b = append(*b, s...)
 }
 
-// bytes returns nil for an empty string.
-func (b *packedBytes) bytes() (s []byte) {
-	if n := b.number(); n > 0 {
+// readBytes reads the result of putBytes, without a copy. It returns nil for an empty string.
+func (b *packedBytes) readBytes() (s []byte) {
+	if n := b.readNumber(); n > 0 {
 		s, *b = (*b)[:n:n], (*b)[n:]
 	}
 	return s
 }
 
+// putRegion writes the descriptor without its id. The end key leaves out the prefix that it shares
+// with the start key.
 func (b *packedBytes) putRegion(p *PeerRecords) {
 	r, shared := p.Region, 0
 	for shared < min(len(r.StartKey), len(r.EndKey)) && r.StartKey[shared] == r.EndKey[shared] {
@@ -174,17 +190,19 @@ func (b *packedBytes) putRegion(p *PeerRecords) {
 	}
 }
 
-// span reads the range of a region. It appends the end key to keys.
-func (b *packedBytes) span(keys *[]byte) (s Span) {
-	s.Start = b.bytes()
+// readSpan reads the range of a region. It appends the end key to keys.
+func (b *packedBytes) readSpan(keys *[]byte) (s Span) {
+	s.Start = b.readBytes()
 	n := len(*keys)
-	*keys = append(*keys, s.Start[:b.number()]...)
-	*keys = append(*keys, b.bytes()...)
-	s.End = from(*keys, n)
+	*keys = append(*keys, s.Start[:b.readNumber()]...)
+	*keys = append(*keys, b.readBytes()...)
+	s.End = sliceFrom(*keys, n)
 	return s
 }
 
-func (b *packedBytes) putNumbers(p *PeerRecords) {
+// putRaftNumbers writes the indexes, terms and entry checksums of a peer. Indexes are relative to
+// the last index, and terms to that of the hard state, so most take one byte.
+func (b *packedBytes) putRaftNumbers(p *PeerRecords) {
 	b.put(p.Last, p.Last-p.Truncated.Index, p.Last-p.Applied, p.Last-p.Commit, p.Last-p.HardCommit,
 		p.HardTerm)
 	for _, term := range [...]uint64{p.Truncated.Term, p.AppliedTerm, p.LastTerm, p.CommitTerm} {
@@ -194,15 +212,19 @@ func (b *packedBytes) putNumbers(p *PeerRecords) {
 	b.putBytes([]byte(p.Sums))
 }
 
-func (b *packedBytes) numbers(p *PeerRecords) {
-	p.Last = b.number()
-	p.Truncated.Index, p.Applied = p.Last-b.number(), p.Last-b.number()
-	p.Commit, p.HardCommit, p.HardTerm = p.Last-b.number(), p.Last-b.number(), b.number()
-	p.Truncated.Term, p.AppliedTerm = b.near(p.HardTerm), b.near(p.HardTerm)
-	p.LastTerm, p.CommitTerm = b.near(p.HardTerm), b.near(p.HardTerm)
-	p.Vote, p.Sums = b.number(), EntrySums(b.bytes())
+// readRaftNumbers reads the result of putRaftNumbers into p.
+func (b *packedBytes) readRaftNumbers(p *PeerRecords) {
+	p.Last = b.readNumber()
+	p.Truncated.Index, p.Applied = p.Last-b.readNumber(), p.Last-b.readNumber()
+	p.Commit, p.HardCommit, p.HardTerm = p.Last-b.readNumber(), p.Last-b.readNumber(),
+		b.readNumber()
+	p.Truncated.Term, p.AppliedTerm = b.readNear(p.HardTerm), b.readNear(p.HardTerm)
+	p.LastTerm, p.CommitTerm = b.readNear(p.HardTerm), b.readNear(p.HardTerm)
+	p.Vote, p.Sums = b.readNumber(), EntrySums(b.readBytes())
 }
 
+// putLog writes the groups of a log. Each group begins after the previous one, so its length is
+// enough.
 func (b *packedBytes) putLog(p *PeerRecords) {
 	b.put(uint64(len(p.Log)))
 	var newest mvcc.TS
@@ -223,6 +245,8 @@ func (b *packedBytes) putLog(p *PeerRecords) {
 
 // peerBuffer holds the decoded peers of one region, until its next use.
 type peerBuffer struct {
+	// list is the result of the last unpack. The other fields are the memory that its peers point
+	// to.
 	list    []*PeerReport
 	peers   []PeerReport
 	records []PeerRecords
@@ -238,15 +262,15 @@ func (u *peerBuffer) reset() {
 		u.keys[:0], u.groups[:0], u.sums[:0]}
 }
 
-// next appends a zero value to s, and returns it.
-func next[T any](s *[]T) *T {
+// appendZero appends a zero value to s, and returns it.
+func appendZero[T any](s *[]T) *T {
 	var zero T
 	*s = append(*s, zero)
 	return &(*s)[len(*s)-1]
 }
 
-// from returns the values of s from an index on; nil if there are none.
-func from[T any](s []T, i int) []T {
+// sliceFrom returns the values of s from an index on; nil if there are none.
+func sliceFrom[T any](s []T, i int) []T {
 	if i == len(s) {
 		return nil
 	}
@@ -266,13 +290,13 @@ func (u *peerBuffer) unpack(a arena, id uint64, last ref) []*PeerReport {
 	var parts [partCount]packedBytes
 	for n := len(records) - 1; n >= 0; n-- {
 		r := records[n]
-		region, numbers, log := packedBytes(r.bytes()), r.bytes(), r.bytes()
+		region, numbers, log := packedBytes(r.readBytes()), r.readBytes(), r.readBytes()
 		if region != nil || numbers != nil || log != nil {
 			old := now
-			now = next(&u.records)
+			now = appendZero(&u.records)
 			now.RegionID, now.Usable = id, true
 			if region != nil {
-				now.Region = u.region(id, region)
+				now.Region = u.readRegion(id, region)
 			} else {
 				now.Region = old.Region
 			}
@@ -283,11 +307,11 @@ func (u *peerBuffer) unpack(a arena, id uint64, last ref) []*PeerReport {
 				parts[partLog] = log
 			}
 			b := parts[partNumbers]
-			b.numbers(now)
-			now.Log = u.log(now.Truncated.Index, parts[partLog])
+			b.readRaftNumbers(now)
+			now.Log = u.readLog(now.Truncated.Index, parts[partLog])
 		}
-		p := next(&u.peers)
-		p.StoreID, p.Bytes, p.PeerRecords = r.number(), r.number(), now
+		p := appendZero(&u.peers)
+		p.StoreID, p.Bytes, p.PeerRecords = r.readNumber(), r.readNumber(), now
 		p.Fingerprint = Fingerprint(r)
 		u.list = append(u.list, p)
 		for i := len(u.list) - 1; i > 0 && u.list[i-1].StoreID > p.StoreID; i-- {
@@ -297,56 +321,58 @@ func (u *peerBuffer) unpack(a arena, id uint64, last ref) []*PeerReport {
 	return u.list
 }
 
-func (u *peerBuffer) region(id uint64, b packedBytes) *raftstate.Region {
-	r, s, first := next(&u.regions), b.span(&u.keys), len(u.members)
+// readRegion reads the result of putRegion.
+func (u *peerBuffer) readRegion(id uint64, b packedBytes) *raftstate.Region {
+	r, s, first := appendZero(&u.regions), b.readSpan(&u.keys), len(u.members)
 	r.ID, r.StartKey, r.EndKey = id, s.Start, s.End
-	r.Epoch = raftstate.Epoch{ConfVer: b.number(), Version: b.number()}
-	for range b.number() {
-		q := next(&u.members)
-		q.ID, q.StoreID = b.near(id), b.number()
-		role := b.number()
+	r.Epoch = raftstate.Epoch{ConfVer: b.readNumber(), Version: b.readNumber()}
+	for range b.readNumber() {
+		q := appendZero(&u.members)
+		q.ID, q.StoreID = b.readNear(id), b.readNumber()
+		role := b.readNumber()
 		q.Role, q.IsWitness = raftstate.PeerRole(role>>1), role&1 != 0
 	}
-	r.Peers = from(u.members, first)
+	r.Peers = sliceFrom(u.members, first)
 	return r
 }
 
-// log reads a log that begins after the entry at last.
-func (u *peerBuffer) log(last uint64, b packedBytes) []LogGroup {
+// readLog reads a log that begins after the entry at last.
+func (u *peerBuffer) readLog(last uint64, b packedBytes) []LogGroup {
 	first, newest := len(u.groups), uint64(0)
 	ts := func() mvcc.TS {
-		newest = b.near(newest)
+		newest = b.readNear(newest)
 		return mvcc.TS(newest)
 	}
-	for range b.number() {
-		g, kind := next(&u.groups), b.number()
-		g.Kind, g.First, g.Last, g.Term = GroupKind(kind>>1), last+1, last+1+b.number(), b.number()
-		g.Epoch, last = raftstate.Epoch{ConfVer: b.number(), Version: b.number()}, g.Last
+	for range b.readNumber() {
+		g, kind := appendZero(&u.groups), b.readNumber()
+		g.Kind, g.First, g.Last, g.Term = GroupKind(kind>>1), last+1, last+1+b.readNumber(),
+			b.readNumber()
+		g.Epoch, last = raftstate.Epoch{ConfVer: b.readNumber(), Version: b.readNumber()}, g.Last
 		if g.Kind == GroupAdmin {
 			g.Admin = compactLog
 		}
 		if kind&1 != 0 {
-			g.Write = next(&u.sums)
-			*g.Write = raftstate.WriteSum{Records: b.number(), Versions: b.number(),
-				Unstamped: b.number(), DeleteRanges: b.number(), MinCommitTS: ts(),
+			g.Write = appendZero(&u.sums)
+			*g.Write = raftstate.WriteSum{Records: b.readNumber(), Versions: b.readNumber(),
+				Unstamped: b.readNumber(), DeleteRanges: b.readNumber(), MinCommitTS: ts(),
 				MaxCommitTS: ts(), MinStartTS: ts(), MaxStartTS: ts()}
 		}
 	}
-	return from(u.groups, first)
+	return sliceFrom(u.groups, first)
 }
 
-// tombstones calls f for the tombstones of a list. Their Peers are valid only during the call.
-func (k *packing) tombstones(id uint64, last ref, f func(Tombstone)) {
+// eachTombstone calls f for the tombstones of a list. Their Peers are valid only during the call.
+func (k *packing) eachTombstone(id uint64, last ref, f func(Tombstone)) {
 	for last != 0 {
 		var b packedBytes
 		b, last = k.tombs.record(last)
-		t := Tombstone{RegionID: id, StoreID: b.number(),
-			Epoch:  raftstate.Epoch{ConfVer: b.number(), Version: b.number()},
-			Merged: b.number() != 0}
-		n := b.number()
-		t.Own, t.Peers = b.near(id), k.ids[:0]
+		t := Tombstone{RegionID: id, StoreID: b.readNumber(),
+			Epoch:  raftstate.Epoch{ConfVer: b.readNumber(), Version: b.readNumber()},
+			Merged: b.readNumber() != 0}
+		n := b.readNumber()
+		t.Own, t.Peers = b.readNear(id), k.ids[:0]
 		for range n {
-			t.Peers = append(t.Peers, b.near(t.Own))
+			t.Peers = append(t.Peers, b.readNear(t.Own))
 		}
 		k.ids = t.Peers
 		f(t)

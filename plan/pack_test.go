@@ -50,16 +50,16 @@ func TestPackLosesNothing(t *testing.T) {
 				p.Log[i].Admin = compactLog
 			}
 		}
-		if !p.packable() {
+		if !p.isPackable() {
 			continue
 		}
 		check := func(name string) {
-			k := new(Input).reopen()
-			if !p.packable() || !k.addPeer(p) || !k.addPeer(p) {
+			k := new(Input).openPacking()
+			if !p.isPackable() || !k.addPeer(p) || !k.addPeer(p) {
 				return
 			}
 			packed++
-			got := new(peerBuffer).unpack(k.peers, p.RegionID, k.lists.of(p.RegionID).peers)
+			got := new(peerBuffer).unpack(k.peers, p.RegionID, k.lists.findOrAdd(p.RegionID).peers)
 			if !reflect.DeepEqual(got, []*PeerReport{p, p}) {
 				t.Fatalf("%s is lost in %s", name, line)
 			}

@@ -11,17 +11,22 @@ import (
 // Packed holds the regions that are likely to need no decision, in about 200 bytes each. It loses
 // nothing of their reports: Input.Unpack gives them back.
 //
-// All peers of such a region are packable, have the same descriptor, and end with the same entry.
-// No other peer has keys of the region, no log names it, and it has no tombstone that counts.
+// All peers of such a region are healthy (isPackable), have the same descriptor, and end with the
+// same entry. No other peer has keys of the region, no log names it, and it has no tombstone that
+// counts.
 type Packed struct {
+	// peers has the encoded peers of all regions. Input.Close sets all fields.
 	peers   arena
 	regions []packedRegion // by start key
-	byID    []int32        // indexes of regions
-	// state is by index of regions. Input.Unpack copies it.
+	// byID has the indexes into regions, sorted by region id.
+	byID []int32
+	// state has one element for each of regions. Copies of an Input share it, so Input.Unpack
+	// clones it before a change.
 	state []packedState
 	n     int // regions that are not unpacked
 }
 
+// packedRegion locates the peers of one region in Packed.peers.
 type packedRegion struct {
 	id uint64
 	// first and last are the ends of the list of its peers. The first one has the descriptor.
@@ -29,7 +34,10 @@ type packedRegion struct {
 }
 
 type packedState struct {
-	joins    bool // it begins at the end of the region before it
+	// adjoins is true if the region begins at the end key of the previous one in Packed.regions.
+	adjoins bool
+	// unpacked is true once the region has moved to Input.Peers. The methods of Packed then skip
+	// it.
 	unpacked bool
 }
 
@@ -39,17 +47,17 @@ func (p *Packed) Len() int { return p.n }
 // descriptor returns the packed descriptor of a region. It begins with the start key.
 func (p *Packed) descriptor(r packedRegion) packedBytes {
 	b, _ := p.peers.record(r.first)
-	return b.bytes()
+	return b.readBytes()
 }
 
-func (p *Packed) start(r packedRegion) []byte {
+func (p *Packed) startKey(r packedRegion) []byte {
 	b := p.descriptor(r)
-	return b.bytes()
+	return b.readBytes()
 }
 
 func (p *Packed) span(r packedRegion, keys *[]byte) Span {
 	b := p.descriptor(r)
-	return b.span(keys)
+	return b.readSpan(keys)
 }
 
 // find returns the index of a region; -1 if it is not packed.
@@ -68,12 +76,12 @@ func (p *Packed) Has(id uint64) bool { return p.find(id) >= 0 }
 // In returns the ids of the regions with keys in a span.
 func (p *Packed) In(s Span) (ids []uint64) {
 	i := sort.Search(len(p.regions),
-		func(i int) bool { return bytes.Compare(p.start(p.regions[i]), s.Start) > 0 })
+		func(i int) bool { return bytes.Compare(p.startKey(p.regions[i]), s.Start) > 0 })
 	keys := make([]byte, 0, 64)
 	if i > 0 && StartBeforeEnd(s.Start, p.span(p.regions[i-1], &keys).End) {
 		i--
 	}
-	for ; i < len(p.regions) && StartBeforeEnd(p.start(p.regions[i]), s.End); i++ {
+	for ; i < len(p.regions) && StartBeforeEnd(p.startKey(p.regions[i]), s.End); i++ {
 		if !p.state[i].unpacked {
 			ids = append(ids, p.regions[i].id)
 		}
@@ -95,13 +103,14 @@ func (p *Packed) Regions() iter.Seq[RegionPeers] {
 	}
 }
 
-// Run is a span of which packed regions have all keys. First and Last are those at its ends.
+// Run is a span that neighbouring packed regions cover completely. First and Last are the ids of
+// the regions at its ends.
 type Run struct {
 	Span
 	First, Last uint64
 }
 
-// Runs returns the keys of all regions, sorted.
+// Runs returns the key ranges of all packed regions, sorted. Neighbours form one Run.
 func (p *Packed) Runs() (runs []Run) {
 	var keys []byte
 	for i := 0; i < len(p.regions); i++ {
@@ -109,11 +118,12 @@ func (p *Packed) Runs() (runs []Run) {
 			continue
 		}
 		first := p.regions[i]
-		for i+1 < len(p.regions) && p.state[i+1] == (packedState{joins: true}) {
+		for i+1 < len(p.regions) && p.state[i+1] == (packedState{adjoins: true}) {
 			i++
 		}
-		runs = append(runs, Run{Span{Start: p.start(first), End: p.span(p.regions[i], &keys).End},
-			first.id, p.regions[i].id})
+		runs = append(runs,
+			Run{Span{Start: p.startKey(first), End: p.span(p.regions[i], &keys).End},
+				first.id, p.regions[i].id})
 	}
 	return runs
 }
@@ -123,7 +133,7 @@ func (p *Packed) Runs() (runs []Run) {
 func (in Input) Unpack(ids []uint64) Input {
 	p, old := &in.Packed, in.Packed.n
 	var u peerBuffer
-	var store reportStore
+	var store peerAllocator
 	for _, id := range ids {
 		i := p.find(id)
 		if i < 0 {
@@ -133,7 +143,7 @@ func (in Input) Unpack(ids []uint64) Input {
 			p.state, in.Peers = slices.Clone(p.state), slices.Clone(in.Peers)
 		}
 		p.state[i].unpacked, p.n = true, p.n-1
-		in.Peers = store.add(in.Peers, u.unpack(p.peers, id, p.regions[i].last))
+		in.Peers = store.appendCopies(in.Peers, u.unpack(p.peers, id, p.regions[i].last))
 	}
 	if p.n < old {
 		slices.SortFunc(in.Peers, comparePeers)

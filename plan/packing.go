@@ -8,32 +8,41 @@ import (
 	"strings"
 )
 
-// packing holds the packable peers and the tombstones until Close knows which regions stay packed.
+// packing is the state of an Input while it reads reports. To save memory, Input encodes each
+// healthy peer and each tombstone at once (pack.go). Only Close sees all peers of a region. It
+// moves the regions whose peers agree to Input.Packed, and decodes the others into Input.Peers and
+// Input.Tombs.
 type packing struct {
-	lists        listTable
+	// lists finds the records of a region in the two arenas.
+	lists listIndex
+	// peers and tombs have the records that addPeer and addTombstone have encoded.
 	peers, tombs arena
-	shared       map[uint64]*PeerRecords // by region id: those of the last peer in Input.Peers
+	// shared has, by region id, the records of the last peer that AddPeer has put into Input.Peers.
+	// The next replica of that region shares them if they are equal.
+	shared map[uint64]*PeerRecords
 
-	// These are reused for each line.
+	// These buffers are reused for each line of a report.
 	line   regionLine
 	packer packer
 	ids    []uint64
 }
 
-// addPeer returns false if it does not take the peer.
+// addPeer packs a peer. It returns false if the region id is 0, or the record does not fit into the
+// arena. The caller must then keep the peer unpacked.
 func (k *packing) addPeer(p *PeerReport) bool {
-	l := k.lists.of(p.RegionID)
-	return l != nil && k.peers.add(&l.peers, k.packer.peer(p, k.peers.parts(l.peers)))
+	l := k.lists.findOrAdd(p.RegionID)
+	return l != nil && k.peers.add(&l.peers, k.packer.packPeer(p, k.peers.parts(l.peers)))
 }
 
-// addTombstone returns false if it does not take the tombstone.
+// addTombstone is addPeer for a tombstone.
 func (k *packing) addTombstone(t Tombstone) bool {
-	l := k.lists.of(t.RegionID)
-	return l != nil && k.tombs.add(&l.tombs, k.packer.tombstone(t))
+	l := k.lists.findOrAdd(t.RegionID)
+	return l != nil && k.tombs.add(&l.tombs, k.packer.packTombstone(t))
 }
 
-// reopen returns in.packing, with the regions that an earlier Close has packed.
-func (in *Input) reopen() *packing {
+// openPacking returns in.packing, and creates it if necessary. If Close has run before, the regions
+// of in.Packed move back into it, so that more reports can follow.
+func (in *Input) openPacking() *packing {
 	if in.packing == nil {
 		p := &in.Packed
 		// Copies of the input may share the chunks, so new records must not go into the last one.
@@ -43,7 +52,7 @@ func (in *Input) reopen() *packing {
 		}
 		for i, r := range p.regions {
 			if !p.state[i].unpacked {
-				in.packing.lists.of(r.id).peers = r.last
+				in.packing.lists.findOrAdd(r.id).peers = r.last
 			}
 		}
 		*p = Packed{}
@@ -53,39 +62,44 @@ func (in *Input) reopen() *packing {
 
 // unpackStore moves the regions of which a store has a record to Peers and Tombs.
 func (in *Input) unpackStore(store uint64) {
-	k := in.reopen()
+	k := in.openPacking()
 	var u peerBuffer
 	for l := range k.lists.all() {
 		peers := u.unpack(k.peers, l.id, l.peers)
-		here := slices.ContainsFunc(peers, func(p *PeerReport) bool { return p.StoreID == store })
-		k.tombstones(l.id, l.tombs, func(t Tombstone) { here = here || t.StoreID == store })
-		if here {
-			in.keep(l.id, &u)
+		onStore := slices.ContainsFunc(peers, func(p *PeerReport) bool {
+			return p.StoreID == store
+		})
+		k.eachTombstone(l.id, l.tombs, func(t Tombstone) {
+			onStore = onStore || t.StoreID == store
+		})
+		if onStore {
+			in.unpackRegion(l.id, &u)
 		}
 	}
 }
 
-// keep moves a region from in.packing to Peers and Tombs.
-func (in *Input) keep(id uint64, u *peerBuffer) {
+// unpackRegion moves a region from in.packing to Peers and Tombs.
+func (in *Input) unpackRegion(id uint64, u *peerBuffer) {
 	k := in.packing
-	if l := k.lists.of(id); l != nil {
-		in.Peers = in.store.add(in.Peers, u.unpack(k.peers, id, l.peers))
-		k.tombstones(id, l.tombs, in.keepTombstone)
+	if l := k.lists.findOrAdd(id); l != nil {
+		in.Peers = in.allocator.appendCopies(in.Peers, u.unpack(k.peers, id, l.peers))
+		k.eachTombstone(id, l.tombs, in.keepTombstone)
 		l.peers, l.tombs = 0, 0
 	}
 }
 
-// pack moves the regions of in.packing to Packed, or else to Peers and Tombs.
-func (in *Input) pack() {
+// finishPacking moves the regions of in.packing to Packed, or else to Peers and Tombs.
+func (in *Input) finishPacking() {
 	k := in.packing
 	var u peerBuffer
-	keep := func(id uint64) { in.keep(id, &u) }
+	unpack := func(id uint64) { in.unpackRegion(id, &u) }
 	for _, id := range in.namedRegions() {
-		keep(id)
+		unpack(id)
 	}
-	// In the order of the table, each record would miss the processor's caches.
-	regions := slices.AppendSeq(make([]lists, 0, k.lists.used), k.lists.all())
-	slices.SortFunc(regions, func(a, b lists) int { return cmp.Compare(a.peers, b.peers) })
+	// Visit the regions in the order of the arena. In that of the hash map, each record would miss
+	// the processor's caches.
+	regions := slices.AppendSeq(make([]regionLists, 0, k.lists.used), k.lists.all())
+	slices.SortFunc(regions, func(a, b regionLists) int { return cmp.Compare(a.peers, b.peers) })
 	// Most comparisons need only the first bytes of the keys, and not the arena.
 	type sortable struct {
 		high, low uint64
@@ -95,10 +109,12 @@ func (in *Input) pack() {
 	for _, l := range regions {
 		id := l.id
 		peers := u.unpack(k.peers, id, l.peers)
-		packs := alike(peers)
-		k.tombstones(id, l.tombs, func(t Tombstone) { packs = packs && t.idle(peers) })
-		if !packs {
-			keep(id)
+		staysPacked := areAlike(peers)
+		k.eachTombstone(id, l.tombs, func(t Tombstone) {
+			staysPacked = staysPacked && t.isIrrelevant(peers)
+		})
+		if !staysPacked {
+			unpack(id)
 			continue
 		}
 		r := packedRegion{id: id, last: l.peers}
@@ -118,20 +134,21 @@ func (in *Input) pack() {
 		case a.low != b.low:
 			return cmp.Compare(a.low, b.low)
 		}
-		return bytes.Compare(p.start(a.packedRegion), p.start(b.packedRegion))
+		return bytes.Compare(p.startKey(a.packedRegion), p.startKey(b.packedRegion))
 	})
 	for i := range all {
 		p.regions[i] = all[i].packedRegion
 	}
-	p.index(in.claimedKeys(), keep)
+	p.dropOverlapsAndIndex(in.claimedKeys(), unpack)
 	in.Packed, in.packing = p, nil
 }
 
-// index gives up the regions that have keys of each other, or of a result of Union. It calls keep
-// for these, and completes p for the others.
-func (p *Packed) index(claimed []Span, keep func(id uint64)) {
+// dropOverlapsAndIndex removes the regions that overlap each other or the claimed spans, and calls
+// unpack for each of them. Then it sets state, byID and n for the remaining regions. p.regions must
+// be sorted, and claimed must be a result of Union.
+func (p *Packed) dropOverlapsAndIndex(claimed []Span, unpack func(id uint64)) {
 	p.state = make([]packedState, len(p.regions))
-	var keys, end []byte // end is the last end key so far, that of the region at top
+	var keys, end []byte // end is the highest end key so far, that of the region at top
 	top := -1
 	for i, r := range p.regions {
 		keys = keys[:0]
@@ -139,7 +156,7 @@ func (p *Packed) index(claimed []Span, keep func(id uint64)) {
 		for len(claimed) > 0 && !StartBeforeEnd(s.Start, claimed[0].End) {
 			claimed = claimed[1:]
 		}
-		p.state[i] = packedState{joins: i > 0 && top == i-1 && bytes.Equal(end, s.Start),
+		p.state[i] = packedState{adjoins: i > 0 && top == i-1 && bytes.Equal(end, s.Start),
 			unpacked: len(claimed) > 0 && StartBeforeEnd(claimed[0].Start, s.End)}
 		if top >= 0 && StartBeforeEnd(s.Start, end) {
 			p.state[i].unpacked, p.state[top].unpacked = true, true
@@ -152,9 +169,9 @@ func (p *Packed) index(claimed []Span, keep func(id uint64)) {
 	for i, r := range p.regions {
 		s := p.state[i]
 		if s.unpacked {
-			keep(r.id)
+			unpack(r.id)
 		} else {
-			p.regions[p.n], p.state[p.n], p.n = r, packedState{joins: s.joins && follows}, p.n+1
+			p.regions[p.n], p.state[p.n], p.n = r, packedState{adjoins: s.adjoins && follows}, p.n+1
 		}
 		follows = !s.unpacked
 	}
@@ -166,11 +183,12 @@ func (p *Packed) index(claimed []Span, keep func(id uint64)) {
 		func(a, b int32) int { return cmp.Compare(p.regions[a].id, p.regions[b].id) })
 }
 
-// alike tells whether the packable peers of a region have the same descriptor and the same last
+// areAlike tells whether the packable peers of a region have the same descriptor and the same last
 // entries.
-func alike(peers []*PeerReport) bool {
+func areAlike(peers []*PeerReport) bool {
 	for i, p := range peers {
 		for _, o := range peers[:i] {
+			// Both logs must end with the same checksums, but one may have more of them.
 			a, b := string(p.Sums), string(o.Sums)
 			if p.StoreID == o.StoreID || p.Region != o.Region || p.Last != o.Last ||
 				p.LastTerm != o.LastTerm || len(a)%sumDigits+len(b)%sumDigits != 0 ||

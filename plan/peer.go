@@ -10,6 +10,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// This file answers questions about the raft log of a peer from its report. A report has no single
+// entries. It has groups (LogGroup): one admin entry, or a run of similar entries with one term.
+
 // LogEnd returns the last index that the peer has in its log or in its data, with its term. The
 // data can be ahead of the log: TiKV may apply entries before it persists them.
 func (p *PeerReport) LogEnd() (index, term uint64) {
@@ -224,11 +227,12 @@ func LastAtOrBelow(peers []*PeerReport, p *PeerReport, from, to uint64, t mvcc.T
 		term, known := p.TermAt(index)
 		return slices.ContainsFunc(peers, func(o *PeerReport) bool {
 			g, ok := o.GroupAt(index)
-			return ok && g.Kind != GroupMissing && g.onlyAbove(t) && (!known || g.Term == term)
+			return ok && g.Kind != GroupMissing && g.changesOnlyAbove(t) &&
+				(!known || g.Term == term)
 		})
 	}
 	for at := to; at > from; at-- {
-		if g, ok := p.GroupAt(at); ok && g.onlyAbove(t) {
+		if g, ok := p.GroupAt(at); ok && g.changesOnlyAbove(t) {
 			at = max(g.First, from+1)
 			continue
 		}
@@ -242,15 +246,15 @@ func LastAtOrBelow(peers []*PeerReport, p *PeerReport, from, to uint64, t mvcc.T
 // Undecodable tells whether the group is an entry whose command is damaged. Only its term is known.
 func (g LogGroup) Undecodable() bool { return g.Kind == GroupOpaque && g.StopsTiKV }
 
-// onlyAbove tells whether all changes of a group to the data are above t, so that a rewind to t
-// removes them again. The deletion of a lock has no timestamp and does not count: if the lock still
-// exists, the rewind resolves it by its transaction, with the same result.
-func (g LogGroup) onlyAbove(t mvcc.TS) bool {
+// changesOnlyAbove tells whether all changes of a group to the data are above t, so that a rewind
+// to t removes them again. The deletion of a lock has no timestamp and does not count: if the lock
+// still exists, the rewind resolves it by its transaction, with the same result.
+func (g LogGroup) changesOnlyAbove(t mvcc.TS) bool {
 	switch g.Kind {
 	case GroupEmpty, GroupConfChange:
 		return true
 	case GroupAdmin:
-		return g.Admin != nil && !structural(g.Admin.Type)
+		return g.Admin != nil && !isStructural(g.Admin.Type)
 	case GroupWrite:
 		w := g.Write
 		return g.Blocked == "" && (w == nil || w.Unstamped == 0 && w.DeleteRanges == 0 &&
@@ -259,9 +263,9 @@ func (g LogGroup) onlyAbove(t mvcc.TS) bool {
 	return false
 }
 
-// structural tells whether an admin command changes the range or the state of a region, or which
+// isStructural tells whether an admin command changes the range or the state of a region, or which
 // region owns data.
-func structural(t raftstate.AdminType) bool {
+func isStructural(t raftstate.AdminType) bool {
 	switch t {
 	case raftstate.AdminSplit, raftstate.AdminBatchSplit, raftstate.AdminPrepareMerge,
 		raftstate.AdminCommitMerge, raftstate.AdminRollbackMerge,
@@ -297,13 +301,14 @@ func (g LogGroup) Changes(r *raftstate.Region) bool {
 		return true
 	}
 	why := r.Refuses(g.Command())
-	return !harmless(g.Admin.Type) && (why == raftstate.NotRefused || why == raftstate.WrongSplit ||
-		why == raftstate.WrongPeerChange)
+	return !isHarmless(g.Admin.Type) &&
+		(why == raftstate.NotRefused || why == raftstate.WrongSplit ||
+			why == raftstate.WrongPeerChange)
 }
 
-// harmless tells whether a repair can ignore an admin command: it changes no data and no region
+// isHarmless tells whether a repair can ignore an admin command: it changes no data and no region
 // descriptor.
-func harmless(t raftstate.AdminType) bool {
+func isHarmless(t raftstate.AdminType) bool {
 	switch t {
 	case raftstate.AdminCompactLog, raftstate.AdminTransferLeader, raftstate.AdminComputeHash,
 		raftstate.AdminVerifyHash, raftstate.AdminUpdateGcPeer:

@@ -46,11 +46,11 @@ type Plan struct {
 	Alone        bool     `json:"alone,omitempty"`
 	Mend         *Mended  `json:"mend,omitempty"`
 	FailedStores []uint64 `json:"failed_stores"`
-	LostNodes    []string `json:"lost_nodes,omitempty"` // see Options
+	LostNodes    []string `json:"lost_nodes,omitempty"` // from Options.LostNodes
 	// ByHand are the operator's decisions about single regions.
 	ByHand []ByHand `json:"by_hand,omitempty"`
 
-	// Recalls are the lost records that damaged stores get back before their parts.
+	// Recalls are the lost records that damaged stores get back before their actions run.
 	Recalls []Recall    `json:"recalls,omitempty"`
 	Stores  []StorePlan `json:"stores"`
 	// Regions has every region that the plan changes, by start key.
@@ -60,10 +60,12 @@ type Plan struct {
 	// Optional are questions without whose answers the plan is final, too. It then assumes the
 	// worst, and may delete replicas that are intact.
 	Optional []Question `json:"optional_questions,omitempty"`
-	// Unchecked is OpenChecks, for the readers of the file. Plans of older versions lack it.
+	// Unchecked is the result of OpenChecks, for the readers of the file. Plans of older versions
+	// lack it.
 	Unchecked []Check `json:"unchecked,omitempty"`
 	Summary   Summary `json:"summary"`
-	// Losses is the loss statement as far as the reports tell it. Loss returns the whole one.
+	// Losses is the loss statement as far as the reports tell it. Loss returns it with the rows
+	// that the guard has found.
 	Losses *Losses `json:"losses,omitempty"`
 	// SameRows is set if a rewind changes a region with several replicas. Plans of older versions
 	// lack it, and all stores hash their replicas for such a plan as those versions did.
@@ -212,7 +214,7 @@ const (
 // records byte for byte.
 type NewState struct {
 	State  raftstate.PeerState `json:"state"`
-	Region raftstate.Region    `json:"region"` // the whole descriptor, with the flashback flag
+	Region raftstate.Region    `json:"region"` // the entire descriptor, with the flashback flag
 	// The other fields are not set for a tombstone. With a rewind and DropUnapplied, Applied may be
 	// below the applied index of the report. All changes by the entries between the two are newer
 	// than T, so the rewind deletes them.
@@ -294,7 +296,7 @@ type Survivor struct {
 	Why  string `json:"why,omitempty"` // why it is not kept
 }
 
-// Certainty of a loss.
+// Certainty says whether a region loses committed log entries.
 type Certainty string
 
 const (

@@ -15,6 +15,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
+// This file writes and reads the plan file, and has small queries on a plan. The file ends with a
+// hash of its own content, so DecodePlan notices every edit.
+
 // Fault adds a planner fault to the plan, so that apply refuses the plan.
 func (p *Plan) Fault(f *problem.PlanFault) {
 	p.Problems = append(problem.Describe([]problem.Problem{f}), p.Problems...)
@@ -93,10 +96,10 @@ func DecodePlan(b []byte) (*Plan, error) {
 			"plan %s has format %d, and this version reads formats up to %d", head.PlanID,
 			head.Format, PlanFormat)}
 	}
-	if !sealed(b, head.Hash) {
-		b = compacted(b)
+	if !matchesHash(b, head.Hash) {
+		b = undoFormatting(b)
 	}
-	if !sealed(b, head.Hash) {
+	if !matchesHash(b, head.Hash) {
 		if mayBeRounded(head.ClusterID) {
 			return nil, fmt.Errorf("plan %s was changed after tikv-repair made it: its cluster_id "+
 				"%s looks rounded, as by jq before 1.7; give the file that plan has written",
@@ -111,7 +114,7 @@ func DecodePlan(b []byte) (*Plan, error) {
 	var err error
 	if head.Format == 1 {
 		if err = d.Decode(old); err == nil {
-			p = old.plan()
+			p = old.toPlan()
 			p.source = bytes.Clone(b)
 		}
 	} else {
@@ -124,15 +127,16 @@ func DecodePlan(b []byte) (*Plan, error) {
 	return p, nil
 }
 
-// sealed tells whether the bytes of a plan have its hash.
-func sealed(b []byte, hash string) bool {
+// matchesHash tells whether hash is the last field of the plan file b, and is the hash of b with
+// that field empty.
+func matchesHash(b []byte, hash string) bool {
 	body, ok := bytes.CutSuffix(b, []byte(`"hash":"`+hash+`"}`))
 	return ok && hashOf(body, []byte(`"hash":""}`)) == hash
 }
 
-// compacted takes back what an editor or jq does to show a plan: spaces, and <, > and & without
-// their escapes. b is valid JSON.
-func compacted(b []byte) []byte {
+// undoFormatting takes back the changes of an editor or of jq: it removes spaces, and escapes <, >
+// and & again. b must be valid JSON.
+func undoFormatting(b []byte) []byte {
 	var plain, escaped bytes.Buffer
 	_ = json.Compact(&plain, b)
 	json.HTMLEscape(&escaped, plain.Bytes())

@@ -90,7 +90,8 @@ func (k Kind[A, R]) Values(answers []*Answer) iter.Seq2[*Answer, *R] {
 	}
 }
 
-// The envelopes lack the methods below.
+// An envelope has the fields that all questions, or all answers, share. These types have no JSON
+// methods, so the methods below can encode them without calling themselves.
 type (
 	questionEnvelope Question
 	answerEnvelope   Answer

@@ -46,26 +46,28 @@ func (a Rank) Compare(b Rank) int {
 	x, _ := a.Region.PeerOn(a.StoreID)
 	y, _ := b.Region.PeerOn(b.StoreID)
 	return cmp.Or(
-		without(a.LastResort, b.LastResort),
-		without(a.Abandoned, b.Abandoned),
-		without(a.Gaps && !Outlived(b.Region, a.Region), b.Gaps && !Outlived(a.Region, b.Region)),
-		without(a.Outvoted, b.Outvoted),
-		without(a.Forked, b.Forked),
-		without(a.Contradicted, b.Contradicted),
+		preferFalse(a.LastResort, b.LastResort),
+		preferFalse(a.Abandoned, b.Abandoned),
+		preferFalse(a.Gaps && !Outlived(b.Region, a.Region), b.Gaps &&
+			!Outlived(a.Region, b.Region)),
+		preferFalse(a.Outvoted, b.Outvoted),
+		preferFalse(a.Forked, b.Forked),
+		preferFalse(a.Contradicted, b.Contradicted),
 		cmp.Compare(a.Term, b.Term),
 		cmp.Compare(a.Index, b.Index),
-		without(a.Snapshot, b.Snapshot),
+		preferFalse(a.Snapshot, b.Snapshot),
 		cmp.Compare(a.Applied, b.Applied),
-		without(x.Role == raftstate.Learner, y.Role == raftstate.Learner),
+		preferFalse(x.Role == raftstate.Learner, y.Role == raftstate.Learner),
 		cmp.Compare(y.ID, x.ID),
 		cmp.Compare(b.StoreID, a.StoreID))
 }
 
-// without prefers the replica that does not have a flaw.
-func without(a, b bool) int { return Btoi(b) - Btoi(a) }
+// preferFalse compares one flaw of two replicas. The result is positive if only b has it.
+func preferFalse(a, b bool) int { return Btoi(b) - Btoi(a) }
 
-// Outlived tells whether an earlier repair has continued a region as b, without the replica that
-// has a. Then even a replica with gaps is better than that one.
+// Outlived tells whether an earlier repair has continued a region without one of its replicas. a is
+// the descriptor of that replica, and b that of another. A repair raises conf_ver by EpochMargin,
+// which shows it. Even with gaps, the replica of b is then the better one.
 func Outlived(a, b *raftstate.Region) bool {
 	return a.Epoch.ConfVer+raftstate.EpochMargin <= b.Epoch.ConfVer
 }
@@ -76,7 +78,7 @@ const Recreated = math.MaxUint64
 // RangeVersion orders regions that have the same keys: the higher one is newer.
 //
 // Every split and merge raises the version, so the only normal region with version 1 is the first
-// one of a cluster, which has the whole key space. A recovery creates other regions with version 1
+// one of a cluster, which has the entire key space. A recovery creates other regions with version 1
 // for keys that no store had. They are newer than replicas that come back later.
 func RangeVersion(r *raftstate.Region) uint64 {
 	if r.Epoch.Version <= 1 && len(r.StartKey)+len(r.EndKey) > 0 {
@@ -92,7 +94,7 @@ type RankedSpan struct {
 	Replicas []int
 }
 
-// RankSpans divides the whole key space at the borders of the replicas, and ranks the replicas of
+// RankSpans divides the entire key space at the borders of the replicas, and ranks the replicas of
 // each part. If regions overlap, the one whose best replica has the higher RangeVersion comes
 // first. The result does not depend on the order of the replicas.
 func RankSpans(replicas []Rank) []RankedSpan {
@@ -129,8 +131,9 @@ func BestFirst(replicas []Rank) []int {
 	slices.SortStableFunc(order, func(i, j int) int {
 		a, b := replicas[i], replicas[j]
 		return cmp.Or(cmp.Compare(a.Region.ID, b.Region.ID), cmp.Compare(a.StoreID, b.StoreID),
-			without(b.Unsplit, a.Unsplit))
+			preferFalse(b.Unsplit, a.Unsplit))
 	})
+	// Rank the replicas within each region.
 	slices.SortStableFunc(order, func(i, j int) int {
 		a, b := replicas[i], replicas[j]
 		if a.Region.ID != b.Region.ID {
@@ -153,11 +156,13 @@ func BestFirst(replicas []Rank) []int {
 		}
 		beaten[i] = r.StoreID != best.StoreID
 	}
+	// Rank across regions. Replicas that compare equal here keep the order from above.
 	slices.SortStableFunc(order, func(i, j int) int {
 		a, b := replicas[i], replicas[j]
-		return -cmp.Or(without(a.LastResort, b.LastResort), without(a.Abandoned, b.Abandoned),
-			cmp.Compare(version[i], version[j]), without(beaten[i], beaten[j]),
-			without(a.Unsplit, b.Unsplit))
+		return -cmp.Or(preferFalse(a.LastResort, b.LastResort),
+			preferFalse(a.Abandoned, b.Abandoned),
+			cmp.Compare(version[i], version[j]), preferFalse(beaten[i], beaten[j]),
+			preferFalse(a.Unsplit, b.Unsplit))
 	})
 	return order
 }

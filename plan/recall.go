@@ -7,6 +7,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// Damage can destroy the identity of a store, or its region records. PD and the other stores still
+// know them. A Recall brings them to the damaged store, which then makes a second report.
+
 // AskReport asks a damaged store for a new report, made with its Recall. The new report
 // replaces the earlier one.
 const AskReport Kind[ReportQuery, struct{}] = "report"
@@ -30,8 +33,8 @@ type Recall struct {
 	Regions []raftstate.Region `json:"regions,omitempty"`
 }
 
-// Unidentified is the whole report of a store that has lost its identity, and cannot tell it from
-// its own regions.
+// Unidentified is the only line in the report of a store that has lost its identity, and cannot
+// tell it from its own regions.
 type Unidentified struct {
 	Kind        string      `json:"kind"` // LineUnidentified
 	Fingerprint Fingerprint `json:"fingerprint"`
@@ -43,7 +46,8 @@ type Unidentified struct {
 	Regions     []raftstate.Region `json:"regions"`
 	Logs        []uint64           `json:"logs"` // the regions that have a raft log
 	RegionsLost bool               `json:"regions_lost,omitempty"`
-	Unrecorded  []uint64           `json:"regions_without_record,omitempty"` // see StoreReport
+	// Unrecorded are the regions whose records were in a damaged SST.
+	Unrecorded []uint64 `json:"regions_without_record,omitempty"`
 
 	// These are the arguments of collect; see StoreReport.
 	ToTS       mvcc.TS `json:"to_ts,omitempty"`
@@ -51,22 +55,24 @@ type Unidentified struct {
 	Consistent bool    `json:"to_consistent,omitempty"`
 }
 
-// recalled counts the records that a store was given for its report.
-func (s *StoreReport) recalled() int {
+// recalledRecords counts the records that a store was given for its report.
+func (s *StoreReport) recalledRecords() int {
 	if s.Recall == nil {
 		return 0
 	}
 	return 1 + len(s.Recall.Regions)
 }
 
-// replaced tells whether the input has a report that replaces s. If s replaces a report of the
-// input, that one is deleted.
-func (in *Input) replaced(s *StoreReport) bool {
+// chooseReport decides between the new report s and an earlier one of the same store, if one of
+// them was made with a Recall. The report with more recalled records wins. If that is s, it deletes
+// all lines of the earlier report. It returns true if the earlier report stays, so that the caller
+// must skip s.
+func (in *Input) chooseReport(s *StoreReport) bool {
 	i := slices.IndexFunc(in.Stores, func(old *StoreReport) bool {
 		return old.Fingerprint == s.Fingerprint && old.StoreID == s.StoreID &&
-			old.recalled()+s.recalled() > 0
+			old.recalledRecords()+s.recalledRecords() > 0
 	})
-	if i < 0 || in.Stores[i].recalled() >= s.recalled() {
+	if i < 0 || in.Stores[i].recalledRecords() >= s.recalledRecords() {
 		return i >= 0
 	}
 	id := s.StoreID

@@ -15,7 +15,7 @@ func CompareEpoch(a, b raftstate.Epoch) int {
 	return cmp.Or(cmp.Compare(a.Version, b.Version), cmp.Compare(a.ConfVer, b.ConfVer))
 }
 
-// StartBeforeEnd tells whether the key start is before the end key end. An empty end key is behind
+// StartBeforeEnd tells whether the key start is before the end key end. An empty end key is after
 // all keys.
 func StartBeforeEnd(start, end raftstate.Key) bool {
 	return len(end) == 0 || bytes.Compare(start, end) < 0
@@ -34,11 +34,12 @@ func CompareEnds(a, b raftstate.Key) int {
 	return bytes.Compare(a, b)
 }
 
+// Overlaps tells whether two ranges share a key. An empty end key is after all keys.
 func Overlaps(aStart, aEnd, bStart, bEnd raftstate.Key) bool {
 	return StartBeforeEnd(aStart, bEnd) && StartBeforeEnd(bStart, aEnd)
 }
 
-// Covers tells whether the first range contains the whole second range.
+// Covers tells whether the first range contains the entire second range.
 func Covers(aStart, aEnd, bStart, bEnd raftstate.Key) bool {
 	return bytes.Compare(aStart, bStart) <= 0 && CompareEnds(aEnd, bEnd) >= 0
 }
@@ -46,13 +47,13 @@ func Covers(aStart, aEnd, bStart, bEnd raftstate.Key) bool {
 // Quorum tells whether have is true for a majority of the voters. In a joint configuration, it
 // needs a majority of both configurations.
 func Quorum(r *raftstate.Region, have func(raftstate.Peer) bool) bool {
-	all, here := count(r, have)
+	all, here := countVoters(r, have)
 	return 2*here[0] > all[0] && 2*here[1] > all[1]
 }
 
-// count counts the voters of the incoming and of the outgoing configuration: all, and those for
-// which have is true.
-func count(r *raftstate.Region, have func(raftstate.Peer) bool) (all, here [2]int) {
+// countVoters counts the voters of the incoming and of the outgoing configuration: all, and those
+// for which have is true.
+func countVoters(r *raftstate.Region, have func(raftstate.Peer) bool) (all, here [2]int) {
 	for _, p := range r.Peers {
 		h := Btoi(have(p))
 		if p.Role == raftstate.Voter || p.Role == raftstate.IncomingVoter {
@@ -69,7 +70,7 @@ func count(r *raftstate.Region, have func(raftstate.Peer) bool) (all, here [2]in
 
 // Lacks returns which majority is missing and on which stores; "" if there is a quorum.
 func Lacks(r *raftstate.Region, have func(raftstate.Peer) bool) string {
-	all, here := count(r, have)
+	all, here := countVoters(r, have)
 	for i, of := range []string{"", " of the outgoing configuration"} {
 		if 2*here[i] <= all[i] {
 			var gone []uint64

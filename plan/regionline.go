@@ -12,10 +12,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// This file is a fast parser for the "region" lines of a report, which are JSON. It expects the
+// exact bytes that MarshalLine writes, and leaves every other line to encoding/json.
+
 // decode decodes the line of a region. Nearly all lines of a report are such lines. The result is
 // valid until the next call.
 func (l *regionLine) decode(line []byte) (*PeerReport, error) {
-	if p := l.peer(line); p != nil {
+	if p := l.readPeer(line); p != nil {
 		return p, nil
 	}
 	p := new(PeerReport)
@@ -32,7 +35,9 @@ func (l *regionLine) decode(line []byte) (*PeerReport, error) {
 // usual replicas and tombstones, in the order in which MarshalLine writes them. It fails on all
 // other lines: encoding/json decodes these.
 type regionLine struct {
+	// peerBuffer is the memory of the result. Each line reuses it.
 	peerBuffer
+	// compact is the same for the CompactLog commands of the line.
 	compact []raftstate.Admin
 }
 
@@ -46,27 +51,27 @@ const tombstoneEnd = `,"state":"Tombstone","usable":false,"no_raft_state":true,`
 	`"term":0},"applied":0,"applied_term":0,"last":0,"last_term":0,"commit":0,"commit_term":0,` +
 	`"hard_state_term":0,"hard_state_vote":0,"hard_state_commit":0}`
 
-// peer returns nil if encoding/json has to decode the line.
-func (l *regionLine) peer(b fields) *PeerReport {
+// readPeer parses an entire line. It returns nil if encoding/json has to decode the line.
+func (l *regionLine) readPeer(b lineRest) *PeerReport {
 	l.reset()
 	l.compact = l.compact[:0]
-	p := next(&l.peers)
-	p.PeerRecords = next(&l.records)
-	p.Region = next(&l.regions)
+	p := appendZero(&l.peers)
+	p.PeerRecords = appendZero(&l.records)
+	p.Region = appendZero(&l.regions)
 	b = b.number(`{"kind":"region","store_id":`, &p.StoreID)
-	b, f := b.want(`,"fingerprint":"`).hex(&l.keys)
+	b, f := b.expect(`,"fingerprint":"`).hex(&l.keys)
 	if len(f) == len(p.Fingerprint) {
 		p.Fingerprint = Fingerprint(f)
 	} else if f != nil {
 		return nil
 	}
 	b = b.number(`,"data_bytes":`, &p.Bytes).number(`,"region_id":`, &p.RegionID)
-	b = l.region(b.want(`,"region":`), p.Region)
+	b = l.readRegion(b.expect(`,"region":`), p.Region)
 	var ok bool
 	if b, ok = b.skip(`,"merge_state":`); ok {
 		m := &raftstate.MergeState{Target: new(raftstate.Region)}
-		b = l.region(b.number(`{"min_index":`, &m.MinIndex).want(`,"target":`), m.Target)
-		b = b.number(`,"commit":`, &m.Commit).want(`}`)
+		b = l.readRegion(b.number(`{"min_index":`, &m.MinIndex).expect(`,"target":`), m.Target)
+		b = b.number(`,"commit":`, &m.Commit).expect(`}`)
 		m.Target.StartKey = bytes.Clone(m.Target.StartKey) // Input.AddPeer keeps m as it is
 		m.Target.EndKey, m.Target.Peers = bytes.Clone(m.Target.EndKey), slices.Clone(m.Target.Peers)
 		p.MergeState = m
@@ -76,15 +81,15 @@ func (l *regionLine) peer(b fields) *PeerReport {
 		return p
 	}
 	if b, ok = b.skip(`,"state":"Normal"`); !ok {
-		b = b.want(`,"state":`).text(&p.State)
+		b = b.expect(`,"state":`).text(&p.State)
 	}
 	if b, p.Usable = b.skip(`,"usable":true`); !p.Usable {
-		b = b.want(`,"usable":false`)
+		b = b.expect(`,"usable":false`)
 	}
 	b, p.NoRaft = b.skip(`,"no_raft_state":true`)
 	b, p.NoApply = b.skip(`,"no_apply_state":true`)
 	if b, ok = b.skip(`,"unusable_reason":`); ok {
-		b, f = b.quoted()
+		b, f = b.readString()
 		p.Reason = string(f)
 	}
 	b = b.number(`,"truncated":{"index":`, &p.Truncated.Index).
@@ -100,12 +105,12 @@ func (l *regionLine) peer(b fields) *PeerReport {
 		number(`,"hard_state_commit":`, &p.HardCommit)
 	if b, ok = b.skip(`,"log":[`); ok {
 		for ; ok; b, ok = b.skip(`,`) {
-			b = l.group(b, next(&l.groups))
+			b = l.readGroup(b, appendZero(&l.groups))
 		}
-		p.Log, b = l.groups, b.want(`]`)
+		p.Log, b = l.groups, b.expect(`]`)
 	}
 	if b, ok = b.skip(`,"entry_sums":`); ok {
-		b, f = b.quoted()
+		b, f = b.readString()
 		p.Sums = EntrySums(f)
 	}
 	if string(b) != `}` {
@@ -114,52 +119,52 @@ func (l *regionLine) peer(b fields) *PeerReport {
 	return p
 }
 
-func (l *regionLine) region(b fields, r *raftstate.Region) fields {
-	b, r.StartKey = b.number(`{"id":`, &r.ID).want(`,"start_key":"`).hex(&l.keys)
-	b, r.EndKey = b.want(`,"end_key":"`).hex(&l.keys)
+func (l *regionLine) readRegion(b lineRest, r *raftstate.Region) lineRest {
+	b, r.StartKey = b.number(`{"id":`, &r.ID).expect(`,"start_key":"`).hex(&l.keys)
+	b, r.EndKey = b.expect(`,"end_key":"`).hex(&l.keys)
 	b = b.number(`,"region_epoch":{"conf_ver":`, &r.Epoch.ConfVer).
-		number(`,"version":`, &r.Epoch.Version).want(`},"peers":[`)
+		number(`,"version":`, &r.Epoch.Version).expect(`},"peers":[`)
 	first := len(l.members)
 	for ok := true; ok; b, ok = b.skip(`,`) {
-		p := next(&l.members)
+		p := appendZero(&l.members)
 		b = b.number(`{"id":`, &p.ID).number(`,"store_id":`, &p.StoreID)
 		if b, ok = b.skip(`,"role":"Voter"}`); !ok {
-			b, p.IsWitness = b.want(`,"role":`).text(&p.Role).skip(`,"is_witness":true`)
-			b = b.want(`}`)
+			b, p.IsWitness = b.expect(`,"role":`).text(&p.Role).skip(`,"is_witness":true`)
+			b = b.expect(`}`)
 		}
 	}
-	r.Peers = from(l.members, first)
-	return b.want(`]}`)
+	r.Peers = sliceFrom(l.members, first)
+	return b.expect(`]}`)
 }
 
-func (l *regionLine) group(b fields, g *LogGroup) fields {
+func (l *regionLine) readGroup(b lineRest, g *LogGroup) lineRest {
 	b, ok := b.number(`{"first":`, &g.First).number(`,"last":`, &g.Last).
 		number(`,"term":`, &g.Term).skip(`,"group":"write"`)
 	g.Kind = GroupWrite
 	if !ok {
-		b = b.want(`,"group":`).text(&g.Kind)
+		b = b.expect(`,"group":`).text(&g.Kind)
 	}
 	if b, ok = b.skip(`,"epoch":`); ok {
 		b = b.number(`{"conf_ver":`, &g.Epoch.ConfVer).number(`,"version":`, &g.Epoch.Version).
-			want(`}`)
+			expect(`}`)
 	}
 	if b, ok = b.skip(`,"admin":`); ok {
-		b, g.Admin = l.admin(b)
+		b, g.Admin = l.readAdmin(b)
 	}
 	if b, ok = b.skip(`,"write":`); ok {
-		g.Write = next(&l.sums)
-		b = b.writes(g.Write)
+		g.Write = appendZero(&l.sums)
+		b = b.readWriteSum(g.Write)
 	}
-	return b.want(`}`)
+	return b.expect(`}`)
 }
 
-// admin reads CompactLog, which every log has. All other commands are left to encoding/json.
-func (l *regionLine) admin(b fields) (fields, *raftstate.Admin) {
+// readAdmin reads CompactLog, which every log has. All other commands are left to encoding/json.
+func (l *regionLine) readAdmin(b lineRest) (lineRest, *raftstate.Admin) {
 	if b, ok := b.skip(`{"cmd_type":"CompactLog"`); ok {
-		a := next(&l.compact)
+		a := appendZero(&l.compact)
 		a.Type = raftstate.AdminCompactLog
-		return b.optional(`,"compact_index":`, &a.CompactIndex).
-			optional(`,"compact_term":`, &a.CompactTerm).want(`}`), a
+		return b.optionalNumber(`,"compact_index":`, &a.CompactIndex).
+			optionalNumber(`,"compact_term":`, &a.CompactTerm).expect(`}`), a
 	}
 	a, depth := new(raftstate.Admin), 0
 	for i, c := range b { // no string in a command has a brace
@@ -173,12 +178,13 @@ func (l *regionLine) admin(b fields) (fields, *raftstate.Admin) {
 	return nil, nil
 }
 
-// fields is the unread rest of a line. Its methods return the rest after what they read, or nil if
-// the line goes on otherwise. All later reads then fail, too.
-type fields []byte
+// lineRest is the unread rest of a line. Each method reads one item from the front, and returns the
+// new rest. If the line has something else there, the method returns nil. All later reads then
+// fail, too, so a chain of calls needs only one test at its end.
+type lineRest []byte
 
-func (b fields) writes(w *raftstate.WriteSum) fields {
-	b = b.number(`{"records":`, &w.Records).optional(`,"versions":`, &w.Versions).
+func (b lineRest) readWriteSum(w *raftstate.WriteSum) lineRest {
+	b = b.number(`{"records":`, &w.Records).optionalNumber(`,"versions":`, &w.Versions).
 		timestamp(`,"min_commit_ts":"`, &w.MinCommitTS).
 		timestamp(`,"max_commit_ts":"`, &w.MaxCommitTS)
 	if b, ok := b.skip(`}`); ok {
@@ -186,20 +192,21 @@ func (b fields) writes(w *raftstate.WriteSum) fields {
 	}
 	return b.timestamp(`,"min_start_ts":"`, &w.MinStartTS).
 		timestamp(`,"max_start_ts":"`, &w.MaxStartTS).
-		optional(`,"unstamped":`, &w.Unstamped).
-		optional(`,"delete_ranges":`, &w.DeleteRanges).
-		optional(`,"ingests":`, &w.Ingests).want(`}`)
+		optionalNumber(`,"unstamped":`, &w.Unstamped).
+		optionalNumber(`,"delete_ranges":`, &w.DeleteRanges).
+		optionalNumber(`,"ingests":`, &w.Ingests).expect(`}`)
 }
 
-// skip returns b and false if the line does not go on with s.
-func (b fields) skip(s string) (fields, bool) {
+// skip reads the literal s if it comes next. Otherwise it returns b and false.
+func (b lineRest) skip(s string) (lineRest, bool) {
 	if len(b) < len(s) || string(b[:len(s)]) != s {
 		return b, false
 	}
 	return b[len(s):], true
 }
 
-func (b fields) want(s string) fields {
+// expect reads the literal s, which must come next.
+func (b lineRest) expect(s string) lineRest {
 	if b, ok := b.skip(s); ok {
 		return b
 	}
@@ -207,10 +214,10 @@ func (b fields) want(s string) fields {
 }
 
 // number reads a field with an unsigned integer.
-func (b fields) number(label string, to *uint64) fields { return b.want(label).digits(to) }
+func (b lineRest) number(label string, to *uint64) lineRest { return b.expect(label).digits(to) }
 
 // digits reads up to 19 digits. These cannot overflow.
-func (b fields) digits(to *uint64) fields {
+func (b lineRest) digits(to *uint64) lineRest {
 	n, v := 0, uint64(0)
 	for ; n < len(b) && b[n]-'0' <= 9; n++ {
 		v = v*10 + uint64(b[n]-'0')
@@ -223,15 +230,15 @@ func (b fields) digits(to *uint64) fields {
 }
 
 // timestamp reads a timestamp that MarshalLine leaves out if it is 0.
-func (b fields) timestamp(label string, to *mvcc.TS) fields {
+func (b lineRest) timestamp(label string, to *mvcc.TS) lineRest {
 	if b, ok := b.skip(label); ok {
-		return b.digits((*uint64)(to)).want(`"`)
+		return b.digits((*uint64)(to)).expect(`"`)
 	}
 	return b
 }
 
-// optional reads a number that MarshalLine leaves out if it is 0.
-func (b fields) optional(label string, to *uint64) fields {
+// optionalNumber reads a number that MarshalLine leaves out if it is 0.
+func (b lineRest) optionalNumber(label string, to *uint64) lineRest {
 	if b, ok := b.skip(label); ok {
 		return b.digits(to)
 	}
@@ -239,8 +246,8 @@ func (b fields) optional(label string, to *uint64) fields {
 }
 
 // text reads a string that v understands.
-func (b fields) text(v encoding.TextUnmarshaler) fields {
-	b, s := b.quoted()
+func (b lineRest) text(v encoding.TextUnmarshaler) lineRest {
+	b, s := b.readString()
 	if b == nil || v.UnmarshalText(s) != nil {
 		return nil
 	}
@@ -249,18 +256,18 @@ func (b fields) text(v encoding.TextUnmarshaler) fields {
 
 // hex reads hex digits and a quotation mark, and appends the bytes to keys. It returns these bytes;
 // nil if there are none.
-func (b fields) hex(keys *[]byte) (fields, []byte) {
+func (b lineRest) hex(keys *[]byte) (lineRest, []byte) {
 	n, first := bytes.IndexByte(b, '"'), len(*keys)
 	var err error
 	if *keys, err = hex.AppendDecode(*keys, b[:max(n, 0)]); n < 0 || err != nil {
 		return nil, nil
 	}
-	return b[n+1:], from(*keys, first)
+	return b[n+1:], sliceFrom(*keys, first)
 }
 
-// quoted reads a string of ASCII without escapes.
-func (b fields) quoted() (fields, []byte) {
-	b = b.want(`"`)
+// readString reads a string of ASCII without escapes.
+func (b lineRest) readString() (lineRest, []byte) {
+	b = b.expect(`"`)
 	for i, c := range b {
 		if c == '"' {
 			return b[i+1:], b[:i]

@@ -33,7 +33,7 @@ var usedLine regionLine
 
 // checkRegionLine tells whether regionLine reads a line. If so, encoding/json must read the same.
 func checkRegionLine(t *testing.T, line []byte) bool {
-	p := usedLine.peer(line)
+	p := usedLine.readPeer(line)
 	if p == nil {
 		return false
 	}

@@ -97,7 +97,7 @@ type StoreReport struct {
 	RaftStore  string `json:"raft_store"`     // "raft-engine" or "raftdb"
 	TiKV       string `json:"tikv,omitempty"` // the TiKV releases that the files point to
 	RawData    bool   `json:"raw_data,omitempty"`
-	RawBeside  bool   `json:"raw_beside_transactions,omitempty"` // see problem.RawData
+	RawBeside  bool   `json:"raw_beside_transactions,omitempty"` // raw keys of API V1
 	// Salvaged is true if records are missing in the middle of the WAL, so that TiKV does not open
 	// the key-value database. Any replica on this store may lack some writes: Input sets
 	// their Gaps.
@@ -143,7 +143,7 @@ type StoreReport struct {
 
 	Collected string `json:"collected,omitempty"` // RFC 3339; for people
 	DataDir   string `json:"data_dir,omitempty"`  // for people
-	// the data directory in last_tikv.toml, if it differs from DataDir
+	// MovedFrom is the data directory in last_tikv.toml, if it differs from DataDir.
 	MovedFrom string `json:"moved_from,omitempty"`
 	Host      string `json:"host,omitempty"` // for people
 	Disk      *Disk  `json:"disk,omitempty"` // nil: unknown
@@ -184,7 +184,7 @@ const (
 // equal replicas share.
 type PeerReport struct {
 	StoreID     uint64      `json:"store_id"`
-	Fingerprint Fingerprint `json:"fingerprint"` // see RegionFingerprint
+	Fingerprint Fingerprint `json:"fingerprint"` // from RegionFingerprint
 	// Bytes estimates the size of the region's data on this store from the sizes of files.
 	Bytes uint64 `json:"data_bytes"`
 	*PeerRecords
@@ -266,13 +266,13 @@ type RaftNumbers struct {
 type Tombstone struct {
 	StoreID, RegionID uint64
 	Epoch             raftstate.Epoch
-	// id of the peer on this store, by the tombstone's peer list; 0: none
+	// Own is the id of the peer on this store, by the tombstone's peer list; 0: none.
 	Own    uint64
 	Peers  []uint64 // ids of all peers in the tombstone's peer list
 	Merged bool     // the region was merged into another one
 }
 
-// StartRule is one broken start rule.
+// StartRule is a check of TiKV at its start that the records of a peer fail.
 type StartRule struct {
 	Rule        int    `json:"rule"`
 	Consequence string `json:"consequence"` // stops-start, stops-old-lines, panics-later
@@ -356,8 +356,8 @@ type LogGroup struct {
 // Entries is the number of entries.
 func (g LogGroup) Entries() uint64 { return g.Last - g.First + 1 }
 
-// LockReport is one prewritten lock: see StoreReport.ToTS. Pessimistic and shared locks are not
-// reported, because they hold no data.
+// LockReport is one prewritten lock. StoreReport.ToTS says which locks a report has. Pessimistic
+// and shared locks are not reported, because they hold no data.
 type LockReport struct {
 	Kind     string        `json:"kind"` // LineLock
 	StoreID  uint64        `json:"store_id"`

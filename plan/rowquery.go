@@ -5,8 +5,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// The driver asks these kinds of questions. A store answers with its data after its part of the
-// plan. Only package repair/agent knows their arguments and answers.
+// The guard searches for rows that a plan would delete, and that no other replica has. This file
+// has the data that it exchanges with the stores. A RowQuery selects rows. A store answers with
+// digests, each a hash and counts of many rows, or with the timestamps of each Row.
+
+// The driver of a repair asks these kinds of questions, and not the planner. A store answers with
+// its data after its part of the plan. Only package repair/agent knows their arguments and answers.
 const (
 	AskDigests  = "digests"  // of its rows, for the guard
 	AskVersions = "versions" // the keys and timestamps of its rows, for the guard

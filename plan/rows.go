@@ -7,6 +7,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// If the replica that a plan keeps has gaps, other replicas may have the missing records. This file
+// has the types that say where the gaps are, and that carry such records in the plan.
+
 // Span is a part of the key space, as encoded keys.
 type Span struct {
 	Start raftstate.Key `json:"start_key"`
@@ -92,7 +95,8 @@ type Indexes struct {
 	Last  uint64 `json:"last"`
 }
 
-// RowSum sums up the records that one replica would send as Rows for a span, without the values.
+// RowSum is a checksum of the records that one replica would send as Rows for a span, without the
+// values.
 type RowSum struct {
 	Span
 	Sum Fingerprint `json:"sum"`

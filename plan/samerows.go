@@ -6,8 +6,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// SameRows is what all stores must know to hash their replicas by the rule of the examination. A
-// store may lack the schema, so the plan carries it.
+// SameRows is for the check that the replicas of a region have the same rows after a rewind. Each
+// store hashes its replicas, and must leave out dropped tables and indexes, as the examination
+// does. A store may lack the schema, so the plan carries the tables that exist.
 type SameRows struct {
 	Tables LiveTables `json:"live_tables,omitempty"` // at the T of the rewind
 }

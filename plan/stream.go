@@ -77,31 +77,31 @@ func (in *Input) Add(line []byte) error {
 	}
 	if in.skipping {
 		if in.skipping = kind != LineEnd; !in.skipping {
-			in.open = nil
+			in.current = nil
 		}
 		return nil
 	}
-	if kind != LineStore && kind != LinePD && kind != LineUnidentified && in.open == nil {
+	if kind != LineStore && kind != LinePD && kind != LineUnidentified && in.current == nil {
 		return fmt.Errorf("a %q line before the first \"store\" line", kind)
 	}
 	switch kind {
 	case LineStore:
-		return in.begin(line)
+		return in.beginReport(line)
 	case LineRegion:
-		p, err := in.reopen().line.decode(line)
+		p, err := in.openPacking().line.decode(line)
 		if err != nil {
 			return err
 		}
 		in.counts.Regions++
 		in.AddPeer(p)
-		return in.own("region", p.StoreID)
+		return in.checkStoreID("region", p.StoreID)
 	case LineSchema:
 		s, err := decode[SchemaReport](line)
 		if err != nil {
 			return err
 		}
 		in.addTableNames(s.StoreID, s.Tables)
-		return in.own("schema", s.StoreID)
+		return in.checkStoreID("schema", s.StoreID)
 	case LineLock:
 		l, err := decode[LockReport](line)
 		if err != nil {
@@ -109,7 +109,7 @@ func (in *Input) Add(line []byte) error {
 		}
 		in.counts.Locks++
 		in.Locks = append(in.Locks, l)
-		return in.own("lock", l.StoreID)
+		return in.checkStoreID("lock", l.StoreID)
 	case LineActivity:
 		a, err := decode[Activity](line)
 		if err != nil {
@@ -118,7 +118,7 @@ func (in *Input) Add(line []byte) error {
 		in.counts.Evidence++
 		a.Kind = LineActivity // frees the decoded string
 		in.Activity = append(in.Activity, a)
-		return in.own("replica", a.StoreID)
+		return in.checkStoreID("replica", a.StoreID)
 	case LineTxn:
 		t, err := decode[LoggedTxn](line)
 		if err != nil {
@@ -127,7 +127,7 @@ func (in *Input) Add(line []byte) error {
 		in.counts.Evidence++
 		t.Kind = LineTxn
 		in.Logged = append(in.Logged, t)
-		return in.own("transaction", t.StoreID)
+		return in.checkStoreID("transaction", t.StoreID)
 	case LineAnswer:
 		a, err := decode[Answer](line)
 		if err != nil {
@@ -135,7 +135,7 @@ func (in *Input) Add(line []byte) error {
 		}
 		in.counts.Answers++
 		in.Answers = append(in.Answers, a)
-		return in.own("answer", a.StoreID)
+		return in.checkStoreID("answer", a.StoreID)
 	case LinePD:
 		p, err := decode[PDReport](line)
 		if err = cmp.Or(err, checkFormat("PD", p.Format, p.Tool)); err != nil {
@@ -148,7 +148,7 @@ func (in *Input) Add(line []byte) error {
 		in.Unidentified = append(in.Unidentified, u)
 		return err
 	case LineEnd:
-		return in.end(line)
+		return in.endReport(line)
 	}
 	return fmt.Errorf("unknown kind of line %q: a newer version of tikv-repair made the report; use "+
 		"that version", kind)
@@ -159,8 +159,8 @@ func decode[T any](line []byte) (*T, error) {
 	return v, json.Unmarshal(line, v)
 }
 
-// begin reads the first line of the report of a store.
-func (in *Input) begin(line []byte) error {
+// beginReport reads the first line of the report of a store.
+func (in *Input) beginReport(line []byte) error {
 	s, err := decode[StoreReport](line)
 	if err != nil {
 		return err
@@ -168,20 +168,20 @@ func (in *Input) begin(line []byte) error {
 	if err := checkFormat(fmt.Sprintf("store %d", s.StoreID), s.Format, s.Tool); err != nil {
 		return err
 	}
-	if in.open != nil {
+	if in.current != nil {
 		return fmt.Errorf("the report of store %d is incomplete: the report of store %d begins "+
-			"before its end", in.open.StoreID, s.StoreID)
+			"before its end", in.current.StoreID, s.StoreID)
 	}
 	s.Kind = LineStore
-	in.open, in.counts = s, EndReport{StoreID: s.StoreID}
-	if in.skipping = s.Answers == "" && in.replaced(s); s.Answers == "" && !in.skipping {
+	in.current, in.counts = s, EndReport{StoreID: s.StoreID}
+	if in.skipping = s.Answers == "" && in.chooseReport(s); s.Answers == "" && !in.skipping {
 		in.Stores = append(in.Stores, s)
 	}
 	return nil
 }
 
-// end reads the last line of the report of a store, and compares its numbers.
-func (in *Input) end(line []byte) error {
+// endReport reads the last line of the report of a store, and compares its numbers.
+func (in *Input) endReport(line []byte) error {
 	e, err := decode[EndReport](line)
 	if err != nil {
 		return err
@@ -194,7 +194,7 @@ func (in *Input) end(line []byte) error {
 			"collect on that store again", want.StoreID, want.Regions, want.Locks, want.Answers,
 			want.Evidence, e.Regions, e.Locks, e.Answers, e.Evidence)
 	}
-	in.open = nil
+	in.current = nil
 	return nil
 }
 
@@ -207,11 +207,12 @@ func checkFormat(of string, format int, tool string) error {
 		"tikv-repair %s made it", of, format, ReportFormat, tool)
 }
 
-// own returns an error if a line is about another store than the one whose report is being read.
-func (in *Input) own(kind string, store uint64) error {
-	if store != in.open.StoreID {
+// checkStoreID returns an error if a line is about another store than the one whose report is being
+// read.
+func (in *Input) checkStoreID(kind string, store uint64) error {
+	if store != in.current.StoreID {
 		return fmt.Errorf("a %s of store %d in the report of store %d", kind, store,
-			in.open.StoreID)
+			in.current.StoreID)
 	}
 	return nil
 }
@@ -220,6 +221,7 @@ func (in *Input) own(kind string, store uint64) error {
 // call.
 type LineWriter struct {
 	Add func([]byte) error
+	// buf has the beginning of a line whose newline has not been written yet.
 	buf []byte
 }
 

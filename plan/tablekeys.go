@@ -39,10 +39,12 @@ func IndexSpan(table, index int64) Span {
 		End: tableKey(table, appendID([]byte("_i"), index+1)...)}
 }
 
+// tableKey returns the encoded key "t" + id + rest.
 func tableKey(id int64, rest ...byte) raftstate.Key {
 	return mvcc.EncodeBytes(nil, append(appendID([]byte{'t'}, id), rest...))
 }
 
+// appendID appends an id as TiDB encodes it: big endian, with the sign bit flipped.
 func appendID(b []byte, id int64) []byte {
 	return binary.BigEndian.AppendUint64(b, uint64(id)^1<<63)
 }

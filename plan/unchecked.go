@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// Check is something that a plan cannot know from the reports alone.
+// Check names, for the operator, something that a plan cannot know from the reports alone. It stays
+// open until the stores have answered the plan's questions about it.
 type Check string
 
 // The checks. String explains each.
