@@ -22,32 +22,34 @@ type Invariant struct {
 	check    func(*result)
 }
 
-// Invariants lists all invariants, in the order in which Check tests them.
+// Invariants lists all invariants, in the order in which Check returns their violations.
 var Invariants = []Invariant{
 	{"actionsFit", "Each action changes the replica that it was made for, and no replica twice.",
-		(*result).actionsFit},
+		(*result).checkActionsFit},
 	{"noOverlap",
 		"No two replicas of a store overlap: TiKV would delete the files of one of them.",
-		(*result).noOverlap},
-	{"sameEpochs", "Voters with equal applied indexes have equal epochs.", (*result).sameEpochs},
-	{"starts", "TiKV starts with every record that the plan writes.", (*result).starts},
+		(*result).checkNoOverlap},
+	{"sameEpochs", "Voters with equal applied indexes have equal epochs.",
+		(*result).checkSameEpochs},
+	{"starts", "TiKV starts with every record that the plan writes.", (*result).checkTiKVStarts},
 	{"electsLeader", "Every region that changes has a majority of its voters.",
-		(*result).electsLeader},
-	{"wholeDecides", "No replica with gaps votes beside a whole one.", (*result).wholeDecides},
+		(*result).checkElectsLeader},
+	{"wholeDecides", "No replica with gaps votes beside a whole one.",
+		(*result).checkIntactDecides},
 	{"sharesRows", "Replicas get the rows that a copy has taken from others.",
-		(*result).sharesRows},
+		(*result).checkSharesRows},
 	{"forgetsSafely", "A replica that stays without its log elects no leader that lacks " +
-		"entries.", (*result).forgetsSafely},
-	{"servesAllKeys", "Every key belongs to a region.", (*result).servesAllKeys},
+		"entries.", (*result).checkForgetsSafely},
+	{"servesAllKeys", "Every key belongs to a region.", (*result).checkServesAllKeys},
 	{"namesLosses",
 		"The result has every write that a survivor has applied, or the plan names it " +
-			"as lost. No range is called complete without proof.", (*result).namesLosses},
+			"as lost. No range is called complete without proof.", (*result).checkNamesLosses},
 }
 
 // Check returns the violations of all invariants. It executes the plan on the reports and tests the
 // result.
 func Check(in plan.Input, p *plan.Plan) []Violation {
-	c := carryOut(in.Sorted().UnpackFor(p), p)
+	c := simulate(in.Sorted().UnpackFor(p), p)
 	c.checkPacked()
 	if len(c.violations) > 0 {
 		return c.violations
@@ -95,28 +97,37 @@ type peerAfter struct {
 	act    *plan.Action     // nil: the plan does not change it
 }
 
-// result holds the replicas of all stores after the plan.
+// result is the state of all stores after a plan, as simulate computes it from the reports. Each
+// invariant is a method that reads this state, and reports violations. Check gives each invariant
+// its own copy, so they run in parallel.
 type result struct {
-	in         plan.Input
-	p          *plan.Plan
-	actions    []*plan.Action      // what the plan does with each of in.Peers; nil: nothing
-	changed    []peerAfter         // by region id
-	packed     []*raftstate.Region // see checkPacked
+	// in and p are the reports and the plan. The regions that the plan changes are unpacked.
+	in plan.Input
+	p  *plan.Plan
+	// actions has the action for each of in.Peers; nil: the plan does not change that peer.
+	actions []*plan.Action
+	// changed are the replicas that the plan rewrites or creates, by region id and store.
+	changed []peerAfter
+	// packed are the key ranges of the regions in in.Packed. checkPacked sets them.
+	packed []*raftstate.Region
+	// violations are those that the checks have reported so far.
 	violations []Violation
 }
 
-func (c *result) violated(store, region uint64, format string, args ...any) {
+// report adds a violation. store and region are 0 if no single replica is to blame.
+func (c *result) report(store, region uint64, format string, args ...any) {
 	c.violations = append(c.violations, Violation{Store: store, Region: region,
 		What: fmt.Sprintf(format, args...)})
 }
 
-func carryOut(in plan.Input, p *plan.Plan) *result {
+// simulate matches the actions of a plan with the reported peers. The input must be sorted.
+func simulate(in plan.Input, p *plan.Plan) *result {
 	c := &result{in: in, p: p, actions: make([]*plan.Action, len(in.Peers))}
 	for i := range p.Stores {
 		s := &p.Stores[i]
 		for j := range s.Actions {
 			a := &s.Actions[j]
-			at := find(in.Peers, a.RegionID, s.StoreID)
+			at := findPeer(in.Peers, a.RegionID, s.StoreID)
 			if at >= 0 {
 				c.actions[at] = a
 			}
@@ -134,8 +145,8 @@ func carryOut(in plan.Input, p *plan.Plan) *result {
 	return c
 }
 
-// find returns the index of a region's replica on a store; -1 if there is none.
-func find(peers []*plan.PeerReport, region, store uint64) int {
+// findPeer returns the index of a region's replica on a store; -1 if there is none.
+func findPeer(peers []*plan.PeerReport, region, store uint64) int {
 	i := sort.Search(len(peers), func(i int) bool { return peers[i].RegionID >= region })
 	for ; i < len(peers) && peers[i].RegionID == region; i++ {
 		if peers[i].StoreID == store {
@@ -145,21 +156,23 @@ func find(peers []*plan.PeerReport, region, store uint64) int {
 	return -1
 }
 
-func (c *result) actionsFit() {
+// checkActionsFit tests that each action was made for the reported state of its replica, and that
+// no replica has two actions.
+func (c *result) checkActionsFit() {
 	for _, s := range c.p.Stores {
 		seen := make(map[uint64]bool, len(s.Actions))
 		for _, a := range s.Actions {
 			if seen[a.RegionID] {
-				c.violated(s.StoreID, a.RegionID, "the plan changes this replica twice")
+				c.report(s.StoreID, a.RegionID, "the plan changes this replica twice")
 			}
 			seen[a.RegionID] = true
-			if at := find(c.in.Peers, a.RegionID, s.StoreID); a.Kind == plan.ActionRewrite &&
+			if at := findPeer(c.in.Peers, a.RegionID, s.StoreID); a.Kind == plan.ActionRewrite &&
 				(at < 0 || !c.in.Peers[at].Live()) {
-				c.violated(s.StoreID, a.RegionID,
+				c.report(s.StoreID, a.RegionID,
 					"the plan rewrites this replica, but the store has no data of it")
 			}
 			if id := a.New.Region.ID; id != a.RegionID {
-				c.violated(s.StoreID, a.RegionID, "the plan gives it the descriptor of region %d",
+				c.report(s.StoreID, a.RegionID, "the plan gives it the descriptor of region %d",
 					id)
 			}
 		}
@@ -168,18 +181,19 @@ func (c *result) actionsFit() {
 		switch r := c.in.Peers[i]; {
 		case a == nil || !r.Live():
 		case a.Kind == plan.ActionCreate:
-			c.violated(r.StoreID, r.RegionID,
+			c.report(r.StoreID, r.RegionID,
 				"the plan creates this replica, but it exists already")
 		case a.Old != r.Fingerprint:
-			c.violated(r.StoreID, r.RegionID,
+			c.report(r.StoreID, r.RegionID,
 				"the plan was made from another state of this replica")
 		}
 	}
 }
 
-// noOverlap blames the replica that the plan changes, or else the one with the lower version. It
-// ignores two unchanged replicas of a store that is repaired alone: the plan cannot delete them.
-func (c *result) noOverlap() {
+// checkNoOverlap tests that no two replicas of a store share keys. It blames the replica that the
+// plan changes, or else the one with the lower version. It ignores two unchanged replicas of a
+// store that is repaired alone: the plan cannot delete them.
+func (c *result) checkNoOverlap() {
 	stores := map[uint64][]peerAfter{}
 	c.eachRegion(func(all []peerAfter) {
 		for _, l := range all {
@@ -202,7 +216,7 @@ func (c *result) noOverlap() {
 					other, blamed = b, a
 				}
 				if !c.p.Alone || blamed.act != nil {
-					c.violated(store, blamed.region.ID, "it overlaps region %d on the same store: "+
+					c.report(store, blamed.region.ID, "it overlaps region %d on the same store: "+
 						"TiKV deletes the files of one of them", other.region.ID)
 				}
 			}
@@ -210,8 +224,9 @@ func (c *result) noOverlap() {
 	}
 }
 
-// sameEpochs tests the voters that stay as they are. Other replicas may wait for a snapshot.
-func (c *result) sameEpochs() {
+// checkSameEpochs tests that unchanged voters with equal applied indexes have equal epochs. Other
+// replicas may wait for a snapshot.
+func (c *result) checkSameEpochs() {
 	c.eachRegion(func(all []peerAfter) {
 		newest := newestOf(all)
 		for _, l := range all {
@@ -222,15 +237,17 @@ func (c *result) sameEpochs() {
 				continue
 			}
 			if l.before.Applied == newest.before.Applied && l.region.Epoch != newest.region.Epoch {
-				c.violated(l.store, l.region.ID, "it has an older epoch than store %d at the "+
+				c.report(l.store, l.region.ID, "it has an older epoch than store %d at the "+
 					"same applied index", newest.store)
 			}
 		}
 	})
 }
 
-// starts tests the start rules of docs/formats/repair-semantics.md 2.2.
-func (c *result) starts() {
+// checkTiKVStarts tests the new records of each replica as TiKV does at its start
+// (docs/formats/repair-semantics.md 2.2). It also tests that the log entries to apply begin at the
+// applied index.
+func (c *result) checkTiKVStarts() {
 	for _, l := range c.changed {
 		if l.act.New.State == raftstate.Applying {
 			continue
@@ -256,11 +273,11 @@ func (c *result) starts() {
 			state.Apply.CommitIndex, state.Apply.CommitTerm = p.Commit, p.CommitTerm
 		}
 		for _, v := range raftstate.StartCheck(state) {
-			c.violated(l.store, l.region.ID, "TiKV would not start with it: %s", v.Message)
+			c.report(l.store, l.region.ID, "TiKV would not start with it: %s", v.Message)
 		}
 		if a := l.act.Apply; a != nil && (l.before == nil || a.From != l.before.Applied ||
 			a.To < a.From) {
-			c.violated(l.store, l.region.ID, "the plan applies its log from %d to %d, which does "+
+			c.report(l.store, l.region.ID, "the plan applies its log from %d to %d, which does "+
 				"not fit the replica; the new applied index is %d", a.From, a.To, n.Applied)
 		}
 	}
@@ -299,8 +316,9 @@ func newestOf(all []peerAfter) peerAfter {
 	})
 }
 
-func (c *result) electsLeader() {
-	c.keepsMajority()
+// checkElectsLeader tests that a majority of the voters of each changed region has a replica.
+func (c *result) checkElectsLeader() {
+	c.checkKeepsMajority()
 	c.eachRegion(func(all []peerAfter) {
 		newest := newestOf(all)
 		if newest.act == nil {
@@ -312,14 +330,15 @@ func (c *result) electsLeader() {
 				return ok && own.ID == q.ID
 			})
 		}); why != "" {
-			c.violated(newest.store, newest.region.ID, "it would have no leader: %s", why)
+			c.report(newest.store, newest.region.ID, "it would have no leader: %s", why)
 		}
 	})
 }
 
-// keepsMajority tests the regions that stay while the plan destroys some of their voters. A voter
-// without a replica counts if its store stays, because an unapplied split may create the replica.
-func (c *result) keepsMajority() {
+// checkKeepsMajority tests the regions that stay while the plan destroys some of their voters. A
+// voter without a replica counts if its store stays, because an unapplied split may create the
+// replica.
+func (c *result) checkKeepsMajority() {
 	stays := map[uint64]bool{}
 	for _, s := range c.p.Stores {
 		stays[s.StoreID] = true
@@ -330,7 +349,7 @@ func (c *result) keepsMajority() {
 	for i := range c.p.Regions {
 		r, destroyed := &c.p.Regions[i].New, uint64(0)
 		why := plan.Lacks(r, func(q raftstate.Peer) bool {
-			at := find(c.in.Peers, r.ID, q.StoreID)
+			at := findPeer(c.in.Peers, r.ID, q.StoreID)
 			if at < 0 || c.actions[at] == nil || c.actions[at].Kind != plan.ActionTombstone {
 				return stays[q.StoreID]
 			}
@@ -338,12 +357,14 @@ func (c *result) keepsMajority() {
 			return false
 		})
 		if why != "" && destroyed != 0 {
-			c.violated(destroyed, r.ID, "it would have no leader: %s", why)
+			c.report(destroyed, r.ID, "it would have no leader: %s", why)
 		}
 	}
 }
 
-func (c *result) wholeDecides() {
+// checkIntactDecides tests that no replica with gaps stays a voter beside an intact one. Raft does
+// not see gaps, so it could elect the damaged replica.
+func (c *result) checkIntactDecides() {
 	c.eachRegion(func(all []peerAfter) {
 		newest := newestOf(all).region
 		member := func(l peerAfter) (voter, ok bool) {
@@ -357,21 +378,21 @@ func (c *result) wholeDecides() {
 			}
 			i := slices.IndexFunc(all, func(o peerAfter) bool {
 				_, ok := member(o)
-				// A replica with a shorter log than l still has gets a snapshot of l.
+				// If the log of o ends before that of l begins, a snapshot of l replaces o.
 				return ok && o.before.Usable && o.before.Gaps == "" &&
 					o.before.Last >= l.before.Truncated.Index
 			})
 			if i >= 0 {
-				c.violated(l.store, newest.ID, "it may lack records that store %d has: %s",
+				c.report(l.store, newest.ID, "it may lack records that store %d has: %s",
 					all[i].store, l.before.Gaps)
 			}
 		}
 	})
 }
 
-// sharesRows demands a snapshot for every other replica of a copy that takes rows, or commits
-// locks: the log does not have these records.
-func (c *result) sharesRows() {
+// checkSharesRows tests the replicas in which the plan adds rows or commits locks. No raft log has
+// these records. So all other replicas of the region must lag far enough to need a snapshot.
+func (c *result) checkSharesRows() {
 	c.eachRegion(func(all []peerAfter) {
 		for _, l := range all {
 			if l.act == nil || l.act.Join == nil && len(l.act.Commits) == 0 {
@@ -384,7 +405,7 @@ func (c *result) sharesRows() {
 					continue
 				}
 				if end, _ := o.before.LogEnd(); end >= l.act.New.Truncated.Index {
-					c.violated(o.store, l.region.ID,
+					c.report(o.store, l.region.ID,
 						"it would lack the rows that store %d takes from others", l.store)
 				}
 			}
@@ -398,7 +419,10 @@ func (l *peerAfter) onlyLosesLog() bool {
 		l.region.Equal(*l.before.Region)
 }
 
-func (c *result) forgetsSafely() {
+// checkForgetsSafely tests the replicas that stay without their log. Such a replica has forgotten
+// entries that it has acknowledged, and would vote for a peer that lacks them. So either it still
+// reaches the last known entry, or every other voter does.
+func (c *result) checkForgetsSafely() {
 	c.eachRegion(func(all []peerAfter) {
 		for _, l := range all {
 			if !l.onlyLosesLog() {
@@ -416,7 +440,7 @@ func (c *result) forgetsSafely() {
 				end, ok := ends[q.StoreID]
 				if q.StoreID != l.store && q.Role != raftstate.Learner &&
 					(!ok || max(l.act.New.Last, end) < needed) {
-					c.violated(l.store, l.region.ID, "without its log, it could elect a leader "+
+					c.report(l.store, l.region.ID, "without its log, it could elect a leader "+
 						"with store %d, and both lack entry %d", q.StoreID, needed)
 				}
 			}
@@ -424,7 +448,9 @@ func (c *result) forgetsSafely() {
 	})
 }
 
-func (c *result) servesAllKeys() {
+// checkServesAllKeys tests that the regions cover the entire key space. It walks the changed and
+// the unchanged regions together, by start key. A plan for one store alone is exempt.
+func (c *result) checkServesAllKeys() {
 	if c.p.Alone {
 		return
 	}
@@ -453,7 +479,7 @@ func (c *result) servesAllKeys() {
 		r := (*from)[0]
 		*from = (*from)[1:]
 		if bytes.Compare(end, r.StartKey) < 0 {
-			c.violated(0, 0, "no region serves the keys %s to %s", end, r.StartKey)
+			c.report(0, 0, "no region serves the keys %s to %s", end, r.StartKey)
 		}
 		if first || plan.CompareEnds(r.EndKey, end) > 0 {
 			end = r.EndKey
@@ -462,5 +488,5 @@ func (c *result) servesAllKeys() {
 			return
 		}
 	}
-	c.violated(0, 0, "no region serves the keys from %s on", end)
+	c.report(0, 0, "no region serves the keys from %s on", end)
 }

@@ -374,7 +374,7 @@ func TestInvariants(t *testing.T) {
 			for _, c := range mine {
 				s := newScene()
 				c.change(s)
-				all, alone := Check(s.in, s.p), carryOut(s.in.Sorted(), s.p)
+				all, alone := Check(s.in, s.p), simulate(s.in.Sorted(), s.p)
 				invariant.check(alone)
 				if n := plan.Btoi(c.want != ""); len(all) != n || len(alone.violations) != n ||
 					n > 0 && !strings.HasPrefix(all[0].Error(), c.want) {

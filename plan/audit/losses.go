@@ -10,8 +10,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-func (c *result) namesLosses() {
-	c.namesEntries()
+// These checks keep a plan from hiding a loss. They test its loss statement (plan.Losses), which
+// calls each key range lost, possibly lost, idle or complete.
+
+// checkNamesLosses tests that the loss statement has each key once, and that it is not too
+// optimistic. A new empty region must be lost. A region must not be complete if it adopts rows
+// without a replica, or needs a majority that is lost.
+func (c *result) checkNamesLosses() {
+	c.checkNamesLostEntries()
 	if c.p.Losses == nil {
 		return
 	}
@@ -19,7 +25,7 @@ func (c *result) namesLosses() {
 	for i, r := range c.p.Losses.Ranges {
 		if !bytes.Equal(r.Start, at) || (len(r.End) == 0) != (i == len(c.p.Losses.Ranges)-1) ||
 			!plan.StartBeforeEnd(r.Start, r.End) {
-			c.violated(0, 0, "the loss statement does not have each key once, from %X on", at)
+			c.report(0, 0, "the loss statement does not have each key once, from %X on", at)
 			return
 		}
 		at = r.End
@@ -35,12 +41,12 @@ func (c *result) namesLosses() {
 		own, _ := l.region.PeerOn(l.store)
 		switch {
 		case l.act.DeleteData:
-			c.allLost(l)
+			c.requireLost(l)
 		case l.act.Adopt:
-			c.notComplete(l.store, l.region, "it adopts rows that belong to no replica")
+			c.requireNotComplete(l.store, l.region, "it adopts rows that belong to no replica")
 		case l.before != nil && own.Role == raftstate.Voter && needsMajority &&
 			plan.Quorum(l.before.Region, func(q raftstate.Peer) bool { return !stores[q.StoreID] }):
-			c.notComplete(l.store, l.region, "a majority of its replicas is lost")
+			c.requireNotComplete(l.store, l.region, "a majority of its replicas is lost")
 		}
 	}
 }
@@ -58,33 +64,37 @@ func (c *result) rangesIn(r *raftstate.Region) []plan.LossRange {
 	return all[i:j]
 }
 
-// allLost tests that the statement has the keys of an empty region as lost, whether the plan has
-// found no replica there or deletes them all.
-func (c *result) allLost(l peerAfter) {
+// requireLost tests that the statement has the keys of an empty region as lost, whether the plan
+// has found no replica there or deletes them all.
+func (c *result) requireLost(l peerAfter) {
 	if slices.ContainsFunc(c.rangesIn(l.region), func(r plan.LossRange) bool {
 		return r.Fate != plan.FateLost
 	}) {
-		c.tooGood(l.store, l.region, plan.FateLost, "it begins empty")
+		c.reportUnderstatedLoss(l.store, l.region, plan.FateLost, "it begins empty")
 	}
 }
 
-// notComplete tests that the statement calls no key of a region complete.
-func (c *result) notComplete(store uint64, r *raftstate.Region, why string) {
+// requireNotComplete tests that the statement calls no key of a region complete.
+func (c *result) requireNotComplete(store uint64, r *raftstate.Region, why string) {
 	if c.p.Losses != nil && slices.ContainsFunc(c.rangesIn(r), func(r plan.LossRange) bool {
 		return r.Fate == plan.FateComplete
 	}) {
-		c.tooGood(store, r, plan.FatePossible, why)
+		c.reportUnderstatedLoss(store, r, plan.FatePossible, why)
 	}
 }
 
-func (c *result) tooGood(store uint64, r *raftstate.Region, fate plan.Fate, why string) {
+// reportUnderstatedLoss adds the violation that the loss statement gives keys of a region a better
+// fate than they can have.
+func (c *result) reportUnderstatedLoss(store uint64, r *raftstate.Region, fate plan.Fate,
+	why string) {
 	c.violations = append(c.violations, Violation{Store: store, Region: r.ID,
 		What: "the loss statement leaves out keys of it, but " + why,
 		Keys: &plan.Span{Start: r.StartKey, End: r.EndKey}, Fate: fate})
 }
 
-// namesEntries tests that the plan names the committed entries that a kept copy lacks.
-func (c *result) namesEntries() {
+// checkNamesLostEntries tests that the plan names the committed entries that some replica has, and
+// that the kept replica of the region lacks.
+func (c *result) checkNamesLostEntries() {
 	kept := map[uint64]*peerAfter{} // by region id: the changed voter with the longest log
 	for i := range c.changed {
 		l := &c.changed[i]
@@ -124,14 +134,14 @@ func (c *result) namesEntries() {
 			!slices.ContainsFunc(l.Entries, func(e plan.LostEntries) bool {
 				return e.Last >= have
 			}) {
-			c.violated(r.StoreID, r.RegionID,
+			c.report(r.StoreID, r.RegionID,
 				"it has log entries up to %d, but the result lacks some of them", have)
 			c.violations[len(c.violations)-1].Lost = &plan.LostEntries{StoreID: r.StoreID,
 				First: min(have, end+1),
 				Last:  have, Applied: have <= r.Applied,
 				Why: "the kept copy lacks them"}
 		} else {
-			c.notComplete(k.store, k.region,
+			c.requireNotComplete(k.store, k.region,
 				fmt.Sprintf("store %d has log entries that it lacks", r.StoreID))
 		}
 	}

@@ -9,19 +9,21 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// checkPacked tests the regions that are still packed, and that the plan therefore does not change.
-// Their replicas must have one descriptor and no gaps, and no other replica may have their keys.
-// That is more than noOverlap, sameEpochs and wholeDecides demand.
+// checkPacked tests the regions that the input still holds in compact form (plan.Packed), and that
+// the plan therefore does not change. Their replicas must have one descriptor and no gaps, and no
+// other replica may have their keys. That is more than checkNoOverlap, checkSameEpochs and
+// checkIntactDecides demand.
 //
-// It sets c.packed to their ranges, for servesAllKeys. Neighbours are one range.
+// It sets c.packed to their ranges, for checkServesAllKeys. Neighbours are one range.
 func (c *result) checkPacked() {
 	var last *raftstate.Region
 	for r := range c.in.Packed.Regions() {
 		now := r.Live[0].Region
-		if slices.ContainsFunc(r.Live, func(p *plan.PeerReport) bool {
+		unhealthy := slices.ContainsFunc(r.Live, func(p *plan.PeerReport) bool {
 			return p.Gaps != "" || p.Region != now && !p.Region.Equal(*now)
-		}) || last != nil && plan.StartBeforeEnd(now.StartKey, last.EndKey) {
-			c.violated(0, 0, "the planner has left out region %d", r.ID)
+		})
+		if unhealthy || last != nil && plan.StartBeforeEnd(now.StartKey, last.EndKey) {
+			c.report(0, 0, "the planner has left out region %d", r.ID)
 			return
 		}
 		if last == nil || !bytes.Equal(last.EndKey, now.StartKey) {
@@ -36,7 +38,7 @@ func (c *result) checkPacked() {
 				return plan.StartBeforeEnd(l.region.StartKey, c.packed[i].EndKey)
 			})
 			if i < len(c.packed) && plan.StartBeforeEnd(c.packed[i].StartKey, l.region.EndKey) {
-				c.violated(0, 0, "the planner has left out a region with keys of region %d",
+				c.report(0, 0, "the planner has left out a region with keys of region %d",
 					l.region.ID)
 			}
 		}
