@@ -12,21 +12,26 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// Facts are what all reports say together.
+// Facts are what all reports say together. New sets all fields, and nothing changes them later.
 type Facts struct {
 	Layout plan.Layout
 
-	in     plan.Input
-	opt    plan.Options
+	in  plan.Input
+	opt plan.Options
+	// stores has the first line of each store's report, by store id.
 	stores map[uint64]*plan.StoreReport
 	ids    []uint64 // of the stores, sorted
 	// abandoned are the stores that an earlier repair counted as failed, or that are tombstones in
 	// PD.
 	abandoned map[uint64]bool
-	missing   map[uint64]int // stores that were not given → regions there
-	answers   map[string][]*plan.Answer
+	// missing maps each store whose report is needed, and was not given, to its number of regions.
+	missing map[uint64]int
+	// answers has the answers of all stores, by question id.
+	answers map[string][]*plan.Answer
 
 	epoch raftstate.Epoch // the highest conf_ver, and the highest version
+	// maxID and maxTS are the highest id and timestamp that are in use, or that PD may have given
+	// out.
 	maxID uint64
 	maxTS mvcc.TS
 
@@ -38,19 +43,19 @@ type Facts struct {
 }
 
 // New sums up reports, which must be sorted. It returns nil if they do not belong together. The
-// problems are those of whole stores and of PD.
+// problems are those of entire stores and of PD, not those of single regions.
 func New(in plan.Input, opt plan.Options) (*Facts, []problem.Problem) {
 	f := &Facts{in: in, opt: opt, stores: map[uint64]*plan.StoreReport{},
 		abandoned: map[uint64]bool{}, missing: map[uint64]int{},
 		answers: map[string][]*plan.Answer{}, pdByID: map[uint64]raftstate.Region{}}
-	unknown := f.nameCluster()
+	unknown := f.fillClusterIDs()
 	f.addStores()
 	f.addPD()
 	seen := f.addPeers()
 	for _, a := range in.Answers {
 		f.answers[a.Question] = append(f.answers[a.Question], a)
 	}
-	wrong := mismatches(in, opt)
+	wrong := findMismatches(in, opt)
 	problems := slices.Concat(wrong, unknown, f.problems())
 	if len(wrong) > 0 {
 		return nil, problems
@@ -73,6 +78,7 @@ func (f *Facts) addStores() {
 	}
 }
 
+// addPD adds the ids, timestamps and regions that PD knows, and the stores that it has removed.
 func (f *Facts) addPD() {
 	f.maxID = max(f.maxID, f.opt.AllocID)
 	for _, p := range f.in.PD {
@@ -97,17 +103,20 @@ func (f *Facts) addPD() {
 	})
 }
 
-// seen is what one pass over all regions has found.
-type seen struct {
+// regionSurvey has the facts that addPeers gathers for findMissing and findLayout, so that one pass
+// over all regions is enough.
+type regionSurvey struct {
 	listed map[uint64]int  // store without a report → regions that list it
 	inPD   map[uint64]bool // the regions of PD that have peers
-	// A replica begins in a table of a keyspace; an intact one has the schema; or the first table.
+	// noteLayout sets these signs if no report names a table. keyspaceTable: a replica begins in a
+	// table of a keyspace. schema: an intact replica covers the keys of TiDB's schema. firstTable:
+	// an intact replica covers the keys of the table with id 1.
 	keyspaceTable, schema, firstTable bool
 }
 
 // addPeers adds the epochs, ids and tables in the records and logs of all peers.
-func (f *Facts) addPeers() *seen {
-	s := &seen{listed: map[uint64]int{}, inPD: map[uint64]bool{}}
+func (f *Facts) addPeers() *regionSurvey {
+	s := &regionSurvey{listed: map[uint64]int{}, inPD: map[uint64]bool{}}
 	for r := range f.in.AllRegions() {
 		for _, peers := range [...][]*plan.PeerReport{r.Live, r.Bare} {
 			for i, p := range peers {
@@ -130,7 +139,7 @@ func (f *Facts) addPeers() *seen {
 		}
 		f.addTable(r.Live[0].Region.StartKey)
 		f.addTable(r.Live[0].Region.EndKey)
-		f.seeLayout(s, r.Live)
+		f.noteLayout(s, r.Live)
 	}
 	for _, t := range f.in.Tombs {
 		f.maxID = max(f.maxID, t.RegionID, t.Own)
@@ -140,6 +149,7 @@ func (f *Facts) addPeers() *seen {
 	return s
 }
 
+// addLog raises epoch and maxID to the values in a raft log.
 func (f *Facts) addLog(log []plan.LogGroup) {
 	for _, g := range log {
 		f.addEpoch(g.Epoch)
@@ -159,6 +169,7 @@ func (f *Facts) addLog(log []plan.LogGroup) {
 	}
 }
 
+// addRegion raises epoch and maxID to the values in a descriptor.
 func (f *Facts) addRegion(r *raftstate.Region) {
 	f.addEpoch(r.Epoch)
 	f.maxID = max(f.maxID, r.ID)
@@ -200,7 +211,7 @@ func (f *Facts) Answer(question string, store uint64) *plan.Answer {
 	return nil
 }
 
-// NewEpoch returns an epoch above all epochs in the reports, so that copies that come back later
+// NewEpoch returns an epoch above all epochs in the reports, so that replicas that come back later
 // are recognised as old.
 func (f *Facts) NewEpoch() raftstate.Epoch {
 	return raftstate.Epoch{ConfVer: f.epoch.ConfVer + raftstate.EpochMargin,
@@ -244,14 +255,14 @@ func (f *Facts) WholeSite() *plan.PDReport {
 		if p.DRState == "" || p.Left == nil || p.Left.Sites == nil {
 			continue
 		}
-		whole := map[string]bool{}
+		allReported := map[string]bool{}
 		for _, s := range p.Stores {
 			if site := s.Labels[p.Left.Sites.LabelKey]; s.State != tombstone && !s.TiFlash() {
-				before, seen := whole[site]
-				whole[site] = (before || !seen) && f.stores[s.ID] != nil
+				before, seen := allReported[site]
+				allReported[site] = (before || !seen) && f.stores[s.ID] != nil
 			}
 		}
-		if whole[p.Left.Sites.Primary] || whole[p.Left.Sites.DR] {
+		if allReported[p.Left.Sites.Primary] || allReported[p.Left.Sites.DR] {
 			return p
 		}
 	}

@@ -12,6 +12,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// This file finds out which SQL tables a cluster has, and which of them lie in a key range. So a
+// message can say "shop.orders" instead of a range of keys.
+
 // SchemaIn tells whether a range has keys of TiDB's schema, in a cluster that may have one.
 func (f *Facts) SchemaIn(start, end raftstate.Key) bool {
 	_, overlaps := plan.SchemaSpan.Cut(start, end)
@@ -20,15 +23,16 @@ func (f *Facts) SchemaIn(start, end raftstate.Key) bool {
 
 // findLayout finds out whether the cluster has TiDB. It has none if a replica of the schema names
 // no table. If that replica is lost, it has none if a replica of the tables' keys shows no table.
-func (f *Facts) findLayout(s *seen) {
+func (f *Facts) findLayout(s *regionSurvey) {
 	f.Layout.Keyspaces = f.in.Keyspaces()
 	f.Layout.NoTiDB = !s.keyspaceTable && (s.schema || len(f.tables) == 0 && s.firstTable)
 }
 
 var firstTable = plan.TableSpan(1)
 
-// seeLayout notes what the replicas of a region show to findLayout.
-func (f *Facts) seeLayout(s *seen, live []*plan.PeerReport) {
+// noteLayout records in s whether the replicas of one region speak for or against TiDB. If a report
+// names a table, no such sign is needed.
+func (f *Facts) noteLayout(s *regionSurvey, live []*plan.PeerReport) {
 	if len(f.in.Tables) > 0 {
 		return
 	}
@@ -48,10 +52,12 @@ func (f *Facts) seeLayout(s *seen, live []*plan.PeerReport) {
 	}
 }
 
-// Data collects whose data are in some ranges.
+// Data collects key ranges, and names the tables in them for a message. Add and AddRows fill it.
 type Data struct {
-	f      *Facts
+	f *Facts
+	// schema is true if a range has keys of TiDB's schema.
 	schema bool
+	// tables has the ids of the tables in the ranges. Tables sorts them, and removes repetitions.
 	tables []int64
 	keys   []plan.Span // all ranges, as long as none has a table
 }
@@ -125,7 +131,8 @@ func (d *Data) String() string {
 	return keys
 }
 
-// names has one name for all partitions of a table. TiDB's own tables come last.
+// names returns the names of the first five tables, and then the number of the others. All
+// partitions of a table share one name. TiDB's own tables come last.
 func (d *Data) names() (out []string) {
 	const most = 5
 	var ids, system []int64

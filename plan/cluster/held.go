@@ -29,7 +29,8 @@ func RowsOf(in plan.Input, held []plan.Held) (out problem.Rows) {
 	return out
 }
 
-// RangesOf returns the keys of some rows, by start key and table.
+// RangesOf returns the key ranges in which a store holds rows, with the number of rows in each.
+// They are sorted by start key and table.
 func RangesOf(held []plan.Held) (out []problem.KeyRows) {
 	for _, h := range slices.SortedFunc(slices.Values(held), func(a, b plan.Held) int {
 		return cmp.Or(bytes.Compare(a.Start, b.Start), cmp.Compare(a.Table, b.Table))

@@ -13,6 +13,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// This file finds the problems that concern no single region: reports that are missing or do not
+// belong together, and a T that the GC safe point or PD speaks against.
+
 const tombstone = "Tombstone" // the state of a store that PD has removed
 
 // problems returns the problems of the stores, and what PD says against the plan.
@@ -134,7 +137,7 @@ func (f *Facts) HasActivity() bool {
 // findMissing finds the stores without a report that a region or PD lists. Such a store may have
 // newer data. A report is not needed if the store is named as failed, is TiFlash, or was given up
 // earlier.
-func (f *Facts) findMissing(s *seen) {
+func (f *Facts) findMissing(s *regionSurvey) {
 	excused := maps.Clone(f.abandoned)
 	for _, id := range slices.Concat(f.opt.FailedStores, f.opt.TiFlashStores) {
 		excused[id] = true
@@ -180,6 +183,9 @@ func (f *Facts) Shared(peers []*plan.PeerReport) bool {
 	})
 }
 
+// missingProblems returns a problem for each store whose report is missing. If the plan rewinds one
+// store alone, it returns one MultiStore instead, and a problem for each shared region whose
+// unapplied entries would change something.
 func (f *Facts) missingProblems() (out []problem.Problem) {
 	missing := slices.Sorted(maps.Keys(f.missing))
 	if !f.Alone() {
@@ -198,16 +204,16 @@ func (f *Facts) missingProblems() (out []problem.Problem) {
 		all.Regions++
 		for _, p := range r.Live {
 			if !p.Inert() {
-				out = append(out, f.leftEntries(p))
+				out = append(out, f.unappliedProblem(p))
 			}
 		}
 	}
 	return out
 }
 
-// leftEntries reports the unapplied entries that a rewind of one store alone leaves: TiKV may apply
-// them afterwards.
-func (f *Facts) leftEntries(p *plan.PeerReport) problem.Problem {
+// unappliedProblem reports the unapplied entries that a rewind of one store alone leaves: TiKV may
+// apply them afterwards.
+func (f *Facts) unappliedProblem(p *plan.PeerReport) problem.Problem {
 	x := &problem.UnappliedData{Store: p.StoreID, Region: p.RegionID, Strategy: "left",
 		Applied: p.Applied, Commit: p.Commit, Last: p.Last}
 	for _, g := range p.EntriesAbove(p.Applied) {
@@ -232,9 +238,9 @@ func (f *Facts) address(id uint64) string {
 	return ""
 }
 
-// nameCluster completes the reports of stores that have lost the id of their cluster. It returns a
-// problem for each if no other report has the id.
-func (f *Facts) nameCluster() (out []problem.Problem) {
+// fillClusterIDs completes the reports of stores that have lost the id of their cluster. It returns
+// a problem for each if no other report has the id.
+func (f *Facts) fillClusterIDs() (out []problem.Problem) {
 	cluster := uint64(0)
 	for _, s := range f.in.Stores {
 		cluster = cmp.Or(cluster, s.ClusterID)
@@ -251,8 +257,8 @@ func (f *Facts) nameCluster() (out []problem.Problem) {
 	return out
 }
 
-// twice says that two reports are of the same store, and which one is newer.
-func twice(a, b *plan.StoreReport) string {
+// describeDuplicate says that two reports are of the same store, and which one is newer.
+func describeDuplicate(a, b *plan.StoreReport) string {
 	if a.DataDir == "" || a.DataDir == b.DataDir {
 		return "there are two reports of this store"
 	}
@@ -267,9 +273,9 @@ func twice(a, b *plan.StoreReport) string {
 		a.NewestTime, b.NewestTime)
 }
 
-// mismatches returns why the reports do not belong together, so that there can be no plan.
-func mismatches(in plan.Input, opt plan.Options) (out []problem.Problem) {
-	wrong := func(store uint64, format string, args ...any) {
+// findMismatches returns why the reports do not belong together, so that there can be no plan.
+func findMismatches(in plan.Input, opt plan.Options) (out []problem.Problem) {
+	report := func(store uint64, format string, args ...any) {
 		out = append(out,
 			&problem.ReportMismatch{Store: store, Reason: fmt.Sprintf(format, args...)})
 	}
@@ -278,7 +284,7 @@ func mismatches(in plan.Input, opt plan.Options) (out []problem.Problem) {
 			Reason: fmt.Sprintf(format, args...)})
 	}
 	if len(in.Stores) == 0 {
-		wrong(0, "there is no report of a store")
+		report(0, "there is no report of a store")
 		return out
 	}
 	first := in.Stores[0]
@@ -289,25 +295,26 @@ func mismatches(in plan.Input, opt plan.Options) (out []problem.Problem) {
 			otherCluster(s.StoreID, "it belongs to cluster %d, store %d belongs to cluster %d",
 				s.ClusterID, first.StoreID, first.ClusterID)
 		case s.StoreID == 0:
-			wrong(0, "a report has no store id")
+			report(0, "a report has no store id")
 		case stores[s.StoreID] != nil:
-			wrong(s.StoreID, "%s", twice(stores[s.StoreID], s))
+			report(s.StoreID, "%s", describeDuplicate(stores[s.StoreID], s))
 		case slices.Contains(opt.FailedStores, s.StoreID):
-			wrong(s.StoreID, "--failed-stores names this store as lost, but its data directory or "+
-				"report was given: leave out one of the two")
+			report(s.StoreID,
+				"--failed-stores names this store as lost, but its data directory or "+
+					"report was given: leave out one of the two")
 		case slices.Contains(opt.TiFlashStores, s.StoreID):
-			wrong(s.StoreID, "the store is named as TiFlash, but there is a report of a "+
+			report(s.StoreID, "the store is named as TiFlash, but there is a report of a "+
 				"TiKV store with this id")
 		case s.Engine != plan.EngineV1:
 			out = append(out, &problem.Unsupported{Store: s.StoreID, Feature: "engine " + s.Engine,
 				Reason:  "a plan cannot change a store of partitioned-raft-kv",
 				Instead: problem.Step(problem.OnlineRecovery)})
 		case opt.Consistent && !s.HasActivity():
-			wrong(s.StoreID, "an older version made its report, which is not enough for --to-ts "+
+			report(s.StoreID, "an older version made its report, which is not enough for --to-ts "+
 				"consistent: run collect again")
 		case opt.Mend == nil && s.ToTS != opt.ToTS &&
 			!(s.ToTS == 0 && (opt.Consistent || s.Consistent)):
-			wrong(s.StoreID, "its report was made for T %s, but the plan is for %s: run collect "+
+			report(s.StoreID, "its report was made for T %s, but the plan is for %s: run collect "+
 				"again with the same --to-ts", tsText(s.ToTS), tsText(opt.ToTS))
 		}
 		stores[s.StoreID] = s
@@ -327,19 +334,19 @@ func mismatches(in plan.Input, opt plan.Options) (out []problem.Problem) {
 	}
 	for _, p := range in.Peers {
 		if stores[p.StoreID] == nil {
-			wrong(p.StoreID, "region %d is reported without the first line of the store's report",
+			report(p.StoreID, "region %d is reported without the first line of the store's report",
 				p.RegionID)
 			break
 		}
 		if p.RegionID != p.Region.ID {
-			wrong(p.StoreID, "the record of region %d holds the descriptor of region %d",
+			report(p.StoreID, "the record of region %d holds the descriptor of region %d",
 				p.RegionID, p.Region.ID)
 		}
 	}
 	for _, a := range in.Answers {
 		// If a store has changed since its answer, the answer is no longer valid.
 		if s := stores[a.StoreID]; s == nil || s.Fingerprint != a.Fingerprint {
-			wrong(a.StoreID, "the store has changed between its report and its answer: run "+
+			report(a.StoreID, "the store has changed between its report and its answer: run "+
 				"collect again, then collect --answer")
 		}
 	}

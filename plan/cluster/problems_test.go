@@ -14,7 +14,7 @@ func TestStoreGivenTwice(t *testing.T) {
 	now := &plan.StoreReport{DataDir: "/data", NewestCommit: 2, NewestTime: "10:00"}
 	const want = "/data and /backup are two copies of this store: the first one has writes until " +
 		"10:00, the second one until 09:00"
-	for _, got := range []string{twice(old, now), twice(now, old)} {
+	for _, got := range []string{describeDuplicate(old, now), describeDuplicate(now, old)} {
 		if got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
