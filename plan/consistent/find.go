@@ -13,16 +13,26 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
+// After a loss of stores, each surviving replica ends at its own moment. Find looks for the newest
+// time that all of them have reached. It uses these terms:
+//
+// The mark of a replica is the newest timestamp in its data and its committed log entries. A
+// replica is busy if it was written all the time until its mark. A lag is a sign that a replica has
+// stopped to receive entries while the cluster went on.
+//
+// Each range has two ends. The proven end follows from the mark, and is very old for an idle
+// region. The believed end assumes that a replica without a lag has kept up with its store.
+
 const (
-	// margin is how long the prewrite of an async commit or a one-phase commit may be under way.
-	// Its commit_ts can be that much older than the entries before it in the log.
-	margin = 500 * time.Millisecond
+	// prewriteDelay is how long the prewrite of an async commit or a one-phase commit may be under
+	// way. Its commit_ts can be that much older than the entries before it in the log.
+	prewriteDelay = 500 * time.Millisecond
 	// commitDelay is how long after its commit_ts a transaction may still lack a commit record.
 	commitDelay = 3 * time.Second
-	// spread is how far a replica may be behind its store without a sign of it.
-	spread = time.Second
-	// together is how far apart two signs of a lag may be, and still have one cause.
-	together = 5 * time.Second
+	// maxUnseenLag is how far a replica may be behind its store without a sign of it.
+	maxUnseenLag = time.Second
+	// sameCauseWindow is how far apart two signs of a lag may be, and still have one cause.
+	sameCauseWindow = 5 * time.Second
 	// Reach is how long a silence can be and still count as a lag, without a proof. A longer one
 	// may be a workload that has ended.
 	Reach = 10 * time.Minute
@@ -33,10 +43,11 @@ func Before(ts mvcc.TS, d time.Duration) mvcc.TS {
 	if ts == mvcc.MaxTS {
 		return ts
 	}
-	return ts - min(ts, length(d))
+	return ts - min(ts, tsDistance(d))
 }
 
-func length(d time.Duration) mvcc.TS {
+// tsDistance converts a duration to a difference of timestamps.
+func tsDistance(d time.Duration) mvcc.TS {
 	return mvcc.FromTime(time.UnixMilli(d.Milliseconds()), false)
 }
 
@@ -54,7 +65,8 @@ type Store struct {
 // Replica is how a replica ends.
 type Replica struct {
 	Store uint64
-	// Mark and Pause are those of plan.Activity.
+	// Mark is the newest timestamp of the replica. Pause is the longest time between two of its
+	// last timestamps. Both come from plan.Activity.
 	Mark  mvcc.TS
 	Pause time.Duration
 	// CutOff: it was busy, and its log ends with writes.
@@ -112,15 +124,17 @@ type End struct {
 	// Silent: it or its store may have ended too long ago for Believed to say so.
 	Silent bool
 
+	// believedDecided is Believed for the commit records of the range's locks.
 	believedDecided mvcc.TS
-	cause           Cause // of Believed
+	// cause is the sign that has set Believed.
+	cause Cause
 }
 
 // Cause is the sign from which an end is believed.
 type Cause struct {
 	Sign  plan.LagSign
 	Store uint64
-	Keys  *plan.Span // of the replica that shows it; nil: unknown, or the whole store
+	Keys  *plan.Span // of the replica that shows it; nil: unknown, or the entire store
 }
 
 // Time is the result of Find.
@@ -132,6 +146,7 @@ type Time struct {
 	// Cause is that of TS.
 	Cause Cause
 
+	// ranges are Evidence.Ranges, and ends has the end of each. Find sets both, for At.
 	ranges []Range
 	ends   []End
 }
@@ -157,7 +172,7 @@ func Find(e *Evidence) *Time {
 	m := newModel(e)
 	ts := mvcc.MaxTS
 	for i := range e.Ranges {
-		t.ends[i] = m.end(&e.Ranges[i])
+		t.ends[i] = m.rangeEnd(&e.Ranges[i])
 		if t.ends[i].Believed < ts {
 			ts, t.Cause = t.ends[i].Believed, t.ends[i].cause
 		}
@@ -181,24 +196,38 @@ func Find(e *Evidence) *Time {
 
 // lag is a sign that a replica has stopped to receive entries between two times.
 type lag struct {
+	// The replica has received entries until after, and has stopped at by or earlier.
 	after, by mvcc.TS
-	cause     Cause
+	// cause names the sign and the replica for the operator.
+	cause Cause
 }
 
 // storeEnd is until when a store is believed to have received the entries of all its replicas.
 type storeEnd struct {
-	at     mvcc.TS
-	binds  bool // the cluster may have gone on
+	// at is when the first lag on the store began, or else the store's newest mark.
+	at mvcc.TS
+	// limitsT is true if the cluster may have gone on after at. Only then does at limit the
+	// believed ends of the store's ranges.
+	limitsT bool
+	// silent is true if the store shows no lag, and its newest mark is more than Reach before the
+	// newest commit. Its work may just have ended.
 	silent bool
 	cause  Cause // of at
 }
 
+// model is the evidence, with the conclusions that newModel draws for each store.
 type model struct {
 	*Evidence
-	pauses time.Duration // see overduePauses
-	ends   map[uint64]storeEnd
+	// pauses is a factor, not a time: a busy replica may be silent for this many of its longest
+	// pauses.
+	pauses time.Duration
+	// ends has the end of each store, by store id.
+	ends map[uint64]storeEnd
 }
 
+// newModel finds the end of each store, in two passes. The first uses the proven lags: replicas
+// that are known to lack a write. The second adds the busy replicas that fell silent shortly before
+// the end that the first pass has found.
 func newModel(e *Evidence) *model {
 	m := &model{Evidence: e, ends: map[uint64]storeEnd{}}
 	n := 0
@@ -207,8 +236,8 @@ func newModel(e *Evidence) *model {
 	}
 	m.pauses = overduePauses(n)
 	proven := map[uint64][]lag{}
-	note := func(r Replica, keys *plan.Span) {
-		if r.Locked != 0 && !m.underWay(r) {
+	noteProvenLag := func(r Replica, keys *plan.Span) {
+		if r.Locked != 0 && !m.isCommitUnderWay(r) {
 			r.Lacks = min(cmp.Or(r.Lacks, r.Locked), r.Locked)
 		}
 		if r.Short || r.Lacks != 0 {
@@ -218,25 +247,26 @@ func newModel(e *Evidence) *model {
 		}
 	}
 	for i := range e.Ranges {
-		note(e.Ranges[i].replica(), &e.Ranges[i].Span)
+		noteProvenLag(e.Ranges[i].replica(), &e.Ranges[i].Span)
 	}
 	for _, r := range e.Behind {
-		note(r, nil)
+		noteProvenLag(r, nil)
 	}
 	for id, s := range e.Stores {
 		end := m.firstLag(id, proven[id])
 		if len(proven[id]) > 0 {
-			end.binds = true
+			end.limitsT = true
 		} else if end.silent = s.Last < Before(e.Newest, Reach); !end.silent {
-			end.binds = s.Streaming || s.Last < Before(e.Newest, spread)
+			end.limitsT = s.Streaming || s.Last < Before(e.Newest, maxUnseenLag)
 		}
 		m.ends[id] = end
 	}
 	lags := proven
 	for i := range e.Ranges {
-		if r := e.Ranges[i].replica(); m.overdue(r) && m.near(r) {
+		if r := e.Ranges[i].replica(); m.isOverdue(r) && m.isNearStoreEnd(r) {
 			lags[r.Store] = append(lags[r.Store],
-				lag{r.Mark, m.due(r), Cause{plan.SignFallsQuiet, r.Store, &e.Ranges[i].Span}})
+				lag{r.Mark, m.nextWriteDue(r),
+					Cause{plan.SignFallsQuiet, r.Store, &e.Ranges[i].Span}})
 		}
 	}
 	for id, list := range lags {
@@ -244,7 +274,7 @@ func newModel(e *Evidence) *model {
 		if before := m.ends[id]; before.at <= end.at {
 			end.at, end.cause = before.at, before.cause
 		}
-		end.binds = true
+		end.limitsT = true
 		m.ends[id] = end
 	}
 	return m
@@ -271,54 +301,61 @@ func overduePauses(n int) (k time.Duration) {
 	return k
 }
 
-// due returns the time by which a busy replica would have got its next write.
-func (m *model) due(r Replica) mvcc.TS { return r.Mark + length(m.pauses*r.Pause) }
+// nextWriteDue returns the time by which a busy replica would have got its next write.
+func (m *model) nextWriteDue(r Replica) mvcc.TS { return r.Mark + tsDistance(m.pauses*r.Pause) }
 
-// overdue tells whether a busy replica has fallen silent while its store went on.
-func (m *model) overdue(r Replica) bool { return r.CutOff && m.due(r) < m.Stores[r.Store].Last }
+// isOverdue tells whether a busy replica has fallen silent while its store went on.
+func (m *model) isOverdue(r Replica) bool {
+	return r.CutOff && m.nextWriteDue(r) < m.Stores[r.Store].Last
+}
 
-// underWay tells whether the locks of a replica are those of a commit in the last moments of its
-// store. These are no sign of a lag.
-func (m *model) underWay(r Replica) bool {
+// isCommitUnderWay tells whether the locks of a replica are those of a commit in the last moments
+// of its store. These are no sign of a lag.
+func (m *model) isCommitUnderWay(r Replica) bool {
 	last := m.Stores[r.Store].Last
 	return Decided(last) < r.Locked && r.Locked <= last
 }
 
-// near tells whether the silence of a replica began shortly before the end of its store.
-func (m *model) near(r Replica) bool {
+// isNearStoreEnd tells whether the silence of a replica began shortly before the end of its store.
+func (m *model) isNearStoreEnd(r Replica) bool {
 	end := m.ends[r.Store]
 	return !end.silent && r.Mark >= Before(end.at, Reach)
 }
 
+// provenLag returns between which times a replica has stopped that is known to lack writes.
 func (m *model) provenLag(r Replica) lag {
 	by := cmp.Or(r.Lacks, mvcc.MaxTS)
 	switch {
 	case r.Short:
 		by = min(by, r.Mark)
 	case r.CutOff:
-		by = min(by, m.due(r))
+		by = min(by, m.nextWriteDue(r))
 	case r.Mark < Before(by, Reach) && m.Floor == 0 && (r.Pause == 0 || r.Pause > Reach):
 		return lag{after: by, by: by} // the first write after a long silence
 	}
 	return lag{after: min(r.Mark, by), by: by}
 }
 
-// firstLag returns when the first lag on a store began. Its own end is one. The signs that show
-// first are taken to have one cause, and the replica that was written last tells its time best.
+// firstLag returns when the first lag on a store began. The end of the store counts as a lag, too.
+// The signs that show first are taken to have one cause, and the replica that was written last
+// tells its time best.
 func (m *model) firstLag(store uint64, lags []lag) (end storeEnd) {
 	last := m.Stores[store].Last
 	lags = append(slices.Clip(lags), lag{last, last, Cause{Sign: plan.SignStoreEnds, Store: store}})
 	first := slices.MinFunc(lags, func(a, b lag) int { return cmp.Compare(a.by, b.by) })
 	end.cause = first.cause
 	for _, l := range lags {
-		if Before(l.by, together) <= first.by {
+		if Before(l.by, sameCauseWindow) <= first.by {
 			end.at = max(end.at, min(l.after, first.by))
 		}
 	}
 	return end
 }
 
-func (m *model) end(x *Range) End {
+// rangeEnd returns the proven and the believed end of a range. If its replica shows a recent lag of
+// its own, the two are equal. Otherwise the range is believed to end with its store, or with a
+// later store that has another replica of the region.
+func (m *model) rangeEnd(x *Range) End {
 	r, store := x.replica(), m.ends[x.Store]
 	for _, id := range x.Others {
 		if other := m.ends[id]; !r.Short && r.Lacks == 0 && other.at > store.at {
@@ -326,14 +363,17 @@ func (m *model) end(x *Range) End {
 		}
 	}
 	end := End{Heard: store.at, Silent: store.silent && r.Mark >= max(Before(store.at, Window), 1)}
-	ended := r.Short || m.overdue(r)
+	ended := r.Short || m.isOverdue(r)
 	if ended {
-		end.Heard, end.Silent = r.Mark, !r.Short && !m.near(r)
+		end.Heard, end.Silent = r.Mark, !r.Short && !m.isNearStoreEnd(r)
 	}
-	commits := func(entries mvcc.TS, d time.Duration) mvcc.TS {
+	// completeUntil turns the time up to which the replica has all log entries into the time up to
+	// which it has all commits, if an entry can follow its commit_ts by d.
+	completeUntil := func(entries mvcc.TS, d time.Duration) mvcc.TS {
 		return min(max(Before(entries, d), m.Floor), cmp.Or(r.Lacks, mvcc.MaxTS)-1)
 	}
-	end.Proven, end.Decided = commits(r.Mark, margin), commits(r.Mark, commitDelay)
+	end.Proven, end.Decided = completeUntil(r.Mark, prewriteDelay),
+		completeUntil(r.Mark, commitDelay)
 	switch {
 	case ended && !end.Silent:
 		end.Believed, end.believedDecided = end.Proven, end.Decided
@@ -341,9 +381,9 @@ func (m *model) end(x *Range) End {
 		if r.Short {
 			end.cause.Sign = plan.SignLacks
 		}
-	case store.binds:
-		end.Believed = max(end.Proven, commits(store.at, spread+margin))
-		end.believedDecided = max(end.Decided, commits(store.at, commitDelay))
+	case store.limitsT:
+		end.Believed = max(end.Proven, completeUntil(store.at, maxUnseenLag+prewriteDelay))
+		end.believedDecided = max(end.Decided, completeUntil(store.at, commitDelay))
 		end.cause = store.cause
 	default:
 		end.Believed, end.believedDecided = mvcc.MaxTS, mvcc.MaxTS

@@ -31,7 +31,7 @@ func evidence(e Evidence) *Evidence {
 
 func TestWhereReplicasEnd(t *testing.T) {
 	const s, m, h, year = time.Second, time.Minute, time.Hour, 365 * 24 * time.Hour
-	const slack, first = spread + margin, "00000"
+	const slack, first = maxUnseenLag + prewriteDelay, "00000"
 	rare := func(d time.Duration) Range { return Range{Replica: Replica{Mark: ago(d)}} }
 	busy := func(d, pause time.Duration) Range {
 		return Range{Replica: Replica{Mark: ago(d), Pause: pause, CutOff: true}}
@@ -50,19 +50,20 @@ func TestWhereReplicasEnd(t *testing.T) {
 		silent int
 	}{
 		{"all is idle", of(rare(0), rare(year), Range{}), 0, 0},
-		{"only hot regions", of(hot(0), hot(s/5)), ago(s/5 + margin), 0},
+		{"only hot regions", of(hot(0), hot(s/5)), ago(s/5 + prewriteDelay), 0},
 		{"a region that is rarely written", of(hot(0), rare(20*s)), ago(slack), 0},
 		{"a busy region is silent for one of its pauses", of(hot(0), busy(5*s, 5*s)),
-			ago(5*s + margin), 0},
+			ago(5*s + prewriteDelay), 0},
 		{"among many busy ones", of(append(many, busy(5*s, 5*s))...), ago(slack), 0},
-		{"for many of its pauses", of(append(many, busy(20*s, s))...), ago(20*s + margin), 0},
+		{"for many of its pauses", of(append(many, busy(20*s, s))...), ago(20*s + prewriteDelay),
+			0},
 		{"since long ago", of(hot(0), hot(h)), ago(slack), 1},
 		{"a lag of an hour: one tear shows it for the whole store",
 			of(hot(0), lacks(hot(h), 5*s), hot(h+2*s), hot(year)), ago(h + 2*s + slack), 1},
 		{"a lag of an hour: another survivor shows it, in a region that is not busy",
 			Evidence{Ranges: []Range{on2(hot(0)), rare(h)},
-				Behind: []Replica{{Mark: ago(h), Lacks: ago(0)}}}, ago(h + margin), 0},
-		{"nothing shows it", of(on2(hot(0)), rare(h)), ago(margin), 1},
+				Behind: []Replica{{Mark: ago(h), Lacks: ago(0)}}}, ago(h + prewriteDelay), 0},
+		{"nothing shows it", of(on2(hot(0)), rare(h)), ago(prewriteDelay), 1},
 		{"a store has stopped", of(on2(hot(0)), rare(m), rare(3*m)), ago(m + slack), 0},
 		{"that explains what it lacks", of(on2(hot(0)), rare(m), lacks(rare(3*m), 50*s)),
 			ago(m + slack), 0},
@@ -71,12 +72,13 @@ func TestWhereReplicasEnd(t *testing.T) {
 		{"the replica that was written last tells when",
 			of(hot(0), lacks(rare(m), 10*s), lacks(rare(12*s), 9*s)), ago(12*s + slack), 0},
 		{"but not one that has caught up since",
-			of(hot(0), lacks(rare(m), 50*s), lacks(rare(12*s), 9*s)), ago(m + margin), 0},
-		{"a slow table lacks a write", of(hot(0), lacks(slow(25*m), 10*s)), ago(25*m + margin), 0},
+			of(hot(0), lacks(rare(m), 50*s), lacks(rare(12*s), 9*s)), ago(m + prewriteDelay), 0},
+		{"a slow table lacks a write", of(hot(0), lacks(slow(25*m), 10*s)),
+			ago(25*m + prewriteDelay), 0},
 		{"the first write for a year is missing", of(hot(0), lacks(rare(year), 10*s)),
 			ago(10*s + slack), 0},
 		{"a lock of a committed transaction", of(hot(0), locked(rare(m), 10*s)),
-			ago(m + margin), 0},
+			ago(m + prewriteDelay), 0},
 		{"of one that has just committed", of(rare(0), locked(rare(m), s)), ago(s) - 1, 0},
 		{"another store has heard of the region later",
 			of(on2(hot(0)), Range{Replica: Replica{Mark: ago(m)}, Others: []uint64{2}}),
@@ -88,7 +90,7 @@ func TestWhereReplicasEnd(t *testing.T) {
 		{"an old one", Evidence{Ranges: []Range{hot(0)},
 			Undecided: []Undecided{{ago(m), []byte(first)}}}, ago(commitDelay), 0},
 		{"a lock whose primary lacks nothing", Evidence{Ranges: []Range{hot(0)},
-			Undecided: []Undecided{{ago(2 * s), []byte("z")}}}, ago(margin), 0},
+			Undecided: []Undecided{{ago(2 * s), []byte("z")}}}, ago(prewriteDelay), 0},
 	} {
 		got, silent := Find(evidence(c.e)), 0
 		for _, end := range got.ends {
@@ -125,7 +127,7 @@ func TestPriceDoesNotGrowWithTheRegions(t *testing.T) {
 			prices = append(prices, end.Sub(Find(evidence(e)).TS.Time()))
 		}
 		slices.Sort(prices)
-		if prices[len(prices)*3/4] > spread+margin+100*time.Millisecond {
+		if prices[len(prices)*3/4] > maxUnseenLag+prewriteDelay+100*time.Millisecond {
 			t.Errorf("%d regions: %v", regions, prices)
 		}
 	}

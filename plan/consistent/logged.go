@@ -17,14 +17,21 @@ const (
 	maxKeysOfTxn = 16
 )
 
-// Logged collects the committed transactions that the raft logs of one store name. If there are too
-// many, it keeps a sample. The zero value is empty.
+// Logged collects the committed transactions in the raft logs of one store, for its report. Of
+// each, it keeps the keys that its prewrites name in other regions. If such a key has neither a
+// record nor a lock, the transaction is torn.
+//
+// If there are too many transactions, Logged keeps a sample. The zero value is empty.
 type Logged struct {
+	// level selects the sample. Commit raises it until keys is at most maxKeys.
 	level txn.Level
-	keys  int
-	txns  map[mvcc.TS]*LoggedTxn
+	// keys counts the keys of all txns.
+	keys int
+	// txns has the transactions of the sample for which Commit was called, by start_ts.
+	txns map[mvcc.TS]*LoggedTxn
 	// named has the keys that the prewrites of the current region name, by start_ts.
-	named  map[mvcc.TS][]raftstate.Key
+	named map[mvcc.TS][]raftstate.Key
+	// region is the id of the current region. Prewrite empties named when the region changes.
 	region uint64
 }
 
@@ -52,6 +59,7 @@ func (g *Logged) Prewrite(r *raftstate.Region, l mvcc.Lock) {
 	}
 }
 
+// addKey appends a copy of key, unless the list has that key already, or is full.
 func addKey(keys []raftstate.Key, key []byte) []raftstate.Key {
 	if len(keys) == maxKeysOfTxn ||
 		slices.ContainsFunc(keys, func(k raftstate.Key) bool { return bytes.Equal(k, key) }) {

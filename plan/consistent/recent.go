@@ -8,8 +8,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// A region is busy if it has busyStamps distinct timestamps in the Window before its mark. Each
-// transaction leaves two.
+// A region is busy if it has busyStamps distinct timestamps in the Window before its mark, which is
+// its newest timestamp. Each transaction leaves two: start_ts and commit_ts.
 const (
 	Window     = time.Minute
 	busyStamps = 32

@@ -13,8 +13,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
-// names returns the tables, or counts the regions if they have none.
-func names(t plan.Tables) string {
+// This file puts a plan.Consistency into words for the operator.
+
+// tableNames returns the tables, or counts the regions if they have none.
+func tableNames(t plan.Tables) string {
 	if t.Names != "" {
 		return t.Names
 	}
@@ -27,35 +29,36 @@ func Verdict(c *plan.Consistency) (out []string) {
 	if c == nil {
 		return nil
 	}
-	say := func(is bool, format string, args ...any) {
+	sayIf := func(is bool, format string, args ...any) {
 		if is {
 			out = append(out, fmt.Sprintf(format, args...))
 		}
 	}
-	say(c.State == plan.TxnsWhole, "proven whole")
-	say(c.Torn > 0, "TORN: since %s, at least %s keys in: %s", c.TornSinceTime,
-		text.Plural(c.Torn, "transaction lacks", "transactions lack"), names(c.TornIn))
-	say(c.Incomplete.Regions > 0, "%s", Lost(c))
-	say(c.GivenUp.Regions > 0, "rows are given up, or chosen without a majority, in: %s",
-		names(c.GivenUp))
-	say(c.Torn == 0 && c.Behind.Regions > 0, "replicas end at different times. Commits after %s "+
-		"may lack keys in: %s", c.Time, names(c.Behind))
-	say(c.Silent.Regions > 0, "writes end abruptly in: %s. If they have gone on in truth, use "+
-		"--to-ts %s (%s)", names(c.Silent), c.SilentSince, c.SilentSinceTime)
-	say(c.Stuck > 0, "clients cannot finish %s: run recover again after TiKV has applied its logs",
+	sayIf(c.State == plan.TxnsWhole, "proven whole")
+	sayIf(c.Torn > 0, "TORN: since %s, at least %s keys in: %s", c.TornSinceTime,
+		text.Plural(c.Torn, "transaction lacks", "transactions lack"), tableNames(c.TornIn))
+	sayIf(c.Incomplete.Regions > 0, "%s", Lost(c))
+	sayIf(c.GivenUp.Regions > 0, "rows are given up, or chosen without a majority, in: %s",
+		tableNames(c.GivenUp))
+	sayIf(c.Torn == 0 && c.Behind.Regions > 0, "replicas end at different times. Commits after %s "+
+		"may lack keys in: %s", c.Time, tableNames(c.Behind))
+	sayIf(c.Silent.Regions > 0, "writes end abruptly in: %s. If they have gone on in truth, use "+
+		"--to-ts %s (%s)", tableNames(c.Silent), c.SilentSince, c.SilentSinceTime)
+	sayIf(c.Stuck > 0,
+		"clients cannot finish %s: run recover again after TiKV has applied its logs",
 		text.Plural(c.Stuck, "committed transaction", "committed transactions"))
-	say(c.Collected, "GC may have deleted rows of that time")
-	say(c.OldVersion, "an older version made the reports: run collect again")
-	say(c.Unanswered, "the stores have yet to answer the questions of this plan")
-	say(c.Holds() && !c.Verified(), "no torn one was found, but a replica may lag unseen in: %s",
-		names(c.Unproven))
+	sayIf(c.Collected, "GC may have deleted rows of that time")
+	sayIf(c.OldVersion, "an older version made the reports: run collect again")
+	sayIf(c.Unanswered, "the stores have yet to answer the questions of this plan")
+	sayIf(c.Holds() && !c.Verified(), "no torn one was found, but a replica may lag unseen in: %s",
+		tableNames(c.Unproven))
 	if c.Verified() && c.State != plan.TxnsWhole {
-		say(true, "whole, if these were idle at the end: %s", names(c.Idle))
-		say(true, "all other regions are proven to be complete")
+		sayIf(true, "whole, if these were idle at the end: %s", tableNames(c.Idle))
+		sayIf(true, "all other regions are proven to be complete")
 	} else if c.State == plan.TxnsNotProvable {
 		out[0] = "not provable: " + out[0]
 	}
-	say(c.Completed > 0, "the plan commits %s that clients could not finish",
+	sayIf(c.Completed > 0, "the plan commits %s that clients could not finish",
 		text.Plural(c.Completed, "transaction", "transactions"))
 	return out
 }
@@ -74,23 +77,23 @@ func Sign(l *plan.Lag) string {
 	case plan.SignLocked:
 		return replica + " ends among the locks of a transaction"
 	case plan.SignUndecided:
-		return "a transaction has locks, and its commit record may be lost in: " + names(l.In)
+		return "a transaction has locks, and its commit record may be lost in: " + tableNames(l.In)
 	}
 	return replica + " lacks writes"
 }
 
 // Lost names the data that lack rows at every time.
 func Lost(c *plan.Consistency) string {
-	return "rows are missing at every time in: " + names(c.Incomplete)
+	return "rows are missing at every time in: " + tableNames(c.Incomplete)
 }
 
 // Price says what a rewind to the consistent time deletes: "18 commits, the last 1.5s".
-func Price(c *plan.Consistency) string { return price(c.Price, c.TS, c.Newest) }
+func Price(c *plan.Consistency) string { return describePrice(c.Price, c.TS, c.Newest) }
 
 // SafePrice is Price for c.SafeTS.
-func SafePrice(c *plan.Consistency) string { return price(c.SafePrice, c.SafeTS, c.Newest) }
+func SafePrice(c *plan.Consistency) string { return describePrice(c.SafePrice, c.SafeTS, c.Newest) }
 
-func price(p *plan.Price, at, newest mvcc.TS) string {
+func describePrice(p *plan.Price, at, newest mvcc.TS) string {
 	if p == nil {
 		return "all later commits"
 	}
