@@ -66,7 +66,7 @@ type StoreLimits struct {
 type RegionLimits struct {
 	RegionID uint64 `json:"region_id"`
 	// Newest is the largest commit_ts, rollback marks included. AtMost: it is an upper bound, from
-	// the properties of tables that hold records of other regions as well.
+	// the properties of SSTs that hold records of other regions as well.
 	Newest     mvcc.TS `json:"newest_commit_ts"`
 	NewestTime string  `json:"newest_commit_time,omitempty"`
 	AtMost     bool    `json:"at_most,omitempty"`
@@ -107,14 +107,14 @@ type PDLimits struct {
 
 // View looks up records of one store before the repair. All keys are raw user keys.
 type View interface {
-	// WriteByStart, RollbackAt and LockOf are those of Evidence.
+	// WriteByStart, RollbackAt and LockOf work as in txn.Evidence.
 	WriteByStart(user []byte, start mvcc.TS) (commit mvcc.TS, w mvcc.Write, found bool, err error)
 	RollbackAt(user []byte, start mvcc.TS) (bool, error)
 	LockOf(user []byte) ([]mvcc.Lock, error)
 	// Holder returns the region that holds a key on this store, and its applied index.
 	Holder(user []byte) (r raftstate.Region, applied uint64, ok bool)
-	// NewestLogged returns the largest commit_ts in the stored log entries of (from, to]. whole is
-	// true if all of them are stored and decode.
+	// NewestLogged returns the largest commit_ts in the stored log entries of (from, to]. The
+	// second result is true if all of them are stored and decode.
 	NewestLogged(region, from, to uint64) (newest mvcc.TS, whole bool, err error)
 }
 
@@ -190,18 +190,19 @@ func Find(in Input) (*Limits, error) {
 		}
 	}
 	l.Absent = slices.Sorted(maps.Keys(absent))
-	if err := l.differ(in.Stores); err != nil {
+	if err := l.findDifferences(in.Stores); err != nil {
 		return nil, err
 	}
-	if err := l.transactions(in); err != nil {
+	if err := l.findUnfinishedTxns(in); err != nil {
 		return nil, err
 	}
-	l.words(in)
+	l.addConclusions(in)
 	return l, nil
 }
 
-// differ compares the replicas of each region.
-func (l *Limits) differ(stores []Store) error {
+// findDifferences fills Differ with the regions whose replicas have different applied indexes. It
+// reads the entries between these indexes to find their newest commit.
+func (l *Limits) findDifferences(stores []Store) error {
 	type replica struct {
 		s *Store
 		r *RegionLimits
@@ -234,12 +235,12 @@ func (l *Limits) differ(stores []Store) error {
 			return cmp.Compare(b.r.Applied, a.r.Applied)
 		})
 		for _, r := range rs {
-			newest, whole, err := r.s.View.NewestLogged(id, low, high)
+			newest, complete, err := r.s.View.NewestLogged(id, low, high)
 			if err != nil {
 				return err
 			}
 			g.Newest = max(g.Newest, newest)
-			if whole {
+			if complete {
 				g.Partial = false
 				break
 			}
@@ -253,8 +254,8 @@ func (l *Limits) differ(stores []Store) error {
 	return nil
 }
 
-// words writes the conclusions, the most important first.
-func (l *Limits) words(in Input) {
+// addConclusions writes the conclusions, the most important first.
+func (l *Limits) addConclusions(in Input) {
 	say := func(format string, args ...any) {
 		l.Words = append(l.Words, fmt.Sprintf(format, args...))
 	}
@@ -302,7 +303,7 @@ func (l *Limits) words(in Input) {
 		say("replicas of these regions are on stores that were not given: %s; data that only "+
 			"they have is not included", text.IDs(l.Absent))
 	}
-	l.pdWords(say)
+	l.addPDConclusions(say)
 	if p := in.PD; p != nil && p.ConsistentTS != 0 && p.SafePoint > p.ConsistentTS {
 		say("the GC safe point %s (%s) is above that time: GC may have deleted its rows, also all "+
 			"rows of a table that was dropped since; recover --dry-run looks for traces of that",
@@ -310,8 +311,8 @@ func (l *Limits) words(in Input) {
 	}
 }
 
-// pdWords writes the conclusions from the timestamps of PD.
-func (l *Limits) pdWords(say func(format string, args ...any)) {
+// addPDConclusions writes the conclusions from the timestamps of PD.
+func (l *Limits) addPDConclusions(say func(format string, args ...any)) {
 	p := l.PD
 	if p == nil {
 		say("without PD's directory (--pd) the resolved timestamp of the cluster is not known")

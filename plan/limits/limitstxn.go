@@ -13,6 +13,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// This file finds the transactions that are not finished on all keys. Locks and logged prewrites
+// name the keys of a transaction. Each key is looked up on all stores, and the states of the keys
+// give the state of the transaction. A torn transaction limits T to the time before its commit.
+
 // TxnState is the state of a transaction that is not finished on all keys.
 type TxnState string
 
@@ -110,7 +114,8 @@ type limitsEvidence struct {
 	// logged are the locks in unapplied log entries, by store and user key.
 	logged []map[string][]mvcc.Lock
 	// commits are those in unapplied log entries and at keys that logs name, by start_ts.
-	commits  map[mvcc.TS]mvcc.TS
+	commits map[mvcc.TS]mvcc.TS
+	// commitOf is Input.CommitOf, which searches the data of all stores; it may be nil.
 	commitOf func(start mvcc.TS) (mvcc.TS, error)
 }
 
@@ -121,9 +126,9 @@ func (e *limitsEvidence) CommitOf(start mvcc.TS) (mvcc.TS, error) {
 	return e.commitOf(start)
 }
 
-// home returns the store with the best replica of a key, by the entries that it has applied, and
-// the id of its region; -1: no store holds the key.
-func (e *limitsEvidence) home(user []byte) (int, uint64) {
+// bestStore returns the store with the best replica of a key, by the entries that it has applied,
+// and the id of its region; -1: no store holds the key.
+func (e *limitsEvidence) bestStore(user []byte) (int, uint64) {
 	var replicas []plan.Rank
 	var stores []int
 	for i := range e.stores {
@@ -141,7 +146,7 @@ func (e *limitsEvidence) home(user []byte) (int, uint64) {
 }
 
 func (e *limitsEvidence) Here(user []byte) bool {
-	at, _ := e.home(user)
+	at, _ := e.bestStore(user)
 	return at >= 0
 }
 
@@ -180,7 +185,7 @@ func (e *limitsEvidence) RollbackAt(user []byte, start mvcc.TS) (bool, error) {
 }
 
 func (e *limitsEvidence) LockOf(user []byte) ([]mvcc.Lock, error) {
-	at, _ := e.home(user)
+	at, _ := e.bestStore(user)
 	if at < 0 {
 		return nil, nil
 	}
@@ -213,22 +218,23 @@ func (e *limitsEvidence) stateOn(i int, user []byte, start mvcc.TS) (KeyState, m
 		return "", 0, err
 	}
 	ours := func(l mvcc.Lock) bool { return l.StartTS == start }
-	i1, i2 := slices.IndexFunc(locks, ours), slices.IndexFunc(e.logged[i][string(user)], ours)
+	inData, inLog := slices.IndexFunc(locks, ours),
+		slices.IndexFunc(e.logged[i][string(user)], ours)
 	switch {
-	case i1 >= 0 && !locks[i1].Pessimistic():
+	case inData >= 0 && !locks[inData].Pessimistic():
 		return KeyLocked, 0, nil
-	case i2 >= 0:
+	case inLog >= 0:
 		return KeyLockWaits, 0, nil
-	case i1 >= 0:
+	case inData >= 0:
 		return KeyPessimistic, 0, nil
 	}
 	return KeyMissing, 0, nil
 }
 
-// key returns the state of a transaction at one key, from all stores.
-func (e *limitsEvidence) key(user []byte, start mvcc.TS) (TxnKeyAt, error) {
+// lookUpKey returns the state of a transaction at one key, from all stores.
+func (e *limitsEvidence) lookUpKey(user []byte, start mvcc.TS) (TxnKeyAt, error) {
 	k := TxnKeyAt{Key: user, State: KeyElsewhere}
-	at, region := e.home(user)
+	at, region := e.bestStore(user)
 	if at < 0 {
 		return k, nil
 	}
@@ -257,13 +263,20 @@ func (e *limitsEvidence) key(user []byte, start mvcc.TS) (TxnKeyAt, error) {
 
 // txnSeen is what locks and logs tell about a transaction. Its keys are looked up later.
 type txnSeen struct {
-	keys    map[string]bool // true: prewritten, if the transaction has committed at all
-	async   bool
-	held    bool // some store has a lock of it in its data or in a log entry to come
-	written bool // some lock is not pessimistic
+	// keys has the raw user keys that the locks name. The value is true if a commit needs a
+	// prewrite of the key, and false if the key only had a pessimistic lock.
+	keys map[string]bool
+	// async is true if some lock is one of an async commit.
+	async bool
+	// held is true if some store has a lock in its data, or in an unapplied log entry.
+	held bool
+	// prewritten is true if some lock is not pessimistic.
+	prewritten bool
 }
 
-func (l *Limits) transactions(in Input) error {
+// findUnfinishedTxns groups the locks in the data and the logs of all stores by transaction, and
+// examines each transaction. It sets Txns, ByState, TornAt and OldestLock.
+func (l *Limits) findUnfinishedTxns(in Input) error {
 	e := &limitsEvidence{stores: in.Stores, commitOf: in.CommitOf, commits: map[mvcc.TS]mvcc.TS{}}
 	seen := map[mvcc.TxnKey]*txnSeen{}
 	note := func(user []byte, lock mvcc.Lock, held bool) {
@@ -279,7 +292,7 @@ func (l *Limits) transactions(in Input) error {
 			return // nothing follows for its primary
 		}
 		t.keys[k.Primary] = true
-		t.written, t.async = true, t.async || lock.AsyncCommit
+		t.prewritten, t.async = true, t.async || lock.AsyncCommit
 		for _, s := range lock.Secondaries {
 			t.keys[string(s)] = true
 		}
@@ -309,7 +322,7 @@ func (l *Limits) transactions(in Input) error {
 	for _, k := range slices.SortedFunc(maps.Keys(seen), func(a, b mvcc.TxnKey) int {
 		return cmp.Or(cmp.Compare(a.Primary, b.Primary), a.Compare(b))
 	}) {
-		t, err := l.transaction(in, e, j, k, seen[k])
+		t, err := l.examineTxn(in, e, j, k, seen[k])
 		if err != nil {
 			return err
 		}
@@ -335,14 +348,14 @@ func (l *Limits) transactions(in Input) error {
 	return nil
 }
 
-// transaction looks up the keys of one transaction. The result is nil if the transaction is
+// examineTxn looks up the keys of one transaction. The result is nil if the transaction is
 // finished.
-func (l *Limits) transaction(in Input, e *limitsEvidence, j *txn.Judge, k mvcc.TxnKey,
+func (l *Limits) examineTxn(in Input, e *limitsEvidence, j *txn.Judge, k mvcc.TxnKey,
 	seen *txnSeen) (*TxnLimit, error) {
 	t := &TxnLimit{Txn: k, Async: seen.async}
 	lost := 0 // keys that it had prewritten, if it has committed at all
 	for _, key := range slices.Sorted(maps.Keys(seen.keys)) {
-		at, err := e.key([]byte(key), k.StartTS)
+		at, err := e.lookUpKey([]byte(key), k.StartTS)
 		if err != nil {
 			return nil, err
 		}
@@ -359,7 +372,7 @@ func (l *Limits) transaction(in Input, e *limitsEvidence, j *txn.Judge, k mvcc.T
 		}
 	}
 	var v txn.Verdict
-	if seen.held && seen.written {
+	if seen.held && seen.prewritten {
 		e.commits[k.StartTS] = max(e.commits[k.StartTS], t.CommitTS)
 		var err error
 		if v, err = j.Verdict(k); err != nil {
@@ -367,7 +380,7 @@ func (l *Limits) transaction(in Input, e *limitsEvidence, j *txn.Judge, k mvcc.T
 		}
 		t.CommitTS = cmp.Or(t.CommitTS, v.CommitTS)
 	}
-	if t.CommitTS != 0 && lost > 0 && !collected(in.PD, t.CommitTS) {
+	if t.CommitTS != 0 && lost > 0 && !mayBeCollected(in.PD, t.CommitTS) {
 		t.State, t.CommitTime = TxnTorn, t.CommitTS.RFC3339()
 		t.Reason = "committed, and " + text.Plural(lost, "key", "keys") +
 			" that it had prewritten have neither a record nor a lock"
@@ -376,7 +389,7 @@ func (l *Limits) transaction(in Input, e *limitsEvidence, j *txn.Judge, k mvcc.T
 	if !seen.held {
 		return nil, nil
 	}
-	if !seen.written {
+	if !seen.prewritten {
 		t.State, t.Reason = TxnPessimistic,
 			"it has only taken pessimistic locks, which hold no data"
 		if t.Locks == 0 {
@@ -408,8 +421,8 @@ func (l *Limits) transaction(in Input, e *limitsEvidence, j *txn.Judge, k mvcc.T
 const behindReason = "finished on the replicas that have applied most, or in unapplied log " +
 	"entries; only replicas that are behind have its locks"
 
-// collected tells whether garbage collection may have removed the records of a transaction that
-// committed at commit. Without PD it returns false; Limits.Words then warn about it.
-func collected(pd *plan.PDReport, commit mvcc.TS) bool {
+// mayBeCollected tells whether garbage collection may have removed the records of a transaction
+// that committed at commit. Without PD it returns false; Limits.Words then warn about it.
+func mayBeCollected(pd *plan.PDReport, commit mvcc.TS) bool {
 	return pd != nil && commit <= pd.SafePoint
 }
