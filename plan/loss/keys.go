@@ -9,6 +9,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
+// This file describes key ranges for the loss statement, such as "rows 41000..58999" or "index 2".
+
 // border is a decoded start or end of a span.
 type border struct {
 	mvcc.KeyInfo
@@ -28,8 +30,9 @@ func borderOf(k []byte) border {
 // Keys describes a span without the names of tables.
 func Keys(l plan.Layout, s plan.Span) string { return text.Keys(s.Start, s.End, l.Keyspaces) }
 
-// within describes a part of a table; "" for the whole table.
-func within(table int64, s plan.Span) string {
+// describeInTable describes the part of a table that a span covers; "" for the entire table. Ranges
+// of row ids include both ends.
+func describeInTable(table int64, s plan.Span) string {
 	all, a, b := plan.TableSpan(table), borderOf(s.Start), borderOf(s.End)
 	first, last := bytes.Equal(s.Start, all.Start), bytes.Equal(s.End, all.End)
 	if bytes.Equal(s.Start, plan.RowSpan(table).Start) &&
@@ -38,10 +41,10 @@ func within(table int64, s plan.Span) string {
 	}
 	if index := plan.IndexSpan(table, a.IndexID); bytes.Equal(s.Start, index.Start) &&
 		bytes.Equal(s.End, index.End) {
-		return a.place()
+		return a.describe()
 	}
 	if first && !last && !b.after {
-		return b.below()
+		return b.describeBelow()
 	}
 	if b.Handle != nil && !b.after {
 		b.Handle = new(*b.Handle - 1)
@@ -53,32 +56,32 @@ func within(table int64, s plan.Span) string {
 	case first && last:
 		return ""
 	case first:
-		return "up to " + b.place()
+		return "up to " + b.describe()
 	case last:
-		return "from " + a.place()
-	case a.Kind == mvcc.KeyIndex && a.place() == b.place():
-		return "part of " + a.place()
-	case a.place() == b.place():
-		return a.place()
+		return "from " + a.describe()
+	case a.Kind == mvcc.KeyIndex && a.describe() == b.describe():
+		return "part of " + a.describe()
+	case a.describe() == b.describe():
+		return a.describe()
 	case a.Handle != nil && b.Handle != nil:
 		return fmt.Sprintf("rows %d..%d", *a.Handle, *b.Handle)
 	}
-	return "from " + a.place() + " to " + b.place()
+	return "from " + a.describe() + " to " + b.describe()
 }
 
-// below describes the keys of a table before a border. Its indexes come before its rows.
-func (b border) below() string {
+// describeBelow describes the keys of a table before a border. Its indexes come before its rows.
+func (b border) describeBelow() string {
 	switch {
 	case b.Handle != nil && *b.Handle == 0:
 		return "indexes, negative row ids"
 	case b.Handle != nil || b.Kind == mvcc.KeyRow:
-		return "indexes, and below " + b.place()
+		return "indexes, and below " + b.describe()
 	}
-	return "below " + b.place()
+	return "below " + b.describe()
 }
 
-// place describes a border within its table.
-func (b border) place() string {
+// describe describes a border within its table.
+func (b border) describe() string {
 	switch {
 	case b.Handle != nil:
 		return fmt.Sprintf("row %d", *b.Handle)

@@ -15,11 +15,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
+// The loss statement (plan.Losses) gives each key range a fate: lost, possibly lost, idle or
+// complete. Catalog.Of makes it in four steps. It cuts the findings at the borders of tables, joins
+// those of one fate, lets the worse fate win where they overlap, and sums up each table.
+
 // Finding says that some keys are not proven to be complete.
 type Finding struct {
 	plan.Span
 	plan.Missing
-	// Shared: the finding is true of the span as a whole, and nobody knows of which of its tables.
+	// Shared: the loss is somewhere in the span, and nobody knows in which of its tables. Such a
+	// finding is not cut at their borders.
 	Shared bool
 	// Name is that of the span's table, if the Catalog may not know it: it was dropped after T.
 	Name string
@@ -30,9 +35,12 @@ type Finding struct {
 // Catalog has the known tables of a cluster. A cluster without any is not one of TiDB.
 type Catalog struct {
 	plan.Layout
-	ids    []int64
+	// ids are the ids of all known tables, sorted. Of adds the tables that only a finding shows.
+	ids []int64
+	// tables has the names from TiDB's schema, by table id.
 	tables map[int64]plan.TableName
-	names  map[int64]string // replace those in tables
+	// names has the names that come with findings, by table id. They win over those in tables.
+	names map[int64]string
 	// schema: the names come from TiDB's schema, so that no other table exists.
 	schema bool
 }
@@ -54,8 +62,8 @@ func (c *Catalog) name(id int64) string {
 	return name
 }
 
-// in returns the tables with keys in a span.
-func (c *Catalog) in(s plan.Span) []int64 {
+// tablesIn returns the tables with keys in a span.
+func (c *Catalog) tablesIn(s plan.Span) []int64 {
 	i := sort.Search(len(c.ids), func(i int) bool {
 		return plan.StartBeforeEnd(s.Start, plan.TableSpan(c.ids[i]).End)
 	})
@@ -74,8 +82,8 @@ func (c *Catalog) Parts(s plan.Span, fn func(part plan.Span, table int64)) {
 		return
 	}
 	done := false
-	cut := func(whole plan.Span, table int64) {
-		part, ok := whole.Cut(s.Start, s.End)
+	cut := func(area plan.Span, table int64) {
+		part, ok := area.Cut(s.Start, s.End)
 		if !ok || done {
 			return
 		}
@@ -88,7 +96,7 @@ func (c *Catalog) Parts(s plan.Span, fn func(part plan.Span, table int64)) {
 	if !c.NoTiDB {
 		cut(plan.SchemaSpan, 0)
 	}
-	for _, id := range c.in(s) {
+	for _, id := range c.tablesIn(s) {
 		cut(plan.TableSpan(id), id)
 	}
 	if !done {
@@ -165,13 +173,13 @@ func (c *Catalog) Of(found []Finding) *plan.Losses {
 	}
 	var all []Finding
 	for _, fate := range fates {
-		all = below(all, c.merge(byFate[fate]))
+		all = addMilder(all, c.merge(byFate[fate]))
 	}
 	l := &plan.Losses{Ranges: make([]plan.LossRange, len(all)), Layout: c.Layout}
 	for i, f := range all {
 		l.Ranges[i] = c.describe(f)
 	}
-	l.Tables = c.byTable(l.Ranges)
+	l.Tables = c.sumByTable(l.Ranges)
 	return l
 }
 
@@ -190,9 +198,10 @@ func (c *Catalog) merge(found []Finding) (out []Finding) {
 		}
 		o := &out[len(out)-1]
 		overlap := plan.StartBeforeEnd(f.Start, o.End)
-		if !overlap && (!bytes.Equal(f.Start, o.End) || f.Cause != o.Cause ||
-			f.Shared != o.Shared || f.table != o.table ||
-			!f.Shared && c.isSchema(f.Span) != c.isSchema(o.Span)) {
+		joins := overlap || bytes.Equal(f.Start, o.End) && f.Cause == o.Cause &&
+			f.Shared == o.Shared && f.table == o.table &&
+			(f.Shared || c.isSchema(f.Span) == c.isSchema(o.Span))
+		if !joins {
 			out = append(out, f)
 			continue
 		}
@@ -201,7 +210,7 @@ func (c *Catalog) merge(found []Finding) (out []Finding) {
 		if overlap && (f.Cause != plan.LossSST || o.Cause != plan.LossSST) {
 			rows = max(o.Rows, f.Rows)
 		}
-		widen(&o.Missing, f.Missing)
+		widenPeriod(&o.Missing, f.Missing)
 		if o.Cause == plan.LossOutcome { // it only follows from another cause
 			o.Cause = f.Cause
 		}
@@ -215,8 +224,8 @@ func (c *Catalog) merge(found []Finding) (out []Finding) {
 	return out
 }
 
-// widen extends the time of m to that of o.
-func widen(m *plan.Missing, o plan.Missing) {
+// widenPeriod extends the period in which m lacks writes, so that it covers the period of o.
+func widenPeriod(m *plan.Missing, o plan.Missing) {
 	if o.Since < m.Since {
 		m.Since, m.SinceTime = o.Since, o.SinceTime
 	}
@@ -225,10 +234,10 @@ func widen(m *plan.Missing, o plan.Missing) {
 	}
 }
 
-// below adds the parts of milder findings that are outside of the worse ones. A worse finding
-// takes over the time of the writes that may be lost below it. Both arguments and the result are
-// sorted, and do not overlap.
-func below(worse, milder []Finding) []Finding {
+// addMilder returns the worse findings, and the parts of the milder ones that lie outside of them.
+// If a worse finding hides a possible loss, its period grows to cover that loss, too. Both
+// arguments and the result are sorted, and do not overlap.
+func addMilder(worse, milder []Finding) []Finding {
 	var parts []Finding
 	first := 0
 	for _, f := range milder {
@@ -239,7 +248,7 @@ func below(worse, milder []Finding) []Finding {
 		for i := first; left && i < len(worse) && plan.StartBeforeEnd(worse[i].Start, f.End); i++ {
 			w := &worse[i]
 			if f.Fate == plan.FatePossible {
-				widen(&w.Missing, f.Missing)
+				widenPeriod(&w.Missing, f.Missing)
 			}
 			if bytes.Compare(f.Start, w.Start) < 0 {
 				part := f
@@ -266,20 +275,20 @@ func (c *Catalog) describe(f Finding) plan.LossRange {
 	}
 	switch {
 	case r.Table != 0:
-		r.Name, r.Keys = c.name(r.Table), within(r.Table, r.Span)
+		r.Name, r.Keys = c.name(r.Table), describeInTable(r.Table, r.Span)
 	case c.isSchema(r.Span):
 		r.Name = plan.SchemaName
-	case f.Shared && len(c.in(r.Span)) > 0:
-		r.Tables = slices.Clone(c.in(r.Span))
-		r.Name = c.list(r.Span, r.Tables)
+	case f.Shared && len(c.tablesIn(r.Span)) > 0:
+		r.Tables = slices.Clone(c.tablesIn(r.Span))
+		r.Name = c.listNames(r.Span, r.Tables)
 	default:
 		r.Keys = Keys(c.Layout, r.Span)
 	}
 	return r
 }
 
-// list names the first tables of a span, and counts the others.
-func (c *Catalog) list(s plan.Span, ids []int64) string {
+// listNames names the first tables of a span, and counts the others.
+func (c *Catalog) listNames(s plan.Span, ids []int64) string {
 	const most = 4
 	var names []string
 	if _, ok := plan.SchemaSpan.Cut(s.Start, s.End); ok && !c.NoTiDB {
@@ -294,9 +303,9 @@ func (c *Catalog) list(s plan.Span, ids []int64) string {
 	return strings.Join(names, ", ")
 }
 
-// empty tells whether a range of a cluster of TiDB has nothing to name: it lies between the tables,
-// or the cluster has no schema, and nothing shows a row there.
-func (c *Catalog) empty(r plan.LossRange) bool {
+// hasNothingToName tells whether a range of a cluster of TiDB has nothing to name: it lies between
+// the tables, or the cluster has no schema, and nothing shows a row there.
+func (c *Catalog) hasNothingToName(r plan.LossRange) bool {
 	switch {
 	case len(c.ids) == 0 || r.Table != 0 || len(r.Tables) > 0 || r.Rows > 0:
 		return false
@@ -310,8 +319,8 @@ func (c *Catalog) empty(r plan.LossRange) bool {
 		!(c.Keyspaces && bytes.HasPrefix(r.Start, []byte("r")))
 }
 
-// byTable sums up the ranges of each table and fate. A table with a loss is not listed as idle.
-func (c *Catalog) byTable(ranges []plan.LossRange) []plan.TableLoss {
+// sumByTable sums up the ranges of each table and fate. A table with a loss is not listed as idle.
+func (c *Catalog) sumByTable(ranges []plan.LossRange) []plan.TableLoss {
 	type key struct {
 		fate  plan.Fate
 		table int64
@@ -324,12 +333,12 @@ func (c *Catalog) byTable(ranges []plan.LossRange) []plan.TableLoss {
 	reach := map[plan.Fate][]byte{}
 	for _, r := range ranges {
 		k := key{r.Fate, r.Table, r.Name}
-		if r.Name == "" && c.empty(r) {
+		if r.Name == "" && c.hasNothingToName(r) {
 			continue
 		}
 		if i, ok := index[k]; ok && (r.Name != "" || bytes.Equal(reach[r.Fate], r.Start)) {
 			groups[i] = append(groups[i], r)
-		} else if !c.empty(r) {
+		} else if !c.hasNothingToName(r) {
 			index[k], groups = len(groups), append(groups, []plan.LossRange{r})
 		}
 		for _, f := range fates[slices.Index(fates, r.Fate):] {
@@ -361,7 +370,7 @@ func (c *Catalog) sum(ranges []plan.LossRange) plan.TableLoss {
 		Missing: r.Missing}
 	most := r.Rows
 	for _, r := range ranges[1:] {
-		widen(&t.Missing, r.Missing)
+		widenPeriod(&t.Missing, r.Missing)
 		if r.Rows > most || t.Cause == plan.LossOutcome {
 			most, t.Cause = r.Rows, r.Cause
 		}
@@ -371,7 +380,7 @@ func (c *Catalog) sum(ranges []plan.LossRange) plan.TableLoss {
 	if t.Name == "" {
 		t.Keys = Keys(c.Layout, all)
 	} else if len(ranges) > 1 && t.Table != 0 {
-		t.Keys = within(t.Table, all)
+		t.Keys = describeInTable(t.Table, all)
 		if t.Fate == plan.FateLost && strings.HasPrefix(t.Keys, "rows ") {
 			t.Keys = fmt.Sprintf("%d ranges in %s", len(ranges), t.Keys)
 		} else if t.Fate == plan.FateLost {
@@ -427,6 +436,8 @@ func withGivenUp(c plan.Consistency, d *problem.RowsDeleted) *plan.Consistency {
 	return &c
 }
 
+// withDeleted returns a new loss statement that has the deleted rows, too. It turns the ranges of l
+// back into findings, and takes the names of the tables from l and from the rows.
 func withDeleted(l *plan.Losses, deleted []*problem.RowsDeleted) *plan.Losses {
 	before := tablesOf(l.Ranges)
 	c := &Catalog{Layout: l.Layout, names: maps.Clone(before),
