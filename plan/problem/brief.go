@@ -7,18 +7,19 @@ import (
 	"strings"
 )
 
-// parsersWords finds a reason that comes from the parser of a file. Other reasons are written for
+// parserJargon finds a reason that comes from the parser of a file. Other reasons are written for
 // the operator, or come from the operating system.
-var parsersWords = regexp.MustCompile(`(?i)^wal-[a-z-]+: |checksum|\bcrc|offset|\bblock\b|footer|` +
+var parserJargon = regexp.MustCompile(`(?i)^wal-[a-z-]+: |checksum|\bcrc|offset|\bblock\b|footer|` +
 	`magic|pebble|decod|corrupt|varint|compress|\bEOF\b`)
 
-// Brief is What for a screen. For damage it has the cost, and not the words of the parser.
+// Brief returns What for a screen. If the reason comes from the parser of a damaged file, such as a
+// wrong checksum, Brief replaces it by the consequence for the operator.
 func (j JSON) Brief() string {
 	var d struct {
 		Reason  string `json:"reason"`
 		Unknown bool   `json:"unknown_records"`
 	}
-	if json.Unmarshal(j.Details, &d) != nil || !parsersWords.MatchString(d.Reason) {
+	if json.Unmarshal(j.Details, &d) != nil || !parserJargon.MatchString(d.Reason) {
 		return j.What
 	}
 	cost := ""

@@ -1,5 +1,8 @@
 package problem
 
+// These problems are about data that a store lacks, and that another file still has. texts.txt has
+// their messages.
+
 // FoundFile: a file of the store is missing or damaged, and another file has its content.
 type FoundFile struct {
 	Store  uint64   `json:"store_id,omitempty"`
@@ -21,7 +24,8 @@ type UnlistedSST struct {
 	Dir   string `json:"dir"`
 	Path  string `json:"path"`
 	CF    string `json:"cf"`
-	// Keys counts the keys with such records. Tables has those of TiDB's first tables.
+	// Keys counts the keys with such records. Tables divides them among the first tables of TiDB,
+	// and Others counts the rest.
 	Keys   uint64      `json:"keys"`
 	Tables []TableKeys `json:"tables,omitempty"`
 	Others uint64      `json:"other_keys,omitempty"`
@@ -35,9 +39,9 @@ type TableKeys struct {
 
 func (*UnlistedSST) Name() string       { return "unlisted-sst" }
 func (*UnlistedSST) Severity() Severity { return Error }
-func (p *UnlistedSST) Where() string    { return places(p.Path, inCF(p.CF)) }
+func (p *UnlistedSST) Where() string    { return joinPlace(p.Path, inCF(p.CF)) }
 
-// Restores tells whether a problem is about data that mend and recover bring back whole.
+// Restores tells whether a problem is about data that mend and recover bring back completely.
 func Restores(name string) bool {
 	return name == (*FoundFile)(nil).Name() || name == (*UnlistedSST)(nil).Name()
 }

@@ -9,8 +9,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
-// places joins what is known of a place: "store 1, column family write, key 7A".
-func places(parts ...string) string {
+// These problems are about the files and the region records of one store. Each type has the facts
+// of one problem, and texts.txt has its message.
+
+// joinPlace joins what is known of a place: "store 1, column family write, key 7A".
+func joinPlace(parts ...string) string {
 	var known []string
 	for _, p := range parts {
 		if p != "" {
@@ -60,22 +63,23 @@ type DamagedFile struct {
 	Path   string `json:"path"`
 	CF     string `json:"cf,omitempty"`
 	Reason string `json:"reason"`
-	// how many other files the reason concerns
+	// Others counts the other files that the reason concerns.
 	Others int `json:"more_files,omitempty"`
-	// live regions whose range the files touch, the first ones
+	// Regions are the first live regions whose range the files touch. More counts the rest.
 	Regions []uint64 `json:"region_ids,omitempty"`
 	More    int      `json:"more_regions,omitempty"`
-	// visible values that lie in a damaged blob file
+	// Values counts the visible values that lie in a damaged blob file.
 	Values uint64 `json:"values_lost,omitempty"`
-	// the next step, if the operating system could not read the file
+	// Hint is the next step, if the operating system could not read the file.
 	Hint Step `json:"hint,omitempty"`
 }
 
 // Name is part of Problem, as are Severity and Where of this and the following types.
 func (*DamagedFile) Name() string       { return "damaged-file" }
 func (*DamagedFile) Severity() Severity { return Error }
-func (p *DamagedFile) Where() string    { return places(p.Path, inCF(p.CF)) }
+func (p *DamagedFile) Where() string    { return joinPlace(p.Path, inCF(p.CF)) }
 
+// regionList names some regions, and counts more: "regions 2, 5 and 7 more".
 func regionList(ids []uint64, more int) string {
 	s := "region "
 	if len(ids)+more > 1 {
@@ -99,10 +103,10 @@ type VersionRule struct {
 
 func (*VersionRule) Name() string       { return "version-rule" }
 func (*VersionRule) Severity() Severity { return Error }
-func (p *VersionRule) Where() string    { return places(p.Path, inCF(p.CF)) }
+func (p *VersionRule) Where() string    { return joinPlace(p.Path, inCF(p.CF)) }
 
-// WrongProperties: a table has timestamps outside the range in its properties. Readers use this
-// range to skip tables.
+// WrongProperties: an SST has timestamps outside the range in its properties. Readers use this
+// range to skip SSTs.
 type WrongProperties struct {
 	Store  uint64  `json:"store_id,omitempty"`
 	Path   string  `json:"path"`
@@ -127,7 +131,7 @@ type UnreadablePart struct {
 
 func (*UnreadablePart) Name() string       { return "unreadable-part" }
 func (*UnreadablePart) Severity() Severity { return Error }
-func (p *UnreadablePart) Where() string    { return places(p.Part, p.Path) }
+func (p *UnreadablePart) Where() string    { return joinPlace(p.Part, p.Path) }
 
 // RegionGap: a part of the key space that no region holds, on a store that may be the only one.
 type RegionGap struct {
@@ -149,7 +153,7 @@ func (p *RegionGap) Severity() Severity {
 	return Error
 }
 func (p *RegionGap) Where() string {
-	return places(atStore(p.Store), hexKeys(p.Start, p.End))
+	return joinPlace(atStore(p.Store), hexKeys(p.Start, p.End))
 }
 
 // RegionOverlap: two live regions hold the same keys. TiKV does not notice when it starts, and
@@ -188,7 +192,7 @@ type RegionStartLine struct {
 	// the releases that enforce the rule; "": none at start, a later step panics
 	Lines  string `json:"lines,omitempty"`
 	Reason string `json:"reason"`
-	// Newer: the store was written by a release behind these lines.
+	// Newer: the store was written by a later release than those in Lines.
 	Newer bool `json:"newer_store,omitempty"`
 }
 
@@ -228,7 +232,8 @@ func (p *RaftEntries) Severity() Severity {
 }
 func (p *RaftEntries) Where() string { return atRegion(p.Store, p.Region) }
 
-// StoreIdentity: the record that says which store of which cluster this is.
+// StoreIdentity: something is wrong with the record that has the ids of the store and of its
+// cluster.
 type StoreIdentity struct {
 	Reason string `json:"reason"`
 }
@@ -249,7 +254,7 @@ func (*EncryptionLeftover) Name() string       { return "encryption-leftover" }
 func (*EncryptionLeftover) Severity() Severity { return Info }
 func (p *EncryptionLeftover) Where() string    { return p.Path }
 
-// Fenced: our own panic_mark_file.
+// Fenced: the store has the fence of an unfinished repair, so TiKV cannot start.
 type Fenced struct {
 	Store  uint64 `json:"store_id,omitempty"`
 	PlanID string `json:"plan_id"`

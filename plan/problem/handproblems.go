@@ -1,5 +1,8 @@
 package problem
 
+// These problems come up when a command changes one store: mend, or a command for single regions.
+// texts.txt has their messages.
+
 // LastReplica: the replica that is to be deleted is the only one of its region.
 type LastReplica struct {
 	Store  uint64 `json:"store_id"`
@@ -11,7 +14,7 @@ func (*LastReplica) Severity() Severity { return Error }
 func (p *LastReplica) Where() string    { return atRegion(p.Store, p.Region) }
 
 // OtherReplicas: mend must know whether the other replicas of regions that lost data here are
-// whole.
+// intact.
 type OtherReplicas struct {
 	Store   uint64   `json:"store_id"`
 	Regions int      `json:"regions"`

@@ -9,6 +9,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
+// These problems speak against a T because of DDL jobs, imports or restores. texts.txt has their
+// messages.
+
 // JobAtT: a DDL job, an import or a restore is open at T.
 type JobAtT struct {
 	T    mvcc.TS    `json:"to_ts"`

@@ -5,6 +5,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// These problems show only if the directories of several stores are checked together. texts.txt has
+// their messages.
+
 // ClusterDirs are the directories of one cluster.
 type ClusterDirs struct {
 	ClusterID uint64   `json:"cluster_id"`

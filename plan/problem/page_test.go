@@ -64,7 +64,7 @@ func meanings(t *testing.T) map[string]meaning {
 // severities returns the severities that each problem has, with any facts.
 func severities() map[string]map[Severity]bool {
 	ps, r := examples(), rand.New(rand.NewPCG(1, 2))
-	for _, p := range all {
+	for _, p := range allKinds {
 		for range 100 {
 			q := reflect.New(reflect.TypeOf(p).Elem())
 			fill(r, q.Elem(), []string{"", "x", string(GCRestarted)})

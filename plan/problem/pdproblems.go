@@ -5,6 +5,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
+// These problems are about the directories of PD, and about stores that contradict PD. texts.txt
+// has their messages.
+
 // AboveMinResolved: PD did not know T to be resolved on all stores.
 type AboveMinResolved struct {
 	T           mvcc.TS `json:"to_ts"`

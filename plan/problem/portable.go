@@ -10,6 +10,7 @@ import (
 // Portable is a problem on its way to another process of the same build.
 type Portable struct {
 	JSON
+	// Type is the name of the problem's Go type, into which Unpack decodes the details.
 	Type string `json:"type"`
 }
 
@@ -25,7 +26,7 @@ func Pack(ps []Problem) []Portable {
 // Unpack returns a problem with the words of p. Facts returns it with its own type.
 func (p Portable) Unpack() Problem {
 	u := &unpacked{reported: reported{j: p.JSON}}
-	for _, kind := range all {
+	for _, kind := range allKinds {
 		if t := reflect.TypeOf(kind); t.String() == p.Type {
 			if facts := reflect.New(t.Elem()).Interface(); json.Unmarshal(p.Details, facts) == nil {
 				u.facts = facts.(Problem)
@@ -35,12 +36,15 @@ func (p Portable) Unpack() Problem {
 	return u
 }
 
+// unpacked is a problem from another process. It keeps the texts that it had there.
 type unpacked struct {
 	reported
+	// facts is the problem with its own type, as Unpack has decoded it; nil if that has failed.
 	facts Problem
 }
 
-// Facts returns the value of a problem that a type assertion needs.
+// Facts returns a problem with its own type, such as *DamagedFile, even if it came from another
+// process. Call it before a type assertion.
 func Facts(p Problem) Problem {
 	if u, ok := p.(*unpacked); ok && u.facts != nil {
 		return u.facts
@@ -57,7 +61,7 @@ func (j JSON) MapDirs(to func(dir string) string) JSON {
 	return j
 }
 
-// Spell replaces the next step of each problem in some lists.
+// Spell rewrites the next step of each problem, in place, as the operator must type it.
 func Spell(spell advice.Speller, lists ...[]JSON) {
 	for _, list := range lists {
 		for i := range list {

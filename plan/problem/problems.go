@@ -10,6 +10,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
+// These problems are about the state of a store that is to be read, rewound or repaired. Each type
+// has the facts of one problem, and texts.txt has its message.
+
 func atStore(id uint64) string {
 	if id == 0 {
 		return ""

@@ -6,6 +6,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// The planner reports these problems when it chooses the replicas that a repair keeps. texts.txt
+// has their messages.
+
 // ReportMismatch: the reports do not belong together.
 type ReportMismatch struct {
 	Store  uint64 `json:"store_id,omitempty"`
@@ -63,7 +66,7 @@ type CertainLoss struct {
 	Versions uint64 `json:"versions"`
 	// Unknown: some of the entries are in no log, so Versions does not count their changes.
 	Unknown bool   `json:"unknown_changes,omitempty"`
-	Data    string `json:"data,omitempty"` // whose they are
+	Data    string `json:"data,omitempty"` // names the affected tables
 	Why     string `json:"why"`
 }
 
@@ -75,9 +78,9 @@ func (p *CertainLoss) Where() string    { return atRegion(p.Store, p.Region) }
 type Hole struct {
 	Start  raftstate.Key `json:"start_key"`
 	End    raftstate.Key `json:"end_key"`
-	Region uint64        `json:"region_id"` // the new one
+	Region uint64        `json:"region_id"` // the region that the plan creates
 	Store  uint64        `json:"store_id"`
-	Data   string        `json:"data,omitempty"` // whose keys they are
+	Data   string        `json:"data,omitempty"` // names the affected tables
 	// Undo are the directories from which a mend has deleted replicas. Its backups have their data.
 	Undo []string `json:"undo_dirs,omitempty"`
 	// Lost are the stores whose region records are lost. They may still have the rows.
@@ -96,7 +99,7 @@ func (p *Hole) Where() string {
 
 // LostSchema: no survivor has the schema of TiDB, but there are tables.
 type LostSchema struct {
-	Region uint64 `json:"region_id"` // the new one
+	Region uint64 `json:"region_id"` // the region that the plan creates
 	Store  uint64 `json:"store_id"`
 }
 
@@ -104,14 +107,14 @@ func (*LostSchema) Name() string       { return "lost-schema" }
 func (*LostSchema) Severity() Severity { return Error }
 func (p *LostSchema) Where() string    { return atRegion(p.Store, p.Region) }
 
-// StaleCopy: the newest copy that is left is known to be old.
+// StaleCopy: the newest replica that is left is known to be old.
 type StaleCopy struct {
 	Region uint64        `json:"region_id"`
 	Store  uint64        `json:"store_id"`
 	Start  raftstate.Key `json:"start_key"`
 	End    raftstate.Key `json:"end_key"`
-	Data   string        `json:"data,omitempty"` // whose keys they are
-	// in the raft log of the copy; 0: not known
+	Data   string        `json:"data,omitempty"` // names the affected tables
+	// Newest is the newest commit_ts in the raft log of the replica; 0: not known.
 	Newest mvcc.TS  `json:"newest_commit_ts,omitempty"`
 	Why    string   `json:"why"`
 	Level  Severity `json:"level"`
@@ -121,7 +124,7 @@ func (*StaleCopy) Name() string         { return "stale-copy" }
 func (p *StaleCopy) Severity() Severity { return p.Level }
 func (p *StaleCopy) Where() string      { return atRegion(p.Store, p.Region) }
 
-// RefusedCopy: TiKV would fail on the repaired copy, so the plan does not use the copy.
+// RefusedCopy: TiKV would fail on the repaired replica, so the plan does not use the replica.
 type RefusedCopy struct {
 	Store  uint64 `json:"store_id"`
 	Region uint64 `json:"region_id"`
@@ -132,7 +135,7 @@ func (*RefusedCopy) Name() string       { return "refused-copy" }
 func (*RefusedCopy) Severity() Severity { return Error }
 func (p *RefusedCopy) Where() string    { return atRegion(p.Store, p.Region) }
 
-// PlanFault: the plan breaks a rule, and the planner cannot repair that by leaving out a copy.
+// PlanFault: the plan breaks a rule, and the planner cannot repair that by leaving out a replica.
 type PlanFault struct {
 	Fault Fault `json:"fault"`
 }
@@ -157,11 +160,11 @@ func (*TombstoneStore) Name() string       { return "tombstone-store" }
 func (*TombstoneStore) Severity() Severity { return Warning }
 func (p *TombstoneStore) Where() string    { return atStore(p.Store) }
 
-// ReturnedStore: an earlier repair continued without this store, which still has copies.
+// ReturnedStore: an earlier repair continued without this store, which still has replicas.
 type ReturnedStore struct {
 	Store   uint64   `json:"store_id"`
 	Regions []uint64 `json:"region_ids"`
-	// RowsKept: the guard has found all rows of these copies on other stores.
+	// RowsKept: the guard has found all rows of these replicas on other stores.
 	RowsKept bool `json:"rows_kept,omitempty"`
 }
 

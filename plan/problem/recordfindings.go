@@ -10,6 +10,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
+// These problems are about single records of a store: versions, locks and values. texts.txt has
+// their messages.
+
 // UnreadableValue: a visible record points to a value that cannot be read.
 type UnreadableValue struct {
 	Store  uint64 `json:"store_id,omitempty"`
@@ -22,7 +25,7 @@ type UnreadableValue struct {
 func (*UnreadableValue) Name() string       { return "unreadable-value" }
 func (*UnreadableValue) Severity() Severity { return Error }
 func (p *UnreadableValue) Where() string {
-	return places(atStore(p.Store), inCF(p.CF), "key "+p.Key)
+	return joinPlace(atStore(p.Store), inCF(p.CF), "key "+p.Key)
 }
 
 // UnreadableKeys: records with keys from First to Last are in a part of a file that cannot be read.
@@ -38,7 +41,7 @@ type UnreadableKeys struct {
 
 func (*UnreadableKeys) Name() string       { return "unreadable-keys" }
 func (*UnreadableKeys) Severity() Severity { return Error }
-func (p *UnreadableKeys) Where() string    { return places(p.Path, inCF(p.CF)) }
+func (p *UnreadableKeys) Where() string    { return joinPlace(p.Path, inCF(p.CF)) }
 
 // LostValue: the newest version of a key, its lock, or a version that readers above the safe point
 // still see, has no value.
@@ -56,7 +59,7 @@ type LostValue struct {
 
 func (*LostValue) Name() string       { return "lost-value" }
 func (*LostValue) Severity() Severity { return Error }
-func (p *LostValue) Where() string    { return places(atStore(p.Store), "key "+p.Key) }
+func (p *LostValue) Where() string    { return joinPlace(atStore(p.Store), "key "+p.Key) }
 
 // OrphanRow: a value belongs to no version and to no lock. Unfinished garbage collection leaves
 // such rows, but only below the safe point.
@@ -74,7 +77,7 @@ func (p *OrphanRow) Severity() Severity {
 	}
 	return Warning
 }
-func (p *OrphanRow) Where() string { return places(atStore(p.Store), "key "+p.Key) }
+func (p *OrphanRow) Where() string { return joinPlace(atStore(p.Store), "key "+p.Key) }
 
 // TimestampOrder: a write record whose two timestamps contradict each other.
 type TimestampOrder struct {
@@ -87,7 +90,7 @@ type TimestampOrder struct {
 
 func (*TimestampOrder) Name() string       { return "timestamp-order" }
 func (*TimestampOrder) Severity() Severity { return Error }
-func (p *TimestampOrder) Where() string    { return places(atStore(p.Store), "key "+p.Key) }
+func (p *TimestampOrder) Where() string    { return joinPlace(atStore(p.Store), "key "+p.Key) }
 
 // WrongRecord returns the user key of a TimestampOrder, also of one from a report.
 func WrongRecord(p Problem) (user []byte, ok bool) {
@@ -120,7 +123,7 @@ func (p *StaleLock) Severity() Severity {
 	}
 	return Error
 }
-func (p *StaleLock) Where() string { return places(atStore(p.Store), "key "+p.Key) }
+func (p *StaleLock) Where() string { return joinPlace(atStore(p.Store), "key "+p.Key) }
 
 // StrayKeys: keys that TiKV does not write into this column family.
 type StrayKeys struct {
@@ -133,7 +136,7 @@ type StrayKeys struct {
 
 func (*StrayKeys) Name() string       { return "stray-keys" }
 func (*StrayKeys) Severity() Severity { return Warning }
-func (p *StrayKeys) Where() string    { return places(atStore(p.Store), inCF(p.CF)) }
+func (p *StrayKeys) Where() string    { return joinPlace(atStore(p.Store), inCF(p.CF)) }
 
 // Raw tells whether the keys are where a RawKV client writes.
 func (p *StrayKeys) Raw() bool { return p.CF == "default" && strings.HasPrefix(p.First, "7A") }
@@ -149,7 +152,7 @@ type OutsideData struct {
 func (*OutsideData) Name() string       { return "data-outside-regions" }
 func (*OutsideData) Severity() Severity { return Warning }
 func (p *OutsideData) Where() string {
-	return places(atStore(p.Store), fmt.Sprintf("keys %s to %s", p.Start, p.End))
+	return joinPlace(atStore(p.Store), fmt.Sprintf("keys %s to %s", p.Start, p.End))
 }
 
 // Counts has the numbers of the records, by column family.

@@ -4,6 +4,8 @@ import (
 	"fmt"
 )
 
+// These problems keep a release of TiKV from starting on a store. texts.txt has their messages.
+
 // UnknownFormat: a release of TiKV does not know something that is in the store.
 type UnknownFormat struct {
 	Store   uint64 `json:"store_id,omitempty"`

@@ -10,6 +10,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
+// The examination finds these problems when it compares the replicas of a region. texts.txt has
+// their messages.
+
 // Replicas says how the replicas of a region differ at the same log index.
 type Replicas struct {
 	Region uint64   `json:"region_id"`

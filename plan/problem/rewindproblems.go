@@ -8,6 +8,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
+// These problems say that the data at T are missing, or probably not those that the operator wants.
+// texts.txt has their messages.
+
 // RewoundBefore: an earlier rewind has deleted versions that a read at T needs.
 type RewoundBefore struct {
 	Store  uint64  `json:"store_id"`

@@ -9,6 +9,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// These problems are about rows that a store has, and that the result of a repair may lack.
+// texts.txt has their messages.
+
 // Rows counts rows by table. An index entry counts as a row.
 type Rows struct {
 	Tables []TableRows `json:"tables,omitempty"`

@@ -20,7 +20,8 @@ import (
 //go:embed texts.txt
 var texts string
 
-// templates has the entries of texts by name, and their next steps by name + next.
+// templates parses each entry of texts into two templates. That for the message has the name of the
+// problem, and that for the next step has nextSuffix after the name.
 var templates = sync.OnceValue(func() *template.Template {
 	all := template.New("").Funcs(template.FuncMap{"inTablet": inTablet, "join": strings.Join,
 		"keys": hexKeys,
@@ -43,19 +44,19 @@ var templates = sync.OnceValue(func() *template.Template {
 		},
 		"dir":     func(dir string) dataDirs { return dataDirs{dir} },
 		"dirs":    func(dirs []string) dataDirs { return dirs },
-		"value":   step.value,
+		"value":   sharedStepWriter.addFact,
 		"regions": regionList, "stores": text.Stores})
 	for entry := range strings.SplitSeq(strings.TrimSpace(texts), "\n\n") {
 		name, words, _ := strings.Cut(entry, "\n")
 		what, then, _ := strings.Cut(words, "\nnext: ")
 		template.Must(all.New(name).Parse(strings.ReplaceAll(what, "\n", " ")))
-		t := template.Must(all.New(name + next).Parse(strings.ReplaceAll(then, "\n", " ")))
+		t := template.Must(all.New(name + nextSuffix).Parse(strings.ReplaceAll(then, "\n", " ")))
 		pipeToValue(t.Root)
 	}
 	return all
 })
 
-const next = " next"
+const nextSuffix = " next"
 
 // pipeToValue appends "| value" to each action that prints, as html/template does with its
 // escapers. So a backtick or a space in a fact never becomes a part of a command's syntax.
@@ -79,22 +80,28 @@ func pipeToValue(list *parse.ListNode) {
 	}
 }
 
+// dataDirs marks strings in a template as data directories, so that they become advice.Dir.
 type dataDirs []string
 
-// stepWriter gathers one next step: the template writes its own words, and hands over the facts.
+// stepWriter builds an advice.Text while the template of a next step runs. The literal text of the
+// template arrives through Write, and each fact through addFact.
 type stepWriter struct {
 	sync.Mutex
+	// b has the next step so far. Advice resets it, and holds the mutex while the template runs.
 	b advice.Builder
 }
 
-var step stepWriter
+// sharedStepWriter is the only stepWriter, because the templates are bound to its addFact.
+var sharedStepWriter stepWriter
 
 func (w *stepWriter) Write(p []byte) (int, error) {
 	w.b.Literal(string(p))
 	return len(p), nil
 }
 
-func (w *stepWriter) value(fact any) string {
+// addFact is the template function "value". It adds a fact to the next step, and returns "" so that
+// the template itself prints nothing.
+func (w *stepWriter) addFact(fact any) string {
 	switch v := fact.(type) {
 	case Step:
 		w.b.Append(advice.Text(v))
@@ -152,13 +159,13 @@ func Advice(p Problem) advice.Text {
 	if w, ok := p.(worded); ok {
 		return w.Advice()
 	}
-	step.Lock()
-	defer step.Unlock()
-	step.b = advice.Builder{}
-	if err := templates().ExecuteTemplate(&step, p.Name()+next, p); err != nil {
+	sharedStepWriter.Lock()
+	defer sharedStepWriter.Unlock()
+	sharedStepWriter.b = advice.Builder{}
+	if err := templates().ExecuteTemplate(&sharedStepWriter, p.Name()+nextSuffix, p); err != nil {
 		return advice.Words(err.Error()) // the tests fill in every entry
 	}
-	return step.b.Text()
+	return sharedStepWriter.b.Text()
 }
 
 // Next is Advice as a sentence.

@@ -46,7 +46,7 @@ func TestTextsFitTheFacts(t *testing.T) {
 		compared[m[1]] = true
 	}
 	words := slices.Sorted(maps.Keys(compared))
-	for _, p := range all {
+	for _, p := range allKinds {
 		r := rand.New(rand.NewPCG(1, 2))
 		for range 300 {
 			q := reflect.New(reflect.TypeOf(p).Elem())
@@ -58,7 +58,7 @@ func TestTextsFitTheFacts(t *testing.T) {
 		}
 	}
 	for _, one := range templates().Templates() {
-		name, _, _ := strings.Cut(one.Name(), next)
+		name, _, _ := strings.Cut(one.Name(), nextSuffix)
 		if !slices.Contains(Names(), name) && !strings.Contains(texts, `{{template "`+name+`"`) {
 			t.Errorf("nothing uses the text %q", name)
 		}

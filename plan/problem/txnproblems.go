@@ -17,7 +17,7 @@ func (*TornTransactions) Where() string      { return "" }
 // GCTrace is what the files of a store show of garbage collection since some time.
 type GCTrace string
 
-// GC deletes versions in compactions, with tombstones, or as whole SSTs. A snapshot brings in the
+// GC deletes versions in compactions, with tombstones, or as entire SSTs. A snapshot brings in the
 // result of all three.
 const (
 	GCNone       GCTrace = "none"
@@ -25,7 +25,7 @@ const (
 	GCTombstones GCTrace = "tombstones"
 	GCSnapshot   GCTrace = "snapshot"
 	GCRepaired   GCTrace = "repaired"  // an earlier repair has rewritten the files
-	GCDestroyed  GCTrace = "destroyed" // see plan.Destroyed
+	GCDestroyed  GCTrace = "destroyed" // write records of a key range were deleted
 	// GCRestarted: there is no trace, but the MANIFEST is newer, and cannot show deleted SSTs.
 	GCRestarted GCTrace = "restarted"
 	// GCUnsearched: there is no trace, but the answer is from a version that ignores the MANIFEST.
@@ -50,7 +50,8 @@ type SafePointAboveT struct {
 func (*SafePointAboveT) Name() string  { return "safe-point-above-t" }
 func (*SafePointAboveT) Where() string { return "" }
 
-// Severity depends on Trace.
+// Severity is Fatal if the stores were not asked for traces of GC. Otherwise it is the milder, the
+// better their files show that GC has deleted nothing.
 func (p *SafePointAboveT) Severity() Severity {
 	switch {
 	case p.Trace == "":

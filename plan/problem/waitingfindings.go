@@ -6,6 +6,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// These problems are about snapshots and SSTs that TiKV has yet to apply, and about files and
+// records that it has left behind. texts.txt has their messages.
+
 // SnapshotFiles: a region is in the middle of applying a snapshot whose files are damaged or
 // missing.
 type SnapshotFiles struct {
@@ -19,7 +22,7 @@ type SnapshotFiles struct {
 func (*SnapshotFiles) Name() string       { return "snapshot-files" }
 func (*SnapshotFiles) Severity() Severity { return Error }
 func (p *SnapshotFiles) Where() string {
-	return places(atRegion(p.Store, p.Snapshot.Region), p.Path)
+	return joinPlace(atRegion(p.Store, p.Snapshot.Region), p.Path)
 }
 
 // IngestFile: an unapplied log entry ingests a file of import/ that is damaged or missing.
@@ -37,34 +40,34 @@ func (*IngestFile) Name() string       { return "ingest-file" }
 func (*IngestFile) Severity() Severity { return Error }
 func (p *IngestFile) Where() string    { return atRegion(p.Store, p.Region) }
 
-// LeftoverFile is one snapshot or table of LeftoverFiles.
+// LeftoverFile is one snapshot or SST of LeftoverFiles.
 type LeftoverFile struct {
 	File   string          `json:"file"`
 	Region uint64          `json:"region_id"`
-	Epoch  raftstate.Epoch `json:"region_epoch,omitzero"` // of a table, from its name
-	// database key, upper-case hex: the first one of a table
+	Epoch  raftstate.Epoch `json:"region_epoch,omitzero"` // of an SST, from its name
+	// database key, upper-case hex: the first one of an SST
 	Start  string `json:"start_key,omitempty"`
 	End    string `json:"end_key,omitempty"`      // the last one
 	Match  bool   `json:"region_fits,omitempty"`  // the region is here, with this epoch
 	Reason string `json:"not_complete,omitempty"` // why it cannot be used
 }
 
-// LeftoverFiles: snapshots in snap/, or tables in import/, that nothing on this store needs.
+// LeftoverFiles: snapshots in snap/, or SSTs in import/, that nothing on this store needs.
 type LeftoverFiles struct {
 	Store  uint64 `json:"store_id,omitempty"`
 	Dir    string `json:"dir"`
-	Import bool   `json:"import,omitempty"` // tables of import/, not snapshots
+	Import bool   `json:"import,omitempty"` // SSTs of import/, not snapshots
 	Count  int    `json:"count"`
 	Bytes  int64  `json:"bytes"`
 	Broken int    `json:"not_complete,omitempty"`
-	// tables whose region is here with their epoch
+	// Fit counts the SSTs whose region is on this store, with the epoch of the SST.
 	Fit   int            `json:"region_fits,omitempty"`
 	Files []LeftoverFile `json:"files"` // the first ones
 }
 
 func (*LeftoverFiles) Name() string       { return "leftover-files" }
 func (*LeftoverFiles) Severity() Severity { return Info }
-func (p *LeftoverFiles) Where() string    { return places(atStore(p.Store), p.Dir) }
+func (p *LeftoverFiles) Where() string    { return joinPlace(atStore(p.Store), p.Dir) }
 
 // Regions names the regions of the files.
 func (p *LeftoverFiles) Regions() string {

@@ -15,6 +15,7 @@ func WithNext(ps []Problem, next advice.Text) []Problem {
 	return out
 }
 
+// redirected is a problem whose next step is replaced. Its message and its facts stay the same.
 type redirected struct {
 	Problem
 	next advice.Text
