@@ -18,9 +18,10 @@ type Found struct {
 
 // Store is what decides whether a release opens a store.
 type Store struct {
-	Dir     string
-	ID      uint64
-	Line    string // of RocksDB, which wrote the store; "": unknown
+	Dir string
+	ID  uint64
+	// Line is the version of RocksDB that wrote the store, such as "6.29"; "": unknown.
+	Line    string
 	Formats map[Format]Found
 	// RaftEngine: the raft log is in raft-engine, not in a RocksDB.
 	RaftEngine bool
@@ -48,13 +49,13 @@ type Cluster struct {
 func Check(v Version, s Store, config Settings, c Cluster) (ps []problem.Problem,
 	unknown []string) {
 	for _, f := range slices.Sorted(maps.Keys(s.Formats)) {
-		if r, at := formats[f], s.Formats[f]; !r.since.has(v) {
+		if r, at := formats[f], s.Formats[f]; !r.since.includes(v) {
 			ps = append(ps, &problem.UnknownFormat{Store: s.ID, Release: v.String(),
 				Format: string(f), Path: at.Where, Count: at.Count, Since: r.since.String(),
 				Effect: r.effect, Change: r.change})
 		}
 	}
-	ps = append(ps, settings(v, s, config)...)
+	ps = append(ps, checkSettings(v, s, config)...)
 	if config.Values == nil {
 		unknown = append(unknown, fmt.Sprintf("settings: give the configuration file with which "+
 			"TiKV %s will start: --config FILE", v))
@@ -65,26 +66,26 @@ func Check(v Version, s Store, config Settings, c Cluster) (ps []problem.Problem
 	if c.Version == "" {
 		unknown = append(unknown, fmt.Sprintf("the version of the cluster: PD refuses TiKV %s if "+
 			"it is older. Give --pd PD-DIR, or run: pd-ctl config show cluster-version", v))
-	} else if !accepts(c.Version, v) {
+	} else if !pdAccepts(c.Version, v) {
 		ps = append(ps, &problem.ClusterVersion{Release: v.String(), Cluster: c.Version, PD: c.PD})
 	}
-	if line := v.Line(); s.Line != "" && older(line, s.Line) {
+	if line := v.Line(); s.Line != "" && isOlderLine(line, s.Line) {
 		unknown = append(unknown, fmt.Sprintf("a downgrade from RocksDB %s to %s: nobody tests it. "+
 			"Try it on a copy first", s.Line, line))
 	}
-	if !v.known() {
+	if !v.isKnown() {
 		unknown = append(unknown, fmt.Sprintf("what is new in TiKV %s: this tool knows the releases "+
 			"up to %s and %s", v, lts, newest))
 	}
 	return ps, unknown
 }
 
-// accepts is PD's rule for a store that registers (tikv/pd pkg/versioninfo/versioninfo.go
+// pdAccepts is PD's rule for a store that registers (tikv/pd pkg/versioninfo/versioninfo.go
 // IsCompatible, server/cluster/cluster.go checkStoreVersion; the same from 5.4 on).
-func accepts(cluster string, v Version) bool {
+func pdAccepts(cluster string, v Version) bool {
 	c := "v" + cluster
 	return semver.Compare(c, string(v)) < 0 || semver.MajorMinor(c) == semver.MajorMinor(string(v))
 }
 
-// older compares lines of RocksDB.
-func older(a, b string) bool { return semver.Compare("v"+a, "v"+b) < 0 }
+// isOlderLine tells whether the RocksDB version a, such as "6.4", is before b.
+func isOlderLine(a, b string) bool { return semver.Compare("v"+a, "v"+b) < 0 }

@@ -29,27 +29,27 @@ type rule struct {
 }
 
 const (
-	stops   = "it does not start"
-	compact = "; then compact all tables: tikv-ctl --pd PD-HOST:2379 compact-cluster " +
+	doesNotStart = "it does not start"
+	thenCompact  = "; then compact all tables: tikv-ctl --pd PD-HOST:2379 compact-cluster " +
 		"-c default,write,lock --bottommost force"
 )
 
 var formats = map[Format]rule{
 	// tikv/rocksdb table/format.h: BlockBasedTableSupportedVersion, kLatestFormatVersion.
 	TableFormat5: {since{"v6.3.0"}, "it cannot read these tables",
-		"start the newer release with format-version = 2 for each column family" + compact},
+		"start the newer release with format-version = 2 for each column family" + thenCompact},
 	TableFormat6: {since{"v8.4.0"}, "it cannot read these tables",
-		"start the newer release with format-version = 2 for each column family" + compact},
+		"start the newer release with format-version = 2 for each column family" + thenCompact},
 	// tikv/rocksdb include/rocksdb/table.h: ChecksumType.
 	TableXXH3: {since{"v6.3.0"}, "it cannot read these tables",
-		"start the newer release with checksum = \"crc32c\" for each column family" + compact},
+		"start the newer release with checksum = \"crc32c\" for each column family" + thenCompact},
 	// tikv/titan src/version_edit.h: kAddedBlobFileV3. All releases that know it write it for every
 	// file, except 7.5.6 and later of this line.
-	BlobFileV3: {since{"v7.5.5", "v8.4.0"}, stops,
+	BlobFileV3: {since{"v7.5.5", "v8.4.0"}, doesNotStart,
 		"start the newer release with rocksdb.defaultcf.titan.blob-run-mode = \"fallback\"" +
-			compact + ", until titandb has no blob file"},
+			thenCompact + ", until titandb has no blob file"},
 	// tikv/raft-engine src/file_pipe_log/format.rs: Version. 6.2 knows a version 2 of another form.
-	RaftLogV2: {since{"v6.3.0"}, stops,
+	RaftLogV2: {since{"v6.3.0"}, doesNotStart,
 		"start the newer release once with raft-engine.enable = false: it moves the raft log into a " +
 			"RocksDB; start the older release with the same setting"},
 	// tikv/tikv components/raftstore/src: is_witness, PeerState::Unavailable, is_in_flashback.
@@ -61,13 +61,13 @@ var formats = map[Format]rule{
 		"finish the flashback while the newer release runs"},
 	// tikv/tikv components/raftstore/src/store/entry_storage.rs: validate_states.
 	AppliedAhead: {since{"v8.1.0"},
-		stops + " (\"applied index > max(commit index, recorded commit index)\")",
+		doesNotStart + " (\"applied index > max(commit index, recorded commit index)\")",
 		"let the newer release run for some minutes without load, and stop it"},
 	// tikv/tikv components/txn_types/src/lock.rs: FLAG_SHARED.
 	SharedLocks: {since{"v8.5.6", "v9.0.0"},
 		"requests for these keys fail (\"bad format lock data\")",
 		"let the newer release run until their transactions have ended"},
 	// tikv/tikv components/encryption/src/config.rs: SM4_CTR.
-	SM4: {since{"v6.2.0"}, stops, "start the newer release with " +
-		"security.encryption.data-encryption-method = \"aes256-ctr\"" + compact},
+	SM4: {since{"v6.2.0"}, doesNotStart, "start the newer release with " +
+		"security.encryption.data-encryption-method = \"aes256-ctr\"" + thenCompact},
 }

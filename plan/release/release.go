@@ -20,20 +20,21 @@ const (
 	lts    Version = "v8.5.7"
 )
 
-// patched finds the end of "8.5.6-20260424-74347d1", a later build of 8.5.6. Semantic versioning
-// takes it for an earlier one.
-var patched = regexp.MustCompile(`(-20[0-9]{6}(-[0-9a-f]+)?)+$`)
+// buildSuffix finds the end of "8.5.6-20260424-74347d1", a later build of 8.5.6. Semantic
+// versioning takes it for an earlier one.
+var buildSuffix = regexp.MustCompile(`(-20[0-9]{6}(-[0-9a-f]+)?)+$`)
 
-// label finds what stands before a release: in TiDB's VERSION(), which begins with a release of
-// MySQL; in the output of tikv-server --version; and in the name of an image.
-var label = regexp.MustCompile(`^(?i:[0-9.]+-TiDB-|Release Version:\s*|\S*(?:tikv|tidb|pd):)?[vV]?`)
+// releasePrefix finds what stands before a release: in TiDB's VERSION(), which begins with a
+// release of MySQL; in the output of tikv-server --version; and in the name of an image.
+var releasePrefix = regexp.MustCompile(
+	`^(?i:[0-9.]+-TiDB-|Release Version:\s*|\S*(?:tikv|tidb|pd):)?[vV]?`)
 
 // Parse reads a release number, with or without the "v", also as TiDB and TiKV print it.
 func Parse(s string) (Version, error) {
-	number := label.ReplaceAllString(strings.Trim(s, " \t\r\n\"'|"), "")
-	v := "v" + patched.ReplaceAllString(number, "")
+	number := releasePrefix.ReplaceAllString(strings.Trim(s, " \t\r\n\"'|"), "")
+	v := "v" + buildSuffix.ReplaceAllString(number, "")
 	if !semver.IsValid(v) || strings.Count(strings.SplitN(v, "-", 2)[0], ".") != 2 ||
-		label.FindString(number) != "" {
+		releasePrefix.FindString(number) != "" {
 		return "", fmt.Errorf("%q is not a release of TiKV: write all three numbers, as 8.5.7", s)
 	}
 	if semver.Compare(v, string(oldest)) < 0 {
@@ -45,8 +46,8 @@ func Parse(s string) (Version, error) {
 // String is the number without the "v".
 func (v Version) String() string { return strings.TrimPrefix(string(v), "v") }
 
-// known reports whether the sources of v, or of a later release of its line, were read.
-func (v Version) known() bool {
+// isKnown reports whether the sources of v, or of a later release of its line, were read.
+func (v Version) isKnown() bool {
 	for _, last := range []Version{lts, newest} {
 		if semver.MajorMinor(string(v)) == semver.MajorMinor(string(last)) {
 			return semver.Compare(string(v), string(last)) <= 0
@@ -55,11 +56,13 @@ func (v Version) known() bool {
 	return semver.Compare(string(v), string(newest)) < 0
 }
 
-// since are the releases with which something began, ascending. The last one holds for all later
-// releases, the others for later patches of their line only.
+// since lists the first releases that have a feature, ascending. The last one stands for all later
+// releases, and the others only for later patches. So {"v7.5.5", "v8.4.0"} includes 7.5.6 and
+// 8.5.0, but not 8.1.0.
 type since []Version
 
-func (s since) has(v Version) bool {
+// includes tells whether the release v has the feature.
+func (s since) includes(v Version) bool {
 	last := s[len(s)-1]
 	return semver.Compare(string(v), string(last)) >= 0 ||
 		slices.ContainsFunc(s, func(first Version) bool {
@@ -76,17 +79,17 @@ func (s since) String() string {
 	return strings.Join(names, " and ")
 }
 
-// lines are the forks of RocksDB, and the releases that begin with them (tikv/tikv Cargo.lock
-// librocksdb_sys).
-var lines = []struct {
+// rocksDBLines are the forks of RocksDB, and the releases that begin with them (tikv/tikv
+// Cargo.lock librocksdb_sys).
+var rocksDBLines = []struct {
 	name  string
 	since since
 }{{"8.10", since{"v8.4.0"}}, {"6.29", since{"v6.3.0"}}, {"6.4", since{oldest}}}
 
 // Line is the line of RocksDB that a release is built with: "6.4", "6.29", "8.10".
 func (v Version) Line() string {
-	for _, l := range lines {
-		if l.since.has(v) {
+	for _, l := range rocksDBLines {
+		if l.since.includes(v) {
 			return l.name
 		}
 	}

@@ -44,7 +44,7 @@ func TestFormatsBeginWithTheirTags(t *testing.T) {
 		for _, want := range []bool{true, false} {
 			for s := range strings.FieldsSeq(map[bool]string{true: c.knows, false: c.not}[want]) {
 				v, err := Parse(s)
-				if err != nil || formats[f].since.has(v) != want {
+				if err != nil || formats[f].since.includes(v) != want {
 					t.Errorf("%s knows %s: %v, want %v", s, f, !want, want)
 				}
 			}
