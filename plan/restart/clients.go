@@ -5,36 +5,39 @@ import "slices"
 // A TiDB that runs through a repair keeps the old schema and its ranges of AUTO_INCREMENT. TiCDC
 // and TiFlash go on from writes that may no longer exist. So all clients stop before TiKV starts.
 
-// withoutTiDB tells that the repair has found a cluster without TiDB.
-func (s *restart) withoutTiDB() bool { return s.in.Repair != nil && s.in.Repair.NoTiDB }
+// hasNoTiDB tells that the repair has found a cluster without TiDB.
+func (s *stepBuilder) hasNoTiDB() bool { return s.in.Repair != nil && s.in.Repair.NoTiDB }
 
-// clients names those that may start as soon as TiKV serves.
-func (s *restart) clients() string {
-	if s.withoutTiDB() {
+// clientsName returns how a step names the clients that may start as soon as TiKV serves.
+func (s *stepBuilder) clientsName() string {
+	if s.hasNoTiDB() {
 		return "the clients"
 	}
 	return "TiDB"
 }
 
-func (s *restart) stopClients() {
+// stopClients adds the step that stops all clients of TiKV, if there was a repair.
+func (s *stepBuilder) stopClients() {
 	if s.in.Repair == nil {
 		return
 	}
 	step := Step{Kind: KindStopClients,
 		What: "Stop TiDB, TiCDC, TiFlash and all other clients of TiKV, and keep them stopped",
 		Why:  "TiDB keeps the old schema and old ranges of AUTO_INCREMENT in memory"}
-	if s.withoutTiDB() {
+	if s.hasNoTiDB() {
 		step.What = "Stop all clients of TiKV, and keep them stopped"
 		step.Why = "they may keep ids and data from before the repair in memory"
 	}
 	s.add(step)
 }
 
-func (s *restart) startClients() {
+// startClients adds the steps that start the clients and raise TiDB's counters, if there was a
+// repair.
+func (s *stepBuilder) startClients() {
 	if s.in.Repair == nil {
 		return
 	}
-	step := Step{Kind: KindStartClients, What: "Start " + s.clients(),
+	step := Step{Kind: KindStartClients, What: "Start " + s.clientsName(),
 		Why: "all keys have a leader, so TiKV serves while PD completes the replicas"}
 	counters := s.in.Repair.Counters.Steps()
 	if Has(counters, KindCounters) {
@@ -46,10 +49,11 @@ func (s *restart) startClients() {
 	}
 }
 
-// WithStartOfTiDB returns steps that start TiDB as soon as TiKV serves. The first done steps stay
-// in place. launches says that resume starts the servers, which it also does without a repair.
+// WithStartOfTiDB updates the steps from a state file of an older release, which restart TiDB near
+// their end. The result starts TiDB as soon as TiKV serves instead.
 //
-// The state files of releases have a restart of TiDB among their last steps instead.
+// done is the number of finished steps, which stay in place. launches says that resume starts the
+// servers. It then needs the step for TiDB even without a repair.
 func WithStartOfTiDB(steps []Step, done int, launches bool) []Step {
 	late := func(s Step) bool { return s.What == "Restart all TiDB servers" }
 	next := 1 + slices.IndexFunc(steps, func(s Step) bool { return s.Kind == KindStart })
@@ -58,7 +62,7 @@ func WithStartOfTiDB(steps []Step, done int, launches bool) []Step {
 		!launches && (done >= next || !slices.ContainsFunc(steps, late)) {
 		return steps
 	}
-	s := restart{in: Input{Repair: &AfterRepair{}}}
+	s := stepBuilder{in: Input{Repair: &AfterRepair{}}}
 	s.startClients()
 	next = max(next, done)
 	return slices.Concat(steps[:next], s.steps, slices.DeleteFunc(slices.Clone(steps[next:]), late))

@@ -7,7 +7,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
-// Counters names the counters of TiDB that are behind the data after a repair, or may be.
+// Counters names the counters of TiDB that are behind the data after a repair, or may be. A counter
+// and its rows are in different regions, so a repair can keep rows with higher ids than the
+// counter. TiDB would then give out these ids again.
 type Counters struct {
 	GlobalID *GlobalID `json:"next_global_id,omitempty"`
 	// Behind and Unchecked have the tables of users first.

@@ -4,8 +4,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 )
 
-// discard is the last step after a repair.
-func (s *restart) discard() {
+// discardBackups adds the last step after a repair: the operator deletes the backups.
+func (s *stepBuilder) discardBackups() {
 	if s.in.Repair == nil && !s.in.Edited {
 		return
 	}

@@ -30,7 +30,7 @@ func LeftStrict(p *pdstate.Summary) bool {
 }
 
 // mayUseStrictLabels tells whether TiKV can start before the lost stores are tombstones.
-func (s *restart) mayUseStrictLabels() bool {
+func (s *stepBuilder) mayUseStrictLabels() bool {
 	// PD makes no tombstone of a store with regions, and each tombstone resets the cluster version.
 	if !s.in.NoRegions || s.in.Release != "" || s.pd.StrictLabels ||
 		slices.Contains(s.pd.LocationLabels, LostLabel) {
@@ -41,7 +41,8 @@ func (s *restart) mayUseStrictLabels() bool {
 			return false
 		}
 	}
-	return !slices.ContainsFunc(s.remaining(), func(st pdstate.Store) bool { // PD would refuse it
+	// PD would refuse it.
+	return !slices.ContainsFunc(s.remainingStores(), func(st pdstate.Store) bool {
 		keys := s.pd.LocationLabels
 		return len(st.Labels) != len(keys) ||
 			slices.ContainsFunc(keys, func(k string) bool { return st.Labels[k] == "" })
@@ -49,7 +50,7 @@ func (s *restart) mayUseStrictLabels() bool {
 }
 
 // refuseLostStores lets PD refuse the lost stores until they are tombstones.
-func (s *restart) refuseLostStores() {
+func (s *stepBuilder) refuseLostStores() {
 	if len(s.tombstones) == 0 || !s.mayUseStrictLabels() {
 		return
 	}
@@ -59,18 +60,21 @@ func (s *restart) refuseLostStores() {
 			"differ from its location-labels",
 		Warnings: []string{"start TiKV with the labels that it had before"}}
 	for _, id := range s.tombstones {
-		s.send(&step, post(fmt.Sprintf("store/%d/label", id), map[string]string{LostLabel: "lost"}))
+		s.addRequests(&step,
+			post(fmt.Sprintf("store/%d/label", id), map[string]string{LostLabel: "lost"}))
 	}
-	s.send(&step, strictLabels(true))
+	s.addRequests(&step, strictLabels(true))
 	s.add(step)
 }
 
-func (s *restart) acceptAnyLabels() {
+// acceptAnyLabels adds the step that switches strictly-match-label off again, if refuseLostStores
+// or an earlier attempt has switched it on.
+func (s *stepBuilder) acceptAnyLabels() {
 	if !s.in.LeftStrict && !Has(s.steps, KindStrictLabels) {
 		return
 	}
 	step := Step{Kind: KindAnyLabels, Stores: s.tombstones,
 		What: "When the lost stores are tombstones, let PD accept all labels again"}
-	s.send(&step, strictLabels(false))
+	s.addRequests(&step, strictLabels(false))
 	s.add(step)
 }

@@ -69,7 +69,7 @@ func TestMarkerIsLeft(t *testing.T) {
 	in.MaxID.Value = 5
 	now := &pdstate.Summary{Markers: []string{"snapshot-recovering"}}
 	if c := Compare("http://pd", in.Live, now, Steps(in), 0); !slices.Equal(c.Restore,
-		[]string{"curl -X DELETE http://pd/pd/api/v1/" + recovering}) {
+		[]string{"curl -X DELETE http://pd/pd/api/v1/" + recoveringMarker}) {
 		t.Errorf("%+v", c)
 	}
 }

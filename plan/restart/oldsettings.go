@@ -10,6 +10,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
+// The steps after a repair change settings of PD: they stop its schedulers, and let it add replicas
+// faster. This file restores the old values, and lists those that still differ.
+
 // limitOf returns the value of a limit; PD's default if it is not known.
 func limitOf(p *pdstate.Summary, l pdstate.Limit) int {
 	if p != nil {
@@ -33,7 +36,9 @@ func Halted(p *pdstate.Summary) bool {
 // DefaultLimits returns the limits of a new PD.
 func DefaultLimits() []pdstate.Limit { return slices.Clone(scheduleLimits) }
 
-func (s *restart) resumeSchedulers() {
+// resumeSchedulers adds the step that restores the schedule limits and the store limits. If the old
+// schedule limits are unknown, or were left at 0 by an earlier attempt, it sets PD's defaults.
+func (s *stepBuilder) resumeSchedulers() {
 	step := Step{What: "Start PD's other schedulers again",
 		Why: "now all regions have their replicas"}
 	on, halted := map[string]int{}, Halted(s.pd)
@@ -55,22 +60,23 @@ func (s *restart) resumeSchedulers() {
 	}
 	var stores []uint64
 	if s.pd != nil {
-		for _, st := range s.remaining() {
+		for _, st := range s.remainingStores() {
 			stores = append(stores, st.ID)
 		}
 	}
-	s.send(&step, slowDown(s.pd, stores)...)
-	s.send(&step, post("config/schedule", on))
+	s.addRequests(&step, storeLimitRequests(s.pd, stores)...)
+	s.addRequests(&step, post("config/schedule", on))
 	s.add(step)
 }
 
-// slowDown gives stores the speed back that they had before completeReplicas. The request for all
-// stores also sets the speed of future ones, so it carries the default.
-func slowDown(old *pdstate.Summary, stores []uint64) []pdstate.Request {
+// storeLimitRequests returns the requests that restore the add-peer rates from before
+// completeReplicas. The request for all stores also sets the rate of future ones, so it carries the
+// default.
+func storeLimitRequests(old *pdstate.Summary, stores []uint64) []pdstate.Request {
 	if old == nil {
-		return []pdstate.Request{storesLimit("stores", addPeer)}
+		return []pdstate.Request{storesLimit("stores", addPeerDefault)}
 	}
-	usual := cmp.Or(old.DefaultAddPeer, addPeer)
+	usual := cmp.Or(old.DefaultAddPeer, addPeerDefault)
 	out := []pdstate.Request{storesLimit("stores", usual)}
 	for _, id := range stores {
 		if rate := old.AddPeer[id]; rate > 0 && rate != usual {
@@ -88,8 +94,8 @@ type Changed struct {
 	Unread bool `json:"unread,omitempty"`
 }
 
-// Compare returns how PD differs from old, after the first sent steps. now is nil if PD does not
-// answer.
+// Compare returns the settings in which PD now differs from old, with the commands that restore
+// them. sent is the number of steps that PD has got. now is nil if PD does not answer.
 func Compare(url string, old, now *pdstate.Summary, steps []Step, sent int) Changed {
 	c := Changed{Settings: []string{}, Restore: []string{}, Unread: now == nil}
 	restore := func(requests ...pdstate.Request) {
@@ -115,18 +121,19 @@ func Compare(url string, old, now *pdstate.Summary, steps []Step, sent int) Chan
 		return now.AddPeer[id] != 0 && now.AddPeer[id] != old.AddPeer[id]
 	}) {
 		c.Settings = append(c.Settings, "store-limit")
-		restore(slowDown(old, stores)...)
+		restore(storeLimitRequests(old, stores)...)
 	}
 	if Has(steps, KindAnyLabels) && (now == nil || now.StrictLabels) {
 		c.Settings = append(c.Settings, strictSetting)
 		restore(strictLabels(false))
 	}
-	marks := slices.ContainsFunc(steps, func(s Step) bool {
-		return s.Automatic() && s.Requests[0].Method == "POST" && s.Requests[0].Path == recovering
+	setsMarker := slices.ContainsFunc(steps, func(s Step) bool {
+		return s.Automatic() && s.Requests[0].Method == "POST" &&
+			s.Requests[0].Path == recoveringMarker
 	})
-	if marks && now != nil && slices.Contains(now.Markers, "snapshot-recovering") {
+	if setsMarker && now != nil && slices.Contains(now.Markers, "snapshot-recovering") {
 		c.Settings = append(c.Settings, "the marker snapshot-recovering")
-		restore(del(recovering))
+		restore(del(recoveringMarker))
 	}
 	c.Add(steps[:sent])
 	return c

@@ -43,7 +43,7 @@ func TestOldSettingsReturn(t *testing.T) {
 			t.Errorf("%v: %q", c.pd.Limits, got)
 		}
 	}
-	r := slowDown(&pdstate.Summary{DefaultAddPeer: 40}, nil)
+	r := storeLimitRequests(&pdstate.Summary{DefaultAddPeer: 40}, nil)
 	if !strings.Contains(r[0].Body, "40") {
 		t.Errorf("future stores get %s", r[0].Body)
 	}

@@ -38,7 +38,7 @@ func IDProblems(p *pdstate.Summary, maxID uint64) []problem.Problem {
 		MaxID: maxID}}
 }
 
-// cureCommand returns the one command that cures a fault; "" if there is none.
+// cureCommand returns the one command that cures a fault; nil if there is none.
 func cureCommand(f pdstate.Fault) advice.Text {
 	switch f.Cure {
 	case pdstate.CureClean:
@@ -48,15 +48,15 @@ func cureCommand(f pdstate.Fault) advice.Text {
 		for _, path := range f.Spare {
 			command += " " + advice.Quote(path)
 		}
-		dir, where := onItsHost(f.Dir)
+		dir, where := splitHost(f.Dir)
 		return advice.Say(`%s "$(mktemp -d %s)"%s`, command, advice.Quote(dir+"/damaged.XXXXXX"),
 			where)
 	}
 	return nil
 }
 
-// onItsHost returns DIR or HOST:DIR as a shell on that host takes it, and a comment with the host.
-func onItsHost(name string) (dir, comment string) {
+// splitHost splits DIR or HOST:DIR into DIR and a shell comment that names the host, if any.
+func splitHost(name string) (dir, comment string) {
 	name = strings.TrimSuffix(name, "/")
 	if host, dir, ok := strings.Cut(name, ":/"); ok && !strings.Contains(host, "/") {
 		return "/" + dir, "  # on " + host
@@ -64,16 +64,17 @@ func onItsHost(name string) (dir, comment string) {
 	return name, ""
 }
 
-// faults returns the faults that have this cure.
-func (s *restart) faults(cure pdstate.Cure) []pdstate.Fault {
-	return slices.DeleteFunc(slices.Clone(s.found), func(f pdstate.Fault) bool {
+// faultsCuredBy returns the faults that have this cure.
+func (s *stepBuilder) faultsCuredBy(cure pdstate.Cure) []pdstate.Fault {
+	return slices.DeleteFunc(slices.Clone(s.pdFaults), func(f pdstate.Fault) bool {
 		return f.Cure != cure
 	})
 }
 
-// cureFiles sets the files aside that PD can do without.
-func (s *restart) cureFiles() {
-	for _, f := range append(s.faults(pdstate.CureMove), s.faults(pdstate.CureClean)...) {
+// cureFiles adds the steps that set the damaged files aside that PD can do without.
+func (s *stepBuilder) cureFiles() {
+	for _, f := range append(s.faultsCuredBy(pdstate.CureMove),
+		s.faultsCuredBy(pdstate.CureClean)...) {
 		step := Step{What: "Set the damaged files of PD aside", Why: f.Reason,
 			Commands: []string{cureCommand(f).String()}}
 		if !f.Starts {
@@ -83,10 +84,11 @@ func (s *restart) cureFiles() {
 	}
 }
 
-// disarm takes etcd's alarm back. PD exits at its first write, so that nobody can send the request.
-// But if PD cannot reach its own etcd, it tries for some seconds, and etcd serves meanwhile.
-func (s *restart) disarm() {
-	faults := s.faults(pdstate.CureDisarm)
+// disarm adds the steps that clear etcd's NOSPACE alarm. With the alarm, PD exits at its first
+// write, so that nobody can send the request. But if PD cannot reach its own etcd, it tries for
+// some seconds, and etcd serves meanwhile.
+func (s *stepBuilder) disarm() {
+	faults := s.faultsCuredBy(pdstate.CureDisarm)
 	if len(faults) == 0 {
 		return
 	}
@@ -111,8 +113,8 @@ func (s *restart) disarm() {
 }
 
 // ruleCure returns the fault of the newest member's placement rules; nil if PD loads them.
-func (s *restart) ruleCure() *pdstate.Fault {
-	for _, f := range s.faults(pdstate.CureRules) {
+func (s *stepBuilder) ruleCure() *pdstate.Fault {
+	for _, f := range s.faultsCuredBy(pdstate.CureRules) {
 		if s.pd != nil && f.Dir == s.pd.Newest.Dir {
 			return &f
 		}
@@ -120,9 +122,9 @@ func (s *restart) ruleCure() *pdstate.Fault {
 	return nil
 }
 
-// addRules returns the request that writes the rules of a cure. Without a leader PD's own API does
-// not answer, but that of its etcd does.
-func (s *restart) addRules(c *pdstate.RuleCure) pdstate.Request {
+// cureRulesRequest returns the request that writes the rules of a cure. Without a leader PD's own
+// API does not answer, but that of its etcd does.
+func (s *stepBuilder) cureRulesRequest(c *pdstate.RuleCure) pdstate.Request {
 	var puts []any
 	put := func(key string, record any) {
 		value, _ := json.Marshal(record) // plain data
@@ -138,7 +140,7 @@ func (s *restart) addRules(c *pdstate.RuleCure) pdstate.Request {
 
 // cureRules overrides the placement rules with which no member can become the leader. url is where
 // PD listens meanwhile; "": at its usual address.
-func (s *restart) cureRules(url string) {
+func (s *stepBuilder) cureRules(url string) {
 	f := s.ruleCure()
 	if f == nil {
 		return
@@ -148,26 +150,27 @@ func (s *restart) cureRules(url string) {
 	s.add(Step{What: "Run this command, and do the next step while it waits. It adds the rule " +
 		"group " + f.Rules.Group.ID + ", which overrides the wrong placement rules with " +
 		Demand(f.Rules.Rules[0]),
-		Why:      "PD gets no leader: " + f.Reason,
-		Commands: []string{"until " + at.curl(s.addRules(f.Rules)) + " -sf; do sleep 0.2; done"},
-		Done:     "the command has ended",
+		Why: "PD gets no leader: " + f.Reason,
+		Commands: []string{
+			"until " + at.curl(s.cureRulesRequest(f.Rules)) + " -sf; do sleep 0.2; done"},
+		Done: "the command has ended",
 		Later: "when you have corrected your placement rules, delete the group " +
 			f.Rules.Group.ID,
 		LaterCommand: s.curl(del("config/placement-rule/%s", f.Rules.Group.ID))})
 }
 
 // lostText says why the lost members cannot start.
-func (s *restart) lostText() string {
+func (s *stepBuilder) lostText() string {
 	var parts []string
-	for _, f := range s.faults(pdstate.CureReplace) {
+	for _, f := range s.faultsCuredBy(pdstate.CureReplace) {
 		parts = append(parts, f.Reason)
 	}
 	return strings.Join(parts, "; ")
 }
 
 // replaceMembers gives each lost member a new directory, when a majority runs without them.
-func (s *restart) replaceMembers() {
-	for _, f := range s.faults(pdstate.CureReplace) {
+func (s *stepBuilder) replaceMembers() {
+	for _, f := range s.faultsCuredBy(pdstate.CureReplace) {
 		name := cmp.Or(f.Member, "NAME")
 		if f.Member == "" && len(s.pd.Lost) == 1 && !strings.Contains(s.pd.Lost[0], "/") {
 			name = s.pd.Lost[0] // only its log knew the name
@@ -176,6 +179,6 @@ func (s *restart) replaceMembers() {
 			"directory, with --join=%s in place of --initial-cluster", f.Dir, s.url()),
 			Why:      "this member cannot start: " + f.Reason,
 			Commands: []string{s.curl(del("members/name/%s", name))},
-			Done:     s.get("members") + " shows the member again"})
+			Done:     s.curlGet("members") + " shows the member again"})
 	}
 }

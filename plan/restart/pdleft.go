@@ -6,6 +6,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
+// This file describes what is left of a cluster: the stores that stay, the way to a working PD, and
+// the highest ids and timestamps in use.
+
 // KeptStore is a store that stays in the cluster. If the input comes from a plan, only the ids are
 // set.
 type KeptStore struct {
@@ -14,7 +17,7 @@ type KeptStore struct {
 	StoreID   uint64 `json:"store_id"`
 	// Moved: last_tikv.toml names another directory.
 	Moved bool `json:"moved,omitempty"`
-	// of stores, regions and peers, in records and in the raft log
+	// MaxID is the highest id of a store, a region or a peer, in the records and the raft logs.
 	MaxID pdstate.IDFound `json:"max_id,omitzero"`
 	MaxTS pdstate.TSFound `json:"max_ts,omitzero"` // ever written, or removed by a repair
 	// Destroyed are the peers that mend or tombstone has destroyed since TiKV last ran.
@@ -39,7 +42,7 @@ func (in Input) Route() PDRoute {
 	switch {
 	case p == nil && in.PDUnseen:
 		return PDRouteUnseen
-	case p == nil, p.Dead, in.newPD():
+	case p == nil, p.Dead, in.isNewPD():
 		return PDRouteRecover
 	case p.Majority() && !in.PDMoved:
 		return PDRouteStart
@@ -47,8 +50,8 @@ func (in Input) Route() PDRoute {
 	return PDRouteForce
 }
 
-// newPD tells whether the directories are those of an empty PD, and not of the cluster's.
-func (in Input) newPD() bool {
+// isNewPD tells whether the directories are those of an empty PD, and not of the cluster's.
+func (in Input) isNewPD() bool {
 	return in.PD != nil && in.PD.New && len(in.Stores) > 0 &&
 		in.Stores[0].ClusterID != in.PD.ClusterID
 }
@@ -80,7 +83,7 @@ func (in Input) Numbers() []PDNumber {
 	}
 	id("largest id of the repair", in.MaxID)
 	ts("largest timestamp of the repair", in.MaxTS)
-	if p := in.PD; p != nil && p.ClusterID != 0 && !in.newPD() {
+	if p := in.PD; p != nil && p.ClusterID != 0 && !in.isNewPD() {
 		id("cluster id", pdstate.IDFound{Value: p.ClusterID,
 			Where: "/pd/cluster_id in " + p.Newest.Dir})
 		id("largest id in PD's records", p.MaxID)

@@ -11,7 +11,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
-func constraint(c pdstate.LabelConstraint) string {
+// After a loss of stores, PD's placement rules may demand more replicas, or other labels, than the
+// remaining stores have. PD then cannot complete the regions. This file adds a step that relaxes
+// such rules, with the command that restores them later.
+
+func describeConstraint(c pdstate.LabelConstraint) string {
 	switch c.Op {
 	case "exists":
 		return c.Key + " is set"
@@ -27,7 +31,7 @@ func constraint(c pdstate.LabelConstraint) string {
 func Demand(r pdstate.Rule) string {
 	text := text.Plural(r.Count, r.Role, r.Role+"s")
 	for i, c := range r.LabelConstraints {
-		text += map[bool]string{true: " where ", false: " and "}[i == 0] + constraint(c)
+		text += map[bool]string{true: " where ", false: " and "}[i == 0] + describeConstraint(c)
 	}
 	if r.IsolationLevel != "" {
 		text += ", each in another " + r.IsolationLevel
@@ -35,8 +39,9 @@ func Demand(r pdstate.Rule) string {
 	return text
 }
 
-// take chooses stores for the replicas of a rule and takes them from free.
-func take(r pdstate.Rule, free *[]pdstate.Store) int {
+// takeStores chooses stores for the replicas of a rule, removes them from free, and returns their
+// number. That is less than r.Count if too few stores fit.
+func takeStores(r pdstate.Rule, free *[]pdstate.Store) int {
 	used := map[string]bool{}
 	*free = slices.DeleteFunc(slices.Clone(*free), func(s pdstate.Store) bool {
 		if len(used) == r.Count || !r.Matches(s) || used[r.Place(s)] {
@@ -73,14 +78,17 @@ func changeRules(rules []pdstate.Rule, stores []pdstate.Store) []ruleChange {
 	}
 	var out []ruleChange
 	for _, k := range order {
-		out = append(out, changeSet(sets[k], stores)...)
+		out = append(out, relaxRuleSet(sets[k], stores)...)
 	}
 	return out
 }
 
-func changeSet(rules []pdstate.Rule, stores []pdstate.Store) []ruleChange {
+// relaxRuleSet returns the changes after which the stores satisfy the rules of one group and key
+// range; nil if they do already. It drops an isolation level that costs replicas, lowers the
+// counts, and deletes the rules for which no store is left.
+func relaxRuleSet(rules []pdstate.Rule, stores []pdstate.Store) []ruleChange {
 	// The rule with the smallest choice of stores comes first.
-	choice := func(r pdstate.Rule) int {
+	matchingStores := func(r pdstate.Rule) int {
 		n := 0
 		for _, s := range stores {
 			if r.Matches(s) {
@@ -91,18 +99,18 @@ func changeSet(rules []pdstate.Rule, stores []pdstate.Store) []ruleChange {
 	}
 	rules = slices.Clone(rules)
 	slices.SortStableFunc(rules, func(a, b pdstate.Rule) int {
-		return cmp.Compare(choice(a), choice(b))
+		return cmp.Compare(matchingStores(a), matchingStores(b))
 	})
 	now := slices.Clone(rules)
-	if fits(now, stores) {
+	if canSatisfy(now, stores) {
 		return nil
 	}
 	// The data lives on the stores that stay. If no leader may be there, the first rule for leaders
 	// gets all of them.
-	led := slices.ContainsFunc(rules, func(r pdstate.Rule) bool {
-		return r.Leads() && choice(r) > 0
+	canLead := slices.ContainsFunc(rules, func(r pdstate.Rule) bool {
+		return r.Leads() && matchingStores(r) > 0
 	})
-	if i := slices.IndexFunc(rules, pdstate.Rule.Leads); i >= 0 && !led {
+	if i := slices.IndexFunc(rules, pdstate.Rule.Leads); i >= 0 && !canLead {
 		now[i].Role, now[i].LabelConstraints, now[i].Count = "voter", nil, 0
 		for _, r := range rules {
 			if r.Role != "learner" {
@@ -116,12 +124,12 @@ func changeSet(rules []pdstate.Rule, stores []pdstate.Store) []ruleChange {
 	free := stores
 	for i, r := range now {
 		// Two replicas in one place are better than one replica.
-		near, apart, together := r, free, free
-		near.IsolationLevel = ""
-		if take(near, &together) > take(r, &apart) {
-			r = near
+		notIsolated, apart, together := r, free, free
+		notIsolated.IsolationLevel = ""
+		if takeStores(notIsolated, &together) > takeStores(r, &apart) {
+			r = notIsolated
 		}
-		r.Count = take(r, &free)
+		r.Count = takeStores(r, &free)
 		switch {
 		case r.Count == 0:
 			out = append(out, ruleChange{Old: rules[i]})
@@ -134,26 +142,28 @@ func changeSet(rules []pdstate.Rule, stores []pdstate.Store) []ruleChange {
 	return out
 }
 
-func fits(rules []pdstate.Rule, stores []pdstate.Store) bool {
+// canSatisfy tells whether each rule, in this order, finds enough stores that no earlier rule has
+// taken.
+func canSatisfy(rules []pdstate.Rule, stores []pdstate.Store) bool {
 	return !slices.ContainsFunc(rules, func(r pdstate.Rule) bool {
-		return take(r, &stores) < r.Count
+		return takeStores(r, &stores) < r.Count
 	})
 }
 
 // maxRuleNames bounds the rules that a step names.
 const maxRuleNames = 10
 
-// placementRules changes the rules that the remaining stores cannot satisfy. PD promotes no learner
-// and replaces no replica of such a rule.
-func (s *restart) placementRules() {
+// relaxPlacementRules changes the rules that the remaining stores cannot satisfy. PD promotes no
+// learner and replaces no replica of such a rule.
+func (s *stepBuilder) relaxPlacementRules() {
 	if s.pd == nil || len(s.pd.Rules) == 0 {
-		s.maxReplicas()
+		s.lowerMaxReplicas()
 		return
 	}
 	if len(s.in.Stores) == 0 {
 		return
 	}
-	rules, stores := s.pd.Rules, s.remaining()
+	rules, stores := s.pd.Rules, s.remainingStores()
 	if f := s.ruleCure(); f != nil && s.in.Live == nil {
 		rules = slices.Concat(rules, f.Rules.Rules)
 	}
@@ -168,10 +178,10 @@ func (s *restart) placementRules() {
 	if len(changes) == 0 {
 		return
 	}
-	const way = "PD promotes no learner while a rule lacks a store"
+	const why = "PD promotes no learner while a rule lacks a store"
 	if c := changes[0]; len(changes) == 1 && c.New != nil && c.Old.GroupID == "pd" &&
 		c.Old.ID == "default" && len(c.Old.LabelConstraints) == 0 && !s.pd.OwnDefaultRule {
-		s.defaultRule(c.Old, *c.New, way)
+		s.relaxDefaultRule(c.Old, *c.New, why)
 		return
 	}
 	var names []string
@@ -194,11 +204,11 @@ func (s *restart) placementRules() {
 	}
 	step := Step{Kind: KindRules, What: "Change the placement rules that the remaining stores " +
 		"cannot satisfy. " + strings.Join(names, "; "),
-		Why:  s.remainingText() + ", and " + way,
-		Done: s.get("config/rules") + " shows the new rules", Warnings: s.unsure(),
+		Why:  s.remainingText() + ", and " + why,
+		Done: s.curlGet("config/rules") + " shows the new rules", Warnings: s.lostStoreWarnings(),
 		Later:        "when the lost site is rebuilt, set the old rules again",
 		LaterCommand: s.curl(post("config/rules/batch", old))}
-	s.send(&step, post("config/rules/batch", batch))
+	s.addRequests(&step, post("config/rules/batch", batch))
 	if tidb {
 		step.Warnings = append(step.Warnings, "TiDB writes its rules again when you change the "+
 			"table or its policy: change the policy with ALTER PLACEMENT POLICY, too")
@@ -208,9 +218,9 @@ func (s *restart) placementRules() {
 
 const laterStores = "when you have added stores, set the old value again"
 
-// defaultRule changes the only rule that most clusters have, through PD's replication
+// relaxDefaultRule changes the only rule that most clusters have, through PD's replication
 // configuration: if both are equal, PD keeps them so.
-func (s *restart) defaultRule(old, now pdstate.Rule, way string) {
+func (s *stepBuilder) relaxDefaultRule(old, now pdstate.Rule, why string) {
 	config := func(r pdstate.Rule) pdstate.Request {
 		body := map[string]any{"max-replicas": r.Count}
 		if old.IsolationLevel != now.IsolationLevel {
@@ -223,17 +233,18 @@ func (s *restart) defaultRule(old, now pdstate.Rule, way string) {
 		what += ", and let PD put several replicas into one " + old.IsolationLevel
 	}
 	step := Step{Kind: KindRules, What: what,
-		Why:  fmt.Sprintf("PD wants %s, and %s. %s", Demand(old), s.remainingText(), way),
-		Done: s.get("config/replicate") + " shows the new values", Warnings: s.unsure(),
-		Later: laterStores, LaterCommand: s.curl(config(old))}
-	s.send(&step, config(now))
+		Why:      fmt.Sprintf("PD wants %s, and %s. %s", Demand(old), s.remainingText(), why),
+		Done:     s.curlGet("config/replicate") + " shows the new values",
+		Warnings: s.lostStoreWarnings(),
+		Later:    laterStores, LaterCommand: s.curl(config(old))}
+	s.addRequests(&step, config(now))
 	s.add(step)
 }
 
-// maxReplicas lowers max-replicas if no placement rules are known: with a new PD, an unread PD, or
-// rules that are off.
-func (s *restart) maxReplicas() {
-	have := s.replicas()
+// lowerMaxReplicas lowers max-replicas if no placement rules are known: with a new PD, an unread
+// PD, or rules that are off.
+func (s *stepBuilder) lowerMaxReplicas() {
+	have := s.possibleReplicas()
 	want := 3 // PD's default
 	if s.pd != nil && s.pd.MaxReplicas != 0 {
 		want = s.pd.MaxReplicas
@@ -247,23 +258,23 @@ func (s *restart) maxReplicas() {
 	step := Step{Kind: KindRules, What: fmt.Sprintf("Set max-replicas to %d", have),
 		Why: fmt.Sprintf("PD wants %d replicas, and %s. It cannot complete the replicas", want,
 			s.remainingText()),
-		Done:     s.get("config/replicate") + fmt.Sprintf(` shows "max-replicas": %d`, have),
-		Warnings: s.unsure(),
+		Done:     s.curlGet("config/replicate") + fmt.Sprintf(` shows "max-replicas": %d`, have),
+		Warnings: s.lostStoreWarnings(),
 		Later:    laterStores, LaterCommand: s.curl(limit(want))}
-	s.send(&step, limit(have))
+	s.addRequests(&step, limit(have))
 	s.add(step)
 }
 
-// replicas is how many replicas a region can have.
-func (s *restart) replicas() int {
+// possibleReplicas is how many replicas a region can have.
+func (s *stepBuilder) possibleReplicas() int {
 	if s.in.Repair != nil && s.in.Repair.Replicas != 0 {
 		return s.in.Repair.Replicas
 	}
 	return len(s.in.Stores)
 }
 
-func (s *restart) remainingText() string {
-	if n := s.replicas(); n != 1 {
+func (s *stepBuilder) remainingText() string {
+	if n := s.possibleReplicas(); n != 1 {
 		return fmt.Sprintf("%d stores are left", n)
 	}
 	return "1 store is left"

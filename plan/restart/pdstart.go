@@ -10,8 +10,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
-// startPD gives the steps after which PD serves again, with the knowledge of its newest member.
-func (s *restart) startPD() {
+// startPD adds the steps after which PD serves again, with the knowledge of its newest member.
+func (s *stepBuilder) startPD() {
 	s.cureFiles()
 	if s.in.ReviveAt != "" {
 		s.revive()
@@ -24,26 +24,27 @@ func (s *restart) startPD() {
 		s.startAll()
 		s.replaceMembers()
 	case PDRouteForce:
-		s.oneMember()
+		s.forceNewCluster()
 		s.disarm()
 	case PDRouteRecover:
-		s.newPD()
+		s.recoverPD()
 	}
 }
 
-func (s *restart) startAll() {
+// startAll adds the step that starts all usable members of PD as usual. They are a majority.
+func (s *stepBuilder) startAll() {
 	p := s.pd
 	usable := slices.Clone(p.Dirs)
-	for _, f := range s.faults(pdstate.CureReplace) {
+	for _, f := range s.faultsCuredBy(pdstate.CureReplace) {
 		if i := slices.Index(usable, f.Dir); i >= 0 { // several machines may have this path
 			usable = slices.Delete(usable, i, i+1)
 		}
 	}
-	dirs, machines := unique(usable)
+	dirs, machines := uniqueDirs(usable)
 	step := Step{What: "Start PD as usual, and no TiKV yet: " + strings.Join(dirs, ", ") + machines,
 		Why: fmt.Sprintf("%d of %d voting members are here, a majority. PD has lost nothing "+
 			"that it acknowledged", p.Given, p.Voters),
-		Done: s.get("members") + " shows a leader"}
+		Done: s.curlGet("members") + " shows a leader"}
 	if p.Voters == 1 {
 		step.Why = "PD's only member is here"
 	}
@@ -54,11 +55,11 @@ func (s *restart) startAll() {
 	s.add(step)
 }
 
-// oneMember makes a cluster of the newest member alone. The members that were not given may still
-// exist, so it asks first.
+// forceNewCluster adds the steps that make a cluster of the newest member alone. The members that
+// were not given may still exist, so it asks first.
 //
 // etcd then drops the log entries above HardState.commit: usually one, at the moment of the kill.
-func (s *restart) oneMember() {
+func (s *stepBuilder) forceNewCluster() {
 	p := s.pd
 	ask := Step{What: fmt.Sprintf("Do the other PD members (%s) still have their disks? Then run "+
 		"this command on each, start all members as usual, and leave out the next step",
@@ -66,7 +67,7 @@ func (s *restart) oneMember() {
 		Why: fmt.Sprintf("only %d of %d members was given. The next step makes a new cluster of "+
 			"it, and the others can never return", p.Given, p.Voters),
 		Commands: []string{advice.Say("`clean PD-DIR`").String()}}
-	lost := s.faults(pdstate.CureReplace)
+	lost := s.faultsCuredBy(pdstate.CureReplace)
 	for _, f := range lost {
 		ask.Warnings = append(ask.Warnings, f.Dir+" does not count. It cannot start: "+f.Reason)
 	}
@@ -77,10 +78,10 @@ func (s *restart) oneMember() {
 	if len(lost) > 0 {
 		alone = "it is the newest member that can start (" + s.lostText() + ")"
 	}
-	dir, where := onItsHost(p.Newest.Dir)
+	dir, where := splitHost(p.Newest.Dir)
 	d, port := advice.Quote(dir), peerPort(p.Newest.PeerURLs)
 	s.cureRules("http://127.0.0.2:" + port)
-	s.add(Step{What: "Only if the other members are lost for ever: let " + orDir(p.Newest) +
+	s.add(Step{What: "Only if the other members are lost for ever: let " + memberLabel(p.Newest) +
 		" forget them. After that, start it as usual",
 		Why: alone + ". Alone, it cannot get a majority",
 		// On loopback, no TiKV or TiDB reaches it. Its own peer port is free while it is stopped.
@@ -90,8 +91,8 @@ func (s *restart) oneMember() {
 			"do sleep 1; done; kill $!; wait", advice.Quote(cmp.Or(p.Newest.Program, "pd-server")),
 			advice.Quote(cmp.Or(p.Newest.Name, "pd")), d, port) + where,
 			fmt.Sprintf("chown -R --reference=%s %s", d, d) + where},
-		Done:     s.get("members") + " shows one member, which is the leader",
-		Warnings: s.losses()})
+		Done:     s.curlGet("members") + " shows one member, which is the leader",
+		Warnings: s.forceWarnings()})
 }
 
 // peerPort returns the port at which a member talks to the others.
@@ -106,9 +107,9 @@ func peerPort(urls []string) string {
 	return "2380"
 }
 
-// startEmpty is the step that starts a PD without data.
-func (s *restart) startEmpty() Step {
-	old := s.lost
+// emptyPDStep is the step that starts a PD without data.
+func (s *stepBuilder) emptyPDStep() Step {
+	old := s.lostPD
 	if old != nil && !old.Dead {
 		return Step{What: "Start the new PD, and no TiKV yet: " + old.Newest.Dir,
 			Why: "this PD is empty, and knows nothing of the stores. If a directory of the old " +
@@ -139,20 +140,21 @@ func (s *restart) startEmpty() Step {
 	return step
 }
 
-func (s *restart) newPD() {
+// recoverPD adds the steps that start an empty PD, and run pd-recover on it.
+func (s *stepBuilder) recoverPD() {
 	cluster := uint64(0)
 	if len(s.in.Stores) > 0 {
 		cluster = s.in.Stores[0].ClusterID
-	} else if s.lost != nil {
-		cluster = s.lost.ClusterID
+	} else if s.lostPD != nil {
+		cluster = s.lostPD.ClusterID
 	}
-	s.add(s.startEmpty())
+	s.add(s.emptyPDStep())
 	s.add(Step{
 		What: "Give the new PD the id of the cluster, and ids above all old ones. Then restart PD",
 		Why: fmt.Sprintf(
 			"the largest known id is %d (%s), and the old PD may have given out more",
 			s.maxID.Value, s.maxID.Where),
-		Done: "after the restart " + s.get("members") + " shows a leader",
+		Done: "after the restart " + s.curlGet("members") + " shows a leader",
 		Commands: []string{fmt.Sprintf("%s -endpoints %s -cluster-id %d -alloc-id %d",
 			s.program("pd-recover"), advice.Quote(s.url()), cluster, s.newID)},
 		Warnings: []string{
@@ -162,8 +164,8 @@ func (s *restart) newPD() {
 		}})
 }
 
-// losses names the writes that PD loses, and the members that must not return.
-func (s *restart) losses() []string {
+// forceWarnings names the writes that PD loses, and the members that must not return.
+func (s *stepBuilder) forceWarnings() []string {
 	p := s.pd
 	out := []string{"PD can lose its last change. The next steps keep ids and timestamps unique"}
 	if len(p.Others) > 0 {
@@ -174,7 +176,7 @@ func (s *restart) losses() []string {
 	return out
 }
 
-func orDir(m pdstate.Member) string {
+func memberLabel(m pdstate.Member) string {
 	if m.Name == "" {
 		return m.Dir
 	}

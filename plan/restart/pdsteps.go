@@ -23,9 +23,10 @@ type Input struct {
 	// Live is the state of a PD that runs, and URL its address. PD is then the PD that was stopped.
 	Live *pdstate.Summary `json:"live,omitempty"`
 	URL  string           `json:"url,omitempty"`
-	// NoRegions: the running PD knows no region. LeftStrict is LeftStrict(Live), before Live got
-	// the limits that the steps restore.
-	NoRegions  bool `json:"-"`
+	// NoRegions: the running PD knows no region.
+	NoRegions bool `json:"-"`
+	// LeftStrict: an unfinished attempt at the steps has left strictly-match-label on. The caller
+	// finds that out with the function LeftStrict, before it puts the old limits into Live.
 	LeftStrict bool `json:"-"`
 	// ReviveAt names the member on which resume carries out the Revival; empty: people do that.
 	ReviveAt string `json:"-"`
@@ -60,9 +61,9 @@ type DestroyedPeer struct {
 
 // AfterRepair is what a repair leaves to PD.
 type AfterRepair struct {
-	// regions with one voter, whose learners PD promotes
+	// Learners counts the regions with one voter, whose learners PD has to promote.
 	Learners int `json:"learners,omitempty"`
-	// destroyed, and still in the list of a live region
+	// RemovePeers are destroyed, but a live region still lists them.
 	RemovePeers []DestroyedPeer `json:"remove_peers,omitempty"`
 	// FailedStores never come back. TombstoneStores are used by the plan, and PD has them as
 	// Tombstone.
@@ -70,7 +71,8 @@ type AfterRepair struct {
 	TombstoneStores []uint64 `json:"tombstone_stores,omitempty"`
 	Replicas        int      `json:"replicas,omitempty"` // stores that stay
 	ToTime          string   `json:"to_time,omitempty"`  // of a rewind
-	Tables          []int64  `json:"table_ids,omitempty"`
+	// Tables are the ids of the tables that may lack writes.
+	Tables []int64 `json:"table_ids,omitempty"`
 	// TableNames are the names of Tables in SQL. Some may be unknown.
 	TableNames map[int64]string `json:"table_names,omitempty"`
 	MovedDirs  []string         `json:"moved_dirs,omitempty"` // last_tikv.toml names another directory
@@ -86,18 +88,18 @@ type AfterRepair struct {
 // sections 11 and 12). The input must be of one cluster. If PD runs, the steps before its start are
 // left out.
 func Steps(in Input) []Step {
-	s := newRestart(in)
+	s := newStepBuilder(in)
 	if in.Edited && in.Live != nil { // PD keeps its regions and its settings
 		s.setConfigAside()
-		s.clusterVersion()
+		s.setClusterVersion()
 		s.startTiKV()
 		s.removePeers()
-		s.discard()
+		s.discardBackups()
 		return s.steps
 	}
 	s.stopClients()
 	if in.Live == nil {
-		s.look()
+		s.askForDirs()
 		if s.route == PDRouteUnseen {
 			return s.steps // the command prints the others
 		}
@@ -110,13 +112,13 @@ func Steps(in Input) []Step {
 	s.cancelScaleIn()
 	s.raiseIDs()
 	s.raiseTimestamps()
-	s.unmark()
+	s.deleteRecoveringMarker()
 	s.removeTombstones()
 	s.tombstoneLostStores()
-	s.placementRules()
-	s.replicationMode()
+	s.relaxPlacementRules()
+	s.endDRAutoSync()
 	s.stopSchedulers()
-	s.clusterVersion()
+	s.setClusterVersion()
 	s.refuseLostStores()
 	s.startTiKV()
 	s.startClients()
@@ -126,27 +128,38 @@ func Steps(in Input) []Step {
 	s.resumeSchedulers()
 	s.checkData()
 	s.checkSkipped()
-	s.discard()
+	s.discardBackups()
 	return s.steps
 }
 
-type restart struct {
+// stepBuilder makes the list of steps for one Input. A method such as raiseIDs or startTiKV does
+// not touch the cluster: it only appends its steps, if the cluster needs them. newStepBuilder sets
+// all fields but the last two.
+type stepBuilder struct {
 	in Input
+	// pd is the state of PD that the steps start from: in.Live if PD runs, or else in.PD. It is nil
+	// if PD was not read, or has yet to be made anew.
 	pd *pdstate.Summary
-	// lost is the PD of the input if the steps make a new one. pd and in.PD are nil then.
-	lost       *pdstate.Summary
-	found      []pdstate.Fault
-	route      PDRoute
-	maxID      pdstate.IDFound
-	maxTS      pdstate.TSFound
-	newID      uint64 // above every id that was ever given out
-	stays      map[uint64]bool
-	tombstones []uint64 // the stores that become tombstones
-	steps      []Step
+	// lostPD is the PD of the input if the steps make a new one. in.PD is nil then.
+	lostPD *pdstate.Summary
+	// pdFaults are the faults in the directories of PD's members.
+	pdFaults []pdstate.Fault
+	// route is the way to a PD with a majority of members.
+	route PDRoute
+	// maxID and maxTS are the highest values in the plan, the stores and PD's directories.
+	maxID pdstate.IDFound
+	maxTS pdstate.TSFound
+	newID uint64 // above every id that was ever given out
+	// stays has the ids of the stores that stay in the cluster.
+	stays map[uint64]bool
+	// tombstones are the lost stores that a step removes from PD. addTombstoneStep sets them.
+	tombstones []uint64
+	// steps is the result so far, in order.
+	steps []Step
 }
 
-func newRestart(in Input) *restart {
-	s := &restart{in: in, pd: in.PD, route: in.Route(), maxID: in.MaxID, maxTS: in.MaxTS,
+func newStepBuilder(in Input) *stepBuilder {
+	s := &stepBuilder{in: in, pd: in.PD, route: in.Route(), maxID: in.MaxID, maxTS: in.MaxTS,
 		stays: map[uint64]bool{}}
 	raise := func(id pdstate.IDFound, ts pdstate.TSFound) {
 		if id.Value > s.maxID.Value {
@@ -161,13 +174,13 @@ func newRestart(in Input) *restart {
 		raise(st.MaxID, st.MaxTS)
 	}
 	if p := s.pd; p != nil {
-		s.found = p.Faults
-		if !in.newPD() {
+		s.pdFaults = p.Faults
+		if !in.isNewPD() {
 			raise(p.MaxID, p.Window)
 			raise(p.AllocID, pdstate.TSFound{})
 		}
 		if s.route == PDRouteRecover {
-			s.lost, s.pd, s.in.PD = p, nil, nil
+			s.lostPD, s.pd, s.in.PD = p, nil, nil
 			if len(p.Newest.ClientURLs) > 0 {
 				s.in.URL = cmp.Or(in.URL, p.Newest.ClientURLs[0])
 			}
@@ -180,11 +193,11 @@ func newRestart(in Input) *restart {
 	return s
 }
 
-func (s *restart) add(p Step) { s.steps = append(s.steps, p) }
+func (s *stepBuilder) add(p Step) { s.steps = append(s.steps, p) }
 
-// minority tells that PD continues from less than a majority of its members. The lost members may
-// have reserved more ids and timestamps.
-func (s *restart) minority() bool {
+// isFromMinority tells that PD continues from less than a majority of its members. The lost members
+// may have reserved more ids and timestamps.
+func (s *stepBuilder) isFromMinority() bool {
 	if s.in.Live == nil || s.in.PD == nil || len(s.in.PD.MemberIDs) == 0 {
 		return s.route == PDRouteForce || s.in.Live != nil && s.route != PDRouteStart
 	}
@@ -197,8 +210,8 @@ func (s *restart) minority() bool {
 	return old <= len(s.in.PD.MemberIDs)/2
 }
 
-// look asks for directories of the cluster that were not read.
-func (s *restart) look() {
+// askForDirs asks for directories of the cluster that were not read.
+func (s *stepBuilder) askForDirs() {
 	command := advice.Say("`inspect --pd-steps PD-DIR… DIR…`").String()
 	switch {
 	case s.route == PDRouteUnseen:
@@ -216,29 +229,31 @@ func (s *restart) look() {
 	}
 }
 
-func (s *restart) setMetaAside() {
+// setMetaAside adds the step that moves region-meta, PD's stored regions, out of its directories.
+func (s *stepBuilder) setMetaAside() {
 	p := s.pd
 	if p == nil || !p.HasMeta {
 		return
 	}
-	dirs, machines := unique(p.Dirs)
+	dirs, machines := uniqueDirs(p.Dirs)
 	s.add(
 		Step{
 			Kind:     KindByHand,
 			What:     "Stop all PD members. Set region-meta of each one aside" + machines,
 			Why:      "PD rejects every region whose epoch is older than the one it remembers",
-			Commands: []string{clean(dirs).String()}, Run: clean(dirs),
+			Commands: []string{cleanCommand(dirs).String()}, Run: cleanCommand(dirs),
 		},
 	)
 }
 
-func (s *restart) setConfigAside() {
+// setConfigAside adds the step that moves last_tikv.toml out of the stores whose path has changed.
+func (s *stepBuilder) setConfigAside() {
 	if r := s.in.Repair; r != nil && len(r.MovedDirs) > 0 {
-		dirs, machines := unique(r.MovedDirs)
+		dirs, machines := uniqueDirs(r.MovedDirs)
 		s.add(Step{What: "Only if TiKV is to see the stores at these paths, set last_tikv.toml " +
 			"aside" + machines + ". Do not if a container mounts them where TiKV ran, or if " +
 			"you move them back",
 			Why:      "TiKV refuses to start when its data directory has changed",
-			Commands: []string{clean(dirs).String()}, Run: clean(dirs)})
+			Commands: []string{cleanCommand(dirs).String()}, Run: cleanCommand(dirs)})
 	}
 }

@@ -10,6 +10,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
+// This file adds the steps that correct PD's list of stores. PD must accept each store that stays,
+// and refuse each lost one.
+
 // SetUp is the request that ends the scale-in of a store. PD refuses it for a store that was
 // removed with force, and accepts that store only after it has forgotten its tombstone.
 func SetUp(store uint64) pdstate.Request {
@@ -20,8 +23,8 @@ func SetUp(store uint64) pdstate.Request {
 // ForgetTombstones is the request after which PD registers all stores that were tombstones.
 func ForgetTombstones() pdstate.Request { return del("stores/remove-tombstone") }
 
-// leaving returns the stores that stay although PD was removing them.
-func (s *restart) leaving() (ids []uint64) {
+// storesInScaleIn returns the stores that stay although PD was removing them.
+func (s *stepBuilder) storesInScaleIn() (ids []uint64) {
 	for _, st := range s.storesIn(pdstate.StoreOffline) {
 		if s.stays[st.ID] {
 			ids = append(ids, st.ID)
@@ -32,18 +35,18 @@ func (s *restart) leaving() (ids []uint64) {
 
 // cancelScaleIn ends the scale-in of stores that stay: they may have the last replicas (tikv/pd
 // release-8.5 server/cluster/cluster.go checkStores).
-func (s *restart) cancelScaleIn() {
-	for _, id := range s.leaving() {
+func (s *stepBuilder) cancelScaleIn() {
+	for _, id := range s.storesInScaleIn() {
 		step := Step{Kind: KindCancelScaleIn, Stores: []uint64{id},
 			What: fmt.Sprintf("End the scale-in of store %d", id),
 			Why: "PD knows no regions after a repair. So it takes the store for empty, and makes " +
 				"a tombstone of it within seconds",
-			Done: s.get("store/%d", id) + " shows neither Offline nor Tombstone",
+			Done: s.curlGet("store/%d", id) + " shows neither Offline nor Tombstone",
 			Warnings: []string{"if PD refuses, wait until the store is a tombstone. Then: " +
 				s.curl(ForgetTombstones())},
 			Later:        fmt.Sprintf("when the other stores have room, remove store %d again", id),
 			LaterCommand: s.curl(del("store/%d", id))}
-		s.send(&step, SetUp(id))
+		s.addRequests(&step, SetUp(id))
 		s.add(step)
 	}
 }
@@ -51,7 +54,7 @@ func (s *restart) cancelScaleIn() {
 // removeTombstones makes PD accept stores that it has as tombstones. PD cannot change the state
 // Tombstone, but it registers a store that it does not know (tikv/pd release-8.5
 // server/cluster/cluster.go UpStore, putStoreImpl).
-func (s *restart) removeTombstones() {
+func (s *stepBuilder) removeTombstones() {
 	var used, others []uint64
 	for _, st := range s.storesIn(pdstate.StoreTombstone) {
 		if s.stays[st.ID] {
@@ -70,16 +73,16 @@ func (s *restart) removeTombstones() {
 		text.Stores(used)),
 		Why: "TiKV does not start on a store that PD has as Tombstone. It stops with: store " +
 			"is tombstone",
-		Done: s.get("store/%d", used[0]) + " says that the store is not found"}
+		Done: s.curlGet("store/%d", used[0]) + " says that the store is not found"}
 	if len(others) > 0 {
 		step.Warnings = []string{"PD forgets all tombstones. Never start TiKV on an old disk of " +
 			text.Stores(others)}
 	}
-	s.send(&step, ForgetTombstones())
+	s.addRequests(&step, ForgetTombstones())
 	s.add(step)
 }
 
-func (s *restart) storesIn(state string) []pdstate.Store {
+func (s *stepBuilder) storesIn(state string) []pdstate.Store {
 	var out []pdstate.Store
 	if s.pd != nil {
 		for _, st := range s.pd.Stores {
@@ -92,14 +95,14 @@ func (s *restart) storesIn(state string) []pdstate.Store {
 }
 
 // tombstoneLostStores makes tombstones of the stores that are lost.
-func (s *restart) tombstoneLostStores() {
+func (s *stepBuilder) tombstoneLostStores() {
 	var failed []uint64
 	if s.in.Repair != nil {
 		failed = s.in.Repair.FailedStores
 	}
 	if s.pd == nil || len(s.in.Stores) == 0 {
 		if len(failed) > 0 && s.route == PDRouteUnseen {
-			s.tombstone(failed, "Tell PD which stores are lost: "+text.IDs(failed), nil)
+			s.addTombstoneStep(failed, "Tell PD which stores are lost: "+text.IDs(failed), nil)
 		}
 		return
 	}
@@ -115,8 +118,8 @@ func (s *restart) tombstoneLostStores() {
 			names = append(names, fmt.Sprintf("%d (%s, %s)", st.ID, st.Address, st.State))
 		}
 	}
-	warnings, unknown := s.unsure(), s.pd.Unknown(failed)
-	if old := cmp.Or(s.in.PD, s.lost); old != nil { // a tombstone may have been deleted since
+	warnings, unknown := s.lostStoreWarnings(), s.pd.Unknown(failed)
+	if old := cmp.Or(s.in.PD, s.lostPD); old != nil { // a tombstone may have been deleted since
 		unknown = old.Unknown(unknown)
 	} else if len(s.pd.Stores) == 0 { // a new PD knows no store
 		unknown = nil
@@ -132,36 +135,38 @@ func (s *restart) tombstoneLostStores() {
 	if len(ids) == 0 {
 		what = "Check the ids of the lost stores"
 	}
-	s.tombstone(ids, what, warnings)
+	s.addTombstoneStep(ids, what, warnings)
 }
 
-// unsure returns a warning if no plan names the lost stores: then all stores without a directory
-// count as lost.
-func (s *restart) unsure() []string {
+// lostStoreWarnings returns a warning if no plan names the lost stores: then all stores without a
+// directory count as lost.
+func (s *stepBuilder) lostStoreWarnings() []string {
 	if s.in.Repair != nil {
 		return nil
 	}
 	return []string{"this step takes every store for lost whose directory you did not give"}
 }
 
-func (s *restart) tombstone(ids []uint64, what string, warnings []string) {
+// addTombstoneStep adds the step that deletes stores from PD, and notes them in s.tombstones.
+// Without ids, the step only has the warnings.
+func (s *stepBuilder) addTombstoneStep(ids []uint64, what string, warnings []string) {
 	step := Step{What: what, Warnings: warnings}
 	for _, id := range ids {
 		// force marks the store as destroyed. Without it PD refuses to go below max-replicas.
-		s.send(&step, del("store/%d?force", id))
+		s.addRequests(&step, del("store/%d?force", id))
 	}
 	if len(ids) > 0 {
 		step.Kind, step.Stores, s.tombstones = KindTombstone, ids, ids
 		step.Why = "PD then makes a tombstone of each, and refuses TiKV on an old disk. It forgets " +
 			"a tombstone 30 days after the last heartbeat: wipe the old disks before"
 		step.Done = fmt.Sprintf("after some seconds %s shows the state Tombstone, or that the "+
-			"store is not found", s.get("store/%d", ids[0]))
+			"store is not found", s.curlGet("store/%d", ids[0]))
 	}
 	s.add(step)
 }
 
-// remaining returns the stores that stay, with PD's records of them.
-func (s *restart) remaining() []pdstate.Store {
+// remainingStores returns the stores that stay, with PD's records of them.
+func (s *stepBuilder) remainingStores() []pdstate.Store {
 	var out []pdstate.Store
 	for _, st := range s.pd.Stores {
 		gone := s.in.Repair != nil && slices.Contains(s.in.Repair.FailedStores, st.ID)

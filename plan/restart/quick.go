@@ -7,7 +7,7 @@ import (
 )
 
 // checkSkipped adds the commands that read on the running cluster what --quick has skipped.
-func (s *restart) checkSkipped() {
+func (s *stepBuilder) checkSkipped() {
 	if s.in.Repair == nil || !s.in.Repair.Quick {
 		return
 	}

@@ -23,9 +23,10 @@ type Revival struct {
 
 // Revival returns nil if a start as usual is enough, or if only people can make PD start.
 func (in Input) Revival() *Revival {
-	s := newRestart(in)
+	s := newStepBuilder(in)
 	switch {
-	case s.route == PDRouteForce && len(s.faults(pdstate.CureDisarm)) == 0 && s.ruleCure() == nil:
+	case s.route == PDRouteForce && len(s.faultsCuredBy(pdstate.CureDisarm)) == 0 &&
+		s.ruleCure() == nil:
 		return &Revival{Dir: s.pd.Newest.Dir, ClusterID: s.pd.ClusterID, AllocID: s.newID,
 			Moved: in.PDMoved}
 	case s.route == PDRouteRecover && len(in.Stores) > 0:
@@ -54,8 +55,8 @@ func (r Revival) Request(now time.Time) pdstate.Request {
 	return post("/v3/kv/txn", map[string]any{"success": puts})
 }
 
-// revive describes the Revival on Input.ReviveAt.
-func (s *restart) revive() {
+// revive adds the step that tells the operator about the Revival on Input.ReviveAt, and its risks.
+func (s *stepBuilder) revive() {
 	if s.route == PDRouteRecover {
 		s.add(Step{What: "Make a new PD with the id of this cluster, and start it: " + s.in.ReviveAt,
 			Why: "no member of PD is left",
@@ -68,13 +69,14 @@ func (s *restart) revive() {
 	}
 	p := s.pd
 	if s.in.PDMoved {
-		s.add(Step{What: "Make " + orDir(p.Newest) + " the only member of PD, and start it",
+		s.add(Step{What: "Make " + memberLabel(p.Newest) + " the only member of PD, and start it",
 			Why: "its data come from " + strings.Join(p.Newest.PeerURLs, ", "),
 			Warnings: []string{"if the cluster at that address still runs, first cut the network " +
 				"between the two. They have the same ids, and would damage each other"}})
 		return
 	}
-	s.add(Step{What: "Let " + orDir(p.Newest) + " forget the other members of PD, and start it",
+	s.add(Step{
+		What: "Let " + memberLabel(p.Newest) + " forget the other members of PD, and start it",
 		Why: fmt.Sprintf("only %d of %d members can start, and this is the newest", p.Given,
 			p.Voters),
 		Warnings: []string{

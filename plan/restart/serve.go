@@ -10,26 +10,27 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
-// These steps begin with the start of TiKV.
+// This file adds the steps from the start of TiKV on: PD completes the replicas, and the operator
+// checks the data.
 
 // maxPeerCommands bounds the printed commands that remove peers.
 const maxPeerCommands = 20
 
 // How many replicas a minute PD adds to each store: by default, and while it replaces lost ones.
 const (
-	addPeer     = 15
-	addPeerFast = 200
+	addPeerDefault = 15
+	addPeerFast    = 200
 )
 
-func (s *restart) startTiKV() {
+func (s *stepBuilder) startTiKV() {
 	step := Step{Kind: KindStart, What: "Start TiKV on all stores that stay",
 		Why: "PD must have done all steps above before the first store registers"}
 	for _, st := range s.in.Stores {
 		step.Stores = append(step.Stores, st.StoreID)
 	}
 	// A PD that knows no region has no holes either.
-	step.Done = s.get("regions/count") + " shows more than 0. After that, " +
-		s.get("regions/range-holes") + " shows []"
+	step.Done = s.curlGet("regions/count") + " shows more than 0. After that, " +
+		s.curlGet("regions/range-holes") + " shows []"
 	if r := s.in.Repair; r != nil && r.mayLose() && !r.NoTiDB {
 		step.Warnings = []string{"stop log backups (br log stop): they would go on from a state " +
 			"that no longer exists"}
@@ -42,27 +43,27 @@ func (r *AfterRepair) mayLose() bool { return r.ToTime != "" || len(r.Tables) > 
 
 // completeReplicas lets PD promote learners and add peers. With placement rules PD promotes a
 // learner only when the rule has all its peers (tikv/pd release-8.5
-// pkg/schedule/checker/rule_checker.go fixRulePeer): placementRules has lowered the rules to the
-// stores that stay.
-func (s *restart) completeReplicas() {
+// pkg/schedule/checker/rule_checker.go fixRulePeer): relaxPlacementRules has lowered the rules to
+// the stores that stay.
+func (s *stepBuilder) completeReplicas() {
 	value := cmp.Or(limitOf(s.pd, replicaLimit), replicaLimit.Value)
 	step := Step{Kind: KindComplete, What: "Let PD complete the replicas of all regions",
 		Why: fmt.Sprintf("PD adds the replicas that were lost, up to %d a minute to each store",
 			addPeerFast),
-		Done: s.get("regions/check/miss-peer") + ` shows "count": 0`}
+		Done: s.curlGet("regions/check/miss-peer") + ` shows "count": 0`}
 	if r := s.in.Repair; r != nil && r.Learners > 0 {
 		step.What = "Let PD promote the learners and complete the replicas"
 		step.Why = fmt.Sprintf("the repair left one voter in %s. The other replicas are learners "+
 			"until PD promotes them", text.Plural(r.Learners, "region", "regions"))
-		step.Done += ", and so does " + s.get("regions/check/learner-peer")
+		step.Done += ", and so does " + s.curlGet("regions/check/learner-peer")
 		step.Warnings = []string{"until then, one store alone carries each of these regions: " +
 			"keep all stores running"}
-		if s.pd != nil && slices.ContainsFunc(s.remaining(), pdstate.Store.TiFlash) {
+		if s.pd != nil && slices.ContainsFunc(s.remainingStores(), pdstate.Store.TiFlash) {
 			step.Warnings = append(step.Warnings,
 				"TiFlash replicas stay learners, and PD counts them, too")
 		}
 	}
-	s.send(&step, storesLimit("stores", addPeerFast),
+	s.addRequests(&step, storesLimit("stores", addPeerFast),
 		post("config/schedule", map[string]int{replicaLimit.Name: value}))
 	s.add(step)
 }
@@ -77,7 +78,7 @@ func storesLimit(of string, rate float64) pdstate.Request {
 
 // removePeers removes destroyed peers from regions that live: PD replaces a peer only when its
 // store is down (tikv/pd release-8.5 pkg/schedule/checker/rule_checker.go fixRulePeer).
-func (s *restart) removePeers() {
+func (s *stepBuilder) removePeers() {
 	var peers []DestroyedPeer
 	if s.in.Repair != nil {
 		peers = slices.Clone(s.in.Repair.RemovePeers)
@@ -95,13 +96,13 @@ func (s *restart) removePeers() {
 			" that the repair destroyed",
 		Why: "PD replaces a peer by itself only when the whole store is down",
 		Done: fmt.Sprintf("%s shows no peer on store %d, or a new one",
-			s.get("region/id/%d", peers[0].Region), peers[0].Store),
+			s.curlGet("region/id/%d", peers[0].Region), peers[0].Store),
 	}
 	for _, p := range peers {
 		r := post("operators", map[string]any{"name": "remove-peer", "region_id": p.Region,
 			"store_id": p.Store})
 		r.Done = "no peer in store"
-		s.send(&step, r)
+		s.addRequests(&step, r)
 	}
 	if more := len(peers) - maxPeerCommands; more > 0 {
 		step.Commands = slices.Clone(step.Commands[:maxPeerCommands])
@@ -112,7 +113,7 @@ func (s *restart) removePeers() {
 }
 
 // checkData lists what people do when TiKV serves again after a repair.
-func (s *restart) checkData() {
+func (s *stepBuilder) checkData() {
 	r := s.in.Repair
 	if r == nil {
 		return
@@ -141,7 +142,7 @@ func (s *restart) checkData() {
 }
 
 // checkTables names the tables whose rows and index entries may differ.
-func (s *restart) checkTables() {
+func (s *stepBuilder) checkTables() {
 	const why = "rows and index entries of these tables are in different regions, and the " +
 		"repair may have lost some of them"
 	var names []string

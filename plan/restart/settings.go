@@ -7,6 +7,11 @@ import (
 	"strings"
 )
 
+// At each start, TiKV saves its configuration as last_tikv.toml in the data directory. At the next
+// start, it compares some settings with that file, and inherits others. The command clean sets the
+// file aside, so that a moved store can start. This file lists the settings that the operator must
+// then have in the configuration file.
+
 // Danger says what happens when a setting that last_tikv.toml held is lost.
 type Danger string
 
@@ -91,50 +96,55 @@ type SettingsInput struct {
 // Sources: tikv/tikv master src/config/mod.rs (check_critical_cfg_with,
 // optional_default_cfg_adjust_with, infer_raft_db_path, infer_raft_engine_path, defaults).
 func Settings(in SettingsInput) []Setting {
-	c := settingsCase{in: in}
-	c.paths()
-	c.raft()
-	c.format()
-	c.titan()
-	c.encryption()
-	c.tuning()
+	c := settingsList{in: in}
+	c.addPaths()
+	c.addRaftStore()
+	c.addValueFormat()
+	c.addTitan()
+	c.addEncryption()
+	c.addTuning()
 	slices.SortStableFunc(c.out, func(a, b Setting) int {
 		return slices.Index(dangerOrder, a.Danger) - slices.Index(dangerOrder, b.Danger)
 	})
 	return c.out
 }
 
-type settingsCase struct {
-	in  SettingsInput
+// settingsList collects the result of Settings. Each of its add methods handles one group of
+// settings.
+type settingsList struct {
+	in SettingsInput
+	// out has the settings that require has added so far.
 	out []Setting
 }
 
 // last is a value of last_tikv.toml; "" when it is absent or empty.
-func (c *settingsCase) last(name string) string { return c.in.Last[name] }
+func (c *settingsList) last(name string) string { return c.in.Last[name] }
 
-// recorded returns storage.data-dir of last_tikv.toml.
-func (c *settingsCase) recorded() string { return path.Clean(c.last("storage.data-dir")) }
+// lastDataDir returns storage.data-dir of last_tikv.toml.
+func (c *settingsList) lastDataDir() string { return path.Clean(c.last("storage.data-dir")) }
 
-// below tells whether a path of last_tikv.toml is a default: one of names, below the recorded data
-// directory.
-func (c *settingsCase) below(p string, names ...string) bool {
+// isDefaultPath tells whether a path of last_tikv.toml is a default: one of names, below the
+// recorded data directory.
+func (c *settingsList) isDefaultPath(p string, names ...string) bool {
 	for _, n := range names {
-		if path.Clean(p) == path.Join(c.recorded(), n) {
+		if path.Clean(p) == path.Join(c.lastDataDir(), n) {
 			return true
 		}
 	}
 	return false
 }
 
-// need adds a setting, unless the configuration file has it with this value.
-func (c *settingsCase) need(name, value string, source SettingSource, danger Danger, without, why,
+// require adds a setting, unless the configuration file has it with this value. The arguments after
+// value become the fields of Setting with the same names.
+func (c *settingsList) require(name, value string, source SettingSource, danger Danger, without,
+	why,
 	evidence string) {
 	s := Setting{Name: name, Value: c.last(name), Source: source, Danger: danger, Without: without,
 		Why: why, Evidence: evidence}
 	i := strings.LastIndexByte(name, '.')
 	s.Section, s.Line = "["+name[:i]+"]", name[i+1:]+" = "+tomlValue(value)
 	if got, there := c.in.Config[name]; there {
-		if c.same(got, value) {
+		if c.isSame(got, value) {
 			return
 		}
 		s.InConfig = got
@@ -151,8 +161,8 @@ func tomlValue(v string) string {
 	return fmt.Sprintf("%q", v)
 }
 
-// same compares two flattened values.
-func (c *settingsCase) same(a, b string) bool {
+// isSame tells whether two values mean the same, also as paths or as sizes: "1KiB" and "1024B".
+func (c *settingsList) isSame(a, b string) bool {
 	if a == b {
 		return true
 	}
@@ -167,48 +177,52 @@ func (c *settingsCase) same(a, b string) bool {
 	return errX == nil && errY == nil && x == y
 }
 
-func (c *settingsCase) paths() {
+// addPaths adds the data directory, and the directories of the WAL and of Titan if they are not the
+// defaults.
+func (c *settingsList) addPaths() {
 	evidence := ""
 	if dir := c.last("storage.data-dir"); dir != "" {
 		if path.Clean(dir) != path.Clean(c.in.Dir) {
 			evidence = "the directory is now " + c.in.Dir
 		}
-		c.need("storage.data-dir", c.in.Dir, SettingCompared, DangerData, "./",
+		c.require("storage.data-dir", c.in.Dir, SettingCompared, DangerData, "./",
 			"TiKV makes a new, empty store in its working directory", evidence)
 	}
-	if dir := c.last("rocksdb.wal-dir"); dir != "" && !c.below(dir, "db") {
-		c.need("rocksdb.wal-dir", dir, SettingCompared, DangerData, "the directory of the database",
+	if dir := c.last("rocksdb.wal-dir"); dir != "" && !c.isDefaultPath(dir, "db") {
+		c.require("rocksdb.wal-dir", dir, SettingCompared, DangerData,
+			"the directory of the database",
 			"the write-ahead logs there are not replayed: the newest writes are missing, and "+
 				"TiKV reports no error", "")
 	}
-	if dir := c.last("rocksdb.titan.dirname"); dir != "" && !c.below(dir, "db/titandb") {
+	if dir := c.last("rocksdb.titan.dirname"); dir != "" && !c.isDefaultPath(dir, "db/titandb") {
 		danger, evidence := DangerChange, "no blob file holds data"
 		if c.in.Blobs {
 			danger, evidence = DangerData, "blob files hold data"
 		}
-		c.need("rocksdb.titan.dirname", dir, SettingRecorded, danger,
+		c.require("rocksdb.titan.dirname", dir, SettingRecorded, danger,
 			"titandb in the directory of the database",
 			"long values lie in blob files there and are not found", evidence)
 	}
 }
 
-func (c *settingsCase) raft() {
+// addRaftStore adds the settings that say where the raft log is, and in which engine.
+func (c *settingsList) addRaftStore() {
 	const refuses = "TiKV says \"Cannot find raft data set\" and does not start"
 	kind := "the raft log on disk is in raft-engine"
 	if c.in.RaftRocks {
 		kind = "the raft log on disk is a raft RocksDB"
-		if dir := c.last("raftstore.raftdb-path"); dir != "" && !c.below(dir, "raft") {
-			c.need("raftstore.raftdb-path", dir, SettingCompared, DangerStart,
+		if dir := c.last("raftstore.raftdb-path"); dir != "" && !c.isDefaultPath(dir, "raft") {
+			c.require("raftstore.raftdb-path", dir, SettingCompared, DangerStart,
 				"raft in the data directory", refuses, kind)
 		}
 		if dir := c.last("raftdb.wal-dir"); dir != "" &&
-			!c.same(dir, c.last("raftstore.raftdb-path")) && !c.below(dir, "raft") {
-			c.need("raftdb.wal-dir", dir, SettingCompared, DangerData,
+			!c.isSame(dir, c.last("raftstore.raftdb-path")) && !c.isDefaultPath(dir, "raft") {
+			c.require("raftdb.wal-dir", dir, SettingCompared, DangerData,
 				"the directory of the raft RocksDB",
 				"the newest raft log entries are missing, and TiKV reports no error", kind)
 		}
 		// The default became true with 6.1; the line says no more than "before 6.3".
-		c.need("raft-engine.enable", "false", SettingRecorded, DangerChange,
+		c.require("raft-engine.enable", "false", SettingRecorded, DangerChange,
 			"true, from 6.1 on", "TiKV moves the whole raft log into raft-engine at its next "+
 				"start, and no undo takes that back", kind)
 		return
@@ -217,58 +231,58 @@ func (c *settingsCase) raft() {
 	nested := raftdb != "" && path.Clean(c.last("raft-engine.dir")) == path.Join(path.Clean(raftdb),
 		"raft-engine")
 	switch dir := c.last("raft-engine.dir"); {
-	case dir == "" || c.below(dir, "raft-engine"):
+	case dir == "" || c.isDefaultPath(dir, "raft-engine"):
 	case nested:
 		// From 8.1 on the default follows raftdb-path. Writing both is right for every release.
-		if !c.below(raftdb, "raft") {
-			c.need("raftstore.raftdb-path", raftdb, SettingCompared, DangerStart,
+		if !c.isDefaultPath(raftdb, "raft") {
+			c.require("raftstore.raftdb-path", raftdb, SettingCompared, DangerStart,
 				"raft in the data directory", refuses, kind)
 		}
-		c.need("raft-engine.dir", dir, SettingCompared, DangerStart,
+		c.require("raft-engine.dir", dir, SettingCompared, DangerStart,
 			"raft-engine in the data directory", refuses, kind)
 	default:
-		c.need("raft-engine.dir", dir, SettingCompared, DangerStart,
+		c.require("raft-engine.dir", dir, SettingCompared, DangerStart,
 			"raft-engine in the data directory", refuses, kind)
 	}
 	if dir := c.last("raft-engine.spill-dir"); dir != "" {
-		c.need("raft-engine.spill-dir", dir, SettingRecorded, DangerData, "none",
+		c.require("raft-engine.spill-dir", dir, SettingRecorded, DangerData, "none",
 			"log files there are not found", kind)
 	}
 	if c.in.Line == "6.4" {
-		c.need("raft-engine.enable", "true", SettingRecorded, DangerChange, "false before 6.1",
+		c.require("raft-engine.enable", "true", SettingRecorded, DangerChange, "false before 6.1",
 			"TiKV moves the whole raft log into a raft RocksDB at its next start, and no undo "+
 				"takes that back", kind)
 	}
 }
 
-// format adds the settings that decide how TiKV reads values.
-func (c *settingsCase) format() {
+// addValueFormat adds the settings that decide how TiKV reads values.
+func (c *settingsList) addValueFormat() {
 	evidence := ""
 	if c.in.Raw != "" {
 		evidence = "the OPTIONS file says: API " + string(c.in.Raw)
 	}
 	if v := c.last("storage.api-version"); v != "" && v != "1" {
-		c.need("storage.api-version", v, SettingCompared, DangerStart, "1",
+		c.require("storage.api-version", v, SettingCompared, DangerStart, "1",
 			"TiKV compares it with the store's identity and does not start", evidence)
 	}
 	switch ttl := c.last("storage.enable-ttl"); {
 	case ttl == "true" && c.last("storage.api-version") == "2":
-		c.need("storage.enable-ttl", ttl, SettingCompared, DangerStart, "false",
+		c.require("storage.enable-ttl", ttl, SettingCompared, DangerStart, "false",
 			"API V2 needs it, TiKV does not start", evidence)
 	case ttl == "true":
-		c.need("storage.enable-ttl", ttl, SettingCompared, DangerData, "false",
+		c.require("storage.enable-ttl", ttl, SettingCompared, DangerData, "false",
 			"only last_tikv.toml tells the two forms of a value apart: expiry times are returned "+
 				"as part of the values, and expired ones come back", evidence)
 	case c.last("storage.api-version") != "2" &&
 		(c.in.Config == nil && ttl == "false" || c.in.Config["storage.enable-ttl"] == "true"):
-		c.need("storage.enable-ttl", "false", SettingCompared, DangerData, "false",
+		c.require("storage.enable-ttl", "false", SettingCompared, DangerData, "false",
 			"if the configuration file says true, TiKV no longer refuses that, and takes the "+
 				"last 8 bytes of each value for its expiry time", evidence)
 	}
 }
 
-// titan adds the settings of Titan. From 7.6 on TiKV takes them from last_tikv.toml.
-func (c *settingsCase) titan() {
+// addTitan adds the settings of Titan. From 7.6 on TiKV takes them from last_tikv.toml.
+func (c *settingsList) addTitan() {
 	if c.last("rocksdb.titan.enabled") != "true" {
 		return
 	}
@@ -278,7 +292,7 @@ func (c *settingsCase) titan() {
 	}
 	switch {
 	case !c.in.Blobs:
-		c.need(
+		c.require(
 			"rocksdb.titan.enabled",
 			"true",
 			source,
@@ -288,10 +302,10 @@ func (c *settingsCase) titan() {
 			"no blob file holds data",
 		)
 	case source == SettingRecorded:
-		c.need("rocksdb.titan.enabled", "true", source, DangerStart, "false",
+		c.require("rocksdb.titan.enabled", "true", source, DangerStart, "false",
 			"TiKV does not start without Titan while there are blob files", "blob files hold data")
 	case c.in.Line != "8.10":
-		c.need("rocksdb.titan.enabled", "true", source, DangerStart,
+		c.require("rocksdb.titan.enabled", "true", source, DangerStart,
 			"true from 7.6 on, false before",
 			"before 7.6 TiKV does not start without Titan while there are blob files",
 			"blob files hold data")
@@ -302,23 +316,25 @@ func (c *settingsCase) titan() {
 		shown = "32KiB from 7.6 on, 1KiB before"
 	}
 	const name = "rocksdb.defaultcf.titan.min-blob-size"
-	if v := c.last(name); v != "" && !c.same(v, size) {
-		c.need(name, v, source, DangerChange, shown, "values between the two sizes go to another "+
-			"place when they are written the next time; all are read as before", "")
+	if v := c.last(name); v != "" && !c.isSame(v, size) {
+		c.require(name, v, source, DangerChange, shown,
+			"values between the two sizes go to another "+
+				"place when they are written the next time; all are read as before", "")
 	}
 }
 
-func (c *settingsCase) encryption() {
+// addEncryption adds the method of encryption at rest, and the places of the master keys.
+func (c *settingsList) addEncryption() {
 	const p = "security.encryption."
 	if m := c.last(p + "data-encryption-method"); m != "" && m != "plaintext" {
-		c.need(p+"data-encryption-method", m, SettingRecorded, DangerStart, "plaintext",
+		c.require(p+"data-encryption-method", m, SettingRecorded, DangerStart, "plaintext",
 			"new files are not encrypted, or TiKV does not start", "")
 	}
 	for _, n := range []string{"master-key.type", "master-key.path", "master-key.vendor",
 		"master-key.key-id", "master-key.region", "master-key.endpoint",
 		"previous-master-key.type", "previous-master-key.path", "previous-master-key.key-id"} {
 		if v := c.last(p + n); v != "" && v != "plaintext" {
-			c.need(p+n, v, SettingRecorded, DangerStart, "none",
+			c.require(p+n, v, SettingRecorded, DangerStart, "none",
 				"without the master key no file can be read", "")
 		}
 	}

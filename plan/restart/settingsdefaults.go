@@ -64,14 +64,14 @@ func columnFamilyDefaults() []settingDefault {
 	return out
 }
 
-// tuning lists values that differ from the known defaults.
-func (c *settingsCase) tuning() {
+// addTuning lists values that differ from the known defaults.
+func (c *settingsList) addTuning() {
 	for _, d := range settingDefaults {
 		v := c.last(d.name)
-		if v == "" || d.line != "" && d.line != c.in.Line || c.same(v, d.value) ||
+		if v == "" || d.line != "" && d.line != c.in.Line || c.isSame(v, d.value) ||
 			c.in.RaftRocks && strings.HasPrefix(d.name, "raft-engine.") {
 			continue
 		}
-		c.need(d.name, v, SettingRecorded, DangerTuning, d.value, "", "")
+		c.require(d.name, v, SettingRecorded, DangerTuning, d.value, "", "")
 	}
 }

@@ -12,12 +12,13 @@ import (
 
 // These steps change the settings of PD while no TiKV runs.
 
-const recovering = "admin/cluster/markers/snapshot-recovering"
+// recoveringMarker is the path of the marker snapshot-recovering in PD's API.
+const recoveringMarker = "admin/cluster/markers/snapshot-recovering"
 
 // raiseIDs makes sure that PD gives out no id twice. PD takes a new bound only while the marker
 // snapshot-recovering is set (tikv/pd release-8.5 server/api/admin.go recoverAllocID), and takes a
 // smaller one, too.
-func (s *restart) raiseIDs() {
+func (s *stepBuilder) raiseIDs() {
 	if s.route == PDRouteRecover && s.in.Live == nil {
 		return // pd-recover has done it
 	}
@@ -28,7 +29,7 @@ func (s *restart) raiseIDs() {
 		})
 		enough := p.AllocID.Value >= seen.Value
 		switch {
-		case enough && (!s.minority() || s.raised()):
+		case enough && (!s.isFromMinority() || s.hasRaisedIDs()):
 			return
 		case enough:
 			why = fmt.Sprintf(
@@ -41,22 +42,22 @@ func (s *restart) raiseIDs() {
 	}
 	why += ". Ids that are given out twice corrupt data"
 	if s.pd != nil && pdstate.Before(s.pd.ClusterVersion, 6, 3) {
-		s.raiseOld(why)
+		s.raiseIDsInEtcd(why)
 		return
 	}
 	step := Step{What: fmt.Sprintf("Raise the ids that PD gives out to %d", s.newID), Why: why,
-		Done: s.get(recovering) + ` shows "marked": false`,
+		Done: s.curlGet(recoveringMarker) + ` shows "marked": false`,
 		Warnings: []string{"send all three requests: PD accepts the id only while the marker is " +
 			"set, and TiKV must not start while it is set"}}
-	unset := del(recovering)
+	unset := del(recoveringMarker)
 	unset.Always = true
-	s.send(&step, pdstate.Request{Method: "POST", Path: recovering},
+	s.addRequests(&step, pdstate.Request{Method: "POST", Path: recoveringMarker},
 		post("admin/base-alloc-id", map[string]string{"id": fmt.Sprint(s.newID)}), unset)
 	s.add(step)
 }
 
-// raised tells whether the ids of a running PD were raised since it was stopped.
-func (s *restart) raised() bool {
+// hasRaisedIDs tells whether the ids of a running PD were raised since it was stopped.
+func (s *stepBuilder) hasRaisedIDs() bool {
 	base := s.maxID.Value // without the directories of PD
 	if s.in.PD != nil {
 		base = s.in.PD.AllocID.Value
@@ -64,21 +65,21 @@ func (s *restart) raised() bool {
 	return s.in.Live != nil && s.in.Live.AllocID.Value >= base+IDMargin
 }
 
-// raiseOld raises the ids of a PD that lacks the request (before 6.3): it writes their bound into
-// PD's etcd. A new leader continues above it.
-func (s *restart) raiseOld(why string) {
+// raiseIDsInEtcd raises the ids of a PD that lacks the request (before 6.3): it writes their bound
+// into PD's etcd. A new leader continues above it.
+func (s *stepBuilder) raiseIDsInEtcd(why string) {
 	key := fmt.Sprintf("/pd/%d/alloc_id", s.pd.ClusterID)
 	step := Step{Kind: KindLeader, Why: why,
 		What: fmt.Sprintf("Raise the ids that PD gives out to %d. Then restart PD", s.newID),
-		Done: "after the restart " + s.get("members") + " shows a leader"}
+		Done: "after the restart " + s.curlGet("members") + " shows a leader"}
 	put := post("/v3/kv/put", map[string][]byte{"key": []byte(key),
 		"value": binary.BigEndian.AppendUint64(nil, s.newID)})
-	s.send(&step, put)
+	s.addRequests(&step, put)
 	s.add(step)
 }
 
 // seenIDs are the largest ids outside PD.
-func (s *restart) seenIDs() []pdstate.IDFound {
+func (s *stepBuilder) seenIDs() []pdstate.IDFound {
 	ids := []pdstate.IDFound{s.in.MaxID}
 	for _, st := range s.in.Stores {
 		ids = append(ids, st.MaxID)
@@ -94,15 +95,15 @@ func (s *restart) seenIDs() []pdstate.IDFound {
 const TooFarAhead = "too larger than now"
 
 // raiseTimestamps makes sure that no timestamp is given out twice.
-func (s *restart) raiseTimestamps() {
+func (s *stepBuilder) raiseTimestamps() {
 	if s.maxTS.Value == 0 ||
-		s.in.PD != nil && s.in.PD.Window.Value >= s.maxTS.Value && !s.minority() {
+		s.in.PD != nil && s.in.PD.Window.Value >= s.maxTS.Value && !s.isFromMinority() {
 		return
 	}
 	floor := timestampFloor(s.maxTS.Value)
 	why := fmt.Sprintf("PD continues from its clock, and timestamps up to %s may have been given "+
 		"out (%s). Timestamps that go back corrupt snapshots", s.maxTS.Value, s.maxTS.Where)
-	if s.minority() || s.pd == nil {
+	if s.isFromMinority() || s.pd == nil {
 		why += ". A lost member may have given out later ones, up to the time at which it stopped"
 	}
 	step := Step{What: fmt.Sprintf("Compare the clock of PD's machine with %s. If the clock is "+
@@ -116,19 +117,20 @@ func (s *restart) raiseTimestamps() {
 			map[string]any{"tso": fmt.Sprint(uint64(floor)), "force-use-larger": true}))}}
 	reset := post("admin/reset-ts", map[string]string{"tso": fmt.Sprint(uint64(floor))})
 	reset.Done = "smaller than now"
-	s.send(&step, reset)
+	s.addRequests(&step, reset)
 	s.add(step)
 }
 
 // timestampFloor is one second above a timestamp.
 func timestampFloor(ts mvcc.TS) mvcc.TS { return mvcc.TS(ts.Physical()+1000) << 18 }
 
-func (s *restart) unmark() {
+// deleteRecoveringMarker adds the step that deletes the marker snapshot-recovering, if PD has it.
+func (s *stepBuilder) deleteRecoveringMarker() {
 	if s.pd != nil && slices.Contains(s.pd.Markers, "snapshot-recovering") {
 		step := Step{What: "Delete the marker snapshot-recovering, unless you are restoring " +
 			"volume snapshots with BR",
 			Why: "while the marker is set, TiKV starts in snapshot-recovery mode and does not serve"}
-		s.send(&step, del(recovering))
+		s.addRequests(&step, del(recoveringMarker))
 		s.add(step)
 	}
 }
@@ -142,25 +144,27 @@ var scheduleLimits = []pdstate.Limit{replicaLimit,
 
 var replicaLimit = pdstate.Limit{Name: "replica-schedule-limit", Value: 64}
 
-func (s *restart) stopSchedulers() {
+// stopSchedulers adds the step that sets all schedule limits to 0. completeReplicas and
+// resumeSchedulers raise them again.
+func (s *stepBuilder) stopSchedulers() {
 	off := map[string]int{}
 	for _, l := range scheduleLimits {
 		off[l.Name] = 0
 	}
 	step := Step{What: "Stop PD's schedulers",
 		Why: "PD must not move, merge or remove peers before every region has a leader"}
-	s.send(&step, post("config/schedule", off))
+	s.addRequests(&step, post("config/schedule", off))
 	s.add(step)
 }
 
-// replicationMode ends DR Auto-Sync when one of its two sites is gone.
-func (s *restart) replicationMode() {
+// endDRAutoSync ends DR Auto-Sync when one of its two sites is gone.
+func (s *stepBuilder) endDRAutoSync() {
 	if s.pd == nil || s.pd.Sites == nil || len(s.in.Stores) == 0 {
 		return
 	}
 	d := s.pd.Sites
 	for _, site := range []string{d.Primary, d.DR} {
-		if slices.ContainsFunc(s.remaining(), func(st pdstate.Store) bool {
+		if slices.ContainsFunc(s.remainingStores(), func(st pdstate.Store) bool {
 			return st.Labels[d.LabelKey] == site
 		}) {
 			continue
@@ -168,29 +172,29 @@ func (s *restart) replicationMode() {
 		step := Step{What: "Switch PD from DR Auto-Sync to the replication mode majority",
 			Why: fmt.Sprintf("DR Auto-Sync needs two sites, and no store with the label "+
 				"%s=%s is left", d.LabelKey, site),
-			Done:     s.get("config/replication-mode") + " shows majority",
-			Warnings: s.unsure(),
+			Done:     s.curlGet("config/replication-mode") + " shows majority",
+			Warnings: s.lostStoreWarnings(),
 			Later:    "when the lost site is rebuilt, switch DR Auto-Sync on again",
 			LaterCommand: s.curl(post("config/replication-mode",
 				map[string]string{"replication-mode": "dr-auto-sync"}))}
-		s.send(&step, post("config/replication-mode",
+		s.addRequests(&step, post("config/replication-mode",
 			map[string]string{"replication-mode": "majority"}))
 		s.add(step)
 		return
 	}
 }
 
-// clusterVersion lets another release of TiKV register. It comes last: PD sets the version again
+// setClusterVersion lets another release of TiKV register. It comes last: PD sets the version again
 // with a new tombstone (tikv/pd release-8.5 server/cluster/cluster.go BuryStoreLocked).
-func (s *restart) clusterVersion() {
+func (s *stepBuilder) setClusterVersion() {
 	if s.in.Release == "" || s.pd != nil && s.pd.ClusterVersion == s.in.Release {
 		return
 	}
 	step := Step{What: "Set PD's cluster version to " + s.in.Release,
 		Why: "PD refuses TiKV of an older release. Do this directly before you start TiKV: PD " +
 			"sets the version again when a lost store becomes a tombstone",
-		Done: s.get("config/cluster-version") + " shows " + s.in.Release}
-	s.send(&step, post("config/cluster-version",
+		Done: s.curlGet("config/cluster-version") + " shows " + s.in.Release}
+	s.addRequests(&step, post("config/cluster-version",
 		map[string]string{"cluster-version": s.in.Release}))
 	s.add(step)
 }

@@ -78,10 +78,11 @@ func Has(steps []Step, k Kind) bool {
 // Automatic tells whether resume does the step.
 func (p Step) Automatic() bool { return len(p.Requests) > 0 }
 
-// Short returns the steps for people who let resume do the others. repaired are the arguments that
-// name the repair on the command line of resume.
+// Short returns the steps for an operator who uses resume: those that come before the first request
+// to PD, and then the command resume itself. repaired are the arguments that name the repair on its
+// command line.
 func Short(in Input, repaired ...string) []Step {
-	s := newRestart(in)
+	s := newStepBuilder(in)
 	if s.route == PDRouteUnseen { // resume reads what it needs from the running PD
 		s.stopClients()
 		s.setConfigAside()
@@ -108,9 +109,9 @@ func Short(in Input, repaired ...string) []Step {
 	step := Step{What: "Let tikv-repair prepare PD. It tells you when to start TiKV",
 		Commands: []string{resume.String()}, Run: resume}
 	if in.Repair != nil {
-		step.What += ", and when to start " + s.clients()
+		step.What += ", and when to start " + s.clientsName()
 	}
-	if ids := s.leaving(); len(ids) > 0 {
+	if ids := s.storesInScaleIn(); len(ids) > 0 {
 		step.Warnings = []string{"a scale-in of " + text.Stores(ids) + " is under way, and PD " +
 			"would refuse TiKV there. resume ends the scale-in: wipe no store"}
 	}
@@ -121,8 +122,8 @@ func Short(in Input, repaired ...string) []Step {
 // longestShown bounds the body of a request that resume shows before it sends it.
 const longestShown = 64 << 10
 
-// send adds a request to a step, and the command that sends it by hand.
-func (s *restart) send(p *Step, reqs ...pdstate.Request) {
+// addRequests adds a request to a step, and the command that sends it by hand.
+func (s *stepBuilder) addRequests(p *Step, reqs ...pdstate.Request) {
 	for _, r := range reqs {
 		p.Requests = append(p.Requests, r)
 		if s.in.Live != nil && len(r.Body) > longestShown {
@@ -137,7 +138,7 @@ func (s *restart) send(p *Step, reqs ...pdstate.Request) {
 const unknownURL = "PD-URL"
 
 // url returns a client URL of PD. PD's directory has the client URLs of its last leader only.
-func (s *restart) url() string {
+func (s *stepBuilder) url() string {
 	switch {
 	case s.in.URL != "":
 		return strings.TrimSuffix(s.in.URL, "/")
@@ -147,8 +148,8 @@ func (s *restart) url() string {
 	return unknownURL
 }
 
-// program is a program that talks to PD, with its certificates.
-func (s *restart) program(name string) string {
+// program returns the name of a program that talks to PD, followed by Certificates if PD uses TLS.
+func (s *stepBuilder) program(name string) string {
 	if strings.HasPrefix(s.url(), "https:") {
 		name += Certificates
 	}
@@ -159,7 +160,7 @@ func (s *restart) program(name string) string {
 const Certificates = " --cacert CA --cert CERT --key KEY"
 
 // curl is the command that sends a request.
-func (s *restart) curl(r pdstate.Request) string {
+func (s *stepBuilder) curl(r pdstate.Request) string {
 	line := s.program("curl")
 	if r.Method != "GET" {
 		line += " -X " + r.Method
@@ -172,10 +173,12 @@ func (s *restart) curl(r pdstate.Request) string {
 }
 
 // Curl is the command that sends a request to the PD at url.
-func Curl(url string, r pdstate.Request) string { return (&restart{in: Input{URL: url}}).curl(r) }
+func Curl(url string, r pdstate.Request) string {
+	return (&stepBuilder{in: Input{URL: url}}).curl(r)
+}
 
-// get is the command that shows a part of PD's state.
-func (s *restart) get(path string, args ...any) string {
+// curlGet is the command that shows a part of PD's state.
+func (s *stepBuilder) curlGet(path string, args ...any) string {
 	return s.curl(pdstate.Request{Method: "GET", Path: fmt.Sprintf(path, args...)})
 }
 
@@ -191,9 +194,9 @@ func del(path string, args ...any) pdstate.Request {
 	return pdstate.Request{Method: "DELETE", Path: fmt.Sprintf(path, args...)}
 }
 
-// unique returns the directories without repetitions. On a fleet, several machines have the same
-// one; then machines is a reminder.
-func unique(dirs []string) (out []string, machines string) {
+// uniqueDirs returns the directories without repetitions. On a fleet, several machines have the
+// same one; then machines is a reminder.
+func uniqueDirs(dirs []string) (out []string, machines string) {
 	out = slices.Compact(slices.Sorted(slices.Values(dirs)))
 	if len(out) < len(dirs) {
 		machines = fmt.Sprintf(", on each of the %d machines", len(dirs))
@@ -201,4 +204,4 @@ func unique(dirs []string) (out []string, machines string) {
 	return out, machines
 }
 
-func clean(dirs []string) advice.Text { return advice.Say("`clean %D`", dirs) }
+func cleanCommand(dirs []string) advice.Text { return advice.Say("`clean %D`", dirs) }
