@@ -43,27 +43,41 @@ func Check(p *plan.Plan, in *plan.Input, written map[uint64]int64) (low []proble
 	return low, known
 }
 
+// cluster simulates the use of the disks. addStores enters the files that the repair writes, and
+// copyReplicas the replicas that PD adds later. All sizes are in bytes.
 type cluster struct {
 	stores map[uint64]*store // those that stay
-	order  []*store
-	disks  []*disk
-	ratio  float64
+	// order has the same stores in the order of the plan, so that the result is always the same.
+	order []*store
+	// disks are the file systems of the stores, each once.
+	disks []*disk
+	// ratio is PD's low-space-ratio.
+	ratio float64
 }
 
 // disk is a file system.
 type disk struct {
+	// free is the lowest free space that one of its stores reports. growth is how much of it the
+	// simulation has used so far.
 	free, growth int64
-	stores       []*store
+	// stores are the stores on this file system.
+	stores []*store
 }
 
+// store is a store that stays in the cluster, with the sizes from its report.
 type store struct {
 	id   uint64
 	disk *disk // nil: unknown
 	plan.Disk
-	regions                  int
+	// regions counts the replicas that the store keeps, and those that it has received so far.
+	regions int
+	// written is the size of the repair's new files, set by addStores. deleted is that of the
+	// replicas that the plan destroys, and copied that of the new ones; copyReplicas sets both.
 	written, deleted, copied int64
 }
 
+// addStores adds the stores of the plan, and groups them by file system. It returns false if the
+// disk of a store is unknown.
 func (c *cluster) addStores(p *plan.Plan, in *plan.Input, written map[uint64]int64) (known bool) {
 	for _, part := range p.Stores {
 		s := &store{id: part.StoreID}
@@ -101,6 +115,7 @@ func (s *store) reserve() int64 {
 	return max(int64(s.Reserve), s.capacity()/20)
 }
 
+// placeholder returns the size of space_placeholder_file after the next start of TiKV.
 func (s *store) placeholder() int64 { return s.reserve() / 5 }
 
 // floor returns the space that a store must keep free, and the setting that says so.
@@ -118,9 +133,9 @@ func (c *cluster) floor(s *store, receives bool) (int64, problem.SpaceLimit) {
 	return 0, ""
 }
 
-// belowCapacity is the room that raftstore.capacity leaves for new replicas. TiKV counts its own
-// files against it, and not those of the backup.
-func (s *store) belowCapacity() int64 {
+// roomBelowCapacity is the room that raftstore.capacity leaves for new replicas. TiKV counts its
+// own files against it, and not those of the backup.
+func (s *store) roomBelowCapacity() int64 {
 	return s.capacity() - max(int64(s.Data)-s.deleted, 0) - s.placeholder()
 }
 
@@ -130,13 +145,15 @@ func (c *cluster) room(s *store) int64 {
 		return 1 << 62
 	}
 	floor, _ := c.floor(s, true)
-	return min(s.disk.free-s.disk.growth, s.belowCapacity()-s.copied) - floor
+	return min(s.disk.free-s.disk.growth, s.roomBelowCapacity()-s.copied) - floor
 }
 
 // region is a region that lacks replicas after the plan.
 type region struct {
-	id      uint64
-	bytes   int64
+	id uint64
+	// bytes is the size of its largest replica that stays.
+	bytes int64
+	// missing is how many replicas PD has to add.
 	missing int
 	holders []uint64 // the stores that keep a replica
 }
@@ -162,6 +179,7 @@ func (c *cluster) copyReplicas(p *plan.Plan, in *plan.Input) {
 	for i := range p.Regions {
 		planned[p.Regions[i].ID] = &p.Regions[i].New
 	}
+	// First find the regions that lack replicas after the plan.
 	var short []region
 	for all := range in.Sorted().AllRegions() {
 		var old *raftstate.Region
@@ -203,6 +221,7 @@ func (c *cluster) copyReplicas(p *plan.Plan, in *plan.Input) {
 		}
 	}
 	slices.SortFunc(short, func(a, b region) int { return cmp.Compare(a.id, b.id) })
+	// Then put each missing replica on a store that has none of this region.
 	var free []candidate
 	for _, r := range short {
 		free = free[:0]
@@ -234,6 +253,8 @@ func (s *store) receive(bytes int64) {
 	}
 }
 
+// shortages returns a warning for each store on d whose raftstore.capacity is too small, and one if
+// the file system itself is.
 func (c *cluster) shortages(d *disk) (out []problem.Problem) {
 	all := &problem.LowSpace{Free: uint64(max(d.free, 0))}
 	for _, s := range d.stores {
@@ -245,7 +266,7 @@ func (c *cluster) shortages(d *disk) (out []problem.Problem) {
 		if uint64(floor) > all.Floor {
 			all.Floor, all.Limit = uint64(floor), limit
 		}
-		if room := s.belowCapacity(); s.Capacity != 0 && s.copied > 0 &&
+		if room := s.roomBelowCapacity(); s.Capacity != 0 && s.copied > 0 &&
 			room-s.copied < floor && room < d.free-s.written {
 			out = append(out, &problem.LowSpace{Stores: []uint64{s.id}, Copied: uint64(s.copied),
 				Free: uint64(max(room, 0)), Floor: uint64(floor), Limit: limit,
