@@ -24,7 +24,7 @@ func Key(k []byte, keyspaces bool) string {
 // so that the second half of one starts no match.
 var escapes = regexp.MustCompile(`(\\x..){4,}|\\.`)
 
-// Shorten makes a result of Key fit into a list: "vol\xFDA\x02…Df152". The JSON has the whole key.
+// Shorten makes a result of Key fit into a list: "vol\xFDA\x02…Df152". The JSON has the entire key.
 func Shorten(key string) string {
 	const width = 48
 	key = escapes.ReplaceAllStringFunc(key, func(run string) string {

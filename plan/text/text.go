@@ -43,12 +43,12 @@ func IDs[ID int64 | uint64](ids []ID) string {
 }
 
 // Stores names stores: "store 1", or "stores 1, 4".
-func Stores(ids []uint64) string { return named("store", ids) }
+func Stores(ids []uint64) string { return listIDs("store", ids) }
 
 // Regions names regions in the same way.
-func Regions(ids []uint64) string { return named("region", ids) }
+func Regions(ids []uint64) string { return listIDs("region", ids) }
 
-func named(what string, ids []uint64) string {
+func listIDs(what string, ids []uint64) string {
 	if len(ids) != 1 {
 		what += "s"
 	}
