@@ -63,7 +63,7 @@ type LockDecision struct {
 	Act        Act
 	CommitTS   mvcc.TS // with Commit
 	Reason     string  // for the operator
-	DefaultRow bool    // the default-CF row (UserKey, Lock.StartTS) goes with the lock
+	DefaultRow bool    // the default-CF row (UserKey, Lock.StartTS) is deleted, too
 }
 
 // Record is the write record that replaces a committed lock, at CommitTS.
@@ -89,13 +89,15 @@ func (d LockDecision) Visible() (w mvcc.Write, commitTS mvcc.TS, ok bool) {
 //  2. A pessimistic lock holds no data, a shared one only locks. Remove.
 //  3. The transaction's outcome, see Judge.Verdict: committed at C ≤ T is committed here too,
 //     everything else is removed. Removing an undecided transaction rolls it back, which is
-//     consistent because all its locks go, on all stores.
+//     consistent because all its locks are deleted, on all stores.
 //
 // The decisions also serve a read at T that changes nothing.
 type Decider struct {
-	j          *Judge
+	j *Judge
+	// unresolved counts the locks that Decide has left undecided, and names their transactions.
 	unresolved problem.UnresolvedLocks
-	seen       map[mvcc.TxnKey]bool
+	// seen has the transactions that unresolved names, so that it names each only once.
+	seen map[mvcc.TxnKey]bool
 }
 
 // NewDecider returns a Decider that uses the evidence of the given stores.
@@ -169,20 +171,22 @@ func KeyOf(l mvcc.Lock) mvcc.TxnKey {
 
 // Judge finds the outcome of transactions, and caches the verdicts.
 type Judge struct {
-	t        mvcc.TS
-	ev       Evidence
-	verdicts *verdicts
+	// t is T, the timestamp to return to.
+	t  mvcc.TS
+	ev Evidence
+	// verdicts caches the results of Verdict. The Judges of Decider.With share it.
+	verdicts *verdictCache
 	given    map[mvcc.TxnKey]Verdict // verdicts of a plan, which are final
 	// late holds the transactions with a prewritten lock on these stores that cannot commit at ≤ T.
-	// A commit_ts is ≥ every M and > every U of its transaction. So this lock decides the others
-	// even if the primary is on another store.
-	late map[mvcc.TxnKey]late
+	// A commit_ts is ≥ every min_commit_ts and > every for_update_ts of its transaction. So this
+	// lock decides the others even if the primary is on another store.
+	late map[mvcc.TxnKey]lateReason
 }
 
 // NewJudge returns a Judge for a rewind to t.
 func NewJudge(t mvcc.TS, ev Evidence) *Judge {
-	return &Judge{t: t, ev: ev, verdicts: &verdicts{of: make(map[mvcc.TxnKey]Verdict)},
-		late: make(map[mvcc.TxnKey]late)}
+	return &Judge{t: t, ev: ev, verdicts: &verdictCache{byTxn: make(map[mvcc.TxnKey]Verdict)},
+		late: make(map[mvcc.TxnKey]lateReason)}
 }
 
 // Note remembers the transaction of a lock that cannot commit at or before T.
@@ -190,7 +194,7 @@ func (j *Judge) Note(l LockAt) {
 	if l.Lock.Pessimistic() {
 		return
 	}
-	if why := tooLate(j.t, l.Lock); why.field != notLate {
+	if why := whyTooLate(j.t, l.Lock); why.field != notLate {
 		j.late[KeyOf(l.Lock)] = why
 	}
 }
@@ -198,13 +202,14 @@ func (j *Judge) Note(l LockAt) {
 // Late says why a transaction that was noted cannot commit at or before T; "" if it can.
 func (j *Judge) Late(k mvcc.TxnKey) string { return j.late[k].String() }
 
-// late says why a lock cannot commit at or before T, in few bytes: many transactions may be
+// lateReason says why a lock cannot commit at or before T, in few bytes: many transactions may be
 // remembered.
-type late struct {
+type lateReason struct {
 	field lateField
 	ts    mvcc.TS
 }
 
+// lateField names the timestamp of a lock that is after T.
 type lateField uint8
 
 const (
@@ -214,7 +219,7 @@ const (
 	lateMinCommit
 )
 
-func (l late) String() string {
+func (l lateReason) String() string {
 	switch l.field {
 	case lateStart:
 		return fmt.Sprintf("the transaction started at %s, after T", l.ts)
@@ -228,24 +233,25 @@ func (l late) String() string {
 	return ""
 }
 
-// tooLate says why a lock cannot commit at ≤ t, if so.
-func tooLate(t mvcc.TS, l mvcc.Lock) late {
+// whyTooLate says why a lock cannot commit at ≤ t, if so.
+func whyTooLate(t mvcc.TS, l mvcc.Lock) lateReason {
 	switch {
 	case l.StartTS > t:
-		return late{lateStart, l.StartTS}
+		return lateReason{lateStart, l.StartTS}
 	case l.ForUpdateTS > t:
-		return late{lateForUpdate, l.ForUpdateTS}
+		return lateReason{lateForUpdate, l.ForUpdateTS}
 	case l.MinCommitTS > t:
-		return late{lateMinCommit, l.MinCommitTS}
+		return lateReason{lateMinCommit, l.MinCommitTS}
 	}
-	return late{}
+	return lateReason{}
 }
 
+// decide applies the three rules of Decider to d.Lock, and fills in the rest of d.
 func (j *Judge) decide(d *LockDecision) error {
 	l := d.Lock
 	d.Act = Remove
 	d.DefaultRow = l.NeedsDefault() && !d.Shared
-	if why := tooLate(j.t, l); why.field != notLate {
+	if why := whyTooLate(j.t, l); why.field != notLate {
 		d.Reason = why.String()
 		return j.spareOwnValue(d)
 	}

@@ -19,7 +19,8 @@ type KeyState struct {
 	CommitTS   mvcc.TS `json:",omitempty"` // 0: there is no commit record
 	Type       byte    `json:",omitempty"` // of that record
 	RolledBack bool    `json:",omitempty"`
-	// Locks are those of all transactions, without their values. Hidden: see ErrHidden.
+	// Locks are those of all transactions, without their values. Hidden is true if damage may hide
+	// the records of the key. LockOf then returns ErrHidden.
 	Locks  []mvcc.Lock `json:",omitempty"`
 	Hidden bool        `json:",omitempty"`
 }
@@ -29,9 +30,13 @@ type KeyState struct {
 // at once, and judges again. So the round trips depend on how lookups depend on each other, and not
 // on their number.
 type Lookups struct {
+	// states has an entry for each lookup so far. The entry is zero until Take fills it.
 	states map[keyStart]*KeyState
-	locks  map[string]*KeyState // any state of the key
-	open   []AtKey
+	// locks has one entry of states for each user key. LockOf can use any, because each has all
+	// locks of the key.
+	locks map[string]*KeyState
+	// open are the lookups without an answer. Take empties the list.
+	open []AtKey
 }
 
 type keyStart struct {
@@ -48,7 +53,7 @@ func (l *Lookups) Open() []AtKey {
 	return l.open
 }
 
-// Take takes one state for each key of Open.
+// Take stores the answers of the store: one state for each key of Open, in that order.
 func (l *Lookups) Take(states []KeyState) {
 	for i, k := range l.open {
 		*l.states[keyStart{string(k.Key), k.Start}] = states[i]
@@ -56,7 +61,9 @@ func (l *Lookups) Take(states []KeyState) {
 	l.open = nil
 }
 
-func (l *Lookups) state(user []byte, start mvcc.TS) *KeyState {
+// lookUp returns the state of a transaction at a key. The first call for them adds an open lookup,
+// and returns an empty state.
+func (l *Lookups) lookUp(user []byte, start mvcc.TS) *KeyState {
 	if l.states == nil {
 		l.states, l.locks = map[keyStart]*KeyState{}, map[string]*KeyState{}
 	}
@@ -68,22 +75,22 @@ func (l *Lookups) state(user []byte, start mvcc.TS) *KeyState {
 	return l.states[k]
 }
 
-// WriteByStart is that of Evidence.
+// WriteByStart implements Evidence.
 func (l *Lookups) WriteByStart(user []byte, start mvcc.TS) (mvcc.TS, mvcc.Write, bool, error) {
-	k := l.state(user, start)
+	k := l.lookUp(user, start)
 	return k.CommitTS, mvcc.Write{Type: k.Type, StartTS: start}, k.CommitTS != 0, nil
 }
 
-// RollbackAt is that of Evidence.
+// RollbackAt implements Evidence.
 func (l *Lookups) RollbackAt(user []byte, start mvcc.TS) (bool, error) {
-	return l.state(user, start).RolledBack, nil
+	return l.lookUp(user, start).RolledBack, nil
 }
 
-// LockOf is that of Evidence.
+// LockOf implements Evidence.
 func (l *Lookups) LockOf(user []byte) ([]mvcc.Lock, error) {
 	k := l.locks[string(user)]
 	if k == nil {
-		k = l.state(user, mvcc.MaxTS)
+		k = l.lookUp(user, mvcc.MaxTS)
 	}
 	if k.Hidden {
 		return nil, ErrHidden

@@ -46,6 +46,7 @@ func (s *Sample) Join(o *Sample) {
 	}
 }
 
+// thin raises the level to l, and drops the transactions that l does not keep.
 func (s *Sample) thin(l Level) {
 	s.Level = l
 	for start := range s.Starts {

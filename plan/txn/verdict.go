@@ -67,34 +67,36 @@ type Verdict struct {
 // neighbours, so few transactions are examined twice.
 const maxVerdicts = 1 << 14
 
-// verdicts caches the last verdicts. Judges with the same evidence share it.
-type verdicts struct {
+// verdictCache caches the last verdicts. Judges with the same evidence share it.
+type verdictCache struct {
 	mu sync.Mutex
-	of map[mvcc.TxnKey]Verdict
+	// byTxn has the cached verdicts. keep empties it when it is full.
+	byTxn map[mvcc.TxnKey]Verdict
 }
 
-func (c *verdicts) find(k mvcc.TxnKey) (Verdict, bool) {
+func (c *verdictCache) find(k mvcc.TxnKey) (Verdict, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	v, ok := c.of[k]
+	v, ok := c.byTxn[k]
 	return v, ok
 }
 
-func (c *verdicts) keep(k mvcc.TxnKey, v Verdict) {
+func (c *verdictCache) keep(k mvcc.TxnKey, v Verdict) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.of) >= maxVerdicts {
-		clear(c.of)
+	if len(c.byTxn) >= maxVerdicts {
+		clear(c.byTxn)
 	}
-	c.of[k] = v
+	c.byTxn[k] = v
 }
 
-// Verdict returns the outcome of one transaction. The first rule that fits its primary p decides:
+// Verdict returns the outcome of one transaction, with the primary key p and the start_ts S. The
+// first rule that fits decides:
 //  1. a Put, Delete or Lock record of p with start_ts S: committed at its commit_ts;
 //  2. a Rollback or overlapped rollback of p at S: rolled back;
 //  3. a Put, Delete or Lock record with start_ts S at any other key: committed there. The region of
 //     p lags, and clients, who only ask p, would tear the transaction;
-//  4. a lock of p with start_ts S: pessimistic → nothing was decided; async commit → see async;
+//  4. a lock of p with start_ts S: pessimistic → nothing was decided; async commit → judgeAsync;
 //     otherwise nothing was decided;
 //  5. nothing: rolled back, because the primary is the first to be prewritten and the last to go.
 func (j *Judge) Verdict(k mvcc.TxnKey) (Verdict, error) {
@@ -112,46 +114,47 @@ func (j *Judge) Verdict(k mvcc.TxnKey) (Verdict, error) {
 	return v, nil
 }
 
+// examine applies the rules of Verdict, without the cache. It tries rule 3 last.
 func (j *Judge) examine(k mvcc.TxnKey) (Verdict, error) {
-	if v, ok, err := j.byPrimaryRecord(k); ok || err != nil {
+	if v, ok, err := j.judgeByPrimaryRecord(k); ok || err != nil {
 		return v, err
 	}
-	v, err := j.byLocks(k)
+	v, err := j.judgeByLocks(k)
 	if err != nil || v.Outcome == OutcomeCommitted || v.Outcome == OutcomeLate {
 		return v, err // the search for rule 3 is expensive, and would change nothing
 	}
 	commit, err := j.ev.CommitOf(k.StartTS)
 	if commit != 0 {
-		v = j.committed(commit, fmt.Sprintf("another key committed at %s", commit))
+		v = j.committedVerdict(commit, fmt.Sprintf("another key committed at %s", commit))
 	}
 	return v, err
 }
 
-// byPrimaryRecord applies rules 1 and 2 of Verdict. It returns false if neither fits.
-func (j *Judge) byPrimaryRecord(k mvcc.TxnKey) (Verdict, bool, error) {
+// judgeByPrimaryRecord applies rules 1 and 2 of Verdict. It returns false if neither fits.
+func (j *Judge) judgeByPrimaryRecord(k mvcc.TxnKey) (Verdict, bool, error) {
 	p := []byte(k.Primary)
 	if !j.ev.Here(p) {
 		return Verdict{}, false, nil
 	}
 	commit, w, found, err := j.ev.WriteByStart(p, k.StartTS)
 	if found || err != nil {
-		return j.committed(commit, fmt.Sprintf("the primary committed at %s (record %c)", commit,
-			w.Type)), true, err
+		return j.committedVerdict(commit,
+			fmt.Sprintf("the primary committed at %s (record %c)", commit, w.Type)), true, err
 	}
 	rolled, err := j.ev.RollbackAt(p, k.StartTS)
 	return Verdict{Outcome: OutcomeRolledBack, Reason: "the primary was rolled back"}, rolled, err
 }
 
-// byLocks applies rules 4 and 5 of Verdict.
-func (j *Judge) byLocks(k mvcc.TxnKey) (Verdict, error) {
+// judgeByLocks applies rules 4 and 5 of Verdict.
+func (j *Judge) judgeByLocks(k mvcc.TxnKey) (Verdict, error) {
 	p := []byte(k.Primary)
 	if !j.ev.Here(p) {
-		return j.unknown(k, "the primary key is on a store that was not given"), nil
+		return j.unknownVerdict(k, "the primary key is on a store that was not given"), nil
 	}
 	l, ok, err := j.lockOf(p, k.StartTS)
 	switch {
 	case errors.Is(err, ErrHidden):
-		return j.unknown(k, "the records of the primary key are damaged"), nil
+		return j.unknownVerdict(k, "the records of the primary key are damaged"), nil
 	case err != nil:
 		return Verdict{}, err
 	case !ok:
@@ -162,7 +165,7 @@ func (j *Judge) byLocks(k mvcc.TxnKey) (Verdict, error) {
 				Reason: "the primary is only locked pessimistically: the transaction did not commit"},
 			nil
 	case l.AsyncCommit:
-		return j.async(k, l)
+		return j.judgeAsync(k, l)
 	}
 	return Verdict{Outcome: OutcomePending, Reason: "the primary is still locked: the " +
 		"transaction did not commit"}, nil
@@ -181,17 +184,17 @@ func (j *Judge) lockOf(user []byte, start mvcc.TS) (mvcc.Lock, bool, error) {
 	return mvcc.Lock{}, false, nil
 }
 
-// committed returns the verdict of a commit, and notes in the reason if it is after T.
-func (j *Judge) committed(commit mvcc.TS, why string) Verdict {
+// committedVerdict returns the verdict of a commit, and notes in the reason if it is after T.
+func (j *Judge) committedVerdict(commit mvcc.TS, why string) Verdict {
 	if commit > j.t {
 		why += ", after T"
 	}
 	return Verdict{Outcome: OutcomeCommitted, CommitTS: commit, Reason: why}
 }
 
-// unknown returns the verdict if a key is on a store that was not given. Another lock of the
+// unknownVerdict returns the verdict if a key is on a store that was not given. Another lock of the
 // transaction may still exclude a commit ≤ T.
-func (j *Judge) unknown(k mvcc.TxnKey, why string) Verdict {
+func (j *Judge) unknownVerdict(k mvcc.TxnKey, why string) Verdict {
 	if late, ok := j.late[k]; ok {
 		return Verdict{Outcome: OutcomeLate, Reason: "another lock of the transaction decides: " +
 			late.String()}
@@ -199,8 +202,8 @@ func (j *Judge) unknown(k mvcc.TxnKey, why string) Verdict {
 	return Verdict{Outcome: OutcomeUnknown, Reason: why}
 }
 
-// async decides a transaction whose primary p holds an async-commit lock and has no record. It is
-// committed as soon as every key is prewritten, at the largest min_commit_ts, although no record
+// judgeAsync decides a transaction whose primary p holds an async-commit lock and has no record. It
+// is committed as soon as every key is prewritten, at the largest min_commit_ts, although no record
 // says so. Its keys are p and the list in p's lock.
 //   - a Put, Delete or Lock record with start_ts S at any key: committed there, so everywhere;
 //   - a key locked without the async mark: the client fell back to two-phase commit, in which p's
@@ -211,7 +214,7 @@ func (j *Judge) unknown(k mvcc.TxnKey, why string) Verdict {
 //   - otherwise committed at C = max min_commit_ts.
 //
 // Invariant of a verdict "committed" from locks: C > S.
-func (j *Judge) async(k mvcc.TxnKey, primary mvcc.Lock) (Verdict, error) {
+func (j *Judge) judgeAsync(k mvcc.TxnKey, primary mvcc.Lock) (Verdict, error) {
 	var (
 		maxCommit                       = primary.MinCommitTS
 		unseen, missing, fellBack       []byte
@@ -227,7 +230,7 @@ func (j *Judge) async(k mvcc.TxnKey, primary mvcc.Lock) (Verdict, error) {
 			return Verdict{}, err
 		}
 		if found {
-			return j.committed(commit, fmt.Sprintf(
+			return j.committedVerdict(commit, fmt.Sprintf(
 					"async commit: key %s committed at %s (record %c)", text.Hex(key), commit,
 					w.Type)),
 				nil
@@ -255,8 +258,8 @@ func (j *Judge) async(k mvcc.TxnKey, primary mvcc.Lock) (Verdict, error) {
 		return Verdict{Outcome: OutcomeLate, Reason: fmt.Sprintf(
 			"async commit: a min_commit_ts of %s is after T, so it cannot have committed at or before T", maxCommit)}, nil
 	case isUnseen:
-		return j.unknown(k, fmt.Sprintf("async commit: key %s cannot be read in the given stores",
-			text.Hex(unseen))), nil
+		return j.unknownVerdict(k, fmt.Sprintf(
+			"async commit: key %s cannot be read in the given stores", text.Hex(unseen))), nil
 	case isMissing:
 		return Verdict{Outcome: OutcomeRolledBack, Reason: fmt.Sprintf(
 			"async commit: key %s was never prewritten, so the transaction did not commit",
@@ -265,9 +268,10 @@ func (j *Judge) async(k mvcc.TxnKey, primary mvcc.Lock) (Verdict, error) {
 		return Verdict{Outcome: OutcomeUnknown, Reason: fmt.Sprintf(
 			"async commit: no key is missing but the largest min_commit_ts %s is not above start_ts", maxCommit)}, nil
 	}
-	return j.committed(maxCommit, fmt.Sprintf("async commit: %s prewritten, none missing, so it "+
-		"committed at %s",
-		text.Plural(1+len(primary.Secondaries), "key", "keys"), maxCommit)), nil
+	return j.committedVerdict(maxCommit,
+		fmt.Sprintf("async commit: %s prewritten, none missing, so it "+
+			"committed at %s",
+			text.Plural(1+len(primary.Secondaries), "key", "keys"), maxCommit)), nil
 }
 
 // TxnVerdict decides all locks of one transaction, on all stores: rules 1 and 2 of Decider come
