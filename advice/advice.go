@@ -160,21 +160,26 @@ const Or = "; "
 
 // Builder makes a Text out of our own words, in the notation of Say, and values of any origin.
 type Builder struct {
-	text    Text
-	command bool // between backticks
-	args    []Arg
-	open    bool // the last of args may go on
+	// text has the finished parts.
+	text Text
+	// inCommand is true between an opening and a closing backtick.
+	inCommand bool
+	// args are the words since the opening backtick. The closing one makes a Part of them.
+	args []Arg
+	// inWord is true if no space has followed the last of args. The next value then continues that
+	// word, as in --force=%s.
+	inWord bool
 }
 
 // Literal adds our own words.
 func (b *Builder) Literal(s string) {
 	for i, piece := range strings.Split(s, "`") {
 		if i > 0 {
-			b.backtick()
+			b.toggleCommand()
 		}
-		if b.command {
+		if b.inCommand {
 			for j, word := range strings.Split(piece, " ") {
-				b.open = b.open && j == 0
+				b.inWord = b.inWord && j == 0
 				if word != "" {
 					b.Value(Literal, word)
 				}
@@ -193,17 +198,19 @@ func (b *Builder) Literal(s string) {
 // Value adds a value. It interprets nothing in s.
 func (b *Builder) Value(kind Kind, s string) {
 	switch {
-	case !b.command:
+	case !b.inCommand:
 		b.add(Words(s)...)
-	case b.open:
+	case b.inWord:
 		last := &b.args[len(b.args)-1]
 		last.Text, last.Kind = last.Text+s, Value
 	default:
-		b.args, b.open = append(b.args, Arg{s, kind}), true
+		b.args, b.inWord = append(b.args, Arg{s, kind}), true
 	}
 }
 
-func (b *Builder) backtick() {
+// toggleCommand handles a backtick. A closing one adds the collected words: as Flags if they begin
+// with a flag other than --help, and otherwise as a Command.
+func (b *Builder) toggleCommand() {
 	switch {
 	case len(b.args) == 0:
 	case strings.HasPrefix(b.args[0].Text, "-") && b.args[0].Text != "--help":
@@ -211,7 +218,7 @@ func (b *Builder) backtick() {
 	default:
 		b.add(Part{Command: b.args})
 	}
-	b.command, b.args, b.open = !b.command, nil, false
+	b.inCommand, b.args, b.inWord = !b.inCommand, nil, false
 }
 
 // add appends parts, and joins the words of one alternative.

@@ -5,7 +5,12 @@ import (
 	"strings"
 )
 
-// IfTyped returns t if it has a command or a flag, and nil if its sentence says all.
+// The code that finds a problem does not know the operator's command line or host. With these
+// methods, its callers inspect a Text and adapt it. The alternatives of a Text are its pieces
+// between two Or.
+
+// IfTyped returns t if it has a command or a flag. It returns nil if t has only words, so that its
+// string says everything.
 func (t Text) IfTyped() Text {
 	if slices.ContainsFunc(t, func(p Part) bool { return p.Words == "" }) {
 		return t
@@ -41,7 +46,8 @@ func FlagNames(args []Arg) (names []string) {
 // Speller returns a text as the operator must type it, for example with the flag --rsh.
 type Speller func(Text) Text
 
-// Respell replaces a next step, and its form as a sentence. It leaves one without a value.
+// Respell applies spell to a next step that is kept in two forms, as a Text and as a string. If the
+// Text is nil, both stay as they are.
 func (spell Speller) Respell(value *Text, sentence *string) {
 	if *value != nil {
 		*value = spell(*value)

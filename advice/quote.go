@@ -7,12 +7,13 @@ import (
 	"unicode/utf8"
 )
 
-const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./:,=@%+"
+// shellSafe has the characters that need no quotes in a shell.
+const shellSafe = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./:,=@%+"
 
 // Quote returns a word as every POSIX shell reads it. The result is safe to print on a terminal:
 // printf makes the control characters, because dash does not know $'…'.
 func Quote(word string) string {
-	if word != "" && strings.Trim(word, plain) == "" {
+	if word != "" && strings.Trim(word, shellSafe) == "" {
 		return word
 	}
 	if utf8.ValidString(word) && !strings.ContainsFunc(word, IsControl) {
@@ -22,7 +23,7 @@ func Quote(word string) string {
 	head := strings.TrimRight(word, "\n")
 	var b strings.Builder
 	for i, c := range []byte(head) {
-		if c == '%' || c == '-' && i == 0 || strings.IndexByte(plain+" ", c) < 0 {
+		if c == '%' || c == '-' && i == 0 || strings.IndexByte(shellSafe+" ", c) < 0 {
 			fmt.Fprintf(&b, `\%03o`, c)
 		} else {
 			b.WriteByte(c)
