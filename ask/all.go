@@ -7,7 +7,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// All asks all stores with the limit HereInTurn. Answers and outputs have the order of the stores.
+// All asks all stores: those of this machine one after the other, and the others at once. The
+// answers, and the bytes in out, have the order of the stores.
 func (q Question[A, R]) All(ctx context.Context, stores []Store, arg A, out io.Writer) ([]R,
 	error) {
 	all, turns := make([]R, len(stores)), make([]chan struct{}, len(stores)+1)
@@ -16,7 +17,7 @@ func (q Question[A, R]) All(ctx context.Context, stores []Store, arg A, out io.W
 	}
 	close(turns[0])
 	err := Each(ctx, stores, HereInTurn, func(ctx context.Context, i int, s Store) (err error) {
-		w := turn{ctx, turns[i], out}
+		w := orderedWriter{ctx, turns[i], out}
 		if all[i], err = q.To(ctx, s, arg, w); err != nil {
 			return err
 		}
@@ -31,14 +32,15 @@ func (q Question[A, R]) All(ctx context.Context, stores []Store, arg A, out io.W
 	return all, nil
 }
 
-// turn holds back the output of a store until the stores before it are done.
-type turn struct {
-	ctx   context.Context
+// orderedWriter holds back the output of a store until the stores before it are done.
+type orderedWriter struct {
+	ctx context.Context
+	// begun is closed when the turn of this store begins.
 	begun <-chan struct{}
 	out   io.Writer
 }
 
-func (t turn) wait() error {
+func (t orderedWriter) wait() error {
 	select {
 	case <-t.begun:
 		return nil
@@ -47,7 +49,7 @@ func (t turn) wait() error {
 	}
 }
 
-func (t turn) Write(p []byte) (int, error) {
+func (t orderedWriter) Write(p []byte) (int, error) {
 	if err := t.wait(); err != nil {
 		return 0, err
 	}

@@ -41,9 +41,13 @@ type Call struct {
 	Answer any       // points to the answer
 	Out    io.Writer // takes the output; nil: the question has none
 
-	endless bool        // see NewStream
-	fits    func() bool // see Checked
-	direct  func(context.Context, *Local, io.Writer) error
+	// unlimited is true if MaxAnswer does not limit the output. Question.To sets this field and the
+	// next two.
+	unlimited bool
+	// fits runs the test of Question.Checked on Answer, after a Store has decoded it.
+	fits func() bool
+	// direct runs the question in this process, without JSON, and fills Answer.
+	direct func(context.Context, *Local, io.Writer) error
 }
 
 // None is the argument or the answer of a question that has none.
@@ -51,27 +55,33 @@ type None struct{}
 
 // Question has an argument A and an answer R.
 type Question[A, R any] struct {
-	name    string
-	endless bool
-	fits    func(A, R) bool
-	do      func(context.Context, *Local, A, io.Writer) (R, error)
+	name string
+	// unlimited is true if MaxAnswer does not limit the output. NewStream sets it.
+	unlimited bool
+	// fits tests an answer from a host or a file. Checked sets it; nil: every answer passes.
+	fits func(A, R) bool
+	// do runs beside the data: it finds the state in the Local, and calls the question's function.
+	do func(context.Context, *Local, A, io.Writer) (R, error)
 }
 
-// decoded is a question whose argument is JSON.
-type decoded struct {
-	output bool
-	do     func(ctx context.Context, l *Local, arg []byte, out io.Writer) (any, error)
+// jsonHandler answers a question that arrives as a name and JSON: over ssh, or in a file.
+type jsonHandler struct {
+	// hasOutput is true if the question writes bytes besides its answer. It is false for one of
+	// New.
+	hasOutput bool
+	// do decodes the argument, and runs the question.
+	do func(ctx context.Context, l *Local, arg []byte, out io.Writer) (any, error)
 }
 
 // questions has all questions of the program, by name.
-var questions = map[string]*decoded{}
+var questions = map[string]*jsonHandler{}
 
-// New defines a question, as the value of a package variable. The first argument of f is the state
-// of its type that is attached to the Local.
+// New defines a question, as the value of a package variable. f answers it. As its first argument,
+// f gets the value of type S that is attached to the Local, such as an opened store.
 func New[S, A, R any](name string, f func(S, context.Context, A) (R, error)) Question[A, R] {
 	q := NewOutput(name,
 		func(s S, ctx context.Context, arg A, _ io.Writer) (R, error) { return f(s, ctx, arg) })
-	questions[name].output = false
+	questions[name].hasOutput = false
 	return q
 }
 
@@ -97,7 +107,7 @@ func NewOutput[S, A, R any](name string,
 		r, err := q.do(ctx, l, arg, out)
 		return &r, err
 	}
-	questions[name] = &decoded{output: true, do: decode}
+	questions[name] = &jsonHandler{hasOutput: true, do: decode}
 	return q
 }
 
@@ -105,7 +115,7 @@ func NewOutput[S, A, R any](name string,
 func NewStream[S, A, R any](name string,
 	f func(S, context.Context, A, io.Writer) (R, error)) Question[A, R] {
 	q := NewOutput(name, f)
-	q.endless = true
+	q.unlimited = true
 	return q
 }
 
@@ -138,12 +148,12 @@ func (q Question[A, R]) Of(ctx context.Context, s Store, arg A) (R, error) {
 	return q.To(ctx, s, arg, io.Discard)
 }
 
-// To is Of for a question with output. When it returns, the function has returned.
+// To is Of for a question with output. It returns only after the question's function has ended.
 func (q Question[A, R]) To(ctx context.Context, s Store, arg A, out io.Writer) (r R, err error) {
-	if !questions[q.name].output {
+	if !questions[q.name].hasOutput {
 		out = nil
 	}
-	err = s.Ask(ctx, Call{Name: q.name, Arg: arg, Answer: &r, Out: out, endless: q.endless,
+	err = s.Ask(ctx, Call{Name: q.name, Arg: arg, Answer: &r, Out: out, unlimited: q.unlimited,
 		fits: func() bool { return q.fits == nil || q.fits(arg, r) },
 		direct: func(ctx context.Context, l *Local, out io.Writer) (err error) {
 			r, err = q.do(ctx, l, arg, out)
@@ -166,7 +176,7 @@ func (q Question[A, R]) Do(ctx context.Context, s Store, arg A) error {
 
 type sayKey struct{}
 
-// WithSay returns a context whose stores give their messages for the operator to say.
+// WithSay returns a context in which Say passes each message for the operator to say.
 func WithSay(ctx context.Context, say func(format string, args ...any)) context.Context {
 	return context.WithValue(ctx, sayKey{}, say)
 }

@@ -136,8 +136,8 @@ func FuzzResponse(f *testing.F) {
 		w := deflater(&b)
 		w.Write(frames)
 		w.Close()
-		at := far{at: Host{Text: strings.ToUpper}}
-		answer, err := at.receive(t.Context(), Call{Out: io.Discard}, &watched{Reader: &b}, nil)
+		at := remoteStore{at: Host{Text: strings.ToUpper}}
+		answer, err := at.receive(t.Context(), Call{Out: io.Discard}, &endRecorder{Reader: &b}, nil)
 		if len(answer) > len(frames) || err != nil && !errors.Is(err, base.ErrIO) {
 			t.Errorf("%q, %v", answer, err)
 		}

@@ -64,21 +64,29 @@ func Each[S Store](ctx context.Context, stores []S, perHost int,
 
 // fanOut is the state of one call of Each.
 type fanOut struct {
-	say   func(string, ...any)
-	mu    sync.Mutex
+	say func(string, ...any)
+	mu  sync.Mutex
+	// steps has one element for each store. mu guards it, and the fields below.
 	steps []fanStep
-	first int   // the step whose messages are said at once
-	cut   error // of a host that does not answer; it ends all steps
+	// first is the index of the first step that has not succeeded yet, or of the last step. Its
+	// messages are printed at once, and those of later steps are held. end advances it.
+	first int
+	// unreachable is the first error of a host that does not answer. It cancels all steps.
+	unreachable error
 
+	// unanswered is the last ErrUnanswered of a step. Each returns it only if no step has failed.
 	unanswered error
 }
 
+// fanStep is the state of the step on one store.
 type fanStep struct {
 	// cancel is called only after a failure: a store uses the context of a call until Close.
 	cancel context.CancelFunc
-	held   []string // messages
-	done   bool
-	err    error
+	// held are the messages that wait until all earlier steps have succeeded.
+	held []string
+	// done and err are set when the step has returned. ErrUnanswered counts as success here.
+	done bool
+	err  error
 }
 
 // begin returns the context of a step; nil if the step must not begin.
@@ -86,7 +94,7 @@ func (f *fanOut) begin(ctx context.Context, i int) context.Context {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	failed := func(s fanStep) bool { return s.err != nil }
-	if f.cut != nil || slices.ContainsFunc(f.steps[:i], failed) {
+	if f.unreachable != nil || slices.ContainsFunc(f.steps[:i], failed) {
 		return nil
 	}
 	ctx, f.steps[i].cancel = context.WithCancel(ctx)
@@ -101,6 +109,8 @@ func (f *fanOut) begin(ctx context.Context, i int) context.Context {
 	})
 }
 
+// end records the result of step i. After a failure, it cancels the later steps, or all steps if a
+// host is unreachable. Then it prints the held messages whose turn has come.
 func (f *fanOut) end(i int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -108,11 +118,11 @@ func (f *fanOut) end(i int, err error) {
 		f.unanswered, err = err, nil
 	}
 	f.steps[i].done, f.steps[i].err = true, err
-	if f.cut == nil && remote.Unreachable(err) {
-		f.cut = err
+	if f.unreachable == nil && remote.Unreachable(err) {
+		f.unreachable = err
 	}
 	for k, s := range f.steps {
-		if err != nil && (k > i || f.cut != nil) && s.cancel != nil && !s.done {
+		if err != nil && (k > i || f.unreachable != nil) && s.cancel != nil && !s.done {
 			s.cancel()
 		}
 	}
@@ -124,11 +134,13 @@ func (f *fanOut) end(i int, err error) {
 	}
 }
 
+// err returns the error of Each. An unreachable host comes first, then the first failure in the
+// order of the stores, then ErrUnanswered.
 func (f *fanOut) err() error {
 	for _, s := range f.steps {
-		if f.cut == nil && s.err != nil {
+		if f.unreachable == nil && s.err != nil {
 			return s.err
 		}
 	}
-	return cmp.Or(f.cut, f.unanswered)
+	return cmp.Or(f.unreachable, f.unanswered)
 }

@@ -16,8 +16,11 @@ import (
 type Local struct {
 	dir string
 
-	mu       sync.Mutex
-	states   []any
+	mu sync.Mutex
+	// states are the values of NewLocal and Attach, the newest last. A question finds its state by
+	// type.
+	states []any
+	// deferred are the functions of Defer that Close has yet to run.
 	deferred []func() error
 }
 
@@ -42,7 +45,7 @@ func (l *Local) Attach(state any) {
 	}), state)
 }
 
-// State returns the newest state of a type.
+// State returns the newest state that has the type S. The Local itself counts as the oldest one.
 func State[S any](l *Local) (s S, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -90,7 +93,7 @@ func (l *Local) Answer(ctx context.Context, name string, arg json.RawMessage) (j
 	if err != nil {
 		return nil, err
 	}
-	if q.output {
+	if q.hasOutput {
 		var lines []json.RawMessage
 		for line := range bytes.Lines(out.Bytes()) {
 			lines = append(lines, line)

@@ -56,7 +56,7 @@ func (r *Recorded) Ask(_ context.Context, c Call) error {
 	}
 	var lines []json.RawMessage
 	into := c.Answer
-	if questions[c.Name].output {
+	if questions[c.Name].hasOutput {
 		into = &lines
 	}
 	if err := json.Unmarshal(answer, into); err != nil {

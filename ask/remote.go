@@ -25,7 +25,7 @@ import (
 //	kind (1 byte) | length (2 bytes, big endian) | bytes
 const (
 	frameOutput  = 'o'
-	frameMessage = 'm' // see Say
+	frameMessage = 'm' // a message for the operator, from Say
 	frameAnswer  = 'a' // a part of the answer as JSON
 
 	maxFrame = 1<<16 - 1
@@ -34,7 +34,8 @@ const (
 // MaxAnswer is how many bytes a host may send for one question, after decompression.
 var MaxAnswer int64 = 1 << 30
 
-// Host names the paths in the answers of a host: all hosts have the same ones.
+// Host turns the paths in an answer into HOST:PATH. A path alone does not tell the operator which
+// store is meant, because all hosts may have the same paths.
 type Host struct {
 	remote.Address
 	// Text turns DIR, and the paths below it, into HOST:DIR in a sentence.
@@ -50,19 +51,22 @@ func HostOf(s Store) Host {
 // Located is an answer that has paths. Remote calls Locate.
 type Located interface{ Locate(Host) }
 
-// Remote returns the directory of a session. Serve answers there.
-func Remote(s *remote.Session) Store { return far{s, Host{s.Address, s.Namer()}} }
+// Remote returns the Store that sends its questions through a session. On the host, Serve answers
+// them.
+func Remote(s *remote.Session) Store { return remoteStore{s, Host{s.Address, s.Namer()}} }
 
-type far struct {
+// remoteStore is a Store on another host. It does not trust the answers, and checks their size and
+// form.
+type remoteStore struct {
 	session *remote.Session
 	at      Host
 }
 
-func (f far) Dir() string  { return f.at.String() }
-func (f far) Host() string { return f.at.Host }
+func (f remoteStore) Dir() string  { return f.at.String() }
+func (f remoteStore) Host() string { return f.at.Host }
 
-func (f far) Ask(ctx context.Context, c Call) error {
-	arg, err := deflated(c.Arg)
+func (f remoteStore) Ask(ctx context.Context, c Call) error {
+	arg, err := encodeArg(c.Arg)
 	if err != nil {
 		return fmt.Errorf("encode the argument of %s: %w", c.Name, err)
 	}
@@ -73,32 +77,32 @@ func (f far) Ask(ctx context.Context, c Call) error {
 		return err
 	}
 	defer in.Close()
-	answer, err := f.receive(ctx, c, &watched{Reader: in}, cancel)
+	answer, err := f.receive(ctx, c, &endRecorder{Reader: in}, cancel)
 	if answer == nil {
-		return cmp.Or(err, f.malformed(c, errors.New("it is empty")))
+		return cmp.Or(err, f.malformedError(c, errors.New("it is empty")))
 	}
 	if bad := json.Unmarshal(answer, c.Answer); bad != nil {
-		return cmp.Or(err, f.malformed(c, bad))
+		return cmp.Or(err, f.malformedError(c, bad))
 	}
-	if listsNil(reflect.ValueOf(c.Answer)) {
+	if hasNilInList(reflect.ValueOf(c.Answer)) {
 		reflect.ValueOf(c.Answer).Elem().SetZero()
-		return cmp.Or(err, f.malformed(c, errors.New("a list has a null")))
+		return cmp.Or(err, f.malformedError(c, errors.New("a list has a null")))
 	}
 	if err == nil && !c.fits() {
-		return f.malformed(c, errors.New("it does not fit the question"))
+		return f.malformedError(c, errors.New("it does not fit the question"))
 	}
 	f.locate(c.Answer)
 	return err
 }
 
-// listsNil tells whether a list in v has a nil pointer. No answer of this program has one.
-func listsNil(v reflect.Value) bool {
+// hasNilInList tells whether a list in v has a nil pointer. No answer of this program has one.
+func hasNilInList(v reflect.Value) bool {
 	switch v.Kind() {
 	case reflect.Pointer:
-		return !v.IsNil() && listsNil(v.Elem())
+		return !v.IsNil() && hasNilInList(v.Elem())
 	case reflect.Struct:
 		for i := range v.NumField() {
-			if listsNil(v.Field(i)) {
+			if hasNilInList(v.Field(i)) {
 				return true
 			}
 		}
@@ -107,7 +111,7 @@ func listsNil(v reflect.Value) bool {
 			return false
 		}
 		for _, e := range v.Seq2() {
-			if e.Kind() == reflect.Pointer && e.IsNil() || listsNil(e) {
+			if e.Kind() == reflect.Pointer && e.IsNil() || hasNilInList(e) {
 				return true
 			}
 		}
@@ -116,7 +120,7 @@ func listsNil(v reflect.Value) bool {
 }
 
 // locate gives an answer the name of its host.
-func (f far) locate(answer any) {
+func (f remoteStore) locate(answer any) {
 	v := reflect.ValueOf(answer)
 	if v.Elem().Kind() == reflect.Pointer {
 		v = v.Elem()
@@ -126,57 +130,61 @@ func (f far) locate(answer any) {
 	}
 }
 
-// watched remembers how the response has ended.
-type watched struct {
+// endRecorder remembers how the response has ended.
+type endRecorder struct {
 	io.Reader
+	// end is the error of the last Read: nil before the end, io.EOF after a success, or else the
+	// error of the question or of the link.
 	end error
 }
 
-func (w *watched) Read(p []byte) (n int, err error) {
+func (w *endRecorder) Read(p []byte) (n int, err error) {
 	n, w.end = w.Reader.Read(p)
 	return n, w.end
 }
 
-// receive reads a response to its end. If the output cannot be written, it stops the function, and
-// waits until that has returned.
-func (f far) receive(ctx context.Context, c Call, in *watched, stop func()) (answer []byte,
+// receive reads a response to its end. It passes on output and messages, and returns the JSON of
+// the answer. If the output cannot be written, it cancels the question with stop, and reads on
+// until the host has ended it.
+func (f remoteStore) receive(ctx context.Context, c Call, in *endRecorder,
+	stop func()) (answer []byte,
 	err error) {
 	frames := bufio.NewReader(flate.NewReader(in))
-	var unwritten, bad error
+	var writeErr, readErr error
 	var frame []byte
-	for size := int64(0); bad == nil; {
+	for size := int64(0); readErr == nil; {
 		var kind byte
-		if kind, frame, bad = readFrame(frames, frame); bad != nil {
+		if kind, frame, readErr = readFrame(frames, frame); readErr != nil {
 			break
 		}
-		if kind != frameOutput || !c.endless || unwritten != nil {
+		if kind != frameOutput || !c.unlimited || writeErr != nil {
 			size += int64(len(frame)) + 3
 		}
 		switch {
 		case size > MaxAnswer:
-			return nil, f.malformed(c, fmt.Errorf("it has more than %d MiB", MaxAnswer>>20))
+			return nil, f.malformedError(c, fmt.Errorf("it has more than %d MiB", MaxAnswer>>20))
 		case kind == frameAnswer:
 			answer = append(answer, frame...)
 		case kind == frameMessage:
 			Say(ctx, "%s", f.at.Text(string(frame)))
 		case kind != frameOutput || c.Out == nil:
-			return nil, f.malformed(c, fmt.Errorf("it has a frame of kind %d", kind))
-		case unwritten == nil:
-			if _, unwritten = c.Out.Write(frame); unwritten != nil {
+			return nil, f.malformedError(c, fmt.Errorf("it has a frame of kind %d", kind))
+		case writeErr == nil:
+			if _, writeErr = c.Out.Write(frame); writeErr != nil {
 				stop()
 			}
 		}
 	}
-	if bad == io.EOF && in.end == nil { // the outcome follows
+	if readErr == io.EOF && in.end == nil { // one more Read tells whether the call has succeeded
 		_, _ = io.CopyN(io.Discard, in, 1)
 	}
 	switch {
-	case unwritten != nil:
-		return nil, unwritten
+	case writeErr != nil:
+		return nil, writeErr
 	case in.end != nil && in.end != io.EOF:
 		return answer, in.end
-	case bad != io.EOF || in.end == nil:
-		return nil, f.malformed(c, errors.New("its frames cannot be read"))
+	case readErr != io.EOF || in.end == nil:
+		return nil, f.malformedError(c, errors.New("its frames cannot be read"))
 	}
 	return answer, nil
 }
@@ -194,7 +202,7 @@ func readFrame(in *bufio.Reader, buf []byte) (kind byte, frame []byte, err error
 	return head[0], frame, err
 }
 
-func (f far) malformed(c Call, why error) error {
+func (f remoteStore) malformedError(c Call, why error) error {
 	return remote.Malformed(f.Dir(), "its answer to "+c.Name+" is not one of this program", why)
 }
 
@@ -203,16 +211,18 @@ type Shared[T any] struct {
 	Value T
 
 	once sync.Once
-	sent []byte
-	err  error
+	// encoded and err are the result of encoding Value, set when the first remote store is asked.
+	encoded []byte
+	err     error
 }
 
 func (s *Shared[T]) deflated() ([]byte, error) {
-	s.once.Do(func() { s.sent, s.err = deflated(struct{ Value T }{s.Value}) })
-	return s.sent, s.err
+	s.once.Do(func() { s.encoded, s.err = encodeArg(struct{ Value T }{s.Value}) })
+	return s.encoded, s.err
 }
 
-func deflated(arg any) ([]byte, error) {
+// encodeArg returns an argument as deflated JSON. A Shared argument is encoded only once.
+func encodeArg(arg any) ([]byte, error) {
 	if s, ok := arg.(interface{ deflated() ([]byte, error) }); ok {
 		return s.deflated()
 	}

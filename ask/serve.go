@@ -16,8 +16,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
-// Serve answers all questions at a far end, until the link ends. at returns the directory: a first
-// question may say which one it is.
+// Serve runs on the host of a store, and answers the questions of Remote until the link ends. It
+// calls at for each question to get the directory, because a first question may say which one it
+// is.
 func Serve(s *remote.Server, pipes io.ReadWriteCloser, at func() *Local) {
 	s.Serve(pipes, func(call context.Context, name string, in io.Reader, out *bufio.Writer) error {
 		q := questions[name]
@@ -41,9 +42,12 @@ func Serve(s *remote.Server, pipes io.ReadWriteCloser, at func() *Local) {
 type response struct {
 	mu  sync.Mutex
 	out *bufio.Writer
-	w   *flate.Writer // nil after the end: a store may keep its Say
+	// w deflates the frames into out. end sets it to nil, because a store may keep the context, and
+	// call Say after the end of the call.
+	w *flate.Writer
 }
 
+// write sends p as frames of one kind. It flushes a message, so that the operator sees it at once.
 func (r *response) write(kind byte, p []byte) (err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -64,11 +68,12 @@ func (r *response) write(kind byte, p []byte) (err error) {
 	return nil
 }
 
-// say has no error to report: if the link is cut, the context ends.
+// say sends a message for the operator. It ignores errors: if the link is cut, the context ends.
 func (r *response) say(format string, args ...any) {
 	_ = r.write(frameMessage, fmt.Appendf(nil, format, args...))
 }
 
+// end sends the answer, and closes the deflated stream.
 func (r *response) end(answer any) error {
 	b, err := json.Marshal(answer)
 	err = cmp.Or(err, r.write(frameAnswer, b))
