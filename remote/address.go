@@ -4,9 +4,11 @@
 //	Session ─┬─ pipes of ssh HOST sh ─ relay ─┬─ Server, as the owner of its store
 //	Session ─┘                                └─ Server, as the owner of its store
 //
+// The control host is where the operator types the command. A far end is the process that runs a
+// Server. The relay is the process that starts the far ends of one host, and carries their bytes.
 // Package ask makes all calls. A session serves one directory, and speaks HTTP/2. The sessions of a
-// host share one login and one copy of the program. They open no port and leave no file.
-// If the link is cut, both ends notice it within 15 seconds, and the far end exits.
+// host share one login and one copy of the program. They open no port and leave no file. If the
+// link is cut, both ends notice it within 15 seconds, and the far end exits.
 package remote
 
 import (
@@ -19,15 +21,15 @@ type Address struct {
 	User, Host, Dir string
 }
 
-// No part starts with a dash: ssh would take it for an option. No user or host has a character
-// that a shell interprets.
-var address = regexp.MustCompile(
+// addressPattern matches [USER@]HOST:DIR. No user or host starts with a dash: ssh would take it for
+// an option. Neither has a character that a shell interprets.
+var addressPattern = regexp.MustCompile(
 	`(?s)^(?:(\w[-\w.@]*)@)?(?:(\w[-\w.]*)|\[([[:xdigit:]:.]+(?:%[-\w.]+)?)\]):(.*)$`)
 
 // Parse reads [USER@]HOST:DIR as rsync does: an IPv6 address is in brackets, and a slash before the
 // first colon makes the argument a local path.
 func Parse(arg string) Address {
-	m := address.FindStringSubmatch(arg)
+	m := addressPattern.FindStringSubmatch(arg)
 	if m == nil {
 		return Address{Dir: arg}
 	}

@@ -11,13 +11,16 @@ import (
 	"time"
 )
 
-// child is the process whose pipes lead to a shell on the host.
+// child is a process whose pipes lead to a shell: ssh on the control host, or sh on the host of a
+// store. startChild sets all fields. The Reader reads from out.
 type child struct {
 	*bufio.Reader
-	cmd     *exec.Cmd
+	cmd *exec.Cmd
+	// in and out are our ends of the pipes to its standard input and output.
 	in, out *os.File
-	ended   chan struct{}
-	stderr  tail
+	// ended is closed when the process has exited.
+	ended  chan struct{}
+	stderr lastLines
 }
 
 // startChild runs a shell through rsh; "": on this machine. The only word for the login shell
@@ -74,13 +77,14 @@ func (c *child) lastWords() string {
 	return cmp.Or(c.stderr.String(), c.cmd.ProcessState.String())
 }
 
-// tail keeps the last lines that were written to it.
-type tail struct {
-	mu   sync.Mutex
+// lastLines is a writer that keeps the end of a process's output, for an error message.
+type lastLines struct {
+	mu sync.Mutex
+	// text has the last 64 KiB that were written.
 	text []byte
 }
 
-func (t *tail) Write(p []byte) (int, error) {
+func (t *lastLines) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.text = append(t.text, p...)
@@ -89,7 +93,7 @@ func (t *tail) Write(p []byte) (int, error) {
 }
 
 // String returns the last three lines as one. Of a crash, it returns the first line.
-func (t *tail) String() string {
+func (t *lastLines) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	lines := strings.FieldsFunc(string(t.text), func(r rune) bool { return r < ' ' })

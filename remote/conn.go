@@ -9,13 +9,15 @@ import (
 	"time"
 )
 
-// An end that has heard nothing for pingAfter sends a ping. After patience, it closes the link.
-const pingAfter, patience = 3 * time.Second, 12 * time.Second
+// Each end of a link sends a ping if it has heard nothing for pingAfter. After a silence of
+// linkTimeout, it closes the link.
+const pingAfter, linkTimeout = 3 * time.Second, 12 * time.Second
 
-func protocol() (*http.Protocols, *http.HTTP2Config) {
+// http2Settings returns the settings that both ends of a link use. It needs no TLS inside ssh.
+func http2Settings() (*http.Protocols, *http.HTTP2Config) {
 	p := new(http.Protocols)
 	p.SetUnencryptedHTTP2(true)
-	return p, &http.HTTP2Config{SendPingTimeout: pingAfter, PingTimeout: patience - pingAfter,
+	return p, &http.HTTP2Config{SendPingTimeout: pingAfter, PingTimeout: linkTimeout - pingAfter,
 		MaxConcurrentStreams: 1000,
 		// A stream that nobody reads holds this much memory.
 		MaxReceiveBufferPerStream: 512 << 10}
@@ -50,7 +52,7 @@ func (c *conn) Close() error {
 	return nil
 }
 
-func (c *conn) ended() bool {
+func (c *conn) isClosed() bool {
 	select {
 	case <-c.closed:
 		return true
@@ -68,6 +70,7 @@ func (c *conn) SetWriteDeadline(time.Time) error { return nil }
 // listener accepts one connection, and ends with it.
 type listener struct {
 	*conn
+	// accepted is true after the first Accept. Later calls wait until the connection is closed.
 	accepted bool
 }
 

@@ -10,7 +10,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// wireError is an error of the far end.
+// wireError is an error of the process on a store's host, as it travels to the control host in
+// JSON.
 type wireError struct {
 	*base.Portable
 	// Causes are the texts of the leaves of the error's tree. They identify all sentinels.
@@ -24,17 +25,18 @@ func encodeError(err error) *wireError {
 	if p, ok := errors.AsType[*base.Panic](err); ok {
 		err = fmt.Errorf("internal error: %v\n%s", p.Cause, p.Stack)
 	}
-	return &wireError{base.Pack(err), causes(err)}
+	return &wireError{base.Pack(err), leafTexts(err)}
 }
 
-func causes(err error) (texts []string) {
+// leafTexts returns the texts of the innermost errors that err wraps.
+func leafTexts(err error) (texts []string) {
 	switch e := err.(type) {
 	case nil:
 	case interface{ Unwrap() error }:
-		return causes(e.Unwrap())
+		return leafTexts(e.Unwrap())
 	case interface{ Unwrap() []error }:
 		for _, cause := range e.Unwrap() {
-			texts = append(texts, causes(cause)...)
+			texts = append(texts, leafTexts(cause)...)
 		}
 	default:
 		texts = []string{err.Error()}
@@ -42,7 +44,8 @@ func causes(err error) (texts []string) {
 	return texts
 }
 
-// farError is a wireError on the control host.
+// farError is a wireError on the control host. A sentinel loses its identity in JSON, so Is
+// compares its text with the causes.
 type farError struct {
 	error
 	causes []string
@@ -55,7 +58,8 @@ func (a Address) decodeError(w *wireError) error {
 	return &farError{a.Unpack(w.Portable), w.Causes}
 }
 
-// Unpack returns an error of the host with its name, because all hosts have the same paths.
+// Unpack decodes an error from the host. It adds the name of the host to the text and the paths,
+// because all hosts have the same paths.
 func (a Address) Unpack(packed *base.Portable) error {
 	if packed == nil || !a.Remote() {
 		return packed.Unpack()

@@ -26,11 +26,14 @@ type Logins struct {
 	all sync.Map // *login by the arguments of ssh
 }
 
-// login is the session with the relay of a host, or the error of its start.
+// login is the one ssh connection to a host, which the sessions of all its stores share. Its
+// Session talks to the relay, the process that starts one far end for each store.
 type login struct {
 	*Session
+	// once lets the first caller of logIn start the relay, while the others wait.
 	once sync.Once
-	err  error
+	// err is the error of that start. All later callers get it, too.
+	err error
 }
 
 // Close ends all logins. Call it after the end of their sessions.
@@ -66,7 +69,7 @@ func (s *Session) logIn(ctx context.Context) (*Session, error) {
 		}
 	})
 	if l.err != nil && !errors.As(l.err, new(*base.Error)) {
-		return nil, s.unreachable(l.err)
+		return nil, s.loginError(l.err)
 	}
 	return l.Session, l.err
 }
@@ -78,16 +81,17 @@ var sshOptions = []string{"ClearAllForwardings=yes", "ForwardAgent=no", "Connect
 
 // What OpenSSH says, and the reason for a login that ends although ssh has no error.
 const (
-	unknownKey    = "Host key verification failed."
-	denied        = "Permission denied ("
-	tooManyKeys   = "Too many authentication failures"
-	remoteCommand = "Cannot execute command-line and remote command"
-	noShell       = "the login has ended without running sh"
+	unknownKey       = "Host key verification failed."
+	permissionDenied = "Permission denied ("
+	tooManyKeys      = "Too many authentication failures"
+	remoteCommand    = "Cannot execute command-line and remote command"
+	noShell          = "the login has ended without running sh"
 )
 
-// rsh returns the command that reaches the host. If its program is ssh, it gets the flags, and the
-// options that Options.Rsh does not set. They come first: Rsh may end with words for the host.
-func (s *Session) rsh(flags, options []string) (command string, ssh bool) {
+// loginCommand returns the command that reaches the host. If its program is ssh, it gets the flags,
+// and the options that Options.Rsh does not set. They come first: Rsh may end with words for the
+// host.
+func (s *Session) loginCommand(flags, options []string) (command string, ssh bool) {
 	if s.route.Rsh != "" {
 		return s.route.Rsh, false
 	}
@@ -114,24 +118,25 @@ func (s *Session) rsh(flags, options []string) (command string, ssh bool) {
 	return strings.ReplaceAll(program+" "+rest, "%h", s.Login()), ssh
 }
 
-// prompting lets one ssh at a time ask on the terminal.
-var prompting sync.Mutex
+// promptMutex lets one ssh at a time ask on the terminal.
+var promptMutex sync.Mutex
 
-// underWay bounds the logins under way. By default, the sshd of a jump host drops the eleventh.
-var underWay = make(chan struct{}, 8)
+// loginSlots bounds the logins under way. By default, the sshd of a jump host drops the eleventh.
+var loginSlots = make(chan struct{}, 8)
 
-// startRelay logs in. All hosts are tried at once, without questions. If a host needs a password or
-// has an unknown key, it then gets the terminal for itself.
+// startRelay logs in, and starts the relay on the host. All hosts are tried at once, without
+// questions. If a host needs a password or has an unknown key, it then gets the terminal for
+// itself.
 func (s *Session) startRelay(ctx context.Context, flags []string) (c *child, err error) {
 	var identities, batch []string
 	if s.o.Rsh == "" || s.o.Prompt != nil { // otherwise --rsh may have its own way to ask
 		batch = []string{"BatchMode=yes"}
 	}
 	try := func(loggedIn func()) (said string) {
-		underWay <- struct{}{}
-		leave := sync.OnceFunc(func() { <-underWay })
+		loginSlots <- struct{}{}
+		leave := sync.OnceFunc(func() { <-loginSlots })
 		defer leave()
-		rsh, ssh := s.rsh(flags, append(batch, identities...))
+		rsh, ssh := s.loginCommand(flags, append(batch, identities...))
 		c, err = s.launch(ctx, rsh, []string{relayFlag}, func() { leave(); loggedIn() })
 		if err == nil || !ssh {
 			return ""
@@ -143,10 +148,11 @@ func (s *Session) startRelay(ctx context.Context, flags []string) (c *child, err
 		identities = []string{"IdentitiesOnly=yes"}
 		said = try(func() {})
 	}
-	if s.o.Prompt != nil && (strings.Contains(said, denied) || strings.Contains(said, unknownKey)) {
-		prompting.Lock()
+	if s.o.Prompt != nil &&
+		(strings.Contains(said, permissionDenied) || strings.Contains(said, unknownKey)) {
+		promptMutex.Lock()
 		asked := s.o.Prompt()
-		done := sync.OnceFunc(func() { asked(); prompting.Unlock() })
+		done := sync.OnceFunc(func() { asked(); promptMutex.Unlock() })
 		defer done()
 		batch = nil
 		if strings.Contains(try(done), tooManyKeys) && identities == nil {
@@ -157,15 +163,16 @@ func (s *Session) startRelay(ctx context.Context, flags []string) (c *child, err
 	return c, err
 }
 
-// unreachable returns the error for a login that has failed with the last words of ssh.
-func (s *Session) unreachable(said error) error {
+// loginError returns the error for a failed login. It chooses the next step by said, the last
+// lines that ssh has printed.
+func (s *Session) loginError(said error) error {
 	has := func(text string) bool { return strings.Contains(said.Error(), text) }
 	e := &base.Error{Class: base.ErrIO, Op: "reach", Path: s.String(), Reason: said.Error(),
 		Err: ErrRefused}
 	switch {
 	case s.route.Rsh != "":
 		e.Advice = s.route.IfRefused
-	case has(denied) || has(tooManyKeys):
+	case has(permissionDenied) || has(tooManyKeys):
 		e.Advice = advice.Say("the host refuses the key or the password: add your key to "+
 			"authorized_keys of %s, or name another user", s.Login())
 	case has(remoteCommand):

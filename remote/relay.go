@@ -14,10 +14,11 @@ import (
 )
 
 // The relay is the program that a login starts. It keeps the user of the login, and has one call,
-// which starts a far end. After one line of JSON in each direction, the call carries the bytes of
-// the session. The relay opens no store.
+// which starts a far end: the process that serves one store, as the owner of its files. After one
+// line of JSON in each direction, the call carries the bytes of the session. The relay opens no
+// store.
 
-// order is the first line of the request.
+// order is the first line of the request. It tells the relay which far end to start.
 type order struct {
 	Address
 	Home, Version, Program string
@@ -32,8 +33,10 @@ type started struct {
 	NoSudo string
 }
 
-// relay is the Handler of a relay.
-func relay(ctx context.Context, _ string, request io.Reader, out *bufio.Writer) error {
+// serveRelayCall is the Handler of a relay. It starts a far end, and copies bytes in both
+// directions until that process ends. It always returns an error, which says why the call has
+// ended.
+func serveRelayCall(ctx context.Context, _ string, request io.Reader, out *bufio.Writer) error {
 	in := bufio.NewReader(request)
 	var o order
 	if err := readLine(in, &o); err != nil {
@@ -76,8 +79,9 @@ func readLine(in *bufio.Reader, v any) error {
 	}
 }
 
-// tunnel has the relay of the host start a far end, and sets Dir and Home.
-func (s *Session) tunnel(ctx context.Context) (io.ReadWriteCloser, error) {
+// openTunnel asks the relay of the host to start a far end, and returns the pipes to it. It logs in
+// if necessary, and sets Dir and Home.
+func (s *Session) openTunnel(ctx context.Context) (io.ReadWriteCloser, error) {
 	l, err := s.logIn(ctx)
 	if err != nil {
 		return nil, err
@@ -108,7 +112,7 @@ func (s *Session) tunnel(ctx context.Context) (io.ReadWriteCloser, error) {
 	if errors.As(err, new(*base.Error)) && !Unreachable(err) {
 		return nil, err
 	}
-	return nil, s.unreachable(errors.New(reasonOf(err)))
+	return nil, s.loginError(errors.New(reasonOf(err)))
 }
 
 // tunnel is a call of the relay as the pipes of a session.
@@ -116,7 +120,8 @@ type tunnel struct {
 	*io.PipeWriter
 	in   *bufio.Reader
 	body io.Closer
-	end  atomic.Pointer[string]
+	// end is why the call has ended. Read sets it after an error of the relay or of the link.
+	end atomic.Pointer[string]
 }
 
 func (t *tunnel) Read(p []byte) (int, error) {
@@ -129,7 +134,8 @@ func (t *tunnel) Read(p []byte) (int, error) {
 
 func (t *tunnel) Close() error { return errors.Join(t.PipeWriter.Close(), t.body.Close()) }
 
-// lastWords returns those of the far end, or of ssh.
+// lastWords returns the last lines that the far end or ssh has printed before it ended; "" if there
+// are none.
 func (t *tunnel) lastWords() string { return *cmp.Or(t.end.Load(), new("")) }
 
 // reasonOf returns why a call of the relay has ended.

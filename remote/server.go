@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	newsEvery = 500 * time.Millisecond
+	progressInterval = 500 * time.Millisecond
 	// grace is how long handlers get to end after the link is cut. A repair survives a kill.
 	grace = 2 * time.Second
 )
@@ -27,24 +27,34 @@ const (
 // Handler answers all calls of a session.
 type Handler func(ctx context.Context, name string, in io.Reader, out *bufio.Writer) error
 
-// Server is the far end of a session.
+// Server is the far end of a session: it runs on the host of a store, and answers the calls of the
+// control host over HTTP/2.
 type Server struct {
+	// ctx is the parent of the contexts of all calls. interrupt cancels it when the operator
+	// interrupts the command, or the link ends.
 	ctx       context.Context
 	interrupt context.CancelCauseFunc
 
-	mu       sync.Mutex
-	running  map[string]context.CancelFunc // by id; nil: cancelled before it has arrived
-	idle     *sync.Cond
-	active   int
+	mu sync.Mutex
+	// running has the cancel function of each running call, by call id. A nil entry means that the
+	// cancellation has arrived before its call.
+	running map[string]context.CancelFunc
+	// callEnded is signalled whenever a call returns.
+	callEnded *sync.Cond
+	// active counts the running calls.
+	active int
+	// deferred are the functions of Defer that have yet to run.
 	deferred []func() error
+	// progress is the function of Show; nil before that call.
 	progress func() (progress.Sign, bool)
-	notes    strings.Builder
+	// notes has the messages that were written to Notes, until takeNotes takes them to be sent.
+	notes strings.Builder
 }
 
 // NewServer returns a server that does not serve yet.
 func NewServer(ctx context.Context) *Server {
 	s := &Server{running: map[string]context.CancelFunc{}}
-	s.idle = sync.NewCond(&s.mu)
+	s.callEnded = sync.NewCond(&s.mu)
 	s.ctx, s.interrupt = context.WithCancelCause(ctx)
 	return s
 }
@@ -89,9 +99,9 @@ func (s *Server) takeNotes() string {
 func (s *Server) Serve(pipes io.ReadWriteCloser, handle Handler) {
 	mux := http.NewServeMux()
 	mux.HandleFunc(pathCall+"{name...}", func(w http.ResponseWriter, r *http.Request) {
-		s.call(handle, w, r)
+		s.serveCall(handle, w, r)
 	})
-	mux.HandleFunc(pathProgress, s.news)
+	mux.HandleFunc(pathProgress, s.streamProgress)
 	mux.HandleFunc(pathInterrupt, func(http.ResponseWriter, *http.Request) { s.interrupt(nil) })
 	mux.HandleFunc(pathCancel, func(_ http.ResponseWriter, r *http.Request) {
 		s.mu.Lock()
@@ -103,7 +113,7 @@ func (s *Server) Serve(pipes io.ReadWriteCloser, handle Handler) {
 		}
 	})
 	h := &http.Server{Handler: mux, ErrorLog: log.New(io.Discard, "", 0)}
-	h.Protocols, h.HTTP2 = protocol()
+	h.Protocols, h.HTTP2 = http2Settings()
 	h.HTTP2.MaxReceiveBufferPerConnection = 4<<20 - 1 // a far end that hangs must not stop others
 	_ = h.Serve(&listener{conn: newConn(pipes)})      // it always fails: the link has ended
 	s.interrupt(ErrUnreachable)
@@ -118,7 +128,8 @@ func (s *Server) Serve(pipes io.ReadWriteCloser, handle Handler) {
 // End is for the last call. It cancels all others, waits for them, and runs the deferred functions.
 func (s *Server) End() error { return s.end(1) }
 
-// end waits until only the given number of calls run. Then it runs the deferred functions.
+// end cancels all calls, and waits until only the given number of them run. Then it runs the
+// deferred functions.
 func (s *Server) end(calls int) (err error) {
 	s.mu.Lock()
 	for _, cancel := range s.running {
@@ -127,7 +138,7 @@ func (s *Server) end(calls int) (err error) {
 		}
 	}
 	for s.active > calls {
-		s.idle.Wait()
+		s.callEnded.Wait()
 	}
 	deferred := s.deferred
 	s.deferred = nil
@@ -138,7 +149,9 @@ func (s *Server) end(calls int) (err error) {
 	return err
 }
 
-func (s *Server) call(handle Handler, w http.ResponseWriter, r *http.Request) {
+// serveCall runs the handler for one request. Its output is the body of the response. Its error and
+// the unsent notes follow in the trailer.
+func (s *Server) serveCall(handle Handler, w http.ResponseWriter, r *http.Request) {
 	name, id := r.PathValue("name"), r.Header.Get(headerID)
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
@@ -155,7 +168,7 @@ func (s *Server) call(handle Handler, w http.ResponseWriter, r *http.Request) {
 		defer s.mu.Unlock()
 		delete(s.running, id)
 		s.active--
-		s.idle.Broadcast()
+		s.callEnded.Broadcast()
 	}()
 
 	w.Header().Set("Content-Type", "application/octet-stream")
@@ -179,10 +192,10 @@ func (f flusher) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// news sends the progress and the notes while calls run.
-func (s *Server) news(w http.ResponseWriter, r *http.Request) {
+// streamProgress sends the progress and the notes while calls run.
+func (s *Server) streamProgress(w http.ResponseWriter, r *http.Request) {
 	e := json.NewEncoder(flusher{w})
-	tick := time.NewTicker(newsEvery)
+	tick := time.NewTicker(progressInterval)
 	defer tick.Stop()
 	for last := (news{}); ; {
 		select {

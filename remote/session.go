@@ -45,23 +45,32 @@ type Options struct {
 	Trace func(s *Session, call string, done bool)
 }
 
-// Session is the link to the far end of one store. Calls may run at the same time.
+// Session is the control host's link to the far end of one store: the process that serves this
+// store on its host. Calls may run at the same time.
 type Session struct {
 	// Address has an absolute directory after Open.
 	Address
 	// Home is the directory in which the login starts.
 	Home string
+	// started has the facts that the host reports when the far end starts.
 	started
 
 	o     Options
-	route Route                   // set by logIn
-	login atomic.Pointer[Session] // of the host; its progress is that of the copy
-	conn  *conn
-	http  *http.ClientConn
+	route Route // set by logIn
+	// login is set while this session logs in to the host. Progress then shows the upload of the
+	// program.
+	login atomic.Pointer[Session]
+	// conn has the pipes to the far end, and http speaks HTTP/2 on them. Both are nil until attach.
+	conn *conn
+	http *http.ClientConn
+	// calls counts the calls so far. The number of a call is its id.
 	calls atomic.Int64
-	sign  atomic.Pointer[progress.Sign]
-	work  atomic.Pointer[progress.Work]
-	stop  func() bool
+	// sign and work are the last progress that the far end has sent. sign is nil while it is idle.
+	sign atomic.Pointer[progress.Sign]
+	work atomic.Pointer[progress.Work]
+	// stopInterrupt keeps the end of Open's context from interrupting the far end. attach sets it,
+	// and Close calls it.
+	stopInterrupt func() bool
 
 	noted   atomic.Int64           // bytes of notes
 	refused atomic.Pointer[string] // why this end has closed the link
@@ -92,23 +101,23 @@ func (s *Session) attach(ctx context.Context, pipes io.ReadWriteCloser) (err err
 	s.conn = newConn(pipes)
 	t := &http.Transport{DisableCompression: true, MaxResponseHeaderBytes: maxNews,
 		DialContext: func(context.Context, string, string) (net.Conn, error) { return s.conn, nil }}
-	t.Protocols, t.HTTP2 = protocol()
+	t.Protocols, t.HTTP2 = http2Settings()
 	if s.http, err = t.NewClientConn(context.WithoutCancel(ctx), "http", "far:80"); err != nil {
-		return s.cut()
+		return s.closeWithError()
 	}
-	s.stop = context.AfterFunc(ctx, func() { s.signal(pathInterrupt, "") })
-	go s.follow()
+	s.stopInterrupt = context.AfterFunc(ctx, func() { s.signal(pathInterrupt, "") })
+	go s.followProgress()
 	return nil
 }
 
 // dial starts the far end, and sets Dir and Home.
 func (s *Session) dial(ctx context.Context) (io.ReadWriteCloser, error) {
 	if s.o.Link == nil {
-		return s.tunnel(ctx)
+		return s.openTunnel(ctx)
 	}
 	pipes, err := s.o.Link(s.Address)
 	if err != nil {
-		return nil, s.unreachable(err)
+		return nil, s.loginError(err)
 	}
 	return pipes, nil
 }
@@ -116,7 +125,7 @@ func (s *Session) dial(ctx context.Context) (io.ReadWriteCloser, error) {
 // Close ends the link. The far end then exits. Its locks are free only after Server.End.
 func (s *Session) Close() {
 	if s.http != nil {
-		s.stop()
+		s.stopInterrupt()
 		s.conn.Close()
 	}
 }
@@ -149,8 +158,8 @@ func (s *Session) Progress() (sign progress.Sign, ok bool) {
 	return sign, false
 }
 
-// follow reads the progress until the link ends.
-func (s *Session) follow() {
+// followProgress reads the progress until the link ends.
+func (s *Session) followProgress() {
 	defer s.sign.Store(nil)
 	resp, err := s.post(pathProgress, "", nil)
 	if err != nil {
@@ -169,14 +178,15 @@ func (s *Session) follow() {
 		}
 		s.sign.Store(n.Sign)
 		s.work.Store(&n.Work)
-		s.note(n.Notes)
+		s.passNote(n.Notes)
 	}
 	if errors.Is(lines.Err(), bufio.ErrTooLong) {
 		s.refuse("the host sends a progress line of more than 16 MiB")
 	}
 }
 
-func (s *Session) note(text string) {
+// passNote gives messages of the far end to Options.Note. After maxNotes bytes, it closes the link.
+func (s *Session) passNote(text string) {
 	switch {
 	case s.noted.Add(int64(len(text))) > maxNotes:
 		s.refuse("the host sends more than 64 MiB of messages")
@@ -207,8 +217,8 @@ func (s *Session) signal(path, id string) {
 	}
 }
 
-// cut closes a link that has failed, and returns the error of its calls.
-func (s *Session) cut() error {
+// closeWithError closes a link that has failed, and returns the error of its calls.
+func (s *Session) closeWithError() error {
 	s.conn.Close()
 	if why := s.refused.Load(); why != nil {
 		return Malformed(s.String(), *why, ErrUnreachable)
@@ -243,7 +253,7 @@ func (s *Session) call(ctx context.Context, name string, request io.Reader) (_ *
 	a.stop = context.AfterFunc(ctx, func() { s.signal(pathCancel, id) })
 	if a.resp, err = s.post(pathCall+name, id, request); err != nil {
 		a.stop()
-		return nil, s.cut()
+		return nil, s.closeWithError()
 	}
 	return a, nil
 }
@@ -252,10 +262,14 @@ func (s *Session) call(ctx context.Context, name string, request io.Reader) (_ *
 type answer struct {
 	s    *Session
 	name string
+	// resp has the output in its body, and the outcome in its trailer.
 	resp *http.Response
+	// stop keeps the end of the call's context from sending a cancellation. Close calls it.
 	stop func() bool
-	err  error
+	// err is how the output has ended. Once Read has set it, every Read returns it.
+	err error
 
+	// closed is set by Close, so that Read does not take the resulting error for a cut link.
 	closed atomic.Bool
 }
 
@@ -265,30 +279,32 @@ func (a *answer) Read(p []byte) (n int, err error) {
 	}
 	switch n, err = a.resp.Body.Read(p); {
 	case err == io.EOF:
-		a.err = a.outcome()
+		a.err = a.readOutcome()
 	case err != nil && a.closed.Load():
 		a.err = io.ErrClosedPipe
 	case err != nil:
-		a.err = a.s.cut()
+		a.err = a.s.closeWithError()
 	}
 	return n, a.err
 }
 
-func (a *answer) outcome() error {
+// readOutcome reads the trailer after the end of the output, and passes on its notes. It returns
+// io.EOF if the handler has succeeded. Without a trailer, the link counts as cut.
+func (a *answer) readOutcome() error {
 	if a.s.o.Trace != nil {
 		a.s.o.Trace(a.s, a.name, true)
-		if a.s.conn.ended() {
-			return a.s.cut()
+		if a.s.conn.isClosed() {
+			return a.s.closeWithError()
 		}
 	}
 	var o outcome
 	b, err := base64.StdEncoding.DecodeString(a.resp.Trailer.Get(trailerOutcome))
 	if err != nil || json.Unmarshal(b, &o) != nil {
-		return a.s.cut()
+		return a.s.closeWithError()
 	}
-	a.s.note(o.Notes)
+	a.s.passNote(o.Notes)
 	if a.s.refused.Load() != nil {
-		return a.s.cut()
+		return a.s.closeWithError()
 	}
 	if o.Error != nil && o.Error.Portable == nil {
 		return Malformed(a.s.String(), "its answer to "+a.name+" has an error without a text", nil)

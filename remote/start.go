@@ -22,6 +22,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 )
 
+// This file starts tikv-repair in a shell. The control host does that through ssh to start the
+// relay of a host. The relay does it locally to start a far end, the process that serves one store.
+//
+// The shell gets start.sh on its standard input. The script answers with lines that begin with
+// marker, and may ask for a copy of the program. The last such line has the version of the started
+// program. After it, the pipes carry HTTP/2.
+
 //go:embed start.sh
 var startScript string
 
@@ -30,8 +37,8 @@ var scriptComment = regexp.MustCompile(`(?m)^ *#.*\n`)
 // marker starts the lines of start.sh, and the first line of the far end.
 const marker = "tikv-repair: "
 
-// install is the way on if this program cannot be brought to a host.
-var install = advice.Say("install this version of the program on the hosts, and add " +
+// installAdvice is the next step if this program cannot be brought to a host.
+var installAdvice = advice.Say("install this version of the program on the hosts, and add " +
 	"`--remote-path PATH`")
 
 // maxGreeting is how many bytes a host may send before its far end runs.
@@ -52,12 +59,12 @@ func (s *Session) launch(ctx context.Context, rsh string, args []string,
 		return nil, err
 	}
 	defer context.AfterFunc(ctx, func() { c.Close() })()
-	var printed tail
+	var printed lastLines
 	if err = s.greet(c, args, &printed, loggedIn); err == nil {
 		return c, nil
 	}
 	said, status := c.lastWords(), c.cmd.ProcessState.ExitCode()
-	_, ssh := s.rsh(nil, nil)
+	_, ssh := s.loginCommand(nil, nil)
 	switch {
 	case ctx.Err() != nil:
 		return nil, base.Interrupted(ctx)
@@ -66,17 +73,18 @@ func (s *Session) launch(ctx context.Context, rsh string, args []string,
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return nil, errors.New("the host does not answer")
 	case strings.Contains(said, "unknown flag: "+relayFlag):
-		return nil, s.cannotStart(base.ErrUnsupported, s.o.Program+" is an older release, and "+
-			"this one is "+s.o.Version, install)
+		return nil, s.startError(base.ErrUnsupported, s.o.Program+" is an older release, and "+
+			"this one is "+s.o.Version, installAdvice)
 	case s.Home != "" && status != 255: // 255 is an error of ssh itself
-		return nil, s.cannotStart(base.ErrIO, cmp.Or(said, "the shell has ended"), install)
+		return nil, s.startError(base.ErrIO, cmp.Or(said, "the shell has ended"), installAdvice)
 	case ssh && status == 1: // of the login shell, such as nologin or false
 		return nil, errors.New(noShell + ": " + cmp.Or(printed.String(), said))
 	}
 	return nil, errors.New(cmp.Or(said, noShell))
 }
 
-// greet talks to start.sh until the program runs. printed gets the lines of others.
+// greet talks to start.sh until the program runs. printed gets all other lines, such as a banner.
+// greet calls loggedIn when the script shows that the login has succeeded.
 func (s *Session) greet(c *child, args []string, printed io.Writer, loggedIn func()) error {
 	own, err := ownBuild()
 	if err != nil && s.o.Program == "" {
@@ -89,14 +97,14 @@ func (s *Session) greet(c *child, args []string, printed io.Writer, loggedIn fun
 	for _, arg := range args {
 		words += " " + quote(arg)
 	}
-	// The braces make sh read the whole script before it runs any of it. If the child has ended
+	// The braces make sh read the entire script before it runs any of it. If the child has ended
 	// already, the read below fails, too.
 	_, _ = fmt.Fprintf(c, "{ set --%s; stage=%s program=%s kib=%d start=%s; eval \"$start\"; "+
 		"exit; }\n", words, stage, quote(s.o.Program), own.size*5/4>>10,
 		quote(scriptComment.ReplaceAllString(startScript, "")))
 	var sent build
 	if s.o.Prompt == nil { // otherwise someone may be typing a password
-		_ = c.out.SetReadDeadline(time.Now().Add(2 * patience))
+		_ = c.out.SetReadDeadline(time.Now().Add(2 * linkTimeout))
 	}
 	for left := maxGreeting; left > 0; {
 		raw, err := c.ReadSlice('\n')
@@ -110,7 +118,7 @@ func (s *Session) greet(c *child, args []string, printed io.Writer, loggedIn fun
 			continue
 		}
 		if strings.HasSuffix(line, "\r") {
-			return s.cannotStart(base.ErrIO, "the login has a terminal, which changes bytes",
+			return s.startError(base.ErrIO, "the login has a terminal, which changes bytes",
 				advice.Words("remove -t from --rsh"))
 		}
 		switch word, rest, _ := strings.Cut(line, " "); word {
@@ -128,16 +136,17 @@ func (s *Session) greet(c *child, args []string, printed io.Writer, loggedIn fun
 		case "ready":
 			err = s.upload(c, sent)
 		case "missing":
-			err = s.cannotStart(base.ErrIO, s.o.Program+" is not there", install)
+			err = s.startError(base.ErrIO, s.o.Program+" is not there", installAdvice)
 		case "nowhere":
-			err = s.cannotStart(base.ErrIO, "no directory can hold the program: "+rest, install)
+			err = s.startError(base.ErrIO, "no directory can hold the program: "+rest,
+				installAdvice)
 		case "damaged":
-			err = s.cannotStart(base.ErrIO, "the copy of the program has another hash",
+			err = s.startError(base.ErrIO, "the copy of the program has another hash",
 				advice.Words("--rsh must pass all bytes unchanged, without a terminal"))
 		case "version":
 			if rest != s.o.Version {
-				return s.cannotStart(base.ErrUnsupported, fmt.Sprintf("the program there is %s, "+
-					"and this one is %s", rest, s.o.Version), install)
+				return s.startError(base.ErrUnsupported, fmt.Sprintf("the program there is %s, "+
+					"and this one is %s", rest, s.o.Version), installAdvice)
 			}
 			return errors.Join(c.out.SetReadDeadline(time.Time{}),
 				c.in.SetWriteDeadline(time.Time{}))
@@ -145,9 +154,9 @@ func (s *Session) greet(c *child, args []string, printed io.Writer, loggedIn fun
 		if err != nil {
 			return err
 		}
-		_ = c.out.SetReadDeadline(time.Now().Add(2 * patience))
+		_ = c.out.SetReadDeadline(time.Now().Add(2 * linkTimeout))
 	}
-	return s.cannotStart(base.ErrIO, "the login prints more than 1 MiB",
+	return s.startError(base.ErrIO, "the login prints more than 1 MiB",
 		advice.Words("make the login scripts of that host print less"))
 }
 
@@ -165,6 +174,7 @@ type build struct {
 	size       int64
 }
 
+// ownBuild returns the path and the size of the running program, without its hash.
 var ownBuild = sync.OnceValues(func() (build, error) {
 	name, err := os.Executable()
 	if err != nil {
@@ -181,8 +191,9 @@ var ownBuild = sync.OnceValues(func() (build, error) {
 	return build{path: name, size: st.Size()}, nil
 })
 
-// hashed has a func() (build, error) for each path, so that all sessions share one pass over it.
-var hashed sync.Map
+// hashedBuilds has a func() (build, error) for each path, so that all sessions share one pass over
+// it.
+var hashedBuilds sync.Map
 
 // buildFor returns the program for a machine as uname names it. For another kind of machine, that
 // is tikv-repair-OS-ARCH in the directory of this program.
@@ -197,17 +208,17 @@ func (s *Session) buildFor(uname string) (build, error) {
 	if here := runtime.GOOS + "-" + runtime.GOARCH; kind != here {
 		name = path.Join(path.Dir(name), "tikv-repair-"+kind)
 		if !machineKind.MatchString(kind) {
-			return own, s.cannotStart(base.ErrUnsupported,
-				fmt.Sprintf("there is no build for a host of the kind %q", uname), install)
+			return own, s.startError(base.ErrUnsupported,
+				fmt.Sprintf("there is no build for a host of the kind %q", uname), installAdvice)
 		}
 		if ok, _ := base.Exists(base.NewOS(), name); !ok {
-			return own, s.cannotStart(base.ErrUnsupported,
+			return own, s.startError(base.ErrUnsupported,
 				fmt.Sprintf("the host is %s, and this program is for %s", kind, here),
 				advice.Say("save the build of %s for %s as %s, and run the same command again",
 					s.o.Version, kind, name))
 		}
 	}
-	once, _ := hashed.LoadOrStore(name, sync.OnceValues(func() (build, error) {
+	once, _ := hashedBuilds.LoadOrStore(name, sync.OnceValues(func() (build, error) {
 		f, err := base.NewOS().Open(name)
 		if err != nil {
 			return build{}, base.IO("open", name, err)
@@ -220,6 +231,7 @@ func (s *Session) buildFor(uname string) (build, error) {
 	return once.(func() (build, error))()
 }
 
+// upload writes a build to the standard input of start.sh, and shows the progress.
 func (s *Session) upload(c *child, b build) error {
 	f, err := base.NewOS().Open(b.path)
 	if err != nil {
@@ -231,7 +243,7 @@ func (s *Session) upload(c *child, b build) error {
 	for done := int64(0); done < b.size; {
 		s.sign.Store(&progress.Sign{Phase: "copying the program", Counting: progress.Bytes,
 			Done: done, Total: b.size, Since: time.Since(began)})
-		_ = c.in.SetWriteDeadline(time.Now().Add(patience))
+		_ = c.in.SetWriteDeadline(time.Now().Add(linkTimeout))
 		n, err := io.CopyN(c.in, f, min(b.size-done, 256<<10))
 		if err != nil {
 			return err
@@ -241,7 +253,7 @@ func (s *Session) upload(c *child, b build) error {
 	return nil
 }
 
-func (s *Session) cannotStart(class error, reason string, next advice.Text) error {
+func (s *Session) startError(class error, reason string, next advice.Text) error {
 	return &base.Error{Class: class, Op: "start tikv-repair on", Path: s.Login(), Reason: reason,
 		Advice: next}
 }

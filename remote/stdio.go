@@ -36,7 +36,7 @@ func ServeStdio(version string, args []string, serve func(io.ReadWriteCloser)) e
 	id := ""
 	if args[0] == relayFlag {
 		serve = func(pipes io.ReadWriteCloser) {
-			NewServer(context.Background()).Serve(pipes, relay)
+			NewServer(context.Background()).Serve(pipes, serveRelayCall)
 		}
 	} else if err := becomeOwner(args[1], args[2:]); err != nil {
 		return fmt.Errorf("cannot become the owner of the store: %w", err)
@@ -58,8 +58,9 @@ type stdio struct {
 // Close leaves the files to the end of the process: closing one would wait for a blocked read.
 func (stdio) Close() error { return nil }
 
-// becomeOwner gives up root for the owner that start.sh has found. Only the files in which
-// lost ones are looked for stay open.
+// becomeOwner drops the rights of root, and continues as the owner of the store, whom start.sh has
+// found. Before that, it opens the files that may replace lost ones, because only root can read
+// lost+found. It does nothing if the process is not root.
 func becomeOwner(dir string, folders []string) error {
 	var uid, gid int
 	_, err := fmt.Sscanf(os.Getenv("TIKV_REPAIR_OWNER"), "%d:%d", &uid, &gid)

@@ -14,6 +14,8 @@ const (
 	trailerOutcome = "Outcome" // JSON in base64
 )
 
+// outcome is the trailer of a response: the error of the handler, or nil, and the messages for the
+// operator that were not sent yet.
 type outcome struct {
 	Error *wireError
 	Notes string
