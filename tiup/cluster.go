@@ -31,32 +31,32 @@ type Cluster struct {
 	// UserUnits: the servers are units of systemctl --user.
 	UserUnits bool
 	Nodes     deploy.Nodes
-	// places has the place of each node, by its ID.
-	places map[string]place
+	// installations has the place of each node, by its ID.
+	installations map[string]installation
 	// ScaleOut is the lock of an unfinished scale-out; "" if there is none. While it is Locked,
 	// tiup refuses start, stop and restart. Otherwise the operator has set it aside: see Unlock.
 	ScaleOut string
 	Locked   bool
 }
 
-// place is where tiup has installed a server.
-type place struct {
+// installation is where tiup has installed a server.
+type installation struct {
 	// home has the program, its configuration and its certificates.
 	home    string
 	sshPort int
 }
 
-// aside ends the name of the lock of a scale-out while tiup is not to see it.
-const aside = ".aside"
+// asideSuffix ends the name of the lock of a scale-out while tiup is not to see it.
+const asideSuffix = ".aside"
 
 // Unlock returns the line of shell that sets the lock of a scale-out aside.
 func (c *Cluster) Unlock() string {
-	return "mv " + advice.Quote(c.ScaleOut) + " " + advice.Quote(c.ScaleOut+aside)
+	return "mv " + advice.Quote(c.ScaleOut) + " " + advice.Quote(c.ScaleOut+asideSuffix)
 }
 
 // FinishScaleOut returns the lines that take Unlock back, and start the new nodes.
 func (c *Cluster) FinishScaleOut() []string {
-	return []string{"mv " + advice.Quote(c.ScaleOut+aside) + " " + advice.Quote(c.ScaleOut),
+	return []string{"mv " + advice.Quote(c.ScaleOut+asideSuffix) + " " + advice.Quote(c.ScaleOut),
 		Command{"cluster", "scale-out", c.Name, "--stage2"}.String()}
 }
 
@@ -75,7 +75,7 @@ func (c *Cluster) SSHFlags(at remote.Address) (flags []string) {
 	if c.SSHKey != "" {
 		flags = []string{"-i", c.SSHKey}
 	}
-	if port := c.places[c.Nodes[i].ID()].sshPort; port != 22 {
+	if port := c.installations[c.Nodes[i].ID()].sshPort; port != 22 {
 		flags = append(flags, "-p", strconv.Itoa(port))
 	}
 	return flags
@@ -121,6 +121,7 @@ type topology struct {
 	SparkWorker []instance `yaml:"tispark_workers"`
 }
 
+// instance is one server in meta.yaml. An empty field means the global value, or tiup's default.
 type instance struct {
 	Host       string
 	Name       string
@@ -160,7 +161,7 @@ func Load(fs base.FS, home, name string) (*Cluster, error) {
 	c := &Cluster{Name: name, Meta: file}
 	if err = yaml.Unmarshal(b, &m); err == nil {
 		c.Version = m.Version
-		c.Nodes, c.places, err = m.nodes()
+		c.Nodes, c.installations, err = m.nodes()
 	}
 	if err == nil && len(c.Nodes.Of(deploy.TiKV)) == 0 {
 		err = errors.New("the cluster has no TiKV")
@@ -186,7 +187,7 @@ func Load(fs base.FS, home, name string) (*Cluster, error) {
 func (c *Cluster) readScaleOut(fs base.FS, lock string) {
 	file := lock
 	if c.Locked, _ = base.Exists(fs, lock); !c.Locked {
-		file += aside
+		file += asideSuffix
 	}
 	b, err := base.ReadText(fs, file, maxMeta)
 	if err != nil && !c.Locked {
@@ -203,8 +204,10 @@ func (c *Cluster) readScaleOut(fs base.FS, lock string) {
 	}
 }
 
-func (m *meta) nodes() (all deploy.Nodes, places map[string]place, err error) {
-	t, places := &m.Topology, map[string]place{}
+// nodes returns all servers of the topology, and where each is installed, by node ID. It refuses a
+// user or a host that is not safe to give to ssh.
+func (m *meta) nodes() (all deploy.Nodes, places map[string]installation, err error) {
+	t, places := &m.Topology, map[string]installation{}
 	for _, group := range []struct {
 		role      deploy.Role
 		port      int
@@ -236,7 +239,9 @@ func (m *meta) nodes() (all deploy.Nodes, places map[string]place, err error) {
 	return all, places, nil
 }
 
-func (m *meta) node(role deploy.Role, port int, i instance) (deploy.Node, place) {
+// node converts one server, and fills in tiup's defaults. A relative deploy_dir is below the home
+// of the user, and a relative data_dir is below the deploy_dir.
+func (m *meta) node(role deploy.Role, port int, i instance) (deploy.Node, installation) {
 	g := m.Topology.Global
 	user, sub := cmp.Or(m.User, g.User, "tidb"), fmt.Sprintf("%s-%d", role, port)
 	below := func(parent, dir string) string {
@@ -267,5 +272,5 @@ func (m *meta) node(role deploy.Role, port int, i instance) (deploy.Node, place)
 		n.PeerURL = cmp.Or(i.PeerAddr,
 			scheme+net.JoinHostPort(i.Host, strconv.Itoa(cmp.Or(i.PeerPort, 2380))))
 	}
-	return n, place{home, cmp.Or(i.SSHPort, g.SSHPort, 22)}
+	return n, installation{home, cmp.Or(i.SSHPort, g.SSHPort, 22)}
 }

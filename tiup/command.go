@@ -16,9 +16,9 @@ import (
 // Command is a command line of tiup, without the word tiup.
 type Command []string
 
-// Command returns the command that does a verb, such as start, with some nodes. It names each node,
-// because tiup fails at the first host that it cannot reach. It is nil without nodes: tiup would
-// take that for all.
+// Command returns the command "tiup cluster VERB", such as start, for some nodes. It names each
+// node, because tiup fails at the first host that it cannot reach. It is nil without nodes: tiup
+// would take that for all.
 func (c *Cluster) Command(verb string, nodes deploy.Nodes) Command {
 	if len(nodes) == 0 {
 		return nil
@@ -35,7 +35,8 @@ func (c Command) String() string {
 	return line
 }
 
-// Run runs the command. tiup keeps its whole output in its audit log, so an error has only the end.
+// Run runs the command. tiup keeps its entire output in its audit log, so an error has only the
+// end.
 func (c Command) Run(ctx context.Context) error {
 	if c == nil {
 		return nil

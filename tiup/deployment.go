@@ -44,6 +44,7 @@ func (deployment) KeepResume(context.Context, []byte) error { return nil }
 
 func (deployment) Close() error { return nil }
 
+// Route returns the flags of ssh for a host. A host that may be lost gets a short timeout.
 func (d deployment) Route(_ context.Context, at remote.Address, doubted bool) (remote.Route,
 	error) {
 	flags := d.SSHFlags(at)
@@ -62,11 +63,12 @@ func (d deployment) ReachPD(_ context.Context, url string) (api.Options, error) 
 
 func (deployment) Curl(deploy.Node) string { return "curl" }
 
+// askUnit asks the host of a server for the state of its systemd unit.
 var askUnit = ask.New("tiup/unit",
 	func(_ *ask.Local, ctx context.Context, u Unit) (UnitState, error) { return u.State(ctx), nil })
 
-// Stop refuses while systemd would start a server. One that crashes holds no lock most of the time,
-// and would start as soon as the repair is done.
+// Stop stops nothing itself. It refuses while systemd would start a server. One that crashes holds
+// no lock most of the time, and would start as soon as the repair is done.
 func (d deployment) Stop(ctx context.Context, s deploy.Scope) (deploy.Change, error) {
 	stores, err := d.console.Reach(s.Nodes)
 	if err != nil {
@@ -96,6 +98,7 @@ func (d deployment) Stop(ctx context.Context, s deploy.Scope) (deploy.Change, er
 	return deploy.Change{}, nil
 }
 
+// AdviseStop returns the lines of tiup with which the operator stops the servers.
 func (d deployment) AdviseStop(s deploy.Scope) advice.Text {
 	// Clients have lines of their own: tiup ends at a host that does not answer.
 	left := d.Nodes.Without(s.Out)
@@ -111,7 +114,7 @@ func (d deployment) AdviseStop(s deploy.Scope) advice.Text {
 		strings.Join(lines, "\n    "))
 }
 
-// change returns the change that does some verbs with nodes, one after the other.
+// change returns the change that runs "tiup cluster VERB" on the nodes, for each verb in turn.
 func (d deployment) change(nodes deploy.Nodes, verbs ...string) (c deploy.Change) {
 	if len(nodes) == 0 {
 		return c
@@ -155,6 +158,8 @@ func (d deployment) Restart(nodes deploy.Nodes) deploy.Change { return d.change(
 
 func (d deployment) Finish(nodes deploy.Nodes) deploy.Change { return d.change(nodes, "enable") }
 
+// LeftToDo returns the steps that bring tiup's topology up to date after resume. out are the nodes
+// that the repair has left out.
 func (d deployment) LeftToDo(out deploy.Nodes) (steps []restart.Step) {
 	if d.ScaleOut != "" {
 		steps = append(steps, restart.Step{What: "Finish the scale-out",
@@ -176,8 +181,10 @@ func (d deployment) LeftToDo(out deploy.Nodes) (steps []restart.Step) {
 	return steps
 }
 
+// Server returns where tiup has put the program, the configuration and the certificates of a PD
+// member.
 func (d deployment) Server(n deploy.Node) resume.Server {
-	home := d.places[n.ID()].home
+	home := d.installations[n.ID()].home
 	in := func(file string) string { return path.Join(home, file) }
 	s := resume.Server{Name: n.Name, PeerURL: n.PeerURL, Home: home,
 		Program: in("bin/pd-server"), Config: in("conf/pd.toml")}
@@ -190,7 +197,8 @@ func (d deployment) Server(n deploy.Node) resume.Server {
 // HasMoved cannot tell: a host has many names, and the topology has only one of them.
 func (deployment) HasMoved(string) bool { return false }
 
-// ProvidePD gives the member a machine and its files. tiup cannot scale out without a PD.
+// ProvidePD returns the steps that install a PD member by hand, because tiup cannot scale out
+// without a PD. If its host does not answer, the first step asks for a new machine.
 func (d deployment) ProvidePD(n deploy.Node, answers bool) (steps []restart.Step) {
 	if !answers {
 		steps = append(steps, restart.Step{
@@ -201,7 +209,7 @@ func (d deployment) ProvidePD(n deploy.Node, answers bool) (steps []restart.Step
 	}
 	ssh := strings.Join(slices.Concat([]string{"ssh"}, d.SSHFlags(n.Data),
 		[]string{n.Data.Login()}), " ")
-	home := d.places[n.ID()].home
+	home := d.installations[n.ID()].home
 	in := func(file string) string { return advice.Quote(path.Join(home, file)) }
 	server := in("bin/pd-server")
 	return append(steps, restart.Step{What: "Install PD on that host, and do not start it",
