@@ -35,7 +35,7 @@ func writeHelp() {
 		writeText(name, run(tool, "completion", shell))
 	}
 	writeText("man/man1/tikv-repair.1", manPage("tikv-repair", run(tool, "--help", "--verbose")))
-	// What a shell asks for its completion: a line for each command, with a tab behind its name.
+	// __complete, which shells call, prints a line for each command, with a tab after its name.
 	for line := range strings.Lines(run(tool, "__complete", "")) {
 		if command, _, ok := strings.Cut(line, "\t"); ok {
 			name := "tikv-repair-" + command
@@ -46,25 +46,26 @@ func writeHelp() {
 }
 
 var (
-	heading = regexp.MustCompile(`^([A-Z][A-Za-z ]+):$`)
-	special = strings.NewReplacer(`\`, `\e`, `-`, `\-`, `'`, `\(aq`, "`", `\(ga`, `^`, `\(ha`,
+	heading     = regexp.MustCompile(`^([A-Z][A-Za-z ]+):$`)
+	roffEscaper = strings.NewReplacer(`\`, `\e`, `-`, `\-`, `'`, `\(aq`, "`", `\(ga`, `^`, `\(ha`,
 		`~`, `\(ti`, "…", `\&...`)
 )
 
-// manPage keeps the lines of a help text as they are: its tables are laid out for 80 columns.
+// manPage converts a help text to roff. It keeps the lines as they are, because they are laid out
+// for 80 columns.
 func manPage(name, help string) string {
 	short, help, _ := strings.Cut(help, "\n")
 	var b strings.Builder
 	fmt.Fprintf(&b, ".TH %s 1 %s \"tikv-repair %s\"\n.SH NAME\n%s \\- %s\n.SH DESCRIPTION\n.in 0\n.nf\n",
-		strings.ToUpper(name), commit.Format("2006-01-02"), version, special.Replace(name),
-		special.Replace(strings.TrimSuffix(short, ".")))
+		strings.ToUpper(name), commitTime.Format("2006-01-02"), version, roffEscaper.Replace(name),
+		roffEscaper.Replace(strings.TrimSuffix(short, ".")))
 	for line := range strings.Lines(strings.TrimSpace(help)) {
 		line = strings.TrimSuffix(line, "\n")
 		if m := heading.FindStringSubmatch(line); m != nil {
 			fmt.Fprintf(&b, ".SH %s\n.in 0\n.nf\n", strings.ToUpper(m[1]))
 			continue
 		}
-		line = special.Replace(line)
+		line = roffEscaper.Replace(line)
 		if strings.HasPrefix(line, ".") {
 			line = `\&` + line
 		}
@@ -88,7 +89,7 @@ func writeLicenses(binary string) {
 		var found []string
 		for _, f := range must(os.ReadDir(dir)) {
 			if license.MatchString(f.Name()) {
-				found = append(found, tree(filepath.Join(dir, f.Name()))...)
+				found = append(found, listFiles(filepath.Join(dir, f.Name()))...)
 			}
 		}
 		if len(found) == 0 {
@@ -102,6 +103,7 @@ func writeLicenses(binary string) {
 	writeText("doc/tikv-repair/licenses-of-modules", b.String())
 }
 
+// writeText writes a file below share.
 func writeText(name, text string) {
 	write(filepath.Join(share, name), func(w io.Writer) { must(io.WriteString(w, text)) })
 }

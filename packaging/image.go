@@ -19,7 +19,7 @@ import (
 func writeImage(archs []string) {
 	index := mutate.IndexMediaType(empty.Index, types.OCIImageIndex)
 	for _, arch := range archs {
-		index = mutate.AppendManifests(index, mutate.IndexAddendum{Add: image(arch),
+		index = mutate.AppendManifests(index, mutate.IndexAddendum{Add: buildImage(arch),
 			Descriptor: v1.Descriptor{Platform: &v1.Platform{OS: "linux", Architecture: arch}}})
 	}
 	dir := filepath.Join(share, "../image")
@@ -31,14 +31,15 @@ func writeImage(archs []string) {
 			"io.containerd.image.name":          "docker.io/library/tikv-repair:latest",
 		})))
 	var list files.Contents
-	for _, f := range tree(dir) {
+	for _, f := range listFiles(dir) {
 		list = append(list, file(f, filepath.ToSlash(must(filepath.Rel(dir, f))), 0o644))
 	}
 	write(dist+"/tikv-repair-image.tar", func(w io.Writer) { writeTar(w, list) })
 }
 
-// image has the binary, the licenses and an empty /tmp.
-func image(arch string) v1.Image {
+// buildImage returns the image of one architecture. It has the binary, the licenses and an empty
+// /tmp.
+func buildImage(arch string) v1.Image {
 	tmp := file("", "tmp/", 0o1777)
 	tmp.Type = files.TypeDir
 	var root bytes.Buffer
@@ -54,9 +55,9 @@ func image(arch string) v1.Image {
 	base := mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1),
 		types.OCIConfigJSON)
 	img := must(mutate.Append(base, mutate.Addendum{Layer: layer,
-		History: v1.History{Created: v1.Time{Time: commit}, CreatedBy: "make dist"}}))
+		History: v1.History{Created: v1.Time{Time: commitTime}, CreatedBy: "make dist"}}))
 	config := must(img.ConfigFile()).DeepCopy()
-	config.OS, config.Architecture, config.Created = "linux", arch, v1.Time{Time: commit}
+	config.OS, config.Architecture, config.Created = "linux", arch, v1.Time{Time: commitTime}
 	config.Config = v1.Config{
 		Entrypoint: []string{"/tikv-repair"}, Env: []string{"PATH=/"},
 		Labels: map[string]string{

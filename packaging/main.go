@@ -32,8 +32,8 @@ const (
 
 var (
 	version = os.Args[1]
-	// commit is the time of the commit, and of everything in dist.
-	commit = time.Unix(must(strconv.ParseInt(os.Getenv("SOURCE_DATE_EPOCH"), 10, 64)), 0).UTC()
+	// commitTime is the time of the commit, and of everything in dist.
+	commitTime = time.Unix(must(strconv.ParseInt(os.Getenv("SOURCE_DATE_EPOCH"), 10, 64)), 0).UTC()
 )
 
 func main() {
@@ -51,7 +51,7 @@ func main() {
 	}
 	all.Wait()
 	var sums bytes.Buffer
-	for _, f := range tree(dist) {
+	for _, f := range listFiles(dist) {
 		fmt.Fprintf(&sums, "%x  %s\n", sha256.Sum256(must(os.ReadFile(f))), filepath.Base(f))
 	}
 	check(os.WriteFile(dist+"/SHA256SUMS", sums.Bytes(), 0o644))
@@ -59,11 +59,11 @@ func main() {
 
 func binary(arch string) string { return dist + "/tikv-repair-linux-" + arch }
 
-// installed lists the files of an installation below prefix. Systems look for zsh's completions in
-// different directories.
-func installed(arch, prefix, zsh string) files.Contents {
+// installedFiles lists the files of an installation below prefix. Systems look for zsh's
+// completions in different directories.
+func installedFiles(arch, prefix, zsh string) files.Contents {
 	list := files.Contents{file(binary(arch), prefix+"bin/tikv-repair", 0o755)}
-	for _, f := range tree(share) {
+	for _, f := range listFiles(share) {
 		name := prefix + "share/" + filepath.ToSlash(must(filepath.Rel(share, f)))
 		if filepath.Base(f) == "_tikv-repair" {
 			name = zsh + "/_tikv-repair"
@@ -75,25 +75,27 @@ func installed(arch, prefix, zsh string) files.Contents {
 
 func file(source, name string, mode fs.FileMode) *files.Content {
 	return &files.Content{Source: source, Destination: name,
-		FileInfo: &files.ContentFileInfo{Owner: "root", Group: "root", Mode: mode, MTime: commit}}
+		FileInfo: &files.ContentFileInfo{Owner: "root", Group: "root", Mode: mode,
+			MTime: commitTime}}
 }
 
 // writeArchive makes an archive to unpack in /usr/local.
 func writeArchive(arch string) {
 	write(binary(arch)+".tar.gz", func(w io.Writer) {
 		gz := gzip.NewWriter(w)
-		writeTar(gz, installed(arch, "", "share/zsh/site-functions"))
+		writeTar(gz, installedFiles(arch, "", "share/zsh/site-functions"))
 		check(gz.Close())
 	})
 }
 
+// writePackage makes a deb or an rpm. zsh is the directory of zsh's completions on such a system.
 func writePackage(format, arch, zsh string) {
 	info := nfpm.WithDefaults(&nfpm.Info{
-		Name: "tikv-repair", Arch: arch, Platform: "linux", Version: version, MTime: commit,
+		Name: "tikv-repair", Arch: arch, Platform: "linux", Version: version, MTime: commitTime,
 		Section: "admin", Priority: "optional", License: "Apache-2.0", Homepage: homepage,
 		Maintainer: "tikv-repair <" + homepage + ">", Description: summary,
 		Overridables: nfpm.Overridables{
-			Contents: installed(arch, "/usr/", zsh),
+			Contents: installedFiles(arch, "/usr/", zsh),
 			RPM:      nfpm.RPM{BuildHost: "localhost"},
 		},
 	})
@@ -105,7 +107,7 @@ func writePackage(format, arch, zsh string) {
 func writeTar(w io.Writer, list files.Contents) {
 	t := tar.NewWriter(w)
 	for _, f := range list {
-		h := &tar.Header{Name: f.Destination, Mode: int64(f.FileInfo.Mode), ModTime: commit}
+		h := &tar.Header{Name: f.Destination, Mode: int64(f.FileInfo.Mode), ModTime: commitTime}
 		var data []byte
 		if f.Type == files.TypeDir {
 			h.Typeflag = tar.TypeDir
@@ -119,8 +121,8 @@ func writeTar(w io.Writer, list files.Contents) {
 	check(t.Close())
 }
 
-// tree lists the files below a directory, sorted by name.
-func tree(dir string) (list []string) {
+// listFiles lists the files below a directory, sorted by name.
+func listFiles(dir string) (list []string) {
 	check(filepath.WalkDir(dir, func(name string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
 			list = append(list, name)

@@ -24,7 +24,7 @@ func writeSBOM(binary string) {
 		parts, refs = append(parts, c), append(refs, c.BOMRef)
 	}
 	bom := cyclonedx.NewBOM()
-	bom.Metadata = &cyclonedx.Metadata{Timestamp: commit.Format("2006-01-02T15:04:05Z"),
+	bom.Metadata = &cyclonedx.Metadata{Timestamp: commitTime.Format("2006-01-02T15:04:05Z"),
 		Component: &tool}
 	bom.Components = &parts
 	bom.Dependencies = &[]cyclonedx.Dependency{{Ref: tool.BOMRef, Dependencies: &refs}}
