@@ -23,10 +23,11 @@ var (
 	fleetProgram = flag.String("program", "", "`path` of the tikv-repair that plans for the fleet")
 )
 
-// The goals for a million regions. The memory is the default of --memory. The time is that for the
-// plain fleet: the others take longer.
+// The goals for a million regions. The memory is the default of --memory. The ratio is that of the
+// processor time of plan to that of measureDecoding, so it does not depend on the speed of the
+// machine. It holds for the plain fleet: the others have more to decide.
 const (
-	goalTime   = 25 * time.Second
+	goalRatio  = 1.5
 	goalMemory = 512 << 20
 )
 
@@ -96,11 +97,46 @@ func (f fleet) measure(t *testing.T, name, dir string, files []string) []plan.Qu
 	}
 	fmt.Printf("%-20s %4.1f s of processor time, %4d MiB of memory; plan of %d MB\n", name,
 		cpu.Seconds(), memory>>20, len(b)/1e6)
-	if cpu > goalTime && !f.busy || memory > goalMemory {
-		t.Errorf("%s: the goal is %s and %d MiB", name, goalTime, goalMemory>>20)
+	if memory > goalMemory {
+		t.Errorf("%s: the goal is %d MiB", name, goalMemory>>20)
+	}
+	if !f.busy {
+		decoding := measureDecoding(t, files)
+		ratio := cpu.Seconds() / decoding.Seconds()
+		fmt.Printf("%-20s %4.1f s; plan takes %.2f times as long\n", "only decoding",
+			decoding.Seconds(), ratio)
+		if ratio > goalRatio {
+			t.Errorf("%s: the goal is a ratio of %.2f", name, goalRatio)
+		}
 	}
 	return p.Questions
 }
+
+// measureDecoding returns the processor time for merely decoding some reports.
+func measureDecoding(t *testing.T, files []string) time.Duration {
+	spent := func() time.Duration {
+		var usage syscall.Rusage
+		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
+			t.Fatal(err)
+		}
+		return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+	}
+	before := spent()
+	for _, file := range files {
+		if err := report.ReadFile(base.NewOS(), file, discardedLines{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return spent() - before
+}
+
+// discardedLines parses each line, and keeps nothing. It does not use our own parser of reports, so
+// the ratio also shows if that gets slower.
+type discardedLines struct{}
+
+func (discardedLines) Add(line []byte) error { return json.Unmarshal(line, &struct{}{}) }
+
+func (discardedLines) Whole() error { return nil }
 
 // answerLines returns the answers of all stores.
 func (f fleet) answerLines(questions []plan.Question) (lines []any) {
