@@ -20,6 +20,12 @@ import (
 //   - Known damage may have taken the record. But what a damaged replica has is a vote.
 //   - The comparison is at a time below the GC safe point, and GC may have taken the record.
 //   - A raft log shows that the record was written, and not deleted since. See logged.go.
+//   - The replica has the record, and lacks only its value.
+//
+// The first vote is on whether the record exists. The next ones are on its content, each among the
+// winners of the vote before. Region records get a vote, too. A range that ends before it starts
+// has none. One that lacks a key of a log entry is wrong if a replica with another range has
+// applied that entry.
 
 // stance is what a replica has of the disputed record in a dispute.
 type stance uint8

@@ -48,7 +48,7 @@ func (a *app) mendCmd() *cobra.Command {
 	f.StringVar(&o.others, "other-replicas", "",
 		"`state` of the replicas on other stores: whole or lost")
 	f.Var((*console.Places)(&o.stores), "other-store",
-		"look in this `directory` or report for whole replicas")
+		"look in this `directory` or report for intact replicas")
 	f.StringArrayVar(&o.keys, "key", nil, "drop the broken records of this `key`; all: everywhere")
 	f.Var((*console.OnePlace)(&o.pd), "pd", "data `directory` of the stopped PD, for lost records")
 	f.Uint64Var(&o.storeID, "store-id", 0, "`id` of this store, if its identity is lost")

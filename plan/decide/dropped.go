@@ -18,8 +18,20 @@ import (
 )
 
 // gcCheck finds the rows of T that GC has deleted, above all those of tables and indexes that were
-// dropped after T. An empty table is no loss, so each finding needs evidence. docs/consistency.md
-// lists it.
+// dropped after T. An empty table is no loss, so each finding needs evidence. A loss is certain if:
+//
+//   - tombstones hide rows of T, and follow a write after T;
+//   - an index has no entry beside rows, or the reverse;
+//   - SSTs from before T were deleted, and no row is left at their keys. They were on the last
+//     level, or the table was dropped after T.
+//
+// Other deleted SSTs and tombstones are a possible loss. So is a table that was dropped after T, if
+// a store with a trace of GC has none of its rows. A drop shows in a later schema, or in
+// mysql.gc_delete_range and gc_delete_range_done.
+//
+// Deleted SSTs do not count if a flush from before T follows, if their replica has moved away, or
+// if the schema at T has nothing there. A compaction with an empty output counts: it may have
+// removed a dropped table.
 type gcCheck struct {
 	*review
 	// newGCCheck sets the fields up to destroyed, from the answers. schema is that at T; nil: not

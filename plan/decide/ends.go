@@ -75,7 +75,7 @@ func (le *logEnds) storeEnds() map[uint64]consistent.Store {
 	peersOf, g := le.reports.PeersOf(), group{}
 	for i, a := range le.reports.Activity {
 		if i == 0 || a.RegionID != g.id {
-			g.id, g.peers = a.RegionID, peersOf(a.RegionID)
+			g = group{id: a.RegionID, peers: peersOf(a.RegionID)}
 		}
 		p := g.peerOn(a.StoreID)
 		if p == nil || !p.Live() {

@@ -328,6 +328,10 @@ type sumQuestion struct {
 
 // question asks for sums of all records in which some replicas can differ from an intact one, at a
 // log entry of a region.
+//
+// With a known safe point, a sum has all versions that GC must keep at the lowest one, and at the
+// oldest lock. Without one, or with keyspaces, it has the newest version of each row, and the old
+// ones in doubt. If only one store has collected these, the sums differ.
 func (x *prover) question(suspects []*plan.PeerReport, region, index uint64,
 	sources []plan.MergeSource) sumQuestion {
 	slices.SortFunc(sources, func(a, b plan.MergeSource) int {

@@ -26,6 +26,9 @@ type route struct {
 }
 
 // route returns the route from the applied index of t to index; nil if there is none.
+//
+// Changes of peers, splits and merges can be on the way. A range deletion, an ingest or a flashback
+// cannot. Nor can a split that takes some of the keys away.
 func (x *prover) route(t *plan.PeerReport, index uint64, keys []plan.Span) *route {
 	if !t.Usable || index > t.Applied && (index > t.Last || t.Region.IsInFlashback) {
 		return nil

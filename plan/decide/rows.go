@@ -132,6 +132,9 @@ func (cp *changePlanner) replicasWithRows(t *rowJoin) (out []*plan.PeerReport) {
 // joinRows returns the rows that a kept replica takes from others; nil if there are none, or if
 // answers are missing. It first asks the store of the kept replica for checksums of its rows, and
 // then the others for the rows that differ.
+//
+// GC may have deleted versions up to the highest stated safe point; if none is known, any version.
+// A lock may need every commit record above the lowest certain one, which is locksResolved.
 func (cp *changePlanner) joinRows(region uint64, t *rowJoin) (j *plan.JoinRows) {
 	if t == nil {
 		return nil

@@ -61,6 +61,8 @@ func isThinned(p *plan.PeerReport) bool { return p.Differs && p.Restored }
 
 // markLagging gives gaps to the replicas that cannot catch up, if GC has thinned all others. Such a
 // replica must not win: it only gives its rows to one that has the later log entries.
+//
+// Its row is kept if a log shows that the missing entries have not deleted it by T.
 func markLagging(all []plan.Difference, inPart []plan.RegionStore, peers []*plan.PeerReport) {
 	// A replica that has yet to split can be thinned in the difference of another region.
 	thinned := map[plan.RegionStore]bool{}

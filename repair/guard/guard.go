@@ -3,7 +3,7 @@
 // It shares no decision with the planner. It takes the replicas that a repair writes and deletes,
 // and finds the spans in which a store loses its rows. There it looks for all that a reader can get
 // on the replicas that stay. Only evidence about a row excuses it: no vote, gap or proof does.
-// docs/planner.md has the rules.
+// row.go has the rules, and docs/planner.md an example.
 package guard
 
 import (

@@ -20,8 +20,16 @@ import (
 // fullDoubt is the doubt about a replica of which nothing is known.
 var fullDoubt = plan.Doubt{Writes: true, Values: true}
 
-// doubt returns in which records a region can differ from an intact replica. docs/planner.md gives
-// the reasons.
+// doubt returns in which records a region can differ from an intact replica:
+//
+//	damage in        write records  values            old versions
+//	SST of lock      no             no                no
+//	SST of write     in the gap     no                from its oldest one; all if it has tombstones
+//	SST of default   in the gap     in the gap        if one has lost its value
+//	SST of raft      all            no                those of the raft log, without an apply state
+//	write-ahead log  all            if not flushed    if not flushed, and not restored from the log
+//
+// With RawKV, any damage outside of lock puts all records in doubt.
 func (h *Healing) doubt(r scan.Region) plan.Doubt {
 	region := r.State.Region
 	d := h.doubtOfWAL(r).Or(h.doubtOfStates(r))
@@ -40,6 +48,14 @@ func (h *Healing) doubt(r scan.Region) plan.Doubt {
 }
 
 // doubtOfWAL returns the doubt that damaged write-ahead logs leave about a region.
+//
+// TiKV writes rows before their apply state, so an apply state from before the damage covers intact
+// rows. The raft log gives later writes back, and so proves the replica without a checksum. But a
+// lost write need not be a row. A range deletion or an ingest is a log entry, so the region is not
+// idle. A lost region record, tombstone or snapshot rules that proof out: the log would still
+// change the record or has a newer epoch, the raft state is missing, or the record is newer than
+// the damage. A lost deletion of GC brings old versions back. If a deleted row can come back, only
+// a checksum proves the replica.
 func (h *Healing) doubtOfWAL(r scan.Region) plan.Doubt {
 	s := h.Store
 	switch state := h.walOf(r); {
@@ -82,6 +98,10 @@ func (h *Healing) doubtOfGap(g rocks.Gap) plan.Doubt {
 
 // doubtOfStates returns the doubt about a region whose records in the raft column family may be
 // lost. It has all rows that it had. But it may not have applied some entries of its raft log.
+//
+// A lost apply state is guessed to be at the last log entry. TiKV compacts a log only after it has
+// synced the apply state. So the log has all entries in doubt, and the checksum covers their
+// writes.
 func (h *Healing) doubtOfStates(r scan.Region) plan.Doubt {
 	d := plan.Doubt{Since: mvcc.MaxTS}
 	if !h.hasStateInGap(r) {

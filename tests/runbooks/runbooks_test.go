@@ -1,6 +1,6 @@
 // Package runbooks runs what the documentation tells an operator to type: every command of
-// docs/runbooks and README.md, in order, on directories that real clusters left behind, and
-// compares what it prints and how it ends with the text.
+// docs/runbooks, README.md and the worked examples, in order, on directories that real clusters
+// left behind, and compares what it prints and how it ends with the text.
 //
 // UPDATE_SCRIPTS=1 writes what the commands print now into the pages. Read the diff.
 package runbooks
@@ -59,6 +59,9 @@ func pages(t *testing.T) []string {
 	books, err := filepath.Glob(filepath.Join(root, "docs", "runbooks", "*.md"))
 	if err != nil || len(books) < 6 {
 		t.Fatalf("%d runbooks, %v", len(books), err)
+	}
+	for _, example := range []string{"planner.md", "consistency.md", "examination.md"} {
+		books = append(books, filepath.Join(root, "docs", example))
 	}
 	return append(books, filepath.Join(root, "README.md"))
 }

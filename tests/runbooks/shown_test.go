@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -34,7 +35,7 @@ func readable(t *testing.T) []string {
 	for _, name := range []string{"README.zh.md", "CONTRIBUTING.md", "SECURITY.md"} {
 		more = append(more, filepath.Join(root, name))
 	}
-	return append(pages(t), more...)
+	return slices.Compact(slices.Sorted(slices.Values(append(pages(t), more...))))
 }
 
 // What a page shows without running it exists all the same: each command, and each of its flags.
