@@ -1,6 +1,7 @@
 package arch
 
 import (
+	"path"
 	"regexp"
 	"strings"
 	"testing"
@@ -56,5 +57,31 @@ func TestMapIsShort(t *testing.T) {
 func TestLimitsAreShort(t *testing.T) {
 	if n := len(strings.Fields(page(t, "docs/limits.md"))); n >= 1000 {
 		t.Errorf("docs/limits.md has %d words, must be under 1,000", n)
+	}
+}
+
+// architecture.md names each room, and each package that has code on both ends of a session.
+func TestArchitectureIsComplete(t *testing.T) {
+	layers, hosts, _ := strings.Cut(page(t, "docs/architecture.md"), "| on both:")
+	onBoth, _, _ := strings.Cut(hosts, "\n")
+	for room := range mayImport {
+		if !below(room, "internal") {
+			room, _, _ = strings.Cut(room, "/")
+		}
+		if !regexp.MustCompile(`(?m)^  (\S+, )*` + room + "[ ,]|`" + room + "`").MatchString(
+			layers) {
+			t.Errorf("architecture.md lacks %s", room)
+		}
+	}
+	for _, s := range sources(t, ".go") {
+		if s.isTest() || below(s.name, "tests") {
+			continue
+		}
+		selectors(parse(t, s), func(pkg, name string) {
+			isListed := strings.Contains(onBoth, "`"+path.Dir(s.name)+"`")
+			if pkg == "ask" && strings.HasPrefix(name, "New") && name != "NewLocal" && !isListed {
+				t.Errorf("architecture.md does not say that code of %s runs on a host", s.name)
+			}
+		})
 	}
 }

@@ -1,0 +1,122 @@
+package arch
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// maxMethods bounds the methods that are declared on one type below plan.
+const maxMethods = 100
+
+// ownerOf returns the type of a method, or the name of a function.
+func ownerOf(f *ast.FuncDecl) string {
+	if f.Recv == nil {
+		return f.Name.Name
+	}
+	return strings.TrimPrefix(types.ExprString(f.Recv.List[0].Type), "*")
+}
+
+func TestTypesOfPlanAreSmall(t *testing.T) {
+	methods := map[string]int{}
+	for _, s := range sources(t, ".go") {
+		if s.isTest() || !below(s.name, "plan") {
+			continue
+		}
+		for _, d := range parse(t, s).Decls {
+			if f, ok := d.(*ast.FuncDecl); ok && f.Recv != nil {
+				methods[path.Dir(s.name)+"."+ownerOf(f)]++
+			}
+		}
+	}
+	for name, n := range methods {
+		if n > maxMethods {
+			t.Errorf("%s has %d methods, at most %d", name, n, maxMethods)
+		}
+	}
+}
+
+// plannerSteps has the types that each step of plan/decide returns, and the functions and types
+// that make up the step.
+var plannerSteps = []struct{ results, code string }{
+	{"input borrowedLog", "input borrowedLog completeLogs unpackUnsettled"},
+	{"replicaSet group outcome regionChange", "replicaSet chooseReplicas"},
+	{"keyMap share piece claim", "keyMap replicaSet divideKeys divide appendPiece isSettled"},
+	{"logEnds", "logEnds findEnds newLogEnds"},
+	{"transactions", "transactions txnJudge"},
+	{"diagnosis regionHealth", "diagnosis judgeRegions"},
+	{"changes effects", "changePlanner planChanges"},
+}
+
+// Go has no read-only pointers. So this test looks at each assignment to a field.
+func TestStepsSetOnlyTheirOwnResults(t *testing.T) {
+	set := token.NewFileSet()
+	var files []*ast.File
+	for _, s := range sources(t, ".go") {
+		if !s.isTest() && below(s.name, "plan/decide") {
+			f, err := parser.ParseFile(set, s.name, s.text, 0)
+			if err != nil {
+				t.Fatal(err)
+			}
+			files = append(files, f)
+		}
+	}
+	// Without its imports the package has errors, but its own fields still resolve.
+	info := &types.Info{Uses: map[*ast.Ident]types.Object{}}
+	pkg, _ := (&types.Config{Error: func(error) {}}).Check("decide", set, files, info)
+	setters := map[types.Object][]string{}
+	for _, step := range plannerSteps {
+		for name := range strings.FieldsSeq(step.results) {
+			result := pkg.Scope().Lookup(name).Type().Underlying().(*types.Struct)
+			for field := range result.Fields() {
+				setters[field] = strings.Fields(step.code)
+			}
+		}
+	}
+	for _, file := range files {
+		for _, d := range file.Decls {
+			f, ok := d.(*ast.FuncDecl)
+			if !ok {
+				continue
+			}
+			for _, field := range assignedFields(f) {
+				if allowed := setters[info.Uses[field]]; allowed != nil &&
+					!slices.Contains(allowed, ownerOf(f)) {
+					t.Errorf("%s: only %v may set %s", set.Position(field.Pos()), allowed, field)
+				}
+			}
+		}
+	}
+}
+
+// assignedFields returns each name on the left side of an assignment: b and c for a.b[i].c = 0.
+func assignedFields(f *ast.FuncDecl) (fields []*ast.Ident) {
+	var add func(ast.Expr)
+	add = func(target ast.Expr) {
+		switch e := target.(type) {
+		case *ast.SelectorExpr:
+			fields = append(fields, e.Sel)
+			add(e.X)
+		case *ast.IndexExpr:
+			add(e.X)
+		case *ast.StarExpr:
+			add(e.X)
+		}
+	}
+	for n := range ast.Preorder(f) {
+		switch s := n.(type) {
+		case *ast.AssignStmt:
+			for _, target := range s.Lhs {
+				add(target)
+			}
+		case *ast.IncDecStmt:
+			add(s.X)
+		}
+	}
+	return fields
+}
