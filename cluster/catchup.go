@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -60,7 +59,7 @@ type Lag struct {
 	// Uncommitted also applies entries that no replica knows to be committed.
 	Uncommitted bool
 	// Short is set by CatchUp. It says why the replica has not reached Index; "" if it has.
-	// Conflict: the reason is that two replicas have committed different entries.
+	// Conflict: two replicas have committed different entries. That is mostly the reason.
 	Short    string
 	Conflict bool
 	// Ingest is set if the reason is an entry that the replica has yet to receive, and whose file
@@ -282,23 +281,6 @@ func (l *Local) createSplitReplicas(children []raftstate.Region) (out []Replica)
 	return out
 }
 
-// readUnapplied returns the unapplied entries of a replica up to an index, as far as they decode.
-func (l *Local) readUnapplied(region uint64, d raftstate.Derived, to uint64) (
-	map[uint64]raftstate.Entry, error) {
-	own := map[uint64]raftstate.Entry{}
-	err := l.s.Raft.Entries(region, d.Applied+1, raftlog.After(min(d.Last, to)),
-		func(e raftstate.Entry) (err error) {
-			if _, bad := raftstate.Decode(e); bad == nil {
-				own[e.Index], err = raftstate.ParseEntry(bytes.Clone(e.Raw))
-			}
-			return err
-		})
-	if base.Unreadable(err) {
-		err = nil
-	}
-	return own, err
-}
-
 // catchUp applies the entries of a goal. It notes in out why the replica has not reached it, and
 // returns the regions that the entries have split off.
 func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err error) {
@@ -333,22 +315,9 @@ func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err
 	if stored, ok := s.Region(r.ID); ok && stored.Apply != nil {
 		onDisk = stored.Apply
 	}
-	own, err := l.readUnapplied(r.ID, raftstate.Derive(raft, onDisk), g.Index)
+	goal.Sources, out.Conflict, err = l.receivedLogs(g, raftstate.Derive(raft, onDisk))
 	if err != nil {
 		return nil, err
-	}
-	for _, log := range g.Logs {
-		source, err := log.Source(r.ID)
-		if err != nil {
-			return nil, err
-		}
-		for i, e := range source.List {
-			// Raft keeps an own entry that has the leader's term, even if its command is wrong.
-			if mine, ok := own[e.Index]; ok && mine.Term == e.Term {
-				source.List[i] = mine
-			}
-		}
-		goal.Sources = append(goal.Sources, source)
 	}
 	// The first log may begin after the next entry. Then the own log has to bridge the gap.
 	course := replay.NewCourse(r)
@@ -385,7 +354,7 @@ func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err
 			Committed: !g.Uncommitted, File: raftstate.UUIDText(stop.Lost.UUID) + "_….sst",
 			Reason: "the file is missing or damaged, and the replica has yet to receive the entry"}
 	}
-	out.Conflict = slices.ContainsFunc(problems, func(p problem.Problem) bool {
+	out.Conflict = out.Conflict || slices.ContainsFunc(problems, func(p problem.Problem) bool {
 		_, conflict := p.(*problem.LogConflict)
 		return conflict
 	})

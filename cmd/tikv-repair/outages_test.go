@@ -130,6 +130,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"a wrong entry is just before the log's end":         "paste:3025994/1",
 		"the only id contradicts PD":                         "paste:3029490",
 		"a node with a wrong id has the last rows":           "paste:3030591",
+		"a wrong applied entry hides a wrong unapplied one":  "paste:3032996/1,2",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)
