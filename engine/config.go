@@ -98,8 +98,9 @@ func LoadConfig(fs base.FS, dir string) (*Config, []string, error) {
 func loadConfig(fs base.FS, dir string) (c *Config, warnings []string, damage, err error) {
 	name := fs.PathJoin(dir, LastConfig)
 	ok, err := base.Exists(fs, name)
-	aside := err == nil && !ok
-	if aside {
+	// If the file is missing, a repair may have moved it into its backup.
+	fromBackup := err == nil && !ok
+	if fromBackup {
 		if name, err = findConfigInBackups(fs, dir); err == nil && name != "" {
 			if ok, err = base.Exists(fs, name); ok {
 				warnings = append(warnings, fmt.Sprintf(
@@ -120,7 +121,7 @@ func loadConfig(fs base.FS, dir string) (c *Config, warnings []string, damage, e
 	switch {
 	case damage == nil:
 		return c, append(warnings, c.Warnings...), nil, nil
-	case aside:
+	case fromBackup:
 		return nil, warnings, nil, nil // the repair moved it because of its damage
 	}
 	warnings = append(warnings, fmt.Sprintf("%s does not parse and is ignored: %s", name,

@@ -77,7 +77,7 @@ func guessZeroedFencePlan(fs base.FS, dir string, size int) (id string) {
 	if err != nil {
 		return ""
 	}
-	fits, last := false, editOrder{}
+	bestFits, bestOrder := false, editOrder{}
 	for _, name := range names {
 		var j struct {
 			Dir string
@@ -88,8 +88,8 @@ func guessZeroedFencePlan(fs base.FS, dir string, size int) (id string) {
 			continue
 		}
 		fit := len(fenceText(j.Dir, name)) == size
-		if id == "" || fit && !fits || fit == fits && j.isAfter(last) {
-			id, fits, last = name, fit, j.editOrder
+		if id == "" || (fit && !bestFits) || (fit == bestFits && j.isAfter(bestOrder)) {
+			id, bestFits, bestOrder = name, fit, j.editOrder
 		}
 	}
 	return id

@@ -4,6 +4,7 @@ package engine
 // directory.
 func (d *discovery) findInfoLogs() error {
 	kv, raft := d.l.Dir, d.l.Dir
+	// The file of --config (d.given) comes last, so it overrides last_tikv.toml.
 	for _, c := range []*Config{d.l.Config, d.given} {
 		if c == nil {
 			continue

@@ -38,14 +38,17 @@ func (d *discovery) findSharedLinks() error {
 	if err != nil || !d.moved {
 		return err
 	}
-	seen := []string{"", d.o.WALDir, d.o.RaftDir, d.o.RaftWALDir, d.o.TitanDir}
-	homes := []string{home} // a part below a linked part is not named again
+	// Skip the parts that the store does not have, and those that the operator has named.
+	skip := []string{"", d.o.WALDir, d.o.RaftDir, d.o.RaftWALDir, d.o.TitanDir}
+	// homes are the real paths of the store and of the linked parts so far. A part below one of
+	// them needs no warning of its own.
+	homes := []string{home}
 	for _, part := range []string{l.KVDir, l.KVWALDir, l.TitanDir, l.RaftDir, l.RaftWALDir,
 		l.SpillDir, l.SnapDir, l.ImportDir, d.join(l.Dir, backupRoot)} {
-		if slices.Contains(seen, part) || !d.isInside(part) || !isDir(d.fs, part) {
+		if slices.Contains(skip, part) || !d.isInside(part) || !isDir(d.fs, part) {
 			continue
 		}
-		seen = append(seen, part)
+		skip = append(skip, part)
 		target, err := base.RealPath(d.fs, part)
 		if err != nil {
 			return err

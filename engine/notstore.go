@@ -57,6 +57,8 @@ func checkStore(fs base.FS, dir string, tablets bool) error {
 		return withAdvice(notStore(dir, "this is a PD data directory, not a TiKV one", ""),
 			advice.Say("a repair takes it with `--pd %D`; to look into it: `inspect %D`", dir, dir))
 	}
+	// dir is no store. Look for the data directory that the operator meant: above dir, in a
+	// deployment of tiup, or below dir.
 	if part := describeStorePart(names); part != "" {
 		// db/titandb and raft/raft-engine are two levels deep.
 		for _, up := range []string{parentDir(dir), parentDir(parentDir(dir))} {

@@ -28,6 +28,8 @@ type Closed struct {
 // control lists are not read.
 func FindClosed(fs base.FS, l *Layout) *Closed {
 	f := &closedFinder{fs: fs}
+	// Find TiKV's user and groups. If root owns the key-value database, the owner of the data
+	// directory counts. That is unsure, because TiKV may run as root.
 	for _, dir := range []string{l.Dir, l.KVDir} {
 		st, err := fs.Stat(dir)
 		if err != nil {
@@ -42,12 +44,13 @@ func FindClosed(fs base.FS, l *Layout) *Closed {
 		}
 	}
 	if f.Owner.UID == 0 {
-		return nil
+		return nil // root can open every file
 	}
 	if u, err := user.LookupId(strconv.Itoa(f.Owner.UID)); err == nil {
 		groups, _ := u.GroupIds() // without them, too many files are named
 		f.groups = append(f.groups, groups...)
 	}
+	// Collect the files and directories that TiKV opens, and test all that is below them.
 	var roots []string
 	names, _ := list(fs, l.Dir) // opening the store reports this error
 	for _, n := range names {
@@ -58,7 +61,7 @@ func FindClosed(fs base.FS, l *Layout) *Closed {
 	}
 	roots = append(roots, l.KVDir, l.KVWALDir, l.TitanDir, l.RaftDir, l.RaftWALDir, l.SpillDir,
 		l.SnapDir, l.ImportDir)
-	f.seen = map[string]bool{"": true}
+	f.seen = map[string]bool{"": true} // "" is a part that the store does not have
 	if f.addIfClosed(l.Dir) {
 		f.Roots = append(f.Roots, l.Dir)
 	}

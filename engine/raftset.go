@@ -179,38 +179,41 @@ func (d *discovery) isConfigured(kind RaftKind) bool {
 // locate finds the directory with the data set of kind; "" when there is none.
 func (d *discovery) locate(kind RaftKind) (string, error) {
 	all := d.raftDirCandidates(kind)
-	var with []string
+	var withData []string
 	for _, dir := range all {
 		if ok, err := d.hasData(kind, dir); err != nil {
 			return "", err
 		} else if ok {
-			with = append(with, dir)
+			withData = append(withData, dir)
 		}
 	}
-	if len(with) == 0 {
+	if len(withData) == 0 {
 		return "", nil
 	}
+	// If configured is set, all[0] is the directory that last_tikv.toml names.
 	configured := d.isConfigured(kind)
 	switch {
-	case configured && with[0] != all[0] && !d.moved:
+	case configured && withData[0] != all[0] && !d.moved:
 		// The store was not moved, so the configured directory is right. It is empty, probably
 		// because it is not mounted. Then the data in a default place is old.
 		return "", missingPartError(d.l.Dir, fmt.Sprintf(
-			"last_tikv.toml says that %s is in %s, but it is in %s", kind, all[0], with[0]),
+			"last_tikv.toml says that %s is in %s, but it is in %s", kind, all[0], withData[0]),
 			"mount the configured directory, or name the right one with --raft-dir")
-	case len(with) == 1:
-		if configured && with[0] != all[0] {
+	case len(withData) == 1:
+		if configured && withData[0] != all[0] {
 			d.warnf("last_tikv.toml says that %s is in %s, which has none; %s is used", kind,
-				all[0], with[0])
+				all[0], withData[0])
 		}
-	case !configured || with[0] != all[0] || d.moved && !d.isInside(with[0]):
+	case !configured || withData[0] != all[0] || (d.moved && !d.isInside(withData[0])):
+		// Only last_tikv.toml can choose among several places. If the store was moved, a place
+		// outside of it may belong to the original store.
 		return "", unsupportedError(d.l.Dir, fmt.Sprintf("%s data is in several places: %s", kind,
-			strings.Join(with, ", ")), "name the right one with --raft-dir")
+			strings.Join(withData, ", ")), "name the right one with --raft-dir")
 	default:
 		d.warnf("%s data is also in %s; %s is used, as last_tikv.toml says", kind,
-			strings.Join(with[1:], ", "), with[0])
+			strings.Join(withData[1:], ", "), withData[0])
 	}
-	return with[0], nil
+	return withData[0], nil
 }
 
 // choose decides between the two kinds; an empty path means that there is no such set.
@@ -252,6 +255,7 @@ func (d *discovery) choose(rocks, eng string) (raftSet, error) {
 	if rocks == "" {
 		only = e
 	}
+	// Migrating is the content of the marker: the directory from which TiKV was moving the data.
 	source, complete := strings.CutSuffix(d.l.Migrating, "//")
 	switch {
 	case d.l.Migrating == "" && both:
@@ -269,6 +273,7 @@ func (d *discovery) choose(rocks, eng string) (raftSet, error) {
 			marker)
 		return only, nil
 	}
+	// The marker is complete. If its source still has data, the move is unfinished.
 	path := d.resolve(source)
 	isRocks, isEngine := d.isSource(path, RaftRocks, rocks), d.isSource(path, RaftEngine, eng)
 	switch {
@@ -277,9 +282,9 @@ func (d *discovery) choose(rocks, eng string) (raftSet, error) {
 			unsupportedError(marker, fmt.Sprintf("TiKV was moving the raft data from %s, "+
 				"which is not a known raft directory of this store", source),
 				"name the raft data set from which TiKV moved the data, with --raft-dir")
-	case isRocks && rocks != "" || isEngine && eng != "":
+	case (isRocks && rocks != "") || (isEngine && eng != ""):
 		if isEngine {
-			r, rocks = e, eng
+			r, rocks = e, eng // from here on, r and rocks stand for the source
 		}
 		d.warnf("%s: TiKV was moving the raft data from %s; that side is complete and is used",
 			marker, rocks)

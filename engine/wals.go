@@ -71,22 +71,26 @@ func (d *discovery) chooseWALDir(w walDirHints) (string, error) {
 		return w.db, nil
 	}
 	there := isDir(d.fs, path)
-	if there && d.isInside(path) || there && !d.moved {
+	if (there && d.isInside(path)) || (there && !d.moved) {
 		return path, nil
 	}
-	local, err := hasFile(d.fs, w.db, ".log")
+	// The recorded directory is missing, or it lies outside of a moved store and may belong to the
+	// original. So look for WALs in the database's own directory.
+	hasOwnWALs, err := hasFile(d.fs, w.db, ".log")
 	if err != nil {
 		return "", err
 	}
 	switch {
-	case there && local:
+	case there && hasOwnWALs:
 		return "",
 			missingPartError(w.db, fmt.Sprintf("this directory has WALs, but %s names %s", source,
 				path), "name the right directory with "+w.flag)
 	case there:
 		d.useOutside(path, source)
 		return path, nil
-	case d.moved && (local || d.l.Config == nil && filepath.Base(path) == filepath.Base(w.db)):
+	case d.moved && (hasOwnWALs || d.l.Config == nil && filepath.Base(path) == filepath.Base(w.db)):
+		// Either the WALs were moved into the database's directory, or OPTIONS seems to name the
+		// old path of that directory.
 		d.warnf("%s is %s, which is not there; the WALs in %s are used", source, path, w.db)
 		return w.db, nil
 	}
