@@ -36,6 +36,9 @@ func InOrder(threads, n int, work func(i int, then Then) error) (err error) {
 	defer workers.Wait()
 	ended := make(chan struct{})
 	defer close(ended)
+	// Each worker takes size consecutive items. running has the channels of the workers, in the
+	// order of their items. Each round fills the free threads, and runs all steps of the oldest
+	// worker.
 	size := min(max(1, n/threads/4), maxItems)
 	var running []chan []func() error
 	for next := 0; next < n || len(running) > 0; running = running[1:] {

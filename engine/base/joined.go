@@ -40,11 +40,13 @@ func (j *jsonTranscoder) Transform(dst, src []byte, atEOF bool) (nDst, nSrc int,
 		case len(dst)-nDst < utf8.UTFMax:
 			return nDst, nSrc, transform.ErrShortDst
 		case j.depth == 0 && !j.inString:
+			// Between two JSON values, the encoding may change.
 			if n := j.detectEncoding(rest); n > 0 {
 				nSrc += n
 				continue
 			}
 		}
+		// Copy one byte of UTF-8, or convert one character of UTF-16, which has 2 or 4 bytes.
 		c := rune(rest[0])
 		if j.utf16Order == nil || len(rest) < 2 {
 			dst[nDst] = rest[0]

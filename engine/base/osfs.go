@@ -90,13 +90,15 @@ func (osFS) CopyAttrs(name, like string) error {
 	if err := unix.Stat(name, &now); err != nil {
 		return IO("stat", name, err)
 	}
+	// A directory also takes the setgid bit. A file does not take a directory's execute bits.
 	mode, likeDir := want.Mode&0o777, want.Mode&unix.S_IFMT == unix.S_IFDIR
 	if now.Mode&unix.S_IFMT == unix.S_IFDIR {
 		mode |= want.Mode & unix.S_ISGID
 	} else if likeDir {
 		mode &^= 0o111
 	}
-	// Another tool of root has written like.
+	// If root owns like, a tool has written it as root. TiKV could not open such a file, so take
+	// the owner of the directory instead.
 	if to, ok := inheritedOwner(name); ok && want.Uid == 0 {
 		want.Uid, want.Gid = uint32(to.UID), uint32(to.GID)
 	}
@@ -187,7 +189,8 @@ func (osFS) LockFile(name string, kind LockKind, mode LockMode) (io.Closer, erro
 		return nil, IO("open lock file", name, err)
 	}
 	if mode == LockProbe {
-		// Servers take classic locks. Only an open-file-description lock has no pid.
+		// Take no lock, and fail only if tikv-repair holds one. Its open-file-description locks
+		// show pid -1. The classic locks of servers do not.
 		lk := unix.Flock_t{Type: unix.F_WRLCK, Whence: io.SeekStart}
 		if unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, &lk) == nil && lk.Type != unix.F_UNLCK &&
 			lk.Pid == -1 {
@@ -213,6 +216,7 @@ func (osFS) LockFile(name string, kind LockKind, mode LockMode) (io.Closer, erro
 	if !errors.Is(err, unix.EAGAIN) && !errors.Is(err, unix.EACCES) {
 		return nil, IO("lock", name, err)
 	}
+	// The lock is taken. The advice depends on who holds it.
 	e := &Error{Class: ErrInUse, Op: "lock", Path: name, Reason: "another process holds the lock",
 		Advice: advice.Words("stop tikv-server and any other tool on this directory, then run " +
 			"the command again; if tikv-server does not stop, kill -9 is safe")}
@@ -247,6 +251,7 @@ func lockHolder(f *os.File, kind LockKind, mode LockMode) int {
 			return int(lk.Pid)
 		}
 	}
+	// Otherwise search /proc, which names a locked file by its device and inode.
 	var st unix.Stat_t
 	if unix.Fstat(int(f.Fd()), &st) != nil {
 		return 0

@@ -84,7 +84,8 @@ func DecodeText(from io.Reader) (io.Reader, error) {
 	utf16 := func(order unicode.Endianness) (io.Reader, error) {
 		return transform.NewReader(r, unicode.UTF16(order, unicode.UseBOM).NewDecoder()), nil
 	}
-	// Without a mark, two characters of ASCII show UTF-16.
+	// Without a byte order mark, two ASCII characters show UTF-16: each has one zero byte. zero is
+	// the position of that byte in a character.
 	ascii := func(zero int) bool {
 		return len(head) == 4 && head[zero] == 0 && head[zero+2] == 0 && head[1-zero] != 0 &&
 			head[3-zero] != 0
