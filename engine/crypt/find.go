@@ -43,6 +43,7 @@ func (s *store) findKeys() error {
 	if err != nil {
 		return err
 	}
+	// Any data key of the store may be that of a file.
 	x := &finder{store: s}
 	for id, k := range keys.Keys {
 		e := Entry{KeyID: id, Method: Method(k.Method)}
@@ -64,10 +65,11 @@ func (s *store) findKeys() error {
 			return err
 		}
 		s.mu.Lock()
-		if _, old := s.dict.files[f.name]; e != nil {
+		// A key counts as lost only if the file has no entry at all, and the dictionary is damaged.
+		if _, hasEntry := s.dict.files[f.name]; e != nil {
 			s.dict.put(f.name, e)
 			found++
-		} else if !old && dictDamaged {
+		} else if !hasEntry && dictDamaged {
 			lost = append(lost, path.Base(f.name))
 		}
 		s.mu.Unlock()
@@ -125,8 +127,8 @@ func (s *store) listUndecryptable(dictDamaged bool) (out []place, err error) {
 		sig, e := signatureOf(p.name, &hints{}), s.entry(p.name)
 		// RocksDB can do without IDENTITY, and a crash can bring files of a deleted backup back.
 		optional := path.Base(p.name) == "IDENTITY" || strings.HasPrefix(p.name, s.home+backups)
-		if !isEncryptable(p.path) || size == 0 || sig == nil || !dictDamaged &&
-			(e != nil || optional) {
+		if !isEncryptable(p.path) || size == 0 || sig == nil ||
+			(!dictDamaged && (e != nil || optional)) {
 			return nil
 		}
 		f, err := s.fs.Open(p.path)
@@ -134,6 +136,8 @@ func (s *store) listUndecryptable(dictDamaged bool) (out []place, err error) {
 			return base.IO("open", p.path, err)
 		}
 		defer f.Close()
+		// Test whether the content looks like this kind of file: as stored, and decrypted with its
+		// entry.
 		plain := sig.fits(f, size)
 		if e != nil && e.Method.Encrypted() {
 			keys, err := s.unlock()
@@ -328,6 +332,7 @@ func (x *finder) collectHints() {
 			}
 			begin, end := x.readEnds(name, left)
 			left -= len(begin)
+			// Count each string of one cipher block, unless it looks like a run of one byte.
 			for at := 0; at+blockSize <= len(begin); at++ {
 				if b := begin[at:]; b[0] != b[1] || b[1] != b[2] || b[2] != b[15] {
 					count[[blockSize]byte(b)]++

@@ -158,6 +158,7 @@ func Unlock(fs base.FS, dir string, outside ...string) (dict *Dict, encrypted bo
 				Advice: advice.Words("name its master key")}
 		})
 	}
+	// Forget a cached store whose dictionary has changed on the disk.
 	layer.mu.Lock()
 	if p := layer.dirs[dir]; p.store != nil {
 		p.mu.Lock()
@@ -167,6 +168,7 @@ func Unlock(fs base.FS, dir string, outside ...string) (dict *Dict, encrypted bo
 			maps.DeleteFunc(layer.dirs, func(_ string, q place) bool { return q.store == p.store })
 		}
 	}
+	// Load the dictionary, and recover its missing entries once.
 	s, err := layer.locateDir(dir)
 	if err == nil && s.store != nil && !s.keysSearched {
 		if s.dict.Damage != nil {
@@ -183,6 +185,7 @@ func Unlock(fs base.FS, dir string, outside ...string) (dict *Dict, encrypted bo
 	if encrypted, err = s.hasEncryptedFile(); err != nil {
 		return nil, false, err
 	}
+	// Check the key dictionary. Its data keys are only needed if a file is encrypted.
 	damage := error(nil)
 	if encrypted {
 		keys, err := s.unlock()
@@ -194,7 +197,8 @@ func Unlock(fs base.FS, dir string, outside ...string) (dict *Dict, encrypted bo
 		return nil, false, damage
 	}
 	s.dict.Damage = cmp.Or(s.dict.Damage, damage)
-	s.dictsUnneeded = s.dictsUnneeded || !encrypted && s.dict.Damage != nil && !s.keysLost
+	// If no file needs a key, newEntry may remove the damaged dictionaries.
+	s.dictsUnneeded = s.dictsUnneeded || (!encrypted && s.dict.Damage != nil && !s.keysLost)
 	return s.dict, encrypted, nil
 }
 

@@ -66,11 +66,12 @@ func hasRecord(b []byte) bool {
 // salvageContentEntry reads one entry of a FileDictionary, a protobuf map: a field 1 with the name
 // and the FileInfo inside. It returns the length of the entry; 0 if there is none.
 func (d *Dict) salvageContentEntry(b []byte) int {
-	if len(b) == 0 || b[0] != 0x0A {
+	const field1 = 0x0A // protobuf's tag of a field 1 with a length
+	if len(b) == 0 || b[0] != field1 {
 		return 0
 	}
 	size, n := binary.Uvarint(b[1:])
-	if n <= 0 || size > uint64(len(b)-1-n) || !bytes.HasPrefix(b[1+n:], []byte{0x0A}) {
+	if n <= 0 || size > uint64(len(b)-1-n) || !bytes.HasPrefix(b[1+n:], []byte{field1}) {
 		return 0
 	}
 	end := 1 + n + int(size)
