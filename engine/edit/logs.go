@@ -249,6 +249,8 @@ func (t *Tx) checkLogs() error {
 		isNew := there && size == l.Bytes && sum == l.SHA256
 		switch {
 		case l.Old:
+			// The new file replaces another one. That may be in place while the new file is still
+			// staged, or during an undo.
 			isOld, err := t.isSaved(l, there, size, sum)
 			if err != nil {
 				return err
@@ -257,6 +259,7 @@ func (t *Tx) checkLogs() error {
 				return t.changedError(final, "it is neither the old file nor the new one")
 			}
 		case isNew, staged && !there, t.J.State == Undoing && !there:
+			// As expected: the file is published, or still staged, or an undo has removed it.
 		default:
 			return t.changedError(final, "the new log file differs from what was written")
 		}

@@ -43,6 +43,7 @@ func Replaced(fs base.FS, dataDir string) (out []manifest.Replaced, err error) {
 		return nil, base.IO("list", dataDir, err)
 	}
 	slices.Sort(names)
+	// The lists are in two places: in files of the data directory, and in the journals.
 	for _, name := range names {
 		if !strings.HasPrefix(name, replacedPrefix) {
 			continue

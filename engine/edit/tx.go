@@ -331,6 +331,7 @@ func (t *Tx) Stage() error {
 		p := t.abs(s.Backup)
 		for d := t.fs.PathDir(p); ; d = t.fs.PathDir(d) {
 			note(d)
+			// Stop at the backup, the data directory, the original file's directory, or the root.
 			if d == t.backup || d == t.dir || d == t.fs.PathDir(t.abs(s.Path)) ||
 				d == t.fs.PathDir(d) {
 				break

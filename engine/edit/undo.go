@@ -370,8 +370,8 @@ func List(fs base.FS, dataDir string) ([]*Tx, error) {
 			continue
 		}
 		t, err := Open(fs, dataDir, n)
-		if errors.Is(err, os.ErrNotExist) || errors.Is(err, base.ErrPlanMismatch) &&
-			!hasJournal(fs, dataDir, n) {
+		if errors.Is(err, os.ErrNotExist) ||
+			(errors.Is(err, base.ErrPlanMismatch) && !hasJournal(fs, dataDir, n)) {
 			t, err = newTx(fs, dataDir, n), nil
 			t.J.PlanID = n
 		}
