@@ -163,6 +163,8 @@ func (s *search) addLogs(r *Result, wals []guess) error {
 	if err != nil {
 		return err
 	}
+	// Combine the guesses: all write-ahead logs with each guess of raft logs, and then without raft
+	// logs. A combination gets the strictest condition of its parts, which is the lowest.
 	var all guess
 	all.condition = mustNotHarm
 	for _, g := range wals {
@@ -181,13 +183,14 @@ func (s *search) addLogs(r *Result, wals []guess) error {
 	if len(wals) > 1 {
 		tries = append(tries, all)
 	}
-	now := -1 // misfits of r; counted at the first use
+	// Try the combinations, then each guess alone. The first accepted guess for a path wins.
+	misfits := -1 // misfits of r; counted at the first use
 	for _, g := range append(append(tries, wals...), raft...) {
 		if g.isShownIn(r.View) {
 			continue
 		}
-		if now < 0 {
-			if now, err = s.o.Misfits(r.View); err != nil {
+		if misfits < 0 {
+			if misfits, err = s.o.Misfits(r.View); err != nil {
 				return err
 			}
 		}
@@ -196,9 +199,14 @@ func (s *search) addLogs(r *Result, wals []guess) error {
 		if err != nil {
 			return err
 		}
-		if map[condition]bool{mustCure: n == 0 && now > 0, mustFit: n == 0, mustHelp: n < now,
-			mustNotHarm: n <= now}[g.condition] {
-			*r, now = next, n
+		isMet := map[condition]bool{
+			mustCure:    n == 0 && misfits > 0,
+			mustFit:     n == 0,
+			mustHelp:    n < misfits,
+			mustNotHarm: n <= misfits,
+		}
+		if isMet[g.condition] {
+			*r, misfits = next, n
 		}
 	}
 	return nil

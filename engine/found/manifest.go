@@ -35,6 +35,7 @@ func (s *search) searchDatabase(r *Result, db database) ([]guess, error) {
 			return nil, err
 		}
 	}
+	// Try the store's own MANIFEST. Each attempt works on a copy of r, so it can be dropped.
 	if st != nil && !st.Repaired() {
 		next := *r
 		if err := s.addSSTs(&next, db, st); err != nil {
@@ -67,6 +68,7 @@ func (s *search) searchDatabase(r *Result, db database) ([]guess, error) {
 			return wals, nil
 		}
 	}
+	// No candidate fits. The store's own MANIFEST, if it reads, can still identify missing SSTs.
 	if st == nil {
 		return nil, nil
 	}
@@ -94,7 +96,8 @@ func (s *search) readManifestCandidates(r *Result, db database) (all []manifestC
 		}
 		at := path
 		if at == "" { // without CURRENT, the MANIFEST with the highest number counts
-			number = max(n, 1<<32)
+			const aboveUsualNumbers = 1 << 32
+			number = max(n, aboveUsualNumbers)
 			at = s.fs.PathJoin(db.dir, manifest.ManifestName(number))
 		}
 		p := s.placeAt(c, Manifest, at, db.raft)
@@ -129,6 +132,7 @@ func (s *search) acceptManifest(r *Result, db database, st *manifest.State, wals
 	if err != nil {
 		return false, base.IO("list", db.dir, err)
 	}
+	// The SSTs that were found must not come from another store.
 	for _, f := range r.Files {
 		if f.Kind != SST {
 			continue
@@ -137,6 +141,7 @@ func (s *search) acceptManifest(r *Result, db database, st *manifest.State, wals
 			return false, err
 		}
 	}
+	// Compare each SST of the directory with st.
 	sessions := map[string]bool{} // RocksDB sessions that wrote the live SSTs
 	var newer []rocks.Origin      // SSTs that were written after st
 	var surplus []string
@@ -170,11 +175,13 @@ func (s *search) acceptManifest(r *Result, db database, st *manifest.State, wals
 			unnamed++
 		}
 	}
-	if unnamed > 0 && own == 0 || slices.ContainsFunc(newer, func(o rocks.Origin) bool {
+	// Reject st if it names none of these SSTs, or if a newer SST is from an unknown session.
+	if (unnamed > 0 && own == 0) || slices.ContainsFunc(newer, func(o rocks.Origin) bool {
 		return o.Session == "" || !sessions[o.Session]
 	}) {
 		return false, nil
 	}
+	// If there are newer SSTs, or if no SST confirms st, the write-ahead logs must be intact.
 	withWALs := *r
 	for _, g := range wals {
 		withWALs = withWALs.with(g.files...)
@@ -187,6 +194,7 @@ func (s *search) acceptManifest(r *Result, db database, st *manifest.State, wals
 		return false, nil
 	}
 	r.Surplus = append(r.Surplus, surplus...)
+	// With SSTs that st does not name, there must be no sign that st has lost its end.
 	if err := st.Complete(r.View, db.dir, db.families); unnamed > 0 && err != nil {
 		if isWrongFile(err) {
 			err = nil

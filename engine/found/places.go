@@ -98,6 +98,7 @@ func (s *search) listCandidates() error {
 			}
 		}
 	}
+	// A file that only the operator's folders have may be an old copy.
 	usual := len(s.candidates)
 	for _, dir := range s.o.Folders {
 		if st, err := s.fs.Stat(dir); err != nil || !st.IsDir() {

@@ -38,35 +38,42 @@ func (s *search) guessRaftLogs(r *Result) (out []guess, err error) {
 	if len(files) == 0 {
 		return nil, err
 	}
-	intact := queue{}
+	// Collect the store's usable append files. A file that does not decode to its end (Whole) is
+	// usable only if no file follows it directly.
+	usable := queue{}
 	for seq, path := range own[raftlog.Append] {
 		o, err := raftlog.ReadOutline(s.fs, path, seq)
 		if err != nil {
 			return nil, err
 		}
-		if _, more := own[raftlog.Append][seq+1]; o != nil && (o.Whole || !more) {
-			intact[seq] = o
+		if _, hasNext := own[raftlog.Append][seq+1]; o != nil && (o.Whole || !hasNext) {
+			usable[seq] = o
 		}
 	}
-	if len(intact) > 0 {
-		first := slices.Min(slices.Collect(maps.Keys(intact)))
-		all, err := s.extendQueue(r.View, intact, files)
+	// The first guess has all candidates that link up with these files.
+	if len(usable) > 0 {
+		first := slices.Min(slices.Collect(maps.Keys(usable)))
+		added, err := s.extendQueue(r.View, usable, files)
 		if err != nil {
 			return nil, err
 		}
+		// Files before the store's first one may be obsolete, so they must reduce the
+		// contradictions with the key-value database (mustHelp). If a file comes later, or replaces
+		// a damaged one, the guess only must not add any (mustNotHarm).
 		g := guess{condition: mustHelp}
-		for _, seq := range slices.Sorted(maps.Keys(all)) {
-			g.files = append(g.files, all[seq])
+		for _, seq := range slices.Sorted(maps.Keys(added)) {
+			g.files = append(g.files, added[seq])
 			if seq > first || own[raftlog.Append][seq] != "" {
 				g.condition = mustNotHarm
 			}
 		}
-		if len(all) > 0 {
+		if len(added) > 0 {
 			out = append(out, g)
 		}
 	}
+	// Each further guess starts from one candidate.
 	for _, f := range files {
-		g, err := s.guessWithoutNeighbour(r.View, f, files, own, len(intact) == 0)
+		g, err := s.guessWithoutNeighbour(r.View, f, files, own, len(usable) == 0)
 		if err != nil {
 			return nil, err
 		}
@@ -82,24 +89,29 @@ func (s *search) guessWithoutNeighbour(view *base.View, f raftFile, files []raft
 	own [2]map[uint64]string,
 	noQueue bool) (out []guess, err error) {
 	if f.shared && noQueue {
-		return nil, nil // it may be the log of another replica on this disk
+		// f is from a lost+found above the store, so it may be the log of another store.
+		return nil, nil
 	}
 	if noQueue {
-		seq := cmp.Or(f.seq, 1<<20)
+		// A file without a number gets one that leaves room for files before it.
+		const arbitrarySeq = 1 << 20
+		seq := cmp.Or(f.seq, arbitrarySeq)
 		p := s.placeRaftFile(f, raftlog.Append, seq)
 		o, err := raftlog.ReadOutline(view.With(p.Path, p.source), p.Path, seq)
 		if o == nil {
 			return nil, err
 		}
-		more, err := s.extendQueue(view, queue{seq: o}, files)
-		p.Unproven = f.maybeBackup && more[seq+1].Path == ""
-		more[seq] = p
-		g := guess{condition: mustFit}
-		for _, seq := range slices.Sorted(maps.Keys(more)) {
-			g.files = append(g.files, more[seq])
+		run, err := s.extendQueue(view, queue{seq: o}, files)
+		// A file from the operator's folders may be an old copy, unless another file continues it.
+		p.Unproven = f.maybeBackup && run[seq+1].Path == ""
+		run[seq] = p
+		g := guess{condition: mustFit} // no contradiction with the key-value database may remain
+		for _, seq := range slices.Sorted(maps.Keys(run)) {
+			g.files = append(g.files, run[seq])
 		}
 		return []guess{g}, err
 	}
+	// Try f in the rewrite queue, unless its name says that it is an append file.
 	if q, _, named := raftlog.ParseFileName(f.name(s.fs)); named && q != raftlog.Rewrite {
 		return nil, nil
 	}
@@ -107,14 +119,19 @@ func (s *search) guessWithoutNeighbour(view *base.View, f raftFile, files []raft
 	_, below := rewrites[f.seq-1]
 	_, above := rewrites[f.seq+1]
 	if path, there := rewrites[f.seq]; there {
+		// Keep the store's own file if it decodes to its end. Also keep it if it has bytes but no
+		// batch (o is nil): most stores have a rewrite file with only a header.
 		o, err := raftlog.ReadOutline(s.fs, path, f.seq)
-		if st, e := s.fs.Stat(path); err != nil || e != nil || o != nil && o.Whole ||
-			o == nil && st.Size() > 0 { // most stores have a rewrite file with only a header
+		if st, e := s.fs.Stat(path); err != nil || e != nil || (o != nil && o.Whole) ||
+			(o == nil && st.Size() > 0) {
 			return nil, err
 		}
-	} else if !below && !above && len(rewrites) > 0 || f.seq == 0 {
+	} else if (!below && !above && len(rewrites) > 0) || f.seq == 0 {
+		// The number of f is not next to that of any rewrite file, or is unknown.
 		return nil, nil
 	}
+	// Only its number links f to the store. So the store must have contradictions without f, and
+	// none with it (mustCure).
 	return []guess{{[]placement{s.placeRaftFile(f, raftlog.Rewrite, f.seq)}, mustCure}}, nil
 }
 
@@ -151,11 +168,13 @@ func (s *search) readRaftCandidates(view *base.View, own [2]map[uint64]string) (
 		near[seq-1], near[seq], near[seq+1] = true, true, true
 	}
 	for _, c := range s.candidates {
+		// Choose the numbers under which to read c; 0 stands for unknown. A rekeyed candidate is
+		// decrypted with the key of the path at which it is tried, so the number matters.
 		tries := []uint64{0}
 		if _, seq, ok := raftlog.ParseFileName(c.name(s.fs)); ok {
 			tries[0] = seq
 		} else if c.name(s.fs) != "" {
-			continue
+			continue // its name is that of another kind of file
 		} else if c.rekeyed {
 			tries = slices.Sorted(maps.Keys(near))
 		}
@@ -187,6 +206,7 @@ func (s *search) extendQueue(view *base.View, q queue, files []raftFile) (map[ui
 	for grown := true; grown; {
 		grown = false
 		for i, f := range files {
+			// A file without a number is tried before and after each file of q.
 			tries := []uint64{f.seq}
 			if f.seq == 0 {
 				tries = nil
@@ -196,6 +216,7 @@ func (s *search) extendQueue(view *base.View, q queue, files []raftFile) (map[ui
 			}
 			for _, seq := range tries {
 				left, right := q[seq-1], q[seq+1]
+				// The candidate must be unused, and the number must be free and have a neighbour.
 				if f.candidate == nil || seq == 0 || q[seq] != nil || left == nil && right == nil {
 					continue
 				}
@@ -204,15 +225,21 @@ func (s *search) extendQueue(view *base.View, q queue, files []raftFile) (map[ui
 				if err != nil {
 					return added, err
 				}
+				// The entries must link up with each neighbour. A file that another one follows
+				// must also decode to its end.
 				if o != nil && (left == nil || o.Continues(left)) &&
 					(right == nil || o.Whole && right.Continues(o)) {
 					p.Unproven = f.maybeBackup
-					q[seq], added[seq], files[i].candidate, grown = o, p, nil, true
+					q[seq], added[seq] = o, p
+					files[i].candidate = nil // used
+					grown = true
 					break
 				}
 			}
 		}
 	}
+	// A file from the operator's folders may be an old copy that lacks the last entries. It stays
+	// unproven unless another file continues it.
 	for seq, p := range added {
 		p.Unproven = p.Unproven && q[seq+1] == nil
 		added[seq] = p

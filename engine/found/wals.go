@@ -39,6 +39,7 @@ type hole struct {
 
 // findHoles returns the holes before, between and after the intact logs of a replay.
 func findHoles(rep *wal.Report, st *manifest.State) (out []*hole) {
+	// Divide the logs into bad and intact ones. The problems also name the missing logs.
 	bad := map[uint64]bool{}
 	for _, p := range rep.Problems {
 		bad[p.Log] = true
@@ -46,19 +47,23 @@ func findHoles(rep *wal.Report, st *manifest.State) (out []*hole) {
 	sizes := map[uint64]int64{}
 	var intact []*wal.LogReport
 	for _, l := range rep.Logs {
+		// tracked is the size that the MANIFEST records as synced.
 		tracked, ok := st.WALs[l.Number]
 		short := ok && tracked != wal.NoSyncedSize && tracked > uint64(l.Size)
+		// A torn end is normal after a crash, unless the replay has found a problem in this log.
 		damaged := slices.ContainsFunc(l.Damage, func(d *wal.Damage) bool {
 			return !d.Torn() || bad[l.Number]
 		})
 		switch {
-		case l.Skipped:
+		case l.Skipped: // obsolete
 		case l.Records == 0 || short || damaged:
 			bad[l.Number], sizes[l.Number] = true, l.Size-l.Zeros
 		default:
 			intact = append(intact, l)
 		}
 	}
+	// There is a hole between two intact logs if a bad log lies between them. There is also one if
+	// the left log has a problem, such as missing sequence numbers after it.
 	var left *wal.LogReport
 	for _, right := range append(intact, nil) {
 		h := &hole{left: left, right: right, sizes: sizes}
@@ -102,6 +107,8 @@ func (s *search) guessWALs(view *base.View, db database, st *manifest.State) (ou
 			return nil, err
 		}
 		var forward, backward []walCandidate
+		// Logs that link up with the store's own must not add contradictions between the key-value
+		// database and the raft store. Without any intact log, they must leave none (mustFit).
 		g := guess{condition: mustNotHarm}
 		switch {
 		case h.left != nil:
@@ -109,6 +116,7 @@ func (s *search) guessWALs(view *base.View, db database, st *manifest.State) (ou
 		case h.right == nil:
 			forward, g.condition = longestChain(pieces, w, st), mustFit
 		}
+		// If the forward chain does not close the hole, chain the later candidates backward.
 		if n := len(forward); h.right != nil && (n == 0 || !w.Follows(forward[n-1].Last,
 			h.right.FirstSeq)) {
 			backward = buildChain(slices.DeleteFunc(slices.Clone(pieces),
@@ -116,7 +124,9 @@ func (s *search) guessWALs(view *base.View, db database, st *manifest.State) (ou
 					return n > 0 && p.First <= forward[n-1].Last
 				}), w, h.right.FirstSeq, false)
 		}
-		if h.left == nil && len(h.numbers) > 0 { // the logs before the oldest one are obsolete
+		// Recognise the oldest needed log by its size in the MANIFEST, and drop the obsolete
+		// candidates before it.
+		if h.left == nil && len(h.numbers) > 0 {
 			oldest := func(p walCandidate) bool {
 				return uint64(p.info.Size()) == st.WALs[h.numbers[0]]
 			}
@@ -139,6 +149,8 @@ func (s *search) readWALCandidates(view *base.View, db database, st *manifest.St
 	h *hole) (out []walCandidate,
 	err error) {
 	for _, c := range s.candidates {
+		// Choose the numbers under which to read c; 0 stands for unknown. A rekeyed candidate is
+		// decrypted with the key of the path at which it is tried, so it tries each known number.
 		numbers := []uint64{0}
 		if name := c.name(s.fs); name != "" {
 			kind, n, _ := manifest.ParseFileName(name)
@@ -172,8 +184,8 @@ func buildChain(pieces []walCandidate, w *wal.Witness, at uint64,
 	for {
 		var best *walCandidate
 		for i, p := range pieces {
-			if (forward && w.Follows(at, p.First) || !forward && w.Follows(p.Last, at)) &&
-				(best == nil || p.Last-p.First > best.Last-best.First) {
+			adjacent := (forward && w.Follows(at, p.First)) || (!forward && w.Follows(p.Last, at))
+			if adjacent && (best == nil || p.Last-p.First > best.Last-best.First) {
 				best = &pieces[i]
 			}
 		}
@@ -219,29 +231,32 @@ func longestChain(pieces []walCandidate, w *wal.Witness, st *manifest.State) (be
 // record is skipped.
 func (h *hole) assignNumbers(st *manifest.State, forward,
 	backward []walCandidate) (out []walCandidate) {
-	at := max(st.OldestLog(), 1) - 1
+	prev := max(st.OldestLog(), 1) - 1
 	if h.left != nil {
-		at = h.left.Number
+		prev = h.left.Number
 	}
 	for i, p := range slices.Concat(forward, backward) {
-		free := slices.DeleteFunc(slices.Clone(h.numbers), func(n uint64) bool { return n <= at })
-		if i == len(forward) { // the logs before this one are lost
+		free := slices.DeleteFunc(slices.Clone(h.numbers), func(n uint64) bool { return n <= prev })
+		if i == len(forward) {
+			// The backward chain begins. It ends where the hole ends, so it gets the last numbers.
 			free = free[max(0, len(free)-len(backward)):]
 		}
 		size := uint64(p.info.Size())
 		if j := slices.IndexFunc(h.numbers, func(n uint64) bool {
-			return n > at && st.WALs[n] == size
+			return n > prev && st.WALs[n] == size
 		}); p.number == 0 && j >= 0 {
 			p.number = h.numbers[j]
 		} else if p.number == 0 {
-			p.number = append(free, at+1)[0]
+			p.number = append(free, prev+1)[0]
 		}
+		// The numbers must ascend within the hole. The candidate must be at least as long as the
+		// synced size in the MANIFEST, and as the damaged log that it replaces.
 		tracked := st.WALs[p.number]
-		if p.number <= at || !h.has(p.number) || tracked != wal.NoSyncedSize && tracked > size ||
-			p.info.Size() < h.sizes[p.number] {
+		if p.number <= prev || !h.has(p.number) ||
+			(tracked != wal.NoSyncedSize && tracked > size) || p.info.Size() < h.sizes[p.number] {
 			break
 		}
-		out, at = append(out, p), p.number
+		out, prev = append(out, p), p.number
 	}
 	return out
 }
