@@ -88,6 +88,7 @@ func Join(ks []*Knowledge) (Comparison, *Evidence, error) {
 		DR: newest.DR.Last, DRMode: newest.DR.Mode}
 	// Use only the newest member: revisions are in order within one log only.
 	e.ConsistentTS, e.ConsistentWhy = newest.ConsistentTS()
+	// For the other values, take the highest that any member has.
 	var records []raftstate.Region
 	for _, k := range ks {
 		if k.GC.SafePoint.TS > e.SafePoint.TS {

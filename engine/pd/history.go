@@ -85,6 +85,8 @@ func (k *Knowledge) ConsistentTS() (*Timestamp, string) {
 		return nil, "etcd has no record of the last sync any more (it keeps about an hour): " +
 			"which min-resolved-ts is older than the switch to async is not known"
 	}
+	// Find the first later state in which a commit did not need both sites. Then search k.resolved,
+	// the history of the min-resolved-ts, for the last value before that state.
 	for _, s := range states[at:] {
 		if s.State == DRSync || s.State == DRAsyncWait {
 			continue

@@ -14,6 +14,8 @@ import (
 
 // summary combines the members of one cluster into the data that the steps before a restart need.
 func (c *Comparison) summary(ks []*Knowledge) pdstate.Summary {
+	// The summary describes the newest member that can still start. If none can, it describes the
+	// newest of all.
 	k := c.newestOf(ks)
 	usable := slices.DeleteFunc(slices.Clone(ks), (*Knowledge).isLost)
 	if k.isLost() && len(usable) > 0 {
@@ -27,6 +29,7 @@ func (c *Comparison) summary(ks []*Knowledge) pdstate.Summary {
 	if len(k.Etcd.Damage) > 0 {
 		p.Damaged = k.Etcd.Damage[0]
 	}
+	// Another member of etcd counts as lost unless one of the usable directories is its own.
 	given := map[uint64]bool{}
 	for _, x := range usable {
 		given[x.Etcd.MemberID] = true
@@ -56,6 +59,7 @@ func (c *Comparison) summary(ks []*Knowledge) pdstate.Summary {
 			DR: d.Settings.DR}
 	}
 	fillConfig(k, &p)
+	// The bounds of ids and timestamps are the highest of all members, including the lost ones.
 	for _, x := range ks {
 		p.Faults = append(p.Faults, x.Faults...)
 		p.HasMeta = p.HasMeta || x.RegionMeta != nil || x.RegionMetaError != ""
@@ -159,6 +163,8 @@ func fillConfig(k *Knowledge, p *pdstate.Summary) {
 	if r.Rules != "false" {
 		p.Rules = k.Rules
 	}
+	// The default rule is the operator's own if it has a key range, or differs from the replication
+	// settings.
 	p.OwnDefaultRule = r.Max != 0 && slices.ContainsFunc(p.Rules, func(x pdstate.Rule) bool {
 		return x.GroupID == "pd" && x.ID == "default" && (x.StartKey+x.EndKey != "" ||
 			x.Count != r.Max || strings.Join(x.LocationLabels, ",") != r.Labels ||
