@@ -226,6 +226,7 @@ func (s *simulation) readDatabase(path string) (*State, error) {
 // replay verifies that the log continues a snapshot without a gap, and reaches the database. It
 // returns the alarms that are raised at the end of the log.
 func (s *simulation) replay(from position, db *State) (map[alarm]bool, error) {
+	// Skip the segments before the one with the snapshot's index. The rest must be consecutive.
 	log := s.log
 	for len(log) > 1 && log[1].first <= from.index {
 		log = log[1:]
@@ -240,6 +241,7 @@ func (s *simulation) replay(from position, db *State) (map[alarm]bool, error) {
 			return nil, base.Corruptf(dir, 0, "segment %x is missing", before+1)
 		}
 	}
+	// Start with the alarms of the database, and apply the entries that it has not applied yet.
 	alarms := map[alarm]bool{}
 	for _, a := range db.alarms {
 		alarms[a] = true
@@ -253,7 +255,7 @@ func (s *simulation) replay(from position, db *State) (map[alarm]bool, error) {
 			return base.Corruptf(r.path, r.at, "a record of type %d does not decode", r.kind)
 		case r.kind == recordState:
 			commit = n[3]
-		case r.kind != recordEntry || n[3] <= from.index:
+		case r.kind != recordEntry || n[3] <= from.index: // no entry, or one in the snapshot
 		case n[3] > last+1:
 			return base.Corruptf(r.path, r.at, "entry %d follows entry %d", n[3], last)
 		default:

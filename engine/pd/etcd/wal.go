@@ -120,8 +120,9 @@ func (r *logReader) readSegment(fs base.FS, path string) error {
 		}
 		length := binary.LittleEndian.Uint64(head[:])
 		if length == 0 {
-			return nil
+			return nil // the preallocated rest of the segment
 		}
+		// The low 56 bits are the size. If the top bit is set, bits 56 to 58 count the padding.
 		size, padding := int64(length&(1<<56-1)), int64(length>>56&7*(length>>63))
 		if at+8+size+padding > st.Size() {
 			return torn()
@@ -130,6 +131,8 @@ func (r *logReader) readSegment(fs base.FS, path string) error {
 		if _, err := io.ReadFull(in, r.buf); err != nil {
 			return base.IO("read", path, err)
 		}
+		// The protobuf fields of a record are 1: type, 2: checksum, 3: data. The checksum runs
+		// through all records, and a recordCRC carries it over from the segment before.
 		n, data, err := decodeFields(r.buf[:size], 3)
 		kind, crc := n[1], uint32(n[2])
 		if err == nil && kind == recordCRC {
