@@ -203,6 +203,7 @@ type page struct {
 
 // readPage reads a branch or leaf page with its overflow pages, and marks them as seen.
 func (b *File) readPage(id uint64) (page, error) {
+	// Pages 0 and 1 are the meta pages.
 	if inFile := uint64(b.size / b.pageSize); id < 2 || id >= b.pages || id >= inFile {
 		return page{}, base.Corruptf(b.path, b.size, "page %d is referenced; %d pages are used "+
 			"and the file has %d", id, b.pages, inFile)
