@@ -47,7 +47,7 @@ func checkFooter(path string, f io.ReaderAt, size int64) error {
 	}
 	at := b[:footerLen-len(magic)]
 	for _, what := range []string{"metaindex", "index"} {
-		var v [2]uint64
+		var v [2]uint64 // the offset and the size of the block
 		for i := range v {
 			x, n := binary.Uvarint(at)
 			if n <= 0 {
@@ -56,6 +56,7 @@ func checkFooter(path string, f io.ReaderAt, size int64) error {
 			}
 			v[i], at = x, at[n:]
 		}
+		// The last test catches a size so large that the sum overflows.
 		if room := uint64(size - footerLen); v[0] > room || v[1]+blockTrailer > room-v[0] ||
 			v[1] > room {
 			return base.Corruptf(path, size-footerLen,

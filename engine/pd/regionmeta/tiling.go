@@ -51,6 +51,7 @@ func (m *Meta) Tile(f Family) Tiling {
 	t := Tiling{Family: f}
 	// Resolve each group all[from:to] of overlapping regions alone. Most groups have one region.
 	for from := 0; from < len(all); {
+		// end is the highest end key of the group so far. An empty end key means no limit.
 		to, end := from+1, all[from].EndKey
 		for to < len(all) && (len(end) == 0 || bytes.Compare(all[to].StartKey, end) < 0) {
 			if e := all[to].EndKey; len(end) > 0 && (len(e) == 0 || bytes.Compare(e, end) > 0) {
