@@ -115,8 +115,8 @@ func (w watchedFS) RemoveAll(name string) error {
 	if err == nil || errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	var no syscall.Errno
-	if errors.As(err, &no) && no != syscall.ENOTEMPTY && no != syscall.EEXIST {
+	var errno syscall.Errno
+	if errors.As(err, &errno) && errno != syscall.ENOTEMPTY && errno != syscall.EEXIST {
 		return err
 	}
 	if st, serr := w.Stat(name); serr != nil || !st.IsDir() {

@@ -117,7 +117,7 @@ func Left(hosts map[string][]Work) (d time.Duration, ok bool) {
 	}
 	// A machine that has waited for the others seems slower than it is. So the one with the most
 	// work left decides.
-	var last Work
+	var busiest Work
 	for _, stores := range hosts {
 		var sum Work
 		for _, w := range stores {
@@ -127,13 +127,14 @@ func Left(hosts map[string][]Work) (d time.Duration, ok bool) {
 			sum.Done, sum.Left = sum.Done+w.Done, sum.Left+w.Left
 			sum.Since = max(sum.Since, w.Since)
 		}
-		if sum.Done > 0 && (last.Done == 0 || sum.Left > last.Left) {
-			last = sum
+		if sum.Done > 0 && (busiest.Done == 0 || sum.Left > busiest.Left) {
+			busiest = sum
 		}
 	}
-	if last.Done == 0 {
+	if busiest.Done == 0 {
 		return 0, false
 	}
-	left := float64(last.Since) * float64(last.Left) / float64(last.Done)
+	// Assume that the machine keeps its speed. The limits keep the Duration positive and in range.
+	left := float64(busiest.Since) * float64(busiest.Left) / float64(busiest.Done)
 	return time.Duration(min(max(left, 1), 1e18)), true
 }
