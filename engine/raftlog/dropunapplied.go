@@ -73,6 +73,7 @@ func DropUnapplied(b *Batch, s Store, d Drop) (Dropped, error) {
 		return Dropped{}, refuse("applied_index %d is below the truncated index %d", a,
 			apply.TruncatedState.Index)
 	}
+	// History can be kept only if the log still has entry A.
 	out := Dropped{Index: a, Term: term, First: a + 1, Last: max(a, now.Last),
 		History: d.KeepHistory && a > apply.TruncatedState.Index && a <= now.Last}
 	h := raft.HardState

@@ -170,6 +170,7 @@ func verifyUnchanged(before, after Store, id uint64) error {
 
 // verify checks that the region in after has the expected raft state, bounds and new entries.
 func (o *outcome) verify(before, after Store) error {
+	// Expect the raft state of the batch. Without one, expect the old state, or none after a Clean.
 	want, have := o.put[stateKey]
 	if !have && !o.cleaned {
 		var err error
@@ -185,12 +186,13 @@ func (o *outcome) verify(before, after Store) error {
 		return readBackError(o.region, "its raft state is %X, want %X", got, want)
 	}
 	first, last, ok := o.bounds()
-	f, l, k, err := after.Bounds(o.region)
+	gotFirst, gotLast, gotAny, err := after.Bounds(o.region)
 	if err != nil {
 		return err
 	}
-	if f != first || l != last || k != ok {
-		return readBackError(o.region, "its entries are %d..%d, want %d..%d", f, l, first, last)
+	if gotFirst != first || gotLast != last || gotAny != ok {
+		return readBackError(o.region, "its entries are %d..%d, want %d..%d", gotFirst, gotLast,
+			first, last)
 	}
 	if len(o.added) == 0 {
 		return nil

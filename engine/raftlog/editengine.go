@@ -60,6 +60,7 @@ func planEngine(e *Engine, b *Batch, out []*outcome) (Edit, error) {
 // choosePaths chooses the name of the new file, and the file to truncate.
 func (p *engineEdit) choosePaths() error {
 	e := p.e
+	// Find the last append file. The new file takes the format version of the existing files.
 	var last *FileReport
 	for i := range e.report.Files {
 		f := &e.report.Files[i]
@@ -84,8 +85,11 @@ func (p *engineEdit) choosePaths() error {
 		p.seq = 1
 		p.final = name(1)
 	case last.BadHeader != "":
+		// TiKV would empty a last file with a bad header, so the new file takes its place.
 		p.seq, p.final, p.replace = last.Seq, last.Path, true
 	default:
+		// The new file follows the last one. Only the last file of a queue may have bytes after its
+		// last good batch, so the old file is truncated there.
 		p.seq, p.final = last.Seq+1, name(last.Seq+1)
 		if p.cutBytes = last.Size - last.Valid; p.cutBytes > 0 {
 			p.cut, p.cutTo = last.Path, last.Valid
@@ -133,7 +137,8 @@ func (p *engineEdit) checkAllowed() error {
 		case opClean:
 			cleaned[op.region] = true
 		case opEntries:
-			// 6.1.0 replays with the rule for live writes, which panics.
+			// first is the region's first index in the append queue. TiKV 6.1.0 may read files of
+			// version 1, and panics if it replays an entry below that index.
 			if p.version == 1 && have && op.entries[0].Index < first && !cleaned[op.region] {
 				return &base.Error{Class: base.ErrUnsupported, Op: "plan raft edit", Path: p.final,
 					Region: op.region,
@@ -143,6 +148,7 @@ func (p *engineEdit) checkAllowed() error {
 			}
 		}
 	}
+	// A Clean deletes all keys of a region. Only the raft state may be lost in that way.
 	for _, o := range p.outcomes {
 		if !o.cleaned {
 			continue
@@ -264,6 +270,7 @@ func (p *engineEdit) verifyKeptEntries(after *Engine) error {
 		keep[o.region] = o.keepBelow
 	}
 	for id, g := range before.groups {
+		// The first n entries are kept: all of them, unless the edit changes this region.
 		n := len(g.entries)
 		if below, ok := keep[id]; ok {
 			n = int(max(below, g.first) - g.first)

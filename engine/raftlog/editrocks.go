@@ -69,6 +69,7 @@ func (k *dbKV) jump(key []byte) *rocks.Stream {
 }
 
 func (k *dbKV) Get(key []byte) ([]byte, bool, error) {
+	// Try the shared iterator if it is free. Unless it finds a plain value, do a normal lookup.
 	if k.mu.TryLock() {
 		defer k.mu.Unlock()
 		if v := k.jump(key); v != nil && v.Valid() && bytes.Equal(v.User(), key) &&
@@ -162,6 +163,7 @@ func planRocks(s *dbStore, b *Batch, out []*outcome, now time.Time, rewriteAll b
 				"with records in its write-ahead logs", name)
 		}
 	}
+	// Collect the records of the new SST. Their sequence numbers follow all existing ones.
 	for _, o := range out {
 		if err := p.addRecords(o); err != nil {
 			return nil, err
@@ -340,6 +342,8 @@ func (p *rocksEdit) Stage(sink Sink) error {
 
 // writeSST writes the L0 SST. Without any record it writes nothing, and returns nil.
 func (p *rocksEdit) writeSST(sink Sink) (*sst.Meta, error) {
+	// The SST has the records of the edit (p.run) and those of the write-ahead logs. With
+	// rewriteAll, it has all visible records of the database instead of the logs' records.
 	old, dels := p.log().Iter(), p.log().RangeDels()
 	if p.rewriteAll {
 		all, err := p.s.db.CF(defaultCF).NewStream(nil, nil, nil)

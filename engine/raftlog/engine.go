@@ -166,6 +166,8 @@ func (e *Engine) AfterDamage(region, index uint64) bool {
 		len(e.report.Ignored) > 0 {
 		return false
 	}
+	// Neither the entry's file nor a later one may have lost batches: before a newer file
+	// (Skipped), with its header, before an intact batch (Behind), or at its end (Torn).
 	in := e.files[e.blocks[g.entries[index-g.first].block].file]
 	return in.queue == Append && !slices.ContainsFunc(e.report.Files, func(f FileReport) bool {
 		return f.Queue == Append && f.Seq >= in.seq &&

@@ -126,9 +126,9 @@ func scanDirs(fs base.FS, dirs ...string) (listing, error) {
 		slices.Sort(names)
 		for _, name := range names {
 			path := fs.PathJoin(dir, name)
-			odd := !utf8.ValidString(name)
+			notUTF8 := !utf8.ValidString(name)
 			class, seq := classify(name)
-			if class == nameOther && !odd {
+			if class == nameOther && !notUTF8 {
 				continue
 			}
 			st, err := fs.Stat(path)
@@ -141,7 +141,7 @@ func scanDirs(fs base.FS, dirs ...string) (listing, error) {
 			if !st.Mode().IsRegular() {
 				continue
 			}
-			if odd {
+			if notUTF8 {
 				l.odd = append(l.odd, path)
 				continue
 			}

@@ -146,7 +146,7 @@ var badSpan = span{1<<32 - 1, 1<<32 - 1}
 func decodeItems(dst []item, section []byte) ([]item, error) {
 	r := itemReader{b: section}
 	dst = dst[:0]
-	var tail uint64
+	var prevEnd uint64
 	for n := r.uvarint(); n > 0 && r.err == nil; n-- {
 		it := item{group: r.uvarint()}
 		switch t := r.byte(); t {
@@ -166,14 +166,16 @@ func decodeItems(dst []item, section []byte) ([]item, error) {
 				break
 			}
 			it.spans = make([]span, count)
+			// Only the end offset of each entry is stored. An entry begins where the one before it
+			// ends, even if that belongs to an earlier item.
 			for i := range it.spans {
 				end := r.uvarint()
-				if end < tail || end >= 1<<32 {
+				if end < prevEnd || end >= 1<<32 {
 					it.spans[i] = badSpan
 				} else {
-					it.spans[i] = span{uint32(tail), uint32(end - tail)}
+					it.spans[i] = span{uint32(prevEnd), uint32(end - prevEnd)}
 				}
-				tail = end
+				prevEnd = end
 			}
 		case itemCommand:
 			switch c := r.byte(); c {

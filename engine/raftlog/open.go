@@ -167,6 +167,8 @@ func (r *recovery) replay(files []logFile) error {
 // of its queue follows.
 func (r *recovery) replayFile(lf logFile, last bool, pending atomicGroups) error {
 	r.files = append(r.files, lf)
+	// Scan the file, and apply its batches to the memtables. r.past, if set, also collects the
+	// compacted entries, until it is full.
 	work := &rounds{threads: r.threads, past: r.past}
 	work.replay = func(b *batch, block uint32) (err error) {
 		if lf.queue == Rewrite {
@@ -194,11 +196,13 @@ func (r *recovery) replayFile(lf logFile, last bool, pending atomicGroups) error
 	if s.badHead != nil {
 		fr.BadHeader, s.bad = s.badHead.Error(), s.badHead
 	}
+	// The scan has stopped early, at s.valid. Go on if the recovery mode or a salvage allows that.
 	if s.bad != nil {
 		if err := r.mode.checkTolerated(&lf, last, s.valid, s.bad); err != nil && !r.trySalvage() {
 			return err
 		}
 		fr.Stop, fr.Skipped = s.bad.Error(), !last
+		// An intact batch further on shows that this is damage, and not the end of the log.
 		if last && s.badHead == nil {
 			if fr.Behind, err = findIntactBatchAfter(r.fs, &lf, s.header.Version,
 				s.valid); err != nil {

@@ -14,11 +14,13 @@ import (
 // It returns false and changes nothing unless a full replay would have the same result. The old
 // files must be unchanged, except that the last one may have lost its unreadable tail.
 func (r *recovery) resume(before *Engine, files []logFile) (resumed bool, err error) {
+	// If before had to leave its requested mode to salvage, this recovery must allow that, too.
 	if before == nil || len(before.files) == 0 || len(files) < len(before.files) ||
 		before.requestedMode != r.requestedMode ||
-		before.mode != before.requestedMode && !r.salvage {
+		(before.mode != before.requestedMode && !r.salvage) {
 		return false, nil
 	}
+	// The old files must come first in the listing, and only append files may follow them.
 	known, reports := slices.Clone(before.files), slices.Clone(before.report.Files)
 	added := files[len(known):]
 	for i, now := range files[:len(known)] {
@@ -38,9 +40,11 @@ func (r *recovery) resume(before *Engine, files []logFile) (resumed bool, err er
 			return false, nil
 		}
 	}
-	r.mode, r.files, r.blocks, r.cache = before.mode, known, slices.Clip(before.blocks),
-		before.cache
+	r.mode, r.files = before.mode, known
+	r.blocks, r.cache = slices.Clip(before.blocks), before.cache
 	r.report.Files, r.report.DroppedAtomic = reports, before.report.DroppedAtomic
+	// The replay needs the two queues apart. byQueue has both parts of each group with data in the
+	// rewrite queue. All other groups come from the append queue alone.
 	for id, g := range before.groups {
 		if q, ok := before.byQueue[id]; ok {
 			r.rewritten[id], g = q.rewritten.clone(), q.appended

@@ -145,7 +145,7 @@ func (r rocksStore) Bounds(region uint64) (first, last uint64, ok bool, err erro
 		if found || from == first {
 			return first, last, found, nil
 		}
-		from = first
+		from = first // the log ends below last_index: scan all of it
 	}
 }
 

@@ -113,13 +113,16 @@ func readBatch(w *window, off int64, sig uint32, b *batch) error {
 		return &badHeader{badBatch{err}}
 	}
 	b.off, b.hdr = off, hdr
-	if hdr.total <= windowSize || w.entries && hdr.total <= longestBatch {
+	// Load the batch with one read, if it is not too large. w.entries says that the caller wants
+	// the entries block, too.
+	if hdr.total <= windowSize || (w.entries && hdr.total <= longestBatch) {
 		if _, err := w.get(off, int(hdr.total)); err != nil {
 			return err
 		}
 	}
+	// The item section ends the batch, followed by its checksum of 4 bytes.
 	start, n := off+hdr.itemOff, hdr.total-hdr.itemOff-4
-	// The checksum comes first: only then is the length to be believed and memory spent on it.
+	// Verify it before allocating n bytes, because a damaged length can be huge.
 	got, err := w.checksum(start, n)
 	if err != nil {
 		return err
@@ -150,6 +153,7 @@ func readBatch(w *window, off int64, sig uint32, b *batch) error {
 	b.stored = b.stored[:0]
 	if w.entries && b.hasEntries() {
 		b.stored, err = readBlock(w, b.blockRef(0), b.stored)
+		// A damaged entries block does not make the batch bad: its items still count.
 		if _, bad := err.(*badBatch); !bad {
 			return err
 		}
