@@ -101,6 +101,8 @@ func (db *DB) Draft(c Change, manifestNumber uint64) (*manifest.State, [][]byte,
 		logNumber = max(logNumber, cf.LogNumber)
 	}
 	next = max(next, logNumber)
+	// Sort the new files, oldest first, so that newer records get higher epochs. RocksDB orders L0
+	// by these epochs.
 	add := slices.Clone(c.Add)
 	slices.SortStableFunc(add, func(a, b Added) int {
 		return cmp.Compare(a.Meta.LargestSeq, b.Meta.LargestSeq)
@@ -130,6 +132,7 @@ func (db *DB) Draft(c Change, manifestNumber uint64) (*manifest.State, [][]byte,
 			continue
 		}
 		if c.FoldLogs {
+			// The records of the logs are in tables now, so declare all existing logs obsolete.
 			e.LogNumber = manifest.Ptr(logNumber)
 			if m.ID == 0 {
 				e.MinLogNumberToKeep = manifest.Ptr(logNumber)

@@ -15,7 +15,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
-	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/rebuild"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
@@ -165,6 +164,7 @@ func Open(fs base.FS, dir string, o Options) (*DB, error) {
 	if o.MaxIdleTables == 0 {
 		o.MaxIdleTables = 256
 	}
+	// A table number names a file that an overlay has ingested, a staged file, or a usual table.
 	db.tables = newTableCache(fs, o.MaxIdleTables, func(n uint64) string {
 		if n >= firstIngested {
 			return db.ingested[n-firstIngested]
@@ -176,7 +176,7 @@ func Open(fs base.FS, dir string, o Options) (*DB, error) {
 		}
 		return db.TablePath(n)
 	})
-	db.tables.clip = db.joinedPaths != nil
+	db.tables.clip = db.joinedPaths != nil // Join cuts each table to the range of its piece
 	if o.SkipDamage {
 		db.tables.skip = db.gapRecorder
 	}
@@ -195,6 +195,9 @@ func Open(fs base.FS, dir string, o Options) (*DB, error) {
 		}
 		db.witness = st.Witness(names)
 	}
+	// Replay the logs. A salvage takes every readable record, also after damage. LogsWhole asks for
+	// that. It is also the fallback if RocksDB would refuse the logs, unless the caller wants them
+	// to end at the damage (LogsCut) and they can.
 	db.Salvaged = o.Logs == LogsWhole
 	rep, err := db.replay(byID, o.Stop, db.Salvaged, nil)
 	if err == nil && !db.Salvaged && rep.Refused() && !(o.Logs == LogsCut && rep.CanEnd()) {
@@ -203,6 +206,8 @@ func Open(fs base.FS, dir string, o Options) (*DB, error) {
 	}
 	if err == nil && !db.Salvaged && o.Logs == LogsCut && rep.Hole() != nil {
 		// RocksDB would go on after the hole, with apply states that are newer than the rows.
+		// So replay again, up to the hole. If a family has tables from after the hole, salvage
+		// instead. Keep the problems of the first replay, which has read past the hole.
 		found, in := rep.Problems, db.replayInput()
 		db.Salvaged = len(in.Ahead(rep.Hole().Log)) > 0
 		rep, err = db.replay(byID, o.Stop, db.Salvaged, rep.Hole())
@@ -221,6 +226,8 @@ func Open(fs base.FS, dir string, o Options) (*DB, error) {
 			return nil, errors.Join(err, db.Close())
 		}
 	}
+	// Only the replayed logs can show that a readable MANIFEST has lost its last records. Then open
+	// again, with a version that is rebuilt from the tables.
 	if o.Manifest == ManifestMended && o.State == nil {
 		if mended, err := db.detectLostManifestEnd(); mended != nil || err != nil {
 			if err = errors.Join(err, db.Close()); err != nil {
@@ -382,113 +389,4 @@ func (cf *CF) openTable(f *manifest.FileMeta) (*tableIter, error) {
 func overlaps(f *manifest.FileMeta, lower, upper []byte) bool {
 	return (upper == nil || bytes.Compare(f.Smallest.User, upper) < 0) &&
 		(lower == nil || bytes.Compare(f.Largest.User, lower) >= 0)
-}
-
-// RangeDels returns the range tombstones of the logs and of all live files that may touch [lower,
-// upper).
-func (cf *CF) RangeDels(lower, upper []byte) ([]ikey.RangeDel, error) {
-	out := append([]ikey.RangeDel(nil), cf.log.RangeDels()...)
-	files, err := cf.withRangeDels(lower, upper)
-	if err != nil {
-		return nil, err
-	}
-	for _, f := range files {
-		ds, err := cf.fileRangeDels(f)
-		if err != nil {
-			return nil, err
-		}
-		out = append(out, ds...)
-	}
-	sort.Slice(out, func(i, j int) bool { return bytes.Compare(out[i].Start, out[j].Start) < 0 })
-	return out, nil
-}
-
-// withRangeDels lists the live files that may touch [lower, upper) and may have range tombstones.
-func (cf *CF) withRangeDels(lower, upper []byte) ([]*manifest.FileMeta, error) {
-	var files []*manifest.FileMeta
-	heads := cf.heads.Load()
-	if heads == nil {
-		unknown := 0
-		for _, level := range cf.Meta.Levels {
-			for _, f := range level {
-				if !overlaps(f, lower, upper) {
-					continue
-				}
-				files = append(files, f)
-				if _, ok := cf.rangeDels.Load(f.Number); !ok {
-					unknown++
-				}
-			}
-		}
-		if unknown <= manyUnknown {
-			return files, nil
-		}
-		// Reading all heads is cheaper than opening many tables one by one. Almost no table has
-		// tombstones.
-		var err error
-		if heads, err = cf.Heads(); heads == nil {
-			return nil, err
-		}
-		files = files[:0]
-	}
-	for _, f := range heads.dels {
-		if overlaps(f, lower, upper) {
-			files = append(files, f)
-		}
-	}
-	return files, nil
-}
-
-// fileRangeDels returns the range tombstones of a live file. It caches them, because every view
-// needs them again.
-func (cf *CF) fileRangeDels(f *manifest.FileMeta) ([]ikey.RangeDel, error) {
-	if ds, ok := cf.rangeDels.Load(f.Number); ok {
-		return ds.([]ikey.RangeDel), nil
-	}
-	r, done, err := cf.Table(f)
-	if err != nil {
-		return nil, err
-	}
-	ds, err := TableRangeDels(r, f)
-	if err = errors.Join(err, done()); err != nil {
-		return nil, err
-	}
-	cf.rangeDels.Store(f.Number, ds)
-	return ds, nil
-}
-
-// TableRangeDels returns the range tombstones of a live file, cut to the file's boundaries. The
-// result shares no memory with the table.
-//
-// A compaction writes the entire tombstone into every output file that it touches. Readers apply
-// only the part inside the boundaries that the MANIFEST gives. The rest must not be applied: at the
-// bottom level RocksDB sets sequences to zero, so a live record of a neighbour file can look older
-// than the tombstone.
-//
-// Source: tikv/rocksdb 8.10.tikv db/range_del_aggregator.cc (TruncatedRangeDelIterator),
-// db/compaction/compaction_outputs.cc (AddRangeDels).
-func TableRangeDels(r *sst.Reader, f *manifest.FileMeta) ([]ikey.RangeDel, error) {
-	ds, err := r.RangeDels()
-	if err != nil {
-		return nil, err
-	}
-	end := f.Largest.User
-	if f.Largest.Seq != ikey.MaxSeq || f.Largest.Kind != ikey.KindRangeDelete {
-		// The largest key is a record of this file, which the tombstone may hide. A tombstone ends
-		// before its end key, so the end must be one key further.
-		end = append(bytes.Clone(end), 0)
-	}
-	out := ds[:0]
-	for _, d := range ds {
-		if bytes.Compare(d.Start, f.Smallest.User) < 0 {
-			d.Start = bytes.Clone(f.Smallest.User)
-		}
-		if bytes.Compare(d.End, end) > 0 {
-			d.End = bytes.Clone(end)
-		}
-		if bytes.Compare(d.Start, d.End) < 0 {
-			out = append(out, d)
-		}
-	}
-	return out, nil
 }

@@ -76,18 +76,22 @@ func (db *DB) HasSalvaged() bool { return db.tables.salvaged.Load() }
 // isCoveredByWALs tells whether the write-ahead logs have all records of a lost table. RocksDB
 // deletes a log some time after it has flushed the records.
 func (db *DB) isCoveredByWALs(cf string, t *manifest.FileMeta) bool {
+	// Find the range of sequence numbers that the table's records were written with.
 	from, to := t.SmallestSeq, t.LargestSeq
 	if from == 0 { // a compaction has cleared the numbers, or the table was ingested
+		// Only in a family without ingested tables have all records gone through the logs.
 		if !slices.Contains(db.walOnlyCFs, cf) {
 			return false
 		}
 		from = 1
 	}
+	// If all numbers are cleared, the records may be from any log that is older than the table.
 	for _, l := range db.Log.Logs {
 		if t.LargestSeq == 0 && l.Number < t.Number {
 			to = max(to, l.LastSeq)
 		}
 	}
+	// One run of intact logs, without a missing sequence number, must span that range.
 	first, next := uint64(0), uint64(0) // sequence range of the current run of intact logs
 	for _, l := range db.Log.Logs {
 		intact := len(l.Damage) == 0 && l.LastSeq-l.FirstSeq+1 == uint64(l.Records)
@@ -114,15 +118,15 @@ func (db *DB) addGapsOfTornTables() {
 	if db.Rebuilt == nil {
 		return
 	}
-	logged := uint64(math.MaxUint64)
+	firstWALSeq := uint64(math.MaxUint64)
 	for _, l := range db.Log.Logs {
 		if l.Records > 0 && !l.Skipped {
-			logged = min(logged, l.FirstSeq)
+			firstWALSeq = min(firstWALSeq, l.FirstSeq)
 		}
 	}
 	for _, t := range db.Rebuilt.Torn {
 		for _, cf := range db.State.CFs {
-			if t.CF == cf.ID && t.SmallestSeq < logged {
+			if t.CF == cf.ID && t.SmallestSeq < firstWALSeq {
 				db.gaps.add(Gap{cf.Name, t.Path, t.Number, t.Smallest.User, t.Largest.User,
 					base.Corruptf(t.Path, 0, "the end of the SST is missing")})
 			}
@@ -244,6 +248,7 @@ func (db *DB) FindDamage(threads int, good map[uint64]bool) (map[uint64]bool, er
 			})
 		}
 	}
+	// The collected heads are complete only if no table was damaged or left out.
 	if err := g.Wait(); err != nil || len(damaged)+len(good) > 0 {
 		return damaged, err
 	}

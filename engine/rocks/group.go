@@ -59,6 +59,7 @@ func (p *Pass) Groups(take func([]Part) bool) (records int) {
 			alone = nil
 		}
 	}
+	// The sources have moved, so restore the order of the heap.
 	for i := len(p.heap)/2 - 1; i >= 0 && records > 0; i-- {
 		p.siftDown(i)
 	}
@@ -70,8 +71,10 @@ func (p *Pass) Groups(take func([]Part) bool) (records int) {
 func (p *Pass) nextGroup() bool {
 	g := p.group[:0]
 	var first []byte // a key of the group
+	// Collect the sources whose current key has the lowest prefix. The prefix is the key without
+	// its last groupSuffix bytes.
 	for _, s := range p.heap {
-		c := -1
+		c := -1 // how s compares with the group so far; the first source begins a group
 		if len(g) > 0 {
 			n := len(first) - groupSuffix
 			c = bytes.Compare(s.user[:min(n, len(s.user))], first[:n])
@@ -79,14 +82,17 @@ func (p *Pass) nextGroup() bool {
 		switch {
 		case c > 0:
 			continue
-		case len(s.user) == len(first) && len(g) > 0:
+		case len(s.user) == len(first) && len(g) > 0: // keys of one length: c decides
 		case c == 0 || len(s.user) <= groupSuffix ||
 			bytes.HasPrefix(first, s.user[:len(s.user)-groupSuffix]):
+			// The key is too short for a group, or two groups with keys of different lengths may
+			// interleave.
 			return false
 		}
 		if c < 0 {
 			g, first = g[:0], s.user
 		}
+		// Add a part for s, and keep the memory for the next call.
 		if len(g) == cap(g) {
 			g = append(g, Part{})[:len(g)]
 			p.group = g
@@ -95,14 +101,16 @@ func (p *Pass) nextGroup() bool {
 		g[len(g)-1].source = s
 	}
 	p.group = g
+	// Sort the sources by their current keys.
 	for i := 1; i < len(g); i++ {
 		for j := i; j > 0 && suffix(g[j].source.user) < suffix(g[j-1].source.user); j-- {
 			g[j].source, g[j-1].source = g[j-1].source, g[j].source
 		}
 	}
+	// Each part must be complete, and must end before the next part begins.
 	for i := range g {
 		if !p.fillPart(&g[i]) ||
-			i > 0 && suffix(g[i-1].User(g[i-1].To-1)) >= suffix(g[i].source.user) {
+			(i > 0 && suffix(g[i-1].User(g[i-1].To-1)) >= suffix(g[i].source.user)) {
 			return false
 		}
 	}

@@ -117,6 +117,7 @@ func (db *DB) findLost() error {
 			}
 		}
 	}
+	// If the end of the MANIFEST is torn, it may have named the tables that are not live.
 	if db.State.TornTail {
 		db.Unnamed = max(0, len(there)-live)
 	}
@@ -147,6 +148,8 @@ func (cf *CF) Heads() (*Heads, error) {
 	ph := progress.Begin(cf.db.FS, "reading the properties of family "+
 		cf.Meta.Name).Items(len(files), "SSTs")
 	defer ph.End()
+	// Each goroutine claims headBatch files at a time. It does not read a table that an earlier
+	// view of the directory has read.
 	known := cf.earlierHeads()
 	var next atomic.Int64
 	g, _ := base.NewGroup(context.Background())

@@ -43,6 +43,7 @@ func Join(fs base.FS, dir string, families []string, pieces []Piece, o Options) 
 			depth := 0 // number of sorted runs of the piece so far
 			for l, files := range cf.Meta.Levels {
 				for i, f := range files {
+					// Each file of L0 is a sorted run, and so is each deeper level.
 					if l == 0 || i == 0 {
 						depth++
 					}

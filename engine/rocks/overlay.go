@@ -195,6 +195,7 @@ func (c *LogChunk) Level() (int, error) {
 	for last > 0 && len(levels[last]) == 0 {
 		last--
 	}
+	// The earlier chunks of the log have older records, and count as lying above.
 	for _, o := range c.cf.log.closed {
 		if o == c {
 			break
@@ -203,6 +204,7 @@ func (c *LogChunk) Level() (int, error) {
 			return 0, err
 		}
 	}
+	// On the last level, an overlap of the boundaries is a conflict. Above it, only a record is.
 	for l, files := range levels[:last+1] {
 		for _, f := range files {
 			if !overlaps(f, lower, upper) {

@@ -85,6 +85,8 @@ func (cf *CF) newPass(lower, upper []byte, aside map[uint64]bool, watch Watch, f
 	}
 	p := &Pass{lower: lower, upper: upper, dels: newTombstones(ds), touched: map[uint64]uint64{},
 		watch: watch, follow: follow}
+	// Add the records that are in no live table. Each chunk of them is in memory, in an ingested
+	// table, or in a spill file.
 	p.sources = append(p.sources, &passSource{cf: cf, mem: &memIter{m: cf.log.mem}})
 	for _, c := range cf.log.closed {
 		switch {
@@ -98,6 +100,8 @@ func (cf *CF) newPass(lower, upper []byte, aside map[uint64]bool, watch Watch, f
 			p.sources = append(p.sources, &passSource{cf: cf, log: c.r})
 		}
 	}
+	// Add the live tables. Those in aside get their own sources, which are read only between Join
+	// and Leave.
 	for l, files := range cf.Meta.Levels {
 		var in, out []*manifest.FileMeta
 		for _, f := range files {
@@ -116,6 +120,7 @@ func (cf *CF) newPass(lower, upper []byte, aside map[uint64]bool, watch Watch, f
 		s.aside = true
 	}
 	p.sources = append(p.sources, p.aside...)
+	// Position all sources that are not set aside.
 	for _, s := range p.sources[:len(p.sources)-len(p.aside)] {
 		ok, err := s.seek(lower, p)
 		p.add(s, ok, err)
@@ -420,6 +425,7 @@ func (s *passSource) seek(user []byte, p *Pass) (bool, error) {
 	if s.mem != nil {
 		return s.takeMemRecord(s.mem.SeekGE(user))
 	}
+	// If the current batch reaches the key, nothing needs to be read.
 	if s.begun && s.b != nil && s.at < s.b.Len() && bytes.Compare(s.b.User(s.b.Len()-1),
 		user) >= 0 {
 		s.at = s.b.Search(s.at, user)

@@ -83,6 +83,7 @@ func (db *DB) SelfCheckWith(o SelfCheckOptions) []Violation {
 		f  LevelFile
 		c  *selfCheck
 	}
+	// Check the metadata of each file, and list the files to check on the disk.
 	var tasks []task
 	for _, m := range db.State.CFs {
 		cf := db.cfs[m.Name]
@@ -91,6 +92,8 @@ func (db *DB) SelfCheckWith(o SelfCheckOptions) []Violation {
 			if o.Apart {
 				continue
 			}
+			// A skipped file only has to exist with its size. That is known if a view has read its
+			// end.
 			if o.Skip != nil && o.Skip(m.Name, f) &&
 				(cf.Seen(f) || o.Seen != nil && o.Seen.CF(m.Name).Seen(f)) {
 				continue
@@ -98,6 +101,7 @@ func (db *DB) SelfCheckWith(o SelfCheckOptions) []Violation {
 			tasks = append(tasks, task{cf, f, &selfCheck{db: db, o: o}})
 		}
 	}
+	// Each task collects its own violations, so their order does not depend on the threads.
 	g, _ := base.NewGroup(context.Background())
 	g.SetLimit(max(1, o.Threads))
 	for _, t := range tasks {
@@ -114,6 +118,7 @@ func (db *DB) SelfCheckWith(o SelfCheckOptions) []Violation {
 	for _, t := range tasks {
 		c.violations = append(c.violations, t.c.violations...)
 	}
+	// Check the rules that concern several files, and the counters.
 	for _, m := range db.State.CFs {
 		c.checkLevels(m)
 		if m.LogNumber > db.State.NextFile {
@@ -380,8 +385,8 @@ func newerInOlder(cf *CF, a, b *manifest.FileMeta) (key ikey.Key, bad bool, err 
 		for more && bytes.Compare(ib.Key().User, k.User) < 0 {
 			more = ib.Next()
 		}
-		if dels.covers(k.User, k.Seq) || more && bytes.Equal(ib.Key().User, k.User) &&
-			ib.Key().Seq > k.Seq {
+		if dels.covers(k.User, k.Seq) ||
+			(more && bytes.Equal(ib.Key().User, k.User) && ib.Key().Seq > k.Seq) {
 			return key, true, nil
 		}
 	}
@@ -413,8 +418,8 @@ func (c *selfCheck) checkFileNumbers() {
 			if !ok || no <= next || kind == manifest.FileLog {
 				continue
 			}
-			if _, live := c.cfOfFile[no]; live || kind == manifest.FileManifest &&
-				no == c.db.State.Number {
+			isCurrentManifest := kind == manifest.FileManifest && no == c.db.State.Number
+			if _, live := c.cfOfFile[no]; live || isCurrentManifest {
 				c.add(6, "", c.db.FS.PathJoin(dir, n),
 					"number %d is above the next file number %d: the engine would delete it", no,
 					next)

@@ -203,6 +203,8 @@ func (p *Pass) jump(user []byte) {
 	}
 	p.heap, p.err = p.heap[:0], nil
 	for _, s := range p.sources {
+		// The last jump has shown that the source has no record from the sought key up to its
+		// current one, or up to its end. If user lies in that range, the source is in place.
 		l := &s.lastJump
 		if l.valid && bytes.Compare(l.sought, user) <= 0 &&
 			(!l.found || bytes.Compare(user, s.user) <= 0) {
@@ -212,7 +214,7 @@ func (p *Pass) jump(user []byte) {
 		if s.b != nil && s.b.Err() != nil {
 			_ = s.close(p) // at most an idle table fails to close; the new seek may succeed
 		}
-		s.begun = false
+		s.begun = false // lets seek go back
 		ok, err := s.seek(user, p)
 		l.sought, l.found, l.valid = append(l.sought[:0], user...), ok, err == nil
 		p.add(s, ok, err)

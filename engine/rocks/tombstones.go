@@ -18,6 +18,7 @@ func newTombstones(ds []ikey.RangeDel) *tombstones {
 	if len(ds) == 0 {
 		return nil
 	}
+	// Cut the key space into fragments at each start and end of a tombstone.
 	var cuts [][]byte
 	for _, d := range ds {
 		cuts = append(cuts, d.Start, d.End)
@@ -29,6 +30,7 @@ func newTombstones(ds []ikey.RangeDel) *tombstones {
 			t.starts = append(t.starts, c)
 		}
 	}
+	// Give each fragment the highest sequence of the tombstones that cover it.
 	t.seqs = make([]uint64, len(t.starts))
 	for _, d := range ds {
 		for i := t.find(d.Start); i >= 0 && i < len(t.starts) && bytes.Compare(t.starts[i],

@@ -43,11 +43,11 @@ func (db *DB) Unlisted() (out []*Unlisted, err error) {
 			seq: ikey.MaxSeq}
 		f, named := h.Files[n]
 		switch {
-		case u.Removed && named:
+		case u.Removed && named: // ldb has removed it; the MANIFEST still describes it
 			u.seq = f.LargestSeq
-		case h.Gone[n]:
+		case h.Gone[n]: // a compaction has replaced it
 			continue
-		default:
+		default: // the SST's own properties must tell its family
 			o, err := ReadOrigin(db.FS, u.Path)
 			if base.Unreadable(err) {
 				continue
@@ -163,13 +163,13 @@ func (cf *CF) filterMissing(records []Record) (out []Record, err error) {
 		there := p.Valid() && bytes.Equal(p.User(), k.User)
 		shown := there && put(p.Kind()) && !p.Covered()
 		switch {
-		case there && p.Seq() >= k.Seq:
+		case there && p.Seq() >= k.Seq: // the family has this record, or a newer one
 		case slices.ContainsFunc(dels, func(d ikey.RangeDel) bool {
 			return d.Seq > k.Seq && bytes.Compare(d.Start, k.User) <= 0 &&
 				bytes.Compare(k.User, d.End) < 0
-		}):
-		case !put(k.Kind) && !shown:
-		case shown && p.Kind() == k.Kind && bytes.Equal(p.Value(), r.Value):
+		}): // a newer range tombstone hides it
+		case !put(k.Kind) && !shown: // it deletes an absent key
+		case shown && p.Kind() == k.Kind && bytes.Equal(p.Value(), r.Value): // it changes nothing
 		default:
 			r.Overwrites = there
 			out = append(out, r)

@@ -55,6 +55,7 @@ func loadVersion(fs base.FS, dir string, o Options) (st *manifest.State, rep *re
 		}
 		mended = err
 	}
+	// Files that earlier repairs have replaced may still exist, and must not count again.
 	if o.Repairs != nil {
 		repairs, err := o.Repairs()
 		if err == nil {
@@ -64,9 +65,10 @@ func loadVersion(fs base.FS, dir string, o Options) (st *manifest.State, rep *re
 			return nil, nil, nil, err
 		}
 	}
+	// Try the newest intact MANIFEST. A repair has replaced those below Replaced.Next.
 	if mended != nil {
 		st, err = manifest.LoadNewest(fs, dir, o.Rebuild.Families)
-		if st != nil && st.Number >= o.Rebuild.Replaced.Next || err != nil {
+		if (st != nil && st.Number >= o.Rebuild.Replaced.Next) || err != nil {
 			return st, nil, mended, err
 		}
 	}
