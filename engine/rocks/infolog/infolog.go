@@ -180,6 +180,8 @@ var (
 
 // parse reads one line. With log.format = "json", the line is a string in a JSON document.
 func parse(line []byte) (e event, ok bool) {
+	// Three kinds of lines are plain text: the result of a compaction, which is an event only if it
+	// is not OK, an ingestion, and the start of a flush.
 	if bytes.Contains(line, status) {
 		return event{Event: failed}, !bytes.Contains(line, []byte(" OK, records in: "))
 	}
@@ -195,6 +197,7 @@ func parse(line []byte) (e event, ok bool) {
 				Number: number(m[3])}, true
 		}
 	}
+	// All other events are JSON objects.
 	_, text, ok := bytes.Cut(line, mark)
 	if !ok {
 		return e, false
@@ -251,7 +254,7 @@ func (l *Log) add(e event) {
 		}
 	case "table_file_creation":
 		j := l.running[e.Job]
-		if j == nil {
+		if j == nil { // no running compaction has made the table, so it counts as flushed
 			j = &job{finished: true}
 			for i, f := range l.flushes[e.CF] {
 				l.flushes[e.CF][i].written = f.written || f.job == e.Job

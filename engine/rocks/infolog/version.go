@@ -37,8 +37,8 @@ func (l *Log) Version(tables map[uint64]string) *Version {
 	hasLaterTables := map[string]bool{}
 	for n, cf := range tables {
 		from := l.createdBy[n]
-		hasLaterTables[cf] = hasLaterTables[cf] || from == nil && n >= l.firstTable ||
-			from != nil && !from.finished
+		hasLaterTables[cf] = hasLaterTables[cf] || (from == nil && n >= l.firstTable) ||
+			(from != nil && !from.finished)
 	}
 	// A compaction has finished if its inputs are deleted. If the log does not say so, the log is
 	// incomplete for that family.
@@ -61,6 +61,8 @@ func (l *Log) Version(tables map[uint64]string) *Version {
 			v.Missing[n] = j.cf
 		}
 	}
+	// Decide the fate of each table. The family "" is that of a job whose family is unknown, so it
+	// stands for all families.
 	for n, cf := range tables {
 		by, from := l.replacedBy[n], l.createdBy[n]
 		switch {
@@ -73,11 +75,14 @@ func (l *Log) Version(tables map[uint64]string) *Version {
 			}
 		case incomplete[cf] || incomplete[""]: // the fate stays Unknown
 		case from == nil && n < l.firstTable, from != nil && from.finished && !from.mayHaveFailed:
+			// The table is older than the log, or a successful job has made it.
 			v.Fates[n] = Live
 		case from != nil && !from.finished:
+			// The output of an unfinished compaction was never live.
 			v.Fates[n] = Replaced
 		}
 	}
+	// A flush makes older WALs obsolete. If a live table is missing, they may have its records.
 	for cf, n := range l.wals {
 		if !lacksLiveTable[cf] && !lacksLiveTable[""] {
 			v.WALs[cf] = n
