@@ -207,6 +207,8 @@ func (s *State) corrupt(format string, args ...any) error {
 // apply applies one edit, as VersionEditHandler::ApplyVersionEdit does. It leaves the levels
 // unsorted.
 func (s *State) apply(e *Edit) error {
+	// An edit is of one kind only, and the first case that fits decides. So the files of an edit
+	// that also changes WALs are ignored. A nil cf makes applyCounters skip the family's counters.
 	cf := s.CFByID(e.CF)
 	switch {
 	case e.AddCF != nil:
