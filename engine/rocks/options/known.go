@@ -36,6 +36,7 @@ var (
 // checkOption returns an error if RocksDB cannot read an option.
 func checkOption(name, value string) error {
 	wrong := false
+	// kind is "" for an unknown name. Such a name is accepted unless it looks damaged.
 	switch kind := known[name]; {
 	case kind == "" && (!validName.MatchString(name) || isMisspelled(name)):
 		return fmt.Errorf("%q is not the name of an option", clip(name))
