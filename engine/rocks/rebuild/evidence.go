@@ -119,6 +119,7 @@ func (b *builder) compareKey(r *relations, key []byte, group []record, open curs
 	slices.SortStableFunc(group, func(a, b record) int {
 		return cmp.Or(cmp.Compare(b.seq, a.seq), cmp.Compare(b.t.Number, a.t.Number))
 	})
+	// Note for each record the older tables from which it may have been copied.
 	var older []*table
 	for _, b := range group {
 		f := b.t.facts
@@ -144,7 +145,9 @@ func (b *builder) compareKey(r *relations, key []byte, group []record, open curs
 // noteNewestRecord notes which tables have older records of a key than another table, and which
 // lack its newest one. If several tables have a copy of the newest record, the youngest one counts.
 func (b *builder) noteNewestRecord(r *relations, key []byte, group []record, open cursors) {
-	top, last := group[0], group[0] // last may have lost its sequence number on the last level
+	// top is the newest record, in the youngest table that has it with its sequence number. last is
+	// its youngest possible copy, which may have lost that number on the last level.
+	top, last := group[0], group[0]
 	for _, b := range group[1:] {
 		if b.t.Number > top.t.Number && b.seq == top.seq {
 			top = b
@@ -153,6 +156,8 @@ func (b *builder) noteNewestRecord(r *relations, key []byte, group []record, ope
 			last = b
 		}
 	}
+	// If the newest record is a deletion or has such a copy, note the tables whose records it
+	// hides. If a compaction has replaced top's table, it has replaced these tables, too.
 	if !isPut(top.kind) || last.t != top.t {
 		for _, b := range group {
 			if b.t != top.t && !b.t.ingested && isOlder(b, top) {
@@ -164,6 +169,8 @@ func (b *builder) noteNewestRecord(r *relations, key []byte, group []record, ope
 		return
 	}
 	last.t.facts.newestPuts++
+	// Count the put as absent from each younger table that spans the key but lacks it. Only tables
+	// that may consist of copies matter.
 	for _, c := range open {
 		if c.t.facts.hasOriginal || c.t.Number <= last.t.Number ||
 			bytes.Compare(c.t.Smallest.User, key) > 0 ||
@@ -179,16 +186,18 @@ func (b *builder) noteNewestRecord(r *relations, key []byte, group []record, ope
 // table to the younger one. group is sorted newest first.
 func (b *builder) comparePairs(r *relations, key []byte, group []record) {
 	for i, a := range group {
+		// The other records help to find the true sequence number of an ingested table.
 		if a.t.seqGuessed {
 			for _, b := range group {
 				a.t.facts.seqEvidence.observe(a, b)
 			}
 		}
-		first := !slices.ContainsFunc(group[:i], func(b record) bool { return b.t == a.t })
+		newestInTable := !slices.ContainsFunc(group[:i], func(b record) bool { return b.t == a.t })
 		for _, b := range group[i+1:] {
 			if a.t == b.t {
 				continue
 			}
+			// With equal sequence numbers, the younger table's record counts as a copy.
 			if a.seq == b.seq && !a.t.seqGuessed && !b.t.seqGuessed {
 				from, to := a.t, b.t
 				if from.Number > to.Number {
@@ -199,15 +208,20 @@ func (b *builder) comparePairs(r *relations, key []byte, group []record) {
 				}
 				continue
 			}
+			// Otherwise a counts as the newer record, unless b may be its copy.
 			if !mayBeCopy(a, b) {
 				addToSet(r.newerThan, a.t, b.t)
 			}
 			if a.t.Number > b.t.Number && !a.t.ingested && !b.t.ingested {
 				b.t.facts.linkTo(a.t).overwritten++
 			}
-			if first && (b.seq == 0 || a.t.seqGuessed) && a.t.Number < b.t.Number && !b.t.ingested {
+			// If b's table is younger and the sequence numbers prove nothing, compare the values.
+			if newestInTable && (b.seq == 0 || a.t.seqGuessed) && a.t.Number < b.t.Number &&
+				!b.t.ingested {
 				l := a.t.facts.linkTo(b.t)
 				l.count(a, b)
+				// If b looks like the copy of a record older than a, its compaction did not take
+				// a's table: it would have kept a.
 				if !mayBeCopy(a, b) && slices.ContainsFunc(group, func(m record) bool {
 					return m.t.Number < b.t.Number && mayBeCopy(m, b) && isOlder(m, a)
 				}) {

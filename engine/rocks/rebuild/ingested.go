@@ -37,9 +37,9 @@ type seqEvidence struct {
 // observe updates f with the record b, which has the same key as the ingested record a.
 func (f *seqEvidence) observe(a, b record) {
 	switch {
-	case b.t.Number <= a.t.Number || b.seq < a.seq:
+	case b.t.Number <= a.t.Number || b.seq < a.seq: // b is not later, and shows nothing
 	case a.kind == b.kind && a.value == b.value:
-		f.mixed = f.mixed || f.copySeq != 0 && f.copySeq != b.seq
+		f.mixed = f.mixed || (f.copySeq != 0 && f.copySeq != b.seq)
 		f.copySeq = b.seq
 	case b.kind == ikey.KindDelete || b.kind == ikey.KindSingleDelete:
 		if b.seq > f.deletionSeq {
@@ -96,13 +96,14 @@ func (b *builder) assignUnknownCFs() error {
 		if t.cf != unknownCF {
 			continue
 		}
+		// The family with the most shared keys wins. Among equals, the lowest id wins.
 		most := 0
 		for id := range b.history.CFs {
 			n, err := b.countSharedKeys(t, id)
 			if err != nil {
 				return err
 			}
-			if n > most || n == most && n > 0 && id < t.cf {
+			if n > most || (n == most && n > 0 && id < t.cf) {
 				t.cf, most = id, n
 			}
 		}

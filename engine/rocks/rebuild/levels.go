@@ -25,7 +25,10 @@ func (r *relations) assignLevels(tables []*table) ([]int, error) {
 	height := map[*table]int{} // above the last level
 	var rows [][]*table        // by height; the tables of a row are sorted and do not overlap
 	var ranged []*table        // those with range tombstones
+	// Stack the tables from the bottom, the oldest first.
 	for _, t := range slices.Backward(order) {
+		// t must be above the tables with older records of its keys, and above the overlapping
+		// tables with range tombstones.
 		h := 0
 		for o := range r.newerThan[t] {
 			if below, live := height[o]; live {
@@ -37,6 +40,8 @@ func (r *relations) assignLevels(tables []*table) ([]int, error) {
 				h = max(h, height[o]+1)
 			}
 		}
+		// Go up to the first row with room for t. If t has range tombstones, go above every row
+		// that it overlaps.
 		for i := h; i < len(rows); i++ {
 			if (len(t.dels) > 0 || i == h) && overlapsRow(rows[i], t) {
 				h = i + 1
@@ -51,6 +56,7 @@ func (r *relations) assignLevels(tables []*table) ([]int, error) {
 			ranged = append(ranged, t)
 		}
 	}
+	// All rows that are too high share level 0.
 	out := make([]int, len(tables))
 	for i, t := range tables {
 		out[i] = max(0, manifest.NumLevels-1-height[t])

@@ -39,6 +39,9 @@ type choice struct {
 	replaced map[*table]certainty
 }
 
+// refutingWeight says how many hints of a compaction one refuting key cancels.
+const refutingWeight = 16
+
 // certainty tells how sure it is that a table was replaced. 0 means that the table counts as not
 // replaced.
 type certainty uint8
@@ -58,6 +61,7 @@ func (b *builder) chooseLive(tables []*table, r *relations) []*table {
 		recordsLost: len(b.broken) > 0 || slices.ContainsFunc(b.rep.Lost, lost)}
 	c.onlyCF = len(b.history.CFs) == 1
 	c.filtered = len(tables) > 0 && slices.Contains(b.o.Filtered, b.history.CFs[tables[0].cf])
+	// Start from the tables that are known to be live, and draw conclusions until none is left.
 	for _, t := range tables {
 		c.needed[t] = t.knownLive
 	}
@@ -72,12 +76,14 @@ func (b *builder) chooseLive(tables []*table, r *relations) []*table {
 			out = append(out, t)
 		} else {
 			b.rep.Replaced = append(b.rep.Replaced, t.path)
-			if t.facts.unorderedRangeDel && c.replaced[t] != certain ||
-				c.replaced[t] == likely && len(t.dels) > 0 {
+			// Report a dropped table whose range tombstones may still count.
+			if (t.facts.unorderedRangeDel && c.replaced[t] != certain) ||
+				(c.replaced[t] == likely && len(t.dels) > 0) {
 				b.rep.Ranges = append(b.rep.Ranges, b.newDoubt(t, t))
 			}
 		}
 	}
+	// Report the live tables that a compaction may have replaced after all.
 	traces := c.findTraces()
 	for _, t := range out {
 		if t.knownLive {
@@ -148,7 +154,8 @@ func (c *choice) findOutputLackingRecord() (oldest *table) {
 			continue
 		}
 		for t, l := range from.facts.links {
-			if !c.needed[t] && l.absent > 0 && (l.copied > 0 || l.equalValue > l.otherValue) &&
+			isOutput := l.copied > 0 || l.equalValue > l.otherValue
+			if !c.needed[t] && l.absent > 0 && isOutput &&
 				(oldest == nil || t.Number < oldest.Number) {
 				oldest = t
 			}
@@ -165,10 +172,12 @@ func (c *choice) replacedCertainty(t *table) certainty {
 	if t.knownLive {
 		return 0
 	}
+	// One record that was copied into a finished output is proof. Shared keys without comparable
+	// sequence numbers are proof only if t is a flush, and the next flush is already compacted.
 	sum := c.sumLinks(t)
 	if sum.copied > 0 ||
-		sum.equalValue+sum.otherValue > 16*sum.refuting && c.looksLikeFlush(t) &&
-			c.isNextFlushGone(t) {
+		(sum.equalValue+sum.otherValue > refutingWeight*sum.refuting && c.looksLikeFlush(t) &&
+			c.isNextFlushGone(t)) {
 		return certain
 	}
 	for to, l := range t.facts.links {
@@ -178,6 +187,7 @@ func (c *choice) replacedCertainty(t *table) certainty {
 	}
 	var above certainty // of the tables with newer records
 	for by := range c.hiddenBy[t] {
+		// t inherits nothing if records are lost, or if t may itself be made from that table.
 		if l := by.facts.links[t]; !c.recordsLost && (l == nil || l.copied+l.equalValue == 0) {
 			above = max(above, c.replaced[by])
 		}
@@ -185,7 +195,7 @@ func (c *choice) replacedCertainty(t *table) certainty {
 	if above != certain && t.facts.newestPuts > 0 {
 		return 0
 	}
-	if sum.equalValue > sum.otherValue+16*sum.refuting {
+	if sum.equalValue > sum.otherValue+refutingWeight*sum.refuting {
 		return max(above, likely)
 	}
 	return above
@@ -199,7 +209,7 @@ func (c *choice) replacedCertainty(t *table) certainty {
 //     equal values are copies.
 func (c *choice) wasInput(l *link, hasSurvivingInput bool, refuting int) bool {
 	return l.overwritten > 0 && l.equalValue+l.otherValue > 0 ||
-		hasSurvivingInput && l.equalValue > l.otherValue+16*refuting
+		hasSurvivingInput && l.equalValue > l.otherValue+refutingWeight*refuting
 }
 
 // isNextFlushGone tells whether the table that was written after this one is gone: no table has
@@ -261,8 +271,10 @@ func (c *choice) findUnfinishedOutput(t *table) (by *table) {
 // evidence is too strong to ignore. Otherwise it returns nil.
 func (c *choice) findPossibleOutput(t *table) (by *table) {
 	sum := c.sumLinks(t)
-	if 16*sum.equalValue <= sum.otherValue+t.facts.newestPuts+16*sum.refuting &&
-		(sum.equalValue+sum.otherValue <= 16*sum.refuting || !c.isNextFlushGone(t)) {
+	// The evidence is weak if equal values are rare, unless t has enough shared keys and the next
+	// flush is gone.
+	if 16*sum.equalValue <= sum.otherValue+t.facts.newestPuts+refutingWeight*sum.refuting &&
+		(sum.equalValue+sum.otherValue <= refutingWeight*sum.refuting || !c.isNextFlushGone(t)) {
 		return nil
 	}
 	for to, l := range t.facts.links {

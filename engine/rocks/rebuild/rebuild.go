@@ -195,6 +195,7 @@ func (b *builder) readTables() error {
 	var mu sync.Mutex
 	g, _ := base.NewGroup(context.Background())
 	g.SetLimit(runtime.GOMAXPROCS(0))
+	// List the tables, except those that a readable record of a MANIFEST has deleted (Gone).
 	var size int64
 	var todo, empty []*table
 	for _, name := range names {
@@ -216,6 +217,7 @@ func (b *builder) readTables() error {
 		size += st.Size()
 		todo = append(todo, t)
 	}
+	// Read them in parallel. If a MANIFEST names an unreadable table, the last loop handles it.
 	ph := progress.Begin(b.fs, "reading all SSTs").Reads(size)
 	defer ph.End()
 	for _, t := range todo {
@@ -243,6 +245,7 @@ func (b *builder) readTables() error {
 		b.reportEmptyTable(t)
 	}
 	slices.Sort(b.rep.Unreadable)
+	// A table that is live by the MANIFEST, but was not read, is lost unless it was compacted.
 	for _, n := range slices.Sorted(keys(b.history.Files)) {
 		here := func(t *table) bool { return t.Number == n }
 		if !b.history.Gone[n] && !slices.ContainsFunc(b.tables, here) &&
@@ -318,7 +321,7 @@ func (t *table) open(fs base.FS) (*sst.Reader, error) {
 
 // readTable fills in a table. If the MANIFEST still names the table, that is enough.
 func (b *builder) readTable(t *table) error {
-	var gap *sst.Gap
+	var gap *sst.Gap // set if the table only opens by skipping damage
 	r, err := sst.Open(b.fs, t.path, sst.ReaderOptions{LargestSeq: ikey.MaxSeq,
 		Skip: func(g sst.Gap) { gap = &g }})
 	if err != nil {
@@ -340,9 +343,11 @@ func (b *builder) readTable(t *table) error {
 	}
 	if f, ok := b.history.Files[t.Number]; ok && f.Size == t.Size {
 		t.FileMeta, t.cf, t.inManifest, t.seqGuessed = f.FileMeta, f.CF, true, false
+		// No record is missing if the readable part reaches the largest key in the MANIFEST.
 		t.torn = t.torn && !bytes.Equal(gap.After, f.Largest.User)
 		return nil
 	}
+	// Without the MANIFEST, only the records show the table's keys and sequence numbers.
 	t.FileCreationTime, t.OldestAncesterTime = p.FileCreationTime, p.CreationTime
 	t.ChecksumFunc = manifest.ChecksumFuncNone
 	t.SmallestSeq = ikey.MaxSeq
@@ -403,8 +408,9 @@ func (b *builder) scanBounds(t *table, r *sst.Reader) error {
 			}
 		}
 	}
-	deletes := t.cf == unknownCF && in.Loaded() > 0 && name == ""
-	if _, ok := b.history.CFs[t.cf]; !ok && !deletes || t.Smallest.User == nil {
+	// If no put shows the family, as in a table of deletions, assignUnknownCFs looks for it later.
+	assignLater := t.cf == unknownCF && in.Loaded() > 0 && name == ""
+	if _, ok := b.history.CFs[t.cf]; (!ok && !assignLater) || t.Smallest.User == nil {
 		return base.Corruptf(t.path, 0, "the SST has no records, or its column family is not known")
 	}
 	return nil

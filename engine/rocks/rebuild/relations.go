@@ -97,8 +97,9 @@ func (b *builder) relate(tables []*table) (*relations, error) {
 		}
 	}()
 	var key []byte
-	var group []record
+	var group []record // the records of key so far
 	for len(open)+len(waiting) > 0 {
+		// Open the tables that begin at or before the next key. open is a heap, so open[0] has it.
 		for len(waiting) > 0 && (len(open) == 0 ||
 			bytes.Compare(waiting[0].Smallest.User, open[0].in.User(open[0].i)) <= 0) {
 			t := waiting[0]
@@ -110,6 +111,7 @@ func (b *builder) relate(tables []*table) (*relations, error) {
 		if len(open) == 0 {
 			continue
 		}
+		// Take the next record. If it has a new key, the group of the key before is complete.
 		c := open[0]
 		if user := c.in.User(c.i); !bytes.Equal(user, key) {
 			b.compareKey(r, key, group, open)

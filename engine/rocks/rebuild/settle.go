@@ -42,6 +42,7 @@ func (b *builder) applyInfoLog() error {
 	})
 	// The rest of a damaged MANIFEST can name tables that were replaced later.
 	b.rep.Lost = slices.DeleteFunc(b.rep.Lost, func(l Lost) bool { return log.Replaced(l.Number) })
+	// The truncated tables were not passed to log.Version, but they are not missing.
 	for _, t := range b.tables {
 		delete(v.Missing, t.Number)
 	}
