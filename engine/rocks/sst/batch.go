@@ -213,6 +213,7 @@ func (b *Batches) SeekGE(user []byte) bool {
 	if bytes.Compare(user, b.r.o.Lower) < 0 {
 		user = b.r.o.Lower
 	}
+	// If the key is not before the batch, search on in the loaded block.
 	for n := len(b.recs); n > 0 && bytes.Compare(b.User(0), user) <= 0; n = len(b.recs) {
 		if bytes.Compare(b.User(n-1), user) >= 0 {
 			return true
@@ -224,6 +225,8 @@ func (b *Batches) SeekGE(user []byte) bool {
 			return false
 		}
 	}
+	// Find block i, the first whose separator is >= user. A seek forward starts after the loaded
+	// block, and tries the next block before a binary search.
 	index, form := b.r.index, b.r.form
 	lo := 0
 	if n := len(b.recs); n > 0 && bytes.Compare(b.User(n-1), user) < 0 {
@@ -239,6 +242,7 @@ func (b *Batches) SeekGE(user []byte) bool {
 		b.recs, b.blk, b.off, b.block = b.recs[:0], len(index)-1, 0, block{}
 		return false
 	}
+	// Unless block i follows the loaded one, drop the position, so that Next loads block i.
 	if i != b.blk+1 || i == 0 {
 		b.ordered, b.recs, b.block, b.off = false, b.recs[:0], block{}, 0
 		b.blk, b.jumped, b.sought = i-1, true, user
@@ -323,22 +327,24 @@ func (b *Batches) read(i int, sequential bool) ([]byte, error) {
 		return nil, r.corruptError(min(h.off, uint64(r.size)), "%s", bad)
 	}
 	end := h.off + h.size + trailerSize
-	most := uint64(cmp.Or(r.o.ReadAhead, readAhead))
+	limit := uint64(cmp.Or(r.o.ReadAhead, readAhead))
 	if !sequential {
 		b.sinceSeek = 1
 	} else if b.sinceSeek > 0 {
-		most = min(most, b.sinceSeek/2)
+		limit = min(limit, b.sinceSeek/2)
 		b.sinceSeek += h.size
 	}
 	if b.ahead == nil || h.off < b.aheadOff || end > b.aheadOff+uint64(len(b.ahead)) {
+		// The block is not in the buffer. Extend the read over the next blocks, while they lie
+		// close together and fit into the limit.
 		to := end
-		for j := i + 1; sequential && j < len(r.index) && to < h.off+most; j++ {
+		for j := i + 1; sequential && j < len(r.index) && to < h.off+limit; j++ {
 			if b.Until != nil && bytes.Compare(r.form.user(r.index[j-1].sep), b.Until) >= 0 {
 				break
 			}
 			next := r.index[j].h
 			if e := next.off + next.size + trailerSize; next.off >= to && next.off-to < 4096 &&
-				e <= h.off+most && r.foot.check(next) == "" {
+				e <= h.off+limit && r.foot.check(next) == "" {
 				to = e
 				continue
 			}
@@ -346,7 +352,7 @@ func (b *Batches) read(i int, sequential bool) ([]byte, error) {
 		}
 		n := int(to - h.off)
 		if cap(b.buf.ahead) < n {
-			b.buf.ahead = make([]byte, max(n, min(2*n, int(most))))
+			b.buf.ahead = make([]byte, max(n, min(2*n, int(limit))))
 		}
 		b.ahead, b.aheadOff = b.buf.ahead[:n], h.off
 		if err := r.readAt(b.ahead, h.off); err != nil {

@@ -119,7 +119,7 @@ func decompress(code byte, version uint32, src, dst []byte) ([]byte, error) {
 	}
 	var size uint64
 	stream := code == CompressionZlib || code == CompressionBZip2
-	known := true
+	sizeKnown := true
 	switch {
 	case version >= 2 || code == CompressionZSTD || code == CompressionZSTDNotFinal:
 		n := 0
@@ -128,7 +128,7 @@ func decompress(code byte, version uint32, src, dst []byte) ([]byte, error) {
 		}
 		src = src[n:]
 	case stream:
-		known = false
+		sizeKnown = false
 	default:
 		if len(src) < 8 {
 			return nil, fmt.Errorf("%s block has no size prefix", CompressionName(code))
@@ -137,7 +137,7 @@ func decompress(code byte, version uint32, src, dst []byte) ([]byte, error) {
 		src = src[8:]
 	}
 	if stream {
-		return inflate(code, src, dst, size, known)
+		return inflate(code, src, dst, size, sizeKnown)
 	}
 	dst, err := sizeBuffer(code, dst, size, len(src))
 	if err != nil {
@@ -190,7 +190,7 @@ func expectSize(b []byte, err error) func(want int) ([]byte, error) {
 }
 
 // inflate decodes the two stream formats. It reads at most one byte more than the expected size.
-func inflate(code byte, src, dst []byte, size uint64, known bool) ([]byte, error) {
+func inflate(code byte, src, dst []byte, size uint64, sizeKnown bool) ([]byte, error) {
 	var r io.Reader
 	if code == CompressionZlib {
 		f := flate.NewReader(bytes.NewReader(src))
@@ -200,7 +200,7 @@ func inflate(code byte, src, dst []byte, size uint64, known bool) ([]byte, error
 		r = bzip2.NewReader(bytes.NewReader(src))
 	}
 	limit := uint64(maxBlock)
-	if known {
+	if sizeKnown {
 		if size > limit || code == CompressionZlib && size > maxExpansion(code, len(src)) {
 			return nil, fmt.Errorf("%s block of %d bytes claims to decompress to %d",
 				CompressionName(code), len(src), size)
@@ -211,7 +211,7 @@ func inflate(code byte, src, dst []byte, size uint64, known bool) ([]byte, error
 	if _, err := io.Copy(buf, io.LimitReader(r, int64(limit)+1)); err != nil {
 		return nil, err
 	}
-	if n := uint64(buf.Len()); n > limit || known && n != size {
+	if n := uint64(buf.Len()); n > limit || sizeKnown && n != size {
 		return nil, fmt.Errorf("%s block decompresses to %d bytes or more, not %d",
 			CompressionName(code), n, limit)
 	}

@@ -53,17 +53,21 @@ func (w *Writer) CopyBlock(b *Batches) (bool, error) {
 	}
 	foot := &b.r.foot
 	n := b.Len()
+	// The stored bytes must mean the same in the new table. They do not with a global sequence
+	// number, with another checksum type, or with checksums that depend on the offset (foot.base).
+	// Footer versions below 2 frame compressed blocks differently.
 	if n == 0 || !b.entireBlock || b.r.global || foot.checksum != w.o.Checksum || foot.base != 0 ||
 		foot.version < 2 {
 		return false, nil
 	}
-	size := len(b.stored) - trailerSize
+	size := len(b.stored) - trailerSize // the trailer begins with the compression type
 	if !w.mayCopy(b.stored[size], b.r.props.Compression) || len(b.payload) > 2*w.o.BlockSize {
 		return false, nil
 	}
 	if w.data.n > 0 && w.data.size() < w.o.BlockSize/8 {
 		return false, nil
 	}
+	// End the open block. Then count the records, and append the stored block.
 	if err := w.flushData(); err != nil {
 		return false, err
 	}

@@ -16,6 +16,8 @@ func (b *Batches) decode() bool {
 	start := b.off
 	d := decoder{entries: b.block.entries, off: b.off, prev: b.last, ordered: b.ordered,
 		arena: b.buf.arena[:0], recs: b.buf.recs[:0], fixed: 0xff}
+	// Usually Puts share only the kind, the low byte of the trailer. With a global sequence number,
+	// each stores sequence 0, so the entire trailer is fixed.
 	if b.r.global {
 		d.fixed, d.global = math.MaxUint64, b.r.globalSeq<<8
 	}
@@ -25,7 +27,8 @@ func (b *Batches) decode() bool {
 		}
 		d.decodeSimplePuts()
 	}
-	b.buf.arena, b.buf.recs, b.arena, b.recs, b.off = d.arena, d.recs, d.arena, d.recs, d.off
+	b.buf.arena, b.buf.recs = d.arena, d.recs // keep the grown buffers
+	b.arena, b.recs, b.off = d.arena, d.recs, d.off
 	ended := d.off >= len(d.entries)
 	b.entireBlock = start == 0 && ended
 	if ended && len(d.recs) > 0 &&
@@ -68,6 +71,7 @@ func (b *Batches) decodeEntry(d *decoder) bool {
 		return b.failCorrupt("entry at %d of the block has a key of %d bytes, less than a trailer",
 			off, size)
 	}
+	// Build the complete key at the end of the arena.
 	at := len(d.arena)
 	if cap(d.arena) < at+size {
 		// prev still points to the old memory
@@ -76,12 +80,13 @@ func (b *Batches) decodeEntry(d *decoder) bool {
 	d.arena = append(append(d.arena, d.prev[:s]...), d.entries[p:p+int(unshared)]...)
 	key := d.arena[at:]
 	user, trailer := key[:size-8], binary.LittleEndian.Uint64(key[size-8:])
+	// Check the order: user keys ascend, and the trailers of one user key descend.
 	same := 0
 	if d.ordered {
 		before := d.prev[:len(d.prev)-8]
 		same = commonPrefix(before, user)
 		if c := bytes.Compare(before[same:], user[same:]); c > 0 ||
-			c == 0 && binary.LittleEndian.Uint64(d.prev[len(before):]) <= trailer {
+			(c == 0 && binary.LittleEndian.Uint64(d.prev[len(before):]) <= trailer) {
 			return b.failCorrupt("entry at %d of the block is not above its predecessor %X", off,
 				d.prev)
 		}
@@ -105,9 +110,12 @@ type word = [16]byte
 func (d *decoder) decodeSimplePuts() {
 	const slack = len(word{})
 	entries, arena, recs := d.entries, d.arena[:min(cap(d.arena), arenaLimit)], d.recs
+	// at and prev are offsets in the arena: of the next key, and of the key before it.
 	off, at := d.off, len(d.arena)
 	prev := at - len(d.prev)
 	for off+4 <= len(entries) && len(recs) < cap(recs) {
+		// Read three varints: the shared and the unshared length of the key, one byte each, and the
+		// length of the value, one or two bytes. The unshared bytes begin at p.
 		head := binary.LittleEndian.Uint32(entries[off:])
 		s, unshared, vlen, p := int(head&0xff), int(head>>8&0xff), int(head>>16&0xff), off+3
 		if vlen >= 0x80 {

@@ -109,6 +109,7 @@ func decodeFooter(path string, tail []byte, size uint64) (footer, error) {
 		checksum: ChecksumType(b[0]),
 		off:      size - footerSize,
 	}
+	// A value far above the known ones is damage. One slightly above may be from a newer RocksDB.
 	if f.version == 0 || f.version > 2*maxVersion || f.checksum > 2*ChecksumXXH3 {
 		return footer{}, base.Corruptf(path, at(footerSize-1), "the footer has version %d and "+
 			"checksum type %d", f.version, f.checksum)
@@ -123,6 +124,8 @@ func decodeFooter(path string, tail []byte, size uint64) (footer, error) {
 	if f.version < 6 {
 		return f, f.decodeHandles(path, b[1:])
 	}
+	// A footer of version 6 has no handles, but its own checksum and the size of the metaindex
+	// block, which lies directly before it.
 	if [4]byte(b[1:5]) != footerV6Marker {
 		return footer{}, base.Corruptf(path, at(footerSize-1),
 			"marker of footer version 6 is missing")

@@ -69,6 +69,7 @@ func (h *HeadReader) tryDecodeEnd(path string, end []byte, size int64) bool {
 		return false
 	}
 	start := uint64(size) - uint64(len(end))
+	// block returns the payload of a block, if that lies in end, is intact and is not compressed.
 	block := func(at handle) ([]byte, bool) {
 		if at.off < start || foot.check(at) != "" {
 			return nil, false
@@ -81,6 +82,8 @@ func (h *HeadReader) tryDecodeEnd(path string, end []byte, size int64) bool {
 	if !ok {
 		return false
 	}
+	// Find the properties in the metaindex. Any text from the callback ends this attempt; nobody
+	// sees the text.
 	var props, legacy handle
 	h.head.RangeDels = false
 	n := 0

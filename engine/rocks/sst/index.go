@@ -70,6 +70,7 @@ func decodeIndex(payload []byte, form indexForm, check func(handle) string) ([]i
 	for p := 0; p < len(b.entries); {
 		e := b.entries[p:]
 		at := p
+		// Decode the header of the entry. n is its length, or 0 if it is invalid.
 		var shared, unshared, vlen uint32
 		var n int
 		if form.delta {
@@ -93,10 +94,12 @@ func decodeIndex(payload []byte, form indexForm, check func(handle) string) ([]i
 		if uint64(shared) > uint64(len(key)) || uint64(unshared)+uint64(vlen) > uint64(len(e)) {
 			return nil, fmt.Sprintf("index entry at %d reaches beyond the block", at)
 		}
+		// Build the separator. It shares a prefix with the one before, which is at the end of keys.
 		old := len(keys) - len(key)
 		keys = append(append(keys, keys[old:old+int(shared)]...), e[:unshared]...)
 		key = keys[len(keys)-int(shared)-int(unshared):]
 		e = e[unshared:]
+		// Decode the block's handle, and skip the block's first key if the index has it.
 		val := e
 		if !form.delta {
 			val = e[:vlen]
@@ -139,6 +142,7 @@ func decodeIndex(payload []byte, form indexForm, check func(handle) string) ([]i
 			p = at + n + int(unshared) + int(vlen)
 		}
 	}
+	// keys no longer grows, so cut it into the separators.
 	start := 0
 	for i, end := range ends {
 		out[i].sep = keys[start:end:end]

@@ -366,6 +366,7 @@ func (r *Reader) readGlobalSeq() error {
 	_, hasVersion := r.props.All[propExternalVersion]
 	_, hasSeq := r.props.All[propGlobalSeqno]
 	v := r.props.ExternalVersion
+	// Only a file for ingestion has an external version. From version 2 on, it has a global number.
 	switch {
 	case !hasVersion && hasSeq:
 		return r.corruptError(off, "property %s in a file that was not made for ingestion",
@@ -379,7 +380,7 @@ func (r *Reader) readGlobalSeq() error {
 		return nil
 	}
 	r.global, r.globalSeq = true, r.props.GlobalSeqno
-	if known := r.o.LargestSeq; known < ikey.MaxSeq {
+	if known := r.o.LargestSeq; known < ikey.MaxSeq { // the MANIFEST's number is given
 		if r.globalSeq == 0 || r.o.IgnoreStoredSeq {
 			r.globalSeq = known
 		}

@@ -125,13 +125,13 @@ func (r *Reader) adoptMetaBlock(h handle, payload []byte) {
 		r.props, r.meta[metaProperties] = p, h
 		return
 	}
-	n, dels := 0, true
+	n, allRangeDels := 0, true
 	bad := eachEntry(payload, func(key, _ []byte, _ int) string {
 		k, ok := ikey.Decode(key)
-		n, dels = n+1, dels && ok && k.Kind == ikey.KindRangeDelete
+		n, allRangeDels = n+1, allRangeDels && ok && k.Kind == ikey.KindRangeDelete
 		return ""
 	})
-	if bad == "" && n > 0 && dels {
+	if bad == "" && n > 0 && allRangeDels {
 		r.meta[metaRangeDel] = h
 	}
 }

@@ -74,6 +74,8 @@ func (b *Batches) checkPlausible(from int) bool {
 	for len(restarts) > 0 && int(binary.LittleEndian.Uint32(restarts)) < from {
 		restarts = restarts[4:]
 	}
+	// Walk the entries, and drop each restart point at which an entry shares 0 bytes. A remaining
+	// point is wrong if the walk has passed it, or if the block has ended.
 	at := uint32(from)
 	for i := range b.recs {
 		if len(restarts) > 0 && binary.LittleEndian.Uint32(restarts) == at &&
@@ -90,7 +92,7 @@ func (b *Batches) checkPlausible(from int) bool {
 		(binary.LittleEndian.Uint32(restarts) < at || int(at) == len(b.block.entries)):
 		return b.failCorrupt("restart point at %d is no entry with a whole key",
 			binary.LittleEndian.Uint32(restarts))
-	case o.Largest == nil:
+	case o.Largest == nil: // the MANIFEST's bounds are not given
 	case highest > o.LargestSeq:
 		return b.failCorrupt("sequence %d is above the largest one in the MANIFEST, %d", highest,
 			o.LargestSeq)
