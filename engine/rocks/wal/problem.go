@@ -104,7 +104,9 @@ func (p *replayer) conclude(minLog uint64) {
 	if p.in.Salvage {
 		p.reportSkippedDamage()
 	}
-	var dropped bool
+	// Go from the newest WAL to the oldest: damage is a normal torn end only if no later WAL has
+	// content that was not replayed.
+	var laterDropped bool
 	for i := len(rep.Logs) - 1; i >= 0; i-- {
 		l := rep.Logs[i]
 		rep.Batches += l.Batches
@@ -112,13 +114,13 @@ func (p *replayer) conclude(minLog uint64) {
 		switch d := l.fatalDamage(); {
 		case p.in.Salvage: // reportSkippedDamage has done this
 		case d != nil:
-			rep.TornTail = p.reportFatalDamage(l, d, dropped) || rep.TornTail
+			rep.TornTail = p.reportFatalDamage(l, d, laterDropped) || rep.TornTail
 		case l.DroppedBatches > 0:
 			p.addProblem(DroppedWAL, l.Number, l.Path, 0,
 				"not replayed because an earlier WAL is damaged (batches: %d, records: %d)",
 				l.DroppedBatches, l.DroppedRecords)
 		}
-		dropped = dropped || l.DroppedBatches > 0 || l.fatalDamage() != nil
+		laterDropped = laterDropped || l.DroppedBatches > 0 || l.fatalDamage() != nil
 		for _, d := range l.Damage {
 			if d.Silent {
 				p.addProblem(SilentLoss, l.Number, l.Path, d.Offset, "%s", d.Reason)
@@ -129,6 +131,7 @@ func (p *replayer) conclude(minLog uint64) {
 	if p.in.End == nil {
 		p.checkUntracked(minLog)
 	}
+	// Note for each missing WAL which families have already flushed past it.
 	for _, q := range rep.Problems {
 		if q.Kind == MissingWAL {
 			q.CFs = (&ReplayInput{MinLog: p.in.MinLog}).Ahead(q.Log)

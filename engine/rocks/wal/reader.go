@@ -173,13 +173,14 @@ func (r *Reader) Next() ([]byte, int64, error) {
 		case physChecksum:
 			return r.damageResult(r.abandon(ChecksumMismatch, p, "checksum mismatch"))
 		case physBadLength:
+			// In the last block of the file, a record that is too long counts as a torn write.
 			if !r.eof {
 				return r.damageResult(r.abandon(BadLength, p, "bad record length"))
 			}
 			return r.finish(r.abandon(TornBody, p, "truncated record body"))
 		case physTornHeader:
 			return r.finish(r.abandon(TornHeader, p, "truncated record header"))
-		case physOld:
+		case physOld: // a record with another log's number: the normal end of a recycled file
 			switch {
 			case r.inFragment:
 				return r.finish(r.abandon(TornFragment, p, "fragmented record without an end "+
@@ -242,6 +243,7 @@ func (r *Reader) abandon(kind DamageKind, p phys, reason string) *Damage {
 // that are not zero. RocksDB skips such space without an error, and so loses the records that were
 // there.
 func (r *Reader) checkZeroGap(p phys) *Damage {
+	// Skipped space begins at zeroFrom, which is -1 without any. The next other result decides.
 	if p.kind == physZero {
 		if r.zeroFrom < 0 {
 			r.zeroFrom = p.off
@@ -252,7 +254,8 @@ func (r *Reader) checkZeroGap(p phys) *Damage {
 	if r.zeroFrom < 0 || p.kind == physError {
 		return nil
 	}
-	if !r.zeroDirty && (p.kind == physEOF || p.kind == physTornHeader && p.restZero) {
+	// Only zeros up to the end of the file: that is preallocated space.
+	if !r.zeroDirty && (p.kind == physEOF || (p.kind == physTornHeader && p.restZero)) {
 		return nil
 	}
 	d := &Damage{Kind: ZeroGap, Path: r.path, Offset: r.zeroFrom, Bytes: p.off - r.zeroFrom,
@@ -260,7 +263,7 @@ func (r *Reader) checkZeroGap(p phys) *Damage {
 		Reason: "space that looks preallocated has data in it or behind it; RocksDB skips it " +
 			"without an error"}
 	r.zeroFrom, r.zeroDirty = -1, false
-	r.waiting, r.hasWaiting = p, true
+	r.waiting, r.hasWaiting = p, true // readPhysical returns p again
 	return d
 }
 
@@ -331,6 +334,8 @@ func (r *Reader) readPhysical() phys {
 		return r.waiting
 	}
 	for {
+		// A header has the checksum at 0, the length at 4 and the type at 6. A recyclable one also
+		// has the log number at 7. Setting r.buf to nil skips the rest of the block.
 		header := legacyHeader
 		recyclable := len(r.buf) >= legacyHeader && r.buf[6] >= typeRecyclableFull &&
 			r.buf[6] <= typeRecyclableLast

@@ -189,6 +189,7 @@ func Replay(fs base.FS, in ReplayInput, emit func(rec Record) error) (*Report, e
 			d.close()
 		}
 	}()
+	// Replay one WAL at a time, while the next ReadAhead WALs are already being decoded.
 	for ; len(decoders) > 0 && !p.halted; decoders = decoders[1:] {
 		for _, d := range decoders[:min(in.ReadAhead+1, len(decoders))] {
 			d.start()
@@ -299,6 +300,8 @@ func (p *replayer) replayLog(in *decoder) error {
 		off, err := e.off, e.err
 		if err == io.EOF {
 			l.Zeros, l.next = in.rd.Zeros(), p.next
+			// Records may be missing if the WAL ends in zeros, or is shorter than the MANIFEST
+			// says.
 			if n := p.in.Tracked[l.Number]; l.Zeros > 0 || n != NoSyncedSize && n > uint64(l.Size) {
 				p.markPossibleLoss()
 			}
@@ -308,9 +311,10 @@ func (p *replayer) replayLog(in *decoder) error {
 			l.DroppedBytes = l.Size - off
 			return nil
 		}
+		// Only damage at which RocksDB ends the WAL reaches the code after this switch, as d.
 		var d *Damage
 		switch {
-		case errors.As(err, &d) && d.Silent:
+		case errors.As(err, &d) && d.Silent: // RocksDB reads on
 			l.Damage = append(l.Damage, d)
 			p.markPossibleLoss()
 			continue
@@ -319,7 +323,7 @@ func (p *replayer) replayLog(in *decoder) error {
 			return nil
 		case d == nil && err != nil:
 			return err
-		case d == nil:
+		case d == nil: // a readable record
 			stop, err := p.replayBatch(in, e)
 			if err != nil || p.halted {
 				return err
@@ -328,7 +332,7 @@ func (p *replayer) replayLog(in *decoder) error {
 				continue
 			}
 			if n := len(l.Damage); n > 0 && !l.Damage[n-1].Silent {
-				d = l.Damage[n-1]
+				d = l.Damage[n-1] // replayBatch has found the batch itself damaged
 				break
 			}
 			// The stop flag of an earlier WAL drops this one.
@@ -345,6 +349,7 @@ func (p *replayer) replayLog(in *decoder) error {
 			p.openDamage = append(p.openDamage, d)
 			continue
 		}
+		// Drop the rest of this WAL, and raise the stop flag for the later ones.
 		clean, err := p.drain(in)
 		if err != nil {
 			return err
@@ -392,6 +397,7 @@ func (p *replayer) replayBatch(in *decoder, b *entry) (stop bool, err error) {
 		damage(BadBatch, e.Reason, false)
 		return true, nil
 	}
+	// A batch with exactly the expected sequence shows that earlier damage has taken no record.
 	if b.seq == p.next {
 		p.clearStop()
 	}
@@ -399,6 +405,7 @@ func (p *replayer) replayBatch(in *decoder, b *entry) (stop bool, err error) {
 	if p.stopped {
 		return true, nil
 	}
+	// Note the first batch of this WAL whose sequence goes back.
 	if b.count > 0 && b.seq < p.maxNext && l.Repeat == nil {
 		l.Repeat = &Repeat{Offset: off, Sequence: b.seq, After: p.maxNext - 1}
 	}
@@ -406,7 +413,7 @@ func (p *replayer) replayBatch(in *decoder, b *entry) (stop bool, err error) {
 	for rec := range in.neededRecords {
 		if rec.Inverted() {
 			damage(InvertedRange, "range deletion that ends before it begins", false)
-			count, stop = rec.Key.Seq-b.seq, true
+			count, stop = rec.Key.Seq-b.seq, true // only the records before it count
 			break
 		}
 		if err := p.emit(rec); err != nil {

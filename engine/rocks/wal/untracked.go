@@ -87,7 +87,9 @@ func (p *replayer) checkEmptied(logs []*LogReport) {
 // checkOldest reports that the WAL is missing which RocksDB created when it opened the database.
 func (p *replayer) checkOldest(logs []*LogReport, minLog uint64) {
 	w := p.in.Witness
-	if w.Opened == 0 || len(logs) > 0 && (!w.Exact || logs[0].Number <= max(minLog, w.Opened)) {
+	// That WAL has a number below w.Opened, which is 0 if unknown. If there are WALs, a loss shows
+	// only if the oldest one is too new, and minLog is known to be exact.
+	if w.Opened == 0 || (len(logs) > 0 && (!w.Exact || logs[0].Number <= max(minLog, w.Opened))) {
 		return
 	}
 	if len(logs) == 0 && !p.isReported(0, ^uint64(0)) {
@@ -102,6 +104,8 @@ func (p *replayer) checkOldest(logs []*LogReport, minLog uint64) {
 func (p *replayer) checkSequences(logs []*LogReport) {
 	w := p.in.Witness
 	logs = slices.DeleteFunc(slices.Clone(logs), func(l *LogReport) bool { return l.Records == 0 })
+	// First test the premise: within an intact WAL, ingestions explain all skipped numbers. The
+	// ingestions are known from sequence w.From on.
 	for _, l := range logs {
 		skipped := l.LastSeq - l.FirstSeq + 1 - min(l.Records, l.LastSeq-l.FirstSeq+1)
 		if l.FirstSeq >= w.From && len(l.Damage) == 0 &&
@@ -111,6 +115,8 @@ func (p *replayer) checkSequences(logs []*LogReport) {
 	}
 	for i := 1; i < len(logs); i++ {
 		a, b := logs[i-1], logs[i]
+		// Skip a pair without a gap, with unknown ingestions, or with known damage that explains
+		// the gap.
 		if b.FirstSeq <= a.LastSeq+1 || a.LastSeq < w.From || len(a.Damage) > 0 || a.Zeros > 0 ||
 			p.isReported(a.Number, b.Number-1) {
 			continue

@@ -27,6 +27,8 @@ func (p *replayer) proofOfZeroedRecords(i int) string {
 	if n, ok := p.in.Tracked[l.Number]; ok && n != NoSyncedSize && n > uint64(l.Size-l.Zeros) {
 		return fmt.Sprintf("the MANIFEST records that %d bytes were synced", n)
 	}
+	// The next WAL with records decides. l.next is the sequence that must follow l, or noSequence
+	// if no batch was replayed up to its end.
 	for _, later := range p.rep.Logs[i+1:] {
 		switch {
 		case later.Records == 0:
