@@ -200,17 +200,17 @@ func decompress(typ byte, b []byte) ([]byte, error) {
 		return nil, fmt.Errorf("unpacked size %d is not plausible", size)
 	}
 	b = b[w:]
-	// What the algorithms can reach at most: a length from the file must not decide alone how much
-	// is allocated. LZ4 extends a match by 255 bytes per byte; zstd's smallest block of 4 bytes
+	// A damaged size must not cause a huge allocation, so limit it by the best ratio of the
+	// algorithm. LZ4 extends a match by 255 bytes per byte; zstd's smallest block of 4 bytes
 	// unpacks to 128 KiB.
 	limit := uint64(len(b))*255 + 64
-	if typ == 7 || typ == 0x40 {
+	if typ == 7 || typ == 0x40 { // zstd
 		limit = (uint64(len(b))/4 + 1) << 17
 	}
 	if size > limit {
 		return nil, fmt.Errorf("%d bytes cannot unpack to %d", len(b), size)
 	}
-	if typ == 4 || typ == 5 {
+	if typ == 4 || typ == 5 { // LZ4
 		out := make([]byte, size)
 		n, err := lz4.UncompressBlock(b, out)
 		if err != nil || uint64(n) != size {

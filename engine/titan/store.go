@@ -334,6 +334,7 @@ func (s *Store) Walk(number uint64, fn func(off, size int64, key, value []byte) 
 		off = h.align(off + n)
 		count++
 	}
+	// Compare the count if the MANIFEST has one. An aligned file may have lost records to holes.
 	if f := s.manifest.Files[number]; f.HasMeta && h.header.blockSize == 0 && count != f.Entries {
 		return base.Corruptf(h.path, 0, "blob file has %d records, %s says %d", count,
 			s.manifest.Path, f.Entries)
