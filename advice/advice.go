@@ -116,6 +116,7 @@ func Say(format string, args ...any) Text {
 	for {
 		literal, rest, found := strings.Cut(format, "%")
 		b.Literal(literal)
+		// The verb ends at the first character that is no flag, width or precision.
 		end := strings.IndexFunc(rest, func(r rune) bool {
 			return !strings.ContainsRune("+-# .0123456789", r)
 		})
@@ -173,12 +174,14 @@ type Builder struct {
 
 // Literal adds our own words.
 func (b *Builder) Literal(s string) {
+	// Each backtick begins or ends a command.
 	for i, piece := range strings.Split(s, "`") {
 		if i > 0 {
 			b.toggleCommand()
 		}
 		if b.inCommand {
 			for j, word := range strings.Split(piece, " ") {
+				// A space ends an argument. Text before the first space continues the last one.
 				b.inWord = b.inWord && j == 0
 				if word != "" {
 					b.Value(Literal, word)
@@ -186,6 +189,7 @@ func (b *Builder) Literal(s string) {
 			}
 			continue
 		}
+		// Or divides alternatives, and becomes a Part of its own.
 		for j, words := range strings.Split(piece, Or) {
 			if j > 0 {
 				b.add(Part{Words: Or})

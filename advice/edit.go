@@ -111,6 +111,7 @@ func (t Text) InCluster(stores, pds []string) Text {
 					args = append(args, Arg{dir, Dir})
 				}
 			case a == Arg{Text: "PD-DIR"} && j > 0 && p.Command[j-1].Text == "--pd":
+				// Drop the --pd that is copied already: each directory gets its own.
 				args = args[:len(args)-1]
 				for _, dir := range pds {
 					args = append(args, Arg{Text: "--pd"}, Arg{dir, Dir})

@@ -23,6 +23,7 @@ func Quote(word string) string {
 	head := strings.TrimRight(word, "\n")
 	var b strings.Builder
 	for i, c := range []byte(head) {
+		// printf would take % for a verb, and a leading - for an option.
 		if c == '%' || c == '-' && i == 0 || strings.IndexByte(shellSafe+" ", c) < 0 {
 			fmt.Fprintf(&b, `\%03o`, c)
 		} else {
