@@ -28,6 +28,7 @@ var ErrUnanswered = errors.New("a store has yet to answer")
 func Each[S Store](ctx context.Context, stores []S, perHost int,
 	step func(ctx context.Context, i int, s S) error) error {
 	f := &fanOut{say: SayOf(ctx), steps: make([]fanStep, len(stores))}
+	// Each host has a queue with the indexes of its stores. The host "" is this machine.
 	queues := map[string]chan int{}
 	for i, p := range stores {
 		if queues[p.Host()] == nil {
@@ -121,11 +122,13 @@ func (f *fanOut) end(i int, err error) {
 	if f.unreachable == nil && remote.Unreachable(err) {
 		f.unreachable = err
 	}
+	// Cancel the running steps whose results no longer count.
 	for k, s := range f.steps {
 		if err != nil && (k > i || f.unreachable != nil) && s.cancel != nil && !s.done {
 			s.cancel()
 		}
 	}
+	// Only step f.first prints at once. When it has succeeded, the next step takes that role.
 	for f.first+1 < len(f.steps) && f.steps[f.first].done && f.steps[f.first].err == nil {
 		f.first++
 		for _, message := range f.steps[f.first].held {

@@ -157,6 +157,8 @@ func (f remoteStore) receive(ctx context.Context, c Call, in *endRecorder,
 		if kind, frame, readErr = readFrame(frames, frame); readErr != nil {
 			break
 		}
+		// Each frame counts against MaxAnswer, with its 3 bytes of header. The exception is the
+		// output of an unlimited question, as long as it can be written.
 		if kind != frameOutput || !c.unlimited || writeErr != nil {
 			size += int64(len(frame)) + 3
 		}
@@ -182,6 +184,7 @@ func (f remoteStore) receive(ctx context.Context, c Call, in *endRecorder,
 	case writeErr != nil:
 		return nil, writeErr
 	case in.end != nil && in.end != io.EOF:
+		// The question or the link has failed. An answer may have arrived before that.
 		return answer, in.end
 	case readErr != io.EOF || in.end == nil:
 		return nil, f.malformedError(c, errors.New("its frames cannot be read"))
