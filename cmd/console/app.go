@@ -224,6 +224,7 @@ func (a *App) Run(ctx context.Context, args []string) int {
 	if err == nil {
 		a.Root.SetArgs(args)
 		err = a.Root.ExecuteContext(ctx)
+		// flush prints the queued result, and leaves room on the screen for the error.
 		err = a.endSessions(cmp.Or(err, a.flush(a.errorLines(cmp.Or(err, a.failed)))))
 		a.printHiddenDamage()
 		if a.Hosts.Close != nil {
@@ -237,6 +238,7 @@ func (a *App) Run(ctx context.Context, args []string) int {
 		}
 	}
 	a.stopProgress()
+	// Choose the error with which the run ends.
 	if err == nil {
 		err = a.failed
 	}
@@ -260,6 +262,7 @@ func (a *App) Run(ctx context.Context, args []string) int {
 	if errors.Is(err, syscall.EPIPE) { // nobody reads any more
 		err, status = nil, 128+int(syscall.SIGPIPE)
 	}
+	// A far end leaves its error to the control host, which prints it.
 	if a.Hosts.runErr != nil {
 		*a.Hosts.runErr = err
 	} else if err != nil {

@@ -41,6 +41,8 @@ func (a *App) joinLists(args []string) ([]string, error) {
 		out, args = append(out, arg), args[1:]
 		name, list, inline := strings.Cut(strings.TrimPrefix(arg, "--"), "=")
 		f := cmd.Flag(name)
+		// Only a long flag that needs a value can have a list. pflag sets NoOptDefVal for a flag
+		// that needs none.
 		if f == nil || !strings.HasPrefix(arg, "--") || f.NoOptDefVal != "" {
 			continue
 		}
@@ -50,8 +52,10 @@ func (a *App) joinLists(args []string) ([]string, error) {
 		}
 		for ; isList(f) && len(args) > 0 && a.mayBeValue(args[0]); args = args[1:] {
 			next := args[0]
-			if !strings.HasSuffix(list, ",") && !strings.HasPrefix(next, ",") &&
-				(!strings.HasPrefix(list, "[") || strings.Contains(list, "]")) {
+			// The list continues at a comma, and while its bracket is open.
+			continues := strings.HasSuffix(list, ",") || strings.HasPrefix(next, ",") ||
+				(strings.HasPrefix(list, "[") && !strings.Contains(list, "]"))
+			if !continues {
 				if bareID.MatchString(next) {
 					return nil, Usagef("%s is no directory: if it is a value of --%s, "+
 						"write --%[2]s %s,%[1]s", next, name, strings.Join(SplitList(list), ","))

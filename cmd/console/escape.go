@@ -16,7 +16,7 @@ func Escape(s string) string { return escapeExcept(s, "") }
 // notation of JSON, so that a JSON document keeps its meaning.
 func escapeExcept(s, kept string) string {
 	var b strings.Builder
-	done := 0
+	done := 0 // s[:done] is in b
 	for i := 0; i < len(s); {
 		r, n := utf8.DecodeRuneInString(s[i:])
 		invalid := r == utf8.RuneError && n == 1

@@ -69,6 +69,8 @@ var descriptor = regexp.MustCompile(`^/(dev/stdin$|dev/fd/|proc/self/fd/)`)
 // this machine as a file of a host.
 func (a *App) checkFlagHosts(args []string) error {
 	deployed := NamesDeployment(a.cmd)
+	// Find out whether any store is remote. Arguments name stores, and so do the flags for lists of
+	// directories, except --pd.
 	places := slices.Clone(args)
 	for _, f := range a.Hosts.typed {
 		if _, ok := f.Value.(*Places); ok && f.Name != "pd" {
@@ -81,6 +83,7 @@ func (a *App) checkFlagHosts(args []string) error {
 	})
 	a.Hosts.farStores = far
 	for _, f := range a.Hosts.typed {
+		// descriptor matches the path of a file descriptor, which a shell passes for <(…).
 		if f.isPathOnStoreHost() && far && descriptor.MatchString(remote.Parse(f.value).Dir) {
 			return &base.Error{Class: base.ErrUsage, Op: "usage",
 				Reason: fmt.Sprintf("--%s %s: this path is looked for on the host of the store, "+

@@ -76,9 +76,11 @@ func (d *Doc) Text(f Format) string {
 	if d.Data && !f.Terminal {
 		f.Width = 0
 	}
+	// Render with less and less detail, until the text fits into f.Lines.
 	for room := Roomy; ; room-- {
 		r := renderer{Format: f, room: room, data: d.Data}
 		r.writeDoc(d)
+		// The results come last. If the text has paragraphs, an empty line sets them apart.
 		for _, l := range r.results {
 			r.gap = r.gap || strings.Contains(r.out.String(), "\n\n")
 			l.render(&r)

@@ -62,9 +62,11 @@ func SplitList(text string) []string {
 	}
 	var values []string
 	start, inName := 0, false
+	// The added comma ends the last value, even if a backquote is still open.
 	for i, r := range text + "," {
 		divides := unicode.IsSpace(r) || strings.ContainsRune(",;\"'，、", r)
-		if inName = inName != (r == '`'); divides && !inName || i == len(text) {
+		inName = inName != (r == '`') // each backquote opens or closes a name
+		if (divides && !inName) || i == len(text) {
 			if i > start {
 				values = append(values, text[start:i])
 			}

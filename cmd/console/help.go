@@ -69,6 +69,7 @@ var (
 // helpText returns the help of a command. Unless all is set, it leaves out the rare flags, and the
 // last paragraphs that do not fit.
 func helpText(cmd *cobra.Command, all bool) string {
+	// Build the lower part first: its length decides how much of the description fits above it.
 	var b strings.Builder
 	if cmd.HasParent() {
 		fmt.Fprintf(&b, "\nUsage:\n  %s\n", cmd.UseLine())
@@ -84,6 +85,7 @@ func helpText(cmd *cobra.Command, all bool) string {
 			flags.AddFlag(f)
 		}
 	})
+	// The short help of the program itself lists no flags of its own, but some of recover.
 	if recover, _, err := cmd.Find([]string{"recover"}); !all && !cmd.HasParent() && err == nil {
 		for _, name := range outageFlags {
 			flags.AddFlag(recover.Flag(name))
@@ -101,6 +103,7 @@ func helpText(cmd *cobra.Command, all bool) string {
 			"All flags, exit statuses:  tikv-repair --help --verbose\n" +
 			"Completion for the shell:  tikv-repair completion bash --help\n")
 	}
+	// Add the paragraphs of the description. Only a command in a group has a limit of lines.
 	text := cmd.Short + ".\n"
 	for part := range strings.SplitSeq(strings.TrimSpace(cmd.Long), "\n\n") {
 		longer := text + "\n" + part + "\n"

@@ -167,6 +167,8 @@ func (a *App) TryReach(args []string) []Store {
 	for _, arg := range args {
 		perHost[remote.Parse(arg).Host]++
 	}
+	// Reuse the links of earlier calls, and open the others in parallel. The link of a local
+	// directory stays nil.
 	links := make([]*link, len(args))
 	var wg sync.WaitGroup
 	h.mu.Lock()
@@ -201,6 +203,7 @@ func (a *App) refuseAliases(args []string, links []*link) {
 	if !slices.ContainsFunc(links, func(l *link) bool { return l != nil && l.DirID != "" }) {
 		return
 	}
+	// names has the first name of each directory, by its DirID. Local directories come first.
 	names := map[string]string{}
 	for i, l := range links {
 		if l == nil {

@@ -74,12 +74,15 @@ func (a *App) SayDamage(p problem.JSON) {
 	}
 }
 
+// sayDamage is the part of SayDamage that runs on the control host. It puts host before the place
+// of the problem.
 func (a *App) sayDamage(host string, p problem.JSON) {
 	a.Hosts.mu.Lock()
 	t := &a.Hosts.damage
 	if t.names == nil {
 		t.names, t.steps, t.hidden = map[string]bool{}, map[string]bool{}, map[string]int{}
 	}
+	// The first problem of each name is printed even beyond the limit.
 	hide := !a.Verbose && t.shown >= problemsShown && t.names[p.Name]
 	if hide {
 		t.hidden[p.Name]++

@@ -25,7 +25,7 @@ const (
 
 // startProgress shows the progress of the run on standard error, until stop is called.
 func (a *App) startProgress(command string) (stop func()) {
-	done := a.pulse.Begin(command, nil).End
+	endPhase := a.pulse.Begin(command, nil).End
 	mode := a.progress
 	switch {
 	case mode == "" && a.Quiet:
@@ -38,7 +38,7 @@ func (a *App) startProgress(command string) (stop func()) {
 	every, show := plainEvery, func(r reading) { fmt.Fprintln(a.Stderr, plainText(r)) }
 	switch mode {
 	case "none":
-		return done
+		return endPhase
 	case "json":
 		show = func(r reading) {
 			for _, s := range r.stores {
@@ -51,12 +51,12 @@ func (a *App) startProgress(command string) (stop func()) {
 		every, show = barEvery, func(r reading) { a.screen.draw(r, a.Columns()) }
 	}
 	a.total.last = a.Now()
-	ended := a.Every(every, func() {
+	stopTicker := a.Every(every, func() {
 		if r, ok := a.takeReading(command); ok {
 			show(r)
 		}
 	})
-	return func() { ended(); a.screen.clear(); done() }
+	return func() { stopTicker(); a.screen.clear(); endPhase() }
 }
 
 // Watch shows the progress of m as that of the entire work on fs, until stop is called.
@@ -122,12 +122,14 @@ type storeLine struct{ store, doing string }
 
 func (l storeLine) String() string { return strings.TrimPrefix(l.store+": "+l.doing, ": ") }
 
+// storeLines describes the work of each busy store.
 func (r reading) storeLines() (lines []storeLine) {
 	for _, s := range r.stores {
 		parts := amounts(s.Sign)
 		if s.Phase != "" && s.Phase != r.command {
 			parts = slices.Insert(parts, 0, Escape(s.Phase))
 		}
+		// The estimate for one step shows only if there is none for the entire command.
 		if left, ok := s.Left(); ok && !r.known {
 			parts = append(parts, roughDuration(left)+" more for this step")
 		}
@@ -161,6 +163,7 @@ func amounts(s progress.Sign) (parts []string) {
 	if s.Rows > 0 {
 		parts = append(parts, fmt.Sprintf("%d rows", s.Rows))
 	}
+	// A phase that counts bytes shows its speed. Any other phase shows its file traffic.
 	if !counts || s.Counting == progress.Items {
 		if s.Read > 0 {
 			parts = append(parts, Bytes(uint64(s.Read))+" read")

@@ -118,6 +118,8 @@ func columnsOf(s string) int { return utf8.RuneCountInString(s) }
 // writeWrapped writes head, which is width columns wide, and then t. It breaks lines between words,
 // but never inside a command. Further lines are indented by hang.
 func (r *renderer) writeWrapped(head string, width, hang int, t advice.Text, st style) {
+	// First cut t into words, which no line break divides. glue extends the last word, and split
+	// begins a new word at each space.
 	words := []word{{}}
 	glue := func(s string, st style) {
 		w := &words[len(words)-1]
@@ -136,7 +138,7 @@ func (r *renderer) writeWrapped(head string, width, hang int, t advice.Text, st 
 	}
 	for _, p := range r.spell(t) {
 		text := Escape(p.String())
-		if p.Words == "" {
+		if p.Words == "" { // a command, or flags
 			glue(text, cyan)
 		} else if at := quotedCommand.FindStringSubmatchIndex(text); at != nil && !r.Terminal {
 			split(text[:at[2]])
@@ -146,9 +148,11 @@ func (r *renderer) writeWrapped(head string, width, hang int, t advice.Text, st 
 			split(text)
 		}
 	}
+	// In a file or a pipe, break between clauses, so that grep still finds a phrase.
 	if !r.Terminal && r.Width > 0 {
 		words = joinClauses(words, r.Width-len(r.indent)-max(width, hang))
 	}
+	// Then fill the lines. The prompt "$" stays on the line of its command.
 	body := ""
 	for _, w := range words {
 		if body != "" && body != "$" && w.text != "" && r.Width > 0 &&
@@ -218,6 +222,8 @@ func (s section) render(r *renderer) {
 }
 
 func (ps problems) render(r *renderer) {
+	// Without --verbose, print at most limit problems of each name. hidden are the names that have
+	// more.
 	count, hidden := map[string]int{}, []string(nil)
 	limit := max(problemsShown*r.room/Roomy, 1)
 	for _, p := range ps.list {
@@ -282,6 +288,7 @@ func (t *Table) render(r *renderer) {
 	if len(rows) > 0 && t.header != nil {
 		rows = slices.Concat([][]string{t.header}, rows)
 	}
+	// Measure the columns.
 	var widths []int
 	for _, row := range rows {
 		for i, cell := range row {
@@ -303,6 +310,7 @@ func (t *Table) render(r *renderer) {
 		}
 		at += w + 2
 	}
+	// Print the rows. flush ends a line.
 	for n, row := range rows {
 		var b strings.Builder
 		flush := func() {

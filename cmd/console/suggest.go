@@ -61,6 +61,7 @@ func (a *App) Fit(t advice.Text) advice.Text {
 		t = slices.Clone(t)
 		for i, p := range t {
 			if !hasAll(a.cmd, p.Flags) && hasAll(other, p.Flags) {
+				// The flags stand before the last argument, which is DIR….
 				t[i] = advice.Part{Command: slices.Insert(slices.Clone(command), len(command)-1,
 					p.Flags...)}
 			}

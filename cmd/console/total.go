@@ -102,12 +102,14 @@ func (a *App) takeReading(command string) (r reading, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	waiting := a.screen.isAsking()
-	passed := w.advanceClocks(a.Now(), waiting)
+	sinceLast := w.advanceClocks(a.Now(), waiting)
 	own, running := a.pulse.Sign()
 	if waiting || !running {
 		return r, false
 	}
 	r = reading{command: command, elapsed: w.elapsed}
+	// Collect the signs of the busy stores for the display, and the work of all stores for the
+	// estimate.
 	hosts := map[string][]progress.Work{}
 	for i, l := range w.stores {
 		s, busy := l.sign(command)
@@ -119,6 +121,7 @@ func (a *App) takeReading(command string) (r reading, ok bool) {
 		}
 	}
 	r.stores = append(r.stores, a.untrackedSigns(w.stores)...)
+	// This process gets the first line if no store is busy, or if it has a phase of its own.
 	if len(r.stores) == 0 || own.Phase != "" {
 		if len(w.stores) > 0 && own.Phase == "" {
 			own.Read, own.Written = 0, 0 // they lack the bytes of the stores
@@ -129,12 +132,13 @@ func (a *App) takeReading(command string) (r reading, ok bool) {
 		own.Work.Since = w.working
 		hosts[""] = []progress.Work{own.Work}
 	}
+	// Prefer the estimate of the main phase of this process to that from the work on the hosts.
 	if r.left, r.known = a.pulse.MainLeft(); !r.known {
 		r.left, r.known = progress.Left(hosts)
 	}
 	if r.known && w.elapsed > 0 {
 		// If the estimate grows, the rest of the bar stands for more time.
-		w.share += (1 - w.share) * float64(passed) / float64(max(passed+r.left, 1))
+		w.share += (1 - w.share) * float64(sinceLast) / float64(max(sinceLast+r.left, 1))
 		w.share = min(max(w.share, float64(w.elapsed)/float64(w.elapsed+r.left)), 0.99)
 	}
 	r.share = w.share
