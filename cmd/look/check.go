@@ -37,6 +37,7 @@ func (a *App) checkCmd() *cobra.Command {
 		case release != "" && checksums:
 			return console.Usagef("--checksums does not look at formats: leave out --for")
 		case release == "" && pd != "" && !slices.Contains(args, pd):
+			// Without --for, --pd is only one more directory to check.
 			args = append([]string{pd}, args...)
 		case release != "":
 			if err := a.readTarget(&o, args, pd); err != nil {
@@ -135,8 +136,11 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 	if err := a.OneStore(c.stores); err != nil {
 		return err
 	}
+	// For check, an unreadable sector has the exit status of a problem that it has found.
 	a.badSectorClass = base.ErrProblems
 	c.given, c.nodes = a.names(all), a.Nodes
+	// Decide whether the directories count as a cluster (Joined), or as one store alone. Members of
+	// PD that run, and nodes that are gone, are part of it without a directory.
 	isEntireCluster := len(c.nodes.Stores) == 1 && len(c.nodes.PDs) == 0
 	o.Joined = len(c.stores) > 1 || o.Release == "" && (len(c.pds) > 0 || isEntireCluster)
 	if live := c.nodes.Live; live != nil && o.Release == "" {
@@ -156,6 +160,7 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 	if err := a.inspectAll(ctx, c); err != nil {
 		return err
 	}
+	// c.first is the error of the first directory that could not be checked.
 	if c.first != nil && len(all) == 1 && !a.JSON {
 		return c.first
 	}
@@ -168,6 +173,7 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 	if err := a.OutputDoc(c, c.doc(next)); err != nil {
 		return err
 	}
+	// Choose the exit status. Told keeps the verdict from being printed twice.
 	switch mark, verdict := c.verdict(); {
 	case c.first != nil && len(all) == 1:
 		return c.first

@@ -90,10 +90,15 @@ type diagnosis struct {
 func (a *App) diagnose(ctx context.Context, c *checkRun) error {
 	c.missing = slices.Clone(a.Nodes.Gone.Stores)
 	sound := len(c.errorsOfStores()) == 0
+	// In these cases, check does not suggest recover, so it needs no rehearsal.
 	switch {
+	// Something else comes first: a failing disk, an unfinished repair, a directory with data that
+	// could not be checked, or the stores that were not named.
 	case c.hasBadSectors, c.state.Mixed(), len(c.Failed) > len(c.empty), c.isPartOfDeployment(),
+		// --for and --checksums ask a narrower question.
 		sound && (c.options.Release != "" || c.options.Checksums),
 		sound && c.state.Next.Suggests("resume"), // the operator has chosen a repair already
+		// No rehearsal is possible on these stores.
 		slices.ContainsFunc(c.Stores, func(s checkedStore) bool { return s.Tablets }),
 		c.hasRunningStore() && (c.nodes.Live == nil || c.options.Checksums),
 		slices.ContainsFunc(c.together.Problems, is[*problem.StoreTwice]):
@@ -116,7 +121,7 @@ func (a *App) diagnose(ctx context.Context, c *checkRun) error {
 		return base.Interrupted(ctx)
 	case base.IsInterrupted(r.err):
 		return r.err
-	case !sound || c.noQuorum:
+	case !sound || c.noQuorum: // other problems show already that a repair is needed
 	case r.planWithoutT != nil:
 		c.unfit = c.unfitProblem(r.planWithoutT, r.rewinds)
 	case r.fails():

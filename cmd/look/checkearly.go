@@ -22,6 +22,7 @@ func (a *App) adviseEarly(ctx context.Context, full *checkRun) error {
 	if !o.Joined || o.Quick || o.Checksums || full.nodes.Live.adviseOutside() != nil {
 		return nil
 	}
+	// Estimate how long the full check takes. A short one needs no early advice.
 	hosts := map[string][]agent.Load{}
 	for _, load := range askLoad.Try(ctx, a.AtAll(a.TryReach(full.stores)), ask.None{}) {
 		hosts[load.Host()] = append(hosts[load.Host()], load.Answer)
@@ -31,6 +32,7 @@ func (a *App) adviseEarly(ctx context.Context, full *checkRun) error {
 	}
 	quick := *full
 	quick.options.Quick, quick.early = true, true
+	// The quick check fills a copy, so that the full check starts afresh.
 	if err := a.inspectAll(ctx, &quick); err != nil {
 		return err
 	}

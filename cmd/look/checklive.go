@@ -126,7 +126,7 @@ func (c *checkRun) nextOfRunning() nextStep {
 	if !c.hasRunningStore() || c.options.Checksums || c.noQuorum {
 		return nextStep{}
 	}
-	if c.recovery == nil {
+	if c.recovery == nil { // diagnose has not judged the cluster
 		if len(c.errors()) > 0 || !c.isPartOfDeployment() {
 			return nextStep{}
 		}
@@ -147,10 +147,12 @@ func (c *checkRun) nextOfRunning() nextStep {
 		return nextStep{advice.Say("the other stores run, so this one can be repaired alone. For "+
 			"the command: %s", c.command("check", nil, damaged)), isCuredByRecover}
 	case len(damaged) > 0:
+		// A damaged store together with any other fault needs recover.
 		return nextStep{}
 	case c.hasLostPD():
 		return nextStep{c.adviseRevival(), isAboutMissing}
 	}
+	// No usable store is damaged, and all regions have a quorum.
 	next := joinAdvice(c.describeMissing(), c.adviseReplacement())
 	if len(down) == 0 && c.nodes.Live.PD != nil && !c.nodes.Live.Holds {
 		return nextStep{joinAdvice(advice.Say("nothing to repair: PD and a quorum of each region run; "+

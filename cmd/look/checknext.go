@@ -56,11 +56,13 @@ func (c *checkRun) nextOfPD() advice.Text {
 	return next
 }
 
-// next returns what to do about all directories.
+// next returns what to do about all directories. The first rule that has an answer wins: an
+// unfinished repair, unseen parts of the cluster, PD, running stores, recover, a start without a
+// repair, and at last the advice of the errors themselves.
 func (c *checkRun) next() nextStep {
 	all, errors := c.allProblems(), c.errors()
 	switch {
-	case c.State != nil: // it also explains why the stores differ
+	case c.State != nil: // a mixed repair, which also explains why the stores differ
 		return nextStep{c.State.Next, func(problem.Problem) bool { return true }}
 	case len(c.Failed) > len(c.empty): // a repair of the other stores would take these for lost
 		return nextStep{}
@@ -94,6 +96,7 @@ func (c *checkRun) next() nextStep {
 
 // nextOfErrors returns the next step for errors that recover does not repair.
 func (c *checkRun) nextOfErrors(errors []problem.Problem) nextStep {
+	// A store with damaged files still runs.
 	for _, s := range c.Stores {
 		if s.Running && needOf(s.CheckResult) == needsFiles {
 			return nextStep{joinAdvice(c.adviseCopy(),
@@ -102,6 +105,7 @@ func (c *checkRun) nextOfErrors(errors []problem.Problem) nextStep {
 					c.command("check", nil, []string{s.Dir}))), isCuredByMend}
 		}
 	}
+	// The rehearsal of recover has failed at damaged or missing files.
 	if r := c.recovery; r != nil && r.fails() && base.Unreadable(r.err) {
 		why := advice.Words("recover cannot repair this: " + base.Reason(r.err))
 		if c.lacksClusterID() {
@@ -109,10 +113,12 @@ func (c *checkRun) nextOfErrors(errors []problem.Problem) nextStep {
 		}
 		return nextStep{text: joinAdvice(c.adviseCopy(), why)}
 	}
+	// The rehearsal has made a plan, but needsRecover has found no reason to run it.
 	if r := c.recovery; r != nil && r.plan != nil &&
 		(len(r.refusals) > 0 || slices.ContainsFunc(errors, isCuredByRecover)) {
 		return c.nextOfUnchanged()
 	}
+	// check may have seen only a part of the cluster.
 	alone := len(c.given) == 1 && len(c.Stores) == 1
 	if alone {
 		if next := c.nextOfStore(); next.text != nil {
@@ -122,6 +128,7 @@ func (c *checkRun) nextOfErrors(errors []problem.Problem) nextStep {
 		return nextStep{advice.Say("check all stores, for the command that repairs them: %s",
 			c.checkOfAll()), isCuredByRecover}
 	}
+	// Fall back on the advice of the errors. If all have the same, print it once.
 	var cases advice.Text
 	if alone && c.Stores[0].HasOtherReplicas() && c.options.Release == "" {
 		cases = c.adviseClusterDown()
@@ -132,7 +139,7 @@ func (c *checkRun) nextOfErrors(errors []problem.Problem) nextStep {
 	}) {
 		return nextStep{text: joinAdvice(cases, advice.Words("follow the next step of each error"))}
 	}
-	dir := "" // of all errors
+	dir := "" // the directory that has all errors, if there is one
 	for _, d := range c.dirs() {
 		if n, _ := d.count(); n >= uint64(len(errors)) {
 			dir = d.dir
@@ -195,6 +202,8 @@ func (c *checkRun) needsRecover() bool {
 	case r == nil:
 		return false
 	case errors.Is(r.err, repair.ErrTooLong):
+		// The outcome is unknown, so decide by the problems. A plan without T counts, too:
+		// findRecoverCommand rehearses further only if that plan calls for a repair.
 		return c.noQuorum || r.planWithoutT != nil ||
 			slices.ContainsFunc(c.errorsOfStores(), isCuredByRecover)
 	case r.fails():

@@ -47,6 +47,7 @@ func (c *checkRun) adviseRecover() advice.Text {
 
 // recoverCommand returns the rehearsed command line, with lost as its --failed-stores.
 func (c *checkRun) recoverCommand(lost []MissingStore) advice.Text {
+	// Name each lost store by its host, or else by its node, or else by its id.
 	var nodes, ids []string
 	for _, m := range lost {
 		if name := cmp.Or(m.Host, m.Node); name == "" {

@@ -72,22 +72,25 @@ type recoverRehearsal struct {
 // findRecoverCommand finds the recover that repairs the cluster. It moves the stores that the
 // driver cannot use from c.usable to c.missing.
 func (a *App) findRecoverCommand(ctx context.Context, c *checkRun) *recoverRehearsal {
-	// Most sound clusters need nothing, or a rewind. So their first rehearsal ends with its plan.
+	// First rehearse without a rewind, and adjust the flags until no change helps. Most sound
+	// clusters need nothing, or a rewind. So their first rehearsal ends with its plan.
 	r := &recoverRehearsal{onlyPlan: c.rehearsesQuickly()}
 	for again := true; again; again = c.adjust(r) {
 		r.rehearsal = a.rehearseRecover(ctx, c, r)
 	}
 	r.planWithoutT = r.plan
 	if r.plan == nil {
-		// The flag costs nothing if no rewind is needed.
+		// The outcome is unknown, or a failure. If it is unknown and stores are missing, suggest
+		// --to-ts consistent: the flag costs nothing if no rewind is needed.
 		r.rewinds = errors.Is(r.err, repair.ErrTooLong) && len(c.missing) > 0
 		return r
 	}
 	var rewound *recoverRehearsal
-	// If TiKV has run on torn transactions since a repair, a rewind would delete all new commits.
-	// If that repair waits for resume, the operator has just chosen its time.
-	chosen := c.state.Phase == backup.InService || c.state.Next.Suggests("resume")
-	if consistent.Cures(r.plan) && (r.changesStores() || !chosen) {
+	// Rehearse with --to-ts consistent if that gives a better result. But after an earlier repair,
+	// torn transactions alone are no reason for it. If TiKV has run since, a rewind would delete
+	// all new commits. If that repair waits for resume, the operator has just chosen its time.
+	wasRepaired := c.state.Phase == backup.InService || c.state.Next.Suggests("resume")
+	if consistent.Cures(r.plan) && (r.changesStores() || !wasRepaired) {
 		rewound = new(*r)
 		rewound.rewinds, rewound.onlyPlan = true, false
 		rewound.rehearsal = a.rehearseRecover(ctx, c, rewound)
@@ -95,6 +98,8 @@ func (a *App) findRecoverCommand(ctx context.Context, c *checkRun) *recoverRehea
 			return rewound
 		}
 	}
+	// Finish the rehearsal without a rewind. It may meet the same refusals, and then the rewind is
+	// no worse after all.
 	if r.onlyPlan && r.changesStores() {
 		r.onlyPlan = false
 		r.rehearsal = a.rehearseRecover(ctx, c, r)
@@ -139,23 +144,28 @@ func (c *checkRun) adjust(r *recoverRehearsal) bool {
 	for _, id := range preview.MissingStores(r.refusals) {
 		added = c.addMissing(c.describeStore(id)) || added
 	}
+	// The other changes are for a rehearsal that has failed at one store, because that is empty or
+	// damaged.
 	isEmpty := errors.Is(r.err, base.ErrNotStore)
 	if added || !r.fails() || !isEmpty && !base.Unreadable(r.err) {
 		return added
 	}
 	i := slices.Index(c.usableDirs(), base.StoreOf(r.err))
-	if i < 0 || c.lacksClusterID() && !isEmpty {
+	if i < 0 || (c.lacksClusterID() && !isEmpty) {
 		return false
 	}
 	s := c.usable[i]
 	if s.StoreID == 0 && !isEmpty && r.dirWithoutID == "" && c.guessIdentity(r, s.Dir) {
 		return true
 	}
-	if len(c.usable) == 1 { // check may have read the ids from a block that the repair drops
+	if len(c.usable) == 1 {
+		// The last store cannot be given up. Try once with its ids as flags: check may have read
+		// them from a block that the repair drops.
 		untried := r.storeID == 0 && s.StoreID != 0
 		r.storeID, r.clusterID = s.StoreID, s.ClusterID
 		return untried
 	}
+	// Give up the directory.
 	if s.Dir == r.dirWithoutID { // the guess has not helped
 		c.missing = slices.DeleteFunc(c.missing, r.isCandidate)
 		r.dirWithoutID, r.candidates = "", nil
@@ -281,6 +291,8 @@ func (a *App) findMendCommand(ctx context.Context, c *checkRun) (*mendRehearsal,
 	asksForOthers := func(p problem.JSON) bool {
 		return p.Name == new(problem.OtherReplicas).Name()
 	}
+	// Add the flag that each rehearsal asks for: --raft-lost, or --other-replicas=whole. If the
+	// rehearsal takes too long, assume that a store with other replicas needs the second one.
 	for {
 		m.rehearsal = a.rehearseMend(ctx, c, m)
 		unknown := errors.Is(m.err, repair.ErrTooLong) && c.Stores[0].HasOtherReplicas()

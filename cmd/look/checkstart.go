@@ -19,11 +19,12 @@ func (c *checkRun) adviseStart() advice.Text {
 		return nil
 	case len(c.Stores) == 0:
 		return c.adviseMembers()
-	case c.state.Next.Suggests("resume"):
+	case c.state.Next.Suggests("resume"): // a repair waits for it
 		return c.adviseResume()
-	case !c.options.Joined:
+	case !c.options.Joined: // one store alone
 		return joinAdvice(c.adviseSoundStore(), c.adviseRelease())
 	case c.recovery == nil || c.recovery.plan == nil || c.noQuorum:
+		// Only a rehearsed plan and a quorum show that the cluster can start.
 		return nil
 	case c.hasLostPD():
 		return c.adviseRevival()
@@ -125,6 +126,7 @@ func (c *checkRun) adviseReplacement() (next advice.Text) {
 		url = c.pd.Newest.ClientURLs[0]
 	}
 	for _, m := range c.missing {
+		// A node that is only silent may still have its data.
 		if m.ID != 0 && (m.Node == "" || emptied(m)) {
 			request := advice.Quote(fmt.Sprintf("%s/pd/api/v1/store/%d?force", url, m.ID))
 			next = joinAdvice(next, advice.Say("ONLY if the data of store %d is gone for good, let "+

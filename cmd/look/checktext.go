@@ -122,6 +122,8 @@ func (c *checkRun) addTitle(d *console.Doc, dirs []checkedDir) {
 
 // addProblems prints the problems of all directories as one list, the worst first.
 func (c *checkRun) addProblems(d *console.Doc, dirs []checkedDir, next nextStep, lines int) {
+	// all is the list for --verbose. short lacks repetitions, and the advice that next replaces.
+	// more counts the problems that are not listed, by name.
 	var all, short []problem.JSON
 	more := map[string]uint64{}
 	for _, dir := range append(dirs, checkedDir{problems: c.together.Problems,
@@ -171,11 +173,15 @@ func (c *checkRun) addProblems(d *console.Doc, dirs []checkedDir, next nextStep,
 // pickProblems chooses the problems that fit into some lines. Errors come before warnings, and
 // the first problem of each name before a second one. A next step is kept only once.
 func pickProblems(all []problem.JSON, lines int) (shown, hidden []problem.JSON) {
-	order, nth, seen := make([]int, len(all)), make([]int, len(all)), map[string]int{}
+	// order has the indexes of all, the most important first. nth[i] counts the problems before
+	// all[i] that have its name.
+	order, nth := make([]int, len(all)), make([]int, len(all))
+	countByName := map[string]int{}
 	for i, j := range all {
-		order[i], nth[i] = i, seen[j.Name]
-		seen[j.Name]++
+		order[i], nth[i] = i, countByName[j.Name]
+		countByName[j.Name]++
 	}
+	// Fatal problems rank with errors.
 	group := func(i int) int { return int(min(all[i].Severity, problem.Error)) }
 	slices.SortStableFunc(order, func(a, b int) int {
 		if group(a) != group(b) {
@@ -183,6 +189,7 @@ func pickProblems(all []problem.JSON, lines int) (shown, hidden []problem.JSON) 
 		}
 		return nth[a] - nth[b]
 	})
+	// Pick until the lines are used up, but at least one problem.
 	picked, advised := map[int]problem.JSON{}, map[string]bool{}
 	for _, i := range order {
 		j := all[i]
@@ -202,6 +209,7 @@ func pickProblems(all []problem.JSON, lines int) (shown, hidden []problem.JSON) 
 		}
 		picked[i], advised[j.Next] = j, true
 	}
+	// Return both lists in the order of all.
 	for i, j := range all {
 		if p, ok := picked[i]; ok {
 			shown = append(shown, p)
@@ -323,18 +331,19 @@ func (c *checkRun) addReadCounts(d *console.Doc) {
 // verdict sums up all directories in one sentence.
 func (c *checkRun) verdict() (console.Mark, string) {
 	var warnings uint64
-	var sick, fenced, problems int
+	var withErrors, fenced, problems int
 	for _, dir := range append(c.dirs(), checkedDir{problems: c.together.Problems}) {
 		_, w := dir.count()
 		warnings, problems = warnings+w, problems+len(dir.problems)
 	}
 	for _, s := range c.Stores {
 		if s.CheckResult.Worst() > problem.Warning {
-			sick++
+			withErrors++
 		} else if slices.ContainsFunc(s.Problems, is[*problem.Fenced]) {
 			fenced++
 		}
 	}
+	// Bad news comes first, and all of it is said.
 	var bad []string
 	say := func(is bool, format string, args ...any) {
 		if is {
@@ -347,14 +356,16 @@ func (c *checkRun) verdict() (console.Mark, string) {
 		release = c.Stores[0].Release
 	}
 	say(c.State != nil, "%s: start no TiKV", c.State)
-	say(sick > 0 && release == "", "errors in %s", stores(sick))
-	say(sick > 0 && release != "", "errors in %s: do not start TiKV %s", stores(sick), release)
-	stopped := slices.DeleteFunc(slices.Clone(c.PD), func(p checkedPD) bool { return p.Starts })
-	say(len(stopped) > 0, "%s of PD cannot start",
-		share(len(stopped), len(c.PD), "this member", "members"))
+	say(withErrors > 0 && release == "", "errors in %s", stores(withErrors))
+	say(withErrors > 0 &&
+		release != "", "errors in %s: do not start TiKV %s", stores(withErrors), release)
+	cannotStart := slices.DeleteFunc(slices.Clone(c.PD), func(p checkedPD) bool { return p.Starts })
+	say(len(cannotStart) > 0, "%s of PD cannot start",
+		share(len(cannotStart), len(c.PD), "this member", "members"))
 	say(len(bad) == 0 && c.together.Worst() > problem.Warning,
 		"each directory alone has no errors, but they do not fit together")
 	say(len(c.Failed) > 0, "%d of %d directories could not be checked", len(c.Failed), len(c.given))
+	// A fence alone is only a warning, so the mark is chosen before the fence is added.
 	mark := console.Failed
 	if len(bad) == 0 {
 		mark = console.Warning
@@ -363,6 +374,7 @@ func (c *checkRun) verdict() (console.Mark, string) {
 	if len(bad) > 0 {
 		return mark, strings.Join(bad, "; ")
 	}
+	// No directory has an error. Say how far that result can be trusted.
 	good := "no errors"
 	switch {
 	case c.noQuorum:

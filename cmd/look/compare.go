@@ -195,6 +195,8 @@ func addRegionDifference(d *console.Doc, g *compare.Region, rows bool) {
 	switch {
 	case len(g.StoreIDs) == 0:
 		found = "no replica has complete data"
+	// StoreIDs are the replicas that were compared at one log index. Those at other indexes follow
+	// below, from g.Apart.
 	case g.Verdict == compare.Unclear && len(g.StoreIDs) > 1:
 		found = "equal"
 	case g.Verdict == compare.Unclear:

@@ -64,6 +64,8 @@ func (a *App) diffCmd() *cobra.Command {
 		if o.sql = format == string(export.SQL); o.sql {
 			a.warnJSONIgnored(format)
 		}
+		// People may see rows whose region records are lost (Strays). Statements change a running
+		// cluster, so they use no such rows, and need the raft log.
 		how := openMode{Strays: !o.sql, NeedsLog: o.sql}
 		err = a.withCluster(cmd.Context(), args, how, func(stores *cluster.Cluster) error {
 			return a.diff(cmd, stores, &o)
@@ -94,6 +96,7 @@ func (a *App) diffCmd() *cobra.Command {
 // diff prints the changes, or the statements that take them back.
 func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) error {
 	ctx := cmd.Context()
+	// --transaction stands for the two times just before and at its commit.
 	var one *export.One
 	if o.transaction > 0 {
 		c, tables, _, err := a.selectTablesOrKeys(cmd, stores, o.transaction, o.tables, nil, o.keys)
@@ -106,6 +109,8 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 		o.from, o.to = one.Commit-1, one.Commit
 	}
 	a.failIfTooRecent(stores, o.to)
+	// Open the cluster at the earlier time. A range of keys needs no schema. But without one, the
+	// GC safe point in mysql.tidb is unknown (Blind).
 	old, _, _, err := a.readSchema(cmd, stores, o.from)
 	if o.keys.from+o.keys.to != "" && errors.Is(err, export.ErrNoSchema) {
 		old.Blind, err = true, nil
@@ -121,18 +126,21 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 	if err := a.refuseIfCollected(old, o); err != nil {
 		return err
 	}
+	// Open the cluster at the later time. tables is nil if the output has plain keys.
 	now, tables, unread, err := a.selectTablesOrKeys(cmd, stores, o.to, o.tables, nil, o.keys)
 	if err != nil {
 		return err
 	}
+	// Match --table at the earlier time too, so that dropped tables are noticed. Then leave out the
+	// tables that a change of the schema has made incomparable.
 	var about []string
 	named := tables
 	if tables != nil && !hasSchema(cmd) {
-		gone, err := matchingTables(old.All(), o.tables)
+		oldTables, err := matchingTables(old.All(), o.tables)
 		if err != nil {
-			gone = nil // no such table at that time
+			oldTables = nil // no such table at that time
 		}
-		named = append(tables, gone...)
+		named = append(tables, oldTables...)
 		if tables, about, err = now.Comparable(ctx, old, slices.Clone(named), o.sql); err != nil {
 			return err
 		}
@@ -186,10 +194,11 @@ func printChanges(ctx context.Context, old, now *export.Cluster, tables []*expor
 // tidb_gc_life_time.
 const minGCLifeTime = 10 * time.Minute
 
-// refuseIfCollected refuses a time of which garbage collection has deleted rows. Without the GC
-// safe point, the old rows are surely there if TiKV ran on all stores within the time that TiDB
-// keeps them.
+// refuseIfCollected refuses a time of which garbage collection has deleted rows. If that is
+// unknown, it refuses to make statements, and otherwise only warns.
 func (a *App) refuseIfCollected(old *export.Cluster, o *diffOptions) error {
+	// sp is the GC safe point if that is after old.T, and otherwise 0. If no store has the safe
+	// point (Blind), --safe-point takes its place.
 	sp := old.Collected
 	if old.Blind && o.safePoint > old.T {
 		sp = o.safePoint
@@ -205,6 +214,8 @@ func (a *App) refuseIfCollected(old *export.Cluster, o *diffOptions) error {
 				"garbage collection has deleted old rows of the time %s: rows that "+
 					"were there would look new", old.T.RFC3339()), Advice: advice.Words(next)}
 	}
+	// TiDB keeps old rows for at least minGCLifeTime. They are surely there if all stores run, and
+	// were read less than that after old.T. AsOf is zero for a stopped store.
 	young := len(old.All()) > 0 && !slices.ContainsFunc(old.Members, func(s *cluster.Member) bool {
 		return s.AsOf.IsZero() || s.AsOf.Sub(old.T.Time()) >= minGCLifeTime
 	})

@@ -108,7 +108,8 @@ func (a *App) dump(cmd *cobra.Command, dirs []string, o *dumpOptions) error {
 			return err
 		}
 		c.Lower, c.Upper = lower, upper
-		return a.dumpPairs(cmd.Context(), c, format, o.at != console.Consistent)
+		exact := o.at != console.Consistent // the output claims to have all rows of t
+		return a.dumpPairs(cmd.Context(), c, format, exact)
 	})
 }
 

@@ -42,7 +42,8 @@ func (a *App) checkReplicas(ctx context.Context, c *checkRun, t *check.Together)
 		return nil
 	}
 	o := c.compareOptions
-	// A rewind may have deleted the commits that have shown PD to be old.
+	// Stale says that GC may have passed the safe point, as it may if PD is older than the stores.
+	// The last repair remembers that: its rewind may have deleted the commits that showed it.
 	o.Stale = c.state.OldPD && c.options.SafePoint == 0
 	if c.options.Quick {
 		o.Unread = func(uint64) bool { return true }
@@ -92,6 +93,8 @@ func (a *App) findSuspects(ctx context.Context, stores []ask.Store, t mvcc.TS,
 	if t != mvcc.MaxTS {
 		o.At = t
 	}
+	// Compare only the regions of the wanted rows. Finding them takes a first, unchecked look at
+	// the cluster.
 	if wanted != nil {
 		c, err := cluster.Open(ctx, stores, allRows.Options)
 		if err != nil {
@@ -107,6 +110,8 @@ func (a *App) findSuspects(ctx context.Context, stores []ask.Store, t mvcc.TS,
 		return nil, err
 	}
 	found := r.Before(t)
+	// Only some stores seem to be rewound. Then no replica is a suspect, and the run fails at its
+	// end.
 	if p := found.Rewind; p != nil {
 		a.Warn("%s: %s", p.Name(), problem.What(p))
 		a.FailWith(&base.Error{Class: base.ErrCorrupt, Op: "read the rows",
@@ -117,9 +122,12 @@ func (a *App) findSuspects(ctx context.Context, stores []ask.Store, t mvcc.TS,
 	}
 	out, odd := map[plan.RegionStore]cluster.Suspect{}, map[uint64]int{}
 	for _, d := range found.Differences {
-		if d.Rivals { // the ranking follows the logs
+		if d.Rivals {
+			// The replicas have different raft logs, so a majority means nothing. The reader ranks
+			// them by their logs.
 			continue
 		}
+		// If no replica is known to have all rows, all are suspects.
 		doubt := doubtAbout(d)
 		for _, id := range d.Stores {
 			fault, differs := d.Faults[id]

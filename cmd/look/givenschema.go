@@ -57,6 +57,7 @@ func addTableIDs(ids map[string][]int64, value string) bool {
 	if list := console.SplitList(value); len(list) > 1 && hasID.MatchString(list[0]) {
 		entries = list
 	}
+	// An entry without "=" adds ids to the table of the entry before it.
 	name, ok := "", false
 	for _, entry := range entries {
 		if at := strings.LastIndex(entry, "="); at >= 0 {

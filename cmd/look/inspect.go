@@ -58,7 +58,7 @@ func (a *App) inspect(ctx context.Context, dirs []string) error {
 	for _, o := range askInspect.Try(ctx, a.AtAll(a.TryReach(dirs)), ask.None{}) {
 		in, err := o.Answer, o.Err
 		var m *show.PDMember
-		if in == nil && err == nil {
+		if in == nil && err == nil { // the directory is one of PD
 			m, err = show.AskPDMember(ctx, o.Store)
 		}
 		switch {

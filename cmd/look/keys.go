@@ -198,7 +198,8 @@ func (a *App) selectTablesOrKeys(cmd *cobra.Command, stores *cluster.Cluster, t 
 	if k.from+k.to == "" {
 		c, tables, unread, err = a.selectTables(cmd, stores, t, patterns, more)
 		lost := c != nil && errors.Is(err, base.ErrCorrupt)
-		if !lost && !errors.Is(err, errNoTables) || len(patterns) > 0 {
+		fallsBackToKeys := (lost || errors.Is(err, errNoTables)) && len(patterns) == 0
+		if !fallsBackToKeys {
 			return c, tables, unread, err
 		}
 		if lost {

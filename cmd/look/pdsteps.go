@@ -84,6 +84,8 @@ func ResumeDoc(steps []restart.Step) *console.Doc {
 	return d
 }
 
+// stepsDoc prints numbered steps. On a full screen, it leaves out their reasons. If byResume is
+// set, it first leaves out the commands of the steps that resume does.
 func stepsDoc(steps []restart.Step, byResume bool) *console.Doc {
 	d := new(console.Doc)
 	for i, p := range steps {

@@ -94,14 +94,14 @@ func (a *App) printRegions(ctx context.Context, dirs []string, o *regionOptions)
 	}
 	var out []storeRegions
 	var raftErr error
-	found, stopped := 0, 0
+	found, blockingStart := 0, 0
 	for i, r := range all {
 		one := storeRegions{stores[i].Name, r.ClusterID, r.StoreID, r.Regions}
 		raftErr = cmp.Or(raftErr, stores[i].Unpack(r.RaftErr))
 		found += len(one.Regions)
 		for _, r := range one.Regions {
 			if r.Verdict.Starts == show.StartsNo {
-				stopped++
+				blockingStart++
 			}
 		}
 		out = append(out, one)
@@ -109,7 +109,7 @@ func (a *App) printRegions(ctx context.Context, dirs []string, o *regionOptions)
 	chosen := len(q.IDs) > 0 || keys > 0
 	missing := (chosen || len(q.PeerOn) > 0) && found == 0
 	switch {
-	case !a.JSON && missing:
+	case !a.JSON && missing: // the error below says it all
 	case !a.JSON:
 		err = a.OutputDoc(nil, regionsDoc(out, o.all || chosen, a.Verbose))
 	case len(out) == 1:
@@ -128,9 +128,10 @@ func (a *App) printRegions(ctx context.Context, dirs []string, o *regionOptions)
 		return &base.Error{Class: base.ErrUsage, Op: "region",
 			Reason: "no store given here has such a region",
 			Advice: advice.Say("`region %D`", dirs)}
-	case stopped > 0:
+	case blockingStart > 0:
 		return a.Told(&base.Error{Class: base.ErrProblems, Op: "region",
-			Reason: fmt.Sprintf("TiKV would not start because of %d of %d regions", stopped, found),
+			Reason: fmt.Sprintf("TiKV would not start because of %d of %d regions", blockingStart,
+				found),
 			Advice: checkCommandFor(out)})
 	}
 	return nil

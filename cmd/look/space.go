@@ -68,6 +68,7 @@ func (a *App) printSpace(dirs []string) error {
 		if r.Compaction != nil && len(pdDirs) == 0 {
 			d.Line("To estimate the space of old versions, give the directory of PD, too.")
 		}
+		// A stalled GC is worth a word only if a store has versions that GC could delete.
 		if c := r.Compaction; c != nil && c.Versioned && stalled != nil {
 			versioned, r.GC = true, &stalled[0]
 			d.Line("Estimate: if the GC safe point advances, GC frees about %s more.",

@@ -22,20 +22,25 @@ func (a *App) StateOnAllHosts(ctx context.Context, given []console.Store) backup
 	return backup.StateOf(a.survey(ctx, given, true))
 }
 
+// survey does the work of Survey. If anyHost is set, it logs in to each host that a backup names.
 func (a *App) survey(ctx context.Context, given []console.Store, anyHost bool) []*backup.DirStatus {
-	here := slices.ContainsFunc(given, func(s console.Store) bool { return s.Session == nil })
+	anyLocal := slices.ContainsFunc(given, func(s console.Store) bool { return s.Session == nil })
+	// If a repair has not recorded its other stores, look among those of the deployment. But a
+	// given directory outside of the deployment may be a copy, to which they do not belong.
 	known := a.Nodes.Stores
 	if slices.ContainsFunc(given, func(s console.Store) bool {
 		return !slices.Contains(known, s.Name) && !slices.Contains(a.Nodes.PDs, s.Name)
 	}) {
-		known = nil // it may be a copy
+		known = nil
 	}
 	all := backup.Survey(ctx, a.AtAll(given), known, func(places []string) []ask.Store {
+		// A store of the deployment is always asked. Another remote place needs anyHost. Another
+		// local path is asked only if a given directory is local, too.
 		return a.AtAll(a.TryReach(slices.DeleteFunc(places, func(place string) bool {
 			if remote.Parse(place).Remote() {
 				return !anyHost && !slices.Contains(a.Nodes.Stores, place)
 			}
-			return !here && !slices.Contains(a.Nodes.Stores, place)
+			return !anyLocal && !slices.Contains(a.Nodes.Stores, place)
 		})))
 	})
 	for _, d := range all { // also if it has not answered

@@ -97,7 +97,8 @@ func (a *App) dumpTables(cmd *cobra.Command, dirs []string, o *dumpOptions) erro
 			return c.Dropped(cmd.Context(), t, all)
 		}
 	}
-	exact := o.at != console.Consistent
+	exact := o.at != console.Consistent // the output claims to have all rows of t
+	// With --table, only the replicas of these tables are compared before the dump.
 	var wanted func(*cluster.Cluster) []cluster.Span
 	if len(o.tables) > 0 {
 		wanted = func(stores *cluster.Cluster) []cluster.Span {
@@ -239,6 +240,8 @@ func (a *App) selectTables(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.T
 	if err != nil {
 		return nil, nil, nil, err
 	}
+	// Explain an empty schema: t is before the GC safe point (Collected), or the tables are in
+	// another keyspace.
 	if len(all) == 0 && c.Collected > 0 {
 		return nil, nil, nil, &base.Error{Class: base.ErrUsage, Op: "read the schema",
 			Reason: "garbage collection has deleted the schema of this time",
@@ -265,6 +268,7 @@ func (a *App) selectTables(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.T
 	if tables, err = matchingTables(all, patterns); err == nil {
 		return c, tables, unread, nil
 	}
+	// No table matches. If the stores are damaged, the table may exist all the same.
 	if d, e := stores.Damage(cmd.Context()); e != nil {
 		err = e
 	} else if d.Any || len(unread) > 0 {
