@@ -205,6 +205,7 @@ func (m *mapper) addStores() {
 			m.lostStores++
 		}
 	}
+	// A store may be listed twice. Its first entry stays, which has the facts of its report.
 	slices.SortStableFunc(m.Stores, func(a, b mapStore) int { return cmp.Compare(a.ID, b.ID) })
 	m.Stores = slices.CompactFunc(m.Stores, func(a, b mapStore) bool { return a.ID == b.ID })
 	for i, s := range m.Stores {
@@ -228,6 +229,8 @@ func (m *mapper) addReplicas(planned map[uint64]*plan.RegionPlan) {
 	if m.p.reports == nil {
 		return
 	}
+	// newest has the newest descriptor of each region. troubled has the errors by place, if there
+	// is no plan. Store 0 stands for all replicas of a region.
 	newest, troubled := map[uint64]*raftstate.Region{}, map[place]string{}
 	for _, j := range m.p.problems {
 		if m.p.plan == nil && j.Severity >= problem.Error {
@@ -257,9 +260,11 @@ func (m *mapper) addReplicas(planned map[uint64]*plan.RegionPlan) {
 		}
 		at := m.storeIndex[c.StoreID]
 		a.replicasBefore.set(at, is)
+		// A region has the worst state of its current replicas.
 		if is != outdated {
 			a.stateBefore = max(a.stateBefore, is)
 		}
+		// The area counts as replaced, unless the lines below or addDecision give it a state.
 		a.stateAfter = max(a.stateAfter, replaced)
 		if r == nil { // the plan does not change it
 			a.stateAfter = max(a.stateAfter, is)
@@ -269,6 +274,7 @@ func (m *mapper) addReplicas(planned map[uint64]*plan.RegionPlan) {
 			a.replicasAfter.set(at, a.stateAfter)
 		}
 	}
+	// Lost stores have no reports. The newest descriptors tell which replicas they had.
 	for id, r := range newest {
 		a := m.findOrAddArea(id, r.StartKey, r.EndKey)
 		for _, peer := range r.Peers {
@@ -292,6 +298,7 @@ func (m *mapper) survives(peer raftstate.Peer) bool {
 func (m *mapper) addDecision(r *plan.RegionPlan) {
 	a := m.findOrAddArea(r.ID, r.Range.Start, r.Range.End)
 	a.stateAfter, a.why = outcome(r), r.Reason
+	// Without reports, the plan must also tell the state before the repair.
 	switch {
 	case r.Decision == plan.DecisionCreate:
 		a.stateBefore = lost
@@ -391,6 +398,7 @@ func (m *mapper) nameBoundaries(bounds []string) {
 	known := slices.Sorted(maps.Keys(in.Tables))
 	spans := map[int64]*table{}
 	before := int64(0) // table of the boundary before
+	// The added "" is the end of the key space.
 	for i, b := range append(bounds, "") {
 		id, last, space, key := describe(in, b)
 		if b == "" && i > 0 {

@@ -58,6 +58,7 @@ const (
 // timeLine builds the chart. It returns nil if no time is known.
 func (p *Page) timeLine(stores []mapStore) *timeLine {
 	made, l := cmp.Or(p.plan, &plan.Plan{}), &timeLine{}
+	// ending are the stores whose newest commit is known.
 	var ending []mapStore
 	var lost, silent []uint64
 	for _, s := range stores {
@@ -84,6 +85,8 @@ func (p *Page) timeLine(stores []mapStore) *timeLine {
 	if p.loss != nil {
 		deleted, last = p.loss.Logical.Times, max(last, p.loss.Newest)
 	}
+	// Scale the axis. It begins at the offered time or at T, if commits follow that. Otherwise it
+	// begins where the first store ends.
 	times := []mvcc.TS{last, l.t, offered, certain.Since, certain.Until, possible.Since,
 		possible.Until}
 	for ms := range dropped.Counts {
@@ -100,6 +103,7 @@ func (p *Page) timeLine(stores []mapStore) *timeLine {
 		l.scale(times, l.t, time.Minute)
 	}
 
+	// Draw the marks, the lanes of the stores, and those of the losses.
 	if offered != 0 {
 		l.Marks = append(l.Marks, mark{"offered", "consistent", l.x(offered.Physical())})
 	}
@@ -202,6 +206,7 @@ const clockLayout = "15:04:05.000"
 // groups divides stores, sorted by their ends, into lanes. Many stores are divided at T, and at the
 // widest gaps that one can see.
 func (l *timeLine) groups(stores []mapStore) (out [][]mapStore) {
+	// gap is the distance between stores i-1 and i, in per cent of the width.
 	gap := func(i int) float64 {
 		a, b := stores[i-1].Newest, stores[i].Newest
 		if a <= l.t && l.t < b {
@@ -209,6 +214,7 @@ func (l *timeLine) groups(stores []mapStore) (out [][]mapStore) {
 		}
 		return l.x(b.Physical()) - l.x(a.Physical())
 	}
+	// A cut is the index at which a lane begins. Keep the cuts at the widest gaps.
 	var cuts []int
 	for i := 1; i < len(stores); i++ {
 		if len(stores) <= maxLanes || gap(i) >= 2 {
@@ -227,7 +233,8 @@ func (l *timeLine) groups(stores []mapStore) (out [][]mapStore) {
 	return out
 }
 
-// addStores adds the lane of some stores that end on the same side of T.
+// addStores adds the lane of some stores that end on the same side of T. only says that the chart
+// has just one store with a known end.
 func (l *timeLine) addStores(group []mapStore, only bool) {
 	first, last := group[0].Newest, group[len(group)-1].Newest
 	end := l.x(last.Physical())
@@ -251,6 +258,7 @@ func (l *timeLine) addStores(group []mapStore, only bool) {
 	if first.Physical() == last.Physical() {
 		row.Time = l.clock(last)
 	}
+	// The note gives the distance to T or, without a T, to the newest store.
 	switch {
 	case l.t == 0 && only:
 	case l.t == 0 && first.Physical() == l.newest.Physical():

@@ -106,10 +106,13 @@ func (p *Page) buildView(failed error) (*view, error) {
 
 // tables counts the regions of each table, the worst tables first.
 func (m *regionMap) tables() []tableLine {
-	owner := make([]int, len(m.Keys)) // by part: the region that has it in the end, plus 1
+	// The boundaries of all regions cut the key space into parts. Find the region that has each
+	// part in the end. owner holds its index plus 1, so that 0 means no region.
+	owner := make([]int, len(m.Keys))
 	start := 0
 	for r, d := range m.Start {
-		start += d
+		start += d // m.Start has the differences between the first parts of the regions
+		// The states up to outdated are those of regions whose keys belong to others.
 		if m.stateOf(r) > outdated {
 			for i := start; i < start+m.Width[r]; i++ {
 				owner[i] = r + 1
@@ -121,6 +124,8 @@ func (m *regionMap) tables() []tableLine {
 	for _, t := range m.Tables {
 		line, counts := tableLine{Name: t.Name}, make([]int, len(stateNames))
 		harmed := make([]int, len(harmTexts))
+		// Count the regions of the table by state and by harm. A region with several parts counts
+		// at the first one.
 		for i := t.First; i < t.End; i++ {
 			if owner[i] != 0 && (i == t.First || owner[i] != owner[i-1]) {
 				counts[m.stateOf(owner[i]-1)]++
@@ -128,6 +133,7 @@ func (m *regionMap) tables() []tableLine {
 				line.Regions++
 			}
 		}
+		// Describe both counts, from the worst value down. empty is the worst state.
 		for s := empty; s > none; s-- {
 			if counts[s] > 0 {
 				line.Parts = append(line.Parts, statePart{s,
@@ -222,7 +228,8 @@ func (v *view) setVerdict(p *Page, failed error) {
 		return
 	}
 	dry := slices.ContainsFunc(p.Args, func(a string) bool { return a == "--dry-run" || a == "-n" })
-	did, but := successTexts[p.Command], ""
+	// The verdict has two halves: what the command did, and the worst reservation about it.
+	did, reservation := successTexts[p.Command], ""
 	idle := p.plan != nil && p.plan.Busy() == 0
 	if idle {
 		did = "nothing to do"
@@ -233,37 +240,40 @@ func (v *view) setVerdict(p *Page, failed error) {
 	if p.plan != nil {
 		c = p.plan.Verdict()
 	}
+	// Do not claim more than the repair has verified. A nil c counts as verified.
 	if !c.Verified() && did == successTexts["recover"] {
 		did = "repaired"
 	}
 	v.Mood = "warning"
+	// The first case that applies is the gravest.
 	switch harmed := v.Map.harm; {
 	case p.Command == "plan" && p.plan != nil && p.plan.Unchecked != nil:
 		v.Verdict, v.Next = "The plan has questions; its loss is not checked yet", p.Next
 		return
 	case slices.Contains(harmed, allData):
-		v.Mood, but = "error", "data is lost"
+		v.Mood, reservation = "error", "data is lost"
 	case c != nil && c.State == plan.TxnsTorn:
-		v.Mood, but = "error", "transactions are torn"
+		v.Mood, reservation = "error", "transactions are torn"
 	case slices.Contains(harmed, someWrites):
-		but = "committed writes are lost"
+		reservation = "committed writes are lost"
 	case slices.Contains(harmed, maybeLastWrites):
-		but = "the last writes may be lost"
+		reservation = "the last writes may be lost"
 	case !c.Holds():
-		but = "transactions may be torn"
+		reservation = "transactions may be torn"
 	case len(p.Lost) > 0:
-		but = "versions newer than T are deleted"
+		reservation = "versions newer than T are deleted"
 	case slices.ContainsFunc(p.problems, func(j problem.JSON) bool {
 		return j.Severity >= problem.Warning
 	}):
-		but = "there are warnings"
+		reservation = "there are warnings"
 	default:
 		v.Mood = "ok"
 		if did == "" {
-			but = "no problems"
+			reservation = "no problems"
 		}
 	}
-	v.Verdict = sentence(strings.Trim(did+"; "+but, "; "))
+	v.Verdict = sentence(strings.Trim(did+"; "+reservation, "; "))
+	// Choose the next step. A rewind that cures torn transactions comes before all others.
 	if c != nil && c.State == plan.TxnsTorn && consistent.Cures(p.plan) {
 		v.Next = advice.Say("For whole transactions, at the price of %s: %s", consistent.Price(c),
 			console.WithT(p.Args, console.Consistent))
