@@ -26,6 +26,7 @@ func (r Run) Clean(res *clean.Result) *console.Doc {
 		s.Title("Clean %s", nameDirs(dirs))
 		s.addSettings(dirs)
 		var changes, checks console.Doc
+		// Most directories have files moved into the backup. Some get an entry in file.dict.
 		moved := slices.DeleteFunc(slices.Clone(dirs), changesOnlyKeyDict)
 		for _, g := range groupBy(moved, movedName) {
 			changes.Item(console.Removed, "%s moved into the backup: %s", movedName(g[0]),
@@ -111,6 +112,8 @@ func (s *screen) addSettings(dirs []*clean.Dir) {
 		}
 		d, groups := s.Section("%s", x.title), groupBy(all,
 			func(o setting) string { return o.Name })
+		// Settings that endanger the data or the start always show their values. Others shrink to
+		// their names on a full screen, and those for tuning always do.
 		grave := x.danger == restart.DangerData || x.danger == restart.DangerStart
 		if !grave && (s.listLimit < 5 || x.danger == restart.DangerTuning) {
 			d.Brief().Line("%s; see --verbose",
@@ -119,6 +122,7 @@ func (s *screen) addSettings(dirs []*clean.Dir) {
 				}), s.listLimit))
 			d = d.Verbose()
 		}
+		// Stores may differ in a setting. Without --verbose, only the first value shows.
 		for _, g := range groups {
 			values := groupBy(g, func(o setting) restart.Setting { return o.Setting })
 			for i, same := range values {
@@ -235,6 +239,7 @@ func CleanEnd(res *clean.Result) *console.Doc {
 	for _, g := range groupBy(idle, why) {
 		d.Line("Nothing to do in %s: %s.", nameDirs(g), why(g[0]))
 	}
+	// A directory that is neither written nor idle was only previewed.
 	if len(written) == 0 && len(idle) < len(res.Dirs) {
 		return addDryRunVerdict(d)
 	} else if len(written) == 0 {

@@ -123,6 +123,7 @@ func (s *screen) addChecks(sum *repair.Summary, problems problemsByKind) {
 	p := sum.Plan
 	var d console.Doc
 	s.addNotes(&d, problems.notes)
+	// The locks show a transaction that is torn at T, although the verdict of the plan does not.
 	if l := sum.Loss; l != nil && l.Limits != nil && l.Limits.TornAt != 0 &&
 		l.Limits.TornAt <= p.ToTS && p.Consistency.Holds() {
 		d.Item(console.Warning, "locks show a torn transaction at %s; see --verbose",
@@ -133,12 +134,15 @@ func (s *screen) addChecks(sum *repair.Summary, problems problemsByKind) {
 	}, func(d *console.Doc, rest []string) {
 		d.Item(console.Unmarked, "and %s more files with such an end", text.Number(len(rest)))
 	})
+	// The short checks that have passed share one line.
 	var ok []string
 	if p.Alone {
 		d.Item(console.Note, "the other stores of the cluster do not go back to T")
 	} else if len(p.Stores) > 1 && len(p.FailedStores)+len(MissingStores(problems.blocking)) == 0 {
 		ok = append(ok, "all "+storeCount(len(p.Stores))+" are present")
 	}
+	// With --to-ts consistent, explain the T that the planner has chosen. c.Step is set if it has
+	// moved T before a DDL job.
 	if c := p.Consistency; p.Consistent && p.ToTS != 0 && c != nil && c.Step != nil {
 		d.Item(console.OK, "T is just before %s. That is %s before the newest time at which no "+
 			"replica shows a lag", c.Step.Job, timeBetween(c.Step.To, c.Step.From))
@@ -147,6 +151,7 @@ func (s *screen) addChecks(sum *repair.Summary, problems problemsByKind) {
 	} else if p.Consistent && p.Final {
 		d.Item(console.OK, "no rewind is needed: no replica is known to lag")
 	}
+	// The safe point of a PD that is older than the stores proves nothing.
 	if p.ToTS != 0 && p.KnowsSafePoint() && !p.HasOldPD() {
 		if p.SafePoint == 0 {
 			ok = append(ok, "GC has never run")

@@ -66,6 +66,7 @@ func (r Run) beginUnwrittenEnd(p *plan.Plan, shown bool) *console.Doc {
 func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *console.Doc {
 	p := res.Plan
 	d := r.beginUnwrittenEnd(p, !res.DoneBefore)
+	// First the endings of a run that has changed no store.
 	switch unchanged := res.State == commit.StateUnchanged; {
 	case res.State == commit.StateDryRun:
 		return addDryRunVerdict(d)
@@ -83,6 +84,7 @@ func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *co
 	case unchanged:
 		return addNothingToDo(d, "all regions are in order")
 	}
+	// The repair is done.
 	d = new(console.Doc)
 	what := storeCount(len(res.Stores)) + " changed"
 	if p.ToTS != 0 {
@@ -186,6 +188,8 @@ func (r Run) StoreEnd(res *agent.Result, dir string) *console.Doc {
 			replaced = append(replaced, l.Region)
 		}
 	}
+	// Held: the deployment keeps the store stopped until resume. Kept: replicas with gaps remain,
+	// so recover must run before the start.
 	if r.Held && !res.Kept {
 		d.Section("Now start the store:").Command("`resume %D`", dir)
 	} else if len(replaced) > 0 {

@@ -46,12 +46,15 @@ func knownLosses(p *plan.Plan, most int) (out []Fact) {
 	} else {
 		out = factsFromSummary(p)
 	}
+	// The facts are sorted: Certain, Possible, and at most one Unlikely. Each insertion keeps that
+	// order.
 	harmed := func(f Fact) bool { return f.Name != Unlikely }
 	if mayBeCollected(p) {
 		at := len(out) - plan.Btoi(len(out) > 0 && !harmed(out[len(out)-1]))
 		out = slices.Insert(out, at,
 			Fact{Possible, "any row that was changed or dropped between T and the GC safe point"})
 	}
+	// Mention transactions only if no fact states an equally grave loss.
 	switch c := p.Consistency; {
 	case c != nil && c.Torn > 0 && (len(out) == 0 || out[0].Name != Certain):
 		out = slices.Insert(out, 0, Fact{Certain, "parts of committed transactions"})
@@ -68,16 +71,17 @@ func mayBeCollected(p *plan.Plan) bool { return p.Consistency != nil && p.Consis
 // lack writes for the same reason. Keys outside of tables share a line for each reason, too. If
 // most is verboseLimit, each range of such keys has its own line.
 func lossFacts(l *plan.Losses, most int) (out []Fact) {
+	// Losses with the same key share a line.
 	type line struct {
 		cause plan.LossCause
-		own   int
+		own   int  // a unique number, for a loss that shares its line with no other
 		old   bool // the writes may have any age
 	}
 	lines := func(f plan.Fate) [][]plan.TableLoss {
 		n := 0
 		return groupBy(l.Of(f), func(t plan.TableLoss) line {
 			n++
-			if t.Name != "" && f == plan.FateLost || t.Name == "" && most == verboseLimit {
+			if (t.Name != "" && f == plan.FateLost) || (t.Name == "" && most == verboseLimit) {
 				return line{own: n}
 			} else if f == plan.FateIdle {
 				return line{}
@@ -85,6 +89,8 @@ func lossFacts(l *plan.Losses, most int) (out []Fact) {
 			return line{cause: t.Cause, old: t.Cause == plan.LossRaftLog && t.Since == 0}
 		})
 	}
+	// add adds the lines of one fate. If several are beyond limit, they become one. The second
+	// argument of say tells whether to name the cause, which those do not share.
 	add := func(name string, f plan.Fate, limit int, say func([]plan.TableLoss, bool) string) {
 		all := lines(f)
 		for i, g := range all {
@@ -127,6 +133,7 @@ func labels(ts []plan.TableLoss, most int) string {
 // sumUpLosses sums up some losses: "shop.a, shop.b: about 70 rows, written after T; no replica is
 // left".
 func sumUpLosses(ts []plan.TableLoss, most int, why bool) string {
+	// Widen the time window to cover all losses. A bound of 0 is open.
 	sum := ts[0].Missing
 	for _, t := range ts[1:] {
 		sum.Rows, sum.Since = sum.Rows+t.Rows, min(sum.Since, t.Since)
@@ -216,6 +223,7 @@ func (s *screen) addLoss(p *plan.Plan, l *repair.Loss, scope string) {
 	if len(all) > 0 && all[0].Name == Unchecked {
 		verdict = ": not checked yet"
 	}
+	// The versions that a rewind deletes come first. Other losses then get their own section.
 	switch {
 	case rewound != "":
 		d = s.Section("Data loss%s: %s", scope, rewound)
@@ -311,6 +319,8 @@ func (r Run) addTxnVerdict(d *console.Doc, p *plan.Plan, when string) {
 	for _, sentence := range verdict[1:] {
 		d.Line("%s", sentence)
 	}
+	// Offer the rewind if it gives a better result. If nothing speaks against the transactions, but
+	// they are not verified, offer a way to be sure.
 	if consistent.Cures(p) && r.Consistent != nil {
 		what := "whole transactions"
 		if c.Incomplete.Regions > 0 {

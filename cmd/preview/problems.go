@@ -176,7 +176,7 @@ func (s *screen) addNotes(d *console.Doc, ps []problem.JSON) {
 		mark, head := console.Warning, p.Name
 		if p.Severity == problem.Info {
 			mark = console.Note
-		} else if p.Severity == problem.Error {
+		} else if p.Severity == problem.Error { // only --force makes a note of an error
 			head, next = head+", accepted", false
 		}
 		if p.Where != "" {
@@ -237,7 +237,9 @@ func (r Run) Refusal(all []problem.JSON) (reason string, next advice.Text) {
 	for _, g := range groupBy(blocking, problemName) {
 		p := g[0]
 		names = append(names, p.Name)
-		stays := slices.IndexFunc(g, func(p problem.JSON) bool {
+		// Find the flag that settles the problems of this name. A flag that supplies a missing fact
+		// is better than --force.
+		firstUnforceable := slices.IndexFunc(g, func(p problem.JSON) bool {
 			return !p.Forceable || !r.offers(p, "--force="+p.Name)
 		})
 		switch ids := MissingStores(g); {
@@ -246,10 +248,10 @@ func (r Run) Refusal(all []problem.JSON) (reason string, next advice.Text) {
 			condition = ", if " + someStores(ids) + " will never return,"
 		case p.Name == (*problem.UnknownSafePoint)(nil).Name() && r.offers(p, "--pd"):
 			flags = append(flags, "--pd", "PD-DIR")
-		case stays < 0:
+		case firstUnforceable < 0:
 			force = append(force, "--force="+p.Name)
 		case next == nil:
-			next = representative(g[stays:]).NextStep()
+			next = representative(g[firstUnforceable:]).NextStep()
 		}
 	}
 	// On a terminal, the problems stand right above the error. Elsewhere, the error may be alone.

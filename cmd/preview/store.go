@@ -48,6 +48,7 @@ func (r Run) Apply(p *plan.Plan, res *agent.Result) *console.Doc {
 		addRestoredRecords(&changes, res)
 		s.addSection("Changes", &changes)
 		s.addNotes(&checks, problems.notes)
+		// Warn if the repair needs more than 80% of the free space. -1 means that this is unknown.
 		if r := res.Preview; r != nil && !r.Unchanged && r.SpaceFree >= 0 &&
 			r.SpaceNeeded > r.SpaceFree/5*4 {
 			checks.Item(console.Warning, "store %d needs about %s, and has %s free", res.StoreID,

@@ -36,7 +36,7 @@ func UndoEnd(all []Undone) *console.Doc {
 		case b.hasFailed():
 			d.Line("%s: %s", joinFirst(dirs, 2), b.Notes[0])
 			continue
-		case b.Unchanged && b.State == "":
+		case b.Unchanged && b.State == "": // the store has no backup of this repair
 			d.Line("Nothing to do: %s has changed nothing on %s.", b.RepairID, joinFirst(dirs, 2))
 			continue
 		case b.Unchanged:
