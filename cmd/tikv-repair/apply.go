@@ -142,6 +142,7 @@ func (a *app) release(ctx context.Context, paths []string, file string, yes bool
 	if err != nil {
 		return err
 	}
+	// Gather the results of apply from all paths. Each store is released on the strength of all.
 	ro := releaseArgs{Plan: newSentPlan(p, file)}
 	var dirs []console.Store
 	results, err := askResults.All(ctx, a.AtAll(stores), ro.Plan, nil)
@@ -166,7 +167,7 @@ func (a *app) release(ctx context.Context, paths []string, file string, yes bool
 			return err
 		}
 		out.Stores = append(out.Stores, res)
-		out.Released = out.Stores[0]
+		out.Released = out.Stores[0] // --json also has the first store on its own
 		text := "%s has no fence: there is nothing to release."
 		if res.State == backup.StateReleased {
 			released, text = true, "Released: %s"

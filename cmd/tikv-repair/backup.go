@@ -50,10 +50,10 @@ func (a *app) discardCmd() *cobra.Command {
 }
 
 // backupCmd returns the command undo or discard. run does its work on all directories, after the
-// operator has answered question. end describes the result.
+// operator has answered question. describe makes the document of the result.
 func (a *app) backupCmd(name, question string,
 	run func(context.Context, []ask.Store, backup.Options) ([]*backup.Backup, error),
-	end func([]preview.Undone) *console.Doc) *cobra.Command {
+	describe func([]preview.Undone) *console.Doc) *cobra.Command {
 	var o backupOptions
 	cmd := console.Command(name, func(cmd *cobra.Command, args []string) (err error) {
 		if err := a.OneStore(args); err != nil {
@@ -64,7 +64,9 @@ func (a *app) backupCmd(name, question string,
 		if o.until != "" && undoneUntil[bo.Until] == "" {
 			return console.Usagef("--until is check, fence or restore, not %q", o.until)
 		}
-		if a.deployed == nil || !a.deployed.entireCluster { // else all of PD is given, or left out
+		// Let the command reach the other directories that a backup names. An entire deployment
+		// needs none of them: each node is given, or left out on purpose.
+		if a.deployed == nil || !a.deployed.entireCluster {
 			bo.Reach = func(places []string) []ask.Store {
 				return a.AtAll(a.TryReach(places))
 			}
@@ -88,8 +90,10 @@ func (a *app) backupCmd(name, question string,
 			return err
 		}
 		if name == "discard" {
+			// A mixed repair needs its backups, to be finished or undone. The backup of another
+			// repair may still be discarded, to make room.
 			s := a.StateOnAllHosts(cmd.Context(), stores)
-			older := o.planID != "" && o.planID != s.RepairID // to make room
+			older := o.planID != "" && o.planID != s.RepairID
 			if s.Mixed() && len(s.Busy) == 0 && !older {
 				return s.Refusal(name)
 			}
@@ -103,7 +107,9 @@ func (a *app) backupCmd(name, question string,
 		for i, b := range result.Stores {
 			all = append(all, preview.Undone{Dir: dirs[i].Dir(), Backup: b})
 		}
-		d := end(all)
+		// An undo that --until has stopped says only how far it has come. A finished undo adds the
+		// state of the cluster.
+		d := describe(all)
 		if o.until != "" && slices.ContainsFunc(all, func(u preview.Undone) bool {
 			return !u.Unchanged
 		}) {

@@ -16,9 +16,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 )
 
-// With remote directories, clean takes two rounds. In the first, each directory is looked at up to
-// the question. In the second, each is cleaned.
-
 // cleanArgs are the arguments of askClean and askSpace.
 //
 // Another host cannot prompt the operator, so with remote directories clean takes two rounds. In
@@ -80,12 +77,14 @@ func (a *app) cleanAll(ctx context.Context, dirs []string, o clean.Options) (*cl
 	if !anyRemote(stores) {
 		return clean.Run(a.FS, dirs, o)
 	}
+	// Each host cleans alone, so it first learns about the other directories.
 	args := cleanArgs{DryRun: o.DryRun, OnlyDamaged: o.OnlyDamaged}
 	if len(stores) > 1 {
 		if args.Seen, err = askSee.All(ctx, a.AtAll(stores), ask.None{}, nil); err != nil {
 			return nil, err
 		}
 	}
+	// The first round only collects the previews. The second, with args.Yes, cleans.
 	res := new(clean.Result)
 	round := func() error {
 		*res = clean.Result{State: commit.StateUnchanged}

@@ -237,7 +237,7 @@ func collectStore(a look.Job, ctx context.Context, c collectArgs, out io.Writer)
 	if err != nil {
 		return r, err
 	}
-	if a.Name != a.Dir {
+	if a.Name != a.Dir { // this is a far end, and Name is HOST:DIR
 		o.Name = a.Name
 	}
 	so := a.ReadOptions()
@@ -246,6 +246,7 @@ func collectStore(a look.Job, ctx context.Context, c collectArgs, out io.Writer)
 	o.Regions = &regions
 	s, err := agent.Collect(ctx, out, so, o, func(so scan.Options) (*scan.Store, error) {
 		s, err := scan.Open(a.FS, a.Dir, so)
+		// If PD is given, refuse a store of another cluster, and one of TiFlash.
 		if err == nil && c.PD != nil && !s.IdentLost && s.Ident.ClusterID != c.PD[0].ClusterID {
 			err = errors.Join(console.Usagef("%s is a store of cluster %d, %s a PD of cluster %d",
 				a.Name, s.Ident.ClusterID, c.PDDirs[0], c.PD[0].ClusterID), s.Close())

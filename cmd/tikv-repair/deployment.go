@@ -109,7 +109,7 @@ func (a *app) addDeploymentSupport(cmd *cobra.Command) {
 		case on && cmd.Name() == "plan":
 			return console.Usagef("plan reads reports, and no hosts: leave --tiup and --kube out")
 		case on:
-			return nil
+			return nil // RunE checks the arguments when the nodes are known
 		case has("without"):
 			return console.Usagef("--without needs --tiup CLUSTER, or --kube NAMESPACE/CLUSTER")
 		}
@@ -126,8 +126,9 @@ func (a *app) addDeploymentSupport(cmd *cobra.Command) {
 			return run(cmd, dirs)
 		})
 		a.remindOfHold(cmd)
+		// If a node runs or is empty, the deployment has better advice than the command.
 		switch t, class := a.deployed, console.ClassOf(err); {
-		case t == nil || !t.entireCluster && t.chosen == nil:
+		case t == nil || (!t.entireCluster && t.chosen == nil): // the command has used no node
 		case errors.Is(class, base.ErrInUse) && !errors.Is(err, base.ErrOtherRun):
 			return advise(err, t.AdviseStop(t.scope()))
 		case errors.Is(class, base.ErrNotStore):
@@ -224,6 +225,7 @@ func (a *app) selectNodes(cmd *cobra.Command, d deploy.Deployment, args []string
 // setArguments returns the directories of a command, and sets the flags that name nodes.
 func (a *app) setArguments(cmd *cobra.Command) (dirs []string, err error) {
 	t := a.deployed
+	// Complete --without, so that suggested commands leave out the same nodes.
 	if named := t.leftOut.Without(t.implied); len(named) > 0 {
 		*listFlag(cmd, "without"), cmd.Flag("without").Changed = t.names(named), true
 	}
@@ -239,6 +241,7 @@ func (a *app) setArguments(cmd *cobra.Command) (dirs []string, err error) {
 	if err := a.setPD(cmd, t.members); err != nil {
 		return nil, err
 	}
+	// The planner needs the nodes in --failed-stores as ids, or as addresses that PD knows.
 	if cmd.Name() == "recover" && !cmd.Flags().Changed("pd") {
 		err = a.resolveFailedWithoutPD(cmd, t.given)
 	} else {
@@ -256,7 +259,9 @@ func (t *deployed) nodesOf(cmd *cobra.Command) (nodes, members deploy.Nodes) {
 	nodes = t.chosen
 	if t.entireCluster {
 		nodes = t.remaining(deploy.TiKV)
-		// --space and --checksums are about the stores, and PD may run.
+		// resume reads the directories of PD until it has started PD. The commands of pdAsArgument
+		// read them too, except with --space or --checksums: these are about the stores, and PD may
+		// run.
 		if name == "resume" && !t.State().HasStarted(deploy.PD) ||
 			slices.Contains(pdAsArgument, name) && !isSet(cmd, "space") &&
 				!isSet(cmd, "checksums") {
@@ -267,7 +272,8 @@ func (t *deployed) nodesOf(cmd *cobra.Command) (nodes, members deploy.Nodes) {
 		return nodes, nil
 	}
 	members, nodes = nodes.Of(deploy.PD), nodes.Of(deploy.TiKV)
-	// apply changes some stores without PD.
+	// If the operator has named no member, --pd gets all of them. collect --answer needs none, and
+	// neither does apply on only some stores.
 	if len(members) == 0 && !cmd.Flags().Changed("pd") && !cmd.Flags().Changed("answer") &&
 		(t.entireCluster || name != "apply") {
 		members = t.remaining(deploy.PD)
@@ -277,8 +283,11 @@ func (t *deployed) nodesOf(cmd *cobra.Command) (nodes, members deploy.Nodes) {
 
 // setPD gives a command its --pd. members are those that it needs.
 func (a *app) setPD(cmd *cobra.Command, members deploy.Nodes) error {
-	with, optional := pdIfStopped[cmd.Name()]
-	optional = optional && !cmd.Flags().Changed("pd") && (with == "" || cmd.Flags().Changed(with))
+	// A command that can do without PD gets the members that are stopped, unless the operator has
+	// given --pd.
+	neededFlag, optional := pdIfStopped[cmd.Name()]
+	optional = optional && !cmd.Flags().Changed("pd") &&
+		(neededFlag == "" || cmd.Flags().Changed(neededFlag))
 	if optional {
 		members = a.deployed.remaining(deploy.PD)
 	}
@@ -349,27 +358,29 @@ func (t *deployed) choose(args []string) (others []string, err error) {
 // shorten takes the directories out of a suggested command, if --tiup or --kube alone selects the
 // same nodes. It then also drops --pd-url, and a --without that the repair records.
 func (t *deployed) shorten(command []advice.Arg) []advice.Arg {
+	// Copy the command without its directories. Track the stores that it does not name.
 	var short []advice.Arg
-	missing := t.remaining(deploy.TiKV)
+	unnamed := t.remaining(deploy.TiKV)
 	for _, arg := range command {
 		named := t.remaining(deploy.TiKV, deploy.PD).Named(arg.Text)
 		switch {
 		case arg.Kind == advice.Dir && len(named) > 0:
-			missing = missing.Without(named)
-		case arg.Kind == advice.Dir:
+			unnamed = unnamed.Without(named)
+		case arg.Kind == advice.Dir: // it belongs to no node that is left
 			return t.withPodNames(command)
 		case arg.Text == "DIR…":
-			missing = nil
+			unnamed = nil
 		case !strings.HasPrefix(arg.Text, "PD-DIR"):
 			short = append(short, arg)
 			continue
 		}
+		// A directory or its placeholder was dropped. Drop its flag, too.
 		if n := len(short) - 1; short[n].Text == "--pd" {
 			short = short[:n]
 		}
 	}
-	// resume finds held servers itself.
-	if len(missing) > 0 && (command[0].Text != "resume" || !t.isHolding()) {
+	// A command for only some stores must name them. But resume finds held servers itself.
+	if len(unnamed) > 0 && (command[0].Text != "resume" || !t.isHolding()) {
 		return t.withPodNames(command)
 	}
 	if i := slices.Index(short, advice.Arg{Text: "--pd-url"}); i >= 0 {

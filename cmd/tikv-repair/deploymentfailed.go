@@ -58,6 +58,8 @@ func (t *deployed) leaveOutFailed(failed *console.List) (hosts []string) {
 // nor named.
 func (a *app) leaveOutFailedIDs(cmd *cobra.Command) {
 	t, ctx := a.deployed, cmd.Context()
+	// ids are the stores whose nodes are yet to be found. Those of the last repair are left out
+	// already.
 	var ids []uint64
 	for _, name := range *listFlag(cmd, "failed-stores") {
 		id, err := strconv.ParseUint(name, 10, 64)
@@ -76,6 +78,7 @@ func (a *app) leaveOutFailedIDs(cmd *cobra.Command) {
 			ids, lost, found = slices.Delete(ids, i, i+1), append(lost, nodes...), append(found, id)
 		}
 	}
+	// First way: by the address that PD knows.
 	pd := a.readPDSummary(ctx)
 	for _, s := range pd.Stores {
 		// Another store may have the address of a tombstone now.
@@ -95,14 +98,16 @@ func (a *app) leaveOutFailedIDs(cmd *cobra.Command) {
 			take(s.ID, nodes...)
 		}
 	}
+	// Second way: by the id in the data directory.
 	if rest := t.remaining(deploy.TiKV).Without(lost); len(ids) > 0 {
 		seen := a.probe(ctx, rest, true)
 		for _, n := range rest {
 			take(seen[n].Store, n)
 		}
-		mute := rest.Where(func(n deploy.Node) bool { return seen[n].Gone })
-		if len(mute) == len(ids) {
-			lost, found = append(lost, mute...), append(found, ids...)
+		// Third way: by their number.
+		gone := rest.Where(func(n deploy.Node) bool { return seen[n].Gone })
+		if len(gone) == len(ids) {
+			lost, found = append(lost, gone...), append(found, ids...)
 		}
 	}
 	slices.Sort(found)
@@ -242,6 +247,7 @@ func (a *app) findMissingStores(cmd *cobra.Command, nodes deploy.Nodes) (voters,
 	if err != nil {
 		return nil, nil, err
 	}
+	// Quick reports are enough, unless a store meets damage.
 	var reports bytes.Buffer
 	args := collectArgs{Now: a.Now(), Quick: true, RaftLost: isSet(cmd, "raft-lost")}
 	_, err = askCollect.All(cmd.Context(), a.AtAll(stores), args, &reports)
@@ -260,6 +266,7 @@ func (a *app) findMissingStores(cmd *cobra.Command, nodes deploy.Nodes) (voters,
 	if err != nil || len(in.Unidentified) > 0 {
 		return nil, nil, err
 	}
+	// A store counts as a voter if any region has a peer on it that is no learner.
 	votes := map[uint64]bool{}
 	for r := range in.AllRegions() {
 		for _, p := range r.Live {

@@ -85,9 +85,10 @@ func (a *app) needsStop(cmd *cobra.Command) (bool, error) {
 	t := a.deployed
 	state := t.State()
 	switch name := cmd.Name(); {
-	case !state.Stops:
+	case !state.Stops: // people stop the servers
 		return changesServerFiles(cmd), nil
 	case name == "resume":
+		// resume stops nothing for a part of the cluster, or after it has begun to start servers.
 		if !t.entireCluster || isSet(cmd, "dry-run") || state.HasStarted(deploy.PD) ||
 			state.Finishing {
 			return false, nil
@@ -104,9 +105,11 @@ func (a *app) needsStop(cmd *cobra.Command) (bool, error) {
 			Reason: t.Name + " runs, and no repair has stopped a server",
 			Advice: t.command("check")}
 	case (name == "undo" || name == "release") && len(state.Running.Among(t.given)) > 0:
+		// A stop is worthwhile only if a repair is mixed, or can still be undone. undo then always
+		// needs it. release needs it only for a mixed repair whose servers are not held.
 		s := a.State(cmd.Context(), a.TryReach(t.given.Dirs()))
 		if s.Mixed() || s.Phase == backup.Done {
-			return name == "undo" || !state.Holds && s.Mixed(), nil
+			return name == "undo" || (!state.Holds && s.Mixed()), nil
 		}
 		return false, &base.Error{Class: base.ErrPlanMismatch, Op: name,
 			Reason: s.String() + "; nothing was stopped", Advice: t.command("status")}
@@ -119,6 +122,7 @@ func (a *app) needsStop(cmd *cobra.Command) (bool, error) {
 // checkValues finds the mistakes in a command line that need no store. The command itself would
 // find them only after its servers have stopped.
 func (t *deployed) checkValues(cmd *cobra.Command) error {
+	// The names of nodes have become addresses by now. So each value must be an id or an address.
 	for _, name := range *listFlag(cmd, "failed-stores") {
 		if _, err := strconv.ParseUint(name, 10, 64); err != nil &&
 			!strings.ContainsAny(name, ".:") {
@@ -207,16 +211,18 @@ func (t *deployed) withHold(s backup.State) backup.State {
 	if t.stopsServers() && !t.isHolding() && s.Phase == backup.Untouched && len(s.NotReached) > 0 {
 		s.Next = t.command("check") // no repair has begun, so the missing stores hide none
 	}
+	// A mixed repair, or another run at work, keeps its own next step.
 	if !t.isHolding() || s.Mixed() || len(s.Busy) > 0 {
 		return s
 	}
 	state, resume := t.State(), t.command("resume")
 	switch {
 	case state.Finishing || len(state.Held) < len(state.Scope.Nodes):
+		// resume has begun to start the servers.
 		s.Resuming = true
 		s.Next = advice.Say("%s; until it has ended, servers may be stopped, and PD may replace no "+
 			"lost replica", resume)
-	case s.Next.Suggests("resume") || s.Next.Suggests("recover"):
+	case s.Next.Suggests("resume") || s.Next.Suggests("recover"): // that step is right
 	case s.Phase == backup.Done:
 		s.Next = advice.Say("%s; the servers stay stopped until then; to go back: %s", resume, s.Undo)
 	case s.Phase == backup.Undone:

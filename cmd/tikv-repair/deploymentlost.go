@@ -35,6 +35,7 @@ import (
 // go on without other nodes. lostHosts are the hosts that --failed-stores names.
 func (a *app) reachNodes(cmd *cobra.Command, nodes deploy.Nodes, lostHosts []string) error {
 	t := a.deployed
+	// Leave out the nodes that are known to be lost, or to be no part of the cluster.
 	t.leaveOutOfHold(cmd)
 	a.leaveOutLostEarlier(cmd, nodes.Without(t.leftOut))
 	if t.entireCluster || t.stopsServers() { // a hold must know whether any other store is left
@@ -48,7 +49,9 @@ func (a *app) reachNodes(cmd *cobra.Command, nodes deploy.Nodes, lostHosts []str
 		failure[t.tried[i]] = s.Err
 	}
 	isUnreached := func(n deploy.Node) bool { return remote.Unreachable(failure[n]) }
-	// If a host answers, only a disk is lost. Then its other servers still count.
+	// PD and the clients are lost with their host. That is so if --failed-stores names the host, or
+	// if one of its stores is left out for another reason than --without. But if the host answers,
+	// only a disk is lost, and its other servers still count.
 	t.leaveOut(t.Nodes.Without(t.chosen).Where(func(n deploy.Node) bool {
 		onHost := func(other deploy.Node) bool { return other.Host == n.Host }
 		tried := t.tried.Where(onHost)
@@ -64,6 +67,7 @@ func (a *app) reachNodes(cmd *cobra.Command, nodes deploy.Nodes, lostHosts []str
 	if cmd.Name() == "status" { // it shows the nodes that answer, and names the others
 		return nil
 	}
+	// Each node that is still needed must have answered.
 	nodes = nodes.Without(t.leftOut)
 	unreached := nodes.Where(isUnreached)
 	errs := groupByCause(unreached, failure)
@@ -75,8 +79,10 @@ func (a *app) reachNodes(cmd *cobra.Command, nodes deploy.Nodes, lostHosts []str
 		errs = append(errs, failure[n])
 	}
 	err := a.FirstError(errs)
+	// Suggest declaring the silent nodes lost. But if no node at all was reached, ssh is more
+	// likely at fault.
 	silent := unreached.Where(func(n deploy.Node) bool { return !remote.Refused(failure[n]) })
-	if len(silent) == 0 || len(unreached) == len(nodes) { // then ssh is more likely at fault
+	if len(silent) == 0 || len(unreached) == len(nodes) {
 		return err
 	}
 	return a.adviseLost(cmd, err, silent)
@@ -112,18 +118,21 @@ func groupByCause(unreached deploy.Nodes, failure map[deploy.Node]error) (errs [
 func (a *app) leaveOutGone(ctx context.Context, failure map[deploy.Node]error) {
 	t := a.deployed
 	nodes := t.tried.Without(t.leftOut)
-	seen := a.probe(ctx, nodes, false)
-	if t.stopsServers() { // people cannot type the steps that check would print for such a PD
+	probed := a.probe(ctx, nodes, false)
+	if t.stopsServers() {
+		// If PD has lost its majority, its members without usable data count as empty. In such a
+		// deployment, people cannot type the steps that check would print for them.
 		useless, _ := a.findLostMajority(ctx)
 		for _, n := range useless {
-			seen[n] = probeResult{Empty: true, Gone: true}
+			probed[n] = probeResult{Empty: true, Gone: true}
 		}
 	}
-	gone := nodes.Where(func(n deploy.Node) bool { return seen[n].Gone && !seen[n].Refuses })
+	gone := nodes.Where(func(n deploy.Node) bool { return probed[n].Gone && !probed[n].Refuses })
 	if len(gone) == 0 || len(nodes.Without(gone).Of(deploy.TiKV)) == 0 {
 		return
 	}
-	silent := gone.Where(func(n deploy.Node) bool { return !seen[n].Empty })
+	// Describe the nodes in t.gone, from which check builds its advice and its exit status.
+	silent := gone.Where(func(n deploy.Node) bool { return !probed[n].Empty })
 	known := a.readPDSummary(ctx).Stores
 	stores := currentStores(gone, known)
 	t.gone = look.Gone{Members: len(gone.Of(deploy.PD)), Class: base.ErrNotStore}
@@ -146,6 +155,8 @@ func (a *app) leaveOutGone(ctx context.Context, failure map[deploy.Node]error) {
 		}
 		t.gone.Stores = append(t.gone.Stores, m)
 	}
+	// All other nodes need --without, unless a lost host covers them. resume keeps the members of
+	// PD that answer: it may need one for a new PD.
 	others := slices.Concat(gone, silent.Without(gone)).Without(stores)
 	t.gone.Others = others.IDs()
 	others = others.Where(func(n deploy.Node) bool { return !slices.Contains(lostHosts, n.Host) })
@@ -201,11 +212,12 @@ func withOtherHosts(first error, format string, nodes deploy.Nodes) error {
 func (a *app) adviseLost(cmd *cobra.Command, err error, silent deploy.Nodes) error {
 	t := a.deployed
 	nodes := t.tried.Without(t.leftOut)
-	seen := a.probe(cmd.Context(), nodes, false)
-	gone := nodes.Where(func(n deploy.Node) bool { return seen[n].Gone && !seen[n].Refuses })
+	probed := a.probe(cmd.Context(), nodes, false)
+	gone := nodes.Where(func(n deploy.Node) bool { return probed[n].Gone && !probed[n].Refuses })
 	if len(silent)+len(gone.Of(deploy.TiKV)) == 0 || len(gone) == len(nodes) {
 		return err
 	}
+	// First advise how to bring the nodes back, and only then how to give them up.
 	next := base.Advice(err)
 	if empty := gone.Without(silent); len(silent) == 0 {
 		next = advice.Say("mount the disks of %s", strings.Join(empty.IDs(), ", "))
@@ -283,12 +295,14 @@ func (a *app) leaveOutLostEarlier(cmd *cobra.Command, nodes deploy.Nodes) {
 	t.notedLost = t.nodesLostAt(note).Without(t.chosen)
 	t.tried = nodes.Without(t.notedLost)
 	t.lastRepair = a.findLastRepair(ctx)
+	// InPlace means that TiKV has not run since the repair.
 	confirmed := t.lastRepair.InPlace && t.lastRepair.LostNodes != nil &&
 		len(t.notedLost.Without(t.nodesLostAt(t.lastRepair))) == 0
 	if !confirmed && len(t.tried) < len(nodes) {
 		t.tried = nodes
 		t.lastRepair = a.findLastRepair(ctx)
 	}
+	// The noted repair is discarded if the stores know none, or only an older one that is undone.
 	discarded := t.lastRepair.ID == "" || t.lastRepair.Undone &&
 		slices.Contains(note.Earlier, t.lastRepair.ID)
 	if discarded && note.ID != "" {
@@ -296,14 +310,15 @@ func (a *app) leaveOutLostEarlier(cmd *cobra.Command, nodes deploy.Nodes) {
 	} else if !discarded && t.entireCluster {
 		a.writeNote(t.lastRepair)
 	}
+	// After an undo, no node counts as lost, except for the commands about that backup.
 	if t.lastRepair.Undone && !slices.Contains([]string{"status", "undo", "discard"}, cmd.Name()) {
 		return
 	}
 	lost := t.nodesLostAt(t.lastRepair).Without(t.chosen)
 	if !t.lastRepair.InPlace { // since then, a new server may have taken the place of a lost one
-		seen := a.probe(ctx, t.tried.Among(lost), !discarded)
+		probed := a.probe(ctx, t.tried.Among(lost), !discarded)
 		lost = lost.Where(func(n deploy.Node) bool {
-			s, tried := seen[n]
+			s, tried := probed[n]
 			switch {
 			case n.Role != deploy.TiKV && !discarded && !t.stopsServers() &&
 				slices.Contains(afterRepair, cmd.Name()):
@@ -313,6 +328,7 @@ func (a *app) leaveOutLostEarlier(cmd *cobra.Command, nodes deploy.Nodes) {
 			case !tried:
 				return n.Role == deploy.TiKV || n.Role == deploy.PD
 			}
+			// A stopped store is still the lost one, unless its id is above all ids of the plan.
 			return s.Gone ||
 				n.Role == deploy.TiKV && !discarded && !s.Runs && s.Store <= t.lastRepair.Highest
 		})

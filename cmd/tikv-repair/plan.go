@@ -81,8 +81,10 @@ func (a *app) buildPlanOptions(command string, o *planOptions) (plan.Options, []
 	if err != nil {
 		return out, nil, err
 	}
-	if out.Consistent = o.toTS == console.Consistent; o.toTS != "" && !out.Consistent &&
-		!(command == "plan" && o.toTS == look.MinResolvedTS && evidence == nil) {
+	out.Consistent = o.toTS == console.Consistent
+	// Without --pd, the command plan finds the min resolved ts later, in its reports.
+	comesFromReports := command == "plan" && o.toTS == look.MinResolvedTS && evidence == nil
+	if o.toTS != "" && !out.Consistent && !comesFromReports {
 		if out.ToTS, err = a.ParseTWithPD("to-ts", o.toTS, evidence); err != nil {
 			return out, nil, err
 		}
@@ -197,6 +199,7 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 		return err
 	}
 	p := sum.Plan
+	// Record the checks that still wait for answers. That changes the plan, so it needs a new hash.
 	if p.Unchecked = p.OpenChecks(); p.Unchecked != nil {
 		p.Seal()
 	}
@@ -221,7 +224,8 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 		return err
 	}
 	bad := p.Blocking()
-	if len(p.Questions) > 0 { // an answer can solve a problem that could be accepted
+	if len(p.Questions) > 0 {
+		// The answers may still solve the other problems, so only fatal ones refuse now.
 		bad = slices.DeleteFunc(bad, func(d problem.JSON) bool {
 			return d.Severity != problem.Fatal
 		})

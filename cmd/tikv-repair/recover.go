@@ -64,7 +64,8 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	if len(dirs) > 1 {
 		to.Step = a.sayStep
 	}
-	// Each thread of Go has its own caches of the heap, which a small --memory cannot afford.
+	// A rewind writes many SSTs, and gains from spare threads. But each thread of Go has its own
+	// caches of the heap, which a small --memory cannot afford.
 	if a.SpareThreads != nil && (po.ToTS != 0 || po.Consistent) && a.Memory > 128<<20 {
 		a.SpareThreads()
 	}

@@ -31,13 +31,15 @@ func (a *app) finishPD(command string, r *repair.ClusterResult, pds []*plan.PDRe
 	unchanged := r.State == commit.StateUnchanged
 	if unchanged || r.State == commit.StateDone {
 		var err error
+		// If the operator has just confirmed a repair, do not ask again.
 		if r.PDCleaned, err = a.cleanDamaged(found, o, o.yes || !unchanged); err != nil {
 			return err
 		}
 	}
-	shown := *r.Plan // the stores keep the plan with its hash
+	shown := *r.Plan // a copy: the plan itself must still match its hash
 	shown.PD = found
 	problems := restart.FaultProblems(found.Faults)
+	// After a repair, resume raises the ids of PD. Without one, ids that are too low are a problem.
 	if unchanged && !r.DoneBefore {
 		problems = append(problems, restart.IDProblems(found, r.Plan.Floors.AllocID)...)
 	}

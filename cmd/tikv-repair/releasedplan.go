@@ -93,6 +93,7 @@ func releasedPlan(p *plan.Plan) any {
 			}
 		}
 		out.Regions = append(out.Regions, old)
+		// TiDB keeps its schema under the keys that begin with "m".
 		if r.Loss.Certainty != plan.LossNone && plan.Overlaps(r.Range.Start, r.Range.End,
 			raftstate.Key("m"), raftstate.Key("n")) {
 			out.Summary.MetaRegions = append(out.Summary.MetaRegions, r.ID)

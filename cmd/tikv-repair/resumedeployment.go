@@ -43,7 +43,8 @@ func (a *app) resumeDeployment(ctx context.Context, o resume.Options, yes bool) 
 		return nil, &base.Error{Class: base.ErrInUse, Op: "resume", Path: o.Cluster.Busy[0],
 			Err: base.ErrOtherRun, Advice: o.Cluster.Next}
 	}
-	// A store that was only stopped may be too damaged for resume to read it.
+	// unrepaired: servers are held, but no finished repair waits, and no resume has begun. Such a
+	// store may be too damaged for resume to read it.
 	unrepaired := state.Holds && state.Resume == nil && o.Cluster.Phase != backup.Done
 	if t.isEnding() || !t.entireCluster && (unrepaired || len(t.given.Of(deploy.TiKV)) == 0) {
 		return a.endHold(ctx, o.DryRun, yes)
@@ -55,7 +56,7 @@ func (a *app) resumeDeployment(ctx context.Context, o resume.Options, yes bool) 
 	if err := t.setWayToPD(ctx, &o); err != nil {
 		return nil, err
 	}
-	// That start may have been interrupted.
+	// An earlier resume has begun to start PD. Repeat that start: it may have been interrupted.
 	if t.entireCluster && state.HasStarted(deploy.PD) && !o.DryRun {
 		if err := l.startPD().Run(ctx); err != nil {
 			return nil, err
@@ -70,6 +71,7 @@ func (a *app) resumeDeployment(ctx context.Context, o resume.Options, yes bool) 
 	cannotRead := base.Unreadable(err) || errors.Is(err, base.ErrNotStore) ||
 		errors.Is(err, base.ErrInUse) && !errors.Is(err, base.ErrOtherRun)
 	switch {
+	// Only the hold is left to end if there is no repair, or if an earlier resume has done all.
 	case state.Holds && !l.confirmed && (resume.FoundNoRepair(err) || unrepaired && cannotRead),
 		state.Holds && err == nil && res.State == resume.StateBefore:
 		return a.endHold(ctx, o.DryRun, yes)

@@ -85,6 +85,7 @@ func startDoc(found machine.Found) *console.Doc {
 // fillInDirs returns a command of scenarios with the directories that were found.
 func fillInDirs(command string, f machine.Found) advice.Text {
 	words := strings.Fields(command)
+	// "DIR DIR…" asks for at least two stores. If fewer were found, both placeholders stay.
 	if len(f.Stores) > 1 {
 		words = strings.Fields(strings.Replace(command, " DIR DIR…", " DIR…", 1))
 	}
@@ -94,6 +95,7 @@ func fillInDirs(command string, f machine.Found) advice.Text {
 		switch {
 		case word == "PD-DIR":
 			dirs = f.PDs
+		// A single DIR is filled in only as the last word, and if there is no choice.
 		case word == "DIR…" && words[i-1] != "DIR",
 			word == "DIR" && len(f.Stores) == 1 && i == len(words)-1:
 			dirs = f.Stores

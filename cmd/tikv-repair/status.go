@@ -45,6 +45,7 @@ func (all statuses) Spell(spell advice.Speller) {
 // printStatus shows the repairs of all directories that it can read, and then fails if one could
 // not be read. typed are args as the operator has typed them.
 func (a *app) printStatus(ctx context.Context, args, typed []string) error {
+	// dirs begins with the given directories. The other stores of their repairs follow.
 	dirs, all := a.Survey(ctx, a.TryReach(args)), statuses{}
 	for _, s := range dirs[:len(args)] {
 		if s.Absent && a.deployed == nil { // a lost node of a deployment may have no directory
@@ -70,6 +71,7 @@ func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 		}
 		for _, b := range s.Repairs {
 			b.Cluster = &state
+			// The next step of the cluster overrides that of a single backup.
 			if b.RepairID == state.RepairID || state.Mixed() {
 				b.SetNext(state.Next)
 			}
@@ -157,6 +159,7 @@ func addState(d *console.Doc, s backup.State) {
 
 // verdictOf returns the state in sentences, with the stores that it does not cover.
 func verdictOf(s backup.State) (console.Mark, string) {
+	// Each later rule overrides or extends the verdict of the earlier ones.
 	mark, verdict := console.OK, s.String()
 	if s.Phase != backup.Untouched {
 		of := text.Plural(s.Stores, "store", "stores")
@@ -189,6 +192,7 @@ func verdictOf(s backup.State) (console.Mark, string) {
 			verdict = marked
 		}
 	}
+	// A store that was not reached may hide an unfinished repair, unless TiKV has run since.
 	if s.Mixed() || len(s.NotReached) > 0 && s.Phase != backup.InService {
 		return console.Failed, verdict + ". Start no TiKV"
 	}
