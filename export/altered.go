@@ -33,16 +33,17 @@ func (c *Cluster) Comparable(ctx context.Context, from *Cluster, tables []*Table
 		if err != nil {
 			return nil, nil, err
 		}
-		there := c.tables[t.Info.ID] != nil
+		keep := c.tables[t.Info.ID] != nil
 		if len(how) > 0 {
 			line := t.Name() + ": the schema has changed: " + strings.Join(how, "; ")
-			there = there && !same && t.Info.Only(func(id int64) bool { return had[id] })
-			if !there {
+			// Only also removes the partitions with new ids from t.Info.
+			keep = keep && !same && t.Info.Only(func(id int64) bool { return had[id] })
+			if !keep {
 				line += ". Its rows are left out"
 			}
 			altered = append(altered, line)
 		}
-		if there {
+		if keep {
 			out = append(out, t)
 		}
 	}
@@ -62,6 +63,7 @@ func (c *Cluster) schemaChanges(ctx context.Context, from *Cluster, id int64) ([
 	if was != nil && is != nil && was.Name() == is.Name() && len(is.Info.Changes(was.Info)) == 0 {
 		return nil, nil
 	}
+	// Collect the versions of the table's schema between the two times.
 	type version struct {
 		at   mvcc.TS
 		info *tidb.TableInfo // nil: the table was dropped, or is being dropped
@@ -85,6 +87,7 @@ func (c *Cluster) schemaChanges(ctx context.Context, from *Cluster, id int64) ([
 	if err != nil {
 		return nil, err
 	}
+	// Describe each step from one version to the next, the oldest first.
 	var out []string
 	say := func(at mvcc.TS, what string) {
 		out = append(out, fmt.Sprintf("%s at %s", what, at.RFC3339()))

@@ -96,6 +96,8 @@ func PrintChanges(ctx context.Context, from, to *Cluster, t *Table, w io.Writer)
 	text := func(v tidb.Value) string { return string(tidb.AppendSQL(nil, v)) }
 	c, err := Diff(ctx, from, to, t, false, func(what Change, v [2][]tidb.Value,
 		key []byte) error {
+		// v has the row at the earlier and at the later time. A side is nil if the row does not
+		// exist then, or does not decode.
 		now := v[1]
 		if what == Deleted {
 			now = v[0]
@@ -141,6 +143,7 @@ func columnsText(columns []*tidb.Column, values []tidb.Value, omit []bool) strin
 func (t *Table) Versions(key []byte, stored [][]byte) (row string, texts []string) {
 	var all [][]tidb.Value
 	columns := tidb.NewRows(t.Info).Columns
+	// equal marks the columns in which all values agree. With a single value it marks none.
 	equal := make([]bool, len(columns))
 	var first []tidb.Value
 	n := 0 // values that decode

@@ -22,6 +22,8 @@ import (
 func (c *Cluster) Dropped(ctx context.Context, t mvcc.TS, now []*Table) ([]*Table, error) {
 	known := rowIDs(slices.Values(now))
 	var out []*Table
+	// add reduces a table to the ids that are not known yet, and keeps it if one of them has rows.
+	// Versions come newest first, so each id gets its last schema.
 	add := func(info *tidb.TableInfo, db tidb.Database) error {
 		if !info.HasRows() || !info.Only(func(id int64) bool { return !known[id] }) {
 			return nil
@@ -40,6 +42,7 @@ func (c *Cluster) Dropped(ctx context.Context, t mvcc.TS, now []*Table) ([]*Tabl
 		return nil
 	}
 	var failed error
+	// Find the last name of each database, including dropped ones.
 	databases := map[int64]tidb.Database{}
 	err := c.eachVersion(ctx, t, tidb.DatabaseRange, func(key, value []byte) error {
 		id, ok := tidb.DatabaseKey(key)
@@ -50,6 +53,7 @@ func (c *Cluster) Dropped(ctx context.Context, t mvcc.TS, now []*Table) ([]*Tabl
 		}
 		return nil
 	})
+	// Search the old versions of the schema, and then the history of DDL jobs.
 	err = errors.Join(err, c.eachVersion(ctx, t, tidb.TableRange, func(key, value []byte) error {
 		id, _, ok := tidb.TableKey(key)
 		info, err := tidb.ParseTableInfo(value)

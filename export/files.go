@@ -235,6 +235,8 @@ func (f *folder) prepare(t mvcc.TS, format Format, source string) error {
 		if err != nil {
 			return base.IO("list", f.dir, err)
 		}
+		// An interrupted run may have left its unfinished metadata, and a mount point has
+		// lost+found.
 		if slices.ContainsFunc(names, func(n string) bool {
 			return n != "metadata"+partSuffix && n != "lost+found"
 		}) {

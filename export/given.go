@@ -68,9 +68,11 @@ func (c *Cluster) Given(ctx context.Context, statements *Statements, known map[s
 	if err != nil {
 		return out, err
 	}
+	// Find the matches of each statement. candidates has the tables that fit each id.
 	matches, candidates := make([][]match, len(given)), map[int64][]string{}
 	for i, t := range given {
 		rows := slices.DeleteFunc(slices.Clone(samples), func(s sample) bool {
+			// Obey --table-id: skip the ids of other tables and, if this table has ids, all others.
 			name := owner(known, s.id)
 			ids, named := known[strings.ToLower(t.Name())]
 			return name != "" && !strings.EqualFold(name, t.Name()) ||
@@ -83,6 +85,7 @@ func (c *Cluster) Given(ctx context.Context, statements *Statements, known map[s
 			}
 		}
 	}
+	// Accept a match only if it is unique both ways: one match for the table, one table for the id.
 	var unclear []string
 	for i, t := range given {
 		switch ms := matches[i]; {
@@ -104,6 +107,8 @@ func (c *Cluster) Given(ctx context.Context, statements *Statements, known map[s
 			Advice: advice.Say("name the right ids: `--table-id db.table=ID`, where 0 is a table " +
 				"without rows, and ID,ID are partitions")}
 	}
+	// Without the stored schema, the GC safe point is unknown (Blind). That matters only for a read
+	// of the past.
 	c.Blind, c.schemaGiven = c.T != mvcc.MaxTS, true
 	c.tables = map[int64]*Table{}
 	for _, t := range out.Tables {
@@ -144,7 +149,8 @@ func owner(known map[string][]int64, id int64) string {
 // matchesOf returns the ways to match a table with the samples, which are sorted by id. TiDB gives
 // the partitions of a table ids that follow one another. Rows with more of the columns fit better.
 func matchesOf(t *ddl.Table, samples []sample) (out []match) {
-	most := 0
+	bestScore := 0
+	// A statement may leave open whether rows are stored under the primary key. Try each form.
 	for _, info := range t.Forms {
 		size := int64(1)
 		if info.Partition != nil {
@@ -152,10 +158,11 @@ func matchesOf(t *ddl.Table, samples []sample) (out []match) {
 		}
 		for _, s := range samples {
 			score := s.score(info)
-			most = max(most, score)
+			bestScore = max(bestScore, score)
 			if score == 0 {
 				continue
 			}
+			// An id close enough to the start of the last match is another partition of it.
 			if n := len(out); n > 0 && out[n-1].info == info && s.id-out[n-1].samples[0].id < size {
 				m := &out[n-1]
 				m.samples, m.score = append(m.samples, s), max(m.score, score)
@@ -164,7 +171,7 @@ func matchesOf(t *ddl.Table, samples []sample) (out []match) {
 			out = append(out, match{info, []sample{s}, score})
 		}
 	}
-	return slices.DeleteFunc(out, func(m match) bool { return m.score < most })
+	return slices.DeleteFunc(out, func(m match) bool { return m.score < bestScore })
 }
 
 // score says how well the rows fit t: 1 plus the most columns that one row stores. It is 0 unless
@@ -216,6 +223,8 @@ func (m match) table(t *ddl.Table) *Table {
 
 // readSamples reads the first rows of each table and partition, by id.
 func (c *Cluster) readSamples(ctx context.Context, most int) (out []sample, err error) {
+	// The keys of tables are "t", the id, and more. Read one key to learn the next id, sample its
+	// rows, and skip the rest of them.
 	for next := []byte("t"); ; {
 		var key []byte
 		err := c.read(ctx, next, []byte("u"), 1, func(k, _ []byte, err error) {
@@ -230,6 +239,7 @@ func (c *Cluster) readSamples(ctx context.Context, most int) (out []sample, err 
 		if len(key) <= 8 {
 			continue // no key of a table
 		}
+		// The id has 8 bytes, with the sign bit flipped.
 		s := sample{id: int64(binary.BigEndian.Uint64(key[1:]) ^ 1<<63)}
 		lower, upper := tidb.RowRange(s.id)
 		err = c.read(ctx, lower, upper, most, func(key, value []byte, err error) {

@@ -55,12 +55,14 @@ func (c *Cluster) estimateMissing(ctx context.Context, done []*Done) {
 		if counted == nil {
 			counted = c.readRowCounts(ctx)
 		}
+		// A table with partitions may have counts only for these.
 		n := counted[d.Table.Info.ID]
 		if n == 0 {
 			for _, id := range d.Table.Info.RowIDs() {
 				n += counted[id]
 			}
 		}
+		// TiDB counts the entire table, which says nothing about a range of it.
 		unbounded := c.Lower == nil && c.Upper == nil && c.handles == tidb.Handles{}
 		if unbounded && n > d.Rows {
 			d.Missing = Estimate{roundToTwoDigits(float64(n - d.Rows)), "TiDB's statistics"}

@@ -69,6 +69,8 @@ func (c *Cluster) PrintPairs(ctx context.Context, o Options, w io.Writer,
 	for _, k := range chunks {
 		o.Meter.Total.Add(k.Size)
 	}
+	// Threads read the chunks in parallel, and chunk i goes through lane i modulo their number. One
+	// writer takes the lanes in turn, which keeps the keys in order.
 	lanes := make([]chan batch, c.Threads(o.Threads))
 	for i := range lanes {
 		lanes[i] = make(chan batch, batchesAhead)

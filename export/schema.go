@@ -52,6 +52,7 @@ func (c *Cluster) Tables(ctx context.Context) (out []*Table, unread []string, er
 	if err != nil {
 		return nil, nil, err
 	}
+	// The tables share their range of keys with their counters, such as that of AUTO_INCREMENT.
 	type counter struct {
 		kind string
 		id   int64
@@ -73,13 +74,14 @@ func (c *Cluster) Tables(ctx context.Context) (out []*Table, unread []string, er
 			unread = append(unread, fmt.Sprintf("table %d of %s: %v", id, databases[db].Name, err))
 			return
 		}
-		if info.State == tidb.Public {
+		if info.State == tidb.Public { // otherwise a DDL job is creating or dropping it
 			out = append(out, &Table{DB: databases[db], Info: info})
 		}
 	})
 	if err != nil {
 		return nil, nil, err
 	}
+	// Read the placement policies.
 	c.policies = map[string]string{}
 	err = c.readSchemaKeys(ctx, tidb.PolicyRange, func(_, value []byte, err error) {
 		if name, create, bad := tidb.ParsePolicy(value); err == nil && bad == nil {
@@ -97,6 +99,7 @@ func (c *Cluster) Tables(ctx context.Context) (out []*Table, unread []string, er
 		}
 	}
 	slices.SortFunc(out, compareNames)
+	// For a read of the past, find out whether GC has passed that time.
 	if c.T == mvcc.MaxTS || err != nil {
 		return out, unread, err
 	}
@@ -153,6 +156,7 @@ func (c *Cluster) read(ctx context.Context, lower, upper []byte, limit int,
 // known. It reads all versions, so the table need not have existed at c.T. It also sets c.Blind and
 // c.collations.
 func (c *Cluster) readSafePoint(ctx context.Context) (sp mvcc.TS, err error) {
+	// First find the schema of mysql.tidb.
 	var found *tidb.TableInfo
 	system := map[int64]bool{} // ids of the database mysql: users may have a table tidb, too
 	err = c.eachVersion(ctx, mvcc.MaxTS, tidb.DatabaseRange, func(key, value []byte) error {
@@ -162,7 +166,7 @@ func (c *Cluster) readSafePoint(ctx context.Context) (sp mvcc.TS, err error) {
 		}
 		return nil
 	})
-	look := func(key, value []byte) error {
+	findTable := func(key, value []byte) error {
 		db, _, ok := tidb.TableKey(key)
 		if ok && found == nil && system[db] && bytes.Contains(value, []byte(`"tidb"`)) {
 			if t, err := tidb.ParseTableInfo(value); err == nil && t.Name == "tidb" {
@@ -171,11 +175,12 @@ func (c *Cluster) readSafePoint(ctx context.Context) (sp mvcc.TS, err error) {
 		}
 		return nil
 	}
-	err = errors.Join(err, c.eachVersion(ctx, mvcc.MaxTS, tidb.TableRange, look))
+	err = errors.Join(err, c.eachVersion(ctx, mvcc.MaxTS, tidb.TableRange, findTable))
 	if err != nil || found == nil {
 		c.Blind = true
 		return 0, err
 	}
+	// Then read its rows, which have the names and values of variables.
 	rows := tidb.NewRows(found)
 	lower, upper := tidb.RowRange(found.ID)
 	bounds := func() ([]byte, []byte) { return lower, upper }

@@ -89,6 +89,7 @@ const maxCacheSize = 32 << 20
 // Print writes the statements, and returns the changes of each table.
 func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err error) {
 	u.out = bufio.NewWriter(w)
+	// Read all changes before anything is written. all are the tables with rows to take back.
 	var all []*tableUndo
 	for _, t := range u.Tables {
 		if t.Info.ComputedKey() {
@@ -124,8 +125,10 @@ func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err err
 	for _, x := range all {
 		moved += x.moved
 	}
+	// Delete first, and insert last: a new row may hold a unique value that an old one needs.
 	for i, step := range []func(*tableUndo, change) rowStatement{deleteStatement, updateStatement,
 		insertStatement} {
+		// The check of the moved rows needs the state right after the DELETEs.
 		if i == 1 && moved > 0 {
 			if err := u.writeMovedCheck(ctx, all, moved); err != nil {
 				return nil, err
@@ -144,6 +147,7 @@ func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err err
 			}
 		}
 	}
+	// The script commits only if these checks pass.
 	for _, x := range all {
 		if err := u.writeTableChecks(ctx, x); err != nil {
 			return nil, err
@@ -286,12 +290,16 @@ func updateStatement(x *tableUndo, c change) (p rowStatement) {
 	p = rowStatement{head: "UPDATE " + x.name + " SET ", separator: orRow,
 		key: x.keyCondition(c, 1)}
 	for i, column := range x.columns {
+		// Name a column with ON UPDATE CURRENT_TIMESTAMP too, or the server would set it to the
+		// present time.
 		if slices.Contains(written, i) || column.OnUpdateNow() && !x.keepNewer {
 			p.set = append(p.set, tidb.Quote(string(column.Name)))
 			p.values = append(p.values, string(tidb.AppendSQL(nil, c.values[0][i])))
 			p.alone = p.alone || !column.Mixes(c.values[0][i])
 		}
 	}
+	// The row must still have its later values: in the restored columns with keepNewer, and
+	// otherwise in all columns, for which nil stands.
 	if !x.keepNewer {
 		written = nil
 	}
@@ -396,6 +404,7 @@ func (u *Undo) writeHeader(about []string, all []*tableUndo) {
 		say("There is nothing to take back.")
 		return
 	}
+	// TiDB accepts explicit values for AUTO_RANDOM and _tidb_rowid only with these settings.
 	random, hidden := "", ""
 	for _, x := range all {
 		var parts []string

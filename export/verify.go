@@ -158,6 +158,8 @@ func (u *Undo) writeForeignKeyChecks(ctx context.Context, all []*tableUndo) erro
 			child = append(child, column+" IS NOT NULL")
 			same = append(same, "p."+tidb.Quote(r.refers[i])+"="+column)
 		}
+		// seen saves repeated checks. It is bounded to save memory: a repetition does no harm.
+		const maxSeen = 1 << 20
 		seen := map[string]bool{}
 		orphans := &conditionBatch{write: func(any string, _ int) {
 			u.writeCheck(1,
@@ -167,25 +169,25 @@ func (u *Undo) writeForeignKeyChecks(ctx context.Context, all []*tableUndo) erro
 					" AS p WHERE "+strings.Join(same, " AND ")+")")
 		}}
 		for _, x := range all {
-			look := func(side int, names []string) error {
+			addConditions := func(side int, names []string) error {
 				return u.eachChange(ctx, x, func(c change) {
 					condition, ok := r.condition(x.columns, c, side, names)
 					if !ok || seen[condition] {
 						return
 					}
 					orphans.add(condition)
-					if len(seen) < 1<<20 {
+					if len(seen) < maxSeen {
 						seen[condition] = true
 					}
 				})
 			}
 			if x.Table.Info.ID == r.child.Info.ID { // the values that come back need a parent
-				if err := look(0, r.columns); err != nil {
+				if err := addConditions(0, r.columns); err != nil {
 					return err
 				}
 			}
 			if x.Table.Info.ID == r.parent.Info.ID { // nobody may need the values that go away
-				if err := look(1, r.refers); err != nil {
+				if err := addConditions(1, r.refers); err != nil {
 					return err
 				}
 			}

@@ -102,6 +102,7 @@ func (o *writer) writeRow(r *cluster.Row) error {
 	if o.written.Rows%meterStep == 0 {
 		o.meter.Rows.Add(meterStep)
 	}
+	// In SQL, rows share an INSERT until it has maxStatement bytes. o.size is 0 if none is open.
 	appendValue := tidb.AppendSQL
 	switch o.buf = o.buf[:0]; {
 	case o.format == CSV:
