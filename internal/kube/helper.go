@@ -70,10 +70,12 @@ func (s *server) cannotReach(reason, next string, is ...error) error {
 		Advice: advice.Words(next)}
 }
 
-// checkReachable returns what the objects of a server say against reaching its directory.
+// checkReachable returns what the objects of a server say against reaching its directory. With
+// remote.ErrUnreachable, the server may be lost. With remote.ErrRefused, nobody takes it for lost.
 func (c *cluster) checkReachable(s *server) error {
 	p, data := c.pods[s.Host], s.dataClaim()
 	switch {
+	// The cases after this one are about a server that needs a helper to mount its volumes.
 	case c.runs(s) && s.hasData():
 		return nil
 	case s.hasData() && !c.claims[data].hasVolume():
@@ -103,7 +105,8 @@ func (c *cluster) checkReachable(s *server) error {
 	return nil
 }
 
-// startHelper returns when the helper of a server runs. It uses that of another run.
+// startHelper returns when the helper of a server runs. If another run has made one, it uses that.
+// doubted says that the server was lost at the last look, and is not worth a long wait.
 func (c *cluster) startHelper(ctx context.Context, s *server, doubted bool) error {
 	h, name := &c.helpers, helperPrefix+s.Host
 	h.mu.Lock()
@@ -117,6 +120,7 @@ func (c *cluster) startHelper(ctx context.Context, s *server, doubted bool) erro
 		limit = shortNodePatience
 	}
 	began, made := time.Now(), false
+	// await repeats this step until it names nothing more to wait for.
 	err = c.await(ctx, func(pods map[string]*pod) (string, error) {
 		p := pods[name]
 		switch {
@@ -131,6 +135,7 @@ func (c *cluster) startHelper(ctx context.Context, s *server, doubted bool) erro
 		}
 		return c.judgeHelper(s, p, time.Since(began), limit)
 	})
+	// Remember that the helper has found no node, so that this run does not wait for it again.
 	if remote.Unreachable(err) && !remote.Refused(err) {
 		h.mu.Lock()
 		defer h.mu.Unlock()
@@ -232,6 +237,7 @@ func (c *cluster) tidyHelpers(ctx context.Context) error {
 		if runs && c.pods[strings.TrimPrefix(name, helperPrefix)].isHeld() {
 			continue
 		}
+		// Keep a helper that another run has made, and still uses.
 		if slices.Contains(made, name) || !runs || !c.isInUse(ctx, name) {
 			names = append(names, name)
 		}

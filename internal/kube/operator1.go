@@ -120,6 +120,7 @@ func (c *cluster) readSets(ctx context.Context) error {
 func (c *cluster) findOrdinals(t *tidbCluster, component string, replicas int) (all []int) {
 	name := c.name + "-" + component
 	if set := c.sets[name]; set != nil {
+		// If a hold has scaled the set to 0, the record has its earlier size.
 		replicas = cmp.Or(set.Spec.Replicas, c.record.Replicas[name], replicas)
 	}
 	var gaps []int // of AdvancedStatefulSet; most clusters have no such annotation
@@ -129,6 +130,7 @@ func (c *cluster) findOrdinals(t *tidbCluster, component string, replicas int) (
 			all = append(all, i)
 		}
 	}
+	// Add the numbers of the pods and claims that exist.
 	add := func(object, prefix string) {
 		number, found := strings.CutPrefix(object, prefix)
 		if i, err := strconv.Atoi(number); found && err == nil {

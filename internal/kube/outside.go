@@ -42,6 +42,7 @@ func (c *cluster) findOutside(own *tidbCluster, all []tidbCluster) (names []stri
 	}
 	for _, other := range all {
 		hasData := fieldOf(other.Spec, "pd") != nil || fieldOf(other.Spec, "tikv") != nil
+		// A TidbCluster that has joined ours does no harm if it has only clients, and is suspended.
 		if other.joinedCluster() == c.namespace+"/"+c.name && (hasData || !suspends(other.Spec)) {
 			names = append(names, "TidbCluster "+other.Namespace+"/"+other.Name)
 		}

@@ -19,8 +19,9 @@ func (c *cluster) StopClients(deploy.Nodes) deploy.Change { return deploy.Change
 // Restart is Start, because no client has run since the hold began.
 func (c *cluster) Restart(clients deploy.Nodes) deploy.Change { return c.Start(clients) }
 
-// Start also lets the other pods of the same roles go: a StatefulSet has no gaps. GiveUp has made
-// that safe. Those with new volumes then take the places of the lost servers.
+// Start returns the change that starts nodes. It also releases the other held pods of the same
+// roles, because a StatefulSet has no gaps. GiveUp has made that safe. The pods with new volumes
+// then take the places of the lost servers.
 func (c *cluster) Start(nodes deploy.Nodes) deploy.Change {
 	var started []deploy.Role
 	for _, n := range nodes {
@@ -31,14 +32,17 @@ func (c *cluster) Start(nodes deploy.Nodes) deploy.Change {
 		return deploy.Change{}
 	}
 	change := deploy.Change{Effects: c.describeRelease(all, nodes)}
+	// c.wake is the patch that ends the suspension of the cluster; "" if it is not suspended.
 	if c.wake != "" && c.record.Whole && slices.Contains(started, deploy.PD) {
 		change.Effects = slices.Insert(change.Effects, 0,
 			"end the suspension: spec.suspendAction of "+c.name)
 	}
 	change.Do = func(ctx context.Context) error {
+		// Record the start first, so that the next run knows of it after an interruption.
 		r := c.record
 		r.Started = slices.Compact(slices.Sorted(slices.Values(slices.Concat(r.Started, started))))
-		// A revival has changed which members have the data of PD.
+		// The nodes to start are no longer left out, and the others of their roles are. A revival
+		// may have changed which members have the data of PD.
 		r.Out = c.allNodes().Named(append(all.IDs(), r.Out...)...).Without(nodes).IDs()
 		if err := c.saveRecord(ctx, r); err != nil {
 			return err
@@ -49,6 +53,7 @@ func (c *cluster) Start(nodes deploy.Nodes) deploy.Change {
 			}
 			c.wake = ""
 		}
+		// Members of PD that are not among nodes start last, and join the running PD.
 		joiners := c.findJoiners(all, nodes)
 		if err := c.startPods(ctx, all.Without(joiners), nodes); err != nil || len(joiners) == 0 {
 			return err
@@ -146,6 +151,8 @@ func (c *cluster) release(ctx context.Context, all, wanted deploy.Nodes) error {
 	if err := cmp.Or(c.readPods(ctx), c.readClaims(ctx), c.readSets(ctx)); err != nil {
 		return err
 	}
+	// Find all that blocks a new pod: helpers have its volumes, and placeholders and pods with our
+	// finalizer have its name.
 	var helpers, leftovers, marked []string
 	for _, n := range all {
 		if c.isHelper(c.pods[helperPrefix+n.Host]) {

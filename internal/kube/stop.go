@@ -64,6 +64,7 @@ func (c *cluster) Stop(ctx context.Context, scope deploy.Scope) (deploy.Change, 
 func (c *cluster) planHold(scope deploy.Scope) (record, error) {
 	r, all := c.record, c.allNodes()
 	if len(r.Pods) == 0 {
+		// A new hold notes the present state, which resume restores.
 		r.WasPaused = c.paused
 		for _, s := range c.servers {
 			if p := c.pods[s.Host]; p != nil && p.Deleted == "" && c.wake == "" {
@@ -75,6 +76,7 @@ func (c *cluster) planHold(scope deploy.Scope) (record, error) {
 	isDown := !slices.ContainsFunc(all.Of(deploy.Servers...),
 		func(n deploy.Node) bool { return c.pods[n.Host] != nil && c.pods[n.Host].Deleted == "" })
 	unnamed := scope.Nodes.Without(scope.Named)
+	// Hold the entire cluster, or else only the servers that the operator has named.
 	switch whole := scope.Whole || r.Whole || isDown; {
 	case whole && len(c.outside) > 0:
 		return r, c.refuse("it cannot stop these parts of the cluster: "+listOf(c.outside),
@@ -96,6 +98,7 @@ func (c *cluster) planHold(scope deploy.Scope) (record, error) {
 	if scope.Whole {
 		r.Out = all.Among(scope.Out).IDs()
 	}
+	// The servers that resume has started are held again.
 	r.Started, r.Finishing = nil, false
 	return r, nil
 }
@@ -210,7 +213,10 @@ func (c *cluster) hold(ctx context.Context) error {
 	return c.scale(ctx, 0, slices.Sorted(maps.Keys(c.countReplicas(held)))...)
 }
 
-// holdPods is a step of await. If a pod is replaced meanwhile, the next step holds the new one.
+// holdPods stops the pods of nodes, and keeps them from being replaced. It gives each pod our
+// finalizer and deletes it, so that it stays Terminating. A missing pod first gets a placeholder.
+//
+// It is a step of await. If a pod is replaced meanwhile, the next step holds the new one.
 func (c *cluster) holdPods(ctx context.Context, nodes deploy.Nodes) (string, error) {
 	var placeholders []pod
 	var unmarked, undeleted, waiting []string
@@ -225,6 +231,7 @@ func (c *cluster) holdPods(ctx context.Context, nodes deploy.Nodes) (string, err
 		} else if p.Deleted == "" && !p.hasFinalizer() {
 			unmarked = append(unmarked, name)
 		}
+		// Deleting a pod again shortens its grace period.
 		if p == nil || p.Grace == nil || *p.Grace > graceSeconds {
 			undeleted = append(undeleted, name)
 		}
@@ -239,6 +246,7 @@ func (c *cluster) holdPods(ctx context.Context, nodes deploy.Nodes) (string, err
 	if err == nil {
 		err = c.deletePods(ctx, undeleted, fmt.Sprint("--grace-period=", graceSeconds))
 	}
+	// These errors mean that a pod has changed since it was listed. The next step tries again.
 	if says(err, "already exists") || says(err, "(NotFound)") || says(err, "no new finalizers") {
 		err = nil
 	}
