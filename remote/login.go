@@ -132,6 +132,8 @@ func (s *Session) startRelay(ctx context.Context, flags []string) (c *child, err
 	if s.o.Rsh == "" || s.o.Prompt != nil { // otherwise --rsh may have its own way to ask
 		batch = []string{"BatchMode=yes"}
 	}
+	// try logs in once, and sets c and err. It returns the complaint of ssh, if there is one.
+	// loginSlots limits the logins that run at the same time.
 	try := func(loggedIn func()) (said string) {
 		loginSlots <- struct{}{}
 		leave := sync.OnceFunc(func() { <-loginSlots })
@@ -150,14 +152,15 @@ func (s *Session) startRelay(ctx context.Context, flags []string) (c *child, err
 	}
 	if s.o.Prompt != nil &&
 		(strings.Contains(said, permissionDenied) || strings.Contains(said, unknownKey)) {
+		// Let ssh ask the operator. The terminal is free again as soon as the login has succeeded.
 		promptMutex.Lock()
-		asked := s.o.Prompt()
-		done := sync.OnceFunc(func() { asked(); promptMutex.Unlock() })
-		defer done()
+		endPrompt := s.o.Prompt()
+		freeTerminal := sync.OnceFunc(func() { endPrompt(); promptMutex.Unlock() })
+		defer freeTerminal()
 		batch = nil
-		if strings.Contains(try(done), tooManyKeys) && identities == nil {
+		if strings.Contains(try(freeTerminal), tooManyKeys) && identities == nil {
 			identities = []string{"IdentitiesOnly=yes"} // an unknown host key has hidden this
-			try(done)
+			try(freeTerminal)
 		}
 	}
 	return c, err

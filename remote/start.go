@@ -97,6 +97,8 @@ func (s *Session) greet(c *child, args []string, printed io.Writer, loggedIn fun
 	for _, arg := range args {
 		words += " " + quote(arg)
 	}
+	// kib is the room for a copy of the program: its size and a quarter more.
+	//
 	// The braces make sh read the entire script before it runs any of it. If the child has ended
 	// already, the read below fails, too.
 	_, _ = fmt.Fprintf(c, "{ set --%s; stage=%s program=%s kib=%d start=%s; eval \"$start\"; "+
@@ -122,18 +124,18 @@ func (s *Session) greet(c *child, args []string, printed io.Writer, loggedIn fun
 				advice.Words("remove -t from --rsh"))
 		}
 		switch word, rest, _ := strings.Cut(line, " "); word {
-		case "home":
+		case "home": // the first line after the login
 			loggedIn()
 			s.Home = rest
 		case "nosudo":
 			s.NoSudo = cmp.Or(rest, "sudo fails")
 		case "id":
 			s.DirID = rest
-		case "send":
+		case "send": // the host needs a copy of the program; rest is its system and machine
 			if sent, err = s.buildFor(rest); err == nil {
 				_, err = fmt.Fprintf(c, "%d %s\n", sent.size, sent.hash)
 			}
-		case "ready":
+		case "ready": // the script has read the size and the hash
 			err = s.upload(c, sent)
 		case "missing":
 			err = s.startError(base.ErrIO, s.o.Program+" is not there", installAdvice)
@@ -143,7 +145,7 @@ func (s *Session) greet(c *child, args []string, printed io.Writer, loggedIn fun
 		case "damaged":
 			err = s.startError(base.ErrIO, "the copy of the program has another hash",
 				advice.Words("--rsh must pass all bytes unchanged, without a terminal"))
-		case "version":
+		case "version": // the program itself runs, and the greeting is over
 			if rest != s.o.Version {
 				return s.startError(base.ErrUnsupported, fmt.Sprintf("the program there is %s, "+
 					"and this one is %s", rest, s.o.Version), installAdvice)
