@@ -152,15 +152,18 @@ func (l *Lag) applyAnswer(r CaughtUp, regions map[uint64][]storeReplica) {
 func (c *Cluster) fetchLogs(ctx context.Context, lags []*Lag,
 	regions map[uint64][]storeReplica) ([][]Log,
 	error) {
-	ranges, places := map[*Member][]LogRange{}, map[*Member][]int{}
+	// ranges has the questions for each store, and lagIndexes the position in lags of each
+	// question.
+	ranges, lagIndexes := map[*Member][]LogRange{}, map[*Member][]int{}
 	for i, l := range lags {
-		// Two logs must share an entry. A leader applies entries before it has logged them.
+		// The fetched log must share an entry with the replica's own log. That log can end before
+		// the applied index, because a leader may apply entries before it has logged them.
 		id, shared := l.Replica.Region.ID, min(l.Replica.Index, l.Replica.Last)
 		for _, p := range regions[id] {
 			if p.on != l.On {
 				ranges[p.on] = append(ranges[p.on],
 					LogRange{Region: id, First: shared, Last: l.Index})
-				places[p.on] = append(places[p.on], i)
+				lagIndexes[p.on] = append(lagIndexes[p.on], i)
 			}
 		}
 	}
@@ -174,10 +177,12 @@ func (c *Cluster) fetchLogs(ctx context.Context, lags []*Lag,
 	if err != nil {
 		return nil, err
 	}
+	// Group the answers by lag. A store answers only its first ranges if they exceed LogBudget, so
+	// the result ends before the first lag that lacks an answer.
 	out, answered := make([][]Log, len(lags)), len(lags)
 	for i, m := range c.Members {
 		for n, log := range answers[i] {
-			at := places[m][n]
+			at := lagIndexes[m][n]
 			log.Dir, log.on = m.Dir(), m
 			if m == lags[at].Ahead {
 				out[at] = slices.Insert(out[at], 0, log)
@@ -185,8 +190,8 @@ func (c *Cluster) fetchLogs(ctx context.Context, lags []*Lag,
 				out[at] = append(out[at], log)
 			}
 		}
-		if n := len(answers[i]); n < len(places[m]) {
-			answered = min(answered, places[m][n])
+		if n := len(answers[i]); n < len(lagIndexes[m]) {
+			answered = min(answered, lagIndexes[m][n])
 		}
 	}
 	return out[:answered], nil
@@ -293,6 +298,9 @@ func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err
 	if err != nil && !base.Unreadable(err) {
 		return nil, err
 	}
+	// To follow another log, the replica must know the term of its last applied entry. Without a
+	// raft state, that holds in two cases: the replica is new, or that entry is the commit index of
+	// its apply state.
 	a := r.Apply
 	isNew := err == nil && raftstate.Derive(nil, a).Applied == raftstate.InitLogIndex
 	knowsTerm := a != nil && a.CommitIndex == a.AppliedIndex // of its last applied entry
@@ -309,8 +317,8 @@ func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err
 		}
 	}
 	goal := replay.Goal{To: g.Index, Proven: !g.Uncommitted}
-	// An earlier goal may have applied own entries in memory. They still replace those of the
-	// others.
+	// Collect the logs of the other replicas, and put the own unapplied entries into them. The
+	// apply state on disk counts here, because an earlier goal may have applied entries in memory.
 	onDisk := r.Apply
 	if stored, ok := s.Region(r.ID); ok && stored.Apply != nil {
 		onDisk = stored.Apply
@@ -319,7 +327,9 @@ func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err
 	if err != nil {
 		return nil, err
 	}
-	// The first log may begin after the next entry. Then the own log has to bridge the gap.
+	// Find the steps: the entries that change the region, such as splits and merges. Each log
+	// continues where the one before it has ended. If the first log begins too late, the own log
+	// bridges the gap.
 	course := replay.NewCourse(r)
 	first := goal.Sources[:min(1, len(goal.Sources))]
 	for _, from := range slices.Concat(first, []replay.Source{l.ownLog}, goal.Sources) {
@@ -347,6 +357,7 @@ func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err
 	if err != nil || done.To == g.Index {
 		return children, err
 	}
+	// The replica has not reached the goal. Say why.
 	out.Short = whyShort(done.To, problems)
 	out.OutsideRange = done.Stopped != nil && done.Stopped.OutsideRegion()
 	if stop := done.Stopped; stop != nil && stop.Lost != nil && stop.Index > raft.LastIndex {

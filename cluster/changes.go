@@ -105,9 +105,9 @@ func (l *Local) writeSpanChanges(ctx context.Context, q ChangeQuery, s Span, m *
 	for was, now := &sides[0], &sides[1]; was.more || now.more; {
 		order := bytes.Compare(was.Key, now.Key)
 		switch {
-		case !now.more || was.more && order < 0:
+		case !now.more || was.more && order < 0: // the row exists only at q.From
 			err = errors.Join(out.writeRecord(kindDelete, &was.Row), was.next())
-		case !was.more || order > 0:
+		case !was.more || order > 0: // the row exists only at q.T
 			err = errors.Join(out.writeRecord(kindPut, &now.Row), now.next())
 		default:
 			if !bytes.Equal(was.Value, now.Value) {

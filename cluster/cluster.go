@@ -97,6 +97,7 @@ func Open(ctx context.Context, stores []ask.Store, o Options) (*Cluster, error) 
 		if m.Info, err = askDescribe.Of(ctx, m, !o.Applied); err != nil {
 			return err
 		}
+		// A replica that the caller suspects counts as having gaps at any key.
 		for i := range m.Replicas {
 			p := &m.Replicas[i]
 			if s, ok := o.Suspects[plan.RegionStore{Region: p.Region.ID, Store: m.StoreID}]; ok {
@@ -111,6 +112,7 @@ func Open(ctx context.Context, stores []ask.Store, o Options) (*Cluster, error) 
 	slices.SortStableFunc(c.Members, func(a, b *Member) int {
 		return cmp.Or(cmp.Compare(a.StoreID, b.StoreID), cmp.Compare(a.Dir(), b.Dir()))
 	})
+	// All stores must belong to one cluster. A damaged store may not know its cluster id.
 	var known *Member
 	for _, m := range c.Members {
 		c.Raw = max(c.Raw, m.Raw)
@@ -208,6 +210,8 @@ func (c *Cluster) rankReplicas() {
 				r.Gaps, r.Outvoted = true, true
 			}
 			ranks, replicas = append(ranks, r), append(replicas, p)
+			// The replica also has the rows of the regions that it has split off in memory. They
+			// compete for their ranges with the id and the rank of their parent.
 			for _, child := range p.Children {
 				child.ID = p.Region.ID
 				r.Region, r.Unsplit = &child, true
@@ -215,6 +219,7 @@ func (c *Cluster) rankReplicas() {
 			}
 		}
 	}
+	// List the replicas of each range, the best first, and at most one of each store.
 	depth := 1
 	for _, s := range plan.RankSpans(ranks) {
 		r := rankedRange{Span: spanOf(s.Start, s.End)}
@@ -226,6 +231,8 @@ func (c *Cluster) rankReplicas() {
 		}
 		c.ranges, depth = append(c.ranges, r), max(depth, len(r.replicas))
 	}
+	// Layer 0 has the store with the best replica of each range, layer 1 that with the second best,
+	// and so on. Neighbouring ranges on the same store become one part.
 	c.regions, c.layers = regions, make([][]servedRange, depth)
 	for layer := range c.layers {
 		var parts []servedRange

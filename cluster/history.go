@@ -92,6 +92,7 @@ func (s *Snapshot) History(ctx context.Context, spans []Span, tables []int64, w 
 	if err != nil {
 		return nil, err
 	}
+	// Add up the buckets, and the rows of each transaction, over all stores.
 	h, sizes := &History{Buckets: emptyBuckets(w, buckets)}, map[mvcc.TS]TxnSize{}
 	for _, c := range counts {
 		for i, b := range c.Buckets {
@@ -102,6 +103,8 @@ func (s *Snapshot) History(ctx context.Context, spans []Span, tables []int64, w 
 			sizes[t.Start] = t
 		}
 	}
+	// A store may have rows of a transaction that it has not named. So fetch the exact sizes of
+	// more transactions than are wanted, and choose among those.
 	var starts []mvcc.TS
 	for _, t := range largestOf(slices.Collect(maps.Values(sizes)), largest*candidates) {
 		starts = append(starts, t.Start)
@@ -110,6 +113,7 @@ func (s *Snapshot) History(ctx context.Context, spans []Span, tables []int64, w 
 	if err != nil {
 		return nil, err
 	}
+	// Each transaction lists its tables in the caller's order.
 	place := map[int64]int{}
 	for i, id := range slices.Backward(tables) {
 		place[id] = i

@@ -142,16 +142,18 @@ func (l *Local) describeReplicas(ahead map[uint64]*replay.Ahead) (out []Replica,
 			continue
 		}
 		a := cmp.Or(ahead[r.ID], &replay.Ahead{State: r.State})
-		gaps := mended.Gaps[r.ID]
+		mendGaps := mended.Gaps[r.ID]
 		r.State = a.State
 		l.regions[r.ID] = r
 		p := l.describeReplica(r)
-		p.Children, p.Gaps = a.Children, gaps
+		p.Children, p.Gaps = a.Children, mendGaps
 		if a.Stopped != nil {
 			p.Stopped = a.Stopped.Reason
 		}
+		// Add the gaps of the present damage. GapSpans stays nil if any key may lack records, which
+		// is always so after a mend has kept the replica with gaps.
 		switch {
-		case l.Gaps != nil && gaps == "":
+		case l.Gaps != nil && mendGaps == "":
 			var keys []plan.Span
 			p.Gaps, keys = l.Gaps(r)
 			for _, k := range plan.Union(keys) {
@@ -161,11 +163,12 @@ func (l *Local) describeReplicas(ahead map[uint64]*replay.Ahead) (out []Replica,
 			p.Gaps = "the write-ahead log is damaged"
 		case Overlap(damaged, p.Span()):
 			p.Gaps = "an SST is damaged or missing"
-			if gaps == "" {
+			if mendGaps == "" {
 				p.GapSpans = overlapping(damaged, p.Span())
 			}
 		}
-		// tikv-ctl recreate-region begins with conf_ver 1, PD's recovery and ours with version 1.
+		// A recovery may have created the region without rows, and its epoch shows that. tikv-ctl
+		// recreate-region begins with conf_ver 1, PD's recovery and ours with version 1.
 		if d := &p.Region; r.ID != 0 && len(p.Children) == 0 &&
 			(d.Epoch.ConfVer == 1 || plan.RangeVersion(d) == plan.Recreated) {
 			filled, err := s.HasRecords(r.Bounds())

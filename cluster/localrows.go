@@ -85,17 +85,18 @@ func (l *Local) readAscending(ctx context.Context, v *scan.View, spans []Span,
 	var r Row
 	for at := 0; at < len(spans); {
 		// An iterator meets a damaged block before it returns a row after the block's beginning.
-		next := len(spans)
+		rowSpan := len(spans)
 		if rows.Next() {
-			next = rows.Slice()
+			rowSpan = rows.Slice()
 		} else if err := rows.Err(); err != nil {
 			return err
 		}
+		// End the spans before that of the row; after the last row, end all that are left.
 		for ; at < len(spans); at, d.told = at+1, false {
 			if err := d.report(spans[at], to); err != nil {
 				return err
 			}
-			if at == next {
+			if at == rowSpan {
 				break
 			}
 			if err := to.endSpan(); err != nil {

@@ -55,6 +55,8 @@ func (c *Cluster) Unresolved() *Snapshot { return &Snapshot{Cluster: c, T: mvcc.
 // other keys of async commits.
 func (c *Cluster) At(ctx context.Context, t mvcc.TS) (*Snapshot, error) {
 	s := &Snapshot{Cluster: c, T: t}
+	// Each store lists its locks. Locked.Keys counts only those in the ranges that the store
+	// serves, that is, of which it has the best replica.
 	served, locked := c.chunks(0, spanOf(nil, nil)), make([][]Locked, len(c.Members))
 	err := c.Each(ctx, func(ctx context.Context, i int, m *Member) (err error) {
 		spans, _ := spansOn(m, served)
@@ -82,6 +84,7 @@ func (c *Cluster) At(ctx context.Context, t mvcc.TS) (*Snapshot, error) {
 			s.undecided = append(s.undecided, *l)
 		}
 	}
+	// Tell each store which of its locks a reader at t must see as versions.
 	return s, c.Each(ctx, func(ctx context.Context, i int, m *Member) error {
 		r := Resolution{T: t}
 		for _, l := range locked[i] {
@@ -272,6 +275,7 @@ func (l *Local) listLocked(_ context.Context, q Query) (out []Locked, err error)
 	places := map[mvcc.TxnKey]int{}
 	err = l.s.EachLock(func(at scan.LockAt) error {
 		for _, lock := range at.Locks {
+			// Shared and pessimistic locks change no row.
 			if at.Shared || lock.Pessimistic() || lock.StartTS >= q.T {
 				continue
 			}

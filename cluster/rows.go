@@ -246,6 +246,8 @@ func (p *patcher) addRow(r *Row) error {
 		if Overlap(p.holes, key) {
 			return nil
 		}
+		// Advance the next layer to this key if it may have the unreadable value, or if the rows of
+		// a hole must come first.
 		if r.Err != nil && p.nextLayerRanges(key)[0].on != nil || p.hasHoleBefore(key.Lower) {
 			if err := p.fillUntil(key.Lower); err != nil {
 				return err
@@ -269,6 +271,7 @@ func (p *patcher) hasHoleBefore(key []byte) bool {
 
 // fillUntil moves the next layer to a database key, and passes on its rows that are in holes.
 func (p *patcher) fillUntil(key []byte) error {
+	// The first call starts to read the next layer, after the last row that addRow has passed on.
 	if p.pull == nil {
 		rest := p.chunk.Span
 		if p.last != nil {

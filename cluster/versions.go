@@ -58,7 +58,7 @@ func (l *Local) eachVersion(ctx context.Context, q VersionQuery, s Span, track *
 	fn func(*Row) error) error {
 	var values *scan.Values
 	var r Row
-	version := func(user []byte, w mvcc.Write, commit mvcc.TS) error {
+	emitVersion := func(user []byte, w mvcc.Write, commit mvcc.TS) error {
 		if !q.has(w.StartTS, commit) {
 			return nil
 		}
@@ -76,6 +76,7 @@ func (l *Local) eachVersion(ctx context.Context, q VersionQuery, s Span, track *
 		}
 		return fn(&r)
 	}
+	// First the Puts and Deletes of the write column family. Undecodable records are skipped.
 	in, err := l.s.DB.CF(scan.CFWrite).NewStream(s.Lower, s.Upper, nil)
 	if err != nil {
 		return err
@@ -95,17 +96,18 @@ func (l *Local) eachVersion(ctx context.Context, q VersionQuery, s Span, track *
 			continue
 		}
 		if user, bad := mvcc.UserKey(prefix); bad == nil {
-			err = errors.Join(err, version(user, w, commit))
+			err = errors.Join(err, emitVersion(user, w, commit))
 		}
 	}
 	track.End()
 	if err = errors.Join(err, in.Err(), in.Close(), values.Close()); err != nil || !q.Locks {
 		return err
 	}
+	// Then the versions of committed transactions that are still locks.
 	v, err := l.view(q.T)
 	if err != nil {
 		return err
 	}
 	values = l.s.Values(s.Upper) // its keys must ascend
-	return errors.Join(v.EachCommit(s.Lower, s.Upper, version), values.Close())
+	return errors.Join(v.EachCommit(s.Lower, s.Upper, emitVersion), values.Close())
 }
