@@ -94,6 +94,8 @@ func Find(ctx context.Context, sources []ask.Store, pd *plan.PDReport,
 	if err := checkSameCluster(surveys, pd); err != nil {
 		return nil, err
 	}
+	// If its locks do not fit into memory, a store sends only those that started before its Cut.
+	// Apply the lowest Cut to all stores, so that each transaction has all its locks or none.
 	var cut mvcc.TS
 	for _, s := range surveys {
 		if s.Cut != 0 && (cut == 0 || s.Cut < cut) {

@@ -72,12 +72,12 @@ func (g *loggedPrewrites) finish() []limits.LoggedLock {
 // rollbacks of unapplied entries. newest is the largest commit_ts in unapplied entries.
 func (v *surveyor) readLog(region uint64, out *Survey) (newest mvcc.TS, err error) {
 	d := v.indexes[region]
-	opaque := 0
+	undecodable := 0
 	var unapplied raftstate.Facts
 	err = v.s.Raft.Entries(region, d.Truncated.Index+1, d.Last+1, func(e raftstate.Entry) error {
 		cmd, err := raftstate.Decode(e)
 		if err != nil {
-			opaque++
+			undecodable++
 			return nil
 		}
 		if e.Index > d.Applied {
@@ -101,10 +101,10 @@ func (v *surveyor) readLog(region uint64, out *Survey) (newest mvcc.TS, err erro
 	if err != nil {
 		out.Unreadable = append(out.Unreadable, fmt.Sprintf("log of region %d on store %d: %v",
 			region, out.StoreID, err))
-	} else if opaque > 0 {
+	} else if undecodable > 0 {
 		out.Unreadable = append(out.Unreadable,
 			fmt.Sprintf("log of region %d on store %d: %s not decode", region, out.StoreID,
-				text.Plural(opaque, "entry does", "entries do")))
+				text.Plural(undecodable, "entry does", "entries do")))
 	}
 	return unapplied.Writes.MaxCommitTS, nil
 }
