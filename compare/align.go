@@ -78,6 +78,7 @@ func (c *comparison) groups(wanted func(*cluster.Replica) bool) (out []*group) {
 				continue
 			}
 			p := newReplica(m, r)
+			// An earlier round of compareAll may have found that the applied index is false.
 			if first, found := c.unfounded[r.Region.ID]; found && first.Unfounded == m.StoreID {
 				p.whyApart, p.noData = "its applied index is beyond all raft logs", true
 			}
@@ -85,6 +86,7 @@ func (c *comparison) groups(wanted func(*cluster.Replica) bool) (out []*group) {
 				p.whyApart, p.noData = "the repair deletes it", true
 			}
 			all[r.Region.ID] = append(all[r.Region.ID], p)
+			// The id 0 stands for rows whose region record is lost.
 			if r.Region.ID != 0 && wanted(r) {
 				chosen[r.Region.ID] = true
 			}
@@ -116,13 +118,15 @@ func newReplica(m *cluster.Member, r *cluster.Replica) *replica {
 // that the region has removed destroys itself. A peer gets a snapshot if the leader has truncated
 // the entries that it needs.
 func (g *group) markReplaced() {
-	now := &slices.MaxFunc(g.replicas, func(a, b *replica) int {
+	newest := &slices.MaxFunc(g.replicas, func(a, b *replica) int {
 		return cmp.Compare(a.Region.Epoch.ConfVer, b.Region.Epoch.ConfVer)
 	}).Region
+	// role returns the role of a replica in the newest descriptor. The replica counts as listed
+	// unless that descriptor is newer than its own, and lacks its peer.
 	role := func(p *replica) (_ raftstate.PeerRole, listed bool) {
 		own, _ := p.Region.PeerOn(p.store.StoreID)
-		q, ok := now.PeerOn(p.store.StoreID)
-		return q.Role, ok && q.ID == own.ID || p.Region.Epoch.ConfVer == now.Epoch.ConfVer ||
+		q, ok := newest.PeerOn(p.store.StoreID)
+		return q.Role, ok && q.ID == own.ID || p.Region.Epoch.ConfVer == newest.Epoch.ConfVer ||
 			p.store.StoreID == 0 // it has lost its identity
 	}
 	var voters []*replica
@@ -141,8 +145,10 @@ func (g *group) markReplaced() {
 			continue
 		}
 		// remove-fail-stores of tikv-ctl removes peers, and keeps the epoch.
-		g.rivals = g.rivals || len(p.Region.Peers) != len(now.Peers) &&
-			plan.ConflictOf(&p.Region, now) == plan.PeersConflict
+		g.rivals = g.rivals || len(p.Region.Peers) != len(newest.Peers) &&
+			plan.ConflictOf(&p.Region, newest) == plan.PeersConflict
+		// Any voter that is ahead of p may become the leader. If all of them have truncated the
+		// next entry that p needs, p gets a snapshot.
 		ahead := slices.DeleteFunc(slices.Clone(voters), func(v *replica) bool {
 			return v.Index <= max(p.Index, p.Last)
 		})
@@ -186,6 +192,7 @@ func logEnd(g *group) (ahead *replica, index uint64) {
 // near to it as they get. It returns true if splits or merges have changed which replicas the
 // stores have. Then the groups are out of date.
 func align(ctx context.Context, c *cluster.Cluster, all []*group, to goal) (bool, error) {
+	// The three lists are parallel: each lagging replica has one element in each.
 	var lags []*cluster.Lag
 	var lagging []*replica
 	var owners []*group
@@ -207,6 +214,7 @@ func align(ctx context.Context, c *cluster.Cluster, all []*group, to goal) (bool
 	for _, g := range all {
 		_, g.index = highestApplied(g)
 	}
+	// Copy the results to the replicas. One that is still below the index of its group is apart.
 	changed := false
 	for i, p := range lagging {
 		g := owners[i]

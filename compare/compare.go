@@ -238,6 +238,7 @@ func (c *comparison) listForks(all []*group) {
 				func(o Odd) bool { return o.StoreID == a.StoreID || o.StoreID == b.StoreID }) {
 				continue
 			}
+			// If a split has created the replica only in memory, the store knows it by its parent.
 			receiver := plan.RegionStore{Region: cmp.Or(p.Parent, g.id), Store: p.store.StoreID}
 			c.out.Forks = append(c.out.Forks, plan.Fork{Receiver: receiver,
 				Conflict: &problem.LogConflict{Store: a.StoreID, Region: g.id, Source: b.Dir(),

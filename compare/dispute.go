@@ -89,6 +89,7 @@ func (b *ballot) disputes() iter.Seq[*dispute] {
 					return
 				}
 			}
+			// A Put or Delete at or below the safe point lets GC delete all older versions.
 			b.hidden = b.hidden || b.ts <= b.safePoint && len(b.deciders()) > 0
 		}
 		clear(b.outvoted)

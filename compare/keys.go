@@ -120,6 +120,8 @@ func (k *keyRecords) until(t mvcc.TS) *keyRecords {
 			out.later = v.ts
 		}
 	}
+	// Keep a lock whose transaction began by t. If the key has a commit after t, the lock can only
+	// commit later still, and is left out. An undecodable lock is kept.
 	locks, _, err := mvcc.ParseLocks(k.lock)
 	begunByThen := slices.ContainsFunc(locks, func(l mvcc.Lock) bool { return l.StartTS <= t })
 	if err != nil || begunByThen && out.later == 0 {

@@ -56,6 +56,7 @@ func (g *group) noteDoubted(b *ballot, holder int, heldAt uint64) {
 // findCollected returns the dispute about a row that only a replica which lags has, once the logs
 // have confirmed that row. Until then it notes the doubt, and returns nil.
 func (t *tally) findCollected(b *ballot) *dispute {
+	// The first n replicas are at the index of the region, and the others lag.
 	n := len(t.atIndex)
 	if slices.ContainsFunc(b.items[:n],
 		func(k *keyRecords) bool { return k.findNewest(mvcc.MaxTS) >= 0 }) {
@@ -69,6 +70,8 @@ func (t *tally) findCollected(b *ballot) *dispute {
 		if version < 0 || k.commitText(version) == abstains || !sameRange {
 			continue
 		}
+		// The replicas at the index answer that they lack the row, and this one that it has the
+		// row. The other lagging replicas abstain.
 		b.dispute = &dispute{at: make([]mvcc.TS, len(b.items)),
 			answers: make([]string, len(b.items))}
 		copy(b.answers, slices.Repeat([]string{none}, n))
@@ -91,6 +94,8 @@ func (g *group) isConfirmed(b *ballot) bool {
 // confirmFromLogs looks for the doubted versions of a region in the logs of its replicas. It
 // returns true if it has confirmed any.
 func (c *comparison) confirmFromLogs(ctx context.Context, g *group) (some bool, err error) {
+	// Only a log that can be read up to the index of the region counts: a missing entry may have
+	// deleted the row.
 	var logs []*logScan
 	for _, p := range g.replicas {
 		if p.whyApart != "" || p.Last < g.index {
@@ -108,7 +113,8 @@ func (c *comparison) confirmFromLogs(ctx context.Context, g *group) (some bool, 
 	}
 	for _, log := range logs {
 		for row, index := range log.written {
-			// An entry can be wrong in one log, too.
+			// An entry can be wrong in one log, too. So a version is denied if another log covers
+			// the same index, and does not show the version.
 			denied := slices.ContainsFunc(logs, func(other *logScan) bool {
 				return other.doubted[row] != nil && other.first <= index && other.written[row] == 0
 			})
@@ -203,9 +209,11 @@ func (s *logScan) addWrite(index uint64, q raftstate.Request) {
 	w, err := mvcc.ParseWrite(q.Value)
 	switch {
 	case q.Op != raftstate.OpPut || err != nil || ts > v.ts && w.Type == mvcc.WriteDelete:
+		// The entry may remove the version, or deletes the row at a later time.
 		delete(s.written, string(key))
 	case ts == v.ts && w.Type == v.write.Type && w.StartTS == v.write.StartTS &&
 		bytes.Equal(w.ShortValue, v.write.ShortValue):
+		// The entry commits exactly the doubted version.
 		s.written[string(key)] = index
 	}
 }

@@ -42,12 +42,16 @@ type job struct {
 // jobs returns the areas in which all replicas at the region's index have data. If these agree, it
 // returns only the areas of the replicas at earlier indexes. garbage is Area.Garbage.
 func (t *tally) jobs(garbage bool) (out []*job) {
-	common, agree, keys := t.atIndex[0].Span(), true, int64(0)
+	common := t.atIndex[0].Span() // the keys that all replicas at the index have
+	agree := true                 // their sums of the records that GC must keep are equal
+	keys := int64(0)              // the most keys that one of them has
 	for _, p := range t.atIndex {
 		keys = max(keys, p.sum.Keys)
-		common, agree = common.Within(p.Span()), agree && p.sum.Kept == t.atIndex[0].sum.Kept
+		common = common.Within(p.Span())
+		agree = agree && p.sum.Kept == t.atIndex[0].sum.Kept
 	}
-	// A replica has all of an area or nothing, so that its borders make no bucket differ.
+	// Cut at the borders of the lagging replicas. Each then has all of an area or nothing of it, so
+	// that a smaller range makes no bucket differ.
 	borders := [][]byte{common.Lower, common.Upper}
 	for _, p := range t.lagging {
 		if s := common.Within(p.Span()); !s.Empty() {
@@ -58,12 +62,12 @@ func (t *tally) jobs(garbage bool) (out []*job) {
 	for i := 1; i < len(borders) && !common.Empty(); i++ {
 		s := cluster.Span{Lower: borders[i-1], Upper: borders[i]}
 		// A replica at an earlier index can show differences in all its records.
-		late := slices.ContainsFunc(t.lagging, func(p *replica) bool { return p.overlaps(s) })
-		if agree && !late && !garbage {
+		hasLagging := slices.ContainsFunc(t.lagging, func(p *replica) bool { return p.overlaps(s) })
+		if agree && !hasLagging && !garbage {
 			continue
 		}
-		a := Area{Span: s, Buckets: 1 + int(keys/keysPerBucket), Exact: late,
-			Garbage: garbage && !late}
+		a := Area{Span: s, Buckets: 1 + int(keys/keysPerBucket), Exact: hasLagging,
+			Garbage: garbage && !hasLagging}
 		for _, part := range t.splitByForm(a, agree) {
 			out = append(out, &job{tally: t, Area: part})
 		}
@@ -210,29 +214,33 @@ func (j *job) markWanted(digests [][]byte) {
 
 // narrow runs the three rounds, and adds each key that differs to its tally.
 func (c *comparison) narrow(ctx context.Context, tallies []*tally) error {
+	// Round 1: the sums. A region in which only the garbage differs skips round 2.
 	if err := c.fetchSums(ctx, tallies); err != nil {
 		return err
 	}
-	var jobs, differ []*job
+	var jobs, toHash []*job
 	for _, t := range tallies {
 		if kept, garbage := t.compareSums(); kept || garbage {
 			mine := t.jobs(garbage)
 			jobs = append(jobs, mine...)
 			if kept {
-				differ = append(differ, mine...)
+				toHash = append(toHash, mine...)
 			}
 		}
 	}
+	// Round 2: a hash of 8 bytes for each bucket of each replica. Use fewer buckets if the hashes
+	// would not fit into bucketMemory.
 	size := 0
-	for _, j := range differ {
+	for _, j := range toHash {
 		size += 8 * j.Buckets * len(j.all())
 	}
-	for _, j := range differ {
+	for _, j := range toHash {
 		j.Buckets = max(1, j.Buckets/(1+size/bucketMemory))
 	}
-	if err := c.findDifferingBuckets(ctx, differ); err != nil {
+	if err := c.findDifferingBuckets(ctx, toHash); err != nil {
 		return err
 	}
+	// Round 3: the records of the buckets that differ, and of the keys with garbage.
 	jobs = slices.DeleteFunc(jobs, func(j *job) bool { return j.Wanted == nil && !j.Garbage })
 	if len(jobs) == 0 {
 		return nil
@@ -293,6 +301,7 @@ func (j *job) merge(in []*keyReader) error {
 	keys := make([]*keyRecords, len(in))
 	var key []byte
 	for {
+		// Find the smallest key. A stream has an empty key at the end of the area.
 		key = key[:0]
 		for _, r := range in {
 			if len(r.key) > 0 && (len(key) == 0 || bytes.Compare(r.key, key) < 0) {
@@ -328,6 +337,8 @@ func (j *job) merge(in []*keyReader) error {
 // compareKey puts a key to the vote, unless GC or a lag explains why its records differ. all has
 // the records of each replica.
 func (j *job) compareKey(key []byte, all []*keyRecords) {
+	// A key outside of the wanted buckets was sent only by the replicas that have garbage there.
+	// Then only the versions that several replicas share can be compared.
 	b := &ballot{key: key, replicas: j.all(), numAtIndex: len(j.atIndex),
 		safePoint:  j.c.gcHorizon(),
 		onlyShared: !j.wants(key)}
@@ -335,13 +346,18 @@ func (j *job) compareKey(key []byte, all []*keyRecords) {
 		b.items = append(b.items, k.until(j.c.o.until()))
 	}
 	if !b.onlyShared {
+		// Note for isUnfounded whether the first replica has really applied more entries: no
+		// lagging replica has come as far with this key. Any raw pair that differs counts, too.
 		j.ahead = j.ahead || j.Raw != scan.RawNone ||
 			!slices.ContainsFunc(all[b.numAtIndex:], all[0].isCoveredBy) && !j.isDropped(j.Raw, b)
 	}
+	// The loop only fetches the first dispute, if there is one. add votes on all of them.
 	for first := range b.disputes() {
 		j.add(j.Raw, b, first, b.disputes())
 		return
 	}
+	// There is no dispute. But if GC may have passed the time of the comparison, a lagging replica
+	// may have a row of that time which the others have deleted.
 	if b.onlyShared || j.Raw != scan.RawNone || !j.c.isAtBelowGC() {
 		return
 	}

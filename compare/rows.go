@@ -146,6 +146,7 @@ func copyOf(k *show.KeyReport, d *dispute, at mvcc.TS) (out Copy, value []byte, 
 		out.Lock = k.Locks
 		return out, nil, nil
 	}
+	// A raw pair of API V1 has no timestamp, and matches at == 0.
 	for i := range k.Raw {
 		if ts := k.Raw[i].StartTS; ts == nil && at == 0 || ts != nil && *ts == at {
 			out.Value = &k.Raw[i]

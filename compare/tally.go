@@ -89,6 +89,8 @@ func (t *tally) end() {
 	if t.out.Unfounded == 0 && t.isUnfounded() {
 		t.out.Unfounded = t.atIndex[0].store.StoreID
 	}
+	// Rivals says that the replicas have different raft logs. It is reported only if keys or region
+	// records differ, too.
 	if t.out.Keys == 0 && t.out.Record == "" && len(t.odd) == 0 {
 		t.out.Rivals = false
 		return
@@ -124,7 +126,9 @@ func (t *tally) isUnfounded() bool {
 		return false
 	}
 	p := t.atIndex[0]
-	// A log without its last entry has a false raft state.
+	// logged tells whether the log of o reaches the applied index of p. LastTerm is 0 if a log
+	// lacks the last entry that its raft state names. Another replica with such a log does not
+	// count.
 	logged := func(o *replica) bool { return o.Last >= p.Index && (o == p || o.LastTerm != 0) }
 	return !slices.ContainsFunc(t.all(), logged) &&
 		slices.ContainsFunc(t.lagging, func(o *replica) bool {
@@ -138,11 +142,12 @@ func (t *tally) isUnfounded() bool {
 func (t *tally) compareRegionRecords() {
 	t.blameRefutedRanges()
 	compared, d := t.atIndex, &dispute{}
-	// The index of a tablet differs between healthy replicas.
-	stored := !slices.ContainsFunc(compared,
+	// Compare the hashes of the stored records if all replicas have one, and else the decoded
+	// fields. The record of a tablet has an index that differs between healthy replicas.
+	byHash := !slices.ContainsFunc(compared,
 		func(p *replica) bool { return p.Record == 0 || p.store.Tablets })
 	for _, p := range compared {
-		if stored {
+		if byHash {
 			d.answers = append(d.answers, fmt.Sprint(p.Record))
 		} else {
 			r := p.Region
@@ -161,13 +166,16 @@ func (t *tally) compareRegionRecords() {
 	if !d.hasConflict() {
 		return
 	}
-	// No SST of the rows has the record, so only damage that may be anywhere takes the vote.
+	// Damage in the SSTs of rows cannot change a region record. So ask with an empty span: a
+	// replica loses its vote only by damage that may be at any key, or by an empty range.
 	intact := func(i int) bool { return !t.isDamaged(compared[i], cluster.Span{}) }
 	odd, _ := t.vote(d, func(i int) bool { return intact(i) && !compared[i].Span().Empty() })
 	for _, i := range odd {
 		o := t.blame(compared[i], !intact(i))
 		o.Record, o.Wrong = true, intact(i)
 	}
+	// Describe the difference from the first replica that is not blamed; if all are, from the
+	// first.
 	right := max(0, slices.IndexFunc(compared, func(p *replica) bool { return t.odd[p] == nil }))
 	for i, p := range compared {
 		if d.answers[i] != d.answers[right] {
@@ -256,8 +264,10 @@ func (t *tally) compareSums() (kept, garbage bool) {
 	skipped := func(p *replica) bool { return t.c.o.SkipDamaged && t.isDamaged(p, p.Span()) }
 	intact := slices.DeleteFunc(slices.Clone(t.atIndex), skipped)
 	if len(intact) == 0 || !t.outvotesBySum(intact[0], skipped) {
-		return true, t.c.o.SafePoint == mvcc.MaxTS // then old versions count, too
+		return true, t.c.o.SafePoint == mvcc.MaxTS // without a safe point, garbage counts, too
 	}
+	// The intact replicas agree, and win each vote. A replica with another sum is damaged, which
+	// explains its difference.
 	outvoted := func(p *replica) bool { return p.sum.Kept != intact[0].sum.Kept }
 	for _, p := range t.atIndex {
 		if outvoted(p) {
@@ -271,12 +281,14 @@ func (t *tally) compareSums() (kept, garbage bool) {
 		a.NoData = !slices.ContainsFunc(t.lagging,
 			func(p *replica) bool { return p.store.StoreID == a.StoreID })
 	}
+	// The garbage differs if two replicas have some, and their sums of it are not equal.
 	last := uint64(0)
 	for _, p := range t.atIndex {
 		if g := p.sum.Garbage; g != 0 {
 			garbage, last = garbage || last != 0 && last != g, g
 		}
 	}
+	// Lagging replicas have no sums, so their keys may always differ.
 	return len(t.lagging) > 0, garbage && t.c.o.SafePoint == mvcc.MaxTS
 }
 

@@ -155,23 +155,27 @@ func (t *tally) voteOnKey(b *ballot, disputes iter.Seq[*dispute]) {
 	faults := make([]keyFault, len(b.replicas))
 	undecided := false
 	for b.dispute = range disputes {
-		odd, ok := t.vote(b.dispute, func(i int) bool { return t.hasVote(b, i) })
+		odd, hasMajority := t.vote(b.dispute, func(i int) bool { return t.hasVote(b, i) })
+		// A version is given up if a replica holds it, but no winner of the vote does.
+		// confirmFromLogs may still find it in the raft logs.
 		holder := b.holder()
-		givenUp := holder >= 0 && (!ok || !b.isKept(odd))
+		givenUp := holder >= 0 && (!hasMajority || !b.isKept(odd))
 		if givenUp {
 			t.group.noteDoubted(b, holder, 0)
 		}
-		if !ok {
+		if !hasMajority {
 			undecided, odd = true, t.findUntrusted(b)
 		}
 		for _, i := range odd {
-			t.addFault(&faults[i], b, i, givenUp && ok)
+			t.addFault(&faults[i], b, i, givenUp && hasMajority)
 		}
+		// The losers take part in no further vote at this timestamp.
 		for _, i := range odd {
 			b.outvoted[i] = true
 		}
 	}
 	t.out.Undecided += int64(plan.Btoi(undecided))
+	// Count the key once for each replica, however many votes the replica has lost.
 	for i, f := range faults {
 		if !f.differs {
 			continue
@@ -210,6 +214,7 @@ type keyFault struct {
 func (t *tally) addFault(f *keyFault, b *ballot, replica int, givenUp bool) {
 	damaged, stance := t.isDamagedAt(b, replica), b.stance(replica)
 	f.differs = true
+	// Known damage explains any difference. GC explains only a missing record.
 	f.unexplained = f.unexplained || !damaged && (stance != lacks || !b.mayBeCollected)
 	switch {
 	case stance == lacks:

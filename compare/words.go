@@ -95,6 +95,7 @@ func (k *keyRecords) isCoveredBy(o *keyRecords) bool {
 	if len(k.lock) == 0 && k.findVisible(mvcc.MaxTS) < 0 && o.findVisible(mvcc.MaxTS) < 0 {
 		return true
 	}
+	// o lags if its newest record, or its newest Put or Delete, is older than that of k.
 	if len(k.versions) > 0 && (len(o.versions) == 0 || o.versions[0].ts < k.versions[0].ts) ||
 		k.tsOf(k.findNewest(mvcc.MaxTS)) > o.tsOf(o.findNewest(mvcc.MaxTS)) {
 		return false
@@ -102,6 +103,7 @@ func (k *keyRecords) isCoveredBy(o *keyRecords) bool {
 	if len(k.lock) == 0 || bytes.Equal(k.lock, o.lock) {
 		return true
 	}
+	// o lacks the lock. It must have a commit or rollback record of each transaction in that lock.
 	locks, _, err := mvcc.ParseLocks(k.lock)
 	return err == nil && !slices.ContainsFunc(locks, func(l mvcc.Lock) bool {
 		for i := range o.versions {
