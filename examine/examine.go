@@ -81,6 +81,8 @@ func Cluster(ctx context.Context, c *cluster.Cluster, o compare.Options) (_ *Res
 			r.Unfounded = append(r.Unfounded,
 				plan.RegionStore{Region: g.RegionID, Store: g.Unfounded})
 		}
+		// The replicas in Apart have not reached the index of the others, so nothing shows whether
+		// they lack rows. A store that has yet to apply a split has the rows in the parent region.
 		for _, p := range g.Apart {
 			if !g.Unread {
 				r.InPart = append(r.InPart, plan.RegionStore{Store: p.StoreID,

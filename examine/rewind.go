@@ -34,6 +34,8 @@ func findPartialRewind(members []*cluster.Member, compared *compare.Result) *pro
 			others = append(others, m)
 		}
 	}
+	// Such a store has missed the rewind only if a region that it shares with a rewound store shows
+	// that. If the rows of the region were not read, the store's newest commit alone decides.
 	for _, m := range others {
 		// old: the newest commit of this store is in the period that the rewind has deleted.
 		old := m.Newest <= last.Until
