@@ -186,6 +186,8 @@ func (c *mvccCollector) Add(userKey []byte, kind byte, value []byte) {
 			return
 		}
 	}
+	// At the first version of a row, count the row for the index of rows. That index has a point at
+	// the first row, and then one after every rowsPerPoint rows.
 	if c.rowVersions == 1 {
 		c.rowsSincePoint++
 		c.rowsSoFar++

@@ -93,6 +93,7 @@ func (f *gcFilter) add(e GCEntry) error {
 	if err != nil {
 		return err
 	}
+	// Keep the newest Put or Delete. Drop the Rollbacks and Locks above it, and all older versions.
 	older := f.removeOlder
 	drop := older
 	if !older {
@@ -118,6 +119,7 @@ func (f *gcFilter) add(e GCEntry) error {
 	if w.NeedsDefault() {
 		f.res.DefaultRows = append(f.res.DefaultRows, DefaultRow{Key: e.Key, StartTS: w.StartTS})
 	}
+	// A dropped Rollback or Lock leaves a tombstone, unless no file below overlaps.
 	if !older && !f.bottommost {
 		f.res.Kept = append(f.res.Kept, GCEntry{Key: e.Key, CommitTS: e.CommitTS, Kind: KindDelete})
 	}

@@ -188,6 +188,8 @@ func KeyTS(dbKey []byte) TS { return TS(^binary.BigEndian.Uint64(dbKey[len(dbKey
 
 // isEncoded reports whether enc is exactly one memcomparable string. It does not allocate.
 func isEncoded(enc []byte) bool {
+	// Each group has groupSize bytes and a marker: 0xFF minus the number of zeros that pad the
+	// group. The last group must have padding, and no other may.
 	last := len(enc) - encGroup
 	if last < 0 || last%encGroup != 0 {
 		return false

@@ -174,7 +174,9 @@ func (k KeyInfo) String() string {
 func keyText(key []byte) string {
 	const word = 6
 	start := min(3, (len(key)+3)/4)
-	text, isText, run := []byte{'"'}, len(key) == 0, 0
+	text := []byte{'"'}
+	isText := len(key) == 0
+	run := 0 // printable bytes in a row, up to the current one
 	for i, c := range key {
 		switch run++; {
 		case !isPrintable(c):

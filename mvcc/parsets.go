@@ -148,6 +148,7 @@ func parseZone(before, offset, after string) (time.Duration, error) {
 	case offset == "" && known:
 		return time.Duration(hours) * time.Hour, nil
 	case offset == "" || before != "" && (!known || hours != 0):
+		// The name is unknown, or the offset counts from a zone other than UTC.
 		return 0, fmt.Errorf("the zone %s, which is not the same everywhere: replace it by Z for "+
 			"UTC or an offset", name)
 	}
@@ -155,6 +156,7 @@ func parseZone(before, offset, after string) (time.Duration, error) {
 	if len(digits) <= 2 {
 		digits += "00"
 	}
+	// n is the offset as hhmm. No zone is more than 14 hours from UTC.
 	n, err := strconv.Atoi(digits)
 	if err != nil || n%100 > 59 || n > 1400 {
 		return 0, fmt.Errorf("the offset %s, which no zone has: write another one", offset)

@@ -159,16 +159,16 @@ func (p *Peeked) Read(b []byte) error {
 	for off := 1 + n; off < len(b); {
 		left := len(b) - off - 1
 		switch b[off] {
-		case 'v':
+		case 'v': // short value: one byte of length, and the value
 			if left < 1 || left-1 < int(b[off+1]) {
 				return writeError(b)
 			}
 			p.HasShortValue = true
 			off += 2 + int(b[off+1])
-		case 'R':
+		case 'R': // overlapped rollback
 			p.Overlapped = true
 			off++
-		case 'F':
+		case 'F': // gc_fence: 8 bytes
 			if left < 8 {
 				return writeError(b)
 			}
@@ -176,7 +176,7 @@ func (p *Peeked) Read(b []byte) error {
 			p.GCFence = TS(binary.BigEndian.Uint64(b[off+1:]))
 			p.Fence, p.FenceAt = p.GCFence, p.GCFenceAt
 			off += 9
-		case 'l':
+		case 'l': // last change: a timestamp of 8 bytes, and a number of versions as a varint
 			if left < 8 {
 				return writeError(b)
 			}
@@ -185,13 +185,13 @@ func (p *Peeked) Read(b []byte) error {
 				return writeError(b)
 			}
 			off += 9 + n
-		case 'S':
+		case 'S': // txn_source: a varint
 			_, n := binary.Uvarint(b[off+1:])
 			if n <= 0 {
 				return writeError(b)
 			}
 			off += 1 + n
-		default:
+		default: // an unknown tag ends the known fields
 			return nil
 		}
 	}
