@@ -100,11 +100,13 @@ func (w *gcWalk) addFiles() error {
 	for _, f := range cf.Files() {
 		b := bounds.Of(f.Number)
 		created := time.Unix(max(int64(b.Created), f.Created().Unix()), 0)
-		// The MANIFEST of RocksDB 6.4 has no times, but it is older than the files after it.
+		// The MANIFEST of RocksDB 6.4 has no times, but it is older than each SST with a higher
+		// file number. If such an SST was created before w.t, the MANIFEST has all edits since w.t.
 		if b.Created != 0 && f.Created().IsZero() && f.Number > w.s.DB.State.Number &&
 			w.s.DB.Mended == nil && created.Before(w.t.Time()) {
 			w.since.Complete = true
 		}
+		// olderThan tells whether the SST was created before t, and has no version newer than w.t.
 		olderThan := func(t mvcc.TS) bool {
 			return b.Trust && b.Max <= w.t && created.Before(t.Time())
 		}
@@ -116,6 +118,8 @@ func (w *gcWalk) addFiles() error {
 		if err != nil {
 			return err
 		}
+		// An SST that no flush has written may come from a compaction that knew a safe point above
+		// w.t.
 		w.compacted = w.compacted || !flushed && !olderThan(w.late)
 	}
 	return nil

@@ -81,6 +81,7 @@ func (s *Store) EachVersionIn(f rocks.LevelFile, spans []plan.Span, fn func(int,
 			}
 			more = to == b.Len() && b.Next()
 		}
+		// After damage, the next span gets a new reader without the error.
 		if base.Unreadable(b.Err()) {
 			b.Close()
 			b = t.NewBatches()

@@ -232,6 +232,7 @@ func (c *Cursor) findNextRecord(f *cfCursor) {
 		if len(f.log) == 0 {
 			break
 		}
+		// order is negative if the next change of the log comes before the stored record.
 		order := -1
 		if f.key != nil {
 			order = compareChange(f.log[0], f.key)
@@ -242,6 +243,7 @@ func (c *Cursor) findNextRecord(f *cfCursor) {
 		if order == 0 {
 			f.stream.Next()
 		}
+		// A change without a value is a deletion: go on to the next record.
 		if f.log[0].value != nil {
 			f.key, f.logged = f.log[0].key, true
 			break
@@ -333,6 +335,7 @@ func (c *Cursor) findValue(start mvcc.TS) (value []byte, kind ikey.Kind, found b
 		}
 	}
 	p := c.values
+	// Cheap seeks only go forwards, and only while the pass has no error.
 	if p.Err() != nil || bytes.Compare(c.valueKey, c.sought) < 0 {
 		p.Find(c.valueKey) // slower: it seeks in each SST anew
 	} else {

@@ -12,7 +12,7 @@ import (
 // It counts only the SSTs that wanted accepts.
 func (s *Store) Cuts(n int, mode RawMode, wanted func(rocks.LevelFile) bool,
 	families ...string) (out [][]byte) {
-	var total, at uint64
+	var total, sizeSoFar uint64
 	for _, name := range families {
 		for _, f := range s.DB.CF(name).Files() {
 			if wanted(f) {
@@ -32,13 +32,15 @@ func (s *Store) Cuts(n int, mode RawMode, wanted func(rocks.LevelFile) bool,
 	}
 	slices.SortFunc(all, func(a, b border) int { return bytes.Compare(a.key, b.key) })
 	for _, b := range all {
-		at += b.size
-		// A cut inside an SST makes both parts read a block, so an end that is near comes first.
+		sizeSoFar += b.size
+		// A cut inside an SST makes both parts read the same block. So the end of an SST is
+		// accepted from a quarter of a part before the ideal place, and another key only from a
+		// quarter after.
 		due := part*uint64(len(out)+1) + part/4
 		if b.end {
 			due -= part / 2
 		}
-		if key, ok := mode.RowBorder(b.key); ok && at >= due && len(out) < n-1 &&
+		if key, ok := mode.RowBorder(b.key); ok && sizeSoFar >= due && len(out) < n-1 &&
 			(len(out) == 0 || bytes.Compare(key, out[len(out)-1]) > 0) {
 			out = append(out, key)
 		}

@@ -49,6 +49,8 @@ func (s *Store) Damage() []problem.Problem {
 			ps = append(ps, &problem.WALDamage{Store: id, Path: p.Path, Offset: p.Offset,
 				Reason: p.Kind.String() + ": " + p.Reason, Unknown: p.Kind == wal.Unsupported})
 		}
+		// Mended is damage in CURRENT or the MANIFEST. If the list of live SSTs had to be rebuilt
+		// from the files, Rebuilt has the SSTs that are in doubt.
 		if e, ok := errors.AsType[*base.Error](db.Mended); ok {
 			addFile(e.Path, "", e)
 		}
@@ -78,6 +80,8 @@ func (s *Store) Damage() []problem.Problem {
 					"only there is lost, and TiKV deletes such tables when it starts",
 				text.Plural(db.Unnamed, "table is", "tables are")))
 		}
+		// Lost SSTs, and then damaged blocks. If readers skip damage, the problem names the keys
+		// that they miss.
 		addKeys := func(cf, path string, first, last []byte, err error) {
 			ps = append(ps, &problem.UnreadableKeys{Store: id, Dir: s.Layout.Dir, Path: path,
 				CF:    cf,
@@ -134,6 +138,7 @@ func (s *Store) HidesRows() problem.Problem {
 		markHarmless(s.Layout.BadConfig)
 	}
 	for _, db := range s.Databases() {
+		// With Unnamed SSTs, the lost end of the MANIFEST may have named files with rows.
 		if db.Unnamed == 0 {
 			markHarmless(db.Mended)
 		}
@@ -143,6 +148,7 @@ func (s *Store) HidesRows() problem.Problem {
 		case *problem.RaftLogDamage: // only the last writes can be there and nowhere else
 		case *problem.FoundFile:
 		case *problem.UnlistedSST:
+			// With Search, the view has the records of that SST.
 			if !s.o.Search {
 				return p
 			}

@@ -87,6 +87,8 @@ func (w *gcWalk) addTombstone(p *rocks.Pass, row []byte) {
 		return
 	}
 	p.SeekGE(mvcc.AppendTS(row, w.t))
+	// Go through the versions from t downwards. One version can have several RocksDB records, the
+	// newest first: for example a tombstone, and the write record that it hides.
 	for p.Valid() && mvcc.IsVersion(p.User(), row) {
 		version, seq, deleted := bytes.Clone(p.User()), p.Seq(), p.Kind() != ikey.KindPut
 		var kind byte // of the newest write record with this key
@@ -101,6 +103,7 @@ func (w *gcWalk) addTombstone(p *rocks.Pass, row []byte) {
 		case deleted && kind == mvcc.WritePut:
 			w.addSpan(0, destroyedSpan{plan.Destroyed{Span: s, Rows: 1}, seq})
 		case deleted && kind == 0:
+			// Only the tombstone is left, so the version may have been a row.
 			w.unknownDeleted = true
 		}
 		return

@@ -86,6 +86,8 @@ func (f *edgeFinder) findLast() {
 // evaluateRow tells whether a row counts by the rules of plan.Seek. It also returns the commit_ts
 // of the deciding version, or the start_ts of the deciding lock.
 func (f *edgeFinder) evaluateRow(x *Row) (mvcc.TS, bool) {
+	// A committed lock of a Put or Delete is newer than all versions. At MaxTS, each lock counts as
+	// committed. With f.Deleted, the caller also wants deleted rows.
 	if raw := x.Lock(); raw != nil {
 		locks, _, err := mvcc.ParseLocks(raw)
 		f.undecodable = f.undecodable || err != nil

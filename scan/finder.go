@@ -172,7 +172,8 @@ func (f RegionFinder) EachTouching(smallest, largest ikey.Key,
 	fn func(id uint64, start, end []byte)) {
 	lo, hi := smallest.User, largest.User
 	// The end of a range tombstone is exclusive, and usually it is the border of two regions.
-	open := largest.Seq == ikey.MaxSeq && largest.Kind == ikey.KindRangeDelete
+	endExclusive := largest.Seq == ikey.MaxSeq && largest.Kind == ikey.KindRangeDelete
+	// Only data keys, which begin with 'z', belong to regions. The borders of regions lack the 'z'.
 	if len(hi) == 0 || hi[0] < 'z' || len(lo) == 0 || lo[0] > 'z' {
 		return
 	}
@@ -182,7 +183,7 @@ func (f RegionFinder) EachTouching(smallest, largest ikey.Key,
 	for i := max(f.indexOf(lo), 0); i < len(f.spans); i++ {
 		sp := &f.spans[i]
 		if hi[0] == 'z' {
-			if c := bytes.Compare(sp.start, hi[1:]); c > 0 || c == 0 && open {
+			if c := bytes.Compare(sp.start, hi[1:]); c > 0 || c == 0 && endExclusive {
 				break
 			}
 		}

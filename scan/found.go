@@ -122,6 +122,7 @@ func (s *Store) countMismatchedRegions(fs base.FS) (n int, err error) {
 	if len(logged) == 0 { // the raft store is lost, and shows nothing
 		return 0, err
 	}
+	// First count the regions whose log does not fit, and then the logs without a region record.
 	recorded := map[uint64]bool{}
 	err = trial.EachRegion(func(r Region) error {
 		recorded[r.ID] = true
@@ -153,8 +154,10 @@ func (s *Store) logFitsApplyState(r Region) bool {
 	}
 	raft, err := s.RaftStateOf(r.ID)
 	if err != nil || raft == nil {
+		// Only a replica that has applied no entry yet may lack its raft state.
 		return err == nil && r.Apply.AppliedIndex <= raftstate.InitLogIndex
 	}
+	// Unless the log is empty, it must have the first entry after the truncated index.
 	needed := r.Apply.TruncatedState.Index + 1
 	first, _, ok, err := s.Raft.Bounds(r.ID)
 	return err == nil && r.Apply.CommitIndex <= raft.LastIndex &&

@@ -130,6 +130,7 @@ func (s *Store) recoverLostIdent() error {
 			s.Layout.Dir, from, id.StoreID, id.ClusterID))
 		id.APIVersion = s.Ident.APIVersion
 		s.Ident = id
+		// A reader needs the ids only in s.Ident. A writer must also restore the record.
 		if s.o.Mode == base.LockShared {
 			return nil
 		}

@@ -28,13 +28,13 @@ func (s *Store) KeptOut() (out, unsure []uint64, err error) {
 	defer v.Close()
 	for ok := v.First(); ok; ok = v.Next() {
 		kind, id, _, _ := raftstate.ParseLocalKey(v.User())
-		_, there, err := s.Raft.RaftState(id)
-		_, tombstone := live[id]
+		_, hasRaftState, err := s.Raft.RaftState(id)
+		_, tombstone := live[id] // live regions are in the map, too, but the first case takes them
 		switch {
 		case kind != raftstate.KeyApplyState || live[id]:
 		case err != nil && !base.Unreadable(err):
 			return nil, nil, err
-		case err != nil || there:
+		case err != nil || hasRaftState:
 		case !tombstone && s.DB.CF(CFRaft).GapAt(raftstate.RegionStateKey(id)) != nil:
 			unsure = append(unsure, id)
 		default:

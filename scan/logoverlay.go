@@ -71,6 +71,7 @@ func (l *LogOverlay) Add(e raftstate.Entry) bool {
 	if l.changes == nil {
 		l.changes = map[string][]change{}
 	}
+	// With History, the overlay keeps all records that were written, and ignores deletions.
 	for _, q := range o.Requests {
 		l.Ingests = l.Ingests || q.Op == raftstate.OpIngest
 		put := q.Op == raftstate.OpPut

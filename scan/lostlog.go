@@ -25,6 +25,8 @@ import (
 // store is opened, and records a loss with rocks.DB.NoteLostLog.
 func (s *Store) findLostLog() error {
 	db := s.DB
+	// Search only in a stopped store whose files can hide such a loss. Known damage could cause the
+	// same signs.
 	if db == nil || s.Layout.Tablets || !s.AsOf.IsZero() || !db.LogsUnsure() ||
 		db.Log.Err() != nil || len(db.Gaps()) > 0 || db.CF(CFRaft) == nil ||
 		db.CF(CFWrite) == nil || db.CF(CFLock) == nil {
@@ -36,6 +38,8 @@ func (s *Store) findLostLog() error {
 	if db.Rebuilt != nil && s.findSequenceGap(logs) {
 		return nil
 	}
+	// The lost log would come before the oldest one with records. If there is none, take the
+	// numbers that the next log would get.
 	oldest := wal.LogReport{Number: db.State.NextFile, FirstSeq: db.LastSeq + 1}
 	if len(logs) > 0 {
 		oldest = *logs[0]
@@ -49,7 +53,7 @@ func (s *Store) findLostLog() error {
 	if db.MayLackLog(CFRaft) && (!repaired || db.Rebuilt == nil) {
 		why, err = s.findRowWithoutApplyState(oldest.FirstSeq)
 	}
-	// A rewind has deleted versions of applied entries.
+	// After a repair, a missing row proves nothing: a rewind deletes versions of applied entries.
 	if why == "" && err == nil && db.MayLackLog(CFWrite) && !repaired {
 		err = s.withRaft(func(raft raftlog.Store) (err error) {
 			why, err = s.findEntryWithoutRow(raft)
@@ -141,6 +145,8 @@ func hasPut(cf *rocks.CF, f rocks.LevelFile, after, before uint64) (found bool, 
 // findEntryWithoutRow looks for a commit record in an applied log entry that the database lacks,
 // and that is newer than all SSTs. GC cannot have removed it without a tombstone.
 func (s *Store) findEntryWithoutRow(raft raftlog.Store) (why string, err error) {
+	// Find the newest timestamp in the SSTs. If one of them does not state it, nothing can be
+	// proven.
 	write, flushed := s.DB.CF(CFWrite), mvcc.TS(0)
 	for _, f := range write.Files() {
 		r, done, err := write.Table(f.FileMeta)
@@ -153,6 +159,8 @@ func (s *Store) findEntryWithoutRow(raft raftlog.Store) (why string, err error) 
 		}
 		flushed = max(flushed, newest)
 	}
+	// missing tells whether a request puts a newer version into the region, and the database has no
+	// record with its key, not even a tombstone.
 	missing := func(r Region, q raftstate.Request) (bool, error) {
 		key := append([]byte{mvcc.DataPrefix}, q.Key...)
 		lower, upper := r.Bounds()
@@ -168,7 +176,7 @@ func (s *Store) findEntryWithoutRow(raft raftlog.Store) (why string, err error) 
 		there := p.Valid()
 		return !there, p.Close()
 	}
-	found := errors.New("found")
+	errFound := errors.New("found")
 	err = s.EachRegion(func(r Region) error {
 		if !r.Live() || r.Apply == nil || r.State.State != raftstate.Normal {
 			return nil
@@ -191,13 +199,13 @@ func (s *Store) findEntryWithoutRow(raft raftlog.Store) (why string, err error) 
 					} else if lacks {
 						why = fmt.Sprintf("region %d has applied log entry %d, whose rows are in "+
 							"no file", r.ID, e.Index)
-						return found
+						return errFound
 					}
 				}
 				return nil
 			})
 	})
-	if errors.Is(err, found) {
+	if errors.Is(err, errFound) {
 		err = nil
 	}
 	return why, err

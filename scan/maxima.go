@@ -109,6 +109,7 @@ func (s *Store) addLogMaxima(m *Maxima, regions []uint64,
 		id := regions[i]
 		var idAt, tsAt uint64 // the entries with the maxima of this log
 		var top raftstate.Facts
+		// read raises top by the entries in [from, to), and passes their damage to meet.
 		read := func(from, to uint64, meet func(base.Then, error)) error {
 			return raftlog.Readable(s.Raft, id, from, to, func(err error) {
 				s.MetThen(then)(err)
@@ -133,6 +134,8 @@ func (s *Store) addLogMaxima(m *Maxima, regions []uint64,
 				return nil
 			})
 		}
+		// Read the truncated entries that still exist, and then those that TiKV needs. Only damage
+		// in the second part is returned.
 		first, last, _, err := s.Raft.Bounds(id)
 		firstNeeded := max(first, raftlog.After(min(truncated[id], last)))
 		if err == nil && first < firstNeeded {

@@ -92,13 +92,15 @@ func (m *Mended) addMend(s *Store, tx *edit.Tx) error {
 	slices.SortFunc(gaps, func(a, b plan.KeptReplica) int {
 		return bytes.Compare(a.Start, b.Start)
 	})
+	// The regions may have split or merged since the mend, so find them by their ranges.
 	return s.EachRegion(func(r Region) error {
 		d := &r.State.Region
 		// A replica that is alone has nobody to differ from.
 		if !r.Live() || len(d.Peers) < 2 {
 			return nil
 		}
-		// Released versions did not say which regions they had kept.
+		// Without a list, any replica may have gaps: the result is unreadable, or comes from a
+		// release that writes no list.
 		hit := len(gaps) == 0
 		i := sort.Search(len(gaps), func(i int) bool {
 			return plan.StartBeforeEnd(d.StartKey, gaps[i].End)

@@ -87,7 +87,8 @@ func (s *Store) openTitan() (err error) {
 		s.Titan, err = titan.Open(s.FS, s.Layout.TitanDir)
 		if s.o.SkipDamage && err == nil && s.Titan != nil && s.Titan.Unnamed > 0 &&
 			s.AsOf.IsZero() {
-			// The end of the MANIFEST may be lost. A running Titan writes such files.
+			// The MANIFEST lacks blob files, so its end may be lost. That holds only for a stopped
+			// store: a running Titan writes each file before it names the file.
 			err = base.Corruptf(s.Titan.Manifest().Path, 0, "it does not name all blob files")
 		}
 		if s.o.SkipDamage && (base.Unreadable(err) || err == nil && s.Titan == nil) {

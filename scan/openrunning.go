@@ -37,6 +37,8 @@ func openRunning(fs base.FS, l *engine.Layout, o Options) (*Store, error) {
 		dirs = append(dirs, l.TitanDir)
 	}
 	frozen := base.NewFrozen(o.Running.Disk, dirs, raft)
+	// TiKV changes the files meanwhile, so a snapshot can look damaged although the store is
+	// intact. Then take another one. The last snapshot is used even with damage, if it opens.
 	for try := 1; ; try++ {
 		s, err := openFrozen(fs, frozen, l.Dir, o)
 		again := try < maxSnapshots && (base.Unreadable(err) || err == nil && !s.isIntact())

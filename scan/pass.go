@@ -97,6 +97,8 @@ func (s *Store) Passed() Pass {
 			!bytes.Equal(r.Start, now.StartKey) || !bytes.Equal(r.End, now.EndKey) {
 			continue
 		}
+		// Both views must have the same records of the replica from the write-ahead logs. They do
+		// if they read the logs alike, or if neither has such a record.
 		if p.logs == s.logView() || p.unlogged[region.ID] && !s.mayHaveLogged(region.Bounds()) {
 			out.Replicas[region.ID] = r
 		}

@@ -132,6 +132,8 @@ func (r *Rows) Next() bool {
 // nextTxn reads one transactional key: from the write column family, from a committed lock, or from
 // both. found means that the key has a visible row, more that the segment may have further keys.
 func (r *Rows) nextTxn(s segment) (found, more bool) {
+	// Find the next key of both sources: lock among the committed locks, and prefix in the write
+	// column family. Each is nil if its source has no more keys in the segment.
 	inWrite := r.skipVersions(r.write, s)
 	if !inWrite {
 		if r.err = r.write.Err(); r.err != nil {
@@ -148,6 +150,7 @@ func (r *Rows) nextTxn(s segment) (found, more bool) {
 	if inWrite {
 		var ok bool
 		if prefix, _, ok = mvcc.SplitKey(r.write.User()); !ok {
+			// A malformed key becomes a row with an error, unless a lock comes before it.
 			key := bytes.Clone(r.write.User())
 			r.write.Next()
 			if lock == nil || bytes.Compare(key, lock) < 0 {
@@ -167,6 +170,7 @@ func (r *Rows) nextTxn(s segment) (found, more bool) {
 		r.prefix = append(r.prefix[:0], lock...)
 		return r.setRowFromLock(mvcc.Write{}, 0, false), true
 	}
+	// The next key has write records, and perhaps a committed lock as well.
 	onLock := lock != nil && bytes.Equal(lock, prefix)
 	r.prefix, r.keyConsumed = append(r.prefix[:0], prefix...), true
 	w, commit, visible, err := mvcc.Visible(r.v.T, r.versions(s))

@@ -49,7 +49,9 @@ func (s *Store) FindUnlisted() error {
 	s.unlistedRead = true
 	var log *infolog.Log
 	return s.eachUnlisted(func(u *rocks.Unlisted) error {
-		// TiKV ingests a file again if the MANIFEST does not have it yet.
+		// findRemovedSSTs handles the SSTs that ldb has removed. An ingested SST is no loss, unless
+		// ldb has made the MANIFEST: TiKV ingests a file again if the MANIFEST does not have it
+		// yet.
 		if u.Removed || u.Ingested && !db.State.Tampered() || u.CF != CFWrite && u.CF != CFDefault {
 			return nil
 		}
@@ -58,7 +60,9 @@ func (s *Store) FindUnlisted() error {
 		return s.addUnlistedIfNeeded(u, func(r rocks.Record) (bool, error) {
 			lacks, err := rows.isNeeded(r)
 			if lacks && !infoLogChecked {
-				// A MANIFEST that has become too long is written anew, without its history.
+				// A MANIFEST that has become too long is written anew, without its history. So ask
+				// RocksDB's info log, once for each SST, whether a compaction has replaced the
+				// file.
 				infoLogChecked = true
 				if log == nil {
 					log, err = db.InfoLog(infolog.Place(s.Layout.InfoLog))
@@ -100,6 +104,7 @@ func (s *Store) addUnlistedIfNeeded(u *rocks.Unlisted,
 	defer progress.Begin(s.FS, "reading an SST that the MANIFEST does not name").End()
 	p := &problem.UnlistedSST{Store: s.Ident.StoreID, Dir: s.Layout.Dir, Path: u.Path, CF: u.CF}
 	var last []byte
+	// count counts each row once, by its SQL table. The keys come in order.
 	count := func(key []byte) {
 		if prefix, _, ok := mvcc.SplitKey(key); ok {
 			key = prefix
@@ -178,20 +183,23 @@ func (j *neededRecords) isNeeded(r rocks.Record) (bool, error) {
 	if !ok {
 		return j.cf == CFDefault, nil // a raw key
 	}
+	// Versions come newest first, and only the first Put or Delete of a row counts.
 	if j.cf == CFWrite && bytes.Equal(row, j.decided) {
 		return false, nil
 	}
-	at, newest, err := j.newestVersion(row)
+	newestTS, newest, err := j.newestVersion(row)
 	if err != nil || j.cf == CFDefault {
-		return at != 0 && newest.Type == mvcc.WritePut && newest.StartTS == ts, err
+		return newestTS != 0 && newest.Type == mvcc.WritePut && newest.StartTS == ts, err
 	}
 	w, err := mvcc.ParseWrite(r.Value)
 	if err != nil || w.Type != mvcc.WritePut && w.Type != mvcc.WriteDelete {
 		return false, nil
 	}
 	j.decided = row
-	// GC deletes a version if there is a newer one, and a deletion if there is no older one.
-	return at < ts && (w.Type == mvcc.WritePut || at != 0 && newest.Type == mvcc.WritePut), nil
+	// The version must be newer than those of the store, or GC may have deleted it. A Delete counts
+	// only if the store still shows the row: GC also deletes a Delete without an older version.
+	return newestTS < ts &&
+		(w.Type == mvcc.WritePut || newestTS != 0 && newest.Type == mvcc.WritePut), nil
 }
 
 // newestVersion returns the newest put or deletion of a row in the store; at is 0 if there is none.
