@@ -59,12 +59,13 @@ func (c *checker) verifyChecksums(ctx context.Context) error {
 			c.res.Counts.BlobFiles++
 		}
 	}
+	const hugeSize = 1 << 62
 	if e, ok := c.s.Raft.(*raftlog.Engine); ok {
 		// The huge size makes this task start first. It does not count for the progress.
-		tasks = append(tasks, task{1 << 62, func() error { return c.verifyRaftEngine(ctx, e) }})
+		tasks = append(tasks, task{hugeSize, func() error { return c.verifyRaftEngine(ctx, e) }})
 	}
 	for _, t := range tasks {
-		if t.size < 1<<62 {
+		if t.size < hugeSize {
 			c.o.Meter.Total.Add(t.size)
 			v.Files++
 		}

@@ -25,7 +25,7 @@ func (c *checker) checkFiles(ctx context.Context) error {
 		if c.o.Quick {
 			continue
 		}
-		read := map[uint64]bool{}
+		confirmed := map[uint64]bool{}
 		if db == c.s.DB && !c.o.twoPasses {
 			if err := c.checkSSTs(ctx, db, func(cf string, _ uint64) bool {
 				return !isData(cf)
@@ -33,16 +33,18 @@ func (c *checker) checkFiles(ctx context.Context) error {
 				return err
 			}
 			var err error
-			if read, err = c.runFirstPass(ctx); err != nil {
+			if confirmed, err = c.runFirstPass(ctx); err != nil {
 				return err
 			}
-			c.res.readOnce = len(read)
-			for number := range read {
+			c.res.readOnce = len(confirmed)
+			for number := range confirmed {
 				c.noteGoodSST(number)
 			}
 		}
+		// Check the SSTs that are left: the unconfirmed ones of the data column families, or all
+		// SSTs if this database has had no first pass.
 		err := c.checkSSTs(ctx, db, func(cf string, n uint64) bool {
-			return (db != c.s.DB || c.o.twoPasses || isData(cf)) && !read[n]
+			return (db != c.s.DB || c.o.twoPasses || isData(cf)) && !confirmed[n]
 		})
 		if err != nil {
 			return err
@@ -145,6 +147,7 @@ func (c *checker) checkSST(ctx context.Context, cf *rocks.CF, f rocks.LevelFile)
 		t.reportRule(3,
 			fmt.Sprintf("it holds %d records, its properties say %d", n, t.props.NumEntries))
 	} else if sound && !t.mislabelled && c.s.DB != nil && c.s.DB.CF(t.cf) == cf {
+		// Only SSTs of the key-value database are noted: a raft RocksDB has its own file numbers.
 		c.noteGoodSST(f.Number)
 	}
 	return nil

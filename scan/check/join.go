@@ -184,15 +184,17 @@ func (r *sstReads) watch() rocks.Watch {
 		if r.checkFilters {
 			filter, err = table.Filter()
 		}
-		block, n, odd := -1, 0, false
+		// A block comes in one or more batches. n counts the records of the current block, and
+		// suspect tells whether one of its batches has failed a check.
+		block, n, suspect := -1, 0, false
 		return func(b int, end bool, batch *sst.Batch) {
 			if b != block {
-				block, n, odd = b, 0, false
+				block, n, suspect = b, 0, false
 			}
-			odd = odd || err != nil || !t.isBatchGood(b, n == 0, end, batch) ||
+			suspect = suspect || err != nil || !t.isBatchGood(b, n == 0, end, batch) ||
 				filter != nil && filter.Denied(batch) != nil
 			n += batch.Len()
-			if (odd || end) && t.addBlock(b, n, odd) {
+			if (suspect || end) && t.addBlock(b, n, suspect) {
 				t.complete = t.verifyMetadata(table) // this was the last block
 			}
 		}
@@ -232,6 +234,7 @@ func (t *sstRead) addBlock(block, n int, odd bool) (last bool) {
 // start and end mean that it is the first or the last batch of its block.
 func (t *sstRead) isBatchGood(block int, start, end bool, b *sst.Batch) bool {
 	n := b.Len()
+	// The first and the last key of the SST must lie within its boundaries in the MANIFEST.
 	if n == 0 || block == 0 && start && isKeyBefore(b.Key(0), t.f.Smallest) ||
 		block == t.blocks-1 &&
 			end && isKeyBefore(t.f.Largest, b.Key(n-1)) {
@@ -242,6 +245,7 @@ func (t *sstRead) isBatchGood(block int, start, end bool, b *sst.Batch) bool {
 			return false
 		}
 	}
+	// Each version must lie within the timestamps of the properties. Other keys have no timestamp.
 	for i := 0; t.bounded && i < n; i++ {
 		u := b.User(i)
 		if len(u) < 8 {

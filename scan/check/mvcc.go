@@ -65,8 +65,9 @@ func (c *checker) checkLocalKeys() error {
 			}
 			for ok := v.First(); ok; ok = v.Next() {
 				kind, _, _, local := raftstate.ParseLocalKey(v.User())
-				if !local || name != scan.CFDefault || kind != raftstate.KeyStoreIdent &&
-					kind != raftstate.KeyBootstrapRegion && kind != raftstate.KeyStoreRecoverState {
+				allowed := local && name == scan.CFDefault && (kind == raftstate.KeyStoreIdent ||
+					kind == raftstate.KeyBootstrapRegion || kind == raftstate.KeyStoreRecoverState)
+				if !allowed {
 					countStrayKey(stray, v.User())
 				}
 			}
@@ -156,30 +157,30 @@ func (w *shard) checkKey(ctx context.Context) error {
 // cursors.
 func (w *shard) checkRestOfKey(ctx context.Context) error {
 	for {
-		inW, inD := w.writes.Valid() && mvcc.IsVersion(w.writes.User(), w.key),
+		hasWrite, hasValue := w.writes.Valid() && mvcc.IsVersion(w.writes.User(), w.key),
 			w.defaults.Valid() && mvcc.IsVersion(w.defaults.User(), w.key)
-		var wts, dts mvcc.TS
-		if inW {
-			_, wts, _ = mvcc.SplitKey(w.writes.User())
+		var commitTS, startTS mvcc.TS
+		if hasWrite {
+			_, commitTS, _ = mvcc.SplitKey(w.writes.User())
 		}
-		if inD {
-			_, dts, _ = mvcc.SplitKey(w.defaults.User())
+		if hasValue {
+			_, startTS, _ = mvcc.SplitKey(w.defaults.User())
 		}
 		switch {
-		case !inW && !inD:
+		case !hasWrite && !hasValue:
 			w.reportMissingValues(0, true)
 			return nil
-		case inW && (!inD || wts >= dts):
+		case hasWrite && (!hasValue || commitTS >= startTS):
 			if err := w.countRecords(ctx, 1, w.writes.User()); err != nil {
 				return err
 			}
-			w.checkWrite(wts)
+			w.checkWrite(commitTS)
 			w.writes.Next()
 		default:
 			if err := w.countRecords(ctx, 1, w.defaults.User()); err != nil {
 				return err
 			}
-			w.checkDefaultRow(dts)
+			w.checkDefaultRow(startTS)
 			w.defaults.Next()
 		}
 	}
@@ -321,12 +322,14 @@ func (w *shard) readValue(cf string, it *rocks.Stream) ([]byte, bool) {
 	if it.Kind() != ikey.KindBlobIndex {
 		return it.Value(), true
 	}
-	passes := w.c.survey && w.checkBlobIndex(it)
-	if passes && w.sum.current == nil {
+	// A survey, which gathers facts for a repair, may skip most blobs. It reads such a blob only
+	// for the sum of a replica, and does not report its error.
+	maySkip := w.c.survey && w.checkBlobIndex(it)
+	if maySkip && w.sum.current == nil {
 		return nil, false
 	}
 	v, err := w.s.Value(cf, it.Kind(), it.User(), it.Value())
-	if err == nil || passes {
+	if err == nil || maySkip {
 		return v, err == nil
 	}
 	w.c.badBlob.Store(true)
@@ -334,10 +337,11 @@ func (w *shard) readValue(cf string, it *rocks.Stream) ([]byte, bool) {
 		w.c.reportTitanError(err)
 		return nil, false
 	}
-	if w.reads != nil {
+	if w.reads != nil { // this is the first pass, which reports no problems
 		w.retryReason = err
 		return nil, false
 	}
+	// If the blob file is already reported as damaged, only count the value in that problem.
 	w.c.mu.Lock()
 	var file *problem.DamagedFile
 	if e, ok := errors.AsType[*base.Error](err); ok {

@@ -17,6 +17,8 @@ func (c *checker) keepPass() {
 	if c.o.Open.Pass == nil || len(c.finished) == 0 || c.badBlob.Load() {
 		return
 	}
+	// Collect the keys that the shards have read. Only a replica that lies entirely in them is
+	// listed.
 	var read []plan.Span
 	var doubts scan.RowSet
 	for _, w := range c.finished {

@@ -32,6 +32,8 @@ func (w *shard) checkPlainRows(ctx context.Context) error {
 	}
 	w.key = w.key[:0]
 	for w.writes.Valid() && bytes.Compare(w.writes.User(), limit) < 0 {
+		// Take a run of records from one batch, or only the current record if the stream offers no
+		// batch. n counts the plain records, which the cursor then skips.
 		b, from, to := w.writes.Stretch(limit)
 		n, got := 0, plainRecord
 		if b == nil {
@@ -81,8 +83,9 @@ const (
 // tombstone. For a valid record without a default row, it does the same as checkWrite. trailer is
 // RocksDB's sequence number and kind.
 func (w *shard) checkPlainRecord(user []byte, trailer uint64, value []byte) plainness {
-	n := len(user) - 8
+	n := len(user) - 8 // the length of the key without its timestamp
 	if n <= 0 || n != len(w.key) || !bytes.Equal(user[:n], w.key) {
+		// A new row begins.
 		prefix, ts, ok := mvcc.SplitKey(user)
 		if !ok {
 			return oddKey
@@ -97,6 +100,8 @@ func (w *shard) checkPlainRecord(user []byte, trailer uint64, value []byte) plai
 		}
 		w.latest = ts
 	}
+	// Tombstones, and records below a range tombstone, need no check. A blob index needs the full
+	// one.
 	switch ikey.Kind(trailer) {
 	case ikey.KindDelete, ikey.KindSingleDelete:
 		return plainRecord
@@ -107,6 +112,8 @@ func (w *shard) checkPlainRecord(user []byte, trailer uint64, value []byte) plai
 	if w.writes.Covered(user, trailer>>8) {
 		return plainRecord
 	}
+	// Leave a record to checkWrite if it does not decode, if its start_ts does not fit its
+	// commit_ts (w.latest), or if it has a value in the default column family.
 	p, err := mvcc.PeekWrite(value)
 	if err != nil || p.Type == mvcc.WriteRollback && p.StartTS != w.latest ||
 		p.StartTS > w.latest || p.NeedsDefault() {

@@ -32,6 +32,7 @@ func (c *checker) checkRaft(ctx context.Context) error {
 			continue
 		}
 		states[r.ID] = st
+		// Without a readable apply state, or during a snapshot, the extent of the log is not known.
 		if !c.badApply[r.ID] && r.State.State != raftstate.Applying {
 			logs[r.ID] = raftstate.Derive(st, r.Apply)
 		}
@@ -108,7 +109,8 @@ func (c *checker) checkRaftLog(ctx context.Context, r scan.Region, d raftstate.D
 	reportLost := func(from, to uint64, why string) {
 		c.add(&problem.RaftEntries{Store: c.storeID(), Region: region, From: from, To: to,
 			Applied: d.Applied, Reason: why, Others: r.State.Region.OtherStores(c.storeID()),
-			// A merge reads applied entries again.
+			// If only the oldest applied entries are missing, the log looks compacted. That does
+			// not hold during a merge, which reads applied entries again.
 			Compacted: why == missing && from == d.Truncated.Index+1 && to < d.Applied &&
 				r.State.State == raftstate.Normal})
 	}
@@ -129,20 +131,20 @@ func (c *checker) checkRaftLog(ctx context.Context, r scan.Region, d raftstate.D
 		}
 		return nil
 	}
-	at := d.Truncated.Index + 1
+	expected := d.Truncated.Index + 1
 	var n uint64
 	log := raftstate.NewFollower(r.State, d.Applied)
-	err := c.s.Raft.Entries(region, at, raftlog.After(d.Last), func(e raftstate.Entry) error {
+	err := c.s.Raft.Entries(region, expected, raftlog.After(d.Last), func(e raftstate.Entry) error {
 		if n&255 == 0 {
 			if err := base.Interrupted(ctx); err != nil {
 				return err
 			}
 		}
 		n++
-		if e.Index > at {
-			reportLost(at, e.Index-1, missing)
+		if e.Index > expected {
+			reportLost(expected, e.Index-1, missing)
 		}
-		at = e.Index + 1
+		expected = e.Index + 1
 		var err error
 		if e.Index > d.Applied {
 			err = c.noteUnappliedEntry(r, d, log, e)
@@ -160,8 +162,8 @@ func (c *checker) checkRaftLog(ctx context.Context, r scan.Region, d raftstate.D
 		return err
 	case err != nil:
 		c.reportRaftDamage(err)
-	case at <= d.Last:
-		reportLost(at, d.Last, missing)
+	case expected <= d.Last:
+		reportLost(expected, d.Last, missing)
 	}
 	return nil
 }

@@ -71,11 +71,14 @@ func (c *checker) checkRanges() {
 	if len(live) == 0 {
 		return
 	}
-	gaps := c.regionsRead && c.identKnown && !c.o.Joined && c.hasAllPeers()
+	// With Joined, other stores are checked too, and CheckTogether reports the gaps.
+	reportsGaps := c.regionsRead && c.identKnown && !c.o.Joined && c.hasAllPeers()
+	// A gap is marked Unseen if another store may have its keys. That is ruled out if this store
+	// has lost a region record, or has destroyed the last replica of these keys.
 	unseen := sync.OnceValue(func() bool { return !c.hasLostRegionState() && c.mayHaveOthers() })
 	destroyed := c.lastReplicas()
 	reportGap := func(start, end []byte, after, before uint64) {
-		if !gaps {
+		if !reportsGaps {
 			return
 		}
 		lost := slices.ContainsFunc(destroyed, func(r raftstate.Region) bool {

@@ -25,6 +25,7 @@ func (c *checker) splitIntoShards(spans []checkSpan, mode scan.RawMode) []*shard
 	slices.SortFunc(spans, func(a, b checkSpan) int { return bytes.Compare(a.Lower, b.Lower) })
 	var out []*shard
 	var last *shard
+	// add appends a span to the last shard. With cut, it begins a new shard first.
 	add := func(s checkSpan, cut bool) {
 		if bytes.Compare(s.Lower, s.Upper) >= 0 {
 			return
@@ -35,6 +36,7 @@ func (c *checker) splitIntoShards(spans []checkSpan, mode scan.RawMode) []*shard
 		}
 		last.parts = append(last.parts, s)
 	}
+	// Only the SSTs that overlap a span count for the sizes.
 	wanted := func(f rocks.LevelFile) bool {
 		smallest, largest := f.Smallest.User, f.Largest.User
 		after := sort.Search(len(spans),
@@ -45,6 +47,8 @@ func (c *checker) splitIntoShards(spans []checkSpan, mode scan.RawMode) []*shard
 	for _, s := range spans {
 		cut := false
 		for len(cuts) > 0 && bytes.Compare(cuts[0], s.Upper) < 0 {
+			// A survey checks the rows outside of live regions like all others, so it splits there,
+			// too.
 			if at := cuts[0]; (s.live || c.survey) && bytes.Compare(at, s.Lower) > 0 {
 				add(checkSpan{scan.Span{Lower: s.Lower, Upper: at}, s.live}, cut)
 				s.Lower = at

@@ -40,7 +40,8 @@ func Sums(ctx context.Context, s *scan.Store, threads int, rule scan.SumRule,
 	} else if err != nil {
 		return nil, err
 	}
-	c.o.Meter, unknown = meter, (&scan.Store{Regions: unknown}).LiveRegions()
+	c.o.Meter = meter
+	unknown = (&scan.Store{Regions: unknown}).LiveRegions() // sorts them by start key
 	c.enableSums(rule, unknown)
 	spans, _ := spansOf(unknown)
 	shards := c.splitIntoShards(slices.DeleteFunc(spans, func(s checkSpan) bool {
@@ -97,6 +98,8 @@ func (c *checker) keepSums() {
 		func(w *shard) bool { return w.retryReason == nil })
 	for _, r := range c.s.Regions {
 		lower, upper := r.Bounds()
+		// The pass has skipped the replicas that an earlier Check found clean, so it has no sums of
+		// them.
 		if r.Live() && !c.wasFoundClean(r) && !slices.ContainsFunc(failed,
 			func(w *shard) bool {
 				return w.overlapsAny([]scan.Span{{Lower: lower,

@@ -39,7 +39,9 @@ type Survey struct {
 func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint64]bool) (*Survey,
 	error) {
 	c := newSurveyChecker(s, threads, badBlobs)
-	if len(badBlobs) == 0 { // else a repair needs all rows that point into them
+	// Skip the replicas that an earlier Check has found clean. With damaged blob files, skip none:
+	// a repair needs all rows that point into these files.
+	if len(badBlobs) == 0 {
 		c.passed = s.Passed()
 	}
 	var size int64
@@ -52,19 +54,26 @@ func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint6
 	good, err := c.runFirstPass(ctx)
 	out := &Survey{Good: good}
 	if err != nil || c.firstPass == nil {
+		// The pass was interrupted, or could not read the regions or the form of the keys. All rows
+		// are in doubt.
 		out.Doubts.Add(nil, []byte{0xFF})
 		return out, err
 	}
 	maps.Copy(out.Good, c.passed.GoodSSTs)
 	c.keepSums()
+	// The pass leaves out the regions with incomplete data, such as those that apply a snapshot.
 	for _, r := range c.firstPass.absent {
 		out.Doubts.Add(r.Bounds())
 	}
+	// Join the results of the shards, each of which has read one range of keys. A shard that has
+	// failed has no results, so its entire range is in doubt.
 	for _, w := range c.firstPass.shards {
-		out.Gaps, out.Partial = append(out.Gaps, w.gaps...), out.Partial || w.retryReason != nil
+		failed := w.retryReason != nil
+		out.Gaps = append(out.Gaps, w.gaps...)
+		out.Partial = out.Partial || failed
 		out.StaleLocks = out.StaleLocks || w.staleLocks
 		out.Doubts.Join(&w.doubts)
-		if w.retryReason != nil {
+		if failed {
 			out.Doubts.Add(w.parts[0].Lower, w.parts[len(w.parts)-1].Upper)
 		}
 		for _, p := range w.problems {
@@ -73,6 +82,8 @@ func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint6
 			}
 		}
 	}
+	// The pass marks an SST as suspect without a reason. Check each suspect SST of the write column
+	// family alone. It is mislabelled if that check adds a WrongProperties problem.
 	write := s.DB.CF(scan.CFWrite)
 	for _, f := range write.Files() {
 		if !c.firstPass.reads.ssts[f.Number].suspect {
@@ -133,7 +144,7 @@ func (w *shard) checkBlobIndex(it *rocks.Stream) bool {
 		_, live = s.Titan.Manifest().Files[x.File]
 	}
 	mayBeOther := s.TitanMended != nil || len(s.Found.Files) > 0 // a sound file with the same name
-	hasFormat := w.mode == scan.RawV1TTL || w.mode == scan.RawV2
+	hasFormat := w.mode == scan.RawV1TTL || w.mode == scan.RawV2 // the value must also decode
 	if !live || w.c.badBlobs[x.File] || mayBeOther || hasFormat {
 		w.noteDoubt(it.User())
 	}

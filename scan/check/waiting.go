@@ -59,6 +59,7 @@ func (c *checker) checkSnapshots(ctx context.Context) error {
 			return err
 		}
 		c.o.Meter.Done.Add(sn.Bytes - n)
+		// Take each snapshot that exists out of needed, so that the missing ones remain.
 		if sn.Received && needed[sn.Key] {
 			delete(needed, sn.Key)
 			if reason != "" {
@@ -126,6 +127,7 @@ func (c *checker) checkImports(ctx context.Context) error {
 	}
 	c.res.Counts.ImportFiles = len(files)
 	wanted := map[string]bool{}
+	// Each file that an entry ingests must exist, be readable, and lie within the region.
 	for _, w := range c.ingests {
 		p := &problem.IngestFile{Store: c.storeID(), Region: w.region.ID, Index: w.index,
 			Committed: w.committed}
@@ -155,6 +157,7 @@ func (c *checker) checkImports(ctx context.Context) error {
 		}
 		c.add(p)
 	}
+	// The other files are leftovers. That is certain only if all unapplied entries were read.
 	unused := &problem.LeftoverFiles{Store: c.storeID(), Dir: c.s.Layout.ImportDir, Import: true}
 	for _, f := range files {
 		if wanted[f.File] {

@@ -67,9 +67,10 @@ func findNewStores(e *pd.Evidence, stores []*CheckResult) (out []problem.Problem
 // isSuperseded tells whether newer regions have all keys of a replica. known are sorted by start
 // key.
 func isSuperseded(known []raftstate.Region, old raftstate.Region, store uint64) bool {
-	from := old.StartKey
+	from := old.StartKey // newer regions have all keys of the replica before this one
 	for _, r := range known {
 		_, here := r.PeerOn(store)
+		// Either another region has a higher version, or the same region has since left the store.
 		newer := r.ID != old.ID && r.Epoch.Version > old.Epoch.Version ||
 			r.ID == old.ID && !here && plan.CompareEpoch(r.Epoch, old.Epoch) > 0
 		if !newer || bytes.Compare(r.StartKey, from) > 0 || !plan.StartBeforeEnd(from, r.EndKey) {
