@@ -23,6 +23,7 @@ type Cluster struct {
 // other cluster, or is a cluster of its own.
 func groupByCluster(fs base.FS, f Found) []Cluster {
 	out := []Cluster{}
+	// add joins one with all clusters that share an address with it.
 	add := func(one Cluster) {
 		rest := out[:0:0]
 		for _, c := range out {

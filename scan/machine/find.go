@@ -41,6 +41,7 @@ func Find(fs base.FS) Found {
 	for _, f := range glob(fs, processGlob) {
 		args := strings.Split(read(fs, f), "\x00")
 		if name := path.Base(args[0]); name == "tikv-server" || name == "pd-server" {
+			// Depth 1: the command line may name a configuration.
 			for _, dir := range findDataDirs(fs, strings.Join(args, "\n"), 1) {
 				dirs, running[path.Clean(dir)] = append(dirs, dir), true
 			}
@@ -49,6 +50,7 @@ func Find(fs base.FS) Found {
 	for _, pattern := range unitGlobs {
 		for _, f := range glob(fs, pattern) {
 			if text := read(fs, f); mentionsServer.MatchString(text) {
+				// Depth 2: the unit may name a script, and the script a configuration.
 				dirs = append(dirs, findDataDirs(fs, text, 2)...)
 			}
 		}
