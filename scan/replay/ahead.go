@@ -62,6 +62,8 @@ func (c *Course) Take(e raftstate.Entry) error {
 		c.End++
 		return nil
 	}
+	// Without an admin command, the entry is the conf change by which raft leaves a joint
+	// configuration.
 	t := regionChange{RegionStep: plan.RegionStep{Index: e.Index,
 		Type: raftstate.AdminChangePeerV2}}
 	if cmd.Admin != nil {
@@ -114,6 +116,7 @@ func ReadAhead(s *scan.Store) (map[uint64]*Ahead, error) {
 	defer ph.End()
 	a := readAhead{s: s, logs: map[uint64]*unappliedLog{}, done: map[uint64]*Ahead{}}
 	var ids []uint64
+	// Read the log of each replica that has all its data, but apply nothing yet.
 	for i := range s.Regions {
 		r := &s.Regions[i]
 		st := r.State.State
@@ -132,6 +135,7 @@ func ReadAhead(s *scan.Store) (map[uint64]*Ahead, error) {
 		}
 		a.logs[r.ID], ids = l, append(ids, r.ID)
 	}
+	// A merge can change the end of its source's log, so complete all logs before any is applied.
 	for _, id := range ids {
 		if err := a.addMergeEntries(a.logs[id]); err != nil {
 			return nil, err
@@ -230,6 +234,7 @@ func (a *readAhead) apply(l *unappliedLog) error {
 	}
 	out := &Ahead{}
 	a.done[l.region.ID] = out
+	// Stop before the first merge whose source cannot reach the commit index of that merge.
 	limit, why := l.course.End, l.course.Stop
 	for _, t := range l.course.changes {
 		if t.merge == nil {

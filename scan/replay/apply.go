@@ -131,6 +131,8 @@ func (w *applier) apply(e raftstate.Entry) (reason string, err error) {
 	if err != nil {
 		return fmt.Sprintf("it does not decode: %v", err), nil
 	}
+	// The steps are the entries that change the region, as the caller has listed them. If they are
+	// known, an admin entry only sets the descriptor of its step, or has no effect.
 	step, changes := w.log.steps[e.Index]
 	if changes && !isStep(cmd, step) {
 		return fmt.Sprintf("the plan expects the command %s at this index", step.Type), nil
@@ -149,7 +151,8 @@ func (w *applier) apply(e raftstate.Entry) (reason string, err error) {
 		ingestsForNewerPeers(cmd, w.region.State.Region) {
 		return "the plan does not have the change of the region's peers before this entry", nil
 	}
-	// A key outside the region goes on to recordOf, which stops there.
+	// An entry has no effect if it is no write, or if TiKV refuses it. A key outside the region is
+	// the exception: the region record may be wrong, so recordOf stops there.
 	if why := w.region.State.Region.Refuses(cmd); cmd.Kind != raftstate.CommandWrite ||
 		why != raftstate.NotRefused && why != raftstate.KeyOutsideRegion {
 		if a := cmd.Admin; a != nil && (a.Type == raftstate.AdminComputeHash ||
@@ -261,7 +264,8 @@ func ingestsForNewerPeers(c raftstate.Command, r raftstate.Region) bool {
 
 // blockedBy returns the reason why an entry cannot be applied offline; "" if it can.
 func blockedBy(c raftstate.Command, r raftstate.Region) string {
-	admin, fits := c.Admin != nil, r.Epoch.Refuses(c.Header.Epoch, c.Admin) == raftstate.NotRefused
+	admin := c.Admin != nil
+	epochFits := r.Epoch.Refuses(c.Header.Epoch, c.Admin) == raftstate.NotRefused
 	switch {
 	case c.Unknown || admin && c.Admin.Unknown:
 		return "it holds fields that this version does not know"
@@ -269,8 +273,8 @@ func blockedBy(c raftstate.Command, r raftstate.Region) string {
 		return "its effect is not known"
 	case c.Kind == raftstate.CommandConfChange && !admin:
 		return "it changes the peers of the region"
-	case admin && !fits:
-		return ""
+	case admin && !epochFits:
+		return "" // TiKV refuses the command, even a conf change, so it has no effect
 	case c.Kind == raftstate.CommandConfChange:
 		return "it changes the peers of the region"
 	case c.Kind == raftstate.CommandAdmin && admin:
@@ -280,7 +284,7 @@ func blockedBy(c raftstate.Command, r raftstate.Region) string {
 			return "" // they change no data; CompactLog only allows TiKV to delete log entries
 		}
 		return "admin command " + c.Admin.Type.String()
-	case c.Kind == raftstate.CommandWrite && r.IsInFlashback && fits:
+	case c.Kind == raftstate.CommandWrite && r.IsInFlashback && epochFits:
 		return "the region is in flashback, which allows only some writes"
 	}
 	return ""

@@ -68,6 +68,7 @@ func Blocked(s *scan.Store, r scan.Region, cmd raftstate.Command, applied bool) 
 	stops bool, err error) {
 	lower, upper := r.Bounds()
 	now := r.State.Region
+	// The keys can be checked only if the command is for the present range of the region.
 	pending := !applied && cmd.Header.Epoch.Version == now.Epoch.Version
 	for _, q := range cmd.Requests {
 		switch {

@@ -16,6 +16,8 @@ func ApplyPlanned(s *scan.Store, r scan.Region, p *plan.ApplyLog) (t Applied, re
 	if r.Apply == nil || r.Apply.AppliedIndex != p.From {
 		return t, "its applied index is not the one in the plan", nil
 	}
+	// The log has up to three parts: the own entries, those of other stores in p.Rest, and those
+	// that a merge carries. Each part replaces the earlier ones from its first index on.
 	log := ownLog(s, r.ID)
 	src := &ListSource{From: "the logs of other stores", Region: r.ID}
 	for _, raw := range p.Rest {

@@ -90,6 +90,7 @@ func (c *catchUpRun) chooseLog() (logView, Applied, error) {
 	s, d, id := c.s, c.rp.Derived, c.rp.Region.ID
 	best := logView{}
 	t := Applied{Region: id, From: d.Applied, To: d.Applied, Limit: d.Applied}
+	// Only a replica with all its data can apply entries.
 	unusable := ""
 	if st := c.rp.Region.State.State; st != raftstate.Normal && st != raftstate.Merging {
 		unusable = st.String()
@@ -104,6 +105,7 @@ func (c *catchUpRun) chooseLog() (logView, Applied, error) {
 		}
 		return best, t, nil
 	}
+	// Read the own log, for the comparison with the sources.
 	var err error
 	if c.committedIDs, err = committedPoints(s.Raft, id, c.rp.Raft, c.rp.Region.Apply); err != nil {
 		return best, t, err
@@ -122,6 +124,7 @@ func (c *catchUpRun) chooseLog() (logView, Applied, error) {
 	if err != nil {
 		return best, t, err
 	}
+	// Try each log. logs[0] is the own log, and another one wins only if it leads further.
 	for i, log := range logs {
 		committed := c.commitIndexOf(log)
 		if alone {
@@ -131,6 +134,8 @@ func (c *catchUpRun) chooseLog() (logView, Applied, error) {
 		if c.g.To != 0 {
 			limit = c.g.To
 		}
+		// Entries that may be uncommitted are left out if the goal says so, or if the log
+		// contradicts a committed entry.
 		overruled := limit > committed && c.isRefuted(log)
 		if overruled || c.g.Proven {
 			limit = min(limit, committed)
@@ -208,7 +213,8 @@ func (c *catchUpRun) commitIndexOf(log logView) uint64 {
 func (c *catchUpRun) findCandidateLogs(own logView) (logs []logView, alone bool, err error) {
 	d := c.rp.Derived
 	logs, alone = []logView{own}, c.s.OnlyVoterHere(c.rp.Region)
-	reachable := uint64(0)
+	reachable := uint64(0) // the highest committed index to which a candidate leads
+	// late is a source with new committed entries, whose log shares no entry with the own log.
 	type late struct {
 		name             string
 		first, committed uint64
@@ -231,6 +237,8 @@ func (c *catchUpRun) findCandidateLogs(own logView) (logs []logView, alone bool,
 		if err != nil {
 			return nil, false, err
 		}
+		// The source also knows the terms of some entries that were not read, or that its log
+		// lacks.
 		for _, id := range append([]EntryID{sl.Before}, sl.Committed...) {
 			if _, ok := theirs[id.Index]; !ok {
 				theirs[id.Index] = entryDigest{term: id.Term}
@@ -256,6 +264,7 @@ func (c *catchUpRun) findCandidateLogs(own logView) (logs []logView, alone bool,
 		if sl.Last <= match {
 			continue // the own log has all its entries
 		}
+		// The candidate has the own entries up to match, and then those of the source.
 		log := logView{s: c.s, region: c.rp.Region.ID, src: src, match: match, last: sl.Last,
 			terms: map[uint64]uint64{}, steps: c.g.Steps}
 		for i, k := range c.own {
@@ -271,6 +280,7 @@ func (c *catchUpRun) findCandidateLogs(own logView) (logs []logView, alone bool,
 		reachable = max(reachable, committed)
 		logs = append(logs, log)
 	}
+	// A late source is a problem only if no candidate leads as far.
 	reachable = max(reachable, c.commitIndexOf(own))
 	for _, l := range tooLate {
 		goal := l.committed

@@ -57,6 +57,8 @@ func applySource(s *scan.Store, regions map[uint64]scan.Region, t regionChange) 
 	if err := l.endWith(&plan.MergeEntries{Entry: t.entry}, t.merge.Commit); err != nil {
 		return nil, false, err
 	}
+	// The log must reach the commit index, and the source must then have the range that the merge
+	// names.
 	end, _ := l.course.At(t.merge.Commit)
 	if l.course.End < t.merge.Commit || !bytes.Equal(end.Region.StartKey, want.StartKey) ||
 		!bytes.Equal(end.Region.EndKey, want.EndKey) {

@@ -47,6 +47,8 @@ func Tablets(s *scan.Store, o rocks.Options) error {
 			s.Lacks(&problem.ApplyStops{Store: s.Ident.StoreID, Region: x.Region.ID,
 				Index: t.Stopped.Index, Limit: x.To, Reason: t.Stopped.Reason})
 		}
+		// Move the apply state, unless the entries come from the log of another region: the parent
+		// of an unfinished split.
 		if t.To == t.From || x.Log != x.Region.ID {
 			continue
 		}
