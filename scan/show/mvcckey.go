@@ -53,6 +53,7 @@ func readKey(s *scan.Store, user []byte, fatal func(error) error) (*KeyReport, e
 		return nil, err
 	}
 	prefix := mvcc.LockKey(user)
+	// A raw key of API V1 is stored without encoding and timestamp, and has no locks or versions.
 	bare := mode == scan.RawV1 || mode == scan.RawV1TTL
 	if bare {
 		prefix = append([]byte{mvcc.DataPrefix}, user...)

@@ -23,6 +23,7 @@ func explainRecovery(e *pd.Evidence) PDRecovery {
 		}
 		return r
 	}
+	// whyNotLast says why PD may have had a later state than e.DR; "" if e.DR is the last one.
 	whyNotLast := e.Reserve()
 	var r PDRecovery
 	switch {
@@ -54,6 +55,7 @@ func explainRecovery(e *pd.Evidence) PDRecovery {
 		r = say(PDConsistentAt, "sync_recover: the other site was catching up, region by region; "+
 			"which regions had caught up was never written to disk")
 	}
+	// In these three states one site may lack commits, so it is consistent only at an earlier time.
 	if whyNotLast != "" {
 		r.Words = append(r.Words, whyNotLast)
 	}

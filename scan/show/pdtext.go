@@ -248,6 +248,7 @@ func (t *pdText) addReplication(p *PD) {
 		return
 	}
 	for i, w := range p.Recovery.Words {
+		// Only the first line has a label.
 		t.add(map[bool]string{true: "meaning"}[i == 0], "%s", w)
 	}
 	if p.Recovery.Next != "" {

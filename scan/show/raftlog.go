@@ -170,6 +170,7 @@ func RaftLog(ctx context.Context, s *scan.Store, res *RaftLogResult, o RaftLogOp
 	}
 	res.Unapplied = UnappliedReport{UnappliedSummary: sum, NoOps: []NoOpEntry{}}
 	res.Unapplied.sumUpParts()
+	// First pass: follow the region through all unapplied entries, to find those without an effect.
 	follower := raftstate.NewFollower(res.region.State, d.Applied)
 	why := map[uint64]string{}
 	if d.Applied < d.Last {
@@ -186,6 +187,7 @@ func RaftLog(ctx context.Context, s *scan.Store, res *RaftLogResult, o RaftLogOp
 		}
 	}
 	res.Unapplied.EpochAfter = follower.Region.Epoch
+	// Second pass: show the selected entries, and note the holes between them.
 	from, to := o.From, o.To
 	if from == 0 {
 		from = d.Truncated.Index + 1
@@ -290,6 +292,8 @@ func viewRequest(q *raftstate.Request, full bool) LogRequest {
 		r.EndKey = text.Hex(append([]byte{mvcc.DataPrefix}, q.EndKey...))
 		return r
 	}
+	// The key of a lock has no timestamp. In the other column families, a key without one is not
+	// transactional.
 	prefix, ts, txn := key, mvcc.TS(0), true
 	if q.CF != scan.CFLock {
 		prefix, ts, txn = mvcc.SplitKey(key)

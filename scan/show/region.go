@@ -105,8 +105,8 @@ func Regions(s *scan.Store, q RegionQuery) (RegionInfos, error) {
 	all := len(q.IDs) == 0 && q.Key == nil && q.DBKey == nil
 	out := RegionInfos{}
 	for _, r := range s.Regions {
-		if !all && !slices.Contains(ids, r.ID) || q.SkipTombstone &&
-			r.State.State == raftstate.Tombstone {
+		selected := all || slices.Contains(ids, r.ID)
+		if !selected || q.SkipTombstone && r.State.State == raftstate.Tombstone {
 			continue
 		}
 		onStore := func(p raftstate.Peer) bool { return slices.Contains(q.PeerOn, p.StoreID) }
