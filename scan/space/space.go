@@ -136,7 +136,7 @@ func Find(fs base.FS, l *engine.Layout, o Options) (*Report, error) {
 		return nil, err
 	}
 	switch {
-	case f.r.Skipped != "":
+	case f.r.Skipped != "": // addBackups has met an unreadable journal
 	case unfinished != "":
 		f.r.Skipped = "repair " + unfinished + " is unfinished and may need the other files"
 	case l.Migrating != "":
@@ -241,6 +241,7 @@ func (f *finder) addBackups() (unfinished string, err error) {
 		default:
 			unfinished = t.J.PlanID
 		}
+		// A repair that undo can still take back needs its files.
 		if t.InPlace() {
 			for _, p := range t.Paths() {
 				f.used[p] = true
