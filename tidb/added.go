@@ -36,6 +36,8 @@ func (c *Column) absentValue() Value {
 		if strings.Contains(s, ":") && !strings.Contains(s, ".") {
 			s = string(appendFraction([]byte(s), 0, int(t.Decimal)))
 		}
+		// From column version 1 on, TiDB stores the default of a TIMESTAMP in UTC. The zero date
+		// has no zone.
 		if t.Tp == typeTimestamp && c.Version > 0 && !strings.HasPrefix(s, "0000") {
 			s += utc
 		}

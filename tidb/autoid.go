@@ -53,6 +53,8 @@ func (t *TableInfo) AutoIDs() (ids []AutoID) {
 	if !t.HasRows() {
 		return nil
 	}
+	// add completes an AutoID of width bits. The shard bits and the sign do not come from the
+	// counter.
 	add := func(a AutoID, c *Column, width, shard uint64) {
 		a.Unsigned = c != nil && c.Type.has(flagUnsigned)
 		a.ShardBits = uint8(min(shard, maxShardBits))
@@ -62,7 +64,10 @@ func (t *TableInfo) AutoIDs() (ids []AutoID) {
 		}
 		ids = append(ids, a)
 	}
-	apart, first := t.Version >= 5 && t.AutoIDCache == 1, t.firstKeyColumn()
+	// From table version 5 on, AUTO_ID_CACHE=1 gives AUTO_INCREMENT a counter of its own.
+	apart := t.Version >= 5 && t.AutoIDCache == 1
+	first := t.firstKeyColumn()
+	// Without a clustered primary key, the rows are stored under a hidden row id.
 	if !t.PKIsHandle && !t.IsCommonHandle { // old rows may have more shard bits than new ones
 		add(AutoID{Use: RowID, Counter: "TID", Apart: apart}, nil, 64,
 			max(t.ShardRowIDBits, t.MaxShardRowIDBits))
@@ -79,6 +84,7 @@ func (t *TableInfo) AutoIDs() (ids []AutoID) {
 		if apart {
 			a.Counter = "IID"
 		}
+		// If the row keys do not begin with the column, the keys of an index may.
 		if c != first {
 			x := t.indexOf(c)
 			a.Unordered = x == nil

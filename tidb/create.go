@@ -230,7 +230,7 @@ func (c *Column) defaultClause() string {
 	ty := &c.Type
 	s, ok := c.Default.(string)
 	switch {
-	case !ok && ty.Tp == typeBit && len(c.DefaultBit) > 0:
+	case !ok && ty.Tp == typeBit && len(c.DefaultBit) > 0: // handled after the switch
 	case !ok && ty.has(flagNotNull):
 		return ""
 	case !ok && ty.Tp == typeTimestamp:
@@ -261,9 +261,9 @@ func (t *TableInfo) indexClause(x *Index) string {
 	for _, p := range x.Columns {
 		c := t.Columns[p.Offset]
 		part := Quote(string(c.Name))
-		if c.Hidden {
+		if c.Hidden { // TiDB indexes an expression through a hidden generated column
 			part = "(" + c.Generated + ")"
-		} else if p.Length != -1 {
+		} else if p.Length != -1 { // only a prefix of the column
 			part += fmt.Sprintf("(%d)", p.Length)
 		}
 		parts = append(parts, part)
@@ -343,7 +343,7 @@ func (t *TableInfo) optionsClause(next int64) string {
 		s += " COMMENT=" + quoteText(t.Comment)
 	}
 	if x := t.TTL; x != nil && x.Unit > 0 && x.Unit < len(intervals) {
-		// Old rows would vanish while they are loaded.
+		// TTL is switched off, or TiDB would delete old rows while they are loaded.
 		column := Quote(string(x.Column))
 		one, end := " /*T![ttl] ", " */"
 		if strings.Contains(column, "*/") { // it would end the comment

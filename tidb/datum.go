@@ -47,7 +47,8 @@ func takeDatum(b []byte) (d datum, rest []byte, err error) {
 		return d, nil, errShort
 	}
 	flag, b := b[0], b[1:]
-	eight := func(k kind) error {
+	// takeFixed reads a number of 8 bytes. A signed one has its sign bit flipped, so that it sorts.
+	takeFixed := func(k kind) error {
 		if len(b) < 8 {
 			return errShort
 		}
@@ -56,13 +57,13 @@ func takeDatum(b []byte) (d datum, rest []byte, err error) {
 		return nil
 	}
 	switch flag {
-	case 0:
+	case 0: // NULL
 		return d, b, nil
-	case 1:
+	case 1: // memcomparable bytes
 		d.kind = kindBytes
 		d.b, rest, err = mvcc.DecodeBytes(b)
 		return d, rest, err
-	case 2, 8:
+	case 2, 8: // a signed varint: with 8 the value, with 2 the length of the bytes after it
 		n, size := binary.Varint(b)
 		if size <= 0 {
 			return d, nil, errShort
@@ -76,19 +77,19 @@ func takeDatum(b []byte) (d datum, rest []byte, err error) {
 		}
 		return datum{kind: kindBytes, b: b[:n]}, b[n:], nil
 	case 3:
-		err = eight(kindInt)
+		err = takeFixed(kindInt)
 		d.u = uint64(d.i)
 	case 4:
-		err = eight(kindUint)
+		err = takeFixed(kindUint)
 		d.i = int64(d.u)
 	case 5:
-		err = eight(kindFloat)
+		err = takeFixed(kindFloat)
 		d.f = floatOf(d.u)
 	case 6:
 		d.kind = kindDecimal
 		d.text, rest, err = takeDecimal(b)
 	case 7:
-		err = eight(kindDuration)
+		err = takeFixed(kindDuration)
 	case 9:
 		n, size := binary.Uvarint(b)
 		if size <= 0 {
@@ -103,7 +104,7 @@ func takeDatum(b []byte) (d datum, rest []byte, err error) {
 		if n, err = jsonSize(b[0], b[1:]); err == nil {
 			d, rest = datum{kind: kindJSON, b: b[:1+n]}, b[1+n:]
 		}
-	case 20:
+	case 20: // a vector: the number of elements, and 4 bytes for each
 		if len(b) < 4 || uint64(len(b)) < 4+4*uint64(binary.LittleEndian.Uint32(b)) {
 			return d, nil, errShort
 		}
@@ -151,6 +152,8 @@ func takeDecimal(b []byte) (text string, rest []byte, err error) {
 	}
 	rest = b[size:]
 	out := append(make([]byte, 0, precision+3), '-')
+	// take appends the digits of the next group. The integer part begins with its short group, and
+	// the fraction ends with its own.
 	take := func(digits int) {
 		n := uint64(0)
 		for range digitBytes[digits] {
@@ -165,6 +168,7 @@ func takeDecimal(b []byte) (text string, rest []byte, err error) {
 	for range intDigits / 9 {
 		take(9)
 	}
+	// The text begins at start: skip leading zeros, but keep one digit before the point.
 	start := 1 // after the sign
 	for start < intDigits && out[start] == '0' {
 		start++
@@ -179,6 +183,7 @@ func takeDecimal(b []byte) (text string, rest []byte, err error) {
 		}
 		take(frac % 9)
 	}
+	// A negative number gets its sign, unless it is zero.
 	if flip != 0 && len(bytes.Trim(out[start:], "0.")) > 0 {
 		start--
 		out[start] = '-'
@@ -199,6 +204,7 @@ func roundDecimal(text string, frac int) string {
 	if rest, ok := strings.CutPrefix(intPart, "-"); ok {
 		sign, intPart = "-", rest
 	}
+	// The leading zero takes the last carry, as from 9.99 to 10.0.
 	all := []byte("0" + intPart + digits[:frac])
 	for i := len(all) - 1; up; i-- {
 		if all[i]++; all[i] <= '9' {

@@ -17,6 +17,7 @@ func (t *TableInfo) Fits(key, value []byte) (columns int, err error) {
 		return 0, err
 	}
 	const integer = 8 // bytes
+	// A table with a common handle must not have an integer handle, and any other table must.
 	if _, handle := SplitRow(key); (len(handle) == integer) == t.IsCommonHandle {
 		return 0, errors.New("the key has another form")
 	}
@@ -35,6 +36,7 @@ func (t *TableInfo) Fits(key, value []byte) (columns int, err error) {
 		if i < 0 {
 			return 0, fmt.Errorf("the table has no column %d", id)
 		}
+		// TiDB stores a primary key that is the handle only in the key, not in the value.
 		if c := t.Columns[i]; t.PKIsHandle && c.Type.has(flagPrimary) {
 			return 0, &Misfit{string(c.Name), errors.New("it is not in the key")}
 		}

@@ -66,6 +66,8 @@ func (t *TableInfo) RowRanges(id int64, h Handles) ([][2][]byte, error) {
 			c.Name)
 	}
 	unsigned := c != nil && c.Type.has(flagUnsigned)
+	// number parses one end of the range into a form that sorts as unsigned. An empty text gives
+	// open.
 	number := func(text string, open uint64) (uint64, error) {
 		if text == "" {
 			return open, nil

@@ -99,6 +99,8 @@ func JobQueueRanges() [2][2][]byte {
 
 // Open returns the unfinished job that a user key and its value show; nil if they show none.
 func (j *Jobs) Open(key, value []byte) (*Job, error) {
+	// Four kinds of keys can show a job: a row of a job table, the database of a restore, the
+	// schema of a changing table, and an element of a DDL queue in the meta keys.
 	if id, _ := SplitRow(key); id != 0 {
 		i := slices.IndexFunc(j.tables, func(t *TableInfo) bool { return t.ID == id })
 		if i < 0 {

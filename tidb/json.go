@@ -40,6 +40,7 @@ func jsonSize(kind byte, v []byte) (int, error) {
 	n := -1
 	switch kind {
 	case jsonObject, jsonArray:
+		// A container begins with its count and its total size, 4 bytes each.
 		if len(v) >= 8 {
 			n = int(binary.LittleEndian.Uint32(v[4:]))
 		}
@@ -50,6 +51,7 @@ func jsonSize(kind byte, v []byte) (int, error) {
 	case jsonTime:
 		n = 12
 	case jsonString, jsonOpaque:
+		// A varint has the length. In an opaque value, a byte with the MySQL type comes before it.
 		skip := 0
 		if kind == jsonOpaque {
 			skip = 1
@@ -111,6 +113,7 @@ func (t jsonText) appendValue(dst []byte, kind byte, v []byte, depth int) ([]byt
 		return fmt.Appendf(dst, `"base64:type%d:%s"`, v[0],
 			base64.StdEncoding.EncodeToString(v[1+k:])), nil
 	case jsonDate, jsonDatetime, jsonTimestamp:
+		// The bit fields are, from the top: year, month, day, hour, minute, second, microsecond.
 		u := number()
 		dst = fmt.Appendf(dst, `"%04d-%02d-%02d`, u>>50, u>>46&15, u>>41&31)
 		if kind != jsonDate {
@@ -124,6 +127,8 @@ func (t jsonText) appendValue(dst []byte, kind byte, v []byte, depth int) ([]byt
 
 // appendContainer appends an object or an array: count, size, keys, value entries.
 func (t jsonText) appendContainer(dst, v []byte, object bool, depth int) ([]byte, error) {
+	// Count and size take 4 bytes each. An object then has 6 bytes for each key: offset and length.
+	// Each value has 5 bytes: its type, and its offset or the literal itself.
 	count := int(binary.LittleEndian.Uint32(v))
 	keys, values := 8, 8
 	if object {

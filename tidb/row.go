@@ -66,6 +66,8 @@ func NewRows(t *TableInfo) *Rows {
 		if c.State != Public || c.Hidden || c.Generated != "" {
 			continue
 		}
+		// at is the position of the column in the row key; -1 if the key lacks it, or has only a
+		// prefix.
 		at := -1
 		switch {
 		case t.PKIsHandle && c.Type.has(flagPrimary):
@@ -378,6 +380,7 @@ func (r *storedRow) column(c *Column) (datum, presence, error) {
 		}
 		return d, present, nil
 	}
+	// Format 2 lists the ids of the columns with a value first, and then those that are NULL.
 	for i := range r.notNull {
 		if r.id(i) != c.ID {
 			continue
@@ -413,6 +416,7 @@ func (t *FieldType) decodeDatum(b []byte) (datum, error) {
 			d.kind = kindUint
 		}
 		if d.kind != kindUint && len(b) < 8 {
+			// Extend the sign of a short number.
 			d.i = int64(u<<(64-8*len(b))) >> (64 - 8*len(b))
 		}
 		return d, err

@@ -260,7 +260,7 @@ func ParseTableInfo(value []byte) (*TableInfo, error) {
 			return nil, fmt.Errorf("TableInfo: table %d has a column that is null", t.ID)
 		}
 		for _, n := range []*int64{&c.Type.Flen, &c.Type.Decimal} {
-			if *n == 1<<32-1 { // old copies of schemas
+			if *n == 1<<32-1 { // old copies of schemas have -1, "not set", as an unsigned number
 				*n = -1
 			}
 		}

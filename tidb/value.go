@@ -27,6 +27,7 @@ func (t *FieldType) appendValue(dst []byte, d datum) (Form, []byte, error) {
 	case typeTiny, typeShort, typeLong, typeInt24, typeLonglong:
 		return t.appendInteger(dst, d)
 	case typeYear:
+		// A YEAR is 0, or from 1901 to 2155.
 		if d.kind != kindInt && d.kind != kindUint || d.i != 0 && (d.i < 1901 || d.i > 2155) {
 			return Null, dst, errMisfit
 		}
@@ -104,6 +105,7 @@ func (t *FieldType) appendInteger(dst []byte, d datum) (Form, []byte, error) {
 		}
 		return Number, strconv.AppendUint(dst, d.u, 10), nil
 	}
+	// A signed number fits if all bits from the type's sign bit upwards are equal.
 	if d.kind == kindUint && d.u > math.MaxInt64 || bits < 64 && d.i>>(bits-1) != d.i>>63 {
 		return Null, dst, errMisfit
 	}
