@@ -143,6 +143,8 @@ func (l literal) convertToElements(t *types.FieldType) ([]byte, error) {
 	elems, isSet := t.GetElems(), t.GetType() == mysql.TypeSet
 	missing := fmt.Errorf("the default %.40q is no element of the type", l.text)
 	var chosen []int
+	// A number is the position of an ENUM's element, from 1 on, or a bit mask of a SET's elements.
+	// A text has the names; an empty one is the empty SET.
 	if l.kind == number {
 		n, err := strconv.ParseUint(l.text, 10, 64)
 		if err != nil || !isSet && (n == 0 || n > uint64(len(elems))) {
@@ -174,6 +176,7 @@ func (l literal) convertToElements(t *types.FieldType) ([]byte, error) {
 			chosen = append(chosen, i)
 		}
 	}
+	// The result has each chosen element once, in the order of the type.
 	var names []string
 	for i, e := range elems {
 		if slices.Contains(chosen, i) {

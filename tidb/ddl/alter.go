@@ -155,6 +155,7 @@ func (t *table) modifyColumn(s *ast.AlterTableSpec) error {
 			c.Options = append(c.Options, o)
 		}
 	}
+	// The new definition takes over the stored form of the old one, with its column id.
 	t.stored[c], t.Cols = t.stored[old], slices.Delete(t.Cols, i, i+1)
 	return t.insert(c, s.Position, i)
 }
@@ -224,6 +225,8 @@ func (t *table) dropKey(name string) error {
 	primary := strings.EqualFold(name, "primary")
 	columns, _ := t.primaryKey()
 	dropped := false
+	// First try the options of the columns. A UNIQUE option makes a key with the name of its
+	// column.
 	for _, c := range t.Cols {
 		if _, in := columns[c.Name.Name.L]; primary && in {
 			dropped = dropOption(c, ast.ColumnOptionPrimaryKey)

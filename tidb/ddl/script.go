@@ -122,9 +122,9 @@ func (s *script) scan() error {
 		case has(`\G`) || has(`\g`):
 			s.drop(2)
 			return nil
-		case c == '#' || has("--") && (len(ahead) == 2 || ahead[2] <= ' '):
+		case c == '#' || has("--") && (len(ahead) == 2 || ahead[2] <= ' '): // "--" needs a space
 			err = s.skipComment("\n")
-		case has("/*!") || has("/*T!"):
+		case has("/*!") || has("/*T!"): // a comment whose text MySQL or TiDB executes
 			s.enterExecComment()
 		case has("/*"):
 			s.drop(2)
@@ -310,6 +310,8 @@ func (s *script) readKeyword() error {
 		return err
 	}
 	word := strings.ToUpper(string(line[:n]))
+	// The first word is the verb. After CREATE, ALTER, DROP or RENAME, the statement stays
+	// undecided until a word names the kind of object.
 	switch first := len(s.words) == 0; {
 	case first && word == "DELIMITER":
 		rest := strings.Fields(string(line[n:]))
@@ -390,7 +392,7 @@ func (s *script) skipClientOutput() (ends bool, err error) {
 			return true, nil
 		}
 		return false, s.skipComment("\n")
-	case begun:
+	case begun: // the other forms come only before a statement
 	case tableName.Match(line):
 		return false, s.skipComment("\n")
 	case m != nil:

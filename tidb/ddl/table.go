@@ -137,6 +137,8 @@ func (t *table) info(key map[string]int, clustered bool) object {
 			charset, _, _ = strings.Cut(collate, "_")
 		}
 	}
+	// A clustered key of one integer column is the handle itself, and has no index. Any other
+	// clustered key is a "common handle".
 	var cols []object
 	integer := false
 	for _, c := range t.Cols {
@@ -208,6 +210,8 @@ func (t *table) columnInfo(c *ast.ColumnDef, inKey bool, charset, collate string
 		case ast.ColumnOptionAutoIncrement:
 			tp.Flag |= uint64(mysql.AutoIncrementFlag)
 		case ast.ColumnOptionGenerated:
+			// The rows only depend on whether the column is generated, so "x" stands for the
+			// expression.
 			col["generated_expr_string"], col["generated_stored"] = "x", o.Stored
 		case ast.ColumnOptionCollate:
 			tp.Collate = o.StrValue
