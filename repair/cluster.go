@@ -115,14 +115,19 @@ func (d *driver) finish(state string) {
 	r := d.res
 	r.State = cmp.Or(r.State, state, commit.Halted(d.hasBegun()))
 	r.Seconds, r.Dirs = time.Since(d.began).Seconds(), d.dirs()
+	// If a continued plan has no summary of PD, the result shows that of this run. It goes into a
+	// copy, because the stored plan must keep its hash.
 	if d.mode.continues && d.plan.PD == nil { // always so in a plan of format 1
-		shown := *d.plan // the stores keep the plan with its hash
+		shown := *d.plan
 		shown.PD, r.Plan = plan.JoinPDSummaries(d.o.PD), &shown
 	}
 	for _, m := range d.members {
 		r.fenced = append(r.fenced, m.Result.Dir)
+		// The result leaves out an idle store, unless the command writes only this store, or the
+		// run is refused and the store has problems.
+		refusedWithProblems := state == commit.StateRefused && len(m.Result.Problems) > 0
 		if !d.plan.Store(m.Result.StoreID).Idle() || d.mode.onePart || d.mode.mends ||
-			state == commit.StateRefused && len(m.Result.Problems) > 0 {
+			refusedWithProblems {
 			m.Result.State = cmp.Or(m.Result.State, commit.Halted(m.Begun))
 			r.Stores = append(r.Stores, m.Result)
 		}
@@ -206,6 +211,7 @@ func (d *driver) explainStop(ctx context.Context, err error) error {
 	begun, undo := d.hasBegun(), d.undoCommand()
 	interrupted := errors.Is(err, context.Canceled) && !remote.Unreachable(err)
 	if interrupted {
+		// A store may have written its fence without answering, so ask again.
 		begun = d.isAnyFenced(context.WithoutCancel(ctx), begun)
 	}
 	switch {
@@ -215,8 +221,9 @@ func (d *driver) explainStop(ctx context.Context, err error) error {
 		return &base.Error{Class: base.ErrInterrupted, Op: d.o.Command +
 			" was interrupted; the stores that it began to change are fenced, no data is lost",
 			Err: err, Advice: advice.Say("run the same command again to finish, or: %s", undo)}
-	case remote.Unreachable(err):
+	case remote.Unreachable(err): // a lost host cannot give advice, so add it below
 	case len(d.members) == 1, errors.Is(err, base.ErrPartial) && base.Next(err) == undo.String():
+		// A single store has explained its own state, or the error has the undo command already.
 		return err
 	}
 	return &base.Error{Class: base.ErrPartial, Op: d.o.Command,

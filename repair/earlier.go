@@ -56,17 +56,20 @@ func (d *driver) detectFinishedRepair(ctx context.Context) error {
 		slices.ContainsFunc(d.stores, func(s *clusterStore) bool { return s.Damaged }) {
 		return nil
 	}
+	// The earlier plan must have exactly the given stores.
 	stored, err := agent.StoredPlan.Of(ctx, d.stores[i], d.stores[i].earlier.PlanID)
 	p := stored.Plan
 	if err != nil || len(p.Stores) != len(d.stores) || slices.ContainsFunc(p.Stores,
 		func(part plan.StorePlan) bool { return d.store(part.StoreID) == nil }) {
 		return err
 	}
+	// Each store must still be as that plan has left it.
 	changed := make([]bool, len(d.stores))
 	err = ask.Each(ctx, d.stores, d.o.Threads,
 		func(ctx context.Context, i int, s *clusterStore) error {
 			part, e := p.Store(s.StoreID), s.earlier
 			if part.Idle() && e.PlanID == "" {
+				// An idle store may have no backup. It must then be as it was before the plan.
 				e = agent.Earlier{PlanHash: p.Hash, After: part.Fingerprint}
 			}
 			now, err := agent.Fingerprint.Of(ctx, s, ask.None{})

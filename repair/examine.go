@@ -111,6 +111,7 @@ func (d *driver) examineForPlan(ctx context.Context, o compare.Options) error {
 // replicas can differ there, so it reads all regions.
 func (d *driver) examineAtT(ctx context.Context) error {
 	p := d.plan
+	// The plan will be refused if it has blocking problems that the guard cannot solve.
 	refused := !guard.Decides(p) && !d.o.DryRun
 	if !d.canExamine() || p.ToTS == 0 || d.o.Plan.Examination.At == p.ToTS || refused {
 		return nil
@@ -130,6 +131,8 @@ func (d *driver) examineAtT(ctx context.Context) error {
 	if err := d.examineForPlan(ctx, o); err != nil {
 		return err
 	}
+	// The plan depends on the examination. It stays valid if neither examination has found a
+	// difference, and this one could bring all replicas to the same index (InPart is empty).
 	now := d.o.Plan.Examination
 	if len(before.Differences)+len(now.Differences)+len(now.InPart) == 0 {
 		return nil
@@ -161,9 +164,12 @@ func (d *driver) examineSurvivors(ctx context.Context) error {
 	}
 }
 
-// findUncompared adds the replicas that the plan deletes to a set. It returns the regions that have
-// a new one there, and that go on with replicas which no vote has shown to be equal.
+// findUncompared adds the replicas that the plan deletes to the set deleted. It returns the healthy
+// regions for which it has added a replica, and which keep an unsure one. A replica is unsure if
+// the examination could not judge it by the majority.
 func (d *driver) findUncompared(deleted map[plan.RegionStore]bool) (regions []uint64) {
+	// Unsure are replicas that could not be brought to the index of the others (InPart), and those
+	// that differ and do not have the same raft log (Rivals).
 	unsure := map[plan.RegionStore]bool{}
 	for _, at := range d.o.Plan.Examination.InPart {
 		unsure[at] = true
@@ -229,7 +235,8 @@ func (d *driver) findContradictions(ctx context.Context) (found []string, _ erro
 	o.SchemaBefore = d.schema
 	if !d.mode.compares {
 		kept := verify.Kept(d.plan)
-		// Release compares the hashes in the results of apply.
+		// Of an Unread region, only the region records are compared. For apply (Given), that holds
+		// for all regions: release compares the hashes in the stores' results.
 		o.Unread = func(region uint64) bool { return !kept[region] || d.o.Given != nil }
 	}
 	r, err := d.examine(ctx, o)
@@ -244,6 +251,7 @@ func (d *driver) findContradictions(ctx context.Context) (found []string, _ erro
 		found = append(found, fmt.Sprintf("region %d on store %d has applied entries that no log has",
 			x.Region, x.Store))
 	}
+	// The other problems count only if they are errors.
 	others := r.Regions()
 	for _, p := range r.Ingests {
 		others = append(others, p)

@@ -28,7 +28,7 @@ func (d *driver) runGuard(ctx context.Context, o *Options) error {
 			Forgets: forgets, ForgetsLogs: withLogs})
 	}
 	for _, s := range d.stores {
-		if d.onlyAnswers(s) {
+		if d.onlyAnswers(s) { // the other stores of a mend do not change, but may have the rows
 			stores = append(stores, guard.Member{Store: s})
 		}
 	}
@@ -36,11 +36,13 @@ func (d *driver) runGuard(ctx context.Context, o *Options) error {
 		SafePoint: guardSafePoint(d.plan, d.o.Plan, d.o.PD)}
 	found, err := guardRows(ctx, r, d.members)
 	if errors.Is(err, ask.ErrUnanswered) {
-		return nil
+		return nil // the command plan: the stores answer in a later exchange of files
 	} else if err != nil {
 		return err
 	}
 	d.rowsCompared = !r.Idle()
+	// A new plan records the guard's results, and so needs a new hash. Settle solves the problem of
+	// a returned store whose rows are all kept.
 	if !d.mode.continues && (guard.Settle(d.plan, found) || len(d.plan.Deleted) > 0) {
 		d.plan.KeepGuarded() // a run that continues the plan must tell the same losses
 		d.plan.Seal()

@@ -33,6 +33,7 @@ func (d *driver) identify(ctx context.Context) error {
 		}); err != nil {
 		return err
 	}
+	// Restore the store ids first: a store takes only regions that have a peer with its id.
 	if err := d.findIDs(ctx, newestByID(live...)); err != nil {
 		return err
 	}
@@ -40,6 +41,9 @@ func (d *driver) identify(ctx context.Context) error {
 		if !s.RegionsLost {
 			continue
 		}
+		// Choose the descriptors to offer. Those of PD are for regions that no other store has.
+		// Those of other stores are for regions with a raft log here, whose record was in a damaged
+		// SST (Unrecorded).
 		others := newestByID(slices.Concat(live[:i], live[i+1:])...)
 		known := slices.DeleteFunc(d.regionsOfPD(),
 			func(r raftstate.Region) bool { return others[r.ID].ID != 0 })
@@ -48,6 +52,7 @@ func (d *driver) identify(ctx context.Context) error {
 				known = append(known, r)
 			}
 		}
+		// The plan keeps such an offer as a recall, so that a continued run repeats it exactly.
 		if at := slices.IndexFunc(d.recalls,
 			func(r plan.Recall) bool { return r.StoreID == s.StoreID }); at >= 0 {
 			known = d.recalls[at].Regions

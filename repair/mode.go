@@ -43,15 +43,19 @@ func modeOf(o *ClusterOptions, continued *plan.Plan) mode {
 	m := mode{continues: continued != nil, compares: !reset && !o.Quick && o.Given == nil,
 		onlyRewinds: reset, onePart: o.onePart, fromFiles: o.reports != nil,
 		mends: o.Plan.Mend != nil}
+	// The first case that fits decides how the stores look for damage.
 	switch {
 	case m.onePart && continued.Heals():
 		m.reading = agent.ReadQuick
+	// A continued plan that heals nothing fails at damage, if it is a rewind or only one part.
 	case m.onePart, m.continues && continued.ToTS != 0 && !continued.Heals():
 		m.reading = agent.ReadStrict
+	// An earlier attempt has met damage, or the command searches all files anyway.
 	case o.damage != nil || !reset && !o.Quick:
 		m.reading = agent.ReadAll
 	case m.continues:
 		m.reading = agent.ReadQuick
+	// The last two cases make a new plan for reset, or with --quick.
 	case o.Plan.ToTS != 0:
 		// A dry run of reset shows what can be read, before it refuses.
 		m.reading, m.readsAgain = agent.ReadStrict, !reset || o.DryRun

@@ -36,6 +36,7 @@ func One(ctx context.Context, store ask.Store, o Options, preview func(*agent.Re
 	prepare func(context.Context) (*agent.Prepared, []plan.Action, error)) (*agent.Result, error) {
 	m := &Member{Store: store}
 	o.Preview = func() {
+		// An interrupted run that has nothing left to write needs no preview.
 		if preview != nil && (m.Changes || !m.Begun) {
 			preview(m.Result)
 		}
@@ -46,6 +47,8 @@ func One(ctx context.Context, store ask.Store, o Options, preview func(*agent.Re
 			return nil, err
 		}
 		m.Prepared, o.Force = *prepared, acceptedProblems(prepared.Accepted, nil)
+		// An interrupted run has passed the guard already. MaxTS says that the GC safe point is
+		// unknown.
 		if !m.Begun {
 			_, err = guardRows(ctx, guard.Repair{SafePoint: mvcc.MaxTS,
 				Stores: []guard.Member{{Store: store, Actions: actions}}}, []*Member{m})

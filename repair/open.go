@@ -44,6 +44,8 @@ func (d *driver) job(s ask.Store) agent.Job {
 // can start on it meanwhile.
 func (d *driver) open(ctx context.Context) error {
 	notStore, err := d.openAll(ctx)
+	// A continued plan reports a directory without a store below, where it can name the missing
+	// store. With onePart there are no other stores, so only the plan can give lost records back.
 	if err != nil || notStore != nil && !d.mode.continues || d.mode.onePart {
 		return cmp.Or(err, notStore)
 	}
@@ -56,6 +58,7 @@ func (d *driver) open(ctx context.Context) error {
 	if d.mode.reading == agent.ReadStrict {
 		return nil
 	}
+	// Each store looks for damage, and takes the unreadable parts out of its view.
 	err = ask.Each(ctx, d.stores, d.storesAtOnce(),
 		func(ctx context.Context, _ int, s *clusterStore) error {
 			o, err := agent.Salvage.Of(ctx, s, ask.None{})
@@ -86,7 +89,7 @@ func (d *driver) openAll(ctx context.Context) (notStore, err error) {
 					Reason: "there is no preview, because region records are lost: they say which " +
 						"rows the store has", Err: d.o.damage}
 			case o.Damaged && d.mode.reading == agent.ReadStrict && d.mode.healsIfMet():
-				return agent.ErrDamageMet
+				return agent.ErrDamageMet // starts a second attempt, which heals
 			}
 			s.Opened, s.load = *o, o.Load
 			return nil
@@ -100,8 +103,8 @@ func (d *driver) openAll(ctx context.Context) (notStore, err error) {
 	d.reportForecast()
 	told := map[string]bool{}
 	for _, s := range d.stores {
-		notStore, d.droppedTails = cmp.Or(notStore, s.notStore),
-			append(d.droppedTails, s.DroppedTails...)
+		notStore = cmp.Or(notStore, s.notStore)
+		d.droppedTails = append(d.droppedTails, s.DroppedTails...)
 		for _, warning := range s.Warnings {
 			if !told[warning] {
 				d.o.Say("%s", warning)

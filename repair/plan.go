@@ -93,6 +93,8 @@ func (d *driver) checkNoDamageMet(ctx context.Context, in *plan.Input) error {
 	if !d.mode.readsAgain {
 		return nil
 	}
+	// stops tells for each store whether TiKV would stop at one of its replicas. The cause may be a
+	// write-ahead log that has lost its end. Only a comparison with the raft logs shows that.
 	stops := map[uint64]bool{}
 	for _, p := range in.Peers {
 		stops[p.StoreID] = stops[p.StoreID] || p.Stops() != ""

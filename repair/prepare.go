@@ -24,7 +24,7 @@ import (
 // it is written. prepare makes no members for a plan that is refused.
 func (d *driver) prepare(ctx context.Context, o *Options) error {
 	if d.mode.fromFiles && !d.plan.Final {
-		return nil
+		return nil // the stores must first answer the planner's questions
 	}
 	if !guard.Decides(d.plan) { // no result of the guard can solve the plan's problems
 		if goOn := d.refuseIfBlocked(o); !goOn {
@@ -44,7 +44,7 @@ func (d *driver) prepare(ctx context.Context, o *Options) error {
 	}
 	found, err := d.preview(ctx)
 	if errors.Is(err, ask.ErrUnanswered) {
-		return nil
+		return nil // the command plan: the stores answer in a later exchange of files
 	} else if err != nil {
 		return err
 	}
@@ -57,6 +57,7 @@ func (d *driver) prepare(ctx context.Context, o *Options) error {
 	if err := d.retryWithoutUnreadable(); err != nil || d.plan.ToTS == 0 {
 		return err
 	}
+	// The rest concerns only a new rewind.
 	d.res.Loss = sumLoss(d.plan, d.reports, d.members)
 	d.res.Loss.Limits, o.Problems = found, d.res.Loss.Problems
 	if !d.mode.fromFiles {
@@ -106,14 +107,14 @@ func (d *driver) prepareRegions(ctx context.Context, o *Options) error {
 	sent, dirs := agent.Send(d.plan), append(d.dirs(), metas...)
 	if d.mode.onePart {
 		members, dirs = []*Member{{Store: d.stores[0]}}, nil
-		// A host may have reported another store.
 	} else if err := d.checkAllStoresGiven(nil); err != nil {
-		return err
+		return err // a host may have reported another store
 	} else {
 		for _, part := range d.plan.Stores {
 			members = append(members, &Member{Store: d.store(part.StoreID)})
 		}
 	}
+	// Each store gets the plan, and plans its changes in its view.
 	stuck := make([]uint64, len(members)) // for each store, a region that cannot apply its log
 	err = ask.Each(ctx, members, perHost, func(ctx context.Context, i int, m *Member) error {
 		if err := agent.TakePlan.Do(ctx, m, sent); err != nil {
@@ -136,6 +137,7 @@ func (d *driver) prepareRegions(ctx context.Context, o *Options) error {
 	if d.planWithoutStuck(stuck) {
 		return errAgain
 	}
+	// Keep the stores that have answered, also after an error: they may be fenced already.
 	d.members = slices.DeleteFunc(members, func(m *Member) bool { return m.Result == nil })
 	for _, m := range d.members {
 		for _, name := range m.Accepted {

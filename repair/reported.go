@@ -107,6 +107,7 @@ func (r *reportedStore) replies(f *files) []ask.Reply {
 		}),
 		agent.Report.Reply(func(o report.Options) (ask.None, error) {
 			f.setPlan(nil)
+			// ErrUnanswered means that the real store must answer, through a plan file.
 			if r.outdated || o.Questions != nil {
 				return none, ask.ErrUnanswered
 			}
@@ -121,7 +122,7 @@ func (r *reportedStore) replies(f *files) []ask.Reply {
 		}),
 		agent.MakePreview.Reply(func(ask.None) (*agent.Prepared, error) {
 			if f.poser.Plan.ToTS != 0 {
-				return nil, ask.ErrUnanswered
+				return nil, ask.ErrUnanswered // only the store can count the loss of a rewind
 			}
 			return prepared(), nil
 		}),

@@ -91,26 +91,29 @@ func Run(ctx context.Context, o Options, planner Planner) (state string, err err
 	if o.Preview != nil {
 		o.Preview()
 	}
-	set := func(s string, err error) (string, error) {
+	endWith := func(s string, err error) (string, error) {
 		for _, m := range members {
 			m.Result.State, m.Result.Seconds = s, time.Since(began).Seconds()
 		}
 		return s, err
 	}
 	if err := checkMayWrite(ctx, &o, members); err != nil {
-		return set(commit.StateRefused, err)
+		return endWith(commit.StateRefused, err)
 	}
 	some := func(is func(*Member) bool) bool { return slices.ContainsFunc(members, is) }
 	if !some(func(m *Member) bool { return m.Changes || m.Begun || m.StayFenced }) {
-		return set(commit.StateUnchanged, nil)
+		return endWith(commit.StateUnchanged, nil)
 	}
 	if o.rehearses {
-		return set(commit.StateDryRun, nil)
+		return endWith(commit.StateDryRun, nil)
 	}
-	if some((*Member).isReleased) { // too late for a fence that an older release has left out
+	// If an earlier run has released a store, TiKV may be running. Older versions of the tool did
+	// not fence idle stores, and it is now too late for that.
+	if some((*Member).isReleased) {
 		members = slices.DeleteFunc(slices.Clone(members),
 			func(m *Member) bool { return !m.Changes && !m.Begun })
 	}
+	// The operator has already confirmed a repair that has begun.
 	if !o.DryRun && !some(func(m *Member) bool { return m.Begun }) {
 		if err := commit.Ask(o.Command, members[0].Dir(), o.Confirm); err != nil {
 			return "", err
@@ -123,7 +126,7 @@ func Run(ctx context.Context, o Options, planner Planner) (state string, err err
 		return "", err
 	}
 	if o.DryRun {
-		return set(commit.StateDryRun, ask.Each(ctx, members, o.atOnce, measure))
+		return endWith(commit.StateDryRun, ask.Each(ctx, members, o.atOnce, measure))
 	}
 	if err := ask.Each(ctx, members, ask.InTurn, func(ctx context.Context, _ int, m *Member) error {
 		return m.fence(ctx, o.Force)

@@ -45,6 +45,7 @@ func (d *driver) show() {
 	if d.reports != nil { // this run has made the plan, and changes it no more
 		d.plan.Seal()
 	}
+	// A store that has an older form of the plan gets this one before its fence.
 	amended := agent.Send(d.plan)
 	for _, m := range d.members {
 		if m.Result.PlanHash != d.plan.Hash {
