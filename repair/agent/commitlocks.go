@@ -27,11 +27,14 @@ func commitLock(s *scan.Store, c plan.LockCommit) error {
 	if err := cmp.Or(err1, err2, err3, ev.Close()); err != nil || done {
 		return err
 	}
+	// Only the transaction's own prewrite tells how the row changes. Without it, the commit record
+	// has the type Lock, which changes no data.
 	w := mvcc.Write{Type: mvcc.WriteLock, StartTS: c.StartTS}
 	own := len(locks) == 1 && locks[0].StartTS == c.StartTS
 	if own && !locks[0].Pessimistic() {
 		w = locks[0].CommitRecord(c.CommitTS)
 	}
+	// The commit record overwrites a rollback record at its timestamp, so it must carry the flag.
 	w.OverlappedRollback = w.OverlappedRollback || overlaps
 	ov := s.DB.NewOverlay()
 	defer ov.Close()

@@ -118,6 +118,7 @@ func (a *agent) findUnfinished(ctx context.Context, r Rerun, so scan.Options) (*
 		return &base.Error{Class: base.ErrPlanMismatch, Op: r.Command, Path: a.dir,
 			Reason: fmt.Sprintf(format, args...), Advice: advice.Say("`status %D`", a.dir)}
 	}
+	// own.Cluster is the plan in the backup. Older releases kept none for reset and mend.
 	if own.Cluster == nil && (own.Command == CommandReset || r.Mend != nil && isMendOfFiles(tx)) {
 		return a.finishUnplanned(ctx, r, so, tx, &own.Record)
 	}

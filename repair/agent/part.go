@@ -154,6 +154,7 @@ func (a *plannedPart) resume(o *Options) (done bool, err error) {
 		return false, a.mismatchError("the store is fenced by the unfinished plan "+f.PlanID,
 			advice.Say("finish that plan first, or undo it: `undo %D`", dir))
 	}
+	// Look for a backup of this plan. A journal without a state belongs to a run that never began.
 	all, err := edit.List(s.FS, dir)
 	if err != nil {
 		return false, err
@@ -164,6 +165,7 @@ func (a *plannedPart) resume(o *Options) (done bool, err error) {
 	if i < 0 {
 		return a.Idle, a.checkUnchanged()
 	}
+	// An earlier run exists. Refuse if it cannot be continued.
 	tx := all[i]
 	if tx.J.State == edit.Unreadable {
 		return false, a.mismatchError("the journal of an earlier run of this plan cannot be read",
@@ -195,9 +197,9 @@ func (a *plannedPart) resume(o *Options) (done bool, err error) {
 		if a.Idle && a.Result.Fenced { // nothing else verifies such a store before its fence goes
 			return true, a.checkFingerprint()
 		}
-	case published:
+	case published: // the new files are in place, so the recorded preview stands for the change
 		a.Result = p.Preview
-	default:
+	default: // the store still has its old files, so the change is planned again
 		return a.Idle, a.checkUnchanged()
 	}
 	return true, nil
@@ -316,21 +318,24 @@ func (a *plannedPart) deleteOrphanRaftRecords() error {
 // among adopted rows. It ends the transactions of which a region has taken a part from others.
 func (a *plannedPart) dropWithoutValue() (err error) {
 	h := &heal.Healing{Store: a.Store}
-	all := slices.ContainsFunc(a.part.Actions, func(act plan.Action) bool {
+	// Search the entire store after a join, or if lost log entries were replaced by empty ones
+	// (Holes). Otherwise search only the new regions that adopt rows which belonged to no replica.
+	searchAll := slices.ContainsFunc(a.part.Actions, func(act plan.Action) bool {
 		return act.Join != nil || act.Apply != nil && act.Apply.Holes
 	})
-	if all {
+	if searchAll {
 		err = h.FindBroken(nil, false)
 	}
 	for _, act := range a.part.Actions {
-		if act.Adopt && !all && err == nil {
+		if act.Adopt && !searchAll && err == nil {
 			err = h.FindBrokenIn(bounds(act.New.Region))
 		}
 	}
 	if err != nil || h.Broken() == 0 {
 		return err
 	}
-	lost, err := h.DropBroken(func(uint64) bool { return false }, func(scan.Region) {})
+	skipNoRegion := func(uint64) bool { return false }
+	lost, err := h.DropBroken(skipNoRegion, func(scan.Region) {})
 	if lost != nil {
 		a.Result.Lost = append(a.Result.Lost, problem.Describe([]problem.Problem{lost})...)
 	}
@@ -346,6 +351,8 @@ func (a *plannedPart) planChange(ctx context.Context, o *Options) error {
 	if err := a.deleteOrphanRaftRecords(); err != nil {
 		return err
 	}
+	// Note the regions that TiKV would not start, and that the plan leaves alone. The verification
+	// must not blame the repair for them. A continued run has this list already.
 	broken, err := commit.WontStart(a.Store)
 	if err != nil {
 		return err
@@ -372,6 +379,7 @@ func (a *plannedPart) planChange(ctx context.Context, o *Options) error {
 			return err
 		}
 	}
+	// Assemble the change. The healing may plan a new raft store, and then sets c.Raft itself.
 	c := &commit.Change{Store: a.Store, Records: a.records, Save: a.save}
 	if a.heal != nil {
 		if err = a.heal.Complete(c, &a.batch, o.Now); err == nil {

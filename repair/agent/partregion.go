@@ -48,6 +48,7 @@ func (a *plannedPart) planAction(ctx context.Context, act *plan.Action) (*Line, 
 		// The new region replaces a tombstone with the same id, and keeps nothing of it.
 		r = scan.Region{ID: act.RegionID}
 	}
+	// First the rows: apply log entries, and fill gaps with the rows of other replicas.
 	if act.Apply != nil {
 		if err := a.applyEntries(act, r, line); err != nil {
 			return nil, err
@@ -67,6 +68,8 @@ func (a *plannedPart) planAction(ctx context.Context, act *plan.Action) (*Line, 
 		// the source belong to the target.
 		return line, a.writeTombstone(act, r, line)
 	}
+	// A region that begins empty deletes the rows in its range. They are counted first, because the
+	// guard cannot read them from the view afterwards.
 	if act.DeleteData {
 		n := act.New.Region
 		held, err := guard.Held(ctx, a.Store, plan.Span{Start: n.StartKey, End: n.EndKey})
@@ -86,6 +89,7 @@ func (a *plannedPart) planAction(ctx context.Context, act *plan.Action) (*Line, 
 	if n := len(act.Commits); n > 0 {
 		line.After += "; " + text.Plural(n, "key", "keys") + " of finished transactions committed"
 	}
+	// Then the raftstore's records of the peer.
 	if err := a.writeRegionRecords(act, r); err != nil {
 		return nil, err
 	}
@@ -210,34 +214,38 @@ func (a *plannedPart) writeRegionRecords(act *plan.Action, r scan.Region) error 
 	if !bytes.Equal(next.Raw, r.Raw) {
 		a.put(raftstate.RegionStateKey(act.RegionID), next.Raw)
 	}
+	// Change only those fields of the apply state that differ from the plan.
 	old := raftstate.RaftApplyState{}
 	if r.Apply != nil {
 		old = *r.Apply
 	}
-	applied := old
+	applyState := old
 	if len(old.Raw) == 0 || n.Applied != old.AppliedIndex {
 		raw := old.WithApplied(n.Applied, 0, 0)
 		if raw == nil {
 			return corrupt("move the applied index",
 				fmt.Errorf("the apply state does not decode strictly"))
 		}
-		if applied, err = raftstate.ParseRaftApplyState(raw); err != nil {
+		if applyState, err = raftstate.ParseRaftApplyState(raw); err != nil {
 			return corrupt("move the applied index", err)
 		}
 	}
-	if applied.TruncatedState != n.Truncated {
-		if applied, err = applied.WithTruncated(n.Truncated); err != nil {
+	if applyState.TruncatedState != n.Truncated {
+		if applyState, err = applyState.WithTruncated(n.Truncated); err != nil {
 			return corrupt("move the truncated index", err)
 		}
 	}
-	if act.Strategy == plan.DropUnapplied && applied.CommitIndex != n.Applied ||
-		n.Applied > applied.CommitIndex && n.Applied > old.AppliedIndex {
-		if applied, err = applied.WithCommit(n.Applied, n.AppliedTerm); err != nil {
+	// The commit index becomes the applied index if the log is cut there, or if the plan has
+	// applied entries beyond the commit index.
+	logIsCut := act.Strategy == plan.DropUnapplied && applyState.CommitIndex != n.Applied
+	appliedBeyondCommit := n.Applied > applyState.CommitIndex && n.Applied > old.AppliedIndex
+	if logIsCut || appliedBeyondCommit {
+		if applyState, err = applyState.WithCommit(n.Applied, n.AppliedTerm); err != nil {
 			return corrupt("set the commit index", err)
 		}
 	}
-	if !bytes.Equal(applied.Raw, old.Raw) {
-		a.put(raftstate.ApplyStateKey(act.RegionID), applied.Raw)
+	if !bytes.Equal(applyState.Raw, old.Raw) {
+		a.put(raftstate.ApplyStateKey(act.RegionID), applyState.Raw)
 	}
 	return nil
 }

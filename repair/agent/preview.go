@@ -63,25 +63,29 @@ func (a *plannedPart) readRewind(ctx context.Context, o *Options) (err error) {
 	if err := a.refuseLostSSTs(o); err != nil {
 		return err
 	}
+	// Look up the values at T, unless --quick skips them, or an earlier pass has checked all rows.
 	ro.Values = !a.quick && len(a.Store.Unchecked()) > 0
 	ro.T, ro.Served = a.plan.ToTS, servedSpans(a.plan, a.Store)
 	general, err := a.problemsBeforeReading()
 	if err != nil {
 		return err
 	}
+	// Write the new SSTs already while reading, if no prompt follows and no known problem refuses
+	// the repair. A continued repair (a.Tx) has no prompt.
 	ro.Ahead = !o.DryRun && (a.unasked || a.Tx != nil) &&
 		commit.Refusal(o.Command, a.dir(), general, o.Force) == nil
 	if c.SSTs, err = rewrite.New(ctx, a.Store, ro); err != nil {
 		return err
 	}
 	o.Say("reading versions newer than %s", ro.T)
-	end := c.SSTs.Phase("reading versions newer than T")
+	endPhase := c.SSTs.Phase("reading versions newer than T")
 	c.Effect, err = c.SSTs.Read(ctx)
-	end()
+	endPhase()
 	if err != nil {
 		return err
 	}
 	defer c.SSTs.Phase("planning the new version")()
+	// Commit or delete each lock: by this store's records alone, or by the plan's decisions.
 	var locks []problem.Problem
 	if a.alone {
 		locks, err = c.SSTs.DecideLocks(c.Effect)
@@ -91,6 +95,7 @@ func (a *plannedPart) readRewind(ctx context.Context, o *Options) (err error) {
 	if err != nil {
 		return err
 	}
+	// Remove the snapshots and import files from which TiKV could bring newer versions back.
 	files, pending, err := rewrite.PendingFiles(a.Store, ro.T)
 	if err != nil {
 		return err
@@ -138,6 +143,8 @@ func servedSpans(p *plan.Plan, s *scan.Store) []plan.Span {
 			spans = append(spans, plan.Span{Start: r.Range.Start, End: r.Range.End})
 		}
 	}
+	// Of the healthy regions, this store takes those that have no replica with data on a store of
+	// the plan with a lower id.
 	lower := map[uint64]bool{}
 	for _, other := range p.Stores {
 		lower[other.StoreID] = other.StoreID < me
@@ -186,7 +193,7 @@ func (a *plannedPart) fillPreview(ctx context.Context, o *Options, ro rewrite.Op
 		FencesCleared: e.GCFencesCleared, FilesKept: est.FilesLive, Unapplied: a.unapplied,
 		Problems: []problem.JSON{}}
 	for _, l := range a.unapplied {
-		if l.AppliedFirst < l.Last {
+		if l.AppliedFirst < l.Last { // the rewind deletes the entries that it does not apply
 			r.RegionsNeutralised++
 		}
 	}
@@ -203,6 +210,7 @@ func (a *plannedPart) fillPreview(ctx context.Context, o *Options, ro rewrite.Op
 		est.FilesToRewrite == 0 && !est.LogChanges && len(e.Locks.Lines) == 0 &&
 		e.GCFencesCleared == 0 && e.RawRemoved == 0 && e.VersionsRemoved == 0 && len(c.Remove) == 0
 	if free, err := engine.FreeSpace(s.FS, s.Layout.KVDir); err == nil {
+		// SpaceNeeded includes the SSTs that were written ahead, so their space counts as free.
 		p.SpaceFree = int64(free) + est.Ahead
 	}
 	a.Result.Preview, a.Result.Rewind = p, r

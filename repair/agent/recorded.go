@@ -66,6 +66,7 @@ func (p *Poser) Pose(store uint64, name string, arg any) (q plan.Question, err e
 		func(f questionForm) bool { return f.name == name }); i >= 0 {
 		f = releasedForms[i]
 	}
+	// nested wraps arg in JSON objects: the path a, b gives {"a": {"b": arg}}.
 	nested := func(path []string) any {
 		v := arg
 		for _, field := range slices.Backward(path) {
@@ -79,13 +80,16 @@ func (p *Poser) Pose(store uint64, name string, arg any) (q plan.Question, err e
 		}
 	}
 	part := p.Plan.Store(store)
+	// The id is a hash of basis. The guard's queries depend only on the store's part. Its query for
+	// stray rows is the same for all stores, so it depends on all parts.
 	basis := []any{p.shared, part}
 	query, ofGuard := arg.(plan.RowQuery)
 	switch {
 	case query.Strays && p.strays != nil:
 		return *p.strays, nil
 	case query.Strays:
-		basis, p.strays = []any{p.Plan.Stores, arg}, &q
+		basis = []any{p.Plan.Stores, arg}
+		p.strays = &q // q is filled below
 	case ofGuard:
 		basis = []any{[]any{part}, arg}
 	case f.path != nil:

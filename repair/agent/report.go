@@ -71,6 +71,7 @@ func Collect(ctx context.Context, out io.Writer, so scan.Options, o CollectOptio
 	if err != nil {
 		return nil, err
 	}
+	// Give a damaged store its lost records back: from the plan, or else its identity from PD.
 	if o.Plan != nil {
 		err = restoreRecords(o.Plan, s.Store)
 	}
@@ -87,14 +88,17 @@ func Collect(ctx context.Context, out io.Writer, so scan.Options, o CollectOptio
 	if err := o.reportAgain(s.Store); err != nil {
 		return s.Store, err
 	}
+	// Answers must describe the store as their plan sees it. So heal it only if that plan does.
 	if o.Healed == nil || o.Healed(s.Ident.StoreID) {
 		err = s.salvage(o.Threads, how, nil)
 	}
-	after := sync.OnceValues(func() (*ask.Local, error) {
+	// The driver's questions are about the data after the plan. The first one applies the store's
+	// part to the view.
+	storeAfterPlan := sync.OnceValues(func() (*ask.Local, error) {
 		return applyPartToView(ctx, s, o, so.Memory)
 	})
 	o.AfterPlan = func(q plan.Question) (json.RawMessage, error) {
-		at, err := after()
+		at, err := storeAfterPlan()
 		if err != nil {
 			return nil, err
 		}
