@@ -126,13 +126,14 @@ func UndoAll(ctx context.Context, dirs []ask.Store, o Options) ([]*Backup, error
 		return nil, err
 	}
 	stayFenced := g.hasOthersToUndo()
+	// Fence, restore, release. o.Until can end the run after a step; "" means all steps.
 	err := g.each(ctx, func(ctx context.Context, d *groupDir) error {
 		return askFence.Do(ctx, d, ask.None{})
 	})
 	if err == nil && o.Until != UndoFence {
 		err = g.each(ctx, func(ctx context.Context, d *groupDir) error {
 			if d.other && stayFenced {
-				return nil
+				return nil // a store that was not given only gets its fence
 			}
 			return askUndo.Do(ctx, d, ask.None{})
 		})
@@ -297,6 +298,7 @@ func (g *group) agreeOnRepair(all []*DirStatus) {
 	for i, d := range g.dirs {
 		r := &d.request
 		r.RepairID, r.Optional, r.LeavePD = g.id, true, withPD
+		// In a directory of PD, a repair of the cluster has only moved the cache region-meta.
 		if d.onlyPDCache = all[i].PD && target.hasClusterWideID(); d.onlyPDCache {
 			r.Plan.Plan = nil
 		}
@@ -325,7 +327,8 @@ func (g *group) target(all []*DirStatus) (newest *Backup) {
 			switch {
 			case g.id == b.RepairID, g.id == "" && b.Fenced:
 				return b
-			case g.id != "":
+			case g.id != "": // the operator has named another repair
+			// A repair is covered if some directory has a newer one on top of it.
 			case b == g.defaultRepair(s) && !g.isCovered(b, all):
 				newest = later(newest, b)
 			case b.Undone() && !g.isCovered(b, all):

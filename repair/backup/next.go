@@ -22,6 +22,7 @@ import (
 func (r *clusterRepair) nextStep(s State) advice.Text {
 	stores, pds := r.dirNames()
 	all, undo := slices.Concat(stores, pds), s.Undo
+	// back offers the undo, unless a store has changed since the repair.
 	var back advice.Text
 	if !r.hasPart(func(p part) bool { return p.isStore() && p.Changed }) {
 		back = advice.Say("; to go back: %s", undo)
@@ -32,6 +33,7 @@ func (r *clusterRepair) nextStep(s State) advice.Text {
 	if len(stores) == 0 {
 		start = "start PD"
 	}
+	// unnamed: the repair has stores whose places are unknown, so no command can name all stores.
 	unnamed := s.NotGiven > len(r.placesNotAsked())
 	broken := slices.IndexFunc(r.parts, func(p part) bool {
 		return p.Fenced && (p.State == edit.Unreadable || p.State == "")
@@ -52,7 +54,7 @@ func (r *clusterRepair) nextStep(s State) advice.Text {
 			return advice.Say("%s; the interrupted %s can also finish the repair, with its old "+
 				"arguments", undo, r.Command)
 		}
-		fallthrough
+		fallthrough // no command can finish the repair, so only undo is left
 	case s.Phase == PartlyUndone:
 		if unnamed {
 			return advice.Say("%s; %s", undo, undoOthersText(s))
@@ -80,6 +82,8 @@ func (r *clusterRepair) nextStep(s State) advice.Text {
 		return advice.Say("%s; this deletes the rest of a backup", discard)
 	case s.Phase == Untouched:
 		return advice.Say("`check %D`", all)
+	// From here on, the phase is Done. Kept: a mend has kept replicas with gaps, which only recover
+	// can fill.
 	case r.hasPart(func(p part) bool { return p.Kept }):
 		return advice.Say("%s; name all stores that are left, and PD. Start no TiKV before%s",
 			command(advice.Say("`recover`"), pds, stores), back)
@@ -145,25 +149,31 @@ func (r *clusterRepair) finishCommand(stores, pds []string, unnamed bool) advice
 			open = append(open, p.dir.Dir)
 		}
 	}
-	fenced, p := r.hasPart(part.isFenced), r.Plan
-	writes := r.hasPart(func(p part) bool { return p.isStore() && p.State != edit.Done })
+	p := r.Plan
+	fenced := r.hasPart(part.isFenced)
+	storeUnfinished := r.hasPart(func(p part) bool { return p.isStore() && p.State != edit.Done })
 	switch {
-	case r.Command == clean.Command || !fenced && !writes: // the rest of a repair is in PD
+	case r.Command == clean.Command || !fenced && !storeUnfinished: // the rest of a repair is in PD
 		return advice.Say("`clean %D`", open)
 	case !fenced: // a rerun finds the repair by its fence
 		return nil
+	// Typed are the flags of the original command. Old records lack them.
 	case r.Typed != nil && slices.Contains(oneStoreCommands, r.Command):
 		return r.withTypedFlags(allFlags, advice.Say("`%s %D`", r.Command, open))
 	case p == nil && r.Command == agent.CommandReset:
 		return advice.Say("`reset --to-ts %s %D`", r.ToTS, open)
+	// The command cannot be built without a plan, or from that of a mend. An outdated plan cannot
+	// be continued on a store that has staged nothing yet.
 	case p == nil || p.Mend ||
 		p.Outdated && r.hasPart(func(p part) bool { return p.State == edit.Begun }):
 		return nil
-	// Its plan.json is damaged.
+	// The plan.json of a fenced store is damaged.
 	case r.hasPart(func(p part) bool { return p.Fenced && p.Plan == nil }):
 		return nil
+	// The command plan has made the plan, not recover or reset. So apply continues it.
 	case !agent.OneCommand(r.RepairID) && (unnamed || r.localPlanFile() != ""):
 		return r.finishApplyCommand(stores, unnamed)
+	// A rerun needs all stores, and the paths of --look-in if the repair has used files from there.
 	case unnamed,
 		r.Typed == nil && r.hasPart(func(p part) bool {
 			return p.LookedIn && p.State != edit.Done

@@ -63,6 +63,8 @@ func (g *group) findOthers(ctx context.Context) error {
 	if i < 0 {
 		return nil
 	}
+	// The backup of one given store lists the stores of the repair. Cross off the given ones: by
+	// the id in their backup, or else through identify.
 	first, missing := g.dirs[i], map[uint64]bool{}
 	g.id = first.Backup.RepairID
 	for _, id := range first.Backup.OtherStores {
@@ -78,6 +80,7 @@ func (g *group) findOthers(ctx context.Context) error {
 			return err
 		}
 	}
+	// Look for the rest. It is no error if a place has no store.
 	if len(missing) > 0 && g.o.Others != nil {
 		for _, s := range g.o.Others(slices.Compact(slices.Sorted(slices.Values(places)))) {
 			err := g.addOther(ctx, s, first, missing)
@@ -106,7 +109,8 @@ func (g *group) addOther(ctx context.Context, s ask.Store, first *groupDir,
 	}
 	d := &groupDir{Store: s, other: true,
 		request: choice{RepairID: g.id, Optional: true, LeavePD: true}}
-	d.Backup, g.others = &Backup{Unchanged: true}, append(g.others, d)
+	d.Backup = &Backup{Unchanged: true}
+	g.others = append(g.others, d) // before the lock, so that close unlocks it after an error, too
 	c, err := askChoose.Of(ctx, d, d.request)
 	if err != nil {
 		return err

@@ -72,7 +72,7 @@ func (o *Outline) loadRegionsOfRemovedPeers() error {
 // of their keys. It reads the file again.
 func (o *Outline) NewRegions() iter.Seq2[raftstate.Region, error] {
 	return func(yield func(raftstate.Region, error) bool) {
-		if o.path == "" {
+		if o.path == "" { // the entire plan is in memory
 			for _, r := range o.Regions {
 				if r.New.ID != 0 && !yield(r.New, nil) {
 					return

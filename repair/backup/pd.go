@@ -42,6 +42,7 @@ func (g *group) recordedPDs() (all []recordedPD) {
 			}
 			pd := recordedPD{d, []string{dir}}
 			seen[dir] = true
+			// A path without a host may also be on the host of the store.
 			if d.Host() != "" && !remote.Parse(dir).Remote() {
 				pd.places = append(pd.places, remote.Parse(d.Dir()).Path(dir))
 			}

@@ -173,6 +173,7 @@ func release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
 	if err != nil {
 		return nil, err
 	}
+	// This store and all others must have finished their parts.
 	if tx.J.State != edit.Done {
 		return nil, refuse(fmt.Sprintf("this store's part is in state %q", tx.J.State),
 			advice.Say("`apply --plan PLAN %D`", dir))
@@ -194,6 +195,7 @@ func release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
 				"data directory"))
 	}
 	out := &Released{PlanID: o.Plan.PlanID, StoreID: own.StoreID, State: StateReleased, Dir: dir}
+	// Only the fence of this plan may be removed.
 	f, err := engine.ReadFence(fs, l.Dir)
 	if err != nil {
 		return nil, err
@@ -209,6 +211,7 @@ func release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
 	if f.PlanID != o.Plan.PlanID {
 		return nil, refuse("the store is fenced by plan "+f.PlanID, advice.Say("`status %D`", dir))
 	}
+	// The store must be as apply has left it, and its replicas must equal those of the others.
 	now, err := report.Fingerprint(s)
 	if err != nil {
 		return nil, err

@@ -180,6 +180,9 @@ func (p part) isHalfWay() bool {
 func (r *clusterRepair) derivePhase() Phase {
 	// A repair moves only a cache of PD. It counts while it moves, and if no store takes part.
 	onlyPD := !r.hasPart(part.isStore)
+	// Count the directories by their state. open: fenced, or half written. changed: a server or
+	// another repair has written to it since. idle: done, and the plan changes nothing there.
+	// undone overlaps with the other counts.
 	var done, changed, undone, open, idle int
 	for _, p := range r.parts {
 		switch {
@@ -198,6 +201,7 @@ func (r *clusterRepair) derivePhase() Phase {
 			undone++
 		}
 	}
+	// The first case that fits wins. The phases in which the stores do not fit together come first.
 	switch {
 	case undone > 0 && (open > 0 || done > 0 && changed == 0):
 		return PartlyUndone
@@ -253,6 +257,7 @@ func (r *clusterRepair) storesNotGiven() (n int, among []uint64) {
 	among = slices.DeleteFunc(slices.Clone(r.Plan.Stores), func(id uint64) bool {
 		return r.hasPart(func(p part) bool { return p.StoreID == id })
 	})
+	// A given store without a journal of the repair does not tell its id. It may be any of these.
 	n = len(among)
 	for _, d := range r.dirs {
 		if !d.PD && !r.hasPart(func(p part) bool { return p.dir == d }) {

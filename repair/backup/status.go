@@ -144,7 +144,10 @@ func describeBackup(t *edit.Tx, f *engine.Fence, newer, dir string) *Backup {
 	if t.InPlace() {
 		refused = t.CheckUndo()
 	}
+	// Undo takes back only the newest repair that is in place. If that is finished, the store must
+	// not have changed since.
 	b.CanUndo = t.InPlace() && newer == "" && (t.J.State != edit.Done || refused == nil)
+	// Collect the facts from which StateOf derives the state of the cluster.
 	j := &b.journal
 	*j = Journal{RepairID: b.RepairID, Command: b.Command, Started: t.J.Started, State: t.J.State,
 		StoreID: b.StoreID, ToTS: b.ToTS, Fenced: b.Fenced, Rejected: t.J.Rejected,
@@ -159,8 +162,12 @@ func describeBackup(t *edit.Tx, f *engine.Fence, newer, dir string) *Backup {
 		j.Plan.Forced = slices.Compact(slices.Sorted(slices.Values(slices.Concat(clusterPlan.Forced,
 			p.Force))))
 		j.Idle = !slices.Contains(j.Plan.Changes, b.StoreID)
-		b.OtherStores = otherStores(clusterPlan, b.StoreID, t.J.Sequence > 0 && len(j.Places) > 0)
+		// Idle stores are sure to have a backup only if one command has reached all stores
+		// (Places). Journals of older releases, which made no such backup, have no Sequence.
+		withIdle := t.J.Sequence > 0 && len(j.Places) > 0
+		b.OtherStores = otherStores(clusterPlan, b.StoreID, withIdle)
 	}
+	// The next step is that of a cluster with only this directory and this repair.
 	alone := &DirStatus{Dir: dir, PD: t.J.Unfenced, Journals: []Journal{*j}}
 	if f != nil && !b.Fenced {
 		alone.Mark = engine.PanicMark

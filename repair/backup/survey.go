@@ -76,14 +76,16 @@ func Survey(ctx context.Context, dirs []ask.Store, known []string,
 	reach func(places []string) []ask.Store) []*DirStatus {
 	all := StatusAll(ctx, dirs)
 	var places []string
+	// unrecorded: the backups do not tell where the other stores are. That is so if only PD was
+	// given, after apply, and if a store has moved.
 	unrecorded := !slices.ContainsFunc(all, func(s *DirStatus) bool { return !s.PD })
 	for _, r := range repairsOf(all) {
 		if n, _ := r.storesNotGiven(); n > 0 && r.phase != InService && r.phase != Untouched {
-			places, unrecorded = append(places, r.placesNotAsked()...), unrecorded ||
-				!r.isAtRecordedPlaces()
+			places = append(places, r.placesNotAsked()...)
+			unrecorded = unrecorded || !r.isAtRecordedPlaces()
 		}
 	}
-	if unrecorded { // PD and apply record no stores
+	if unrecorded {
 		places = append(places, known...)
 	}
 	places = slices.DeleteFunc(places, func(place string) bool {

@@ -157,7 +157,8 @@ func (l *directory) choose(_ context.Context, r choice) (*Chosen, error) {
 // repair cannot be undone or discarded. Some discards work without the lock: see needsNoLock.
 func (l *directory) lockAndChoose() (*Chosen, error) {
 	layout, locks, err := commit.LockDir(l.fs, l.dir, l.o.Overrides, base.LockExclusive)
-	r, inUse := l.request, error(nil)
+	r := l.request
+	var inUse error // held back until it is known whether the discard needs the lock
 	if r.Discard && errors.Is(err, base.ErrInUse) {
 		inUse, locks = err, nil
 	} else if err != nil {
@@ -167,6 +168,7 @@ func (l *directory) lockAndChoose() (*Chosen, error) {
 	if r.Plan.Plan != nil {
 		r.RepairID = r.Plan.PlanID
 	}
+	// For these requests, a directory without a backup of the repair need not be an error.
 	if r.Plan.Plan != nil || r.Optional {
 		if c, err := l.withoutBackup(r); c != nil || err != nil {
 			return c, err
@@ -188,7 +190,9 @@ func (l *directory) lockAndChoose() (*Chosen, error) {
 	if r.Discard {
 		return c, t.MayDiscard()
 	}
+	// Nothing is left to do if the repair is undone, and its fence is gone.
 	c.Backup.Unchanged = t.J.State == edit.Undone && (f == nil || f.PlanID != t.J.PlanID)
+	// The caller needs these facts to find and check the other stores of the repair.
 	if p := planOf(t); p != nil {
 		for _, s := range p.Stores {
 			if !s.Idle() {
