@@ -77,7 +77,7 @@ func Space(fs base.FS, dirs []string, o SpaceOptions) (*SpaceResult, error) {
 	if err := commit.Ask("clean --space", strings.Join(dirs, ", "), o.Confirm); err != nil {
 		return nil, err
 	}
-	fs = base.Intact(fs)
+	fs = base.Intact(fs) // refuses all changes once the disk has failed
 	for _, r := range res.Stores {
 		for _, g := range r.Groups {
 			if err := deleteGroup(fs, g); err != nil {

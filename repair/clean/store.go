@@ -33,6 +33,8 @@ func (c *target) planStore(all []*target) error {
 		return nil
 	}
 	there, err := base.Exists(c.fs, c.lastConfigPath())
+	// An encrypted store that has moved has its keys under the old directory (KeysFrom). clean
+	// corrects that, also without a last_tikv.toml.
 	if from := c.store.KeysFrom; from != "" {
 		c.res.KeysFrom, c.res.State = from, commit.StateDryRun
 	}
@@ -66,6 +68,7 @@ func (c *target) findLostSettings(raw []byte) ([]restart.Setting, error) {
 	}
 	in := restart.SettingsInput{Last: last, Dir: c.dir, RaftRocks: c.store.Raft == engine.RaftRocks,
 		Blobs: c.store.HasTitan, Bytes: engine.ParseSize}
+	// RocksDB's OPTIONS file shows the version of RocksDB, and the format of raw values.
 	if o := c.store.Options; o != nil {
 		for _, line := range []string{"6.4", "6.29", "8.10"} {
 			if strings.HasPrefix(o.RocksDBVersion+".", line+".") {
