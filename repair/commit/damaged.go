@@ -112,15 +112,18 @@ func CannotGoOn(s *scan.Store, r scan.Region, met func(error)) (string, error) {
 			if v.Rule == raftstate.RuleMissingRaft {
 				return "the raft state is lost", nil
 			}
+			// Name the cause of the violation, if the log begins after the next entry to apply.
 			first, _, has, err := s.Raft.Bounds(r.ID)
 			if err == nil && has && r.Apply != nil && first > r.Apply.AppliedIndex+1 {
 				return Forgotten, nil
 			}
+			// A rule that only older releases enforce does not count.
 			if v.Consequence != raftstate.StopsOldLines {
 				return "TiKV would not start the region: " + v.Message, nil
 			}
 		}
 	}
+	// TiKV would start the region. Check that its log has no hole.
 	if err == nil && raft != nil && r.Apply != nil {
 		d := raftstate.Derive(raft, r.Apply)
 		next := d.Truncated.Index + 1 // followers may need the applied entries, too

@@ -23,15 +23,16 @@ func Forget(s *scan.Store, region uint64, records *rocks.Run, batch *raftlog.Bat
 			records.Add(ikey.Key{User: key, Kind: ikey.KindDelete}, nil)
 		}
 	}
-	_, state, err := s.Raft.RaftState(region)
+	_, hasState, err := s.Raft.RaftState(region)
 	if err != nil && !base.Unreadable(err) {
 		return err
 	}
-	_, _, logged, other := s.Raft.Bounds(region)
-	if other != nil && !base.Unreadable(other) {
-		return other
+	_, _, logged, logErr := s.Raft.Bounds(region)
+	if logErr != nil && !base.Unreadable(logErr) {
+		return logErr
 	}
-	if state || logged || err != nil || other != nil {
+	// Clean the raft store if it has a state or entries of the region, or may have unreadable ones.
+	if hasState || logged || err != nil || logErr != nil {
 		batch.Clean(region)
 	}
 	return nil

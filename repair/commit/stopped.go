@@ -27,7 +27,7 @@ func Stopped(fs base.FS, dir, command string, begun bool, err error) error {
 	if cause := progress.Refused(fs); cause != nil {
 		err = cause // err can be a consequence of the interruption
 	}
-	progress.Unwind(fs)
+	progress.Unwind(fs) // lets an interrupted run read the fence below
 	class := base.ErrIO
 	var e *base.Error
 	if errors.As(err, &e) {
@@ -41,7 +41,9 @@ func Stopped(fs base.FS, dir, command string, begun bool, err error) error {
 		return err
 	}
 	f, ferr := engine.ReadFence(fs, dir)
-	if ferr == nil && f != nil && f.Ours || ferr != nil && begun {
+	fenced := ferr == nil && f != nil && f.Ours
+	mayBeFenced := ferr != nil && begun
+	if fenced || mayBeFenced {
 		next := advice.Say("run the same command again to finish, or: `undo %D`", dir)
 		if command == "undo" {
 			next = advice.Say("`undo %D`", dir)
@@ -52,6 +54,8 @@ func Stopped(fs base.FS, dir, command string, begun bool, err error) error {
 				Op: command + " was interrupted; the store is fenced, no data is lost", Err: err,
 				Advice: next}
 		}
+		// A failing disk must be copied first. Otherwise the error's own advice replaces the rerun,
+		// or precedes it after an I/O error.
 		switch own := base.Advice(err); {
 		case own.String() == base.FailingDisk.String() || base.DiskFails(fs) != nil:
 			next = CopyAndUndo
@@ -64,6 +68,8 @@ func Stopped(fs base.FS, dir, command string, begun bool, err error) error {
 			Op: command + " stopped part way; the store is fenced, no data is lost", Err: err,
 			Advice: next}
 	}
+	// There is no fence. Only an I/O error without advice needs some. Of the cases below, the last
+	// one that fits wins.
 	if class != base.ErrIO || base.Next(err) != "" {
 		return err
 	}
