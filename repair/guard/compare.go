@@ -126,6 +126,7 @@ func (c *comparison) addRow(t *tally, x *plan.Row, others otherRows, rule rowRul
 		t.rows[worst].add(one(newest))
 		return
 	}
+	// No version is missing. Note each lock, unless a keeper has it too, or has a later commit.
 	for _, l := range x.Locks {
 		if slices.ContainsFunc(others.kept, func(k *plan.Row) bool {
 			return hasLock(k, l.Start) || len(k.Versions) > 0 && k.Versions[0].Commit > l.Start

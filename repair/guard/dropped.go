@@ -36,10 +36,13 @@ func (g *guard) isDropped(ctx context.Context, from *member, at space,
 	if at.table == 0 || p != nil && p.ToTS != 0 && p.MayBeCollected() {
 		return false, nil
 	}
+	// The plan of a rewind may list the tables and indexes at T.
 	if p != nil && p.SameRows != nil && len(p.SameRows.Tables) > 0 {
 		indexes, exists := p.SameRows.Tables[at.table]
 		return !exists || at.index != 0 && !slices.Contains(indexes, at.index), nil
 	}
+	// Otherwise, the schemas of the stores decide. Table ids ascend, so a schema with a later table
+	// must have had this one.
 	var newest plan.TableName // of the table, on the other stores
 	outlived := false         // a schema that must have had the table lacks it
 	for _, s := range g.members {
@@ -60,6 +63,7 @@ func (g *guard) isDropped(ctx context.Context, from *member, at space,
 	if newest.ID == 0 {
 		return outlived, nil
 	}
+	// The table exists. An index is dropped if a definition that is newer than its rows lacks it.
 	return at.index != 0 && newest.CommitTS > written && !slices.Contains(newest.Indexes, at.index),
 		nil
 }

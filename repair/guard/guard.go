@@ -169,6 +169,7 @@ func (g *guard) describe(ctx context.Context, keys []raftstate.Key) error {
 // list of replicas is valid until the next one.
 func (g *guard) comparisons() iter.Seq[comparison] {
 	return func(yield func(comparison) bool) {
+		// A store that gives up replicas without records (Forgets) may lose rows in any span.
 		forgets := slices.ContainsFunc(g.members, func(s *member) bool { return s.Forgets })
 		erased := map[*replica]bool{}
 		for span, here := range spans(g.replicas) {
@@ -176,7 +177,7 @@ func (g *guard) comparisons() iter.Seq[comparison] {
 			if !changed && !forgets {
 				continue
 			}
-			all, asked := keepers(here), false
+			serving, asked := keepers(here), false
 			for _, s := range g.members {
 				// Stores that have nothing to do with the span get one query: see findRows.
 				if !s.Forgets && len(s.strays) == 0 && !slices.ContainsFunc(here,
@@ -186,15 +187,18 @@ func (g *guard) comparisons() iter.Seq[comparison] {
 					}
 					asked = true
 				}
-				old, own := replicaOn(here, s.StoreID, false), replicaOn(all, s.StoreID, true)
+				// old is the store's replica before the repair, and own the one that serves
+				// afterwards. A store that serves the span loses only rows that the repair has
+				// erased from its view. One comparison covers these for the entire replica.
+				old, own := replicaOn(here, s.StoreID, false), replicaOn(serving, s.StoreID, true)
 				switch {
 				case own != nil && own.mayErase() && !erased[own]:
 					erased[own] = true
 				case own != nil,
-					!(s.Forgets && old == nil || changed && losesRows(s.StoreID, here, all)):
+					!(s.Forgets && old == nil || changed && losesRows(s.StoreID, here, serving)):
 					continue
 				}
-				if !yield(comparison{span: span, from: s, old: old, here: here, serving: all,
+				if !yield(comparison{span: span, from: s, old: old, here: here, serving: serving,
 					erased: own != nil}) {
 					return
 				}
@@ -212,7 +216,9 @@ func (g *guard) hasUnreadKeepers(c *comparison) bool {
 
 // unreadStores returns the stores that may keep the rows of a span, and that the guard cannot read.
 func (g *guard) unreadStores(c *comparison) (stores []uint64) {
-	old, all := c.old, c.serving
+	old, serving := c.old, c.serving
+	// add takes a store that is no member of the guard. If a plan for the entire cluster lacks the
+	// store, it is lost, and keeps nothing.
 	add := func(store uint64) {
 		if g.stores[store] == nil && (g.Plan == nil || g.Plan.Alone || g.Plan.Store(store) != nil) {
 			stores = append(stores, store)
@@ -224,13 +230,14 @@ func (g *guard) unreadStores(c *comparison) (stores []uint64) {
 			stores = append(stores, k.store)
 		}
 	}
-	for _, r := range all {
+	for _, r := range serving {
 		add(r.store)
 	}
-	if len(all) > 0 && all[0].isWritten() {
-		return stores
+	if len(serving) > 0 && serving[0].isWritten() {
+		return stores // a region that the repair writes replaces all other replicas
 	}
-	regions := slices.Clone(all)
+	// Any other peer of these regions may keep the rows, unless the repair deletes it.
+	regions := slices.Clone(serving)
 	if old != nil {
 		regions = append(regions, old)
 	}
@@ -241,7 +248,7 @@ func (g *guard) unreadStores(c *comparison) (stores []uint64) {
 			}
 		}
 	}
-	if len(stores)+len(all) == 0 { // another region, of which a plan tells nothing
+	if len(stores)+len(serving) == 0 { // another region, of which a plan tells nothing
 		for store := range g.actions {
 			add(store)
 		}
@@ -253,6 +260,8 @@ func (g *guard) unreadStores(c *comparison) (stores []uint64) {
 func (g *guard) noteDeleted(s *member, rows []loss, here, keepers []*replica) {
 	store := s.StoreID
 	var ids []uint64
+	// A loss is named if the operator has asked for it, or must accept it as another problem. The
+	// deleted rows are then only a warning.
 	named := g.named[subject{store: store}]
 	if old := replicaOn(here, store, false); old != nil {
 		ids = []uint64{old.ID}
@@ -280,6 +289,7 @@ func (g *guard) findNamed() {
 			Region uint64 `json:"region_id"`
 			Winner uint64 `json:"winner_store_id"`
 		}
+		// A problem counts if it is an error, or if the operator has chosen a winner.
 		if json.Unmarshal(p.Details, &at) != nil || p.Severity != problem.Error && at.Winner == 0 {
 			continue
 		}

@@ -123,6 +123,7 @@ const (
 // Digests returns the digests of all ranges, in the order of the query.
 func (l Local) Digests(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, error) {
 	d := digester{hash: sha256.New(), safePoint: q.SafePoint}
+	// All stores get the same query for stray rows. Each skips the ranges in its own live replicas.
 	var own []plan.Span
 	for i := 0; q.Strays && i < len(l.Store.Regions); i++ {
 		if r := &l.Store.Regions[i]; r.Live() {
@@ -134,12 +135,13 @@ func (l Local) Digests(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, 
 		if plan.HasKey(own, in.Start) {
 			continue
 		}
-		if in.Erased {
+		if in.Erased { // the rows are gone from the view, so use the notes of the repair
 			d.addErased(i, l.Erased[in.RegionID])
 			continue
 		}
 		r := l.newReader(ctx, q, in)
 		d.next, d.raw = plan.RowDigest{Range: i, Ingests: r.log.Ingests, Traced: r.traced}, in.Raw
+		// Each given part gets one digest. Without parts, the store divides the range itself.
 		for _, part := range in.Parts {
 			for x := range r.rows(part) {
 				d.add(x)

@@ -51,13 +51,15 @@ func (l Local) newReader(ctx context.Context, q plan.RowQuery, in plan.RowRange)
 	switch {
 	case in.Raw && q.Raw.Unversioned():
 		keys.Raw, keys.OnlyStray = scan.RawV1, q.Raw == plan.RawStray
-	case in.Raw:
+	case in.Raw: // the raw keys of API V2 begin with 'r'
 		keys.Raw, keys.Lower = scan.RawV2, scan.MaxKey(keys.Lower, []byte{mvcc.DataPrefix, 'r'})
 		keys.Upper = scan.MinKey(keys.Upper, []byte{mvcc.DataPrefix, 'r' + 1})
 	}
 	if in.Deletions.Last != 0 && s.Raft != nil {
 		r.traceDeletions(s)
 	}
+	// Lay the writes of the unapplied entries over the data. If the query states the version of the
+	// region, entries of another version do not count: TiKV refuses them.
 	if in.Last > in.Applied {
 		r.log.Keep = func(q raftstate.Request) bool { return !in.Raw || q.CF == scan.CFDefault }
 		region, _ := s.Region(in.RegionID)
@@ -85,7 +87,8 @@ func (r *reader) traceDeletions(s *scan.Store) {
 		return q.CF == scan.CFWrite && err == nil && w.Type == mvcc.WriteDelete &&
 			!r.hasLostDeletion(s, q.Key)
 	}
-	entries, named := r.in.Deletions, uint64(0)
+	entries := r.in.Deletions
+	named := uint64(0) // counts the entries that list all keys which they change
 	first := r.log.Begin(scan.Region{}, entries.First-1)
 	r.noteError(raftlog.Readable(s.Raft, r.in.RegionID, first, raftlog.After(entries.Last),
 		func(error) {}, func(e raftstate.Entry) error {
@@ -94,7 +97,8 @@ func (r *reader) traceDeletions(s *scan.Store) {
 			}
 			return nil
 		}))
-	r.traced, r.log.Ingests = named == entries.Last-entries.First+1, false
+	r.traced = named == entries.Last-entries.First+1
+	r.log.Ingests = false // these entries are applied, so none of their ingests is pending
 }
 
 // hasLostDeletion tells whether the data have a Put of a row in the place of a deletion, which has
@@ -168,6 +172,8 @@ func (r *reader) decodeVersion(row *scan.Row, rec scan.Record,
 	}
 	w, err := mvcc.ParseWrite(rec.Value)
 	v.Start, v.Deleted = w.StartTS, w.Type == mvcc.WriteDelete
+	// A query for primary keys asks whether a transaction has committed. A record of the type Lock
+	// shows that, too.
 	selected := w.Type == mvcc.WritePut || v.Deleted || r.q.Primaries && w.Type == mvcc.WriteLock
 	if err != nil || !selected {
 		return v, false
@@ -255,6 +261,7 @@ func (r *reader) addLocks(x *plan.Row, row *scan.Row) {
 	for _, rec := range row.Locks {
 		l, err := mvcc.ParseLock(rec.Value)
 		writes := l.Type == mvcc.LockPut || l.Type == mvcc.LockDelete
+		// On a primary key, a prewrite that changes no data counts, too.
 		if err == nil && l.StartTS <= r.q.Until && (writes || r.q.Primaries && !l.Pessimistic()) &&
 			!hasLock(x, l.StartTS) {
 			x.Locks = append(x.Locks, plan.RowLock{Start: l.StartTS, Async: l.AsyncCommit,

@@ -85,6 +85,8 @@ func (g *guard) findReplicas() {
 				records[r.Region.ID] = &s.Replicas[i]
 			}
 		}
+		// Add the replicas that the actions write. A rewritten replica is listed twice: here with
+		// its new range, and below with its old one.
 		for i := range actions {
 			a := &actions[i]
 			if onlyLog[a.RegionID] && a.Kind == plan.ActionRewrite {
@@ -104,6 +106,7 @@ func (g *guard) findReplicas() {
 				all = append(all, r)
 			}
 		}
+		// Add the replicas from before the repair. Those without an action also exist after it.
 		for id, r := range records {
 			all = append(all, replica{Region: r.Region, store: store, record: r, action: byID[id],
 				before: true, after: byID[id] == nil, merged: merged[id]})
@@ -119,7 +122,7 @@ func (g *guard) findReplicas() {
 // spans divides the key space at all borders of replicas. It yields each span with its replicas.
 func spans(all []replica) iter.Seq2[plan.Span, []*replica] {
 	return func(yield func(plan.Span, []*replica) bool) {
-		var open []*replica
+		var open []*replica // the replicas that have the key at
 		for at := raftstate.Key(nil); ; {
 			for ; len(all) > 0 && bytes.Compare(all[0].StartKey, at) <= 0; all = all[1:] {
 				open = append(open, &all[0])
@@ -127,6 +130,8 @@ func spans(all []replica) iter.Seq2[plan.Span, []*replica] {
 			open = slices.DeleteFunc(open, func(r *replica) bool {
 				return !plan.StartBeforeEnd(at, r.EndKey)
 			})
+			// The span ends where the next replica begins, or an open one ends. nil is the end of
+			// all keys.
 			var end raftstate.Key
 			if len(all) > 0 {
 				end = all[0].StartKey
@@ -153,6 +158,7 @@ func keepers(here []*replica) []*replica {
 		own, _ := r.PeerOn(r.store)
 		return !r.serves() || written != r.isWritten() ||
 			!written && slices.ContainsFunc(here, func(o *replica) bool {
+				// o shows that the region has removed r, if its newer descriptor lacks r's peer.
 				now, _ := o.PeerOn(r.store)
 				return o.after && o.ID == r.ID && o.Epoch.ConfVer > r.Epoch.ConfVer &&
 					now.ID != own.ID

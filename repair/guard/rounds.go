@@ -122,6 +122,8 @@ func (g *guard) findRows(ctx context.Context) (found []*comparison, out []*stret
 		})); err != nil {
 		return nil, nil, err
 	}
+	// Walk the comparisons again, in the same order, to match them with the answers. Keep only
+	// those that have rows.
 	next, stray := map[*member]int{}, 0 // the first ranges of a comparison in the two queries
 	for c := range g.comparisons() {
 		digests, first := c.from.digests, next[c.from]
@@ -153,11 +155,14 @@ func (g *guard) findRows(ctx context.Context) (found []*comparison, out []*stret
 // beginComparison prepares a comparison in whose span the store has rows.
 func (g *guard) beginComparison(c comparison) *comparison {
 	c.here, c.spaces = slices.Clone(c.here), map[space]*tally{}
+	// The keepers are the serving replicas that the guard can read. There are none to ask if the
+	// region begins empty, or if the repair has erased the rows.
 	for _, k := range c.serving {
 		if g.stores[k.store] != nil && !beginsEmpty(c.serving) && !c.erased {
 			c.keepers = append(c.keepers, newKeeper(k, c.here))
 		}
 	}
+	// The bystanders are the old replicas of other stores that do not serve the span afterwards.
 	for _, r := range c.here {
 		if len(c.keepers) > 0 && r.record != nil && r.store != c.from.StoreID &&
 			r == replicaOn(c.here, r.store, false) && replicaOn(c.serving, r.store, true) == nil {
@@ -204,6 +209,7 @@ func (g *guard) compareDigests(ctx context.Context, all []*stretch) error {
 	for _, s := range all {
 		var open []plan.RowDigest
 		for i, d := range s.open {
+			// equal: a keeper has exactly these rows. some: a keeper has any row in this part.
 			equal, some := false, false
 			for j, k := range s.keepers {
 				kept := g.stores[k.store].digests[s.kept[j]]
@@ -218,6 +224,8 @@ func (g *guard) compareDigests(ctx context.Context, all []*stretch) error {
 			switch {
 			case equal:
 				s.shared = true
+			// The third round must see the single rows. It also collects the locks, of which a
+			// digest has only the number.
 			case some || d.Locks > 0 && !g.hasUnreadKeepers(s.comparison):
 				open = append(open, d)
 			default:
@@ -246,6 +254,7 @@ func (g *guard) countAllAsMissing(s *stretch, d plan.RowDigest) {
 func (g *guard) compareRows(ctx context.Context, all []*stretch) error {
 	r := round{}
 	all = slices.DeleteFunc(all, func(s *stretch) bool { return len(s.open) == 0 })
+	// Ask for the open parts: on the store that loses them, on the keepers, and on the bystanders.
 	for _, s := range all {
 		s.in.Parts = g.addKeeperRanges(r, s, true)
 		s.own = r.add(s.from, s.in)
@@ -270,6 +279,7 @@ func (g *guard) compareRows(ctx context.Context, all []*stretch) error {
 		}
 		return err
 	}
+	// All stores answer in the order of the ranges and keys, so one pass merges the streams.
 	for _, s := range all {
 		if err := failed(); err != nil {
 			return err
@@ -281,8 +291,7 @@ func (g *guard) compareRows(ctx context.Context, all []*stretch) error {
 		for own.seek(s.own, nil); own.ok && own.row.Range == s.own; own.next() {
 			x := &own.row
 			s.addRow(s.tally(names.of(x.Key, s.in.Raw)), x, g.seekOtherRows(streams, s, x.Key),
-				rule,
-				plain)
+				rule, plain)
 		}
 	}
 	return failed()
@@ -347,6 +356,8 @@ func (v *stream) seek(in int, key []byte) bool {
 // decideLocks is the last round. A lock that the result lacks is a lost row if any store shows that
 // its transaction has committed. An async commit that still locks its primary key may have.
 func (g *guard) decideLocks(ctx context.Context, all []*comparison) error {
+	// Collect the primary keys of the missing locks. Skip a comparison if a keeper continues the
+	// deleted replica, or if a replica that the guard cannot read may have the locks.
 	var open []*tally
 	primaries := map[string]bool{}
 	for _, c := range all {
@@ -361,6 +372,7 @@ func (g *guard) decideLocks(ctx context.Context, all []*comparison) error {
 		}
 	}
 	r, keys := round{}, slices.Sorted(maps.Keys(primaries))
+	// A Partial description of a store may lack the regions of these keys.
 	if len(keys) > 0 && slices.ContainsFunc(g.members, func(s *member) bool { return s.Partial }) {
 		var wanted []raftstate.Key
 		for _, k := range keys {
@@ -371,6 +383,7 @@ func (g *guard) decideLocks(ctx context.Context, all []*comparison) error {
 		}
 		g.findReplicas()
 	}
+	// Ask every store for each primary key, with all unapplied entries of its replica there.
 	for span, here := range spans(g.replicas) {
 		var parts []plan.Span
 		for ; len(keys) > 0 && plan.StartBeforeEnd([]byte(keys[0]), span.End); keys = keys[1:] {
@@ -407,6 +420,7 @@ func (g *guard) decideLocks(ctx context.Context, all []*comparison) error {
 			return nil
 		})
 	})
+	// Count the locks of the committed transactions as missing rows.
 	for _, t := range open {
 		for x, rows := range t.locks {
 			if ts := committed[x]; ts != 0 {

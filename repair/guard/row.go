@@ -89,6 +89,8 @@ func (r rowRule) findVersion(k *plan.Row, v plan.RowVersion) outcome {
 	switch {
 	case there && (r.replaced || !k.Versions[i].Contradicts(v)):
 		return same
+	// The keeper still has the prewrite of v. Or a newer version hides v from all readers: RawKV
+	// reads only the newest one, and nobody reads below the safe point.
 	case !there && hasLock(k, v.Start), i > 0 && (r.raw || k.Versions[i-1].Commit <= r.safePoint):
 		return covered
 	case there:
