@@ -38,6 +38,7 @@ func (h *Healing) doubt(r scan.Region) plan.Doubt {
 			d = d.Or(h.doubtOfGap(g))
 		}
 	}
+	// A broken record puts everything in doubt, unless it is a lock that is only deleted.
 	if h.hasLostRawValues(r) || slices.ContainsFunc(h.broken, func(b brokenRecord) bool {
 		return b.region == r.ID && (!b.lock || b.put != nil)
 	}) {
@@ -107,10 +108,12 @@ func (h *Healing) doubtOfStates(r scan.Region) plan.Doubt {
 	if !h.hasStateInGap(r) {
 		return d
 	}
-	d.Writes, d.States, d.Borrowed = true, true, slices.Contains(h.Store.Restored, r.ID)
+	d.Writes, d.States = true, true
+	d.Borrowed = slices.Contains(h.Store.Restored, r.ID) // PD or another store gave the descriptor
 	if !h.guessed[r.ID] && !h.isInGap(raftstate.ApplyStateKey(r.ID)) {
 		return d
 	}
+	// The apply state may be wrong. The doubt reaches back to the oldest commit in the log.
 	var f raftstate.Facts
 	first, last, ok, err := h.Store.Raft.Bounds(r.ID)
 	if ok && err == nil {
@@ -123,6 +126,8 @@ func (h *Healing) doubtOfStates(r scan.Region) plan.Doubt {
 	if f.Writes.MinCommitTS != 0 {
 		d.Since = f.Writes.MinCommitTS - 1
 	}
+	// Ingests, range deletions and unreadable entries can change any record. Raw extends the doubt
+	// to records that no write record and no lock points to.
 	d.Raw = err != nil || f.Writes.Ingests+f.Writes.DeleteRanges > 0
 	return d
 }
@@ -152,6 +157,8 @@ func (h *Healing) isInGap(key []byte) bool {
 	if err != nil {
 		return true
 	}
+	// Find the sequence number of the newest record that TiKV has written. The last Overlaid
+	// numbers belong to this repair.
 	written := uint64(0)
 	for ; p.Valid() && written == 0; p.Next() {
 		if p.Seq() <= db.LastSeq-db.Overlaid() {
@@ -163,6 +170,7 @@ func (h *Healing) isInGap(key []byte) bool {
 			bytes.Compare(key, g.Last) > 0 {
 			return false
 		}
+		// The SST may have had a newer record, unless the original MANIFEST shows only older ones.
 		f := h.fileOf(g)
 		return f == nil || db.Rebuilt != nil || written <= f.LargestSeq
 	})

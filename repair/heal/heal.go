@@ -151,6 +151,7 @@ func All(s *scan.Store, threads int, mend *plan.Mend) (*Healing, error) {
 	if mend != nil {
 		h.mend, h.Collected = *mend, mend.Records
 	}
+	// Find the damaged files, and the regions that TiKV could not run.
 	good, rewrite, err := h.survey(threads)
 	if err == nil {
 		err = h.findDamagedFiles(threads, good)
@@ -167,9 +168,13 @@ func All(s *scan.Store, threads int, mend *plan.Mend) (*Healing, error) {
 	if err != nil {
 		return nil, err
 	}
+	// Without damaged files, go on only for leftovers, for regions that stop TiKV, or for a mend
+	// that deletes all broken records (Collected).
 	leftovers := false
 	if !h.Damaged() {
-		// The store may have lost replicas, and still have their logs.
+		// The store may have lost replicas, and still have their logs. Such a log is no leftover if
+		// an unapplied split of a Parent creates the region again. A mend also handles remains
+		// without a log, missing ingest files, and restored region records.
 		remains, err := FindRemains(s)
 		leftovers = slices.ContainsFunc(remains, func(r Remain) bool {
 			return (r.hasLog || mend != nil) && r.Parent == 0
@@ -178,12 +183,14 @@ func All(s *scan.Store, threads int, mend *plan.Mend) (*Healing, error) {
 			return nil, err
 		}
 	}
+	// Take lost records back from the raft logs. That can move regions on, so check them again.
 	if err = h.FromLogs(); err == nil && len(h.CaughtUp) > 0 {
 		err = h.ReadRegions(threads)
 	}
 	if err != nil || !h.Damaged() && !leftovers && !h.Collected {
 		return nil, err
 	}
+	// Delete the records that are still unusable from the view.
 	if err := cmp.Or(h.DropBadStates(), s.ReadRegions()); err != nil {
 		return nil, err
 	}
@@ -198,13 +205,15 @@ func All(s *scan.Store, threads int, mend *plan.Mend) (*Healing, error) {
 			return nil, err
 		}
 	}
+	// Intact replicas keep their broken records, or they would differ from the other replicas.
 	if _, err := h.DropBroken(h.intactPredicate(), func(scan.Region) {}); err != nil {
 		return nil, err
 	}
 	if err := cmp.Or(h.guessApplied(), h.dropStaleLocks()); err != nil {
 		return nil, err
 	}
-	if asked, err := h.dropRawIfAsked(); err != nil || !asked && !leftovers && !h.Damaged() {
+	if changesRecords, err := h.dropRawIfAsked(); err != nil ||
+		!changesRecords && !leftovers && !h.Damaged() {
 		return nil, err
 	}
 	s.Healed = true
@@ -297,7 +306,7 @@ func (h *Healing) Gaps(r scan.Region) (why string, keys []plan.Gap) {
 
 // gapKeys returns the rows of a region that may lack records; nil if it can be any.
 func (h *Healing) gapKeys(r scan.Region) (out []plan.Gap) {
-	const most = 100 // parts, in the report of a region
+	const maxGaps = 100 // parts, in the report of a region
 	d := r.State.Region
 	add := func(cf string, first, last []byte) {
 		if s, ok := rows.SpanOf(first, last).Cut(d.StartKey, d.EndKey); ok {
@@ -309,11 +318,13 @@ func (h *Healing) gapKeys(r scan.Region) (out []plan.Gap) {
 			add(g.CF, g.First, g.Last)
 		}
 	}
+	// A lock that is only deleted leaves no gap.
 	for _, b := range h.broken {
-		if b.region == r.ID && (!b.lock || b.put != nil) && len(out) <= most {
+		if b.region == r.ID && (!b.lock || b.put != nil) && len(out) <= maxGaps {
 			add("", b.at, b.at)
 		}
 	}
+	// A damaged write-ahead log can have had any key. At best its column family is known.
 	if h.Store.DB.Salvaged {
 		if h.walFamily(r) == "" {
 			return nil
@@ -321,7 +332,7 @@ func (h *Healing) gapKeys(r scan.Region) (out []plan.Gap) {
 		out = append(out, plan.Gap{Span: plan.Span{Start: d.StartKey, End: d.EndKey},
 			CF: h.walFamily(r)})
 	}
-	if h.hasStateInGap(r) || h.hasLostRawValues(r) || len(out) > most {
+	if h.hasStateInGap(r) || h.hasLostRawValues(r) || len(out) > maxGaps {
 		return nil
 	}
 	return out

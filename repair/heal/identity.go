@@ -89,6 +89,7 @@ func RestoreRegions(s *scan.Store, known []raftstate.Region, anyCause bool) erro
 	added := false
 	for _, r := range known {
 		key := raftstate.RegionStateKey(r.ID)
+		// The record counts as lost if a damaged SST or write-ahead log may have had it.
 		lost := s.DB.CF(scan.CFRaft).GapAt(key) != nil || s.DB.Log.Err() != nil
 		if _, recorded := s.Region(r.ID); !lost && anyCause && !recorded {
 			_, _, lost, _ = s.Raft.Bounds(r.ID) // heal.All reports an error
@@ -101,7 +102,7 @@ func RestoreRegions(s *scan.Store, known []raftstate.Region, anyCause bool) erro
 			continue
 		}
 		if applying, _ := s.SnapshotState(r.ID); applying != nil {
-			continue
+			continue // the replica was applying a snapshot, so its rows may be incomplete
 		}
 		st, err := raftstate.RegionLocalState{}.Rewrite(raftstate.Normal, r, false)
 		if err == nil {

@@ -54,13 +54,14 @@ func (h *Healing) lostInFiles() (l rows.Lost) {
 	}
 	for _, g := range s.DB.Gaps() {
 		at, known := ssts[g.Number]
-		if !known {
+		if !known { // the records may have any age
 			at.newest = ikey.MaxSeq
 		}
 		if g.CF != scan.CFRaft {
 			l.Add(g.CF, rows.SpanOf(g.First, g.Last), at.oldest, at.newest)
 		}
 	}
+	// A lost blob file may have had any value, of any age.
 	if s.Titan != nil && (h.BlobsDamaged() || len(s.Titan.Missing) > 0 || s.TitanMended != nil) {
 		l.Add(scan.CFDefault, plan.Span{}, 0, ikey.MaxSeq)
 	}
@@ -72,6 +73,8 @@ func (h *Healing) lostInFiles() (l rows.Lost) {
 // Otherwise it gets back only the rows of the entries that are left.
 func (h *Healing) refillWAL(logs *relog.Logs) error {
 	s, damaged := h.Store, h.Store.DB.Log.Problems
+	// Describe the lost records. Unflushed: the raft column family was not flushed after any
+	// damaged place, so its SSTs have the apply states from before the damage.
 	l := rows.Lost{Unflushed: countUnflushedDamage(s, scan.CFRaft) == max(len(damaged), 1)}
 	if len(damaged) > 0 {
 		l.FirstLog = damaged[0].Log
@@ -81,6 +84,7 @@ func (h *Healing) refillWAL(logs *relog.Logs) error {
 			l.Add(cf, plan.Span{}, s.DB.Log.Intact, ikey.MaxSeq)
 		}
 	}
+	// Lost deletions of GC can bring deleted rows back, and no raft log has these deletions.
 	var uncovered map[uint64]bool
 	if len(l.Spans[scan.CFWrite]) > 0 {
 		var err error
@@ -94,6 +98,7 @@ func (h *Healing) refillWAL(logs *relog.Logs) error {
 	if err != nil || !l.Unflushed && (s.HasRawV2() || len(damaged) == 0) {
 		return err
 	}
+	// Decide for each region whether it has got everything back.
 	applied, err := relog.AppliedAround(s, l)
 	if err != nil {
 		return err
@@ -110,14 +115,15 @@ func (h *Healing) refillWAL(logs *relog.Logs) error {
 		switch {
 		case s.LogCut() && (idle || !l.Unflushed): // SSTs may have writes of lost entries
 		case len(l.Spans) > 0 && !plan.HasSpan(reached, d.StartKey, d.EndKey):
+			// The logs do not reach back to the damage. Take the rows of the entries that are left.
 			if from > 0 && l.Unflushed {
 				return addLost(s, r, plan.Indexes{First: from + 1, Last: r.Apply.AppliedIndex},
 					func(e raftstate.Entry) []raftstate.Request {
 						return requestsInLostWAL(s, r, e)
 					})
 			}
-		case uncovered[r.ID], overlapped[r.ID] != 0:
-		case l.Unflushed || idle:
+		case uncovered[r.ID], overlapped[r.ID] != 0: // deleted rows or an old range may be back
+		case l.Unflushed || idle: // the rows are right, but the region record may be old
 			old, err := recordMayBeOld(s, r, from)
 			h.wal[r.ID] = walIntact
 			if old {
@@ -152,6 +158,8 @@ func recordMayBeOld(s *scan.Store, r scan.Region, from uint64) (old bool, err er
 		cmd, err := raftstate.Decode(e)
 		g := plan.LogGroup{Kind: plan.GroupAdmin, Admin: cmd.Admin}
 		g.Epoch, _ = cmd.Epoch()
+		// The record may be old if an applied entry has a newer epoch, or would still change the
+		// record. An entry whose effect is unknown counts, too.
 		old = old || err != nil || g.Epoch.ConfVer > has.ConfVer || g.Epoch.Version > has.Version ||
 			cmd.Admin != nil && g.Changes(&r.State.Region) ||
 			cmd.Admin == nil && cmd.Kind == raftstate.CommandConfChange

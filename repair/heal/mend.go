@@ -29,8 +29,10 @@ func (h *Healing) dropRawIfAsked() (changes bool, err error) {
 func (h *Healing) FinishMend(deleted map[uint64]bool) (lost, problems []problem.Problem,
 	err error) {
 	store, intact := h.Store.Ident.StoreID, h.intactPredicate()
-	h.Locks = 0
+	h.Locks = 0 // DropBroken counts them again
 	versions, err := h.DropBroken(func(id uint64) bool {
+		// Skip deleted replicas. Skip intact ones, too, unless no other store was given (Alone), or
+		// the operator wants all broken records deleted (Records).
 		return deleted[id] || !h.mend.Alone && !h.mend.Records && intact(id)
 	}, func(scan.Region) {})
 	writes := &problem.LostWrites{Store: store}

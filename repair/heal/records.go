@@ -112,6 +112,7 @@ type Remain struct {
 
 // FindRemains finds the regions without a region record.
 func FindRemains(s *scan.Store) (out []Remain, err error) {
+	// First the regions whose leftover records keep TiKV from creating a replica, or may do so.
 	kept, unsure, err := s.KeptOut()
 	if err != nil {
 		return nil, err
@@ -119,6 +120,7 @@ func FindRemains(s *scan.Store) (out []Remain, err error) {
 	for _, id := range slices.Concat(kept, unsure) {
 		out = append(out, Remain{Region: id})
 	}
+	// Then the regions that only the raft store knows.
 	logged, err := s.Raft.Regions()
 	if err != nil {
 		return nil, err
@@ -140,6 +142,8 @@ func FindRemains(s *scan.Store) (out []Remain, err error) {
 			return nil, err
 		}
 		log := raft != nil && raft.LastIndex > raftstate.InitLogIndex
+		// A raft state without entries is normal for a peer that has no range yet. It counts only
+		// if damage may have taken the region record.
 		if !log && err == nil && s.DB.CF(scan.CFRaft).GapAt(raftstate.RegionStateKey(id)) == nil {
 			continue
 		}

@@ -25,6 +25,8 @@ func (h *Healing) dropStaleLocks() error {
 	defer ev.Close()
 	keys := map[uint64]map[string]bool{} // by region, without the data prefix
 	shared := map[string][]byte{}        // locks that other transactions still hold
+	// pick returns true for a record to delete. A shared lock with other holders is not deleted,
+	// but written again below.
 	pick := func(key []byte, value func() ([]byte, error)) (bool, error) {
 		user, bad := mvcc.UserKey(key)
 		v, err := value()

@@ -51,13 +51,15 @@ func isUncovered(p *rocks.Pass, row []byte, afterDamage func(ikey.Kind, uint64) 
 			uncovers, key = uncovers || deleted, append(key[:0], p.User()...)
 			deleted = afterDamage(p.Kind(), p.Seq()) && p.File() == nil
 		}
+		// Two kinds of records matter: the one under such a tombstone, and the visible records of
+		// older versions once a Delete is gone.
 		if p.Kind() != ikey.KindPut || !deleted && !(newest && uncovers) {
 			continue
 		}
 		switch w, bad := mvcc.ParseWrite(p.Value()); {
-		case deleted:
+		case deleted: // this is the record that GC has removed
 			deleted, uncovers = false, uncovers || bad != nil || w.Type == mvcc.WriteDelete
-		case p.Covered() || w.Type == mvcc.WriteDelete:
+		case p.Covered() || w.Type == mvcc.WriteDelete: // the row still reads as deleted
 			uncovers = false
 		case w.Type == mvcc.WritePut:
 			is = true

@@ -77,7 +77,7 @@ func (h *Healing) FindBroken(keys []string, lastReplica bool) error {
 	}
 	findVersionsAndLocks := func() error {
 		for _, r := range ranges {
-			if r.single {
+			if r.single { // one database key, and not the versions of a row
 				continue
 			}
 			if err := h.findLostValues(r, add); err != nil {
@@ -93,6 +93,8 @@ func (h *Healing) FindBroken(keys []string, lastReplica bool) error {
 	if n, err := h.restoreValuesFromLogs(h.broken[first:]); n == 0 || err != nil {
 		return err
 	}
+	// Some values are back, so search again. Keep the undecodable records in the list: they are
+	// deleted already.
 	h.broken = h.broken[:first]
 	return findVersionsAndLocks()
 }
@@ -208,9 +210,10 @@ func (h *Healing) moveValues(from []byte) (next []byte, err error) {
 		user, value []byte
 	}
 	var moved []record
+	const batchBytes = 16 << 20
 	size := 0
 	for ok := v.First(); ok && err == nil; ok = v.Next() {
-		if size > 16<<20 {
+		if size > batchBytes {
 			next = bytes.Clone(v.User())
 			break
 		}
@@ -267,14 +270,15 @@ func (h *Healing) findLostValues(r keyRange, found func(brokenRecord)) error {
 
 // findLostValuesInRow is findLostValues for the current row of a cursor.
 func (h *Healing) findLostValuesInRow(c *scan.Cursor, found func(brokenRecord)) error {
-	prefix, changed := c.Key, false
+	prefix := c.Key
+	hasNewer := false // the row has a Put or a Delete that is newer than the current record
 	for _, v := range c.Versions {
 		w, err := mvcc.ParseWrite(v.Value)
 		if !v.Stamped || err != nil || w.Type != mvcc.WritePut && w.Type != mvcc.WriteDelete {
 			continue
 		}
-		commit, old := v.TS, changed
-		changed = true
+		commit, old := v.TS, hasNewer
+		hasNewer = true
 		if !w.NeedsDefault() {
 			continue
 		}
@@ -284,6 +288,8 @@ func (h *Healing) findLostValuesInRow(c *scan.Cursor, found func(brokenRecord)) 
 			continue
 		}
 		value := mvcc.AppendTS(bytes.Clone(prefix), w.StartTS)
+		// GC deletes the value of an old version before the version. That is no damage, and counts
+		// only with the option Collected.
 		if old && !h.Collected {
 			collected, err := h.hasTombstone(value)
 			if err != nil {
@@ -354,15 +360,16 @@ func (h *Healing) findBrokenLocks(keys []string, lastReplica bool, found func(br
 				return err
 			}
 		}
-		half, err := isHalfCommitted(ev, d)
-		half = half && !h.planDecidesLocks
+		halfCommitted, err := isHalfCommitted(ev, d)
+		halfCommitted = halfCommitted && !h.planDecidesLocks
 		if err != nil {
 			return err
 		}
-		if !resolved && !named && !lacksValue && !half &&
-			!(len(keys) == 0 && d.Act == txn.Undecided && lastReplica) {
+		undecidable := len(keys) == 0 && d.Act == txn.Undecided && lastReplica
+		if !resolved && !named && !lacksValue && !halfCommitted && !undecidable {
 			return nil
 		}
+		// The lock will be deleted. The cases add the rest of its commit or rollback.
 		b := brokenRecord{user: bytes.Clone(d.UserKey), lock: !lacksValue,
 			delete: []recordKey{{scan.CFLock, mvcc.LockKey(d.UserKey)}}}
 		switch {
@@ -372,7 +379,7 @@ func (h *Healing) findBrokenLocks(keys []string, lastReplica bool, found func(br
 		case d.Act == txn.Commit:
 			b.put = &recordKey{scan.CFWrite, mvcc.DataKey(d.UserKey, d.CommitTS)}
 			b.content = d.Record().Append(nil)
-		case d.DefaultRow:
+		case d.DefaultRow: // a rollback deletes the value, too
 			b.delete = append(b.delete,
 				recordKey{scan.CFDefault, mvcc.DataKey(d.UserKey, d.Lock.StartTS)})
 		}
@@ -412,13 +419,14 @@ func (h *Healing) DropBroken(gone func(region uint64) bool, dropped func(scan.Re
 			continue
 		}
 		switch {
-		case b.bad != nil:
+		case b.bad != nil: // it does not decode; BadRecords reports it
 		case b.lock:
 			h.Locks++
 		default:
 			p.Versions++
 			key := mvcc.DescribeUserKey(b.user).String()
-			if len(p.Keys) < 10 && !slices.Contains(p.Keys, key) {
+			const keysNamed = 10
+			if len(p.Keys) < keysNamed && !slices.Contains(p.Keys, key) {
 				p.Keys = append(p.Keys, key)
 			}
 		}
