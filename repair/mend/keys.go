@@ -30,6 +30,7 @@ func (a Args) Absolute() region.Arguments { return a }
 // Plan implements region.Arguments. It plans the deletion of the broken records at the keys, and of
 // RawKV pairs there that are beside transactional data. It lists the losses in e.Result.
 func (a Args) Plan(e *region.Edits) (changes bool, err error) {
+	// With Collected, old versions whose values GC has deleted count as broken, too.
 	h := &heal.Healing{Store: e.Store, Collected: true}
 	changed := func(r scan.Region) { e.MultiStore(r.State.Region.Peers) }
 	keys := slices.DeleteFunc(slices.Clone(a.Keys), func(k string) bool { return k == RawKeys })
@@ -38,7 +39,8 @@ func (a Args) Plan(e *region.Edits) (changes bool, err error) {
 		if err := h.FindBroken(keys, false); err != nil {
 			return false, err
 		}
-		versions, err := h.DropBroken(func(uint64) bool { return false }, changed)
+		skipNoRegion := func(uint64) bool { return false }
+		versions, err := h.DropBroken(skipNoRegion, changed)
 		if err != nil {
 			return false, err
 		}
