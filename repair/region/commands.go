@@ -209,6 +209,7 @@ func (h *regionEdit) applySkipped(rp *replay.RegionPlan) (*replay.Applied, error
 func (h *regionEdit) findSkipped(rp *replay.RegionPlan) (first *problem.SkippedEntry, last uint64,
 	err error) {
 	id, now := rp.Region.ID, rp.Region.State.Region.Epoch
+	// TiKV skips an entry with an older epoch anyway, so only the others count.
 	pending := func(e raftstate.Epoch) bool {
 		return e.ConfVer >= now.ConfVer && e.Version >= now.Version
 	}
