@@ -25,10 +25,13 @@ func AppliedAround(s *scan.Store, lost rows.Lost) (map[uint64]Around, error) {
 		return nil, err
 	}
 	defer p.Close()
-	out, done := map[uint64]Around{}, []byte(nil)
-	fresh := map[uint64]bool{}  // Before is the index of a snapshot
-	for ; p.Valid(); p.Next() { // of each key, the newest record comes first
-		// A compaction clears the sequence numbers at the last level. Then the file must be old.
+	out := map[uint64]Around{}
+	// The last key with a record from before the loss; its older ones are skipped.
+	var done []byte
+	atSnapshot := map[uint64]bool{} // Before is the index of a snapshot
+	for ; p.Valid(); p.Next() {     // of each key, the newest record comes first
+		// Is this record older than all lost ones? Its sequence number tells, unless a compaction
+		// has set that to 0. It is also older if its SST is older than the lost records.
 		old := p.File() != nil && (lost.Unflushed || p.File().Number < lost.FirstLog)
 		before := old || p.Seq() != 0 && p.Seq() < lost.Oldest
 		if p.Kind() != ikey.KindPut || bytes.Equal(p.User(), done) {
@@ -43,16 +46,18 @@ func AppliedAround(s *scan.Store, lost rows.Lost) (map[uint64]Around, error) {
 		case raftstate.KeyApplyState:
 			if a, _ := raftstate.ParseRaftApplyState(p.Value()); before {
 				at.Before = a.AppliedIndex
-				fresh[id] = a.AppliedIndex == a.TruncatedState.Index &&
+				atSnapshot[id] = a.AppliedIndex == a.TruncatedState.Index &&
 					a.AppliedIndex > raftstate.InitLogIndex
 			} else if lost.Newest > 0 && p.Seq() > lost.Newest {
 				at.After = a.AppliedIndex
 			}
-		case raftstate.KeyRegionState: // TiKV writes the rows of a snapshot after its apply state
-			// A flush may have dropped the record with Applying, and kept only the later one.
+		case raftstate.KeyRegionState:
+			// TiKV writes the rows of a snapshot after its apply state, and no log has them. So
+			// Before proves nothing if a snapshot may have been in progress at the loss. A flush
+			// may have dropped the record with Applying, and kept only the later one.
 			r, _ := raftstate.ParseRegionLocalState(p.Value())
 			wasApplying := before && r.State == raftstate.Applying
-			if wasApplying || !before && fresh[id] && !lost.Unflushed {
+			if wasApplying || !before && atSnapshot[id] && !lost.Unflushed {
 				at.Before = 0
 			}
 		}

@@ -21,6 +21,8 @@ func (c *CatchUp) bootstrap() (found bool, err error) {
 	if len(c.replicas) > 0 || flushed || store == 0 {
 		return false, nil
 	}
+	// The first region is the one whose log begins at the initial index with version 1. The header
+	// of its first command has the id of the peer.
 	for _, id := range slices.Sorted(maps.Keys(c.Runs)) {
 		g := segmentAt(c.segments(id), raftstate.InitLogIndex+1)
 		if g == nil || g.version != first.Version {

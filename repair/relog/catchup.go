@@ -99,6 +99,7 @@ func (l *Logs) PlanCatchUp() (*CatchUp, error) {
 
 // IsBehind tells whether the raft store shows a later state than the database.
 func IsBehind(s *scan.Store) (behind bool, err error) {
+	// Tablets (partitioned-raft-kv) never count as behind. A damaged write-ahead log always does.
 	if s.Layout.Tablets || len(s.DB.Log.Problems) > 0 {
 		return !s.Layout.Tablets, nil
 	}
@@ -106,20 +107,23 @@ func IsBehind(s *scan.Store) (behind bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	needs := make([]uint64, len(logged)) // the first entry; 0: the region has no record
+	// needs has, for each log, the first entry that the database expects in it; 0: the region has
+	// no record.
+	needs := make([]uint64, len(logged))
 	err = s.EachRegion(func(r scan.Region) error {
-		i, has := slices.BinarySearch(logged, r.ID)
+		i, hasLog := slices.BinarySearch(logged, r.ID)
 		runs := r.Live() && r.Apply != nil && r.State.State != raftstate.Applying
 		switch {
-		case has && runs:
+		case hasLog && runs:
 			needs[i] = r.Apply.TruncatedState.Index + 1
-		case has:
-			needs[i] = ^uint64(0)
+		case hasLog:
+			needs[i] = ^uint64(0) // the replica needs no entry
 		case runs && r.Apply.AppliedIndex > raftstate.InitLogIndex:
-			behind = true
+			behind = true // the database has a running replica whose log is gone
 		}
 		return nil
 	})
+	// A log that begins after the expected entry was compacted at a state that the database lacks.
 	for i, id := range logged {
 		if behind || err != nil {
 			break
@@ -163,7 +167,7 @@ func (c *CatchUp) readReplicas() error {
 	slices.SortFunc(live, func(a, b *replica) int {
 		return bytes.Compare(a.region.StartKey, b.region.StartKey)
 	})
-	var widest *replica
+	var widest *replica // of the replicas so far, the one that ends last
 	for _, x := range live {
 		if widest != nil && plan.StartBeforeEnd(x.region.StartKey, widest.region.EndKey) {
 			x.frozen, widest.frozen = true, true
@@ -182,6 +186,8 @@ func (c *CatchUp) applyCompacted(id uint64) error {
 		return ignoreDamage(err)
 	}
 	compacted := first - 1
+	// There is nothing to do if the replica cannot apply entries, or if its apply state knows of
+	// this compaction.
 	done := func(x *replica) bool {
 		return x.frozen || compacted <= raftstate.Derive(nil, x.stored.Apply).Truncated.Index
 	}
@@ -280,6 +286,8 @@ func (c *CatchUp) advance(x *replica, last *segment, index uint64) (bool, error)
 	if x.frozen || x.applied >= index {
 		return x.applied >= index, nil
 	}
+	// Go back to the segment with the replica's next entry. There must be no hole on the way, and
+	// the segment must have the replica's version. Version 0 means that it has no command.
 	g := last
 	for g != nil && g.first > x.applied+1 {
 		g = g.before
@@ -287,10 +295,13 @@ func (c *CatchUp) advance(x *replica, last *segment, index uint64) (bool, error)
 	if g == nil || g.version != 0 && g.version != x.region.Epoch.Version {
 		return false, nil
 	}
+	// A merge advances other replicas, and must not come back to this one. The replica stays frozen
+	// if an entry stops it.
 	x.frozen = true
 	for ; x.applied < index; g = g.after {
 		p := logPart{g, x.applied + 1, min(g.last, index),
 			[]plan.Span{{Start: x.region.StartKey, End: x.region.EndKey}}}
+		// applyStep handles the split or merge that ends the segment, after the other entries.
 		var step *raftstate.Entry
 		err := g.read(p.from, p.to+1, func(e raftstate.Entry) error {
 			if g.step != nil && e.Index == g.last {

@@ -149,6 +149,7 @@ func (h *history) readSourceLog(id uint64, target *segment) ([]*segment, error) 
 	}); err != nil {
 		return nil, ignoreDamage(err)
 	}
+	// The entries below border come from the region's own log, and the others from the command.
 	last := target.step.Commit
 	border := last + 1
 	if len(carried) > 0 {

@@ -26,10 +26,12 @@ func (l *Logs) Refill(lost rows.Lost) (records int64, reached []plan.Span, err e
 		return 0, nil, err
 	}
 	all := func(raftstate.Region) bool { return true }
-	if lost.Unflushed {
+	if lost.Unflushed { // the records were in write-ahead logs, which all regions share
 		return l.refill(lost, applied, all, (*rows.Restorer).Restore)
 	}
-	// The logs of the other regions have no lost record. They can only show a rewind.
+	// First read only the logs of the regions with lost records. But a version that an earlier
+	// rewind has deleted must not come back, and the evidence of that rewind can be in any log.
+	// If the result depends on that, RestoreAlone fails, and all logs are read.
 	records, reached, err = l.refill(lost, applied, lost.Touches, (*rows.Restorer).RestoreAlone)
 	if errors.Is(err, rows.ErrMayBeRewound) {
 		return l.refill(lost, applied, all, (*rows.Restorer).Restore)
@@ -37,14 +39,16 @@ func (l *Logs) Refill(lost rows.Lost) (records int64, reached []plan.Span, err e
 	return records, reached, err
 }
 
-// refill is Refill with the logs of the chosen regions. end is Restorer.Restore or RestoreAlone.
+// refill is Refill with the logs of the chosen regions. writeBack puts the records into the
+// store's view: it is Restorer.Restore or RestoreAlone.
 func (l *Logs) refill(lost rows.Lost, applied map[uint64]Around, chosen func(raftstate.Region) bool,
-	end func(*rows.Restorer) (int64, error)) (records int64, reached []plan.Span, err error) {
+	writeBack func(*rows.Restorer) (int64, error)) (records int64, reached []plan.Span, err error) {
 	s := l.Store
 	h, err := l.history()
 	if err != nil {
 		return 0, nil, err
 	}
+	// Find the usable entries: start at the applied index of each region, and trace backwards.
 	t := tracer{history: h, applied: applied, keys: map[*segment][]plan.Span{},
 		waiting: map[uint64][]*segment{}, ends: map[*segment]uint64{}, lostInSSTs: !lost.Unflushed}
 	if err := s.EachRegion(func(r scan.Region) error {
@@ -59,14 +63,17 @@ func (l *Logs) refill(lost rows.Lost, applied map[uint64]Around, chosen func(raf
 	if h.err != nil {
 		return 0, nil, h.err
 	}
-	records, ingested, err := restore(s, lost, parts, end)
-	if lost.Unflushed { // an ingested file passes no write-ahead log
+	records, ingested, err := restore(s, lost, parts, writeBack)
+	// The logs lack the rows of ingested files, so these keys may still lack records. But an
+	// ingested file passes no write-ahead log, and cannot be lost with one.
+	if lost.Unflushed {
 		ingested = nil
 	}
 	return records, plan.Outside(plan.Union(t.reached), plan.Union(ingested)), err
 }
 
-// logPart names entries of a segment whose writes are restored, as far as they lie in keys.
+// logPart names entries whose writes are restored, as far as they lie in keys. They are in one
+// segment: a run of readable entries of one region, with one epoch version.
 type logPart struct {
 	*segment
 	// from and to are indexes, both included.
@@ -77,7 +84,7 @@ type logPart struct {
 // restore applies parts of logs in the given order, as far as the store has lost their records. It
 // also returns the keys of the parts that ingest files: the logs do not have those records.
 func restore(s *scan.Store, lost rows.Lost, parts []logPart,
-	end func(*rows.Restorer) (int64, error)) (n int64, ingested []plan.Span, err error) {
+	writeBack func(*rows.Restorer) (int64, error)) (n int64, ingested []plan.Span, err error) {
 	defer progress.Begin(s.FS, "taking records from the raft logs").End()
 	r := rows.NewRestorer(s, lost)
 	defer func() { err = cmp.Or(err, r.Close()) }()
@@ -93,7 +100,7 @@ func restore(s *scan.Store, lost rows.Lost, parts []logPart,
 			return 0, nil, err
 		}
 	}
-	n, err = end(r)
+	n, err = writeBack(r)
 	return n, ingested, err
 }
 
@@ -105,7 +112,7 @@ func restore(s *scan.Store, lost rows.Lost, parts []logPart,
 // through A's log before that step.
 type tracer struct {
 	*history
-	// applied is the result of AppliedAround.
+	// applied has, by region, an applied index from before the loss and one from after it.
 	applied map[uint64]Around
 	// keys has, for each segment, the keys whose later history is complete. add and endAt set them.
 	keys map[*segment][]plan.Span
@@ -131,41 +138,47 @@ func (t *tracer) begin(s *scan.Store, r scan.Region) error {
 	if err != nil {
 		return ignoreDamage(err)
 	}
-	at, keys := raftstate.Derive(raft, r.Apply), []plan.Span{{Start: d.StartKey, End: d.EndKey}}
-	end := at.Applied
+	at := raftstate.Derive(raft, r.Apply)
+	keys := []plan.Span{{Start: d.StartKey, End: d.EndKey}}
+	// Find the newest entry to use. Without an apply state, that is the last committed one.
+	newest := at.Applied
 	if r.Apply == nil {
-		end = min(at.Commit, at.Last)
-	} else if end > at.Last {
+		newest = min(at.Commit, at.Last)
+	} else if newest > at.Last {
 		// The log lacks the last applied entries. That does no harm if no record of them is lost.
 		if raft == nil {
 			return nil
 		}
-		end = min(at.Last, raft.HardState.Commit)
-		if after := t.applied[r.ID].After; after == 0 || after > end {
+		newest = min(at.Last, raft.HardState.Commit)
+		// After is an applied index from after the last lost record; 0: unknown.
+		if after := t.applied[r.ID].After; after == 0 || after > newest {
 			return nil
 		}
 	}
+	// The region has applied nothing since before the loss, so none of its records is lost.
 	if t.applied[r.ID].Before >= at.Applied {
 		t.reached = append(t.reached, keys...)
 		return nil
 	}
-	if end == raftstate.InitLogIndex {
+	// There is no entry of its own to use. Its rows come from the region from which it was split.
+	if newest == raftstate.InitLogIndex {
 		t.traceToParent(r.ID, d.Epoch.Version, keys)
 		return nil
 	}
-	g, err := t.liveSegment(r.ID, end, at)
-	if g == nil || g.version != 0 && g.versionAfter(end) != d.Epoch.Version {
+	// The log must lead to the version that the region record has.
+	g, err := t.liveSegment(r.ID, newest, at)
+	if g == nil || g.version != 0 && g.versionAfter(newest) != d.Epoch.Version {
 		return err
 	}
 	switch {
-	case g.version == 0:
+	case g.version == 0: // the segment has no command, and so no write
 		if g.first == raftstate.InitLogIndex+1 {
 			t.traceToParent(r.ID, d.Epoch.Version, keys)
 		}
-	case end == g.last && g.step != nil:
-		t.endAt(g.after, end, keys)
+	case newest == g.last && g.step != nil: // keys is the range after this split or merge
+		t.endAt(g.after, newest, keys)
 	default:
-		t.endAt(g, end, keys)
+		t.endAt(g, newest, keys)
 	}
 	return nil
 }
@@ -190,6 +203,8 @@ func (h *history) liveSegment(id, index uint64, at raftstate.Derived) (*segment,
 
 // traceToParent hands the keys of a region to the region from which it was split.
 func (t *tracer) traceToParent(id, version uint64, keys []plan.Span) {
+	// A region with an applied index from before the loss needs no entry of its parent. A region
+	// of version 1 has no parent.
 	if t.applied[id].Before != 0 && version != 1 {
 		return
 	}
@@ -227,8 +242,10 @@ func (t *tracer) add(g *segment, keys []plan.Span) {
 func (t *tracer) trace() (out []logPart) {
 	for g := range t.newestFirst {
 		keys := plan.Union(t.keys[g])
-		intact := t.applied[g.region].Before
+		intact := t.applied[g.region].Before // the entries up to here wrote no lost record
 		out = append(out, logPart{g, max(g.first, intact+1), cmp.Or(t.ends[g], g.last), keys})
+		// Stop if the segment reaches back to before the loss. Otherwise go on with the segment
+		// before it, or with the parent at the start of the log. At a hole, no case fits.
 		switch {
 		case intact+1 >= g.first:
 			t.reached = append(t.reached, keys...)
@@ -272,6 +289,7 @@ func (t *tracer) traceAcrossStep(g *segment, keys []plan.Span) {
 		t.handBack(g, keys)
 		return
 	}
+	// The step is a merge. The keys of its source go on in the log of the source.
 	theirs := []plan.Span{{Start: source.StartKey, End: source.EndKey}}
 	own := plan.Outside(keys, theirs)
 	t.handBack(g, own)
