@@ -109,6 +109,8 @@ func (g *grouper) addTimestamps(index uint64, cmd *raftstate.Command) {
 	if cmd.Admin != nil && cmd.Admin.Type == raftstate.AdminCompactLog {
 		a.ingested = nil // the log of an idle region keeps its last ingest for ever
 	}
+	// Only a committed entry can raise the mark of the replica. After an unapplied split, none can:
+	// the later entries concern only a part of the range.
 	epoch, _ := cmd.Epoch()
 	for i := range cmd.Requests {
 		switch q := &cmd.Requests[i]; {
@@ -142,11 +144,14 @@ func (g *grouper) addTimestamps(index uint64, cmd *raftstate.Command) {
 
 // watch keeps the activity of a replica for the report, unless the replica is idle.
 func (c *collector) watch(p *plan.PeerReport, a activity) {
+	// A replica is idle if it has no recent write, and has heard from its leader since the last one
+	// (Quiet). Also left out is an undamaged replica with an empty log that is the only peer of its
+	// region, unless an earlier repair has left doubts about transactions.
 	recent := a.Mark() != 0 && a.Mark() >= consistent.Before(c.head.MaxTS, consistent.Reach)
 	alone := len(p.Log) == 0 && len(p.Region.Peers) == 1 && c.head.Earlier == nil &&
 		!c.head.Damaged && p.Stops() == ""
 	if p.Usable && !alone && (recent || !p.Quiet()) {
-		c.active[p.RegionID] = nil
+		c.active[p.RegionID] = nil // watched; activityOf allocates the value when it is needed
 		if a.bound != 0 || a.ingested != nil {
 			c.active[p.RegionID] = new(a)
 		}
@@ -171,7 +176,8 @@ func (c *collector) writeActivity() error {
 	}
 	err := c.s.EachLoggedVersion(func(v *scan.Version) {
 		if a := c.activityOf(c.finder.ID(v.Key)); a != nil {
-			a.addVersion(true, v.Key[1:], v.TS, v.StartTS)
+			const sure = true // the version is in the data
+			a.addVersion(sure, v.Key[1:], v.TS, v.StartTS)
 		}
 	})
 	if err = cmp.Or(err, c.addActivityInSSTs()); err != nil {

@@ -43,21 +43,24 @@ func (c *collector) lateIngests(r scan.Region, at mvcc.TS, late []plan.Span) (
 	if err != nil {
 		return nil, err
 	}
-	d, passed := raftstate.Derive(raft, r.Apply), false
+	d := raftstate.Derive(raft, r.Apply)
+	logIsLate := false // an entry so far has written a timestamp after at
 	err = raftlog.Readable(c.s.Raft, r.ID, 1, raftlog.After(d.Last), c.s.Met,
 		func(e raftstate.Entry) error {
 			cmd, _ := raftstate.Decode(e) // the report calls it opaque
 			for _, q := range cmd.Requests {
 				if q.Op != raftstate.OpIngest || q.SST == nil || q.SST.CF != scan.CFWrite {
-					passed = passed || stampOf(q) > at
+					logIsLate = logIsLate || stampOf(q) > at
 					continue
 				}
 				x := plan.LoggedIngest{Span: ingestSpan(q.SST, &r.State.Region), RegionID: r.ID}
-				after := plan.Touches(late, x.Span)
+				// The SST of an applied ingest is in the database. That of an unapplied one is
+				// still in import/.
+				fileIsLate := plan.Touches(late, x.Span)
 				if e.Index > d.Applied {
-					x.Index, after = e.Index, replay.ImportTime(c.s, q.SST).After(at.Time())
+					x.Index, fileIsLate = e.Index, replay.ImportTime(c.s, q.SST).After(at.Time())
 				}
-				if passed || after {
+				if logIsLate || fileIsLate {
 					found = append(found, x)
 				}
 			}

@@ -32,6 +32,7 @@ func (c *collector) readJobs(ctx context.Context, q plan.JobsQuery) (a plan.Jobs
 // shows it as open, and ends with the next one that does not. Unreadable versions are skipped.
 func (r *keptRow) jobs(reader *tidb.Jobs) (jobs []plan.Job, _ error) {
 	_, _, isTable := tidb.TableKey(r.user)
+	// Skip counters, and table definitions with a single version: these show no finished change.
 	if _, _, _, counter := tidb.CounterKey(r.user); counter || isTable && len(r.versions) < 2 {
 		return nil, nil
 	}

@@ -35,7 +35,7 @@ func (c *collector) addEarlierRepairs(repairs []*edit.Tx) error {
 		} else if err != nil {
 			return err
 		}
-		c.repaired = c.repaired || tx.J.Command != "clean"
+		c.repaired = c.repaired || tx.J.Command != "clean" // clean changes no records
 		if p.Cluster == nil || p.Cluster.Mend != nil {
 			continue
 		}
@@ -43,6 +43,7 @@ func (c *collector) addEarlierRepairs(repairs []*edit.Tx) error {
 		var result struct {
 			After plan.Fingerprint `json:"fingerprint_after"`
 		}
+		// The doubts hold only while the store is as that repair has left it.
 		if tx.Result(&result) == nil && result.After == c.head.Fingerprint {
 			c.head.Earlier = p.Cluster.doubt()
 		}

@@ -32,6 +32,8 @@ func LongFingerprint(s *scan.Store) (string, error) {
 		fmt.Fprintf(h, "log %d %d\n", l.Number, l.Size)
 	}
 	err := s.ForRegions(func(r scan.Region, then base.Then) error {
+		// Hash the records as they are on the disk. A healing may have replaced some in the view
+		// (Superseded), or added some (Restored, and Superseded with nil).
 		if stored, ok := s.Superseded[r.ID]; ok {
 			r.Raw = stored
 		}

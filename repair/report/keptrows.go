@@ -59,7 +59,7 @@ func (r *keptRow) value(v version) ([]byte, error) {
 // locks of committed transactions as versions. partial is true if damage or errUnread hides a row.
 func (c *collector) eachKeptRow(ctx context.Context, q plan.KeptRows,
 	fn func(*keptRow) error) (partial bool, _ error) {
-	readable := func(err error) error {
+	skipUnreadable := func(err error) error {
 		if isUnreadableRow(err) {
 			partial = true
 			return nil
@@ -85,13 +85,13 @@ func (c *collector) eachKeptRow(ctx context.Context, q plan.KeptRows,
 				if err = row.read(q.Commits, judge); err == nil {
 					err = fn(row)
 				}
-				err = readable(err)
+				err = skipUnreadable(err)
 			}
-			err = cmp.Or(err, readable(cursor.Close()))
+			err = cmp.Or(err, skipUnreadable(cursor.Close()))
 		}
 		return err
 	})
-	err = readable(err)
+	err = skipUnreadable(err)
 	return partial, err
 }
 
@@ -105,6 +105,7 @@ func (r *keptRow) read(commits []plan.FoundCommit, judge *txn.Judge) (err error)
 			r.versions = append(r.versions, version{commit, w})
 		}
 	}
+	// A prewrite whose transaction has committed is the newest version of the row.
 	if l, err := mvcc.ParseLock(r.cursor.Lock()); err == nil && !l.Pessimistic() {
 		var v txn.Verdict
 		if i := slices.IndexFunc(commits,

@@ -103,6 +103,7 @@ func (g *grouper) addEntry(e raftstate.Entry) error {
 	default:
 		one.Kind, one.Blocked = plan.GroupOpaque, "its effect is not known"
 	}
+	// Blocked says why the tool cannot apply the entry itself.
 	if cmd.Unknown {
 		one.Blocked = "it holds fields that this version does not know"
 	}
@@ -115,6 +116,7 @@ func (g *grouper) addEntry(e raftstate.Entry) error {
 	if one.Blocked != "" && e.Index > g.p.Applied {
 		g.activity.bound = mvcc.MaxTS // it may write anything
 	}
+	// The planner must also know the locks that unapplied entries would write.
 	if c, index := g.c, e.Index; index > g.p.Applied {
 		for _, q := range cmd.Requests {
 			if q.Op == raftstate.OpPut && q.CF == scan.CFLock {
@@ -132,6 +134,8 @@ func (g *grouper) add(one plan.LogGroup) {
 	single := one.Kind == plan.GroupAdmin || one.Kind == plan.GroupConfChange || one.Blocked != ""
 	if n := len(g.out); n > 0 && !single {
 		last := &g.out[n-1]
+		// A group ends at the applied index and at the commit index, so that all its entries are on
+		// the same side of each.
 		if last.Kind == one.Kind && last.Term == one.Term && last.Epoch == one.Epoch &&
 			last.Blocked == "" && last.Entries() < g.runLimit(one.First) &&
 			last.Last != g.p.Applied && last.Last != g.p.Commit {

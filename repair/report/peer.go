@@ -16,18 +16,18 @@ import (
 // This file builds the line of a report that describes one replica: its raft indexes, whether TiKV
 // would start it, and whether the planner may use its data.
 
-// describePeer returns the line of one region. Several calls may run in parallel. Their changes of
-// shared state go through the callback then, which runs them in the order of the regions.
+// describePeer returns the report's line for one replica. Several calls may run in parallel. They
+// pass their changes of shared state to then.Do, which runs them in the order of the regions.
 func (c *collector) describePeer(ctx context.Context, r scan.Region,
-	then base.Then) (*plan.PeerReport,
-	error) {
+	then base.Then) (*plan.PeerReport, error) {
 	s := c.s
 	p := &plan.PeerReport{StoreID: s.Ident.StoreID, Bytes: c.bytes[r.ID],
 		PeerRecords: &plan.PeerRecords{RegionID: r.ID, State: r.State.State,
 			Region: &r.State.Region, MergeState: r.State.MergeState}}
-	raft, raw, bad := c.raftState(r.ID)
-	if bad != nil && !base.Unreadable(bad) {
-		return nil, bad
+	// An unreadable raft state or log is a fact for the report. Only other errors end the report.
+	raft, raw, raftErr := c.raftState(r.ID)
+	if raftErr != nil && !base.Unreadable(raftErr) {
+		return nil, raftErr
 	}
 	first, last, _, err := s.Raft.Bounds(r.ID)
 	if err != nil && !base.Unreadable(err) {
@@ -35,6 +35,7 @@ func (c *collector) describePeer(ctx context.Context, r scan.Region,
 	}
 	p.Fingerprint = PeerFingerprint(r, raw, first, last)
 	p.NoRaft, p.NoApply = raft == nil, r.Apply == nil
+	// A peer without data needs no more facts. Reason says why the planner cannot use it.
 	if r.State.State == raftstate.Tombstone {
 		p.Reason = plan.IsTombstone
 		return p, nil
@@ -47,18 +48,24 @@ func (c *collector) describePeer(ctx context.Context, r scan.Region,
 	if err := c.setIndexes(p, r, raft); err != nil {
 		return nil, err
 	}
-	if err := c.addStartRules(p, r, raft, bad); err != nil {
+	if err := c.addStartRules(p, r, raft, raftErr); err != nil {
 		return nil, err
 	}
+	// OnlyLog will say that TiKV stops at this replica only because of its raft state or log. That
+	// needs the original apply state, so addHarm clears the flag if the healing has guessed one.
+	// The other conditions are known only after summarizeLog.
 	p.OnlyLog = r.Apply != nil
-	if c.o.Harm != nil {
+	if c.o.Harm != nil { // the store has damaged files
 		c.addHarm(p, r)
 	}
 	if err := c.setUsable(ctx, p, r, raft); err != nil {
 		return nil, err
 	}
 	err = c.summarizeLog(p, r, first, then)
-	p.OnlyLog = p.OnlyLog && p.Usable && p.Gaps == "" && p.Stops() != ""
+	dataIntact := p.Usable && p.Gaps == ""
+	p.OnlyLog = p.OnlyLog && dataIntact && p.Stops() != ""
+	// With LogCut, damage in the raft store may have taken the last entries of any region. PastCut
+	// says that this region wrote its unapplied entries and its last entry after that damage.
 	p.PastCut = c.head.LogCut && c.s.LogAfterDamage(r.ID, min(p.Applied+1, p.Last))
 	return p, err
 }
@@ -144,10 +151,13 @@ func (c *collector) setUsable(ctx context.Context, p *plan.PeerReport, r scan.Re
 		p.Reason = "a table that may hold its data is lost: " + c.lost[r.ID].Error()
 	case r.ApplyErr != nil:
 		p.Reason = "its apply state cannot be read: " + r.ApplyErr.Error()
+	// Without an apply state, the applied index is known only if the log has never had an entry.
 	case r.Apply == nil && (raft == nil || raft.LastIndex > raftstate.InitLogIndex):
 		p.Reason = "it has no apply state"
 	default:
-		if p.Usable, p.Gaps = true, c.gaps[r.ID]; p.Gaps != "" {
+		// Gaps do not make a replica unusable: the planner decides about them.
+		p.Usable, p.Gaps = true, c.gaps[r.ID]
+		if p.Gaps != "" {
 			p.GapKeys = c.gapKeys[r.ID]
 			c.addMendDetails(p)
 		}

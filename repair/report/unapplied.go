@@ -74,6 +74,7 @@ func (c *collector) addUnapplied(u *unappliedFacts, region, index uint64,
 			w, err := mvcc.PeekWrite(req.Value)
 			x := plan.FoundCommit{StartTS: w.StartTS, CommitTS: commit,
 				RegionID: region, Index: index}
+			// An entry commits many keys of one transaction in a row. One of them is enough.
 			if n := len(u.commits); err == nil && commit != 0 && w.Type != mvcc.WriteRollback &&
 				(n == 0 || u.commits[n-1] != x) {
 				u.commits = append(u.commits, x)
@@ -110,8 +111,9 @@ func (c *collector) factOf(req raftstate.Request, enc []byte, region, index uint
 				return f, true
 			}
 		}
-	case req.CF == scan.CFWrite && req.Op == raftstate.OpPut && len(req.Key) == len(enc)+
-		8 && slices.Equal(req.Key[:len(enc)], enc):
+	// A write record of the key: its own key is enc and a timestamp of 8 bytes.
+	case req.CF == scan.CFWrite && req.Op == raftstate.OpPut &&
+		len(req.Key) == len(enc)+8 && slices.Equal(req.Key[:len(enc)], enc):
 		_, ts, ok := mvcc.SplitLogKey(req.Key)
 		w, err := mvcc.ParseWrite(req.Value)
 		switch {
