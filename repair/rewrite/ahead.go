@@ -79,6 +79,8 @@ func (w *Rewriter) newAhead(ctx context.Context) *aheadWriter {
 	a.p.sink = a
 	a.ending, _ = base.NewGroup(ctx)
 	a.ending.SetLimit(w.writers())
+	// Choose the SSTs whose properties show a version above T. The shards write those of the lowest
+	// levels (followed), and the goroutines below write the others (upper).
 	files := s.DB.CF(scan.CFWrite).Files()
 	var size uint64
 	var upper []rocks.LevelFile
@@ -95,6 +97,7 @@ func (w *Rewriter) newAhead(ctx context.Context) *aheadWriter {
 		}
 		size += f.Size
 	}
+	// The new files wait in the spill directory. It must be on the database's disk, and have room.
 	if a.p.numbers, _, err = w.assignFileNumbers(); err != nil || size == 0 ||
 		a.fs.MkdirAll(w.spill.Dir, 0o700) != nil || !engine.SameDisk(s.FS, w.spill.Dir, s.DB.Dir) {
 		return nil
@@ -137,8 +140,8 @@ func (a *aheadWriter) follow(p *pass, lower, upper []byte) rocks.Follow {
 		return nil
 	}
 	return func(f *manifest.FileMeta, r *sst.Reader) func(*sst.Batches) {
-		old, certain := a.followed[f.Number]
-		if !certain || a.failed.Load() || bytes.Compare(f.Smallest.User, lower) < 0 {
+		old, followed := a.followed[f.Number]
+		if !followed || a.failed.Load() || bytes.Compare(f.Smallest.User, lower) < 0 {
 			return nil
 		}
 		t, err := a.p.replace(scan.CFWrite, old, a.p.numbers[f.Number], r)
@@ -146,7 +149,7 @@ func (a *aheadWriter) follow(p *pass, lower, upper []byte) rocks.Follow {
 			return nil
 		}
 		a.begin(t)
-		left := r.Props().NumEntries - r.Props().NumRangeDels // records
+		left := r.Props().NumEntries - r.Props().NumRangeDels // records yet to come; 0: complete
 		rule := eachRecord(a.p.w.rule(scan.CFWrite))
 		return func(b *sst.Batches) {
 			if t == nil {
@@ -154,12 +157,13 @@ func (a *aheadWriter) follow(p *pass, lower, upper []byte) rocks.Follow {
 			}
 			if b != nil {
 				left -= uint64(b.Len())
-				now := a.p.w.dropAbove
-				// Below upper, the pass has seen all records of the batch.
+				decide := a.p.w.dropAbove
+				// dropAbove reads only keys, so it is right only without a gc_fence above T. The
+				// pass knows that only of the records below upper: it has not seen the others.
 				if p.e.gcFenced[f.Number] || bytes.Compare(b.User(b.Len()-1), upper) >= 0 {
-					now = rule
+					decide = rule
 				}
-				if err = t.writeBatch(b, now); err == nil {
+				if err = t.writeBatch(b, decide); err == nil {
 					return
 				}
 			}

@@ -43,6 +43,7 @@ func (p *physical) fold(cf *rocks.CF, e *Effect, raft *rocks.Run) error {
 	if cf.Meta.Name == scan.CFRaft && raft != nil {
 		run.Append(raft)
 	}
+	// A few new records join run, and go into the last SST of the WAL. Many get SSTs of their own.
 	var large []rocks.Spools
 	rows, locks := e.newRecords(cf.Meta.Name)
 	for _, s := range []rocks.Spools{rows, locks} {
@@ -82,6 +83,8 @@ func (p *physical) foldLog(cf *rocks.CF, run *rocks.Run) {
 		p.w.expect(c.Bytes() + added.Bytes())
 		p.jobs = append(p.jobs, func(ctx context.Context) error {
 			defer p.w.reportBytes(c.Bytes() + added.Bytes())
+			// Without a rewind, an ingested SST stays as it is. The exception is a Used one: an
+			// interrupted ingest has written a sequence number into it.
 			if in := c.Ingested(); in != nil && !in.Used && p.w.o.T == mvcc.MaxTS {
 				return p.ingest(cf.Meta.Name, c, number)
 			}
@@ -141,6 +144,8 @@ func (p *physical) foldSpools(cf *rocks.CF, s rocks.Spools) {
 // record would hide the newer one in an SST below. Then the next rule, if any, decides.
 func newestOnly(v *rocks.Stream, next ruleFunc) ruleFunc {
 	return func(k ikey.Key, value []byte) (fate, []byte, error) {
+		// v has the visible records. If it lacks the key of a record that is no tombstone, a later
+		// record has deleted that key.
 		there := v.Jump(k.User) && bytes.Equal(v.User(), k.User)
 		deleted := !there && k.Kind != ikey.KindDelete && k.Kind != ikey.KindSingleDelete
 		if deleted || there && v.Seq() > k.Seq {

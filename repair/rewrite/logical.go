@@ -33,6 +33,7 @@ func (w *Rewriter) logicalPass(ctx context.Context) (_ *Effect, err error) {
 	total := NewEffect()
 	shards := w.shards()
 	parts := make([]*Effect, len(shards))
+	// Tell the progress display how many bytes the pass will read.
 	for _, f := range w.store.DB.CF(scan.CFWrite).Files() {
 		if !w.isSettled(f) {
 			w.expect(int64(f.Size))
@@ -54,7 +55,8 @@ func (w *Rewriter) logicalPass(ctx context.Context) (_ *Effect, err error) {
 			if err := p.run(sh.Lower, sh.Upper); err != nil {
 				return err
 			}
-			return p.limitMemory(true)
+			const shardEnded = true
+			return p.limitMemory(shardEnded)
 		})
 	}
 	if err := g.Wait(); err != nil {
@@ -233,7 +235,8 @@ func (p *pass) handlePlainRows(limit int) (err error) {
 // more of it. Without such a fence, readers find the same today and at T, unless a record above T
 // decides.
 func (p *pass) handlePlainRow(row []rocks.Part, prefix []byte) (bool, error) {
-	then, above := mvcc.Reading{T: p.w.o.T}, false
+	// First only read: find the version that a reader gets at T, and whether any record is above T.
+	atT, above := mvcc.Reading{T: p.w.o.T}, false
 	var w mvcc.Peeked
 	for i := range row {
 		part := &row[i]
@@ -242,28 +245,31 @@ func (p *pass) handlePlainRow(row []rocks.Part, prefix []byte) (bool, error) {
 			if kind == ikey.KindBlobIndex {
 				return false, nil
 			}
-			if mvcc.KeyTS(part.User(k)) > then.T {
+			if mvcc.KeyTS(part.User(k)) > atT.T {
 				above = true
 				continue
 			}
 			value := part.Value(k)
-			if kind != ikey.KindPut || then.Ended && mvcc.IsBareWrite(value) {
+			// Once the reader has its version (Ended), an older record matters only for its
+			// gc_fence. A bare record has none.
+			if kind != ikey.KindPut || atT.Ended && mvcc.IsBareWrite(value) {
 				continue
 			}
-			if w.Read(value) != nil || w.GCFence > then.T {
+			if w.Read(value) != nil || w.GCFence > atT.T {
 				return false, nil
 			}
-			if !then.Ended && !part.Hidden(k) {
-				then.See(w)
+			if !atT.Ended && !part.Hidden(k) {
+				atT.See(w)
 			}
 		}
 	}
 	if !above {
-		return true, p.count(prefix, &then, &then, false)
+		return true, p.count(prefix, &atT, &atT, false)
 	}
-	if !p.in.Whole() {
+	if !p.in.Whole() { // the pass leaves out settled SSTs
 		return false, nil
 	}
+	// Count the records above T. If none of them decides today's row, that row is the one at T.
 	p.beginRow(prefix)
 	for i := range row {
 		if err := p.countRemovedIn(&row[i]); err != nil {
@@ -272,9 +278,9 @@ func (p *pass) handlePlainRow(row []rocks.Part, prefix []byte) (bool, error) {
 	}
 	now := &p.rewind.Before
 	if !now.Ended {
-		now = &then
+		now = &atT
 	}
-	return true, p.count(prefix, now, &then, true)
+	return true, p.count(prefix, now, &atT, true)
 }
 
 // countRemovedIn counts the records of a part that are above T.

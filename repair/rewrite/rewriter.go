@@ -178,6 +178,7 @@ func (w *Rewriter) Phase(name string) (end func()) {
 func (w *Rewriter) candidateBytes() (n int64) {
 	for _, name := range w.store.DB.Names() {
 		for _, f := range w.store.DB.CF(name).Files() {
+			// w.changed is nil before the logical pass. Until then, any candidate may change.
 			changes := w.changed == nil || w.changed[f.Number] > 0
 			if name == scan.CFWrite && changes && w.candidates[f.Number] ||
 				name == scan.CFDefault && w.rawCandidates[f.Number] {
@@ -224,10 +225,12 @@ type writeFate struct {
 }
 
 func (f *writeFate) of(k ikey.Key, value []byte) (fate, []byte, error) {
-	n := len(k.User) - 8
+	n := len(k.User) - 8 // the length of the key without its timestamp
+	// The common case needs no decoding: a bare record has no gc_fence.
 	if n > 0 && mvcc.KeyTS(k.User) <= f.w.o.T && mvcc.IsBareWrite(value) {
 		return recordKept, nil, nil
 	}
+	// Check the encoding of the key, once for each row.
 	if n <= 0 || n != len(f.row) || !bytes.Equal(k.User[:n], f.row) {
 		prefix, _, ok := mvcc.SplitKey(k.User)
 		if !ok {
@@ -239,6 +242,7 @@ func (f *writeFate) of(k ikey.Key, value []byte) (fate, []byte, error) {
 	if mvcc.KeyTS(k.User) > f.w.o.T {
 		return recordDropped, nil, nil
 	}
+	// The record stays. It changes only if it has a gc_fence above T.
 	if k.Kind != ikey.KindPut {
 		return recordKept, nil, nil
 	}

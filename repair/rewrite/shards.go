@@ -39,7 +39,7 @@ func (w *Rewriter) shards() []shard {
 		}
 	}
 	n := min(max(int(size/shardBytes), minShards), maxShards)
-	out := []shard{{Lower: []byte{'z'}}}
+	out := []shard{{Lower: []byte{'z'}}} // all data keys begin with 'z'
 	for _, at := range w.store.Cuts(n, scan.RawNone, read, scan.CFWrite) {
 		if len(w.settled) == 0 && 2*len(lowest) >= n {
 			at = sstBorder(lowest, at)

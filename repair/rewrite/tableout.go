@@ -73,7 +73,7 @@ func (t *sstOut) filter(ctx context.Context, r *sst.Reader, rule batchRule) erro
 }
 
 // writeBatch adds the records of a batch that the rule keeps or changes. If it keeps all of them,
-// batch copies the block.
+// writeBatch copies the block.
 func (t *sstOut) writeBatch(in *sst.Batches, rule batchRule) error {
 	f, room := &t.fates, t.read
 	t.read = in.Loaded()
@@ -87,7 +87,7 @@ func (t *sstOut) writeBatch(in *sst.Batches, rule batchRule) error {
 	if err := t.open(); err != nil {
 		return err
 	}
-	t.Allow(room)
+	t.Allow(room) // use a faster compression while the new SST is no larger than the old one
 	if f.dropped+len(f.changed) == 0 && !t.p.w.o.NoBlockCopy {
 		if done, err := t.CopyBlock(in); done || err != nil {
 			return err
