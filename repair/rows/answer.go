@@ -116,7 +116,7 @@ func Differing(s *scan.Store, region scan.Region, q plan.DiffQuery) (out []plan.
 
 // appendTo appends the records of a row that another replica may need.
 func (x *row) appendTo(out []plan.Record, s *scan.Store, resolved mvcc.TS) ([]plan.Record, error) {
-	value := func(start mvcc.TS) error {
+	appendValue := func(start mvcc.TS) error {
 		v, err := x.value(s, start)
 		if err == nil && v != nil {
 			out = append(out, plan.Record{CF: scan.CFDefault, Key: mvcc.AppendTS(x.key, start),
@@ -128,7 +128,7 @@ func (x *row) appendTo(out []plan.Record, s *scan.Store, resolved mvcc.TS) ([]pl
 		out = append(out, plan.Record{CF: scan.CFWrite, Key: mvcc.AppendTS(x.key, v.ts),
 			Value: v.raw})
 		if v.NeedsDefault() {
-			if err := value(v.StartTS); err != nil {
+			if err := appendValue(v.StartTS); err != nil {
 				return nil, err
 			}
 		}
@@ -137,7 +137,7 @@ func (x *row) appendTo(out []plan.Record, s *scan.Store, resolved mvcc.TS) ([]pl
 		out = append(out, plan.Record{CF: scan.CFLock, Key: x.key, Value: x.lock})
 	}
 	if l, ok := x.holder(); ok && l.NeedsDefault() {
-		err := value(l.StartTS)
+		err := appendValue(l.StartTS)
 		return out, err
 	}
 	return out, nil

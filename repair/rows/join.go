@@ -76,11 +76,15 @@ func (j *keyJoin) replicas() []replicaRow { return append([]replicaRow{j.own}, j
 
 // join plans what the replica with gaps must change at this key.
 func (j *keyJoin) join() error {
+	// Delete the Puts that GC had deleted, and that the damage has brought back.
 	for _, v := range j.own.writes {
 		if j.isUncovered(v) {
 			j.delete(scan.CFWrite, mvcc.AppendTS(j.own.key, v.ts))
 		}
 	}
+	// Collect the write records that the own replica lacks. If several replicas have one at the
+	// same timestamp, that of the highest rank wins. A record whose value no replica has is left
+	// out.
 	taken := newRow(j.own.key)
 	for _, o := range j.others {
 		for _, v := range o.writes {
@@ -256,6 +260,8 @@ func readOwn(s *scan.Store, all map[string]*row, sent []plan.Rows) error {
 // joinSpan plans the changes for a span of which other replicas have sent their rows.
 func (out *Joined) joinSpan(s *scan.Store, sent []plan.Rows, p *plan.JoinRows,
 	until mvcc.TS) error {
+	// Group the sent records into rows. others has the rows of each sender. all gets the own row of
+	// each key, which stays empty if this store lacks the key.
 	others := make([]map[string]*row, len(sent))
 	all := map[string]*row{}
 	for i, r := range sent {
@@ -284,6 +290,8 @@ func (out *Joined) joinSpan(s *scan.Store, sent []plan.Rows, p *plan.JoinRows,
 			}
 			c := replicaRow{row: o, intact: intactOf(r), resolved: p.Resolved}
 			if !r.AllTypes {
+				// An older release has sent these rows. It sends only Put and Delete locks, and
+				// leaves out old records up to the safe point.
 				c.resolved, c.someLocks = p.SafePoint, true
 			}
 			j.others = append(j.others, c)

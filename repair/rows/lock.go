@@ -49,9 +49,11 @@ func (j *keyJoin) trueLock() (latest heldLock) {
 		if !c.intact.Locks {
 			continue
 		}
+		// With someLocks, the replica has sent only locks of the types Put and Delete. If it has
+		// sent none, an own lock of another type may still be right.
 		if l, _ := j.own.holder(); c.someLocks && c.lock == nil &&
 			l.Type != mvcc.LockPut && l.Type != mvcc.LockDelete {
-			c = j.own // the intact replica does not tell
+			c = j.own
 		}
 		return c.liveLock(j.hasOutcome)
 	}

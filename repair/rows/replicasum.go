@@ -149,8 +149,9 @@ func (h *replicaSum) addLock(c *scan.Cursor, r scan.Record) error {
 // the others. If q.Since is the later time, that Put must also be the newest version of its row.
 func (h *replicaSum) addWrites(span plan.Span) error {
 	var row []byte
-	// hidden: the row has a newer Put or Delete. passed: it has one that is not after the horizon.
-	var hidden, passed bool
+	// Both flags are about the Puts and Deletes of the row so far, which are newer than the current
+	// record. hidden: there is one. belowHorizon: there is one at or below the horizon.
+	var hidden, belowHorizon bool
 	horizon := max(h.q.SafePoint, h.q.Since)
 	return h.each(scan.CFWrite, span, func(c *scan.Cursor, r scan.Record) error {
 		w, err := mvcc.ParseWrite(r.Value)
@@ -161,12 +162,12 @@ func (h *replicaSum) addWrites(span plan.Span) error {
 			return nil
 		}
 		if !bytes.Equal(c.Key, row) {
-			row, hidden, passed = append(row[:0], c.Key...), false, false
+			row, hidden, belowHorizon = append(row[:0], c.Key...), false, false
 		}
 		counts := r.TS > horizon ||
-			w.Type == mvcc.WritePut && !passed && (!hidden || horizon == h.q.SafePoint)
+			w.Type == mvcc.WritePut && !belowHorizon && (!hidden || horizon == h.q.SafePoint)
 		if (version{Write: w}).changesRow() {
-			hidden, passed = true, r.TS <= horizon
+			hidden, belowHorizon = true, r.TS <= horizon
 		}
 		if !counts {
 			return nil

@@ -107,6 +107,8 @@ func (x *restorePass) find(cf string, key []byte) (storedRecord, error) {
 
 // set gives a record that may be lost the state that it has in the logs.
 func (x *restorePass) set(cf string, kind ikey.Kind, key, value []byte, have storedRecord) error {
+	// Leave a record that is not lost, that was written after the loss, or that is already as the
+	// logs say.
 	if !x.lost.has(cf, key) || have.newer || kind == ikey.KindDelete && !have.exists {
 		return nil
 	}
@@ -116,6 +118,8 @@ func (x *restorePass) set(cf string, kind ikey.Kind, key, value []byte, have sto
 			return err
 		}
 	}
+	// The logs of only some regions (alone) cannot rule out that a rewind has deleted the record.
+	// The deletion of a lock is right in either case.
 	if x.alone && x.dependsOnRewinds && (kind == ikey.KindPut || cf != scan.CFLock) {
 		return ErrMayBeRewound
 	}
@@ -144,13 +148,14 @@ func (x *restorePass) deleteUnlogged(cf string, s plan.Span) error {
 		return err
 	}
 	for ok := v.First(); ok && err == nil; ok = v.Next() {
-		logged := v.Seq() > x.lost.Newest
+		// Keep a record that is newer than all lost ones, or that the logs have.
+		keep := v.Seq() > x.lost.Newest
 		for _, family := range []string{cf, rawFamily(cf)} {
-			if f := x.logged.CF(family); f != nil && !logged && err == nil {
-				_, _, logged, err = f.Get(v.User())
+			if f := x.logged.CF(family); f != nil && !keep && err == nil {
+				_, _, keep, err = f.Get(v.User())
 			}
 		}
-		if !logged && err == nil {
+		if !keep && err == nil {
 			err = x.out.Add(cf, ikey.KindDelete, v.User(), nil)
 		}
 	}
@@ -218,7 +223,7 @@ func (x *restorePass) startsOf(row []byte) (out []mvcc.TS, err error) {
 	}
 	p, last := x.stored[scan.CFWrite], mvcc.TS(0)
 	for p.Find(row); p.Valid() && mvcc.IsVersion(p.User(), row); p.Next() {
-		if ts := mvcc.KeyTS(p.User()); ts != last {
+		if ts := mvcc.KeyTS(p.User()); ts != last { // only the newest record of each version counts
 			w, bad := mvcc.ParseWrite(p.Value())
 			last = ts
 			if p.Kind() == ikey.KindPut && !p.Covered() && bad == nil &&
@@ -246,6 +251,7 @@ func (x *restorePass) valueOf(row []byte, start mvcc.TS) (valueState, storedReco
 	key := mvcc.AppendTS(slices.Clip(row), start)
 	have, err := x.find(scan.CFDefault, key)
 	switch lost := x.lost.has(scan.CFDefault, key); {
+	// A value that is missing outside of the damage was deleted on purpose.
 	case err != nil || x.isRemoved(have) || !lost && !have.exists:
 		return valueDeleted, have, err
 	case lost && x.values.Find(key) && x.values.Kind() == ikey.KindPut && !x.values.Covered():
@@ -269,7 +275,9 @@ func (x *restorePass) restoreValue(row []byte, start mvcc.TS) (valueState, error
 
 // restoreWrites restores the write records, the newest of each row first.
 func (x *restorePass) restoreWrites() error {
-	var collected []byte // the row
+	// collected is the last row in which GC has deleted a Put or a Delete. Its older versions must
+	// not come back: readers would find them in place of the deleted one.
+	var collected []byte
 	return eachNewest(x.logged.CF(scan.CFWrite), func(p *rocks.Pass) error {
 		row, ts, _ := mvcc.SplitKey(p.User())
 		if !x.lost.has(scan.CFWrite, p.User()) || isRewound(x.rewinds, ts) {
@@ -281,10 +289,12 @@ func (x *restorePass) restoreWrites() error {
 			return cmp.Or(err, x.set(scan.CFWrite, p.Kind(), p.User(), p.Value(), have))
 		}
 		v := version{ts, afterRewinds(x.rewinds, ts, p.Value()), w}
+		// Keep the stored record, unless the logged one has overwritten it: see version.rank.
 		if old, bad := mvcc.ParseWrite(have.value); have.exists && bad == nil &&
 			v.rank() <= (version{Write: old}).rank() {
 			return nil
 		}
+		// The record comes back only if GC has not deleted it, and if it has its value.
 		state := valueThere
 		switch {
 		case have.deleted || bytes.Equal(row, collected):

@@ -48,8 +48,10 @@ func (x *restorePass) findRewinds() (err error) {
 	if x.rewinds, err = scan.Rewinds(x.s.FS, x.s.Layout.Dir); err != nil || x.lost.Unflushed {
 		return err
 	}
+	// Sort the commit timestamps of the logged versions: the store shows that they were kept, or
+	// they are gone without an explanation. Versions that show neither are in no list.
 	var kept, gone []mvcc.TS
-	var seen []byte // the last row with a Put or a Delete
+	var lastRow []byte // the last row with a Put or a Delete
 	err = eachNewest(x.logged.CF(scan.CFWrite), func(p *rocks.Pass) error {
 		row, ts, _ := mvcc.SplitKey(p.User())
 		w, bad := mvcc.ParseWrite(p.Value())
@@ -57,18 +59,18 @@ func (x *restorePass) findRewinds() (err error) {
 			isRewound(x.rewinds, ts) {
 			return nil
 		}
-		newest := !bytes.Equal(row, seen) && w.Type == mvcc.WritePut
-		seen = append(seen[:0], row...)
+		newest := !bytes.Equal(row, lastRow) && w.Type == mvcc.WritePut
+		lastRow = append(lastRow[:0], row...)
 		have, err := x.find(scan.CFWrite, p.User())
 		switch {
 		case have.exists:
 			kept = append(kept, ts)
-		case have.deleted || err != nil:
+		case have.deleted || err != nil: // a rewind leaves no tombstone of a version
 		case !x.lost.has(scan.CFWrite, p.User()):
 			if newest {
 				gone = append(gone, ts)
 			}
-		case w.NeedsDefault():
+		case w.NeedsDefault(): // damage may have taken the record, so its value must tell
 			var state valueState
 			if state, have, err = x.valueOf(row, w.StartTS); have.exists {
 				kept = append(kept, ts)
@@ -78,6 +80,7 @@ func (x *restorePass) findRewinds() (err error) {
 		}
 		return err
 	})
+	// The logs of only some regions (alone) are not enough to find the bounds of a rewind.
 	if err == nil && x.alone && len(gone) > 0 {
 		return ErrMayBeRewound
 	}
