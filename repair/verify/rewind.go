@@ -208,6 +208,8 @@ func (v *verifier) checkRegions(context.Context) error {
 				v.add(Violation{Truth: truthStarts, Region: p.Region, What: p.Reason})
 			}
 		}
+		// Inert entries change nothing. Others are a violation only if the rewind has covered the
+		// entire region: this is its only peer, or all stores were rewound together.
 		if !rp.Inert() && (replay.OnlyPeerHere(v.s, r) || v.o.Cluster) &&
 			r.State.State == raftstate.Normal {
 			v.add(Violation{Truth: truthUnapplied, Region: r.ID,
