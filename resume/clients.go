@@ -26,7 +26,7 @@ func (r *run) findLiveClients(ctx context.Context) (names []string, err error) {
 	stores, err := r.pd.Stores(ctx)
 	up := func(s api.Store) bool { return s.Reported && s.State == "Up" }
 	if len(filterStores(stores, r.saved.keptStores(), up)) == len(r.saved.keptStores()) {
-		return nil, err
+		return nil, err // TiKV runs already
 	}
 	for _, id := range filterStores(stores, r.saved.TiFlash, up) {
 		names = append(names, fmt.Sprintf("TiFlash on store %d", id))

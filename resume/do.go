@@ -145,6 +145,7 @@ func (r *run) awaitEffect(ctx context.Context, s restart.Step) error {
 	case restart.KindCancelScaleIn:
 		return r.wait(ctx, r.admitUntilAccepted(s.Stores))
 	case restart.KindTombstone:
+		// With strict labels, PD refuses the lost stores at once, so TiKV need not wait.
 		if !restart.Has(r.saved.Steps, restart.KindStrictLabels) {
 			return r.wait(ctx, r.untilTombstones(s.Stores))
 		}
@@ -155,7 +156,7 @@ func (r *run) awaitEffect(ctx context.Context, s restart.Step) error {
 		if err := r.awaitClients(ctx); err != nil {
 			return err
 		}
-		if r.Launcher == nil {
+		if r.Launcher == nil { // the operator starts the servers
 			r.Say("PD is ready. Start TiKV now on %s", r.withAddresses(s.Stores))
 		} else if err := r.Launcher.TiKV(ctx); err != nil {
 			return err
@@ -172,6 +173,8 @@ func (r *run) awaitEffect(ctx context.Context, s restart.Step) error {
 		}
 		fallthrough
 	case restart.KindComplete:
+		// PD lists a destroyed peer as lagging. So wait for lagging replicas only if no later step
+		// removes such peers.
 		last := !slices.ContainsFunc(r.saved.Steps[r.saved.Done+1:], func(s restart.Step) bool {
 			return s.Kind == restart.KindReplace
 		})

@@ -70,6 +70,7 @@ func (r *run) launch(ctx context.Context) (*Result, error) {
 	}
 	in.PD, in.PDUnseen, in.Release = stopped, false, r.Release
 	in.PDMoved = stopped != nil && slices.ContainsFunc(stopped.Newest.PeerURLs, r.Launcher.HasMoved)
+	// revival is nil unless one member must become the only one of PD, as after a lost majority.
 	revival := in.Revival()
 	if revival != nil && in.Repair == nil { // only PD needs a repair
 		id := onlyPDPrefix + r.Now().UTC().Format("20060102T150405Z")
@@ -86,6 +87,7 @@ func (r *run) launch(ctx context.Context) (*Result, error) {
 		return nil, r.otherClusterError(stopped.ClusterID, "the plan", p.ClusterID)
 	}
 	if revival != nil {
+		// From now on, talk to the member that will be revived.
 		url := ""
 		if in.ReviveAt, url, err = r.Launcher.Choose(*revival); err != nil {
 			return nil, err
@@ -101,6 +103,7 @@ func (r *run) launch(ctx context.Context) (*Result, error) {
 			Reason: "a start as usual is not enough; nothing was started",
 			Advice: advice.Words("do the steps above, and run the same command again")}
 	}
+	// Edited: only single stores were edited, without a plan for the cluster.
 	if in.Edited { // PD keeps its regions and its settings
 		in.Live = stopped
 	}

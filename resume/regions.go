@@ -35,13 +35,15 @@ func (r *run) countPDRegions(ctx context.Context, p *backup.Outline) (known, sta
 			defer stop()
 		}
 		rejects := false
+		// Compare x with each repaired region that overlaps it. An empty end is the end of all
+		// keys.
 		for more {
 			if n.ID != 0 {
 				if (x.End == "" || start < x.End) && (end == "" || x.Start < end) {
 					rejects = rejects || wouldReject(x, n)
 				}
 				if end == "" || x.End != "" && x.End <= end {
-					break
+					break // n reaches the end of x, and may overlap PD's next region, too
 				}
 			}
 			if n, err, more = next(); err != nil {
@@ -217,7 +219,9 @@ func (r *run) removePeersUntilGone(s restart.Step) waitCondition {
 					return 0, err
 				}
 				if gone[i] = !slices.ContainsFunc(region.Peers, func(p api.Peer) bool {
-					if x.Peer == 0 && p.Store == x.Store { // the store has lost its record
+					// The peer id is 0 if the store has lost its record. PD's first answer then
+					// tells the id.
+					if x.Peer == 0 && p.Store == x.Store {
 						x.Peer, s.Peers[i].Peer = p.ID, p.ID
 					}
 					return p.ID == x.Peer && p.Store == x.Store

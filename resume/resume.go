@@ -151,6 +151,8 @@ func Run(ctx context.Context, fs base.FS, o Options) (*Result, error) {
 	}
 	r.res = &Result{URL: r.pd.URL(), ClusterID: live.ClusterID, File: r.State,
 		Left: []restart.Step{}}
+	// Load the progress of an earlier run. A run in another directory or on another machine may
+	// have come further, and left a copy in the cache or with the Launcher.
 	if r.saved, err = readState(fs, r.State); err != nil {
 		return nil, err
 	}
@@ -206,6 +208,7 @@ func (r *run) confirmAndDoSteps(ctx context.Context, live *pdstate.Summary) (*Re
 func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 	in, p, err := r.readRepair(ctx)
 	unfinished := r.saved != nil && r.saved.Finished == ""
+	// An unfinished run may have started TiKV, which locks the stores. Its saved steps are enough.
 	if err != nil && !(unfinished && errors.Is(err, base.ErrInUse)) {
 		return err
 	}
@@ -215,6 +218,7 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 	if p != nil && p.ClusterID != live.ClusterID {
 		return r.otherClusterError(live.ClusterID, "the plan", p.ClusterID)
 	}
+	// Refuse if the plan file, or the unfinished run, belongs to a repair that is undone.
 	if c := r.Cluster; c.Phase == backup.Undone && r.onlyPD == nil &&
 		(r.Plan != "" && p != nil && p.PlanID == c.RepairID ||
 			unfinished && r.saved.PlanID == c.RepairID) {
@@ -237,8 +241,10 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 		return r.refuseNoRepair()
 	}
 	if r.saved != nil && r.saved.Finished != "" && r.saved.PlanID == p.PlanID {
-		return nil
+		return nil // an earlier run has done all steps
 	}
+	// Compute new steps. They must restore PD's own settings at the end, and not those with which
+	// an earlier run has halted the scheduling.
 	old, earlier := live, []restart.Step(nil)
 	in.LeftStrict = restart.LeftStrict(live)
 	if unfinished { // of an earlier repair: PD still has its settings

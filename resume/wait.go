@@ -71,6 +71,7 @@ func (r *run) wait(ctx context.Context, w waitCondition) error {
 			_ = ph.Did(int64(max(best-left, 0))) // Sleep tells of an interruption
 			best, moved, due = left, now, explainAfter
 		}
+		// Without progress, a wait with a stall time ends with a warning, and any other fails.
 		switch idle := now.Sub(moved); {
 		case err == nil && w.stall > 0 && idle > w.stall:
 			r.Say("warning: no progress for %s, so resume goes on: %s", w.stall, w.explain())
@@ -82,7 +83,7 @@ func (r *run) wait(ctx context.Context, w waitCondition) error {
 			return &base.Error{Class: base.ErrPartial, Op: "resume",
 				Reason: fmt.Sprintf("no progress for %s while %s: %s", giveUp, w.what, w.explain()),
 				Advice: advice.Words("solve this, and run the same command again: it continues")}
-		case idle < due:
+		case idle < due: // too early for the next explanation
 		case err != nil:
 			r.Say("still %s: %v. Check that PD runs", w.what, err)
 			due = idle + explainEvery
