@@ -27,7 +27,7 @@ func (d *facts) readRepairs(s *scan.Store) error {
 	if err != nil {
 		return err
 	}
-	var after plan.Fingerprint
+	var after plan.Fingerprint // of the store after the last finished repair so far
 	for _, t := range txs {
 		var res struct {
 			PlanHash string           `json:"plan_hash"`
@@ -65,7 +65,7 @@ func (d *facts) readRepairs(s *scan.Store) error {
 		return nil
 	}
 	now, err := report.Fingerprint(s)
-	if now != after {
+	if now != after { // TiKV has run since
 		*d = facts{Store: d.Store}
 	}
 	return err

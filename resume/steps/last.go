@@ -54,6 +54,8 @@ func Last(fs base.FS, dir string) (last LastRepair, err error) {
 		return last, err
 	}
 	fence, err := engine.ReadFence(fs, dir)
+	// Go from the newest repair to the oldest. inPlace stays true while TiKV has run after none of
+	// them.
 	inPlace := true
 	var later *edit.Tx // the next edit that is in place
 	for i, t := range slices.Backward(txs) {
@@ -71,7 +73,9 @@ func Last(fs base.FS, dir string) (last LastRepair, err error) {
 		for _, older := range txs[:i] {
 			r.Earlier = append(r.Earlier, older.J.PlanID)
 		}
-		if r.ID = t.J.PlanID; t.InPlace() || fence != nil && fence.Ours && fence.PlanID == r.ID {
+		// An undone repair still counts as long as the store has its fence.
+		r.ID = t.J.PlanID
+		if t.InPlace() || fence != nil && fence.Ours && fence.PlanID == r.ID {
 			r.InPlace = inPlace
 			return r, nil
 		}

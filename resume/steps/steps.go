@@ -60,6 +60,7 @@ func (d Dirs) Read(ctx context.Context) (restart.Input, *backup.Outline, error) 
 	if err != nil {
 		return in, nil, err
 	}
+	// All directories must be of one cluster. from is the directory that was checked last.
 	cluster, from := uint64(0), ""
 	checkCluster := func(id uint64, dir, otherwise string) error {
 		if from != "" && id != cluster {
@@ -75,7 +76,7 @@ func (d Dirs) Read(ctx context.Context) (restart.Input, *backup.Outline, error) 
 	var last facts // has the newest plan: older releases left no backup on an idle store
 	var editID string
 	for i, f := range all {
-		if f.Store == nil {
+		if f.Store == nil { // a directory of PD
 			pds = append(pds, d.Stores[i])
 			continue
 		}
