@@ -54,6 +54,7 @@ func (s RuleSet) BadRanges() (out []BadRange) {
 	for _, g := range s.Groups {
 		groups[g.ID] = g
 	}
+	// Sort the rules into the order in which PD applies them.
 	rules := slices.DeleteFunc(slices.Clone(s.Rules), func(r Rule) bool { return !s.Loads(r) })
 	slices.SortFunc(rules, func(a, b Rule) int {
 		return cmp.Or(cmp.Compare(groups[a.GroupID].Index, groups[b.GroupID].Index),
@@ -68,6 +69,8 @@ func (s RuleSet) BadRanges() (out []BadRange) {
 			borders[end] = append(borders[end], i)
 		}
 	}
+	// Walk the ranges between the borders. The last "" is the end of the key space. A rule enters
+	// open at its first border, and leaves it at its second.
 	keys := append(slices.Sorted(maps.Keys(borders)), "")
 	var open []int // indexes of the rules that cover the range from key on, sorted
 	for k, key := range keys[:len(keys)-1] {
