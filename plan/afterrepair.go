@@ -89,6 +89,7 @@ func AfterRepair(p *Plan, in Input) *restart.AfterRepair {
 	for _, s := range p.Stores {
 		stays[s.StoreID] = true
 	}
+	// Count the regions that have a single voter, and learners for PD to promote.
 	after := map[uint64]raftstate.Region{}
 	for _, r := range p.Regions {
 		after[r.ID] = r.New
@@ -105,6 +106,7 @@ func AfterRepair(p *Plan, in Input) *restart.AfterRepair {
 			a.Learners++
 		}
 	}
+	// PD must remove the destroyed peers that their regions still list.
 	for _, s := range p.Stores {
 		for _, x := range s.Actions {
 			if _, listed := after[x.RegionID].PeerOn(s.StoreID); listed &&
@@ -119,6 +121,7 @@ func AfterRepair(p *Plan, in Input) *restart.AfterRepair {
 			a.MovedDirs = append(a.MovedDirs, s.DataDir)
 		}
 	}
+	// Name the stores that stay although PD has them as tombstones.
 	for _, pd := range in.PD {
 		for _, s := range pd.Stores {
 			if s.State == pdstate.StoreTombstone && stays[s.ID] &&
@@ -146,7 +149,8 @@ func JoinPDSummaries(pds []*PDReport) *pdstate.Summary {
 		return nil
 	}
 	newest := members[0]
-	for _, p := range members { // a member that starts comes before one that does not
+	// Prefer a member that can start (not Dead), and then the higher index in etcd's log.
+	for _, p := range members {
 		if newest.Dead && !p.Dead || newest.Dead == p.Dead && p.Index > newest.Index {
 			newest = p
 		}
@@ -154,6 +158,7 @@ func JoinPDSummaries(pds []*PDReport) *pdstate.Summary {
 	out := *newest
 	out.Dirs, out.Faults = nil, nil
 	for _, p := range members {
+		// A member is lost only if each summary that is not Dead says so.
 		out.Lost = slices.DeleteFunc(slices.Clone(out.Lost), func(name string) bool {
 			return !p.Dead && !slices.Contains(p.Lost, name)
 		})
@@ -170,6 +175,7 @@ func JoinPDSummaries(pds []*PDReport) *pdstate.Summary {
 			out.MaxID = p.MaxID
 		}
 	}
+	// The usable members are the newest one, and the others that are not lost.
 	out.Given = 1 + len(out.Others) - len(out.Lost)
 	return &out
 }

@@ -93,6 +93,8 @@ func (in *Input) AddPeer(p *PeerReport) {
 		}
 		return
 	}
+	// Save memory. Only a rewind needs short runs of applied entries, and all CompactLog commands
+	// can share one value.
 	if len(in.Stores) > 0 && storeLine.ToTS == 0 && !storeLine.Consistent {
 		p.joinApplied()
 	}

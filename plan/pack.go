@@ -27,6 +27,8 @@ func (p *PeerReport) isPackable() bool {
 		p.CommitTerm > p.HardTerm {
 		return false
 	}
+	// The groups must cover the log without a hole. The kinds up to GroupWrite are empty entries
+	// and writes.
 	last := p.Truncated.Index
 	for _, g := range p.Log {
 		writes := g.Kind <= GroupWrite && g.Admin == nil && (g.Write == nil || g.Write.Ingests == 0)
@@ -280,12 +282,15 @@ func sliceFrom[T any](s []T, i int) []T {
 // unpack returns the peers of a list, by store. Peers with equal descriptors may share them.
 func (u *peerBuffer) unpack(a arena, id uint64, last ref) []*PeerReport {
 	u.reset()
+	// The list is linked from its last record backwards.
 	records := make([]packedBytes, 0, 8)
 	for last != 0 {
 		var r packedBytes
 		r, last = a.record(last)
 		records = append(records, r)
 	}
+	// Decode from the first record on. A record leaves out each part that equals that of the record
+	// before it. If it has none of the three parts, both peers share their PeerRecords.
 	var now *PeerRecords
 	var parts [partCount]packedBytes
 	for n := len(records) - 1; n >= 0; n-- {
@@ -313,6 +318,7 @@ func (u *peerBuffer) unpack(a arena, id uint64, last ref) []*PeerReport {
 		p := appendZero(&u.peers)
 		p.StoreID, p.Bytes, p.PeerRecords = r.readNumber(), r.readNumber(), now
 		p.Fingerprint = Fingerprint(r)
+		// Insert the peer in the order of the store ids.
 		u.list = append(u.list, p)
 		for i := len(u.list) - 1; i > 0 && u.list[i-1].StoreID > p.StoreID; i-- {
 			u.list[i-1], u.list[i] = p, u.list[i-1]

@@ -100,7 +100,8 @@ func (in *Input) finishPacking() {
 	// the processor's caches.
 	regions := slices.AppendSeq(make([]regionLists, 0, k.lists.used), k.lists.all())
 	slices.SortFunc(regions, func(a, b regionLists) int { return cmp.Compare(a.peers, b.peers) })
-	// Most comparisons need only the first bytes of the keys, and not the arena.
+	// The packed regions are sorted by start key. high and low are its first 16 bytes, so most
+	// comparisons do not read the arena.
 	type sortable struct {
 		high, low uint64
 		packedRegion
@@ -109,6 +110,7 @@ func (in *Input) finishPacking() {
 	for _, l := range regions {
 		id := l.id
 		peers := u.unpack(k.peers, id, l.peers)
+		// A region stays packed if its replicas agree, and none of its tombstones matters.
 		staysPacked := areAlike(peers)
 		k.eachTombstone(id, l.tombs, func(t Tombstone) {
 			staysPacked = staysPacked && t.isIrrelevant(peers)
@@ -147,6 +149,7 @@ func (in *Input) finishPacking() {
 // unpack for each of them. Then it sets state, byID and n for the remaining regions. p.regions must
 // be sorted, and claimed must be a result of Union.
 func (p *Packed) dropOverlapsAndIndex(claimed []Span, unpack func(id uint64)) {
+	// The first pass marks the regions to unpack, and those that begin where the previous one ends.
 	p.state = make([]packedState, len(p.regions))
 	var keys, end []byte // end is the highest end key so far, that of the region at top
 	top := -1
@@ -165,6 +168,7 @@ func (p *Packed) dropOverlapsAndIndex(claimed []Span, unpack func(id uint64)) {
 			top, end = i, append(end[:0], s.End...)
 		}
 	}
+	// The second pass moves the remaining regions to the front.
 	follows := false // the region before this one stays
 	for i, r := range p.regions {
 		s := p.state[i]

@@ -171,7 +171,8 @@ func SameAt(a, b *PeerReport, index uint64) (same, known bool) {
 	}
 	ta, oka := a.TermAt(index)
 	tb, okb := b.TermAt(index)
-	// Terms never fall along a log.
+	// Terms never fall along a log. So a truncated entry cannot have had a higher term than the
+	// last truncated one.
 	if oka && index < b.Truncated.Index && ta > b.Truncated.Term ||
 		okb && index < a.Truncated.Index && tb > a.Truncated.Term {
 		return false, true
@@ -233,6 +234,7 @@ func LastAtOrBelow(peers []*PeerReport, p *PeerReport, from, to uint64, t mvcc.T
 	}
 	for at := to; at > from; at-- {
 		if g, ok := p.GroupAt(at); ok && g.changesOnlyAbove(t) {
+			// Skip the rest of this group.
 			at = max(g.First, from+1)
 			continue
 		}

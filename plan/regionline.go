@@ -58,6 +58,7 @@ func (l *regionLine) readPeer(b lineRest) *PeerReport {
 	p := appendZero(&l.peers)
 	p.PeerRecords = appendZero(&l.records)
 	p.Region = appendZero(&l.regions)
+	// The fields must come in this order. After a mismatch, the test for the closing brace fails.
 	b = b.number(`{"kind":"region","store_id":`, &p.StoreID)
 	b, f := b.expect(`,"fingerprint":"`).hex(&l.keys)
 	if len(f) == len(p.Fingerprint) {

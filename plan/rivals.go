@@ -28,6 +28,7 @@ func ConflictOf(a, b *raftstate.Region) Conflict {
 		(!bytes.Equal(a.StartKey, b.StartKey) || !bytes.Equal(a.EndKey, b.EndKey)) {
 		return RangeConflict
 	}
+	// Count the peers of a that b has removed or changed, and then those that b has added.
 	var changes uint64
 	for _, p := range a.Peers {
 		changes += uint64(Btoi(!slices.Contains(b.Peers, p)))

@@ -75,6 +75,8 @@ func (in *Input) Add(line []byte) error {
 	if err != nil {
 		return fmt.Errorf("not a line of a report: %w", err)
 	}
+	// If chooseReport has preferred an earlier report of the store, skip this one up to its end
+	// line.
 	if in.skipping {
 		if in.skipping = kind != LineEnd; !in.skipping {
 			in.current = nil
