@@ -232,6 +232,7 @@ func (c *result) checkSameEpochs() {
 		for _, l := range all {
 			own, _ := l.region.PeerOn(l.store)
 			q, _ := newest.region.PeerOn(l.store)
+			// Compare only unchanged, usable replicas. l must be a voter in the newest descriptor.
 			if l.act != nil || newest.act != nil || q.ID != own.ID || q.Role == raftstate.Learner ||
 				!l.before.Usable || !newest.before.Usable {
 				continue
@@ -269,6 +270,7 @@ func (c *result) checkTiKVStarts() {
 				g, ok := l.before.GroupAt(i)
 				return g.Term, ok && g.Kind != plan.GroupMissing
 			}}
+		// A replica that keeps its log (KeepWrites) must still have its last committed entry.
 		if p := l.before; p != nil && l.act.Strategy == plan.KeepWrites && p.Commit > n.Applied {
 			state.Apply.CommitIndex, state.Apply.CommitTerm = p.Commit, p.CommitTerm
 		}
@@ -286,6 +288,7 @@ func (c *result) checkTiKVStarts() {
 // eachRegion calls f with the replicas of each region. The slice is valid only during the call.
 func (c *result) eachRegion(f func([]peerAfter)) {
 	var all []peerAfter
+	// Merge two lists that are sorted by region id: the reported peers, and the changed ones.
 	for i, j := 0, 0; i < len(c.in.Peers) || j < len(c.changed); {
 		id := ^uint64(0)
 		if i < len(c.in.Peers) {
@@ -470,6 +473,7 @@ func (c *result) checkServesAllKeys() {
 	byStart := func(a, b *raftstate.Region) int { return bytes.Compare(a.StartKey, b.StartKey) }
 	slices.SortFunc(stay, byStart)
 	slices.SortFunc(changed, byStart)
+	// The regions so far cover the keys up to end. After the first one, an empty end is no bound.
 	var end raftstate.Key
 	for first := true; len(stay)+len(changed) > 0; first = false {
 		from := &stay

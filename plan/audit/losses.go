@@ -121,15 +121,19 @@ func (c *result) checkNamesLostEntries() {
 		if k == nil || !r.Live() {
 			continue
 		}
+		// The kept replica reaches end, and r has committed entries up to have.
 		end := max(k.act.New.Applied, k.act.New.Last)
 		have, term := r.CommittedEnd()
 		if c.p.ToTS != 0 && plan.LastAtOrBelow(peers[r.RegionID], r, end, have, c.p.ToTS) <= end {
 			continue // the rewind deletes the rest
 		}
+		// Nothing is lost if the kept replica reaches as far, and the terms do not show another
+		// entry.
 		mine, known := k.before.TermAt(min(have, end))
 		if at, _ := r.TermAt(min(have, end)); have <= end && (!known || mine == at || term == 0) {
 			continue
 		}
+		// Entries are lost. Both the plan of the region and the loss statement must say so.
 		if l := loss[r.RegionID]; l == nil ||
 			!slices.ContainsFunc(l.Entries, func(e plan.LostEntries) bool {
 				return e.Last >= have
