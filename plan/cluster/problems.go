@@ -35,6 +35,7 @@ func (f *Facts) problems() (out []problem.Problem) {
 	}
 	if rewind {
 		sp, _, known := f.SafePoint()
+		// With CutOff, GC may not have reached these stores. The planner then checks their files.
 		if p := problem.CheckSafePoint(f.opt.ToTS, sp, known); p != nil && !f.CutOff(f.opt.ToTS) {
 			out = append(out, p)
 		}
@@ -152,6 +153,7 @@ func (f *Facts) findMissing(s *regionSurvey) {
 			f.missing[store] += regions
 		}
 	}
+	// A store that PD knows is missing even if no region lists it.
 	for _, p := range f.in.PD {
 		for _, s := range p.Stores {
 			need(s.ID, 0)
@@ -160,6 +162,7 @@ func (f *Facts) findMissing(s *regionSurvey) {
 	for store, regions := range s.listed {
 		need(store, regions)
 	}
+	// Add the regions that only PD knows. s.inPD has those of its regions that a report has, too.
 	for _, r := range f.pd {
 		if !s.inPD[r.ID] {
 			for _, p := range r.Peers {
@@ -314,6 +317,8 @@ func findMismatches(in plan.Input, opt plan.Options) (out []problem.Problem) {
 				"consistent: run collect again")
 		case opt.Mend == nil && s.ToTS != opt.ToTS &&
 			!(s.ToTS == 0 && (opt.Consistent || s.Consistent)):
+			// The T of a report decides which locks it has. A report without a T is enough only if
+			// it, or the plan, is for --to-ts consistent.
 			report(s.StoreID, "its report was made for T %s, but the plan is for %s: run collect "+
 				"again with the same --to-ts", tsText(s.ToTS), tsText(opt.ToTS))
 		}
