@@ -230,11 +230,13 @@ type model struct {
 // the end that the first pass has found.
 func newModel(e *Evidence) *model {
 	m := &model{Evidence: e, ends: map[uint64]storeEnd{}}
+	// The more replicas were busy, the longer one of them can be silent by chance.
 	n := 0
 	for i := range e.Ranges {
 		n += plan.Btoi(e.Ranges[i].CutOff)
 	}
 	m.pauses = overduePauses(n)
+	// The first pass. The lock of a committed transaction counts as a missing write, too.
 	proven := map[uint64][]lag{}
 	noteProvenLag := func(r Replica, keys *plan.Span) {
 		if r.Locked != 0 && !m.isCommitUnderWay(r) {
@@ -254,6 +256,9 @@ func newModel(e *Evidence) *model {
 	}
 	for id, s := range e.Stores {
 		end := m.firstLag(id, proven[id])
+		// A store limits T if it has a proven lag, ends amid writes, or ends clearly before the
+		// newest commit. Without a proof, a silence longer than Reach does not count: its work may
+		// have ended.
 		if len(proven[id]) > 0 {
 			end.limitsT = true
 		} else if end.silent = s.Last < Before(e.Newest, Reach); !end.silent {
@@ -261,6 +266,7 @@ func newModel(e *Evidence) *model {
 		}
 		m.ends[id] = end
 	}
+	// The second pass. It can move the end of a store only to an earlier time.
 	lags := proven
 	for i := range e.Ranges {
 		if r := e.Ranges[i].replica(); m.isOverdue(r) && m.isNearStoreEnd(r) {
@@ -357,12 +363,16 @@ func (m *model) firstLag(store uint64, lags []lag) (end storeEnd) {
 // later store that has another replica of the region.
 func (m *model) rangeEnd(x *Range) End {
 	r, store := x.replica(), m.ends[x.Store]
+	// This replica has all that the region's other replicas have, so the latest of their stores
+	// counts.
 	for _, id := range x.Others {
 		if other := m.ends[id]; !r.Short && r.Lacks == 0 && other.at > store.at {
 			store = other
 		}
 	}
 	end := End{Heard: store.at, Silent: store.silent && r.Mark >= max(Before(store.at, Window), 1)}
+	// A replica that shows its own lag has received entries only until its mark. If it has just
+	// fallen silent, long before the end of its store, its work may have ended (Silent).
 	ended := r.Short || m.isOverdue(r)
 	if ended {
 		end.Heard, end.Silent = r.Mark, !r.Short && !m.isNearStoreEnd(r)
@@ -382,12 +392,14 @@ func (m *model) rangeEnd(x *Range) End {
 			end.cause.Sign = plan.SignLacks
 		}
 	case store.limitsT:
+		// The cluster may have gone on after the end of the store.
 		end.Believed = max(end.Proven, completeUntil(store.at, maxUnseenLag+prewriteDelay))
 		end.believedDecided = max(end.Decided, completeUntil(store.at, commitDelay))
 		end.cause = store.cause
 	default:
 		end.Believed, end.believedDecided = mvcc.MaxTS, mvcc.MaxTS
 	}
+	// The replica may have only some keys of a transaction that has committed at r.Locked.
 	if locked := max(end.Proven, r.Locked-1); r.Locked != 0 && locked < end.Believed {
 		end.Believed, end.cause = locked, Cause{plan.SignLocked, x.Store, &x.Span}
 	}

@@ -90,6 +90,7 @@ func (g *Logged) Commit(region uint64, key []byte, start, commit mvcc.TS, applie
 	for _, k := range named {
 		t.Keys = addKey(t.Keys, k)
 	}
+	// Thin out the sample until its keys fit into a report.
 	for g.keys += len(t.Keys); g.keys > maxKeys; {
 		g.level++
 		for start, t := range g.txns {
