@@ -19,6 +19,8 @@ func findForgetful(reports plan.Input) map[uint64]bool {
 			forgetful[s.StoreID] = true
 		}
 	}
+	// Without a damaged file, two signs show lost entries: a commit index beyond the end of a log,
+	// and the source of a merge whose log is too short for that merge.
 	for r := range reports.Regions() {
 		for _, p := range r.Live {
 			if p.State != raftstate.Applying && p.Commit > p.Last {
@@ -65,9 +67,12 @@ func (in *input) ackedEnd(p *plan.PeerReport, peers []*plan.PeerReport) (index, 
 	if end <= index || reachOf(p, index) < end { // it has no later entries that can be applied
 		return index, term
 	}
+	// The entries (index, end] are not known to be committed. They need no protection if no voter
+	// has lost anything. in.forgetful has the stores whose logs have lost entries.
 	raftKeepsThem := p.Gaps == "" && len(in.forgetful) == 0 &&
 		!slices.ContainsFunc(p.Region.Peers, wiped)
-	hasNewerLeader := func(o *plan.PeerReport) bool { // that leader had other entries
+	// They do not count either if another log ends in a later term: its leader decides.
+	hasNewerLeader := func(o *plan.PeerReport) bool {
 		_, later := o.LogEnd()
 		return later > endTerm
 	}

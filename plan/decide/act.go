@@ -15,6 +15,8 @@ import (
 func planChanges(replicas *replicaSet, keys *keyMap, health *diagnosis,
 	commits map[string][]plan.LockCommit, n *notes) (*changes, *effects) {
 	cp := newChangePlanner(replicas, keys, health, commits, n)
+	// A region is touched if the plan must change it. keeps is the piece of the key space that it
+	// keeps; nil: none. First rewrite the touched regions that keep keys.
 	touched := 0
 	for i := range replicas.groups {
 		touched += plan.Btoi(health.of(&replicas.groups[i]).touched)
@@ -28,19 +30,24 @@ func planChanges(replicas *replicaSet, keys *keyMap, health *diagnosis,
 	for i := range replicas.groups {
 		switch g := &replicas.groups[i]; {
 		case len(g.peers) == 0 || health.of(g).touched && keys.shareOf(g).keeps != nil:
+			// The region has no live replica, or the loop above has rewritten it.
 		case health.of(g).touched:
 			cp.retire(g)
 		default:
 			cp.leaveAlone(g)
 		}
 	}
+	// Create regions for the keys that no existing region keeps. The claim of a piece names its
+	// newest replica x.p; nil: there is none.
 	for i, x := range keys.pieces {
 		switch {
 		case x.packed:
+			// Healthy regions have these keys.
 		case x.claim == nil && cp.Alone(): // other stores have these keys
 		case x.claim == nil:
 			cp.fillHole(i)
 		case keys.shareOf(x.g).keeps == &keys.pieces[i]:
+			// The region of the replica keeps these keys.
 		case health.of(x.g).touched || health.usedElsewhere[x.p]:
 			cp.createFrom(x)
 		}
@@ -58,9 +65,12 @@ func planChanges(replicas *replicaSet, keys *keyMap, health *diagnosis,
 // Examples are a peer that keeps TiKV from starting, and one whose data are used for another
 // region.
 func (cp *changePlanner) leaveAlone(g *group) {
+	// A region is obsolete if newer regions have all its keys.
 	if !cp.health.of(g).obsolete {
 		cp.changes.healthy++
 	}
+	// The plan rewinds one store alone, and the region has peers elsewhere. Its records must not
+	// change, so the plan can only report a bad replica.
 	if cp.Shared(g.peers) {
 		for _, p := range g.peers {
 			if why := cp.health.whyDelete(p); why != "" {
@@ -75,19 +85,25 @@ func (cp *changePlanner) leaveAlone(g *group) {
 	cp.noteAlike(g)
 	now := *cp.Latest(g.peers)
 	cp.addTombstones(g, now, cp.health.findUnbornRivals(g))
-	var strays []*plan.PeerReport
+	// Find the replicas that the newest descriptor no longer lists. They are dangerous if they can
+	// elect their own leader, also with the votes of empty peers that their messages create.
+	var unlisted []*plan.PeerReport
 	for _, p := range g.peers {
 		own, _ := p.Region.PeerOn(p.StoreID)
 		if q, listed := now.PeerOn(p.StoreID); !listed || q.ID != own.ID {
-			strays = append(strays, p)
+			unlisted = append(unlisted, p)
 		}
 	}
-	rival := len(strays) > 0 && cp.replicas.canElect(strays, func(q raftstate.Peer) bool {
-		return cp.replicas.canBeCreated(g.id, q, strays[0].Region.Epoch)
-	})
+	unlistedCanElect := len(unlisted) > 0 &&
+		cp.replicas.canElect(unlisted, func(q raftstate.Peer) bool {
+			return cp.replicas.canBeCreated(g.id, q, unlisted[0].Region.Epoch)
+		})
 	for _, p := range g.peers {
-		if slices.Contains(strays, p) && rival || isLeftover(g, p) || cp.Abandoned(p.StoreID) &&
-			(cp.health.of(g).obsolete || slices.Contains(strays, p)) {
+		// Destroy such a second group, and the replicas that an interrupted repair should have
+		// deleted. On an abandoned store, destroy each replica that is unlisted or obsolete.
+		if slices.Contains(unlisted, p) && unlistedCanElect || isLeftover(g, p) ||
+			cp.Abandoned(p.StoreID) &&
+				(cp.health.of(g).obsolete || slices.Contains(unlisted, p)) {
 			cp.destroyPeer(p,
 				"it had been removed from the region, and could start as a second group",
 				withoutPeerOn(&now, p.StoreID))
@@ -126,6 +142,8 @@ func (cp *changePlanner) replace(g *group, p *plan.PeerReport) {
 // retire destroys all replicas of a region if newer regions have its keys, or if no replica is
 // usable.
 func (cp *changePlanner) retire(g *group) {
+	// First explain the decision. covered means that the region began empty, as after tikv-ctl's
+	// recreate-region, and gives its keys back to an older region.
 	rp := cp.health.regionPlan(g, plan.DecisionSuperseded)
 	rp.Loss.Certainty = plan.LossNone
 	rp.Reason = "newer regions hold its keys"
@@ -143,6 +161,8 @@ func (cp *changePlanner) retire(g *group) {
 			Notes: []string{"the region that gets its keys does not have its rows"}}
 	}
 	cp.noteOldReplicas(g)
+	// Then plan the tombstones. Their raised conf_ver makes TiKV drop the messages of the old
+	// group.
 	record := *cp.Latest(g.peers)
 	record.Epoch.ConfVer = cp.NewEpoch().ConfVer
 	cp.blockOldGroup(g, record)

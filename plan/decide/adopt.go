@@ -29,10 +29,13 @@ func (cp *changePlanner) findOrphans(x piece) (out []orphans, asked bool) {
 		plan.Held
 		store uint64
 	}
+	// Collect the runs of rows from all stores. If the operator or the audit has refused a replica
+	// in the hole, the rows of its store do not count. With --recreate, the hole stays empty.
 	var all, taken []run
 	for _, store := range cp.StoreIDs() {
 		refused, peers := false, []*plan.PeerReport(nil)
-		if len(cp.replicas.refused) > 0 { // as are those of opt.Recreate
+		// refused also has the replicas of the regions in opt.Recreate.
+		if len(cp.replicas.refused) > 0 {
 			peers = cp.peersAt(store, x.start, x.end)
 		}
 		for _, p := range peers {
@@ -48,6 +51,8 @@ func (cp *changePlanner) findOrphans(x piece) (out []orphans, asked bool) {
 			}
 		}
 	}
+	// Take the best runs first, and skip each run that overlaps a taken one. taken is sorted by
+	// key, so only the two neighbours can overlap.
 	slices.SortStableFunc(all, func(a, b run) int {
 		return cmp.Or(cmp.Compare(b.Last, a.Last), cmp.Compare(b.Rows, a.Rows))
 	})
@@ -61,6 +66,7 @@ func (cp *changePlanner) findOrphans(x piece) (out []orphans, asked bool) {
 			taken = slices.Insert(taken, i, r)
 		}
 	}
+	// Cover the entire hole. A new part begins where the next run is on another store.
 	for _, r := range taken {
 		if n := len(out); n == 0 {
 			out = append(out, orphans{Span: plan.Span{Start: x.start, End: x.end}, store: r.store})

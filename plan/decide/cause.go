@@ -37,6 +37,7 @@ func (dg *diagnosis) countReplicas(g *group, kind plan.CauseKind) plan.Cause {
 		case p != nil && dg.isNamedByHand(p):
 			return plan.Cause{Kind: plan.CauseByHand}
 		case p != nil && dg.usedElsewhere[p]:
+			// A new region takes its data. mustDelete is true for it, too, but it is not damaged.
 			c.Absent++
 		case p != nil && (dg.mustDelete(p) || !p.Usable && p.State != raftstate.Applying &&
 			!q.IsWitness):

@@ -17,6 +17,8 @@ import (
 // judgeConsistency returns the verdict on transactions, and the doubts behind it. counterLags are
 // the signs of a lag that checkCounters has found.
 func (rv *review) judgeConsistency(counterLags lags) (*plan.Consistency, []doubt) {
+	// Find the newest time that all kept replicas have reached, t.TS. It is 0 if no commit is
+	// later.
 	allLags := maps.Clone(rv.txns.lags)
 	for x, written := range counterLags {
 		allLags.add(x, written)
@@ -24,12 +26,14 @@ func (rv *review) judgeConsistency(counterLags lags) (*plan.Consistency, []doubt
 	e, incomplete := rv.evidenceOfTime(allLags)
 	t := consistent.Find(e)
 	doubts := rv.findDoubts(t)
+	// The verdict is about the time of the result: T, or without a rewind the end of time.
 	at := cmp.Or(rv.opt.ToTS, mvcc.MaxTS-1)
 	c := &plan.Consistency{TS: t.TS, Newest: e.Newest, Proven: t.Proven,
 		Incomplete: rv.Tables(incomplete), GivenUp: rv.Tables(rv.chosenKeys()),
 		Unanswered: rv.txns.evidence.open,
 		OldVersion: !rv.HasActivity() && rv.ends.mayLag(), Collected: rv.checkGC(),
 		Stuck: rv.txns.stuck, Completed: rv.txns.completed}
+	// curable is the oldest commit_ts of the torn transactions that an earlier T would delete.
 	curable := rv.countTears(c, at)
 	if old := rv.inheritDoubts(c, at); old != 0 {
 		curable = min(cmp.Or(curable, old), old)
@@ -40,7 +44,8 @@ func (rv *review) judgeConsistency(counterLags lags) (*plan.Consistency, []doubt
 			c.SetBy.In = rv.Tables([]plan.Span{*t.Cause.Keys})
 		}
 	}
-	// Found is the verdict of the plan that has chosen this T. It has also seen the locks after T.
+	// Set the price of a rewind to c.TS. opt.Found is the verdict of the earlier plan that has
+	// chosen this T. Its numbers count, because it has also seen the locks after T.
 	if f := rv.opt.Found; f != nil && rv.rewinds() {
 		c.TS, c.Newest, c.Price, c.SetBy = at, f.Newest, f.Price, f.SetBy
 		if c.Price == nil {
@@ -93,6 +98,8 @@ func (rv *review) evidenceOfTime(lags lags) (e *consistent.Evidence, incomplete 
 		if x.packed {
 			continue
 		}
+		// No T makes a piece complete in three cases: it has no replica; its replica has gaps, on a
+		// store with records that are lost for good; or empty entries replace lost ones in its log.
 		if x.claim == nil || rv.effects.lacking[x.p.StoreID] &&
 			rv.replicas.whyGaps(x.p, rv.replicas.follow(x.p)) != "" ||
 			rv.borrowed[x.p] != nil && len(rv.borrowed[x.p].holes) > 0 {
@@ -143,18 +150,22 @@ func (rv *review) inheritDoubts(c *plan.Consistency, at mvcc.TS) (curable mvcc.T
 		if old == nil {
 			continue
 		}
+		// After SafeTS, replicas may lag without a sign.
 		if at > old.SafeTS && old.Unproven.Regions > c.Unproven.Regions {
 			c.Unproven = old.Unproven
 		}
+		// Holds means that the earlier repair has found nothing against whole transactions.
 		if old.Holds() {
 			continue
 		}
+		// Rows that are lost or given up are missing at every T.
 		if c.Incomplete.Regions == 0 {
 			c.Incomplete = old.Incomplete
 		}
 		if c.GivenUp.Regions == 0 {
 			c.GivenUp = old.GivenUp
 		}
+		// The remaining doubts are about commits after old.TS, the consistent time of that repair.
 		if old.TS == 0 {
 			continue
 		}
@@ -166,6 +177,7 @@ func (rv *review) inheritDoubts(c *plan.Consistency, at mvcc.TS) (curable mvcc.T
 			continue
 		}
 		curable, c.TornSince = old.TornSince, min(cmp.Or(c.TornSince, at), old.TornSince)
+		// A rewind may delete some of the torn transactions. Then only the oldest one is certain.
 		if !rv.rewinds() && old.Torn > c.Torn {
 			c.Torn, c.TornIn = old.Torn, old.TornIn
 		}
@@ -178,6 +190,8 @@ func (rv *review) inheritDoubts(c *plan.Consistency, at mvcc.TS) (curable mvcc.T
 // lag is the time of the oldest write that it is known to lack; 0: none.
 func (rv *review) rangeAt(x *piece, lag, newest mvcc.TS) (consistent.Range, bool) {
 	site := rv.ends.site
+	// Closed is the time up to which the other replicas prove this one complete. They prove nothing
+	// for a stale piece, of which only an old replica is left.
 	r := consistent.Range{Span: x.span(), Closed: rv.ends.completeUntil(x)}
 	if _, old := rv.effects.stale[string(x.start)]; old {
 		r.Closed = 0
@@ -187,8 +201,14 @@ func (rv *review) rangeAt(x *piece, lag, newest mvcc.TS) (consistent.Range, bool
 	}
 	a := rv.replicas.activity(x)
 	r.Replica = replicaEnd(x.p, a)
+	// A busy replica also counts as cut off for keys that an unapplied split gives to a child
+	// region: their later writes are in the log of the child.
 	r.CutOff, r.Lacks, r.Locked = r.CutOff || a.Busy && x.child, lag, rv.txns.locked[x]
+	// One site of DR Auto-Sync is left, and the other site may have committed without it.
 	async := site != nil && site.DRState != "sync" && r.Closed != mvcc.MaxTS
+	// If a recently written replica lacks committed entries, they may follow its mark at once
+	// (Short). Otherwise the time of the missing writes is unknown, and the newest commit stands in
+	// for it. That also holds for a log that ends amid writes on such a site.
 	if short := rv.ends.lacksCommitted(x); short &&
 		r.Mark >= consistent.Before(newest, consistent.Reach) {
 		r.Short = true

@@ -57,6 +57,8 @@ type tableCounter struct {
 // are none. An id above its counter also shows that the replica of the counter lags: these are the
 // lags that it returns.
 func (rv *review) checkCounters(late lateKeys) (*restart.Counters, lags) {
+	// The check needs a TiDB and all stores. A counter can be behind only if the schema may lack a
+	// write, or if a rewind keeps rows that came after T (late).
 	if len(rv.reports.Tables) == 0 || rv.Alone() ||
 		late.isEmpty() && !rv.doubtsCountersIn(plan.SchemaSpan) {
 		return nil, nil
@@ -66,8 +68,10 @@ func (rv *review) checkCounters(late lateKeys) (*restart.Counters, lags) {
 	if c.schema == nil {
 		return &restart.Counters{Unanswered: true}, c.lags
 	}
+	// Collect the spans of the ids above each counter. They should have no rows.
 	c.spans = []plan.Span{userSpan(tidb.TablesAbove(c.schema.NextGlobalID))}
 	c.written = []mvcc.TS{0} // no statement lowers NextGlobalID
+	// Users' tables come first, because maxCounterSeeks limits the number of spans.
 	for _, system := range []bool{false, true} {
 		for i := range c.schema.Tables {
 			if t := &c.schema.Tables[i]; t.Public && plan.SystemDB(t.DB) == system {
@@ -75,6 +79,7 @@ func (rv *review) checkCounters(late lateKeys) (*restart.Counters, lags) {
 			}
 		}
 	}
+	// Ask the stores for the first and the last row of each span.
 	edges := c.seek(c.spans, c.written)
 	if edges == nil || !c.seekBelowMax(edges) {
 		return &restart.Counters{Unanswered: true}, c.lags
@@ -138,11 +143,13 @@ func (rv *review) doubtsCountersIn(s plan.Span) bool {
 	return false
 }
 
+// doubtsCountersOf tells whether the result may lack a write to a counter in a piece.
 func (rv *review) doubtsCountersOf(x *piece) bool {
 	if m := rv.opt.Mend; m != nil { // mend deletes a shared replica, or leaves it to recover
 		return x.claim != nil && x.p.StoreID == m.Store && !hasOtherPeers(x.p) &&
 			(x.p.Gaps != "" || x.p.Stops() != "" || rv.Store(m.Store).LogCut)
 	}
+	// The piece has no replica, or its replica may end too early, has lost entries, or has gaps.
 	return x.claim == nil ||
 		max(rv.ends.completeUntil(x), rv.replicas.activity(x).Mark) < rv.lastTS() ||
 		rv.borrowed[x.p] != nil && len(rv.borrowed[x.p].holes) > 0 ||
@@ -154,20 +161,24 @@ func (c *counterCheck) addTable(t *plan.SchemaTable) {
 	if t.Sequence && c.review.doubtsCountersIn(userSpan(tidb.TableRange())) {
 		c.Unchecked = append(c.Unchecked, restart.Counter{Table: t.FullName(), Use: "SEQUENCE"})
 	}
-	// An import raises the counters after its ingests, and a rewind takes only that back.
+	// An import raises the counters after its ingests. A rewind can undo that, and keep the rows.
 	imported := slices.ContainsFunc(t.RowIDs(),
 		func(id int64) bool { return plan.Touches(c.ingested, plan.TableSpan(id)) })
 	for _, a := range t.AutoIDs {
 		x, db := tableCounter{AutoID: a, table: t, from: len(c.spans)}, t.DBID
-		for _, n := range t.Counters { // a table that was moved may have left an old one
+		// Take the highest stored value: a table that was moved may have left an old counter in
+		// another database.
+		for _, n := range t.Counters {
 			if n.Kind == a.Counter && (n.Value >= 0 || a.Unsigned) && uint64(n.Value) >= x.value {
 				x.value, x.written, db = uint64(n.Value), n.Written, n.DBID
 			}
 		}
+		// Without an import, a counter is right if the piece that stores it lacks no write.
 		if x.home = c.review.keys.pieceOf(a.Key(db, t.ID)); !imported &&
 			!c.review.doubtsCountersOf(x.home) {
 			continue
 		}
+		// Add one span for each shard of each partition. A global index has the id of the table.
 		ids := t.RowIDs()
 		if a.Global {
 			ids = []int64{t.ID}

@@ -129,6 +129,8 @@ func (r *ranges) end(i int) raftstate.Key { return r.peers[r.last[i]].Region.End
 
 // peersAt returns the live peers of a store that overlap a range.
 func (cp *changePlanner) peersAt(store uint64, start, end raftstate.Key) (out []*plan.PeerReport) {
+	// The first call sorts the peers of each store by start key. Peers can overlap, so their end
+	// keys are not sorted. The search uses r.end(i) instead, the highest end key up to peer i.
 	if cp.ranges == nil {
 		cp.ranges = map[uint64]*ranges{}
 		for _, s := range cp.StoreIDs() {

@@ -52,6 +52,9 @@ func (dg *diagnosis) findUnbornRivals(g *group) []uint64 {
 		}
 		for _, s := range dg.replicas.follow(p).changes {
 			for _, child := range s.children {
+				// The split creates the region with the peer list of that time. Count the peers
+				// that the region has dropped since, and that a split has yet to create on their
+				// store.
 				var stores []uint64
 				if child.ID == g.id && plan.Quorum(&child, func(q raftstate.Peer) bool {
 					own, _ := now.PeerOn(q.StoreID)

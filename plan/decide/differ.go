@@ -27,6 +27,7 @@ type voteNotes struct {
 // does not change in.
 func withDifferences(in plan.Input, opt plan.Options) (_ plan.Input, out voteNotes) {
 	e := opt.Examination.Before(opt.ToTS)
+	// If only some stores were rewound, the differences count only after the operator accepts that.
 	if e.Rewind != nil {
 		out.problems = append(out.problems, e.Rewind)
 		if !slices.Contains(opt.Forced, e.Rewind.Name()) {
@@ -47,6 +48,8 @@ func withDifferences(in plan.Input, opt plan.Options) (_ plan.Input, out voteNot
 				f.Conflict.Index))
 		}
 	}
+	// Settle each difference by the majority, or by --winner. refuted is a replica whose apply
+	// state names an entry that cannot exist; withoutWrongRecords handles it.
 	refuted := refutedClaim(in, opt)
 	var voted []plan.Difference
 	for _, d := range e.Differences {
@@ -54,7 +57,8 @@ func withDifferences(in plan.Input, opt plan.Options) (_ plan.Input, out voteNot
 			slices.Contains(d.Stores, refuted.StoreID) && opt.Winners[d.Region] != refuted.StoreID {
 			continue // the other replicas could not catch up with an index that does not exist
 		}
-		if !d.Rivals { // the logs decide, see whyHistoriesDiffer
+		// Rivals have different raft logs, so their majority means nothing: see whyHistoriesDiffer.
+		if !d.Rivals {
 			winner := winnerOf(d, opt)
 			out.settle(d, in.Peers, winner)
 			if winner == 0 {
@@ -62,6 +66,7 @@ func withDifferences(in plan.Input, opt plan.Options) (_ plan.Input, out voteNot
 			}
 		}
 	}
+	// The rows were compared at a past time, of which GC may have deleted versions.
 	if e.At != 0 {
 		markLagging(voted, e.InPart, in.Peers)
 	}
@@ -82,6 +87,8 @@ func winnerOf(d plan.Difference, opt plan.Options) uint64 {
 // settle gives gaps to the replicas of a region that contradict the majority. If there is none, or
 // the operator overrules it, all but one are wrong. winner is the operator's store; 0: none.
 func (e *voteNotes) settle(d plan.Difference, peers []*plan.PeerReport, winner uint64) {
+	// d.Faults has the replicas that differ from the majority. A winner from within the majority
+	// changes nothing.
 	_, overrules := d.Faults[winner]
 	if !d.NoMajority && !overrules {
 		winner = 0
@@ -89,6 +96,7 @@ func (e *voteNotes) settle(d plan.Difference, peers []*plan.PeerReport, winner u
 	right := rightReplica(d, peers, winner)
 	faults, named := d.Faults, d.Replicas
 	var others []uint64
+	// No majority decides: all replicas but right count as wrong. right keeps only its own gaps.
 	if winner != 0 || d.NoMajority {
 		if right == nil {
 			return // applyOverrides reports a winner without a replica
@@ -112,7 +120,7 @@ func (e *voteNotes) settle(d plan.Difference, peers []*plan.PeerReport, winner u
 			continue
 		}
 		markFault(q, fault, slices.Contains(d.Damaged, store))
-		// A wrong range or epoch must not outrank the right one.
+		// If the region records differ, a wrong range or epoch must not outrank the right one.
 		if d.Record != "" && right != nil && q.RegionID == d.Region && right.RegionID == d.Region {
 			q.Region, q.State, q.MergeState = right.Region, right.State, right.MergeState
 		}
@@ -162,6 +170,8 @@ func rightReplica(d plan.Difference, peers []*plan.PeerReport, winner uint64) *p
 	hasKeys := func(p *plan.PeerReport) int {
 		return plan.Btoi(plan.StartBeforeEnd(p.Region.StartKey, p.Region.EndKey))
 	}
+	// Prefer, in this order: a possible range, the region itself over a parent that has yet to
+	// split, usable data, no wrong record, no gaps, and the newer log.
 	return slices.MaxFunc(candidates, func(a, b *plan.PeerReport) int {
 		return cmp.Or(hasKeys(a)-hasKeys(b),
 			plan.Btoi(a.RegionID == d.Region)-plan.Btoi(b.RegionID == d.Region),

@@ -59,8 +59,8 @@ func (rv *review) findDoubts(t *consistent.Time) []doubt {
 	return slices.DeleteFunc(d.all, func(p doubt) bool { return p.Since >= rv.lastTS() })
 }
 
-// writtenTables returns the tables that were being written, in any region. A table can have a
-// rhythm that none of its regions shows.
+// writtenTables returns the tables that were being written, in any region. A table can get frequent
+// writes although each of its regions gets few.
 func (d *doubtFinder) writtenTables() map[int64]bool {
 	type onStore struct {
 		table int64
@@ -71,6 +71,7 @@ func (d *doubtFinder) writtenTables() map[int64]bool {
 		out[t.Table] = out[t.Table] ||
 			consistent.BeingWritten(t, min(d.ends.stores[store].Last, d.lastTS()))
 	}
+	// Test each replica by itself, and pool the last writes of all replicas of a table on a store.
 	for _, a := range d.reports.Activity {
 		for _, t := range a.Tables {
 			k := onStore{t.Table, a.StoreID}
@@ -88,6 +89,7 @@ func (d *doubtFinder) writtenTables() map[int64]bool {
 	for _, p := range d.all {
 		out[p.table] = out[p.table] || p.written
 	}
+	// 0 stands for the keys outside of tables.
 	delete(out, 0)
 	return out
 }
@@ -121,17 +123,20 @@ func (d *doubtFinder) add(x *piece, f loss.Finding) {
 // addByTable adds the tables of a piece: those that were being written with m, all others as idle.
 func (d *doubtFinder) addByTable(x *piece, m plan.Missing) {
 	store, a, end := d.Store(x.p.StoreID), d.replicas.activity(x), d.heardUntil(x)
-	// Reports have no activity of raw data and of snapshots. Older ones have none for each table.
-	blind := !store.HasActivity() || x.p.HasSnapshot() || store.RawData && !x.p.Quiet() ||
+	// If the report cannot tell which tables were written, all count as written. Reports have no
+	// activity of raw data and of snapshots. Older reports have none, or none for single tables.
+	tablesUnknown := !store.HasActivity() || x.p.HasSnapshot() || store.RawData && !x.p.Quiet() ||
 		a.Tables == nil && a.Mark != 0 && a.Mark >= consistent.Before(end, consistent.Window)
 	d.catalog.Parts(x.span(), func(part plan.Span, table int64) {
 		p := doubt{Finding: loss.Finding{Span: part, Missing: m}, x: x, table: table}
 		i, found := slices.BinarySearchFunc(a.Tables, table,
 			func(t plan.TableActivity, id int64) int { return cmp.Compare(t.Table, id) })
-		// The keys between two tables are not those that were written outside of all tables.
+		// The activity of table 0 is about keys outside of all tables. It does not count for the
+		// keys between two tables.
 		found = found && (table != 0 || plan.TableOf(part.Start) == 0 || len(part.End) == 0)
 		p.importing = a.Importing || found && a.Tables[i].Importing
-		p.written = blind || found && consistent.BeingWritten(a.Tables[i], end) ||
+		// txns.lacking has the tables in which the piece lacks a part of a committed transaction.
+		p.written = tablesUnknown || found && consistent.BeingWritten(a.Tables[i], end) ||
 			d.txns.lacking[pieceTable{x, table}] || a.Importing
 		if !p.written {
 			p.Fate = plan.FateIdle
@@ -169,10 +174,13 @@ func (d *doubtFinder) addLostEntries(x *piece) {
 func (d *doubtFinder) addOpenLocks() {
 	earliest := map[*piece]mvcc.TS{}
 	for _, t := range d.lockedTxns(d.lastTS()) {
+		// Skip the transactions whose outcome is known.
 		if rolledBack, _ := d.txns.evidence.RollbackAt([]byte(t.Primary), t.StartTS); rolledBack ||
 			d.txns.lockCommits[t.StartTS] != 0 {
 			continue
 		}
+		// The transaction can have committed unseen only after the first of its replicas ends. For
+		// the primary, that is the end of the commit records (Decided). A nil end lacks nothing.
 		since := mvcc.MaxTS
 		for _, key := range t.keys {
 			if x := d.keys.pieceOf([]byte(key)); x.claim == nil {
@@ -185,6 +193,8 @@ func (d *doubtFinder) addOpenLocks() {
 		}
 		m := plan.Missing{Fate: plan.FatePossible, Cause: plan.LossOutcome,
 			Since: max(since, t.earliest()-1)}
+		// Doubt the table of each lock on a kept replica, unless the rewind would delete that
+		// commit.
 		for _, l := range t.locks {
 			if x := d.keys.pieceOf(l.Key); m.Since < d.lastTS() && d.txns.evidence.isKept(l) &&
 				x.claim != nil {
@@ -197,7 +207,8 @@ func (d *doubtFinder) addOpenLocks() {
 			}
 		}
 	}
-	// A report has only one of the locks of a transaction in each region.
+	// A report can have only one of the locks of a transaction in each region. So the other tables
+	// of these pieces are in doubt, too.
 	for x, since := range earliest {
 		d.addByTable(x,
 			plan.Missing{Fate: plan.FatePossible, Cause: plan.LossOutcome, Since: since})

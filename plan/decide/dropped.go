@@ -77,6 +77,7 @@ type destroyedPart struct {
 func (rv *review) newGCCheck(answers []*plan.Answer, schema *plan.Schema) *gcCheck {
 	g := &gcCheck{review: rv, traces: map[uint64]problem.GCTrace{}, blind: map[uint64]bool{},
 		schema: schema, objects: objectsOf(schema), remains: map[int64]bool{}}
+	// Note each store's trace of GC. Without a search, the lack of a trace proves nothing.
 	for _, a := range answers {
 		c := plan.AskCollected.Value(a)
 		g.traces[a.StoreID] = c.Trace
@@ -85,19 +86,23 @@ func (rv *review) newGCCheck(answers []*plan.Answer, schema *plan.Schema) *gcChe
 		}
 		g.blind[a.StoreID], g.seen = g.traces[a.StoreID] != problem.GCNone, g.seen || c.Trace.Seen()
 	}
+	// Collect the ranges that were destroyed in replicas which the plan keeps.
 	for _, a := range answers {
 		n := len(g.destroyed)
 		for _, d := range plan.AskCollected.Value(a).Destroyed {
-			// Without lost stores, the result has no replica that lags.
+			// An Early deletion is after T only if the store has lagged. Without lost stores, the
+			// result has no replica that lags.
 			if d.Early && len(rv.opt.FailedStores) == 0 {
 				continue
 			}
 			kept := g.keptOn(a.StoreID, d.Span)
 			for _, d.Span = range kept {
 				g.divide(d)
+				// Only the first part counts the rows.
 				d.Rows = 0
 			}
 		}
+		// A destroyed part is a trace, too, if the store has shown no other.
 		counts := func(d destroyedPart) bool { return !d.doubtful }
 		if slices.ContainsFunc(g.destroyed[n:], counts) && !g.traces[a.StoreID].Seen() {
 			g.traces[a.StoreID] = problem.GCDestroyed
@@ -151,6 +156,7 @@ func (g *gcCheck) keptOn(store uint64, s plan.Span) (parts []plan.Span) {
 // divide adds the parts of some destroyed keys. Other tables than those of the schema at T were
 // dropped before T, or created after it, unless the schema is not known, or GC has changed it.
 func (g *gcCheck) divide(d plan.Destroyed) {
+	// Only the first part counts the rows.
 	add := func(s plan.Span, in *object, doubtful bool) {
 		part := destroyedPart{d, in, doubtful}
 		part.Span = s
@@ -170,8 +176,10 @@ func (g *gcCheck) divide(d plan.Destroyed) {
 		switch {
 		case g.schema == nil || g.schema.Partial,
 			plan.TableOf(s.Start) == 0, plan.TableOf(s.End) == 0:
+			// The schema cannot tell whether these keys had rows at T.
 			add(s, nil, false)
 		case g.seen && plan.TableOf(s.Start) == plan.TableOf(s.End):
+			// GC may have deleted this table from the schema at T, so the part is doubtful.
 			add(s, nil, true)
 		}
 	}
@@ -185,14 +193,19 @@ func (g *gcCheck) addLosses() string {
 	g.markDropped()
 	left := g.seek()
 	g.compareIndexes()
+	// Each destroyed part is at least a possible loss. left has its first remaining row at T.
 	for i, d := range g.destroyed {
 		gone := left != nil && !left[i].Found() && !left[i].Unsure
 		m := plan.Missing{Fate: plan.FatePossible}
 		switch {
-		case d.doubtful, g.joinsIn(d.Span): // other replicas may bring the rows
+		case d.doubtful, g.joinsIn(d.Span):
+			// The keys may have had no table at T, or other replicas may bring the rows.
 		case d.Rows > 0 && !d.Early:
+			// Tombstones from after T hide rows of T.
 			m.Fate, m.Rows = plan.FateLost, d.Rows
 		case gone && d.OldSSTs && (!d.MaybeCompacted || d.in != nil && d.in.dropped):
+			// SSTs from before T were deleted, and no row is left. If they may have had only
+			// deleted records (MaybeCompacted), the loss is certain only for a dropped object.
 			m.Fate = plan.FateLost
 		}
 		g.add(d.Span, d.in, m)
@@ -217,6 +230,8 @@ const tidbGCLife = 10 * time.Minute
 
 // markDropped marks the objects that were dropped or truncated before the GC safe point.
 func (g *gcCheck) markDropped() {
+	// until is the latest time that GC can have reached. Lost stores may have had later commits, so
+	// the GC life time limits it only if no store is lost.
 	until := g.newestCommit()
 	if sp, _, known := g.SafePoint(); known {
 		until = min(until, sp)
@@ -226,10 +241,12 @@ func (g *gcCheck) markDropped() {
 	if g.schema == nil {
 		return
 	}
+	// The first sign of a drop: TiDB has given the keys to GC.
 	ranges := g.askDeleteRanges(until)
 	for i := range g.objects {
 		g.objects[i].dropped = plan.HasSpan(ranges, g.objects[i].Start, g.objects[i].End)
 	}
+	// The second sign: the schema at until no longer has the object.
 	if until <= g.opt.ToTS {
 		return
 	}
@@ -251,11 +268,12 @@ func (g *gcCheck) markDropped() {
 // count if GC has listed them as done. It also adds the tables among them that the schema at T
 // lacks, although their ids are older: GC may have deleted that version of the schema.
 func (g *gcCheck) askDeleteRanges(until mvcc.TS) (ranges []plan.Span) {
+	// TiDB lists the ranges in two system tables: one for those that wait, and one for those done.
 	var lists []plan.Span
-	var done int64
+	var doneTable int64
 	for id, t := range g.reports.Tables {
 		if t.DB == "mysql" && t.Name == tidb.DoneDeleteRangeTable {
-			lists, done = append(lists, plan.RowSpan(id)), id
+			lists, doneTable = append(lists, plan.RowSpan(id)), id
 		} else if t.DB == "mysql" && t.Name == tidb.DeleteRangeTable {
 			lists = append(lists, plan.RowSpan(id))
 		}
@@ -271,7 +289,7 @@ func (g *gcCheck) askDeleteRanges(until mvcc.TS) (ranges []plan.Span) {
 	}
 	for _, a := range answers {
 		for _, r := range a.Ranges {
-			if r.TS <= g.opt.ToTS || r.TS > until && r.List != done {
+			if r.TS <= g.opt.ToTS || r.TS > until && r.List != doneTable {
 				continue
 			}
 			ranges = append(ranges, r.Span)
@@ -331,8 +349,11 @@ func (g *gcCheck) compareIndexes() {
 		switch {
 		case !o.empty:
 		case o.index == nil && hasEntries[o.id], o.index != nil && hasRows[o.id] && !o.index.Sparse:
+			// Each index entry needs a row. Each row needs an entry, unless the index is sparse.
 			g.add(o.Span, o, plan.Missing{Fate: plan.FateLost})
 		case o.index != nil && hasRows[o.id] && o.dropped && !rowsDropped[o.id]:
+			// A sparse index may have been empty at T. But it was dropped, so GC may have emptied
+			// it.
 			g.add(o.Span, o, plan.Missing{Fate: plan.FatePossible})
 		}
 	}
@@ -384,6 +405,7 @@ func (g *gcCheck) add(s plan.Span, o *object, m plan.Missing) {
 		if o.empty {
 			f.Span = o.Span
 		}
+		// If neither rows nor index entries remain, name the entire table or partition.
 		if o.empty && !g.remains[o.id] && !(o.index != nil && o.index.Global) {
 			f.Span = plan.TableSpan(o.id)
 		} else if o.index != nil {

@@ -33,6 +33,7 @@ func (rv *review) askEdgesWithDeletions(seek plan.Seek, spans []plan.Span, delet
 	var parts []part
 	out := make([]plan.Edges, len(spans))
 	queries, logs := map[uint64]*plan.EdgesQuery{}, rv.replicas.newKeptLogs()
+	// add asks a store about the keys of spans[i] within kept. Adjacent parts become one.
 	add := func(i int, store uint64, kept plan.Span) {
 		s, ok := spans[i].Cut(kept.Start, kept.End)
 		if !ok {
@@ -52,6 +53,8 @@ func (rv *review) askEdgesWithDeletions(seek plan.Seek, spans []plan.Span, delet
 			}
 		}
 	}
+	// Find the stores that have each span after the repair. Unsure means that their answers may
+	// miss rows. Keys without a claim have no replica, but a new region may adopt rows there.
 	for i, span := range spans {
 		for _, x := range rv.keys.piecesOf(span.Start, span.End) {
 			switch {
@@ -70,6 +73,8 @@ func (rv *review) askEdgesWithDeletions(seek plan.Seek, spans []plan.Span, delet
 			}
 		}
 	}
+	// Pose the questions. The id is a hash of the query, so an answer to another query never
+	// counts.
 	answers := map[uint64][]plan.Edges{}
 	for store, q := range queries {
 		q.Logs, q.Committed = logs.of[store], rv.committedIn(q.Spans, seek.At)

@@ -18,6 +18,7 @@ import (
 // may do so.
 func (dg *diagnosis) votes(p *plan.PeerReport) bool {
 	own, ok := p.Region.PeerOn(p.StoreID)
+	// A peer on an abandoned store counts only if all replicas of its region are on such stores.
 	if !ok || dg.mustDelete(p) || dg.Abandoned(p.StoreID) &&
 		!slices.Contains(dg.Current(dg.replicas.group(p.RegionID).peers), p) {
 		return false
@@ -52,20 +53,24 @@ func (dg *diagnosis) isAlive(g *group, q raftstate.Peer) bool {
 // another replica. This happens if disks lost synced writes, or if the stores are replicas from
 // different times. Such a leader would overwrite the last good replica.
 func (dg *diagnosis) whyStaleLeader(g *group) string {
-	var who []uint64
-	var from raftstate.Epoch
+	// The closures below share these: the stores that vote for a candidate, and its epoch.
+	var electors []uint64
+	var candidateEpoch raftstate.Epoch
 	// Without raft records, a replica starts like a new one. No plan relies on its vote, but it
 	// gives that to any candidate.
 	mayVote := func(q raftstate.Peer) bool {
 		p := g.peerOn(q.StoreID)
 		return dg.isAlive(g, q) || p.NoRaft && p.NoApply && !dg.mustDelete(p)
 	}
+	// behind tells whether q can vote, and lacks g.known: the last entry that a client may have
+	// been told about.
 	behind := func(q raftstate.Peer) bool {
 		p := g.peerOn(q.StoreID)
 		if p == nil {
 			// An unapplied split, or a message from another replica, can create an empty replica
 			// there. An empty replica votes for every candidate.
-			return dg.replicas.canBeCreated(g.id, q, from) && g.known > raftstate.InitLogIndex
+			return dg.replicas.canBeCreated(g.id, q, candidateEpoch) &&
+				g.known > raftstate.InitLogIndex
 		}
 		if !mayVote(q) {
 			return false
@@ -73,36 +78,38 @@ func (dg *diagnosis) whyStaleLeader(g *group) string {
 		term, ok := p.TermAt(g.known)
 		return p.Last < g.known || ok && g.knownTerm != 0 && term != g.knownTerm
 	}
+	// The first case: empty replicas alone are a majority.
 	now := dg.Latest(g.peers)
-	from = now.Epoch
+	candidateEpoch = now.Epoch
 	if plan.Quorum(now, func(q raftstate.Peer) bool {
 		return g.peerOn(q.StoreID) == nil && behind(q)
 	}) {
 		return fmt.Sprintf("its other replicas are empty, and store %d has applied log entry %d",
 			cluster.Newest(g.peers).StoreID, g.known)
 	}
-	// Each replica counts votes by its own peer list. Replicas with longer logs do not vote for it.
+	// The second case: a replica p that is behind wins an election. Each replica counts votes by
+	// its own peer list. Replicas with longer logs do not vote for it.
 	if slices.ContainsFunc(g.peers, func(p *plan.PeerReport) bool {
 		r, _ := dg.replicas.follow(p).region(p, min(p.Commit, p.Last))
 		own, _ := r.PeerOn(p.StoreID)
-		from = p.Region.Epoch
+		candidateEpoch = p.Region.Epoch
 		if own.Role == raftstate.Learner || !behind(own) {
 			return false
 		}
-		who = nil
+		electors = nil
 		return plan.Quorum(r, func(q raftstate.Peer) bool {
 			o := g.peerOn(q.StoreID)
 			if o == nil && !behind(q) || o != nil && (!mayVote(q) || !o.ListensTo(p) ||
 				compareLogs(o, p) > 0) {
 				return false
 			}
-			who = append(who, q.StoreID)
+			electors = append(electors, q.StoreID)
 			return true
 		})
 	}) {
-		slices.Sort(who)
+		slices.Sort(electors)
 		return fmt.Sprintf("%s can elect a leader without log entry %d, which another store has",
-			text.Stores(slices.Compact(who)), g.known)
+			text.Stores(slices.Compact(electors)), g.known)
 	}
 	return ""
 }

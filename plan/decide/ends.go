@@ -66,6 +66,9 @@ func newLogEnds(replicas *replicaSet, keys *keyMap) *logEnds {
 
 // storeEnds returns how each store ends.
 func (le *logEnds) storeEnds() map[uint64]consistent.Store {
+	// A store ends at its newest commit or mark. It is Streaming if it was busy shortly before.
+	// Only logs that end amid writes can show that: open pools their marks, and busy has the newest
+	// mark of a busy one.
 	out, open := map[uint64]consistent.Store{}, map[uint64]*consistent.Recent{}
 	for _, s := range le.reports.Stores {
 		out[s.StoreID], open[s.StoreID] = consistent.Store{Last: s.NewestCommit},
@@ -114,9 +117,11 @@ func (le *logEnds) replicasBehind() (out []consistent.Replica) {
 			if g.best.Applied <= last || best.Mark <= r.Mark {
 				continue
 			}
-			// The leader truncates entries that a follower lacks only after a long lag.
+			// Short means that the missing entries may follow the replica's mark at once. The
+			// leader truncates entries that a follower lacks only after a long lag.
 			r.Short = g.best.Truncated.Index > last &&
 				r.Mark >= consistent.Before(best.Mark, consistent.Reach)
+			// Date the oldest missing write by the log of the best replica, or else by its mark.
 			r.Lacks = best.Mark
 			for _, e := range g.best.EntriesAbove(last) {
 				if w := e.Write; w != nil && max(w.MaxCommitTS, w.MaxStartTS) > r.Mark {
@@ -164,12 +169,16 @@ func (le *logEnds) remembers(g *group, q raftstate.Peer) bool {
 	switch {
 	case s == nil || le.Abandoned(q.StoreID) || le.logDamaged[q.StoreID]:
 		return false
-	case p == nil: // it has not been created yet, or it was deleted
+	case p == nil:
+		// A peer that TiKV has yet to create has acknowledged nothing. But damage, a mend or a
+		// tombstone can mean that the peer has existed.
 		return !s.Damaged && !s.MendDeleted &&
 			le.replicas.canBeCreated(g.id, q, g.best.Region.Epoch)
 	}
 	own, _ := p.Region.PeerOn(p.StoreID)
 	end, term := p.LogEnd()
+	// The replica must be that peer, and must not have lost its raft state. Its log must end within
+	// the kept log (g.outcome), or in an older term: then its further entries were never committed.
 	return own.ID == q.ID && (!p.NoRaft || end <= raftstate.InitLogIndex) &&
 		(end <= g.outcome.index || term < g.outcome.term)
 }
@@ -188,6 +197,8 @@ func (le *logEnds) completeUntil(x *piece) mvcc.TS {
 	}
 	g := x.g
 	now, _ := g.outcome.region(x.p, g.outcome.index)
+	// skewed means that the stores are of different moments. Each proof must hold for the peer
+	// lists before and after the unapplied entries.
 	if !le.skewed && le.siteRemembers(g, now) && le.siteRemembers(g, x.p.Region) {
 		return mvcc.MaxTS
 	}
@@ -198,7 +209,8 @@ func (le *logEnds) completeUntil(x *piece) mvcc.TS {
 		}
 		return !plan.Quorum(now, away) && (now == x.p.Region || !plan.Quorum(x.p.Region, away))
 	}
-	// The earlier repair has made the survivor the only voter.
+	// Nothing is proven if a majority is away. Nor does a survivor prove anything as the only
+	// voter, after an earlier repair that has left doubts: that repair may have removed the others.
 	if le.repaired && plan.Quorum(now, func(q raftstate.Peer) bool {
 		return q.StoreID == x.p.StoreID
 	}) || !knownUntil(0) {
@@ -207,6 +219,7 @@ func (le *logEnds) completeUntil(x *piece) mvcc.TS {
 	if !le.skewed {
 		return mvcc.MaxTS
 	}
+	// Each store vouches only for the time in which it ran. Find the latest time that is covered.
 	until := mvcc.TS(0)
 	for _, p := range g.peers {
 		if h := le.lastRunning(p.StoreID); h > until && knownUntil(h) {
@@ -221,9 +234,11 @@ func (le *logEnds) completeUntil(x *piece) mvcc.TS {
 // site may have been that one, and learners never count.
 func (le *logEnds) siteRemembers(g *group, r *raftstate.Region) bool {
 	pd := le.site
+	// DRReserve is set if PD may have lost a later state.
 	if pd == nil || pd.DRState != "sync" || pd.DRReserve != "" {
 		return false
 	}
+	// all tells for each site whether each of its voters remembers.
 	sites, all := pd.Left.Sites, map[string]bool{}
 	for _, q := range r.Peers {
 		i := slices.IndexFunc(pd.Stores, func(s pdstate.Store) bool { return s.ID == q.StoreID })

@@ -20,7 +20,9 @@ func (dg *diagnosis) chooseEqualReplicas(g *group) (at uint64, kept []*plan.Peer
 	w := g.best
 	last, _ := w.LogEnd()
 	notKept = map[uint64]string{}
-	var rest []*plan.PeerReport
+	// First find the candidates: the replicas whose applied data can equal those of the best
+	// replica w. from is the lowest applied index among them and w.
+	var candidates []*plan.PeerReport
 	from := w.Applied
 	for _, p := range g.peers {
 		end, _ := p.LogEnd()
@@ -53,14 +55,15 @@ func (dg *diagnosis) chooseEqualReplicas(g *group) (at uint64, kept []*plan.Peer
 		}
 		notKept[p.StoreID] = why
 		if why == "" {
-			rest = append(rest, p)
+			candidates = append(candidates, p)
 			from = min(from, p.Applied)
 		}
 	}
+	// Then keep the candidates whose own logs bring them to the entry at, with the same version.
 	at = max(from, plan.LastAtOrBelow(g.peers, w, from, g.outcome.index, dg.opt.ToTS))
 	kept = append(kept, w)
 	region, _ := g.outcome.region(w, at)
-	for _, p := range rest {
+	for _, p := range candidates {
 		o := dg.replicas.follow(p)
 		mine, _ := o.region(p, at)
 		if o.index < at || !sameLog(w, p, at) || mine.Epoch.Version != region.Epoch.Version {
@@ -97,6 +100,7 @@ func sameLog(a, b *plan.PeerReport, index uint64) bool {
 func (dg *diagnosis) isReadyForRewind(g *group) bool {
 	first := g.peers[0]
 	end, term := first.LogEnd()
+	// A replica may break only those start rules that concern old releases of TiKV alone.
 	return len(g.peers) == len(first.Region.Peers) &&
 		!slices.ContainsFunc(g.peers, func(p *plan.PeerReport) bool {
 			e, t := p.LogEnd()

@@ -131,10 +131,12 @@ func (e *txnEvidence) state(user []byte, start mvcc.TS) keyState {
 	if a == nil || !a.Here {
 		return keyUnknown
 	}
+	// Replay the facts. Index is that of an unapplied entry, or 0 for a record in the data.
 	state, end := keyMissing, e.replicas.follow(x.p).index
 	for _, k := range a.Facts {
 		switch {
 		case k.Index > end && a.RegionID == x.p.RegionID:
+			// The plan drops this entry.
 		case k.Commit != nil:
 			return keyCommitted
 		case k.Lock != nil && k.Lock.AsyncCommit:
@@ -142,10 +144,12 @@ func (e *txnEvidence) state(user []byte, start mvcc.TS) keyState {
 		case k.Lock != nil && !k.Lock.Lock().Pessimistic():
 			state = keyLocked
 		case k.Lock != nil || k.Unlock:
+			// The lock is only pessimistic, or an entry deletes it.
 			state = keyMissing
 		}
 	}
-	// After a merge, the log of another region has the later writes to the key.
+	// The answer may miss a record. After a merge, the log of another region has the later writes
+	// to the key. Gaps, a snapshot and entries from other stores also hide records.
 	if a.RegionID != x.p.RegionID || !e.replicas.isAsReported(x) {
 		return keyUnknown
 	}
@@ -175,6 +179,7 @@ func (e *txnEvidence) RollbackAt(user []byte, start mvcc.TS) (rolled bool, err e
 	return rolled, nil
 }
 
+// LockOf returns the locks that the kept replica has at a key after its unapplied entries.
 func (e *txnEvidence) LockOf(user []byte) (out []mvcc.Lock, err error) {
 	home := e.replicaOf(user)
 	if home == nil {
@@ -184,10 +189,12 @@ func (e *txnEvidence) LockOf(user []byte) (out []mvcc.Lock, err error) {
 		if l.StoreID != home.StoreID {
 			continue
 		}
+		// A lock with an Index comes from an unapplied entry. Skip it if the plan drops that entry.
 		if g := e.replicas.group(l.RegionID); l.Index > 0 && (g == nil || g.best == nil ||
 			l.Index > g.outcome.index) {
 			continue
 		}
+		// A later entry may delete the lock.
 		gone := false
 		e.eachFact(user, l.StartTS, func(a *plan.Answer, k plan.KeyFact) bool {
 			gone = k.Unlock && a.StoreID == home.StoreID && k.Index > l.Index

@@ -59,6 +59,7 @@ func (rs *replicaSet) follow(p *plan.PeerReport) outcome {
 	// blocked is the first entry that TiKV can apply and this tool cannot. The result ends before
 	// it only if a later entry has to be applied offline.
 	blocked, blockedWhy := uint64(0), ""
+	// halt ends the outcome before the entry at.
 	halt := func(at uint64, why string) outcome {
 		o.index, o.stop = at-1, why
 		o.term, _ = p.TermAt(at - 1)
@@ -68,7 +69,9 @@ func (rs *replicaSet) follow(p *plan.PeerReport) outcome {
 	next := p.Applied + 1
 	for _, g := range p.EntriesAbove(p.Applied) {
 		first := max(g.First, next)
-		needed := false
+		// The repair itself must apply ingests, splits and merges: TiKV would skip them after the
+		// repair has raised conf_ver.
+		mustApplyOffline := false
 		switch {
 		case first > next || g.Kind == plan.GroupMissing:
 			return halt(next, "the log entry cannot be read")
@@ -79,11 +82,11 @@ func (rs *replicaSet) follow(p *plan.PeerReport) outcome {
 				blocked, blockedWhy = first, cmp.Or(g.Blocked, "its effect is not known")
 			}
 		case g.Kind == plan.GroupWrite:
-			needed = g.Write != nil && g.Write.Ingests > 0 && g.Epoch == cur.Epoch
+			mustApplyOffline = g.Write != nil && g.Write.Ingests > 0 && g.Epoch == cur.Epoch
 		case g.Admin != nil && g.Admin.Type == raftstate.AdminVerifyHash:
 			// The hash covers the region's record, which changes: TiKV would take the difference
 			// for corruption and stop.
-			needed = g.Admin.HashIndex > p.Applied
+			mustApplyOffline = g.Admin.HashIndex > p.Applied
 		case g.Changes(cur):
 			if why := rs.whyNotApplicable(p, g); why != "" {
 				return halt(first, why)
@@ -92,12 +95,12 @@ func (rs *replicaSet) follow(p *plan.PeerReport) outcome {
 			s.after, s.state, s.children = cur.After(state, asApplied(p, cur, g))
 			o.changes = append(o.changes, s)
 			cur, state = &o.changes[len(o.changes)-1].after, s.state
-			needed = g.Admin != nil && g.Admin.Type.Checks().Version
+			mustApplyOffline = g.Admin != nil && g.Admin.Type.Checks().Version
 		}
-		if needed && blocked != 0 {
+		if mustApplyOffline && blocked != 0 {
 			return halt(blocked, blockedWhy)
 		}
-		if needed {
+		if mustApplyOffline {
 			o.offline = g.Last
 		}
 		next = g.Last + 1

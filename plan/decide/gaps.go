@@ -56,6 +56,7 @@ func (rs *replicaSet) damageOf(p *plan.PeerReport, o outcome) []plan.Damage {
 // any.
 func (rs *replicaSet) gapSpans(w *plan.PeerReport, o outcome, in plan.Span,
 	cf string) (out []plan.Span) {
+	// An unapplied merge brings in the gaps of its source on the same store.
 	all := w.Holes(cf)
 	for _, s := range o.changes {
 		if s.admin != nil && s.admin.Type == raftstate.AdminCommitMerge {
@@ -67,6 +68,7 @@ func (rs *replicaSet) gapSpans(w *plan.PeerReport, o outcome, in plan.Span,
 	slices.SortFunc(all, func(a, b plan.Span) int {
 		return cmp.Compare(string(a.Start), string(b.Start))
 	})
+	// Cut the gaps to the span, and join those that overlap.
 	for _, h := range all {
 		s, ok := h.Cut(in.Start, in.End)
 		if n := len(out); ok && n > 0 && plan.StartBeforeEnd(s.Start, out[n-1].End) {

@@ -42,6 +42,7 @@ func (rv *review) checkLateRows() (late lateKeys) {
 // findLateIngests returns the keys into which the kept replicas have ingested SSTs after T: by
 // their raft logs, and by the times of their SSTs alone.
 func (rv *review) findLateIngests() (logged, unsure []plan.Span) {
+	// Ask each store. The plan waits for the answer only if a log of that store has an ingest.
 	regions := map[uint64][]uint64{}
 	for _, p := range rv.reports.Peers {
 		if slices.ContainsFunc(p.Log,
@@ -62,6 +63,7 @@ func (rv *review) findLateIngests() (logged, unsure []plan.Span) {
 			answers[store] = &plan.Ingests{}
 		}
 	}
+	// Keep the ingests that are part of the result.
 	for store, a := range answers {
 		for _, x := range a.Logged {
 			if rv.txns.evidence.isInResult(store, x.RegionID, x.Index) {
@@ -70,7 +72,9 @@ func (rv *review) findLateIngests() (logged, unsure []plan.Span) {
 		}
 		for _, s := range a.SSTs {
 			for _, x := range rv.keys.piecesOf(s.Start, s.End) {
-				// A snapshot reaches one replica, an ingest all that have applied as much.
+				// TiKV also ingests the SSTs of a snapshot, but only on one replica. So an SST
+				// counts only if each usable replica that has applied as much has one at these
+				// keys.
 				part, ok := s.Cut(x.start, x.end)
 				if ok && x.claim != nil && x.p.StoreID == store &&
 					!slices.ContainsFunc(x.g.peers, func(p *plan.PeerReport) bool {
@@ -114,6 +118,8 @@ func (rv *review) checkReusedIDs() (found []plan.Span) {
 	if schema == nil || schema.NextGlobalID == 0 {
 		return nil
 	}
+	// Collect the keys of the ids that are unused at T: first those of tables, then those of each
+	// table's indexes. owners has the table of each span.
 	spans := []plan.Span{userSpan(tidb.TablesAbove(schema.NextGlobalID))}
 	owners := []*plan.SchemaTable{nil}
 	lags := rv.ends.mayLag()
@@ -132,6 +138,7 @@ func (rv *review) checkReusedIDs() (found []plan.Span) {
 			spans, owners = append(spans, userSpan(tidb.IndexesAbove(id, last))), append(owners, t)
 		}
 	}
+	// Name the spans that have rows at T.
 	var names []string
 	for i, e := range rv.askEdges(plan.Seek{At: at}, spans,
 		"whether rows are under ids that the schema at T has not given out", needed) {

@@ -155,12 +155,15 @@ func (x *prover) doubtedKeys(p *plan.PeerReport) []plan.Span {
 func (x *prover) matchesIntactReplica(p *plan.PeerReport) bool {
 	keys := x.doubtedKeys(p)
 	seen := map[*plan.PeerReport]bool{}
+	// t is first p, and then each replica on its store into which unapplied merges bring its keys.
 	for t := p; t != nil && !seen[t]; t = x.targets[t] {
 		seen[t] = true
 		for _, w := range x.replicas(t.RegionID) {
 			if w == t || !x.isIntact(w) {
 				continue
 			}
+			// Both stores must bring the keys to the same entry. The rows must come from p alone on
+			// one side, and only from intact replicas on the other.
 			own, theirs := x.routes(t, w, keys)
 			if own == nil || !slices.Equal(own.peers, []*plan.PeerReport{p}) ||
 				slices.ContainsFunc(theirs.peers,
@@ -169,10 +172,12 @@ func (x *prover) matchesIntactReplica(p *plan.PeerReport) bool {
 			}
 			q := x.question([]*plan.PeerReport{p}, t.RegionID, max(t.Applied, w.Applied),
 				slices.Concat(own.sources, theirs.sources))
+			// One class with both replicas means equal sums.
 			if classes := x.compare(q, p, w); len(classes) == 1 && len(classes[0]) == 2 {
 				return true
 			}
-			// If GC can have made the sums differ, another replica may be more like this one.
+			// In these cases GC cannot have made the sums differ. Otherwise try the next replica:
+			// its store may have collected the same versions as that of p.
 			if x.exact || q.OnlyLocks || q.Since == mvcc.MaxTS {
 				return false
 			}
@@ -184,32 +189,36 @@ func (x *prover) matchesIntactReplica(p *plan.PeerReport) bool {
 // proveByEachOther handles a region without an intact replica. Replicas with equal sums are intact
 // if each key is outside the gaps of one of them.
 func (x *prover) proveByEachOther(peers []*plan.PeerReport) {
-	group := slices.DeleteFunc(slices.Clone(peers),
+	suspects := slices.DeleteFunc(slices.Clone(peers),
 		func(p *plan.PeerReport) bool { return !x.isSuspect(p) })
-	if len(group) < 2 {
+	if len(suspects) < 2 {
 		return
 	}
-	top := slices.MaxFunc(group, func(a, b *plan.PeerReport) int {
+	// Compare at the highest applied index. Leave out the suspects that cannot reach it, need a
+	// merge for that, or have gaps outside of the range there.
+	top := slices.MaxFunc(suspects, func(a, b *plan.PeerReport) int {
 		return cmp.Compare(a.Applied, b.Applied)
 	})
 	keys := []plan.Span{spanOf(top.Region)}
-	group = slices.DeleteFunc(group, func(p *plan.PeerReport) bool {
+	suspects = slices.DeleteFunc(suspects, func(p *plan.PeerReport) bool {
 		own, _ := x.routes(p, top, keys)
 		back, _ := x.routes(top, p, keys)
 		return own == nil || back == nil || len(own.sources) > 0 ||
 			len(outside(x.doubtedKeys(p), top.Region)) > 0
 	})
-	if len(group) < 2 {
+	if len(suspects) < 2 {
 		return
 	}
-	classes := x.compare(x.question(group, top.RegionID, top.Applied, nil), group...)
+	classes := x.compare(x.question(suspects, top.RegionID, top.Applied, nil), suspects...)
+	// A class has the replicas with equal sums.
 	for _, class := range classes {
-		// If no replica contradicts the raft logs, the gaps that they have filled do not count.
-		of := gapsOf
-		if len(class) == len(group) {
-			of = (*plan.PeerReport).Damages
+		// Damages leaves out the gaps that the raft logs have filled. Trust that only if all sums
+		// agree.
+		damageOf := gapsOf
+		if len(class) == len(suspects) {
+			damageOf = (*plan.PeerReport).Damages
 		}
-		switch lost := sharedDamage(class, of); {
+		switch lost := sharedDamage(class, damageOf); {
 		case len(class) > 1 && len(lost) == 0:
 			for _, p := range class {
 				x.proven[p] = true
@@ -217,6 +226,8 @@ func (x *prover) proveByEachOther(peers []*plan.PeerReport) {
 		case len(class) == len(peers) && !x.rewinds() && x.opt.Mend.Sees(top.Region) &&
 			!slices.ContainsFunc(class,
 				func(p *plan.PeerReport) bool { return p.Doubts().States || p.Mended }):
+			// All replicas are equal, and may lack the same records. A snapshot would bring
+			// nothing, so the region can keep them all.
 			x.alike[top.RegionID] = lost
 		}
 	}
@@ -237,16 +248,19 @@ func sharedDamage(peers []*plan.PeerReport, of func(*plan.PeerReport) []plan.Dam
 		theirs := of(p)
 		for _, d := range shared {
 			for _, o := range theirs {
+				// Two damages must share keys and a column family. An empty CF means all of them.
 				in, ok := d.Cut(o.Start, o.End)
 				if !ok || d.CF != o.CF && d.CF != "" && o.CF != "" {
 					continue
 				}
 				part := d
+				// The lost rows of d may all be outside of the shared part.
 				if !plan.Covers(o.Start, o.End, d.Start, d.End) {
 					part.Certain, part.Rows = false, 0
 				}
 				part.Span, part.CF = in, cmp.Or(d.CF, o.CF)
 				both = append(both, part)
+				// If all of d is shared, no other damage can add to it.
 				if plan.Covers(o.Start, o.End, d.Start, d.End) &&
 					part.CF == d.CF {
 					break
@@ -287,7 +301,7 @@ func (x *prover) routes(p, w *plan.PeerReport, keys []plan.Span) (own, theirs *r
 // sums is in no class. If answers are missing, compare asks for them, and returns no class.
 func (x *prover) compare(q sumQuestion, peers ...*plan.PeerReport) (classes [][]*plan.PeerReport) {
 	var sums [][]plan.RowSum // of each class
-	open := false
+	unanswered := false
 	for _, p := range peers {
 		a := q.kind.Value(x.Answer(q.id, p.StoreID))
 		if a == nil {
@@ -297,7 +311,7 @@ func (x *prover) compare(q sumQuestion, peers ...*plan.PeerReport) (classes [][]
 			}
 			x.ask[q.id] = q.kind.Pose(q.id, stores,
 				"whether a replica of a damaged store is intact", q.ReplicaQuery)
-			open = true
+			unanswered = true
 			continue
 		}
 		i := slices.IndexFunc(sums, func(s []plan.RowSum) bool {
@@ -310,9 +324,10 @@ func (x *prover) compare(q sumQuestion, peers ...*plan.PeerReport) (classes [][]
 			sums, classes = append(sums, a.Sums), append(classes, []*plan.PeerReport{p})
 		}
 	}
-	if open && x.assumesEqual {
+	// With assumesEqual, the prover only looks ahead for the questions of the next round.
+	if unanswered && x.assumesEqual {
 		return [][]*plan.PeerReport{peers}
-	} else if open {
+	} else if unanswered {
 		return nil
 	}
 	return classes

@@ -31,6 +31,7 @@ func (w intactSpans) at(s plan.Span) plan.Intact {
 func (cp *changePlanner) findIntactSpans(t *rowJoin) (own intactSpans, others []intactSpans) {
 	w, all := t.kept, plan.Span{Start: t.spans[0].Start, End: t.spans[len(t.spans)-1].End}
 	others, t.current = make([]intactSpans, len(t.from)), make([][]plan.Span, len(t.from))
+	// end is the last log entry that counts. Only a replica that reaches it can be intact.
 	end := max(t.after.index, cp.replicas.group(w.RegionID).known)
 	for _, p := range t.from {
 		if p.RegionID == w.RegionID {
@@ -39,10 +40,13 @@ func (cp *changePlanner) findIntactSpans(t *rowJoin) (own intactSpans, others []
 			return own, others // the keys went on in another region
 		}
 	}
+	// If the kept replica lacks no entry, it is intact outside of its gaps.
 	if !t.behind && t.after.index == end {
 		own.writes = plan.Outside(t.spans, cp.replicas.gapSpans(w, t.after, all, plan.CFWrite))
 		own.locks = plan.Outside(t.spans, cp.replicas.gapSpans(w, t.after, all, plan.CFLock))
 	}
+	// So is another replica of the same region, version and log. Its unapplied entries must be
+	// readable, and show all their effects as records.
 	for i, p := range t.from {
 		log := cp.replicas.follow(p)
 		last := min(log.index, cp.replicas.validEnd(p))
@@ -64,6 +68,7 @@ func (cp *changePlanner) findIntactSpans(t *rowJoin) (own intactSpans, others []
 		if cp.replicas.winners[w.RegionID] != 0 {
 			continue // the operator wants the rows of the winner, whatever the others lack
 		}
+		// current has the spans in which the replica has all log entries.
 		t.current[i] = in
 		others[i].writes = plan.Outside(in, p.Holes(plan.CFWrite))
 	}
@@ -88,6 +93,8 @@ func (cp *changePlanner) catchUp(to *intactSpans, p *plan.PeerReport, last, end 
 		return false
 	}
 	for _, o := range cp.replicas.peersOfSameHistory(p) {
+		// The log of o must continue that of p up to end. Each entry must show its effect as
+		// records, and each write must be for the version that p has.
 		if min(reachOf(o, last), cp.replicas.validEnd(o)) < end || !sameLog(p, o, last) ||
 			slices.ContainsFunc(between(o.Log, last, end), func(g plan.LogGroup) bool {
 				return hasHiddenEffect(g) || g.Kind == plan.GroupOpaque ||

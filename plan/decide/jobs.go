@@ -48,6 +48,7 @@ func Jobs(in plan.Input) (periods []plan.JobPeriod, questions []plan.Question) {
 // step from consistentTS to a time before the job, if that is cheap. The plan of the rewind repeats
 // that step.
 func (rv *review) checkJobs(late lateKeys, consistentTS mvcc.TS) (step *plan.JobStep) {
+	// A plan that only finds T checks consistentTS. opt.Found is the verdict of such a plan.
 	at := rv.opt.ToTS
 	if !rv.rewinds() && (rv.opt.Consistent || rv.opt.FindsT) {
 		at = consistentTS
@@ -63,6 +64,7 @@ func (rv *review) checkJobs(late lateKeys, consistentTS mvcc.TS) (step *plan.Job
 	if p == nil {
 		return step
 	}
+	// A job is open. before and after are the nearest good times; None says why there is none.
 	jobs, before := p.At(at), rv.goodBefore(periods, min(at, cmp.Or(consistentTS, at)))
 	if !rv.rewinds() {
 		if before.None == "" && at.Time().Sub(before.TS.Time()) <= cheapStep {

@@ -79,12 +79,15 @@ type teamHealth struct {
 // judge repeats its work until no more regions change.
 func (dg *diagnosis) judge() {
 	dg.findPendingReplicas()
+	// If a replica that is not the best of its region has won keys, a new region takes its data.
+	// The exception is the child of an unapplied split, if TiKV will create a majority of it.
 	for _, x := range dg.keys.pieces {
 		if x.claim != nil && x.p != x.g.best {
 			dg.usedElsewhere[x.p] = !x.child || isLeftover(x.g, x.p) ||
 				!plan.Quorum(x.region, dg.willExist(x.region))
 		}
 	}
+	// A team has the regions of one unfinished merge. Its number is the index of one of them.
 	teams := make([]teamHealth, len(dg.regions))
 	for i := range teams {
 		if team := dg.replicas.teams.of(i); team != i {
@@ -137,6 +140,7 @@ func (dg *diagnosis) touchTeams(teams []teamHealth) (found bool) {
 			team.touched = true
 		}
 	}
+	// A team also changes if all its regions are obsolete: newer regions have their keys.
 	for i := range dg.regions {
 		h, team := &dg.regions[i], teams[dg.replicas.teams.of(i)]
 		if !h.touched && (team.touched || !team.lives) {

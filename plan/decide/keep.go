@@ -31,15 +31,18 @@ func (cp *changePlanner) noteAlike(g *group) {
 // forgets its vote and the later entries, which may have been committed with its help. That is safe
 // if all voters have seen the same term, and either it or all the others have the longest log.
 func (dg *diagnosis) needsNoLog(g *group, p *plan.PeerReport) bool {
+	// Nothing but the log may be wrong with the replica (OnlyLog). A mend must also know the state
+	// in which each other voter will start (Sees).
 	if !p.OnlyLog || p.Gaps != "" || !dg.replicas.isUsable(p) || p.State != raftstate.Normal ||
 		dg.usedElsewhere[p] || p.SplitsOrMerges() || dg.of(g).obsolete ||
 		!dg.opt.Mend.Sees(p.Region) {
 		return false
 	}
-	// No vote has confirmed its rows.
+	// In these cases, no comparison with a majority has confirmed its rows.
 	if len(dg.findRivals(g)) > 0 || dg.replicas.isComparedInPart(p) {
 		return false
 	}
+	// All other voters must be alive. It takes two of them for a majority without p.
 	var voters []*plan.PeerReport
 	for _, q := range p.Region.Peers {
 		if o := g.peerOn(q.StoreID); o != p && q.Role != raftstate.Learner {
@@ -52,6 +55,8 @@ func (dg *diagnosis) needsNoLog(g *group, p *plan.PeerReport) bool {
 	if len(voters) < 2 {
 		return false
 	}
+	// w has the longest log. It must continue the data of p, and have all that p knows as
+	// committed.
 	w := slices.MaxFunc(voters, compareEnd)
 	end, _ := w.LogEnd()
 	committed, _ := p.CommittedEnd()
@@ -67,6 +72,8 @@ func (dg *diagnosis) needsNoLog(g *group, p *plan.PeerReport) bool {
 		}) {
 		return false
 	}
+	// All voters must be in the term of w. A voter may have a shorter log only if that is a prefix
+	// of w's, and p has applied all of w's.
 	return !slices.ContainsFunc(voters, func(o *plan.PeerReport) bool {
 		last, _ := o.LogEnd()
 		return o.HardTerm != w.HardTerm ||

@@ -17,6 +17,8 @@ import (
 func (cp *changePlanner) noteLostEntries(g *group) plan.Loss {
 	w := g.best
 	l := plan.Loss{Certainty: plan.LossPossible, Notes: rivalNotes(g)}
+	// These losses have no known entries: a replica may have taken writes under another leader, or
+	// the kept replica w may have skipped entries.
 	for _, p := range g.peers {
 		if wentOwnWay(w, p) {
 			cp.notes.lose(spanOf(p.Region), plan.FatePossible, plan.LossDeleted)
@@ -28,9 +30,13 @@ func (cp *changePlanner) noteLostEntries(g *group) plan.Loss {
 	if cp.health.of(g).whyUnhealthy == "" {
 		l.Certainty = plan.LossNone
 	}
+	// If w takes entries from other logs, the holes between them are lost.
 	if r := cp.borrowed[w]; r != nil {
 		l.Entries = append(l.Entries, r.holes...)
 	}
+	// Add the committed entries that a survivor has, and the result lacks. In a rewind, they count
+	// only if they change something at or below T. top is the last entry that is kept, or named as
+	// lost.
 	top := g.outcome.index
 	for _, p := range g.peers {
 		have, _ := p.CommittedEnd()
@@ -46,6 +52,7 @@ func (cp *changePlanner) noteLostEntries(g *group) plan.Loss {
 			top = max(top, have)
 		}
 	}
+	// Add the entries that only a commit index shows.
 	for _, p := range g.peers {
 		if p.Commit > top && !cp.rewinds() {
 			l.Entries = append(l.Entries, plan.LostEntries{First: top + 1, Last: p.Commit,
@@ -53,6 +60,7 @@ func (cp *changePlanner) noteLostEntries(g *group) plan.Loss {
 			top = p.Commit
 		}
 	}
+	// The rest of w's log cannot be applied. It counts as committed if a majority has it.
 	if end, _ := w.LogEnd(); end > top && cp.isOnMajority(g, end) {
 		if e := lostRange(w, top, end, g.outcome.stop); !cp.rewinds() ||
 			plan.LastAtOrBelow(g.peers, w, top, end, cp.opt.ToTS) > top {
@@ -63,6 +71,8 @@ func (cp *changePlanner) noteLostEntries(g *group) plan.Loss {
 			"committed, are dropped: %s",
 			top+1, end, g.outcome.stop))
 	}
+	// Add the unapplied writes from before an earlier repair, which raises an epoch by EpochMargin.
+	// TiKV checks the version of each write, and also the conf_ver of an ingest.
 	for _, e := range w.EntriesAbove(w.Applied) {
 		if now := w.Region.Epoch; e.Write != nil &&
 			(e.Epoch.Version+raftstate.EpochMargin <= now.Version ||
@@ -77,6 +87,7 @@ func (cp *changePlanner) noteLostEntries(g *group) plan.Loss {
 		l.Certainty = plan.LossCertain
 		e := l.Entries[0]
 		cp.effects.lostEntries[g] = l.Entries
+		// Nobody can count the versions in entries that no store has.
 		n, unknown := uint64(0), false
 		for _, x := range l.Entries {
 			n, unknown = n+x.Versions, unknown || x.StoreID == 0
@@ -116,7 +127,7 @@ func (cp *changePlanner) isOnMajority(g *group, index uint64) bool {
 }
 
 // lastSharedEntry returns the last index at or below from at which two logs have the same entry. If
-// the reports do not tell it, parted returns the initial index of all logs.
+// the reports do not tell it, it returns the initial index of all logs.
 func lastSharedEntry(a, b *plan.PeerReport, from uint64) uint64 {
 	for ; from > raftstate.InitLogIndex; from-- {
 		if same, known := plan.SameAt(a, b, from); same || !known {
@@ -157,10 +168,12 @@ func (cp *changePlanner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
 	why, severity := "", problem.Error
 	switch {
 	case cp.keys.shareOf(g).covered && x.p == g.best:
+		// The region began empty, and gives keys back to an older one. uncover has reported that.
 		return
 	case x.p != g.best || !x.isEntireClaim():
 		why = "newer regions hold the rest of its keys, and nobody else has these"
 	case x.child:
+		// An unapplied split gives these keys to a new region. That alone is no sign of age.
 		if why = cp.health.whyLeftBehind(x.region.ID, x.region, nil); why == "" {
 			rp.Decision = plan.DecisionSplitOff
 			return
@@ -168,6 +181,8 @@ func (cp *changePlanner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
 	default:
 		why = cp.health.whyLeftBehind(g.id, cp.Latest(g.peers), g.peers)
 	}
+	// If only a higher version in PD speaks against the replica, that is a warning. An uncovered
+	// region has got its keys back from a newer one, so PD's version is no news there.
 	if v := cp.PDVersion(x.start, x.end); why == "" && v > x.version && !cp.rewinds() &&
 		!cp.keys.shareOf(g).uncovered {
 		why, severity = fmt.Sprintf("PD's directory knows version %d of these keys, this copy "+
@@ -176,6 +191,8 @@ func (cp *changePlanner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
 	if why == "" {
 		return
 	}
+	// The entry marks the piece as stale. Its value tells whether the region has removed the
+	// replica.
 	cp.effects.stale[string(x.start)] = cp.health.whyLeftBehind(g.id, cp.Latest(g.peers),
 		g.peers) != ""
 	if severity == problem.Error {
@@ -195,7 +212,7 @@ func (cp *changePlanner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
 // noteOldReplicas notes the replicas that are older than an earlier repair. Newer replicas keep
 // their keys. Rows that only the old replicas have are lost.
 func (cp *changePlanner) noteOldReplicas(g *group) {
-	// Uncover has named the problem.
+	// keyMap.uncover has set these flags, and has reported the problem already.
 	if cp.keys.shareOf(g).uncovered || cp.keys.shareOf(g).covered || cp.keys.shareOf(g).losesRows {
 		return
 	}
@@ -203,6 +220,9 @@ func (cp *changePlanner) noteOldReplicas(g *group) {
 	for _, p := range g.peers {
 		own, _ := p.Region.PeerOn(p.StoreID)
 		q, _ := now.PeerOn(p.StoreID)
+		// A usable replica is old in three cases. Its store is abandoned. PD has deleted its
+		// region, and no merge explains that. Or a repair has happened since, and its region has
+		// won no keys or no longer lists it.
 		if cp.replicas.isUsable(p) &&
 			(cp.Abandoned(p.StoreID) || cp.DeletedInPD(g.id) && !cp.isMergedAway(p) ||
 				(cp.keys.shareOf(g).won == 0 || own.ID != q.ID) && cp.isRepairedSince(p)) {

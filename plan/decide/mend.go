@@ -28,18 +28,25 @@ func planMend(replicas *replicaSet, keys *keyMap, health *diagnosis,
 		switch p := g.peerOn(m.Store); {
 		case p == nil:
 		case health.isServedWithoutRepair(p):
+			// Healthy regions serve its keys, so raft can replace the replica if necessary.
 			cp.noteAlike(g)
 			if health.mustDelete(p) {
 				cp.replace(g, p)
 			}
 		case vouched && hasOtherPeers(p) && (health.isNewlyDamaged(p) || health.leaving[p]):
+			// The operator says that the other stores are intact. A replica is leaving if its merge
+			// has a damaged replica.
 			cp.destroyPeer(p, health.whyDelete(p), *p.Region)
 		case health.mustDelete(p) && hasOtherPeers(p) && !health.mayKeep(p):
+			// Neither deleting nor keeping the replica is known to be safe.
 			undecided = append(undecided, p)
 		case health.isNewlyDamaged(p):
+			// PastCut means that the damage of the raft store is older than the unapplied entries.
 			cp.keepDamaged(g, p, p.PastCut && !endLost)
 		case !m.Alone && cp.forgetful[m.Store] && hasOtherPeers(p) && m.Sees(p.Region):
-			undecided = append(undecided, p) // only the damage shows that entries are missing
+			// The replica looks intact, but the raft logs of its store have lost entries
+			// (forgetful).
+			undecided = append(undecided, p)
 		}
 	}
 	if len(undecided) > 0 {
@@ -66,10 +73,13 @@ func (cp *changePlanner) keepDamaged(g *group, p *plan.PeerReport, applied bool)
 	for _, d := range p.Damages() {
 		cp.notes.losses = append(cp.notes.losses, loss.OfDamage(d))
 	}
+	// end is the last entry that the replica keeps. A replica that stops TiKV gets an empty log.
 	end := p.Last
 	if p.Stops() != "" && p.State != raftstate.Applying {
 		end = cp.restartWithEmptyLog(g, p)
 	}
+	// With an intact log, the known gaps are all that the replica lacks. Otherwise any key may lack
+	// the last writes. LogCut means that each raft log of the store may lack its end.
 	if p.Stops() == "" && !cp.Store(p.StoreID).LogCut {
 		kept.GapKeys, kept.Damage, kept.Restored, kept.Doubt = p.GapKeys, p.Damage, p.Restored,
 			p.Doubt
@@ -87,10 +97,13 @@ func (cp *changePlanner) keepDamaged(g *group, p *plan.PeerReport, applied bool)
 // up to end; 0 if no time is proven.
 func (cp *changePlanner) provenUntil(p *plan.PeerReport, end uint64) mvcc.TS {
 	a := cp.reports.ActivityOf(p.RegionID, p.StoreID)
+	// The mark proves nothing about gaps, about raw data, or about imported rows, which can have
+	// timestamps of any age.
 	if !p.Usable || p.Gaps != "" || cp.Store(p.StoreID).RawData ||
 		slices.ContainsFunc(a.Tables, func(t plan.TableActivity) bool { return t.Importing }) {
 		return 0
 	}
+	// The mark may come from the dropped entries, so lower it to their oldest timestamp.
 	hole := false
 	for _, g := range p.EntriesAbove(end) {
 		switch {

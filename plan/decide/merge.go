@@ -15,6 +15,8 @@ import (
 // earlier unapplied split may create the source. Its log can be there already, or be lost.
 func (dg *diagnosis) whyMergeIsStuck(g *group) string {
 	now := dg.Latest(g.peers)
+	// First take g as the target. For each CommitMerge in any log, check the source on each store
+	// that has yet to apply that entry.
 	for _, holder := range g.peers {
 		for _, e := range holder.Log {
 			if e.Admin == nil || e.Admin.Type != raftstate.AdminCommitMerge ||
@@ -34,10 +36,13 @@ func (dg *diagnosis) whyMergeIsStuck(g *group) string {
 				if !listed || p.Applied >= e.First || end < holder.Truncated.Index {
 					continue
 				}
+				// If only other stores have the source, this store is stuck.
 				s, stuck := source.peerOn(p.StoreID), source != nil
 				if s != nil {
 					stuck = s.LacksMerge(e.Admin)
 				} else if source == nil && dg.pendingReplicas[e.Admin.Source.ID][p.StoreID] {
+					// A split will create the source. Logs has the end of its log, if the store has
+					// one.
 					log := max(raftstate.InitLogIndex, dg.Store(p.StoreID).Logs[e.Admin.Source.ID])
 					stuck = log+uint64(e.Admin.SourceEntries) < e.Admin.Commit
 				} else if dg.Store(p.StoreID).Damaged { // it may have lost the record of the source
@@ -51,8 +56,9 @@ func (dg *diagnosis) whyMergeIsStuck(g *group) string {
 			}
 		}
 	}
-	// The leader of the source puts the entries from MinIndex on into the merge command. A replica
-	// that a split will create begins without a log.
+	// Then take g as the source. Its leader puts the entries from MinIndex on into the merge
+	// command, so each replica needs all earlier ones. A replica that a split will create begins
+	// without a log.
 	for _, p := range g.peers {
 		if p.Region.Epoch.Version+raftstate.EpochMargin <= now.Epoch.Version {
 			continue // a repair has ended its merge, and it gets a snapshot

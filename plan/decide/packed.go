@@ -62,14 +62,16 @@ func unpackUnsettled(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.
 	if in.Packed.Len() == 0 {
 		return in, 0
 	}
-	// The steps lend their rules. They have no groups here, and get one region at a time.
+	// isSettled uses the methods of the later steps. Their structs have no groups here, and get one
+	// region at a time.
 	known := &input{Facts: f, opt: opt, reports: in}
 	if known.completesLogs() {
 		known.forgetful = findForgetful(in)
 	}
 	replicas := &replicaSet{input: known}
 	health, ends := newDiagnosis(replicas, nil), newLogEnds(replicas, nil)
-	bounds := map[uint64]mvcc.TS{} // the lowest of each region
+	// A Bound is at or above every timestamp of a replica. Keep the lowest of each region.
+	bounds := map[uint64]mvcc.TS{}
 	for _, a := range in.Activity {
 		if a.Bound != 0 {
 			bounds[a.RegionID] = min(cmp.Or(bounds[a.RegionID], a.Bound), a.Bound)
@@ -90,7 +92,9 @@ func unpackUnsettled(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.
 		newest = max(newest, newestUnapplied(r.Live))
 	}
 	var key []byte
-	for _, t := range in.Logged { // see endsBefore
+	// A region may have a torn transaction if it ends before the start of a committed transaction
+	// with a key in it. Unpack it for endsBefore.
+	for _, t := range in.Logged {
 		for _, user := range t.Keys {
 			key = mvcc.EncodeBytes(key[:0], user)
 			i := sort.Search(len(spans),

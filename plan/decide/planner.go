@@ -39,6 +39,7 @@ func makeAudited(reports plan.Input, opt plan.Options) (*plan.Plan, []problem.Pr
 	for {
 		n := general.clone()
 		d, needs := runSteps(in, refused, n)
+		// The steps have looked for regions that are still packed: see packed.go.
 		if len(needs) > 0 {
 			in = in.unpack(needs...)
 			continue
@@ -47,8 +48,10 @@ func makeAudited(reports plan.Input, opt plan.Options) (*plan.Plan, []problem.Pr
 		for _, v := range audit.Check(in.reports, p) {
 			switch at := (plan.RegionStore{Region: v.Region, Store: v.Store}); {
 			case v.Keys != nil:
+				// The loss statement is too optimistic about these keys.
 				n.lose(*v.Keys, v.Fate, plan.LossUnexplained)
 			case v.Lost != nil:
+				// The plan loses log entries, and does not name them.
 				addAuditedLoss(p, v, in, n)
 			case d.refused[at] != "" || v.Region == 0:
 				// No other replica can be refused, so the planner has a bug. The fault blocks the
@@ -58,6 +61,7 @@ func makeAudited(reports plan.Input, opt plan.Options) (*plan.Plan, []problem.Pr
 				p.Fault(fault)
 				return p, append(n.problems, fault)
 			case refused[at] == "":
+				// Plan again without this replica.
 				refused[at] = v.What
 				general.addProblem(&problem.RefusedCopy{Store: v.Store, Region: v.Region,
 					Reason: v.What})
@@ -69,6 +73,7 @@ func makeAudited(reports plan.Input, opt plan.Options) (*plan.Plan, []problem.Pr
 			}
 			continue
 		}
+		// The audit has added losses, so the statement and the hash of the plan change.
 		if len(n.losses) > lossesBefore && p.Losses != nil {
 			p.Losses = in.Catalog().OfCluster(n.losses)
 			p.Seal()

@@ -19,10 +19,13 @@ import (
 //
 // Source: tikv/tikv v8.5.7 cmd/tikv-ctl/src/executor.rs (recreate_region).
 func (km *keyMap) isLaidOver(top, old *claim) bool {
+	// Rows are inherited in a split, within one region, and between the regions of a merge (a
+	// team).
 	if top.child || top.g == old.g ||
 		km.replicas.teams.of(int(top.g.at)) == km.replicas.teams.of(int(old.g.at)) {
 		return false
 	}
+	// Recreated marks a region that a recovery has created. Of two such, the higher id is later.
 	if top.version == plan.Recreated {
 		return old.version != plan.Recreated || top.g.id > old.g.id
 	}
@@ -53,6 +56,8 @@ func (km *keyMap) contests(old, top *claim) bool {
 // uncover gives keys back to older replicas if the region that has won them began empty, and has
 // taken no writes there. If it has, the operator chooses.
 func (km *keyMap) uncover(claims []claim, n *notes) {
+	// Each round finds the winning claims that an older claim contests, and compares them with the
+	// division of the keys without their regions. tops has the regions of all rounds so far.
 	tops := map[*group]bool{}
 	for { // a replica that gets keys back may have begun empty itself
 		contested := map[*claim]bool{}
@@ -128,8 +133,10 @@ func (km *keyMap) weigh(top, old *claim, s plan.Span, n *notes) *contest {
 	c.Region, c.Store, c.Old = top.g.id, top.p.StoreID, []uint64{old.g.id}
 	c.Winners = []string{fmt.Sprintf("%d=%d", old.g.id, old.g.best.StoreID)}
 	c.Written = len(c.own) > 0 || hasUnappliedWrites(top.p)
+	// --winner decides. Without it, the old replica wins if the newer one has taken no writes.
 	c.KeepOld = km.replicas.winners[old.g.id] != 0 || !c.Written &&
 		km.replicas.winners[top.g.id] == 0
+	// The rows of the loser are lost.
 	switch {
 	case !c.KeepOld && len(c.old) == 0 && !hasUnappliedWrites(old.p):
 		return nil

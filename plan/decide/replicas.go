@@ -158,6 +158,8 @@ func (rs *replicaSet) eachGroup(f func(*group)) {
 	workers.Wait()
 }
 
+// chooseBest sets the last entry that the region must not lose, and the best usable replica with
+// the outcome of its log. If --winner names a store, only that replica can be the best.
 func (rs *replicaSet) chooseBest(g *group) {
 	for _, p := range rs.Current(g.peers) {
 		if i, t := rs.ackedEnd(p, g.peers); i > g.known || i == g.known && t > g.knownTerm {
@@ -205,7 +207,8 @@ func isContradicted(g *group, p *plan.PeerReport) bool {
 	return false
 }
 
-// joinMergeTeam joins the regions of an unfinished merge into one team.
+// joinMergeTeam joins the regions of an unfinished merge into one team. It also adds the replicas
+// with an unapplied split or merge to rs.splits.
 func (rs *replicaSet) joinMergeTeam(i int) {
 	g := &rs.groups[i]
 	join := func(r *raftstate.Region) {

@@ -54,11 +54,13 @@ func (in *input) completeLog(peers []*plan.PeerReport, refused refusals,
 	var end uint64         // the last entry that w can apply itself
 	var most uint64        // the same of any intact replica, also of one in a merge
 	var known uint64       // the last entry that must not be lost
+	// Replicas from before an earlier repair neither give nor get entries.
 	all := peers
 	peers = slices.DeleteFunc(slices.Clone(all), func(p *plan.PeerReport) bool {
 		return !p.Live() || in.Abandoned(p.StoreID) ||
 			slices.ContainsFunc(all, func(o *plan.PeerReport) bool { return isOutlived(p, o) })
 	})
+	// Choose the intact replica that gets farthest by itself.
 	for _, p := range peers {
 		acked, _ := in.ackedEnd(p, peers)
 		known = max(known, acked)
@@ -99,6 +101,7 @@ func (in *input) completeLog(peers []*plan.PeerReport, refused refusals,
 		} else {
 			r.entries = append(r.entries, a.Entries...)
 		}
+		// Go on without the answer, too, so that one round asks all donors.
 		x.Log = append(x.Log, between(from.Log, next, to)...)
 		x.Last, next = to, to
 		x.LastTerm, _ = from.TermAt(to)
@@ -116,6 +119,8 @@ const maxHole = 100_000
 // goes on with an entry of the same region version after the hole, or if the hole may hide a split
 // or a merge.
 func (r *borrowedLog) fillHole(x *plan.PeerReport, peers []*plan.PeerReport, end uint64) bool {
+	// last is the last entry of the hole. Look at the first readable entry after end in each log,
+	// and take the shortest hole.
 	last, term := uint64(0), x.LastTerm
 	for _, p := range peers {
 		for _, g := range p.EntriesAbove(end) {
@@ -161,6 +166,7 @@ func (in *input) applicableEnd(p *plan.PeerReport, peers []*plan.PeerReport) uin
 		}
 		end = g.Last
 	}
+	// If the log contradicts another one, none of its unapplied entries counts.
 	for _, o := range peers {
 		if acked, _ := in.ackedEnd(o, peers); o != p && !sameLog(p, o, min(acked, end)) {
 			return p.Applied

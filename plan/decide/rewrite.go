@@ -19,12 +19,15 @@ import (
 // In other cases, the plan empties the log and raises the version: in a rewind, if the range
 // changes, if an entry cannot be read, or if a tombstone is newer.
 func (cp *changePlanner) rewrite(g *group) {
+	// w is the kept replica, and x the piece of the key space that the region keeps.
 	w, x := g.best, cp.keys.shareOf(g).keeps
 	region, state := g.outcome.region(w, g.outcome.index)
 	n := *region // the new descriptor
 	n.StartKey, n.EndKey = x.start, x.end
 	n.Epoch.ConfVer = cp.NewEpoch().ConfVer
 	loss := cp.noteLostEntries(g)
+	// take describes the rows that w may get from other replicas. No log entry has them, so the log
+	// must be emptied: the other replicas then need a snapshot.
 	take := cp.findRowSources(w, g.outcome, x.span())
 	emptiesLog := !w.HasSnapshot() &&
 		(take != nil || state != raftstate.Normal || cp.needsEmptyLog(g, &n))
@@ -47,6 +50,7 @@ func (cp *changePlanner) rewrite(g *group) {
 		cp.notes.addProblem(&problem.RegionState{Store: w.StoreID, Region: g.id,
 			State: w.State.String()})
 	}
+	// Choose the replicas that stay members.
 	var kept []*plan.PeerReport
 	var notKept map[uint64]string // the reason for each other replica, by store
 	if cp.rewinds() {
@@ -67,6 +71,8 @@ func (cp *changePlanner) rewrite(g *group) {
 	}
 	cp.noteStale(&rp, g, x)
 	cp.noteOverrun(g)
+	// Give each of them its action. Without a rewind, only w applies entries or loses its log: raft
+	// brings the learners up to date.
 	for _, p := range kept {
 		rp.KeptStores = append(rp.KeptStores, p.StoreID)
 		a := plan.Action{Kind: plan.ActionRewrite, RegionID: g.id, Old: p.Fingerprint,
@@ -98,6 +104,7 @@ func (cp *changePlanner) rewrite(g *group) {
 			s.Why = notKept[s.StoreID]
 		}
 	}
+	// Estimate how much TiKV copies to restore the old number of replicas.
 	rp.CopyBytes = w.Bytes * uint64(max(0, len(cp.Latest(g.peers).Peers)-len(kept)))
 	cp.changes.regions = append(cp.changes.regions, rp)
 }
@@ -217,6 +224,8 @@ func (dg *diagnosis) whyNoLearner(g *group, p *plan.PeerReport, n *raftstate.Reg
 		same, known := plan.SameAt(w, p, index)
 		return same && known
 	}
+	// The order matters. The cases after "end < begin" concern only a replica that would catch up
+	// from the log.
 	switch {
 	case !dg.replicas.isUsable(p):
 		return dg.replicas.whyUnusable(p)
@@ -245,6 +254,7 @@ func (dg *diagnosis) whyNoLearner(g *group, p *plan.PeerReport, n *raftstate.Reg
 	case commit > last || !agrees(p.Applied) || !agrees(min(commit, p.Last)):
 		return "its log differs from the kept one"
 	}
+	// With the new descriptor, the learner would not apply these entries as the leader has.
 	for _, e := range slices.Concat(p.EntriesAbove(p.Applied), w.EntriesAbove(p.Applied)) {
 		switch {
 		case e.Write != nil && e.Write.Ingests > 0,
@@ -266,21 +276,23 @@ var notForLearners = []raftstate.AdminType{raftstate.AdminPrepareFlashback,
 // as a second group.
 func (cp *changePlanner) dropUnlisted(g *group, n *raftstate.Region, record raftstate.Region,
 	kept []*plan.PeerReport, notKept map[uint64]string) {
-	var rest []*plan.PeerReport
+	var dropped []*plan.PeerReport
 	for _, p := range g.peers {
 		if !slices.Contains(kept, p) {
-			rest = append(rest, p)
+			dropped = append(dropped, p)
 		}
 	}
-	rival := cp.replicas.canElect(rest, func(raftstate.Peer) bool { return false })
-	for _, p := range rest {
+	// The dropped replicas are a danger if they can elect a leader without any other vote.
+	droppedCanElect := cp.replicas.canElect(dropped, func(raftstate.Peer) bool { return false })
+	for _, p := range dropped {
 		why := cmp.Or(notKept[p.StoreID], "it cannot follow")
 		have, _ := p.CommittedEnd()
 		end, _ := p.LogEnd()
 		// A later plan must not take this replica for the newer one.
 		ahead := end > g.outcome.index || !sameLog(g.best, p, have) ||
 			p.Region.Epoch.Version > n.Epoch.Version || areRivals(g.best, p)
-		if cp.rewinds() || rival || ahead || cp.health.mustDelete(p) || cp.Abandoned(p.StoreID) ||
+		if cp.rewinds() || droppedCanElect || ahead || cp.health.mustDelete(p) ||
+			cp.Abandoned(p.StoreID) ||
 			p.State != raftstate.Normal || !cp.replicas.isUsable(p) || p.SplitsOrMerges() {
 			cp.destroyPeer(p, why, withoutPeerOn(&record, p.StoreID))
 		}

@@ -32,6 +32,7 @@ func conflict(a, b *plan.PeerReport) plan.Conflict {
 			}
 		}
 	}
+	// If the log of a reaches the applied index of b, it must lead to the version of b.
 	if _, complete := writesIn(a, a.Applied+1, b.Applied); complete && sameLog(a, b, b.Applied) {
 		all := descriptors(a, b.Applied)
 		if all[len(all)-1].Epoch.Version != b.Region.Epoch.Version {
@@ -73,7 +74,8 @@ func whyRivals(g *group) string {
 					p.StoreID, c)
 			}
 		}
-		// TiKV skips such a split, although other replicas may have applied it.
+		// TiKV skips a split that has ids for more peers than the region lists. Other replicas may
+		// have applied it.
 		for _, e := range p.EntriesAbove(p.Applied) {
 			if e.Admin == nil || len(e.Admin.Splits) == 0 {
 				continue
@@ -148,7 +150,9 @@ func usedLater(a, b *plan.PeerReport) int {
 func (rs *replicaSet) markWritesAlone(claims []claim) {
 	without := map[[2]uint64]bool{} // the first store has gone on without the second
 	went := map[uint64]bool{}       // the first stores
-	wrote := map[*group]bool{}      // has all regions with rivals
+	wrote := map[*group]bool{}      // for each region with rivals: its best replica wrote alone
+	// Find the regions whose best replica has dropped a rival from its peers, and has written
+	// since.
 	for i := range rs.groups {
 		g := &rs.groups[i]
 		for _, p := range g.peers {
@@ -166,12 +170,14 @@ func (rs *replicaSet) markWritesAlone(claims []claim) {
 			}
 		}
 	}
+	// Mark the best replicas on the stores that have gone on.
 	for i := range claims {
 		c := &claims[i]
 		if !c.best || c.splitAppliedElsewhere || !went[c.p.StoreID] {
 			continue
 		}
-		// A region that only this side knows comes from one of its splits.
+		// A region without rivals counts if only this side knows it: then it comes from one of its
+		// splits. Such a region has no tombstone, and no peer on a store that was left behind.
 		alone, contested := wrote[c.g]
 		c.tookWritesAlone = alone || !contested && len(rs.tombstonesOf(c.g.id)) == 0 &&
 			!slices.ContainsFunc(c.p.Region.Peers, func(q raftstate.Peer) bool {

@@ -40,6 +40,7 @@ func (x *prover) route(t *plan.PeerReport, index uint64, keys []plan.Span) *rout
 	for _, g := range between(t.Log, t.Applied, index) {
 		switch {
 		case g.Kind <= plan.GroupWrite || g.Kind > plan.GroupConfChange:
+			// These are all entries but admin commands and conf changes.
 			if !hasOnlyPlainWrites(g, r.region) {
 				return nil
 			}
@@ -49,6 +50,7 @@ func (x *prover) route(t *plan.PeerReport, index uint64, keys []plan.Span) *rout
 				return nil
 			}
 			after, state, _ := r.region.After(r.state, asApplied(t, r.region, g))
+			// The region must lose none of the keys, and the source of a merge needs its own route.
 			if len(outside(inside(keys, r.region), &after)) > 0 ||
 				g.Admin != nil && g.Admin.Source != nil &&
 					!x.addMergeSource(r, t.StoreID, g.Admin, keys) {

@@ -33,12 +33,14 @@ type rowJoin struct {
 
 // findRowSources returns what a kept replica can take in a span; nil if there is nothing.
 func (cp *changePlanner) findRowSources(w *plan.PeerReport, o outcome, in plan.Span) *rowJoin {
-	// A rewind keeps several replicas, unless the best one has gaps.
 	intact := cp.replicas.whyGaps(w, o) == ""
+	// A rewind keeps several replicas, which must stay equal. So it takes rows only if the best one
+	// has gaps, and the plan heals files or a comparison has found these gaps (Differs).
 	if cp.rewinds() && (intact || !cp.heals() && !w.Differs) {
 		return nil
 	}
-	// A log with entries that only TiKV can apply must stay.
+	// An intact replica that --winner names takes no rows, nor does a store with raw data. A join
+	// also empties the log, and a log with entries that only TiKV can apply must stay.
 	if cp.replicas.winners[w.RegionID] != 0 && intact || cp.Store(w.StoreID).RawData ||
 		!appliesOffline(w, o) {
 		return nil
@@ -51,11 +53,13 @@ func (cp *changePlanner) findRowSources(w *plan.PeerReport, o outcome, in plan.S
 	if r := cp.borrowed[w]; r != nil && len(r.holes) > 0 {
 		lost = r.holes[0].First
 	}
+	// Lost entries may have written any key, so the join then covers the entire span.
 	if t.behind = lost != 0 || cp.lacksMerge(in); t.behind {
 		t.onlyLogs, t.spans = len(t.spans) == 0, []plan.Span{in}
 	}
 	t.from = cp.replicasWithRows(t)
-	// The data of another replica may have what the log lacks.
+	// The logs are not enough if another replica may have the lost writes in its data. It has
+	// applied a lost entry, or has these keys in another region on another store.
 	t.onlyLogs = t.onlyLogs && !slices.ContainsFunc(t.from, func(p *plan.PeerReport) bool {
 		return p.RegionID == w.RegionID && lost != 0 && p.Applied >= lost && p != w ||
 			p.RegionID != w.RegionID && p.StoreID != w.StoreID &&
@@ -103,9 +107,10 @@ func hasWrites(p, w *plan.PeerReport, o outcome) bool {
 // replicasWithRows returns the replicas that have rows in the spans. A replica that is older than
 // an earlier repair is none: its rows may have been deleted since.
 func (cp *changePlanner) replicasWithRows(t *rowJoin) (out []*plan.PeerReport) {
-	see := func(p *plan.PeerReport) {
+	addSource := func(p *plan.PeerReport) {
 		end, _ := p.LogEnd()
 		at := plan.RegionStore{Region: p.RegionID, Store: p.StoreID}
+		// The kept replica is a source, too, if its log goes on after the entries that it applies.
 		if (p != t.kept || end > t.after.index) && p.Usable && cp.replicas.refused[at] == "" &&
 			!cp.isOld(p) && !isOutlived(p, t.kept) && !slices.Contains(out, p) {
 			out = append(out, p)
@@ -114,7 +119,7 @@ func (cp *changePlanner) replicasWithRows(t *rowJoin) (out []*plan.PeerReport) {
 	for _, s := range t.spans {
 		for _, store := range cp.StoreIDs() {
 			for _, p := range cp.peersAt(store, s.Start, s.End) {
-				see(p)
+				addSource(p)
 			}
 		}
 		// The log of a region also has rows of a region that it merges in.
@@ -122,7 +127,7 @@ func (cp *changePlanner) replicasWithRows(t *rowJoin) (out []*plan.PeerReport) {
 			if slices.ContainsFunc(p.EntriesAbove(p.Applied), func(e plan.LogGroup) bool {
 				return mergesIn(e, s)
 			}) {
-				see(p)
+				addSource(p)
 			}
 		}
 	}
@@ -145,15 +150,17 @@ func (cp *changePlanner) joinRows(region uint64, t *rowJoin) (j *plan.JoinRows) 
 	}
 	j.Resolved = min(cp.locksResolved(), j.SafePoint, cp.lastTS())
 	ask := plan.DiffQuery{Resolved: j.Resolved, Spans: t.spans}
+	// Find where each replica is intact. There, a record that it lacks was deleted, and not lost.
 	var own intactSpans
 	others := make([]intactSpans, len(t.from))
 	if !t.onlyLogs {
 		own, others = cp.findIntactSpans(t)
 		ask.Spans = cutAtBorders(t.spans, append([]intactSpans{own}, others...))
 	}
-	// An answer counts only for the same question.
+	// The ids of the questions have a hash of the query, so an answer to another one never counts.
 	name := fmt.Sprintf("%d-%d-%s", region, t.kept.StoreID,
 		plan.FingerprintOf(fmt.Appendf(nil, "%t %d %x", t.onlyLogs, j.Resolved, ask.Spans)))
+	// The first round: get the sums of the kept replica.
 	if !t.onlyLogs {
 		q := plan.AskSums.Pose("sums-"+name, []uint64{t.kept.StoreID},
 			"which rows the kept copy has",
@@ -168,10 +175,13 @@ func (cp *changePlanner) joinRows(region uint64, t *rowJoin) (j *plan.JoinRows) 
 		}
 		ask.Spans, ask.Sums = nil, a.Sums
 	}
-	kept := map[string]plan.Intact{} // by the start of a sum
+	// Where the kept replica is intact, by the start key of each sum.
+	keptIntact := map[string]plan.Intact{}
 	for _, sum := range ask.Sums {
-		kept[string(sum.Start)] = own.at(sum.Span)
+		keptIntact[string(sum.Start)] = own.at(sum.Span)
 	}
+	// The second round: get the rows of each other replica. Void names its entries that never took
+	// effect, and Entries are those that it needs to catch up.
 	for i, p := range t.from {
 		q, kind := ask, plan.AskRows
 		q.RegionID, q.Void = p.RegionID, cp.replicas.voidEntries(p)
@@ -195,6 +205,8 @@ func (cp *changePlanner) joinRows(region uint64, t *rowJoin) (j *plan.JoinRows) 
 			r.IntactIn = others[i].at(r.Span)
 			r.Intact = r.IntactIn.All()
 			j.Rows = append(j.Rows, r)
+			// A replica that lacks log entries may bring rows that these entries have deleted.
+			// After GC, nothing shows that, so checkGC names these keys.
 			if len(r.Records) > 0 && isThinned(p) &&
 				(t.onlyLogs || !anyCovers(t.current[i], r.Span)) {
 				cp.effects.fromLagging = append(cp.effects.fromLagging, r.Span)
@@ -203,13 +215,15 @@ func (cp *changePlanner) joinRows(region uint64, t *rowJoin) (j *plan.JoinRows) 
 		// Where the sums are equal, the kept replica is as intact as this one.
 		for _, sum := range q.Sums {
 			if at := string(sum.Start); !differs[at] {
-				kept[at] = kept[at].Or(others[i].at(sum.Span))
+				keptIntact[at] = keptIntact[at].Or(others[i].at(sum.Span))
 			}
 		}
 	}
 	for i := range j.Rows {
-		j.Rows[i].KeptIntactIn = kept[string(j.Rows[i].Start)]
+		j.Rows[i].KeptIntactIn = keptIntact[string(j.Rows[i].Start)]
 	}
+	// Drop the answers that change nothing: the kept replica is intact there, or the other one has
+	// no record and cannot prove a deletion.
 	j.Rows = slices.DeleteFunc(j.Rows, func(r plan.Rows) bool {
 		return r.KeptIntactIn.All() || len(r.Records) == 0 && !r.IntactIn.Any()
 	})

@@ -59,7 +59,8 @@ func askKept[A, R any](rv *review, kind plan.Kind[A, R], spans []plan.Span, need
 	return answers, complete, answered
 }
 
-// keptRows divides spans among the stores whose replicas the plan keeps.
+// keptRows divides spans among the stores whose replicas the plan keeps. complete is false if some
+// keys have no replica, or one with gaps or with an unapplied snapshot.
 func (rv *review) keptRows(spans []plan.Span) (kept map[uint64]*plan.KeptRows, complete bool) {
 	kept, complete = map[uint64]*plan.KeptRows{}, true
 	regions, logs := map[plan.RegionStore]bool{}, rv.replicas.newKeptLogs()
@@ -80,6 +81,7 @@ func (rv *review) keptRows(spans []plan.Span) (kept map[uint64]*plan.KeptRows, c
 			regions[plan.RegionStore{Region: x.p.RegionID, Store: store}] = true
 		}
 	}
+	// Tell each store which locks in these replicas belong to committed transactions.
 	for _, l := range rv.reports.Locks {
 		c := plan.FoundCommit{StartTS: l.StartTS, CommitTS: rv.txns.lockCommits[l.StartTS]}
 		if c.CommitTS != 0 && regions[plan.RegionStore{Region: l.RegionID, Store: l.StoreID}] &&

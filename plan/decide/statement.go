@@ -76,23 +76,24 @@ func (rv *review) whyOpen(x *piece) plan.LossCause {
 // That is a loss only if a kept replica of the store lacks records. A damaged raft log may have had
 // committed entries that no other log has, if a majority of a region has such logs.
 func (rv *review) rateDamage() {
-	logs := map[uint64]bool{}
+	logDamaged := map[uint64]bool{}
 	for _, p := range rv.notes.problems {
 		if store, d := problem.DamageOf(p); d != nil &&
 			d.Name() == (*problem.RaftLogDamage)(nil).Name() {
-			logs[store] = true
+			logDamaged[store] = true
 		}
 	}
-	unsure := len(logs) > 0 && slices.ContainsFunc(rv.replicas.groups, func(g group) bool {
-		return len(g.peers) > 0 && plan.Quorum(rv.Latest(g.peers),
-			func(q raftstate.Peer) bool { return logs[q.StoreID] })
-	})
+	majorityDamaged := len(logDamaged) > 0 &&
+		slices.ContainsFunc(rv.replicas.groups, func(g group) bool {
+			return len(g.peers) > 0 && plan.Quorum(rv.Latest(g.peers),
+				func(q raftstate.Peer) bool { return logDamaged[q.StoreID] })
+		})
 	for i, p := range rv.notes.problems {
 		store, d := problem.DamageOf(p)
 		if d == nil || !rv.Store(store).Damaged {
 			continue
 		}
-		d.Lost = rv.effects.lacking[store] || unsure && logs[store]
+		d.Lost = rv.effects.lacking[store] || majorityDamaged && logDamaged[store]
 		rv.notes.problems[i] = d
 	}
 }

@@ -95,6 +95,7 @@ func (p piece) isEntireClaim() bool {
 func divideKeys(replicas *replicaSet, n *notes) *keyMap {
 	km := &keyMap{input: replicas.input, replicas: replicas,
 		shares: make([]share, len(replicas.groups))}
+	// Give each key to the newest replica that claims it.
 	claims := replicas.collectClaims()
 	replicas.markWritesAlone(claims)
 	slices.SortFunc(claims, func(a, b claim) int {
@@ -106,8 +107,11 @@ func divideKeys(replicas *replicaSet, n *notes) *keyMap {
 			x.wonAll = x.isEntireClaim()
 		}
 	}
+	// A newer region that began empty may have to give keys back.
 	km.uncover(claims, n)
 	km.markPacked()
+	// A region has one range, so it keeps only the first piece that its best replica has won for
+	// it.
 	for i, x := range km.pieces {
 		if x.claim == nil {
 			continue
@@ -126,6 +130,8 @@ func divide(claims []claim, counts func(*claim) bool) []piece {
 	out := make([]piece, 0, len(claims))
 	var open claimHeap // claims that begin at or before at
 	var at raftstate.Key
+	// Sweep over the keys. open[0] is the newest claim. A claim that has ended leaves the heap only
+	// when it comes to the top.
 	for i, last := 0, false; !last; {
 		for ; i < len(claims) && bytes.Compare(claims[i].region.StartKey, at) <= 0; i++ {
 			if counts(&claims[i]) {
@@ -135,6 +141,7 @@ func divide(claims []claim, counts func(*claim) bool) []piece {
 		for len(open) > 0 && !plan.StartBeforeEnd(at, open[0].region.EndKey) {
 			heap.Pop(&open)
 		}
+		// The piece ends where the next claim begins, or where its own claim ends.
 		var end raftstate.Key
 		if i < len(claims) {
 			end = claims[i].region.StartKey

@@ -83,6 +83,8 @@ func (tj *txnJudge) findTears() {
 	for _, t := range tj.loggedTxns() {
 		for _, key := range t.Keys {
 			x := tj.keys.peekAt(key)
+			// Do not ask if findEarlyTears has handled the key, if GC or the rewind may delete the
+			// commit, or if the replica is proven to have all commits of that time.
 			if x.claim == nil || tj.ends.endsBefore(x, key, t) || tj.mayBeCollected(t.CommitTS) ||
 				tj.rewinds() && t.CommitTS > tj.opt.ToTS ||
 				consistent.Decided(max(tj.ends.completeUntil(x),

@@ -59,10 +59,9 @@ func markThinned(p *plan.PeerReport) {
 // isThinned tells whether the only gaps of a replica are those of markThinned.
 func isThinned(p *plan.PeerReport) bool { return p.Differs && p.Restored }
 
-// markLagging gives gaps to the replicas that cannot catch up, if GC has thinned all others. Such a
-// replica must not win: it only gives its rows to one that has the later log entries.
-//
-// Its row is kept if a log shows that the missing entries have not deleted it by T.
+// markLagging gives gaps to the replicas that cannot catch up (inPart), if GC has deleted rows of T
+// from all others. A lagging replica must not win: it only gives its rows to one that has the later
+// log entries. Such a row is kept if a log shows that the missing entries have not deleted it by T.
 func markLagging(all []plan.Difference, inPart []plan.RegionStore, peers []*plan.PeerReport) {
 	// A replica that has yet to split can be thinned in the difference of another region.
 	thinned := map[plan.RegionStore]bool{}

@@ -122,6 +122,7 @@ func (tj *txnJudge) decideLocks() {
 	}
 	// Without a rewind, a plan without the answers only leaves the locks as they are.
 	needed := tj.rewinds() || lags && tj.opt.Consistent
+	// An unknown outcome is a problem only after the stores have searched for commit records.
 	searched := !tj.rewinds() && !lags || tj.searchCommits(j, all)
 	unresolved := problem.UnresolvedLocks{}
 	for _, t := range all {
@@ -221,6 +222,8 @@ func (tj *txnJudge) mayBeStuck(t *lockedTxn) bool {
 func (tj *txnJudge) noteLocked(t *lockedTxn, v txn.Verdict) {
 	primary := []byte(t.Primary)
 	commit := cmp.Or(v.CommitTS, tj.txns.evidence.commits[t.StartTS])
+	// Without a commit or a rollback, the outcome may be in entries that the primary's replica
+	// lacks.
 	if commit == 0 {
 		rolledBack, _ := tj.txns.evidence.RollbackAt(primary, t.StartTS)
 		if rolledBack || !slices.ContainsFunc(t.locks, tj.txns.evidence.isKept) {
@@ -231,16 +234,20 @@ func (tj *txnJudge) noteLocked(t *lockedTxn, v txn.Verdict) {
 		return
 	}
 	tj.txns.lockCommits[t.StartTS] = commit
+	// The transaction has committed. A key with neither a lock nor a record tears it, unless GC may
+	// have deleted the record.
 	for _, key := range t.keys {
 		if tj.txns.evidence.state([]byte(key), t.StartTS) == keyMissing &&
 			!tj.mayBeCollected(commit) {
 			tj.txns.addTear(t.StartTS, commit, []byte(key), tj.keys.pieceOf([]byte(key)))
 		}
 	}
-	// A two-phase commit commits its primary first.
+	// A two-phase commit commits its primary first. If that is still locked, its replica lags.
 	if tj.txns.evidence.state(primary, t.StartTS) == keyLocked {
 		tj.txns.addMissingWrite(tj.keys.pieceOf(primary), primary, commit)
 	}
+	// A replica that has a lock, and ends before the commit, may lack other keys of the
+	// transaction.
 	for _, l := range t.locks {
 		if x := tj.keys.pieceOf(l.Key); tj.txns.evidence.isKept(l) && !tj.mayBeCollected(commit) &&
 			max(tj.ends.completeUntil(x), tj.replicas.activity(x).Mark) < commit {
@@ -263,28 +270,31 @@ func (tj *txnJudge) commitLocks(t *lockedTxn, commit mvcc.TS) {
 	if !slices.ContainsFunc(t.locks, tj.txns.evidence.isKept) {
 		return
 	}
-	keys := map[string]bool{}
+	// Collect the keys that the repair must commit: the primary if clients would not find the
+	// commit, and each lock that TiKV would refuse to commit.
+	toCommit := map[string]bool{}
 	state := func(key string) keyState { return tj.txns.evidence.state([]byte(key), t.StartTS) }
 	if state(t.Primary) != keyCommitted && slices.ContainsFunc(t.keys, func(key string) bool {
 		return state(key) != keyLockedAsync && state(key) != keyCommitted
 	}) {
-		keys[t.Primary] = true
+		toCommit[t.Primary] = true
 	}
 	for _, l := range t.locks {
 		if l.MinCommitTS > commit && tj.txns.evidence.isKept(l) &&
 			state(string(l.Key)) != keyCommitted {
-			keys[string(l.Key)] = true
+			toCommit[string(l.Key)] = true
 		}
 	}
-	for key := range keys {
+	// Commit all of them or none. The repair can write only to a replica whose log it can apply.
+	for key := range toCommit {
 		if x := tj.keys.pieceOf([]byte(key)); x.claim != nil &&
 			!appliesOffline(x.p, tj.replicas.follow(x.p)) {
 			tj.txns.stuck++
 			return
 		}
 	}
-	tj.txns.completed += plan.Btoi(len(keys) > 0)
-	for _, key := range slices.Sorted(maps.Keys(keys)) {
+	tj.txns.completed += plan.Btoi(len(toCommit) > 0)
+	for _, key := range slices.Sorted(maps.Keys(toCommit)) {
 		x := tj.keys.pieceOf([]byte(key))
 		tj.txns.commits[string(x.start)] = append(tj.txns.commits[string(x.start)],
 			plan.LockCommit{Key: raftstate.Key(key), StartTS: t.StartTS, CommitTS: commit})

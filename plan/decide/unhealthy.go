@@ -15,6 +15,8 @@ func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 	if g.best == nil {
 		return plan.CauseNoQuorum, "no survivor has usable data"
 	}
+	// The first reason that applies counts. borrowed has the replicas that take entries from other
+	// stores.
 	if slices.ContainsFunc(g.peers,
 		func(p *plan.PeerReport) bool { return dg.borrowed[p] != nil }) {
 		return plan.CauseLogs,
@@ -24,6 +26,8 @@ func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 		return plan.CauseRecreated,
 			"it began empty, and older replicas get keys of it back"
 	}
+	// Only the region itself, or a partner in an unfinished merge (its team), may have won its
+	// keys.
 	for _, x := range dg.keys.piecesOf(g.outcome.span(g.best)) {
 		if x.claim != nil && dg.replicas.teams.of(int(x.g.at)) != dg.replicas.teams.of(int(g.at)) {
 			return plan.CauseSuperseded,
@@ -36,6 +40,7 @@ func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 	if dg.replicasAgree(g) {
 		return "", ""
 	}
+	// The region needs a majority of live voters. plan.Lacks says why it has none.
 	alive := func(q raftstate.Peer) bool { return dg.isAlive(g, q) }
 	now := dg.Latest(g.peers)
 	if r, _ := g.outcome.region(g.best, min(g.best.Commit, g.best.Last)); plan.CompareEpoch(r.Epoch,
@@ -50,6 +55,7 @@ func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 	if why := plan.Lacks(now, alive); why != "" {
 		return plan.CauseNoQuorum, why
 	}
+	// Each child region of an unapplied split must be able to serve, too.
 	for _, x := range dg.keys.piecesOf(g.best.Region.StartKey, g.best.Region.EndKey) {
 		if x.claim != nil && x.child && x.p == g.best {
 			// The plan retires such a region. With its tombstones, the split would create nothing.
@@ -94,6 +100,7 @@ func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 func (dg *diagnosis) replicasAgree(g *group) bool {
 	first := g.peers[0]
 	for i, p := range g.peers {
+		// Equal replicas share their descriptor and records in memory, so this compares pointers.
 		if p.Region != first.Region || p.Last != first.Last || p.LastTerm != first.LastTerm ||
 			dg.Abandoned(p.StoreID) || dg.mustDelete(p) {
 			return false
@@ -101,10 +108,12 @@ func (dg *diagnosis) replicasAgree(g *group) bool {
 		if i > 0 && p.PeerRecords == g.peers[i-1].PeerRecords {
 			continue
 		}
+		// g.known is the last entry that a client may have been told about.
 		if term, ok := p.TermAt(g.known); !p.Plain() || !ok || term != g.knownTerm {
 			return false
 		}
 	}
+	// A tombstone, or a higher conf_ver in PD, may show that the region has gone on without them.
 	inPD, _ := dg.PDRegion(g.id)
 	return len(dg.tombstonesOf(g.id)) == 0 && inPD.Epoch.ConfVer <= first.Region.Epoch.ConfVer &&
 		plan.Quorum(first.Region, func(q raftstate.Peer) bool { return g.peerOn(q.StoreID) != nil })
@@ -122,7 +131,8 @@ func (dg *diagnosis) whyHalfRepaired(g *group) string {
 				a.Region.Epoch.ConfVer <= b.Region.Epoch.ConfVer {
 				continue
 			}
-			// entries that are truncated: each may be a conf change
+			// Estimate by how much the entries that a has applied, and b has not, can raise
+			// conf_ver. Each truncated entry may be a conf change.
 			changes := max(a.Truncated.Index, b.Applied) - b.Applied
 			for _, e := range a.EntriesAbove(b.Applied) {
 				if e.First <= a.Applied && (e.Admin != nil || e.Kind == plan.GroupMissing) {
@@ -130,6 +140,7 @@ func (dg *diagnosis) whyHalfRepaired(g *group) string {
 				}
 			}
 			ahead := a.Region.Epoch.ConfVer - b.Region.Epoch.ConfVer
+			// A repair raises conf_ver by at least EpochMargin, so a small lead is no sign of one.
 			if ahead > max(changes, raftstate.EpochMargin/2) {
 				return fmt.Sprintf("an earlier repair has changed store %d, and not yet store %d",
 					a.StoreID, b.StoreID)
@@ -150,7 +161,7 @@ func (dg *diagnosis) whyHalfRepaired(g *group) string {
 // case, a tombstone or PD has a higher conf_ver and lists none of them.
 func (dg *diagnosis) whyLeftBehind(id uint64, now *raftstate.Region,
 	peers []*plan.PeerReport) string {
-	listed := func(q uint64) bool {
+	isSurvivor := func(q uint64) bool {
 		return slices.ContainsFunc(peers, func(p *plan.PeerReport) bool {
 			own, _ := p.Region.PeerOn(p.StoreID)
 			return own.ID == q
@@ -159,12 +170,12 @@ func (dg *diagnosis) whyLeftBehind(id uint64, now *raftstate.Region,
 	const abandoned = "its surviving replicas are old: the region continued without them, as "
 	for _, t := range dg.tombstonesOf(id) {
 		if t.Epoch.ConfVer > now.Epoch.ConfVer && len(t.Peers) > 0 && !slices.ContainsFunc(t.Peers,
-			listed) {
+			isSurvivor) {
 			return fmt.Sprintf(abandoned+"store %d shows", t.StoreID)
 		}
 	}
 	if r, ok := dg.PDRegion(id); ok && r.Epoch.ConfVer > now.Epoch.ConfVer &&
-		!slices.ContainsFunc(r.Peers, func(q raftstate.Peer) bool { return listed(q.ID) }) {
+		!slices.ContainsFunc(r.Peers, func(q raftstate.Peer) bool { return isSurvivor(q.ID) }) {
 		return abandoned + "PD's directory shows"
 	}
 	return ""

@@ -24,6 +24,8 @@ func (rv *review) nameDoubts(c *plan.Consistency, t *consistent.Time, doubts []d
 		if d.Since >= at && !d.importing { // no commit that is left can lack a key here
 			continue
 		}
+		// Believed is the time up to which the replica has all commits, if it does not lag unseen.
+		// late means that it ends before the result, and an earlier consistent time c.TS exists.
 		end := cmp.Or(t.At(d.x.start), &consistent.End{Believed: mvcc.MaxTS})
 		late := c.TS != 0 && at > c.TS && end.Believed < at
 		switch {
@@ -38,16 +40,18 @@ func (rv *review) nameDoubts(c *plan.Consistency, t *consistent.Time, doubts []d
 		default:
 			unproven = append(unproven, d)
 		}
-		if d.importing { // no time is before its rows
+		if d.importing {
+			// Imported rows can have timestamps of any age, so no time is safe.
 			safe = 0
 		} else if d.written {
 			safe = min(safe, d.Since)
 		}
 	}
+	// Idle tables are named as behind only if no other table shows the lag.
 	if len(behind) == 0 {
 		behind, idleBehind = idleBehind, nil
 	}
-	// An earlier repair had more evidence.
+	// Without new doubts, keep those that inheritDoubts has taken from an earlier repair.
 	if c.Behind.Regions == 0 || len(behind) > 0 {
 		c.Behind = rv.tablesOf(behind)
 	}

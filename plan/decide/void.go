@@ -14,10 +14,13 @@ import (
 // TiKV refuses them for their epoch, or a newer leader has replaced them. A refused one-phase
 // commit leaves no rollback record, so only the log tells that it failed.
 func (rs *replicaSet) voidEntries(p *plan.PeerReport) (out []plan.Indexes) {
+	// Collect from all logs which version the region had reached at which index.
 	var raised []versionAt
 	for _, o := range rs.peersOfSameHistory(p) {
 		raised = append(raised, rs.versions(o)...)
 	}
+	// A newer leader has replaced the entries after valid. Up to there, an entry is void if TiKV
+	// checks its epoch, and the region had a version by then that refuses it.
 	valid := rs.validEnd(p)
 	for _, g := range p.EntriesAbove(p.Applied) {
 		checked := g.Kind == plan.GroupWrite || g.Admin != nil
@@ -81,6 +84,7 @@ func (rs *replicaSet) validEnd(p *plan.PeerReport) uint64 {
 	if term == newest {
 		return end
 	}
+	// Begin with the committed entries, and add those that a log of the newest term also has.
 	end, _ = p.CommittedEnd()
 	for _, g := range p.EntriesAbove(end) {
 		if g.Kind == plan.GroupMissing {

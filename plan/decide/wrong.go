@@ -41,6 +41,8 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 			continue
 		}
 		for _, p := range r.Live {
+			// right is a replica that proves the region record of p wrong. Only the first fault
+			// counts.
 			right := cmp.Or(outvotesRange(p, r.Live), refutesVersion(p, r.Live))
 			switch {
 			case !plan.StartBeforeEnd(p.Region.StartKey, p.Region.EndKey):
@@ -52,6 +54,7 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 				q.Region = new(withPossibleRange(*p.Region, []*plan.PeerReport{right}))
 				giveUp(q)
 			case p.State == raftstate.Applying:
+				// The remaining rules do not hold while a replica applies a snapshot.
 			case p.NoApply && !p.Usable && p.Last > raftstate.InitLogIndex && p.Stops() == "":
 				// TiKV would apply its entire log again, on rows that nobody could compare.
 				giveUp(mark(p, "it has a raft log, and no apply state"))
@@ -61,7 +64,8 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 				q := mark(p, "its apply state has a truncated index after its applied index")
 				q.Truncated = raftstate.TruncatedState{Index: p.Applied, Term: p.AppliedTerm}
 			case (p == refuted || isUnfounded(p, opt)) && opt.Winners[r.ID] == p.StoreID:
-				// If its applied index is false, the entries before it are never applied.
+				// Its apply state names an entry that no replica has, but --winner keeps it. If its
+				// applied index is false, it never applies the entries before that index.
 				out.choices = append(out.choices, undecidedKeys(spanOf(p.Region), true))
 			case p == refuted, isUnfounded(p, opt):
 				q := mark(p, "its apply state names log entry %d, which no replica has",
@@ -86,6 +90,7 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 					badAppliedEntry(p)))
 			}
 		}
+		// An unapplied entry may differ between logs although it has the same term.
 		if d := findDispute(r.Live, opt.Winners[r.ID]); d != nil {
 			for _, p := range d.wrong {
 				q := mark(p, "its log entry %d differs from that of store %d", d.index,
@@ -246,6 +251,7 @@ func loneClaim(in plan.Input, margin func(*plan.PeerReport) uint64) (lone *plan.
 		if !p.Live() || p.State == raftstate.Applying || !far && p.Commit <= p.Last {
 			continue
 		}
+		// A second such replica, or a commit index just beyond a log, points to lost writes.
 		if lone != nil || !far {
 			return nil
 		}
@@ -308,6 +314,8 @@ func findDispute(peers []*plan.PeerReport, winner uint64) *dispute {
 func disputeAt(index uint64, p *plan.PeerReport, peers []*plan.PeerReport, winner uint64) *dispute {
 	sum := func(o *plan.PeerReport) string { return o.Sums.At(index, o.Last) }
 	term, _ := p.TermAt(index)
+	// holds tells whether o has a readable entry of this term, with a checksum. Rivals may have had
+	// different leaders in one term, so they do not count.
 	holds := func(o *plan.PeerReport) bool {
 		g, _ := o.GroupAt(index)
 		return sum(o) != "" && g.Term == term && !g.Undecodable() && !areRivals(p, o)
@@ -319,6 +327,7 @@ func disputeAt(index uint64, p *plan.PeerReport, peers []*plan.PeerReport, winne
 	}
 	holders := group{peers: slices.DeleteFunc(slices.Clone(peers),
 		func(o *plan.PeerReport) bool { return !holds(o) })}
+	// The longest log is right, unless a majority agrees on an entry. --winner overrules both.
 	d := &dispute{index: index, right: slices.MaxFunc(holders.peers, compareEnd)}
 	for _, o := range holders.peers {
 		if plan.Quorum(o.Region, func(q raftstate.Peer) bool {
