@@ -278,16 +278,16 @@ func (l *Limits) addConclusions(in Input) {
 		say("%s not decided by these stores", text.Plural(n, "transaction is", "transactions are"))
 	}
 	if n := len(l.Differ); n > 0 {
-		with := 0
+		withCommits := 0
 		for _, g := range l.Differ {
 			if g.Newest != 0 {
-				with++
+				withCommits++
 			}
 		}
 		newest := "no commit is in the difference"
-		if g := l.Differ[0]; with > 0 {
-			newest = fmt.Sprintf("by commits in %d of them, the newest %s (%s), of region %d", with,
-				g.Newest, g.NewestTime, g.RegionID)
+		if g := l.Differ[0]; withCommits > 0 {
+			newest = fmt.Sprintf("by commits in %d of them, the newest %s (%s), of region %d",
+				withCommits, g.Newest, g.NewestTime, g.RegionID)
 		}
 		say("the replicas of %s differ; %s", text.Plural(n, "region", "regions"), newest)
 	}

@@ -207,12 +207,14 @@ func (e *limitsEvidence) stateOn(i int, user []byte, start mvcc.TS) (KeyState, m
 	if rolled || err != nil {
 		return KeyRolledBack, 0, err
 	}
+	// The data have no outcome. Pending has the commits and rollbacks in unapplied entries.
 	if p, ok := e.stores[i].Pending[KeyStart{string(user), start}]; ok {
 		if p.CommitTS == 0 {
 			return KeyRollbackWait, 0, nil
 		}
 		return KeyCommitWaits, p.CommitTS, nil
 	}
+	// Without an outcome, look for a lock. A prewrite in the log replaces a pessimistic lock.
 	locks, err := v.LockOf(user)
 	if err != nil && !errors.Is(err, txn.ErrHidden) {
 		return "", 0, err
@@ -234,8 +236,8 @@ func (e *limitsEvidence) stateOn(i int, user []byte, start mvcc.TS) (KeyState, m
 // lookUpKey returns the state of a transaction at one key, from all stores.
 func (e *limitsEvidence) lookUpKey(user []byte, start mvcc.TS) (TxnKeyAt, error) {
 	k := TxnKeyAt{Key: user, State: KeyElsewhere}
-	at, region := e.bestStore(user)
-	if at < 0 {
+	best, region := e.bestStore(user)
+	if best < 0 {
 		return k, nil
 	}
 	k.RegionID = region
@@ -248,10 +250,12 @@ func (e *limitsEvidence) lookUpKey(user []byte, start mvcc.TS) (TxnKeyAt, error)
 			return k, err
 		}
 		k.Replicas = append(k.Replicas, ReplicaKey{e.stores[i].StoreID, state})
+		// A commit counts on any store, and an applied one wins. Without one, the best store
+		// decides.
 		switch {
 		case state == KeyCommitted || state == KeyCommitWaits && k.State != KeyCommitted:
 			k.State, k.CommitTS = state, commit
-		case i == at && k.CommitTS == 0:
+		case i == best && k.CommitTS == 0:
 			k.State = state
 		}
 	}
@@ -279,6 +283,8 @@ type txnSeen struct {
 func (l *Limits) findUnfinishedTxns(in Input) error {
 	e := &limitsEvidence{stores: in.Stores, commitOf: in.CommitOf, commits: map[mvcc.TS]mvcc.TS{}}
 	seen := map[mvcc.TxnKey]*txnSeen{}
+	// note adds the keys that a lock names. held is false if only an applied log entry shows the
+	// lock.
 	note := func(user []byte, lock mvcc.Lock, held bool) {
 		k := txn.KeyOf(lock)
 		t := seen[k]
@@ -289,7 +295,8 @@ func (l *Limits) findUnfinishedTxns(in Input) error {
 		t.held = t.held || held
 		t.keys[string(user)] = t.keys[string(user)] || !lock.Pessimistic()
 		if lock.Pessimistic() {
-			return // nothing follows for its primary
+			// A pessimistic lock does not show that the primary was prewritten.
+			return
 		}
 		t.keys[k.Primary] = true
 		t.prewritten, t.async = true, t.async || lock.AsyncCommit
@@ -339,6 +346,7 @@ func (l *Limits) findUnfinishedTxns(in Input) error {
 		return cmp.Or(cmp.Compare(slices.Index(txnStates, a.State),
 			slices.Index(txnStates, b.State)), a.Txn.Compare(b.Txn))
 	})
+	// TxnBehind does not count: only replicas that lag have its locks.
 	for i := range l.Txns {
 		if t := &l.Txns[i]; t.Locks > 0 && t.State != TxnBehind &&
 			(l.OldestLock == nil || t.Txn.StartTS < l.OldestLock.Txn.StartTS) {
@@ -353,7 +361,8 @@ func (l *Limits) findUnfinishedTxns(in Input) error {
 func (l *Limits) examineTxn(in Input, e *limitsEvidence, j *txn.Judge, k mvcc.TxnKey,
 	seen *txnSeen) (*TxnLimit, error) {
 	t := &TxnLimit{Txn: k, Async: seen.async}
-	lost := 0 // keys that it had prewritten, if it has committed at all
+	// lost counts the keys that a commit needs, and that have neither a commit nor a lock.
+	lost := 0
 	for _, key := range slices.Sorted(maps.Keys(seen.keys)) {
 		at, err := e.lookUpKey([]byte(key), k.StartTS)
 		if err != nil {
@@ -371,6 +380,7 @@ func (l *Limits) examineTxn(in Input, e *limitsEvidence, j *txn.Judge, k mvcc.Tx
 			}
 		}
 	}
+	// If locks remain, they can prove a commit that no record shows yet.
 	var v txn.Verdict
 	if seen.held && seen.prewritten {
 		e.commits[k.StartTS] = max(e.commits[k.StartTS], t.CommitTS)
@@ -380,6 +390,7 @@ func (l *Limits) examineTxn(in Input, e *limitsEvidence, j *txn.Judge, k mvcc.Tx
 		}
 		t.CommitTS = cmp.Or(t.CommitTS, v.CommitTS)
 	}
+	// A commit with lost keys is torn, unless GC may have deleted their records.
 	if t.CommitTS != 0 && lost > 0 && !mayBeCollected(in.PD, t.CommitTS) {
 		t.State, t.CommitTime = TxnTorn, t.CommitTS.RFC3339()
 		t.Reason = "committed, and " + text.Plural(lost, "key", "keys") +
@@ -402,6 +413,8 @@ func (l *Limits) examineTxn(in Input, e *limitsEvidence, j *txn.Judge, k mvcc.Tx
 	case v.Outcome == txn.OutcomeCommitted:
 		t.State, t.CommitTS = TxnCommitted, v.CommitTS
 	case v.Outcome == txn.OutcomeRolledBack:
+		// Without a rollback record, the verdict rests on a missing key, whose replica may only
+		// lag.
 		t.State, t.CommitTS = TxnIncomplete, 0
 		if t.Named(KeyRolledBack)+t.Named(KeyRollbackWait) > 0 {
 			t.State = TxnRolledBack
@@ -412,6 +425,7 @@ func (l *Limits) examineTxn(in Input, e *limitsEvidence, j *txn.Judge, k mvcc.Tx
 		t.State = TxnUnknown
 	}
 	t.CommitTime = t.CommitTS.RFC3339()
+	// No best replica has a lock any more, so only replicas that lag have one.
 	if t.Locks == 0 && t.State != TxnUnknown {
 		t.State, t.Reason = TxnBehind, behindReason
 	}
