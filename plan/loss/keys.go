@@ -34,7 +34,7 @@ func Keys(l plan.Layout, s plan.Span) string { return text.Keys(s.Start, s.End, 
 // of row ids include both ends.
 func describeInTable(table int64, s plan.Span) string {
 	all, a, b := plan.TableSpan(table), borderOf(s.Start), borderOf(s.End)
-	first, last := bytes.Equal(s.Start, all.Start), bytes.Equal(s.End, all.End)
+	fromTableStart, toTableEnd := bytes.Equal(s.Start, all.Start), bytes.Equal(s.End, all.End)
 	if bytes.Equal(s.Start, plan.RowSpan(table).Start) &&
 		bytes.Equal(s.End, plan.RowSpan(table).End) {
 		return "all rows"
@@ -43,9 +43,10 @@ func describeInTable(table int64, s plan.Span) string {
 		bytes.Equal(s.End, index.End) {
 		return a.describe()
 	}
-	if first && !last && !b.after {
+	if fromTableStart && !toTableEnd && !b.after {
 		return b.describeBelow()
 	}
+	// Turn the borders into the first and the last row id (Handle) within the span.
 	if b.Handle != nil && !b.after {
 		b.Handle = new(*b.Handle - 1)
 	}
@@ -53,11 +54,11 @@ func describeInTable(table int64, s plan.Span) string {
 		a.Handle = new(*a.Handle + 1)
 	}
 	switch {
-	case first && last:
+	case fromTableStart && toTableEnd:
 		return ""
-	case first:
+	case fromTableStart:
 		return "up to " + b.describe()
-	case last:
+	case toTableEnd:
 		return "from " + a.describe()
 	case a.Kind == mvcc.KeyIndex && a.describe() == b.describe():
 		return "part of " + a.describe()

@@ -82,6 +82,7 @@ func (c *Catalog) Parts(s plan.Span, fn func(part plan.Span, table int64)) {
 		return
 	}
 	done := false
+	// cut passes on the keys of s before an area and those in it, and then removes both from s.
 	cut := func(area plan.Span, table int64) {
 		part, ok := area.Cut(s.Start, s.End)
 		if !ok || done {
@@ -159,6 +160,7 @@ func (c *Catalog) Of(found []Finding) *plan.Losses {
 			c.names[id] = cmp.Or(f.Name, c.name(id), plan.Input{}.TableName(id))
 		}
 	}
+	// Cut the findings at the borders of tables. Only the first part counts the rows.
 	byFate := map[plan.Fate][]Finding{}
 	for _, f := range found {
 		if f.Shared {
@@ -171,6 +173,7 @@ func (c *Catalog) Of(found []Finding) *plan.Losses {
 			f.Rows = 0
 		})
 	}
+	// fates begins with the worst. Each milder fate gets only the keys that are left.
 	var all []Finding
 	for _, fate := range fates {
 		all = addMilder(all, c.merge(byFate[fate]))
@@ -244,8 +247,10 @@ func addMilder(worse, milder []Finding) []Finding {
 		for first < len(worse) && !plan.StartBeforeEnd(f.Start, worse[first].End) {
 			first++
 		}
-		left := true
-		for i := first; left && i < len(worse) && plan.StartBeforeEnd(worse[i].Start, f.End); i++ {
+		// Cut each worse finding out of f, from left to right. Only the first part counts the rows.
+		hasRest := true
+		for i := first; hasRest && i < len(worse) &&
+			plan.StartBeforeEnd(worse[i].Start, f.End); i++ {
 			w := &worse[i]
 			if f.Fate == plan.FatePossible {
 				widenPeriod(&w.Missing, f.Missing)
@@ -255,9 +260,9 @@ func addMilder(worse, milder []Finding) []Finding {
 				part.End, f.Rows = w.Start, 0
 				parts = append(parts, part)
 			}
-			f.Start, left = w.End, plan.CompareEnds(w.End, f.End) < 0
+			f.Start, hasRest = w.End, plan.CompareEnds(w.End, f.End) < 0
 		}
-		if left {
+		if hasRest {
 			parts = append(parts, f)
 		}
 	}
@@ -314,7 +319,8 @@ func (c *Catalog) hasNothingToName(r plan.LossRange) bool {
 	case r.Fate == plan.FateIdle, plan.CompareEnds(r.End, plan.SchemaSpan.Start) <= 0 && !c.NoTiDB:
 		return true
 	}
-	// The keys of API V2 begin with r or x, and the schema does not tell what they hold.
+	// The keys of tables begin with t, so the schema tells nothing from u on. Nor does it about the
+	// keys of API V2, which begin with r or x.
 	return c.schema && plan.CompareEnds(r.End, []byte("u")) <= 0 &&
 		!(c.Keyspaces && bytes.HasPrefix(r.Start, []byte("r")))
 }
@@ -336,6 +342,7 @@ func (c *Catalog) sumByTable(ranges []plan.LossRange) []plan.TableLoss {
 		if r.Name == "" && c.hasNothingToName(r) {
 			continue
 		}
+		// Ranges with the same name form one group. Those without a name must also be adjacent.
 		if i, ok := index[k]; ok && (r.Name != "" || bytes.Equal(reach[r.Fate], r.Start)) {
 			groups[i] = append(groups[i], r)
 		} else if !c.hasNothingToName(r) {
@@ -368,6 +375,7 @@ func (c *Catalog) sum(ranges []plan.LossRange) plan.TableLoss {
 	r := ranges[0]
 	t := plan.TableLoss{Table: r.Table, Name: r.Name, Keys: r.Keys, Ranges: len(ranges),
 		Missing: r.Missing}
+	// The range with the most rows gives the cause. LossOutcome only follows from another cause.
 	most := r.Rows
 	for _, r := range ranges[1:] {
 		widenPeriod(&t.Missing, r.Missing)
@@ -471,6 +479,7 @@ func withDeleted(l *plan.Losses, deleted []*problem.RowsDeleted) *plan.Losses {
 	delete(c.names, 0)
 	c.ids = slices.Sorted(maps.Keys(c.names))
 	out := c.OfCluster(found)
+	// Each table that the statement names for the first time is no longer complete.
 	out.CompleteTables = max(0, l.CompleteTables+len(before)-len(tablesOf(out.Ranges)))
 	return out
 }
