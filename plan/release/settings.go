@@ -31,6 +31,8 @@ func isPercent(v string) bool { return strings.HasSuffix(strings.TrimSpace(v), "
 // checkSettings returns the settings with which a release does not start on the store.
 func checkSettings(v Version, s Store, config Settings) []problem.Problem {
 	c := settingsCheck{v: v, s: s, config: config}
+	// Some settings have changed their type, and an older release cannot parse the newer form. TiKV
+	// reads both last_tikv.toml (s.Last) and the configuration file.
 	for _, file := range []Settings{s.Last, config} {
 		for _, r := range retypedSettings {
 			value, there := file.Values[r.name]
@@ -46,6 +48,7 @@ func checkSettings(v Version, s Store, config Settings) []problem.Problem {
 		}
 	}
 	c.checkDefaults()
+	// MovedFrom is the data directory in last_tikv.toml, if the store is elsewhere now.
 	if s.MovedFrom != "" && config.Values["storage.data-dir"] == "" {
 		c.add(&problem.RefusedSetting{Path: s.Last.Path, Setting: "storage.data-dir", Value: s.Dir,
 			Reason: changedReason + ", " + s.MovedFrom, MayStart: true,
@@ -130,7 +133,8 @@ func (c *settingsCheck) isAPIV2() bool { return c.config.Values["storage.api-ver
 func (c *settingsCheck) checkAgainstLastConfig() {
 	last := c.s.Last.Values
 	home := last["storage.data-dir"]
-	// A default below another data directory is no second problem.
+	// below returns the directory of a setting, or else its default below the old data directory.
+	// So a changed data directory is one problem, and not one more for each default.
 	below := func(m map[string]string, name, otherwise string) string {
 		if dir := m[name]; dir != "" {
 			return path.Clean(dir)
