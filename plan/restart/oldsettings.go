@@ -112,6 +112,7 @@ func Compare(url string, old, now *pdstate.Summary, steps []Step, sent int) Chan
 	if len(limits) > 0 {
 		restore(post("config/schedule", limits))
 	}
+	// Compare the add-peer limits, except for the stores that the steps make tombstones.
 	stores := slices.DeleteFunc(slices.Sorted(maps.Keys(old.AddPeer)), func(id uint64) bool {
 		return slices.ContainsFunc(steps, func(s Step) bool {
 			return s.Kind == KindTombstone && slices.Contains(s.Stores, id)
@@ -127,6 +128,7 @@ func Compare(url string, old, now *pdstate.Summary, steps []Step, sent int) Chan
 		c.Settings = append(c.Settings, strictSetting)
 		restore(strictLabels(false))
 	}
+	// Remove the marker only if one of these steps sets it.
 	setsMarker := slices.ContainsFunc(steps, func(s Step) bool {
 		return s.Automatic() && s.Requests[0].Method == "POST" &&
 			s.Requests[0].Path == recoveringMarker

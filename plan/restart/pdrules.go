@@ -120,6 +120,7 @@ func relaxRuleSet(rules []pdstate.Rule, stores []pdstate.Store) []ruleChange {
 		now[0], now[i] = now[i], now[0]
 		rules[0], rules[i] = rules[i], rules[0]
 	}
+	// Each rule in turn takes the stores that it can use. takeStores removes them from free.
 	var out []ruleChange
 	free := stores
 	for i, r := range now {
@@ -164,6 +165,7 @@ func (s *stepBuilder) relaxPlacementRules() {
 		return
 	}
 	rules, stores := s.pd.Rules, s.remainingStores()
+	// If the stopped PD cannot load its rules, include those that the cure of this fault adds.
 	if f := s.ruleCure(); f != nil && s.in.Live == nil {
 		rules = slices.Concat(rules, f.Rules.Rules)
 	}
@@ -179,11 +181,13 @@ func (s *stepBuilder) relaxPlacementRules() {
 		return
 	}
 	const why = "PD promotes no learner while a rule lacks a store"
+	// If only pd/default changes, and it follows PD's replication settings, change these settings.
 	if c := changes[0]; len(changes) == 1 && c.New != nil && c.Old.GroupID == "pd" &&
 		c.Old.ID == "default" && len(c.Old.LabelConstraints) == 0 && !s.pd.OwnDefaultRule {
 		s.relaxDefaultRule(c.Old, *c.New, why)
 		return
 	}
+	// Otherwise change all rules in one batch. old is the batch that restores them.
 	var names []string
 	tidb := false
 	var batch, old []any

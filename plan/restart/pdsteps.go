@@ -158,6 +158,8 @@ type stepBuilder struct {
 	steps []Step
 }
 
+// newStepBuilder finds the highest known id and timestamp, and the PD that the steps are for: the
+// running one (in.Live), or else the stopped one.
 func newStepBuilder(in Input) *stepBuilder {
 	s := &stepBuilder{in: in, pd: in.PD, route: in.Route(), maxID: in.MaxID, maxTS: in.MaxTS,
 		stays: map[uint64]bool{}}
@@ -179,6 +181,7 @@ func newStepBuilder(in Input) *stepBuilder {
 			raise(p.MaxID, p.Window)
 			raise(p.AllocID, pdstate.TSFound{})
 		}
+		// pd-recover makes a new PD, which has none of the old one's stores and settings.
 		if s.route == PDRouteRecover {
 			s.lostPD, s.pd, s.in.PD = p, nil, nil
 			if len(p.Newest.ClientURLs) > 0 {

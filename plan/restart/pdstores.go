@@ -106,6 +106,7 @@ func (s *stepBuilder) tombstoneLostStores() {
 		}
 		return
 	}
+	// A repair names the lost stores. Without one, each TiKV store that was not given is lost.
 	var ids []uint64
 	var names []string
 	for _, st := range s.pd.Stores {
@@ -118,6 +119,7 @@ func (s *stepBuilder) tombstoneLostStores() {
 			names = append(names, fmt.Sprintf("%d (%s, %s)", st.ID, st.Address, st.State))
 		}
 	}
+	// Warn of the ids that neither this PD nor the stopped one knows: they may be mistyped.
 	warnings, unknown := s.lostStoreWarnings(), s.pd.Unknown(failed)
 	if old := cmp.Or(s.in.PD, s.lostPD); old != nil { // a tombstone may have been deleted since
 		unknown = old.Unknown(unknown)

@@ -221,7 +221,7 @@ func (c *settingsList) addRaftStore() {
 				"the directory of the raft RocksDB",
 				"the newest raft log entries are missing, and TiKV reports no error", kind)
 		}
-		// The default became true with 6.1; the line says no more than "before 6.3".
+		// The default became true with TiKV 6.1. The files cannot prove that a release is older.
 		c.require("raft-engine.enable", "false", SettingRecorded, DangerChange,
 			"true, from 6.1 on", "TiKV moves the whole raft log into raft-engine at its next "+
 				"start, and no undo takes that back", kind)
@@ -248,6 +248,7 @@ func (c *settingsList) addRaftStore() {
 		c.require("raft-engine.spill-dir", dir, SettingRecorded, DangerData, "none",
 			"log files there are not found", kind)
 	}
+	// 6.4 is the version of RocksDB. Its releases of TiKV include those before 6.1.
 	if c.in.Line == "6.4" {
 		c.require("raft-engine.enable", "true", SettingRecorded, DangerChange, "false before 6.1",
 			"TiKV moves the whole raft log into a raft RocksDB at its next start, and no undo "+
@@ -275,6 +276,7 @@ func (c *settingsList) addValueFormat() {
 				"as part of the values, and expired ones come back", evidence)
 	case c.last("storage.api-version") != "2" &&
 		(c.in.Config == nil && ttl == "false" || c.in.Config["storage.enable-ttl"] == "true"):
+		// The store has no TTL, and the configuration file is unknown or turns TTL on.
 		c.require("storage.enable-ttl", "false", SettingCompared, DangerData, "false",
 			"if the configuration file says true, TiKV no longer refuses that, and takes the "+
 				"last 8 bytes of each value for its expiry time", evidence)

@@ -27,6 +27,8 @@ func (s *stepBuilder) raiseIDs() {
 		seen := slices.MaxFunc(append(s.seenIDs(), p.MaxID), func(a, b pdstate.IDFound) int {
 			return cmp.Compare(a.Value, b.Value)
 		})
+		// PD continues at AllocID. If it restarts from a minority, even an AllocID above all known
+		// ids is not safe until it has been raised.
 		enough := p.AllocID.Value >= seen.Value
 		switch {
 		case enough && (!s.isFromMinority() || s.hasRaisedIDs()):
