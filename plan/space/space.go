@@ -89,6 +89,8 @@ func (c *cluster) addStores(p *plan.Plan, in *plan.Input, written map[uint64]int
 		if s == nil || r.Disk == nil || s.disk != nil {
 			continue
 		}
+		// s.Disk has the sizes from the report. Stores with the same Disk.ID share one simulated
+		// s.disk.
 		if s.Disk, s.disk = *r.Disk, disks[r.Disk.ID]; s.disk == nil {
 			s.disk = &disk{free: int64(s.Free)}
 			disks[s.ID], c.disks = s.disk, append(c.disks, s.disk)
@@ -182,6 +184,8 @@ func (c *cluster) copyReplicas(p *plan.Plan, in *plan.Input) {
 	// First find the regions that lack replicas after the plan.
 	var short []region
 	for all := range in.Sorted().AllRegions() {
+		// old is the newest descriptor before the plan. This pass also sums up each store's
+		// replicas.
 		var old *raftstate.Region
 		r := region{id: all.ID}
 		for _, peers := range [...][]*plan.PeerReport{all.Live, all.Bare} {
@@ -215,6 +219,7 @@ func (c *cluster) copyReplicas(p *plan.Plan, in *plan.Input) {
 				holders = append(holders, q.StoreID)
 			}
 		}
+		// A region that the plan deletes has no peers, and needs no replicas.
 		if r.missing -= len(holders); r.missing > 0 && len(now.Peers) > 0 {
 			r.holders = slices.Clone(holders)
 			short = append(short, r)
@@ -266,6 +271,7 @@ func (c *cluster) shortages(d *disk) (out []problem.Problem) {
 		if uint64(floor) > all.Floor {
 			all.Floor, all.Limit = uint64(floor), limit
 		}
+		// Blame raftstore.capacity only if it leaves less room than the file system does.
 		if room := s.roomBelowCapacity(); s.Capacity != 0 && s.copied > 0 &&
 			room-s.copied < floor && room < d.free-s.written {
 			out = append(out, &problem.LowSpace{Stores: []uint64{s.id}, Copied: uint64(s.copied),
