@@ -54,6 +54,8 @@ func ParseEntry(b []byte) (Entry, error) {
 	e := Entry{Raw: b}
 	rest := b
 	for len(rest) > 0 {
+		// n is the number of the field: see the table at Entry. Fields above 6 are unknown, and
+		// skipped.
 		n, t, tag := protowire.ConsumeTag(rest)
 		if tag < 0 {
 			return Entry{}, &DecodeError{What: "Entry", Err: protowire.ParseError(tag)}

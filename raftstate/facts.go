@@ -62,6 +62,8 @@ func (r Region) MaxID() uint64 {
 	return id
 }
 
+// addRequest counts one request, and adds its timestamps. Unstamped counts the records whose
+// timestamp cannot be read.
 func (f *Facts) addRequest(q *Request) {
 	w := &f.Writes
 	switch q.Op {
@@ -86,6 +88,7 @@ func (f *Facts) addRequest(q *Request) {
 		}
 		return
 	}
+	// A key ends with the commit_ts in the write column family, and with the start_ts in default.
 	key, ts, ok := mvcc.SplitLogKey(q.Key)
 	switch {
 	case q.CF != "write" && q.CF != "default":
@@ -102,7 +105,9 @@ func (f *Facts) addRequest(q *Request) {
 		}
 	default:
 		mvcc.Widen(&w.MinStartTS, &w.MaxStartTS, ts)
-		// Raw data of API V1 may look like a row. The lock of a real row has its timestamp, too.
+		// A raw key of API V1 may only seem to have a timestamp, so most keys do not raise the
+		// maximum. For a real row, its lock does that. Raw data of API V2 have a timestamp, and no
+		// lock.
 		if mvcc.IsRawV2Key(key) {
 			f.raiseMaxTS(ts)
 		}

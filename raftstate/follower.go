@@ -111,6 +111,8 @@ func (f *Follower) Apply(c Command) Outcome {
 		*now = Epoch{ConfVer: max(now.ConfVer, h.ConfVer), Version: f.proven.Version}
 	}
 	o := Outcome{Command: c, Refusal: f.Region.refuses(c, f.knowsFlashback, f.exact), region: *now}
+	// Unless f is exact, the peers and the range are unknown. The end of a joint state and a split
+	// need them, so they only raise the epoch.
 	switch a := c.Admin; {
 	case !o.Changes():
 	case !f.exact && (a == nil || a.Type == AdminChangePeerV2 && len(a.Changes) == 0):

@@ -127,6 +127,8 @@ func ParseLocalKey(key []byte) (kind KeyKind, region, index uint64, ok bool) {
 		}
 		return KeyUnknown, 0, 0, false
 	}
+	// The key of a region has two prefix bytes, 8 bytes of region id, and one suffix byte. The key
+	// of a log entry has 8 more bytes, its index.
 	if len(key) != 11 && len(key) != 19 {
 		return KeyUnknown, 0, 0, false
 	}

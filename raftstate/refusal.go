@@ -159,14 +159,17 @@ func (r Region) canChange(a *Admin, c PeerChange) bool {
 	p, exists := r.PeerOn(c.Peer.StoreID)
 	switch v2 := a.Type == AdminChangePeerV2; {
 	case c.Type == "RemoveNode":
+		// Several changes enter a joint state, which cannot remove a voter directly.
 		return exists && p == c.Peer && (len(a.Changes) == 1 || p.Role != Voter)
 	case !exists:
 		return true
 	case p.ID != c.Peer.ID || v2 && p.IsWitness != c.Peer.IsWitness:
 		return false
 	case c.Type == "AddNode":
+		// For an existing peer, this is a promotion.
 		return p.Role == Learner
 	default:
+		// AddLearnerNode demotes a voter, and only ChangePeerV2 can do that.
 		return v2 && p.Role == Voter
 	}
 }

@@ -62,6 +62,7 @@ func (s RegionLocalState) WithPeers(peers []Peer, epoch Epoch) (RegionLocalState
 
 // replacePeers puts the new list at the place of the first old peer, or at the end.
 func replacePeers(region []byte, peers []Peer) ([]byte, error) {
+	// Copy all fields but the peers (field 5). Keep the bytes of each old peer by its id (field 1).
 	old := map[uint64][]byte{}
 	var out []byte
 	at := -1
@@ -88,6 +89,7 @@ func replacePeers(region []byte, peers []Peer) ([]byte, error) {
 	if at < 0 {
 		at = len(out)
 	}
+	// Build each peer from its old bytes, so that unknown fields stay.
 	var list []byte
 	for _, p := range peers {
 		witness := uint64(0)

@@ -40,6 +40,7 @@ func (s RegionLocalState) Rewrite(state PeerState, want Region, keepMerge bool) 
 		return RegionLocalState{}, corruptf(what, "it is of region %d, not %d", s.Region.ID,
 			want.ID)
 	}
+	// First set the range, and drop merge_state.
 	var out []byte
 	err := eachField(s.Raw, func(n protowire.Number, t protowire.Type, value []byte, _ uint64,
 		raw []byte) error {
@@ -61,6 +62,7 @@ func (s RegionLocalState) Rewrite(state PeerState, want Region, keepMerge bool) 
 	if err != nil {
 		return RegionLocalState{}, &DecodeError{What: what, Err: err}
 	}
+	// Then set the state and the flashback fields, and last the peers and the epoch.
 	flashback := uint64(0)
 	if want.IsInFlashback {
 		flashback = 1
@@ -78,6 +80,7 @@ func (s RegionLocalState) Rewrite(state PeerState, want Region, keepMerge bool) 
 	if err != nil {
 		return RegionLocalState{}, err
 	}
+	// Verify that the new bytes decode to the wanted record.
 	if next.State != state || !next.Region.Equal(want) || !keepMerge && next.MergeState != nil {
 		return RegionLocalState{}, corruptf(what, "written %s %+v, read %s %+v", state, want,
 			next.State, next.Region)

@@ -161,6 +161,8 @@ func ParseSnapshotName(name string) (n SnapshotName, ok bool) {
 			return SnapshotName{}, false
 		}
 	}
+	// The stem is gen or rev, the region, the term and the index. An SST adds its column family,
+	// and may add the number of a part.
 	parts := strings.Split(stem, "_")
 	if len(parts) < 4 || meta != (len(parts) == 4) || len(parts) > 6 {
 		return SnapshotName{}, false
@@ -186,6 +188,7 @@ func ParseSnapshotName(name string) (n SnapshotName, ok bool) {
 	for _, cf := range snapshotCFs {
 		known = known || n.CF == cf
 	}
+	// The comparison with String refuses other prefixes, and other spellings of the numbers.
 	if !known || n.String() != name {
 		return SnapshotName{}, false
 	}

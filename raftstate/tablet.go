@@ -51,6 +51,7 @@ const TabletIdentKey = "\x01"
 
 // Add takes one record. It ignores keys of other forms. Errors are of class ErrCorrupt.
 func (t *TabletRecords) Add(key string, value []byte) error {
+	// The first byte is the kind of the record, and the last 8 are an index: see TabletRecords.
 	if len(key) < 9 {
 		return nil
 	}
