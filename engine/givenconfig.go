@@ -14,6 +14,13 @@ import (
 // The "given" configuration is TiKV's configuration file that the operator names with --config.
 // Discover looks in the usual places first: the defaults and those of last_tikv.toml. It takes a
 // directory from the given file only if that directory has files that the usual places lack.
+//
+// Example: a store has lost last_tikv.toml, and db/ has no write-ahead log. The given file says
+// rocksdb.wal-dir = "/wal", and /wal has logs. Then /wal is "needed". Each directory of the given
+// file has one of three outcomes:
+//   - It is needed, and known to belong to this store: Discover uses it.
+//   - It is needed, but may belong to another store: Discover refuses the store.
+//   - It is not needed: Discover warns if the store uses another directory.
 
 // MaxConfig is the largest configuration file in bytes. TiKV's template has about 60 KiB.
 const MaxConfig = 1 << 20
@@ -58,7 +65,8 @@ type givenDir struct {
 	usual  []string // where these files are without Overrides.Config
 }
 
-// givenDirs lists the directories of Overrides.Config, except those that a flag replaces.
+// givenDirs lists the directories that the given file sets. It leaves out those whose override has
+// a value already, from a flag or from applyGivenConfig.
 func (d *discovery) givenDirs() []givenDir {
 	c, l, last := d.given, d.l, cmp.Or(d.l.Config, &Config{})
 	if c == nil {
@@ -80,6 +88,7 @@ func (d *discovery) givenDirs() []givenDir {
 			append(rocks, d.resolve(c.RaftDBPath), d.resolve(last.Raft.WALDir))},
 	}
 	all = slices.DeleteFunc(all, func(g givenDir) bool { return g.path == "" || *g.override != "" })
+	// The store may have been moved. A path below the file's storage.data-dir has moved with it.
 	for i, g := range all {
 		all[i].path = d.resolve(g.path)
 		if rel, err := filepath.Rel(c.DataDir, g.path); err == nil && c.DataDir != "" &&
@@ -90,7 +99,8 @@ func (d *discovery) givenDirs() []givenDir {
 	return all
 }
 
-// isNeeded tells whether a directory has files that are in none of the usual places.
+// isNeeded tells whether g.path has files of its kind, such as *.log, while none of the usual
+// places has any.
 func (d *discovery) isNeeded(g givenDir) bool {
 	has := func(suffix string) func(string) bool {
 		return func(dir string) bool {
@@ -98,16 +108,20 @@ func (d *discovery) isNeeded(g givenDir) bool {
 			return dir != "" && there
 		}
 	}
-	// The raft log is in one of two engines. The other one can have left files.
+	// After a change between raft-engine and the raft RocksDB, the old engine can have left files.
+	// So a raft directory is not needed if a usual place has the log of either engine.
 	hasRaft := slices.ContainsFunc(d.raftDirCandidates(RaftEngine), has(".raftlog")) ||
 		slices.ContainsFunc(d.raftDirCandidates(RaftRocks), has("CURRENT"))
 	return has(g.suffix)(g.path) && !slices.ContainsFunc(g.usual, has(g.suffix)) &&
 		!(g.override == &d.o.RaftDir && hasRaft)
 }
 
-// applyGivenConfig reads Overrides.Config, and uses its directories if they have files that the
-// store lacks. One file serves all stores of a command, and a copy has the file of its original. So
-// a directory outside the store is used only if storage.data-dir of the file is this store.
+// applyGivenConfig reads the given file. It uses each needed directory as if the operator had named
+// it with a flag.
+//
+// A directory outside the data directory may belong to another store. A command has one --config
+// for all its stores, and the operator may give the original's file for a copy. So such a directory
+// is used only if storage.data-dir of the file is this store.
 func (d *discovery) applyGivenConfig() (err error) {
 	if d.o.Config == "" {
 		return nil
@@ -127,8 +141,9 @@ func (d *discovery) applyGivenConfig() (err error) {
 	return nil
 }
 
-// refuseUnusedNeededDir refuses a store that lacks the files of a directory which applyGivenConfig
-// has not used.
+// refuseUnusedNeededDir returns an error if a directory of the given file is needed, but not used.
+// Only the operator knows whether it belongs to this store. If it does, the tool would read the
+// store without a part of its data.
 func (d *discovery) refuseUnusedNeededDir() error {
 	for _, g := range d.givenDirs() {
 		if base.SameDir(d.fs, g.path, *g.used) || !d.isNeeded(g) {
@@ -154,6 +169,7 @@ func (d *discovery) checkUnusedGivenDirs() error {
 		return err
 	}
 	for _, g := range d.givenDirs() {
+		// The settings of the raft engine that this store does not have deserve no warning.
 		ofEngine := strings.HasPrefix(g.setting, "raft-engine.")
 		otherEngine := strings.HasPrefix(g.setting, "raft") && ofEngine != (d.l.Raft == RaftEngine)
 		if otherEngine || base.SameDir(d.fs, g.path, *g.used) {

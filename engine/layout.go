@@ -28,15 +28,16 @@ type Overrides struct {
 	Config string
 	// Warn gets a sentence for each directory of Config that is not used; it may be nil.
 	Warn func(string) `json:"-"`
-	// RaftLost accepts a store without raft data.
+	// RaftLost accepts a store without raft data, for a repair that writes a new raft log.
+	// Layout.RaftDir is then the place for that log, and may not exist.
 	RaftLost bool
 	// NoRaft is for callers that only read rows: raft data that is missing, or not where it should
 	// be, is a warning.
 	NoRaft bool
 	// Tablets accepts a store of partitioned-raft-kv.
 	Tablets bool
-	// TiFlash accepts the directory of TiFlash's proxy, to take back what an older release has done
-	// there.
+	// TiFlash accepts the directory of TiFlash's proxy, which looks like a store. That allows an
+	// undo of a repair that an older release of this tool has made there.
 	TiFlash bool
 }
 
@@ -82,8 +83,8 @@ type Layout struct {
 	BadConfig error
 	// BadKeys is why TiKV cannot read all encrypted files, see crypt.Dict.Damage; nil if it can.
 	BadKeys error
-	// KeysFrom is the data directory in the dictionary of an encrypted store, if that is another
-	// one: TiKV does not start on the store. It is "" otherwise.
+	// KeysFrom is the former data directory of an encrypted store that was moved; "" otherwise. The
+	// file dictionary still has the old paths, so TiKV does not start on the store.
 	KeysFrom string
 
 	Encrypted    bool   // some files are encrypted at rest
@@ -95,9 +96,9 @@ type Layout struct {
 	// continues the move, so a command that writes must refuse.
 	Migrating string
 
-	// Foreign are existing directories outside Dir that are named only by a last_tikv.toml or
-	// OPTIONS file of another place. They may belong to another store on this machine. A command
-	// that writes needs the operator to name them.
+	// Foreign are directories outside Dir that the layout uses, but that may belong to another
+	// store. For example, last_tikv.toml of a copy still names the raft directory of the original.
+	// A command that writes needs the operator to confirm them with flags.
 	Foreign []string
 	// Shared are links to directories of another store. Lock refuses a command that writes.
 	Shared []SharedLink
@@ -143,6 +144,8 @@ func Discover(fs base.FS, dir string, o Overrides) (*Layout, error) {
 		d.findSharedLinks}
 	for _, step := range steps {
 		if err := step(); errors.Is(err, base.ErrCorrupt) {
+			// A part seems to be missing. If --config names a directory with files that the store
+			// lacks, that is the more helpful error.
 			return nil, cmp.Or(d.refuseUnusedNeededDir(), err)
 		} else if err != nil {
 			return nil, err
@@ -239,8 +242,11 @@ func (l *Layout) MovedWarning() string {
 		l.MovedFrom)
 }
 
-// StaleConfig tells whether last_tikv.toml names another data directory, so that TiKV does not
-// start. MovedFrom cannot tell: it also comes from the file that clean has set aside.
+// StaleConfig tells whether the store has a last_tikv.toml that names another data directory. TiKV
+// does not start then.
+//
+// MovedFrom alone does not show that. After the command clean has moved the file into a backup,
+// Config and MovedFrom come from the backup, which TiKV does not read.
 func (l *Layout) StaleConfig() bool {
 	return l.MovedFrom != "" && l.Config.Path == filepath.Join(l.Dir, LastConfig)
 }
@@ -270,8 +276,9 @@ func (d *discovery) resolve(recorded string) string {
 	return recorded
 }
 
-// useOutside records that a directory outside the data directory is used. It does so only if the
-// store was moved, because then the setting that names the directory may be wrong.
+// useOutside is called for a directory that the layout takes from a recorded setting. If the store
+// was moved and the directory lies outside of it, the directory may belong to the original store.
+// Then useOutside adds it to Layout.Foreign, and warns.
 func (d *discovery) useOutside(path, setting string) {
 	if !d.moved || d.isInside(path) {
 		return
@@ -311,7 +318,9 @@ func (d *discovery) readMarkers() error {
 	return nil
 }
 
-// findTitanDir finds titandb.
+// findTitanDir sets Layout.TitanDir: from --titan-dir, else from last_tikv.toml, else to db/titandb
+// if that exists. A missing configured directory is an error. Only a moved store may fall back to
+// db/titandb, because its recorded paths can be outdated.
 func (d *discovery) findTitanDir() error {
 	if d.o.TitanDir != "" {
 		if !isDir(d.fs, d.o.TitanDir) {

@@ -10,22 +10,25 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// Closed are the files of a store that its owner cannot open as TiKV does.
+// Closed describes the files of a store for which TiKV's user lacks permissions. For example, a
+// tool that ran as root has left a file that only root can read. Owner is the user that TiKV is
+// assumed to run as.
 type Closed struct {
 	Owner base.Owner
-	// Unsure: root owns the key-value database, and Owner only the data directory. TiKV may run as
-	// root.
+	// Unsure is set if root owns the key-value database, and Owner owns only the data directory.
+	// TiKV may then run as root, and be able to open the files after all.
 	Unsure bool
 	Files  []string
 	// Roots are the parts of the store that have these files.
 	Roots []string
-	// Modes: some of the files lack permissions for their own owner.
+	// Modes is set if chown alone does not help: the mode of some file denies a needed permission
+	// even to the file's owner.
 	Modes bool
 }
 
-// FindClosed returns the files that TiKV cannot open if it runs as the owner of the store; nil if
-// there are none. TiKV creates the directory of the key-value database, so its owner counts. Access
-// control lists are not read.
+// FindClosed returns the files that TiKV's user cannot open; nil if there are none. It takes the
+// owner of the key-value database's directory for that user, because TiKV creates the directory. It
+// does not read access control lists.
 func FindClosed(fs base.FS, l *Layout) *Closed {
 	f := &closedFinder{fs: fs}
 	// Find TiKV's user and groups. If root owns the key-value database, the owner of the data

@@ -33,12 +33,15 @@ func TiFlashError(dir, sign string) error {
 			"start, remove its store from PD, and start it on empty directories")}
 }
 
-// Labelled tells whether last_tikv.toml is complete enough to show the labels of the store, if it
-// has any. A file that is cut off before storage.data-dir may have lost them.
+// Labelled tells whether last_tikv.toml can be trusted about the store's labels, even if it has
+// none. TiKV writes the labels before storage.data-dir. So if the file has that setting, a
+// truncation has not removed them. c may be nil.
 func (c *Config) Labelled() bool { return c != nil && c.DataDir != "" }
 
-// proxySign returns what shows that a directory with the files of a store is that of TiFlash's
-// proxy; "" if nothing does. c is its last_tikv.toml, and may be nil.
+// proxySign tells TiFlash's proxy from a TiKV store. If dir is a proxy's, it returns the evidence
+// as a phrase for a message; otherwise "". c is last_tikv.toml of dir, and may be nil.
+//
+// The label "engine" decides. File names count only if the labels are unknown.
 func proxySign(fs base.FS, dir string, c *Config) string {
 	if c != nil && strings.HasPrefix(c.Engine, "tiflash") {
 		return fmt.Sprintf("%s has the label engine = %q", LastConfig, c.Engine)
