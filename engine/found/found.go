@@ -29,8 +29,9 @@ type File struct {
 	Path  string // where it belongs
 	From  string // where it is
 	Bytes int64
-	// Unproven: it is the newest raft log file, from a folder that the operator has named. Nothing
-	// shows that it is no older copy, without the last entries and votes.
+	// Unproven is set for the newest raft log file if it comes from Options.Folders. Such a folder
+	// may have an old copy of the file, without the last entries and votes. There is no later file
+	// that would reveal this.
 	Unproven bool
 	Raft     bool // it is a part of the raft store
 }
@@ -39,11 +40,13 @@ type File struct {
 // kinds into new files.
 func (f File) Kept() bool { return f.Kind == SST || f.Kind == Blob }
 
-// Result is a store with the files that were found.
+// Result is a store with the files that were found. View is a file system that shows each of Files
+// at the path where it belongs.
 type Result struct {
 	View  *base.View
 	Files []File
-	// Surplus are SSTs that ldb repair has made from write-ahead logs which are back.
+	// Surplus are SSTs that ldb repair has made from write-ahead logs. The search has found the
+	// MANIFEST from before ldb repair, which does not name them.
 	Surplus []string
 	// Closed are files and folders that could not be read.
 	Closed []string
@@ -58,8 +61,10 @@ type Options struct {
 	// Temp is a directory for unpacked files, which only this process uses; "": gzipped files are
 	// not read.
 	Temp string
-	// Misfits counts the regions whose records in the key-value database and in the raft store
-	// contradict each other. Logs have no ids: only this shows one of another store or time.
+	// Misfits reads the store through the given file system, and counts its misfits. A misfit is a
+	// region whose records in the key-value database and in the raft store contradict each other.
+	// Log files do not name their store, so the search uses this count to reject the log of another
+	// store or an outdated copy.
 	Misfits func(base.FS) (int, error)
 }
 
@@ -94,6 +99,7 @@ func Search(fs base.FS, l *engine.Layout, o Options) (*Result, error) {
 	r.Closed = s.unreadable
 	dbs := []database{{dir: l.KVDir, walDir: l.KVWALDir, families: o.Families}}
 	if l.Raft == engine.RaftRocks && !l.NoRaft {
+		// A raft RocksDB has only the first column family, "default".
 		dbs = append(dbs, database{dir: l.RaftDir, walDir: l.RaftWALDir, families: o.Families[:1],
 			raft: true})
 	}
@@ -138,26 +144,30 @@ type guess struct {
 	condition condition
 }
 
-// condition is the test that a guess must pass. The less the store's own logs show about the files,
-// the stricter it is. The strictest is first.
+// condition is the test that a guess must pass. Files that link up with the store's own logs, by
+// sequence numbers or raft indexes, get a mild test. Other files get a strict one. A lower value is
+// stricter.
 type condition int
 
 const (
-	// mustCure: nothing links the files to the store, and it may not need them. It must have
-	// misfits without them, and none with them.
+	// mustCure: the store must have misfits without the files, and none with them. It is for files
+	// that link up with no log, and that the store may not need.
 	mustCure condition = iota
-	// mustFit: nothing links the files to the store, but it has no such logs. It must have no
-	// misfits with them.
+	// mustFit: the store must have no misfits with the files. It is for a store that has lost all
+	// logs of this kind, so that the files cannot link up with any.
 	mustFit
-	// mustHelp: the run ends where the store's logs begin. It may be obsolete, so it must reduce
-	// the misfits.
+	// mustHelp: the files must reduce the misfits. It is for files that end where the store's logs
+	// begin, because these may be obsolete.
 	mustHelp
 	// mustNotHarm: the run continues the store's logs. It must not add misfits.
 	mustNotHarm
 )
 
-// addLogs adds the guesses that agree with the rest of the store. Write-ahead logs and raft logs
-// prove each other, so it first tries all together.
+// addLogs adds to r the guesses that meet their conditions. wals are the guesses of write-ahead
+// logs; addLogs gets those of raft-engine's files itself.
+//
+// A store can lack both kinds. The right write-ahead logs alone then put the key-value database
+// ahead of the raft log, and cause misfits. So addLogs first tries both kinds together.
 func (s *search) addLogs(r *Result, wals []guess) error {
 	raft, err := s.guessRaftLogs(r)
 	if err != nil {
@@ -173,6 +183,7 @@ func (s *search) addLogs(r *Result, wals []guess) error {
 	var tries []guess
 	if len(wals) > 0 {
 		for _, g := range raft {
+			// Such a guess must show that it is the cure itself, so it is only tried alone.
 			if g.condition == mustCure {
 				continue
 			}
@@ -212,7 +223,7 @@ func (s *search) addLogs(r *Result, wals []guess) error {
 	return nil
 }
 
-// isShownIn tells whether the view already has a file for one of the places.
+// isShownIn tells whether a found file was already accepted for one of the paths of g.
 func (g guess) isShownIn(v *base.View) bool {
 	for _, f := range g.files {
 		if v.Shows(f.Path) {

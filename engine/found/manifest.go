@@ -24,6 +24,11 @@ type database struct {
 //
 // It keeps the store's own MANIFEST if that is complete and not the work of ldb repair. Otherwise
 // it takes the newest candidate that acceptManifest accepts.
+//
+// Two methods of manifest.State decide this. Repaired tells that ldb repair has written the
+// MANIFEST. Complete returns an error if the MANIFEST seems to have lost its last records.
+// isWrongFile(err) means that a file is missing, damaged or of an unsupported format; the search
+// goes on after such an error.
 func (s *search) searchDatabase(r *Result, db database) ([]guess, error) {
 	st, err := manifest.Load(s.fs, db.dir)
 	if err != nil && !isWrongFile(err) {
@@ -81,8 +86,9 @@ type manifestCandidate struct {
 	*manifest.State
 }
 
-// readManifestCandidates returns the candidates that read as a MANIFEST of such a database, the
-// newest first.
+// readManifestCandidates returns the candidates that read as a MANIFEST with as many column
+// families as db, the newest first. It leaves out those that ldb repair has written. Each is placed
+// at the path that CURRENT names.
 func (s *search) readManifestCandidates(r *Result, db database) (all []manifestCandidate,
 	err error) {
 	path, number, err := manifest.Current(s.fs, db.dir)
@@ -91,6 +97,7 @@ func (s *search) readManifestCandidates(r *Result, db database) (all []manifestC
 	}
 	for _, c := range s.candidates {
 		kind, n, named := manifest.ParseFileName(c.name(s.fs))
+		// c.name is the file's former name in a store; "" if that is lost, as after fsck.
 		if c.name(s.fs) != "" && kind != manifest.FileManifest {
 			continue
 		}
@@ -119,13 +126,18 @@ func (s *search) readManifestCandidates(r *Result, db database) (all []manifestC
 	return all, nil
 }
 
-// acceptManifest tells whether st is the latest MANIFEST of this database. It adds to r.Surplus the
-// SSTs that ldb repair has made since.
+// acceptManifest tells whether the found MANIFEST st is the latest one of this database. An
+// outdated MANIFEST would silently drop the SSTs that were written after it. wals are the
+// write-ahead logs that were found for st.
 //
-// The store's SSTs must be those that st names. An SST with a number that st has not given out yet
-// shows that st is outdated. There are two exceptions. One is an SST of ldb repair. The other is an
-// SST from the same RocksDB session as a live SST, if the write-ahead logs still have all later
-// writes.
+// The SSTs in the database's directory are the evidence. Those that do not open are ignored.
+//   - An SST that st names must match its description in st. It then confirms st.
+//   - An SST of ldb repair says nothing about st. It is added to r.Surplus.
+//   - An SST with a number that st has not given out yet is newer than st. It may come from a flush
+//     or a compaction that a crash has interrupted. So it is tolerated if the same run of RocksDB
+//     (session) wrote a confirming SST, and the write-ahead logs are intact.
+//
+// If the result is false, the caller must discard r.
 func (s *search) acceptManifest(r *Result, db database, st *manifest.State, wals []guess) (bool,
 	error) {
 	names, err := s.fs.List(db.dir)
@@ -145,7 +157,7 @@ func (s *search) acceptManifest(r *Result, db database, st *manifest.State, wals
 	sessions := map[string]bool{} // RocksDB sessions that wrote the live SSTs
 	var newer []rocks.Origin      // SSTs that were written after st
 	var surplus []string
-	own, unnamed := 0, 0 // SSTs in the directory that st names, and that it does not
+	confirming, unnamed := 0, 0 // SSTs in the directory that st names, and that it does not
 	for _, name := range names {
 		kind, n, ok := manifest.ParseFileName(name)
 		if !ok || kind != manifest.FileTable {
@@ -164,7 +176,7 @@ func (s *search) acceptManifest(r *Result, db database, st *manifest.State, wals
 		case err != nil || !ok:
 			return false, err
 		case live:
-			own++
+			confirming++
 			sessions[o.Session] = true
 		case o.ByRepair():
 			surplus = append(surplus, path)
@@ -176,7 +188,7 @@ func (s *search) acceptManifest(r *Result, db database, st *manifest.State, wals
 		}
 	}
 	// Reject st if it names none of these SSTs, or if a newer SST is from an unknown session.
-	if (unnamed > 0 && own == 0) || slices.ContainsFunc(newer, func(o rocks.Origin) bool {
+	if (unnamed > 0 && confirming == 0) || slices.ContainsFunc(newer, func(o rocks.Origin) bool {
 		return o.Session == "" || !sessions[o.Session]
 	}) {
 		return false, nil
@@ -190,7 +202,7 @@ func (s *search) acceptManifest(r *Result, db database, st *manifest.State, wals
 	if err != nil {
 		return false, err
 	}
-	if rep.Err() != nil && (len(newer) > 0 || own == 0) {
+	if rep.Err() != nil && (len(newer) > 0 || confirming == 0) {
 		return false, nil
 	}
 	r.Surplus = append(r.Surplus, surplus...)

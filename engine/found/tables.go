@@ -7,6 +7,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/titan"
 )
 
+// This file replaces missing or damaged SSTs and blob files by candidates: stray files, for example
+// from lost+found. A candidate must have the exact size that the MANIFEST records. It must also
+// read without damage and match the MANIFEST's description; the two functions named Whole test
+// that. The replacement happens only in the view of the Result.
+
 // candidatesBySize returns the candidates by their size in bytes.
 func (s *search) candidatesBySize() map[uint64][]*candidate {
 	out := map[uint64][]*candidate{}
@@ -60,7 +65,9 @@ func (s *search) addSSTs(r *Result, db database, st *manifest.State) error {
 	return nil
 }
 
-// belongs tells whether the SST at path is the one that a MANIFEST of this store describes.
+// belongs tells whether the SST at path is the one that f describes. A matching unique id in the
+// MANIFEST proves that. Without such an id, the SST's properties must agree with f (fits), and must
+// not name another database.
 func (s *search) belongs(fs base.FS, path string, f manifest.Filed) (rocks.Origin, bool, error) {
 	o, err := rocks.ReadOrigin(fs, path)
 	if err != nil {
@@ -70,7 +77,9 @@ func (s *search) belongs(fs base.FS, path string, f manifest.Filed) (rocks.Origi
 	return o, proven || fits && s.mayBeOurs(o), nil
 }
 
-// mayBeOurs is false if an SST shows that another database has written it.
+// mayBeOurs is false if an SST has the id of a database that is not one of this store. Three kinds
+// of SST do not show their database, and pass: those without an id, ingested ones, and those of ldb
+// repair.
 func (s *search) mayBeOurs(o rocks.Origin) bool {
 	return o.DB == "" || o.Ingested || o.ByRepair() || s.identities[o.DB]
 }

@@ -13,7 +13,9 @@ import (
 // numbers. If log 7 ends at 100 and log 12 begins at 301, candidates with 101-200 and 201-300 fill
 // the hole.
 
-// replay reads the write-ahead logs of a version, and keeps no records.
+// replay reads the write-ahead logs that st needs, also after damage, and keeps no records. It
+// returns the report, and the wal.Witness: the MANIFEST's evidence of logs and ingested SSTs. The
+// witness is nil if ldb repair has written the MANIFEST.
 func (s *search) replay(fs base.FS, db database, st *manifest.State) (*wal.Report, *wal.Witness,
 	error) {
 	names, err := fs.List(db.dir)
@@ -124,8 +126,9 @@ func (s *search) guessWALs(view *base.View, db database, st *manifest.State) (ou
 					return n > 0 && p.First <= forward[n-1].Last
 				}), w, h.right.FirstSeq, false)
 		}
-		// Recognise the oldest needed log by its size in the MANIFEST, and drop the obsolete
-		// candidates before it.
+		// With no log before the hole, a chain can reach back into obsolete logs. st.WALs has the
+		// synced size of each log that the MANIFEST tracks. If a candidate has the size of the
+		// hole's first log, drop the candidates before it.
 		if h.left == nil && len(h.numbers) > 0 {
 			oldest := func(p walCandidate) bool {
 				return uint64(p.info.Size()) == st.WALs[h.numbers[0]]
@@ -177,8 +180,10 @@ func (s *search) readWALCandidates(view *base.View, db database, st *manifest.St
 	return out, nil
 }
 
-// buildChain returns the candidates that follow each other after the sequence number at, or before
-// it. Of several copies of a log it takes the longest.
+// buildChain returns a run of candidates whose sequence numbers follow each other, oldest first.
+// With forward, the run begins right after the sequence number at. Otherwise it ends right before
+// at. w.Follows allows small jumps, because an ingested SST takes a number without a log record. Of
+// several copies of a log, buildChain takes the longest.
 func buildChain(pieces []walCandidate, w *wal.Witness, at uint64,
 	forward bool) (out []walCandidate) {
 	for {
@@ -200,9 +205,14 @@ func buildChain(pieces []walCandidate, w *wal.Witness, at uint64,
 	}
 }
 
-// longestChain is for a store without any intact log. It returns the longest chain that spans the
-// MANIFEST's last sequence number, or whose first log has a known number. If that sequence number
-// is 0, any store's first log would fit, so candidates from a shared lost+found are left out.
+// longestChain chooses the logs for a store that has no intact log to link them to. It builds a
+// chain from each candidate, and returns the longest that is plausible. One of two signs makes a
+// chain plausible:
+//   - It covers the MANIFEST's last sequence number, so it is from the right time.
+//   - The file number of its first log is known. readWALCandidates has checked that number.
+//
+// If the MANIFEST's last sequence number is 0, the first log of any store would fit. Then
+// candidates from a lost+found above the store (shared) do not count.
 func longestChain(pieces []walCandidate, w *wal.Witness, st *manifest.State) (best []walCandidate) {
 	const inFlight = 256 // records that are in a log before the MANIFEST counts them
 	last, end := st.LastSeq, st.LastSeq
@@ -223,12 +233,12 @@ func longestChain(pieces []walCandidate, w *wal.Witness, st *manifest.State) (be
 	return best
 }
 
-// assignNumbers gives each candidate a log number in the hole, and stops at the first that does not
-// fit. A candidate without a number gets that of a tracked log of the same size, or else the next
-// free one.
+// assignNumbers gives the candidates of both chains their log numbers, and returns them up to the
+// first that does not fit. A candidate keeps a number that is known. Otherwise it gets the number
+// of a log for which the MANIFEST records the same size, or else the next free one.
 //
-// The number decides which column families replay the records. In doubt it is too high, so that no
-// record is skipped.
+// A column family ignores the logs below its LogNumber. So a number that is too low loses records,
+// and a number that is too high is the safer mistake.
 func (h *hole) assignNumbers(st *manifest.State, forward,
 	backward []walCandidate) (out []walCandidate) {
 	prev := max(st.OldestLog(), 1) - 1
