@@ -26,6 +26,8 @@ func (t *Tx) Discard(keep ...func() error) error {
 	if err := runInOrder(keep...); err != nil {
 		return err
 	}
+	// The first steps have freed the backup's reserved disk space, and kept the list of replaced
+	// SSTs that a rebuild of the MANIFEST needs. From the state Discarding on, undo refuses.
 	if t.J.State == Done || t.J.State == Undone {
 		t.J.State = Discarding
 		if err := t.saveJournal(); err != nil {
@@ -35,7 +37,13 @@ func (t *Tx) Discard(keep ...func() error) error {
 	return t.removeBackup()
 }
 
-// MayDiscard returns why Discard would refuse. It writes nothing.
+// MayDiscard returns the error with which Discard would refuse, or nil. It writes nothing. There
+// are three reasons:
+//   - The store still has the fence of this repair.
+//   - The repair or its undo is unfinished. A backup with a damaged journal (Unreadable) or without
+//     a journal (state "") does not count as unfinished.
+//   - The data directory is a copy, and the journal names files outside of it. These belong to the
+//     original, see checkOwner.
 func (t *Tx) MayDiscard() error {
 	f, err := engine.ReadFence(t.fs, t.dir)
 	if err != nil {
@@ -60,6 +68,7 @@ func (t *Tx) MayDiscard() error {
 // removeBackup deletes the backup, and the journal last.
 func (t *Tx) removeBackup() error {
 	defer progress.Begin(t.fs, "removing the backup").End()
+	// Beside are the parts of the backup on other file systems. Only the journal lists them.
 	for _, b := range t.J.Beside {
 		if err := progress.Stopped(t.fs); err != nil {
 			return err

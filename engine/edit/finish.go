@@ -2,6 +2,13 @@ package edit
 
 import "github.com/tikv-repair/tikv-repair/engine"
 
+// This file ends an edit. The fence and TiKV's own mark of corruption have the same file name,
+// panic_mark_file. If the store had TiKV's mark, the edit has saved it in the backup and set
+// Journal.ForeignPanicMark. So there are two ways to remove the fence:
+//   - engine.RemoveFence deletes the file, and TiKV can start.
+// - Tx.removeFenceRestoringMark puts TiKV's mark back if there was one, and TiKV still refuses to
+// start.
+
 // Finish records the result and removes the fence.
 //
 //	crash before the journal says done: the fence is there; a rerun verifies again and finishes.
@@ -19,7 +26,7 @@ func (t *Tx) FinishKeepingMark(result any) error {
 	if err := t.FinishFenced(result); err != nil {
 		return err
 	}
-	return t.removeOwnFence()
+	return t.removeFenceRestoringMark()
 }
 
 // FinishFenced records the result and keeps the fence, because the repair of other stores is
@@ -43,7 +50,8 @@ func (t *Tx) FinishIdle(result any, witness string) error {
 	return t.FinishFenced(result)
 }
 
-// Reject records why the result of an edit must not be used. An empty why clears the rejection.
+// Reject records in the journal why the edited store must not be used, for example a failed
+// verification. An empty why clears the rejection, and so does FinishFenced.
 func (t *Tx) Reject(why string) error {
 	if t.J.Rejected == why {
 		return nil
@@ -56,7 +64,7 @@ func (t *Tx) Reject(why string) error {
 // TiKV's own panic_mark_file back.
 func (t *Tx) RemoveFence() error {
 	if t.J.Idle && t.J.ForeignPanicMark {
-		return t.removeOwnFence()
+		return t.removeFenceRestoringMark()
 	}
 	return engine.RemoveFence(t.fs, t.dir, t.J.PlanID)
 }

@@ -27,16 +27,20 @@ func (t *Tx) PutBack(path string) error {
 	if err := base.Finish(out, err); err != nil {
 		return base.IO("copy to", t.Staged(path), err)
 	}
+	// Add registers the copy for publishing. If the store has no file at path, that is all.
 	if err := t.Add(path, path); err != nil || t.isOnlyInView(path) {
 		return err
 	}
 	if err := t.Save(path); err != nil {
 		return err
 	}
+	// Log is the journal's way to replace a file, even one that is no log: undo then restores the
+	// saved file. "" says that no engine would create a successor of this file.
 	return t.Log(path, "")
 }
 
-// isOnlyInView tells whether a file exists only in the view of the store.
+// isOnlyInView tells whether the view has a found file for path (Shows), and the store itself has
+// no file there.
 func (t *Tx) isOnlyInView(path string) bool {
 	if !t.view.Shows(path) {
 		return false
@@ -45,7 +49,8 @@ func (t *Tx) isOnlyInView(path string) bool {
 	return isNotExist(err)
 }
 
-// needsNoSaving tells whether a file of the view is not in the store, or was saved by PutBack.
+// needsNoSaving tells Save to skip a path for which the view has a found file, in two cases. The
+// store has no file there, or its file is already in the backup, as after PutBack.
 func (t *Tx) needsNoSaving(path string) bool {
 	if !t.view.Shows(path) {
 		return false

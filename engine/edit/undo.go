@@ -86,7 +86,7 @@ func (t *Tx) Restore(verify func() error) error {
 }
 
 // EndUndo removes the fence. Restore must have succeeded.
-func (t *Tx) EndUndo() error { return t.removeOwnFence() }
+func (t *Tx) EndUndo() error { return t.removeFenceRestoringMark() }
 
 // freeStaged deletes the files of an interrupted staging before undo writes anything: they may have
 // filled the disk.
@@ -214,9 +214,9 @@ func (t *Tx) refuseOtherFence(f *engine.Fence) error {
 		Advice: advice.Say("`undo --plan-id %s %D`", f.PlanID, t.dir)}
 }
 
-// removeOwnFence removes our fence. If the backup holds a foreign panic_mark_file, that file
-// takes the place of the fence.
-func (t *Tx) removeOwnFence() error {
+// removeFenceRestoringMark removes our fence. If the backup holds a foreign panic_mark_file, that
+// file takes the place of the fence.
+func (t *Tx) removeFenceRestoringMark() error {
 	f, err := engine.ReadFence(t.fs, t.dir)
 	if err != nil || f == nil || !f.Ours || f.PlanID != t.J.PlanID {
 		return err
