@@ -20,9 +20,10 @@ type Comparison struct {
 	// has all writes that the others have. Why says at which entry each database ends.
 	Newest string `json:"newest"`
 	Why    string `json:"why"`
-	// Voters counts the members of PD, and Given the voters among them with a usable directory.
-	// With a Majority, the newest database has all committed writes, except those of the last
-	// moment.
+	// Voters counts all members of PD, including learners. Given counts the voting members for
+	// which the operator has given a directory that can start again. Majority is set if these are
+	// more than half of Voters. Then the newest database has all committed writes, except those of
+	// the last moment.
 	Given    int  `json:"given"`
 	Voters   int  `json:"voters"`
 	Majority bool `json:"majority"`
@@ -38,8 +39,9 @@ type Difference struct {
 	Values []string `json:"values"` // in Order
 }
 
-// Compare finds the newest of several members' directories; at least one is needed. The error has
-// class ErrUsage when they are not of one etcd cluster.
+// Compare finds the newest of several members' directories, and whether they are a majority of PD.
+// ks has the content of each directory, and must not be empty. The error has class ErrUsage if they
+// belong to different etcd clusters. An id of 0 is unknown, and causes no error or warning.
 func Compare(ks []*Knowledge) (Comparison, error) {
 	c := Comparison{Differences: []Difference{}, Warnings: []string{}}
 	newest := slices.MaxFunc(ks, byIndex)
@@ -87,10 +89,11 @@ func (c *Comparison) warn(format string, args ...any) {
 	c.Warnings = append(c.Warnings, fmt.Sprintf(format, args...))
 }
 
-// countVoters sets Voters, Given and Majority. dirs has the usable directories by member id.
+// countVoters sets Voters, Given and Majority from the member list of first, the newest directory.
+// dirs has the usable directories by member id.
 //
-// etcd's database still calls a promoted learner a learner. To claim no false majority, each
-// learner counts in Voters, but not in Given.
+// etcd's database still calls a promoted learner a learner, so it is unknown whether a learner
+// votes. To claim no false majority, each learner counts in Voters, but not in Given.
 func (c *Comparison) countVoters(first *Knowledge, dirs map[uint64]string) {
 	c.Voters = len(first.Etcd.Members)
 	for _, m := range first.Etcd.Members {
@@ -187,8 +190,9 @@ func (k *Knowledge) Regions() []raftstate.Region {
 // moment before a kill PD may have saved one more window, which is not in its database yet.
 const TSOMargin = 5 * time.Second
 
-// TSOFloor is a timestamp that no timestamp which PD gave out reaches: TSOMargin above the largest
-// window, 0 when no window was ever saved.
+// TSOFloor returns a timestamp above all that PD has given out, and the key that it is derived
+// from. PD saves the end of a time window before it gives out timestamps of that window. So the
+// result is just above the largest saved end plus TSOMargin. It is 0 if PD never saved a window.
 func (k *Knowledge) TSOFloor() (floor mvcc.TS, source Source) {
 	for _, w := range k.TSO.All {
 		if f := w.TS + mvcc.TS(TSOMargin.Milliseconds()+1)<<18; f > floor {

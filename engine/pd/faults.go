@@ -11,6 +11,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
+// A fault is damage in the directory of a PD member. Its Cure names the remedy, and Starts is set
+// if PD starts in spite of the fault.
+
 // FaultsOf returns the faults of a directory whose database Read could not read; nil for any other
 // error.
 func FaultsOf(err error) []pdstate.Fault {
@@ -34,6 +37,10 @@ func (e *unreadableError) Unwrap() error { return e.error }
 // key that PD needs and cannot decode; nil: none.
 func findStartFaults(fs base.FS, dir string, st *etcd.State, badKey error) ([]pdstate.Fault,
 	error) {
+	// Simulate follows the steps of etcd's start, and writes nothing. There are three outcomes:
+	//   - The start fails, but works without the files in Spare. The cure is to move them away.
+	//   - The start fails in any case. The member is lost, and must be replaced.
+	//   - The start works. Passed is damage that etcd gets past by itself, so its cure is "".
 	start, err := etcd.Simulate(fs, fs.PathJoin(dir, memberDir), st, badKey)
 	if err != nil {
 		return nil, err
@@ -92,6 +99,8 @@ func DamagedCaches(fs base.FS, dir string) ([]pdstate.Fault, error) {
 		path := fs.PathJoin(dir, name)
 		starts, err := regionmeta.Simulate(fs, path)
 		if errors.Is(err, base.ErrCorrupt) {
+			// The command clean sets a damaged directory aside. If the path is no directory, the
+			// cure is to move it away.
 			f := newFault(err, pdstate.CureClean)
 			if !isDir(fs, path) {
 				f = newMoveFault(err, path)
@@ -108,8 +117,9 @@ func DamagedCaches(fs base.FS, dir string) ([]pdstate.Fault, error) {
 // memberList is the content of the file join: NAME=URL,NAME=URL. It may be empty.
 var memberList = regexp.MustCompile(`^([^=,]*=(https?|unixs?)://[^,\s]+:\d+(,|$))*$`)
 
-// joinFault looks at the file that a member reads if it was started with --join. The member needs
-// it for its first start only.
+// joinFault returns a fault if the file join exists, and is no list of members. PD reads this file
+// if it is started with --join. A member needs the list only for its first start, so the cure is to
+// move the file away.
 func joinFault(fs base.FS, dir string) ([]pdstate.Fault, error) {
 	path := fs.PathJoin(dir, joinFile)
 	if there, err := base.Exists(fs, path); err != nil || !there {

@@ -7,8 +7,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
 )
 
-// Keys of which the database still holds earlier values: compaction, hourly in PD, removes what was
-// replaced more than an hour ago.
+// This file finds a timestamp to which one site can return after the loss of the other. With DR
+// Auto-Sync, a cluster has a primary site and a DR site. In the states sync and async_wait, each
+// commit reaches both. In async and sync_recover, the DR site may lack commits.
+//
+// Example: PD saves the min-resolved-ts 100, switches to async, and then saves 130. The DR site is
+// only known to be consistent at 100. etcd still has that value as an old revision of the key.
+
+// etcd keeps the old values of a key until a compaction. PD compacts hourly, and removes the values
+// that were replaced more than an hour ago.
 const (
 	leaderKey   = "/leader"
 	drKey       = "/replication_mode/dr-auto-sync"
@@ -74,6 +81,8 @@ func (k *Knowledge) ConsistentTS() (*Timestamp, string) {
 	if s := k.DR.Last.State; s == DRSync || s == DRAsyncWait {
 		return k.MinResolvedTS, "the min-resolved-ts, while commits needed both sites"
 	}
+	// The last state is async or sync_recover. It can come from etcd or from the file DR_STATE.
+	// History has only the states in etcd, oldest first.
 	states := k.DR.History
 	at := -1 // the last time that all was in sync
 	for i, s := range states {

@@ -56,6 +56,8 @@ func read(fs base.FS, dir string) (*Knowledge, error) {
 		return nil, cannotRead(fs, dir, st, err, err)
 	}
 	k.Etcd = k.etcdOf(st)
+	// etcdOf knows only the leader's client URLs. If this member is another one, also read the
+	// addresses that the members have published through etcd.
 	if k.Leader == nil || k.Leader.ID != st.MemberID {
 		k.Etcd.addPublished(etcd.Published(fs, fs.PathJoin(dir, memberDir)))
 	}
@@ -78,7 +80,9 @@ func read(fs base.FS, dir string) (*Knowledge, error) {
 	return k, nil
 }
 
-// cannotRead returns the error of Read for a database that cannot be read.
+// cannotRead returns the error of Read for a database that cannot be read. The error carries the
+// directory's faults for FaultsOf. If the database did not open, st and badKey are nil. Otherwise
+// badKey is the error of the key that does not decode.
 func cannotRead(fs base.FS, dir string, st *etcd.State, cause, badKey error) error {
 	found, err := findStartFaults(fs, dir, st, badKey)
 	if err != nil {
@@ -94,7 +98,9 @@ func cannotRead(fs base.FS, dir string, st *etcd.State, cause, badKey error) err
 			"of another member of PD, or leave out --pd", dir)}
 }
 
-// findFaults sets Faults.
+// findFaults sets k.Faults, the damage that PD would meet at its start. It judges the placement
+// rules only if the member can start again and its database is intact. A damaged database may lack
+// rules that the other members have.
 func (k *Knowledge) findFaults(fs base.FS, st *etcd.State) (err error) {
 	var badKey error
 	if k.badKey != "" {
@@ -183,9 +189,13 @@ func (k *Knowledge) readRegionMeta(fs base.FS) {
 	}
 }
 
-// decideSafePoint decides up to which timestamp GC may have deleted versions. A missing key means
-// that GC never ran, but only if pd-recover did not make this PD and its database is complete. A
-// safe point that PD saved just before a kill may be missing, so the reason says "at least".
+// decideSafePoint sets GC.SafePoint, the timestamp up to which GC may have deleted versions. That
+// is the highest saved safe point, GC.All[0], or 0 if there is none.
+//
+// It sets GC.Known if the value can be relied on, and GC.Reason in every case. After damage, a
+// higher safe point may be lost. The absence of a safe point shows that GC never ran, but only in a
+// bootstrapped PD that pd-recover has not made. Even a known value can miss a write just before a
+// kill, so its reason says "at least".
 func (k *Knowledge) decideSafePoint() {
 	g := &k.GC
 	if len(g.All) > 0 {
@@ -213,9 +223,12 @@ func (k *Knowledge) decideSafePoint() {
 	}
 }
 
-// locksResolved returns the timestamp below which GC has resolved all locks; 0 if none is certain.
-// TiDB saves its own safe point before it resolves locks, and gives it to PD afterwards. So PD's
-// must be there. Keyspaces can have a GC of their own, which may never have run.
+// locksResolved returns the timestamp below which GC has resolved all locks. That is the lowest
+// safe point, the last of GC.All. In two cases nothing is certain, and the result is 0:
+//   - PD's own safe point is missing. TiDB first saves a safe point under its own key, then
+//     resolves the locks, and then tells PD. So TiDB's key alone proves nothing.
+//   - There is a keyspace besides the default one (id 0). It can have a GC of its own, which may
+//     never have run.
 func (k *Knowledge) locksResolved() mvcc.TS {
 	own := fmt.Sprintf("/pd/%d/gc/safe_point", k.ClusterID.Value)
 	if !slices.ContainsFunc(k.GC.All, func(t Timestamp) bool { return t.Source.Key == own }) ||

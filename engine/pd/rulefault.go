@@ -8,8 +8,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
-// ruleFaults returns a fault if PD cannot load its placement rules.
+// ruleFaults returns one fault if PD would refuse its placement rules at its start; otherwise nil.
+// PD refuses them if a key range has no usable rules, for example only a rule for learners.
+//
+// The fault describes the first bad range. Its cure is a set of additional rules that give voters
+// to all bad ranges. A PD that was never bootstrapped has no cluster, and gets no fault.
 func (k *Knowledge) ruleFaults() []pdstate.Fault {
+	// p only receives the configuration. p.Rules stays empty if placement rules are switched off.
+	// p.MaxReplicas is 0 if PD has not saved it; the default is 3.
 	var p pdstate.Summary
 	fillConfig(k, &p)
 	set := pdstate.RuleSet{Rules: p.Rules, Groups: k.RuleGroups,
@@ -31,6 +37,8 @@ func (k *Knowledge) ruleFaults() []pdstate.Fault {
 	for _, r := range first.Rules {
 		reason += fmt.Sprintf("; %s/%s has the role %s", r.GroupID, r.ID, r.Role)
 	}
+	// PD first deletes the rules that it cannot load, and that can be the cause of a bad range. So
+	// name the first such rule.
 	for _, r := range set.Rules {
 		if !set.Loads(r) {
 			reason += fmt.Sprintf("; PD deletes %s/%s, which is invalid or fits no store",
