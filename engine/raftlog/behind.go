@@ -66,9 +66,13 @@ func findIntactBatchAfter(fs base.FS, lf *logFile, version uint64, off int64) (i
 	return 0, nil
 }
 
-// isFormerBatch tells whether an intact batch with the signature of an older file is at off. No
-// other batch can be inside it. Its header, shifted by a byte, would look like that of a huge
-// batch.
+// isFormerBatch tells whether the batch at off is intact, but left over from an earlier use of this
+// recycled file. The stored checksum XOR the computed one gives the signature with which the batch
+// was written. An earlier use had a lower signature than sig. Batches larger than windowSize are
+// not tested, and the result is false.
+//
+// The caller skips such a batch, because no other batch can begin inside it. That saves time: its
+// header, shifted by one byte, looks like that of a huge batch whose checksum must be computed.
 func isFormerBatch(w *window, off int64, hdr batchHeader, sig uint32) (bool, error) {
 	if hdr.total > windowSize {
 		return false, nil

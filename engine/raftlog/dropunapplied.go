@@ -17,10 +17,13 @@ type Drop struct {
 	KeepHistory bool
 }
 
-// Dropped has the records that belong to a log that ends at the applied index. Raft goes into the
-// batch. Apply must be written to the raft column family of the kv db after the raft store. If TiKV
-// starts between the two writes, it misses an entry that the old apply state needs, and stops. In
-// the other order it would start and apply the entries.
+// Dropped has the two new records of a region whose log ends at the applied index. DropUnapplied
+// has put Raft into the batch. The caller writes Apply to the raft column family of the key-value
+// database.
+//
+// The caller must write the batch first, in case TiKV starts between the two writes. TiKV then
+// misses an entry that the old apply state needs, and stops. In the other order, TiKV would start
+// and apply the entries that were to be deleted.
 type Dropped struct {
 	Raft  raftstate.RaftLocalState
 	Apply raftstate.RaftApplyState
@@ -54,6 +57,7 @@ func DropUnapplied(b *Batch, s Store, d Drop) (Dropped, error) {
 	if d.Apply != nil {
 		apply = *d.Apply
 	}
+	// now has the indexes that follow from the two records, such as Applied and Last.
 	now := raftstate.Derive(d.Raft, d.Apply)
 	a := now.Applied
 	terms := &Terms{Store: s, Region: d.Region}

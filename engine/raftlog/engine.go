@@ -158,16 +158,20 @@ func (e *Engine) Bounds(region uint64) (first, last uint64, ok bool, err error) 
 	return g.first, g.last(), true, nil
 }
 
-// AfterDamage tells whether an entry is in a newer file than all damaged batches of the append
-// queue. Then these batches had no later entry of the region.
+// AfterDamage tells whether an entry is known to be written after all batches that the append queue
+// has lost. Then these batches had no later entry of the region. For example, if only file 7 is
+// damaged, it is true for an entry in file 8, and false for one in file 6 or 7.
+//
+// It is false if the entry does not exist, or is in the rewrite queue, whose files do not show when
+// it was written. It is also false if the file numbers have a hole (Report.Ignored).
 func (e *Engine) AfterDamage(region, index uint64) bool {
 	g := e.groups[region]
 	if g == nil || index < g.first || index-g.first >= uint64(len(g.entries)) ||
 		len(e.report.Ignored) > 0 {
 		return false
 	}
-	// Neither the entry's file nor a later one may have lost batches: before a newer file
-	// (Skipped), with its header, before an intact batch (Behind), or at its end (Torn).
+	// in is the entry's file. Neither it nor a later file may have one of the four signs of lost
+	// batches, see FileReport.
 	in := e.files[e.blocks[g.entries[index-g.first].block].file]
 	return in.queue == Append && !slices.ContainsFunc(e.report.Files, func(f FileReport) bool {
 		return f.Queue == Append && f.Seq >= in.seq &&

@@ -13,9 +13,11 @@ import (
 // purges the file, or until RocksDB compacts the SST. This file finds these entries again, together
 // with the live ones.
 
-// Run is a part of a region's log without a hole. It can have compacted entries. An entry that a
-// later one with the same index has replaced is not in it, unless the file with the later one is
-// gone. Entries may never have been committed.
+// Run is a part of a region's log with consecutive indexes, from First to Last. It can include
+// compacted entries, and entries that were never committed.
+//
+// If an index was written twice, as after a change of the leader, the run has the later entry. But
+// if the file with the later entry is gone, the run can have the replaced one.
 type Run struct {
 	First, Last uint64
 	// Ended: the log was deleted later, with its replica or for a snapshot.
@@ -28,8 +30,9 @@ type Run struct {
 type Past struct {
 	// Runs has the runs of each region, the oldest first.
 	Runs map[uint64][]Run
-	// Parents has, by region, the regions with a split command that would create it. Targets has
-	// those with a command that would merge it in. TiKV may never have applied these commands.
+	// Parents[r] are the regions whose logs have a split that creates region r. Targets[r] are the
+	// regions whose logs have a merge with r as its source. TiKV may never have applied these
+	// commands.
 	Parents, Targets map[uint64][]uint64
 }
 
@@ -96,9 +99,11 @@ func History(s Store) (*Past, error) {
 	return newPast(), nil
 }
 
-// historyBuilder replays the files of raft-engine without their compactions. The rewrite queue
-// comes first. An atomic group without its end has copies of entries that the append queue still
-// has, so its batches count like all others.
+// historyBuilder replays the files of raft-engine, the rewrite queue first, and ignores the
+// commands that compact a log.
+//
+// raft-engine drops the batches of an interrupted rewrite (an atomic group without its end).
+// historyBuilder need not: they only repeat entries that the append queue still has.
 type historyBuilder struct {
 	// lineage collects the splits and merges. Its Runs stay empty.
 	lineage *Past

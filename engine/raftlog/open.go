@@ -18,7 +18,8 @@ type Options struct {
 	SpillDir string
 	// Mode is the recovery mode; empty means TolerateTail.
 	Mode Mode
-	// Salvage goes on in the mode Salvage where TiKV would refuse to open.
+	// Salvage makes Open continue where TiKV would refuse to open. Open then switches to the mode
+	// Salvage, which skips the damage.
 	Salvage bool
 	// History is how many bytes the positions of compacted entries may take. If they fit, the
 	// function History reads no file again.
@@ -108,9 +109,12 @@ func (r *recovery) listFiles() (listing, error) {
 	return l, refuseEncrypted(r.fs, &l)
 }
 
-// refuseEncrypted looks at the beginning of every file before any of them is judged. If the file
-// dictionary of an encrypted store is lost, no file begins with the magic, and the default recovery
-// mode would take the last one for an empty one.
+// refuseEncrypted returns an error if the files look encrypted: each begins with bytes that are
+// neither raft-engine's magic nor zeros. One file with the magic, with zeros, or too short to tell
+// is enough to pass.
+//
+// An encrypted store looks like that if its file dictionary is lost. The test must come before the
+// replay, because the default recovery mode takes a last file with a bad header for empty.
 func refuseEncrypted(fs base.FS, l *listing) error {
 	strange := ""
 	for q := range l.queues {
@@ -217,9 +221,9 @@ func (r *recovery) replayFile(lf logFile, last bool, pending atomicGroups) error
 	return nil
 }
 
-// replayError is the error of a batch that does not fit what was read before it. An engine that
-// reads with several threads replays parts of the queue on their own, and a Clean or Compact of a
-// later part may hide from it what it would panic on otherwise.
+// replayError returns the error for a batch that does not fit the earlier ones, such as entry 20
+// after entry 10. TiKV usually panics there. With several recovery threads it may not: each thread
+// replays a part of the files, and a later Clean or Compact can hide the hole.
 func replayError(path string, off int64, cause error) error {
 	return base.Corruptf(path, off, "%v: batches before it are lost; TiKV panics here too, or, with "+
 		"several raft-engine.recovery-threads, may start without noticing", cause)
@@ -291,6 +295,8 @@ func (r *recovery) applyRewrite(b *batch, blk uint32, pending atomicGroups) erro
 	return nil
 }
 
+// applyItems replays items of the rewrite queue. Holes in a log are allowed there (true), because
+// the record of the compaction that explains a hole may be purged.
 func (r *recovery) applyItems(items []item, blk uint32) error {
 	for i := range items {
 		if err := r.rewritten.apply(&items[i], blk, true); err != nil {
@@ -300,8 +306,12 @@ func (r *recovery) applyItems(items []item, blk uint32) error {
 	return nil
 }
 
-// applyAppend replays a batch of the append queue. The rewrite queue is complete then, and
-// tombstones reach it too.
+// applyAppend replays a batch of the append queue. Here a hole in a log means lost batches, so the
+// first attempt allows none (false). A salvage tries again and allows it: the log then begins after
+// the hole.
+//
+// A deletion also applies to the rewrite queue, which is already replayed and may have the deleted
+// records.
 func (r *recovery) applyAppend(b *batch, blk uint32) error {
 	for i := range b.items {
 		it := &b.items[i]
