@@ -48,8 +48,9 @@ type Options struct {
 	SkipDamage bool
 	// Logs says which records of damaged write-ahead logs the view has.
 	Logs LogUse
-	// Logged: all writes go through the logs, so that a missing log shows even if the MANIFEST does
-	// not track it.
+	// Logged promises that the database writes all records through the write-ahead logs. Open then
+	// also looks for missing logs that the MANIFEST does not track, for example by a jump in the
+	// sequence numbers.
 	Logged bool
 	// Manifest says what happens if CURRENT or the MANIFEST is damaged. Rebuild is for a version
 	// that is made from the tables.
@@ -77,11 +78,12 @@ type DB struct {
 	State       *manifest.State
 	// Log is the report of the replay of the write-ahead logs.
 	Log *wal.Report
-	// Salvaged: RocksDB refuses to open with these logs. The view has every readable record in
-	// them, also those after the damage.
+	// Salvaged is set if the view has every readable record of the write-ahead logs, also those
+	// after damage. That happens with LogsWhole, and as the fallback for logs that RocksDB would
+	// refuse or that cannot end at the damage.
 	Salvaged bool
-	// Mended is the damage in CURRENT or the MANIFEST that Open has passed over. Rebuilt is the
-	// report of a version that was made from the tables; nil if a MANIFEST has it.
+	// Mended is the damage in CURRENT or the MANIFEST that made Open take the version from another
+	// source; nil if there is none. Rebuilt is not nil if the version was made from the tables.
 	Mended  error
 	Rebuilt *rebuild.Report
 	// Unnamed counts the tables that are not live, if the end of the MANIFEST is torn. The lost end
@@ -195,9 +197,12 @@ func Open(fs base.FS, dir string, o Options) (*DB, error) {
 		}
 		db.witness = st.Witness(names)
 	}
-	// Replay the logs. A salvage takes every readable record, also after damage. LogsWhole asks for
-	// that. It is also the fallback if RocksDB would refuse the logs, unless the caller wants them
-	// to end at the damage (LogsCut) and they can.
+	// Replay the logs. With LogsWhole, salvage at once: take every readable record, also after
+	// damage. Otherwise follow RocksDB's rules first.
+	//
+	// If RocksDB would refuse the logs, replay again as a salvage. The exception is LogsCut, which
+	// asks for the state before the damage. That state exists (CanEnd) if no column family has
+	// flushed later records.
 	db.Salvaged = o.Logs == LogsWhole
 	rep, err := db.replay(byID, o.Stop, db.Salvaged, nil)
 	if err == nil && !db.Salvaged && rep.Refused() && !(o.Logs == LogsCut && rep.CanEnd()) {
@@ -205,9 +210,10 @@ func Open(fs base.FS, dir string, o Options) (*DB, error) {
 		rep, err = db.replay(byID, o.Stop, true, nil)
 	}
 	if err == nil && !db.Salvaged && o.Logs == LogsCut && rep.Hole() != nil {
-		// RocksDB would go on after the hole, with apply states that are newer than the rows.
-		// So replay again, up to the hole. If a family has tables from after the hole, salvage
-		// instead. Keep the problems of the first replay, which has read past the hole.
+		// A hole is a place where records are missing, and after which the replay has continued.
+		// The view then has apply states that are newer than the rows. So replay again, up to the
+		// hole. If a family has tables from after the hole (Ahead), salvage instead. Keep the
+		// problems of the first replay, which has read past the hole.
 		found, in := rep.Problems, db.replayInput()
 		db.Salvaged = len(in.Ahead(rep.Hole().Log)) > 0
 		rep, err = db.replay(byID, o.Stop, db.Salvaged, rep.Hole())

@@ -15,6 +15,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 )
 
+// This file keeps the list of key ranges in which records may be missing. A table is an SST. Gaps
+// come from two sources here:
+//   - With Options.SkipDamage, a reader skips a damaged block and notes its keys. So the list grows
+//     as more is read. FindDamage reads all tables to complete it.
+//   - Without a usable MANIFEST, Open rebuilds the version from the tables, and sets DB.Rebuilt. It
+//     then notes the gaps of the tables that are missing, unreadable or truncated.
+
 // Gap is a part of a table that cannot be read: all records with user keys from First to Last, both
 // included. The same keys may have other records in other tables.
 type Gap struct {
@@ -56,8 +63,7 @@ func (db *DB) GapsSince(n int) []Gap {
 	return slices.Clone(db.gaps.all[n:])
 }
 
-// Gaps returns the gaps that were met so far, by column family and key. Without Options.SkipDamage
-// there are none.
+// Gaps returns the gaps that were noted so far, sorted by column family and key.
 func (db *DB) Gaps() []Gap {
 	db.gaps.mu.Lock()
 	defer db.gaps.mu.Unlock()
@@ -111,9 +117,11 @@ func (db *DB) isCoveredByWALs(cf string, t *manifest.FileMeta) bool {
 	return false
 }
 
-// addGapsOfTornTables adds a gap for the missing end of each truncated table, if the version was
-// rebuilt without a MANIFEST. A table that was just being flushed makes no gap: the logs still have
-// all its records.
+// addGapsOfTornTables adds a gap for the missing end of each truncated table of a rebuilt version.
+// In Rebuilt.Torn, Smallest and Largest are the bounds of that end.
+//
+// If the write-ahead logs reach back to the table's oldest record, there is no gap. The logs still
+// have the records then, as after a crash during a flush.
 func (db *DB) addGapsOfTornTables() {
 	if db.Rebuilt == nil {
 		return
@@ -134,8 +142,12 @@ func (db *DB) addGapsOfTornTables() {
 	}
 }
 
-// addGapsOfLostTables notes the tables that are missing in a version made from the tables. Without
-// the MANIFEST, a table that does not open may have had any key of any column family.
+// addGapsOfLostTables adds gaps for the tables of a rebuilt version that cannot be read at all.
+// There are two kinds:
+//   - Rebuilt.Lost: the rest of the MANIFEST or the info log describes the table. Its key range is
+//     a gap, unless the write-ahead logs still have its records.
+//   - Rebuilt.Unreadable: nothing is known about the file. So each column family gets a gap over
+//     all keys, from the empty key to 0xFF.
 func (db *DB) addGapsOfLostTables() {
 	if db.Rebuilt == nil {
 		return
@@ -172,13 +184,16 @@ func (cf *CF) GapIn(first, last []byte) error {
 	return nil
 }
 
-// FailAtDamage ends Options.SkipDamage, except for the tables that iterators have open.
+// FailAtDamage switches Options.SkipDamage off: from now on, a read of a damaged block fails.
+// Tables that an iterator has open at this moment still skip damage.
 func (db *DB) FailAtDamage() error {
 	db.tables.skip = nil
 	return db.tables.closeIdle()
 }
 
-// gapRecorder returns the function that notes the gaps of one table.
+// gapRecorder returns the function that the reader of table f calls when it skips damage. The
+// reader reports the keys between After and Last. A nil bound stands for the start or the end of
+// the table, so the key from the MANIFEST replaces it.
 func (db *DB) gapRecorder(cf string, f *manifest.FileMeta) func(sst.Gap) {
 	return func(g sst.Gap) {
 		if g.After == nil {

@@ -39,9 +39,13 @@ func ReadOrigin(fs base.FS, path string) (Origin, error) {
 		Created: p.FileCreationTime, CF: p.CFID, Ingested: p.ExternalVersion != 0}, r.Close()
 }
 
-// Fits tells whether the SST can be the one that a MANIFEST describes. proven: the unique id in the
-// MANIFEST is that of the SST. It begins with the low 64 bits of the session, which is a number to
-// the base 36 (table/unique_id.cc, DecodeSessionId).
+// Fits compares the SST with f, an entry of a MANIFEST. fits means that it can be that file, and
+// proven that it is.
+//
+// If f has a unique id, the SST's session must match the id, and both results are the same. The id
+// begins with the low 64 bits of the session, which is a number in base 36 (table/unique_id.cc,
+// DecodeSessionId). If f has no unique id, the SST fits unless its properties contradict f, but is
+// never proven.
 func (o Origin) Fits(f manifest.Filed) (fits, proven bool) {
 	// An SST that the database wrote itself must agree in column family, file number and creation
 	// time (within a second), as far as these are recorded.

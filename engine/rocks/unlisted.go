@@ -27,13 +27,19 @@ type Unlisted struct {
 	seq uint64 // the largest sequence number; ikey.MaxSeq if unknown
 }
 
-// Unlisted returns the SSTs of the directory that are not live, although no edit of RocksDB's own
-// has deleted them. The newest is first. It leaves out unfinished files, which were never live.
+// Unlisted returns the SSTs that may have dropped out of the database by accident. They are in the
+// directory and not live, but no MANIFEST records that RocksDB itself has deleted them. It leaves
+// out files that do not open, such as unfinished ones, and files of an unknown column family.
+//
+// The newest is first: by largest sequence number, then by file number. An unknown sequence number
+// counts as the highest.
 func (db *DB) Unlisted() (out []*Unlisted, err error) {
 	numbers, err := db.State.Unlisted(db.FS, db.Dir)
 	if len(numbers) == 0 {
 		return nil, err
 	}
+	// h has all readable records of the directory's MANIFESTs. Files are the SSTs that they
+	// describe, Gone those that they delete, and Removed those that ldb has deleted.
 	h, err := manifest.ReadHistory(db.FS, db.Dir)
 	if err != nil {
 		return nil, err
@@ -112,9 +118,10 @@ func (u *Unlisted) hasRecordBetween(after, before uint64) (found bool, err error
 	return false, it.Err()
 }
 
-// EachMissing calls fn with the records of the SST that would change what the database shows, in
-// key order and in batches. It skips blocks that cannot be read. No iterator of the database is
-// open during a call, so fn may use an Overlay.
+// EachMissing calls fn with the records of the SST that the database lacks: adding one would change
+// the result of a read. They come in key order and in batches, which may be empty. It skips blocks
+// that cannot be read. No iterator of the database is open during a call, so fn may add the records
+// with an Overlay.
 func (u *Unlisted) EachMissing(fn func([]Record) error) (err error) {
 	r, err := u.open()
 	if r == nil {
@@ -160,6 +167,9 @@ func (cf *CF) filterMissing(records []Record) (out []Record, err error) {
 		if p.Valid() && bytes.Compare(p.User(), k.User) < 0 {
 			p.SeekGE(k.User)
 		}
+		// The pass also yields deletions and hidden records. there: the family has some record of
+		// the key. shown: a read finds a value, since the newest record is a put that no range
+		// tombstone covers.
 		there := p.Valid() && bytes.Equal(p.User(), k.User)
 		shown := there && put(p.Kind()) && !p.Covered()
 		switch {

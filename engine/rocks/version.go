@@ -32,22 +32,26 @@ const (
 type LogUse uint8
 
 const (
-	// LogsReplayed: those that RocksDB replays. If it refuses to open, all that can be read.
+	// LogsReplayed takes the records that RocksDB would replay. If RocksDB would refuse the logs,
+	// it acts like LogsWhole.
 	LogsReplayed LogUse = iota
-	// LogsCut: those before the first damage, as after a power failure. If a column family has
-	// newer tables, all that can be read.
+	// LogsCut takes the records before the first damage, which gives an earlier state of the
+	// database, as after a power failure. That is impossible if a column family has flushed later
+	// records. Then it acts like LogsWhole.
 	LogsCut
-	// LogsWhole: all that can be read, also after damage.
+	// LogsWhole takes every readable record, also after damage.
 	LogsWhole
 )
 
-// loadVersion returns the version of the database. The report is nil unless it was made from the
-// tables. mended is the error that ManifestMended has passed over.
+// loadVersion returns the version of the database. rep is nil unless the version was rebuilt from
+// the tables. mended is no failure: it is the damage of CURRENT or the MANIFEST that made
+// loadVersion use another source.
 func loadVersion(fs base.FS, dir string, o Options) (st *manifest.State, rep *rebuild.Report,
 	mended, err error) {
 	if o.Manifest != ManifestIgnored {
 		st, err = manifest.Load(fs, dir)
 		if err == nil && o.Manifest == ManifestMended {
+			// Complete fails if the MANIFEST reads well, but seems to have lost its last records.
 			err = st.Complete(fs, dir, o.Rebuild.Families)
 		}
 		if err == nil || o.Manifest == ManifestNeeded || !base.Unreadable(err) {
@@ -65,7 +69,8 @@ func loadVersion(fs base.FS, dir string, o Options) (st *manifest.State, rep *re
 			return nil, nil, nil, err
 		}
 	}
-	// Try the newest intact MANIFEST. A repair has replaced those below Replaced.Next.
+	// Try the newest intact MANIFEST. Replaced.Next is the first file number of the last repair. A
+	// MANIFEST with a lower number describes the database before that repair, and must not count.
 	if mended != nil {
 		st, err = manifest.LoadNewest(fs, dir, o.Rebuild.Families)
 		if (st != nil && st.Number >= o.Rebuild.Replaced.Next) || err != nil {
@@ -112,8 +117,12 @@ func readFirstWALSeq(fs base.FS, dir string) (uint64, error) {
 // detectLostManifestEnd detects a MANIFEST that reads without an error, but has lost its last
 // records. It returns that damage as mended; err is a failure of the check itself.
 //
-// The sign is a table that the MANIFEST does not name, with records from before the write-ahead
-// logs. RocksDB deletes a log only after the MANIFEST has its flush.
+// RocksDB flushes a log to a table, records the table in the MANIFEST, and only then deletes the
+// log. So if a flushed table exists and its log is gone, the MANIFEST must have named the table.
+//
+// Example: the MANIFEST ends at sequence number 100, and the logs begin at 201. Then a table that
+// the MANIFEST does not name is enough evidence. Without such a jump, findUnnamedFlush must look at
+// the records.
 func (db *DB) detectLostManifestEnd() (mended, err error) {
 	if db.Rebuilt != nil || len(db.Log.Logs) == 0 {
 		return nil, nil
@@ -138,8 +147,10 @@ func (db *DB) detectLostManifestEnd() (mended, err error) {
 		unnamed), nil
 }
 
-// findUnnamedFlush returns the number of a table that no MANIFEST names, and that has a record
-// between the last flush of its column family and a sequence number; 0 if there is none.
+// findUnnamedFlush returns the number of a table whose flush is missing in the MANIFEST; 0 if there
+// is none. Such a table is not live, and has a record that is newer than the last known flush of
+// its column family. The record is also older than the logs, which begin at the sequence number
+// before.
 func (db *DB) findUnnamedFlush(before uint64) (uint64, error) {
 	all, err := db.Unlisted()
 	if err != nil {
@@ -147,6 +158,9 @@ func (db *DB) findUnnamedFlush(before uint64) (uint64, error) {
 	}
 	for _, u := range all {
 		cf := db.cfs[u.CF]
+		// Skip a table that ldb has removed on purpose, that is no flush, or that is older than the
+		// family's last known flush. Also skip it if the family still has its logs: then a crash
+		// may just have interrupted the flush.
 		if u.Removed || u.Ingested || u.Number < cf.Meta.LogNumber || !db.MayLackLog(u.CF) {
 			continue
 		}
