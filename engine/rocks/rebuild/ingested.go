@@ -63,11 +63,13 @@ func (b *builder) guessIngestedSeqs() {
 	}
 }
 
-// correctIngestedSeqs corrects the sequence numbers of ingested tables by what the other tables
-// show. It tells whether one has changed.
-//
-// Before TiKV ingests a snapshot, it deletes the old rows of the region. So if a table of unknown
-// age has only deletions for the ingested keys, the rows stay.
+// correctIngestedSeqs improves the guessed sequence numbers from their seqEvidence, and tells
+// whether it has set any. There are two rules:
+//   - If later tables have the ingested records, all with one sequence number, a compaction has
+//     copied them. That number is the true one.
+//   - If later tables delete ingested keys and overwrite none, the order is unknown. But TiKV
+//     deletes the old rows of a region before it ingests a snapshot. So the ingested table is put
+//     after the deletions, and its rows stay visible. Report.Unsure records the doubt.
 func (b *builder) correctIngestedSeqs(tables []*table, r *relations) (changed bool) {
 	for _, t := range tables {
 		f := &t.facts.seqEvidence

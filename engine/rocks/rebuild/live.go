@@ -5,16 +5,26 @@ import (
 	"slices"
 )
 
-// choice decides which tables of a column family are live.
+// This file decides, without a MANIFEST, which SSTs (tables) are live. The directory can have both
+// the inputs and the outputs of a compaction. Example: a compaction merges tables 5 and 6 into 9.
+//   - If all three exist, the compaction may be unfinished. 5 and 6 have all records of 9, so they
+//     are live, and 9 is dropped.
+//   - If 5 is gone, the compaction has finished, because RocksDB deletes inputs only then. 9 has
+//     the only copy of some records, so it is "needed". The other input, 6, is "replaced". Keeping
+//     6 could bring back rows that the compaction has deleted.
 //
-// RocksDB deletes the inputs of a compaction only after the MANIFEST has its outputs. So if all
-// records of a table are still in older tables, the older ones are a complete version without it:
-// the compaction that made the table may not have finished. Otherwise an input is gone, so that
-// compaction was complete, and its other inputs are replaced, too.
-//
-// So a table is live if it is needed and not replaced. The evidence is in the links of each table:
-// counts of the keys that it shares with a younger table, one with a higher file number. Equal
-// values are only a hint of a compaction, so one refuting key weighs as much as 16 of them.
+// The evidence is in t.facts.links. A link leads from t to a younger table, one with a higher file
+// number, and counts keys:
+//   - copied: the key proves that the younger table was made from t, mostly by an equal sequence
+//     number.
+//   - equalValue, otherValue: both have the key, with the same or another value, but the sequence
+//     numbers prove nothing. The last level sets them to 0. An equal value hints at a copy.
+//   - refuting: t seems to have the newer value, which a compaction of t would have kept.
+//   - overwritten: the younger table has a newer record of the key.
+//   - absent: the younger table spans the key, but lacks the put that t has.
+
+// choice decides which tables of one column family are live: those that are needed and not
+// replaced.
 type choice struct {
 	*relations
 	tables []*table
@@ -131,8 +141,11 @@ func (c *choice) markSurvivingInputs() {
 	}
 }
 
-// isNeeded tells whether a record of a table is in no older table that stays, or whether another
-// table was made from it. RocksDB compacts only tables that are in the MANIFEST.
+// isNeeded tells whether t cannot be dropped as the output of an unfinished compaction. Each of
+// these reasons is enough:
+//   - Another table was made from t. RocksDB compacts only tables that are in the MANIFEST.
+//   - t has a record that no older table has, or was ingested (hasOriginal).
+//   - For some record of t, all older tables that have it (its sources) are replaced.
 func (c *choice) isNeeded(t *table) bool {
 	f := t.facts
 	for _, l := range f.links {
@@ -145,9 +158,13 @@ func (c *choice) isNeeded(t *table) bool {
 	})
 }
 
-// findOutputLackingRecord returns the oldest table that does not seem to be needed, but lacks a
-// record of a live table from which it was made; nil if there is none. The table with the deletion
-// of that record is gone, so the compaction was complete.
+// findOutputLackingRecord finds a finished compaction that isNeeded misses. It returns the oldest
+// output that is not marked as needed, and that lacks a put of one of its inputs; nil if there is
+// none.
+//
+// Example: table 5 has the keys a, b and c, and its output 9 has only a and c. So another input had
+// a deletion of b. No table has that deletion now, so RocksDB has deleted that input, and the
+// compaction had finished.
 func (c *choice) findOutputLackingRecord() (oldest *table) {
 	for _, from := range c.tables {
 		if c.filtered || c.replaced[from] > 0 {
@@ -164,10 +181,15 @@ func (c *choice) findOutputLackingRecord() (oldest *table) {
 	return oldest
 }
 
-// replacedCertainty returns how sure it is that a finished compaction has replaced t. It first
-// looks for an output that was made from t. Without such proof, t inherits the certainty of the
-// tables that hide its records, and equal values in the outputs make a replacement likely. A table
-// with the last copy of a newest put is only given up if the replacement is certain.
+// replacedCertainty returns how sure it is that a finished compaction has replaced t. The rules, in
+// this order:
+//   - If t is known to be live, it is not replaced.
+//   - If a finished output was made from t, the replacement is certain.
+//   - If a table that hides records of t (hiddenBy) is replaced, t is replaced just as surely.
+//   - If the finished outputs mostly have the same values as t, the replacement is likely.
+//
+// A likely replacement does not count if t has the last copy of a key's current value (newestPuts).
+// A wrong guess would lose that value.
 func (c *choice) replacedCertainty(t *table) certainty {
 	if t.knownLive {
 		return 0
@@ -201,19 +223,25 @@ func (c *choice) replacedCertainty(t *table) certainty {
 	return above
 }
 
-// wasInput tells whether the compaction that made the younger table of a link took the older one.
-// There are two proofs:
-//   - The younger table has newer records of some keys, so it is not below the older one. Others
-//     are on the last level, so it is not above.
-//   - Another input still exists, because a read keeps it. Then that read keeps all of them, and
-//     equal values are copies.
+// wasInput tells whether the older table of l was an input of the compaction that made the younger
+// one. refuting is the older table's sum over all finished outputs. There are two proofs:
+//   - The two cannot both be live. The younger table has newer records of some keys, so it cannot
+//     be on a deeper level than the older one. It has other shared keys with the sequence number 0
+//     of the last level, so it cannot be on a higher level either.
+//   - Another input of that compaction still exists, and the values are mostly equal. A replaced
+//     file stays while a reader uses the old version, and that reader keeps all inputs. So the
+//     equal values count as copies.
 func (c *choice) wasInput(l *link, hasSurvivingInput bool, refuting int) bool {
 	return l.overwritten > 0 && l.equalValue+l.otherValue > 0 ||
 		hasSurvivingInput && l.equalValue > l.otherValue+refutingWeight*refuting
 }
 
-// isNextFlushGone tells whether the table that was written after this one is gone: no table has
-// records of that time, and no log. A compaction to the last level takes the older tables, too.
+// isNextFlushGone tells whether the writes right after those of t seem to be compacted to the last
+// level. Such a compaction takes the older tables, too, so this suggests that t is replaced.
+//
+// It probes one sequence number a little after t: for a table with 100 to 180, that is 191. The
+// result is true if no table and no write-ahead log covers this number, but one has later numbers.
+// Ingested tables do not count, because they are no flushes.
 func (c *choice) isNextFlushGone(t *table) bool {
 	after := t.LargestSeq + 1 + (t.LargestSeq-t.SmallestSeq)/8
 	if t.LargestSeq == 0 || c.firstWALSeq > 0 && c.firstWALSeq <= after {
@@ -232,8 +260,9 @@ func (c *choice) isNextFlushGone(t *table) bool {
 	return later
 }
 
-// looksLikeFlush tells whether a table has most records of its time, as flushes write them. That
-// shows only in a database with one column family, because all families share the sequence numbers.
+// looksLikeFlush tells whether t has records for more than half of the sequence numbers in its
+// range, as a flushed memtable does. With several column families it is always false: they share
+// the sequence numbers, so the test shows nothing.
 func (c *choice) looksLikeFlush(t *table) bool {
 	return c.onlyCF && 2*t.facts.records > t.LargestSeq-t.SmallestSeq
 }
@@ -241,7 +270,8 @@ func (c *choice) looksLikeFlush(t *table) bool {
 // isFinishedOutput tells whether the compaction that made a table was complete.
 func (c *choice) isFinishedOutput(t *table) bool { return c.needed[t] || c.replaced[t] > 0 }
 
-// sumLinks adds up the links to the younger tables that stay or were replaced themselves.
+// sumLinks adds up the links from t to the outputs of finished compactions. It leaves overwritten
+// and absent at 0.
 func (c *choice) sumLinks(t *table) (sum link) {
 	for to, l := range t.facts.links {
 		if c.isFinishedOutput(to) {
@@ -271,8 +301,9 @@ func (c *choice) findUnfinishedOutput(t *table) (by *table) {
 // evidence is too strong to ignore. Otherwise it returns nil.
 func (c *choice) findPossibleOutput(t *table) (by *table) {
 	sum := c.sumLinks(t)
-	// The evidence is weak if equal values are rare, unless t has enough shared keys and the next
-	// flush is gone.
+	// Return nil if both of these signs are missing:
+	//   - Equal values are more than a sixteenth of the evidence that t is live.
+	//   - The shared keys outweigh the refuting ones, and the next flush is gone.
 	if 16*sum.equalValue <= sum.otherValue+t.facts.newestPuts+refutingWeight*sum.refuting &&
 		(sum.equalValue+sum.otherValue <= refutingWeight*sum.refuting || !c.isNextFlushGone(t)) {
 		return nil
@@ -295,8 +326,8 @@ type trace struct {
 	below  uint64 // tables with lower numbers may have been replaced, too
 }
 
-// findTraces returns what is left of compactions whose inputs still exist, the oldest outputs
-// first.
+// findTraces returns a trace for each existing input and its output, the oldest outputs first. A
+// pair counts if the input is certainly replaced, or if the output is dropped as unfinished.
 func (c *choice) findTraces() (out []trace) {
 	for _, t := range c.tables {
 		for to, l := range t.facts.links {
@@ -311,9 +342,10 @@ func (c *choice) findTraces() (out []trace) {
 	return out
 }
 
-// findOutputOfSmallTable returns an output that may have replaced t, if t is small and shares no
-// key with a younger table; otherwise nil. If all rows of t were deleted, their compaction left no
-// record that points to t.
+// findOutputOfSmallTable returns an output that may have replaced t without any evidence in the
+// records; nil if there is none. If all rows of t were deleted, the output shares no key with t.
+// That is only assumed if t is small, shares no key with any younger table, and has a number below
+// the limit of a trace.
 func findOutputOfSmallTable(t *table, traces []trace) *table {
 	if t.facts.records > small {
 		return nil

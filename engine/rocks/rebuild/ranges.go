@@ -6,12 +6,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
-// compareRangeDels treats range tombstones as records: a table whose tombstone is in no older table
-// is live.
+// compareRangeDels adds the range tombstones to the evidence of which tables are live. Tables are
+// older or younger by file number.
 //
-// There is one exception. A younger table can have records of the range without their sequence
-// numbers: a compaction has cleared them on the last level. Nobody knows then whether the tombstone
-// deletes these records, so it does not count.
+// A tombstone counts like a record: addSources notes the older tables from which a compaction may
+// have copied it. If there is none, its table is more than a copy, which is a reason to keep it.
+//
+// There is one exception for such a tombstone. A younger table may overlap its range, and have
+// records whose sequence numbers a compaction has set to 0. The tombstone would hide these records,
+// although they may have been written after it. So it is no reason to keep its table.
+// unorderedRangeDel makes chooseLive report the doubt if it drops the table.
 func (r *relations) compareRangeDels(tables []*table) {
 	for _, t := range tables {
 		for _, d := range t.dels {

@@ -54,7 +54,8 @@ type Report struct {
 	// Replaced are tables that are left out: a compaction had replaced them, or all their records
 	// are in older tables.
 	Replaced []string
-	// Ranges are those of them with a range tombstone that may count, but whose order is not known.
+	// Ranges are the tables of Replaced with a range tombstone that may still be in force. If it
+	// is, the rows that it has deleted come back.
 	Ranges []Doubt
 	// Unfinished are live tables that a compaction was replacing when the process ended. If it had
 	// finished, they bring back rows that were deleted just before.
@@ -257,8 +258,9 @@ func (b *builder) readTables() error {
 	return err
 }
 
-// reportEmptyTable leaves out an empty table. RocksDB names a table in the MANIFEST only after it
-// has synced it. So if the table is one of the newest, it was being written when the process ended.
+// reportEmptyTable decides whether a table file of 0 bytes means a loss. It does if the MANIFEST
+// names the table, because RocksDB syncs a table first. It also does if too many younger tables
+// exist. Otherwise RocksDB had just created the file when the process ended, and nothing is lost.
 func (b *builder) reportEmptyTable(t *table) {
 	const written = 32 // at most, at the same time
 	later := 0
@@ -298,9 +300,10 @@ func (b *builder) wasCompacted(f manifest.Filed) bool {
 		bytes.Compare(last, f.Largest.User) >= 0
 }
 
-// firstNeededWAL returns the number of the first write-ahead log that a column family needs. After
-// a flush, the family does not need the older logs. But if a table is lost, they may be the only
-// copy.
+// firstNeededWAL returns the number of the first write-ahead log that a column family needs. That
+// is usually the log after its last known flush (history.Logs). If the family may have lost a table
+// or the end of one, the older logs count, too: they may have the only copy of its records. Logs
+// below Replaced.Next never count, because an earlier repair has replaced them.
 func (b *builder) firstNeededWAL(id uint32) uint64 {
 	lost := func(l Lost) bool { return l.CF == id }
 	if len(b.rep.Unreadable) > 0 || slices.ContainsFunc(b.rep.Lost, lost) ||

@@ -9,9 +9,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 )
 
-// applyInfoLog takes from RocksDB's info log which tables are live, the sequence numbers of
-// ingested tables, and the write-ahead logs that count. It leaves out tables that were not live any
-// more.
+// applyInfoLog uses RocksDB's info log, the text log of its flushes and compactions, in place of
+// the lost MANIFEST. Without a usable info log it changes nothing. Otherwise:
+//   - It removes the replaced tables from b.tables, and marks the live ones. Tables whose fate the
+//     log does not show stay unmarked; chooseLive decides them by their records.
+//   - It gives ingested tables their true sequence numbers, if the log has them.
+//   - It corrects Report.Lost, the live tables whose files are missing or do not open.
+//   - It raises the number of the first write-ahead log that each column family needs.
 func (b *builder) applyInfoLog() error {
 	sizes := map[uint64]uint64{}
 	for _, t := range b.tables {
@@ -21,6 +25,8 @@ func (b *builder) applyInfoLog() error {
 	if log == nil {
 		return err
 	}
+	// log.Version gets the column family of each existing table. It returns the fates of the
+	// tables, and the live tables that it did not get (Missing).
 	families := map[uint64]string{}
 	for _, t := range b.tables {
 		if !t.torn { // keep the inputs of a truncated table: they may have its lost end
@@ -56,8 +62,11 @@ func (b *builder) applyInfoLog() error {
 	return nil
 }
 
-// reportMissingTable reports table n as lost, with all possible keys, if only the info log knows
-// it. If family is "", it reports the table for every column family.
+// reportMissingTable adds table n to Report.Lost. The info log has no key ranges, so the loss
+// covers all keys, up to 0xFF. If family is "" (unknown), it covers every column family.
+//
+// It skips a table that readTables has dealt with: the rest of the MANIFEST describes it (Files) or
+// deletes it (Gone), or its file exists and does not open (broken).
 func (b *builder) reportMissingTable(n uint64, family string, seqs infolog.Seqs) {
 	path := b.fs.PathJoin(b.dir, manifest.TableName(n))
 	if _, named := b.history.Files[n]; named || b.history.Gone[n] || slices.Contains(b.broken, n) {
