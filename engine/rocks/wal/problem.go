@@ -9,6 +9,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
+// This file turns damage into problems. A Damage is an unreadable place in one WAL. A Problem is a
+// reason not to change the database. Not every damage is a problem: a killed process normally
+// leaves an incomplete last record, a torn end. Damage is "fatal" if RocksDB stops reading the WAL
+// there, and "silent" if it reads on without an error.
+
 // ProblemKind names a fault in the WALs of a directory that makes it unsafe to change the database.
 type ProblemKind uint8
 
@@ -128,6 +133,8 @@ func (p *replayer) conclude(minLog uint64) {
 		}
 	}
 	p.checkAhead()
+	// Look for missing WALs that the MANIFEST does not track. That needs a replay of all WALs, so
+	// skip it if the caller has ended the replay early.
 	if p.in.End == nil {
 		p.checkUntracked(minLog)
 	}
@@ -143,9 +150,15 @@ func (p *replayer) conclude(minLog uint64) {
 	})
 }
 
-// reportFatalDamage reports the damage that ended a WAL as a problem. If the damage is the normal
-// torn end, it returns true instead. dropped: a later WAL has content that was not replayed,
-// readable or not.
+// reportFatalDamage classifies d, the damage that ended the replay of l. dropped says that a later
+// WAL has content that was not replayed. l.Cleared says that a later WAL continues with exactly the
+// next sequence number.
+//
+// A torn end is no problem in two cases. If l.Cleared is set, no record is missing. Otherwise, if
+// nothing was dropped, it is the normal end of the last WAL; only then is tornTail true.
+//
+// All other damage becomes a problem. It is TailCorruption if nothing follows it: only zeros in
+// this WAL (AtTail), and no content in a later one.
 func (p *replayer) reportFatalDamage(l *LogReport, d *Damage, dropped bool) (tornTail bool) {
 	kind := MidCorruption
 	switch {
@@ -162,7 +175,9 @@ func (p *replayer) reportFatalDamage(l *LogReport, d *Damage, dropped bool) (tor
 	return false
 }
 
-// Ahead returns the column families that have tables with records from after a WAL.
+// Ahead returns the column families that were flushed after the WAL with the number log: the first
+// WAL that they need (MinLog) is a later one. A family without SSTs does not count, if HasSST is
+// there to tell.
 func (in *ReplayInput) Ahead(log uint64) (ahead []uint32) {
 	for _, cf := range sortedKeys(in.MinLog) {
 		if in.MinLog[cf] > log && (in.HasSST == nil || in.HasSST(cf)) {
@@ -175,6 +190,8 @@ func (in *ReplayInput) Ahead(log uint64) (ahead []uint32) {
 // checkAhead reports SSTAhead if the replay ended in damage, and a column family has flushed
 // records from a later WAL. RocksDB does the same check at the end of RecoverLogFiles.
 func (p *replayer) checkAhead() {
+	// The replay ended in damage if no batch was replayed after it. stopped shows that for a normal
+	// replay, and openDamage for a salvage. p.corrupted is then the damaged WAL.
 	if !p.stopped && len(p.openDamage) == 0 {
 		return
 	}

@@ -6,7 +6,8 @@ import "slices"
 // damage instead, and emits every readable batch. This file helps a caller to choose between the
 // two, and reports what a salvage has skipped.
 
-// Refused tells whether RocksDB refuses to open with these WALs, or would if it tracked them. To
+// Refused tells whether the WALs have a problem with which RocksDB does not open. A missing or
+// short WAL always counts, although RocksDB notices it only if the MANIFEST tracks that WAL. To
 // read the remaining records anyway, replay again with ReplayInput.Salvage.
 func (r *Report) Refused() bool {
 	return slices.ContainsFunc(r.Problems, func(p *Problem) bool {
@@ -15,16 +16,20 @@ func (r *Report) Refused() bool {
 	})
 }
 
-// CanEnd tells whether the replay may end at the damage, as after a power failure. The result is
-// the state of the database at one moment only if no column family has SSTs with newer records.
+// CanEnd tells whether dropping all records from the damage on gives an earlier state of the
+// database, as after a power failure. It does not if a column family has already flushed later
+// records to SSTs; Problem.CFs lists such families. CanEnd is also false if a WAL has a record type
+// that the tool does not support.
 func (r *Report) CanEnd() bool {
 	return !slices.ContainsFunc(r.Problems, func(p *Problem) bool {
 		return len(p.CFs) > 0 || p.Kind == Unsupported
 	})
 }
 
-// countLost notes how many sequences are missing between the last batch and the one that starts at
-// seq. The first damage between the two batches gets the number.
+// countLost is called for each readable batch, with its first sequence number. p.openDamage is the
+// damage that was skipped since the batch before, and p.next is the expected number. If 100 is
+// expected and seq is 130, then 30 records count as lost. They are all charged to the first damage.
+// Before the first batch no number is expected (noSequence), and nothing is counted.
 func (p *replayer) countLost(seq uint64) {
 	if len(p.openDamage) > 0 && p.next != noSequence && seq > p.next {
 		p.openDamage[0].Lost = seq - p.next
@@ -32,8 +37,11 @@ func (p *replayer) countLost(seq uint64) {
 	p.openDamage = nil
 }
 
-// reportSkippedDamage reports the damage that a replay with Salvage has skipped. A torn end is no
-// problem if no sequence is missing after it, or if no batch follows at all.
+// reportSkippedDamage adds a problem for each damage that a replay with Salvage has skipped. A torn
+// end is the incomplete last record that a killed process leaves. There are three exceptions:
+//   - Silent damage, which RocksDB skips without an error. conclude reports that.
+//   - A torn end after which a later WAL continues without a missing sequence number.
+//   - A torn end that no batch follows. It only sets Report.TornTail.
 func (p *replayer) reportSkippedDamage() {
 	for _, l := range p.rep.Logs {
 		for _, d := range l.Damage {

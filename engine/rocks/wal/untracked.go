@@ -5,21 +5,26 @@ import (
 	"slices"
 )
 
-// Witness is what the other files of a database show about its WALs. The MANIFEST of older
-// releases tracks no WAL, and none tracks the newest one. RocksDB opens without such a WAL and says
-// nothing.
+// This file detects lost WALs that RocksDB does not miss. RocksDB checks only the WALs that the
+// MANIFEST "tracks", by a record of their synced size. Older releases track no WAL, and no release
+// tracks the newest one. If an untracked WAL is gone, RocksDB silently opens without its records.
+
+// Witness is the indirect evidence, from the MANIFEST and the OPTIONS files, of which WALs must
+// exist.
 type Witness struct {
-	// Logs are WALs that RocksDB has created, by number.
+	// Logs are the numbers of WALs that are known to have existed, ascending. For example, a flush
+	// records the number of the current WAL in the MANIFEST.
 	Logs []uint64
-	// Opened is a file number above that of the WAL which RocksDB created when it last opened the
-	// database; 0: unknown.
+	// Opened is the number of the OPTIONS file from the last open of the database; 0 if unknown.
+	// RocksDB creates a WAL just before that file, so a WAL with a lower number has existed.
 	Opened uint64
 	// Exact: the MANIFEST says which WAL is the oldest that is needed. RocksDB 6.4 does not record
 	// that an empty column family needs no old WAL, so its oldest WALs may be gone for a good
 	// reason.
 	Exact bool
-	// Ingests has the last sequence number after each ingested SST. Each may have taken one number.
-	// The list is complete from the sequence number From on.
+	// Ingests has the database's last sequence number after each ingestion of an SST, ascending. An
+	// ingestion can use one sequence number without a record in a WAL, so it explains a jump by
+	// one. The list is complete from the sequence number From on.
 	Ingests []uint64
 	From    uint64
 }
@@ -63,7 +68,8 @@ func (p *replayer) checkNamed(logs []*LogReport, minLog uint64) {
 		case at == 0 && !newest && !w.Exact:
 			// It is older than all existing WALs, so RocksDB 6.4 may have deleted it as obsolete.
 		case newest && !w.Exact && at > 0 && at == len(logs) && n == p.rep.MaxLog+1:
-			// RocksDB 6.4 was killed during a recovery, which gives this number to each family.
+			// A recovery of RocksDB 6.4 records the last WAL's number plus one for each family. If
+			// it is killed halfway, that looks like a flush, but no such WAL need have existed.
 		default:
 			p.reportLost(MissingWAL, n, 0, "the file is missing: the MANIFEST shows that RocksDB has "+
 				"created it, and still needs it")
@@ -84,11 +90,14 @@ func (p *replayer) checkEmptied(logs []*LogReport) {
 	}
 }
 
-// checkOldest reports that the WAL is missing which RocksDB created when it opened the database.
+// checkOldest reports a loss at the start of the WALs. logs are the existing WALs from minLog on,
+// the first that is needed. There are two signs:
+//   - There is no such WAL, although RocksDB creates one at each open.
+//   - The oldest one has a number above both minLog and Witness.Opened. So it is neither the first
+//     needed WAL nor that of the last open. This counts only if minLog is exact.
 func (p *replayer) checkOldest(logs []*LogReport, minLog uint64) {
 	w := p.in.Witness
-	// That WAL has a number below w.Opened, which is 0 if unknown. If there are WALs, a loss shows
-	// only if the oldest one is too new, and minLog is known to be exact.
+	// Without Opened, nothing shows that the last open came far enough to create a WAL.
 	if w.Opened == 0 || (len(logs) > 0 && (!w.Exact || logs[0].Number <= max(minLog, w.Opened))) {
 		return
 	}
@@ -100,7 +109,9 @@ func (p *replayer) checkOldest(logs []*LogReport, minLog uint64) {
 	}
 }
 
-// checkSequences reports sequence numbers between two WALs that no ingested SST has taken.
+// checkSequences reports a jump in the sequence numbers between two WALs that ingestions cannot
+// explain. For example, one WAL ends at 100, the next begins at 151, and only 2 SSTs were ingested
+// since.
 func (p *replayer) checkSequences(logs []*LogReport) {
 	w := p.in.Witness
 	logs = slices.DeleteFunc(slices.Clone(logs), func(l *LogReport) bool { return l.Records == 0 })
@@ -138,7 +149,9 @@ func (p *replayer) isReported(first, last uint64) bool {
 	})
 }
 
-// reportLost reports that records are missing from an offset of a WAL on, unless that is known.
+// reportLost adds a problem for records that are missing from the offset off of a WAL on; 0 means
+// the entire WAL. It also lowers Report.Intact, the first sequence number that may be missing. It
+// does nothing if that WAL has a problem already.
 func (p *replayer) reportLost(kind ProblemKind, log uint64, off int64, reason string) {
 	if p.isReported(log, log) {
 		return

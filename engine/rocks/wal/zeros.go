@@ -2,9 +2,13 @@ package wal
 
 import "fmt"
 
-// reportZeroEnds reports the WALs that end in zeros where other files prove that records were.
-// RocksDB takes such an end for preallocated space, and continues with the next WAL without an
-// error. A copy by ddrescue has zeros for everything that the disk could not read.
+// reportZeroEnds finds the WALs whose last records were replaced by zeros. For example, ddrescue
+// writes zeros for sectors that it cannot read. RocksDB takes such an end for preallocated space,
+// and continues with the next WAL without an error.
+//
+// LogReport.Zeros is the length of the zeros at the end of a WAL. If other files prove that records
+// were there, the zeros move from that field into a silent Damage. conclude then reports a
+// SilentLoss.
 func (p *replayer) reportZeroEnds() {
 	for i, l := range p.rep.Logs {
 		if l.Zeros == 0 {
@@ -19,9 +23,9 @@ func (p *replayer) reportZeroEnds() {
 	}
 }
 
-// proofOfZeroedRecords returns what proves that the zeros at the end of a WAL hide records; "" if
-// nothing does. After a power failure, such an end is normal: these writes had not reached the
-// disk.
+// proofOfZeroedRecords returns the evidence that the zeros at the end of p.rep.Logs[i] have
+// replaced records, as a phrase for a message; "" if there is none. The zeros alone prove nothing:
+// a power failure leaves them in place of writes that were never synced.
 func (p *replayer) proofOfZeroedRecords(i int) string {
 	l := p.rep.Logs[i]
 	if n, ok := p.in.Tracked[l.Number]; ok && n != NoSyncedSize && n > uint64(l.Size-l.Zeros) {
@@ -41,7 +45,10 @@ func (p *replayer) proofOfZeroedRecords(i int) string {
 			return ""
 		}
 	}
-	// RocksDB syncs all older WALs before it flushes a column family.
+	// No later WAL has records. ahead are the column families that were flushed after this WAL.
+	// RocksDB syncs all older WALs before a flush, so a power failure cannot explain the zeros
+	// then. Records are missing if the MANIFEST's last sequence number is beyond the replayed ones,
+	// or if nothing was replayed.
 	ahead := p.in.Ahead(l.Number)
 	if len(ahead) > 0 && (l.next == noSequence || p.in.LastSequence >= l.next) {
 		return fmt.Sprintf("column families %d have tables with newer records", ahead)
@@ -49,8 +56,8 @@ func (p *replayer) proofOfZeroedRecords(i int) string {
 	return ""
 }
 
-// Hole returns the first place where records are missing, and after which the replay continues;
-// nil if there is none.
+// Hole returns the first problem at which records are missing without stopping the replay; nil if
+// there is none. Later records may then have been replayed without the earlier ones.
 func (r *Report) Hole() *Problem {
 	for _, p := range r.Problems {
 		if p.Kind == SilentLoss || p.Kind == MissingWAL || p.Kind == ShortWAL {
