@@ -81,8 +81,9 @@ func (s *Store) Checked(doubts RowSet) {
 	s.rowCheck = &rowCheck{doubts: doubts, spans: doubts.Spans(), seen: s.viewPosition()}
 }
 
-// Unchecked returns the rows for which the promise of Checked does not hold, as plan.Union does:
-// its doubts, and the rows that have changed since. Without such a pass, these are all rows.
+// Unchecked returns the rows that a later step must read again, as sorted and disjoint spans. These
+// are the doubts that were passed to Checked, and the rows that have changed since. If Checked was
+// not called, the result is one span without bounds: all rows.
 func (s *Store) Unchecked() []plan.Span {
 	c := s.rowCheck
 	if c == nil {

@@ -39,7 +39,8 @@ func (s *Store) Collected(t mvcc.TS) (plan.Collected, error) {
 	if err == nil {
 		snapshot, err = s.snapshotSince(w.firstLate)
 	}
-	if base.Unreadable(err) { // the SST may be of a compaction
+	// Assume the worst of an unreadable SST: a compaction may have written it.
+	if base.Unreadable(err) {
 		w.compacted, err = true, nil
 	}
 	a := plan.Collected{Trace: problem.GCNone, Destroyed: w.destroyedSpans(), Searched: true}
@@ -47,10 +48,13 @@ func (s *Store) Collected(t mvcc.TS) (plan.Collected, error) {
 	case w.compacted:
 		a.Trace = problem.GCCompaction
 	case w.lastDelete > w.firstNewer || w.unknownDeleted:
+		// A tombstone was written after a version newer than t, or has deleted an unknown record.
 		a.Trace = problem.GCTombstones
 	case snapshot:
 		a.Trace = problem.GCSnapshot
 	case !w.since.Complete:
+		// There is no trace. But RocksDB begins a new MANIFEST at each start, and this one may have
+		// begun after t. Then it does not show all SSTs that were deleted since t.
 		a.Trace = problem.GCRestarted
 	}
 	return a, err
@@ -68,8 +72,10 @@ type gcWalk struct {
 	// live has the ranges of the live replicas, sorted.
 	live []Span
 
-	// Sequence numbers: of the first records above t and late, and of the last tombstone that may
-	// hide a version.
+	// These are sequence numbers of RocksDB, which give the order of writes. firstNewer is that of
+	// the first record with a timestamp above t. firstLate is that of the first record at or above
+	// late. Both are ikey.MaxSeq until such a record is found. lastDelete is that of the last
+	// tombstone that may hide a version.
 	firstNewer, firstLate, lastDelete uint64
 
 	// compacted is set when an SST, or the deletion of one, may be the work of a compaction that
@@ -110,7 +116,8 @@ func (w *gcWalk) addFiles() error {
 		olderThan := func(t mvcc.TS) bool {
 			return b.Trust && b.Max <= w.t && created.Before(t.Time())
 		}
-		// After a compaction, the deeper levels would cost much and tell little more.
+		// An SST from before w.t has no trace. And once a compaction is found, the Trace is
+		// decided. Reading the levels below level 0 would then cost much, and tell little more.
 		if olderThan(w.t) || w.compacted && f.Level > 0 {
 			continue
 		}
@@ -125,8 +132,11 @@ func (w *gcWalk) addFiles() error {
 	return nil
 }
 
-// addSST adds the records of an SST if a flush has written it. Only a flush records the time of its
-// oldest key, and only a flush of recovered write-ahead logs has no creation time.
+// addSST tells whether a flush has written an SST. If so, it passes the records to addRecords.
+//
+// The properties show the origin. An ingested SST has an ExternalVersion. The output of a
+// compaction has a FileCreationTime, but no OldestKeyTime. A normal flush records an OldestKeyTime,
+// and the flush of recovered write-ahead logs records no FileCreationTime.
 func (w *gcWalk) addSST(f rocks.LevelFile) (flushed bool, err error) {
 	t, done, err := w.s.DB.CF(CFWrite).Table(f.FileMeta)
 	if err != nil {
@@ -139,7 +149,9 @@ func (w *gcWalk) addSST(f rocks.LevelFile) (flushed bool, err error) {
 	return true, errors.Join(w.addRecords(t.NewIter()), done())
 }
 
-// addRecords adds the records of one file, and closes the iterator.
+// addRecords reads the records of a flushed SST or of the write-ahead logs, and closes the
+// iterator. It updates firstNewer, firstLate and lastDelete, and looks for rows that tombstones
+// hide.
 func (w *gcWalk) addRecords(it ikey.Iter) error {
 	all, err := w.s.DB.CF(CFWrite).NewPass(nil, nil)
 	if err != nil {
@@ -162,10 +174,14 @@ func (w *gcWalk) addRecords(it ikey.Iter) error {
 		if ts >= w.late {
 			w.firstLate = min(w.firstLate, k.Seq)
 		}
+		// Every record other than a put is a tombstone. A tombstone that follows a rollback record
+		// is no trace of GC: TiKV deletes the previous rollback record when it writes a new one.
 		if k.Kind == ikey.KindPut {
 			belowRollback = len(value) > 0 && value[0] == mvcc.WriteRollback
-		} else if !belowRollback { // a new rollback record deletes the one before it
+		} else if !belowRollback {
 			w.lastDelete = max(w.lastDelete, k.Seq)
+			// The tombstone deletes a version up to w.t, and may have been written after w.t. So
+			// the reader may need that version. addTombstone finds out, once for each row.
 			if ts <= w.t && k.Seq > w.since.Seq && !looked {
 				looked = true
 				w.addTombstone(all, key)
@@ -175,9 +191,12 @@ func (w *gcWalk) addRecords(it ikey.Iter) error {
 	return errors.Join(err, all.Close())
 }
 
-// snapshotSince tells whether the store may have applied a snapshot after a sequence number. TiKV
-// writes a small snapshot like other records. Its only trace is the snapshot raft state, until a
-// flush or a compaction drops that.
+// snapshotSince tells whether the store may have applied a snapshot at or after a sequence number.
+//
+// TiKV writes the rows of a small snapshot like any other records. The only trace is the snapshot
+// raft state in the raft column family, and a flush or compaction can drop that record. So the
+// answer is yes if the write-ahead logs have such a record from seq on. It is also yes if an SST of
+// that column family reaches seq, because the trace may be gone.
 func (s *Store) snapshotSince(seq uint64) (may bool, err error) {
 	cf := s.DB.CF(CFRaft)
 	for _, f := range cf.Files() {

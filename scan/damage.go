@@ -74,6 +74,7 @@ func (s *Store) Damage() []problem.Problem {
 				ps = append(ps, s.sstOrderProblem(u))
 			}
 		}
+		// Unnamed counts the SSTs outside of a MANIFEST whose end is cut off.
 		if db.Unnamed > 0 {
 			addFile(db.State.Path, "", base.Corruptf("", 0,
 				"the file ends in the middle of a record, and %s not named in it: data that is "+
@@ -104,6 +105,7 @@ func (s *Store) Damage() []problem.Problem {
 			}
 		}
 	}
+	// TitanMended is damage in Titan's MANIFEST.
 	if e, ok := errors.AsType[*base.Error](s.TitanMended); ok {
 		addFile(e.Path, "", e)
 	}
@@ -112,6 +114,7 @@ func (s *Store) Damage() []problem.Problem {
 			addFile(s.Titan.Path(f.Number), "", s.Titan.Damage(f.Number))
 		}
 	}
+	// Last come the problems from Lacks, those of raft-engine's files, and those from Met.
 	ps = append(append(ps, s.addedDamage...), s.raftLogDamage()...)
 	s.entryDamageMu.Lock()
 	defer s.entryDamageMu.Unlock()
@@ -124,6 +127,9 @@ func (s *Store) Damage() []problem.Problem {
 // HidesRows returns the first damage that may hide rows, or show old ones; nil if there is none. A
 // lost OPTIONS, CURRENT or MANIFEST alone need not hide rows, because the SSTs remain.
 func (s *Store) HidesRows() problem.Problem {
+	// harmless has the paths of the damaged files that only describe the store. These are OPTIONS
+	// files, Titan's MANIFEST (TitanMended), last_tikv.toml (BadConfig), and RocksDB's CURRENT or
+	// MANIFEST (Mended).
 	harmless := map[string]bool{}
 	for _, d := range s.Layout.BadOptions {
 		harmless[d.Path] = true
@@ -134,7 +140,9 @@ func (s *Store) HidesRows() problem.Problem {
 		}
 	}
 	markHarmless(s.TitanMended)
-	if s.DB != nil && len(s.DB.Log.Logs) > 0 { // it is known where the write-ahead logs are
+	// last_tikv.toml may name the directory of the write-ahead logs. Its damage is harmless only if
+	// the logs were found anyway.
+	if s.DB != nil && len(s.DB.Log.Logs) > 0 {
 		markHarmless(s.Layout.BadConfig)
 	}
 	for _, db := range s.Databases() {
@@ -145,8 +153,10 @@ func (s *Store) HidesRows() problem.Problem {
 	}
 	for _, p := range s.Damage() {
 		switch p := p.(type) {
-		case *problem.RaftLogDamage: // only the last writes can be there and nowhere else
+		case *problem.RaftLogDamage:
+			// Applied rows are in the database. Only the last writes can be in the raft log alone.
 		case *problem.FoundFile:
+			// The missing file was found in another directory, and readers see it.
 		case *problem.UnlistedSST:
 			// With Search, the view has the records of that SST.
 			if !s.o.Search {
@@ -176,7 +186,7 @@ func (s *Store) Databases() []*rocks.DB {
 	return out
 }
 
-// Lacks adds a problem to the damage of the store: a reason why its rows are incomplete.
+// Lacks records a reason why the rows of the store are incomplete. Damage returns it from then on.
 func (s *Store) Lacks(p problem.Problem) { s.addedDamage = append(s.addedDamage, p) }
 
 // keyText describes a database key: by table and row if it has them, else in hex. The key may be
@@ -257,16 +267,22 @@ func (s *Store) EntryDamage(err error) *problem.RaftLogDamage {
 	return p
 }
 
-// LogCut tells whether the raft store may have lost the last entries of any region. Damage in the
-// entries of one region concerns only that region.
+// LogCut tells whether the raft store has damage that may have cut off the end of any region's log.
+// The single unreadable entries that were passed to Met do not count: their region is known.
 func (s *Store) LogCut() bool {
 	if db := s.RaftDB; db != nil {
+		// A raft RocksDB has damage in a write-ahead log, in an SST (Gaps), or in its MANIFEST
+		// (Mended).
 		return len(db.Log.Problems)+len(db.Gaps()) > 0 || db.Mended != nil
 	}
 	return len(s.raftLogDamage()) > 0
 }
 
-// LogAfterDamage tells whether a region has written an entry after all damage that LogCut reports.
+// LogAfterDamage tells whether the entry at index was written after all damage that LogCut reports.
+// If so, that damage has cost the region no later entry.
+//
+// Only raft-engine can show this order. The answer is also false if its newest file was found
+// elsewhere, and may be an old copy (Unproven).
 func (s *Store) LogAfterDamage(region, index uint64) bool {
 	e, ok := s.Raft.(*raftlog.Engine)
 	return ok && e.AfterDamage(region, index) &&
@@ -316,9 +332,11 @@ func (s *Store) raftLogDamage() []problem.Problem {
 	return ps
 }
 
-// DroppedTails describes the incomplete ends of files. A killed process leaves such ends, and the
-// engines always drop them. Damage at the end of such a file looks the same. The files of a running
-// store end where TiKV was writing.
+// DroppedTails describes the incomplete ends of files, one sentence for each. They do not count as
+// damage: a killed process leaves such ends, and the engines always drop them. But real damage at
+// the end of a file looks the same.
+//
+// The list is empty if TiKV runs (AsOf is set), because it is still writing the files.
 func (s *Store) DroppedTails() []string {
 	out := []string{}
 	if !s.AsOf.IsZero() {

@@ -44,18 +44,26 @@ func rowSpan(first, last []byte) (s plan.Span) {
 	return s
 }
 
-// addDrops adds the SSTs that RocksDB has deleted without writing others.
+// addDrops adds the spans of the SSTs that RocksDB may have deleted after t without writing others.
+// Such an edit of the MANIFEST has one of two causes. GC has called DeleteFilesInRange, or a
+// compaction had no output, because tombstones hid all its records.
 func (w *gcWalk) addDrops() {
 	for _, d := range w.since.Drops {
 		first := len(w.found)
 		byKey := func(a, b *manifest.FileMeta) int { return ikey.Compare(a.Smallest, b.Smallest) }
 		for _, f := range slices.SortedFunc(slices.Values(d.Files), byKey) {
+			// d.Top is the lowest level number among the deleted files. A compaction takes its
+			// tombstones from above the last level. So it cannot be the cause if all files were in
+			// the last level.
 			x := plan.Destroyed{Span: rowSpan(f.Smallest.User, f.Largest.User),
 				OldSSTs:        !f.Created().IsZero() && f.Created().Before(w.t.Time()),
 				MaybeCompacted: d.Top < manifest.NumLevels-1}
 			switch {
 			case !w.hasLiveReplica(x.Span):
-			case d.Top == 0: // the keys of such a file can be far apart
+				// No client reads these keys on this store.
+			case d.Top == 0:
+				// DeleteFilesInRange takes no file from level 0, so this was a compaction. Add no
+				// span: the keys of such a file can be far apart.
 				w.compacted = true
 			default:
 				w.addSpan(first, destroyedSpan{Destroyed: x})
@@ -70,9 +78,12 @@ func (w *gcWalk) addRangeTombstones(tombstones []ikey.RangeDel) {
 	for _, d := range tombstones {
 		w.lastDelete = max(w.lastDelete, d.Seq)
 		s := rowSpan(d.Start, d.End)
+		// rowSpan appends a byte to include the last row. Take it off again, because the end of a
+		// range tombstone is exclusive.
 		if len(s.End) > 0 {
 			s.End = s.End[:len(s.End)-1]
 		}
+		// The records up to w.since.Seq were written before t.
 		if d.Seq > w.since.Seq && w.hasLiveReplica(s) {
 			w.found = append(w.found, destroyedSpan{plan.Destroyed{Span: s}, d.Seq})
 		}
@@ -99,8 +110,10 @@ func (w *gcWalk) addTombstone(p *rocks.Pass, row []byte) {
 		}
 		switch {
 		case kind == mvcc.WriteRollback || kind == mvcc.WriteLock:
+			// A reader skips these records, and takes the next older version.
 			continue
 		case deleted && kind == mvcc.WritePut:
+			// The row existed at t. With 0, it may extend the last span, whichever call added that.
 			w.addSpan(0, destroyedSpan{plan.Destroyed{Span: s, Rows: 1}, seq})
 		case deleted && kind == 0:
 			// Only the tombstone is left, so the version may have been a row.
@@ -110,9 +123,11 @@ func (w *gcWalk) addTombstone(p *rocks.Pass, row []byte) {
 	}
 }
 
-// addSpan appends x to found, or extends the last span by x. It extends only a span from
-// found[first] on that is in the same SQL table or index as x. Both or neither must come from point
-// tombstones.
+// addSpan adds x to w.found. To keep the list short, it extends the last span by x if both are in
+// the same SQL table or index. It does not mix spans from point tombstones (Rows > 0) with others.
+//
+// The spans before w.found[first] are never extended. addDrops uses that to keep the edits of the
+// MANIFEST apart.
 func (w *gcWalk) addSpan(first int, x destroyedSpan) {
 	if n := len(w.found) - 1; n >= first {
 		last := &w.found[n]
@@ -143,8 +158,10 @@ func isSameIndex(a, b []byte) bool {
 	return bytes.HasPrefix(b, a[:n])
 }
 
-// destroyedSpans returns the spans that were found. Call it after all files were added: Early
-// depends on firstNewer.
+// destroyedSpans returns the spans that were found. Call it after all files were added.
+//
+// It marks a span as Early if its tombstones were written before the store's first record with a
+// timestamp above t. These tombstones are older than t, unless the store has lagged.
 func (w *gcWalk) destroyedSpans() (out []plan.Destroyed) {
 	for _, d := range w.found {
 		d.Early = d.seq != 0 && d.seq < w.firstNewer

@@ -70,8 +70,10 @@ func (f *edgeFinder) findFrom(key []byte) bool {
 	return false
 }
 
-// findLast goes to the last row. SSTs are read forward only, so it bisects one byte of the key
-// after the other: no encoded key is a prefix of another. It passes each row at most once.
+// findLast moves from a row that counts to the last such row. SSTs can be read only forwards, so it
+// searches with findFrom. It finds the first byte of the last key by bisection, then the second
+// byte, and so on. After the last byte, no longer key can follow: no encoded key is a prefix of
+// another. It passes each row at most once.
 func (f *edgeFinder) findLast() {
 	for i := 0; i < len(f.key); i++ {
 		for high := 0xFF; int(f.key[i]) < high; {
@@ -83,11 +85,12 @@ func (f *edgeFinder) findLast() {
 	}
 }
 
-// evaluateRow tells whether a row counts by the rules of plan.Seek. It also returns the commit_ts
-// of the deciding version, or the start_ts of the deciding lock.
+// evaluateRow tells whether a row counts. It does if a reader at f.At sees it. With f.Deleted, it
+// also counts if a committed lock or a version after f.DeletedAfter has deleted it. The timestamp
+// is the commit_ts of the deciding version, or the start_ts of the deciding lock.
 func (f *edgeFinder) evaluateRow(x *Row) (mvcc.TS, bool) {
-	// A committed lock of a Put or Delete is newer than all versions. At MaxTS, each lock counts as
-	// committed. With f.Deleted, the caller also wants deleted rows.
+	// A committed lock of a Put or Delete is newer than all versions, so it decides. At MaxTS, each
+	// lock counts as committed.
 	if raw := x.Lock(); raw != nil {
 		locks, _, err := mvcc.ParseLocks(raw)
 		f.undecodable = f.undecodable || err != nil
@@ -109,6 +112,7 @@ func (f *edgeFinder) evaluateRow(x *Row) (mvcc.TS, bool) {
 		return v.TS, v.Value, true
 	})
 	f.undecodable = f.undecodable || err != nil
+	// w.Type is 0 if the row has no Put or Delete up to f.At.
 	deletionCounts := f.Deleted && w.Type != 0 && commit > f.DeletedAfter
 	return commit, err == nil && (visible || deletionCounts)
 }

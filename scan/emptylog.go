@@ -10,28 +10,39 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// checkNewestLog adds a problem if the newest write-ahead log was emptied. RocksDB's files do not
-// show that: a new log is empty, too. But TiKV syncs the log before it truncates a raft log, so
-// no raft log begins after the applied index.
+// checkNewestLog detects that the newest write-ahead log has lost all its contents. It does so only
+// with Options.SkipDamage.
+//
+// RocksDB's files do not show that loss, because a new log is empty, too. The raft logs can show
+// it. TiKV truncates a raft log only after it has applied the entries, and has synced the
+// write-ahead log. For example, a raft log begins with entry 101, but the database has the applied
+// index 90. Then the database has lost the writes of the entries 91 to 100.
 func (s *Store) checkNewestLog() error {
 	logs := s.DB.Log.Logs
+	// The check needs a write-ahead log and a raft store; tablets have no write-ahead log. If the
+	// logs have known damage (Log.Err), that damage explains missing records.
 	if len(logs) == 0 || s.DB.Log.Err() != nil || s.Layout.Tablets || s.Layout.NoRaft {
 		return nil
 	}
 	newest := logs[len(logs)-1]
+	// Skipped means that no column family needs the log.
 	if newest.Size > 0 || newest.Skipped || !s.o.SkipDamage {
 		return nil
 	}
 	return s.withRaft(func(raft raftlog.Store) error { return s.checkEmptyLog(raft, newest.Path) })
 }
 
-// checkEmptyLog decides whether the empty write-ahead log at path had records. A raft log that
-// lacks the entry after the applied index proves that, and adds damage to the store. Committed
-// unapplied entries cause only a warning, and only if the caller does not read the raft store.
+// checkEmptyLog decides whether the empty write-ahead log at path had records. If a raft log begins
+// later than the first unapplied entry, that is proven, and the store is damaged.
+//
+// Committed entries that are unapplied prove nothing, because a power failure leaves them, too. But
+// a caller that has not opened the raft store (s.Raft is nil) misses their writes. That caller gets
+// a warning.
 func (s *Store) checkEmptyLog(raft raftlog.Store, path string) error {
 	p := &problem.WALDamage{Store: s.Ident.StoreID, Path: path}
 	behind := 0
 	err := s.EachRegion(func(r Region) error {
+		// One proof is enough. The log of a region that is applying a snapshot proves nothing.
 		if p.Reason != "" || !r.Live() || r.Apply == nil ||
 			r.State.State == raftstate.Applying {
 			return nil
@@ -49,6 +60,7 @@ func (s *Store) checkEmptyLog(raft raftlog.Store, path string) error {
 	})
 	switch {
 	case p.Reason != "":
+		// Lacks adds the problem to Store.Damage.
 		s.Lacks(p)
 	case behind > 0 && s.Raft == nil: // a power failure leaves the same
 		s.Layout.Warnings = append(s.Layout.Warnings, advice.Say("%s is empty, and the last "+

@@ -25,18 +25,22 @@ func Discover(fs base.FS, dir string, o Options) (*engine.Layout, error) {
 	if !o.Search || !errors.Is(err, base.ErrCorrupt) {
 		return l, err
 	}
-	o.Overrides.RaftLost, o.Mode = true, base.LockShared // no lock allows writing yet
-	without, worse := engine.Discover(fs, dir, o.Places())
+	// The layout is damaged, perhaps only because the raft files are missing. Detect it again with
+	// RaftLost, which accepts that, and search for the files. If they are not found, the first
+	// error stays. The store is not locked yet, so search as a reader (LockShared), which writes
+	// nothing into the data directory.
+	o.Overrides.RaftLost, o.Mode = true, base.LockShared
+	withoutRaft, worse := engine.Discover(fs, dir, o.Places())
 	if worse != nil {
 		return nil, err
 	}
-	s := &Store{FS: fs, Layout: without, o: o}
+	s := &Store{FS: fs, Layout: withoutRaft, o: o}
 	if worse := s.searchMissingFiles(); base.IsInterrupted(worse) ||
 		errors.Is(worse, base.ErrUsage) {
 		return nil, worse
 	}
 	if s.FoundRaft() {
-		return without, nil
+		return withoutRaft, nil
 	}
 	return nil, err
 }
@@ -44,6 +48,7 @@ func Discover(fs base.FS, dir string, o Options) (*engine.Layout, error) {
 // searchMissingFiles looks for missing files, and reads the store through a view in which they are
 // back.
 func (s *Store) searchMissingFiles() error {
+	// Found.View is set if the search has already run.
 	if !s.o.Search || s.Layout.Tablets || s.Found.View != nil {
 		return nil
 	}
@@ -88,7 +93,9 @@ func (s *Store) foundFileProblems() (ps []problem.Problem) {
 	return ps
 }
 
-// warnOfUnreadableDirs warns of the places that could not be searched, if the store has damage.
+// warnOfUnreadableDirs warns of the places that the search could not read (Found.Closed). They
+// matter only if a file may still be missing. So it warns only if the store has more damage than
+// foundFileProblems lists.
 func (s *Store) warnOfUnreadableDirs() {
 	if len(s.Found.Closed) == 0 || len(s.Damage()) == len(s.foundFileProblems()) {
 		return
@@ -109,6 +116,8 @@ const ClosedWarning = " cannot be read, and may have missing files: if it belong
 func (s *Store) countMismatchedRegions(fs base.FS) (n int, err error) {
 	l := *s.Layout
 	trial := &Store{FS: fs, Layout: &l, o: s.o.PastDamage()}
+	// The trial reads past damage, also in the write-ahead logs (LogsWhole). It must not start
+	// another search, or share cached state with s.
 	trial.o.Search, trial.o.History, trial.o.Memo = false, false, nil
 	trial.o.NoRegions, trial.o.NoRaft, trial.o.Strays, trial.o.Logs = true, l.NoRaft, false,
 		rocks.LogsWhole
@@ -137,7 +146,8 @@ func (s *Store) countMismatchedRegions(fs base.FS) (n int, err error) {
 		return 0, err
 	}
 	for _, id := range logged {
-		// A log that begins with the region can be older than its record: see heal.Remain.
+		// A log that still has the first entry of its region is no contradiction. The region may be
+		// so new that its record was in the lost end of the database: see heal.Remain.
 		if first, _, ok, _ := trial.Raft.Bounds(id); !recorded[id] && ok &&
 			first > raftstate.InitLogIndex+1 {
 			n++
@@ -149,6 +159,7 @@ func (s *Store) countMismatchedRegions(fs base.FS) (n int, err error) {
 // logFitsApplyState tells whether the raft log of a region has the entries and the term that its
 // apply state refers to.
 func (s *Store) logFitsApplyState(r Region) bool {
+	// While a snapshot is applied, the log need not fit.
 	if r.State.State == raftstate.Applying {
 		return true
 	}

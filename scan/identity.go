@@ -22,6 +22,8 @@ import (
 // lost record only sets IdentLost; recoverLostIdent then looks for the ids elsewhere.
 func (s *Store) loadIdent() error {
 	v, _, ok, err := s.DB.CF(CFDefault).Get(raftstate.StoreIdentKey())
+	// An absent record is damage in two cases: a write-ahead log is damaged, or the store has
+	// regions. Otherwise the directory counts as a store that was never bootstrapped.
 	if lost := s.DB.Log.Err(); err == nil && !ok && lost != nil {
 		err = &base.Error{Class: base.ErrCorrupt, Op: "read store identity", Path: s.Layout.KVDir,
 			CF:     CFDefault,
@@ -40,7 +42,8 @@ func (s *Store) loadIdent() error {
 	}
 	if s.o.SkipDamage && base.Unreadable(err) {
 		s.IdentLost = true
-		// The rows can be read without it, if their form is known.
+		// The identity also has the API version, which readers need to decode the rows. Take that
+		// from last_tikv.toml.
 		if c := s.Layout.Config; c != nil && c.APIVersion == 2 {
 			s.Ident.APIVersion = raftstate.APIV2
 		} else if c != nil && c.EnableTTL {
@@ -101,8 +104,11 @@ func (s *Store) PossibleIDs() (ids []uint64, err error) {
 	return ids, err
 }
 
-// recoverLostIdent takes a lost identity from the options, the backups of earlier repairs, or
-// TiKV's log. It accepts only a store id that has a peer in every live region of this store.
+// recoverLostIdent sets s.Ident if its record is lost. It tries the ids that the caller has given,
+// then the backups of earlier repairs, and then TiKV's log. It is no error if none fits.
+//
+// A store id fits if it has a peer in every live region of this store. Without a live region,
+// nothing can confirm an id, and only the caller's ids are accepted.
 func (s *Store) recoverLostIdent() error {
 	if !s.IdentLost {
 		return nil

@@ -5,17 +5,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// KeptOut returns the regions of which TiKV cannot create a replica on this store: the store has no
-// live replica, and an apply state without a raft state. unsure has the regions that look the same,
-// but whose region state may be hidden by damage.
+// KeptOut returns in out the regions of which TiKV cannot create a new replica on this store. Such
+// a region has a leftover apply state, no raft state, and either a tombstone or no region state.
 //
-// When TiKV starts, it deletes the apply state of a tombstone only together with a raft state
-// (clear_stale_meta in fsm/store.rs). A new replica finds the apply state that is left, and no log
-// for it (validate_states in entry_storage.rs).
+// TiKV never cleans that up. When it starts, it deletes the apply state of a tombstone only
+// together with a raft state (clear_stale_meta in fsm/store.rs). A new replica then finds the old
+// apply state without a log, and fails (validate_states in entry_storage.rs).
+//
+// unsure has the regions that look the same, but whose region state may be hidden by damage. They
+// may still have a replica here.
 func (s *Store) KeptOut() (out, unsure []uint64, err error) {
-	live := map[uint64]bool{}
+	// notTombstone has an element for each region with a region state.
+	notTombstone := map[uint64]bool{}
 	if err := s.EachRegion(func(r Region) error {
-		live[r.ID] = r.State.State != raftstate.Tombstone
+		notTombstone[r.ID] = r.State.State != raftstate.Tombstone
 		return nil
 	}); err != nil {
 		return nil, nil, err
@@ -29,13 +32,16 @@ func (s *Store) KeptOut() (out, unsure []uint64, err error) {
 	for ok := v.First(); ok; ok = v.Next() {
 		kind, id, _, _ := raftstate.ParseLocalKey(v.User())
 		_, hasRaftState, err := s.Raft.RaftState(id)
-		_, tombstone := live[id] // live regions are in the map, too, but the first case takes them
+		_, hasRegionState := notTombstone[id]
 		switch {
-		case kind != raftstate.KeyApplyState || live[id]:
+		case kind != raftstate.KeyApplyState || notTombstone[id]:
+			// This is another kind of record, or the apply state of an existing replica.
 		case err != nil && !base.Unreadable(err):
 			return nil, nil, err
 		case err != nil || hasRaftState:
-		case !tombstone && s.DB.CF(CFRaft).GapAt(raftstate.RegionStateKey(id)) != nil:
+			// The region has a raft state, or may have one that cannot be read.
+		case !hasRegionState && s.DB.CF(CFRaft).GapAt(raftstate.RegionStateKey(id)) != nil:
+			// No region state was found, but its key lies in a damaged part of the database.
 			unsure = append(unsure, id)
 		default:
 			out = append(out, id)

@@ -17,24 +17,29 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// findLostLog looks for a missing write-ahead log that RocksDB's own files do not show: the oldest
-// one of RocksDB 6.4, or any if the MANIFEST is lost. It uses the order in which TiKV writes.
+// findLostLog looks for a missing write-ahead log while the store is opened. It adds a loss to the
+// damage of the logs, with rocks.DB.NoteLostLog.
 //
-// There are three signs: a jump in the sequence numbers between two logs, a row without the apply
-// state that was written with it, and an applied entry without its row. findLostLog runs while the
-// store is opened, and records a loss with rocks.DB.NoteLostLog.
+// Usually RocksDB's own files show that a log is missing. They do not in two cases: the log is the
+// oldest one of RocksDB 6.4, or the MANIFEST is lost, too. Then three signs remain: a jump in the
+// sequence numbers between two logs, a row without the apply state that was written with it, and an
+// applied entry without its row.
 func (s *Store) findLostLog() error {
 	db := s.DB
-	// Search only in a stopped store whose files can hide such a loss. Known damage could cause the
-	// same signs.
+	// LogsUnsure is true in the two cases above. Do not search in tablets, which have no
+	// write-ahead log, or while TiKV runs (AsOf is set). Do not search if logs or SSTs have known
+	// damage (Log.Err, Gaps): that damage could cause the same signs.
 	if db == nil || s.Layout.Tablets || !s.AsOf.IsZero() || !db.LogsUnsure() ||
 		db.Log.Err() != nil || len(db.Gaps()) > 0 || db.CF(CFRaft) == nil ||
 		db.CF(CFWrite) == nil || db.CF(CFLock) == nil {
 		return nil
 	}
+	// Keep the logs with records. A Skipped log is one that no column family needs.
 	logs := slices.DeleteFunc(slices.Clone(db.Log.Logs), func(l *wal.LogReport) bool {
 		return l.Skipped || l.Records == 0
 	})
+	// Rebuilt is set if the MANIFEST is lost. Only then can a log between two others be missing
+	// unnoticed.
 	if db.Rebuilt != nil && s.findSequenceGap(logs) {
 		return nil
 	}
@@ -49,7 +54,9 @@ func (s *Store) findLostLog() error {
 		return err
 	}
 	var why string
-	// Without a MANIFEST, the SSTs of a repair look like those of a flush.
+	// MayLackLog tells whether a column family may have had unflushed records in a missing log.
+	// Skip this sign if the store was repaired and has also lost its MANIFEST. The SSTs of the
+	// repair then look like those of a flush.
 	if db.MayLackLog(CFRaft) && (!repaired || db.Rebuilt == nil) {
 		why, err = s.findRowWithoutApplyState(oldest.FirstSeq)
 	}
@@ -61,6 +68,8 @@ func (s *Store) findLostLog() error {
 		})
 	}
 	if why != "" {
+		// The lost log has a lower number than oldest. Any record from sequence number 1 on may be
+		// affected.
 		db.NoteLostLog(oldest.Number-1, 1, "a write-ahead log is missing: "+why)
 	}
 	if base.Unreadable(err) { // the readers of these files report it
@@ -77,9 +86,11 @@ func (s *Store) findSequenceGap(logs []*wal.LogReport) bool {
 		all := l.LastSeq - l.FirstSeq + 1
 		most = max(most, all-min(all, l.Records))
 	}
+	// A jump is harmless up to the size of most, plus this margin for further ingests.
 	const ingested = 16
 	for i := 1; i < len(logs); i++ {
 		a, b := logs[i-1], logs[i]
+		// The jump is a loss only if some column family has not flushed all logs before b.
 		if b.FirstSeq > a.LastSeq+1+most+ingested && slices.ContainsFunc(s.DB.State.CFs,
 			func(cf *manifest.CF) bool { return cf.LogNumber < b.Number }) {
 			s.DB.NoteLostLog(b.Number-1, a.LastSeq+1, fmt.Sprintf("a write-ahead log before %s "+
@@ -98,11 +109,18 @@ func (s *Store) wasRepaired() (bool, error) {
 	}), base.IO("list", s.Layout.Dir, err)
 }
 
-// findRowWithoutApplyState looks for a version or lock that is older than the first logged sequence
-// number, and newer than the last flush of the raft column family. TiKV writes an apply state with
-// each of them, and that record is then in no file.
+// findRowWithoutApplyState looks for proof that records of the raft column family are lost. It
+// describes the proof in why, or returns "". logged is the first sequence number in the existing
+// write-ahead logs.
+//
+// TiKV writes each version or lock together with an apply state, but flushes the column families
+// separately. For example, the raft column family is flushed up to sequence number 100, and the
+// logs begin at 200. If an SST has a version with the number 150, its apply state is in no file. It
+// was in a lost log.
 func (s *Store) findRowWithoutApplyState(logged uint64) (why string, err error) {
 	const first = 3 // most records before the first region: the identity, and PD's bootstrap
+	// If the raft column family has no SST, all its records must be in the logs. So the logs must
+	// reach back to the first region.
 	if len(s.DB.CF(CFRaft).Files()) == 0 && logged > first+1 {
 		return "the first records of the regions are in no file", nil
 	}
@@ -142,8 +160,12 @@ func hasPut(cf *rocks.CF, f rocks.LevelFile, after, before uint64) (found bool, 
 	return found, errors.Join(it.Err(), it.Close(), done())
 }
 
-// findEntryWithoutRow looks for a commit record in an applied log entry that the database lacks,
-// and that is newer than all SSTs. GC cannot have removed it without a tombstone.
+// findEntryWithoutRow looks for proof that records of the write column family are lost. It
+// describes the proof in why, or returns "".
+//
+// The proof is an applied raft log entry that writes a version which the database lacks. Only a
+// version that is newer than all SSTs counts: GC cannot have deleted it without leaving a
+// tombstone.
 func (s *Store) findEntryWithoutRow(raft raftlog.Store) (why string, err error) {
 	// Find the newest timestamp in the SSTs. If one of them does not state it, nothing can be
 	// proven.

@@ -12,23 +12,32 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// Mended describes the replicas that earlier runs of the command mend have deleted, or have kept
-// with gaps. After a mend the files look intact, so this is read from the backups of the repairs.
+// The command mend repairs the damaged files of one store. If a replica has lost records, mend
+// either deletes the replica, or keeps it "with gaps". Afterwards the files look intact. But later
+// commands must know that a kept replica may be worse than the other replicas of its region. This
+// file reads that knowledge from the backups of the store's repairs.
+
+// Mended describes the replicas that earlier runs of mend have deleted, or have kept with gaps.
 type Mended struct {
-	// Gaps says, by region id, why a replica may lack records. If a later plan has kept such a
-	// replica, it is not listed: the other replicas are made from it, and lack the same records.
+	// Gaps has the present replicas that may lack records since any mend. It maps the region id to
+	// the reason, as a text for the operator.
 	Gaps map[uint64]string
-	// Deleted has the fingerprint of the store after each mend that has deleted replicas. It is
-	// zero if a released version has not kept it.
+	// Deleted has one element for each mend that has deleted replicas: the fingerprint of the store
+	// after that mend. The element is zero if that release of the tool did not record it.
 	Deleted []plan.Fingerprint
-	// Kept are the replicas of the last mend that has kept some, by region id. Their details are
-	// true as long as the store has the fingerprint After.
-	Kept  map[uint64]plan.KeptReplica
+	// Kept has the details of the gaps, by region id. Unlike Gaps, it covers only the last mend
+	// that has kept replicas, and describes them as they were then.
+	Kept map[uint64]plan.KeptReplica
+	// After is the fingerprint of the store after that mend. Kept is true only as long as the store
+	// has this fingerprint.
 	After plan.Fingerprint
 }
 
-// inheritsGaps tells whether a region of the same store may have the gaps of g. A split leaves them
-// in both halves. A replica with another peer id was made from a snapshot.
+// inheritsGaps tells whether the present replica r may have the gaps of g, which a mend has kept on
+// the same store.
+//
+// In the same region, it does if it is still the same peer. A new peer was filled from a snapshot.
+// In another region, it does if the ranges overlap: splits and merges pass the gaps on.
 func inheritsGaps(r Region, g plan.KeptReplica, store uint64) bool {
 	d := r.State.Region
 	own, _ := d.PeerOn(store)
@@ -43,8 +52,10 @@ func (s *Store) Mended(repairs []*edit.Tx) (Mended, error) {
 	m := Mended{Gaps: map[uint64]string{}}
 	for _, tx := range repairs {
 		var err error
-		switch lost := tx.J.State == edit.Unreadable; {
-		case lost && strings.HasPrefix(tx.J.PlanID, "mend-"),
+		// tx.J is the journal of the repair. If it is unreadable, only the id shows that the repair
+		// was a mend.
+		switch journalLost := tx.J.State == edit.Unreadable; {
+		case journalLost && strings.HasPrefix(tx.J.PlanID, "mend-"),
 			tx.J.State == edit.Done && tx.J.Command == "mend":
 			err = m.addMend(s, tx)
 		case tx.J.State == edit.Done && len(m.Gaps) > 0:
@@ -57,7 +68,7 @@ func (s *Store) Mended(repairs []*edit.Tx) (Mended, error) {
 	return m, nil
 }
 
-// addMend adds the gaps that a mend has left.
+// addMend updates all fields of m from the result that a mend has stored in its backup.
 func (m *Mended) addMend(s *Store, tx *edit.Tx) error {
 	var result struct {
 		Kept    bool               `json:"kept_with_gaps"`
@@ -75,6 +86,7 @@ func (m *Mended) addMend(s *Store, tx *edit.Tx) error {
 	case err != nil:
 		return err
 	}
+	// Replaced marks a replica that the mend has deleted.
 	for _, r := range result.Regions {
 		if r.Replaced {
 			m.Deleted = append(m.Deleted, result.After)
@@ -95,27 +107,30 @@ func (m *Mended) addMend(s *Store, tx *edit.Tx) error {
 	// The regions may have split or merged since the mend, so find them by their ranges.
 	return s.EachRegion(func(r Region) error {
 		d := &r.State.Region
-		// A replica that is alone has nobody to differ from.
+		// Gaps matter for the choice among replicas. A region with one peer leaves no choice.
 		if !r.Live() || len(d.Peers) < 2 {
 			return nil
 		}
 		// Without a list, any replica may have gaps: the result is unreadable, or comes from a
 		// release that writes no list.
-		hit := len(gaps) == 0
+		mayHaveGaps := len(gaps) == 0
 		i := sort.Search(len(gaps), func(i int) bool {
 			return plan.StartBeforeEnd(d.StartKey, gaps[i].End)
 		})
-		for ; i < len(gaps) && !hit && plan.StartBeforeEnd(gaps[i].Start, d.EndKey); i++ {
-			hit = inheritsGaps(r, gaps[i], s.Ident.StoreID)
+		for ; i < len(gaps) && !mayHaveGaps && plan.StartBeforeEnd(gaps[i].Start, d.EndKey); i++ {
+			mayHaveGaps = inheritsGaps(r, gaps[i], s.Ident.StoreID)
 		}
-		if hit {
+		if mayHaveGaps {
 			m.Gaps[r.ID] = "mend has kept it with gaps (" + tx.J.PlanID + ")"
 		}
 		return nil
 	})
 }
 
-// addPlan drops the gaps of the regions that a plan has changed on this store.
+// addPlan handles a finished repair other than mend. It deletes from m.Gaps the regions that the
+// plan of that repair has changed on this store. If the plan has kept a replica with gaps, the
+// other replicas are made from it. They lack the same records, so it is no longer worse than they
+// are.
 func (m *Mended) addPlan(s *Store, tx *edit.Tx) error {
 	var p struct {
 		Cluster struct {

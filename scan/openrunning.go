@@ -72,7 +72,9 @@ func openFrozen(fs base.FS, frozen *base.Frozen, dir string, o Options) (*Store,
 	if err != nil {
 		return nil, err
 	}
-	if o.Manifest == rocks.ManifestMended { // TiKV may be writing to its end
+	// TiKV may be writing to the end of the MANIFEST. So do not work around damage in that file.
+	// Let it be an error, after which openRunning takes another snapshot.
+	if o.Manifest == rocks.ManifestMended {
 		o.Manifest = rocks.ManifestNeeded
 	}
 	s := &Store{FS: over, Layout: l, o: o, AsOf: asOf}

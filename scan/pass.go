@@ -81,10 +81,16 @@ func (s *Store) KeepPass(p Pass) {
 	*s.o.Pass = p
 }
 
-// Passed returns the part of Options.Pass that holds for the present view. A store that is open for
-// writing gets nothing: a repair trusts only its own reading, under its own lock.
+// Passed returns the results of the earlier pass, Options.Pass, that still hold for the present
+// view. The result for a replica holds if the replica has the same range, the same faultless SSTs,
+// and the same records from the write-ahead logs.
+//
+// A store that is open for writing (LockExclusive) gets an empty Pass. A repair trusts only its own
+// reading, under its own lock.
 func (s *Store) Passed() Pass {
 	p := s.o.Pass
+	// ssts is nil until KeepPass has run. TitanMended is damage in Titan's MANIFEST, which may
+	// affect the value of any row.
 	if p == nil || p.ssts == nil || s.o.Mode == base.LockExclusive || s.TitanMended != nil {
 		return Pass{}
 	}
@@ -106,20 +112,22 @@ func (s *Store) Passed() Pass {
 	return out
 }
 
-// PassedAll tells whether Passed has all replicas. Then all their values in blob files are good.
+// PassedAll tells whether the store has live replicas, and Passed has all of them. Then all their
+// values in blob files are good, because check keeps no Pass if it cannot read a blob.
 func (s *Store) PassedAll() bool {
 	n := len(s.Passed().Replicas)
 	return n > 0 && n == len(s.LiveRegions())
 }
 
-// findUnsureRows returns the rows for which the pass says nothing about a later view, whose SSTs
-// are later. These are the rows of SSTs that have a fault, or that only one of the two views has.
-func (p *Pass) findUnsureRows(later map[uint64]*manifest.FileMeta) []plan.Span {
+// findUnsureRows returns the rows for which the pass says nothing about another view of the store.
+// viewSSTs are the SSTs of that view. A row is unsure if it lies in the range of an SST with a
+// fault, or of an SST that only one of the two views has.
+func (p *Pass) findUnsureRows(viewSSTs map[uint64]*manifest.FileMeta) []plan.Span {
 	all := maps.Clone(p.ssts)
-	maps.Copy(all, later)
+	maps.Copy(all, viewSSTs)
 	var rows RowSet
 	for number, f := range all {
-		if !p.GoodSSTs[number] || later[number] == nil {
+		if !p.GoodSSTs[number] || viewSSTs[number] == nil {
 			rows.Add(f.Smallest.User, f.Largest.User)
 		}
 	}

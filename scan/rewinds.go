@@ -25,6 +25,7 @@ func rewindOf(tx *edit.Tx) (Rewind, bool, error) {
 			Floors plan.Floors `json:"floors"`
 		} `json:"cluster_plan"`
 	}
+	// Only in these two states of the journal are all new files of the repair in place.
 	if tx.J.State != edit.Done && tx.J.State != edit.Published {
 		return Rewind{}, false, nil
 	}
@@ -32,6 +33,8 @@ func rewindOf(tx *edit.Tx) (Rewind, bool, error) {
 	if base.Unreadable(err) {
 		return Rewind{}, false, nil
 	}
+	// T is 0 in a repair without a rewind. Floors.TSO is the timestamp above which PD continues
+	// after the repair.
 	r := Rewind{record.T, record.Cluster.Floors.TSO}
 	return r, err == nil && r.T != 0 && r.Until != 0, err
 }

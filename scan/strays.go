@@ -12,10 +12,14 @@ import (
 // errStray is the ApplyErr of a region that addStrays has made up.
 var errStray = errors.New("its record is lost")
 
-// addStrays adds a region without an id for each range of keys that has rows, but no region. It
-// does so only if damage may hide region records: TiKV deletes the rows of a region some time after
-// it has given the region away, and readers must not see them.
+// addStrays lets readers see rows whose region records are lost. For each range that has rows but
+// no live region, it adds a made-up region with the id 0 to s.Regions.
+//
+// An intact store can have such rows, too: TiKV deletes the rows of a replica some time after the
+// replica has moved away. Readers must not see those, so addStrays acts only after a possible loss.
 func (s *Store) addStrays() error {
+	// Search only if the caller wants it, and if region records may be lost: the store has none at
+	// all, or RegionsLost says so.
 	if !s.o.Strays || len(s.Regions) > 0 && !s.RegionsLost() || s.Layout.Tablets {
 		return nil
 	}
@@ -38,13 +42,15 @@ func (s *Store) addStrays() error {
 		if f.Upper[0] == mvcc.DataPrefix {
 			r.State.Region.EndKey = bytes.Clone(f.Upper[1:])
 		}
+		// With a peer, the region counts as live.
 		r.State.Region.Peers = []raftstate.Peer{{StoreID: s.Ident.StoreID}}
 		s.Regions = slices.Insert(s.Regions, 0, r)
 	}
 	return nil
 }
 
-// RegionsLost tells whether damage that was met may hide region records.
+// RegionsLost tells whether the damage found so far may hide region records. It may if their keys
+// lie in an unreadable part of the raft column family, or if a write-ahead log is damaged.
 func (s *Store) RegionsLost() bool {
 	lower, upper := raftstate.RegionStateRange()
 	return s.DB.CF(CFRaft).GapIn(lower, upper) != nil || s.DB.Log.Err() != nil

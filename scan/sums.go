@@ -35,9 +35,12 @@ func (s *Sum) Add(o Sum) {
 	s.Kept, s.Garbage, s.Keys = s.Kept+o.Kept, s.Garbage+o.Garbage, s.Keys+o.Keys
 }
 
-// Sums remembers the sums of the replicas of one store, so that nobody reads their rows twice. It
-// forgets a replica when one of its rows changes in the view. After Store.Reopen, it only knows the
-// replicas without a record in any file that has come or gone. A nil Sums knows none.
+// Sums remembers the sums of the replicas of one store, so that nobody reads their rows twice. A
+// nil Sums knows none.
+//
+// It forgets a replica when one of its rows changes in the view. Store.Reopen, which follows an
+// edit of the files, makes it forget more. These are the replicas with records in the write-ahead
+// logs, or in an SST that the edit has added or removed.
 type Sums struct {
 	Rule SumRule
 
@@ -113,8 +116,11 @@ func (m *Sums) forgetIn(spans []plan.Span) {
 	})
 }
 
-// Sums returns Options.Sums, without the replicas whose rows have changed in the view since the
-// last call. Changes after a Savepoint do not count: they bring a replica to another index.
+// Sums returns Options.Sums. It first forgets the replicas whose rows have changed in the view
+// since the last call.
+//
+// During a Savepoint it forgets nothing. Those changes are temporary, and come from applying log
+// entries. Each sum is stored under its applied index, so the old sums stay true.
 func (s *Store) Sums() *Sums {
 	m := s.o.Sums
 	if m == nil || s.DB == nil || s.inSavepoint {

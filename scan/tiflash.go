@@ -19,10 +19,15 @@ func RefuseIfTiFlash(dir string, store uint64, tiflash []uint64) error {
 		fmt.Sprintf("PD has store %d with the label of TiFlash", store))
 }
 
-// RefuseTiFlash recognises TiFlash's proxy after it has lost its last_tikv.toml, in a copy without
-// the other files of TiFlash: all replicas are learners, and none has a row. A store of TiKV in
-// that state has nothing to give to a repair, either.
+// RefuseTiFlash returns an error if the directory seems to belong to TiFlash's proxy, whose files
+// look like those of TiKV. Usually last_tikv.toml or the other files of TiFlash reveal the proxy.
+// This test is for a copy without them.
+//
+// The sign is that all replicas are learners, and the store has no row. A store of TiKV can look
+// the same. Refusing it loses nothing, because it has no data for a repair.
 func (s *Store) RefuseTiFlash() error {
+	// Labelled means that last_tikv.toml is complete enough to show the label of TiFlash. Then no
+	// guess is needed.
 	if s.DB == nil || s.Layout.Config.Labelled() || s.Layout.Tablets || !s.hasOnlyLearners() {
 		return nil
 	}
@@ -35,6 +40,7 @@ func (s *Store) RefuseTiFlash() error {
 			return nil
 		}
 	}
+	// The store may only seem empty, because damage hides its rows.
 	if s.HidesRows() != nil {
 		return nil
 	}

@@ -15,14 +15,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
-// An unlisted SST lies in the database directory, but is not in the MANIFEST. RocksDB deletes such
-// a file at its next start. This file finds the unlisted SSTs that have the only copy of records,
-// and reports them in Store.Unlisted.
+// An unlisted SST lies in the database directory, but the MANIFEST does not list it as live.
+// RocksDB deletes such a file at its next start. That is harmless, unless the file has the only
+// copy of some records. This file finds these SSTs, and reports them in Store.Unlisted.
+//
+// There are two kinds. An operator may have taken a live SST out of the MANIFEST, with ldb
+// unsafe_remove_sst_file: findRemovedSSTs handles that kind. FindUnlisted handles all others. They
+// may be obsolete, so it has stricter rules for the records that the store needs.
 
 // findRemovedSSTs examines the SSTs that ldb unsafe_remove_sst_file has taken out of the MANIFEST.
-// They were live, so the store needs all their records that it has not overwritten. It runs before
-// the regions are read, because such an SST can have region states.
+// They were live, so each of their records that the store lacks is needed. It runs before the
+// regions are read, because such an SST can have region states.
 func (s *Store) findRemovedSSTs() error {
+	// Tampered means that this ldb command has written the MANIFEST, and that RocksDB has not
+	// opened the database since. Only then can a removed SST still exist.
 	if !s.DB.State.Tampered() {
 		return nil
 	}
@@ -34,12 +40,13 @@ func (s *Store) findRemovedSSTs() error {
 	})
 }
 
-// FindUnlisted looks at the SSTs that no MANIFEST has ever named, and adds those with the only copy
-// of rows to Unlisted. Nearly always they are outputs of an unfinished flush or compaction, and the
-// store has their rows.
+// FindUnlisted examines the unlisted SSTs that ldb has not removed. It adds those with the only
+// copy of rows to s.Unlisted. That is rare: nearly always, an unfinished flush or compaction has
+// left the SST, and the store has its rows. SSTs that TiKV is known to have deleted do not count.
 //
-// It leaves out the SSTs that a MANIFEST shows to be deleted by TiKV. After a repair it leaves out
-// all: a repair deletes rows on purpose.
+// It searches only once, and not if a write-ahead log is damaged. It also does not search if the
+// database uses no write-ahead log: there is none, or all are obsolete (Skipped). A repair leaves a
+// store in that state. A repair deletes rows on purpose, and they must not come back.
 func (s *Store) FindUnlisted() error {
 	db := s.DB
 	if s.unlistedRead || db.Log.Err() != nil || !slices.ContainsFunc(db.Log.Logs,
@@ -49,20 +56,21 @@ func (s *Store) FindUnlisted() error {
 	s.unlistedRead = true
 	var log *infolog.Log
 	return s.eachUnlisted(func(u *rocks.Unlisted) error {
-		// findRemovedSSTs handles the SSTs that ldb has removed. An ingested SST is no loss, unless
-		// ldb has made the MANIFEST: TiKV ingests a file again if the MANIFEST does not have it
-		// yet.
+		// Skip three kinds of SSTs. The first were removed by ldb: findRemovedSSTs handles them.
+		// The second come from an ingest: TiKV repeats an ingest that the MANIFEST does not have
+		// yet. That argument fails if ldb has written the MANIFEST (Tampered). The third belong to
+		// the column families lock and raft, which have no rows.
 		if u.Removed || u.Ingested && !db.State.Tampered() || u.CF != CFWrite && u.CF != CFDefault {
 			return nil
 		}
 		rows := &neededRecords{s: s, cf: u.CF}
 		infoLogChecked := false
 		return s.addUnlistedIfNeeded(u, func(r rocks.Record) (bool, error) {
-			lacks, err := rows.isNeeded(r)
-			if lacks && !infoLogChecked {
-				// A MANIFEST that has become too long is written anew, without its history. So ask
-				// RocksDB's info log, once for each SST, whether a compaction has replaced the
-				// file.
+			needed, err := rows.isNeeded(r)
+			if needed && !infoLogChecked {
+				// The SST seems to be needed, but a compaction may have replaced it. The MANIFEST
+				// need not show that: RocksDB rewrites a long MANIFEST without its history. So also
+				// ask RocksDB's info log, once for each SST.
 				infoLogChecked = true
 				if log == nil {
 					log, err = db.InfoLog(infolog.Place(s.Layout.InfoLog))
@@ -71,7 +79,7 @@ func (s *Store) FindUnlisted() error {
 					return false, errReplaced
 				}
 			}
-			return lacks, err
+			return needed, err
 		})
 	})
 }
@@ -79,8 +87,12 @@ func (s *Store) FindUnlisted() error {
 // errReplaced makes eachUnlisted continue with the next SST.
 var errReplaced = errors.New("a compaction has replaced the SST")
 
-// eachUnlisted calls fn for the unlisted SSTs, except those in Found.Surplus. It does nothing for
-// tablets, a rebuilt MANIFEST, or a running store.
+// eachUnlisted calls fn for the unlisted SSTs. It skips those in Found.Surplus: ldb repair has made
+// them from write-ahead logs that the store has again.
+//
+// It does nothing in three cases. A store with tablets has no single MANIFEST. If the MANIFEST is
+// lost (Rebuilt), the list of live SSTs was itself made from the directory. And if TiKV runs (AsOf
+// is set), it writes new SSTs before it lists them.
 func (s *Store) eachUnlisted(fn func(*rocks.Unlisted) error) error {
 	if s.Layout.Tablets || s.DB.Rebuilt != nil || !s.AsOf.IsZero() {
 		return nil
@@ -96,16 +108,18 @@ func (s *Store) eachUnlisted(fn func(*rocks.Unlisted) error) error {
 	return err
 }
 
-// addUnlistedIfNeeded adds an SST to s.Unlisted if it has records that would change the store, and
-// that counts accepts. With Options.Search, it also adds these records to the view.
+// addUnlistedIfNeeded reads an unlisted SST, and calls isNeeded for each record that the store
+// lacks. If at least one record is needed, it adds a problem for the SST to s.Unlisted. With
+// Options.Search, it also adds the needed records to the view, so that readers see them.
 func (s *Store) addUnlistedIfNeeded(u *rocks.Unlisted,
-	counts func(rocks.Record) (bool, error)) error {
+	isNeeded func(rocks.Record) (bool, error)) error {
 	const namedTables = 8
 	defer progress.Begin(s.FS, "reading an SST that the MANIFEST does not name").End()
 	p := &problem.UnlistedSST{Store: s.Ident.StoreID, Dir: s.Layout.Dir, Path: u.Path, CF: u.CF}
 	var last []byte
-	// count counts each row once, by its SQL table. The keys come in order.
-	count := func(key []byte) {
+	// countRow counts the row of a record in p, under its SQL table. The keys come in order, so the
+	// versions of a row follow each other, and count once.
+	countRow := func(key []byte) {
 		if prefix, _, ok := mvcc.SplitKey(key); ok {
 			key = prefix
 		}
@@ -125,14 +139,15 @@ func (s *Store) addUnlistedIfNeeded(u *rocks.Unlisted,
 			p.Others++
 		}
 	}
+	// EachMissing yields only the records that would change the data of the store.
 	err := u.EachMissing(func(batch []rocks.Record) (err error) {
-		var taken []rocks.Record
+		var needed []rocks.Record
 		for _, r := range batch {
-			if ok, err := counts(r); err != nil {
+			if ok, err := isNeeded(r); err != nil {
 				return err
 			} else if ok {
-				count(r.Key.User)
-				taken = append(taken, r)
+				countRow(r.Key.User)
+				needed = append(needed, r)
 			}
 		}
 		if !s.o.Search {
@@ -140,7 +155,7 @@ func (s *Store) addUnlistedIfNeeded(u *rocks.Unlisted,
 		}
 		ov := s.DB.NewOverlay()
 		defer ov.Close()
-		for _, r := range taken {
+		for _, r := range needed {
 			err = cmp.Or(err, ov.Add(u.CF, r.Key.Kind, r.Key.User, r.Value))
 		}
 		return err
@@ -158,13 +173,23 @@ type neededRecords struct {
 	cf string
 	// regions finds the live regions. isNeeded loads it on first use.
 	regions *RegionFinder
-	decided []byte // the last row whose newest version in the SST was judged
+	// decided is the last row of which isNeeded has seen a Put or Delete. It skips the older
+	// versions of that row.
+	decided []byte
 }
 
-// isNeeded tells whether a record would change the newest state of a row in a live region. That
-// holds for a raw pair, for the value of the row's newest Put, and for a version newer than those
-// of the store.
+// isNeeded tells whether a record would change the newest state of a row in a live region.
+//
+// In the default column family, a raw pair is always needed. A long value is needed if the newest
+// version in the store is a Put, and refers to that value.
+//
+// In the write column family, a version is needed only if it is newer than those in the store. For
+// example, the store has a row at commit_ts 20. A Put at 30 is needed. A Put at 10 is not, because
+// GC may have deleted it. A Delete is needed only if the store still shows the row: GC also deletes
+// a Delete that hides nothing.
 func (j *neededRecords) isNeeded(r rocks.Record) (bool, error) {
+	// Only a RocksDB put of a data key can bring back a row. Overwrites means that the store has a
+	// record with exactly this key, so the key is not lost.
 	if r.Overwrites || r.Key.Kind != ikey.KindPut && r.Key.Kind != ikey.KindBlobIndex ||
 		!bytes.HasPrefix(r.Key.User, []byte{mvcc.DataPrefix}) {
 		return false, nil
@@ -188,6 +213,7 @@ func (j *neededRecords) isNeeded(r rocks.Record) (bool, error) {
 		return false, nil
 	}
 	newestTS, newest, err := j.newestVersion(row)
+	// The key of a long value ends with the start_ts of its transaction.
 	if err != nil || j.cf == CFDefault {
 		return newestTS != 0 && newest.Type == mvcc.WritePut && newest.StartTS == ts, err
 	}
@@ -196,8 +222,7 @@ func (j *neededRecords) isNeeded(r rocks.Record) (bool, error) {
 		return false, nil
 	}
 	j.decided = row
-	// The version must be newer than those of the store, or GC may have deleted it. A Delete counts
-	// only if the store still shows the row: GC also deletes a Delete without an older version.
+	// A newestTS of 0 means that the store has no version of the row.
 	return newestTS < ts &&
 		(w.Type == mvcc.WritePut || newestTS != 0 && newest.Type == mvcc.WritePut), nil
 }
