@@ -21,6 +21,10 @@ import (
 // Cluster.CatchUp gets a Lag for each, and fetches the log entries from the other stores. It sends
 // them to the lagging store as a Goal. There Local.catchUp applies them, and answers with a
 // CaughtUp.
+//
+// "Gaps" are records that a replica has applied, and may have lost through damage. Replica.Gaps is
+// the reason as a text, and "" for an intact replica. Replica.GapSpans limits the gaps to some
+// keys; nil means any key.
 
 // Goal asks a store to apply the entries of a region up to an index. Logs are those of the other
 // replicas.
@@ -125,6 +129,8 @@ func (l *Lag) applyAnswer(r CaughtUp, regions map[uint64][]storeReplica) {
 	p, now := l.Replica, r.Replica
 	p.Region, p.State, p.Record = now.Region, now.State, now.Record
 	if now.Index > p.Index {
+		// The replica has advanced. The old reason for its stop no longer holds, and it may have
+		// rows now.
 		p.Term, p.Index, p.Stopped, p.Blank = now.Term, now.Index, "", false
 	}
 	p.Children = append(p.Children, now.Children...)
@@ -199,6 +205,9 @@ func (c *Cluster) fetchLogs(ctx context.Context, lags []*Lag,
 
 // catchUpBestReplicas gives the best replica of each region the committed entries that only
 // replicas with gaps have. A repair does the same.
+//
+// For example, an intact replica is at index 90, and a replica with a damaged SST at 100. The
+// intact one ranks higher, and gets the entries 91 to 100 from the log of the damaged one.
 func (c *Cluster) catchUpBestReplicas(ctx context.Context) error {
 	var lags []*Lag
 	regions := c.byRegion()
@@ -219,16 +228,20 @@ func (c *Cluster) catchUpBestReplicas(ctx context.Context) error {
 	return c.CatchUp(ctx, lags)
 }
 
-// furthestReplica returns the replica of a region that proves the most entries after those of best,
-// and the index of the last one. If there is none, it returns best and its index.
+// furthestReplica tells whether a region has come further than its best replica. It returns the
+// replica that knows of the highest index, and that index. Usually that is a commit index. If no
+// replica knows of an entry after best.Index, it returns best and best.Index.
 func furthestReplica(best storeReplica, all []storeReplica) (storeReplica, uint64) {
 	out, most := best, best.Index
 	for _, p := range all {
 		index := p.Committed
+		// A replica with gaps may rank below best although its log is newer. So all entries that it
+		// has applied in memory count, unless they end in an older term.
 		if p.Gaps != "" && p.Term >= best.Term {
 			index = max(index, p.Index)
 		}
-		// Two replicas with conflicting descriptors do not have the same log.
+		// Skip a replica with another history than best. An earlier repair has continued the region
+		// without it (Abandoned), or one log cannot have made both descriptors.
 		if index > most && !p.rank(all).Abandoned &&
 			plan.ConflictOf(&p.Region, &best.Region) == plan.NoConflict {
 			out, most = p, index
@@ -286,8 +299,9 @@ func (l *Local) createSplitReplicas(children []raftstate.Region) (out []Replica)
 	return out
 }
 
-// catchUp applies the entries of a goal. It notes in out why the replica has not reached it, and
-// returns the regions that the entries have split off.
+// catchUp applies the entries of a goal to one replica, in memory. It returns the regions that the
+// entries have split off. If the replica cannot reach the goal, that is no error: out.Short then
+// has the reason.
 func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err error) {
 	s, r := l.s, l.regions[g.Region]
 	if s.Raft == nil {
@@ -311,6 +325,7 @@ func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err
 		}
 		raft = new(raftstate.InitialRaftState()) // as TiKV does for a new replica
 	}
+	// The own log ends before the applied index, so it cannot be continued.
 	if knowsTerm && a.AppliedIndex > raft.LastIndex {
 		if r.Apply, raft, err = withEmptyLog(*a, *raft); err != nil {
 			return nil, err
@@ -360,6 +375,8 @@ func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err
 	// The replica has not reached the goal. Say why.
 	out.Short = whyShort(done.To, problems)
 	out.OutsideRange = done.Stopped != nil && done.Stopped.OutsideRegion()
+	// stop.Lost is a file to ingest that is missing or damaged. Name it only if the entry is beyond
+	// the replica's own log.
 	if stop := done.Stopped; stop != nil && stop.Lost != nil && stop.Index > raft.LastIndex {
 		out.Ingest = &problem.IngestFile{Store: s.Ident.StoreID, Region: r.ID, Index: stop.Index,
 			Committed: !g.Uncommitted, File: raftstate.UUIDText(stop.Lost.UUID) + "_….sst",
@@ -372,8 +389,9 @@ func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err
 	return children, nil
 }
 
-// withEmptyLog returns the states of a replica whose log begins after its applied index. A repair
-// gives it that log if its own has lost applied entries. It then follows any log from there on.
+// withEmptyLog returns the states of a replica after its raft log is emptied and truncated at the
+// applied index. Another replica's log can continue from there. A repair does the same if a log has
+// lost applied entries. apply.CommitTerm must be the term of the last applied entry.
 func withEmptyLog(apply raftstate.RaftApplyState, raft raftstate.RaftLocalState) (
 	*raftstate.RaftApplyState, *raftstate.RaftLocalState, error) {
 	at := raftstate.TruncatedState{Index: apply.AppliedIndex, Term: apply.CommitTerm}

@@ -94,6 +94,7 @@ func Open(ctx context.Context, stores []ask.Store, o Options) (*Cluster, error) 
 		c.Members = append(c.Members, &Member{Store: s})
 	}
 	err := c.Each(ctx, func(ctx context.Context, _ int, m *Member) (err error) {
+		// The last argument makes the store apply its unapplied entries in memory.
 		if m.Info, err = askDescribe.Of(ctx, m, !o.Applied); err != nil {
 			return err
 		}
@@ -183,7 +184,12 @@ func (r *Replica) hasRows() bool { return !r.Witness && r.State != raftstate.Una
 // before it applies a snapshot.
 func (r *Replica) hasUnknownRows() bool { return r.State == raftstate.Applying || r.NoApplyState }
 
-// rank returns the rank of a replica among all replicas of its region.
+// rank returns the facts by which package plan compares p with other replicas. all are the replicas
+// of its region.
+//
+// A replica is a last resort if its rows are unknown, or if a recovery may have created it empty
+// (Blank). It is abandoned if another replica shows that an earlier repair has continued the region
+// without it.
 func (p storeReplica) rank(all []storeReplica) plan.Rank {
 	return plan.Rank{StoreID: p.on.StoreID, Region: &p.Region, LastResort: p.hasUnknownRows() ||
 		p.Blank,
@@ -207,6 +213,7 @@ func (c *Cluster) rankReplicas() {
 			}
 			r := p.rank(regions[p.Region.ID])
 			if slices.Contains(c.avoided, plan.RegionStore{Region: p.Region.ID, Store: m.StoreID}) {
+				// Rank an avoided replica like one that is damaged and contradicts the majority.
 				r.Gaps, r.Outvoted = true, true
 			}
 			ranks, replicas = append(ranks, r), append(replicas, p)
@@ -262,7 +269,8 @@ type Chunk struct {
 	on *Member
 }
 
-// chunks divides spans by the stores that serve them in a layer. It leaves out absent keys.
+// chunks divides spans by the stores that serve them in a layer. Layer 0 has the best replicas. It
+// leaves out the keys for which the layer has no replica.
 func (c *Cluster) chunks(layer int, spans ...Span) (out []Chunk) {
 	for i, s := range spans {
 		for _, p := range overlapping(c.layers[layer], s) {

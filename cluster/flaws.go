@@ -93,24 +93,29 @@ func (f Flaw) isContinuedBy(next Flaw) bool {
 		bytes.Compare(next.Lower, f.Upper) <= 0
 }
 
-// knownFlaw returns the worst flaw of a range that is known without reading it.
+// knownFlaw returns the worst flaw of a range that the descriptions of its replicas show, without a
+// read of rows. It returns false if there is none. The caller sets the Span.
 func (s *Snapshot) knownFlaw(r rankedRange) (Flaw, bool) {
 	if len(r.replicas) == 0 {
 		return Flaw{Kind: Absent}, true
 	}
 	best := r.replicas[0]
 	f := Flaw{Kind: Gaps, Store: best.on.StoreID}
+	// index is the last log entry that any replica of the region proves; other is that replica.
 	other, index := furthestReplica(best, s.regions[best.Region.ID])
 	switch {
 	case best.Region.ID == 0:
+		// The id 0 marks rows that were found without a region record.
 		f.Kind = Stray
 	case best.State == raftstate.Applying:
 		f.Reason = "it was applying a snapshot"
 	case best.NoApplyState:
 		f.Reason = "its apply state is lost"
 	case best.Gaps != "":
+		// Replica.Gaps is a text. It says why applied records may be missing.
 		f.Reason = best.Gaps
 	case best.Stopped != "":
+		// Replica.Stopped says why the next entry of the replica's own log cannot be applied.
 		f.Kind, f.Reason = Lagging, fmt.Sprintf("log entry %d of region %d cannot be applied: %s",
 			best.Index+1, best.Region.ID, best.Stopped)
 	case index > best.Index:
@@ -122,12 +127,19 @@ func (s *Snapshot) knownFlaw(r rankedRange) (Flaw, bool) {
 	return f, true
 }
 
-// unreachedFlaw tells whether committed entries up to T can be missing on all given replicas. An
-// idle region cannot show how far it has come, so the newest commit of its store stands for it.
+// unreachedFlaw returns the flaw Unreached, and whether the range has it.
+//
+// For example, a region has three voters, and only one of their stores is given. The other two
+// could commit without it. If its newest commit is from 10:00, a read at 10:05 may miss rows.
+//
+// The newest commit of the entire store counts, and not that of the region. A region without recent
+// writes would otherwise always seem to lag.
 func (s *Snapshot) unreachedFlaw(r rankedRange) (Flaw, bool) {
 	f := Flaw{Kind: Unreached}
 	for _, p := range r.replicas {
 		f.Reached = max(f.Reached, p.on.Newest)
+		// After a rewind, the cluster has continued with the rows that the store had at r.T. So the
+		// store lacks nothing up to then, even if its newest commit is older.
 		for _, r := range p.on.Rewinds {
 			f.Reached = max(f.Reached, r.T)
 		}
@@ -137,12 +149,18 @@ func (s *Snapshot) unreachedFlaw(r rankedRange) (Flaw, bool) {
 			return p.on.StoreID == peer.StoreID
 		})
 	}
+	// A read at MaxTS asks for no certain time, and raw data of API V1 have no timestamps. Quorum
+	// tells here whether the missing voters are a majority.
 	return f, s.T != mvcc.MaxTS && s.Raw.Versioned() && f.Reached < s.T &&
 		plan.Quorum(&r.replicas[0].Region, missing)
 }
 
-// findDestroyed notes the keys that the stores have destroyed since the time of the read. A store
-// without a later commit has seen no DROP. If it lags, its ranges are Unreached.
+// findDestroyed notes the flaw Destroyed for keys that a store may have deleted with all their
+// versions after s.T. GC does that after a DROP TABLE. served says which store is read for which
+// keys; only the deletions of that store count.
+//
+// A store without a commit after s.T is not asked, because it has seen no later DROP. If that is
+// because the store lags, unreachedFlaw deals with its ranges.
 func (s *Snapshot) findDestroyed(ctx context.Context, served []Chunk) error {
 	return s.Each(ctx, func(ctx context.Context, _ int, m *Member) error {
 		if s.T >= m.Newest || !s.Raw.Versioned() {
@@ -164,6 +182,7 @@ func (s *Snapshot) findDestroyed(ctx context.Context, served []Chunk) error {
 func (l *Local) findDestroyed(_ context.Context, t mvcc.TS) (out []Span, _ error) {
 	c, err := l.s.Collected(t)
 	for _, d := range c.Destroyed {
+		// Early deletions precede the store's first record after t. They count as older than t.
 		if !d.Early {
 			out = append(out, spanOf(d.Start, d.End))
 		}

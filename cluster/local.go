@@ -27,8 +27,10 @@ import (
 // log entries to the view of its scan.Store, so nobody else may use that store between Open and
 // Reset.
 type Local struct {
-	// Gaps replaces the search for damage, for a store whose damage a repair has dealt with. It
-	// returns Replica.Gaps, and the keys of Replica.GapSpans.
+	// Gaps is optional. A repair sets it if it has already dealt with the damage of the store.
+	// describeReplicas then asks it, and does not look at the damage itself. It returns why a
+	// replica may lack records, or "" if the replica is intact. It also returns the affected keys;
+	// nil means any key.
 	Gaps func(scan.Region) (string, []plan.Span)
 
 	s       *scan.Store
@@ -126,16 +128,22 @@ func (l *Local) hashSSTList() uint64 {
 	return h.Sum64()
 }
 
-// describeReplicas returns the live replicas with their gaps, and fills l.regions. ahead is the
-// result of replay.ReadAhead, or nil.
+// describeReplicas returns the live replicas, and fills l.regions. ahead has the state of the
+// replicas that have applied entries in memory; it may be nil.
+//
+// If a replica may lack applied records, its Gaps says why, and its GapSpans at which keys. There
+// are two causes: an earlier mend has kept the replica although it had lost records, or the files
+// are damaged now.
 func (l *Local) describeReplicas(ahead map[uint64]*replay.Ahead) (out []Replica, err error) {
 	s := l.s
-	// The backups of repairs may belong to another user.
+	// The backups show which replicas an earlier mend has kept with gaps. Ignore an error: the
+	// backups may belong to another user.
 	repairs, _ := edit.List(s.FS, s.Layout.Dir)
 	mended, err := s.Mended(repairs)
 	if err != nil {
 		return nil, err
 	}
+	// damaged has the rows in lost SSTs, and in the damaged blocks that are known so far.
 	damaged := l.Damaged(dataFamilies...)
 	for _, r := range s.Regions {
 		if !r.Live() {
@@ -167,8 +175,10 @@ func (l *Local) describeReplicas(ahead map[uint64]*replay.Ahead) (out []Replica,
 				p.GapSpans = overlapping(damaged, p.Span())
 			}
 		}
-		// A recovery may have created the region without rows, and its epoch shows that. tikv-ctl
-		// recreate-region begins with conf_ver 1, PD's recovery and ours with version 1.
+		// A recovery may have created an empty region in place of a lost one. If it is still empty,
+		// mark it as Blank, so that an old replica with the rows ranks higher. The epoch shows such
+		// a region: tikv-ctl recreate-region begins with conf_ver 1. PD's recovery and ours begin
+		// with version 1, for which RangeVersion returns Recreated.
 		if d := &p.Region; r.ID != 0 && len(p.Children) == 0 &&
 			(d.Epoch.ConfVer == 1 || plan.RangeVersion(d) == plan.Recreated) {
 			filled, err := s.HasRecords(r.Bounds())
@@ -182,8 +192,8 @@ func (l *Local) describeReplicas(ahead map[uint64]*replay.Ahead) (out []Replica,
 	return out, nil
 }
 
-// describeReplica describes the records of a replica. Without its raft state, the apply state
-// decides.
+// describeReplica returns the descriptor and the log positions of a replica, without its gaps. If
+// the raft state cannot be read, the positions come from the apply state alone.
 func (l *Local) describeReplica(r scan.Region) Replica {
 	own, _ := r.State.Region.PeerOn(l.s.Ident.StoreID)
 	p := Replica{Region: r.State.Region, State: r.State.State, Witness: own.IsWitness,

@@ -50,9 +50,11 @@ type CommitQuery struct {
 // the schema.
 func (c *Cluster) Unresolved() *Snapshot { return &Snapshot{Cluster: c, T: mvcc.MaxTS} }
 
-// At decides the locks of all stores for a read at t. It takes round trips for the locks, commit
-// records and the verdicts, and for each batch of transactions: for their primary keys, and the
-// other keys of async commits.
+// At returns the cluster as a reader at t sees it. It collects the locks of all stores, and decides
+// which of their transactions have committed by t. Later reads see those locks as versions. It also
+// notes, as flaws, the keys that GC may have destroyed since t.
+//
+// The transactions are looked up in batches, so a lock costs no round trip of its own.
 func (c *Cluster) At(ctx context.Context, t mvcc.TS) (*Snapshot, error) {
 	s := &Snapshot{Cluster: c, T: t}
 	// Each store lists its locks. Locked.Keys counts only those in the ranges that the store
@@ -80,6 +82,7 @@ func (c *Cluster) At(ctx context.Context, t mvcc.TS) (*Snapshot, error) {
 		return nil, err
 	}
 	for _, l := range all {
+		// An unknown outcome matters only if a lock is in a replica from which rows are read.
 		if v, ok := verdicts[l.Txn]; ok && l.Keys > 0 && v.Outcome == txn.OutcomeUnknown {
 			s.undecided = append(s.undecided, *l)
 		}
@@ -123,7 +126,11 @@ func (s *Snapshot) Undecided(spans []Span) *problem.UnresolvedLocks {
 const batchSize = 2048
 
 // judge returns the verdicts of the transactions that have committed, or whose outcome is unknown.
-// The search for commit records is expensive, so it runs once, for all that are open without it.
+// The others are not in the result.
+//
+// It first judges by lookups of single keys, such as the primary key. If that leaves transactions
+// open, it searches all keys for their commit records. That search is expensive, so it runs once
+// for all of them. The transactions with such a record are then judged again.
 func (s *Snapshot) judge(ctx context.Context, locked []*Locked) (map[mvcc.TxnKey]txn.Verdict,
 	error) {
 	slices.SortFunc(locked, func(a, b *Locked) int { return a.Txn.Compare(b.Txn) })
@@ -141,8 +148,9 @@ func (s *Snapshot) judge(ctx context.Context, locked []*Locked) (map[mvcc.TxnKey
 	return verdicts, err
 }
 
-// judgeBatches adds to verdicts. It returns the start_ts of the transactions that a commit record
-// would decide. locked is sorted.
+// judgeBatches judges the transactions of locked, which is sorted, and updates verdicts. commits is
+// the result of searchCommits, or nil before that search. open has the start_ts of the transactions
+// for which txn.Judge has asked for such a result.
 func (s *Snapshot) judgeBatches(ctx context.Context, locked []*Locked, commits map[mvcc.TS]mvcc.TS,
 	verdicts map[mvcc.TxnKey]txn.Verdict) (open []mvcc.TS, _ error) {
 	for len(locked) > 0 {
@@ -167,6 +175,7 @@ func (e *evidence) judge(ctx context.Context, t mvcc.TS, locked []*Locked,
 		e.openStarts = nil
 		j := txn.NewJudge(t, e)
 		for _, l := range locked {
+			// The stores send only a summary of their locks. One made-up lock stands for them.
 			j.Note(txn.LockAt{Lock: mvcc.Lock{Type: mvcc.LockPut, Primary: []byte(l.Txn.Primary),
 				StartTS: l.Txn.StartTS, ForUpdateTS: l.ForUpdateTS, MinCommitTS: l.MinCommitTS}})
 		}
@@ -175,6 +184,7 @@ func (e *evidence) judge(ctx context.Context, t mvcc.TS, locked []*Locked,
 			if err != nil {
 				return err
 			}
+			// An earlier run had fewer answers, so its verdict may be wrong.
 			delete(verdicts, l.Txn)
 			if v.Outcome == txn.OutcomeCommitted || v.Outcome == txn.OutcomeUnknown {
 				verdicts[l.Txn] = v

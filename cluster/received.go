@@ -10,13 +10,21 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
-// receivedLogs returns the logs of a goal as the lagging replica would have them if their stores
-// led the region. Raft compares only terms, so the replica keeps each of its own entries that has
-// the leader's term, even if the command in it is wrong. onDisk has the indexes of the replica.
+// This file predicts which log a lagging replica would have after catching up from a leader. Raft
+// compares entries only by index and term. For example, both have entry 12 of term 7, but damage
+// has changed the command in the replica's entry. The replica keeps and applies its own command, so
+// its rows will differ. A catch-up in memory must do the same, to show that difference.
+
+// receivedLogs returns the logs of the other replicas, g.Logs, with one change. Each unapplied
+// entry of the lagging replica replaces the entry with the same index and term. onDisk has the
+// indexes of the lagging replica, before anything was applied in memory.
 //
-// A log that differs at the last applied entry may be of another history, and replay.BringTo does
-// not follow it. But if it also differs at an unapplied entry, only a comparison after that entry
-// shows the rows that will differ. Then the applied entry is replaced, too, and conflict is true.
+// The last applied entry is normally not replaced. If another log differs there, it may be of
+// another history, and replay.BringTo refuses to follow it.
+//
+// The exception is a log that also has another command in an unapplied entry. The rows that will
+// differ show only after that entry is applied, so BringTo must not refuse. Then the last applied
+// entry is replaced, too. conflict tells that this has hidden a difference from BringTo.
 func (l *Local) receivedLogs(g Goal, onDisk raftstate.Derived) (logs []replay.Source, conflict bool,
 	err error) {
 	own, err := l.readOwnEntries(g.Region, onDisk.Applied+1, min(onDisk.Last, g.Index))

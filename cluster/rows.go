@@ -13,6 +13,11 @@ import (
 // This file reads and counts the rows of a Snapshot. Each range is read from its best replica;
 // these replicas form layer 0. If a store reports damage, a patcher takes the affected rows from
 // layer 1, the second best replicas, and so on.
+//
+// A "hole" is a damaged span for which the next layer has a replica. For example, store 1 serves
+// the keys a to z, and has a damaged block from f to h. The reader gets the rows from f to h from
+// store 2, and all others from store 1. The Snapshot notes the flaw Spare for the hole, because
+// store 2 may be older. Without a second replica there is no hole, and the flaw is Unreadable.
 
 // CutQuery asks for pieces of spans whose SSTs have at least Size bytes.
 type CutQuery struct {
@@ -85,7 +90,8 @@ func (s *Snapshot) Count(ctx context.Context, spans ...Span) ([]Chunk, []Tally, 
 	if err != nil {
 		return nil, nil, err
 	}
-	// Other replicas may have the damaged rows.
+	// A store counts only its own rows. Count each damaged chunk again with a Reader, which takes
+	// the damaged rows from other replicas.
 	var again []Chunk
 	var places []int
 	for i, t := range tallies {
@@ -230,7 +236,9 @@ func (p *patcher) addDamage(s Span) {
 			p.holes = Union(append(p.holes, f.Span))
 			f.Kind, f.Store = Spare, other.on.StoreID
 		}
-		if p.layer == 0 { // the next layers are read beyond the holes
+		// A deeper layer is also read outside of the holes, where its damage affects no result. So
+		// only layer 0 notes flaws.
+		if p.layer == 0 {
 			p.s.noteFlaw(f)
 		}
 	}
