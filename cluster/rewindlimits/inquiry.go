@@ -178,7 +178,8 @@ func (v *answerCache) NewestLogged(region, from, to uint64) (mvcc.TS, bool, erro
 	a, known := v.logs[r]
 	if !known {
 		v.openLogs = append(v.openLogs, r)
-		// The other replicas are asked only if this log turns out to lack entries.
+		// The provisional answer says that the log is complete. So limits.Find asks the other
+		// replicas only if the real answer says that it is not.
 		return 0, true, nil
 	}
 	return a.Newest, a.Whole, nil

@@ -141,8 +141,11 @@ func appendPending(to []Pending, q *raftstate.Request) []Pending {
 	case err != nil:
 		return to
 	case w.Type == mvcc.WriteRollback:
+		// A Pending without a CommitTS is a rollback.
 		return append(to, Pending{AtKey: txn.AtKey{Key: user, Start: w.StartTS}})
 	case w.OverlappedRollback:
+		// This commit record also stands for the rollback of another transaction, whose start_ts
+		// equals the commit_ts.
 		to = append(to, Pending{AtKey: txn.AtKey{Key: user, Start: ts}})
 	}
 	return append(to,
