@@ -191,8 +191,10 @@ func Check(ctx context.Context, fs base.FS, dir string, o CheckOptions) (*CheckR
 			return nil, err
 		}
 	}
+	// After an interruption, the file system refuses operations. A step may have ignored such an
+	// error, or have reported it as damage. Then the result is not valid.
 	if err := progress.Refused(fs); err != nil {
-		return nil, err // a step has taken the refusal for damage, or for nothing
+		return nil, err
 	}
 	c.keepPass()
 	return c.finish(), nil

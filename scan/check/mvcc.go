@@ -168,6 +168,7 @@ func (w *shard) checkRestOfKey(ctx context.Context) error {
 		}
 		switch {
 		case !hasWrite && !hasValue:
+			// The key has no more records, so all values that are still needed are missing.
 			w.reportMissingValues(0, true)
 			return nil
 		case hasWrite && (!hasValue || commitTS >= startTS):
@@ -267,6 +268,7 @@ func (w *shard) checkDefaultRow(start mvcc.TS) {
 		w.add(&problem.OrphanRow{Store: w.c.storeID(), Key: w.userKeyHex(), StartTS: start,
 			SafePoint: w.c.o.SafePoint})
 	}
+	// Values come newest first. So a needed value that is newer than this one cannot come any more.
 	w.reportMissingValues(start, false)
 	if value, ok := w.readValue(scan.CFDefault, w.defaults); ok {
 		w.sum.add(sum, ^start, value)
@@ -291,13 +293,16 @@ func (w *shard) reportMissingValues(start mvcc.TS, all bool) {
 		safe := w.c.o.SafePoint
 		switch {
 		case x.newest || x.lock:
+			// The present row, or a transaction that may still commit, needs the value.
 			w.noteGap(scan.CFDefault, mvcc.AppendTS(bytes.Clone(w.key), x.start), errNoValue)
 			w.add(&problem.LostValue{Store: w.c.storeID(), Key: w.userKeyHex(), Lock: x.lock,
 				CommitTS: x.commit, StartTS: x.start})
 		case safe != 0 && x.supersededAt > safe:
+			// The version is an old one, but a reader after the safe point can still see it.
 			w.add(&problem.LostValue{Store: w.c.storeID(), Key: w.userKeyHex(), CommitTS: x.commit,
 				StartTS: x.start, Until: x.supersededAt, SafePoint: safe})
 		default:
+			// GC may have deleted the value.
 			w.add(&problem.MissingValue{Store: w.c.storeID(), Key: w.userKeyHex(),
 				CommitTS: x.commit,
 				StartTS:  x.start, SafePoint: safe})

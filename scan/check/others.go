@@ -9,9 +9,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// After stores are lost, recover leaves each region with its surviving peers only. Then several
-// stores may share the key space although no region names two of them. The functions of this file
-// tell such a store from the only store of a cluster.
+// This file helps checkRanges to judge keys that no region of a store has. On the only store of a
+// cluster, these keys are lost. Otherwise another store may have them.
+//
+// The peers do not always show that other stores exist. After stores are lost, recover leaves each
+// region with its surviving peers only. Store 1 may then have the only peer of some regions, and
+// store 2 the only peer of the rest.
 
 // readSurvivors returns the stores that were left at the last recovery from lost stores, as the
 // backup of that repair has them. It returns nil if there is no such backup, or if it cannot be
@@ -19,6 +22,7 @@ import (
 func (c *checker) readSurvivors() (ids []uint64) {
 	all, _ := edit.List(c.s.FS, c.s.Layout.Dir)
 	for _, tx := range slices.Backward(all) {
+		// Skip a repair whose new files are not all in place, such as an undone one.
 		if tx.J.State != edit.Published && tx.J.State != edit.Done {
 			continue
 		}
@@ -43,9 +47,10 @@ func (c *checker) readSurvivors() (ids []uint64) {
 	return nil
 }
 
-// mayHaveOthers reports whether the cluster may have a store that no live region here names.
-// Without a backup of recover, the epochs decide: in a cluster that has always had one store, no
-// region has changed its peers.
+// mayHaveOthers tells whether the cluster may have another store, even if no live region here names
+// one. If there is a backup of recover, its list of surviving stores decides. Otherwise the epochs
+// do. In a cluster that has always had one store, no region has changed its peers, so each conf_ver
+// is still 1.
 func (c *checker) mayHaveOthers() bool {
 	if ids := c.readSurvivors(); ids != nil {
 		return len(ids) > 1
@@ -55,8 +60,8 @@ func (c *checker) mayHaveOthers() bool {
 	})
 }
 
-// hasLostRegionState reports whether a region has an apply state and no region state. Its range is
-// unknown, so it may have been in any gap.
+// hasLostRegionState tells whether a region has an apply state and no region state. Its range is
+// unknown, so any keys without a region may have been its keys.
 func (c *checker) hasLostRegionState() bool {
 	known := map[uint64]bool{}
 	for _, r := range c.s.Regions {
@@ -65,7 +70,10 @@ func (c *checker) hasLostRegionState() bool {
 	return slices.ContainsFunc(c.applyStates, func(id uint64) bool { return !known[id] })
 }
 
-// lastReplicas returns the destroyed regions that had no peer on another store, and did not merge.
+// lastReplicas returns the regions whose only replica this store has destroyed, so that no other
+// store has their keys. These are the tombstones whose single peer is on this store. A merged
+// region does not count, because its neighbour has the keys. Nor does a tombstone whose start key
+// equals its end key, as in one without a range.
 func (c *checker) lastReplicas() (out []raftstate.Region) {
 	for _, r := range c.s.Regions {
 		s := r.State

@@ -56,17 +56,20 @@ func (c *checker) noteGoodSST(number uint64) {
 	c.goodSSTs[number] = true
 }
 
-// withoutPassed returns the spans of some live regions, without those that an earlier pass has
-// found clean. spans are those of spansOf.
+// withoutPassed returns spans without the ranges of the clean replicas, which need no second read.
+// spans must be the result of spansOf(live): all data keys, divided into spans inside and outside
+// of the live regions.
 func (c *checker) withoutPassed(spans []checkSpan, live []scan.Region) []checkSpan {
-	left, _ := spansOf(slices.DeleteFunc(slices.Clone(live), c.wasFoundClean))
-	left = slices.DeleteFunc(left, func(s checkSpan) bool { return !s.live })
+	// Compute the live spans anew, from the regions that must be read. Take the other spans from
+	// the argument: in the new list, the clean regions would look like keys outside of all regions.
+	toRead, _ := spansOf(slices.DeleteFunc(slices.Clone(live), c.wasFoundClean))
+	toRead = slices.DeleteFunc(toRead, func(s checkSpan) bool { return !s.live })
 	for _, s := range spans {
 		if !s.live {
-			left = append(left, s)
+			toRead = append(toRead, s)
 		}
 	}
-	return left
+	return toRead
 }
 
 // wasFoundClean tells whether an earlier Check has read all rows of a replica, and doubts none.

@@ -24,9 +24,10 @@ type PDResult struct {
 	known *pd.Knowledge
 }
 
-// OfPD tells from the results of pd.Read whether the member of a stopped PD starts on its
-// directory. Damage becomes a problem in the result.
+// OfPD tells whether a stopped member of PD would start on its directory. k and err are the results
+// of pd.Read for dir. Damage becomes a problem in the result. Any other error is returned.
 func OfPD(dir string, k *pd.Knowledge, err error) (*PDResult, error) {
+	// If the member cannot be read, its faults come with the error.
 	r, faults := &PDResult{Dir: dir, known: k}, pd.FaultsOf(err)
 	if err == nil {
 		r.ClusterID, faults = k.ClusterID.Value, k.Faults
@@ -39,8 +40,8 @@ func OfPD(dir string, k *pd.Knowledge, err error) (*PDResult, error) {
 	return r, nil
 }
 
-// KnowTiFlash tells a result which stores PD knows as TiFlash, so that CheckTogether does not miss
-// their directories. It returns an error if the store is one of them.
+// KnowTiFlash records in r which stores PD knows as TiFlash. CheckTogether then does not report
+// them as absent. It returns an error if the store of r is itself one of them.
 func (r *CheckResult) KnowTiFlash(members []*PDResult) error {
 	for _, m := range members {
 		if m.known != nil && m.ClusterID == r.ClusterID {
@@ -50,20 +51,28 @@ func (r *CheckResult) KnowTiFlash(members []*PDResult) error {
 	return scan.RefuseIfTiFlash(r.Dir, r.StoreID, r.tiflash)
 }
 
-// WithPD adds the problems that show when the members of PD are compared with the stores.
+// WithPD compares the members of PD with the stores, and adds the problems to t. The first store
+// that knows its cluster id stands for all.
+//
+// A member with another cluster id is a problem by itself. The data of the other members are
+// joined, and checked for ids that PD would give out again, a stalled GC, orphaned replicas, and
+// stores that PD has not accepted.
 func (t *Together) WithPD(members []*PDResult, stores []*CheckResult) {
 	at := slices.IndexFunc(stores, func(s *CheckResult) bool { return s.ClusterID != 0 })
 	if at < 0 {
 		return
 	}
 	first := stores[at]
+	// own gets the members with the cluster id of the stores.
 	var own []*pd.Knowledge
 	for _, m := range members {
 		switch {
 		case m.known == nil:
+			// The member cannot be read. OfPD has reported that.
 		case m.ClusterID == first.ClusterID:
 			own = append(own, m.known)
 		case !m.known.Bootstrapped:
+			// PD has started on an empty directory, and has made up a new cluster id.
 			t.Problems = append(t.Problems, &problem.PDNew{Dir: m.Dir, ClusterID: first.ClusterID})
 		default:
 			t.Problems = append(t.Problems, &problem.ClusterMix{Clusters: []problem.ClusterDirs{
@@ -85,9 +94,12 @@ func (t *Together) WithPD(members []*PDResult, stores []*CheckResult) {
 	problem.Sort(t.Problems)
 }
 
-// SafePoint returns the highest safe point that GC may have used, by the members of PD and by the
-// operator; mvcc.MaxTS if it is not known. stated may be 0. If only PD states it, clock is PD's
-// last timestamp: the safe point does not hold for a store with a later commit.
+// SafePoint returns the highest safe point that GC may have used. stated is the safe point that the
+// operator has given, or 0. The result is the higher one of stated and PD's safe point. If none is
+// stated and PD's is not certain, the result is mvcc.MaxTS: GC may have deleted any old version.
+//
+// clock is 0, unless the result relies on PD alone. Then it is PD's last timestamp. A store with a
+// commit after clock shows that PD's data are outdated, and safePoint does not hold for that store.
 func SafePoint(members []*PDResult, stated mvcc.TS) (safePoint, clock mvcc.TS) {
 	var known []*pd.Knowledge
 	for _, m := range members {

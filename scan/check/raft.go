@@ -204,6 +204,7 @@ func (c *checker) checkRaftLeftovers() error {
 			c.reportRaftDamage(err)
 			continue
 		}
+		// ok means that the log has entries. A raft state without any log is that of a new peer.
 		if st != nil && (ok || st.LastIndex > 0) {
 			leftovers[id] = append(leftovers[id],
 				fmt.Sprintf("a raft state (term %d, commit %d, last %d)",
@@ -221,7 +222,8 @@ func (c *checker) checkRaftLeftovers() error {
 	return nil
 }
 
-// reportKeptOut reports the regions of which TiKV cannot create a replica again.
+// reportKeptOut reports the regions of which TiKV cannot create a new replica on this store,
+// because an old apply state is left without a raft state.
 func (c *checker) reportKeptOut() error {
 	ids, _, err := c.s.KeptOut()
 	if err != nil {
@@ -231,6 +233,7 @@ func (c *checker) reportKeptOut() error {
 		c.reportError("column family raft", err)
 		return nil
 	}
+	// Keep checkStateLeftovers from reporting the same apply states again.
 	c.applyStates = slices.DeleteFunc(c.applyStates, func(id uint64) bool {
 		_, here := slices.BinarySearch(ids, id)
 		return here

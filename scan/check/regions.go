@@ -228,6 +228,9 @@ func (c *checker) checkStartRules(r scan.Region, raft *raftstate.RaftLocalState)
 				Others: r.State.Region.OtherStores(c.storeID())})
 			continue
 		}
+		// This violation does not stop every release; v.Lines names the affected ones. If the
+		// operator has named a release (For), checkRelease decides whether it accepts entries that
+		// were applied before they were persisted.
 		if c.o.For != nil && v.Lines == raftstate.BeforeAppliedAhead {
 			c.noteFormat(release.AppliedAhead, fmt.Sprintf("region %d", r.ID))
 			continue

@@ -166,15 +166,22 @@ func (m *summer) addKept(ts mvcc.TS, record []byte) *uint64 {
 	return &m.current.Kept
 }
 
-// addVersion adds the next older version of the current key. It returns the part for its value.
+// addVersion adds the next older version of the current key to Kept or to Garbage. It returns that
+// part, to which the caller adds the long value of the version.
+//
+// For example, the safe point is 25, and a key has Puts at 30, 20 and 10. The first two are Kept,
+// and the third is Garbage. Up to the safe point, a Delete is always Garbage. Rollback and Lock
+// records up to the safe point are in no part, and the result is nil.
 func (m *summer) addVersion(ts mvcc.TS, kind byte, record []byte) (part *uint64) {
 	if m.current == nil {
 		return nil
 	}
 	switch {
 	case ts > m.SafePoint:
+		// GC deletes nothing above the safe point.
 		part = &m.current.Kept
 	case kind == mvcc.WritePut && !m.hidden:
+		// A reader at the safe point sees this Put.
 		part, m.hidden = &m.current.Kept, true
 	case kind == mvcc.WritePut || kind == mvcc.WriteDelete:
 		part, m.hidden = &m.current.Garbage, true
@@ -183,7 +190,8 @@ func (m *summer) addVersion(ts mvcc.TS, kind byte, record []byte) (part *uint64)
 	return part
 }
 
-// addRawPair adds a raw pair. Each store deletes expired pairs by itself.
+// addRawPair adds a raw pair. An expired pair counts as deleted, because each store deletes expired
+// pairs at its own time. With API V2, a deleted pair still hides its older versions.
 func (m *summer) addRawPair(mode scan.RawMode, ts mvcc.TS, stored []byte) {
 	if m.current == nil {
 		return

@@ -14,6 +14,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// A "survey" is the pass over all rows that a repair makes. It runs the checks of Check, but prints
+// no problems. Its results have two strengths. A "gap" is a record that is known to be unusable or
+// missing. A "doubt" is a row that the pass cannot confirm, and that the repair must read again.
+// The row of each gap is also a doubt.
+
 // Survey is what one pass over the data of a store shows to a repair: the errors that Check would
 // find in records with good checksums.
 type Survey struct {
@@ -25,7 +30,8 @@ type Survey struct {
 	Gaps []rocks.Gap
 	// Disordered are versions whose timestamps contradict each other.
 	Disordered []problem.Problem
-	// StaleLocks: Doubts has a prewritten lock beside the commit record of its transaction.
+	// StaleLocks is set if a key has a prewritten lock, although the same transaction has already
+	// committed the key. Such rows are in Doubts.
 	StaleLocks bool
 	// Partial: the pass could not read everything.
 	Partial bool
@@ -34,8 +40,10 @@ type Survey struct {
 	Doubts scan.RowSet
 }
 
-// Records reads the data column families of an opened store once. It reads the values of blob files
-// only for scan.Options.Sums. badBlobs are the damaged ones of those files.
+// Records makes a survey of an opened store: it reads the data column families once. It does not
+// read the values in Titan's live blob files, unless scan.Options.Sums asks for the sums of the
+// replicas. badBlobs has the numbers of the blob files that the caller knows to be damaged. Rows
+// that point into them become doubts.
 func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint64]bool) (*Survey,
 	error) {
 	c := newSurveyChecker(s, threads, badBlobs)
@@ -134,16 +142,22 @@ func (w *shard) noteGap(cf string, key []byte, why error) {
 		Err: &base.Error{Class: base.ErrCorrupt, Reason: why.Error()}})
 }
 
-// checkBlobIndex returns true if a survey need not read the blob at a cursor: its file is live, or
-// its key is in no live region. It notes the row as a doubt if good checksums of that file do not
-// prove that the value is usable.
+// checkBlobIndex examines a pointer into a blob file, without reading the blob. It returns true if
+// a survey may skip the blob: Titan's MANIFEST lists the file as live, or the key is in no live
+// region.
+//
+// Normally an intact blob file proves that the value is usable. If it does not, checkBlobIndex
+// notes the row as a doubt. That is so if the file is not live, is damaged, or may be the wrong
+// one. It is also so for raw data whose values have a format of their own.
 func (w *shard) checkBlobIndex(it *rocks.Stream) bool {
 	s, live := w.s, false
 	x, err := titan.ParseIndex(it.Value())
 	if err == nil && s.Titan != nil {
 		_, live = s.Titan.Manifest().Files[x.File]
 	}
-	mayBeOther := s.TitanMended != nil || len(s.Found.Files) > 0 // a sound file with the same name
+	// If Titan's MANIFEST was damaged (TitanMended), or files were found in other directories, an
+	// intact file with this number may be the wrong one.
+	mayBeOther := s.TitanMended != nil || len(s.Found.Files) > 0
 	hasFormat := w.mode == scan.RawV1TTL || w.mode == scan.RawV2 // the value must also decode
 	if !live || w.c.badBlobs[x.File] || mayBeOther || hasFormat {
 		w.noteDoubt(it.User())

@@ -87,8 +87,8 @@ func CheckTogether(results []*CheckResult, failed int) *Together {
 		t.add(mix)
 	}
 	for _, id := range ids {
-		j := &clusterCheck{t: t, stores: clusters[id], unseen: failed > 0,
-			nameless: failed > 0, regions: map[uint64]*clusterRegion{}}
+		j := &clusterCheck{t: t, stores: clusters[id], mayMissRegions: failed > 0,
+			hasUnidentifiedDirs: failed > 0, regions: map[uint64]*clusterRegion{}}
 		j.run()
 	}
 	problem.Sort(t.Problems)
@@ -111,9 +111,12 @@ func OfRegions(dir string, id raftstate.StoreIdent, regions []scan.Region,
 type clusterCheck struct {
 	t      *Together
 	stores []*CheckResult
-	unseen bool // some stores, or parts of them, were not read
-	// nameless: some directories are not among the stores, because their ids cannot be read
-	nameless bool
+	// mayMissRegions is set if a store was not given, or its regions could not all be read. Keys
+	// without a known region are then not proven to be lost.
+	mayMissRegions bool
+	// hasUnidentifiedDirs is set if a directory was given whose ids cannot be read. A store that
+	// seems absent may be that directory.
+	hasUnidentifiedDirs bool
 	// regions is by region id. addReplica fills it.
 	regions map[uint64]*clusterRegion
 }
@@ -139,7 +142,7 @@ func (j *clusterCheck) run() {
 		if !s.regionsRead {
 			j.t.NotChecked = append(j.t.NotChecked, "gaps between regions where "+s.Dir+
 				" may have a region: not all of its region states are known")
-			j.unseen = true
+			j.mayMissRegions = true
 		}
 		for _, r := range s.regions {
 			j.addReplica(s.StoreID, r)
@@ -153,8 +156,9 @@ func (j *clusterCheck) run() {
 	j.checkCoverage()
 }
 
-// reportUnstartableStores reports the stores on which TiKV would not start, if recover can repair
-// that.
+// reportUnstartableStores adds one problem for all stores on which TiKV would not start, and that
+// recover can repair. Such a store has unreadable region states, a region that breaks a start rule,
+// or a damaged write-ahead log.
 func (j *clusterCheck) reportUnstartableStores() {
 	p := &problem.ClusterStart{Dirs: j.dirs()}
 	for _, s := range j.stores {
@@ -204,6 +208,7 @@ func (j *clusterCheck) addReplica(store uint64, r scan.Region) {
 		at = &clusterRegion{}
 		j.regions[r.ID] = at
 	}
+	// A tombstone with a merge state shows that the region was merged into a neighbour.
 	if r.State.State == raftstate.Tombstone && r.State.MergeState != nil && compareEpoch(d.Epoch,
 		at.merged) > 0 {
 		at.merged = d.Epoch
@@ -239,8 +244,11 @@ func (j *clusterCheck) compareDescriptors(r *clusterRegion) {
 	}
 }
 
-// reportAbsentStores reports the stores that have peers of live regions and were not given. A store
-// that survived the last recovery and was not given may have regions, too.
+// reportAbsentStores reports the stores that have peers of live regions, but whose directories were
+// not given. It then sets mayMissRegions.
+//
+// It also sets that field, without a problem, if a survivor of the last recovery was not given.
+// That store may have regions of which no other store has a peer.
 func (j *clusterCheck) reportAbsentStores() {
 	given := map[uint64]bool{}
 	for _, s := range j.stores {
@@ -248,15 +256,16 @@ func (j *clusterCheck) reportAbsentStores() {
 	}
 	for _, s := range j.stores {
 		if slices.ContainsFunc(s.survivors, func(id uint64) bool { return !given[id] }) {
-			j.unseen = true
+			j.mayMissRegions = true
 		}
 	}
 	missing := map[uint64]bool{}
-	p := &problem.StoreAbsent{Dirs: j.dirs(), Nameless: j.nameless}
+	p := &problem.StoreAbsent{Dirs: j.dirs(), Nameless: j.hasUnidentifiedDirs}
 	for _, r := range j.liveRegions() {
 		lacksPeer := false
 		voters, givenVoters := 0, 0
 		for _, peer := range r.newest.Peers {
+			// Nobody is expected to give the directory of a TiFlash store.
 			if !given[peer.StoreID] && !slices.Contains(j.stores[0].tiflash, peer.StoreID) {
 				missing[peer.StoreID], lacksPeer = true, true
 			}
@@ -270,6 +279,7 @@ func (j *clusterCheck) reportAbsentStores() {
 		if lacksPeer {
 			p.Regions++
 		}
+		// Without a majority of its voters on the given stores, the region can elect no leader.
 		if 2*givenVoters <= voters {
 			p.Leaderless++
 		}
@@ -280,11 +290,13 @@ func (j *clusterCheck) reportAbsentStores() {
 	slices.Sort(p.Stores)
 	if len(p.Stores) > 0 {
 		j.t.add(p)
-		j.unseen = true
+		j.mayMissRegions = true
 	}
 }
 
-// liveRegions returns the regions that exist in the cluster, by start key.
+// liveRegions returns the regions that exist in the cluster, by start key. A region exists if it
+// has a live replica that is newer than any tombstone from a merge. An older replica has only not
+// applied the merge yet.
 func (j *clusterCheck) liveRegions() []*clusterRegion {
 	var out []*clusterRegion
 	for _, r := range j.regions {
@@ -313,7 +325,7 @@ func (j *clusterCheck) checkCoverage() {
 			return
 		}
 		j.t.add(&problem.ClusterGap{Start: text.Hex(start), End: text.Hex(end), After: after,
-			Before: before, Unseen: j.unseen})
+			Before: before, Unseen: j.mayMissRegions})
 	}
 	if first := live[0].newest; len(first.StartKey) > 0 {
 		reportGap(nil, first.StartKey, 0, first.ID)

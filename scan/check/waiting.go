@@ -103,6 +103,7 @@ type unappliedIngest struct {
 func (c *checker) noteUnappliedEntry(r scan.Region, d raftstate.Derived, log *raftstate.Follower,
 	e raftstate.Entry) error {
 	cmd, err := log.Next(e)
+	// Applied tells whether TiKV would execute the command when it reaches the entry.
 	if err != nil || !cmd.Applied() {
 		return err
 	}

@@ -11,6 +11,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// This file finds three problems by comparing the stores with the data of PD: orphaned replicas,
+// new stores that PD has not accepted, and a GC that does not advance.
+//
+// In a pd.Evidence, Unknown returns those of some store ids that PD does not know. Damaged is a
+// description of PD's damage, or "". TSOFloor lies above all timestamps that PD has given out, and
+// serves as the present time.
+
 // findOrphans reports the replicas whose other peers are all on stores that PD does not know. No
 // peer can tell such a replica that it was removed.
 //
@@ -38,13 +45,13 @@ func findOrphansOn(e *pd.Evidence, s *CheckResult) (out []problem.Problem) {
 		if !r.Live() || len(others) == 0 || len(e.Unknown(others)) < len(others) {
 			continue
 		}
-		gone := isSuperseded(e.Regions, d, s.StoreID)
+		superseded := isSuperseded(e.Regions, d, s.StoreID)
 		i := slices.IndexFunc(all, func(p *problem.OrphanRegion) bool {
-			return p.Superseded == gone && slices.Equal(p.Unknown, others)
+			return p.Superseded == superseded && slices.Equal(p.Unknown, others)
 		})
 		if i < 0 {
 			p := &problem.OrphanRegion{Store: s.StoreID, Dir: s.Dir, Unknown: others,
-				Superseded: gone}
+				Superseded: superseded}
 			i, all, out = len(all), append(all, p), append(out, p)
 		}
 		all[i].Regions = append(all[i].Regions, r.ID)
@@ -52,8 +59,9 @@ func findOrphansOn(e *pd.Evidence, s *CheckResult) (out []problem.Problem) {
 	return out
 }
 
-// findNewStores returns the stores that TiKV has made on an empty directory, and that PD has not
-// accepted. It refuses them as long as an old store has their address.
+// findNewStores returns a problem for each store that has no region, and that an intact PD does not
+// know. TiKV creates such a store when it starts on an empty directory. PD refuses the new store as
+// long as an old one has the same address.
 func findNewStores(e *pd.Evidence, stores []*CheckResult) (out []problem.Problem) {
 	for _, s := range stores {
 		if s.ClusterID == e.ClusterID && e.Damaged == "" && s.regionsRead && len(s.regions) == 0 &&
@@ -64,8 +72,8 @@ func findNewStores(e *pd.Evidence, stores []*CheckResult) (out []problem.Problem
 	return out
 }
 
-// isSuperseded tells whether newer regions have all keys of a replica. known are sorted by start
-// key.
+// isSuperseded tells whether PD has newer regions for all keys of the replica old, which is on the
+// given store. known are the regions of PD, sorted by start key.
 func isSuperseded(known []raftstate.Region, old raftstate.Region, store uint64) bool {
 	from := old.StartKey // newer regions have all keys of the replica before this one
 	for _, r := range known {
@@ -88,14 +96,17 @@ func isSuperseded(known []raftstate.Region, old raftstate.Region, store uint64) 
 // minutes.
 const maxGCLag = 24 * time.Hour
 
-// StalledGC returns a problem if the GC safe point is more than a day older than the last timestamp
-// of PD, or if GC has never run. Otherwise it returns nil.
+// StalledGC returns a problem if the GC safe point is a day or more behind the last timestamp of
+// PD. It also does if the safe point is 0: GC has never run. It returns nil otherwise, and if the
+// safe point is not known.
 func StalledGC(e *pd.Evidence) *problem.GCStalled {
 	p := &problem.GCStalled{SafePoint: e.SafePoint.TS}
 	if !e.SafePointKnown ||
 		p.SafePoint != 0 && e.TSOFloor.Time().Sub(p.SafePoint.Time()) < maxGCLag {
 		return nil
 	}
+	// Name the services that hold GC back: their own safe point is at most one tick above that of
+	// GC. gc_worker is GC itself.
 	for _, s := range e.ServiceSafePoints {
 		if s.ServiceID != "gc_worker" && p.SafePoint != 0 && s.TS <= p.SafePoint+1 {
 			p.Services = append(p.Services, s.ServiceID)
@@ -104,7 +115,9 @@ func StalledGC(e *pd.Evidence) *problem.GCStalled {
 	return p
 }
 
-// stalledGCProblems returns StalledGC for a cluster that has transactions, and is older than a day.
+// stalledGCProblems returns the problem of StalledGC, with two exceptions. In a cluster that is
+// known to be younger than a day, GC may not have run yet. And stores without write records have no
+// versions to collect.
 func stalledGCProblems(e *pd.Evidence, k *pd.Knowledge, stores []*CheckResult) []problem.Problem {
 	born, err := time.Parse(time.RFC3339, k.BootstrapTime)
 	p := StalledGC(e)
