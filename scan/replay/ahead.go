@@ -59,6 +59,7 @@ func (c *Course) Take(e raftstate.Entry) error {
 		c.Stop = blockedBy(cmd.Command, c.log.Region)
 		return nil
 	case !cmd.Changes():
+		// The entry leaves the descriptor and the peer state as they are.
 		c.End++
 		return nil
 	}
@@ -190,8 +191,9 @@ func (l *unappliedLog) follow(last uint64) error {
 	return err
 }
 
-// addMergeEntries ends the log of each source of a committed merge with the entries that the merge
-// carries. The source's own log may end too early, or have other entries there.
+// addMergeEntries completes the logs of the regions that are merged into target, the "sources". A
+// CommitMerge entry carries the last entries of its source. If the merge is committed, they replace
+// the end of the source's own log. That log may end too early, or have other entries there.
 func (a *readAhead) addMergeEntries(target *unappliedLog) error {
 	for _, t := range target.course.changes {
 		source := a.sourceOf(target, t)
@@ -248,7 +250,8 @@ func (a *readAhead) apply(l *unappliedLog) error {
 		}
 		if source == nil || source.plan.Derived.Applied < t.merge.Commit {
 			limit = t.Index - 1
-			if t.Index < l.last { // the merge itself changes no row
+			// The merge itself changes no row. So the stop is reported only if entries follow it.
+			if t.Index < l.last {
 				why = "it is a merge that this store cannot finish alone"
 			}
 			break

@@ -131,8 +131,9 @@ func (w *applier) apply(e raftstate.Entry) (reason string, err error) {
 	if err != nil {
 		return fmt.Sprintf("it does not decode: %v", err), nil
 	}
-	// The steps are the entries that change the region, as the caller has listed them. If they are
-	// known, an admin entry only sets the descriptor of its step, or has no effect.
+	// The caller may have listed the entries that change the region, such as splits. Each of these
+	// "steps" has the descriptor after the entry. If there is such a list, an admin entry in it
+	// only sets that descriptor. An admin entry outside of it has no effect.
 	step, changes := w.log.steps[e.Index]
 	if changes && !isStep(cmd, step) {
 		return fmt.Sprintf("the plan expects the command %s at this index", step.Type), nil
@@ -147,6 +148,8 @@ func (w *applier) apply(e raftstate.Entry) (reason string, err error) {
 	if reason := blockedBy(cmd, w.region.State.Region); reason != "" {
 		return reason, nil
 	}
+	// If the steps lack a change of peers, the conf_ver here is too old. The ingest would seem
+	// refused, although TiKV applies it. So stop, and do not skip its rows.
 	if w.log.steps != nil && w.log.tablet == nil &&
 		ingestsForNewerPeers(cmd, w.region.State.Region) {
 		return "the plan does not have the change of the region's peers before this entry", nil
@@ -170,6 +173,7 @@ func (w *applier) write(requests []raftstate.Request) (reason string, err error)
 	var out writes
 	tablet := w.log.tablet
 	for _, q := range requests {
+		// A tablet flushes each column family separately. This one already has the entry's writes.
 		if tablet != nil && tablet.Flushed[q.CF] > w.result.To {
 			continue
 		}

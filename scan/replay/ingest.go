@@ -14,8 +14,9 @@ import (
 
 const beyondRegion = "the file that it ingests reaches beyond the region"
 
-// openImportSST opens and verifies the file of an ingest command. If the file cannot be ingested,
-// it returns the reason, and whether the file is missing or damaged.
+// openImportSST opens and verifies the file of an ingest command. If the file cannot be used,
+// reason says why. lost is true if the file is missing or damaged. It is false if this tool only
+// does not support the format.
 func openImportSST(s *scan.Store, m *raftstate.SST, find importFinder) (x *rocks.External,
 	reason string, lost bool, err error) {
 	path, absent := find(m)
@@ -59,11 +60,13 @@ func ImportTime(s *scan.Store, m *raftstate.SST) time.Time {
 	return time.Time{}
 }
 
-// Blocked returns the reason why a write command cannot be executed with the files of this store
-// alone; "" if it can. stops tells whether TiKV cannot execute the command, either.
+// Blocked returns the reason why this tool cannot execute a write command with the files of this
+// store alone; "" if it can. stops is true if the reason is a missing or damaged file to ingest.
+// Then TiKV cannot execute the command, either.
 //
-// applied tells whether this store has applied the command. Then its files are in the database, and
-// the range of the region may have changed since.
+// The caller sets applied if this store has already applied the command. An ingest is then always
+// blocked, because its file has moved into the database. The keys of other requests are then not
+// checked, because the range of the region may have changed since.
 func Blocked(s *scan.Store, r scan.Region, cmd raftstate.Command, applied bool) (reason string,
 	stops bool, err error) {
 	lower, upper := r.Bounds()

@@ -44,6 +44,8 @@ func ApplyPlanned(s *scan.Store, r scan.Region, p *plan.ApplyLog) (t Applied, re
 	if len(src.List) > 0 {
 		log.src, log.match = src, src.List[0].Index-1
 	}
+	// The steps are the entries that change the region. The map must exist even if it is empty:
+	// with nil, applyEntries would not know that the plan has listed all of them.
 	log.steps = map[uint64]plan.RegionStep{}
 	for _, st := range p.Steps {
 		log.steps[st.Index] = st

@@ -14,6 +14,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// This file lets a replica catch up offline, as a raft follower would. For example, its own log
+// ends at index 10, and another replica has committed up to 15. Both logs agree up to 8. The
+// "candidate" log then has the own entries up to 8, and the entries 9 to 15 of the other replica.
+// BringTo builds a candidate for each other replica, and applies the one that leads furthest.
+
 // Goal says how far BringTo applies the log of a region.
 type Goal struct {
 	// To is the last index to apply; 0 means the last one that any log knows to be committed.
@@ -70,6 +75,8 @@ func BringTo(s *scan.Store, b *raftlog.Batch, rp *RegionPlan, g Goal) (Applied, 
 	if _, err = applyLog(s, rp, log, t.To); err != nil {
 		return t, c.problems, err
 	}
+	// Check that TiKV would start with the new states. The appended entries are only in b so far,
+	// so their terms come from the chosen log.
 	terms := &raftlog.Terms{Store: s.Raft, Region: rp.Region.ID}
 	broken := raftstate.StartCheck(raftstate.StartInput{StoreID: s.Ident.StoreID,
 		Region: rp.Region.State, Raft: rp.Raft, Apply: rp.Region.Apply,
@@ -84,8 +91,9 @@ func BringTo(s *scan.Store, b *raftlog.Batch, rp *RegionPlan, g Goal) (Applied, 
 	return t, c.problems, terms.Err
 }
 
-// chooseLog finds the log with which the region reaches the highest index. If two logs are equal,
-// it prefers the own log.
+// chooseLog returns the candidate log with which the region reaches the highest index, and the
+// effect that applying it would have. It applies nothing. If no candidate leads further than the
+// own log, it returns the own log.
 func (c *catchUpRun) chooseLog() (logView, Applied, error) {
 	s, d, id := c.s, c.rp.Derived, c.rp.Region.ID
 	best := logView{}
@@ -156,7 +164,8 @@ func (c *catchUpRun) chooseLog() (logView, Applied, error) {
 		if i > 0 && got.To <= t.To {
 			if got.To == t.To && got.Stopped != nil &&
 				(t.Stopped == nil || got.Stopped.Lost != nil) {
-				// Both logs end at the same entry, but only this one has the reason.
+				// This log leads exactly as far as the best one. Take its reason for the stop if
+				// the best one has none, or if this reason is a lost file to ingest.
 				t.Stopped, t.Limit = got.Stopped, got.Limit
 			}
 			continue
@@ -225,6 +234,7 @@ func (c *catchUpRun) findCandidateLogs(own logView) (logs []logView, alone bool,
 		if err != nil {
 			return nil, false, err
 		}
+		// absent says why the source has no log. Its apply state may still prove commits.
 		if absent != "" {
 			c.committedIDs = append(c.committedIDs, sl.Committed...)
 			continue
@@ -309,8 +319,9 @@ func (c *catchUpRun) findLastMatch(theirs map[uint64]entryDigest, to uint64) (ui
 	return 0, false
 }
 
-// findConflict returns an index at which the replicas have committed different entries. Raft does
-// not allow that. So a tool has changed one of the stores, or they belong to different clusters.
+// findConflict returns an index at which the own log and a source must have the same entry, but do
+// not. theirs and committed are the entries and the commit index of the source. Raft never causes
+// such a conflict. So a tool has changed one of the stores, or they belong to different clusters.
 func (c *catchUpRun) findConflict(theirs map[uint64]entryDigest, committed uint64) (uint64, bool) {
 	// If both logs have an entry with the same term, all entries before it must be the same,
 	// committed or not.
@@ -395,6 +406,7 @@ func applyLog(s *scan.Store, rp *RegionPlan, log logView, limit uint64) (Applied
 	if r.Apply != nil {
 		state = *r.Apply
 	}
+	// An applied entry counts as committed, so t.To is both the applied and the commit index.
 	raw := state.WithApplied(t.To, t.To, term)
 	if raw == nil {
 		return t, &base.Error{Class: base.ErrCorrupt, Op: "move the applied index",

@@ -55,7 +55,8 @@ func PlanRegion(s *scan.Store, r scan.Region, t mvcc.TS) (RegionPlan, []problem.
 		return rp, nil, err
 	}
 	if rp.Derived.Last > rp.Derived.Applied {
-		// If a region has a single peer, all entries of its log are committed.
+		// Count the effects of all unapplied entries, for Inert. The nil overlay changes no data.
+		// Go beyond the commit index: if a region has a single peer, all its entries are committed.
 		if rp.dryRun, _, err = applyEntries(s, r, ownLog(s, r.ID), rp.Derived.Applied,
 			rp.Derived.Last,
 			nil); err != nil {
@@ -106,6 +107,7 @@ func readUnapplied(s *scan.Store, r scan.Region, d raftstate.Derived, t mvcc.TS)
 		f := raftstate.Facts{MaxEpoch: c.MaxEpoch}
 		f.Add(&cmd.Command)
 		c.MaxEpoch = f.MaxEpoch
+		// TiKV would refuse this command, so dropping it loses nothing.
 		if !cmd.Applied() {
 			return nil
 		}

@@ -13,9 +13,12 @@ import (
 // index of the merge. This file does the same for the merges of a Course. "Source" here means the
 // region that is merged into another one.
 
-// ApplySources applies the last entries of the regions that the course merges in, on top of the
-// store's view. regions are the replicas of the store, by id. It makes each source a tombstone
-// there, and returns their ids. ok is false if the store lacks a source, or one of its entries.
+// ApplySources prepares the merges of the course. It applies the last entries of each source on top
+// of the store's view. Call it before the entries of the course itself are applied.
+//
+// regions has the replicas of the store, by id. ApplySources turns each source into a tombstone in
+// that map, and lists its id in merged. ok is false if a source cannot reach its merge, for example
+// because the source or one of its entries is missing. The changes up to then stay.
 func (c *Course) ApplySources(s *scan.Store, regions map[uint64]scan.Region) (merged []uint64,
 	ok bool, err error) {
 	_, children := c.At(c.End)
@@ -23,7 +26,8 @@ func (c *Course) ApplySources(s *scan.Store, regions map[uint64]scan.Region) (me
 		if t.merge == nil {
 			continue
 		}
-		// A source that this course splits off has its first rows only afterwards.
+		// Give up if the same course first splits the source off. The source's entries would have
+		// to follow that split, but the sources are applied before the course.
 		if t.merge.Source == nil || slices.ContainsFunc(children,
 			func(r raftstate.Region) bool { return r.ID == t.merge.Source.ID }) {
 			return merged, false, nil

@@ -30,6 +30,7 @@ func Tablets(s *scan.Store, o rocks.Options) error {
 		if err := ph.Did(1); err != nil {
 			return err
 		}
+		// Skip a region that owns no keys, such as a tombstone.
 		if len(x.Spans) == 0 || x.Region.Apply == nil {
 			continue
 		}
@@ -38,6 +39,7 @@ func Tablets(s *scan.Store, o rocks.Options) error {
 			log.steps[st.Index] = st
 		}
 		t, term, err := applyEntries(s, x.Region, log, x.Region.Apply.AppliedIndex, x.To, ov)
+		// Met and Lacks both add to the damage of the store. The other regions can still be read.
 		if base.Unreadable(err) {
 			s.Met(err)
 		} else if err != nil {
