@@ -190,6 +190,9 @@ func (f *finder) addDisks() {
 // files, and files with other hard links, because their space would not become free. It also skips
 // a directory that may belong to another store.
 func (f *finder) addFiles(kind Kind, dir string, fits func(name string) bool) error {
+	// Foreign directories lie outside the data directory, and only a configuration from another
+	// place names them. Shared ones are reached through a symbolic link that another store uses,
+	// too.
 	shared := func(s engine.SharedLink) bool { return strings.HasPrefix(dir+"/", s.Path+"/") }
 	if slices.Contains(f.l.Foreign, dir) || slices.ContainsFunc(f.l.Shared, shared) {
 		return nil
@@ -235,6 +238,7 @@ func (f *finder) addBackups() (unfinished string, err error) {
 	for _, t := range txs {
 		switch t.J.State {
 		case edit.Done, edit.Undone, edit.Discarding, "":
+			// The journal, t.J, shows no repair in progress.
 		case edit.Unreadable:
 			f.r.Skipped = "the journal of repair " + t.J.PlanID + " cannot be read, and it may " +
 				"need the other files"
@@ -278,6 +282,8 @@ func (f *finder) addDataFiles(o Options) error {
 		f.r.Skipped = "the store is damaged, and the other files may help to repair it: " + reason
 		return nil
 	}
+	// An SST outside of the MANIFEST may have the only copy of rows. FindUnlisted puts these SSTs
+	// into s.Unlisted. They must stay.
 	if err := s.FindUnlisted(); base.IsInterrupted(err) {
 		return err
 	} else if err != nil {
