@@ -82,10 +82,12 @@ func Open(s *scan.Store, o rocks.Options) ([]*Tablet, error) {
 	}
 	for _, id := range log.Groups() {
 		r := t.records[id]
+		// Lacks adds a problem to the damage of the store.
 		if _, there, _ := log.RaftState(id); there && len(r.States) == 0 {
 			s.Lacks(&problem.RaftLogDamage{Store: s.Ident.StoreID, Path: s.Layout.RaftDir,
 				Reason: fmt.Sprintf("region %d has a raft state, but no region state", id)})
 		}
+		// The id 0 has the records of the store itself, and is no region.
 		if id == 0 || len(r.States) == 0 || isUninitialized(r) {
 			continue
 		}
@@ -131,8 +133,12 @@ func (t *opener) addTablet(id uint64, r *raftstate.TabletRecords) error {
 	if !x.Region.Live() {
 		return nil
 	}
-	// A newer tablet begins as a copy of the one before, with all writes up to its index. TiKV can
-	// make it again, if it has not relied on it yet.
+	// Find the newest tablet that exists. from becomes the last entry that need not be applied to
+	// it. It begins as the entry after which TiKV itself replays the log at its start.
+	//
+	// A newer tablet begins as a copy of the one before, with all writes up to its index. The
+	// tablet of a state after from may be missing, because the replay makes it again. The tablet of
+	// the state at from must exist, so the search ends there.
 	from := r.Replayed()
 	for i := len(r.States) - 1; i >= 0; i-- {
 		st := &r.States[i]
@@ -156,10 +162,12 @@ func (t *opener) addTablet(id uint64, r *raftstate.TabletRecords) error {
 	if n := len(r.Applies); n > 0 {
 		apply = r.Applies[n-1]
 	}
+	// Set the applied index to from. The zeros leave the commit index and its term unchanged.
 	if apply, err = raftstate.ParseRaftApplyState(apply.WithApplied(from, 0, 0)); err != nil {
 		return err
 	}
 	x.Region.Apply, x.To = &apply, from
+	// Apply the committed entries. If no other store has a voter, all entries are committed.
 	if d := raftstate.Derive(raft, &apply); t.s.OnlyVoterHere(x.Region) {
 		x.To = max(from, d.Last)
 	} else {
@@ -241,6 +249,7 @@ func (t *opener) followRegionChanges(x *Tablet, stored uint64) error {
 	if n := len(x.Steps); n == 0 || x.Steps[n-1].Index <= stored {
 		return nil
 	}
+	// true keeps the merge state of the record.
 	x.finalState, err = x.finalState.Rewrite(state, region, true)
 	return err
 }
