@@ -12,9 +12,11 @@ import (
 // which TiKV creates them: default, lock, write, raft.
 func Options(families []string) rebuild.Options {
 	return rebuild.Options{Families: families, Rank: rankOf,
-		Family:   func(user, value []byte) string { return families[familyOf(user, value)] },
+		Family: func(user, value []byte) string { return families[familyOf(user, value)] },
+		// GC's compaction filter drops records of these families without a tombstone.
 		Filtered: []string{families[inDefault], families[inWrite]},
-		Written:  []string{families[inRaft]}}
+		// TiKV ingests no SST into this family.
+		Written: []string{families[inRaft]}}
 }
 
 // The indexes of the column families in the argument of Options.
@@ -28,6 +30,7 @@ const (
 // familyOf returns the column family of an SST that does not name it, by one of its records.
 func familyOf(user, value []byte) int {
 	_, commit, ok := mvcc.SplitKey(user)
+	// A key without a timestamp is a local key, the key of a lock, or a raw key.
 	if !ok {
 		if len(user) > 0 && user[0] != mvcc.DataPrefix {
 			return inRaft
@@ -37,6 +40,8 @@ func familyOf(user, value []byte) int {
 		}
 		return inLock
 	}
+	// The record is a write record or a long value. A value may decode as a write record by chance.
+	// So also demand a plausible start_ts, and no unknown bytes at the end.
 	w, err := mvcc.ParseWrite(value)
 	if err == nil && w.StartTS > 1 && w.StartTS <= commit && len(w.Tail) == 0 {
 		return inWrite
