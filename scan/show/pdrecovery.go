@@ -15,6 +15,7 @@ func explainRecovery(e *pd.Evidence) PDRecovery {
 	say := func(verdict string, words ...string) PDRecovery {
 		return PDRecovery{Verdict: verdict, Words: words}
 	}
+	// e.DR is the newest state of DR Auto-Sync that PD has saved. e.DRMode is the configured mode.
 	if e.DR == nil {
 		r := say(PDNoDR, "DR Auto-Sync was never on: a commit needs a majority of a region's "+
 			"voters, wherever these are")
@@ -36,8 +37,10 @@ func explainRecovery(e *pd.Evidence) PDRecovery {
 		if whyNotLast != "" {
 			r = say(PDUnknown, "sync: every commit was on both sites, so a surviving site "+
 				"was complete as long as this was the state", whyNotLast)
+			// ConsistentTS is the latest time at which one site alone is proven to be consistent.
 			if t := e.ConsistentTS; t != nil {
-				// PD wrote this value to its log before any switch that the log does not have.
+				// PD saved this timestamp while the state was still sync. A later switch, of which
+				// these directories know nothing, cannot affect the data up to it.
 				r.Words = append(r.Words, fmt.Sprintf("even if the state changed later, the data "+
 					"is known to be consistent at min-resolved-ts = %s (%s)%s", t.TS, t.Time,
 					ageText(e, t.TS)))
