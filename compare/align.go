@@ -17,7 +17,12 @@ import (
 // before a comparison, this file groups the replicas by region, and lets those that lag apply their
 // missing log entries in memory. A replica that does not get there is called apart.
 
-// replica is one replica of a region.
+// replica is one replica of a region. Index is its applied index, and its raft log has the entries
+// after Truncated, up to Last.
+//
+// A replica takes part in one of three ways. If whyApart is "", it is compared completely. If only
+// whyApart is set, it lags, and just the rows that it has are compared. If noData is set, too, it
+// is not compared at all.
 type replica struct {
 	*cluster.Replica
 	store *cluster.Member
@@ -114,9 +119,11 @@ func newReplica(m *cluster.Member, r *cluster.Replica) *replica {
 	return p
 }
 
-// markReplaced marks the replicas that do not outlast the start of TiKV, and sets g.rivals. A peer
-// that the region has removed destroys itself. A peer gets a snapshot if the leader has truncated
-// the entries that it needs.
+// markReplaced finds the replicas whose data TiKV will discard after its start. There are two
+// kinds. A peer that the region has removed destroys itself. A peer gets a snapshot if the leader
+// has truncated the entries that it needs.
+//
+// It also sets g.rivals if the lists of peers show that the replicas form separate raft groups.
 func (g *group) markReplaced() {
 	newest := &slices.MaxFunc(g.replicas, func(a, b *replica) int {
 		return cmp.Compare(a.Region.Epoch.ConfVer, b.Region.Epoch.ConfVer)
@@ -144,7 +151,8 @@ func (g *group) markReplaced() {
 		if p.noData {
 			continue
 		}
-		// remove-fail-stores of tikv-ctl removes peers, and keeps the epoch.
+		// Two lists of peers with the same epoch should be equal. But remove-fail-stores of
+		// tikv-ctl removes peers and keeps the epoch, which can leave two separate raft groups.
 		g.rivals = g.rivals || len(p.Region.Peers) != len(newest.Peers) &&
 			plan.ConflictOf(&p.Region, newest) == plan.PeersConflict
 		// Any voter that is ahead of p may become the leader. If all of them have truncated the
@@ -155,7 +163,8 @@ func (g *group) markReplaced() {
 		if len(ahead) > 0 && !slices.ContainsFunc(ahead,
 			func(v *replica) bool { return v.Truncated <= max(p.Index, p.Last) }) {
 			p.replaced = true
-			// Until then a voter counts, as the only other evidence of its rows.
+			// Such a learner is not compared. Such a voter still is: its rows may be the only ones
+			// against which the replica that is ahead can be checked.
 			if r, _ := role(p); r == raftstate.Learner {
 				p.whyApart, p.noData = "it is a learner that gets a snapshot", true
 			}
@@ -214,7 +223,9 @@ func align(ctx context.Context, c *cluster.Cluster, all []*group, to goal) (bool
 	for _, g := range all {
 		_, g.index = highestApplied(g)
 	}
-	// Copy the results to the replicas. One that is still below the index of its group is apart.
+	// CatchUp has put its results into lags. Born are the replicas that splits have created, and
+	// Short says why a replica has not reached the goal. Copy the results to the replicas. One that
+	// is still below the index of its group is apart.
 	changed := false
 	for i, p := range lagging {
 		g := owners[i]
@@ -224,7 +235,8 @@ func align(ctx context.Context, c *cluster.Cluster, all []*group, to goal) (bool
 			p.whyApart = lags[i].Short
 		}
 		p.ingest, p.outsideRange = cmp.Or(p.ingest, lags[i].Ingest), lags[i].OutsideRange
-		if !lags[i].Uncommitted { // the planner compares the others
+		// Note a fork only on the way to a committed entry. The planner compares later entries.
+		if !lags[i].Uncommitted {
 			p.fork = cmp.Or(p.fork, lags[i].Fork)
 		}
 	}
@@ -264,8 +276,9 @@ func addParents(all []*group) {
 	}
 }
 
-// isSplitFrom tells whether a region is newer than a replica and has keys of it, and whether the
-// store of that replica has nothing else of the region.
+// isSplitFrom tells whether the replica p still has rows of the region g, because p has yet to
+// apply the split that has created g. Then g overlaps p, and has a higher epoch version. Each store
+// counts only once, so the result is false if g already has a replica or a parent on p's store.
 func (g *group) isSplitFrom(p *replica) bool {
 	ahead, _ := highestApplied(g)
 	onStore := func(o *replica) bool { return o.store == p.store }

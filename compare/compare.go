@@ -15,7 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Options of Run.
+// Options of Run. They choose the regions, and say which differences GC can explain.
 type Options struct {
 	Regions []uint64       // only these; none: all
 	Spans   []cluster.Span // only the regions with such keys, sorted and disjoint; nil: all
@@ -23,15 +23,17 @@ type Options struct {
 	Deleted map[plan.RegionStore]bool
 	// Unread tells the regions of which only the records are compared; nil: none.
 	Unread func(region uint64) bool
-	// SafePoint is the GC safe point; MaxTS: unknown. With Stale, GC may have gone further, and
-	// only the newest version of each row must be on all replicas.
+	// SafePoint is the GC safe point; MaxTS if it is unknown. Stale is true if SafePoint may be out
+	// of date, so that GC may have gone further. Then only the newest version of each row must be
+	// on all replicas.
 	SafePoint mvcc.TS
 	Stale     bool
 	// Clock is the last timestamp of the PD that has stated SafePoint; 0: none has. If a store has
 	// a later commit, that directory of PD is old, and SafePoint is stale.
 	Clock mvcc.TS
-	// At is the time of a reader or of a rewind; 0: now. Later versions do not count. If GC may
-	// have gone beyond At, a replica without a version of that time is no fault, but lacks it.
+	// At is the time of a reader or of a rewind; 0 means now. Later versions do not count. If GC
+	// may have passed At, it may have deleted a version of that time on some replicas. These are
+	// reported as lacking the version, but not as wrong.
 	At mvcc.TS
 	// NoStrayPairs leaves out raw pairs beside transactional data.
 	NoStrayPairs bool
@@ -44,8 +46,9 @@ type Options struct {
 	// Schema reads the schema at a time, if keys may differ. It avoids the replicas in wrong. Its
 	// result is nil if no store has that of TiDB.
 	Schema func(ctx context.Context, at mvcc.TS, wrong []plan.RegionStore) (Schema, error)
-	// SchemaBefore is Result.Schema of the comparison before a repair; may be nil. Damage can take
-	// the record of a DROP, and a store that has destroyed the table does not get it back.
+	// SchemaBefore is for the comparison after a repair; it may be nil. It is Result.Schema of the
+	// comparison before the repair. Tables that were dropped then still count as dropped. The
+	// repair may have lost the record of a DROP, although a store has deleted the rows already.
 	SchemaBefore Schema
 }
 
@@ -143,13 +146,15 @@ type Odd struct {
 	StoreID uint64 `json:"store_id"`
 	Keys    int64  `json:"keys"`
 	Record  bool   `json:"region_record,omitempty"`
-	// Damaged: known damage explains all of it, or GC does. See Options.SkipDamaged and Options.At.
+	// Damaged is true if known damage or GC explains every difference of this replica.
 	Damaged bool `json:"damaged,omitempty"`
-	// Wrong: the replica has a record that the majority contradicts. Otherwise it only lacks
-	// records, which others can give it. Lacks covers those that are outside of known damage.
+	// Wrong is true if the replica has a record that the majority contradicts. A replica that only
+	// lacks records is not Wrong, because others can give them to it. Lacks covers the rows with
+	// missing records, except those in known damage.
 	Wrong bool        `json:"-"`
 	Lacks []plan.Span `json:"-"`
-	// Alone counts the keys whose newest disputed version no right replica has.
+	// Alone counts the keys at which this replica has a version that no winner of the vote has. To
+	// follow the majority means to give these versions up.
 	Alone int64 `json:"-"`
 }
 
@@ -199,6 +204,9 @@ func Run(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, erro
 				TSOFloor: o.Clock, Ignored: true}
 		}
 	}
+	// Compare all regions once. Then look again where the first result can mislead: unapplied
+	// entries may remove a difference, a raft log may prove a minority right, or a wrong replica of
+	// the schema may have made a table look dropped.
 	all, err := c.compareAll(ctx)
 	if err != nil {
 		return nil, err
@@ -272,8 +280,12 @@ func (c *comparison) findLostIngests(ctx context.Context, all []*group) error {
 	return nil
 }
 
-// compareAll compares all regions at their highest applied index. If that is unfounded, it begins
-// again without this replica, which will not stay. See Region.Unfounded.
+// compareAll compares all regions at their highest applied index.
+//
+// That index can be false, or unfounded: one replica claims it, but no raft log reaches it, and the
+// replica has no newer record. The others cannot catch up with such an index, so they are compared
+// only in part. compareAll then saves the result in c.unfounded, and compares again without that
+// replica.
 func (c *comparison) compareAll(ctx context.Context) (all []*group, err error) {
 	for again := true; again; {
 		if all, err = c.alignGroups(ctx); err != nil {
@@ -292,8 +304,9 @@ func (c *comparison) compareAll(ctx context.Context) (all []*group, err error) {
 	return all, nil
 }
 
-// restoreUnfounded puts the first result of a region back, if the region differs only with the
-// replica that compareAll has left out.
+// restoreUnfounded keeps a difference from getting lost. compareAll compares a region twice if a
+// replica has an unfounded index: with that replica, and without it. If only the first comparison
+// has found a difference, its result counts.
 func (c *comparison) restoreUnfounded() {
 	for i, r := range c.out.Regions {
 		if first := c.unfounded[r.RegionID]; first.Verdict == Differs && r.Verdict != Differs {
@@ -323,7 +336,9 @@ func (c *comparison) compareAtLogEnd(ctx context.Context, all []*group) error {
 		if err != nil {
 			return err
 		}
-		// The first result of such a region has all its keys, and names replicas that exist.
+		// An entry has split the region in memory, and the replicas of the new region differ. Keep
+		// the first result then. It covers the keys of both regions, and names replicas that exist
+		// on disk.
 		for _, g := range unfinished {
 			if parents[g.id] {
 				again[g], g.doubted = false, nil
@@ -356,7 +371,8 @@ func (c *comparison) compareChildren(ctx context.Context, all []*group) (map[uin
 	return parents, err
 }
 
-// compareAgain replaces the results of some of all regions, unless their logs turn out to differ.
+// compareAgain compares the regions that are true in some once more, and replaces their results. A
+// region keeps its old result if the new one says that its replicas have different logs (Rivals).
 func (c *comparison) compareAgain(ctx context.Context, all []*group, some map[*group]bool) error {
 	var groups []*group
 	var places []int

@@ -75,7 +75,12 @@ type ballot struct {
 	outvoted []bool
 }
 
-// disputes yields the disputes about the key. The caller notes the losers of each in b.outvoted.
+// disputes yields the disputes about the key: those about its versions, the newest first, and then
+// one about its lock. The caller votes on each, and notes the losers in b.outvoted.
+//
+// For each timestamp, the replicas answer four questions. Do they have a Put or a Delete there?
+// What are its type, start_ts and short value? What is its long value? What is the entire record,
+// with its flags? A question is a dispute if two replicas that do not abstain answer differently.
 func (b *ballot) disputes() iter.Seq[*dispute] {
 	// Each vote is among the winners of the one before, so that the last winners agree in all.
 	aspects := []func(replica int) string{b.presenceAnswer, b.headAnswer, b.valueAnswer,
@@ -111,7 +116,8 @@ func (b *ballot) timestamps() (all []mvcc.TS) {
 	return slices.Compact(all)
 }
 
-// isUndisputed is the quick way for most versions: all replicas that must have it have the same.
+// isUndisputed tells whether all replicas have the same version at b.ts. If b.hidden is set, some
+// may lack it. This shortcut saves the four questions for most versions.
 func (b *ballot) isUndisputed() bool {
 	var first *keyRecords
 	for _, k := range b.items {
@@ -155,8 +161,10 @@ func (b *ballot) collectLockAnswers() *dispute {
 
 func (b *ballot) lags(replica int) bool { return replica >= b.numAtIndex }
 
-// hasAllCommits tells whether a replica has applied all commits of the key that are compared. One
-// that lags has if it has a commit after Options.At.
+// hasAllCommits tells whether a replica has applied all commits of the key up to Options.At, the
+// time of the comparison. That holds for each replica at the index of the region. It also holds for
+// a lagging replica with a commit of the key after that time (later is not 0), because the commits
+// of one key are applied in order.
 func (b *ballot) hasAllCommits(replica int) bool {
 	return !b.lags(replica) || b.items[replica].later != 0
 }
@@ -172,8 +180,12 @@ func (b *ballot) deciders() (replicas []int) {
 	return replicas
 }
 
-// presenceAnswer says whether a replica has the Put or Delete at ts: present or none. The replica
+// presenceAnswer says whether a replica has the Put or Delete at b.ts: present or none. The replica
 // abstains if GC or its lag can explain a missing record.
+//
+// For example, the safe point is 100, and replica A has a Delete at 90. B has no version of the
+// key. B answers present, because GC deletes a Delete together with all older versions. C has only
+// a Put at 80. C answers none, because its readers find a row that should be deleted.
 func (b *ballot) presenceAnswer(replica int) string {
 	k, deciders := b.items[replica], b.deciders()
 	switch {
@@ -186,7 +198,8 @@ func (b *ballot) presenceAnswer(replica int) string {
 	case b.ts > b.safePoint:
 		return none
 	}
-	// At the safe point, only what a reader finds must be the same.
+	// The replica lacks a version at or below the safe point. That is a fault only if a reader at
+	// the safe point gets another result here than on the replicas with the version (deciders).
 	hasRow := func(i int) bool {
 		return !b.items[i].readsAsNothing(b.items[i].find(b.ts), b.safePoint)
 	}
@@ -195,9 +208,12 @@ func (b *ballot) presenceAnswer(replica int) string {
 	case older >= 0 && !k.readsAsNothing(older, b.safePoint):
 		return none
 	case !slices.ContainsFunc(deciders, hasRow):
-		return present // GC has taken the deletion, which is as good as having it
+		// No reader finds a row, here or there.
+		return present
 	case older < 0 && !slices.ContainsFunc(deciders, b.hasAllCommits):
-		return abstains // GC may have taken the row, with a deletion that its holders lack
+		// Only lagging replicas have the row. An entry that they lack may have deleted it, and GC
+		// may then have removed both versions here.
+		return abstains
 	}
 	return none
 }
@@ -211,7 +227,11 @@ func (b *ballot) headAnswer(replica int) string {
 	return abstains
 }
 
-// valueAnswer returns the hash of a long value. GC deletes the value before the record.
+// valueAnswer returns the hash of the long value of the version at b.ts, or says that the value is
+// missing or unreadable. A replica abstains if it has no record that needs a long value.
+//
+// GC deletes a value before its record. So a replica without the value also abstains if no reader
+// needs the version, or if the replica lags.
 func (b *ballot) valueAnswer(replica int) string {
 	k := b.items[replica]
 	i := k.find(b.ts)
@@ -241,7 +261,9 @@ func (b *ballot) recordAnswer(replica int) string {
 	}
 }
 
-// isInvisible tells whether no reader from the safe point on gets the record of a replica at ts.
+// isInvisible tells whether the record at b.ts gives no row to any reader at the safe point or
+// later. For that, b.ts must be at or below the safe point. The record must be missing, or be a
+// rollback, a Lock, a Delete, or a Put that its gc_fence hides. All these count as equal.
 func (b *ballot) isInvisible(replica int) bool {
 	k := b.items[replica]
 	i := k.find(b.ts)

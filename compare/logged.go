@@ -14,13 +14,18 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// A snapshot copies the faults of its sender, so a majority can lack a version that is right. The
-// raft log can show that: it has the entry that has committed the version, and no later one deletes
-// the row. Then each replica that lacks the version has lost it.
+// This file asks the raft logs about versions that the vote would give up. The first comparison
+// notes such a version as doubted. If confirmFromLogs confirms it, the region is compared again,
+// and the replicas that lack the version have no vote on it. There are two cases.
 //
-// At a time below the GC safe point, only a replica that lags may still have a row. It was there at
-// that time if none of the entries which that replica lacks has deleted it by then. They may have
-// changed it, so its version can be too old.
+// Case 1: the majority lacks the version. It can be wrong, because a snapshot copies the faults of
+// its sender. The version is confirmed if a log has the entry that commits it, and no later entry
+// deletes the row.
+//
+// Case 2: the comparison is at a time below the GC safe point, and only a lagging replica still has
+// the row. GC may have deleted it on the others. The version is confirmed if none of the entries
+// that this replica lacks deletes the row by that time. They may update the row, so a confirmed
+// version can be too old.
 
 // doubtedVersion is a version that a replica has, and that the vote would give up.
 type doubtedVersion struct {
@@ -53,8 +58,9 @@ func (g *group) noteDoubted(b *ballot, holder int, heldAt uint64) {
 	g.doubted[string(b.key[1:])] = &doubtedVersion{ts: b.ts, write: w, heldAt: heldAt}
 }
 
-// findCollected returns the dispute about a row that only a replica which lags has, once the logs
-// have confirmed that row. Until then it notes the doubt, and returns nil.
+// findCollected handles case 2 for the key of a ballot. It looks for a row that a lagging replica
+// has, while no replica at the index has a readable Put or Delete. If the logs have confirmed the
+// row, it returns a dispute about it. Otherwise it notes the row as doubted, and returns nil.
 func (t *tally) findCollected(b *ballot) *dispute {
 	// The first n replicas are at the index of the region, and the others lag.
 	n := len(t.atIndex)
@@ -67,6 +73,8 @@ func (t *tally) findCollected(b *ballot) *dispute {
 		version := k.findVisible(mvcc.MaxTS)
 		sameRange := p.Region.ID == t.group.id &&
 			p.Region.Epoch.Version == t.atIndex[0].Region.Epoch.Version
+		// Skip a replica without a readable row. Also skip one from before a split or a merge: the
+		// entries that it lacks may be in the log of another region.
 		if version < 0 || k.commitText(version) == abstains || !sameRange {
 			continue
 		}
@@ -158,6 +166,7 @@ func (g *group) newScans(p *replica, until mvcc.TS) []*logScan {
 			byIndex[v.heldAt] = s
 		}
 		s.doubted[row] = v
+		// In case 2, no entry has to write the version. It counts until an entry deletes it.
 		if v.heldAt != 0 {
 			s.written[row] = s.first
 		}
@@ -182,7 +191,8 @@ func (s *logScan) read(ctx context.Context, p *replica, g *group) error {
 	return nil
 }
 
-// add takes the next entry.
+// add takes the next entry. An entry that does not decode, an ingest and a range deletion may have
+// changed any row. So after one of them, no version that was found so far counts.
 func (s *logScan) add(e raftstate.Entry) {
 	s.last = e.Index
 	cmd, err := raftstate.Decode(e)

@@ -39,8 +39,11 @@ type job struct {
 	Area
 }
 
-// jobs returns the areas in which all replicas at the region's index have data. If these agree, it
-// returns only the areas of the replicas at earlier indexes. garbage is Area.Garbage.
+// jobs divides the keys of a region into the areas that rounds 2 and 3 must look at. It covers the
+// keys that are in the ranges of all replicas at the region's index.
+//
+// If these replicas have equal sums, only the areas that a lagging replica overlaps need a look. If
+// garbage is true, old versions must be compared, too, so no area is left out.
 func (t *tally) jobs(garbage bool) (out []*job) {
 	common := t.atIndex[0].Span() // the keys that all replicas at the index have
 	agree := true                 // their sums of the records that GC must keep are equal
@@ -61,7 +64,8 @@ func (t *tally) jobs(garbage bool) (out []*job) {
 	slices.SortFunc(borders, bytes.Compare)
 	for i := 1; i < len(borders) && !common.Empty(); i++ {
 		s := cluster.Span{Lower: borders[i-1], Upper: borders[i]}
-		// A replica at an earlier index can show differences in all its records.
+		// With a lagging replica, the hashes cover all records, garbage included (Exact). Its
+		// newest version may be garbage on the others, and must still be equal.
 		hasLagging := slices.ContainsFunc(t.lagging, func(p *replica) bool { return p.overlaps(s) })
 		if agree && !hasLagging && !garbage {
 			continue
@@ -75,8 +79,9 @@ func (t *tally) jobs(garbage bool) (out []*job) {
 	return slices.DeleteFunc(out, func(j *job) bool { return j.Empty() })
 }
 
-// splitByForm returns one area for each form of keys that the replicas may have in an area. agree
-// tells whether the replicas at the region's index have equal sums.
+// splitByForm decides how the keys of an area are read: as transactional rows, as pairs of RawKV,
+// or once in each way. It returns a copy of the area for each way. The argument is the copy for
+// transactions. agree tells whether the replicas at the region's index have equal sums.
 func (t *tally) splitByForm(transactions Area, agree bool) []Area {
 	pairs := transactions
 	pairs.Raw = t.c.cluster.Raw
@@ -102,6 +107,8 @@ func (t *tally) splitByForm(transactions Area, agree bool) []Area {
 	if onlyRaw > 0 { // on such a store, a key is a raw one even if it looks like a version
 		return []Area{pairs, transactions}
 	}
+	// All stores have transactions. Raw pairs can still lie between their values, and are then
+	// called stray. BareKeys above 0 shows that a store has some.
 	if t.c.o.NoStrayPairs && t.c.cluster.Raw == scan.RawNone {
 		return []Area{transactions}
 	}
@@ -346,8 +353,10 @@ func (j *job) compareKey(key []byte, all []*keyRecords) {
 		b.items = append(b.items, k.until(j.c.o.until()))
 	}
 	if !b.onlyShared {
-		// Note for isUnfounded whether the first replica has really applied more entries: no
-		// lagging replica has come as far with this key. Any raw pair that differs counts, too.
+		// j.ahead is evidence that the first replica has really applied more entries than the
+		// lagging ones; isUnfounded needs it. This key is such evidence if no lagging replica has
+		// come as far with it (isCoveredBy), unless its table is dropped. Any raw pair that differs
+		// counts, too.
 		j.ahead = j.ahead || j.Raw != scan.RawNone ||
 			!slices.ContainsFunc(all[b.numAtIndex:], all[0].isCoveredBy) && !j.isDropped(j.Raw, b)
 	}

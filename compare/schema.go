@@ -9,6 +9,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// Each store deletes the rows of a dropped table by itself, so healthy replicas can differ in them.
+// The comparison ignores such keys. A table counts as dropped if TiDB's schema lacks it. But the
+// schema is stored in a region, too, and the replica from which it is read may be wrong.
+
 // Schema knows the tables that exist.
 type Schema interface {
 	// Dropped tells whether a user key belongs to a table or an index that does not exist any more.
@@ -32,8 +36,13 @@ func (c *comparison) readSchema(ctx context.Context) (err error) {
 	return err
 }
 
-// checkSchema compares the regions with keys of dropped tables once more, if the replicas of the
-// schema differ. The one that was read may just have lost the record of a table.
+// checkSchema runs after the votes. It makes sure that no key was ignored just because one replica
+// of the schema has lost the record of a table.
+//
+// If the replicas of the schema differ, it compares the regions with ignored keys again. That reads
+// the schema anew, and avoids the replicas that have lost a vote (c.wrongSchemas). If a vote on the
+// schema has no majority (c.disputedSchema), the schema is not trusted, and not put into the
+// result.
 func (c *comparison) checkSchema(ctx context.Context, all []*group) error {
 	withDropped := map[*group]bool{}
 	for i, g := range all {
@@ -78,9 +87,14 @@ func isDroppedIn(s Schema, mode scan.RawMode, dbKey []byte) bool {
 	return s != nil && mode == scan.RawNone && s.Dropped(userKey(mode, dbKey))
 }
 
-// isDropped tells whether a key belongs to a dropped table, which each store destroys by itself. GC
-// does so when the safe point has passed all versions. Below the safe point, no schema shows which
-// tables existed, so all count.
+// isDropped tells whether to ignore the key of a ballot, because GC may have deleted it with its
+// dropped table. All of this must hold:
+//   - A schema lacks the table or index: the present one, unless it is disputed, or the one from
+//     before the repair.
+//   - The comparison is not at a time below the GC safe point. The schema of such a time is
+//     unknown, so the table may have existed then.
+//   - No replica has a write of the key after the safe point. GC deletes a table only when the safe
+//     point has passed all its versions.
 func (t *tally) isDropped(mode scan.RawMode, b *ballot) bool {
 	dropped := !t.c.disputedSchema && isDroppedIn(t.c.schema, mode, b.key) ||
 		isDroppedIn(t.c.o.SchemaBefore, mode, b.key)

@@ -96,19 +96,23 @@ func (t *tally) end() {
 		return
 	}
 	t.out.Verdict = Differs
-	// A majority for each key is not enough. Replicas can give each other the records that they
-	// lack, but one of them must have no wrong record.
+	// A majority for each key is not enough: the repair needs a replica to keep. That replica may
+	// lack records, which the others can give it, but must have no wrong record. So the region has
+	// no majority if each replica at the index is Wrong. The exception is that known damage or GC
+	// explains all differences (Damaged).
 	if slices.ContainsFunc(t.out.Odd, func(o Odd) bool { return !o.Damaged }) &&
 		!slices.ContainsFunc(t.atIndex, func(p *replica) bool {
 			return t.odd[p] == nil || !t.odd[p].Wrong
 		}) {
 		t.out.NoMajority = true
 	}
+	// group.conflict means that a lagging replica has committed another entry than the others.
 	t.out.Rivals = t.out.Rivals || t.group.conflict && !t.isSettledAtIndex()
 }
 
-// isSettledAtIndex tells whether all odd replicas are at the index of the region, beside a right
-// one. These have the same log, so that of a replica which lags explains nothing.
+// isSettledAtIndex tells whether the differences have nothing to do with the lagging replicas. That
+// is so if there is a majority, and it blames some of the replicas at the index, but not all, and
+// no lagging one. A different log of a lagging replica then does not explain the differences.
 func (t *tally) isSettledAtIndex() bool {
 	odd := 0
 	for _, p := range t.atIndex {
@@ -119,8 +123,13 @@ func (t *tally) isSettledAtIndex() bool {
 	return !t.out.NoMajority && 0 < odd && odd == len(t.odd) && odd < len(t.atIndex)
 }
 
-// isUnfounded tells whether one replica alone has applied entries that no raft log has, and these
-// entries have left no trace in its rows or in its region record.
+// isUnfounded tells whether the highest applied index of the region seems false. For example, one
+// replica claims the index 900, all logs end at 500, and all replicas have the same rows. All of
+// this must hold:
+//   - Only one replica is at the index, and no raft log reaches that index.
+//   - The rows were read, and that replica has no newer record than the lagging ones (t.ahead).
+//   - No store lags behind a split that has created the region (parents).
+//   - A lagging replica has at least the same epoch, so the entries have not changed the region.
 func (t *tally) isUnfounded() bool {
 	if t.out.Unread || len(t.group.parents) > 0 || t.ahead || len(t.atIndex) != 1 {
 		return false
@@ -137,8 +146,10 @@ func (t *tally) isUnfounded() bool {
 		})
 }
 
-// compareRegionRecords compares the region records of replicas at the same index. If they agree, it
-// compares the ranges of all replicas with their version: only a new version changes a range.
+// compareRegionRecords votes on the region records, and blames the losers. Replicas at the same
+// index must have equal records. If several are at the index and agree, it also checks the lagging
+// replicas with the same epoch version. These must have the same range, because each change of a
+// range raises that version.
 func (t *tally) compareRegionRecords() {
 	t.blameRefutedRanges()
 	compared, d := t.atIndex, &dispute{}
@@ -190,8 +201,9 @@ func (t *tally) compareRegionRecords() {
 	}
 }
 
-// treatAsLagging lets only the rows that a replica has be compared. The replicas at the index are
-// compared in the keys that they share, so a wrong range would hide differences of the others.
+// treatAsLagging moves a replica with a wrong range from t.atIndex to t.lagging. Rows are compared
+// only in the keys that all of t.atIndex share. So a range that is too small would hide differences
+// between the other replicas.
 func (t *tally) treatAsLagging(p *replica) {
 	if slices.Contains(t.atIndex, p) {
 		t.atIndex = slices.DeleteFunc(slices.Clone(t.atIndex), func(o *replica) bool {
@@ -201,12 +213,14 @@ func (t *tally) treatAsLagging(p *replica) {
 	}
 }
 
-// blameRefutedRanges blames the replicas whose range lacks a key of a log entry, if a replica with
-// another range has applied that entry. No leader proposes such an entry, so this needs no
-// majority.
+// blameRefutedRanges blames the lagging replicas whose range a log entry proves wrong. The next
+// entry of such a replica writes a key outside of its range (outsideRange). A replica with another
+// range has applied that entry. No leader proposes a write outside of the true range, so this needs
+// no vote.
 func (t *tally) blameRefutedRanges() {
 	for _, p := range t.lagging {
 		if p.outsideRange && p.Region.ID == t.group.id && !haveSameRange(t.atIndex[0], p) {
+			// false: no known damage explains this.
 			o := t.blame(p, false)
 			o.Record, o.Wrong = true, true
 			t.out.Record = recordDifference(partRange, t.atIndex[0], p)
@@ -257,9 +271,15 @@ func haveSameRange(a, b *replica) bool {
 		bytes.Equal(a.Region.EndKey, b.Region.EndKey)
 }
 
-// compareSums decides from the checksums whether keys must be read. kept says that the records
-// which GC must keep may differ, and garbage says the same of the others. With Options.SkipDamaged,
-// it takes damaged replicas out of the tally if the sums alone outvote them.
+// compareSums decides from the checksums of the replicas whether their keys must be read. A replica
+// has two sums: Kept for the records that GC must keep, and Garbage for the other versions.
+//
+// The result kept is true if records of the first kind may differ. garbage is true if the other
+// versions must be compared, too. That happens only if the safe point is unknown (MaxTS), because
+// clients may then still read them.
+//
+// Options.SkipDamaged saves reading the keys of damaged replicas. If the sums show that these would
+// lose every vote, compareSums takes those that differ or lag out of the tally.
 func (t *tally) compareSums() (kept, garbage bool) {
 	skipped := func(p *replica) bool { return t.c.o.SkipDamaged && t.isDamaged(p, p.Span()) }
 	intact := slices.DeleteFunc(slices.Clone(t.atIndex), skipped)
@@ -292,8 +312,11 @@ func (t *tally) compareSums() (kept, garbage bool) {
 	return len(t.lagging) > 0, garbage && t.c.o.SafePoint == mvcc.MaxTS
 }
 
-// outvotesBySum tells whether the sums alone show that a replica wins each vote: all others at the
-// index with another sum may be skipped, and those that may be skipped are a minority.
+// outvotesBySum tells whether the sums alone show that winner would win the vote on every key.
+// skipped names the damaged replicas whose keys the caller would rather not read.
+//
+// Each replica at the index must have the sum of winner, or be skipped. And those with that sum
+// must outnumber the other skipped replicas, lagging ones included.
 func (t *tally) outvotesBySum(winner *replica, skipped func(*replica) bool) bool {
 	lead := 0
 	for _, p := range t.atIndex {
@@ -324,12 +347,15 @@ func userKey(mode scan.RawMode, dbKey []byte) []byte {
 	return dbKey[1:]
 }
 
-// add counts a key that differs, and puts its disputes to the vote. A list shows the first one.
+// add counts a key that differs, and puts all its disputes to the vote. It keeps the first dispute
+// as an example for the operator. A key of a dropped table only counts in Region.Dropped.
 func (t *tally) add(mode scan.RawMode, b *ballot, first *dispute, all iter.Seq[*dispute]) {
 	if t.isDropped(mode, b) {
 		t.out.Dropped++
 		return
 	}
+	// In a comparison at a past time, GC can explain a missing version in two ways. The key has a
+	// later commit (k.later) that GC may have passed, or its table was dropped since.
 	hidden := slices.ContainsFunc(b.items,
 		func(k *keyRecords) bool { return k.later != 0 && k.later <= t.c.gcHorizon() })
 	b.mayBeDestroyed = t.c.isAtBelowGC() && isDroppedIn(t.c.schema, mode, b.key)

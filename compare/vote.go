@@ -23,9 +23,11 @@ import (
 //   - The replica has the record, and lacks only its value.
 //
 // The first vote is on whether the record exists. The next ones are on its content, each among the
-// winners of the vote before. Region records get a vote, too. A range that ends before it starts
-// has none. One that lacks a key of a log entry is wrong if a replica with another range has
-// applied that entry.
+// winners of the vote before. Each replica gives a string as its answer. An answer wins if more
+// than half of the replicas with a vote give it.
+//
+// For example, A has a Put, and B and C lack it. If all are intact, A is odd. If B and C have known
+// damage at that key, only A has a vote, and B and C are odd.
 
 // stance is what a replica has of the disputed record in a dispute.
 type stance uint8
@@ -92,6 +94,10 @@ func (b *ballot) holder() int {
 }
 
 // isDamaged tells whether known damage may have changed the records of a replica in a span.
+//
+// There are two sources. t.c.damaged has the rows in the damaged blocks that the store has met.
+// p.Gaps is a reason why the replica may lack applied records, or "" if it is intact. p.GapSpans
+// limits these gaps to some keys; if it is nil, any key may be affected.
 func (t *tally) isDamaged(p *replica, s cluster.Span) bool {
 	return cluster.Overlap(t.c.damaged[p.store], s) ||
 		p.Gaps != "" && (p.GapSpans == nil || cluster.Overlap(p.GapSpans, s))
@@ -103,7 +109,11 @@ func (t *tally) isDamagedAt(b *ballot, replica int) bool {
 	return t.isDamaged(b.replicas[replica], cluster.Span{Lower: b.key, Upper: end})
 }
 
-// hasVote tells whether the answer of a replica counts.
+// hasVote tells whether the answer of a replica counts. A record that TiKV never writes does not
+// count. Otherwise the stance decides:
+//   - holds: it counts, unless damage may have brought back an outdated record.
+//   - lacks: it counts, unless one of the four reasons at the top of this file applies.
+//   - hasOther: it counts, unless the replica is damaged at the key.
 func (t *tally) hasVote(b *ballot, replica int) bool {
 	damaged := t.isDamagedAt(b, replica)
 	if b.isImpossible(replica) {
@@ -120,8 +130,11 @@ func (t *tally) hasVote(b *ballot, replica int) bool {
 	return !damaged
 }
 
-// mayBeUncovered tells whether the record of a damaged replica can be an earlier form of that of an
-// intact one. A rollback rewrites a commit record with a flag, and a raw pair is replaced in place.
+// mayBeUncovered tells whether a damaged replica may show an outdated form of the record, because
+// it has lost the newer form. For that, an intact replica must hold the record in another form.
+//
+// TiKV overwrites such a record in two cases. A raw pair without a timestamp (b.ts is 0) gets a new
+// value. Or a rollback sets a flag in a commit record, which leaves its commitText the same.
 func (t *tally) mayBeUncovered(b *ballot, replica int) bool {
 	for i := range b.items {
 		rewritten := b.ts == 0 || b.commitText(i) == b.commitText(replica)
@@ -133,8 +146,12 @@ func (t *tally) mayBeUncovered(b *ballot, replica int) bool {
 	return false
 }
 
-// mayHaveLostDeletion tells whether a damaged SST of a replica can have had the deletion of a row,
-// which GC has taken from an intact replica together with the row.
+// mayHaveLostDeletion tells whether a damaged replica may have a row only because it has lost the
+// row's Delete. On an intact replica, GC has then removed both the Put and the Delete. All of this
+// must hold:
+//   - The damage is limited to known keys, as that of an SST is.
+//   - The version is old enough for GC.
+//   - A replica at the index has a vote, and no version of the key at all.
 func (t *tally) mayHaveLostDeletion(b *ballot, replica int) bool {
 	p := b.replicas[replica]
 	if inSST := p.Gaps == "" || p.GapSpans != nil; !inSST || b.ts > t.c.gcHorizon() {
@@ -189,8 +206,9 @@ func (t *tally) voteOnKey(b *ballot, disputes iter.Seq[*dispute]) {
 	}
 }
 
-// findUntrusted returns the replicas that lose a dispute without a majority: those without a vote
-// whose record is impossible, or in a damaged place. They must not stay beside the others.
+// findUntrusted returns the replicas to blame although a dispute has no majority. They have
+// answered, but have no vote, because their record is impossible or their key is damaged. Whoever
+// is right, these replicas must not stay as they are.
 func (t *tally) findUntrusted(b *ballot) (replicas []int) {
 	for i, answer := range b.answers {
 		if answer != abstains && !t.hasVote(b, i) && (b.isImpossible(i) || t.isDamagedAt(b, i)) {
