@@ -16,12 +16,16 @@ func differenceOf(g *compare.Region, dirs []string) plan.Difference {
 		Disputed: plan.Union(g.Disputed), Faults: map[uint64]plan.ReplicaFault{},
 		Replicas: problem.Replicas{Region: g.RegionID, Stores: slices.Clone(g.StoreIDs),
 			Record: g.Record, Keys: g.Keys, Dirs: dirs}}
+	// d.Stores names all compared replicas. So add those at an earlier log index (Apart), unless
+	// their rows were not compared at all (NoData).
 	for _, p := range g.Apart {
 		if !p.NoData {
 			d.Stores = append(d.Stores, p.StoreID)
 		}
 	}
 	slices.Sort(d.Stores)
+	// g.Odd has all replicas that contradict the majority. The planner gets them in two lists:
+	// d.Damaged if known damage or GC explains the difference, and d.Odd if nothing does.
 	for _, o := range g.Odd {
 		d.Faults[o.StoreID] = plan.ReplicaFault{Wrong: o.Wrong, Lacks: plan.Union(o.Lacks),
 			Alone: o.Alone}

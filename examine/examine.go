@@ -52,6 +52,9 @@ func Cluster(ctx context.Context, c *cluster.Cluster, o compare.Options) (_ *Res
 	if hasDuplicateStore(c.Members) {
 		return r, nil // Result.Regions reports this problem
 	}
+	// The comparison needs TiDB's schema to ignore the keys of dropped tables. Read it without
+	// resolving locks, and avoid the replicas that have lost a vote. A corrupt schema is no error:
+	// the comparison then goes on without one.
 	o.Schema = func(ctx context.Context, at mvcc.TS,
 		wrong []plan.RegionStore) (compare.Schema, error) {
 		snapshot := c.Avoiding(wrong).Unresolved()
@@ -77,6 +80,7 @@ func Cluster(ctx context.Context, c *cluster.Cluster, o compare.Options) (_ *Res
 		if g.Verdict == compare.Differs {
 			r.Differences = append(r.Differences, differenceOf(g, dirs))
 		}
+		// Unfounded is the id of a store whose applied index seems false: no raft log reaches it.
 		if g.Unfounded != 0 {
 			r.Unfounded = append(r.Unfounded,
 				plan.RegionStore{Region: g.RegionID, Store: g.Unfounded})
@@ -104,8 +108,12 @@ func hasDuplicateStore(members []*cluster.Member) bool {
 	return false
 }
 
-// Problems returns the problems of the replicas. It leaves out differences that known damage
-// explains, and all differences if a rewind explains them.
+// Problems returns the problems that the comparison of the replicas has found, in this order:
+//   - OldPD: a store has a commit after the last timestamp of the given PD.
+//   - Ingests: a replica has yet to receive an entry, and has lost the file that it ingests.
+//   - Rewind: only some stores were rewound. That explains differences, so the list ends here.
+//   - Forks: two logs differ in an entry that a third replica has yet to receive.
+//   - Differences: replicas differ, and known damage does not explain that.
 func (r *Result) Problems() (out []problem.Problem) {
 	if r.Replicas != nil && r.Replicas.OldPD != nil {
 		out = append(out, r.Replicas.OldPD)
@@ -161,7 +169,8 @@ type Coverage struct {
 	InPart int `json:"regions_compared_in_part,omitempty"`
 }
 
-// Coverage counts the regions.
+// Coverage counts the regions by how far their rows were compared. A region whose rows were read,
+// and whose replicas differ, is in no count.
 func (r *Result) Coverage() (c Coverage) {
 	if r.Replicas == nil {
 		return c

@@ -9,10 +9,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// findPartialRewind returns the latest rewind that some stores have, while others still have
-// versions that it has deleted; nil if there is none. The majority cannot decide that: it only
-// shows where the operator has stopped.
+// findPartialRewind finds a rewind that the operator has done on only some stores. It looks at the
+// latest rewind of any store, and returns nil if no store has missed that one.
+//
+// For example, store 1 was rewound to T, and stores 2 and 3 still have later versions. A vote would
+// blame store 1. But that majority only shows where the operator has stopped.
+//
+// In the result, Stores and Rewound are the ids and directories of the rewound stores. Others are
+// the ids of the stores that have missed the rewind.
 func findPartialRewind(members []*cluster.Member, compared *compare.Result) *problem.PartialRewind {
+	// A rewind has deleted the versions in (T, Until].
 	var last scan.Rewind
 	for _, m := range members {
 		for _, r := range m.Rewinds {
@@ -22,25 +28,30 @@ func findPartialRewind(members []*cluster.Member, compared *compare.Result) *pro
 		}
 	}
 	p := &problem.PartialRewind{T: last.T}
-	idle := true                 // the rewound stores have taken no write since
-	var others []*cluster.Member // not rewound, and with commits after T
+	noWriteSince := true           // the rewound stores have taken no write since
+	var suspects []*cluster.Member // not rewound, and with commits after T
 	for _, m := range members {
 		p.Dirs = append(p.Dirs, m.Dir())
 		if slices.ContainsFunc(m.Rewinds,
 			func(r scan.Rewind) bool { return r.T == last.T }) {
 			p.Stores, p.Rewound = append(p.Stores, m.StoreID), append(p.Rewound, m.Dir())
-			idle = idle && m.Newest <= last.T
+			noWriteSince = noWriteSince && m.Newest <= last.T
 		} else if m.Newest > last.T {
-			others = append(others, m)
+			suspects = append(suspects, m)
 		}
 	}
-	// Such a store has missed the rewind only if a region that it shares with a rewound store shows
-	// that. If the rows of the region were not read, the store's newest commit alone decides.
-	for _, m := range others {
-		// old: the newest commit of this store is in the period that the rewind has deleted.
-		old := m.Newest <= last.Until
+	// A commit after T is no proof yet: clients may have written it after the rewind. It is suspect
+	// in two cases. Either the store's newest commit is in the deleted period, or the rewound
+	// stores have no commit after T at all.
+	//
+	// The store must also share a region with a rewound store, and the replicas of that region must
+	// differ. If their rows were not compared (Unread), the first case is enough.
+	for _, m := range suspects {
+		// m.Newest is the newest commit of the store.
+		endsInPeriod := m.Newest <= last.Until
 		if slices.ContainsFunc(compared.Regions, func(g compare.Region) bool {
-			missedRewind := g.Verdict == compare.Differs && (old || idle) || g.Unread && old
+			missedRewind := g.Verdict == compare.Differs && (endsInPeriod || noWriteSince) ||
+				g.Unread && endsInPeriod
 			return missedRewind &&
 				keepsReplica(g, m.StoreID) &&
 				slices.ContainsFunc(p.Stores, func(id uint64) bool { return keepsReplica(g, id) })
@@ -55,6 +66,8 @@ func findPartialRewind(members []*cluster.Member, compared *compare.Result) *pro
 }
 
 // keepsReplica tells whether a store has a replica of a region that outlasts the start of TiKV.
+// g.StoreIDs has the replicas that were compared at the same log index, and g.Apart all others.
+// Replaced means that TiKV deletes the replica, or overwrites it with a snapshot.
 func keepsReplica(g compare.Region, store uint64) bool {
 	return slices.Contains(g.StoreIDs, store) || slices.ContainsFunc(g.Apart,
 		func(p compare.Apart) bool { return p.StoreID == store && !p.Replaced })
