@@ -18,8 +18,11 @@ import (
 // Comparable returns the tables whose rows can be compared with those of from, an earlier view of
 // the cluster. altered has a line for each table whose schema has changed since.
 //
-// If same is set, all altered tables are left out. Otherwise only tables and partitions with a new
-// id are left out, as after TRUNCATE: all their rows would look new.
+// same demands that a table has the same schema at both times, as the statements of an Undo need
+// it. All altered tables are then left out, and it is an error if that leaves no table.
+//
+// Without same, an altered table stays in the result if it still exists. Only tables and partitions
+// with a new id are left out, as after TRUNCATE: all their rows would look new.
 func (c *Cluster) Comparable(ctx context.Context, from *Cluster, tables []*Table,
 	same bool) (out []*Table, altered []string, err error) {
 	out = []*Table{} // nil would mean all keys
@@ -36,7 +39,7 @@ func (c *Cluster) Comparable(ctx context.Context, from *Cluster, tables []*Table
 		keep := c.tables[t.Info.ID] != nil
 		if len(how) > 0 {
 			line := t.Name() + ": the schema has changed: " + strings.Join(how, "; ")
-			// Only also removes the partitions with new ids from t.Info.
+			// Info.Only removes the partitions with new ids, and tells whether any old id is left.
 			keep = keep && !same && t.Info.Only(func(id int64) bool { return had[id] })
 			if !keep {
 				line += ". Its rows are left out"

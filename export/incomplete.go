@@ -14,6 +14,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
+// This file tells the operator which rows of a dump may be missing or old. Each such range is a
+// flaw, and explain has the meaning of most kinds. Three names are alike:
+//   - cluster.Absent is the kind for keys that no given store has. The method gaps returns these.
+//   - cluster.Gaps is the kind for keys whose best replica is there, but may lack records.
+//   - The type Gap is just a range of user keys. Flaws of any kind use it.
+
 // Incomplete says why rows may not be those that clients had.
 type Incomplete struct {
 	T     mvcc.TS
@@ -170,6 +176,7 @@ func (in Incomplete) explain(flaws []Flaw) string {
 		return fmt.Sprintf("the best replica is damaged, so some rows are from store %d, which may "+
 			"be older", f.Store)
 	}
+	// One kind remains: only a minority of the replicas is given, and they may end before T.
 	newest := "their stores have no commit"
 	if t := slices.MinFunc(flaws, func(a, b Flaw) int {
 		return cmp.Compare(a.Reached, b.Reached)

@@ -11,6 +11,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
+// This file names the rows of a table that no given store has, its gaps, and estimates how many
+// they are. A handle is the part of a row's key after the table id; often it is an integer.
+
 // Gap is a range of user keys. A nil key is no bound.
 type Gap struct{ Lower, Upper []byte }
 
@@ -112,10 +115,15 @@ func (d *Done) estimateByDensity() float64 {
 	if d.Rows == 0 || d.last == 0 {
 		return 0
 	}
+	// The handles in use go from the lowest to the highest one that was read. If a counter gives
+	// out the handles (Counts), they go at least from 1 to its last value. All have the sign bit
+	// flipped, so 1<<63+1 is the handle 1.
 	first, last := d.first, d.last
 	if t := d.Table; t.Last != nil && t.Info.Counts() {
 		first, last = min(first, 1<<63+1), max(last, uint64(*t.Last)^1<<63)
 	}
+	// lost counts the handles in the gaps, and held all others. Each partition counts with the
+	// entire range of handles.
 	lost := 0.0
 	for _, g := range d.Gaps {
 		if from, to := max(sortableHandle(g.Lower), first),

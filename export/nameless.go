@@ -10,9 +10,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
-// Nameless returns the tables and partitions with rows that are not in all, if damage may hide a
-// part of the schema. They are named by their id. Some may be dropped tables.
+// Nameless finds rows whose table is missing from a damaged schema. all are the tables that the
+// schema still has. For each other table id with rows, it returns a table without columns, named
+// like "unknown.table 123". Some of these may be dropped tables that GC has yet to delete.
+//
+// If the schema is intact, it returns nothing: all such rows then belong to dropped tables.
 func (c *Cluster) Nameless(ctx context.Context, all []*Table) (out []*Table, err error) {
+	// The keys of the schema begin with "m". A table can be missing if some of them are on no store
+	// (Absent), in a damaged replica (Gaps, Unreadable), or were read from a replica that may be
+	// older (Spare).
 	if !c.IncompleteKeys(c.span([]byte("m"), []byte("n"))).Has(cluster.Absent,
 		cluster.Gaps, cluster.Unreadable, cluster.Spare) {
 		return nil, nil

@@ -31,7 +31,8 @@ type Undo struct {
 	One      *One     // the only transaction between the two times; nil: all of them
 	About    []string // more lines for the top of the file
 	Warn     func(line string)
-	// Whole, if it is set, returns an error if the rows that were read may be incomplete.
+	// Whole lets the caller refuse rows that may be incomplete. If it is set, Print calls it after
+	// reading the changes. If it returns an error, Print writes nothing.
 	Whole func() error
 
 	KeepNewer bool
@@ -209,8 +210,9 @@ func (u *Undo) eachChange(ctx context.Context, x *tableUndo, fn func(change)) er
 	return err
 }
 
-// isUndoable tells whether the values are known, and differ: they are the same if only a dropped
-// column has changed.
+// isUndoable tells whether the script takes a change back. The row must decode at each time at
+// which it exists. A changed row must also differ in a column; it does not if only a dropped column
+// has changed.
 func (c change) isUndoable() bool {
 	switch c.what {
 	case Added:

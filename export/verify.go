@@ -16,7 +16,9 @@ import (
 // script's transaction. Each check adds the result of a query to the variable @tikv_repair. The
 // script commits only if the sum is Undo.wantSum.
 //
-// A moved row is one whose change touches a unique key. The script deletes it and inserts it again.
+// A change has two sides: 0 is the row at the earlier time, which the script restores, and 1 the
+// row at the later time. A moved row is one whose change touches a unique key. The script deletes
+// it and inserts it again.
 
 // maxBatchRows is the most rows that one statement of an Undo changes or counts.
 const maxBatchRows = 100
@@ -103,7 +105,9 @@ func (u *Undo) writeMovedCheck(ctx context.Context, all []*tableUndo, n int64) e
 // writeTableChecks writes the checks that the changed and deleted rows of a table have their
 // earlier values, and that the added rows are gone.
 func (u *Undo) writeTableChecks(ctx context.Context, x *tableUndo) error {
-	if x.moved > 0 { // values in columns that were added since would get lost
+	// A moved row is inserted again with the columns that are known here. It would lose its values
+	// in columns that were added since. So check that the table has exactly the known columns.
+	if x.moved > 0 {
 		name := func(s string) string {
 			return string(tidb.AppendSQL(nil, tidb.Value{Form: tidb.Text, Data: []byte(s)}))
 		}
@@ -130,7 +134,8 @@ func (u *Undo) writeTableChecks(ctx context.Context, x *tableUndo) error {
 			there.add(x.keyCondition(c, 0) + x.valueCondition(c.values[0], x.columnsToRestore(c)))
 		case c.what == Deleted:
 			there.add(x.keyCondition(c, 0) + x.valueCondition(c.values[0], nil))
-		// Else the row that has this key again was counted.
+		// An added row must be gone. But if a restored row has the same primary key, that key must
+		// exist, and the check of the restored row covers it.
 		case !x.restoredKeys[x.keyCondition(c, 1)]:
 			gone.add(x.keyCondition(c, 1))
 		}
