@@ -11,8 +11,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
-// findLiveClients names the clients of TiKV that PD takes for running, and that this run has not
-// stopped. It names none if TiKV runs since an interrupted run: they may have started after it.
+// findLiveClients names the clients, such as TiDB and TiFlash, that must stop before TiKV starts.
+// These are the clients that PD shows as running. It leaves out those that the Launcher has
+// stopped, because PD still shows a stopped client for a while.
+//
+// If all kept stores are up, an interrupted run has started TiKV already. Then it names no client:
+// the clients may have started after TiKV, as they should.
 func (r *run) findLiveClients(ctx context.Context) (names []string, err error) {
 	all, err := r.pd.Registered(ctx)
 	for _, c := range all {
@@ -62,7 +66,9 @@ func (r *run) awaitClients(ctx context.Context) error {
 			}})
 }
 
-// startClients starts TiDB, or tells people to.
+// startClients starts TiDB through the Launcher, or tells the operator to start it. If counters
+// such as AUTO_INCREMENT need attention (KindCounters), it always leaves the start to the operator.
+// Applications must not connect before the counters are right.
 func (r *run) startClients(ctx context.Context, s restart.Step) error {
 	counters := slices.DeleteFunc(slices.Clone(r.saved.Steps),
 		func(s restart.Step) bool { return s.Kind != restart.KindCounters })
@@ -76,8 +82,11 @@ func (r *run) startClients(ctx context.Context, s restart.Step) error {
 	return nil
 }
 
-// retryAtEnd repeats a start of TiDB that has failed, once, after all other steps: the replicas
-// must not wait for it. The Launcher reports the last failure.
+// retryAtEnd handles err, the result of the step s that starts TiDB. A failure must not keep PD
+// from completing the replicas, so it returns err only if the run is interrupted.
+//
+// After the first failure, it appends s to the steps, for a second attempt at the end. If such a
+// step is among the done ones, this was the second attempt. The Launcher reports that failure.
 func (r *run) retryAtEnd(ctx context.Context, s restart.Step, err error) error {
 	if err == nil || ctx.Err() != nil {
 		return err

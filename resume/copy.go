@@ -43,8 +43,11 @@ func (r *run) saveCopy(state []byte) {
 	}
 }
 
-// readCopy returns the copy for some stores; nil if there is none that can be read. That is the
-// copy for their repair, unless a repair of only their PD is unfinished.
+// readCopy returns the cached state for the given data directories; nil if it can read none.
+//
+// It first looks for an unfinished repair of only PD that names one of these directories. The
+// stores do not know the id of such a repair, so it has to search. Otherwise it returns the copy
+// for the stores' own repair, finished or not.
 func readCopy(fs base.FS, cache string, repair backup.State, stores []string) *savedState {
 	if cache == "" {
 		return nil
@@ -107,7 +110,11 @@ func ResultOf(state []byte) *Result {
 		Left: m.stepsForPeople()}
 }
 
-// takeIfFurther replaces the state of the working directory, if a run elsewhere has come further.
+// takeIfFurther chooses the state from which the run continues. r.saved is the state so far, and m
+// is a copy that another run has left; both may be nil. clusterID is that of the running PD.
+//   - If m is of another cluster, and not of the stores' repair, it is ignored.
+//   - If r.saved is nil or for another plan, m replaces it, unless m is finished.
+//   - If both are for the same plan, the state that has come further wins.
 func (r *run) takeIfFurther(m *savedState, clusterID uint64) {
 	own := r.saved
 	switch {

@@ -64,7 +64,12 @@ func (r *run) doSteps(ctx context.Context) error {
 	return r.save()
 }
 
-// beginStep sends the requests of a step, as soon as PD is ready for them.
+// beginStep sends the requests of a step, as soon as PD is ready for them. If a temporary setting
+// of another tool blocks them, it waits until that expires.
+//
+// KindStrictLabels makes PD refuse the lost stores before they are tombstones. If PD rejects that
+// step, beginStep waits for the tombstones instead. KindAnyLabels takes that step back, so it is
+// sent only if all lost stores have become tombstones.
 func (r *run) beginStep(ctx context.Context, s restart.Step) error {
 	switch s.Kind {
 	case restart.KindReplace: // removePeersUntilGone sends them, as often as needed
@@ -217,6 +222,8 @@ func (r *run) awaitPDLeader(ctx context.Context) error {
 			if ready {
 				return 0, err
 			}
+			// The servers of such a Launcher may need minutes until they listen. So do not count
+			// the error as a failure, of which wait allows only a few.
 			if r.Launcher.holds() && !isPermanent(err) {
 				silence, err = err, nil
 			}

@@ -76,6 +76,7 @@ func (r *run) launch(ctx context.Context) (*Result, error) {
 		id := onlyPDPrefix + r.Now().UTC().Format("20060102T150405Z")
 		r.onlyPD = &plan.Plan{PlanID: id, ClusterID: in.Stores[0].ClusterID}
 		if stopped != nil { // its regions are those of the stores
+			// Without HasMeta, no step sets PD's stored regions aside.
 			stopped.HasMeta, r.onlyPD.PD = false, stopped
 		}
 		in, p = r.withOnlyPD(in)
@@ -103,7 +104,8 @@ func (r *run) launch(ctx context.Context) (*Result, error) {
 			Reason: "a start as usual is not enough; nothing was started",
 			Advice: advice.Words("do the steps above, and run the same command again")}
 	}
-	// Edited: only single stores were edited, without a plan for the cluster.
+	// Edited means that only single stores were changed, without a plan for the cluster.
+	// restart.Steps has a short list for that case, but uses it only if Live is set.
 	if in.Edited { // PD keeps its regions and its settings
 		in.Live = stopped
 	}

@@ -17,8 +17,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
-// countPDRegions counts the regions that PD knows. stale counts those because of which PD would
-// reject a repaired region. It walks PD's regions and those of the plan together, in key order.
+// countPDRegions counts the regions that PD knows. stale counts those that have a higher epoch than
+// an overlapping region of the repair. PD would reject the heartbeats of that repaired region.
+//
+// It walks both lists together, in key order: x is a region of PD, and n one of the plan.
 func (r *run) countPDRegions(ctx context.Context, p *backup.Outline) (known, stale int, err error) {
 	var next func() (raftstate.Region, error, bool)
 	var n raftstate.Region // the first repaired region that does not end before x
@@ -131,8 +133,9 @@ func (s regionSample) String() string {
 	return text.Regions(s.ids)
 }
 
-// untilReplicated returns the condition that all regions have their voters. With pending, no
-// replica may lag either: PD lists a destroyed one among those that lag.
+// untilReplicated returns the condition that all regions have their voters. If pending is true, it
+// also waits until no replica lags. The caller passes false while destroyed peers have yet to be
+// removed: PD lists them as lagging, and they never catch up.
 func (r *run) untilReplicated(pending bool) waitCondition {
 	var stores []api.Store
 	var short, lagging regionSample
@@ -180,8 +183,11 @@ func (r *run) findIncompleteRegions(ctx context.Context) (short, lagging regionS
 			lagging.add(x.ID)
 		}
 	}
-	// Rules can want fewer voters than max-replicas, or learners. And PD's list of regions that
-	// lack a peer is out of date if the rules have changed since a leader reported.
+	// So far, short is a guess from max-replicas. Placement rules can want fewer voters, or want
+	// learners. So if PD says that its rules are met (Replicated), no region lacks a voter.
+	//
+	// PD's own list of such regions (Short) is only the fallback. It is out of date if the rules
+	// have changed since a leader reported.
 	if done, err := r.pd.Replicated(ctx); err != nil || done {
 		return regionSample{}, lagging, err
 	}

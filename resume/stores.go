@@ -33,7 +33,11 @@ func without(ids, others []uint64) []uint64 {
 	})
 }
 
-// checkTiKVStopped refuses if TiKV runs: PD must be ready before the first store registers.
+// checkTiKVStopped refuses if PD has heard from a store (Reported) that must not run. A store that
+// stays must not run yet, because PD has to be ready first. A lost store must never run again.
+//
+// If the Launcher has kept the stores stopped since the repair (holds), PD's memory of those that
+// stay proves nothing. Then only the lost stores are checked.
 func (r *run) checkTiKVStopped(ctx context.Context, steps []restart.Step) error {
 	stores, err := r.pd.Stores(ctx)
 	reported := func(s api.Store) bool { return s.Reported }
