@@ -18,10 +18,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// readRepairs reads the backups of a store, the oldest first. It notes the last repair with a plan,
-// the edits of this store alone, and the peers that these have destroyed. It forgets them if the
-// store's fingerprint shows that TiKV has run since. It also raises Store.MaxTS to the newest
-// commit before any rewind.
+// readRepairs finds the repairs of a store after which TiKV has not run yet, because only these
+// need resume. It reads the backups, the oldest first, and sets:
+//   - PlanID, RepairDirs and Started from the last repair of the cluster;
+//   - EditID from the last edit of this store alone, such as mend or tombstone;
+//   - Destroyed to the peers that such edits have destroyed.
+//
+// Each result has the fingerprint that the store had afterwards. If the store has another one at
+// the next edit, or now, TiKV has run in between. Then the earlier repairs no longer count.
+//
+// In any case, it raises Store.MaxTS to the newest commit before any rewind.
 func (d *facts) readRepairs(s *scan.Store) error {
 	txs, err := edit.List(s.FS, s.Layout.Dir)
 	if err != nil {
@@ -51,6 +57,7 @@ func (d *facts) readRepairs(s *scan.Store) error {
 		if t.J.State != edit.Done || res.After == (plan.Fingerprint{}) {
 			continue
 		}
+		// A repair of the cluster has a plan. mend has one, too, but changes only this store.
 		if res.PlanHash != "" && t.J.Command != agent.CommandMend {
 			d.PlanID, d.RepairDirs, d.Started = t.J.PlanID, res.Dirs, t.J.Started
 		} else {
@@ -86,6 +93,8 @@ func destroyedPeers(t *edit.Tx, s *scan.Store) (peers []restart.DestroyedPeer) {
 	for _, l := range res.Lines {
 		p := restart.DestroyedPeer{Region: l.Region, Store: s.Ident.StoreID}
 		r, known := s.Region(l.Region)
+		// Replaced marks a peer that PD has to replace. Skip it if the store has a replica of the
+		// region again. Without any record of the region, the id of the peer stays 0, for unknown.
 		if !l.Replaced || known && r.State.State != raftstate.Tombstone {
 			continue
 		}

@@ -30,8 +30,13 @@ type LastRepair struct {
 	Undone  bool
 }
 
-// Supersedes tells whether to prefer r to other, if two stores name different last repairs. A
-// repair that is not undone wins, and then the later one.
+// Supersedes tells whether to prefer r to other, when two stores each name their last repair. The
+// first rule that fits decides:
+//   - Any repair wins over none.
+//   - A repair that is not undone wins over one that is.
+//   - If both name the same repair, r wins if TiKV has not run on its store since.
+//   - If a store has backups of both repairs, their order shows the later one, without a clock.
+//   - The repair that was made later wins.
 func (r LastRepair) Supersedes(other LastRepair) bool {
 	switch {
 	case r.ID == "" || other.ID == "":
@@ -54,16 +59,17 @@ func Last(fs base.FS, dir string) (last LastRepair, err error) {
 		return last, err
 	}
 	fence, err := engine.ReadFence(fs, dir)
-	// Go from the newest repair to the oldest. inPlace stays true while TiKV has run after none of
-	// them.
-	inPlace := true
+	// txs has one edit for each backup. Go from the newest to the oldest. t.InPlace tells whether
+	// the store has the changes of an edit, so it is false after an undo. LastRepair.InPlace says
+	// something else: that TiKV has not run since. notRunSince tracks that.
+	notRunSince := true
 	var later *edit.Tx // the next edit that is in place
 	for i, t := range slices.Backward(txs) {
 		if t.J.Command == "clean" { // it may follow any repair
 			continue
 		}
 		if t.InPlace() {
-			inPlace, later = inPlace && isUnchangedUntil(fs, t, later), t
+			notRunSince, later = notRunSince && isUnchangedUntil(fs, t, later), t
 		}
 		p, err := backup.ReadOutline(fs, fs.PathJoin(t.Backup(), "plan.json"))
 		if err != nil || p.Mend != nil { // a command for one store
@@ -76,7 +82,7 @@ func Last(fs base.FS, dir string) (last LastRepair, err error) {
 		// An undone repair still counts as long as the store has its fence.
 		r.ID = t.J.PlanID
 		if t.InPlace() || fence != nil && fence.Ours && fence.PlanID == r.ID {
-			r.InPlace = inPlace
+			r.InPlace = notRunSince
 			return r, nil
 		}
 		r.Undone = true
@@ -87,7 +93,11 @@ func Last(fs base.FS, dir string) (last LastRepair, err error) {
 	return last, err
 }
 
-// isUnchangedUntil tells whether TiKV has not run between an edit and a later one; nil: until now.
+// isUnchangedUntil tells whether TiKV has not run between the edit t and the edit later. That is so
+// if later began with the fingerprint with which t ended.
+//
+// If later is nil, it tells whether TiKV has not run since t. That is so if t is unfinished, or can
+// still be undone: CheckUndo fails once TiKV has changed the files.
 func isUnchangedUntil(fs base.FS, t, later *edit.Tx) bool {
 	if later == nil {
 		return t.J.State != edit.Done || t.CheckUndo() == nil
