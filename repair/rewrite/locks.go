@@ -73,10 +73,13 @@ func (w *Rewriter) DecideLocksBy(e *Effect, verdicts []txn.TxnVerdict) ([]proble
 	return w.store.DecideLocksBy(w.o.T, verdicts, e.Locks.add)
 }
 
-// add takes the next decision, in key order. It deletes every lock; undecided ones only get here if
-// the operator accepted them. A committed lock becomes a write record. With a removed Put, its
-// default-CF row is deleted. The inner locks of a shared lock are all removed or have no data, so
-// that the entire record of the key is deleted.
+// add turns the decision about one lock into new records. Decisions must come in key order. It
+// always deletes the lock. If the transaction has committed by T, it adds the write record.
+// Otherwise it also deletes the lock's long value: see ownsDefaultRow.
+//
+// An undecided lock is treated like one that has not committed. The operator must accept that as a
+// problem. A shared lock has one decision for each holder. No holder has data, so add deletes the
+// entire record, once.
 func (e *LockEdit) add(d txn.LockDecision) error {
 	e.count(d)
 	if key := mvcc.LockKey(d.UserKey); !bytes.Equal(key, e.last) {
@@ -127,9 +130,10 @@ func (e *LockEdit) count(d txn.LockDecision) {
 	e.Lines[i].Locks++
 }
 
-// ownsDefaultRow tells whether the default-CF row of a lock is deleted with the lock. The row is
-// kept if it belongs to a committed version of the same transaction, which the decision knows. The
-// row of an undecided lock that the operator accepted belongs to nobody else.
+// ownsDefaultRow tells whether the long value of a lock, its default-CF row, is deleted with the
+// lock. For a decided lock, d.DefaultRow says so; it is false if a committed version uses the same
+// value. For an undecided lock, d.DefaultRow is never set. add deletes that lock all the same, so
+// its long value is deleted, too.
 func ownsDefaultRow(d txn.LockDecision) bool {
 	return d.DefaultRow || d.Act == txn.Undecided && d.Lock.NeedsDefault() && !d.Shared
 }

@@ -24,11 +24,13 @@ func (w *Rewriter) Read(ctx context.Context) (*Effect, error) {
 	return e, err
 }
 
-// logicalPass computes the effect on the write column family. It reads every write record outside
-// the settled SSTs, and in them the rows that have newer records. A gc_fence above T hides a row
-// from later readers, and only the record itself shows the gc_fence.
-// The version that the gc_fence names may not exist any more: tikv-ctl reset-to-version and BR
-// delete such versions, but not the gc_fence.
+// logicalPass computes the effect on the write column family. It skips the settled SSTs, which are
+// too old to change, except for the rows that have newer records elsewhere.
+//
+// It reads all other SSTs completely, even those without a version above T. An older record can
+// have a gc_fence above T, which would hide its row after the rewind. Only the record itself shows
+// that gc_fence. The version that it points to may be gone: tikv-ctl reset-to-version and BR delete
+// such versions, and leave the gc_fence.
 func (w *Rewriter) logicalPass(ctx context.Context) (_ *Effect, err error) {
 	total := NewEffect()
 	shards := w.shards()
@@ -193,8 +195,11 @@ func (p *pass) beginRow(prefix []byte) {
 	p.rewind = mvcc.NewRowRewind(p.w.o.T)
 }
 
-// count counts a row that readers find today, at T, or at both times. It looks up the value at T if
-// the rewind changes the row, or if all rows are read.
+// count counts one row. now is the result of a read today, and then that of a read at T. Ended
+// means that the reader has met a deciding version, and Found that this version gives it a row.
+//
+// With Options.Values, count also checks that the long value at T is readable; then.Start is 0 if
+// there is none. If the pass skips settled SSTs (p.in.Whole is false), it checks only changed rows.
 func (p *pass) count(row []byte, now, then *mvcc.Reading, changed bool) error {
 	t := p.counts.of(row)
 	if now.Found {
@@ -230,10 +235,10 @@ func (p *pass) handlePlainRows(limit int) (err error) {
 	return cmp.Or(err, p.countProgress(n))
 }
 
-// handlePlainRow handles one complete row. It returns false, and does nothing, if the row has a
-// gc_fence above T, a blob index or a damaged record, or if it changes and a settled SST may have
-// more of it. Without such a fence, readers find the same today and at T, unless a record above T
-// decides.
+// handlePlainRow is the fast way to count one row. It returns false, and does nothing, if the row
+// needs handleNextRow:
+//   - The row has a gc_fence above T, a blob index, or a record that does not decode.
+//   - The row has a record above T, and a skipped SST may have older versions of it.
 func (p *pass) handlePlainRow(row []rocks.Part, prefix []byte) (bool, error) {
 	// First only read: find the version that a reader gets at T, and whether any record is above T.
 	atT, above := mvcc.Reading{T: p.w.o.T}, false
@@ -458,9 +463,12 @@ func (p *pass) countRemoved(u, value []byte) error {
 	return nil
 }
 
-// clearGCFence handles a gc_fence above T of the current record. If the record is in the WAL or in
-// a candidate, the physical pass removes the gc_fence. Otherwise, clearGCFence adds a new record
-// without gc_fence, which replaces the old one.
+// clearGCFence arranges that the current record loses its gc_fence above T. seen tells whether a
+// reader finds the record.
+//
+// If the record is in the WAL (f is nil), or in an SST that may be rewritten (a candidate), Touch
+// marks that file as changed. The physical pass then removes the gc_fence. Any other SST stays as
+// it is. For a visible record there, a new record without the gc_fence overwrites the old one.
 func (p *pass) clearGCFence(w mvcc.Peeked, seen bool) {
 	if seen {
 		p.e.GCFencesCleared++

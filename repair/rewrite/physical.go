@@ -163,7 +163,8 @@ func (w *Rewriter) assignFileNumbers() (numbers map[uint64]uint64, next uint64, 
 	return numbers, next, nil
 }
 
-// SSTs adds a job for each SST of a column family that the rule may change.
+// addRewriteJobs adds a job for each SST of a column family that may change. These are the SSTs to
+// which assignFileNumbers has given a new number.
 func (p *physical) addRewriteJobs(cf *rocks.CF) {
 	for _, f := range cf.Files() {
 		number, ok := p.numbers[f.Number]

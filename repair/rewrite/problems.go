@@ -10,9 +10,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
-// RowLoss returns a problem if a rewind to t leaves no rows, or less than half of them.
+// RowLoss returns a problem if a rewind to t leaves no rows, or less than half of them. Such a T is
+// probably a mistake. e has the counts of the rewind, and newest is the newest commit before it.
 func RowLoss(e *Tally, store uint64, t, newest mvcc.TS) []problem.Problem {
 	l := problem.RowLoss{Store: store, T: t, Newest: newest, Rows: e.RowsNow, Left: e.RowsLeft()}
+	// Below is false if no row has a version at or before t. The oldest deleted version (Oldest) is
+	// then the first of all data, and the problem names its time.
 	if !e.Below {
 		l.First = e.Oldest
 	}
@@ -25,7 +28,8 @@ func RowLoss(e *Tally, store uint64, t, newest mvcc.TS) []problem.Problem {
 	return []problem.Problem{&problem.MostRowsLost{RowLoss: l}}
 }
 
-// Unreadable returns a problem if a reader at T misses a value.
+// Unreadable returns one problem for all rows in l, whose values at T are missing or damaged; nil
+// if there are none. As examples, the problem has the first key of each of at most ten regions.
 func Unreadable(l LostValues, store uint64, dir string) []problem.Problem {
 	if len(l) == 0 {
 		return nil

@@ -12,13 +12,18 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// An SST of the write column family is settled if it was written so long before T that a rewind
+// cannot change it. The rewind then need not read it. The properties of an SST show its newest
+// version, but not whether a record has a gc_fence after T. So its age must rule that out.
+
 // SettledBefore is how many seconds before T an SST must have been written to be settled. It is
 // the longest time for which two other bounds hold by default:
 //   - An operator can set the clock of PD ahead by a day (max-gap-reset-ts).
 //   - TiDB lets a transaction live for a day (tidb_gc_max_wait_time).
 const SettledBefore = 24 * 60 * 60
 
-// sstFacts has the facts about one SST that settledSSTs and rowsOf need.
+// sstFacts has the facts about one SST that settledSSTs and rowsOf need. Max is its newest version,
+// and is valid only if Trust is set. Created is its creation time in seconds; 0 if it is unknown.
 type sstFacts struct {
 	number uint64
 	level  int
@@ -113,8 +118,9 @@ func (w *Rewriter) servedShare() func(first, last []byte) float64 {
 	}
 }
 
-// rowsOf estimates how many rows SSTs hold together. The SSTs of a level below 0 have no row in
-// common, but another level can have the same rows.
+// rowsOf estimates how many different rows some SSTs hold. From level 1 on, the SSTs of one level
+// do not overlap, so their rows add up. Different levels, and the SSTs of level 0, can have the
+// same rows. So the result is the largest count of one such level, or of one SST of level 0.
 func rowsOf(ssts []sstFacts) (rows int64) {
 	below := map[int]int64{}
 	for _, f := range ssts {
@@ -128,8 +134,9 @@ func rowsOf(ssts []sstFacts) (rows int64) {
 	return rows
 }
 
-// addSettled adds the rows of the settled SSTs to those that the logical pass has counted. The
-// pass has seen each row that the rewind changes, so that only the rows that stay are estimated.
+// addSettled corrects the row counts for the settled SSTs, which have about this many rows. The
+// logical pass may have counted the same rows in other SSTs. So RowsAtT is only raised to rows, if
+// it is lower. RowsNow grows by the same number, so the difference of the two stays exact.
 func (t *Tally) addSettled(rows int64) {
 	if more := rows - t.RowsAtT; more > 0 {
 		t.RowsNow += more
