@@ -11,6 +11,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// This file finds the rows that a replica with gaps can get from the others. Its store calls Sums.
+// The store of each other replica calls Differing with these sums, and sends its rows where they
+// differ. Join then adds the missing records.
+
 // rowsPerSum is the number of rows in one checksum. If one of them differs, the other replica sends
 // all its rows of that span.
 const rowsPerSum = 128
@@ -59,8 +63,9 @@ func sumOf(rows []*row, resolved mvcc.TS) plan.Fingerprint {
 	return plan.FingerprintOf(parts...)
 }
 
-// neededWrites returns the write records that a reader or a lock may need: all above resolved, and
-// the newest Put or Delete at or below it. See plan.JoinRows.Resolved.
+// neededWrites returns the write records that are worth comparing and sending. No lock that began
+// before resolved is still open. So all records after resolved are needed: they may decide a lock.
+// Of the older ones, it returns only the newest Put or Delete, which readers find.
 func (x *row) neededWrites(resolved mvcc.TS) []version {
 	above := slices.IndexFunc(x.writes, func(v version) bool { return v.ts <= resolved })
 	if above < 0 {
@@ -73,8 +78,11 @@ func (x *row) neededWrites(resolved mvcc.TS) []version {
 	return out
 }
 
-// Differing returns the rows of a region where they differ from the sums of another replica.
-// Without sums, it returns those that are only in the log.
+// Differing returns this store's rows of a region, for another replica. The rows include the writes
+// of unapplied entries.
+//
+// For each of q.Sums that differs from the sum here, it returns all rows of that span. For each of
+// q.Spans, it compares nothing, and returns only the records of the unapplied entries.
 func Differing(s *scan.Store, region scan.Region, q plan.DiffQuery) (out []plan.Rows, err error) {
 	spans := slices.Clone(q.Spans)
 	for _, c := range q.Sums {

@@ -10,6 +10,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// This file fills the gaps of the replica that a repair keeps, the own replica, with the rows that
+// the other replicas have sent. Damage may affect only one column family. So plan.Intact says
+// separately whether a replica has all its write records (Writes), and all its locks (Locks).
+
 // change is a record that a replica gets or loses.
 type change struct {
 	kind ikey.Kind
@@ -20,9 +24,10 @@ type change struct {
 type replicaRow struct {
 	*row
 	intact plan.Intact
-	// resolved: at or below it, the row may have only its newest Put or Delete.
+	// resolved says which write records the replica has sent: all after this time, but of the older
+	// ones only the newest Put or Delete. It is 0 for the own replica, which is read completely.
 	resolved mvcc.TS
-	// someLocks: the row has its lock only if that is of the type Put or Delete.
+	// someLocks is true if the sender has left out all locks but those of the types Put and Delete.
 	someLocks bool
 }
 
@@ -108,9 +113,15 @@ func (j *keyJoin) join() error {
 	return j.joinLock()
 }
 
-// isCollected tells whether an intact replica proves that GC has deleted a write record, and every
-// version before it. If that replica has an earlier Put or Delete, the record can only be one that
-// a later version hides from all readers.
+// isCollected tells whether GC has deleted the write record v and all older versions, so that v
+// must not come back. v must be at or below the safe point. The proof is a replica with intact
+// write records that has neither v nor an older Put or Delete.
+//
+// For example, a row had a Put at 10 and a Delete at 20. GC has removed both from the intact
+// replica. A damaged replica has only the Put, which would bring the deleted row back.
+//
+// A replica proves nothing if it has sent a Put or Delete at or below its time resolved. It has
+// left out all older records then, and may well have v.
 func (j *keyJoin) isCollected(v version) bool {
 	return v.ts <= j.safePoint && slices.ContainsFunc(j.replicas(), func(c replicaRow) bool {
 		return c.intact.Writes && !slices.ContainsFunc(c.writes, func(o version) bool {
@@ -119,8 +130,9 @@ func (j *keyJoin) isCollected(v version) bool {
 	})
 }
 
-// findGivenUp returns the Put that the join deletes, although a reader of the own replica finds it
-// at a time, and no replica has a later version by then. It returns false if there is none.
+// findGivenUp tells whether the join takes a row away from a reader at the time at, and returns the
+// Put of that row. That is an own Put, not after at, which the join deletes as uncovered. It does
+// not count if any replica has a later Put or Delete up to at, which hides it anyway.
 func (j *keyJoin) findGivenUp(at mvcc.TS) (version, bool) {
 	for _, v := range j.own.writes {
 		hidden := j.hasVersion(func(o version) bool {
@@ -138,14 +150,16 @@ func (j *keyJoin) isUncovered(v version) bool {
 	return v.Type == mvcc.WritePut && !j.own.intact.Writes && j.isCollected(v)
 }
 
-// replaces tells whether a row lacks a version, or has an earlier record with its timestamp.
+// replaces tells whether v should be put into the row x. It should if x has no record with that
+// timestamp, or one of a lower rank.
 func (v version) replaces(x *row) bool {
 	have, ok := x.at(v.ts)
 	return !ok || v.rank() > have.rank()
 }
 
-// rank orders the records that one timestamp of a key can have, one after the other. A commit
-// overwrites a rollback record. A rollback leaves a flag in a commit record (overlapped rollback).
+// rank tells which of two records with the same key and timestamp TiKV has written later: the one
+// with the higher rank. The order is: a rollback (0), a protected rollback (1), a commit (2), and a
+// commit in which a rollback has left its flag (3).
 func (v version) rank() int {
 	switch {
 	case v.OverlappedRollback:
@@ -173,9 +187,11 @@ func (j *keyJoin) hasVersion(fits func(version) bool) bool {
 	})
 }
 
-// copyValue gives the own replica the value of a record that it takes from a replica. It returns
-// false if no replica has the value. That of the same replica comes first: pipelined DML overwrites
-// its values.
+// copyValue makes sure that the own replica has the long value for a record that it takes from the
+// replica from. It returns false if no replica has the value.
+//
+// Pipelined DML overwrites its values, so replicas can have different ones for one start_ts. The
+// value of from belongs to the record, and wins. Next comes the own value, and then any other.
 func (j *keyJoin) copyValue(start mvcc.TS, from replicaRow) (bool, error) {
 	have, err := j.value(start)
 	if err != nil {

@@ -22,7 +22,8 @@ type heldLock struct {
 	from replicaRow
 }
 
-// joinLock gives the own replica the lock that the key had before the damage, or none.
+// joinLock gives the own replica the lock that the key had before the damage, or none. It drops a
+// lock whose long value no replica has: after a commit, each read of the row would fail.
 func (j *keyJoin) joinLock() error {
 	l := j.trueLock()
 	if l.raw != nil && l.NeedsDefault() {
@@ -42,8 +43,13 @@ func (j *keyJoin) joinLock() error {
 	return nil
 }
 
-// trueLock returns the lock of a replica whose locks are intact; its raw is nil if there is none.
-// Without such a replica, it returns the latest lock that is not known to have ended.
+// trueLock returns the lock that the key should have. Its raw is nil if the key should have none.
+//
+// If the lock column family of a replica is intact, the first such replica decides. Its lock counts
+// unless some replica has the commit or rollback of that lock (hasOutcome).
+//
+// Otherwise any lock may be an old one that damage has uncovered. Then weaker evidence is enough to
+// drop a lock (hasEnded), and the latest of the remaining locks wins.
 func (j *keyJoin) trueLock() (latest heldLock) {
 	for _, c := range j.replicas() {
 		if !c.intact.Locks {
@@ -94,11 +100,14 @@ func (j *keyJoin) hasOutcome(l mvcc.Lock, _ bool) bool {
 	})
 }
 
-// hasEnded tells whether the records of this key show that a lock was deleted: its transaction has
-// a record, or another one has committed later. Only holders of a shared lock commit side by side.
+// hasEnded tells whether TiKV must have deleted a lock. One of these is enough:
+//   - A replica has the commit or rollback of its transaction.
+//   - Another transaction has committed at the key later, which the lock would have prevented. For
+//     a shared lock, a record of the type Lock does not count: another holder may have written it.
+//   - The lock began before j.resolved, and a replica has intact write records.
 //
-// A lock from before j.resolved has ended, too. It stays if its commit record may be lost: then the
-// lock has the only copy of the change.
+// No transaction from before j.resolved is still open. But without intact write records, its commit
+// record may be lost. The lock then has the only copy of the change, and must stay.
 func (j *keyJoin) hasEnded(l mvcc.Lock, shared bool) bool {
 	return j.hasOutcome(l, shared) || j.hasVersion(func(v version) bool {
 		return v.ts > max(l.StartTS, l.ForUpdateTS) &&

@@ -14,6 +14,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// This file restores lost records from raft log entries that the store has applied, and still has.
+// It replays their commands into a temporary database. restore.go compares that database with the
+// store, and decides which records come back.
+
 // Lost says which records a store may have lost.
 type Lost struct {
 	// Spans has the rows, by column family, as plan.Union returns them.
@@ -22,7 +26,8 @@ type Lost struct {
 	Oldest, Newest uint64
 	// Unflushed: the records were in write-ahead logs, and the region records in SSTs are older.
 	Unflushed bool
-	// Needed: the records are values that readers need. A tombstone of one is not GC's.
+	// Needed is true if the lost records are values that readers still need. GC deletes no such
+	// value, so it comes back even if the store has a tombstone for it.
 	Needed bool
 	// FirstLog is the first write-ahead log that had such records; 0: unknown. SSTs with lower
 	// numbers are older than they are.
@@ -110,8 +115,12 @@ func (r *Restorer) Add(requests []raftstate.Request, keys []plan.Span) error {
 	return nil
 }
 
-// addRecord notes one put or delete in r.logged. raw: the command touches only the default column
-// family, as those of RawKV do.
+// addRecord notes one put or delete in r.logged: as transactional, as RawKV, or as both. raw is
+// true if the command touches only the default column family.
+//
+// A record is RawKV if raw is true, or if its key has no transactional form. But GC also deletes
+// long values with commands that touch only that column family. So such a delete of a transactional
+// key is noted as both.
 func (r *Restorer) addRecord(q raftstate.Request, raw bool) error {
 	key := append([]byte{mvcc.DataPrefix}, q.Key...)
 	_, _, txn := split(q.CF, key)
@@ -140,8 +149,10 @@ func (r *Restorer) forget(family string, s plan.Span) error {
 	return r.in.Add(family, ikey.KindRangeDelete, lower, upper)
 }
 
-// deleteRange follows a range deletion. If the command only notifies, each store has deleted the
-// range by itself, in all column families.
+// deleteRange replays a range deletion: the records that earlier commands have written there must
+// not come back. It also adds the range to r.dropped, so that Restore deletes the records which
+// damage has uncovered in it. A NotifyOnly command is not added. It deletes nothing, and only says
+// that each store deletes the range by itself.
 func (r *Restorer) deleteRange(q raftstate.Request, keys []plan.Span) (err error) {
 	for _, k := range keys {
 		s, ok := k.Cut(q.Key, q.EndKey)
@@ -156,8 +167,9 @@ func (r *Restorer) deleteRange(q raftstate.Request, keys []plan.Span) (err error
 	return err
 }
 
-// ingest follows an ingested file, whose records are not in the log. They may replace earlier
-// records of RawKV, and lie in a range that was deleted before.
+// ingest replays the ingest of an SST. The log has only the range of that file, and not its
+// records. They may have overwritten RawKV records, so ingest forgets the logged ones in the range.
+// They may also have filled a deleted range again, so ingest takes the range out of r.dropped.
 func (r *Restorer) ingest(f *raftstate.SST, keys []plan.Span) (err error) {
 	end := f.End
 	if len(end) > 0 { // the last key of the file, with or without a timestamp
@@ -176,9 +188,10 @@ func (r *Restorer) ingest(f *raftstate.SST, keys []plan.Span) (err error) {
 // ErrMayBeRewound is the error of RestoreAlone.
 var ErrMayBeRewound = errors.New("the logs of all regions must show whether the store was rewound")
 
-// RestoreAlone is Restore for a Restorer that has only the commands of the regions with lost
-// records. If an unknown rewind could change the result, it does nothing but return
-// ErrMayBeRewound: see findRewinds.
+// RestoreAlone is Restore for a caller that has added only the commands of the regions with lost
+// records. These are too few to show whether an unrecorded rewind has deleted a record on purpose.
+// If that matters for the result, it changes nothing and returns ErrMayBeRewound. The caller must
+// then begin again with the commands of all regions.
 func (r *Restorer) RestoreAlone() (added int64, err error) {
 	r.alone = true
 	return r.Restore()
@@ -209,7 +222,8 @@ func (r *Restorer) Restore() (added int64, err error) {
 	return added, nil
 }
 
-// followTombstones forgets the records below range tombstones that are newer than all lost records.
+// followTombstones applies the store's range tombstones to r.logged, if they are newer than all
+// lost records. They would have deleted the lost records anyway, so these must not come back.
 func (r *Restorer) followTombstones() error {
 	for cf, spans := range r.lost.Spans {
 		lower, upper := scan.Bounds(plan.Span{Start: spans[0].Start, End: spans[len(spans)-1].End})

@@ -166,10 +166,12 @@ func (x *row) value(s *scan.Store, start mvcc.TS) ([]byte, error) {
 	return append([]byte{}, v...), err
 }
 
-// readUnapplied returns the records that the readable unapplied entries of a log write in the given
-// spans. Entries after a hole, or after a merge that cannot be finished, are never applied. But
-// their commit records show what clients were told. The question names the entries that do not
-// count, and has those that continue the log.
+// readUnapplied returns the records that the readable unapplied entries of a region write in the
+// given spans. That includes entries which TiKV will never apply, as after a hole in the log or a
+// merge that cannot finish. Their commit records still show which commits clients were told of.
+//
+// It ignores the entries whose indexes are in q.Void. After the store's own log, it reads
+// q.Entries, which continue that log.
 func readUnapplied(s *scan.Store, r scan.Region, spans []plan.Span,
 	q plan.DiffQuery) (*scan.LogOverlay,
 	error) {

@@ -144,9 +144,14 @@ func (h *replicaSum) addLock(c *scan.Cursor, r scan.Record) error {
 	return nil
 }
 
-// addWrites hashes the write records above the horizon, the later one of q.SafePoint and q.Since.
-// Of the older records, only the Put counts that a reader finds at the horizon: GC may have deleted
-// the others. If q.Since is the later time, that Put must also be the newest version of its row.
+// addWrites hashes the write records of a span with their values, up to q.Until if that is set.
+//
+// The horizon is the later one of q.SafePoint and q.Since. All records after it count. Of the older
+// records, only the Put that a reader finds at the horizon counts, because GC may have deleted the
+// others. If q.Since is the later time, that Put counts only if no newer Put or Delete follows it.
+//
+// For example, a row has Puts at 10, 20 and 40. With the safe point 30, those at 20 and 40 count.
+// With q.Since 30 and an earlier safe point, only that at 40 counts.
 func (h *replicaSum) addWrites(span plan.Span) error {
 	var row []byte
 	// Both flags are about the Puts and Deletes of the row so far, which are newer than the current

@@ -13,12 +13,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// restorePass decides which records of the logs a store gets.
+// restorePass decides which lost records a store gets back from its raft logs. x.logged has the
+// last put or delete that the logged commands make to each record. x.lost has the keys at which the
+// store may have lost records, and the highest sequence number of these records (Newest).
 //
 // # The rule
 //
-// A record that may be lost becomes what the last command has made of it. But some changes of a
-// store are in no log, and no record may undo them:
+// At such a key, the pass repeats the last logged put or delete. But some changes of a store are in
+// no log, and the pass must not undo them:
 //
 //  1. GC deletes versions. If a compaction does it, there is no trace, and a version can come back
 //     together with the later one that hides it. If the store shows that a Put or a Delete was
@@ -27,7 +29,8 @@ import (
 //  3. A rewind deletes versions and locks: see scan.Rewind.
 //  4. A record that is newer than all lost ones stays, whatever wrote it.
 //
-// A value comes back only for a write record or a lock, and these come back only with their value.
+// A value comes back only for a write record or a lock. A write record comes back only with its
+// value. restoreLocks has the rule for a lock without its value.
 type restorePass struct {
 	*Restorer
 	// rewinds are the earlier rewinds of the store. findRewinds sets them in the first step.
@@ -164,7 +167,9 @@ func (x *restorePass) deleteUnlogged(cf string, s plan.Span) error {
 
 // restoreRaw restores the records of RawKV. Those of API V2 have versions, which GC collects.
 func (x *restorePass) restoreRaw() error {
-	var collected []byte // the row
+	// collected is the last row in which the store has a tombstone for a version. GC has deleted
+	// that version, so neither it nor an older one comes back.
+	var collected []byte
 	versions := x.s.HasRawV2()
 	for _, cf := range []string{scan.CFDefault, scan.CFWrite} {
 		err := eachNewest(x.logged.CF(rawFamily(cf)), func(p *rocks.Pass) error {
@@ -210,7 +215,10 @@ func (x *restorePass) restoreNeededValues() error {
 	})
 }
 
-// isRemoved tells whether the store has deleted a value after the logs have written it.
+// isRemoved tells whether the store has deleted a value on purpose, so that it must not come back.
+// A tombstone shows that, with two exceptions. If the lost records were in write-ahead logs
+// (Unflushed), the tombstone may be older than they are. If readers still need the lost values
+// (Needed), GC cannot have written it.
 func (x *restorePass) isRemoved(have storedRecord) bool {
 	return have.deleted && !x.lost.Unflushed && !x.lost.Needed
 }
@@ -240,9 +248,13 @@ func (x *restorePass) startsOf(row []byte) (out []mvcc.TS, err error) {
 type valueState int
 
 const (
-	valueThere  valueState = iota
-	valueLogged            // it may be lost, and the logs have it
+	// valueThere: the store has the value.
+	valueThere valueState = iota
+	// valueLogged: damage may have taken the value, and the logs have it.
+	valueLogged
+	// valueLost: damage may have taken the value, and neither the store nor the logs have it.
 	valueLost
+	// valueDeleted: the store has deleted the value on purpose.
 	valueDeleted
 )
 
@@ -333,7 +345,9 @@ func (x *restorePass) restoreLocks() error {
 					return err
 				}
 			}
-			if state == valueDeleted { // a lock whose value is lost names the loss
+			// If the value was deleted on purpose, the lock has ended. If the value is only lost,
+			// the lock still comes back, so that the loss can be seen.
+			if state == valueDeleted {
 				kind, value = ikey.KindDelete, nil
 			}
 		}

@@ -27,7 +27,9 @@ func isLockRewound(rewinds []scan.Rewind, l mvcc.Lock) bool {
 	return slices.ContainsFunc(rewinds, func(r scan.Rewind) bool { return l.StartTS <= r.Until })
 }
 
-// afterRewinds returns a write record that no rewind has deleted, as the rewinds have left it.
+// afterRewinds takes a logged write record that the rewinds have kept. If its gc_fence points to a
+// version that a rewind has deleted, it returns the record without the gc_fence, as that rewind has
+// left it. Otherwise it returns the record unchanged.
 func afterRewinds(rewinds []scan.Rewind, ts mvcc.TS, value []byte) []byte {
 	if w, err := mvcc.ParseWrite(value); err == nil && isRewound(rewinds, w.GCFence) {
 		if d, _ := mvcc.Rewind(ts, ts, value); d.Action == mvcc.ClearGCFence {
@@ -40,10 +42,13 @@ func afterRewinds(rewinds []scan.Rewind, ts mvcc.TS, value []byte) []byte {
 // maxInferredRewinds is how many rewinds findRewinds tells apart. Each lookup tries all of them.
 const maxInferredRewinds = 64
 
-// findRewinds finds the rewinds of the store. One without a backup or a mark shows in the data: GC
-// never deletes the newest Put of a row. So if the logs have such a Put, and the store lacks it or
-// its value although no damage explains that, somebody has deleted it. All versions around it count
-// as deleted, too, up to the nearest ones that the store has.
+// findRewinds sets x.rewinds. scan.Rewinds returns the rewinds that have left a backup or a marker
+// file in the data directory. findRewinds infers others from the data, unless the lost records were
+// in write-ahead logs (Unflushed).
+//
+// GC never deletes a Put that is the newest version of its row. Suppose that the logs have such a
+// Put, and the store lacks it or its value, although no damage (x.lost) explains that. Then
+// somebody has deleted it on purpose. inferRewinds turns these timestamps into periods.
 func (x *restorePass) findRewinds() (err error) {
 	if x.rewinds, err = scan.Rewinds(x.s.FS, x.s.Layout.Dir); err != nil || x.lost.Unflushed {
 		return err
