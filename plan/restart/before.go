@@ -2,9 +2,9 @@ package restart
 
 import "github.com/tikv-repair/tikv-repair/pdstate"
 
-// BeforeStart returns the steps that the operator must do by hand before PD runs. It leaves out the
-// start of PD itself if that is a start as usual, or if resume revives the member Input.ReviveAt.
-// The result is nil if no step remains.
+// BeforeStart is for a resume that starts PD itself. It returns the steps that the operator must
+// first do by hand, such as moving damaged files aside. The result is nil if there are none, and
+// resume can go on.
 func BeforeStart(in Input) []Step {
 	s := newStepBuilder(in)
 	if in.Repair != nil {
@@ -12,7 +12,11 @@ func BeforeStart(in Input) []Step {
 	}
 	s.setConfigAside()
 	s.startPD()
-	// The start as usual is for people only if a cure waits for it, or follows it.
+	// resume can start PD in two cases: it revives the member in.ReviveAt, or a majority of the
+	// members starts as usual (PDRouteStart). The start is then the last step, and is left out.
+	//
+	// Two faults leave even a usual start to the operator. Wrong placement rules need a command
+	// that runs during the start (ruleCure). A lost member must be replaced after it (CureReplace).
 	usual := s.route == PDRouteStart && s.ruleCure() == nil &&
 		len(s.faultsCuredBy(pdstate.CureReplace)) == 0
 	if in.ReviveAt != "" || usual { // the last step is not one for people

@@ -57,7 +57,9 @@ func (s *stepBuilder) startClients() {
 func WithStartOfTiDB(steps []Step, done int, launches bool) []Step {
 	late := func(s Step) bool { return s.What == "Restart all TiDB servers" }
 	next := 1 + slices.IndexFunc(steps, func(s Step) bool { return s.Kind == KindStart })
-	// If TiKV has started under a running TiDB, people still have to restart that TiDB.
+	// Steps with KindStartClients are up to date. If people start the servers, the steps also stay
+	// as they are in two more cases. Either TiKV has started already (done >= next), so that a
+	// running TiDB still needs its late restart. Or the steps have no such restart.
 	if Has(steps, KindStartClients) ||
 		!launches && (done >= next || !slices.ContainsFunc(steps, late)) {
 		return steps

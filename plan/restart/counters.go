@@ -12,10 +12,12 @@ import (
 // counter. TiDB would then give out these ids again.
 type Counters struct {
 	GlobalID *GlobalID `json:"next_global_id,omitempty"`
-	// Behind and Unchecked have the tables of users first.
+	// Behind are the counters that are known to be too low. Unchecked are those that may be, and
+	// that the repair cannot check. Both lists have the tables of users first.
 	Behind    []Counter `json:"behind,omitempty"`
 	Unchecked []Counter `json:"unchecked,omitempty"`
-	// Unread: NextGlobalID is lost, or waits in a snapshot.
+	// Unread is true if the repair cannot read NextGlobalID, from which TiDB takes the ids of
+	// databases, tables and DDL jobs. Its record is lost, or in a snapshot that is not applied yet.
 	Unread bool `json:"unread,omitempty"`
 	// Unanswered: the plan was made without the answers about the counters.
 	Unanswered bool `json:"unanswered,omitempty"`
@@ -38,19 +40,26 @@ type Counter struct {
 	SQL     string `json:"sql,omitempty"`
 }
 
-// Holds tells whether no counter is known to be behind, after a look at all that can be checked.
+// Holds tells whether the counters have passed the check: the stores have answered, NextGlobalID
+// was readable, and no counter is known to be too low. It ignores Unchecked, and is true for nil.
 func (c *Counters) Holds() bool {
 	return c == nil || c.GlobalID == nil && len(c.Behind) == 0 && !c.Unread && !c.Unanswered
 }
 
-// globalIDMargin is for the ids of lost jobs, and of lost tables without rows. Rows of TiDB's own
-// tables may name them, such as those of the ranges that GC has yet to delete.
+// globalIDMargin is how far NextGlobalID is raised above the highest known id. Lost DDL jobs, and
+// lost tables without rows, may have had higher ids. TiDB's own tables may still name these ids,
+// for example in the ranges that GC has yet to delete.
 const globalIDMargin = 100
 
-// RaiseGlobalID returns the way from a value of NextGlobalID to one above highest. No statement
-// sets that counter. But a database takes one id, and so does each job that creates or drops it. No
-// table gets an id meanwhile, so no row is read or deleted. database must be an unused name that
-// needs no quotes. If it exists after all, mysql stops at the error, before the DROP.
+// RaiseGlobalID returns a shell command that raises NextGlobalID from value to more than highest
+// plus globalIDMargin.
+//
+// No statement sets that counter. So the command creates and drops an empty database many times.
+// Each round uses three ids: one for the database, and one for each of the two DDL jobs. No table
+// gets an id meanwhile, so no row is read or deleted.
+//
+// database must be an unused name that needs no quotes. If it exists after all, mysql stops at the
+// error, before the DROP.
 func RaiseGlobalID(value, highest int64, database string) *GlobalID {
 	return &GlobalID{value, highest, fmt.Sprintf("yes 'CREATE DATABASE %[1]s; DROP DATABASE "+
 		"%[1]s;' | head -n %d | mysql -h TIDB-HOST -P 4000 -u root -p", database,

@@ -8,10 +8,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
-// TiKV must not start while PD would accept the old disk of a lost store. PD makes tombstones only
-// every 10 s, but it can be made to refuse a store at once: with strictly-match-label it registers
-// no store that has a label outside its location-labels, and a store keeps the labels that PD has
-// for it (tikv/pd v5.4.3 to v8.5.7, server/cluster/cluster.go putStoreImpl, checkStoreLabels).
+// TiKV must not start while PD would accept the old disk of a lost store. PD refuses a store that
+// is a tombstone, but makes tombstones only every 10 s. This file saves that wait.
+//
+// One step gives each lost store an extra label, and switches strictly-match-label on. PD then
+// registers no store with a label outside its location-labels. A store keeps the labels that PD has
+// for it, so PD refuses the lost stores at once. A later step switches the setting off again
+// (tikv/pd v5.4.3 to v8.5.7, server/cluster/cluster.go putStoreImpl, checkStoreLabels).
 
 // LostLabel is the key of the label that lost stores get.
 const LostLabel = "tikv-repair"
@@ -22,26 +25,34 @@ func strictLabels(on bool) pdstate.Request {
 	return post("config/replicate", map[string]string{strictSetting: strconv.FormatBool(on)})
 }
 
-// LeftStrict tells whether an unfinished attempt at the steps has switched strictly-match-label on.
+// LeftStrict tells whether an unfinished attempt at the steps, and not the operator, has switched
+// strictly-match-label on. Such an attempt leaves two more signs: PD's schedulers are stopped
+// (Halted), and a store has LostLabel.
 func LeftStrict(p *pdstate.Summary) bool {
 	return p.StrictLabels && Halted(p) && slices.ContainsFunc(p.Stores, func(s pdstate.Store) bool {
 		return s.Labels[LostLabel] != ""
 	})
 }
 
-// mayUseStrictLabels tells whether TiKV can start before the lost stores are tombstones.
+// mayUseStrictLabels tells whether the steps may use strictly-match-label, so that TiKV can start
+// before the lost stores are tombstones.
 func (s *stepBuilder) mayUseStrictLabels() bool {
-	// PD makes no tombstone of a store with regions, and each tombstone resets the cluster version.
+	// Each of these rules it out:
+	//   - PD may know regions. It makes no tombstone of a store that still has some.
+	//   - Another release of TiKV will start. A late tombstone would reset the cluster version.
+	//   - The setting is on already.
+	//   - LostLabel is one of the location-labels, so PD would accept it.
 	if !s.in.NoRegions || s.in.Release != "" || s.pd.StrictLabels ||
 		slices.Contains(s.pd.LocationLabels, LostLabel) {
 		return false
 	}
+	// PD must know each store that stays, or its labels cannot be checked here.
 	for _, st := range s.in.Stores {
 		if len(s.pd.Unknown([]uint64{st.StoreID})) > 0 {
 			return false
 		}
 	}
-	// PD would refuse it.
+	// Each store that stays must have exactly the location-labels, or PD would refuse it, too.
 	return !slices.ContainsFunc(s.remainingStores(), func(st pdstate.Store) bool {
 		keys := s.pd.LocationLabels
 		return len(st.Labels) != len(keys) ||

@@ -12,6 +12,10 @@ import (
 
 // The steps after a repair change settings of PD: they stop its schedulers, and let it add replicas
 // faster. This file restores the old values, and lists those that still differ.
+//
+// scheduleLimits has the limits of the schedulers, with PD's defaults. The steps set all to 0. The
+// first is the limit for replicas, which completeReplicas raises again before the others. So
+// scheduleLimits[1:] are the limits that stay 0 until the end.
 
 // limitOf returns the value of a limit; PD's default if it is not known.
 func limitOf(p *pdstate.Summary, l pdstate.Limit) int {
@@ -56,6 +60,7 @@ func (s *stepBuilder) resumeSchedulers() {
 		step.Warnings = []string{"PD had 0 for all of these limits, as after an earlier attempt " +
 			"at these steps. This sets the defaults: if your cluster had other values, use them"}
 	case limitOf(s.pd, replicaLimit) == 0:
+		// The operator had chosen 0, and completeReplicas has raised it.
 		on[replicaLimit.Name] = 0
 	}
 	var stores []uint64
@@ -141,7 +146,8 @@ func Compare(url string, old, now *pdstate.Summary, steps []Step, sent int) Chan
 	return c
 }
 
-// Add names the settings that sent steps have changed for good.
+// Add adds the settings that the sent steps have changed, and that resume does not restore, such as
+// a lower max-replicas. Such a step has Later set, and its LaterCommand restores the old value.
 func (c *Changed) Add(sent []Step) {
 	for _, s := range sent {
 		if s.Later == "" || !s.Automatic() {

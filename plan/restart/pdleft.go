@@ -36,7 +36,13 @@ const (
 	PDRouteUnseen  PDRoute = "unseen"     // PD's directories were not read
 )
 
-// Route chooses the way to a PD with a majority of members.
+// Route chooses the way to a PD with a majority of members:
+//   - PDRouteUnseen if nobody has looked for PD's directories.
+//   - PDRouteRecover if no directory is left, no given member can start (Dead), or the given PD is
+//     an empty one.
+//   - PDRouteStart if a majority of the members is usable, at their old peer URLs.
+//   - PDRouteForce otherwise. Members that were copied to other URLs (PDMoved) need it even with a
+//     majority: they would look for each other in the cluster that they come from.
 func (in Input) Route() PDRoute {
 	p := in.PD
 	switch {

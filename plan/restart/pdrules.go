@@ -101,12 +101,14 @@ func relaxRuleSet(rules []pdstate.Rule, stores []pdstate.Store) []ruleChange {
 	slices.SortStableFunc(rules, func(a, b pdstate.Rule) int {
 		return cmp.Compare(matchingStores(a), matchingStores(b))
 	})
+	// now[i] becomes the relaxed form of rules[i].
 	now := slices.Clone(rules)
 	if canSatisfy(now, stores) {
 		return nil
 	}
-	// The data lives on the stores that stay. If no leader may be there, the first rule for leaders
-	// gets all of them.
+	// A region needs a leader on one of the stores that stay. If no rule allows that, take the
+	// first rule whose replicas may lead, and drop its label constraints. It then asks for the
+	// voters of all rules together, and moves to the front, so that it chooses its stores first.
 	canLead := slices.ContainsFunc(rules, func(r pdstate.Rule) bool {
 		return r.Leads() && matchingStores(r) > 0
 	})

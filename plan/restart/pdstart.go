@@ -10,7 +10,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
-// startPD adds the steps after which PD serves again, with the knowledge of its newest member.
+// startPD adds the steps after which PD serves again. If resume revives a member itself
+// (in.ReviveAt), one step announces that. Otherwise the route decides: a majority starts as usual,
+// the newest member goes on alone, or pd-recover makes a new PD.
+//
+// The other calls add steps only if PD's directories have a certain fault. cureFiles sets damaged
+// files aside, and disarm clears etcd's NOSPACE alarm. cureRules overrides wrong placement rules,
+// at the given URL, or at PD's usual one for "". replaceMembers replaces members that cannot start.
 func (s *stepBuilder) startPD() {
 	s.cureFiles()
 	if s.in.ReviveAt != "" {
@@ -71,6 +77,8 @@ func (s *stepBuilder) forceNewCluster() {
 	for _, f := range lost {
 		ask.Warnings = append(ask.Warnings, f.Dir+" does not count. It cannot start: "+f.Reason)
 	}
+	// p.Lost names all members without a usable directory. lost has the faults of those that were
+	// given, and cannot start. If these account for all of p.Lost, there is nothing to ask.
 	if len(lost) == 0 || len(lost) < len(p.Lost) {
 		s.add(ask)
 	}
@@ -107,7 +115,9 @@ func peerPort(urls []string) string {
 	return "2380"
 }
 
-// emptyPDStep is the step that starts a PD without data.
+// emptyPDStep returns the step that starts a PD without data. s.lostPD is the PD whose directories
+// the operator has given; nil if there were none. If it is Dead, none of its members can start. If
+// it is not Dead, it is already a new and empty PD, which only has to start.
 func (s *stepBuilder) emptyPDStep() Step {
 	old := s.lostPD
 	if old != nil && !old.Dead {

@@ -21,7 +21,11 @@ type Revival struct {
 	Moved bool
 }
 
-// Revival returns nil if a start as usual is enough, or if only people can make PD start.
+// Revival returns how resume can bring PD back; nil if that is not necessary, or not possible.
+//
+// With PDRouteForce, the newest member goes on alone. resume cannot do that if PD has a NOSPACE
+// alarm (CureDisarm) or placement rules that it cannot load (ruleCure): the operator must cure
+// these. With PDRouteRecover, resume makes a new PD. That needs a store, for the id of the cluster.
 func (in Input) Revival() *Revival {
 	s := newStepBuilder(in)
 	switch {

@@ -15,9 +15,11 @@ import (
 // recoveringMarker is the path of the marker snapshot-recovering in PD's API.
 const recoveringMarker = "admin/cluster/markers/snapshot-recovering"
 
-// raiseIDs makes sure that PD gives out no id twice. PD takes a new bound only while the marker
-// snapshot-recovering is set (tikv/pd release-8.5 server/api/admin.go recoverAllocID), and takes a
-// smaller one, too.
+// raiseIDs adds a step that lets PD continue at s.newID, far above all known ids, if PD could
+// otherwise give out an id twice.
+//
+// PD accepts a new bound only while the marker snapshot-recovering is set. It does not check that
+// the new bound is higher (tikv/pd release-8.5 server/api/admin.go recoverAllocID).
 func (s *stepBuilder) raiseIDs() {
 	if s.route == PDRouteRecover && s.in.Live == nil {
 		return // pd-recover has done it
@@ -27,8 +29,9 @@ func (s *stepBuilder) raiseIDs() {
 		seen := slices.MaxFunc(append(s.seenIDs(), p.MaxID), func(a, b pdstate.IDFound) int {
 			return cmp.Compare(a.Value, b.Value)
 		})
-		// PD continues at AllocID. If it restarts from a minority, even an AllocID above all known
-		// ids is not safe until it has been raised.
+		// PD continues at AllocID, so that must be at least the highest known id. If only a
+		// minority of PD's members is left, the lost ones may have given out more ids. Then the
+		// step is needed anyway, unless an earlier run has done it.
 		enough := p.AllocID.Value >= seen.Value
 		switch {
 		case enough && (!s.isFromMinority() || s.hasRaisedIDs()):
@@ -96,7 +99,11 @@ func (s *stepBuilder) seenIDs() []pdstate.IDFound {
 // The warning of that step says what to do.
 const TooFarAhead = "too larger than now"
 
-// raiseTimestamps makes sure that no timestamp is given out twice.
+// raiseTimestamps adds a step that raises PD's timestamps above s.maxTS, the highest known one.
+//
+// PD continues after the end of its saved TSO window (Window). So no step is needed if that window
+// covers s.maxTS. The exception is a PD of which only a minority is left: its lost members may have
+// saved a later window.
 func (s *stepBuilder) raiseTimestamps() {
 	if s.maxTS.Value == 0 ||
 		s.in.PD != nil && s.in.PD.Window.Value >= s.maxTS.Value && !s.isFromMinority() {
