@@ -185,7 +185,8 @@ func Find(in Input) (*Limits, error) {
 			DRState: p.DRState, DRReserve: p.DRReserve}
 		for _, s := range p.Stores {
 			if s.TiFlash() {
-				delete(absent, s.ID) // its learners lead nothing
+				// TiFlash has only learners, so the operator need not give its stores.
+				delete(absent, s.ID)
 			}
 		}
 	}
@@ -311,7 +312,9 @@ func (l *Limits) addConclusions(in Input) {
 	}
 }
 
-// addPDConclusions writes the conclusions from the timestamps of PD.
+// addPDConclusions writes the conclusions from the timestamps of PD. ConsistentTS is a time at
+// which PD proves all transactions whole, or 0; ConsistentWhy has the reason. DRState is the state
+// of DR Auto-Sync, or "" without it. DRReserve, if set, is a reason to doubt that state.
 func (l *Limits) addPDConclusions(say func(format string, args ...any)) {
 	p := l.PD
 	if p == nil {

@@ -265,7 +265,8 @@ func (e *limitsEvidence) lookUpKey(user []byte, start mvcc.TS) (TxnKeyAt, error)
 	return k, nil
 }
 
-// txnSeen is what locks and logs tell about a transaction. Its keys are looked up later.
+// txnSeen collects the facts about one transaction from its locks, in the data and in the raft
+// logs. examineTxn then looks up its keys.
 type txnSeen struct {
 	// keys has the raw user keys that the locks name. The value is true if a commit needs a
 	// prewrite of the key, and false if the key only had a pessimistic lock.
@@ -324,6 +325,7 @@ func (l *Limits) findUnfinishedTxns(in Input) error {
 			}
 		}
 	}
+	// The Judge finds whether a transaction has committed. With MaxTS, no commit is too late.
 	j := txn.NewJudge(mvcc.MaxTS, e)
 	// Sorted by key, because neighbouring keys are in the same blocks.
 	for _, k := range slices.SortedFunc(maps.Keys(seen), func(a, b mvcc.TxnKey) int {
@@ -356,8 +358,12 @@ func (l *Limits) findUnfinishedTxns(in Input) error {
 	return nil
 }
 
-// examineTxn looks up the keys of one transaction. The result is nil if the transaction is
-// finished.
+// examineTxn looks up the keys of one transaction, and returns its state. The result is nil if the
+// transaction is finished: it is not torn, and no store has one of its locks any more.
+//
+// For example, an applied log entry shows a prewrite of key A with the primary key B. A has a
+// commit record. If B has one, too, the transaction is finished. If B has neither a commit record
+// nor a lock, the transaction is torn.
 func (l *Limits) examineTxn(in Input, e *limitsEvidence, j *txn.Judge, k mvcc.TxnKey,
 	seen *txnSeen) (*TxnLimit, error) {
 	t := &TxnLimit{Txn: k, Async: seen.async}
@@ -380,7 +386,9 @@ func (l *Limits) examineTxn(in Input, e *limitsEvidence, j *txn.Judge, k mvcc.Tx
 			}
 		}
 	}
-	// If locks remain, they can prove a commit that no record shows yet.
+	// If prewritten locks remain, ask the Judge. An async commit has committed once all its keys
+	// are locked, although no record shows that. The Judge learns of a commit that was found above
+	// through e.commits.
 	var v txn.Verdict
 	if seen.held && seen.prewritten {
 		e.commits[k.StartTS] = max(e.commits[k.StartTS], t.CommitTS)
@@ -413,8 +421,8 @@ func (l *Limits) examineTxn(in Input, e *limitsEvidence, j *txn.Judge, k mvcc.Tx
 	case v.Outcome == txn.OutcomeCommitted:
 		t.State, t.CommitTS = TxnCommitted, v.CommitTS
 	case v.Outcome == txn.OutcomeRolledBack:
-		// Without a rollback record, the verdict rests on a missing key, whose replica may only
-		// lag.
+		// The Judge also says "rolled back" if a key has neither a lock nor a record. But the
+		// replica of that key may only lag. So only a rollback record gives TxnRolledBack.
 		t.State, t.CommitTS = TxnIncomplete, 0
 		if t.Named(KeyRolledBack)+t.Named(KeyRollbackWait) > 0 {
 			t.State = TxnRolledBack
