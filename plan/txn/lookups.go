@@ -25,10 +25,11 @@ type KeyState struct {
 	Hidden bool        `json:",omitempty"`
 }
 
-// Lookups has the methods of Evidence about keys, for a store that may be far away. A lookup
-// without an answer is noted, and finds nothing. The caller then asks the store for all open keys
-// at once, and judges again. So the round trips depend on how lookups depend on each other, and not
-// on their number.
+// Lookups collects the lookups of keys on a remote store, so that one round trip answers many. It
+// has those methods of Evidence that read a key. The caller works in rounds:
+//   - It judges its transactions. Each new lookup finds nothing, and is noted as open.
+//   - It sends the keys of Open to the store, and passes the answers to Take.
+//   - It judges again. The verdicts count only when no lookup is open any more.
 type Lookups struct {
 	// states has an entry for each lookup so far. The entry is zero until Take fills it.
 	states map[keyStart]*KeyState
@@ -90,6 +91,7 @@ func (l *Lookups) RollbackAt(user []byte, start mvcc.TS) (bool, error) {
 func (l *Lookups) LockOf(user []byte) ([]mvcc.Lock, error) {
 	k := l.locks[string(user)]
 	if k == nil {
+		// Any start_ts will do, because each answer has all locks of the key.
 		k = l.lookUp(user, mvcc.MaxTS)
 	}
 	if k.Hidden {

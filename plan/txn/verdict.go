@@ -9,6 +9,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
+// This file finds out whether a transaction has committed, for a rewind to T (j.t). The Judge reads
+// the records and locks of the given stores through j.ev. j.ev.Here tells whether these stores have
+// the region of a key at all. If they do not, or if damage hides the key (ErrHidden), a missing
+// record proves nothing.
+
 // Outcome of a transaction.
 type Outcome uint8
 
@@ -100,6 +105,7 @@ func (c *verdictCache) keep(k mvcc.TxnKey, v Verdict) {
 //     otherwise nothing was decided;
 //  5. nothing: rolled back, because the primary is the first to be prewritten and the last to go.
 func (j *Judge) Verdict(k mvcc.TxnKey) (Verdict, error) {
+	// A store that carries out a plan gets the verdicts from that plan. They are final.
 	if v, ok := j.given[k]; ok {
 		return v, nil
 	}
@@ -192,8 +198,9 @@ func (j *Judge) committedVerdict(commit mvcc.TS, why string) Verdict {
 	return Verdict{Outcome: OutcomeCommitted, CommitTS: commit, Reason: why}
 }
 
-// unknownVerdict returns the verdict if a key is on a store that was not given. Another lock of the
-// transaction may still exclude a commit ≤ T.
+// unknownVerdict returns the verdict if a deciding key is damaged, or on no given store. That is
+// OutcomeUnknown, with one exception. j.late has the transactions with a lock whose timestamps are
+// after T. Such a transaction cannot have committed by T, so it gets OutcomeLate.
 func (j *Judge) unknownVerdict(k mvcc.TxnKey, why string) Verdict {
 	if late, ok := j.late[k]; ok {
 		return Verdict{Outcome: OutcomeLate, Reason: "another lock of the transaction decides: " +
@@ -274,8 +281,9 @@ func (j *Judge) judgeAsync(k mvcc.TxnKey, primary mvcc.Lock) (Verdict, error) {
 			text.Plural(1+len(primary.Secondaries), "key", "keys"), maxCommit)), nil
 }
 
-// TxnVerdict decides all locks of one transaction, on all stores: rules 1 and 2 of Decider come
-// first.
+// TxnVerdict is the verdict on one transaction, as a plan carries it to all stores. A Decider does
+// not consult it for locks that are pessimistic or shared, or have a timestamp after T. It always
+// removes those.
 type TxnVerdict struct {
 	Txn mvcc.TxnKey `json:"transaction"`
 	Verdict
