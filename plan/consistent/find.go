@@ -20,8 +20,14 @@ import (
 // replica is busy if it was written all the time until its mark. A lag is a sign that a replica has
 // stopped to receive entries while the cluster went on.
 //
-// Each range has two ends. The proven end follows from the mark, and is very old for an idle
-// region. The believed end assumes that a replica without a lag has kept up with its store.
+// Each range has two ends: times up to which it has all commits. The proven end follows from the
+// mark, and is very old for an idle region. The believed end assumes that a replica without a lag
+// has kept up with its store.
+//
+// For example, a store was written until 12:00, and one of its replicas has the mark 09:00. That
+// range is proven complete only until about 09:00. It is believed to have been idle since. Now
+// suppose that a busy replica of the store fell silent at 11:58. Then the idle one may have missed
+// entries, too, and its believed end is shortly before 11:58.
 
 const (
 	// prewriteDelay is how long the prewrite of an async commit or a one-phase commit may be under
@@ -58,7 +64,8 @@ func Decided(end mvcc.TS) mvcc.TS { return Before(end, commitDelay) }
 // Store is how a store ends.
 type Store struct {
 	Last mvcc.TS // the newest mark of its replicas
-	// Streaming: it ends in the middle of a stream of writes.
+	// Streaming is true if the store was still busy shortly before Last. So the workload has
+	// probably gone on without it.
 	Streaming bool
 }
 
@@ -69,14 +76,19 @@ type Replica struct {
 	// last timestamps. Both come from plan.Activity.
 	Mark  mvcc.TS
 	Pause time.Duration
-	// CutOff: it was busy, and its log ends with writes.
+	// The next four fields are the evidence of a lag.
+	//
+	// CutOff is a suspicion: the replica was busy, and its log ends amid writes.
 	CutOff bool
-	// Short: it lacks entries that may follow its mark at once.
+	// Short is true if the replica is known to lack committed entries, and these may follow its
+	// mark at once. The replica then counts as having stopped at its mark.
 	Short bool
-	// Lacks is the oldest time of which it is known to lack a write; 0: none.
+	// Lacks is the time of the oldest write that the replica is known to lack; 0 if none is known.
+	// The replica has stopped at that time or earlier.
 	Lacks mvcc.TS
-	// Locked is the oldest commit_ts of its locks that is after its mark; 0: none. Nothing names
-	// the keys of a large transaction, so it may have only some of them.
+	// Locked is set if the replica has locks of transactions that have committed after its mark. It
+	// is their oldest commit_ts. No record lists the keys of a large transaction, so the replica
+	// may have received only some of its prewrites.
 	Locked mvcc.TS
 }
 
@@ -116,15 +128,17 @@ type End struct {
 	// Proven needs no assumption. Believed holds if no replica lags without a sign; it is
 	// mvcc.MaxTS if nothing shows an end.
 	Proven, Believed mvcc.TS
-	// Decided is Proven for the commit records of its locks.
+	// Decided is the time up to which the range is proven to have the commit records, too. It can
+	// be earlier than Proven, for which the lock of a commit is enough.
 	Decided mvcc.TS
 	// Heard is until when the replica is believed to have received entries. A table that was
 	// silent then was idle.
 	Heard mvcc.TS
-	// Silent: it or its store may have ended too long ago for Believed to say so.
+	// Silent is true if the replica, or its store, fell silent more than Reach before the others.
+	// That may be a lag, or a workload that has ended. Believed does not take it for a lag.
 	Silent bool
 
-	// believedDecided is Believed for the commit records of the range's locks.
+	// believedDecided is like Decided, but makes the same assumption as Believed.
 	believedDecided mvcc.TS
 	// cause is the sign that has set Believed.
 	cause Cause
@@ -178,7 +192,9 @@ func Find(e *Evidence) *Time {
 		}
 		t.Proven = min(t.Proven, t.ends[i].Proven)
 	}
-	// The commit record of an undecided transaction may be in the entries that its primary lacks.
+	// The commit record of an undecided transaction may be in the entries that the range of its
+	// primary key lacks. A time is safe if the transaction cannot have committed by then, or if
+	// that range has all commit records until then. So the later of these two times is the limit.
 	for _, u := range e.Undecided {
 		if end := t.At(u.Primary); end != nil {
 			if decided := max(u.Earliest-1, end.believedDecided); decided < ts {
@@ -295,10 +311,14 @@ func (r *Range) replica() Replica {
 	return out
 }
 
-// overduePauses returns for how many of its longest pauses a busy replica may be silent. If n such
-// replicas are written at random, one in 20 clusters has one that is silent for longer: a pause
-// exceeds k times the longest of 16 with a chance of 1 in (16+k choose k). The oldest
-// mark of a few replicas costs little, so these get no allowance.
+// overduePauses returns a factor k. A busy replica counts as lagging if it is silent for more than
+// k times its longest recent pause. n is the number of busy replicas.
+//
+// With random writes, a pause exceeds k times the longest of 16 earlier ones with a chance of 1 in
+// (16+k choose k). k is the smallest factor at which n replicas give a false alarm in at most one
+// of 20 clusters. For example, n = 100 gives k = 4.
+//
+// For only a few replicas, k is 0: it costs little to go back to their oldest mark.
 func overduePauses(n int) (k time.Duration) {
 	const few = 8
 	for odds := 1; n > few && odds < 20*n; odds = odds * (busyStamps/2 + int(k)) / int(k) {
@@ -328,7 +348,13 @@ func (m *model) isNearStoreEnd(r Replica) bool {
 	return !end.silent && r.Mark >= Before(end.at, Reach)
 }
 
-// provenLag returns between which times a replica has stopped that is known to lack writes.
+// provenLag takes a replica that is known to lack writes, and returns the period in which it has
+// stopped. As a rule, that period goes from its mark to its oldest missing write. It ends earlier
+// if the replica is Short, or was busy and would have got a write sooner.
+//
+// One case is different: the replica was idle for longer than Reach before the missing write. Its
+// old mark would cost many commits. Unless PD's Floor bounds that cost, the replica is taken to
+// have stopped just at the missing write.
 func (m *model) provenLag(r Replica) lag {
 	by := cmp.Or(r.Lacks, mvcc.MaxTS)
 	switch {
@@ -343,8 +369,11 @@ func (m *model) provenLag(r Replica) lag {
 }
 
 // firstLag returns when the first lag on a store began. The end of the store counts as a lag, too.
-// The signs that show first are taken to have one cause, and the replica that was written last
-// tells its time best.
+//
+// Each lag is a period in which a replica has stopped. firstLag takes the period that ends first,
+// and all that end at most sameCauseWindow later. It assumes that one event has stopped all these
+// replicas. The result is the latest start of these periods, but not after the first end. For
+// example, the periods from second 10 to 50 and from 48 to 52 give 48.
 func (m *model) firstLag(store uint64, lags []lag) (end storeEnd) {
 	last := m.Stores[store].Last
 	lags = append(slices.Clip(lags), lag{last, last, Cause{Sign: plan.SignStoreEnds, Store: store}})
@@ -363,13 +392,14 @@ func (m *model) firstLag(store uint64, lags []lag) (end storeEnd) {
 // later store that has another replica of the region.
 func (m *model) rangeEnd(x *Range) End {
 	r, store := x.replica(), m.ends[x.Store]
-	// This replica has all that the region's other replicas have, so the latest of their stores
-	// counts.
+	// This replica has all entries of the region's other replicas. So of all their stores, the one
+	// that ends last counts. That does not hold for a replica that is known to lack writes.
 	for _, id := range x.Others {
 		if other := m.ends[id]; !r.Short && r.Lacks == 0 && other.at > store.at {
 			store = other
 		}
 	}
+	// The long silence of a store matters only for replicas that were written in its last Window.
 	end := End{Heard: store.at, Silent: store.silent && r.Mark >= max(Before(store.at, Window), 1)}
 	// A replica that shows its own lag has received entries only until its mark. If it has just
 	// fallen silent, long before the end of its store, its work may have ended (Silent).
@@ -377,8 +407,9 @@ func (m *model) rangeEnd(x *Range) End {
 	if ended {
 		end.Heard, end.Silent = r.Mark, !r.Short && !m.isNearStoreEnd(r)
 	}
-	// completeUntil turns the time up to which the replica has all log entries into the time up to
-	// which it has all commits, if an entry can follow its commit_ts by d.
+	// completeUntil takes the time up to which the replica has all log entries, and returns the
+	// time up to which it has all commits. That is earlier by d, because an entry can follow its
+	// commit_ts by d. PD's Floor raises the result, but never to a write that the replica lacks.
 	completeUntil := func(entries mvcc.TS, d time.Duration) mvcc.TS {
 		return min(max(Before(entries, d), m.Floor), cmp.Or(r.Lacks, mvcc.MaxTS)-1)
 	}

@@ -58,13 +58,15 @@ func (r *Recent) Pause() (d time.Duration) {
 	return d
 }
 
-// A table is being written until it has been silent for some of its own pauses, and for minSilence.
+// These constants say how long a table may be silent, and still count as being written.
 const (
 	silentPauses = 4
 	minSilence   = 10 * time.Second
 )
 
-// BeingWritten tells whether the writes to a table were still going on at a time.
+// BeingWritten tells whether the writes to a table were still going on at a time. They were if the
+// last write is at most silentPauses of the table's own pauses earlier. That allowance is at least
+// minSilence and at most Reach. A table with an import counts as being written, too.
 func BeingWritten(t plan.TableActivity, at mvcc.TS) bool {
 	pause := time.Duration(t.PauseMS) * time.Millisecond
 	return t.Importing || t.Last >= Before(at, min(max(silentPauses*pause, minSilence), Reach))

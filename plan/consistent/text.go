@@ -13,7 +13,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
-// This file puts a plan.Consistency into words for the operator.
+// This file puts a plan.Consistency into words for the operator. That is the planner's answer to
+// the question whether all transactions are whole after the repair. Its field TS is the consistent
+// time: the newest time at which no replica shows a lag.
 
 // tableNames returns the tables, or counts the regions if they have none.
 func tableNames(t plan.Tables) string {
@@ -50,6 +52,8 @@ func Verdict(c *plan.Consistency) (out []string) {
 	sayIf(c.Collected, "GC may have deleted rows of that time")
 	sayIf(c.OldVersion, "an older version made the reports: run collect again")
 	sayIf(c.Unanswered, "the stores have yet to answer the questions of this plan")
+	// Holds means that none of the objections above applies. Verified also needs a proof that the
+	// recently written tables are complete. Then only tables that look idle can lack a proof.
 	sayIf(c.Holds() && !c.Verified(), "no torn one was found, but a replica may lag unseen in: %s",
 		tableNames(c.Unproven))
 	if c.Verified() && c.State != plan.TxnsWhole {
@@ -90,7 +94,8 @@ func Lost(c *plan.Consistency) string {
 // Price says what a rewind to the consistent time deletes: "18 commits, the last 1.5s".
 func Price(c *plan.Consistency) string { return describePrice(c.Price, c.TS, c.Newest) }
 
-// SafePrice is Price for c.SafeTS.
+// SafePrice says what a rewind to c.SafeTS deletes. That is the more careful choice of T: all
+// replicas with recent writes are proven complete until then.
 func SafePrice(c *plan.Consistency) string { return describePrice(c.SafePrice, c.SafeTS, c.Newest) }
 
 func describePrice(p *plan.Price, at, newest mvcc.TS) string {
@@ -109,7 +114,13 @@ func describePrice(p *plan.Price, at, newest mvcc.TS) string {
 		last)
 }
 
-// Cures tells whether --to-ts consistent would give a better result than a plan.
+// Cures tells whether --to-ts consistent would give a better result than the plan p. All of this
+// must hold:
+//   - There are commits after the consistent time (c.TS is not 0).
+//   - The plan was not made with --to-ts consistent already (p.Consistent).
+//   - The plan is not for one store without the rest of its cluster (p.Alone).
+//   - The plan has no rewind (p.ToTS is 0), or rewinds to a later time.
+//   - The operator can accept each problem of the plan with --force.
 func Cures(p *plan.Plan) bool {
 	c := p.Consistency
 	return c != nil && c.TS != 0 && !p.Consistent && !p.Alone && (p.ToTS == 0 || p.ToTS > c.TS) &&
@@ -117,6 +128,10 @@ func Cures(p *plan.Plan) bool {
 }
 
 // Loss says which data may lack their last writes, in sentences without a full stop.
+//
+// As a rule, it names all affected data (Summary.Data). If only some of the affected tables were
+// written recently (c.Written), it names just these. It does not narrow the list if a region has no
+// intact replica (c.Incomplete), because old rows can be missing there, too.
 func Loss(p *plan.Plan) []string {
 	c, s := p.Consistency, p.Summary
 	if c == nil || c.Written.Names == "" || c.Incomplete.Regions > 0 ||
