@@ -73,9 +73,12 @@ type LoggedTxn struct {
 	Keys []raftstate.Key `json:"keys"`
 }
 
-// Quiet tells whether the replica has heard from its leader after the last write. A leader compacts
-// the log some seconds after a write, so the log of an idle region ends with CompactLog. A log that
-// ends with writes, or is empty, may have been cut off.
+// Quiet tells whether the log shows that the region was idle after its last write. A leader
+// compacts the log some seconds after a write, so the log of an idle region ends with CompactLog. A
+// log that has entries, but no write, is quiet, too.
+//
+// A log is not quiet if it is empty, or if no CompactLog follows its last write or missing entry.
+// The replica may then have been cut off from its leader.
 func (p *PeerRecords) Quiet() bool {
 	for i := len(p.Log) - 1; i >= 0; i-- {
 		switch g := p.Log[i]; {

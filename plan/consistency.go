@@ -131,17 +131,22 @@ type Price struct {
 	Estimated bool  `json:"estimated,omitempty"`
 }
 
-// At returns the newest time at which a reader finds whole transactions.
+// At returns the newest time at which no replica shows a lag: TS, or else the newest commit.
+// Without any commit it returns 1, because 0 means "no time".
 func (c *Consistency) At() mvcc.TS { return cmp.Or(c.TS, c.Newest, 1) }
 
-// Verified tells whether transactions are whole, at least if the Idle tables were idle.
+// Verified is the strictest of three tests, before Holds and HoldsWithoutGC. It tells whether
+// transactions are proven whole, with one assumption: the tables without recent writes (Idle) have
+// missed none.
 func (c *Consistency) Verified() bool { return c == nil || c.Holds() && c.Unproven.Regions == 0 }
 
-// Holds tells whether nothing speaks against the result: transactions are whole, unless a replica
-// lags without a sign. Plans of older versions have no Consistency, and hold.
+// Holds tells whether nothing shows that a transaction may be torn. Unlike Verified, it accepts
+// Unproven tables, whose replicas could lag without a sign. It is true if c is nil, as in the plans
+// of older releases.
 func (c *Consistency) Holds() bool { return c.HoldsWithoutGC() && (c == nil || !c.Collected) }
 
-// HoldsWithoutGC is Holds without the doubt about GC, which no earlier T would cure.
+// HoldsWithoutGC is like Holds, but ignores that GC may have deleted versions of T (Collected). An
+// earlier T would not help against that.
 func (c *Consistency) HoldsWithoutGC() bool {
 	return c == nil || c.Torn+c.Behind.Regions+c.Silent.Regions+c.Incomplete.Regions == 0 &&
 		c.GivenUp.Regions == 0 && c.Stuck == 0 && !c.Unanswered && !c.OldVersion

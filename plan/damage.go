@@ -2,21 +2,37 @@ package plan
 
 import "github.com/tikv-repair/tikv-repair/mvcc"
 
-// Damage is a span in which a replica lacks records because of a damaged file, although its raft
-// log has given back all that it could.
+// This file describes the harm that damaged files have done to a replica. Its report answers four
+// questions:
+//   - Is the replica suspect at all? Gaps gives the reason as a sentence; "" if it is intact.
+//   - At which keys? GapKeys lists them. If it is empty, the entire range is suspect.
+//   - Which of these keys count as a loss? Damages returns them.
+//   - Which kinds of records can be wrong? Doubts returns them.
+//
+// For example, a damaged SST had the rows a to f, so these keys are a gap. The store writes lost
+// records again from its raft log, as far as the log has them. If that restores all of them, the
+// gap has no Damage, and the report says Restored.
+
+// Damage is a gap, or a part of one, whose records the store could not restore from its raft log.
+// It becomes a loss unless another replica has the records.
 type Damage struct {
 	Gap
 	Cause LossCause `json:"cause"`
-	// Certain: write records or values are lost. Otherwise the file may have had none in the span.
+	// Certain is true if write records or values are known to be lost. If it is false, the damaged
+	// file may have had no record in the span.
 	Certain bool `json:"certain,omitempty"`
 	// Rows estimates the lost rows; 0: unknown.
 	Rows int64 `json:"about_rows,omitempty"`
-	// Shared: the file had keys of several tables, and nothing tells of which.
+	// Shared is true if the span covers several tables, and nobody knows which of them had the lost
+	// rows.
 	Shared bool `json:"shared,omitempty"`
 }
 
-// Damages returns where a replica lacks records; nil if it lacks none. The gaps that an earlier
-// mend has left, and those in reports of older versions, have no details.
+// Damages returns the spans in which a replica may have lost records for good. It returns nil if
+// the replica is intact, or if all records are restored.
+//
+// A report can have gaps without the details in p.Damage, for example if an older release has made
+// it. Each gap then counts as a possible loss, with the general cause LossGaps.
 func (p *PeerReport) Damages() (out []Damage) {
 	switch {
 	case p.Gaps == "" || p.Restored:
@@ -24,6 +40,7 @@ func (p *PeerReport) Damages() (out []Damage) {
 	case len(p.Damage) > 0:
 		return p.Damage
 	case len(p.GapKeys) == 0:
+		// No keys are named. Holes then returns one span: the entire range of the replica.
 		return []Damage{{Gap: Gap{Span: p.Holes("")[0]}, Cause: LossGaps}}
 	}
 	for _, g := range p.GapKeys {
@@ -39,10 +56,11 @@ type Doubt struct {
 	// differ.
 	Writes bool `json:"write,omitempty"`
 	Values bool `json:"values,omitempty"`
-	// Since: the damage cannot have changed the write records up to this time, except for the
-	// newest version of each row.
+	// Since limits the doubt about old versions. A comparison must cover the newest version of each
+	// row, and all write records after Since. With 0, it must cover all versions.
 	Since mvcc.TS `json:"since_ts,omitempty"`
-	// Raw: there may be records that no write record and no lock points to.
+	// Raw is true if the replica may have records that no write record and no lock points to, such
+	// as data of RawKV. A comparison must then read all records.
 	Raw bool `json:"raw,omitempty"`
 	// States: the region state or the apply state may be old, or is a guess.
 	States bool `json:"states,omitempty"`
@@ -50,18 +68,21 @@ type Doubt struct {
 	Borrowed bool `json:"borrowed,omitempty"`
 }
 
-// Or returns the records that one of two doubts concerns.
+// Or returns a doubt that covers the records of both d and o.
 func (d Doubt) Or(o Doubt) Doubt {
 	return Doubt{d.Writes || o.Writes, d.Values || o.Values, min(d.Since, o.Since), d.Raw || o.Raw,
 		d.States || o.States, d.Borrowed || o.Borrowed}
 }
 
-// Doubts returns in which records a replica can differ from an intact one.
+// Doubts returns the kinds of records in which a replica can differ from an intact one.
 func (p *PeerReport) Doubts() Doubt {
 	switch {
 	case p.Gaps == "":
+		// The replica is intact. This value adds nothing in Or.
 		return Doubt{Since: mvcc.MaxTS}
-	case p.Doubt == nil: // the gaps of an earlier mend, or a report of an older version
+	case p.Doubt == nil:
+		// The report has no details, so doubt all versions and values. If it does not even name the
+		// keys, doubt the region state and the apply state, too.
 		return Doubt{Writes: true, Values: true, States: len(p.GapKeys) == 0}
 	}
 	return *p.Doubt

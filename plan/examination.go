@@ -44,8 +44,11 @@ func (e Examination) With(later Examination) Examination {
 	return e
 }
 
-// Before returns the part that still matters to a reader or a rewind at t; 0: now. A rewind that
-// only some stores have has changed nothing up to its own T.
+// Before returns the findings that matter to a reader or a rewind at the time t; 0 means now.
+//
+// Normally, these are all findings. But an earlier rewind may have reached only some stores, which
+// then differ after its T. If t is at or before that T, the differences do not matter. Only the
+// lost files of ingests remain.
 func (e Examination) Before(t mvcc.TS) Examination {
 	if e.Rewind != nil && t != 0 && t <= e.Rewind.T {
 		return Examination{At: e.At, Ingests: e.Ingests}
@@ -53,8 +56,9 @@ func (e Examination) Before(t mvcc.TS) Examination {
 	return e
 }
 
-// Fork is a committed log entry that differs between two replicas with the same rows, and that a
-// third one has yet to receive.
+// Fork is a committed log entry that differs between the logs of two replicas, although their rows
+// are equal. A third replica has yet to receive the entry. Its rows would depend on which of the
+// two becomes the leader.
 type Fork struct {
 	Receiver RegionStore // the replica that lacks the entry
 	Conflict *problem.LogConflict
@@ -74,7 +78,8 @@ type Difference struct {
 	NoMajority bool
 	// Rivals: the replicas do not have the same raft log, so that the majority means nothing.
 	Rivals bool
-	// Unsplit maps a store to the region whose replica has these rows there, until it splits.
+	// Unsplit has the stores that have yet to apply the split that creates this region. It maps
+	// each of them to the parent region, which still has the rows there.
 	Unsplit map[uint64]uint64
 }
 
@@ -88,7 +93,9 @@ type ReplicaFault struct {
 	Alone int64
 }
 
-// Alone counts the keys with a committed version that only replicas against the majority have.
+// Alone returns how many keys have a committed version that the right replicas lack. Deleting the
+// other replicas loses these versions. Several replicas may have the same keys, so Alone takes the
+// highest count, and not the sum.
 func (d Difference) Alone() (keys int64) {
 	for _, f := range d.Faults {
 		keys = max(keys, f.Alone)

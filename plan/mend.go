@@ -12,7 +12,8 @@ type Mend struct {
 	Store uint64 `json:"store_id"`
 	// ClusterID is that of the command line, for a store that has lost its identity; 0: none.
 	ClusterID uint64 `json:"-"`
-	// Alone: no other store was given. Only then Others counts.
+	// Alone is true if no other store was given. The plan then relies on Others, the value of
+	// --other-replicas. Otherwise it ignores Others.
 	Alone  bool          `json:"alone,omitempty"`
 	Others OtherReplicas `json:"other_replicas,omitempty"`
 	// Stopped are the other stores that cannot have changed since their reports.
@@ -49,8 +50,9 @@ func (m *Mended) Asked() *Mend {
 	return &m.Mend
 }
 
-// Sees tells whether the plan knows in which state each voter of a region will start. It is true if
-// m is nil: a plan for all stores has stopped them.
+// Sees tells whether all other voters of a region are on Stopped stores. Only then do their reports
+// show the state in which they will start. Sees is true if m is nil: a plan for all stores has
+// stopped them all.
 func (m *Mend) Sees(r *raftstate.Region) bool {
 	return m == nil || !slices.ContainsFunc(r.Peers, func(q raftstate.Peer) bool {
 		return q.StoreID != m.Store && q.Role != raftstate.Learner &&
@@ -75,8 +77,8 @@ type KeptReplica struct {
 	PeerID   uint64        `json:"peer_id"`
 	Start    raftstate.Key `json:"start_key"`
 	End      raftstate.Key `json:"end_key"`
-	// The other fields are those of PeerRecords. They are true until TiKV starts. Without Doubt,
-	// any record may be missing.
+	// The other fields are copies from the replica's report: damage.go explains them. They are
+	// valid only until TiKV starts. If Doubt is nil, any record may be missing.
 	GapKeys  []Gap    `json:"gap_keys,omitempty"`
 	Damage   []Damage `json:"damage,omitempty"`
 	Restored bool     `json:"restored,omitempty"`

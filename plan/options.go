@@ -50,7 +50,9 @@ type Options struct {
 	Forced     []string // names of problems that the operator accepts
 }
 
-// At returns the options for the rewind to the time that a plan without T has found.
+// At returns the options for the second plan of --to-ts consistent. The first plan does not rewind,
+// and found is its verdict. The second one rewinds to found.TS. If a job is open then, found.Step
+// names an earlier T, whose price is not counted yet.
 func (o Options) At(found *Consistency) Options {
 	if s := found.Step; s != nil {
 		found = new(*found)

@@ -94,8 +94,10 @@ func (p *PeerReport) Stops() string {
 	return ""
 }
 
-// Inert tells whether TiKV changes neither data nor peers when it applies the unapplied entries of
-// a peer, and compares no data.
+// Inert tells whether the unapplied entries of a peer have no effect that matters to a repair. They
+// must change neither the data nor the descriptor, and must not start a consistency check
+// (ComputeHash, VerifyHash). A write for another region version has no effect, because TiKV refuses
+// it.
 func (p *PeerReport) Inert() bool {
 	now := p.Region.Epoch
 	return !slices.ContainsFunc(p.EntriesAbove(p.Applied), func(g LogGroup) bool {
@@ -134,8 +136,9 @@ func (p *PeerReport) mergeRegions() iter.Seq[*raftstate.Region] {
 	}
 }
 
-// LacksMerge tells whether the source of a merge lacks log entries that the merge command does not
-// carry either. TiKV panics each time that it tries to finish such a merge.
+// LacksMerge tells whether the log of p, the source of the merge a, is too short for that merge.
+// The source must reach the entry a.Commit, and the command carries only the last a.SourceEntries
+// entries. TiKV panics each time that it tries to finish such a merge.
 func (p *PeerReport) LacksMerge(a *raftstate.Admin) bool {
 	end, _ := p.LogEnd()
 	return end+uint64(a.SourceEntries) < a.Commit
@@ -220,9 +223,12 @@ func CommonEnd(a, b *PeerReport) uint64 {
 	return floor
 }
 
-// LastAtOrBelow returns the last log entry in (from, to] of p that changes something at or below t;
-// 0 if there is none. Reports sum up runs of entries, and cut the runs at different places. So an
-// entry does not count if any other replica shows that all its changes are newer than t.
+// LastAtOrBelow returns the last log entry of p in (from, to] that a rewind to t may need; 0 if
+// there is none. The rewind does not need an entry whose changes are all newer than t.
+//
+// A report has timestamps only for groups of entries, and each replica cuts its groups at other
+// places. So a group of p may mix old and new entries, while another replica in peers shows that an
+// entry is new. One such replica is enough.
 func LastAtOrBelow(peers []*PeerReport, p *PeerReport, from, to uint64, t mvcc.TS) (last uint64) {
 	newer := func(index uint64) bool {
 		term, known := p.TermAt(index)

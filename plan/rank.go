@@ -24,7 +24,8 @@ type Rank struct {
 	Gaps bool
 	// Outvoted: the replica has a record that the majority contradicts.
 	Outvoted bool
-	// Forked: the replica's log has forked from that of the other, and clients used the other last.
+	// Forked is true if the logs of the two compared replicas have forked, and clients have last
+	// written to the other replica.
 	Forked bool
 	// Contradicted: the replica's log contradicts committed entries of another replica.
 	Contradicted bool
@@ -48,6 +49,7 @@ func (a Rank) Compare(b Rank) int {
 	return cmp.Or(
 		preferFalse(a.LastResort, b.LastResort),
 		preferFalse(a.Abandoned, b.Abandoned),
+		// Gaps do not count against a replica if the other one has missed an earlier repair.
 		preferFalse(a.Gaps && !Outlived(b.Region, a.Region), b.Gaps &&
 			!Outlived(a.Region, b.Region)),
 		preferFalse(a.Outvoted, b.Outvoted),
@@ -65,9 +67,9 @@ func (a Rank) Compare(b Rank) int {
 // preferFalse compares one flaw of two replicas. The result is positive if only b has it.
 func preferFalse(a, b bool) int { return Btoi(b) - Btoi(a) }
 
-// Outlived tells whether an earlier repair has continued a region without one of its replicas. a is
-// the descriptor of that replica, and b that of another. A repair raises conf_ver by EpochMargin,
-// which shows it. Even with gaps, the replica of b is then the better one.
+// Outlived tells whether the replica with the descriptor a has missed an earlier repair that b has
+// gone through. A repair raises conf_ver by at least EpochMargin, which shows it. The replica of a
+// is then out of date, even if it is intact.
 func Outlived(a, b *raftstate.Region) bool {
 	return a.Epoch.ConfVer+raftstate.EpochMargin <= b.Epoch.ConfVer
 }
@@ -120,8 +122,8 @@ func RankSpans(replicas []Rank) []RankedSpan {
 	return out
 }
 
-// BestFirst returns the indexes of replicas of any regions. Of those that have a key, the best one
-// comes first.
+// BestFirst sorts replicas of any regions, and returns their indexes. For each key, the first
+// replica in that order that has the key is the best one to read it from.
 func BestFirst(replicas []Rank) []int {
 	order := make([]int, len(replicas))
 	for i := range order {
@@ -141,7 +143,10 @@ func BestFirst(replicas []Rank) []int {
 		}
 		return b.Compare(a)
 	})
-	// No replica counts as newer than a better one of its region.
+	// Across regions, the higher version wins. That must not undo the order within a region: a
+	// replica with gaps may have a higher version than an intact one. So limit each version to that
+	// of the better replicas of its region. beaten marks the replicas that are not on the best
+	// store of their region.
 	version, beaten := make([]uint64, len(replicas)), make([]bool, len(replicas))
 	var best Rank
 	var limit uint64

@@ -63,10 +63,12 @@ func (s *StoreReport) recalledRecords() int {
 	return 1 + len(s.Recall.Regions)
 }
 
-// chooseReport decides between the new report s and an earlier one of the same store, if one of
-// them was made with a Recall. The report with more recalled records wins. If that is s, it deletes
-// all lines of the earlier report. It returns true if the earlier report stays, so that the caller
-// must skip s.
+// chooseReport tells whether the caller must skip the new report s, because the input has a better
+// report of the same store.
+//
+// A store that gets a Recall reports twice, and the reports can come in any order. The one with
+// more recalled records wins. If that is s, chooseReport deletes the earlier report from the input.
+// If neither has a Recall, both stay, and the planner refuses the duplicate.
 func (in *Input) chooseReport(s *StoreReport) bool {
 	i := slices.IndexFunc(in.Stores, func(old *StoreReport) bool {
 		return old.Fingerprint == s.Fingerprint && old.StoreID == s.StoreID &&

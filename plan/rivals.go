@@ -17,9 +17,13 @@ const (
 	PeersConflict Conflict = "peers"
 )
 
-// ConflictOf tells whether one raft log can have made both descriptors of a region. TiKV raises the
-// version with each new range, and conf_ver for each peer that it adds, removes or changes.
-// remove-fail-stores of tikv-ctl removes peers and keeps the epoch.
+// ConflictOf returns the part in which two descriptors of one region contradict each other. It
+// returns NoConflict if one can be an older state of the other.
+//
+// TiKV raises the version with each new range, so equal epochs need equal ranges. It raises
+// conf_ver for each peer that it adds, removes or changes. So the peer lists cannot differ by more
+// than conf_ver does. tikv-ctl's remove-fail-stores breaks that rule: it removes peers, and keeps
+// the epoch.
 func ConflictOf(a, b *raftstate.Region) Conflict {
 	if a == b {
 		return NoConflict

@@ -31,8 +31,9 @@ const (
 	RawStray             // API V1, beside transactional data
 )
 
-// Join returns the form of a cluster that has stores of two forms. A store without rows does not
-// show that there are raw data. RawPairs selects all keys that RawStray selects.
+// Join returns the form of a cluster whose stores report the forms f and other. Any form wins over
+// NoRawData, because an empty store shows no raw data. RawPairs and RawVersioned win over RawStray.
+// Otherwise the higher value wins.
 func (f RawForm) Join(other RawForm) RawForm {
 	if min(f, other) != NoRawData && max(f, other) == RawStray {
 		return min(f, other)

@@ -44,8 +44,8 @@ func (s Span) Hull(o Span) Span {
 // Gap is a span in which a replica may lack records.
 type Gap struct {
 	Span
-	// CF is the column family that may lack them; "": any. A gap in the default column family hides
-	// no version and no lock: a record whose value is lost is a gap of its own.
+	// CF is the column family that may lack records; "": any. A gap in the default column family
+	// concerns only values. If a write record or a lock has lost its value, a separate Gap says so.
 	CF string `json:"cf,omitempty"`
 }
 
@@ -55,8 +55,11 @@ const (
 	CFLock  = "lock"
 )
 
-// Holes returns the parts of the peer's range that may lack records of a column family; nil if
-// there are none. The column family "" stands for any.
+// Holes returns the spans of the replica's gaps in the column family cf. If cf is "", it returns
+// those of all column families.
+//
+// p.Gaps is only the reason for the gaps, and is "" for an intact replica. p.GapKeys has their
+// keys. A reason without keys means that the entire range is a gap.
 func (p *PeerReport) Holes(cf string) (out []Span) {
 	switch {
 	case p.Gaps == "":
@@ -72,9 +75,9 @@ func (p *PeerReport) Holes(cf string) (out []Span) {
 	return out
 }
 
-// Intact says of which records a replica lacks none in a span: it has no gap there, and has every
-// log entry that any replica has. Such a replica also proves that the records which it lacks were
-// deleted.
+// Intact says whether a replica has all write records, and all locks, of a span. For that, it must
+// have no gap there, and every log entry that any replica has. If such a replica lacks a record
+// that another one has, the record was deleted, and not lost.
 type Intact struct {
 	Writes bool `json:"write,omitempty"` // with their values
 	Locks  bool `json:"lock,omitempty"`

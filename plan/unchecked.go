@@ -56,12 +56,15 @@ func (p *Plan) OpenChecks() (open []Check) {
 	return open
 }
 
-// onlyInforms tells whether no answer to a question can change an action or the loss statement.
+// onlyInforms tells whether the answer to q can change neither an action nor the loss statement.
+// That always holds for AskHistory. It can hold for AskNewer, which counts the commits after a
+// time, unless the plan chooses its T by that count (Consistent).
 func (p *Plan) onlyInforms(q Question) bool {
 	if !AskNewer.Is(q) || p.Consistent || p.Losses == nil {
 		return q.Kind == AskHistory
 	}
-	// The answer is the price of a rewind that nobody has asked for. But if no commit is newer, no
-	// transaction is torn, and a statement without another loss says so.
+	// The count is only the price of a rewind that the plan suggests. It matters in one case: a
+	// count of 0 shows that no transaction is torn. A statement without any loss would say so. If
+	// the statement already has a loss, the count changes nothing.
 	return len(p.Losses.Of(FateLost))+len(p.Losses.Of(FatePossible)) > 0
 }
