@@ -7,11 +7,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// This file finds the last log entry of a region that a client may have been told about. That is
-// more than the commit index: a leader answers before its followers learn of the commit.
+// This file finds the last log entry of a region whose success a client may have been told. The
+// repair must not drop that entry silently.
+//
+// The commit index is not enough, because a leader answers before its followers learn of the
+// commit. For example, stores 1 and 2 log entry 8, and the client gets its answer. Then the disk of
+// store 1 loses the entry. Store 2 still has it, but with the commit index 7. Stores 1 and 3 could
+// now elect a leader that overwrites entry 8.
 
-// findForgetful finds the stores whose raft logs have lost entries. There, a log that looks intact
-// can lack its end, too.
+// findForgetful returns the forgetful stores: those that have lost entries of at least one raft
+// log. All logs of a store share their files. So on such a store, even a log that looks intact may
+// lack its last entries.
 func findForgetful(reports plan.Input) map[uint64]bool {
 	forgetful := map[uint64]bool{}
 	for _, s := range reports.Stores {
@@ -19,13 +25,15 @@ func findForgetful(reports plan.Input) map[uint64]bool {
 			forgetful[s.StoreID] = true
 		}
 	}
-	// Without a damaged file, two signs show lost entries: a commit index beyond the end of a log,
-	// and the source of a merge whose log is too short for that merge.
+	// A store can also lose entries without a damaged file. Two signs show that.
 	for r := range reports.Regions() {
 		for _, p := range r.Live {
+			// The first sign: the log ends before its own commit index. That proves nothing while
+			// the replica applies a snapshot.
 			if p.State != raftstate.Applying && p.Commit > p.Last {
 				forgetful[p.StoreID] = true
 			}
+			// The second sign: a log is too short for a merge. Only CommitMerge has a Source.
 			for _, g := range p.Log {
 				if g.Admin != nil && g.Admin.Source != nil {
 					addForgetfulSources(forgetful, reports.Peers, g.Admin)
@@ -36,14 +44,19 @@ func findForgetful(reports plan.Input) map[uint64]bool {
 	return forgetful
 }
 
-// addForgetfulSources adds the stores that cannot finish a merge. The leader of the source leaves
-// only those entries out of the command that all its peers have acknowledged.
+// addForgetfulSources adds each store on which the source region of a merge has lost log entries.
+// merge is the CommitMerge command, and peers are the replicas of all regions.
+//
+// The command carries the last entries of the source, for example 21 to 25. The leader omits the
+// entries up to 20 only because all peers have acknowledged them. So a peer whose log now ends at
+// 18 has lost two entries. LacksMerge tests for such a short log.
 func addForgetfulSources(forgetful map[uint64]bool, peers []*plan.PeerReport,
 	merge *raftstate.Admin) {
 	i := firstPeer(peers, merge.Source.ID)
 	for ; i < len(peers) && peers[i].RegionID == merge.Source.ID; i++ {
 		p := peers[i]
 		own, _ := p.Region.PeerOn(p.StoreID)
+		// The argument holds only for a peer that was a member at the time of the merge.
 		if q, listed := merge.Source.PeerOn(p.StoreID); listed && q.ID == own.ID && p.Live() &&
 			p.LacksMerge(merge) {
 			forgetful[p.StoreID] = true
@@ -51,27 +64,35 @@ func addForgetfulSources(forgetful map[uint64]bool, peers []*plan.PeerReport,
 	}
 }
 
-// ackedEnd returns the last entry of a replica that clients may have been told about, with its
-// term. The replica may not know yet that the entry is committed. Raft keeps such an entry as long
-// as a majority has it. But stores can forget it, and a replica with gaps does not vote any more.
+// ackedEnd returns the last entry of the replica p that the plan must treat as committed. peers are
+// all replicas of its region.
+//
+// Normally, that is the last entry that p knows to be committed. It is the end of p's log instead,
+// if all of this is true:
+//   - The repair can apply the later entries.
+//   - Because of damage, raft may not keep them by itself.
+//   - No other log ends in a later term.
+//   - A majority has them, or may have had them.
 func (in *input) ackedEnd(p *plan.PeerReport, peers []*plan.PeerReport) (index, term uint64) {
 	index, term = p.CommittedEnd()
 	end, endTerm := p.LogEnd()
 	g := group{peers: peers}
-	// If damage has taken an entire replica, TiKV creates its peer anew, and that votes for any
-	// log.
+	// wiped tells whether damage may have destroyed the entire replica of q. TiKV then creates the
+	// peer again with an empty log, and that peer votes for any candidate.
 	wiped := func(q raftstate.Peer) bool {
 		s := in.Store(q.StoreID)
 		return s != nil && s.Damaged && g.peerOn(q.StoreID) == nil
 	}
-	if end <= index || reachOf(p, index) < end { // it has no later entries that can be applied
+	// Stop if p has no later entries, or if the repair cannot apply all of them.
+	if end <= index || reachOf(p, index) < end {
 		return index, term
 	}
-	// The entries (index, end] are not known to be committed. They need no protection if no voter
-	// has lost anything. in.forgetful has the stores whose logs have lost entries.
+	// If a majority has the entries (index, end], raft elects only a leader that has them. That
+	// fails if a store has lost entries or a replica. It also fails if p has gaps (Gaps is their
+	// reason): the plan deletes such a replica, so it does not vote.
 	raftKeepsThem := p.Gaps == "" && len(in.forgetful) == 0 &&
 		!slices.ContainsFunc(p.Region.Peers, wiped)
-	// They do not count either if another log ends in a later term: its leader decides.
+	// If another log ends in a later term, the leader of that term has decided about the entries.
 	hasNewerLeader := func(o *plan.PeerReport) bool {
 		_, later := o.LogEnd()
 		return later > endTerm
@@ -83,9 +104,13 @@ func (in *input) ackedEnd(p *plan.PeerReport, peers []*plan.PeerReport) (index, 
 	if plan.Quorum(in.Latest(peers), func(q raftstate.Peer) bool {
 		o := g.peerOn(q.StoreID)
 		if o == nil {
-			return wiped(q) || p.Gaps != "" && in.Store(q.StoreID) == nil // a lost store
+			// q has no replica to look at. If it was wiped, it may have had the entries. So may a
+			// lost store, which has no report. That counts only if p has gaps, and so cannot defend
+			// the entries in an election.
+			return wiped(q) || p.Gaps != "" && in.Store(q.StoreID) == nil
 		}
 		last, _ := o.LogEnd()
+		// o has the same last entry as p, or its store may have lost that entry.
 		return last >= end && sameLog(p, o, end) || last < end && in.forgetful[q.StoreID]
 	}) {
 		return end, endTerm

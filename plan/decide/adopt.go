@@ -9,6 +9,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
+// A hole is a key range of which no store has a usable replica. Stores may still hold rows there,
+// outside of any usable replica. This file finds such rows, so that new regions can adopt them.
+
 // orphans are rows that a store holds where no store has a usable replica. Their region records are
 // lost, or TiKV has not yet deleted the rows of a removed replica.
 type orphans struct {
@@ -18,11 +21,15 @@ type orphans struct {
 	rows  []plan.Held
 }
 
-// findOrphans divides a hole among the stores that hold rows in it; nil if none does. If the rows
-// of two stores overlap, the later write decides, then the number of rows. asked is false if the
+// findOrphans divides the hole x among the stores that hold rows in it. Each part becomes a new
+// region on its store. The result is nil if there are no rows to adopt. answered is false if the
 // stores have yet to count their rows.
-func (cp *changePlanner) findOrphans(x piece) (out []orphans, asked bool) {
-	held, asked := cp.askHeldRows(cp.notes, plan.Span{Start: x.start, End: x.end}, cp.StoreIDs(),
+//
+// A run is the rows of one table on one store. If two runs overlap, the one with the newer commit
+// wins. If that is equal, the one with more rows wins.
+func (cp *changePlanner) findOrphans(x piece) (out []orphans, answered bool) {
+	// The question is optional (false): without the answers, the hole gets an empty region.
+	held, answered := cp.askHeldRows(cp.notes, plan.Span{Start: x.start, End: x.end}, cp.StoreIDs(),
 		false,
 		"whether a store holds rows at keys of which no replica is left")
 	type run struct {
@@ -77,12 +84,12 @@ func (cp *changePlanner) findOrphans(x piece) (out []orphans, asked bool) {
 		last := &out[len(out)-1]
 		last.rows = append(last.rows, r.Held)
 	}
-	return out, asked
+	return out, answered
 }
 
-// askHeldRows returns the rows that some stores, sorted, hold in a span. If an answer is missing,
-// it adds the question to the plan and returns false. needed: the plan is not final without the
-// answers.
+// askHeldRows returns, for each store, the rows that it holds in a span. stores must be sorted. If
+// an answer is missing, askHeldRows adds the question to the plan and returns false. If needed is
+// true, the plan is not final without the answers.
 func (in *input) askHeldRows(n *notes, s plan.Span, stores []uint64, needed bool,
 	reason string) (map[uint64][]plan.Held, bool) {
 	id := fmt.Sprintf("held-%s", plan.FingerprintOf(fmt.Appendf(nil, "%x %x", []byte(s.Start),

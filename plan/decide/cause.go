@@ -7,7 +7,9 @@ import (
 
 // This file explains to the operator why the plan changes a region.
 
-// causeOf returns why the plan changes a region, as a value and as a sentence.
+// causeOf returns why the plan changes a region, as a value and as a sentence. A fault of the
+// region itself comes first (whyUnhealthy). A healthy region changes for --winner, to commit locks,
+// for a rewind, or together with a neighbour.
 func (dg *diagnosis) causeOf(g *group) (plan.Cause, string) {
 	switch {
 	case dg.of(g).whyUnhealthy != "" && dg.of(g).cause == plan.CauseNoQuorum:
@@ -26,7 +28,14 @@ func (dg *diagnosis) causeOf(g *group) (plan.Cause, string) {
 		"a split or a merge ties it to a region that is repaired"
 }
 
-// countReplicas returns a cause with the numbers of the replicas that cannot vote.
+// countReplicas returns a cause of the given kind, for a message such as "2 of 3 replicas are
+// lost". It puts each peer that cannot vote into one of three counts:
+//   - Lost: its store has no report, or was given up earlier.
+//   - Damaged: the plan must delete its replica, or its data are unusable. A witness, and a peer
+//     that applies a snapshot, lack usable data without any damage.
+//   - Absent: any other reason. For example, the store has no replica of the region.
+//
+// If --tombstone or --recreate names a replica, the result is CauseByHand without counts.
 func (dg *diagnosis) countReplicas(g *group, kind plan.CauseKind) plan.Cause {
 	peers := dg.Latest(g.peers).Peers
 	c := plan.Cause{Kind: kind, Replicas: len(peers)}

@@ -17,22 +17,29 @@ func (rv *review) collectedQuestion(at mvcc.TS) *plan.Question {
 		"whether GC has deleted versions since "+at.String(), plan.TimeQuery{At: at})
 }
 
-// checkGC asks the stores what GC has deleted since T, unless the GC safe point is known to be at
-// or below T. It adds the rows that are gone to the loss statement. It returns true if GC may have
-// deleted versions that were visible at T.
+// checkGC tells whether GC may have deleted versions that were visible at T. It adds the rows
+// concerned to the loss statement. While answers are missing, it returns false.
+//
+// Normally, the GC safe point decides, and package cluster has reported it if it is above T or
+// unknown. checkGC asks the stores for traces of GC in two cases only:
+//   - The safe point speaks against T, but the stores may have been cut off from the cluster before
+//     GC got that far (CutOff). Then the traces decide, and checkGC reports the problem.
+//   - The plan rewinds, and no reliable safe point is known. Then the traces only add losses.
 func (rv *review) checkGC() (collected bool) {
-	// cutOff: the stores may have stopped before GC reached them, so only their files can tell.
+	// at is T; 0 without a rewind.
 	at, cutOff := rv.opt.ToTS, rv.CutOff(rv.opt.ToTS)
 	sp, _, known := rv.SafePoint()
+	// An old directory of PD may have missed later runs of GC.
 	known = known && !rv.HasOldPD()
-	// Without cutOff, a higher safe point is fatal, and an unknown one is a problem already.
+	// Ask nothing outside of the two cases. Reports without activity come from an older release.
 	if !cutOff && (known || sp > at || !rv.rewinds() || !rv.HasActivity()) {
-		// An earlier rewind may have left that doubt.
+		// If the last repair has found that GC may have deleted rows, that still holds.
 		return slices.ContainsFunc(rv.reports.Stores, func(s *plan.StoreReport) bool {
 			return s.Earlier != nil && s.Earlier.Collected
 		})
 	}
 	q := rv.collectedQuestion(at)
+	// The plan does not wait for the schema (false). It waits for the traces only with cutOff.
 	schema := rv.askSchema(at, false)
 	if !rv.isAnswered(q) {
 		rv.notes.pose(q, cutOff)
@@ -43,23 +50,28 @@ func (rv *review) checkGC() (collected bool) {
 	p.Trace, p.Stores = g.worstTrace()
 	switch {
 	case !cutOff:
+		// Package cluster has reported the problem.
 	case sp > at:
 		rv.notes.addProblem(p)
 	case p.Severity() == problem.Error:
+		// The safe point is unknown, and the traces are strong enough for an error.
 		rv.notes.addProblem(&problem.UnknownSafePoint{})
 	}
 	if p.Trace == problem.GCNone {
 		return false
 	}
-	// The entries that a replica has missed may have deleted its rows before T. GC leaves no sign
-	// of that in the others.
+	// At the keys of fromLagging, the plan copies rows from a replica that lags. Such a row may
+	// have been deleted before T, by a log entry that this replica has missed. GC may have removed
+	// the deletion from all other replicas, so the row would come back unnoticed.
 	for _, keys := range rv.effects.fromLagging {
 		rv.notes.lose(keys, plan.FatePossible, plan.LossGaps)
 	}
 	return true
 }
 
-// worstTrace returns the trace that says most, and the stores that have it.
+// worstTrace returns the strongest trace of GC, and the stores that have it. From weak to strong:
+// no trace, GC cannot be ruled out, the files show possible work of GC (Seen), and destroyed
+// ranges.
 func (g *gcCheck) worstTrace() (worst problem.GCTrace, stores []uint64) {
 	rank := func(t problem.GCTrace) int {
 		return plan.Btoi(t != problem.GCNone) + plan.Btoi(t.Seen()) +

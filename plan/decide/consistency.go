@@ -10,9 +10,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
-// This file makes the verdict on transactions. It gives consistent.Find the end of each kept
-// replica, gets the consistent T, and adds the torn transactions and the doubts.
-// docs/consistency.md has an example.
+// This file makes the verdict on transactions (plan.Consistency): are they whole after the repair,
+// and if not, which T would help? For example, the kept replica of one region ends at 10:00, and
+// that of another at 10:05. A transaction of 10:03 with keys in both is torn. A rewind to before
+// 10:00 deletes it. consistent.Find computes that consistent time: see docs/consistency.md.
+//
+// A piece x is a key range, and x.p is the replica that serves it after the repair. If x.claim is
+// nil, the piece has no replica.
 
 // judgeConsistency returns the verdict on transactions, and the doubts behind it. counterLags are
 // the signs of a lag that checkCounters has found.
@@ -52,11 +56,14 @@ func (rv *review) judgeConsistency(counterLags lags) (*plan.Consistency, []doubt
 			rv.setPrice(c)
 		}
 	} else if c.TS != 0 && c.TS < at && c.Unanswered {
+		// Missing answers can still move c.TS. Only ask for its price, to save a round.
 		rv.askAhead(c.TS)
 	} else if c.TS != 0 && c.TS < at {
 		rv.setPrice(c)
 	}
 	rv.nameDoubts(c, t, doubts)
+	// The chosen T leaves torn transactions that an earlier T would avoid. The rewind of one store
+	// (Alone) cannot judge that, because it does not see the keys of the other stores.
 	if rv.rewinds() && curable != 0 && !rv.Alone() {
 		rv.notes.addProblem(&problem.TornTransactions{T: at, Count: c.Torn, Since: curable,
 			Data: c.TornIn.Names})
@@ -65,6 +72,7 @@ func (rv *review) judgeConsistency(counterLags lags) (*plan.Consistency, []doubt
 	case c.Torn > 0:
 		c.State = plan.TxnsTorn
 	case c.Verified() && c.Idle.Regions == 0:
+		// No doubt is left, not even about tables without recent writes (Idle).
 		c.State = plan.TxnsWhole
 	default:
 		c.State = plan.TxnsNotProvable
@@ -85,7 +93,8 @@ func (rv *review) chosenKeys() (keys []plan.Span) {
 	return keys
 }
 
-// evidenceOfTime returns the input of consistent.Find, and the spans that lack rows at every time.
+// evidenceOfTime returns the input of consistent.Find: where each store and each kept replica ends.
+// incomplete are the spans that may lack rows of any age, so that no choice of T helps them.
 func (rv *review) evidenceOfTime(lags lags) (e *consistent.Evidence, incomplete []plan.Span) {
 	e = &consistent.Evidence{Newest: rv.newestCommit(), Stores: rv.ends.stores,
 		Behind:    rv.ends.behind,
@@ -118,8 +127,10 @@ func (rv *review) evidenceOfTime(lags lags) (e *consistent.Evidence, incomplete 
 	return e, incomplete
 }
 
-// countTears adds the transactions that are torn at a time. It returns the oldest commit_ts of
-// those that an earlier T would delete; 0 if there is none.
+// countTears counts in c the torn transactions that have committed up to the time at.
+//
+// Such a transaction is curable if its missing key has a replica: that replica only lags, so an
+// earlier T helps. countTears returns the oldest commit_ts of the curable ones; 0 if there is none.
 func (rv *review) countTears(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS) {
 	torn, regions := map[mvcc.TS]bool{}, map[*piece]bool{}
 	var keys []plan.Span
@@ -141,9 +152,11 @@ func (rv *review) countTears(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS) 
 	return curable
 }
 
-// inheritDoubts adds the doubts of an earlier repair, which had more evidence. It returns since
-// when that repair has left torn transactions that an earlier T would delete; 0 if it has left
-// none.
+// inheritDoubts adds the verdict of the last repair to c, if TiKV has not run since. That repair
+// has removed evidence, such as the lost peers. So the stores now look better than they are.
+//
+// That repair may have left torn transactions that an earlier T would delete. inheritDoubts then
+// returns their oldest commit_ts, and otherwise 0.
 func (rv *review) inheritDoubts(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS) {
 	for _, s := range rv.reports.Stores {
 		old := s.Earlier
@@ -173,6 +186,8 @@ func (rv *review) inheritDoubts(c *plan.Consistency, at mvcc.TS) (curable mvcc.T
 		if at > old.TS && c.Behind.Regions == 0 {
 			c.Behind = old.Behind
 		}
+		// Skip the torn transactions if this rewind deletes them all, or if even a rewind to old.TS
+		// would not delete the oldest one.
 		if old.Torn == 0 || old.TornSince > at || old.TornSince <= old.TS {
 			continue
 		}
@@ -186,8 +201,9 @@ func (rv *review) inheritDoubts(c *plan.Consistency, at mvcc.TS) (curable mvcc.T
 	return curable
 }
 
-// rangeAt describes the end of the replica that serves a piece. It is false if that lacks nothing.
-// lag is the time of the oldest write that it is known to lack; 0: none.
+// rangeAt tells consistent.Find where the replica of a piece ends. It returns false if the replica
+// is proven to lack nothing. lag is the time of the oldest write that the replica is known to lack;
+// 0: none. newest is the newest commit_ts of the cluster.
 func (rv *review) rangeAt(x *piece, lag, newest mvcc.TS) (consistent.Range, bool) {
 	site := rv.ends.site
 	// Closed is the time up to which the other replicas prove this one complete. They prove nothing
@@ -206,9 +222,12 @@ func (rv *review) rangeAt(x *piece, lag, newest mvcc.TS) (consistent.Range, bool
 	r.CutOff, r.Lacks, r.Locked = r.CutOff || a.Busy && x.child, lag, rv.txns.locked[x]
 	// One site of DR Auto-Sync is left, and the other site may have committed without it.
 	async := site != nil && site.DRState != "sync" && r.Closed != mvcc.MaxTS
-	// If a recently written replica lacks committed entries, they may follow its mark at once
-	// (Short). Otherwise the time of the missing writes is unknown, and the newest commit stands in
-	// for it. That also holds for a log that ends amid writes on such a site.
+	// Date the missing writes. If the replica lacks committed entries and was written recently,
+	// these entries may follow its mark at once: Short says so.
+	//
+	// In two other cases, writes count as missing although nothing dates them, so they get the time
+	// newest. The replica lacks committed entries, and its mark is old. Or async is true, and the
+	// log ends amid writes (it is not Quiet).
 	if short := rv.ends.lacksCommitted(x); short &&
 		r.Mark >= consistent.Before(newest, consistent.Reach) {
 		r.Short = true

@@ -198,7 +198,9 @@ func (c *counterCheck) addTable(t *plan.SchemaTable) {
 	}
 }
 
-// checkGlobalID compares NextGlobalID with the rows above it, and with the schema.
+// checkGlobalID sets c.GlobalID to advice if an id in use is above NextGlobalID. In spite of its
+// name, NextGlobalID is the last id given to a database, table or partition; 0: unknown. The ids in
+// use are those in the schema, and the table id of the last row in above.
 func (c *counterCheck) checkGlobalID(above plan.Edges) {
 	value := c.schema.NextGlobalID
 	if value == 0 {
@@ -218,6 +220,7 @@ func (c *counterCheck) checkGlobalID(above plan.Edges) {
 	if highest <= value {
 		return
 	}
+	// The advice needs a scratch database. Find a name that is not taken.
 	scratch, names := "tikv_repair_ids", slices.Collect(maps.Values(c.schema.Databases))
 	for slices.ContainsFunc(names, func(s string) bool { return strings.EqualFold(s, scratch) }) {
 		scratch += "_"
@@ -248,6 +251,7 @@ func (c *counterCheck) checkTables(edges []plan.Edges) {
 			continue
 		}
 		found.SQL = x.Raise(x.table.DB, x.table.Name, found.Highest+1)
+		// Two kinds of ids in a table can share one counter. List it once, with the higher id.
 		if i, ok := at[shared{x.table.ID, x.Counter}]; !ok {
 			at[shared{x.table.ID, x.Counter}], c.Behind = len(c.Behind), append(c.Behind, found)
 		} else if found.Highest > c.Behind[i].Highest {
@@ -256,8 +260,12 @@ func (c *counterCheck) checkTables(edges []plan.Edges) {
 	}
 }
 
-// raisedBy returns a time at which a counter was already above some rows; 0: none is known. A
-// restored or imported row has a time from before its ingest, which the schema may have reached.
+// raisedBy returns a time by which TiDB must have raised a counter; 0 if none is known. e has rows
+// with ids above the stored counter. TiDB raises a counter before it uses an id, so the older row
+// gives that time.
+//
+// A row counts only if it is newer than the last write to the schema. An older row may be restored
+// or imported: its timestamp is from before its ingest, and proves no lag.
 func (c *counterCheck) raisedBy(e plan.Edges) (ts mvcc.TS) {
 	for _, row := range []plan.Edge{e.First, e.Last} {
 		if row.TS > c.schema.Written {
@@ -267,8 +275,10 @@ func (c *counterCheck) raisedBy(e plan.Edges) (ts mvcc.TS) {
 	return ts
 }
 
-// noteLag notes that the replica of a counter lacks a write, unless damage or an ingest is the
-// cause.
+// noteLag notes that the piece x, which stores a counter, lacks a write from the time ts or
+// earlier. It notes nothing if ts is 0, or in a mend. Nor does it if the low counter has another
+// explanation: the schema is damaged (Partial), or x lacks no write, so that the rows were
+// ingested.
 func (c *counterCheck) noteLag(x *piece, ts mvcc.TS) {
 	if ts != 0 && c.review.opt.Mend == nil && !c.schema.Partial && c.review.doubtsCountersOf(x) {
 		c.lags.add(x, ts)

@@ -38,7 +38,7 @@ func (cp *changePlanner) createFrom(x piece) {
 // that stores still hold there. Without such rows, the region is empty.
 func (cp *changePlanner) fillHole(at int) {
 	x := cp.keys.pieces[at]
-	all, asked := cp.findOrphans(x)
+	all, answered := cp.findOrphans(x)
 	cp.effects.adopted[string(x.start)] = all
 	if len(all) == 0 {
 		all = []orphans{{Span: plan.Span{Start: x.start, End: x.end}, store: cp.storeFor(at)}}
@@ -49,7 +49,7 @@ func (cp *changePlanner) fillHole(at int) {
 				withoutPeerOn(p.Region, p.StoreID))
 		}
 		r := cp.newRegion(o.Start, o.End, o.store)
-		cp.noteHole(r, o, asked)
+		cp.noteHole(r, o, answered)
 		rp := plan.RegionPlan{ID: r.ID, Range: cp.rangeOf(r), New: r, WinnerStore: o.store,
 			KeptStores: []uint64{o.store}}
 		if len(o.rows) == 0 {
@@ -88,11 +88,15 @@ func (cp *changePlanner) storeFor(at int) uint64 {
 	return stores[0]
 }
 
-// noteHole adds the problems of a region that fills a hole.
-func (cp *changePlanner) noteHole(r raftstate.Region, o orphans, asked bool) {
+// noteHole adds the problem Hole for the new region r. It names the stores that may explain the
+// hole: a mend has deleted replicas there and can be undone, or region records are lost. answered
+// is false if the stores have yet to count their rows.
+//
+// If the hole has keys of TiDB's schema, and r adopts no rows there, noteHole also adds LostSchema.
+func (cp *changePlanner) noteHole(r raftstate.Region, o orphans, answered bool) {
 	hole := &problem.Hole{Start: o.Start, End: o.End, Region: r.ID, Store: o.store,
 		Data: cp.DataIn(o.Start, o.End), Adopted: cluster.RowsOf(cp.reports, o.rows),
-		NotAsked: !asked}
+		NotAsked: !answered}
 	for _, s := range cp.StoreIDs() {
 		if cp.Store(s).MendDeleted {
 			hole.Undo = append(hole.Undo, cp.Store(s).DataDir)

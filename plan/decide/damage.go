@@ -9,57 +9,71 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/loss"
 )
 
-// This file names the records that a kept replica with gaps still lacks after it has taken rows
-// from the other replicas.
+// If no replica of a region is intact, the plan keeps a damaged one, and fills its gaps with rows
+// from the others: a join. This file adds the records that are still missing to the loss statement.
+//
+// For example, the kept replica has lost the rows a to f, and another replica d to k. The join
+// brings a to c, so only d to f are a loss.
 
-// noteDamage adds the records that the kept replica p lacks in a span, and that no other replica
-// brings. t and j are what it takes from others. It returns false if the result lacks nothing.
-func (cp *changePlanner) noteDamage(p *plan.PeerReport, o outcome, in plan.Span, t *rowJoin,
-	j *plan.JoinRows) bool {
+// noteDamage adds a loss for each damaged range of the kept replica p that the join does not
+// repair. It looks only at the span in, and returns true if it has added a loss.
+//
+// o is the state of p after its unapplied entries. sources names the other replicas, and joined has
+// the records that they give. Both may be nil.
+func (cp *changePlanner) noteDamage(p *plan.PeerReport, o outcome, in plan.Span, sources *rowJoin,
+	joined *plan.JoinRows) bool {
 	before := len(cp.notes.losses)
 	for _, d := range cp.replicas.damageOf(p, o) {
 		span, ok := d.Cut(in.Start, in.End)
 		if !ok {
 			continue
 		}
-		left := t.stillMissing(span, d.CF)
-		if len(left) == 0 {
+		missing := sources.stillMissing(span, d.CF)
+		if len(missing) == 0 {
 			continue
 		}
-		// The loss is certain only if the others bring less than half of the lost rows.
-		brought := rowsIn(j, left)
-		if d.Rows -= brought; !anyCovers(left, span) || d.Rows < brought ||
-			t != nil && t.waits {
+		// d.Rows is only an estimate of the lost rows. Subtract the rows that the join brings. The
+		// loss is then no longer certain in three cases:
+		//   - The join repairs a part of the span, and all lost rows may have been there.
+		//   - The join brings more than half of the estimate, which may be all that was lost.
+		//   - Stores have yet to send their rows (waits).
+		brought := rowsIn(joined, missing)
+		if d.Rows -= brought; !anyCovers(missing, span) || d.Rows < brought ||
+			sources != nil && sources.waits {
 			d.Certain, d.Rows = false, 0
 		}
-		for _, d.Span = range left {
+		for _, d.Span = range missing {
 			cp.notes.losses = append(cp.notes.losses, loss.OfDamage(d))
 		}
 	}
 	return len(cp.notes.losses) > before
 }
 
-// stillMissing returns the parts of a span in which no other replica has all records of a column
-// family; "": of all.
+// stillMissing returns the parts of s that no other replica can repair, in the column family cf. An
+// empty cf means both the write records and the locks. If t is nil, it returns all of s.
+//
+// The replica t.from[i] repairs the keys at which it has all log entries (t.current[i]), and no
+// damage of its own.
 func (t *rowJoin) stillMissing(s plan.Span, cf string) []plan.Span {
 	if cf == "" {
 		return plan.Union(slices.Concat(t.stillMissing(s, plan.CFWrite),
 			t.stillMissing(s, plan.CFLock)))
 	}
-	left := []plan.Span{s}
+	missing := []plan.Span{s}
 	for i := 0; t != nil && i < len(t.current); i++ {
-		var holes []plan.Span
+		var damaged []plan.Span
 		for _, d := range t.from[i].Damages() {
 			if d.CF == "" || d.CF == cf {
-				holes = append(holes, d.Span)
+				damaged = append(damaged, d.Span)
 			}
 		}
-		left = plan.Outside(left, plan.Outside(t.current[i], holes))
+		missing = plan.Outside(missing, plan.Outside(t.current[i], damaged))
 	}
-	return left
+	return missing
 }
 
-// rowsIn counts the rows in sorted spans of which a join has records.
+// rowsIn counts the rows to which the join j brings a record, within spans. spans must be sorted,
+// and not empty. j may be nil.
 func rowsIn(j *plan.JoinRows, spans []plan.Span) int64 {
 	rows := map[string]bool{}
 	for i := 0; j != nil && i < len(j.Rows); i++ {
@@ -74,8 +88,9 @@ func rowsIn(j *plan.JoinRows, spans []plan.Span) int64 {
 	return int64(len(rows))
 }
 
-// joinAndNote returns the rows that the kept replica p of a region takes from others. It adds the
-// gaps that remain in the span to the region's loss.
+// joinAndNote returns the records that the kept replica p takes from the replicas in t; nil if
+// there are none. If p still lacks records in the span afterwards, joinAndNote notes that loss: in
+// the loss statement, for the store of p, and in the region's plan rp.
 func (cp *changePlanner) joinAndNote(rp *plan.RegionPlan, p *plan.PeerReport, o outcome,
 	in plan.Span,
 	t *rowJoin) *plan.JoinRows {

@@ -26,7 +26,9 @@ func (cp *changePlanner) blockOldGroup(g *group, n raftstate.Region) {
 	cp.addTombstones(g, n, stores)
 }
 
-// addTombstones creates a tombstone of a region on stores that have no replica of it.
+// addTombstones creates a tombstone with the descriptor n on stores that have no live replica of
+// the region. Such a store may have a bare peer: records without a range. The action then names
+// their fingerprint, because it replaces them.
 func (cp *changePlanner) addTombstones(g *group, n raftstate.Region, stores []uint64) {
 	for _, s := range stores {
 		a := plan.Action{Kind: plan.ActionTombstone, RegionID: g.id,
@@ -41,9 +43,12 @@ func (cp *changePlanner) addTombstones(g *group, n raftstate.Region, stores []ui
 	}
 }
 
-// findUnbornRivals returns the stores on which unapplied splits will create replicas that the
-// region does not list any more, if these could elect a leader among themselves. This happens if an
-// earlier repair of the region has not reached these stores.
+// findUnbornRivals returns the stores on which a second raft group of the region g would come into
+// being; nil if there is no such danger.
+//
+// For example, a split has created g on store 1, and an earlier repair has made that replica the
+// only voter. Stores 2 and 3 have yet to apply the split. They would create g with its three old
+// peers, and elect a leader without store 1.
 func (dg *diagnosis) findUnbornRivals(g *group) []uint64 {
 	now := dg.Latest(g.peers)
 	for _, p := range dg.replicas.splits {
@@ -79,9 +84,12 @@ func (cp *changePlanner) destroyPeer(p *plan.PeerReport, why string, record raft
 	a := plan.Action{Kind: plan.ActionTombstone, RegionID: p.RegionID, Old: p.Fingerprint,
 		Reason: why,
 		New:    plan.NewState{State: raftstate.Tombstone, Region: record}}
+	// A new region takes over the rows of p, so apply its log first.
 	if cp.health.usedElsewhere[p] {
 		a.Apply = cp.planApply(p, cp.replicas.follow(p).index)
 	}
+	// Likewise if the plan merges p into another region: p must first reach the entry f.commit. If
+	// its own log ends earlier, the merge command supplies the rest.
 	if f, ok := cp.sourceMerges[plan.RegionStore{Region: p.RegionID, Store: p.StoreID}]; ok &&
 		f.commit > p.Applied {
 		end, _ := p.LogEnd()

@@ -84,8 +84,11 @@ func winnerOf(d plan.Difference, opt plan.Options) uint64 {
 	return opt.Winners[d.Region]
 }
 
-// settle gives gaps to the replicas of a region that contradict the majority. If there is none, or
-// the operator overrules it, all but one are wrong. winner is the operator's store; 0: none.
+// settle decides one difference between the replicas of a region. It gives gaps to the losers in
+// peers, and notes the problem. winner is the store that --winner names; 0: none.
+//
+// Normally, the losers are the replicas that contradict the majority. If there is no majority, or
+// the winner is outside of it, one replica counts as right, and all others lose.
 func (e *voteNotes) settle(d plan.Difference, peers []*plan.PeerReport, winner uint64) {
 	// d.Faults has the replicas that differ from the majority. A winner from within the majority
 	// changes nothing.
@@ -205,8 +208,12 @@ func undecidedKeys(keys plan.Span, byWinner bool) loss.Finding {
 // differsFromOthers is the reason of the gaps that a comparison has found.
 const differsFromOthers = "it differs from other replicas"
 
-// markFault gives a replica the gaps that a comparison has found. explained: known damage or GC
-// accounts for them.
+// markFault gives the replica q the gaps that a comparison has found. fault.Wrong means that q has
+// a record that the majority contradicts. fault.Lacks covers rows that q only lacks. explained is
+// true if known damage or GC accounts for the difference.
+//
+// The entire range becomes a gap if a wrong record has no explanation. It also does if q had no
+// gaps so far, and Lacks does not describe the fault completely. Otherwise only Lacks is added.
 func markFault(q *plan.PeerReport, fault plan.ReplicaFault, explained bool) {
 	q.Differs, q.OnlyLog, q.Outvoted = true, false, q.Outvoted || fault.Wrong
 	switch {
@@ -217,13 +224,16 @@ func markFault(q *plan.PeerReport, fault plan.ReplicaFault, explained bool) {
 	}
 }
 
-// giveGaps says that a replica may lack any record.
+// giveGaps makes the entire range of q a gap, for the reason why. It clears the fields that would
+// narrow the gap to some keys. Differs keeps a later checksum from proving q intact.
 func giveGaps(q *plan.PeerReport, why string) {
 	q.Differs, q.Gaps, q.GapKeys, q.Damage, q.Restored = true, why, nil, nil, false
 }
 
-// addGaps says that a replica lacks versions of some rows, besides what it is known to lack.
+// addGaps adds some spans to the gaps of q. They go into GapKeys, the keys at which q cannot be
+// trusted, and into Damage, from which the loss statement is made.
 func addGaps(q *plan.PeerReport, rows []plan.Span) {
+	// A reason in Gaps without GapKeys means the entire range. GapKeys must then stay empty.
 	anywhere := q.Gaps != "" && len(q.GapKeys) == 0
 	q.Damage, q.GapKeys = slices.Clone(q.Damages()), slices.Clone(q.GapKeys)
 	q.Gaps, q.Restored = cmp.Or(q.Gaps, differsFromOthers), false

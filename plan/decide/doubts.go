@@ -10,6 +10,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/loss"
 )
 
+// This file finds the keys that may lack their last writes after the repair. For example, two of
+// three stores are lost, and the kept replica ends at 10:00. The lost stores may have committed
+// more. A table that was being written then is possibly lost (FatePossible). A silent table gets
+// the milder FateIdle.
+//
+// A piece x is a key range, and x.p is the replica that serves it after the repair. If x.claim is
+// nil, the piece has no replica.
+
 // doubt is a part of a piece that may lack the writes after Since. The loss statement and the
 // verdict on transactions are made from the same doubts, so they cannot contradict each other.
 type doubt struct {
@@ -35,7 +43,9 @@ type doubtFinder struct {
 	all []doubt
 }
 
-// findDoubts returns the doubts about writes that the result should have.
+// findDoubts returns all doubts. They have three sources: logs that may end too early, committed
+// entries that are lost, and locks whose commit record may be lost. It omits doubts about writes
+// after T, which the rewind would delete anyway.
 func (rv *review) findDoubts(t *consistent.Time) []doubt {
 	d := &doubtFinder{review: rv, time: t, catalog: rv.Catalog()}
 	for i := range rv.keys.pieces {
@@ -94,7 +104,8 @@ func (d *doubtFinder) writtenTables() map[int64]bool {
 	return out
 }
 
-// heardUntil returns the time at which a table of a piece has to be silent to count as idle.
+// heardUntil returns until when the replica of a piece is believed to have received entries, at
+// most T. A table that was silent at that time counts as idle.
 func (d *doubtFinder) heardUntil(x *piece) mvcc.TS {
 	if end := d.time.At(x.start); end != nil {
 		return min(end.Heard, d.lastTS())
@@ -108,19 +119,23 @@ func (d *doubtFinder) addOpenLogEnd(x *piece) {
 	if end == nil {
 		return
 	}
-	m := plan.Missing{Fate: plan.FatePossible, Cause: d.whyOpen(x), Since: end.Proven}
-	if d.effects.stale[string(x.start)] { // the silence of a removed replica says nothing
+	m := plan.Missing{Fate: plan.FatePossible, Cause: d.whyEndUnproven(x), Since: end.Proven}
+	// A replica that its region has removed gets no more writes. Its silence does not show that a
+	// table was idle, so the entire piece is possibly lost.
+	if d.effects.stale[string(x.start)] {
 		d.add(x, loss.Finding{Span: x.span(), Missing: m})
 	} else {
 		d.addByTable(x, m)
 	}
 }
 
+// add adds one doubt for the entire piece. All its tables count as being written.
 func (d *doubtFinder) add(x *piece, f loss.Finding) {
 	d.all = append(d.all, doubt{Finding: f, x: x, entire: true, written: true})
 }
 
-// addByTable adds the tables of a piece: those that were being written with m, all others as idle.
+// addByTable adds one doubt for each table of a piece, and for the keys between the tables. m
+// describes the missing writes. If a table was not being written, its fate becomes FateIdle.
 func (d *doubtFinder) addByTable(x *piece, m plan.Missing) {
 	store, a, end := d.Store(x.p.StoreID), d.replicas.activity(x), d.heardUntil(x)
 	// If the report cannot tell which tables were written, all count as written. Reports have no
@@ -153,14 +168,20 @@ func (d *doubtFinder) addLostEntries(x *piece) {
 		if e.First > x.g.outcome.index { // the entries follow those that the result has
 			f.Since = consistent.Decided(d.replicas.activity(x).Mark)
 		}
-		if d.rewinds() { // the entries have changes up to T
+		// A rewind lists only lost entries that change something up to T. So the doubt must begin
+		// before T, and before their first commit.
+		if d.rewinds() {
 			f.Since = min(f.Since, cmp.Or(e.MinCommitTS, 1)-1, d.opt.ToTS-1)
 		}
 		switch {
-		case e.StoreID == 0: // nobody knows what they have written
+		case e.StoreID == 0:
+			// No store has the entries, so nobody knows which tables they have written.
 			d.addByTable(x, f.Missing)
 		case e.Versions > 0 && x == d.keys.shareOf(x.g).keeps && !d.effects.joins[x.g] &&
 			!d.rewinds():
+			// The loss is certain: the entries have versions, no join can bring them back, and no
+			// rewind would delete them. Count them once, at the piece that the region keeps. Shared
+			// says that their table is unknown.
 			f.Fate, f.Rows, f.Shared = plan.FateLost, int64(e.Versions), true
 			fallthrough
 		default:

@@ -17,6 +17,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
+// A rewind cannot bring back rows that GC has deleted. For example, T is 10:00, a table is dropped
+// at 10:05, and GC deletes its keys at 10:20. After the rewind, the table exists again, but is
+// empty. This file names such losses. A tombstone is here a deletion marker of RocksDB.
+
 // gcCheck finds the rows of T that GC has deleted, above all those of tables and indexes that were
 // dropped after T. An empty table is no loss, so each finding needs evidence. A loss is certain if:
 //
@@ -40,7 +44,8 @@ type gcCheck struct {
 	// traces has the strongest sign of GC in the files of each store.
 	traces map[uint64]problem.GCTrace
 	seen   bool // a trace shows that GC may have changed the schema, too
-	// blind are the stores on which GC can have deleted rows at keys that no file names.
+	// blind are the stores on which GC may have run since T. It may have deleted rows there without
+	// a sign of their keys, so destroyed can be incomplete.
 	blind   map[uint64]bool
 	objects []object // of the schema at T, by key
 	// destroyed are the keys that GC has deleted as ranges since T, on the replicas that stay.
@@ -90,8 +95,9 @@ func (rv *review) newGCCheck(answers []*plan.Answer, schema *plan.Schema) *gcChe
 	for _, a := range answers {
 		n := len(g.destroyed)
 		for _, d := range plan.AskCollected.Value(a).Destroyed {
-			// An Early deletion is after T only if the store has lagged. Without lost stores, the
-			// result has no replica that lags.
+			// An Early deletion comes before the store's first record after T. It can still be
+			// later than T, but only if the store has lagged. Without lost stores, no kept replica
+			// lags, so the deletion was before T.
 			if d.Early && len(rv.opt.FailedStores) == 0 {
 				continue
 			}
@@ -153,8 +159,12 @@ func (g *gcCheck) keptOn(store uint64, s plan.Span) (parts []plan.Span) {
 	return plan.Union(parts)
 }
 
-// divide adds the parts of some destroyed keys. Other tables than those of the schema at T were
-// dropped before T, or created after it, unless the schema is not known, or GC has changed it.
+// divide cuts the destroyed range d at the borders of the objects, and appends the parts to
+// g.destroyed.
+//
+// It normally ignores the keys of tables that the schema at T lacks. These were dropped before T or
+// created after it, so they had no rows at T. It keeps such keys if the schema is not fully known,
+// or if GC may have changed the schema itself.
 func (g *gcCheck) divide(d plan.Destroyed) {
 	// Only the first part counts the rows.
 	add := func(s plan.Span, in *object, doubtful bool) {
@@ -264,9 +274,11 @@ func (g *gcCheck) markDropped() {
 	}
 }
 
-// askDeleteRanges returns the keys that TiDB has given to GC after T, and up to a time. Later ones
-// count if GC has listed them as done. It also adds the tables among them that the schema at T
-// lacks, although their ids are older: GC may have deleted that version of the schema.
+// askDeleteRanges returns the key ranges of the tables and indexes that were dropped after T, and
+// that GC may have deleted. These are the drops up to until, and later ones that GC lists as done.
+//
+// It also adds a possible loss for a dropped table that the schema at T lacks, although its id is
+// old enough. GC may have deleted that table from the schema.
 func (g *gcCheck) askDeleteRanges(until mvcc.TS) (ranges []plan.Span) {
 	// TiDB lists the ranges in two system tables: one for those that wait, and one for those done.
 	var lists []plan.Span
@@ -333,7 +345,8 @@ func (g *gcCheck) seek() []plan.Edges {
 	return found
 }
 
-// compareIndexes adds each index without entries beside rows, and the reverse.
+// compareIndexes adds a loss if a table and its indexes contradict each other at T. Either the
+// table has rows and an index is empty, or an index has entries and the table is empty.
 func (g *gcCheck) compareIndexes() {
 	hasRows, hasEntries, rowsDropped := map[int64]bool{}, map[int64]bool{}, map[int64]bool{}
 	for _, o := range g.objects {
@@ -390,8 +403,8 @@ func (g *gcCheck) addEmptiedTables() {
 	}
 }
 
-// add adds a finding, for all of o if nothing is left of it. o is nil for keys outside of the
-// schema at T.
+// add adds the loss m of the keys s to the loss statement. o is the object that has these keys; nil
+// if the schema at T has none. If o is empty at T, the loss covers all of o.
 func (g *gcCheck) add(s plan.Span, o *object, m plan.Missing) {
 	m.Cause, m.Until = plan.LossCollected, g.opt.ToTS
 	f, index := loss.Finding{Span: s, Missing: m}, ""

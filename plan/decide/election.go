@@ -14,8 +14,9 @@ import (
 // This file predicts the elections of a region if TiKV starts without a repair: who votes, and
 // whether the leader would have all entries.
 
-// votes tells whether a peer takes part in elections after TiKV has started. A peer without data
-// may do so.
+// votes tells whether the replica p takes part in elections after TiKV has started. It does not if
+// the plan deletes it. Otherwise it needs usable data, or a complete snapshot. A witness and a peer
+// in the state Unavailable vote without data.
 func (dg *diagnosis) votes(p *plan.PeerReport) bool {
 	own, ok := p.Region.PeerOn(p.StoreID)
 	// A peer on an abandoned store counts only if all replicas of its region are on such stores.
@@ -34,9 +35,14 @@ func (rs *replicaSet) knowsRemoval(p *plan.PeerReport) bool {
 	return !listed
 }
 
-// isAlive tells whether a replica that a region names takes part in elections. An empty replica,
-// which TiKV creates when a candidate asks for its vote, does not count beside one that the plan
-// deletes: too few replicas would carry the region.
+// isAlive tells whether the plan may count on the vote of q, a member in a peer list of g.
+//
+// If the store of q has a replica, that must be the same peer, must vote, and must not be about to
+// remove itself. If the store has none, q counts if TiKV will create it: by an unapplied split
+// (pendingReplicas), or empty, when it gets a raft message.
+//
+// An empty peer does not count if the plan also deletes a replica of the region. Too few replicas
+// with data would be left.
 func (dg *diagnosis) isAlive(g *group, q raftstate.Peer) bool {
 	p := g.peerOn(q.StoreID)
 	if p == nil && slices.ContainsFunc(g.peers, dg.mustDelete) {
@@ -149,8 +155,8 @@ func (dg *diagnosis) whyNoLeader(g *group) string {
 	return "no replica with data can be elected: others have longer logs"
 }
 
-// canElect tells whether some peers could elect a leader among themselves, with the votes of
-// others.
+// canElect tells whether one of peers could win a majority of its own peer list. It gets the votes
+// of all peers, and of each further member for which others returns true.
 func (rs *replicaSet) canElect(peers []*plan.PeerReport, others func(raftstate.Peer) bool) bool {
 	return slices.ContainsFunc(peers, func(p *plan.PeerReport) bool {
 		r, _ := rs.follow(p).region(p, min(p.Commit, p.Last))
@@ -163,8 +169,9 @@ func (rs *replicaSet) canElect(peers []*plan.PeerReport, others func(raftstate.P
 	})
 }
 
-// whySecondGroup returns a reason if replicas of a region whose keys newer regions have can elect a
-// leader, and no merge in their logs would stop them.
+// whySecondGroup is for an obsolete region: newer regions have all its keys. It returns a reason if
+// the old replicas can still elect a leader, which would serve these keys a second time. A replica
+// does not count if its log leaves it as the source of a merge, or cannot be applied to the end.
 func (rs *replicaSet) whySecondGroup(g *group) string {
 	free := slices.DeleteFunc(slices.Clone(g.peers), func(p *plan.PeerReport) bool {
 		o := rs.follow(p)

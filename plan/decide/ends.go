@@ -11,6 +11,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// This file proves that a kept replica has all committed entries. Each committed entry was on a
+// majority. If one of three stores is lost, each majority includes a survivor, so the surviving
+// logs have all entries. If two are lost, they may have committed entries that no survivor has
+// seen.
+//
+// "The result" is the cluster after the repair. A piece x is a key range, x.p is the replica that
+// serves it in the result, and x.g is the region of that replica.
+
 // logEnds is the evidence for how far the kept replicas reach in time. A replica may lack the last
 // entries that lost stores have committed without it. findEnds sets all fields.
 type logEnds struct {
@@ -56,7 +64,8 @@ func newLogEnds(replicas *replicaSet, keys *keyMap) *logEnds {
 		le.logDamaged[s.StoreID] = s.HasLogDamage()
 	}
 	for _, p := range le.reports.Peers {
-		// TiKV may apply entries before it has logged them, but then it starts again.
+		// A commit index beyond the log is not always damage: TiKV may apply entries before it has
+		// logged them. It is damage if TiKV cannot run the replica. Stops then gives a reason.
 		if p.Live() && p.State != raftstate.Applying && p.Commit > p.Last && p.Stops() != "" {
 			le.logDamaged[p.StoreID] = true
 		}
@@ -64,11 +73,12 @@ func newLogEnds(replicas *replicaSet, keys *keyMap) *logEnds {
 	return le
 }
 
-// storeEnds returns how each store ends.
+// storeEnds returns the time of each store's last write, and whether the store has stopped in the
+// middle of a stream of writes (Streaming).
 func (le *logEnds) storeEnds() map[uint64]consistent.Store {
-	// A store ends at its newest commit or mark. It is Streaming if it was busy shortly before.
-	// Only logs that end amid writes can show that: open pools their marks, and busy has the newest
-	// mark of a busy one.
+	// Only a log that ends amid writes (not Quiet) can show such a stream. For each store, open
+	// collects the marks of these replicas. busy has the newest mark of those that were written all
+	// the time.
 	out, open := map[uint64]consistent.Store{}, map[uint64]*consistent.Recent{}
 	for _, s := range le.reports.Stores {
 		out[s.StoreID], open[s.StoreID] = consistent.Store{Last: s.NewestCommit},
@@ -141,8 +151,9 @@ func replicaEnd(p *plan.PeerReport, a plan.Activity) consistent.Replica {
 		Pause: time.Duration(a.PauseMS) * time.Millisecond}
 }
 
-// hasMinorityCommit tells whether an entry is committed although no majority can have it. That is
-// impossible if all stores are as their servers left them.
+// hasMinorityCommit tells whether an entry of a region is committed, although no majority can have
+// it. Raft never does that. So the stores are copies of different moments, or have lost synced
+// writes. A peer whose log is missing or unreliable counts as if it had the entry.
 func (le *logEnds) hasMinorityCommit(g *group) bool {
 	known := uint64(raftstate.InitLogIndex)
 	for _, p := range g.peers {
@@ -162,8 +173,9 @@ func (le *logEnds) hasMinorityCommit(g *group) bool {
 		})
 }
 
-// remembers tells whether the result has every entry that a peer has acknowledged, if the region
-// has committed it.
+// remembers tells whether the peer q can testify for the kept replica. If it is true, the kept
+// replica has each committed entry that q has ever acknowledged. It is false if the store of q is
+// lost or abandoned, or has damaged raft logs.
 func (le *logEnds) remembers(g *group, q raftstate.Peer) bool {
 	s, p := le.Store(q.StoreID), g.peerOn(q.StoreID)
 	switch {
@@ -183,7 +195,11 @@ func (le *logEnds) remembers(g *group, q raftstate.Peer) bool {
 		(end <= g.outcome.index || term < g.outcome.term)
 }
 
-// lacksCommitted tells whether a piece is known to lack committed log entries.
+// lacksCommitted tells whether a piece is known to lack committed log entries. Three signs show
+// that:
+//   - Its replica is not the best one of its region.
+//   - Another replica has won a part of its range, so it has missed a split or a merge.
+//   - A survivor knows of a committed entry after the last one that the plan keeps.
 func (le *logEnds) lacksCommitted(x *piece) bool {
 	return x.p != x.g.best || !x.isEntireClaim() || slices.ContainsFunc(le.Current(x.g.peers),
 		func(p *plan.PeerReport) bool { return max(p.Applied, p.Commit) > x.g.outcome.index })
@@ -209,8 +225,9 @@ func (le *logEnds) completeUntil(x *piece) mvcc.TS {
 		}
 		return !plan.Quorum(now, away) && (now == x.p.Region || !plan.Quorum(x.p.Region, away))
 	}
-	// Nothing is proven if a majority is away. Nor does a survivor prove anything as the only
-	// voter, after an earlier repair that has left doubts: that repair may have removed the others.
+	// Nothing is proven in two cases. First, the kept replica is a majority by itself, after an
+	// earlier repair that has left doubts. That repair may have removed voters with more entries.
+	// Second, the peers that cannot testify are a majority: knownUntil(0) ignores the time.
 	if le.repaired && plan.Quorum(now, func(q raftstate.Peer) bool {
 		return q.StoreID == x.p.StoreID
 	}) || !knownUntil(0) {
@@ -262,7 +279,9 @@ func (le *logEnds) mayLag() bool {
 	return false
 }
 
-// activity returns the activity of the replica that serves a piece; zero if it has no recent one.
+// activity returns when the replica of a piece was last written; zero if it has no recent writes.
+// The reported mark includes all committed entries. If the repair cannot apply some of them,
+// activity lowers the mark to their oldest timestamp.
 func (rs *replicaSet) activity(x *piece) plan.Activity {
 	a := rs.reports.ActivityOf(x.p.RegionID, x.p.StoreID)
 	for _, g := range x.p.EntriesAbove(rs.follow(x.p).index) {

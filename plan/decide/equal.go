@@ -76,8 +76,8 @@ func (dg *diagnosis) chooseEqualReplicas(g *group) (at uint64, kept []*plan.Peer
 	return at, kept, notKept
 }
 
-// isComparedInPart tells whether the examination could not see if a replica lacks rows, or one that
-// it merges in.
+// isComparedInPart tells whether the examination could not compare all rows of p, so that p may
+// lack rows unnoticed. It is also true if that holds for the source of an unapplied merge into p.
 func (rs *replicaSet) isComparedInPart(p *plan.PeerReport) bool {
 	inPart := func(region uint64) bool {
 		return rs.inPart[plan.RegionStore{Region: region, Store: p.StoreID}]
@@ -94,9 +94,10 @@ func sameLog(a, b *plan.PeerReport, index uint64) bool {
 	return same || !known
 }
 
-// isReadyForRewind tells whether a rewind needs to change no record of a region: all its replicas
-// are here, are sound, and have the same log. TiKV has applied all of it that has an effect: no
-// entry can bring a deleted version back.
+// isReadyForRewind tells whether a rewind can leave the raft records of a region as they are. All
+// its replicas must be here and healthy, with the same descriptor and the same last entry. Their
+// unapplied entries must have no effect (Inert). Otherwise TiKV could write a version again that
+// the rewind has deleted.
 func (dg *diagnosis) isReadyForRewind(g *group) bool {
 	first := g.peers[0]
 	end, term := first.LogEnd()

@@ -84,8 +84,9 @@ func (e *txnEvidence) isKept(l *plan.LockReport) bool {
 	return home != nil && home.StoreID == l.StoreID
 }
 
-// isInResult tells whether a fact is part of the result. Facts from the data always are. A fact
-// from a log entry is, if the kept replica has the same entry.
+// isInResult tells whether a record that a store has found still counts after the repair. index is
+// the unapplied entry of the region that writes the record. With index 0, the record is in the
+// data, and always counts. Otherwise the kept replica must have the same entry, and apply it.
 func (e *txnEvidence) isInResult(store, region, index uint64) bool {
 	if index == 0 {
 		return true
@@ -207,6 +208,9 @@ func (e *txnEvidence) LockOf(user []byte) (out []mvcc.Lock, err error) {
 	return out, nil
 }
 
+// Here tells whether the kept replica can say for certain what the current transaction (e.start)
+// has at a key. It cannot if the key has no replica, if the store has not answered, or if damage
+// may hide records.
 func (e *txnEvidence) Here(user []byte) bool {
 	h := e.replicaOf(user)
 	if h == nil {

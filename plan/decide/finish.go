@@ -39,6 +39,8 @@ func assemble(in *input, c *changes, n *notes) *plan.Plan {
 	p.Final = len(p.Questions) == 0
 	p.Floors = plan.Floors{AllocID: max(c.lastID, in.MaxID()), TSO: in.MaxTS(),
 		TSOTime: in.MaxTS().RFC3339()}
+	// Drop each problem that the actions solve, because they delete the replica with the wrong
+	// record. A mend also drops the problems that do not speak against its plan.
 	n.problems = slices.DeleteFunc(n.problems, func(x problem.Problem) bool {
 		return plan.Solve(c.actions[problem.StoreOf(x)], x) ||
 			in.opt.Mend != nil && !concernsMend(in.opt.Mend, x)

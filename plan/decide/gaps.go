@@ -9,7 +9,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// This file tells what damage has taken from a replica, as it will be after its unapplied entries.
+// This file tells where a replica has gaps after its unapplied entries (their result is an
+// outcome). If these entries merge another region in, the replica inherits the gaps of that source.
+//
+// A report describes gaps in three ways. Gaps is their reason as a sentence; "" if the replica is
+// intact. Holes returns their keys. Damages returns only the parts that count as a loss, because
+// the store could not restore the records from its raft log.
 
 // keptMayLackRecords is why a replica cannot stay beside a kept replica with gaps.
 const keptMayLackRecords = "the kept copy may lack records that this one has"
@@ -31,10 +36,12 @@ func (rs *replicaSet) whyGaps(p *plan.PeerReport, o outcome) string {
 	return ""
 }
 
-// isOutlived tells whether the replica a is from before an earlier repair that b has gone through.
+// isOutlived tells whether an earlier repair has continued the region with b, and without a.
 func isOutlived(a, b *plan.PeerReport) bool { return plan.Outlived(a.Region, b.Region) }
 
-// isAsReported tells whether the result has exactly the records that the store of a piece knows of.
+// isAsReported tells whether the report and the answers of its store describe the piece x
+// completely. They do not if its replica borrows log entries from other stores, has yet to apply a
+// snapshot, or has gaps.
 func (rs *replicaSet) isAsReported(x *piece) bool {
 	return rs.borrowed[x.p] == nil && !x.p.HasSnapshot() && rs.whyGaps(x.p, rs.follow(x.p)) == ""
 }
@@ -52,8 +59,8 @@ func (rs *replicaSet) damageOf(p *plan.PeerReport, o outcome) []plan.Damage {
 	return all
 }
 
-// gapSpans returns the parts of a span in which a kept replica has gaps in a column family; "": in
-// any.
+// gapSpans returns the gaps of the kept replica w within the span in, sorted and without overlaps.
+// Only gaps in the column family cf count. If cf is "", all gaps count.
 func (rs *replicaSet) gapSpans(w *plan.PeerReport, o outcome, in plan.Span,
 	cf string) (out []plan.Span) {
 	// An unapplied merge brings in the gaps of its source on the same store.

@@ -13,6 +13,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
+// A rewind deletes versions by their commit_ts. But imports and restores ingest SSTs whose rows
+// have older timestamps. For example, T is 10:00, and an import at 10:05 ingests rows dated 09:55.
+// The rewind keeps these rows, although they did not exist at T. This file reports such late rows.
+
 // lateKeys are the keys with rows that came after T, and have older timestamps.
 type lateKeys struct {
 	// reused are the keys of table ids and index ids that TiDB had not given out at T.
@@ -31,7 +35,8 @@ func (rv *review) checkLateRows() (late lateKeys) {
 	}
 	logged, unsure := rv.findLateIngests()
 	late.reused, late.ingested = rv.checkReusedIDs(), plan.Union(slices.Concat(logged, unsure))
-	// A table under a reused id has come after T, whatever else the files show.
+	// Report each key only once, by its strongest evidence: a reused id, then a log entry, then an
+	// SST.
 	logged = plan.Outside(logged, late.reused)
 	rv.reportKeptIngests(logged, true)
 	rv.reportKeptIngests(slices.DeleteFunc(plan.Outside(unsure, late.reused),
@@ -39,8 +44,8 @@ func (rv *review) checkLateRows() (late lateKeys) {
 	return late
 }
 
-// findLateIngests returns the keys into which the kept replicas have ingested SSTs after T: by
-// their raft logs, and by the times of their SSTs alone.
+// findLateIngests returns the keys into which the kept replicas have ingested SSTs after T. For
+// logged, an entry of a raft log shows the ingest. For unsure, only the time of an SST suggests it.
 func (rv *review) findLateIngests() (logged, unsure []plan.Span) {
 	// Ask each store. The plan waits for the answer only if a log of that store has an ingest.
 	regions := map[uint64][]uint64{}
@@ -89,7 +94,9 @@ func (rv *review) findLateIngests() (logged, unsure []plan.Span) {
 	return plan.Union(logged), plan.Union(unsure)
 }
 
-// reportKeptIngests adds a problem if ingested spans have rows at T.
+// reportKeptIngests adds a problem if a reader at T finds rows in ingested spans: the rewind keeps
+// these rows. logged says that a raft log shows the ingests. Only then does the plan wait for the
+// answers of the stores.
 func (rv *review) reportKeptIngests(spans []plan.Span, logged bool) {
 	p, data := &problem.IngestedAfterT{T: rv.opt.ToTS, Logged: logged}, rv.Data()
 	var all plan.Edges

@@ -127,8 +127,11 @@ func (x *prover) isIntact(p *plan.PeerReport) bool {
 	return p.Usable && !x.Abandoned(p.StoreID) && (p.Gaps == "" || x.proven[p])
 }
 
-// isSuspect tells whether a replica has gaps, and sums can prove it intact. They cannot if its data
-// may have the rows of a split whose records are lost.
+// isSuspect tells whether p has gaps that equal sums can still disprove. The gaps must come from
+// damaged files, and not from a comparison (Differs). TiKV must be able to run the replica.
+//
+// A replica is no suspect if it may lack any record, and has an unapplied split. It may in fact
+// have applied the split, and lost the records that say so.
 func (x *prover) isSuspect(p *plan.PeerReport) bool {
 	if p.Gaps == "" || p.Differs || x.proven[p] { // nothing is left to prove
 		return false
@@ -141,8 +144,9 @@ func (x *prover) isSuspect(p *plan.PeerReport) bool {
 	return canStay && fromDamage && !(mayLackAnyRecord && awaitsSplit)
 }
 
-// doubtedKeys returns the keys at which a suspect can differ from an intact replica. The borders of
-// gaps are those of rows, and RawKV has none.
+// doubtedKeys returns the keys at which a suspect can differ from an intact replica. Normally,
+// these are its gaps in all column families (Holes). With data of RawKV, it is the entire range:
+// the borders of gaps are made for transactional rows, and do not fit raw keys.
 func (x *prover) doubtedKeys(p *plan.PeerReport) []plan.Span {
 	if x.raw || p.Doubts().Raw {
 		return []plan.Span{spanOf(p.Region)}
@@ -284,8 +288,9 @@ func (x *prover) routes(p, w *plan.PeerReport, keys []plan.Span) (own, theirs *r
 		!own.region.Equal(*theirs.region) {
 		return nil, nil
 	}
-	// A guessed apply state does not show that its entry is committed. Its log begins one entry
-	// later, and a merge may need that entry.
+	// With States, the apply state of p may be a guess, so w must confirm that the entry is
+	// committed. Both must also have the same descriptor, and no unapplied split or merge. After a
+	// guess, the log of p begins one entry later, and a merge may need that entry.
 	if p.Doubts().States && (index > max(w.Applied, w.Commit) || !p.Region.Equal(*w.Region) ||
 		p.SplitsOrMerges() || w.SplitsOrMerges()) {
 		return nil, nil
@@ -341,12 +346,11 @@ type sumQuestion struct {
 	id   string
 }
 
-// question asks for sums of all records in which some replicas can differ from an intact one, at a
-// log entry of a region.
+// question builds the question for sums at the log entry index of a region. The sums cover the gaps
+// of all suspects, and only the kinds of records that the damage can have changed.
 //
-// With a known safe point, a sum has all versions that GC must keep at the lowest one, and at the
-// oldest lock. Without one, or with keyspaces, it has the newest version of each row, and the old
-// ones in doubt. If only one store has collected these, the sums differ.
+// Each store runs GC by itself, so intact replicas differ in old versions. The sums therefore omit
+// the versions that GC may delete at q.SafePoint.
 func (x *prover) question(suspects []*plan.PeerReport, region, index uint64,
 	sources []plan.MergeSource) sumQuestion {
 	slices.SortFunc(sources, func(a, b plan.MergeSource) int {
@@ -365,10 +369,14 @@ func (x *prover) question(suspects []*plan.PeerReport, region, index uint64,
 	case d.Raw || x.raw:
 		q.kind = plan.AskRecordSum
 	case x.rewinds():
+		// The rewind needs the versions of T, even if the safe point is later.
 		q.NoValues, q.SafePoint = !d.Values, min(x.safePoint, x.opt.ToTS)
 	case x.exact:
 		q.NoValues, q.SafePoint = !d.Values, x.safePoint
 	default:
+		// GC may have gone beyond x.safePoint. Cover the newest version of each row, and older ones
+		// only after d.Since, where damage can have changed them. If only one store has collected
+		// these, the sums differ, and prove nothing.
 		q.NoValues, q.SafePoint, q.Since = !d.Values, x.safePoint, d.Since
 	}
 	q.id = fmt.Sprintf("replica-%d-%s", q.RegionID, plan.FingerprintOf(fmt.Appendf(nil,

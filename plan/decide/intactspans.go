@@ -8,16 +8,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// If a kept replica takes rows from others (see rowJoin), a record that only some of them have was
-// either lost or deleted. Only a replica that is intact at that key, and has all log entries, can
-// tell which. This file finds where each replica is intact in that sense.
+// In a join (rowJoin), a kept replica with gaps takes records from other replicas. Suppose that
+// store 1 has a lock, and store 2 does not. Store 2 may have lost the lock, or a commit may have
+// deleted it. If store 2 has no gap at that key and has all log entries, the lock was deleted.
+//
+// In this file, a replica is intact at a key if it meets both conditions. The file finds these keys
+// for each replica.
 
 // intactSpans are the spans in which a replica lacks no write record, and those in which it lacks
 // no lock.
 type intactSpans struct {
 	// findIntactSpans sets these two, and catchUp the others.
 	writes, locks []plan.Span
-	// entries are the log entries that the replica needs for that. asked: they have yet to come.
+	// entries are the log entries that the replica must get from another store to be up to date.
+	// asked is true if the plan has asked for them, and has no answer yet.
 	entries [][]byte
 	asked   bool
 }
@@ -26,8 +30,9 @@ func (w intactSpans) at(s plan.Span) plan.Intact {
 	return plan.Intact{Writes: anyCovers(w.writes, s), Locks: anyCovers(w.locks, s)}
 }
 
-// findIntactSpans returns where the kept replica is intact, and where each replica of t.from is.
-// The records may be in the unapplied writes of their logs.
+// findIntactSpans returns where the kept replica is intact (own), and where each replica of t.from
+// is (others). It also sets t.current. A record counts as present if an unapplied entry of the
+// replica writes it.
 func (cp *changePlanner) findIntactSpans(t *rowJoin) (own intactSpans, others []intactSpans) {
 	w, all := t.kept, plan.Span{Start: t.spans[0].Start, End: t.spans[len(t.spans)-1].End}
 	others, t.current = make([]intactSpans, len(t.from)), make([][]plan.Span, len(t.from))
@@ -36,8 +41,9 @@ func (cp *changePlanner) findIntactSpans(t *rowJoin) (own intactSpans, others []
 	for _, p := range t.from {
 		if p.RegionID == w.RegionID {
 			end = max(end, cp.replicas.lastWrite(p))
-		} else if p.Region.Epoch.Version > w.Region.Epoch.Version || cp.lacksMerge(all) {
-			return own, others // the keys went on in another region
+		} else if p.Region.Epoch.Version > w.Region.Epoch.Version || cp.givesUpMerge(all) {
+			// The keys may have later writes in another region, so no replica counts as intact.
+			return own, others
 		}
 	}
 	// If the kept replica lacks no entry, it is intact outside of its gaps.
@@ -85,9 +91,12 @@ func hasHiddenEffect(g plan.LogGroup) bool {
 // maxLag is how many log entries a plan sends to a replica that lags.
 const maxLag = 10_000
 
-// catchUp gets the entries (last, end] for a replica from another log; false if no log has them.
-// Under load, most replicas lack the last entries of the leader. Without them they could not tell
-// whether a record is deleted, or has yet to come.
+// catchUp fetches the entries (last, end] that p lacks from the log of another replica, into
+// to.entries. If that store has yet to send them, catchUp asks it and sets to.asked. It returns
+// false if no log can supply them, or if they are too many.
+//
+// Under load, most replicas lack the last entries of the leader. Without catchUp, they would be
+// intact nowhere.
 func (cp *changePlanner) catchUp(to *intactSpans, p *plan.PeerReport, last, end uint64) bool {
 	if end-last > maxLag {
 		return false

@@ -44,9 +44,14 @@ func Jobs(in plan.Input) (periods []plan.JobPeriod, questions []plan.Question) {
 	return periods, questions
 }
 
-// checkJobs adds a problem if a job is open at T. In the plan that finds T, it instead returns the
-// step from consistentTS to a time before the job, if that is cheap. The plan of the rewind repeats
-// that step.
+// checkJobs tests whether a job is open at T. --to-ts consistent makes two plans, and checkJobs
+// acts differently in each:
+//   - The first plan does not rewind, and only proposes consistentTS as T. If a job is open then,
+//     checkJobs returns a step back to a time before the job, if that costs at most cheapStep.
+//   - A plan that rewinds gets the problem JobAtT if a job is open. checkJobs returns the step of
+//     the first plan, if there was one.
+//
+// late has the keys that were ingested after T.
 func (rv *review) checkJobs(late lateKeys, consistentTS mvcc.TS) (step *plan.JobStep) {
 	// A plan that only finds T checks consistentTS. opt.Found is the verdict of such a plan.
 	at := rv.opt.ToTS
@@ -84,10 +89,12 @@ func (rv *review) checkJobs(late lateKeys, consistentTS mvcc.TS) (step *plan.Job
 	return step
 }
 
-// dropLeftovers returns the jobs without the restores that have never ended, and warns of those
-// that are open at T. Otherwise one failed restore would refuse each later T, and hide the good
-// times around other jobs. If rows were ingested after T, a restore may have been at work, and
-// dropLeftovers keeps all jobs.
+// dropLeftovers removes the leftovers from jobs. A leftover is a restore that has never ended, most
+// likely because it failed. It looks open for ever, and would block each later T. So a rewind only
+// warns of a leftover that is open at T.
+//
+// There is one exception. If rows were ingested after T (late), that restore may really have been
+// running. dropLeftovers then removes nothing.
 func (rv *review) dropLeftovers(jobs []plan.Job, at mvcc.TS, late lateKeys) []plan.Job {
 	var open []tidb.Job
 	for _, j := range jobs {
@@ -108,7 +115,9 @@ func (rv *review) dropLeftovers(jobs []plan.Job, at mvcc.TS, late lateKeys) []pl
 	return slices.DeleteFunc(jobs, plan.Job.MayBeLeftover)
 }
 
-// goodBefore returns the newest time without an open job, up to a time.
+// goodBefore returns the newest time up to ts at which no job is open. If no such time is usable,
+// None says why. A rewind to before a restore would keep the restored rows, and a time below the GC
+// safe point may lack versions.
 func (rv *review) goodBefore(periods []plan.JobPeriod, ts mvcc.TS) problem.GoodTime {
 	if p := periodAt(periods, ts); p != nil {
 		if slices.ContainsFunc(p.Jobs, func(j plan.Job) bool { return j.Kind == tidb.JobRestore }) {
@@ -122,7 +131,9 @@ func (rv *review) goodBefore(periods []plan.JobPeriod, ts mvcc.TS) problem.GoodT
 	return problem.GoodTime{TS: ts}
 }
 
-// addPrice adds the price to a time, unless the operator has decided against that time.
+// addPrice adds the number of commits that a rewind to the suggested time t would delete. It skips
+// the count if the operator has accepted JobAtT, and so needs no other time. The question is
+// optional.
 func (rv *review) addPrice(t problem.GoodTime) problem.GoodTime {
 	if t.None != "" || slices.Contains(rv.opt.Forced, new(problem.JobAtT).Name()) {
 		return t

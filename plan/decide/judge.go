@@ -189,7 +189,9 @@ func (dg *diagnosis) willExist(r *raftstate.Region) func(raftstate.Peer) bool {
 // change.
 func (dg *diagnosis) mustDelete(p *plan.PeerReport) bool { return dg.whyDelete(p) != "" }
 
-// whyDelete returns the reason for mustDelete; "" if the plan can keep the peer.
+// whyDelete returns why the replica p cannot stay as it is; "" if it can. The first two reasons are
+// that the operator or the audit has refused p, and that TiKV would fail on it (Stops). The last
+// one is that p has gaps, which raft would never fill: p.Gaps is a sentence, or "".
 func (dg *diagnosis) whyDelete(p *plan.PeerReport) string {
 	why := cmp.Or(dg.replicas.refused[plan.RegionStore{Region: p.RegionID, Store: p.StoreID}],
 		p.Stops())
@@ -207,6 +209,7 @@ func (dg *diagnosis) whyDelete(p *plan.PeerReport) string {
 	case dg.leaving[p]:
 		return cmp.Or(p.Gaps, leavesMerge)
 	case dg.alike[p.RegionID] != nil:
+		// All replicas have gaps, and the same rows. A new replica would be no better.
 		return ""
 	}
 	return p.Gaps
@@ -230,8 +233,9 @@ func (dg *diagnosis) isTakenOver(g *group) bool {
 	return true
 }
 
-// isLeftover tells whether an interrupted earlier repair should have deleted a replica. The
-// function dropUnlisted explains which replicas a repair deletes.
+// isLeftover tells whether an interrupted earlier repair should have deleted the replica p. That
+// repair has raised conf_ver by EpochMargin on another store, and has dropped p from the peers. A
+// finished repair deletes such a replica if it has an unapplied split or merge: see dropUnlisted.
 func isLeftover(g *group, p *plan.PeerReport) bool {
 	now := cluster.Newest(g.peers).Region
 	own, _ := p.Region.PeerOn(p.StoreID)

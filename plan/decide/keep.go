@@ -11,7 +11,9 @@ import (
 // This file has the two cases in which a healthy region keeps a damaged replica: all its replicas
 // have the same rows, or only the raft log of one is damaged.
 
-// noteAlike names the records that all replicas of a region may lack, if the region keeps them all.
+// noteAlike handles a region whose replicas all have gaps, and have the same rows. No replica could
+// repair another, so the region keeps them all. cp.alike has the records that they may all lack,
+// and noteAlike adds these to the loss statement. It does nothing for other regions.
 func (cp *changePlanner) noteAlike(g *group) {
 	if cp.alike[g.id] == nil {
 		return
@@ -27,9 +29,14 @@ func (cp *changePlanner) noteAlike(g *group) {
 			Notes: []string{"all copies may lack records: " + g.best.Gaps}})
 }
 
-// needsNoLog tells whether a replica with a damaged raft log can go on from its applied index. It
-// forgets its vote and the later entries, which may have been committed with its help. That is safe
-// if all voters have seen the same term, and either it or all the others have the longest log.
+// needsNoLog tells whether the replica p, whose raft log is damaged, can stay with an empty log. It
+// then goes on from its applied index, and needs no snapshot.
+//
+// The danger is that p forgets its vote, and entries that were committed with its help. It could
+// then help to elect a leader that lacks these entries. So all other voters must be in the same
+// term, and one of two things must hold:
+//   - p has applied the longest log to its end. Then it forgets no entry that matters.
+//   - All other voters have the longest log. Then each of them is a safe leader.
 func (dg *diagnosis) needsNoLog(g *group, p *plan.PeerReport) bool {
 	// Nothing but the log may be wrong with the replica (OnlyLog). A mend must also know the state
 	// in which each other voter will start (Sees).
@@ -39,7 +46,7 @@ func (dg *diagnosis) needsNoLog(g *group, p *plan.PeerReport) bool {
 		return false
 	}
 	// In these cases, no comparison with a majority has confirmed its rows.
-	if len(dg.findRivals(g)) > 0 || dg.replicas.isComparedInPart(p) {
+	if len(dg.rivalDifferences(g)) > 0 || dg.replicas.isComparedInPart(p) {
 		return false
 	}
 	// All other voters must be alive. It takes two of them for a majority without p.
@@ -64,8 +71,9 @@ func (dg *diagnosis) needsNoLog(g *group, p *plan.PeerReport) bool {
 		p.CommitTerm > w.HardTerm || w.State != raftstate.Normal || !w.Region.Equal(*p.Region) {
 		return false
 	}
-	// The leader sends the later entries again. An ingest would lack its file, and a merge may need
-	// earlier entries.
+	// The leader must send p the entries after its applied index again. So the log of w must still
+	// have them, and they must be plain writes or commands without an effect. An ingest would lack
+	// its file, and a merge may need earlier entries.
 	if p.Applied < end && (p.Applied < w.Truncated.Index || end > w.Last) ||
 		slices.ContainsFunc(between(w.Log, p.Applied, end), func(e plan.LogGroup) bool {
 			return !hasOnlyPlainWrites(e, p.Region) && (e.Admin == nil || e.Changes(p.Region))

@@ -12,8 +12,10 @@ import (
 // This file names what a region loses by keeping one replica: committed log entries that it lacks,
 // and the writes of replicas that are deleted.
 
-// noteLostEntries returns the log entries that a survivor has applied, or knows to be committed,
-// and that the result lacks. If there are any, it adds the problem CertainLoss.
+// noteLostEntries returns the loss of a region that continues with its best replica. The loss is
+// certain if the result lacks log entries that a survivor has applied, or that are known to be
+// committed. noteLostEntries then adds the problem CertainLoss. Without such entries, an unhealthy
+// region has a possible loss, and a healthy one has none.
 func (cp *changePlanner) noteLostEntries(g *group) plan.Loss {
 	w := g.best
 	l := plan.Loss{Certainty: plan.LossPossible, Notes: rivalNotes(g)}
@@ -100,9 +102,10 @@ func (cp *changePlanner) noteLostEntries(g *group) plan.Loss {
 	return l
 }
 
-// mayHaveSkipped tells whether the best replica may lack entries that other logs have. It claims to
-// have applied an entry that it does not know to be committed, and that a majority lacks. If that
-// index is false, only a comparison of the rows shows it.
+// mayHaveSkipped tells whether the applied index of the best replica may be too high. The replica
+// would then never apply the entries below that index. The index is suspicious if it is beyond the
+// replica's own log and commit index, and beyond the logs of a majority. Stores that have lost log
+// entries (forgetful) do not count for that majority.
 func (cp *changePlanner) mayHaveSkipped(g *group) bool {
 	w := g.best
 	lacksEntry := func(q raftstate.Peer) bool {
@@ -162,8 +165,9 @@ func lostRange(p *plan.PeerReport, from, to uint64, why string) *plan.LostEntrie
 	return l
 }
 
-// noteStale reports a replica if anything proves that a newer one existed. The writes since then
-// are lost.
+// noteStale adds the problem StaleCopy if the replica that serves the piece x is out of date. Newer
+// regions, a tombstone or PD can show that the keys went on without it. Their later writes may be
+// lost. noteStale also updates the decision and the loss in rp.
 func (cp *changePlanner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
 	why, severity := "", problem.Error
 	switch {
@@ -255,7 +259,9 @@ func (cp *changePlanner) isRepairedSince(p *plan.PeerReport) bool {
 		})
 }
 
-// noteOverrun notes a kept replica that loses keys to a side that has gone on without it.
+// noteOverrun is for a cluster that another tool has parted into two sides, each with its own
+// leaders. The best replica of g may lose some of its keys to the side that clients have written to
+// (tookWritesAlone). noteOverrun then lists it as old, for the problem ReturnedStore.
 func (cp *changePlanner) noteOverrun(g *group) {
 	if !cp.keys.shareOf(g).keeps.tookWritesAlone &&
 		slices.ContainsFunc(cp.keys.piecesOf(g.outcome.span(g.best)),

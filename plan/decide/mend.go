@@ -11,14 +11,18 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// planMend is planChanges for a plan that may write only one store. If the region of a damaged
-// replica needs nothing from other stores, the replica gets the same action as in any plan.
-// Otherwise it stays, unless the operator vouches for the other stores.
+// planMend plans the actions of mend, which writes only one store. A damaged replica of that store
+// has one of three fates:
+//   - Raft replaces it, if other stores can serve its keys. Either their reports show that, or the
+//     operator vouches for them with --other-replicas=whole.
+//   - It stays with its damage, if it is the only replica, or if mayKeep allows that.
+//   - Otherwise it is undecided, and the plan gets the problem OtherReplicas.
 func planMend(replicas *replicaSet, keys *keyMap, health *diagnosis,
 	n *notes) (*changes, *effects) {
 	cp := newChangePlanner(replicas, keys, health, nil, n)
 	m, vouched := cp.opt.Mend, isVouched(cp.opt.Mend)
-	// Only a replica that cannot start shows that the newest files of the raft store are missing.
+	// endLost is true if the newest files of the raft store may be missing. The only sign of that
+	// is a replica that TiKV cannot run: Stops then gives a reason.
 	endLost := slices.ContainsFunc(cp.reports.Peers, func(p *plan.PeerReport) bool {
 		return p.StoreID == m.Store && p.Live() && p.Stops() != ""
 	})
@@ -44,8 +48,8 @@ func planMend(replicas *replicaSet, keys *keyMap, health *diagnosis,
 			// PastCut means that the damage of the raft store is older than the unapplied entries.
 			cp.keepDamaged(g, p, p.PastCut && !endLost)
 		case !m.Alone && cp.forgetful[m.Store] && hasOtherPeers(p) && m.Sees(p.Region):
-			// The replica looks intact, but the raft logs of its store have lost entries
-			// (forgetful).
+			// The replica looks intact, but its store has lost raft log entries (forgetful). All
+			// other voters are given and stopped (Sees), so a plan for all stores can decide.
 			undecided = append(undecided, p)
 		}
 	}
@@ -64,9 +68,12 @@ func planMend(replicas *replicaSet, keys *keyMap, health *diagnosis,
 // hasOtherPeers tells whether the region of a replica has peers on other stores.
 func hasOtherPeers(p *plan.PeerReport) bool { return len(p.Region.OtherStores(p.StoreID)) > 0 }
 
-// keepDamaged keeps a replica with all that it has, and names its losses. applied: the replica has
-// applied all entries that its raft log has lost.
-func (cp *changePlanner) keepDamaged(g *group, p *plan.PeerReport, applied bool) {
+// keepDamaged keeps the damaged replica p, and adds its losses to the loss statement. If the region
+// has other replicas, it also lists p in the plan, so that later reports still name its gaps.
+//
+// lostOnlyApplied is true if p had applied all entries that its raft log has lost. The damage of
+// the log then costs no write.
+func (cp *changePlanner) keepDamaged(g *group, p *plan.PeerReport, lostOnlyApplied bool) {
 	own, _ := p.Region.PeerOn(p.StoreID)
 	kept := plan.KeptReplica{RegionID: g.id, PeerID: own.ID, Start: p.Region.StartKey,
 		End: p.Region.EndKey}
@@ -83,7 +90,7 @@ func (cp *changePlanner) keepDamaged(g *group, p *plan.PeerReport, applied bool)
 	if p.Stops() == "" && !cp.Store(p.StoreID).LogCut {
 		kept.GapKeys, kept.Damage, kept.Restored, kept.Doubt = p.GapKeys, p.Damage, p.Restored,
 			p.Doubt
-	} else if !applied || p.Gaps != "" {
+	} else if !lostOnlyApplied || p.Gaps != "" {
 		cp.notes.losses = append(cp.notes.losses,
 			loss.Finding{Span: spanOf(p.Region), Missing: plan.Missing{
 				Fate: plan.FatePossible, Cause: plan.LossRaftLog, Since: cp.provenUntil(p, end)}})
@@ -118,9 +125,12 @@ func (cp *changePlanner) provenUntil(p *plan.PeerReport, end uint64) mvcc.TS {
 	return consistent.Decided(a.Mark)
 }
 
-// restartWithEmptyLog lets a replica start with an empty raft log. It first applies the committed
-// entries that it can read, up to the first one that changes the descriptor. It returns the last
-// one.
+// restartWithEmptyLog plans that p applies as many entries as is safe, and then starts with an
+// empty raft log. It returns the new applied index.
+//
+// It stops before an entry that cannot be applied, or that changes the descriptor: mend changes no
+// descriptor. If the region has other peers, it applies only committed entries, because a leader
+// may replace the others.
 func (cp *changePlanner) restartWithEmptyLog(g *group, p *plan.PeerReport) uint64 {
 	o := cp.replicas.follow(p)
 	to := min(o.index, reachOf(p, p.Applied))

@@ -9,10 +9,14 @@ import (
 
 // This file finds unfinished merges on which TiKV would panic. The plan then finishes or ends such
 // a merge itself.
+//
+// In a merge, the source region logs PrepareMerge, and the target logs CommitMerge. That command
+// carries the last entries of the source, from MinIndex on. Each store needs its own replica of the
+// source, with all earlier entries. For example, if the command carries 21 to 25, a source whose
+// log ends at 18 is stuck. LacksMerge tests that.
 
-// whyMergeIsStuck returns a reason if TiKV would panic when it finishes a merge. This happens if a
-// replica of the source is missing, or lacks log entries that the merge command does not carry. An
-// earlier unapplied split may create the source. Its log can be there already, or be lost.
+// whyMergeIsStuck returns a reason if a store cannot finish a merge of the region g; otherwise "".
+// That store has no replica of the source, or one whose log is too short.
 func (dg *diagnosis) whyMergeIsStuck(g *group) string {
 	now := dg.Latest(g.peers)
 	// First take g as the target. For each CommitMerge in any log, check the source on each store

@@ -15,8 +15,9 @@ func (rv *review) newerQuestion(at mvcc.TS) *plan.Question {
 		"how many transactions committed after "+at.String(), plan.TimeQuery{At: at})
 }
 
-// askAhead saves rounds: it asks about the consistent time before that is certain. The answers
-// about transactions rarely move that time. Those about replicas often do.
+// askAhead asks for the price of a rewind to at, although that time is not certain yet. This saves
+// a round of questions. It asks only if all open questions are about transactions, whose answers
+// rarely move the time. Its questions are optional (false).
 func (rv *review) askAhead(at mvcc.TS) {
 	for _, q := range rv.notes.questions {
 		if !plan.AskKey.Is(*q) && !plan.AskCommits.Is(*q) {
@@ -31,7 +32,12 @@ func (rv *review) askAhead(at mvcc.TS) {
 	}
 }
 
-// setPrice counts the commits that a rewind to c.TS deletes. If there is none, it sets c.TS to 0.
+// setPrice sets c.Price to the number of commits that a rewind to c.TS deletes, once the stores
+// have counted them.
+//
+// If that number is 0, nothing is torn, and the plan does not rewind yet, a rewind would gain
+// nothing. setPrice then clears c.TS. With --to-ts consistent, the count thus decides about the
+// rewind, so the plan waits for it.
 func (rv *review) setPrice(c *plan.Consistency) {
 	mayBeNone := c.Torn == 0 && !rv.rewinds()
 	if !rv.HasActivity() || !rv.ask(rv.newerQuestion(c.TS), rv.opt.Consistent && mayBeNone) {

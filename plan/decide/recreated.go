@@ -14,10 +14,8 @@ import (
 // or a merge. But tikv-ctl's recreate-region and PD's online recovery create regions that begin
 // empty. If an older replica comes back, the rows decide which of the two gets the keys.
 
-// isLaidOver tells whether the records show that a region has not inherited the rows of an older
-// one.
-//
-// Source: tikv/tikv v8.5.7 cmd/tikv-ctl/src/executor.rs (recreate_region).
+// isLaidOver tells whether the region of top began empty, and so has not inherited the rows of old.
+// A claim is the offer of one replica to serve a range. top has won keys that old claims, too.
 func (km *keyMap) isLaidOver(top, old *claim) bool {
 	// Rows are inherited in a split, within one region, and between the regions of a merge (a
 	// team).
@@ -42,8 +40,10 @@ func (km *keyMap) isLaidOver(top, old *claim) bool {
 		})
 }
 
-// contests tells whether a claim may take keys from the one that has won them. --winner does so for
-// a region that would have no keys at all.
+// contests tells whether the claim old may take keys back from top, which has won them. It may if
+// top began empty. It also may if --winner names the replica of old, and its region has won no keys
+// at all. That second rule does not hold between the regions of a merge, or for the child of an
+// unapplied split.
 func (km *keyMap) contests(old, top *claim) bool {
 	return km.isLaidOver(top, old) || km.replicas.winners[old.g.id] != 0 && old.best &&
 		!old.child &&

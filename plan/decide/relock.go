@@ -6,9 +6,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// withoutRelocking returns the input in which no replica counts as intact that has yet to write a
-// stale lock. The other replicas delete that lock now, so this one would differ from them, and
-// panic as a leader. It does not change in.
+// withoutRelocking returns a copy of the input in which no lagging replica can bring a stale lock
+// back.
+//
+// For example, log entry 20 has written a stale lock, and the repair deletes that lock on stores 1
+// and 2. Their reports say so with a LockedAt of at least 20. Store 3 has applied only entry 18,
+// and would write the lock after its start. It would then differ from the others, and panic as a
+// leader. So its replica gets gaps, and the planner replaces it like a damaged one.
 func withoutRelocking(in plan.Input) plan.Input {
 	lockedAt := map[uint64]uint64{}
 	for _, p := range in.Peers {
@@ -24,6 +28,7 @@ func withoutRelocking(in plan.Input) plan.Input {
 		if p.Usable && p.Gaps == "" && p.Applied < lockedAt[p.RegionID] {
 			q := *p
 			q.PeerRecords, in.Peers[i] = new(*p.PeerRecords), &q
+			// Gaps holds the reason. Restored keeps these gaps out of the loss statement.
 			q.Gaps, q.Restored = "it has yet to write a lock that the other replicas delete", true
 		}
 	}

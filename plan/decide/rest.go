@@ -8,6 +8,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// This file lets an intact replica borrow log entries from other stores. For example, store 1 is
+// intact, and its log ends at 10. Store 2 has committed entries up to 15, but a damaged SST. The
+// plan keeps store 1, and gives it the entries 11 to 15 from store 2, the donor.
+
 // borrowedLog has the log entries that the repair gives an intact replica from other stores. Raft
 // could not send them: the logs that have them belong to replicas with gaps, or begin after the
 // data of these replicas. completeLog sets all fields.
@@ -20,8 +24,9 @@ type borrowedLog struct {
 	holes []plan.LostEntries
 }
 
-// completeLogs returns the input in which a region whose intact replicas all lack committed entries
-// has got them from the logs of the other replicas. All later steps see the longer log.
+// completeLogs returns a copy of the input with longer logs. If all intact replicas of a region
+// lack committed entries, the best of them borrows these entries. All later steps see its longer
+// log.
 func completeLogs(in *input, refused refusals, n *notes) *input {
 	if !in.completesLogs() {
 		return in
@@ -115,9 +120,12 @@ func (in *input) completeLog(peers []*plan.PeerReport, refused refusals,
 // maxHole is how many missing entries in a row may become empty ones.
 const maxHole = 100_000
 
-// fillHole fills the hole after the entry at end with empty entries. It returns false if no log
-// goes on with an entry of the same region version after the hole, or if the hole may hide a split
-// or a merge.
+// fillHole bridges entries that no log has. If the log of x ends at 10 (end), and another log goes
+// on at 14, it appends empty entries 11 to 13. It notes them as lost.
+//
+// The entry after the hole must be empty, or have the region version of x and not change the
+// descriptor. Otherwise the hole may hide a split or a merge. fillHole returns false if there is no
+// such entry, or if the hole is longer than maxHole.
 func (r *borrowedLog) fillHole(x *plan.PeerReport, peers []*plan.PeerReport, end uint64) bool {
 	// last is the last entry of the hole. Look at the first readable entry after end in each log,
 	// and take the shortest hole.
@@ -184,8 +192,8 @@ func findDonor(x *plan.PeerReport, peers []*plan.PeerReport,
 		if to <= end {
 			continue
 		}
-		// Both logs agree if they have the same entry at end, or if both have only committed
-		// entries there.
+		// The donor must have the same entry at end. If the reports cannot tell, the donor must
+		// know that the next entry is committed: committed entries are the same in all logs.
 		same, sure := plan.SameAt(x, p, end)
 		if committed, _ := p.CommittedEnd(); sure && !same || !sure &&
 			(committed <= end || end > known) {

@@ -90,8 +90,9 @@ func (cp *changePlanner) rewrite(g *group) {
 		a.New = cp.newState(g, p, n, to, a.Strategy)
 		cp.addAction(p.StoreID, a)
 	}
-	// The conf_ver of a tombstone stops the old group. Its version must stay low: it must not stop
-	// this region if a later repair has to keep a learner of it.
+	// record is the descriptor for the tombstones. Its new conf_ver makes TiKV drop the messages of
+	// the old group. Its version must stay low, because a tombstone also blocks messages with a
+	// lower version. A later repair may keep a learner, which still has its old version.
 	record := n
 	for _, p := range g.peers {
 		record.Epoch.Version = min(record.Epoch.Version, p.Region.Epoch.Version)
@@ -288,7 +289,8 @@ func (cp *changePlanner) dropUnlisted(g *group, n *raftstate.Region, record raft
 		why := cmp.Or(notKept[p.StoreID], "it cannot follow")
 		have, _ := p.CommittedEnd()
 		end, _ := p.LogEnd()
-		// A later plan must not take this replica for the newer one.
+		// A replica is ahead if it has entries or a version that the kept one lacks, or is its
+		// rival. It must be destroyed, or a later plan could take it for the newer replica.
 		ahead := end > g.outcome.index || !sameLog(g.best, p, have) ||
 			p.Region.Epoch.Version > n.Epoch.Version || areRivals(g.best, p)
 		if cp.rewinds() || droppedCanElect || ahead || cp.health.mustDelete(p) ||

@@ -119,8 +119,10 @@ func asApplied(p *plan.PeerReport, r *raftstate.Region, g plan.LogGroup) *raftst
 	return &a
 }
 
-// wentOnUnsplit tells whether a later leader has proposed an entry with the version from before a
-// split, and no entry with the version after the split comes later.
+// wentOnUnsplit tells whether the log of p shows that a split has had no effect. A split raises the
+// version. So an entry of a later term with the old version shows that its leader has skipped the
+// split. An entry of the split's own term with a higher version shows the opposite. The last such
+// entry decides.
 func wentOnUnsplit(p *plan.PeerReport, split plan.LogGroup) bool {
 	for _, e := range slices.Backward(p.EntriesAbove(split.Last)) {
 		if e.Epoch.Version > split.Epoch.Version && e.Term == split.Term {
@@ -133,8 +135,10 @@ func wentOnUnsplit(p *plan.PeerReport, split plan.LogGroup) bool {
 	return false
 }
 
-// usedLater compares two rivals with different logs by their newest commits; 0 if that does not
-// tell. A side that was started only for a moment has the higher term, but not the newer writes.
+// usedLater tells which of two rivals clients have written to last: positive for a, negative for b.
+// It returns 0 if they are no rivals, if their logs have not forked, or if a log has no commit. It
+// compares commit_ts, and not terms: a side that has run only for a moment can have the higher
+// term.
 func usedLater(a, b *plan.PeerReport) int {
 	if !areRivals(a, b) || a.NewestCommit() == 0 || b.NewestCommit() == 0 {
 		return 0
@@ -234,7 +238,7 @@ func findFork(w, p *plan.PeerReport, index uint64) (shared uint64, ok bool) {
 		if at := skippedSplit(w); at != 0 && at <= index {
 			return lastSharedEntry(w, p, at), true
 		}
-		if at := min(firstOther(w, p), firstOther(p, w)); at <= index {
+		if at := min(firstDifference(w, p), firstDifference(p, w)); at <= index {
 			// Two leaders of one term have written the same first entry, and perhaps more.
 			term, _ := p.TermAt(at)
 			for termIs(w, at, term) && termIs(p, at, term) && at > p.Truncated.Index {
@@ -266,9 +270,11 @@ func termIs(p *plan.PeerReport, index, term uint64) bool {
 	return ok && t == term
 }
 
-// firstOther returns the first entry of the first group of a whose place in the log of b has other
-// entries; the highest index if no group shows that.
-func firstOther(a, b *plan.PeerReport) uint64 {
+// firstDifference returns the index at which the log of a first shows a difference from that of b;
+// the largest uint64 if it shows none. Reports have only sums of groups of entries, so the result
+// is the start of a group. A group differs if its first entry does, or if its writes cannot be
+// among those that b has at these indexes.
+func firstDifference(a, b *plan.PeerReport) uint64 {
 	for _, g := range a.Log {
 		theirs, complete := writesIn(b, g.First, g.Last)
 		if !sameLog(a, b, g.First) ||
@@ -279,7 +285,8 @@ func firstOther(a, b *plan.PeerReport) uint64 {
 	return ^uint64(0)
 }
 
-// canBePartOf tells whether the writes of part can be among those of all.
+// canBePartOf tells whether the writes that part sums up can be among those of all. part must not
+// have more records, and its timestamps must lie within those of all.
 func canBePartOf(part, all raftstate.WriteSum) bool {
 	both := all
 	both.Add(part)

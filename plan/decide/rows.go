@@ -34,8 +34,9 @@ type rowJoin struct {
 // findRowSources returns what a kept replica can take in a span; nil if there is nothing.
 func (cp *changePlanner) findRowSources(w *plan.PeerReport, o outcome, in plan.Span) *rowJoin {
 	intact := cp.replicas.whyGaps(w, o) == ""
-	// A rewind keeps several replicas, which must stay equal. So it takes rows only if the best one
-	// has gaps, and the plan heals files or a comparison has found these gaps (Differs).
+	// A rewind keeps several replicas, which must stay equal, so it normally takes no rows. The
+	// exception is a kept replica with gaps, if the plan heals damaged files, or if a comparison
+	// has found the gaps (Differs).
 	if cp.rewinds() && (intact || !cp.heals() && !w.Differs) {
 		return nil
 	}
@@ -54,7 +55,7 @@ func (cp *changePlanner) findRowSources(w *plan.PeerReport, o outcome, in plan.S
 		lost = r.holes[0].First
 	}
 	// Lost entries may have written any key, so the join then covers the entire span.
-	if t.behind = lost != 0 || cp.lacksMerge(in); t.behind {
+	if t.behind = lost != 0 || cp.givesUpMerge(in); t.behind {
 		t.onlyLogs, t.spans = len(t.spans) == 0, []plan.Span{in}
 	}
 	t.from = cp.replicasWithRows(t)
@@ -76,9 +77,9 @@ func (cp *changePlanner) findRowSources(w *plan.PeerReport, o outcome, in plan.S
 	return t
 }
 
-// lacksMerge tells whether the plan gives up a merge of a region in a span. The log of the other
+// givesUpMerge tells whether the plan gives up a merge of a region in a span. The log of the other
 // region may have later writes to the span.
-func (cp *changePlanner) lacksMerge(in plan.Span) bool {
+func (cp *changePlanner) givesUpMerge(in plan.Span) bool {
 	return slices.ContainsFunc(cp.replicas.splits, func(p *plan.PeerReport) bool {
 		g := cp.replicas.group(p.RegionID)
 		return cp.health.of(g).touched &&
@@ -134,12 +135,13 @@ func (cp *changePlanner) replicasWithRows(t *rowJoin) (out []*plan.PeerReport) {
 	return out
 }
 
-// joinRows returns the rows that a kept replica takes from others; nil if there are none, or if
-// answers are missing. It first asks the store of the kept replica for checksums of its rows, and
-// then the others for the rows that differ.
+// joinRows returns the rows that a kept replica takes from others; nil if there are none. It first
+// asks the store of the kept replica for checksums of its rows, and then the others for the rows
+// that differ. If answers are missing, it sets t.waits, and the result is incomplete.
 //
-// GC may have deleted versions up to the highest stated safe point; if none is known, any version.
-// A lock may need every commit record above the lowest certain one, which is locksResolved.
+// The result has two times. Up to SafePoint, GC may have deleted versions; without a known safe
+// point, that holds for all times. Above Resolved, an open lock may need any commit record, so the
+// stores send them all.
 func (cp *changePlanner) joinRows(region uint64, t *rowJoin) (j *plan.JoinRows) {
 	if t == nil {
 		return nil
@@ -237,9 +239,9 @@ func (cp *changePlanner) joinRows(region uint64, t *rowJoin) (j *plan.JoinRows) 
 	return j
 }
 
-// locksResolved returns the timestamp below which the stores have no open lock; 0 if none is
-// certain. PD knows it of the cluster. But survivors of a lost site, and stores that were cut off,
-// may lack the entries that resolved the locks.
+// locksResolved returns a time before which no lock on the stores is open; 0 if no such time is
+// certain. GC resolves old locks, and PD knows up to when. But a store may have missed the entries
+// that did so. So PD's time counts only if no store is lost, and each store has a later commit.
 func (cp *changePlanner) locksResolved() (ts mvcc.TS) {
 	for _, p := range cp.reports.PD {
 		ts = max(ts, p.LocksResolved)

@@ -22,21 +22,25 @@ func (rv *review) stateLosses(doubts []doubt) *plan.Losses {
 	}
 	until := rv.opt.ToTS // no missing write is newer; 0: not known
 	for _, p := range rv.reports.PD {
-		// A PD that knows no later time than the stores is an old copy. If stores are lost, PD can
-		// have been cut off together with the others.
+		// Without a rewind, PD's last timestamp (TSO) bounds the missing writes. That fails if a
+		// later timestamp is known: this directory of PD is then old. It also fails if stores are
+		// lost: they may have gone on with other members of PD.
 		if !rv.rewinds() && p.TSO >= rv.MaxTS() && len(rv.opt.FailedStores) == 0 {
 			until = max(until, p.TSO)
 		}
 	}
 	for _, d := range doubts {
 		d.Until = until
+		// Imported rows can have timestamps of any age.
 		if d.importing {
 			d.Since = 0
 		}
 		rv.notes.losses = append(rv.notes.losses, d.Finding)
 	}
 	for _, t := range rv.txns.tears {
-		// A join may bring the key.
+		// The missing key of a torn transaction is lost, with three exceptions. Its range has no
+		// replica, and is named already. A join may bring the key. Or the rewind deletes the
+		// transaction anyway.
 		if t.in.claim == nil || rv.effects.joins[t.in.g] || t.commit > rv.lastTS() {
 			continue
 		}
@@ -49,8 +53,11 @@ func (rv *review) stateLosses(doubts []doubt) *plan.Losses {
 	return rv.Catalog().OfCluster(rv.notes.losses)
 }
 
-// whyOpen returns why nothing proves that a piece has the end of its log.
-func (rv *review) whyOpen(x *piece) plan.LossCause {
+// whyEndUnproven returns why the replica of the piece x may lack the last entries of its region.
+// The caller has found that nothing proves it complete. If several causes apply, the first one
+// counts. skewed means that the stores are of different moments, and repaired that an earlier
+// repair has left doubts.
+func (rv *review) whyEndUnproven(x *piece) plan.LossCause {
 	now := rv.Latest(x.g.peers)
 	has := func(is func(store uint64) bool) bool {
 		return slices.ContainsFunc(now.Peers, func(q raftstate.Peer) bool { return is(q.StoreID) })
@@ -72,9 +79,11 @@ func (rv *review) whyOpen(x *piece) plan.LossCause {
 	return plan.LossStores
 }
 
-// rateDamage decides whether damaged files cost data. The repair takes out what cannot be read.
-// That is a loss only if a kept replica of the store lacks records. A damaged raft log may have had
-// committed entries that no other log has, if a majority of a region has such logs.
+// rateDamage sets Lost in each problem about a damaged file, if that damage may cost data. It costs
+// nothing if other replicas have the records. Lost is set in two cases:
+//   - The plan keeps a replica of that store, and the replica still lacks records.
+//   - The store has a damaged raft log, and such stores are a majority of some region. A committed
+//     entry may then be in no log.
 func (rv *review) rateDamage() {
 	logDamaged := map[uint64]bool{}
 	for _, p := range rv.notes.problems {

@@ -9,6 +9,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
 )
 
+// This file finds torn transactions. A prewrite in a raft log names other keys of its transaction:
+// the primary, or the secondaries of an async commit. If the transaction has committed, each of
+// these keys needs a lock or a commit record. A key with neither is a tear.
+//
+// A piece x is a key range, and x.p is the replica that serves it after the repair. If x.claim is
+// nil, the piece has no replica.
+
 // tear is a key that a committed transaction has written, and that the result lacks.
 type tear struct {
 	start, commit mvcc.TS
@@ -64,8 +71,9 @@ func (le *logEnds) findEarlyTears() {
 			}
 		}
 	}
-	// A region with a quorum lacks a key only if the stores are of different moments. A key that GC
-	// may have deleted does not prove that: a log can be empty, or end with the deletions of GC.
+	// A tear in a piece that a majority proves complete is a contradiction. If GC cannot have
+	// deleted the record, the stores must be copies of different moments (skewed), and the proof is
+	// void. If nothing shows skewed stores, GC explains these tears, so drop them.
 	isComplete := func(t tear) bool { return le.completeUntil(t.in) == mvcc.MaxTS }
 	le.skewed = le.skewed || slices.ContainsFunc(le.earlyTears,
 		func(t tear) bool { return isComplete(t) && !le.mayBeCollected(t.commit) })
@@ -74,7 +82,8 @@ func (le *logEnds) findEarlyTears() {
 	}
 }
 
-// findTears asks the stores for the other keys of logged transactions that a replica may lack.
+// findTears collects all tears: the early ones, and those for which it must ask a store about the
+// key.
 func (tj *txnJudge) findTears() {
 	for _, t := range tj.ends.earlyTears {
 		tj.txns.addTear(t.start, t.commit, t.key, t.in)
@@ -103,13 +112,19 @@ func (tj *txnJudge) findTears() {
 	}
 }
 
-// endsBefore tells whether the result has nothing at a key that is as new as a transaction.
+// endsBefore tells whether the reports alone show that the piece x lacks a key of the transaction
+// t. They do if all timestamps of its replica are older than the start of t. A piece without a
+// replica lacks the key, too, unless the plan sees only one store of the cluster (Alone).
 func (le *logEnds) endsBefore(x *piece, key []byte, t *plan.LoggedTxn) bool {
 	if x.claim == nil {
 		return !le.Alone()
 	}
 	a, r, encoded := le.replicas.activity(x), x.p.Region, mvcc.EncodeBytes(nil, key)
-	// GC can delete all newer records, but not the end of a log.
+	// Bound is at or above each timestamp of the replica; 0: unknown. It counts only if the report
+	// describes the replica completely, and the key is in its reported range.
+	//
+	// GC may have deleted the newer records, so that the replica only looks old. A log that ends
+	// amid writes (not Quiet) rules that out, because GC does not shorten logs.
 	return a.Bound != 0 && a.Bound < t.StartTS && le.replicas.isAsReported(x) &&
 		plan.Overlaps(r.StartKey, r.EndKey, encoded, append(encoded, 0)) &&
 		!(x.p.Quiet() && le.mayBeCollected(t.CommitTS))

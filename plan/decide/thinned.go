@@ -9,9 +9,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/cluster"
 )
 
-// Each store collects garbage by itself. So healthy replicas differ at a T below the GC safe point,
-// and a rewind would uncover that. A plan from files has no examination that could tell which
-// replica lacks which row. It asks each replica for one sum of its rows at T instead.
+// This file handles a rewind to a T that may be below the GC safe point. Each store runs GC by
+// itself. So store 1 may have deleted a version of T that store 2 still has. The replica of store 1
+// is then thinned, and the two would differ after the rewind.
+//
+// Normally, the examination finds such replicas. A plan from report files has no examination
+// (Unexamined). It asks each replica for one sum of its rows at T instead.
 
 // comparesAtT tells whether the planner asks for these sums.
 func comparesAtT(f *cluster.Facts, opt plan.Options) bool {
@@ -47,8 +50,12 @@ func withThinned(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.Inpu
 	return in, open
 }
 
-// markThinned gives gaps to a replica that may lack rows of T which another one has. They are no
-// loss of their own: the verdict says that GC may have deleted rows.
+// markThinned makes the entire range of p a gap, so that the kept replica takes rows from the
+// others. Gaps holds the reason, and nil in GapKeys means all keys. Differs says that a comparison
+// has found the gap.
+//
+// The gap adds nothing to the loss statement, because the verdict already says that GC may have
+// deleted rows. Restored has that effect. If p had gaps before, Damage keeps their losses.
 func markThinned(p *plan.PeerReport) {
 	if p.Gaps == "" {
 		p.Gaps, p.Restored = "its rows at T differ from those of another replica", true
@@ -59,11 +66,17 @@ func markThinned(p *plan.PeerReport) {
 // isThinned tells whether the only gaps of a replica are those of markThinned.
 func isThinned(p *plan.PeerReport) bool { return p.Differs && p.Restored }
 
-// markLagging gives gaps to the replicas that cannot catch up (inPart), if GC has deleted rows of T
-// from all others. A lagging replica must not win: it only gives its rows to one that has the later
-// log entries. Such a row is kept if a log shows that the missing entries have not deleted it by T.
+// markLagging keeps a lagging replica from winning only because GC has thinned all others. all are
+// the differences that the examination has found. inPart are the replicas that lag too far for a
+// full comparison.
+//
+// Thinned replicas have gaps, so the planner would prefer the lagging one, and lose the later log
+// entries. markLagging therefore gives it gaps, too. The longest log then wins, and the lagging
+// replica only supplies rows.
 func markLagging(all []plan.Difference, inPart []plan.RegionStore, peers []*plan.PeerReport) {
-	// A replica that has yet to split can be thinned in the difference of another region.
+	// A replica is thinned if GC or damage explains its difference (Damaged), and it has no wrong
+	// record. Collect these first: before a split, one replica is in the differences of several
+	// regions.
 	thinned := map[plan.RegionStore]bool{}
 	for _, d := range all {
 		for _, store := range d.Damaged {
@@ -113,8 +126,9 @@ func compareAtT(f *cluster.Facts, replicas []*plan.PeerReport,
 			Until: opt.ToTS, NoValues: true})
 }
 
-// hasUnappliedCommit tells whether a replica has yet to apply a commit up to t that another one has
-// applied. The sums leave out unapplied entries, so they can be equal if GC has taken it there.
+// hasUnappliedCommit tells whether one replica has applied a commit up to t, and another one has
+// not. Equal sums then prove nothing. GC may have deleted the version on the first replica, and the
+// sum of the second omits unapplied entries. Once it applies them, the two differ.
 func hasUnappliedCommit(replicas []*plan.PeerReport, t mvcc.TS) bool {
 	applied := uint64(0)
 	for _, p := range replicas {

@@ -148,8 +148,9 @@ func (tj *txnJudge) decideLocks() {
 	}
 }
 
-// searchCommits asks all stores for commit records of the transactions, at keys that no lock names.
-// It returns false if the answers are missing.
+// searchCommits asks all stores for commit records of the transactions, at any key. It skips the
+// transactions whose locks rule out a commit by T (Late). It returns false while it waits for
+// answers.
 func (tj *txnJudge) searchCommits(j *txn.Judge, all []*lockedTxn) bool {
 	q := tj.commitsQuestion(tj.lastTS(), slices.DeleteFunc(slices.Clone(all),
 		func(t *lockedTxn) bool { return j.Late(t.TxnKey) != "" }))
@@ -215,6 +216,7 @@ func (tj *txnJudge) mayBeStuck(t *lockedTxn) bool {
 	for _, key := range t.keys {
 		unlocked += plan.Btoi(!kept[key])
 	}
+	// That needs a primary that is still locked, and two secondaries without a lock.
 	return kept[t.Primary] && unlocked >= 2
 }
 

@@ -181,8 +181,9 @@ func (dg *diagnosis) whyLeftBehind(id uint64, now *raftstate.Region,
 	return ""
 }
 
-// findRivals returns the differences of a region whose replicas do not have the same raft log.
-func (in *input) findRivals(g *group) (found []plan.Difference) {
+// rivalDifferences returns the differences of a region whose replicas do not have the same raft
+// log.
+func (in *input) rivalDifferences(g *group) (found []plan.Difference) {
 	all := in.opt.Examination.Differences
 	i, _ := slices.BinarySearchFunc(all, g.id,
 		func(d plan.Difference, id uint64) int { return cmp.Compare(d.Region, id) })
@@ -197,7 +198,9 @@ func (in *input) findRivals(g *group) (found []plan.Difference) {
 // whyHistoriesDiffer returns a reason if the examination has found that the replicas of a region
 // differ, and do not have the same raft log.
 func (dg *diagnosis) whyHistoriesDiffer(g *group) string {
-	for _, d := range dg.findRivals(g) {
+	for _, d := range dg.rivalDifferences(g) {
+		// If the plan deletes one of the replicas that differ, this difference is no reason to
+		// repair the entire region.
 		isDeleted := func(p *plan.PeerReport) bool {
 			return dg.mustDelete(p) && slices.Contains(d.Stores, p.StoreID)
 		}

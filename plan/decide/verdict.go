@@ -9,12 +9,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
 )
 
-// nameDoubts fills the fields of c that say why transactions are not proven to be whole. They sort
-// the doubts of the loss statement: a table is idle here only if it is idle there.
+// A doubt is a key range that may lack the writes after some time (Since). A transaction with a key
+// there may be torn. This file turns the doubts into the lists of tables in the verdict on
+// transactions. The loss statement has the same doubts, so both agree.
+
+// nameDoubts sorts the doubts into the lists of c. t says where each kept replica ends.
+//   - Behind: the replica shows that it lags.
+//   - Silent: the table was being written, and its writes stop long before the others do.
+//   - Unproven: the table was being written. Nothing shows a lag, and nothing rules it out.
+//   - Idle: the table was not being written.
+//
+// Besides, Written lists all doubts whose own keys show recent writes.
 func (rv *review) nameDoubts(c *plan.Consistency, t *consistent.Time, doubts []doubt) {
-	// Each doubt goes into the field of c with the same name. behind: its replica shows a lag.
-	// silent: its writes end without such a sign. idle: its table was not being written. safe is
-	// the newest time that no doubt about written keys concerns.
+	// idleBehind are idle tables in a replica that lags. at is the time of the last commit that the
+	// repair can keep. safe becomes the time at which the first doubt about written keys begins.
 	var written, behind, silent, unproven, idle, idleBehind []doubt
 	at, safe := min(rv.lastTS(), c.Newest), mvcc.MaxTS
 	for _, d := range doubts {
@@ -66,14 +74,18 @@ func (rv *review) nameDoubts(c *plan.Consistency, t *consistent.Time, doubts []d
 	rv.nameSafeTime(c, safe)
 }
 
-// nameSafeTime sets the time that the last writes of the replicas prove, if it is a choice, and
-// counts the commits after it. It asks together with the question about c.TS, so that it costs no
-// round.
+// nameSafeTime offers safe as a more careful T, with its price. Up to safe, all recently written
+// replicas are proven complete.
+//
+// It offers nothing if safe is not above the GC safe point, or is not earlier than both T and the
+// consistent time c.At(). Nor does it for reports of older releases, which have no activity.
 func (rv *review) nameSafeTime(c *plan.Consistency, safe mvcc.TS) {
 	if sp, _, _ := rv.SafePoint(); safe <= sp || safe >= min(c.At(), rv.lastTS()) ||
 		!rv.HasActivity() {
 		return
 	}
+	// Prefer the offer of the earlier plan that has chosen T (Found), if it is still safe.
+	// Otherwise the stores count the price. The plan does not wait for that answer.
 	if f := rv.opt.Found; f != nil && f.SafePrice != nil && f.SafeTS <= safe {
 		c.SafeTS, c.SafePrice = f.SafeTS, f.SafePrice
 	} else if q := rv.newerQuestion(safe); rv.isAnswered(q) {
@@ -85,7 +97,8 @@ func (rv *review) nameSafeTime(c *plan.Consistency, safe mvcc.TS) {
 	c.SafeTime = c.SafeTS.RFC3339()
 }
 
-// tablesOf names what a person can check: the tables of some doubts, or else their keys.
+// tablesOf names the tables of some doubts for the operator, and counts their regions. It names
+// keys outside of tables only if there is nothing else to name.
 func (rv *review) tablesOf(doubts []doubt) plan.Tables {
 	var tables, others []plan.Span
 	regions := map[*piece]bool{}

@@ -71,9 +71,13 @@ func (rs *replicaSet) versions(p *plan.PeerReport) []versionAt {
 	return out
 }
 
-// validEnd returns the last entry of a replica that is committed, or may be. If another log has a
-// newer term, the entry must be in that log: a leader has all committed entries of earlier terms.
-// A log that has an entry of a term also has all earlier entries of that term.
+// validEnd returns the last entry of p that is committed, or may be. A newer leader has replaced
+// the entries after it.
+//
+// If no log ends in a later term, all entries of p count. Otherwise an uncommitted entry counts
+// only if a log of the newest term has it, too: a leader has all committed entries. For example, p
+// has the entries 8 to 10 of term 6. Another log has term 6 up to entry 9, and then term 7. The
+// result is 9.
 func (rs *replicaSet) validEnd(p *plan.PeerReport) uint64 {
 	peers, newest := rs.peersOfSameHistory(p), uint64(0)
 	for _, o := range peers {

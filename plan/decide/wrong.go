@@ -13,9 +13,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// withoutWrongRecords returns the reports with the replicas marked whose raft records are wrong,
-// although their checksums are good. The planner then believes none of their claims that the fault
-// explains, and the replicas cannot stay as they are.
+// withoutWrongRecords finds the replicas whose raft records cannot be true, although their
+// checksums are good. An example is an applied index of 9000 in a region whose logs all end at 50.
+// The planner would take that replica for the newest one.
+//
+// It returns a copy of the reports. There, such a replica counts as one on which TiKV does not
+// start, so the plan cannot leave it as it is. Values that would mislead the planner are replaced.
+// out has the cases that no majority could decide.
 func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.Input,
 	out voteNotes) {
 	marked := map[*plan.PeerReport]*plan.PeerReport{}
@@ -154,9 +158,10 @@ func outvotesRange(p *plan.PeerReport, peers []*plan.PeerReport) *plan.PeerRepor
 	return nil
 }
 
-// refutesVersion returns a replica with the range of p and a higher version, if the log of p has a
-// write for that version, and no entry that leads to it. TiKV would refuse the write on p. It
-// returns nil if there is no such replica.
+// refutesVersion returns a replica that proves the region version of p too low; nil if there is
+// none. That replica has the same range, and a higher version. The log of p has a write for this
+// higher version, but no unapplied split or merge that would lead there. So TiKV would refuse the
+// write on p alone.
 func refutesVersion(p *plan.PeerReport, peers []*plan.PeerReport) *plan.PeerReport {
 	for _, o := range peers {
 		version := o.Region.Epoch.Version
@@ -179,10 +184,14 @@ func sameRange(a, b *raftstate.Region) bool {
 // raftstore.max-apply-unpersisted-log-limit.
 const farAhead = 1024
 
-// refutedClaim returns the replica whose apply state names an entry that cannot exist; nil if there
-// is none. If the claim is true after all, the guard finds the rows of that replica.
+// refutedClaim returns the replica whose applied index or commit index names an entry that cannot
+// exist; nil if there is none. That index is its claim. The claim is refuted if loneClaim finds it,
+// no other replica comes near it, and an intact replica can take over.
+//
+// If the claim is true after all, the guard finds the rows that only this replica has.
 func refutedClaim(in plan.Input, opt plan.Options) *plan.PeerReport {
-	// How far an index must be beyond a log to be wrong.
+	// margin is how far an index may be beyond a log. It is 0 if the examination has found no rows
+	// that support the index (Unfounded).
 	margin := func(p *plan.PeerReport) uint64 {
 		if slices.Contains(opt.Examination.Unfounded,
 			plan.RegionStore{Region: p.RegionID, Store: p.StoreID}) {
@@ -242,9 +251,12 @@ func termFallsAfter(p *plan.PeerReport) uint64 {
 	return 0
 }
 
-// loneClaim returns the replica whose apply state is too far ahead of its log, if nothing else in
-// the cluster shows that a raft log has lost entries. Disks that lose synced writes lose them in
-// all regions that were being written.
+// loneClaim returns the only replica of the cluster whose applied index or commit index is more
+// than margin beyond its log.
+//
+// Either that index is wrong, or the log has lost entries. A disk that loses writes does so in all
+// regions that were being written. So loneClaim returns nil if anything else points to lost
+// entries.
 func loneClaim(in plan.Input, margin func(*plan.PeerReport) uint64) (lone *plan.PeerReport) {
 	for _, p := range in.Peers {
 		far := max(p.Applied, p.Commit) > p.Last+margin(p)
