@@ -14,8 +14,11 @@ import (
 // calls each key range lost, possibly lost, idle or complete.
 
 // checkNamesLosses tests that the loss statement has each key once, and that it is not too
-// optimistic. A new empty region must be lost. A region must not be complete if it adopts rows
-// without a replica, or needs a majority that is lost.
+// optimistic:
+//   - It must call the keys of a new empty region lost.
+//   - It must not call a region complete that adopts rows which belonged to no replica.
+//   - It must not call a region complete if a majority of its voters is on lost stores. These may
+//     have committed entries that no survivor has.
 func (c *result) checkNamesLosses() {
 	c.checkNamesLostEntries()
 	if c.p.Losses == nil {
@@ -30,7 +33,8 @@ func (c *result) checkNamesLosses() {
 		}
 		at = r.End
 	}
-	// Each commit of DR Auto-Sync has reached both sites. A rewind needs only the commits up to T.
+	// The last rule has two exceptions. A rewind needs only the commits up to T. And in the state
+	// sync of DR Auto-Sync, each commit has reached both sites.
 	needsMajority := c.p.ToTS == 0 &&
 		!slices.ContainsFunc(c.in.PD, func(p *plan.PDReport) bool { return p.DRState == "sync" })
 	stores := map[uint64]bool{}

@@ -9,12 +9,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// checkPacked tests the regions that the input still holds in compact form (plan.Packed), and that
-// the plan therefore does not change. Their replicas must have one descriptor and no gaps, and no
-// other replica may have their keys. That is more than checkNoOverlap, checkSameEpochs and
-// checkIntactDecides demand.
+// checkPacked tests that the planner was right to skip the packed regions. The replicas of such a
+// region must have equal descriptors and no gaps. No other region may overlap it. These rules are
+// stricter than the invariants, which therefore need not look at packed regions.
 //
-// It sets c.packed to their ranges, for checkServesAllKeys. Neighbours are one range.
+// A violation names store 0 and region 0, because no replica is to blame. checkPacked also sets
+// c.packed to the ranges of these regions, for checkServesAllKeys. Neighbours become one range.
 func (c *result) checkPacked() {
 	var last *raftstate.Region
 	for r := range c.in.Packed.Regions() {
