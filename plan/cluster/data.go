@@ -21,8 +21,13 @@ func (f *Facts) SchemaIn(start, end raftstate.Key) bool {
 	return len(f.tables) > 0 && !f.Layout.NoTiDB && overlaps
 }
 
-// findLayout finds out whether the cluster has TiDB. It has none if a replica of the schema names
-// no table. If that replica is lost, it has none if a replica of the tables' keys shows no table.
+// findLayout sets f.Layout. It sets NoTiDB only if no report names a table, and one of two things
+// proves that there is none:
+//   - An intact replica covers the keys of the schema, so the schema is really empty.
+//   - An intact replica covers the keys where tables begin, and no table id is known at all.
+//
+// Neither counts if a region begins in a table of a keyspace: reports omit the schema of such a
+// TiDB.
 func (f *Facts) findLayout(s *regionSurvey) {
 	f.Layout.Keyspaces = f.in.Keyspaces()
 	f.Layout.NoTiDB = !s.keyspaceTable && (s.schema || len(f.tables) == 0 && s.firstTable)

@@ -59,9 +59,10 @@ func (f *Facts) problems() (out []problem.Problem) {
 	return out
 }
 
-// SafePoint returns the highest GC safe point from the operator, the stores and PD, and who states
-// it. It is known if the operator or a store states one, or if PD proves that its own is the last.
-// If GC never ran, the result is 0, and known.
+// SafePoint returns the highest GC safe point that the operator, the stores or PD state, and who
+// states it. If known is false, sp is only a lower bound: GC may have gone further. known is true
+// if the operator or a store states a safe point, or if PD is sure that it has lost no later one.
+// If GC never ran, sp is 0, and known is true.
 func (f *Facts) SafePoint() (sp mvcc.TS, source string, known bool) {
 	note := func(ts mvcc.TS, sure bool, from string) {
 		if source == "" && sure || ts > sp {
@@ -79,10 +80,12 @@ func (f *Facts) SafePoint() (sp mvcc.TS, source string, known bool) {
 	return sp, source, known
 }
 
-// LowestSafePoint returns the lowest GC safe point from the operator, the stores and PD. No reader
-// needs a version that a newer one hides at this time. exact is true if it is the highest one, too:
-// then GC has deleted no other version. Keyspaces can have a GC of their own that never ran, so
-// the result is 0 in a cluster with keyspaces.
+// LowestSafePoint returns the lowest GC safe point that the operator, the stores or PD state. No
+// reader needs the data of an earlier time. exact is true if it equals the known result of
+// SafePoint: then GC has not gone further either.
+//
+// For PD, it takes LocksResolved, the lowest safe point that is certain. That is 0 in a cluster
+// with keyspaces, because a keyspace can have its own GC that never ran.
 func (f *Facts) LowestSafePoint() (sp mvcc.TS, exact bool) {
 	highest, _, known := f.SafePoint()
 	sp = highest
@@ -100,8 +103,15 @@ func (f *Facts) LowestSafePoint() (sp mvcc.TS, exact bool) {
 	return sp, known && sp == highest
 }
 
-// CutOff tells whether the GC safe point may be above T, and the stores may not have known it: they
-// lag behind stores that are lost. Then their files have to tell what GC has deleted.
+// CutOff tells whether the files of the stores, and not the GC safe point, must decide if a rewind
+// to t is safe. For example, the stores were cut off from their cluster at 10:00, and PD has later
+// raised the safe point to 11:00. GC may never have run on them with that safe point.
+//
+// CutOff is true in two cases:
+//   - The safe point is above t, and stores are lost or the planner chooses T (Consistent).
+//   - The safe point is unknown, and the planner chooses T.
+//
+// It is false without a rewind (t is 0), and for reports of older releases.
 func (f *Facts) CutOff(t mvcc.TS) bool {
 	sp, _, known := f.SafePoint()
 	if t == 0 || !f.HasActivity() {
@@ -120,7 +130,8 @@ func (f *Facts) MayBeCollected(t mvcc.TS) bool {
 	return sp > t || !known || f.HasOldPD()
 }
 
-// HasOldPD tells whether a directory of PD is behind a store, and nobody else states a safe point.
+// HasOldPD tells whether the safe point may be out of date. That is so if a store has commits after
+// the last timestamp of a PD directory, and the options state no safe point.
 func (f *Facts) HasOldPD() bool {
 	return f.opt.SafePoint == 0 && !f.opt.GCNeverRan &&
 		slices.ContainsFunc(f.in.PD, func(p *plan.PDReport) bool {
@@ -186,9 +197,12 @@ func (f *Facts) Shared(peers []*plan.PeerReport) bool {
 	})
 }
 
-// missingProblems returns a problem for each store whose report is missing. If the plan rewinds one
-// store alone, it returns one MultiStore instead, and a problem for each shared region whose
-// unapplied entries would change something.
+// missingProblems returns a problem for each store whose report is missing.
+//
+// If the plan rewinds one store alone, it returns a single MultiStore instead. That problem tells
+// the operator that the other replicas will differ. Such a plan also leaves the logs of shared
+// regions as they are. So each replica whose unapplied entries have an effect (not Inert) gets a
+// problem, too.
 func (f *Facts) missingProblems() (out []problem.Problem) {
 	missing := slices.Sorted(maps.Keys(f.missing))
 	if !f.Alone() {
