@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
@@ -191,7 +190,8 @@ func byStart(a, b Finding) int {
 		cmp.Compare(b.Rows, a.Rows), cmp.Compare(a.Cause, b.Cause))
 }
 
-// merge joins findings of one fate if they overlap, or if they touch and say the same.
+// merge joins findings of one fate, and returns them sorted. Findings that overlap always become
+// one. Adjacent findings do so only if they have the same cause and the same table.
 func (c *Catalog) merge(found []Finding) (out []Finding) {
 	slices.SortFunc(found, byStart)
 	for _, f := range found {
@@ -308,19 +308,25 @@ func (c *Catalog) listNames(s plan.Span, ids []int64) string {
 	return strings.Join(names, ", ")
 }
 
-// hasNothingToName tells whether a range of a cluster of TiDB has nothing to name: it lies between
-// the tables, or the cluster has no schema, and nothing shows a row there.
+// hasNothingToName tells whether the summary by table omits a range, because it most likely had no
+// data. An example is the unused keys between two tables.
+//
+// A range is never omitted if it has a table or counted rows, or if the cluster has no known
+// tables.
 func (c *Catalog) hasNothingToName(r plan.LossRange) bool {
 	switch {
 	case len(c.ids) == 0 || r.Table != 0 || len(r.Tables) > 0 || r.Rows > 0:
 		return false
 	case r.Name == plan.SchemaName:
+		// Omit the keys of the schema only if no schema was found, and nothing was written there.
 		return !c.schema && r.Fate == plan.FateIdle
 	case r.Fate == plan.FateIdle, plan.CompareEnds(r.End, plan.SchemaSpan.Start) <= 0 && !c.NoTiDB:
+		// The keys show no recent write, or lie before the schema, where TiDB stores no rows.
 		return true
 	}
-	// The keys of tables begin with t, so the schema tells nothing from u on. Nor does it about the
-	// keys of API V2, which begin with r or x.
+	// A known schema lists all tables, so the keys between them are unused. That holds only below
+	// "u", because the keys of tables begin with "t". It does not hold for the raw keys of API V2,
+	// which begin with "r".
 	return c.schema && plan.CompareEnds(r.End, []byte("u")) <= 0 &&
 		!(c.Keyspaces && bytes.HasPrefix(r.Start, []byte("r")))
 }
@@ -334,8 +340,9 @@ func (c *Catalog) sumByTable(ranges []plan.LossRange) []plan.TableLoss {
 	}
 	var groups [][]plan.LossRange
 	index := map[key]int{}
-	// reach is the end of the last group of keys outside of tables, for each fate. A worse loss
-	// within such keys does not end the group.
+	// Ranges without a name form one group only if they are adjacent. For each fate, reach is the
+	// key at which the next range must begin for that. A lost range in between does not break a
+	// group of a milder fate: it moves the reach of that fate, too.
 	reach := map[plan.Fate][]byte{}
 	for _, r := range ranges {
 		k := key{r.Fate, r.Table, r.Name}
@@ -398,88 +405,12 @@ func (c *Catalog) sum(ranges []plan.LossRange) plan.TableLoss {
 	return t
 }
 
-// OfDamage returns the finding of a damaged file.
+// OfDamage returns the finding for keys that a damaged file had. They are lost if the damage is
+// Certain, and otherwise possibly lost.
 func OfDamage(d plan.Damage) Finding {
 	f := Finding{Span: d.Span, Missing: plan.Missing{Fate: plan.FatePossible, Cause: d.Cause}}
 	if d.Certain {
 		f.Fate, f.Rows, f.Shared = plan.FateLost, d.Rows, d.Shared
 	}
 	return f
-}
-
-// AddDeleted adds rows that only a deleted replica has to a plan, and to what Plan.Loss and
-// Plan.Verdict return. Several stores may hold the same rows. The plan keeps its hash.
-func AddDeleted(p *plan.Plan, d *problem.RowsDeleted) {
-	p.Deleted = append(p.Deleted, d)
-	if p.Losses != nil {
-		p.Guarded = withDeleted(p.Losses, p.Deleted)
-	}
-	if c := p.Verdict(); c != nil {
-		p.GuardedConsistency = withGivenUp(*c, d)
-	}
-}
-
-// withGivenUp returns a verdict on transactions after the rows of a replica were given up.
-func withGivenUp(c plan.Consistency, d *problem.RowsDeleted) *plan.Consistency {
-	const mostNames = 5
-	if c.State == plan.TxnsWhole {
-		c.State = plan.TxnsNotProvable
-	}
-	tables := &c.GivenUp
-	tables.Regions = max(tables.Regions, len(d.Regions), 1)
-	for _, t := range d.Rows.Tables {
-		if t.ID == 0 || slices.Contains(tables.IDs, t.ID) {
-			continue
-		}
-		tables.IDs = append(slices.Clip(tables.IDs), t.ID)
-		switch n := len(tables.IDs); {
-		case tables.Names == "":
-			tables.Names = t.Name
-		case n <= mostNames:
-			tables.Names += ", " + t.Name
-		case n == mostNames+1:
-			tables.Names += " and more"
-		}
-	}
-	return &c
-}
-
-// withDeleted returns a new loss statement that has the deleted rows, too. It turns the ranges of l
-// back into findings, and takes the names of the tables from l and from the rows.
-func withDeleted(l *plan.Losses, deleted []*problem.RowsDeleted) *plan.Losses {
-	before := tablesOf(l.Ranges)
-	c := &Catalog{Layout: l.Layout, names: maps.Clone(before),
-		schema: !slices.ContainsFunc(l.Tables, func(t plan.TableLoss) bool { return t.Name == "" })}
-	var found []Finding
-	for _, r := range l.Ranges {
-		if r.Fate != plan.FateComplete {
-			found = append(found, Finding{Span: r.Span, Missing: r.Missing,
-				Shared: len(r.Tables) > 0})
-		}
-	}
-	for _, d := range deleted {
-		for _, t := range d.Rows.Tables {
-			c.names[t.ID] = t.Name
-		}
-		for _, r := range d.Ranges {
-			s := plan.Span{Start: r.Start, End: r.End}
-			if in, ok := plan.TableSpan(r.Table).Cut(r.Start, r.End); ok && r.Table != 0 {
-				s = in
-			}
-			m := plan.Missing{Fate: plan.FateLost, Cause: plan.LossDeleted, Rows: r.Rows}
-			if r.Disputed {
-				m.Fate, m.Cause = plan.FatePossible, plan.LossDisputed
-				if known := l.At(r.Start); known != nil && known.Cause == plan.LossChosen {
-					m.Cause = plan.LossChosen
-				}
-			}
-			found = append(found, Finding{Span: s, Missing: m})
-		}
-	}
-	delete(c.names, 0)
-	c.ids = slices.Sorted(maps.Keys(c.names))
-	out := c.OfCluster(found)
-	// Each table that the statement names for the first time is no longer complete.
-	out.CompleteTables = max(0, l.CompleteTables+len(before)-len(tablesOf(out.Ranges)))
-	return out
 }
