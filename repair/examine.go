@@ -27,6 +27,10 @@ const rowsShown = 3
 
 // compareOptions returns the options for a comparison of the rows at a time. If at is 0, all
 // versions count.
+//
+// Each store runs GC by itself, so healthy replicas can differ below the GC safe point. The options
+// say how far GC may have gone. A SafePoint of mvcc.MaxTS means that nobody knows. Stale means that
+// GC may have gone further than SafePoint.
 func (d *driver) compareOptions(at mvcc.TS) compare.Options {
 	o := compare.Options{SafePoint: mvcc.MaxTS, At: at, Now: d.o.Now, Threads: d.o.Threads,
 		Rows: rowsShown,
@@ -35,11 +39,15 @@ func (d *driver) compareOptions(at mvcc.TS) compare.Options {
 	if t, known := knownSafePoint(d.o.Plan, d.o.PD); known {
 		o.SafePoint = t
 	} else if d.mode.continues {
-		// The first run may have known one, and then has not compared the old versions.
+		// The interrupted run may have known a safe point, and so have ignored old versions. This
+		// run must not fail because of them. So it states the highest possible safe point; MaxTS
+		// itself would mean "unknown".
 		o.SafePoint = mvcc.MaxTS - 1
 	}
 	if !statesSafePoint(d.o.Plan) {
-		// A rewind may have deleted the commits that have shown PD to be old.
+		// The operator has stated no safe point, and that of PD is outdated if PD's directory is
+		// older than the stores. The comparison notices this by a commit after Clock, PD's last
+		// timestamp. But a rewind may have deleted these commits, so ask the plan, too.
 		o.Stale = o.Stale || d.plan != nil && d.plan.HasOldPD()
 		for _, p := range d.o.PD {
 			o.Clock = max(o.Clock, p.TSO)
@@ -48,7 +56,8 @@ func (d *driver) compareOptions(at mvcc.TS) compare.Options {
 	return o
 }
 
-// examine examines the stores as they are now.
+// examine compares the stores as they are now. If it compares all regions, the result of the
+// command records how much was covered.
 func (d *driver) examine(ctx context.Context, o compare.Options) (*examine.Result, error) {
 	var stores []ask.Store
 	for _, s := range d.stores {
@@ -84,6 +93,7 @@ func (d *driver) examineFirst(ctx context.Context) error {
 	}
 	o := d.compareOptions(d.o.Plan.ToTS)
 	if !d.mode.compares {
+		// Of an Unread region, no rows are compared.
 		o.At, o.Unread = 0, func(uint64) bool { return true }
 	}
 	err := d.examineForPlan(ctx, o)
@@ -106,12 +116,16 @@ func (d *driver) examineForPlan(ctx context.Context, o compare.Options) error {
 	return err
 }
 
-// examineAtT compares the rows at T for a command that reads only the regions that its plan
-// rebuilds on several stores, and plans again if they differ. If GC may have gone beyond T, healthy
-// replicas can differ there, so it reads all regions.
+// examineAtT compares the rows at the T of a rewind, unless an earlier examination has done so. If
+// the result can change the plan, it plans again.
+//
+// Usually it reads only the regions that the rewind keeps on several stores (verify.Kept). It reads
+// all regions if GC may have gone beyond T. Each store runs GC by itself, so even healthy replicas
+// can then differ at T.
 func (d *driver) examineAtT(ctx context.Context) error {
 	p := d.plan
-	// The plan will be refused if it has blocking problems that the guard cannot solve.
+	// guard.Decides is false if the plan has a blocking problem that the guard cannot solve. Such a
+	// plan will be refused, so only a dry run reads rows for it.
 	refused := !guard.Decides(p) && !d.o.DryRun
 	if !d.canExamine() || p.ToTS == 0 || d.o.Plan.Examination.At == p.ToTS || refused {
 		return nil
@@ -141,8 +155,11 @@ func (d *driver) examineAtT(ctx context.Context) error {
 }
 
 // examineSurvivors compares the replicas that stay beside a deleted one, and plans again if they
-// differ. The first examination has compared them at the index of the most advanced replica. If
-// that was the deleted one, and they could not reach it, they were not compared with each other.
+// differ. It repeats that, because the new plan may delete more replicas.
+//
+// For example, replica A is at log index 100, and the logs of B and C end at 90. The first
+// examination compares at the highest index, which B and C cannot reach. If the plan deletes A,
+// nobody has yet compared B with C.
 func (d *driver) examineSurvivors(ctx context.Context) error {
 	if !d.canExamine() || !d.mode.compares {
 		return nil
@@ -164,9 +181,12 @@ func (d *driver) examineSurvivors(ctx context.Context) error {
 	}
 }
 
-// findUncompared adds the replicas that the plan deletes to the set deleted. It returns the healthy
-// regions for which it has added a replica, and which keep an unsure one. A replica is unsure if
-// the examination could not judge it by the majority.
+// findUncompared returns the regions whose remaining replicas must be compared again. The plan
+// calls such a region healthy, deletes one of its replicas, and keeps an unsure one. A replica is
+// unsure if the examination could not judge it by the majority.
+//
+// deleted has the deletions that earlier calls have seen, and these do not count again.
+// findUncompared adds the new ones to it.
 func (d *driver) findUncompared(deleted map[plan.RegionStore]bool) (regions []uint64) {
 	// Unsure are replicas that could not be brought to the index of the others (InPart), and those
 	// that differ and do not have the same raft log (Rivals).
@@ -228,8 +248,9 @@ func (d *driver) examineResult(ctx context.Context) error {
 		Reason: failure + "; the stores are still fenced"}
 }
 
-// findContradictions examines the repaired stores. A command that does not read all rows compares
-// those of the regions that its rewind keeps on several stores.
+// findContradictions examines the repaired stores, and returns one sentence for each contradiction.
+// It always compares the region records. With mode.compares, it also compares all rows. Otherwise
+// it compares at most the rows of the regions that a rewind keeps on several stores.
 func (d *driver) findContradictions(ctx context.Context) (found []string, _ error) {
 	o := d.compareOptions(0)
 	o.SchemaBefore = d.schema

@@ -15,23 +15,28 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/guard"
 )
 
-// PlanReports makes a plan from reports and answers, without access to the stores. The plan has the
-// questions that the stores have yet to answer. The summary has the loss of a rewind when all
-// stores have answered.
+// PlanReports is the command plan. It makes a plan from files of reports and answers, without
+// access to the stores. The plan has the questions that the stores have yet to answer. The summary
+// has the loss of a rewind when all stores have answered.
+//
+// A damaged store may have lost records that PD or other stores know: a recall. To use the recall,
+// the store must make a new report. If a final plan without blocking problems is possible anyway,
+// PlanReports returns that plan, and the new reports are optional. Otherwise it returns a plan that
+// only asks for the new reports.
 func PlanReports(ctx context.Context, in *plan.Input, o plan.Options) (*Summary, error) {
 	f := newFiles(in)
 	sum, err := f.plan(ctx, o)
 	if !errors.Is(err, ask.ErrUnanswered) {
 		return sum, err
 	}
-	// Stores have lost records that others know. A plan can also give these replicas up. It asks
-	// nothing else, because the answers would not hold for the new reports.
+	// A store needs a new report. Try a plan that gives up the replicas whose records are lost.
 	without := newFiles(in)
 	without.noRecalls = true
 	sum, err = without.plan(ask.WithSay(ctx, nil), o)
 	if err != nil || !sum.Plan.Final || len(sum.Plan.Blocking()) > 0 {
 		return &Summary{Reports: in, Plan: f.planForNewReports(o)}, nil
 	}
+	// Ask only for the new reports. Answers to other questions would not hold for them.
 	sum.Plan.Optional = nil
 	for _, r := range f.outdatedStores() {
 		sum.Plan.Optional = append(sum.Plan.Optional, r.newReportQuestion(r.newRecall()))
@@ -128,7 +133,9 @@ func (f *files) setPlan(p *plan.Plan) {
 	}
 }
 
-// affectedPeers returns the peers for guard.Describe. All stores are asked with the same keys.
+// affectedPeers returns the peers that the guard must know: those that the plan affects, and those
+// that have one of the keys. It caches the result, because the guard asks all stores with the same
+// keys.
 func (f *files) affectedPeers(keys []raftstate.Key) livePeers {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -160,7 +167,9 @@ func (f *files) findAnswer(store uint64, name string, arg any) (json.RawMessage,
 	return nil, ask.ErrUnanswered
 }
 
-// addOpenQuestions adds the open questions to a plan.
+// addOpenQuestions adds the unanswered questions about p to that plan. Most are optional: the plan
+// can be applied without their answers. But the guard may be able to solve all problems that block
+// the plan. Then its questions must be answered, and the plan is not final.
 func (f *files) addOpenQuestions(p *plan.Plan) {
 	if f.poser.Plan != p {
 		return

@@ -41,8 +41,9 @@ func (d *driver) runGuard(ctx context.Context, o *Options) error {
 		return err
 	}
 	d.rowsCompared = !r.Idle()
-	// A new plan records the guard's results, and so needs a new hash. Settle solves the problem of
-	// a returned store whose rows are all kept.
+	// A new plan records two results of the guard. Settle solves the problem of a returned store if
+	// the repair keeps all its rows. Deleted has the lost rows that guardRows has added. After
+	// either change, Seal must compute the plan's hash again.
 	if !d.mode.continues && (guard.Settle(d.plan, found) || len(d.plan.Deleted) > 0) {
 		d.plan.KeepGuarded() // a run that continues the plan must tell the same losses
 		d.plan.Seal()
@@ -50,8 +51,12 @@ func (d *driver) runGuard(ctx context.Context, o *Options) error {
 	return nil
 }
 
-// findLostRecords tells whether a store may have rows of replicas whose region records are lost,
-// and whether their raft logs may be lost, too. TiKV deletes such rows.
+// findLostRecords tells whether damage may have taken region records from a store. The rows of
+// these replicas then lie outside of all regions, and TiKV deletes them. So the guard must look for
+// them.
+//
+// withLogs means that the raft store is damaged, too. A replica may then have lost both its record
+// and its log, so that the report cannot list it in LostRecords.
 func (d *driver) findLostRecords(store uint64) (lost, withLogs bool) {
 	if d.mode.mends {
 		return d.plan.Mend.Forgets, false
@@ -65,8 +70,9 @@ func (d *driver) findLostRecords(store uint64) (lost, withLogs bool) {
 	return false, false
 }
 
-// guardRows gives the members the problems of the rows that they lose, and that the result lacks.
-// It adds these rows to the losses of the plan, and returns the problems by store id.
+// guardRows runs the guard, and returns its problems by store id. Each problem is about rows that a
+// store deletes, and that were found on no remaining replica. guardRows also adds the problems to
+// the members, and the deleted rows to the losses of the plan, if there is a plan.
 func guardRows(ctx context.Context, r guard.Repair,
 	members []*Member) (map[uint64][]problem.Problem, error) {
 	if r.Plan != nil {
@@ -89,7 +95,8 @@ func guardRows(ctx context.Context, r guard.Repair,
 }
 
 // guardSafePoint returns the time up to which GC may have deleted versions; mvcc.MaxTS if nobody
-// knows.
+// knows. stated are the operator's options. If PD's directory is older than a store, GC may have
+// gone on since. Then the time is known only if the operator has stated it.
 func guardSafePoint(p *plan.Plan, stated plan.Options, pd []*plan.PDReport) mvcc.TS {
 	if p.HasOldPD() && !statesSafePoint(stated) {
 		return mvcc.MaxTS
@@ -100,8 +107,9 @@ func guardSafePoint(p *plan.Plan, stated plan.Options, pd []*plan.PDReport) mvcc
 	return mvcc.MaxTS
 }
 
-// knownSafePoint returns the highest GC safe point of the operator and of PD, and whether one of
-// them is sure of it.
+// knownSafePoint returns the highest GC safe point that the operator or a PD names. known is true
+// if the operator has stated one, or a PD is sure of its own. "GC never ran" counts as a known safe
+// point of 0.
 func knownSafePoint(stated plan.Options, pd []*plan.PDReport) (highest mvcc.TS, known bool) {
 	highest, known = stated.SafePoint, statesSafePoint(stated)
 	for _, r := range pd {

@@ -38,26 +38,35 @@ type mode struct {
 func (m mode) healsIfMet() bool { return m.readsAgain && !m.onlyRewinds }
 
 // modeOf returns the mode of a command. continued is the plan that it continues; nil: it makes one.
+//
+// A search of all files for damage is slow, so reset and --quick begin without it. They mostly set
+// readsAgain instead: if they meet damage, a second attempt does the search.
 func modeOf(o *ClusterOptions, continued *plan.Plan) mode {
 	reset := o.Command == agent.CommandReset
 	m := mode{continues: continued != nil, compares: !reset && !o.Quick && o.Given == nil,
 		onlyRewinds: reset, onePart: o.onePart, fromFiles: o.reports != nil,
 		mends: o.Plan.Mend != nil}
-	// The first case that fits decides how the stores look for damage.
+	// Choose how the stores look for damage.
 	switch {
+	// The first case that fits decides. Here, apply runs on one store, and the plan heals some
+	// store. This may be the damaged one, so it must open in spite of damage.
 	case m.onePart && continued.Heals():
 		m.reading = agent.ReadQuick
-	// A continued plan that heals nothing fails at damage, if it is a rewind or only one part.
+	// The plan exists and heals no store, so it has not allowed for damage. apply on one store, and
+	// a continued rewind, fail if they meet any.
 	case m.onePart, m.continues && continued.ToTS != 0 && !continued.Heals():
 		m.reading = agent.ReadStrict
 	// An earlier attempt has met damage, or the command searches all files anyway.
 	case o.damage != nil || !reset && !o.Quick:
 		m.reading = agent.ReadAll
+	// Any other existing plan, for reset or with --quick.
 	case m.continues:
 		m.reading = agent.ReadQuick
-	// The last two cases make a new plan for reset, or with --quick.
+	// The last two cases make a new plan for reset, or with --quick. A rewind must not pass over
+	// damage, so it reads strictly.
 	case o.Plan.ToTS != 0:
-		// A dry run of reset shows what can be read, before it refuses.
+		// reset refuses a damaged store, and so needs no second attempt. Only its dry run makes
+		// one, to show the rows that can be read before it refuses.
 		m.reading, m.readsAgain = agent.ReadStrict, !reset || o.DryRun
 	default:
 		m.reading, m.readsAgain = agent.ReadQuick, true

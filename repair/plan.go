@@ -87,8 +87,9 @@ func (d *driver) decide(ctx context.Context, o plan.Options) (err error) {
 	return nil
 }
 
-// checkNoDamageMet returns agent.ErrDamageMet if the reports have met damage that nobody had looked
-// for.
+// checkNoDamageMet is for an attempt that has skipped the search for damage. It returns
+// agent.ErrDamageMet if a store has met damage while it made its report. The driver then begins
+// again, and searches all files.
 func (d *driver) checkNoDamageMet(ctx context.Context, in *plan.Input) error {
 	if !d.mode.readsAgain {
 		return nil
@@ -111,8 +112,8 @@ func (d *driver) checkNoDamageMet(ctx context.Context, in *plan.Input) error {
 		})
 }
 
-// checkOneCluster makes the PD of another cluster a usage error of reset. To the planner, it is a
-// problem.
+// checkOneCluster returns a usage error if reset was given the PD of another cluster. For other
+// commands it returns nil, and the planner reports the same mistake as a problem.
 func (d *driver) checkOneCluster(in *plan.Input) error {
 	for _, p := range d.o.PD {
 		if d.mode.onlyRewinds && len(in.Stores) > 0 && p.ClusterID != in.Stores[0].ClusterID {
@@ -128,8 +129,9 @@ func (d *driver) checkOneCluster(in *plan.Input) error {
 // maxRounds is how often the stores answer questions of the planner.
 const maxRounds = 8
 
-// planWithAnswers makes a plan. As long as it has questions, answer adds the answers to in, and the
-// planner starts again. The plan keeps the questions that stores have yet to answer.
+// planWithAnswers plans in rounds. If a plan has questions, the function answer adds the stores'
+// answers to in, and the planner starts again. The rounds end when there is no question or no new
+// answer, or after maxRounds. So the returned plan may still have questions.
 func planWithAnswers(in *plan.Input, o plan.Options,
 	answer func(*plan.Input, report.Options) error) (*plan.Plan, error) {
 	for round := 0; ; round++ {
@@ -168,6 +170,7 @@ func MakePlan(in plan.Input, o plan.Options) (*plan.Plan, error) {
 func (d *driver) collect(ctx context.Context, in *plan.Input, o report.Options) error {
 	o.ToTS, o.SafePoint, o.Now, o.Tool = d.o.Plan.ToTS, d.o.Plan.SafePoint, d.o.Now, d.o.Version
 	o.Consistent, o.Quick = d.o.Plan.Consistent, d.o.Quick
+	// A store that is rewound alone decides its locks itself, so the planner does not need them.
 	o.NoLocks = len(d.stores) == 1 && o.ToTS != 0 && len(d.o.Plan.FailedStores) == 0
 	waiting := make([]bytes.Buffer, len(d.stores))
 	err := ask.Each(ctx, d.stores, d.o.Threads,

@@ -19,14 +19,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/guard"
 )
 
-// prepare lets all stores plan their changes, runs the guard, and sums up the loss of a rewind. It
-// notes problems and a refusal in o. Each store is read once: it keeps its part of the rewind until
-// it is written. prepare makes no members for a plan that is refused.
+// prepare lets all stores plan their changes, runs the guard, and sums up the loss of a rewind.
+// Each prepared store becomes one of d.members. A store keeps its planned rewind until it writes
+// it, so it reads its rows only once.
+//
+// A problem that blocks the plan is no error here. prepare notes the refusal in o.Refused, so that
+// the operator still gets the preview. It then leaves no members, except in the dry run of a
+// rewind.
 func (d *driver) prepare(ctx context.Context, o *Options) error {
 	if d.mode.fromFiles && !d.plan.Final {
 		return nil // the stores must first answer the planner's questions
 	}
-	if !guard.Decides(d.plan) { // no result of the guard can solve the plan's problems
+	// If the plan has a blocking problem that the guard cannot solve, refuse before any row is
+	// read. Otherwise the decision waits until the guard has run.
+	if !guard.Decides(d.plan) {
 		if goOn := d.refuseIfBlocked(o); !goOn {
 			return nil
 		}
@@ -92,8 +98,9 @@ func (d *driver) refuseIfBlocked(o *Options) (goOn bool) {
 	return d.o.DryRun && d.plan.ToTS != 0 && d.plan.Final && bad[0].Severity != problem.Fatal
 }
 
-// prepareRegions makes a member of each store. It adds the problems that the operator accepted in
-// an interrupted run to those of this one.
+// prepareRegions sends the plan to each store, lets the store plan its changes of regions, and sets
+// d.members. It adds the problems that the operator accepted in an interrupted run to o.Force. It
+// returns errAgain if the driver must make a new plan: see planWithoutStuck.
 func (d *driver) prepareRegions(ctx context.Context, o *Options) error {
 	metas, err := d.findMetas(ctx)
 	if err != nil {
@@ -147,9 +154,12 @@ func (d *driver) prepareRegions(ctx context.Context, o *Options) error {
 	return err
 }
 
-// planWithoutStuck changes the options so that the next plan keeps no replica which cannot apply
-// its log entries. A wrong region record can cause that, and no report shows it. regions has one
-// for each store of the plan; 0: none. It returns false if a new plan would not help.
+// planWithoutStuck tells the planner to keep no stuck replica in its next plan. A replica is stuck
+// if it has failed to apply the log entries that the plan names. A wrong region record can cause
+// that, and no report shows it.
+//
+// regions[i] is the stuck region of the plan's store i, or 0. The result is true if a new plan can
+// help: this command may plan again, and the planner has not known one of these replicas.
 func (d *driver) planWithoutStuck(regions []uint64) (changed bool) {
 	if d.mode.continues || d.mode.fromFiles || d.mode.mends {
 		return false
@@ -168,7 +178,8 @@ func (d *driver) planWithoutStuck(regions []uint64) (changed bool) {
 // of T, the evidence for the choice of that time. They are nil without a new rewind.
 func (d *driver) preview(ctx context.Context) (found *limits.Limits, err error) {
 	reading, _ := base.NewGroup(ctx)
-	// If the plan knows of torn transactions, the limits are not worth another exchange of files.
+	// For the command plan (fromFiles), the limits cost the operator another exchange of files.
+	// That is not worth it if the plan already has evidence against whole transactions.
 	if d.plan.ToTS != 0 && !d.mode.continues && (!d.mode.fromFiles || d.plan.Consistency.Holds()) {
 		reading.Go(func() (err error) {
 			found, err = d.findLimits(ctx)
@@ -194,7 +205,8 @@ func (d *driver) preview(ctx context.Context) (found *limits.Limits, err error) 
 	return found, err
 }
 
-// findLimits returns nil if a store has yet to answer.
+// findLimits asks the stores for the limits of T. It returns nil if a store has yet to answer
+// through a file.
 func (d *driver) findLimits(ctx context.Context) (*limits.Limits, error) {
 	var pd *plan.PDReport
 	if len(d.o.PD) > 0 {
