@@ -28,8 +28,9 @@ func (l Load) OfReplicas(n int) int64 {
 	return int64(float64(l.All) * min(1, float64(n)/float64(max(l.Replicas, 1))))
 }
 
-// countPassed returns how many replicas a job need not read, because check has read them. A rewind
-// reads them all again, for the versions that it deletes.
+// countPassed returns how many replicas a job need not read, because check has found them clean.
+// That saves time in the rehearsal of check. The result is 0 if the job needs more than check has
+// kept: the versions that a rewind deletes, checksums by another rule, or a check of Titan's files.
 func countPassed(s *scan.Store, j Job) (n int) {
 	p := s.Passed()
 	lacksSums := j.Sums != nil && (p.Rule == nil || *p.Rule != *j.Sums)
@@ -57,8 +58,9 @@ func loadOf(s *scan.Store, j Job, threads int) Load {
 	return l
 }
 
-// unsettledBytes estimates the size of the SSTs in which a rewind to a recent T looks for a
-// gc_fence: those of the last day, and those of unknown age.
+// unsettledBytes estimates how much a quick rewind to a recent T reads to find records with a
+// gc_fence. It adds up the SSTs of the write column family that are less than a day older than the
+// newest one, or whose age is unknown.
 func unsettledBytes(s *scan.Store) (n int64) {
 	files := s.DB.CF(scan.CFWrite).Files()
 	var newest uint64
@@ -114,8 +116,9 @@ func rewindReads(s *scan.Store, values bool) int64 {
 	return s.SSTBytes(scan.CFWrite)
 }
 
-// changeWork returns the work from the operator's yes to the verified store. rewritten is the size
-// of the SSTs that are written again.
+// changeWork returns the work from the operator's yes to the verified store. Work is counted in
+// bytes to read, and progress.Writing converts written bytes to that unit. rewritten is the size of
+// the SSTs that are read and written again.
 func changeWork(s *scan.Store, rewritten int64, dryRun bool) int64 {
 	written := rewritten + s.LogBytes()
 	if dryRun { // the new files are only counted

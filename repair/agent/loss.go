@@ -12,10 +12,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// RewoundBefore returns a problem if an earlier rewind has deleted versions of t from the store.
+// RewoundBefore returns a problem if the store cannot return to the time t, because an earlier
+// rewind has gone further back. For example, a rewind to 100 has deleted the commits up to 200. A
+// rewind to 150 cannot bring the commits between 100 and 150 back.
 //
-// If TiKV has been started after that rewind, its new commits are the history of the store. A t
-// among the new commits is complete.
+// A t of 250 is no problem if the store has commits after 100 again. TiKV has then run since the
+// earlier rewind, and t is a time in the new history.
+//
+// Only rewinds that have deleted something, and whose backup still exists, count. The problem names
+// the last of them.
 func RewoundBefore(s *scan.Store, t mvcc.TS) (*problem.RewoundBefore, error) {
 	txs, err := edit.List(s.FS, s.Layout.Dir)
 	if err != nil {
@@ -35,6 +40,7 @@ func RewoundBefore(s *scan.Store, t mvcc.TS) (*problem.RewoundBefore, error) {
 			continue
 		}
 		if res.VersionsRemoved+res.RawRemoved+res.LocksRemoved+res.RegionsNeutralised > 0 {
+			// tx.Check reports a mismatch if the store's files have changed since that rewind.
 			out = &problem.RewoundBefore{Store: s.Ident.StoreID, Dir: s.Layout.Dir,
 				PlanID: tx.J.PlanID, Before: res.ToTS, T: t,
 				Started: errors.Is(tx.Check(), base.ErrPlanMismatch)}
@@ -51,7 +57,8 @@ func rewindOf(tx *edit.Tx) (*Rewind, error) {
 	}
 	var res Result
 	if err := tx.Result(&res); errors.Is(err, base.ErrCorrupt) {
-		return nil, nil // as after a discard
+		// Ignore a repair whose result is unreadable, like one whose backup was discarded.
+		return nil, nil
 	} else if err != nil {
 		return nil, err
 	}

@@ -50,7 +50,9 @@ func openAny(so scan.Options, how Reading,
 	return &openedStore{Store: s}, err
 }
 
-// salvage takes everything that cannot be read out of the store's view, and keeps all the rest.
+// salvage searches the store for damage, and takes the unreadable parts out of its view. It skips
+// the search, and sets s.unread, if how is not ReadAll and no damage has shown so far. It never
+// heals a store with tablets (partitioned-raft-kv).
 func (s *openedStore) salvage(threads int, how Reading, mend *plan.Mend) (err error) {
 	if s.unread = how != ReadAll && !s.showsDamage(); !s.unread && !s.Layout.Tablets {
 		s.heal, err = heal.All(s.Store, threads, mend)
@@ -73,8 +75,9 @@ type Opened struct {
 	APIVersion         int32  // a raftstate.APIVersion
 	// Damaged: damage was met so far, the identity is lost, or Salvage has found something to heal.
 	Damaged bool
-	// RegionsLost: PD may know regions whose records are lost. RecordsUnreadable: a damaged SST
-	// has region records.
+	// RegionsLost asks the driver to offer region descriptors from PD and other stores. It is set
+	// if a damaged SST or write-ahead log may have had region records, and always for the store of
+	// a mend. RecordsUnreadable is narrower: a damaged SST may have had region records.
 	RegionsLost, RecordsUnreadable bool
 	// Unrecorded are the regions that have a raft log, and whose record was in a damaged SST.
 	Unrecorded []uint64
@@ -164,7 +167,9 @@ func (a *agent) salvage(context.Context, ask.None) (*Opened, error) {
 	err := s.salvage(a.job.Threads, a.job.Reading, a.job.Mend)
 	o := a.state()
 	if err == nil && a.job.Rewinds && !o.Damaged && !s.unread && s.heal == nil {
-		err = s.FailAtDamage() // a rewind must not pass over a block that has failed since
+		// The search has found no damage. If a block fails later, the rewind must stop there, and
+		// not skip it.
+		err = s.FailAtDamage()
 	}
 	return o, a.explainStop(err)
 }
@@ -245,10 +250,12 @@ func (a *agent) explainUnreadable(err error) error {
 		Advice: WithoutStore(a.dir, a.id(), err)}
 }
 
-// WithoutStore returns the next step if err keeps a store from being read. id may be 0.
+// WithoutStore returns the advice for a store that cannot be read because of err. The advice has
+// two choices: to make the store readable, or to give it up with --failed-stores. id is the id of
+// the store; 0 if it is unknown.
 func WithoutStore(dir string, id uint64, err error) advice.Text {
 	next, name := advice.Say("`mend %D`; or continue with the other stores alone", dir), "ID"
-	// Another step is better than mend: to mount a directory, or to restore a file.
+	// If err has advice other than mend, such as to mount a directory, prefer that advice.
 	if better := base.Advice(err); better != nil && !better.Suggests("mend") {
 		next = advice.Say("%s; only if the store is lost for good", better)
 	}

@@ -52,7 +52,9 @@ type plannedPart struct {
 	// unasked: nobody waits for the preview, so a rewind may write SSTs while it reads.
 	unasked bool
 	hashes  bool // the result needs Hashes
-	alone   bool // the plan has no evidence about locks but that of this store
+	// alone means that the command names no other store. A rewind then decides locks by this
+	// store's records, and not by the plan.
+	alone bool
 
 	// records, batch and save collect the output of planChange. records are new records of the raft
 	// column family, and batch has the changes of the raft store.
@@ -137,8 +139,9 @@ func (a *plannedPart) mismatchError(reason string, next advice.Text) error {
 	return commit.Mismatch(a.Store, a.plan, reason, next)
 }
 
-// resume looks for an earlier run of the same plan and continues it. It returns true if nothing is
-// left to plan.
+// resume looks up the store's part of the plan, and continues an earlier run of that plan if there
+// is one. It refuses a store that does not fit the plan. done means that the caller need not plan
+// the change: the store is idle, or the earlier run has published its files.
 func (a *plannedPart) resume(o *Options) (done bool, err error) {
 	s, dir := a.Store, a.Store.Layout.Dir
 	if a.part, err = commit.PartOf(s, a.plan); err != nil {
@@ -194,7 +197,8 @@ func (a *plannedPart) resume(o *Options) (done bool, err error) {
 		return false, err
 	case tx.J.State == edit.Done:
 		a.Result.DoneBefore, a.Result.Fenced = true, f != nil && f.Ours
-		if a.Idle && a.Result.Fenced { // nothing else verifies such a store before its fence goes
+		// No later step verifies an idle store, so check it before its fence is removed.
+		if a.Idle && a.Result.Fenced {
 			return true, a.checkFingerprint()
 		}
 	case published: // the new files are in place, so the recorded preview stands for the change
@@ -205,8 +209,11 @@ func (a *plannedPart) resume(o *Options) (done bool, err error) {
 	return true, nil
 }
 
-// checkUnchanged refuses to begin if this version cannot carry the plan out. It also refuses if the
-// store, or a region that the plan changes, differs from the report that the plan was made from.
+// checkUnchanged refuses if the store, or a region that the plan changes, differs from the report
+// that the plan was made from. It also refuses an old plan that this version cannot carry out.
+//
+// The report of a damaged store describes its healed view. So checkUnchanged first heals the view,
+// if the plan says so and this run has not done it yet.
 func (a *plannedPart) checkUnchanged() error {
 	if a.plan.Outdated != "" {
 		return a.mismatchError("an older version of tikv-repair made the plan: "+a.plan.Outdated,
@@ -224,6 +231,7 @@ func (a *plannedPart) checkUnchanged() error {
 		if err != nil {
 			return err
 		}
+		// act.Old is the fingerprint that the plan expects. Zero means that it expects no record.
 		if r, ok := a.Store.Region(act.RegionID); act.Kind == plan.ActionTombstone &&
 			act.Old == (plan.Fingerprint{}) && ok && !r.Live() {
 			continue // the plan may replace an older tombstone, whatever it contains
@@ -299,6 +307,9 @@ func (a *plannedPart) deleteOrphanRaftRecords() error {
 		changed[act.RegionID] = true
 	}
 	for _, r := range remains {
+		// Skip a region for which the plan has an action of its own. Also skip one that an
+		// unapplied split of Parent will create again: TiKV then goes on with its log. That split
+		// does not happen if the plan changes Parent.
 		if changed[r.Region] || r.Parent != 0 && !changed[r.Parent] {
 			continue
 		}
@@ -314,16 +325,21 @@ func (a *plannedPart) deleteOrphanRaftRecords() error {
 	return nil
 }
 
-// dropWithoutValue deletes the write records whose values were in lost log entries, or are missing
-// among adopted rows. It ends the transactions of which a region has taken a part from others.
+// dropWithoutValue cleans up after actions that can leave a transaction's records incomplete. It
+// deletes versions whose values are missing, and resolves or deletes broken locks. It adds the lost
+// versions to Result.Lost.
+//
+// Three kinds of action need that. Join takes records from other replicas, and may bring only a
+// part of a transaction. Apply.Holes replaces lost log entries by empty ones, so a commit may lack
+// its prewrite. Adopt gives a new region rows that belonged to no replica.
 func (a *plannedPart) dropWithoutValue() (err error) {
 	h := &heal.Healing{Store: a.Store}
-	// Search the entire store after a join, or if lost log entries were replaced by empty ones
-	// (Holes). Otherwise search only the new regions that adopt rows which belonged to no replica.
+	// After Join or Holes, search the entire store. Otherwise search only the adopted ranges.
 	searchAll := slices.ContainsFunc(a.part.Actions, func(act plan.Action) bool {
 		return act.Join != nil || act.Apply != nil && act.Apply.Holes
 	})
 	if searchAll {
+		// nil: at all keys. false: a lock is not broken just because this store cannot decide it.
 		err = h.FindBroken(nil, false)
 	}
 	for _, act := range a.part.Actions {

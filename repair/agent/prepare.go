@@ -132,7 +132,9 @@ func (a *agent) prepare(ctx context.Context, r Preparation) (*Prepared, error) {
 		p.hashes = verify.Compares(a.plan)
 	}
 	done, err := p.resume(a.o)
-	// If a plan changes one store, the run that has that store needs no release.
+	// apply can run store by store, and no TiKV may start before all changed stores are done. So it
+	// leaves the fence to the command release if the plan changes several stores. It also does if
+	// the plan changes one store, and this run has only another, idle one.
 	busy := a.plan.Busy()
 	a.o.StayFenced = a.o.Command == CommandApply && (busy > 1 || busy == 1 && r.OnePart && p.Idle)
 	if err == nil && !done {
@@ -152,8 +154,9 @@ func (w *writer) attachPart(at *ask.Local, p *plannedPart) {
 	at.Attach(reader{w, p})
 }
 
-// reader is the state of the questions that only read a prepared store. A plan file may ask these,
-// but none of agent or writer: collect must not write.
+// reader answers the questions that only read a prepared store. It is a type of its own, because
+// the command collect answers such questions from a plan file. collect attaches no agent and no
+// writer, so a plan file cannot make it write.
 type reader struct {
 	w *writer
 	p *plannedPart
@@ -178,6 +181,8 @@ func (a *plannedPart) complete(ctx context.Context, o *Options) error {
 		if err := a.readRewind(ctx, o); err != nil {
 			return err
 		}
+		// Unless the plan is Previewed, nobody has judged the loss of its rewind for the cluster.
+		// So apply judges the loss on this store.
 		if o.Command == CommandApply && a.part.Rewind && !a.plan.Previewed {
 			a.addLossProblems()
 		}

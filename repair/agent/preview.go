@@ -18,8 +18,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Preview describes the rewind of one store before anything is written. It is plain data: SumLoss
-// needs nothing else of a store.
+// Preview describes the rewind of one store before anything is written. It is plain data, from
+// which the driver sums up the loss of the cluster.
 type Preview struct {
 	// Rewind is the result, as far as that is known.
 	*Rewind
@@ -109,8 +109,9 @@ func (a *plannedPart) readRewind(ctx context.Context, o *Options) (err error) {
 	return a.fillPreview(ctx, o, ro)
 }
 
-// refuseLostSSTs fails if a rewind that heals nothing would keep an SST that cannot be opened. It
-// may need no record of that file, but RocksDB would not open the result.
+// refuseLostSSTs fails if the store has an SST that cannot be opened, and the repair does not heal
+// the store. The rewind itself might succeed without reading that file. But the file would stay in
+// the store, and RocksDB would not open the result.
 func (a *plannedPart) refuseLostSSTs(o *Options) error {
 	if a.heal != nil {
 		return nil
@@ -125,14 +126,19 @@ func (a *plannedPart) refuseLostSSTs(o *Options) error {
 	return nil
 }
 
-// readsValues tells whether the preview of a rewind reads the values of all rows at T.
+// readsValues tells whether the preview of a rewind reads the values of all rows at T. It does
+// unless --quick skips them, or an earlier pass has checked rows. The bounds nil, nil mean all
+// keys.
 func (a *plannedPart) readsValues() bool {
 	return !a.quick && plan.HasSpan(a.Store.Unchecked(), nil, nil)
 }
 
-// servedSpans returns the keys of which a store has the best replica after a plan with a rewind.
-// Each key of the cluster belongs to one store. The replicas that the plan does not rewrite are
-// equal, so the lowest store id decides.
+// servedSpans returns the keys whose rows this store counts for the loss that clients see. Each key
+// is given to one store, so that a row with three replicas counts once.
+//
+// If the plan has chosen a winner for a region, the winner's store gets its keys. The replicas of a
+// healthy region are equal, so the store with the lowest id gets them. Witnesses have no rows, and
+// do not count.
 func servedSpans(p *plan.Plan, s *scan.Store) []plan.Span {
 	var spans []plan.Span
 	me, rewritten := s.Ident.StoreID, map[uint64]bool{}
@@ -143,8 +149,7 @@ func servedSpans(p *plan.Plan, s *scan.Store) []plan.Span {
 			spans = append(spans, plan.Span{Start: r.Range.Start, End: r.Range.End})
 		}
 	}
-	// Of the healthy regions, this store takes those that have no replica with data on a store of
-	// the plan with a lower id.
+	// Now the healthy regions. lower has the stores of the plan with a lower id than this one.
 	lower := map[uint64]bool{}
 	for _, other := range p.Stores {
 		lower[other.StoreID] = other.StoreID < me

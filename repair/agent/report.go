@@ -45,12 +45,13 @@ type CollectOptions struct {
 	// RaftLost: a raft directory that is missing is lost for good.
 	RaftLost bool
 	Say      func(format string, args ...any)
-	// Healed: the plan whose questions are answered heals this store.
+	// Healed tells whether Plan heals a store. If it is nil, Collect heals any damaged store.
 	Healed func(store uint64) bool
-	// Strict: that plan is a rewind, and heals no store.
+	// Strict makes Collect fail at damage. It is set if Plan is a rewind, and heals no store.
 	Strict bool
-	Plan   *plan.Plan       // that plan; nil for a report
-	PD     []*plan.PDReport // for a store that has lost its identity
+	// Plan is the plan whose questions the store answers; nil for a first report.
+	Plan *plan.Plan
+	PD   []*plan.PDReport // for a store that has lost its identity
 }
 
 // ErrDamageMet is the error of a quick reading that has met damage. Its report is of no use: read
@@ -119,7 +120,9 @@ func Collect(ctx context.Context, out io.Writer, so scan.Options, o CollectOptio
 	return s.Store, err
 }
 
-// reportAgain turns the options of answers into those of a report, if the plan asks for one.
+// reportAgain handles a plan that asks this store for a new report, because it has found records
+// that the store has lost (a recall). reportAgain then changes o, so that Collect writes a report
+// instead of answers. If the question carries the recall, it adds these region records to the view.
 func (o *CollectOptions) reportAgain(s *scan.Store) error {
 	store := s.Ident.StoreID
 	for _, q := range o.Questions {

@@ -16,6 +16,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// Older releases kept no plan in the backup of a reset or a mend. This file finishes such an
+// "unplanned" repair if it was interrupted.
+
 // unplannedRecord is the record of a reset or a mend of a release that kept no plan for these
 // commands.
 type unplannedRecord struct {
@@ -34,9 +37,12 @@ func isMendOfFiles(tx *edit.Tx) bool {
 		(len(u.Args.Keys) == 0 || slices.Contains(u.Args.Keys, "all"))
 }
 
-// finishUnplanned finishes an interrupted reset or mend whose backup has an unplannedRecord. If
-// that repair has published nothing, its files are deleted, and this run plans anew. Only a
-// finished mend returns an Earlier.
+// finishUnplanned ends the interrupted repair tx, whose record is r. If its new files are complete,
+// it publishes and verifies them, and removes the fence. Otherwise it undoes and discards the
+// repair. It refuses after an undo has begun, for another T, and in a dry run.
+//
+// If it has finished a mend, it returns the result in an Earlier, and the command ends there. In
+// all other cases it returns nil, and without an error the command goes on to make a new plan.
 func (a *agent) finishUnplanned(ctx context.Context, job Rerun, so scan.Options, tx *edit.Tx,
 	r *commit.Record) (*Earlier, error) {
 	dir := a.dir
