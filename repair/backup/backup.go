@@ -286,8 +286,11 @@ func (g *group) choose(ctx context.Context) error {
 	})
 }
 
-// agreeOnRepair names the repair for each directory. Each would choose its newest one by itself,
-// and after an interrupted run these differ.
+// agreeOnRepair chooses one repair for all directories, and puts its id into their requests. all[i]
+// is the status of g.dirs[i].
+//
+// A directory must not choose by itself. For example, an interrupted undo has taken repair B back
+// on store 1 only. Store 2 would choose B again, but store 1 would choose the older repair A.
 func (g *group) agreeOnRepair(all []*DirStatus) {
 	target := g.target(all)
 	if target == nil {
@@ -302,7 +305,9 @@ func (g *group) agreeOnRepair(all []*DirStatus) {
 		if d.onlyPDCache = all[i].PD && target.hasClusterWideID(); d.onlyPDCache {
 			r.Plan.Plan = nil
 		}
-		// A command that repairs directories one by one gives each an id of its own.
+		// A command that repairs directories one by one, such as clean, gives each an id of its
+		// own. Unless the operator has named an id, such repairs count as one if they have the same
+		// command, and are both fenced or both not.
 		if own := g.defaultRepair(all[i]); own != nil && g.o.RepairID == "" &&
 			!target.hasClusterWideID() &&
 			!own.hasClusterWideID() && own.Command == target.Command &&
@@ -312,8 +317,13 @@ func (g *group) agreeOnRepair(all []*DirStatus) {
 	}
 }
 
-// target returns the repair that the operator has named, else one with a fence, else the newest.
-// The time decides only between repairs that share no directory: these can be undone in any order.
+// target returns the repair that the command is about; nil if there is none. If the operator has
+// named a repair, only that one counts. Otherwise the first choice is a repair with a fence. The
+// second is the newest repair that a directory would choose by itself. The last is the newest
+// undone one.
+//
+// The clocks of hosts can differ, so the order within a directory counts first: see isCovered. The
+// start time decides only between the repairs that are left.
 func (g *group) target(all []*DirStatus) (newest *Backup) {
 	var undone *Backup
 	later := func(a, b *Backup) *Backup {
@@ -340,7 +350,8 @@ func (g *group) target(all []*DirStatus) (newest *Backup) {
 }
 
 // defaultRepair returns the repair that the command would choose in one directory; nil if there is
-// none.
+// none. discard chooses the newest repair. undo chooses the newest one that is in place: begun, and
+// not yet completely undone.
 func (g *group) defaultRepair(s *DirStatus) *Backup {
 	for _, b := range slices.Backward(s.Repairs) {
 		if g.discard || b.isInPlace() {
@@ -350,8 +361,9 @@ func (g *group) defaultRepair(s *DirStatus) *Backup {
 	return nil
 }
 
-// isCovered tells whether some directory has a newer repair on top of b: one in place, or one that
-// is undone like b.
+// isCovered tells whether some directory has b, and a newer repair that the command must prefer.
+// For discard, that is any newer repair. For undo, a repair in place is covered by a newer one in
+// place, and an undone repair by a newer undone one.
 func (g *group) isCovered(b *Backup, all []*DirStatus) bool {
 	return slices.ContainsFunc(all, func(s *DirStatus) bool {
 		i := slices.IndexFunc(s.Repairs, func(r *Backup) bool { return r.RepairID == b.RepairID })

@@ -8,9 +8,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 )
 
-// needsNoLock tells whether a backup may be deleted while another process has locked its directory.
-// No server reads a backup. But the lock may be that of an undo, so undo must be impossible: TiKV
-// has started since the repair. PD works without the files in its backups.
+// needsNoLock tells whether discard may delete the backup of t while another process has locked the
+// directory. If that process is a server, no harm is done: no server reads a backup. But it could
+// be an undo, which needs the backup.
+//
+// So the result is true in only three cases. The repair is done, and undo would refuse it because
+// the store has changed since. Or the repair is done, and the directory is of PD, which works
+// without the saved files. Or an earlier discard has already begun to delete the backup.
 func (l *directory) needsNoLock(t *edit.Tx) bool {
 	switch t.J.State {
 	case edit.Done:

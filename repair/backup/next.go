@@ -16,6 +16,9 @@ import (
 
 // This file builds the commands that status suggests for a repair: how to finish it, to take it
 // back, or to delete its backup. It runs none of them.
+//
+// A part is the journal of the repair in one directory. In advice.Say, backquotes enclose a
+// command, %D stands for directories, and %F for a file.
 
 // nextStep returns the advice for a repair in state s: one command, then remarks. The first case
 // that fits wins. It never says that TiKV can start while a panic_mark_file exists.
@@ -35,6 +38,7 @@ func (r *clusterRepair) nextStep(s State) advice.Text {
 	}
 	// unnamed: the repair has stores whose places are unknown, so no command can name all stores.
 	unnamed := s.NotGiven > len(r.placesNotAsked())
+	// broken is the index of a fenced directory whose journal is unreadable or missing; -1: none.
 	broken := slices.IndexFunc(r.parts, func(p part) bool {
 		return p.Fenced && (p.State == edit.Unreadable || p.State == "")
 	})
@@ -45,7 +49,8 @@ func (r *clusterRepair) nextStep(s State) advice.Text {
 		p := r.parts[broken]
 		return advice.Say("restore %s/%s/%s/journal.json from a copy, or move the saved files back "+
 			"by hand", p.dir.Dir, edit.BackupRoot, r.RepairID)
-	case s.Phase == Unfinished && s.Rejected != "": // the same command would fail again
+	// Rejected is the reason why the result has failed a check. The same command would fail again.
+	case s.Phase == Unfinished && s.Rejected != "":
 		return advice.Say("%s; after that, `check %D` shows what is wrong", undo, all)
 	case s.Phase == Unfinished:
 		if finish := r.finishCommand(stores, pds, unnamed); finish != nil {
@@ -60,9 +65,11 @@ func (r *clusterRepair) nextStep(s State) advice.Text {
 			return advice.Say("%s; %s", undo, undoOthersText(s))
 		}
 		return undo
+	// Marked are stores with a panic_mark_file that belongs to no known repair.
 	case len(s.Marked) > 0:
 		return advice.Say("`check %D`; read TiKV's log, too: TiKV does not start while %s exists",
 			s.Marked, engine.PanicMark)
+	// A directory that the operator has named cannot be read. A recorded one was not named.
 	case slices.ContainsFunc(r.dirs,
 		func(d *DirStatus) bool { return d.Err != nil && !d.recorded }):
 		return advice.Say("`status %D`; first make all directories readable", all)
@@ -73,6 +80,7 @@ func (r *clusterRepair) nextStep(s State) advice.Text {
 	case s.Phase == Undone:
 		return advice.Say("%s; this deletes the backup. With or without it, %s as usual", discard,
 			start)
+	// TiKV has run since the repair.
 	case s.Phase == InService:
 		return advice.Say("%s; this deletes the backup: wait until all is well. Undo is no longer "+
 			"possible", discard)
@@ -141,7 +149,9 @@ func (r *clusterRepair) undoCommand() advice.Text {
 }
 
 // finishCommand returns the command that finishes the repair; nil if the journals do not tell one.
-// unnamed: the command cannot name all stores.
+// Usually that is the original command, built again from its plan and its recorded flags. stores
+// and pds are the directories to name. unnamed means that the repair has more stores, at unknown
+// places.
 func (r *clusterRepair) finishCommand(stores, pds []string, unnamed bool) advice.Text {
 	var open []string
 	for _, p := range r.parts {
@@ -153,17 +163,22 @@ func (r *clusterRepair) finishCommand(stores, pds []string, unnamed bool) advice
 	fenced := r.hasPart(part.isFenced)
 	storeUnfinished := r.hasPart(func(p part) bool { return p.isStore() && p.State != edit.Done })
 	switch {
-	case r.Command == clean.Command || !fenced && !storeUnfinished: // the rest of a repair is in PD
+	// If all stores are done and released, only the move of PD's region-meta is left. clean does
+	// that, too.
+	case r.Command == clean.Command || !fenced && !storeUnfinished:
 		return advice.Say("`clean %D`", open)
-	case !fenced: // a rerun finds the repair by its fence
+	// A second run finds the repair by its fence. Without a fence, it would not continue the
+	// repair.
+	case !fenced:
 		return nil
 	// Typed are the flags of the original command. Old records lack them.
 	case r.Typed != nil && slices.Contains(oneStoreCommands, r.Command):
 		return r.withTypedFlags(allFlags, advice.Say("`%s %D`", r.Command, open))
 	case p == nil && r.Command == agent.CommandReset:
 		return advice.Say("`reset --to-ts %s %D`", r.ToTS, open)
-	// The command cannot be built without a plan, or from that of a mend. An outdated plan cannot
-	// be continued on a store that has staged nothing yet.
+	// All cases below build the command from the plan. The plan of a mend is not enough for that.
+	// An Outdated plan is one that this version cannot carry out. Only files that are staged
+	// already could be published, and a store in the state Begun has not got that far.
 	case p == nil || p.Mend ||
 		p.Outdated && r.hasPart(func(p part) bool { return p.State == edit.Begun }):
 		return nil
@@ -173,7 +188,8 @@ func (r *clusterRepair) finishCommand(stores, pds []string, unnamed bool) advice
 	// The command plan has made the plan, not recover or reset. So apply continues it.
 	case !agent.OneCommand(r.RepairID) && (unnamed || r.localPlanFile() != ""):
 		return r.finishApplyCommand(stores, unnamed)
-	// A rerun needs all stores, and the paths of --look-in if the repair has used files from there.
+	// A second run must name all stores. If an unfinished store uses files from --look-in, the run
+	// also needs these paths, and only Typed has them.
 	case unnamed,
 		r.Typed == nil && r.hasPart(func(p part) bool {
 			return p.LookedIn && p.State != edit.Done

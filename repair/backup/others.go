@@ -31,13 +31,16 @@ func recordedStores(t *edit.Tx) []string {
 		func(dir string) bool { return slices.Contains(r.Preview.PDDirs, dir) })
 }
 
-// otherPlaces returns the places of the repair's stores, as this machine reaches them. It returns
-// none if d is not at its own recorded place. Then d may be a copy, and the other stores belong to
-// the original.
+// otherPlaces returns the places of the repair's stores, as this machine reaches them. d.Places has
+// them as the operator typed them for the repair, perhaps on another machine. For example, a repair
+// on the host h has recorded /a and /b. If undo is now given h:/a, the places are h:/a and h:/b.
+//
+// It returns none if d is not at its own recorded place. Then d may be a copy, and the other stores
+// belong to the original.
 func (d *groupDir) otherPlaces() (places []string) {
 	at := remote.Parse(d.Dir())
 	if at.Remote() && slices.Contains(d.Places, d.Dir()) {
-		// Without a host, a name is one of the machine on which the repair was typed.
+		// The repair has reached d by the same HOST:DIR, so take the other names unchanged, too.
 		return d.Places
 	}
 	if !slices.Contains(d.Places, at.Dir) {
@@ -47,6 +50,8 @@ func (d *groupDir) otherPlaces() (places []string) {
 		switch far := remote.Parse(p).Remote(); {
 		case !far && at.Remote():
 			places = append(places, at.Path(p))
+		// A place on another host counts only if d is still on the machine on which it was
+		// repaired.
 		case !far || d.SameHost:
 			places = append(places, p)
 		}
@@ -93,7 +98,9 @@ func (g *group) findOthers(ctx context.Context) error {
 	return nil
 }
 
-// addOther locks a directory, unless it is known not to be one of the missing stores.
+// addOther locks the directory s, adds it to g.others, and deletes its store id from missing. It
+// skips a directory that was given, that is of PD, or whose backup shows a store that is not
+// missing. first is a given store that has the backup.
 func (g *group) addOther(ctx context.Context, s ask.Store, first *groupDir,
 	missing map[uint64]bool) error {
 	if len(missing) == 0 ||
@@ -120,8 +127,12 @@ func (g *group) addOther(ctx context.Context, s ask.Store, first *groupDir,
 	return g.identify(ctx, d, first, missing)
 }
 
-// identify finds out which store a directory without a backup is, and deletes its id from missing.
-// It refuses if the repair has changed that store. first is a store that has the backup.
+// identify finds out which store d is, if no backup tells its id. first is a store that has the
+// backup. first.Before has the old fingerprint of each store that the plan changes.
+//
+// If d still has such a fingerprint, it needs no undo, and identify deletes its id from missing. It
+// does the same if the plan leaves d unchanged, and notes in g.discarded that d cannot be fenced.
+// If the repair has changed d, identify refuses: nothing can undo that without the backup.
 func (g *group) identify(ctx context.Context, d, first *groupDir, missing map[uint64]bool) error {
 	if len(missing) == 0 || d.Backup.StoreID != 0 || d.onlyPDCache {
 		return nil

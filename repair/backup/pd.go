@@ -60,8 +60,11 @@ func (g *group) runInRecordedPDs(ctx context.Context) error {
 	for _, pd := range g.recordedPDs() {
 		local := pd.by.Host() == "" && !remote.Parse(pd.places[0]).Remote()
 		switch {
+		// With LeavePD, the operator has named directories of PD, and only those are changed.
+		// Without Reach, there is no way to connect to another host.
 		case pd.by.request.LeavePD || g.o.Reach == nil && !local:
 			g.noteSkippedPD(pd, pd.places[0], "it was not given")
+		// A local directory needs no case: the store handles it itself.
 		case !local:
 			open, places = append(open, pd), append(places, pd.places...)
 		}

@@ -11,6 +11,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/clean"
 )
 
+// A repair has a journal in each of its directories. This file combines the journals into one state
+// of the cluster.
+//
+// A journal goes through the states Begun, Staged (the new files are complete), Published (they are
+// in place) and Done (they are verified). An undo takes it to Undoing and Undone.
+
 // Phase is how far the repair of a cluster has come.
 type Phase string
 
@@ -34,8 +40,8 @@ type State struct {
 	Stores int `json:"stores"`
 	// GivenFenced: a store that the operator has named has the fence of the repair.
 	GivenFenced bool `json:"-"`
-	// NotGiven counts the stores of the repair that nobody has asked. They are among Absent: a
-	// store without a journal does not tell its id.
+	// NotGiven counts the stores of the repair that nobody has asked, and Absent has their possible
+	// ids. Absent can be longer: see storesNotGiven.
 	NotGiven int      `json:"not_given,omitempty"`
 	Absent   []uint64 `json:"not_given_among,omitempty"`
 	// NotReached are directories that have not answered.
@@ -167,18 +173,24 @@ func (p part) isFenced() bool     { return p.Fenced }
 func (p part) isStore() bool      { return !p.dir.PD }
 func (p part) hasBegunUndo() bool { return p.State == edit.Undoing || p.State == edit.Undone }
 
-// isHalfWay tells whether the files of a directory are neither all old nor all new. A run that has
-// stopped before the first fence has changed nothing, and its rerun makes a new journal.
+// isHalfWay tells whether a repair or an undo may have begun to replace the files of a directory,
+// and has not finished. Staged counts, because publishing begins in that state.
+//
+// Begun does not count: no file is replaced yet. Nor does a staged clean of a store. Without a
+// fence, these runs have changed nothing, and the caller checks the fence itself.
 func (p part) isHalfWay() bool {
 	return p.State == edit.Published || p.State == edit.Undoing ||
 		p.State == edit.Staged && (p.dir.PD || p.Command != clean.Command)
 }
 
-// derivePhase returns the phase that follows from the journals of the repair. It requires no
-// journal on an unchanged store, and no fence on the other stores if one is undone: older releases
-// write neither.
+// derivePhase returns the phase that follows from the journals of the repair.
+//
+// It also works for older releases. These write no journal on an unchanged store, and undo one
+// store without fencing the others. So one undone and one repaired store mean PartlyUndone, even
+// without a fence.
 func (r *clusterRepair) derivePhase() Phase {
-	// A repair moves only a cache of PD. It counts while it moves, and if no store takes part.
+	// In a directory of PD, a repair of stores only moves a cache. So such a directory counts only
+	// while that move is unfinished, or if the repair has no store at all.
 	onlyPD := !r.hasPart(part.isStore)
 	// Count the directories by their state. open: fenced, or half written. changed: a server or
 	// another repair has written to it since. idle: done, and the plan changes nothing there.
@@ -217,8 +229,9 @@ func (r *clusterRepair) derivePhase() Phase {
 	return Untouched
 }
 
-// urgency ranks the repairs of a cluster: StateOf describes the one with the highest rank. A
-// finished clean hides no other repair.
+// urgency ranks the repairs of a cluster: StateOf describes the one with the highest rank. Highest
+// are repairs that leave the stores in a mixed state. Then follow those that are done, and those
+// that are undone or in service. A finished clean ranks below them, so that it hides none of them.
 func (r *clusterRepair) urgency() int {
 	switch {
 	case r.phase == Untouched:
@@ -249,7 +262,8 @@ func (r *clusterRepair) compare(other *clusterRepair) int {
 }
 
 // storesNotGiven returns how many stores of the plan are in none of the directories, and their
-// possible ids.
+// possible ids. For example, the plan has the stores 1, 2 and 3. Store 1 is given, and so is a
+// store without a journal. Then one store is not given, and it is among 2 and 3.
 func (r *clusterRepair) storesNotGiven() (n int, among []uint64) {
 	if r.Plan == nil {
 		return 0, nil

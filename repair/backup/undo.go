@@ -204,10 +204,14 @@ func (l *directory) lockAndChoose() (*Chosen, error) {
 	return c, t.MayUndo()
 }
 
-// withoutBackup returns the answer of a directory in which a repair has not begun; else nil.
+// withoutBackup returns the answer "nothing to do" if the directory has no backup of the repair. It
+// returns nil if there is a backup. For an undo with a plan, it also verifies that the plan has not
+// changed the store.
 func (l *directory) withoutBackup(r choice) (*Chosen, error) {
 	path := edit.BackupDir(l.fs, l.dir, r.RepairID)
-	// A repair that was stopped before it wrote the journal has changed nothing.
+	// proof is the path whose existence shows a backup. Usually that is the journal: a repair that
+	// has stopped before writing it has changed nothing. But a discard by id also deletes a backup
+	// directory without a journal.
 	proof := l.fs.PathJoin(path, "journal.json")
 	if r.Discard && r.Plan.Plan == nil {
 		proof = path
@@ -365,6 +369,8 @@ func verifyUndone(fs base.FS, l *engine.Layout, t *edit.Tx, o Options) error {
 		Reason: fmt.Sprintf("the store can be read, but differs from the store before repair "+
 			"%s; it is still fenced", t.J.PlanID),
 		Advice: advice.Say("`inspect %D`", l.Dir)}
+	// A repair that has used files from elsewhere records a Listing: a hash of the names and sizes
+	// of the logs and MANIFESTs. Its fingerprint depends on those files, which may be gone now.
 	if p.Listing != "" {
 		if got, err := commit.Listing(fs, l); err != nil || got == p.Listing {
 			return err
@@ -400,7 +406,8 @@ func verifyUndone(fs base.FS, l *engine.Layout, t *edit.Tx, o Options) error {
 }
 
 // chooseRepair returns the repair with the given id. Without an id, it returns the repair that the
-// fence names, else the newest one of the first kind, else the newest one of the next kind.
+// fence names. Without a fence, it tries the predicates in kinds in their order, and returns the
+// newest repair that fits.
 func chooseRepair(fs base.FS, dir, id string, kinds ...func(*edit.Tx) bool) (*edit.Tx, error) {
 	if f, err := engine.ReadFence(fs, dir); err != nil {
 		return nil, err
