@@ -180,10 +180,10 @@ func (c *Change) Commit(ctx context.Context, tx *edit.Tx,
 			}
 			return tx.Stage()
 		}},
-		// The raft store first, then the database. Between the two, either the log lacks an entry
-		// that the old apply state names: TiKV stops. Or the log has new entries: TiKV applies
-		// them, as a follower does. In the other order, TiKV would apply the entries that the
-		// repair removes. A rerun publishes the rest.
+		// The raft store is published before the database. In the other order, a TiKV that starts
+		// between the two would apply the entries that the repair removes. This order does no harm.
+		// If the new log lacks an entry that the old apply state names, TiKV stops. If the log has
+		// new entries, TiKV applies them, as a follower does. A rerun publishes the rest.
 		{"publishing", func() error { return c.publish(tx) }},
 	} {
 		say(step.name)

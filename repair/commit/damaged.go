@@ -14,16 +14,23 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// OpenDamaged opens a store whose files are damaged. It calls open with options for damage.
+// OpenDamaged opens a store whose files may be damaged. It calls open once or twice, with options
+// that skip damage. Its main decision is how to read a damaged write-ahead log.
 //
-// A damaged write-ahead log is cut at the damage if every region can then continue: TiKV applies
-// the rest again from the raft logs, or the healing does if they are compacted, so nothing is lost.
-// Otherwise the records after the damage are kept, and some before them are missing.
+// The better way is to cut the log at the damage (LogsCut). The database is then older, but
+// consistent, and the raft logs bring the later writes back. That works only if every region can
+// continue from its older state. TiKV applies the entries again, or the healing does if they are
+// compacted.
+//
+// The other way is to keep all readable records, also after the damage (LogsWhole). Writes in the
+// middle are then missing, so any replica may have gaps.
 func OpenDamaged(so scan.Options, open func(scan.Options) (*scan.Store, error)) (*scan.Store,
 	error) {
 	so.SkipDamage, so.Manifest, so.Logs = true, rocks.ManifestMended, rocks.LogsCut
 	so.Search, so.Memo = true, cmp.Or(so.Memo, new(scan.Memo))
 	s, err := open(so)
+	// There is no choice if the write-ahead logs are intact, or if they could not be cut. In that
+	// case the database is Salvaged: it has all readable records already.
 	if err != nil || len(s.DB.Log.Problems) == 0 || s.DB.Salvaged {
 		return s, err
 	}
@@ -41,8 +48,9 @@ func OpenDamaged(so scan.Options, open func(scan.Options) (*scan.Store, error)) 
 	return open(so)
 }
 
-// canAllContinue tells whether TiKV would start every live region that each yields, and could apply
-// its log. It is false after an error, and if there is no region record.
+// canAllContinue tells whether TiKV would start every live region, and could apply its log. The
+// function each iterates over the regions. The result is false after an error, and if there is no
+// region record.
 func canAllContinue(s *scan.Store, each func(func(scan.Region) error) error) bool {
 	all, recorded := true, false
 	err := each(func(r scan.Region) error {
@@ -56,7 +64,8 @@ func canAllContinue(s *scan.Store, each func(func(scan.Region) error) error) boo
 	return err == nil && all && recorded // without region records TiKV deletes all rows
 }
 
-// canCatchUp tells whether all regions can continue when they have applied compacted entries.
+// canCatchUp tells whether all regions could continue after a catch-up. A catch-up applies entries
+// that TiKV has compacted, but that are still in the files of the raft store.
 func canCatchUp(s *scan.Store) (bool, error) {
 	c, err := (&relog.Logs{Store: s}).PlanCatchUp()
 	if c == nil {
@@ -71,8 +80,11 @@ func canCatchUp(s *scan.Store) (bool, error) {
 	}), err
 }
 
-// logsHaveAppliedEntries tells whether the raft logs have the last entry that each region has
-// applied, also after the damage in the write-ahead logs.
+// logsHaveAppliedEntries tells whether each raft log reaches as far as its region had applied. If a
+// log does not, cutting the write-ahead log would delete writes that nothing brings back.
+//
+// So the apply states after the damage count, too; BehindDamage reads them. The result is also
+// false after an error, and if damage may have taken the end of any raft log (LogCut).
 func logsHaveAppliedEntries(s *scan.Store) bool {
 	applied := map[uint64]uint64{}
 	err := s.EachRegion(func(r scan.Region) error {
@@ -100,9 +112,10 @@ func logsHaveAppliedEntries(s *scan.Store) bool {
 const Forgotten = "the newest writes are lost"
 
 // CannotGoOn returns why TiKV would not start a region, or would stop when it applies the log; ""
-// if the region is in order.
+// if the region is in order. Damage in the raft store is such a reason, and no error.
 //
-// met gets the error of an entry that cannot be read, see scan.Store.Met.
+// CannotGoOn calls met with the error of an unreadable entry, so that the store can record the
+// damage.
 func CannotGoOn(s *scan.Store, r scan.Region, met func(error)) (string, error) {
 	raft, err := s.RaftStateOf(r.ID)
 	if err == nil {

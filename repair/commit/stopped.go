@@ -15,11 +15,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 )
 
-// Stopped adds the state of the store and the next step to an error of a command that writes.
+// Stopped wraps the error of a command that writes. It tells the operator in which state the store
+// is, and what to type next.
 //
-// If the store is fenced, TiKV does not start, and the error says that first. If it is not, the
-// store is as before the repair, or completely repaired. If the fence cannot be read, begun
-// decides: it tells whether this run has begun to write. Refusals are returned unchanged.
+// If the store is fenced, the error says so first, and usually suggests a second run or an undo.
+// Without a fence, the store is unchanged or completely repaired, and only an I/O error gets
+// advice.
+//
+// begun tells whether this run has begun to write. If so, a store whose fence cannot be read counts
+// as fenced.
 func Stopped(fs base.FS, dir, command string, begun bool, err error) error {
 	if err == nil {
 		return nil
@@ -35,6 +39,7 @@ func Stopped(fs base.FS, dir, command string, begun bool, err error) error {
 	} else if !isOSError(err) {
 		class = nil // interrupted, or a bug: its own class is right
 	}
+	// Refusals pass unchanged. So does ErrPartial, which describes the state already.
 	switch class {
 	case base.ErrPartial, base.ErrPlanMismatch, base.ErrProblems, base.ErrDeclined, base.ErrUsage,
 		base.ErrInUse, base.ErrOtherRun, base.ErrNotStore:
