@@ -10,6 +10,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// This file decides which missing rows are a loss. Not all are: a lagging replica can have rows
+// that a client has deleted since, and that GC has removed from the other replicas.
+//
+// row.go gives each missing row a fate. Two fates can be excused. A row is maybeCollected if all
+// its versions are missing, and are old enough for GC. It is partlyLost if only a lock or a version
+// that is no longer the newest is missing. The fates lost and disputed always count. disputed means
+// that the result has another record at the same timestamp.
+
 // comparison compares the rows that one store loses in a span with those of the keepers: the
 // replicas that serve the span after the repair. guard.comparisons sets the first group of fields.
 // The second group is set only if the store has rows in the span.
@@ -41,11 +49,13 @@ type comparison struct {
 // entries that it keeps.
 type keeper struct {
 	*replica
-	old *replica // that its store has there before the repair; nil: none
-	now Replica  // after the repair
+	// old is the replica that the keeper's store has in the span before the repair; nil: none.
+	old *replica
+	now Replica // after the repair
 	// waits: TiKV has yet to apply a snapshot or an ingest, which may bring any row.
 	waits bool
-	// traced: its rows show all deletions of comparison.entriesAfter. The second round sets it.
+	// traced means that the keeper's log still has all entries of comparison.entriesAfter, so that
+	// every row which they delete is known. compareDigests sets it.
 	traced bool
 }
 
@@ -113,7 +123,9 @@ func (c *comparison) tally(at space) *tally {
 	return c.spaces[at]
 }
 
-// addRow compares one row. Its locks count later, if their transactions have committed.
+// addRow compares the row x of the deleted replica with the same row on the other stores, and
+// counts it in t if a version is missing. Otherwise it notes the missing locks. These count later,
+// if their transactions have committed. plain is rowKey.plain.
 func (c *comparison) addRow(t *tally, x *plan.Row, others otherRows, rule rowRule, plain bool) {
 	one := func(newest mvcc.TS) missingRows {
 		return missingRows{RowCount: plan.RowCount{Rows: 1, Newest: newest},
@@ -143,14 +155,23 @@ func (c *comparison) addRow(t *tally, x *plan.Row, others otherRows, rule rowRul
 	}
 }
 
-// follows tells whether a keeper has had the rows of the deleted replica, with the log entries up
-// to an index. It has then resolved their locks, and GC may have collected their versions.
+// follows tells whether the keeper k continues the history of the deleted replica. If so, k has had
+// the same rows, and may have resolved their locks or collected their versions since.
+//
+// Within one region, the log of k must reach index(c.old). The caller passes the applied or the
+// commit index of the deleted replica.
 func (c *comparison) follows(k *keeper, index func(*replica) uint64) bool {
 	switch {
+	// There is no common history if the cluster has gone on without the store that loses the rows.
+	// Nor is there one if the keeper is new on its store, begins empty, or adopts stray rows.
 	case c.from.returned, k.old == nil, k.action != nil && (k.action.DeleteData || k.action.Adopt):
 		return false
+	// The rows belong to no replica, so there is no index. A version in common is the evidence,
+	// unless the store may have lost raft logs with entries that nobody else has.
 	case c.old == nil:
 		return c.shared && !c.from.ForgetsLogs
+	// The indexes of two regions cannot be compared. The keeper must have got the keys by a later
+	// split or merge. A version in common, or the tombstone of the merge, confirms that.
 	case k.old.ID != c.old.ID:
 		return k.old.Epoch.Version > c.old.Epoch.Version && (c.shared || c.old.merged)
 	}
@@ -160,22 +181,23 @@ func (c *comparison) follows(k *keeper, index func(*replica) uint64) bool {
 // lastIndex returns the last log entry that a keeper has, or has had.
 func (k *keeper) lastIndex() uint64 { return max(k.now.Last, k.now.Applied, k.old.appliedIndex()) }
 
-// hasSuccessor tells whether a keeper has had all that the deleted replica knew to be committed.
+// hasSuccessor tells whether some keeper follows the deleted replica up to its commit index.
 func (c *comparison) hasSuccessor() bool {
 	return slices.ContainsFunc(c.keepers, func(k *keeper) bool {
 		return c.follows(k, (*replica).commitIndex)
 	})
 }
 
-// hasApplied tells whether the data of a keeper have all entries that the deleted replica has
-// applied. Then no later entry can bring a row of that replica.
+// hasApplied tells whether k is a replica of the same region, and has applied at least as far as
+// the deleted one. If k then lacks a row, no pending snapshot or ingest will bring it.
 func (c *comparison) hasApplied(k *keeper) bool {
 	return c.old != nil && k.old != nil && k.old.ID == c.old.ID && !k.now.Applying &&
 		c.follows(k, (*replica).appliedIndex) && k.now.Applied >= c.old.appliedIndex()
 }
 
-// entriesAfter returns the log entries that a keeper has applied, and that the deleted replica does
-// not know to be committed. It returns none if a split or a merge is between the two.
+// entriesAfter returns the log entries by which a keeper is ahead of the deleted replica. For
+// example, the deleted replica has committed up to 90, and the keeper has applied up to 100. The
+// result is then 91 to 100. It is empty if a split or a merge is between the two replicas.
 func (c *comparison) entriesAfter(k *keeper) plan.Indexes {
 	if !c.follows(k, (*replica).appliedIndex) || c.old == nil || c.old.record == nil ||
 		k.old.ID != c.old.ID || k.old.Epoch.Version != c.old.Epoch.Version ||
@@ -185,37 +207,45 @@ func (c *comparison) entriesAfter(k *keeper) plan.Indexes {
 	return plan.Indexes{First: c.old.commitIndex() + 1, Last: k.old.appliedIndex()}
 }
 
-// isBehind tells whether a keeper may have applied a deletion that the deleted replica lacks, and
-// that GC has removed since. It has not if its log still shows all that it has deleted. The entries
-// of RawKV delete and replace pairs without a trace.
-func (c *comparison) isBehind(raw bool) bool {
+// lagExplainsMissing tells whether the lag of the deleted replica can explain rows that the keepers
+// lack. A keeper that is ahead may have applied their deletion, and GC may have removed all traces
+// of it. raw tells whether the rows are RawKV pairs.
+func (c *comparison) lagExplainsMissing(raw bool) bool {
 	return slices.ContainsFunc(c.keepers, func(k *keeper) bool {
 		switch {
 		case !c.follows(k, (*replica).appliedIndex):
 			return false
+		// There are no indexes to compare, so a keeper that follows counts as ahead.
 		case c.old == nil || k.old.ID != c.old.ID:
 			return true
+		// Any later entry can delete or replace a raw pair, and leave no trace.
 		case raw:
 			return k.lastIndex() > c.old.appliedIndex()
 		}
+		// All deletions of a traced keeper are known, so its lead explains nothing more.
 		return k.old.appliedIndex() > c.old.commitIndex() && !k.traced
 	})
 }
 
-// loss is what a store loses in one space of a comparison.
+// loss has the rows that a store loses in one space of a comparison. A space is the rows of one
+// table, one index, or all RawKV pairs.
 type loss struct {
 	missingRows
 	table    int64
 	disputed bool
 }
 
-// findLosses returns the rows that the keepers lack, and that neither GC nor a dropped table
-// explains. unread means that keepers which the guard cannot read may have them.
+// findLosses returns the missing rows of a comparison that have no excuse.
+//
+// maybeCollected rows are excused if the deleted replica is behind. partlyLost rows are excused if
+// a keeper continues that replica, or if unread is true: replicas that the guard cannot read may
+// have them. Both kinds are also excused if their table or index is dropped.
 func (g *guard) findLosses(ctx context.Context, c *comparison, unread bool) (out []loss,
 	err error) {
 	for at, t := range c.spaces {
-		var old missingRows // these may be of a dropped table
-		if !c.isBehind(at.raw) {
+		// old collects the rows that only a dropped table or index can still excuse.
+		var old missingRows
+		if !c.lagExplainsMissing(at.raw) {
 			old.add(t.rows[maybeCollected])
 		}
 		if !c.hasSuccessor() && !unread {

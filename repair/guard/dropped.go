@@ -28,11 +28,14 @@ func (g *guard) fetchSchema(ctx context.Context, s *member) (map[int64]plan.Tabl
 	return s.tables, err
 }
 
-// isDropped tells whether the result has no use for some rows of a store. written is their newest
-// commit. In a rewind, the schema at T decides, unless GC may have taken a table out of it.
+// isDropped tells whether some rows belong to a dropped table or index, so that deleting them is no
+// loss. from is the store with the rows, and at names their table and index. written is their
+// newest commit. If the schemas do not show a drop, the result is false.
 func (g *guard) isDropped(ctx context.Context, from *member, at space,
 	written mvcc.TS) (bool, error) {
 	p := g.Plan
+	// Rows outside of tables are never dropped. In a rewind, GC may have gone beyond T, and deleted
+	// the definition of a table that existed then. A missing definition then proves nothing.
 	if at.table == 0 || p != nil && p.ToTS != 0 && p.MayBeCollected() {
 		return false, nil
 	}
@@ -41,10 +44,12 @@ func (g *guard) isDropped(ctx context.Context, from *member, at space,
 		indexes, exists := p.SameRows.Tables[at.table]
 		return !exists || at.index != 0 && !slices.Contains(indexes, at.index), nil
 	}
-	// Otherwise, the schemas of the stores decide. Table ids ascend, so a schema with a later table
-	// must have had this one.
-	var newest plan.TableName // of the table, on the other stores
-	outlived := false         // a schema that must have had the table lacks it
+	// Otherwise, the schemas of the stores decide. newest is the latest definition of the table on
+	// the other stores.
+	var newest plan.TableName
+	// A schema may lack the table just because it is too old. outlived means that a schema lacks
+	// the table although it is new enough.
+	outlived := false
 	for _, s := range g.members {
 		tables, err := g.fetchSchema(ctx, s)
 		if err != nil {
@@ -52,8 +57,10 @@ func (g *guard) isDropped(ctx context.Context, from *member, at space,
 		}
 		t, exists := tables[at.table]
 		switch {
+		// The store's own schema is new enough if no change up to the time of the rows is lost.
 		case s == from:
 			outlived = outlived || !exists && len(tables) > 0 && g.hasSchemaUpTo(written)
+		// Table ids ascend, so a schema with a later table is new enough.
 		case !exists:
 			outlived = outlived || hasLaterTable(tables, at.table)
 		case t.CommitTS >= newest.CommitTS:
@@ -68,7 +75,8 @@ func (g *guard) isDropped(ctx context.Context, from *member, at space,
 		nil
 }
 
-// hasSchemaUpTo tells whether the stores have all changes of the schema up to a time.
+// hasSchemaUpTo tells whether the stores have all changes of the schema up to the time t. The
+// plan's loss statement must call the keys of the schema complete, or miss only writes after t.
 func (g *guard) hasSchemaUpTo(t mvcc.TS) bool {
 	if g.Plan == nil || g.Plan.Losses == nil {
 		return false

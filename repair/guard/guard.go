@@ -1,9 +1,9 @@
-// Package guard shows from the rows themselves that a repair deletes none that the result lacks.
+// Package guard looks for rows that a repair deletes, and that no remaining replica has.
 //
-// It shares no decision with the planner. It takes the replicas that a repair writes and deletes,
-// and finds the spans in which a store loses its rows. There it looks for all that a reader can get
-// on the replicas that stay. Only evidence about a row excuses it: no vote, gap or proof does.
-// row.go has the rules, and docs/planner.md an example.
+// It is an independent check of the planner. It takes the replicas that a repair writes and
+// deletes, and finds the spans in which a store loses its rows. It then looks for these rows on the
+// keepers: the replicas that serve the span afterwards. The planner's reasons for deleting a
+// replica excuse no missing row. row.go has the rules, and docs/planner.md an example.
 package guard
 
 import (
@@ -27,7 +27,8 @@ type Member struct {
 	// Forgets: the repair gives up replicas whose records are lost. Their rows may be at any key
 	// outside the live regions.
 	Forgets bool
-	// ForgetsLogs: their raft logs may be lost, too. No other replica need have their entries.
+	// ForgetsLogs means that the raft logs of these replicas may be lost, too. They may have had
+	// entries that reached no other replica.
 	ForgetsLogs bool
 }
 
@@ -165,8 +166,8 @@ func (g *guard) describe(ctx context.Context, keys []raftstate.Key) error {
 	})
 }
 
-// comparisons yields one comparison for each span and each store that loses its rows there. Its
-// list of replicas is valid until the next one.
+// comparisons yields one comparison for each span and each store that may lose rows there. The
+// slice comparison.here is reused, so a caller that keeps it must copy it.
 func (g *guard) comparisons() iter.Seq[comparison] {
 	return func(yield func(comparison) bool) {
 		// A store that gives up replicas without records (Forgets) may lose rows in any span.
@@ -179,7 +180,9 @@ func (g *guard) comparisons() iter.Seq[comparison] {
 			}
 			serving, asked := keepers(here), false
 			for _, s := range g.members {
-				// Stores that have nothing to do with the span get one query: see findRows.
+				// A store without a replica in the span can still have stray rows there. findRows
+				// asks all such stores with one query, so one comparison stands for them all. Once
+				// a store has answered with stray rows, it gets comparisons of its own.
 				if !s.Forgets && len(s.strays) == 0 && !slices.ContainsFunc(here,
 					func(r *replica) bool { return r.store == s.StoreID }) {
 					if asked {
@@ -194,6 +197,8 @@ func (g *guard) comparisons() iter.Seq[comparison] {
 				switch {
 				case own != nil && own.mayErase() && !erased[own]:
 					erased[own] = true
+				// Skip any other store that serves the span. Of the rest, keep a store that may
+				// have a replica without a record here, or whose rows the change deletes.
 				case own != nil,
 					!(s.Forgets && old == nil || changed && losesRows(s.StoreID, here, serving)):
 					continue
@@ -208,7 +213,11 @@ func (g *guard) comparisons() iter.Seq[comparison] {
 }
 
 // hasUnreadKeepers tells whether replicas that the guard cannot read may keep the rows of a
-// comparison.
+// comparison. Missing rows are then reported as not compared, instead of as deleted.
+//
+// There are two cases. The rows may be of a replica whose record is lost, and no known replica
+// serves them: then nothing tells where its peers are. Or unreadStores names a store, and no new,
+// empty region replaces the rows.
 func (g *guard) hasUnreadKeepers(c *comparison) bool {
 	return c.from.Forgets && c.old == nil && len(c.serving) == 0 ||
 		!beginsEmpty(c.serving) && len(g.unreadStores(c)) > 0
@@ -217,15 +226,17 @@ func (g *guard) hasUnreadKeepers(c *comparison) bool {
 // unreadStores returns the stores that may keep the rows of a span, and that the guard cannot read.
 func (g *guard) unreadStores(c *comparison) (stores []uint64) {
 	old, serving := c.old, c.serving
-	// add takes a store that is no member of the guard. If a plan for the entire cluster lacks the
-	// store, it is lost, and keeps nothing.
+	// add notes a store if the guard cannot read it, and it still exists. A store that is missing
+	// in a plan for the entire cluster is lost. Without a plan, or with a plan for one store
+	// (Alone), all stores are taken to exist.
 	add := func(store uint64) {
 		if g.stores[store] == nil && (g.Plan == nil || g.Plan.Alone || g.Plan.Store(store) != nil) {
 			stores = append(stores, store)
 		}
 	}
 	for _, k := range c.keepers {
-		// A snapshot or an ingest only brings what a keeper that is up to date has already.
+		// A keeper that waits for a snapshot or an ingest may still get the rows, so it counts as
+		// unread. But if some keeper is up to date, that one shows all rows that can still come.
 		if k.waits && !slices.ContainsFunc(c.keepers, c.hasApplied) {
 			stores = append(stores, k.store)
 		}
@@ -248,7 +259,9 @@ func (g *guard) unreadStores(c *comparison) (stores []uint64) {
 			}
 		}
 	}
-	if len(stores)+len(serving) == 0 { // another region, of which a plan tells nothing
+	// No known replica serves the span. A region that the plan does not list may do so, on any
+	// store.
+	if len(stores)+len(serving) == 0 {
 		for store := range g.actions {
 			add(store)
 		}
@@ -256,7 +269,8 @@ func (g *guard) unreadStores(c *comparison) (stores []uint64) {
 	return stores
 }
 
-// noteDeleted adds rows that a store loses for certain.
+// noteDeleted adds rows that the store s loses for certain to its problems. here are all replicas
+// of their span, before and after the repair.
 func (g *guard) noteDeleted(s *member, rows []loss, here, keepers []*replica) {
 	store := s.StoreID
 	var ids []uint64
@@ -265,6 +279,7 @@ func (g *guard) noteDeleted(s *member, rows []loss, here, keepers []*replica) {
 	named := g.named[subject{store: store}]
 	if old := replicaOn(here, store, false); old != nil {
 		ids = []uint64{old.ID}
+		// The operator's --tombstone names the loss only if an empty region replaces the replica.
 		named = named || g.named[subject{store, old.ID}] || beginsEmpty(keepers) && g.Plan != nil &&
 			slices.Contains(g.Plan.ByHand,
 				plan.ByHand{Region: old.ID, Store: store, What: "tombstone"})
@@ -280,8 +295,12 @@ func (g *guard) noteDeleted(s *member, rows []loss, here, keepers []*replica) {
 // subject is a region (store is 0), a store (region is 0), or a replica.
 type subject struct{ store, region uint64 }
 
-// findNamed fills guard.named from the problems and the operator's edits, and marks returned
-// stores. A replica that only a majority has outvoted does not count as named.
+// findNamed fills guard.named with the losses that the operator knows of, so that nobody has to
+// accept a loss twice. It takes them from the problems and from --recreate. It also marks returned
+// stores.
+//
+// An odd replica counts only if the operator has chosen the winner. If a majority has outvoted it,
+// nobody has agreed to lose its rows.
 func (g *guard) findNamed() {
 	for _, p := range g.Problems {
 		var at struct {

@@ -78,9 +78,13 @@ func (l Local) newReader(ctx context.Context, q plan.RowQuery, in plan.RowRange)
 	return r
 }
 
-// traceDeletions takes the deletions of rows from the entries RowRange.Deletions, and sets traced.
-// They stand in for those that GC has removed. The data must have all else that these entries have
-// written.
+// traceDeletions makes deletions visible again that GC may have removed from the data. For example,
+// entry 95 has deleted a row, and GC has since removed both the row and its Delete record. A
+// replica that lags at 90 still has the row. Only entry 95 shows that the row is not lost.
+//
+// traceDeletions reads the applied entries r.in.Deletions, and lays their Delete records over the
+// data. It takes no other write: if the data lack one, the guard must notice that. It sets r.traced
+// if no deletion can have escaped it.
 func (r *reader) traceDeletions(s *scan.Store) {
 	r.log.Keep = func(q raftstate.Request) bool {
 		w, err := mvcc.PeekWrite(q.Value)
@@ -101,8 +105,9 @@ func (r *reader) traceDeletions(s *scan.Store) {
 	r.log.Ingests = false // these entries are applied, so none of their ingests is pending
 }
 
-// hasLostDeletion tells whether the data have a Put of a row in the place of a deletion, which has
-// this key in a log entry. GC removes a deletion only after all that it hides.
+// hasLostDeletion tells whether the data lack a Delete record, and still have an older Put that it
+// should hide. logKey is the key of the Delete in a log entry. GC cannot cause that, because it
+// removes the older versions first. So the record is lost, and the log must not cover that up.
 func (r *reader) hasLostDeletion(s *scan.Store, logKey []byte) bool {
 	key := append([]byte{mvcc.DataPrefix}, logKey...)
 	row, _, ok := mvcc.SplitKey(key)
@@ -188,7 +193,9 @@ func (r *reader) decodeVersion(row *scan.Row, rec scan.Record,
 		if found && err == nil {
 			v.Sum = sumOf(v, value)
 		} else {
-			v.NoValue = !rec.Logged // the query need not name the entry with the value
+			// The value of a version in the log may be in an entry outside the query. So only a
+			// stored version counts as one without its value.
+			v.NoValue = !rec.Logged
 		}
 	}
 	return v, true
@@ -219,7 +226,9 @@ func sumOf(v plan.RowVersion, value []byte) uint64 {
 	return xxh3.HashSeed(value, uint64(v.Start)<<1|uint64(plan.Btoi(v.Deleted))) | 1
 }
 
-// addStored adds the versions that the data has.
+// addStored adds the versions that the data has, the newest first. It stops after the oldest
+// version that a client can read: the first one at or below the safe point, or the newest one of a
+// raw pair. With r.in.History, it adds the older versions, too, but does not hash their values.
 func (r *reader) addStored(x *plan.Row, row *scan.Row) {
 	obsolete := false // no reader gets the versions that follow
 	for _, rec := range row.Versions {

@@ -29,8 +29,8 @@ func (r *replica) mayErase() bool {
 	return r.isWritten() && (r.action.DeleteData || r.action.Join != nil)
 }
 
-// serves tells whether a replica serves rows after the repair. A learner that the repair writes
-// does not: it becomes whatever its leader is.
+// serves tells whether a replica keeps and serves its rows after the repair. A witness has no rows.
+// A learner that the repair writes does not count, because it will take its rows from its leader.
 func (r *replica) serves() bool {
 	own, ok := r.PeerOn(r.store)
 	return r.after && ok && !own.IsWitness && (r.action == nil || own.Role != raftstate.Learner)
@@ -71,7 +71,8 @@ func (g *guard) findReplicas() {
 		n += len(s.Replicas) + len(s.Actions)
 	}
 	all := make([]replica, 0, n)
-	// A replica that only loses its log replaces no other, and its leader sends the entries again.
+	// onlyLog has the regions in which the repair only deletes a bad raft log. The leader sends the
+	// entries again, so the guard treats such a replica as unchanged.
 	onlyLog := map[uint64]bool{}
 	for i := 0; g.Plan != nil && i < len(g.Plan.Regions); i++ {
 		if r := &g.Plan.Regions[i]; r.Cause.Kind == plan.CauseBadLog {
@@ -96,7 +97,9 @@ func (g *guard) findReplicas() {
 			switch byID[a.RegionID] = a; a.Kind {
 			case plan.ActionTombstone:
 				g.tombstones[subject{store, a.RegionID}] = true
-				r.before = g.Plan == nil && records[a.RegionID] == nil // the command has dropped it
+				// A command without a plan may delete a replica that the store's description lacks.
+				// The action then stands in for the old replica.
+				r.before = g.Plan == nil && records[a.RegionID] == nil
 			case plan.ActionRewrite:
 				r.record, r.after = records[a.RegionID], true
 			default:
@@ -149,9 +152,12 @@ func spans(all []replica) iter.Seq2[plan.Span, []*replica] {
 	}
 }
 
-// keepers returns the replicas from which clients get the rows of a span after the repair. A region
-// that the repair writes replaces all others. A replica that its region has removed does not count:
-// TiKV deletes it.
+// keepers returns the replicas from which clients get the rows of a span after the repair. here are
+// all replicas of the span.
+//
+// If the repair writes replicas there, only those count: their region replaces all others.
+// Otherwise all serving replicas count, except those that a conf change has removed. TiKV will
+// delete these.
 func keepers(here []*replica) []*replica {
 	written := slices.ContainsFunc(here, (*replica).isWritten)
 	return slices.DeleteFunc(slices.Clone(here), func(r *replica) bool {
@@ -171,8 +177,9 @@ func beginsEmpty(keepers []*replica) bool {
 	return len(keepers) > 0 && keepers[0].action != nil && keepers[0].action.DeleteData
 }
 
-// replicaOn returns a replica of a store that exists before the repair, or after it; nil if there
-// is none. Of several, it prefers one that the repair changes.
+// replicaOn returns the replica of a store among here; nil if there is none. If after is true, the
+// replica must exist after the repair, and otherwise before it. Of several, replicaOn prefers one
+// that the repair changes.
 func replicaOn(here []*replica, store uint64, after bool) (out *replica) {
 	for _, r := range here {
 		if r.store == store && (after && r.after || !after && r.before) &&
@@ -183,7 +190,8 @@ func replicaOn(here []*replica, store uint64, after bool) (out *replica) {
 	return out
 }
 
-// losesRows tells whether a store loses the rows that it holds in a span. At its start, TiKV
+// losesRows tells whether the rows that a store holds in a span must be looked for on the keepers.
+// here are all replicas of the span. A store with a keeper loses nothing. At its start, TiKV
 // deletes all rows outside its live regions.
 func losesRows(store uint64, here, keepers []*replica) bool {
 	if replicaOn(keepers, store, true) != nil {
@@ -191,7 +199,10 @@ func losesRows(store uint64, here, keepers []*replica) bool {
 	}
 	old, now := replicaOn(here, store, false), replicaOn(here, store, true)
 	if now != nil && now.isWritten() && len(keepers) > 0 {
-		return true // a learner becomes whatever its leader is
+		// The replica is written and is no keeper, such as a learner: its leader replaces its rows.
+		return true
 	}
+	// The rows count if the repair deletes or changes their replica, if nobody serves the span, or
+	// if a region that the repair writes takes the span over.
 	return old != nil && old.action != nil || len(keepers) == 0 || keepers[0].isWritten()
 }

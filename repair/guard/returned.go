@@ -29,8 +29,9 @@ func returnedStoreOf(p *plan.Plan, j problem.JSON) *problem.ReturnedStore {
 	return x
 }
 
-// leftToTiKV returns, by store, the deletions of the old replicas of returned stores. A plan need
-// not have them: TiKV deletes these replicas when it learns that their regions have removed them.
+// leftToTiKV returns a tombstone action for each old replica of a returned store, by store id. The
+// plan may lack these actions, because TiKV deletes such a replica itself when it learns that the
+// region has removed it. The rows are deleted either way, so the guard must compare them.
 func leftToTiKV(p *plan.Plan) map[uint64][]plan.Action {
 	if p == nil {
 		return nil
@@ -47,8 +48,8 @@ func leftToTiKV(p *plan.Plan) map[uint64][]plan.Action {
 	return out
 }
 
-// Decides tells whether it is up to the guard if a plan may be applied: Settle can solve all
-// problems that block it.
+// Decides tells whether a plan can still be applied if the guard finds no lost rows. That is so if
+// no problem blocks the plan, or only returned-store problems that Settle can solve.
 func Decides(p *plan.Plan) bool {
 	return !slices.ContainsFunc(p.Blocking(), func(j problem.JSON) bool {
 		return returnedStoreOf(p, j) == nil

@@ -84,7 +84,9 @@ type stretch struct {
 	kept, ofBystanders []int
 }
 
-// addKeeperRanges adds the open parts of a stretch to the queries of its keepers.
+// addKeeperRanges adds the open parts of a stretch to the queries of its keepers, and returns these
+// parts. A part is the span of one digest. With history, the keepers also send the old versions
+// below the safe point.
 func (g *guard) addKeeperRanges(r round, s *stretch, history bool) (parts []plan.Span) {
 	for _, d := range s.open {
 		parts = append(parts, d.Span)
@@ -196,8 +198,9 @@ func committedRows(r *replica, span plan.Span, raw bool) plan.RowRange {
 	return in
 }
 
-// compareDigests is the second round. A part is done if a keeper has the same rows, or if no keeper
-// has any.
+// compareDigests is the second round. It asks the keepers for a digest of each part. If a keeper
+// has the same digest, no row is missing. If no keeper has any row there, all rows are missing. The
+// other parts stay open for the third round.
 func (g *guard) compareDigests(ctx context.Context, all []*stretch) error {
 	r := round{}
 	for _, s := range all {
@@ -237,7 +240,8 @@ func (g *guard) compareDigests(ctx context.Context, all []*stretch) error {
 	return nil
 }
 
-// countAllAsMissing counts the rows of a digest, of which no keeper has any.
+// countAllAsMissing counts all rows of a digest as missing. The store has already sorted them by
+// the fate that they have if no keeper has them: d.Lost, d.Gone and d.Partly.
 func (g *guard) countAllAsMissing(s *stretch, d plan.RowDigest) {
 	t := s.tally(space{d.Table, d.Index, s.in.Raw})
 	for f, n := range map[fate]plan.RowCount{lost: d.Lost, maybeCollected: d.Gone,
@@ -286,7 +290,10 @@ func (g *guard) compareRows(ctx context.Context, all []*stretch) error {
 		}
 		var names spaceFinder
 		plain := s.in.Raw && g.raw.Unversioned()
-		rule := rowRule{raw: s.in.Raw, safePoint: g.SafePoint, replaced: plain && s.isBehind(true)}
+		// A raw pair without versions is overwritten in place. If a keeper is ahead in the log,
+		// another value there is no conflict (replaced).
+		rule := rowRule{raw: s.in.Raw, safePoint: g.SafePoint, replaced: plain &&
+			s.lagExplainsMissing(true)}
 		own := streams[s.from]
 		for own.seek(s.own, nil); own.ok && own.row.Range == s.own; own.next() {
 			x := &own.row
@@ -353,8 +360,10 @@ func (v *stream) seek(in int, key []byte) bool {
 	return false
 }
 
-// decideLocks is the last round. A lock that the result lacks is a lost row if any store shows that
-// its transaction has committed. An async commit that still locks its primary key may have.
+// decideLocks is the last round. A lock that the keepers lack counts as a missing row if its
+// transaction has committed. So decideLocks looks for the commit record at the primary key, on all
+// stores. An async commit can be committed while its primary key is still locked, so such a lock
+// counts as a commit, too.
 func (g *guard) decideLocks(ctx context.Context, all []*comparison) error {
 	// Collect the primary keys of the missing locks. Skip a comparison if a keeper continues the
 	// deleted replica, or if a replica that the guard cannot read may have the locks.

@@ -103,8 +103,8 @@ func (r rowRule) findVersion(k *plan.Row, v plan.RowVersion) outcome {
 	return absent
 }
 
-// judge returns the fate of a row, and the newest commit of the versions that the keepers lack.
-// shared tells whether they have any of its versions.
+// judge returns the fate of the row x of a deleted replica. newest is the latest commit among the
+// versions whose fate is not kept. shared tells whether a keeper has any version of x.
 func (r rowRule) judge(x *plan.Row, c otherRows) (worst fate, newest mvcc.TS, shared bool) {
 	for i, v := range x.Versions {
 		best := absent
@@ -119,15 +119,21 @@ func (r rowRule) judge(x *plan.Row, c otherRows) (worst fate, newest mvcc.TS, sh
 	return worst, newest, shared
 }
 
-// fateOf returns the fate of one version, if best is all that the keepers have of it.
+// fateOf returns the fate of the version v of a deleted replica. isNewest tells whether v is the
+// newest version of its row there. best is the best outcome of findVersion on any keeper.
 func (r rowRule) fateOf(v plan.RowVersion, isNewest bool, best outcome, c otherRows) fate {
 	switch {
+	// Nothing is lost if a keeper has or covers v. The same holds if v itself is faulty: it has no
+	// value, or a majority has another record in its place.
 	case best >= covered, v.NoValue, best == conflicting && c.outvote(v):
 		return kept
 	case best == conflicting:
 		return disputed
+	// A missing Delete does harm only if an older version shows instead. And a row that all keepers
+	// lack is no loss if a bystander shows that a client has deleted it.
 	case v.Deleted && best != older, best == absent && c.showDeleted(v):
 		return kept
+	// A newer version exists, so only a read at an earlier time misses v.
 	case !isNewest || best == superseded:
 		return partlyLost
 	case best == absent && (v.Commit <= r.safePoint || r.raw): // RawKV has a GC of its own
@@ -136,7 +142,9 @@ func (r rowRule) fateOf(v plan.RowVersion, isNewest bool, best outcome, c otherR
 	return lost
 }
 
-// outvote tells whether most replicas with a record at the timestamp of v have that of a keeper.
+// outvote tells whether a majority confirms a keeper's record against v. Each replica with a record
+// at the commit timestamp of v votes for the checksum of that record. The deleted replica votes for
+// v. A checksum of 0 is no vote.
 func (c otherRows) outvote(v plan.RowVersion) bool {
 	sumOf := func(x *plan.Row) uint64 {
 		i := slices.IndexFunc(x.Versions,
