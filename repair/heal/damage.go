@@ -18,18 +18,26 @@ import (
 )
 
 // This file finds the loss that remains after a healing: which keys of a region still lack records,
-// and about how many rows are lost. A rocks.Gap is the key range of an unreadable block or SST.
+// and about how many rows are lost.
+//
+// Three types look alike. A rocks.Gap is the key range of an unreadable block or SST, and may touch
+// many regions. A plan.Gap is a span in one region, with a column family; "" means any. A
+// plan.Damage is a plan.Gap that the raft logs could not fill. It is Certain if records are known
+// to be lost. Otherwise the damaged file may have had no record in that span.
 
-// Damage returns what the data of a region still lack; nil if they lack nothing. Call it after
-// FromLogs and FindBroken.
+// Damage returns the spans in which a region may still lack records; nil if there are none. Call it
+// after FromLogs has restored records, and FindBroken has looked for missing values.
 func (h *Healing) Damage(r scan.Region) (out []plan.Damage) {
 	d, db := r.State.Region, h.Store.DB
 	all := plan.Gap{Span: plan.Span{Start: d.StartKey, End: d.EndKey}}
+	// The lost part of a write-ahead log can have had any key of the region.
 	if h.walOf(r) == walLost {
 		out = append(out, plan.Damage{Gap: plan.Gap{Span: all.Span, CF: h.walFamily(r)},
 			Cause: plan.LossWAL})
 	}
-	if h.hasStateInGap(r) { // nothing tells which entries the data have
+	// The region state or the apply state may be lost. Then nothing tells which log entries the
+	// data have, so any key may lack records.
+	if h.hasStateInGap(r) {
 		out = append(out, plan.Damage{Gap: all, Cause: plan.LossSST})
 	}
 	for _, g := range db.Gaps() {
@@ -70,7 +78,7 @@ func (h *Healing) damageIn(g rocks.Gap, in plan.Span) (out []plan.Damage) {
 		}
 		h.gapCosts[id] = c
 	}
-	for _, s := range c.left {
+	for _, s := range c.unrestored {
 		if part, ok := s.Cut(in.Start, in.End); ok {
 			d := c.Damage
 			d.Span = part
@@ -83,10 +91,11 @@ func (h *Healing) damageIn(g rocks.Gap, in plan.Span) (out []plan.Damage) {
 	return out
 }
 
-// gapCost is the damage of one gap. Its Rows are the share of each region.
+// gapCost is the loss that one rocks.Gap causes. Damage is the template for each region that the
+// gap touches. It has no span yet, and its Rows are the share of one region.
 type gapCost struct {
 	plan.Damage
-	left []plan.Span // the keys that the raft logs have not restored
+	unrestored []plan.Span // the keys that the raft logs have not restored
 }
 
 // costOf returns the keys of a gap that still lack records. If rows are lost for certain, it
@@ -94,7 +103,9 @@ type gapCost struct {
 func (h *Healing) costOf(g rocks.Gap) *gapCost {
 	all := rows.SpanOf(g.First, g.Last)
 	c := &gapCost{Damage: plan.Damage{Cause: plan.LossSST, Shared: all.ManyTables()},
-		left: plan.Outside([]plan.Span{all}, h.refilled)}
+		unrestored: plan.Outside([]plan.Span{all}, h.refilled)}
+	// Rows are estimated only for write records and for raw pairs. A lock is no row. The last two
+	// cases are about values of transactions, whose loss brokenRows counts exactly.
 	switch raw := h.mayBeRaw(all); {
 	case g.CF == scan.CFLock:
 		c.CF = g.CF
@@ -106,26 +117,30 @@ func (h *Healing) costOf(g rocks.Gap) *gapCost {
 	case !raw:
 		return c
 	}
-	// Only the first and the last key are known to have been in the file.
+	// Only the first and the last key of the gap are known to have been in the file. If the raft
+	// logs have restored both ends, the rest may have been empty, and no loss is certain.
 	f := h.fileOf(g)
-	if n := len(c.left); f == nil || n == 0 ||
-		!bytes.Equal(c.left[0].Start, all.Start) && !bytes.Equal(c.left[n-1].End, all.End) {
+	if n := len(c.unrestored); f == nil || n == 0 ||
+		!bytes.Equal(c.unrestored[0].Start, all.Start) &&
+			!bytes.Equal(c.unrestored[n-1].End, all.End) {
 		return c
 	}
 	// The estimate can be twice too high. So if the raft logs have restored more than half of it,
 	// they may have restored all rows, and the loss is not certain.
 	restored := h.countRestoredRows(g)
-	left := h.estimateRows(g, f) - restored
-	if left < restored {
+	lostRows := h.estimateRows(g, f) - restored
+	if lostRows < restored {
 		return c
 	}
 	regions := int64(max(1, len(h.Store.RegionFinder().Touching(ikey.Key{User: g.First},
 		ikey.Key{User: g.Last}))))
-	c.Certain, c.Rows = true, (left+regions-1)/regions
+	c.Certain, c.Rows = true, (lostRows+regions-1)/regions
 	return c
 }
 
-// countRestoredRows counts the rows in a gap that have got a record back from the raft logs.
+// countRestoredRows counts the rows in a gap that have got a record back from the raft logs. Such
+// records are in the overlay, and so have the last db.Overlaid sequence numbers. After an error, it
+// returns an upper bound: the number of all restored records.
 func (h *Healing) countRestoredRows(g rocks.Gap) (n int64) {
 	db := h.Store.DB
 	if h.Restored == 0 {
@@ -149,7 +164,9 @@ func (h *Healing) countRestoredRows(g rocks.Gap) (n int64) {
 	return n
 }
 
-// mayBeRaw tells whether the default column family may have had rows of RawKV in a span.
+// mayBeRaw tells whether the default column family may have had rows of RawKV in a span. In API V2,
+// raw keys begin with 'r'. In API V1, any key may be raw if the store has raw data, or shows no
+// commit of a transaction.
 func (h *Healing) mayBeRaw(s plan.Span) bool {
 	if h.Store.Ident.APIVersion == raftstate.APIV2 {
 		return plan.Overlaps(s.Start, s.End, []byte("r"), []byte("s"))
@@ -176,8 +193,9 @@ func (h *Healing) fileOf(g rocks.Gap) *manifest.FileMeta {
 	return nil
 }
 
-// estimateRows estimates the rows of a gap; 0: unknown. An SST that does not open is taken to have
-// had as many rows in each byte as the other SSTs of its column family.
+// estimateRows estimates the rows of a gap in the SST f; 0: unknown. If f opens, the gap is taken
+// to be one average block. If the gap is all of f, the estimate is the size of f, times the rows
+// per byte of other SSTs in its column family.
 func (h *Healing) estimateRows(g rocks.Gap, f *manifest.FileMeta) int64 {
 	const samples = 16
 	cf := h.Store.DB.CF(g.CF)

@@ -14,8 +14,13 @@ import (
 
 // A replica with gaps may still have all its records. The planner finds that out by comparing a
 // checksum with that of another replica. A plan.Doubt says which records the checksum must cover:
-// those that the damage can have changed. Locks are always in doubt. So Doubt{Since: mvcc.MaxTS} is
-// the smallest doubt, and means only the locks.
+// those that the damage can have changed.
+//
+// Writes puts the write records in doubt, and Values the default column family. Since limits the
+// age: of the versions up to that time, only the newest one of each row is in doubt. So a Since of
+// 0 means all old versions, and mvcc.MaxTS none. Locks are always in doubt. Doubt{Since:
+// mvcc.MaxTS} is thus the smallest doubt, and means only the locks. Doubt.Or returns the union of
+// two doubts.
 
 // fullDoubt is the doubt about a replica of which nothing is known.
 var fullDoubt = plan.Doubt{Writes: true, Values: true}
@@ -38,7 +43,8 @@ func (h *Healing) doubt(r scan.Region) plan.Doubt {
 			d = d.Or(h.doubtOfGap(g))
 		}
 	}
-	// A broken record puts everything in doubt, unless it is a lock that is only deleted.
+	// Lost raw values put everything in doubt, and so does a broken record. The exception is a
+	// broken lock that the healing deletes without adding a commit record (put).
 	if h.hasLostRawValues(r) || slices.ContainsFunc(h.broken, func(b brokenRecord) bool {
 		return b.region == r.ID && (!b.lock || b.put != nil)
 	}) {
@@ -48,22 +54,23 @@ func (h *Healing) doubt(r scan.Region) plan.Doubt {
 	return d
 }
 
-// doubtOfWAL returns the doubt that damaged write-ahead logs leave about a region.
+// doubtOfWAL returns the doubt that damaged write-ahead logs leave about a region. refillWAL has
+// already restored the lost writes from the raft log as far as possible, and walOf has the outcome.
 //
-// TiKV writes rows before their apply state, so an apply state from before the damage covers intact
-// rows. The raft log gives later writes back, and so proves the replica without a checksum. But a
-// lost write need not be a row. A range deletion or an ingest is a log entry, so the region is not
-// idle. A lost region record, tombstone or snapshot rules that proof out: the log would still
-// change the record or has a newer epoch, the raft state is missing, or the record is newer than
-// the damage. A lost deletion of GC brings old versions back. If a deleted row can come back, only
-// a checksum proves the replica.
+// A column family that was flushed after the damage has lost nothing; countUnflushedDamage is 0 for
+// it. So values are in doubt only if the default column family was not flushed.
 func (h *Healing) doubtOfWAL(r scan.Region) plan.Doubt {
 	s := h.Store
 	switch state := h.walOf(r); {
+	// The region lacks nothing, or only locks.
 	case state == walIntact || h.walFamily(r) == scan.CFLock:
 		return plan.Doubt{Since: mvcc.MaxTS}
+	// Nothing limits the loss if TiKV would not start the region, or if the place of the damage is
+	// unknown.
 	case h.Stops[r.ID] != "" || len(s.DB.Log.Problems) == 0:
 		return fullDoubt
+	// Write records may be lost, and were not restored. They can have any age, so Since is 0. In
+	// the remaining cases they are restored or flushed, and no old version is in doubt.
 	case state == walLost && countUnflushedDamage(s, scan.CFWrite) > 0:
 		return plan.Doubt{Writes: true, Values: countUnflushedDamage(s, scan.CFDefault) > 0}
 	}
@@ -74,13 +81,18 @@ func (h *Healing) doubtOfWAL(r scan.Region) plan.Doubt {
 // doubtOfGap returns the doubt that a damaged SST leaves at its keys.
 func (h *Healing) doubtOfGap(g rocks.Gap) plan.Doubt {
 	switch {
+	// Locks are always in doubt, and doubtOfStates handles the raft column family.
 	case g.CF == scan.CFLock || g.CF == scan.CFRaft:
 		return plan.Doubt{Since: mvcc.MaxTS}
+	// FindBroken has not searched the entire store, so any version may lack its value.
 	case !h.searchedAll:
 		return fullDoubt
 	case g.CF == scan.CFDefault: // FindBroken has found each version without a value
 		return plan.Doubt{Writes: true, Values: true, Since: mvcc.MaxTS}
 	}
+	// The SST is of the write column family. If its properties can be read, the doubt begins at its
+	// oldest version. That does not hold for an SST with tombstones: their loss can uncover
+	// versions of any age.
 	d, f := plan.Doubt{Writes: true}, h.fileOf(g)
 	if f == nil {
 		return d
@@ -97,12 +109,12 @@ func (h *Healing) doubtOfGap(g rocks.Gap) plan.Doubt {
 	return d
 }
 
-// doubtOfStates returns the doubt about a region whose records in the raft column family may be
-// lost. It has all rows that it had. But it may not have applied some entries of its raft log.
+// doubtOfStates returns the doubt about a region whose region state or apply state may be lost.
+// Such damage takes no row. But the data may lack log entries that now count as applied, because
+// the healing guesses that the entire log is applied.
 //
-// A lost apply state is guessed to be at the last log entry. TiKV compacts a log only after it has
-// synced the apply state. So the log has all entries in doubt, and the checksum covers their
-// writes.
+// TiKV compacts a log only after it has synced the apply state. So all entries in question are
+// still in the log, and the doubt covers their writes.
 func (h *Healing) doubtOfStates(r scan.Region) plan.Doubt {
 	d := plan.Doubt{Since: mvcc.MaxTS}
 	if !h.hasStateInGap(r) {
@@ -132,14 +144,18 @@ func (h *Healing) doubtOfStates(r scan.Region) plan.Doubt {
 	return d
 }
 
-// hasLostRawValues tells whether Titan may have lost values of a region that no write record needs.
+// hasLostRawValues tells whether Titan has lost values of a region that may be RawKV pairs. No
+// write record points to such a value, so FindBroken does not notice its loss.
 func (h *Healing) hasLostRawValues(r scan.Region) bool {
 	lost, ok := h.lostBlobs[r.ID]
 	return ok && h.mayBeRaw(lost)
 }
 
-// hasStateInGap tells whether a damaged SST may have had the region state or the apply state, or
-// whether both are lost for a reason that walOf does not know.
+// hasStateInGap tells whether the newest region state or apply state of a region may be lost. That
+// is so if a damaged SST may have had one of them.
+//
+// It is also so if PD or another store had to give the descriptor back (Store.Restored). The
+// exception is a store whose write-ahead logs have a hole (Salvaged): walOf covers that loss.
 func (h *Healing) hasStateInGap(r scan.Region) bool {
 	return h.isInGap(raftstate.RegionStateKey(r.ID)) || h.isInGap(raftstate.ApplyStateKey(r.ID)) ||
 		!h.Store.DB.Salvaged && slices.Contains(h.Store.Restored, r.ID)

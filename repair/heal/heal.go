@@ -47,6 +47,8 @@ type Healing struct {
 	// Locks counts the broken locks that DropBroken has deleted.
 	Locks int64
 	// Restored counts the records that FromLogs and FindBroken have taken from the raft logs.
+	// Store.Restored is different: it lists the regions whose descriptors came from PD or other
+	// stores.
 	Restored int64
 	// CaughtUp are the regions for which FromLogs has applied compacted log entries again.
 	CaughtUp []scan.Region
@@ -113,8 +115,8 @@ type Healing struct {
 	lostBlobs map[uint64]plan.Span
 }
 
-// findDamagedFiles lists the files that the healing replaces or removes. It does not read the SSTs
-// in good.
+// findDamagedFiles lists the files that the healing replaces, removes, or saves in the backup. good
+// has the numbers of SSTs that are known to be intact, and that it does not read again.
 func (h *Healing) findDamagedFiles(threads int, good map[uint64]bool) error {
 	s := h.Store
 	if s.Layout.BadConfig != nil { // TiKV starts without the file, and writes a new one
@@ -143,9 +145,11 @@ func (h *Healing) findDamagedFiles(threads int, good map[uint64]bool) error {
 	return cmp.Or(h.findCollectedBlobs(), h.findBadStates())
 }
 
-// All plans all healing of a store, for a plan that decides about its regions. It returns nil
-// if no file is damaged. Only for a damaged store it needs all regions in memory. mend is nil
-// unless the store is the only one that the plan may write.
+// All searches a store for damage, and heals its view. It returns nil if there is nothing to heal.
+// It loads all regions into memory only for a damaged store.
+//
+// mend has the options of the command mend, if this is the store that the command writes. Otherwise
+// it is nil.
 func All(s *scan.Store, threads int, mend *plan.Mend) (*Healing, error) {
 	h := &Healing{Store: s}
 	if mend != nil {
@@ -168,8 +172,9 @@ func All(s *scan.Store, threads int, mend *plan.Mend) (*Healing, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Without damaged files, go on only for leftovers, for regions that stop TiKV, or for a mend
-	// that deletes all broken records (Collected).
+	// A store without damaged files can still need healing, in three cases. It has leftovers: raft
+	// records of replicas whose region records are lost. Or TiKV would not start a region, and the
+	// raft logs may cure that. Or a mend was asked to delete all broken records (Collected).
 	leftovers := false
 	if !h.Damaged() {
 		// The store may have lost replicas, and still have their logs. Such a log is no leftover if
@@ -197,9 +202,12 @@ func All(s *scan.Store, threads int, mend *plan.Mend) (*Healing, error) {
 	if err := h.EmptyBlobs(); err != nil {
 		return nil, err
 	}
-	// Any store can have old versions without values, because GC was deleting them. They are damage
-	// only if rows may be missing.
+	// Look for versions without values, and for broken locks. A healthy store can have such
+	// versions, too, because GC deletes the value first. So search only if the operator has asked
+	// for it, or if damage may have taken values or rows.
 	if h.Collected || h.BlobsDamaged() || s.HidesRows() != nil {
+		// Alone: a mend was given no other store. OthersLost: the operator has stated that all
+		// other replicas are lost.
 		h.planDecidesLocks = !h.mend.Alone && !h.Collected
 		if err := h.FindBroken(nil, h.mend.Others == plan.OthersLost); err != nil {
 			return nil, err
@@ -220,8 +228,9 @@ func All(s *scan.Store, threads int, mend *plan.Mend) (*Healing, error) {
 	return h, nil
 }
 
-// ReadRegions finds the regions that cannot go on. It also decides whether the raft store must be
-// written anew: after damage in raft-engine's files, a new file would not help.
+// ReadRegions sets h.Stops and h.Ingests: the regions that TiKV would not start, or whose logs it
+// could not apply. It also decides whether the entire raft store must be written anew. That is so
+// if one of its files is damaged, because appending a new file would leave the damage in place.
 func (h *Healing) ReadRegions(threads int) error {
 	h.Stops, h.Ingests = map[uint64]string{}, map[uint64]*problem.IngestFile{}
 	s := h.Store
@@ -268,7 +277,8 @@ func (h *Healing) ReadRegions(threads int) error {
 // BlobsDamaged tells whether values point to blob files that are damaged or missing.
 func (h *Healing) BlobsDamaged() bool { return len(h.damagedBlobs) > 0 }
 
-// FilesDamaged tells whether a file of the key-value database is damaged.
+// FilesDamaged tells whether the key-value database or Titan has a damaged file or record. Damaged
+// OPTIONS, encryption dictionaries and configuration count, too, and so does a lost identity.
 func (h *Healing) FilesDamaged() bool {
 	db := h.Store.DB
 	// badStates lacks a record that PD or another store has replaced in the view.
@@ -279,7 +289,9 @@ func (h *Healing) FilesDamaged() bool {
 		h.Store.Layout.BadKeys != nil || h.Store.Layout.BadConfig != nil || h.Store.IdentLost
 }
 
-// Damaged tells whether any file of the store is damaged. ReadRegions must have been called.
+// Damaged is wider than FilesDamaged. It also counts a damaged raft store, stale locks, regions
+// that had to catch up, and files that were found elsewhere or that the MANIFEST does not list.
+// ReadRegions must have been called.
 func (h *Healing) Damaged() bool {
 	return h.FilesDamaged() || h.renewsRaft || h.mayHaveStaleLocks ||
 		len(h.CaughtUp)+len(h.Store.Found.Files)+len(h.Store.Unlisted) > 0
@@ -288,7 +300,9 @@ func (h *Healing) Damaged() bool {
 // Broken returns the number of broken records.
 func (h *Healing) Broken() int { return len(h.broken) }
 
-// Harms returns what the damage has taken from a region.
+// Harms describes the damage of a region for the report. Lacks says why the region may lack
+// records, and Keys says where. Damage has the spans that the raft logs could not fill. Doubt has
+// the kinds of records that a checksum must cover to show that nothing is missing.
 func (h *Healing) Harms(r scan.Region) report.Harm {
 	return report.Harm{Lacks: h.Lacks(r), Keys: h.gapKeys(r), Stops: h.Stops[r.ID],
 		Damage: h.Damage(r), Doubt: h.doubt(r), Guessed: h.guessed[r.ID],
@@ -304,7 +318,8 @@ func (h *Healing) Gaps(r scan.Region) (why string, keys []plan.Gap) {
 	return why, keys
 }
 
-// gapKeys returns the rows of a region that may lack records; nil if it can be any.
+// gapKeys returns the spans in which a region with gaps may lack records. nil means anywhere in the
+// region: the damage has no known keys, or there are too many spans.
 func (h *Healing) gapKeys(r scan.Region) (out []plan.Gap) {
 	const maxGaps = 100 // parts, in the report of a region
 	d := r.State.Region
@@ -410,6 +425,8 @@ func (h *Healing) renewRaft(c *commit.Change, batch *raftlog.Batch, now time.Tim
 		old = append(old, rep.Ignored...)
 		c.Remove = append(c.Remove, old...)
 	}
+	// The new raft store needs the entries after the truncated index of each live region. MaxUint64
+	// means that a region needs none.
 	needed := map[uint64]uint64{}
 	for _, r := range s.Regions {
 		if r.Live() && r.Apply != nil {

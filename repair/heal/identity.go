@@ -27,10 +27,13 @@ func Candidates(s *scan.Store, possible []uint64, known []raftstate.Region) ([]u
 	return Narrow(own, logs, possible, known), nil
 }
 
-// Narrow returns the ids that a store without identity can have. own are the ids that its region
-// records allow, and possible those that no other store has; nil means unknown. If several ids are
-// in both, it tries the known regions whose ids are in logs, the store's raft logs. It takes an id
-// if only that one has a peer in all these regions.
+// Narrow returns the ids that a store without identity can have. An id must be in both own and
+// possible. own are the ids that the store's region records allow, and possible are those that no
+// other store has. A nil list is unknown, and rules nothing out.
+//
+// If several ids are left, the raft logs may decide. logs are the regions of which the store has a
+// log, and known are descriptors from PD or other stores. If exactly one id has a peer in all known
+// regions with a log, Narrow returns only that id.
 func Narrow(own, logs, possible []uint64, known []raftstate.Region) []uint64 {
 	out := slices.Clone(own)
 	if out == nil {
@@ -56,10 +59,13 @@ func Narrow(own, logs, possible []uint64, known []raftstate.Region) []uint64 {
 	return out
 }
 
-// RestoreRegions gives a store the records of regions back that a damaged file had. It takes the
-// descriptors from known. The store must have a log of the region, and no region in its range.
-// With anyCause, log entries are enough to show that a record is lost: mend has no other way to
-// keep the rows of the region.
+// RestoreRegions adds lost region records to the store's view, and their ids to s.Restored. known
+// are descriptors from PD or other stores. It takes a descriptor only if the region has a peer and
+// a raft log on this store, and overlaps no live region.
+//
+// Usually a damaged file must also explain the loss of the record. With anyCause, log entries
+// without a record are enough. mend sets that, because it has no other way to keep the rows of the
+// region.
 func RestoreRegions(s *scan.Store, known []raftstate.Region, anyCause bool) error {
 	if !s.RegionsLost() && !anyCause || len(known) == 0 {
 		return nil
@@ -77,7 +83,9 @@ func RestoreRegions(s *scan.Store, known []raftstate.Region, anyCause bool) erro
 	}); err != nil {
 		return err
 	}
-	if len(live) == 0 { // if the raft logs rebuild the store, they need it without regions
+	// A catch-up may rebuild all regions from the raft logs, beginning with the first region of the
+	// cluster. That works only in a store without region records, so add none then.
+	if len(live) == 0 {
 		if c, err := (&relog.Logs{Store: s}).PlanCatchUp(); err != nil {
 			return err
 		} else if c != nil {

@@ -14,8 +14,18 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// FromLogs gives the store the lost records back that its raft logs still hold. Call it before
-// EmptyBlobs, which deletes the pointers to lost values.
+// This file restores lost records from the raft logs, which keep entries after TiKV has applied
+// them.
+//
+// The hard case is a hole in the middle of the write-ahead logs; the database is then called
+// Salvaged. DB.Log is the report about these logs, not about a raft log. DB.Log.Problems are the
+// damaged places, and DB.Log.Intact is the first sequence number that may be lost. An empty
+// plan.Span means all keys.
+
+// FromLogs restores lost records from the raft logs, in three steps. It applies compacted entries
+// again if the database has lost its newest writes. It fills a hole in the write-ahead logs. And it
+// fills the gaps of damaged SSTs and blob files. Call it before EmptyBlobs, which deletes the
+// pointers to lost values.
 func (h *Healing) FromLogs() error {
 	logs := &relog.Logs{Store: h.Store}
 	c, err := logs.PlanCatchUp()
@@ -68,9 +78,13 @@ func (h *Healing) lostInFiles() (l rows.Lost) {
 	return l
 }
 
-// refillWAL restores the writes in the lost part of the write-ahead logs from the raft logs, and
-// sets h.wal. A replica can be intact again if its raft log has all entries since the damage.
-// Otherwise it gets back only the rows of the entries that are left.
+// refillWAL restores the writes in the lost part of the write-ahead logs from the raft logs. It
+// notes the outcome for each region in h.wal. A region that it does not note is walLost.
+//
+// TiKV writes rows before their apply state. So an apply state from before the damage proves the
+// rows up to its index. For example, a region had applied 90 before the damage, and has applied 100
+// now. If its raft log has the entries 91 to 100, it gets all lost writes back. It is then intact,
+// unless the hole may also have had a region record or deletions of GC.
 func (h *Healing) refillWAL(logs *relog.Logs) error {
 	s, damaged := h.Store, h.Store.DB.Log.Problems
 	// Describe the lost records. Unflushed: the raft column family was not flushed after any
@@ -92,9 +106,11 @@ func (h *Healing) refillWAL(logs *relog.Logs) error {
 			return err
 		}
 	}
+	// reached are the keys whose raft logs reach back to before the damage.
 	n, reached, err := logs.Refill(l)
 	h.Restored += n
-	// The GC of RawKV deletes versions, too, and findUncoveredByGC does not see them.
+	// Without Unflushed, all regions stay walLost in two cases. The place of the damage is unknown.
+	// Or the store has RawKV data of API V2, whose GC findUncoveredByGC does not see.
 	if err != nil || !l.Unflushed && (s.HasRawV2() || len(damaged) == 0) {
 		return err
 	}
@@ -109,11 +125,13 @@ func (h *Healing) refillWAL(logs *relog.Logs) error {
 		if !r.Live() || r.Apply == nil {
 			return nil
 		}
+		// from is an applied index from before the damage; 0: unknown.
 		d, from := r.State.Region, applied[r.ID].Before
 		idle := from >= r.Apply.AppliedIndex // it has applied nothing since the damage
 		// In the first three cases, the region stays walLost.
 		switch {
-		case s.LogCut() && (idle || !l.Unflushed): // SSTs may have writes of lost entries
+		// The raft store may have lost its last entries, too, and SSTs may have writes of them.
+		case s.LogCut() && (idle || !l.Unflushed):
 		case len(l.Spans) > 0 && !plan.HasSpan(reached, d.StartKey, d.EndKey):
 			// The logs do not reach back to the damage. Take the rows of the entries that are left.
 			if from > 0 && l.Unflushed {
@@ -138,15 +156,18 @@ func (h *Healing) refillWAL(logs *relog.Logs) error {
 }
 
 // recordMayBeOld tells whether the lost part of the write-ahead logs may have had a newer region
-// record. from is an applied index from before the damage. If the entry that changed the record is
-// compacted, the header of the CompactLog still has the new epoch.
+// record. It compares the record with the applied entries after from, an applied index from before
+// the damage. If it cannot tell, the result is true.
+//
+// The entry that changed the record may be compacted. But the CompactLog entry came later, so its
+// header shows the new epoch.
 func recordMayBeOld(s *scan.Store, r scan.Region, from uint64) (old bool, err error) {
 	if countUnflushedDamage(s, scan.CFRaft) == 0 {
 		return false, nil
 	}
 	raft, err := s.RaftStateOf(r.ID)
-	// TiKV deletes the raft state when it destroys a replica. No header shows that a flashback has
-	// ended.
+	// Two changes do not show in the entries. Without a raft state, TiKV may have destroyed the
+	// replica, and the tombstone is lost. And no header shows that a flashback has ended.
 	if raft == nil || err != nil || r.State.Region.IsInFlashback {
 		return true, ignoreDamage(err)
 	}
@@ -206,9 +227,8 @@ func (h *Healing) walFamily(r scan.Region) string {
 }
 
 // countUnflushedDamage counts the damaged places of the write-ahead logs from which a column family
-// may lack records. A place does not count if the column family was flushed after it: the SSTs have
-// those records. But then nothing tells which records are older than the damage, and GC may have
-// deleted some.
+// may lack records. A place does not count if the column family was flushed after it, because the
+// SSTs have those records. So 0 means that the column family has lost nothing at these places.
 func countUnflushedDamage(s *scan.Store, cf string) (n int) {
 	for _, p := range s.DB.Log.Problems {
 		n += plan.Btoi(s.DB.CF(cf).Meta.LogNumber <= p.Log)
@@ -230,9 +250,9 @@ func requestsInLostWAL(s *scan.Store, r scan.Region, e raftstate.Entry) []raftst
 		func(q raftstate.Request) bool { return countUnflushedDamage(s, q.CF) == 0 })
 }
 
-// addLost adds the records that a region lacks, from the readable ones of some log entries.
-// requests returns the part of an entry that counts. It leaves out locks: nobody knows whether an
-// unreadable entry has deleted them.
+// addLost reads some log entries of a region, and adds the records that they put to the view, if
+// the view lacks them. It skips unreadable entries. The function requests selects the requests of
+// an entry that count. addLost adds no lock, because an unreadable entry may have deleted it again.
 func addLost(s *scan.Store, r scan.Region, entries plan.Indexes,
 	requests func(raftstate.Entry) []raftstate.Request) error {
 	first, _, ok, err := s.Raft.Bounds(r.ID)

@@ -10,8 +10,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// dropRawIfAsked deletes the RawKV keys beside transactional data, if a mend was asked to. It
-// returns whether the healing has any raw, broken or restored records.
+// dropRawIfAsked deletes the RawKV keys beside transactional data, if a mend was asked to. changes
+// is about the entire healing. It is true if raw keys were deleted, broken records were found, or
+// records were restored from the raft logs.
 func (h *Healing) dropRawIfAsked() (changes bool, err error) {
 	if h.mend.Raw {
 		h.droppedRaw, err = h.DropRaw(nil, func(r scan.Region) {
@@ -22,21 +23,25 @@ func (h *Healing) dropRawIfAsked() (changes bool, err error) {
 	return h.droppedRaw != nil || h.Broken() > 0 || h.Restored > 0, err
 }
 
-// FinishMend completes the healing for the command mend. deleted are the regions whose replicas the
-// plan deletes. lost describes the records that the store loses, and problems are those that remain
-// afterwards. If no plan for all stores decides the broken locks of intact replicas, FinishMend
-// deletes them.
+// FinishMend completes the healing for the command mend, when the plan is known. It deletes the
+// broken records of the replicas that stay. deleted are the regions whose replicas the plan
+// deletes.
+//
+// lost only informs the operator of the writes, records, versions and raw keys that the store
+// loses. problems are dangers that remain after the mend, and they can make it refuse.
 func (h *Healing) FinishMend(deleted map[uint64]bool) (lost, problems []problem.Problem,
 	err error) {
 	store, intact := h.Store.Ident.StoreID, h.intactPredicate()
 	h.Locks = 0 // DropBroken counts them again
 	versions, err := h.DropBroken(func(id uint64) bool {
-		// Skip deleted replicas. Skip intact ones, too, unless no other store was given (Alone), or
-		// the operator wants all broken records deleted (Records).
+		// true skips a region. An intact replica is skipped, so that it stays equal to the others.
+		// There are two exceptions: no other store was given (Alone), or the operator wants all
+		// broken records deleted (Records).
 		return deleted[id] || !h.mend.Alone && !h.mend.Records && intact(id)
 	}, func(scan.Region) {})
 	writes := &problem.LostWrites{Store: store}
 	for _, id := range slices.Sorted(maps.Keys(h.Stops)) {
+		// Forgotten: the database has lost its newest writes, and the raft log no longer has them.
 		if h.Stops[id] == commit.Forgotten {
 			writes.Regions = append(writes.Regions, id)
 		}
@@ -51,11 +56,13 @@ func (h *Healing) FinishMend(deleted map[uint64]bool) (lost, problems []problem.
 	if h.droppedRaw != nil {
 		lost = append(lost, h.droppedRaw)
 	}
+	// Raw keys were deleted only on this store, so the replicas on other stores would differ.
 	others := slices.Compact(slices.Sorted(slices.Values(slices.Concat(h.rawOtherStores...))))
 	if len(others) > 0 {
 		problems = append(problems, &problem.MultiStore{Given: []uint64{store}, Missing: others,
 			Regions: len(h.rawOtherStores), Command: "mend"})
 	}
+	// TiKV would stop at an unapplied entry that ingests a missing file.
 	for _, id := range slices.Sorted(maps.Keys(h.Ingests)) {
 		if !deleted[id] {
 			problems = append(problems, h.Ingests[id])
@@ -64,8 +71,9 @@ func (h *Healing) FinishMend(deleted map[uint64]bool) (lost, problems []problem.
 	return lost, problems, err
 }
 
-// LostRecords returns the regions whose records the damage has taken, and that no split creates
-// again. The store may still have their rows.
+// LostRecords returns the regions whose region records are lost. The store may still have their
+// rows. A region without a record counts if it has log entries, and no unapplied split of a Parent
+// creates it again. It also counts if a damaged SST may have had its record.
 func (h *Healing) LostRecords() (ids []uint64, err error) {
 	remains, err := FindRemains(h.Store)
 	for _, r := range remains {

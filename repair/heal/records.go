@@ -16,14 +16,15 @@ import (
 // This file deals with replicas that have lost their apply state or their region record, and still
 // have other records or a raft log.
 
-// guessApplied gives a new apply state to each region whose own is lost. The last entry of the log
-// is the best guess for the applied index: later entries were never applied, and earlier ones can
-// be in the data. If they are not, the data get the committed versions from the log.
+// guessApplied gives a new apply state to each region that has lost its own. It guesses that the
+// region has applied its entire log, because any of these entries can be in the data. The guess may
+// be too high. So addGuessed adds the versions of the committed entries that the data lack.
 func (h *Healing) guessApplied() error {
 	h.guessed = map[uint64]bool{}
 	for i := range h.Store.Regions {
 		r := &h.Store.Regions[i]
-		// The damage may have uncovered an apply state that is older than the log.
+		// A region with an apply state needs a guess in only one case. A damaged SST may have had a
+		// newer state, and the log no longer reaches back to the old one (Forgotten).
 		if !r.Live() || r.Apply != nil && (h.Stops[r.ID] != commit.Forgotten ||
 			!h.isInGap(raftstate.ApplyStateKey(r.ID))) {
 			continue
@@ -43,7 +44,8 @@ func (h *Healing) guessApplied() error {
 		if !h.hasStateInGap(*r) {
 			continue
 		}
-		// The replica has gaps, so it stays only if another one confirms the guess.
+		// If TiKV can start with the guess, take the region out of Stops. That is safe, because the
+		// replica counts as one with gaps: it stays only if another replica confirms the guess.
 		if why, err := commit.CannotGoOn(h.Store, *r, h.Store.Met); err != nil {
 			return err
 		} else if why == "" {
@@ -53,8 +55,8 @@ func (h *Healing) guessApplied() error {
 	return nil
 }
 
-// addGuessed adds the guessed apply state of a region to the view, and the versions that the data
-// lack of the log entries up to a commit index.
+// addGuessed adds the guessed apply state of a region to the view. It then reads the log up to the
+// index committed, and adds the versions and values that the data lack.
 func (h *Healing) addGuessed(r scan.Region, committed uint64) error {
 	ov := h.Store.DB.NewOverlay()
 	err := ov.Add(scan.CFRaft, ikey.KindPut, raftstate.ApplyStateKey(r.ID), r.Apply.Raw)
@@ -64,7 +66,9 @@ func (h *Healing) addGuessed(r scan.Region, committed uint64) error {
 	}
 	h.mayHaveStaleLocks = true // the locks of these versions are still there
 	entries := plan.Indexes{Last: min(committed, r.Apply.AppliedIndex)}
-	var log raftstate.Follower // nothing tells at which entry the region had its record
+	// The follower tells which commands TiKV has refused. It starts without a descriptor, because
+	// nothing tells to which log index the region record belongs.
+	var log raftstate.Follower
 	return addLost(h.Store, r, entries, func(e raftstate.Entry) []raftstate.Request {
 		if o, err := log.Next(e); err == nil && o.Applied() {
 			return o.Requests
@@ -74,9 +78,13 @@ func (h *Healing) addGuessed(r scan.Region, committed uint64) error {
 }
 
 // applyStateAt returns the apply state of a replica that has applied its log up to last.
+//
+// If the log was compacted, the state needs a truncated index with its term. The term of the last
+// compacted entry is unknown, so the first entry of the log takes its place.
 func (h *Healing) applyStateAt(region, last uint64) (a raftstate.RaftApplyState, err error) {
 	first, _, ok, err := h.Store.Raft.Bounds(region)
 	terms := raftlog.Terms{Store: h.Store.Raft, Region: region}
+	// from and to are the terms of the first and the last entry; 0: unknown.
 	var from, to, committed uint64
 	if ok && err == nil {
 		from, _ = terms.Term(first)
@@ -96,9 +104,9 @@ func (h *Healing) applyStateAt(region, last uint64) (a raftstate.RaftApplyState,
 	return a.WithTruncated(raftstate.TruncatedState{Index: first, Term: from})
 }
 
-// Remain is a region of which a store has only a log or an apply state. TiKV writes the region
-// record first, so the database has lost its end. If such a region has a log, TiKV stops when it
-// creates a new replica: "log compacted".
+// Remain is a region of which a store has no replica, but still a raft log or an apply state. TiKV
+// writes the region record first, so a missing record means that the database has lost writes. The
+// leftovers keep TiKV from creating a new replica. With a log, it stops with "log compacted".
 type Remain struct {
 	Region uint64
 	// Parent is the region whose unapplied split creates Region again; 0: there is none. TiKV then
@@ -132,7 +140,9 @@ func FindRemains(s *scan.Store) (out []Remain, err error) {
 	}); err != nil {
 		return nil, err
 	}
-	complete := map[uint64]int{} // those with all log entries, and their places in out
+	// complete has the regions whose logs begin at the very first entry, with their indexes in out.
+	// Only these can go on after a split has created them again.
+	complete := map[uint64]int{}
 	for _, id := range logged {
 		if recorded[id] {
 			continue

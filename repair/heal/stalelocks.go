@@ -10,10 +10,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// dropStaleLocks deletes the prewritten locks that are beside the commit record of their own
-// transaction: TiKV panics when a client rolls one back. No row changes. Unlike other broken
-// records, they are deleted in intact replicas, too, because each store deletes the same ones.
-// Healing.lockedAt tells the planner about replicas that have yet to write them.
+// dropStaleLocks deletes stale locks. A prewritten lock is stale if its key already has the commit
+// record of the same transaction. TiKV panics when a client rolls such a lock back. No row changes.
+//
+// Unlike other broken records, stale locks are deleted in intact replicas, too. The replicas stay
+// equal, because each store deletes the same locks. But a lagging replica may write such a lock
+// only later, from its log. So h.lockedAt tells the planner by which log index the locks were
+// written.
 func (h *Healing) dropStaleLocks() error {
 	if !h.mayHaveStaleLocks {
 		return nil
@@ -89,8 +92,9 @@ func withoutStale(ev *scan.Evidence, user, record []byte) (rest []byte, stale bo
 	return rest, true, err
 }
 
-// lastLockIndex returns an index at or after the applied entries that have written locks at some
-// keys.
+// lastLockIndex returns the index of the last applied entry that has written a lock at one of the
+// keys, or an upper bound of it. If the log has no such entry, the entry is compacted, and the
+// bound is the truncated index.
 func (h *Healing) lastLockIndex(r scan.Region, keys map[string]bool) uint64 {
 	if r.Apply == nil {
 		return 0 // the plan does not keep this replica beside others

@@ -25,13 +25,17 @@ func (h *Healing) readAllRecords(threads int) (found *check.Survey, err error) {
 	return found, nil
 }
 
-// survey reads the store, and returns the SSTs that need no second look, and those to write again.
+// survey reads all records of the store once. good has the numbers of the SSTs whose blocks are all
+// intact. rewrite has the SSTs to write again, because their properties do not fit their records.
 //
-// In a store without other damage, a record that does not decode, and a missing value, become gaps
-// like those of a damaged block: the raft logs or other replicas can fill them. Otherwise
-// FindBroken looks at these rows, when the known gaps are filled.
+// The pass also finds faults that no checksum shows: records that do not decode, and missing
+// values. In a store without other damage, survey notes them as gaps, like those of a damaged
+// block. The raft logs or other replicas can then fill them. In a damaged store, the faults may be
+// mere effects of the known damage. FindBroken looks at them later, when the known gaps are filled.
 func (h *Healing) survey(threads int) (good map[uint64]bool, rewrite []uint64, err error) {
 	s := h.Store
+	// hidden: the store has known damage that may hide rows. DB.Gaps are unreadable parts of SSTs,
+	// and found.Gaps are the faults that this pass finds.
 	hidden := s.HidesRows() != nil
 	found, err := h.readAllRecords(threads)
 	if err != nil {
@@ -41,11 +45,13 @@ func (h *Healing) survey(threads int) (good map[uint64]bool, rewrite []uint64, e
 		for _, g := range found.Gaps {
 			s.DB.CF(g.CF).NoteGaps(g.First, g.Last, g.Err)
 		}
+		// Add the versions whose timestamps contradict each other to the damage of the store.
 		for _, p := range found.Disordered {
 			s.Lacks(p)
 		}
 		h.hasBadRecords, rewrite = len(found.Gaps) > 0 || found.Partial, found.Mislabelled
 	}
+	// Later steps need to read only the rows in Doubts again.
 	s.Checked(found.Doubts)
 	h.mayHaveStaleLocks = found.StaleLocks
 	return found.Good, rewrite, nil

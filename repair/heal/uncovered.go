@@ -10,18 +10,27 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// findUncoveredByGC returns the regions in which a deleted row may be visible again. GC passes no
-// raft log. It deletes the old versions of a row first, and their Delete last. If the write-ahead
-// log has lost only the first batch, the newest version that is left is a Put. last is the last
-// sequence number that TiKV has written.
+// A hole in the write-ahead logs can bring a deleted row back. For example, a row has a Put at time
+// 10 and a Delete at time 20. GC removes the Put first, and the Delete in a later batch. If only
+// the first batch is lost, the Put is visible again. No raft log can repair that, because GC does
+// not go through raft.
+//
+// Two levels meet here. Put and Delete (mvcc.WritePut, mvcc.WriteDelete) are versions of a row.
+// RocksDB stores both as records of ikey.KindPut. GC removes such a record with a tombstone.
+
+// findUncoveredByGC returns the regions in which a deleted row may be visible again. It checks each
+// row that has a tombstone in the write-ahead logs after the damage. last is the last sequence
+// number that TiKV has written; higher ones belong to this repair.
 func findUncoveredByGC(s *scan.Store, last uint64) (regions map[uint64]bool, err error) {
 	cf := s.DB.CF(scan.CFWrite)
 	p, err := cf.NewPass(allData.lower, allData.upper)
 	if err != nil {
 		return nil, err
 	}
-	logged := cf.Log().Iter() // a flush would have saved the earlier batches, too
+	// Tombstones in SSTs do not matter: their flush has saved the earlier batches, too.
+	logged := cf.Log().Iter()
 	defer func() { err = cmp.Or(err, logged.Err(), logged.Close(), p.Close()) }()
+	// afterDamage tells whether a record is a tombstone that TiKV has written after the damage.
 	afterDamage := func(kind ikey.Kind, seq uint64) bool {
 		return kind != ikey.KindPut && s.DB.Log.Intact <= seq && seq <= last
 	}
@@ -37,13 +46,14 @@ func findUncoveredByGC(s *scan.Store, last uint64) (regions map[uint64]bool, err
 	return regions, nil
 }
 
-// isUncovered tells whether a Put of a row is visible again, because GC has removed the Delete
-// above it after the damaged place. It moves the pass to the next row, and returns false if the
-// pass is there already.
+// isUncovered tells whether a row has a visible Put below a Delete that GC has removed after the
+// damage. It walks all records of the row, the newest version first, including those under
+// tombstones. The pass only moves forward, so a second call for the same row returns false.
 func isUncovered(p *rocks.Pass, row []byte, afterDamage func(ikey.Kind, uint64) bool) (is bool) {
 	var key []byte
-	// deleted: the key was deleted after the damage, and its record has yet to come. uncovers: such
-	// a key of the row was a Delete, or may have been one.
+	// deleted means that the current version has a tombstone from after the damage, and that the
+	// walk has not yet seen the record under it. uncovers means that such a removed version was a
+	// Delete. If its record is gone or does not decode, it counts as a Delete, too.
 	deleted, uncovers := false, false
 	for p.SeekGE(row); p.Valid() && bytes.HasPrefix(p.User(), row); p.Next() {
 		newest := !bytes.Equal(p.User(), key) // of each key, the newest record comes first

@@ -99,8 +99,9 @@ func (h *Healing) FindBroken(keys []string, lastReplica bool) error {
 	return findVersionsAndLocks()
 }
 
-// restoreValuesFromLogs restores the values that broken records lack, whatever has taken them. It
-// returns their number.
+// restoreValuesFromLogs takes the values that broken records lack from the raft logs, and returns
+// their number. It leaves out a value that GC may have deleted: one that has a tombstone, and whose
+// version may be old.
 func (h *Healing) restoreValuesFromLogs(all []brokenRecord) (int64, error) {
 	s := h.Store
 	var spans []plan.Span
@@ -108,8 +109,8 @@ func (h *Healing) restoreValuesFromLogs(all []brokenRecord) (int64, error) {
 		if b.value == nil {
 			continue
 		}
-		// GC may have deleted the value of an old version. If write records are lost, an old
-		// version can look like the newest one.
+		// A version is old if its row has a newer one. It may also be old if the newer one can be
+		// lost: in a hole of the write-ahead logs (Salvaged), or in a damaged SST.
 		old := !b.newest && b.delete[0].cf == scan.CFWrite || s.DB.Salvaged ||
 			s.DB.CF(scan.CFWrite).GapIn(b.at, b.value) != nil
 		if collected, err := h.hasTombstone(b.value); err != nil {
@@ -190,6 +191,7 @@ func (h *Healing) checkNoBlobPointers() error {
 			return err
 		}
 		if points {
+			// Without Titan, reading any pointer fails. Return that error.
 			_, err := h.Store.Value(scan.CFDefault, ikey.KindBlobIndex, nil, nil)
 			return err
 		}
@@ -325,7 +327,9 @@ func (h *Healing) hasTombstone(key []byte) (bool, error) {
 // hasValue tells whether the current row has a value. A value in a damaged blob file counts only if
 // it can be read.
 func (h *Healing) hasValue(c *scan.Cursor, start mvcc.TS) (bool, error) {
-	if h.damagedBlobs != nil { // EmptyBlobs has removed the others
+	// If the blob files were checked, EmptyBlobs has deleted all pointers to unreadable values. So
+	// the value need not be read.
+	if h.damagedBlobs != nil {
 		return c.HasValue(start)
 	}
 	_, found, err := c.Value(start)
@@ -335,10 +339,19 @@ func (h *Healing) hasValue(c *scan.Cursor, start mvcc.TS) (bool, error) {
 	return found, err
 }
 
-// findBrokenLocks looks for locks that nobody can resolve: the primary key is on no store that TiKV
-// can reach. A lock whose transaction has a record at the same key was resolved before; it is back
-// because its deletion is lost. A lock whose value is lost would become a version without a value.
-// If keys are given, it finds all their locks.
+// findBrokenLocks calls found for each lock that must be deleted. There are five reasons.
+//
+// resolved: the key has the commit record of the lock's transaction. The lock is back only because
+// its deletion is lost.
+//
+// named: the operator has named the key in keys.
+//
+// lacksValue: the lock's value is lost, so a commit would make a version without a value.
+//
+// halfCommitted: see isHalfCommitted. This does not count if a plan decides the transaction.
+//
+// undecidable: this store cannot tell whether the transaction has committed, and no other store is
+// left to tell (lastReplica). This counts only if no keys are named.
 func (h *Healing) findBrokenLocks(keys []string, lastReplica bool, found func(brokenRecord)) error {
 	ev, err := h.Store.Evidence()
 	if err != nil {
@@ -404,10 +417,10 @@ func isHalfCommitted(ev *scan.Evidence, d txn.LockDecision) (bool, error) {
 	return false, nil
 }
 
-// DropBroken deletes the broken records. Readers then find the version before. It skips the regions
-// for which gone is true, and calls dropped once for each region that loses a record. The result is
-// nil if no version is lost.
-func (h *Healing) DropBroken(gone func(region uint64) bool, dropped func(scan.Region)) (
+// DropBroken deletes the broken records from the view. Readers then find the version before. It
+// leaves a region alone if skip returns true for it. It calls dropped once for each region that
+// loses a record. The result describes the lost versions, and is nil if there are none.
+func (h *Healing) DropBroken(skip func(region uint64) bool, dropped func(scan.Region)) (
 	*problem.LostVersions, error) {
 	reported := map[uint64]bool{}
 	finder := h.Store.RegionFinder()
@@ -415,7 +428,7 @@ func (h *Healing) DropBroken(gone func(region uint64) bool, dropped func(scan.Re
 	defer ov.Close()
 	p := &problem.LostVersions{Store: h.Store.Ident.StoreID}
 	for _, b := range h.broken {
-		if gone(b.region) {
+		if skip(b.region) {
 			continue
 		}
 		switch {
