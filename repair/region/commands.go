@@ -14,6 +14,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
+// This file plans apply-tail, cut-tail and set-peers for one region. The tail is the unapplied
+// entries. A replay.RegionPlan has the region's records, its log indexes (Derived), and a summary
+// of the tail (Unapplied).
+//
+// Nothing is written here. Changes of the raft store go into h.Batch, and h.Put collects new
+// records of the raft column family. A danger is no error, but is added to h.Problems. The command
+// refuses later, unless the operator accepts the problem. The returned agent.Line describes the
+// change for the preview.
+
 // planRegion plans the change of one region. It returns nil if there is nothing to do.
 func (h *regionEdit) planRegion(rp *replay.RegionPlan) (*agent.Line, error) {
 	switch h.command {
@@ -41,6 +50,7 @@ func (h *regionEdit) applyTail(rp *replay.RegionPlan) (*agent.Line, error) {
 	}
 	t, found, err := replay.BringTo(h.Store, &h.Batch, rp, goal)
 	h.Problems = append(h.Problems, found...)
+	// t.From and t.To are the applied index before and after.
 	if err != nil || t.To == t.From {
 		return nil, err
 	}
@@ -66,11 +76,21 @@ func applyText(t replay.Applied) string {
 	return s
 }
 
-// cutTail truncates the raft log at the applied index (repair-semantics.md 4.3).
+// cutTail makes the raft log end at the applied index (repair-semantics.md 4.3). For example, with
+// applied index 10 and last index 13, it deletes the entries 11 to 13, even if they are committed.
+// Without KeepHistory, it deletes the applied entries, too.
+//
+// The log can also end before the applied index, if TiKV has applied entries before it persisted
+// them. Then cutTail raises the last index.
+//
+// It adds a problem in three cases: TiKV would not start with the new records, the deleted entries
+// may change data, or the region has peers on other stores.
 func (h *regionEdit) cutTail(rp *replay.RegionPlan) (*agent.Line, error) {
 	if rp.Derived.Last == rp.Derived.Applied {
 		return nil, nil
 	}
+	// d has the new raft state and apply state. d.Index is the new end of the log, and d.First to
+	// d.Last are the deleted unapplied entries.
 	d, err := raftlog.DropUnapplied(&h.Batch, h.Store.Raft,
 		raftlog.Drop{Region: rp.Region.ID, Raft: rp.Raft,
 			Apply: rp.Region.Apply, KeepHistory: h.args.KeepHistory})
@@ -79,6 +99,9 @@ func (h *regionEdit) cutTail(rp *replay.RegionPlan) (*agent.Line, error) {
 	}
 	h.Put(raftstate.ApplyStateKey(rp.Region.ID), d.Apply.Raw)
 	terms := &raftlog.Terms{Store: h.Store.Raft, Region: rp.Region.ID}
+	// CheckStart adds a problem if TiKV would not start the region. The raft store still has the
+	// old log, so EntryTerm hides the entries that will be deleted. Without d.History, these are
+	// all.
 	h.CheckStart(raftstate.StartInput{Region: rp.Region.State, Raft: &d.Raft, Apply: &d.Apply,
 		EntryTerm: func(index uint64) (uint64, bool) {
 			if !d.History || index > d.Index {
@@ -89,8 +112,10 @@ func (h *regionEdit) cutTail(rp *replay.RegionPlan) (*agent.Line, error) {
 	if terms.Err != nil {
 		return nil, terms.Err
 	}
-	// All changes count, not only write records: a lost prewrite can belong to a transaction whose
-	// primary is committed in another region, and raw data have no write records.
+	// Add a problem if the deleted entries may change data. Lost counts the versions that they
+	// commit. Opaque counts those with unknown contents, such as ingests. These two are not enough.
+	// A prewrite can belong to a transaction that is committed in another region, and raw data have
+	// no write records. So changes counts all records.
 	changes, err := unappliedChanges(h.Store.Raft, rp)
 	if err != nil {
 		return nil, err
@@ -103,9 +128,9 @@ func (h *regionEdit) cutTail(rp *replay.RegionPlan) (*agent.Line, error) {
 			MaxCommitTS: rp.Unapplied.MaxCommitTS,
 			Versions:    rp.Unapplied.Lost, Opaque: rp.Unapplied.Opaque, Keys: rp.Unapplied.Keys})
 	}
-	// An entry that is not known to be committed here can be committed: its leader may have counted
-	// this replica. And an entry that is applied here, but not in the log, can be uncommitted on
-	// other stores.
+	// MultiStore adds the problem multi-store, because the cut can make the replicas differ. A
+	// leader may have committed a deleted entry by counting this replica. And other stores may not
+	// have committed an entry that is applied here, but is missing in the log.
 	if !replay.OnlyPeerHere(h.Store, rp.Region) {
 		h.MultiStore(rp.Region.State.Region.Peers)
 	}
@@ -136,10 +161,12 @@ func unappliedChanges(s raftlog.Store, rp *replay.RegionPlan) (int, error) {
 	return n, err
 }
 
-// setPeers replaces the peer list and raises conf_ver. Then TiKV skips unapplied conf changes, but
-// still applies writes (strategy K of repair-semantics.md 4.2), and a peer that returns with the
-// old list is recognised as stale. TiKV would also skip ingests and delete their files, so setPeers
-// applies them first.
+// setPeers replaces the peer list, and raises conf_ver above that of all unapplied entries
+// (strategy K of repair-semantics.md 4.2). TiKV then skips unapplied conf changes, but still
+// applies plain writes. It also recognises a peer that returns with the old list as stale.
+//
+// The new conf_ver has an unwanted effect: TiKV would also skip ingests, and admin commands such as
+// splits. So applySkipped first tries to apply these entries.
 func (h *regionEdit) setPeers(rp *replay.RegionPlan) (*agent.Line, error) {
 	r := rp.Region
 	if err := checkPeers(h.args.Peers, h.Store.Ident.StoreID); err != nil {
@@ -148,6 +175,7 @@ func (h *regionEdit) setPeers(rp *replay.RegionPlan) (*agent.Line, error) {
 			Advice: advice.Say("`region --region %d %D`", r.ID, h.Store.Layout.Dir)}
 	}
 	e := r.State.Region.Epoch
+	// There is nothing to do if the list is right, and no unapplied entry can change it.
 	if slices.Equal(h.args.Peers, r.State.Region.Peers) &&
 		(rp.Unapplied.Entries == 0 || rp.Unapplied.MaxEpoch.ConfVer < e.ConfVer) {
 		return nil, nil // done before
@@ -173,7 +201,8 @@ func (h *regionEdit) setPeers(rp *replay.RegionPlan) (*agent.Line, error) {
 		return nil, terms.Err
 	}
 	h.Put(raftstate.RegionStateKey(r.ID), next.Raw)
-	// The removed peers still have the old list, and may form a majority with it.
+	// Add the problem multi-store if the old or the new list has peers on other stores. These still
+	// have the old list, and may form a majority with it.
 	h.MultiStore(append(slices.Clone(h.args.Peers), r.State.Region.Peers...))
 	return line, nil
 }
@@ -220,6 +249,7 @@ func (h *regionEdit) findSkipped(rp *replay.RegionPlan) (first *problem.SkippedE
 				return nil // TiKV stops at this entry with any epoch
 			}
 			kind := ""
+			// Conf changes do not check the epoch's version, so this test leaves them out.
 			if a := cmd.Admin; a != nil && a.Type.Checks().Version && pending(cmd.Header.Epoch) {
 				kind = a.Type.String()
 			}

@@ -57,8 +57,9 @@ func (e *Edits) CheckStart(in raftstate.StartInput) {
 		replay.StartProblems(in.StoreID, in.Region.Region, raftstate.StartCheck(in))...)
 }
 
-// MultiStore adds the problem that the replicas on other stores would differ. All regions share one
-// problem.
+// MultiStore adds the problem multi-store if some of the peers are on other stores. The edit
+// changes only this store, so their replicas would differ. The command then refuses, unless the
+// operator accepts the problem. All regions share one problem, which later calls extend.
 func (e *Edits) MultiStore(peers []raftstate.Peer) {
 	others := map[uint64]bool{}
 	for _, p := range peers {
