@@ -10,9 +10,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Around has two applied indexes of a region, between which the log has all entries that wrote lost
-// records. Before is from before the first lost record was written, and After from after the last.
-// 0: unknown.
+// Around has two applied indexes of a region that enclose a loss. The region had applied Before
+// when no lost record was written yet, and After when all were. For example, with 90 and 100, only
+// the entries 91 to 100 can have written lost records. An index of 0 is unknown.
 type Around struct{ Before, After uint64 }
 
 // AppliedAround returns an Around for each region. RocksDB keeps overwritten apply states until a
@@ -30,8 +30,10 @@ func AppliedAround(s *scan.Store, lost rows.Lost) (map[uint64]Around, error) {
 	var done []byte
 	atSnapshot := map[uint64]bool{} // Before is the index of a snapshot
 	for ; p.Valid(); p.Next() {     // of each key, the newest record comes first
-		// Is this record older than all lost ones? Its sequence number tells, unless a compaction
-		// has set that to 0. It is also older if its SST is older than the lost records.
+		// before means that this record is older than all lost ones. Its sequence number tells
+		// that, unless a compaction has set it to 0. Its SST can tell it, too. With lost.Unflushed,
+		// all SSTs of this column family are older than the loss. Otherwise those are older whose
+		// file number is below that of the first damaged write-ahead log.
 		old := p.File() != nil && (lost.Unflushed || p.File().Number < lost.FirstLog)
 		before := old || p.Seq() != 0 && p.Seq() < lost.Oldest
 		if p.Kind() != ikey.KindPut || bytes.Equal(p.User(), done) {
@@ -52,9 +54,12 @@ func AppliedAround(s *scan.Store, lost rows.Lost) (map[uint64]Around, error) {
 				at.After = a.AppliedIndex
 			}
 		case raftstate.KeyRegionState:
-			// TiKV writes the rows of a snapshot after its apply state, and no log has them. So
-			// Before proves nothing if a snapshot may have been in progress at the loss. A flush
-			// may have dropped the record with Applying, and kept only the later one.
+			// Forget Before if a snapshot may have been in progress at the loss. TiKV writes the
+			// rows of a snapshot after its apply state, and no log has them.
+			//
+			// The plain sign is the state Applying from before the loss. But a later flush may have
+			// dropped that record. So a newer region state counts, too, if Before is the index of a
+			// snapshot. The pass has seen the apply states already: their keys sort first.
 			r, _ := raftstate.ParseRegionLocalState(p.Value())
 			wasApplying := before && r.State == raftstate.Applying
 			if wasApplying || !before && atSnapshot[id] && !lost.Unflushed {

@@ -15,9 +15,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// CatchUp is the plan for a database that has lost its newest writes, and whose regions need log
-// entries again that TiKV has compacted since. It applies these entries, with their splits and
-// merges, until the rest of each log is one that TiKV can apply.
+// CatchUp is the plan for a database that has lost its newest writes. For example, a region is back
+// at applied index 50, but TiKV has compacted its log up to 80. TiKV cannot go on from there. The
+// files of the raft store often still hold the entries 51 to 80. CatchUp applies them, with their
+// splits and merges, and leaves the rest of the log to TiKV.
 //
 // PlanCatchUp moves only the descriptors and indexes, in memory. Apply then writes them and the
 // rows to the store's view. A segment is a run of entries with one epoch version, and its step is
@@ -79,13 +80,15 @@ func (l *Logs) PlanCatchUp() (*CatchUp, error) {
 			return nil, err
 		}
 	}
-	// A merged region has lost its log, also if it never had an entry of its own.
+	// The keys of Targets are the sources of merges. TiKV has deleted the log of a merged region,
+	// so it cannot repeat the merge itself.
 	for _, id := range slices.Sorted(maps.Keys(h.Targets)) {
 		if err := c.finishMerge(id); err != nil {
 			return nil, err
 		}
 	}
-	// TiKV applies the logs side by side, and could reach a merge before the split of its source.
+	// The keys of Parents are the regions that splits create. If the plan changes anything, create
+	// these, too. TiKV applies logs in parallel, and could reach a merge before its source exists.
 	for _, id := range slices.Sorted(maps.Keys(h.Parents)) {
 		if (bootstrapped || len(c.parts) > 0) && err == nil {
 			_, err = c.findOrCreateReplica(id)
@@ -238,8 +241,11 @@ func (c *CatchUp) advancePastStep(g *segment) (bool, error) {
 	return c.advance(x, g, g.last)
 }
 
-// isCommitted tells whether the last entry of a segment is known to be committed in today's log of
-// its region, or in its log at the time of a committed merge.
+// isCommitted tells whether the last entry of a segment is known to be committed.
+//
+// If the region has a raft state, the entry must be in its current log. The commit index must cover
+// it, or hasSplit must prove it. Without a raft state, the region may have been merged away. The
+// entry must then be in the log that led to the merge, and the merge must be committed itself.
 func (c *CatchUp) isCommitted(g *segment) (bool, error) {
 	raft, err := c.s.RaftStateOf(g.region)
 	if err != nil {
@@ -257,8 +263,9 @@ func (c *CatchUp) isCommitted(g *segment) (bool, error) {
 	return c.isCommitted(target)
 }
 
-// hasSplit tells whether a region that the step of a segment creates has a log from its beginning.
-// That proves the commit: TiKV does not save each new commit index.
+// hasSplit tells whether a segment ends with a split that has taken place. The evidence is a new
+// region of that split whose log has its very first entry. The commit index alone may be too low,
+// because TiKV does not save each new one.
 func (c *CatchUp) hasSplit(g *segment) bool {
 	return g.step != nil && slices.ContainsFunc(g.step.Splits, func(n raftstate.Split) bool {
 		return segmentAt(c.segments(n.NewRegionID), raftstate.InitLogIndex+1) != nil
@@ -325,7 +332,9 @@ func (c *CatchUp) advance(x *replica, last *segment, index uint64) (bool, error)
 	return true, nil
 }
 
-// applyEntry applies an entry that does not change the range of the region.
+// applyEntry moves the descriptor and the applied index past an entry that is no step. It returns
+// errStop at an admin command that the plan cannot repeat: an unknown one, or a switch of
+// witnesses. It also does if the entry changes the epoch version after all.
 func (x *replica) applyEntry(e raftstate.Entry) error {
 	cmd, err := raftstate.Decode(e)
 	if err != nil {
@@ -385,7 +394,8 @@ func (c *CatchUp) finishMergeSource(source raftstate.Region, commit uint64) erro
 	return nil
 }
 
-// Regions returns the records of all regions after the plan, by id, and those that it changes.
+// Regions returns the records of all regions after the plan, sorted by id. changed has those that
+// the plan changes or creates.
 func (c *CatchUp) Regions() (all, changed []scan.Region, err error) {
 	for _, id := range slices.Sorted(maps.Keys(c.replicas)) {
 		x := c.replicas[id]

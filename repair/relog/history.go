@@ -139,8 +139,9 @@ func (h *history) mergeSourceSegments(id uint64) []*segment {
 	return all
 }
 
-// readSourceLog returns the log of a region up to its merge. The store may not have written the
-// last entries, so the command of the target carries them.
+// readSourceLog returns the segments of the region id, the source of a merge, up to that merge.
+// target is the segment that ends with the CommitMerge. This store may never have written the last
+// entries of the source, but the CommitMerge carries a copy of them.
 func (h *history) readSourceLog(id uint64, target *segment) ([]*segment, error) {
 	var carried []raftstate.Entry
 	if err := target.read(target.last, target.last+1, func(e raftstate.Entry) (err error) {
@@ -265,21 +266,29 @@ func (c *cutter) add(e raftstate.Entry) {
 	}
 }
 
-// continues tells whether an entry can follow the one before in the committed log. If the file with
-// a committed entry is gone, an entry that it had replaced may be in its place.
+// continues tells whether e can follow the previous entry in the committed log. epoch is from the
+// header of e, and is zero if e has no command.
+//
+// Consecutive indexes are not enough. A new leader overwrites uncommitted entries. If the file with
+// the new entry is gone, the overwritten one shows in its place. So terms and epochs must fit, too.
 func (c *cutter) continues(e raftstate.Entry, epoch raftstate.Epoch) bool {
 	switch g := c.open; {
 	case g == nil || e.Index != c.next || e.Term < c.term:
 		return false
 	case e.Term > c.term:
 		return len(e.Data) == 0 // each leader begins with an empty entry
+	// There are no two versions to compare.
 	case g.version == 0 || epoch.Version == 0:
 		return true
 	case epoch.Version < g.version && g.before != nil:
-		// Otherwise TiKV had refused the step.
+		// e has a version from before the last split or merge. That is normal if e was proposed
+		// before that step was applied. But then its epoch cannot be newer than that of the step. A
+		// newer one shows that TiKV has refused the step.
 		return epoch.ConfVer <= c.stepConf && epoch.Version <= g.before.version
 	default:
-		return epoch.Version <= g.version // else a step is missing, and writes were refused
+		// A higher version shows a split or merge that these entries lack. TiKV may then have
+		// refused writes that look valid here.
+		return epoch.Version <= g.version
 	}
 }
 

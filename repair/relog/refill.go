@@ -13,9 +13,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Refill gives the store's view the lost records back that applied log entries have written. It
-// returns their number, and the keys whose logs reach back to before the first lost record. These
-// keys lack no record that a command has written or ingested.
+// Refill restores lost records from applied log entries into the store's view, and returns their
+// number. lost says at which keys and sequence numbers records may be missing.
+//
+// reached are the keys for which the logs reach back to before the first lost record. These keys
+// now have every record that came through raft. Other keys may have got only some records back.
 func (l *Logs) Refill(lost rows.Lost) (records int64, reached []plan.Span, err error) {
 	if len(lost.Spans) == 0 {
 		return 0, nil, nil
@@ -114,7 +116,8 @@ type tracer struct {
 	*history
 	// applied has, by region, an applied index from before the loss and one from after it.
 	applied map[uint64]Around
-	// keys has, for each segment, the keys whose later history is complete. add and endAt set them.
+	// keys has, for each segment, the keys whose writes may be restored from it. The logs must have
+	// all later changes of such a key, or a deleted row could come back. add and endAt set them.
 	keys map[*segment][]plan.Span
 	// waiting has the segments with keys that trace has not reached yet, by version.
 	waiting map[uint64][]*segment
@@ -183,15 +186,18 @@ func (t *tracer) begin(s *scan.Store, r scan.Region) error {
 	return nil
 }
 
-// liveSegment returns the segment of today's log of a region that has an entry; nil if there is
-// none.
+// liveSegment returns the segment with the entry index in the current log of a region; nil if there
+// is none. The files may also hold older logs, which a snapshot or the deletion of the replica has
+// ended. Only the last run of entries can be the current log. Of at, only Truncated is used, and it
+// may be zero.
 func (h *history) liveSegment(id, index uint64, at raftstate.Derived) (*segment, error) {
 	runs := h.Runs[id]
 	if len(runs) == 0 || runs[len(runs)-1].Ended || index < runs[len(runs)-1].First ||
 		index > runs[len(runs)-1].Last {
 		return nil, nil
 	}
-	// A raft RocksDB keeps no trace of a snapshot that has replaced the log.
+	// A raft RocksDB does not record that a snapshot has replaced the log. But an entry at the
+	// truncated index with another term than the apply state names shows an old log.
 	if g := segmentAt(h.segments(id), at.Truncated.Index); g != nil &&
 		at.Truncated.Index >= runs[len(runs)-1].First {
 		if term, err := g.termAt(at.Truncated.Index); err != nil || term != at.Truncated.Term {
@@ -201,7 +207,10 @@ func (h *history) liveSegment(id, index uint64, at raftstate.Derived) (*segment,
 	return segmentAt(h.segments(id), index), nil
 }
 
-// traceToParent hands the keys of a region to the region from which it was split.
+// traceToParent continues the trace of some keys that has come to the very start of a region's log.
+// version is the region's epoch version there. If a split has created the region, the trace goes on
+// in the parent's log. The first region of a cluster has version 1 and began empty, so its trace is
+// complete.
 func (t *tracer) traceToParent(id, version uint64, keys []plan.Span) {
 	// A region with an applied index from before the loss needs no entry of its parent. A region
 	// of version 1 has no parent.
@@ -215,15 +224,17 @@ func (t *tracer) traceToParent(id, version uint64, keys []plan.Span) {
 	}
 }
 
-// handBack gives keys to an earlier segment, if the region has applied all its entries.
+// handBack continues the trace of some keys in the earlier segment g. It does nothing if the region
+// of g has applied only a part of that segment.
 func (t *tracer) handBack(g *segment, keys []plan.Span) {
 	if end, cut := t.ends[g]; (!cut || end == g.last) && len(keys) > 0 {
 		t.add(g, keys)
 	}
 }
 
-// endAt sets the keys of the segment with the applied index. It drops those that a later step has
-// handed to the segment: the region has not applied that step.
+// endAt starts the trace of a region in the segment g, whose entries count up to the index applied.
+// It replaces any keys that handBack has given to g. Those came through the split or merge at the
+// end of g, which the region has not applied.
 func (t *tracer) endAt(g *segment, applied uint64, keys []plan.Span) {
 	t.add(g, nil)
 	t.keys[g], t.ends[g] = keys, applied
@@ -237,8 +248,9 @@ func (t *tracer) add(g *segment, keys []plan.Span) {
 	t.keys[g] = append(t.keys[g], keys...)
 }
 
-// trace returns the parts of the logs that count, in the order in which TiKV has applied them: each
-// split and each merge raises the version of its keys.
+// trace follows all keys backwards, and returns the entries to restore, the oldest first. Each
+// split and each merge raises the epoch version. So the order of versions is the order in which
+// TiKV has written each key, even across regions.
 func (t *tracer) trace() (out []logPart) {
 	for g := range t.newestFirst {
 		keys := plan.Union(t.keys[g])
