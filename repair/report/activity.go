@@ -17,6 +17,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// A surviving replica may lag behind the lost ones. The planner looks for that in the rhythm of its
+// writes. For example, a replica was written every second, and falls silent a minute before the
+// rest of the cluster. It has probably missed writes. This file gathers the timestamps for that
+// judgement.
+//
+// The mark of a replica is its newest timestamp in the data or in committed entries. A replica is
+// Busy if it has many timestamps in the minute before its mark (consistent.Window).
+// consistent.Reach, ten minutes, is the longest silence that can count as a lag without a proof.
+
 // activity gathers when one replica was written, from its raft log, locks and recent versions. The
 // report has it as a plan.Activity, by which the planner judges up to which time the replica is
 // complete.
@@ -55,8 +64,8 @@ func (a *activity) addWrite(sure bool, key []byte, stamps ...mvcc.TS) {
 	}
 }
 
-// addVersion adds a write record. A start_ts after its commit_ts is damage, and no sign of a late
-// write: it would hide the loss of all writes before it.
+// addVersion adds the timestamps of a write record. It ignores a start_ts after the commit_ts,
+// which only damage can cause. That timestamp would raise the mark, and so hide a lag.
 func (a *activity) addVersion(sure bool, key []byte, commit, start mvcc.TS) {
 	a.addWrite(sure, key, commit, min(start, commit))
 }
@@ -107,7 +116,9 @@ func (g *grouper) addTimestamps(index uint64, cmd *raftstate.Command) {
 		a.split = true
 	}
 	if cmd.Admin != nil && cmd.Admin.Type == raftstate.AdminCompactLog {
-		a.ingested = nil // the log of an idle region keeps its last ingest for ever
+		// Forget the earlier ingests. The log of an idle region keeps its last ingest for ever, and
+		// the import would never seem to end.
+		a.ingested = nil
 	}
 	// Only a committed entry can raise the mark of the replica. After an unapplied split, none can:
 	// the later entries concern only a part of the range.
@@ -132,7 +143,8 @@ func (g *grouper) addTimestamps(index uint64, cmd *raftstate.Command) {
 				continue
 			}
 			a.addVersion(committed && !a.split, q.Key, ts, w.StartTS)
-			// TiKV skips an entry with another version. For applied ones, the data tell.
+			// Note the commit, unless TiKV will skip the entry because of its epoch version. An
+			// applied entry may have been skipped, too: writeTxns checks that in the data.
 			if committed && w.Type != mvcc.WriteRollback &&
 				(applied || !a.split && epoch.Version == region.Epoch.Version) {
 				start := w.StartTS
@@ -142,12 +154,15 @@ func (g *grouper) addTimestamps(index uint64, cmd *raftstate.Command) {
 	}
 }
 
-// watch keeps the activity of a replica for the report, unless the replica is idle.
+// watch keeps the activity of a usable replica for the report, if the replica may lag. That is so
+// if it has a recent write. It is also so if it is not Quiet: its log does not show that it has
+// heard from its leader after the last write.
 func (c *collector) watch(p *plan.PeerReport, a activity) {
-	// A replica is idle if it has no recent write, and has heard from its leader since the last one
-	// (Quiet). Also left out is an undamaged replica with an empty log that is the only peer of its
-	// region, unless an earlier repair has left doubts about transactions.
+	// c.head.MaxTS is the newest timestamp of the store.
 	recent := a.Mark() != 0 && a.Mark() >= consistent.Before(c.head.MaxTS, consistent.Reach)
+	// The only peer of a region has nobody to lag behind, so it is left out if its log is empty.
+	// That does not hold after an earlier repair with doubts about transactions, in a damaged
+	// store, or if TiKV would not start the replica.
 	alone := len(p.Log) == 0 && len(p.Region.Peers) == 1 && c.head.Earlier == nil &&
 		!c.head.Damaged && p.Stops() == ""
 	if p.Usable && !alone && (recent || !p.Quiet()) {
@@ -216,8 +231,8 @@ func (c *collector) addWaitingImports() error {
 	return unlessUnreadable(err)
 }
 
-// addActivityInSSTs reads the recent SSTs of the replicas that the logs do not show to be busy. In
-// a region of several tables, the logs may show only some of those that are being written.
+// addActivityInSSTs adds the versions in recent SSTs to the watched replicas. It reads the newest
+// SST first, and skips an SST for a replica if it can tell nothing new.
 func (c *collector) addActivityInSSTs() error {
 	bounds, err := c.s.TimeBounds(scan.CFWrite)
 	if bounds == nil { // otherwise the error is of lost SSTs, which the head of the report names
@@ -239,19 +254,24 @@ func (c *collector) addActivityInSSTs() error {
 			if a == nil {
 				return
 			}
+			// oldest is the time from which versions matter for the rhythm of this replica.
 			mark := cmp.Or(a.Mark(), consistent.Before(c.head.MaxTS, consistent.Reach))
 			oldest := consistent.Before(mark, consistent.Window)
 			if a.Mark() != 0 && !a.Busy() { // a slow rhythm shows only in a longer time
 				oldest = consistent.Before(mark, consistent.Reach)
 			}
+			// Skip the SST if it is too old, or if the replica is already known to be busy. A busy
+			// region of several tables is still read, because some tables may not have shown yet. A
+			// skipped SST only raises the bound, and not the mark.
 			if a.Busy() && !(plan.Span{Start: start, End: end}).ManyTables() || newest(f) < oldest {
 				a.add(false, newest(f))
 				return
 			}
 			spans, of = append(spans, plan.Span{Start: start, End: end}), append(of, a)
 		})
-		// Each span has an activity of its own. A block between two parts is read twice.
-		const leastPart = 256 << 10 // bytes
+		// Read parts of the SST in parallel. That needs no lock, because each span has an activity
+		// of its own. A block between two parts is read twice, so parts must not be too small.
+		const leastPart = 256 << 10
 		parts := min(len(spans), 1+int(f.Size/leastPart))
 		if err := c.s.InOrder(parts, func(part int, _ base.Then) error {
 			from, to := part*len(spans)/parts, (part+1)*len(spans)/parts
@@ -265,8 +285,9 @@ func (c *collector) addActivityInSSTs() error {
 	return nil
 }
 
-// writeTxns writes the committed transactions of the raft logs. It leaves out those whose commit
-// the store has applied and does not have: TiKV has refused the entry, or a rewind has deleted it.
+// writeTxns writes a line for each committed transaction in the raft logs. If an applied entry has
+// the commit, t.Applied is its key, and the data must have the commit record there. Otherwise the
+// transaction is left out: TiKV has refused the entry, or a rewind has deleted the record.
 func (c *collector) writeTxns() error {
 	ev, err := c.s.Evidence()
 	if err != nil {

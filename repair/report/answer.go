@@ -58,8 +58,9 @@ func (c *collector) writeAnswers(ctx context.Context) (err error) {
 	return nil
 }
 
-// answerOrder puts the driver's questions last, and among them the preview: they change the store's
-// view.
+// answerOrder ranks a question: 0 for those of the planner, 1 for those of the driver, and 2 for
+// the preview. The planner asks about the store as it is. The later answers apply the plan to the
+// store's view, and so must wait.
 func answerOrder(q plan.Question) int {
 	return plan.Btoi(kinds[q.Kind] == nil) + plan.Btoi(q.Kind == plan.AskPreview)
 }

@@ -35,8 +35,12 @@ func (c *collector) findIngests(ctx context.Context, q plan.IngestsQuery) (a pla
 	return a, nil
 }
 
-// lateIngests returns the ingests of a raft log that came after a time. Such an entry follows a
-// later timestamp, or its SST is among the late ones, or its file in import/ is newer.
+// lateIngests returns the ingests in a region's raft log that came after the time at. An entry has
+// no time of its own, so one of three signs must show that.
+//
+// An earlier request in the log has written a timestamp after at. Or the ingest is applied, and its
+// keys touch late, the result of lateSSTs. Or it is unapplied, and its file in import/ is newer
+// than at.
 func (c *collector) lateIngests(r scan.Region, at mvcc.TS, late []plan.Span) (
 	found []plan.LoggedIngest, err error) {
 	raft, _, err := c.raftState(r.ID)
@@ -101,7 +105,9 @@ func ingestSpan(m *raftstate.SST, r *raftstate.Region) plan.Span {
 	return s
 }
 
-// lateSSTs returns the keys of the SSTs that came from outside after a time, with no later version.
+// lateSSTs returns the key ranges of the SSTs that were ingested after the time at. It leaves out
+// an SST whose properties show a version newer than at: the search is for rows that look older than
+// they are.
 func (c *collector) lateSSTs(ctx context.Context, at mvcc.TS) ([]plan.Span, error) {
 	bounds, err := c.s.TimeBounds(scan.CFWrite)
 	if bounds == nil { // otherwise the error is of lost SSTs, which the report names
@@ -126,9 +132,12 @@ func (c *collector) lateSSTs(ctx context.Context, at mvcc.TS) ([]plan.Span, erro
 	return plan.Union(spans), nil
 }
 
-// isIngestedAfter tells whether an SST came by an ingest. Its oldest ancestor must be newer than
-// the Unix time second. RocksDB often compacts an ingested SST on the last level at once, and the
-// result keeps only that time.
+// isIngestedAfter tells whether an SST came by an ingest after the Unix time second. The caller has
+// checked that the oldest ancestor of the file is newer than that.
+//
+// An ingested file has the property ExternalVersion. But RocksDB often compacts such a file on the
+// last level at once, and the result lacks the property. So the output of a compaction on that
+// level counts, too, if its CreationTime is after second.
 func (c *collector) isIngestedAfter(f rocks.LevelFile, second uint64) (bool, error) {
 	t, done, err := c.s.DB.CF(scan.CFWrite).Table(f.FileMeta)
 	if err != nil {

@@ -58,8 +58,10 @@ func (c *collector) recordSums(_ context.Context, q plan.ReplicaQuery) (plan.Row
 	return c.sumsOf(q, rows.RecordSums)
 }
 
-// sumsOf returns the sums of a replica. A store that meets damage only now has none: its report has
-// called the replica intact.
+// sumsOf returns the checksums of a live replica, which the function sum computes. It returns none
+// if the replica cannot be read. It also returns none if the store has unreadable SST blocks, and
+// was not healed (Harm is nil). The report may then have called the replica intact, and the planner
+// would trust a checksum of incomplete rows.
 func (c *collector) sumsOf(q plan.ReplicaQuery, sum func(*scan.Store, scan.Region,
 	plan.ReplicaQuery) ([]plan.RowSum, error)) (plan.RowSums, error) {
 	r, ok := c.s.Region(q.RegionID)

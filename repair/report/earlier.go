@@ -53,7 +53,9 @@ func (c *collector) addEarlierRepairs(repairs []*edit.Tx) error {
 	return nil
 }
 
-// doubt returns why the transactions may not be whole after the plan; nil if they are verified.
+// doubt returns why transactions may be torn after the plan; nil if they are verified to be whole.
+// Plans of older releases have no Consistency. Such a plan counts as verified only if it is a
+// rewind.
 func (p *earlierPlan) doubt() *plan.Consistency {
 	switch {
 	case p.Consistency == nil && p.ToTS == 0:

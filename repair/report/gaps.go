@@ -13,24 +13,40 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// This file tells the planner which replicas may lack records. There are three sources: the backups
+// of earlier runs of mend, the healing of this run (Harm), and unreadable SSTs in a store that is
+// not healed.
+//
+// A plan.PeerReport has five fields for that. Gaps is a text that says why records may be missing;
+// "" means that the replica is intact. GapKeys says where; an empty list means anywhere. Damage has
+// the spans that the raft log could not fill. Restored means that it has filled all. Doubt has the
+// kinds of records that a checksum must cover to show that nothing is missing.
+//
+// c.gaps and c.gapKeys collect the first two fields, by region.
+
 // loadMendGaps reads from the backups which replicas earlier runs of mend have kept with gaps, and
-// whether they have deleted replicas.
+// whether they have deleted replicas. After a mend the files look intact, so only the backups tell.
 func (c *collector) loadMendGaps(repairs []*edit.Tx) error {
 	m, err := c.s.Mended(repairs)
 	c.gaps, c.gapKeys = m.Gaps, map[uint64][]plan.Gap{}
 	c.mendGaps = maps.Clone(m.Gaps)
+	// The details of the gaps hold only while the store is as the mend has left it.
 	if m.After == c.head.Fingerprint {
 		c.kept = m.Kept
 	}
+	// Deleted has the store's fingerprint after each mend that has deleted replicas. If the store
+	// is unchanged since, undo can bring them back. Zero means that the fingerprint is unknown.
 	for _, after := range m.Deleted {
 		if after == (plan.Fingerprint{}) || after == c.head.Fingerprint {
-			c.head.MendDeleted = true // and undo can still take it back
+			c.head.MendDeleted = true
 		}
 	}
 	return err
 }
 
-// addMendDetails adds what the last mend knew about the gaps of a replica that has no newer ones.
+// addMendDetails sets p.Mended if all gaps of a replica are those that an earlier mend has left.
+// New damage would have replaced the text in p.Gaps. It then copies the details that the mend has
+// recorded. These are empty if the store has changed since.
 func (c *collector) addMendDetails(p *plan.PeerReport) {
 	if p.Mended = p.Gaps != "" && p.Gaps == c.mendGaps[p.RegionID]; p.Mended {
 		k := c.kept[p.RegionID]
@@ -46,10 +62,14 @@ func (c *collector) findUnreadableRegions() {
 			continue
 		}
 		gap := plan.Gap{Span: rows.SpanOf(g.First, g.Last)}
-		if g.CF != scan.CFDefault { // nobody has looked which records have lost their values
+		// An empty CF means any column family. That is needed for lost values: nobody has looked
+		// which write records and locks point to them.
+		if g.CF != scan.CFDefault {
 			gap.CF = g.CF
 		}
 		for _, id := range c.finder.Touching(ikey.Key{User: g.First}, ikey.Key{User: g.Last}) {
+			// A region with a reason and no keys has gaps anywhere. Adding a span would narrow
+			// that.
 			if c.gaps[id] == "" || len(c.gapKeys[id]) > 0 {
 				c.gapKeys[id] = append(c.gapKeys[id], gap)
 			}
@@ -58,12 +78,13 @@ func (c *collector) findUnreadableRegions() {
 	}
 }
 
-// Harm is what damaged files have taken from a region.
+// Harm describes the effect of damaged files on one region. Lacks and Keys become Gaps and GapKeys
+// in the report.
 type Harm struct {
 	Lacks string     // why its data may lack records; "": they are intact
 	Keys  []plan.Gap // the rows that may lack records; nil with Lacks: any row
 	Stops string     // why TiKV would not start it
-	// Damage is what the data still lack, after the raft log has given back what it could.
+	// Damage has the spans that may still lack records after the healing has used the raft log.
 	Damage []plan.Damage
 	Doubt  plan.Doubt // counts only with Lacks
 	// Guessed: its apply state was lost, and the new one is a guess.
@@ -73,14 +94,18 @@ type Harm struct {
 	LockedAt uint64
 }
 
-// addHarm adds what damaged files have taken from a region.
+// addHarm adds the healing's description of a region to its line p, and to c.gaps and c.gapKeys.
 func (c *collector) addHarm(p *plan.PeerReport, r scan.Region) {
 	h := c.o.Harm(r)
 	p.LockedAt = h.LockedAt
 	if h.Lacks != "" {
+		// The details describe only the new damage. If an earlier mend has left gaps, too, leave
+		// them out: any record may then be missing.
 		if c.gaps[r.ID] == "" {
 			c.gapKeys[r.ID] = h.Keys
-			// An earlier repair may have written records that no log has.
+			// An earlier repair (c.repaired) may have written records that no raft log has. Then
+			// the replica does not count as restored, and versions of any age are in doubt (Since
+			// 0).
 			p.Damage, p.Restored = h.Damage, len(h.Damage) == 0 && !c.repaired
 			p.Doubt = &h.Doubt
 			if c.repaired {
@@ -89,7 +114,10 @@ func (c *collector) addHarm(p *plan.PeerReport, r scan.Region) {
 		}
 		c.gaps[r.ID] = h.Lacks
 	}
+	// OnlyLog says that only the raft state or log is at fault. A guessed apply state rules that
+	// out.
 	p.OnlyLog = p.OnlyLog && !h.Guessed
+	// Add the healing's reason why TiKV would not start the region, unless p has one already.
 	if h.Stops != "" && p.Stops() == "" {
 		p.StartRules = append(p.StartRules, plan.StartRule{
 			Consequence: raftstate.StopsStart.String(), Message: h.Stops})
