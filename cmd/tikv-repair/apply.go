@@ -159,6 +159,7 @@ func (a *app) release(ctx context.Context, paths []string, file string, yes bool
 		return console.Usagef("missing argument: the data directory of a stopped store")
 	}
 	var out releasedStores
+	// released becomes true if a store is now ready to start. Only then do the next steps follow.
 	released := false
 	for _, s := range dirs {
 		dir := s.Name
@@ -177,7 +178,8 @@ func (a *app) release(ctx context.Context, paths []string, file string, yes bool
 				"or the expiries of raw pairs leave a doubt; to compare them: compare DIR…",
 				res.NotCompared)
 		}
-		// If the plan changes one store, apply leaves no fence.
+		// Busy counts the stores that the plan changes. If this store is the only one, apply has
+		// left no fence on it, and it is ready, too.
 		if part := p.Store(res.StoreID); part != nil && !part.Idle() && p.Busy() == 1 {
 			released = true
 		}

@@ -21,7 +21,9 @@ import (
 // keepPlan writes the plan of recover --dry-run to the file of -o.
 func (a *app) keepPlan(r *repair.ClusterResult, file string) error {
 	p := r.Plan
-	if r.Loss != nil { // apply need not count the rows again
+	// The dry run has counted the loss of the rewind, so apply need not count it again. Seal renews
+	// the hash of the changed plan.
+	if r.Loss != nil {
 		p.Previewed = true
 		p.Seal()
 	}
@@ -87,7 +89,9 @@ func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) erro
 	return printOutcome(a, res, a.explainRefusal(screen, shown, err),
 		func(r *repair.ClusterResult) *console.Doc {
 			return screen.ClusterEnd(r, func() *console.Doc {
-				if p.Busy() <= 1 { // there is no fence
+				// If the plan changes at most one store, no fence is left, and no release is
+				// needed.
+				if p.Busy() <= 1 {
 					return a.afterRepairDoc(plan.RestartOf(p), "--plan", o.plan)
 				}
 				d := new(console.Doc)
@@ -97,7 +101,8 @@ func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) erro
 		})
 }
 
-// isWritten tells whether a store has changed, or has begun to.
+// isWritten tells whether a store has changed, or has begun to. Halted(true) is the state after an
+// error in the middle of the writes.
 func isWritten(r *agent.Result) bool {
 	return r.State == commit.StateDone || r.State == commit.Halted(true)
 }

@@ -56,6 +56,8 @@ func (a *app) backupCmd(name, question string,
 	describe func([]preview.Undone) *console.Doc) *cobra.Command {
 	var o backupOptions
 	cmd := console.Command(name, func(cmd *cobra.Command, args []string) (err error) {
+		// OneStore refuses flags such as --raft-dir if they would apply to several stores of a
+		// host.
 		if err := a.OneStore(args); err != nil {
 			return err
 		}
@@ -90,11 +92,12 @@ func (a *app) backupCmd(name, question string,
 			return err
 		}
 		if name == "discard" {
-			// A mixed repair needs its backups, to be finished or undone. The backup of another
-			// repair may still be discarded, to make room.
+			// Refuse to discard the backups of a mixed repair: it needs them, to be finished or
+			// undone. The backup of another repair may be discarded, to make room. If another run
+			// has locked a store (Busy), that lock refuses instead.
 			s := a.StateOnAllHosts(cmd.Context(), stores)
-			older := o.planID != "" && o.planID != s.RepairID
-			if s.Mixed() && len(s.Busy) == 0 && !older {
+			isOtherRepair := o.planID != "" && o.planID != s.RepairID
+			if s.Mixed() && len(s.Busy) == 0 && !isOtherRepair {
 				return s.Refusal(name)
 			}
 		}
@@ -131,16 +134,20 @@ func (a *app) backupCmd(name, question string,
 	return cmd
 }
 
-// reachOtherStores returns the recorded stores whose hosts answer. If the deployment knows the
-// given stores, it also says where the others are now.
+// reachOtherStores connects to the stores of a repair, also those that the operator has not named.
+// given are the arguments of the command, and places the directories that the backup has recorded.
+// A store that cannot be reached causes a warning, and is not returned.
 func (a *app) reachOtherStores(given, places []string) []ask.Store {
+	// If the arguments are nodes of a deployment, use its directories. The recorded ones may be out
+	// of date.
 	if t := a.deployed; t != nil && len(t.chosen) == len(given) {
 		known := t.Nodes.Of(deploy.TiKV).Dirs()
-		// The repair has not recorded the stores that it took for lost.
-		same := len(places) > 0 &&
+		// If the deployment still has all recorded places, keep to these: its other stores were no
+		// part of the repair. Otherwise take all stores that are not left out.
+		allRecordedKnown := len(places) > 0 &&
 			!slices.ContainsFunc(places, func(p string) bool { return !slices.Contains(known, p) })
 		places = slices.DeleteFunc(t.remaining(deploy.TiKV).Dirs(),
-			func(dir string) bool { return same && !slices.Contains(places, dir) })
+			func(dir string) bool { return allRecordedKnown && !slices.Contains(places, dir) })
 	}
 	return a.AtAll(slices.DeleteFunc(a.TryReach(places), func(s console.Store) bool {
 		if s.Err != nil {

@@ -70,6 +70,7 @@ func (a *app) cleanAll(ctx context.Context, dirs []string, o clean.Options) (*cl
 	if err != nil {
 		return nil, err
 	}
+	// During a mixed repair, clean may run only if it is the suggested next step.
 	if _, err := a.refuseIfMixed(ctx, clean.Command, stores,
 		func(s backup.State) bool { return s.Next.Suggests(clean.Command) }); err != nil {
 		return nil, err

@@ -133,6 +133,7 @@ func (a *app) collect(cmd *cobra.Command, dirs []string, o *collectOptions) erro
 	}
 	ro.PD = known
 	c, err := a.writeReport(cmd.Context(), stores, o.out, ro)
+	// --quick has met damage. Start again, and read all data.
 	if errors.Is(err, agent.ErrDamageMet) {
 		ro.Quick = false
 		c, err = a.writeReport(cmd.Context(), stores, o.out, ro)
@@ -178,11 +179,13 @@ type collectArgs struct {
 }
 
 func (a *app) collectArgs(o *collectOptions, evidence *show.PDEvidence) (c collectArgs, err error) {
+	// --answer implies --raft-lost, so that the operator need not repeat the flag of the report.
 	c.Now, c.Quick, c.RaftLost = a.Now(), o.quick, o.raftLost || o.answer != ""
 	if evidence != nil {
 		c.PDDirs = evidence.Dirs
 	}
-	// Without PD, min-resolved-ts is a T that plan has yet to find.
+	// Consistent asks for a report whose T the command plan finds later. That is also needed for
+	// min-resolved-ts without --pd, because only PD knows that time.
 	c.Consistent = o.toTS == console.Consistent || o.toTS == look.MinResolvedTS && evidence == nil
 	if o.toTS != "" && !c.Consistent {
 		if c.ToTS, err = a.ParseTWithPD("to-ts", o.toTS, evidence); err != nil {
@@ -204,6 +207,8 @@ func (a *app) collectArgs(o *collectOptions, evidence *show.PDEvidence) (c colle
 	return c, nil
 }
 
+// options returns the options with which one store writes its report. With --answer, the store
+// answers the questions of a plan instead, and must be read as that plan expects.
 func (c collectArgs) options(a *look.App) (ro agent.CollectOptions, err error) {
 	ro.Now, ro.Tool, ro.Threads, ro.Say = c.Now, a.Version, a.Threads, a.Say
 	ro.Quick, ro.RaftLost, ro.PD = c.Quick, c.RaftLost, c.PD
@@ -232,7 +237,8 @@ var askCollect = ask.NewOutput("collect", collectStore)
 // collectStore writes the report of one store.
 func collectStore(a look.Job, ctx context.Context, c collectArgs, out io.Writer) (r collectAnswer,
 	err error) {
-	a.Known = func(problem.Problem) bool { return true } // the report names all damage
+	// Damage does not fail collect (Known), because the report passes all of it to the planner.
+	a.Known = func(problem.Problem) bool { return true }
 	o, err := c.options(a.App)
 	if err != nil {
 		return r, err

@@ -32,19 +32,25 @@ import (
 type deployed struct {
 	deploy.Deployment
 	deploy.Topology
-	// leftOut are all nodes that the run leaves out; leaveOut adds to them. Of these, excluded are
-	// named by --without. implied are those that setArguments does not add to --without: later
-	// commands leave them out by themselves, or the operator must name them.
-	leftOut, excluded, implied deploy.Nodes
+	// leftOut are all nodes that the run does not use, for any reason; leaveOut adds to them. The
+	// other two lists are parts of leftOut.
+	//
+	// namedByWithout are the nodes that the operator has typed after --without.
+	//
+	// implied are the nodes that suggested commands do not get in their --without. Most need no
+	// flag, because the next command leaves them out by itself. Others are only silent or empty,
+	// and the operator must decide whether they are lost.
+	leftOut, namedByWithout, implied deploy.Nodes
 	// reasons has a line for the screen for each group of nodes that leaveOut has added.
 	reasons []string
-	// lastRepair is the newest repair of the cluster, and lost are the nodes that are left out
-	// because of it. leaveOutLostEarlier sets both, and also notedLost and tried.
-	lastRepair steps.LastRepair
-	lost       deploy.Nodes
+	// lastRepair is the newest repair of the cluster. lostAtLastRepair is the part of leftOut that
+	// this repair has given up. leaveOutLostEarlier sets both, and also notedLost and tried.
+	lastRepair       steps.LastRepair
+	lostAtLastRepair deploy.Nodes
 	// notedLost are the nodes that the lostNote in this user's cache calls lost.
 	notedLost deploy.Nodes
-	// gone are the silent or empty nodes that check goes on without. leaveOutGone sets them.
+	// gone describes the silent or empty nodes that check goes on without. Nobody has declared them
+	// lost yet. leaveOutGone sets it.
 	gone look.Gone
 	// tried are the nodes that the run has tried to reach.
 	tried deploy.Nodes
@@ -74,7 +80,8 @@ func (t *deployed) remaining(roles ...deploy.Role) deploy.Nodes {
 	return t.Nodes.Of(roles...).Without(t.leftOut)
 }
 
-// hasAllStores tells whether the run has all stores that are left.
+// hasAllStores tells whether the command gets every store that is not left out. That is so if it
+// has no arguments, or if they name all these stores.
 func (t *deployed) hasAllStores() bool {
 	return t.entireCluster || len(t.remaining(deploy.TiKV).Without(t.chosen)) == 0
 }
@@ -187,7 +194,8 @@ func (a *app) runDeployed(cmd *cobra.Command, args []string, run func(dirs []str
 	return run(dirs)
 }
 
-// selectNodes sets a.deployed. Except for status, all nodes of the command have then answered.
+// selectNodes decides which nodes the command gets, connects to them, and stores the result in
+// a.deployed. It fails if a needed node does not answer. Only status goes on in that case.
 func (a *app) selectNodes(cmd *cobra.Command, d deploy.Deployment, args []string) (err error) {
 	t := &deployed{Deployment: d, Topology: d.Topology(),
 		recordsLeftOut: cmd.Name() == "recover" || cmd.Name() == "reset"}
@@ -201,16 +209,18 @@ func (a *app) selectNodes(cmd *cobra.Command, d deploy.Deployment, args []string
 			return t.unknownNodeError(name)
 		}
 	}
-	t.excluded = t.leaveOut(t.Nodes.Named(*listFlag(cmd, "without")...), "--without")
+	t.namedByWithout = t.leaveOut(t.Nodes.Named(*listFlag(cmd, "without")...), "--without")
 	lostHosts := t.leaveOutFailed(listFlag(cmd, "failed-stores"))
 	if t.otherArgs, err = t.choose(args); err != nil {
 		return err
 	}
-	if cmd.Name() == "resume" && t.isEnding() { // it needs no directory
+	// If resume has only the last held servers to start, it needs no directory.
+	if cmd.Name() == "resume" && t.isEnding() {
 		t.leaveOutOfHold(cmd)
 		return nil
 	}
 	nodes, members := t.nodesOf(cmd)
+	// The usage line of a command for several stores ends with "DIR…" instead.
 	if len(nodes) > 1 && strings.HasSuffix(cmd.Use, " DIR") {
 		return console.Usagef("%s works on one store: name one of %s", cmd.Name(),
 			strings.Join(nodes.IDs(), ", "))
@@ -231,7 +241,7 @@ func (a *app) setArguments(cmd *cobra.Command) (dirs []string, err error) {
 	}
 	a.Nodes = look.Nodes{Stores: t.remaining(deploy.TiKV).Dirs(),
 		PDs: t.remaining(deploy.PD).Dirs(),
-		IDs: map[string]string{}, Gone: t.gone, Excluded: len(t.excluded.Of(deploy.TiKV)) > 0}
+		IDs: map[string]string{}, Gone: t.gone, Excluded: len(t.namedByWithout.Of(deploy.TiKV)) > 0}
 	for _, n := range t.remaining(deploy.TiKV) {
 		a.Nodes.IDs[n.Data.String()] = n.ID()
 	}
@@ -247,6 +257,7 @@ func (a *app) setArguments(cmd *cobra.Command) (dirs []string, err error) {
 	} else {
 		a.useAddressesOfPD(cmd)
 	}
+	// Note the lost nodes in the user's cache, so that the next command does not wait for them.
 	if t.recordsLeftOut && !isSet(cmd, "dry-run") && len(t.leftOut) > 0 {
 		a.writeNote(steps.LastRepair{LostNodes: t.leftOut.IDs()})
 	}
@@ -281,7 +292,8 @@ func (t *deployed) nodesOf(cmd *cobra.Command) (nodes, members deploy.Nodes) {
 	return nodes, members
 }
 
-// setPD gives a command its --pd. members are those that it needs.
+// setPD sets the --pd of a command to the directories of members. It fails if one of these is
+// empty: its disk may just not be mounted, and only the operator can tell.
 func (a *app) setPD(cmd *cobra.Command, members deploy.Nodes) error {
 	// A command that can do without PD gets the members that are stopped, unless the operator has
 	// given --pd.
@@ -296,6 +308,7 @@ func (a *app) setPD(cmd *cobra.Command, members deploy.Nodes) error {
 		members = members.Where(func(n deploy.Node) bool {
 			return known[n].State == resume.MemberStopped
 		})
+		// The --pd of some commands takes a single directory.
 		if _, one := cmd.Flag("pd").Value.(*console.OnePlace); one && len(members) > 0 {
 			members = members[:1]
 			a.Args = append([]string{"--pd=" + members.Dirs()[0]}, a.Args...) // for the far end
@@ -335,7 +348,8 @@ func (t *deployed) unknownNodeError(name string) error {
 			deploy.PD).IDs(), ", "))}
 }
 
-// choose finds the nodes that arguments name. It returns the other arguments.
+// choose adds the nodes that args name to t.chosen, and returns the other arguments. These must be
+// paths. A word without a slash that is neither a node nor an existing file is an error.
 func (t *deployed) choose(args []string) (others []string, err error) {
 	for _, arg := range args {
 		named := t.Nodes.Of(deploy.TiKV, deploy.PD).Named(arg)
@@ -357,6 +371,9 @@ func (t *deployed) choose(args []string) (others []string, err error) {
 
 // shorten takes the directories out of a suggested command, if --tiup or --kube alone selects the
 // same nodes. It then also drops --pd-url, and a --without that the repair records.
+//
+// For example, "undo --tiup prod h1:/data h2:/data" becomes "undo --tiup prod", if these two are
+// all stores that are not left out.
 func (t *deployed) shorten(command []advice.Arg) []advice.Arg {
 	// Copy the command without its directories. Track the stores that it does not name.
 	var short []advice.Arg
@@ -406,9 +423,10 @@ func (t *deployed) withPodNames(command []advice.Arg) []advice.Arg {
 	return command
 }
 
-// clientsToStart returns the clients of these roles that may start. A Pump or a Drainer that a
-// scale-in has taken offline would come back. TiFlash has to run until PD has moved its replicas
-// away.
+// clientsToStart returns the remaining clients of these roles that may start. It skips a client
+// that a scale-out has not started yet (New). It also skips a client that a scale-in is removing
+// (Offline): a start would bring such a Pump or Drainer back. TiFlash is the exception, because it
+// has to run until PD has moved its replicas away.
 func (t *deployed) clientsToStart(roles ...deploy.Role) deploy.Nodes {
 	return t.remaining(roles...).Where(func(n deploy.Node) bool {
 		return !n.New && (!n.Offline || n.Role == deploy.TiFlash)

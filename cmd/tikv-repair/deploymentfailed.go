@@ -33,6 +33,8 @@ func (t *deployed) leaveOutFailed(failed *console.List) (hosts []string) {
 	var lost deploy.Nodes
 	for _, name := range *failed {
 		stores := t.Nodes.Of(deploy.TiKV).Named(name)
+		// Keep a name that is no node, such as a store id. Also keep the role "tikv", which would
+		// match all stores.
 		if len(stores) == 0 || name == string(deploy.TiKV) {
 			names = append(names, name)
 			continue
@@ -50,9 +52,12 @@ func (t *deployed) leaveOutFailed(failed *console.List) (hosts []string) {
 	return hosts
 }
 
-// leaveOutFailedIDs leaves out the nodes of the stores that --failed-stores names by id. It finds
-// the node of an id in three ways, in this order. PD knows the address of the store. A node tells
-// its own store id. Or as many nodes are empty or unreachable as ids remain.
+// leaveOutFailedIDs leaves out the nodes of the stores that --failed-stores names by id. It has
+// three ways to find the node of an id, and tries them in this order:
+//   - PD knows the address of the store.
+//   - The data directory of a node has that id.
+//   - The numbers match. For example, two ids are still without a node, and exactly two nodes are
+//     empty or unreachable.
 //
 // A wrong guess does no harm: the planner refuses if the regions list a store that is neither given
 // nor named.
@@ -64,7 +69,7 @@ func (a *app) leaveOutFailedIDs(cmd *cobra.Command) {
 	for _, name := range *listFlag(cmd, "failed-stores") {
 		id, err := strconv.ParseUint(name, 10, 64)
 		if err == nil && !slices.Contains(ids, id) &&
-			!(len(t.lost) > 0 && slices.Contains(t.lastRepair.FailedStores, id)) {
+			!(len(t.lostAtLastRepair) > 0 && slices.Contains(t.lastRepair.FailedStores, id)) {
 			ids = append(ids, id)
 		}
 	}
@@ -73,6 +78,7 @@ func (a *app) leaveOutFailedIDs(cmd *cobra.Command) {
 	}
 	var lost deploy.Nodes
 	var found []uint64
+	// take notes that nodes are the lost store id, if that id is still wanted.
 	take := func(id uint64, nodes ...deploy.Node) {
 		if i := slices.Index(ids, id); i >= 0 && len(nodes) > 0 {
 			ids, lost, found = slices.Delete(ids, i, i+1), append(lost, nodes...), append(found, id)
@@ -87,7 +93,9 @@ func (a *app) leaveOutFailedIDs(cmd *cobra.Command) {
 		}
 		nodes := t.Nodes.Of(deploy.TiKV).Where(
 			func(n deploy.Node) bool { return n.IsStore(s) })
-		// A node that has replicas under another id stays: it may have the last copy of a row.
+		// Open the store at that address (true). It may be another store of this cluster by now,
+		// with replicas. Such a node stays in the run, because it may have the last copy of a row.
+		// The id then has no node.
 		seen := a.probe(ctx, nodes.Without(t.leftOut), true)
 		hasOtherStore := func(n deploy.Node) bool {
 			return seen[n].ReplicasOf == pd.ClusterID && seen[n].Store != s.ID
@@ -114,8 +122,9 @@ func (a *app) leaveOutFailedIDs(cmd *cobra.Command) {
 	t.leaveOut(lost, "--failed-stores: "+text.Stores(found))
 }
 
-// readPDSummary returns what the members of PD know; it is empty if none can tell. The command
-// reports the errors of the members that it needs.
+// readPDSummary returns PD's knowledge of the cluster. It asks the running PD, or else reads the
+// directories of the members. If both fail, the result is empty. It ignores errors: a command that
+// needs a member reports them itself.
 func (a *app) readPDSummary(ctx context.Context) pdstate.Summary {
 	if live := a.askRunningPD(ctx); live.ClusterID != 0 {
 		return *live
@@ -139,8 +148,8 @@ func (a *app) readPDSummary(ctx context.Context) pdstate.Summary {
 	return pd.Evidence.Summary
 }
 
-// askRunningPD asks a member that the deployment takes for running, once in a run. The answer is
-// empty if there is none, or if PD has no leader.
+// askRunningPD asks PD over the network, and caches the answer for the run. The answer is empty,
+// with ClusterID 0, if no majority of the members runs, or if PD has no leader or does not answer.
 func (a *app) askRunningPD(ctx context.Context) *pdstate.Summary {
 	t := a.deployed
 	if t.livePD != nil {
@@ -151,6 +160,7 @@ func (a *app) askRunningPD(ctx context.Context) *pdstate.Summary {
 	if 2*len(running) <= len(t.Nodes.Of(deploy.PD)) {
 		return t.livePD
 	}
+	// Prefer a member that is not left out.
 	running = append(running.Without(t.leftOut), running...)
 	live, err := deploy.AskRunningPD(ctx, a.FS, t.Deployment, running[0])
 	if err != nil {
@@ -187,8 +197,12 @@ func (a *app) useAddressesOfPD(cmd *cobra.Command) {
 	}
 }
 
-// stillFailedStores returns the stores that a repair has given up, if TiKV has not run since. The
-// next repair must name them again, because resume tells PD only of those in the newest plan.
+// stillFailedStores returns the ids of the stores that the last repair has given up, so that a
+// second repair names them again. It must, because resume tells PD only of the failed stores in the
+// newest plan.
+//
+// The result is nil without a deployment, or if TiKV has run since that repair (InPlace is false).
+// It is also nil if this run uses one of these stores again.
 func (t *deployed) stillFailedStores() []uint64 {
 	if t == nil || !t.lastRepair.InPlace ||
 		len(t.nodesLostAt(t.lastRepair).Of(deploy.TiKV).Without(t.leftOut)) > 0 {
@@ -203,27 +217,37 @@ func addIDs(to *console.List, ids []uint64) {
 	}
 }
 
-// resolveFailedWithoutPD replaces the addresses in --failed-stores by store ids, without PD's help.
-// here are the surviving nodes. If they are all other stores of the topology, then each further
-// store that their regions list must be a lost one. If there are more such stores than lost nodes,
-// it adds no id, and the planner reports them as missing.
-func (a *app) resolveFailedWithoutPD(cmd *cobra.Command, here deploy.Nodes) error {
+// resolveFailedWithoutPD replaces the addresses of nodes in --failed-stores by store ids, if there
+// is no PD to ask. It finds the ids by elimination. For example, the deployment has three stores,
+// and the operator names two as lost. The survivor is store 1, and its regions have peers on stores
+// 1, 4 and 5. So the lost stores are 4 and 5.
+//
+// The addresses are always removed from the flag. If the elimination is not certain, no id is
+// added, and the planner reports the stores as missing.
+func (a *app) resolveFailedWithoutPD(cmd *cobra.Command, survivors deploy.Nodes) error {
 	t, failed, tiflash := a.deployed, listFlag(cmd, "failed-stores"),
 		listFlag(cmd, "tiflash-stores")
 	lost := t.Nodes.Of(deploy.TiKV).Named(*failed...)
 	*failed = slices.DeleteFunc(*failed, func(s string) bool { return len(lost.Named(s)) > 0 })
-	if t.lastRepair.InPlace { // the regions no longer list the stores that it has given up
+	// If TiKV has not run since the last repair, the stores that it has given up need no search.
+	// The regions no longer list them.
+	if t.lastRepair.InPlace {
 		lost = lost.Without(t.nodesLostAt(t.lastRepair))
 	}
+	// Do not guess if the flag has other values too, such as ids. Each store of the deployment must
+	// also be accounted for: lost, a survivor, or left out by the tool itself (implied). Otherwise
+	// a missing id could be that of a sound store.
 	if len(*failed) > 0 || len(lost) == 0 ||
-		len(t.Nodes.Of(deploy.TiKV).Without(slices.Concat(lost, here, t.implied))) > 0 {
+		len(t.Nodes.Of(deploy.TiKV).Without(slices.Concat(lost, survivors, t.implied))) > 0 {
 		return nil
 	}
-	voters, learners, err := a.findMissingStores(cmd, here)
+	voters, learners, err := a.findMissingStores(cmd, survivors)
 	if err != nil {
 		return err
 	}
-	// A store with only learners may be one of TiFlash.
+	// A missing store with only learners may be one of TiFlash. If the deployment has no TiFlash,
+	// it is a lost TiKV. Otherwise it counts as TiFlash if the voters already explain all lost
+	// nodes, and TiFlash has enough nodes. The operator's own --tiflash-stores is never changed.
 	switch n := len(t.Nodes.Of(deploy.TiFlash)); {
 	case n == 0:
 		voters = append(voters, learners...)
@@ -239,8 +263,9 @@ func (a *app) resolveFailedWithoutPD(cmd *cobra.Command, here deploy.Nodes) erro
 	return nil
 }
 
-// findMissingStores returns the stores that the regions of some nodes list, and that are not among
-// the nodes. Both lists are empty if a node does not know its own id.
+// findMissingStores reads the regions on nodes, and returns the other stores on which these regions
+// have peers. learners are the stores with only learners, and voters are the rest. Both lists are
+// empty if a node has lost its own id, because it could be any of those stores.
 func (a *app) findMissingStores(cmd *cobra.Command, nodes deploy.Nodes) (voters, learners []uint64,
 	err error) {
 	stores, err := a.Reach(nodes.Dirs())
@@ -275,6 +300,7 @@ func (a *app) findMissingStores(cmd *cobra.Command, nodes deploy.Nodes) (voters,
 			}
 		}
 	}
+	// The planner raises MissingReport for each store that has a peer, and no report.
 	_, problems := cluster.New(in, plan.Options{})
 	for _, p := range problems {
 		if m, ok := p.(*problem.MissingReport); ok && votes[m.Store] {

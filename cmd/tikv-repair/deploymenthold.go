@@ -18,8 +18,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/resume"
 )
 
-// Some deployments stop the servers of a repair themselves, and hold them until resume: see
-// deploy.State. This file begins and ends such a hold.
+// This file begins and ends a hold. On Kubernetes, a repair stops the servers itself, and they stay
+// stopped until resume. Under tiup, people stop the servers, and there is no hold.
+//
+// deploy.State describes the hold. Stops says that the deployment makes holds, and Holds that one
+// exists now. Scope has its servers, and Scope.Whole says that these are the entire cluster. Held
+// are the servers that resume has yet to start. Finishing says that an interrupted resume has begun
+// to end the hold.
 
 // stopsServers tells whether the run has a deployment that stops its servers itself. t may be nil.
 func (t *deployed) stopsServers() bool { return t != nil && t.State().Stops }
@@ -32,7 +37,9 @@ func (t *deployed) command(name string) advice.Text {
 	return advice.Text{{Command: append([]advice.Arg{{Text: name}}, t.Flag.Args()...)}}
 }
 
-// changesServerFiles tells whether a command changes files that a server has open.
+// changesServerFiles tells whether a command changes files that a server has open. The commands
+// that write are those with a flag --yes. Of these, clean --space and discard delete only unused
+// files, and resume has its own rules in needsStop.
 func changesServerFiles(cmd *cobra.Command) bool {
 	return cmd.Flag("yes") != nil && !isSet(cmd, "dry-run") && !isSet(cmd, "space") &&
 		cmd.Name() != "resume" && cmd.Name() != "discard"
@@ -41,6 +48,7 @@ func changesServerFiles(cmd *cobra.Command) bool {
 // selectAndStop selects the nodes of a command, and stops their servers if it needs that. It
 // reaches them before it stops any, so that a forgotten lost node costs no outage.
 func (a *app) selectAndStop(cmd *cobra.Command, d deploy.Deployment, args []string) error {
+	// selectNodes rewrites --failed-stores. Keep the typed value for its second call.
 	failed := slices.Clone(*listFlag(cmd, "failed-stores"))
 	if err := a.selectNodes(cmd, d, args); err != nil {
 		return err
@@ -50,15 +58,18 @@ func (a *app) selectAndStop(cmd *cobra.Command, d deploy.Deployment, args []stri
 		return err
 	}
 	scope := a.deployed.scope()
-	// Its --without is for this run.
+	// The hold records the nodes that the repair leaves out. Only recover and reset change that
+	// list. The --without of any other command counts for this run only.
 	if state := d.State(); state.Holds && !a.deployed.recordsLeftOut {
 		scope.Out = state.Scope.Out
 	}
 	stop, err := d.Stop(cmd.Context(), scope)
+	// Stop has only planned the change. Do is nil if there is nothing to change.
 	if stop.Do == nil || err != nil {
 		return err
 	}
-	if len(stop.Effects) == 0 { // only its record changes
+	// Without Effects, only the record of the hold changes. That needs no confirmation.
+	if len(stop.Effects) == 0 {
 		return stop.Run(cmd.Context())
 	}
 	if err := a.deployed.checkValues(cmd); err != nil {
@@ -74,7 +85,8 @@ func (a *app) selectAndStop(cmd *cobra.Command, d deploy.Deployment, args []stri
 	if err := stop.Run(cmd.Context()); err != nil {
 		return err
 	}
-	// The stopped servers are reached in another way, and tell more.
+	// Select the nodes again. The stopped servers are now reached through helper pods, and their
+	// files are no longer locked.
 	*listFlag(cmd, "failed-stores") = failed
 	return a.selectNodes(cmd, d, args)
 }
@@ -85,7 +97,8 @@ func (a *app) needsStop(cmd *cobra.Command) (bool, error) {
 	t := a.deployed
 	state := t.State()
 	switch name := cmd.Name(); {
-	case !state.Stops: // people stop the servers
+	// People stop the servers. Deployment.Stop then fails if they have not.
+	case !state.Stops:
 		return changesServerFiles(cmd), nil
 	case name == "resume":
 		// resume stops nothing for a part of the cluster, or after it has begun to start servers.
@@ -93,7 +106,8 @@ func (a *app) needsStop(cmd *cobra.Command) (bool, error) {
 			state.Finishing {
 			return false, nil
 		}
-		// PD may need a revival. Without a reason for that, resume stops nothing that serves.
+		// If PD has lost its majority, its revival needs a hold. If no server runs, a hold costs no
+		// service. In all other cases, resume stops nothing.
 		_, lacksMajority := a.findLostMajority(cmd.Context())
 		if lacksMajority || len(state.Running.Of(deploy.Servers...)) == 0 {
 			return true, nil
@@ -177,7 +191,8 @@ func (a *app) remindOfHold(cmd *cobra.Command) {
 }
 
 // argsAfterHold returns the arguments of a command. While only some servers are held, resume gets
-// the held nodes as its arguments. So do status, undo and discard, if they have none.
+// the held nodes as its arguments. So do status, undo and discard, if they have none. While the
+// entire cluster is held, resume ignores its arguments, and works on all nodes.
 func (t *deployed) argsAfterHold(cmd *cobra.Command, args []string) ([]string, error) {
 	state := t.State()
 	switch name := cmd.Name(); {
@@ -199,14 +214,16 @@ func (t *deployed) argsAfterHold(cmd *cobra.Command, args []string) ([]string, e
 func (t *deployed) leaveOutOfHold(cmd *cobra.Command) {
 	if !t.recordsLeftOut && cmd.Name() != "check" {
 		out := t.State().Scope.Out
-		if len(t.chosen.Without(out)) == 0 { // the command is about these
+		// If the arguments name only such nodes, the operator wants to work on them. Keep them.
+		if len(t.chosen.Without(out)) == 0 {
 			out = out.Without(t.chosen)
 		}
 		t.implied = append(t.implied, t.leaveOut(out, "no part of the repair")...)
 	}
 }
 
-// withHold returns the state of a repair, with the next step for servers that are held.
+// withHold returns s, the state of a repair, with a next step that takes the hold into account. The
+// stores do not know that their servers stay stopped until resume. t may be nil.
 func (t *deployed) withHold(s backup.State) backup.State {
 	if t.stopsServers() && !t.isHolding() && s.Phase == backup.Untouched && len(s.NotReached) > 0 {
 		s.Next = t.command("check") // no repair has begun, so the missing stores hide none
@@ -239,7 +256,8 @@ func (t *deployed) withHold(s backup.State) backup.State {
 	return s
 }
 
-// describeLive tells check about the servers that run.
+// describeLive tells check about the servers that run. If check is about the entire cluster, it
+// also takes the running members of PD out of t.given, and asks PD over the network instead.
 func (a *app) describeLive(ctx context.Context) *look.Live {
 	t := a.deployed
 	state := t.State()
@@ -269,12 +287,17 @@ func (t *deployed) isEnding() bool {
 // stateReleased is the state of a resume that has only let held servers go.
 const stateReleased = "released"
 
-// endHold lets held servers go. After a repair, these are the clients that have waited for the
-// steps of people: first TiDB, and in another run the others.
+// endHold lets held servers start, after a confirmation. It sends no request to PD.
+//
+// If no repair waits for resume, it releases all servers at once. After a repair, TiKV already
+// serves, and only clients are still held, because people had steps to do first. If both TiDB and
+// late clients (TiFlash, TiCDC and others) are held, it starts only TiDB. The next resume then
+// releases the late clients.
 func (a *app) endHold(ctx context.Context, dryRun, yes bool) (*resume.Result, error) {
 	t, state := a.deployed, a.deployed.State()
 	res := &resume.Result{State: stateReleased, Steps: []restart.Step{}, Left: []restart.Step{}}
 	title, change := "No repair waits for resume. It only makes these changes:", t.Finish(nil)
+	// done is the result of an earlier resume. Its Left are the steps that people have to do.
 	if done := resume.ResultOf(state.Resume); done != nil && state.HasStarted(deploy.TiKV) {
 		res.ClusterID, res.Left = done.ClusterID, done.Left
 		t.spellRequests(res)

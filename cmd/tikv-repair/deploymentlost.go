@@ -3,13 +3,9 @@ package main
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net/url"
 	"os"
-	"path"
 	"slices"
 	"strings"
 
@@ -22,17 +18,24 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/remote"
-	"github.com/tikv-repair/tikv-repair/resume/steps"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // This file decides which nodes of --tiup or --kube a command leaves out, before the command runs.
-// A node is silent if its host does not answer, and empty if its directory has no data. In both
-// cases it is gone, but may come back. It is lost only when the operator says so.
+// It uses these words for a node:
+//   - silent: its host does not answer.
+//   - refusing: its host answers, but refuses the login. The host is alive, so the tool never
+//     suggests giving it up. remote.Unreachable is true for silent and for refusing hosts.
+//   - empty: its directory has no data. The disk may just not be mounted.
+//   - gone: silent or empty. The node may come back.
+//   - lost: the operator has given it up, now or at the last repair.
+//   - left out: this run does not use it, for any reason. All other nodes are the remaining ones.
 
-// reachNodes connects to nodes, and decides which of them are left out. A node may fail to answer
-// only if the operator, now or at the last repair, has said that it is lost. check and status also
-// go on without other nodes. lostHosts are the hosts that --failed-stores names.
+// reachNodes connects to nodes, and leaves out those that are lost or no part of the cluster. If
+// any other of them cannot be reached, it fails. There are two exceptions: status goes on without
+// such nodes, and check does so for those that leaveOutGone accepts.
+//
+// lostHosts are the hosts that --failed-stores names.
 func (a *app) reachNodes(cmd *cobra.Command, nodes deploy.Nodes, lostHosts []string) error {
 	t := a.deployed
 	// Leave out the nodes that are known to be lost, or to be no part of the cluster.
@@ -44,21 +47,24 @@ func (a *app) reachNodes(cmd *cobra.Command, nodes deploy.Nodes, lostHosts []str
 	if t.entireCluster {
 		a.leaveOutScaled(cmd.Context())
 	}
+	// leaveOutLostEarlier has tried to connect to the nodes in t.tried. Collect the errors.
 	failure := map[deploy.Node]error{}
 	for i, s := range a.TryReach(t.tried.Dirs()) {
 		failure[t.tried[i]] = s.Err
 	}
 	isUnreached := func(n deploy.Node) bool { return remote.Unreachable(failure[n]) }
-	// PD and the clients are lost with their host. That is so if --failed-stores names the host, or
-	// if one of its stores is left out for another reason than --without. But if the host answers,
-	// only a disk is lost, and its other servers still count.
+	// If a host is lost, leave out its members of PD and its clients too, unless the arguments name
+	// them (t.chosen). A host is lost if both of these hold:
+	//   - No node on it was reached. If one was, only a disk is lost.
+	//   - --failed-stores names the host. Or the run has tried the host, and has left out a store
+	//     on it for another reason than --without.
 	t.leaveOut(t.Nodes.Without(t.chosen).Where(func(n deploy.Node) bool {
 		onHost := func(other deploy.Node) bool { return other.Host == n.Host }
 		tried := t.tried.Where(onHost)
 		return n.Role != deploy.TiKV && len(tried.Where(isUnreached)) == len(tried) &&
 			(slices.Contains(lostHosts, n.Host) ||
 				len(tried) > 0 &&
-					len(t.leftOut.Without(t.excluded).Of(deploy.TiKV).Where(onHost)) > 0)
+					len(t.leftOut.Without(t.namedByWithout).Of(deploy.TiKV).Where(onHost)) > 0)
 	}), "the stores of the host are lost")
 	if cmd.Name() == "check" && t.entireCluster && !isSet(cmd, "checksums") &&
 		!cmd.Flag("for").Changed {
@@ -113,17 +119,19 @@ func groupByCause(unreached deploy.Nodes, failure map[deploy.Node]error) (errs [
 	return errs
 }
 
-// leaveOutGone lets check go on without the nodes that are silent or empty, if a store is left. No
-// other command learns of that: the operator has to name them again.
+// leaveOutGone lets check go on without the nodes that are gone, so that it can suggest a repair of
+// the others. It does nothing if no store would remain. failure has each node's connection error.
+//
+// This does not make the nodes lost. For any later command, the operator has to name them.
 func (a *app) leaveOutGone(ctx context.Context, failure map[deploy.Node]error) {
 	t := a.deployed
 	nodes := t.tried.Without(t.leftOut)
 	probed := a.probe(ctx, nodes, false)
 	if t.stopsServers() {
-		// If PD has lost its majority, its members without usable data count as empty. In such a
-		// deployment, people cannot type the steps that check would print for them.
-		useless, _ := a.findLostMajority(ctx)
-		for _, n := range useless {
+		// On Kubernetes, if PD has lost its majority, members without usable data count as empty.
+		// Otherwise check would print manual steps for them, which people cannot type there.
+		withoutData, _ := a.findLostMajority(ctx)
+		for _, n := range withoutData {
 			probed[n] = probeResult{Empty: true, Gone: true}
 		}
 	}
@@ -143,7 +151,8 @@ func (a *app) leaveOutGone(ctx context.Context, failure map[deploy.Node]error) {
 		}
 		silent = append(silent, a.findSilentClients(silent)...)
 	}
-	// The advice names a silent host itself, so that --failed-stores takes all its servers out.
+	// If all remaining stores of a host are silent, the advice names the host instead of the
+	// stores. --failed-stores HOST then also leaves out its members of PD and its clients.
 	var lostHosts []string
 	for _, n := range stores {
 		m := look.MissingStore{Address: addressIn(known, n), Node: n.ID(), Why: look.NoData}
@@ -155,20 +164,25 @@ func (a *app) leaveOutGone(ctx context.Context, failure map[deploy.Node]error) {
 		}
 		t.gone.Stores = append(t.gone.Stores, m)
 	}
-	// All other nodes need --without, unless a lost host covers them. resume keeps the members of
-	// PD that answer: it may need one for a new PD.
+	// --failed-stores is only for stores. The advice names the other nodes in --without, unless
+	// they are on one of the lostHosts. For resume, it does not name the empty members of PD that
+	// were reached: resume may need one of them for a new PD.
 	others := slices.Concat(gone, silent.Without(gone)).Without(stores)
 	t.gone.Others = others.IDs()
 	others = others.Where(func(n deploy.Node) bool { return !slices.Contains(lostHosts, n.Host) })
 	t.gone.Without = t.names(others)
 	t.gone.WithoutAtResume = t.names(others.Where(
 		func(n deploy.Node) bool { return n.Role != deploy.PD || failure[n] != nil }))
+	// t.implied keeps these nodes out of the --without that every suggested command gets.
 	t.implied = slices.Concat(t.implied, t.leaveOut(silent, look.NoAnswer),
 		t.leaveOut(gone, look.NoData))
 }
 
-// findSilentClients returns the clients on the hosts of silent servers, and those on hosts without
-// a server that do not answer. resume could not stop them.
+// findSilentClients returns the clients, such as TiDB, whose hosts are silent. The advice must
+// leave them out, because resume could not stop them.
+//
+// silent are the silent nodes of TiKV and PD. A client on one of their hosts needs no test. If the
+// run has not tried the host of a client yet, findSilentClients tries it now.
 func (a *app) findSilentClients(silent deploy.Nodes) deploy.Nodes {
 	t := a.deployed
 	onHostOf := func(nodes deploy.Nodes) func(deploy.Node) bool {
@@ -184,8 +198,9 @@ func (a *app) findSilentClients(silent deploy.Nodes) deploy.Nodes {
 	return found
 }
 
-// currentStores returns the nodes of TiKV among some, without those that PD does not count as
-// stores. A deployment may still list a node after a scale-in.
+// currentStores returns the nodes that PD knows as stores, and not as tombstones. A deployment may
+// still list a node after a scale-in. known are the stores of PD. If there are none, PD could not
+// tell, and all nodes of TiKV are returned.
 func currentStores(nodes deploy.Nodes, known []pdstate.Store) deploy.Nodes {
 	return nodes.Of(deploy.TiKV).Where(func(n deploy.Node) bool {
 		return len(known) == 0 || slices.ContainsFunc(known, func(s pdstate.Store) bool {
@@ -208,7 +223,11 @@ func withOtherHosts(first error, format string, nodes deploy.Nodes) error {
 	return fmt.Errorf("%w. %s", first, fmt.Sprintf(format, strings.Join(others, ", ")))
 }
 
-// adviseLost adds to an error how to declare the nodes lost that are silent or empty.
+// adviseLost returns err with advice about the nodes that are gone: how to bring them back, and
+// which flags declare them lost. silent are the nodes that the caller has found silent.
+//
+// It returns err unchanged if no node is silent and no store is gone. It also does so if all nodes
+// are gone, because no node would remain for the command.
 func (a *app) adviseLost(cmd *cobra.Command, err error, silent deploy.Nodes) error {
 	t := a.deployed
 	nodes := t.tried.Without(t.leftOut)
@@ -262,8 +281,11 @@ func (t *deployed) names(nodes deploy.Nodes) (names []string) {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
-// leaveOutScaled leaves out the nodes that are listed, and that are no part of the cluster. A store
-// that is only being removed still has replicas, so it counts.
+// leaveOutScaled leaves out two kinds of nodes that the deployment lists, but that have no
+// replicas:
+//   - A node that a scale-out has added (New), if its directory is still empty.
+//   - A store that a scale-in removes (Offline), if PD already has it as a tombstone. Until then
+//     the store may have replicas, so it stays.
 func (a *app) leaveOutScaled(ctx context.Context) {
 	t := a.deployed
 	added := t.tried.Without(t.leftOut).Where(func(n deploy.Node) bool { return n.New })
@@ -284,102 +306,12 @@ func (a *app) leaveOutScaled(ctx context.Context) {
 	t.implied = append(t.implied, out...)
 }
 
-// leaveOutLostEarlier connects to nodes, and leaves out those that the last repair has taken for
-// lost.
-//
-// To avoid waiting for dead hosts, it first skips the nodes of the lostNote. If the other stores do
-// not confirm the note, it tries all nodes. If the backup of the repair is discarded, the note
-// takes its place.
-func (a *app) leaveOutLostEarlier(cmd *cobra.Command, nodes deploy.Nodes) {
-	t, ctx, note := a.deployed, cmd.Context(), a.readNote()
-	t.notedLost = t.nodesLostAt(note).Without(t.chosen)
-	t.tried = nodes.Without(t.notedLost)
-	t.lastRepair = a.findLastRepair(ctx)
-	// InPlace means that TiKV has not run since the repair.
-	confirmed := t.lastRepair.InPlace && t.lastRepair.LostNodes != nil &&
-		len(t.notedLost.Without(t.nodesLostAt(t.lastRepair))) == 0
-	if !confirmed && len(t.tried) < len(nodes) {
-		t.tried = nodes
-		t.lastRepair = a.findLastRepair(ctx)
-	}
-	// The noted repair is discarded if the stores know none, or only an older one that is undone.
-	discarded := t.lastRepair.ID == "" || t.lastRepair.Undone &&
-		slices.Contains(note.Earlier, t.lastRepair.ID)
-	if discarded && note.ID != "" {
-		t.lastRepair, t.lastRepair.InPlace = note, false
-	} else if !discarded && t.entireCluster {
-		a.writeNote(t.lastRepair)
-	}
-	// After an undo, no node counts as lost, except for the commands about that backup.
-	if t.lastRepair.Undone && !slices.Contains([]string{"status", "undo", "discard"}, cmd.Name()) {
-		return
-	}
-	lost := t.nodesLostAt(t.lastRepair).Without(t.chosen)
-	if !t.lastRepair.InPlace { // since then, a new server may have taken the place of a lost one
-		probed := a.probe(ctx, t.tried.Among(lost), !discarded)
-		lost = lost.Where(func(n deploy.Node) bool {
-			s, tried := probed[n]
-			switch {
-			case n.Role != deploy.TiKV && !discarded && !t.stopsServers() &&
-				slices.Contains(afterRepair, cmd.Name()):
-				// resume finds out whether it needs a member of PD. A hold has its own record, and
-				// ends with new servers under the old names.
-				return true
-			case !tried:
-				return n.Role == deploy.TiKV || n.Role == deploy.PD
-			}
-			// A stopped store is still the lost one, unless its id is above all ids of the plan.
-			return s.Gone ||
-				n.Role == deploy.TiKV && !discarded && !s.Runs && s.Store <= t.lastRepair.Highest
-		})
-	}
-	why := "lost at " + t.lastRepair.ID
-	if t.lastRepair.Undone {
-		why = "no part of " + t.lastRepair.ID + ". It is undone, so they do not count as lost"
-	}
-	t.lost = t.leaveOut(lost, why)
-	t.implied = append(t.implied, t.lost...)
-}
-
-var askLastRepair = ask.New("deploy/last-repair",
-	func(j look.Job, _ context.Context, _ ask.None) (steps.LastRepair, error) {
-		return steps.Last(j.FS, j.Dir)
-	})
-
-// findLastRepair reaches the nodes that are to be tried, and asks the stores for their newest
-// repair.
-func (a *app) findLastRepair(ctx context.Context) (last steps.LastRepair) {
-	a.TryReach(a.deployed.tried.Dirs()) // all at once
-	nodes := a.deployed.tried.Of(deploy.TiKV)
-	// A store that cannot tell is no reason to leave out any. The command reports its error.
-	answers := askLastRepair.Try(ctx, a.AtAll(a.TryReach(nodes.Dirs())), ask.None{})
-	for _, o := range answers {
-		if o.Err == nil && o.Answer.Supersedes(last) {
-			last = o.Answer
-		}
-	}
-	// A node that was a part of the repair is not lost, even if a lost store had its address.
-	for i, o := range answers {
-		if o.Err == nil && o.Answer.ID == last.ID {
-			last.LostStores = slices.DeleteFunc(last.LostStores, nodes[i].HasAddress)
-		}
-	}
-	return last
-}
-
-// nodesLostAt returns the nodes that a repair has taken for lost.
-func (t *deployed) nodesLostAt(last steps.LastRepair) deploy.Nodes {
-	return t.Nodes.Where(func(n deploy.Node) bool {
-		return slices.Contains(last.LostNodes, n.ID()) ||
-			n.Role == deploy.TiKV && slices.ContainsFunc(last.LostStores, n.HasAddress) ||
-			n.Role == deploy.PD && slices.Contains(last.LostMembers, n.Name)
-	})
-}
-
 // probeResult is what probe has found in the data directory of a node.
 type probeResult struct {
 	Empty bool // it has no data of TiKV or PD
-	Gone  bool // it is empty, or its host cannot be reached
+	// Gone is true if the directory is empty, or cannot be reached. That includes a refused login,
+	// so callers also look at Refuses.
+	Gone bool
 	// Refuses: its host answers, and refuses the login. Only the operator can call it lost.
 	Refuses bool
 	// Store is the id of a stopped store; 0: unknown. Runs: TiKV has locked the store.
@@ -426,55 +358,4 @@ func (a *app) probe(ctx context.Context, nodes deploy.Nodes,
 		seen[nodes[i]] = o.Answer
 	}
 	return seen
-}
-
-// route returns the way to a host. The attempt gives up early if the lostNote has all servers of
-// that host.
-func (t *deployed) route(ctx context.Context, at remote.Address) (remote.Route, error) {
-	on := t.Nodes.Of(deploy.TiKV, deploy.PD).Named(at.Host)
-	return t.Route(ctx, at, len(on) > 0 && len(on.Without(t.notedLost)) == 0)
-}
-
-// lostNote is a file in the user's cache. The stores know which nodes are lost, but without the
-// note a command would wait for those before it can ask the others. After discard, only the note
-// knows them: then it excuses a node that is silent or empty, and no other.
-type lostNote struct {
-	Topology string // the note is void for any other
-	steps.LastRepair
-}
-
-// noteFile returns the path and the Topology of the lostNote. The path is "" if there is no cache.
-func (t *deployed) noteFile(cache string) (file, topology string) {
-	if cache != "" {
-		file = path.Join(cache, t.Flag.Name+"-"+url.PathEscape(t.Flag.Value)+".json")
-	}
-	return file, fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, t.Source, t.Nodes.IDs())))
-}
-
-func (a *app) readNote() steps.LastRepair {
-	file, topology := a.deployed.noteFile(a.CacheDir)
-	var n lostNote
-	if b, err := base.ReadText(a.FS, file, 1<<20); err != nil || json.Unmarshal(b, &n) != nil ||
-		n.Topology != topology {
-		return steps.LastRepair{}
-	}
-	return n.LastRepair
-}
-
-// writeNote keeps last for later commands. If it fails, they only wait longer.
-func (a *app) writeNote(last steps.LastRepair) {
-	file, topology := a.deployed.noteFile(a.CacheDir)
-	if file == "" || len(a.deployed.nodesLostAt(last))+len(a.deployed.notedLost) == 0 {
-		return
-	}
-	b, err := json.Marshal(lostNote{topology, last})
-	if err == nil {
-		err = a.FS.MkdirAll(path.Dir(file), 0o700)
-	}
-	if err == nil {
-		err = base.ReplacePrivate(a.FS, file, ".tmp", b)
-	}
-	if err != nil {
-		a.Log.Info("lost nodes not noted", "error", err.Error())
-	}
 }

@@ -208,6 +208,7 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 	screen.Consistent, screen.Quiet = a.consistentPlanCommand(p), a.JSON
 	a.addToPage(sum)
 	d := new(console.Doc)
+	// A plan without stores has decided nothing yet. Show its questions instead.
 	if len(p.Stores) > 0 {
 		d = screen.Cluster(sum)
 	} else {
@@ -223,6 +224,7 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 	if err := show(); err != nil {
 		return err
 	}
+	// bad are the fatal problems, and the errors that --force has not accepted.
 	bad := p.Blocking()
 	if len(p.Questions) > 0 {
 		// The answers may still solve the other problems, so only fatal ones refuse now.
@@ -256,6 +258,9 @@ func (a *app) warnOfEmpty(files []string) {
 }
 
 // sayNextAfterPlan says what to do with a plan. out is its file; "" if it has none.
+//
+// A plan may have questions to the stores. If their answers could change an action or the loss
+// statement, p.Unchecked is set, and collect --answer comes next. Otherwise apply does.
 func (a *app) sayNextAfterPlan(p *plan.Plan, out string) {
 	questions := text.Plural(len(p.AllQuestions()), "question", "questions")
 	switch {
@@ -310,8 +315,8 @@ func (a *app) findMinResolvedTS(pds []*plan.PDReport) (mvcc.TS, error) {
 	return t, nil
 }
 
-// consistentPlanCommand returns the command line of plan with --to-ts consistent. Reports that were
-// made for a T do not serve another one.
+// consistentPlanCommand returns the command line of plan with --to-ts consistent. If p has a T, its
+// reports serve only that T. The advice then says to collect new reports first.
 func (a *app) consistentPlanCommand(p *plan.Plan) advice.Text {
 	again := console.WithT(a.Args, console.Consistent)
 	if p.ToTS != 0 {

@@ -18,12 +18,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 )
 
-// finishPD ends recover and reset for the directories of PD. It sets damaged LevelDBs aside, and
-// puts the faults that are left into the result. After a repair, the printed steps cure them. If no
-// store needed a repair there are no steps, and an error of PD is the error of the command.
+// finishPD deals with the faults of PD, after recover or reset has dealt with the stores. It moves
+// damaged LevelDBs of PD into a backup. It puts the other faults into r.PDProblems, and the input
+// for the restart steps into r.Restart. dirs are the directories of the stores.
+//
+// If stores were repaired, these faults are no error, because the printed restart steps cure them.
+// If no store needed a repair, no steps are printed. finishPD then returns an error with the cure,
+// so that the operator does not take the cluster for sound.
 func (a *app) finishPD(command string, r *repair.ClusterResult, pds []*plan.PDReport,
 	dirs []string, o *planOptions) error {
 	found := plan.JoinPDSummaries(pds)
+	// found is nil if the command has read no directory of PD.
 	if found == nil {
 		r.Restart = plan.RestartOf(r.Plan)
 		return nil
@@ -39,12 +44,15 @@ func (a *app) finishPD(command string, r *repair.ClusterResult, pds []*plan.PDRe
 	shown := *r.Plan // a copy: the plan itself must still match its hash
 	shown.PD = found
 	problems := restart.FaultProblems(found.Faults)
-	// After a repair, resume raises the ids of PD. Without one, ids that are too low are a problem.
+	// PD must not give out ids that the stores already use. After a repair, by this run or an
+	// earlier one (DoneBefore), resume raises PD's ids. Without a repair, low ids are a problem.
 	if unchanged && !r.DoneBefore {
 		problems = append(problems, restart.IDProblems(found, r.Plan.Floors.AllocID)...)
 	}
 	r.PDProblems, r.Restart = problem.Describe(problems), plan.RestartOf(&shown)
+	// next is the cure for the problems; nil if they need none.
 	next := look.PDNext(problems, slices.Concat(found.Dirs, dirs))
+	// A missing majority is only a warning: the operator may just not have named all members.
 	if unchanged && next == nil && !found.Majority() {
 		a.Warn("PD has no majority without its members %s. If they are gone for good: %s",
 			strings.Join(found.Lost, ", "),
@@ -60,13 +68,14 @@ func (a *app) finishPD(command string, r *repair.ClusterResult, pds []*plan.PDRe
 		Reason: "the stores need no repair, but PD does", Advice: next}
 }
 
-// cleanDamaged sets the damaged LevelDBs of PD aside, and takes their faults out of p. It
-// returns the directories.
+// cleanDamaged moves the damaged LevelDBs of PD into a backup; PD makes new ones at its start. It
+// deletes their faults from p, and returns the directories of the cleaned members. It asks first,
+// unless yes is set. In a dry run it does nothing.
 func (a *app) cleanDamaged(p *pdstate.Summary, o *planOptions, yes bool) ([]string, error) {
-	cured := func(f pdstate.Fault) bool { return f.Cure == pdstate.CureClean }
+	isCuredByClean := func(f pdstate.Fault) bool { return f.Cure == pdstate.CureClean }
 	var dirs []string
 	for _, f := range p.Faults {
-		if cured(f) && !slices.Contains(dirs, f.Dir) {
+		if isCuredByClean(f) && !slices.Contains(dirs, f.Dir) {
 			dirs = append(dirs, f.Dir)
 		}
 	}
@@ -86,6 +95,6 @@ func (a *app) cleanDamaged(p *pdstate.Summary, o *planOptions, yes bool) ([]stri
 	if res.State == commit.StateDone { // the repair may have moved region-meta already
 		a.ShowDoc(preview.CleanEnd(res))
 	}
-	p.Faults = slices.DeleteFunc(p.Faults, cured)
+	p.Faults = slices.DeleteFunc(p.Faults, isCuredByClean)
 	return dirs, nil
 }

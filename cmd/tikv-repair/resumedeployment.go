@@ -39,13 +39,17 @@ func (a *app) resumeDeployment(ctx context.Context, o resume.Options, yes bool) 
 		return nil, err
 	}
 	state := t.State()
-	if state.Holds && len(o.Cluster.Busy) > 0 { // the end of the hold would take its pods away
+	// Busy are directories that another run of this tool has locked. The end of the hold would
+	// delete the helper pods in which that run works.
+	if state.Holds && len(o.Cluster.Busy) > 0 {
 		return nil, &base.Error{Class: base.ErrInUse, Op: "resume", Path: o.Cluster.Busy[0],
 			Err: base.ErrOtherRun, Advice: o.Cluster.Next}
 	}
-	// unrepaired: servers are held, but no finished repair waits, and no resume has begun. Such a
-	// store may be too damaged for resume to read it.
+	// unrepaired is true if servers are held, but no repair is done and no resume has begun. For
+	// example, the operator has declined the preview of the repair.
 	unrepaired := state.Holds && state.Resume == nil && o.Cluster.Phase != backup.Done
+	// Only end the hold if an earlier resume has done all the rest. Do the same for a part of the
+	// cluster that has no repaired store.
 	if t.isEnding() || !t.entireCluster && (unrepaired || len(t.given.Of(deploy.TiKV)) == 0) {
 		return a.endHold(ctx, o.DryRun, yes)
 	}
@@ -71,7 +75,9 @@ func (a *app) resumeDeployment(ctx context.Context, o resume.Options, yes bool) 
 	cannotRead := base.Unreadable(err) || errors.Is(err, base.ErrNotStore) ||
 		errors.Is(err, base.ErrInUse) && !errors.Is(err, base.ErrOtherRun)
 	switch {
-	// Only the hold is left to end if there is no repair, or if an earlier resume has done all.
+	// resume.Run had nothing to do in three cases, but the hold must still end. It has found no
+	// repair. Or it could not read an unrepaired store, which may be damaged. Or an earlier resume
+	// has done all steps (StateBefore).
 	case state.Holds && !l.confirmed && (resume.FoundNoRepair(err) || unrepaired && cannotRead),
 		state.Holds && err == nil && res.State == resume.StateBefore:
 		return a.endHold(ctx, o.DryRun, yes)
@@ -81,14 +87,16 @@ func (a *app) resumeDeployment(ctx context.Context, o resume.Options, yes bool) 
 	return res, err
 }
 
-// startPD returns the change that starts the remaining members. These are known only after their
-// directories are read.
+// startPD returns the change that starts the members of PD that are not left out. That list can
+// change while resume reads their directories, so each call builds it anew.
 func (l *launch) startPD() deploy.Change {
 	return l.deployed.Start(l.deployed.remaining(deploy.OfPD...))
 }
 
-// finalChange returns the change that hands the servers back to the deployment. It is empty while
-// clients have to stay held.
+// finalChange returns the change that hands the servers back to the deployment. It is empty while a
+// held client has to wait for people. The late clients, such as TiFlash and TiCDC, always wait:
+// they have state from before the repair. TiDB waits if steps has one of KindCounters, in which
+// people raise TiDB's counters before applications connect.
 func (l *launch) finalChange(steps []restart.Step) deploy.Change {
 	t := l.deployed
 	waiting := t.clientsToStart(deploy.LateClients...)
@@ -101,6 +109,7 @@ func (l *launch) finalChange(steps []restart.Step) deploy.Change {
 	return t.Finish(slices.Concat(t.remaining(deploy.Servers...), l.tidb))
 }
 
+// newLauncher returns the functions with which resume.Run stops and starts the servers.
 func (l *launch) newLauncher(ctx context.Context) *resume.Launcher {
 	t, state := l.deployed, l.deployed.State()
 	launcher := &resume.Launcher{Stopped: l.pd.readStoppedMembers, Choose: l.pd.choose,
@@ -133,7 +142,7 @@ func (l *launch) newLauncher(ctx context.Context) *resume.Launcher {
 	}
 	if len(l.tidb) > 0 {
 		launcher.TiDB = func(ctx context.Context) error {
-			// A TiDB runs already if a release has begun this resume.
+			// Restart, because TiDB may run already, with state from before the repair.
 			l.tidbErr = t.Restart(l.tidb).Run(ctx)
 			return l.tidbErr
 		}
@@ -161,15 +170,17 @@ func (l *launch) showPreview(steps []restart.Step) {
 	}
 }
 
-// finish hands the servers back, and adds the steps that are left to the result.
+// finish hands the servers back to the deployment. It adds the steps that people still have to do
+// to res.Left.
 func (l *launch) finish(ctx context.Context, res *resume.Result) {
 	t := l.deployed
 	if restart.Has(res.Steps, restart.KindCounters) && len(l.tidb) > 0 {
 		res.Left = slices.Insert(res.Left, 0, t.startByHand(
 			"Keep applications from connecting to TiDB, and start it", t.Start(l.tidb)))
 	}
-	// TiKV serves, so the operator gets the lines that have failed.
-	leave := func(c deploy.Change, err error) {
+	// TiKV serves by now, so a failed change does not end resume at once. The operator gets its
+	// commands as a step, and the run fails at its end.
+	reportIfFailed := func(c deploy.Change, err error) {
 		if err == nil {
 			return
 		}
@@ -179,9 +190,9 @@ func (l *launch) finish(ctx context.Context, res *resume.Result) {
 		l.FailWith(&base.Error{Class: base.ErrPartial, Op: "resume", Err: err,
 			Advice: advice.Words("TiKV serves: do the steps that are left for you")})
 	}
-	leave(t.Restart(l.tidb), l.tidbErr)
+	reportIfFailed(t.Restart(l.tidb), l.tidbErr)
 	last := l.finalChange(res.Steps)
-	leave(last, last.Run(ctx))
+	reportIfFailed(last, last.Run(ctx))
 	if t.entireCluster {
 		res.Left = slices.Concat(res.Left, t.remainingClientSteps(),
 			t.LeftToDo(t.leftOut))
@@ -189,8 +200,8 @@ func (l *launch) finish(ctx context.Context, res *resume.Result) {
 	t.spellRequests(res)
 }
 
-// startByHand returns the step with which people make some changes. If they cannot type these,
-// another resume makes them: see endHold.
+// startByHand returns a step with the title what, and the shell commands of changes. On Kubernetes,
+// a change has no such commands. The step then says to run resume again, whose endHold makes it.
 func (t *deployed) startByHand(what string, changes ...deploy.Change) restart.Step {
 	step := restart.Step{What: what}
 	for _, c := range changes {
@@ -220,8 +231,9 @@ func (t *deployed) remainingClientSteps() (steps []restart.Step) {
 	return steps
 }
 
-// firstMember returns the member of PD that gets the requests. If all members are lost, the new PD
-// has the address of an old one.
+// firstMember returns the member of PD that gets the requests. It prefers a remaining member that
+// runs, then any remaining one. If all are left out, it takes one of those: a new PD has the
+// address of an old member. Without any member, it returns the zero Node.
 func (t *deployed) firstMember() deploy.Node {
 	left := t.remaining(deploy.PD)
 	return slices.Concat(left.Among(t.State().Running), left, t.Nodes.Of(deploy.PD),
@@ -240,7 +252,8 @@ func (t *deployed) setWayToPD(ctx context.Context, o *resume.Options) (err error
 	return nil
 }
 
-// spellRequests makes the requests to PD in a result work on the control host.
+// spellRequests rewrites the curl commands in a result, so that they work on the control host. On
+// Kubernetes, for example, curl has to run in the pod of PD.
 func (t *deployed) spellRequests(res *resume.Result) {
 	curl := t.Curl(t.firstMember())
 	spell := func(lines []string) {
@@ -266,6 +279,8 @@ func (a *app) afterRepairDoc(in restart.Input, repaired ...string) *console.Doc 
 		in.PD = new(*in.PD)
 		in.PD.HasMeta = false
 	}
+	// resume does most steps itself here. Adjust the input, so that BeforeStart lists only those
+	// for people. resume reads PD, even if the repair has not.
 	in.PDUnseen = false
 	if in.Revival() != nil { // resume chooses the member, and asks
 		in.ReviveAt = "one member"
@@ -274,6 +289,7 @@ func (a *app) afterRepairDoc(in restart.Input, repaired ...string) *console.Doc 
 	if len(a.deployed.remaining(deploy.TiDB)) == 0 {
 		what = "starts PD and TiKV"
 	} else if in.Repair != nil && !in.Repair.Counters.Holds() {
+		// TiDB's counters may be behind the data. People then start TiDB, and raise them.
 		what = "stops the clients, and starts PD and TiKV"
 	}
 	return look.RestartDoc(append(restart.BeforeStart(in), restart.Step{

@@ -12,9 +12,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
-// refuseIfMixed returns the state of the cluster. The state is mixed while a repair is unfinished
-// or partly undone. Then refuseIfMixed returns an error, unless allowed accepts the state. If
-// another run is at work, it leaves the refusal to the lock of the store.
+// refuseIfMixed returns the state of the cluster's repair, and an error if that state is mixed: the
+// repair is unfinished, or undone on only some stores. The stores then do not fit together.
+//
+// A mixed state is no error in two cases. The function allowed, which may be nil, accepts it. Or
+// another run has locked a store (Busy): the command then fails at that lock, with a better
+// message.
 func (a *app) refuseIfMixed(ctx context.Context, command string, given []console.Store,
 	allowed func(backup.State) bool) (backup.State, error) {
 	s := a.State(ctx, given)
@@ -37,16 +40,21 @@ func (a *app) checkBeforeRepair(ctx context.Context, command string, stores []co
 		return s.Phase == backup.Unfinished && s.GivenFenced
 	})
 	return func(err error) error {
+		// A store refuses with ErrPlanMismatch, and its advice covers only its own directory.
+		// s.Next is the next step for the entire cluster, and s.Undo the undo of all its stores.
 		next := slices.Clone(base.Advice(err))
 		switch {
 		case !s.Mixed() || !errors.Is(console.ClassOf(err), base.ErrPlanMismatch):
 			return err
-		case next.Suggests("status"): // it is another command
+		// Another command has begun the unfinished repair. Say how to go on with that one.
+		case next.Suggests("status"):
 			return advise(err, s.Next)
-		case !next.Suggests("undo"): // the repair cannot be finished
+		// The repair cannot be finished. It must be undone before the store's advice can help.
+		case !next.Suggests("undo"):
 			return advise(err, advice.Say("%s; then: %s", s.Undo, next))
 		}
-		for i := range next { // a store knows only its own directory
+		// The store suggests undo. Replace that command by the one for all stores.
+		for i := range next {
 			if next[i : i+1].Suggests("undo") {
 				next[i] = s.Undo[0]
 			}

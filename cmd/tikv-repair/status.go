@@ -85,7 +85,9 @@ func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 	return a.FirstError(errs)
 }
 
-// withResume returns the state with the resume that this user has begun, and not finished.
+// withResume returns s with resume as its next step, if a resume has begun and not finished. The
+// stores do not record that. On Kubernetes the hold does (withHold), and elsewhere a file in this
+// user's cache. A mixed repair keeps its own next step.
 func (a *app) withResume(s backup.State, dirs []*backup.DirStatus) backup.State {
 	if s.Mixed() || a.deployed.stopsServers() {
 		return a.deployed.withHold(s)
@@ -178,12 +180,14 @@ func verdictOf(s backup.State) (console.Mark, string) {
 		return console.Warning, fmt.Sprintf("another run of tikv-repair is at work on %s. "+
 			"Start no TiKV", look.SomeDirs(s.Busy))
 	}
+	// NotGiven counts stores of the repair that were not asked. NotReached were asked in vain.
 	if s.NotGiven > 0 {
 		mark, verdict = console.Warning, verdict+". Not given: "+s.Missing()
 	}
 	if len(s.NotReached) > 0 {
 		verdict += ". Not reached: " + look.SomeDirs(s.NotReached)
 	}
+	// Marked are the stores with a panic_mark_file that is no fence of a repair.
 	if len(s.Marked) > 0 {
 		marked := "panic_mark_file keeps TiKV from starting on " +
 			look.Stores(len(s.Marked), s.Stores)

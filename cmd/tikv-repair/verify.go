@@ -83,6 +83,8 @@ type verifyArgs struct {
 
 var askVerify = ask.New("verify", verifyStore)
 
+// verifyStore verifies that one store is at T, as a rewind to T leaves it. The result holds only if
+// there is no violation, and all of the store could be read.
 func verifyStore(j look.Job, ctx context.Context, o verifyArgs) (v verifyAnswer, err error) {
 	t := o.T
 	if t == 0 {
@@ -102,8 +104,12 @@ func verifyStore(j look.Job, ctx context.Context, o verifyArgs) (v verifyAnswer,
 	if err != nil {
 		return v, err
 	}
+	// After an earlier rewind to a time before t, the store has nothing newer than t either. But it
+	// lacks versions of t, and reset cannot bring them back. before is that problem, or nil.
 	before, err := agent.RewoundBefore(s, t)
-	unread := base.Unreadable(err) // the backup of an earlier repair
+	// That test reads the backups of earlier repairs. If it meets damage, the result is still
+	// printed, and FailWith fails the run at its end.
+	unread := base.Unreadable(err)
 	if err != nil && !unread {
 		return v, err
 	}
