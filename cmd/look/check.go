@@ -80,8 +80,9 @@ type checkRun struct {
 	Stores   []checkedStore   `json:"stores"`
 	PD       []checkedPD      `json:"pd,omitempty"`
 	Together *checkedTogether `json:"together,omitempty"`
-	// State is set if the stores do not fit together.
+	// State points to the field state if the last repair is mixed. Otherwise it is nil.
 	State *backup.State `json:"cluster_state,omitempty"`
+	// failures has the directories that could not be checked (Failed), and the first such error.
 	failures
 
 	diagnosis
@@ -139,8 +140,10 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 	// For check, an unreadable sector has the exit status of a problem that it has found.
 	a.badSectorClass = base.ErrProblems
 	c.given, c.nodes = a.names(all), a.Nodes
-	// Decide whether the directories count as a cluster (Joined), or as one store alone. Members of
-	// PD that run, and nodes that are gone, are part of it without a directory.
+	// Joined says that the directories are judged as a cluster, and not as one store alone. Several
+	// stores always are. A single store is if PD is given too, or if the deployment has no other
+	// server. On Kubernetes (Live), a running PD or a node that is gone also makes it a cluster.
+	// With --for (Release), a single store always stands alone.
 	isEntireCluster := len(c.nodes.Stores) == 1 && len(c.nodes.PDs) == 0
 	o.Joined = len(c.stores) > 1 || o.Release == "" && (len(c.pds) > 0 || isEntireCluster)
 	if live := c.nodes.Live; live != nil && o.Release == "" {
@@ -160,25 +163,29 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 	if err := a.inspectAll(ctx, c); err != nil {
 		return err
 	}
-	// c.first is the error of the first directory that could not be checked.
-	if c.first != nil && len(all) == 1 && !a.JSON {
-		return c.first
+	// c.firstErr is the error of the first directory that could not be checked.
+	if c.firstErr != nil && len(all) == 1 && !a.JSON {
+		return c.firstErr
 	}
 	c.addToPage(a.Page)
 	next := c.next()
 	next.text = a.Fit(next.text)
+	// Holes are sectors that a disk of this machine cannot read. hasBadSectors also covers other
+	// hosts.
 	if c.hasBadSectors || len(a.rescue.Holes()) > 0 {
 		next = nextStep{} // reportFailingDisk gives the advice: copy the store first
 	}
 	if err := a.OutputDoc(c, c.doc(next)); err != nil {
 		return err
 	}
-	// Choose the exit status. Told keeps the verdict from being printed twice.
+	// Choose the exit status. Told keeps the verdict from being printed twice. Gone.Class is set if
+	// a node of the deployment is silent or empty. That fails the check, even if all other nodes
+	// are sound.
 	switch mark, verdict := c.verdict(); {
-	case c.first != nil && len(all) == 1:
-		return c.first
-	case c.first != nil:
-		return a.Told(&base.Error{Class: console.ClassOf(c.first), Op: "check", Reason: verdict})
+	case c.firstErr != nil && len(all) == 1:
+		return c.firstErr
+	case c.firstErr != nil:
+		return a.Told(&base.Error{Class: console.ClassOf(c.firstErr), Op: "check", Reason: verdict})
 	case mark == console.Failed || c.nodes.Gone.Class != nil:
 		return a.Told(&base.Error{Class: cmp.Or(c.nodes.Gone.Class, base.ErrProblems), Op: "check",
 			Reason: verdict, Advice: next.text})
@@ -236,6 +243,7 @@ func (a *App) checkEach(ctx context.Context, c *checkRun) ([]*check.PDResult, er
 		return nil, err
 	}
 	c.compareOptions = a.newCompareOptions(members, c.options.SafePoint)
+	// Let each store compute the sums of its replicas while it reads them, for the comparison.
 	if len(c.stores) > 1 && !c.options.Quick {
 		c.options.Sums = new(c.compareOptions.Rule())
 	}
@@ -267,7 +275,9 @@ func (a *App) checkTogether(ctx context.Context, c *checkRun, members []*check.P
 	*t = check.Together{More: map[string]uint64{}, NotChecked: []string{}}
 	if c.options.Joined {
 		*t = *check.CheckTogether(results, len(c.stores)-len(results))
-		if c.hasRunningStore() { // each store was read at another moment
+		// Running stores were read at different moments, so their differences mean nothing. Keep
+		// only the problems about missing stores.
+		if c.hasRunningStore() {
 			t.Problems = slices.DeleteFunc(t.Problems,
 				func(p problem.Problem) bool { return !isAboutMissing(p) })
 		} else if err := a.checkReplicas(ctx, c, t); err != nil {
@@ -277,6 +287,7 @@ func (a *App) checkTogether(ctx context.Context, c *checkRun, members []*check.P
 	if c.nodes.Live.hasRunningPD() {
 		t.NotChecked = append(t.NotChecked, "the files of PD: it runs")
 	} else {
+		// WithPD adds the problems between PD and the stores.
 		t.WithPD(members, results)
 	}
 	if err := a.diagnose(ctx, c); err != nil {
@@ -382,7 +393,8 @@ func checkStore(a Job, ctx context.Context, args checkArgs) (c checkAnswer, err 
 		c.result, err = check.Check(ctx, fs, a.Dir, o)
 		return err
 	})
-	if args.MayRun && errors.Is(err, base.ErrInUse) { // this start has not crashed
+	// TiKV has kept its lock, so it has not crashed this time. Read it as a running store.
+	if args.MayRun && errors.Is(err, base.ErrInUse) {
 		o.Open = a.allowRunning(o.Open)
 		c.result, err = check.Check(ctx, fs, a.Dir, o)
 	}
@@ -391,6 +403,7 @@ func checkStore(a Job, ctx context.Context, args checkArgs) (c checkAnswer, err 
 	}
 	c.result.Problems, c.Holes = a.withFailingDiskAdvice(c.result.Problems),
 		len(a.rescue.Holes()) > 0
+	// At a far end, Name is HOST:DIR. The result must then be packed for the control host.
 	if a.Name != a.Dir {
 		c.Packed = new(c.result.Pack())
 	}

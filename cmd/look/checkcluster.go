@@ -14,17 +14,28 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/report"
 )
 
+// This file finds out which stores a repair of the cluster could use, and which it would have to
+// give up. It tells these apart:
+//   - A usable store was given to check, and belongs to the cluster. It may be damaged.
+//   - An unusable directory was given too, but is empty, unreadable, or of another cluster.
+//   - A gone node is a server of --tiup or --kube that is silent or empty. check has not read it.
+//   - An unseen store is an id that PD or a region lists, and that no usable store has.
+//   - The missing stores are the gone and the unseen ones together. The suggested recover names
+//     them in --failed-stores.
+
 // Gone are the nodes of a deployment that check goes on without: their host is silent, or their
 // directory is empty. They may come back, so only the operator can call them lost.
 type Gone struct {
 	Stores []MissingStore
-	// Others are members of PD, clients, and stores that PD has removed. Members counts the
-	// members.
+	// Others names the gone nodes that are not in Stores: members of PD, clients, and stores that
+	// PD has removed. Members is the number of members of PD among them.
 	Others  []string
 	Members int
-	// Without are the values of --without for the Others that no MissingStore.Host covers.
+	// Without names the Others for the --without of a suggested command. It omits those on the Host
+	// of a MissingStore, because naming that host leaves them out already.
 	Without []string
-	// WithoutAtResume lacks the members that answer: resume may need one of them for a new PD.
+	// WithoutAtResume is the same for resume. It also omits the members of PD whose host answers,
+	// because resume may need one of them for a new PD.
 	WithoutAtResume []string
 	// Class decides the exit status. It is nil if no node is gone.
 	Class error
@@ -36,8 +47,9 @@ const (
 	NoAnswer = "no answer"
 )
 
-// MissingStore is a store of the cluster that check has not seen. Without PD, it has either an id
-// or a node.
+// MissingStore is a store of the cluster for which check has no usable directory. The regions know
+// a store by its ID, and a deployment by its Node. Only the Address in PD links the two. So without
+// PD, either ID is 0 or Node is "".
 type MissingStore struct {
 	ID      uint64
 	Address string
@@ -98,19 +110,21 @@ func (a *App) diagnose(ctx context.Context, c *checkRun) error {
 		// --for and --checksums ask a narrower question.
 		sound && (c.options.Release != "" || c.options.Checksums),
 		sound && c.state.Next.Suggests("resume"), // the operator has chosen a repair already
-		// No rehearsal is possible on these stores.
+		// recover refuses partitioned-raft-kv (Tablets), and a store that is given twice. It also
+		// refuses a running store, unless the deployment stops it first (Live).
 		slices.ContainsFunc(c.Stores, func(s checkedStore) bool { return s.Tablets }),
 		c.hasRunningStore() && (c.nodes.Live == nil || c.options.Checksums),
 		slices.ContainsFunc(c.together.Problems, is[*problem.StoreTwice]):
 		return nil
 	}
 	a.readClusterOfPD(c)
-	if !c.sortStores() {
+	if !c.classifyStores() {
 		return nil
 	}
 	c.findMissing()
 	c.noQuorum = len(c.missing) > 0 && slices.ContainsFunc(c.together.Problems, showsNoQuorum)
 	if c.hasRunningStore() {
+		// A rehearsal needs stopped stores, so guess the command.
 		c.recovery = c.foreseeRecovery()
 		return nil
 	}
@@ -134,6 +148,9 @@ func (a *App) diagnose(ctx context.Context, c *checkRun) error {
 // isPartOfDeployment tells whether the operator has named only some stores of a deployment.
 func (c *checkRun) isPartOfDeployment() bool { return len(c.nodes.Stores) > len(c.stores) }
 
+// showsNoQuorum tells whether a problem shows keys that the given stores cannot serve alone. Either
+// a region has no majority of its voters on them (Leaderless). Or none of them has a region for
+// some keys, and a store that was not given may have it (Unseen).
 func showsNoQuorum(p problem.Problem) bool {
 	switch p := p.(type) {
 	case *problem.StoreAbsent:
@@ -144,7 +161,9 @@ func showsNoQuorum(p problem.Problem) bool {
 	return false
 }
 
-// readClusterOfPD reads the given members of PD, if they know the cluster of a store.
+// readClusterOfPD sets c.pd and c.pdReport from the given members of PD. It ignores a PD of another
+// cluster: some stores know their cluster id, and none has that of PD. If PD runs, only c.pd is
+// set, from its answer over the network.
 func (a *App) readClusterOfPD(c *checkRun) {
 	if c.nodes.Live.hasRunningPD() {
 		c.pd = c.nodes.Live.PD
@@ -158,17 +177,17 @@ func (a *App) readClusterOfPD(c *checkRun) {
 		return
 	}
 	e := pd.Evidence
-	named := slices.DeleteFunc(slices.Clone(c.Stores),
+	withClusterID := slices.DeleteFunc(slices.Clone(c.Stores),
 		func(s checkedStore) bool { return s.ClusterID == 0 })
 	isOfPD := func(s checkedStore) bool { return s.ClusterID == e.ClusterID }
-	if len(named) == 0 || slices.ContainsFunc(named, isOfPD) {
+	if len(withClusterID) == 0 || slices.ContainsFunc(withClusterID, isOfPD) {
 		c.pd, c.pdReport = &e.Summary, []*plan.PDReport{report.FromPD(e, a.Version)}
 	}
 }
 
-// sortStores divides the directories into usable and unusable ones. It returns false if no store is
-// usable, or if nothing tells which cluster the operator means.
-func (c *checkRun) sortStores() bool {
+// classifyStores divides the directories into usable and unusable ones. It returns false if no
+// store is usable, or if nothing tells which cluster the operator means.
+func (c *checkRun) classifyStores() bool {
 	for _, dir := range c.empty {
 		c.unusable = append(c.unusable, unusableDir{dir: dir, why: "has no data", empty: true})
 	}
@@ -191,35 +210,42 @@ func (c *checkRun) sortStores() bool {
 	return known && len(c.usable) > 0
 }
 
-// findCluster returns the cluster of PD, or else that of most stores. The id is 0 if no store
-// knows its own. known is false if the stores contradict each other without a majority.
+// findCluster returns the id of the cluster that the operator means. That is the id in PD. Without
+// PD, it is the id of more than half of the stores that know theirs.
+//
+// If no store knows its cluster, nothing is in conflict: the id is 0, and known is true. If the
+// directories contradict each other without a majority, known is false.
 func (c *checkRun) findCluster() (id uint64, known bool) {
 	if c.pd != nil {
 		return c.pd.ClusterID, true
 	}
-	stores, named := map[uint64]int{}, 0
+	stores, withClusterID := map[uint64]int{}, 0
 	for _, s := range c.Stores {
 		if s.ClusterID != 0 {
 			stores[s.ClusterID]++
-			named++
+			withClusterID++
 		}
 	}
-	// It is the word of one store against that of PD, and a repair would give it to the others.
-	if named == 1 && len(c.Stores) > 1 &&
+	// Only one of several stores knows its cluster, and PD has another id (ClusterMix). Do not
+	// trust that store: a repair would write its cluster id into the other stores.
+	if withClusterID == 1 && len(c.Stores) > 1 &&
 		slices.ContainsFunc(c.allProblems(), is[*problem.ClusterMix]) {
 		return 0, false
 	}
 	for id, n := range stores {
-		if 2*n > named {
+		if 2*n > withClusterID {
 			return id, true
 		}
 	}
-	return 0, named == 0
+	return 0, withClusterID == 0
 }
 
-// findMissing adds the stores that PD or a region lists, and that are not among the usable ones.
-// A store without an id may be any of these, unless PD knows its address. Then findMissing adds
-// none, and leaves that to the rehearsal.
+// findMissing adds the unseen stores to c.missing.
+//
+// A usable store that has lost its id needs care, because it is itself one of the unseen ids. If PD
+// knows its address, that tells which one, and this id is not missing. Otherwise it could be any of
+// them. findMissing then adds only the ids at the addresses of gone nodes, and the rehearsal finds
+// the rest.
 func (c *checkRun) findMissing() {
 	unseen := c.findUnseen()
 	for _, s := range c.usable {
@@ -229,7 +255,9 @@ func (c *checkRun) findMissing() {
 		i := slices.IndexFunc(unseen,
 			func(m MissingStore) bool { return m.Address != "" && m.Address == s.Address })
 		if i < 0 {
-			unseen = slices.DeleteFunc(unseen, func(m MissingStore) bool { return c.goneAt(m) < 0 })
+			unseen = slices.DeleteFunc(unseen, func(m MissingStore) bool {
+				return c.indexOfGoneNode(m) < 0
+			})
 		} else {
 			unseen = slices.Delete(unseen, i, i+1)
 		}
@@ -264,19 +292,20 @@ func (c *checkRun) findUnseen() (unseen []MissingStore) {
 	return unseen
 }
 
-// goneAt returns the place in c.missing of the node of a deployment that has the address of a
-// store; -1 if there is none.
-func (c *checkRun) goneAt(store MissingStore) int {
+// indexOfGoneNode returns the index in c.missing of the gone node that has the address of store; -1
+// if there is none.
+func (c *checkRun) indexOfGoneNode(store MissingStore) int {
 	return slices.IndexFunc(c.missing,
 		func(m MissingStore) bool { return m.Node != "" && m.Address == store.Address })
 }
 
-// addMissing adds a store with an id. It returns false if that store is known to be missing.
+// addMissing adds a store with an id to c.missing. If the list has it as a gone node without an id,
+// that entry gets the id. addMissing returns false if the id was in the list already.
 func (c *checkRun) addMissing(store MissingStore) bool {
 	if slices.ContainsFunc(c.missing, func(m MissingStore) bool { return m.ID == store.ID }) {
 		return false
 	}
-	if i := c.goneAt(store); i >= 0 && c.missing[i].ID == 0 {
+	if i := c.indexOfGoneNode(store); i >= 0 && c.missing[i].ID == 0 {
 		c.missing[i].ID = store.ID
 	} else {
 		c.missing = append(c.missing, store)
@@ -284,8 +313,10 @@ func (c *checkRun) addMissing(store MissingStore) bool {
 	return true
 }
 
-// unfitProblem returns the problem of stores that look sound, and still need a repair: p, the plan
-// without T, changes them, or they need a rewind. Otherwise it returns nil.
+// unfitProblem returns a problem for stores that show no error, and still need a repair. Disk
+// snapshots from different moments are an example. p is the rehearsed plan without a rewind, and
+// rewinds says that check suggests a rewind. The result is nil if p changes no store (Busy is 0),
+// and no rewind is needed.
 func (c *checkRun) unfitProblem(p *plan.Plan, rewinds bool) *problem.StoresUnfit {
 	u := &problem.StoresUnfit{Regions: len(p.Regions), Dirs: c.usableDirs(),
 		Repaired: c.state.Phase == backup.Done && !strings.HasPrefix(c.state.RepairID, "clean")}

@@ -19,6 +19,8 @@ var askLoad = ask.New("check/load", func(j Job, _ context.Context, _ ask.None) (
 // interrupted.
 func (a *App) adviseEarly(ctx context.Context, full *checkRun) error {
 	o := full.options
+	// There is no early advice for one store alone (not Joined), or for a reduced check. And if
+	// parts of the cluster are outside of the deployment, check never suggests recover.
 	if !o.Joined || o.Quick || o.Checksums || full.nodes.Live.adviseOutside() != nil {
 		return nil
 	}
@@ -36,6 +38,7 @@ func (a *App) adviseEarly(ctx context.Context, full *checkRun) error {
 	if err := a.inspectAll(ctx, &quick); err != nil {
 		return err
 	}
+	// If PD needs a repair first, recover is not the next command.
 	if !quick.needsRecover() || quick.nextOfPD() != nil {
 		return nil
 	}

@@ -15,8 +15,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair"
 )
 
-// Live describes a deployment that stops its servers itself, and only for a repair. So check meets
-// servers that run, and others that crash again and again. The methods accept nil.
+// Live describes a cluster on Kubernetes at the time of a check. There, only a repair stops the
+// servers. So check meets servers that run, and others that crash and restart again and again. For
+// any other cluster, the Live is nil; all methods accept that.
 type Live struct {
 	// Running are the directories of the servers that run, and have not just crashed.
 	Running []string
@@ -28,7 +29,8 @@ type Live struct {
 	Holds bool
 	// Outside names the parts of the cluster that the deployment can neither reach nor stop.
 	Outside []string
-	// Curl and HasMoved are those of deploy.Deployment.
+	// Curl replaces the word curl in a suggested request to PD. HasMoved tells whether a peer URL
+	// belongs to another deployment, as after a restore into another namespace.
 	Curl     string
 	HasMoved func(peerURL string) bool
 }
@@ -48,7 +50,9 @@ func (l *Live) isNewStore(s checkedStore) bool {
 
 var unknownSafePoint = new(problem.UnknownSafePoint).Name()
 
-// standInForPD gives a rehearsal what the command will read when it has stopped PD.
+// standInForPD adjusts the options of a rehearsal, the silent dry run of a repair, while PD runs.
+// The real command will stop PD and read its files, but the rehearsal cannot. So it accepts an
+// unknown GC safe point, and takes the stores of TiFlash from PD's answer over the network.
 func (l *Live) standInForPD(o *plan.Options) {
 	if !l.hasRunningPD() {
 		return
@@ -67,8 +71,9 @@ func (l *Live) adviseStop() advice.Text {
 	return advice.Words("the command asks, and then stops the whole cluster")
 }
 
-// adviseOutside takes the place of any advice about missing servers, and of any repair of the
-// cluster, if check has seen only a part of it. Otherwise it returns nil.
+// adviseOutside returns the advice for a cluster that has parts in l.Outside; nil if it has none.
+// The servers of these parts look missing, but may be sound. So check prints this advice instead of
+// a repair that would give them up.
 func (l *Live) adviseOutside() advice.Text {
 	if l == nil || len(l.Outside) == 0 {
 		return nil
@@ -120,13 +125,18 @@ func (c *checkRun) foreseeRecovery() *recoverRehearsal {
 		rehearsal: rehearsal{err: repair.ErrTooLong}}
 }
 
-// nextOfRunning returns the next step for a cluster that may still serve, so that check does not
-// advise an outage. Its text is nil if no store runs, or if only recover can help.
+// nextOfRunning returns the next step if TiKV runs on some stores. The cluster may still serve, and
+// recover would stop it. So nextOfRunning prefers milder steps, such as the repair of one store.
+//
+// Its text is nil if it has no such step, for example if no store runs, or if regions have no
+// quorum. The caller then tries its other rules.
 func (c *checkRun) nextOfRunning() nextStep {
 	if !c.hasRunningStore() || c.options.Checksums || c.noQuorum {
 		return nextStep{}
 	}
-	if c.recovery == nil { // diagnose has not judged the cluster
+	// check has not judged the entire cluster. If the operator has named only some stores, and
+	// these have no error, suggest a check of all.
+	if c.recovery == nil {
 		if len(c.errors()) > 0 || !c.isPartOfDeployment() {
 			return nextStep{}
 		}
@@ -162,7 +172,9 @@ func (c *checkRun) nextOfRunning() nextStep {
 		next = joinAdvice(next, advice.Words("TiKV does not run on "+SomeDirs(down)+
 			". Search docs/errors.md for the last lines of its log"))
 	}
-	// Stores of different moments have no error of their own, and some of them start.
+	// A store is down, PD has not answered, or servers are held. check cannot tell whether the
+	// cluster serves. Stores from snapshots of different moments also look like this: none has an
+	// error, and only some start. So the operator must decide.
 	next = joinAdvice(next, advice.Say("if the cluster serves, it needs no repair; ONLY if it does not, "+
 		"or if its volumes come from snapshots, stop and repair it. That may delete the last "+
 		"seconds: %s", c.recoverCommand(c.missing)))

@@ -12,6 +12,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair"
 )
 
+// This file chooses the advice with which check ends. It uses these results of the run:
+//   - c.recovery is the rehearsal of recover, a silent dry run; nil if there was none. Its plan is
+//     nil if it has ended before it had one.
+//   - c.state describes the last repair. If c.state.Next suggests resume, that repair is done, and
+//     the cluster waits for its start.
+//   - c.usable are the given stores that a repair can use, and c.unusable the other directories,
+//     such as empty ones. c.missing are the stores of the cluster without a usable directory.
+//   - c.noQuorum says that some keys cannot be served without the missing stores.
+
 // nextStep is the one piece of advice with which check ends. checkRun.next chooses it from the
 // problems, and from the rehearsals: silent dry runs of the repairs that might help.
 type nextStep struct {
@@ -41,10 +50,12 @@ func (c *checkRun) errorsOfStores() []problem.Problem {
 	})
 }
 
-// nextOfPD returns what to do about PD before the stores, whose repair reads it; nil if there is
-// nothing. After a repair, resume raises PD's ids.
+// nextOfPD returns the advice for the errors of PD; nil if there is none. PD comes before the
+// stores, because their repair reads PD.
 func (c *checkRun) nextOfPD() advice.Text {
 	errors := c.errors()
+	// PDIDs says that PD would give out ids that the stores use. If resume will follow, that needs
+	// no advice, because resume raises the ids.
 	if c.needsRecover() || c.state.Next.Suggests("resume") {
 		errors = slices.DeleteFunc(errors, is[*problem.PDIDs])
 	}
@@ -64,7 +75,9 @@ func (c *checkRun) next() nextStep {
 	switch {
 	case c.State != nil: // a mixed repair, which also explains why the stores differ
 		return nextStep{c.State.Next, func(problem.Problem) bool { return true }}
-	case len(c.Failed) > len(c.empty): // a repair of the other stores would take these for lost
+	// A directory could not be checked, and is not just empty. Suggest nothing: a repair of the
+	// other stores would take it for lost.
+	case len(c.Failed) > len(c.empty):
 		return nextStep{}
 	case len(errors) == 0 && slices.ContainsFunc(all, is[*problem.Fenced]):
 		return nextStep{advice.Say("`status %D`", c.stores), is[*problem.Fenced]}
@@ -74,6 +87,7 @@ func (c *checkRun) next() nextStep {
 	}
 	if next := c.nextOfPD(); next != nil {
 		return nextStep{next, func(p problem.Problem) bool {
+			// The step cures a member that cannot start only if it contains that member's command.
 			return is[*problem.PDStart](p) && strings.Contains(next.String(), problem.Next(p))
 		}}
 	}
@@ -96,7 +110,7 @@ func (c *checkRun) next() nextStep {
 
 // nextOfErrors returns the next step for errors that recover does not repair.
 func (c *checkRun) nextOfErrors(errors []problem.Problem) nextStep {
-	// A store with damaged files still runs.
+	// TiKV runs on a store with damaged files. It must stop before check can rehearse a mend.
 	for _, s := range c.Stores {
 		if s.Running && needOf(s.CheckResult) == needsFiles {
 			return nextStep{joinAdvice(c.adviseCopy(),
@@ -118,7 +132,8 @@ func (c *checkRun) nextOfErrors(errors []problem.Problem) nextStep {
 		(len(r.refusals) > 0 || slices.ContainsFunc(errors, isCuredByRecover)) {
 		return c.nextOfUnchanged()
 	}
-	// check may have seen only a part of the cluster.
+	// A single store may need mend or tombstone. Several stores that are only a part of their
+	// deployment are not enough to suggest recover.
 	alone := len(c.given) == 1 && len(c.Stores) == 1
 	if alone {
 		if next := c.nextOfStore(); next.text != nil {
@@ -148,8 +163,8 @@ func (c *checkRun) nextOfErrors(errors []problem.Problem) nextStep {
 	return nextStep{joinAdvice(cases, c.fillInDirs(first, dir)), isError}
 }
 
-// fillInDirs puts directories in place of the placeholders in the next step of a problem. dir has
-// that problem; "": it is one of several directories together.
+// fillInDirs replaces placeholders such as DIR in next, the advice of a problem. dir is the
+// directory that has the problem. It is "" for a problem between several directories.
 func (c *checkRun) fillInDirs(next advice.Text, dir string) advice.Text {
 	if dir != "" {
 		next = next.In(dir)
@@ -160,10 +175,13 @@ func (c *checkRun) fillInDirs(next advice.Text, dir string) advice.Text {
 	return next
 }
 
-// nextOfUnchanged returns the next step for errors about which recover would do nothing.
+// nextOfUnchanged returns the next step if there are errors, but the rehearsed recover would change
+// nothing. Two kinds of errors allow a start all the same, and the advice explains why. If any
+// other error needs its own step, the advice points to these steps.
 func (c *checkRun) nextOfUnchanged() nextStep {
 	var why advice.Text
 	errors := c.errorsOfStores()
+	// explain takes the errors of one kind off the list. If there were any, it adds words to why.
 	explain := func(is func(problem.Problem) bool, words string) {
 		if slices.ContainsFunc(errors, is) {
 			errors, why = slices.DeleteFunc(errors, is), joinAdvice(why, advice.Words(words))
@@ -171,7 +189,8 @@ func (c *checkRun) nextOfUnchanged() nextStep {
 	}
 	explain(is[*problem.TimestampOrder], "recover would leave the records with wrong timestamps, "+
 		"and TiKV starts with them. Check these rows when the cluster runs")
-	// PD may have been cut off together with the stores, and may not know the last safe point.
+	// If stores are missing, the given PD may have been cut off from the cluster, and may not know
+	// the last GC safe point. Differences between replicas may then be the work of GC.
 	if len(c.missing) > 0 {
 		explain(isDifference, "without the missing stores, GC can explain these differences, so "+
 			"recover would change nothing")
@@ -186,12 +205,19 @@ func (c *checkRun) nextOfUnchanged() nextStep {
 	return nextStep{text: next}
 }
 
-// needsOwnStep tells whether an error stays if the cluster starts without the unusable stores.
+// needsOwnStep tells whether the operator must deal with the error p before the cluster starts.
+//
+// That is nearly always so. The exception is an error that comes from an unusable directory, such
+// as a new, empty store: the cluster can start without that directory. check assumes this if all of
+// these hold:
+//   - There is an unusable directory, and no usable store has an error of its own.
+//   - p does not say that the directories belong to different clusters (ClusterMix).
+//   - The rehearsal of recover has made a plan for the usable stores.
 func (c *checkRun) needsOwnStep(p problem.Problem) bool {
-	ofUsable := slices.ContainsFunc(c.usable, func(s checkedStore) bool {
+	usableHasError := slices.ContainsFunc(c.usable, func(s checkedStore) bool {
 		return slices.ContainsFunc(s.Problems, isError)
 	})
-	return len(c.unusable) == 0 || ofUsable || is[*problem.ClusterMix](p) ||
+	return len(c.unusable) == 0 || usableHasError || is[*problem.ClusterMix](p) ||
 		c.recovery == nil || c.recovery.plan == nil
 }
 
@@ -202,15 +228,20 @@ func (c *checkRun) needsRecover() bool {
 	case r == nil:
 		return false
 	case errors.Is(r.err, repair.ErrTooLong):
-		// The outcome is unknown, so decide by the problems. A plan without T counts, too:
-		// findRecoverCommand rehearses further only if that plan calls for a repair.
+		// The rehearsal was cut short, so decide by the problems that check has found. If
+		// planWithoutT is set, the rehearsal has gone on after its first plan, and that counts as a
+		// need too. It goes on only if there is a sign of damage, or if that plan calls for a
+		// repair.
 		return c.noQuorum || r.planWithoutT != nil ||
 			slices.ContainsFunc(c.errorsOfStores(), isCuredByRecover)
 	case r.fails():
 		return false
 	}
+	// Suggest recover if its plan changes a store, or if the last repair asks for it. If recover
+	// was refused before it had a complete plan, its changes are unknown. Then suggest it if check
+	// itself has found a need.
 	needed := c.noQuorum || len(c.errorsOfStores()) > 0
-	return r.changesStores() || needed && r.hidesChanges() || c.state.Next.Suggests("recover")
+	return r.changesStores() || needed && r.isRefusedEarly() || c.state.Next.Suggests("recover")
 }
 
 // command returns a command line with those flags of check that the command has, too.
@@ -230,6 +261,7 @@ func isCuredByMend(p problem.Problem) bool {
 	return mend || isRaftMissing(p) || stopsStart(p)
 }
 
+// stopsStart tells whether a problem is a region record or a raft log on which TiKV would fail.
 func stopsStart(p problem.Problem) bool {
 	return is[*problem.RegionStart](p) || is[*problem.ClusterStart](p) || isBadLog(p)
 }
@@ -243,12 +275,15 @@ func isDifference(p problem.Problem) bool {
 	return is[*problem.OddReplica](p) || is[*problem.NoMajority](p)
 }
 
+// isAboutMissing tells whether a problem only says that stores are missing. These are keys that a
+// store which was not given may hold, peers on such a store, and a new store without data.
 func isAboutMissing(p problem.Problem) bool {
 	gap, ok := p.(*problem.ClusterGap)
 	return ok && gap.Unseen || is[*problem.StoreAbsent](p) || is[*problem.NewStore](p)
 }
 
 // isBadLog tells whether a problem is a damaged log entry of a region that has other replicas.
+// Compacted entries do not count: they were applied, and then truncated on purpose.
 func isBadLog(p problem.Problem) bool {
 	e, ok := problem.Facts(p).(*problem.RaftEntries)
 	return ok && !e.Compacted && len(e.Others) > 0

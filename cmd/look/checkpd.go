@@ -50,7 +50,9 @@ func (a *App) checkPD(dir console.Store) (checkedPD, error) {
 	return c, nil
 }
 
-// refuseTiFlash refuses the stores that PD knows as TiFlash.
+// refuseTiFlash moves the stores that PD knows as TiFlash from c.Stores to the failed directories.
+// KnowTiFlash returns an error for these. In all other results it notes the ids of TiFlash, so that
+// they do not count as missing stores.
 func (a *App) refuseTiFlash(c *checkRun, members []*check.PDResult) {
 	c.Stores = slices.DeleteFunc(c.Stores, func(s checkedStore) bool {
 		err := s.KnowTiFlash(members)
@@ -61,8 +63,14 @@ func (a *App) refuseTiFlash(c *checkRun, members []*check.PDResult) {
 	})
 }
 
-// PDNext returns what to do about the errors of PD; nil if there is none. dirs are all directories
-// of PD and of the stores.
+// PDNext returns the advice for the errors of PD among problems; nil if there are none. dirs are
+// all directories of PD and of the stores.
+//
+// If each error has one command that cures it, the advice joins these commands with &&. Otherwise
+// it suggests inspect --pd-steps, which prints a longer procedure. Three errors need that:
+//   - A member cannot start (PDStart), and no single command cures it.
+//   - PD knows no cluster (PDNew).
+//   - PD would give out ids that the stores use (PDIDs).
 func PDNext(problems []problem.Problem, dirs []string) advice.Text {
 	var next advice.Text
 	seen := map[string]bool{}

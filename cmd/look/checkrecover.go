@@ -15,7 +15,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair"
 )
 
-// This file words the recover that check has rehearsed, and all that it gives up.
+// This file writes the advice to run recover. c.recovery has the flags that check has found in its
+// rehearsals, which are silent dry runs. The command gives up the stores in c.missing. So the
+// advice first says how to bring them back, and names each other loss, before the command.
+//
+// c.nodes describes the deployment of --tiup or --kube. Without one, c.nodes.Stores is nil.
 
 // adviseRecover returns the repair of all stores. It first names all that this repair gives up.
 func (c *checkRun) adviseRecover() advice.Text {
@@ -34,6 +38,9 @@ func (c *checkRun) adviseRecover() advice.Text {
 		return joinAdvice(before, advice.Say("ONLY if they are gone for good, %s: %s", what,
 			c.recoverCommand(c.missing)))
 	}
+	// One store has lost its id, and only the operator knows which of r.candidates it is. Print one
+	// command for each case, in which the other candidates are lost. c.missing already has all
+	// candidates but the last.
 	cases := advice.Say("%s has lost its id. ONLY if the other stores are gone for good, %s",
 		r.dirWithoutID, what)
 	all := slices.Concat(c.missing, r.candidates[len(r.candidates)-1:])
@@ -56,9 +63,10 @@ func (c *checkRun) recoverCommand(lost []MissingStore) advice.Text {
 			nodes = append(nodes, name)
 		}
 	}
-	// Without PD, recover finds the ids of nodes itself, and tells them from those of TiFlash.
-	// That works only if all other stores know their own.
-	if slices.ContainsFunc(lost, isOnlyNode) && c.isIdentified() {
+	// Without PD, lost may list one store twice: as a node without an id, and as an id from the
+	// regions. Such an id may also be one of TiFlash. So name only the nodes, if recover can find
+	// their ids itself. It does so by elimination, which needs the ids of all other stores.
+	if slices.ContainsFunc(lost, lacksStoreID) && c.isIdentified() {
 		ids = nil
 	}
 	flags := slices.Concat(listFlagArgs("--failed-stores", append(nodes, ids...)),
@@ -77,23 +85,25 @@ func (c *checkRun) recoverCommand(lost []MissingStore) advice.Text {
 		flags = append(flags, advice.Arg{Text: "--pd"},
 			advice.Arg{Text: c.pds[i], Kind: advice.Dir})
 	}
-	if c.nodes.Stores != nil { // --without has the unusable nodes
+	// With a deployment, pass all stores: --without already takes the unusable ones out.
+	if c.nodes.Stores != nil {
 		return c.command("recover", flags, c.stores)
 	}
 	return c.command("recover", flags, c.usableDirs())
 }
 
-// isOnlyNode tells whether a missing store is a node of a deployment whose id nobody knows.
-func isOnlyNode(m MissingStore) bool { return m.ID == 0 }
+// lacksStoreID tells whether a missing store is a node of a deployment whose id nobody knows.
+func lacksStoreID(m MissingStore) bool { return m.ID == 0 }
 
-// isIdentified tells whether each store that is not gone is usable, and has its own id.
+// isIdentified tells whether the ids of all surviving stores are known. They are not if a directory
+// is unusable, if --without hides a store (Excluded), or if a store has lost its id.
 func (c *checkRun) isIdentified() bool {
 	return len(c.unusable) == 0 && !c.nodes.Excluded &&
 		!slices.ContainsFunc(c.usable, func(s checkedStore) bool { return s.StoreID == 0 })
 }
 
-// withoutValues returns the values of --without: the nodes of a deployment that a command cannot
-// use, and that --failed-stores does not name.
+// withoutValues returns the values of --without for a suggested command: the names in gone, and the
+// nodes whose directories check has found unusable.
 func (c *checkRun) withoutValues(gone []string) []string {
 	names := slices.Clone(gone)
 	for _, d := range c.unusable {
@@ -140,7 +150,8 @@ func (c *checkRun) adviseQuick() advice.Text {
 	return advice.Words("with --quick, the command finds no damage and no difference in old rows")
 }
 
-// adviseCopy reminds of a backup, if a file is damaged.
+// adviseCopy suggests --look-in if a file is damaged, because an intact copy avoids the loss. It
+// returns nil if the operator has given that flag already.
 func (c *checkRun) adviseCopy() advice.Text {
 	if c.looksIn || !slices.ContainsFunc(c.errors(), is[*problem.DamagedFile]) {
 		return nil

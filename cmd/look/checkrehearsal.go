@@ -18,8 +18,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/region"
 )
 
-// Check has no rules of its own for the command that it prints. It lets the driver rehearse that
-// command, and changes it as the driver's errors say. A rehearsal is a dry run that shows nothing.
+// This file finds the flags of the repair that check suggests, by trial. It rehearses the command:
+// it makes a dry run that prints nothing. If the rehearsal asks for a flag, such as --raft-lost, it
+// adds that flag and rehearses again.
+//
+// A rehearsal ends in one of four ways. It works. It is refused, because of problems that the
+// operator has to settle. It fails with another error. Or its outcome is unknown, because it would
+// take too long.
 
 // rehearsal is how a command would end.
 type rehearsal struct {
@@ -34,14 +39,17 @@ type rehearsal struct {
 // changesStores tells whether the plan of the command has something to do.
 func (r rehearsal) changesStores() bool { return r.plan != nil && r.plan.Busy() > 0 }
 
-// hidesChanges tells whether the command is refused before its plan shows what it would change.
-func (r rehearsal) hidesChanges() bool {
+// isRefusedEarly tells whether the command is refused before it has a complete plan. Then it may
+// have work to do, although changesStores is false. A plan is incomplete if it has open questions
+// (it is not Final), or a problem that --force cannot accept.
+func (r rehearsal) isRefusedEarly() bool {
 	isFatal := func(p problem.JSON) bool { return !p.Forceable }
 	return len(r.refusals) > 0 &&
 		(r.plan == nil || !r.plan.Final || slices.ContainsFunc(r.refusals, isFatal))
 }
 
-// fails tells whether the command would end with an error that no flag of a problem settles.
+// fails tells whether the command would end with an error other than a refusal. Files that cannot
+// be read are a failure, even if there are refusals too. An unknown outcome is no failure.
 func (r rehearsal) fails() bool {
 	isRefusal := len(r.refusals) > 0 && !base.Unreadable(r.err)
 	return r.err != nil && !isRefusal && !errors.Is(r.err, repair.ErrTooLong)
@@ -62,18 +70,21 @@ type recoverRehearsal struct {
 	candidates   []MissingStore
 	// storeID and clusterID are the flags of these names; 0: the command lacks them.
 	storeID, clusterID uint64
-	// onlyPlan: the rehearsal has ended with the plan, so it may lack refusals.
+	// onlyPlan stops the rehearsal as soon as it has a plan. That is faster, but misses the
+	// refusals of the later steps.
 	onlyPlan bool
-	// planWithoutT is the plan without T; nil if there is none.
+	// planWithoutT is the plan of the rehearsal without a rewind; nil if that has made none.
 	planWithoutT *plan.Plan
 	rehearsal
 }
 
-// findRecoverCommand finds the recover that repairs the cluster. It moves the stores that the
-// driver cannot use from c.usable to c.missing.
+// findRecoverCommand finds the flags with which recover repairs the cluster. It first finds those
+// that a repair without a rewind needs. Then it decides whether to add --to-ts consistent.
+//
+// On the way, adjust may move directories from c.usable to c.unusable, and add to c.missing.
 func (a *App) findRecoverCommand(ctx context.Context, c *checkRun) *recoverRehearsal {
-	// First rehearse without a rewind, and adjust the flags until no change helps. Most sound
-	// clusters need nothing, or a rewind. So their first rehearsal ends with its plan.
+	// Rehearse without a rewind, and adjust the flags until no change helps. A cluster without
+	// damage mostly needs nothing, or a rewind. The plan is enough to tell which, so stop there.
 	r := &recoverRehearsal{onlyPlan: c.rehearsesQuickly()}
 	for again := true; again; again = c.adjust(r) {
 		r.rehearsal = a.rehearseRecover(ctx, c, r)
@@ -94,6 +105,7 @@ func (a *App) findRecoverCommand(ctx context.Context, c *checkRun) *recoverRehea
 		rewound = new(*r)
 		rewound.rewinds, rewound.onlyPlan = true, false
 		rewound.rehearsal = a.rehearseRecover(ctx, c, rewound)
+		// Take the rewind if it is the only repair that changes anything, or if it is no worse.
 		if !r.changesStores() || !isWorse(rewound.rehearsal, r.rehearsal) {
 			return rewound
 		}
@@ -117,14 +129,15 @@ func (c *checkRun) rehearsesQuickly() bool {
 		len(c.errorsOfStores()) == 0 && !slices.ContainsFunc(c.allProblems(), mayBeLostRecord)
 }
 
-// mayBeLostRecord tells whether a problem names raft records without a region record. One store can
-// only warn of these. The planner sees whether the other replicas still count on that one.
+// mayBeLostRecord tells whether a problem names raft records of a region that has no region record
+// (State is ""). They may be harmless leftovers, or damage may have destroyed the region record. A
+// single store cannot tell, so it only warns. The planner can, from the other replicas.
 func mayBeLostRecord(p problem.Problem) bool {
 	leftover, ok := problem.Facts(p).(*problem.RegionLeftover)
 	return ok && leftover.State == ""
 }
 
-// isWorse tells whether a command fails, or is refused for a problem that another one lacks.
+// isWorse tells whether r fails, or is refused for a kind of problem that does not refuse other.
 func isWorse(r, other rehearsal) bool {
 	return r.fails() || slices.ContainsFunc(r.refusals, func(p problem.JSON) bool {
 		return !slices.ContainsFunc(other.refusals,
@@ -151,6 +164,8 @@ func (c *checkRun) adjust(r *recoverRehearsal) bool {
 		return added
 	}
 	i := slices.Index(c.usableDirs(), base.StoreOf(r.err))
+	// Nothing helps if the error names no usable store. If no directory knows the id of the
+	// cluster, giving up a damaged store does not help either: the operator must supply that id.
 	if i < 0 || (c.lacksClusterID() && !isEmpty) {
 		return false
 	}
@@ -159,8 +174,8 @@ func (c *checkRun) adjust(r *recoverRehearsal) bool {
 		return true
 	}
 	if len(c.usable) == 1 {
-		// The last store cannot be given up. Try once with its ids as flags: check may have read
-		// them from a block that the repair drops.
+		// The last store cannot be given up. Try once more, with --store-id and --cluster-id. check
+		// may have read these ids from a damaged block, which the repair does not use.
 		untried := r.storeID == 0 && s.StoreID != 0
 		r.storeID, r.clusterID = s.StoreID, s.ClusterID
 		return untried
@@ -170,11 +185,11 @@ func (c *checkRun) adjust(r *recoverRehearsal) bool {
 		c.missing = slices.DeleteFunc(c.missing, r.isCandidate)
 		r.dirWithoutID, r.candidates = "", nil
 	}
-	left := unusableDir{dir: s.Dir, why: "cannot be read"}
+	givenUp := unusableDir{dir: s.Dir, why: "cannot be read"}
 	if isEmpty {
-		left.why = "has no data"
+		givenUp.why = "has no data"
 	}
-	c.unusable, c.usable = append(c.unusable, left), slices.Delete(c.usable, i, i+1)
+	c.unusable, c.usable = append(c.unusable, givenUp), slices.Delete(c.usable, i, i+1)
 	c.findMissing()
 	return true
 }
@@ -203,8 +218,12 @@ func (c *checkRun) describeStore(id uint64) MissingStore {
 	return MissingStore{ID: id}
 }
 
-// guessIdentity takes a store without an id for the last of the stores that it can be, and the
-// others for missing. It returns false if there is no choice.
+// guessIdentity guesses the id of the store in dir, which has lost it. The candidates are the ids
+// that PD or a region lists, and that are neither usable nor known to be missing.
+//
+// With the candidates 4, 5 and 6, it declares 4 and 5 missing, so that recover takes dir for store
+// 6. The guess only serves the rehearsal: the advice has one command for each candidate. With fewer
+// than two candidates there is nothing to guess, and it returns false.
 func (c *checkRun) guessIdentity(r *recoverRehearsal, dir string) bool {
 	candidates := slices.DeleteFunc(c.findUnseen(), func(m MissingStore) bool {
 		return slices.ContainsFunc(c.missing, func(o MissingStore) bool { return o.ID == m.ID })
@@ -266,14 +285,16 @@ func (a *App) rehearsalOptions(c *checkRun, command string, out *rehearsal) repa
 		PD: c.pdReport, Now: c.compareOptions.Now, Threads: a.Threads, Memory: int64(a.Memory),
 		Version: a.Version,
 		Show: func(s *repair.Summary) {
-			// The command will read the safe point when it has stopped PD.
+			// While PD runs, an unknown GC safe point is no refusal. The real command stops PD, and
+			// then reads the safe point.
 			run := preview.Run{Accepted: map[string]bool{
 				unknownSafePoint: c.nodes.Live.hasRunningPD()}}
 			out.plan, out.refusals = s.Plan, run.Blocking(preview.Problems(s))
 		}}
 }
 
-// patience is the longest time for which check reads data without a word about its command.
+// patience is how long one step of check may read data before a command is suggested. A rehearsal
+// ends with repair.ErrTooLong before a step that would take longer.
 func (a *App) patience() time.Duration { return cmp.Or(a.Patience, time.Minute) }
 
 // mendRehearsal is a command line of mend, and its rehearsal.
@@ -284,9 +305,11 @@ type mendRehearsal struct {
 	rehearsal
 }
 
-// findMendCommand finds the mend that repairs the only store of a check. If that depends on the
-// other stores, it takes them for running. It fails only if it is interrupted.
+// findMendCommand finds the flags with which mend repairs the only store of a check. If mend needs
+// to know the state of the other replicas, it assumes that they are intact. It fails only if it is
+// interrupted.
 func (a *App) findMendCommand(ctx context.Context, c *checkRun) (*mendRehearsal, error) {
+	// Records is --key all: no file is damaged, but single records are broken.
 	m := &mendRehearsal{Mend: plan.Mend{Records: needOf(c.Stores[0].CheckResult) == needsValues}}
 	asksForOthers := func(p problem.JSON) bool {
 		return p.Name == new(problem.OtherReplicas).Name()

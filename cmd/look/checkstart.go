@@ -10,11 +10,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
-// This file has the next step of check for stores that need no repair.
+// This file has the next step of check for stores that need no repair. Mostly that is to start the
+// cluster, but PD may need a majority first.
+//
+// Two functions test that majority. With --tiup or --kube, hasLostPD counts the members that are
+// gone: silent, or empty. Without a deployment, c.nodes is empty, and check knows only the
+// directories that were typed. lacksMembers counts these; the other members may well be sound.
 
 // adviseStart returns the next step of stores that need no repair; nil if that is not known.
 func (c *checkRun) adviseStart() advice.Text {
 	switch {
+	// --checksums and --for check too little to advise a start.
 	case c.options.Checksums || c.options.Release != "":
 		return nil
 	case len(c.Stores) == 0:
@@ -52,7 +58,8 @@ func (c *checkRun) adviseStart() advice.Text {
 	return joinAdvice(next, c.adviseRelease())
 }
 
-// hasLostPD tells whether the members of PD that a deployment has left are no majority.
+// hasLostPD tells whether at least half of PD's members in a deployment are gone. c.nodes.PDs has
+// only the remaining members.
 func (c *checkRun) hasLostPD() bool {
 	gone := c.nodes.Gone.Members
 	return gone > 0 && gone >= len(c.nodes.PDs)
@@ -74,14 +81,16 @@ func (c *checkRun) resumeCommand() advice.Text {
 	return c.command("resume", listFlagArgs("--without", without), c.stores)
 }
 
-// adviseResume returns the way back to service after a repair. Unlike status, it ends with that
-// command, and not with those that undo the repair or delete its backup.
+// adviseResume returns the way back to service after a repair that is done. c.state.Next must begin
+// with the resume command. The rest of it, about undo and discard, is not repeated here.
 func (c *checkRun) adviseResume() advice.Text {
 	const repaired = "the stores are repaired: start no TiKV yet"
 	resume := c.state.Next[:1]
 	switch {
 	case c.nodes.Stores != nil:
 		return advice.Say("%s; bring the cluster back: %s", repaired, resume)
+	// PD may be unable to start as it is. It has no majority, or so little is known of it that the
+	// command has a placeholder for its URL.
 	case c.lacksMembers() || slices.Contains(resume[0].Command, advice.Arg{Text: "PD-URL"}):
 		return advice.Say("%s; bring PD and TiKV back by these steps: %s", repaired,
 			c.command("inspect", literal("--pd-steps"), slices.Concat(c.pds, resume.Dirs())))
@@ -89,7 +98,8 @@ func (c *checkRun) adviseResume() advice.Text {
 	return advice.Say("%s; start PD, and then: %s", repaired, resume)
 }
 
-// lacksMembers tells whether the given members of PD are no majority. A deployment knows better.
+// lacksMembers tells whether the given directories of PD are no majority of its members. It is
+// false with a deployment, where hasLostPD decides.
 func (c *checkRun) lacksMembers() bool {
 	return c.pd != nil && !c.pd.Majority() && c.nodes.PDs == nil
 }
@@ -111,8 +121,9 @@ func (c *checkRun) adviseMembers() advice.Text {
 		c.command("inspect", literal("--pd-steps"), slices.Concat(c.pds, c.usableDirs())))
 }
 
-// adviseReplacement says how a new store can take the address of one whose data is gone; nil if no
-// given directory is such a store.
+// adviseReplacement returns the requests that make PD give up missing stores. PD refuses a new
+// store at the address of an old one until then. That matters only if a directory is unusable, or a
+// node is empty. Otherwise the result is nil.
 func (c *checkRun) adviseReplacement() (next advice.Text) {
 	emptied := func(m MissingStore) bool { return m.Why == NoData }
 	if len(c.unusable) == 0 && !slices.ContainsFunc(c.missing, emptied) {

@@ -22,10 +22,15 @@ const (
 	needsFiles
 )
 
+// needOf returns the kind of mend that the errors of a store need. needsValues means that the files
+// are intact, but single records are broken. needsFiles covers all other work of mend, such as
+// damaged files or a missing raft directory. If both apply, needsFiles wins.
 func needOf(r *check.CheckResult) need {
 	n := needsNoMend
 	for _, p := range r.Problems {
+		// mend says that the command solves p, and value that it needs --key for that.
 		switch mend, value := problem.ByMend(p); {
+		// A warning needs no repair, and mend refuses a store of partitioned-raft-kv.
 		case !isError(p) || r.Tablets:
 		case value && mend:
 			n = max(n, needsValues)
@@ -42,18 +47,22 @@ func isRaftMissing(p problem.Problem) bool {
 	return ok && advice.Text(part.Hint).HasFlag("raft-lost")
 }
 
-// diagnoseStore rehearses the repair of the only directory of a check. It fails only if it is
-// interrupted.
+// diagnoseStore chooses a repair for the only store of a check, and rehearses it. The first choice
+// is mend. If mend solves no error, a store that is the entire cluster gets recover. Any other
+// store gets tombstone for the regions that keep TiKV from starting. diagnoseStore fails only if it
+// is interrupted.
 func (a *App) diagnoseStore(ctx context.Context, c *checkRun) (err error) {
 	s := c.Stores[0]
 	switch {
+	// Rehearse nothing if there is no error, or if another step comes first: to copy a failing
+	// disk, to finish a repair, or to stop TiKV.
 	case c.hasBadSectors || c.state.Mixed() || s.Running || len(c.errors()) == 0:
 	case needOf(s.CheckResult) != needsNoMend:
 		c.mending, err = a.findMendCommand(ctx, c)
 	case !s.HasOtherReplicas() && !c.isPartOfDeployment(): // the store is the entire cluster
 		err = a.diagnose(ctx, c)
-	case len(findStuck(c.errors())) > 0:
-		c.deletion, err = a.rehearseTombstone(ctx, c, findStuck(c.errors()))
+	case len(findStuckRegions(c.errors())) > 0:
+		c.deletion, err = a.rehearseTombstone(ctx, c, findStuckRegions(c.errors()))
 	}
 	return err
 }
@@ -73,7 +82,10 @@ func (c *checkRun) nextOfStore() nextStep {
 	return nextStep{}
 }
 
-// adviseMend returns a mend with the cases that only the operator can tell apart.
+// adviseMend returns the rehearsed mend command, after the conditions under which it is safe. check
+// has seen only one store, so the operator must verify them. --other-replicas=whole may delete
+// damaged replicas, and so needs sound other stores. --raft-lost needs a raft directory that is
+// really lost.
 func (c *checkRun) adviseMend(m *mendRehearsal) advice.Text {
 	var flags []advice.Arg
 	var cases advice.Text
@@ -100,6 +112,7 @@ func (c *checkRun) adviseMend(m *mendRehearsal) advice.Text {
 // adviseClusterDown says, after the check of a single store, what to do if the other stores do not
 // run.
 func (c *checkRun) adviseClusterDown() advice.Text {
+	// With --tiup or --kube, the other stores are known.
 	if c.nodes.Stores != nil {
 		return advice.Say("if the whole cluster is down, check all its stores: %s", c.checkOfAll())
 	}
@@ -143,8 +156,8 @@ func (c *checkRun) adviseSoundStore() advice.Text {
 	return next
 }
 
-// findStuck returns the regions that keep TiKV from starting, and that have other replicas.
-func findStuck(errors []problem.Problem) (regions []uint64) {
+// findStuckRegions returns the regions that keep TiKV from starting, and that have other replicas.
+func findStuckRegions(errors []problem.Problem) (regions []uint64) {
 	for _, p := range errors {
 		if start, ok := problem.Facts(p).(*problem.RegionStart); ok && len(start.Others) > 0 {
 			regions = append(regions, start.Region)

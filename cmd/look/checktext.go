@@ -48,8 +48,9 @@ func (c *checkRun) dirs() (out []checkedDir) {
 	return out
 }
 
-// count returns the number of errors and of warnings. A problem that is only counted has the
-// severity of the last listed problem with its name.
+// count returns the number of errors and of warnings. It includes the problems in d.more, of which
+// only the name and the number are known. These get the severity of the last listed problem with
+// the same name.
 func (d checkedDir) count() (errors, warnings uint64) {
 	more := maps.Clone(d.more)
 	for _, p := range slices.Backward(d.problems) {
@@ -351,6 +352,7 @@ func (c *checkRun) verdict() (console.Mark, string) {
 		}
 	}
 	stores := func(n int) string { return Stores(n, len(c.Stores)) }
+	// release is the value of --for. c.State, below, is set only if the last repair is mixed.
 	release := ""
 	if len(c.Stores) > 0 {
 		release = c.Stores[0].Release

@@ -25,8 +25,9 @@ type openMode struct {
 	cluster.Options
 	// Strays reads the rows whose region records are lost, too.
 	Strays bool
-	// If a raft log cannot be read, the run fails in the end. With NeedsLog it fails at once, and
-	// with LogOptional not at all.
+	// These two decide what happens if a raft log cannot be read. By default, the command prints
+	// its output without the log, and then fails. With NeedsLog, it fails at once. With
+	// LogOptional, it does not fail.
 	NeedsLog, LogOptional bool
 	// Checked: check has read the stores and reported their problems, so opening prints nothing.
 	Checked bool
@@ -100,6 +101,7 @@ func (a *App) withStores(ctx context.Context, dirs []string, how openMode,
 func (a *App) openAs(dir string, how openMode) (s *scan.Store, done func(), err error) {
 	if how.Checked {
 		o := a.tolerantOptions()
+		// Reuse the results of check's own pass over the store, such as the sums of its replicas.
 		o.Pass = a.passOf(dir)
 		if rule := o.Pass.Rule; rule != nil {
 			o.Sums = &scan.Sums{Rule: *rule}
@@ -108,6 +110,9 @@ func (a *App) openAs(dir string, how openMode) (s *scan.Store, done func(), err 
 		return s, func() { s.Close() }, err
 	}
 	if how.Compared {
+		// Known damage does not fail the run. Unreadable rows count as known, because another
+		// replica may have them. Unreadable keys of the raft column family, which has the region
+		// records, do not.
 		a.Known = func(p problem.Problem) bool {
 			keys, ok := p.(*problem.UnreadableKeys)
 			return ok && keys.CF != scan.CFRaft
@@ -117,8 +122,9 @@ func (a *App) openAs(dir string, how openMode) (s *scan.Store, done func(), err 
 	return s, func() { a.closeStore(s) }, err
 }
 
-// openWithLog opens a store with its raft log, which has the newest writes. Without the log, all
-// other rows can still be read.
+// openWithLog opens a store with its raft log, which has the newest writes. If that fails at a
+// damaged or missing file, it tries again without the log, as far as how allows. All applied rows
+// can still be read then.
 func (a *App) openWithLog(dir string, how openMode) (*scan.Store, error) {
 	o := a.tolerantOptions()
 	o.Strays = how.Strays
@@ -146,10 +152,12 @@ func (a *App) openWithLog(dir string, how openMode) (*scan.Store, error) {
 // settleTime is how long after a commit all of its rows are surely on a replica that keeps up.
 const settleTime = 10 * time.Second
 
-// failIfTooRecent fails the run if the rows of t may not have reached a running store when it was
-// read.
+// failIfTooRecent makes the run fail at its end, if a running store was read less than settleTime
+// after t. Rows of t may not have reached that store yet.
 func (a *App) failIfTooRecent(c *cluster.Cluster, t mvcc.TS) {
 	for _, m := range c.Members {
+		// AsOf is the time at which a running store was read; it is zero for a stopped store. MaxTS
+		// asks for the newest rows, and promises no particular time.
 		if m.AsOf.IsZero() || t == mvcc.MaxTS || m.AsOf.Sub(t.Time()) >= settleTime {
 			continue
 		}
@@ -169,9 +177,12 @@ func checkNoHiddenRows(ctx context.Context, c *cluster.Cluster) error {
 	return d.HidesRows.Unpack()
 }
 
-// reportIncomplete warns of each flaw of the output, and returns an error if rows are known to be
-// missing. If exact is true, the output claims to have all rows of a time. Then a range that is not
-// known to have reached this time is an error, too.
+// reportIncomplete warns of each flaw of the output. It returns an error if a range has no replica,
+// or if its replica is known to be incomplete or unreliable.
+//
+// Unreached is a weaker flaw: nothing proves that the replica has all writes up to the time of the
+// output. That is an error only if exact is true, which says that the output claims to have all
+// rows of that time.
 func (a *App) reportIncomplete(in export.Incomplete, exact bool) error {
 	for _, line := range in.Lines() {
 		a.Warn("%s", line)

@@ -53,7 +53,11 @@ func (a *App) compareCmd() *cobra.Command {
 	return cmd
 }
 
-// setSafePoint sets the highest safe point that garbage collection may have used, if it is known.
+// setSafePoint sets o.SafePoint, below which GC can explain a difference between replicas. stated
+// is the value of --safe-point, and pd are the directories of --pd. If both have a safe point, the
+// higher one counts. If neither has, o stays unchanged.
+//
+// It also refuses a PD of another cluster, and a store of TiFlash.
 func (a *App) setSafePoint(o *compare.Options, c *cluster.Cluster, stated string,
 	pd []string) error {
 	e, err := a.ReadPD(pd)
@@ -78,6 +82,8 @@ func (a *App) setSafePoint(o *compare.Options, c *cluster.Cluster, stated string
 			o.SafePoint = max(o.SafePoint, e.SafePoint.TS)
 		}
 	case e != nil && e.SafePointKnown:
+		// Clock is PD's last timestamp. A later commit on a store shows that this PD is out of
+		// date.
 		o.SafePoint, o.Clock = e.SafePoint.TS, e.TSOFloor
 	}
 	return err
@@ -126,11 +132,18 @@ func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options
 	return e
 }
 
-// adviseOnWrongReplicas returns the commands that delete the replicas that contradict the majority.
-// names are the directories of all stores.
+// adviseOnWrongReplicas returns the advice for replicas that differ. It always suggests recover,
+// for a stopped cluster. For a running cluster, it adds tombstone commands that delete wrong
+// replicas. It does so only if exactly one replica of a region is wrong, and no committed row would
+// be lost with it.
+//
+// dirs has the directory of each store by its id, and names lists the same directories.
 func adviseOnWrongReplicas(r *examine.Result, dirs map[uint64]string, names []string) advice.Text {
 	wrong, decided := map[uint64][]uint64{}, true // regions by store
 	for _, d := range r.Differences {
+		// Odd replicas contradict the majority. Damaged ones differ for a known cause. Rivals means
+		// that the replicas have different raft logs, so that a majority proves nothing. Alone
+		// counts the committed keys that only the wrong replica has.
 		odd := slices.Concat(d.Odd, d.Damaged)
 		if d.NoMajority || d.Rivals || len(odd) != 1 {
 			decided = false

@@ -17,7 +17,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// readT reads the value of --at. It finds the time of the value "consistent" in the stores.
+// readT returns the time that the value of --at names. For "consistent", the planner finds the
+// newest time at which no replica in dirs shows a lag, and readT explains that choice. If some
+// regions lack data even at that time, the command still prints its rows, and fails at its end.
 func (a *App) readT(ctx context.Context, text string, dirs []string) (t mvcc.TS, err error) {
 	if text != console.Consistent {
 		return ParseT("at", text)
@@ -41,8 +43,9 @@ func (a *App) readT(ctx context.Context, text string, dirs []string) (t mvcc.TS,
 	return t, nil
 }
 
-// reporter writes the reports of a store from which the planner finds the consistent time. The
-// planner must not see the entries that a cluster applies, so the store is opened for it alone.
+// reporter writes the reports of a store, from which the planner finds the consistent time. It
+// opens the store itself. It cannot share the store with package cluster, which applies log entries
+// in memory: the planner must see them as unapplied.
 type reporter struct {
 	Job
 	s *scan.Store // nil: not open

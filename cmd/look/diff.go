@@ -119,6 +119,7 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 		return err
 	}
 	if o.sql {
+		// A row that damage hides would look added or deleted, and would get a wrong statement.
 		if err := checkNoHiddenRows(ctx, stores); err != nil {
 			return err
 		}
@@ -194,8 +195,11 @@ func printChanges(ctx context.Context, old, now *export.Cluster, tables []*expor
 // tidb_gc_life_time.
 const minGCLifeTime = 10 * time.Minute
 
-// refuseIfCollected refuses a time of which garbage collection has deleted rows. If that is
-// unknown, it refuses to make statements, and otherwise only warns.
+// refuseIfCollected refuses the earlier time of a diff, old.T, if it is before the GC safe point.
+// GC may have deleted the versions of that time, so a row that was only changed would look new.
+//
+// If the safe point is unknown, it warns. With --format sql it refuses then too, because the
+// statements would delete such a row.
 func (a *App) refuseIfCollected(old *export.Cluster, o *diffOptions) error {
 	// sp is the GC safe point if that is after old.T, and otherwise 0. If no store has the safe
 	// point (Blind), --safe-point takes its place.
@@ -242,6 +246,7 @@ func (a *App) reportChanges(now *export.Cluster, tables []*export.Table, changes
 		sum.Deleted, sum.Unfit = sum.Deleted+c.Deleted, sum.Unfit+c.Unfit
 	}
 	a.Say("%d added, %d changed, %d deleted", sum.Added, sum.Changed, sum.Deleted)
+	// The output claims to have all changes up to the later time, so exact is true.
 	err := a.reportMissing(now, tables, nil, unread, true)
 	if err == nil && sum.Unfit > 0 {
 		return &base.Error{Class: base.ErrCorrupt, Op: "compare the rows",

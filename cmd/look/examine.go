@@ -21,6 +21,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/check"
 )
 
+// This file compares the replicas of each region, for two commands. check reports the differences
+// as problems. dump uses them to avoid replicas with wrong rows.
+
 // newCompareOptions returns the options of an examination whose problems show the first rows.
 // stated is the operator's GC safe point; 0: none.
 func (a *App) newCompareOptions(members []*check.PDResult, stated mvcc.TS) compare.Options {
@@ -42,10 +45,13 @@ func (a *App) checkReplicas(ctx context.Context, c *checkRun, t *check.Together)
 		return nil
 	}
 	o := c.compareOptions
-	// Stale says that GC may have passed the safe point, as it may if PD is older than the stores.
-	// The last repair remembers that: its rewind may have deleted the commits that showed it.
+	// Stale tells the comparison that GC may have gone beyond PD's safe point. That is so if the
+	// directory of PD is older than the stores, unless the operator has stated a safe point.
+	// Usually newer commits reveal such a PD, but a rewind may have deleted them. So the last
+	// repair records the fact in OldPD.
 	o.Stale = c.state.OldPD && c.options.SafePoint == 0
 	if c.options.Quick {
+		// Read the rows of no region, and compare only the region records.
 		o.Unread = func(uint64) bool { return true }
 	}
 	err := a.withStores(ctx, dirs, openMode{Checked: true}, func(stores []ask.Store) error {
@@ -84,10 +90,13 @@ func (a *App) withCompared(ctx context.Context, dirs []string, t mvcc.TS,
 	})
 }
 
-// findSuspects returns the replicas that may have wrong rows at t, and warns of them.
+// findSuspects compares the replicas, and returns those that may have wrong or missing rows at t.
+// The reader of the cluster prefers other replicas. findSuspects warns of each store whose rows the
+// majority replaces. wanted is that of withCompared.
 func (a *App) findSuspects(ctx context.Context, stores []ask.Store, t mvcc.TS,
 	wanted func(*cluster.Cluster) []cluster.Span) (map[plan.RegionStore]cluster.Suspect, error) {
-	// The reader needs only the versions at t. It does not know how far GC has gone.
+	// Only the versions that are visible at t must be equal, so t serves as the safe point. MaxTS
+	// would mean "unknown" there. Stale says that GC may have gone even further.
 	o := compare.Options{SafePoint: min(t, mvcc.MaxTS-1), Stale: true, NoStrayPairs: true,
 		Now: a.Now(), Threads: a.threads()}
 	if t != mvcc.MaxTS {
@@ -132,6 +141,8 @@ func (a *App) findSuspects(ctx context.Context, stores []ask.Store, t mvcc.TS,
 		for _, id := range d.Stores {
 			fault, differs := d.Faults[id]
 			if differs || doubt != "" {
+				// Wrong means that the replica has a record that the majority contradicts, and does
+				// not just lack records. It is then Outvoted: any other replica is better.
 				out[d.On(id)] = cluster.Suspect{Outvoted: fault.Wrong && !d.NoMajority,
 					Why: cmp.Or(doubt, "it differs from the other replicas")}
 			}
@@ -147,7 +158,9 @@ func (a *App) findSuspects(ctx context.Context, stores []ask.Store, t mvcc.TS,
 	return out, nil
 }
 
-// doubtAbout returns why no replica of a region is known to have all rows; "" if one is.
+// doubtAbout returns the reason why no replica of a region can be trusted to have all rows. Either
+// there is no majority, or a replica has committed rows that the majority lacks (Alone). It returns
+// "" if the majority can be trusted.
 func doubtAbout(d plan.Difference) string {
 	if d.NoMajority {
 		return fmt.Sprintf("the replicas of region %d differ, and no majority shows which one is "+

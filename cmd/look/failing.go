@@ -13,9 +13,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// reportFailingDisk sees the final error of every run, as App.Judge. If the disk could not read
-// some sectors (holes), it warns of them, and makes them the error of the run. Any other damage may
-// only be their consequence.
+// reportFailingDisk may replace the error with which a run ends; it is the App.Judge of every run.
+// If the disk could not read some sectors (holes), it warns of them. It then returns an error that
+// advises copying the store, even if err is nil. Any other damage may only come from these sectors.
 func (a *App) reportFailingDisk(err error) error {
 	holes := a.rescue.Holes()
 	if len(holes) == 0 || base.IsInterrupted(err) {
@@ -30,6 +30,7 @@ func (a *App) reportFailingDisk(err error) error {
 	if err == nil {
 		out.Reason = "the output has all the rest"
 	}
+	// A repair that has stopped half-way keeps its exit status. It must be undone on the copy.
 	if errors.Is(console.ClassOf(err), base.ErrPartial) && base.Advice(err).Suggests("undo") {
 		out.Class, out.Advice = base.ErrPartial, commit.CopyAndUndo
 	}
@@ -40,6 +41,7 @@ func (a *App) reportFailingDisk(err error) error {
 // For a store with a fence it suggests undo, because mend refuses an unfinished repair.
 func (a *App) failingDiskAdvice() advice.Text {
 	for _, h := range a.rescue.Holes() {
+		// The data directory is not known here, so look for a fence in each parent of the file.
 		for dir, at := "", h.Path; dir != at; at = a.FS.PathDir(at) {
 			dir = at
 			if scan.Fenced(a.FS, dir) {

@@ -68,8 +68,8 @@ func (a *App) inspect(ctx context.Context, dirs []string) error {
 			members = append(members, m)
 		default:
 			in.Dir, out.Stores = o.Dir(), append(out.Stores, in)
-			if len(in.Unreadable) > 0 && out.first == nil {
-				out.first = &base.Error{Class: base.ErrCorrupt, Op: "inspect", Path: o.Dir(),
+			if len(in.Unreadable) > 0 && out.firstErr == nil {
+				out.firstErr = &base.Error{Class: base.ErrCorrupt, Op: "inspect", Path: o.Dir(),
 					Reason: in.Unreadable[0]}
 			}
 		}
@@ -81,11 +81,11 @@ func (a *App) inspect(ctx context.Context, dirs []string) error {
 	if err := a.OutputDoc(out, out.doc()); err != nil {
 		return err
 	}
-	if out.first != nil && len(dirs) > 1 {
-		return &base.Error{Class: console.ClassOf(out.first), Op: "inspect",
+	if out.firstErr != nil && len(dirs) > 1 {
+		return &base.Error{Class: console.ClassOf(out.firstErr), Op: "inspect",
 			Reason: fmt.Sprintf("not all of %d directories could be read", len(dirs))}
 	}
-	return out.first
+	return out.firstErr
 }
 
 var askInspect = ask.New("inspect", inspectOne)

@@ -47,6 +47,7 @@ func (a *App) parseUserKey(flag, text string) ([]byte, error) {
 func (a *App) parseDBBound(flag, text string) ([]byte, error) {
 	b, err := parseKey(flag, text)
 	const local = 0x01 // begins the store's own keys
+	// A key that begins with 0x00, 0x01, or 'z' and above is taken as a database key.
 	if len(b) == 0 || b[0] <= local || b[0] >= mvcc.DataPrefix {
 		return b, err
 	}
@@ -70,7 +71,12 @@ func (a *App) parseEncodedKey(flag, text string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The first group of an encoded key looks like the prefix of table 255.
+	// An encoded key consists of groups of 8 bytes, each followed by a marker: 0xFF if more
+	// follows. The first group of a table's key, alone, also looks like the user key of table 255.
+	// It counts as encoded.
+	//
+	// The switch tells three forms apart. LockKey turns a table's user key into a database key. An
+	// encoded key only needs the 'z'. A table's database key matches no case, and stays as it is.
 	const group = 9
 	switch user, encoded := show.Decoded(b); {
 	case show.IsTableKey(b) && (len(b) != group || b[group-1] != 0xFF):

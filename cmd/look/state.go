@@ -53,7 +53,8 @@ func (a *App) survey(ctx context.Context, given []console.Store, anyHost bool) [
 type Nodes struct {
 	Stores, PDs []string
 	// IDs has the name of each store in the deployment, by its directory.
-	IDs  map[string]string
+	IDs map[string]string
+	// Gone describes the silent or empty nodes that check goes on without.
 	Gone Gone
 	// Excluded: --without names a store.
 	Excluded bool

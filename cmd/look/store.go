@@ -111,7 +111,8 @@ func (a *App) addReadFlags(f *pflag.FlagSet) {
 // Overridden tells whether a flag names a directory of the store.
 func (a *App) Overridden() bool { return a.walDir+a.raftDir+a.raftWALDir+a.titanDir != "" }
 
-// OneStore refuses the flags that name directories of a store if there are several stores.
+// OneStore refuses flags such as --raft-dir if two stores among dirs are on the same host. Such a
+// flag names one path, which cannot belong to both. Without these flags, any dirs are accepted.
 func (a *App) OneStore(dirs []string) error {
 	if len(dirs) <= 1 || !a.Overridden() {
 		return nil
@@ -167,6 +168,7 @@ func (a *App) OpenStore(dir string, o scan.Options) (*scan.Store, error) {
 
 // TellOpened prints the warnings and the damage that opening a store has revealed.
 func (a *App) TellOpened(s *scan.Store) {
+	// Every store may cause the same two warnings. Repeat prints only the first of each kind.
 	for _, w := range s.Layout.Warnings {
 		if w == s.Layout.MovedWarning() {
 			a.Repeat("moved", 1, true, w)
@@ -183,7 +185,7 @@ func (a *App) TellOpened(s *scan.Store) {
 		"store_id", fmt.Sprint(s.Ident.StoreID))
 }
 
-// sayRunning says when a running store was read.
+// sayRunning says at which time a store was read, if TiKV runs on it. Only then is s.AsOf set.
 func (a *App) sayRunning(s *scan.Store) {
 	if !s.AsOf.IsZero() {
 		a.Say("TiKV runs on %s: this is the store as of %s", s.Layout.Dir,

@@ -12,15 +12,19 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// tableName reads db.table, and returns it in lower case. Each half may stand in backquotes, as SQL
-// prints it; quote is applied to such a half.
+// tableName parses db.table, and returns it in lower case, without backquotes: `Shop`.Orders
+// becomes shop.orders. ok is false if there is no dot. A half that was in backquotes passes through
+// quote, with which the caller can escape wildcards.
 func tableName(s string, quote func(string) string) (name string, ok bool) {
 	var halves []string
 	for rest := strings.TrimSpace(s); len(halves) < 2; {
 		var half string
 		if strings.HasPrefix(rest, "`") {
+			// Two backquotes stand for one inside a name. Hide them as \x00, to find the closing
+			// one.
 			inner, after, closed := strings.Cut(strings.ReplaceAll(rest[1:], "``", "\x00"), "`")
 			after, dot := strings.CutPrefix(strings.ReplaceAll(after, "\x00", "``"), ".")
+			// A dot must follow the first half, and nothing may follow the second.
 			if !closed || dot != (len(halves) == 0) || !dot && after != "" {
 				return strings.ToLower(s), strings.Contains(s, ".") // the quote is part of the name
 			}
@@ -77,7 +81,8 @@ var errNoTables = &base.Error{Class: base.ErrUsage, Op: "usage",
 	Advice: advice.Say("for all rows by their keys: `dump --at T DIR`; if only the schema is " +
 		"lost: `dump --format sql --schema FILE --at T DIR`")}
 
-// matchingTables returns the tables that the values of --table mean.
+// matchingTables returns the tables that the values of --table mean. Without values, these are all
+// tables outside of TiDB's system databases. An empty result is an error.
 func matchingTables(all []*export.Table, patterns []string) (out []*export.Table, err error) {
 	patterns = splitPatterns(patterns, all)
 	for _, t := range all {

@@ -159,7 +159,8 @@ func (l *lineWriter) Write(p []byte) (int, error) {
 }
 
 // onTables returns a function that reads the schema of a cluster at t, calls do with the tables
-// that match, and says what is missing. exact is passed to reportIncomplete.
+// that match, and says what is missing. exact is passed to reportIncomplete. It says that the
+// output claims to have all rows of t, so that a replica which may lag is an error.
 func (a *App) onTables(cmd *cobra.Command, t mvcc.TS, patterns []string, more findTables,
 	exact bool, do func(*export.Cluster, []*export.Table, export.Options) ([]*export.Done, error),
 ) func(*cluster.Cluster) error {
@@ -288,6 +289,8 @@ func (a *App) reportMissing(c *export.Cluster, tables []*export.Table, done []*e
 	unread []string, exact bool) error {
 	var unfit int64
 	lost := len(unread)
+	// Collected is the GC safe point, if the time of the output is before it. Blind says that the
+	// safe point is unknown. The first is an error, and the second only a warning.
 	if c.Collected > 0 {
 		lost++
 		a.Warn("the time is before the GC safe point %s = %s: rows that changed before it may be missing",
@@ -315,6 +318,7 @@ func (a *App) reportMissing(c *export.Cluster, tables []*export.Table, done []*e
 	switch {
 	case err != nil:
 		return err
+	// in.Locks is set if the stores do not have the outcome of some transactions.
 	case lost > 0 || in.Locks != nil:
 		return &base.Error{Class: base.ErrCorrupt, Op: "read the tables",
 			Reason: "something is missing: see the warnings",

@@ -33,8 +33,9 @@ func ParseT(flag, text string) (mvcc.TS, error) {
 	return ts, nil
 }
 
-// ParseSafePoint reads --safe-point. 0 says that garbage collection never ran. The result is 1
-// then, which is before all data, too.
+// ParseSafePoint reads --safe-point. The operator types 0 to say that GC has never run. But to the
+// callers, 0 means that the flag is missing. So it returns 1 instead, which is also before all
+// data.
 func ParseSafePoint(text string) (mvcc.TS, error) {
 	ts, err := mvcc.ParseTS(text)
 	if err != nil {

@@ -80,8 +80,8 @@ const failuresShown = 2
 // failures gathers the errors of a command that goes on after a directory that it cannot read.
 type failures struct {
 	Failed []failedDir `json:"failed"`
-	// first is the first error. It decides the exit status.
-	first error
+	// firstErr is the first error. It decides the exit status.
+	firstErr error
 }
 
 // recordFailure notes the error of a directory. If the command has several, it prints the error at
@@ -90,6 +90,6 @@ func (a *App) recordFailure(f *failures, dir string, err error, several bool) {
 	if several && (len(f.Failed) < failuresShown || a.Verbose) {
 		a.PrintError(err)
 	}
-	f.first = cmp.Or(f.first, err)
+	f.firstErr = cmp.Or(f.firstErr, err)
 	f.Failed = append(f.Failed, failedDir{dir, err.Error(), a.Spell(a.NextStep(err)).String()})
 }
