@@ -67,7 +67,9 @@ func (r Run) Cluster(sum *repair.Summary) *console.Doc {
 	})
 }
 
-// explainT says why the plan has chosen its T, and how to do without the rewind.
+// explainT says why --to-ts consistent has chosen its T. SetBy is the sign of a lagging replica
+// that has decided it. If that lag has torn no known transaction, explainT also offers the command
+// without a rewind. It adds nothing for a T that the operator has typed.
 func (s *screen) explainT(p *plan.Plan) {
 	if !p.Consistent || p.ToTS == 0 || p.Consistency == nil || p.Consistency.SetBy == nil {
 		return
@@ -123,7 +125,8 @@ func (s *screen) addChecks(sum *repair.Summary, problems problemsByKind) {
 	p := sum.Plan
 	var d console.Doc
 	s.addNotes(&d, problems.notes)
-	// The locks show a transaction that is torn at T, although the verdict of the plan does not.
+	// The locks may show a transaction that is torn at T or before. Warn of it if the plan's own
+	// verdict has found nothing (Holds). Otherwise that verdict already warns.
 	if l := sum.Loss; l != nil && l.Limits != nil && l.Limits.TornAt != 0 &&
 		l.Limits.TornAt <= p.ToTS && p.Consistency.Holds() {
 		d.Item(console.Warning, "locks show a torn transaction at %s; see --verbose",
@@ -136,6 +139,7 @@ func (s *screen) addChecks(sum *repair.Summary, problems problemsByKind) {
 	})
 	// The short checks that have passed share one line.
 	var ok []string
+	// Alone means that the plan rewinds one store without the rest of its cluster.
 	if p.Alone {
 		d.Item(console.Note, "the other stores of the cluster do not go back to T")
 	} else if len(p.Stores) > 1 && len(p.FailedStores)+len(MissingStores(problems.blocking)) == 0 {

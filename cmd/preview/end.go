@@ -27,12 +27,16 @@ func addDone(d *console.Doc, verified bool, seconds float64, what string) {
 	d.Result(mark, "%s in %.2f s: %s.", word, seconds, what)
 }
 
-// isVerified tells whether a plan leaves no doubt about the transactions and the counters.
+// isVerified tells whether a repair may end with "Done and verified", instead of only "Done". Its
+// transactions must be verified as whole, and no id counter of TiDB may be behind the data. The
+// plan must also delete no rows that a store still had (p.Deleted).
 func isVerified(p *plan.Plan) bool {
 	return p.Verdict().Verified() && p.Counters.Holds() && len(p.Deleted) == 0
 }
 
-// givesUpRows tells whether the operator has accepted a loss on a store, or has forced a choice.
+// givesUpRows tells whether the repair of one store may have lost rows, so that it must not be
+// called verified. That is so if its loss statement names a table. It is also so if the operator
+// has accepted the deletion of rows, or a choice between replicas without a majority.
 func givesUpRows(res *agent.Result) bool {
 	return res.Losses != nil && len(res.Losses.Tables) > 0 ||
 		slices.ContainsFunc(res.Problems, func(p problem.JSON) bool {
@@ -65,6 +69,7 @@ func (r Run) beginUnwrittenEnd(p *plan.Plan, shown bool) *console.Doc {
 // ClusterEnd follows the preview of recover and reset. next returns the steps after a repair.
 func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *console.Doc {
 	p := res.Plan
+	// DoneBefore means that an earlier run has done the repair. This run has then shown no preview.
 	d := r.beginUnwrittenEnd(p, !res.DoneBefore)
 	// First the endings of a run that has changed no store.
 	switch unchanged := res.State == commit.StateUnchanged; {
@@ -96,6 +101,7 @@ func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *co
 	addDone(d, isVerified(p), res.Seconds, what)
 	addCoverage(d, res)
 	var loss console.Doc
+	// Repeat the losses of the preview in their shortest form, without the unlikely ones.
 	addFacts(&loss, slices.DeleteFunc(Losses(p, 1), func(f Fact) bool {
 		return f.Name == Unlikely
 	}))
@@ -131,6 +137,7 @@ func (r Run) ApplyEnd(p *plan.Plan, res *agent.Result,
 	dir, planFile, resultFile string) *console.Doc {
 	d := new(console.Doc)
 	switch {
+	// apply --until fence has stopped on purpose.
 	case res.State == commit.StateUnfinished:
 		d.Line("Fenced: TiKV cannot start. When all stores are, leave --until out.")
 		return d
@@ -182,14 +189,15 @@ func (r Run) StoreEnd(res *agent.Result, dir string) *console.Doc {
 			size(res.Written)))
 	addCounterSteps(d, res.Counters)
 	addUndoStep(d, res, dir)
+	// replaced are the regions whose replicas the command has deleted. PD has to make new ones.
 	var replaced []uint64
 	for _, l := range res.Lines {
 		if l.Replaced {
 			replaced = append(replaced, l.Region)
 		}
 	}
-	// Held: the deployment keeps the store stopped until resume. Kept: replicas with gaps remain,
-	// so recover must run before the start.
+	// If the deployment keeps the store stopped (Held), resume comes next. But if mend has kept
+	// replicas with gaps (Kept), the store must not start yet: recover has to fill them first.
 	if r.Held && !res.Kept {
 		d.Section("Now start the store:").Command("`resume %D`", dir)
 	} else if len(replaced) > 0 {

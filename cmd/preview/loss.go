@@ -15,7 +15,13 @@ import (
 )
 
 // This file words the loss statement: the part of a preview that says which data a plan loses, and
-// how certain that is. The verdict on transactions follows it.
+// how certain that is. It has three parts:
+//   - The versions newer than T, which a rewind deletes on purpose. A repair.Loss counts them.
+//   - The data that lost stores or damage have taken. plan.Losses has it by table, and this file
+//     turns it into Facts.
+//   - The verdict on transactions, a plan.Consistency. Torn counts the transactions that are known
+//     to be torn. Holds says that nothing speaks against whole transactions. Verified is stronger:
+//     it also needs a proof for each region with recent writes.
 
 // Fact is one line of a loss statement.
 type Fact struct{ Name, Text string }
@@ -28,9 +34,9 @@ const (
 	Unlikely  = "unlikely"
 )
 
-// Losses returns what a plan has not checked, and what it loses besides the versions newer than its
-// T. It is empty only if the result is proven to be complete. A list of names has about most
-// entries.
+// Losses returns the lines of a plan's loss statement: first the checks that are still open, and
+// then the known losses. The versions that a rewind deletes are not among them; see Rewound. No
+// lines means that the result is proven complete. most is about how many tables one line may name.
 func Losses(p *plan.Plan, most int) (out []Fact) {
 	for _, c := range p.OpenChecks() {
 		out = append(out, Fact{Unchecked, c.String()})
@@ -64,12 +70,16 @@ func knownLosses(p *plan.Plan, most int) (out []Fact) {
 	return out
 }
 
-// mayBeCollected tells whether GC may have deleted rows that the loss statement does not name.
+// mayBeCollected tells whether GC may have deleted versions that were visible at T. That can affect
+// any table, so the plan's list of losses does not cover it.
 func mayBeCollected(p *plan.Plan) bool { return p.Consistency != nil && p.Consistency.Collected }
 
-// lossFacts returns one line for each table with a certain loss, and one for all tables that may
-// lack writes for the same reason. Keys outside of tables share a line for each reason, too. If
-// most is verboseLimit, each range of such keys has its own line.
+// lossFacts turns losses into lines, the certain ones first. A loss without a Name is a range of
+// keys outside of all tables. The rules are:
+//   - A table with a certain loss gets its own line.
+//   - Other certain losses share one line for each cause. So do possible losses.
+//   - All losses without a sign of a recent write (FateIdle) share one line.
+//   - With --verbose, most is verboseLimit. Each range of keys then gets its own line.
 func lossFacts(l *plan.Losses, most int) (out []Fact) {
 	// Losses with the same key share a line.
 	type line struct {
@@ -89,8 +99,8 @@ func lossFacts(l *plan.Losses, most int) (out []Fact) {
 			return line{cause: t.Cause, old: t.Cause == plan.LossRaftLog && t.Since == 0}
 		})
 	}
-	// add adds the lines of one fate. If several are beyond limit, they become one. The second
-	// argument of say tells whether to name the cause, which those do not share.
+	// add adds the lines of one fate, which say words. After limit lines, it merges the rest into
+	// one. That line names no cause, because its losses may have different ones: say gets false.
 	add := func(name string, f plan.Fate, limit int, say func([]plan.TableLoss, bool) string) {
 		all := lines(f)
 		for i, g := range all {
@@ -131,7 +141,7 @@ func labels(ts []plan.TableLoss, most int) string {
 }
 
 // sumUpLosses sums up some losses: "shop.a, shop.b: about 70 rows, written after T; no replica is
-// left".
+// left". most limits the names, and why says whether to add the cause of the first loss.
 func sumUpLosses(ts []plan.TableLoss, most int, why bool) string {
 	// Widen the time window to cover all losses. A bound of 0 is open.
 	sum := ts[0].Missing
@@ -214,8 +224,9 @@ func logicalCounts(l *repair.Loss) *repair.Counts {
 	return &l.Logical
 }
 
-// addLoss adds the loss statement of a plan, and its verdict on transactions. l counts its rewind
-// in the given scope.
+// addLoss adds the loss statement of a plan, and its verdict on transactions. l counts the versions
+// that the rewind deletes; it may be nil. scope extends the heading if l is not about the entire
+// cluster: " on this store".
 func (s *screen) addLoss(p *plan.Plan, l *repair.Loss, scope string) {
 	rewound, all := Rewound(p, l), Losses(p, s.listLimit)
 	var d *console.Doc
@@ -242,6 +253,8 @@ func (s *screen) addLoss(p *plan.Plan, l *repair.Loss, scope string) {
 	}
 	addFacts(d.Brief(), all)
 	addFacts(d.Verbose(), Losses(p, verboseLimit))
+	// After a list of losses, say how many tables are safe. Do not claim that while checks are
+	// open, or if GC may have deleted rows of any table.
 	if l := p.Loss(); l != nil && len(all) > 0 && verdict == "" && l.CompleteTables > 0 &&
 		!mayBeCollected(p) {
 		s.ifRoomy(d).Field("none", "%s proven complete",
@@ -300,8 +313,8 @@ func chart(bars []rewrite.Bucket) string {
 	return "T " + string(line) + " newest commit"
 }
 
-// addTxnVerdict says whether transactions are whole, and how to make them so. when is the moment at
-// which to do that.
+// addTxnVerdict says whether transactions are whole, and offers a rewind if that would help. when
+// is inserted into the offer: "" in a preview, and " before TiKV starts" after the repair.
 func (r Run) addTxnVerdict(d *console.Doc, p *plan.Plan, when string) {
 	c := p.Verdict()
 	verdict := consistent.Verdict(c)
@@ -333,7 +346,9 @@ func (r Run) addTxnVerdict(d *console.Doc, p *plan.Plan, when string) {
 	}
 }
 
-// offerProof gives the choices after a repair that has found no torn transaction, and has no proof.
+// offerProof gives the choices if no torn transaction was found, but some tables have no proof. The
+// operator can go on, or rewind to SafeTS: the newest time at which all replicas with recent writes
+// are proven complete. SafeTS is 0 if no such time can be used.
 func (r Run) offerProof(d *console.Doc, p *plan.Plan, when string) {
 	usual := ""
 	if len(p.FailedStores) > 0 {

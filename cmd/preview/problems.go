@@ -88,7 +88,9 @@ func FirstOfEachName(all []problem.JSON) []problem.JSON {
 	return mapSlice(groupBy(all, problemName), representative)
 }
 
-// repairedDamage returns the damage that the repair of a store takes out.
+// repairedDamage returns a problem for each damaged place in the files that the repair of a store
+// replaces. r.Lost has only the damage that costs records. So it adds a problem for each other SST
+// in r.DamagedSSTs.
 func repairedDamage(r *agent.Result) []problem.JSON {
 	ps := slices.DeleteFunc(slices.Clone(r.Lost), func(p problem.JSON) bool { return !isDamage(p) })
 	named := map[string]bool{}
@@ -131,6 +133,8 @@ func (s *screen) addDamage(ps []problem.JSON) {
 }
 
 // representative returns one problem that stands for g, a group of problems with the same name.
+// That is the first one, with a count of the others. Several missing stores become one new problem
+// instead, whose advice names all of them in one --failed-stores.
 func representative(g []problem.JSON) problem.JSON {
 	p := g[0]
 	if missing := MissingStores(g); len(missing) > 1 {
@@ -224,9 +228,12 @@ func (s *screen) addErrors(ps []problem.JSON) {
 	s.Gap()
 }
 
-// Refusal returns the reason and the next step of a repair that some problems refuse; "" if none
-// does. The step has all flags that are needed to go on. If no flag can settle a problem, Refusal
-// returns the next step of that problem.
+// Refusal returns the reason and the next step for the error of a refused repair. The reason is ""
+// if no problem in all blocks the repair.
+//
+// If flags can settle all blocking problems, the next step lists them together, such as
+// "--failed-stores 4,5 --pd PD-DIR". The operator then needs only one more run. Otherwise the next
+// step is that of the first problem that no flag settles.
 func (r Run) Refusal(all []problem.JSON) (reason string, next advice.Text) {
 	blocking := r.Blocking(all)
 	if len(blocking) == 0 {
@@ -254,7 +261,9 @@ func (r Run) Refusal(all []problem.JSON) (reason string, next advice.Text) {
 			next = representative(g[firstUnforceable:]).NextStep()
 		}
 	}
-	// On a terminal, the problems stand right above the error. Elsewhere, the error may be alone.
+	// On a terminal, the preview has just shown the problems, so their names are enough. With
+	// --quiet or in a pipe, the error may be read alone. It then describes the first problem, and a
+	// single problem also keeps its own next step.
 	reason = "refused because of " + strings.Join(names, ", ")
 	if p := blocking[0]; r.Quiet || !r.Format.Terminal {
 		reason = p.Name + ": " + p.Brief()

@@ -93,6 +93,7 @@ func (r Run) Store(res *agent.Result, dir string) *console.Doc {
 				regionCount(res.Raft.Regions))
 		}
 		s.addSection("Changes", &changes)
+		// mend relies on the replicas of the Unseen stores, on the operator's word alone.
 		if len(res.Unseen) > 0 {
 			checks.Item(console.Warning,
 				"%s not looked at: if a replica there is damaged, too, its "+
@@ -101,6 +102,7 @@ func (r Run) Store(res *agent.Result, dir string) *console.Doc {
 		s.addNotes(&checks, problems.notes)
 		s.addSection("Checks", &checks)
 		s.addErrors(problems.blocking)
+		// There is a plan if a region changes, damage is taken out, or SSTs (Tables) are replaced.
 		if len(res.Lines)+len(res.Lost)+res.Tables > 0 {
 			s.Verdict(console.Unmarked, "Plan: change %s.", describeChange(res))
 		}
@@ -112,7 +114,10 @@ func lostRecords(res *agent.Result) []problem.JSON {
 	return slices.DeleteFunc(slices.Clone(res.Lost), isDamage)
 }
 
-// storeLosses returns what the repair of one store loses.
+// storeLosses returns the loss statement for the repair of one store. It has three sources:
+//   - Line.Lost counts the versions in the unapplied entries that cut-tail deletes.
+//   - lostRecords are single records that the repair drops. most limits the lines of each kind.
+//   - res.Losses has the tables that lack rows, or may lack them, because of damage.
 func storeLosses(res *agent.Result, most int) (out []Fact) {
 	var versions int64
 	var ids []uint64

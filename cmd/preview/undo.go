@@ -12,7 +12,8 @@ type Undone struct {
 	*backup.Backup
 }
 
-// hasFailed tells whether this is a directory of PD in which undo has failed.
+// hasFailed tells whether this is a directory of PD in which undo has failed. Such a result has
+// changed nothing and has no State. Its first note is the reason.
 func (u Undone) hasFailed() bool { return u.Unchanged && u.State == "" && len(u.Notes) > 0 }
 
 func (u Undone) printNotes(d *console.Doc) {
