@@ -24,8 +24,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/verify"
 )
 
-// Page gathers the result of one run. All methods work on nil and do nothing there, so that a
-// command needs not know whether somebody wants a page.
+// Page gathers the result of one run. Without --html, a command has a nil Page. The methods that
+// add results (Reports, Plan, Problems, Violations and Loss) then do nothing, so the command can
+// always call them. HasReports and Write need a Page that is not nil.
 type Page struct {
 	Command string   // "recover"
 	Args    []string // of the command line
@@ -88,6 +89,7 @@ func (p *Page) Violations(vs []verify.Violation) {
 			What:    strings.TrimPrefix(v.String(), v.Truth+": "),
 			Details: fmt.Appendf(nil, `{"region_id":%d}`, v.Region)}})
 	}
+	// Set problemsKnown, even if there is no violation.
 	p.Problems(nil)
 }
 
@@ -133,15 +135,17 @@ func (p *Page) command(without ...string) advice.Text {
 	}))
 }
 
-// completeCommands completes the commands of a next step, so that they can be copied. dir is the
-// directory of the store with the problem, if it is known.
+// completeCommands makes the commands of a next step ready to copy. It replaces the placeholder DIR
+// by dir, the directory of the store with the problem; "" if that is unknown. It expands a bare
+// --force=NAME to the command line of this run with that flag. That line lacks --yes, so that the
+// operator can still decline.
 func (p *Page) completeCommands(next advice.Text, dir string) advice.Text {
 	if p.Fit != nil {
 		next = p.Fit(next)
 	}
 	if dir != "" {
-		// Only commands that read. If a region is stuck on all stores, a complete tombstone for
-		// each of them would invite the operator to delete all its replicas.
+		// Fill in dir only for these commands, which write nothing. If a region is stuck on all
+		// stores, a ready tombstone command for each would invite deleting all its replicas.
 		next = next.In(dir, "mvcc", "raft-log", "region")
 	}
 	next = slices.Clone(next)

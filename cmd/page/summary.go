@@ -47,6 +47,7 @@ func (p *Page) tiles(m *regionMap, losses []preview.Fact) []tile {
 			t.Figure, t.Mood = "Torn", "error"
 		case c.State == plan.TxnsWhole:
 			t.Figure, t.Mood = "Whole", "ok"
+		// Transactions are whole, provided that the tables without recent writes were really idle.
 		case c.Verified():
 			t.Figure, t.Mood = "Likely whole", ""
 		}
@@ -64,7 +65,9 @@ func countTile(name, mood string, n int64, one, many string) tile {
 	return tile{name, text.Number(n), noun(n, one, many), mood}
 }
 
-// deletedTile counts the versions that the rewind deletes.
+// deletedTile says how much the rewind deletes. It prefers p.loss, the versions that the stores
+// have counted. Without that, a plan with --to-ts consistent may know the number of commits
+// (Price).
 func (p *Page) deletedTile() tile {
 	const name = "Deleted after T"
 	switch c := p.plan.Verdict(); {
@@ -84,7 +87,9 @@ func (p *Page) deletedTile() tile {
 	return tile{name, "Nothing", "", "ok"}
 }
 
-// lossTiles sum up the loss statement. It leaves out what a rewind deletes.
+// lossTiles returns the tiles for the loss statement: one for a certain loss, and one for a
+// possible loss. If there is neither, or the plan has open checks, a single tile says so. The
+// versions that a rewind deletes are not included; deletedTile has them.
 func lossTiles(made *plan.Plan, losses []preview.Fact) (out []tile) {
 	has := func(name string) bool {
 		return slices.ContainsFunc(losses, func(f preview.Fact) bool { return f.Name == name })

@@ -133,8 +133,9 @@ func offeredTime(made *plan.Plan) mvcc.TS {
 	return 0
 }
 
-// lostVersions counts the versions in the committed log entries that a plan loses. Of a part of a
-// log, a plan knows only the number of the versions. They count at the time of the newest one.
+// lostVersions counts the versions in the committed log entries that a plan loses, by millisecond.
+// The plan does not have the time of each version. So all versions of a run of entries count at the
+// newest commit of that run.
 func lostVersions(made *plan.Plan) rewrite.Histogram {
 	counts := map[int64]int64{}
 	for _, r := range made.Regions {
@@ -148,7 +149,7 @@ func lostVersions(made *plan.Plan) rewrite.Histogram {
 }
 
 // lossWindow returns the time that contains all missing writes of one fate. Its Fate is "" if no
-// keys have that fate.
+// keys have that fate. A Since or Until of 0 means that the window is open at that end.
 func lossWindow(made *plan.Plan, fate plan.Fate) (w plan.Missing) {
 	for i, t := range rangesOf(made, fate) {
 		if i == 0 {
@@ -162,9 +163,12 @@ func lossWindow(made *plan.Plan, fate plan.Fate) (w plan.Missing) {
 	return w
 }
 
-// scale lets the axis reach from first to the newest of some times; 0 is no time. An earlier time
-// extends it by at most three times its length, or by slack. Without that bound, a store that has
-// been idle for days would squeeze the deleted seconds into one pixel.
+// scale sets the ends of the axis, l.from and l.to, and l.Day. The axis reaches from first to the
+// newest of times. Times of 0 are ignored.
+//
+// The axis grows to the left for an earlier time, but only if that is near: within three lengths of
+// the axis, or within slack. Otherwise a store that has been idle for days would squeeze the
+// deleted seconds into one pixel.
 func (l *timeLine) scale(times []mvcc.TS, first mvcc.TS, slack time.Duration) {
 	times = slices.DeleteFunc(times, func(t mvcc.TS) bool { return t == 0 })
 	l.from, l.to = first.Physical(), slices.Max(times).Physical()

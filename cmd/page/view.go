@@ -230,6 +230,7 @@ func (v *view) setVerdict(p *Page, failed error) {
 	dry := slices.ContainsFunc(p.Args, func(a string) bool { return a == "--dry-run" || a == "-n" })
 	// The verdict has two halves: what the command did, and the worst reservation about it.
 	did, reservation := successTexts[p.Command], ""
+	// The plan is idle if it changes no store.
 	idle := p.plan != nil && p.plan.Busy() == 0
 	if idle {
 		did = "nothing to do"
@@ -258,6 +259,7 @@ func (v *view) setVerdict(p *Page, failed error) {
 		reservation = "committed writes are lost"
 	case slices.Contains(harmed, maybeLastWrites):
 		reservation = "the last writes may be lost"
+	// No torn transaction was found, but there is evidence against the result, such as a lag.
 	case !c.Holds():
 		reservation = "transactions may be torn"
 	case len(p.Lost) > 0:
