@@ -27,9 +27,12 @@ func isList(f *pflag.Flag) bool {
 // bareID is an argument that looks like the next value of a list.
 var bareID = regexp.MustCompile(`^[0-9]+([=@][0-9]+)?,?$`)
 
-// joinLists makes one argument of a list that the shell has split at its spaces, as in
-// --failed-stores 1, 5, 9. Without commas or brackets, a number can also be a directory that is
-// missing: that is an error.
+// joinLists returns args with each list as one argument. The shell splits "--failed-stores 1, 5, 9"
+// at its spaces, and joinLists joins the three values again.
+//
+// In "--failed-stores 1 5", no comma or bracket shows that the list goes on. The 5 could be a
+// store, or a mistyped directory. joinLists does not guess, and returns an error unless that path
+// exists.
 func (a *App) joinLists(args []string) ([]string, error) {
 	cmd, _, err := a.Root.Find(args)
 	if err != nil {

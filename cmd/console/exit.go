@@ -88,9 +88,9 @@ func (a *App) errorLines(err error) int {
 	return linesOf((&Doc{blocks: a.errorBlocks(err)}).Text(a.messageFormat()))
 }
 
-// NextStep returns the next step of an error of a command on dirs, which may be unknown. Every
-// error with exit status 2 has one: damage can be met in any place that reads, and few of these
-// places know a repair.
+// NextStep returns the advice of err. If an error about damaged or unsupported files has none, it
+// suggests check on dirs, or on a placeholder if dirs is empty. Any code that reads can meet
+// damage, and most of it knows no repair.
 func NextStep(err error, dirs []string) advice.Text {
 	if own := base.Advice(err); own != nil || ExitStatus(err) != exitDamaged {
 		return own

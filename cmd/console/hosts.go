@@ -242,6 +242,7 @@ var storeFlags = []string{"threads", "quiet", "verbose", "without-manifest", "ma
 // newBeginRequest returns the first request to a far end. stores is the number of stores on its
 // host, which share --memory.
 func (a *App) newBeginRequest(s *remote.Session, stores int) beginRequest {
+	// Each store gets an equal share, but at least 128 MiB, or all of --memory if that is less.
 	memory := max(uint64(a.Memory)/uint64(stores), min(uint64(a.Memory), 128<<20))
 	b := beginRequest{s.Address, a.Hosts.carriedFlags(), []string{fmt.Sprint("--memory=", memory)}}
 	for _, f := range a.Hosts.typed {
@@ -271,8 +272,12 @@ func (a *App) Disconnect() error {
 	return err
 }
 
-// endSessions ends all far ends, so that their locks are free when the run ends. A far end fails
-// the run as FailWith does. A link that is cut after the last answer does not.
+// endSessions ends all far ends, so that their locks are free when the run ends.
+//
+// err is the error of the command so far, and is usually returned unchanged. But a far end may
+// replace it by a better one (judged), for example if its disk is failing. A far end may also have
+// an error of its own, which is passed to FailWith. A broken connection is ignored, because the
+// command needs no more answers.
 func (a *App) endSessions(err error) error {
 	errs, judged := make([]error, len(a.Hosts.links)), make([]error, len(a.Hosts.links))
 	var wg sync.WaitGroup

@@ -9,7 +9,8 @@ import (
 
 const secretFlag = "--" + advice.SecretFlag
 
-// Line returns the command line with these arguments.
+// Line returns the command line with these arguments. It hides the value of secretFlag, the command
+// that prints the master key.
 func Line(args []string) advice.Text {
 	words := []advice.Arg{}
 	for i, a := range args {
@@ -27,7 +28,8 @@ func Line(args []string) advice.Text {
 const Consistent = "consistent"
 
 // WithT returns a command line with another value of --to-ts; "": without that flag. It drops
-// --yes, so that the operator sees the preview.
+// --yes, so that the operator sees the preview. It also drops --force=torn-transactions, which the
+// operator has accepted only for the old T.
 func WithT(args []string, value string) advice.Text {
 	var flag []string
 	if value != "" {

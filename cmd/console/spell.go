@@ -75,6 +75,9 @@ func (a *App) Typed() (flags []advice.Flag) {
 	for _, f := range a.Hosts.typed {
 		switch {
 		case f.value == "": // as if the flag were not there
+		// Keep only the name of a flag whose value is secret, and of a switch that is on.
+		// NoOptDefVal is "true" for a switch, and "" for a flag that needs a value. A switch that
+		// is off is dropped.
 		case f.Name == advice.SecretFlag, f.value == f.NoOptDefVal:
 			flags = append(flags, advice.Flag{Name: f.Name})
 		case f.NoOptDefVal == "":
@@ -111,6 +114,7 @@ func (a *App) Spell(t advice.Text) advice.Text {
 	}
 	t = slices.Clone(t)
 	for i, p := range t {
+		// Skip a command that reaches no host, or that has the flags already.
 		if !slices.ContainsFunc(p.Command, mayBeRemote) || slices.Contains(p.Command, carried[0]) {
 			continue
 		}
