@@ -23,18 +23,18 @@ type cluster struct {
 
 	// resource is tidbClusters or clusters2.
 	resource string
-	// paused is spec.paused of that object. wake is the patch of its spec that ends its suspension;
-	// "": it is not suspended. The run updates both when it changes them.
-	paused bool
-	wake   string
+	// paused is spec.paused of that object. wakePatch is the patch of its spec that ends its
+	// suspension; "": it is not suspended. The run updates both when it changes them.
+	paused    bool
+	wakePatch string
 	// outside names the parts of the cluster that this object does not run: see findOutside.
 	outside []string
 	servers []*server
 	record  record
-	// kept are the lost servers whose claims the user has chosen to keep, in this run.
-	kept deploy.Nodes
-	// listed are the members that this run has left out, and that PD still counts.
-	listed deploy.Nodes
+	// lostWithClaims are the lost servers whose claims the user has chosen to keep, in this run.
+	lostWithClaims deploy.Nodes
+	// staleMembers are the members that this run has left out, and that PD still counts.
+	staleMembers deploy.Nodes
 
 	// The objects of the namespace, as the run has last read them.
 	pods   map[string]*pod
@@ -112,7 +112,9 @@ func (c *cluster) read(ctx context.Context) error {
 	return nil
 }
 
-// readServers asks both operators. The user may have the rights for only one of them.
+// readServers finds the cluster as an object of operator 1, or else of operator 2, and reads its
+// servers. An error of one lookup counts only if neither finds the cluster: the user may have the
+// rights for only one operator.
 func (c *cluster) readServers(ctx context.Context) error {
 	first, err1 := get[tidbCluster](ctx, c.kubectl, tidbClusters, c.name)
 	if len(first) > 0 {
@@ -168,8 +170,9 @@ func (c *cluster) isOnDeadNode(p *pod) bool {
 	if n := c.nodes[p.Spec.NodeName]; n != nil {
 		return n.Status.Conditions.find("Ready").Status != "True"
 	}
-	// Kubernetes then marks the pod as not ready, and leaves the rest of its status. A kubelet
-	// would give a reason.
+	// The node is deleted, or the user may not read it, so judge by the pod. If a kubelet is
+	// silent, Kubernetes sets Ready to false without a message, and leaves ContainersReady true. A
+	// living kubelet would give a reason.
 	ready := p.Status.Conditions.find("Ready")
 	return ready.Status == "False" && ready.Message == "" &&
 		p.Status.Conditions.find("ContainersReady").Status == "True"

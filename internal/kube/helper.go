@@ -18,6 +18,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
+// This file reaches the data directory of a server, through kubectl exec. If the server runs, its
+// own container serves. Otherwise a helper does: an idle pod that mounts the same volumes.
+//
+// The kind of an error decides the later advice. remote.ErrUnreachable says that the volume or its
+// node may be lost, so a command may suggest giving the server up. remote.ErrRefused says that
+// something else is in the way, and the data may be intact.
+
 // helpers is what a run knows of the pods that reach volumes for it.
 type helpers struct {
 	// templates are laid over the helpers of each role.
@@ -34,6 +41,9 @@ type helpers struct {
 // node. If the pod of the server has found none either, there is little hope.
 const nodePatience, shortNodePatience = 3 * time.Minute, 10 * time.Second
 
+// Route returns the command that opens a shell beside a data directory. It starts a helper if the
+// server does not run, or if its container has no writable place for this program. doubted says
+// that the server was lost at the last look, and is not worth a long wait.
 func (c *cluster) Route(ctx context.Context, at remote.Address, doubted bool) (remote.Route,
 	error) {
 	s := c.serverOf(at.Host)
@@ -55,7 +65,7 @@ func (c *cluster) Route(ctx context.Context, at remote.Address, doubted bool) (r
 			c.spell("exec", pod, "-c", container, "--", "true"))}, nil
 }
 
-// cause gives an error the identity of others, without their text.
+// cause is an error with its own text, for which errors.Is also matches each error in is.
 type cause struct {
 	text string
 	is   []error
@@ -70,8 +80,8 @@ func (s *server) cannotReach(reason, next string, is ...error) error {
 		Advice: advice.Words(next)}
 }
 
-// checkReachable returns what the objects of a server say against reaching its directory. With
-// remote.ErrUnreachable, the server may be lost. With remote.ErrRefused, nobody takes it for lost.
+// checkReachable returns an error if the pod or the claims of a server already show that its
+// directory cannot be reached. hasData is true for TiKV and PD, and false for clients.
 func (c *cluster) checkReachable(s *server) error {
 	p, data := c.pods[s.Host], s.dataClaim()
 	switch {
@@ -95,7 +105,8 @@ func (c *cluster) checkReachable(s *server) error {
 				"runmode=debug, and wait until its container has run for a minute", remote.ErrRefused)
 	}
 	for _, name := range s.claims() {
-		// Without it, a repair would write the logs of the store into the helper.
+		// The other claims must exist too, such as one for the raft logs. Otherwise a repair would
+		// write these logs into the helper's own file system, and they would vanish with it.
 		if !c.claims[name].hasVolume() {
 			return s.cannotReach("its claim "+name+" is missing, or is being deleted",
 				"make a claim of that name: for its old volume, or an empty one if that is lost",
@@ -166,7 +177,9 @@ func (c *cluster) makeHelper(ctx context.Context, s *server) error {
 var hopeless = []string{"ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull",
 	"CreateContainerConfigError", "CrashLoopBackOff"}
 
-// judgeHelper is a step of await. limit is how long the helper may wait for a node.
+// judgeHelper decides whether to wait longer for the helper p of a server. It returns "" if the
+// helper runs, and an error if waiting is useless. Otherwise it returns the words that follow
+// "waiting for". limit is how long the helper may wait for a node.
 func (c *cluster) judgeHelper(s *server, p *pod, waited, limit time.Duration) (string, error) {
 	const again = "solve this, and run the same command again"
 	state := p.statusOf(helperContainer).State
@@ -207,11 +220,12 @@ func (c *cluster) removeHelpers(ctx context.Context, names []string) error {
 	if len(names) == 0 {
 		return nil
 	}
-	// No kubelet would confirm the end of these.
-	unseen := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+	// A deleted pod stays until its kubelet confirms the end. So use force for the helpers that no
+	// kubelet has taken, and for those on dead nodes.
+	withoutKubelet := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		return len(c.pods[name].Status.ContainerStatuses) > 0 && !c.isOnDeadNode(c.pods[name])
 	})
-	err := errors.Join(c.deletePods(ctx, names), c.deletePods(ctx, unseen, "--force"))
+	err := errors.Join(c.deletePods(ctx, names), c.deletePods(ctx, withoutKubelet, "--force"))
 	if err != nil {
 		return err
 	}

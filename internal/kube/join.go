@@ -16,18 +16,22 @@ import (
 // joinPatience is how long resume waits for one member. It may need a new node or volume.
 const joinPatience = 2 * time.Minute
 
-// findJoiners returns the members among all that start after the wanted ones.
+// findJoiners returns the members of PD that must join one at a time. all are the servers whose
+// hold ends now. wanted are those of them that have the data, and start first. The joiners are the
+// other members, with the one exception below.
 func (c *cluster) findJoiners(all, wanted deploy.Nodes) deploy.Nodes {
 	return all.Of(deploy.PD).Without(wanted).Where(func(n deploy.Node) bool {
-		// A StatefulSet makes no pod beyond a placeholder. Such a member waits a random time in its
-		// start script, as in a new cluster.
+		// A placeholder is our dummy pod, which occupies the name of a server. If pd-0 is one, the
+		// StatefulSet does not make pd-1. So if pd-1 is wanted, pd-0 cannot wait for its turn, and
+		// starts with pd-1. Its start script waits a random time, as in a new cluster.
 		p, ordinal := c.pods[n.Host], c.serverOf(n.Host).ordinal
 		isLater := func(w deploy.Node) bool { return c.serverOf(w.Host).ordinal > ordinal }
 		return p == nil || !p.isPlaceholder() || !slices.ContainsFunc(wanted.Of(deploy.PD), isLater)
 	})
 }
 
-// letJoin lets members go in turn. It asks a member that has started before them.
+// letJoin starts the joiners one after the other, and waits until PD lists each. It asks first, a
+// member that has started before them. A member that does not join in time causes only a warning.
 func (c *cluster) letJoin(ctx context.Context, joiners deploy.Nodes, first deploy.Node) error {
 	way, err := c.ReachPD(ctx, first.Advertised)
 	if err != nil {
@@ -38,15 +42,18 @@ func (c *cluster) letJoin(ctx context.Context, joiners deploy.Nodes, first deplo
 		return err
 	}
 	for _, n := range joiners {
+		// Wait only for a leader (limit 0). If PD lists the member although it does not run, that
+		// is its old entry, which keeps a new volume from joining. LeftToDo says how to remove it.
 		isListed, err := c.awaitMember(ctx, pd, n, 0)
 		if err != nil {
 			return err
 		}
 		if isListed && !slices.Contains(c.State().Running, n) {
-			c.listed = append(c.listed, n)
+			c.staleMembers = append(c.staleMembers, n)
 		}
-		// A StatefulSet that has met the placeholder may wait minutes before it tries again. It
-		// does so at once when release scales it up.
+		// A StatefulSet that has met the placeholder may wait minutes before it tries to make the
+		// pod again. So scale it down to just below this pod. startPods scales it up, and it then
+		// tries at once.
 		if s, p := c.serverOf(n.Host), c.pods[n.Host]; c.sets[s.set] != nil && p != nil &&
 			p.isPlaceholder() {
 			if err := c.scale(ctx, s.ordinal, s.set); err != nil {
@@ -66,7 +73,8 @@ func (c *cluster) letJoin(ctx context.Context, joiners deploy.Nodes, first deplo
 	return nil
 }
 
-// awaitMember waits until PD has a leader, and for a limited time until it lists a member.
+// awaitMember waits until PD has a leader, and then until PD lists n as a member. The second wait
+// ends without an error when limit has passed since the call. isListed is PD's last answer.
 func (c *cluster) awaitMember(ctx context.Context, pd *api.Client, n deploy.Node,
 	limit time.Duration) (isListed bool, err error) {
 	began := time.Now()

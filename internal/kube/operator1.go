@@ -97,7 +97,7 @@ func (c *cluster) readOperator1(ctx context.Context, t *tidbCluster) error {
 		}
 	}
 	if len(wake) > 0 {
-		c.wake = string(encode(wake))
+		c.wakePatch = string(encode(wake))
 	}
 	others, err := c.listTidbClusters(ctx)
 	c.outside = c.findOutside(t, others)

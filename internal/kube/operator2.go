@@ -61,7 +61,7 @@ var instanceResources = []string{"pds", "tsos", "schedulings", "schedulers", "ro
 func (c *cluster) readOperator2(ctx context.Context, t *cluster2) error {
 	c.resource, c.paused = clusters2, t.Spec.Paused
 	if t.Spec.SuspendAction.SuspendCompute {
-		c.wake = `{"suspendAction":null}`
+		c.wakePatch = `{"suspendAction":null}`
 	}
 	instances, err := c.readInstances(ctx)
 	if err != nil {

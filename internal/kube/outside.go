@@ -27,9 +27,12 @@ func (c *cluster) listTidbClusters(ctx context.Context) ([]tidbCluster, error) {
 	return all, err
 }
 
-// findOutside names the parts of the cluster that its own TidbCluster does not run. Only a
-// TidbCluster that joins says so in its spec. The status also shows those that the user cannot
-// list.
+// findOutside names the parts of the cluster that the TidbCluster own does not run. all are the
+// TidbClusters that the user can list.
+//
+// It first reads the specs: own may use servers elsewhere, or another TidbCluster may have joined
+// own. Only the one that joins says so in its spec, and it may be missing from all. So if the specs
+// show nothing, findOutside looks for foreign servers in the status of own.
 func (c *cluster) findOutside(own *tidbCluster, all []tidbCluster) (names []string) {
 	if joined := own.joinedCluster(); joined != "" {
 		names = append(names, "TidbCluster "+joined)

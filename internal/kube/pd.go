@@ -17,7 +17,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/resume"
 )
 
-// ReachPD goes through kubectl port-forward. The client certificate stays in memory.
+// ReachPD returns the options for calls to PD at url. The URL of a member resolves only inside of
+// Kubernetes, so these calls go through kubectl port-forward. Any other URL is the user's own, and
+// is used directly. The client certificate is never written to a file.
 func (c *cluster) ReachPD(ctx context.Context, url string) (way api.Options, err error) {
 	way.URL = url
 	if len(c.allNodes().Of(deploy.PD).Named(url)) == 0 { // the user has a way
@@ -60,7 +62,8 @@ func (c *cluster) readClientSecret(ctx context.Context) (*tls.Config, error) {
 		Certificates: []tls.Certificate{pair}}, nil
 }
 
-// Curl runs in the pod of the member, because its name resolves only in the cluster.
+// Curl returns the words that replace curl in a suggested request. They run curl in the pod of the
+// member, because its name resolves only inside of Kubernetes.
 func (c *cluster) Curl(member deploy.Node) string {
 	if member.Host == "" {
 		return "curl"
@@ -72,7 +75,8 @@ func (c *cluster) Curl(member deploy.Node) string {
 	return c.spell(args...)
 }
 
-// Server runs in the helper of the member, which has the image of PD.
+// Server says how to run pd-server for a revival. It runs in the member's helper pod, which has the
+// image and the volumes of PD.
 func (c *cluster) Server(member deploy.Node) resume.Server {
 	own := c.serverOf(member.Host)
 	s := resume.Server{Name: member.Name, PeerURL: member.PeerURL, Home: "/", Program: "/pd-server",
@@ -88,14 +92,16 @@ func (c *cluster) Server(member deploy.Node) resume.Server {
 // ownSettings matches the lines with which operator 2 tells a member where the others are.
 var ownSettings = regexp.MustCompile(`(?m)^(join|initial-cluster(-state)?) *=.*\n`)
 
-// HasMoved is true after a restore into another namespace, or under another name. A member on
-// loopback has no other members to look for.
+// HasMoved tells whether peerURL, from the data of PD, belongs to no member of this cluster. That
+// is so after a restore into another namespace, or under another name. A loopback URL never counts
+// as moved: such a member has no other members to look for.
 func (c *cluster) HasMoved(peerURL string) bool {
 	peer, err := url.Parse(peerURL)
 	if err != nil || net.ParseIP(peer.Hostname()).IsLoopback() {
 		return false
 	}
-	// The scheme and the cluster domain may have changed since the member has joined.
+	// Compare only POD.SERVICE.NAMESPACE. The scheme and the cluster domain may have changed since
+	// the member has joined.
 	const podServiceNamespace = 3
 	labels := strings.SplitN(peer.Hostname(), ".", podServiceNamespace+1)
 	name := "://" + strings.Join(labels[:min(len(labels), podServiceNamespace)], ".")

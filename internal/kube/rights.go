@@ -26,8 +26,9 @@ type accessReview struct {
 	Status struct{ Allowed bool } `json:"status,omitzero"`
 }
 
-// checkRights refuses a hold that the user could begin, and could not end. The right to delete
-// claims is not among them: someone else can do that.
+// checkRights returns an error unless the user has all permissions to begin a hold, and to end it.
+// Otherwise the user could stop the servers, and be unable to start them. whole says that the hold
+// is for the entire cluster. The right to delete claims is not needed: someone else can do that.
 func (c *cluster) checkRights(ctx context.Context, whole bool) error {
 	rights := []right{
 		{Verb: "create", Resource: "pods"},

@@ -11,6 +11,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
 )
 
+// This file ends a hold: Start does so for some roles, and Finish for the rest. A held pod is
+// deleted, but our finalizer keeps its name occupied. A server without a pod has a placeholder, a
+// dummy pod that is held in the same way. Without the finalizer, the pod disappears, and its
+// StatefulSet or tidb-operator makes a new one. c.record describes the hold, and the state before
+// it. Its field Whole says that the entire cluster is held, and the operator paused.
+//
+// Several functions take two lists. all are the servers whose hold ends. wanted are those of them
+// that must get a new pod. The others, such as lost servers, may get one too.
+
 func (c *cluster) CheckStart() error { return nil }
 
 // StopClients has nothing to do: the hold has stopped them.
@@ -20,8 +29,8 @@ func (c *cluster) StopClients(deploy.Nodes) deploy.Change { return deploy.Change
 func (c *cluster) Restart(clients deploy.Nodes) deploy.Change { return c.Start(clients) }
 
 // Start returns the change that starts nodes. It also releases the other held pods of the same
-// roles, because a StatefulSet has no gaps. GiveUp has made that safe. The pods with new volumes
-// then take the places of the lost servers.
+// roles, because a StatefulSet cannot skip a number: to run tikv-2, it also makes tikv-1. Those
+// pods may be of lost servers. GiveUp has deleted their volumes if the old data could do harm.
 func (c *cluster) Start(nodes deploy.Nodes) deploy.Change {
 	var started []deploy.Role
 	for _, n := range nodes {
@@ -32,8 +41,8 @@ func (c *cluster) Start(nodes deploy.Nodes) deploy.Change {
 		return deploy.Change{}
 	}
 	change := deploy.Change{Effects: c.describeRelease(all, nodes)}
-	// c.wake is the patch that ends the suspension of the cluster; "" if it is not suspended.
-	if c.wake != "" && c.record.Whole && slices.Contains(started, deploy.PD) {
+	// c.wakePatch is the patch that ends the suspension of the cluster; "" if it is not suspended.
+	if c.wakePatch != "" && c.record.Whole && slices.Contains(started, deploy.PD) {
 		change.Effects = slices.Insert(change.Effects, 0,
 			"end the suspension: spec.suspendAction of "+c.name)
 	}
@@ -47,11 +56,11 @@ func (c *cluster) Start(nodes deploy.Nodes) deploy.Change {
 		if err := c.saveRecord(ctx, r); err != nil {
 			return err
 		}
-		if c.wake != "" && r.Whole {
-			if err := c.patchSpec(ctx, c.wake); err != nil {
+		if c.wakePatch != "" && r.Whole {
+			if err := c.patchSpec(ctx, c.wakePatch); err != nil {
 				return err
 			}
-			c.wake = ""
+			c.wakePatch = ""
 		}
 		// Members of PD that are not among nodes start last, and join the running PD.
 		joiners := c.findJoiners(all, nodes)
@@ -63,7 +72,8 @@ func (c *cluster) Start(nodes deploy.Nodes) deploy.Change {
 	return change
 }
 
-// startPods is release and letOperatorMake. The operator is then paused again.
+// startPods ends the hold of all, and lets the wanted servers get new pods. If the operator is not
+// paused afterwards, it renews the hold of the other servers, with its pause.
 func (c *cluster) startPods(ctx context.Context, all, wanted deploy.Nodes) error {
 	c.console.Say("starting %s", listOf(all.IDs()))
 	if err := c.release(ctx, all, wanted); err != nil {
@@ -75,6 +85,8 @@ func (c *cluster) startPods(ctx context.Context, all, wanted deploy.Nodes) error
 	return c.hold(ctx) // the operator may have made the StatefulSets of the others
 }
 
+// Finish returns the change that ends the hold. It releases all pods that are still held, gives
+// spec.paused its old value, and deletes the record last. So an interrupted Finish can be repeated.
 func (c *cluster) Finish(deploy.Nodes) deploy.Change {
 	r := c.record
 	all := c.allNodes().Named(r.Pods...)
@@ -93,7 +105,8 @@ func (c *cluster) Finish(deploy.Nodes) deploy.Change {
 		if err := c.saveRecord(ctx, r); err != nil {
 			return err
 		}
-		// Without a repair, a cluster that was down stays down.
+		// Servers that the repair has left out need no pod. If resume has started nothing, only
+		// restore the pods that existed before the hold: a cluster that was down stays down.
 		wanted := all.Without(all.Named(r.Out...))
 		if len(r.Started) == 0 {
 			wanted = wanted.Named(r.Existed...)
@@ -129,8 +142,9 @@ func (c *cluster) describeRelease(all, wanted deploy.Nodes) []string {
 	return []string{strings.Join(how, "; ")}
 }
 
-// planReplicas returns the StatefulSets that need more replicas: as many as before the hold, and
-// enough for the wanted servers. One that had none gets all its servers.
+// planReplicas returns the new size of each StatefulSet that has to grow. A set gets its size from
+// before the hold, or more if a wanted server needs that: tikv-4 needs 5 replicas. If the old size
+// was 0, and any server of that role is wanted, the set gets room for all its servers.
 func (c *cluster) planReplicas(all, wanted deploy.Nodes) map[string]int {
 	replicas := map[string]int{}
 	for _, n := range all {
@@ -153,16 +167,17 @@ func (c *cluster) release(ctx context.Context, all, wanted deploy.Nodes) error {
 	}
 	// Find all that blocks a new pod: helpers have its volumes, and placeholders and pods with our
 	// finalizer have its name.
-	var helpers, leftovers, marked []string
+	var helpers, leftovers, withFinalizer []string
 	for _, n := range all {
 		if c.isHelper(c.pods[helperPrefix+n.Host]) {
 			helpers = append(helpers, helperPrefix+n.Host)
 		}
 		p, s := c.pods[n.Host], c.serverOf(n.Host)
 		if p.hasFinalizer() {
-			marked = append(marked, n.Host)
+			withFinalizer = append(withFinalizer, n.Host)
 		}
-		// A pod on a dead node would keep its deleted claim, and its name, for ever.
+		// A deleted pod on a dead node never ends, so it would block its name and its claim for
+		// ever. If its claim is deleted too, the user has given it up, and force is allowed.
 		isGivenUp := p != nil && p.Deleted != "" && !p.hasEnded() && s.hasData() &&
 			!c.claims[s.dataClaim()].hasVolume()
 		if isGivenUp || p != nil && p.isPlaceholder() && p.Deleted == "" {
@@ -175,7 +190,8 @@ func (c *cluster) release(ctx context.Context, all, wanted deploy.Nodes) error {
 	if err := c.deletePods(ctx, leftovers, "--force"); err != nil {
 		return err
 	}
-	if err := c.patchFinalizers(ctx, marked, "$deleteFromPrimitiveList/finalizers"); err != nil {
+	if err := c.patchFinalizers(ctx, withFinalizer,
+		"$deleteFromPrimitiveList/finalizers"); err != nil {
 		return err
 	}
 	replicas := c.planReplicas(all, wanted)
@@ -187,7 +203,8 @@ func (c *cluster) release(ctx context.Context, all, wanted deploy.Nodes) error {
 	return nil
 }
 
-// withoutSet returns the servers whose pods only the operator can make.
+// withoutSet returns the servers whose pods only the operator can make. They have no StatefulSet,
+// as under operator 2, or after a suspension.
 func (c *cluster) withoutSet(nodes deploy.Nodes) deploy.Nodes {
 	return nodes.Where(func(n deploy.Node) bool { return c.sets[c.serverOf(n.Host).set] == nil })
 }
@@ -201,6 +218,7 @@ func (c *cluster) letOperatorMake(ctx context.Context, nodes deploy.Nodes) error
 	if err := c.readPods(ctx); err != nil { // release may have deleted a pod on a dead node
 		return err
 	}
+	// A pod on a dead node is not replaced, so do not wait for that.
 	isMade := func(p *pod) bool {
 		return p != nil && (p.Deleted == "" && !p.isPlaceholder() || c.isOnDeadNode(p))
 	}
@@ -210,7 +228,9 @@ func (c *cluster) letOperatorMake(ctx context.Context, nodes deploy.Nodes) error
 	if len(lacking) == 0 {
 		return nil
 	}
-	if c.paused && !c.record.Finishing { // a pod without our finalizer may have gone since
+	// Renew the hold before the operator runs. A pod that could not get our finalizer may have
+	// disappeared since, and now needs a placeholder.
+	if c.paused && !c.record.Finishing {
 		if err := c.hold(ctx); err != nil {
 			return err
 		}

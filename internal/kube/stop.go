@@ -13,6 +13,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
 )
 
+// This file begins a hold, which keeps servers stopped for a repair. It gives each pod a finalizer,
+// and deletes the pod. The containers end, but the object stays, so nobody can make a new pod of
+// that name. A server without a pod gets a placeholder: a dummy pod that is held in the same way.
+//
+// A hold of the entire cluster (Whole) also pauses tidb-operator, and scales the StatefulSets to 0.
+// The record, a ConfigMap, is saved before any change, so that resume can take all of it back.
+
 const (
 	// finalizer keeps the pod of a held server from being replaced.
 	finalizer = "tikv-repair/hold"
@@ -35,10 +42,14 @@ func (c *cluster) isStopped(p *pod) bool {
 	if p == nil || p.Deleted == "" {
 		return false
 	}
+	// c.nodes is nil if the user may not read the nodes of Kubernetes. Then assume a dead node for
+	// each pod that the repair leaves out.
 	mayBeDead := c.nodes == nil && slices.Contains(c.record.Out, p.Name)
 	return p.isHeld() && p.hasEnded() || c.isOnDeadNode(p) || mayBeDead
 }
 
+// Stop returns the change that holds the servers of scope. It changes nothing itself. The change is
+// empty if these servers are held already, and the record is up to date.
 func (c *cluster) Stop(ctx context.Context, scope deploy.Scope) (deploy.Change, error) {
 	r, err := c.planHold(scope)
 	if err != nil {
@@ -60,14 +71,18 @@ func (c *cluster) Stop(ctx context.Context, scope deploy.Scope) (deploy.Change, 
 	return change, nil
 }
 
-// planHold returns the record of the hold for a command. A hold only grows.
+// planHold returns the record of the hold that a command needs. Servers that are held already stay
+// held. It refuses in three cases:
+//   - The entire cluster must stop, but has parts that this deployment cannot stop (c.outside).
+//   - A command for some pods would stop the entire cluster, which resume has begun to start.
+//   - A command for some pods needs other servers than the user has named, such as PD.
 func (c *cluster) planHold(scope deploy.Scope) (record, error) {
 	r, all := c.record, c.allNodes()
 	if len(r.Pods) == 0 {
 		// A new hold notes the present state, which resume restores.
 		r.WasPaused = c.paused
 		for _, s := range c.servers {
-			if p := c.pods[s.Host]; p != nil && p.Deleted == "" && c.wake == "" {
+			if p := c.pods[s.Host]; p != nil && p.Deleted == "" && c.wakePatch == "" {
 				r.Existed = append(r.Existed, s.Host)
 			}
 		}
@@ -76,7 +91,8 @@ func (c *cluster) planHold(scope deploy.Scope) (record, error) {
 	isDown := !slices.ContainsFunc(all.Of(deploy.Servers...),
 		func(n deploy.Node) bool { return c.pods[n.Host] != nil && c.pods[n.Host].Deleted == "" })
 	unnamed := scope.Nodes.Without(scope.Named)
-	// Hold the entire cluster, or else only the servers that the operator has named.
+	// Hold the entire cluster if the command is about all stores, if it is held already, or if it
+	// is down. Otherwise hold only the servers that the user has named.
 	switch whole := scope.Whole || r.Whole || isDown; {
 	case whole && len(c.outside) > 0:
 		return r, c.refuse("it cannot stop these parts of the cluster: "+listOf(c.outside),
@@ -156,7 +172,9 @@ func (c *cluster) describeHold(r record) (effects []string) {
 		"note all this in the ConfigMap "+c.recordName()+", so that resume can take it back")
 }
 
-// checkHold finds what would keep a repair from its end, while the servers still run.
+// checkHold returns an error if the hold r would destroy data, or if the repair could not be
+// finished. It runs before any server stops, so that such an obstacle costs no outage. needed are
+// the servers whose directories the command uses.
 func (c *cluster) checkHold(ctx context.Context, r record, needed deploy.Nodes) error {
 	if err := c.checkRights(ctx, r.Whole); err != nil {
 		return err
@@ -172,6 +190,8 @@ func (c *cluster) checkHold(ctx context.Context, r record, needed deploy.Nodes) 
 			return err
 		}
 	}
+	// Each server that still runs will need a helper pod that mounts its volumes. Ask the API
+	// server whether it would accept these pods.
 	var helpers []json.RawMessage
 	for _, n := range needed {
 		if s := c.serverOf(n.Host); c.runs(s) {
@@ -179,13 +199,15 @@ func (c *cluster) checkHold(ctx context.Context, r record, needed deploy.Nodes) 
 		}
 	}
 	_, err := send(ctx, c.kubectl, helpers, "create", "--dry-run=server")
-	if says(err, "already exists") || says(err, "exceeded quota") { // the servers will free theirs
+	// An existing helper can be used. A full quota gets room when the servers stop.
+	if says(err, "already exists") || says(err, "exceeded quota") {
 		return nil
 	}
 	return err
 }
 
-// hold stops the servers that the record holds. TiKV needs PD for its end, so PD is the last.
+// hold stops the servers of the record that resume has not started. It stops the clients, then
+// TiKV, and then PD, because TiKV needs PD to shut down. It can be repeated.
 func (c *cluster) hold(ctx context.Context) error {
 	if err := c.setPaused(ctx, c.record.Whole || c.record.WasPaused); err != nil {
 		return err
@@ -219,7 +241,7 @@ func (c *cluster) hold(ctx context.Context) error {
 // It is a step of await. If a pod is replaced meanwhile, the next step holds the new one.
 func (c *cluster) holdPods(ctx context.Context, nodes deploy.Nodes) (string, error) {
 	var placeholders []pod
-	var unmarked, undeleted, waiting []string
+	var withoutFinalizer, undeleted, waiting []string
 	for _, name := range nodes.IDs() {
 		p := c.pods[name]
 		if c.isStopped(p) {
@@ -229,7 +251,7 @@ func (c *cluster) holdPods(ctx context.Context, nodes deploy.Nodes) (string, err
 		if p == nil {
 			placeholders = append(placeholders, c.newPlaceholder(c.serverOf(name)))
 		} else if p.Deleted == "" && !p.hasFinalizer() {
-			unmarked = append(unmarked, name)
+			withoutFinalizer = append(withoutFinalizer, name)
 		}
 		// Deleting a pod again shortens its grace period.
 		if p == nil || p.Grace == nil || *p.Grace > graceSeconds {
@@ -241,7 +263,7 @@ func (c *cluster) holdPods(ctx context.Context, nodes deploy.Nodes) (string, err
 	}
 	_, err := send(ctx, c.kubectl, placeholders, "create")
 	if err == nil {
-		err = c.patchFinalizers(ctx, unmarked, "finalizers")
+		err = c.patchFinalizers(ctx, withoutFinalizer, "finalizers")
 	}
 	if err == nil {
 		err = c.deletePods(ctx, undeleted, fmt.Sprint("--grace-period=", graceSeconds))

@@ -27,7 +27,8 @@ type podWatch struct {
 	asked time.Time
 }
 
-// list returns the pods as they are now, or later.
+// list returns the pods from a call of kubectl that began after list was called. So the caller sees
+// its own earlier changes. Callers that wait at the same time share one call.
 func (w *podWatch) list(ctx context.Context, k kubectl) (map[string]*pod, error) {
 	now := time.Now()
 	w.mu.Lock()
@@ -55,7 +56,9 @@ func sleep(ctx context.Context, d time.Duration) error {
 	return base.Interrupted(ctx)
 }
 
-// await shows the pods to step until that lacks nothing. lacking completes "waiting for".
+// await lists the pods and calls step, again and again, until step returns "" or an error. Any
+// other result names the thing to wait for, such as "a leader of PD", and appears in messages.
+// await fails when patience has passed.
 func (c *cluster) await(ctx context.Context,
 	step func(pods map[string]*pod) (lacking string, _ error)) error {
 	began, due := time.Now(), explainEvery
@@ -80,8 +83,8 @@ func (c *cluster) await(ctx context.Context,
 	}
 }
 
-// awaitEach waits until each of some pods is as done wants it. A pod that does not exist is nil.
-// format gets the names of the others.
+// awaitEach waits until done is true for each named pod. done gets nil for a pod that does not
+// exist. format describes the wait; its %s gets the names of the pods that are not done.
 func (c *cluster) awaitEach(ctx context.Context, names []string, format string,
 	done func(*pod) bool) error {
 	return c.await(ctx, func(pods map[string]*pod) (string, error) {
