@@ -36,8 +36,8 @@ type comparison struct {
 
 	// keepers are the serving replicas that the guard can read. beginComparison sets them.
 	keepers []*keeper
-	// bystanders are the readable replicas on other stores that do not serve the span afterwards.
-	// Their rows are only evidence. beginComparison sets them.
+	// bystanders are the readable replicas on other stores that do not serve the span afterwards,
+	// or that lag. Their rows are only evidence. beginComparison sets them.
 	bystanders []*replica
 	// spaces counts the missing rows of each table and index, as the rounds find them.
 	spaces map[space]*tally
@@ -173,7 +173,7 @@ func (c *comparison) follows(k *keeper, index func(*replica) uint64) bool {
 	// The indexes of two regions cannot be compared. The keeper must have got the keys by a later
 	// split or merge. A version in common, or the tombstone of the merge, confirms that.
 	case k.old.ID != c.old.ID:
-		return k.old.Epoch.Version > c.old.Epoch.Version && (c.shared || c.old.merged)
+		return c.isOfLaterRegion(k) && (c.shared || c.old.merged)
 	}
 	return k.lastIndex() >= index(c.old)
 }
@@ -193,6 +193,29 @@ func (c *comparison) hasSuccessor() bool {
 func (c *comparison) hasApplied(k *keeper) bool {
 	return c.old != nil && k.old != nil && k.old.ID == c.old.ID && !k.now.Applying &&
 		c.follows(k, (*replica).appliedIndex) && k.now.Applied >= c.old.appliedIndex()
+}
+
+// demoteLaggingKeepers makes bystanders of the unchanged keepers that lag behind the deleted
+// replica, if another keeper does not lag. The leader may replace their rows by a snapshot, so a
+// row is not safe just because they have it.
+func (c *comparison) demoteLaggingKeepers() {
+	if !slices.ContainsFunc(c.keepers, c.hasApplied) {
+		return
+	}
+	var current []*keeper
+	for _, k := range c.keepers {
+		if k.action == nil && !c.follows(k, (*replica).appliedIndex) && !c.isOfLaterRegion(k) {
+			c.bystanders = append(c.bystanders, k.replica)
+		} else {
+			current = append(current, k)
+		}
+	}
+	c.keepers = current
+}
+
+// isOfLaterRegion tells whether k has got the keys of the deleted replica by a split or a merge.
+func (c *comparison) isOfLaterRegion(k *keeper) bool {
+	return k.old.Epoch.Version > c.old.Epoch.Version
 }
 
 // entriesAfter returns the log entries by which a keeper is ahead of the deleted replica. For

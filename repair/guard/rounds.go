@@ -171,6 +171,7 @@ func (g *guard) beginComparison(c comparison) *comparison {
 			c.bystanders = append(c.bystanders, r)
 		}
 	}
+	c.demoteLaggingKeepers()
 	return &c
 }
 
