@@ -149,7 +149,16 @@ func planWithAnswers(in *plan.Input, o plan.Options,
 	}
 }
 
-// MakePlan makes a plan. If the problems allow no plan, MakePlan returns an error.
+// NoPlanError says that the reports allow no plan. Its text names only the first problem.
+type NoPlanError struct {
+	error
+	Problems []problem.Problem
+}
+
+// Unwrap returns the error with the class and the advice.
+func (e *NoPlanError) Unwrap() error { return e.error }
+
+// MakePlan makes a plan, or returns a NoPlanError.
 func MakePlan(in plan.Input, o plan.Options) (*plan.Plan, error) {
 	p, problems := decide.Make(in, o)
 	if p == nil {
@@ -160,7 +169,7 @@ func MakePlan(in plan.Input, o plan.Options) (*plan.Plan, error) {
 			e.Reason = fmt.Sprintf("%s, %s: %s", p.Name(), p.Where(), problem.What(p))
 			e.Advice = problem.Advice(p)
 		}
-		return nil, e
+		return nil, &NoPlanError{e, problems}
 	}
 	return p, nil
 }

@@ -146,11 +146,14 @@ func isWorse(r, other rehearsal) bool {
 }
 
 // adjust changes the command after a rehearsal, and returns whether another rehearsal is
-// worthwhile. Each call makes one kind of change. It adds --raft-lost, declares stores missing,
-// supplies the id of a store, or gives up a directory that cannot be read.
+// worthwhile. Each call makes one kind of change. It adds --raft-lost, declares stores missing or
+// present, supplies the id of a store, or gives up a directory that cannot be read.
 func (c *checkRun) adjust(r *recoverRehearsal) bool {
 	if r.lacksRaftDir() && !r.raftLost {
 		r.raftLost = true
+		return true
+	}
+	if c.dropPresentStores(r.err) {
 		return true
 	}
 	added := false
@@ -192,6 +195,24 @@ func (c *checkRun) adjust(r *recoverRehearsal) bool {
 	c.unusable, c.usable = append(c.unusable, givenUp), slices.Delete(c.usable, i, i+1)
 	c.findMissing()
 	return true
+}
+
+// dropPresentStores takes the stores off c.missing that a failed rehearsal has found in a given
+// directory, and returns whether there were any. check can have read another id there: it also
+// reads damaged files that a repair leaves out. Gone nodes stay, because they have no directory.
+func (c *checkRun) dropPresentStores(err error) bool {
+	noPlan, ok := errors.AsType[*repair.NoPlanError](err)
+	if !ok {
+		return false
+	}
+	before := len(c.missing)
+	for _, p := range noPlan.Problems {
+		if mismatch, ok := p.(*problem.ReportMismatch); ok {
+			c.missing = slices.DeleteFunc(c.missing,
+				func(m MissingStore) bool { return m.Node == "" && m.ID == mismatch.Store })
+		}
+	}
+	return len(c.missing) < before
 }
 
 // isCandidate tells whether the store without an id may be this one.

@@ -131,6 +131,8 @@ func TestSeedsThatFailed(t *testing.T) {
 		"the only id contradicts PD":                         "paste:3029490",
 		"a node with a wrong id has the last rows":           "paste:3030591",
 		"a wrong applied entry hides a wrong unapplied one":  "paste:3032996/1,2",
+		"only a lagging learner has the outvoted row":        "paste:3045387/2",
+		"a wrong store id lies behind damage in a WAL":       "paste:3049843/2,3",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)
