@@ -40,8 +40,9 @@ func jsonSize(kind byte, v []byte) (int, error) {
 	n := -1
 	switch kind {
 	case jsonObject, jsonArray:
-		// A container begins with its count and its total size, 4 bytes each.
-		if len(v) >= 8 {
+		// A container begins with its count and its total size, 4 bytes each. The size includes
+		// them.
+		if len(v) >= 8 && binary.LittleEndian.Uint32(v[4:]) >= 8 {
 			n = int(binary.LittleEndian.Uint32(v[4:]))
 		}
 	case jsonLiteral:

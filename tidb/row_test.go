@@ -310,6 +310,17 @@ func TestJSONInItself(t *testing.T) {
 	}
 }
 
+// A damaged container can claim to be shorter than its own header.
+func TestJSONShorterThanItsHeader(t *testing.T) {
+	for _, kind := range []byte{jsonObject, jsonArray} {
+		for size := range byte(8) {
+			if text, err := appendJSON(nil, []byte{kind, 0, 0, 0, 0, size, 0, 0, 0}); err == nil {
+				t.Errorf("type %d, size %d: %s", kind, size, text)
+			}
+		}
+	}
+}
+
 // In CSV, TiDB takes 0 for the year 2000.
 func TestYearZero(t *testing.T) {
 	_, got, err := (&FieldType{Tp: typeYear}).appendValue(nil, datum{kind: kindInt})
