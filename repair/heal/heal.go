@@ -62,7 +62,7 @@ type Healing struct {
 	// sets it.
 	Ingests map[uint64]*problem.IngestFile
 	// damagedBlobs are the numbers of Titan's blob files that are damaged or missing. It is nil
-	// unless readAllRecords has checked these files. findCollectedBlobs and moveValues add to it.
+	// unless readAllRecords has run with Titan. findCollectedBlobs and moveValues add to it.
 	damagedBlobs map[uint64]bool
 	// wal says, by region, how much of a damaged write-ahead log refillWAL has restored. Read it
 	// through walOf.

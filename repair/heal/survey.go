@@ -10,7 +10,11 @@ import (
 // rows that this pass has not found good.
 func (h *Healing) readAllRecords(threads int) (found *check.Survey, err error) {
 	s := h.Store
-	if s.Titan != nil && !s.PassedAll() {
+	switch {
+	case s.Titan == nil:
+	case s.PassedAll(): // check has just read the values of all live regions
+		h.damagedBlobs = map[uint64]bool{}
+	default:
 		if h.damagedBlobs, err = s.Titan.FindDamage(); err != nil {
 			return nil, err
 		}
