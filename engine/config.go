@@ -98,24 +98,28 @@ func LoadConfig(fs base.FS, dir string) (*Config, []string, error) {
 func loadConfig(fs base.FS, dir string) (c *Config, warnings []string, damage, err error) {
 	name := fs.PathJoin(dir, LastConfig)
 	ok, err := base.Exists(fs, name)
-	// If the file is missing, a repair may have moved it into its backup.
-	fromBackup := err == nil && !ok
-	if fromBackup {
-		if name, err = findConfigInBackups(fs, dir); err == nil && name != "" {
-			if ok, err = base.Exists(fs, name); ok {
-				warnings = append(warnings, fmt.Sprintf(
-					"a repair has moved %s; the paths are read from %s", LastConfig, name))
-			}
-		}
-	}
-	if err != nil || !ok {
+	if err != nil {
 		return nil, nil, nil, err
+	}
+	// If the file is missing, a repair may have moved it into its backup.
+	fromBackup := !ok
+	if fromBackup {
+		name, err = findConfigInBackups(fs, dir)
+		if err != nil || name == "" {
+			return nil, nil, nil, err
+		}
+		if ok, err := base.Exists(fs, name); err != nil || !ok {
+			return nil, nil, nil, err
+		}
+		warnings = append(warnings, fmt.Sprintf(
+			"a repair has moved %s; the paths are read from %s", LastConfig, name))
 	}
 	b, err := base.ReadFile(fs, name)
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	if c, damage = ParseConfig(name, b); damage == nil && len(bytes.TrimSpace(b)) == 0 {
+	c, damage = ParseConfig(name, b)
+	if damage == nil && len(bytes.TrimSpace(b)) == 0 {
 		damage = errors.New("the file is empty")
 	}
 	switch {
@@ -173,6 +177,7 @@ func parseTOML(path string, b []byte) (tree map[string]any, err error) {
 		return &base.Error{Class: base.ErrCorrupt, Op: "parse", Path: path,
 			Reason: fmt.Sprintf("line %d: %v", line, cause)}
 	}
+	// Refuse deep nesting before the recursive parser sees it.
 	n, open := 0, 0
 	for line := range bytes.Lines(b) {
 		n++
@@ -291,19 +296,20 @@ func ParseSize(s string) (uint64, error) {
 	if m == nil {
 		return 0, fmt.Errorf("%q is not a size", s)
 	}
+	number, unitName := m[1], m[2]
 	unit := uint64(1)
-	if u := m[2]; u != "" && u != "B" {
-		i := slices.Index([]string{"K", "M", "G", "T", "P"}, u[:1])
-		if i < 0 || u[1:] != "" && u[1:] != "B" && u[1:] != "iB" {
+	if unitName != "" && unitName != "B" {
+		i := slices.Index([]string{"K", "M", "G", "T", "P"}, unitName[:1])
+		if i < 0 || !slices.Contains([]string{"", "B", "iB"}, unitName[1:]) {
 			return 0, fmt.Errorf("%q has an unknown unit", s)
 		}
 		unit <<= 10 * (i + 1)
 	}
 	// Parse integers exactly: a float would round the default "9223372036854775807B".
-	if n, err := strconv.ParseUint(m[1], 10, 64); err == nil && n <= math.MaxUint64/unit {
+	if n, err := strconv.ParseUint(number, 10, 64); err == nil && n <= math.MaxUint64/unit {
 		return n * unit, nil
 	}
-	f, err := strconv.ParseFloat(m[1], 64)
+	f, err := strconv.ParseFloat(number, 64)
 	if err != nil || f*float64(unit) >= 1<<64 {
 		return 0, fmt.Errorf("%q is out of range", s)
 	}

@@ -39,7 +39,9 @@ type Fence struct {
 func ReadFence(fs base.FS, dir string) (*Fence, error) {
 	name := fs.PathJoin(dir, PanicMark)
 	if ok, err := base.Exists(fs, name); errors.Is(err, syscall.ENOTDIR) {
-		return nil, cmp.Or(checkStore(fs, dir, true), err)
+		// dir is no directory. checkStore has the better message for that.
+		const acceptTablets = true
+		return nil, cmp.Or(checkStore(fs, dir, acceptTablets), err)
 	} else if err != nil || !ok {
 		return nil, err
 	}
@@ -87,9 +89,11 @@ func guessZeroedFencePlan(fs base.FS, dir string, size int) (id string) {
 		if err != nil || json.Unmarshal(b, &j) != nil || checkPlanID(name) != nil {
 			continue
 		}
-		fit := len(fenceText(j.Dir, name)) == size
-		if id == "" || (fit && !bestFits) || (fit == bestFits && j.isAfter(bestOrder)) {
-			id, bestFits, bestOrder = name, fit, j.editOrder
+		fits := len(fenceText(j.Dir, name)) == size
+		fitsBetter := fits && !bestFits
+		equalButNewer := fits == bestFits && j.isAfter(bestOrder)
+		if id == "" || fitsBetter || equalButNewer {
+			id, bestFits, bestOrder = name, fits, j.editOrder
 		}
 	}
 	return id
@@ -174,8 +178,11 @@ func fenceMismatchError(name string, there *Fence, planID string) error {
 func checkPlanID(id string) error {
 	ok := id != "" && len(id) <= 128
 	for _, c := range []byte(id) {
-		ok = ok && (c >= '0' && c <= '9' || c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' ||
-			c == '-' || c == '_' || c == '.')
+		digit := c >= '0' && c <= '9'
+		letter := (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z')
+		if !digit && !letter && c != '-' && c != '_' && c != '.' {
+			ok = false
+		}
 	}
 	if !ok {
 		return &base.Error{Class: base.ErrUsage, Op: "fence",

@@ -112,8 +112,12 @@ func (d *discovery) isNeeded(g givenDir) bool {
 	// So a raft directory is not needed if a usual place has the log of either engine.
 	hasRaft := slices.ContainsFunc(d.raftDirCandidates(RaftEngine), has(".raftlog")) ||
 		slices.ContainsFunc(d.raftDirCandidates(RaftRocks), has("CURRENT"))
-	return has(g.suffix)(g.path) && !slices.ContainsFunc(g.usual, has(g.suffix)) &&
-		!(g.override == &d.o.RaftDir && hasRaft)
+	hasFiles := has(g.suffix)
+	if !hasFiles(g.path) || slices.ContainsFunc(g.usual, hasFiles) {
+		return false
+	}
+	isRaftDir := g.override == &d.o.RaftDir
+	return !isRaftDir || !hasRaft
 }
 
 // applyGivenConfig reads the given file. It uses each needed directory as if the operator had named
@@ -134,7 +138,8 @@ func (d *discovery) applyGivenConfig() (err error) {
 	}
 	ours := filepath.IsAbs(d.given.DataDir) && base.SameDir(d.fs, d.given.DataDir, d.l.Dir)
 	for _, g := range d.givenDirs() {
-		if *g.override == "" && (ours || d.isInside(g.path)) && d.isNeeded(g) {
+		belongsToStore := ours || d.isInside(g.path)
+		if *g.override == "" && belongsToStore && d.isNeeded(g) {
 			*g.override = g.path
 		}
 	}
@@ -170,8 +175,10 @@ func (d *discovery) checkUnusedGivenDirs() error {
 	}
 	for _, g := range d.givenDirs() {
 		// The settings of the raft engine that this store does not have deserve no warning.
-		ofEngine := strings.HasPrefix(g.setting, "raft-engine.")
-		otherEngine := strings.HasPrefix(g.setting, "raft") && ofEngine != (d.l.Raft == RaftEngine)
+		isRaftSetting := strings.HasPrefix(g.setting, "raft")
+		forRaftEngine := strings.HasPrefix(g.setting, "raft-engine.")
+		usesRaftEngine := d.l.Raft == RaftEngine
+		otherEngine := isRaftSetting && forRaftEngine != usesRaftEngine
 		if otherEngine || base.SameDir(d.fs, g.path, *g.used) {
 			continue
 		}

@@ -126,7 +126,8 @@ func Discover(fs base.FS, dir string, o Overrides) (*Layout, error) {
 		Dir: dir, KVDir: fs.PathJoin(dir, "db"),
 		SnapDir: fs.PathJoin(dir, "snap"), ImportDir: fs.PathJoin(dir, "import"),
 	}
-	if tablets := fs.PathJoin(dir, "tablets"); o.Tablets && isDir(fs, tablets) {
+	tablets := fs.PathJoin(dir, "tablets")
+	if o.Tablets && isDir(fs, tablets) {
 		l.Tablets, l.KVDir = true, tablets
 	}
 	var err error
@@ -227,7 +228,8 @@ func (d *discovery) detectMove() {
 		return
 	}
 	d.recordedDir = filepath.Clean(c.DataDir)
-	if d.moved = !base.SameDir(d.fs, d.recordedDir, d.l.Dir); d.moved {
+	d.moved = !base.SameDir(d.fs, d.recordedDir, d.l.Dir)
+	if d.moved {
 		d.l.MovedFrom = d.recordedDir
 		d.warnf("%s", d.l.MovedWarning())
 	}
@@ -382,12 +384,15 @@ func (d *discovery) loadKVOptions() (err error) {
 	dir := d.l.KVDir
 	if d.l.Tablets {
 		names, err := list(d.fs, dir)
+		if err != nil {
+			return err
+		}
 		i := slices.IndexFunc(names, func(n string) bool {
 			name, err := options.Newest(d.fs, d.join(d.l.KVDir, n))
 			return err == nil && name != ""
 		})
-		if err != nil || i < 0 {
-			return err
+		if i < 0 {
+			return nil
 		}
 		dir = d.join(dir, names[i])
 	}

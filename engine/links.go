@@ -35,8 +35,11 @@ func (s SharedLink) refusal(dir string) error {
 func (d *discovery) findSharedLinks() error {
 	l := d.l
 	home, err := base.RealPath(d.fs, l.Dir)
-	if err != nil || !d.moved {
+	if err != nil {
 		return err
+	}
+	if !d.moved {
+		return nil
 	}
 	// Skip the parts that the store does not have, and those that the operator has named.
 	skip := []string{"", d.o.WALDir, d.o.RaftDir, d.o.RaftWALDir, d.o.TitanDir}
@@ -92,11 +95,12 @@ func (d *discovery) findOtherUser(part, target string) string {
 // in its place: /data/tikv and /data/old/tikv for /data/trial/tikv.
 func (d *discovery) similarPaths() (out []string) {
 	const mostNames = 1000 // of one directory
-	rest := ""
+	rest := ""             // the elements of the data directory below dir
 	for dir := d.l.Dir; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		parent := filepath.Dir(dir)
 		names, _ := list(d.fs, parent) // a directory that cannot be read shows no store
-		for _, n := range append([]string{""}, names[:min(len(names), mostNames)]...) {
+		out = append(out, filepath.Join(parent, rest))
+		for _, n := range names[:min(len(names), mostNames)] {
 			out = append(out, filepath.Join(parent, n, rest))
 		}
 		rest = filepath.Join(filepath.Base(dir), rest)

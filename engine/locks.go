@@ -26,20 +26,20 @@ type lockFile struct {
 
 // lockFiles lists the lock files of the store. The first is the one that TiKV locks first.
 //
-//	<data-dir>/LOCK, raft-engine/LOCK, spill-dir/LOCK   fs2: flock(2) upstream; TiKV pins a fork that may use fcntl(2),
-//	                                                    and the two do not see each other: both
-//	db/LOCK, raft/LOCK, titandb/LOCK                    fcntl(2) record lock over the entire file
+// RocksDB and Titan lock with fcntl(2). TiKV and raft-engine use the crate fs2, which calls
+// flock(2), but TiKV pins a fork that may call fcntl(2). A lock of one kind does not block the
+// other kind, so their files get both.
 func (l *Layout) lockFiles(fs base.FS) []lockFile {
 	both, fcntl := []base.LockKind{base.Flock, base.Fcntl}, []base.LockKind{base.Fcntl}
 	out := []lockFile{{l.Dir, both}, {l.KVDir, fcntl}}
 	if l.TitanDir != "" {
 		out = append(out, lockFile{l.TitanDir, fcntl})
 	}
-	kinds := fcntl
 	if l.Raft == RaftEngine {
-		kinds = both
+		out = append(out, lockFile{l.RaftDir, both})
+	} else {
+		out = append(out, lockFile{l.RaftDir, fcntl})
 	}
-	out = append(out, lockFile{l.RaftDir, kinds})
 	if l.SpillDir != "" {
 		out = append(out, lockFile{l.SpillDir, both})
 	}

@@ -20,8 +20,8 @@ var ErrTablets = errors.New("this is a store of partitioned-raft-kv (tablets/), 
 	"but not changed")
 
 // checkStore returns nil if dir is a TiKV data directory. Otherwise the error says what the
-// operator has probably named instead. Without tablets, the store must be one of raft-kv.
-func checkStore(fs base.FS, dir string, tablets bool) error {
+// operator has probably named instead. A store of partitioned-raft-kv needs acceptTablets.
+func checkStore(fs base.FS, dir string, acceptTablets bool) error {
 	st, err := fs.Stat(dir)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
@@ -43,7 +43,7 @@ func checkStore(fs base.FS, dir string, tablets bool) error {
 		return unsupportedError(dir,
 			"db/ and tablets/ are both there: TiKV does not start on such a directory",
 			"find out which of the two belongs here and move the other one away")
-	case has("tablets") && tablets:
+	case has("tablets") && acceptTablets:
 		return nil
 	case has("tablets"):
 		return &base.Error{Class: base.ErrUnsupported, Op: "open store", Path: dir, Err: ErrTablets,
@@ -57,8 +57,12 @@ func checkStore(fs base.FS, dir string, tablets bool) error {
 		return withAdvice(notStore(dir, "this is a PD data directory, not a TiKV one", ""),
 			advice.Say("a repair takes it with `--pd %D`; to look into it: `inspect %D`", dir, dir))
 	}
-	// dir is no store. Look for the data directory that the operator meant: above dir, in a
-	// deployment of tiup, or below dir.
+	return suggestDataDir(fs, dir, names)
+}
+
+// suggestDataDir returns the error for dir, which is no store and has the entries names. It looks
+// for the data directory that the operator meant: above dir, in a deployment of tiup, or below dir.
+func suggestDataDir(fs base.FS, dir string, names []string) error {
 	if part := describeStorePart(names); part != "" {
 		// db/titandb and raft/raft-engine are two levels deep.
 		for _, up := range []string{parentDir(dir), parentDir(parentDir(dir))} {
@@ -133,8 +137,8 @@ func DeployedData(fs base.FS, dir, server string) string {
 	if m == nil {
 		return ""
 	}
-	data := string(bytes.Join(m[1:], nil))
-	if !filepath.IsAbs(data) { // the script starts in the deploy directory
+	data := string(bytes.Join(m[1:], nil)) // only one of the three groups has matched
+	if !filepath.IsAbs(data) {             // the script starts in the deploy directory
 		return fs.PathJoin(dir, data)
 	}
 	return data

@@ -42,7 +42,8 @@ func FindClosed(fs base.FS, l *Layout) *Closed {
 		if o.GID != 0 {
 			f.groups = append(f.groups, strconv.Itoa(o.GID))
 		}
-		if f.Unsure = o.UID == 0; !f.Unsure {
+		f.Unsure = o.UID == 0 // the last directory, KVDir, decides
+		if o.UID != 0 {
 			f.Owner = o
 		}
 	}
@@ -65,7 +66,8 @@ func FindClosed(fs base.FS, l *Layout) *Closed {
 	roots = append(roots, l.KVDir, l.KVWALDir, l.TitanDir, l.RaftDir, l.RaftWALDir, l.SpillDir,
 		l.SnapDir, l.ImportDir)
 	f.seen = map[string]bool{"": true} // "" is a part that the store does not have
-	if f.addIfClosed(l.Dir) {
+	dirClosed := f.addIfClosed(l.Dir)
+	if dirClosed {
 		f.Roots = append(f.Roots, l.Dir)
 	}
 	for _, root := range roots {
@@ -119,17 +121,21 @@ func (f *closedFinder) addIfClosed(path string) bool {
 	}
 	o, _ := base.OwnerOf(st)
 	mode, need := st.Mode().Perm(), permissionsFor(f.fs.PathBase(path), st.IsDir())
-	have := mode
+	ownerBits, groupBits, otherBits := mode>>6, (mode>>3)&0o7, mode&0o7
+	have := otherBits
 	switch {
 	case o.UID == f.Owner.UID:
-		have >>= 6
+		have = ownerBits
 	case slices.Contains(f.groups, strconv.Itoa(o.GID)):
-		have >>= 3
+		have = groupBits
 	}
 	if have&need == need {
 		return false
 	}
-	f.Files, f.Modes = append(f.Files, path), f.Modes || mode>>6&need != need
+	f.Files = append(f.Files, path)
+	if ownerBits&need != need {
+		f.Modes = true
+	}
 	return true
 }
 

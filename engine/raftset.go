@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -172,8 +171,13 @@ func (d *discovery) raftDirCandidates(kind RaftKind) []string {
 // isConfigured tells whether the first candidate of kind comes from last_tikv.toml.
 func (d *discovery) isConfigured(kind RaftKind) bool {
 	c := d.l.Config
-	return c != nil && (kind == RaftRocks && c.RaftDBPath != "" || kind == RaftEngine &&
-		c.RaftEngine.Dir != "")
+	if c == nil {
+		return false
+	}
+	if kind == RaftRocks {
+		return c.RaftDBPath != ""
+	}
+	return c.RaftEngine.Dir != ""
 }
 
 // locate finds the directory with the data set of kind; "" when there is none.
@@ -192,19 +196,21 @@ func (d *discovery) locate(kind RaftKind) (string, error) {
 	}
 	// If configured is set, all[0] is the directory that last_tikv.toml names.
 	configured := d.isConfigured(kind)
+	configuredIsEmpty := configured && withData[0] != all[0]
+	mayBeForeign := d.moved && !d.isInside(withData[0])
 	switch {
-	case configured && withData[0] != all[0] && !d.moved:
+	case configuredIsEmpty && !d.moved:
 		// The store was not moved, so the configured directory is right. It is empty, probably
 		// because it is not mounted. Then the data in a default place is old.
 		return "", missingPartError(d.l.Dir, fmt.Sprintf(
 			"last_tikv.toml says that %s is in %s, but it is in %s", kind, all[0], withData[0]),
 			"mount the configured directory, or name the right one with --raft-dir")
 	case len(withData) == 1:
-		if configured && withData[0] != all[0] {
+		if configuredIsEmpty {
 			d.warnf("last_tikv.toml says that %s is in %s, which has none; %s is used", kind,
 				all[0], withData[0])
 		}
-	case !configured || withData[0] != all[0] || (d.moved && !d.isInside(withData[0])):
+	case !configured || configuredIsEmpty || mayBeForeign:
 		// Only last_tikv.toml can choose among several places. If the store was moved, a place
 		// outside of it may belong to the original store.
 		return "", unsupportedError(d.l.Dir, fmt.Sprintf("%s data is in several places: %s", kind,
@@ -226,34 +232,17 @@ func (d *discovery) locate(kind RaftKind) (string, error) {
 //	yes           yes        without "//"       refused: no dump had started, so one of them should not exist
 //	one of them              "<source>//"       the source when it is that one; else the migration is finished
 //	one of them              without "//"       that one: no dump had started
-//	–             –          any                refused: "Cannot find raft data set"
+//	–             –          any                see chooseWithoutData
 func (d *discovery) choose(rocks, eng string) (raftSet, error) {
 	marker := d.join(d.l.Dir, migratingMarker)
-	r, e := raftSet{RaftRocks, rocks}, raftSet{RaftEngine, eng}
+	rocksSet, engineSet := raftSet{RaftRocks, rocks}, raftSet{RaftEngine, eng}
 	if rocks == "" && eng == "" {
-		damaged, err := d.findRaftDBWithoutCurrent()
-		if damaged != "" || err != nil {
-			set := raftSet{RaftRocks, damaged}
-			return set, cmp.Or(err, d.checkExpected(set))
-		}
-		if d.o.RaftLost {
-			// If the store was moved, a directory of its old machine is no place for a new log.
-			places := slices.DeleteFunc(d.raftDirCandidates(RaftEngine),
-				func(dir string) bool { return d.moved && !d.isInside(dir) && !isDir(d.fs, dir) })
-			return raftSet{RaftEngine, places[0]}, nil
-		}
-		return raftSet{}, withAdvice(missingPartError(d.l.Dir,
-			fmt.Sprintf("there is no raft data: neither *.raftlog in %s nor CURRENT in %s",
-				strings.Join(d.raftDirCandidates(RaftEngine), ", "),
-				strings.Join(d.raftDirCandidates(RaftRocks), ", ")), ""),
-			advice.Say("mount the raft directory, or name it with --raft-dir (raft-engine.dir or "+
-				"raftstore.raftdb-path of TiKV's configuration); if it is lost for good: "+
-				"`mend --raft-lost %D`", d.l.Dir))
+		return d.chooseWithoutData()
 	}
 	both := rocks != "" && eng != ""
-	only := r
+	only := rocksSet
 	if rocks == "" {
-		only = e
+		only = engineSet
 	}
 	// Migrating is the content of the marker: the directory from which TiKV was moving the data.
 	source, complete := strings.CutSuffix(d.l.Migrating, "//")
@@ -276,19 +265,20 @@ func (d *discovery) choose(rocks, eng string) (raftSet, error) {
 	// The marker is complete. If its source still has data, the move is unfinished.
 	path := d.resolve(source)
 	isRocks, isEngine := d.isSource(path, RaftRocks, rocks), d.isSource(path, RaftEngine, eng)
+	from := rocksSet
+	if isEngine {
+		from = engineSet
+	}
 	switch {
 	case isRocks == isEngine:
 		return raftSet{},
 			unsupportedError(marker, fmt.Sprintf("TiKV was moving the raft data from %s, "+
 				"which is not a known raft directory of this store", source),
 				"name the raft data set from which TiKV moved the data, with --raft-dir")
-	case (isRocks && rocks != "") || (isEngine && eng != ""):
-		if isEngine {
-			r, rocks = e, eng // from here on, r and rocks stand for the source
-		}
+	case from.dir != "":
 		d.warnf("%s: TiKV was moving the raft data from %s; that side is complete and is used",
-			marker, rocks)
-		return r, nil
+			marker, from.dir)
+		return from, nil
 	case !d.isInside(path):
 		return raftSet{},
 			unsupportedError(marker, fmt.Sprintf("TiKV was moving the raft data from %s, "+
@@ -297,6 +287,33 @@ func (d *discovery) choose(rocks, eng string) (raftSet, error) {
 	}
 	d.warnf("%s is stale: the raft data was moved from %s and the move is finished", marker, path)
 	return only, nil
+}
+
+// chooseWithoutData handles a store in which TiKV would find no raft data set. It returns a raft
+// RocksDB that has lost its CURRENT or, with Overrides.RaftLost, the place for a new log.
+func (d *discovery) chooseWithoutData() (raftSet, error) {
+	damaged, err := d.findRaftDBWithoutCurrent()
+	if damaged != "" || err != nil {
+		set := raftSet{RaftRocks, damaged}
+		mismatch := d.checkExpected(set) // it may add a warning, even after an error
+		if err != nil {
+			return set, err
+		}
+		return set, mismatch
+	}
+	if d.o.RaftLost {
+		// If the store was moved, a directory of its old machine is no place for a new log.
+		places := slices.DeleteFunc(d.raftDirCandidates(RaftEngine),
+			func(dir string) bool { return d.moved && !d.isInside(dir) && !isDir(d.fs, dir) })
+		return raftSet{RaftEngine, places[0]}, nil
+	}
+	return raftSet{}, withAdvice(missingPartError(d.l.Dir,
+		fmt.Sprintf("there is no raft data: neither *.raftlog in %s nor CURRENT in %s",
+			strings.Join(d.raftDirCandidates(RaftEngine), ", "),
+			strings.Join(d.raftDirCandidates(RaftRocks), ", ")), ""),
+		advice.Say("mount the raft directory, or name it with --raft-dir (raft-engine.dir or "+
+			"raftstore.raftdb-path of TiKV's configuration); if it is lost for good: "+
+			"`mend --raft-lost %D`", d.l.Dir))
 }
 
 // findRaftDBWithoutCurrent finds a raft RocksDB that has lost its CURRENT.
@@ -322,8 +339,11 @@ func (d *discovery) findRaftDBWithoutCurrent() (string, error) {
 // the old data directory is unknown, so only the last path element is compared.
 func (d *discovery) isSource(path string, kind RaftKind, found string) bool {
 	for _, c := range append(d.raftDirCandidates(kind), found) {
-		if c != "" && (base.SameDir(d.fs, c, path) || d.recordedDir == "" &&
-			filepath.Base(c) == filepath.Base(path)) {
+		if c == "" {
+			continue
+		}
+		matchesByName := d.recordedDir == "" && filepath.Base(c) == filepath.Base(path)
+		if base.SameDir(d.fs, c, path) || matchesByName {
 			return true
 		}
 	}
@@ -360,7 +380,8 @@ func (d *discovery) warnAboutOther(set raftSet) error {
 		other = RaftRocks
 	}
 	for _, dir := range d.raftDirCandidates(other) {
-		if !isDir(d.fs, dir) || d.moved && !d.isInside(dir) {
+		mayBeForeign := d.moved && !d.isInside(dir)
+		if !isDir(d.fs, dir) || mayBeForeign {
 			continue
 		}
 		names, err := list(d.fs, dir)

@@ -73,13 +73,16 @@ func findConfigInBackups(fs base.FS, dir string) (string, error) {
 			Moved []string `json:"moved"`
 		}
 		// Ignore a journal that does not parse. The commands that need it report the damage.
-		if json.Unmarshal(b, &j) != nil || !slices.Contains(j.Moved, LastConfig) ||
-			bestAt.isAfter(j.editOrder) {
+		if err := json.Unmarshal(b, &j); err != nil {
+			continue
+		}
+		if !slices.Contains(j.Moved, LastConfig) || bestAt.isAfter(j.editOrder) {
 			continue
 		}
 		for _, s := range j.Saved {
 			if s.Path == LastConfig {
-				if best, bestAt = s.Backup, j.editOrder; !strings.HasPrefix(best, "/") {
+				best, bestAt = s.Backup, j.editOrder
+				if !strings.HasPrefix(best, "/") {
 					best = fs.PathJoin(dir, best)
 				}
 			}

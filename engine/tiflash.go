@@ -66,7 +66,8 @@ func proxySign(fs base.FS, dir string, c *Config) string {
 func hasTiFlashFiles(fs base.FS, dir string) bool {
 	has := func(elem ...string) bool { return isDir(fs, fs.PathJoin(dir, fs.PathJoin(elem...))) }
 	deployed, _ := base.Exists(fs, fs.PathJoin(dir, "scripts", "run_tiflash.sh"))
-	return deployed || has("metadata") && has("data") || has("db", "metadata") && has("db", "data")
+	hasRowsIn := func(sub string) bool { return has(sub, "metadata") && has(sub, "data") }
+	return deployed || hasRowsIn(".") || hasRowsIn("db")
 }
 
 // refuseTiFlashParent returns an error if a directory that is no store has the files of TiFlash, or

@@ -23,11 +23,17 @@ func (d *discovery) findWALDirs() (err error) {
 		db: d.l.KVDir, override: d.o.WALDir, flag: "--wal-dir", setting: kvSetting,
 		name: "rocksdb.wal-dir", options: optionsDir,
 	})
-	if err != nil || d.l.Raft != RaftRocks || d.l.NoRaft {
-		if err == nil && d.o.RaftWALDir != "" && !d.l.NoRaft {
+	if err != nil {
+		return err
+	}
+	if d.l.NoRaft {
+		return nil
+	}
+	if d.l.Raft != RaftRocks {
+		if d.o.RaftWALDir != "" {
 			d.warnf("--raft-wal-dir is not needed: the raft log is in raft-engine")
 		}
-		return err
+		return nil
 	}
 	optionsDir = ""
 	o, err := d.loadOptions(d.l.RaftDir)
@@ -71,7 +77,8 @@ func (d *discovery) chooseWALDir(w walDirHints) (string, error) {
 		return w.db, nil
 	}
 	there := isDir(d.fs, path)
-	if (there && d.isInside(path)) || (there && !d.moved) {
+	mayBeForeign := d.moved && !d.isInside(path)
+	if there && !mayBeForeign {
 		return path, nil
 	}
 	// The recorded directory is missing, or it lies outside of a moved store and may belong to the
@@ -80,6 +87,7 @@ func (d *discovery) chooseWALDir(w walDirHints) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	optionsNameOldDB := d.l.Config == nil && filepath.Base(path) == filepath.Base(w.db)
 	switch {
 	case there && hasOwnWALs:
 		return "",
@@ -88,7 +96,7 @@ func (d *discovery) chooseWALDir(w walDirHints) (string, error) {
 	case there:
 		d.useOutside(path, source)
 		return path, nil
-	case d.moved && (hasOwnWALs || d.l.Config == nil && filepath.Base(path) == filepath.Base(w.db)):
+	case d.moved && (hasOwnWALs || optionsNameOldDB):
 		// Either the WALs were moved into the database's directory, or OPTIONS seems to name the
 		// old path of that directory.
 		d.warnf("%s is %s, which is not there; the WALs in %s are used", source, path, w.db)
