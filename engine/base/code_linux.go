@@ -17,14 +17,15 @@ func ReleaseCode() {
 		return
 	}
 	var start, end uintptr
-	ofFile := false
+	readOnlyFile := false // the mapping from start to end shows a file, and is not writable
 	for line := range strings.Lines(string(smaps)) {
 		switch f := strings.Fields(line); {
-		case len(f) >= 5 && strings.Contains(f[0], "-"): // range, mode, offset, device, inode
-			_, err := fmt.Sscanf(f[0], "%x-%x", &start, &end)
-			ofFile = err == nil && !strings.Contains(f[1], "w") && f[4] != "0"
-		case ofFile && len(f) > 1 && f[0] == "Anonymous:" && f[1] == "0":
-			// A mapping with anonymous pages differs from its file, by relocations or breakpoints.
+		case len(f) >= 5 && strings.Contains(f[0], "-"): // the first line of a mapping
+			addresses, permissions, inode := f[0], f[1], f[4]
+			_, err := fmt.Sscanf(addresses, "%x-%x", &start, &end)
+			readOnlyFile = err == nil && !strings.Contains(permissions, "w") && inode != "0"
+		case readOnlyFile && len(f) > 1 && f[0] == "Anonymous:" && f[1] == "0":
+			// Without anonymous pages (relocations, breakpoints), the mapping equals its file.
 			_, _, _ = unix.Syscall(unix.SYS_MADVISE, start, end-start, unix.MADV_DONTNEED)
 		}
 	}

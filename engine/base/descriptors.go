@@ -18,9 +18,9 @@ import (
 // moreFiles is the next step if the process has too few file descriptors.
 const moreFiles = "raise the limit for this command, and run it again: ulimit -n 1000000"
 
-// descriptorPool bounds the open SSTs, blob files and spill files of all stores together. A merge
-// can need more of them at once than the process may open. Above the limit, the file that was
-// opened first loses its descriptor, and its next read opens it again.
+// descriptorPool bounds the open SSTs, blob files and temporary record files (SpillSuffix) of all
+// stores together. A merge can need more of them at once than the process may open. Above the
+// limit, the file that was opened first loses its descriptor, and its next read opens it again.
 type descriptorPool struct {
 	limit int
 	mu    sync.Mutex
@@ -96,7 +96,10 @@ func (d *descriptorPool) remove(f *pooledFile) {
 // release closes the descriptor, unless the name no longer leads to the file.
 func (f *pooledFile) release() {
 	info, err := f.file.Stat()
-	if now, e := os.Stat(f.name); err == nil && e == nil && sameFile(info, now) {
+	if err != nil {
+		return
+	}
+	if atName, err := os.Stat(f.name); err == nil && sameFile(info, atName) {
 		_ = f.file.Close() // nothing was written
 		f.file, f.info = nil, info
 	}
@@ -118,21 +121,33 @@ func (f *pooledFile) reopen() error {
 		return os.ErrClosed
 	}
 	file, err := f.open()
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
+	if errors.Is(err, os.ErrNotExist) {
+		return f.replacedError()
+	}
+	if err != nil {
 		return err
 	}
-	if err == nil {
-		if now, err := file.Stat(); err == nil && sameFile(f.info, now) {
-			f.file = file
-			f.pool.add(f)
-			return nil
-		}
+	if info, err := file.Stat(); err != nil || !sameFile(f.info, info) {
 		file.Close()
+		return f.replacedError()
 	}
-	// Not os.ErrNotExist: callers would take the file for lost, and go on without it.
+	f.file = file
+	f.pool.add(f)
+	return nil
+}
+
+// replacedError does not wrap os.ErrNotExist: callers would take the file for lost, and go on
+// without it.
+func (f *pooledFile) replacedError() error {
 	return &Error{Class: ErrIO, Op: "read", Path: f.name, Advice: advice.Words(moreFiles),
 		Reason: "the file was deleted or replaced while too many other files were open"}
 }
+
+// Values for the parameter keep of withFile.
+const (
+	keepOpen   = true
+	stayInPool = false
+)
 
 // withFile calls do with the open file, and reopens it first if necessary. If keep is set, f leaves
 // the pool and keeps its descriptor until Close.
@@ -155,19 +170,19 @@ func withFile[T any](f *pooledFile, keep bool, do func(vfs.File) (T, error)) (v 
 }
 
 func (f *pooledFile) ReadAt(b []byte, off int64) (int, error) {
-	return withFile(f, false, func(file vfs.File) (int, error) { return file.ReadAt(b, off) })
+	return withFile(f, stayInPool, func(file vfs.File) (int, error) { return file.ReadAt(b, off) })
 }
 
-func (f *pooledFile) Stat() (vfs.FileInfo, error) { return withFile(f, false, vfs.File.Stat) }
+func (f *pooledFile) Stat() (vfs.FileInfo, error) { return withFile(f, stayInPool, vfs.File.Stat) }
 
 // Read keeps the descriptor, which has the offset.
 func (f *pooledFile) Read(b []byte) (int, error) {
-	return withFile(f, true, func(file vfs.File) (int, error) { return file.Read(b) })
+	return withFile(f, keepOpen, func(file vfs.File) (int, error) { return file.Read(b) })
 }
 
 // Fd keeps the descriptor, so that the number stays valid.
 func (f *pooledFile) Fd() uintptr {
-	fd, err := withFile(f, true, func(file vfs.File) (uintptr, error) { return file.Fd(), nil })
+	fd, err := withFile(f, keepOpen, func(file vfs.File) (uintptr, error) { return file.Fd(), nil })
 	if err != nil {
 		return vfs.InvalidFd
 	}
@@ -175,14 +190,14 @@ func (f *pooledFile) Fd() uintptr {
 }
 
 func (f *pooledFile) Prefetch(off, length int64) error {
-	_, err := withFile(f, false, func(file vfs.File) (int, error) {
+	_, err := withFile(f, stayInPool, func(file vfs.File) (int, error) {
 		return 0, file.Prefetch(off, length)
 	})
 	return err
 }
 
 func (f *pooledFile) Sync() error {
-	_, err := withFile(f, false, func(file vfs.File) (int, error) { return 0, file.Sync() })
+	_, err := withFile(f, stayInPool, func(file vfs.File) (int, error) { return 0, file.Sync() })
 	return err
 }
 

@@ -51,7 +51,7 @@ func WriteDirect(f vfs.File) vfs.File {
 		return f
 	}
 	d := &directFile{File: f}
-	if d.setDirect(true) != nil {
+	if err := d.setDirect(true); err != nil {
 		return f
 	}
 	d.buf = *directBuffers.Get().(*[]byte)
@@ -69,10 +69,11 @@ func (d *directFile) setDirect(on bool) error {
 	} else {
 		flags &^= unix.O_DIRECT
 	}
-	if _, err = unix.FcntlInt(d.Fd(), unix.F_SETFL, flags); err == nil {
-		d.direct = on
+	if _, err := unix.FcntlInt(d.Fd(), unix.F_SETFL, flags); err != nil {
+		return err
 	}
-	return err
+	d.direct = on
+	return nil
 }
 
 func (d *directFile) Write(p []byte) (int, error) {
@@ -96,13 +97,15 @@ func (d *directFile) Write(p []byte) (int, error) {
 // flush writes the buffer. Some file systems accept the flag and refuse the write. Then it writes
 // through the cache.
 func (d *directFile) flush() error {
-	_, err := d.File.Write(d.buf[:d.n])
-	if errors.Is(err, unix.EINVAL) && d.direct {
-		if err = d.setDirect(false); err == nil {
-			_, err = d.File.Write(d.buf[:d.n])
-		}
-	}
+	pending := d.buf[:d.n]
 	d.n = 0
+	_, err := d.File.Write(pending)
+	if errors.Is(err, unix.EINVAL) && d.direct {
+		if err := d.setDirect(false); err != nil {
+			return err
+		}
+		_, err = d.File.Write(pending)
+	}
 	return err
 }
 
@@ -111,23 +114,28 @@ func (d *directFile) endDirect() error {
 	if d.buf == nil {
 		return nil
 	}
-	var err error
+	defer func() {
+		buf := d.buf
+		d.buf = nil
+		directBuffers.Put(&buf)
+	}()
 	if aligned := d.n &^ (directAlign - 1); aligned > 0 && d.direct {
 		rest := append([]byte(nil), d.buf[aligned:d.n]...)
 		d.n = aligned
-		err = d.flush()
+		if err := d.flush(); err != nil {
+			return err
+		}
 		d.n = copy(d.buf, rest)
 	}
-	if d.direct && err == nil {
-		err = d.setDirect(false)
+	if d.direct {
+		if err := d.setDirect(false); err != nil {
+			return err
+		}
 	}
-	if d.n > 0 && err == nil {
-		err = d.flush()
+	if d.n == 0 {
+		return nil
 	}
-	buf := d.buf
-	d.buf = nil
-	directBuffers.Put(&buf)
-	return err
+	return d.flush()
 }
 
 func (d *directFile) Sync() error {
@@ -164,7 +172,7 @@ func (d directReads) Open(name string, opts ...vfs.OpenOption) (vfs.File, error)
 	}
 	r := &directReader{File: f}
 	w := directFile{File: f}
-	if w.setDirect(true) != nil {
+	if err := w.setDirect(true); err != nil {
 		return f, nil
 	}
 	r.buf = *directBuffers.Get().(*[]byte)

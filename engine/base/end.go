@@ -48,8 +48,6 @@ func (osFS) QuickEnd(name string, size int64, buf []byte) ([]byte, bool) {
 	}
 	want := min(size, int64(len(buf))-1)
 	n, err := unix.Pread(fd, buf[:want+1], size-want)
-	if e := unix.Close(fd); err == nil {
-		err = e
-	}
-	return buf[:want], err == nil && int64(n) == want
+	closeErr := unix.Close(fd)
+	return buf[:want], err == nil && closeErr == nil && int64(n) == want
 }

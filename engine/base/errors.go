@@ -178,11 +178,11 @@ func Reason(err error) string {
 	if !ok {
 		return err.Error()
 	}
-	with := *e
-	with.Op, with.Path, with.CF, with.Key, with.Region = "", "", "", nil, 0
-	s := with.Error()
-	if with.Class != nil {
-		s = strings.TrimPrefix(strings.TrimPrefix(s, with.Class.Error()), ": ")
+	bare := *e
+	bare.Op, bare.Path, bare.CF, bare.Key, bare.Region = "", "", "", nil, 0
+	s := bare.Error()
+	if bare.Class != nil {
+		s = strings.TrimPrefix(strings.TrimPrefix(s, bare.Class.Error()), ": ")
 	}
 	if e.Offset > 0 && errors.Is(e.Class, ErrCorrupt) {
 		s = fmt.Sprintf("at offset %d: %s", e.Offset, s)

@@ -39,10 +39,10 @@ type frozenDir struct {
 }
 
 // NewFrozen returns a file system that freezes the directories roots, with all that is below them.
-// late are the directories of the raft log, which is frozen later so that it is not older than the
-// data. Call Take before the first use, and Close after the last one.
-func NewFrozen(fs FS, roots, late []string) *Frozen {
-	return &Frozen{FS: fs, roots: roots, raftDirs: late}
+// raftDirs are the directories of the raft log, which is frozen later so that it is not older than
+// the data. Call Take before the first use, and Close after the last one.
+func NewFrozen(fs FS, roots, raftDirs []string) *Frozen {
+	return &Frozen{FS: fs, roots: roots, raftDirs: raftDirs}
 }
 
 // maxPasses is how often Take looks for a moment in which no engine deletes files.
@@ -86,18 +86,20 @@ func (f *Frozen) tryFreeze(stop func() error) (quiet bool, err error) {
 			return false, err
 		}
 	}
-	// The newest log comes first: the older ones are complete then.
+	// Within a rank, the newest log comes first: the older ones are complete then. A longer name
+	// has a higher number.
 	slices.SortFunc(logs, func(a, b string) int {
 		return cmp.Or(cmp.Compare(f.openOrder(a), f.openOrder(b)), cmp.Compare(len(b), len(a)),
 			cmp.Compare(b, a))
 	})
-	newest := map[string]bool{}
+	seenQueues := map[string]bool{}
 	for _, path := range logs {
 		queue := filepath.Dir(path) + filepath.Ext(path)
-		if err := f.freezeFile(path, !newest[queue]); err != nil {
+		newest := !seenQueues[queue]
+		if err := f.freezeFile(path, newest); err != nil {
 			return false, err
 		}
-		newest[queue] = true
+		seenQueues[queue] = true
 	}
 	for dir, d := range f.dirs {
 		if version, err := f.dirVersion(dir); err != nil || version != d.version {
@@ -107,20 +109,28 @@ func (f *Frozen) tryFreeze(stop func() error) (quiet bool, err error) {
 	return true, nil
 }
 
+// The results of openOrder.
+const (
+	rankOther = iota // SSTs, and all other files
+	rankWAL
+	rankRaftLog
+	rankDictionary
+)
+
 // openOrder ranks a file; lower ranks are opened first. SSTs come before write-ahead logs, and
 // those before the raft log. The encryption dictionaries come last, because TiKV enters a file
 // there before it writes the file.
 func (f *Frozen) openOrder(path string) int {
 	switch filepath.Ext(path) {
 	case ".dict":
-		return 3
+		return rankDictionary
 	case ".log", ".raftlog", ".rewrite":
 		if slices.ContainsFunc(f.raftDirs, func(dir string) bool { return isWithin(path, dir) }) {
-			return 2
+			return rankRaftLog
 		}
-		return 1
+		return rankWAL
 	}
-	return 0
+	return rankOther
 }
 
 func isWithin(path, dir string) bool {
@@ -159,10 +169,11 @@ func (f *Frozen) freezeDir(dir string, old map[string]*frozenFile, logs *[]strin
 		case info.IsDir():
 			err = f.freezeDir(path, old, logs, stop)
 		case !info.Mode().IsRegular():
-		case f.openOrder(path) > 0:
+		case f.openOrder(path) != rankOther:
 			*logs = append(*logs, path)
 		default:
-			err = f.freezeFile(path, false)
+			const newestLog = false
+			err = f.freezeFile(path, newestLog)
 		}
 		if err != nil {
 			return err
@@ -236,8 +247,8 @@ func (f *Frozen) freezeFile(path string, newest bool) error {
 			return errors.Join(IO("read", path, err), file.Close())
 		}
 		// What follows the records is empty space. A record can end with a few zeros.
-		const least = 4096
-		end := len(bytes.TrimRight(held.content, "\x00")) + least
+		const keptZeros = 4096
+		end := len(bytes.TrimRight(held.content, "\x00")) + keptZeros
 		held.content = slices.Clone(held.content[:min(end, len(held.content))])
 		held.size = int64(len(held.content))
 	}

@@ -182,10 +182,11 @@ func Finish(f vfs.File, err error) error {
 	if err == nil {
 		err = f.Sync()
 	}
-	if e := f.Close(); err == nil {
-		err = e
+	closeErr := f.Close()
+	if err != nil {
+		return err
 	}
-	return err
+	return closeErr
 }
 
 // SyncDir makes the entries of dir durable.

@@ -18,19 +18,9 @@ const (
 // For example, work decodes file i in parallel, and its step appends the result to a list.
 //
 // No step runs after the first error of an item or a step. A worker that is far ahead waits.
-func InOrder(threads, n int, work func(i int, then Then) error) (err error) {
+func InOrder(threads, n int, work func(i int, then Then) error) error {
 	if threads <= 1 || n <= 1 {
-		now := func(step func() error) {
-			if err == nil {
-				err = step()
-			}
-		}
-		for i := 0; i < n && err == nil; i++ {
-			if failed := work(i, now); err == nil {
-				err = failed
-			}
-		}
-		return err
+		return workSerially(n, work)
 	}
 	var workers sync.WaitGroup
 	defer workers.Wait()
@@ -41,18 +31,41 @@ func InOrder(threads, n int, work func(i int, then Then) error) (err error) {
 	// worker.
 	size := min(max(1, n/threads/4), maxItems)
 	var running []chan []func() error
-	for next := 0; next < n || len(running) > 0; running = running[1:] {
+	next := 0 // the first item without a worker
+	for next < n || len(running) > 0 {
 		for ; next < n && len(running) < threads; next += size {
 			out, from := make(chan []func() error, 1), next
 			workers.Go(func() { workAhead(from, min(from+size, n), work, out, ended) })
 			running = append(running, out)
 		}
-		for steps := range running[0] {
+		oldest := running[0]
+		running = running[1:]
+		for steps := range oldest {
 			for _, step := range steps {
 				if err := step(); err != nil {
 					return err
 				}
 			}
+		}
+	}
+	return nil
+}
+
+// workSerially is InOrder with one thread: each step runs as soon as work passes it.
+func workSerially(n int, work func(int, Then) error) error {
+	var stepErr error
+	runStep := func(step func() error) {
+		if stepErr == nil {
+			stepErr = step()
+		}
+	}
+	for i := range n {
+		workErr := work(i, runStep)
+		if stepErr != nil {
+			return stepErr
+		}
+		if workErr != nil {
+			return workErr
 		}
 	}
 	return nil
@@ -79,11 +92,13 @@ func workAhead(from, to int, work func(int, Then) error, out chan<- []func() err
 			send()
 		}
 	}
-	err := Catch(func() (err error) {
-		for i := from; i < to && err == nil && wanted; i++ {
-			err = work(i, then)
+	err := Catch(func() error {
+		for i := from; i < to && wanted; i++ {
+			if err := work(i, then); err != nil {
+				return err
+			}
 		}
-		return err
+		return nil
 	})
 	steps = append(steps, func() error {
 		if p, ok := err.(*Panic); ok {

@@ -52,9 +52,11 @@ func (j *jsonTranscoder) Transform(dst, src []byte, atEOF bool) (nDst, nSrc int,
 			dst[nDst] = rest[0]
 			nDst, nSrc = nDst+1, nSrc+1
 		} else {
-			if c, nSrc = rune(j.utf16Order.Uint16(rest)), nSrc+2; utf16.IsSurrogate(c) &&
-				len(rest) >= 4 {
-				c, nSrc = utf16.DecodeRune(c, rune(j.utf16Order.Uint16(rest[2:]))), nSrc+2
+			c = rune(j.utf16Order.Uint16(rest))
+			nSrc += 2
+			if utf16.IsSurrogate(c) && len(rest) >= 4 {
+				c = utf16.DecodeRune(c, rune(j.utf16Order.Uint16(rest[2:])))
+				nSrc += 2
 			}
 			nDst += utf8.EncodeRune(dst[nDst:], c)
 		}

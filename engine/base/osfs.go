@@ -24,9 +24,8 @@ type osFS struct{ vfs.FS }
 // NewOS returns the machine's file system.
 func NewOS() FS { return osFS{vfs.Default} }
 
-// bare returns the system's error without pebble's stack trace. os.IsNotExist does not recognize an
-// error with a stack trace, errors.Is does. With bare errors both work.
-
+// stripStack returns the system's error without pebble's stack trace, so that os.IsNotExist
+// recognizes it.
 func stripStack(err error) error {
 	var p *os.PathError
 	if errors.As(err, &p) {
@@ -83,16 +82,16 @@ func (o osFS) Rename(oldname, newname string) error {
 func (o osFS) Link(oldname, newname string) error { return stripStack(o.FS.Link(oldname, newname)) }
 
 func (osFS) CopyAttrs(name, like string) error {
-	var want, now unix.Stat_t
+	var want, have unix.Stat_t
 	if err := unix.Stat(like, &want); err != nil {
 		return IO("stat", like, err)
 	}
-	if err := unix.Stat(name, &now); err != nil {
+	if err := unix.Stat(name, &have); err != nil {
 		return IO("stat", name, err)
 	}
 	// A directory also takes the setgid bit. A file does not take a directory's execute bits.
 	mode, likeDir := want.Mode&0o777, want.Mode&unix.S_IFMT == unix.S_IFDIR
-	if now.Mode&unix.S_IFMT == unix.S_IFDIR {
+	if have.Mode&unix.S_IFMT == unix.S_IFDIR {
 		mode |= want.Mode & unix.S_ISGID
 	} else if likeDir {
 		mode &^= 0o111
@@ -103,7 +102,7 @@ func (osFS) CopyAttrs(name, like string) error {
 		want.Uid, want.Gid = uint32(to.UID), uint32(to.GID)
 	}
 	err := IO("chmod", name, unix.Chmod(name, uint32(mode)))
-	if err == nil && (now.Uid != want.Uid || now.Gid != want.Gid) {
+	if err == nil && (have.Uid != want.Uid || have.Gid != want.Gid) {
 		if e := os.Chown(name, int(want.Uid), int(want.Gid)); e != nil {
 			err = &Error{Class: ErrIO, Op: "chown", Path: name, Err: e,
 				Advice: advice.Say("run as root or as the owner of %s", like)}
@@ -136,18 +135,27 @@ func (o osFS) Truncate(name string, size int64) error {
 	if err != nil {
 		return IO("open", name, err)
 	}
+	err = truncateOpenFile(f, size)
+	closeErr := f.Close()
+	if err != nil {
+		return IO("truncate", name, err)
+	}
+	return IO("truncate", name, closeErr)
+}
+
+// truncateOpenFile cuts f to its first size bytes, durably.
+func truncateOpenFile(f *os.File, size int64) error {
 	st, err := f.Stat()
 	if err != nil {
-		err = IO("stat", name, err)
-	} else if err = checkTruncate(name, st.Size(), size); err == nil {
-		if err = f.Truncate(size); err == nil {
-			err = f.Sync()
-		}
+		return IO("stat", f.Name(), err)
 	}
-	if e := f.Close(); err == nil {
-		err = e
+	if err := checkTruncate(f.Name(), st.Size(), size); err != nil {
+		return err
 	}
-	return IO("truncate", name, err)
+	if err := f.Truncate(size); err != nil {
+		return err
+	}
+	return f.Sync()
 }
 
 // truncateCopy replaces a link by a copy of the first size bytes of its file.
@@ -192,8 +200,8 @@ func (osFS) LockFile(name string, kind LockKind, mode LockMode) (io.Closer, erro
 		// Take no lock, and fail only if tikv-repair holds one. Its open-file-description locks
 		// show pid -1. The classic locks of servers do not.
 		lk := unix.Flock_t{Type: unix.F_WRLCK, Whence: io.SeekStart}
-		if unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, &lk) == nil && lk.Type != unix.F_UNLCK &&
-			lk.Pid == -1 {
+		probeErr := unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, &lk)
+		if probeErr == nil && lk.Type != unix.F_UNLCK && lk.Pid == -1 {
 			err = unix.EAGAIN
 		}
 	} else if kind == Flock {
@@ -246,8 +254,8 @@ func lockHolder(f *os.File, kind LockKind, mode LockMode) int {
 			lk.Type = unix.F_WRLCK
 		}
 		// F_OFD_GETLK returns the owner of a classic lock, or -1 for an open-file-description lock.
-		if unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, &lk) == nil && lk.Type != unix.F_UNLCK &&
-			lk.Pid > 0 {
+		err := unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, &lk)
+		if err == nil && lk.Type != unix.F_UNLCK && lk.Pid > 0 {
 			return int(lk.Pid)
 		}
 	}
@@ -273,11 +281,16 @@ func lockHolder(f *os.File, kind LockKind, mode LockMode) int {
 // that kind and is on the file with that id.
 func parseLockLine(line, id string, kind LockKind) (pid int, ok bool) {
 	w := strings.Fields(line)
-	if len(w) < 6 || w[5] != id || (w[1] == "FLOCK") != (kind == Flock) || w[1] == "LEASE" ||
-		w[1] == "DELEG" {
+	if len(w) < 6 {
 		return 0, false
 	}
-	pid, err := strconv.Atoi(w[4])
+	lockType, holder, fileID := w[1], w[4], w[5]
+	isLease := lockType == "LEASE" || lockType == "DELEG"
+	sameKind := (lockType == "FLOCK") == (kind == Flock)
+	if fileID != id || isLease || !sameKind {
+		return 0, false
+	}
+	pid, err := strconv.Atoi(holder)
 	return pid, err == nil
 }
 
@@ -299,7 +312,7 @@ func descriptorHolder(id string, kind LockKind) int {
 				continue
 			}
 			if _, ok := parseLockLine(rest, id, kind); ok {
-				pid, _ := strconv.Atoi(strings.Split(name, "/")[2])
+				pid, _ := strconv.Atoi(strings.Split(name, "/")[2]) // /proc/PID/fdinfo/FD
 				return pid
 			}
 		}

@@ -22,7 +22,9 @@ func CreatePrivate(fs FS, name string) (vfs.File, error) {
 		return nil, IO("create", name, err)
 	}
 	if err = fs.Private(name); err == nil {
-		err = fs.CopyAttrs(name, name) // Private has taken the file from the directory's owner
+		// If root runs the tool, Private has made root the owner. CopyAttrs keeps the mode, and
+		// gives a file of root back to the owner of the directory.
+		err = fs.CopyAttrs(name, name)
 	}
 	if err != nil && !isAttrRefusal(err) {
 		f.Close()
@@ -54,19 +56,28 @@ func WriteOutput(fs, cleanup FS, name string, write func(io.Writer) error) error
 		return err
 	}
 	tmp := name + OutputSuffix
-	f, err := CreatePrivate(fs, tmp)
-	if err == nil {
-		giveToSudoer(f)
-		if err = write(f); err != nil {
-			f.Close()
-		} else if err = IO("write", tmp, Finish(f, nil)); err == nil {
-			err = RenameSync(fs, tmp, name)
-		}
-	}
-	if err != nil {
+	if err := writeAndRename(fs, tmp, name, write); err != nil {
 		_ = cleanup.Remove(tmp) // err already has the first error
+		return err
 	}
-	return err
+	return nil
+}
+
+// writeAndRename writes the private file tmp, and renames it to name, durably.
+func writeAndRename(fs FS, tmp, name string, write func(io.Writer) error) error {
+	f, err := CreatePrivate(fs, tmp)
+	if err != nil {
+		return err
+	}
+	giveToSudoer(f)
+	if err := write(f); err != nil {
+		f.Close()
+		return err
+	}
+	if err := Finish(f, nil); err != nil {
+		return IO("write", tmp, err)
+	}
+	return RenameSync(fs, tmp, name)
 }
 
 // WriteOutputBytes is WriteOutput for contents in memory.

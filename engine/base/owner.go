@@ -39,10 +39,13 @@ func inheritedOwner(name string) (o Owner, ok bool) {
 // file is usable nevertheless.
 func (o osFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := o.FS.Create(name, c)
-	if to, ok := inheritedOwner(name); ok && err == nil {
+	if err != nil {
+		return f, err
+	}
+	if to, ok := inheritedOwner(name); ok {
 		_ = syscall.Fchown(int(f.Fd()), to.UID, to.GID)
 	}
-	return f, err
+	return f, nil
 }
 
 // giveToSudoer gives a private file of root to the user who has called sudo, and who is going to

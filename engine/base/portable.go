@@ -90,12 +90,12 @@ func (p *Portable) Unpack() error {
 	out := &unpackedError{text: p.Text}
 	for _, s := range sentinels {
 		if s.name == p.Class {
-			out.is = append([]error{&Error{Class: s.err, Path: p.Path, Region: p.Region,
-				Reason: p.Reason, Advice: p.Next}}, out.is...)
+			out.wrapped = append([]error{&Error{Class: s.err, Path: p.Path, Region: p.Region,
+				Reason: p.Reason, Advice: p.Next}}, out.wrapped...)
 		}
 		for _, name := range p.Is {
 			if s.name == name {
-				out.is = append(out.is, s.err)
+				out.wrapped = append(out.wrapped, s.err)
 			}
 		}
 	}
@@ -105,12 +105,11 @@ func (p *Portable) Unpack() error {
 	return out
 }
 
-// unpackedError is the result of Unpack. Its field is has the errors that errors.Is and errors.As
-// find.
+// unpackedError is the result of Unpack. wrapped has the errors that errors.Is and errors.As find.
 type unpackedError struct {
-	text string
-	is   []error
+	text    string
+	wrapped []error
 }
 
 func (e *unpackedError) Error() string   { return e.text }
-func (e *unpackedError) Unwrap() []error { return e.is }
+func (e *unpackedError) Unwrap() []error { return e.wrapped }

@@ -120,8 +120,8 @@ func (f *rescueFile) ReadAt(p []byte, off int64) (int, error) {
 	if !errors.Is(err, syscall.EIO) {
 		return n, err
 	}
-	st, e := f.Stat()
-	if e != nil {
+	st, statErr := f.Stat()
+	if statErr != nil {
 		return n, err
 	}
 	const sector = 4096
@@ -133,7 +133,8 @@ func (f *rescueFile) ReadAt(p []byte, off int64) (int, error) {
 			return n, io.EOF
 		}
 		part := p[n : n+int(min(left, sector-at%sector))]
-		// A failing disk can take seconds for each sector.
+		// A failing disk can take seconds for each sector. Without a read, err is still the last
+		// EIO.
 		const patience = 16
 		if bad < patience {
 			_, err = f.File.ReadAt(part, at)

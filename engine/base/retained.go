@@ -37,14 +37,7 @@ func RetainLostFiles(dir string, folders []string) {
 	for _, n := range names {
 		places = append(places, filepath.Join(dir, n))
 	}
-	own, err := vfs.Default.Stat(dir)
-	for up := dir; err == nil && up != filepath.Dir(up); {
-		up = filepath.Dir(up)
-		if st, err := vfs.Default.Stat(up); err != nil || st.DeviceID() != own.DeviceID() {
-			break
-		}
-		places = append(places, up)
-	}
+	places = append(places, ancestorsOnSameDisk(dir)...)
 	const asDir = syscall.O_RDONLY | syscall.O_DIRECTORY
 	for _, place := range places {
 		path := filepath.Join(place, "lost+found")
@@ -63,6 +56,22 @@ func RetainLostFiles(dir string, folders []string) {
 	}
 }
 
+// ancestorsOnSameDisk returns the directories above dir, up to the root of its file system.
+func ancestorsOnSameDisk(dir string) (ancestors []string) {
+	own, err := vfs.Default.Stat(dir)
+	if err != nil {
+		return nil
+	}
+	for dir != filepath.Dir(dir) {
+		dir = filepath.Dir(dir)
+		if st, err := vfs.Default.Stat(dir); err != nil || st.DeviceID() != own.DeviceID() {
+			break
+		}
+		ancestors = append(ancestors, dir)
+	}
+	return ancestors
+}
+
 // onlyPath is O_PATH of Linux: the file is not opened, so a device or a pipe has no effect.
 const onlyPath = 0x200000
 
@@ -72,13 +81,14 @@ func descriptorPath(f *os.File) string { return fmt.Sprint("/proc/self/fd/", f.F
 // retain keeps the regular file or the directory tree at opened, which is a descriptorPath.
 func retain(path, opened string) {
 	info, err := vfs.Default.Stat(opened)
+	if err != nil || retained[path].info != nil {
+		return
+	}
 	e := retainedEntry{info: info}
 	switch {
-	case err != nil || retained[path].info != nil:
-		return
 	case info.IsDir():
 		e.names, err = vfs.Default.List(opened)
-	case info.Mode().IsRegular() && len(retained) < min(processDescriptors().limit/2, 1<<14):
+	case info.Mode().IsRegular() && mayRetainMore():
 		e.file, err = vfs.Default.Open(opened)
 	}
 	if err != nil {
@@ -92,6 +102,9 @@ func retain(path, opened string) {
 		}
 	}
 }
+
+// mayRetainMore tells whether the process can spare a descriptor for another retained file.
+func mayRetainMore() bool { return len(retained) < min(processDescriptors().limit/2, 1<<14) }
 
 // retainedIfDenied returns the entry of a path if err says that the permission is missing.
 func retainedIfDenied(err error, path string) (e retainedEntry) {

@@ -61,7 +61,8 @@ const gzipMagic = "\x1f\x8b\x08"
 // unzip returns the bytes of from, which gzip may have compressed, and the first four of them.
 func unzip(from io.Reader) (r *bufio.Reader, head []byte, err error) {
 	r = bufio.NewReader(from)
-	if head, err = r.Peek(4); bytes.HasPrefix(head, []byte(gzipMagic)) {
+	head, err = r.Peek(4)
+	if bytes.HasPrefix(head, []byte(gzipMagic)) {
 		var z *gzip.Reader
 		if z, err = gzip.NewReader(r); err != nil {
 			return nil, nil, err
@@ -84,19 +85,16 @@ func DecodeText(from io.Reader) (io.Reader, error) {
 	utf16 := func(order unicode.Endianness) (io.Reader, error) {
 		return transform.NewReader(r, unicode.UTF16(order, unicode.UseBOM).NewDecoder()), nil
 	}
-	// Without a byte order mark, two ASCII characters show UTF-16: each has one zero byte. zero is
-	// the position of that byte in a character.
-	ascii := func(zero int) bool {
-		return len(head) == 4 && head[zero] == 0 && head[zero+2] == 0 && head[1-zero] != 0 &&
-			head[3-zero] != 0
-	}
+	// Without a byte order mark, two ASCII characters show UTF-16: each has one zero byte.
+	littleEndian := len(head) == 4 && head[0] != 0 && head[1] == 0 && head[2] != 0 && head[3] == 0
+	bigEndian := len(head) == 4 && head[0] == 0 && head[1] != 0 && head[2] == 0 && head[3] != 0
 	switch {
 	case bytes.HasPrefix(head, []byte("\xef\xbb\xbf")):
 		_, err := r.Discard(3)
 		return r, err
-	case bytes.HasPrefix(head, []byte("\xff\xfe")) || ascii(1):
+	case bytes.HasPrefix(head, []byte("\xff\xfe")) || littleEndian:
 		return utf16(unicode.LittleEndian)
-	case bytes.HasPrefix(head, []byte("\xfe\xff")) || ascii(0):
+	case bytes.HasPrefix(head, []byte("\xfe\xff")) || bigEndian:
 		return utf16(unicode.BigEndian)
 	}
 	return r, nil
@@ -122,9 +120,10 @@ func ReadJSONText(fs FS, name string, limit int64) ([]byte, error) {
 		var first json.RawMessage
 		err := json.NewDecoder(bytes.NewReader(head)).Decode(&first)
 		text := bytes.TrimSpace(head)
-		if errors.As(err, new(*json.SyntaxError)) || len(text) > 0 && text[0] != '{' {
+		notObject := len(text) > 0 && text[0] != '{'
+		if errors.As(err, new(*json.SyntaxError)) || notObject {
 			wrong = head
-			return io.EOF
+			return io.EOF // only stops readText
 		}
 		return nil
 	})
@@ -144,13 +143,19 @@ func readText(fs FS, name string, limit int64, look func(head []byte) error) ([]
 		head, _ := io.ReadAll(io.LimitReader(r, headSize)) // raw can end inside compressed data
 		return look(head)
 	})
-	if err != nil || bytes.HasPrefix(b, []byte(`{"`)) { // a large plan is not copied
-		return b, err
+	if err != nil {
+		return nil, err
+	}
+	if bytes.HasPrefix(b, []byte(`{"`)) { // JSON in UTF-8, such as a large plan, needs no decoding
+		return b, nil
 	}
 	r, err := DecodeText(bytes.NewReader(b))
-	if err == nil && bytes.HasPrefix(b, []byte(gzipMagic)) {
+	if err != nil {
+		return b, IO("read", name, err)
+	}
+	if bytes.HasPrefix(b, []byte(gzipMagic)) {
 		b, err = io.ReadAll(limitUnsized(r, name, limit))
-	} else if err == nil {
+	} else {
 		b, err = io.ReadAll(newLimitedReader(r, name, limit))
 	}
 	return b, IO("read", name, err)
@@ -163,12 +168,17 @@ func LineAt(text []byte, offset int64) int {
 
 // WithLine adds the line to an error of syntax in a JSON text.
 func WithLine(text []byte, err error) error {
-	if bad := new(json.SyntaxError); errors.As(err, &bad) &&
-		errors.As(json.Unmarshal(text, new(json.RawMessage)), &bad) { // err may be of a part
-		at := max(bad.Offset-1, 0)
-		return fmt.Errorf("line %d: %w", LineAt(text, at), AtCharacter(text[at:], err))
+	var syntax *json.SyntaxError
+	if !errors.As(err, &syntax) {
+		return err
 	}
-	return err
+	// The offset of err may be relative to a part of the text, so parse the entire text again.
+	textErr := json.Unmarshal(text, new(json.RawMessage))
+	if !errors.As(textErr, &syntax) {
+		return err
+	}
+	at := max(syntax.Offset-1, 0)
+	return fmt.Errorf("line %d: %w", LineAt(text, at), AtCharacter(text[at:], err))
 }
 
 // pipeCache has the bytes of pipes by their names. A pipe gives them once, but a command asks for a

@@ -68,7 +68,7 @@ func (v *View) List(dir string) ([]string, error) {
 		if v.PathDir(path) != v.PathJoin(dir) {
 			continue
 		}
-		err = nil
+		err = nil // with a shown file, even a missing directory exists
 		if !slices.Contains(names, v.PathBase(path)) {
 			names = append(names, v.PathBase(path))
 		}
@@ -82,7 +82,8 @@ func (v *View) Real(path string) (string, error) {
 		return path, nil
 	}
 	like, err := Like(v.FS, path)
-	if dir := v.PathDir(path); like == dir { // an empty directory
+	if dir := v.PathDir(path); like == dir {
+		// Like has found no file in dir. Take LOCK, or another file, of the directory above.
 		return Like(v.FS, v.PathJoin(v.PathDir(dir), "LOCK"))
 	}
 	return like, err
