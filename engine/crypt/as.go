@@ -28,19 +28,28 @@ func As(fs base.FS, file vfs.File, name string) (vfs.File, error) {
 // that file again. If the new file is renamed to like, a moved original stays readable.
 func CreateAs(fs base.FS, name, like string) (vfs.File, error) {
 	f, err := fs.Create(name, base.DiskWriteCategory)
-	layer := findLayer(fs)
-	if err != nil || layer == nil {
+	if err != nil {
 		return f, err
 	}
-	from, to, _, err := layer.locateBoth(like, name)
-	if err == nil && to.store == nil {
+	layer := findLayer(fs)
+	if layer == nil {
 		return f, nil
 	}
-	if err = errors.Join(err, f.Close()); err == nil && from.entry(from.name) != nil {
-		err = to.set(to.name, from.entry(from.name))
-	}
+	from, to, _, err := layer.locateBoth(like, name)
 	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	if to.store == nil {
+		return f, nil
+	}
+	// f would encrypt with the entry that Create has made. Replace that, and open the file again.
+	if err := f.Close(); err != nil {
 		return nil, err
+	}
+	if e := from.entry(from.name); e != nil {
+		if err := to.set(to.name, e); err != nil {
+			return nil, err
+		}
 	}
 	return fs.OpenReadWrite(name, base.DiskWriteCategory)
 }

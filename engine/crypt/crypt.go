@@ -229,7 +229,7 @@ func (d *Dict) applyRecord(b []byte) (int, error) {
 	if !utf8.ValidString(file) {
 		return 0, errors.New("dictionary record has a file name that is not UTF-8")
 	}
-	switch b[8] {
+	switch recordType := b[8]; recordType {
 	case recordInsert:
 		var info encryptionpb.FileInfo
 		if err := info.Unmarshal(body[nameLen:]); err != nil {
@@ -243,7 +243,7 @@ func (d *Dict) applyRecord(b []byte) (int, error) {
 		}
 		delete(d.files, file)
 	default:
-		return 0, fmt.Errorf("dictionary record has type %d; 1 and 2 are known", b[8])
+		return 0, fmt.Errorf("dictionary record has type %d; 1 and 2 are known", recordType)
 	}
 	return n, nil
 }
@@ -281,7 +281,7 @@ func (d *Dict) encode() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := []byte{2, 0, 0, 0}
+	b := []byte{2, 0, 0, 0} // the version, and the reserved bytes
 	b = binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(content))
 	b = binary.BigEndian.AppendUint64(b, uint64(len(content)))
 	return append(b, content...), nil

@@ -77,25 +77,27 @@ func (f *file) crypt(dst, src []byte, off int64) {
 // reserved, or that a power failure has left, and was never written. Encrypted data has no such
 // block.
 func (f *file) decrypt(b []byte, off int64) {
-	done := 0 // decrypted, or zeros
-	skip := func(from, to int) {
+	done := 0 // b[:done] is finished
+	// keepZeros decrypts the bytes before from, and leaves b[from:to] unchanged.
+	keepZeros := func(from, to int) {
 		f.crypt(b[done:from], b[done:from], off+int64(done))
 		done = to
 	}
 	// The first and the last block may be incomplete.
-	at := min(len(b), int(-off&(blockSize-1)))
+	toBoundary := (blockSize - off%blockSize) % blockSize
+	at := min(len(b), int(toBoundary))
 	if at > 0 && isZero(b[:at]) && f.isZeroBlock(off) {
-		skip(0, at)
+		keepZeros(0, at)
 	}
 	for ; at+blockSize <= len(b); at += blockSize {
 		if binary.NativeEndian.Uint64(b[at:])|binary.NativeEndian.Uint64(b[at+8:]) == 0 {
-			skip(at, at+blockSize)
+			keepZeros(at, at+blockSize)
 		}
 	}
 	if at < len(b) && isZero(b[at:]) && f.isZeroBlock(off+int64(at)) {
-		skip(at, len(b))
+		keepZeros(at, len(b))
 	}
-	skip(len(b), len(b))
+	f.crypt(b[done:], b[done:], off+int64(done))
 }
 
 func isZero(b []byte) bool { return len(bytes.TrimLeft(b, "\x00")) == 0 }

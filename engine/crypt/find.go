@@ -55,9 +55,15 @@ func (s *store) findKeys() error {
 		return cmp.Or(cmp.Compare(b.created, a.created), cmp.Compare(b.KeyID, a.KeyID))
 	})
 	// Files that need hints come last, because the hints are read from the other files.
-	isLast := func(p place) bool { return signatureOf(p.name, &hints{}).hinted }
-	files = slices.Concat(slices.DeleteFunc(slices.Clone(files), isLast),
-		slices.DeleteFunc(files, func(p place) bool { return !isLast(p) }))
+	var unhinted, hinted []place
+	for _, f := range files {
+		if signatureOf(f.name, &hints{}).hinted {
+			hinted = append(hinted, f)
+		} else {
+			unhinted = append(unhinted, f)
+		}
+	}
+	files = append(unhinted, hinted...)
 	found, lost := 0, []string{}
 	for _, f := range files {
 		e, err := x.find(f)
@@ -66,7 +72,8 @@ func (s *store) findKeys() error {
 		}
 		s.mu.Lock()
 		// A key counts as lost only if the file has no entry at all, and the dictionary is damaged.
-		if _, hasEntry := s.dict.files[f.name]; e != nil {
+		_, hasEntry := s.dict.files[f.name]
+		if e != nil {
 			s.dict.put(f.name, e)
 			found++
 		} else if !hasEntry && dictDamaged {
@@ -127,8 +134,8 @@ func (s *store) listUndecryptable(dictDamaged bool) (out []place, err error) {
 		sig, e := signatureOf(p.name, &hints{}), s.entry(p.name)
 		// RocksDB can do without IDENTITY, and a crash can bring files of a deleted backup back.
 		optional := path.Base(p.name) == "IDENTITY" || strings.HasPrefix(p.name, s.home+backups)
-		if !isEncryptable(p.path) || size == 0 || sig == nil ||
-			(!dictDamaged && (e != nil || optional)) {
+		needsTest := dictDamaged || (e == nil && !optional)
+		if !needsTest || !isEncryptable(p.path) || size == 0 || sig == nil {
 			return nil
 		}
 		f, err := s.fs.Open(p.path)
@@ -159,13 +166,15 @@ func (s *store) listUndecryptable(dictDamaged bool) (out []place, err error) {
 		out = append(out, p)
 		return nil
 	}
+	// walk looks at the files below dir, which the dictionary calls name. err keeps the first
+	// error.
 	walk := func(dir, name string) {
-		e := base.Walk(s.fs, dir, func(file string, st vfs.FileInfo) {
+		walkErr := base.Walk(s.fs, dir, func(file string, st vfs.FileInfo) {
 			if err == nil {
 				err = look(place{path: file, name: name + strings.TrimPrefix(file, dir)}, st.Size())
 			}
 		})
-		err = cmp.Or(err, e)
+		err = cmp.Or(err, walkErr)
 	}
 	walk(s.dir, s.home)
 	for _, part := range slices.Sorted(maps.Keys(s.outsideDirs)) {
@@ -215,13 +224,13 @@ func (x *finder) find(p place) (*Entry, error) {
 	if err != nil {
 		return nil, base.IO("stat", p.path, err)
 	}
-	const searched = 64 << 10 // bytes in which a string can be that is somewhere inside
+	const searched = 64 << 10 // bytes in which to look for signature.inside
 	begin := make([]byte, min(st.Size(), searched))
 	if err := base.ReadFullAt(f, p.path, begin, 0); err != nil || len(begin) < blockSize {
 		return nil, err
 	}
 	t := &trial{signature: sig, f: f, size: st.Size(), prefix: begin, keys: x.keys}
-	if !t.find() {
+	if ok := t.find(); !ok {
 		return nil, nil
 	}
 	return &t.found, nil
@@ -254,7 +263,8 @@ func (t *trial) find() bool {
 		if n, _ := t.f.ReadAt(b[:], last*blockSize); n < len(b) {
 			break
 		}
-		if t.tryAllKeys(last, b[:], end[len(end)-int(t.size-last*blockSize):]) {
+		fromLastBlock := int(t.size - last*blockSize) // bytes from b to the end of the file
+		if t.tryAllKeys(last, b[:], end[len(end)-fromLastBlock:]) {
 			return true
 		}
 	}

@@ -92,17 +92,19 @@ func isSST(f io.ReaderAt, size int64) bool {
 	if got, _ := f.ReadAt(b, max(size-n, 0)); got < n {
 		return false
 	}
-	return string(b[:16]) == zeros[:16] && string(b[20:]) == sstMagic &&
-		binary.LittleEndian.Uint32(b[16:]) <= maxSSTVersion
+	padding, version, magic := b[:16], binary.LittleEndian.Uint32(b[16:]), b[20:]
+	return isZero(padding) && version <= maxSSTVersion && string(magic) == sstMagic
 }
 
 func isBlobFile(f io.ReaderAt, size int64) bool {
 	version := make([]byte, 4)
 	n, _ := f.ReadAt(version, int64(len(blobMagic)))
-	return n == len(version) && hasAt(f, 0, blobMagic) &&
-		binary.LittleEndian.Uint32(version) <= 3 &&
-		// the header of version 3 has 20 bytes; a file that was still written has no end
-		(hasAt(f, 8, zeros[:12]) || hasAt(f, size-int64(len(blobEnd)), blobEnd))
+	if n != len(version) || !hasAt(f, 0, blobMagic) || binary.LittleEndian.Uint32(version) > 3 {
+		return false
+	}
+	// Accept a header of version 3 whose last 12 bytes are zeros, or a footer. A file that was
+	// still being written has no footer.
+	return hasAt(f, 8, zeros[:12]) || hasAt(f, size-int64(len(blobEnd)), blobEnd)
 }
 
 func isIdentity(f io.ReaderAt, size int64) bool {
@@ -114,7 +116,15 @@ func isIdentity(f io.ReaderAt, size int64) bool {
 // beginsLog tells whether a block can begin a write-ahead log: the type of the first record is full
 // or first, and a sequence number follows, which is below 1<<48.
 func beginsLog(b []byte) bool {
-	return (b[6] == 1 || b[6] == 2) && b[13] == 0 && b[14] == 0
+	return startsRecord(b) && binary.LittleEndian.Uint64(b[logHeaderSize:]) < 1<<48
+}
+
+// startsRecord tells whether the header of a log record has the type full or first. A header has
+// the checksum (4 bytes), the length (2 bytes) and the type.
+func startsRecord(header []byte) bool {
+	const full, first = 1, 2
+	recordType := header[logHeaderSize-1]
+	return recordType == full || recordType == first
 }
 
 // isLog compares the checksums of the first records of a log or a MANIFEST.
@@ -123,15 +133,17 @@ func isLog(f io.ReaderAt, size int64) bool {
 	at := int64(0)
 	for at < min(size, enough) {
 		var head [logHeaderSize]byte
-		if n, _ := f.ReadAt(head[:], at); n < len(head) || head[6] != 1 && head[6] != 2 {
+		if n, _ := f.ReadAt(head[:], at); n < len(head) || !startsRecord(head[:]) {
 			return false
 		}
+		// The checksum covers the type, which ends the header, and the payload.
 		body := make([]byte, 1+int(binary.LittleEndian.Uint16(head[4:])))
 		if n, _ := f.ReadAt(body, at+logHeaderSize-1); n < len(body) {
 			return false
 		}
 		sum := crc32.Checksum(body, crc32.MakeTable(crc32.Castagnoli))
-		if (sum>>15|sum<<17)+0xA282EAD8 != binary.LittleEndian.Uint32(head[:]) {
+		masked := (sum>>15 | sum<<17) + 0xA282EAD8 // as RocksDB stores a checksum
+		if masked != binary.LittleEndian.Uint32(head[:]) {
 			return false
 		}
 		at += logHeaderSize - 1 + int64(len(body))

@@ -25,8 +25,9 @@ type FS struct {
 	mu sync.Mutex
 	// dirs caches the results of locateDir, by directory.
 	dirs map[string]place
-	// spills has the key of each file with base.SpillSuffix that was written since a store was
-	// found to be encrypted.
+	// spills has the keys of the spill files that were written since a store was found to be
+	// encrypted. A spill file (base.SpillSuffix) is temporary, for records that do not fit into
+	// memory.
 	spills map[string][]byte
 }
 
@@ -69,11 +70,12 @@ func isEncryptable(name string) bool {
 func (f *FS) locateFile(file string) (place, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	// Locate the directory of any file, so that its store becomes known.
 	dir, err := f.locateDir(f.PathDir(file))
-	if !isEncryptable(file) || err != nil || dir.store == nil {
-		if !isEncryptable(file) {
-			err = nil
-		}
+	if !isEncryptable(file) {
+		return place{path: file}, nil // such a file needs no dictionary, so err does not matter
+	}
+	if err != nil || dir.store == nil {
 		return place{path: file}, err
 	}
 	return place{store: dir.store, path: file, name: dir.name + "/" + f.PathBase(file)}, nil
@@ -100,39 +102,50 @@ func (f *FS) locateDir(dir string) (place, error) {
 	p, err := f.locateOutsideDir(dir, func(name string) bool {
 		return base.SameDir(f.FS, name, dir)
 	})
-	if up := f.PathDir(dir); err == nil && p.store == nil && up != dir {
-		var above place
-		if above, err = f.locateDir(up); above.store != nil {
+	if err != nil {
+		return place{}, err
+	}
+	if up := f.PathDir(dir); p.store == nil && up != dir {
+		above, err := f.locateDir(up)
+		if err != nil {
+			return place{}, err
+		}
+		if above.store != nil {
 			p = place{store: above.store, path: dir, name: above.name + "/" + f.PathBase(dir)}
 		}
 		p.inPlainStore = above.inPlainStore
 	}
-	if err == nil && !p.inPlainStore {
+	if !p.inPlainStore {
 		p.inPlainStore, err = base.Exists(f.FS, f.PathJoin(dir, "db"))
+		if err != nil {
+			return place{}, err
+		}
 	}
-	if err == nil && p.store == nil && !p.inPlainStore { // a moved directory has kept its last name
+	if p.store == nil && !p.inPlainStore {
+		// A moved directory is missing at its old path, and has kept the last element of that path.
 		p, err = f.locateOutsideDir(dir, func(name string) bool {
 			there, err := base.Exists(f.FS, name)
 			return err == nil && !there && f.PathBase(name) == f.PathBase(dir)
 		})
-	}
-	if err != nil {
-		return place{}, err
+		if err != nil {
+			return place{}, err
+		}
 	}
 	f.dirs[dir] = p
 	return p, nil
 }
 
 // locateOutsideDir finds the known store that keeps files in dir, outside of its data directory.
-// The function is tells whether a directory that the file dictionary names is dir.
-func (f *FS) locateOutsideDir(dir string, is func(string) bool) (place, error) {
+// matches tells whether a directory that the file dictionary names is dir.
+func (f *FS) locateOutsideDir(dir string, matches func(string) bool) (place, error) {
 	found := place{path: dir}
 	for _, p := range f.dirs {
-		if p.store == nil || p.path != p.dir {
+		isDataDir := p.store != nil && p.path == p.store.dir
+		if !isDataDir {
 			continue
 		}
 		for name := range p.outsideDirs {
-			if !is(name) {
+			if !matches(name) {
 				continue
 			}
 			if found.store != nil && found.store != p.store {
@@ -158,27 +171,8 @@ func Unlock(fs base.FS, dir string, outside ...string) (dict *Dict, encrypted bo
 				Advice: advice.Words("name its master key")}
 		})
 	}
-	// Forget a cached store whose dictionary has changed on the disk.
-	layer.mu.Lock()
-	if p := layer.dirs[dir]; p.store != nil {
-		p.mu.Lock()
-		changed, err := p.hasChangedOnDisk()
-		p.mu.Unlock()
-		if changed || err != nil { // TiKV has run since
-			maps.DeleteFunc(layer.dirs, func(_ string, q place) bool { return q.store == p.store })
-		}
-	}
-	// Load the dictionary, and recover its missing entries once.
-	s, err := layer.locateDir(dir)
-	if err == nil && s.store != nil && !s.keysSearched {
-		if s.dict.Damage != nil {
-			layer.addOutsideDirs(s.store, outside)
-		}
-		err = s.findKeys()
-		s.keysSearched = err == nil
-	}
-	layer.mu.Unlock()
-	if err != nil || s.store == nil {
+	s, err := layer.loadStore(dir, outside)
+	if err != nil || s == nil {
 		return nil, false, err
 	}
 	s.dict.Home = s.home
@@ -186,7 +180,7 @@ func Unlock(fs base.FS, dir string, outside ...string) (dict *Dict, encrypted bo
 		return nil, false, err
 	}
 	// Check the key dictionary. Its data keys are only needed if a file is encrypted.
-	damage := error(nil)
+	var damage error
 	if encrypted {
 		keys, err := s.unlock()
 		if err != nil {
@@ -198,8 +192,42 @@ func Unlock(fs base.FS, dir string, outside ...string) (dict *Dict, encrypted bo
 	}
 	s.dict.Damage = cmp.Or(s.dict.Damage, damage)
 	// If no file needs a key, newEntry may remove the damaged dictionaries.
-	s.dictsUnneeded = s.dictsUnneeded || (!encrypted && s.dict.Damage != nil && !s.keysLost)
+	if !encrypted && s.dict.Damage != nil && !s.keysLost {
+		s.dictsUnneeded = true
+	}
 	return s.dict, encrypted, nil
+}
+
+// loadStore returns the encrypted store of dir, or nil. The first call for a store recovers the
+// missing entries of its dictionary. outside is as for Unlock.
+func (f *FS) loadStore(dir string, outside []string) (*store, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	// Forget a cached store whose dictionary has changed on the disk: TiKV has run since.
+	if cached := f.dirs[dir].store; cached != nil {
+		cached.mu.Lock()
+		changed, err := cached.hasChangedOnDisk()
+		cached.mu.Unlock()
+		if changed || err != nil {
+			maps.DeleteFunc(f.dirs, func(_ string, p place) bool { return p.store == cached })
+		}
+	}
+	p, err := f.locateDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	s := p.store
+	if s == nil || s.keysSearched {
+		return s, nil
+	}
+	if s.dict.Damage != nil {
+		f.addOutsideDirs(s, outside)
+	}
+	if err := s.findKeys(); err != nil {
+		return nil, err
+	}
+	s.keysSearched = true
+	return s, nil
 }
 
 // Enter rewrites the file dictionary of a moved store, so that it has the present paths. TiKV finds
@@ -301,14 +329,16 @@ func (p place) wrapFile(f vfs.File, err error) (vfs.File, error) {
 		return f, nil
 	}
 	key, err := p.dataKey(e.KeyID)
-	if err == nil {
-		var plain vfs.File
-		if plain, err = newFile(f, *e, key); err == nil {
-			return plain, nil
-		}
+	if err != nil {
+		f.Close()
+		return nil, err
 	}
-	f.Close()
-	return nil, err
+	plain, err := newFile(f, *e, key)
+	if err != nil {
+		f.Close()
+		return nil, err
+	}
+	return plain, nil
 }
 
 // Create gives the file a key before it exists.
@@ -359,13 +389,16 @@ func (f *FS) ReuseForWrite(_, name string, _ vfs.DiskWriteCategory) (vfs.File, e
 // of that rename vanished, the next run would take the rename for done.
 func (f *FS) Remove(name string) error {
 	p, err := f.locateFile(name)
-	if err == nil && p.store != nil {
-		p.mu.Lock()
-		err = p.settleRename()
-		p.mu.Unlock()
-	}
 	if err != nil {
 		return err
+	}
+	if p.store != nil {
+		p.mu.Lock()
+		err := p.settleRename()
+		p.mu.Unlock()
+		if err != nil {
+			return err
+		}
 	}
 	return f.FS.Remove(name)
 }
@@ -409,8 +442,11 @@ func (f *FS) locateBoth(oldname, newname string) (from, to place, replaces bool,
 	if from, err = f.locateFile(oldname); err != nil {
 		return from, to, false, err
 	}
-	if to, err = f.locateFile(newname); err != nil || to.store == nil && from.store == nil {
+	if to, err = f.locateFile(newname); err != nil {
 		return from, to, false, err
+	}
+	if from.store == nil && to.store == nil {
+		return from, to, false, nil
 	}
 	if from.store != to.store {
 		return from, to, false, &base.Error{Class: base.ErrUnsupported, Op: "rename to",

@@ -50,17 +50,21 @@ func loadKeys(fs base.FS, dir string, keys Keys) (*keyring, error) {
 		return nil, err
 	}
 	dict, err := readKeys(name, b, Seal{Dir: dir}, keys)
+	if err == nil {
+		return &keyring{KeyDictionary: dict}, nil
+	}
 	e, ok := errors.AsType[*base.Error](err)
 	if !ok || !errors.Is(err, base.ErrCorrupt) {
-		return &keyring{KeyDictionary: dict}, err
+		return nil, err
 	}
+	// The file is damaged. It is still usable if only one byte is wrong.
 	if corrected := correctOneByte(b); corrected != nil {
 		if dict, err := readKeys(name, corrected, Seal{Dir: dir}, keys); err == nil {
 			return &keyring{dict, base.Corruptf(name, 0, "%s; one byte is wrong, and its "+
 				"right value follows from the checksum", base.Reason(e)), corrected}, nil
 		}
 	}
-	e.Advice = advice.Words(restoreAdvice)
+	e.Advice = advice.Words(restoreAdvice) // e is a part of err
 	return nil, err
 }
 

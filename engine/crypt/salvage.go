@@ -40,9 +40,14 @@ func (d *Dict) salvageRecord(b []byte) int {
 
 // recordAt returns the length of the sound record at the start of b; 0 if there is none.
 func recordAt(b []byte) int {
-	// The first comparisons are quick: b can start anywhere.
-	if len(b) <= recordHeaderSize || b[8] != recordInsert && b[8] != recordRemove ||
-		b[recordHeaderSize] != '/' {
+	if len(b) <= recordHeaderSize {
+		return 0
+	}
+	// b can start anywhere, so try two quick tests before the checksum.
+	recordType := b[recordHeaderSize-1]
+	knownType := recordType == recordInsert || recordType == recordRemove
+	absoluteName := b[recordHeaderSize] == '/'
+	if !knownType || !absoluteName {
 		return 0
 	}
 	nameLen, infoLen := int(binary.BigEndian.Uint16(b[4:])), int(binary.BigEndian.Uint16(b[6:]))
@@ -96,18 +101,22 @@ func correctOneByte(b []byte) []byte {
 		return nil
 	}
 	b = bytes.Clone(b)
-	b[0] = 1
-	binary.BigEndian.PutUint64(b[8:], uint64(len(b)-headerSize))
+	// The checksum does not cover the header. The right version and size are known, so set them.
+	const versionAt, checksumAt, sizeAt = 0, 4, 8
+	b[versionAt] = 1
+	binary.BigEndian.PutUint64(b[sizeAt:], uint64(len(b)-headerSize))
 	content := b[headerSize:]
 	sum := crc32.ChecksumIEEE(content)
-	wrong := sum ^ binary.BigEndian.Uint32(b[4:])
-	if bits.LeadingZeros32(wrong)/8+bits.TrailingZeros32(wrong)/8 >= 3 { // the checksum itself
-		binary.BigEndian.PutUint32(b[4:], sum)
+	wrong := sum ^ binary.BigEndian.Uint32(b[checksumAt:])
+	equalBytes := bits.LeadingZeros32(wrong)/8 + bits.TrailingZeros32(wrong)/8
+	if equalBytes >= 3 { // the wrong byte is in the header, maybe in the checksum itself
+		binary.BigEndian.PutUint32(b[checksumAt:], sum)
 		return b
 	}
+	// Try each change c at each place. effect is how content[at] ^= c changes the checksum.
 	place, change := -1, 0
 	for c := 1; c < 256; c++ {
-		effect := crc32.IEEETable[c] // on the checksum, of this change of the last byte
+		effect := crc32.IEEETable[c]
 		for at := len(content) - 1; at >= 0; at-- {
 			if effect == wrong {
 				if place >= 0 {

@@ -1,13 +1,11 @@
 package crypt
 
 import (
-	"bytes"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
 	"maps"
 	"os"
 	"path"
@@ -56,15 +54,6 @@ type store struct {
 	renamePending bool
 }
 
-// renameIntent is the content of renameIntentFile, which exists during a rename over another file.
-// The dictionary and the directory cannot change at the same moment. After a crash in between,
-// newStore restores the target's old entry from this record.
-type renameIntent struct {
-	From, To string    // names in the dictionary
-	Paths    [2]string // where these files were
-	Old      *Entry    // of To; nil if it had none
-}
-
 const (
 	renameIntentFile = FileDict + ".tikv-repair-rename"
 	rewriteSuffix    = ".tikv-repair"
@@ -98,53 +87,34 @@ func newStore(fs base.FS, dir string, keys Keys) (*store, error) {
 		from, to = r.Paths[0], r.Paths[1]
 	}
 	renamed, err := s.isRenameDone(from, to)
-	if err == nil && !renamed {
+	if err != nil {
+		return s, err
+	}
+	if !renamed {
 		d.put(r.To, r.Old)
 	}
-	return s, err
+	return s, nil
 }
 
 // loadDamaged is Load for a dictionary that may be damaged, or missing while key.dict exists.
 func loadDamaged(fs base.FS, dir string) (*Dict, error) {
 	d, err := Load(fs, dir)
 	name := fs.PathJoin(dir, FileDict)
-	var b []byte
-	switch {
-	case errors.Is(err, base.ErrCorrupt):
+	if errors.Is(err, base.ErrCorrupt) {
 		damage := err
-		if b, err = base.ReadFile(fs, name); err == nil {
-			d = salvage(name, b, damage)
-		}
-	case d == nil && err == nil:
-		there, e := base.Exists(fs, fs.PathJoin(dir, KeyDict))
-		err = e
-		if there {
-			d = salvage(name, nil, base.Corruptf(name, 0, "the file is missing"))
-		}
-	}
-	return d, err
-}
-
-// isRenameDone tells whether an interrupted rename reached the disk. Then the source is gone, or
-// both are names of one file. Two files differ in their first bytes, because they have other keys.
-func (s *store) isRenameDone(from, to string) (bool, error) {
-	var begin [2][]byte
-	for i, name := range []string{from, to} {
-		there, err := base.Exists(s.fs, name)
-		if err != nil || !there {
-			return err == nil && name == from, err
-		}
-		f, err := s.fs.Open(name)
+		b, err := base.ReadFile(fs, name)
 		if err != nil {
-			return false, base.IO("open", name, err)
+			return nil, err
 		}
-		begin[i], err = io.ReadAll(io.LimitReader(f, 4<<10))
-		f.Close()
-		if err != nil {
-			return false, base.IO("read", name, err)
-		}
+		return salvage(name, b, damage), nil
 	}
-	return bytes.Equal(begin[0], begin[1]), nil
+	if err != nil || d != nil {
+		return d, err
+	}
+	if hasKeys, err := base.Exists(fs, fs.PathJoin(dir, KeyDict)); err != nil || !hasKeys {
+		return nil, err
+	}
+	return salvage(name, nil, base.Corruptf(name, 0, "the file is missing")), nil
 }
 
 // findHome finds the data directory that the dictionary names. A store may have been moved since.
@@ -289,15 +259,6 @@ func (s *store) set(name string, e *Entry) error {
 	return nil
 }
 
-// settleRename makes the outcome of an interrupted rename durable, if newStore has found one. The
-// caller holds s.mu.
-func (s *store) settleRename() error {
-	if !s.renamePending {
-		return nil
-	}
-	return s.openForChanges()
-}
-
 // moveHome changes the data directory in the names of the files, in one durable step.
 func (s *store) moveHome(home string) error {
 	s.mu.Lock()
@@ -386,13 +347,14 @@ func (s *store) mendKeys() error {
 	}
 	name := s.fs.PathJoin(s.dir, KeyDict)
 	like, err := base.Like(s.fs, name)
-	if err == nil {
-		err = base.ReplaceFile(s.fs, name, rewriteSuffix, s.dataKeys.corrected, like)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		s.dataKeys.damage = nil
+	if err := base.ReplaceFile(s.fs, name, rewriteSuffix, s.dataKeys.corrected, like); err != nil {
+		return err
 	}
-	return err
+	s.dataKeys.damage = nil
+	return nil
 }
 
 // checkKeyDict returns why TiKV cannot read the key dictionary. It is for stores without
@@ -410,9 +372,10 @@ func (s *store) checkKeyDict() error {
 		return base.Corruptf(name, 0, "the file is missing")
 	}
 	b, err := base.ReadFile(s.fs, name)
-	if err == nil {
-		_, _, _, err = parseHeader(name, b)
+	if err != nil {
+		return err
 	}
+	_, _, _, err = parseHeader(name, b)
 	return err
 }
 
@@ -441,58 +404,9 @@ func (s *store) hasChangedOnDisk() (bool, error) {
 	}
 	there, err := base.Exists(s.fs, s.dict.Path)
 	if err != nil || !there {
-		return s.dict.sum != 0, err
+		hadContent := s.dict.sum != 0
+		return hadContent, err
 	}
 	b, err := base.ReadFile(s.fs, s.dict.Path)
 	return crc32.ChecksumIEEE(b) != s.dict.sum, err
-}
-
-func (s *store) removeRenameIntent() error {
-	name := s.fs.PathJoin(s.dir, renameIntentFile)
-	if there, err := base.Exists(s.fs, name); err != nil || !there {
-		return err
-	}
-	if err := s.fs.Remove(name); err != nil {
-		return base.IO("remove", name, err)
-	}
-	return base.SyncDir(s.fs, s.dir)
-}
-
-// replace renames a file over another one, which has another key.
-//
-//	crash before the rename: newStore gives the old file its key again.
-//	crash after it: the dictionary is right.
-func (s *store) replace(from, to place, old, e *Entry) error {
-	// The name of the source must be durable: newStore looks for it.
-	if err := base.SyncDir(s.fs, s.fs.PathDir(from.path)); err != nil {
-		return err
-	}
-	b, err := json.Marshal(renameIntent{From: from.name, To: to.name, Old: old,
-		Paths: [2]string{from.path, to.path}})
-	if err != nil {
-		return err
-	}
-	s.mu.Lock()
-	err = s.openForChanges()
-	s.mu.Unlock()
-	if err != nil {
-		return err
-	}
-	if err := base.WriteFileSync(s.fs, s.fs.PathJoin(s.dir, renameIntentFile), b,
-		s.dict.Path); err != nil {
-		return err
-	}
-	if err := base.SyncDir(s.fs, s.dir); err != nil {
-		return err
-	}
-	if err := s.set(to.name, e); err != nil {
-		return err
-	}
-	if err := s.fs.Rename(from.path, to.path); err != nil {
-		return errors.Join(err, s.set(to.name, old))
-	}
-	if err := base.SyncDir(s.fs, s.fs.PathDir(to.path)); err != nil {
-		return err
-	}
-	return s.removeRenameIntent()
 }
