@@ -5,6 +5,7 @@ package found
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -131,7 +132,7 @@ type placement struct {
 func (r Result) with(files ...placement) Result {
 	for _, f := range files {
 		r.View = r.View.With(f.Path, f.source)
-		r.Files = append(r.Files[:len(r.Files):len(r.Files)], f.File)
+		r.Files = append(slices.Clip(r.Files), f.File)
 	}
 	return r
 }
@@ -175,10 +176,10 @@ func (s *search) addLogs(r *Result, wals []guess) error {
 	}
 	// Combine the guesses: all write-ahead logs with each guess of raft logs, and then without raft
 	// logs. A combination gets the strictest condition of its parts, which is the lowest.
-	var all guess
-	all.condition = mustNotHarm
+	all := guess{condition: mustNotHarm}
 	for _, g := range wals {
-		all = guess{append(all.files, g.files...), min(all.condition, g.condition)}
+		all.files = append(all.files, g.files...)
+		all.condition = min(all.condition, g.condition)
 	}
 	var tries []guess
 	if len(wals) > 0 {
@@ -187,7 +188,7 @@ func (s *search) addLogs(r *Result, wals []guess) error {
 			if g.condition == mustCure {
 				continue
 			}
-			tries = append(tries, guess{append(g.files[:len(g.files):len(g.files)], all.files...),
+			tries = append(tries, guess{slices.Concat(g.files, all.files),
 				min(all.condition, g.condition)})
 		}
 	}
@@ -196,7 +197,7 @@ func (s *search) addLogs(r *Result, wals []guess) error {
 	}
 	// Try the combinations, then each guess alone. The first accepted guess for a path wins.
 	misfits := -1 // misfits of r; counted at the first use
-	for _, g := range append(append(tries, wals...), raft...) {
+	for _, g := range slices.Concat(tries, wals, raft) {
 		if g.isShownIn(r.View) {
 			continue
 		}

@@ -31,14 +31,11 @@ type database struct {
 // goes on after such an error.
 func (s *search) searchDatabase(r *Result, db database) ([]guess, error) {
 	st, err := manifest.Load(s.fs, db.dir)
+	if isWrongFile(err) { // CURRENT alone may be damaged
+		st, err = manifest.LoadNewest(s.fs, db.dir, db.families)
+	}
 	if err != nil && !isWrongFile(err) {
 		return nil, err
-	}
-	if err != nil { // CURRENT alone may be damaged
-		if st, err = manifest.LoadNewest(s.fs, db.dir, db.families); err != nil &&
-			!isWrongFile(err) {
-			return nil, err
-		}
 	}
 	// Try the store's own MANIFEST. Each attempt works on a copy of r, so it can be dropped.
 	if st != nil && !st.Repaired() {
@@ -166,14 +163,15 @@ func (s *search) acceptManifest(r *Result, db database, st *manifest.State, wals
 		path := s.fs.PathJoin(db.dir, name)
 		cf, _, f, live := st.File(n)
 		var o rocks.Origin
-		if live { // the store's own file, even if the view has another one
-			o, ok, err = s.belongs(s.fs, path, manifest.Filed{CF: cf.ID, FileMeta: f})
+		matches := true // only a live SST can contradict st
+		if live {       // the store's own file, even if the view has another one
+			o, matches, err = s.belongs(s.fs, path, manifest.Filed{CF: cf.ID, FileMeta: f})
 		} else {
 			o, err = rocks.ReadOrigin(s.fs, path)
 		}
 		switch {
 		case isWrongFile(err): // damaged, or still being written
-		case err != nil || !ok:
+		case err != nil || !matches:
 			return false, err
 		case live:
 			confirming++
@@ -182,15 +180,16 @@ func (s *search) acceptManifest(r *Result, db database, st *manifest.State, wals
 			surplus = append(surplus, path)
 		case n >= st.NextFile:
 			newer = append(newer, o)
-			fallthrough
+			unnamed++
 		default:
 			unnamed++
 		}
 	}
-	// Reject st if it names none of these SSTs, or if a newer SST is from an unknown session.
-	if (unnamed > 0 && confirming == 0) || slices.ContainsFunc(newer, func(o rocks.Origin) bool {
+	namesNone := unnamed > 0 && confirming == 0
+	hasUnknownSession := slices.ContainsFunc(newer, func(o rocks.Origin) bool {
 		return o.Session == "" || !sessions[o.Session]
-	}) {
+	})
+	if namesNone || hasUnknownSession {
 		return false, nil
 	}
 	// If there are newer SSTs, or if no SST confirms st, the write-ahead logs must be intact.
@@ -207,11 +206,12 @@ func (s *search) acceptManifest(r *Result, db database, st *manifest.State, wals
 	}
 	r.Surplus = append(r.Surplus, surplus...)
 	// With SSTs that st does not name, there must be no sign that st has lost its end.
-	if err := st.Complete(r.View, db.dir, db.families); unnamed > 0 && err != nil {
-		if isWrongFile(err) {
-			err = nil
-		}
-		return false, err
+	err = st.Complete(r.View, db.dir, db.families)
+	if err == nil || unnamed == 0 {
+		return true, nil
 	}
-	return true, nil
+	if isWrongFile(err) {
+		return false, nil
+	}
+	return false, err
 }

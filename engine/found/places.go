@@ -75,6 +75,7 @@ func (s *search) listCandidates() error {
 			}
 		}
 	}
+	const notShared = false
 	own, above := s.directories()
 	for _, dir := range slices.Concat(own, above) {
 		shared := !slices.Contains(own, dir)
@@ -93,7 +94,7 @@ func (s *search) listCandidates() error {
 				}
 			} else if isRenamedStoreFile(n) {
 				if st, err := s.fs.Stat(path); err == nil && st.Mode().IsRegular() {
-					add(false)(path, st)
+					add(notShared)(path, st)
 				}
 			}
 		}
@@ -105,7 +106,7 @@ func (s *search) listCandidates() error {
 			return &base.Error{Class: base.ErrUsage, Op: "look for missing files in", Path: dir,
 				Reason: "--look-in does not name a directory"}
 		}
-		if err := base.Walk(s.fs, dir, add(false)); err != nil {
+		if err := base.Walk(s.fs, dir, add(notShared)); err != nil {
 			return err
 		}
 	}
@@ -122,8 +123,11 @@ func isRenamedStoreFile(name string) bool {
 		return false
 	}
 	m := renamed.FindStringSubmatch(name)
-	return m != nil && m[2] != "" && m[2] != ".reserved" &&
-		!strings.Contains(m[2], edit.StagedSuffix)
+	if m == nil {
+		return false
+	}
+	suffix := m[2]
+	return suffix != "" && suffix != ".reserved" && !strings.Contains(suffix, edit.StagedSuffix)
 }
 
 // directories returns the directories of the store, and those above them on the same file systems.
@@ -136,19 +140,30 @@ func (s *search) directories() (own, above []string) {
 		}
 	}
 	for _, dir := range own {
-		for up := s.fs.PathDir(dir); up != dir && !slices.Contains(own, up) &&
-			!slices.Contains(above, up) && s.sameDisk(dir, up); dir, up = up, s.fs.PathDir(up) {
+		for {
+			up := s.fs.PathDir(dir)
+			known := slices.Contains(own, up) || slices.Contains(above, up)
+			if up == dir || known || !s.sameDisk(dir, up) {
+				break
+			}
 			above = append(above, up)
+			dir = up
 		}
 	}
 	return own, above
 }
 
+// sameDisk tells whether a is on the file system of b. It is also true if only a does not exist.
 func (s *search) sameDisk(a, b string) bool {
 	x, errA := s.fs.Stat(a)
 	y, errB := s.fs.Stat(b)
-	return errB == nil && (errors.Is(errA, os.ErrNotExist) || errA == nil &&
-		x.DeviceID() == y.DeviceID())
+	if errB != nil {
+		return false
+	}
+	if errA != nil {
+		return errors.Is(errA, os.ErrNotExist)
+	}
+	return x.DeviceID() == y.DeviceID()
 }
 
 // prepareCandidates leaves out the files of other stores, and unpacks the others.
@@ -262,7 +277,8 @@ func (s *search) unpack(c *candidate, n int) (ok bool, err error) {
 	}
 	in := bufio.NewReader(z)
 	// TiKV's own logs and archives of tar can be very large.
-	if head, _ := in.Peek(262); isText(head) || bytes.HasSuffix(head, []byte("ustar")) {
+	const tarMagicEnd = 262
+	if head, _ := in.Peek(tarMagicEnd); isText(head) || bytes.HasSuffix(head, []byte("ustar")) {
 		return false, nil
 	}
 	c.data = s.fs.PathJoin(s.o.Temp, fmt.Sprintf("%06d%s", n, base.SpillSuffix))
@@ -274,19 +290,23 @@ func (s *search) unpack(c *candidate, n int) (ok bool, err error) {
 		return false, unpackError(c, err)
 	}
 	_, err = io.Copy(struct{ io.Writer }{out}, struct{ io.Reader }{in})
-	if err = errors.Join(err, out.Close()); errors.Is(err, gzip.ErrChecksum) ||
+	err = errors.Join(err, out.Close())
+	if errors.Is(err, gzip.ErrChecksum) ||
 		errors.Is(err, io.ErrUnexpectedEOF) || errors.As(err, new(flate.CorruptInputError)) {
 		s.unreadable = append(s.unreadable, c.path)
 		return false, nil
 	}
-	if err == nil {
-		c.info, err = s.fs.Stat(c.data)
+	if err != nil {
+		return false, unpackError(c, err)
 	}
-	return err == nil, unpackError(c, err)
+	if c.info, err = s.fs.Stat(c.data); err != nil {
+		return false, unpackError(c, err)
+	}
+	return true, nil
 }
 
 func unpackError(c *candidate, err error) error {
-	if err == nil || base.IsInterrupted(err) {
+	if base.IsInterrupted(err) {
 		return err
 	}
 	return &base.Error{Class: base.ErrIO, Op: "unpack", Path: c.path, Err: err,

@@ -35,7 +35,7 @@ func (s *search) guessRaftLogs(r *Result) (out []guess, err error) {
 		return nil, err
 	}
 	files, err := s.readRaftCandidates(r.View, own)
-	if len(files) == 0 {
+	if err != nil || len(files) == 0 {
 		return nil, err
 	}
 	// Collect the store's usable append files. A file that does not decode to its end (Whole) is
@@ -73,7 +73,12 @@ func (s *search) guessRaftLogs(r *Result) (out []guess, err error) {
 	}
 	// Each further guess starts from one candidate.
 	for _, f := range files {
-		g, err := s.guessWithoutNeighbour(r.View, f, files, own, len(usable) == 0)
+		var g []guess
+		if len(usable) == 0 {
+			g, err = s.guessAppendQueue(r.View, f, files)
+		} else {
+			g, err = s.guessRewriteFile(f, own[raftlog.Rewrite])
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -82,51 +87,62 @@ func (s *search) guessRaftLogs(r *Result) (out []guess, err error) {
 	return out, nil
 }
 
-// guessWithoutNeighbour returns at most one guess for f that needs no neighbour in the store. With
-// noQueue, the store has no usable append file, and the guess is a queue built around f. Otherwise
-// f is tried as a missing or damaged file of the rewrite queue, whose entries are in no order.
-func (s *search) guessWithoutNeighbour(view *base.View, f raftFile, files []raftFile,
-	own [2]map[uint64]string,
-	noQueue bool) (out []guess, err error) {
-	if f.shared && noQueue {
+// guessAppendQueue returns at most one guess: an append queue of f and the files that link up with
+// it. It is for a store without a usable append file.
+func (s *search) guessAppendQueue(view *base.View, f raftFile, files []raftFile) ([]guess, error) {
+	if f.shared {
 		// f is from a lost+found above the store, so it may be the log of another store.
 		return nil, nil
 	}
-	if noQueue {
-		// A file without a number gets one that leaves room for files before it.
-		const arbitrarySeq = 1 << 20
-		seq := cmp.Or(f.seq, arbitrarySeq)
-		p := s.placeRaftFile(f, raftlog.Append, seq)
-		o, err := raftlog.ReadOutline(view.With(p.Path, p.source), p.Path, seq)
-		if o == nil {
-			return nil, err
-		}
-		run, err := s.extendQueue(view, queue{seq: o}, files)
-		// A file from the operator's folders may be an old copy, unless another file continues it.
-		p.Unproven = f.maybeBackup && run[seq+1].Path == ""
-		run[seq] = p
-		g := guess{condition: mustFit} // no contradiction with the key-value database may remain
-		for _, seq := range slices.Sorted(maps.Keys(run)) {
-			g.files = append(g.files, run[seq])
-		}
-		return []guess{g}, err
+	// A file without a number gets one that leaves room for files before it.
+	const arbitrarySeq = 1 << 20
+	seq := cmp.Or(f.seq, arbitrarySeq)
+	p := s.placeRaftFile(f, raftlog.Append, seq)
+	o, err := raftlog.ReadOutline(view.With(p.Path, p.source), p.Path, seq)
+	if o == nil {
+		return nil, err
 	}
-	// Try f in the rewrite queue, unless its name says that it is an append file.
+	run, err := s.extendQueue(view, queue{seq: o}, files)
+	if err != nil {
+		return nil, err
+	}
+	// A file from the operator's folders may be an old copy, unless another file continues it.
+	_, continued := run[seq+1]
+	p.Unproven = f.maybeBackup && !continued
+	run[seq] = p
+	g := guess{condition: mustFit} // no contradiction with the key-value database may remain
+	for _, seq := range slices.Sorted(maps.Keys(run)) {
+		g.files = append(g.files, run[seq])
+	}
+	return []guess{g}, nil
+}
+
+// guessRewriteFile returns at most one guess: f is a missing or damaged file of the rewrite queue,
+// whose entries are in no order. rewrites has the paths of the store's rewrite files, by number.
+func (s *search) guessRewriteFile(f raftFile, rewrites map[uint64]string) ([]guess, error) {
 	if q, _, named := raftlog.ParseFileName(f.name(s.fs)); named && q != raftlog.Rewrite {
 		return nil, nil
 	}
-	rewrites := own[raftlog.Rewrite]
 	_, below := rewrites[f.seq-1]
 	_, above := rewrites[f.seq+1]
+	numberFits := below || above || len(rewrites) == 0
 	if path, there := rewrites[f.seq]; there {
 		// Keep the store's own file if it decodes to its end. Also keep it if it has bytes but no
 		// batch (o is nil): most stores have a rewrite file with only a header.
 		o, err := raftlog.ReadOutline(s.fs, path, f.seq)
-		if st, e := s.fs.Stat(path); err != nil || e != nil || (o != nil && o.Whole) ||
-			(o == nil && st.Size() > 0) {
+		if err != nil {
 			return nil, err
 		}
-	} else if (!below && !above && len(rewrites) > 0) || f.seq == 0 {
+		st, err := s.fs.Stat(path)
+		if err != nil {
+			return nil, nil // nothing shows that the store's file is damaged
+		}
+		intact := o != nil && o.Whole
+		noBatch := o == nil && st.Size() > 0
+		if intact || noBatch {
+			return nil, nil
+		}
+	} else if !numberFits || f.seq == 0 {
 		// The number of f is not next to that of any rewrite file, or is unknown.
 		return nil, nil
 	}
@@ -136,8 +152,9 @@ func (s *search) guessWithoutNeighbour(view *base.View, f raftFile, files []raft
 }
 
 func (s *search) placeRaftFile(f raftFile, q raftlog.Queue, seq uint64) placement {
-	return s.placeAt(f.candidate, RaftLog, s.fs.PathJoin(s.l.RaftDir, raftlog.FileName(q, seq)),
-		true)
+	const inRaftStore = true
+	path := s.fs.PathJoin(s.l.RaftDir, raftlog.FileName(q, seq))
+	return s.placeAt(f.candidate, RaftLog, path, inRaftStore)
 }
 
 // ownRaftFiles returns the paths of the store's files, by queue and number.
@@ -197,6 +214,18 @@ func (s *search) readRaftCandidates(view *base.View, own [2]map[uint64]string) (
 	return out, nil
 }
 
+// fitsBetween tells whether the entries of o link up with each neighbour that is not nil. A file
+// that another one follows must also decode to its end.
+func fitsBetween(left, o, right *raftlog.Outline) bool {
+	if left != nil && !o.Continues(left) {
+		return false
+	}
+	if right == nil {
+		return true
+	}
+	return o.Whole && right.Continues(o)
+}
+
 // extendQueue adds to q each candidate that fits directly before or after one of its files, until
 // no more fits. It uses a candidate only once, and returns the added files by number.
 func (s *search) extendQueue(view *base.View, q queue, files []raftFile) (map[uint64]placement,
@@ -216,8 +245,10 @@ func (s *search) extendQueue(view *base.View, q queue, files []raftFile) (map[ui
 			}
 			for _, seq := range tries {
 				left, right := q[seq-1], q[seq+1]
-				// The candidate must be unused, and the number must be free and have a neighbour.
-				if f.candidate == nil || seq == 0 || q[seq] != nil || left == nil && right == nil {
+				used := f.candidate == nil
+				free := seq != 0 && q[seq] == nil
+				hasNeighbour := left != nil || right != nil
+				if used || !free || !hasNeighbour {
 					continue
 				}
 				p := s.placeRaftFile(f, raftlog.Append, seq)
@@ -225,10 +256,7 @@ func (s *search) extendQueue(view *base.View, q queue, files []raftFile) (map[ui
 				if err != nil {
 					return added, err
 				}
-				// The entries must link up with each neighbour. A file that another one follows
-				// must also decode to its end.
-				if o != nil && (left == nil || o.Continues(left)) &&
-					(right == nil || o.Whole && right.Continues(o)) {
+				if o != nil && fitsBetween(left, o, right) {
 					p.Unproven = f.maybeBackup
 					q[seq], added[seq] = o, p
 					files[i].candidate = nil // used

@@ -29,12 +29,15 @@ func (s *search) replaceIfDamaged(r *Result, like File, candidates []*candidate,
 	if len(candidates) == 0 {
 		return nil
 	}
-	if ok, err := isIntact(r.View, true); ok || err != nil && !isWrongFile(err) {
+	const ownFile, foundFile = true, false
+	intact, err := isIntact(r.View, ownFile)
+	fatal := err != nil && !isWrongFile(err) // a missing or damaged file does not end the search
+	if intact || fatal {
 		return err
 	}
 	for _, c := range candidates {
 		next := r.with(s.placeAt(c, like.Kind, like.Path, like.Raft))
-		if ok, err := isIntact(next.View, false); err != nil && !isWrongFile(err) {
+		if ok, err := isIntact(next.View, foundFile); err != nil && !isWrongFile(err) {
 			return err
 		} else if ok {
 			*r = next
@@ -74,7 +77,7 @@ func (s *search) belongs(fs base.FS, path string, f manifest.Filed) (rocks.Origi
 		return o, false, err
 	}
 	fits, proven := o.Fits(f)
-	return o, proven || fits && s.mayBeOurs(o), nil
+	return o, proven || (fits && s.mayBeOurs(o)), nil
 }
 
 // mayBeOurs is false if an SST has the id of a database that is not one of this store. Three kinds

@@ -75,7 +75,8 @@ func findHoles(rep *wal.Report, st *manifest.State) (out []*hole) {
 			}
 		}
 		slices.Sort(h.numbers)
-		if len(h.numbers) > 0 || left != nil && bad[left.Number] {
+		leftHasProblem := left != nil && bad[left.Number]
+		if len(h.numbers) > 0 || leftHasProblem {
 			out = append(out, h)
 		}
 		left = right
@@ -114,17 +115,20 @@ func (s *search) guessWALs(view *base.View, db database, st *manifest.State) (ou
 		g := guess{condition: mustNotHarm}
 		switch {
 		case h.left != nil:
-			forward = buildChain(pieces, w, h.left.LastSeq, true)
+			forward = buildChain(pieces, w, h.left.LastSeq, towardsNewer)
 		case h.right == nil:
 			forward, g.condition = longestChain(pieces, w, st), mustFit
 		}
 		// If the forward chain does not close the hole, chain the later candidates backward.
-		if n := len(forward); h.right != nil && (n == 0 || !w.Follows(forward[n-1].Last,
-			h.right.FirstSeq)) {
-			backward = buildChain(slices.DeleteFunc(slices.Clone(pieces),
-				func(p walCandidate) bool {
-					return n > 0 && p.First <= forward[n-1].Last
-				}), w, h.right.FirstSeq, false)
+		if h.right != nil {
+			holeEnd := h.right.FirstSeq
+			if len(forward) == 0 {
+				backward = buildChain(pieces, w, holeEnd, towardsOlder)
+			} else if reached := forward[len(forward)-1].Last; !w.Follows(reached, holeEnd) {
+				later := slices.DeleteFunc(slices.Clone(pieces),
+					func(p walCandidate) bool { return p.First <= reached })
+				backward = buildChain(later, w, holeEnd, towardsOlder)
+			}
 		}
 		// With no log before the hole, a chain can reach back into obsolete logs. st.WALs has the
 		// synced size of each log that the MANIFEST tracks. If a candidate has the size of the
@@ -133,8 +137,12 @@ func (s *search) guessWALs(view *base.View, db database, st *manifest.State) (ou
 			oldest := func(p walCandidate) bool {
 				return uint64(p.info.Size()) == st.WALs[h.numbers[0]]
 			}
-			forward = forward[max(0, slices.IndexFunc(forward, oldest)):]
-			backward = backward[max(0, slices.IndexFunc(backward, oldest)):]
+			if i := slices.IndexFunc(forward, oldest); i >= 0 {
+				forward = forward[i:]
+			}
+			if i := slices.IndexFunc(backward, oldest); i >= 0 {
+				backward = backward[i:]
+			}
 		}
 		for _, p := range h.assignNumbers(st, forward, backward) {
 			g.files = append(g.files, s.placeAt(p.candidate, WAL,
@@ -171,14 +179,21 @@ func (s *search) readWALCandidates(view *base.View, db database, st *manifest.St
 			if err != nil && !isWrongFile(err) {
 				return nil, err
 			}
-			if ok && (h.left == nil || span.First > h.left.LastSeq) &&
-				(h.right == nil || span.Last < h.right.FirstSeq) {
+			afterLeft := h.left == nil || span.First > h.left.LastSeq
+			beforeRight := h.right == nil || span.Last < h.right.FirstSeq
+			if ok && afterLeft && beforeRight {
 				out = append(out, walCandidate{c, span, n})
 			}
 		}
 	}
 	return out, nil
 }
+
+// Values for the parameter forward of buildChain.
+const (
+	towardsNewer = true
+	towardsOlder = false
+)
 
 // buildChain returns a run of candidates whose sequence numbers follow each other, oldest first.
 // With forward, the run begins right after the sequence number at. Otherwise it ends right before
@@ -224,9 +239,10 @@ func longestChain(pieces []walCandidate, w *wal.Witness, st *manifest.State) (be
 	})
 	length := func(c []walCandidate) uint64 { return c[len(c)-1].Last - c[0].First }
 	for _, p := range pieces {
-		c := append([]walCandidate{p}, buildChain(pieces, w, p.Last, true)...)
+		c := append([]walCandidate{p}, buildChain(pieces, w, p.Last, towardsNewer)...)
 		around := p.First <= last+inFlight && c[len(c)-1].Last >= end
-		if (around || p.number != 0) && (best == nil || length(c) > length(best)) {
+		plausible := around || p.number != 0
+		if plausible && (best == nil || length(c) > length(best)) {
 			best = c
 		}
 	}
@@ -252,18 +268,25 @@ func (h *hole) assignNumbers(st *manifest.State, forward,
 			free = free[max(0, len(free)-len(backward)):]
 		}
 		size := uint64(p.info.Size())
-		if j := slices.IndexFunc(h.numbers, func(n uint64) bool {
-			return n > prev && st.WALs[n] == size
-		}); p.number == 0 && j >= 0 {
-			p.number = h.numbers[j]
-		} else if p.number == 0 {
-			p.number = append(free, prev+1)[0]
+		if p.number == 0 {
+			sameSize := slices.IndexFunc(h.numbers, func(n uint64) bool {
+				return n > prev && st.WALs[n] == size
+			})
+			switch {
+			case sameSize >= 0:
+				p.number = h.numbers[sameSize]
+			case len(free) > 0:
+				p.number = free[0]
+			default:
+				p.number = prev + 1
+			}
 		}
 		// The numbers must ascend within the hole. The candidate must be at least as long as the
 		// synced size in the MANIFEST, and as the damaged log that it replaces.
 		tracked := st.WALs[p.number]
-		if p.number <= prev || !h.has(p.number) ||
-			(tracked != wal.NoSyncedSize && tracked > size) || p.info.Size() < h.sizes[p.number] {
+		belowSynced := tracked != wal.NoSyncedSize && size < tracked
+		belowDamaged := p.info.Size() < h.sizes[p.number]
+		if p.number <= prev || !h.has(p.number) || belowSynced || belowDamaged {
 			break
 		}
 		out, prev = append(out, p), p.number
