@@ -89,19 +89,20 @@ func (c *Comparison) warn(format string, args ...any) {
 	c.Warnings = append(c.Warnings, fmt.Sprintf(format, args...))
 }
 
-// countVoters sets Voters, Given and Majority from the member list of first, the newest directory.
+// countVoters sets Voters, Given and Majority from the member list of the newest directory.
 // dirs has the usable directories by member id.
 //
 // etcd's database still calls a promoted learner a learner, so it is unknown whether a learner
 // votes. To claim no false majority, each learner counts in Voters, but not in Given.
-func (c *Comparison) countVoters(first *Knowledge, dirs map[uint64]string) {
-	c.Voters = len(first.Etcd.Members)
-	for _, m := range first.Etcd.Members {
+func (c *Comparison) countVoters(newest *Knowledge, dirs map[uint64]string) {
+	c.Voters = len(newest.Etcd.Members)
+	for _, m := range newest.Etcd.Members {
 		if !m.Learner && dirs[m.ID] != "" {
 			c.Given++
 		}
 	}
-	if c.Majority = c.Given > c.Voters/2; !c.Majority && len(dirs) > 0 {
+	c.Majority = c.Given > c.Voters/2
+	if !c.Majority && len(dirs) > 0 {
 		c.warn("there are directories of %d of %d voting members, no majority: writes that PD "+
 			"acknowledged may be missing", c.Given, c.Voters)
 	}
@@ -194,8 +195,9 @@ const TSOMargin = 5 * time.Second
 // from. PD saves the end of a time window before it gives out timestamps of that window. So the
 // result is just above the largest saved end plus TSOMargin. It is 0 if PD never saved a window.
 func (k *Knowledge) TSOFloor() (floor mvcc.TS, source Source) {
+	margin := mvcc.TS(TSOMargin.Milliseconds()+1) << tsoLogicalBits
 	for _, w := range k.TSO.All {
-		if f := w.TS + mvcc.TS(TSOMargin.Milliseconds()+1)<<18; f > floor {
+		if f := w.TS + margin; f > floor {
 			floor, source = f, w.Source
 		}
 	}

@@ -36,7 +36,8 @@ func Is(fs base.FS, dir string) bool {
 	if isDir(fs, dir, memberDir, "snap") || isDir(fs, dir, memberDir, "wal") {
 		return true
 	}
-	if (isDir(fs, dir, regionmeta.Dir) || isDir(fs, dir, hotRegionDir)) && !isDir(fs, dir, "db") {
+	hasCache := isDir(fs, dir, regionmeta.Dir) || isDir(fs, dir, hotRegionDir)
+	if hasCache && !isDir(fs, dir, "db") {
 		return true // it has lost etcd's files
 	}
 	return permissionError(fs, dir) != nil && isDir(fs, dir, memberDir)
@@ -57,10 +58,10 @@ func Inside(fs base.FS, dir string) bool {
 	return !isDir(fs, dir, "db") && (Is(fs, above) || Is(fs, filepath.Dir(above)))
 }
 
-// Check gives an error of class ErrNotStore with what dir is instead when it is no PD data
-// directory.
+// Check returns nil if dir is a PD data directory. Otherwise the error has class ErrNotStore and
+// says what dir is instead, or has class ErrIO if dir cannot be read.
 func Check(fs base.FS, dir string) error {
-	not := func(reason, next string) error {
+	notPD := func(reason, next string) error {
 		return &base.Error{Class: base.ErrNotStore, Op: "open PD directory", Path: dir,
 			Reason: reason, Advice: advice.Words(next)}
 	}
@@ -71,53 +72,56 @@ func Check(fs base.FS, dir string) error {
 	above := filepath.Dir(filepath.Clean(dir))
 	switch {
 	case errors.Is(err, os.ErrNotExist):
-		return not("there is no such directory", "")
+		return notPD("there is no such directory", "")
 	case err != nil:
 		return base.IO("open PD directory", dir, err)
 	case !st.IsDir():
-		return not("this is a file, not a directory", "name PD's data directory (data-dir)")
+		return notPD("this is a file, not a directory", "name PD's data directory (data-dir)")
 	case isDir(fs, dir, "db"):
-		return not("this is a TiKV data directory, not PD's", "name PD's data directory "+
+		return notPD("this is a TiKV data directory, not PD's", "name PD's data directory "+
 			"(data-dir of pd-server), which has a directory member/ in it")
 	case Is(fs, above):
-		return not("this is a part of a PD data directory", "name "+above+" instead")
+		return notPD("this is a part of a PD data directory", "name "+above+" instead")
 	case Is(fs, filepath.Dir(above)):
-		return not("this is a part of a PD data directory", "name "+filepath.Dir(above)+" instead")
+		return notPD("this is a part of a PD data directory",
+			"name "+filepath.Dir(above)+" instead")
 	}
 	if err := permissionError(fs, dir); err != nil {
 		return base.IO("open PD directory", dir, err)
 	}
 	if data := engine.DeployedData(fs, dir, "pd"); data != "" {
-		return not("this is a deploy directory of tiup; the data directory is "+data,
+		return notPD("this is a deploy directory of tiup; the data directory is "+data,
 			"name "+advice.Quote(data)+" instead")
 	}
-	return not("there is no member/ with etcd's files in it",
+	return notPD("there is no member/ with etcd's files in it",
 		"name PD's data directory (data-dir of pd-server)")
 }
 
-// Lock takes shared every lock that a running PD holds exclusively: etcd's, and goleveldb's
-// flock(2) on region-meta/LOCK. Nothing is created. A live PD is an error of class ErrInUse that
-// names the process when the kernel tells.
+// Lock takes a shared lock on the files that a running PD locks: those of etcd, and
+// region-meta/LOCK. It creates no file. If PD runs, the error has class ErrInUse, and names the
+// process if the kernel shows it.
 func Lock(fs base.FS, dir string) (*base.Held, error) { return LockAs(fs, dir, base.LockShared) }
 
 // LockAs is Lock with a mode: a writer keeps other readers out as well.
 func LockAs(fs base.FS, dir string, mode base.LockMode) (*base.Held, error) {
 	l := new(base.Held)
-	e, err := etcd.Lock(fs, fs.PathJoin(dir, memberDir), mode)
+	etcdLocks, err := etcd.Lock(fs, fs.PathJoin(dir, memberDir), mode)
 	if err != nil {
 		return nil, err
 	}
-	*l = append(*l, e)
+	*l = append(*l, etcdLocks)
 	path := fs.PathJoin(dir, regionmeta.Dir, lockFile)
 	there, err := base.Exists(fs, path)
+	// If region-meta is no directory, it has no lock file, and err does not matter.
 	if err != nil && isDir(fs, dir, regionmeta.Dir) {
 		return nil, errors.Join(err, l.Close())
 	}
 	if there {
 		c, err := fs.LockFile(path, base.Flock, mode)
-		var in *base.Error
-		if errors.As(err, &in) && in.Class == base.ErrInUse {
-			in.Advice = advice.Words("stop pd-server on this directory, then run the command again")
+		var lockErr *base.Error
+		if errors.As(err, &lockErr) && lockErr.Class == base.ErrInUse {
+			lockErr.Advice = advice.Words(
+				"stop pd-server on this directory, then run the command again")
 		}
 		if err != nil {
 			return nil, errors.Join(err, l.Close())

@@ -118,8 +118,10 @@ func newestRegions(records []raftstate.Region) []raftstate.Region {
 		h := epochs[r.ID]
 		epochs[r.ID] = raftstate.Epoch{ConfVer: max(h.ConfVer, r.Epoch.ConfVer),
 			Version: max(h.Version, r.Epoch.Version)}
-		if b, ok := newest[r.ID]; !ok || cmp.Or(cmp.Compare(r.Epoch.Version, b.Epoch.Version),
-			cmp.Compare(r.Epoch.ConfVer, b.Epoch.ConfVer)) > 0 {
+		best, seen := newest[r.ID]
+		order := cmp.Or(cmp.Compare(r.Epoch.Version, best.Epoch.Version),
+			cmp.Compare(r.Epoch.ConfVer, best.Epoch.ConfVer))
+		if !seen || order > 0 {
 			newest[r.ID] = r
 		}
 	}

@@ -55,7 +55,8 @@ func findStartFaults(fs base.FS, dir string, st *etcd.State, badKey error) ([]pd
 		return []pdstate.Fault{f}, nil
 	default:
 		for _, err := range start.Passed {
-			f := newFault(err, "")
+			const noCure = ""
+			f := newFault(err, noCure)
 			f.Starts = true
 			out = append(out, f)
 		}
@@ -70,11 +71,15 @@ func findStartFaults(fs base.FS, dir string, st *etcd.State, badKey error) ([]pd
 		return nil, err
 	}
 	join, err := joinFault(fs, dir)
-	out = append(append(out, caches...), join...)
+	if err != nil {
+		return nil, err
+	}
+	out = append(out, caches...)
+	out = append(out, join...)
 	for i := range out {
 		out[i].Dir = dir
 	}
-	return out, err
+	return out, nil
 }
 
 // newFault describes an error of class ErrCorrupt.
@@ -126,8 +131,11 @@ func joinFault(fs base.FS, dir string) ([]pdstate.Fault, error) {
 		return nil, err
 	}
 	b, err := base.ReadFile(fs, path)
-	if err != nil || memberList.MatchString(strings.TrimSpace(string(b))) {
+	if err != nil {
 		return nil, err
+	}
+	if memberList.MatchString(strings.TrimSpace(string(b))) {
+		return nil, nil
 	}
 	return []pdstate.Fault{newMoveFault(base.Corruptf(path, 0, "this is no list of members"),
 		path)}, nil

@@ -84,19 +84,19 @@ func (k *Knowledge) ConsistentTS() (*Timestamp, string) {
 	// The last state is async or sync_recover. It can come from etcd or from the file DR_STATE.
 	// History has only the states in etcd, oldest first.
 	states := k.DR.History
-	at := -1 // the last time that all was in sync
+	lastSync := -1 // the last time that all was in sync
 	for i, s := range states {
 		if s.State == DRSync {
-			at = i
+			lastSync = i
 		}
 	}
-	if at < 0 {
+	if lastSync < 0 {
 		return nil, "etcd has no record of the last sync any more (it keeps about an hour): " +
 			"which min-resolved-ts is older than the switch to async is not known"
 	}
 	// Find the first later state in which a commit did not need both sites. Then search k.resolved,
 	// the history of the min-resolved-ts, for the last value before that state.
-	for _, s := range states[at:] {
+	for _, s := range states[lastSync:] {
 		if s.State == DRSync || s.State == DRAsyncWait {
 			continue
 		}

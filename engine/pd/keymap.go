@@ -14,6 +14,8 @@ import (
 // id>, C is /ms/<cluster id>, * is one part of the path, ** all that is left. A rule without decode
 // names keys whose value does not matter here.
 //
+// Some keys exist only in some releases of PD:
+//
 //	up to 8.5       lta, dc-location
 //	from 6.5 on     external_timestamp, keyspaces, cluster/markers
 //	6.5 and 7.1     keyspaces/gc_safepoint; later ones have gc_safe_point and service_safe_point
@@ -24,7 +26,7 @@ import (
 // (7.1 to 8.1), pkg/utils/keypath/key_path.go (8.5), absolute_key_path.go (master).
 type keyRule struct {
 	pattern string
-	what    string
+	what    string // describes a key without decode in Knowledge.Named; "": it is not listed
 	decode  func(d *decoder, kv etcd.KV, args []string) error
 }
 
@@ -83,22 +85,21 @@ var vitalPatterns = []string{"R/raft", "R/raft/s/*", "R/alloc_id", "R/timestamp"
 // matched. root is /pd/<id>, and services is /ms/<id>.
 func match(pattern, key, root, services string) (args []string, ok bool) {
 	for short, long := range map[string]string{"R/": root + "/", "C/": services + "/"} {
-		if rest, is := strings.CutPrefix(pattern, short); is {
+		if rest, ok := strings.CutPrefix(pattern, short); ok {
 			pattern = long + rest
 		}
 	}
 	p, k := strings.Split(pattern, "/"), strings.Split(key, "/")
 	for i, part := range p {
 		switch {
-		case part == "**":
-			if i >= len(k) {
-				return nil, false
-			}
-			return append(args, strings.Join(k[i:], "/")), true
-		case i >= len(k), part != "*" && part != k[i]:
+		case i >= len(k):
 			return nil, false
+		case part == "**":
+			return append(args, strings.Join(k[i:], "/")), true
 		case part == "*":
 			args = append(args, k[i])
+		case part != k[i]:
+			return nil, false
 		}
 	}
 	return args, len(p) == len(k)
@@ -116,8 +117,11 @@ type decoder struct {
 	// several keys. finish moves them into k.
 	members map[uint64]*Member
 	stores  map[uint64]*Store
-	weights map[uint64][2]*float64 // leader, region
+	weights map[uint64]storeWeights
 }
+
+// storeWeights are the scheduling weights of a store; nil if PD has not saved one.
+type storeWeights struct{ leader, region *float64 }
 
 func (d *decoder) source(kv etcd.KV) Source {
 	return Source{Dir: d.k.Dir, Key: string(kv.Key), Revision: kv.Mod, Certainty: Certain}
@@ -133,7 +137,7 @@ func decode(dir string, st *etcd.State) (*Knowledge, error) {
 	k.GC.All, k.GC.Services, k.TSO.All, k.DR.Records, k.DR.History = []Timestamp{},
 		[]ServiceSafePoint{}, []Window{}, []DRRecord{}, []DRRecord{}
 	d := &decoder{k: k, members: map[uint64]*Member{}, stores: map[uint64]*Store{},
-		weights: map[uint64][2]*float64{}}
+		weights: map[uint64]storeWeights{}}
 	id, ok := st.Get(clusterIDKey)
 	if ok {
 		n, err := u64be(id.Value)
@@ -173,7 +177,8 @@ func (d *decoder) decodeKey(kv etcd.KV, services string) {
 			continue
 		}
 		if r.decode == nil {
-			if info.What = r.what; info.What != "" {
+			if r.what != "" {
+				info.What = r.what
 				d.k.Named = append(d.k.Named, info)
 			}
 			return

@@ -8,7 +8,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
 )
 
-// Live returns what the keys of a running PD say. where is its URL.
+// Live builds the Evidence from the etcd keys of a running PD. where is PD's URL. Live sorts keys
+// in place.
 func Live(where string, keys []etcd.KV) (*Evidence, error) {
 	slices.SortFunc(keys, func(a, b etcd.KV) int { return bytes.Compare(a.Key, b.Key) })
 	k, err := decode(where, &etcd.State{Keys: keys})

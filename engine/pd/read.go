@@ -52,8 +52,8 @@ func read(fs base.FS, dir string) (*Knowledge, error) {
 	}
 	k, err := decode(dir, st)
 	if err != nil {
-		err = base.Corruptf(st.Backend, 0, "%v", err)
-		return nil, cannotRead(fs, dir, st, err, err)
+		badKey := base.Corruptf(st.Backend, 0, "%v", err)
+		return nil, cannotRead(fs, dir, st, badKey, badKey)
 	}
 	k.Etcd = k.etcdOf(st)
 	// etcdOf knows only the leader's client URLs. If this member is another one, also read the
@@ -107,6 +107,9 @@ func (k *Knowledge) findFaults(fs base.FS, st *etcd.State) (err error) {
 		badKey = base.Corruptf(st.Backend, 0, "%s", k.badKey)
 	}
 	k.Faults, err = findStartFaults(fs, k.Dir, st, badKey)
+	if err != nil {
+		return err
+	}
 	if !k.isLost() && len(k.Etcd.Damage) == 0 { // else rules may be missing only here
 		k.Faults = append(k.Faults, k.ruleFaults()...)
 	}
@@ -119,7 +122,7 @@ func (k *Knowledge) findFaults(fs base.FS, st *etcd.State) (err error) {
 			}
 		}
 	}
-	return err
+	return nil
 }
 
 // etcdOf describes the embedded etcd. Its database has no client URLs, and no names of members that

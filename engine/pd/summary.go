@@ -126,10 +126,13 @@ func raiseMaxID(k *Knowledge, m *pdstate.IDFound) {
 func fillConfig(k *Knowledge, p *pdstate.Summary) {
 	p.Limits = []pdstate.Limit{}
 	var schedule map[string]json.RawMessage
-	if json.Unmarshal(k.Config["schedule"], &schedule) == nil {
+	if err := json.Unmarshal(k.Config["schedule"], &schedule); err == nil {
 		for _, name := range slices.Sorted(maps.Keys(schedule)) {
+			if !strings.HasSuffix(name, "-limit") {
+				continue
+			}
 			var n int
-			if strings.HasSuffix(name, "-limit") && json.Unmarshal(schedule[name], &n) == nil {
+			if err := json.Unmarshal(schedule[name], &n); err == nil {
 				p.Limits = append(p.Limits, pdstate.Limit{Name: name, Value: n})
 			}
 		}
@@ -143,7 +146,7 @@ func fillConfig(k *Knowledge, p *pdstate.Summary) {
 			AddPeer float64 `json:"add-peer"`
 		} `json:"default-store-limit"`
 	}
-	if json.Unmarshal(k.Config["schedule"], &limits) == nil && len(limits.Stores) > 0 {
+	if err := json.Unmarshal(k.Config["schedule"], &limits); err == nil && len(limits.Stores) > 0 {
 		p.AddPeer = map[uint64]float64{}
 		for id, l := range limits.Stores {
 			p.AddPeer[id] = l.AddPeer
@@ -157,7 +160,7 @@ func fillConfig(k *Knowledge, p *pdstate.Summary) {
 		Labels    string `json:"location-labels"`        // with commas
 		Isolation string `json:"isolation-level"`
 	}
-	if json.Unmarshal(k.Config["replication"], &r) == nil {
+	if err := json.Unmarshal(k.Config["replication"], &r); err == nil {
 		p.MaxReplicas = r.Max
 	}
 	if r.Rules != "false" {
@@ -166,8 +169,12 @@ func fillConfig(k *Knowledge, p *pdstate.Summary) {
 	// The default rule is the operator's own if it has a key range, or differs from the replication
 	// settings.
 	p.OwnDefaultRule = r.Max != 0 && slices.ContainsFunc(p.Rules, func(x pdstate.Rule) bool {
-		return x.GroupID == "pd" && x.ID == "default" && (x.StartKey+x.EndKey != "" ||
-			x.Count != r.Max || strings.Join(x.LocationLabels, ",") != r.Labels ||
-			x.IsolationLevel != r.Isolation)
+		if x.GroupID != "pd" || x.ID != "default" {
+			return false
+		}
+		hasRange := x.StartKey != "" || x.EndKey != ""
+		differs := x.Count != r.Max || strings.Join(x.LocationLabels, ",") != r.Labels ||
+			x.IsolationLevel != r.Isolation
+		return hasRange || differs
 	})
 }

@@ -33,8 +33,8 @@ type Knowledge struct {
 	ClusterID Number `json:"cluster_id"`
 	// OtherTrees are cluster ids of other /pd/<id>/ trees: what is left of a PD before pd-recover.
 	OtherTrees []uint64 `json:"other_cluster_ids,omitempty"`
-	// Recovered says why this PD was made by pd-recover; empty when nothing hints at it. What the
-	// lost PD knew, safe points included, is not in it then.
+	// Recovered is the evidence that pd-recover has made this PD; empty if there is none. Such a PD
+	// lacks the records of the lost one, including its safe points.
 	Recovered string `json:"recovered,omitempty"`
 
 	Etcd    Etcd     `json:"etcd"`
@@ -94,7 +94,7 @@ type Knowledge struct {
 
 // Etcd is the state of the embedded etcd.
 type Etcd struct {
-	// cluster version, which tells 3.4 from 3.5; empty: unknown
+	// Line is etcd's cluster version, such as 3.5.0; empty if it is unknown.
 	Line      string `json:"line"`
 	Backend   string `json:"backend"`
 	MemberID  uint64 `json:"member_id"`  // 0: unknown

@@ -43,9 +43,14 @@ func textTS(b []byte, radix int) (mvcc.TS, error) {
 	return mvcc.TS(n), nil
 }
 
+// tsoLogicalBits is the number of bits of a timestamp below its milliseconds.
+const tsoLogicalBits = 18
+
 // windowEnd is the first timestamp of the millisecond in which a window ends. PD stores nanoseconds
 // since 1970.
-func windowEnd(nanos uint64) mvcc.TS { return mvcc.TS(nanos/uint64(time.Millisecond)) << 18 }
+func windowEnd(nanos uint64) mvcc.TS {
+	return mvcc.TS(nanos/uint64(time.Millisecond)) << tsoLogicalBits
+}
 
 func (d *decoder) decodeCluster(kv etcd.KV, _ []string) error {
 	var c metapb.Cluster
@@ -61,10 +66,11 @@ func (d *decoder) decodeCluster(kv etcd.KV, _ []string) error {
 
 func (d *decoder) decodeBootstrap(kv etcd.KV, _ []string) error {
 	n, err := u64be(kv.Value)
-	if err == nil {
-		d.k.BootstrapTime = formatTime(time.Unix(0, int64(n)))
+	if err != nil {
+		return err
 	}
-	return err
+	d.k.BootstrapTime = formatTime(time.Unix(0, int64(n)))
+	return nil
 }
 
 // idOf reads the %020d of a key.
@@ -126,9 +132,9 @@ func (d *decoder) decodeWeight(kv etcd.KV, args []string) error {
 	w := d.weights[id]
 	switch args[1] {
 	case "leader":
-		w[0] = &f
+		w.leader = &f
 	case "region":
-		w[1] = &f
+		w.region = &f
 	default:
 		return fmt.Errorf("there is no weight %q", args[1])
 	}
@@ -154,31 +160,34 @@ func (d *decoder) decodeRegion(kv etcd.KV, args []string) error {
 
 func (d *decoder) decodeMinResolved(kv etcd.KV, _ []string) error {
 	ts, err := textTS(kv.Value, 16)
-	if err == nil {
-		t := stamp(ts, d.source(kv))
-		d.k.MinResolvedTS = &t
+	if err != nil {
+		return err
 	}
-	return err
+	t := stamp(ts, d.source(kv))
+	d.k.MinResolvedTS = &t
+	return nil
 }
 
 func (d *decoder) decodeExternalTS(kv etcd.KV, _ []string) error {
 	ts, err := textTS(kv.Value, 16)
-	if err == nil {
-		t := stamp(ts, d.source(kv))
-		d.k.ExternalTimestamp = &t
+	if err != nil {
+		return err
 	}
-	return err
+	t := stamp(ts, d.source(kv))
+	d.k.ExternalTimestamp = &t
+	return nil
 }
 
 func (d *decoder) decodeAllocID(kv etcd.KV, _ []string) error {
 	n, err := u64be(kv.Value)
-	if err == nil {
-		d.k.AllocID = &Number{n, d.source(kv)}
+	if err != nil {
+		return err
 	}
-	return err
+	d.k.AllocID = &Number{n, d.source(kv)}
+	return nil
 }
 
-// decodeTSOWindow is the end of a TSO window. PD up to 8.5 takes the largest of all keys below
+// decodeTSOWindow reads the end of a TSO window. PD up to 8.5 takes the largest of all keys below
 // /pd/<id>/ that end with "timestamp" and have 8 bytes; later ones read R/timestamp alone
 // (docs/formats/pd-data.md section 11).
 func (d *decoder) decodeTSOWindow(kv etcd.KV, _ []string) error {
@@ -302,35 +311,44 @@ func appendJSON[T any](list *[]T, b []byte) error {
 
 func (d *decoder) decodeDRStatus(kv etcd.KV, _ []string) error {
 	s, err := ParseDRStatus(kv.Value)
-	if err == nil {
-		d.k.DR.add(DRRecord{s, d.source(kv)})
+	if err != nil {
+		return err
 	}
-	return err
+	d.k.DR.add(DRRecord{s, d.source(kv)})
+	return nil
 }
 
-func (d *decoder) addSafePoint(kv etcd.KV, ts mvcc.TS, err error) error {
-	if err == nil {
-		d.k.GC.All = append(d.k.GC.All, stamp(ts, d.source(kv)))
-	}
-	return err
+func (d *decoder) addSafePoint(kv etcd.KV, ts mvcc.TS) {
+	d.k.GC.All = append(d.k.GC.All, stamp(ts, d.source(kv)))
 }
 
 func (d *decoder) decodeHexSafePoint(kv etcd.KV, _ []string) error {
 	ts, err := textTS(kv.Value, 16)
-	return d.addSafePoint(kv, ts, err)
+	if err != nil {
+		return err
+	}
+	d.addSafePoint(kv, ts)
+	return nil
 }
 
 func (d *decoder) decodeDecimalSafePoint(kv etcd.KV, _ []string) error {
 	ts, err := textTS(kv.Value, 10)
-	return d.addSafePoint(kv, ts, err)
+	if err != nil {
+		return err
+	}
+	d.addSafePoint(kv, ts)
+	return nil
 }
 
 func (d *decoder) decodeKeyspaceSafePoint(kv etcd.KV, _ []string) error {
 	var v struct {
 		SafePoint uint64 `json:"safe_point"`
 	}
-	err := json.Unmarshal(kv.Value, &v)
-	return d.addSafePoint(kv, mvcc.TS(v.SafePoint), err)
+	if err := json.Unmarshal(kv.Value, &v); err != nil {
+		return err
+	}
+	d.addSafePoint(kv, mvcc.TS(v.SafePoint))
+	return nil
 }
 
 const never = math.MaxInt64
@@ -403,7 +421,7 @@ func (d *decoder) finish() {
 	k := d.k
 	for id, w := range d.weights {
 		if s := d.stores[id]; s != nil {
-			s.LeaderWeight, s.RegionWeight = w[0], w[1]
+			s.LeaderWeight, s.RegionWeight = w.leader, w.region
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(d.stores)) {
