@@ -53,16 +53,17 @@ func New(fs base.FS, o Options) (*Client, error) {
 		address = "http://" + address
 	}
 	address = strings.TrimRight(address, "/")
-	u, err := url.Parse(address)
 	if o.URL == "PD-URL" {
 		return nil, usage("PD-URL stands for the client URL of PD: write http://HOST:2379")
 	}
-	if err != nil || u.Host == "" || u.Path != "" || u.Scheme != "http" && u.Scheme != "https" {
+	u, err := url.Parse(address)
+	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
+	if !isHTTP || u.Host == "" || u.Path != "" {
 		return nil, usage(fmt.Sprintf("%q is not a URL of PD: write http://HOST:2379", o.URL))
 	}
 	t := &http.Transport{Proxy: nil, TLSHandshakeTimeout: requestTimeout, TLSClientConfig: o.TLS,
 		DialContext: o.Dial}
-	if o.CACert+o.Cert+o.Key != "" {
+	if o.CACert != "" || o.Cert != "" || o.Key != "" {
 		if u.Scheme != "https" {
 			return nil, usage("certificates need a URL that begins with https://")
 		}
@@ -93,7 +94,7 @@ func loadCertificates(fs base.FS, o Options) (*tls.Config, error) {
 				Err:  base.WithHidden(b, errors.New("the file has no certificate in PEM form"))}
 		}
 	}
-	if o.Cert+o.Key != "" {
+	if o.Cert != "" || o.Key != "" {
 		cert, err := base.ReadText(fs, o.Cert, maxPEM)
 		if err != nil {
 			return nil, err
@@ -134,14 +135,15 @@ func (r *Refusal) Error() string {
 // nothing to do. If PD refuses, the error wraps a *Refusal.
 func (c *Client) Send(ctx context.Context, r pdstate.Request) ([]byte, error) {
 	b, err := c.do(ctx, r.Method, r.URLPath(), r.Body)
-	if no, ok := err.(*Refusal); ok {
+	if refusal, ok := err.(*Refusal); ok {
 		// A request for a store has nothing to do if that is a tombstone, or forgotten.
 		gone := strings.HasPrefix(r.Path, "store/") &&
-			(no.Status == http.StatusGone || strings.Contains(no.Text, "not found"))
-		if gone || r.Done != "" && strings.Contains(no.Text, r.Done) {
+			(refusal.Status == http.StatusGone || strings.Contains(refusal.Text, "not found"))
+		alreadyDone := r.Done != "" && strings.Contains(refusal.Text, r.Done)
+		if gone || alreadyDone {
 			return nil, nil
 		}
-		return nil, &base.Error{Class: base.ErrPartial, Op: "change PD", Err: no,
+		return nil, &base.Error{Class: base.ErrPartial, Op: "change PD", Err: refusal,
 			Advice: advice.Words("solve this, and run the same command again")}
 	}
 	return b, err
@@ -163,24 +165,29 @@ func (c *Client) doLimited(ctx context.Context, method, path, body string, limit
 	if body != "" {
 		req.Header.Set("Content-Type", "application/json")
 	}
-	var b []byte
 	answer, err := c.http.Do(req)
-	if err == nil {
-		defer answer.Body.Close()
-		b, err = io.ReadAll(io.LimitReader(answer.Body, limit))
+	if err != nil {
+		return nil, c.transportError(ctx, err)
 	}
-	switch {
-	case err != nil && ctx.Err() != nil:
-		return nil, &base.Error{Class: base.ErrInterrupted, Op: "interrupted", Err: ctx.Err()}
-	case err != nil:
-		return nil, &base.Error{Class: base.ErrIO, Op: "reach PD", Path: c.url, Err: err,
-			Advice: advice.Words("start PD, and check --pd-url")}
+	defer answer.Body.Close()
+	b, err := io.ReadAll(io.LimitReader(answer.Body, limit))
+	if err != nil {
+		return nil, c.transportError(ctx, err)
 	}
 	if answer.StatusCode != http.StatusOK {
 		return nil, &Refusal{Request: method + " " + path, Status: answer.StatusCode,
 			Text: refusalText(b)}
 	}
 	return b, nil
+}
+
+// transportError returns the error of a request that got no complete answer.
+func (c *Client) transportError(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return &base.Error{Class: base.ErrInterrupted, Op: "interrupted", Err: ctx.Err()}
+	}
+	return &base.Error{Class: base.ErrIO, Op: "reach PD", Path: c.url, Err: err,
+		Advice: advice.Words("start PD, and check --pd-url")}
 }
 
 // refusalText is the text of a refusal: some are JSON strings.
@@ -204,8 +211,8 @@ func (c *Client) get(ctx context.Context, path string, into any) error {
 // wrapReadError gives class ErrIO to the *Refusal of a request that only reads. It returns other
 // errors unchanged.
 func wrapReadError(err error) error {
-	if no, ok := err.(*Refusal); ok {
-		return &base.Error{Class: base.ErrIO, Op: "read PD's state", Err: no,
+	if refusal, ok := err.(*Refusal); ok {
+		return &base.Error{Class: base.ErrIO, Op: "read PD's state", Err: refusal,
 			Advice: advice.Words("check that PD works, and run the same command again")}
 	}
 	return err

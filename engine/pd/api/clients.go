@@ -19,19 +19,24 @@ type Registered struct {
 func (c *Client) Registered(ctx context.Context) (out []Registered, err error) {
 	for _, p := range []struct{ program, dir string }{{"TiDB", "/topology/tidb"},
 		{"TiCDC", "/tidb/cdc"}, {"TiKV-CDC", "/tikv/cdc/capture"}} {
+		// "0" follows "/" in ASCII, so this range has all keys below p.dir.
 		keys, err := c.readKeys(ctx, p.dir+"/", p.dir+"0")
 		if err != nil {
 			return nil, err
 		}
 		for _, kv := range keys {
-			var capture struct{ Address string }
+			if kv.Lease == 0 {
+				continue
+			}
 			switch key := string(kv.Key); {
-			case kv.Lease == 0:
-			case strings.HasSuffix(key, "/ttl"):
-				out = append(out, Registered{p.program,
-					strings.TrimSuffix(strings.TrimPrefix(key, p.dir+"/"), "/ttl")})
-			case strings.Contains(key, "/capture/") && json.Unmarshal(kv.Value, &capture) == nil:
-				out = append(out, Registered{p.program, capture.Address})
+			case strings.HasSuffix(key, "/ttl"): // TiDB writes DIR/ADDRESS/ttl
+				address := strings.TrimSuffix(strings.TrimPrefix(key, p.dir+"/"), "/ttl")
+				out = append(out, Registered{p.program, address})
+			case strings.Contains(key, "/capture/"): // a CDC server has its address in the value
+				var capture struct{ Address string }
+				if err := json.Unmarshal(kv.Value, &capture); err == nil {
+					out = append(out, Registered{p.program, capture.Address})
+				}
 			}
 		}
 	}

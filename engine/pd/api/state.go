@@ -2,7 +2,6 @@ package api
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/hex"
@@ -21,6 +20,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
+// keyRange is the keys of etcd from start to end, without end.
+type keyRange struct{ start, end string }
+
+// singleKey, as the end of a range, selects only the key at its start.
+const singleKey = ""
+
 // members is PD's list of its members.
 type members struct {
 	Members []struct {
@@ -36,7 +41,7 @@ type members struct {
 func (c *Client) Ready(ctx context.Context) (bool, error) {
 	var m members
 	err := c.get(ctx, "members", &m)
-	if no := new(Refusal); errors.As(err, &no) { // "server not started"
+	if refusal := new(Refusal); errors.As(err, &refusal) { // "server not started"
 		return false, nil
 	}
 	return m.Leader.Name != "", err
@@ -76,7 +81,7 @@ func (c *Client) Lease(ctx context.Context) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	leader, err := c.readKeys(ctx, fmt.Sprintf("/pd/%d/leader", id), "")
+	leader, err := c.readKeys(ctx, fmt.Sprintf("/pd/%d/leader", id), singleKey)
 	if err != nil || len(leader) == 0 {
 		return 0, err
 	}
@@ -92,7 +97,7 @@ func (c *Client) Revoke(ctx context.Context, lease int64) error {
 
 // ClusterID returns the id of PD's cluster.
 func (c *Client) ClusterID(ctx context.Context) (uint64, error) {
-	keys, err := c.readKeys(ctx, "/pd/cluster_id", "")
+	keys, err := c.readKeys(ctx, "/pd/cluster_id", singleKey)
 	if err != nil {
 		return 0, err
 	}
@@ -109,30 +114,32 @@ func (c *Client) ClusterID(ctx context.Context) (uint64, error) {
 // description that a stopped PD's directory gives, in all releases.
 func (c *Client) State(ctx context.Context) (*pdstate.Summary, error) {
 	// Descriptors of regions can be many, and are not needed.
-	return c.readState(ctx, [][2]string{{"/", "/raft/r/"}, {"/raft/r0", "0"}})
+	return c.readState(ctx, []keyRange{{"/", "/raft/r/"}, {"/raft/r0", "0"}})
 }
 
 // Settings is State with only the configuration and the markers. It takes the same time for any
 // number of placement rules.
 func (c *Client) Settings(ctx context.Context) (*pdstate.Summary, error) {
-	return c.readState(ctx, [][2]string{{"/cluster/markers/", "/cluster/markers0"}})
+	return c.readState(ctx, []keyRange{{"/cluster/markers/", "/cluster/markers0"}})
 }
 
 // readState builds a Summary from ranges of etcd's keys, PD's configuration and its members. The
 // ranges are relative to /pd/<cluster id>. "0" follows "/" in ASCII, so "x0" ends the keys below
 // "x/".
-func (c *Client) readState(ctx context.Context, ranges [][2]string) (*pdstate.Summary, error) {
+func (c *Client) readState(ctx context.Context, ranges []keyRange) (*pdstate.Summary, error) {
 	id, err := c.ClusterID(ctx)
 	if err != nil {
 		return nil, err
 	}
 	root := fmt.Sprintf("/pd/%d", id)
 	for i, r := range ranges {
-		ranges[i] = [2]string{root + r[0], root + r[1]}
+		ranges[i] = keyRange{root + r.start, root + r.end}
 	}
+	ranges = append(ranges, keyRange{root + "/raft", singleKey},
+		keyRange{"/pd/cluster_id", singleKey})
 	var keys []etcd.KV
-	for _, r := range append(ranges, [2]string{root + "/raft"}, [2]string{"/pd/cluster_id"}) {
-		more, err := c.readKeys(ctx, r[0], r[1])
+	for _, r := range ranges {
+		more, err := c.readKeys(ctx, r.start, r.end)
 		if err != nil {
 			return nil, err
 		}
@@ -182,9 +189,12 @@ const keysPerPage = 1000
 func (c *Client) readKeys(ctx context.Context, start, end string) (out []etcd.KV, err error) {
 	for {
 		page, more, err := c.readKeyPage(ctx, start, end)
-		out = append(out, page...)
-		if err != nil || !more || len(page) == 0 {
+		if err != nil {
 			return out, err
+		}
+		out = append(out, page...)
+		if !more || len(page) == 0 {
+			return out, nil
 		}
 		start = string(page[len(page)-1].Key) + "\x00"
 	}
@@ -201,9 +211,9 @@ func (c *Client) readKeyPage(ctx context.Context, start, end string) (out []etcd
 		return nil, false, err
 	}
 	b, err := c.do(ctx, "POST", "/v3/kv/range", string(body))
-	if no, ok := err.(*Refusal); ok {
+	if refusal, ok := err.(*Refusal); ok {
 		return nil, false, &base.Error{Class: base.ErrUnsupported, Op: "read PD's records",
-			Path: c.url, Err: no,
+			Path: c.url, Err: refusal,
 			Advice: advice.Say("set enable-grpc-gateway = true in PD's configuration and restart " +
 				"PD, or follow the steps of: `inspect --pd-steps PD-DIR… DIR…`")}
 	}
@@ -261,9 +271,10 @@ func (c *Client) Stores(ctx context.Context) ([]Store, error) {
 	}
 	var out []Store
 	for _, s := range all.Stores {
+		hasCapacity := s.Status.Capacity != "" && s.Status.Capacity != "0B"
 		out = append(out, Store{ID: s.Store.ID, State: s.Store.State, Leaders: s.Status.Leaders,
 			Regions:  s.Status.Regions,
-			Reported: s.Status.Leaders > 0 || cmp.Or(s.Status.Capacity, "0B") != "0B"})
+			Reported: s.Status.Leaders > 0 || hasCapacity})
 	}
 	return out, nil
 }
@@ -276,7 +287,8 @@ func (c *Client) StoreState(ctx context.Context, id uint64) (string, error) {
 		} `json:"store"`
 	}
 	err := c.get(ctx, fmt.Sprintf("store/%d", id), &s)
-	if no := new(Refusal); errors.As(err, &no) && strings.Contains(no.Text, "not found") {
+	if refusal := new(Refusal); errors.As(err, &refusal) &&
+		strings.Contains(refusal.Text, "not found") {
 		return "", nil
 	}
 	return s.Store.State, ignoreNotFound(err)
@@ -292,7 +304,7 @@ func (c *Client) Replicated(ctx context.Context) (bool, error) {
 
 // ignoreNotFound returns nil if PD has answered with HTTP 404, and err otherwise.
 func ignoreNotFound(err error) error {
-	if no := new(Refusal); errors.As(err, &no) && no.Status == http.StatusNotFound {
+	if refusal := new(Refusal); errors.As(err, &refusal) && refusal.Status == http.StatusNotFound {
 		return nil
 	}
 	return err
@@ -333,21 +345,26 @@ func (c *Client) Short(ctx context.Context, n int) (count int, ids []uint64, err
 	if err != nil {
 		return 0, nil, wrapReadError(err)
 	}
+	// b is {"count": N, "regions": [...]}, and may be cut off anywhere.
 	d := json.NewDecoder(bytes.NewReader(b))
 	for t, err := d.Token(); err == nil; t, err = d.Token() {
 		switch t {
 		case "count":
-			if d.Decode(&count) == nil && count == 0 {
+			if err := d.Decode(&count); err == nil && count == 0 {
 				return 0, nil, nil
 			}
 		case json.Delim('['):
-			for r := (Region{}); len(ids) < n && d.More() && d.Decode(&r) == nil; {
+			var r Region
+			for len(ids) < n && d.More() {
+				if err := d.Decode(&r); err != nil {
+					break
+				}
 				ids = append(ids, r.ID)
 			}
 			return max(count, len(ids)), ids, nil
 		}
 	}
-	return count, nil, c.decode(b, new(any))
+	return count, nil, c.decode(b, new(any)) // without a list, b must be complete JSON
 }
 
 // pageSize is how many regions PD lists in one answer.
@@ -357,7 +374,8 @@ const pageSize = 1024
 // or is the first after it. It holds one page in memory.
 func (c *Client) Regions(ctx context.Context, start string) iter.Seq2[Region, error] {
 	return func(yield func(Region, error) bool) {
-		for start := start; ; {
+		start := start // each use of the iterator begins anew
+		for {
 			page, err := c.readRegionPage(ctx, start)
 			if err != nil {
 				yield(Region{}, err)
