@@ -3,17 +3,28 @@ package etcd
 import "cmp"
 
 // alarm is an alarm that a member of etcd has raised. In the database, it is a key of the bucket
-// "alarm": an etcdserverpb.AlarmMember, with the protobuf fields 1 member and 2 kind.
+// "alarm": an etcdserverpb.AlarmMember.
 type alarm struct{ member, kind uint64 }
 
 func (a alarm) compare(b alarm) int { return cmp.Compare(a.member, b.member) }
 
+// decodeAlarm decodes a key of the bucket "alarm".
+func decodeAlarm(key []byte) (alarm, error) {
+	const memberField, kindField = 1, 2
+	numbers, err := decodeNumbers(key)
+	if err != nil {
+		return alarm{}, err
+	}
+	return alarm{member: numbers[memberField], kind: numbers[kindField]}, nil
+}
+
 // Numbers of etcd v3.5.15 api/etcdserverpb/rpc.proto and raft_internal.proto.
 const (
+	alarmNone    = 0
 	alarmNoSpace = 1 // the only other kind is CORRUPT
 
 	entryNormal = 0  // the type of an entry that holds a request
-	alarmField  = 10 // of a request: 1 action, 2 member, 3 kind
+	alarmField  = 10 // the field of a request that holds an AlarmRequest
 	actionRaise = 1
 	actionClear = 2
 )
@@ -21,13 +32,23 @@ const (
 // applyAlarm updates raised if request, the data of a raft entry, raises or clears an alarm. It
 // ignores other requests, and those that do not decode.
 func applyAlarm(raised map[alarm]bool, request []byte) {
-	_, b, err := decodeFields(request, alarmField)
-	n, _, innerErr := decodeFields(b, 0)
-	switch a := (alarm{n[2], n[3]}); {
-	case err != nil || innerErr != nil || a.kind == 0:
-	case n[1] == actionRaise:
+	_, alarmRequest, err := decodeFields(request, alarmField)
+	if err != nil {
+		return
+	}
+	numbers, err := decodeNumbers(alarmRequest)
+	if err != nil {
+		return
+	}
+	const actionField, memberField, kindField = 1, 2, 3
+	a := alarm{member: numbers[memberField], kind: numbers[kindField]}
+	if a.kind == alarmNone {
+		return
+	}
+	switch numbers[actionField] {
+	case actionRaise:
 		raised[a] = true
-	case n[1] == actionClear:
+	case actionClear:
 		delete(raised, a)
 	}
 }

@@ -31,12 +31,16 @@ type revision struct {
 }
 
 func decodeRevision(b []byte) (r revision, ok bool) {
-	if len(b) != revisionLen && len(b) != tombstoneLen || b[8] != '_' || len(b) == tombstoneLen &&
-		b[17] != 't' {
+	tombstone := len(b) == tombstoneLen && b[revisionLen] == 't'
+	if len(b) != revisionLen && !tombstone {
 		return r, false
 	}
-	r = revision{int64(binary.BigEndian.Uint64(b)), int64(binary.BigEndian.Uint64(b[9:])),
-		len(b) == tombstoneLen}
+	main, separator, sub := b[:8], b[8], b[9:]
+	if separator != '_' {
+		return r, false
+	}
+	r = revision{main: int64(binary.BigEndian.Uint64(main)),
+		sub: int64(binary.BigEndian.Uint64(sub)), tombstone: tombstone}
 	return r, r.main >= 0 && r.sub >= 0
 }
 
@@ -50,7 +54,8 @@ func ReadBackend(fs base.FS, path string, opt Options) (*State, error) {
 	// An etcd that was never written to is at revision 1.
 	r := backendReader{State: &State{Backend: path, Revision: 1, Damage: f.Notes},
 		history: opt.History, live: map[string]KV{}}
-	if err := errors.Join(f.Each(r.addRecord), f.Close()); err != nil {
+	readErr := f.Each(r.addRecord)
+	if err := errors.Join(readErr, f.Close()); err != nil {
 		return nil, err
 	}
 	// A database that was made and never committed to has nothing in it.
@@ -89,11 +94,11 @@ func (r *backendReader) addRecord(bucket string, key, value []byte, at int64) er
 		}
 		r.Members = append(r.Members, m)
 	case "alarm":
-		n, _, err := decodeFields(key, 0)
+		a, err := decodeAlarm(key)
 		if err != nil {
 			return base.Corruptf(r.Backend, at, "bucket alarm: %v", err)
 		}
-		r.alarms = append(r.alarms, alarm{n[1], n[2]})
+		r.alarms = append(r.alarms, a)
 	case "cluster":
 		if string(key) == "clusterVersion" {
 			r.ClusterVersion = string(value)
@@ -111,13 +116,14 @@ func (r *backendReader) addKeyRecord(key, value []byte, at int64) error {
 			64)])
 	}
 	kv, err := decodeKeyValue(value)
-	switch {
-	case err != nil:
+	if err != nil {
 		return base.Corruptf(r.Backend, at, "revision %d.%d: %v", rev.main, rev.sub, err)
+	}
+	plausible := kv.Mod == rev.main && 0 < kv.Create && kv.Create <= kv.Mod && kv.Version > 0
+	switch {
 	case len(kv.Key) == 0:
 		return base.Corruptf(r.Backend, at, "revision %d.%d has no key", rev.main, rev.sub)
-	case !rev.tombstone && (kv.Mod != rev.main || kv.Create > kv.Mod || kv.Create <= 0 ||
-		kv.Version <= 0):
+	case !rev.tombstone && !plausible:
 		return base.Corruptf(r.Backend, at,
 			"revision %d.%d of key %q says create %d, mod %d, version %d", rev.main, rev.sub,
 			kv.Key, kv.Create, kv.Mod, kv.Version)

@@ -23,13 +23,16 @@ func readLogEnd(fs base.FS, memberDir string) (end logEnd, _ error) {
 		return end, err
 	}
 	err = readLog(fs, log, func(r record) error {
-		switch n, _, _ := decodeFields(r.data, 0); r.kind {
+		n, _ := decodeNumbers(r.data) // a field that does not decode stays 0
+		switch r.kind {
 		case recordState:
-			end.term, end.vote, end.commit = n[1], n[2], n[3]
+			end.term, end.vote, end.commit = n[fieldStateTerm], n[fieldStateVote],
+				n[fieldStateCommit]
 		case recordEntry:
-			end.index = n[3]
+			end.index = n[fieldEntryIndex]
 		}
-		end.last, end.last.data = r, nil
+		end.last = r
+		end.last.data = nil
 		return nil
 	})
 	return end, err
@@ -68,9 +71,13 @@ func (e logEnd) writeCommit(fs base.FS, commit uint64) error {
 		return b
 	}
 	state := varints(e.term, e.vote, commit)
-	record := varints(recordState, uint64(crc32.Update(e.last.sum, castagnoli, state)))
-	record = protowire.AppendBytes(protowire.AppendTag(record, 3, protowire.BytesType), state)
-	length, padding := uint64(len(record)), -len(record)&7
+	checksum := crc32.Update(e.last.sum, castagnoli, state)
+	record := varints(recordState, uint64(checksum))
+	record = protowire.AppendTag(record, fieldRecordData, protowire.BytesType)
+	record = protowire.AppendBytes(record, state)
+	// Zeros pad the record to a multiple of 8 bytes. The top byte of the length counts them.
+	length := uint64(len(record))
+	padding := (8 - len(record)%8) % 8
 	if padding > 0 {
 		length |= uint64(0x80|padding) << 56
 	}

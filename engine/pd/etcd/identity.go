@@ -19,10 +19,10 @@ func (s *State) identify(fs base.FS) error {
 	}
 	for _, seg := range slices.Backward(all) {
 		err := readLog(fs, []segment{seg}, func(r record) error {
-			if n, _, err := decodeFields(r.data, 0); err == nil && r.kind == recordMetadata {
-				s.MemberID, s.ClusterID = n[1], n[2]
+			if n, err := decodeNumbers(r.data); err == nil && r.kind == recordMetadata {
+				s.MemberID, s.ClusterID = n[fieldMemberID], n[fieldClusterID]
 			}
-			return io.EOF
+			return io.EOF // stops readLog after the first record
 		})
 		if errors.Is(err, base.ErrIO) {
 			return err
@@ -37,13 +37,17 @@ func (s *State) identify(fs base.FS) error {
 	return nil
 }
 
-// walFiles are the segments of the log and the preallocated next ones; none without a log.
+// walFiles returns the names of the log's segments (*.wal) and of the preallocated next ones
+// (*.tmp). It returns none if dir does not exist.
 func walFiles(fs base.FS, dir string) ([]string, error) {
 	if there, err := base.Exists(fs, dir); err != nil || !there {
 		return nil, err
 	}
 	names, err := list(fs, dir)
+	if err != nil {
+		return nil, err
+	}
 	return slices.DeleteFunc(names, func(n string) bool {
 		return !strings.HasSuffix(n, ".wal") && !strings.HasSuffix(n, ".tmp")
-	}), err
+	}), nil
 }

@@ -17,6 +17,7 @@ import (
 // reader.
 func Lock(fs base.FS, memberDir string, mode base.LockMode) (*base.Held, error) {
 	l := new(base.Held)
+	// take adds one lock to l. If that fails, it releases all locks of l.
 	take := func(path string, kind base.LockKind) error {
 		c, err := fs.LockFile(path, kind, mode)
 		if err != nil {
@@ -47,10 +48,11 @@ func Lock(fs base.FS, memberDir string, mode base.LockMode) (*base.Held, error) 
 	}
 	for _, n := range names {
 		path := fs.PathJoin(wal, n)
-		if st, err := fs.Stat(path); err != nil || st.IsDir() {
-			if err != nil {
-				return nil, errors.Join(base.IO("stat", path, err), l.Close())
-			}
+		st, err := fs.Stat(path)
+		if err != nil {
+			return nil, errors.Join(base.IO("stat", path, err), l.Close())
+		}
+		if st.IsDir() {
 			continue
 		}
 		if err := take(path, base.Fcntl); err != nil {

@@ -65,23 +65,34 @@ func searchAttributes(fs base.FS, path string, out map[uint64]Attributes) {
 	for {
 		n, err := io.ReadFull(f, b[kept:])
 		text := b[:kept+n]
-		keys := attributesKey.FindAllSubmatchIndex(text, -1)
-		for i, m := range keys {
-			end := min(m[1]+maxAttributesLen, len(text))
-			if i+1 < len(keys) {
-				end = min(end, keys[i+1][0])
-			}
-			id, badID := strconv.ParseUint(string(text[m[2]:m[3]]), 16, 64)
-			value := attributes.Find(text[m[1]:end])
-			var a Attributes
-			bad := json.Unmarshal(bytes.ReplaceAll(value, []byte(`\`), nil), &a)
-			if badID == nil && bad == nil {
-				out[id] = a
-			}
-		}
-		if err != nil {
+		addAttributes(text, out)
+		if err != nil { // this was the last readable piece
 			return
 		}
 		kept = copy(b, text[len(text)-overlap:])
+	}
+}
+
+// addAttributes puts the attributes in text into out, by member id. It skips those that do not
+// decode.
+func addAttributes(text []byte, out map[uint64]Attributes) {
+	keys := attributesKey.FindAllSubmatchIndex(text, -1)
+	for i, m := range keys {
+		keyEnd, idStart, idEnd := m[1], m[2], m[3]
+		id, err := strconv.ParseUint(string(text[idStart:idEnd]), 16, 64)
+		if err != nil {
+			continue
+		}
+		end := min(keyEnd+maxAttributesLen, len(text))
+		if i+1 < len(keys) {
+			nextKeyStart := keys[i+1][0]
+			end = min(end, nextKeyStart)
+		}
+		value := attributes.Find(text[keyEnd:end])
+		unescaped := bytes.ReplaceAll(value, []byte(`\`), nil)
+		var a Attributes
+		if err := json.Unmarshal(unescaped, &a); err == nil {
+			out[id] = a
+		}
 	}
 }

@@ -126,11 +126,11 @@ func (s *simulation) listedSnapshots() ([]position, error) {
 	err := readLog(s.fs, s.log, func(r record) error {
 		switch r.kind {
 		case recordSnapshot:
-			n, _, _ := decodeFields(r.data, 0)
-			listed = append(listed, position{n[1], n[2]})
+			n, _ := decodeNumbers(r.data)
+			listed = append(listed, position{n[fieldSnapshotIndex], n[fieldSnapshotTerm]})
 		case recordState:
-			n, _, _ := decodeFields(r.data, 0)
-			commit = n[3]
+			n, _ := decodeNumbers(r.data)
+			commit = n[fieldStateCommit]
 		}
 		return nil
 	})
@@ -171,13 +171,25 @@ func (s *simulation) newestSnapshot(listed []position) (position, error) {
 //	data             raftpb.Snapshot: 1 members, 2 metadata
 //	metadata         1 voters, 2 index, 3 term
 func decodeSnapshot(b []byte) (p position, ok bool) {
-	outer, data, err := decodeFields(b, 2)
-	if err != nil || len(data) == 0 || uint32(outer[1]) != crc32.Checksum(data, castagnoli) {
+	const checksumField, dataField = 1, 2
+	outer, data, err := decodeFields(b, dataField)
+	if err != nil || len(data) == 0 {
 		return p, false
 	}
-	_, metadata, err := decodeFields(data, 2)
-	n, _, innerErr := decodeFields(metadata, 0)
-	return position{n[2], n[3]}, err == nil && innerErr == nil
+	if uint32(outer[checksumField]) != crc32.Checksum(data, castagnoli) {
+		return p, false
+	}
+	const metadataField = 2
+	_, metadata, err := decodeFields(data, metadataField)
+	if err != nil {
+		return p, false
+	}
+	const indexField, termField = 2, 3
+	n, err := decodeNumbers(metadata)
+	if err != nil {
+		return p, false
+	}
+	return position{n[indexField], n[termField]}, true
 }
 
 // chooseDatabase returns the database from which etcd continues after a snapshot.
@@ -196,12 +208,12 @@ func (s *simulation) chooseDatabase(from position) (*State, error) {
 	case db.Index < from.index: // etcd takes the database that the leader has sent
 		sent, err := s.readDatabase(s.fs.PathJoin(s.snap,
 			fmt.Sprintf("%016x%s", from.index, sentSuffix)))
-		if err == nil && sent == nil {
-			err = base.Corruptf(path, 0, "the database ends at entry %d, before the snapshot "+
-				"of entry %d", db.Index, from.index)
-		}
 		if err != nil {
 			return nil, err
+		}
+		if sent == nil {
+			return nil, base.Corruptf(path, 0, "the database ends at entry %d, before the "+
+				"snapshot of entry %d", db.Index, from.index)
 		}
 		db = sent
 	}
@@ -217,8 +229,12 @@ func (s *simulation) readDatabase(path string) (*State, error) {
 	if there, err := base.Exists(s.fs, path); err != nil || !there {
 		return nil, err
 	}
-	if st, err := s.fs.Stat(path); err != nil || st.Size() == 0 {
+	st, err := s.fs.Stat(path)
+	if err != nil {
 		return nil, base.IO("stat", path, err)
+	}
+	if st.Size() == 0 {
+		return nil, nil
 	}
 	return ReadBackend(s.fs, path, Options{})
 }
@@ -248,18 +264,23 @@ func (s *simulation) replay(from position, db *State) (map[alarm]bool, error) {
 	}
 	last, commit := from.index, uint64(0)
 	err := readLog(s.fs, log, func(r record) error {
-		// An entry has its type in n[1], and its index in n[3]. A hard state has commit in n[3].
-		n, data, err := decodeFields(r.data, 4)
-		switch {
-		case err != nil || r.kind < recordMetadata || r.kind > recordSnapshot:
+		n, data, err := decodeFields(r.data, fieldEntryData)
+		if err != nil || r.kind < recordMetadata || r.kind > recordSnapshot {
 			return base.Corruptf(r.path, r.at, "a record of type %d does not decode", r.kind)
-		case r.kind == recordState:
-			commit = n[3]
-		case r.kind != recordEntry || n[3] <= from.index: // no entry, or one in the snapshot
-		case n[3] > last+1:
-			return base.Corruptf(r.path, r.at, "entry %d follows entry %d", n[3], last)
-		default:
-			if last = n[3]; last > db.Index && n[1] == entryNormal {
+		}
+		switch r.kind {
+		case recordState:
+			commit = n[fieldStateCommit]
+		case recordEntry:
+			index := n[fieldEntryIndex]
+			if index <= from.index {
+				return nil // the snapshot covers this entry
+			}
+			if index > last+1 {
+				return base.Corruptf(r.path, r.at, "entry %d follows entry %d", index, last)
+			}
+			last = index
+			if index > db.Index && n[fieldEntryType] == entryNormal {
 				applyAlarm(alarms, data)
 			}
 		}

@@ -116,8 +116,9 @@ func Open(fs base.FS, memberDir string, opt Options) (*State, error) {
 	return s, s.identify(fs)
 }
 
-// readNewest reads the database. When a leader has sent a newer one, etcd replaces its own only at
-// the next start: the one that goes further has everything that the other has.
+// readNewest reads the member's own database, and those that a leader has sent but etcd has not
+// installed yet. It returns the one with the highest index, and adds the errors of corrupt ones to
+// its Damage.
 func readNewest(fs base.FS, memberDir string, opt Options) (*State, error) {
 	dir := fs.PathJoin(memberDir, snapDir)
 	names, err := list(fs, dir)
@@ -152,7 +153,8 @@ func readNewest(fs base.FS, memberDir string, opt Options) (*State, error) {
 		Advice: advice.Words("name PD's data directory as it was when PD was stopped")}
 }
 
-// checkDir tells a member directory from everything else.
+// checkDir returns an error of class ErrNotStore if dir has no snap/, and so is no member
+// directory.
 func checkDir(fs base.FS, dir string) error {
 	there, err := base.Exists(fs, fs.PathJoin(dir, snapDir))
 	if there || err != nil {

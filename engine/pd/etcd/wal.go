@@ -33,6 +33,15 @@ const (
 	recordSnapshot = 5 // 1 index, 2 term
 )
 
+// The protobuf field numbers of walpb.Record, and of the data of each type of record.
+const (
+	fieldRecordType, fieldRecordCRC, fieldRecordData = 1, 2, 3
+	fieldMemberID, fieldClusterID                    = 1, 2
+	fieldEntryType, fieldEntryIndex, fieldEntryData  = 1, 3, 4
+	fieldStateTerm, fieldStateVote, fieldStateCommit = 1, 2, 3
+	fieldSnapshotIndex, fieldSnapshotTerm            = 1, 2
+)
+
 const sector = 512
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -47,6 +56,9 @@ type segment struct {
 func listSegments(fs base.FS, memberDir string) ([]segment, error) {
 	dir := fs.PathJoin(memberDir, walDir)
 	names, err := walFiles(fs, dir)
+	if err != nil {
+		return nil, err
+	}
 	var out []segment
 	for _, n := range names {
 		s := segment{path: fs.PathJoin(dir, n)}
@@ -54,7 +66,7 @@ func listSegments(fs base.FS, memberDir string) ([]segment, error) {
 			out = append(out, s)
 		}
 	}
-	return out, err
+	return out, nil
 }
 
 // record is one record of the log. data is valid until the next one is read.
@@ -76,7 +88,11 @@ func readLog(fs base.FS, all []segment, fn func(record) error) error {
 	r := logReader{fn: fn}
 	for i, s := range all {
 		r.last = i == len(all)-1
-		if err := r.readSegment(fs, s.path); err != nil && !(r.last && errors.Is(err, errTorn)) {
+		err := r.readSegment(fs, s.path)
+		if r.last && errors.Is(err, errTorn) {
+			return nil
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -123,7 +139,10 @@ func (r *logReader) readSegment(fs base.FS, path string) error {
 			return nil // the preallocated rest of the segment
 		}
 		// The low 56 bits are the size. If the top bit is set, bits 56 to 58 count the padding.
-		size, padding := int64(length&(1<<56-1)), int64(length>>56&7*(length>>63))
+		size, padding := int64(length&(1<<56-1)), int64(0)
+		if length>>63 == 1 {
+			padding = int64(length>>56) & 7
+		}
 		if at+8+size+padding > st.Size() {
 			return torn()
 		}
@@ -131,18 +150,20 @@ func (r *logReader) readSegment(fs base.FS, path string) error {
 		if _, err := io.ReadFull(in, r.buf); err != nil {
 			return base.IO("read", path, err)
 		}
-		// The protobuf fields of a record are 1: type, 2: checksum, 3: data. The checksum runs
-		// through all records, and a recordCRC carries it over from the segment before.
-		n, data, err := decodeFields(r.buf[:size], 3)
-		kind, crc := n[1], uint32(n[2])
-		if err == nil && kind == recordCRC {
+		// The checksum runs through all records. A recordCRC carries it over from the segment
+		// before.
+		n, data, err := decodeFields(r.buf[:size], fieldRecordData)
+		decoded := err == nil // otherwise the record counts as one with a wrong checksum
+		kind, crc := n[fieldRecordType], uint32(n[fieldRecordCRC])
+		if decoded && kind == recordCRC {
 			if r.sum != 0 && r.sum != crc {
 				return base.Corruptf(path, at, "the segment does not continue the one before it")
 			}
 			r.sum = crc
 			continue
 		}
-		if r.sum = crc32.Update(r.sum, castagnoli, data); err != nil || r.sum != crc {
+		r.sum = crc32.Update(r.sum, castagnoli, data)
+		if !decoded || r.sum != crc {
 			if r.last && hasEmptySector(r.buf, at+8) {
 				return torn()
 			}
@@ -169,7 +190,7 @@ func hasEmptySector(b []byte, at int64) bool {
 }
 
 // decodeFields decodes a protobuf message without its generated type. n[i] is the integer field
-// number i, for 1 to 3. content has the bytes of the given field; pass 0 for none.
+// number i, for 1 to 3. content has the bytes of the given field.
 func decodeFields(b []byte, field protowire.Number) (n [4]uint64, content []byte, err error) {
 	err = eachField(b, func(f protowire.Number, v uint64, c []byte) {
 		if f == field {
@@ -179,4 +200,11 @@ func decodeFields(b []byte, field protowire.Number) (n [4]uint64, content []byte
 		}
 	})
 	return n, content, err
+}
+
+// decodeNumbers is decodeFields for a caller that needs only the integers.
+func decodeNumbers(b []byte) ([4]uint64, error) {
+	const noField = 0
+	n, _, err := decodeFields(b, noField)
+	return n, err
 }
