@@ -262,8 +262,9 @@ func (b *File) parse(buf []byte, at int64) (page, error) {
 // span returns [pos, pos+n) of the page, pos counted from offset elem.
 func (b *File) span(p page, elem int, pos, n uint64) ([]byte, error) {
 	from := uint64(elem) + pos
-	if end := from + n; end > uint64(len(p.buf)) || from < uint64(headerSize+p.count*elemSize) &&
-		n > 0 {
+	leavesPage := from+n > uint64(len(p.buf))
+	overlapsElements := n > 0 && from < uint64(headerSize+p.count*elemSize)
+	if leavesPage || overlapsElements {
 		return nil, base.Corruptf(b.path, p.at+int64(elem),
 			"element points to %d bytes at %d of a page of %d", n, from, len(p.buf))
 	}
@@ -306,11 +307,11 @@ func (b *File) walkBucket(name string, head []byte, at int64, fn Visit) error {
 		return w.walkTree(root)
 	}
 	p, err := b.parse(head[bucketSize:], at)
-	if err == nil && !p.leaf {
-		err = base.Corruptf(b.path, at, "inline page of bucket %q is no leaf", clip([]byte(name)))
-	}
 	if err != nil {
 		return err
+	}
+	if !p.leaf {
+		return base.Corruptf(b.path, at, "inline page of bucket %q is no leaf", clip([]byte(name)))
 	}
 	return w.walkPage(p, nil, nil, 0)
 }
@@ -352,11 +353,13 @@ func (w *walker) walkPage(p page, lo, hi []byte, depth int) error {
 	for i := range kids {
 		off := headerSize + i*elemSize
 		e := p.buf[off:]
-		key, err := w.b.span(p, off, uint64(le.Uint32(e)), uint64(le.Uint32(e[4:])))
+		pos, ksize := uint64(le.Uint32(e)), uint64(le.Uint32(e[4:]))
+		key, err := w.b.span(p, off, pos, ksize)
 		if err != nil {
 			return err
 		}
-		if i > 0 && bytes.Compare(kids[i-1].key, key) >= 0 || !isWithin(key, lo, hi) {
+		ascends := i == 0 || bytes.Compare(kids[i-1].key, key) < 0
+		if !ascends || !isWithin(key, lo, hi) {
 			return base.Corruptf(w.b.path, p.at+int64(off), "branch keys out of order")
 		}
 		kids[i] = child{key, le.Uint64(e[8:])}
@@ -389,7 +392,8 @@ func (w *walker) walkLeaf(p page, lo, hi []byte) error {
 			return base.Corruptf(w.b.path, p.at+int64(off), "leaf element flags %08X", flags)
 		}
 		key, value := both[:ksize:ksize], both[ksize:]
-		if w.hasLast && bytes.Compare(w.last, key) >= 0 || !isWithin(key, lo, hi) {
+		ascends := !w.hasLast || bytes.Compare(w.last, key) < 0
+		if !ascends || !isWithin(key, lo, hi) {
 			return base.Corruptf(w.b.path, p.at+int64(off), "keys out of order")
 		}
 		w.last, w.hasLast = key, true
