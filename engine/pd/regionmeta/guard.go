@@ -56,11 +56,13 @@ func checkFooter(path string, f io.ReaderAt, size int64) error {
 			}
 			v[i], at = x, at[n:]
 		}
-		// The last test catches a size so large that the sum overflows.
-		if room := uint64(size - footerLen); v[0] > room || v[1]+blockTrailer > room-v[0] ||
-			v[1] > room {
+		offset, length := v[0], v[1]
+		room := uint64(size - footerLen)
+		// The length is tested alone, too, because the sum can overflow.
+		if offset > room || length > room || length+blockTrailer > room-offset {
 			return base.Corruptf(path, size-footerLen,
-				"the %s block of %d bytes at %d is not in the file of %d", what, v[1], v[0], size)
+				"the %s block of %d bytes at %d is not in the file of %d",
+				what, length, offset, size)
 		}
 	}
 	return nil
@@ -88,7 +90,8 @@ var errShort = errors.New("a record ends inside a field")
 
 // checkManifest decodes every record that goleveldb will decode, with lengths that are checked.
 func checkManifest(path string, f io.ReaderAt, size int64) error {
-	r := journal.NewReader(io.NewSectionReader(f, 0, size), nil, false, true)
+	const strict, verifyChecksums = false, true
+	r := journal.NewReader(io.NewSectionReader(f, 0, size), nil, strict, verifyChecksums)
 	for n := 0; ; n++ {
 		next, err := r.Next()
 		if errors.Is(err, io.EOF) {

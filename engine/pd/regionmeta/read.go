@@ -71,8 +71,7 @@ func Read(fs base.FS, pdDir string) (*Meta, error) {
 		return nil, err
 	}
 	m := &Meta{Dir: dir, Records: []Record{}}
-	strict := opt.StrictAll
-	err := m.scan(fs, strict)
+	err := m.scan(fs, opt.StrictAll)
 	if isDamage(err) {
 		// What PD does with such a directory: skip what does not check, and go on.
 		m.Damage = append(m.Damage, damageText(err))

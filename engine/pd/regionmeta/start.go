@@ -14,9 +14,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// Simulate opens a LevelDB of PD with PD's options, and writes nothing. It returns nil if the
-// database is sound, or if PD makes a new one. Damage has class ErrCorrupt; starts tells whether PD
-// gets past it. A damaged log is no damage: PD drops it, as after each crash.
+// Simulate opens a LevelDB of PD with PD's options, and writes nothing. err is nil if the database
+// is sound, or if PD makes a new one. Damage has class ErrCorrupt, and starts tells whether PD
+// starts in spite of it. Simulate does not report a damaged write-ahead log: PD skips the bad
+// records, as after each crash.
 func Simulate(fs base.FS, dir string) (starts bool, err error) {
 	st := &readOnlyStorage{fs: fs, dir: dir}
 	if info, err := fs.Stat(dir); errors.Is(err, os.ErrNotExist) {

@@ -81,17 +81,17 @@ func (s *readOnlyStorage) GetMeta() (storage.FileDesc, error) {
 			candidates = append(candidates, n)
 		}
 	}
-	first := error(os.ErrNotExist)
+	currentErr := error(os.ErrNotExist)
 	for _, name := range candidates {
 		fd, err := s.readCurrent(name)
 		if err == nil {
 			return fd, nil
 		}
 		if name == "CURRENT" {
-			first = err
+			currentErr = err
 		}
 	}
-	return storage.FileDesc{}, first
+	return storage.FileDesc{}, currentErr
 }
 
 func (s *readOnlyStorage) readCurrent(name string) (storage.FileDesc, error) {
@@ -174,13 +174,15 @@ func (s *readOnlyStorage) Open(fd storage.FileDesc) (storage.Reader, error) {
 		return nil, err
 	}
 	st, err := f.Stat()
-	if err == nil && fd.Type == storage.TypeTable {
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	switch fd.Type {
+	case storage.TypeTable:
 		err = checkFooter(path, f, st.Size())
-	}
-	if err == nil && fd.Type == storage.TypeManifest {
+	case storage.TypeManifest:
 		err = checkManifest(path, f, st.Size())
-	}
-	if err == nil && fd.Type == storage.TypeJournal {
+	case storage.TypeJournal:
 		err = s.checkEnd(path, f, st.Size())
 	}
 	if err != nil {
@@ -193,13 +195,16 @@ func (s *readOnlyStorage) Open(fd storage.FileDesc) (storage.Reader, error) {
 // is strict.
 func (s *readOnlyStorage) checkEnd(path string, f io.ReaderAt, size int64) error {
 	at, err := findTornHeader(f, size)
-	if err == nil && at >= 0 {
+	if err != nil {
+		return base.IO("read", path, err)
+	}
+	if at >= 0 {
 		s.mu.Lock()
 		s.dropped = append(s.dropped, fmt.Sprintf(
 			"%s ends inside a record at offset %d, which is dropped", path, at))
 		s.mu.Unlock()
 	}
-	return base.IO("read", path, err)
+	return nil
 }
 
 // file adds what pebble's files lack: Seek, and a position of its own.

@@ -53,11 +53,10 @@ func (m *Meta) Tile(f Family) Tiling {
 	for from := 0; from < len(all); {
 		// end is the highest end key of the group so far. An empty end key means no limit.
 		to, end := from+1, all[from].EndKey
-		for to < len(all) && (len(end) == 0 || bytes.Compare(all[to].StartKey, end) < 0) {
-			if e := all[to].EndKey; len(end) > 0 && (len(e) == 0 || bytes.Compare(e, end) > 0) {
-				end = e
+		for ; to < len(all) && isBeforeEnd(all[to].StartKey, end); to++ {
+			if len(end) > 0 && isBeforeEnd(end, all[to].EndKey) {
+				end = all[to].EndKey
 			}
-			to++
 		}
 		live, lost := resolveOverlaps(all[from:to])
 		t.Live, t.Superseded = append(t.Live, live...), append(t.Superseded, lost...)
@@ -92,9 +91,8 @@ func resolveOverlaps(linked []raftstate.Region) (live, lost []raftstate.Region) 
 				lost = append(lost, l)
 			}
 		}
-		live = append(slices.DeleteFunc(live, func(l raftstate.Region) bool {
-			return overlap(l, r)
-		}), r)
+		live = slices.DeleteFunc(live, func(l raftstate.Region) bool { return overlap(l, r) })
+		live = append(live, r)
 	}
 	slices.SortFunc(live, byStart)
 	return live, lost
@@ -108,21 +106,25 @@ func isRecreated(r raftstate.Region) bool {
 }
 
 func overlap(a, b raftstate.Region) bool {
-	return (len(a.EndKey) == 0 || bytes.Compare(b.StartKey, a.EndKey) < 0) &&
-		(len(b.EndKey) == 0 || bytes.Compare(a.StartKey, b.EndKey) < 0)
+	return isBeforeEnd(b.StartKey, a.EndKey) && isBeforeEnd(a.StartKey, b.EndKey)
 }
 
+// isBeforeEnd tells whether key is below the end key of a range. An empty end means no limit.
+func isBeforeEnd(key, end []byte) bool { return len(end) == 0 || bytes.Compare(key, end) < 0 }
+
+// holes returns the ranges that no region of live covers; none if live is empty. live is sorted,
+// and has no overlaps.
 func holes(live []raftstate.Region) []Range {
 	var out []Range
-	at, end := raftstate.Key{}, false
+	coveredTo, reachedEnd := raftstate.Key{}, false
 	for _, r := range live {
-		if !bytes.Equal(at, r.StartKey) {
-			out = append(out, Range{at, r.StartKey})
+		if !bytes.Equal(coveredTo, r.StartKey) {
+			out = append(out, Range{coveredTo, r.StartKey})
 		}
-		at, end = r.EndKey, len(r.EndKey) == 0
+		coveredTo, reachedEnd = r.EndKey, len(r.EndKey) == 0
 	}
-	if len(live) > 0 && !end {
-		out = append(out, Range{Start: at})
+	if len(live) > 0 && !reachedEnd {
+		out = append(out, Range{Start: coveredTo})
 	}
 	return out
 }
