@@ -84,16 +84,25 @@ func (p *Pulse) workDone() int64 {
 // rest of a running phase if that is larger. The caller holds p.mu.
 func (p *Pulse) estimateWork() Work {
 	w := Work{Done: p.workDone(), Known: p.known, Since: p.now().Sub(p.began)}
-	if p.forecast > 0 { // if it was too low, it is likely to be wrong for some more time
-		w.Left = max(p.goal-w.Done, (w.Done-p.goal)/2, p.forecast/20)
+	if p.forecast > 0 {
+		// A forecast that was too low is likely to be wrong for some more time. So expect at least
+		// half of the overrun again, and a twentieth of the forecast.
+		rest, overrun := p.goal-w.Done, w.Done-p.goal
+		w.Left = max(rest, overrun/2, p.forecast/20)
 	}
 	for _, ph := range p.phases {
 		s := ph.sign()
-		left := s.Total - s.Done
-		if s.Total == 0 || s.Counting == Items && (s.Done == 0 || !ph.main) {
+		if s.Total == 0 {
 			continue
-		} else if s.Counting == Items {
-			left *= (s.Read + Writing(s.Written)) / s.Done
+		}
+		left := s.Total - s.Done
+		if s.Counting == Items {
+			// Items count only in the main phase, once the finished ones show the work of each.
+			if !ph.main || s.Done == 0 {
+				continue
+			}
+			workPerItem := (s.Read + Writing(s.Written)) / s.Done
+			left *= workPerItem
 		}
 		w.Left, w.Known = max(w.Left, left), w.Known || ph.main
 	}
