@@ -3,6 +3,7 @@ package raftlog
 import (
 	"bytes"
 	"fmt"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -106,16 +107,16 @@ type outcome struct {
 
 // bounds returns the first and last index of the log after the batch. ok is false if it is empty.
 func (o *outcome) bounds() (first, last uint64, ok bool) {
-	if n := len(o.added); n > 0 {
-		first, last, ok = o.added[0].Index, o.added[n-1].Index, true
+	keepsOld, n := o.keepBelow > o.first, len(o.added)
+	switch {
+	case keepsOld && n > 0:
+		return o.first, o.added[n-1].Index, true
+	case keepsOld:
+		return o.first, o.keepBelow - 1, true
+	case n > 0:
+		return o.added[0].Index, o.added[n-1].Index, true
 	}
-	if o.keepBelow > o.first {
-		first = o.first
-		if !ok {
-			last, ok = o.keepBelow-1, true
-		}
-	}
-	return first, last, ok
+	return 0, 0, false
 }
 
 // appendEntries replaces the log from the first index of list on. It fails if that leaves a hole.
@@ -135,7 +136,7 @@ func (o *outcome) appendEntries(list []raftstate.Entry) error {
 			o.keepBelow = 0
 		}
 	}
-	o.added = append(o.added[:len(o.added):len(o.added)], list...)
+	o.added = append(slices.Clip(o.added), list...)
 	return nil
 }
 

@@ -26,11 +26,13 @@ func findIntactBatchAfter(fs base.FS, lf *logFile, version uint64, off int64) (i
 	sig, b := signature(version, lf.seq), new(batch)
 	end := min(lf.size, off+longestBatch) - batchHeaderLen
 	zeros := make([]byte, windowSize)
-	for off++; off <= end; {
+	off++
+	for off <= end {
 		part, err := w.get(off, int(min(windowSize, end-off+batchHeaderLen)))
 		if err != nil {
 			return 0, err
 		}
+		// next is the first offset whose batch header does not lie completely in part.
 		next := off + int64(len(part)) - batchHeaderLen + 1
 		if bytes.Equal(part, zeros[:len(part)]) {
 			off = next
@@ -39,9 +41,7 @@ func findIntactBatchAfter(fs base.FS, lf *logFile, version uint64, off int64) (i
 		part = slices.Clone(part) // readBatch uses the window, too
 		for start := off; off < next; off++ {
 			head := part[off-start:]
-			// In a batch header, the top byte of the length is 0, and the offset of the items is
-			// not. This cheap test excludes most positions.
-			if head[0] != 0 || head[13]|head[14]|head[15] == 0 {
+			if !mayBeBatchHeader(head) {
 				continue
 			}
 			hdr, err := decodeBatchHeader(head, lf.size-off)
@@ -51,7 +51,7 @@ func findIntactBatchAfter(fs base.FS, lf *logFile, version uint64, off int64) (i
 			if former, err := isFormerBatch(w, off, hdr, sig); err != nil {
 				return 0, err
 			} else if former {
-				off += hdr.total - 1
+				off += hdr.total - 1 // the loop adds the last byte
 				continue
 			}
 			err = readBatch(w, off, sig, b)
@@ -64,6 +64,14 @@ func findIntactBatchAfter(fs base.FS, lf *logFile, version uint64, off int64) (i
 		}
 	}
 	return 0, nil
+}
+
+// mayBeBatchHeader is a cheap test that excludes most positions. A header has two big-endian
+// uint64: the length, whose top byte is 0, and the offset of the items, which is not 0.
+func mayBeBatchHeader(head []byte) bool {
+	lengthTopByte := head[0]
+	offsetLowBytes := head[13] | head[14] | head[15]
+	return lengthTopByte == 0 && offsetLowBytes != 0
 }
 
 // isFormerBatch tells whether the batch at off is intact, but left over from an earlier use of this
@@ -85,7 +93,13 @@ func isFormerBatch(w *window, off int64, hdr batchHeader, sig uint32) (bool, err
 		n := len(part) - 4
 		return crc(part[:n]) ^ binary.LittleEndian.Uint32(part[n:])
 	}
-	entries := b[batchHeaderLen:hdr.itemOff]
-	return signatureOf(b[hdr.itemOff:]) < sig &&
-		(len(entries) == 0 || len(entries) > 4 && signatureOf(entries) == 0), nil
+	entries, items := b[batchHeaderLen:hdr.itemOff], b[hdr.itemOff:]
+	if signatureOf(items) >= sig {
+		return false, nil
+	}
+	if len(entries) == 0 {
+		return true, nil
+	}
+	// The checksum of the entries has no signature.
+	return len(entries) > 4 && signatureOf(entries) == 0, nil
 }

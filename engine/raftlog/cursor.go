@@ -93,10 +93,11 @@ func (c *blockCursor) readRaw(i uint32) ([]byte, error) {
 		c.file, c.fileIndex = f, ref.file
 	}
 	raw, err := readBlock(newWindow(c.file, lf.path, lf.size), ref, nil)
-	if err == nil {
-		c.e.cache.offer(i, raw)
+	if err != nil {
+		return nil, err
 	}
-	return raw, err
+	c.e.cache.offer(i, raw)
+	return raw, nil
 }
 
 // blockCache keeps undecoded entries blocks in memory until it is full, and never evicts one. An
@@ -125,8 +126,12 @@ func (k *blockCache) offer(i uint32, raw []byte) {
 		return
 	}
 	size := int64(len(raw) + overhead)
-	if k.room.Add(-size) < 0 || !k.stored[i].CompareAndSwap(nil, &raw) {
-		k.room.Add(size)
+	if left := k.room.Add(-size); left < 0 {
+		k.room.Add(size) // the block does not fit
+		return
+	}
+	if swapped := k.stored[i].CompareAndSwap(nil, &raw); !swapped {
+		k.room.Add(size) // another reader has stored the block
 	}
 }
 
@@ -152,8 +157,8 @@ func (e *Engine) VerifyBlocks(dead func(region, index uint64) bool,
 	return nil
 }
 
-// verifyFile looks through all groups for the entries of one file: the list of them is bounded by
-// the file, not by the store.
+// verifyFile is VerifyBlocks for one file. It lists only the entries of that file, which bounds the
+// memory. It reports a broken block once.
 func (e *Engine) verifyFile(c *blockCursor, file uint32, dead func(region, index uint64) bool,
 	fn func(region uint64, err error) error) error {
 	type live struct {
@@ -178,19 +183,22 @@ func (e *Engine) verifyFile(c *blockCursor, file uint32, dead func(region, index
 		if broken == int64(l.block) {
 			continue
 		}
+		var damage error
 		data, err := c.load(l.block)
-		if err != nil {
-			if !isCorrupt(err) {
-				return err
+		switch {
+		case isCorrupt(err):
+			damage, broken = err, int64(l.block)
+		case err != nil:
+			return err
+		default:
+			_, err := cutEntry(data, l.span, l.index)
+			if err == nil {
+				continue
 			}
-			broken = int64(l.block)
-		} else if _, cerr := cutEntry(data, l.span, l.index); cerr != nil {
-			err = c.corruptError(cerr)
+			damage = c.corruptError(err)
 		}
-		if err != nil {
-			if err := fn(l.region, withRegion(err, l.region)); err != nil {
-				return err
-			}
+		if err := fn(l.region, withRegion(damage, l.region)); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -18,16 +18,17 @@ func Digest(s Store) (string, error) {
 	}
 	h := sha256.New()
 	for _, id := range ids {
-		raw, ok, err := s.RaftState(id)
+		raw, hasState, err := s.RaftState(id)
 		if err != nil {
 			return "", err
 		}
-		first, last, has, err := s.Bounds(id)
+		first, last, hasEntries, err := s.Bounds(id)
 		if err != nil {
 			return "", err
 		}
-		fmt.Fprintf(h, "region %d state %t %X entries %t %d..%d\n", id, ok, raw, has, first, last)
-		if !has || last == ^uint64(0) {
+		fmt.Fprintf(h, "region %d state %t %X entries %t %d..%d\n", id, hasState, raw, hasEntries,
+			first, last)
+		if !hasEntries || last == ^uint64(0) {
 			continue
 		}
 		err = s.Entries(id, last, last+1, func(e raftstate.Entry) error {

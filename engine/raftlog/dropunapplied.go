@@ -57,11 +57,11 @@ func DropUnapplied(b *Batch, s Store, d Drop) (Dropped, error) {
 	if d.Apply != nil {
 		apply = *d.Apply
 	}
-	// now has the indexes that follow from the two records, such as Applied and Last.
-	now := raftstate.Derive(d.Raft, d.Apply)
-	a := now.Applied
+	// indexes has the values that follow from the two records, such as Applied and Last.
+	indexes := raftstate.Derive(d.Raft, d.Apply)
+	a := indexes.Applied
 	terms := &Terms{Store: s, Region: d.Region}
-	term, ok := now.TermOf(a, terms.Term)
+	term, ok := indexes.TermOf(a, terms.Term)
 	if terms.Err != nil {
 		return Dropped{}, terms.Err
 	}
@@ -78,8 +78,8 @@ func DropUnapplied(b *Batch, s Store, d Drop) (Dropped, error) {
 			apply.TruncatedState.Index)
 	}
 	// History can be kept only if the log still has entry A.
-	out := Dropped{Index: a, Term: term, First: a + 1, Last: max(a, now.Last),
-		History: d.KeepHistory && a > apply.TruncatedState.Index && a <= now.Last}
+	out := Dropped{Index: a, Term: term, First: a + 1, Last: max(a, indexes.Last),
+		History: d.KeepHistory && a > apply.TruncatedState.Index && a <= indexes.Last}
 	h := raft.HardState
 	h.Commit = a
 	if term > h.Term { // the vote was for an older term
@@ -103,8 +103,8 @@ func DropUnapplied(b *Batch, s Store, d Drop) (Dropped, error) {
 			return Dropped{}, err
 		}
 	} else {
-		if out.Apply, err = out.Apply.WithTruncated(raftstate.TruncatedState{Index: a,
-			Term: term}); err != nil {
+		truncated := raftstate.TruncatedState{Index: a, Term: term}
+		if out.Apply, err = out.Apply.WithTruncated(truncated); err != nil {
 			return Dropped{}, err
 		}
 		b.Clean(d.Region)
@@ -128,10 +128,13 @@ func checkIntactHistory(s Store, region, truncated, applied uint64) (raftstate.E
 		}
 		return nil
 	})
-	if err == nil && next != applied+1 {
-		err = missingEntryError(region, next)
+	if err != nil {
+		return last, err
 	}
-	return last, err
+	if next != applied+1 {
+		return last, missingEntryError(region, next)
+	}
+	return last, nil
 }
 
 func missingEntryError(region, index uint64) error {

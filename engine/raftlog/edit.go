@@ -97,12 +97,16 @@ func PlanEdit(s Store, b *Batch, now time.Time) (Edit, error) {
 	case *Engine:
 		return planEngine(s, b, out)
 	case *dbStore:
-		return planRocks(s, b, out, now, false)
+		const rewriteAll = false
+		return planRocks(s, b, out, now, rewriteAll)
 	}
 	return nil, &base.Error{Class: base.ErrUnsupported, Op: "plan raft edit",
 		Reason: fmt.Sprintf("a %T can only be read", s),
 		Advice: advice.Words("open the raft database with OpenDB")}
 }
+
+// noRegion is the region of an error that concerns no single region.
+const noRegion = 0
 
 // readBackError returns the error for an edited store with unexpected content.
 func readBackError(region uint64, format string, args ...any) error {
@@ -113,11 +117,11 @@ func readBackError(region uint64, format string, args ...any) error {
 // verify compares a store after an edit with the one before: changed regions have their outcome,
 // all others their state and their bounds.
 func verify(before, after Store, out []*outcome) error {
-	was, err := before.Regions()
+	oldIDs, err := before.Regions()
 	if err != nil {
 		return err
 	}
-	is, err := after.Regions()
+	newIDs, err := after.Regions()
 	if err != nil {
 		return err
 	}
@@ -125,7 +129,9 @@ func verify(before, after Store, out []*outcome) error {
 	for _, o := range out {
 		changed[o.region] = o
 	}
-	for _, id := range slices.Compact(slices.Sorted(slices.Values(append(was, is...)))) {
+	ids := slices.Concat(oldIDs, newIDs)
+	slices.Sort(ids)
+	for _, id := range slices.Compact(ids) {
 		if changed[id] != nil {
 			continue
 		}
@@ -205,8 +211,11 @@ func (o *outcome) verify(before, after Store) error {
 		i++
 		return nil
 	})
-	if err == nil && i != len(o.added) {
-		err = readBackError(o.region, "%d of %d new entries are there", i, len(o.added))
+	if err != nil {
+		return err
 	}
-	return err
+	if i != len(o.added) {
+		return readBackError(o.region, "%d of %d new entries are there", i, len(o.added))
+	}
+	return nil
 }

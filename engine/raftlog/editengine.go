@@ -133,12 +133,13 @@ func skippedBatchesError(f *FileReport) error {
 func (p *engineEdit) checkAllowed() error {
 	cleaned := map[uint64]bool{}
 	for _, op := range p.b.ops {
-		switch first, have := p.e.appendFirst[op.region]; op.kind {
+		switch op.kind {
 		case opClean:
 			cleaned[op.region] = true
 		case opEntries:
 			// first is the region's first index in the append queue. TiKV 6.1.0 may read files of
 			// version 1, and panics if it replays an entry below that index.
+			first, have := p.e.appendFirst[op.region]
 			if p.version == 1 && have && op.entries[0].Index < first && !cleaned[op.region] {
 				return &base.Error{Class: base.ErrUnsupported, Op: "plan raft edit", Path: p.final,
 					Region: op.region,
@@ -245,12 +246,15 @@ func (p *engineEdit) openAndVerify(fs base.FS) (Store, error) {
 	if p.Empty() {
 		return after, nil
 	}
-	if i := slices.IndexFunc(rep.Files, func(f FileReport) bool {
+	i := slices.IndexFunc(rep.Files, func(f FileReport) bool {
 		return f.Queue == Append && f.Seq == p.seq
-	}); i < 0 {
-		return nil, readBackError(0, "the new file %s is not among the live ones", p.final)
-	} else if f := rep.Files[i]; f.Stop != "" || f.Size != p.size || f.Path != p.final {
-		return nil, readBackError(0, "%s: %d bytes of %d, %s", f.Path, f.Size, p.size, f.Stop)
+	})
+	if i < 0 {
+		return nil, readBackError(noRegion, "the new file %s is not among the live ones", p.final)
+	}
+	if f := rep.Files[i]; f.Stop != "" || f.Size != p.size || f.Path != p.final {
+		return nil,
+			readBackError(noRegion, "%s: %d bytes of %d, %s", f.Path, f.Size, p.size, f.Stop)
 	}
 	if err := p.verifyKeptEntries(after); err != nil {
 		return nil, err
@@ -263,7 +267,7 @@ func (p *engineEdit) verifyKeptEntries(after *Engine) error {
 	before := p.e
 	if n := len(before.blocks); n > len(after.blocks) ||
 		!slices.Equal(before.blocks, after.blocks[:n]) {
-		return readBackError(0, "the batches of the old files are not the same")
+		return readBackError(noRegion, "the batches of the old files are not the same")
 	}
 	keep := map[uint64]uint64{}
 	for _, o := range p.outcomes {

@@ -72,8 +72,9 @@ func (k *dbKV) Get(key []byte) ([]byte, bool, error) {
 	// Try the shared iterator if it is free. Unless it finds a plain value, do a normal lookup.
 	if k.mu.TryLock() {
 		defer k.mu.Unlock()
-		if v := k.jump(key); v != nil && v.Valid() && bytes.Equal(v.User(), key) &&
-			v.Kind() != ikey.KindBlobIndex {
+		v := k.jump(key)
+		found := v != nil && v.Valid() && bytes.Equal(v.User(), key)
+		if found && v.Kind() != ikey.KindBlobIndex {
 			return bytes.Clone(v.Value()), true, nil
 		}
 	}
@@ -295,7 +296,8 @@ func (p *rocksEdit) Stage(sink Sink) error {
 		change.Add = []rocks.Added{{CF: defaultCF, Level: 0,
 			Meta: rocks.MetaOf(p.number, *meta, nil, p.now)}}
 	}
-	save := []string{db.FS.PathJoin(db.Dir, "CURRENT"), db.State.Path}
+	current := db.FS.PathJoin(db.Dir, "CURRENT")
+	save := []string{current, db.State.Path}
 	for _, f := range p.replacedSSTs() {
 		change.Delete = append(change.Delete, rocks.Deleted{CF: defaultCF, LevelFile: f})
 		save = append(save, db.TablePath(f.Number))
@@ -320,7 +322,7 @@ func (p *rocksEdit) Stage(sink Sink) error {
 	if err := sink.Add(final, like); err != nil {
 		return err
 	}
-	if err := sink.Replace(save[0], []byte(name+"\n")); err != nil {
+	if err := sink.Replace(current, []byte(name+"\n")); err != nil {
 		return err
 	}
 	for _, l := range db.Log.Logs {
@@ -366,20 +368,23 @@ func (p *rocksEdit) writeSST(sink Sink) (*sst.Meta, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := sst.NewWriter(f, o)
-	for ; more && err == nil; more = it.Next() {
-		err = w.Add(it.Key(), it.Value())
+	writeRecords := func(w *sst.Writer) (sst.Meta, error) {
+		for ; more; more = it.Next() {
+			if err := w.Add(it.Key(), it.Value()); err != nil {
+				return sst.Meta{}, err
+			}
+		}
+		if err := it.Err(); err != nil {
+			return sst.Meta{}, err
+		}
+		for _, d := range dels {
+			if err := w.AddRangeDel(d); err != nil {
+				return sst.Meta{}, err
+			}
+		}
+		return w.Finish()
 	}
-	if err == nil {
-		err = it.Err()
-	}
-	for i := 0; i < len(dels) && err == nil; i++ {
-		err = w.AddRangeDel(dels[i])
-	}
-	var meta sst.Meta
-	if err == nil {
-		meta, err = w.Finish()
-	}
+	meta, err := writeRecords(sst.NewWriter(f, o))
 	if err := base.Finish(f, err); err != nil {
 		return nil, base.IO("write", p.sstPath, err)
 	}
@@ -463,10 +468,9 @@ func (p *rocksEdit) openAndVerify(o rocks.Options) (Store, error) {
 // check runs RocksDB's consistency rules on the edited database, and compares its regions with the
 // expected outcomes. The returned store owns db.
 func (p *rocksEdit) check(db *rocks.DB) (Store, error) {
-	if found := db.SelfCheck(func(_ string, f rocks.LevelFile) bool {
-		return f.Number == p.number
-	}); len(found) > 0 {
-		return nil, readBackError(0, "%s", found[0])
+	isNew := func(_ string, f rocks.LevelFile) bool { return f.Number == p.number }
+	if found := db.SelfCheck(isNew); len(found) > 0 {
+		return nil, readBackError(noRegion, "%s", found[0])
 	}
 	s, err := OpenDB(db)
 	if err != nil {

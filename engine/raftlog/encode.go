@@ -40,12 +40,13 @@ func (w *batchWriter) add(op batchOp) (rest batchOp, more bool) {
 	w.items = binary.AppendUvarint(w.items, op.region)
 	switch op.kind {
 	case opClean:
-		w.items = append(w.items, itemCommand, 1)
+		w.items = append(w.items, itemCommand, commandClean)
 	case opPut:
-		w.items = append(w.items, itemKV, 1)
+		w.items = append(w.items, itemKV, kvPut)
 		w.items = append(binary.AppendUvarint(w.items, uint64(len(op.key))), op.key...)
 		w.items = append(binary.AppendUvarint(w.items, uint64(len(op.value))), op.value...)
 	case opEntries:
+		// Take the first n entries: those that fit, and at least one.
 		n, size := 0, len(w.entries)
 		for n < len(op.entries) && (n == 0 || size+len(op.entries[n].Raw) <= maxBatchEntries) {
 			size += len(op.entries[n].Raw)
@@ -90,10 +91,10 @@ func WriteLog(w io.Writer, version, seq uint64, b *Batch) (size int64, batches i
 	if err := l.flush(); err != nil {
 		return l.size, l.batches, err
 	}
-	err = l.add(b)
-	if err == nil {
-		err = l.endBatch()
+	if err := l.add(b); err != nil {
+		return l.size, l.batches, err
 	}
+	err = l.endBatch()
 	return l.size, l.batches, err
 }
 
@@ -128,7 +129,8 @@ func (l *logWriter) endBatch() error {
 func (l *logWriter) add(b *Batch) error {
 	for _, op := range b.ops {
 		for more := true; more; {
-			if op, more = l.bw.add(op); more || l.bw.isFull() {
+			op, more = l.bw.add(op)
+			if more || l.bw.isFull() {
 				if err := l.endBatch(); err != nil {
 					return err
 				}

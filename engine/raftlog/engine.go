@@ -33,6 +33,7 @@ type Engine struct {
 	idleMu sync.Mutex
 	cache  *blockCache // nil without Options.Keep
 
+	// spill is raft-engine's second directory (spill-dir), or "".
 	dir, spill string
 	// mode is the recovery mode in force: requestedMode, or Salvage if Open had to tolerate damage.
 	mode   Mode
@@ -106,7 +107,8 @@ func (e *Engine) Close() error { return nil }
 func (e *Engine) Regions() ([]uint64, error) {
 	var ids []uint64
 	for id, g := range e.groups {
-		if _, ok := g.kv.get(stateKey); id != 0 && (ok || len(g.entries) > 0) {
+		_, hasState := g.kv.get(stateKey)
+		if id != 0 && (hasState || len(g.entries) > 0) {
 			ids = append(ids, id)
 		}
 	}
@@ -170,12 +172,14 @@ func (e *Engine) AfterDamage(region, index uint64) bool {
 		len(e.report.Ignored) > 0 {
 		return false
 	}
-	// in is the entry's file. Neither it nor a later file may have one of the four signs of lost
-	// batches, see FileReport.
-	in := e.files[e.blocks[g.entries[index-g.first].block].file]
-	return in.queue == Append && !slices.ContainsFunc(e.report.Files, func(f FileReport) bool {
-		return f.Queue == Append && f.Seq >= in.seq &&
-			(f.Skipped || f.BadHeader != "" || f.Behind > 0 || f.Torn)
+	position := g.entries[index-g.first]
+	file := e.files[e.blocks[position.block].file]
+	if file.queue != Append {
+		return false
+	}
+	return !slices.ContainsFunc(e.report.Files, func(f FileReport) bool {
+		lostBatches := f.Skipped || f.BadHeader != "" || f.Behind > 0 || f.Torn
+		return f.Queue == Append && f.Seq >= file.seq && lostBatches
 	})
 }
 

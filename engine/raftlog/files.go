@@ -114,8 +114,8 @@ type listing struct {
 	odd      []string     // names that would make the engine panic
 }
 
-// scanDirs lists the main directory, then the spill directory, merges them by number and drops the
-// files before a hole in the numbers.
+// scanDirs lists the log files of raft-engine's directories: the main one, and its spill-dir if
+// there is one. It merges them by number, and drops the files before a hole in the numbers.
 func scanDirs(fs base.FS, dirs ...string) (listing, error) {
 	var l listing
 	for _, dir := range dirs {

@@ -85,10 +85,10 @@ type batchHeader struct {
 // start to the end of the file.
 func decodeBatchHeader(b []byte, left int64) (batchHeader, error) {
 	first, off := binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])
-	total := first >> 8
+	total, compression := first>>8, byte(first)
 	switch {
-	case first&0xFF > 1:
-		return batchHeader{}, fmt.Errorf("batch: compression %d", first&0xFF)
+	case compression > compressionLZ4:
+		return batchHeader{}, fmt.Errorf("batch: compression %d", compression)
 	case off < batchHeaderLen || off > total:
 		return batchHeader{}, fmt.Errorf("batch: item offset %d of %d bytes", off, total)
 	case total > uint64(left):
@@ -96,7 +96,7 @@ func decodeBatchHeader(b []byte, left int64) (batchHeader, error) {
 	case total-off <= 4:
 		return batchHeader{}, fmt.Errorf("batch: item section of %d bytes", total-off)
 	}
-	return batchHeader{total: int64(total), itemOff: int64(off), compression: byte(first)}, nil
+	return batchHeader{total: int64(total), itemOff: int64(off), compression: compression}, nil
 }
 
 // Items; tikv/raft-engine 0.4.2 src/log_batch.rs (LogItem, EntryIndexes, Command, KeyValue):
@@ -112,6 +112,9 @@ const (
 	itemEntries = 1
 	itemCommand = 2
 	itemKV      = 3
+
+	commandClean, commandCompact = 1, 2
+	kvPut, kvDelete              = 1, 2
 )
 
 type opKind uint8
@@ -179,19 +182,19 @@ func decodeItems(dst []item, section []byte) ([]item, error) {
 			}
 		case itemCommand:
 			switch c := r.byte(); c {
-			case 1:
+			case commandClean:
 				it.op = opClean
-			case 2:
+			case commandCompact:
 				it.op, it.index = opCompact, r.uvarint()
 			default:
 				r.fail("command %d", c)
 			}
 		case itemKV:
 			switch c := r.byte(); c {
-			case 1:
+			case kvPut:
 				it.op, it.key = opPut, r.bytes()
 				it.value = r.bytes()
-			case 2:
+			case kvDelete:
 				it.op, it.key = opDelete, r.bytes()
 			default:
 				r.fail("key value operation %d", c)

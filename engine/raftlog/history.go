@@ -124,6 +124,12 @@ type closedRun struct {
 	cleaned bool
 }
 
+// Values of closedRun.cleaned.
+const (
+	runCleaned    = true
+	runNotCleaned = false
+)
+
 func newHistoryBuilder(files *Engine, room int64) *historyBuilder {
 	return &historyBuilder{lineage: newPast(), engine: files, open: memtables{},
 		closed: map[uint64][]closedRun{}, room: room}
@@ -146,7 +152,7 @@ func (e *Engine) history() (*Past, error) {
 	p := newHistoryBuilder(&Engine{fs: e.fs}, math.MaxInt64)
 	for _, lf := range e.files {
 		p.engine.files = append(p.engine.files, lf)
-		if _, err := scanFile(e.fs, &lf, true, func(b *batch) error {
+		if _, err := scanFile(e.fs, &lf, withEntries, func(b *batch) error {
 			p.add(b, p.engine.addBlock(b))
 			return nil
 		}); err != nil {
@@ -173,16 +179,16 @@ func (p *historyBuilder) addPositions(b *batch, block uint32) {
 	for i := range b.items {
 		switch it := &b.items[i]; {
 		case it.op == opClean:
-			p.closeRun(it.group, true)
+			p.closeRun(it.group, runCleaned)
 		case it.op == opEntries && len(it.spans) > 0:
 			if g := p.open[it.group]; g != nil && it.index > g.last()+1 {
-				p.closeRun(it.group, false)
+				p.closeRun(it.group, runNotCleaned)
 			}
 			p.room -= int64(perEntry * len(it.spans))
 			if p.open[it.group] == nil {
 				p.room -= perRun
 			}
-			_ = p.open.apply(it, block, true) // with holes allowed it cannot fail
+			_ = p.open.apply(it, block, allowHoles) // with holes allowed it cannot fail
 		}
 	}
 }
@@ -209,7 +215,7 @@ func (p *historyBuilder) result() *Past {
 		}
 	}
 	for id, g := range p.open {
-		add(id, g, false)
+		add(id, g, runNotCleaned)
 	}
 	return out
 }

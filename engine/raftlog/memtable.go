@@ -83,9 +83,15 @@ func (t memtables) getOrCreate(id uint64) *group {
 	return g
 }
 
-// prepareAppend makes room for entries that begin at index i (MemTable::prepare_append). An
-// overwrite of history is always allowed on recovery; a hole only where compaction records may have
-// been lost.
+// Values for the parameter allowHole.
+const (
+	allowHoles  = true
+	refuseHoles = false
+)
+
+// prepareAppend deletes the entries from index i on, so that new ones can be appended there
+// (MemTable::prepare_append). If i would leave a hole after the last entry, it fails. With
+// allowHole it deletes all entries instead, and the log begins at i.
 func (g *group) prepareAppend(i uint64, allowHole bool) error {
 	switch {
 	case len(g.entries) == 0 || i < g.first:
@@ -95,7 +101,7 @@ func (g *group) prepareAppend(i uint64, allowHole bool) error {
 		if len(g.entries) == 0 {
 			g.first = i
 		}
-	case i == g.last()+1:
+	case i == g.last()+1: // the new entries continue the log
 	case allowHole:
 		g.entries, g.first = nil, i
 	default:
@@ -181,7 +187,7 @@ func (q groupByQueue) join() *group {
 	}
 	g := q.rewritten.clone()
 	if len(n.entries) > 0 {
-		_ = g.prepareAppend(n.first, true) // with holes allowed it cannot fail
+		_ = g.prepareAppend(n.first, allowHoles) // with holes allowed it cannot fail
 		if len(g.entries) == 0 {
 			g.entries = n.entries
 		} else {

@@ -50,7 +50,10 @@ func ParseMode(s string) (Mode, error) {
 // It returns nil to continue without these bytes, or the error with which the engine refuses to
 // open. last is true if no newer file of the queue follows.
 func (m Mode) checkTolerated(lf *logFile, last bool, off int64, cause error) error {
-	if m == TolerateAny || m == Salvage || m == TolerateTail && last {
+	if m == TolerateAny || m == Salvage {
+		return nil
+	}
+	if m == TolerateTail && last {
 		return nil
 	}
 	if m != Absolute {

@@ -81,13 +81,12 @@ type recovery struct {
 	rewritten, appended memtables
 }
 
-// trySalvage is called where TiKV would refuse to open. It switches to the mode Salvage if the
-// options allow that, and tells whether the recovery may go on.
-func (r *recovery) trySalvage() bool {
+// salvageIfAllowed is called where TiKV would refuse to open. It switches to the mode Salvage if
+// the options allow that. The recovery may go on only in that mode.
+func (r *recovery) salvageIfAllowed() {
 	if r.salvage {
 		r.mode = Salvage
 	}
-	return r.mode == Salvage
 }
 
 // listFiles lists the files, and refuses directories that are not those of a readable raft-engine.
@@ -97,12 +96,23 @@ func (r *recovery) listFiles() (listing, error) {
 		dirs = append(dirs, r.spill)
 	}
 	l, err := scanDirs(r.fs, dirs...)
-	switch {
-	case errors.Is(err, os.ErrNotExist) && r.trySalvage():
-		return l, nil
-	case err != nil || r.mode == Salvage:
+	if errors.Is(err, os.ErrNotExist) {
+		r.salvageIfAllowed()
+		if r.mode == Salvage {
+			return l, nil
+		}
+	}
+	if err != nil {
 		return l, err
-	case len(l.queues[Append])+len(l.queues[Rewrite]) == 0 && !r.trySalvage():
+	}
+	empty := len(l.queues[Append])+len(l.queues[Rewrite]) == 0
+	if empty {
+		r.salvageIfAllowed()
+	}
+	if r.mode == Salvage {
+		return l, nil
+	}
+	if empty {
 		return l, &base.Error{Class: base.ErrNotStore, Op: "open raft-engine", Path: r.dir,
 			Reason: "it holds no .raftlog and no .rewrite file"}
 	}
@@ -187,7 +197,11 @@ func (r *recovery) replayFile(lf logFile, last bool, pending atomicGroups) error
 	}
 	s, err := scanFile(r.fs, &lf, r.past != nil,
 		func(b *batch) error { return work.add(b, r.addBlock(b)) })
-	if err = cmp.Or(work.finish(), err); err != nil {
+	// Wait for the replay even if the scan has failed.
+	if replayErr := work.finish(); replayErr != nil {
+		return replayErr
+	}
+	if err != nil {
 		return err
 	}
 	if r.past.isFull() {
@@ -202,8 +216,11 @@ func (r *recovery) replayFile(lf logFile, last bool, pending atomicGroups) error
 	}
 	// The scan has stopped early, at s.valid. Go on if the recovery mode or a salvage allows that.
 	if s.bad != nil {
-		if err := r.mode.checkTolerated(&lf, last, s.valid, s.bad); err != nil && !r.trySalvage() {
-			return err
+		if err := r.mode.checkTolerated(&lf, last, s.valid, s.bad); err != nil {
+			r.salvageIfAllowed()
+			if r.mode != Salvage {
+				return err
+			}
 		}
 		fr.Stop, fr.Skipped = s.bad.Error(), !last
 		// An intact batch further on shows that this is damage, and not the end of the log.
@@ -245,7 +262,8 @@ func (e *Engine) classifyTail(lf *logFile, off int64) (Tail, error) {
 	}
 	// Zeros that follow data in one block of an encrypted file look like noise.
 	const cipherBlock = 16
-	if noise := -off & (cipherBlock - 1); noise < int64(len(b)) {
+	noise := (cipherBlock - off%cipherBlock) % cipherBlock // the rest of that block
+	if noise < int64(len(b)) {
 		b = b[noise:]
 	}
 	if len(bytes.TrimLeft(b, "\x00")) == 0 {
@@ -276,8 +294,8 @@ func (r *recovery) applyRewrite(b *batch, blk uint32, pending atomicGroups) erro
 	if m > markEnd {
 		return fmt.Errorf("atomic group %d has a mark of %d: raft-engine panics", id, m)
 	}
-	for _, p := range pending.accept(id, m, pendingBatch{section: bytes.Clone(b.section),
-		block: blk}) {
+	ready := pending.accept(id, m, pendingBatch{section: bytes.Clone(b.section), block: blk})
+	for _, p := range ready {
 		items, err := decodeItems(nil, p.section)
 		if err != nil {
 			return err
@@ -287,7 +305,7 @@ func (r *recovery) applyRewrite(b *batch, blk uint32, pending atomicGroups) erro
 		}
 		for i := range items {
 			if !bytes.Equal(items[i].key, atomicKey) {
-				// As in the engine: there, though it may be empty.
+				// As in raft-engine, the group now exists, even if it is empty.
 				r.rewritten.getOrCreate(items[i].group)
 			}
 		}
@@ -295,11 +313,11 @@ func (r *recovery) applyRewrite(b *batch, blk uint32, pending atomicGroups) erro
 	return nil
 }
 
-// applyItems replays items of the rewrite queue. Holes in a log are allowed there (true), because
+// applyItems replays items of the rewrite queue. Holes in a log are allowed there, because
 // the record of the compaction that explains a hole may be purged.
 func (r *recovery) applyItems(items []item, blk uint32) error {
 	for i := range items {
-		if err := r.rewritten.apply(&items[i], blk, true); err != nil {
+		if err := r.rewritten.apply(&items[i], blk, allowHoles); err != nil {
 			return err
 		}
 	}
@@ -307,7 +325,7 @@ func (r *recovery) applyItems(items []item, blk uint32) error {
 }
 
 // applyAppend replays a batch of the append queue. Here a hole in a log means lost batches, so the
-// first attempt allows none (false). A salvage tries again and allows it: the log then begins after
+// first attempt allows none. A salvage tries again and allows it: the log then begins after
 // the hole.
 //
 // A deletion also applies to the rewrite queue, which is already replayed and may have the deleted
@@ -315,9 +333,12 @@ func (r *recovery) applyItems(items []item, blk uint32) error {
 func (r *recovery) applyAppend(b *batch, blk uint32) error {
 	for i := range b.items {
 		it := &b.items[i]
-		err := r.appended.apply(it, blk, false)
-		if err != nil && r.trySalvage() {
-			err = r.appended.apply(it, blk, true)
+		err := r.appended.apply(it, blk, refuseHoles)
+		if err != nil {
+			r.salvageIfAllowed()
+			if r.mode == Salvage {
+				err = r.appended.apply(it, blk, allowHoles)
+			}
 		}
 		if err != nil {
 			return err

@@ -22,7 +22,7 @@ func ReadOutline(fs base.FS, path string, seq uint64) (*Outline, error) {
 	}
 	o := &Outline{first: map[uint64]uint64{}, next: map[uint64]uint64{}}
 	lf := &logFile{seq: seq, path: path, size: st.Size()}
-	s, err := scanFile(fs, lf, false, func(b *batch) error {
+	s, err := scanFile(fs, lf, withoutEntries, func(b *batch) error {
 		for _, it := range b.items {
 			if it.op != opEntries || len(it.spans) == 0 {
 				continue
@@ -46,15 +46,15 @@ func ReadOutline(fs base.FS, path string, seq uint64) (*Outline, error) {
 // mismatch for every eight matches is allowed. In the file of another replica, the indexes do not
 // match.
 func (o *Outline) Continues(before *Outline) bool {
-	exact, odd := 0, 0
+	matches, mismatches := 0, 0
 	for region, first := range o.first {
 		if next, ok := before.next[region]; ok && next == first {
-			exact++
+			matches++
 		} else if ok {
-			odd++
+			mismatches++
 		}
 	}
-	return exact > 0 && odd*8 <= exact
+	return matches > 0 && mismatches*8 <= matches
 }
 
 // NumberOf returns the number that a file has mixed into its checksums: the low 32 bits. It is 0
@@ -66,27 +66,32 @@ func NumberOf(fs base.FS, path string) (seq uint64, ok bool, err error) {
 	}
 	defer f.Close()
 	st, err := f.Stat()
-	if err != nil || st.Size() < int64(headerLenV2+batchHeaderLen) {
+	if err != nil {
 		return 0, false, base.IO("stat", path, err)
+	}
+	if st.Size() < int64(headerLenV2+batchHeaderLen) {
+		return 0, false, nil
 	}
 	w := newWindow(f, path, st.Size())
 	b, err := w.get(0, headerLenV2+batchHeaderLen)
 	if err != nil {
 		return 0, false, err
 	}
-	h, bad := DecodeHeader(b)
-	if bad != nil {
+	h, decodeErr := DecodeHeader(b)
+	if decodeErr != nil {
 		return 0, false, nil
 	}
-	first, bad := decodeBatchHeader(b[h.Len:], st.Size()-int64(h.Len))
-	if bad != nil {
+	first, decodeErr := decodeBatchHeader(b[h.Len:], st.Size()-int64(h.Len))
+	if decodeErr != nil {
 		return 0, false, nil
 	}
+	// The items of the first batch are followed by 4 bytes: their checksum XOR the number.
 	start, n := int64(h.Len)+first.itemOff, first.total-first.itemOff-4
 	sum, err := w.checksum(start, n)
-	if err == nil {
-		b, err = w.get(start+n, 4)
+	if err != nil {
+		return 0, false, err
 	}
+	b, err = w.get(start+n, 4)
 	if err != nil {
 		return 0, false, err
 	}

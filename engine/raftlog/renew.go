@@ -48,15 +48,17 @@ func PlanRenewal(fs base.FS, old Store, dir string, replaced []string,
 		return nil, err
 	}
 	if s, ok := old.(*dbStore); ok {
-		return planRocks(s, b, out, now, true)
+		const rewriteAll = true
+		return planRocks(s, b, out, now, rewriteAll)
 	}
 	r := &Renewal{fs: fs, old: old, b: b, outcomes: out, dir: dir, version: 1, seq: 1,
 		bytes:    b.Size(),
 		replaced: replaced, firstNeeded: needed}
 	if e, ok := old.(*Engine); ok {
 		for _, f := range e.report.Files {
-			r.version, r.seq, r.bytes = max(r.version, f.Version), max(r.seq, f.Seq+1),
-				r.bytes+f.Valid
+			r.version = max(r.version, f.Version)
+			r.seq = max(r.seq, f.Seq+1)
+			r.bytes += f.Valid
 		}
 	}
 	r.final = fs.PathJoin(dir, FileName(Append, r.seq))
@@ -109,18 +111,17 @@ func (r *Renewal) write(w io.Writer) error {
 			continue
 		}
 		b, err := contentOf(r.old, id, r.firstNeeded(id))
-		if err == nil {
-			err = l.add(b)
-		}
 		if err != nil {
 			return err
 		}
+		if err := l.add(b); err != nil {
+			return err
+		}
 	}
-	err = l.add(r.b)
-	if err == nil {
-		err = l.endBatch()
+	if err := l.add(r.b); err != nil {
+		return err
 	}
-	return err
+	return l.endBatch()
 }
 
 // contentOf returns a batch that recreates a region of s: its keys, and its entries from the index
@@ -138,8 +139,12 @@ func contentOf(s Store, id, from uint64) (*Batch, error) {
 		b.ops = append(b.ops, batchOp{kind: opPut, region: id, key: []byte(stateKey), value: raw})
 	}
 	first, last, ok, err := s.Bounds(id)
-	if first = max(first, from); err != nil || !ok || first > last {
+	if err != nil {
 		return b, err
+	}
+	first = max(first, from)
+	if !ok || first > last {
+		return b, nil
 	}
 	op := batchOp{kind: opEntries, region: id}
 	err = s.Entries(id, first, After(last), func(e raftstate.Entry) error {
@@ -164,7 +169,8 @@ func (r *Renewal) Published() (Store, error) { return r.openAndVerify(r.fs) }
 
 // openAndVerify reads the new store, and compares its regions with the old ones and the batch.
 func (r *Renewal) openAndVerify(fs base.FS) (Store, error) {
-	after, _, err := OpenEngineMode(fs, r.dir, "", Absolute)
+	const noSpillDir = ""
+	after, _, err := OpenEngineMode(fs, r.dir, noSpillDir, Absolute)
 	if err != nil {
 		return nil, err
 	}
@@ -179,8 +185,12 @@ type trimmedStore struct {
 
 func (u trimmedStore) Bounds(region uint64) (first, last uint64, ok bool, err error) {
 	first, last, ok, err = u.Store.Bounds(region)
-	if first = max(first, u.needed(region)); first > last || !ok {
+	if err != nil {
 		return 0, 0, false, err
 	}
-	return first, last, true, err
+	first = max(first, u.needed(region))
+	if !ok || first > last {
+		return 0, 0, false, nil
+	}
+	return first, last, true, nil
 }

@@ -14,29 +14,35 @@ import (
 // It returns false and changes nothing unless a full replay would have the same result. The old
 // files must be unchanged, except that the last one may have lost its unreadable tail.
 func (r *recovery) resume(before *Engine, files []logFile) (resumed bool, err error) {
+	if before == nil || len(before.files) == 0 || len(files) < len(before.files) {
+		return false, nil
+	}
+	if before.requestedMode != r.requestedMode {
+		return false, nil
+	}
 	// If before had to leave its requested mode to salvage, this recovery must allow that, too.
-	if before == nil || len(before.files) == 0 || len(files) < len(before.files) ||
-		before.requestedMode != r.requestedMode ||
-		(before.mode != before.requestedMode && !r.salvage) {
+	if before.mode != before.requestedMode && !r.salvage {
 		return false, nil
 	}
 	// The old files must come first in the listing, and only append files may follow them.
 	known, reports := slices.Clone(before.files), slices.Clone(before.report.Files)
 	added := files[len(known):]
-	for i, now := range files[:len(known)] {
-		was, rep := &known[i], &reports[i]
+	for i, listed := range files[:len(known)] {
+		old, rep := &known[i], &reports[i]
 		followed := i == len(known)-1 && len(added) > 0
 		switch {
-		case now.path != was.path, followed && added[0].queue != Append:
+		case listed.path != old.path:
 			return false, nil
-		case followed && was.queue == Append && rep.Stop != "":
+		case followed && added[0].queue != Append:
+			return false, nil
+		case followed && old.queue == Append && rep.Stop != "":
 			// An edit truncates the last file before it adds one.
-			if cut, err := endsAtValid(r.fs, now, *was, *rep); !cut {
+			if cut, err := endsAtValid(r.fs, listed, *old, *rep); err != nil || !cut {
 				return false, err
 			}
-			was.size, was.modTime = now.size, now.modTime
-			rep.Size, rep.Stop, rep.Tail, rep.Behind = now.size, "", TailNone, 0
-		case now.size != was.size || !now.modTime.Equal(was.modTime):
+			old.size, old.modTime = listed.size, listed.modTime
+			rep.Size, rep.Stop, rep.Tail, rep.Behind = listed.size, "", TailNone, 0
+		case listed.size != old.size || !listed.modTime.Equal(old.modTime):
 			return false, nil
 		}
 	}
@@ -61,21 +67,24 @@ func (r *recovery) resume(before *Engine, files []logFile) (resumed bool, err er
 
 // endsAtValid tells whether a file has lost the bytes after its last good batch, and nothing else.
 // It reads that batch back.
-func endsAtValid(fs base.FS, now, was logFile, rep FileReport) (bool, error) {
+func endsAtValid(fs base.FS, listed, old logFile, rep FileReport) (bool, error) {
 	// After a torn batch, the engine verifies the entries of the batch before it.
-	if now.size != rep.Valid || rep.Torn || rep.BadHeader != "" || rep.Batches == 0 {
+	if listed.size != rep.Valid || rep.Torn || rep.BadHeader != "" || rep.Batches == 0 {
 		return false, nil
 	}
-	f, err := fs.Open(now.path)
+	f, err := fs.Open(listed.path)
 	if err != nil {
-		return false, base.IO("open", now.path, err)
+		return false, base.IO("open", listed.path, err)
 	}
 	defer f.Close()
 	b := new(batch)
-	err = readBatch(newWindow(f, now.path, now.size), was.lastBatch,
-		signature(was.version, was.seq), b)
+	err = readBatch(newWindow(f, listed.path, listed.size), old.lastBatch,
+		signature(old.version, old.seq), b)
 	if errors.As(err, new(*badBatch)) || errors.As(err, new(*badHeader)) {
 		return false, nil
 	}
-	return err == nil && b.end() == now.size, err
+	if err != nil {
+		return false, err
+	}
+	return b.end() == listed.size, nil
 }

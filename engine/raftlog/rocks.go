@@ -54,7 +54,8 @@ func (r rocksStore) Regions() ([]uint64, error) {
 			return ids, err
 		}
 		kind, region, _, ok := raftstate.ParseLocalKey(key)
-		if !ok || kind != raftstate.KeyRaftLog && kind != raftstate.KeyRaftState {
+		isRaftKey := kind == raftstate.KeyRaftLog || kind == raftstate.KeyRaftState
+		if !ok || !isRaftKey {
 			return ids, badKey(key)
 		}
 		ids = append(ids, region)
@@ -123,11 +124,14 @@ func (r rocksStore) Bounds(region uint64) (first, last uint64, ok bool, err erro
 		return 0, 0, false, badKey(key)
 	}
 	from := first
-	if raw, have, err := r.RaftState(region); err != nil {
+	raw, hasState, err := r.RaftState(region)
+	if err != nil {
 		return 0, 0, false, err
-	} else if s, perr := raftstate.ParseRaftLocalState(raw); have && perr == nil &&
-		s.LastIndex > first {
-		from = s.LastIndex
+	}
+	if hasState {
+		if state, err := raftstate.ParseRaftLocalState(raw); err == nil {
+			from = max(first, state.LastIndex)
+		}
 	}
 	for {
 		found := false

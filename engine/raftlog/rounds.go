@@ -42,6 +42,7 @@ func (r *rounds) add(b *batch, block uint32) error {
 	}
 	var spare batch
 	if n := len(r.filling); n < cap(r.filling) {
+		// Beyond its length, the slice can still have a batch of an earlier round.
 		spare = r.filling[:n+1][n].batch
 	}
 	r.filling = append(r.filling, heldBatch{*b, block})

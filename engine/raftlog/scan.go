@@ -176,6 +176,12 @@ type fileScan struct {
 	torn bool
 }
 
+// Values for the parameter entries of scanFile.
+const (
+	withEntries    = true
+	withoutEntries = false
+)
+
 // scanFile reads all batches of a file and calls fn for each, in order. The engine's rule for the
 // final batch holds: if its entries block is broken the batch counts as not written (raft-engine
 // 0.4.0 and later; src/file_pipe_log/reader.rs). err is an I/O error or one of fn; bad content is
@@ -199,14 +205,15 @@ func scanFile(fs base.FS, lf *logFile, entries bool, fn func(b *batch) error) (f
 	sig := signature(s.header.Version, lf.seq)
 	cur, next := new(batch), new(batch)
 	s.valid = int64(s.header.Len)
-	have := false // cur holds a batch that is not delivered yet
+	// Read one batch ahead, to know whether cur is the final one.
+	hasCur := false // cur holds a batch that is not delivered yet
 	for {
 		off, err := nextBatch(w, &s, sig, next)
 		if err != nil {
 			return s, err
 		}
 		found := off >= 0
-		if have {
+		if hasCur {
 			if !found && cur.hasEntries() {
 				ok, err := isBlockIntact(w, cur)
 				if err != nil {
@@ -227,7 +234,7 @@ func scanFile(fs base.FS, lf *logFile, entries bool, fn func(b *batch) error) (f
 			return s, nil
 		}
 		s.valid = next.end()
-		cur, next, have = next, cur, true
+		cur, next, hasCur = next, cur, true
 	}
 }
 
@@ -287,10 +294,10 @@ func skipPadding(w *window, off int64, alignment uint64) (int64, bool, error) {
 func isBlockIntact(w *window, b *batch) (bool, error) {
 	ref := b.blockRef(0)
 	raw, err := readBlock(w, ref, nil)
+	if _, bad := err.(*badBatch); bad {
+		return false, nil
+	}
 	if err != nil {
-		if _, bad := err.(*badBatch); bad {
-			return false, nil
-		}
 		return false, err
 	}
 	_, err = DecodeBlock(raw, ref.compression)

@@ -67,13 +67,16 @@ func (t *Terms) Term(index uint64) (term uint64, ok bool) {
 func Readable(s Store, region, from, to uint64, bad func(error),
 	fn func(e raftstate.Entry) error) error {
 	for from < to {
-		var stop error
+		var fnErr error
 		err := s.Entries(region, from, to, func(e raftstate.Entry) error {
 			from = e.Index + 1
-			stop = fn(e)
-			return stop
+			fnErr = fn(e)
+			return fnErr
 		})
-		if stop != nil || err == nil || !base.Unreadable(err) {
+		if err == nil {
+			return nil
+		}
+		if fnErr != nil || !base.Unreadable(err) {
 			return err
 		}
 		bad(err)

@@ -103,7 +103,8 @@ func (t *UnappliedSummary) add(e raftstate.Entry) {
 	f := raftstate.Facts{MaxEpoch: t.MaxEpoch}
 	f.Add(&c)
 	t.MaxEpoch = f.MaxEpoch
-	t.Unknown = t.Unknown || c.Unknown || c.Admin != nil && c.Admin.Unknown
+	unknownInAdmin := c.Admin != nil && c.Admin.Unknown
+	t.Unknown = t.Unknown || c.Unknown || unknownInAdmin
 	switch c.Kind {
 	case raftstate.CommandEmpty:
 		p.Empty++
