@@ -49,7 +49,7 @@ func (t *Tx) MayDiscard() error {
 	if err != nil {
 		return err
 	}
-	if f != nil && f.Ours && f.PlanID == t.J.PlanID {
+	if t.isOwnFence(f) {
 		return &base.Error{Class: base.ErrPlanMismatch, Op: "discard", Path: t.backup,
 			Reason: "the store still has the fence of this repair: the backup is still needed",
 			Advice: advice.Say("run the interrupted command again, or: `undo %D`", t.dir)}

@@ -6,8 +6,8 @@ import "github.com/tikv-repair/tikv-repair/engine"
 // panic_mark_file. If the store had TiKV's mark, the edit has saved it in the backup and set
 // Journal.ForeignPanicMark. So there are two ways to remove the fence:
 //   - engine.RemoveFence deletes the file, and TiKV can start.
-// - Tx.removeFenceRestoringMark puts TiKV's mark back if there was one, and TiKV still refuses to
-// start.
+//   - Tx.removeFenceRestoringMark puts TiKV's mark back if there was one, and TiKV still refuses
+//     to start.
 
 // Finish records the result and removes the fence.
 //

@@ -237,16 +237,18 @@ func (j *Journal) paths() []*string {
 // upgradePaths converts the paths of a journal that an older version wrote. If the data directory
 // was typed as ./x or /a//x, those paths began with x or /a/x.
 func (j *Journal) upgradePaths() {
-	home := ""
+	// Find that prefix: it stands before "db", or before the backup directory. Also list the parts
+	// of the backup on other file systems in Beside.
+	prefix := ""
 	if len(j.Dirs) > 0 {
 		// the directory of the key-value database
 		if dir, ok := strings.CutSuffix(j.Dirs[0], "/db"); ok {
-			home = dir + "/"
+			prefix = dir + "/"
 		}
 	}
 	for _, p := range j.paths() {
 		if before, _, ok := strings.Cut(*p, BackupRoot+"/"+j.PlanID+"/"); ok {
-			home = before
+			prefix = before
 		}
 		if before, _, ok := strings.Cut(*p, BackupRoot+"-"+j.PlanID+"/"); ok {
 			if dir := before + BackupRoot + "-" + j.PlanID; !slices.Contains(j.Beside, dir) {
@@ -255,7 +257,7 @@ func (j *Journal) upgradePaths() {
 		}
 	}
 	for _, p := range j.paths() {
-		*p = strings.TrimPrefix(*p, home)
+		*p = strings.TrimPrefix(*p, prefix)
 	}
 }
 
@@ -295,8 +297,12 @@ func (t *Tx) checkOwner() error {
 		if !filepath.IsAbs(*p) {
 			continue
 		}
-		if is, err := t.IsCopy(); !is {
+		isCopy, err := t.IsCopy()
+		if err != nil {
 			return err
+		}
+		if !isCopy {
+			return nil
 		}
 		return &base.Error{Class: base.ErrPlanMismatch, Op: "change the store", Path: t.dir,
 			Reason: fmt.Sprintf("it is a copy of %s, and %s belongs to the original", t.J.Dir,

@@ -67,8 +67,11 @@ func (t *Tx) Cut(path string, size int64) error {
 		return err
 	}
 	kept, err := t.rel(tail)
+	if err != nil {
+		return err
+	}
 	t.J.Cuts = append(t.J.Cuts, Cut{Path: r, Old: st.Size(), New: size, Tail: kept})
-	return err
+	return nil
 }
 
 // cutIndex returns the index of a path in Cuts, or -1.
@@ -247,19 +250,20 @@ func (t *Tx) checkLogs() error {
 			}
 		}
 		isNew := there && size == l.Bytes && sum == l.SHA256
-		switch {
-		case l.Old:
-			// The new file replaces another one. That may be in place while the new file is still
-			// staged, or during an undo.
-			isOld, err := t.isSaved(l, there, size, sum)
+		// The new file need not be in place while it is still staged, or during an undo.
+		mayBeUnpublished := staged || t.J.State == Undoing
+		// asBefore: the path has the replaced file, or no file if the log replaces none.
+		asBefore := !l.Old && !there
+		if l.Old && there {
+			asBefore, err = t.matchesSaved(l, size, sum)
 			if err != nil {
 				return err
 			}
-			if !isNew && !(isOld && (staged || t.J.State == Undoing)) {
-				return t.changedError(final, "it is neither the old file nor the new one")
-			}
-		case isNew, staged && !there, t.J.State == Undoing && !there:
-			// As expected: the file is published, or still staged, or an undo has removed it.
+		}
+		switch {
+		case isNew, asBefore && mayBeUnpublished: // as expected
+		case l.Old:
+			return t.changedError(final, "it is neither the old file nor the new one")
 		default:
 			return t.changedError(final, "the new log file differs from what was written")
 		}
@@ -286,14 +290,18 @@ func (t *Tx) checkStagedLogs() error {
 	return nil
 }
 
-// isSaved tells whether the file at the path of a log is the old one, whose copy is in the backup.
-func (t *Tx) isSaved(l Log, there bool, size int64, sum string) (bool, error) {
+// matchesSaved tells whether size and sum are those of the file that l replaces, whose copy is in
+// the backup.
+func (t *Tx) matchesSaved(l Log, size int64, sum string) (bool, error) {
 	s := t.findSaved(l.Path)
-	if !there || s == nil {
+	if s == nil {
 		return false, nil
 	}
-	n, old, err := t.digest(t.abs(s.Backup))
-	return err == nil && n == size && old == sum, err
+	oldSize, oldSum, err := t.digest(t.abs(s.Backup))
+	if err != nil {
+		return false, err
+	}
+	return oldSize == size && oldSum == sum, nil
 }
 
 // applyCuts truncates the files of Cuts. It skips those that an earlier run has truncated.
@@ -326,7 +334,7 @@ func (t *Tx) restoreLogs() error {
 		if err != nil {
 			return err
 		}
-		if isOld, err := t.isSaved(l, true, size, sum); err != nil {
+		if isOld, err := t.matchesSaved(l, size, sum); err != nil {
 			return err
 		} else if isOld {
 			continue
@@ -341,7 +349,7 @@ func (t *Tx) restoreLogs() error {
 		// An engine will append to this file, and so to its link in the backup. Nobody needs the
 		// link then: an undone repair can only be discarded.
 		old := t.abs(t.findSaved(l.Path).Backup)
-		if t.link(old, p+StagedSuffix) != nil {
+		if linkErr := t.link(old, p+StagedSuffix); linkErr != nil {
 			if err := t.copyFile(old, p+StagedSuffix); err != nil {
 				return err
 			}
@@ -411,7 +419,8 @@ func (t *Tx) writeTail(path string, c Cut, left int64) error {
 	return nil
 }
 
-// copyPart copies a part of a tail into the file.
+// copyPart copies len(part) bytes from offset off of the file tail to offset start+off of the file
+// path. part is the buffer.
 func (t *Tx) copyPart(path, tail string, part []byte, start, off int64) error {
 	in, err := t.fs.Open(tail)
 	if err != nil {

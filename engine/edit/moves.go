@@ -98,15 +98,21 @@ func (t *Tx) addWitness(path string) error {
 		return err
 	}
 	r, err := t.rel(path)
+	if err != nil {
+		return err
+	}
 	t.J.Witness = append(t.J.Witness, Witness{r, string(b)})
-	return err
+	return nil
 }
 
 // keepForeignMark saves a panic_mark_file that is not ours.
 func (t *Tx) keepForeignMark() error {
 	f, err := engine.ReadFence(t.fs, t.dir)
-	if err != nil || f == nil || f.Ours {
+	if err != nil {
 		return err
+	}
+	if f == nil || f.Ours {
+		return nil
 	}
 	return t.keepMark(f)
 }
@@ -135,8 +141,11 @@ func (t *Tx) moveDirAway(path string) error {
 		return err
 	}
 	r.Backup, err = t.rel(dest)
+	if err != nil {
+		return err
+	}
 	t.J.Renames = append(t.J.Renames, r)
-	return err
+	return nil
 }
 
 // Abandon ends an edit that was interrupted before its fence was written, when nothing had moved
@@ -149,36 +158,46 @@ func (t *Tx) Abandon() error {
 // applyRenames moves the directories into the backup. It is idempotent.
 //
 //	crash between rename and sync: the directory is in one of the two places; a rerun finds out which.
-func (t *Tx) applyRenames() error { return t.moveDirs(false) }
+func (t *Tx) applyRenames() error { return t.moveDirs(intoBackup) }
 
 // renameBack is the inverse of applyRenames.
-func (t *Tx) renameBack() error { return t.moveDirs(true) }
+func (t *Tx) renameBack() error { return t.moveDirs(outOfBackup) }
+
+// The directions of moveDirs.
+const intoBackup, outOfBackup = false, true
+
+// locateDir tells whether the directory of r exists in the store, and whether it exists in the
+// backup.
+func (t *Tx) locateDir(r Rename) (inStore, inBackup bool, err error) {
+	inStore, storeErr := base.Exists(t.fs, t.abs(r.Path))
+	inBackup, backupErr := base.Exists(t.fs, t.abs(r.Backup))
+	return inStore, inBackup, cmp.Or(storeErr, backupErr)
+}
 
 // moveDirs renames each directory of Renames into the backup, or out of it if back is set. It skips
 // the rename if an earlier run has done it.
 func (t *Tx) moveDirs(back bool) error {
 	for _, r := range t.J.Renames {
 		p, b := t.abs(r.Path), t.abs(r.Backup)
-		there, err := base.Exists(t.fs, p)
-		moved, e := base.Exists(t.fs, b)
-		if err := cmp.Or(err, e); err != nil {
+		inStore, inBackup, err := t.locateDir(r)
+		if err != nil {
 			return err
 		}
-		if there && moved {
+		if inStore && inBackup {
 			// PD was started after a crash and has made a new directory.
 			if err := t.setRecreatedDirAside(p); err != nil {
 				return err
 			}
-			there = false
+			inStore = false
 		}
-		from, to := p, b
-		if back {
-			from, to = b, p
-		}
-		switch {
-		case !there && !moved:
+		if !inStore && !inBackup {
 			return t.changedError(p, "the directory is missing, and it is not in the backup")
-		case moved == back:
+		}
+		from, to, pending := p, b, inStore
+		if back {
+			from, to, pending = b, p, inBackup
+		}
+		if pending {
 			if err := t.fs.Rename(from, to); err != nil {
 				return base.IO("rename to", to, err)
 			}
@@ -198,13 +217,13 @@ func (t *Tx) moveDirs(back bool) error {
 func (t *Tx) checkWitness() error {
 	for _, w := range t.J.Witness {
 		p := t.abs(w.Path)
-		now, err := base.ReadFile(t.fs, p)
+		content, err := base.ReadFile(t.fs, p)
 		if err != nil {
 			return err
 		}
-		if string(now) != w.Content {
+		if string(content) != w.Content {
 			return t.changedError(p, "it holds %q, before the repair it held %q",
-				strings.TrimSpace(string(now)), strings.TrimSpace(w.Content))
+				strings.TrimSpace(string(content)), strings.TrimSpace(w.Content))
 		}
 	}
 	return nil
@@ -218,12 +237,11 @@ func (t *Tx) checkRenames() error {
 	}
 	for _, r := range t.J.Renames {
 		p, b := t.abs(r.Path), t.abs(r.Backup)
-		there, err := base.Exists(t.fs, p)
-		moved, e := base.Exists(t.fs, b)
-		if err := cmp.Or(err, e); err != nil {
+		inStore, inBackup, err := t.locateDir(r)
+		if err != nil {
 			return err
 		}
-		if !there || !moved {
+		if !inStore || !inBackup {
 			continue
 		}
 		// If both directories have the same content, a crash has interrupted the rename.
@@ -340,7 +358,7 @@ func (t *Tx) setRecreatedFileAside(moved string) (string, error) {
 	if there, err := base.Exists(t.fs, p); err != nil || !there {
 		return "", err
 	}
-	now, err := base.ReadFile(t.fs, p)
+	content, err := base.ReadFile(t.fs, p)
 	if err != nil {
 		return "", err
 	}
@@ -348,10 +366,10 @@ func (t *Tx) setRecreatedFileAside(moved string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if bytes.Equal(now, old) {
+	if bytes.Equal(content, old) {
 		return "", nil
 	}
-	kept, err := t.backUpRecreatedFile(p, now)
+	kept, err := t.backUpRecreatedFile(p, content)
 	if err != nil {
 		return "", err
 	}

@@ -19,6 +19,8 @@ type stopNote struct {
 // Note records why a run stopped. It ignores its own errors, because nothing depends on the note
 // and the error of the run matters more.
 func (t *Tx) Note(why error) {
+	// If the file system has refused to go on, as after an interrupt, record the cause of that.
+	// Unwind then lets it write the note.
 	if cause := progress.Refused(t.fs); cause != nil {
 		why = cause
 	}
@@ -32,7 +34,7 @@ func (t *Tx) Note(why error) {
 // Stopped returns the error that Note recorded last, or "" if there is none that can be read.
 func (t *Tx) Stopped() string {
 	var n stopNote
-	if readJSON(t.fs, t.fs.PathJoin(t.backup, stopFile), &n) != nil {
+	if err := readJSON(t.fs, t.fs.PathJoin(t.backup, stopFile), &n); err != nil {
 		return ""
 	}
 	return n.Error

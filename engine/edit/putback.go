@@ -28,15 +28,19 @@ func (t *Tx) PutBack(path string) error {
 		return base.IO("copy to", t.Staged(path), err)
 	}
 	// Add registers the copy for publishing. If the store has no file at path, that is all.
-	if err := t.Add(path, path); err != nil || t.isOnlyInView(path) {
+	if err := t.Add(path, path); err != nil {
 		return err
+	}
+	if t.isOnlyInView(path) {
+		return nil
 	}
 	if err := t.Save(path); err != nil {
 		return err
 	}
 	// Log is the journal's way to replace a file, even one that is no log: undo then restores the
-	// saved file. "" says that no engine would create a successor of this file.
-	return t.Log(path, "")
+	// saved file.
+	const noNextLog = ""
+	return t.Log(path, noNextLog)
 }
 
 // isOnlyInView tells whether the view has a found file for path (Shows), and the store itself has
@@ -55,6 +59,9 @@ func (t *Tx) needsNoSaving(path string) bool {
 	if !t.view.Shows(path) {
 		return false
 	}
+	if t.isOnlyInView(path) {
+		return true
+	}
 	r, err := t.rel(path)
-	return t.isOnlyInView(path) || err == nil && t.findSaved(r) != nil
+	return err == nil && t.findSaved(r) != nil
 }

@@ -29,8 +29,12 @@ func (t *Tx) keepReplaced() error {
 			paths = append(paths, t.abs(s.Path))
 		}
 	}
-	if left, err := base.Existing(t.fs, paths); len(left) == 0 || err != nil {
+	left, err := base.Existing(t.fs, paths)
+	if err != nil {
 		return err
+	}
+	if len(left) == 0 {
+		return nil
 	}
 	return writeJSON(t.fs, t.fs.PathJoin(t.dir, replacedPrefix+t.J.PlanID), t.J.Replaced)
 }
@@ -49,17 +53,23 @@ func Replaced(fs base.FS, dataDir string) (out []manifest.Replaced, err error) {
 			continue
 		}
 		var r manifest.Replaced
-		if err := readJSON(fs, fs.PathJoin(dataDir, name), &r); err == nil {
-			out = append(out, r)
-		} else if !base.Unreadable(err) {
+		err := readJSON(fs, fs.PathJoin(dataDir, name), &r)
+		if base.Unreadable(err) {
+			continue // ignore a damaged list
+		}
+		if err != nil {
 			return nil, err
 		}
+		out = append(out, r)
 	}
 	edits, err := List(fs, dataDir)
+	if err != nil {
+		return out, err
+	}
 	for _, t := range edits {
 		if t.J.Replaced != nil && (t.J.State == Done || t.J.State == Published) {
 			out = append(out, *t.J.Replaced)
 		}
 	}
-	return out, err
+	return out, nil
 }

@@ -48,20 +48,26 @@ func (t *Tx) reserveSpace() error {
 		if st, err := t.fs.Stat(p); err == nil && st.Size() >= need {
 			continue
 		}
-		// File systems that compress would store zeros in no space.
-		b, x := make([]byte, need), uint64(1)
-		for i := range b {
-			x = x*6364136223846793005 + 1442695040888963407
-			b[i] = byte(x >> 56)
-		}
-		if err := base.WriteFileSync(t.fs, p, b, t.fs.PathDir(p)); err != nil {
+		if err := base.WriteFileSync(t.fs, p, pseudoRandomBytes(need),
+			t.fs.PathDir(p)); err != nil {
 			return err
 		}
-		need = undoSlack
+		need = undoSlack // the further reserves need no room for the journal
 	}
 	return nil
 }
 
+// pseudoRandomBytes returns n bytes that a file system cannot compress. Zeros might take no space.
+func pseudoRandomBytes(n int64) []byte {
+	b, x := make([]byte, n), uint64(1)
+	for i := range b {
+		x = x*6364136223846793005 + 1442695040888963407
+		b[i] = byte(x >> 56)
+	}
+	return b
+}
+
+// reservePaths returns the reserve of the backup, and then those on other file systems.
 func (t *Tx) reservePaths() []string {
 	out := []string{t.fs.PathJoin(t.backup, reserveFile)}
 	for _, b := range t.J.Beside {

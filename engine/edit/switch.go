@@ -26,12 +26,17 @@ func (s *Switch) oldContent() string {
 
 // compareContent tells whether the file has its old or its new content now; both are false if it
 // has another one.
-func (s *Switch) compareContent(t *Tx) (isOld, isNew bool, now []byte, err error) {
-	now, err = base.ReadFile(t.fs, t.abs(s.Path))
+func (s *Switch) compareContent(t *Tx) (isOld, isNew bool, content []byte, err error) {
+	content, err = base.ReadFile(t.fs, t.abs(s.Path))
 	if s.Absent && isNotExist(err) {
 		return true, false, nil, nil
 	}
-	return !s.Absent && string(now) == s.oldContent(), string(now) == s.New, now, err
+	if err != nil {
+		return false, false, nil, err
+	}
+	isOld = !s.Absent && string(content) == s.oldContent()
+	isNew = string(content) == s.New
+	return isOld, isNew, content, nil
 }
 
 // Replace stages new content for a small file that is switched at the end of publishing.
@@ -56,8 +61,11 @@ func (t *Tx) Replace(path string, content []byte) error {
 		return err
 	}
 	s.Path, err = t.rel(path)
+	if err != nil {
+		return err
+	}
 	t.J.Switches = append(t.J.Switches, s)
-	return err
+	return nil
 }
 
 // switchBack restores the old content of a file, if possible by a hard link: that needs no space.
@@ -69,9 +77,13 @@ func (t *Tx) switchBack(s Switch) error {
 	if saved := t.findSaved(s.Path); saved != nil {
 		kept := t.abs(saved.Backup)
 		old, err := base.ReadFile(t.fs, kept)
-		if err == nil && string(old) == s.oldContent() && t.link(kept, p+StagedSuffix) == nil {
-			return base.RenameSync(t.fs, p+StagedSuffix, p)
+		backupIntact := err == nil && string(old) == s.oldContent()
+		if backupIntact {
+			if err := t.link(kept, p+StagedSuffix); err == nil {
+				return base.RenameSync(t.fs, p+StagedSuffix, p)
+			}
 		}
 	}
+	// Without a link, write the old content from the journal.
 	return base.ReplaceFile(t.fs, p, StagedSuffix, []byte(s.oldContent()), p)
 }

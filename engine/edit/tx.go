@@ -214,15 +214,23 @@ func (t *Tx) Staged(final string) string { return final + StagedSuffix }
 // of like.
 func (t *Tx) Add(final, like string) error {
 	like, err := t.view.Real(like)
-	if err == nil {
-		err = t.fs.CopyAttrs(final+StagedSuffix, like)
-	}
 	if err != nil {
 		return err
 	}
+	if err := t.fs.CopyAttrs(final+StagedSuffix, like); err != nil {
+		return err
+	}
+	return t.addCreated(final)
+}
+
+// addCreated adds a path to Journal.Created.
+func (t *Tx) addCreated(final string) error {
 	r, err := t.rel(final)
+	if err != nil {
+		return err
+	}
 	t.J.Created = append(t.J.Created, r)
-	return err
+	return nil
 }
 
 // Link stages an existing file by a hard link. It copies the file if a link is not possible. It
@@ -230,7 +238,14 @@ func (t *Tx) Add(final, like string) error {
 // remains.
 func (t *Tx) Link(path, final, like string) (copied bool, err error) {
 	staged := final + StagedSuffix
-	if r, err := t.rel(path); err != nil || r == path || t.link(path, staged) != nil {
+	relative, relErr := t.rel(path)
+	inDataDir := relErr == nil && relative != path
+	linked := false
+	if inDataDir {
+		linkErr := t.link(path, staged)
+		linked = linkErr == nil
+	}
+	if !linked {
 		if err := t.copyFile(path, staged); err != nil {
 			return true, err
 		}
@@ -244,9 +259,7 @@ func (t *Tx) Link(path, final, like string) (copied bool, err error) {
 	if err := errors.Join(f.Sync(), f.Close()); err != nil {
 		return false, base.IO("sync", staged, err)
 	}
-	r, err := t.rel(final)
-	t.J.Created = append(t.J.Created, r)
-	return false, err
+	return false, t.addCreated(final)
 }
 
 // Save makes a hard link in the backup of a file that the edit stops referring to. Then undo still
@@ -281,12 +294,18 @@ func (t *Tx) Save(path string) error {
 
 // MoveAway saves a file that publishing removes from its place. Undo puts the file back.
 func (t *Tx) MoveAway(path string) error {
-	if err := t.Save(path); err != nil || t.isOnlyInView(path) {
+	if err := t.Save(path); err != nil {
 		return err
 	}
+	if t.isOnlyInView(path) {
+		return nil // the store has no file to remove
+	}
 	r, err := t.rel(path)
+	if err != nil {
+		return err
+	}
 	t.J.Moved = append(t.J.Moved, r)
-	return err
+	return nil
 }
 
 // applyMoves removes the files of Moved from their place. It is idempotent.
@@ -379,9 +398,13 @@ func (t *Tx) Publish() error {
 			if err := t.fs.Rename(final+StagedSuffix, final); err != nil {
 				return base.IO("rename to", final, err)
 			}
-		} else if ok, err := base.Exists(t.fs, final); err != nil {
+			continue
+		}
+		published, err := base.Exists(t.fs, final)
+		if err != nil {
 			return err
-		} else if !ok {
+		}
+		if !published {
 			return &base.Error{Class: base.ErrPlanMismatch, Op: "publish", Path: final,
 				Reason: "both the staged file and the final one are missing",
 				Advice: advice.Say("`undo %D`", t.dir)}
@@ -445,7 +468,7 @@ func (t *Tx) Check() error {
 		return err
 	}
 	for _, s := range t.J.Switches {
-		isOld, isNew, now, err := s.compareContent(t)
+		isOld, isNew, content, err := s.compareContent(t)
 		if err != nil {
 			return err
 		}
@@ -454,7 +477,7 @@ func (t *Tx) Check() error {
 				Path: t.abs(s.Path),
 				Reason: fmt.Sprintf("it holds %q; before the repair it held %q, after it %q: "+
 					"TiKV or another tool has changed the store since",
-					bytes.TrimSpace(now), strings.TrimSpace(s.oldContent()),
+					bytes.TrimSpace(content), strings.TrimSpace(s.oldContent()),
 					strings.TrimSpace(s.New)),
 				Advice: advice.Words("the saved files are in " + t.backup)}
 		}

@@ -40,11 +40,17 @@ func (t *Tx) MayUndo() error {
 			Reason: "a discard has begun: the backup is incomplete",
 			Advice: advice.Say("`discard %D`", t.dir)}
 	}
-	if err := t.CheckUndo(); err != nil || t.J.Unfenced {
+	if err := t.CheckUndo(); err != nil {
 		return err
 	}
+	if t.J.Unfenced {
+		return nil
+	}
 	f, err := engine.ReadFence(t.fs, t.dir)
-	return cmp.Or(err, t.refuseOtherFence(f))
+	if err != nil {
+		return err
+	}
+	return t.refuseOtherFence(f)
 }
 
 // BeginUndo, Restore and EndUndo are the steps of Undo, for the stores of a cluster, which take
@@ -92,8 +98,11 @@ func (t *Tx) EndUndo() error { return t.removeFenceRestoringMark() }
 // filled the disk.
 func (t *Tx) freeStaged() error {
 	f, err := engine.ReadFence(t.fs, t.dir)
-	if err != nil || t.J.State != Begun || f == nil || f.PlanID != t.J.PlanID {
+	if err != nil {
 		return err
+	}
+	if t.J.State != Begun || f == nil || f.PlanID != t.J.PlanID {
+		return nil
 	}
 	return t.removeStaged()
 }
@@ -130,11 +139,12 @@ func (t *Tx) restoreSavedFiles() error {
 func (t *Tx) switchAllBack() error {
 	for _, s := range slices.Backward(t.J.Switches) {
 		isOld, _, _, err := s.compareContent(t)
-		switch {
-		case err != nil:
-		case isOld:
+		if err != nil {
+			return err
+		}
+		if isOld { // an earlier run may have stopped before the sync
 			err = base.SyncDir(t.fs, t.fs.PathDir(t.abs(s.Path)))
-		default:
+		} else {
 			err = t.switchBack(s)
 		}
 		if err != nil {
@@ -156,8 +166,11 @@ func (t *Tx) CheckUndo() error {
 // Then it does not check the store, which may have changed since.
 func (t *Tx) verifyUndo(verify func() error) error {
 	f, err := engine.ReadFence(t.fs, t.dir)
-	if err != nil || f == nil || !f.Ours || f.PlanID != t.J.PlanID {
+	if err != nil {
 		return err
+	}
+	if !t.isOwnFence(f) {
+		return nil
 	}
 	// After the last step of the undo, a start that the fence stopped may have overwritten
 	// last_tikv.toml.
@@ -185,7 +198,7 @@ func (t *Tx) Fence() error {
 	if err != nil {
 		return err
 	}
-	if f != nil && f.Ours && f.PlanID == t.J.PlanID {
+	if t.isOwnFence(f) {
 		// The run that wrote the fence may have ended before it was durable.
 		return base.SyncDir(t.fs, t.dir)
 	}
@@ -204,6 +217,11 @@ func (t *Tx) Fence() error {
 	return engine.TakeOverMark(t.fs, t.dir, t.J.PlanID)
 }
 
+// isOwnFence tells whether f, which may be nil, is the fence of this edit.
+func (t *Tx) isOwnFence(f *engine.Fence) bool {
+	return f != nil && f.Ours && f.PlanID == t.J.PlanID
+}
+
 // refuseOtherFence refuses if f is the fence of another repair.
 func (t *Tx) refuseOtherFence(f *engine.Fence) error {
 	if f == nil || !f.Ours || f.PlanID == t.J.PlanID {
@@ -218,8 +236,11 @@ func (t *Tx) refuseOtherFence(f *engine.Fence) error {
 // file takes the place of the fence.
 func (t *Tx) removeFenceRestoringMark() error {
 	f, err := engine.ReadFence(t.fs, t.dir)
-	if err != nil || f == nil || !f.Ours || f.PlanID != t.J.PlanID {
+	if err != nil {
 		return err
+	}
+	if !t.isOwnFence(f) {
+		return nil
 	}
 	if !t.J.ForeignPanicMark {
 		return engine.RemoveFence(t.fs, t.dir, t.J.PlanID)
@@ -353,11 +374,15 @@ func (t *Tx) remove(p string) error {
 // of a discard.
 func List(fs base.FS, dataDir string) ([]*Tx, error) {
 	root := fs.PathJoin(dataDir, BackupRoot)
-	if st, err := fs.Stat(root); isNotExist(err) || err == nil && !st.IsDir() {
-		// a file with this name is the program itself, copied into the data directory
+	st, err := fs.Stat(root)
+	if isNotExist(err) {
 		return nil, nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, base.IO("stat", root, err)
+	}
+	if !st.IsDir() {
+		return nil, nil // the program itself has this name, and may have been copied here
 	}
 	names, err := fs.List(root)
 	if err != nil {
@@ -370,15 +395,16 @@ func List(fs base.FS, dataDir string) ([]*Tx, error) {
 			continue
 		}
 		t, err := Open(fs, dataDir, n)
-		if errors.Is(err, os.ErrNotExist) ||
-			(errors.Is(err, base.ErrPlanMismatch) && !hasJournal(fs, dataDir, n)) {
-			t, err = newTx(fs, dataDir, n), nil
+		switch {
+		case errors.Is(err, os.ErrNotExist),
+			errors.Is(err, base.ErrPlanMismatch) && !hasJournal(fs, dataDir, n):
+			// There is no journal, so the state stays empty.
+			t = newTx(fs, dataDir, n)
 			t.J.PlanID = n
-		}
-		if errors.Is(err, base.ErrCorrupt) {
+		case errors.Is(err, base.ErrCorrupt):
 			t = newTx(fs, dataDir, n)
 			t.J.PlanID, t.J.State = n, Unreadable
-		} else if err != nil {
+		case err != nil:
 			return nil, err
 		}
 		out = append(out, t)
