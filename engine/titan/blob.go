@@ -111,14 +111,15 @@ func parseHeader(path string, b []byte) (header, error) {
 	if h.version == 3 {
 		h.blockSize = binary.LittleEndian.Uint64(b[12:])
 	}
+	powerOfTwo := h.blockSize&(h.blockSize-1) == 0   // or 0
+	tooSmall := h.blockSize > 0 && h.blockSize < 512 // a file system has no smaller blocks
 	switch {
 	case h.flags&^flagDict != 0:
 		return header{}, base.Unsupportedf(path, "blob file has unknown flags %#x", h.flags)
 	case h.flags&flagDict != 0:
 		return header{}, base.Unsupportedf(path, "blob file is compressed with a dictionary "+
 			"(zstd-dict-size)")
-	case h.blockSize > maxRecord || h.blockSize&(h.blockSize-1) != 0 ||
-		h.blockSize > 0 && h.blockSize < 512: // a file system has no smaller blocks
+	case h.blockSize > maxRecord || !powerOfTwo || tooSmall:
 		return header{}, base.Corruptf(path, 12, "block size %d is not plausible", h.blockSize)
 	}
 	return h, nil
@@ -178,20 +179,30 @@ var zstdDecoder = sync.OnceValues(func() (*zstd.Decoder, error) {
 // errCompression marks a compression that the tool refuses by name.
 var errCompression = errors.New("compression is not supported")
 
+// The compression types of a record.
+const (
+	compressionNone         = 0
+	compressionSnappy       = 1
+	compressionLZ4          = 4
+	compressionLZ4HC        = 5
+	compressionZSTD         = 7
+	compressionZSTDNotFinal = 0x40
+)
+
 // decompress unpacks a payload in RocksDB's compress format 2: a varint32 with the unpacked size
 // stands before the stream, except for snappy, which has its own (tikv/rocksdb 8.10.tikv
 // util/compression.h).
 func decompress(typ byte, b []byte) ([]byte, error) {
 	switch typ {
-	case 0: // none
+	case compressionNone:
 		return b, nil
-	case 1: // snappy
+	case compressionSnappy:
 		n, err := snappy.DecodedLen(b)
 		if err != nil || n > maxRecord || n > 64*len(b)+64 {
 			return nil, fmt.Errorf("snappy stream of %d bytes claims %d (%v)", len(b), n, err)
 		}
 		return snappy.Decode(nil, b)
-	case 4, 5, 7, 0x40: // LZ4, LZ4HC, and the two codes of zstd
+	case compressionLZ4, compressionLZ4HC, compressionZSTD, compressionZSTDNotFinal:
 	default:
 		return nil, fmt.Errorf("type %d: %w", typ, errCompression)
 	}
@@ -204,13 +215,13 @@ func decompress(typ byte, b []byte) ([]byte, error) {
 	// algorithm. LZ4 extends a match by 255 bytes per byte; zstd's smallest block of 4 bytes
 	// unpacks to 128 KiB.
 	limit := uint64(len(b))*255 + 64
-	if typ == 7 || typ == 0x40 { // zstd
+	if typ == compressionZSTD || typ == compressionZSTDNotFinal {
 		limit = (uint64(len(b))/4 + 1) << 17
 	}
 	if size > limit {
 		return nil, fmt.Errorf("%d bytes cannot unpack to %d", len(b), size)
 	}
-	if typ == 4 || typ == 5 { // LZ4
+	if typ == compressionLZ4 || typ == compressionLZ4HC {
 		out := make([]byte, size)
 		n, err := lz4.UncompressBlock(b, out)
 		if err != nil || uint64(n) != size {
@@ -219,7 +230,9 @@ func decompress(typ byte, b []byte) ([]byte, error) {
 		return out, nil
 	}
 	var fh zstd.Header
-	if err := fh.Decode(b); err != nil || fh.Skippable || fh.HasFCS && fh.FrameContentSize != size {
+	err := fh.Decode(b)
+	statesOtherSize := fh.HasFCS && fh.FrameContentSize != size
+	if err != nil || fh.Skippable || statesOtherSize {
 		return nil, fmt.Errorf("zstd frame does not hold %d bytes (%v)", size, err)
 	}
 	dec, err := zstdDecoder()

@@ -48,8 +48,8 @@ func (m *Manifest) Sorted() []File {
 	})
 }
 
-// LoadManifest reads the MANIFEST that <dir>/CURRENT names. Without both the result is nil: Titan
-// was never on.
+// LoadManifest reads the MANIFEST that <dir>/CURRENT names. If dir has no CURRENT, no MANIFEST
+// and no blob file, Titan was never on, and the result is nil.
 func LoadManifest(fs base.FS, dir string) (*Manifest, error) {
 	current := fs.PathJoin(dir, "CURRENT")
 	if ok, err := base.Exists(fs, current); err != nil {
@@ -95,10 +95,10 @@ func ParseManifest(path string, b []byte) (*Manifest, error) {
 		}
 		return nil
 	})
-	m.Torn = torn
 	if err != nil {
 		return nil, err
 	}
+	m.Torn = torn
 	return m, nil
 }
 

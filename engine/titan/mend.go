@@ -24,7 +24,8 @@ func Salvage(fs base.FS, dir string) (*Store, error) {
 	for _, name := range names {
 		digits, isBlob := strings.CutSuffix(name, ".blob")
 		var n uint64
-		if _, err := fmt.Sscanf(digits, "%d", &n); !isBlob || err != nil {
+		_, err := fmt.Sscanf(digits, "%d", &n)
+		if !isBlob || err != nil {
 			continue
 		}
 		m.NextNumber = max(m.NextNumber, n+1)
@@ -32,7 +33,7 @@ func Salvage(fs base.FS, dir string) (*Store, error) {
 		if err != nil && !base.Unreadable(err) {
 			return nil, err
 		}
-		m.Files[n] = f
+		m.Files[n] = f // a damaged file is live, too
 	}
 	return s, nil
 }
@@ -75,19 +76,23 @@ func (s *Store) FindDamage() (map[uint64]bool, error) {
 	bad := map[uint64]bool{}
 	for _, f := range s.manifest.Sorted() {
 		err := s.Walk(f.Number, func(int64, int64, []byte, []byte) error { return nil })
-		if err != nil && !base.Unreadable(err) {
+		if err == nil {
+			continue
+		}
+		if !base.Unreadable(err) {
 			return nil, err
 		}
-		gone := func(g File) bool { return g.Number == f.Number }
-		if err != nil && !slices.ContainsFunc(s.Missing, gone) {
+		if !containsFile(s.Missing, f.Number) {
 			s.Missing = append(s.Missing, f)
 		}
-		if err != nil {
-			bad[f.Number], s.damage[f.Number] = true, err
-		}
+		bad[f.Number], s.damage[f.Number] = true, err
 	}
 	s.ReadDamaged = true
 	return bad, nil
+}
+
+func containsFile(files []File, number uint64) bool {
+	return slices.ContainsFunc(files, func(f File) bool { return f.Number == number })
 }
 
 // Records returns the records of a new MANIFEST that names the live files, without the missing
@@ -98,8 +103,7 @@ func (m *Manifest) Records(missing []File, number uint64) [][]byte {
 		b := binary.AppendUvarint([]byte{tagNextFileNumber}, max(m.NextNumber, number+1))
 		b = binary.AppendUvarint(append(b, tagColumnFamily), uint64(cf))
 		for _, f := range m.Sorted() {
-			gone := func(g File) bool { return g.Number == f.Number }
-			if f.CF != cf || slices.ContainsFunc(missing, gone) {
+			if f.CF != cf || containsFile(missing, f.Number) {
 				continue
 			}
 			if !f.HasMeta {

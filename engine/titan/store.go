@@ -26,7 +26,8 @@ type Store struct {
 	fs       base.FS
 	dir      string
 	manifest *Manifest
-	// Missing are the live blob files that were not there at Open.
+	// Missing are the live blob files that were not there at Open. FindDamage adds the damaged
+	// ones.
 	Missing []File
 	// Unnamed counts the blob files that the MANIFEST does not name. Titan deletes them.
 	Unnamed int
@@ -220,12 +221,14 @@ func (s *Store) acquire(number uint64) (*handle, error) {
 func (s *Store) release(h *handle) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if h.refs--; h.refs == 0 && h.elem == nil {
+	h.refs--
+	if h.refs == 0 && h.elem == nil {
 		h.f.Close()
 	}
 }
 
-// load opens a blob file, and checks its header, footer and size.
+// load opens a blob file, and checks its header, footer and size. Damage in these is no error:
+// load notes it in handle.damage.
 func (s *Store) load(file File) (_ *handle, err error) {
 	path := s.Path(file.Number)
 	f, err := s.fs.Open(path, vfs.RandomReadsOption)
@@ -258,11 +261,13 @@ func (s *Store) load(file File) (_ *handle, err error) {
 // readEnds reads the header and the footer. h.end is the size of the file at first.
 func (h *handle) readEnds() error {
 	size := h.end
-	head := make([]byte, min(20, size))
+	const longestHeader = 20
+	head := make([]byte, min(longestHeader, size))
 	err := readAt(h.f, h.path, head, 0)
-	if err == nil {
-		h.header, err = parseHeader(h.path, head)
+	if err != nil {
+		return err
 	}
+	h.header, err = parseHeader(h.path, head)
 	if err != nil {
 		return err
 	}
@@ -274,10 +279,12 @@ func (h *handle) readEnds() error {
 	if err := readAt(h.f, h.path, foot, size-footerSize); err != nil {
 		return err
 	}
-	if h.hasMeta, err = parseFooter(h.path, size-footerSize, foot); err == nil {
-		h.end = size - footerSize
+	h.hasMeta, err = parseFooter(h.path, size-footerSize, foot)
+	if err != nil {
+		return err
 	}
-	return err
+	h.end = size - footerSize
+	return nil
 }
 
 // Walk calls fn with every record of a live blob file, in file order, checking each checksum; size
@@ -379,11 +386,14 @@ func (w *window) checkPadding(from, to int64) error {
 		return nil
 	}
 	b, err := w.read(from, min(to-from, recordHeader))
-	if err == nil && !allZero(b) {
-		err = base.Corruptf(w.h.path, from, "there is data where the block size %d of the header "+
+	if err != nil {
+		return err
+	}
+	if !allZero(b) {
+		return base.Corruptf(w.h.path, from, "there is data where the block size %d of the header "+
 			"leaves a gap", w.h.header.blockSize)
 	}
-	return err
+	return nil
 }
 
 // firstRecord is where the records start: padding to block_size follows the header as well.

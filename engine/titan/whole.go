@@ -17,11 +17,20 @@ func (m *Manifest) Whole(fs base.FS, dir string, want File) (bool, error) {
 	if base.Unreadable(err) {
 		return false, nil
 	}
-	// Titan frees records of an aligned file by punching holes. So the count and the keys can only
-	// be compared for a file without alignment.
-	exact := want.HasMeta && want.BlockSize == 0
-	return err == nil && f.Size == want.Size && (!exact || f.Entries == want.Entries &&
-		bytes.Equal(f.Smallest, want.Smallest) && bytes.Equal(f.Largest, want.Largest)), err
+	if err != nil {
+		return false, err
+	}
+	if f.Size != want.Size {
+		return false, nil
+	}
+	// Only the size can be compared in two cases: an old MANIFEST has no count and no keys, and
+	// Titan frees records of an aligned file by punching holes.
+	aligned := want.BlockSize != 0
+	if !want.HasMeta || aligned {
+		return true, nil
+	}
+	sameKeys := bytes.Equal(f.Smallest, want.Smallest) && bytes.Equal(f.Largest, want.Largest)
+	return f.Entries == want.Entries && sameKeys, nil
 }
 
 // Name is the name of the blob file.
