@@ -30,8 +30,9 @@ type Options struct {
 	// State replaces the version that CURRENT and the MANIFEST describe. It is for an edited
 	// version that is staged and not yet published.
 	State *manifest.State
-	// Spill is where records of the logs go when they exceed its limit. Without a directory all
-	// records stay in memory.
+	// Spill names a directory for temporary SSTs. If the log records of a family take more than
+	// half of Spill.Limit, they are "spilled": moved there. Without a directory all records stay in
+	// memory.
 	Spill Spill
 	// Stop is called regularly while the logs are replayed; its error ends the replay. It may be
 	// nil.
@@ -197,30 +198,7 @@ func Open(fs base.FS, dir string, o Options) (*DB, error) {
 		}
 		db.witness = st.Witness(names)
 	}
-	// Replay the logs. With LogsWhole, salvage at once: take every readable record, also after
-	// damage. Otherwise follow RocksDB's rules first.
-	//
-	// If RocksDB would refuse the logs, replay again as a salvage. The exception is LogsCut, which
-	// asks for the state before the damage. That state exists (CanEnd) if no column family has
-	// flushed later records.
-	db.Salvaged = o.Logs == LogsWhole
-	rep, err := db.replay(byID, o.Stop, db.Salvaged, nil)
-	if err == nil && !db.Salvaged && rep.Refused() && !(o.Logs == LogsCut && rep.CanEnd()) {
-		db.Salvaged = true
-		rep, err = db.replay(byID, o.Stop, true, nil)
-	}
-	if err == nil && !db.Salvaged && o.Logs == LogsCut && rep.Hole() != nil {
-		// A hole is a place where records are missing, and after which the replay has continued.
-		// The view then has apply states that are newer than the rows. So replay again, up to the
-		// hole. If a family has tables from after the hole (Ahead), salvage instead. Keep the
-		// problems of the first replay, which has read past the hole.
-		found, in := rep.Problems, db.replayInput()
-		db.Salvaged = len(in.Ahead(rep.Hole().Log)) > 0
-		rep, err = db.replay(byID, o.Stop, db.Salvaged, rep.Hole())
-		if err == nil {
-			rep.Problems = found
-		}
-	}
+	rep, err := db.replayAsAsked(byID, o)
 	if err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
@@ -234,19 +212,62 @@ func Open(fs base.FS, dir string, o Options) (*DB, error) {
 	}
 	// Only the replayed logs can show that a readable MANIFEST has lost its last records. Then open
 	// again, with a version that is rebuilt from the tables.
-	if o.Manifest == ManifestMended && o.State == nil {
-		if mended, err := db.detectLostManifestEnd(); mended != nil || err != nil {
-			if err = errors.Join(err, db.Close()); err != nil {
-				return nil, err
-			}
-			o.Manifest = ManifestIgnored
-			if db, err = Open(fs, dir, o); err == nil {
-				db.Mended = mended
-			}
-			return db, err
-		}
+	if o.Manifest != ManifestMended || o.State != nil {
+		return db, nil
 	}
-	return db, nil
+	damage, err := db.detectLostManifestEnd()
+	if err != nil {
+		return nil, errors.Join(err, db.Close())
+	}
+	if damage == nil {
+		return db, nil
+	}
+	if err := db.Close(); err != nil {
+		return nil, err
+	}
+	o.Manifest = ManifestIgnored
+	rebuilt, err := Open(fs, dir, o)
+	if err != nil {
+		return nil, err
+	}
+	rebuilt.Mended = damage
+	return rebuilt, nil
+}
+
+// replayAsAsked replays the logs as o.Logs asks, and sets db.Salvaged. With LogsWhole it salvages
+// at once: it takes every readable record, also after damage. Otherwise it follows RocksDB's rules
+// first, and may then replay a second time.
+func (db *DB) replayAsAsked(cfs map[uint32]*CF, o Options) (*wal.Report, error) {
+	db.Salvaged = o.Logs == LogsWhole
+	first, err := db.replay(cfs, o.Stop, db.Salvaged, nil)
+	if err != nil {
+		return nil, err
+	}
+	if db.Salvaged {
+		return first, nil
+	}
+	// If RocksDB would refuse the logs, salvage them. The exception is LogsCut, which asks for the
+	// state before the damage. That state exists (CanEnd) if no family has flushed later records.
+	endsAtDamage := o.Logs == LogsCut && first.CanEnd()
+	if first.Refused() && !endsAtDamage {
+		db.Salvaged = true
+		return db.replay(cfs, o.Stop, db.Salvaged, nil)
+	}
+	hole := first.Hole()
+	if o.Logs != LogsCut || hole == nil {
+		return first, nil
+	}
+	// A hole is a place where records are missing, and after which the replay has continued. The
+	// view then has apply states that are newer than the rows. So replay again, up to the hole. If
+	// a family has tables from after the hole (Ahead), salvage instead.
+	in := db.replayInput()
+	db.Salvaged = len(in.Ahead(hole.Log)) > 0
+	second, err := db.replay(cfs, o.Stop, db.Salvaged, hole)
+	if err != nil {
+		return nil, err
+	}
+	second.Problems = first.Problems // the first replay has read past the hole
+	return second, nil
 }
 
 // replay reads the write-ahead logs into the column families. It first removes the records of an
@@ -264,7 +285,9 @@ func (db *DB) replay(cfs map[uint32]*CF, stop func() error, salvage bool, end *w
 		in.End = end
 	}
 	return wal.Replay(db.FS, in, func(r wal.Record) error {
-		if records++; records&4095 == 0 && stop != nil {
+		const stopEvery = 4096
+		records++
+		if records%stopEvery == 0 && stop != nil {
 			if err := stop(); err != nil {
 				return err
 			}

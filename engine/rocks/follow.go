@@ -23,7 +23,7 @@ func (s *passSource) nextBatch() bool {
 		s.follow(s.b)
 	}
 	ok := s.b.Next()
-	if !ok && s.b.Err() == nil {
+	if !ok && s.b.Err() == nil { // the end of the table
 		s.follow(nil)
 		s.follow = nil
 	}
@@ -38,7 +38,9 @@ func (p *Pass) FollowRest() {
 		if s.follow == nil || s.b == nil {
 			continue
 		}
-		for s.b.Until = nil; s.follow != nil && s.b.Err() == nil; {
+		s.b.Until = nil // read ahead beyond the upper bound, too
+		// At the end of the table, nextBatch sets s.follow to nil.
+		for s.follow != nil && s.b.Err() == nil {
 			s.nextBatch()
 		}
 	}

@@ -110,7 +110,8 @@ func (db *DB) isCoveredByWALs(cf string, t *manifest.FileMeta) bool {
 		case next == 0 || l.FirstSeq != next:
 			first = l.FirstSeq
 		}
-		if next = l.LastSeq + 1; first <= from && to < next {
+		next = l.LastSeq + 1
+		if first <= from && to < next {
 			return true
 		}
 	}
@@ -227,7 +228,7 @@ func (db *DB) FindDamage(threads int, good map[uint64]bool) (map[uint64]bool, er
 	defer progress.Begin(db.FS, "reading all SSTs").Reads(size).End()
 	var mu sync.Mutex
 	damaged := map[uint64]bool{}
-	heads := map[*CF]*Heads{}
+	heads := map[*CF]*Heads{} // summaries of the tables' properties, collected on the way
 	g, _ := base.NewGroup(context.Background())
 	g.SetLimit(max(1, threads))
 	for _, cf := range db.cfs {
@@ -263,9 +264,12 @@ func (db *DB) FindDamage(threads int, good map[uint64]bool) (map[uint64]bool, er
 			})
 		}
 	}
-	// The collected heads are complete only if no table was damaged or left out.
-	if err := g.Wait(); err != nil || len(damaged)+len(good) > 0 {
+	if err := g.Wait(); err != nil {
 		return damaged, err
+	}
+	// The collected heads are complete only if no table was damaged or left out.
+	if len(damaged) > 0 || len(good) > 0 {
+		return damaged, nil
 	}
 	for cf, h := range heads { // so that Heads need not read the tables again
 		slices.SortFunc(h.dels, func(a, b *manifest.FileMeta) int {
@@ -287,6 +291,7 @@ func (cf *CF) readForGaps(f *manifest.FileMeta) error {
 	}
 	err = in.Err()
 	in.Close()
-	_, dels := r.RangeDels()
-	return cmp.Or(err, dels, done())
+	_, tombstonesErr := r.RangeDels()
+	releaseErr := done()
+	return cmp.Or(err, tombstonesErr, releaseErr)
 }

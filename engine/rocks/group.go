@@ -109,8 +109,10 @@ func (p *Pass) nextGroup() bool {
 	}
 	// Each part must be complete, and must end before the next part begins.
 	for i := range g {
-		if !p.fillPart(&g[i]) ||
-			(i > 0 && suffix(g[i-1].User(g[i-1].To-1)) >= suffix(g[i].source.user)) {
+		if complete := p.fillPart(&g[i]); !complete {
+			return false
+		}
+		if i > 0 && suffix(g[i-1].User(g[i-1].To-1)) >= suffix(g[i].source.user) {
 			return false
 		}
 	}
@@ -128,6 +130,7 @@ func (p *Pass) fillPart(part *Part) bool {
 		part.Batch, part.From = &s.b.Batch, s.at
 		return part.extend(p.recordsInBounds(s))
 	}
+	// Log records in memory are in no batch, so copy them into one.
 	s.copied.Reset()
 	run, prefix := s.mem.m, s.user[:len(s.user)-groupSuffix]
 	for i := s.mem.i; i < run.Len(); i++ {
@@ -192,7 +195,8 @@ func (p *Pass) takeGroupsOf(s *passSource, take func([]Part) bool) int {
 func (s *passSource) skip(n int) {
 	if s.mem != nil {
 		s.mem.i += n
-		_, _ = s.takeMemRecord(true)
+		const onRecord = true
+		_, _ = s.takeMemRecord(onRecord)
 		return
 	}
 	s.at += n

@@ -148,9 +148,31 @@ func (cf *CF) Heads() (*Heads, error) {
 	ph := progress.Begin(cf.db.FS, "reading the properties of family "+
 		cf.Meta.Name).Items(len(files), "SSTs")
 	defer ph.End()
-	// Each goroutine claims headBatch files at a time. It does not read a table that an earlier
-	// view of the directory has read.
+	// Do not read a table that an earlier view of the directory has read.
 	known := cf.earlierHeads()
+	readHead := func(in *headsReader, i int) error {
+		if b, ok := known.bounds[files[i].Number]; ok {
+			bounds[i], dels[i] = b, known.hasDels(files[i].Number)
+			return nil
+		}
+		head, err := in.read(files[i].FileMeta)
+		if base.Unreadable(err) {
+			lost[i] = err
+			return ph.Did(1)
+		}
+		if err != nil {
+			return err
+		}
+		if err := ph.Did(1); err != nil {
+			return err
+		}
+		dels[i] = head.RangeDels
+		if cf.db.bound != nil {
+			bounds[i] = cf.db.bound(head.Values)
+		}
+		return nil
+	}
+	// Each goroutine claims headBatch files at a time.
 	var next atomic.Int64
 	g, _ := base.NewGroup(context.Background())
 	for range min(headReaders, (len(files)+headBatch-1)/headBatch) {
@@ -159,24 +181,9 @@ func (cf *CF) Heads() (*Heads, error) {
 			for {
 				end := next.Add(headBatch)
 				for i := int(end - headBatch); i < min(int(end), len(files)); i++ {
-					if b, ok := known.bounds[files[i].Number]; ok {
-						bounds[i], dels[i] = b, known.hasDels(files[i].Number)
-						continue
-					}
-					head, err := in.read(files[i].FileMeta)
-					if base.Unreadable(err) {
-						lost[i], err = err, nil
-					}
-					if err == nil {
-						err = ph.Did(1)
-					}
-					if err != nil {
+					if err := readHead(in, i); err != nil {
 						next.Store(int64(len(files))) // stops the other goroutines
 						return err
-					}
-					dels[i] = head.RangeDels
-					if lost[i] == nil && cf.db.bound != nil {
-						bounds[i] = cf.db.bound(head.Values)
 					}
 				}
 				if int(end) >= len(files) {
@@ -258,6 +265,7 @@ type headsReader struct {
 
 func newHeadsReader(cf *CF) *headsReader {
 	db := cf.db
+	// Join a dummy name and cut it off again. That saves a PathJoin for each table.
 	dir, _ := strings.CutSuffix(db.FS.PathJoin(db.Dir, "x"), "x")
 	return &headsReader{cf: cf, in: sst.NewHeadReader(db.FS, db.headProps), dir: dir}
 }

@@ -24,7 +24,7 @@ type Piece struct {
 // databases are never compared, because no key is in two pieces. Close the view before the pieces.
 func Join(fs base.FS, dir string, families []string, pieces []Piece, o Options) (*DB, error) {
 	edits := []*manifest.Edit{}
-	for id, name := range families[1:] {
+	for id, name := range families[1:] { // a new state already has family 0
 		edits = append(edits, &manifest.Edit{CF: uint32(id + 1), AddCF: &name})
 	}
 	var paths []string
@@ -83,6 +83,7 @@ func (p Piece) cut(f *manifest.FileMeta) *manifest.FileMeta {
 		return nil
 	}
 	c := *f
+	// This internal key sorts before all records of user. As Largest, it is an exclusive bound.
 	border := func(user []byte) ikey.Key {
 		return ikey.Key{User: slices.Clone(user), Seq: ikey.MaxSeq, Kind: ikey.KindRangeDelete}
 	}
@@ -98,8 +99,9 @@ func (p Piece) cut(f *manifest.FileMeta) *manifest.FileMeta {
 // clipBounds returns the bounds of the records that a joined view shows of a table.
 func clipBounds(f *manifest.FileMeta) (lower, upper []byte) {
 	upper = f.Largest.User
-	if f.Largest.Seq != ikey.MaxSeq || f.Largest.Kind != ikey.KindRangeDelete {
-		upper = append(bytes.Clone(upper), 0)
+	exclusive := f.Largest.Seq == ikey.MaxSeq && f.Largest.Kind == ikey.KindRangeDelete
+	if !exclusive {
+		upper = append(bytes.Clone(upper), 0) // the next possible key
 	}
 	return f.Smallest.User, upper
 }

@@ -1,7 +1,6 @@
 package rocks
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -16,7 +15,8 @@ import (
 // chunks, the oldest first: for a key that is in two chunks, the later chunk has the newer records.
 //
 // The last chunk is in memory and takes new records. The others were closed because the logs may be
-// larger than the memory, or because a table was ingested.
+// larger than the memory, or because a table was ingested. To "spill" a chunk is to move it
+// into a temporary SST, see Spill.
 type Log struct {
 	// closed are the chunks that take no more records, the oldest first.
 	closed []*LogChunk
@@ -144,13 +144,17 @@ type Spill struct {
 
 const spillBlock = 32 << 10
 
-// spill writes the run as a table into the spill directory and empties the run. Of several records
-// with the same internal key it writes one.
-func (s Spill) spill(fs base.FS, name string, run *Run) (path string, err error) {
+// moveToFile writes the run as a table into the spill directory and empties the run. Of several
+// records with the same internal key it writes one.
+func (s Spill) moveToFile(fs base.FS, name string, run *Run) (path string, err error) {
 	if s.Temp != "" {
 		defer func() { err = s.explainTempDirError(err) }()
-		if ok, err := base.Exists(fs, s.Temp); err != nil || !ok {
-			return "", cmp.Or(err, base.IO("find", s.Temp, os.ErrNotExist))
+		exists, err := base.Exists(fs, s.Temp)
+		if err != nil {
+			return "", err
+		}
+		if !exists {
+			return "", base.IO("find", s.Temp, os.ErrNotExist)
 		}
 	}
 	if err := fs.MkdirAll(s.Dir, 0o700); err != nil {
@@ -162,25 +166,30 @@ func (s Spill) spill(fs base.FS, name string, run *Run) (path string, err error)
 		return "", base.IO("create", path, err)
 	}
 	f = base.WriteDirect(f)
-	w := sst.NewWriter(f, sst.WriterOptions{BlockSize: spillBlock})
-	run.Sort()
-	it := run.Iter()
-	var last ikey.Key
-	for ok := it.First(); ok && err == nil; ok = it.Next() {
-		k := it.Key()
-		if last.User == nil || ikey.Compare(last, k) != 0 {
-			err = w.Add(k, it.Value())
-		}
-		last = k
-	}
-	if err == nil {
-		_, err = w.Finish()
-	}
-	if err = errors.Join(err, f.Close()); err != nil {
+	writeErr := writeRun(sst.NewWriter(f, sst.WriterOptions{BlockSize: spillBlock}), run)
+	if err := errors.Join(writeErr, f.Close()); err != nil {
 		return "", base.IO("write", path, err)
 	}
 	run.reset()
 	return path, nil
+}
+
+// writeRun sorts the run, adds each internal key to w once, and finishes the table.
+func writeRun(w *sst.Writer, run *Run) error {
+	run.Sort()
+	it := run.Iter()
+	var last ikey.Key
+	for ok := it.First(); ok; ok = it.Next() {
+		k := it.Key()
+		if last.User == nil || ikey.Compare(last, k) != 0 {
+			if err := w.Add(k, it.Value()); err != nil {
+				return err
+			}
+		}
+		last = k
+	}
+	_, err := w.Finish()
+	return err
 }
 
 // explainTempDirError makes clear that a file operation failed in the directory for temporary
@@ -196,14 +205,14 @@ func (s Spill) explainTempDirError(err error) error {
 
 // spillLog moves the log records of a family from memory into a file.
 func (db *DB) spillLog(cf *CF) error {
-	c := &LogChunk{records: cf.log.mem.Len(), ranges: cf.log.mem.ranges}
-	cf.log.mem.ranges = nil
-	if c.records == 0 {
-		cf.log.mem.ranges = c.ranges
+	if cf.log.mem.Len() == 0 {
 		return nil
 	}
+	// The range tombstones move to the new chunk, but stay in memory.
+	c := &LogChunk{records: cf.log.mem.Len(), ranges: cf.log.mem.ranges}
+	cf.log.mem.ranges = nil
 	name := fmt.Sprintf("log-%d-%06d", cf.Meta.ID, len(cf.log.closed))
-	path, err := db.spill.spill(db.FS, name, cf.log.mem)
+	path, err := db.spill.moveToFile(db.FS, name, cf.log.mem)
 	if err != nil {
 		return err
 	}
@@ -234,11 +243,15 @@ func (s Spill) clear(fs base.FS) error {
 	if s.Dir == "" {
 		return nil
 	}
-	if ok, err := base.Exists(fs, s.Dir); !ok || err != nil {
-		if s.Temp != "" {
-			return nil // no file was written into a directory that cannot be read
-		}
+	exists, err := base.Exists(fs, s.Dir)
+	if err != nil && s.Temp != "" {
+		return nil // no file was written into a temporary directory that cannot be read
+	}
+	if err != nil {
 		return err
+	}
+	if !exists {
+		return nil
 	}
 	return base.IO("remove", s.Dir, fs.RemoveAll(s.Dir))
 }

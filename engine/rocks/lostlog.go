@@ -15,7 +15,10 @@ import (
 //   - The MANIFEST does not record that log exactly, as with RocksDB 6.4. This is only examined
 //     with Options.Logged; otherwise witness is nil.
 func (db *DB) LogsUnsure() bool {
-	return db.Rebuilt != nil || db.witness != nil && !db.witness.Exact
+	if db.Rebuilt != nil {
+		return true
+	}
+	return db.witness != nil && !db.witness.Exact
 }
 
 // MayLackLog tells whether a column family may need a write-ahead log that does not exist. A family

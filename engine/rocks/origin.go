@@ -42,34 +42,55 @@ func ReadOrigin(fs base.FS, path string) (Origin, error) {
 // Fits compares the SST with f, an entry of a MANIFEST. fits means that it can be that file, and
 // proven that it is.
 //
-// If f has a unique id, the SST's session must match the id, and both results are the same. The id
-// begins with the low 64 bits of the session, which is a number in base 36 (table/unique_id.cc,
-// DecodeSessionId). If f has no unique id, the SST fits unless its properties contradict f, but is
-// never proven.
+// If f has a unique id, the SST's session must match the id, and both results are the same.
+// Otherwise the SST fits unless its properties contradict f, but is never proven.
 func (o Origin) Fits(f manifest.Filed) (fits, proven bool) {
-	// An SST that the database wrote itself must agree in column family, file number and creation
-	// time (within a second), as far as these are recorded.
-	if !o.Ingested && (o.CF != f.CF || o.Number != 0 && o.Number != f.Number ||
-		o.Created != 0 && f.FileCreationTime != 0 && o.Session != "" &&
-			max(o.Created, f.FileCreationTime)-min(o.Created, f.FileCreationTime) > 1) {
+	if !o.Ingested && o.contradicts(f) {
 		return false, false
 	}
-	const low = 12 // digits with the lowest 62 bits
-	if len(f.UniqueID) < 8 || len(o.Session) <= low {
-		return len(f.UniqueID) == 0, false
+	if len(f.UniqueID) == 0 {
+		return true, false
 	}
-	n, ok := new(big.Int).SetString(strings.ToLower(o.Session[len(o.Session)-low:]), 36)
-	const mask = 1<<62 - 1
-	proven = ok && n.Uint64()&mask == binary.LittleEndian.Uint64(f.UniqueID)&mask
+	proven = o.matchesUniqueID(f.UniqueID)
 	return proven, proven
+}
+
+// contradicts tells whether the SST differs from f in column family, file number or creation time
+// (by more than a second), as far as these are recorded.
+func (o Origin) contradicts(f manifest.Filed) bool {
+	if o.CF != f.CF {
+		return true
+	}
+	if o.Number != 0 && o.Number != f.Number {
+		return true
+	}
+	timesComparable := o.Created != 0 && f.FileCreationTime != 0 && o.Session != ""
+	secondsApart := max(o.Created, f.FileCreationTime) - min(o.Created, f.FileCreationTime)
+	return timesComparable && secondsApart > 1
+}
+
+// matchesUniqueID tells whether a unique id of the MANIFEST is from the SST's session. The
+// session's last 12 digits, in base 36, give 62 bits. These are the low bits of the id's first 8
+// bytes (table/unique_id.cc, DecodeSessionId).
+func (o Origin) matchesUniqueID(id []byte) bool {
+	const digits, mask = 12, 1<<62 - 1
+	if len(id) < 8 || len(o.Session) <= digits {
+		return false
+	}
+	n, ok := new(big.Int).SetString(strings.ToLower(o.Session[len(o.Session)-digits:]), 36)
+	return ok && n.Uint64()&mask == binary.LittleEndian.Uint64(id)&mask
 }
 
 // Whole tells whether an SST reads without damage, and has the size, the keys and the sequence
 // numbers that the MANIFEST says.
 func Whole(fs base.FS, path string, f *manifest.FileMeta) (bool, error) {
-	found := checkTable(fs, path, "", LevelFile{FileMeta: f}, nil, func(*sst.Reader) {})
-	if len(found) > 0 && found[0].Err != nil && !base.Unreadable(found[0].Err) {
-		return false, found[0].Err
+	const unknownCF = ""
+	violations := checkTable(fs, path, unknownCF, LevelFile{FileMeta: f}, nil, func(*sst.Reader) {})
+	if len(violations) == 0 {
+		return true, nil
 	}
-	return len(found) == 0, nil
+	if err := violations[0].Err; err != nil && !base.Unreadable(err) {
+		return false, err // the check has failed, which does not show damage
+	}
+	return false, nil
 }

@@ -12,8 +12,13 @@ import (
 )
 
 // Overlay adds records and entire tables to the view as the newest ones, with new sequences, as if
-// they were the last entries of the logs. The view shows them at once. They become durable with an
-// edit that folds the logs (Change.FoldLogs). Do not use an overlay while iterators are open.
+// they were the last entries of the write-ahead logs. Read the view only after Close, and do not
+// use an overlay while iterators are open. The records become durable with an edit that folds the
+// logs (Change.FoldLogs).
+//
+// Each family keeps such records in its Log, a list of chunks. A chunk is a run of records in
+// memory, an ingested table, or a "spilled" run: one that was moved to a temporary SST to save
+// memory.
 type Overlay struct {
 	db *DB
 	// seq is the last sequence number given out. Close makes it the database's LastSeq.
@@ -49,8 +54,8 @@ func (o *Overlay) Add(cf string, kind ikey.Kind, user, value []byte) error {
 	return o.spillIfFull(f)
 }
 
-// spillIfFull moves the log records of a family to the spill directory if they exceed the memory
-// limit.
+// spillIfFull spills the current run of a family if it takes more than half of Spill.Limit. Without
+// a spill directory it does nothing.
 func (o *Overlay) spillIfFull(f *CF) error {
 	if o.db.spill.Dir == "" || f.log.mem.Used() <= o.db.spill.Limit/2 {
 		return nil
@@ -58,7 +63,8 @@ func (o *Overlay) spillIfFull(f *CF) error {
 	return o.db.spillLog(f)
 }
 
-// Close makes the records visible and returns how many there are; an ingested table counts as one.
+// Close sorts the added records, so that the view can be read again. It returns their number; an
+// ingested table counts as one.
 func (o *Overlay) Close() uint64 {
 	for f := range o.unsorted {
 		f.log.mem.Sort()
@@ -81,17 +87,22 @@ type External struct {
 	Path            string
 	Records, Ranges int64 // point records, range tombstones
 
-	cf   string
-	meta manifest.FileMeta // without number and sequence
-	dels []ikey.RangeDel   // the range tombstones
-	used bool              // an earlier ingest has written a sequence into the file
+	cf           string
+	meta         manifest.FileMeta // without number and sequence
+	dels         []ikey.RangeDel   // the range tombstones
+	hasStoredSeq bool              // an earlier ingest has written a sequence into the file
 }
 
 // Within tells whether all records and range tombstones of the table lie in [lower, upper).
 func (x *External) Within(lower, upper []byte) bool {
-	c := bytes.Compare(x.meta.Largest.User, upper)
-	end := ikey.Pack(x.meta.Largest.Seq, x.meta.Largest.Kind) == ikey.RangeDelSentinel
-	return bytes.Compare(x.meta.Smallest.User, lower) >= 0 && (c < 0 || c == 0 && end)
+	if bytes.Compare(x.meta.Smallest.User, lower) < 0 {
+		return false
+	}
+	largest := x.meta.Largest
+	if ikey.Pack(largest.Seq, largest.Kind) == ikey.RangeDelSentinel {
+		return bytes.Compare(largest.User, upper) <= 0 // the end of a tombstone is exclusive, too
+	}
+	return bytes.Compare(largest.User, upper) < 0
 }
 
 // Ingested is an external table in an overlay. Meta describes it as the MANIFEST will, except for
@@ -118,7 +129,8 @@ func (db *DB) External(cf, path string) (*External, error) {
 		return nil, err
 	}
 	x := &External{Path: path, cf: cf}
-	if err = errors.Join(x.read(r), r.Close()); err != nil {
+	readErr := x.read(r)
+	if err := errors.Join(readErr, r.Close()); err != nil {
 		return nil, err
 	}
 	if db.external == nil {
@@ -134,7 +146,7 @@ func (x *External) read(r *sst.Reader) (err error) {
 	if !global {
 		return base.Unsupportedf(x.Path, "the SST was not made to be ingested")
 	}
-	x.used = seq != 0
+	x.hasStoredSeq = seq != 0
 	if err := r.VerifyChecksums(); err != nil {
 		return err
 	}
@@ -164,12 +176,12 @@ func (o *Overlay) Ingest(x *External) error {
 		}
 	}
 	o.seq++
-	in := &Ingested{Path: x.Path, Meta: x.meta, Used: x.used}
+	in := &Ingested{Path: x.Path, Meta: x.meta, Used: x.hasStoredSeq}
 	m := &in.Meta
 	m.Number = firstIngested + uint64(len(o.db.ingested))
 	m.SmallestSeq, m.LargestSeq = o.seq, o.seq
 	for _, k := range []*ikey.Key{&m.Smallest, &m.Largest} {
-		if k.Seq != ikey.MaxSeq { // the end of a tombstone
+		if k.Seq != ikey.MaxSeq { // the end of a tombstone keeps MaxSeq
 			k.Seq = o.seq
 		}
 	}
@@ -275,8 +287,8 @@ func tableHolds(r *sst.Reader, dels []ikey.RangeDel, lower, upper []byte) (bool,
 	return found, errors.Join(it.Err(), it.Close())
 }
 
-// closeRun moves the log records of a family in memory into a chunk of their own. If the chunks in
-// memory would exceed the limit, the records go to the spill directory.
+// closeRun ends the current run of a family, which becomes a chunk of its own. If all the family's
+// runs in memory take more than a quarter of Spill.Limit, it spills this run.
 func (o *Overlay) closeRun(f *CF) error {
 	m := f.log.mem
 	used := m.Used()

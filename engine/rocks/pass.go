@@ -48,7 +48,7 @@ type passSource struct {
 	at    int          // index of the current record in the batch
 
 	mem   *memIter    // instead of files: log records in memory
-	log   *sst.Reader // instead of files: spilled log records
+	log   *sst.Reader // instead of files: log records that were moved to a temporary SST
 	begun bool        // the source has a position: seek only goes forward
 	// ingested: the file is outside the database and counts as a part of the logs.
 	ingested bool
@@ -185,7 +185,8 @@ func (p *Pass) Leave() {
 	p.heap = p.heap[:0]
 	for _, s := range joined {
 		if !s.aside {
-			p.add(s, true, nil)
+			const onRecord = true
+			p.add(s, onRecord, nil)
 		}
 	}
 }
@@ -225,7 +226,10 @@ func (p *Pass) fixHeap(ok bool, err error) {
 // isPastUpper tells whether a source has reached the upper bound of the pass. It caches the result
 // for the batch in inside, so that most calls compare no keys.
 func (p *Pass) isPastUpper(s *passSource) bool {
-	if p.upper == nil || s.mem == nil && s.at < s.inside {
+	if p.upper == nil {
+		return false
+	}
+	if s.mem == nil && s.at < s.inside {
 		return false
 	}
 	if bytes.Compare(s.user, p.upper) >= 0 {
@@ -395,11 +399,13 @@ func (s *passSource) next(p *Pass) (bool, error) {
 	if s.mem != nil {
 		return s.takeMemRecord(s.mem.Next())
 	}
-	if s.at++; s.at < s.b.Len() {
+	s.at++
+	if s.at < s.b.Len() {
 		s.takeRecord()
 		return true, nil
 	}
-	for s.inside = 0; !s.nextBatch(); {
+	s.inside = 0
+	for !s.nextBatch() { // the file has no further batch, so open the next file
 		if err := s.b.Err(); err != nil {
 			return false, err
 		}
@@ -426,8 +432,8 @@ func (s *passSource) seek(user []byte, p *Pass) (bool, error) {
 		return s.takeMemRecord(s.mem.SeekGE(user))
 	}
 	// If the current batch reaches the key, nothing needs to be read.
-	if s.begun && s.b != nil && s.at < s.b.Len() && bytes.Compare(s.b.User(s.b.Len()-1),
-		user) >= 0 {
+	inBatch := s.begun && s.b != nil && s.at < s.b.Len()
+	if inBatch && bytes.Compare(s.b.User(s.b.Len()-1), user) >= 0 {
 		s.at = s.b.Search(s.at, user)
 		s.takeRecord()
 		return true, nil

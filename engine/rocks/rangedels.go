@@ -56,9 +56,11 @@ func (cf *CF) withRangeDels(lower, upper []byte) ([]*manifest.FileMeta, error) {
 		// Reading all heads is cheaper than opening many tables one by one. Almost no table has
 		// tombstones.
 		var err error
-		if heads, err = cf.Heads(); heads == nil {
+		heads, err = cf.Heads()
+		if heads == nil {
 			return nil, err
 		}
+		// An error beside the heads only reports lost tables. heads.dels includes these.
 		files = files[:0]
 	}
 	for _, f := range heads.dels {

@@ -100,7 +100,9 @@ func (m *Run) sort() {
 		k := m.user(i)
 		shared = min(shared, len(k))
 		if !bytes.Equal(k[:shared], first[:shared]) {
-			for shared = 0; k[shared] == first[shared]; shared++ {
+			shared = 0
+			for k[shared] == first[shared] {
+				shared++
 			}
 		}
 	}
@@ -123,7 +125,9 @@ func (m *Run) sort() {
 		}
 		return ikey.Compare(m.key(a.at), m.key(b.at))
 	})
-	for i := range order { // each cycle of the permutation in turn
+	// Position i must get the record order[i].at. Move the records in place, one cycle of the
+	// permutation after the other.
+	for i := range order {
 		if order[i].at < 0 {
 			continue
 		}

@@ -6,12 +6,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 )
 
-// Scratch returns an empty database without files, which sorts the records of overlays. Records
-// that do not fit into memory go below db's spill directory, into the directory name. The caller
-// must close it before db.
+// Scratch returns an empty database for sorting: add records with an Overlay, and read them in key
+// order. Records that do not fit into memory go into temporary files, in the subdirectory name of
+// db's Spill.Dir. The families share the memory limit. The caller must close it before db.
 func (db *DB) Scratch(name string, families ...string) *DB {
+	const maxIdleTables = 1 // the database has no tables
 	s := &DB{FS: db.FS, State: &manifest.State{}, spill: db.spill, cfs: map[string]*CF{},
-		tables: newTableCache(db.FS, 1, nil)}
+		tables: newTableCache(db.FS, maxIdleTables, nil)}
 	if s.spill.Dir != "" {
 		s.spill.Dir = db.FS.PathJoin(s.spill.Dir, name)
 		s.spill.Limit /= int64(len(families))

@@ -14,6 +14,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 )
 
+// The numbers of the rules that SelfCheck lists.
+const (
+	ruleFiles     = 1
+	ruleLevels    = 2
+	ruleBounds    = 3
+	ruleL0Order   = 4
+	ruleLastSeq   = 5
+	ruleNextFile  = 6
+	ruleLogNumber = 7
+)
+
 // Violation is one broken rule of SelfCheck.
 type Violation struct {
 	Rule   int // see SelfCheck
@@ -94,9 +105,13 @@ func (db *DB) SelfCheckWith(o SelfCheckOptions) []Violation {
 			}
 			// A skipped file only has to exist with its size. That is known if a view has read its
 			// end.
-			if o.Skip != nil && o.Skip(m.Name, f) &&
-				(cf.Seen(f) || o.Seen != nil && o.Seen.CF(m.Name).Seen(f)) {
-				continue
+			if o.Skip != nil && o.Skip(m.Name, f) {
+				if cf.Seen(f) {
+					continue
+				}
+				if o.Seen != nil && o.Seen.CF(m.Name).Seen(f) {
+					continue
+				}
 			}
 			tasks = append(tasks, task{cf, f, &selfCheck{db: db, o: o}})
 		}
@@ -122,12 +137,12 @@ func (db *DB) SelfCheckWith(o SelfCheckOptions) []Violation {
 	for _, m := range db.State.CFs {
 		c.checkLevels(m)
 		if m.LogNumber > db.State.NextFile {
-			c.add(7, m.Name, "", "log number %d is above the next file number %d", m.LogNumber,
-				db.State.NextFile)
+			c.add(ruleLogNumber, m.Name, "", "log number %d is above the next file number %d",
+				m.LogNumber, db.State.NextFile)
 		}
 	}
 	if db.LastSeq >= ikey.MaxSeq {
-		c.add(5, "", db.State.Path, "the last sequence is %d", db.LastSeq)
+		c.add(ruleLastSeq, "", db.State.Path, "the last sequence is %d", db.LastSeq)
 	}
 	c.checkFileNumbers()
 	return c.violations
@@ -155,11 +170,12 @@ func (c *selfCheck) add(rule int, cf, path, format string, args ...any) {
 func (c *selfCheck) checkMeta(cf *CF, f LevelFile) {
 	name := cf.Meta.Name
 	if other, dup := c.cfOfFile[f.Number]; dup {
-		c.add(1, name, c.db.tables.path(f.Number), "the number is also in column family %s", other)
+		c.add(ruleFiles, name, c.db.tables.path(f.Number), "the number is also in column family %s",
+			other)
 	}
 	c.cfOfFile[f.Number] = name
 	if f.LargestSeq > c.db.LastSeq {
-		c.add(5, name, c.db.tables.path(f.Number),
+		c.add(ruleLastSeq, name, c.db.tables.path(f.Number),
 			"largest sequence %d is above the last sequence %d", f.LargestSeq, c.db.LastSeq)
 	}
 }
@@ -179,20 +195,29 @@ func checkTable(fs base.FS, path, cf string, f LevelFile,
 	c := &selfCheck{o: SelfCheckOptions{Batch: batch}}
 	r, err := sst.Open(fs, path, sst.ReaderOptions{CF: cf, Size: int64(f.Size),
 		LargestSeq: f.LargestSeq})
-	if err == nil {
-		opened(r)
-		if err = r.VerifyMetaChecksums(); err == nil {
-			c.filter, err = r.Filter()
-		}
-		if err == nil {
-			c.readAll(cf, path, f, r)
-		}
-		err = errors.Join(err, r.Close())
-	}
 	if err != nil {
-		return []Violation{{Rule: 1, CF: cf, Path: path, Err: err}}
+		return []Violation{{Rule: ruleFiles, CF: cf, Path: path, Err: err}}
+	}
+	opened(r)
+	metaErr := c.readWithFilter(cf, path, f, r)
+	if err := errors.Join(metaErr, r.Close()); err != nil {
+		return []Violation{{Rule: ruleFiles, CF: cf, Path: path, Err: err}}
 	}
 	return c.violations
+}
+
+// readWithFilter verifies the meta blocks, loads the filter, and calls readAll.
+func (c *selfCheck) readWithFilter(cf, path string, f LevelFile, r *sst.Reader) error {
+	if err := r.VerifyMetaChecksums(); err != nil {
+		return err
+	}
+	filter, err := r.Filter()
+	if err != nil {
+		return err
+	}
+	c.filter = filter
+	c.readAll(cf, path, f, r)
+	return nil
 }
 
 // CheckTable reads one live table completely, as SelfCheckWith does with the tables that Deep
@@ -200,7 +225,8 @@ func checkTable(fs base.FS, path, cf string, f LevelFile,
 func (cf *CF) CheckTable(f LevelFile,
 	batch func(cf string, f LevelFile, n int, b *sst.Batches) error) []Violation {
 	c := &selfCheck{db: cf.db, o: SelfCheckOptions{Batch: batch}}
-	c.checkFile(cf, f, true)
+	const deep = true
+	c.checkFile(cf, f, deep)
 	return c.violations
 }
 
@@ -214,10 +240,10 @@ func (c *selfCheck) checkPresent(cf *CF, f LevelFile) {
 	}
 	switch {
 	case err != nil:
-		c.violations = append(c.violations, Violation{Rule: 1, CF: name, Path: path,
+		c.violations = append(c.violations, Violation{Rule: ruleFiles, CF: name, Path: path,
 			Err: base.IO("stat", path, err)})
 	case f.Size != 0 && uint64(st.Size()) != f.Size:
-		c.add(1, name, path, "file has %d bytes, the MANIFEST says %d", st.Size(), f.Size)
+		c.add(ruleFiles, name, path, "file has %d bytes, the MANIFEST says %d", st.Size(), f.Size)
 	}
 }
 
@@ -226,7 +252,8 @@ func (c *selfCheck) checkFile(cf *CF, f LevelFile, deep bool) {
 	name, path := cf.Meta.Name, c.db.tables.path(f.Number)
 	r, done, err := cf.Table(f.FileMeta)
 	if err != nil {
-		c.violations = append(c.violations, Violation{Rule: 1, CF: name, Path: path, Err: err})
+		c.violations = append(c.violations,
+			Violation{Rule: ruleFiles, CF: name, Path: path, Err: err})
 		return
 	}
 	defer done()
@@ -235,7 +262,8 @@ func (c *selfCheck) checkFile(cf *CF, f LevelFile, deep bool) {
 	}
 	// readAll verifies the checksums of the data blocks.
 	if err := r.VerifyMetaChecksums(); err != nil {
-		c.violations = append(c.violations, Violation{Rule: 1, CF: name, Path: path, Err: err})
+		c.violations = append(c.violations,
+			Violation{Rule: ruleFiles, CF: name, Path: path, Err: err})
 		return
 	}
 	c.readAll(name, path, f, r)
@@ -253,25 +281,27 @@ func (c *selfCheck) readAll(name, path string, f LevelFile, r *sst.Reader) {
 			continue // read on: in.Next verifies the checksums of the later blocks
 		}
 		if n == 0 && isBefore(in.Key(0), f.Smallest) {
-			c.add(3, name, path, "first record %s is below the boundary %s", in.Key(0), f.Smallest)
+			c.add(ruleBounds, name, path, "first record %s is below the boundary %s", in.Key(0),
+				f.Smallest)
 		}
 		for i := 0; good && i < in.Len(); i++ {
 			if seq := in.Trailer(i) >> 8; seq < lowest || seq > highest {
-				c.add(3, name, path, "sequence of %s is outside [%d, %d]", in.Key(i), f.SmallestSeq,
-					f.LargestSeq)
+				c.add(ruleBounds, name, path, "sequence of %s is outside [%d, %d]", in.Key(i),
+					f.SmallestSeq, f.LargestSeq)
 				good = false
 			}
 		}
 		if c.filter != nil {
 			if key := c.filter.Denied(&in.Batch); key != nil {
-				c.add(3, name, path, "the filter denies the key %X, which is in the table", key)
+				c.add(ruleBounds, name, path,
+					"the filter denies the key %X, which is in the table", key)
 				return
 			}
 		}
 		if c.o.Batch != nil {
 			if err := c.o.Batch(name, f, n, in); err != nil {
 				c.violations = append(c.violations,
-					Violation{Rule: 3, CF: name, Path: path, Err: err})
+					Violation{Rule: ruleBounds, CF: name, Path: path, Err: err})
 				return
 			}
 		}
@@ -279,9 +309,9 @@ func (c *selfCheck) readAll(name, path string, f LevelFile, r *sst.Reader) {
 		last = ikey.Key{User: append(last.User[:0], k.User...), Seq: k.Seq, Kind: k.Kind}
 	}
 	if err := in.Err(); err != nil {
-		rule := 3
+		rule := ruleBounds
 		if errors.Is(err, base.ErrIO) {
-			rule = 1
+			rule = ruleFiles
 		}
 		c.violations = append(c.violations, Violation{Rule: rule, CF: name, Path: path, Err: err})
 		return
@@ -290,17 +320,18 @@ func (c *selfCheck) readAll(name, path string, f LevelFile, r *sst.Reader) {
 		return
 	}
 	if n > 0 && isBefore(f.Largest, last) {
-		c.add(3, name, path, "last record %s is above the boundary %s", last, f.Largest)
+		c.add(ruleBounds, name, path, "last record %s is above the boundary %s", last, f.Largest)
 	}
 	dels, err := r.RangeDels()
 	if err != nil {
-		c.violations = append(c.violations, Violation{Rule: 3, CF: name, Path: path, Err: err})
+		c.violations = append(c.violations,
+			Violation{Rule: ruleBounds, CF: name, Path: path, Err: err})
 		return
 	}
 	// A tombstone may end outside the boundaries, see TableRangeDels.
 	for _, d := range dels {
 		if d.Seq < f.SmallestSeq || d.Seq > f.LargestSeq {
-			c.add(3, name, path, "range tombstone sequence %d is outside [%d, %d]", d.Seq,
+			c.add(ruleBounds, name, path, "range tombstone sequence %d is outside [%d, %d]", d.Seq,
 				f.SmallestSeq, f.LargestSeq)
 		}
 	}
@@ -319,7 +350,8 @@ func (c *selfCheck) checkLevels(m *manifest.CF) {
 		for i := 1; l > 0 && i < len(files); i++ {
 			a, b := files[i-1], files[i]
 			if ikey.Compare(a.Largest, b.Smallest) >= 0 {
-				c.add(2, m.Name, "", "level %d: file %d ends at %s, file %d starts at %s", l,
+				c.add(ruleLevels, m.Name, "",
+					"level %d: file %d ends at %s, file %d starts at %s", l,
 					a.Number, a.Largest, b.Number, b.Smallest)
 			}
 		}
@@ -347,11 +379,12 @@ func (c *selfCheck) checkL0Order(name string, a, b *manifest.FileMeta) {
 	key, bad, err := newerInOlder(cf, a, b)
 	if err != nil {
 		c.violations = append(c.violations,
-			Violation{Rule: 4, CF: name, Path: c.db.tables.path(a.Number),
+			Violation{Rule: ruleL0Order, CF: name, Path: c.db.tables.path(a.Number),
 				Err: err})
 	} else if bad {
-		c.add(4, name, "", "L0: file %d (epoch %d, up to sequence %d) counts as newer than file "+
-			"%d (epoch %d, up to sequence %d), which has a newer record or tombstone for %s",
+		c.add(ruleL0Order, name, "",
+			"L0: file %d (epoch %d, up to sequence %d) counts as newer than file "+
+				"%d (epoch %d, up to sequence %d), which has a newer record or tombstone for %s",
 			a.Number, a.Epoch, a.LargestSeq, b.Number, b.Epoch, b.LargestSeq, key)
 	}
 }
@@ -385,8 +418,8 @@ func newerInOlder(cf *CF, a, b *manifest.FileMeta) (key ikey.Key, bad bool, err 
 		for more && bytes.Compare(ib.Key().User, k.User) < 0 {
 			more = ib.Next()
 		}
-		if dels.covers(k.User, k.Seq) ||
-			(more && bytes.Equal(ib.Key().User, k.User) && ib.Key().Seq > k.Seq) {
+		newerInB := more && bytes.Equal(ib.Key().User, k.User) && ib.Key().Seq > k.Seq
+		if newerInB || dels.covers(k.User, k.Seq) {
 			return key, true, nil
 		}
 	}
@@ -408,7 +441,7 @@ func (c *selfCheck) checkFileNumbers() {
 		names, err := c.db.FS.List(dir)
 		if err != nil {
 			c.violations = append(c.violations,
-				Violation{Rule: 6, Path: dir, Err: base.IO("list", dir, err)})
+				Violation{Rule: ruleNextFile, Path: dir, Err: base.IO("list", dir, err)})
 			continue
 		}
 		for _, n := range names {
@@ -420,7 +453,7 @@ func (c *selfCheck) checkFileNumbers() {
 			}
 			isCurrentManifest := kind == manifest.FileManifest && no == c.db.State.Number
 			if _, live := c.cfOfFile[no]; live || isCurrentManifest {
-				c.add(6, "", c.db.FS.PathJoin(dir, n),
+				c.add(ruleNextFile, "", c.db.FS.PathJoin(dir, n),
 					"number %d is above the next file number %d: the engine would delete it", no,
 					next)
 			}
@@ -428,8 +461,8 @@ func (c *selfCheck) checkFileNumbers() {
 	}
 	for no, cf := range c.cfOfFile {
 		if no > next {
-			c.add(6, cf, c.db.tables.path(no), "number %d is above the next file number %d", no,
-				next)
+			c.add(ruleNextFile, cf, c.db.tables.path(no),
+				"number %d is above the next file number %d", no, next)
 		}
 	}
 }

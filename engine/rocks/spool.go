@@ -9,11 +9,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 )
 
-// Spool collects new records of one family, one for each key. Records that do not fit into memory
-// go into files of ascending key ranges. Only Used shows where the records are.
+// Spool collects new records of one family, one for each key. To save memory, the caller watches
+// Used and calls Flush, which moves the records into a temporary SST. Spools.Each reads all records
+// back.
 type Spool struct {
 	fs   base.FS
-	s    Spill
+	temp Spill
 	name string
 	// files are the paths that Flush has written, in key order.
 	files []string
@@ -27,7 +28,7 @@ type Spool struct {
 // NewSpool returns a spool whose file names begin with name. If s has no directory, all records
 // stay in memory.
 func NewSpool(fs base.FS, s Spill, name string) *Spool {
-	return &Spool{fs: fs, s: s, name: name}
+	return &Spool{fs: fs, temp: s, name: name}
 }
 
 // Add copies a record. A key may come twice only with the same record.
@@ -42,14 +43,15 @@ func (s *Spool) Used() int64 { return s.mem.Used() }
 
 // Flush writes the records in memory into a file. Keys that are added later must be above them.
 func (s *Spool) Flush() error {
-	if s.s.Dir == "" || s.mem.Len() == 0 {
+	if s.temp.Dir == "" || s.mem.Len() == 0 {
 		return nil
 	}
-	path, err := s.s.spill(s.fs, fmt.Sprintf("%s-%06d", s.name, len(s.files)), &s.mem)
-	if err == nil {
-		s.files, s.mem = append(s.files, path), Run{}
+	path, err := s.temp.moveToFile(s.fs, fmt.Sprintf("%s-%06d", s.name, len(s.files)), &s.mem)
+	if err != nil {
+		return err
 	}
-	return err
+	s.files, s.mem = append(s.files, path), Run{}
+	return nil
 }
 
 // Spools are spools of ascending key ranges.
@@ -65,14 +67,15 @@ func (ss Spools) Size() (records int, bytes int64) {
 
 // Split returns parts of at most so many records. A spool with more is a part of its own.
 func (ss Spools) Split(records int) (parts []Spools) {
-	n := 0
+	n := 0 // records in the last part
 	for _, s := range ss {
 		if s.records == 0 {
 			continue
 		}
-		if n += s.records; parts == nil || n > records {
-			parts, n = append(parts, nil), s.records
+		if parts == nil || n+s.records > records {
+			parts, n = append(parts, nil), 0
 		}
+		n += s.records
 		parts[len(parts)-1] = append(parts[len(parts)-1], s)
 	}
 	return parts
@@ -95,7 +98,8 @@ func (ss Spools) Each(seq uint64, fn func(ikey.Key, []byte) error) error {
 			if err != nil {
 				return err
 			}
-			if err := errors.Join(walk(r.NewIter()), r.Close()); err != nil {
+			walkErr := walk(r.NewIter())
+			if err := errors.Join(walkErr, r.Close()); err != nil {
 				return err
 			}
 		}

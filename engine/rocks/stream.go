@@ -58,6 +58,8 @@ func (cf *CF) NewStreamOfLogs() (*Stream, error) {
 	if err != nil {
 		return nil, err
 	}
+	// newPass has set the older tables aside, at the end of sources. Drop them, so that Jump does
+	// not read them either.
 	p.sources, p.aside = p.sources[:len(p.sources)-len(p.aside)], nil
 	return &Stream{p: p}, nil
 }
@@ -139,8 +141,9 @@ func (s *Stream) Stretch(limit []byte) (b *sst.Batch, from, to int) {
 	if limit == nil {
 		limit = s.p.upper
 	}
-	if next := s.p.nextKeyOfOthers(); limit == nil ||
-		next != nil && bytes.Compare(next, limit) < 0 {
+	next := s.p.nextKeyOfOthers()
+	othersComeFirst := next != nil && bytes.Compare(next, limit) < 0
+	if limit == nil || othersComeFirst {
 		limit = next
 	}
 	if limit != nil && bytes.Compare(b.User(to-1), limit) >= 0 {
@@ -206,8 +209,9 @@ func (p *Pass) jump(user []byte) {
 		// The last jump has shown that the source has no record from the sought key up to its
 		// current one, or up to its end. If user lies in that range, the source is in place.
 		l := &s.lastJump
-		if l.valid && bytes.Compare(l.sought, user) <= 0 &&
-			(!l.found || bytes.Compare(user, s.user) <= 0) {
+		forward := l.valid && bytes.Compare(l.sought, user) <= 0
+		inPlace := forward && (!l.found || bytes.Compare(user, s.user) <= 0)
+		if inPlace {
 			p.add(s, l.found, nil)
 			continue
 		}
@@ -240,12 +244,12 @@ func (cf *CF) Get(user []byte) (value []byte, kind ikey.Kind, ok bool, err error
 	if v.First() {
 		value, kind, ok = bytes.Clone(v.Value()), v.Kind(), true
 	}
-	err = v.Err()
-	if e := v.Close(); err == nil {
-		err = e
+	// Close also returns the error of the read.
+	if err := v.Close(); err != nil {
+		return value, kind, ok, err
 	}
-	if !ok && err == nil {
-		err = cf.GapAt(user)
+	if !ok {
+		return nil, 0, false, cf.GapAt(user) // damage may have hidden the key
 	}
-	return value, kind, ok, err
+	return value, kind, true, nil
 }

@@ -65,28 +65,31 @@ func (c *tableCache) acquire(cf string, f *manifest.FileMeta) (*cachedTable, err
 	c.open[f.Number] = t
 	c.mu.Unlock()
 	// Open without the lock, so that other goroutines can open other tables meanwhile.
+	fromOverlay := f.Number >= firstIngested // Overlay.Ingest has added the table
 	o := sst.ReaderOptions{CF: cf, Size: int64(f.Size), LargestSeq: f.LargestSeq,
-		IgnoreStoredSeq: f.Number >= firstIngested}
+		IgnoreStoredSeq: fromOverlay}
 	if c.skip != nil {
 		o.Skip = c.skip(cf, f)
 	}
-	if c.clip && f.Number < firstIngested {
-		o.Lower, o.Upper = clipBounds(f)
-	} else if f.Number < firstIngested {
-		o.Smallest, o.Largest = f.Smallest.User, f.Largest.User
+	if !fromOverlay {
+		if c.clip {
+			o.Lower, o.Upper = clipBounds(f)
+		} else {
+			o.Smallest, o.Largest = f.Smallest.User, f.Largest.User
+		}
 	}
 	t.r, t.err = sst.Open(c.fs, c.path(f.Number), o)
 	if t.err != nil {
 		c.mu.Lock()
 		delete(c.open, f.Number)
 		c.mu.Unlock()
-	} else if t.r.Salvaged() {
+		close(t.ready)
+		return nil, t.err
+	}
+	if t.r.Salvaged() {
 		c.salvaged.Store(true)
 	}
 	close(t.ready)
-	if t.err != nil {
-		return nil, t.err
-	}
 	return t, nil
 }
 

@@ -35,8 +35,11 @@ type Unlisted struct {
 // counts as the highest.
 func (db *DB) Unlisted() (out []*Unlisted, err error) {
 	numbers, err := db.State.Unlisted(db.FS, db.Dir)
-	if len(numbers) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(numbers) == 0 {
+		return nil, nil
 	}
 	// h has all readable records of the directory's MANIFESTs. Files are the SSTs that they
 	// describe, Gone those that they delete, and Removed those that ldb has deleted.
@@ -105,8 +108,11 @@ func (u *Unlisted) open() (*sst.Reader, error) {
 // hasRecordBetween tells whether the SST has a record between two sequence numbers.
 func (u *Unlisted) hasRecordBetween(after, before uint64) (found bool, err error) {
 	r, err := u.open()
-	if r == nil {
+	if err != nil {
 		return false, err
+	}
+	if r == nil {
+		return false, nil
 	}
 	it := r.NewIter()
 	defer func() { err = errors.Join(err, it.Close(), r.Close()) }()
@@ -124,17 +130,20 @@ func (u *Unlisted) hasRecordBetween(after, before uint64) (found bool, err error
 // with an Overlay.
 func (u *Unlisted) EachMissing(fn func([]Record) error) (err error) {
 	r, err := u.open()
-	if r == nil {
+	if err != nil {
 		return err
+	}
+	if r == nil {
+		return nil
 	}
 	it := Newest(r.NewIter())
 	defer func() { err = errors.Join(err, it.Close(), r.Close()) }()
-	const batchBytes = 1 << 20
+	const batchBytes, recordOverhead = 1 << 20, 64
 	for ok := it.First(); ok; {
 		var batch []Record
 		for size := 0; ok && size < batchBytes; ok = it.Next() {
 			batch = append(batch, Record{Key: it.Key().Clone(), Value: bytes.Clone(it.Value())})
-			size += len(it.Key().User) + len(it.Value()) + 64
+			size += len(it.Key().User) + len(it.Value()) + recordOverhead
 		}
 		if batch, err = u.db.cfs[u.CF].filterMissing(batch); err != nil {
 			return err
@@ -174,10 +183,7 @@ func (cf *CF) filterMissing(records []Record) (out []Record, err error) {
 		shown := there && put(p.Kind()) && !p.Covered()
 		switch {
 		case there && p.Seq() >= k.Seq: // the family has this record, or a newer one
-		case slices.ContainsFunc(dels, func(d ikey.RangeDel) bool {
-			return d.Seq > k.Seq && bytes.Compare(d.Start, k.User) <= 0 &&
-				bytes.Compare(k.User, d.End) < 0
-		}): // a newer range tombstone hides it
+		case isHiddenByRangeDel(k, dels):
 		case !put(k.Kind) && !shown: // it deletes an absent key
 		case shown && p.Kind() == k.Kind && bytes.Equal(p.Value(), r.Value): // it changes nothing
 		default:
@@ -186,4 +192,12 @@ func (cf *CF) filterMissing(records []Record) (out []Record, err error) {
 		}
 	}
 	return out, p.Err()
+}
+
+// isHiddenByRangeDel tells whether one of the range tombstones is newer than k, and covers it.
+func isHiddenByRangeDel(k ikey.Key, dels []ikey.RangeDel) bool {
+	return slices.ContainsFunc(dels, func(d ikey.RangeDel) bool {
+		return d.Seq > k.Seq && bytes.Compare(d.Start, k.User) <= 0 &&
+			bytes.Compare(k.User, d.End) < 0
+	})
 }

@@ -49,12 +49,11 @@ const (
 func loadVersion(fs base.FS, dir string, o Options) (st *manifest.State, rep *rebuild.Report,
 	mended, err error) {
 	if o.Manifest != ManifestIgnored {
-		st, err = manifest.Load(fs, dir)
-		if err == nil && o.Manifest == ManifestMended {
-			// Complete fails if the MANIFEST reads well, but seems to have lost its last records.
-			err = st.Complete(fs, dir, o.Rebuild.Families)
+		st, err = loadCurrentManifest(fs, dir, o)
+		if err == nil {
+			return st, nil, nil, nil
 		}
-		if err == nil || o.Manifest == ManifestNeeded || !base.Unreadable(err) {
+		if o.Manifest == ManifestNeeded || !base.Unreadable(err) {
 			return st, nil, nil, err
 		}
 		mended = err
@@ -62,9 +61,10 @@ func loadVersion(fs base.FS, dir string, o Options) (st *manifest.State, rep *re
 	// Files that earlier repairs have replaced may still exist, and must not count again.
 	if o.Repairs != nil {
 		repairs, err := o.Repairs()
-		if err == nil {
-			o.Rebuild.Replaced, err = manifest.JoinReplaced(fs, dir, repairs)
+		if err != nil {
+			return nil, nil, nil, err
 		}
+		o.Rebuild.Replaced, err = manifest.JoinReplaced(fs, dir, repairs)
 		if err != nil {
 			return nil, nil, nil, err
 		}
@@ -73,8 +73,11 @@ func loadVersion(fs base.FS, dir string, o Options) (st *manifest.State, rep *re
 	// MANIFEST with a lower number describes the database before that repair, and must not count.
 	if mended != nil {
 		st, err = manifest.LoadNewest(fs, dir, o.Rebuild.Families)
-		if (st != nil && st.Number >= o.Rebuild.Replaced.Next) || err != nil {
-			return st, nil, mended, err
+		if err != nil {
+			return nil, nil, mended, err
+		}
+		if st != nil && st.Number >= o.Rebuild.Replaced.Next {
+			return st, nil, mended, nil
 		}
 	}
 	if o.Rebuild.Logged, err = readFirstWALSeq(fs, cmp.Or(o.WALDir, dir)); err != nil {
@@ -82,6 +85,19 @@ func loadVersion(fs base.FS, dir string, o Options) (st *manifest.State, rep *re
 	}
 	st, rep, err = rebuild.State(fs, dir, o.Rebuild)
 	return st, rep, mended, err
+}
+
+// loadCurrentManifest loads the MANIFEST that CURRENT names. With ManifestMended, it also fails if
+// the MANIFEST reads well, but seems to have lost its last records.
+func loadCurrentManifest(fs base.FS, dir string, o Options) (*manifest.State, error) {
+	st, err := manifest.Load(fs, dir)
+	if err != nil {
+		return nil, err
+	}
+	if o.Manifest == ManifestMended {
+		return st, st.Complete(fs, dir, o.Rebuild.Families)
+	}
+	return st, nil
 }
 
 // readFirstWALSeq returns the first sequence number in the write-ahead logs; 0 if no log begins
@@ -102,8 +118,9 @@ func readFirstWALSeq(fs base.FS, dir string) (uint64, error) {
 		if err != nil {
 			return 0, base.IO("open", path, err)
 		}
-		if b, _, err := wal.NewReader(f, path, n).Next(); err == nil && len(b) >= 8 {
-			if seq := binary.LittleEndian.Uint64(b); first == 0 || seq < first {
+		batch, _, err := wal.NewReader(f, path, n).Next()
+		if err == nil && len(batch) >= 8 { // a write batch begins with its sequence number
+			if seq := binary.LittleEndian.Uint64(batch); first == 0 || seq < first {
 				first = seq
 			}
 		}
@@ -115,7 +132,7 @@ func readFirstWALSeq(fs base.FS, dir string) (uint64, error) {
 }
 
 // detectLostManifestEnd detects a MANIFEST that reads without an error, but has lost its last
-// records. It returns that damage as mended; err is a failure of the check itself.
+// records. It returns that as damage; err is a failure of the check itself.
 //
 // RocksDB flushes a log to a table, records the table in the MANIFEST, and only then deletes the
 // log. So if a flushed table exists and its log is gone, the MANIFEST must have named the table.
@@ -123,25 +140,28 @@ func readFirstWALSeq(fs base.FS, dir string) (uint64, error) {
 // Example: the MANIFEST ends at sequence number 100, and the logs begin at 201. Then a table that
 // the MANIFEST does not name is enough evidence. Without such a jump, findUnnamedFlush must look at
 // the records.
-func (db *DB) detectLostManifestEnd() (mended, err error) {
+func (db *DB) detectLostManifestEnd() (damage, err error) {
 	if db.Rebuilt != nil || len(db.Log.Logs) == 0 {
 		return nil, nil
 	}
-	logged := ikey.MaxSeq // the first sequence number in the logs
+	firstWALSeq := ikey.MaxSeq // the first sequence number in the logs
 	for _, l := range db.Log.Logs {
 		if !l.Skipped && (l.Records > 0 || len(l.Damage) > 0) {
-			logged = l.FirstSeq
+			firstWALSeq = l.FirstSeq
 			break
 		}
 	}
 	var unnamed uint64
-	if logged != ikey.MaxSeq && logged > db.State.LastSeq+1 { // the gap is proof enough
+	if firstWALSeq != ikey.MaxSeq && firstWALSeq > db.State.LastSeq+1 { // the gap is proof enough
 		unnamed, err = db.State.Unnamed(db.FS, db.Dir)
 	} else {
-		unnamed, err = db.findUnnamedFlush(logged)
+		unnamed, err = db.findUnnamedFlush(firstWALSeq)
 	}
-	if unnamed == 0 || err != nil {
+	if err != nil {
 		return nil, err
+	}
+	if unnamed == 0 {
+		return nil, nil
 	}
 	return base.Corruptf(db.State.Path, 0, "its end is lost: it does not name table %d",
 		unnamed), nil
@@ -150,8 +170,8 @@ func (db *DB) detectLostManifestEnd() (mended, err error) {
 // findUnnamedFlush returns the number of a table whose flush is missing in the MANIFEST; 0 if there
 // is none. Such a table is not live, and has a record that is newer than the last known flush of
 // its column family. The record is also older than the logs, which begin at the sequence number
-// before.
-func (db *DB) findUnnamedFlush(before uint64) (uint64, error) {
+// firstWALSeq.
+func (db *DB) findUnnamedFlush(firstWALSeq uint64) (uint64, error) {
 	all, err := db.Unlisted()
 	if err != nil {
 		return 0, err
@@ -165,9 +185,12 @@ func (db *DB) findUnnamedFlush(before uint64) (uint64, error) {
 			continue
 		}
 		flushed, _ := cf.FlushedUpTo()
-		found, err := u.hasRecordBetween(flushed, before)
-		if found || err != nil {
-			return u.Number, err
+		found, err := u.hasRecordBetween(flushed, firstWALSeq)
+		if err != nil {
+			return 0, err
+		}
+		if found {
+			return u.Number, nil
 		}
 	}
 	return 0, nil
