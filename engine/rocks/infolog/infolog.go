@@ -155,6 +155,7 @@ func readFile(fs base.FS, path string) (out []event, err error) {
 		defer progress.Begin(fs, "reading RocksDB's log").Reads(st.Size()).End()
 	}
 	for in := bufio.NewReaderSize(f, 1<<20); ; {
+		// The last line comes with io.EOF, and a part of a very long one with ErrBufferFull.
 		line, err := in.ReadSlice('\n')
 		if e, ok := parse(line); ok {
 			out = append(out, e)
@@ -169,36 +170,36 @@ func readFile(fs base.FS, path string) (out []event, err error) {
 }
 
 var (
-	mark   = []byte("EVENT_LOG_v1 ")
-	status = []byte(" compacted to: ")
-	added  = regexp.MustCompile(`with path \S*?(\d+)\.sst \(global_seqno=(\d+)\)`)
-	sealed = regexp.MustCompile(
+	eventPrefix      = []byte("EVENT_LOG_v1 ")
+	compactionResult = []byte(" compacted to: ")
+	ingestPattern    = regexp.MustCompile(`with path \S*?(\d+)\.sst \(global_seqno=(\d+)\)`)
+	flushPattern     = regexp.MustCompile(
 		`\[(\w+)\] \[JOB (\d+)\] Flushing memtable with next log file: (\d+)`,
 	)
-	inputs = regexp.MustCompile(`"files_L\d+": \[([\d, ]*)\]`)
+	inputsPattern = regexp.MustCompile(`"files_L\d+": \[([\d, ]*)\]`)
 )
 
 // parse reads one line. With log.format = "json", the line is a string in a JSON document.
 func parse(line []byte) (e event, ok bool) {
 	// Three kinds of lines are plain text: the result of a compaction, which is an event only if it
 	// is not OK, an ingestion, and the start of a flush.
-	if bytes.Contains(line, status) {
+	if bytes.Contains(line, compactionResult) {
 		return event{Event: failed}, !bytes.Contains(line, []byte(" OK, records in: "))
 	}
 	if bytes.Contains(line, []byte("[AddFile]")) {
-		if m := added.FindSubmatch(line); m != nil {
-			seq := number(m[2])
-			return event{Event: ingested, Number: number(m[1]), First: seq, Last: seq}, true
+		if m := ingestPattern.FindSubmatch(line); m != nil {
+			table, seq := number(m[1]), number(m[2])
+			return event{Event: ingested, Number: table, First: seq, Last: seq}, true
 		}
 	}
 	if bytes.Contains(line, []byte("next log file")) {
-		if m := sealed.FindSubmatch(line); m != nil {
-			return event{Event: flushing, CF: string(m[1]), Job: int(number(m[2])),
-				Number: number(m[3])}, true
+		if m := flushPattern.FindSubmatch(line); m != nil {
+			cf, jobID, nextWAL := string(m[1]), int(number(m[2])), number(m[3])
+			return event{Event: flushing, CF: cf, Job: jobID, Number: nextWAL}, true
 		}
 	}
 	// All other events are JSON objects.
-	_, text, ok := bytes.Cut(line, mark)
+	_, text, ok := bytes.Cut(line, eventPrefix)
 	if !ok {
 		return e, false
 	}
@@ -209,10 +210,10 @@ func parse(line []byte) (e event, ok bool) {
 	if head, _, long := bytes.Cut(text, []byte(`, "table_properties"`)); long {
 		text = append(slices.Clone(head), '}')
 	}
-	if json.NewDecoder(bytes.NewReader(text)).Decode(&e) != nil {
+	if err := json.NewDecoder(bytes.NewReader(text)).Decode(&e); err != nil {
 		return e, false
 	}
-	for _, m := range inputs.FindAllSubmatch(text, -1) {
+	for _, m := range inputsPattern.FindAllSubmatch(text, -1) {
 		for n := range bytes.SplitSeq(m[1], []byte(", ")) {
 			e.inputs = append(e.inputs, number(n))
 		}
@@ -257,7 +258,9 @@ func (l *Log) add(e event) {
 		if j == nil { // no running compaction has made the table, so it counts as flushed
 			j = &job{finished: true}
 			for i, f := range l.flushes[e.CF] {
-				l.flushes[e.CF][i].written = f.written || f.job == e.Job
+				if f.job == e.Job {
+					l.flushes[e.CF][i].written = true
+				}
 			}
 		}
 		j.cf = e.CF
@@ -275,7 +278,9 @@ func (l *Log) add(e event) {
 func (l *Log) finishFlush(cf string, job int) {
 	all := l.flushes[cf]
 	for i, f := range all {
-		all[i].done = f.done || f.written && f.job == job
+		if f.written && f.job == job {
+			all[i].done = true
+		}
 	}
 	for len(all) > 0 && all[0].done {
 		l.wals[cf], all = all[0].next, all[1:]

@@ -17,13 +17,17 @@ func Of(fs base.FS, dir string, p Place, sizes map[uint64]uint64) (*Log, error) 
 		paths = append(paths, p.Path)
 	}
 	l, err := Read(fs, paths...)
-	switch {
-	case base.Unreadable(err):
+	if base.Unreadable(err) {
 		return nil, nil
-	case l == nil || !p.Outside || l.matchesSizes(sizes):
-		return l, err
 	}
-	return Of(fs, dir, Place{}, sizes)
+	if err != nil {
+		return nil, err
+	}
+	if l != nil && p.Outside && !l.matchesSizes(sizes) {
+		// The log seems to be that of another store. Read only the LOG in dir.
+		return Of(fs, dir, Place{}, sizes)
+	}
+	return l, nil
 }
 
 // matchesSizes tells whether most of the tables that the log names have the size that it says.

@@ -36,9 +36,12 @@ func (l *Log) Version(tables map[uint64]string) *Version {
 	// finish. Such a table may have replaced a missing one.
 	hasLaterTables := map[string]bool{}
 	for n, cf := range tables {
-		from := l.createdBy[n]
-		hasLaterTables[cf] = hasLaterTables[cf] || (from == nil && n >= l.firstTable) ||
-			(from != nil && !from.finished)
+		creator := l.createdBy[n]
+		notLoggedYet := creator == nil && n >= l.firstTable
+		unfinished := creator != nil && !creator.finished
+		if notLoggedYet || unfinished {
+			hasLaterTables[cf] = true
+		}
 	}
 	// A compaction has finished if its inputs are deleted. If the log does not say so, the log is
 	// incomplete for that family.
@@ -61,30 +64,32 @@ func (l *Log) Version(tables map[uint64]string) *Version {
 			v.Missing[n] = j.cf
 		}
 	}
-	// Decide the fate of each table. The family "" is that of a job whose family is unknown, so it
-	// stands for all families.
+	// Decide the fate of each table.
+	const anyCF = "" // the family of a job is unknown, so it may be any
 	for n, cf := range tables {
-		by, from := l.replacedBy[n], l.createdBy[n]
+		replacer, creator := l.replacedBy[n], l.createdBy[n]
+		olderThanLog := creator == nil && n < l.firstTable
+		creatorSucceeded := creator != nil && creator.finished && !creator.mayHaveFailed
 		switch {
-		case by != nil:
+		case replacer != nil:
 			// An input counts as replaced only if no live output of its compaction is missing.
-			if !by.mayHaveFailed && !slices.ContainsFunc(by.out, func(o uint64) bool {
-				return l.createdBy[o] == by && l.replacedBy[o] == nil && !exists(o)
-			}) {
+			isMissing := func(o uint64) bool {
+				return l.createdBy[o] == replacer && l.replacedBy[o] == nil && !exists(o)
+			}
+			if !replacer.mayHaveFailed && !slices.ContainsFunc(replacer.out, isMissing) {
 				v.Fates[n] = Replaced
 			}
-		case incomplete[cf] || incomplete[""]: // the fate stays Unknown
-		case from == nil && n < l.firstTable, from != nil && from.finished && !from.mayHaveFailed:
-			// The table is older than the log, or a successful job has made it.
+		case incomplete[cf] || incomplete[anyCF]: // the fate stays Unknown
+		case olderThanLog || creatorSucceeded:
 			v.Fates[n] = Live
-		case from != nil && !from.finished:
+		case creator != nil && !creator.finished:
 			// The output of an unfinished compaction was never live.
 			v.Fates[n] = Replaced
 		}
 	}
 	// A flush makes older WALs obsolete. If a live table is missing, they may have its records.
 	for cf, n := range l.wals {
-		if !lacksLiveTable[cf] && !lacksLiveTable[""] {
+		if !lacksLiveTable[cf] && !lacksLiveTable[anyCF] {
 			v.WALs[cf] = n
 		}
 	}
