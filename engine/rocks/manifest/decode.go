@@ -185,13 +185,14 @@ func (d *decoder) decodeField(e *Edit, tag uint32) {
 		d.refuse("version edit: user-defined timestamps (full_history_ts_low)")
 	case tagPersistTimestamps:
 		v := d.lp("persist user timestamps")
-		if d.err == nil && len(v) != 1 {
+		if d.err != nil {
+			return
+		}
+		if len(v) != 1 {
 			d.fail("version edit: persist user timestamps of %d bytes", len(v))
 			return
 		}
-		if d.err == nil {
-			e.PersistTimestamps = Ptr(v[0] == 1)
-		}
+		e.PersistTimestamps = Ptr(v[0] == 1)
 	default:
 		if tag&tagSafeIgnoreMask == 0 {
 			d.fail("version edit: unknown tag %d", tag)
@@ -286,7 +287,7 @@ func (d *decoder) decodeCustomField(e *Edit, f *FileMeta, tag uint32) {
 		f.Checksum = string(value)
 	case customFileChecksumFunc:
 		f.ChecksumFunc = ChecksumFuncNone
-		if string(value) != ChecksumFuncNone {
+		if string(value) != ChecksumFuncNone { // the usual name needs no allocation
 			f.ChecksumFunc = string(value)
 		}
 	case customTemperature:

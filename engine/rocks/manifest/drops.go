@@ -43,8 +43,9 @@ func (p *editTrail) noteDrop(e *Edit, f liveFile) {
 	d.Files, d.Top = append(d.Files, f.file), min(d.Top, f.level)
 }
 
-// noteTime remembers when a change was made, if it tells that. A compaction does not: it may have
-// begun hours before its edit, and a file that only changes its level keeps its time.
+// noteTime adds a tick if e is a flush or an ingest with a known time. It also notes a column
+// family that e creates. A compaction gives no tick: it may have begun hours before its edit, and a
+// file that only changes its level keeps its time.
 func (p *editTrail) noteTime(s *State, e *Edit) {
 	if e.AddCF != nil {
 		p.created = append(p.created, e.CF)
@@ -76,8 +77,10 @@ type Since struct {
 	Complete bool
 }
 
-// Since returns the edits of a column family that follow the last flush or ingest before t.
+// Since returns the drops of a column family that follow the last flush or ingest before t.
 func (s *State) Since(cf uint32, t time.Time) Since {
+	// Without a tick before t, all drops count. They are complete if this MANIFEST has seen the
+	// creation of the family, unless ldb repair has written it.
 	out := Since{Complete: slices.Contains(s.trail.created, cf) && !s.Repaired()}
 	drops := s.trail.drops
 	for _, c := range s.trail.clock {

@@ -49,13 +49,14 @@ func ParseFileName(name string) (kind FileKind, number uint64, ok bool) {
 	if name == "LOG" || strings.HasPrefix(name, "LOG.old.") {
 		return FileInfoLog, 0, true
 	}
-	if rest, is := strings.CutPrefix(name, "MANIFEST-"); is {
+	if rest, found := strings.CutPrefix(name, "MANIFEST-"); found {
 		number, ok = parseNumber(rest)
 		return FileManifest, number, ok
 	}
-	if rest, is := strings.CutPrefix(name, "OPTIONS-"); is {
+	if rest, found := strings.CutPrefix(name, "OPTIONS-"); found {
 		kind = FileOptions
-		if rest, is = strings.CutSuffix(rest, ".dbtmp"); is {
+		rest, isTemp := strings.CutSuffix(rest, ".dbtmp")
+		if isTemp {
 			kind = FileTemp
 		}
 		number, ok = parseNumber(rest)
@@ -92,8 +93,10 @@ func ManifestName(n uint64) string { return fmt.Sprintf("MANIFEST-%06d", n) }
 
 // TableName is the base name of SST number n.
 func TableName(n uint64) string {
+	// This is a faster form of Sprintf("%06d.sst", n).
 	var b [24]byte
-	digits := strconv.AppendUint(append(b[:0], "00000"[:max(0, 6-digitsOf(n))]...), n, 10)
+	padding := "00000"[:max(0, 6-digitsOf(n))]
+	digits := strconv.AppendUint(append(b[:0], padding...), n, 10)
 	return string(append(digits, ".sst"...))
 }
 

@@ -66,13 +66,15 @@ func (h *History) read(fs base.FS, path string) error {
 		case err != nil:
 			return err
 		}
-		if e, err := decodeEdit(slices.Clone(payload)); err == nil {
-			h.add(e)
-			if snapshot && e.NextFileNumber != nil {
-				snapshot = false
-				if isUnsafeRemove(e) {
-					h.Removed[e.DeletedFiles[0].Number] = true
-				}
+		e, err := decodeEdit(slices.Clone(payload))
+		if err != nil {
+			continue
+		}
+		h.add(e)
+		if snapshot && e.NextFileNumber != nil {
+			snapshot = false
+			if isUnsafeRemove(e) {
+				h.Removed[e.DeletedFiles[0].Number] = true
 			}
 		}
 	}
@@ -122,13 +124,8 @@ func LoadNewest(fs base.FS, dir string, families []string) (*State, error) {
 		return nil, err
 	}
 	for i, n := range slices.Backward(numbers) {
-		s, err := LoadFile(fs, fs.PathJoin(dir, ManifestName(n)), n)
-		if err == nil {
-			err = cmp.Or(s.Complete(fs, dir, families), s.checkTablesExist(fs, dir))
-		}
-		if err == nil && i < len(numbers)-1 {
-			err = s.checkNotOutdated(fs, dir)
-		}
+		isNewest := i == len(numbers)-1
+		s, err := loadAndCheck(fs, dir, n, families, isNewest)
 		if err == nil {
 			return s, nil
 		}
@@ -139,13 +136,34 @@ func LoadNewest(fs base.FS, dir string, families []string) (*State, error) {
 	return nil, nil
 }
 
+// loadAndCheck loads MANIFEST n, and returns an error if it breaks a rule of LoadNewest.
+func loadAndCheck(fs base.FS, dir string, n uint64, families []string, isNewest bool) (*State,
+	error) {
+	s, err := LoadFile(fs, fs.PathJoin(dir, ManifestName(n)), n)
+	if err != nil {
+		return nil, err
+	}
+	endErr := s.Complete(fs, dir, families)
+	tablesErr := s.checkTablesExist(fs, dir)
+	if err := cmp.Or(endErr, tablesErr); err != nil {
+		return nil, err
+	}
+	if isNewest {
+		return s, nil
+	}
+	return s, s.checkNotOutdated(fs, dir)
+}
+
 // checkNotOutdated returns an error if a table is newer than the last record.
 func (s *State) checkNotOutdated(fs base.FS, dir string) error {
 	last, err := s.Unnamed(fs, dir)
-	if err == nil && last >= s.NextFile {
-		err = base.Corruptf(s.Path, 0, "it is older than table %d", last)
+	if err != nil {
+		return err
 	}
-	return err
+	if last >= s.NextFile {
+		return base.Corruptf(s.Path, 0, "it is older than table %d", last)
+	}
+	return nil
 }
 
 // checkTablesExist returns an error if a table does not exist.
@@ -173,35 +191,52 @@ func (s *State) Complete(fs base.FS, dir string, families []string) error {
 			return base.Corruptf(s.Path, 0, "it has no column family %q: its end is lost", name)
 		}
 	}
-	err := s.checkTablesExist(fs, dir)
-	if err == nil && s.TornTail {
-		err = base.Corruptf(s.Path, 0, "it ends in the middle of a record, and tables are not named")
+	var damage error // counts only if a table on disk is not live
+	switch err := s.checkTablesExist(fs, dir); {
+	case base.Unreadable(err):
+		damage = err
+	case err != nil:
+		return err
+	case s.TornTail:
+		damage = base.Corruptf(s.Path, 0,
+			"it ends in the middle of a record, and tables are not named")
+	default:
+		return nil
 	}
-	if err == nil || !base.Unreadable(err) {
+	unnamed, err := s.Unnamed(fs, dir)
+	if err != nil {
 		return err
 	}
-	n, listErr := s.Unnamed(fs, dir)
-	if n == 0 {
-		return listErr
+	if unnamed == 0 {
+		return nil
 	}
-	return err
+	return damage
 }
 
 // Unnamed returns the highest number of a table that exists and is not live; 0 if there is none.
 func (s *State) Unnamed(fs base.FS, dir string) (last uint64, err error) {
 	all, err := s.Unlisted(fs, dir)
-	return slices.Max(append(all, 0)), err
+	if err != nil {
+		return 0, err
+	}
+	if len(all) == 0 {
+		return 0, nil
+	}
+	return slices.Max(all), nil
 }
 
 // Unlisted returns the numbers of the tables that exist and are not live.
 func (s *State) Unlisted(fs base.FS, dir string) (out []uint64, err error) {
 	there, err := listTables(fs, dir)
+	if err != nil {
+		return nil, err
+	}
 	for n := range there {
 		if _, _, _, live := s.File(n); !live {
 			out = append(out, n)
 		}
 	}
-	return out, err
+	return out, nil
 }
 
 // listTables returns the numbers of all tables in a directory.

@@ -79,14 +79,15 @@ func read(r io.Reader, path string, number uint64) (*State, error) {
 	for {
 		payload, off, err := rd.Next()
 		var d *wal.Damage
+		damaged := errors.As(err, &d)
 		switch {
 		case err == io.EOF:
 			s.TornTail = s.TornTail || len(group.edits) > 0
 			return s, s.finish(off)
-		case errors.As(err, &d) && d.Torn():
+		case damaged && d.Torn():
 			s.TornTail = true
 			continue
-		case d != nil:
+		case damaged:
 			return nil, base.Corruptf(path, d.Offset, "MANIFEST: %s", d.Reason)
 		case err != nil:
 			return nil, err

@@ -34,7 +34,8 @@ type logNumber struct {
 func (p *editTrail) note(s *State, e *Edit) {
 	snapshot := e.NextFileNumber == nil
 	if !snapshot {
-		if p.changes++; p.changes == 1 {
+		p.changes++
+		if p.changes == 1 {
 			p.from, p.removed = s.LastSeq, isUnsafeRemove(e)
 		}
 		p.noteTime(s, e)
@@ -42,7 +43,7 @@ func (p *editTrail) note(s *State, e *Edit) {
 	switch {
 	case e.LogNumber != nil:
 		p.logs = append(p.logs, logNumber{*e.LogNumber, e.CF, snapshot, s.LastSeq})
-	case !snapshot && len(e.DeletedFiles) == 0:
+	case !snapshot && len(e.DeletedFiles) == 0: // neither a flush nor a compaction: an ingest
 		for range e.NewFiles {
 			p.ingests = append(p.ingests, s.LastSeq)
 		}
@@ -97,7 +98,11 @@ func (s *State) Witness(names []string) *wal.Witness {
 	for _, name := range names {
 		// RocksDB writes a new MANIFEST when it opens, then a WAL, and then OPTIONS.
 		kind, n, ok := ParseFileName(name)
-		if ok && kind == FileOptions && n > s.Number && (w.Opened == 0 || n < w.Opened) {
+		writtenAfterManifest := ok && kind == FileOptions && n > s.Number
+		if !writtenAfterManifest {
+			continue
+		}
+		if w.Opened == 0 || n < w.Opened {
 			w.Opened = n
 		}
 	}

@@ -1,8 +1,6 @@
 package manifest
 
 import (
-	"slices"
-
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
@@ -27,22 +25,24 @@ func JoinReplaced(fs base.FS, dir string, repairs []Replaced) (all Replaced, err
 	if err != nil {
 		return all, base.IO("list", dir, err)
 	}
-	has := func(fits func(kind FileKind, n uint64) bool) bool {
-		return slices.ContainsFunc(names, func(name string) bool {
-			kind, n, ok := ParseFileName(name)
-			return ok && fits(kind, n)
-		})
-	}
 	for _, r := range repairs {
-		if !has(func(_ FileKind, n uint64) bool { return n >= r.Next }) {
+		hasNewFiles, startedSince := false, false
+		for _, name := range names {
+			kind, n, ok := ParseFileName(name)
+			if !ok || n < r.Next {
+				continue
+			}
+			hasNewFiles = true
+			// RocksDB writes an OPTIONS file and a write-ahead log when it starts.
+			if kind != FileTable && kind != FileManifest {
+				startedSince = true
+			}
+		}
+		if !hasNewFiles {
 			continue
 		}
 		all.Tables, all.Next = append(all.Tables, r.Tables...), max(all.Next, r.Next)
-		// RocksDB writes an OPTIONS file and a write-ahead log when it starts. Without them it has
-		// not run since the repair, so no compaction can have replaced the added tables.
-		if !has(func(kind FileKind, n uint64) bool {
-			return kind != FileTable && kind != FileManifest && n >= r.Next
-		}) {
+		if !startedSince { // no compaction can have replaced the added tables
 			all.Added = append(all.Added, r.Added...)
 		}
 	}

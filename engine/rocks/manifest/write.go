@@ -63,10 +63,11 @@ func checkNew(s *State, e *Edit) error {
 	}
 	for _, n := range e.NewFiles {
 		f := n.File
+		malformedID := len(f.UniqueID) != 0 && len(f.UniqueID) != uniqueIDSize
 		switch {
 		case n.Level < 0 || n.Level >= NumLevels:
 			return fmt.Errorf("file %d on level %d", f.Number, n.Level)
-		case f.PathID != 0 || len(f.UniqueID) != 0 && len(f.UniqueID) != uniqueIDSize:
+		case f.PathID != 0 || malformedID:
 			return fmt.Errorf("file %d with a path id or a malformed unique id", f.Number)
 		case f.SmallestSeq > f.LargestSeq:
 			return fmt.Errorf("file %d with sequences %d..%d", f.Number, f.SmallestSeq,
@@ -112,8 +113,11 @@ func Write(fs base.FS, path string, records [][]byte, like string) error {
 	if err != nil {
 		return base.IO("create", path, err)
 	}
-	if err := WriteTo(f, path, records); err != nil || like == "" {
+	if err := WriteTo(f, path, records); err != nil {
 		return err
+	}
+	if like == "" {
+		return nil
 	}
 	return fs.CopyAttrs(path, like)
 }
