@@ -14,14 +14,16 @@ import (
 //go:embed known.txt
 var knownText string
 
-// known has the names of options, and the words that can be values, with the title of their list in
-// known.txt.
+// known maps each word of known.txt to the title of its list. A list begins with "== title". For
+// the name of an option, the title is the kind of its value, such as "bool", "number" or "word".
+// The words that can be values are listed, too.
 var known = func() map[string]string {
 	out := map[string]string{}
 	for _, list := range strings.Split(knownText, "== ")[1:] {
-		words := strings.Fields(list)
-		for _, w := range words[1:] {
-			out[w] = words[0]
+		fields := strings.Fields(list)
+		title, words := fields[0], fields[1:]
+		for _, w := range words {
+			out[w] = title
 		}
 	}
 	return out
@@ -50,7 +52,10 @@ func checkOption(name, value string) error {
 		wrong = !validNumber.MatchString(value)
 	case kind == "word":
 		for word := range strings.SplitSeq(value, ":") {
-			wrong = wrong || known[word] == "" && isMisspelled(word)
+			if known[word] == "" && isMisspelled(word) {
+				wrong = true
+				break
+			}
 		}
 	}
 	if wrong {

@@ -39,8 +39,11 @@ func FileNumber(name string) (uint64, bool) {
 // Newest returns the name of the OPTIONS file with the highest number in dir, "" if there is none.
 func Newest(fs base.FS, dir string) (string, error) {
 	names, err := listNewestFirst(fs, dir)
-	if len(names) == 0 {
+	if err != nil {
 		return "", err
+	}
+	if len(names) == 0 {
+		return "", nil
 	}
 	return names[0], nil
 }
@@ -130,14 +133,11 @@ func Parse(name string, b []byte) (*Options, error) {
 			families[cf] = families[cf] || section == "CFOptions"
 		case !ok || section == "":
 			return nil, base.Corruptf(name, off, "%q is not an option of a section", clip(text))
-		case checkOption(key, value) != nil:
-			return nil, base.Corruptf(name, off, "%v", checkOption(key, value))
-		case section == "Version" && key == "rocksdb_version":
-			o.RocksDBVersion = value
-		case section == "DBOptions" && key == "wal_dir":
-			o.WALDir = value
-		case section == "CFOptions" && cf == "default" && key == "table_properties_collectors":
-			o.Collectors = strings.Split(value, ":")
+		default:
+			if err := checkOption(key, value); err != nil {
+				return nil, base.Corruptf(name, off, "%v", err)
+			}
+			o.set(section, cf, key, value)
 		}
 		off += int64(len(line))
 	}
@@ -146,6 +146,18 @@ func Parse(name string, b []byte) (*Options, error) {
 			"complete OPTIONS file")
 	}
 	return o, nil
+}
+
+// set stores an option, if it is one that Options has.
+func (o *Options) set(section, cf, key, value string) {
+	switch {
+	case section == "Version" && key == "rocksdb_version":
+		o.RocksDBVersion = value
+	case section == "DBOptions" && key == "wal_dir":
+		o.WALDir = value
+	case section == "CFOptions" && cf == "default" && key == "table_properties_collectors":
+		o.Collectors = strings.Split(value, ":")
+	}
 }
 
 // sectionOf returns the kind of a section and its column family.
