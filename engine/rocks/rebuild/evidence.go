@@ -106,13 +106,16 @@ func mayBeCopy(a, b record) bool {
 
 // isOlder tells whether the record a was surely written before b.
 func isOlder(a, b record) bool {
-	return a.seq < b.seq && (a.seq > 0 || a.t.Number < b.t.Number)
+	if a.seq == 0 { // a compaction has cleared the number, so b's table must be younger, too
+		return b.seq > 0 && a.t.Number < b.t.Number
+	}
+	return a.seq < b.seq
 }
 
 // compareKey adds the evidence of one user key to r and to the facts of the tables. group has the
 // key's records from all tables, and is sorted here, newest first. open has the cursors of the
 // tables that are being read and have more keys.
-func (b *builder) compareKey(r *relations, key []byte, group []record, open cursors) {
+func compareKey(r *relations, key []byte, group []record, open cursors) {
 	if len(group) == 0 {
 		return
 	}
@@ -136,15 +139,15 @@ func (b *builder) compareKey(r *relations, key []byte, group []record, open curs
 		slices.SortFunc(older, func(x, y *table) int { return cmp.Compare(x.Number, y.Number) })
 		f.addSources(older)
 	}
-	b.noteNewestRecord(r, key, group, open)
+	noteNewestRecord(r, key, group, open)
 	if len(group) > 1 {
-		b.comparePairs(r, key, group)
+		comparePairs(r, group)
 	}
 }
 
 // noteNewestRecord notes which tables have older records of a key than another table, and which
 // lack its newest one. If several tables have a copy of the newest record, the youngest one counts.
-func (b *builder) noteNewestRecord(r *relations, key []byte, group []record, open cursors) {
+func noteNewestRecord(r *relations, key []byte, group []record, open cursors) {
 	// top is the newest record, in the youngest table that has it with its sequence number. last is
 	// its youngest possible copy, which may have lost that number on the last level.
 	top, last := group[0], group[0]
@@ -184,7 +187,7 @@ func (b *builder) noteNewestRecord(r *relations, key []byte, group []record, ope
 // comparePairs compares every two records of one key that are in different tables. It notes in
 // r.newerThan which table has the newer record, and counts the pair in the link from the older
 // table to the younger one. group is sorted newest first.
-func (b *builder) comparePairs(r *relations, key []byte, group []record) {
+func comparePairs(r *relations, group []record) {
 	for i, a := range group {
 		// The other records help to find the true sequence number of an ingested table.
 		if a.t.seqGuessed {
@@ -216,15 +219,17 @@ func (b *builder) comparePairs(r *relations, key []byte, group []record) {
 				b.t.facts.linkTo(a.t).overwritten++
 			}
 			// If b's table is younger and the sequence numbers prove nothing, compare the values.
-			if newestInTable && (b.seq == 0 || a.t.seqGuessed) && a.t.Number < b.t.Number &&
-				!b.t.ingested {
+			seqsProveNothing := b.seq == 0 || a.t.seqGuessed
+			mayBeOutput := a.t.Number < b.t.Number && !b.t.ingested
+			if newestInTable && seqsProveNothing && mayBeOutput {
 				l := a.t.facts.linkTo(b.t)
 				l.count(a, b)
 				// If b looks like the copy of a record older than a, its compaction did not take
 				// a's table: it would have kept a.
-				if !mayBeCopy(a, b) && slices.ContainsFunc(group, func(m record) bool {
+				isOlderSource := func(m record) bool {
 					return m.t.Number < b.t.Number && mayBeCopy(m, b) && isOlder(m, a)
-				}) {
+				}
+				if !mayBeCopy(a, b) && slices.ContainsFunc(group, isOlderSource) {
 					l.refuting++
 				}
 			}

@@ -39,7 +39,9 @@ func (f *seqEvidence) observe(a, b record) {
 	switch {
 	case b.t.Number <= a.t.Number || b.seq < a.seq: // b is not later, and shows nothing
 	case a.kind == b.kind && a.value == b.value:
-		f.mixed = f.mixed || (f.copySeq != 0 && f.copySeq != b.seq)
+		if f.copySeq != 0 && f.copySeq != b.seq {
+			f.mixed = true
+		}
 		f.copySeq = b.seq
 	case b.kind == ikey.KindDelete || b.kind == ikey.KindSingleDelete:
 		if b.seq > f.deletionSeq {
@@ -70,7 +72,7 @@ func (b *builder) guessIngestedSeqs() {
 //   - If later tables delete ingested keys and overwrite none, the order is unknown. But TiKV
 //     deletes the old rows of a region before it ingests a snapshot. So the ingested table is put
 //     after the deletions, and its rows stay visible. Report.Unsure records the doubt.
-func (b *builder) correctIngestedSeqs(tables []*table, r *relations) (changed bool) {
+func (b *builder) correctIngestedSeqs(tables []*table) (changed bool) {
 	for _, t := range tables {
 		f := &t.facts.seqEvidence
 		switch {
@@ -105,7 +107,8 @@ func (b *builder) assignUnknownCFs() error {
 			if err != nil {
 				return err
 			}
-			if n > most || (n == most && n > 0 && id < t.cf) {
+			winsTie := n == most && n > 0 && id < t.cf
+			if n > most || winsTie {
 				t.cf, most = id, n
 			}
 		}

@@ -15,7 +15,7 @@ import (
 // ones, and below level 0 no two tables of a level may overlap. Range tombstones hide keys of all
 // tables that they meet, so these tables are in the order of their newest records.
 //
-// Each table gets the lowest level that this allows. RocksDB sorts level 0 by sequence numbers,
+// Each table gets the deepest level that this allows. RocksDB sorts level 0 by sequence numbers,
 // which do not show the order of tables that a compaction made.
 func (r *relations) assignLevels(tables []*table) ([]int, error) {
 	order, err := r.sortNewestFirst(tables)

@@ -52,12 +52,12 @@ type choice struct {
 // refutingWeight says how many hints of a compaction one refuting key cancels.
 const refutingWeight = 16
 
-// certainty tells how sure it is that a table was replaced. 0 means that the table counts as not
-// replaced.
+// certainty tells how sure it is that a table was replaced.
 type certainty uint8
 
 const (
-	likely certainty = iota + 1
+	notReplaced certainty = iota
+	likely
 	certain
 )
 
@@ -82,13 +82,14 @@ func (b *builder) chooseLive(tables []*table, r *relations) []*table {
 	}
 	var out []*table
 	for _, t := range tables {
-		if c.needed[t] && c.replaced[t] == 0 {
+		if c.needed[t] && c.replaced[t] == notReplaced {
 			out = append(out, t)
 		} else {
 			b.rep.Replaced = append(b.rep.Replaced, t.path)
 			// Report a dropped table whose range tombstones may still count.
-			if (t.facts.unorderedRangeDel && c.replaced[t] != certain) ||
-				(c.replaced[t] == likely && len(t.dels) > 0) {
+			unordered := t.facts.unorderedRangeDel && c.replaced[t] != certain
+			droppedByGuess := len(t.dels) > 0 && c.replaced[t] == likely
+			if unordered || droppedByGuess {
 				b.rep.Ranges = append(b.rep.Ranges, b.newDoubt(t, t))
 			}
 		}
@@ -154,7 +155,9 @@ func (c *choice) isNeeded(t *table) bool {
 		}
 	}
 	return f.hasOriginal || slices.ContainsFunc(f.sources, func(older []*table) bool {
-		return !slices.ContainsFunc(older, func(o *table) bool { return c.replaced[o] == 0 })
+		return !slices.ContainsFunc(older, func(o *table) bool {
+			return c.replaced[o] == notReplaced
+		})
 	})
 }
 
@@ -167,7 +170,7 @@ func (c *choice) isNeeded(t *table) bool {
 // compaction had finished.
 func (c *choice) findOutputLackingRecord() (oldest *table) {
 	for _, from := range c.tables {
-		if c.filtered || c.replaced[from] > 0 {
+		if c.filtered || c.replaced[from] != notReplaced {
 			continue
 		}
 		for t, l := range from.facts.links {
@@ -192,14 +195,16 @@ func (c *choice) findOutputLackingRecord() (oldest *table) {
 // A wrong guess would lose that value.
 func (c *choice) replacedCertainty(t *table) certainty {
 	if t.knownLive {
-		return 0
+		return notReplaced
 	}
 	// One record that was copied into a finished output is proof. Shared keys without comparable
 	// sequence numbers are proof only if t is a flush, and the next flush is already compacted.
 	sum := c.sumLinks(t)
-	if sum.copied > 0 ||
-		(sum.equalValue+sum.otherValue > refutingWeight*sum.refuting && c.looksLikeFlush(t) &&
-			c.isNextFlushGone(t)) {
+	if sum.copied > 0 {
+		return certain
+	}
+	sharesKeys := sum.equalValue+sum.otherValue > refutingWeight*sum.refuting
+	if sharesKeys && c.looksLikeFlush(t) && c.isNextFlushGone(t) {
 		return certain
 	}
 	for to, l := range t.facts.links {
@@ -210,12 +215,14 @@ func (c *choice) replacedCertainty(t *table) certainty {
 	var above certainty // of the tables with newer records
 	for by := range c.hiddenBy[t] {
 		// t inherits nothing if records are lost, or if t may itself be made from that table.
-		if l := by.facts.links[t]; !c.recordsLost && (l == nil || l.copied+l.equalValue == 0) {
+		l := by.facts.links[t]
+		mayBeItsOutput := l != nil && l.copied+l.equalValue > 0
+		if !c.recordsLost && !mayBeItsOutput {
 			above = max(above, c.replaced[by])
 		}
 	}
 	if above != certain && t.facts.newestPuts > 0 {
-		return 0
+		return notReplaced
 	}
 	if sum.equalValue > sum.otherValue+refutingWeight*sum.refuting {
 		return max(above, likely)
@@ -232,8 +239,9 @@ func (c *choice) replacedCertainty(t *table) certainty {
 //     file stays while a reader uses the old version, and that reader keeps all inputs. So the
 //     equal values count as copies.
 func (c *choice) wasInput(l *link, hasSurvivingInput bool, refuting int) bool {
-	return l.overwritten > 0 && l.equalValue+l.otherValue > 0 ||
-		hasSurvivingInput && l.equalValue > l.otherValue+refutingWeight*refuting
+	cannotBothBeLive := l.overwritten > 0 && l.equalValue+l.otherValue > 0
+	looksCopied := hasSurvivingInput && l.equalValue > l.otherValue+refutingWeight*refuting
+	return cannotBothBeLive || looksCopied
 }
 
 // isNextFlushGone tells whether the writes right after those of t seem to be compacted to the last
@@ -244,7 +252,8 @@ func (c *choice) wasInput(l *link, hasSurvivingInput bool, refuting int) bool {
 // Ingested tables do not count, because they are no flushes.
 func (c *choice) isNextFlushGone(t *table) bool {
 	after := t.LargestSeq + 1 + (t.LargestSeq-t.SmallestSeq)/8
-	if t.LargestSeq == 0 || c.firstWALSeq > 0 && c.firstWALSeq <= after {
+	inWALs := c.firstWALSeq > 0 && c.firstWALSeq <= after
+	if t.LargestSeq == 0 || inWALs {
 		return false
 	}
 	later := c.firstWALSeq > 0
@@ -268,7 +277,9 @@ func (c *choice) looksLikeFlush(t *table) bool {
 }
 
 // isFinishedOutput tells whether the compaction that made a table was complete.
-func (c *choice) isFinishedOutput(t *table) bool { return c.needed[t] || c.replaced[t] > 0 }
+func (c *choice) isFinishedOutput(t *table) bool {
+	return c.needed[t] || c.replaced[t] != notReplaced
+}
 
 // sumLinks adds up the links from t to the outputs of finished compactions. It leaves overwritten
 // and absent at 0.
@@ -301,12 +312,16 @@ func (c *choice) findUnfinishedOutput(t *table) (by *table) {
 // evidence is too strong to ignore. Otherwise it returns nil.
 func (c *choice) findPossibleOutput(t *table) (by *table) {
 	sum := c.sumLinks(t)
-	// Return nil if both of these signs are missing:
+	// One of these signs is needed:
 	//   - Equal values are more than a sixteenth of the evidence that t is live.
 	//   - The shared keys outweigh the refuting ones, and the next flush is gone.
-	if 16*sum.equalValue <= sum.otherValue+t.facts.newestPuts+refutingWeight*sum.refuting &&
-		(sum.equalValue+sum.otherValue <= refutingWeight*sum.refuting || !c.isNextFlushGone(t)) {
-		return nil
+	liveEvidence := sum.otherValue + t.facts.newestPuts + refutingWeight*sum.refuting
+	manyEqual := 16*sum.equalValue > liveEvidence
+	if !manyEqual {
+		sharesKeys := sum.equalValue+sum.otherValue > refutingWeight*sum.refuting
+		if !sharesKeys || !c.isNextFlushGone(t) {
+			return nil
+		}
 	}
 	for to, l := range t.facts.links {
 		if l.equalValue+l.otherValue > 0 && (by == nil || to.Number < by.Number) {

@@ -20,17 +20,19 @@ func (r *relations) compareRangeDels(tables []*table) {
 	for _, t := range tables {
 		for _, d := range t.dels {
 			var older []*table
-			cleared := false
+			overlapsZeroedSeqs := false
 			for _, o := range tables {
 				switch {
 				case o.Number < t.Number && o.hasRangeDel(d):
 					older = append(older, o)
 				case o.Number > t.Number && o.SmallestSeq == 0 && !o.ingested:
-					cleared = cleared || bytes.Compare(o.Smallest.User, d.End) < 0 &&
-						bytes.Compare(d.Start, o.Largest.User) <= 0
+					if bytes.Compare(o.Smallest.User, d.End) < 0 &&
+						bytes.Compare(d.Start, o.Largest.User) <= 0 {
+						overlapsZeroedSeqs = true
+					}
 				}
 			}
-			if len(older) == 0 && cleared {
+			if len(older) == 0 && overlapsZeroedSeqs {
 				t.facts.unorderedRangeDel = true
 			} else {
 				t.facts.addSources(older)

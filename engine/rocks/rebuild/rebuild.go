@@ -13,6 +13,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"runtime"
 	"slices"
 	"sync"
@@ -144,7 +145,7 @@ func State(fs base.FS, dir string, o Options) (*manifest.State, *Report, error) 
 	}
 	b.guessIngestedSeqs()
 	var edits []*manifest.Edit
-	for _, id := range slices.Sorted(keys(h.CFs)) {
+	for _, id := range slices.Sorted(maps.Keys(h.CFs)) {
 		e, err := b.buildFamilyEdit(id)
 		if err != nil {
 			return nil, nil, err
@@ -158,16 +159,6 @@ func State(fs base.FS, dir string, o Options) (*manifest.State, *Report, error) 
 	}
 	s, err := b.buildState(edits)
 	return s, b.rep, err
-}
-
-func keys[K comparable, V any](m map[K]V) func(func(K) bool) {
-	return func(yield func(K) bool) {
-		for k := range m {
-			if !yield(k) {
-				return
-			}
-		}
-	}
 }
 
 // builder holds the state of one call of State.
@@ -240,14 +231,16 @@ func (b *builder) readTables() error {
 			return nil
 		})
 	}
-	err = g.Wait()
+	if err := g.Wait(); err != nil {
+		return err
+	}
 	slices.SortFunc(b.tables, func(x, y *table) int { return cmp.Compare(x.Number, y.Number) })
 	for _, t := range empty {
 		b.reportEmptyTable(t)
 	}
 	slices.Sort(b.rep.Unreadable)
 	// A table that is live by the MANIFEST, but was not read, is lost unless it was compacted.
-	for _, n := range slices.Sorted(keys(b.history.Files)) {
+	for _, n := range slices.Sorted(maps.Keys(b.history.Files)) {
 		here := func(t *table) bool { return t.Number == n }
 		if !b.history.Gone[n] && !slices.ContainsFunc(b.tables, here) &&
 			!b.wasCompacted(b.history.Files[n]) {
@@ -255,14 +248,14 @@ func (b *builder) readTables() error {
 			b.rep.Lost = append(b.rep.Lost, Lost{path, b.history.Files[n]})
 		}
 	}
-	return err
+	return nil
 }
 
 // reportEmptyTable decides whether a table file of 0 bytes means a loss. It does if the MANIFEST
 // names the table, because RocksDB syncs a table first. It also does if too many younger tables
 // exist. Otherwise RocksDB had just created the file when the process ended, and nothing is lost.
 func (b *builder) reportEmptyTable(t *table) {
-	const written = 32 // at most, at the same time
+	const maxParallelWrites = 32 // of tables by RocksDB
 	later := 0
 	for _, o := range b.tables {
 		if o.Number > t.Number {
@@ -273,7 +266,7 @@ func (b *builder) reportEmptyTable(t *table) {
 	switch {
 	case named:
 		b.broken = append(b.broken, t.Number)
-	case later > written:
+	case later > maxParallelWrites:
 		b.broken, b.rep.Unreadable = append(b.broken, t.Number), append(b.rep.Unreadable, t.path)
 	default:
 		b.rep.Empty, b.rep.Replaced = append(b.rep.Empty, t.path), append(b.rep.Replaced, t.path)
@@ -357,11 +350,9 @@ func (b *builder) readTable(t *table) error {
 	if r, err = t.open(b.fs); err != nil {
 		return err
 	}
-	err = b.scanBounds(t, r)
-	if e := r.Close(); err == nil {
-		err = e
-	}
-	return err
+	scanErr := b.scanBounds(t, r)
+	closeErr := r.Close()
+	return cmp.Or(scanErr, closeErr)
 }
 
 // scanBounds reads all records of t, and sets its smallest and largest key and sequence number. If
@@ -413,7 +404,9 @@ func (b *builder) scanBounds(t *table, r *sst.Reader) error {
 	}
 	// If no put shows the family, as in a table of deletions, assignUnknownCFs looks for it later.
 	assignLater := t.cf == unknownCF && in.Loaded() > 0 && name == ""
-	if _, ok := b.history.CFs[t.cf]; (!ok && !assignLater) || t.Smallest.User == nil {
+	_, knownCF := b.history.CFs[t.cf]
+	lacksCF := !knownCF && !assignLater
+	if lacksCF || t.Smallest.User == nil {
 		return base.Corruptf(t.path, 0, "the SST has no records, or its column family is not known")
 	}
 	return nil
@@ -428,11 +421,14 @@ func (b *builder) buildFamilyEdit(id uint32) (*manifest.Edit, error) {
 		}
 	}
 	r, err := b.relate(tables)
-	if err == nil && b.correctIngestedSeqs(tables, r) {
-		r, err = b.relate(tables)
-	}
 	if err != nil {
 		return nil, err
+	}
+	if changed := b.correctIngestedSeqs(tables); changed {
+		r, err = b.relate(tables)
+		if err != nil {
+			return nil, err
+		}
 	}
 	tables = b.chooseLive(tables, r)
 	for _, t := range tables {

@@ -51,7 +51,8 @@ func (c *cursors) Pop() any {
 
 // next goes to the next record. It returns false at the end, and closes the table then.
 func (c *cursor) next() (bool, error) {
-	if c.i++; c.i < c.in.Len() {
+	c.i++
+	if c.i < c.in.Len() {
 		return true, nil
 	}
 	c.i = 0
@@ -100,9 +101,11 @@ func (b *builder) relate(tables []*table) (*relations, error) {
 	var group []record // the records of key so far
 	for len(open)+len(waiting) > 0 {
 		// Open the tables that begin at or before the next key. open is a heap, so open[0] has it.
-		for len(waiting) > 0 && (len(open) == 0 ||
-			bytes.Compare(waiting[0].Smallest.User, open[0].in.User(open[0].i)) <= 0) {
+		for len(waiting) > 0 {
 			t := waiting[0]
+			if len(open) > 0 && bytes.Compare(t.Smallest.User, open[0].in.User(open[0].i)) > 0 {
+				break
+			}
 			waiting = waiting[1:]
 			if err := open.add(b.fs, t); err != nil {
 				return nil, err
@@ -114,7 +117,7 @@ func (b *builder) relate(tables []*table) (*relations, error) {
 		// Take the next record. If it has a new key, the group of the key before is complete.
 		c := open[0]
 		if user := c.in.User(c.i); !bytes.Equal(user, key) {
-			b.compareKey(r, key, group, open)
+			compareKey(r, key, group, open)
 			key, group = append(key[:0], user...), group[:0]
 		}
 		k := c.in.Key(c.i)
@@ -133,7 +136,7 @@ func (b *builder) relate(tables []*table) (*relations, error) {
 			heap.Pop(&open)
 		}
 	}
-	b.compareKey(r, key, group, open)
+	compareKey(r, key, group, open)
 	r.compareRangeDels(tables)
 	return r, nil
 }
@@ -145,9 +148,12 @@ func (c *cursors) add(fs base.FS, t *table) error {
 		return err
 	}
 	n := &cursor{t: t, r: r, in: r.NewBatches(), i: -1}
-	if more, err := n.next(); err != nil || !more {
+	hasRecord, err := n.next()
+	if err != nil {
 		return err
 	}
-	heap.Push(c, n)
+	if hasRecord {
+		heap.Push(c, n)
+	}
 	return nil
 }

@@ -22,8 +22,11 @@ func (b *builder) applyInfoLog() error {
 		sizes[t.Number] = t.Size
 	}
 	log, err := infolog.Of(b.fs, b.dir, b.o.InfoLog, sizes)
-	if log == nil {
+	if err != nil {
 		return err
+	}
+	if log == nil {
+		return nil
 	}
 	// log.Version gets the column family of each existing table. It returns the fates of the
 	// tables, and the live tables that it did not get (Missing).
