@@ -73,6 +73,8 @@ const (
 	// readAhead is the number of bytes that one read takes if a table is read in order, unless
 	// ReaderOptions.ReadAhead says otherwise.
 	readAhead = 256 << 10
+	// maxReadGap is the distance in bytes from which two blocks are not taken with one read.
+	maxReadGap = 4096
 )
 
 // NewBatches returns Batches before the first record.
@@ -144,19 +146,12 @@ func (b *Batches) Next() bool {
 	b.saveLastKey()
 	b.recs = b.recs[:0]
 	for len(b.recs) == 0 {
-		if b.off >= len(b.block.entries) {
-			if b.blk+1 >= len(b.r.index) {
-				return false
-			}
-			if !b.load(b.blk+1) || !b.beginBlock() {
-				if !b.skipDamagedBlock() {
-					return false
-				}
-				continue
-			}
+		blockEnded := b.off >= len(b.block.entries)
+		if blockEnded && b.blk+1 >= len(b.r.index) {
+			return false
 		}
-		if !b.decode() || !b.vet() {
-			if !b.skipDamagedBlock() {
+		if ok := b.decodeNext(blockEnded); !ok {
+			if skipped := b.skipDamagedBlock(); !skipped {
 				return false
 			}
 			continue
@@ -167,6 +162,23 @@ func (b *Batches) Next() bool {
 		b.clip()
 	}
 	return true
+}
+
+// decodeNext decodes and checks one batch, from the next block if blockEnded is set. A step that
+// fails sets b.err and returns false.
+func (b *Batches) decodeNext(blockEnded bool) bool {
+	if blockEnded {
+		if ok := b.load(b.blk + 1); !ok {
+			return false
+		}
+		if ok := b.beginBlock(); !ok {
+			return false
+		}
+	}
+	if ok := b.decode(); !ok {
+		return false
+	}
+	return b.vet()
 }
 
 // skipDamagedBlock gives up the loaded block after an error, if the reader continues after damage.
@@ -269,14 +281,16 @@ func (b *Batches) load(i int) bool {
 	raw, err := b.read(i, !b.jumped)
 	b.blk, b.jumped = i, false
 	b.loaded += int64(h.size) + trailerSize
-	if err == nil {
-		err = b.r.checksumError(h, raw)
+	if err != nil {
+		b.err = err
+		return false
 	}
-	if err == nil {
-		var p []byte
-		p, b.buf.dec, err = b.r.decompressBlock(h, raw, b.buf.dec)
-		b.payload, b.stored = p, raw
+	if err := b.r.checksumError(h, raw); err != nil {
+		b.err = err
+		return false
 	}
+	b.stored = raw
+	b.payload, b.buf.dec, err = b.r.decompressBlock(h, raw, b.buf.dec)
 	if err != nil {
 		b.err = err
 		return false
@@ -329,7 +343,7 @@ func (b *Batches) read(i int, sequential bool) ([]byte, error) {
 	end := h.off + h.size + trailerSize
 	limit := uint64(cmp.Or(r.o.ReadAhead, readAhead))
 	if !sequential {
-		b.sinceSeek = 1
+		b.sinceSeek = 1 // not 0, which means that there was no seek
 	} else if b.sinceSeek > 0 {
 		limit = min(limit, b.sinceSeek/2)
 		b.sinceSeek += h.size
@@ -343,12 +357,12 @@ func (b *Batches) read(i int, sequential bool) ([]byte, error) {
 				break
 			}
 			next := r.index[j].h
-			if e := next.off + next.size + trailerSize; next.off >= to && next.off-to < 4096 &&
-				e <= h.off+limit && r.foot.check(next) == "" {
-				to = e
-				continue
+			nextEnd := next.off + next.size + trailerSize
+			near := next.off >= to && next.off-to < maxReadGap
+			if !near || nextEnd > h.off+limit || r.foot.check(next) != "" {
+				break
 			}
-			break
+			to = nextEnd
 		}
 		n := int(to - h.off)
 		if cap(b.buf.ahead) < n {

@@ -172,7 +172,8 @@ func (c *cursor) next() bool {
 		return c.fail("entry at %d of the block reaches beyond it", at)
 	}
 	s := int(shared)
-	if c.fresh && s != 0 || s > len(c.key) {
+	sharesAtRestart := c.fresh && s != 0
+	if sharesAtRestart || s > len(c.key) {
 		return c.fail("entry at %d of the block shares %d bytes with no key", at, s)
 	}
 	c.fresh = false

@@ -62,8 +62,8 @@ func (r *Reader) Filter() (*Filter, error) {
 		return nil, err
 	}
 	f := parseFilter(b, r.props.PrefixExtractor)
-	whole, prefix := filterProps(r.props.PrefixExtractor)
-	if whole != r.props.WholeKeyFilter || prefix != r.props.PrefixFilter {
+	entireKeys, prefix := filterProps(r.props.PrefixExtractor)
+	if entireKeys != r.props.WholeKeyFilter || prefix != r.props.PrefixFilter {
 		return nil, nil
 	}
 	return f, nil
@@ -73,11 +73,15 @@ func (r *Reader) Filter() (*Filter, error) {
 func parseFilter(b []byte, extractor string) *Filter {
 	n := len(b) - bloomTail
 	f := &Filter{extract: filterKeyFunc(extractor)}
-	if n < bloomLineBytes || f.extract == nil || b[n] == 0 || b[n] > 127 ||
-		uint64(binary.LittleEndian.Uint32(b[n+1:]))*bloomLineBytes != uint64(n) {
+	if n < bloomLineBytes || f.extract == nil {
 		return nil
 	}
-	f.lines, f.probes = b[:n], int(b[n])
+	probes, lines := b[n], binary.LittleEndian.Uint32(b[n+1:])
+	otherForm := probes == 0 || probes > 127
+	if otherForm || uint64(lines)*bloomLineBytes != uint64(n) {
+		return nil
+	}
+	f.lines, f.probes = b[:n], int(probes)
 	return f
 }
 

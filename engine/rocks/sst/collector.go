@@ -87,5 +87,6 @@ func decodeBlobIndex(b []byte) (file, size uint64, ok bool) {
 		}
 		v[i], b = u, b[n:]
 	}
-	return v[0], v[2], true
+	file, size = v[0], v[2] // v[1] is the offset
+	return file, size, true
 }

@@ -30,9 +30,13 @@ const (
 )
 
 var compressionNames = map[byte]string{
-	CompressionNone: "NoCompression", CompressionSnappy: "Snappy", CompressionZlib: "Zlib",
-	CompressionBZip2: "BZip2",
-	CompressionLZ4:   "LZ4", CompressionLZ4HC: "LZ4HC", CompressionXpress: "Xpress",
+	CompressionNone:         "NoCompression",
+	CompressionSnappy:       "Snappy",
+	CompressionZlib:         "Zlib",
+	CompressionBZip2:        "BZip2",
+	CompressionLZ4:          "LZ4",
+	CompressionLZ4HC:        "LZ4HC",
+	CompressionXpress:       "Xpress",
 	CompressionZSTD:         "ZSTD",
 	CompressionZSTDNotFinal: "ZSTDNotFinal",
 }
@@ -109,7 +113,11 @@ func decompress(code byte, version uint32, src, dst []byte) ([]byte, error) {
 		if dst, err = sizeBuffer(code, dst, uint64(n), len(src)); err != nil {
 			return nil, err
 		}
-		return expectSize(snappy.Decode(dst[:n], src))(n)
+		out, err := snappy.Decode(dst[:n], src)
+		if err != nil {
+			return nil, err
+		}
+		return expectSize(out, n)
 	case CompressionXpress:
 		return nil, errCompression(code)
 	case CompressionZlib, CompressionBZip2, CompressionLZ4, CompressionLZ4HC, CompressionZSTD,
@@ -148,13 +156,17 @@ func decompress(code byte, version uint32, src, dst []byte) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		return expectSize(dst[:n], nil)(int(size))
+		return expectSize(dst[:n], int(size))
 	}
 	dec, err := zstdDecoder()
 	if err != nil {
 		return nil, err
 	}
-	return expectSize(dec.DecodeAll(src, dst[:0:size+zstdSlack]))(int(size))
+	out, err := dec.DecodeAll(src, dst[:0:size+zstdSlack])
+	if err != nil {
+		return nil, err
+	}
+	return expectSize(out, int(size))
 }
 
 // zstdSlack is the room after a block with which the ZSTD decoder uses its fast copies.
@@ -175,18 +187,12 @@ func sizeBuffer(code byte, dst []byte, size uint64, stored int) ([]byte, error) 
 	return dst[:size], nil
 }
 
-// expectSize takes the results of a decompressor. The function that it returns passes them on, but
-// fails unless there are exactly want bytes.
-func expectSize(b []byte, err error) func(want int) ([]byte, error) {
-	return func(want int) ([]byte, error) {
-		if err != nil {
-			return nil, err
-		}
-		if len(b) != want {
-			return nil, fmt.Errorf("decompressed to %d bytes, not %d", len(b), want)
-		}
-		return b, nil
+// expectSize returns the decompressed bytes b, or an error unless they are exactly want bytes.
+func expectSize(b []byte, want int) ([]byte, error) {
+	if len(b) != want {
+		return nil, fmt.Errorf("decompressed to %d bytes, not %d", len(b), want)
 	}
+	return b, nil
 }
 
 // inflate decodes the two stream formats. It reads at most one byte more than the expected size.
@@ -201,7 +207,8 @@ func inflate(code byte, src, dst []byte, size uint64, sizeKnown bool) ([]byte, e
 	}
 	limit := uint64(maxBlock)
 	if sizeKnown {
-		if size > limit || code == CompressionZlib && size > maxExpansion(code, len(src)) {
+		tooLargeForZlib := code == CompressionZlib && size > maxExpansion(code, len(src))
+		if size > limit || tooLargeForZlib {
 			return nil, fmt.Errorf("%s block of %d bytes claims to decompress to %d",
 				CompressionName(code), len(src), size)
 		}
@@ -211,7 +218,9 @@ func inflate(code byte, src, dst []byte, size uint64, sizeKnown bool) ([]byte, e
 	if _, err := io.Copy(buf, io.LimitReader(r, int64(limit)+1)); err != nil {
 		return nil, err
 	}
-	if n := uint64(buf.Len()); n > limit || sizeKnown && n != size {
+	n := uint64(buf.Len())
+	wrongSize := sizeKnown && n != size
+	if n > limit || wrongSize {
 		return nil, fmt.Errorf("%s block decompresses to %d bytes or more, not %d",
 			CompressionName(code), n, limit)
 	}

@@ -26,8 +26,10 @@ func (w *Writer) AddBatch(b *Batch, drop []bool) error {
 		key, value := b.arena[r.key:][:n+8], b.Value(i)
 		// The fast path needs user keys that differ before either ends, a stored trailer without a
 		// global sequence number to apply, and room in the current block.
-		if shared < min(n, lastLen) && binary.LittleEndian.Uint64(key[n:]) == r.trailer &&
-			len(key)+len(value) <= maxRecord && !w.shouldCutBefore(len(key), len(value)) {
+		keysDiverge := shared < min(n, lastLen)
+		trailerAsStored := binary.LittleEndian.Uint64(key[n:]) == r.trailer
+		if keysDiverge && trailerAsStored && len(key)+len(value) <= maxRecord &&
+			!w.shouldCutBefore(len(key), len(value)) {
 			w.data.addSharing(key, shared, value)
 			w.count(b.Key(i), value)
 			last = key
@@ -56,15 +58,18 @@ func (w *Writer) CopyBlock(b *Batches) (bool, error) {
 	// The stored bytes must mean the same in the new table. They do not with a global sequence
 	// number, with another checksum type, or with checksums that depend on the offset (foot.base).
 	// Footer versions below 2 frame compressed blocks differently.
-	if n == 0 || !b.entireBlock || b.r.global || foot.checksum != w.o.Checksum || foot.base != 0 ||
-		foot.version < 2 {
+	sameMeaning := !b.r.global && foot.checksum == w.o.Checksum && foot.base == 0 &&
+		foot.version >= 2
+	if n == 0 || !b.entireBlock || !sameMeaning {
 		return false, nil
 	}
 	size := len(b.stored) - trailerSize // the trailer begins with the compression type
-	if !w.mayCopy(b.stored[size], b.r.props.Compression) || len(b.payload) > 2*w.o.BlockSize {
+	if !w.mayCopy(b.stored[size], b.r.props.Compression) {
 		return false, nil
 	}
-	if w.data.n > 0 && w.data.size() < w.o.BlockSize/8 {
+	tooLarge := len(b.payload) > 2*w.o.BlockSize
+	openBlockTooShort := w.data.n > 0 && w.data.size() < w.o.BlockSize/8
+	if tooLarge || openBlockTooShort {
 		return false, nil
 	}
 	// End the open block. Then count the records, and append the stored block.

@@ -63,7 +63,8 @@ func (b *Batches) decodeEntry(d *decoder) bool {
 		return b.failCorrupt("entry at %d of the block reaches beyond it", off)
 	}
 	s := int(shared)
-	if s > len(d.prev) || off == 0 && s != 0 {
+	firstEntryShares := off == 0 && s != 0
+	if s > len(d.prev) || firstEntryShares {
 		return b.failCorrupt("entry at %d of the block shares %d bytes with no key", off, s)
 	}
 	size := s + int(unshared)
@@ -85,8 +86,9 @@ func (b *Batches) decodeEntry(d *decoder) bool {
 	if d.ordered {
 		before := d.prev[:len(d.prev)-8]
 		same = commonPrefix(before, user)
-		if c := bytes.Compare(before[same:], user[same:]); c > 0 ||
-			(c == 0 && binary.LittleEndian.Uint64(d.prev[len(before):]) <= trailer) {
+		c := bytes.Compare(before[same:], user[same:])
+		badTrailerOrder := c == 0 && binary.LittleEndian.Uint64(d.prev[len(before):]) <= trailer
+		if c > 0 || badTrailerOrder {
 			return b.failCorrupt("entry at %d of the block is not above its predecessor %X", off,
 				d.prev)
 		}
@@ -122,15 +124,18 @@ func (d *decoder) decodeSimplePuts() {
 			vlen, p = vlen&0x7f|int(head>>24)<<7, p+1
 		}
 		val, end := p+unshared, at+s+unshared
-		// Leave to decodeEntry: longer varints, a shared prefix that covers either user key, and an
-		// entry too near the end of the block or of the arena for copies by words.
-		if head&0x8080 != 0 || vlen >= 1<<14 || unshared <= 8 || prev+s >= at-8 ||
-			val+max(vlen, slack) > len(entries) || end+slack > len(arena) {
-			break
+		if head&0x8080 != 0 || vlen >= 1<<14 {
+			break // a varint is longer
+		}
+		if unshared <= 8 || prev+s >= at-8 {
+			break // the shared prefix covers one of the user keys; a trailer has 8 bytes
+		}
+		if val+max(vlen, slack) > len(entries) || end+slack > len(arena) {
+			break // too near the end of the block or of the arena for copies by words
 		}
 		trailer := binary.LittleEndian.Uint64(entries[val-8:])
 		if trailer&d.fixed != uint64(ikey.KindPut) || arena[prev+s] >= entries[p] {
-			break
+			break // no Put, or the first unshared byte does not ascend
 		}
 		// Both copies may write up to slack bytes too many, which the next copy overwrites.
 		for i := 0; i < s; i += slack {

@@ -24,8 +24,8 @@
 // The order of the meta blocks is not fixed: find them by their handles.
 //
 // The reader accepts every footer version (0 to 6), every checksum and every index type that the
-// three lines can write. It refuses by name what it does not decode.
+// three release lines can write. It refuses by name what it does not decode.
 //
-// The writer writes footer version 2, which all three lines read, with a full filter and a binary
+// The writer writes footer version 2, which all of them read, with a full filter and a binary
 // index of entire keys. It writes no properties that identify the database.
 package sst

@@ -2,6 +2,7 @@ package sst
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"sync"
 
@@ -31,7 +32,7 @@ type HeadReader struct {
 	head           Head
 }
 
-// Head has the facts that the end of a table gives.
+// Head has the facts that the end of a table gives. Despite the name, they are not at its start.
 type Head struct {
 	// Values are the requested properties as stored, in the order of the names; nil for a property
 	// that the table does not have.
@@ -53,8 +54,11 @@ func NewHeadReader(fs base.FS, names []string) *HeadReader {
 // Read reads one table. The result is valid until the next call.
 func (h *HeadReader) Read(path string, o ReaderOptions) (*Head, error) {
 	end, size, err := base.ReadEnd(h.fs, path, o.Size, h.buf)
-	if err == nil && (o.Size == 0 || o.Size == size) && h.tryDecodeEnd(path, end, size) {
-		return &h.head, nil
+	sizeMatches := o.Size == 0 || o.Size == size
+	if err == nil && sizeMatches {
+		if ok := h.tryDecodeEnd(path, end, size); ok {
+			return &h.head, nil
+		}
 	}
 	// The end does not hold everything, or something is wrong. open reads the rest or returns the
 	// exact error.
@@ -89,7 +93,8 @@ func (h *HeadReader) tryDecodeEnd(path string, end []byte, size int64) bool {
 	n := 0
 	bad := eachEntryIn(meta, &h.key, func(key, value []byte, _ int) string {
 		at, _, ok := decodeHandle(value)
-		if !ok || foot.check(at) != "" || n > 0 && bytes.Compare(key, h.last) <= 0 {
+		outOfOrder := n > 0 && bytes.Compare(key, h.last) <= 0
+		if !ok || foot.check(at) != "" || outOfOrder {
 			return "bad"
 		}
 		h.last = append(h.last[:0], key...)
@@ -120,7 +125,8 @@ func (h *HeadReader) tryDecodeEnd(path string, end []byte, size int64) bool {
 		return false
 	}
 	clear(h.head.Values)
-	return h.extractProps(payload, false) == ""
+	const copied = false
+	return h.extractProps(payload, copied) == ""
 }
 
 // extractProps finds the requested properties in their block. The values alias payload unless
@@ -149,20 +155,9 @@ func (h *HeadReader) open(path string, o ReaderOptions) error {
 		return openError(path, o.CF, err)
 	}
 	r := &Reader{path: path, f: f, o: o}
-	var payload []byte
-	if err = r.readEnd(h.buf[:headRead]); err == nil {
-		payload, err = r.propertiesBlock()
-	}
-	clear(h.head.Values)
-	if err == nil {
-		if bad := h.extractProps(payload, true); bad != "" {
-			err = r.corruptError(r.foot.meta.off, "properties block: %s", bad)
-		}
-	}
-	if e := r.Close(); err == nil {
-		err = e
-	}
-	if err != nil {
+	readErr := h.readProps(r)
+	closeErr := r.Close()
+	if err := cmp.Or(readErr, closeErr); err != nil {
 		var e *base.Error
 		if errors.As(err, &e) && e.CF == "" {
 			e.CF = o.CF
@@ -170,6 +165,23 @@ func (h *HeadReader) open(path string, o ReaderOptions) error {
 		return err
 	}
 	_, h.head.RangeDels = r.meta[metaRangeDel]
+	return nil
+}
+
+// readProps reads the requested properties of r into h.head.
+func (h *HeadReader) readProps(r *Reader) error {
+	clear(h.head.Values)
+	if err := r.readEnd(h.buf[:headRead]); err != nil {
+		return err
+	}
+	payload, err := r.propertiesBlock()
+	if err != nil {
+		return err
+	}
+	const copied = true
+	if bad := h.extractProps(payload, copied); bad != "" {
+		return r.corruptError(r.foot.meta.off, "properties block: %s", bad)
+	}
 	return nil
 }
 

@@ -19,7 +19,7 @@ const (
 // indexEntry points to one block. sep is >= the last key of the block and < the first key of the
 // next block. It is an internal key, or a user key in a file with rocksdb.index.key.is.user.key.
 // Ignore the kind in its trailer: it is a pseudo kind for seeks, which differs between RocksDB
-// lines.
+// releases.
 type indexEntry struct {
 	sep []byte
 	h   handle
@@ -74,16 +74,7 @@ func decodeIndex(payload []byte, form indexForm, check func(handle) string) ([]i
 		var shared, unshared, vlen uint32
 		var n int
 		if form.delta {
-			var m int
-			if shared, n = v32(e); n != 0 {
-				if unshared, m = v32(e[n:]); m == 0 {
-					n = 0
-				}
-				n += m
-			}
-			if m == 0 {
-				n = 0
-			}
+			shared, unshared, n = deltaEntryHeader(e)
 		} else {
 			shared, unshared, vlen, n = entryHeader(e)
 		}
@@ -104,23 +95,9 @@ func decodeIndex(payload []byte, form indexForm, check func(handle) string) ([]i
 		if !form.delta {
 			val = e[:vlen]
 		}
-		h, rest, ok := handle{}, val, false
-		if form.delta && shared != 0 {
-			d, m := binary.Varint(val)
-			if ok = m > 0; ok {
-				h = handle{prev.off + prev.size + trailerSize, prev.size + uint64(d)}
-				rest = val[m:]
-			}
-		} else {
-			h, rest, ok = decodeHandle(val)
-		}
-		if ok && form.firstKey {
-			l, m := v32(rest)
-			if ok = m > 0 && uint64(l) <= uint64(len(rest)-m); ok {
-				rest = rest[m+int(l):]
-			}
-		}
-		if !ok || !form.delta && len(rest) != 0 {
+		h, rest, ok := form.decodeValue(val, shared, prev)
+		trailingBytes := !form.delta && len(rest) != 0
+		if !ok || trailingBytes {
 			return nil, fmt.Sprintf("index entry at %d has no valid block handle", at)
 		}
 		if bad := check(h); bad != "" {
@@ -152,6 +129,46 @@ func decodeIndex(payload []byte, form indexForm, check func(handle) string) ([]i
 		start = end
 	}
 	return out, ""
+}
+
+// deltaEntryHeader is entryHeader for an entry without a value length.
+func deltaEntryHeader(b []byte) (shared, unshared uint32, n int) {
+	shared, n = v32(b)
+	if n == 0 {
+		return 0, 0, 0
+	}
+	unshared, m := v32(b[n:])
+	if m == 0 {
+		return 0, 0, 0
+	}
+	return shared, unshared, n + m
+}
+
+// decodeValue decodes the value of an index entry, and returns the bytes after it. shared is from
+// the entry's header, and prev is the handle of the entry before.
+func (f indexForm) decodeValue(b []byte, shared uint32, prev handle) (h handle, rest []byte,
+	ok bool) {
+	if f.delta && shared != 0 {
+		sizeDelta, n := binary.Varint(b)
+		if n <= 0 {
+			return handle{}, nil, false
+		}
+		h = handle{prev.off + prev.size + trailerSize, prev.size + uint64(sizeDelta)}
+		rest = b[n:]
+	} else {
+		h, rest, ok = decodeHandle(b)
+		if !ok {
+			return handle{}, nil, false
+		}
+	}
+	if f.firstKey {
+		keyLen, n := v32(rest)
+		if n == 0 || uint64(keyLen) > uint64(len(rest)-n) {
+			return handle{}, nil, false
+		}
+		rest = rest[n+int(keyLen):]
+	}
+	return h, rest, true
 }
 
 // readIndex reads the index with all its partitions.

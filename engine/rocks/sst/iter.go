@@ -90,19 +90,17 @@ func (it *iter) readBlock(i int) bool {
 	}
 	it.c.load(b)
 	it.blk = i
-	if i == 0 || len(b.entries) == 0 {
-		it.held, it.heldAt = b, i
-		return true
+	if i > 0 && len(b.entries) > 0 {
+		first, ok := it.c.restartKey(0)
+		if !ok {
+			return it.failCorrupt(e.h, it.c.bad)
+		}
+		if !it.r.aboveSeparator(first, i-1) {
+			return it.failCorrupt(e.h, "first record is not above the separator of the block before")
+		}
 	}
-	first, ok := it.c.restartKey(0)
-	if !ok {
-		return it.failCorrupt(e.h, it.c.bad)
-	}
-	if it.r.aboveSeparator(first, i-1) {
-		it.held, it.heldAt = b, i
-		return true
-	}
-	return it.failCorrupt(e.h, "first record is not above the separator of the block before")
+	it.held, it.heldAt = b, i
+	return true
 }
 
 // aboveSeparator tells whether an encoded internal key lies above separator i.
@@ -128,7 +126,10 @@ func (it *iter) First() bool {
 	if it.lower != nil {
 		return it.SeekGE(it.lower)
 	}
-	if !it.begin() || len(it.r.index) == 0 || !it.loadBlock(0) {
+	if ok := it.begin(); !ok {
+		return false
+	}
+	if ok := it.loadBlock(0); !ok {
 		return false
 	}
 	return it.advance()
@@ -153,7 +154,7 @@ func (it *iter) SeekGE(user []byte) bool {
 	i := sort.Search(len(it.r.index), func(i int) bool {
 		return bytes.Compare(it.r.form.user(it.r.index[i].sep), user) >= 0
 	})
-	if i == len(it.r.index) || !it.loadBlock(i) {
+	if ok := it.loadBlock(i); !ok {
 		return false
 	}
 	if it.c.seekGE(user) {

@@ -26,7 +26,7 @@ func likeCompression(r *Reader) byte {
 		code = CompressionNone
 		for i := 0; i < len(r.index) && code == CompressionNone; i += max(1, len(r.index)/4) {
 			if raw, err := r.rawBlock(r.index[i].h, nil); err == nil {
-				code = raw[r.index[i].h.size]
+				code = raw[r.index[i].h.size] // the compression type follows the payload
 			}
 		}
 	}

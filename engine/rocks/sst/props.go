@@ -121,19 +121,26 @@ func decodeProperties(path string, off int64, payload []byte) (*Properties, erro
 	}
 	var cfid, userKey, delta uint64
 	ints := map[string]*uint64{
-		propDataSize: &p.DataSize, propIndexSize: &p.IndexSize, propFilterSize: &p.FilterSize,
-		propRawKeySize:   &p.RawKeySize,
-		propRawValueSize: &p.RawValueSize, propDataBlocks: &p.NumDataBlocks,
-		propEntries:       &p.NumEntries,
-		propFilterEntries: &p.NumFilterEntries, propDeleted: &p.NumDeletions,
-		propMergeOperands: &p.NumMergeOperands,
-		propRangeDels:     &p.NumRangeDels, propIndexPartitions: &p.IndexPartitions,
-		propCFID:         &cfid,
-		propIndexUserKey: &userKey,
-		propIndexDelta:   &delta, propCreationTime: &p.CreationTime,
+		propDataSize:         &p.DataSize,
+		propIndexSize:        &p.IndexSize,
+		propFilterSize:       &p.FilterSize,
+		propRawKeySize:       &p.RawKeySize,
+		propRawValueSize:     &p.RawValueSize,
+		propDataBlocks:       &p.NumDataBlocks,
+		propEntries:          &p.NumEntries,
+		propFilterEntries:    &p.NumFilterEntries,
+		propDeleted:          &p.NumDeletions,
+		propMergeOperands:    &p.NumMergeOperands,
+		propRangeDels:        &p.NumRangeDels,
+		propIndexPartitions:  &p.IndexPartitions,
+		propCFID:             &cfid,
+		propIndexUserKey:     &userKey,
+		propIndexDelta:       &delta,
+		propCreationTime:     &p.CreationTime,
 		propOldestKeyTime:    &p.OldestKeyTime,
-		propFileCreationTime: &p.FileCreationTime, propFileNumber: &p.OrigFileNumber,
-		propTailStart: &p.TailStart,
+		propFileCreationTime: &p.FileCreationTime,
+		propFileNumber:       &p.OrigFileNumber,
+		propTailStart:        &p.TailStart,
 	}
 	for name, dst := range ints {
 		v, ok := p.All[name]

@@ -23,11 +23,13 @@ func salvage(fs base.FS, path string, o ReaderOptions, why error) *Reader {
 	r := &Reader{path: path, f: f, o: o, props: &Properties{All: map[string]string{}},
 		meta: map[string]handle{}, salvaged: true}
 	st, err := f.Stat()
-	if err == nil {
-		r.size = st.Size()
-		r.foot = footer{version: 2, checksum: ChecksumCRC32C, off: uint64(r.size)}
-		err = r.findBlocks()
+	if err != nil {
+		f.Close()
+		return nil
 	}
+	r.size = st.Size()
+	r.foot = footer{version: 2, checksum: ChecksumCRC32C, off: uint64(r.size)}
+	err = r.findBlocks()
 	if err != nil || len(r.index) == 0 {
 		f.Close()
 		return nil
@@ -128,7 +130,10 @@ func (r *Reader) adoptMetaBlock(h handle, payload []byte) {
 	n, allRangeDels := 0, true
 	bad := eachEntry(payload, func(key, _ []byte, _ int) string {
 		k, ok := ikey.Decode(key)
-		n, allRangeDels = n+1, allRangeDels && ok && k.Kind == ikey.KindRangeDelete
+		n++
+		if !ok || k.Kind != ikey.KindRangeDelete {
+			allRangeDels = false
+		}
 		return ""
 	})
 	if bad == "" && n > 0 && allRangeDels {
@@ -147,6 +152,8 @@ func (r *Reader) findBlockAt(off uint64, buf []byte) (h handle, ok bool, err err
 		}
 		i := 0
 		for ; i+trailerSize <= len(buf); i++ {
+			// Extend the CRC by one byte. If that byte is the compression type of a trailer, the
+			// checksum follows it.
 			crc = castagnoli[byte(crc)^buf[i]] ^ crc>>8
 			if maskCRC(^crc) == binary.LittleEndian.Uint32(buf[i+1:]) && buf[i] <= CompressionZSTD {
 				return handle{off, at + uint64(i) - off}, true, nil

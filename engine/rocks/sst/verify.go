@@ -6,16 +6,19 @@ import (
 	"strings"
 )
 
+// These say whether verify reads the data blocks.
+const withData, withoutData = true, false
+
 // VerifyChecksums reads every block of the file, meta blocks included. It verifies the checksum of
 // each block and decompresses it.
-func (r *Reader) VerifyChecksums() error { return r.verify(true, nil) }
+func (r *Reader) VerifyChecksums() error { return r.verify(withData, nil) }
 
 // VerifyMetaChecksums is VerifyChecksums without the data blocks.
-func (r *Reader) VerifyMetaChecksums() error { return r.verify(false, nil) }
+func (r *Reader) VerifyMetaChecksums() error { return r.verify(withoutData, nil) }
 
 // VerifySteps is VerifyChecksums with a callback. After each read and verified part of the file it
 // calls step with the number of stored bytes. An error of step ends the verification.
-func (r *Reader) VerifySteps(step func(n int) error) error { return r.verify(true, step) }
+func (r *Reader) VerifySteps(step func(n int) error) error { return r.verify(withData, step) }
 
 // blocks returns the handles of the blocks, by offset. The data blocks are left out unless data is
 // set.
@@ -108,7 +111,8 @@ func (r *Reader) nextReadRun(all []handle) (run []handle, end uint64, err error)
 			return nil, 0, r.corruptError(min(h.off, uint64(r.size)), "%s", bad)
 		}
 		to := h.off + h.size + trailerSize
-		if i > 0 && (h.off < end || h.off-end >= 4096 || to > all[0].off+readAhead) {
+		joinsRun := h.off >= end && h.off-end < maxReadGap && to <= all[0].off+readAhead
+		if i > 0 && !joinsRun {
 			break
 		}
 		run, end = all[:i+1], to

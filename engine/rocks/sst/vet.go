@@ -44,14 +44,22 @@ func (r *Reader) vet(i int, block block) error {
 	b := r.NewBatches()
 	defer b.Close()
 	b.blk, b.block = i, block
-	for ok := b.beginBlock(); ok && b.off < len(block.entries); b.saveLastKey() {
+	// A step that fails sets b.err.
+	if ok := b.beginBlock(); !ok {
+		return b.err
+	}
+	for b.off < len(block.entries) {
 		from := b.off
-		ok = b.decode() && b.checkPlausible(from)
+		if ok := b.decode(); !ok {
+			return b.err
+		}
+		if ok := b.checkPlausible(from); !ok {
+			return b.err
+		}
+		b.saveLastKey()
 	}
-	if b.err == nil {
-		r.vetted.add(i)
-	}
-	return b.err
+	r.vetted.add(i)
+	return nil
 }
 
 // vet is Reader.vet for the block of the batch. If the batch has the entire block, it does not
@@ -60,8 +68,11 @@ func (b *Batches) vet() bool {
 	switch {
 	case !b.entireBlock:
 		b.err = b.r.vet(b.blk, b.block)
-	case b.r.o.Skip != nil && b.checkPlausible(0):
-		b.r.vetted.add(b.blk)
+	case b.r.o.Skip != nil:
+		const blockStart = 0
+		if ok := b.checkPlausible(blockStart); ok {
+			b.r.vetted.add(b.blk)
+		}
 	}
 	return b.err == nil
 }
@@ -85,13 +96,19 @@ func (b *Batches) checkPlausible(from int) bool {
 		r := &b.recs[i]
 		at, highest = r.val+r.vlen, max(highest, r.trailer>>8)
 	}
+	n := len(b.recs)
+	if n == 0 {
+		return true
+	}
+	if len(restarts) > 0 {
+		restart := binary.LittleEndian.Uint32(restarts)
+		blockEnded := int(at) == len(b.block.entries)
+		if restart < at || blockEnded {
+			return b.failCorrupt("restart point at %d is no entry with a whole key", restart)
+		}
+	}
 	o := &b.r.o
-	switch n := len(b.recs); {
-	case n == 0:
-	case len(restarts) > 0 &&
-		(binary.LittleEndian.Uint32(restarts) < at || int(at) == len(b.block.entries)):
-		return b.failCorrupt("restart point at %d is no entry with a whole key",
-			binary.LittleEndian.Uint32(restarts))
+	switch {
 	case o.Largest == nil: // the MANIFEST's bounds are not given
 	case highest > o.LargestSeq:
 		return b.failCorrupt("sequence %d is above the largest one in the MANIFEST, %d", highest,

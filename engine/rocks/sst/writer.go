@@ -182,7 +182,8 @@ func (w *Writer) checkOrder(k ikey.Key) error {
 		return nil
 	}
 	c := bytes.Compare(w.last[:n], k.User)
-	if c > 0 || c == 0 && binary.LittleEndian.Uint64(w.last[n:]) <= ikey.Pack(k.Seq, k.Kind) {
+	badTrailerOrder := c == 0 && binary.LittleEndian.Uint64(w.last[n:]) <= ikey.Pack(k.Seq, k.Kind)
+	if c > 0 || badTrailerOrder {
 		prev, _ := ikey.Decode(w.last)
 		return w.fail(fmt.Errorf("write table: record %v does not come after %v", k, prev))
 	}
@@ -222,8 +223,11 @@ func (w *Writer) shouldCutBefore(key, value int) bool {
 		return false
 	}
 	size := w.data.size()
-	return size >= w.o.BlockSize || size > (w.o.BlockSize*90+99)/100 && w.data.sizeAfter(key,
-		value) > w.o.BlockSize
+	if size >= w.o.BlockSize {
+		return true
+	}
+	almostFull := size > (w.o.BlockSize*90+99)/100
+	return almostFull && w.data.sizeAfter(key, value) > w.o.BlockSize
 }
 
 // AddRangeDel adds a range tombstone, at any time before Finish and in any order.
@@ -248,6 +252,9 @@ func (w *Writer) fail(err error) error {
 	w.err = err
 	return err
 }
+
+// Arguments of writeBlock.
+const tryCompression, noCompression = true, false
 
 // writeBlock appends payload with its trailer; compress tries the table's compression.
 func (w *Writer) writeBlock(payload []byte, compress bool) (handle, error) {
@@ -280,12 +287,12 @@ func (w *Writer) flushOut() error {
 }
 
 // flushData ends and writes the data block. Its index key is its entire last key. A shortened
-// separator would need the pseudo kind for seeks, which differs between the RocksDB lines.
+// separator would need the pseudo kind for seeks, which differs between RocksDB releases.
 func (w *Writer) flushData() error {
 	if w.data.n == 0 {
 		return nil
 	}
-	h, err := w.writeBlock(w.data.finish(), true)
+	h, err := w.writeBlock(w.data.finish(), tryCompression)
 	if err != nil {
 		return err
 	}
@@ -330,7 +337,7 @@ func (w *Writer) finish() (Meta, error) {
 	}
 	meta := blockBuilder{interval: 1}
 	if filter := w.filter.finish(); filter != nil {
-		h, err := w.writeBlock(filter, false)
+		h, err := w.writeBlock(filter, noCompression)
 		if err != nil {
 			return Meta{}, err
 		}
@@ -339,7 +346,7 @@ func (w *Writer) finish() (Meta, error) {
 	}
 	raw := w.index.finish()
 	w.props.IndexSize = uint64(len(raw)) + trailerSize
-	index, err := w.writeBlock(raw, true)
+	index, err := w.writeBlock(raw, tryCompression)
 	if err != nil {
 		return Meta{}, err
 	}
@@ -349,11 +356,11 @@ func (w *Writer) finish() (Meta, error) {
 	}
 	var delHandle handle
 	if dels != nil {
-		if delHandle, err = w.writeBlock(dels, false); err != nil {
+		if delHandle, err = w.writeBlock(dels, noCompression); err != nil {
 			return Meta{}, err
 		}
 	}
-	h, err := w.writeBlock(encodeProperties(props), false)
+	h, err := w.writeBlock(encodeProperties(props), noCompression)
 	if err != nil {
 		return Meta{}, err
 	}
@@ -361,7 +368,7 @@ func (w *Writer) finish() (Meta, error) {
 	if dels != nil {
 		meta.add([]byte(metaRangeDel), appendHandle(nil, delHandle))
 	}
-	if h, err = w.writeBlock(meta.finish(), false); err != nil {
+	if h, err = w.writeBlock(meta.finish(), noCompression); err != nil {
 		return Meta{}, err
 	}
 	w.out = append(w.out, encodeFooter(writerVersion, w.o.Checksum, h, index)...)

@@ -22,15 +22,24 @@ func (w *Writer) properties() (map[string]string, error) {
 		}
 	}
 	for k, v := range map[string]uint64{
-		propDataSize: p.DataSize, propIndexSize: p.IndexSize, propFilterSize: p.FilterSize,
-		propRawKeySize:   p.RawKeySize,
-		propRawValueSize: p.RawValueSize, propDataBlocks: p.NumDataBlocks,
-		propEntries: p.NumEntries,
-		propDeleted: p.NumDeletions, propMergeOperands: 0, propRangeDels: p.NumRangeDels,
-		propFormatVersion: 0,
-		propFixedKeyLen:   0, propCFID: uint64(o.CFID), propCreationTime: o.CreationTime,
+		propDataSize:         p.DataSize,
+		propIndexSize:        p.IndexSize,
+		propFilterSize:       p.FilterSize,
+		propRawKeySize:       p.RawKeySize,
+		propRawValueSize:     p.RawValueSize,
+		propDataBlocks:       p.NumDataBlocks,
+		propEntries:          p.NumEntries,
+		propDeleted:          p.NumDeletions,
+		propMergeOperands:    0,
+		propRangeDels:        p.NumRangeDels,
+		propFormatVersion:    0,
+		propFixedKeyLen:      0,
+		propCFID:             uint64(o.CFID),
+		propCreationTime:     o.CreationTime,
 		propOldestKeyTime:    o.OldestKeyTime,
-		propFileCreationTime: o.FileCreationTime, propIndexUserKey: 0, propIndexDelta: 0,
+		propFileCreationTime: o.FileCreationTime,
+		propIndexUserKey:     0,
+		propIndexDelta:       0,
 	} {
 		all[k] = uvarintProp(v)
 	}
@@ -44,7 +53,9 @@ func (w *Writer) properties() (map[string]string, error) {
 	all[propComparator] = comparatorName
 	all[propMergeOperator] = "nullptr"
 	if o.External {
-		all[propExternalVersion], all[propGlobalSeqno] = fixed32Prop(2), string(make([]byte, 8))
+		const versionWithGlobalSeq = 2
+		all[propExternalVersion] = fixed32Prop(versionWithGlobalSeq)
+		all[propGlobalSeqno] = string(make([]byte, 8)) // 0: the MANIFEST has the number
 	}
 	if o.PrefixExtractor != "" {
 		all[propPrefixExtractor] = o.PrefixExtractor
@@ -55,7 +66,7 @@ func (w *Writer) properties() (map[string]string, error) {
 	all[propCollectors] = "[" + strings.Join(names, ",") + "]"
 	all[propCompression] = CompressionName(o.Compression)
 	all[propIndexType] = fixed32Prop(indexBinary)
-	whole, prefix := filterProps(o.PrefixExtractor)
-	all[propWholeKey], all[propPrefixFiltering] = boolProp(whole), boolProp(prefix)
+	entireKeys, prefix := filterProps(o.PrefixExtractor)
+	all[propWholeKey], all[propPrefixFiltering] = boolProp(entireKeys), boolProp(prefix)
 	return all, nil
 }
