@@ -45,14 +45,21 @@ const (
 )
 
 var damageNames = map[DamageKind]string{
-	TornHeader: "torn-header", TornBody: "torn-body", TornFragment: "torn-fragment",
-	ChecksumMismatch: "checksum-mismatch",
-	BadLength:        "bad-length", UnknownType: "unknown-type", MissingStart: "missing-start",
+	TornHeader:         "torn-header",
+	TornBody:           "torn-body",
+	TornFragment:       "torn-fragment",
+	ChecksumMismatch:   "checksum-mismatch",
+	BadLength:          "bad-length",
+	UnknownType:        "unknown-type",
+	MissingStart:       "missing-start",
 	UnfinishedFragment: "unfinished-fragment",
-	ZeroInFragment:     "zero-in-fragment", ZeroGap: "zero-gap", OtherLog: "other-log",
-	ShortRecord: "short-record",
-	BadBatch:    "bad-batch", InvertedRange: "inverted-range",
-	SequenceTooLarge: "sequence-too-large",
+	ZeroInFragment:     "zero-in-fragment",
+	ZeroGap:            "zero-gap",
+	OtherLog:           "other-log",
+	ShortRecord:        "short-record",
+	BadBatch:           "bad-batch",
+	InvertedRange:      "inverted-range",
+	SequenceTooLarge:   "sequence-too-large",
 }
 
 // String returns the name that reports use.

@@ -56,6 +56,12 @@ type piece struct {
 	data    []byte
 }
 
+// memory returns the bytes that the piece uses.
+func (p *piece) memory() int {
+	return len(p.data) + len(p.records)*int(unsafe.Sizeof(keptRecord{})) +
+		len(p.entries)*int(unsafe.Sizeof(entry{}))
+}
+
 // entry is one result of Reader.Next.
 type entry struct {
 	off  int64
@@ -99,8 +105,12 @@ func (d *decoder) start() {
 			case p = <-d.free:
 			default:
 			}
-			if err := base.Catch(func() error { more = d.fill(p); return nil }); err != nil {
-				p.entries, more = []entry{{err: err}}, false
+			panicked := base.Catch(func() error {
+				more = d.fill(p)
+				return nil
+			})
+			if panicked != nil { // next raises the panic again, in the goroutine of the replay
+				p.entries, more = []entry{{err: panicked}}, false
 			}
 			select {
 			case d.ready <- p:
@@ -127,18 +137,7 @@ func (d *decoder) close() {
 // next returns the next entry. It must not be called after the last one.
 func (d *decoder) next() *entry {
 	if d.current == nil || d.at == len(d.current.entries) {
-		switch {
-		case d.ready != nil && d.current != nil:
-			d.free <- d.current
-			fallthrough
-		case d.ready != nil:
-			d.current = <-d.ready
-		case d.current == nil:
-			d.current = new(piece)
-			fallthrough
-		default:
-			d.fill(d.current)
-		}
+		d.nextPiece()
 		d.at, d.records, d.data = 0, d.current.records, d.current.data
 	} else {
 		before := &d.current.entries[d.at-1]
@@ -150,6 +149,21 @@ func (d *decoder) next() *entry {
 		panic(p)
 	}
 	return e
+}
+
+// nextPiece makes the next piece the current one. Without a goroutine, it fills the piece itself.
+func (d *decoder) nextPiece() {
+	if d.ready == nil {
+		if d.current == nil {
+			d.current = new(piece)
+		}
+		d.fill(d.current)
+		return
+	}
+	if d.current != nil {
+		d.free <- d.current
+	}
+	d.current = <-d.ready
 }
 
 // neededRecords yields the needed records of the current entry.
@@ -178,8 +192,7 @@ func (d *decoder) fill(p *piece) (more bool) {
 		d.rd = newReader(f, min(readBytes, (d.log.Size/BlockSize+1)*BlockSize), d.log.Path,
 			d.log.Number)
 	}
-	for len(p.data)+len(p.records)*int(unsafe.Sizeof(keptRecord{}))+
-		len(p.entries)*int(unsafe.Sizeof(entry{})) < pieceBytes {
+	for p.memory() < pieceBytes {
 		payload, off, err := d.rd.Next()
 		e := entry{off: off, err: err, size: len(payload)}
 		if len(payload) >= batchHeader {

@@ -42,9 +42,13 @@ const (
 )
 
 var problemNames = map[ProblemKind]string{
-	SSTAhead: "sst-ahead", MissingWAL: "missing-wal", ShortWAL: "short-wal",
-	MidCorruption:  "wal-mid-corruption",
-	TailCorruption: "wal-tail-corruption", DroppedWAL: "dropped-wal", SilentLoss: "wal-silent-loss",
+	SSTAhead:        "sst-ahead",
+	MissingWAL:      "missing-wal",
+	ShortWAL:        "short-wal",
+	MidCorruption:   "wal-mid-corruption",
+	TailCorruption:  "wal-tail-corruption",
+	DroppedWAL:      "dropped-wal",
+	SilentLoss:      "wal-silent-loss",
 	UnreadableBatch: "unreadable-batch",
 	Unsupported:     "unsupported-wal",
 }
@@ -119,7 +123,9 @@ func (p *replayer) conclude(minLog uint64) {
 		switch d := l.fatalDamage(); {
 		case p.in.Salvage: // reportSkippedDamage has done this
 		case d != nil:
-			rep.TornTail = p.reportFatalDamage(l, d, laterDropped) || rep.TornTail
+			if tornTail := p.reportFatalDamage(l, d, laterDropped); tornTail {
+				rep.TornTail = true
+			}
 		case l.DroppedBatches > 0:
 			p.addProblem(DroppedWAL, l.Number, l.Path, 0,
 				"not replayed because an earlier WAL is damaged (batches: %d, records: %d)",
@@ -164,8 +170,10 @@ func (p *replayer) reportFatalDamage(l *LogReport, d *Damage, dropped bool) (tor
 	switch {
 	case d.Kind == BadBatch:
 		kind = UnreadableBatch
-	case d.Torn() && (l.Cleared || !dropped):
-		return !l.Cleared
+	case d.Torn() && l.Cleared:
+		return false
+	case d.Torn() && !dropped:
+		return true
 	case d.AtTail && !dropped && !l.Cleared:
 		kind = TailCorruption
 	}

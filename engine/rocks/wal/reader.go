@@ -36,6 +36,11 @@ const (
 
 	legacyHeader     = 7
 	recyclableHeader = 11
+
+	// Offsets in a header. The checksum is at 0.
+	lengthAt    = 4
+	typeAt      = 6
+	logNumberAt = 7
 )
 
 const (
@@ -255,7 +260,9 @@ func (r *Reader) checkZeroGap(p phys) *Damage {
 		return nil
 	}
 	// Only zeros up to the end of the file: that is preallocated space.
-	if !r.zeroDirty && (p.kind == physEOF || (p.kind == physTornHeader && p.restZero)) {
+	endsInZeros := p.kind == physTornHeader && p.restZero
+	atEnd := p.kind == physEOF || endsInZeros
+	if atEnd && !r.zeroDirty {
 		return nil
 	}
 	d := &Damage{Kind: ZeroGap, Path: r.path, Offset: r.zeroFrom, Bytes: p.off - r.zeroFrom,
@@ -334,11 +341,10 @@ func (r *Reader) readPhysical() phys {
 		return r.waiting
 	}
 	for {
-		// A header has the checksum at 0, the length at 4 and the type at 6. A recyclable one also
-		// has the log number at 7. Setting r.buf to nil skips the rest of the block.
+		// Setting r.buf to nil skips the rest of the block.
 		header := legacyHeader
-		recyclable := len(r.buf) >= legacyHeader && r.buf[6] >= typeRecyclableFull &&
-			r.buf[6] <= typeRecyclableLast
+		recyclable := len(r.buf) >= legacyHeader && r.buf[typeAt] >= typeRecyclableFull &&
+			r.buf[typeAt] <= typeRecyclableLast
 		if recyclable {
 			header = recyclableHeader
 		}
@@ -348,9 +354,9 @@ func (r *Reader) readPhysical() phys {
 			}
 			continue
 		}
-		off, typ := r.Offset(), r.buf[6]
-		length := int(binary.LittleEndian.Uint16(r.buf[4:]))
-		if recyclable && binary.LittleEndian.Uint32(r.buf[7:]) != uint32(r.logNumber) {
+		off, typ := r.Offset(), r.buf[typeAt]
+		length := int(binary.LittleEndian.Uint16(r.buf[lengthAt:]))
+		if recyclable && binary.LittleEndian.Uint32(r.buf[logNumberAt:]) != uint32(r.logNumber) {
 			r.buf = nil
 			return phys{kind: physOld, off: off}
 		}
@@ -365,16 +371,13 @@ func (r *Reader) readPhysical() phys {
 			r.buf = nil
 			return p
 		}
-		if binary.LittleEndian.Uint32(r.buf) != checksum(r.buf[6:size]) {
-			if e := r.checkSupported(typ, length, off); e != nil {
-				return phys{kind: physError, off: off, err: e}
-			}
+		if e := r.checkSupported(typ, length, off); e != nil {
+			return phys{kind: physError, off: off, err: e}
+		}
+		if binary.LittleEndian.Uint32(r.buf) != checksum(r.buf[typeAt:size]) {
 			p := phys{kind: physChecksum, off: off, restZero: allZero(r.buf[size:])}
 			r.buf = nil
 			return p
-		}
-		if e := r.checkSupported(typ, length, off); e != nil {
-			return phys{kind: physError, off: off, err: e}
 		}
 		p := phys{kind: physRecord, typ: typ, payload: r.buf[header:size], off: off}
 		if recyclable {
@@ -400,7 +403,7 @@ func (r *Reader) checkSupported(typ byte, length int, off int64) error {
 	default:
 		return nil
 	}
-	if size > len(r.buf) || binary.LittleEndian.Uint32(r.buf) != checksum(r.buf[6:size]) {
+	if size > len(r.buf) || binary.LittleEndian.Uint32(r.buf) != checksum(r.buf[typeAt:size]) {
 		return nil
 	}
 	return base.Unsupportedf(r.path, "log record type %d (%s) at offset %d", typ, name, off)
@@ -436,11 +439,11 @@ func allZero(b []byte) bool { return len(bytes.TrimLeft(b, "\x00")) == 0 }
 // so, the length before it is damaged. After a torn write there is no record.
 func hasIntactRecord(b []byte) bool {
 	for ; len(b) >= legacyHeader; b = b[1:] {
-		size := legacyHeader + int(binary.LittleEndian.Uint16(b[4:]))
-		if typ := b[6]; typ < typeFull || typ > typeLast || size > len(b) {
+		size := legacyHeader + int(binary.LittleEndian.Uint16(b[lengthAt:]))
+		if typ := b[typeAt]; typ < typeFull || typ > typeLast || size > len(b) {
 			continue
 		}
-		if binary.LittleEndian.Uint32(b) == checksum(b[6:size]) {
+		if binary.LittleEndian.Uint32(b) == checksum(b[typeAt:size]) {
 			return true
 		}
 	}

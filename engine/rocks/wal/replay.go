@@ -61,8 +61,8 @@ type LogReport struct {
 	// FirstSeq and LastSeq are the first and the highest sequence of the replayed records, 0 if
 	// there are none.
 	FirstSeq, LastSeq uint64
-	// Damage is in the order of offsets. At most the last element is not silent: that damage ended
-	// the replay of this WAL.
+	// Damage is in the order of offsets. Without Salvage, at most the last element is not silent:
+	// that damage ended the replay of this WAL.
 	Damage []*Damage
 	// Repeat is the first batch with a sequence that is not above those before it. TiKV 7.5.7 and
 	// 8.5.3 to 8.5.7 can write such a batch while they ingest files. RocksDB replays it.
@@ -302,7 +302,9 @@ func (p *replayer) replayLog(in *decoder) error {
 			l.Zeros, l.next = in.rd.Zeros(), p.next
 			// Records may be missing if the WAL ends in zeros, or is shorter than the MANIFEST
 			// says.
-			if n := p.in.Tracked[l.Number]; l.Zeros > 0 || n != NoSyncedSize && n > uint64(l.Size) {
+			synced := p.in.Tracked[l.Number]
+			tooShort := synced != NoSyncedSize && synced > uint64(l.Size)
+			if l.Zeros > 0 || tooShort {
 				p.markPossibleLoss()
 			}
 			return nil
@@ -313,35 +315,37 @@ func (p *replayer) replayLog(in *decoder) error {
 		}
 		// Only damage at which RocksDB ends the WAL reaches the code after this switch, as d.
 		var d *Damage
+		damaged := errors.As(err, &d)
 		switch {
-		case errors.As(err, &d) && d.Silent: // RocksDB reads on
+		case damaged && d.Silent: // RocksDB reads on
 			l.Damage = append(l.Damage, d)
 			p.markPossibleLoss()
 			continue
-		case d == nil && errors.Is(err, base.ErrUnsupported):
+		case damaged:
+			l.Damage = append(l.Damage, d)
+		case errors.Is(err, base.ErrUnsupported):
 			p.refuse(l, off, err)
 			return nil
-		case d == nil && err != nil:
+		case err != nil:
 			return err
-		case d == nil: // a readable record
+		default: // a readable record
 			stop, err := p.replayBatch(in, e)
-			if err != nil || p.halted {
+			if err != nil {
 				return err
+			}
+			if p.halted {
+				return nil
 			}
 			if !stop {
 				continue
 			}
-			if n := len(l.Damage); n > 0 && !l.Damage[n-1].Silent {
-				d = l.Damage[n-1] // replayBatch has found the batch itself damaged
-				break
+			d = l.fatalDamage()
+			if d == nil { // the batch is intact, but the stop flag of an earlier WAL drops this one
+				l.DroppedBatches, l.DroppedRecords = 1, uint64(e.count)
+				_, err = p.drain(in)
+				l.DroppedBytes = l.Size - off
+				return err
 			}
-			// The stop flag of an earlier WAL drops this one.
-			l.DroppedBatches, l.DroppedRecords = 1, uint64(e.count)
-			_, err = p.drain(in)
-			l.DroppedBytes = l.Size - off
-			return err
-		default:
-			l.Damage = append(l.Damage, d)
 		}
 		p.markPossibleLoss()
 		p.corrupted, p.damage = l, d
@@ -354,7 +358,8 @@ func (p *replayer) replayLog(in *decoder) error {
 		if err != nil {
 			return err
 		}
-		d.AtTail = d.Torn() || clean && d.restZero
+		onlyZerosFollow := clean && d.restZero
+		d.AtTail = d.Torn() || onlyZerosFollow
 		l.DroppedBytes = l.Size - d.Offset
 		p.stopped = true
 		return nil
@@ -376,17 +381,17 @@ func (p *replayer) markPossibleLoss() {
 // reason, its damage is appended to l.Damage.
 func (p *replayer) replayBatch(in *decoder, b *entry) (stop bool, err error) {
 	l, off := in.log, b.off
-	damage := func(kind DamageKind, reason string, silent bool) {
+	damage := func(kind DamageKind, reason string) {
 		l.Damage = append(l.Damage, &Damage{Kind: kind, Path: l.Path, Offset: off,
-			Bytes: int64(b.size), Reason: reason, Silent: silent})
+			Bytes: int64(b.size), Reason: reason})
 	}
 	if b.size < batchHeader {
-		damage(ShortRecord, "log record too small for a write batch", false)
+		damage(ShortRecord, "log record too small for a write batch")
 		return true, nil
 	}
 	if b.seq > ikey.MaxSeq {
 		damage(SequenceTooLarge, "sequence "+strconv.FormatUint(b.seq, 10)+
-			" is above the largest sequence", false)
+			" is above the largest sequence")
 		return true, nil
 	}
 	if e := b.bad; e != nil {
@@ -394,7 +399,7 @@ func (p *replayer) replayBatch(in *decoder, b *entry) (stop bool, err error) {
 			p.refuse(l, off, e)
 			return true, nil
 		}
-		damage(BadBatch, e.Reason, false)
+		damage(BadBatch, e.Reason)
 		return true, nil
 	}
 	// A batch with exactly the expected sequence shows that earlier damage has taken no record.
@@ -412,7 +417,7 @@ func (p *replayer) replayBatch(in *decoder, b *entry) (stop bool, err error) {
 	count := uint64(b.count)
 	for rec := range in.neededRecords {
 		if rec.Inverted() {
-			damage(InvertedRange, "range deletion that ends before it begins", false)
+			damage(InvertedRange, "range deletion that ends before it begins")
 			count, stop = rec.Key.Seq-b.seq, true // only the records before it count
 			break
 		}

@@ -47,7 +47,8 @@ func (p *replayer) reportSkippedDamage() {
 		for _, d := range l.Damage {
 			last := slices.Contains(p.openDamage, d) // no batch follows d
 			switch {
-			case d.Silent || d.Torn() && d.Lost == 0 && !last:
+			case d.Silent: // conclude reports it
+			case d.Torn() && d.Lost == 0 && !last: // no record is missing
 			case d.Torn() && last:
 				p.rep.TornTail = true
 			default:

@@ -18,13 +18,17 @@ func ReadSpan(fs base.FS, path string) (s Span, ok bool, err error) {
 		return s, false, base.IO("open", path, err)
 	}
 	defer f.Close()
-	for rd := NewReader(f, path, 0); ; {
+	const unknownLogNumber = 0
+	rd := NewReader(f, path, unknownLogNumber)
+	hasRecords := false
+	for {
 		payload, _, err := rd.Next()
 		var d *Damage
+		damaged := errors.As(err, &d)
 		switch {
-		case err == io.EOF, errors.As(err, &d) && d.Torn():
-			return s, ok, nil
-		case d != nil, errors.Is(err, base.ErrUnsupported):
+		case err == io.EOF, damaged && d.Torn():
+			return s, hasRecords, nil
+		case damaged, errors.Is(err, base.ErrUnsupported):
 			return s, false, nil
 		case err != nil:
 			return s, false, err
@@ -36,8 +40,8 @@ func ReadSpan(fs base.FS, path string) (s Span, ok bool, err error) {
 		if b.count == 0 {
 			continue
 		}
-		if !ok {
-			s.First, ok = b.seq, true
+		if !hasRecords {
+			s.First, hasRecords = b.seq, true
 		}
 		s.Last = max(s.Last, b.seq+uint64(b.count)-1)
 	}

@@ -2,6 +2,7 @@ package wal
 
 import (
 	"fmt"
+	"math"
 	"slices"
 )
 
@@ -82,8 +83,12 @@ func (p *replayer) checkNamed(logs []*LogReport, minLog uint64) {
 func (p *replayer) checkEmptied(logs []*LogReport) {
 	named := p.in.Witness.Logs
 	for i, l := range logs {
-		if l.Size == 0 && (len(named) > 0 && named[len(named)-1] > l.Number ||
-			slices.ContainsFunc(logs[i+1:], func(l *LogReport) bool { return l.Records > 0 })) {
+		if l.Size != 0 {
+			continue
+		}
+		newerIsNamed := len(named) > 0 && named[len(named)-1] > l.Number
+		hasRecords := func(l *LogReport) bool { return l.Records > 0 }
+		if newerIsNamed || slices.ContainsFunc(logs[i+1:], hasRecords) {
 			p.reportLost(ShortWAL, l.Number, 0, "the file is empty, but it had records: RocksDB has "+
 				"continued in a newer log")
 		}
@@ -98,14 +103,20 @@ func (p *replayer) checkEmptied(logs []*LogReport) {
 func (p *replayer) checkOldest(logs []*LogReport, minLog uint64) {
 	w := p.in.Witness
 	// Without Opened, nothing shows that the last open came far enough to create a WAL.
-	if w.Opened == 0 || (len(logs) > 0 && (!w.Exact || logs[0].Number <= max(minLog, w.Opened))) {
+	if w.Opened == 0 {
 		return
 	}
-	if len(logs) == 0 && !p.isReported(0, ^uint64(0)) {
-		p.reportLostUnknown(minLog, "there is no write-ahead log, but RocksDB always leaves one")
-	} else if len(logs) > 0 && !p.isReported(0, logs[0].Number-1) {
+	if len(logs) == 0 {
+		if !p.isReported(0, math.MaxUint64) {
+			p.reportLostUnknown(minLog, "there is no write-ahead log, but RocksDB always leaves one")
+		}
+		return
+	}
+	oldest := logs[0].Number
+	beginsTooLate := w.Exact && oldest > max(minLog, w.Opened)
+	if beginsTooLate && !p.isReported(0, oldest-1) {
 		p.reportLostUnknown(minLog, fmt.Sprintf("a write-ahead log before %s is missing",
-			FileName(logs[0].Number)))
+			FileName(oldest)))
 	}
 }
 
@@ -118,7 +129,8 @@ func (p *replayer) checkSequences(logs []*LogReport) {
 	// First test the premise: within an intact WAL, ingestions explain all skipped numbers. The
 	// ingestions are known from sequence w.From on.
 	for _, l := range logs {
-		skipped := l.LastSeq - l.FirstSeq + 1 - min(l.Records, l.LastSeq-l.FirstSeq+1)
+		spanned := l.LastSeq - l.FirstSeq + 1
+		skipped := spanned - min(l.Records, spanned)
 		if l.FirstSeq >= w.From && len(l.Damage) == 0 &&
 			skipped > w.ingestedSince(l.FirstSeq) {
 			return // some writes have bypassed the WAL, so a gap proves nothing
@@ -126,10 +138,10 @@ func (p *replayer) checkSequences(logs []*LogReport) {
 	}
 	for i := 1; i < len(logs); i++ {
 		a, b := logs[i-1], logs[i]
-		// Skip a pair without a gap, with unknown ingestions, or with known damage that explains
-		// the gap.
-		if b.FirstSeq <= a.LastSeq+1 || a.LastSeq < w.From || len(a.Damage) > 0 || a.Zeros > 0 ||
-			p.isReported(a.Number, b.Number-1) {
+		hasGap := b.FirstSeq > a.LastSeq+1
+		ingestionsKnown := a.LastSeq >= w.From
+		damaged := len(a.Damage) > 0 || a.Zeros > 0 // that explains a gap
+		if !hasGap || !ingestionsKnown || damaged || p.isReported(a.Number, b.Number-1) {
 			continue
 		}
 		gap := b.FirstSeq - a.LastSeq - 1
