@@ -19,5 +19,6 @@ func (h *Healing) FindBrokenIn(lower, upper []byte) error {
 	if err := h.findLostValues(keyRange{lower: lower, upper: upper}, add); err != nil {
 		return err
 	}
-	return h.findBrokenLocks(nil, false, add)
+	const lastReplica = false // other stores may still decide a lock
+	return h.findBrokenLocks(nil, lastReplica, add)
 }

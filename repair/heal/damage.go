@@ -120,9 +120,12 @@ func (h *Healing) costOf(g rocks.Gap) *gapCost {
 	// Only the first and the last key of the gap are known to have been in the file. If the raft
 	// logs have restored both ends, the rest may have been empty, and no loss is certain.
 	f := h.fileOf(g)
-	if n := len(c.unrestored); f == nil || n == 0 ||
-		!bytes.Equal(c.unrestored[0].Start, all.Start) &&
-			!bytes.Equal(c.unrestored[n-1].End, all.End) {
+	if f == nil || len(c.unrestored) == 0 {
+		return c
+	}
+	firstKeyLost := bytes.Equal(c.unrestored[0].Start, all.Start)
+	lastKeyLost := bytes.Equal(c.unrestored[len(c.unrestored)-1].End, all.End)
+	if !firstKeyLost && !lastKeyLost {
 		return c
 	}
 	// The estimate can be twice too high. So if the raft logs have restored more than half of it,
@@ -132,8 +135,8 @@ func (h *Healing) costOf(g rocks.Gap) *gapCost {
 	if lostRows < restored {
 		return c
 	}
-	regions := int64(max(1, len(h.Store.RegionFinder().Touching(ikey.Key{User: g.First},
-		ikey.Key{User: g.Last}))))
+	touched := h.Store.RegionFinder().Touching(ikey.Key{User: g.First}, ikey.Key{User: g.Last})
+	regions := int64(max(1, len(touched)))
 	c.Certain, c.Rows = true, (lostRows+regions-1)/regions
 	return c
 }
@@ -172,8 +175,9 @@ func (h *Healing) mayBeRaw(s plan.Span) bool {
 		return plan.Overlaps(s.Start, s.End, []byte("r"), []byte("s"))
 	}
 	mode, err := h.Store.RawMode()
+	modeUnknown := err != nil && !base.Unreadable(err)
 	newest, _ := h.Store.NewestCommit()
-	return err != nil && !base.Unreadable(err) || mode != scan.RawNone || newest == 0
+	return modeUnknown || mode != scan.RawNone || newest == 0
 }
 
 // fileOf returns the MANIFEST's record of the SST of a gap; nil if there is none.
@@ -233,7 +237,7 @@ func rowsOf(cf *rocks.CF, f *manifest.FileMeta) (n, blocks int64) {
 	if v := p.All[mvcc.PropNumRows]; len(v) == 8 && cf.Meta.Name == scan.CFWrite {
 		n = int64(binary.BigEndian.Uint64([]byte(v)))
 	}
-	if done() != nil || blocks == 0 {
+	if err := done(); err != nil || blocks == 0 {
 		return 0, 0
 	}
 	return n, blocks

@@ -50,7 +50,9 @@ func (h *Healing) doubt(r scan.Region) plan.Doubt {
 	}) {
 		d = d.Or(fullDoubt)
 	}
-	d.Raw = d.Raw || d.Writes && h.mayBeRaw(plan.Span{Start: region.StartKey, End: region.EndKey})
+	if d.Writes && !d.Raw {
+		d.Raw = h.mayBeRaw(plan.Span{Start: region.StartKey, End: region.EndKey})
+	}
 	return d
 }
 
@@ -103,7 +105,11 @@ func (h *Healing) doubtOfGap(g rocks.Gap) plan.Doubt {
 	}
 	p := t.Props()
 	oldest, _, known := mvcc.PropTS(p.All, p.NumRangeDels)
-	if uncovers := p.NumDeletions > 0; done() == nil && known && !uncovers {
+	hasTombstones := p.NumDeletions > 0
+	if err := done(); err != nil {
+		return d
+	}
+	if known && !hasTombstones {
 		d.Since = max(oldest, 1) - 1
 	}
 	return d
@@ -157,8 +163,10 @@ func (h *Healing) hasLostRawValues(r scan.Region) bool {
 // It is also so if PD or another store had to give the descriptor back (Store.Restored). The
 // exception is a store whose write-ahead logs have a hole (Salvaged): walOf covers that loss.
 func (h *Healing) hasStateInGap(r scan.Region) bool {
-	return h.isInGap(raftstate.RegionStateKey(r.ID)) || h.isInGap(raftstate.ApplyStateKey(r.ID)) ||
-		!h.Store.DB.Salvaged && slices.Contains(h.Store.Restored, r.ID)
+	if h.isInGap(raftstate.RegionStateKey(r.ID)) || h.isInGap(raftstate.ApplyStateKey(r.ID)) {
+		return true
+	}
+	return !h.Store.DB.Salvaged && slices.Contains(h.Store.Restored, r.ID)
 }
 
 // isInGap tells whether a damaged SST may have had the newest record of a key of the raft column
@@ -181,7 +189,10 @@ func (h *Healing) isInGap(key []byte) bool {
 			written = p.Seq()
 		}
 	}
-	return p.Close() != nil || slices.ContainsFunc(db.Gaps(), func(g rocks.Gap) bool {
+	if err := p.Close(); err != nil {
+		return true
+	}
+	return slices.ContainsFunc(db.Gaps(), func(g rocks.Gap) bool {
 		if g.CF != scan.CFRaft || bytes.Compare(key, g.First) < 0 ||
 			bytes.Compare(key, g.Last) > 0 {
 			return false

@@ -155,21 +155,8 @@ func All(s *scan.Store, threads int, mend *plan.Mend) (*Healing, error) {
 	if mend != nil {
 		h.mend, h.Collected = *mend, mend.Records
 	}
-	// Find the damaged files, and the regions that TiKV could not run.
-	good, rewrite, err := h.survey(threads)
-	if err == nil {
-		err = h.findDamagedFiles(threads, good)
-	}
-	if err == nil && mend != nil && s.Titan == nil {
-		err = h.checkNoBlobPointers()
-	}
-	if err == nil {
-		for _, n := range rewrite {
-			h.SSTs[n] = true
-		}
-		err = h.ReadRegions(threads)
-	}
-	if err != nil {
+	forMend := mend != nil
+	if err := h.findDamage(threads, forMend); err != nil {
 		return nil, err
 	}
 	// A store without damaged files can still need healing, in three cases. It has leftovers: raft
@@ -177,30 +164,87 @@ func All(s *scan.Store, threads int, mend *plan.Mend) (*Healing, error) {
 	// raft logs may cure that. Or a mend was asked to delete all broken records (Collected).
 	leftovers := false
 	if !h.Damaged() {
-		// The store may have lost replicas, and still have their logs. Such a log is no leftover if
-		// an unapplied split of a Parent creates the region again. A mend also handles remains
-		// without a log, missing ingest files, and restored region records.
-		remains, err := FindRemains(s)
-		leftovers = slices.ContainsFunc(remains, func(r Remain) bool {
-			return (r.hasLog || mend != nil) && r.Parent == 0
-		}) || mend != nil && len(h.Ingests)+len(s.Restored) > 0
-		if err != nil || !leftovers && len(h.Stops) == 0 && !h.Collected {
+		var err error
+		if leftovers, err = h.hasLeftovers(forMend); err != nil {
 			return nil, err
+		}
+		if !leftovers && len(h.Stops) == 0 && !h.Collected {
+			return nil, nil
 		}
 	}
 	// Take lost records back from the raft logs. That can move regions on, so check them again.
-	if err = h.FromLogs(); err == nil && len(h.CaughtUp) > 0 {
-		err = h.ReadRegions(threads)
-	}
-	if err != nil || !h.Damaged() && !leftovers && !h.Collected {
+	if err := h.FromLogs(); err != nil {
 		return nil, err
 	}
-	// Delete the records that are still unusable from the view.
+	if len(h.CaughtUp) > 0 {
+		if err := h.ReadRegions(threads); err != nil {
+			return nil, err
+		}
+	}
+	if !h.Damaged() && !leftovers && !h.Collected {
+		return nil, nil
+	}
+	if err := h.dropUnusable(); err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(h.guessApplied(), h.dropStaleLocks()); err != nil {
+		return nil, err
+	}
+	if err := h.dropRawIfAsked(); err != nil {
+		return nil, err
+	}
+	changesRecords := h.droppedRaw != nil || h.Broken() > 0 || h.Restored > 0
+	if !changesRecords && !leftovers && !h.Damaged() {
+		return nil, nil
+	}
+	s.Healed = true
+	return h, nil
+}
+
+// findDamage finds the damaged files, and the regions that TiKV could not run.
+func (h *Healing) findDamage(threads int, forMend bool) error {
+	good, rewrite, err := h.survey(threads)
+	if err != nil {
+		return err
+	}
+	if err := h.findDamagedFiles(threads, good); err != nil {
+		return err
+	}
+	if forMend && h.Store.Titan == nil {
+		if err := h.checkNoBlobPointers(); err != nil {
+			return err
+		}
+	}
+	for _, n := range rewrite {
+		h.SSTs[n] = true
+	}
+	return h.ReadRegions(threads)
+}
+
+// hasLeftovers tells whether the store has the raft log of a replica that it has lost. Such a log
+// does not count if an unapplied split of a Parent creates the region again. For a mend, remains
+// without a log count, too, and so do missing ingest files and restored region records.
+func (h *Healing) hasLeftovers(forMend bool) (bool, error) {
+	remains, err := FindRemains(h.Store)
+	if err != nil {
+		return false, err
+	}
+	for _, r := range remains {
+		if r.Parent == 0 && (r.hasLog || forMend) {
+			return true, nil
+		}
+	}
+	return forMend && len(h.Ingests)+len(h.Store.Restored) > 0, nil
+}
+
+// dropUnusable deletes from the view the records that TiKV still cannot use after FromLogs.
+func (h *Healing) dropUnusable() error {
+	s := h.Store
 	if err := cmp.Or(h.DropBadStates(), s.ReadRegions()); err != nil {
-		return nil, err
+		return err
 	}
 	if err := h.EmptyBlobs(); err != nil {
-		return nil, err
+		return err
 	}
 	// Look for versions without values, and for broken locks. A healthy store can have such
 	// versions, too, because GC deletes the value first. So search only if the operator has asked
@@ -210,22 +254,12 @@ func All(s *scan.Store, threads int, mend *plan.Mend) (*Healing, error) {
 		// other replicas are lost.
 		h.planDecidesLocks = !h.mend.Alone && !h.Collected
 		if err := h.FindBroken(nil, h.mend.Others == plan.OthersLost); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	// Intact replicas keep their broken records, or they would differ from the other replicas.
-	if _, err := h.DropBroken(h.intactPredicate(), func(scan.Region) {}); err != nil {
-		return nil, err
-	}
-	if err := cmp.Or(h.guessApplied(), h.dropStaleLocks()); err != nil {
-		return nil, err
-	}
-	if changesRecords, err := h.dropRawIfAsked(); err != nil ||
-		!changesRecords && !leftovers && !h.Damaged() {
-		return nil, err
-	}
-	s.Healed = true
-	return h, nil
+	_, err := h.DropBroken(h.intactPredicate(), func(scan.Region) {})
+	return err
 }
 
 // ReadRegions sets h.Stops and h.Ingests: the regions that TiKV would not start, or whose logs it
@@ -283,10 +317,12 @@ func (h *Healing) FilesDamaged() bool {
 	db := h.Store.DB
 	// badStates lacks a record that PD or another store has replaced in the view.
 	lostState := db.CF(scan.CFRaft).GapIn(raftstate.RegionStateRange()) != nil
-	return len(h.SSTs)+len(db.Log.Problems)+len(h.badStates) > 0 || db.Salvaged ||
-		db.Mended != nil || h.hasBadRecords || lostState ||
-		h.BlobsDamaged() || h.Store.TitanMended != nil || len(h.Store.Layout.BadOptions) > 0 ||
-		h.Store.Layout.BadKeys != nil || h.Store.Layout.BadConfig != nil || h.Store.IdentLost
+	badFiles := len(h.SSTs) > 0 || len(db.Log.Problems) > 0 || db.Salvaged || db.Mended != nil
+	badRecords := len(h.badStates) > 0 || h.hasBadRecords || lostState || h.Store.IdentLost
+	badTitan := h.BlobsDamaged() || h.Store.TitanMended != nil
+	l := h.Store.Layout
+	badSettings := len(l.BadOptions) > 0 || l.BadKeys != nil || l.BadConfig != nil
+	return badFiles || badRecords || badTitan || badSettings
 }
 
 // Damaged is wider than FilesDamaged. It also counts a damaged raft store, stale locks, regions
@@ -335,8 +371,10 @@ func (h *Healing) gapKeys(r scan.Region) (out []plan.Gap) {
 	}
 	// A lock that is only deleted leaves no gap.
 	for _, b := range h.broken {
-		if b.region == r.ID && (!b.lock || b.put != nil) && len(out) <= maxGaps {
-			add("", b.at, b.at)
+		leavesGap := !b.lock || b.put != nil
+		if b.region == r.ID && leavesGap && len(out) <= maxGaps {
+			const anyCF = ""
+			add(anyCF, b.at, b.at)
 		}
 	}
 	// A damaged write-ahead log can have had any key. At best its column family is known.
@@ -407,7 +445,10 @@ func (h *Healing) Complete(c *commit.Change, batch *raftlog.Batch, now time.Time
 // missing files.
 func (h *Healing) titanRecords() [][]byte {
 	t := h.Store.Titan
-	if t == nil || len(t.Missing) == 0 && h.Store.TitanMended == nil {
+	if t == nil {
+		return nil
+	}
+	if len(t.Missing) == 0 && h.Store.TitanMended == nil {
 		return nil
 	}
 	return t.Manifest().Records(t.Missing, t.Manifest().NextNumber)

@@ -44,19 +44,19 @@ func Narrow(own, logs, possible []uint64, known []raftstate.Region) []uint64 {
 	if len(out) < 2 {
 		return out
 	}
-	sure := out
+	withPeers := slices.Clone(out)
 	for _, r := range known {
 		if slices.Contains(logs, r.ID) {
-			out = slices.DeleteFunc(slices.Clone(out), func(id uint64) bool {
-				_, here := r.PeerOn(id)
-				return !here
+			withPeers = slices.DeleteFunc(withPeers, func(id uint64) bool {
+				_, hasPeer := r.PeerOn(id)
+				return !hasPeer
 			})
 		}
 	}
-	if len(out) != 1 { // some of these regions may have left the store since
-		return sure
+	if len(withPeers) != 1 { // some of these regions may have left the store since
+		return out
 	}
-	return out
+	return withPeers
 }
 
 // RestoreRegions adds lost region records to the store's view, and their ids to s.Restored. known
@@ -67,7 +67,8 @@ func Narrow(own, logs, possible []uint64, known []raftstate.Region) []uint64 {
 // without a record are enough. mend sets that, because it has no other way to keep the rows of the
 // region.
 func RestoreRegions(s *scan.Store, known []raftstate.Region, anyCause bool) error {
-	if !s.RegionsLost() && !anyCause || len(known) == 0 {
+	mayLackRecords := s.RegionsLost() || anyCause
+	if !mayLackRecords || len(known) == 0 {
 		return nil
 	}
 	logs, err := s.Raft.Regions()
@@ -86,39 +87,28 @@ func RestoreRegions(s *scan.Store, known []raftstate.Region, anyCause bool) erro
 	// A catch-up may rebuild all regions from the raft logs, beginning with the first region of the
 	// cluster. That works only in a store without region records, so add none then.
 	if len(live) == 0 {
-		if c, err := (&relog.Logs{Store: s}).PlanCatchUp(); err != nil {
+		rebuilds, err := catchUpRebuildsRegions(s)
+		if err != nil || rebuilds {
 			return err
-		} else if c != nil {
-			if rebuilt, _, err := c.Regions(); err != nil || len(rebuilt) > 0 {
-				return err
-			}
 		}
 	}
 	added := false
 	for _, r := range known {
-		key := raftstate.RegionStateKey(r.ID)
-		// The record counts as lost if a damaged SST or write-ahead log may have had it.
-		lost := s.DB.CF(scan.CFRaft).GapAt(key) != nil || s.DB.Log.Err() != nil
-		if _, recorded := s.Region(r.ID); !lost && anyCause && !recorded {
-			_, _, lost, _ = s.Raft.Bounds(r.ID) // heal.All reports an error
+		lost := isRecordLost(s, r.ID, anyCause)
+		_, hasPeer := r.PeerOn(s.Ident.StoreID)
+		if !lost || !hasPeer || !slices.Contains(logs, r.ID) {
+			continue
 		}
-		if _, here := r.PeerOn(s.Ident.StoreID); !here || !lost || !slices.Contains(logs, r.ID) ||
-			slices.ContainsFunc(live, func(q raftstate.Region) bool {
-				return q.ID == r.ID ||
-					plan.Overlaps(q.StartKey, q.EndKey, r.StartKey, r.EndKey)
-			}) {
+		conflicts := func(q raftstate.Region) bool {
+			return q.ID == r.ID || plan.Overlaps(q.StartKey, q.EndKey, r.StartKey, r.EndKey)
+		}
+		if slices.ContainsFunc(live, conflicts) {
 			continue
 		}
 		if applying, _ := s.SnapshotState(r.ID); applying != nil {
 			continue // the replica was applying a snapshot, so its rows may be incomplete
 		}
-		st, err := raftstate.RegionLocalState{}.Rewrite(raftstate.Normal, r, false)
-		if err == nil {
-			ov := s.DB.NewOverlay()
-			err = ov.Add(scan.CFRaft, ikey.KindPut, key, st.Raw)
-			ov.Close()
-		}
-		if err != nil {
+		if err := addRegionRecord(s, r); err != nil {
 			return err
 		}
 		s.Restored, live, added = append(s.Restored, r.ID), append(live, r), true
@@ -127,4 +117,43 @@ func RestoreRegions(s *scan.Store, known []raftstate.Region, anyCause bool) erro
 		return nil
 	}
 	return s.ReadRegions()
+}
+
+// catchUpRebuildsRegions tells whether there is a catch-up after which the store has regions.
+func catchUpRebuildsRegions(s *scan.Store) (bool, error) {
+	logs := &relog.Logs{Store: s}
+	catchUp, err := logs.PlanCatchUp()
+	if err != nil || catchUp == nil {
+		return false, err
+	}
+	rebuilt, _, err := catchUp.Regions()
+	return len(rebuilt) > 0, err
+}
+
+// isRecordLost tells whether a damaged SST or write-ahead log may have had the record of a region.
+// With anyCause, it is also true for a region that has log entries and no record.
+func isRecordLost(s *scan.Store, region uint64, anyCause bool) bool {
+	key := raftstate.RegionStateKey(region)
+	damaged := s.DB.CF(scan.CFRaft).GapAt(key) != nil || s.DB.Log.Err() != nil
+	_, recorded := s.Region(region)
+	if damaged {
+		return true
+	}
+	if !anyCause || recorded {
+		return false
+	}
+	_, _, hasEntries, _ := s.Raft.Bounds(region) // heal.All reports an error
+	return hasEntries
+}
+
+// addRegionRecord adds the record of a region in the state Normal to the store's view.
+func addRegionRecord(s *scan.Store, r raftstate.Region) error {
+	const keepMerge = false
+	st, err := raftstate.RegionLocalState{}.Rewrite(raftstate.Normal, r, keepMerge)
+	if err != nil {
+		return err
+	}
+	ov := s.DB.NewOverlay()
+	defer ov.Close()
+	return ov.Add(scan.CFRaft, ikey.KindPut, raftstate.RegionStateKey(r.ID), st.Raw)
 }

@@ -32,11 +32,13 @@ func (h *Healing) FromLogs() error {
 	if c != nil {
 		h.CaughtUp, h.Restored, err = c.Apply()
 	}
-	if err == nil && h.Store.DB.Salvaged {
-		err = h.refillWAL(logs)
-	}
 	if err != nil {
 		return err
+	}
+	if h.Store.DB.Salvaged {
+		if err := h.refillWAL(logs); err != nil {
+			return err
+		}
 	}
 	n, reached, err := logs.Refill(h.lostInFiles())
 	h.Restored, h.refilled = h.Restored+n, reached
@@ -109,10 +111,13 @@ func (h *Healing) refillWAL(logs *relog.Logs) error {
 	// reached are the keys whose raft logs reach back to before the damage.
 	n, reached, err := logs.Refill(l)
 	h.Restored += n
+	if err != nil {
+		return err
+	}
 	// Without Unflushed, all regions stay walLost in two cases. The place of the damage is unknown.
 	// Or the store has RawKV data of API V2, whose GC findUncoveredByGC does not see.
-	if err != nil || !l.Unflushed && (s.HasRawV2() || len(damaged) == 0) {
-		return err
+	if !l.Unflushed && (s.HasRawV2() || len(damaged) == 0) {
+		return nil
 	}
 	// Decide for each region whether it has got everything back.
 	applied, err := relog.AppliedAround(s, l)
@@ -171,7 +176,8 @@ func recordMayBeOld(s *scan.Store, r scan.Region, from uint64) (old bool, err er
 	if raft == nil || err != nil || r.State.Region.IsInFlashback {
 		return true, ignoreDamage(err)
 	}
-	has, first := r.State.Region.Epoch, max(from, r.Apply.TruncatedState.Index)+1
+	recorded := r.State.Region.Epoch
+	first := max(from, r.Apply.TruncatedState.Index) + 1
 	if first > r.Apply.AppliedIndex {
 		return false, nil
 	}
@@ -179,11 +185,17 @@ func recordMayBeOld(s *scan.Store, r scan.Region, from uint64) (old bool, err er
 		cmd, err := raftstate.Decode(e)
 		g := plan.LogGroup{Kind: plan.GroupAdmin, Admin: cmd.Admin}
 		g.Epoch, _ = cmd.Epoch()
-		// The record may be old if an applied entry has a newer epoch, or would still change the
-		// record. An entry whose effect is unknown counts, too.
-		old = old || err != nil || g.Epoch.ConfVer > has.ConfVer || g.Epoch.Version > has.Version ||
-			cmd.Admin != nil && g.Changes(&r.State.Region) ||
-			cmd.Admin == nil && cmd.Kind == raftstate.CommandConfChange
+		switch {
+		case old: // an earlier entry has decided
+		case err != nil: // the effect of the entry is unknown
+			old = true
+		case g.Epoch.ConfVer > recorded.ConfVer || g.Epoch.Version > recorded.Version:
+			old = true
+		case cmd.Admin != nil: // an applied entry must not change the record any more
+			old = g.Changes(&r.State.Region)
+		case cmd.Kind == raftstate.CommandConfChange: // without Admin, its effect is unknown
+			old = true
+		}
 		return nil
 	})
 	return old || err != nil, ignoreDamage(err)
@@ -218,8 +230,8 @@ func (h *Healing) walOf(r scan.Region) walState {
 // logs; "": any may. The lock column family is told apart, because no GC changes it.
 func (h *Healing) walFamily(r scan.Region) string {
 	s := h.Store
-	others := countUnflushedDamage(s, scan.CFRaft) + countUnflushedDamage(s,
-		scan.CFWrite) + countUnflushedDamage(s, scan.CFDefault)
+	others := countUnflushedDamage(s, scan.CFRaft) + countUnflushedDamage(s, scan.CFWrite) +
+		countUnflushedDamage(s, scan.CFDefault)
 	if others == 0 && countUnflushedDamage(s, scan.CFLock) > 0 && h.Stops[r.ID] == "" {
 		return scan.CFLock
 	}
@@ -231,7 +243,9 @@ func (h *Healing) walFamily(r scan.Region) string {
 // SSTs have those records. So 0 means that the column family has lost nothing at these places.
 func countUnflushedDamage(s *scan.Store, cf string) (n int) {
 	for _, p := range s.DB.Log.Problems {
-		n += plan.Btoi(s.DB.CF(cf).Meta.LogNumber <= p.Log)
+		if s.DB.CF(cf).Meta.LogNumber <= p.Log {
+			n++
+		}
 	}
 	return n
 }

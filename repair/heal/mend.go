@@ -10,17 +10,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// dropRawIfAsked deletes the RawKV keys beside transactional data, if a mend was asked to. changes
-// is about the entire healing. It is true if raw keys were deleted, broken records were found, or
-// records were restored from the raft logs.
-func (h *Healing) dropRawIfAsked() (changes bool, err error) {
-	if h.mend.Raw {
-		h.droppedRaw, err = h.DropRaw(nil, func(r scan.Region) {
-			h.rawOtherStores = append(h.rawOtherStores,
-				r.State.Region.OtherStores(h.Store.Ident.StoreID))
-		})
+// dropRawIfAsked deletes the RawKV keys beside transactional data, if a mend was asked to.
+func (h *Healing) dropRawIfAsked() (err error) {
+	if !h.mend.Raw {
+		return nil
 	}
-	return h.droppedRaw != nil || h.Broken() > 0 || h.Restored > 0, err
+	h.droppedRaw, err = h.DropRaw(nil, func(r scan.Region) {
+		others := r.State.Region.OtherStores(h.Store.Ident.StoreID)
+		h.rawOtherStores = append(h.rawOtherStores, others)
+	})
+	return err
 }
 
 // FinishMend completes the healing for the command mend, when the plan is known. It deletes the
@@ -33,12 +32,11 @@ func (h *Healing) FinishMend(deleted map[uint64]bool) (lost, problems []problem.
 	err error) {
 	store, intact := h.Store.Ident.StoreID, h.intactPredicate()
 	h.Locks = 0 // DropBroken counts them again
-	versions, err := h.DropBroken(func(id uint64) bool {
-		// true skips a region. An intact replica is skipped, so that it stays equal to the others.
-		// There are two exceptions: no other store was given (Alone), or the operator wants all
-		// broken records deleted (Records).
-		return deleted[id] || !h.mend.Alone && !h.mend.Records && intact(id)
-	}, func(scan.Region) {})
+	// An intact replica is skipped, so that it stays equal to the others. There are two exceptions:
+	// no other store was given (Alone), or the operator wants all broken records deleted (Records).
+	skipIntact := !h.mend.Alone && !h.mend.Records
+	skip := func(id uint64) bool { return deleted[id] || (skipIntact && intact(id)) }
+	versions, err := h.DropBroken(skip, func(scan.Region) {})
 	writes := &problem.LostWrites{Store: store}
 	for _, id := range slices.Sorted(maps.Keys(h.Stops)) {
 		// Forgotten: the database has lost its newest writes, and the raft log no longer has them.
@@ -77,8 +75,9 @@ func (h *Healing) FinishMend(deleted map[uint64]bool) (lost, problems []problem.
 func (h *Healing) LostRecords() (ids []uint64, err error) {
 	remains, err := FindRemains(h.Store)
 	for _, r := range remains {
-		if r.hasLog && r.Parent == 0 ||
-			h.Store.DB.CF(scan.CFRaft).GapAt(raftstate.RegionStateKey(r.Region)) != nil {
+		orphanedLog := r.hasLog && r.Parent == 0
+		key := raftstate.RegionStateKey(r.Region)
+		if orphanedLog || h.Store.DB.CF(scan.CFRaft).GapAt(key) != nil {
 			ids = append(ids, r.Region)
 		}
 	}

@@ -23,10 +23,7 @@ func (h *Healing) guessApplied() error {
 	h.guessed = map[uint64]bool{}
 	for i := range h.Store.Regions {
 		r := &h.Store.Regions[i]
-		// A region with an apply state needs a guess in only one case. A damaged SST may have had a
-		// newer state, and the log no longer reaches back to the old one (Forgotten).
-		if !r.Live() || r.Apply != nil && (h.Stops[r.ID] != commit.Forgotten ||
-			!h.isInGap(raftstate.ApplyStateKey(r.ID))) {
+		if !r.Live() || !h.hasLostApplyState(r) {
 			continue
 		}
 		raft, err := h.Store.RaftStateOf(r.ID)
@@ -53,6 +50,16 @@ func (h *Healing) guessApplied() error {
 		}
 	}
 	return nil
+}
+
+// hasLostApplyState tells whether a region has no apply state, or only a useless one. The state is
+// useless if the log no longer reaches back to it (Forgotten), and a damaged SST may have had a
+// newer one.
+func (h *Healing) hasLostApplyState(r *scan.Region) bool {
+	if r.Apply == nil {
+		return true
+	}
+	return h.Stops[r.ID] == commit.Forgotten && h.isInGap(raftstate.ApplyStateKey(r.ID))
 }
 
 // addGuessed adds the guessed apply state of a region to the view. It then reads the log up to the
@@ -84,24 +91,28 @@ func (h *Healing) addGuessed(r scan.Region, committed uint64) error {
 func (h *Healing) applyStateAt(region, last uint64) (a raftstate.RaftApplyState, err error) {
 	first, _, ok, err := h.Store.Raft.Bounds(region)
 	terms := raftlog.Terms{Store: h.Store.Raft, Region: region}
-	// from and to are the terms of the first and the last entry; 0: unknown.
-	var from, to, committed uint64
+	// A term of 0 is unknown. The commit index is set only if its term is known.
+	var firstTerm, lastTerm, committed uint64
 	if ok && err == nil {
-		from, _ = terms.Term(first)
-		to, _ = terms.Term(last)
+		firstTerm, _ = terms.Term(first)
+		lastTerm, _ = terms.Term(last)
 	}
 	if err := ignoreDamage(cmp.Or(err, terms.Err)); err != nil {
 		return a, err
 	}
-	if to != 0 {
+	if lastTerm != 0 {
 		committed = last
 	}
 	a, err = raftstate.ParseRaftApplyState(
-		raftstate.InitialApplyState().WithApplied(last, committed, to))
-	if err != nil || from == 0 || to == 0 || first == raftstate.InitLogIndex+1 {
+		raftstate.InitialApplyState().WithApplied(last, committed, lastTerm))
+	if err != nil {
 		return a, err
 	}
-	return a.WithTruncated(raftstate.TruncatedState{Index: first, Term: from})
+	compacted := first != raftstate.InitLogIndex+1
+	if !compacted || firstTerm == 0 || lastTerm == 0 {
+		return a, nil
+	}
+	return a.WithTruncated(raftstate.TruncatedState{Index: first, Term: firstTerm})
 }
 
 // Remain is a region of which a store has no replica, but still a raft log or an apply state. TiKV
@@ -151,29 +162,31 @@ func FindRemains(s *scan.Store) (out []Remain, err error) {
 		if err != nil && !base.Unreadable(err) {
 			return nil, err
 		}
-		log := raft != nil && raft.LastIndex > raftstate.InitLogIndex
+		hasLog := raft != nil && raft.LastIndex > raftstate.InitLogIndex
 		// A raft state without entries is normal for a peer that has no range yet. It counts only
 		// if damage may have taken the region record.
-		if !log && err == nil && s.DB.CF(scan.CFRaft).GapAt(raftstate.RegionStateKey(id)) == nil {
+		if !hasLog && err == nil &&
+			s.DB.CF(scan.CFRaft).GapAt(raftstate.RegionStateKey(id)) == nil {
 			continue
 		}
 		first, _, ok, err := s.Raft.Bounds(id)
 		if err != nil && !base.Unreadable(err) {
 			return nil, err
 		}
-		if log && ok && err == nil && first == raftstate.InitLogIndex+1 {
+		if hasLog && ok && err == nil && first == raftstate.InitLogIndex+1 {
 			complete[id] = len(out)
 		}
-		out = append(out, Remain{Region: id, hasLog: log})
+		out = append(out, Remain{Region: id, hasLog: hasLog})
 	}
 	if len(complete) == 0 {
 		return out, nil
 	}
-	return out, eachSplit(s, func(parent, child uint64) {
+	err = eachSplit(s, func(parent, child uint64) {
 		if i, ok := complete[child]; ok {
 			out[i].Parent = parent
 		}
 	})
+	return out, err
 }
 
 // eachSplit calls fn for each region that an unapplied split creates.

@@ -84,8 +84,11 @@ func withoutStale(ev *scan.Evidence, user, record []byte) (rest []byte, stale bo
 			committed[l.StartTS] = true
 		}
 	}
-	if len(committed) == 0 || len(committed) == len(locks) {
-		return nil, len(committed) > 0, nil
+	if len(committed) == 0 {
+		return nil, false, nil
+	}
+	if len(committed) == len(locks) {
+		return nil, true, nil
 	}
 	rest, _, err = mvcc.RemoveShared(bytes.Clone(record),
 		func(l mvcc.Lock) bool { return committed[l.StartTS] })
@@ -100,16 +103,19 @@ func (h *Healing) lastLockIndex(r scan.Region, keys map[string]bool) uint64 {
 		return 0 // the plan does not keep this replica beside others
 	}
 	index, applied := r.Apply.TruncatedState.Index, r.Apply.AppliedIndex
-	if index < applied && h.Store.Raft.Entries(r.ID, index+1, applied+1,
-		func(e raftstate.Entry) error {
-			cmd, err := raftstate.Decode(e)
-			for _, q := range cmd.Requests {
-				if q.Op == raftstate.OpPut && q.CF == scan.CFLock && keys[string(q.Key)] {
-					index = e.Index
-				}
+	if index >= applied {
+		return index
+	}
+	err := h.Store.Raft.Entries(r.ID, index+1, applied+1, func(e raftstate.Entry) error {
+		cmd, err := raftstate.Decode(e)
+		for _, q := range cmd.Requests {
+			if q.Op == raftstate.OpPut && q.CF == scan.CFLock && keys[string(q.Key)] {
+				index = e.Index
 			}
-			return err
-		}) != nil {
+		}
+		return err
+	})
+	if err != nil {
 		return applied // any entry may have written them
 	}
 	return index

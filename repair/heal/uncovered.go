@@ -38,8 +38,11 @@ func findUncoveredByGC(s *scan.Store, last uint64) (regions map[uint64]bool, err
 	finder := s.RegionFinder()
 	for ok := logged.First(); ok; ok = logged.Next() {
 		k := logged.Key()
-		if row, _, txn := mvcc.SplitKey(k.User); txn && afterDamage(k.Kind, k.Seq) &&
-			isUncovered(p, row, afterDamage) {
+		row, _, isVersion := mvcc.SplitKey(k.User)
+		if !isVersion || !afterDamage(k.Kind, k.Seq) {
+			continue
+		}
+		if isUncovered(p, row, afterDamage) {
 			regions[finder.ID(k.User)] = true
 		}
 	}
@@ -49,31 +52,43 @@ func findUncoveredByGC(s *scan.Store, last uint64) (regions map[uint64]bool, err
 // isUncovered tells whether a row has a visible Put below a Delete that GC has removed after the
 // damage. It walks all records of the row, the newest version first, including those under
 // tombstones. The pass only moves forward, so a second call for the same row returns false.
-func isUncovered(p *rocks.Pass, row []byte, afterDamage func(ikey.Kind, uint64) bool) (is bool) {
-	var key []byte
-	// deleted means that the current version has a tombstone from after the damage, and that the
-	// walk has not yet seen the record under it. uncovers means that such a removed version was a
-	// Delete. If its record is gone or does not decode, it counts as a Delete, too.
-	deleted, uncovers := false, false
+func isUncovered(p *rocks.Pass, row []byte, afterDamage func(ikey.Kind, uint64) bool) bool {
+	var (
+		key []byte // of the current version
+		// underTombstone: the current version has a tombstone from after the damage, and the walk
+		// has not yet seen the record under it.
+		underTombstone bool
+		// deleteRemoved: a version under such a tombstone was a Delete, or may have been one.
+		deleteRemoved bool
+		uncovered     bool
+	)
 	for p.SeekGE(row); p.Valid() && bytes.HasPrefix(p.User(), row); p.Next() {
 		newest := !bytes.Equal(p.User(), key) // of each key, the newest record comes first
 		if newest {
-			uncovers, key = uncovers || deleted, append(key[:0], p.User()...)
-			deleted = afterDamage(p.Kind(), p.Seq()) && p.File() == nil
+			if underTombstone { // the record of the previous version is gone
+				deleteRemoved = true
+			}
+			key = append(key[:0], p.User()...)
+			underTombstone = afterDamage(p.Kind(), p.Seq()) && p.File() == nil
 		}
-		// Two kinds of records matter: the one under such a tombstone, and the visible records of
-		// older versions once a Delete is gone.
-		if p.Kind() != ikey.KindPut || !deleted && !(newest && uncovers) {
+		if p.Kind() != ikey.KindPut {
 			continue
 		}
-		switch w, bad := mvcc.ParseWrite(p.Value()); {
-		case deleted: // this is the record that GC has removed
-			deleted, uncovers = false, uncovers || bad != nil || w.Type == mvcc.WriteDelete
-		case p.Covered() || w.Type == mvcc.WriteDelete: // the row still reads as deleted
-			uncovers = false
-		case w.Type == mvcc.WritePut:
-			is = true
+		switch {
+		case underTombstone: // this is the record that GC has removed
+			underTombstone = false
+			w, err := mvcc.ParseWrite(p.Value())
+			if err != nil || w.Type == mvcc.WriteDelete {
+				deleteRemoved = true
+			}
+		case newest && deleteRemoved: // an older version, which the Delete has hidden
+			w, _ := mvcc.ParseWrite(p.Value())
+			if p.Covered() || w.Type == mvcc.WriteDelete { // the row still reads as deleted
+				deleteRemoved = false
+			} else if w.Type == mvcc.WritePut {
+				uncovered = true
+			}
 		}
 	}
-	return is
+	return uncovered
 }

@@ -90,7 +90,8 @@ func rangesOf(keys []string) (out []keyRange, err error) {
 		out = append(out, row)
 		for _, db := range [][]byte{key, append([]byte{mvcc.DataPrefix}, key...)} {
 			if len(db) > 0 && db[0] == mvcc.DataPrefix {
-				out = append(out, keyRange{db, append(bytes.Clone(db), 0), true})
+				next := append(bytes.Clone(db), 0)
+				out = append(out, keyRange{lower: db, upper: next, single: true})
 			}
 		}
 	}
@@ -120,10 +121,10 @@ func (h *Healing) deleteWhere(cf string, in []keyRange,
 				keys = append(keys, bytes.Clone(v.User()))
 			}
 		}
-		if err = errors.Join(err, v.Err(), v.Close()); err == nil {
-			err = h.delete(cf, keys)
+		if err := errors.Join(err, v.Err(), v.Close()); err != nil {
+			return err
 		}
-		if err != nil {
+		if err := h.delete(cf, keys); err != nil {
 			return err
 		}
 	}
@@ -161,11 +162,15 @@ func (h *Healing) rawMode() (scan.RawMode, error) {
 // because locks cannot be decided beside them.
 func (h *Healing) dropUndecodable(in []keyRange, found func(brokenRecord)) error {
 	mode, err := h.rawMode()
-	for _, cf := range []string{scan.CFWrite, scan.CFLock, scan.CFDefault} {
-		if err != nil || cf == scan.CFDefault && mode != scan.RawV2 && mode != scan.RawV1TTL {
-			break // other values have no format
-		}
-		err = h.deleteWhere(cf, in, func(key []byte, value func() ([]byte, error)) (bool, error) {
+	if err != nil {
+		return err
+	}
+	families := []string{scan.CFWrite, scan.CFLock}
+	if mode == scan.RawV2 || mode == scan.RawV1TTL { // other values have no format
+		families = append(families, scan.CFDefault)
+	}
+	for _, cf := range families {
+		err := h.deleteWhere(cf, in, func(key []byte, value func() ([]byte, error)) (bool, error) {
 			v, err := value()
 			if err != nil {
 				return false, ignoreDamage(err)
@@ -179,8 +184,11 @@ func (h *Healing) dropUndecodable(in []keyRange, found func(brokenRecord)) error
 			}
 			return why != nil, nil
 		})
+		if err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // BadRecords returns the first records that were deleted because they do not decode.

@@ -111,14 +111,17 @@ func (h *Healing) restoreValuesFromLogs(all []brokenRecord) (int64, error) {
 		}
 		// A version is old if its row has a newer one. It may also be old if the newer one can be
 		// lost: in a hole of the write-ahead logs (Salvaged), or in a damaged SST.
-		old := !b.newest && b.delete[0].cf == scan.CFWrite || s.DB.Salvaged ||
-			s.DB.CF(scan.CFWrite).GapIn(b.at, b.value) != nil
-		if collected, err := h.hasTombstone(b.value); err != nil {
+		hasNewer := !b.newest && b.delete[0].cf == scan.CFWrite
+		mayBeOld := hasNewer || s.DB.Salvaged || s.DB.CF(scan.CFWrite).GapIn(b.at, b.value) != nil
+		deleted, err := h.hasTombstone(b.value)
+		if err != nil {
 			return 0, err
-		} else if !collected || !old {
-			spans = append(spans, plan.Span{Start: b.value[1:],
-				End: append(bytes.Clone(b.value[1:]), 0)})
 		}
+		if deleted && mayBeOld {
+			continue
+		}
+		key := b.value[1:] // without the data prefix
+		spans = append(spans, plan.Span{Start: key, End: append(bytes.Clone(key), 0)})
 	}
 	if len(spans) == 0 || s.Raft == nil {
 		return 0, nil
@@ -145,10 +148,15 @@ func (h *Healing) EmptyBlobs() error {
 	if h.BlobsDamaged() {
 		defer progress.Begin(h.Store.FS, "moving values out of damaged blob files").End()
 	}
-	for from := allData.lower; err == nil && from != nil && len(h.blobRanges) > 0; {
-		from, err = h.moveValues(from)
+	if err != nil || len(h.blobRanges) == 0 {
+		return err
 	}
-	return err
+	for from := allData.lower; from != nil; {
+		if from, err = h.moveValues(from); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // findCollectedBlobs counts a blob file as damaged if Titan has deleted it, and a row of a live
@@ -276,7 +284,10 @@ func (h *Healing) findLostValuesInRow(c *scan.Cursor, found func(brokenRecord)) 
 	hasNewer := false // the row has a Put or a Delete that is newer than the current record
 	for _, v := range c.Versions {
 		w, err := mvcc.ParseWrite(v.Value)
-		if !v.Stamped || err != nil || w.Type != mvcc.WritePut && w.Type != mvcc.WriteDelete {
+		if err != nil || !v.Stamped {
+			continue
+		}
+		if w.Type != mvcc.WritePut && w.Type != mvcc.WriteDelete {
 			continue
 		}
 		commit, old := v.TS, hasNewer
@@ -368,16 +379,16 @@ func (h *Healing) findBrokenLocks(keys []string, lastReplica bool, found func(br
 		if d.Lock.NeedsDefault() && !resolved && !d.Shared {
 			_, _, found, err := h.Store.DB.CF(scan.CFDefault).Get(
 				mvcc.DataKey(d.UserKey, d.Lock.StartTS))
-			lacksValue = !found
 			if err != nil && !base.Unreadable(err) {
 				return err
 			}
+			lacksValue = !found
 		}
 		halfCommitted, err := isHalfCommitted(ev, d)
-		halfCommitted = halfCommitted && !h.planDecidesLocks
 		if err != nil {
 			return err
 		}
+		halfCommitted = halfCommitted && !h.planDecidesLocks
 		undecidable := len(keys) == 0 && d.Act == txn.Undecided && lastReplica
 		if !resolved && !named && !lacksValue && !halfCommitted && !undecidable {
 			return nil
