@@ -108,7 +108,8 @@ const (
 // It also fences the other stores of the repair that it can reach. Then all fences stay, until a
 // later call has undone the last of these stores.
 func UndoAll(ctx context.Context, dirs []ask.Store, o Options) ([]*Backup, error) {
-	g := newGroup(dirs, o, false)
+	const discard = false
+	g := newGroup(dirs, o, discard)
 	defer g.close()
 	if err := g.choose(ctx); err != nil {
 		return nil, err
@@ -125,37 +126,46 @@ func UndoAll(ctx context.Context, dirs []ask.Store, o Options) ([]*Backup, error
 	if err := g.confirm(); err != nil {
 		return nil, err
 	}
-	stayFenced := g.hasOthersToUndo()
-	// Fence, restore, release. o.Until can end the run after a step; "" means all steps.
-	err := g.each(ctx, func(ctx context.Context, d *groupDir) error {
-		return askFence.Do(ctx, d, ask.None{})
-	})
-	if err == nil && o.Until != UndoFence {
-		err = g.each(ctx, func(ctx context.Context, d *groupDir) error {
-			if d.other && stayFenced {
-				return nil // a store that was not given only gets its fence
-			}
-			return askUndo.Do(ctx, d, ask.None{})
-		})
-	}
-	if err == nil && o.Until == "" {
-		err = g.runInRecordedPDs(ctx)
-	}
-	if err == nil && o.Until == "" {
-		err = g.each(ctx, func(ctx context.Context, d *groupDir) error {
-			return d.setBackup(askRelease.Of(ctx, d, stayFenced))
-		})
-	}
-	if err != nil {
+	if err := g.runUndoSteps(ctx); err != nil {
 		return nil, g.explainStop(err)
 	}
 	return g.results(), nil
 }
 
+// runUndoSteps fences, restores and releases the directories. Options.Until can end it earlier.
+func (g *group) runUndoSteps(ctx context.Context) error {
+	stayFenced := g.hasOthersToUndo()
+	err := g.each(ctx, func(ctx context.Context, d *groupDir) error {
+		return askFence.Do(ctx, d, ask.None{})
+	})
+	if err != nil || g.o.Until == UndoFence {
+		return err
+	}
+	err = g.each(ctx, func(ctx context.Context, d *groupDir) error {
+		if d.other && stayFenced {
+			return nil // a store that was not given only gets its fence
+		}
+		return askUndo.Do(ctx, d, ask.None{})
+	})
+	if err != nil {
+		return err
+	}
+	if g.o.Until != "" { // each step that Until can name is done
+		return nil
+	}
+	if err := g.runInRecordedPDs(ctx); err != nil {
+		return err
+	}
+	return g.each(ctx, func(ctx context.Context, d *groupDir) error {
+		return d.setBackup(askRelease.Of(ctx, d, stayFenced))
+	})
+}
+
 // DiscardAll deletes the backups of one repair, if it is finished or undone in all directories. It
 // returns a result for each directory.
 func DiscardAll(ctx context.Context, dirs []ask.Store, o Options) ([]*Backup, error) {
-	g := newGroup(dirs, o, true)
+	const discard = true
+	g := newGroup(dirs, o, discard)
 	defer g.close()
 	if err := g.choose(ctx); err != nil {
 		return nil, err
@@ -163,12 +173,13 @@ func DiscardAll(ctx context.Context, dirs []ask.Store, o Options) ([]*Backup, er
 	if err := g.confirm(); err != nil {
 		return nil, err
 	}
-	err := g.runInRecordedPDs(ctx) // first: only the backups of the stores name them
-	if err == nil {
-		err = g.each(ctx, func(ctx context.Context, d *groupDir) error {
-			return d.setBackup(askDiscard.Of(ctx, d, ask.None{}))
-		})
+	// The directories of PD come first, because only the backups of the stores name them.
+	if err := g.runInRecordedPDs(ctx); err != nil {
+		return nil, g.explainStop(err)
 	}
+	err := g.each(ctx, func(ctx context.Context, d *groupDir) error {
+		return d.setBackup(askDiscard.Of(ctx, d, ask.None{}))
+	})
 	if err != nil {
 		return nil, g.explainStop(err)
 	}
@@ -302,16 +313,19 @@ func (g *group) agreeOnRepair(all []*DirStatus) {
 		r := &d.request
 		r.RepairID, r.Optional, r.LeavePD = g.id, true, withPD
 		// In a directory of PD, a repair of the cluster has only moved the cache region-meta.
-		if d.onlyPDCache = all[i].PD && target.hasClusterWideID(); d.onlyPDCache {
+		d.onlyPDCache = all[i].PD && target.hasClusterWideID()
+		if d.onlyPDCache {
 			r.Plan.Plan = nil
 		}
 		// A command that repairs directories one by one, such as clean, gives each an id of its
 		// own. Unless the operator has named an id, such repairs count as one if they have the same
 		// command, and are both fenced or both not.
-		if own := g.defaultRepair(all[i]); own != nil && g.o.RepairID == "" &&
-			!target.hasClusterWideID() &&
-			!own.hasClusterWideID() && own.Command == target.Command &&
-			own.Fenced == target.Fenced {
+		own := g.defaultRepair(all[i])
+		if own == nil || g.o.RepairID != "" {
+			continue
+		}
+		idPerDir := !target.hasClusterWideID() && !own.hasClusterWideID()
+		if idPerDir && own.Command == target.Command && own.Fenced == target.Fenced {
 			r.RepairID = own.RepairID
 		}
 	}
@@ -412,7 +426,8 @@ func (g *group) explainStop(err error) error {
 	}
 	var dirs []string
 	for _, d := range g.dirs {
-		dirs, g.id = append(dirs, d.Dir()), cmp.Or(g.id, d.Backup.RepairID)
+		dirs = append(dirs, d.Dir())
+		g.id = cmp.Or(g.id, d.Backup.RepairID)
 	}
 	e := &base.Error{Class: base.ErrPartial, Op: g.command() + " stopped part way", Err: err}
 	if errors.Is(err, context.Canceled) && !remote.Unreachable(err) {

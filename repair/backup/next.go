@@ -25,13 +25,14 @@ import (
 func (r *clusterRepair) nextStep(s State) advice.Text {
 	stores, pds := r.dirNames()
 	all, undo := slices.Concat(stores, pds), s.Undo
-	// back offers the undo, unless a store has changed since the repair.
-	var back advice.Text
+	// Offer the undo, unless a store has changed since the repair.
+	var undoOffer advice.Text
 	if !r.hasPart(func(p part) bool { return p.isStore() && p.Changed }) {
-		back = advice.Say("; to go back: %s", undo)
+		undoOffer = advice.Say("; to go back: %s", undo)
 	}
 	discard := advice.Say("`discard --plan-id %s %D`", r.RepairID, all)
-	later := advice.Say("%s; when all is well, delete the backup: %s", back, discard)
+	undoOrDiscardOffer := advice.Say("%s; when all is well, delete the backup: %s", undoOffer,
+		discard)
 	start := "start TiKV"
 	if len(stores) == 0 {
 		start = "start PD"
@@ -54,8 +55,9 @@ func (r *clusterRepair) nextStep(s State) advice.Text {
 		return advice.Say("%s; after that, `check %D` shows what is wrong", undo, all)
 	case s.Phase == Unfinished:
 		if finish := r.finishCommand(stores, pds, unnamed); finish != nil {
-			return slices.Concat(finish, back)
-		} else if r.Plan == nil || r.Plan.Mend {
+			return slices.Concat(finish, undoOffer)
+		}
+		if r.Plan == nil || r.Plan.Mend {
 			return advice.Say("%s; the interrupted %s can also finish the repair, with its old "+
 				"arguments", undo, r.Command)
 		}
@@ -94,7 +96,7 @@ func (r *clusterRepair) nextStep(s State) advice.Text {
 	// can fill.
 	case r.hasPart(func(p part) bool { return p.Kept }):
 		return advice.Say("%s; name all stores that are left, and PD. Start no TiKV before%s",
-			command(advice.Say("`recover`"), pds, stores), back)
+			command(advice.Say("`recover`"), pds, stores), undoOffer)
 	case r.Command == agent.CommandApply || r.Command == agent.CommandReset ||
 		r.Command == agent.CommandRecover:
 		url := advice.Say("`--pd-url PD-URL`")
@@ -102,9 +104,9 @@ func (r *clusterRepair) nextStep(s State) advice.Text {
 			url = advice.Say("`--pd-url %s`", r.Plan.PDURL)
 		}
 		return advice.Say("%s; start no TiKV before. With --pd-url, start PD first%s",
-			command(slices.Concat(advice.Say("`resume`"), url), nil, stores), later)
+			command(slices.Concat(advice.Say("`resume`"), url), nil, stores), undoOrDiscardOffer)
 	}
-	return advice.Say("`check %D`; then %s%s", all, start, later)
+	return advice.Say("`check %D`; then %s%s", all, start, undoOrDiscardOffer)
 }
 
 func undoOthersText(s State) string {
@@ -165,7 +167,7 @@ func (r *clusterRepair) finishCommand(stores, pds []string, unnamed bool) advice
 	switch {
 	// If all stores are done and released, only the move of PD's region-meta is left. clean does
 	// that, too.
-	case r.Command == clean.Command || !fenced && !storeUnfinished:
+	case r.Command == clean.Command, !fenced && !storeUnfinished:
 		return advice.Say("`clean %D`", open)
 	// A second run finds the repair by its fence. Without a fence, it would not continue the
 	// repair.
@@ -177,10 +179,11 @@ func (r *clusterRepair) finishCommand(stores, pds []string, unnamed bool) advice
 	case p == nil && r.Command == agent.CommandReset:
 		return advice.Say("`reset --to-ts %s %D`", r.ToTS, open)
 	// All cases below build the command from the plan. The plan of a mend is not enough for that.
-	// An Outdated plan is one that this version cannot carry out. Only files that are staged
+	case p == nil || p.Mend:
+		return nil
+		// An Outdated plan is one that this version cannot carry out. Only files that are staged
 	// already could be published, and a store in the state Begun has not got that far.
-	case p == nil || p.Mend ||
-		p.Outdated && r.hasPart(func(p part) bool { return p.State == edit.Begun }):
+	case p.Outdated && r.hasPart(func(p part) bool { return p.State == edit.Begun }):
 		return nil
 	// The plan.json of a fenced store is damaged.
 	case r.hasPart(func(p part) bool { return p.Fenced && p.Plan == nil }):
@@ -188,12 +191,12 @@ func (r *clusterRepair) finishCommand(stores, pds []string, unnamed bool) advice
 	// The command plan has made the plan, not recover or reset. So apply continues it.
 	case !agent.OneCommand(r.RepairID) && (unnamed || r.localPlanFile() != ""):
 		return r.finishApplyCommand(stores, unnamed)
-	// A second run must name all stores. If an unfinished store uses files from --look-in, the run
-	// also needs these paths, and only Typed has them.
-	case unnamed,
-		r.Typed == nil && r.hasPart(func(p part) bool {
-			return p.LookedIn && p.State != edit.Done
-		}):
+		// A second run must name all stores.
+	case unnamed:
+		return nil
+	// An unfinished store uses files from --look-in, and only Typed would have these paths.
+	case r.Typed == nil &&
+		r.hasPart(func(p part) bool { return p.LookedIn && p.State != edit.Done }):
 		return nil
 	}
 	if len(pds) == 0 && r.isAtRecordedPlaces() {

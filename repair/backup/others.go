@@ -24,7 +24,7 @@ import (
 // recordedStores returns the names by which a repair has reached its stores.
 func recordedStores(t *edit.Tx) []string {
 	var r anyRecord
-	if t.Plan(&r) != nil || r.Preview == nil {
+	if err := t.Plan(&r); err != nil || r.Preview == nil {
 		return nil
 	}
 	return slices.DeleteFunc(r.Preview.Dirs,
@@ -109,10 +109,14 @@ func (g *group) addOther(ctx context.Context, s ask.Store, first *groupDir,
 	}
 	// It may be a given store by another name, whose lock this run holds.
 	status, err := askStatus.Of(ctx, s, ask.None{})
-	if err != nil || status.PD || slices.ContainsFunc(status.Repairs, func(b *Backup) bool {
-		return b.RepairID == g.id && b.State != "" && !missing[b.StoreID]
-	}) {
+	if err != nil {
 		return err
+	}
+	ofKnownStore := func(b *Backup) bool {
+		return b.RepairID == g.id && b.State != "" && !missing[b.StoreID]
+	}
+	if status.PD || slices.ContainsFunc(status.Repairs, ofKnownStore) {
+		return nil
 	}
 	d := &groupDir{Store: s, other: true,
 		request: choice{RepairID: g.id, Optional: true, LeavePD: true}}
@@ -137,26 +141,26 @@ func (g *group) identify(ctx context.Context, d, first *groupDir, missing map[ui
 	if len(missing) == 0 || d.Backup.StoreID != 0 || d.onlyPDCache {
 		return nil
 	}
-	now, err := askFingerprint.Of(ctx, d, ask.None{})
+	current, err := askFingerprint.Of(ctx, d, ask.None{})
 	if err != nil {
 		return err
 	}
 	for id, before := range first.Before { // a damaged store may have lost its identity
-		if before == now.Fingerprint {
+		if before == current.Fingerprint {
 			delete(missing, id)
 		}
 	}
-	if now.ClusterID != first.ClusterID || !missing[now.StoreID] {
+	if current.ClusterID != first.ClusterID || !missing[current.StoreID] {
 		return nil
 	}
-	if _, changes := first.Before[now.StoreID]; !changes {
-		delete(missing, now.StoreID)
+	if _, changes := first.Before[current.StoreID]; !changes {
+		delete(missing, current.StoreID)
 		g.discarded = d.Dir()
 		return nil
 	}
 	return &base.Error{Class: base.ErrPlanMismatch, Op: "undo " + g.id, Path: d.Dir(),
 		Reason: fmt.Sprintf("the repair has also changed store %d, and its backup is gone; "+
-			"nothing was written", now.StoreID),
+			"nothing was written", current.StoreID),
 		Advice: advice.Say("keep the repair, or restore that directory from a copy")}
 }
 

@@ -32,20 +32,29 @@ type Outline struct {
 func ReadOutline(fs base.FS, path string) (*Outline, error) {
 	o := &Outline{fs: fs, path: path}
 	b, hash, err := o.skim(func(json.RawMessage) bool { return true })
-	if err != nil && !errors.Is(err, base.ErrPlanMismatch) {
+	if errors.Is(err, base.ErrPlanMismatch) {
+		return readEntirePlan(fs, path)
+	}
+	if err != nil {
 		return nil, err
 	}
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
-	if err != nil || d.Decode(&o.Plan) != nil || o.Plan == nil || o.Format != plan.PlanFormat ||
-		o.Hash != hash {
-		p, err := agent.ReadPlan(fs, path) // it reads older formats, and says what is wrong
-		if err != nil {
-			return nil, err
-		}
-		return &Outline{Plan: p}, nil
+	err = d.Decode(&o.Plan)
+	if err != nil || o.Plan == nil || o.Format != plan.PlanFormat || o.Hash != hash {
+		return readEntirePlan(fs, path)
 	}
 	return o, o.loadRegionsOfRemovedPeers()
+}
+
+// readEntirePlan is the fallback for a file that is no valid plan of the current format.
+// agent.ReadPlan reads older formats, and else says what is wrong.
+func readEntirePlan(fs base.FS, path string) (*Outline, error) {
+	p, err := agent.ReadPlan(fs, path)
+	if err != nil {
+		return nil, err
+	}
+	return &Outline{Plan: p}, nil
 }
 
 // loadRegionsOfRemovedPeers fills o.Regions with the regions that AfterRepair.RemovePeers names.
@@ -85,8 +94,13 @@ func (o *Outline) NewRegions() iter.Seq2[raftstate.Region, error] {
 			var r struct {
 				New raftstate.Region `json:"new_region"`
 			}
-			bad = json.Unmarshal(b, &r)
-			return bad == nil && (r.New.ID == 0 || yield(r.New, nil))
+			if bad = json.Unmarshal(b, &r); bad != nil {
+				return false
+			}
+			if r.New.ID == 0 { // the region has no new descriptor
+				return true
+			}
+			return yield(r.New, nil)
 		})
 		if bad != nil {
 			err = commit.NotOurs(o.path, "plan", bad)
@@ -106,11 +120,14 @@ func (o *Outline) skim(region func(json.RawMessage) bool) (kept []byte, sum stri
 	}
 	defer progress.Begin(o.fs, "reading "+o.path).Reads(st.Size()).End()
 	const inBackup = ".cluster_plan" // the field that has the plan in the plan.json of a backup
-	hash, enough := sha256.New(), errors.New("enough")
+	hash := sha256.New()
+	enough := errors.New("enough") // ends the walk, and is no failure
 	err = skimFile(o.fs, o.path, planFile, func(s *skimmer) error {
+		// visit gets the JSON path of each value. enter descends into the value, keep copies it to
+		// s.kept, and skip does not. All three also write the value to s.all, here the hash.
 		s.visit = func(path string, index int) error {
 			switch strings.TrimPrefix(path, inBackup) {
-			case "":
+			case "": // the plan begins: at the top of the file, or once more at inBackup
 				hash.Reset()
 				s.kept.Reset()
 				s.all = hash
@@ -127,14 +144,16 @@ func (o *Outline) skim(region func(json.RawMessage) bool) (kept []byte, sum stri
 					return s.skip()
 				}
 			case ".regions[]":
-				err := s.skip()
-				if err == nil && !region(s.raw) {
+				if err := s.skip(); err != nil {
+					return err
+				}
+				if more := region(s.raw); !more {
 					return enough
 				}
-				return err
+				return nil
 			case ".transactions[]", ".problems[]", ".questions[]", ".optional_questions[]":
 				return s.skip()
-			case ".hash": // Plan.Seal hashes an empty one
+			case ".hash": // Plan.Seal has computed the hash while this field was empty
 				hash.Write([]byte(`""`))
 				s.all = io.Discard
 				defer func() { s.all = hash }()

@@ -55,26 +55,26 @@ func (g *group) recordedPDs() (all []recordedPD) {
 // runInRecordedPDs runs the command in the recorded directories, and notes the outcomes. It fails
 // only if it is interrupted: PD works without its region-meta.
 func (g *group) runInRecordedPDs(ctx context.Context) error {
-	var open []recordedPD
+	var toReach []recordedPD
 	var places []string
 	for _, pd := range g.recordedPDs() {
 		local := pd.by.Host() == "" && !remote.Parse(pd.places[0]).Remote()
 		switch {
 		// With LeavePD, the operator has named directories of PD, and only those are changed.
 		// Without Reach, there is no way to connect to another host.
-		case pd.by.request.LeavePD || g.o.Reach == nil && !local:
+		case pd.by.request.LeavePD, g.o.Reach == nil && !local:
 			g.noteSkippedPD(pd, pd.places[0], "it was not given")
 		// A local directory needs no case: the store handles it itself.
 		case !local:
-			open, places = append(open, pd), append(places, pd.places...)
+			toReach, places = append(toReach, pd), append(places, pd.places...)
 		}
 	}
-	if len(open) == 0 {
+	if len(toReach) == 0 {
 		return nil
 	}
 	dirs := g.o.Reach(places)
 	status := StatusAll(ctx, dirs)
-	for _, pd := range open {
+	for _, pd := range toReach {
 		n := len(pd.places)
 		if err := g.runInRecordedPD(ctx, pd, dirs[:n], status[:n]); err != nil {
 			return err
@@ -89,14 +89,7 @@ func (g *group) runInRecordedPDs(ctx context.Context) error {
 func (g *group) runInRecordedPD(ctx context.Context, pd recordedPD, dirs []ask.Store,
 	status []*DirStatus) (err error) {
 	o, dir := Options{RepairID: pd.by.Backup.RepairID}, pd.places[0]
-	var backup *Backup
-	i := slices.IndexFunc(status, func(s *DirStatus) bool {
-		j := slices.IndexFunc(s.Repairs, func(b *Backup) bool { return b.RepairID == o.RepairID })
-		if j >= 0 {
-			backup = s.Repairs[j]
-		}
-		return j >= 0
-	})
+	i, backup := findBackup(status, o.RepairID)
 	switch {
 	case i < 0 && slices.ContainsFunc(status, func(s *DirStatus) bool { return s.PD }):
 		return nil // the backup was discarded, or never made
@@ -119,6 +112,19 @@ func (g *group) runInRecordedPD(ctx context.Context, pd recordedPD, dirs []ask.S
 		return nil
 	}
 	return err
+}
+
+// findBackup returns the index of the first directory with a backup of a repair, and that backup.
+// The index is -1 if no directory has one.
+func findBackup(dirs []*DirStatus, repairID string) (int, *Backup) {
+	for i, d := range dirs {
+		for _, b := range d.Repairs {
+			if b.RepairID == repairID {
+				return i, b
+			}
+		}
+	}
+	return -1, nil
 }
 
 // noteSkippedPD notes that the command is still to be done in a directory of PD.

@@ -22,7 +22,7 @@ func pdDirsOf(t *edit.Tx, notes *[]string) []string {
 	if t.Result(r) != nil { // region-meta is set aside after all results are written
 		return nil
 	}
-	if is, _ := t.IsCopy(); is && len(r.PDDirs) > 0 {
+	if isCopy, _ := t.IsCopy(); isCopy && len(r.PDDirs) > 0 {
 		*notes = append(*notes, fmt.Sprintf("the store is a copy of %s: PD in %s stays as it is",
 			t.J.Dir, strings.Join(r.PDDirs, ", ")))
 		return nil
@@ -42,7 +42,8 @@ func restoreMeta(fs base.FS, t *edit.Tx, notes *[]string) error {
 		case errors.Is(err, base.ErrInterrupted):
 			return err
 		case err != nil:
-			*notes = append(*notes, metaFailureNote(false, dir, err))
+			const discard = false
+			*notes = append(*notes, metaFailureNote(discard, dir, err))
 		default:
 			*notes = append(*notes, metaIsBack+dir)
 		}
@@ -57,7 +58,8 @@ func discardMeta(fs base.FS, t *edit.Tx) (notes []string) {
 			continue
 		}
 		if _, err := Discard(fs, dir, Options{RepairID: t.J.PlanID}); err != nil {
-			notes = append(notes, metaFailureNote(true, dir, err))
+			const discard = true
+			notes = append(notes, metaFailureNote(discard, dir, err))
 		}
 	}
 	return notes

@@ -39,20 +39,22 @@ func ReadResults(fs base.FS, path string, p *plan.Plan) ([]*agent.Result, error)
 		return []*agent.Result{r}, err
 	}
 	var out []*agent.Result
-	err = skimFile(fs, path, resultFile, func(s *skimmer) (err error) {
-		for err == nil && s.d.More() {
+	err = skimFile(fs, path, resultFile, func(s *skimmer) error {
+		for s.d.More() {
 			if len(out) == maxResults {
 				return fmt.Errorf("the file has more than %d results", maxResults)
 			}
-			out = append(out, new(agent.Result))
-			err = s.decodeResult(out[len(out)-1])
-		}
-		if err == nil { // More is false at an error, too
-			if _, err = s.d.Token(); err == io.EOF {
-				return nil
+			r := new(agent.Result)
+			if err := s.decodeResult(r); err != nil {
+				return err
 			}
+			out = append(out, r)
 		}
-		return err
+		// More is false at an error, too.
+		if _, err := s.d.Token(); err != io.EOF {
+			return err
+		}
+		return nil
 	})
 	if err != nil {
 		return nil, err
@@ -145,7 +147,7 @@ const StateReleased = "released"
 // the stores that are not done. It also refuses if the replicas of a rewind differ.
 func Release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
 	out, err := release(fs, dir, o)
-	return out, commit.Stopped(fs, dir, "release", false, err)
+	return out, commit.Stopped(fs, dir, "release", writingNotBegun, err)
 }
 
 func release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
@@ -212,11 +214,11 @@ func release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
 		return nil, refuse("the store is fenced by plan "+f.PlanID, advice.Say("`status %D`", dir))
 	}
 	// The store must be as apply has left it, and its replicas must equal those of the others.
-	now, err := report.Fingerprint(s)
+	current, err := report.Fingerprint(s)
 	if err != nil {
 		return nil, err
 	}
-	if now != own.After {
+	if current != own.After {
 		return nil, refuse("the store has changed since apply",
 			advice.Say("`verify --plan PLAN %D`", dir))
 	}

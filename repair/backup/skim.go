@@ -41,7 +41,7 @@ var (
 	backupResult = jsonFile{"result", math.MaxInt64, math.MaxInt64}
 )
 
-// open opens a file of this kind. The bytes of a plan in a pipe stay, because it is read again.
+// open opens a file of this kind. A plan in a pipe is kept in memory, because it is read again.
 func (k jsonFile) open(fs base.FS, path string) (io.ReadCloser, error) {
 	if k != planFile || !base.IsStream(fs, path) {
 		return base.OpenLimited(fs, path, k.size)
@@ -60,7 +60,8 @@ func skimFile(fs base.FS, path string, kind jsonFile, read func(*skimmer) error)
 	in := &jsonSource{r: bufio.NewReaderSize(f, 64<<10), limit: kind.value}
 	in.d = json.NewDecoder(in)
 	in.d.UseNumber()
-	switch err := read(&skimmer{d: in.d, all: io.Discard}); {
+	err = read(&skimmer{d: in.d, all: io.Discard})
+	switch {
 	case in.err != nil:
 		return base.IO("read", path, in.err)
 	case err != nil:
@@ -95,18 +96,27 @@ func (s *jsonSource) Read(b []byte) (int, error) {
 
 // locate adds the line at which the decoder has stopped to its error.
 func (s *jsonSource) locate(err error) error {
-	rest, _ := io.ReadAll(s.d.Buffered()) // from memory
-	value := bytes.TrimLeft(rest, ",: \t\r\n")
-	at := int64(len(rest) - len(value))
-	if bad := new(json.SyntaxError); errors.As(json.Unmarshal(value, new(json.RawMessage)), &bad) &&
-		!strings.Contains(bad.Error(), "after top-level value") {
-		at += bad.Offset - 1
-	}
+	// rest is the input that the decoder has buffered, and not yet consumed.
+	rest, _ := io.ReadAll(s.d.Buffered())
+	at := faultOffset(rest)
 	if errors.As(err, new(*json.SyntaxError)) {
 		err = base.AtCharacter(rest[max(at, 0):], err)
 	}
-	return fmt.Errorf("line %d: %w", s.lines-bytes.Count(rest, []byte("\n"))+base.LineAt(rest, at),
-		err)
+	linesBeforeRest := s.lines - bytes.Count(rest, []byte("\n"))
+	return fmt.Errorf("line %d: %w", linesBeforeRest+base.LineAt(rest, at), err)
+}
+
+// faultOffset returns the offset of the syntax error in the first JSON value of text. If that value
+// is valid, it returns the offset at which the value begins.
+func faultOffset(text []byte) int64 {
+	value := bytes.TrimLeft(text, ",: \t\r\n")
+	start := int64(len(text) - len(value))
+	err := json.Unmarshal(value, new(json.RawMessage))
+	var syntax *json.SyntaxError
+	if !errors.As(err, &syntax) || strings.Contains(syntax.Error(), "after top-level value") {
+		return start
+	}
+	return start + syntax.Offset - 1
 }
 
 // skip reads the next value into s.raw and s.all, but not into s.kept.
@@ -134,7 +144,7 @@ func (s *skimmer) keep() error {
 
 // enter visits the values in an object or array. Of an array, only the first ones can be kept.
 func (s *skimmer) enter(path string) error {
-	both := func(text string) {
+	emit := func(text string) {
 		s.kept.WriteString(text)
 		_, _ = io.WriteString(s.all, text) // a hash does not fail
 	}
@@ -142,16 +152,16 @@ func (s *skimmer) enter(path string) error {
 	if err != nil {
 		return err
 	}
-	if open != json.Delim('{') && open != json.Delim('[') {
+	if open != json.Delim('{') && open != json.Delim('[') { // a plain value, such as null
 		b, err := json.Marshal(open)
-		both(string(b))
+		emit(string(b))
 		return err
 	}
-	both(open.(json.Delim).String())
+	emit(open.(json.Delim).String())
 	for i := 0; s.d.More(); i++ {
 		before, inner := s.kept.Len(), path+"[]"
 		if i > 0 {
-			both(",")
+			emit(",")
 		}
 		if open == json.Delim('{') {
 			key, err := s.d.Token()
@@ -159,13 +169,13 @@ func (s *skimmer) enter(path string) error {
 				return err
 			}
 			inner = path + "." + key.(string)
-			both(strconv.Quote(key.(string)) + ":")
+			emit(strconv.Quote(key.(string)) + ":")
 		}
 		start := s.kept.Len()
 		if err := s.visit(inner, i); err != nil {
 			return err
 		}
-		if s.kept.Len() == start {
+		if s.kept.Len() == start { // the value was skipped, so take back its comma and key
 			s.kept.Truncate(before)
 		}
 	}
@@ -173,7 +183,7 @@ func (s *skimmer) enter(path string) error {
 	if err != nil {
 		return err
 	}
-	both(end.(json.Delim).String())
+	emit(end.(json.Delim).String())
 	return nil
 }
 

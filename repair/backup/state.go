@@ -88,7 +88,7 @@ func StateOf(dirs []*DirStatus) State {
 	var r *clusterRepair
 	all := repairsOf(dirs)
 	for _, other := range all {
-		if r == nil || cmp.Or(other.urgency()-r.urgency(), other.compare(r)) > 0 {
+		if r == nil || other.outranks(r) {
 			r = other
 		}
 	}
@@ -167,7 +167,9 @@ func repairsOf(dirs []*DirStatus) (all []*clusterRepair) {
 	return all
 }
 
-func (r *clusterRepair) hasPart(is func(part) bool) bool { return slices.ContainsFunc(r.parts, is) }
+func (r *clusterRepair) hasPart(matches func(part) bool) bool {
+	return slices.ContainsFunc(r.parts, matches)
+}
 
 func (p part) isFenced() bool     { return p.Fenced }
 func (p part) isStore() bool      { return !p.dir.PD }
@@ -179,8 +181,10 @@ func (p part) hasBegunUndo() bool { return p.State == edit.Undoing || p.State ==
 // Begun does not count: no file is replaced yet. Nor does a staged clean of a store. Without a
 // fence, these runs have changed nothing, and the caller checks the fence itself.
 func (p part) isHalfWay() bool {
-	return p.State == edit.Published || p.State == edit.Undoing ||
-		p.State == edit.Staged && (p.dir.PD || p.Command != clean.Command)
+	if p.State == edit.Staged {
+		return p.dir.PD || p.Command != clean.Command
+	}
+	return p.State == edit.Published || p.State == edit.Undoing
 }
 
 // derivePhase returns the phase that follows from the journals of the repair.
@@ -198,7 +202,7 @@ func (r *clusterRepair) derivePhase() Phase {
 	var done, changed, undone, open, idle int
 	for _, p := range r.parts {
 		switch {
-		case p.Fenced || p.isHalfWay() && !p.Changed:
+		case p.Fenced, p.isHalfWay() && !p.Changed:
 			open++
 		case p.dir.PD && !onlyPD:
 			continue
@@ -215,7 +219,9 @@ func (r *clusterRepair) derivePhase() Phase {
 	}
 	// The first case that fits wins. The phases in which the stores do not fit together come first.
 	switch {
-	case undone > 0 && (open > 0 || done > 0 && changed == 0):
+	case undone > 0 && open > 0: // an undo is under way
+		return PartlyUndone
+	case undone > 0 && done > 0 && changed == 0: // an undo has left out some stores
 		return PartlyUndone
 	case open > 0:
 		return Unfinished
@@ -227,6 +233,14 @@ func (r *clusterRepair) derivePhase() Phase {
 		return Done
 	}
 	return Untouched
+}
+
+// outranks tells whether r is more urgent than other, or equally urgent and newer.
+func (r *clusterRepair) outranks(other *clusterRepair) bool {
+	if r.urgency() != other.urgency() {
+		return r.urgency() > other.urgency()
+	}
+	return r.compare(other) > 0
 }
 
 // urgency ranks the repairs of a cluster: StateOf describes the one with the highest rank. Highest

@@ -119,21 +119,15 @@ func describeBackup(t *edit.Tx, f *engine.Fence, newer, dir string) *Backup {
 			f.PlanID == t.J.PlanID,
 	}
 	var p anyRecord
-	if t.Plan(&p) == nil {
+	if err := t.Plan(&p); err == nil {
 		b.StoreID, b.ToTS, b.ToTime = p.StoreID, p.T, p.ToTime
 	}
 	if t.J.State != "" {
-		if res := new(agent.Result); t.J.Command != clean.Command && t.Result(res) == nil {
-			res.RepairID, res.PlanID = t.J.PlanID, t.J.PlanID
-			if is, _ := t.IsCopy(); is {
-				res.PDDirs = nil // they belong to the original store
-			}
-			b.Result = res
-		}
+		b.Result = resultOf(t)
 		b.Ended = t.Ended()
 	}
-	if unfinished := t.J.State == edit.Begun || t.J.State == edit.Staged ||
-		t.J.State == edit.Published || t.J.State == edit.Undoing; unfinished {
+	switch t.J.State {
+	case edit.Begun, edit.Staged, edit.Published, edit.Undoing: // unfinished
 		b.Error = t.Stopped()
 	}
 	if again, err := t.Again(); err == nil {
@@ -176,6 +170,22 @@ func describeBackup(t *edit.Tx, f *engine.Fence, newer, dir string) *Backup {
 	return b
 }
 
+// resultOf returns the result of a repair; nil if it has none that can be read.
+func resultOf(t *edit.Tx) *agent.Result {
+	if t.J.Command == clean.Command {
+		return nil
+	}
+	res := new(agent.Result)
+	if err := t.Result(res); err != nil {
+		return nil
+	}
+	res.RepairID, res.PlanID = t.J.PlanID, t.J.PlanID
+	if isCopy, _ := t.IsCopy(); isCopy {
+		res.PDDirs = nil // they belong to the original store
+	}
+	return res
+}
+
 // SetNext replaces the next step.
 func (b *Backup) SetNext(next advice.Text) { b.Advice, b.Next = next, next.String() }
 
@@ -204,6 +214,7 @@ func otherStores(p *plan.Plan, own uint64, withIdle bool) []uint64 {
 
 // addOperations fills b.Operations from the record of the repair.
 func (b *Backup) addOperations(p *anyRecord) {
+	const entireStore = 0 // in place of a region
 	add := func(region uint64, kind string) {
 		b.Operations = append(b.Operations, Operation{ID: len(b.Operations) + 1, Region: region,
 			Kind: kind, Store: b.StoreID, State: b.State, Started: b.Started, Ended: b.Ended,
@@ -219,11 +230,11 @@ func (b *Backup) addOperations(p *anyRecord) {
 			}
 		}
 		if b.Command == agent.CommandReset || len(v.Rewind) > 0 {
-			add(0, "rewind")
+			add(entireStore, "rewind")
 		}
 	}
 	if b.Command == clean.Command {
-		add(0, "set aside")
+		add(entireStore, "set aside")
 	}
 }
 

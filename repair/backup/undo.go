@@ -104,12 +104,15 @@ type directory struct {
 	discardMeta func(base.FS, *edit.Tx) []string
 }
 
+// These tell commit.Stopped how far a run had come when it failed.
+const writingBegun, writingNotBegun = true, false
+
 // askStatus lists the repairs of a directory. It takes no lock.
 var askStatus = ask.New("backups/status", (*directory).status).Checked(ask.NotNil)
 
 func (l *directory) status(context.Context, ask.None) (s *DirStatus, err error) {
-	_, noDB := l.fs.Stat(l.fs.PathJoin(l.dir, "db"))
-	s = &DirStatus{PD: pd.Is(l.fs, l.dir), Busy: isBusy(l.fs, l.dir), Empty: noDB != nil}
+	_, statErr := l.fs.Stat(l.fs.PathJoin(l.dir, "db"))
+	s = &DirStatus{PD: pd.Is(l.fs, l.dir), Busy: isBusy(l.fs, l.dir), Empty: statErr != nil}
 	there, err := base.Exists(l.fs, l.dir)
 	s.Absent = err == nil && !there
 	s.Repairs, err = Status(l.fs, l.dir)
@@ -150,7 +153,7 @@ func (l *directory) choose(_ context.Context, r choice) (*Chosen, error) {
 		command, l.o.Overrides.RaftLost = "undo", true
 	}
 	c, err := l.lockAndChoose()
-	return c, commit.Stopped(l.fs, l.dir, command, false, err)
+	return c, commit.Stopped(l.fs, l.dir, command, writingNotBegun, err)
 }
 
 // lockAndChoose locks the directory, and finds the repair that l.request means. It fails if that
@@ -235,7 +238,10 @@ func (l *directory) find(id string) (*edit.Tx, error) {
 			func(t *edit.Tx) bool { return t.J.State == edit.Undone })
 	}
 	t, err := chooseRepair(l.fs, l.dir, id, func(*edit.Tx) bool { return true })
-	if errors.Is(err, base.ErrCorrupt) || err != nil && l.request.Optional {
+	if err == nil {
+		return t, nil
+	}
+	if errors.Is(err, base.ErrCorrupt) || l.request.Optional {
 		return withoutJournal(l.fs, l.dir, id, err)
 	}
 	return t, err
@@ -245,38 +251,46 @@ func (l *directory) find(id string) (*edit.Tx, error) {
 var askFence = ask.New("backups/fence", (*directory).fence)
 
 func (l *directory) fence(context.Context, ask.None) (ask.None, error) {
-	return ask.None{}, commit.Stopped(l.fs, l.dir, "undo", true, l.tx.BeginUndo())
+	return ask.None{}, commit.Stopped(l.fs, l.dir, "undo", writingBegun, l.tx.BeginUndo())
 }
 
 // askUndo puts the old files back, and verifies them. The store stays fenced.
 var askUndo = ask.New("backups/undo", (*directory).undo)
 
 func (l *directory) undo(context.Context, ask.None) (ask.None, error) {
-	spill := l.fs.PathJoin(l.dir, scan.SpillDirName) // a repair that was killed leaves it
-	if err := l.fs.RemoveAll(spill); err != nil {
-		return ask.None{}, commit.Stopped(l.fs, l.dir, "undo", true, base.IO("remove", spill, err))
+	err := l.restoreFiles()
+	return ask.None{}, commit.Stopped(l.fs, l.dir, "undo", writingBegun, err)
+}
+
+func (l *directory) restoreFiles() error {
+	// A repair that was killed leaves its temporary files.
+	tempDir := l.fs.PathJoin(l.dir, scan.SpillDirName)
+	if err := l.fs.RemoveAll(tempDir); err != nil {
+		return base.IO("remove", tempDir, err)
 	}
-	return ask.None{}, commit.Stopped(l.fs, l.dir, "undo", true, l.tx.Restore(func() error {
-		if err := verifyUndone(l.fs, l.layout, l.tx, l.o); err != nil || l.request.LeavePD {
+	return l.tx.Restore(func() error {
+		if err := verifyUndone(l.fs, l.layout, l.tx, l.o); err != nil {
 			return err
 		}
+		if l.request.LeavePD {
+			return nil
+		}
 		return l.restoreMeta(l.fs, l.tx, &l.notes)
-	}))
+	})
 }
 
 // askRelease ends the undo, unless the store has to stay fenced.
 var askRelease = ask.New("backups/release", (*directory).release).Checked(ask.NotNil)
 
-func (l *directory) release(_ context.Context, stayFenced bool) (_ *Backup, err error) {
-	var all []*Backup
+func (l *directory) release(_ context.Context, stayFenced bool) (*Backup, error) {
 	if !stayFenced {
-		err = l.tx.EndUndo()
+		if err := l.tx.EndUndo(); err != nil {
+			return nil, commit.Stopped(l.fs, l.dir, "undo", writingBegun, err)
+		}
 	}
-	if err == nil {
-		all, err = Status(l.fs, l.dir)
-	}
+	all, err := Status(l.fs, l.dir)
 	if err != nil {
-		return nil, commit.Stopped(l.fs, l.dir, "undo", true, err)
+		return nil, commit.Stopped(l.fs, l.dir, "undo", writingBegun, err)
 	}
 	own := all[slices.IndexFunc(all, func(b *Backup) bool { return b.RepairID == l.tx.J.PlanID })]
 	own.Notes = l.notes
@@ -297,7 +311,7 @@ func (l *directory) discard(context.Context, ask.None) (*Backup, error) {
 		b.Notes = l.discardMeta(l.fs, l.tx)
 	}
 	err := l.tx.Discard(func() error { return scan.MarkRewind(l.fs, l.dir, l.tx) })
-	return b, commit.Stopped(l.fs, l.dir, "discard", false, err)
+	return b, commit.Stopped(l.fs, l.dir, "discard", writingNotBegun, err)
 }
 
 // open opens the locked store, also a damaged one.
@@ -322,12 +336,13 @@ func (l *directory) fingerprint(context.Context, ask.None) (f storeIdentity, err
 		return f, nil
 	}
 	s, err := l.open()
-	if err == nil {
-		defer s.Close()
-		f.ClusterID, f.StoreID = s.Ident.ClusterID, s.Ident.StoreID
-		f.Fingerprint, err = report.Fingerprint(s)
+	if err != nil {
+		return f, commit.Stopped(l.fs, l.dir, "undo", writingNotBegun, err)
 	}
-	return f, commit.Stopped(l.fs, l.dir, "undo", false, err)
+	defer s.Close()
+	f.ClusterID, f.StoreID = s.Ident.ClusterID, s.Ident.StoreID
+	f.Fingerprint, err = report.Fingerprint(s)
+	return f, commit.Stopped(l.fs, l.dir, "undo", writingNotBegun, err)
 }
 
 // verifyUntouched returns an error if a store without a backup of the plan is not as it was before
@@ -435,10 +450,13 @@ func chooseRepair(fs base.FS, dir, id string, kinds ...func(*edit.Tx) bool) (*ed
 // withoutJournal returns a repair whose journal is missing or unreadable, or the given error.
 func withoutJournal(fs base.FS, dir, id string, cause error) (*edit.Tx, error) {
 	txs, err := edit.List(fs, dir)
+	if err != nil {
+		return nil, cause
+	}
 	i := slices.IndexFunc(txs, func(t *edit.Tx) bool {
 		return t.J.PlanID == id && (t.J.State == edit.Unreadable || t.J.State == "")
 	})
-	if err != nil || i < 0 {
+	if i < 0 {
 		return nil, cause
 	}
 	return txs[i], nil
