@@ -19,13 +19,16 @@ import (
 // the clients may have started after TiKV, as they should.
 func (r *run) findLiveClients(ctx context.Context) (names []string, err error) {
 	all, err := r.pd.Registered(ctx)
+	if err != nil {
+		return nil, err
+	}
 	for _, c := range all {
 		if r.Launcher == nil || !slices.Contains(r.Launcher.Clients, c.Address) {
 			names = append(names, fmt.Sprintf("%s %q", c.Program, c.Address))
 		}
 	}
-	if err != nil || len(names)+len(r.saved.TiFlash) == 0 {
-		return nil, err
+	if len(names) == 0 && len(r.saved.TiFlash) == 0 {
+		return nil, nil
 	}
 	stores, err := r.pd.Stores(ctx)
 	up := func(s api.Store) bool { return s.Reported && s.State == "Up" }
@@ -58,7 +61,8 @@ func (r *run) awaitClients(ctx context.Context) error {
 		waitCondition{what: "waiting until the clients have stopped", unit: "clients",
 			explain: explain,
 			check: func(ctx context.Context) (left int, err error) {
-				if live, err = r.findLiveClients(ctx); len(live) > 0 && !said {
+				live, err = r.findLiveClients(ctx)
+				if len(live) > 0 && !said {
 					r.Say("TiKV must not start yet: %s", explain())
 					said = true
 				}

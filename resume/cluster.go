@@ -17,29 +17,31 @@ import (
 func defaultStateFile(cluster uint64) string { return fmt.Sprintf("resume-%d.json", cluster) }
 
 // checkStateCluster refuses unless the state file of an unfinished run, and the stores, belong to
-// the cluster with the id pd. It fills in the cluster id of a state that lacks it.
+// the cluster with the id pdCluster. It fills in the cluster id of a state that lacks it.
 func (r *run) checkStateCluster(ctx context.Context, in restart.Input, p *backup.Outline,
-	pd uint64) error {
+	pdCluster uint64) error {
 	for _, s := range in.Stores {
-		if s.ClusterID != pd {
-			return r.otherClusterError(pd, s.Dir, s.ClusterID)
+		if s.ClusterID != pdCluster {
+			return r.otherClusterError(pdCluster, s.Dir, s.ClusterID)
 		}
 	}
-	switch r.saved.ClusterID = r.findStateCluster(ctx, p, pd); r.saved.ClusterID {
-	case pd:
+	r.saved.ClusterID = r.findStateCluster(ctx, p, pdCluster)
+	switch r.saved.ClusterID {
+	case pdCluster:
 		return nil
-	case 0:
+	case 0: // unknown
 		return &base.Error{Class: base.ErrPlanMismatch, Op: "resume", Path: r.State,
 			Reason: "this file does not name its cluster",
 			Advice: advice.Say("give the plan or the data directories of its first run. Or, if "+
-				"you are sure that it is for cluster %d, rename it to %s", pd, defaultStateFile(pd))}
+				"you are sure that it is for cluster %d, rename it to %s", pdCluster,
+				defaultStateFile(pdCluster))}
 	}
-	return r.otherClusterError(pd, r.State, r.saved.ClusterID)
+	return r.otherClusterError(pdCluster, r.State, r.saved.ClusterID)
 }
 
 // findStateCluster returns the cluster of the state file; 0: unknown. A file of 0.2.0 names only
 // its plan. The stores have that plan in their backups, also while TiKV runs.
-func (r *run) findStateCluster(ctx context.Context, p *backup.Outline, pd uint64) uint64 {
+func (r *run) findStateCluster(ctx context.Context, p *backup.Outline, pdCluster uint64) uint64 {
 	switch {
 	case r.saved.ClusterID != 0:
 		return r.saved.ClusterID
@@ -52,8 +54,8 @@ func (r *run) findStateCluster(ctx context.Context, p *backup.Outline, pd uint64
 			return p.ClusterID
 		}
 	}
-	if r.fs.PathBase(r.State) == defaultStateFile(pd) {
-		return pd
+	if r.fs.PathBase(r.State) == defaultStateFile(pdCluster) {
+		return pdCluster
 	}
 	return 0
 }
@@ -76,10 +78,10 @@ func (r *run) awaitSameCluster(ctx context.Context) error {
 		}})
 }
 
-func (r *run) otherClusterError(pd uint64, what string, cluster uint64) error {
+func (r *run) otherClusterError(pdCluster uint64, what string, cluster uint64) error {
 	return &base.Error{Class: base.ErrPlanMismatch, Op: "resume", Path: r.pd.URL(),
-		Reason: fmt.Sprintf("this is the PD of cluster %d, and %s is for cluster %d", pd, what,
-			cluster),
+		Reason: fmt.Sprintf("this is the PD of cluster %d, and %s is for cluster %d", pdCluster,
+			what, cluster),
 		Advice: advice.Say("give the URL of the other PD with `--pd-url`. Each cluster needs " +
 			"its own `--state`")}
 }

@@ -29,18 +29,27 @@ func (r *run) saveCopy(state []byte) {
 	if r.Cache == "" {
 		return
 	}
-	err := r.fs.MkdirAll(r.Cache, 0o700)
-	if err == nil {
-		err = base.ReplacePrivate(r.fs, copyPath(r.Cache, r.saved.PlanID), ".tmp", state)
-	}
-	if err == nil && r.replacedPlan != "" {
-		_ = r.fs.Remove(copyPath(r.Cache, r.replacedPlan)) // it may have none
-	}
+	err := r.writeCopy(state)
 	if err != nil && !r.warnedOfCopy {
 		r.warnedOfCopy = true
 		r.Say("warning: %v. If resume is interrupted, status will not know that: run resume "+
 			"again in this directory", err)
 	}
+}
+
+// writeCopy writes the copy, and then deletes that of a plan which this run has replaced.
+func (r *run) writeCopy(state []byte) error {
+	if err := r.fs.MkdirAll(r.Cache, 0o700); err != nil {
+		return err
+	}
+	file := copyPath(r.Cache, r.saved.PlanID)
+	if err := base.ReplacePrivate(r.fs, file, ".tmp", state); err != nil {
+		return err
+	}
+	if r.replacedPlan != "" {
+		_ = r.fs.Remove(copyPath(r.Cache, r.replacedPlan)) // it may have none
+	}
+	return nil
 }
 
 // readCopy returns the cached state for the given data directories; nil if it can read none.
@@ -71,12 +80,14 @@ func readCopy(fs base.FS, cache string, repair backup.State, stores []string) *s
 // there is none.
 func FindUnfinished(fs base.FS, cache string, repair backup.State, stores []string) advice.Text {
 	m := readCopy(fs, cache, repair, stores)
-	if m == nil || m.Finished != "" ||
-		repair.Phase == backup.Undone && m.PlanID == repair.RepairID {
+	if m == nil || m.Finished != "" {
+		return nil
+	}
+	if repair.Phase == backup.Undone && m.PlanID == repair.RepairID {
 		return nil
 	}
 	command := advice.Say("`resume %D`", stores)
-	for _, f := range slices.Backward(m.Flags) {
+	for _, f := range slices.Backward(m.Flags) { // each is inserted right after the word resume
 		command[0].Command = slices.Insert(command[0].Command, 1, f.Args()...)
 	}
 	return command

@@ -38,20 +38,22 @@ func (r *run) doSteps(ctx context.Context) error {
 			r.Say("for you: %s: %s", s.What, strings.Join(s.Commands, "; "))
 		}
 		err := r.beginStep(ctx, s)
-		if err != nil && s.Kind == restart.KindRules && r.postpone(err) {
-			continue
+		if err != nil && s.Kind == restart.KindRules {
+			if postponed := r.postpone(err); postponed {
+				continue
+			}
 		}
-		if errors.Is(err, base.ErrIO) { // PD may have done it, and only its answer is lost
+		// After an I/O error, PD may have done the step, and only its answer is lost.
+		if err == nil || errors.Is(err, base.ErrIO) {
 			r.sent = r.saved.Done + 1
-		}
-		if err == nil {
-			r.sent = r.saved.Done + 1
-			err = r.awaitEffect(ctx, s)
-		}
-		if err == nil { // PD may have restarted meanwhile
-			err = r.awaitSameCluster(ctx)
 		}
 		if err != nil {
+			return adviseRerun(err)
+		}
+		if err := r.awaitEffect(ctx, s); err != nil {
+			return adviseRerun(err)
+		}
+		if err := r.awaitSameCluster(ctx); err != nil { // PD may have restarted meanwhile
 			return adviseRerun(err)
 		}
 		r.saved.Done++
@@ -83,8 +85,9 @@ func (r *run) beginStep(ctx context.Context, s restart.Step) error {
 	if blockingTTLSetting(err) != "" {
 		err = r.wait(ctx, r.retryUntilTTLExpires(s))
 	}
-	if no := new(api.Refusal); s.Kind == restart.KindStrictLabels && errors.As(err, &no) {
-		r.Say("%v. So TiKV must wait for the tombstones", no)
+	var refusal *api.Refusal
+	if s.Kind == restart.KindStrictLabels && errors.As(err, &refusal) {
+		r.Say("%v. So TiKV must wait for the tombstones", refusal)
 		return r.wait(ctx, r.untilTombstones(s.Stores))
 	}
 	return err
@@ -180,27 +183,27 @@ func (r *run) awaitEffect(ctx context.Context, s restart.Step) error {
 	case restart.KindComplete:
 		// PD lists a destroyed peer as lagging. So wait for lagging replicas only if no later step
 		// removes such peers.
-		last := !slices.ContainsFunc(r.saved.Steps[r.saved.Done+1:], func(s restart.Step) bool {
-			return s.Kind == restart.KindReplace
-		})
-		return r.wait(ctx, r.untilReplicated(last))
+		removesLater := restart.Has(r.saved.Steps[r.saved.Done+1:], restart.KindReplace)
+		return r.wait(ctx, r.untilReplicated(!removesLater))
 	}
 	return nil
 }
 
-// reelectPDLeader lets PD elect its leader again.
+// reelectPDLeader revokes the lease of PD's leader, and waits until a leader has a new lease.
 func (r *run) reelectPDLeader(ctx context.Context) error {
 	old, err := r.pd.Lease(ctx)
-	if err == nil && old != 0 {
-		err = r.pd.Revoke(ctx, old)
-	}
 	if err != nil {
 		return err
 	}
+	if old != 0 {
+		if err := r.pd.Revoke(ctx, old); err != nil {
+			return err
+		}
+	}
 	err = r.wait(ctx, waitCondition{what: "waiting for a new leader of PD",
 		check: func(ctx context.Context) (int, error) {
-			now, err := r.pd.Lease(ctx)
-			if now == 0 || now == old {
+			lease, err := r.pd.Lease(ctx)
+			if lease == 0 || lease == old {
 				return 1, err
 			}
 			return 0, err

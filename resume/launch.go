@@ -155,7 +155,8 @@ func (r *run) confirmAndStartPD(ctx context.Context) error {
 	if r.confirmed {
 		return nil
 	}
-	switch ok, err := r.Confirm(); {
+	ok, err := r.Confirm()
+	switch {
 	case err != nil:
 		return err
 	case !ok:

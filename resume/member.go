@@ -91,13 +91,18 @@ func Retire(fs base.FS, dir string, now time.Time) (kept string, err error) {
 	for _, name := range []string{"join", "region-meta", "hot-region", "member"} {
 		old := fs.PathJoin(dir, name)
 		there, err := base.Exists(fs, old)
-		if there && kept == "" {
-			kept, err = makeKeptDir(fs, dir, now)
-		}
-		if there && err == nil {
-			err = fs.Rename(old, fs.PathJoin(kept, name))
-		}
 		if err != nil {
+			return "", base.IO("move", old, err)
+		}
+		if !there {
+			continue
+		}
+		if kept == "" {
+			if kept, err = makeKeptDir(fs, dir, now); err != nil {
+				return "", base.IO("move", old, err)
+			}
+		}
+		if err := fs.Rename(old, fs.PathJoin(kept, name)); err != nil {
 			return "", base.IO("move", old, err)
 		}
 	}
@@ -112,14 +117,11 @@ func Retire(fs base.FS, dir string, now time.Time) (kept string, err error) {
 func Revive(ctx context.Context, fs base.FS, dir string, s Server, r restart.Revival,
 	now time.Time) (kept string, err error) {
 	var force []string
-	if r.Dir == "" {
+	if r.Dir == "" { // the member starts without data, as a new PD
 		kept, err = Retire(fs, dir, now)
-	} else if kept, err = makeKeptDir(fs, dir, now); err == nil {
+	} else {
 		force = []string{"--force-new-cluster"}
-		err = copyTree(fs, fs.PathJoin(dir, "member"), fs.PathJoin(kept, "member"))
-		if err == nil {
-			err = etcd.CommitApplied(fs, fs.PathJoin(dir, "member"))
-		}
+		kept, err = prepareForcedStart(fs, dir, now)
 	}
 	if err != nil {
 		return "", err
@@ -132,6 +134,21 @@ func Revive(ctx context.Context, fs base.FS, dir string, s Server, r restart.Rev
 	})
 }
 
+// prepareForcedStart saves a copy of the member's etcd files, and then runs etcd.CommitApplied on
+// the originals. It returns the directory with the copy.
+func prepareForcedStart(fs base.FS, dir string, now time.Time) (string, error) {
+	kept, err := makeKeptDir(fs, dir, now)
+	if err != nil {
+		return "", err
+	}
+	member := fs.PathJoin(dir, "member")
+	if err := copyTree(fs, member, fs.PathJoin(kept, "member")); err != nil {
+		return "", err
+	}
+	return kept, etcd.CommitApplied(fs, member)
+}
+
+// copyTree copies a file, or a directory with all its files. It returns the first error.
 func copyTree(fs base.FS, from, to string) error {
 	st, err := fs.Stat(from)
 	if err != nil || !st.IsDir() {
@@ -153,7 +170,8 @@ func (s Server) runAlone(ctx context.Context, fs base.FS, dir string, flags []st
 	if err != nil {
 		return base.IO("find", "a free port", err)
 	}
-	own := strings.Replace(urls[0], "127.0.0.1", cmp.Or(s.Loopback, "127.0.0.1"), 1)
+	listenClient, listenPeer := urls[0], urls[1]
+	own := strings.Replace(listenClient, "127.0.0.1", cmp.Or(s.Loopback, "127.0.0.1"), 1)
 	client, err := api.New(fs, api.Options{URL: own, CACert: s.CACert, Cert: s.Cert, Key: s.Key})
 	if err != nil {
 		return err
@@ -164,8 +182,9 @@ func (s Server) runAlone(ctx context.Context, fs base.FS, dir string, flags []st
 	running, stop := context.WithTimeout(ctx, reviveFor)
 	defer stop()
 	cmd := exec.CommandContext(running, s.Program, append(flags, "--name="+s.Name,
-		"--data-dir="+dir, "--config="+cmp.Or(s.Config, "/dev/stdin"), "--client-urls="+urls[0],
-		"--advertise-client-urls="+own, "--peer-urls="+urls[1],
+		"--data-dir="+dir, "--config="+cmp.Or(s.Config, "/dev/stdin"),
+		"--client-urls="+listenClient,
+		"--advertise-client-urls="+own, "--peer-urls="+listenPeer,
 		"--advertise-peer-urls="+s.PeerURL, "--initial-cluster="+s.Name+"="+s.PeerURL,
 		"--log-level=error")...)
 	var said bytes.Buffer
@@ -178,8 +197,11 @@ func (s Server) runAlone(ctx context.Context, fs base.FS, dir string, flags []st
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait(); stop() }()
 	ready := false
-	for !ready && Sleep(running, 200*time.Millisecond) == nil {
-		ready, _ = client.Ready(running) // it does not listen yet
+	for !ready {
+		if err := Sleep(running, 200*time.Millisecond); err != nil {
+			break
+		}
+		ready, _ = client.Ready(running) // this fails until the server listens
 	}
 	if ready {
 		err = change(running, client)

@@ -40,12 +40,15 @@ func (r *run) countPDRegions(ctx context.Context, p *backup.Outline) (known, sta
 		// Compare x with each repaired region that overlaps it. An empty end is the end of all
 		// keys.
 		for more {
-			if n.ID != 0 {
-				if (x.End == "" || start < x.End) && (end == "" || x.Start < end) {
-					rejects = rejects || wouldReject(x, n)
+			if n.ID != 0 { // 0 before the first call of next
+				startsBeforeEndOfX := x.End == "" || start < x.End
+				endsAfterStartOfX := end == "" || x.Start < end
+				if startsBeforeEndOfX && endsAfterStartOfX && wouldReject(x, n) {
+					rejects = true
 				}
-				if end == "" || x.End != "" && x.End <= end {
-					break // n reaches the end of x, and may overlap PD's next region, too
+				reachesEndOfX := end == "" || (x.End != "" && x.End <= end)
+				if reachesEndOfX {
+					break // n may overlap PD's next region, too
 				}
 			}
 			if n, err, more = next(); err != nil {
@@ -61,7 +64,10 @@ func (r *run) countPDRegions(ctx context.Context, p *backup.Outline) (known, sta
 // wouldReject tells whether PD, which remembers x, would reject the region n that overlaps it
 // (tikv/pd release-8.5 pkg/core/region.go PreCheckPutRegion).
 func wouldReject(x api.Region, n raftstate.Region) bool {
-	return x.Epoch.Version > n.Epoch.Version || x.ID == n.ID && x.Epoch.ConfVer > n.Epoch.ConfVer
+	if x.Epoch.Version > n.Epoch.Version {
+		return true
+	}
+	return x.ID == n.ID && x.Epoch.ConfVer > n.Epoch.ConfVer
 }
 
 // untilAllKeysHaveLeaders returns the condition that regions with a leader cover all keys. No
@@ -133,10 +139,10 @@ func (s regionSample) String() string {
 	return text.Regions(s.ids)
 }
 
-// untilReplicated returns the condition that all regions have their voters. If pending is true, it
-// also waits until no replica lags. The caller passes false while destroyed peers have yet to be
-// removed: PD lists them as lagging, and they never catch up.
-func (r *run) untilReplicated(pending bool) waitCondition {
+// untilReplicated returns the condition that all regions have their voters. If awaitLagging is
+// true, it also waits until no replica lags. The caller passes false while destroyed peers have yet
+// to be removed: PD lists them as lagging, and they never catch up.
+func (r *run) untilReplicated(awaitLagging bool) waitCondition {
 	var stores []api.Store
 	var short, lagging regionSample
 	return waitCondition{what: "waiting for all replicas", unit: "regions", total: r.saved.Regions,
@@ -146,7 +152,7 @@ func (r *run) untilReplicated(pending bool) waitCondition {
 				return 0, err
 			}
 			short, lagging, err = r.findIncompleteRegions(ctx)
-			if !pending {
+			if !awaitLagging {
 				lagging = regionSample{}
 			}
 			return short.n + lagging.n, err
@@ -197,6 +203,20 @@ func (r *run) findIncompleteRegions(ctx context.Context) (short, lagging regionS
 	return short, lagging, err
 }
 
+// fillInPeerID takes the id of a destroyed peer from the peers that PD lists for its region, if the
+// id is unknown. That is so if the store has lost its record.
+func fillInPeerID(destroyed *restart.DestroyedPeer, listed []api.Peer) {
+	if destroyed.Peer != 0 {
+		return
+	}
+	for _, p := range listed {
+		if p.Store == destroyed.Store {
+			destroyed.Peer = p.ID
+			return
+		}
+	}
+}
+
 // removePeersUntilGone returns the condition that PD knows none of the destroyed peers of a step.
 // Its check sends the removals every 30 s: PD refuses a removal while it works on the region, and
 // forgets it when it restarts. The new peer on the same store has another id.
@@ -224,14 +244,11 @@ func (r *run) removePeersUntilGone(s restart.Step) waitCondition {
 				if err != nil {
 					return 0, err
 				}
-				if gone[i] = !slices.ContainsFunc(region.Peers, func(p api.Peer) bool {
-					// The peer id is 0 if the store has lost its record. PD's first answer then
-					// tells the id.
-					if x.Peer == 0 && p.Store == x.Store {
-						x.Peer, s.Peers[i].Peer = p.ID, p.ID
-					}
-					return p.ID == x.Peer && p.Store == x.Store
-				}); gone[i] {
+				fillInPeerID(&s.Peers[i], region.Peers)
+				gone[i] = !slices.ContainsFunc(region.Peers, func(p api.Peer) bool {
+					return p.ID == s.Peers[i].Peer && p.Store == x.Store
+				})
+				if gone[i] {
 					continue
 				}
 				left.add(x.Region)

@@ -98,8 +98,8 @@ type run struct {
 	// staysStrict is set by awaitAllTombstones if a lost store is no tombstone yet. PD must then
 	// keep strictly-match-label on, which refuses that store.
 	staysStrict bool
-	// replacedPlan is set by prepare if it finds the unfinished run of another plan. It is the id
-	// of that plan, whose cached state saveCopy deletes.
+	// replacedPlan is set by computeSteps if it finds the unfinished run of another plan. It is the
+	// id of that plan, whose cached state saveCopy deletes.
 	replacedPlan string
 	// warnedOfCopy is set when saveCopy has warned that it cannot write, so that it warns only
 	// once.
@@ -209,20 +209,25 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 	in, p, err := r.readRepair(ctx)
 	unfinished := r.saved != nil && r.saved.Finished == ""
 	// An unfinished run may have started TiKV, which locks the stores. Its saved steps are enough.
-	if err != nil && !(unfinished && errors.Is(err, base.ErrInUse)) {
+	lockedByOurTiKV := unfinished && errors.Is(err, base.ErrInUse)
+	if err != nil && !lockedByOurTiKV {
 		return err
 	}
-	if err := r.refuseLost(in); r.Launcher != nil && err != nil {
-		return err
+	if r.Launcher != nil {
+		if err := r.refuseLost(in); err != nil {
+			return err
+		}
 	}
 	if p != nil && p.ClusterID != live.ClusterID {
 		return r.otherClusterError(live.ClusterID, "the plan", p.ClusterID)
 	}
 	// Refuse if the plan file, or the unfinished run, belongs to a repair that is undone.
-	if c := r.Cluster; c.Phase == backup.Undone && r.onlyPD == nil &&
-		(r.Plan != "" && p != nil && p.PlanID == c.RepairID ||
-			unfinished && r.saved.PlanID == c.RepairID) {
-		return r.refuseNoRepair()
+	if c := r.Cluster; c.Phase == backup.Undone && r.onlyPD == nil {
+		planUndone := r.Plan != "" && p != nil && p.PlanID == c.RepairID
+		runUndone := unfinished && r.saved.PlanID == c.RepairID
+		if planUndone || runUndone {
+			return r.refuseNoRepair()
+		}
 	}
 	if unfinished {
 		if err := r.checkStateCluster(ctx, in, p, live.ClusterID); err != nil {
@@ -243,11 +248,18 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 	if r.saved != nil && r.saved.Finished != "" && r.saved.PlanID == p.PlanID {
 		return nil // an earlier run has done all steps
 	}
-	// Compute new steps. They must restore PD's own settings at the end, and not those with which
-	// an earlier run has halted the scheduling.
+	return r.computeSteps(ctx, in, p, live)
+}
+
+// computeSteps sets r.saved to the new steps for the plan p. It refuses if TiKV has started too
+// early, or if PD remembers newer regions.
+func (r *run) computeSteps(ctx context.Context, in restart.Input, p *backup.Outline,
+	live *pdstate.Summary) error {
+	// The steps must restore PD's own settings at the end, and not those with which an earlier run
+	// has halted the scheduling.
 	old, earlier := live, []restart.Step(nil)
 	in.LeftStrict = restart.LeftStrict(live)
-	if unfinished { // of an earlier repair: PD still has its settings
+	if r.saved != nil && r.saved.Finished == "" { // the run for an earlier repair is unfinished
 		old, earlier = r.saved.oldSettings(), r.saved.stepsToRevertLater()
 		r.replacedPlan = r.saved.PlanID
 	} else if restart.Halted(live) { // by a run whose file is lost
@@ -323,9 +335,11 @@ func (r *run) readRepair(ctx context.Context) (restart.Input, *backup.Outline, e
 	var err error
 	switch {
 	case r.Plan != "":
-		if p, err = backup.ReadOutline(r.fs, r.Plan); err == nil {
-			in, err = plan.RestartOf(p.Plan), r.checkApplied(p.Plan)
+		if p, err = backup.ReadOutline(r.fs, r.Plan); err != nil {
+			return in, p, err
 		}
+		in = plan.RestartOf(p.Plan)
+		err = r.checkApplied(p.Plan)
 	case len(r.Dirs) > 0:
 		if r.dirs, err = r.Reach(r.Dirs); err != nil {
 			return in, nil, err

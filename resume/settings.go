@@ -70,15 +70,15 @@ func (r *run) findOwnLimits(live *pdstate.Summary, earlier ...*pdstate.Summary) 
 func (r *run) findChangedSettings(ctx context.Context) restart.Changed {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
-	now, err := r.pd.Settings(ctx)
-	if err != nil || now.ClusterID != r.saved.ClusterID {
-		now = nil
+	current, err := r.pd.Settings(ctx)
+	if err != nil || current.ClusterID != r.saved.ClusterID {
+		current = nil               // unknown
 		if r.saved.Finished != "" { // PD has accepted the old values
-			now = r.saved.oldSettings()
-			now.StrictLabels = r.staysStrict
+			current = r.saved.oldSettings()
+			current.StrictLabels = r.staysStrict
 		}
 	}
-	c := restart.Compare(r.pd.URL(), r.saved.oldSettings(), now, r.saved.Steps,
+	c := restart.Compare(r.pd.URL(), r.saved.oldSettings(), current, r.saved.Steps,
 		max(r.sent, r.saved.Done))
 	c.Add(r.saved.Earlier)
 	return c

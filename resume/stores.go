@@ -17,9 +17,9 @@ import (
 const storeStall = time.Minute
 
 // filterStores returns those of the ids whose stores meet a condition.
-func filterStores(stores []api.Store, ids []uint64, is func(api.Store) bool) (out []uint64) {
+func filterStores(stores []api.Store, ids []uint64, meets func(api.Store) bool) (out []uint64) {
 	for _, s := range stores {
-		if slices.Contains(ids, s.ID) && is(s) {
+		if slices.Contains(ids, s.ID) && meets(s) {
 			out = append(out, s.ID)
 		}
 	}
@@ -44,8 +44,8 @@ func (r *run) checkTiKVStopped(ctx context.Context, steps []restart.Step) error 
 	reason := ", and PD is not ready for it"
 	running := filterStores(stores, steps[indexOfStart(steps)].Stores, reported)
 	if len(running) == 0 || r.Launcher.holds() {
-		running, reason = filterStores(stores, lostStores(steps), reported),
-			", which the repair has given up"
+		running = filterStores(stores, lostStores(steps), reported)
+		reason = ", which the repair has given up"
 	}
 	if len(running) == 0 {
 		return err
@@ -58,10 +58,11 @@ func (r *run) checkTiKVStopped(ctx context.Context, steps []restart.Step) error 
 // describeSilentStores names the kept stores that send no heartbeats, and says what to do; "" if
 // there are none.
 func (r *run) describeSilentStores(stores []api.Store) string {
-	ids := without(r.saved.keptStores(),
-		filterStores(stores, r.saved.keptStores(), func(s api.Store) bool {
-			return s.Reported && s.State != "Disconnected" && s.State != "Down"
-		}))
+	kept := r.saved.keptStores()
+	heard := filterStores(stores, kept, func(s api.Store) bool {
+		return s.Reported && s.State != "Disconnected" && s.State != "Down"
+	})
+	ids := without(kept, heard)
 	if len(ids) == 0 {
 		return ""
 	}
@@ -102,7 +103,8 @@ func (r *run) awaitAllTombstones(ctx context.Context, ids []uint64) (bool, error
 	left := filterStores(stores, ids, func(s api.Store) bool {
 		return s.State != pdstate.StoreTombstone
 	})
-	if r.staysStrict = len(left) > 0; r.staysStrict {
+	r.staysStrict = len(left) > 0
+	if r.staysStrict {
 		r.unmetWaits = append(r.unmetWaits,
 			restart.Step{What: "Keep strictly-match-label on until PD has " +
 				"made tombstones of " + text.Stores(left),
@@ -124,9 +126,10 @@ func (r *run) admitUntilAccepted(ids []uint64) waitCondition {
 				return 0, err
 			}
 			left = nil
-			for _, id := range without(ids, filterStores(stores, ids, func(s api.Store) bool {
+			inService := filterStores(stores, ids, func(s api.Store) bool {
 				return s.State != pdstate.StoreOffline && s.State != pdstate.StoreTombstone
-			})) {
+			})
+			for _, id := range without(ids, inService) {
 				if accepted, err := r.admit(ctx, id); err != nil {
 					return 0, err
 				} else if !accepted {
@@ -145,8 +148,11 @@ func (r *run) admitUntilAccepted(ids []uint64) waitCondition {
 // admit tells whether PD accepts a store. If not, it sends the request that changes this.
 func (r *run) admit(ctx context.Context, id uint64) (accepted bool, err error) {
 	state, err := r.pd.StoreState(ctx, id)
-	if err != nil || state != pdstate.StoreOffline && state != pdstate.StoreTombstone {
-		return true, err
+	if err != nil {
+		return false, err
+	}
+	if state != pdstate.StoreOffline && state != pdstate.StoreTombstone {
+		return true, nil
 	}
 	if err := r.checkCluster(ctx); err != nil {
 		return false, err

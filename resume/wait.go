@@ -41,19 +41,24 @@ const (
 // many regions is asked less often.
 func (r *run) wait(ctx context.Context, w waitCondition) error {
 	var ph *progress.Phase
-	// best is the lowest count so far, and moved is when it was reached. The next explanation
-	// comes when there has been no progress for the time due.
-	best, failures := -1, 0
-	moved, due := r.Now(), explainAfter
+	const noCountYet = -1
+	best := noCountYet  // the lowest count so far
+	moved := r.Now()    // when that count was reached
+	due := explainAfter // the time without progress after which the next explanation comes
+	failures := 0       // in a row
 	for every := firstPoll; ; every = min(2*every, pollEvery) {
 		began := r.Now()
 		left, err := w.check(ctx)
-		failures++
-		if err == nil {
+		switch {
+		case err != nil:
+			failures++
+			if failures > maxFailures || isPermanent(err) {
+				return err
+			}
+		case left == 0:
+			return nil
+		default:
 			failures = 0
-		}
-		if err == nil && left == 0 || failures > maxFailures || isPermanent(err) {
-			return err
 		}
 		if ph == nil {
 			ph = progress.Begin(r.fs, w.what)
@@ -63,8 +68,9 @@ func (r *run) wait(ctx context.Context, w waitCondition) error {
 		if err == nil {
 			pause = min(max(every, 4*now.Sub(began)), slowestPoll)
 		}
-		if err == nil && (best < 0 || left < best) {
-			if best < 0 && w.unit != "" {
+		firstCount := best < 0
+		if err == nil && (firstCount || left < best) {
+			if firstCount && w.unit != "" {
 				best = max(left, w.total)
 				ph.Items(best, w.unit)
 			}
