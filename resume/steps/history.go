@@ -44,8 +44,11 @@ func (d *facts) readRepairs(s *scan.Store) error {
 				Newest mvcc.TS `json:"newest_commit_ts"`
 			} `json:"rewind"` // of apply
 		}
-		if t.J.State == "" ||
-			backup.SkimResult(s.FS, s.FS.PathJoin(t.Backup(), "result.json"), &res) != nil {
+		if t.J.State == "" { // the repair never began
+			continue
+		}
+		resultFile := s.FS.PathJoin(t.Backup(), "result.json")
+		if err := backup.SkimResult(s.FS, resultFile, &res); err != nil {
 			continue
 		}
 		// A rewind deletes timestamps that PD has given out. PD must not give them out again.
@@ -81,7 +84,10 @@ func (d *facts) readRepairs(s *scan.Store) error {
 // beganAt tells whether the store had the fingerprint f when an edit began.
 func beganAt(t *edit.Tx, f plan.Fingerprint) bool {
 	var began commit.Record
-	return t.Plan(&began) == nil && strings.HasPrefix(began.Fingerprint, hex.EncodeToString(f[:]))
+	if err := t.Plan(&began); err != nil {
+		return false
+	}
+	return strings.HasPrefix(began.Fingerprint, hex.EncodeToString(f[:]))
 }
 
 // destroyedPeers returns the peers that an edit has destroyed, and that their regions still list.
@@ -95,7 +101,8 @@ func destroyedPeers(t *edit.Tx, s *scan.Store) (peers []restart.DestroyedPeer) {
 		r, known := s.Region(l.Region)
 		// Replaced marks a peer that PD has to replace. Skip it if the store has a replica of the
 		// region again. Without any record of the region, the id of the peer stays 0, for unknown.
-		if !l.Replaced || known && r.State.State != raftstate.Tombstone {
+		hasReplica := known && r.State.State != raftstate.Tombstone
+		if !l.Replaced || hasReplica {
 			continue
 		}
 		if known {

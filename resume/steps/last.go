@@ -58,7 +58,8 @@ func Last(fs base.FS, dir string) (last LastRepair, err error) {
 	if err != nil {
 		return last, err
 	}
-	fence, err := engine.ReadFence(fs, dir)
+	// An unreadable fence is an error only if the loop finds no repair that counts.
+	fence, fenceErr := engine.ReadFence(fs, dir)
 	// txs has one edit for each backup. Go from the newest to the oldest. t.InPlace tells whether
 	// the store has the changes of an edit, so it is false after an undo. LastRepair.InPlace says
 	// something else: that TiKV has not run since. notRunSince tracks that.
@@ -69,7 +70,8 @@ func Last(fs base.FS, dir string) (last LastRepair, err error) {
 			continue
 		}
 		if t.InPlace() {
-			notRunSince, later = notRunSince && isUnchangedUntil(fs, t, later), t
+			notRunSince = notRunSince && isUnchangedUntil(fs, t, later)
+			later = t
 		}
 		p, err := backup.ReadOutline(fs, fs.PathJoin(t.Backup(), "plan.json"))
 		if err != nil || p.Mend != nil { // a command for one store
@@ -79,9 +81,10 @@ func Last(fs base.FS, dir string) (last LastRepair, err error) {
 		for _, older := range txs[:i] {
 			r.Earlier = append(r.Earlier, older.J.PlanID)
 		}
-		// An undone repair still counts as long as the store has its fence.
 		r.ID = t.J.PlanID
-		if t.InPlace() || fence != nil && fence.Ours && fence.PlanID == r.ID {
+		// An undone repair still counts as long as the store has its fence.
+		fenced := fence != nil && fence.Ours && fence.PlanID == r.ID
+		if t.InPlace() || fenced {
 			r.InPlace = notRunSince
 			return r, nil
 		}
@@ -90,7 +93,7 @@ func Last(fs base.FS, dir string) (last LastRepair, err error) {
 			last = r
 		}
 	}
-	return last, err
+	return last, fenceErr
 }
 
 // isUnchangedUntil tells whether TiKV has not run between the edit t and the edit later. That is so
@@ -105,8 +108,10 @@ func isUnchangedUntil(fs base.FS, t, later *edit.Tx) bool {
 	var res struct {
 		After plan.Fingerprint `json:"fingerprint_after"`
 	}
-	return backup.SkimResult(fs, fs.PathJoin(t.Backup(), "result.json"), &res) == nil &&
-		beganAt(later, res.After)
+	if err := backup.SkimResult(fs, fs.PathJoin(t.Backup(), "result.json"), &res); err != nil {
+		return false
+	}
+	return beganAt(later, res.After)
 }
 
 // lastRepairOf returns the fields of LastRepair that follow from a plan. The address of a failed
@@ -122,8 +127,11 @@ func lastRepairOf(p *backup.Outline) LastRepair {
 	}
 	for _, s := range p.PD.Stores {
 		r.Highest = max(r.Highest, s.ID)
-		if slices.Contains(p.FailedStores, s.ID) && !slices.ContainsFunc(p.PD.Stores,
-			func(t pdstate.Store) bool { return t.Address == s.Address && p.Store(t.ID) != nil }) {
+		keptAtSameAddress := func(other pdstate.Store) bool {
+			return other.Address == s.Address && p.Store(other.ID) != nil
+		}
+		failed := slices.Contains(p.FailedStores, s.ID)
+		if failed && !slices.ContainsFunc(p.PD.Stores, keptAtSameAddress) {
 			r.LostStores = append(r.LostStores, s.Address)
 		}
 	}

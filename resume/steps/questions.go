@@ -83,10 +83,11 @@ func (l local) collectFacts(_ context.Context, tablets bool) (facts, error) {
 func (l local) writePlan(_ context.Context, planID string, out io.Writer) (ask.None, error) {
 	path := planFile(l.fs, l.dir, planID)
 	f, err := l.fs.Open(path)
-	if err == nil {
-		defer f.Close()
-		_, err = io.Copy(out, f)
+	if err != nil {
+		return ask.None{}, base.IO("read", path, err)
 	}
+	defer f.Close()
+	_, err = io.Copy(out, f)
 	return ask.None{}, base.IO("read", path, err)
 }
 

@@ -53,10 +53,11 @@ func (d Dirs) ForPD(ctx context.Context) (*Restart, error) {
 func (d Dirs) Read(ctx context.Context) (restart.Input, *backup.Outline, error) {
 	in := restart.Input{Stores: []restart.KeptStore{}}
 	all, dirs := make([]facts, len(d.Stores)), d.names()
-	err := ask.Each(ctx, d.Stores, 1, func(ctx context.Context, i int, s ask.Store) (err error) {
-		all[i], err = readFacts.Of(ctx, s, d.Tablets)
-		return err
-	})
+	err := ask.Each(ctx, d.Stores, ask.InTurn,
+		func(ctx context.Context, i int, s ask.Store) (err error) {
+			all[i], err = readFacts.Of(ctx, s, d.Tablets)
+			return err
+		})
 	if err != nil {
 		return in, nil, err
 	}
