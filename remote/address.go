@@ -33,7 +33,8 @@ func Parse(arg string) Address {
 	if m == nil {
 		return Address{Dir: arg}
 	}
-	return Address{User: m[1], Host: m[2] + m[3], Dir: m[4]}
+	user, hostName, ipv6, dir := m[1], m[2], m[3], m[4]
+	return Address{User: user, Host: hostName + ipv6, Dir: dir} // hostName or ipv6 is empty
 }
 
 // Remote tells whether the directory is on another host.
@@ -68,9 +69,10 @@ func (a Address) Namer() func(string) string {
 		var out strings.Builder
 		for at := range len(s) {
 			rest, found := strings.CutPrefix(s[at:], a.Dir)
-			if found && (at == 0 || strings.IndexByte(spaces+`"'(`, s[at-1]) >= 0) &&
-				(rest == "" || strings.IndexByte(spaces+`"'),:;/`, rest[0]) >= 0) {
-				out.WriteString(a.Path(""))
+			startsWord := at == 0 || strings.IndexByte(spaces+`"'(`, s[at-1]) >= 0
+			endsName := rest == "" || strings.IndexByte(spaces+`"'),:;/`, rest[0]) >= 0
+			if found && startsWord && endsName {
+				out.WriteString(a.Path("")) // only the prefix, such as HOST:
 			}
 			out.WriteByte(s[at])
 		}

@@ -55,18 +55,20 @@ func (s *Session) logIn(ctx context.Context) (*Session, error) {
 	}
 	o, flags := s.o, s.route.SSHFlags
 	o.Note, o.Trace = nil, nil
-	known, _ := s.o.Logins.all.LoadOrStore(strings.Join(append(flags, s.Login()), "\n"),
-		&login{Session: &Session{Address: Address{User: s.User, Host: s.Host}, o: o,
-			route: s.route}})
+	key := strings.Join(append(flags, s.Login()), "\n")
+	relay := &Session{Address: Address{User: s.User, Host: s.Host}, o: o, route: s.route}
+	known, _ := s.o.Logins.all.LoadOrStore(key, &login{Session: relay})
 	l := known.(*login)
 	l.once.Do(func() {
 		s.login.Store(l.Session)
 		defer s.login.Store(nil)
-		var c *child
-		if c, l.err = l.startRelay(ctx, flags); l.err == nil {
-			// An interruption is for the far ends. The relay must carry their answers.
-			l.err = l.attach(context.WithoutCancel(ctx), c)
+		c, err := l.startRelay(ctx, flags)
+		if err != nil {
+			l.err = err
+			return
 		}
+		// An interruption is for the far ends. The relay must carry their answers.
+		l.err = l.attach(context.WithoutCancel(ctx), c)
 	})
 	if l.err != nil && !errors.As(l.err, new(*base.Error)) {
 		return nil, s.loginError(l.err)
@@ -106,8 +108,8 @@ func (s *Session) loginCommand(flags, options []string) (command string, ssh boo
 			program += " " + quote(word)
 		}
 		for _, o := range append(options, sshOptions...) {
-			if name, _, _ := strings.Cut(strings.ToLower(o), "="); !strings.Contains(
-				strings.ToLower(rest), name) {
+			name, _, _ := strings.Cut(strings.ToLower(o), "=")
+			if !strings.Contains(strings.ToLower(rest), name) {
 				program += " -o " + o
 			}
 		}
@@ -158,7 +160,8 @@ func (s *Session) startRelay(ctx context.Context, flags []string) (c *child, err
 		freeTerminal := sync.OnceFunc(func() { endPrompt(); promptMutex.Unlock() })
 		defer freeTerminal()
 		batch = nil
-		if strings.Contains(try(freeTerminal), tooManyKeys) && identities == nil {
+		said = try(freeTerminal)
+		if strings.Contains(said, tooManyKeys) && identities == nil {
 			identities = []string{"IdentitiesOnly=yes"} // an unknown host key has hidden this
 			try(freeTerminal)
 		}

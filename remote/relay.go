@@ -44,7 +44,9 @@ func serveRelayCall(ctx context.Context, _ string, request io.Reader, out *bufio
 	}
 	s := NewSession(o.Address, Options{Version: o.Version, Program: o.Program})
 	s.Home = o.Home
-	c, err := s.launch(ctx, "", append([]string{farFlag, o.Dir}, o.Folders...), func() {})
+	const onThisMachine = "" // in place of a command such as ssh
+	args := append([]string{farFlag, o.Dir}, o.Folders...)
+	c, err := s.launch(ctx, onThisMachine, args, func() {})
 	if err != nil {
 		return err
 	}
@@ -53,11 +55,8 @@ func serveRelayCall(ctx context.Context, _ string, request io.Reader, out *bufio
 		_, _ = io.Copy(c, in)
 		c.in.Close()
 	}()
-	err = json.NewEncoder(out).Encode(s.started)
-	for buf := make([]byte, 64<<10); err == nil && out.Flush() == nil; {
-		var n int
-		n, err = c.Read(buf)
-		_, _ = out.Write(buf[:n]) // Flush returns the error
+	if err := json.NewEncoder(out).Encode(s.started); err == nil {
+		copyFlushing(out, c)
 	}
 	c.in.Close()
 	c.out.Close()
@@ -65,12 +64,28 @@ func serveRelayCall(ctx context.Context, _ string, request io.Reader, out *bufio
 	return errors.New(cmp.Or(c.lastWords(), "the program has ended"))
 }
 
+// copyFlushing copies in to out until one of them ends or fails. It flushes out before each read.
+func copyFlushing(out *bufio.Writer, in io.Reader) {
+	buf := make([]byte, 64<<10)
+	for {
+		if err := out.Flush(); err != nil {
+			return
+		}
+		n, err := in.Read(buf)
+		_, _ = out.Write(buf[:n]) // Flush returns the error
+		if err != nil {
+			return
+		}
+	}
+}
+
 // readLine decodes one line of JSON.
 func readLine(in *bufio.Reader, v any) error {
 	var line []byte
 	for {
 		part, err := in.ReadSlice('\n')
-		switch line = append(line, part...); {
+		line = append(line, part...)
+		switch {
 		case err == nil:
 			return json.Unmarshal(line, v)
 		case err != bufio.ErrBufferFull || len(line) > maxGreeting:
@@ -97,22 +112,32 @@ func (s *Session) openTunnel(ctx context.Context) (io.ReadWriteCloser, error) {
 		return nil, err
 	}
 	r, w := io.Pipe()
-	response, err := l.call(ctx, "start", struct {
+	// The request is the order, followed by all that the session writes to w.
+	request := struct {
 		io.Reader
 		io.Closer // HTTP/2 closes the body to stop reading it
-	}{io.MultiReader(bytes.NewReader(append(line, '\n')), r), r})
-	if err == nil {
-		t := &tunnel{in: bufio.NewReader(response), PipeWriter: w, body: response}
-		if err = readLine(t.in, &s.started); err == nil {
-			return t, nil
-		}
+	}{io.MultiReader(bytes.NewReader(append(line, '\n')), r), r}
+	response, err := l.call(ctx, "start", request)
+	if err != nil {
+		w.Close()
+		return nil, s.tunnelError(err)
+	}
+	t := &tunnel{in: bufio.NewReader(response), PipeWriter: w, body: response}
+	if err := readLine(t.in, &s.started); err != nil {
 		defer response.Close()
+		w.Close()
+		return nil, s.tunnelError(err)
 	}
-	w.Close()
+	return t, nil
+}
+
+// tunnelError returns the error for a far end that has not started. A base.Error stays as it is,
+// unless it is an error of the link. All other errors count as a failed login.
+func (s *Session) tunnelError(err error) error {
 	if errors.As(err, new(*base.Error)) && !Unreachable(err) {
-		return nil, err
+		return err
 	}
-	return nil, s.loginError(errors.New(reasonOf(err)))
+	return s.loginError(errors.New(reasonOf(err)))
 }
 
 // tunnel is a call of the relay as the pipes of a session.

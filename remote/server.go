@@ -109,7 +109,7 @@ func (s *Server) Serve(pipes io.ReadWriteCloser, handle Handler) {
 		if id := r.Header.Get(headerID); s.running[id] != nil {
 			s.running[id]()
 		} else {
-			s.running[id] = nil
+			s.running[id] = nil // serveCall cancels the call when it arrives
 		}
 	})
 	h := &http.Server{Handler: mux, ErrorLog: log.New(io.Discard, "", 0)}
@@ -175,10 +175,15 @@ func (s *Server) serveCall(handle Handler, w http.ResponseWriter, r *http.Reques
 	out := bufio.NewWriterSize(flusher{w}, 32<<10)
 	err := base.Catch(func() error { return handle(ctx, name, r.Body, out) })
 	// Without the trailer, the caller takes the link for cut.
-	b, e := json.Marshal(outcome{Error: encodeError(err), Notes: s.takeNotes()})
-	if _, ew := (flusher{w}).Write(nil); e == nil && ew == nil && out.Flush() == nil {
-		w.Header().Set(http.TrailerPrefix+trailerOutcome, base64.StdEncoding.EncodeToString(b))
+	trailer, encodeErr := json.Marshal(outcome{Error: encodeError(err), Notes: s.takeNotes()})
+	_, writeErr := flusher{w}.Write(nil) // sends the header, also if there was no output
+	if encodeErr != nil || writeErr != nil {
+		return
 	}
+	if err := out.Flush(); err != nil {
+		return
+	}
+	w.Header().Set(http.TrailerPrefix+trailerOutcome, base64.StdEncoding.EncodeToString(trailer))
 }
 
 // flusher sends each write at once.
@@ -197,7 +202,8 @@ func (s *Server) streamProgress(w http.ResponseWriter, r *http.Request) {
 	e := json.NewEncoder(flusher{w})
 	tick := time.NewTicker(progressInterval)
 	defer tick.Stop()
-	for last := (news{}); ; {
+	var last news
+	for {
 		select {
 		case <-r.Context().Done():
 			return
@@ -218,8 +224,10 @@ func (s *Server) streamProgress(w http.ResponseWriter, r *http.Request) {
 			}
 			n.Work.Since = 0 // else there would always be news
 		}
-		if n != last && e.Encode(n) != nil {
-			return
+		if n != last {
+			if err := e.Encode(n); err != nil {
+				return
+			}
 		}
 		last = news{Sign: n.Sign, Work: n.Work}
 	}

@@ -83,6 +83,9 @@ const (
 	maxSignLen = 200      // a text of the progress
 )
 
+// noCallID is the id in a request that is about the entire session.
+const noCallID = ""
+
 // NewSession returns a session that is not open yet.
 func NewSession(a Address, o Options) *Session { return &Session{Address: a, o: o} }
 
@@ -105,7 +108,7 @@ func (s *Session) attach(ctx context.Context, pipes io.ReadWriteCloser) (err err
 	if s.http, err = t.NewClientConn(context.WithoutCancel(ctx), "http", "far:80"); err != nil {
 		return s.closeWithError()
 	}
-	s.stopInterrupt = context.AfterFunc(ctx, func() { s.signal(pathInterrupt, "") })
+	s.stopInterrupt = context.AfterFunc(ctx, func() { s.signal(pathInterrupt, noCallID) })
 	go s.followProgress()
 	return nil
 }
@@ -161,7 +164,7 @@ func (s *Session) Progress() (sign progress.Sign, ok bool) {
 // followProgress reads the progress until the link ends.
 func (s *Session) followProgress() {
 	defer s.sign.Store(nil)
-	resp, err := s.post(pathProgress, "", nil)
+	resp, err := s.post(pathProgress, noCallID, nil)
 	if err != nil {
 		return
 	}
@@ -187,8 +190,9 @@ func (s *Session) followProgress() {
 
 // passNote gives messages of the far end to Options.Note. After maxNotes bytes, it closes the link.
 func (s *Session) passNote(text string) {
+	total := s.noted.Add(int64(len(text)))
 	switch {
-	case s.noted.Add(int64(len(text))) > maxNotes:
+	case total > maxNotes:
 		s.refuse("the host sends more than 64 MiB of messages")
 	case text != "" && s.o.Note != nil:
 		s.o.Note(s, text)
@@ -277,7 +281,8 @@ func (a *answer) Read(p []byte) (n int, err error) {
 	if a.err != nil {
 		return 0, a.err
 	}
-	switch n, err = a.resp.Body.Read(p); {
+	n, err = a.resp.Body.Read(p)
+	switch {
 	case err == io.EOF:
 		a.err = a.readOutcome()
 	case err != nil && a.closed.Load():
@@ -299,7 +304,10 @@ func (a *answer) readOutcome() error {
 	}
 	var o outcome
 	b, err := base64.StdEncoding.DecodeString(a.resp.Trailer.Get(trailerOutcome))
-	if err != nil || json.Unmarshal(b, &o) != nil {
+	if err != nil {
+		return a.s.closeWithError()
+	}
+	if err := json.Unmarshal(b, &o); err != nil {
 		return a.s.closeWithError()
 	}
 	a.s.passNote(o.Notes)

@@ -65,6 +65,8 @@ func (s *Session) launch(ctx context.Context, rsh string, args []string,
 	}
 	said, status := c.lastWords(), c.cmd.ProcessState.ExitCode()
 	_, ssh := s.loginCommand(nil, nil)
+	scriptRan := s.Home != ""
+	const sshFailed = 255 // the exit status after an error of ssh itself
 	switch {
 	case ctx.Err() != nil:
 		return nil, base.Interrupted(ctx)
@@ -75,7 +77,7 @@ func (s *Session) launch(ctx context.Context, rsh string, args []string,
 	case strings.Contains(said, "unknown flag: "+relayFlag):
 		return nil, s.startError(base.ErrUnsupported, s.o.Program+" is an older release, and "+
 			"this one is "+s.o.Version, installAdvice)
-	case s.Home != "" && status != 255: // 255 is an error of ssh itself
+	case scriptRan && status != sshFailed:
 		return nil, s.startError(base.ErrIO, cmp.Or(said, "the shell has ended"), installAdvice)
 	case ssh && status == 1: // of the login shell, such as nologin or false
 		return nil, errors.New(noShell + ": " + cmp.Or(printed.String(), said))
@@ -83,9 +85,8 @@ func (s *Session) launch(ctx context.Context, rsh string, args []string,
 	return nil, errors.New(cmp.Or(said, noShell))
 }
 
-// greet talks to start.sh until the program runs. printed gets all other lines, such as a banner.
-// greet calls loggedIn when the script shows that the login has succeeded.
-func (s *Session) greet(c *child, args []string, printed io.Writer, loggedIn func()) error {
+// sendScript writes start.sh to the shell, with its variables and the arguments of the program.
+func (s *Session) sendScript(c *child, args []string) error {
 	own, err := ownBuild()
 	if err != nil && s.o.Program == "" {
 		return err
@@ -100,10 +101,19 @@ func (s *Session) greet(c *child, args []string, printed io.Writer, loggedIn fun
 	// kib is the room for a copy of the program: its size and a quarter more.
 	//
 	// The braces make sh read the entire script before it runs any of it. If the child has ended
-	// already, the read below fails, too.
+	// already, the read in greet fails, too.
 	_, _ = fmt.Fprintf(c, "{ set --%s; stage=%s program=%s kib=%d start=%s; eval \"$start\"; "+
 		"exit; }\n", words, stage, quote(s.o.Program), own.size*5/4>>10,
 		quote(scriptComment.ReplaceAllString(startScript, "")))
+	return nil
+}
+
+// greet talks to start.sh until the program runs. printed gets all other lines, such as a banner.
+// greet calls loggedIn when the script shows that the login has succeeded.
+func (s *Session) greet(c *child, args []string, printed io.Writer, loggedIn func()) error {
+	if err := s.sendScript(c, args); err != nil {
+		return err
+	}
 	var sent build
 	if s.o.Prompt == nil { // otherwise someone may be typing a password
 		_ = c.out.SetReadDeadline(time.Now().Add(2 * linkTimeout))
@@ -113,7 +123,7 @@ func (s *Session) greet(c *child, args []string, printed io.Writer, loggedIn fun
 		if err != nil && err != bufio.ErrBufferFull { // a banner may have long lines
 			return err
 		}
-		left, err = left-len(raw), nil
+		left -= len(raw)
 		line, ours := strings.CutPrefix(strings.TrimSuffix(string(raw), "\n"), marker)
 		if !ours {
 			_, _ = printed.Write(raw) // it is kept in memory
@@ -132,18 +142,23 @@ func (s *Session) greet(c *child, args []string, printed io.Writer, loggedIn fun
 		case "id":
 			s.DirID = rest
 		case "send": // the host needs a copy of the program; rest is its system and machine
-			if sent, err = s.buildFor(rest); err == nil {
-				_, err = fmt.Fprintf(c, "%d %s\n", sent.size, sent.hash)
+			if sent, err = s.buildFor(rest); err != nil {
+				return err
+			}
+			if _, err := fmt.Fprintf(c, "%d %s\n", sent.size, sent.hash); err != nil {
+				return err
 			}
 		case "ready": // the script has read the size and the hash
-			err = s.upload(c, sent)
+			if err := s.upload(c, sent); err != nil {
+				return err
+			}
 		case "missing":
-			err = s.startError(base.ErrIO, s.o.Program+" is not there", installAdvice)
+			return s.startError(base.ErrIO, s.o.Program+" is not there", installAdvice)
 		case "nowhere":
-			err = s.startError(base.ErrIO, "no directory can hold the program: "+rest,
+			return s.startError(base.ErrIO, "no directory can hold the program: "+rest,
 				installAdvice)
 		case "damaged":
-			err = s.startError(base.ErrIO, "the copy of the program has another hash",
+			return s.startError(base.ErrIO, "the copy of the program has another hash",
 				advice.Words("--rsh must pass all bytes unchanged, without a terminal"))
 		case "version": // the program itself runs, and the greeting is over
 			if rest != s.o.Version {
@@ -152,9 +167,6 @@ func (s *Session) greet(c *child, args []string, printed io.Writer, loggedIn fun
 			}
 			return errors.Join(c.out.SetReadDeadline(time.Time{}),
 				c.in.SetWriteDeadline(time.Time{}))
-		}
-		if err != nil {
-			return err
 		}
 		_ = c.out.SetReadDeadline(time.Now().Add(2 * linkTimeout))
 	}

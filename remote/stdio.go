@@ -20,7 +20,9 @@ const relayFlag, farFlag = "--far-relay", "--far-end"
 
 // Far tells whether the arguments of the program are for ServeStdio.
 func Far(args []string) bool {
-	return len(args) == 1 && args[0] == relayFlag || len(args) > 1 && args[0] == farFlag
+	isRelay := len(args) == 1 && args[0] == relayFlag
+	isFarEnd := len(args) > 1 && args[0] == farFlag
+	return isRelay || isFarEnd
 }
 
 // ServeStdio makes this process the relay of a host, or a far end that calls serve with the pipes
@@ -28,7 +30,7 @@ func Far(args []string) bool {
 func ServeStdio(version string, args []string, serve func(io.ReadWriteCloser)) error {
 	// The end of the input says that the link is gone. The calls then end in order.
 	signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE)
-	// The copy has no file name, so ps would show a number.
+	// The uploaded copy of the program has no file name, so ps would show a number.
 	if f, err := base.NewOS().OpenReadWrite("/proc/self/comm", base.DiskWriteCategory); err == nil {
 		_, _ = f.Write([]byte("tikv-repair"))
 		f.Close()
@@ -38,16 +40,19 @@ func ServeStdio(version string, args []string, serve func(io.ReadWriteCloser)) e
 		serve = func(pipes io.ReadWriteCloser) {
 			NewServer(context.Background()).Serve(pipes, serveRelayCall)
 		}
-	} else if err := becomeOwner(args[1], args[2:]); err != nil {
-		return fmt.Errorf("cannot become the owner of the store: %w", err)
 	} else {
-		id = base.DirID(base.NewOS(), args[1])
+		dir, folders := args[1], args[2:]
+		if err := becomeOwner(dir, folders); err != nil {
+			return fmt.Errorf("cannot become the owner of the store: %w", err)
+		}
+		id = base.DirID(base.NewOS(), dir)
 	}
-	_, err := fmt.Printf("\n%sid %s\n%[1]sversion %[3]s\n", marker, id, version)
-	if err == nil {
-		serve(stdio{os.Stdin, os.Stdout})
+	// These two lines tell Session.greet that the program runs.
+	if _, err := fmt.Printf("\n%sid %s\n%sversion %s\n", marker, id, marker, version); err != nil {
+		return err
 	}
-	return err
+	serve(stdio{os.Stdin, os.Stdout})
+	return nil
 }
 
 type stdio struct {
