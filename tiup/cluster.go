@@ -157,15 +157,8 @@ func Load(fs base.FS, home, name string) (*Cluster, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	var m meta
 	c := &Cluster{Name: name, Meta: file}
-	if err = yaml.Unmarshal(b, &m); err == nil {
-		c.Version = m.Version
-		c.Nodes, c.installations, err = m.nodes()
-	}
-	if err == nil && len(c.Nodes.Of(deploy.TiKV)) == 0 {
-		err = errors.New("the cluster has no TiKV")
-	}
+	m, err := c.parseMeta(b)
 	if err != nil {
 		return nil, &base.Error{Class: base.ErrUsage, Op: "read", Path: file,
 			Err:    base.WithHidden(b, err),
@@ -180,6 +173,21 @@ func Load(fs base.FS, home, name string) (*Cluster, error) {
 	}
 	c.readScaleOut(fs, path.Join(dir, ".scale-out.yaml"))
 	return c, nil
+}
+
+// parseMeta decodes meta.yaml, and sets the version and the nodes of the cluster.
+func (c *Cluster) parseMeta(b []byte) (m meta, err error) {
+	if err := yaml.Unmarshal(b, &m); err != nil {
+		return m, err
+	}
+	c.Version = m.Version
+	if c.Nodes, c.installations, err = m.nodes(); err != nil {
+		return m, err
+	}
+	if len(c.Nodes.Of(deploy.TiKV)) == 0 {
+		return m, errors.New("the cluster has no TiKV")
+	}
+	return m, nil
 }
 
 // readScaleOut marks the nodes that the lock of a scale-out lists. tiup has added them to meta.yaml

@@ -60,14 +60,20 @@ func (c Command) Run(ctx context.Context) error {
 }
 
 // lastError returns the last line that starts with Error, or else the last line.
-func lastError(out []byte) (last string) {
+func lastError(out []byte) string {
+	var lastLine, errorLine string
 	for line := range strings.Lines(string(out)) {
 		line = strings.TrimSpace(line)
-		if strings.HasPrefix(line, "Error") || line != "" && !strings.HasPrefix(last, "Error") {
-			last = line
+		if strings.HasPrefix(line, "Error") {
+			errorLine = line
+		} else if line != "" {
+			lastLine = line
 		}
 	}
-	return last
+	if errorLine != "" {
+		return errorLine
+	}
+	return lastLine
 }
 
 // Unit names a server in systemd.

@@ -75,11 +75,12 @@ func (d deployment) Stop(ctx context.Context, s deploy.Scope) (deploy.Change, er
 		return deploy.Change{}, err
 	}
 	states := make([]UnitState, len(stores))
-	err = ask.Each(ctx, stores, 1, func(ctx context.Context, i int, at ask.Store) (err error) {
-		name := fmt.Sprintf("%s-%d.service", s.Nodes[i].Role, s.Nodes[i].Port)
-		states[i], err = askUnit.Of(ctx, at, Unit{Name: name, User: d.UserUnits})
-		return err
-	})
+	err = ask.Each(ctx, stores, ask.InTurn,
+		func(ctx context.Context, i int, at ask.Store) (err error) {
+			name := fmt.Sprintf("%s-%d.service", s.Nodes[i].Role, s.Nodes[i].Port)
+			states[i], err = askUnit.Of(ctx, at, Unit{Name: name, User: d.UserUnits})
+			return err
+		})
 	if err != nil {
 		return deploy.Change{}, err
 	}
@@ -212,13 +213,14 @@ func (d deployment) ProvidePD(n deploy.Node, answers bool) (steps []restart.Step
 	home := d.installations[n.ID()].home
 	in := func(file string) string { return advice.Quote(path.Join(home, file)) }
 	server := in("bin/pd-server")
+	dirs := []string{in("bin"), in("conf"), in("log"), in("scripts"), advice.Quote(n.Data.Dir)}
+	install := "mkdir -p " + strings.Join(dirs, " ") +
+		" && cat > " + server + " && chmod +x " + server
+	downloaded := path.Join(Home(), "components/pd", d.Version, "pd-server")
 	return append(steps, restart.Step{What: "Install PD on that host, and do not start it",
 		Commands: []string{
 			Command{"install", "pd:" + d.Version}.String(),
-			ssh + " " + advice.Quote("mkdir -p "+strings.Join([]string{in("bin"), in("conf"),
-				in("log"), in("scripts"), advice.Quote(n.Data.Dir)}, " ")+
-				" && cat > "+server+" && chmod +x "+server) + " < " +
-				advice.Quote(path.Join(Home(), "components/pd", d.Version, "pd-server")),
+			ssh + " " + advice.Quote(install) + " < " + advice.Quote(downloaded),
 			Command{"cluster", "reload", d.Name, "-y", "--skip-restart", "--force"}.String()},
 		Why: "reload writes the configuration, the script and the unit. It passes over lost hosts"})
 }
