@@ -76,7 +76,11 @@ func (n Node) ID() string {
 // HasAddress tells whether PD may know the store by this address. A pod keeps its name if its
 // volumes are restored into another namespace.
 func (n Node) HasAddress(address string) bool {
-	return address == n.Advertised || n.Port == 0 && strings.HasPrefix(address, n.Host+".")
+	if address == n.Advertised {
+		return true
+	}
+	isPod := n.Port == 0
+	return isPod && strings.HasPrefix(address, n.Host+".")
 }
 
 // IsStore tells whether a store of PD is, or was, that of the node.
@@ -94,8 +98,9 @@ func (n Node) OnHost(name string) bool {
 func (n Node) Is(name string) bool {
 	name = strings.TrimPrefix(name, string(n.Role)+"@")
 	at := remote.Parse(name)
-	return name == n.ID() || name == string(n.Role) || n.OnHost(name) ||
-		name != "" && name == n.Advertised || n.OnHost(at.Host) && path.Clean(at.Dir) == n.Data.Dir
+	isAddress := name != "" && name == n.Advertised
+	isDir := n.OnHost(at.Host) && path.Clean(at.Dir) == n.Data.Dir
+	return name == n.ID() || name == string(n.Role) || n.OnHost(name) || isAddress || isDir
 }
 
 // Nodes is a list of servers.
