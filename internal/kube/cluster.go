@@ -62,7 +62,8 @@ func Open(ctx context.Context, fs base.FS, name string, console deploy.Console) 
 			Reason: fmt.Sprintf("--kube is NAMESPACE/CLUSTER, not %q", name),
 			Advice: advice.Words("to list the clusters: kubectl get -A " + tidbClusters)}
 	}
-	c := &cluster{kubectl: kubectl{namespace: parts[1], context: parts[3]}, name: parts[2],
+	namespace, shortName, kubeContext := parts[1], parts[2], parts[3]
+	c := &cluster{kubectl: kubectl{namespace: namespace, context: kubeContext}, name: shortName,
 		console: console, opened: time.Now(), helpers: helpers{absent: map[string]error{}}}
 	if c.context == "" { // all later calls name it, because another terminal may change it
 		out, err := c.call(ctx, nil, "config", "current-context")
@@ -124,17 +125,22 @@ func (c *cluster) readServers(ctx context.Context) error {
 	if len(second) > 0 {
 		return c.readOperator2(ctx, &second[0])
 	}
-	e := &base.Error{Class: base.ErrUsage, Op: "read", Path: c.namespace + "/" + c.name,
-		Reason: "tidb-operator is not installed in this context",
-		Advice: advice.Words("name another one: --kube NAMESPACE/CLUSTER@CONTEXT")}
-	for i, err := range []error{err2, err1} {
-		if err == nil {
-			e.Reason = "there is no such cluster"
-			e.Advice = advice.Words("to list the clusters: " +
-				c.spell("get", "-A", []string{clusters2, tidbClusters}[i]))
-		} else if !says(err, "doesn't have a resource type") {
+	for _, err := range []error{err2, err1} {
+		if err != nil && !says(err, "doesn't have a resource type") {
 			return err
 		}
+	}
+	// An error that is left means that this operator is not installed.
+	e := &base.Error{Class: base.ErrUsage, Op: "read", Path: c.namespace + "/" + c.name,
+		Reason: "there is no such cluster"}
+	switch {
+	case err1 == nil:
+		e.Advice = advice.Words("to list the clusters: " + c.spell("get", "-A", tidbClusters))
+	case err2 == nil:
+		e.Advice = advice.Words("to list the clusters: " + c.spell("get", "-A", clusters2))
+	default:
+		e.Reason = "tidb-operator is not installed in this context"
+		e.Advice = advice.Words("name another one: --kube NAMESPACE/CLUSTER@CONTEXT")
 	}
 	return e
 }

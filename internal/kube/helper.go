@@ -65,18 +65,18 @@ func (c *cluster) Route(ctx context.Context, at remote.Address, doubted bool) (r
 			c.spell("exec", pod, "-c", container, "--", "true"))}, nil
 }
 
-// cause is an error with its own text, for which errors.Is also matches each error in is.
+// cause is an error with its own text, for which errors.Is also matches each error in kinds.
 type cause struct {
-	text string
-	is   []error
+	text  string
+	kinds []error
 }
 
 func (c cause) Error() string   { return c.text }
-func (c cause) Unwrap() []error { return c.is }
+func (c cause) Unwrap() []error { return c.kinds }
 
 // cannotReach returns an error of Route. With remote.ErrRefused, nobody takes the server for lost.
-func (s *server) cannotReach(reason, next string, is ...error) error {
-	return &base.Error{Class: base.ErrIO, Op: "reach", Path: s.Host, Err: cause{reason, is},
+func (s *server) cannotReach(reason, next string, kinds ...error) error {
+	return &base.Error{Class: base.ErrIO, Op: "reach", Path: s.Host, Err: cause{reason, kinds},
 		Advice: advice.Words(next)}
 }
 
@@ -127,7 +127,9 @@ func (c *cluster) startHelper(ctx context.Context, s *server, doubted bool) erro
 		return err
 	}
 	limit := nodePatience
-	if p := c.pods[s.Host]; doubted || p != nil && !p.isPlaceholder() && p.Spec.NodeName == "" {
+	own := c.pods[s.Host]
+	foundNoNode := own != nil && !own.isPlaceholder() && own.Spec.NodeName == ""
+	if doubted || foundNoNode {
 		limit = shortNodePatience
 	}
 	began, made := time.Now(), false
@@ -241,7 +243,7 @@ func (c *cluster) tidyHelpers(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, callLimit)
 	defer cancel()
-	err := c.readPods(ctx)
+	readErr := c.readPods(ctx) // after an error, go on with the pods that were read last
 	var names []string
 	for name, p := range c.pods {
 		if !c.isHelper(p) {
@@ -256,7 +258,9 @@ func (c *cluster) tidyHelpers(ctx context.Context) error {
 			names = append(names, name)
 		}
 	}
-	if err = cmp.Or(err, c.removeHelpers(ctx, names)); err == nil {
+	removeErr := c.removeHelpers(ctx, names)
+	err := cmp.Or(readErr, removeErr)
+	if err == nil {
 		return nil
 	}
 	return &base.Error{Class: base.ErrIO, Op: "remove the helper pods", Err: err,

@@ -31,18 +31,23 @@ func (h *helpers) readTemplates(fs base.FS) error {
 		if err != nil {
 			return err
 		}
-		var job struct {
-			Spec struct{ Template map[string]any }
-		}
-		if err = yaml.Unmarshal(text, &job); err == nil {
-			h.templates[role], err = json.Marshal(job.Spec.Template)
-		}
-		if err != nil {
+		if h.templates[role], err = podTemplateOf(text); err != nil {
 			return &base.Error{Class: base.ErrUsage, Op: "read", Path: file,
 				Err: base.WithHidden(text, err)}
 		}
 	}
 	return nil
+}
+
+// podTemplateOf returns spec.template of a Job, as JSON.
+func podTemplateOf(jobYAML []byte) (json.RawMessage, error) {
+	var job struct {
+		Spec struct{ Template map[string]any }
+	}
+	if err := yaml.Unmarshal(jobYAML, &job); err != nil {
+		return nil, err
+	}
+	return json.Marshal(job.Spec.Template)
 }
 
 // smallRequests let a helper fit on a node that its crashing server has filled.

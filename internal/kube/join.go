@@ -30,10 +30,10 @@ func (c *cluster) findJoiners(all, wanted deploy.Nodes) deploy.Nodes {
 	})
 }
 
-// letJoin starts the joiners one after the other, and waits until PD lists each. It asks first, a
+// letJoin starts the joiners one after the other, and waits until PD lists each. It asks running, a
 // member that has started before them. A member that does not join in time causes only a warning.
-func (c *cluster) letJoin(ctx context.Context, joiners deploy.Nodes, first deploy.Node) error {
-	way, err := c.ReachPD(ctx, first.Advertised)
+func (c *cluster) letJoin(ctx context.Context, joiners deploy.Nodes, running deploy.Node) error {
+	way, err := c.ReachPD(ctx, running.Advertised)
 	if err != nil {
 		return err
 	}
@@ -54,8 +54,8 @@ func (c *cluster) letJoin(ctx context.Context, joiners deploy.Nodes, first deplo
 		// A StatefulSet that has met the placeholder may wait minutes before it tries to make the
 		// pod again. So scale it down to just below this pod. startPods scales it up, and it then
 		// tries at once.
-		if s, p := c.serverOf(n.Host), c.pods[n.Host]; c.sets[s.set] != nil && p != nil &&
-			p.isPlaceholder() {
+		s, p := c.serverOf(n.Host), c.pods[n.Host]
+		if c.sets[s.set] != nil && p != nil && p.isPlaceholder() {
 			if err := c.scale(ctx, s.ordinal, s.set); err != nil {
 				return err
 			}
@@ -82,7 +82,7 @@ func (c *cluster) awaitMember(ctx context.Context, pd *api.Client, n deploy.Node
 		names, err := pd.MemberNames(ctx)
 		isListed = slices.Contains(names, n.Name)
 		switch {
-		case err != nil:
+		case err != nil: // keep waiting, unless the run is interrupted
 			return "PD (" + base.Reason(err) + ")", base.Interrupted(ctx)
 		case names == nil:
 			return "a leader of PD", nil

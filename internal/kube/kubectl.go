@@ -54,12 +54,13 @@ func (k kubectl) call(ctx context.Context, input []byte, args ...string) ([]byte
 	var said bytes.Buffer
 	cmd.Stdin, cmd.Stderr, cmd.WaitDelay = bytes.NewReader(input), &said, time.Second
 	out, err := cmd.Output()
+	if err == nil {
+		return out, nil
+	}
 	e := &base.Error{Class: base.ErrIO, Op: "kubectl " + args[0],
 		Reason: lastLine(said.String()),
 		Advice: advice.Words("solve this, and run the same command again")}
 	switch {
-	case err == nil:
-		return out, nil
 	case ctx.Err() != nil:
 		return nil, base.Interrupted(ctx)
 	case errors.Is(err, exec.ErrNotFound):
@@ -129,22 +130,33 @@ func send[T any](ctx context.Context, k kubectl, objects []T, args ...string) ([
 // decode reads what kubectl prints: nothing, objects, or a list of objects.
 func decode[T any](out []byte) (all []T, _ error) {
 	for d := json.NewDecoder(bytes.NewReader(out)); d.More(); {
-		var raw json.RawMessage
-		var list struct{ Items []T }
-		err := d.Decode(&raw)
-		if err == nil {
-			err = json.Unmarshal(raw, &list)
-		}
-		if err == nil && list.Items == nil {
-			list.Items = make([]T, 1)
-			err = json.Unmarshal(raw, &list.Items[0])
-		}
+		objects, err := decodeNext[T](d)
 		if err != nil {
 			return nil, base.IO("read", "the answer of kubectl", err)
 		}
-		all = append(all, list.Items...)
+		all = append(all, objects...)
 	}
 	return all, nil
+}
+
+// decodeNext reads one JSON value: a list of objects, or a single object.
+func decodeNext[T any](d *json.Decoder) ([]T, error) {
+	var raw json.RawMessage
+	if err := d.Decode(&raw); err != nil {
+		return nil, err
+	}
+	var list struct{ Items []T }
+	if err := json.Unmarshal(raw, &list); err != nil {
+		return nil, err
+	}
+	if list.Items != nil {
+		return list.Items, nil
+	}
+	var single T
+	if err := json.Unmarshal(raw, &single); err != nil {
+		return nil, err
+	}
+	return []T{single}, nil
 }
 
 // encode returns the JSON of a type of this package. None has a value that JSON cannot hold.

@@ -53,8 +53,8 @@ func (c *cluster) GiveUp(ctx context.Context, lost, dangerous deploy.Nodes) erro
 	if yes {
 		return c.run(ctx, deletionOf(claims)...)
 	}
-	mustDelete, why := lost.Among(dangerous), "if their nodes return, the old data would start, and PD "+
-		"could not refuse them"
+	mustDelete := lost.Among(dangerous)
+	why := "if their nodes return, the old data would start, and PD could not refuse them"
 	if stores := lost.Of(deploy.TiKV); c.resource == clusters2 && len(c.claimsOf(stores)) > 0 {
 		mustDelete = append(mustDelete.Without(stores), stores...)
 		why = "tidb-operator 2 would delete the claims of the lost stores without a question"

@@ -33,15 +33,26 @@ func overlay(under, over json.RawMessage) json.RawMessage {
 		return under
 	}
 	var fields, overFields map[string]json.RawMessage
-	if json.Unmarshal(under, &fields) == nil && json.Unmarshal(over, &overFields) == nil &&
-		fields != nil {
+	underErr := json.Unmarshal(under, &fields)
+	overErr := json.Unmarshal(over, &overFields)
+	bothObjects := underErr == nil && overErr == nil && fields != nil
+	if bothObjects {
 		for name, value := range overFields {
 			fields[name] = overlay(fields[name], value)
 		}
 		return encode(fields)
 	}
+	return overlayList(under, over)
+}
+
+// overlayList merges two lists by the keys of their items. It returns over if one of the two is no
+// list, or if an item of over has no key.
+func overlayList(under, over json.RawMessage) json.RawMessage {
 	var items, overItems []json.RawMessage
-	if json.Unmarshal(under, &items) != nil || json.Unmarshal(over, &overItems) != nil {
+	if err := json.Unmarshal(under, &items); err != nil {
+		return over
+	}
+	if err := json.Unmarshal(over, &overItems); err != nil {
 		return over
 	}
 	for _, item := range overItems {

@@ -110,7 +110,8 @@ type container struct {
 // hasReadOnlyRoot tells whether the container may have no place for a copy of this program.
 func (c container) hasReadOnlyRoot() bool {
 	var security struct{ ReadOnlyRootFilesystem bool }
-	return json.Unmarshal(c.SecurityContext, &security) == nil && security.ReadOnlyRootFilesystem
+	err := json.Unmarshal(c.SecurityContext, &security)
+	return err == nil && security.ReadOnlyRootFilesystem
 }
 
 type resources struct {
@@ -200,8 +201,12 @@ func (p *pod) statusOf(container string) containerStatus {
 
 // hasEnded tells whether no container of the pod runs, or ever will.
 func (p *pod) hasEnded() bool {
-	return p.Status.Phase == "Succeeded" || p.Status.Phase == "Failed" ||
-		p.Deleted != "" && (p.Spec.NodeName == "" || p.Grace != nil && *p.Grace == 0)
+	if p.Status.Phase == "Succeeded" || p.Status.Phase == "Failed" {
+		return true
+	}
+	neverScheduled := p.Spec.NodeName == ""
+	graceIsOver := p.Grace != nil && *p.Grace == 0
+	return p.Deleted != "" && (neverScheduled || graceIsOver)
 }
 
 type node struct {

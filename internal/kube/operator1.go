@@ -72,8 +72,10 @@ func (c *cluster) readOperator1(ctx context.Context, t *tidbCluster) error {
 	if err := c.readSets(ctx); err != nil {
 		return err
 	}
-	// A client that is suspended by its own spec stays so: the cluster serves without it.
-	specs, wake := t.componentSpecs(), map[string]json.RawMessage{}
+	specs := t.componentSpecs()
+	// wake is the merge patch that ends the suspension: a null deletes a field. A client that is
+	// suspended by its own spec stays so, because the cluster serves without it.
+	wake := map[string]json.RawMessage{}
 	if suspends(t.Spec) {
 		wake["suspendAction"] = nil
 	}
@@ -149,6 +151,7 @@ func (c *cluster) findOrdinals(t *tidbCluster, component string, replicas int) (
 	return slices.Compact(slices.Sorted(slices.Values(all)))
 }
 
+// newServer1 returns one server of a component. name is that of the component, such as tikv.
 func (c *cluster) newServer1(name string, ordinal int, spec component1) *server {
 	set := c.name + "-" + name
 	s := newServer(roles[name], fmt.Sprintf("%s-%d", set, ordinal))

@@ -53,7 +53,7 @@ type instance struct {
 	}
 }
 
-// instanceResources are those of all releases.
+// instanceResources are the kinds of instances, from all releases of operator 2.
 var instanceResources = []string{"pds", "tsos", "schedulings", "schedulers", "routers",
 	"resourcemanagers", "tikvs", "tidbs", "tiflashes", "ticdcs"}
 
@@ -87,7 +87,8 @@ func (c *cluster) readOperator2(ctx context.Context, t *cluster2) error {
 
 func (c *cluster) readInstances(ctx context.Context) ([]instance, error) {
 	out, err := c.call(ctx, nil, "api-resources", "--api-group", group2, "--cached", "-o=name")
-	// kubectl also fails if another group does not answer, as after the loss of a node.
+	// kubectl also fails if another group does not answer, as after the loss of a node. So err
+	// counts only if kubectl has listed no resource of instances.
 	served := slices.DeleteFunc(strings.Fields(string(out)), func(name string) bool {
 		return !slices.Contains(instanceResources, strings.TrimSuffix(name, "."+group2))
 	})
@@ -103,11 +104,12 @@ var hasTag = regexp.MustCompile(`[:@][^/]*$`)
 // newServer2 returns a server with the pod that the operator would make, without its ConfigMap.
 func (c *cluster) newServer2(i instance, tls bool) (*server, error) {
 	// The instance kv-a1b2 has the pod kv-tikv-a1b2.
-	component, dash := i.Labels[componentLabel], strings.LastIndexByte(i.Name, '-')
-	prefix := i.Name[:dash+1] + component
-	s := newServer(roles[component], prefix+"-"+i.Name[dash+1:])
-	s.marks = metadata{Labels: i.Labels,
-		Owners: []owner{{i.APIVersion, i.Kind, i.Name, i.UID, true}}}
+	component := i.Labels[componentLabel]
+	afterDash := strings.LastIndexByte(i.Name, '-') + 1
+	prefix, suffix := i.Name[:afterDash]+component, i.Name[afterDash:]
+	s := newServer(roles[component], prefix+"-"+suffix)
+	s.marks = metadata{Labels: i.Labels, Owners: []owner{
+		{APIVersion: i.APIVersion, Kind: i.Kind, Name: i.Name, UID: i.UID, Controller: true}}}
 	if !s.hasData() {
 		return s, nil
 	}
@@ -141,5 +143,6 @@ func (c *cluster) newServer2(i instance, tls bool) (*server, error) {
 	}
 	merged := overlay(encode(s.spec), spec.Overlay.Pod.Spec)
 	s.spec = podSpec{}
-	return s, base.IO("read", "the overlay of "+i.Name, json.Unmarshal(merged, &s.spec))
+	err := json.Unmarshal(merged, &s.spec)
+	return s, base.IO("read", "the overlay of "+i.Name, err)
 }

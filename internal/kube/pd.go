@@ -54,7 +54,8 @@ func (c *cluster) readClientSecret(ctx context.Context) (*tls.Config, error) {
 	}
 	files, authorities := secrets[0].Data, x509.NewCertPool()
 	pair, err := tls.X509KeyPair(files["tls.crt"], files["tls.key"])
-	if err != nil || !authorities.AppendCertsFromPEM(files["ca.crt"]) {
+	hasCA := authorities.AppendCertsFromPEM(files["ca.crt"])
+	if err != nil || !hasCA {
 		e.Reason, e.Err = "it lacks a certificate or its key", err
 		return nil, e
 	}

@@ -60,6 +60,9 @@ func (c *cluster) checkRights(ctx context.Context, whole bool) error {
 		reviews[i].Spec.Right = r
 	}
 	reviews, err := send(ctx, c.kubectl, reviews, "create")
+	if err != nil {
+		return err
+	}
 	var lacking []string
 	for _, review := range reviews {
 		if r := review.Spec.Right; !review.Status.Allowed {
@@ -67,7 +70,7 @@ func (c *cluster) checkRights(ctx context.Context, whole bool) error {
 		}
 	}
 	if lacking == nil {
-		return err
+		return nil
 	}
 	return &base.Error{Class: base.ErrIO, Op: c.console.Command, Advice: adviseRole,
 		Reason: "in " + c.namespace + ", you may not: " + listOf(lacking) + "; nothing was changed"}

@@ -64,8 +64,11 @@ func (c *cluster) Start(nodes deploy.Nodes) deploy.Change {
 		}
 		// Members of PD that are not among nodes start last, and join the running PD.
 		joiners := c.findJoiners(all, nodes)
-		if err := c.startPods(ctx, all.Without(joiners), nodes); err != nil || len(joiners) == 0 {
+		if err := c.startPods(ctx, all.Without(joiners), nodes); err != nil {
 			return err
+		}
+		if len(joiners) == 0 {
+			return nil
 		}
 		return c.letJoin(ctx, joiners, nodes.Of(deploy.PD)[0])
 	}
@@ -79,8 +82,11 @@ func (c *cluster) startPods(ctx context.Context, all, wanted deploy.Nodes) error
 	if err := c.release(ctx, all, wanted); err != nil {
 		return err
 	}
-	if err := c.letOperatorMake(ctx, wanted); err != nil || c.paused {
+	if err := c.letOperatorMake(ctx, wanted); err != nil {
 		return err
+	}
+	if c.paused {
+		return nil
 	}
 	return c.hold(ctx) // the operator may have made the StatefulSets of the others
 }
@@ -150,7 +156,8 @@ func (c *cluster) planReplicas(all, wanted deploy.Nodes) map[string]int {
 	for _, n := range all {
 		s := c.serverOf(n.Host)
 		needed := c.record.Replicas[s.set]
-		if slices.Contains(wanted, n) || needed == 0 && len(wanted.Of(n.Role)) > 0 {
+		growsFromZero := needed == 0 && len(wanted.Of(n.Role)) > 0
+		if slices.Contains(wanted, n) || growsFromZero {
 			needed = max(needed, s.ordinal+1)
 		}
 		if set := c.sets[s.set]; set != nil && set.Spec.Replicas < needed {
@@ -180,7 +187,8 @@ func (c *cluster) release(ctx context.Context, all, wanted deploy.Nodes) error {
 		// ever. If its claim is deleted too, the user has given it up, and force is allowed.
 		isGivenUp := p != nil && p.Deleted != "" && !p.hasEnded() && s.hasData() &&
 			!c.claims[s.dataClaim()].hasVolume()
-		if isGivenUp || p != nil && p.isPlaceholder() && p.Deleted == "" {
+		isUndeletedPlaceholder := p != nil && p.isPlaceholder() && p.Deleted == ""
+		if isGivenUp || isUndeletedPlaceholder {
 			leftovers = append(leftovers, n.Host)
 		}
 	}
@@ -190,8 +198,7 @@ func (c *cluster) release(ctx context.Context, all, wanted deploy.Nodes) error {
 	if err := c.deletePods(ctx, leftovers, "--force"); err != nil {
 		return err
 	}
-	if err := c.patchFinalizers(ctx, withFinalizer,
-		"$deleteFromPrimitiveList/finalizers"); err != nil {
+	if err := c.patchFinalizers(ctx, withFinalizer, removeFinalizer); err != nil {
 		return err
 	}
 	replicas := c.planReplicas(all, wanted)
@@ -220,7 +227,8 @@ func (c *cluster) letOperatorMake(ctx context.Context, nodes deploy.Nodes) error
 	}
 	// A pod on a dead node is not replaced, so do not wait for that.
 	isMade := func(p *pod) bool {
-		return p != nil && (p.Deleted == "" && !p.isPlaceholder() || c.isOnDeadNode(p))
+		isReal := p != nil && p.Deleted == "" && !p.isPlaceholder()
+		return isReal || c.isOnDeadNode(p)
 	}
 	lacking := c.withoutSet(nodes).Where(func(n deploy.Node) bool {
 		return !isMade(c.pods[n.Host])

@@ -45,7 +45,8 @@ func (c *cluster) isStopped(p *pod) bool {
 	// c.nodes is nil if the user may not read the nodes of Kubernetes. Then assume a dead node for
 	// each pod that the repair leaves out.
 	mayBeDead := c.nodes == nil && slices.Contains(c.record.Out, p.Name)
-	return p.isHeld() && p.hasEnded() || c.isOnDeadNode(p) || mayBeDead
+	endedInHold := p.isHeld() && p.hasEnded()
+	return endedInHold || c.isOnDeadNode(p) || mayBeDead
 }
 
 // Stop returns the change that holds the servers of scope. It changes nothing itself. The change is
@@ -263,7 +264,7 @@ func (c *cluster) holdPods(ctx context.Context, nodes deploy.Nodes) (string, err
 	}
 	_, err := send(ctx, c.kubectl, placeholders, "create")
 	if err == nil {
-		err = c.patchFinalizers(ctx, withoutFinalizer, "finalizers")
+		err = c.patchFinalizers(ctx, withoutFinalizer, addFinalizer)
 	}
 	if err == nil {
 		err = c.deletePods(ctx, undeleted, fmt.Sprint("--grace-period=", graceSeconds))
@@ -285,7 +286,10 @@ func (c *cluster) newPlaceholder(s *server) pod {
 	return p
 }
 
-// patchFinalizers adds our finalizer to pods, or takes it away, by this key of a strategic patch.
+// These keys of a strategic merge patch add a finalizer, and take it away.
+const addFinalizer, removeFinalizer = "finalizers", "$deleteFromPrimitiveList/finalizers"
+
+// patchFinalizers changes our finalizer on pods. key is addFinalizer or removeFinalizer.
 func (c *cluster) patchFinalizers(ctx context.Context, names []string, key string) error {
 	if len(names) == 0 {
 		return nil

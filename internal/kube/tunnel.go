@@ -43,13 +43,15 @@ const watchdog = `"$@" & exec >&- 2>&-; read -r _; kill -TERM -$$`
 
 var forwarding = regexp.MustCompile(`^Forwarding from (127\.0\.0\.1:\d+) `)
 
+// start replaces the running port-forward with one to a port of pod, and waits until it listens.
 func (t *tunnels) start(ctx context.Context, k kubectl, pod, port string) error {
 	if t.stop != nil {
 		t.stop()
 	}
 	cmd := exec.Command("/bin/sh", append([]string{"-c", watchdog, "sh"},
 		k.commandLine("port-forward", "--address=127.0.0.1", "pod/"+pod, ":"+port)...)...)
-	// After Ctrl-C, resume still has to ask PD for the settings that it has changed.
+	// Its own process group keeps Ctrl-C from ending kubectl. After Ctrl-C, resume still has to ask
+	// PD for the settings that it has changed.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	input, err := cmd.StdinPipe()
 	if err != nil {
@@ -63,7 +65,8 @@ func (t *tunnels) start(ctx context.Context, k kubectl, pod, port string) error 
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	t.pod, t.stop = "", sync.OnceFunc(func() {
+	t.pod = "" // until kubectl listens
+	t.stop = sync.OnceFunc(func() {
 		input.Close()
 		_ = cmd.Wait() // it ends by a signal
 	})
@@ -75,7 +78,7 @@ func (t *tunnels) start(ctx context.Context, k kubectl, pod, port string) error 
 		said = lines.Text()
 		if found := forwarding.FindStringSubmatch(said); found != nil {
 			t.pod, t.address = pod, found[1]
-			// It prints a line for each connection.
+			// kubectl prints a line for each connection, and would block on a full pipe.
 			go func() { _, _ = io.Copy(io.Discard, output) }()
 			return nil
 		}
