@@ -55,17 +55,21 @@ func (s *stepBuilder) startClients() {
 // done is the number of finished steps, which stay in place. launches says that resume starts the
 // servers. It then needs the step for TiDB even without a repair.
 func WithStartOfTiDB(steps []Step, done int, launches bool) []Step {
-	late := func(s Step) bool { return s.What == "Restart all TiDB servers" }
-	next := 1 + slices.IndexFunc(steps, func(s Step) bool { return s.Kind == KindStart })
-	// Steps with KindStartClients are up to date. If people start the servers, the steps also stay
-	// as they are in two more cases. Either TiKV has started already (done >= next), so that a
-	// running TiDB still needs its late restart. Or the steps have no such restart.
-	if Has(steps, KindStartClients) ||
-		!launches && (done >= next || !slices.ContainsFunc(steps, late)) {
+	isLateRestart := func(s Step) bool { return s.What == "Restart all TiDB servers" }
+	if Has(steps, KindStartClients) { // the steps are up to date
 		return steps
+	}
+	startOfTiKV := slices.IndexFunc(steps, func(s Step) bool { return s.Kind == KindStart })
+	if !launches {
+		// If TiKV has started already, a running TiDB still needs its late restart.
+		tikvStarted := done > startOfTiKV
+		if tikvStarted || !slices.ContainsFunc(steps, isLateRestart) {
+			return steps
+		}
 	}
 	s := stepBuilder{in: Input{Repair: &AfterRepair{}}}
 	s.startClients()
-	next = max(next, done)
-	return slices.Concat(steps[:next], s.steps, slices.DeleteFunc(slices.Clone(steps[next:]), late))
+	insertAt := max(startOfTiKV+1, done)
+	rest := slices.DeleteFunc(slices.Clone(steps[insertAt:]), isLateRestart)
+	return slices.Concat(steps[:insertAt], s.steps, rest)
 }

@@ -43,7 +43,10 @@ type Counter struct {
 // Holds tells whether the counters have passed the check: the stores have answered, NextGlobalID
 // was readable, and no counter is known to be too low. It ignores Unchecked, and is true for nil.
 func (c *Counters) Holds() bool {
-	return c == nil || c.GlobalID == nil && len(c.Behind) == 0 && !c.Unread && !c.Unanswered
+	if c == nil {
+		return true
+	}
+	return c.GlobalID == nil && len(c.Behind) == 0 && !c.Unread && !c.Unanswered
 }
 
 // globalIDMargin is how far NextGlobalID is raised above the highest known id. Lost DDL jobs, and
@@ -61,9 +64,11 @@ const globalIDMargin = 100
 // database must be an unused name that needs no quotes. If it exists after all, mysql stops at the
 // error, before the DROP.
 func RaiseGlobalID(value, highest int64, database string) *GlobalID {
-	return &GlobalID{value, highest, fmt.Sprintf("yes 'CREATE DATABASE %[1]s; DROP DATABASE "+
-		"%[1]s;' | head -n %d | mysql -h TIDB-HOST -P 4000 -u root -p", database,
-		(highest+globalIDMargin-value)/3+1)}
+	const idsPerRound = 3
+	rounds := (highest+globalIDMargin-value)/idsPerRound + 1
+	command := fmt.Sprintf("yes 'CREATE DATABASE %s; DROP DATABASE %s;' | head -n %d | "+
+		"mysql -h TIDB-HOST -P 4000 -u root -p", database, database, rounds)
+	return &GlobalID{Value: value, Highest: highest, Command: command}
 }
 
 // maxUnchecked is how many counters a step names.

@@ -45,11 +45,11 @@ func DefaultLimits() []pdstate.Limit { return slices.Clone(scheduleLimits) }
 func (s *stepBuilder) resumeSchedulers() {
 	step := Step{What: "Start PD's other schedulers again",
 		Why: "now all regions have their replicas"}
-	on, halted := map[string]int{}, Halted(s.pd)
+	limits, halted := map[string]int{}, Halted(s.pd)
 	for _, l := range scheduleLimits[1:] {
-		on[l.Name] = limitOf(s.pd, l)
+		limits[l.Name] = limitOf(s.pd, l)
 		if halted {
-			on[l.Name] = l.Value
+			limits[l.Name] = l.Value
 		}
 	}
 	switch {
@@ -61,7 +61,7 @@ func (s *stepBuilder) resumeSchedulers() {
 			"at these steps. This sets the defaults: if your cluster had other values, use them"}
 	case limitOf(s.pd, replicaLimit) == 0:
 		// The operator had chosen 0, and completeReplicas has raised it.
-		on[replicaLimit.Name] = 0
+		limits[replicaLimit.Name] = 0
 	}
 	var stores []uint64
 	if s.pd != nil {
@@ -70,7 +70,7 @@ func (s *stepBuilder) resumeSchedulers() {
 		}
 	}
 	s.addRequests(&step, storeLimitRequests(s.pd, stores)...)
-	s.addRequests(&step, post("config/schedule", on))
+	s.addRequests(&step, post("config/schedule", limits))
 	s.add(step)
 }
 
@@ -123,9 +123,10 @@ func Compare(url string, old, now *pdstate.Summary, steps []Step, sent int) Chan
 			return s.Kind == KindTombstone && slices.Contains(s.Stores, id)
 		})
 	})
-	if now == nil || slices.ContainsFunc(stores, func(id uint64) bool {
+	rateDiffers := func(id uint64) bool {
 		return now.AddPeer[id] != 0 && now.AddPeer[id] != old.AddPeer[id]
-	}) {
+	}
+	if now == nil || slices.ContainsFunc(stores, rateDiffers) {
 		c.Settings = append(c.Settings, "store-limit")
 		restore(storeLimitRequests(old, stores)...)
 	}

@@ -29,14 +29,16 @@ func describeConstraint(c pdstate.LabelConstraint) string {
 
 // Demand is the number of replicas, their role and their stores, in words.
 func Demand(r pdstate.Rule) string {
-	text := text.Plural(r.Count, r.Role, r.Role+"s")
-	for i, c := range r.LabelConstraints {
-		text += map[bool]string{true: " where ", false: " and "}[i == 0] + describeConstraint(c)
+	words := text.Plural(r.Count, r.Role, r.Role+"s")
+	separator := " where "
+	for _, c := range r.LabelConstraints {
+		words += separator + describeConstraint(c)
+		separator = " and "
 	}
 	if r.IsolationLevel != "" {
-		text += ", each in another " + r.IsolationLevel
+		words += ", each in another " + r.IsolationLevel
 	}
-	return text
+	return words
 }
 
 // takeStores chooses stores for the replicas of a rule, removes them from free, and returns their
@@ -52,6 +54,9 @@ func takeStores(r pdstate.Rule, free *[]pdstate.Store) int {
 	})
 	return len(used)
 }
+
+// countPlaceable returns how many replicas of a rule find a store. It leaves stores unchanged.
+func countPlaceable(r pdstate.Rule, stores []pdstate.Store) int { return takeStores(r, &stores) }
 
 // ruleChange is a rule that the stores cannot satisfy, and its replacement; nil: the rule is
 // deleted.
@@ -101,9 +106,9 @@ func relaxRuleSet(rules []pdstate.Rule, stores []pdstate.Store) []ruleChange {
 	slices.SortStableFunc(rules, func(a, b pdstate.Rule) int {
 		return cmp.Compare(matchingStores(a), matchingStores(b))
 	})
-	// now[i] becomes the relaxed form of rules[i].
-	now := slices.Clone(rules)
-	if canSatisfy(now, stores) {
+	// relaxed[i] becomes the relaxed form of rules[i].
+	relaxed := slices.Clone(rules)
+	if canSatisfy(relaxed, stores) {
 		return nil
 	}
 	// A region needs a leader on one of the stores that stay. If no rule allows that, take the
@@ -113,23 +118,23 @@ func relaxRuleSet(rules []pdstate.Rule, stores []pdstate.Store) []ruleChange {
 		return r.Leads() && matchingStores(r) > 0
 	})
 	if i := slices.IndexFunc(rules, pdstate.Rule.Leads); i >= 0 && !canLead {
-		now[i].Role, now[i].LabelConstraints, now[i].Count = "voter", nil, 0
+		relaxed[i].Role, relaxed[i].LabelConstraints, relaxed[i].Count = "voter", nil, 0
 		for _, r := range rules {
 			if r.Role != "learner" {
-				now[i].Count += r.Count
+				relaxed[i].Count += r.Count
 			}
 		}
-		now[0], now[i] = now[i], now[0]
+		relaxed[0], relaxed[i] = relaxed[i], relaxed[0]
 		rules[0], rules[i] = rules[i], rules[0]
 	}
 	// Each rule in turn takes the stores that it can use. takeStores removes them from free.
 	var out []ruleChange
 	free := stores
-	for i, r := range now {
+	for i, r := range relaxed {
 		// Two replicas in one place are better than one replica.
-		notIsolated, apart, together := r, free, free
+		notIsolated := r
 		notIsolated.IsolationLevel = ""
-		if takeStores(notIsolated, &together) > takeStores(r, &apart) {
+		if countPlaceable(notIsolated, free) > countPlaceable(r, free) {
 			r = notIsolated
 		}
 		r.Count = takeStores(r, &free)
@@ -148,9 +153,12 @@ func relaxRuleSet(rules []pdstate.Rule, stores []pdstate.Store) []ruleChange {
 // canSatisfy tells whether each rule, in this order, finds enough stores that no earlier rule has
 // taken.
 func canSatisfy(rules []pdstate.Rule, stores []pdstate.Store) bool {
-	return !slices.ContainsFunc(rules, func(r pdstate.Rule) bool {
-		return takeStores(r, &stores) < r.Count
-	})
+	for _, r := range rules {
+		if taken := takeStores(r, &stores); taken < r.Count {
+			return false
+		}
+	}
+	return true
 }
 
 // maxRuleNames bounds the rules that a step names.
@@ -184,25 +192,31 @@ func (s *stepBuilder) relaxPlacementRules() {
 	}
 	const why = "PD promotes no learner while a rule lacks a store"
 	// If only pd/default changes, and it follows PD's replication settings, change these settings.
-	if c := changes[0]; len(changes) == 1 && c.New != nil && c.Old.GroupID == "pd" &&
-		c.Old.ID == "default" && len(c.Old.LabelConstraints) == 0 && !s.pd.OwnDefaultRule {
-		s.relaxDefaultRule(c.Old, *c.New, why)
+	first := changes[0]
+	onlyDefault := len(changes) == 1 && first.Old.GroupID == "pd" && first.Old.ID == "default"
+	followsSettings := len(first.Old.LabelConstraints) == 0 && !s.pd.OwnDefaultRule
+	if onlyDefault && followsSettings && first.New != nil {
+		s.relaxDefaultRule(first.Old, *first.New, why)
 		return
 	}
-	// Otherwise change all rules in one batch. old is the batch that restores them.
+	s.relaxInBatch(changes, why)
+}
+
+// relaxInBatch adds the step that makes all changes in one request.
+func (s *stepBuilder) relaxInBatch(changes []ruleChange, why string) {
 	var names []string
-	tidb := false
-	var batch, old []any
+	hasRuleOfTiDB := false
+	var batch, restoreBatch []any
 	for _, c := range changes {
-		now, op := "delete it", any(map[string]string{"group_id": c.Old.GroupID, "id": c.Old.ID,
+		remedy, op := "delete it", any(map[string]string{"group_id": c.Old.GroupID, "id": c.Old.ID,
 			"action": "del"})
 		if c.New != nil {
-			now, op = "change it to "+Demand(*c.New), addRule{*c.New, "add"}
+			remedy, op = "change it to "+Demand(*c.New), addRule{*c.New, "add"}
 		}
 		names = append(names, fmt.Sprintf("%s/%s wants %s: %s", c.Old.GroupID, c.Old.ID,
-			Demand(c.Old), now))
-		batch, old = append(batch, op), append(old, addRule{c.Old, "add"})
-		tidb = tidb || strings.HasPrefix(c.Old.GroupID, "TiDB_DDL_")
+			Demand(c.Old), remedy))
+		batch, restoreBatch = append(batch, op), append(restoreBatch, addRule{c.Old, "add"})
+		hasRuleOfTiDB = hasRuleOfTiDB || strings.HasPrefix(c.Old.GroupID, "TiDB_DDL_")
 	}
 	if n := len(names) - maxRuleNames; n > 0 {
 		names = append(names[:maxRuleNames],
@@ -213,9 +227,9 @@ func (s *stepBuilder) relaxPlacementRules() {
 		Why:  s.remainingText() + ", and " + why,
 		Done: s.curlGet("config/rules") + " shows the new rules", Warnings: s.lostStoreWarnings(),
 		Later:        "when the lost site is rebuilt, set the old rules again",
-		LaterCommand: s.curl(post("config/rules/batch", old))}
+		LaterCommand: s.curl(post("config/rules/batch", restoreBatch))}
 	s.addRequests(&step, post("config/rules/batch", batch))
-	if tidb {
+	if hasRuleOfTiDB {
 		step.Warnings = append(step.Warnings, "TiDB writes its rules again when you change the "+
 			"table or its policy: change the policy with ALTER PLACEMENT POLICY, too")
 	}
@@ -226,16 +240,16 @@ const laterStores = "when you have added stores, set the old value again"
 
 // relaxDefaultRule changes the only rule that most clusters have, through PD's replication
 // configuration: if both are equal, PD keeps them so.
-func (s *stepBuilder) relaxDefaultRule(old, now pdstate.Rule, why string) {
+func (s *stepBuilder) relaxDefaultRule(old, relaxed pdstate.Rule, why string) {
 	config := func(r pdstate.Rule) pdstate.Request {
 		body := map[string]any{"max-replicas": r.Count}
-		if old.IsolationLevel != now.IsolationLevel {
+		if old.IsolationLevel != relaxed.IsolationLevel {
 			body["isolation-level"] = r.IsolationLevel
 		}
 		return post("config/replicate", body)
 	}
-	what := fmt.Sprintf("Set max-replicas to %d", now.Count)
-	if old.IsolationLevel != now.IsolationLevel {
+	what := fmt.Sprintf("Set max-replicas to %d", relaxed.Count)
+	if old.IsolationLevel != relaxed.IsolationLevel {
 		what += ", and let PD put several replicas into one " + old.IsolationLevel
 	}
 	step := Step{Kind: KindRules, What: what,
@@ -243,7 +257,7 @@ func (s *stepBuilder) relaxDefaultRule(old, now pdstate.Rule, why string) {
 		Done:     s.curlGet("config/replicate") + " shows the new values",
 		Warnings: s.lostStoreWarnings(),
 		Later:    laterStores, LaterCommand: s.curl(config(old))}
-	s.addRequests(&step, config(now))
+	s.addRequests(&step, config(relaxed))
 	s.add(step)
 }
 

@@ -26,7 +26,8 @@ func (s *stepBuilder) startPD() {
 	switch s.route {
 	case PDRouteStart:
 		s.disarm()
-		s.cureRules("")
+		const atUsualURL = ""
+		s.cureRules(atUsualURL)
 		s.startAll()
 		s.replaceMembers()
 	case PDRouteForce:
@@ -86,19 +87,22 @@ func (s *stepBuilder) forceNewCluster() {
 	if len(lost) > 0 {
 		alone = "it is the newest member that can start (" + s.lostText() + ")"
 	}
-	dir, where := splitHost(p.Newest.Dir)
+	dir, hostComment := splitHost(p.Newest.Dir)
 	d, port := advice.Quote(dir), peerPort(p.Newest.PeerURLs)
-	s.cureRules("http://127.0.0.2:" + port)
+	peerURL, clientURL := "http://127.0.0.1:"+port, "http://127.0.0.2:"+port
+	s.cureRules(clientURL)
+	// The command runs the member until it is the leader, and then stops it. On loopback, no TiKV
+	// or TiDB reaches it. Its own peer port is free while it is stopped.
+	runAlone := fmt.Sprintf("%s --name=%s --data-dir=%s --force-new-cluster -L error "+
+		"--peer-urls=%s --client-urls=%s & "+
+		"while kill -0 $! && ! curl -sfo /dev/null %s/pd/api/v1/leader; "+
+		"do sleep 1; done; kill $!; wait", advice.Quote(cmp.Or(p.Newest.Program, "pd-server")),
+		advice.Quote(cmp.Or(p.Newest.Name, "pd")), d, peerURL, clientURL, clientURL)
+	restoreOwner := fmt.Sprintf("chown -R --reference=%s %s", d, d)
 	s.add(Step{What: "Only if the other members are lost for ever: let " + memberLabel(p.Newest) +
 		" forget them. After that, start it as usual",
-		Why: alone + ". Alone, it cannot get a majority",
-		// On loopback, no TiKV or TiDB reaches it. Its own peer port is free while it is stopped.
-		Commands: []string{fmt.Sprintf("%s --name=%s --data-dir=%s --force-new-cluster -L error "+
-			"--peer-urls=http://127.0.0.1:%[4]s --client-urls=http://127.0.0.2:%[4]s & "+
-			"while kill -0 $! && ! curl -sfo /dev/null http://127.0.0.2:%[4]s/pd/api/v1/leader; "+
-			"do sleep 1; done; kill $!; wait", advice.Quote(cmp.Or(p.Newest.Program, "pd-server")),
-			advice.Quote(cmp.Or(p.Newest.Name, "pd")), d, port) + where,
-			fmt.Sprintf("chown -R --reference=%s %s", d, d) + where},
+		Why:      alone + ". Alone, it cannot get a majority",
+		Commands: []string{runAlone + hostComment, restoreOwner + hostComment},
 		Done:     s.curlGet("members") + " shows one member, which is the leader",
 		Warnings: s.forceWarnings()})
 }

@@ -201,10 +201,13 @@ func (s *stepBuilder) add(p Step) { s.steps = append(s.steps, p) }
 // isFromMinority tells that PD continues from less than a majority of its members. The lost members
 // may have reserved more ids and timestamps.
 func (s *stepBuilder) isFromMinority() bool {
-	// Without both lists of members, the route decides. A PD that runs counts as a minority unless
-	// its directories have shown that it can start as usual.
-	if s.in.Live == nil || s.in.PD == nil || len(s.in.PD.MemberIDs) == 0 {
-		return s.route == PDRouteForce || s.in.Live != nil && s.route != PDRouteStart
+	if s.in.Live == nil {
+		return s.route == PDRouteForce
+	}
+	// If its old members are unknown, a PD that runs counts as a minority, unless its directories
+	// have shown that it can start as usual.
+	if s.in.PD == nil || len(s.in.PD.MemberIDs) == 0 {
+		return s.route != PDRouteStart
 	}
 	// Count the members of the stopped PD that the running one still has.
 	old := 0

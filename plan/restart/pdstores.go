@@ -172,7 +172,8 @@ func (s *stepBuilder) remainingStores() []pdstate.Store {
 	var out []pdstate.Store
 	for _, st := range s.pd.Stores {
 		gone := s.in.Repair != nil && slices.Contains(s.in.Repair.FailedStores, st.ID)
-		if s.stays[st.ID] || st.TiFlash() && !gone && st.State != pdstate.StoreTombstone {
+		liveTiFlash := st.TiFlash() && !gone && st.State != pdstate.StoreTombstone
+		if s.stays[st.ID] || liveTiFlash {
 			out = append(out, st)
 		}
 	}

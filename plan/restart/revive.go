@@ -53,7 +53,8 @@ func (r Revival) Request(now time.Time) pdstate.Request {
 	put(root+"/alloc_id", number(r.AllocID))
 	if r.Dir == "" {
 		put("/pd/cluster_id", number(r.ClusterID))
-		put(root+"/raft", binary.AppendUvarint([]byte{1 << 3}, r.ClusterID)) // metapb.Cluster.id
+		const idTag = 1 << 3 // in protobuf, the tag of the field metapb.Cluster.id
+		put(root+"/raft", binary.AppendUvarint([]byte{idTag}, r.ClusterID))
 		put(root+"/raft/status/raft_bootstrap_time", number(uint64(now.UnixNano())))
 	}
 	return post("/v3/kv/txn", map[string]any{"success": puts})

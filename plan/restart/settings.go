@@ -79,8 +79,8 @@ type SettingsInput struct {
 	// Config is the configuration file for the next start of TiKV, flattened; nil: not given.
 	Config map[string]string
 	Dir    string // the data directory, where it is now
-	// Line is the RocksDB line that wrote the store: "6.4" (TiKV before 6.3), "6.29" (6.3 to 8.3),
-	// "8.10" (8.4 and later); "" when unknown.
+	// Line is the RocksDB series that wrote the store: "6.4" (TiKV before 6.3), "6.29" (6.3 to
+	// 8.3), "8.10" (8.4 and later); "" when unknown.
 	Line      string
 	RaftRocks bool // the raft log on disk is a RocksDB; else raft-engine
 	Blobs     bool // Titan's blob files hold data
@@ -89,6 +89,15 @@ type SettingsInput struct {
 	// Bytes reads a size such as "32KiB"; sizes that are written differently are the same.
 	Bytes func(string) (uint64, error)
 }
+
+// The oldest and the newest value of SettingsInput.Line.
+const (
+	oldRocksDB = "6.4"  // TiKV before 6.3
+	newRocksDB = "8.10" // TiKV 8.4 and later
+)
+
+// noEvidence is the Evidence of a setting about which the directory proves nothing.
+const noEvidence = ""
 
 // Settings lists the settings that are lost with last_tikv.toml, the most dangerous first. In
 // [security] it reads only the places of keys, never a value that may be a secret.
@@ -137,8 +146,7 @@ func (c *settingsList) isDefaultPath(p string, names ...string) bool {
 // require adds a setting, unless the configuration file has it with this value. The arguments after
 // value become the fields of Setting with the same names.
 func (c *settingsList) require(name, value string, source SettingSource, danger Danger, without,
-	why,
-	evidence string) {
+	why, evidence string) {
 	s := Setting{Name: name, Value: c.last(name), Source: source, Danger: danger, Without: without,
 		Why: why, Evidence: evidence}
 	i := strings.LastIndexByte(name, '.')
@@ -154,8 +162,10 @@ func (c *settingsList) require(name, value string, source SettingSource, danger 
 
 // tomlValue is the form of a flattened value in a configuration file.
 func tomlValue(v string) string {
-	if v == "true" || v == "false" || strings.HasPrefix(v, "[") ||
-		v != "" && strings.Trim(v, "0123456789") == "" {
+	isBool := v == "true" || v == "false"
+	isList := strings.HasPrefix(v, "[")
+	isInteger := v != "" && strings.Trim(v, "0123456789") == ""
+	if isBool || isList || isInteger {
 		return v
 	}
 	return fmt.Sprintf("%q", v)
@@ -192,7 +202,7 @@ func (c *settingsList) addPaths() {
 		c.require("rocksdb.wal-dir", dir, SettingCompared, DangerData,
 			"the directory of the database",
 			"the write-ahead logs there are not replayed: the newest writes are missing, and "+
-				"TiKV reports no error", "")
+				"TiKV reports no error", noEvidence)
 	}
 	if dir := c.last("rocksdb.titan.dirname"); dir != "" && !c.isDefaultPath(dir, "db/titandb") {
 		danger, evidence := DangerChange, "no blob file holds data"
@@ -208,51 +218,45 @@ func (c *settingsList) addPaths() {
 // addRaftStore adds the settings that say where the raft log is, and in which engine.
 func (c *settingsList) addRaftStore() {
 	const refuses = "TiKV says \"Cannot find raft data set\" and does not start"
-	kind := "the raft log on disk is in raft-engine"
+	evidence := "the raft log on disk is in raft-engine"
 	if c.in.RaftRocks {
-		kind = "the raft log on disk is a raft RocksDB"
+		evidence = "the raft log on disk is a raft RocksDB"
 		if dir := c.last("raftstore.raftdb-path"); dir != "" && !c.isDefaultPath(dir, "raft") {
 			c.require("raftstore.raftdb-path", dir, SettingCompared, DangerStart,
-				"raft in the data directory", refuses, kind)
+				"raft in the data directory", refuses, evidence)
 		}
 		if dir := c.last("raftdb.wal-dir"); dir != "" &&
 			!c.isSame(dir, c.last("raftstore.raftdb-path")) && !c.isDefaultPath(dir, "raft") {
 			c.require("raftdb.wal-dir", dir, SettingCompared, DangerData,
 				"the directory of the raft RocksDB",
-				"the newest raft log entries are missing, and TiKV reports no error", kind)
+				"the newest raft log entries are missing, and TiKV reports no error", evidence)
 		}
 		// The default became true with TiKV 6.1. The files cannot prove that a release is older.
 		c.require("raft-engine.enable", "false", SettingRecorded, DangerChange,
 			"true, from 6.1 on", "TiKV moves the whole raft log into raft-engine at its next "+
-				"start, and no undo takes that back", kind)
+				"start, and no undo takes that back", evidence)
 		return
 	}
 	raftdb := c.last("raftstore.raftdb-path")
-	nested := raftdb != "" && path.Clean(c.last("raft-engine.dir")) == path.Join(path.Clean(raftdb),
-		"raft-engine")
-	switch dir := c.last("raft-engine.dir"); {
-	case dir == "" || c.isDefaultPath(dir, "raft-engine"):
-	case nested:
+	if dir := c.last("raft-engine.dir"); dir != "" && !c.isDefaultPath(dir, "raft-engine") {
 		// From 8.1 on the default follows raftdb-path. Writing both is right for every release.
-		if !c.isDefaultPath(raftdb, "raft") {
+		inRaftDB := raftdb != "" && path.Clean(dir) == path.Join(path.Clean(raftdb), "raft-engine")
+		if inRaftDB && !c.isDefaultPath(raftdb, "raft") {
 			c.require("raftstore.raftdb-path", raftdb, SettingCompared, DangerStart,
-				"raft in the data directory", refuses, kind)
+				"raft in the data directory", refuses, evidence)
 		}
 		c.require("raft-engine.dir", dir, SettingCompared, DangerStart,
-			"raft-engine in the data directory", refuses, kind)
-	default:
-		c.require("raft-engine.dir", dir, SettingCompared, DangerStart,
-			"raft-engine in the data directory", refuses, kind)
+			"raft-engine in the data directory", refuses, evidence)
 	}
 	if dir := c.last("raft-engine.spill-dir"); dir != "" {
 		c.require("raft-engine.spill-dir", dir, SettingRecorded, DangerData, "none",
-			"log files there are not found", kind)
+			"log files there are not found", evidence)
 	}
-	// 6.4 is the version of RocksDB. Its releases of TiKV include those before 6.1.
-	if c.in.Line == "6.4" {
+	// With this RocksDB, TiKV may be older than 6.1.
+	if c.in.Line == oldRocksDB {
 		c.require("raft-engine.enable", "true", SettingRecorded, DangerChange, "false before 6.1",
 			"TiKV moves the whole raft log into a raft RocksDB at its next start, and no undo "+
-				"takes that back", kind)
+				"takes that back", evidence)
 	}
 }
 
@@ -266,16 +270,19 @@ func (c *settingsList) addValueFormat() {
 		c.require("storage.api-version", v, SettingCompared, DangerStart, "1",
 			"TiKV compares it with the store's identity and does not start", evidence)
 	}
-	switch ttl := c.last("storage.enable-ttl"); {
-	case ttl == "true" && c.last("storage.api-version") == "2":
+	ttl := c.last("storage.enable-ttl")
+	apiV2 := c.last("storage.api-version") == "2"
+	offAndConfigUnknown := ttl == "false" && c.in.Config == nil
+	onInConfig := c.in.Config["storage.enable-ttl"] == "true"
+	switch {
+	case ttl == "true" && apiV2:
 		c.require("storage.enable-ttl", ttl, SettingCompared, DangerStart, "false",
 			"API V2 needs it, TiKV does not start", evidence)
 	case ttl == "true":
 		c.require("storage.enable-ttl", ttl, SettingCompared, DangerData, "false",
 			"only last_tikv.toml tells the two forms of a value apart: expiry times are returned "+
 				"as part of the values, and expired ones come back", evidence)
-	case c.last("storage.api-version") != "2" &&
-		(c.in.Config == nil && ttl == "false" || c.in.Config["storage.enable-ttl"] == "true"):
+	case !apiV2 && (offAndConfigUnknown || onInConfig):
 		// The store has no TTL, and the configuration file is unknown or turns TTL on.
 		c.require("storage.enable-ttl", "false", SettingCompared, DangerData, "false",
 			"if the configuration file says true, TiKV no longer refuses that, and takes the "+
@@ -289,7 +296,7 @@ func (c *settingsList) addTitan() {
 		return
 	}
 	source := SettingInherited
-	if c.in.Line == "6.4" {
+	if c.in.Line == oldRocksDB {
 		source = SettingRecorded
 	}
 	switch {
@@ -303,25 +310,26 @@ func (c *settingsList) addTitan() {
 			"a store without blob files starts with Titan off: long values are written into the tables",
 			"no blob file holds data",
 		)
-	case source == SettingRecorded:
+	case c.in.Line == oldRocksDB:
 		c.require("rocksdb.titan.enabled", "true", source, DangerStart, "false",
 			"TiKV does not start without Titan while there are blob files", "blob files hold data")
-	case c.in.Line != "8.10":
+	case c.in.Line != newRocksDB:
 		c.require("rocksdb.titan.enabled", "true", source, DangerStart,
 			"true from 7.6 on, false before",
 			"before 7.6 TiKV does not start without Titan while there are blob files",
 			"blob files hold data")
 	}
-	size := map[string]string{"6.4": "1KiB", "8.10": "32KiB"}[c.in.Line]
-	shown := size
-	if size == "" {
+	// The default of min-blob-size is "" if the series of RocksDB does not tell it.
+	defaultSize := map[string]string{oldRocksDB: "1KiB", newRocksDB: "32KiB"}[c.in.Line]
+	shown := defaultSize
+	if defaultSize == "" {
 		shown = "32KiB from 7.6 on, 1KiB before"
 	}
 	const name = "rocksdb.defaultcf.titan.min-blob-size"
-	if v := c.last(name); v != "" && !c.isSame(v, size) {
+	if v := c.last(name); v != "" && !c.isSame(v, defaultSize) {
 		c.require(name, v, source, DangerChange, shown,
 			"values between the two sizes go to another "+
-				"place when they are written the next time; all are read as before", "")
+				"place when they are written the next time; all are read as before", noEvidence)
 	}
 }
 
@@ -330,14 +338,14 @@ func (c *settingsList) addEncryption() {
 	const p = "security.encryption."
 	if m := c.last(p + "data-encryption-method"); m != "" && m != "plaintext" {
 		c.require(p+"data-encryption-method", m, SettingRecorded, DangerStart, "plaintext",
-			"new files are not encrypted, or TiKV does not start", "")
+			"new files are not encrypted, or TiKV does not start", noEvidence)
 	}
 	for _, n := range []string{"master-key.type", "master-key.path", "master-key.vendor",
 		"master-key.key-id", "master-key.region", "master-key.endpoint",
 		"previous-master-key.type", "previous-master-key.path", "previous-master-key.key-id"} {
 		if v := c.last(p + n); v != "" && v != "plaintext" {
 			c.require(p+n, v, SettingRecorded, DangerStart, "none",
-				"without the master key no file can be read", "")
+				"without the master key no file can be read", noEvidence)
 		}
 	}
 }

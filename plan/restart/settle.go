@@ -105,8 +105,11 @@ const TooFarAhead = "too larger than now"
 // covers s.maxTS. The exception is a PD of which only a minority is left: its lost members may have
 // saved a later window.
 func (s *stepBuilder) raiseTimestamps() {
-	if s.maxTS.Value == 0 ||
-		s.in.PD != nil && s.in.PD.Window.Value >= s.maxTS.Value && !s.isFromMinority() {
+	if s.maxTS.Value == 0 {
+		return
+	}
+	windowCovers := s.in.PD != nil && s.in.PD.Window.Value >= s.maxTS.Value
+	if windowCovers && !s.isFromMinority() {
 		return
 	}
 	floor := timestampFloor(s.maxTS.Value)
@@ -131,7 +134,10 @@ func (s *stepBuilder) raiseTimestamps() {
 }
 
 // timestampFloor is one second above a timestamp.
-func timestampFloor(ts mvcc.TS) mvcc.TS { return mvcc.TS(ts.Physical()+1000) << 18 }
+func timestampFloor(ts mvcc.TS) mvcc.TS {
+	const millisPerSecond, logicalBits = 1000, 18
+	return mvcc.TS(ts.Physical()+millisPerSecond) << logicalBits
+}
 
 // deleteRecoveringMarker adds the step that deletes the marker snapshot-recovering, if PD has it.
 func (s *stepBuilder) deleteRecoveringMarker() {
@@ -196,7 +202,8 @@ func (s *stepBuilder) endDRAutoSync() {
 // setClusterVersion lets another release of TiKV register. It comes last: PD sets the version again
 // with a new tombstone (tikv/pd release-8.5 server/cluster/cluster.go BuryStoreLocked).
 func (s *stepBuilder) setClusterVersion() {
-	if s.in.Release == "" || s.pd != nil && s.pd.ClusterVersion == s.in.Release {
+	alreadySet := s.pd != nil && s.pd.ClusterVersion == s.in.Release
+	if s.in.Release == "" || alreadySet {
 		return
 	}
 	step := Step{What: "Set PD's cluster version to " + s.in.Release,

@@ -102,9 +102,10 @@ func Short(in Input, repaired ...string) []Step {
 		resume = advice.Say("`resume --pd-url %s --plan %F`", s.url(), repaired[1])
 	}
 	var certificates []advice.Arg
-	for flag := range strings.FieldsSeq(s.program("")) {
+	for flag := range strings.FieldsSeq(s.tlsFlags()) {
 		certificates = append(certificates, advice.Arg{Text: flag})
 	}
+	// The flags follow the first word of the command.
 	resume[0].Command = slices.Insert(resume[0].Command, 1, certificates...)
 	step := Step{What: "Let tikv-repair prepare PD. It tells you when to start TiKV",
 		Commands: []string{resume.String()}, Run: resume}
@@ -149,11 +150,14 @@ func (s *stepBuilder) url() string {
 }
 
 // program returns the name of a program that talks to PD, followed by Certificates if PD uses TLS.
-func (s *stepBuilder) program(name string) string {
+func (s *stepBuilder) program(name string) string { return name + s.tlsFlags() }
+
+// tlsFlags returns Certificates if PD uses TLS, and else "".
+func (s *stepBuilder) tlsFlags() string {
 	if strings.HasPrefix(s.url(), "https:") {
-		name += Certificates
+		return Certificates
 	}
-	return name
+	return ""
 }
 
 // Certificates follows the name of a program that calls PD with TLS.
