@@ -1,7 +1,6 @@
 package problem
 
 import (
-	"cmp"
 	"encoding/json"
 	"regexp"
 	"strings"
@@ -19,25 +18,27 @@ func (j JSON) Brief() string {
 		Reason  string `json:"reason"`
 		Unknown bool   `json:"unknown_records"`
 	}
-	if json.Unmarshal(j.Details, &d) != nil || !parserJargon.MatchString(d.Reason) {
+	if err := json.Unmarshal(j.Details, &d); err != nil {
 		return j.What
 	}
-	cost := ""
-	switch j.Name {
-	case (*WALDamage)(nil).Name():
-		if _, rest, ok := strings.Cut(j.What, d.Reason); ok && d.Unknown {
-			return "the write-ahead log has records that TiKV never writes: the writes after " +
-				"them cannot be read" + rest
-		} else if ok {
-			return "the write-ahead log is damaged or incomplete: the store may lack recent " +
-				"writes" + rest
-		}
-	case (*UnreadableKeys)(nil).Name():
-		cost = "the file is damaged"
-	case (*RaftLogDamage)(nil).Name():
-		cost = "regions of this store may lack log entries"
-	case (*DamagedFile)(nil).Name(), (*UnreadablePart)(nil).Name():
-		cost = "the file is damaged, and not all of it can be read"
+	before, after, found := strings.Cut(j.What, d.Reason)
+	if !found || !parserJargon.MatchString(d.Reason) {
+		return j.What
 	}
-	return strings.Replace(j.What, d.Reason, cmp.Or(cost, d.Reason), 1)
+	switch j.Name {
+	case (*WALDamage)(nil).Name(): // the words before the reason are replaced, too
+		if d.Unknown {
+			return "the write-ahead log has records that TiKV never writes: the writes after " +
+				"them cannot be read" + after
+		}
+		return "the write-ahead log is damaged or incomplete: the store may lack recent " +
+			"writes" + after
+	case (*UnreadableKeys)(nil).Name():
+		return before + "the file is damaged" + after
+	case (*RaftLogDamage)(nil).Name():
+		return before + "regions of this store may lack log entries" + after
+	case (*DamagedFile)(nil).Name(), (*UnreadablePart)(nil).Name():
+		return before + "the file is damaged, and not all of it can be read" + after
+	}
+	return j.What
 }

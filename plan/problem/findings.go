@@ -41,11 +41,14 @@ func ByMend(p Problem) (mend, values bool) {
 		*UnreadableValue, *FoundFile, *UnlistedSST:
 		return true, false
 	case *UnreadablePart:
-		// Another hint is better than mend: to mount a directory, or to restore key.dict. Only the
-		// operator knows whether the raft store, or Titan's files, are lost for good.
 		hint := advice.Text(p.Hint)
-		asks := hint.HasFlag("raft-lost") || hint.HasFlag("titan-dir")
-		return hint == nil || hint.Suggests("mend") && !asks, false
+		if hint == nil {
+			return true, false
+		}
+		// The hint may name a better way than mend, such as to mount a directory. And only the
+		// operator knows whether the raft store, or Titan's files, are lost for good.
+		needsOperator := hint.HasFlag("raft-lost") || hint.HasFlag("titan-dir")
+		return hint.Suggests("mend") && !needsOperator, false
 	case *RegionStart:
 		return len(p.Others) == 0, false
 	case *LostValue:
@@ -184,7 +187,7 @@ func (*RegionTransition) Name() string       { return "region-transition" }
 func (*RegionTransition) Severity() Severity { return Warning }
 func (p *RegionTransition) Where() string    { return atRegion(p.Store, p.Region) }
 
-// RegionStartLine: a region that some TiKV releases would not start, or that panics later.
+// RegionStartLine: a region that some release lines of TiKV would not start, or that panics later.
 type RegionStartLine struct {
 	Store  uint64 `json:"store_id,omitempty"`
 	Region uint64 `json:"region_id"`

@@ -123,7 +123,7 @@ func (p *ClusterOverlap) Severity() Severity {
 	}
 	return Warning
 }
-func (p *ClusterOverlap) Where() string { return atRegion(0, p.Region) }
+func (p *ClusterOverlap) Where() string { return atRegion(noStore, p.Region) }
 
 // RegionDisagree: the descriptors of a region on two stores differ more than their epochs allow.
 type RegionDisagree struct {
@@ -138,4 +138,4 @@ type RegionDisagree struct {
 
 func (*RegionDisagree) Name() string       { return "region-disagree" }
 func (*RegionDisagree) Severity() Severity { return Error }
-func (p *RegionDisagree) Where() string    { return atRegion(0, p.Region) }
+func (p *RegionDisagree) Where() string    { return atRegion(noStore, p.Region) }

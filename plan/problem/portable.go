@@ -27,10 +27,13 @@ func Pack(ps []Problem) []Portable {
 func (p Portable) Unpack() Problem {
 	u := &unpacked{reported: reported{j: p.JSON}}
 	for _, kind := range allKinds {
-		if t := reflect.TypeOf(kind); t.String() == p.Type {
-			if facts := reflect.New(t.Elem()).Interface(); json.Unmarshal(p.Details, facts) == nil {
-				u.facts = facts.(Problem)
-			}
+		t := reflect.TypeOf(kind)
+		if t.String() != p.Type {
+			continue
+		}
+		facts := reflect.New(t.Elem()).Interface()
+		if err := json.Unmarshal(p.Details, facts); err == nil {
+			u.facts = facts.(Problem)
 		}
 	}
 	return u

@@ -3,7 +3,6 @@ package problem
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -13,8 +12,11 @@ import (
 // These problems are about the state of a store that is to be read, rewound or repaired. Each type
 // has the facts of one problem, and texts.txt has its message.
 
+// noStore is the store id of a problem whose store is unknown, or that is about several stores.
+const noStore = 0
+
 func atStore(id uint64) string {
-	if id == 0 {
+	if id == noStore {
 		return ""
 	}
 	return fmt.Sprintf("store %d", id)
@@ -22,7 +24,7 @@ func atStore(id uint64) string {
 
 func atRegion(store, region uint64) string {
 	s := fmt.Sprintf("region %d", region)
-	if store != 0 {
+	if store != noStore {
 		s = atStore(store) + ", " + s
 	}
 	return s
@@ -231,7 +233,7 @@ type BadRecord struct {
 func (*BadRecord) Name() string       { return "bad-record" }
 func (*BadRecord) Severity() Severity { return Fatal }
 func (p *BadRecord) Where() string {
-	return strings.TrimPrefix(atStore(p.Store)+", column family "+p.CF+", key "+p.Key, ", ")
+	return joinPlace(atStore(p.Store), "column family "+p.CF, "key "+p.Key)
 }
 
 // MissingValue: a version that is visible has no value.
@@ -253,7 +255,7 @@ func (p *MissingValue) Severity() Severity {
 	return Warning
 }
 func (p *MissingValue) Where() string {
-	return strings.TrimPrefix(atStore(p.Store)+", key "+p.Key, ", ")
+	return joinPlace(atStore(p.Store), "key "+p.Key)
 }
 
 // PendingFile: TiKV would ingest a received snapshot or an uploaded SST after the rewind.

@@ -97,13 +97,17 @@ func WrongRecord(p Problem) (user []byte, ok bool) {
 	if p.Name() != (*TimestampOrder)(nil).Name() {
 		return nil, false
 	}
-	var x TimestampOrder
+	// A problem from a report has its facts only as JSON.
 	b, err := json.Marshal(p)
-	if err == nil {
-		err = json.Unmarshal(b, &x)
+	if err != nil {
+		return nil, false
 	}
-	user, bad := hex.DecodeString(x.Key)
-	return user, err == nil && bad == nil
+	var facts TimestampOrder
+	if err := json.Unmarshal(b, &facts); err != nil {
+		return nil, false
+	}
+	user, err = hex.DecodeString(facts.Key)
+	return user, err == nil
 }
 
 // StaleLock: a key has a lock, and the commit record of the same transaction.
@@ -138,7 +142,7 @@ func (*StrayKeys) Name() string       { return "stray-keys" }
 func (*StrayKeys) Severity() Severity { return Warning }
 func (p *StrayKeys) Where() string    { return joinPlace(atStore(p.Store), inCF(p.CF)) }
 
-// Raw tells whether the keys are where a RawKV client writes.
+// Raw tells whether the keys are where a RawKV client writes. 7A is the prefix of all data keys.
 func (p *StrayKeys) Raw() bool { return p.CF == "default" && strings.HasPrefix(p.First, "7A") }
 
 // OutsideData: records between the regions of the store.

@@ -25,7 +25,7 @@ type Replicas struct {
 }
 
 // Where is part of Problem.
-func (r Replicas) Where() string { return atRegion(0, r.Region) }
+func (r Replicas) Where() string { return atRegion(noStore, r.Region) }
 
 // How lists the differences.
 func (r Replicas) How() string {

@@ -41,6 +41,7 @@ func (p *RowLoss) Where() string    { return atStore(p.Store) }
 
 // Hint says what may be wrong with T.
 func (p *RowLoss) Hint() string {
+	// The operator may have typed a Unix time. Each range has the years from 1973 to 2286.
 	var unix time.Time
 	switch n := int64(p.T); {
 	case n >= 1e8 && n < 1e10:

@@ -13,9 +13,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
-// texts has the words of each problem, as the tool prints them: its name, what is wrong, and the
-// next step. Lines are joined. An entry without a next step is a part of others. A next step has
-// its commands and flags between backticks, as in advice.Say.
+// texts has an entry for each problem, with empty lines between the entries. An entry has the name
+// on its first line, then the message, and then "next: " and the next step. A line break in these
+// two counts as a space. A next step has its commands and flags between backticks, as in
+// advice.Say. An entry without a next step is a template that other entries include.
 //
 //go:embed texts.txt
 var texts string
