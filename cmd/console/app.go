@@ -117,8 +117,9 @@ type App struct {
 
 // New returns an App without commands. Its FS counts bytes, and refuses to work after Ctrl-C.
 func New(e Env) *App {
-	a := &App{Env: e, Flags: new(Flags), Log: &logger{now: e.Now}, screen: &screen{err: e.Stderr},
-		ctx: context.Background(), stopProgress: func() {}}
+	a := &App{Env: e, Flags: new(Flags), Log: &logger{now: e.Now},
+		screen: &screen{stderr: e.Stderr},
+		ctx:    context.Background(), stopProgress: func() {}}
 	a.pulse = progress.NewPulse(e.Now, a.interruptError)
 	a.Temp = e.FS.PathJoin(e.TempDir, "tikv-repair-"+rand.Text())
 	a.disk, a.Over = e.FS, a.pulse.Watch
@@ -222,42 +223,11 @@ func (a *App) Run(ctx context.Context, args []string) int {
 	args, err := a.joinLists(args)
 	a.Args, a.ctx = args, ctx
 	if err == nil {
-		a.Root.SetArgs(args)
-		err = a.Root.ExecuteContext(ctx)
-		// flush prints the queued result, and leaves room on the screen for the error.
-		err = a.endSessions(cmp.Or(err, a.flush(a.errorLines(cmp.Or(err, a.failed)))))
-		a.printHiddenDamage()
-		if a.Hosts.Close != nil {
-			a.Hosts.Close()
-		}
+		err = a.execute(ctx, args)
 	}
-	// Most runs make no temporary directory. If its place cannot be read, this run has made none.
-	if ok, e := base.Exists(a.disk, a.Temp); e == nil && ok {
-		if e := a.disk.RemoveAll(a.Temp); e != nil && err == nil {
-			err = base.IO("remove", a.Temp, e)
-		}
-	}
+	removeErr := a.removeTemp()
 	a.stopProgress()
-	// Choose the error with which the run ends.
-	if err == nil {
-		err = a.failed
-	}
-	if a.Judge != nil {
-		err = a.Judge(err)
-	}
-	if err != nil && !a.parsed && ExitStatus(err) == exitBug {
-		// Errors of cobra and pflag are about the command line.
-		err = &base.Error{Class: base.ErrUsage, Op: "usage", Reason: err.Error(),
-			Advice: a.nextCommand(err)}
-	}
-	unclassified := !errors.As(err, new(*base.Error))
-	hidesInterrupt := a.pulse.Refused() && ExitStatus(err) != exitInterrupted
-	if hidesInterrupt || unclassified && errors.Is(err, context.Canceled) {
-		// After Ctrl-C, file operations fail. The command may report this as another error, or as a
-		// problem in a file.
-		err = &base.Error{Class: base.ErrInterrupted, Op: "interrupted", Err: err,
-			Advice: base.Advice(err)}
-	}
+	err = a.finalError(cmp.Or(err, removeErr, a.failed))
 	status := ExitStatus(err)
 	if errors.Is(err, syscall.EPIPE) { // nobody reads any more
 		err, status = nil, 128+int(syscall.SIGPIPE)
@@ -279,6 +249,50 @@ func (a *App) Run(ctx context.Context, args []string) int {
 		}
 	}
 	return status
+}
+
+// execute runs the command. Even if that fails, it prints the queued result, and ends the sessions.
+func (a *App) execute(ctx context.Context, args []string) error {
+	a.Root.SetArgs(args)
+	commandErr := a.Root.ExecuteContext(ctx)
+	linesForError := a.errorLines(cmp.Or(commandErr, a.failed))
+	printErr := a.flush(linesForError)
+	err := a.endSessions(cmp.Or(commandErr, printErr))
+	a.printHiddenDamage()
+	if a.Hosts.Close != nil {
+		a.Hosts.Close()
+	}
+	return err
+}
+
+// removeTemp deletes the temporary directory of the run, if there is one.
+func (a *App) removeTemp() error {
+	exists, err := base.Exists(a.disk, a.Temp)
+	if err != nil || !exists {
+		return nil // if its place cannot be read, this run has made none
+	}
+	return base.IO("remove", a.Temp, a.disk.RemoveAll(a.Temp))
+}
+
+// finalError returns the error with which the run ends. err is its first error; it may be nil.
+func (a *App) finalError(err error) error {
+	if a.Judge != nil {
+		err = a.Judge(err)
+	}
+	if err != nil && !a.parsed && ExitStatus(err) == exitBug {
+		// Errors of cobra and pflag are about the command line.
+		err = &base.Error{Class: base.ErrUsage, Op: "usage", Reason: err.Error(),
+			Advice: a.nextCommand(err)}
+	}
+	isBareCancel := !errors.As(err, new(*base.Error)) && errors.Is(err, context.Canceled)
+	// After Ctrl-C, file operations fail. The command may report this as another error, or as a
+	// problem in a file.
+	hidesInterrupt := a.pulse.Refused() && ExitStatus(err) != exitInterrupted
+	if hidesInterrupt || isBareCancel {
+		return &base.Error{Class: base.ErrInterrupted, Op: "interrupted", Err: err,
+			Advice: base.Advice(err)}
+	}
+	return err
 }
 
 // Say prints a message on standard error, unless --quiet is set, and writes it into the log.

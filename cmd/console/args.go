@@ -55,10 +55,9 @@ func (a *App) joinLists(args []string) ([]string, error) {
 		}
 		for ; isList(f) && len(args) > 0 && a.mayBeValue(args[0]); args = args[1:] {
 			next := args[0]
-			// The list continues at a comma, and while its bracket is open.
-			continues := strings.HasSuffix(list, ",") || strings.HasPrefix(next, ",") ||
-				(strings.HasPrefix(list, "[") && !strings.Contains(list, "]"))
-			if !continues {
+			atComma := strings.HasSuffix(list, ",") || strings.HasPrefix(next, ",")
+			inBrackets := strings.HasPrefix(list, "[") && !strings.Contains(list, "]")
+			if !atComma && !inBrackets { // the list has ended
 				if bareID.MatchString(next) {
 					return nil, Usagef("%s is no directory: if it is a value of --%s, "+
 						"write --%[2]s %s,%[1]s", next, name, strings.Join(SplitList(list), ","))

@@ -21,7 +21,8 @@ func (a *App) Ask(question string, yes bool) (bool, error) {
 			Reason: "standard input is not a terminal; nothing was written",
 			Advice: advice.Say("run the same command with `--yes`")}
 	}
-	if err := a.flush(1); err != nil {
+	const promptLines = 1
+	if err := a.flush(promptLines); err != nil {
 		return false, err
 	}
 	a.screen.setAsking(true)

@@ -20,7 +20,8 @@ func escapeExcept(s, kept string) string {
 	for i := 0; i < len(s); {
 		r, n := utf8.DecodeRuneInString(s[i:])
 		invalid := r == utf8.RuneError && n == 1
-		if invalid || advice.IsControl(r) && !strings.ContainsRune(kept, r) {
+		unwantedControl := advice.IsControl(r) && !strings.ContainsRune(kept, r)
+		if invalid || unwantedControl {
 			b.WriteString(s[done:i])
 			done = i + n
 			if invalid || r < ' ' {

@@ -26,7 +26,7 @@ type FarStores interface {
 // beginRequest tells a far end how the control host reaches it, and gives it its flags.
 type beginRequest struct {
 	At      remote.Address
-	Carried []advice.Arg // see Hosts.carried
+	Carried []advice.Arg // see Hosts.carriedFlags
 	Flags   []string
 }
 
@@ -65,29 +65,37 @@ func ServeFar(ctx context.Context, e Env, add func(*App), pipes io.ReadWriteClos
 // It leaves the progress and the error of the run to the control host.
 func (f *farEnd) begin(_ context.Context, b beginRequest) (ask.None, error) {
 	a, s := f.app, f.server
-	ready, end, ended := make(chan struct{}), make(chan struct{}), make(chan error, 1)
-	var failed error
-	a.progress, a.Hosts.runErr, a.Hosts.notes, a.Hosts.origin = "none", &failed, s.Notes(), &b
+	// The run is a command that only sets the store up, and then waits for the end of the session.
+	ready := make(chan struct{})       // closed when the store can answer
+	sessionOver := make(chan struct{}) // closed to let the command return
+	runResult := make(chan error, 1)   // gets runErr when Run has returned
+	var runErr error
+	a.progress = "none"
+	a.Hosts.runErr = &runErr // Run stores its error here, and does not print it
+	a.Hosts.notes, a.Hosts.origin = s.Notes(), &b
 	a.Hosts.Stores.AddFlags(a.Root.Flags())
 	a.Root.RunE = func(*cobra.Command, []string) error {
 		s.Show(a.pulse.Sign)
-		s.Defer(func() error { close(end); return <-ended })
+		s.Defer(func() error {
+			close(sessionOver)
+			return <-runResult
+		})
 		at := a.Hosts.Stores.Local(b.At.Dir)
 		s.Defer(at.Close)
 		at.Attach(f)
 		f.at.Store(at)
 		close(ready)
-		<-end
+		<-sessionOver
 		return nil
 	}
 	go func() {
 		a.Run(s.Context(), b.Flags)
-		ended <- failed
+		runResult <- runErr
 	}()
 	select {
 	case <-ready:
 		return ask.None{}, nil
-	case err := <-ended:
+	case err := <-runResult: // the run has ended before its command, as with a wrong flag
 		return ask.None{}, err
 	}
 }
@@ -95,7 +103,8 @@ func (f *farEnd) begin(_ context.Context, b beginRequest) (ask.None, error) {
 // end frees the locks, and returns the error of the far end's own run. failed is the error of the
 // control host. If App.Judge replaces that error, judged is the replacement.
 func (f *farEnd) end(_ context.Context, failed *base.Portable) (judged *base.Portable, _ error) {
-	if a, err := f.app, failed.Unpack(); err != nil && a.Judge != nil {
+	a := f.app
+	if err := failed.Unpack(); err != nil && a.Judge != nil {
 		if replaced := a.Judge(err); replaced != err {
 			judged = base.Pack(replaced)
 		}

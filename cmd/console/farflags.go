@@ -43,7 +43,8 @@ func (f typedFlag) isPathOnStoreHost() bool {
 
 // argsFor returns the flag for the far end of s; nothing if it names a path on another host.
 func (f typedFlag) argsFor(s *remote.Session) []string {
-	if at := remote.Parse(f.value); f.isPathOnStoreHost() && f.value != "" {
+	if f.isPathOnStoreHost() && f.value != "" {
+		at := remote.Parse(f.value)
 		if at.Remote() && at.Host != s.Host {
 			return nil
 		}
@@ -62,8 +63,8 @@ func (h *Hosts) lookInFolders(s *remote.Session) (paths []string) {
 	return paths
 }
 
-// descriptor matches the names of a process for its own open files.
-var descriptor = regexp.MustCompile(`^/(dev/stdin$|dev/fd/|proc/self/fd/)`)
+// fdPath matches the names of a process for its own open files, such as those of <(…).
+var fdPath = regexp.MustCompile(`^/(dev/stdin$|dev/fd/|proc/self/fd/)`)
 
 // checkFlagHosts refuses a path on a host that has none of the command's directories, and a pipe of
 // this machine as a file of a host.
@@ -81,22 +82,27 @@ func (a *App) checkFlagHosts(args []string) error {
 		place, _ := Place(arg) // the command reports the error
 		return remote.Parse(place).Remote()
 	})
-	a.Hosts.farStores = far
+	a.Hosts.hasRemoteStore = far
 	for _, f := range a.Hosts.typed {
-		// descriptor matches the path of a file descriptor, which a shell passes for <(…).
-		if f.isPathOnStoreHost() && far && descriptor.MatchString(remote.Parse(f.value).Dir) {
+		if !f.isPathOnStoreHost() {
+			continue
+		}
+		if far && fdPath.MatchString(remote.Parse(f.value).Dir) {
 			return &base.Error{Class: base.ErrUsage, Op: "usage",
 				Reason: fmt.Sprintf("--%s %s: this path is looked for on the host of the store, "+
 					"so it cannot be a pipe of this machine", f.Name, f.value),
 				Advice: advice.Words("name a file on that host")}
 		}
-		if !f.isPathOnStoreHost() || deployed {
+		if deployed {
 			continue
 		}
 		place, err := Place(f.value)
+		if err != nil {
+			continue
+		}
 		at := remote.Parse(place)
-		if err == nil && at.Remote() && !slices.ContainsFunc(args,
-			func(arg string) bool { return remote.Parse(arg).Host == at.Host }) {
+		onSameHost := func(arg string) bool { return remote.Parse(arg).Host == at.Host }
+		if at.Remote() && !slices.ContainsFunc(args, onSameHost) {
 			return Usagef("--%s %s: this flag names a path on the host of the store, and no store "+
 				"is on %s", f.Name, f.value, at.Host)
 		}

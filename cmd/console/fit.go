@@ -52,16 +52,18 @@ func (d *Doc) List(n, limit int, add func(d *Doc, i int)) {
 		}
 		if shown < n {
 			d.Brief().Line("%s", andMore(n-shown))
-			d.add(detail{true, &Doc{blocks: []block{fittedPart(func(d *Doc, _ int) {
+			// Fit builds the other entries only if they are printed.
+			d.Verbose().Fit(func(d *Doc, _ int) {
 				for i := shown; i < n; i++ {
 					add(d, i)
 				}
-			})}}})
+			})
 		}
 	})
 }
 
-// shownCount returns how many of n entries a list with this limit shows.
+// shownCount returns how many of n entries a list with this limit shows. The limit shrinks with
+// the room. A list never hides just one entry, because "and 1 more" takes a line, too.
 func shownCount(n, limit, room int) int {
 	if shown := max(limit*room/Roomy, 1); shown+1 < n {
 		return shown
@@ -109,9 +111,12 @@ var quotedCommand = regexp.MustCompile(`(?:^|: )((?:tikv-repair|tikv-ctl|pd-ctl|
 // joinClauses joins the words of each clause that fits into a line. Lines then break between
 // clauses, and grep still finds a phrase.
 func joinClauses(words []word, width int) (out []word) {
-	for from, i := 0, 0; i < len(words); i++ {
-		if t := words[i].text; i+1 < len(words) && !strings.HasSuffix(t, ";") &&
-			!strings.HasSuffix(t, ":") && !strings.HasSuffix(t, ".") {
+	from := 0 // the first word of the clause
+	for i := range words {
+		t := words[i].text
+		endsClause := i == len(words)-1 ||
+			strings.HasSuffix(t, ";") || strings.HasSuffix(t, ":") || strings.HasSuffix(t, ".")
+		if !endsClause {
 			continue
 		}
 		clause := words[from]

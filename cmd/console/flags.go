@@ -65,7 +65,9 @@ func SplitList(text string) []string {
 	// The added comma ends the last value, even if a backquote is still open.
 	for i, r := range text + "," {
 		divides := unicode.IsSpace(r) || strings.ContainsRune(",;\"'，、", r)
-		inName = inName != (r == '`') // each backquote opens or closes a name
+		if r == '`' {
+			inName = !inName
+		}
 		if (divides && !inName) || i == len(text) {
 			if i > start {
 				values = append(values, text[start:i])
@@ -113,7 +115,8 @@ func DirArgs(many bool) cobra.PositionalArgs {
 				return err
 			}
 		}
-		if cmd.Flag("dry-run") == nil { // only a repair locks a store against itself
+		// A repair locks its stores, so a store that is given twice would seem to be in use.
+		if isRepair := cmd.Flag("dry-run") != nil; !isRepair {
 			return nil
 		}
 		return checkDistinctDirs(args)

@@ -81,7 +81,8 @@ func helpText(cmd *cobra.Command, all bool) string {
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	flags.SortFlags = false
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
-		if all || cmd.HasParent() && !slices.Contains(rareFlags, f.Name) {
+		inShortHelp := cmd.HasParent() && !slices.Contains(rareFlags, f.Name)
+		if all || inShortHelp {
 			flags.AddFlag(f)
 		}
 	})
@@ -104,11 +105,12 @@ func helpText(cmd *cobra.Command, all bool) string {
 			"Completion for the shell:  tikv-repair completion bash --help\n")
 	}
 	// Add the paragraphs of the description. Only a command in a group has a limit of lines.
+	limited := !all && cmd.GroupID != ""
 	text := cmd.Short + ".\n"
 	for part := range strings.SplitSeq(strings.TrimSpace(cmd.Long), "\n\n") {
 		longer := text + "\n" + part + "\n"
-		if part == "" || !all && cmd.GroupID != "" &&
-			strings.Count(longer+b.String(), "\n") > helpLines {
+		tooLong := limited && strings.Count(longer+b.String(), "\n") > helpLines
+		if part == "" || tooLong {
 			break
 		}
 		text = longer

@@ -78,8 +78,8 @@ type Hosts struct {
 	flags *pflag.FlagSet
 	// typed are the flags of the command line, in its order. App.begin sets them.
 	typed []typedFlag
-	// farStores: the command line has a store on another host. checkFlagHosts sets it.
-	farStores bool
+	// hasRemoteStore: the command line has a store on another host. checkFlagHosts sets it.
+	hasRemoteStore bool
 
 	// origin is the request that has started this far end, and notes carries messages to the
 	// control host. farEnd.begin sets both; on the control host they are nil.
@@ -189,8 +189,9 @@ func (a *App) TryReach(args []string) []Store {
 	a.refuseAliases(args, links)
 	stores := make([]Store, len(args))
 	for i, l := range links {
-		stores[i] = (Store{Name: args[i], Dir: args[i]})
-		if l != nil {
+		if l == nil {
+			stores[i] = Store{Name: args[i], Dir: args[i]}
+		} else {
 			l.name = l.String()
 			stores[i] = Store{l.name, l.Dir, l.Session, l.err}
 		}
@@ -214,8 +215,8 @@ func (a *App) refuseAliases(args []string, links []*link) {
 		if l == nil || l.err != nil || l.DirID == "" {
 			continue
 		}
-		if first := cmp.Or(names[l.DirID], l.String()); first == l.String() {
-			names[l.DirID] = first
+		if first := names[l.DirID]; first == "" || first == l.String() {
+			names[l.DirID] = l.String()
 		} else {
 			l.err = &base.Error{Class: base.ErrUsage, Op: "usage",
 				Reason: fmt.Sprintf("%s and %s are two names of one directory", first, l),
@@ -225,7 +226,7 @@ func (a *App) refuseAliases(args []string, links []*link) {
 }
 
 // beginFar starts a far end.
-func (a *App) beginFar(s *remote.Session, stores int) error {
+func (a *App) beginFar(s *remote.Session, storesOnHost int) error {
 	if err := s.Open(a.ctx); err != nil {
 		return err
 	}
@@ -233,7 +234,7 @@ func (a *App) beginFar(s *remote.Session, stores int) error {
 		a.Warn("%s belongs to another user (%s): if its files cannot be opened, log in as their "+
 			"owner or as root, or allow sudo without a password", s, s.NoSudo)
 	}
-	return askBegin.Do(a.ctx, ask.Remote(s), a.newBeginRequest(s, stores))
+	return askBegin.Do(a.ctx, ask.Remote(s), a.newBeginRequest(s, storesOnHost))
 }
 
 // storeFlags are the flags that a far end gets, besides those that name a path on its host.

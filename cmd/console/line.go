@@ -41,9 +41,10 @@ func WithT(args []string, value string) advice.Text {
 		case a == "--":
 			return Line(slices.Concat(out, flag, args[i:]))
 		case a == "--to-ts":
-			i++
-		case !strings.HasPrefix(a, "--to-ts=") && a != "--yes" && a != "-y" &&
-			a != "--force=torn-transactions":
+			i++ // drop its value, too
+		case strings.HasPrefix(a, "--to-ts="), a == "--yes", a == "-y",
+			a == "--force=torn-transactions": // dropped
+		default:
 			out = append(out, a)
 		}
 	}

@@ -27,7 +27,7 @@ type note struct {
 func (a *App) Repeat(kind string, limit int, warning bool, text string) {
 	n := note{Text: text, Kind: kind, Limit: limit, Warning: warning}
 	if a.Hosts.notes != nil {
-		_ = sendNote(a.Hosts.notes, n) // it is kept in memory
+		_ = sendNote(a.Hosts.notes, n) // this is a far end, whose notes are a buffer in memory
 	} else {
 		a.repeat(n)
 	}
@@ -68,7 +68,7 @@ func (a *App) SayDamage(p problem.JSON) {
 		if p.Advice != nil {
 			p.Advice = a.Spell(p.Advice) // only this end knows the host of its directories
 		}
-		_ = sendNote(a.Hosts.notes, note{Damage: &p}) // it is kept in memory
+		_ = sendNote(a.Hosts.notes, note{Damage: &p}) // notes is a buffer in memory
 	} else {
 		a.sayDamage("", p)
 	}

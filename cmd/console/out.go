@@ -132,7 +132,10 @@ func (a *App) OutputDoc(v any, d *Doc) error {
 // queueResult keeps d for the next flush, after it has printed an earlier result. The writer of
 // Record gets d at once.
 func (a *App) queueResult(d *Doc) error {
-	if err := cmp.Or(a.checkNotInterrupted(), a.flush(0)); err != nil {
+	interruptErr := a.checkNotInterrupted()
+	const noFreeLines = 0
+	flushErr := a.flush(noFreeLines)
+	if err := cmp.Or(interruptErr, flushErr); err != nil {
 		return err
 	}
 	if next := d.next(); next != nil {
@@ -156,7 +159,8 @@ func (a *App) flush(free int) error {
 	if d == nil {
 		return nil
 	}
-	return base.IO("write", "the output", a.write(a.Stdout, d, a.limitToScreen(a.Format(), free)))
+	err := a.write(a.Stdout, d, a.limitToScreen(a.Format(), free))
+	return base.IO("write", "the output", err)
 }
 
 // limitToScreen limits f to the unused lines of the screen, less free lines. However many messages
@@ -179,7 +183,7 @@ func (a *App) PrintDoc(d *Doc) error {
 
 // ShowDoc prints a preview: on standard output, unless that is for JSON. A new screen follows.
 func (a *App) ShowDoc(d *Doc) {
-	// If nobody reads, to print the result fails, too.
+	// Write errors are dropped here. If nobody reads the output, printing the result fails later.
 	_ = a.flush(0)
 	switch f := a.limitToScreen(a.Format(), verdictLines); {
 	case a.Quiet:
@@ -194,7 +198,9 @@ func (a *App) ShowDoc(d *Doc) {
 
 // putDoc prints d, and copies it to the writer of Record.
 func (a *App) putDoc(w io.Writer, d *Doc, f Format) error {
-	return cmp.Or(a.write(w, d, f), a.copyDoc(w, d, f))
+	writeErr := a.write(w, d, f)
+	copyErr := a.copyDoc(w, d, f)
+	return cmp.Or(writeErr, copyErr)
 }
 
 // write prints d, and counts its lines. The writer of Record gets no copy.

@@ -21,7 +21,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	_ "github.com/tikv-repair/tikv-repair/internal/smallpages" // see limit
+	_ "github.com/tikv-repair/tikv-repair/internal/smallpages" // saves memory
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
@@ -81,7 +81,9 @@ func limitProcess(threads int, memory int64) {
 	}
 	// The code and the constants of the program take up to 34 MiB, depending on the kernel. While
 	// garbage is collected, the heap grows by a few percent above its limit.
-	debug.SetMemoryLimit(max(memory-memory/32-40<<20, memory/3))
+	const forProgram = 40 << 20
+	forGrowth := memory / 32
+	debug.SetMemoryLimit(max(memory-forGrowth-forProgram, memory/3))
 	if memory <= 128<<20 {
 		base.ReleaseCode()
 	}
@@ -95,7 +97,7 @@ func addSpareThreads() {
 	}
 }
 
-// keepTerminal returns a function that gives the terminal behind in its present settings again.
+// keepTerminal returns a function that restores the present settings of in, if in is a terminal.
 func keepTerminal(in io.Reader) (restore func()) {
 	if f, ok := in.(*os.File); ok {
 		if state, err := term.GetState(int(f.Fd())); err == nil {

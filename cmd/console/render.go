@@ -27,11 +27,12 @@ type Format struct {
 type style string
 
 const (
-	bold   style = "\x1b[1m"
-	red    style = "\x1b[31m"
-	green  style = "\x1b[32m"
-	yellow style = "\x1b[33m"
-	cyan   style = "\x1b[36m"
+	unstyled style = ""
+	bold     style = "\x1b[1m"
+	red      style = "\x1b[31m"
+	green    style = "\x1b[32m"
+	yellow   style = "\x1b[33m"
+	cyan     style = "\x1b[36m"
 )
 
 var (
@@ -44,14 +45,21 @@ var (
 // problemsShown is the number of problems of one name that are shown without --verbose.
 const problemsShown = 3
 
+const (
+	// messageHang is the indent of the further lines of a message or a problem.
+	messageHang = 2
+	// A long word or cell is shortened, so that this many columns remain for the rest of its line.
+	wordMargin, cellMargin = 40, 10
+)
+
 // renderer turns a Doc into text. Doc.Text makes a new one for each attempt to fit the screen.
 type renderer struct {
 	Format
 	out strings.Builder
 	// indent begins each line. A section extends it while its body is written.
-	indent string
-	gap    bool // an empty line is due
-	labels int  // width of the labels in the current list
+	indent     string
+	gap        bool // an empty line is due
+	labelWidth int  // width of the labels in the current list
 	// room is the level of detail of this attempt, from Roomy down to 0.
 	room int
 	// data is Doc.Data: no word may be shortened.
@@ -83,19 +91,27 @@ func (r *renderer) visibleBlocks(d *Doc) (out []block) {
 // labels, so that their texts begin in one column.
 func (r *renderer) writeDoc(d *Doc) {
 	blocks := r.visibleBlocks(d)
-	for i, end := 0, 0; i < len(blocks); i++ {
-		if i >= end {
-			r.labels = 0
-			for end = i; end < len(blocks); end++ {
-				it, ok := blocks[end].(item)
-				if !ok {
-					break
-				}
-				r.labels = max(r.labels, columnsOf(Escape(it.label)))
-			}
+	measured := 0 // the items before this index are measured
+	for i, b := range blocks {
+		if i >= measured {
+			count, width := leadingItems(blocks[i:])
+			measured, r.labelWidth = i+count, width
 		}
-		blocks[i].render(r)
+		b.render(r)
 	}
+}
+
+// leadingItems counts the items at the start of blocks, and measures their widest label.
+func leadingItems(blocks []block) (count, labelWidth int) {
+	for _, b := range blocks {
+		it, ok := b.(item)
+		if !ok {
+			break
+		}
+		count++
+		labelWidth = max(labelWidth, columnsOf(Escape(it.label)))
+	}
+	return count, labelWidth
 }
 
 func (r *renderer) writeLine(s string) {
@@ -115,11 +131,9 @@ func (r *renderer) paint(st style, s string) string {
 
 func columnsOf(s string) int { return utf8.RuneCountInString(s) }
 
-// writeWrapped writes head, which is width columns wide, and then t. It breaks lines between words,
-// but never inside a command. Further lines are indented by hang.
-func (r *renderer) writeWrapped(head string, width, hang int, t advice.Text, st style) {
-	// First cut t into words, which no line break divides. glue extends the last word, and split
-	// begins a new word at each space.
+// splitWords cuts t into words, which no line break divides. A command counts as one word.
+func (r *renderer) splitWords(t advice.Text) []word {
+	// glue extends the last word, and split begins a new word at each space.
 	words := []word{{}}
 	glue := func(s string, st style) {
 		w := &words[len(words)-1]
@@ -133,7 +147,7 @@ func (r *renderer) writeWrapped(head string, width, hang int, t advice.Text, st 
 				}
 				words[len(words)-1].spaces++
 			}
-			glue(r.shortenWord(s, 40), "")
+			glue(r.shortenWord(s, wordMargin), unstyled)
 		}
 	}
 	for _, p := range r.spell(t) {
@@ -141,13 +155,21 @@ func (r *renderer) writeWrapped(head string, width, hang int, t advice.Text, st 
 		if p.Words == "" { // a command, or flags
 			glue(text, cyan)
 		} else if at := quotedCommand.FindStringSubmatchIndex(text); at != nil && !r.Terminal {
-			split(text[:at[2]])
-			glue(text[at[2]:at[3]], "")
-			split(text[at[3]:])
+			commandStart, commandEnd := at[2], at[3]
+			split(text[:commandStart])
+			glue(text[commandStart:commandEnd], unstyled)
+			split(text[commandEnd:])
 		} else {
 			split(text)
 		}
 	}
+	return words
+}
+
+// writeWrapped writes head, which is width columns wide, and then t. It breaks lines between words,
+// but never inside a command. Further lines are indented by hang.
+func (r *renderer) writeWrapped(head string, width, hang int, t advice.Text, st style) {
+	words := r.splitWords(t)
 	// In a file or a pipe, break between clauses, so that grep still finds a phrase.
 	if !r.Terminal && r.Width > 0 {
 		words = joinClauses(words, r.Width-len(r.indent)-max(width, hang))
@@ -155,10 +177,12 @@ func (r *renderer) writeWrapped(head string, width, hang int, t advice.Text, st 
 	// Then fill the lines. The prompt "$" stays on the line of its command.
 	body := ""
 	for _, w := range words {
-		if body != "" && body != "$" && w.text != "" && r.Width > 0 &&
-			len(r.indent)+width+w.spaces+w.width > r.Width {
+		mayBreak := body != "" && body != "$" && w.text != ""
+		overflows := r.Width > 0 && len(r.indent)+width+w.spaces+w.width > r.Width
+		if mayBreak && overflows {
 			r.writeLine(head + r.paint(st, body))
-			head, body, width, w.spaces = strings.Repeat(" ", hang), "", hang, 0
+			head, width = strings.Repeat(" ", hang), hang
+			body, w.spaces = "", 0
 		}
 		body += strings.Repeat(" ", w.spaces) + w.text
 		width += w.spaces + w.width
@@ -181,7 +205,7 @@ func (r *renderer) writeLines(head string, width, hang int, text string) {
 		if r.Width == 0 || width+columnsOf(l) <= r.Width || strings.HasPrefix(l, " ") {
 			r.writeLine(head + Escape(l))
 		} else {
-			r.writeWrapped(head, width, hang, advice.Words(l), "")
+			r.writeWrapped(head, width, hang, advice.Words(l), unstyled)
 		}
 		head, width = "", 0
 	}
@@ -191,7 +215,7 @@ func (gap) render(r *renderer)          { r.gap = true }
 func (p detail) render(r *renderer)     { r.writeDoc(&Doc{blocks: []block{p}}) }
 func (p fittedPart) render(r *renderer) { r.writeDoc(&Doc{blocks: []block{p}}) }
 func (l result) render(r *renderer)     { r.results = append(r.results, line(l)) }
-func (m remark) render(r *renderer)     { r.writeLines("", 0, 2, string(m)) }
+func (m remark) render(r *renderer)     { r.writeLines("", 0, messageHang, string(m)) }
 func (l line) render(r *renderer)       { r.writeWrapped("", 0, 0, l.text, l.style) }
 
 func (v verbatim) render(r *renderer) {
@@ -201,14 +225,12 @@ func (v verbatim) render(r *renderer) {
 }
 
 func (it item) render(r *renderer) {
-	label, width := Escape(it.label), r.labels
-	width += 2
-	if r.labels <= 1 {
-		width = 2 // a sign
+	label, width := Escape(it.label), r.labelWidth+2
+	if r.labelWidth <= 1 {
+		width = len("+ ") // a label of one character gets only one space
 	}
-	r.writeWrapped(r.paint(it.style, label)+strings.Repeat(" ", width-columnsOf(label)), width,
-		width,
-		it.text, "")
+	head := r.paint(it.style, label) + strings.Repeat(" ", width-columnsOf(label))
+	r.writeWrapped(head, width, width, it.text, unstyled)
 }
 
 func (s section) render(r *renderer) {
@@ -227,7 +249,8 @@ func (ps problems) render(r *renderer) {
 	count, hidden := map[string]int{}, []string(nil)
 	limit := max(problemsShown*r.room/Roomy, 1)
 	for _, p := range ps.list {
-		if count[p.Name]++; count[p.Name] > limit && !r.Verbose {
+		count[p.Name]++
+		if count[p.Name] > limit && !r.Verbose {
 			if count[p.Name] == limit+1 {
 				hidden = append(hidden, p.Name)
 			}
@@ -242,12 +265,12 @@ func (ps problems) render(r *renderer) {
 		}
 		severity := p.Severity.String()
 		painted := r.paint(severityStyles[p.Severity], severity)
-		r.writeWrapped(painted, len(severity), 2, advice.Words(head), "")
+		r.writeWrapped(painted, len(severity), messageHang, advice.Words(head), unstyled)
 		what := p.What
 		if !r.Verbose {
 			what = p.Brief()
 		}
-		r.writeWrapped("  ", 2, 2, advice.Words(what), "")
+		r.writeWrapped("  ", messageHang, messageHang, advice.Words(what), unstyled)
 		nextStep(next).render(r)
 	}
 	for _, name := range hidden {
@@ -261,7 +284,7 @@ func moreProblems(n int, name string) string {
 
 func (m message) render(r *renderer) {
 	head := r.paint(severityStyles[m.severity], m.severity.String()) + ": "
-	r.writeLines(head, len(m.severity.String())+2, 2, m.text)
+	r.writeLines(head, len(m.severity.String())+len(": "), messageHang, m.text)
 }
 
 func (n nextStep) render(r *renderer) {
@@ -275,7 +298,7 @@ func (n nextStep) render(r *renderer) {
 			r.writeLines(head, len(head), len(head), text)
 			return
 		}
-		r.writeWrapped(head, len(head), len(head), t, "")
+		r.writeWrapped(head, len(head), len(head), t, unstyled)
 	}
 }
 
@@ -342,4 +365,4 @@ func (t *Table) render(r *renderer) {
 	}
 }
 
-func (r *renderer) cell(s string) string { return r.shortenWord(Escape(s), 10) }
+func (r *renderer) cell(s string) string { return r.shortenWord(Escape(s), cellMargin) }

@@ -13,12 +13,12 @@ import (
 // screen keeps the progress bar and all other output apart. Lines come from several goroutines, and
 // on a terminal the bar must be erased before another line is written.
 type screen struct {
-	mu    sync.Mutex
-	err   io.Writer
-	drawn int // lines of progress on the terminal
-	// question is true while a prompt waits for the operator; no bar is drawn then. setAsking sets
+	mu     sync.Mutex
+	stderr io.Writer
+	drawn  int // lines of progress on the terminal
+	// asking is true while a prompt waits for the operator; no bar is drawn then. setAsking sets
 	// it.
-	question bool
+	asking bool
 }
 
 // screenWriter is App.Stdout or App.Stderr. It erases the progress bar before it writes to w.
@@ -62,7 +62,7 @@ const eraseLine = "\r\x1b[2K"
 // wipe erases the bar. A terminal that cannot be written is no reason to stop.
 func (s *screen) wipe() {
 	if s.drawn > 0 {
-		_, _ = io.WriteString(s.err, s.eraser())
+		_, _ = io.WriteString(s.stderr, s.eraser())
 		s.drawn = 0
 	}
 }
@@ -85,7 +85,7 @@ const maxLines = 20
 func (s *screen) draw(r reading, columns int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.question {
+	if s.asking {
 		return // the question came after the caller of draw had checked
 	}
 	width, all := cmp.Or(columns, 80)-1, r.storeLines()
@@ -96,7 +96,7 @@ func (s *screen) draw(r reading, columns int) {
 	if len(all) > maxLines {
 		lines = append(lines, fmt.Sprintf("  and %d more", len(all)-maxLines))
 	}
-	_, _ = io.WriteString(s.err, s.eraser()+strings.Join(lines, "\n"))
+	_, _ = io.WriteString(s.stderr, s.eraser()+strings.Join(lines, "\n"))
 	s.drawn = len(lines)
 }
 
@@ -104,13 +104,13 @@ func (s *screen) draw(r reading, columns int) {
 func (s *screen) setAsking(on bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.question = on
+	s.asking = on
 }
 
 func (s *screen) isAsking() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.question
+	return s.asking
 }
 
 // The bar takes the room that the numbers leave.

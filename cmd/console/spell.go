@@ -90,7 +90,7 @@ func (a *App) Typed() (flags []advice.Flag) {
 // absoluteValue returns the value of a flag. If that names a file of this machine, it is an
 // absolute path.
 func (a *App) absoluteValue(f typedFlag) string {
-	mayBeHere := f.isPathOnStoreHost() && !a.Hosts.farStores
+	mayBeHere := f.isPathOnStoreHost() && !a.Hosts.hasRemoteStore
 	switch f.Value.(type) {
 	case *Places, *OnePlace:
 		mayBeHere = true
@@ -128,8 +128,10 @@ func (a *App) Spell(t advice.Text) advice.Text {
 
 // mayBeRemote tells whether a word is HOST:DIR, or a placeholder such as DIR….
 func mayBeRemote(a advice.Arg) bool {
-	return a.Kind == advice.Dir && remote.Parse(a.Text).Remote() ||
-		a.Kind == advice.Literal && strings.Contains(a.Text, "DIR")
+	if a.Kind == advice.Dir {
+		return remote.Parse(a.Text).Remote()
+	}
+	return a.Kind == advice.Literal && strings.Contains(a.Text, "DIR")
 }
 
 func (f Format) spell(t advice.Text) advice.Text {

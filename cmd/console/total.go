@@ -50,7 +50,8 @@ func (a *App) Track(stores []Store) {
 	w := &a.total
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.advanceClocks(a.Now(), false)
+	const waiting = false
+	w.advanceClocks(a.Now(), waiting)
 	w.stores, w.working = tracked, 0
 }
 
@@ -137,12 +138,19 @@ func (a *App) takeReading(command string) (r reading, ok bool) {
 		r.left, r.known = progress.Left(hosts)
 	}
 	if r.known && w.elapsed > 0 {
-		// If the estimate grows, the rest of the bar stands for more time.
-		w.share += (1 - w.share) * float64(sinceLast) / float64(max(sinceLast+r.left, 1))
-		w.share = min(max(w.share, float64(w.elapsed)/float64(w.elapsed+r.left)), 0.99)
+		w.advanceShare(sinceLast, r.left)
 	}
 	r.share = w.share
 	return r, true
+}
+
+// advanceShare moves the bar after the time sinceLast, if the work will take left more. The bar
+// never moves back: if the estimate grows, the rest of the bar fills more slowly.
+func (w *total) advanceShare(sinceLast, left time.Duration) {
+	rest := 1 - w.share
+	w.share += rest * float64(sinceLast) / float64(max(sinceLast+left, time.Nanosecond))
+	shareOfTime := float64(w.elapsed) / float64(w.elapsed+left)
+	w.share = min(max(w.share, shareOfTime), 0.99)
 }
 
 func nth(i, n int) string {
