@@ -39,7 +39,9 @@ func atMostText(atMost bool) string {
 // with different applied indexes, TiDB's open jobs, and the locks.
 func All(l *limits.Limits) *console.Doc {
 	d := new(console.Doc)
-	forRegions := min(len(l.Stores), console.Roomy) - 1 // the room that their lists need
+	// Room is the level of detail that fits the screen. The more stores there are, the more room
+	// the lists of their regions need.
+	forRegions := min(len(l.Stores), console.Roomy) - 1
 	d.List(len(l.Stores), storesShown, func(d *console.Doc, i int) {
 		s := l.Stores[i]
 		store := d.Section("store %d, %s", s.StoreID, s.Dir)
@@ -69,11 +71,13 @@ func All(l *limits.Limits) *console.Doc {
 func addJobPeriods(t *console.Table, periods []plan.JobPeriod) {
 	t.Limit = console.LinesShown
 	for _, p := range slices.Backward(periods) {
-		after, jobs := "the end", p.At(p.Begin)[0].String()
+		firstJob := p.At(p.Begin)[0]
+		lastMoment := cmp.Or(p.End, mvcc.MaxTS) - 1 // End is 0 if a job is still open
+		after, jobs := "the end", firstJob.String()
 		if p.End != 0 {
 			after = p.End.String()
 		}
-		if p.At(cmp.Or(p.End, mvcc.MaxTS) - 1)[0] != p.At(p.Begin)[0] {
+		if p.At(lastMoment)[0] != firstJob {
 			jobs += ", and more"
 		}
 		t.Add(stampText(p.Begin-1, (p.Begin-1).RFC3339()), after, jobs)
@@ -118,23 +122,25 @@ func addReplicaGaps(t *console.Table, gs []limits.ReplicaGap) {
 // Locks adds the oldest lock, the unfinished transactions and the conclusions.
 func Locks(d *console.Doc, l *limits.Limits) {
 	const oldest = "oldest lock"
-	line := d.Field
+	addField := d.Field
 	if t := l.OldestLock; t == nil && l.LocksBelow != 0 {
-		line(oldest, "none of a transaction that started before %s; there are later ones",
+		addField(oldest, "none of a transaction that started before %s; there are later ones",
 			stampText(l.LocksBelow, l.LocksBelow.RFC3339()))
 	} else if t == nil {
-		line(oldest, "none")
+		addField(oldest, "none")
 	} else {
-		line(oldest, "%s: %s, %s", stampText(t.Txn.StartTS, t.Txn.StartTS.RFC3339()), locksOf(t),
-			t.State)
-		line("", "primary %s (%s)", mvcc.DescribeUserKey([]byte(t.Txn.Primary)),
+		addField(oldest, "%s: %s, %s", stampText(t.Txn.StartTS, t.Txn.StartTS.RFC3339()),
+			locksOf(t), t.State)
+		addField("", "primary %s (%s)", mvcc.DescribeUserKey([]byte(t.Txn.Primary)),
 			strings.ToUpper(fmt.Sprintf("%x", t.Txn.Primary)))
 	}
 	d.Fit(func(d *console.Doc, room int) {
 		addUnfinishedTxns(l, "transactions", txnsShown*room/console.Roomy, d.Field)
 	})
-	for i, w := range l.Words {
-		line(map[bool]string{true: "conclusion"}[i == 0], "%s", w)
+	name := "conclusion"
+	for _, w := range l.Words {
+		addField(name, "%s", w)
+		name = "" // further lines continue the field
 	}
 }
 
