@@ -8,14 +8,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -129,6 +127,15 @@ type area struct {
 	raft []int64
 }
 
+// makeLastIndexesRelative subtracts the last index of the first survivor from those of the others.
+// raft has three numbers for each survivor; see regionMap.Raft.
+func makeLastIndexesRelative(raft []int64) {
+	const perSurvivor, lastIndex = 3, 1
+	for other := perSurvivor; other < len(raft); other += perSurvivor {
+		raft[other+lastIndex] -= raft[lastIndex]
+	}
+}
+
 // cells has the state of each replica of a region. Regions are many, and their replicas few, so a
 // map would take more memory.
 type cells []cell
@@ -138,12 +145,12 @@ type cell struct {
 	state state
 }
 
-func (c *cells) set(store int, is state) {
+func (c *cells) set(store int, to state) {
 	i := slices.IndexFunc(*c, func(x cell) bool { return x.store == store })
 	if i < 0 {
 		i, *c = len(*c), append(*c, cell{store: store})
 	}
-	(*c)[i].state = is
+	(*c)[i].state = to
 }
 
 func (c cells) String() string {
@@ -171,7 +178,7 @@ type mapper struct {
 func (p *Page) buildMap() *regionMap {
 	m := &mapper{regionMap: &regionMap{States: stateNames, After: p.plan != nil}, p: p,
 		areas: map[string]*area{}, storeIndex: map[uint64]int{}, textIndex: map[string]int{}}
-	m.internText("")
+	m.internText("") // index 0 means no text
 	m.addStores()
 	planned := map[uint64]*plan.RegionPlan{}
 	if p.plan != nil {
@@ -244,30 +251,30 @@ func (m *mapper) addReplicas(planned map[uint64]*plan.RegionPlan) {
 		if n := newest[c.RegionID]; n == nil || plan.CompareEpoch(n.Epoch, c.Region.Epoch) < 0 {
 			newest[c.RegionID] = c.Region
 		}
-		a, is := m.findOrAddArea(c.RegionID, c.Region.StartKey, c.Region.EndKey), healthy
+		a, replicaState := m.findOrAddArea(c.RegionID, c.Region.StartKey, c.Region.EndKey), healthy
 		r := planned[c.RegionID]
 		trouble := cmp.Or(troubled[place{c.RegionID, c.StoreID}], troubled[place{c.RegionID, 0}])
 		switch {
 		case !c.Usable:
-			is = damaged
+			replicaState = damaged
 			a.why = cmp.Or(a.why, c.Reason)
 		case r != nil && outcome(r) == outdated:
-			is = outdated
+			replicaState = outdated
 		case r != nil && (r.LostQuorum || !plan.Quorum(c.Region, m.survives)):
-			is = leaderless
+			replicaState = leaderless
 		case trouble != "":
-			is, a.why = damaged, trouble
+			replicaState, a.why = damaged, trouble
 		}
 		at := m.storeIndex[c.StoreID]
-		a.replicasBefore.set(at, is)
+		a.replicasBefore.set(at, replicaState)
 		// A region has the worst state of its current replicas.
-		if is != outdated {
-			a.stateBefore = max(a.stateBefore, is)
+		if replicaState != outdated {
+			a.stateBefore = max(a.stateBefore, replicaState)
 		}
 		// The area counts as replaced, unless the lines below or addDecision give it a state.
 		a.stateAfter = max(a.stateAfter, replaced)
 		if r == nil { // the plan does not change it
-			a.stateAfter = max(a.stateAfter, is)
+			a.stateAfter = max(a.stateAfter, replicaState)
 			if m.p.plan != nil && m.p.plan.ToTS != 0 {
 				a.stateAfter = rewound
 			}
@@ -312,7 +319,8 @@ func (m *mapper) addDecision(r *plan.RegionPlan) {
 			if m.p.reports == nil {
 				a.replicasBefore.set(at, a.stateBefore)
 			}
-			a.raft = append(a.raft, int64(at), int64(s.Last), int64(m.internText(s.Why)))
+			why := m.internText(s.Why)
+			a.raft = append(a.raft, int64(at), int64(s.Last), int64(why))
 		}
 	}
 	for _, peer := range r.New.Peers {
@@ -372,104 +380,15 @@ func (m *mapper) fillColumns() {
 		m.ID, m.Start = append(m.ID, int64(a.id)-id), append(m.Start, first-start)
 		m.Width = append(m.Width, end-first)
 		id, start = int64(a.id), first
-		m.Before, m.Then = append(m.Before, m.internText(a.replicasBefore.String())),
-			append(m.Then, m.internText(a.replicasAfter.String()))
+		m.Before = append(m.Before, m.internText(a.replicasBefore.String()))
+		m.Then = append(m.Then, m.internText(a.replicasAfter.String()))
 		m.Was, m.Is = append(m.Was, a.stateBefore), append(m.Is, a.stateAfter)
 		m.harm = append(m.harm, a.harm)
 		m.Why, m.Loss = append(m.Why, m.internText(a.why)), append(m.Loss, m.internText(a.loss))
-		for i := len(a.raft) - 2; i > 1; i -= 3 {
-			a.raft[i] -= a.raft[1]
-		}
+		makeLastIndexesRelative(a.raft)
 		m.Raft = append(m.Raft, a.raft)
 	}
 	m.nameBoundaries(bounds)
-}
-
-// shortKeys is the number of boundaries above which long keys are shortened: 12 characters find a
-// key in a table.
-const shortKeys = 20_000
-
-// nameBoundaries describes the boundaries, and finds the tables between them.
-func (m *mapper) nameBoundaries(bounds []string) {
-	var in plan.Input
-	if m.p.reports != nil {
-		in = *m.p.reports
-	}
-	known := slices.Sorted(maps.Keys(in.Tables))
-	spans := map[int64]*table{}
-	before := int64(0) // table of the boundary before
-	// The added "" is the end of the key space.
-	for i, b := range append(bounds, "") {
-		id, last, space, key := describe(in, b)
-		if b == "" && i > 0 {
-			last = math.MaxInt64 // the end of the last part
-		}
-		// Part i-1 holds all tables from the one of its first key to the one of its end.
-		at, _ := slices.BinarySearch(known, before)
-		for ; at < len(known) && known[at] <= last; at++ {
-			t := spans[known[at]]
-			if t == nil {
-				t = &table{Name: in.TableName(known[at]), First: max(0, i-1)}
-				spans[known[at]] = t
-			}
-			t.End = max(i, 1)
-		}
-		before = id
-		if i == len(bounds) {
-			break
-		}
-		if len(bounds) > shortKeys {
-			key = shorten(key)
-		}
-		m.Keys = append(m.Keys, key)
-		if n := len(m.Bands); n == 0 || m.Bands[n-1].Name != space {
-			m.Bands = append(m.Bands, band{space, i})
-		}
-	}
-	for _, id := range slices.Sorted(maps.Keys(spans)) {
-		m.Tables = append(m.Tables, *spans[id])
-	}
-}
-
-// describe returns the table of a boundary, the last table that keys before it can belong to, the
-// name of its part of the key space, and the key for people. The table is 0 for keys before all
-// tables, and the largest number for those behind them.
-func describe(in plan.Input, bound string) (id, last int64, space, key string) {
-	if bound == "" {
-		return 0, 0, "", ""
-	}
-	user, _, err := mvcc.DecodeBytes([]byte(bound))
-	if err != nil {
-		user = []byte(bound) // raw data of API V1 is not encoded
-	}
-	k := mvcc.DescribeKey(user, in.Keyspaces())
-	space, key = k.Space(), k.String()
-	switch {
-	case k.TableID != 0:
-		name := in.TableName(k.TableID)
-		last = k.TableID
-		if k.Kind == mvcc.KeyTable && k.Rest == "" {
-			last-- // a region begins with the table
-		}
-		key = strings.Replace(key, fmt.Sprintf("table %d", k.TableID), name, 1)
-		return k.TableID, last, name, key
-	case bytes.Compare(user, []byte("t")) > 0:
-		id = math.MaxInt64
-	}
-	return id, id, space, key
-}
-
-func shorten(key string) string {
-	if strings.HasSuffix(key, `"`) {
-		return text.Shorten(key)
-	}
-	words := strings.Fields(key)
-	for i, w := range words {
-		if len(w) > 12 && strings.Trim(w, "-0123456789ABCDEF") == "" {
-			words[i] = w[:12] + "…"
-		}
-	}
-	return strings.Join(words, " ")
 }
 
 // pack returns the map as the script reads it: base64 of compressed JSON.

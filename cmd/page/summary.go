@@ -147,7 +147,8 @@ func extentTile(name, mood string, ranges []plan.LossRange) tile {
 			tables[r.Table] = true
 		}
 	}
-	if tables[0] {
+	const noTable = 0
+	if tables[noTable] {
 		return countTile(name, mood, int64(len(ranges)), "key range", "key ranges")
 	}
 	return countTile(name, mood, int64(len(tables)), "table", "tables")
@@ -221,7 +222,9 @@ var rfc3339 = regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:.]{8,18}Z`)
 func phrases(s string) (out []phrase) {
 	done := 0
 	for _, at := range rfc3339.FindAllStringIndex(s, -1) {
-		out, done = append(out, phrase{s[done:at[0]], s[at[0]:at[1]]}), at[1]
+		start, end := at[0], at[1]
+		out = append(out, phrase{Text: s[done:start], Time: s[start:end]})
+		done = end
 	}
 	return append(out, phrase{Text: s[done:]})
 }

@@ -71,7 +71,8 @@ func (p *Page) timeLine(stores []mapStore) *timeLine {
 			ending, l.newest = append(ending, s), max(l.newest, s.Newest)
 		}
 	}
-	if l.t = made.ToTS; l.t == 0 && len(ending) == 0 {
+	l.t = made.ToTS
+	if l.t == 0 && len(ending) == 0 {
 		return nil
 	}
 	slices.SortStableFunc(ending, func(a, b mapStore) int {
@@ -90,13 +91,14 @@ func (p *Page) timeLine(stores []mapStore) *timeLine {
 	times := []mvcc.TS{last, l.t, offered, certain.Since, certain.Until, possible.Since,
 		possible.Until}
 	for ms := range dropped.Counts {
-		times = append(times, mvcc.FromTime(time.UnixMilli(ms), false))
+		times = append(times, timestampAt(ms))
 	}
 	for _, s := range ending {
 		times = append(times, s.Newest)
 	}
 	if cut := cmp.Or(offered, l.t); cut != 0 && cut < last {
-		l.scale(times, cut, 0)
+		const noSlack = 0
+		l.scale(times, cut, noSlack)
 	} else if len(ending) > 0 {
 		l.scale(times, ending[0].Newest, time.Minute)
 	} else {
@@ -156,8 +158,10 @@ func lossWindow(made *plan.Plan, fate plan.Fate) (w plan.Missing) {
 			w = t.Missing
 		}
 		w.Since = min(w.Since, t.Since)
-		if w.Until != 0 && (t.Until == 0 || t.Until > w.Until) {
-			w.Until = t.Until
+		if w.Until == 0 || t.Until == 0 {
+			w.Until = 0
+		} else {
+			w.Until = max(w.Until, t.Until)
 		}
 	}
 	return w
@@ -181,11 +185,17 @@ func (l *timeLine) scale(times []mvcc.TS, first mvcc.TS, slack time.Duration) {
 	if l.from == l.to {
 		l.from -= time.Second.Milliseconds()
 	}
+	// Set Day if all times are on one day, including a margin to the left of the axis.
 	oldest := time.UnixMilli(min(l.from-(l.to-l.from)/10, slices.Min(times).Physical())).UTC()
 	if d := oldest.Format(time.DateOnly); d == time.UnixMilli(l.to).UTC().Format(time.DateOnly) {
 		l.Day = d
 	}
 }
+
+// timestampAt returns a timestamp in the Unix millisecond ms.
+func timestampAt(ms int64) mvcc.TS { return mvcc.FromTime(time.UnixMilli(ms), false) }
+
+func roundUp(n, step int64) int64 { return (n + step - 1) / step * step }
 
 // x returns the position of a millisecond.
 func (l *timeLine) x(ms int64) float64 {
@@ -219,9 +229,10 @@ func (l *timeLine) groups(stores []mapStore) (out [][]mapStore) {
 		return l.x(b.Physical()) - l.x(a.Physical())
 	}
 	// A cut is the index at which a lane begins. Keep the cuts at the widest gaps.
+	const visibleGap = 2
 	var cuts []int
 	for i := 1; i < len(stores); i++ {
-		if len(stores) <= maxLanes || gap(i) >= 2 {
+		if len(stores) <= maxLanes || gap(i) >= visibleGap {
 			cuts = append(cuts, i)
 		}
 	}
@@ -333,7 +344,7 @@ func (l *timeLine) addBars(name string, h rewrite.Histogram, from, to int64) {
 	}
 	at := func(rfc3339 string) mvcc.TS {
 		t, _ := time.Parse(time.RFC3339, rfc3339)
-		return mvcc.FromTime(time.UnixMilli(min(max(t.UnixMilli(), from), to)), false)
+		return timestampAt(min(max(t.UnixMilli(), from), to))
 	}
 	row := lane{Name: name, Note: text.Count(sum, "version", "versions")}
 	for _, b := range buckets {
@@ -384,7 +395,8 @@ var tickSteps = []time.Duration{time.Millisecond, 2 * time.Millisecond, 5 * time
 // addTicks labels the axis with at most five round times.
 func (l *timeLine) addTicks() {
 	least := (l.to-l.from)/5 + 1
-	step := (least + day.Milliseconds() - 1) / day.Milliseconds() * day.Milliseconds()
+	// Take the smallest of tickSteps that is long enough, or else a number of days.
+	step := roundUp(least, day.Milliseconds())
 	for _, s := range slices.Backward(tickSteps) {
 		if s.Milliseconds() >= least {
 			step = s.Milliseconds()
@@ -399,7 +411,7 @@ func (l *timeLine) addTicks() {
 	case step >= time.Hour.Milliseconds() && l.Day == "":
 		layout = "Jan 2 15:04"
 	}
-	for ms := (l.from + step - 1) / step * step; ms <= l.to; ms += step {
+	for ms := roundUp(l.from, step); ms <= l.to; ms += step {
 		l.Ticks = append(l.Ticks, mark{Label: time.UnixMilli(ms).UTC().Format(layout), At: l.x(ms)})
 	}
 }

@@ -107,15 +107,16 @@ func (p *Page) buildView(failed error) (*view, error) {
 // tables counts the regions of each table, the worst tables first.
 func (m *regionMap) tables() []tableLine {
 	// The boundaries of all regions cut the key space into parts. Find the region that has each
-	// part in the end. owner holds its index plus 1, so that 0 means no region.
-	owner := make([]int, len(m.Keys))
+	// part in the end. owner holds its index.
+	const noRegion = -1
+	owner := slices.Repeat([]int{noRegion}, len(m.Keys))
 	start := 0
 	for r, d := range m.Start {
 		start += d // m.Start has the differences between the first parts of the regions
 		// The states up to outdated are those of regions whose keys belong to others.
 		if m.stateOf(r) > outdated {
 			for i := start; i < start+m.Width[r]; i++ {
-				owner[i] = r + 1
+				owner[i] = r
 			}
 		}
 	}
@@ -127,9 +128,11 @@ func (m *regionMap) tables() []tableLine {
 		// Count the regions of the table by state and by harm. A region with several parts counts
 		// at the first one.
 		for i := t.First; i < t.End; i++ {
-			if owner[i] != 0 && (i == t.First || owner[i] != owner[i-1]) {
-				counts[m.stateOf(owner[i]-1)]++
-				harmed[m.harm[owner[i]-1]]++
+			r := owner[i]
+			isCounted := i > t.First && r == owner[i-1]
+			if r != noRegion && !isCounted {
+				counts[m.stateOf(r)]++
+				harmed[m.harm[r]]++
 				line.Regions++
 			}
 		}
@@ -184,9 +187,10 @@ func placeOf(j problem.JSON) (at place) {
 // regions.
 func (v *view) groupProblems(p *Page) {
 	problems := slices.Clone(p.problems)
+	hasRegion := func(j problem.JSON) int { return plan.Btoi(placeOf(j).Region != 0) }
 	slices.SortStableFunc(problems, func(a, b problem.JSON) int {
 		return cmp.Or(cmp.Compare(b.Severity, a.Severity),
-			cmp.Compare(min(placeOf(a).Region, 1), min(placeOf(b).Region, 1)))
+			cmp.Compare(hasRegion(a), hasRegion(b)))
 	})
 	groups := map[string]*group{}
 	v.Count = len(problems)
@@ -297,7 +301,8 @@ func (v *view) setVerdict(p *Page, failed error) {
 // setFailure sets the verdict and the next step of a run that has failed.
 func (v *view) setFailure(p *Page, failed error) {
 	v.Mood, v.Error = "error", sentence(failed.Error())
-	v.Next = p.completeCommands(console.NextStep(failed, nil), "")
+	const unknownDir = ""
+	v.Next = p.completeCommands(console.NextStep(failed, nil), unknownDir)
 	switch {
 	case errors.Is(failed, base.ErrPartial):
 		v.Verdict = "Stopped half-way"
