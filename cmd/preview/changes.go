@@ -135,10 +135,8 @@ func (s *screen) addEdits(d *console.Doc, lines []agent.Line, what func(agent.Li
 		} else if g[0].Kind == plan.ActionTombstone || g[0].Replaced {
 			mark = console.Removed
 		}
-		d.Item(mark, "%s: %s", nameRegions(mapSlice(g, func(l agent.Line) uint64 {
-			return l.Region
-		})),
-			what(g[0]))
+		ids := mapSlice(g, func(l agent.Line) uint64 { return l.Region })
+		d.Item(mark, "%s: %s", nameRegions(ids), what(g[0]))
 		if len(lines) > 3 { // else the operator has named them, or can check them at a glance
 			d = d.Verbose()
 		}
@@ -161,7 +159,8 @@ func addEditDetails(d *console.Doc, l agent.Line, named bool) {
 		d.Field("before", "%s", l.Before)
 		d.Field("after", "%s", l.After)
 	}
-	if t := l.Applied; t != nil && l.Kind != "" { // the Action of other lines says it
+	// A line without a Kind names the applied entries in its Action already.
+	if t := l.Applied; t != nil && l.Kind != "" {
 		d.Field("log", "%d to %d applied first: %s", t.From+1, t.To,
 			text.Count(t.Records, "record", "records"))
 	}

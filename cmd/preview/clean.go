@@ -22,7 +22,7 @@ func (r Run) Clean(res *clean.Result) *console.Doc {
 	if len(dirs) == 0 {
 		return new(console.Doc)
 	}
-	return r.fit(func(s *screen) {
+	return r.fitToScreen(func(s *screen) {
 		s.Title("Clean %s", nameDirs(dirs))
 		s.addSettings(dirs)
 		var changes, checks console.Doc
@@ -32,10 +32,10 @@ func (r Run) Clean(res *clean.Result) *console.Doc {
 			changes.Item(console.Removed, "%s moved into the backup: %s", movedName(g[0]),
 				nameDirs(g))
 		}
-		moved = slices.DeleteFunc(slices.Clone(dirs), func(d *clean.Dir) bool {
+		withKeys := slices.DeleteFunc(slices.Clone(dirs), func(d *clean.Dir) bool {
 			return d.KeysFrom == ""
 		})
-		addList(&changes, moved, s.listLimit, func(to *console.Doc, d *clean.Dir) {
+		addList(&changes, withKeys, s.listLimit, func(to *console.Doc, d *clean.Dir) {
 			to.Item(console.Added,
 				"%s entered into file.dict, which has the keys of the files in %s",
 				d.Dir, d.KeysFrom)
@@ -70,7 +70,7 @@ func movedName(d *clean.Dir) string {
 }
 
 func dirOf(d *clean.Dir) string         { return d.Dir }
-func nameDirs(dirs []*clean.Dir) string { return joinFirst(mapSlice(dirs, dirOf), 2) }
+func nameDirs(dirs []*clean.Dir) string { return joinFirst(mapSlice(dirs, dirOf), dirsNamed) }
 
 // dangers are the groups of settings, the worst first.
 var dangers = []struct {
@@ -115,11 +115,10 @@ func (s *screen) addSettings(dirs []*clean.Dir) {
 		// Settings that endanger the data or the start always show their values. Others shrink to
 		// their names on a full screen, and those for tuning always do.
 		grave := x.danger == restart.DangerData || x.danger == restart.DangerStart
-		if !grave && (s.listLimit < 5 || x.danger == restart.DangerTuning) {
-			d.Brief().Line("%s; see --verbose",
-				joinFirst(mapSlice(groups, func(g []setting) string {
-					return g[0].Name
-				}), s.listLimit))
+		onlyNames := s.listLimit < console.Roomy || x.danger == restart.DangerTuning
+		if !grave && onlyNames {
+			names := mapSlice(groups, func(g []setting) string { return g[0].Name })
+			d.Brief().Line("%s; see --verbose", joinFirst(names, s.listLimit))
 			d = d.Verbose()
 		}
 		// Stores may differ in a setting. Without --verbose, only the first value shows.

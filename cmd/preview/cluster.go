@@ -40,11 +40,13 @@ func (r Run) Cluster(sum *repair.Summary) *console.Doc {
 		problems.damage = append(problems.damage, notIn(all, repairedDamage(store))...)
 		problems.notes = append(problems.notes, notIn(all, lostRecords(store))...)
 	}
-	return r.fit(func(s *screen) {
+	return r.fitToScreen(func(s *screen) {
 		s.addTitle(p, MissingStores(all))
-		s.addLoss(p, sum.Loss, "")
-		// On a full screen, the refusal comes first.
-		if s.listLimit > 0 || len(problems.blocking) == 0 {
+		const entireCluster = "" // the heading names no store
+		s.addLoss(p, sum.Loss, entireCluster)
+		// The shortest form of a refused preview has no room to explain T.
+		isShortest, isRefused := s.listLimit == 0, len(problems.blocking) > 0
+		if !isShortest || !isRefused {
 			s.explainT(p)
 		}
 		s.addDamage(problems.damage)
@@ -81,7 +83,8 @@ func (s *screen) explainT(p *plan.Plan) {
 			text.Count(lag.Torn, "transaction is", "transactions are"))
 	} else if s.WithT != nil {
 		d.Line("No torn transaction was found. To keep all commits, at the risk of an unseen one:")
-		d.Command("%s", s.WithT(""))
+		const noRewind = ""
+		d.Command("%s", s.WithT(noRewind))
 	}
 }
 
@@ -101,10 +104,10 @@ func (s *screen) addTitle(p *plan.Plan, missing []uint64) {
 	}
 	var gone []string
 	if len(p.FailedStores) > 0 {
-		gone = append(gone, "lost: "+joinFirst(p.FailedStores, 8))
+		gone = append(gone, "lost: "+joinFirst(p.FailedStores, storesNamed))
 	}
 	if len(missing) > 0 {
-		gone = append(gone, "missing: "+joinFirst(missing, 8))
+		gone = append(gone, "missing: "+joinFirst(missing, storesNamed))
 	}
 	if len(gone) > 0 {
 		what = fmt.Sprintf("%d of %d stores (%s)", len(p.Stores),
@@ -127,12 +130,17 @@ func (s *screen) addChecks(sum *repair.Summary, problems problemsByKind) {
 	s.addNotes(&d, problems.notes)
 	// The locks may show a transaction that is torn at T or before. Warn of it if the plan's own
 	// verdict has found nothing (Holds). Otherwise that verdict already warns.
-	if l := sum.Loss; l != nil && l.Limits != nil && l.Limits.TornAt != 0 &&
-		l.Limits.TornAt <= p.ToTS && p.Consistency.Holds() {
-		d.Item(console.Warning, "locks show a torn transaction at %s; see --verbose",
-			l.Limits.TornTime)
+	if sum.Loss != nil && sum.Loss.Limits != nil {
+		locks := sum.Loss.Limits
+		tornByT := locks.TornAt != 0 && locks.TornAt <= p.ToTS
+		if tornByT && p.Consistency.Holds() {
+			d.Item(console.Warning, "locks show a torn transaction at %s; see --verbose",
+				locks.TornTime)
+		}
 	}
-	addList(&d, sum.DroppedTails, 1, func(d *console.Doc, tail string) {
+	// DroppedTails has a note for each file whose incomplete end is ignored.
+	const tailsShown = 1
+	addList(&d, sum.DroppedTails, tailsShown, func(d *console.Doc, tail string) {
 		d.Item(console.Note, "%s", tail)
 	}, func(d *console.Doc, rest []string) {
 		d.Item(console.Unmarked, "and %s more files with such an end", text.Number(len(rest)))
@@ -145,15 +153,8 @@ func (s *screen) addChecks(sum *repair.Summary, problems problemsByKind) {
 	} else if len(p.Stores) > 1 && len(p.FailedStores)+len(MissingStores(problems.blocking)) == 0 {
 		ok = append(ok, "all "+storeCount(len(p.Stores))+" are present")
 	}
-	// With --to-ts consistent, explain the T that the planner has chosen. c.Step is set if it has
-	// moved T before a DDL job.
-	if c := p.Consistency; p.Consistent && p.ToTS != 0 && c != nil && c.Step != nil {
-		d.Item(console.OK, "T is just before %s. That is %s before the newest time at which no "+
-			"replica shows a lag", c.Step.Job, timeBetween(c.Step.To, c.Step.From))
-	} else if p.Consistent && p.ToTS != 0 {
-		d.Item(console.OK, "T is the newest time at which no replica shows a lag")
-	} else if p.Consistent && p.Final {
-		d.Item(console.OK, "no rewind is needed: no replica is known to lag")
+	if p.Consistent {
+		addChoiceOfT(&d, p)
 	}
 	// The safe point of a PD that is older than the stores proves nothing.
 	if p.ToTS != 0 && p.KnowsSafePoint() && !p.HasOldPD() {
@@ -173,7 +174,22 @@ func (s *screen) addChecks(sum *repair.Summary, problems problemsByKind) {
 	s.addSection("Checks", &d)
 }
 
-// addSection adds a part with a heading, unless it is empty.
+// addChoiceOfT says by which rule --to-ts consistent has chosen T, or that no rewind is needed.
+func addChoiceOfT(d *console.Doc, p *plan.Plan) {
+	c, rewinds := p.Consistency, p.ToTS != 0
+	switch {
+	case rewinds && c != nil && c.Step != nil: // the planner has moved T before a DDL job
+		d.Item(console.OK, "T is just before %s. That is %s before the newest time at which no "+
+			"replica shows a lag", c.Step.Job, timeBetween(c.Step.To, c.Step.From))
+	case rewinds:
+		d.Item(console.OK, "T is the newest time at which no replica shows a lag")
+	case p.Final:
+		d.Item(console.OK, "no rewind is needed: no replica is known to lag")
+	}
+}
+
+// addSection adds d under a heading, unless d is empty. If only --verbose shows the content of d,
+// the same holds for the heading.
 func (s *screen) addSection(title string, d *console.Doc) {
 	to := &s.Doc
 	if d.String() == "" {
@@ -201,7 +217,7 @@ func (s *screen) addPlanSummary(sum *repair.Summary) {
 		rewriteClause(sum.Stores...), durationClause(sum.Takes), then)
 }
 
-// rewriteClause names the new files of a rewind; "" without one.
+// rewriteClause counts the SSTs and the bytes that a rewind writes; "" if it writes none.
 func rewriteClause(rs ...*agent.Result) string {
 	var ssts int
 	var bytes int64

@@ -11,7 +11,8 @@ func addCounterSteps(d *console.Doc, c *restart.Counters) {
 		d.Gap()
 		d.Verdict(console.Warning, "%s.", s.What)
 		lines := d.Indent()
-		lines.IfRoom(2).Line("why: %s", s.Why)
+		const roomForReason = 2 // a fuller screen leaves the reason out
+		lines.IfRoom(roomForReason).Line("why: %s", s.Why)
 		for _, command := range s.Commands {
 			lines.Verbatim(command)
 		}

@@ -38,11 +38,13 @@ func isVerified(p *plan.Plan) bool {
 // called verified. That is so if its loss statement names a table. It is also so if the operator
 // has accepted the deletion of rows, or a choice between replicas without a majority.
 func givesUpRows(res *agent.Result) bool {
-	return res.Losses != nil && len(res.Losses.Tables) > 0 ||
-		slices.ContainsFunc(res.Problems, func(p problem.JSON) bool {
-			return p.Name == new(problem.RowsDeleted).Name() ||
-				p.Name == new(problem.NoMajority).Name()
-		})
+	if res.Losses != nil && len(res.Losses.Tables) > 0 {
+		return true
+	}
+	return slices.ContainsFunc(res.Problems, func(p problem.JSON) bool {
+		return p.Name == new(problem.RowsDeleted).Name() ||
+			p.Name == new(problem.NoMajority).Name()
+	})
 }
 
 // Transactions repeats the verdict of a plan on transactions when the stores have been written,
@@ -83,10 +85,10 @@ func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *co
 			res.PlanID)
 	case unchanged && p.ToTS != 0:
 		return addNothingToDo(d, "all stores are at %s already", p.ToTime)
-	case unchanged && res.Unread:
-		d.Line("The SSTs were not read: without --quick, recover also finds damage in them.")
-		fallthrough
 	case unchanged:
+		if res.Unread {
+			d.Line("The SSTs were not read: without --quick, recover also finds damage in them.")
+		}
 		return addNothingToDo(d, "all regions are in order")
 	}
 	// The repair is done.

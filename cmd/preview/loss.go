@@ -52,17 +52,20 @@ func knownLosses(p *plan.Plan, most int) (out []Fact) {
 	} else {
 		out = factsFromSummary(p)
 	}
-	// The facts are sorted: Certain, Possible, and at most one Unlikely. Each insertion keeps that
-	// order.
+	// The facts are sorted: Certain, Possible, Unlikely. Only --verbose has several Unlikely ones.
 	harmed := func(f Fact) bool { return f.Name != Unlikely }
 	if mayBeCollected(p) {
-		at := len(out) - plan.Btoi(len(out) > 0 && !harmed(out[len(out)-1]))
+		at := len(out)
+		if at > 0 && out[at-1].Name == Unlikely {
+			at--
+		}
 		out = slices.Insert(out, at,
 			Fact{Possible, "any row that was changed or dropped between T and the GC safe point"})
 	}
 	// Mention transactions only if no fact states an equally grave loss.
+	hasCertain := len(out) > 0 && out[0].Name == Certain
 	switch c := p.Consistency; {
-	case c != nil && c.Torn > 0 && (len(out) == 0 || out[0].Name != Certain):
+	case c != nil && c.Torn > 0 && !hasCertain:
 		out = slices.Insert(out, 0, Fact{Certain, "parts of committed transactions"})
 	case !c.Holds() && !slices.ContainsFunc(out, harmed):
 		out = slices.Insert(out, 0, Fact{Possible, "parts of transactions"})
@@ -91,7 +94,9 @@ func lossFacts(l *plan.Losses, most int) (out []Fact) {
 		n := 0
 		return groupBy(l.Of(f), func(t plan.TableLoss) line {
 			n++
-			if (t.Name != "" && f == plan.FateLost) || (t.Name == "" && most == verboseLimit) {
+			isLostTable := t.Name != "" && f == plan.FateLost
+			isVerboseRange := t.Name == "" && most == verboseLimit
+			if isLostTable || isVerboseRange {
 				return line{own: n}
 			} else if f == plan.FateIdle {
 				return line{}
@@ -99,25 +104,30 @@ func lossFacts(l *plan.Losses, most int) (out []Fact) {
 			return line{cause: t.Cause, old: t.Cause == plan.LossRaftLog && t.Since == 0}
 		})
 	}
-	// add adds the lines of one fate, which say words. After limit lines, it merges the rest into
-	// one. That line names no cause, because its losses may have different ones: say gets false.
-	add := func(name string, f plan.Fate, limit int, say func([]plan.TableLoss, bool) string) {
-		all := lines(f)
-		for i, g := range all {
-			if i == limit && len(all) > i+1 {
-				out = append(out, Fact{name, say(slices.Concat(all[i:]...), false)})
+	const withCause, withoutCause = true, false
+	// add adds a fact for each group. After limit groups, it merges two or more others into one
+	// fact. That fact names no cause, because its losses may have different ones.
+	add := func(name string, groups [][]plan.TableLoss, limit, mostNames int) {
+		for i, g := range groups {
+			if i == limit && len(groups) > i+1 {
+				rest := slices.Concat(groups[i:]...)
+				out = append(out, Fact{name, sumUpLosses(rest, mostNames, withoutCause)})
 				break
 			}
-			out = append(out, Fact{name, say(g, true)})
+			out = append(out, Fact{name, sumUpLosses(g, mostNames, withCause)})
 		}
 	}
-	add(Certain, plan.FateLost, max(most, 1),
-		func(g []plan.TableLoss, why bool) string { return sumUpLosses(g, 1, why) })
-	add(Possible, plan.FatePossible, verboseLimit,
-		func(g []plan.TableLoss, why bool) string { return sumUpLosses(g, most, why) })
-	add(Unlikely, plan.FateIdle, verboseLimit, func(g []plan.TableLoss, _ bool) string {
-		return labels(g, most) + ": no sign of a recent write"
-	})
+	const oneName = 1
+	add(Certain, lines(plan.FateLost), max(most, 1), oneName)
+	add(Possible, lines(plan.FatePossible), verboseLimit, most)
+	idle := lines(plan.FateIdle)
+	if len(idle) > verboseLimit { // the other groups share the last line
+		rest := slices.Concat(idle[verboseLimit:]...)
+		idle = append(idle[:verboseLimit], rest)
+	}
+	for _, g := range idle {
+		out = append(out, Fact{Unlikely, labels(g, most) + ": no sign of a recent write"})
+	}
 	return out
 }
 
@@ -133,7 +143,8 @@ func labels(ts []plan.TableLoss, most int) string {
 		if t.Name != "" {
 			continue
 		}
-		if columns += len(t.Keys); columns > keyColumns && i > 0 {
+		columns += len(t.Keys)
+		if columns > keyColumns && i > 0 {
 			return strings.Join(all[:i], ", ") + " and " + text.Number(len(all)-i) + " more"
 		}
 	}
@@ -147,8 +158,10 @@ func sumUpLosses(ts []plan.TableLoss, most int, why bool) string {
 	sum := ts[0].Missing
 	for _, t := range ts[1:] {
 		sum.Rows, sum.Since = sum.Rows+t.Rows, min(sum.Since, t.Since)
-		if sum.Until != 0 && (t.Until == 0 || t.Until > sum.Until) {
-			sum.Until = t.Until
+		if sum.Until == 0 || t.Until == 0 {
+			sum.Until = 0
+		} else {
+			sum.Until = max(sum.Until, t.Until)
 		}
 	}
 	what, written := "rows", " written"
@@ -231,7 +244,8 @@ func (s *screen) addLoss(p *plan.Plan, l *repair.Loss, scope string) {
 	rewound, all := Rewound(p, l), Losses(p, s.listLimit)
 	var d *console.Doc
 	verdict := ""
-	if len(all) > 0 && all[0].Name == Unchecked {
+	hasOpenChecks := len(all) > 0 && all[0].Name == Unchecked
+	if hasOpenChecks {
 		verdict = ": not checked yet"
 	}
 	// The versions that a rewind deletes come first. Other losses then get their own section.
@@ -255,10 +269,10 @@ func (s *screen) addLoss(p *plan.Plan, l *repair.Loss, scope string) {
 	addFacts(d.Verbose(), Losses(p, verboseLimit))
 	// After a list of losses, say how many tables are safe. Do not claim that while checks are
 	// open, or if GC may have deleted rows of any table.
-	if l := p.Loss(); l != nil && len(all) > 0 && verdict == "" && l.CompleteTables > 0 &&
-		!mayBeCollected(p) {
+	mayClaim := len(all) > 0 && !hasOpenChecks && !mayBeCollected(p)
+	if losses := p.Loss(); mayClaim && losses != nil && losses.CompleteTables > 0 {
 		s.ifRoomy(d).Field("none", "%s proven complete",
-			text.Count(l.CompleteTables, "table is", "tables are"))
+			text.Count(losses.CompleteTables, "table is", "tables are"))
 	}
 	s.Gap()
 	s.addTxnVerdict(&s.Doc, p, "")

@@ -36,13 +36,13 @@ type Run struct {
 type screen struct {
 	console.Doc
 	Run
-	// listLimit is how many entries a list shows without --verbose. fit sets it.
+	// listLimit is how many entries a list shows without --verbose. fitToScreen sets it.
 	listLimit int
 }
 
-// fit returns a document that build fills when it is printed. If the text is too long for the
-// screen, build runs again with a lower listLimit, from console.Roomy down to 0.
-func (r Run) fit(build func(*screen)) *console.Doc {
+// fitToScreen returns a document that build fills when it is printed. If the text is too long for
+// the screen, build runs again with a lower listLimit, from console.Roomy down to 0.
+func (r Run) fitToScreen(build func(*screen)) *console.Doc {
 	doc := new(console.Doc)
 	doc.Fit(func(d *console.Doc, room int) {
 		s := &screen{Run: r, listLimit: room}
@@ -97,7 +97,8 @@ func addRestCount[T any](d *console.Doc, rest []T) {
 
 // joinFirst joins the first names: "a, b and 12 more".
 func joinFirst[T any](names []T, most int) string {
-	if most = max(most, 1); len(names) <= most+1 {
+	most = max(most, 1)
+	if len(names) <= most+1 {
 		most = len(names)
 	}
 	first := make([]string, most)
@@ -110,12 +111,15 @@ func joinFirst[T any](names []T, most int) string {
 	return strings.Join(first, ", ") + " and " + text.Number(len(names)-most) + " more"
 }
 
+// A line names about this many stores or directories, and counts the others.
+const storesNamed, dirsNamed = 8, 2
+
 // someStores is text.Stores for a list of any length.
 func someStores(ids []uint64) string {
 	if len(ids) == 1 {
 		return text.Stores(ids)
 	}
-	return "stores " + joinFirst(ids, 8)
+	return "stores " + joinFirst(ids, storesNamed)
 }
 
 func regionCount[N int | int64](n N) string { return text.Count(n, "region", "regions") }

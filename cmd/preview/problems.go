@@ -110,23 +110,25 @@ func repairedDamage(r *agent.Result) []problem.JSON {
 // addDamage names the damaged files that the repair replaces. A file has one entry, which it shares
 // with those that have the same damage.
 func (s *screen) addDamage(ps []problem.JSON) {
+	type file = []problem.JSON // the damaged places of one file
 	files := groupBy(ps, placeOf)
 	if len(files) == 0 {
 		return
 	}
 	d := s.Section("Damage in %s; the repair keeps what can be read",
 		text.Count(len(files), "file", "files"))
-	alike := groupBy(files, func(file []problem.JSON) string { return file[0].What })
-	addList(d.Brief(), alike, max(s.listLimit-1, 1), func(d *console.Doc, g [][]problem.JSON) {
-		where, what := g[0][0].Where, g[0][0].Brief()
+	alike := groupBy(files, func(f file) string { return f[0].What })
+	addList(d.Brief(), alike, max(s.listLimit-1, 1), func(d *console.Doc, g []file) {
+		firstFile := g[0]
+		where, what := firstFile[0].Where, firstFile[0].Brief()
 		if len(g) > 1 {
 			where += " and " + text.Count(len(g)-1, "more file", "more files")
 		}
-		if n := len(g[0]) - 1; n > 0 {
+		if n := len(firstFile) - 1; n > 0 {
 			what += " (and " + text.Count(n, "more place", "more places") + ")"
 		}
 		d.Item(console.Changed, "%s: %s", where, what)
-	}, func(d *console.Doc, rest [][][]problem.JSON) { addRestCount(d, slices.Concat(rest...)) })
+	}, func(d *console.Doc, rest [][]file) { addRestCount(d, slices.Concat(rest...)) })
 	for _, p := range ps[:min(len(ps), verboseLimit)] {
 		d.Verbose().Item(console.Changed, "%s: %s (%s)", p.Where, p.What, p.Name)
 	}
@@ -201,7 +203,8 @@ func (s *screen) addNotes(d *console.Doc, ps []problem.JSON) {
 				}), len(rest)))
 		})
 	for _, p := range ps[:min(len(ps), verboseLimit)] {
-		note(d.Verbose(), p, true)
+		const withNextStep = true
+		note(d.Verbose(), p, withNextStep)
 	}
 }
 
@@ -218,6 +221,8 @@ func (s *screen) addErrors(ps []problem.JSON) {
 	s.Gap()
 	var shown []problem.JSON
 	for _, g := range groupBy(ps, problemName) {
+		// If there is room, a first problem that reads differently gets an entry of its own.
+		// Missing stores always share one.
 		if s.isRoomy() && len(g) > 1 && g[0].Name != missingReport && g[0].Brief() != g[1].Brief() {
 			shown, g = append(shown, g[0]), g[1:]
 		}

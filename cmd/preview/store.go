@@ -34,7 +34,7 @@ func (r Run) Apply(p *plan.Plan, res *agent.Result) *console.Doc {
 		}
 		return string(l.Kind) + " the replica: " + cmp.Or(causes[l.Region], l.Reason)
 	}
-	return r.fit(func(s *screen) {
+	return r.fitToScreen(func(s *screen) {
 		to := ""
 		if p.ToTS != 0 {
 			to = ", back to " + p.ToTime + " (" + p.ToTS.String() + ")"
@@ -76,7 +76,7 @@ func describeChange(res *agent.Result) string {
 // Store is the preview of mend, and of the commands that edit single regions.
 func (r Run) Store(res *agent.Result, dir string) *console.Doc {
 	problems := r.classify(res.Problems)
-	return r.fit(func(s *screen) {
+	return r.fitToScreen(func(s *screen) {
 		s.Title("%s on store %d, %s", r.Command, res.StoreID, dir)
 		var loss, changes, checks console.Doc
 		addFacts(loss.Brief(), storeLosses(res, s.listLimit))

@@ -6,7 +6,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
-// Undone is the result of undo in one directory.
+// Undone is the result of undo or discard in one directory.
 type Undone struct {
 	Dir string
 	*backup.Backup
@@ -35,13 +35,15 @@ func UndoEnd(all []Undone) *console.Doc {
 		b, dirs := g[0], mapSlice(g, func(u Undone) string { return u.Dir })
 		switch {
 		case b.hasFailed():
-			d.Line("%s: %s", joinFirst(dirs, 2), b.Notes[0])
+			d.Line("%s: %s", joinFirst(dirs, dirsNamed), b.Notes[0])
 			continue
 		case b.Unchanged && b.State == "": // the store has no backup of this repair
-			d.Line("Nothing to do: %s has changed nothing on %s.", b.RepairID, joinFirst(dirs, 2))
+			d.Line("Nothing to do: %s has changed nothing on %s.", b.RepairID,
+				joinFirst(dirs, dirsNamed))
 			continue
 		case b.Unchanged:
-			d.Line("Nothing to do: %s was undone before on %s.", b.RepairID, joinFirst(dirs, 2))
+			d.Line("Nothing to do: %s was undone before on %s.", b.RepairID,
+				joinFirst(dirs, dirsNamed))
 			for _, u := range g {
 				u.printNotes(d)
 			}
@@ -50,9 +52,8 @@ func UndoEnd(all []Undone) *console.Doc {
 			d.Verdict(console.OK, "Undone and verified: %s is as it was before %s.", b.Dir,
 				b.RepairID)
 		default:
-			d.Verdict(console.OK, "Undone and verified: %s are as they were before %s.", joinFirst(dirs,
-				2),
-				b.RepairID)
+			d.Verdict(console.OK, "Undone and verified: %s are as they were before %s.",
+				joinFirst(dirs, dirsNamed), b.RepairID)
 		}
 		for _, u := range g {
 			for _, p := range u.WrittenAgain {
@@ -62,7 +63,8 @@ func UndoEnd(all []Undone) *console.Doc {
 			u.printNotes(d)
 		}
 		if b.Earlier != "" {
-			d.Line("An earlier repair, %s, is still in place on %s.", b.Earlier, joinFirst(dirs, 2))
+			d.Line("An earlier repair, %s, is still in place on %s.", b.Earlier,
+				joinFirst(dirs, dirsNamed))
 		}
 	}
 	return d
@@ -81,7 +83,8 @@ func DiscardEnd(all []Undone) *console.Doc {
 			}
 		}
 		if len(without) == len(g) {
-			d.Line("Nothing to do: %s has no backup of %s.", joinFirst(without, 2), g[0].RepairID)
+			d.Line("Nothing to do: %s has no backup of %s.", joinFirst(without, dirsNamed),
+				g[0].RepairID)
 		} else {
 			d.Line("Deleted the backup of %s: %s, %s.", g[0].RepairID,
 				text.Plural(files, "file", "files"), console.Bytes(uint64(bytes)))
