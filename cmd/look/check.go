@@ -140,15 +140,9 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 	// For check, an unreadable sector has the exit status of a problem that it has found.
 	a.badSectorClass = base.ErrProblems
 	c.given, c.nodes = a.names(all), a.Nodes
-	// Joined says that the directories are judged as a cluster, and not as one store alone. Several
-	// stores always are. A single store is if PD is given too, or if the deployment has no other
-	// server. On Kubernetes (Live), a running PD or a node that is gone also makes it a cluster.
-	// With --for (Release), a single store always stands alone.
-	isEntireCluster := len(c.nodes.Stores) == 1 && len(c.nodes.PDs) == 0
-	o.Joined = len(c.stores) > 1 || o.Release == "" && (len(c.pds) > 0 || isEntireCluster)
+	o.Joined = c.isCluster(o.Release)
 	if live := c.nodes.Live; live != nil && o.Release == "" {
 		o.MayRun, o.Running = true, live.Running
-		o.Joined = o.Joined || live.PDRuns || c.nodes.Gone.Class != nil
 	}
 	if safePoint != "" {
 		var err error
@@ -191,6 +185,24 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 			Reason: verdict, Advice: next.text})
 	}
 	return nil
+}
+
+// isCluster tells whether the directories are judged as a cluster, and not as one store alone.
+// release is the value of --for.
+func (c *checkRun) isCluster(release string) bool {
+	switch {
+	case len(c.stores) > 1:
+		return true
+	case release != "":
+		return false
+	case len(c.pds) > 0:
+		return true
+	case len(c.nodes.Stores) == 1 && len(c.nodes.PDs) == 0: // the deployment has no other server
+		return true
+	case c.nodes.Live != nil: // on Kubernetes, PD may run, or other nodes may be gone
+		return c.nodes.Live.PDRuns || c.nodes.Gone.Class != nil
+	}
+	return false
 }
 
 // inspectAll fills in the result of a check. It fails only if it is interrupted.
@@ -337,13 +349,18 @@ func (a *App) readTarget(o *checkArgs, dirs []string, pd string) error {
 	if slices.ContainsFunc(dirs, func(dir string) bool { return remote.Parse(dir).Remote() }) {
 		config = "" // it is on the hosts
 	}
-	if _, err := check.NewTarget(a.FS, o.Release, config, o.PD); err != nil || pd == "" {
+	if _, err := check.NewTarget(a.FS, o.Release, config, o.PD); err != nil {
 		return err
 	}
-	k, err := show.AskPDMember(a.Root.Context(), a.At(a.TryReach([]string{pd})[0]))
-	if err == nil {
-		o.PD, err = check.ReadTargetPD(k)
+	if pd == "" {
+		return nil
 	}
+	place := a.TryReach([]string{pd})[0]
+	member, err := show.AskPDMember(a.Root.Context(), a.At(place))
+	if err != nil {
+		return err
+	}
+	o.PD, err = check.ReadTargetPD(member)
 	return err
 }
 
@@ -401,8 +418,8 @@ func checkStore(a Job, ctx context.Context, args checkArgs) (c checkAnswer, err 
 	if err != nil {
 		return c, err
 	}
-	c.result.Problems, c.Holes = a.withFailingDiskAdvice(c.result.Problems),
-		len(a.rescue.Holes()) > 0
+	c.result.Problems = a.withFailingDiskAdvice(c.result.Problems)
+	c.Holes = len(a.rescue.Holes()) > 0
 	// At a far end, Name is HOST:DIR. The result must then be packed for the control host.
 	if a.Name != a.Dir {
 		c.Packed = new(c.result.Pack())

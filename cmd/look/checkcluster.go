@@ -102,23 +102,12 @@ type diagnosis struct {
 func (a *App) diagnose(ctx context.Context, c *checkRun) error {
 	c.missing = slices.Clone(a.Nodes.Gone.Stores)
 	sound := len(c.errorsOfStores()) == 0
-	// In these cases, check does not suggest recover, so it needs no rehearsal.
-	switch {
-	// Something else comes first: a failing disk, an unfinished repair, a directory with data that
-	// could not be checked, or the stores that were not named.
-	case c.hasBadSectors, c.state.Mixed(), len(c.Failed) > len(c.empty), c.isPartOfDeployment(),
-		// --for and --checksums ask a narrower question.
-		sound && (c.options.Release != "" || c.options.Checksums),
-		sound && c.state.Next.Suggests("resume"), // the operator has chosen a repair already
-		// recover refuses partitioned-raft-kv (Tablets), and a store that is given twice. It also
-		// refuses a running store, unless the deployment stops it first (Live).
-		slices.ContainsFunc(c.Stores, func(s checkedStore) bool { return s.Tablets }),
-		c.hasRunningStore() && (c.nodes.Live == nil || c.options.Checksums),
-		slices.ContainsFunc(c.together.Problems, is[*problem.StoreTwice]):
+	if !c.maySuggestRecover(sound) {
 		return nil
 	}
 	a.readClusterOfPD(c)
-	if !c.classifyStores() {
+	repairable := c.classifyStores()
+	if !repairable {
 		return nil
 	}
 	c.findMissing()
@@ -143,6 +132,27 @@ func (a *App) diagnose(ctx context.Context, c *checkRun) error {
 			"whether all regions can elect a leader: "+base.Reason(r.err))
 	}
 	return nil
+}
+
+// maySuggestRecover tells whether recover can be the next step. sound: no store has an error.
+func (c *checkRun) maySuggestRecover(sound bool) bool {
+	hasUncheckedData := len(c.Failed) > len(c.empty)
+	isNarrowCheck := c.options.Release != "" || c.options.Checksums // --for or --checksums
+	switch {
+	case c.hasBadSectors, c.state.Mixed(), hasUncheckedData, c.isPartOfDeployment():
+		return false // the operator must deal with that first
+	case sound && isNarrowCheck:
+		return false
+	case sound && c.state.Next.Suggests("resume"):
+		return false // the operator has chosen a repair already
+	case slices.ContainsFunc(c.Stores, func(s checkedStore) bool { return s.Tablets }),
+		slices.ContainsFunc(c.together.Problems, hasType[*problem.StoreTwice]):
+		return false // recover refuses partitioned-raft-kv, and a store that is given twice
+	case c.hasRunningStore():
+		deploymentStopsIt := c.nodes.Live != nil
+		return deploymentStopsIt && !c.options.Checksums
+	}
+	return true
 }
 
 // isPartOfDeployment tells whether the operator has named only some stores of a deployment.
@@ -229,7 +239,7 @@ func (c *checkRun) findCluster() (id uint64, known bool) {
 	// Only one of several stores knows its cluster, and PD has another id (ClusterMix). Do not
 	// trust that store: a repair would write its cluster id into the other stores.
 	if withClusterID == 1 && len(c.Stores) > 1 &&
-		slices.ContainsFunc(c.allProblems(), is[*problem.ClusterMix]) {
+		slices.ContainsFunc(c.allProblems(), hasType[*problem.ClusterMix]) {
 		return 0, false
 	}
 	for id, n := range stores {
@@ -273,8 +283,11 @@ func (c *checkRun) findUnseen() (unseen []MissingStore) {
 	for _, s := range c.usable {
 		seen[s.StoreID] = true
 	}
-	for i := 0; c.pd != nil && i < len(c.pd.Stores); i++ {
-		s := c.pd.Stores[i]
+	var knownToPD []pdstate.Store
+	if c.pd != nil {
+		knownToPD = c.pd.Stores
+	}
+	for _, s := range knownToPD {
 		if !seen[s.ID] && !s.TiFlash() && s.State != pdstate.StoreTombstone {
 			unseen = append(unseen, MissingStore{ID: s.ID, Address: s.Address})
 		}
@@ -282,8 +295,11 @@ func (c *checkRun) findUnseen() (unseen []MissingStore) {
 	}
 	for _, p := range c.together.Problems {
 		absent, ok := p.(*problem.StoreAbsent)
-		for i := 0; ok && i < len(absent.Stores); i++ {
-			if id := absent.Stores[i]; !seen[id] {
+		if !ok {
+			continue
+		}
+		for _, id := range absent.Stores {
+			if !seen[id] {
 				seen[id] = true
 				unseen = append(unseen, MissingStore{ID: id})
 			}

@@ -46,7 +46,8 @@ func (c *checkRun) errors() []problem.Problem {
 // errorsOfStores leaves out the errors that only PD has.
 func (c *checkRun) errorsOfStores() []problem.Problem {
 	return slices.DeleteFunc(c.errors(), func(p problem.Problem) bool {
-		return is[*problem.PDStart](p) || is[*problem.PDNew](p) || is[*problem.PDIDs](p)
+		return hasType[*problem.PDStart](p) || hasType[*problem.PDNew](p) ||
+			hasType[*problem.PDIDs](p)
 	})
 }
 
@@ -57,7 +58,7 @@ func (c *checkRun) nextOfPD() advice.Text {
 	// PDIDs says that PD would give out ids that the stores use. If resume will follow, that needs
 	// no advice, because resume raises the ids.
 	if c.needsRecover() || c.state.Next.Suggests("resume") {
-		errors = slices.DeleteFunc(errors, is[*problem.PDIDs])
+		errors = slices.DeleteFunc(errors, hasType[*problem.PDIDs])
 	}
 	next := PDNext(errors, c.given)
 	planned := c.recovery != nil && c.recovery.plan != nil
@@ -79,8 +80,8 @@ func (c *checkRun) next() nextStep {
 	// other stores would take it for lost.
 	case len(c.Failed) > len(c.empty):
 		return nextStep{}
-	case len(errors) == 0 && slices.ContainsFunc(all, is[*problem.Fenced]):
-		return nextStep{advice.Say("`status %D`", c.stores), is[*problem.Fenced]}
+	case len(errors) == 0 && slices.ContainsFunc(all, hasType[*problem.Fenced]):
+		return nextStep{advice.Say("`status %D`", c.stores), hasType[*problem.Fenced]}
 	}
 	if next := c.nodes.Live.adviseOutside(); next != nil && !c.isPartOfDeployment() {
 		return nextStep{joinAdvice(next, c.adviseRelease()), isCuredByRecover}
@@ -88,7 +89,7 @@ func (c *checkRun) next() nextStep {
 	if next := c.nextOfPD(); next != nil {
 		return nextStep{next, func(p problem.Problem) bool {
 			// The step cures a member that cannot start only if it contains that member's command.
-			return is[*problem.PDStart](p) && strings.Contains(next.String(), problem.Next(p))
+			return hasType[*problem.PDStart](p) && strings.Contains(next.String(), problem.Next(p))
 		}}
 	}
 	if next := c.nextOfRunning(); next.text != nil {
@@ -128,8 +129,8 @@ func (c *checkRun) nextOfErrors(errors []problem.Problem) nextStep {
 		return nextStep{text: joinAdvice(c.adviseCopy(), why)}
 	}
 	// The rehearsal has made a plan, but needsRecover has found no reason to run it.
-	if r := c.recovery; r != nil && r.plan != nil &&
-		(len(r.refusals) > 0 || slices.ContainsFunc(errors, isCuredByRecover)) {
+	planned := c.recovery != nil && c.recovery.plan != nil
+	if planned && (len(c.recovery.refusals) > 0 || slices.ContainsFunc(errors, isCuredByRecover)) {
 		return c.nextOfUnchanged()
 	}
 	// A single store may need mend or tombstone. Several stores that are only a part of their
@@ -182,13 +183,15 @@ func (c *checkRun) nextOfUnchanged() nextStep {
 	var why advice.Text
 	errors := c.errorsOfStores()
 	// explain takes the errors of one kind off the list. If there were any, it adds words to why.
-	explain := func(is func(problem.Problem) bool, words string) {
-		if slices.ContainsFunc(errors, is) {
-			errors, why = slices.DeleteFunc(errors, is), joinAdvice(why, advice.Words(words))
+	explain := func(isOfKind func(problem.Problem) bool, words string) {
+		if slices.ContainsFunc(errors, isOfKind) {
+			errors = slices.DeleteFunc(errors, isOfKind)
+			why = joinAdvice(why, advice.Words(words))
 		}
 	}
-	explain(is[*problem.TimestampOrder], "recover would leave the records with wrong timestamps, "+
-		"and TiKV starts with them. Check these rows when the cluster runs")
+	explain(hasType[*problem.TimestampOrder],
+		"recover would leave the records with wrong timestamps, "+
+			"and TiKV starts with them. Check these rows when the cluster runs")
 	// If stores are missing, the given PD may have been cut off from the cluster, and may not know
 	// the last GC safe point. Differences between replicas may then be the work of GC.
 	if len(c.missing) > 0 {
@@ -217,8 +220,10 @@ func (c *checkRun) needsOwnStep(p problem.Problem) bool {
 	usableHasError := slices.ContainsFunc(c.usable, func(s checkedStore) bool {
 		return slices.ContainsFunc(s.Problems, isError)
 	})
-	return len(c.unusable) == 0 || usableHasError || is[*problem.ClusterMix](p) ||
-		c.recovery == nil || c.recovery.plan == nil
+	planned := c.recovery != nil && c.recovery.plan != nil
+	comesFromUnusable := len(c.unusable) > 0 && !usableHasError &&
+		!hasType[*problem.ClusterMix](p) && planned
+	return !comesFromUnusable
 }
 
 // needsRecover tells whether check ends with recover.
@@ -236,12 +241,13 @@ func (c *checkRun) needsRecover() bool {
 			slices.ContainsFunc(c.errorsOfStores(), isCuredByRecover)
 	case r.fails():
 		return false
+	case r.changesStores(), c.state.Next.Suggests("recover"):
+		return true
+	case r.isRefusedEarly():
+		// Without a complete plan, the changes are unknown. So the problems of check decide.
+		return c.noQuorum || len(c.errorsOfStores()) > 0
 	}
-	// Suggest recover if its plan changes a store, or if the last repair asks for it. If recover
-	// was refused before it had a complete plan, its changes are unknown. Then suggest it if check
-	// itself has found a need.
-	needed := c.noQuorum || len(c.errorsOfStores()) > 0
-	return r.changesStores() || needed && r.isRefusedEarly() || c.state.Next.Suggests("recover")
+	return false
 }
 
 // command returns a command line with those flags of check that the command has, too.
@@ -263,23 +269,25 @@ func isCuredByMend(p problem.Problem) bool {
 
 // stopsStart tells whether a problem is a region record or a raft log on which TiKV would fail.
 func stopsStart(p problem.Problem) bool {
-	return is[*problem.RegionStart](p) || is[*problem.ClusterStart](p) || isBadLog(p)
+	return hasType[*problem.RegionStart](p) || hasType[*problem.ClusterStart](p) || isBadLog(p)
 }
 
 func isCuredByRecover(p problem.Problem) bool {
-	return isCuredByMend(p) || isAboutMissing(p) || isDifference(p) || is[*problem.StaleLock](p) ||
-		is[*problem.StoresUnfit](p) || is[*problem.LogConflict](p) || is[*problem.PDIDs](p)
+	return isCuredByMend(p) || isAboutMissing(p) || isDifference(p) ||
+		hasType[*problem.StaleLock](p) || hasType[*problem.StoresUnfit](p) ||
+		hasType[*problem.LogConflict](p) || hasType[*problem.PDIDs](p)
 }
 
 func isDifference(p problem.Problem) bool {
-	return is[*problem.OddReplica](p) || is[*problem.NoMajority](p)
+	return hasType[*problem.OddReplica](p) || hasType[*problem.NoMajority](p)
 }
 
 // isAboutMissing tells whether a problem only says that stores are missing. These are keys that a
 // store which was not given may hold, peers on such a store, and a new store without data.
 func isAboutMissing(p problem.Problem) bool {
 	gap, ok := p.(*problem.ClusterGap)
-	return ok && gap.Unseen || is[*problem.StoreAbsent](p) || is[*problem.NewStore](p)
+	mayBeOnUnseenStore := ok && gap.Unseen
+	return mayBeOnUnseenStore || hasType[*problem.StoreAbsent](p) || hasType[*problem.NewStore](p)
 }
 
 // isBadLog tells whether a problem is a damaged log entry of a region that has other replicas.

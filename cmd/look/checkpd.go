@@ -38,8 +38,8 @@ func (a *App) splitPD(dirs []string) (stores, pds []string) {
 
 // checkPD checks the directory of one member.
 func (a *App) checkPD(dir console.Store) (checkedPD, error) {
-	k, err := show.AskPDMember(a.Root.Context(), a.At(dir))
-	r, err := check.OfPD(dir.Name, k, err)
+	member, readErr := show.AskPDMember(a.Root.Context(), a.At(dir))
+	r, err := check.OfPD(dir.Name, member, readErr) // OfPD decides whether readErr fails the check
 	if err != nil {
 		return checkedPD{}, err
 	}
@@ -77,7 +77,8 @@ func PDNext(problems []problem.Problem, dirs []string) advice.Text {
 	for _, p := range problems {
 		start, _ := p.(*problem.PDStart)
 		switch {
-		case start != nil && len(start.Command) == 0, is[*problem.PDNew](p), is[*problem.PDIDs](p):
+		case start != nil && len(start.Command) == 0,
+			hasType[*problem.PDNew](p), hasType[*problem.PDIDs](p):
 			return advice.Say("`inspect --pd-steps %D`; name all members of PD and all stores "+
 				"that are left", dirs)
 		case start != nil && !seen[start.Command.String()]:

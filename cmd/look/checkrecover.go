@@ -81,9 +81,10 @@ func (c *checkRun) recoverCommand(lost []MissingStore) advice.Text {
 	if c.recovery.rewinds {
 		flags = append(flags, literal("--to-ts", console.Consistent)...)
 	}
-	for i := 0; c.pd != nil && i < len(c.pds); i++ {
-		flags = append(flags, advice.Arg{Text: "--pd"},
-			advice.Arg{Text: c.pds[i], Kind: advice.Dir})
+	if c.pd != nil { // PD can be read, and belongs to this cluster
+		for _, dir := range c.pds {
+			flags = append(flags, advice.Arg{Text: "--pd"}, advice.Arg{Text: dir, Kind: advice.Dir})
+		}
 	}
 	// With a deployment, pass all stores: --without already takes the unusable ones out.
 	if c.nodes.Stores != nil {
@@ -153,7 +154,7 @@ func (c *checkRun) adviseQuick() advice.Text {
 // adviseCopy suggests --look-in if a file is damaged, because an intact copy avoids the loss. It
 // returns nil if the operator has given that flag already.
 func (c *checkRun) adviseCopy() advice.Text {
-	if c.looksIn || !slices.ContainsFunc(c.errors(), is[*problem.DamagedFile]) {
+	if c.looksIn || !slices.ContainsFunc(c.errors(), hasType[*problem.DamagedFile]) {
 		return nil
 	}
 	return advice.Words("if a backup has a copy of a damaged file, add --look-in FOLDER")

@@ -86,8 +86,9 @@ func (a *App) findRecoverCommand(ctx context.Context, c *checkRun) *recoverRehea
 	// Rehearse without a rewind, and adjust the flags until no change helps. A cluster without
 	// damage mostly needs nothing, or a rewind. The plan is enough to tell which, so stop there.
 	r := &recoverRehearsal{onlyPlan: c.rehearsesQuickly()}
-	for again := true; again; again = c.adjust(r) {
+	for again := true; again; {
 		r.rehearsal = a.rehearseRecover(ctx, c, r)
+		again = c.adjust(r)
 	}
 	r.planWithoutT = r.plan
 	if r.plan == nil {
@@ -101,7 +102,8 @@ func (a *App) findRecoverCommand(ctx context.Context, c *checkRun) *recoverRehea
 	// torn transactions alone are no reason for it. If TiKV has run since, a rewind would delete
 	// all new commits. If that repair waits for resume, the operator has just chosen its time.
 	wasRepaired := c.state.Phase == backup.InService || c.state.Next.Suggests("resume")
-	if consistent.Cures(r.plan) && (r.changesStores() || !wasRepaired) {
+	mayRewind := r.changesStores() || !wasRepaired
+	if consistent.Cures(r.plan) && mayRewind {
 		rewound = new(*r)
 		rewound.rewinds, rewound.onlyPlan = true, false
 		rewound.rehearsal = a.rehearseRecover(ctx, c, rewound)
@@ -125,8 +127,10 @@ func (a *App) findRecoverCommand(ctx context.Context, c *checkRun) *recoverRehea
 // rehearsesQuickly tells whether a rehearsal can skip old data: check has read it and has found no
 // sign of damage, or the command will have --quick.
 func (c *checkRun) rehearsesQuickly() bool {
-	return c.options.Quick ||
-		len(c.errorsOfStores()) == 0 && !slices.ContainsFunc(c.allProblems(), mayBeLostRecord)
+	if c.options.Quick {
+		return true
+	}
+	return len(c.errorsOfStores()) == 0 && !slices.ContainsFunc(c.allProblems(), mayBeLostRecord)
 }
 
 // mayBeLostRecord tells whether a problem names raft records of a region that has no region record
@@ -153,28 +157,45 @@ func (c *checkRun) adjust(r *recoverRehearsal) bool {
 		r.raftLost = true
 		return true
 	}
-	if c.dropPresentStores(r.err) {
+	dropped := c.dropPresentStores(r.err)
+	if dropped {
 		return true
 	}
 	added := false
 	for _, id := range preview.MissingStores(r.refusals) {
-		added = c.addMissing(c.describeStore(id)) || added
+		isNew := c.addMissing(c.describeStore(id))
+		added = added || isNew
 	}
-	// The other changes are for a rehearsal that has failed at one store, because that is empty or
-	// damaged.
+	if added {
+		return true
+	}
+	if !r.fails() {
+		return false
+	}
+	return c.adjustForBadStore(r)
+}
+
+// adjustForBadStore is adjust for a rehearsal that has failed. It can help only if the cause is one
+// empty or damaged store.
+func (c *checkRun) adjustForBadStore(r *recoverRehearsal) bool {
 	isEmpty := errors.Is(r.err, base.ErrNotStore)
-	if added || !r.fails() || !isEmpty && !base.Unreadable(r.err) {
-		return added
+	if !isEmpty && !base.Unreadable(r.err) {
+		return false
 	}
 	i := slices.Index(c.usableDirs(), base.StoreOf(r.err))
-	// Nothing helps if the error names no usable store. If no directory knows the id of the
-	// cluster, giving up a damaged store does not help either: the operator must supply that id.
-	if i < 0 || (c.lacksClusterID() && !isEmpty) {
+	if i < 0 { // the error names no usable store
+		return false
+	}
+	// Giving up a damaged store does not help if the operator must supply the id of the cluster.
+	if c.lacksClusterID() && !isEmpty {
 		return false
 	}
 	s := c.usable[i]
-	if s.StoreID == 0 && !isEmpty && r.dirWithoutID == "" && c.guessIdentity(r, s.Dir) {
-		return true
+	if s.StoreID == 0 && !isEmpty && r.dirWithoutID == "" {
+		guessed := c.guessIdentity(r, s.Dir)
+		if guessed {
+			return true
+		}
 	}
 	if len(c.usable) == 1 {
 		// The last store cannot be given up. Try once more, with --store-id and --cluster-id. check

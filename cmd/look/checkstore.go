@@ -89,7 +89,8 @@ func (c *checkRun) nextOfStore() nextStep {
 func (c *checkRun) adviseMend(m *mendRehearsal) advice.Text {
 	var flags []advice.Arg
 	var cases advice.Text
-	if m.Others == plan.OthersWhole || len(m.refusals) > 0 && c.Stores[0].HasOtherReplicas() {
+	recoverMayHelp := len(m.refusals) > 0 && c.Stores[0].HasOtherReplicas()
+	if m.Others == plan.OthersWhole || recoverMayHelp {
 		cases = c.adviseClusterDown()
 	}
 	when := "repair the store, then check again"

@@ -73,8 +73,9 @@ func (c *checkRun) doc(next nextStep) *console.Doc {
 	d, dirs := new(console.Doc), c.dirs()
 	if len(dirs) > 1 {
 		d.Gap()
-		addDirTable(d.Brief(), dirs, false)
-		addDirTable(d.Verbose(), dirs, true)
+		const onlyTroubled, all = false, true
+		addDirTable(d.Brief(), dirs, onlyTroubled)
+		addDirTable(d.Verbose(), dirs, all)
 	}
 	d.Gap()
 	SomeLines(d, skippedShown, c.notChecked())
@@ -205,7 +206,8 @@ func pickProblems(all []problem.JSON, lines int) (shown, hidden []problem.JSON) 
 		}
 		var one console.Doc
 		one.Problems([]problem.JSON{j}, nil)
-		if lines -= lineCount(&one); lines < 0 && len(picked) > 0 {
+		lines -= lineCount(&one)
+		if lines < 0 && len(picked) > 0 {
 			break
 		}
 		picked[i], advised[j.Next] = j, true
@@ -340,14 +342,14 @@ func (c *checkRun) verdict() (console.Mark, string) {
 	for _, s := range c.Stores {
 		if s.CheckResult.Worst() > problem.Warning {
 			withErrors++
-		} else if slices.ContainsFunc(s.Problems, is[*problem.Fenced]) {
+		} else if slices.ContainsFunc(s.Problems, hasType[*problem.Fenced]) {
 			fenced++
 		}
 	}
 	// Bad news comes first, and all of it is said.
 	var bad []string
-	say := func(is bool, format string, args ...any) {
-		if is {
+	say := func(applies bool, format string, args ...any) {
+		if applies {
 			bad = append(bad, fmt.Sprintf(format, args...))
 		}
 	}
@@ -359,8 +361,8 @@ func (c *checkRun) verdict() (console.Mark, string) {
 	}
 	say(c.State != nil, "%s: start no TiKV", c.State)
 	say(withErrors > 0 && release == "", "errors in %s", stores(withErrors))
-	say(withErrors > 0 &&
-		release != "", "errors in %s: do not start TiKV %s", stores(withErrors), release)
+	say(withErrors > 0 && release != "",
+		"errors in %s: do not start TiKV %s", stores(withErrors), release)
 	cannotStart := slices.DeleteFunc(slices.Clone(c.PD), func(p checkedPD) bool { return p.Starts })
 	say(len(cannotStart) > 0, "%s of PD cannot start",
 		share(len(cannotStart), len(c.PD), "this member", "members"))
@@ -399,8 +401,8 @@ func (c *checkRun) verdict() (console.Mark, string) {
 	return console.OK, good
 }
 
-// is tells whether a problem has this type.
-func is[P problem.Problem](p problem.Problem) bool {
+// hasType tells whether a problem has this type.
+func hasType[P problem.Problem](p problem.Problem) bool {
 	_, ok := problem.Facts(p).(P)
 	return ok
 }

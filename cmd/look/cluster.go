@@ -41,15 +41,17 @@ var allRows = openMode{Strays: true}
 
 // askOpen makes a store answer the questions of the packages cluster and compare.
 var askOpen = ask.New("read/open", func(j Job, _ context.Context, how openMode) (ask.None, error) {
+	// The search for the consistent time may have left the store open.
 	if before, ok := ask.State[*reporter](j.local); ok {
 		_ = before.close()
 	}
 	s, done, err := j.openAs(j.Dir, how)
-	if err == nil {
-		j.local.Defer(func() error { done(); return nil })
-		compare.Attach(j.local, s, j.threads())
+	if err != nil {
+		return ask.None{}, err
 	}
-	return ask.None{}, err
+	j.local.Defer(func() error { done(); return nil })
+	compare.Attach(j.local, s, j.threads())
+	return ask.None{}, nil
 })
 
 func (a *App) threads() int {
@@ -129,7 +131,8 @@ func (a *App) openWithLog(dir string, how openMode) (*scan.Store, error) {
 	o := a.tolerantOptions()
 	o.Strays = how.Strays
 	s, err := a.OpenStore(dir, o)
-	if how.NeedsLog || !errors.Is(err, base.ErrCorrupt) && !errors.Is(err, os.ErrNotExist) {
+	damagedOrMissing := errors.Is(err, base.ErrCorrupt) || errors.Is(err, os.ErrNotExist)
+	if how.NeedsLog || !damagedOrMissing {
 		return s, err
 	}
 	o.NoRaft, o.Overrides.NoRaft = true, true

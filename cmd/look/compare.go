@@ -64,12 +64,17 @@ func (a *App) setSafePoint(o *compare.Options, c *cluster.Cluster, stated string
 	if err != nil {
 		return err
 	}
-	if id := c.ID; e != nil && e.ClusterID != id {
-		return console.Usagef("the stores belong to cluster %d, the PD directory to cluster %d",
-			id, e.ClusterID)
+	if e == nil { // there is no --pd
+		if stated != "" {
+			o.SafePoint, err = ParseSafePoint(stated)
+		}
+		return err
 	}
-	for i := 0; e != nil && i < len(c.Members); i++ {
-		m := c.Members[i]
+	if e.ClusterID != c.ID {
+		return console.Usagef("the stores belong to cluster %d, the PD directory to cluster %d",
+			c.ID, e.ClusterID)
+	}
+	for _, m := range c.Members {
 		err := scan.RefuseIfTiFlash(m.Dir(), m.StoreID, pdstate.TiFlashIDs(e.Stores))
 		if err != nil {
 			return err
@@ -78,15 +83,16 @@ func (a *App) setSafePoint(o *compare.Options, c *cluster.Cluster, stated string
 	switch {
 	case stated != "":
 		o.SafePoint, err = ParseSafePoint(stated)
-		if e != nil {
-			o.SafePoint = max(o.SafePoint, e.SafePoint.TS)
+		if err != nil {
+			return err
 		}
-	case e != nil && e.SafePointKnown:
+		o.SafePoint = max(o.SafePoint, e.SafePoint.TS)
+	case e.SafePointKnown:
 		// Clock is PD's last timestamp. A later commit on a store shows that this PD is out of
 		// date.
 		o.SafePoint, o.Clock = e.SafePoint.TS, e.TSOFloor
 	}
-	return err
+	return nil
 }
 
 func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options,
@@ -284,10 +290,11 @@ func sharedStart(copies []compare.Copy) int {
 			n = at
 		}
 	}
-	if n = n&^1 - shown; n < valueShown-shown {
+	omit := n - n%2 - shown      // two digits are one byte
+	if omit < valueShown-shown { // the shared digits do not fill the column
 		return 0
 	}
-	return n
+	return omit
 }
 
 // recordCells describes a record as mvcc does. It leaves out the first digits of the value.
@@ -296,7 +303,7 @@ func recordCells(c *compare.Copy, omit int) []any {
 	if omit > 0 && omit < len(value) {
 		value = "…" + value[omit:]
 	}
-	value = cut(value)
+	value = shortenHex(value)
 	switch {
 	case len(c.Lock) > 0:
 		l := c.Lock[0]

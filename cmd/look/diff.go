@@ -43,11 +43,11 @@ func (a *App) diffCmd() *cobra.Command {
 		if format != "text" && format != string(export.SQL) {
 			return console.Usagef("--format is text or sql, not %q", format)
 		}
-		var err error
+		var timeErr error // reported below, together with an error in the keys
 		if transaction == "" {
-			o.from, o.to, err = parseTimeRange("from", from, "to", to)
+			o.from, o.to, timeErr = parseTimeRange("from", from, "to", to)
 		} else {
-			o.transaction, err = ParseT("transaction", transaction)
+			o.transaction, timeErr = ParseT("transaction", transaction)
 			if from+to != "" {
 				return console.Usagef("--transaction stands alone: leave out --from and --to")
 			}
@@ -55,19 +55,21 @@ func (a *App) diffCmd() *cobra.Command {
 		if o.keepNewer && format != string(export.SQL) {
 			return console.Usagef("--keep-newer needs --format sql")
 		}
-		if safePoint != "" && err == nil {
-			o.safePoint, err = ParseSafePoint(safePoint)
+		if safePoint != "" && timeErr == nil {
+			o.safePoint, timeErr = ParseSafePoint(safePoint)
 		}
-		if err = errors.Join(err, o.keys.parse(a)); err != nil {
+		keysErr := o.keys.parse(a)
+		if err := errors.Join(timeErr, keysErr); err != nil {
 			return err
 		}
-		if o.sql = format == string(export.SQL); o.sql {
+		o.sql = format == string(export.SQL)
+		if o.sql {
 			a.warnJSONIgnored(format)
 		}
 		// People may see rows whose region records are lost (Strays). Statements change a running
 		// cluster, so they use no such rows, and need the raft log.
 		how := openMode{Strays: !o.sql, NeedsLog: o.sql}
-		err = a.withCluster(cmd.Context(), args, how, func(stores *cluster.Cluster) error {
+		err := a.withCluster(cmd.Context(), args, how, func(stores *cluster.Cluster) error {
 			return a.diff(cmd, stores, &o)
 		})
 		if o.sql && errors.Is(err, base.ErrCorrupt) && base.Next(err) == "" {
@@ -112,7 +114,7 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 	// Open the cluster at the earlier time. A range of keys needs no schema. But without one, the
 	// GC safe point in mysql.tidb is unknown (Blind).
 	old, _, _, err := a.readSchema(cmd, stores, o.from)
-	if o.keys.from+o.keys.to != "" && errors.Is(err, export.ErrNoSchema) {
+	if o.keys.isGiven() && errors.Is(err, export.ErrNoSchema) {
 		old.Blind, err = true, nil
 	}
 	if err != nil {
@@ -128,13 +130,13 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 		return err
 	}
 	// Open the cluster at the later time. tables is nil if the output has plain keys.
-	now, tables, unread, err := a.selectTablesOrKeys(cmd, stores, o.to, o.tables, nil, o.keys)
+	later, tables, unread, err := a.selectTablesOrKeys(cmd, stores, o.to, o.tables, nil, o.keys)
 	if err != nil {
 		return err
 	}
 	// Match --table at the earlier time too, so that dropped tables are noticed. Then leave out the
 	// tables that a change of the schema has made incomparable.
-	var about []string
+	var schemaNotes []string
 	named := tables
 	if tables != nil && !hasSchema(cmd) {
 		oldTables, err := matchingTables(old.All(), o.tables)
@@ -142,10 +144,11 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 			oldTables = nil // no such table at that time
 		}
 		named = append(tables, oldTables...)
-		if tables, about, err = now.Comparable(ctx, old, slices.Clone(named), o.sql); err != nil {
+		tables, schemaNotes, err = later.Comparable(ctx, old, slices.Clone(named), o.sql)
+		if err != nil {
 			return err
 		}
-		for _, line := range about {
+		for _, line := range schemaNotes {
 			a.Warn("%s", line)
 		}
 	}
@@ -153,36 +156,36 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 		return err
 	}
 	if one != nil {
-		now.Only(one)
+		later.Only(one)
 	}
 	var changes []*export.Changes
 	switch {
 	case tables == nil && o.sql:
 		err = console.Usagef("--format sql needs tables of TiDB: leave it out")
 	case a.JSON && !o.sql:
-		changes, err = export.PrintChangesJSON(ctx, old, now, tables, a.Stdout)
+		changes, err = export.PrintChangesJSON(ctx, old, later, tables, a.Stdout)
 	case tables == nil:
 		var c *export.Changes
-		c, err = export.PrintKeys(ctx, old, now, a.Stdout)
+		c, err = export.PrintKeys(ctx, old, later, a.Stdout)
 		changes = append(changes, c)
 	case o.sql:
-		u := &export.Undo{From: old, To: now, Tables: tables, One: one, About: about,
+		u := &export.Undo{From: old, To: later, Tables: tables, One: one, About: schemaNotes,
 			KeepNewer: o.keepNewer, Whole: func() error { return checkNoHiddenRows(ctx, stores) },
 			Warn: func(line string) { a.Warn("%s", line) }}
 		changes, err = u.Print(ctx, a.Stdout)
 	default:
-		changes, err = printChanges(ctx, old, now, tables, a.Stdout)
+		changes, err = printChanges(ctx, old, later, tables, a.Stdout)
 	}
 	if err != nil {
 		return err
 	}
-	return a.reportChanges(now, tables, changes, unread)
+	return a.reportChanges(later, tables, changes, unread)
 }
 
-func printChanges(ctx context.Context, old, now *export.Cluster, tables []*export.Table,
+func printChanges(ctx context.Context, old, later *export.Cluster, tables []*export.Table,
 	w io.Writer) (out []*export.Changes, err error) {
 	for _, t := range tables {
-		c, err := export.PrintChanges(ctx, old, now, t, w)
+		c, err := export.PrintChanges(ctx, old, later, t, w)
 		if err != nil {
 			return nil, err
 		}
@@ -238,30 +241,35 @@ func (a *App) refuseIfCollected(old *export.Cluster, o *diffOptions) error {
 }
 
 // reportChanges prints the sums, and says what is missing.
-func (a *App) reportChanges(now *export.Cluster, tables []*export.Table, changes []*export.Changes,
-	unread []string) error {
+func (a *App) reportChanges(later *export.Cluster, tables []*export.Table,
+	changes []*export.Changes, unread []string) error {
 	var sum export.Changes
 	for _, c := range changes {
 		sum.Added, sum.Changed = sum.Added+c.Added, sum.Changed+c.Changed
 		sum.Deleted, sum.Unfit = sum.Deleted+c.Deleted, sum.Unfit+c.Unfit
 	}
 	a.Say("%d added, %d changed, %d deleted", sum.Added, sum.Changed, sum.Deleted)
-	// The output claims to have all changes up to the later time, so exact is true.
-	err := a.reportMissing(now, tables, nil, unread, true)
-	if err == nil && sum.Unfit > 0 {
+	const exact = true // the output claims to have all changes up to the later time
+	if err := a.reportMissing(later, tables, nil, unread, exact); err != nil {
+		return err
+	}
+	if sum.Unfit > 0 {
 		return &base.Error{Class: base.ErrCorrupt, Op: "compare the rows",
 			Reason: text.Plural(sum.Unfit, "row does", "rows do") + " not fit the schema: diff " +
 				"cannot compare their columns",
 			Advice: advice.Say("`dump --format sql --at T -o FOLDER DIR…` writes them as they are")}
 	}
-	return err
+	return nil
 }
 
 func parseTimeRange(flag1, text1, flag2, text2 string) (t1, t2 mvcc.TS, err error) {
 	t1, err1 := ParseT(flag1, text1)
 	t2, err2 := ParseT(flag2, text2)
-	if err = errors.Join(err1, err2); err == nil && t1 >= t2 {
-		err = console.Usagef("--%s must be before --%s", flag1, flag2)
+	if err := errors.Join(err1, err2); err != nil {
+		return t1, t2, err
 	}
-	return t1, t2, err
+	if t1 >= t2 {
+		return t1, t2, console.Usagef("--%s must be before --%s", flag1, flag2)
+	}
+	return t1, t2, nil
 }

@@ -149,15 +149,18 @@ func (a *App) dumpPairs(ctx context.Context, c *export.Cluster, f export.Format,
 	}
 	a.Say("%s, %s", text.Plural(done.Rows, "row", "rows"), console.Bytes(uint64(done.Bytes)))
 	in := c.IncompleteKeys(c.PairSpans()...)
-	switch err := a.reportIncomplete(in, exact); {
+	incompleteErr := a.reportIncomplete(in, exact)
+	switch {
 	case done.Bad > 0:
 		return &base.Error{Class: base.ErrCorrupt, Op: "dump",
 			Reason: text.Plural(done.Bad, "row is", "rows are") +
 				" not in the output, because the value could not be read",
 			Advice: advice.Words("give the directories of more stores: another replica may " +
 				"have the value")}
-	case err != nil || in.Locks == nil:
-		return err
+	case incompleteErr != nil:
+		return incompleteErr
+	case in.Locks == nil: // the outcome of each transaction is known
+		return nil
 	}
 	return &base.Error{Class: base.ErrProblems, Op: "dump",
 		Reason: "the outcome of some transactions is not in these stores: their rows are printed " +

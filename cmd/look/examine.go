@@ -56,11 +56,12 @@ func (a *App) checkReplicas(ctx context.Context, c *checkRun, t *check.Together)
 	}
 	err := a.withStores(ctx, dirs, openMode{Checked: true}, func(stores []ask.Store) error {
 		r, err := examine.Stores(ctx, stores, o)
-		if err == nil {
-			t.Add(r.Problems()...)
-			c.coverage = r.Coverage()
+		if err != nil {
+			return err
 		}
-		return err
+		t.Add(r.Problems()...)
+		c.coverage = r.Coverage()
+		return nil
 	})
 	if err != nil && !errors.Is(err, base.ErrInterrupted) {
 		t.NotChecked = append(t.NotChecked, "whether the replicas are equal: "+base.Reason(err))

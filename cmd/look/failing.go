@@ -42,11 +42,11 @@ func (a *App) reportFailingDisk(err error) error {
 func (a *App) failingDiskAdvice() advice.Text {
 	for _, h := range a.rescue.Holes() {
 		// The data directory is not known here, so look for a fence in each parent of the file.
-		for dir, at := "", h.Path; dir != at; at = a.FS.PathDir(at) {
-			dir = at
+		for dir, previous := h.Path, ""; dir != previous; { // the root is its own parent
 			if scan.Fenced(a.FS, dir) {
 				return commit.CopyAndUndo
 			}
+			previous, dir = dir, a.FS.PathDir(dir)
 		}
 	}
 	return base.FailingDisk

@@ -40,7 +40,8 @@ func flagValues(cmd *cobra.Command, flag string) []string {
 func tableIDs(cmd *cobra.Command) (map[string][]int64, error) {
 	ids := map[string][]int64{}
 	for _, value := range flagValues(cmd, "table-id") {
-		if !addTableIDs(ids, value) {
+		wellFormed := addTableIDs(ids, value)
+		if !wellFormed {
 			return nil, console.Usagef("--table-id is db.table=ID, not %q", value)
 		}
 	}
@@ -65,12 +66,15 @@ func addTableIDs(ids map[string][]int64, value string) bool {
 			entry = entry[at+1:]
 		}
 		words := console.SplitList(entry)
-		for _, word := range words {
-			id, err := strconv.ParseInt(word, 10, 64)
-			ok, ids[name] = ok && err == nil, append(ids[name], id)
-		}
 		if !ok || len(words) == 0 {
 			return false
+		}
+		for _, word := range words {
+			id, err := strconv.ParseInt(word, 10, 64)
+			if err != nil {
+				return false
+			}
+			ids[name] = append(ids[name], id)
 		}
 	}
 	return true

@@ -15,25 +15,28 @@ func (a *App) historyCmd() *cobra.Command {
 	var patterns []string
 	var keys *keyRange
 	cmd := console.Command("history", func(cmd *cobra.Command, args []string) error {
-		t1, t2, err := parseTimeRange("since", since, "until", until)
-		if err = errors.Join(err, keys.parse(a)); err != nil {
+		t1, t2, timeErr := parseTimeRange("since", since, "until", until)
+		keysErr := keys.parse(a)
+		if err := errors.Join(timeErr, keysErr); err != nil {
 			return err
 		}
 		return a.withCluster(cmd.Context(), args, allRows, func(stores *cluster.Cluster) error {
 			c, tables, unread, err := a.selectTablesOrKeys(cmd, stores, t2, patterns,
 				namelessFinder(cmd, patterns), keys)
-			if err == nil {
-				err = checkAllPatternsMatch(tables, patterns)
-			}
 			if err != nil {
+				return err
+			}
+			if err := checkAllPatternsMatch(tables, patterns); err != nil {
 				return err
 			}
 			h, err := c.History(cmd.Context(), t1, t2, tables, buckets, largestTxns)
 			if err != nil {
 				return err
 			}
-			err = a.OutputDoc(h, historyDoc(h, tables, cmd.Flags(), args))
-			return errors.Join(err, a.reportMissing(c, tables, nil, unread, false))
+			printErr := a.OutputDoc(h, historyDoc(h, tables, cmd.Flags(), args))
+			const exact = false // a replica that may lag is only a warning
+			missingErr := a.reportMissing(c, tables, nil, unread, exact)
+			return errors.Join(printErr, missingErr)
 		})
 	})
 	f := cmd.Flags()

@@ -42,7 +42,8 @@ func historyDoc(h *cluster.History, tables []*export.Table, flags *pflag.FlagSet
 		return d
 	}
 	d.Section("Rows by time").Fit(func(d *console.Doc, room int) {
-		addHistogram(d, mergeBuckets(h.Buckets, 1+(console.Roomy-room+1)/2))
+		bucketsPerBar := 1 + (console.Roomy-room+1)/2 // from 1 to 4, as the screen gets fuller
+		addHistogram(d, mergeBuckets(h.Buckets, bucketsPerBar))
 	})
 	if len(h.Largest) > 0 {
 		sorted := slices.SortedStableFunc(slices.Values(h.Largest), largerFirst)

@@ -73,7 +73,7 @@ func (a *App) mapStores(ctx context.Context, dirs []string) {
 		if err := askMap.Copy(ctx, a.At(s), a.Now(), &plan.LineWriter{Add: in.Add}); err != nil {
 			a.Page.Missing = append(a.Page.Missing,
 				fmt.Sprintf("The map lacks %s: %v", s.Name, err))
-			// A part of its report may be in the input.
+			// A part of its report may be in the input, so start again without this store.
 			a.mapStores(ctx, slices.Delete(slices.Clone(dirs), i, i+1))
 			return
 		}

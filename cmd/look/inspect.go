@@ -100,7 +100,8 @@ func inspectOne(a Job, _ context.Context, _ ask.None) (*show.Inspection, error) 
 	s, err := scan.Open(a.FS, dir, o)
 	var raftErr error
 	if errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrUnsupported) {
-		o.NoRaft, o.Overrides.NoRaft, raftErr = true, true, err
+		raftErr = err
+		o.NoRaft, o.Overrides.NoRaft = true, true
 		if s, err = scan.Open(a.FS, dir, o); err != nil {
 			return nil, raftErr
 		}

@@ -22,7 +22,8 @@ const (
 func (in *inspectResult) doc() *console.Doc {
 	d := new(console.Doc)
 	full := d
-	if len(in.Stores) > 1 || len(in.Stores) == 1 && len(in.PD) > 0 {
+	hasStoreAndPD := len(in.Stores) > 0 && len(in.PD) > 0
+	if len(in.Stores) > 1 || hasStoreAndPD {
 		in.addOverview(d.Brief())
 		full = d.Verbose()
 	}
@@ -43,13 +44,11 @@ func (in *inspectResult) doc() *console.Doc {
 func addPDFields(d *console.Doc, facts []show.Fact, room int) {
 	var left []string
 	for len(facts) > 0 {
-		n := 1 // a fact with its further lines, or all stores
-		for n < len(facts) && (facts[n].Name == "" || facts[0].Store && facts[n].Store) {
-			n++
-		}
+		n := firstPartLen(facts)
 		part := facts[:n]
+		facts = facts[n:]
 		field := func(d *console.Doc, i int) { d.Field(part[i].Name, "%s", part[i].Value) }
-		switch facts = facts[n:]; {
+		switch {
 		case room < console.Roomy && part[0].Minor:
 			left = append(left, part[0].Name)
 		case part[0].Store:
@@ -65,12 +64,28 @@ func addPDFields(d *console.Doc, facts []show.Fact, room int) {
 	}
 }
 
+// firstPartLen counts the first facts that belong together: one fact with its further lines, or all
+// stores. facts must not be empty.
+func firstPartLen(facts []show.Fact) int {
+	for n := 1; n < len(facts); n++ {
+		isFurtherLine := facts[n].Name == ""
+		isFurtherStore := facts[0].Store && facts[n].Store
+		if !isFurtherLine && !isFurtherStore {
+			return n
+		}
+	}
+	return len(facts)
+}
+
+// The values for the argument verbose of exceptions.
+const countWALProblems, listWALProblems = false, true
+
 func (in *inspectResult) addOverview(d *console.Doc) {
 	var clusters []uint64
 	var urgent, warnings []string
 	for _, s := range in.Stores {
 		clusters = append(clusters, s.ClusterID)
-		for _, f := range exceptions(s, false) {
+		for _, f := range exceptions(s, countWALProblems) {
 			urgent = append(urgent, fmt.Sprintf("store %d, %s: %s", s.StoreID, f.Name, f.Value))
 		}
 		for _, w := range s.Warnings {
@@ -150,10 +165,10 @@ func exceptions(s *show.Inspection, verbose bool) (out []show.Fact) {
 func addStoreFields(d *console.Doc, s *show.Inspection) {
 	d.Field("directory", "%s", s.Dir)
 	d.Field("cluster, store", "%d, %d", s.ClusterID, s.StoreID)
-	for _, f := range exceptions(s, false) {
+	for _, f := range exceptions(s, countWALProblems) {
 		d.Brief().Field(f.Name, "%s", f.Value)
 	}
-	for _, f := range exceptions(s, true) {
+	for _, f := range exceptions(s, listWALProblems) {
 		d.Verbose().Field(f.Name, "%s", f.Value)
 	}
 	for _, w := range s.Warnings {

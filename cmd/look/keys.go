@@ -27,7 +27,7 @@ import (
 // it is.
 func (a *App) parseUserKey(flag, text string) ([]byte, error) {
 	b, err := parseKey(flag, text)
-	if b == nil {
+	if err != nil || b == nil {
 		return nil, err
 	}
 	switch user, encoded := show.Decoded(b); {
@@ -46,10 +46,13 @@ func (a *App) parseUserKey(flag, text string) ([]byte, error) {
 // which would lie before all rows.
 func (a *App) parseDBBound(flag, text string) ([]byte, error) {
 	b, err := parseKey(flag, text)
+	if err != nil {
+		return nil, err
+	}
 	const local = 0x01 // begins the store's own keys
 	// A key that begins with 0x00, 0x01, or 'z' and above is taken as a database key.
 	if len(b) == 0 || b[0] <= local || b[0] >= mvcc.DataPrefix {
-		return b, err
+		return b, nil
 	}
 	switch user, encoded := show.Decoded(b); {
 	case show.IsTableKey(b):
@@ -74,14 +77,13 @@ func (a *App) parseEncodedKey(flag, text string) ([]byte, error) {
 	// An encoded key consists of groups of 8 bytes, each followed by a marker: 0xFF if more
 	// follows. The first group of a table's key, alone, also looks like the user key of table 255.
 	// It counts as encoded.
-	//
-	// The switch tells three forms apart. LockKey turns a table's user key into a database key. An
-	// encoded key only needs the 'z'. A table's database key matches no case, and stays as it is.
 	const group = 9
+	isOneGroup := len(b) == group && b[group-1] == 0xFF
 	switch user, encoded := show.Decoded(b); {
-	case show.IsTableKey(b) && (len(b) != group || b[group-1] != 0xFF):
-		b = mvcc.LockKey(b)
-	case !encoded || b[0] != mvcc.DataPrefix || !show.IsTableKey(user):
+	case show.IsTableKey(b) && !isOneGroup: // the user key of a table
+		b = mvcc.LockKey(b) // its database key, without a timestamp
+	case encoded && b[0] == mvcc.DataPrefix && show.IsTableKey(user): // a database key already
+	default: // an encoded key, as expected
 		return append([]byte{mvcc.DataPrefix}, b...), nil
 	}
 	a.Say("--%s is not an encoded key: it is read as %X", flag, b[1:])
@@ -142,7 +144,7 @@ func (k *oneKey) candidateKeys(raw scan.RawMode) (keys [][]byte, err error) {
 			keys = append(keys, plain)
 		}
 		b, err := parseKey("key", k.user)
-		if err != nil && keys != nil {
+		if err != nil && keys != nil { // the text can only be a plain key
 			return keys, nil
 		}
 		keys = append(keys, b)
@@ -178,6 +180,8 @@ func addKeyRangeFlags(cmd *cobra.Command) *keyRange {
 	return k
 }
 
+func (k *keyRange) isGiven() bool { return k.from != "" || k.to != "" }
+
 func (k *keyRange) parse(a *App) (err error) {
 	k.lower, k.upper, err = parseBounds(a.parseUserKey, "key-from", k.from, "key-to", k.to)
 	return err
@@ -186,8 +190,11 @@ func (k *keyRange) parse(a *App) (err error) {
 // parseBounds reads two flags with the ends of a range of keys.
 func parseBounds(read func(flag, text string) ([]byte, error), fromFlag, from, toFlag,
 	to string) (lower, upper []byte, err error) {
-	if lower, err = read(fromFlag, from); err == nil {
-		upper, err = read(toFlag, to)
+	if lower, err = read(fromFlag, from); err != nil {
+		return lower, nil, err
+	}
+	if upper, err = read(toFlag, to); err != nil {
+		return lower, upper, err
 	}
 	if lower != nil && upper != nil && bytes.Compare(lower, upper) > 0 {
 		err = console.Usagef("--%s must be before --%s", fromFlag, toFlag)
@@ -201,8 +208,9 @@ func parseBounds(read func(flag, text string) ([]byte, error), fromFlag, from, t
 func (a *App) selectTablesOrKeys(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS,
 	patterns []string, more findTables, k *keyRange) (c *export.Cluster, tables []*export.Table,
 	unread []string, err error) {
-	if k.from+k.to == "" {
+	if !k.isGiven() {
 		c, tables, unread, err = a.selectTables(cmd, stores, t, patterns, more)
+		// selectTables returns c beside an error only if it could select no table.
 		lost := c != nil && errors.Is(err, base.ErrCorrupt)
 		fallsBackToKeys := (lost || errors.Is(err, errNoTables)) && len(patterns) == 0
 		if !fallsBackToKeys {
@@ -214,9 +222,11 @@ func (a *App) selectTablesOrKeys(cmd *cobra.Command, stores *cluster.Cluster, t 
 		}
 	} else if len(patterns) > 0 {
 		return nil, nil, nil, console.Usagef("--table and --key-from or --key-to exclude each other")
-	} else if c, _, _, err = a.readSchema(cmd, stores, t); err != nil &&
-		!errors.Is(err, export.ErrNoSchema) {
-		return nil, nil, nil, err
+	} else {
+		c, _, _, err = a.readSchema(cmd, stores, t)
+		if err != nil && !errors.Is(err, export.ErrNoSchema) { // keys need no schema
+			return nil, nil, nil, err
+		}
 	}
 	c.Lower, c.Upper = k.lower, k.upper
 	return c, nil, nil, nil

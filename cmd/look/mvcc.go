@@ -39,14 +39,17 @@ func (a *App) printMVCC(ctx context.Context, c *cluster.Cluster, k *oneKey) erro
 	if err != nil {
 		return err
 	}
+	// Take the first candidate that has records, or else the last one.
 	user := keys[0]
 	r, from, err := c.Records(ctx, user)
-	for i := 1; i < len(keys) && err == nil && r.Empty(); i++ {
-		user = keys[i]
-		r, from, err = c.Records(ctx, user)
-	}
 	if err != nil {
 		return err
+	}
+	for i := 1; i < len(keys) && r.Empty(); i++ {
+		user = keys[i]
+		if r, from, err = c.Records(ctx, user); err != nil {
+			return err
+		}
 	}
 	if len(c.Members) > 1 {
 		a.Say("the records are those of store %d, %s", from.StoreID, from.Dir())
@@ -56,10 +59,12 @@ func (a *App) printMVCC(ctx context.Context, c *cluster.Cluster, k *oneKey) erro
 	}
 	// The output has records, and claims no rows. So a flaw is only a warning.
 	newest := export.Cluster{Snapshot: c.Unresolved()}
-	if in := newest.IncompleteKeys(c.Span(user, append(user, 0))); in.Has(cluster.Absent) {
+	onlyThisKey := c.Span(user, append(user, 0))
+	if in := newest.IncompleteKeys(onlyThisKey); in.Has(cluster.Absent) {
 		a.Warn("no live region of these directories holds the key: clients do not see these records")
 	} else {
-		_ = a.reportIncomplete(in, false)
+		const exact = false
+		_ = a.reportIncomplete(in, exact)
 	}
 	if hasUnreadableRecord(r) {
 		return &base.Error{Class: base.ErrCorrupt, Op: "mvcc", Path: from.Dir(),
@@ -113,7 +118,7 @@ func keyDoc(r *show.KeyReport) *console.Doc {
 	t = table("default column family, newest first", len(r.Values),
 		"start_ts", "started", "bytes", "value", "of", "more")
 	for _, v := range r.Values {
-		t.Add(*v.StartTS, v.StartTime, v.Bytes, cut(v.Value), v.Owner, detailsOfValue(v))
+		t.Add(*v.StartTS, v.StartTime, v.Bytes, shortenHex(v.Value), v.Owner, detailsOfValue(v))
 	}
 	t = table("raw data, newest first", len(r.Raw), "ts", "time", "bytes", "value", "more")
 	for _, v := range r.Raw {
@@ -121,7 +126,7 @@ func keyDoc(r *show.KeyReport) *console.Doc {
 		if v.StartTS != nil {
 			ts = v.StartTS.String()
 		}
-		t.Add(ts, v.StartTime, v.Bytes, cut(v.Value), detailsOfValue(v))
+		t.Add(ts, v.StartTime, v.Bytes, shortenHex(v.Value), detailsOfValue(v))
 	}
 	return d
 }
@@ -136,8 +141,8 @@ func regionText(id uint64) string {
 // valueShown is how many digits of a value fit into a table.
 const valueShown = 128
 
-// cut shortens a value in hex for a table.
-func cut(hex string) string {
+// shortenHex shortens a value in hex for a table.
+func shortenHex(hex string) string {
 	if len(hex) <= valueShown {
 		return hex
 	}
@@ -147,7 +152,7 @@ func cut(hex string) string {
 func valueOfWrite(w show.WriteView) string {
 	switch {
 	case w.ShortValue != nil:
-		return cut(*w.ShortValue)
+		return shortenHex(*w.ShortValue)
 	case w.ValueMissing:
 		return "MISSING"
 	case w.Type == "put":
@@ -156,29 +161,31 @@ func valueOfWrite(w show.WriteView) string {
 	return ""
 }
 
-// words collects the parts of a line. add appends a part only if its condition holds.
+// words collects the parts of a line.
 type words []string
 
-func (w *words) add(ok bool, format string, args ...any) {
+func (w *words) add(format string, args ...any) { *w = append(*w, fmt.Sprintf(format, args...)) }
+
+func (w *words) addIf(ok bool, format string, args ...any) {
 	if ok {
-		*w = append(*w, fmt.Sprintf(format, args...))
+		w.add(format, args...)
 	}
 }
 
 // detailsOfWrite lists the optional fields of a write record, for the column "more".
 func detailsOfWrite(w show.WriteView) string {
 	var m words
-	m.add(w.Error != "", "DOES NOT DECODE: %s: %s", w.Error, w.Raw)
-	m.add(w.Protected, "protected")
-	m.add(w.OverlappedRollback, "overlapped rollback")
+	m.addIf(w.Error != "", "DOES NOT DECODE: %s: %s", w.Error, w.Raw)
+	m.addIf(w.Protected, "protected")
+	m.addIf(w.OverlappedRollback, "overlapped rollback")
 	if w.GCFence != nil {
-		m.add(true, "gc_fence %s %s", *w.GCFence, w.GCFenceTime)
+		m.add("gc_fence %s %s", *w.GCFence, w.GCFenceTime)
 	}
 	if w.LastChangeTS != nil {
-		m.add(true, "last change %s", lastChange(*w.LastChangeTS))
+		m.add("last change %s", lastChange(*w.LastChangeTS))
 	}
-	m.add(w.TxnSource != 0, "txn source %d", w.TxnSource)
-	m.add(w.Unknown != "", "unknown fields %s", w.Unknown)
+	m.addIf(w.TxnSource != 0, "txn source %d", w.TxnSource)
+	m.addIf(w.Unknown != "", "unknown fields %s", w.Unknown)
 	return strings.Join(m, ", ")
 }
 
@@ -191,26 +198,26 @@ func lastChange(ts mvcc.TS) string {
 
 func detailsOfLock(l show.LockView) string {
 	var m words
-	m.add(l.Error != "", "DOES NOT DECODE: %s: %s", l.Error, l.Raw)
-	m.add(l.Shared, "shared")
-	m.add(l.IsPrimary, "primary")
-	m.add(l.ForUpdateTS != 0, "for_update_ts %s", l.ForUpdateTS)
-	m.add(l.MinCommitTS != 0, "min_commit_ts %s", l.MinCommitTS)
-	m.add(l.AsyncCommit, "async commit")
-	m.add(len(l.Secondaries) > 0, "%d secondaries", len(l.Secondaries))
-	m.add(l.ValueMissing, "value MISSING")
+	m.addIf(l.Error != "", "DOES NOT DECODE: %s: %s", l.Error, l.Raw)
+	m.addIf(l.Shared, "shared")
+	m.addIf(l.IsPrimary, "primary")
+	m.addIf(l.ForUpdateTS != 0, "for_update_ts %s", l.ForUpdateTS)
+	m.addIf(l.MinCommitTS != 0, "min_commit_ts %s", l.MinCommitTS)
+	m.addIf(l.AsyncCommit, "async commit")
+	m.addIf(len(l.Secondaries) > 0, "%d secondaries", len(l.Secondaries))
+	m.addIf(l.ValueMissing, "value MISSING")
 	if l.ShortValue != nil {
-		m.add(true, "value %s", cut(*l.ShortValue))
+		m.add("value %s", shortenHex(*l.ShortValue))
 	}
-	m.add(l.Unknown != "", "unknown fields %s", l.Unknown)
+	m.addIf(l.Unknown != "", "unknown fields %s", l.Unknown)
 	return strings.Join(m, ", ")
 }
 
 func detailsOfValue(v show.ValueView) string {
 	var m words
-	m.add(v.Error != "", "CANNOT BE READ: %s", v.Error)
-	m.add(v.InTitan, "in Titan")
-	m.add(v.Deleted, "deleted")
-	m.add(v.ExpireUnix != 0, "expires at %d", v.ExpireUnix)
+	m.addIf(v.Error != "", "CANNOT BE READ: %s", v.Error)
+	m.addIf(v.InTitan, "in Titan")
+	m.addIf(v.Deleted, "deleted")
+	m.addIf(v.ExpireUnix != 0, "expires at %d", v.ExpireUnix)
 	return strings.Join(m, ", ")
 }

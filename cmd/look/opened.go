@@ -37,12 +37,13 @@ var askOpenFor = ask.New("open", func(j Job, _ context.Context, p purpose) (ask.
 		o = j.optionsWithoutRaft()
 	}
 	s, err := j.OpenStore(j.Dir, o)
-	if err == nil {
-		j.local.Defer(func() error { j.closeStore(s); return nil })
-		j.local.Attach(openedStore{j, s})
-		rewindlimits.Attach(j.local, s)
+	if err != nil {
+		return ask.None{}, err
 	}
-	return ask.None{}, err
+	j.local.Defer(func() error { j.closeStore(s); return nil })
+	j.local.Attach(openedStore{j, s})
+	rewindlimits.Attach(j.local, s)
+	return ask.None{}, nil
 })
 
 // printFrom opens one store, and prints the output of a question.

@@ -97,7 +97,8 @@ func stepsDoc(steps []restart.Step, byResume bool) *console.Doc {
 			step.IfRoom(console.Roomy-2).Line("why: %s", p.Why)
 		}
 		how := step
-		if byResume && (p.Automatic() || p.Kind != "") { // people do the others before TiKV starts
+		isForPeople := !p.Automatic() && p.Kind == "" // they do it before TiKV starts
+		if byResume && !isForPeople {
 			how = step.IfRoom(console.Roomy)
 		}
 		if p.Run != nil {

@@ -78,17 +78,16 @@ func (a openedStore) printRaftLog(ctx context.Context, o *raftLogOptions, w io.W
 	case "jsonl":
 		emit = func(e *show.LogEntry) error {
 			b, err := json.Marshal(e)
-			if err == nil {
-				_, err = fmt.Fprintf(out, "%s\n", b)
+			if err != nil {
+				return err
 			}
+			_, err = fmt.Fprintf(out, "%s\n", b)
 			return err
 		}
 	}
-	err = show.RaftLog(ctx, a.s, res, o.RaftLogOptions, emit)
-	if e := finishRaftLog(ctx, out, res, o.Format, err); err == nil {
-		err = e
-	}
-	if err != nil {
+	readErr := show.RaftLog(ctx, a.s, res, o.RaftLogOptions, emit)
+	finishErr := finishRaftLog(ctx, out, res, o.Format, readErr)
+	if err := cmp.Or(readErr, finishErr); err != nil {
 		return err
 	}
 	if res.Bad > 0 || len(res.Missing) > 0 {
@@ -115,7 +114,7 @@ func finishRaftLog(ctx context.Context, out *bufio.Writer, res *show.RaftLogResu
 		if _, err := fmt.Fprintf(out, "%s],\n\"log\":%s}\n", opening, b); err != nil {
 			return err
 		}
-	case failed != nil:
+	case failed != nil: // no summary after an error
 	case format == "jsonl":
 		ask.Say(ctx, "%s", strings.TrimSuffix(logSummary(res), "\n"))
 	default:
@@ -133,18 +132,18 @@ func finishRaftLog(ctx context.Context, out *bufio.Writer, res *show.RaftLogResu
 func writeEntry(out io.Writer, e *show.LogEntry) error {
 	parts := words{fmt.Sprint(e.Index), fmt.Sprintf("term %d", e.Term), e.Status, e.Kind.String()}
 	if h := e.Header; h != nil {
-		parts.add(true, "epoch %d/%d peer %d", h.Epoch.ConfVer, h.Epoch.Version, h.PeerID)
+		parts.add("epoch %d/%d peer %d", h.Epoch.ConfVer, h.Epoch.Version, h.PeerID)
 	}
 	if e.Admin != nil {
 		b, err := json.Marshal(e.Admin)
-		parts.add(err == nil, "%s %s", e.Admin.Type, b)
+		parts.addIf(err == nil, "%s %s", e.Admin.Type, b)
 	}
 	for _, c := range e.NodeChanges {
-		parts.add(true, "%s %d", c.Type, c.NodeID)
+		parts.add("%s %d", c.Type, c.NodeID)
 	}
-	parts.add(e.Unknown, "has fields that this tool does not know")
-	parts.add(e.NoOp != "", "NO-OP: %s", e.NoOp)
-	parts.add(e.Error != "", "DOES NOT DECODE: %s: %s", e.Error, e.Raw)
+	parts.addIf(e.Unknown, "has fields that this tool does not know")
+	parts.addIf(e.NoOp != "", "NO-OP: %s", e.NoOp)
+	parts.addIf(e.Error != "", "DOES NOT DECODE: %s: %s", e.Error, e.Raw)
 	if _, err := fmt.Fprintln(out, strings.Join(parts, "  ")); err != nil {
 		return err
 	}
@@ -158,61 +157,61 @@ func writeEntry(out io.Writer, e *show.LogEntry) error {
 
 func requestText(r *show.LogRequest) string {
 	parts := words{r.Op.String(), r.CF}
-	parts.add(r.Key == "" && r.DBKey != "", "%s", r.DBKey)
-	parts.add(r.EndKey != "", "..%s", r.EndKey)
-	parts.add(r.Key != "", "%s", r.Key)
+	parts.addIf(r.Key == "" && r.DBKey != "", "%s", r.DBKey)
+	parts.addIf(r.EndKey != "", "..%s", r.EndKey)
+	parts.addIf(r.Key != "", "%s", r.Key)
 	if r.KeyDecoded != nil {
-		parts.add(true, "(%s)", r.KeyDecoded)
+		parts.add("(%s)", r.KeyDecoded)
 	}
-	parts.add(r.CommitTS != 0, "commit_ts %s %s", r.CommitTS, r.CommitTime)
-	parts.add(r.StartTS != 0, "start_ts %s %s", r.StartTS, r.StartTime)
+	parts.addIf(r.CommitTS != 0, "commit_ts %s %s", r.CommitTS, r.CommitTime)
+	parts.addIf(r.StartTS != 0, "start_ts %s %s", r.StartTS, r.StartTime)
 	if w := r.Write; w != nil && w.Error == "" {
-		parts.add(true, "%s start_ts %s", w.Type, w.StartTS)
+		parts.add("%s start_ts %s", w.Type, w.StartTS)
 		if w.ShortValue != nil {
-			parts.add(true, "value %s", *w.ShortValue)
+			parts.add("value %s", *w.ShortValue)
 		}
-		parts.add(detailsOfWrite(*w) != "", "%s", detailsOfWrite(*w))
+		parts.addIf(detailsOfWrite(*w) != "", "%s", detailsOfWrite(*w))
 	}
 	for _, l := range r.Locks {
-		parts.add(l.Error == "", "%s start_ts %s primary %s", l.Type, l.StartTS, l.Primary)
-		parts.add(detailsOfLock(l) != "", "%s", detailsOfLock(l))
+		parts.addIf(l.Error == "", "%s start_ts %s primary %s", l.Type, l.StartTS, l.Primary)
+		parts.addIf(detailsOfLock(l) != "", "%s", detailsOfLock(l))
 	}
 	if r.Value != nil {
-		parts.add(true, "%d bytes %s", r.ValueBytes, *r.Value)
+		parts.add("%d bytes %s", r.ValueBytes, *r.Value)
 	}
-	parts.add(r.Truncated, "…")
+	parts.addIf(r.Truncated, "…")
 	if r.SST != nil {
 		b, err := json.Marshal(r.SST)
-		parts.add(err == nil, "%s", b)
+		parts.addIf(err == nil, "%s", b)
 	}
-	parts.add(r.Name != "", "%s", r.Name)
-	parts.add(r.Error != "", "DOES NOT DECODE: %s", r.Error)
+	parts.addIf(r.Name != "", "%s", r.Name)
+	parts.addIf(r.Error != "", "DOES NOT DECODE: %s", r.Error)
 	return strings.Join(parts, "  ")
 }
 
 // logSummary prints the indexes of a raft log, and counts its unapplied entries.
 func logSummary(res *show.RaftLogResult) string {
 	var b strings.Builder
-	p := func(name, format string, args ...any) {
+	addField := func(name, format string, args ...any) {
 		fmt.Fprintf(&b, "%-12s %s\n", name, fmt.Sprintf(format, args...))
 	}
 	d, t := res.Derived, &res.Unapplied
-	p("region", "%d, state %s, epoch %d/%d", res.RegionID, cmp.Or(res.State, "-"),
+	addField("region", "%d, state %s, epoch %d/%d", res.RegionID, cmp.Or(res.State, "-"),
 		res.Epoch.ConfVer, res.Epoch.Version)
-	p("log", "truncated %d, applied %d, commit %d, last %d, term %d; stored %d to %d",
+	addField("log", "truncated %d, applied %d, commit %d, last %d, term %d; stored %d to %d",
 		d.Truncated.Index, d.Applied, d.Commit, d.Last, d.Term, res.First, res.Last)
 	if d.Unpersisted > 0 {
-		p("unpersisted", "%d entries were applied before they were persisted (TiKV 8.2 and "+
+		addField("unpersisted", "%d entries were applied before they were persisted (TiKV 8.2 and "+
 			"later): the log ends below applied", d.Unpersisted)
 	}
 	if len(res.Missing) > 0 {
-		p("MISSING", "%s", rangesText(res.Missing))
+		addField("MISSING", "%s", rangesText(res.Missing))
 	}
 	if t.Entries() == 0 && len(t.Missing) == 0 {
-		p("unapplied", "none: all entries are applied")
+		addField("unapplied", "none: all entries are applied")
 		return b.String()
 	}
-	p("unapplied", "%s, %d of them committed",
+	addField("unapplied", "%s, %d of them committed",
 		text.Plural(t.Entries(), "entry", "entries"), t.CommittedPart.Entries)
 	kinds, requests := map[string]int{}, map[string]int{}
 	for i := range 2 {
@@ -233,29 +232,33 @@ func logSummary(res *show.RaftLogResult) string {
 		requests["delete_range"] += part.RangeDels
 		requests["ingest_sst"] += part.Ingests
 	}
-	p("kinds", "%s", countsText(kinds))
-	p("requests", "%s", cmp.Or(countsText(requests), "-"))
+	addField("kinds", "%s", countsText(kinds))
+	addField("requests", "%s", cmp.Or(countsText(requests), "-"))
 	if t.MinCommitTS != 0 {
-		p("commit_ts", "%s = %s to %s = %s", t.MinCommitTS, t.MinCommitTime, t.MaxCommitTS,
+		addField("commit_ts", "%s = %s to %s = %s", t.MinCommitTS, t.MinCommitTime, t.MaxCommitTS,
 			t.MaxCommitTime)
 	}
 	if t.Ingests > 0 {
-		p("INGEST",
+		addField("INGEST",
 			"%d files: their data is in import/, not in the log; TiKV panics when one is missing",
 			t.Ingests)
 	}
 	for _, e := range t.AdminEntries {
-		p("admin", "%d %s, epoch %d/%d, %s", e.Index, e.Type, e.Epoch.ConfVer, e.Epoch.Version,
-			map[bool]string{true: "committed", false: "not committed"}[e.Committed])
+		status := "not committed"
+		if e.Committed {
+			status = "committed"
+		}
+		addField("admin", "%d %s, epoch %d/%d, %s", e.Index, e.Type, e.Epoch.ConfVer,
+			e.Epoch.Version, status)
 	}
 	for _, n := range t.NoOps {
-		p("no-op", "%d %s", n.Index, n.Reason)
+		addField("no-op", "%d %s", n.Index, n.Reason)
 	}
 	for _, e := range t.Bad {
-		p("UNDECODABLE", "%d %s", e.Index, e.Reason)
+		addField("UNDECODABLE", "%d %s", e.Index, e.Reason)
 	}
 	if t.EpochAfter != res.Epoch && t.EpochAfter != (raftstate.Epoch{}) {
-		p("epoch after", "%d/%d after the unapplied entries", t.EpochAfter.ConfVer,
+		addField("epoch after", "%d/%d after the unapplied entries", t.EpochAfter.ConfVer,
 			t.EpochAfter.Version)
 	}
 	return b.String()
@@ -274,10 +277,10 @@ func countsText(m map[string]int) string {
 func rangesText(rs [][2]uint64) string {
 	var parts []string
 	for _, r := range rs {
-		if r[0] == r[1] {
-			parts = append(parts, fmt.Sprint(r[0]))
+		if first, last := r[0], r[1]; first == last {
+			parts = append(parts, fmt.Sprint(first))
 		} else {
-			parts = append(parts, fmt.Sprintf("%d to %d", r[0], r[1]))
+			parts = append(parts, fmt.Sprintf("%d to %d", first, last))
 		}
 	}
 	return cmp.Or(strings.Join(parts, ", "), "-")

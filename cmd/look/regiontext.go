@@ -107,8 +107,11 @@ func addRegionTable(d *console.Doc, rows []replica, verbose bool) {
 		if r.OwnPeer == nil {
 			peers = strings.TrimSpace(fmt.Sprintf("%s (seen on store %d)", peers, r.store))
 		}
-		row := slices.Concat([]any{r.RegionID, show.BoundText(g.StartKey, r.Start, false),
-			show.BoundText(g.EndKey, r.End, true), peers}, log,
+		const asStart, asEnd = false, true
+		start := show.BoundText(g.StartKey, r.Start, asStart)
+		end := show.BoundText(g.EndKey, r.End, asEnd)
+		// row has the columns of --verbose, too. The header decides how many are printed.
+		row := slices.Concat([]any{r.RegionID, start, end, peers}, log,
 			[]any{g.Epoch.ConfVer, g.Epoch.Version})
 		t.Add(append(row[:len(header)], r.notes())...)
 	}

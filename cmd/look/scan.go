@@ -2,6 +2,7 @@ package look
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -71,27 +72,24 @@ func (a openedStore) printRecords(ctx context.Context, o *rawScanFlags, w io.Wri
 		emit = console.JSONEach[show.RawRecord](out, "[\n")
 	}
 	n, bad := 0, 0
-	err := show.RawScan(ctx, a.s, o.RawScanOptions, func(r *show.RawRecord) error {
+	scanErr := show.RawScan(ctx, a.s, o.RawScanOptions, func(r *show.RawRecord) error {
 		n++
 		if r.Unreadable() {
 			bad++
 		}
 		return emit(r)
 	})
+	var closingErr error
 	if o.JSON {
 		// Close the document even after an error: programs can use the records before it.
 		closing := "]\n"
 		if n == 0 {
 			closing = "[]\n"
 		}
-		if _, e := out.WriteString(closing); err == nil {
-			err = e
-		}
+		_, closingErr = out.WriteString(closing)
 	}
-	if e := out.Flush(); err == nil {
-		err = e
-	}
-	if err != nil {
+	flushErr := out.Flush()
+	if err := cmp.Or(scanErr, closingErr, flushErr); err != nil {
 		return err
 	}
 	ask.Say(ctx, "%s", text.Plural(n, "record", "records"))
@@ -105,42 +103,42 @@ func (a openedStore) printRecords(ctx context.Context, o *rawScanFlags, w io.Wri
 // recordText prints a record in one line: key, decoded key, file, value.
 func recordText(r *show.RawRecord) string {
 	var parts words
-	parts.add(true, "%s", r.DBKey)
-	parts.add(r.EndKey != "", "..%s", r.EndKey)
+	parts.add("%s", r.DBKey)
+	parts.addIf(r.EndKey != "", "..%s", r.EndKey)
 	if r.KeyDecoded != nil {
-		parts.add(true, "(%s)", r.KeyDecoded)
+		parts.add("(%s)", r.KeyDecoded)
 	}
-	parts.add(r.Local != "", "(%s)", strings.TrimSpace(r.Local+regionSuffix(r.Region)))
+	parts.addIf(r.Local != "", "(%s)", strings.TrimSpace(r.Local+regionSuffix(r.Region)))
 	if p := r.Physical; p != nil {
 		where := "log"
 		if p.Level != nil {
 			where = fmt.Sprintf("%06d.sst L%d", p.File, *p.Level)
 		}
-		parts.add(true, "[%s seq %d, %s]", p.Kind, p.Seq, where)
-		parts.add(p.Hidden, "hidden")
+		parts.add("[%s seq %d, %s]", p.Kind, p.Seq, where)
+		parts.addIf(p.Hidden, "hidden")
 	}
 	if w := r.Write; w != nil {
-		parts.add(true, "commit_ts %s %s", w.CommitTS, w.CommitTime)
-		parts.add(w.Type != "", "%s start_ts %s", w.Type, w.StartTS)
-		parts.add(valueOfWrite(*w) != "", "value %s", valueOfWrite(*w))
-		parts.add(detailsOfWrite(*w) != "", "%s", detailsOfWrite(*w))
+		parts.add("commit_ts %s %s", w.CommitTS, w.CommitTime)
+		parts.addIf(w.Type != "", "%s start_ts %s", w.Type, w.StartTS)
+		parts.addIf(valueOfWrite(*w) != "", "value %s", valueOfWrite(*w))
+		parts.addIf(detailsOfWrite(*w) != "", "%s", detailsOfWrite(*w))
 	}
 	for _, l := range r.Locks {
-		parts.add(true, "%s start_ts %s primary %s", l.Type, l.StartTS, l.Primary)
-		parts.add(detailsOfLock(l) != "", "%s", detailsOfLock(l))
+		parts.add("%s start_ts %s primary %s", l.Type, l.StartTS, l.Primary)
+		parts.addIf(detailsOfLock(l) != "", "%s", detailsOfLock(l))
 	}
 	if v := r.Value; v != nil {
 		if v.StartTS != nil {
-			parts.add(true, "ts %s %s", *v.StartTS, v.StartTime)
+			parts.add("ts %s %s", *v.StartTS, v.StartTime)
 		}
-		parts.add(true, "%d bytes %s", v.Bytes, cut(v.Value))
-		parts.add(detailsOfValue(*v) != "", "%s", detailsOfValue(*v))
+		parts.add("%d bytes %s", v.Bytes, shortenHex(v.Value))
+		parts.addIf(detailsOfValue(*v) != "", "%s", detailsOfValue(*v))
 	}
 	if r.State != nil {
 		b, err := json.Marshal(r.State)
-		parts.add(err == nil, "%s", b)
+		parts.addIf(err == nil, "%s", b)
 	}
-	parts.add(r.Error != "", "DOES NOT DECODE: %s", r.Error)
+	parts.addIf(r.Error != "", "DOES NOT DECODE: %s", r.Error)
 	return strings.Join(parts, "  ")
 }
 

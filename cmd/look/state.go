@@ -14,12 +14,14 @@ import (
 // repairs have recorded. A name in a backup must not make the tool log in to a host. So of these
 // other stores, Survey asks only those on this machine and those in a.Nodes.
 func (a *App) Survey(ctx context.Context, given []console.Store) []*backup.DirStatus {
-	return a.survey(ctx, given, false)
+	const anyHost = false
+	return a.survey(ctx, given, anyHost)
 }
 
 // StateOnAllHosts is State for undo and discard. These log in to the hosts that a backup names.
 func (a *App) StateOnAllHosts(ctx context.Context, given []console.Store) backup.State {
-	return backup.StateOf(a.survey(ctx, given, true))
+	const anyHost = true
+	return backup.StateOf(a.survey(ctx, given, anyHost))
 }
 
 // survey does the work of Survey. If anyHost is set, it logs in to each host that a backup names.
@@ -33,15 +35,18 @@ func (a *App) survey(ctx context.Context, given []console.Store, anyHost bool) [
 	}) {
 		known = nil
 	}
+	mayAsk := func(place string) bool {
+		switch {
+		case slices.Contains(a.Nodes.Stores, place):
+			return true
+		case remote.Parse(place).Remote():
+			return anyHost
+		}
+		return anyLocal // a local path is asked only if a given directory is local, too
+	}
 	all := backup.Survey(ctx, a.AtAll(given), known, func(places []string) []ask.Store {
-		// A store of the deployment is always asked. Another remote place needs anyHost. Another
-		// local path is asked only if a given directory is local, too.
-		return a.AtAll(a.TryReach(slices.DeleteFunc(places, func(place string) bool {
-			if remote.Parse(place).Remote() {
-				return !anyHost && !slices.Contains(a.Nodes.Stores, place)
-			}
-			return !anyLocal && !slices.Contains(a.Nodes.Stores, place)
-		})))
+		places = slices.DeleteFunc(places, func(place string) bool { return !mayAsk(place) })
+		return a.AtAll(a.TryReach(places))
 	})
 	for _, d := range all { // also if it has not answered
 		d.PD = d.PD || slices.Contains(a.Nodes.PDs, d.Dir)

@@ -169,11 +169,12 @@ func (a *App) OpenStore(dir string, o scan.Options) (*scan.Store, error) {
 // TellOpened prints the warnings and the damage that opening a store has revealed.
 func (a *App) TellOpened(s *scan.Store) {
 	// Every store may cause the same two warnings. Repeat prints only the first of each kind.
+	const limit, asWarning = 1, true
 	for _, w := range s.Layout.Warnings {
 		if w == s.Layout.MovedWarning() {
-			a.Repeat("moved", 1, true, w)
+			a.Repeat("moved", limit, asWarning, w)
 		} else if strings.HasSuffix(w, scan.ClosedWarning) {
-			a.Repeat(w, 1, true, w)
+			a.Repeat(w, limit, asWarning, w)
 		} else {
 			a.Warn("%s", w)
 		}
@@ -235,7 +236,8 @@ func (a *App) sayDropped(tails []string) {
 	for _, n := range tails {
 		if !a.told[n] {
 			a.told[n] = true
-			a.Repeat("dropped", 3, false, n)
+			const limit, asWarning = 3, false
+			a.Repeat("dropped", limit, asWarning, n)
 		}
 	}
 }

@@ -16,27 +16,37 @@ import (
 // becomes shop.orders. ok is false if there is no dot. A half that was in backquotes passes through
 // quote, with which the caller can escape wildcards.
 func tableName(s string, quote func(string) string) (name string, ok bool) {
-	var halves []string
-	for rest := strings.TrimSpace(s); len(halves) < 2; {
-		var half string
-		if strings.HasPrefix(rest, "`") {
-			// Two backquotes stand for one inside a name. Hide them as \x00, to find the closing
-			// one.
-			inner, after, closed := strings.Cut(strings.ReplaceAll(rest[1:], "``", "\x00"), "`")
-			after, dot := strings.CutPrefix(strings.ReplaceAll(after, "\x00", "``"), ".")
-			// A dot must follow the first half, and nothing may follow the second.
-			if !closed || dot != (len(halves) == 0) || !dot && after != "" {
-				return strings.ToLower(s), strings.Contains(s, ".") // the quote is part of the name
-			}
-			half, rest = quote(strings.ReplaceAll(inner, "\x00", "`")), after
-		} else if len(halves) == 1 {
-			half = rest
-		} else if half, rest, ok = strings.Cut(rest, "."); !ok {
-			return "", false
+	// If the backquotes do not enclose a half exactly, they are a part of the name.
+	literally := func() (string, bool) { return strings.ToLower(s), strings.Contains(s, ".") }
+	trimmed := strings.TrimSpace(s)
+	db, table, hasDot := strings.Cut(trimmed, ".")
+	if strings.HasPrefix(trimmed, "`") {
+		inner, after, closed := cutBackquoted(trimmed)
+		table, hasDot = strings.CutPrefix(after, ".")
+		if !closed || !hasDot {
+			return literally()
 		}
-		halves = append(halves, half)
+		db = quote(inner)
 	}
-	return strings.ToLower(strings.Join(halves, ".")), true
+	if !hasDot {
+		return "", false
+	}
+	if strings.HasPrefix(table, "`") {
+		inner, after, closed := cutBackquoted(table)
+		if !closed || after != "" {
+			return literally()
+		}
+		table = quote(inner)
+	}
+	return strings.ToLower(db + "." + table), true
+}
+
+// cutBackquoted cuts s, which begins with a backquote, at the closing one. Inside a name, two
+// backquotes stand for one.
+func cutBackquoted(s string) (name, after string, closed bool) {
+	const pair = "\x00" // hides two backquotes from the search
+	name, after, closed = strings.Cut(strings.ReplaceAll(s[1:], "``", pair), "`")
+	return strings.ReplaceAll(name, pair, "`"), strings.ReplaceAll(after, pair, "``"), closed
 }
 
 var (
@@ -47,18 +57,18 @@ var (
 // matches tells whether a value of --table means the table.
 func matches(pattern string, t *export.Table) (bool, error) {
 	p, ok := tableName(pattern, noWildcards.Replace)
-	is, err := path.Match(noSlashes.Replace(p), noSlashes.Replace(strings.ToLower(t.Name())))
+	matched, err := path.Match(noSlashes.Replace(p), noSlashes.Replace(strings.ToLower(t.Name())))
 	if err != nil || !ok {
 		return false, console.Usagef("--table is db.table, not %q", pattern)
 	}
-	return is, nil
+	return matched, nil
 }
 
 // matchesAny tells whether a value of --table means one of the tables.
 func matchesAny(pattern string, tables []*export.Table) bool {
 	return slices.ContainsFunc(tables, func(t *export.Table) bool {
-		is, _ := matches(pattern, t) // matchingTables checks the form
-		return is
+		matched, _ := matches(pattern, t) // matchingTables checks the form
+		return matched
 	})
 }
 
@@ -86,15 +96,15 @@ var errNoTables = &base.Error{Class: base.ErrUsage, Op: "usage",
 func matchingTables(all []*export.Table, patterns []string) (out []*export.Table, err error) {
 	patterns = splitPatterns(patterns, all)
 	for _, t := range all {
-		in := len(patterns) == 0 && !plan.SystemDB(t.DB.Name)
+		selected := len(patterns) == 0 && !plan.SystemDB(t.DB.Name)
 		for _, p := range patterns {
-			is, err := matches(p, t)
+			matched, err := matches(p, t)
 			if err != nil {
 				return nil, err
 			}
-			in = in || is
+			selected = selected || matched
 		}
-		if in {
+		if selected {
 			out = append(out, t)
 		}
 	}

@@ -35,15 +35,15 @@ func (a *App) tablesCmd() *cobra.Command {
 		}
 		more := func(c *export.Cluster, all []*export.Table) (out []*export.Table, err error) {
 			if dropped {
-				out, err = c.Dropped(cmd.Context(), t, all)
-			}
-			if err != nil {
-				return nil, err
+				if out, err = c.Dropped(cmd.Context(), t, all); err != nil {
+					return nil, err
+				}
 			}
 			others, err := namelessFinder(cmd, patterns)(c, slices.Concat(all, out))
 			return append(out, others...), err
 		}
-		count := a.onTables(cmd, t, patterns, more, false, func(c *export.Cluster,
+		const exact = false // a replica that may lag is only a warning
+		count := a.onTables(cmd, t, patterns, more, exact, func(c *export.Cluster,
 			tables []*export.Table, _ export.Options) ([]*export.Done, error) {
 			done, err := c.Count(cmd.Context(), tables)
 			if err != nil {
@@ -117,13 +117,14 @@ func (a *App) dumpTables(cmd *cobra.Command, dirs []string, o *dumpOptions) erro
 		}
 		if o.out != "" {
 			done, err := c.Write(cmd.Context(), a.FS, string(o.out), tables, eo)
-			if err == nil {
-				a.Say("%s", describeWritten(done, string(o.out)))
-				if needs := c.Needs(); needs != "" {
-					a.Warn("%s", needs)
-				}
+			if err != nil {
+				return done, err
 			}
-			return done, err
+			a.Say("%s", describeWritten(done, string(o.out)))
+			if needs := c.Needs(); needs != "" {
+				a.Warn("%s", needs)
+			}
+			return done, nil
 		}
 		if len(tables) != 1 {
 			return nil, console.Usagef("%s match: name a folder with -o, or one table with --table",
@@ -169,10 +170,10 @@ func (a *App) onTables(cmd *cobra.Command, t mvcc.TS, patterns []string, more fi
 			a.announceReadTime(stores, t)
 		}
 		c, tables, unread, err := a.selectTables(cmd, stores, t, patterns, more)
-		if err == nil {
-			err = checkAllPatternsMatch(tables, patterns)
-		}
 		if err != nil {
+			return err
+		}
+		if err := checkAllPatternsMatch(tables, patterns); err != nil {
 			return err
 		}
 		o := export.Options{Threads: a.threads(), Meter: new(scan.Meter), ChunkSize: chunkSize}
@@ -193,10 +194,13 @@ func openCluster(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS) (*expor
 		return nil, err
 	}
 	c, err := export.Open(cmd.Context(), stores, t)
-	if err == nil && space != nil {
+	if err != nil {
+		return c, err
+	}
+	if space != nil {
 		c.Keyspace(*space)
 	}
-	return c, err
+	return c, nil
 }
 
 // readSchema returns the cluster at t with all its tables: those of its schema, or of --schema.
@@ -266,20 +270,23 @@ func (a *App) selectTables(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.T
 		}
 		all = append(all, others...)
 	}
-	if tables, err = matchingTables(all, patterns); err == nil {
+	tables, matchErr := matchingTables(all, patterns)
+	if matchErr == nil {
 		return c, tables, unread, nil
 	}
 	// No table matches. If the stores are damaged, the table may exist all the same.
-	if d, e := stores.Damage(cmd.Context()); e != nil {
-		err = e
-	} else if d.Any || len(unread) > 0 {
-		err = &base.Error{Class: base.ErrCorrupt, Op: "read the schema",
+	damage, err := stores.Damage(cmd.Context())
+	if err != nil {
+		return c, nil, unread, err
+	}
+	if damage.Any || len(unread) > 0 {
+		return c, nil, unread, &base.Error{Class: base.ErrCorrupt, Op: "read the schema",
 			Reason: "what can be read of it has no table that matches" +
 				strings.Join(append([]string{""}, unread...), "; "),
 			Advice: advice.Say("give the directories of more stores; or print keys and values: " +
 				"`dump --format jsonl --at T DIR`")}
 	}
-	return c, nil, unread, err
+	return c, nil, unread, matchErr
 }
 
 // reportMissing warns of all that the output of tables lacks; if tables is nil, the output of keys.

@@ -51,7 +51,8 @@ func (a *App) EchoT(s *scan.Store, t mvcc.TS) error {
 	if err != nil && !base.Unreadable(err) {
 		return err
 	}
-	a.echoT(t, newest, err == nil) // the caller reads the rest and names the damage
+	known := err == nil // damage is no error here: the caller reads the rest, and names it
+	a.echoT(t, newest, known)
 	return nil
 }
 

@@ -30,7 +30,8 @@ func Steps(d *console.Doc, next advice.Text) {
 	}
 }
 
-// share returns "2 of 3 stores" or "all 3 stores". If of is 1, it returns the text only.
+// share returns "2 of 3 stores" or "all 3 stores". If of is 1, it returns the argument only, such
+// as "this store".
 func share(n, of int, only, many string) string {
 	switch {
 	case of == 1:
