@@ -65,10 +65,10 @@ func (a *app) apply(ctx context.Context, dir string, o *applyOptions) error {
 	a.warnUnchecked(p, o.plan)
 	screen := a.screenAfterPlan("apply", p.Forced, forced)
 	var shown []problem.JSON
-	to := repair.ClusterOptions{Given: p, Plan: plan.Options{Forced: forced}, DryRun: o.dryRun,
+	options := repair.ClusterOptions{Given: p, Plan: plan.Options{Forced: forced}, DryRun: o.dryRun,
 		Threads: a.Threads, Memory: int64(a.Memory), Now: a.Now(), Version: a.Version, Say: a.Say,
 		OnlyFence: o.until != "", Typed: backup.Repeatable(a.Typed())}
-	to.Show = func(s *repair.Summary) {
+	options.Show = func(s *repair.Summary) {
 		for _, tail := range s.DroppedTails {
 			a.Say("note: %s", tail)
 		}
@@ -80,19 +80,19 @@ func (a *app) apply(ctx context.Context, dir string, o *applyOptions) error {
 		}
 	}
 	if !o.yes {
-		to.Confirm = func(*repair.Summary) (bool, error) {
-			return a.Ask("Change this store?", false)
+		options.Confirm = func(*repair.Summary) (bool, error) {
+			return a.Ask("Change this store?", o.yes)
 		}
 	}
 	a.Track(stores)
-	res, err := repair.Apply(ctx, a.At(stores[0]), to)
+	res, err := repair.Apply(ctx, a.At(stores[0]), options)
 	if err == nil && o.out != "" && !o.dryRun {
 		err = commit.WriteJSON(a.FS, o.out, res)
 	}
-	return printOutcome(a, res, a.explainRefusal(screen, shown, err),
-		func(r *agent.Result) *console.Doc {
-			return screen.ApplyEnd(p, r, stores[0].Name, o.plan, o.out)
-		})
+	err = a.explainRefusal(screen, shown, err)
+	return printOutcome(a, res, err, func(r *agent.Result) *console.Doc {
+		return screen.ApplyEnd(p, r, stores[0].Name, o.plan, o.out)
+	})
 }
 
 // readGivenPlan returns the plan of apply, and the problems of --force. It makes sure that the

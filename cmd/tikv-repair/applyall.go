@@ -46,7 +46,8 @@ func keptPlanDoc(file string, dirs, pds []string) *console.Doc {
 // changes. It leaves the comparison of the replicas, and the fences, to release.
 func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) error {
 	p, forced, err := a.readGivenPlan(o)
-	if err = cmp.Or(err, a.OneStore(dirs)); err != nil {
+	flagsErr := a.OneStore(dirs) // refuses one --raft-dir or the like for several stores
+	if err := cmp.Or(err, flagsErr); err != nil {
 		return err
 	}
 	stores, err := a.reachOnce(dirs)
@@ -70,35 +71,37 @@ func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) erro
 	a.warnUnchecked(p, o.plan)
 	screen := a.screenAfterPlan("apply", p.Forced, forced)
 	var shown []problem.JSON
-	to := repair.ClusterOptions{Command: agent.CommandApply, Given: p, PD: pd, DryRun: o.dryRun,
-		Plan: plan.Options{FailedStores: p.FailedStores, Forced: forced}, RaftLost: p.Heals(),
-		Now: a.Now(), Threads: a.Threads, Memory: int64(a.Memory), Version: a.Version, Say: a.Say,
+	options := repair.ClusterOptions{Command: agent.CommandApply, Given: p, PD: pd,
+		DryRun: o.dryRun, RaftLost: p.Heals(),
+		Plan: plan.Options{FailedStores: p.FailedStores, Forced: forced},
+		Now:  a.Now(), Threads: a.Threads, Memory: int64(a.Memory), Version: a.Version, Say: a.Say,
 		Step: a.sayStep, Show: func(s *repair.Summary) {
 			shown = preview.Problems(s)
 			a.ShowDoc(screen.Cluster(s))
 		}}
 	if !o.yes {
-		to.Confirm = func(s *repair.Summary) (bool, error) {
-			return a.Ask(preview.Question(s), false)
+		options.Confirm = func(s *repair.Summary) (bool, error) {
+			return a.Ask(preview.Question(s), o.yes)
 		}
 	}
-	res, err := a.runCluster(ctx, stores, o.pd, to)
+	res, err := a.runCluster(ctx, stores, o.pd, options)
 	if res != nil && o.out != "" && slices.ContainsFunc(res.Stores, isWritten) {
-		err = cmp.Or(err, a.writeResults(o.out, res.Stores))
+		writeErr := a.writeResults(o.out, res.Stores) // also if the repair has failed
+		err = cmp.Or(err, writeErr)
 	}
-	return printOutcome(a, res, a.explainRefusal(screen, shown, err),
-		func(r *repair.ClusterResult) *console.Doc {
-			return screen.ClusterEnd(r, func() *console.Doc {
-				// If the plan changes at most one store, no fence is left, and no release is
-				// needed.
-				if p.Busy() <= 1 {
-					return a.afterRepairDoc(plan.RestartOf(p), "--plan", o.plan)
-				}
-				d := new(console.Doc)
-				d.Next("TiKV cannot start until you run: `release --plan %F %D`", o.plan, dirs)
-				return d
-			})
+	err = a.explainRefusal(screen, shown, err)
+	return printOutcome(a, res, err, func(r *repair.ClusterResult) *console.Doc {
+		return screen.ClusterEnd(r, func() *console.Doc {
+			// If the plan changes at most one store, no fence is left, and no release is
+			// needed.
+			if p.Busy() <= 1 {
+				return a.afterRepairDoc(plan.RestartOf(p), "--plan", o.plan)
+			}
+			d := new(console.Doc)
+			d.Next("TiKV cannot start until you run: `release --plan %F %D`", o.plan, dirs)
+			return d
 		})
+	})
 }
 
 // isWritten tells whether a store has changed, or has begun to. Halted(true) is the state after an

@@ -16,10 +16,10 @@ func (a *app) applyTailCmd() *cobra.Command {
 			return err
 		}
 		from, err := a.PlacesBeside(stores[0], "from")
-		if err == nil {
-			o.sources, err = a.Reach(from)
-		}
 		if err != nil {
+			return err
+		}
+		if o.sources, err = a.Reach(from); err != nil {
 			return err
 		}
 		ra := region.Args{Regions: o.ids(), To: to}

@@ -113,9 +113,8 @@ func (a *app) backupCmd(name, question string,
 		// An undo that --until has stopped says only how far it has come. A finished undo adds the
 		// state of the cluster.
 		d := describe(all)
-		if o.until != "" && slices.ContainsFunc(all, func(u preview.Undone) bool {
-			return !u.Unchanged
-		}) {
+		anyChanged := slices.ContainsFunc(all, func(u preview.Undone) bool { return !u.Unchanged })
+		if o.until != "" && anyChanged {
 			d = new(console.Doc)
 			d.Line("%s", undoneUntil[bo.Until])
 		} else if name == "undo" {
@@ -161,7 +160,7 @@ func (a *app) reachOtherStores(given, places []string) []ask.Store {
 func (a *app) sayChosen(chosen []*backup.Backup) {
 	for i, b := range chosen {
 		same := func(other *backup.Backup) bool { return other.RepairID == b.RepairID }
-		if slices.IndexFunc(chosen, same) < i {
+		if slices.IndexFunc(chosen, same) < i { // this repair is described already
 			continue
 		}
 		var states []string
@@ -171,7 +170,8 @@ func (a *app) sayChosen(chosen []*backup.Backup) {
 			if same(other) {
 				dirs, files, bytes = dirs+1, files+other.SavedFiles, bytes+other.SavedBytes
 				states = append(states, other.State)
-				if b.Command == "clean" { // PD's share of a repair is a clean with the repair's id
+				// PD records its share of a repair as a clean. Prefer the command of a store.
+				if b.Command == "clean" {
 					b = other
 				}
 			}

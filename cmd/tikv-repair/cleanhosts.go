@@ -39,7 +39,8 @@ var (
 )
 
 func surveyForClean(j look.Job, _ context.Context, _ ask.None) (clean.Seen, error) {
-	s, err := clean.See(j.FS, j.Dir, cleanOptions(j.App, false))
+	const dryRun = false
+	s, err := clean.See(j.FS, j.Dir, cleanOptions(j.App, dryRun))
 	s.Dir = j.Name
 	return s, err
 }
@@ -49,6 +50,7 @@ func cleanOne(j look.Job, _ context.Context, c cleanArgs) (res *clean.Result, er
 	o.OnlyDamaged = c.OnlyDamaged
 	o.Elsewhere = slices.DeleteFunc(slices.Clone(c.Seen),
 		func(s clean.Seen) bool { return s.Dir == j.Name })
+	// Take the result from the preview, because the first round ends with ErrDeclined.
 	o.Preview = func(r *clean.Result) { res = r }
 	o.Confirm = func() (bool, error) { return c.Yes, nil }
 	_, err = clean.Run(j.FS, []string{j.Dir}, o)
@@ -107,7 +109,8 @@ func (a *app) cleanAll(ctx context.Context, dirs []string, o clean.Options) (*cl
 		return nil, err
 	}
 	args.Yes = true
-	return res, markPartial(round())
+	err = round()
+	return res, markPartial(err)
 }
 
 // cleanSpaceAll is clean.Space for directories on any hosts.
@@ -121,16 +124,17 @@ func (a *app) cleanSpaceAll(ctx context.Context, dirs []string,
 		return clean.Space(a.FS, dirs, o)
 	}
 	res := new(clean.SpaceResult)
-	round := func(yes bool) error {
+	var args cleanArgs
+	round := func() error {
 		*res = clean.SpaceResult{State: commit.StateUnchanged}
-		return askAll(ctx, a, askSpace, stores, cleanArgs{Yes: yes}, func(r *clean.SpaceResult) {
+		return askAll(ctx, a, askSpace, stores, args, func(r *clean.SpaceResult) {
 			res.Stores, res.Bytes = append(res.Stores, r.Stores...), res.Bytes+r.Bytes
 			if r.State != commit.StateUnchanged {
 				res.State = r.State
 			}
 		})
 	}
-	if err := round(false); err != nil {
+	if err := round(); err != nil {
 		return nil, err
 	}
 	o.Preview(res)
@@ -140,19 +144,24 @@ func (a *app) cleanSpaceAll(ctx context.Context, dirs []string,
 	if err := commit.Ask("clean --space", strings.Join(dirs, ", "), o.Confirm); err != nil {
 		return nil, err
 	}
-	return res, markPartial(round(true))
+	args.Yes = true
+	err = round()
+	return res, markPartial(err)
 }
 
 // reachOnce is Reach, but refuses a remote directory that is given twice.
 func (a *app) reachOnce(dirs []string) ([]console.Store, error) {
 	stores, err := a.Reach(dirs)
+	if err != nil {
+		return stores, err
+	}
 	for i, s := range stores {
-		if err == nil && s.Session != nil && slices.ContainsFunc(stores[:i],
-			func(t console.Store) bool { return t.Name == s.Name }) {
-			err = console.Usagef("%s is given twice", s.Name)
+		hasSameName := func(t console.Store) bool { return t.Name == s.Name }
+		if s.Session != nil && slices.ContainsFunc(stores[:i], hasSameName) {
+			return stores, console.Usagef("%s is given twice", s.Name)
 		}
 	}
-	return stores, err
+	return stores, nil
 }
 
 // askAll asks all stores, even if some fail, and passes each answer to add. It returns the first

@@ -60,7 +60,8 @@ func dirsOrPD(pd *[]string) cobra.PositionalArgs {
 		if len(args) == 0 && len(*pd) > 0 {
 			return nil
 		}
-		return console.DirArgs(true)(cmd, args)
+		const many = true
+		return console.DirArgs(many)(cmd, args)
 	}
 }
 
@@ -104,8 +105,10 @@ func (o *collectOptions) check(dirs []string) error {
 }
 
 func (a *app) collect(cmd *cobra.Command, dirs []string, o *collectOptions) error {
-	if err := cmp.Or(a.OneStore(dirs), o.check(dirs),
-		report.MayReplace(a.FS, o.out, report.ReportFile)); err != nil {
+	dirsErr := a.OneStore(dirs)
+	flagsErr := o.check(dirs)
+	outErr := report.MayReplace(a.FS, o.out, report.ReportFile)
+	if err := cmp.Or(dirsErr, flagsErr, outErr); err != nil {
 		return err
 	}
 	stores, err := a.Reach(slices.Concat(dirs, o.pd))
@@ -122,7 +125,7 @@ func (a *app) collect(cmd *cobra.Command, dirs []string, o *collectOptions) erro
 		return err
 	}
 	if o.answer != "" && len(ro.Answer.File.AllQuestions()) == 0 {
-		// a script takes the same steps for every plan
+		// Write an empty file, so that a script can take the same steps for every plan.
 		if err := base.WriteOutputBytes(a.FS, o.out, nil); err != nil {
 			return err
 		}
@@ -138,11 +141,14 @@ func (a *app) collect(cmd *cobra.Command, dirs []string, o *collectOptions) erro
 		ro.Quick = false
 		c, err = a.writeReport(cmd.Context(), stores, o.out, ro)
 	}
-	if err == nil {
-		err = a.ShowReport(o.out)
-	}
-	if err != nil || a.Quiet && !a.JSON { // the result is the file
+	if err != nil {
 		return err
+	}
+	if err := a.ShowReport(o.out); err != nil {
+		return err
+	}
+	if a.Quiet && !a.JSON { // the result is the file
+		return nil
 	}
 	return a.OutputDoc(c, c.doc(o.answer != ""))
 }
@@ -152,7 +158,7 @@ func (a *app) writeReport(ctx context.Context, stores []console.Store, file stri
 	args collectArgs) (*collectResult, error) {
 	c := &collectResult{File: file, Format: plan.ReportFormat, Stores: []collectedStore{},
 		PD: []collectedPD{}}
-	return c, report.WriteFile(a.FS, file, func(w io.Writer) error {
+	err := report.WriteFile(a.FS, file, func(w io.Writer) error {
 		for _, p := range args.PD {
 			if err := report.WritePD(w, p); err != nil {
 				return err
@@ -166,6 +172,7 @@ func (a *app) writeReport(ctx context.Context, stores []console.Store, file stri
 		}
 		return err
 	})
+	return c, err
 }
 
 // collectArgs say what each store reports.
@@ -186,7 +193,8 @@ func (a *app) collectArgs(o *collectOptions, evidence *show.PDEvidence) (c colle
 	}
 	// Consistent asks for a report whose T the command plan finds later. That is also needed for
 	// min-resolved-ts without --pd, because only PD knows that time.
-	c.Consistent = o.toTS == console.Consistent || o.toTS == look.MinResolvedTS && evidence == nil
+	waitsForPD := o.toTS == look.MinResolvedTS && evidence == nil
+	c.Consistent = o.toTS == console.Consistent || waitsForPD
 	if o.toTS != "" && !c.Consistent {
 		if c.ToTS, err = a.ParseTWithPD("to-ts", o.toTS, evidence); err != nil {
 			return c, err
@@ -252,18 +260,23 @@ func collectStore(a look.Job, ctx context.Context, c collectArgs, out io.Writer)
 	o.Regions = &regions
 	s, err := agent.Collect(ctx, out, so, o, func(so scan.Options) (*scan.Store, error) {
 		s, err := scan.Open(a.FS, a.Dir, so)
-		// If PD is given, refuse a store of another cluster, and one of TiFlash.
-		if err == nil && c.PD != nil && !s.IdentLost && s.Ident.ClusterID != c.PD[0].ClusterID {
-			err = errors.Join(console.Usagef("%s is a store of cluster %d, %s a PD of cluster %d",
-				a.Name, s.Ident.ClusterID, c.PDDirs[0], c.PD[0].ClusterID), s.Close())
-		} else if err == nil && c.PD != nil {
-			err = scan.RefuseIfTiFlash(a.Name, s.Ident.StoreID, pdstate.TiFlashIDs(c.PD[0].Stores))
-			if err != nil {
-				return nil, errors.Join(err, s.Close())
-			}
+		if err != nil || c.PD == nil {
+			return s, err
 		}
-		return s, err
+		// PD is given. Refuse a store of another cluster, and one of TiFlash.
+		pd := c.PD[0]
+		if !s.IdentLost && s.Ident.ClusterID != pd.ClusterID {
+			err := console.Usagef("%s is a store of cluster %d, %s a PD of cluster %d",
+				a.Name, s.Ident.ClusterID, c.PDDirs[0], pd.ClusterID)
+			return s, errors.Join(err, s.Close())
+		}
+		err = scan.RefuseIfTiFlash(a.Name, s.Ident.StoreID, pdstate.TiFlashIDs(pd.Stores))
+		if err != nil {
+			return nil, errors.Join(err, s.Close())
+		}
+		return s, nil
 	})
+	// Collect may return the store beside an error. Its warnings are printed then, too.
 	if s == nil {
 		return r, err
 	}

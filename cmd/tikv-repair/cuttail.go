@@ -11,7 +11,7 @@ func (a *app) cutTailCmd() *cobra.Command {
 	var o editOptions
 	var keep bool
 	cmd := console.Command("cut-tail", func(cmd *cobra.Command, args []string) error {
-		if o.all == (len(o.regions) > 0) {
+		if o.all == (len(o.regions) > 0) { // both flags, or neither
 			return console.Usagef("missing flag: --regions IDS, or --all")
 		}
 		return a.editRegions(cmd, args[0], region.CutTail,

@@ -108,26 +108,26 @@ func addDeploymentFlags(f *pflag.FlagSet) {
 
 // addDeploymentSupport lets a command take its directories from a deployment.
 func (a *app) addDeploymentSupport(cmd *cobra.Command) {
-	check, run := cmd.Args, cmd.RunE
+	checkArgs, run := cmd.Args, cmd.RunE
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
-		switch on, has := console.NamesDeployment(cmd), cmd.Flags().Changed; {
+		switch namesDeployment, has := console.NamesDeployment(cmd), cmd.Flags().Changed; {
 		case has("kube") && (has("tiup") || has("rsh")):
 			return console.Usagef("--kube reaches the pods with kubectl: leave out --tiup and --rsh")
-		case on && cmd.Name() == "plan":
+		case namesDeployment && cmd.Name() == "plan":
 			return console.Usagef("plan reads reports, and no hosts: leave --tiup and --kube out")
-		case on:
+		case namesDeployment:
 			return nil // RunE checks the arguments when the nodes are known
 		case has("without"):
 			return console.Usagef("--without needs --tiup CLUSTER, or --kube NAMESPACE/CLUSTER")
 		}
-		return check(cmd, args)
+		return checkArgs(cmd, args)
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !console.NamesDeployment(cmd) {
 			return run(cmd, args)
 		}
 		err := a.runDeployed(cmd, args, func(dirs []string) error {
-			if err := check(cmd, dirs); err != nil {
+			if err := checkArgs(cmd, dirs); err != nil {
 				return err
 			}
 			return run(cmd, dirs)
@@ -149,7 +149,8 @@ func (a *app) addDeploymentSupport(cmd *cobra.Command) {
 func (a *app) openDeployment(cmd *cobra.Command) (deploy.Deployment, error) {
 	c := deploy.Console{Command: cmd.Name(), Say: a.Say, Warn: a.Warn,
 		Ask: func(question string) (bool, error) {
-			yes, err := a.Ask(question, false)
+			const assumeYes = false // --yes does not answer these questions
+			yes, err := a.Ask(question, assumeYes)
 			if errors.Is(err, base.ErrDeclined) {
 				return false, nil
 			}
@@ -273,9 +274,10 @@ func (t *deployed) nodesOf(cmd *cobra.Command) (nodes, members deploy.Nodes) {
 		// resume reads the directories of PD until it has started PD. The commands of pdAsArgument
 		// read them too, except with --space or --checksums: these are about the stores, and PD may
 		// run.
-		if name == "resume" && !t.State().HasStarted(deploy.PD) ||
-			slices.Contains(pdAsArgument, name) && !isSet(cmd, "space") &&
-				!isSet(cmd, "checksums") {
+		startsPD := name == "resume" && !t.State().HasStarted(deploy.PD)
+		onlyStores := isSet(cmd, "space") || isSet(cmd, "checksums")
+		takesPD := slices.Contains(pdAsArgument, name) && !onlyStores
+		if startsPD || takesPD {
 			nodes = t.remaining(deploy.TiKV, deploy.PD)
 		}
 	}
@@ -285,8 +287,9 @@ func (t *deployed) nodesOf(cmd *cobra.Command) (nodes, members deploy.Nodes) {
 	members, nodes = nodes.Of(deploy.PD), nodes.Of(deploy.TiKV)
 	// If the operator has named no member, --pd gets all of them. collect --answer needs none, and
 	// neither does apply on only some stores.
-	if len(members) == 0 && !cmd.Flags().Changed("pd") && !cmd.Flags().Changed("answer") &&
-		(t.entireCluster || name != "apply") {
+	namesPD := len(members) > 0 || cmd.Flags().Changed("pd")
+	appliesToSome := name == "apply" && !t.entireCluster
+	if !namesPD && !cmd.Flags().Changed("answer") && !appliesToSome {
 		members = t.remaining(deploy.PD)
 	}
 	return nodes, members
@@ -297,9 +300,9 @@ func (t *deployed) nodesOf(cmd *cobra.Command) (nodes, members deploy.Nodes) {
 func (a *app) setPD(cmd *cobra.Command, members deploy.Nodes) error {
 	// A command that can do without PD gets the members that are stopped, unless the operator has
 	// given --pd.
-	neededFlag, optional := pdIfStopped[cmd.Name()]
-	optional = optional && !cmd.Flags().Changed("pd") &&
-		(neededFlag == "" || cmd.Flags().Changed(neededFlag))
+	neededFlag, canDoWithout := pdIfStopped[cmd.Name()]
+	readsPD := neededFlag == "" || cmd.Flags().Changed(neededFlag)
+	optional := canDoWithout && readsPD && !cmd.Flags().Changed("pd")
 	if optional {
 		members = a.deployed.remaining(deploy.PD)
 	}
@@ -397,8 +400,11 @@ func (t *deployed) shorten(command []advice.Arg) []advice.Arg {
 		}
 	}
 	// A command for only some stores must name them. But resume finds held servers itself.
-	if len(unnamed) > 0 && (command[0].Text != "resume" || !t.isHolding()) {
-		return t.withPodNames(command)
+	if len(unnamed) > 0 {
+		resumesHold := command[0].Text == "resume" && t.isHolding()
+		if !resumesHold {
+			return t.withPodNames(command)
+		}
 	}
 	if i := slices.Index(short, advice.Arg{Text: "--pd-url"}); i >= 0 {
 		short = slices.Delete(short, i, i+2)

@@ -44,8 +44,8 @@ func (a *app) leaveOutLostEarlier(cmd *cobra.Command, nodes deploy.Nodes) {
 	// The backup of the noted repair is discarded if the stores know no repair, or only an older
 	// one that is undone. The note then takes its place, but cannot tell whether TiKV has run
 	// since. If the stores do have the backup, it refreshes the note.
-	discarded := t.lastRepair.ID == "" || t.lastRepair.Undone &&
-		slices.Contains(note.Earlier, t.lastRepair.ID)
+	olderAndUndone := t.lastRepair.Undone && slices.Contains(note.Earlier, t.lastRepair.ID)
+	discarded := t.lastRepair.ID == "" || olderAndUndone
 	if discarded && note.ID != "" {
 		t.lastRepair, t.lastRepair.InPlace = note, false
 	} else if !discarded && t.entireCluster {
@@ -56,30 +56,8 @@ func (a *app) leaveOutLostEarlier(cmd *cobra.Command, nodes deploy.Nodes) {
 		return
 	}
 	lost := t.nodesLostAt(t.lastRepair).Without(t.chosen)
-	// If the cluster may have run since the repair, a new server may have taken the place of a lost
-	// one. So look at each node again. The function below returns true if it is still lost. probe
-	// reads the store ids only if the backup still exists.
 	if !t.lastRepair.InPlace {
-		probed := a.probe(ctx, t.tried.Among(lost), !discarded)
-		lost = lost.Where(func(n deploy.Node) bool {
-			s, tried := probed[n]
-			switch {
-			// Under tiup, the commands about this repair keep members of PD and clients out. resume
-			// takes a member back itself if it needs one. Kubernetes (stopsServers) is different:
-			// the hold records these nodes, and new servers later get their names.
-			case n.Role != deploy.TiKV && !discarded && !t.stopsServers() &&
-				slices.Contains(afterRepair, cmd.Name()):
-				return true
-			// Nothing new is known of this node. A store or a member stays lost; a client does not.
-			case !tried:
-				return n.Role == deploy.TiKV || n.Role == deploy.PD
-			}
-			// A node that is empty or cannot be reached (Gone) is still lost. While the backup
-			// exists, so is a stopped store with an old id. A store that has joined after the
-			// repair has an id above Highest.
-			return s.Gone ||
-				n.Role == deploy.TiKV && !discarded && !s.Runs && s.Store <= t.lastRepair.Highest
-		})
+		lost = a.findStillLost(cmd, lost, !discarded)
 	}
 	why := "lost at " + t.lastRepair.ID
 	if t.lastRepair.Undone {
@@ -87,6 +65,34 @@ func (a *app) leaveOutLostEarlier(cmd *cobra.Command, nodes deploy.Nodes) {
 	}
 	t.lostAtLastRepair = t.leaveOut(lost, why)
 	t.implied = append(t.implied, t.lostAtLastRepair...)
+}
+
+// findStillLost returns the nodes of lost that are still lost. If the cluster has run since the
+// repair, new servers may have replaced some. hasBackup: the stores still have the repair's backup.
+func (a *app) findStillLost(cmd *cobra.Command, lost deploy.Nodes, hasBackup bool) deploy.Nodes {
+	t := a.deployed
+	readStoreIDs := hasBackup
+	probed := a.probe(cmd.Context(), t.tried.Among(lost), readStoreIDs)
+	isAboutRepair := hasBackup && slices.Contains(afterRepair, cmd.Name())
+	return lost.Where(func(n deploy.Node) bool {
+		s, tried := probed[n]
+		switch {
+		// Under tiup, the commands about this repair keep members of PD and clients out. resume
+		// takes a member back itself if it needs one. Kubernetes (stopsServers) is different: the
+		// hold records these nodes, and new servers later get their names.
+		case n.Role != deploy.TiKV && isAboutRepair && !t.stopsServers():
+			return true
+		// Nothing new is known of this node. A store or a member stays lost; a client does not.
+		case !tried:
+			return n.Role == deploy.TiKV || n.Role == deploy.PD
+		case s.Gone: // it is empty, or cannot be reached
+			return true
+		case n.Role == deploy.TiKV && hasBackup:
+			joinedAfterRepair := s.Store > t.lastRepair.Highest
+			return !s.Runs && !joinedAfterRepair
+		}
+		return false
+	})
 }
 
 var askLastRepair = ask.New("deploy/last-repair",
@@ -118,9 +124,9 @@ func (a *app) findLastRepair(ctx context.Context) (last steps.LastRepair) {
 // nodesLostAt returns the nodes that a repair has taken for lost.
 func (t *deployed) nodesLostAt(last steps.LastRepair) deploy.Nodes {
 	return t.Nodes.Where(func(n deploy.Node) bool {
-		return slices.Contains(last.LostNodes, n.ID()) ||
-			n.Role == deploy.TiKV && slices.ContainsFunc(last.LostStores, n.HasAddress) ||
-			n.Role == deploy.PD && slices.Contains(last.LostMembers, n.Name)
+		isLostStore := n.Role == deploy.TiKV && slices.ContainsFunc(last.LostStores, n.HasAddress)
+		isLostMember := n.Role == deploy.PD && slices.Contains(last.LostMembers, n.Name)
+		return slices.Contains(last.LostNodes, n.ID()) || isLostStore || isLostMember
 	})
 }
 
@@ -128,7 +134,8 @@ func (t *deployed) nodesLostAt(last steps.LastRepair) deploy.Nodes {
 // route tells the deployment not to wait long for it.
 func (t *deployed) route(ctx context.Context, at remote.Address) (remote.Route, error) {
 	on := t.Nodes.Of(deploy.TiKV, deploy.PD).Named(at.Host)
-	return t.Route(ctx, at, len(on) > 0 && len(on.Without(t.notedLost)) == 0)
+	allLost := len(on) > 0 && len(on.Without(t.notedLost)) == 0
+	return t.Route(ctx, at, allLost)
 }
 
 // lostNote is a file in the user's cache that names the nodes which the last repair has given up.
@@ -152,9 +159,13 @@ func (t *deployed) noteFile(cache string) (file, topology string) {
 
 func (a *app) readNote() steps.LastRepair {
 	file, topology := a.deployed.noteFile(a.CacheDir)
+	const maxSize = 1 << 20
+	b, err := base.ReadText(a.FS, file, maxSize)
+	if err != nil {
+		return steps.LastRepair{}
+	}
 	var n lostNote
-	if b, err := base.ReadText(a.FS, file, 1<<20); err != nil || json.Unmarshal(b, &n) != nil ||
-		n.Topology != topology {
+	if err := json.Unmarshal(b, &n); err != nil || n.Topology != topology {
 		return steps.LastRepair{}
 	}
 	return n.LastRepair
@@ -167,14 +178,19 @@ func (a *app) writeNote(last steps.LastRepair) {
 	if file == "" || len(a.deployed.nodesLostAt(last))+len(a.deployed.notedLost) == 0 {
 		return
 	}
-	b, err := json.Marshal(lostNote{topology, last})
-	if err == nil {
-		err = a.FS.MkdirAll(path.Dir(file), 0o700)
-	}
-	if err == nil {
-		err = base.ReplacePrivate(a.FS, file, ".tmp", b)
-	}
-	if err != nil {
+	note := lostNote{topology, last}
+	if err := note.save(a.FS, file); err != nil {
 		a.Log.Info("lost nodes not noted", "error", err.Error())
 	}
+}
+
+func (n lostNote) save(fs base.FS, file string) error {
+	b, err := json.Marshal(n)
+	if err != nil {
+		return err
+	}
+	if err := fs.MkdirAll(path.Dir(file), 0o700); err != nil {
+		return err
+	}
+	return base.ReplacePrivate(fs, file, ".tmp", b)
 }

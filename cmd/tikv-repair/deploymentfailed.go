@@ -68,8 +68,11 @@ func (a *app) leaveOutFailedIDs(cmd *cobra.Command) {
 	var ids []uint64
 	for _, name := range *listFlag(cmd, "failed-stores") {
 		id, err := strconv.ParseUint(name, 10, 64)
-		if err == nil && !slices.Contains(ids, id) &&
-			!(len(t.lostAtLastRepair) > 0 && slices.Contains(t.lastRepair.FailedStores, id)) {
+		if err != nil {
+			continue // it is no id
+		}
+		lostEarlier := len(t.lostAtLastRepair) > 0 && slices.Contains(t.lastRepair.FailedStores, id)
+		if !lostEarlier && !slices.Contains(ids, id) {
 			ids = append(ids, id)
 		}
 	}
@@ -81,7 +84,8 @@ func (a *app) leaveOutFailedIDs(cmd *cobra.Command) {
 	// take notes that nodes are the lost store id, if that id is still wanted.
 	take := func(id uint64, nodes ...deploy.Node) {
 		if i := slices.Index(ids, id); i >= 0 && len(nodes) > 0 {
-			ids, lost, found = slices.Delete(ids, i, i+1), append(lost, nodes...), append(found, id)
+			ids = slices.Delete(ids, i, i+1)
+			lost, found = append(lost, nodes...), append(found, id)
 		}
 	}
 	// First way: by the address that PD knows.
@@ -93,10 +97,10 @@ func (a *app) leaveOutFailedIDs(cmd *cobra.Command) {
 		}
 		nodes := t.Nodes.Of(deploy.TiKV).Where(
 			func(n deploy.Node) bool { return n.IsStore(s) })
-		// Open the store at that address (true). It may be another store of this cluster by now,
+		// Open the store at that address. It may be another store of this cluster by now,
 		// with replicas. Such a node stays in the run, because it may have the last copy of a row.
 		// The id then has no node.
-		seen := a.probe(ctx, nodes.Without(t.leftOut), true)
+		seen := a.probe(ctx, nodes.Without(t.leftOut), openStores)
 		hasOtherStore := func(n deploy.Node) bool {
 			return seen[n].ReplicasOf == pd.ClusterID && seen[n].Store != s.ID
 		}
@@ -107,8 +111,9 @@ func (a *app) leaveOutFailedIDs(cmd *cobra.Command) {
 		}
 	}
 	// Second way: by the id in the data directory.
-	if rest := t.remaining(deploy.TiKV).Without(lost); len(ids) > 0 {
-		seen := a.probe(ctx, rest, true)
+	if len(ids) > 0 {
+		rest := t.remaining(deploy.TiKV).Without(lost)
+		seen := a.probe(ctx, rest, openStores)
 		for _, n := range rest {
 			take(seen[n].Store, n)
 		}
@@ -237,8 +242,8 @@ func (a *app) resolveFailedWithoutPD(cmd *cobra.Command, survivors deploy.Nodes)
 	// Do not guess if the flag has other values too, such as ids. Each store of the deployment must
 	// also be accounted for: lost, a survivor, or left out by the tool itself (implied). Otherwise
 	// a missing id could be that of a sound store.
-	if len(*failed) > 0 || len(lost) == 0 ||
-		len(t.Nodes.Of(deploy.TiKV).Without(slices.Concat(lost, survivors, t.implied))) > 0 {
+	unaccounted := t.Nodes.Of(deploy.TiKV).Without(slices.Concat(lost, survivors, t.implied))
+	if len(*failed) > 0 || len(lost) == 0 || len(unaccounted) > 0 {
 		return nil
 	}
 	voters, learners, err := a.findMissingStores(cmd, survivors)
@@ -281,15 +286,18 @@ func (a *app) findMissingStores(cmd *cobra.Command, nodes deploy.Nodes) (voters,
 		args.Quick = false
 		_, err = askCollect.All(cmd.Context(), a.AtAll(stores), args, &reports)
 	}
-	var in plan.Input
-	if err == nil {
-		_, err = reports.WriteTo(&plan.LineWriter{Add: in.Add})
-	}
-	if err == nil {
-		err = in.Close()
-	}
-	if err != nil || len(in.Unidentified) > 0 {
+	if err != nil {
 		return nil, nil, err
+	}
+	var in plan.Input
+	if _, err := reports.WriteTo(&plan.LineWriter{Add: in.Add}); err != nil {
+		return nil, nil, err
+	}
+	if err := in.Close(); err != nil {
+		return nil, nil, err
+	}
+	if len(in.Unidentified) > 0 {
+		return nil, nil, nil
 	}
 	// A store counts as a voter if any region has a peer on it that is no learner.
 	votes := map[uint64]bool{}

@@ -54,7 +54,7 @@ func (a *app) selectAndStop(cmd *cobra.Command, d deploy.Deployment, args []stri
 		return err
 	}
 	needed, err := a.needsStop(cmd)
-	if !needed || err != nil {
+	if err != nil || !needed {
 		return err
 	}
 	scope := a.deployed.scope()
@@ -65,7 +65,7 @@ func (a *app) selectAndStop(cmd *cobra.Command, d deploy.Deployment, args []stri
 	}
 	stop, err := d.Stop(cmd.Context(), scope)
 	// Stop has only planned the change. Do is nil if there is nothing to change.
-	if stop.Do == nil || err != nil {
+	if err != nil || stop.Do == nil {
 		return err
 	}
 	// Without Effects, only the record of the hold changes. That needs no confirmation.
@@ -123,7 +123,8 @@ func (a *app) needsStop(cmd *cobra.Command) (bool, error) {
 		// needs it. release needs it only for a mixed repair whose servers are not held.
 		s := a.State(cmd.Context(), a.TryReach(t.given.Dirs()))
 		if s.Mixed() || s.Phase == backup.Done {
-			return name == "undo" || (!state.Holds && s.Mixed()), nil
+			mixedWithoutHold := s.Mixed() && !state.Holds
+			return name == "undo" || mixedWithoutHold, nil
 		}
 		return false, &base.Error{Class: base.ErrPlanMismatch, Op: name,
 			Reason: s.String() + "; nothing was stopped", Advice: t.command("status")}
@@ -175,7 +176,7 @@ func addChanges(d *console.Doc, changes ...deploy.Change) {
 
 // confirm asks a question, and fails unless the answer is yes.
 func (a *app) confirm(command, question string, yes bool) error {
-	if ok, err := a.Ask(question, yes); ok || err != nil {
+	if ok, err := a.Ask(question, yes); err != nil || ok {
 		return err
 	}
 	return &base.Error{Class: base.ErrDeclined, Op: command,
@@ -202,8 +203,11 @@ func (t *deployed) argsAfterHold(cmd *cobra.Command, args []string) ([]string, e
 		return nil, console.Usagef("resume finds the plan on the stores: leave --plan out")
 	case name == "resume" && state.Scope.Whole:
 		return nil, nil
-	case name == "resume", len(args) == 0 && !state.Scope.Whole && name != "clean" &&
-		slices.Contains(afterRepair, name):
+	case name == "resume":
+		return state.Scope.Nodes.IDs(), nil
+	case len(args) > 0 || state.Scope.Whole:
+		return args, nil
+	case name == "status", name == "undo", name == "discard":
 		return state.Scope.Nodes.IDs(), nil
 	}
 	return args, nil
@@ -272,8 +276,10 @@ func (a *app) describeLive(ctx context.Context) *look.Live {
 			t.given, live.PDRuns = t.given.Without(deploy.Nodes{n}), true
 		}
 	}
-	if live.PDRuns && a.askRunningPD(ctx).ClusterID != 0 {
-		live.PD = t.livePD
+	if live.PDRuns {
+		if answer := a.askRunningPD(ctx); answer.ClusterID != 0 {
+			live.PD = answer
+		}
 	}
 	return live
 }
@@ -281,7 +287,10 @@ func (a *app) describeLive(ctx context.Context) *look.Live {
 // isEnding tells whether resume has done its work on PD, and only the end of the hold is left.
 func (t *deployed) isEnding() bool {
 	state := t.State()
-	return state.Finishing || state.HasStarted(deploy.TiKV) && resume.ResultOf(state.Resume) != nil
+	if state.Finishing {
+		return true
+	}
+	return state.HasStarted(deploy.TiKV) && resume.ResultOf(state.Resume) != nil
 }
 
 // stateReleased is the state of a resume that has only let held servers go.

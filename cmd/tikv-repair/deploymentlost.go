@@ -54,20 +54,26 @@ func (a *app) reachNodes(cmd *cobra.Command, nodes deploy.Nodes, lostHosts []str
 	}
 	isUnreached := func(n deploy.Node) bool { return remote.Unreachable(failure[n]) }
 	// If a host is lost, leave out its members of PD and its clients too, unless the arguments name
-	// them (t.chosen). A host is lost if both of these hold:
-	//   - No node on it was reached. If one was, only a disk is lost.
-	//   - --failed-stores names the host. Or the run has tried the host, and has left out a store
-	//     on it for another reason than --without.
-	t.leaveOut(t.Nodes.Without(t.chosen).Where(func(n deploy.Node) bool {
-		onHost := func(other deploy.Node) bool { return other.Host == n.Host }
+	// them (t.chosen).
+	isLostHost := func(host string) bool {
+		onHost := func(n deploy.Node) bool { return n.Host == host }
 		tried := t.tried.Where(onHost)
-		return n.Role != deploy.TiKV && len(tried.Where(isUnreached)) == len(tried) &&
-			(slices.Contains(lostHosts, n.Host) ||
-				len(tried) > 0 &&
-					len(t.leftOut.Without(t.namedByWithout).Of(deploy.TiKV).Where(onHost)) > 0)
-	}), "the stores of the host are lost")
-	if cmd.Name() == "check" && t.entireCluster && !isSet(cmd, "checksums") &&
-		!cmd.Flag("for").Changed {
+		if len(tried.Where(isUnreached)) < len(tried) {
+			return false // a node on it was reached, so at most a disk is lost
+		}
+		if slices.Contains(lostHosts, host) {
+			return true
+		}
+		// --without alone does not say that a store is lost.
+		lostStores := t.leftOut.Without(t.namedByWithout).Of(deploy.TiKV).Where(onHost)
+		return len(tried) > 0 && len(lostStores) > 0
+	}
+	onLostHosts := t.Nodes.Without(t.chosen).Where(func(n deploy.Node) bool {
+		return n.Role != deploy.TiKV && isLostHost(n.Host)
+	})
+	t.leaveOut(onLostHosts, "the stores of the host are lost")
+	isPlainCheck := cmd.Name() == "check" && !isSet(cmd, "checksums") && !cmd.Flag("for").Changed
+	if isPlainCheck && t.entireCluster {
 		a.leaveOutGone(cmd.Context(), failure)
 	}
 	if cmd.Name() == "status" { // it shows the nodes that answer, and names the others
@@ -77,10 +83,13 @@ func (a *app) reachNodes(cmd *cobra.Command, nodes deploy.Nodes, lostHosts []str
 	nodes = nodes.Without(t.leftOut)
 	unreached := nodes.Where(isUnreached)
 	errs := groupByCause(unreached, failure)
-	for i := 1; i < len(errs); i++ { // each cause has its own next step
-		a.PrintError(errs[i])
+	if len(errs) > 1 {
+		// Return only the first cause. Print the others here, each with its own next step.
+		for _, err := range errs[1:] {
+			a.PrintError(err)
+		}
+		errs = errs[:1]
 	}
-	errs = errs[:min(len(errs), 1)]
 	for _, n := range nodes.Without(unreached) {
 		errs = append(errs, failure[n])
 	}
@@ -126,7 +135,7 @@ func groupByCause(unreached deploy.Nodes, failure map[deploy.Node]error) (errs [
 func (a *app) leaveOutGone(ctx context.Context, failure map[deploy.Node]error) {
 	t := a.deployed
 	nodes := t.tried.Without(t.leftOut)
-	probed := a.probe(ctx, nodes, false)
+	probed := a.probe(ctx, nodes, onlyListDirs)
 	if t.stopsServers() {
 		// On Kubernetes, if PD has lost its majority, members without usable data count as empty.
 		// Otherwise check would print manual steps for them, which people cannot type there.
@@ -174,8 +183,9 @@ func (a *app) leaveOutGone(ctx context.Context, failure map[deploy.Node]error) {
 	t.gone.WithoutAtResume = t.names(others.Where(
 		func(n deploy.Node) bool { return n.Role != deploy.PD || failure[n] != nil }))
 	// t.implied keeps these nodes out of the --without that every suggested command gets.
-	t.implied = slices.Concat(t.implied, t.leaveOut(silent, look.NoAnswer),
-		t.leaveOut(gone, look.NoData))
+	outAsSilent := t.leaveOut(silent, look.NoAnswer)
+	outAsEmpty := t.leaveOut(gone, look.NoData)
+	t.implied = slices.Concat(t.implied, outAsSilent, outAsEmpty)
 }
 
 // findSilentClients returns the clients, such as TiDB, whose hosts are silent. The advice must
@@ -231,7 +241,7 @@ func withOtherHosts(first error, format string, nodes deploy.Nodes) error {
 func (a *app) adviseLost(cmd *cobra.Command, err error, silent deploy.Nodes) error {
 	t := a.deployed
 	nodes := t.tried.Without(t.leftOut)
-	probed := a.probe(cmd.Context(), nodes, false)
+	probed := a.probe(cmd.Context(), nodes, onlyListDirs)
 	gone := nodes.Where(func(n deploy.Node) bool { return probed[n].Gone && !probed[n].Refuses })
 	if len(silent)+len(gone.Of(deploy.TiKV)) == 0 || len(gone) == len(nodes) {
 		return err
@@ -289,7 +299,7 @@ func (t *deployed) names(nodes deploy.Nodes) (names []string) {
 func (a *app) leaveOutScaled(ctx context.Context) {
 	t := a.deployed
 	added := t.tried.Without(t.leftOut).Where(func(n deploy.Node) bool { return n.New })
-	seen := a.probe(ctx, added, false)
+	seen := a.probe(ctx, added, onlyListDirs)
 	out := t.leaveOut(added.Where(func(n deploy.Node) bool { return seen[n].Empty }),
 		"a scale-out has yet to start them")
 	offline := t.remaining(deploy.TiKV).Where(func(n deploy.Node) bool { return n.Offline })
@@ -299,9 +309,11 @@ func (a *app) leaveOutScaled(ctx context.Context) {
 			func(a, b pdstate.Store) int { return cmp.Compare(a.ID, b.ID) }) {
 			state[s.Address] = s.State
 		}
-		out = append(out, t.leaveOut(offline.Where(func(n deploy.Node) bool {
+		removed := offline.Where(func(n deploy.Node) bool {
 			return state[n.Advertised] == pdstate.StoreTombstone
-		}), "scaled in: PD has them as tombstones")...)
+		})
+		removed = t.leaveOut(removed, "scaled in: PD has them as tombstones")
+		out = append(out, removed...)
 	}
 	t.implied = append(t.implied, out...)
 }
@@ -340,11 +352,15 @@ var askProbe = ask.New("deploy/sight",
 			return s, nil
 		}
 		s.Store = store.Ident.StoreID
-		if store.ReadRegions() == nil && len(store.Regions) > 0 {
+		regionsErr := store.ReadRegions()
+		if regionsErr == nil && len(store.Regions) > 0 {
 			s.ReplicasOf = store.Ident.ClusterID
 		}
 		return s, store.Close()
 	})
+
+// The values for the argument identify of probe.
+const onlyListDirs, openStores = false, true
 
 // probe looks into the data directories of nodes. If identify is set, it also opens each store, for
 // Store, Runs and ReplicasOf.

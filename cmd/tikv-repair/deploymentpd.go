@@ -74,8 +74,9 @@ func (a *app) findLostMajority(ctx context.Context) (withoutData deploy.Nodes, l
 	} else if live.ClusterID != 0 {
 		return nil, false
 	}
-	// No running PD has answered, so look at the directories. probe need not open them (false).
-	members, seen := a.askMembers(ctx, remaining), a.probe(ctx, remaining, false)
+	// No running PD has answered, so look at the directories.
+	members := a.askMembers(ctx, remaining)
+	seen := a.probe(ctx, remaining, onlyListDirs)
 	withoutData = remaining.Where(func(n deploy.Node) bool { return members[n].State.Lost() })
 	// Gone means that the directory is empty, or cannot be reached. But a host that only refuses
 	// the login is alive, so its member still counts.
@@ -160,11 +161,14 @@ func (p *deployedPD) readmitMembers() bool {
 // readmits the members that still have data, and reads again.
 func (p *deployedPD) readStoppedMembers() (*pdstate.Summary, error) {
 	e, err := p.ReadPD(p.deployed.remaining(deploy.PD).Dirs())
-	switch {
-	case e == nil:
+	if err != nil || e == nil { // e is nil if no member remains
 		return nil, err
-	case !e.Majority() && p.readmitMembers():
-		return p.readStoppedMembers()
+	}
+	if !e.Majority() {
+		readmitted := p.readmitMembers()
+		if readmitted {
+			return p.readStoppedMembers()
+		}
 	}
 	return &e.Summary, nil
 }
@@ -229,7 +233,7 @@ func (p *deployedPD) giveUp(ctx context.Context) error {
 		dangerous = lost
 	}
 	// A server with an empty directory has no old data to delete.
-	seen := p.probe(ctx, lost, false)
+	seen := p.probe(ctx, lost, onlyListDirs)
 	return t.GiveUp(ctx, lost.Where(func(n deploy.Node) bool { return !seen[n].Empty }), dangerous)
 }
 

@@ -73,19 +73,20 @@ func (a *app) editRegions(cmd *cobra.Command, dir string, command region.Command
 	if err != nil {
 		return err
 	}
-	ho := region.Options{Command: command, Args: args, Force: force, DryRun: o.dryRun,
+	options := region.Options{Command: command, Args: args, Force: force, DryRun: o.dryRun,
 		Now: a.Now(), Version: a.Version, Say: a.Say, Sources: a.AtAll(o.sources),
 		Typed: backup.Repeatable(a.Typed())}
 	screen := a.screen(string(command), slices.Collect(maps.Keys(force)))
 	var shown []problem.JSON
-	ho.Preview = func(r *agent.Result) {
+	options.Preview = func(r *agent.Result) {
 		shown = r.Problems
 		a.ShowDoc(screen.Store(r, stores[0].Name))
 	}
-	ho.Confirm = func() (bool, error) { return a.Ask("Change this store?", o.yes) }
+	options.Confirm = func() (bool, error) { return a.Ask("Change this store?", o.yes) }
 	a.Track(stores)
-	res, err := region.Edit(cmd.Context(), a.At(stores[0]), ho)
-	return printOutcome(a, res, a.explainRefusal(screen, shown, addAdvice(err)),
+	res, err := region.Edit(cmd.Context(), a.At(stores[0]), options)
+	err = a.explainRefusal(screen, shown, addAdvice(err))
+	return printOutcome(a, res, err,
 		func(r *agent.Result) *console.Doc { return screen.StoreEnd(r, stores[0].Name) })
 }
 

@@ -107,21 +107,24 @@ func (a *app) mendStore(ctx context.Context, dir string, o *mendOptions) error {
 	}
 	m := plan.Mend{Others: plan.OtherReplicas(o.others), Records: len(o.keys) > 0,
 		Raw: slices.Contains(o.keys, mend.RawKeys)}
-	to := repair.ClusterOptions{Plan: po, PD: pd, DryRun: o.dryRun, Now: a.Now(),
+	options := repair.ClusterOptions{Plan: po, PD: pd, DryRun: o.dryRun, Now: a.Now(),
 		Threads: a.Threads, Memory: int64(a.Memory), Version: a.Version, Say: a.Say,
 		RaftLost: o.raftLost, StoreID: o.storeID, ClusterID: o.clusterID,
 		Typed: backup.Repeatable(a.Typed())}
 	screen := a.screen(agent.CommandMend, po.Forced)
 	var shown []problem.JSON
-	to.Show = func(s *repair.Summary) {
+	options.Show = func(s *repair.Summary) {
 		for _, r := range s.Stores {
 			shown = r.Problems
 			a.ShowDoc(screen.Store(r, dir))
 		}
 	}
-	to.Confirm = func(*repair.Summary) (bool, error) { return a.Ask("Change this store?", o.yes) }
+	options.Confirm = func(*repair.Summary) (bool, error) {
+		return a.Ask("Change this store?", o.yes)
+	}
 	a.Track(stores)
-	res, err := repair.Mend(ctx, a.At(stores[0]), a.AtAll(stores[1:]), m, to)
-	return printOutcome(a, res, a.explainRefusal(screen, shown, addAdvice(err)),
+	res, err := repair.Mend(ctx, a.At(stores[0]), a.AtAll(stores[1:]), m, options)
+	err = a.explainRefusal(screen, shown, addAdvice(err))
+	return printOutcome(a, res, err,
 		func(r *agent.Result) *console.Doc { return screen.StoreEnd(r, dir) })
 }

@@ -176,7 +176,8 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 	if err != nil {
 		return err
 	}
-	defer a.growMemoryLimit()()
+	stopGrowing := a.growMemoryLimit()
+	defer stopGrowing()
 	var in plan.Input
 	if err := report.ReadFiles(a.FS, files, &in); err != nil {
 		return err
@@ -217,11 +218,12 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 			d.Line("No plan yet for %s: %s.", text.Stores(q.Stores), q.Reason)
 		})
 	}
-	show := func() error { return a.PrintDoc(d) } // the next step follows
 	if a.JSON {
-		show = func() error { return a.PrintJSON(p) }
+		err = a.PrintJSON(p)
+	} else {
+		err = a.PrintDoc(d) // at once, because the next step follows
 	}
-	if err := show(); err != nil {
+	if err != nil {
 		return err
 	}
 	// bad are the fatal problems, and the errors that --force has not accepted.
@@ -298,7 +300,7 @@ func (a *app) warnUnchecked(p *plan.Plan, file string) {
 // findMinResolvedTS returns the newest time up to which a report of PD proves the data complete.
 func (a *app) findMinResolvedTS(pds []*plan.PDReport) (mvcc.TS, error) {
 	if len(pds) == 0 {
-		return a.ParseTWithPD("to-ts", look.MinResolvedTS, nil)
+		return a.ParseTWithPD("to-ts", look.MinResolvedTS, nil) // fails, and asks for --pd
 	}
 	newest := pds[0]
 	for _, pd := range pds {
@@ -343,8 +345,10 @@ func (a *app) growMemoryLimit() (stop func()) {
 				return
 			case <-time.After(time.Second):
 			}
-			if n := live() - start; n > debug.SetMemoryLimit(-1)/20*19 {
-				limit = n + n/3
+			used := live() - start
+			current := debug.SetMemoryLimit(-1) // a negative value only reads the limit
+			if used > current/20*19 {           // 95%
+				limit = used + used/3
 				debug.SetMemoryLimit(limit)
 			}
 		}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -75,13 +74,18 @@ func releaseStore(j look.Job, _ context.Context, o releaseArgs) (*backup.Release
 func (a *app) releaseOne(ctx context.Context, s console.Store, o releaseArgs,
 	yes bool) (*backup.Released, error) {
 	o.Yes, o.ask = yes, func() (bool, error) { return a.Ask("Let TiKV start on "+s.Name+"?", yes) }
-	r, declined := askRelease.Of(ctx, a.At(s), o)
-	if s.Session == nil || !errors.Is(declined, base.ErrDeclined) {
-		return r, declined
+	r, releaseErr := askRelease.Of(ctx, a.At(s), o)
+	needsPrompt := s.Session != nil && errors.Is(releaseErr, base.ErrDeclined)
+	if !needsPrompt {
+		return r, releaseErr
 	}
-	var err error
-	if o.Yes, err = o.ask(); !o.Yes {
-		return nil, cmp.Or(err, declined)
+	confirmed, err := o.ask()
+	if err != nil {
+		return nil, err
 	}
+	if !confirmed {
+		return nil, releaseErr
+	}
+	o.Yes = true
 	return askRelease.Of(ctx, a.At(s), o)
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/preview"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
@@ -57,20 +58,21 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	if err != nil {
 		return err
 	}
-	to := repair.ClusterOptions{Command: command, Plan: po, PD: pd, DryRun: o.dryRun,
+	options := repair.ClusterOptions{Command: command, Plan: po, PD: pd, DryRun: o.dryRun,
 		Quick: o.quick, Now: a.Now(), Threads: a.Threads, Memory: int64(a.Memory),
 		Version: a.Version, Say: a.Say, RaftLost: o.raftLost, StoreID: o.storeID,
 		ClusterID: o.clusterID}
 	if len(dirs) > 1 {
-		to.Step = a.sayStep
+		options.Step = a.sayStep
 	}
 	// A rewind writes many SSTs, and gains from spare threads. But each thread of Go has its own
 	// caches of the heap, which a small --memory cannot afford.
-	if a.SpareThreads != nil && (po.ToTS != 0 || po.Consistent) && a.Memory > 128<<20 {
+	mayRewind := po.ToTS != 0 || po.Consistent
+	if a.SpareThreads != nil && mayRewind && a.Memory > 128<<20 {
 		a.SpareThreads()
 	}
 	if command == "recover" {
-		to.Foresee = func(f repair.Forecast) {
+		options.Foresee = func(f repair.Forecast) {
 			if line := preview.Forecast(f); line != "" {
 				a.Say("%s", line)
 			}
@@ -82,7 +84,7 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 		screen.WithT = func(value string) advice.Text { return console.WithT(a.Args, value) }
 	}
 	var shown []problem.JSON
-	to.Show = func(s *repair.Summary) {
+	options.Show = func(s *repair.Summary) {
 		for _, name := range s.Plan.Forced { // an interrupted run may have accepted more
 			screen.Accepted[name] = true
 		}
@@ -91,17 +93,16 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 		a.ShowDoc(screen.Cluster(s))
 	}
 	if !o.yes {
-		to.Confirm = func(s *repair.Summary) (bool, error) {
-			return a.Ask(preview.Question(s), false)
+		options.Confirm = func(s *repair.Summary) (bool, error) {
+			return a.Ask(preview.Question(s), o.yes)
 		}
 	}
-	res, err := a.runCluster(cmd.Context(), stores, o.pd, to)
-	if err = a.explainRefusal(screen, shown, addAdvice(err)); err == nil && res != nil {
-		err = a.finishPD(command, res, pd, dirs, o)
+	res, err := a.runCluster(cmd.Context(), stores, o.pd, options)
+	err = a.explainRefusal(screen, shown, addAdvice(err))
+	if err == nil {
+		err = a.finishRepair(command, res, pd, dirs, o)
 	}
-	if err == nil && o.out != "" {
-		err = a.keepPlan(res, o.out)
-	}
+	// --json prints the result after an error, too.
 	return printOutcome(a, res, err, func(r *repair.ClusterResult) *console.Doc {
 		if o.out != "" && r.State == commit.StateDryRun {
 			return keptPlanDoc(o.out, dirs, o.pd)
@@ -110,4 +111,19 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 			return a.afterRepairDoc(r.Restart, r.Stores[0].Dir)
 		})
 	})
+}
+
+// finishRepair follows a run of the driver that has not failed. It deals with the faults of PD, and
+// writes the plan to the file of -o.
+func (a *app) finishRepair(command string, res *repair.ClusterResult, pd []*plan.PDReport,
+	dirs []string, o *planOptions) error {
+	if res != nil {
+		if err := a.finishPD(command, res, pd, dirs, o); err != nil {
+			return err
+		}
+	}
+	if o.out == "" {
+		return nil
+	}
+	return a.keepPlan(res, o.out)
 }

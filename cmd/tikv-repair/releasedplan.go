@@ -160,7 +160,8 @@ func oldStages(p *plan.Plan) []oldStage {
 		{Name: "rewind", Info: "back to " + p.ToTime},
 	} {
 		s.Actions = changes[s.Name]
-		if len(s.Actions) > 0 || s.Name == "rewind" && p.ToTS != 0 {
+		rewindsData := s.Name == "rewind" && p.ToTS != 0
+		if len(s.Actions) > 0 || rewindsData {
 			out = append(out, s)
 		}
 	}

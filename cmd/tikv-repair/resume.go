@@ -50,7 +50,8 @@ func (a *app) resumeCmd() *cobra.Command {
 func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	t := a.deployed
 	// In a launch, resume starts the servers of a deployment itself. Otherwise PD must run already.
-	launches := t != nil && (t.entireCluster || t.State().Holds) && o.Plan == ""
+	controlsServers := t != nil && (t.entireCluster || t.State().Holds)
+	launches := controlsServers && o.Plan == ""
 	if t != nil && !launches {
 		if err := t.setWayToPD(cmd.Context(), &o); err != nil {
 			return err
@@ -66,8 +67,11 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	var err error
 	// With --plan, an argument may be a file of results. Only directories have the state of a
 	// repair.
-	given := slices.DeleteFunc(a.TryReach(slices.Concat(o.Dirs, o.Results)),
-		func(s console.Store) bool { return o.Plan != "" && (s.Err != nil || !a.isDir(s)) })
+	given := a.TryReach(slices.Concat(o.Dirs, o.Results))
+	if o.Plan != "" {
+		given = slices.DeleteFunc(given,
+			func(s console.Store) bool { return s.Err != nil || !a.isDir(s) })
+	}
 	if o.Cluster, err = a.refuseIfMixed(cmd.Context(), "resume", given, nil); err != nil {
 		return err
 	}

@@ -50,7 +50,9 @@ func (a *app) resumeDeployment(ctx context.Context, o resume.Options, yes bool) 
 	unrepaired := state.Holds && state.Resume == nil && o.Cluster.Phase != backup.Done
 	// Only end the hold if an earlier resume has done all the rest. Do the same for a part of the
 	// cluster that has no repaired store.
-	if t.isEnding() || !t.entireCluster && (unrepaired || len(t.given.Of(deploy.TiKV)) == 0) {
+	noRepairedStore := unrepaired || len(t.given.Of(deploy.TiKV)) == 0
+	isUnrepairedPart := !t.entireCluster && noRepairedStore
+	if t.isEnding() || isUnrepairedPart {
 		return a.endHold(ctx, o.DryRun, yes)
 	}
 	l := &launch{app: a, pd: a.newDeployedPD(ctx), stores: t.given.Of(deploy.TiKV)}
@@ -72,19 +74,28 @@ func (a *app) resumeDeployment(ctx context.Context, o resume.Options, yes bool) 
 		return l.confirmed, err
 	}
 	res, err := resume.Run(ctx, a.FS, o)
-	cannotRead := base.Unreadable(err) || errors.Is(err, base.ErrNotStore) ||
-		errors.Is(err, base.ErrInUse) && !errors.Is(err, base.ErrOtherRun)
-	switch {
-	// resume.Run had nothing to do in three cases, but the hold must still end. It has found no
-	// repair. Or it could not read an unrepaired store, which may be damaged. Or an earlier resume
-	// has done all steps (StateBefore).
-	case state.Holds && !l.confirmed && (resume.FoundNoRepair(err) || unrepaired && cannotRead),
-		state.Holds && err == nil && res.State == resume.StateBefore:
+	if err != nil {
+		// Without a repair to resume, the hold must still end, even if a store is damaged.
+		unrepairedAndUnreadable := unrepaired && cannotReadStore(err)
+		nothingToResume := resume.FoundNoRepair(err) || unrepairedAndUnreadable
+		if state.Holds && !l.confirmed && nothingToResume {
+			return a.endHold(ctx, o.DryRun, yes)
+		}
+		return res, err
+	}
+	if state.Holds && res.State == resume.StateBefore { // an earlier resume has done all steps
 		return a.endHold(ctx, o.DryRun, yes)
-	case err == nil && res.State == resume.StateDone:
+	}
+	if res.State == resume.StateDone {
 		l.finish(ctx, res)
 	}
-	return res, err
+	return res, nil
+}
+
+// cannotReadStore tells whether err says that a store is damaged, absent, or locked by its server.
+func cannotReadStore(err error) bool {
+	lockedByServer := errors.Is(err, base.ErrInUse) && !errors.Is(err, base.ErrOtherRun)
+	return base.Unreadable(err) || errors.Is(err, base.ErrNotStore) || lockedByServer
 }
 
 // startPD returns the change that starts the members of PD that are not left out. That list can
@@ -192,7 +203,8 @@ func (l *launch) finish(ctx context.Context, res *resume.Result) {
 	}
 	reportIfFailed(t.Restart(l.tidb), l.tidbErr)
 	last := l.finalChange(res.Steps)
-	reportIfFailed(last, last.Run(ctx))
+	lastErr := last.Run(ctx)
+	reportIfFailed(last, lastErr)
 	if t.entireCluster {
 		res.Left = slices.Concat(res.Left, t.remainingClientSteps(),
 			t.LeftToDo(t.leftOut))
@@ -235,9 +247,12 @@ func (t *deployed) remainingClientSteps() (steps []restart.Step) {
 // runs, then any remaining one. If all are left out, it takes one of those: a new PD has the
 // address of an old member. Without any member, it returns the zero Node.
 func (t *deployed) firstMember() deploy.Node {
-	left := t.remaining(deploy.PD)
-	return slices.Concat(left.Among(t.State().Running), left, t.Nodes.Of(deploy.PD),
-		deploy.Nodes{{}})[0]
+	remaining := t.remaining(deploy.PD)
+	bestFirst := slices.Concat(remaining.Among(t.State().Running), remaining, t.Nodes.Of(deploy.PD))
+	if len(bestFirst) == 0 {
+		return deploy.Node{}
+	}
+	return bestFirst[0]
 }
 
 // setWayToPD gives resume the address of PD and the certificates, unless flags have done so.

@@ -64,12 +64,15 @@ func (a *app) explainRefusal(r preview.Run, shown []problem.JSON, err error) err
 // printOutcome prints the result of a repair, if there is one. After an error, only --json prints
 // it.
 func printOutcome[T any](a *app, res *T, err error, end func(*T) *console.Doc) error {
-	switch {
-	case res == nil:
-	case a.JSON:
-		err = cmp.Or(err, a.PrintJSON(res))
-	case err == nil:
-		err = a.OutputDoc(nil, end(res))
+	if res == nil {
+		return err
 	}
-	return err
+	if a.JSON {
+		printErr := a.PrintJSON(res)
+		return cmp.Or(err, printErr)
+	}
+	if err != nil {
+		return err
+	}
+	return a.OutputDoc(nil, end(res))
 }

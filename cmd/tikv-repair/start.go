@@ -46,11 +46,11 @@ func startDoc(found machine.Found) *console.Doc {
 	}
 	d := new(console.Doc)
 	for i, scenario := range scenarios {
-		command := scenario[1]
+		situation, command := scenario[0], scenario[1]
 		if len(found.Stores) == 0 {
 			command = forTiup(command)
 		}
-		d.Line("%s:", scenario[0])
+		d.Line("%s:", situation)
 		d.Command("%s", fillInDirs(command, f))
 		if i == 0 {
 			d.Line("It ends with the command that repairs the cluster. In other cases:")

@@ -21,7 +21,10 @@ import (
 func (a *app) refuseIfMixed(ctx context.Context, command string, given []console.Store,
 	allowed func(backup.State) bool) (backup.State, error) {
 	s := a.State(ctx, given)
-	if !s.Mixed() || len(s.Busy) > 0 || allowed != nil && allowed(s) {
+	if !s.Mixed() || len(s.Busy) > 0 {
+		return s, nil
+	}
+	if allowed != nil && allowed(s) {
 		return s, nil
 	}
 	return s, s.Refusal(command)
@@ -39,28 +42,32 @@ func (a *app) checkBeforeRepair(ctx context.Context, command string, stores []co
 	s, err := a.refuseIfMixed(ctx, command, given, func(s backup.State) bool {
 		return s.Phase == backup.Unfinished && s.GivenFenced
 	})
-	return func(err error) error {
-		// A store refuses with ErrPlanMismatch, and its advice covers only its own directory.
-		// s.Next is the next step for the entire cluster, and s.Undo the undo of all its stores.
-		next := slices.Clone(base.Advice(err))
-		switch {
-		case !s.Mixed() || !errors.Is(console.ClassOf(err), base.ErrPlanMismatch):
-			return err
-		// Another command has begun the unfinished repair. Say how to go on with that one.
-		case next.Suggests("status"):
-			return advise(err, s.Next)
-		// The repair cannot be finished. It must be undone before the store's advice can help.
-		case !next.Suggests("undo"):
-			return advise(err, advice.Say("%s; then: %s", s.Undo, next))
+	addAdvice = func(commandErr error) error { return adviseForCluster(s, commandErr) }
+	return addAdvice, err
+}
+
+// adviseForCluster widens the advice of a store that has refused because of a mixed repair. Such a
+// store returns ErrPlanMismatch, and its advice covers only its own directory. s.Next is the next
+// step for the entire cluster, and s.Undo the undo of all its stores. Other errors stay unchanged.
+func adviseForCluster(s backup.State, err error) error {
+	next := slices.Clone(base.Advice(err))
+	switch {
+	case !s.Mixed() || !errors.Is(console.ClassOf(err), base.ErrPlanMismatch):
+		return err
+	// Another command has begun the unfinished repair. Say how to go on with that one.
+	case next.Suggests("status"):
+		return advise(err, s.Next)
+	// The repair cannot be finished. It must be undone before the store's advice can help.
+	case !next.Suggests("undo"):
+		return advise(err, advice.Say("%s; then: %s", s.Undo, next))
+	}
+	// The store suggests undo. Replace that command by the one for all stores.
+	for i := range next {
+		if next[i : i+1].Suggests("undo") {
+			next[i] = s.Undo[0]
 		}
-		// The store suggests undo. Replace that command by the one for all stores.
-		for i := range next {
-			if next[i : i+1].Suggests("undo") {
-				next[i] = s.Undo[0]
-			}
-		}
-		return advise(err, next)
-	}, err
+	}
+	return advise(err, next)
 }
 
 // checkBeforeApply is refuseIfMixed for apply. It allows an unfinished repair by the same plan,

@@ -25,7 +25,8 @@ func (a *app) statusCmd() *cobra.Command {
 	})
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		typed = slices.Clone(args)
-		return console.DirArgs(true)(cmd, args)
+		const many = true
+		return console.DirArgs(many)(cmd, args)
 	}
 	return cmd
 }
@@ -197,7 +198,8 @@ func verdictOf(s backup.State) (console.Mark, string) {
 		}
 	}
 	// A store that was not reached may hide an unfinished repair, unless TiKV has run since.
-	if s.Mixed() || len(s.NotReached) > 0 && s.Phase != backup.InService {
+	mayHideRepair := len(s.NotReached) > 0 && s.Phase != backup.InService
+	if s.Mixed() || mayHideRepair {
 		return console.Failed, verdict + ". Start no TiKV"
 	}
 	return mark, verdict

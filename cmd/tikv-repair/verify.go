@@ -110,10 +110,11 @@ func verifyStore(j look.Job, ctx context.Context, o verifyArgs) (v verifyAnswer,
 	// That test reads the backups of earlier repairs. If it meets damage, the result is still
 	// printed, and FailWith fails the run at its end.
 	unread := base.Unreadable(err)
-	if err != nil && !unread {
+	if unread {
+		j.FailWith(err)
+	} else if err != nil {
 		return v, err
 	}
-	j.FailWith(err)
 	v.Next = advice.Say("`reset --to-ts %s %D`", t, j.Dir)
 	if p := before; p != nil {
 		found = append(found, verify.Violation{Truth: p.Name(), What: problem.What(p)})
@@ -170,8 +171,11 @@ func (a *app) verify(ctx context.Context, dir string, o *verifyOptions) (err err
 	default:
 		d.Verdict(console.Unmarked, "%s is at %s: everything holds.", v.Dir, v.ToTime)
 	}
-	if err := a.OutputDoc(v.verifyResult, &d); err != nil || len(v.Findings) == 0 {
+	if err := a.OutputDoc(v.verifyResult, &d); err != nil {
 		return err
+	}
+	if len(v.Findings) == 0 {
+		return nil
 	}
 	return &base.Error{Class: base.ErrProblems, Op: "verify", Path: v.Dir,
 		Reason: fmt.Sprintf("%s: this store is not at %s",

@@ -77,8 +77,11 @@ func (a *app) verifyPlan(cmd *cobra.Command, args []string, o *verifyOptions) er
 	v.Holds = problems+len(v.Differ) == 0
 	d := verifiedDoc(&v, o)
 	d.Append(a.screen("verify").Transactions(p))
-	if err := a.OutputDoc(v, d); err != nil || v.Holds {
+	if err := a.OutputDoc(v, d); err != nil {
 		return err
+	}
+	if v.Holds {
+		return nil
 	}
 	return &base.Error{Class: base.ErrProblems, Op: "verify",
 		Reason: fmt.Sprintf("%s: plan %s is not done",
@@ -96,6 +99,7 @@ var askProof = ask.New("verify/plan", verifyPart).Checked(ask.NotNil)
 // verifyPart verifies a store, or reads the result of a verify on another machine.
 func verifyPart(a look.Job, ctx context.Context, o proofArgs) (*verify.Proof, error) {
 	p := o.Plan.File.Plan
+	// Damage that the plan has accepted does not fail the run.
 	a.Known = func(d problem.Problem) bool { return slices.Contains(p.Forced, d.Name()) }
 	arg := a.Dir
 	st, err := a.FS.Stat(arg)
@@ -104,12 +108,15 @@ func verifyPart(a look.Job, ctx context.Context, o proofArgs) (*verify.Proof, er
 	}
 	if !st.IsDir() {
 		proof, err := verify.ReadProof(a.FS, arg)
-		if err == nil && proof.PlanHash != p.Hash {
-			err = &base.Error{Class: base.ErrPlanMismatch, Op: "read proof", Path: arg,
+		if err != nil {
+			return proof, err
+		}
+		if proof.PlanHash != p.Hash {
+			return proof, &base.Error{Class: base.ErrPlanMismatch, Op: "read proof", Path: arg,
 				Reason: "it belongs to another plan, " + proof.PlanID,
 				Advice: advice.Say("`verify --plan %s DIR -o %s`", o.Plan.Path, arg)}
 		}
-		return proof, err
+		return proof, nil
 	}
 	s, err := a.OpenStore(arg, a.ScanOptions())
 	if err != nil {
