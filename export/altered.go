@@ -18,15 +18,15 @@ import (
 // Comparable returns the tables whose rows can be compared with those of from, an earlier view of
 // the cluster. altered has a line for each table whose schema has changed since.
 //
-// same demands that a table has the same schema at both times, as the statements of an Undo need
-// it. All altered tables are then left out, and it is an error if that leaves no table.
+// needSameSchema demands that a table has the same schema at both times, as an Undo needs it. All
+// altered tables are then left out, and it is an error if that leaves no table.
 //
-// Without same, an altered table stays in the result if it still exists. Only tables and partitions
+// Otherwise, an altered table stays in the result if it still exists. Only tables and partitions
 // with a new id are left out, as after TRUNCATE: all their rows would look new.
 func (c *Cluster) Comparable(ctx context.Context, from *Cluster, tables []*Table,
-	same bool) (out []*Table, altered []string, err error) {
+	needSameSchema bool) (out []*Table, altered []string, err error) {
 	out = []*Table{} // nil would mean all keys
-	seen, had := map[int64]bool{}, rowIDs(maps.Values(from.tables))
+	seen, oldIDs := map[int64]bool{}, rowIDs(maps.Values(from.tables))
 	for _, t := range tables {
 		if seen[t.Info.ID] || !t.Info.HasRows() {
 			continue
@@ -39,8 +39,12 @@ func (c *Cluster) Comparable(ctx context.Context, from *Cluster, tables []*Table
 		keep := c.tables[t.Info.ID] != nil
 		if len(how) > 0 {
 			line := t.Name() + ": the schema has changed: " + strings.Join(how, "; ")
-			// Info.Only removes the partitions with new ids, and tells whether any old id is left.
-			keep = keep && !same && t.Info.Only(func(id int64) bool { return had[id] })
+			if needSameSchema {
+				keep = false
+			} else if keep {
+				// Info.Only removes the partitions with new ids, and tells whether any id is left.
+				keep = t.Info.Only(func(id int64) bool { return oldIDs[id] })
+			}
 			if !keep {
 				line += ". Its rows are left out"
 			}
@@ -50,7 +54,7 @@ func (c *Cluster) Comparable(ctx context.Context, from *Cluster, tables []*Table
 			out = append(out, t)
 		}
 	}
-	if len(altered) > 0 && same && len(out) == 0 {
+	if len(altered) > 0 && needSameSchema && len(out) == 0 {
 		return nil, nil, &base.Error{Class: base.ErrUsage, Op: "make the statements",
 			Reason: strings.Join(altered, "\n"),
 			Advice: advice.Say("choose two times between which the schema is the same; the old rows: "+
@@ -62,27 +66,29 @@ func (c *Cluster) Comparable(ctx context.Context, from *Cluster, tables []*Table
 // schemaChanges says how the schema of a table has changed since an earlier view of the cluster,
 // and when. It is empty if values mean the same.
 func (c *Cluster) schemaChanges(ctx context.Context, from *Cluster, id int64) ([]string, error) {
-	was, is := from.tables[id], c.tables[id]
-	if was != nil && is != nil && was.Name() == is.Name() && len(is.Info.Changes(was.Info)) == 0 {
+	was, now := from.tables[id], c.tables[id]
+	sameName := was != nil && now != nil && was.Name() == now.Name()
+	if sameName && len(now.Info.Changes(was.Info)) == 0 {
 		return nil, nil
 	}
 	// Collect the versions of the table's schema between the two times.
 	type version struct {
 		at   mvcc.TS
-		info *tidb.TableInfo // nil: the table was dropped, or is being dropped
+		info *tidb.TableInfo // nil: the table is dropped or not public, or its schema is corrupt
 	}
 	var all []version // newest first, for each database
 	schema := []cluster.Span{c.span(tidb.TableRange())}
 	between := cluster.Window{After: from.T, Until: c.T}
 	err := c.Versions(ctx, schema, between, func(r *cluster.Row) error {
-		if _, table, ok := tidb.TableKey(r.Key[len(c.prefix):]); !ok || table != id ||
-			r.Err != nil {
+		_, table, isTable := tidb.TableKey(r.Key[len(c.prefix):])
+		if !isTable || table != id || r.Err != nil {
 			return nil
 		}
 		v := version{at: r.CommitTS}
-		if info, err := tidb.ParseTableInfo(r.Value); !r.Deleted && err == nil &&
-			info.State == tidb.Public {
-			v.info = info
+		if !r.Deleted {
+			if info, err := tidb.ParseTableInfo(r.Value); err == nil && info.State == tidb.Public {
+				v.info = info
+			}
 		}
 		all = append(all, v)
 		return nil

@@ -20,11 +20,14 @@ type Catalog struct {
 // of TiDB.
 func (c *Cluster) Catalog(ctx context.Context) (*Catalog, error) {
 	tables, unread, err := c.Tables(ctx)
-	if errors.Is(err, ErrNoSchema) || err == nil && len(tables)+len(unread) == 0 {
+	if errors.Is(err, ErrNoSchema) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
+	}
+	if len(tables) == 0 && len(unread) == 0 {
+		return nil, nil // not a cluster of TiDB
 	}
 	x := &Catalog{map[int64]*Table{}, plan.LiveTables{}}
 	for _, t := range tables {

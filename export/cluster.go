@@ -64,7 +64,7 @@ func (c *Cluster) Where(handles string) (err error) {
 	return err
 }
 
-// All returns the tables that Tables has read, by name.
+// All returns the tables that Tables has read, sorted by name.
 func (c *Cluster) All() []*Table {
 	return slices.SortedFunc(maps.Values(c.tables), compareNames)
 }
@@ -78,32 +78,41 @@ func (c *Cluster) span(lower, upper []byte) cluster.Span {
 // keyspaces are.
 func (c *Cluster) Keyspace(id uint32) { c.prefix = mvcc.KeyspacePrefix(id) }
 
-// Keyspaces are the ids of the keyspaces that have databases, among those at which regions begin.
+// keyspaceOf returns the id of the keyspace with which a user key of API V2 begins.
+func keyspaceOf(user []byte) uint32 {
+	const hasKeyspaces = true
+	return *mvcc.DescribeKey(user, hasKeyspaces).KeyspaceID
+}
+
+// Keyspaces returns the ids of the keyspaces that have databases. It looks only at keyspaces in
+// which a region begins.
 func (c *Cluster) Keyspaces(ctx context.Context) (ids []uint64, err error) {
 	seen := map[uint32]bool{}
 	for _, m := range c.Members {
 		for _, r := range m.Replicas {
 			if key, err := mvcc.UserKey(r.Span().Lower); err == nil && mvcc.IsTxnV2Key(key) {
-				seen[*mvcc.DescribeKey(key, true).KeyspaceID] = true
+				seen[keyspaceOf(key)] = true
 			}
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(seen)) {
 		space := Cluster{Snapshot: c.Snapshot, prefix: mvcc.KeyspacePrefix(id)}
-		there, err := c.hasRows(ctx, space.span(tidb.DatabaseRange()))
+		hasDatabases, err := c.findAnyRow(ctx, space.span(tidb.DatabaseRange()))
 		if err != nil {
 			return nil, err
 		}
-		if there {
+		if hasDatabases {
 			ids = append(ids, uint64(id))
 		}
 	}
 	return ids, nil
 }
 
-func (c *Cluster) hasRows(ctx context.Context, s cluster.Span) (there bool, err error) {
-	err = c.Rows(ctx, s, 1, func(*cluster.Row) error { there = true; return nil })
-	return there, err
+// findAnyRow tells whether the stores have a row in a span.
+func (c *Cluster) findAnyRow(ctx context.Context, s cluster.Span) (found bool, err error) {
+	const limit = 1
+	err = c.Rows(ctx, s, limit, func(*cluster.Row) error { found = true; return nil })
+	return found, err
 }
 
 // selection is the keys that a command reads.
@@ -136,7 +145,8 @@ func (c *Cluster) selectRows(tables []*Table) (out selection, err error) {
 						"`--from KEY --to KEY`")}
 			}
 			for _, r := range ranges {
-				if s := c.span(r[0], r[1]).Within(bounds); !s.Empty() {
+				lower, upper := r[0], r[1]
+				if s := c.span(lower, upper).Within(bounds); !s.Empty() {
 					out.spans, out.tables = append(out.spans, s), append(out.tables, t)
 					out.ids = append(out.ids, id)
 				}
@@ -165,18 +175,18 @@ func (c *Cluster) sourceHash() string {
 
 // readInParallel reads chunks with several threads, and calls do for each chunk. Thread n of N gets
 // the chunks n, n+N, and so on, so that each thread needs only one call to each store.
-func (c *Cluster) readInParallel(ctx context.Context, chunks []cluster.Chunk, lanes int,
+func (c *Cluster) readInParallel(ctx context.Context, chunks []cluster.Chunk, threads int,
 	do func(ctx context.Context, chunk int, r *cluster.Reader) error) error {
 	g, ctx := base.NewGroup(ctx)
-	for lane := range min(lanes, len(chunks)) {
+	for thread := range min(threads, len(chunks)) {
 		g.Go(func() error {
 			var mine []cluster.Chunk
-			for i := lane; i < len(chunks); i += lanes {
+			for i := thread; i < len(chunks); i += threads {
 				mine = append(mine, chunks[i])
 			}
 			r := c.Read(ctx, mine)
 			defer r.Close()
-			for i := lane; i < len(chunks); i += lanes {
+			for i := thread; i < len(chunks); i += threads {
 				if err := do(ctx, i, r); err != nil {
 					return err
 				}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/cluster"
@@ -28,6 +29,21 @@ const (
 	Deleted
 )
 
+// changeSigns begin the lines of a diff for people.
+var changeSigns = [...]byte{Added: '+', Changed: '~', Deleted: '-'}
+
+// The two sides of a change: the indexes of the row at the earlier and at the later time.
+const (
+	earlier = 0
+	later   = 1
+)
+
+// The values of the argument strict, which says what to do with a value that cannot be read.
+const (
+	failOnDamage   = true
+	tolerateDamage = false
+)
+
 // Changes counts the rows of one table that differ.
 type Changes struct {
 	Table                   *Table
@@ -36,7 +52,8 @@ type Changes struct {
 }
 
 // eachChange calls fn for the rows of the tables that differ from an earlier snapshot, and counts
-// them in n. Without tables, it reads all keys from Lower to Upper.
+// them in n. Without tables, it reads all keys from Lower to Upper. After Cluster.Only, it leaves
+// out the rows of other transactions.
 func (c *Cluster) eachChange(ctx context.Context, from *Cluster, tables []*Table, strict bool,
 	n *Changes, fn func(what Change, was, now *cluster.Row) error) error {
 	in, err := c.selectRows(tables)
@@ -45,8 +62,9 @@ func (c *Cluster) eachChange(ctx context.Context, from *Cluster, tables []*Table
 	}
 	return c.Snapshot.Changes(ctx, from.Snapshot, c.only.within(in.spans), strict,
 		func(was, now *cluster.Row) error {
+			byOtherTransaction := c.only != nil && c.only.others[string(cmp.Or(now, was).Key)]
 			switch {
-			case c.only != nil && c.only.others[string(cmp.Or(now, was).Key)]:
+			case byOtherTransaction:
 				return nil
 			case was == nil:
 				n.Added++
@@ -94,27 +112,28 @@ func PrintChanges(ctx context.Context, from, to *Cluster, t *Table, w io.Writer)
 	out := bufio.NewWriter(w)
 	columns := tidb.NewRows(t.Info).Columns
 	text := func(v tidb.Value) string { return string(tidb.AppendSQL(nil, v)) }
-	c, err := Diff(ctx, from, to, t, false, func(what Change, v [2][]tidb.Value,
+	c, err := Diff(ctx, from, to, t, tolerateDamage, func(what Change, v [2][]tidb.Value,
 		key []byte) error {
 		// v has the row at the earlier and at the later time. A side is nil if the row does not
 		// exist then, or does not decode.
-		now := v[1]
+		shown := v[later]
 		if what == Deleted {
-			now = v[0]
+			shown = v[earlier]
 		}
-		fmt.Fprintf(out, "%c %s", "+~-"[what], t.Name())
+		fmt.Fprintf(out, "%c %s", changeSigns[what], t.Name())
+		lacksOldValues := what == Changed && v[earlier] == nil
 		switch {
-		case now == nil || what == Changed && v[0] == nil:
+		case shown == nil || lacksOldValues:
 			fmt.Fprintf(out, ": %s does not decode", mvcc.DescribeUserKey(key))
 		case what == Changed:
-			fmt.Fprintf(out, ", %s:", t.where(columns, now, key))
+			fmt.Fprintf(out, ", %s:", t.where(columns, shown, key))
 			for i, c := range columns {
-				if !isSameValue(v[0][i], now[i]) {
-					fmt.Fprintf(out, " %s %s -> %s", c.Name, text(v[0][i]), text(now[i]))
+				if was, now := v[earlier][i], v[later][i]; !isSameValue(was, now) {
+					fmt.Fprintf(out, " %s %s -> %s", c.Name, text(was), text(now))
 				}
 			}
 		default:
-			out.WriteString(": " + columnsText(columns, now, nil))
+			out.WriteString(": " + columnsText(columns, shown, nil))
 		}
 		return out.WriteByte('\n')
 	})
@@ -141,27 +160,29 @@ func columnsText(columns []*tidb.Column, values []tidb.Value, omit []bool) strin
 // values, these are only the columns that differ. The text of a value that is nil, or that does not
 // decode, is "".
 func (t *Table) Versions(key []byte, stored [][]byte) (row string, texts []string) {
-	var all [][]tidb.Value
 	columns := tidb.NewRows(t.Info).Columns
-	// equal marks the columns in which all values agree. With a single value it marks none.
-	equal := make([]bool, len(columns))
-	var first []tidb.Value
-	n := 0 // values that decode
+	var all, decoded [][]tidb.Value // all has nil where decoded has no element
 	for _, b := range stored {
 		values, err := tidb.NewRows(t.Info).Decode(key, b)
 		if b == nil || err != nil {
 			values = nil
 		}
 		all = append(all, values)
-		if values == nil {
-			continue
+		if values != nil {
+			decoded = append(decoded, values)
 		}
-		if n++; n == 1 {
-			first, row = values, t.where(columns, values, key)
-			continue
-		}
+	}
+	if len(decoded) > 0 {
+		row = t.where(columns, decoded[0], key)
+	}
+	// equal marks the columns in which all values agree. With a single value it marks none.
+	equal := make([]bool, len(columns))
+	if len(decoded) > 1 {
 		for i := range equal {
-			equal[i] = (n == 2 || equal[i]) && isSameValue(first[i], values[i])
+			differs := func(other []tidb.Value) bool {
+				return !isSameValue(decoded[0][i], other[i])
+			}
+			equal[i] = !slices.ContainsFunc(decoded[1:], differs)
 		}
 	}
 	for _, values := range all {

@@ -32,41 +32,63 @@ type changedRow struct {
 // nil, it prints keys and values.
 func PrintChangesJSON(ctx context.Context, from, to *Cluster, tables []*Table,
 	w io.Writer) (all []*Changes, err error) {
-	out, sep := bufio.NewWriter(w), "\n"
+	out := bufio.NewWriter(w)
 	fmt.Fprintf(out, `{"from_ts":"%s","from_time":%q,"to_ts":"%s","to_time":%q,"changes":[`, from.T,
 		from.T.RFC3339(), to.T, to.T.RFC3339())
-	put := func(what Change, table string, key []byte, before, after any) error {
-		b, err := json.Marshal(changedRow{[]string{"added", "changed", "deleted"}[what], table,
-			text.Hex(key), mvcc.DescribeUserKey(key), before, after})
-		if err == nil {
-			_, err = out.WriteString(sep + string(b))
-		}
-		sep = ",\n"
-		return base.IO("write", "the output", err)
-	}
-	if tables == nil {
-		all = append(all, &Changes{})
-		err = to.eachChange(ctx, from, nil, false, all[0], func(what Change,
-			was, now *cluster.Row) error {
-			return put(what, "", cmp.Or(now, was).Key, hexValue(was), hexValue(now))
-		})
-	}
-	for _, t := range tables {
-		columns := tidb.NewRows(t.Info).Columns
-		var c *Changes
-		c, err = Diff(ctx, from, to, t, false, func(what Change, v [2][]tidb.Value,
-			key []byte) error {
-			return put(what, t.Name(), key, byColumn(columns, v[0]), byColumn(columns, v[1]))
-		})
-		all = append(all, c)
-		if err != nil {
-			break
-		}
-	}
+	all, err = diffAsJSON(ctx, from, to, tables, &changeList{out: out, separator: "\n"})
 	if err == nil { // after an error, the output must not look complete
 		out.WriteString("\n]}\n")
 	}
-	return all, errors.Join(err, base.IO("write", "the output", out.Flush()))
+	flushErr := base.IO("write", "the output", out.Flush())
+	return all, errors.Join(err, flushErr)
+}
+
+// diffAsJSON adds the rows that differ to list, and returns the counts of each table. After an
+// error, it returns the counts so far.
+func diffAsJSON(ctx context.Context, from, to *Cluster, tables []*Table,
+	list *changeList) ([]*Changes, error) {
+	if tables == nil {
+		const noTable = ""
+		counts := &Changes{}
+		add := func(what Change, was, now *cluster.Row) error {
+			return list.add(what, noTable, cmp.Or(now, was).Key, hexValue(was), hexValue(now))
+		}
+		err := to.eachChange(ctx, from, nil, tolerateDamage, counts, add)
+		return []*Changes{counts}, err
+	}
+	var all []*Changes
+	for _, t := range tables {
+		columns := tidb.NewRows(t.Info).Columns
+		add := func(what Change, values [2][]tidb.Value, key []byte) error {
+			before, after := byColumn(columns, values[earlier]), byColumn(columns, values[later])
+			return list.add(what, t.Name(), key, before, after)
+		}
+		counts, err := Diff(ctx, from, to, t, tolerateDamage, add)
+		all = append(all, counts)
+		if err != nil {
+			return all, err
+		}
+	}
+	return all, nil
+}
+
+// changeList writes the elements of the JSON array "changes".
+type changeList struct {
+	out       *bufio.Writer
+	separator string // comes before the next element
+}
+
+var changeNames = [...]string{Added: "added", Changed: "changed", Deleted: "deleted"}
+
+func (l *changeList) add(what Change, table string, key []byte, before, after any) error {
+	b, err := json.Marshal(changedRow{changeNames[what], table, text.Hex(key),
+		mvcc.DescribeUserKey(key), before, after})
+	if err != nil {
+		return base.IO("write", "the output", err)
+	}
+	_, err = l.out.WriteString(l.separator + string(b))
+	l.separator = ",\n"
+	return base.IO("write", "the output", err)
 }
 
 func hexValue(r *cluster.Row) any {

@@ -14,62 +14,117 @@ import (
 )
 
 // Dropped returns the tables and partitions that were dropped or truncated before t, and whose rows
-// are still there. now has the tables that exist at t. The returned names end with an id, because
-// another table may have the name now.
+// are still there. existing has the tables that exist at t. The returned names end with an id,
+// because another table may have the name now.
 //
 // TiKV keeps old versions of the schema as long as it keeps old rows. If garbage collection has
 // deleted them, the history of DDL jobs may still have the table.
-func (c *Cluster) Dropped(ctx context.Context, t mvcc.TS, now []*Table) ([]*Table, error) {
-	known := rowIDs(slices.Values(now))
-	var out []*Table
-	// add reduces a table to the ids that are not known yet, and keeps it if one of them has rows.
-	// Versions come newest first, so each id gets its last schema.
-	add := func(info *tidb.TableInfo, db tidb.Database) error {
-		if !info.HasRows() || !info.Only(func(id int64) bool { return !known[id] }) {
-			return nil
-		}
-		ids := info.RowIDs()
-		for _, id := range ids {
-			known[id] = true
-		}
-		info.Rename(fmt.Sprintf("%s_dropped_%d", info.Name, ids[0]))
-		for _, id := range ids {
-			if there, err := c.hasRows(ctx, c.span(tidb.RowRange(id))); there || err != nil {
-				out = append(out, &Table{DB: db, Info: info})
-				return err
-			}
-		}
-		return nil
-	}
-	var failed error
-	// Find the last name of each database, including dropped ones.
+func (c *Cluster) Dropped(ctx context.Context, t mvcc.TS, existing []*Table) ([]*Table, error) {
+	s := &droppedSearch{c: c, known: rowIDs(slices.Values(existing))}
+	// Each step runs even if an earlier one has failed.
+	databases, databasesErr := c.readLastDatabases(ctx, t)
+	schemasErr := s.searchOldSchemas(ctx, t, databases)
+	historyErr := s.searchJobHistory(ctx)
+	slices.SortFunc(s.found, compareNames)
+	return s.found, errors.Join(databasesErr, schemasErr, historyErr)
+}
+
+// readLastDatabases returns the last version up to t of each database, including dropped ones. It
+// skips versions that do not decode.
+func (c *Cluster) readLastDatabases(ctx context.Context,
+	t mvcc.TS) (map[int64]tidb.Database, error) {
 	databases := map[int64]tidb.Database{}
 	err := c.eachVersion(ctx, t, tidb.DatabaseRange, func(key, value []byte) error {
-		id, ok := tidb.DatabaseKey(key)
-		if _, newer := databases[id]; ok && !newer {
-			if db, err := tidb.ParseDatabase(value); err == nil {
-				databases[id] = db
-			}
+		id, isDatabase := tidb.DatabaseKey(key)
+		_, hasNewer := databases[id]
+		if !isDatabase || hasNewer {
+			return nil
+		}
+		if db, err := tidb.ParseDatabase(value); err == nil {
+			databases[id] = db
 		}
 		return nil
 	})
-	// Search the old versions of the schema, and then the history of DDL jobs.
-	err = errors.Join(err, c.eachVersion(ctx, t, tidb.TableRange, func(key, value []byte) error {
-		id, _, ok := tidb.TableKey(key)
-		info, err := tidb.ParseTableInfo(value)
-		if !ok || err != nil || info.State != tidb.Public {
+	return databases, err
+}
+
+// droppedSearch is the state of one call of Cluster.Dropped.
+type droppedSearch struct {
+	c *Cluster
+	// known has the ids of the tables and partitions that exist, or that add has already seen.
+	known map[int64]bool
+	found []*Table
+}
+
+// searchOldSchemas calls add for each public version of a table up to t. Versions come newest
+// first, so each id gets its last schema.
+func (s *droppedSearch) searchOldSchemas(ctx context.Context, t mvcc.TS,
+	databases map[int64]tidb.Database) error {
+	return s.c.eachVersion(ctx, t, tidb.TableRange, func(key, value []byte) error {
+		databaseID, _, isTable := tidb.TableKey(key)
+		if !isTable {
 			return nil
 		}
-		return add(info, databases[id])
-	}))
-	err = errors.Join(err,
-		c.readSchemaKeys(ctx, tidb.HistoryRange, func(_, value []byte, err error) {
-			if info, db, bad := tidb.ParseDropped(value); err == nil && bad == nil && info != nil {
-				failed = errors.Join(failed, add(info, db))
-			}
-		}), failed)
-	slices.SortFunc(out, compareNames)
-	return out, err
+		info, err := tidb.ParseTableInfo(value)
+		if err != nil || info.State != tidb.Public {
+			return nil // skip this version
+		}
+		return s.add(ctx, info, databases[databaseID])
+	})
+}
+
+// searchJobHistory calls add for each table that a finished DDL job has dropped or truncated. It
+// skips jobs that cannot be read or decoded, and continues after an error of add.
+func (s *droppedSearch) searchJobHistory(ctx context.Context) error {
+	var addErrs error
+	readErr := s.c.readSchemaKeys(ctx, tidb.HistoryRange, func(_, job []byte, unreadable error) {
+		if unreadable != nil {
+			return
+		}
+		info, db, err := tidb.ParseDropped(job)
+		if err != nil || info == nil {
+			return
+		}
+		if err := s.add(ctx, info, db); err != nil {
+			addErrs = errors.Join(addErrs, err)
+		}
+	})
+	return errors.Join(readErr, addErrs)
+}
+
+// add appends a table to s.found if rows may be stored under one of its ids that is not known yet.
+// It changes info: it removes the known partitions, and renames the table.
+func (s *droppedSearch) add(ctx context.Context, info *tidb.TableInfo, db tidb.Database) error {
+	if !info.HasRows() {
+		return nil // a view, a sequence or a temporary table
+	}
+	// The method Only removes the partitions with known ids.
+	hasUnknownID := info.Only(func(id int64) bool { return !s.known[id] })
+	if !hasUnknownID {
+		return nil
+	}
+	ids := info.RowIDs()
+	for _, id := range ids {
+		s.known[id] = true
+	}
+	info.Rename(fmt.Sprintf("%s_dropped_%d", info.Name, ids[0]))
+	empty, err := s.areEmpty(ctx, ids)
+	if !empty {
+		s.found = append(s.found, &Table{DB: db, Info: info})
+	}
+	return err
+}
+
+// areEmpty tells whether it is certain that no row is stored under the ids. After an error, it
+// is not.
+func (s *droppedSearch) areEmpty(ctx context.Context, ids []int64) (bool, error) {
+	for _, id := range ids {
+		found, err := s.c.findAnyRow(ctx, s.c.span(tidb.RowRange(id)))
+		if err != nil || found {
+			return false, err
+		}
+	}
+	return true, nil
 }
 
 // rowIDs returns the ids under which the tables store their rows.
@@ -83,7 +138,8 @@ func rowIDs(tables iter.Seq[*Table]) map[int64]bool {
 	return ids
 }
 
-// eachVersion calls fn for all versions of the schema keys in a range up to t, newest first.
+// eachVersion calls fn for all versions of the schema keys in a range up to t, newest first. It
+// skips deletions, and values that cannot be read.
 func (c *Cluster) eachVersion(ctx context.Context, t mvcc.TS, bounds func() (lower, upper []byte),
 	fn func(key, value []byte) error) error {
 	return c.Versions(ctx, []cluster.Span{c.span(bounds())}, cluster.Window{Until: t},

@@ -93,9 +93,11 @@ func (c *Cluster) Write(ctx context.Context, fs base.FS, dir string, tables []*T
 		t := in.tables[k.Of]
 		j := job{done[t], fmt.Sprintf("%s.%09d", t.fileName(), files[t])}
 		files[t]++
-		if kept, err := f.keepIfFinished(j, o.Format); err != nil {
+		kept, err := f.keepIfFinished(j, o.Format)
+		if err != nil {
 			return nil, err
-		} else if !kept {
+		}
+		if !kept {
 			jobs, chunks = append(jobs, j), append(chunks, k)
 			o.Meter.Total.Add(k.Size)
 		}
@@ -116,7 +118,8 @@ func (c *Cluster) Write(ctx context.Context, fs base.FS, dir string, tables []*T
 	if err == nil { // the comments must name the damaged blocks that were met
 		err = f.writeDefinitions(c, tables, cluster.Unreadable, cluster.Spare)
 	}
-	if err = errors.Join(err, base.SyncDir(fs, dir)); err != nil {
+	syncErr := base.SyncDir(fs, dir) // also after an error: the next run keeps the finished files
+	if err := errors.Join(err, syncErr); err != nil {
 		return nil, err
 	}
 	return c.finishResults(ctx, tables, done), nil
@@ -225,10 +228,11 @@ func (f *folder) prepare(t mvcc.TS, format Format, source string) error {
 		return base.IO("create", f.dir, err)
 	}
 	path := f.path("metadata")
-	was, err := base.ReadFile(f.fs, path)
-	exists, e := base.Exists(f.fs, path)
-	if e != nil || exists && err != nil {
-		return errors.Join(e, err)
+	was, readErr := base.ReadFile(f.fs, path)
+	exists, statErr := base.Exists(f.fs, path)
+	unreadable := exists && readErr != nil
+	if statErr != nil || unreadable {
+		return errors.Join(statErr, readErr)
 	}
 	if !exists {
 		names, err := f.fs.List(f.dir)
@@ -286,14 +290,14 @@ func (f *folder) writeSchemas(c *Cluster, tables []*Table) error {
 		default:
 			files[name+"-import.txt"] = t.importInto()
 		}
-		if later := t.Info.Later(); later != "" {
+		if statements := t.Info.Later(); statements != "" {
 			policies := t.Info.Policies()
 			slices.Sort(policies)
 			create := ""
 			for _, p := range slices.Compact(policies) {
 				create += c.policies[p]
 			}
-			files[name+"-later.txt"] = create + later
+			files[name+"-later.txt"] = create + statements
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(files)) {
@@ -309,7 +313,9 @@ func (f *folder) writeSchemas(c *Cluster, tables []*Table) error {
 func (f *folder) writeDefinitions(c *Cluster, tables []*Table, kinds ...cluster.FlawKind) error {
 	for _, t := range tables {
 		in := c.Incomplete([]*Table{t})
-		if t.Info.View != nil || t.Info.Sequence != nil || len(kinds) > 0 && !in.Has(kinds...) {
+		isTable := t.Info.View == nil && t.Info.Sequence == nil
+		wanted := len(kinds) == 0 || in.Has(kinds...)
+		if !isTable || !wanted {
 			continue
 		}
 		err := f.put(t.fileName()+"-schema.sql", sqlHead+incompleteComments(in.Lines())+t.Create())
@@ -353,25 +359,27 @@ func (f *folder) write(j job, o Options, r *cluster.Reader) (*writer, error) {
 	}
 	out := newWriter(j.done.Table, o, rows, bad)
 	err = r.Next(out.writeRow)
-	if e := errors.Join(out.finish(), rows.Sync(), rows.Close(), bad.Sync(),
-		bad.Close()); err == nil {
-		err = base.IO("write", final, e)
-	}
+	closeErr := errors.Join(out.finish(), rows.Sync(), rows.Close(), bad.Sync(), bad.Close())
 	if err != nil {
 		return nil, err
 	}
-	for _, x := range []struct {
-		path string
-		keep bool
-	}{{unfit, out.unfitRows > 0}, {final, out.written.Rows > 0}} {
-		if x.keep {
-			err = base.RenameSync(f.fs, x.path+partSuffix, x.path)
-		} else {
-			err = f.fs.Remove(x.path + partSuffix)
-		}
-		if err != nil {
-			return nil, base.IO("write", x.path, err)
-		}
+	if closeErr != nil {
+		return nil, base.IO("write", final, closeErr)
+	}
+	// The file of the rows comes last, because it marks the job as finished.
+	if err := f.publish(unfit, out.unfitRows); err != nil {
+		return nil, err
+	}
+	if err := f.publish(final, out.written.Rows); err != nil {
+		return nil, err
 	}
 	return out, nil
+}
+
+// publish gives a written file its final path, or deletes the file if it has no rows.
+func (f *folder) publish(path string, rows int64) error {
+	if rows == 0 {
+		return base.IO("write", path, f.fs.Remove(path+partSuffix))
+	}
+	return base.IO("write", path, base.RenameSync(f.fs, path+partSuffix, path))
 }

@@ -30,8 +30,10 @@ const sampleSize = 200
 // sample has the first rows that are stored under the id of a table or a partition.
 type sample struct {
 	id   int64
-	rows [][2][]byte // key and value
+	rows []sampledRow
 }
+
+type sampledRow struct{ key, value []byte }
 
 // match is one possible answer to the question where a given table has its rows.
 type match struct {
@@ -75,8 +77,9 @@ func (c *Cluster) Given(ctx context.Context, statements *Statements, known map[s
 			// Obey --table-id: skip the ids of other tables and, if this table has ids, all others.
 			name := owner(known, s.id)
 			ids, named := known[strings.ToLower(t.Name())]
-			return name != "" && !strings.EqualFold(name, t.Name()) ||
-				named && !slices.Contains(ids, s.id)
+			ofOtherTable := name != "" && !strings.EqualFold(name, t.Name())
+			notListed := named && !slices.Contains(ids, s.id)
+			return ofOtherTable || notListed
 		})
 		matches[i] = matchesOf(t, rows)
 		for _, m := range matches[i] {
@@ -152,9 +155,9 @@ func matchesOf(t *ddl.Table, samples []sample) (out []match) {
 	bestScore := 0
 	// A statement may leave open whether rows are stored under the primary key. Try each form.
 	for _, info := range t.Forms {
-		size := int64(1)
+		partitions := int64(1)
 		if info.Partition != nil {
-			size = int64(len(info.Partition.Definitions))
+			partitions = int64(len(info.Partition.Definitions))
 		}
 		for _, s := range samples {
 			score := s.score(info)
@@ -163,10 +166,12 @@ func matchesOf(t *ddl.Table, samples []sample) (out []match) {
 				continue
 			}
 			// An id close enough to the start of the last match is another partition of it.
-			if n := len(out); n > 0 && out[n-1].info == info && s.id-out[n-1].samples[0].id < size {
-				m := &out[n-1]
-				m.samples, m.score = append(m.samples, s), max(m.score, score)
-				continue
+			if len(out) > 0 {
+				last := &out[len(out)-1]
+				if last.info == info && s.id-last.samples[0].id < partitions {
+					last.samples, last.score = append(last.samples, s), max(last.score, score)
+					continue
+				}
 			}
 			out = append(out, match{info, []sample{s}, score})
 		}
@@ -179,7 +184,7 @@ func matchesOf(t *ddl.Table, samples []sample) (out []match) {
 func (s sample) score(t *tidb.TableInfo) (best int) {
 	good := 0
 	for _, r := range s.rows {
-		if n, err := t.Fits(r[0], r[1]); err == nil {
+		if n, err := t.Fits(r.key, r.value); err == nil {
 			good, best = good+1, max(best, n+1)
 		}
 	}
@@ -196,7 +201,8 @@ func (m match) String() string {
 		ids = append(ids, uint64(s.id))
 	}
 	r := tidb.NewRows(m.info)
-	values, _ := r.Decode(m.samples[0].rows[0][0], m.samples[0].rows[0][1])
+	first := m.samples[0].rows[0]
+	values, _ := r.Decode(first.key, first.value)
 	var shown []string
 	const most = 4 // columns
 	for i, v := range values[:min(len(values), most)] {
@@ -244,7 +250,7 @@ func (c *Cluster) readSamples(ctx context.Context, most int) (out []sample, err 
 		lower, upper := tidb.RowRange(s.id)
 		err = c.read(ctx, lower, upper, most, func(key, value []byte, err error) {
 			if err == nil {
-				s.rows = append(s.rows, [2][]byte{bytes.Clone(key), bytes.Clone(value)})
+				s.rows = append(s.rows, sampledRow{bytes.Clone(key), bytes.Clone(value)})
 			}
 		})
 		if err != nil {

@@ -123,9 +123,10 @@ func (in Incomplete) Lines() (lines []string) {
 		if f.Kind == cluster.Absent {
 			c.table = f.Table
 		}
-		if flaws[c] = append(flaws[c], f); len(flaws[c]) == 1 {
+		if flaws[c] == nil {
 			causes = append(causes, c)
 		}
+		flaws[c] = append(flaws[c], f)
 	}
 	slices.SortStableFunc(causes, func(a, b cause) int { return cmp.Compare(a.kind, b.kind) })
 	for _, c := range causes {
@@ -178,9 +179,10 @@ func (in Incomplete) explain(flaws []Flaw) string {
 	}
 	// One kind remains: only a minority of the replicas is given, and they may end before T.
 	newest := "their stores have no commit"
-	if t := slices.MinFunc(flaws, func(a, b Flaw) int {
+	earliest := slices.MinFunc(flaws, func(a, b Flaw) int {
 		return cmp.Compare(a.Reached, b.Reached)
-	}).Reached; t > 0 {
+	})
+	if t := earliest.Reached; t > 0 {
 		newest = fmt.Sprintf("the newest commit of their stores is %s = %s", t, t.RFC3339())
 	}
 	return fmt.Sprintf("not known to have reached %s. Only a minority of the replicas is given, "+

@@ -25,7 +25,7 @@ func (c *Cluster) loadScript(tables []*Table) string {
 		"collations='"+c.collations+"' checks='"+checks+"'", 1)
 }
 
-// Needs says what a new cluster needs to take the tables as they were.
+// Needs tells the operator which setting a new cluster needs before it loads the dump; "": none.
 func (c *Cluster) Needs() string {
 	if c.collations != "False" {
 		return ""
@@ -40,8 +40,9 @@ func (c *Cluster) noteCollation(values []tidb.Value) {
 	for i, v := range values {
 		switch string(v.Data) {
 		case "new_collation_enabled":
-			for _, is := range values[i+1:] {
-				if s := string(is.Data); s == "True" || s == "False" {
+			// The value of the variable is in one of the columns after its name.
+			for _, column := range values[i+1:] {
+				if s := string(column.Data); s == "True" || s == "False" {
 					c.collations = s
 				}
 			}
@@ -53,9 +54,9 @@ func (c *Cluster) noteCollation(values []tidb.Value) {
 	}
 }
 
-// importInto is the beginning of IMPORT INTO. It names the columns, because IMPORT INTO goes by
-// position, and counts generated columns. It takes the SQL mode of its session: TiDB's default mode
-// refuses zero dates.
+// importInto returns the session settings, and the beginning of an IMPORT INTO. Without the
+// settings, TiDB would refuse zero dates. Without the list of columns, it would expect values for
+// generated columns, too.
 func (t *Table) importInto() string {
 	var names []string
 	for _, c := range tidb.NewRows(t.Info).Columns {

@@ -20,9 +20,9 @@ type Gap struct{ Lower, Upper []byte }
 // coversAllRows returns the id of the table or partition in which the gap begins, and whether the
 // gap covers all of its rows.
 func (g Gap) coversAllRows() (id int64, all bool) {
-	id, first := tidb.SplitRow(g.Lower)
-	end, _ := tidb.SplitRow(g.Upper)
-	return id, len(first) == 0 && end != id
+	id, firstHandle := tidb.SplitRow(g.Lower)
+	upperID, _ := tidb.SplitRow(g.Upper)
+	return id, len(firstHandle) == 0 && upperID != id
 }
 
 // String names the rows of a table in the gap.
@@ -35,7 +35,7 @@ func (g Gap) String() string {
 	if _, first := tidb.SplitRow(g.Lower); len(first) > 0 {
 		from = mvcc.DescribeUserKey(g.Lower).String()
 	}
-	if end, _ := tidb.SplitRow(g.Upper); end == id {
+	if upperID, _ := tidb.SplitRow(g.Upper); upperID == id {
 		to = mvcc.DescribeUserKey(g.Upper).String()
 	}
 	return "the rows from " + from + " to " + to
@@ -75,7 +75,7 @@ func (c *Cluster) estimateMissing(ctx context.Context, done []*Done) {
 	}
 }
 
-// roundToTwoDigits keeps two digits, and no fraction.
+// roundToTwoDigits rounds to an integer with two significant digits. A positive n gives at least 1.
 func roundToTwoDigits(n float64) int64 {
 	if n > 0 && n < 1 {
 		return 1
@@ -93,7 +93,7 @@ func (c *Cluster) readRowCounts(ctx context.Context) map[int64]int64 {
 	}
 	rows := tidb.NewRows(c.statistics)
 	lower, upper := tidb.RowRange(c.statistics.ID)
-	_ = c.read(ctx, lower, upper, 0, func(key, value []byte, err error) {
+	_ = c.read(ctx, lower, upper, noLimit, func(key, value []byte, err error) {
 		if err != nil {
 			return
 		}
@@ -126,8 +126,9 @@ func (d *Done) estimateByDensity() float64 {
 	// entire range of handles.
 	lost := 0.0
 	for _, g := range d.Gaps {
-		if from, to := max(sortableHandle(g.Lower), first),
-			min(sortableHandle(g.Upper), last+1); from < to {
+		from := max(sortableHandle(g.Lower), first)
+		to := min(sortableHandle(g.Upper), last+1)
+		if from < to {
 			lost += float64(to - from)
 		}
 	}
@@ -145,5 +146,7 @@ func sortableHandle(user []byte) uint64 {
 	if id == 0 {
 		return math.MaxUint64 // after the rows
 	}
-	return binary.BigEndian.Uint64(append(rest[:len(rest):len(rest)], make([]byte, 8)...))
+	var padded [8]byte
+	copy(padded[:], rest)
+	return binary.BigEndian.Uint64(padded[:])
 }

@@ -19,12 +19,13 @@ func (c *Cluster) Nameless(ctx context.Context, all []*Table) (out []*Table, err
 	// The keys of the schema begin with "m". A table can be missing if some of them are on no store
 	// (Absent), in a damaged replica (Gaps, Unreadable), or were read from a replica that may be
 	// older (Spare).
-	if !c.IncompleteKeys(c.span([]byte("m"), []byte("n"))).Has(cluster.Absent,
-		cluster.Gaps, cluster.Unreadable, cluster.Spare) {
+	schemaFlaws := c.IncompleteKeys(c.span([]byte("m"), []byte("n")))
+	if !schemaFlaws.Has(cluster.Absent, cluster.Gaps, cluster.Unreadable, cluster.Spare) {
 		return nil, nil
 	}
 	known := rowIDs(slices.Values(all))
-	found, err := c.readSamples(ctx, 1)
+	const rowsPerID = 1
+	found, err := c.readSamples(ctx, rowsPerID) // after an error, found may have the first ids
 	for _, s := range found {
 		if !known[s.id] {
 			info := &tidb.TableInfo{ID: s.id, State: tidb.Public}

@@ -32,11 +32,13 @@ func (c *Cluster) PairSpans() []cluster.Span {
 		return []cluster.Span{bounds}
 	}
 	var out []cluster.Span
-	id := *mvcc.DescribeKey(c.prefix, true).KeyspaceID
-	for _, mode := range []uint32{'r', 'x'} {
-		first := mode<<24 | id
-		out = append(out, bounds.Within(c.Span(binary.BigEndian.AppendUint32(nil, first),
-			binary.BigEndian.AppendUint32(nil, first+1))))
+	// A key begins with one byte for its mode, and three bytes for the id of its keyspace.
+	const rawMode, transactionalMode = 'r', 'x'
+	for _, mode := range []uint32{rawMode, transactionalMode} {
+		prefix := mode<<24 | keyspaceOf(c.prefix)
+		lower := binary.BigEndian.AppendUint32(nil, prefix)
+		upper := binary.BigEndian.AppendUint32(nil, prefix+1)
+		out = append(out, bounds.Within(c.Span(lower, upper)))
 	}
 	return out
 }
@@ -52,7 +54,9 @@ type batch struct {
 }
 
 const (
-	batchSize = 256 << 10
+	// A batch is full with batchSize bytes of lines, or with batchErrors unreadable rows.
+	batchSize   = 256 << 10
+	batchErrors = 64
 	// batchesAhead is how many batches a thread may prepare before the output takes them.
 	batchesAhead = 16
 )
@@ -131,16 +135,21 @@ func (c *Cluster) sendBatches(ctx context.Context, f Format, r *cluster.Reader,
 		} else {
 			key := row.Key[len(c.prefix):]
 			b.Rows, b.Bytes = b.Rows+1, b.Bytes+int64(len(key)+len(row.Value))
-			b.lines, err = appendPair(b.lines, f, key, row)
+			if b.lines, err = appendPair(b.lines, f, key, row); err != nil {
+				return err
+			}
 		}
-		if err == nil && (len(b.lines) >= batchSize || len(b.bad) >= 64) {
-			err = send()
-			b.lines = make([]byte, 0, batchSize+batchSize/8)
+		if len(b.lines) < batchSize && len(b.bad) < batchErrors {
+			return nil
 		}
+		err = send()
+		b.lines = make([]byte, 0, batchSize+batchSize/8)
 		return err
 	})
+	// Send the remaining rows even after an error. The chunk then does not count as finished.
 	b.last = err == nil
-	return cmp.Or(err, send())
+	sendErr := send()
+	return cmp.Or(err, sendErr)
 }
 
 // pairLine is a line of JSONL.
@@ -178,13 +187,14 @@ func appendHex(dst, b []byte) []byte {
 // tables.
 func PrintKeys(ctx context.Context, from, to *Cluster, w io.Writer) (*Changes, error) {
 	out, c := bufio.NewWriter(w), &Changes{}
-	err := to.eachChange(ctx, from, nil, false, c, func(what Change, was, now *cluster.Row) error {
-		now = cmp.Or(now, was)
-		fmt.Fprintf(out, "%c %s:", "+~-"[what], mvcc.DescribeUserKey(now.Key))
+	err := to.eachChange(ctx, from, nil, tolerateDamage, c, func(what Change,
+		was, now *cluster.Row) error {
+		shown := cmp.Or(now, was)
+		fmt.Fprintf(out, "%c %s:", changeSigns[what], mvcc.DescribeUserKey(shown.Key))
 		if what == Changed {
 			fmt.Fprintf(out, " %s ->", hex.EncodeToString(was.Value))
 		}
-		_, err := fmt.Fprintf(out, " %s\n", hex.EncodeToString(now.Value))
+		_, err := fmt.Fprintf(out, " %s\n", hex.EncodeToString(shown.Value))
 		return err
 	})
 	return c, errors.Join(err, base.IO("write", "the output", out.Flush()))

@@ -37,13 +37,13 @@ func (t *Table) Name() string { return t.DB.Name + "." + string(t.Info.Name) }
 // Tables reads the schema, sorted by name. unread are the tables whose schema does not decode.
 func (c *Cluster) Tables(ctx context.Context) (out []*Table, unread []string, err error) {
 	databases := map[int64]tidb.Database{}
-	err = c.readSchemaKeys(ctx, tidb.DatabaseRange, func(key, value []byte, err error) {
+	err = c.readSchemaKeys(ctx, tidb.DatabaseRange, func(key, value []byte, readErr error) {
 		id, ok := tidb.DatabaseKey(key)
 		if !ok {
 			return
 		}
-		db, bad := tidb.ParseDatabase(value)
-		if err = cmp.Or(err, bad); err != nil {
+		db, parseErr := tidb.ParseDatabase(value)
+		if err := cmp.Or(readErr, parseErr); err != nil {
 			unread = append(unread, fmt.Sprintf("database %d: %v", id, err))
 			return
 		}
@@ -58,7 +58,7 @@ func (c *Cluster) Tables(ctx context.Context) (out []*Table, unread []string, er
 		id   int64
 	}
 	counters := map[counter]*int64{}
-	err = c.readSchemaKeys(ctx, tidb.TableRange, func(key, value []byte, err error) {
+	err = c.readSchemaKeys(ctx, tidb.TableRange, func(key, value []byte, readErr error) {
 		if kind, _, id, ok := tidb.CounterKey(key); ok {
 			if n, err := strconv.ParseInt(string(value), 10, 64); err == nil {
 				counters[counter{kind, id}] = &n
@@ -69,8 +69,8 @@ func (c *Cluster) Tables(ctx context.Context) (out []*Table, unread []string, er
 		if _, alive := databases[db]; !ok || !alive {
 			return
 		}
-		info, bad := tidb.ParseTableInfo(value)
-		if err = cmp.Or(err, bad); err != nil {
+		info, parseErr := tidb.ParseTableInfo(value)
+		if err := cmp.Or(readErr, parseErr); err != nil {
 			unread = append(unread, fmt.Sprintf("table %d of %s: %v", id, databases[db].Name, err))
 			return
 		}
@@ -81,13 +81,7 @@ func (c *Cluster) Tables(ctx context.Context) (out []*Table, unread []string, er
 	if err != nil {
 		return nil, nil, err
 	}
-	// Read the placement policies.
-	c.policies = map[string]string{}
-	err = c.readSchemaKeys(ctx, tidb.PolicyRange, func(_, value []byte, err error) {
-		if name, create, bad := tidb.ParsePolicy(value); err == nil && bad == nil {
-			c.policies[name] = create
-		}
-	})
+	policiesErr := c.readPolicies(ctx)
 	c.tables = map[int64]*Table{}
 	for _, t := range out {
 		c.tables[t.Info.ID] = t
@@ -99,15 +93,31 @@ func (c *Cluster) Tables(ctx context.Context) (out []*Table, unread []string, er
 		}
 	}
 	slices.SortFunc(out, compareNames)
-	// For a read of the past, find out whether GC has passed that time.
-	if c.T == mvcc.MaxTS || err != nil {
-		return out, unread, err
+	if policiesErr != nil {
+		return out, unread, policiesErr
 	}
+	if c.T == mvcc.MaxTS {
+		return out, unread, nil
+	}
+	// For a read of the past, find out whether GC has passed that time.
 	sp, err := c.readSafePoint(ctx)
 	if sp > c.T {
 		c.Collected = sp
 	}
 	return out, unread, err
+}
+
+// readPolicies sets c.policies. It skips the placement policies that cannot be read or decoded.
+func (c *Cluster) readPolicies(ctx context.Context) error {
+	c.policies = map[string]string{}
+	return c.readSchemaKeys(ctx, tidb.PolicyRange, func(_, value []byte, readErr error) {
+		if readErr != nil {
+			return
+		}
+		if name, create, err := tidb.ParsePolicy(value); err == nil {
+			c.policies[name] = create
+		}
+	})
 }
 
 // countersOf names the counters that may have the last number of a table, the best one first.
@@ -139,8 +149,11 @@ func (c *Cluster) readSchemaKeys(ctx context.Context, bounds func() (lower, uppe
 	if c.hasAbsentKeys(c.span(lower, upper)) {
 		return ErrNoSchema
 	}
-	return c.read(ctx, lower, upper, 0, fn)
+	return c.read(ctx, lower, upper, noLimit, fn)
 }
+
+// noLimit makes Cluster.read read all rows.
+const noLimit = 0
 
 // read calls fn for the rows in [lower, upper), up to the limit of cluster.Snapshot.Rows. err says
 // that a value cannot be read. The keys have no keyspace.
@@ -152,20 +165,21 @@ func (c *Cluster) read(ctx context.Context, lower, upper []byte, limit int,
 	})
 }
 
-// readSafePoint returns the newest GC safe point that TiDB has saved in mysql.tidb; 0: none is
-// known. It reads all versions, so the table need not have existed at c.T. It also sets c.Blind and
-// c.collations.
-func (c *Cluster) readSafePoint(ctx context.Context) (sp mvcc.TS, err error) {
-	// First find the schema of mysql.tidb.
+// findVariablesTable returns the schema of mysql.tidb, whose rows have the names and values of
+// variables; nil if no version of the schema has that table.
+func (c *Cluster) findVariablesTable(ctx context.Context) (*tidb.TableInfo, error) {
 	var found *tidb.TableInfo
 	system := map[int64]bool{} // ids of the database mysql: users may have a table tidb, too
-	err = c.eachVersion(ctx, mvcc.MaxTS, tidb.DatabaseRange, func(key, value []byte) error {
-		if id, ok := tidb.DatabaseKey(key); ok {
-			db, err := tidb.ParseDatabase(value)
-			system[id] = system[id] || err == nil && strings.EqualFold(db.Name, "mysql")
-		}
-		return nil
-	})
+	databasesErr := c.eachVersion(ctx, mvcc.MaxTS, tidb.DatabaseRange,
+		func(key, value []byte) error {
+			if id, ok := tidb.DatabaseKey(key); ok {
+				db, err := tidb.ParseDatabase(value)
+				if err == nil && strings.EqualFold(db.Name, "mysql") {
+					system[id] = true
+				}
+			}
+			return nil
+		})
 	findTable := func(key, value []byte) error {
 		db, _, ok := tidb.TableKey(key)
 		if ok && found == nil && system[db] && bytes.Contains(value, []byte(`"tidb"`)) {
@@ -175,12 +189,19 @@ func (c *Cluster) readSafePoint(ctx context.Context) (sp mvcc.TS, err error) {
 		}
 		return nil
 	}
-	err = errors.Join(err, c.eachVersion(ctx, mvcc.MaxTS, tidb.TableRange, findTable))
+	tablesErr := c.eachVersion(ctx, mvcc.MaxTS, tidb.TableRange, findTable)
+	return found, errors.Join(databasesErr, tablesErr)
+}
+
+// readSafePoint returns the newest GC safe point that TiDB has saved in mysql.tidb; 0: none is
+// known. It reads all versions, so the table need not have existed at c.T. It sets c.Blind if the
+// table or some of its rows are missing. It also sets c.collations.
+func (c *Cluster) readSafePoint(ctx context.Context) (sp mvcc.TS, err error) {
+	found, err := c.findVariablesTable(ctx)
 	if err != nil || found == nil {
 		c.Blind = true
 		return 0, err
 	}
-	// Then read its rows, which have the names and values of variables.
 	rows := tidb.NewRows(found)
 	lower, upper := tidb.RowRange(found.ID)
 	bounds := func() ([]byte, []byte) { return lower, upper }
@@ -195,7 +216,8 @@ func (c *Cluster) readSafePoint(ctx context.Context) (sp mvcc.TS, err error) {
 		}
 		for _, v := range values {
 			if at, err := time.Parse("20060102-15:04:05 -0700", string(v.Data)); err == nil {
-				sp = max(sp, mvcc.FromTime(at, false))
+				const endOfMillisecond = false
+				sp = max(sp, mvcc.FromTime(at, endOfMillisecond))
 			}
 		}
 		return nil

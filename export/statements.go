@@ -49,17 +49,22 @@ func ReadStatements(fs base.FS, paths []string, memory int64) (*Statements, erro
 
 // definingFiles returns path, or the files of Dumpling in it. A database sorts before its tables.
 func definingFiles(fs base.FS, path string) (files []string, err error) {
-	if st, err := fs.Stat(path); err != nil || !st.IsDir() {
-		return []string{path}, base.IO("open", path, err)
+	st, err := fs.Stat(path)
+	if err != nil {
+		return nil, base.IO("open", path, err)
+	}
+	if !st.IsDir() {
+		return []string{path}, nil
 	}
 	names, err := fs.List(path)
 	if err != nil {
 		return nil, base.IO("list", path, err)
 	}
 	for _, name := range names {
-		// For a view, Dumpling first makes a table with its name.
-		view := schemaSuffix.ReplaceAllString(name, "-schema-view.sql$1")
-		if dumplingSchemaFile.MatchString(name) && (view == name || !slices.Contains(names, view)) {
+		// For a view, Dumpling also writes a placeholder table with its name. Skip that file.
+		viewFile := schemaSuffix.ReplaceAllString(name, "-schema-view.sql$1")
+		isPlaceholder := viewFile != name && slices.Contains(names, viewFile)
+		if dumplingSchemaFile.MatchString(name) && !isPlaceholder {
 			files = append(files, fs.PathJoin(path, name))
 		}
 	}
@@ -84,8 +89,9 @@ func readStatements(fs base.FS, file string, s *ddl.Schema) error {
 	defer r.Close()
 	database := ""
 	if m := dumplingSchemaFile.FindStringSubmatch(fs.PathBase(file)); m != nil {
-		if database, err = url.PathUnescape(m[1]); err != nil {
-			database = m[1]
+		escaped := m[1]
+		if database, err = url.PathUnescape(escaped); err != nil {
+			database = escaped
 		}
 	}
 	if err = s.Read(r, database); err == nil {

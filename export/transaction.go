@@ -38,19 +38,20 @@ func (c *Cluster) Find(ctx context.Context, ts mvcc.TS, tables []*Table) (*One, 
 	if err != nil {
 		return nil, err
 	}
-	// If ts is its start, the transaction's locks count only at a later time.
+	// The commit may be after c.T, and only in locks. So decide the locks for the newest time.
 	newest, err := c.At(ctx, mvcc.MaxTS)
 	if err != nil {
 		return nil, err
 	}
-	const most = 1000 // transactions with one commit timestamp
-	h, err := newest.History(ctx, in.spans, in.ids,
-		cluster.Window{After: ts - 1, Until: mvcc.MaxTS, Txn: ts, Locks: true, NoValues: true}, 1,
-		most)
+	const buckets = 1            // only the list of transactions matters
+	const maxTransactions = 1000 // with one commit timestamp
+	window := cluster.Window{After: ts - 1, Until: mvcc.MaxTS, Txn: ts, Locks: true, NoValues: true}
+	h, err := newest.History(ctx, in.spans, in.ids, window, buckets, maxTransactions)
 	if err != nil {
 		return nil, err
 	}
-	// No two transactions begin at the same time.
+	// h.Largest has the transactions that began or committed at ts. At most one began then, and
+	// that one is meant. Otherwise, exactly one must have committed then.
 	at := slices.IndexFunc(h.Largest, func(t cluster.Transaction) bool { return t.Start == ts })
 	switch {
 	case len(h.Largest) == 0:
@@ -60,19 +61,24 @@ func (c *Cluster) Find(ctx context.Context, ts mvcc.TS, tables []*Table) (*One, 
 			Reason: fmt.Sprintf("%d transactions committed at %s", len(h.Largest), ts),
 			Advice: advice.Words("name one by its start, which the command history shows")}
 	}
-	t := h.Largest[max(at, 0)]
+	t := h.Largest[0]
+	if at >= 0 {
+		t = h.Largest[at]
+	}
 	first, _ := hex.DecodeString(t.FirstKey)
 	last, _ := hex.DecodeString(t.LastKey)
-	one := &One{Start: t.Start, Commit: t.Commit, keys: c.Span(first, append(last, 0)),
+	afterLast := append(last, 0)
+	one := &One{Start: t.Start, Commit: t.Commit, keys: c.Span(first, afterLast),
 		others: map[string]bool{}}
-	return one, newest.Versions(ctx, one.within(in.spans),
-		cluster.Window{After: t.Commit - 1, Until: t.Commit, Locks: true, NoValues: true},
-		func(r *cluster.Row) error {
-			if r.StartTS != one.Start {
-				one.others[string(r.Key)] = true
-			}
-			return nil
-		})
+	// Note the keys of other transactions with the same commit timestamp.
+	atCommit := cluster.Window{After: t.Commit - 1, Until: t.Commit, Locks: true, NoValues: true}
+	err = newest.Versions(ctx, one.within(in.spans), atCommit, func(r *cluster.Row) error {
+		if r.StartTS != one.Start {
+			one.others[string(r.Key)] = true
+		}
+		return nil
+	})
+	return one, err
 }
 
 func (c *Cluster) notFoundError(ts mvcc.TS, in selection) error {

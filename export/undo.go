@@ -76,7 +76,7 @@ type tableUndo struct {
 // change is one row that differs between the two times.
 type change struct {
 	what Change
-	// values has the row at the earlier time (side 0) and at the later time (side 1). A side is nil
+	// values has the row on both sides, with the indexes earlier and later. A side is nil
 	// if the row does not exist then, or does not decode.
 	values [2][]tidb.Value
 	// key is the user key of the row.
@@ -107,46 +107,25 @@ func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err err
 			all = append(all, x)
 		}
 	}
-	what, err := u.describeScope(ctx)
-	if err == nil && u.Whole != nil {
-		err = u.Whole()
-	}
+	scope, err := u.describeScope(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if u.Whole != nil {
+		if err := u.Whole(); err != nil {
+			return nil, err
+		}
 	}
 	if lines := u.To.Incomplete(u.Tables).Lines(); len(lines) > 0 {
 		u.out.WriteString(incompleteComments(append(lines,
 			"these statements may take back only a part.")))
 	}
-	u.writeHeader(append(what, u.About...), all)
+	u.writeHeader(append(scope, u.About...), all)
 	if len(all) == 0 {
 		return done, base.IO("write", "the output", u.out.Flush())
 	}
-	moved := int64(0)
-	for _, x := range all {
-		moved += x.moved
-	}
-	// Delete first, and insert last: a new row may hold a unique value that an old one needs.
-	for i, step := range []func(*tableUndo, change) rowStatement{deleteStatement, updateStatement,
-		insertStatement} {
-		// The check of the moved rows needs the state right after the DELETEs.
-		if i == 1 && moved > 0 {
-			if err := u.writeMovedCheck(ctx, all, moved); err != nil {
-				return nil, err
-			}
-		}
-		for _, x := range all {
-			out := &statementBatch{w: u.out}
-			err = u.eachChange(ctx, x, func(c change) {
-				if p := step(x, c); p.head != "" {
-					out.add(p)
-				}
-			})
-			out.flush()
-			if err != nil {
-				return nil, err
-			}
-		}
+	if err := u.writeChanges(ctx, all); err != nil {
+		return nil, err
 	}
 	// The script commits only if these checks pass.
 	for _, x := range all {
@@ -161,13 +140,53 @@ func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err err
 	return done, base.IO("write", "the output", u.out.Flush())
 }
 
+// writeChanges writes the DELETEs first, and the INSERTs last: a new row may hold a unique value
+// that an old one needs.
+func (u *Undo) writeChanges(ctx context.Context, all []*tableUndo) error {
+	if err := u.writeStatements(ctx, all, deleteStatement); err != nil {
+		return err
+	}
+	// The check of the moved rows needs the state right after the DELETEs.
+	moved := int64(0)
+	for _, x := range all {
+		moved += x.moved
+	}
+	if moved > 0 {
+		if err := u.writeMovedCheck(ctx, all, moved); err != nil {
+			return err
+		}
+	}
+	if err := u.writeStatements(ctx, all, updateStatement); err != nil {
+		return err
+	}
+	return u.writeStatements(ctx, all, insertStatement)
+}
+
+// writeStatements writes one kind of statement for the changes of all tables.
+func (u *Undo) writeStatements(ctx context.Context, all []*tableUndo,
+	statementOf func(*tableUndo, change) rowStatement) error {
+	for _, x := range all {
+		out := &statementBatch{w: u.out}
+		err := u.eachChange(ctx, x, func(c change) {
+			if p := statementOf(x, c); p.head != "" {
+				out.add(p)
+			}
+		})
+		out.flush()
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // prepare reads the changes of a table, counts them, and caches them if they fit in memory.
 func (u *Undo) prepare(ctx context.Context, t *Table) (x *tableUndo, err error) {
 	x = &tableUndo{Table: t, name: t.quotedName(), columns: tidb.NewRows(t.Info).Columns,
 		restoredKeys: map[string]bool{}, cache: []change{}, keepNewer: u.KeepNewer}
 	x.unique, x.computed = t.Info.Unique()
 	keyedByHandle := t.Info.PKIsHandle || t.Info.IsCommonHandle || t.Info.HiddenKey()
-	x.count, err = Diff(ctx, u.From, u.To, t, true, func(what Change,
+	x.count, err = Diff(ctx, u.From, u.To, t, failOnDamage, func(what Change,
 		values [2][]tidb.Value, key []byte) error {
 		c := change{what, values, key}
 		if !c.isUndoable() {
@@ -178,7 +197,7 @@ func (u *Undo) prepare(ctx context.Context, t *Table) (x *tableUndo, err error) 
 			x.moved++
 		}
 		if what != Added && !keyedByHandle {
-			x.restoredKeys[t.Info.Where(x.columns, values[0], key)] = true
+			x.restoredKeys[t.Info.Where(x.columns, values[earlier], key)] = true
 		}
 		if x.cache != nil {
 			c = c.clone(&x.cacheSize)
@@ -200,7 +219,7 @@ func (u *Undo) eachChange(ctx context.Context, x *tableUndo, fn func(change)) er
 		}
 		return nil
 	}
-	_, err := Diff(ctx, u.From, u.To, x.Table, true, func(what Change,
+	_, err := Diff(ctx, u.From, u.To, x.Table, failOnDamage, func(what Change,
 		values [2][]tidb.Value, key []byte) error {
 		if c := (change{what, values, key}); c.isUndoable() {
 			fn(c)
@@ -216,17 +235,17 @@ func (u *Undo) eachChange(ctx context.Context, x *tableUndo, fn func(change)) er
 func (c change) isUndoable() bool {
 	switch c.what {
 	case Added:
-		return c.values[1] != nil
+		return c.values[later] != nil
 	case Deleted:
-		return c.values[0] != nil
+		return c.values[earlier] != nil
 	}
-	return c.values[0] != nil && c.values[1] != nil && len(c.changedColumns()) > 0
+	return c.values[earlier] != nil && c.values[later] != nil && len(c.changedColumns()) > 0
 }
 
 // changedColumns returns the indexes of the columns whose value has changed.
 func (c change) changedColumns() (out []int) {
-	for i := range c.values[1] {
-		if !isSameValue(c.values[0][i], c.values[1][i]) {
+	for i := range c.values[later] {
+		if !isSameValue(c.values[earlier][i], c.values[later][i]) {
 			out = append(out, i)
 		}
 	}
@@ -263,8 +282,7 @@ func (t *Table) quotedName() string {
 	return tidb.Quote(t.DB.Name) + "." + tidb.Quote(string(t.Info.Name))
 }
 
-// keyCondition returns the SQL condition that finds the row by its key, as it was at the earlier
-// time (side 0) or at the later time (side 1).
+// keyCondition returns the SQL condition that finds the row by its key. side is earlier or later.
 func (x *tableUndo) keyCondition(c change, side int) string {
 	return x.Info.Where(x.columns, c.values[side], c.key)
 }
@@ -275,7 +293,7 @@ func deleteStatement(x *tableUndo, c change) (p rowStatement) {
 		return p
 	}
 	p = rowStatement{head: "DELETE FROM " + x.name + " WHERE ", separator: orRow,
-		row: x.keyCondition(c, 1) + x.valueCondition(c.values[1], nil)}
+		row: x.keyCondition(c, later) + x.valueCondition(c.values[later], nil)}
 	if c.what == Changed {
 		p.tail = ";\nSET @tikv_repair_moved=@tikv_repair_moved+ROW_COUNT()"
 	}
@@ -290,14 +308,15 @@ func updateStatement(x *tableUndo, c change) (p rowStatement) {
 	}
 	written := x.columnsToRestore(c)
 	p = rowStatement{head: "UPDATE " + x.name + " SET ", separator: orRow,
-		key: x.keyCondition(c, 1)}
+		key: x.keyCondition(c, later)}
 	for i, column := range x.columns {
 		// Name a column with ON UPDATE CURRENT_TIMESTAMP too, or the server would set it to the
 		// present time.
-		if slices.Contains(written, i) || column.OnUpdateNow() && !x.keepNewer {
+		pinsTime := column.OnUpdateNow() && !x.keepNewer
+		if slices.Contains(written, i) || pinsTime {
 			p.set = append(p.set, tidb.Quote(string(column.Name)))
-			p.values = append(p.values, string(tidb.AppendSQL(nil, c.values[0][i])))
-			p.alone = p.alone || !column.Mixes(c.values[0][i])
+			p.values = append(p.values, string(tidb.AppendSQL(nil, c.values[earlier][i])))
+			p.alone = p.alone || !column.Mixes(c.values[earlier][i])
 		}
 	}
 	// The row must still have its later values: in the restored columns with keepNewer, and
@@ -305,7 +324,7 @@ func updateStatement(x *tableUndo, c change) (p rowStatement) {
 	if !x.keepNewer {
 		written = nil
 	}
-	p.row = p.key + x.valueCondition(c.values[1], written)
+	p.row = p.key + x.valueCondition(c.values[later], written)
 	return p
 }
 
@@ -333,7 +352,7 @@ func insertStatement(x *tableUndo, c change) (p rowStatement) {
 	var names, values []string
 	for i, column := range x.columns {
 		names = append(names, tidb.Quote(string(column.Name)))
-		values = append(values, string(tidb.AppendSQL(nil, c.values[0][i])))
+		values = append(values, string(tidb.AppendSQL(nil, c.values[earlier][i])))
 	}
 	if x.Info.HiddenKey() {
 		_, handle := tidb.SplitRow(c.key)
@@ -357,8 +376,8 @@ func (x *tableUndo) valueCondition(values []tidb.Value, places []int) string {
 	for _, i := range places {
 		add(i)
 	}
-	for i := range values {
-		if places == nil {
+	if places == nil {
+		for i := range values {
 			add(i)
 		}
 	}
@@ -448,13 +467,13 @@ func (u *Undo) writeCommit() {
 	if u.KeepNewer {
 		why = "nothing was changed: a unique key or a foreign key needs newer rows"
 	}
-	for _, x := range [][2]string{{"COMMIT", "ROLLBACK"}, {"DO 0", why}} {
+	prepare := func(ifPassed, ifFailed string) {
 		fmt.Fprintf(u.out, "SET @tikv_repair_end=IF(@tikv_repair=%d,'%s','%s');\n"+
-			"PREPARE tikv_repair FROM @tikv_repair_end;\n", u.wantSum, x[0], x[1])
-		if x[0] == "COMMIT" {
-			u.out.WriteString("EXECUTE tikv_repair;\n")
-		}
+			"PREPARE tikv_repair FROM @tikv_repair_end;\n", u.wantSum, ifPassed, ifFailed)
 	}
+	prepare("COMMIT", "ROLLBACK")
+	u.out.WriteString("EXECUTE tikv_repair;\n")
+	prepare("DO 0", why)
 	if u.KeepNewer {
 		fmt.Fprintf(u.out, "SELECT CONCAT(@tikv_repair_rows,' of %d') AS `rows as they were`;\n",
 			u.optionalRows)

@@ -16,9 +16,8 @@ import (
 // script's transaction. Each check adds the result of a query to the variable @tikv_repair. The
 // script commits only if the sum is Undo.wantSum.
 //
-// A change has two sides: 0 is the row at the earlier time, which the script restores, and 1 the
-// row at the later time. A moved row is one whose change touches a unique key. The script deletes
-// it and inserts it again.
+// A change has two sides: the earlier row, which the script restores, and the later row. A moved
+// row is one whose change touches a unique key. The script deletes it and inserts it again.
 
 // maxBatchRows is the most rows that one statement of an Undo changes or counts.
 const maxBatchRows = 100
@@ -29,7 +28,7 @@ type conditionBatch struct {
 	conditions []string
 	size       int
 	// write is called by flush with the joined conditions and their number.
-	write func(any string, n int)
+	write func(where string, n int)
 }
 
 func (g *conditionBatch) add(condition string) {
@@ -45,6 +44,9 @@ func (g *conditionBatch) flush() {
 	}
 	g.conditions, g.size = nil, 0
 }
+
+// sqlTrue is the result of a condition that holds.
+const sqlTrue = 1
 
 // writeCheck writes a check: the query must return n, or the script rolls back.
 func (u *Undo) writeCheck(n int, query string) {
@@ -74,12 +76,12 @@ func (u *Undo) writeRowCheck(n int, query string) {
 // of them have their earlier values.
 func (u *Undo) queryRestoredMoves(ctx context.Context, x *tableUndo,
 	count func(n int, query string)) error {
-	there := &conditionBatch{write: func(any string, n int) {
-		count(n, "SELECT COUNT(*) FROM "+x.name+" WHERE "+any)
+	there := &conditionBatch{write: func(where string, n int) {
+		count(n, "SELECT COUNT(*) FROM "+x.name+" WHERE "+where)
 	}}
 	err := u.eachChange(ctx, x, func(c change) {
 		if x.isMoved(c) {
-			there.add(x.keyCondition(c, 0) + x.valueCondition(c.values[0], nil))
+			there.add(x.keyCondition(c, earlier) + x.valueCondition(c.values[earlier], nil))
 		}
 	})
 	there.flush()
@@ -98,7 +100,7 @@ func (u *Undo) writeMovedCheck(ctx context.Context, all []*tableUndo, n int64) e
 			return err
 		}
 	}
-	u.writeCheck(1, fmt.Sprintf("@tikv_repair_moved=%d OR @tikv_repair_was=%d", n, n))
+	u.writeCheck(sqlTrue, fmt.Sprintf("@tikv_repair_moved=%d OR @tikv_repair_was=%d", n, n))
 	return nil
 }
 
@@ -117,32 +119,34 @@ func (u *Undo) writeTableChecks(ctx context.Context, x *tableUndo) error {
 				names = append(names, name(string(c.Name)))
 			}
 		}
-		u.writeCheck(1, fmt.Sprintf("SELECT COUNT(*)=%d AND SUM(column_name IN (%s))=%d FROM "+
+		u.writeCheck(sqlTrue, fmt.Sprintf("SELECT COUNT(*)=%d AND SUM(column_name IN (%s))=%d FROM "+
 			"information_schema.columns WHERE table_schema=%s AND table_name=%s", len(names),
 			strings.Join(names, ","), len(names), name(x.DB.Name), name(string(x.Info.Name))))
 	}
-	there := &conditionBatch{write: func(any string, n int) {
-		u.writeRowCheck(n, "SELECT COUNT(*) FROM "+x.name+" WHERE "+any)
+	there := &conditionBatch{write: func(where string, n int) {
+		u.writeRowCheck(n, "SELECT COUNT(*) FROM "+x.name+" WHERE "+where)
 	}}
-	gone := &conditionBatch{write: func(any string, n int) {
-		u.writeRowCheck(n, fmt.Sprintf("SELECT %d-COUNT(*) FROM %s WHERE %s", n, x.name, any))
+	gone := &conditionBatch{write: func(where string, n int) {
+		u.writeRowCheck(n, fmt.Sprintf("SELECT %d-COUNT(*) FROM %s WHERE %s", n, x.name, where))
 	}}
 	err := u.eachChange(ctx, x, func(c change) {
 		switch {
 		case x.isMoved(c): // queryRestoredMoves checks these rows
 		case c.what == Changed:
-			there.add(x.keyCondition(c, 0) + x.valueCondition(c.values[0], x.columnsToRestore(c)))
+			there.add(x.keyCondition(c, earlier) +
+				x.valueCondition(c.values[earlier], x.columnsToRestore(c)))
 		case c.what == Deleted:
-			there.add(x.keyCondition(c, 0) + x.valueCondition(c.values[0], nil))
+			there.add(x.keyCondition(c, earlier) + x.valueCondition(c.values[earlier], nil))
 		// An added row must be gone. But if a restored row has the same primary key, that key must
 		// exist, and the check of the restored row covers it.
-		case !x.restoredKeys[x.keyCondition(c, 1)]:
-			gone.add(x.keyCondition(c, 1))
+		case !x.restoredKeys[x.keyCondition(c, later)]:
+			gone.add(x.keyCondition(c, later))
 		}
 	})
 	there.flush()
 	gone.flush()
-	return errors.Join(err, u.queryRestoredMoves(ctx, x, u.writeCheck))
+	movesErr := u.queryRestoredMoves(ctx, x, u.writeCheck)
+	return errors.Join(err, movesErr)
 }
 
 // foreignKey is a foreign key with its tables.
@@ -166,12 +170,10 @@ func (u *Undo) writeForeignKeyChecks(ctx context.Context, all []*tableUndo) erro
 		// seen saves repeated checks. It is bounded to save memory: a repetition does no harm.
 		const maxSeen = 1 << 20
 		seen := map[string]bool{}
-		orphans := &conditionBatch{write: func(any string, _ int) {
-			u.writeCheck(1,
-				"SELECT COUNT(*)=0 FROM "+r.child.quotedName()+" AS c WHERE ("+any+") AND "+
-					strings.Join(child,
-						" AND ")+" AND NOT EXISTS (SELECT 1 FROM "+r.parent.quotedName()+
-					" AS p WHERE "+strings.Join(same, " AND ")+")")
+		orphans := &conditionBatch{write: func(where string, _ int) {
+			u.writeCheck(sqlTrue, fmt.Sprintf("SELECT COUNT(*)=0 FROM %s AS c WHERE (%s) AND %s "+
+				"AND NOT EXISTS (SELECT 1 FROM %s AS p WHERE %s)", r.child.quotedName(), where,
+				strings.Join(child, " AND "), r.parent.quotedName(), strings.Join(same, " AND ")))
 		}}
 		for _, x := range all {
 			addConditions := func(side int, names []string) error {
@@ -187,12 +189,12 @@ func (u *Undo) writeForeignKeyChecks(ctx context.Context, all []*tableUndo) erro
 				})
 			}
 			if x.Table.Info.ID == r.child.Info.ID { // the values that come back need a parent
-				if err := addConditions(0, r.columns); err != nil {
+				if err := addConditions(earlier, r.columns); err != nil {
 					return err
 				}
 			}
 			if x.Table.Info.ID == r.parent.Info.ID { // nobody may need the values that go away
-				if err := addConditions(1, r.refers); err != nil {
+				if err := addConditions(later, r.refers); err != nil {
 					return err
 				}
 			}
@@ -203,7 +205,7 @@ func (u *Undo) writeForeignKeyChecks(ctx context.Context, all []*tableUndo) erro
 }
 
 // condition returns the SQL condition for the child rows that refer to the values of c in the named
-// columns. Side 0 has the values that the script restores, and side 1 those that it removes. ok is
+// columns. The script restores the values of the side earlier, and removes those of later. ok is
 // false if the change cannot affect the foreign key.
 func (r *foreignKey) condition(columns []*tidb.Column, c change, side int,
 	names []string) (condition string, ok bool) {
@@ -223,7 +225,7 @@ func (r *foreignKey) condition(columns []*tidb.Column, c change, side int,
 		if values[at].Form == tidb.Null {
 			return "", false
 		}
-		differs = differs || !isSameValue(c.values[0][at], c.values[1][at])
+		differs = differs || !isSameValue(c.values[earlier][at], c.values[later][at])
 		parts = append(parts, "c."+tidb.Quote(r.columns[i])+"="+
 			string(tidb.AppendSQL(nil, values[at])))
 	}

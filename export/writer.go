@@ -104,7 +104,8 @@ func (o *writer) writeRow(r *cluster.Row) error {
 	}
 	// In SQL, rows share an INSERT until it has maxStatement bytes. o.size is 0 if none is open.
 	appendValue := tidb.AppendSQL
-	switch o.buf = o.buf[:0]; {
+	o.buf = o.buf[:0]
+	switch {
 	case o.format == CSV:
 		appendValue = tidb.AppendCSV
 	case o.size == 0:
@@ -166,17 +167,20 @@ func (c *Cluster) Print(ctx context.Context, t *Table, o Options, w, unfit io.Wr
 	for _, k := range chunks {
 		o.Meter.Total.Add(k.Size)
 	}
-	err = c.readInParallel(ctx, chunks, 1, func(_ context.Context, i int, r *cluster.Reader) error {
+	const threads = 1 // keeps the rows in order
+	err = c.readInParallel(ctx, chunks, threads, func(_ context.Context, i int,
+		r *cluster.Reader) error {
 		defer o.Meter.Done.Add(chunks[i].Size)
 		return r.Next(out.writeRow)
 	})
 	if err != nil {
 		return nil, err
 	}
-	if err = out.finish(); err == nil && o.Format == SQL {
-		_, err = io.WriteString(w,
-			incompleteComments(slices.DeleteFunc(c.Incomplete(tables).Lines(),
-				func(line string) bool { return slices.Contains(known, line) })))
+	err = out.finish()
+	if err == nil && o.Format == SQL {
+		isKnown := func(line string) bool { return slices.Contains(known, line) }
+		newFlaws := slices.DeleteFunc(c.Incomplete(tables).Lines(), isKnown)
+		_, err = io.WriteString(w, incompleteComments(newFlaws))
 	}
 	done[t].add(out.written, out.unfitRows)
 	return c.finishResults(ctx, tables, done)[0], err
@@ -193,7 +197,8 @@ func (t *Table) Create() string {
 		return t.Info.CreateSequence(t.Last)
 	}
 	if t.Last == nil {
-		return t.Info.CreateTable(0)
+		const unknownNextID = 0
+		return t.Info.CreateTable(unknownNextID)
 	}
 	return t.Info.CreateTable(*t.Last + 1)
 }
