@@ -253,17 +253,24 @@ func furthestReplica(best storeReplica, all []storeReplica) (storeReplica, uint6
 // readLogs returns log entries for other replicas. If they are large, it answers only the first
 // ranges.
 func (l *Local) readLogs(_ context.Context, ranges []LogRange) (out []Log, err error) {
-	for size := 0; len(out) < len(ranges) && err == nil && size <= LogBudget; {
+	size := 0
+	for _, r := range ranges {
+		if size > LogBudget {
+			break
+		}
 		log := Log{Absent: "the raft log cannot be read"}
 		if l.s.Raft != nil {
-			log, err = ReadLog(l.ownLog, ranges[len(out)])
+			log, err = ReadLog(l.ownLog, r)
+			if base.Unreadable(err) {
+				log.Absent, log.Entries = base.Reason(err), nil
+			} else if err != nil {
+				return append(out, log), err
+			}
 		}
-		if base.Unreadable(err) {
-			log.Absent, log.Entries, err = base.Reason(err), nil, nil
-		}
-		out, size = append(out, log), size+log.Size()
+		out = append(out, log)
+		size += log.Size()
 	}
-	return out, err
+	return out, nil
 }
 
 // catchUpAll applies committed log entries to lagging replicas, in memory.
@@ -276,7 +283,8 @@ func (l *Local) catchUpAll(_ context.Context, goals []Goal) (out []CaughtUp, err
 		if base.Unreadable(err) {
 			c.Short, err = err.Error(), nil
 		}
-		if err = cmp.Or(err, ph.Did(1)); err != nil {
+		progressErr := ph.Did(1)
+		if err := cmp.Or(err, progressErr); err != nil {
 			return nil, err
 		}
 		c.Replica = l.describeReplica(l.regions[g.Region])
@@ -309,16 +317,17 @@ func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err
 		return nil, nil
 	}
 	raft, err := s.RaftStateOf(r.ID)
-	if err != nil && !base.Unreadable(err) {
+	unreadable := base.Unreadable(err)
+	if err != nil && !unreadable {
 		return nil, err
 	}
 	// To follow another log, the replica must know the term of its last applied entry. Without a
 	// raft state, that holds in two cases: the replica is new, or that entry is the commit index of
 	// its apply state.
 	a := r.Apply
-	isNew := err == nil && raftstate.Derive(nil, a).Applied == raftstate.InitLogIndex
+	isNew := !unreadable && raftstate.Derive(nil, a).Applied == raftstate.InitLogIndex
 	knowsTerm := a != nil && a.CommitIndex == a.AppliedIndex // of its last applied entry
-	if raft == nil || err != nil {
+	if raft == nil || unreadable {
 		if !isNew && !knowsTerm {
 			out.Short = "its raft state cannot be read"
 			return nil, nil
@@ -355,10 +364,11 @@ func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err
 	}
 	// Without steps, BringTo stops at the first entry that changes the region, and says why.
 	if steps := course.Steps(); course.End == g.Index && len(steps) > 0 {
-		var ok bool
-		if out.Merged, ok, err = course.ApplySources(s, l.regions); err != nil {
+		var sourcesReady bool // the source regions of the merges among the steps
+		if out.Merged, sourcesReady, err = course.ApplySources(s, l.regions); err != nil {
 			return nil, err
-		} else if ok {
+		}
+		if sourcesReady {
 			goal.Steps = steps
 		}
 	}

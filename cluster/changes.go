@@ -26,23 +26,26 @@ type ChangeQuery struct {
 // stores compare the rows, so only the changes travel. strict is ChangeQuery.Strict.
 func (s *Snapshot) Changes(ctx context.Context, from *Snapshot, spans []Span, strict bool,
 	fn func(was, now *Row) error) error {
+	request := func(ctx context.Context, m *Member, spans []Span, w io.Writer) error {
+		return askChanges.Copy(ctx, m, ChangeQuery{Query{s.T, spans}, from.T, strict}, w)
+	}
+	// A changed row arrives as two records: kindOld with its earlier value, and then kindPut.
 	var old Row
-	var was *Row
-	return readAll(ctx, s.chunks(0, spans...),
-		func(ctx context.Context, m *Member, spans []Span, w io.Writer) error {
-			return askChanges.Copy(ctx, m, ChangeQuery{Query{s.T, spans}, from.T, strict}, w)
-		}, func(kind byte, r *Row) error {
-			switch kind {
-			case kindOld:
-				old.Value, was = append(old.Value[:0], r.Value...), &old
-				return nil
-			case kindDelete:
-				return fn(r, nil)
-			}
-			old.Key = r.Key
-			defer func() { was = nil }()
-			return fn(was, r)
-		})
+	hasOld := false
+	return readAll(ctx, s.chunks(bestLayer, spans...), request, func(kind byte, r *Row) error {
+		switch {
+		case kind == kindOld:
+			old.Value, hasOld = append(old.Value[:0], r.Value...), true
+			return nil
+		case kind == kindDelete:
+			return fn(r, nil)
+		case hasOld:
+			old.Key, hasOld = r.Key, false
+			return fn(&old, r)
+		default:
+			return fn(nil, r)
+		}
+	})
 }
 
 // writeChanges writes the rows of each span that have changed. A deleted row comes with its earlier
@@ -86,39 +89,52 @@ func (l *Local) writeSpanChanges(ctx context.Context, q ChangeQuery, s Span, m *
 	out encoder) (err error) {
 	var sides [2]rowsAtTime
 	for i, t := range []mvcc.TS{q.From, q.T} {
-		v, e := l.view(t)
-		if e != nil {
-			return e
+		var v *scan.View
+		if v, err = l.view(t); err != nil {
+			return err
 		}
-		rows, e := v.SliceRows([]scan.Slice{v.SliceOf(s.Lower, s.Upper)})
-		if e != nil {
-			return e
+		var rows *scan.Rows
+		if rows, err = v.SliceRows([]scan.Slice{v.SliceOf(s.Lower, s.Upper)}); err != nil {
+			return err
 		}
 		defer func() { err = cmp.Or(err, rows.Close()) }()
 		rows.Watch(ctx, m)
-		m = nil // the second side reads the same SSTs
+		m = nil // only the first side reports progress: both read the same SSTs
 		sides[i] = rowsAtTime{rows: rows, strict: q.Strict}
 		if err := sides[i].next(); err != nil {
 			return err
 		}
 	}
-	for was, now := &sides[0], &sides[1]; was.more || now.more; {
-		order := bytes.Compare(was.Key, now.Key)
-		switch {
-		case !now.more || was.more && order < 0: // the row exists only at q.From
-			err = errors.Join(out.writeRecord(kindDelete, &was.Row), was.next())
-		case !was.more || order > 0: // the row exists only at q.T
-			err = errors.Join(out.writeRecord(kindPut, &now.Row), now.next())
-		default:
-			if !bytes.Equal(was.Value, now.Value) {
-				_ = out.writeRecord(kindOld, &Row{Value: was.Value})
-				err = out.writeRecord(kindPut, &now.Row)
-			}
-			err = errors.Join(err, was.next(), now.next())
-		}
-		if err != nil {
+	was, now := &sides[0], &sides[1]
+	for was.more || now.more {
+		if err := writeNextChange(was, now, out); err != nil {
 			return err
 		}
 	}
 	return out.endSpan()
+}
+
+// writeNextChange takes the smallest key that is left, writes its row if that differs, and advances
+// the sides that have the key.
+func writeNextChange(was, now *rowsAtTime, out encoder) error {
+	order := bytes.Compare(was.Key, now.Key)
+	// A side that has ended sorts last.
+	if !now.more {
+		order = -1
+	} else if !was.more {
+		order = 1
+	}
+	var writeErr error
+	switch {
+	case order < 0: // the row was deleted
+		writeErr = out.writeRecord(kindDelete, &was.Row)
+		return errors.Join(writeErr, was.next())
+	case order > 0: // the row was added
+		writeErr = out.writeRecord(kindPut, &now.Row)
+		return errors.Join(writeErr, now.next())
+	case !bytes.Equal(was.Value, now.Value):
+		_ = out.writeRecord(kindOld, &Row{Value: was.Value}) // the next write repeats an error
+		writeErr = out.writeRecord(kindPut, &now.Row)
+	}
+	return errors.Join(writeErr, was.next(), now.next())
 }

@@ -39,6 +39,9 @@ type Cluster struct {
 	layers [][]servedRange
 }
 
+// bestLayer is the index in Cluster.layers of the best replicas.
+const bestLayer = 0
+
 // Member is a store of a Cluster.
 type Member struct {
 	ask.Store
@@ -120,7 +123,10 @@ func Open(ctx context.Context, stores []ask.Store, o Options) (*Cluster, error) 
 		if m.ClusterID == 0 {
 			continue
 		}
-		if known = cmp.Or(known, m); known.ClusterID != m.ClusterID {
+		if known == nil {
+			known = m
+		}
+		if known.ClusterID != m.ClusterID {
 			return nil, &base.Error{Class: base.ErrUsage, Op: "usage",
 				Reason: fmt.Sprintf("%s and %s belong to different clusters", known.Dir(), m.Dir()),
 				Advice: advice.Words("name the directories of one cluster")}
@@ -191,12 +197,13 @@ func (r *Replica) hasUnknownRows() bool { return r.State == raftstate.Applying |
 // (Blank). It is abandoned if another replica shows that an earlier repair has continued the region
 // without it.
 func (p storeReplica) rank(all []storeReplica) plan.Rank {
-	return plan.Rank{StoreID: p.on.StoreID, Region: &p.Region, LastResort: p.hasUnknownRows() ||
-		p.Blank,
+	lastResort := p.hasUnknownRows() || p.Blank
+	abandoned := slices.ContainsFunc(all, func(o storeReplica) bool {
+		return plan.Outlived(&p.Region, &o.Region)
+	})
+	return plan.Rank{StoreID: p.on.StoreID, Region: &p.Region, LastResort: lastResort,
 		Gaps: p.Gaps != "", Outvoted: p.outvoted, Term: p.Term, Index: p.Index,
-		Abandoned: slices.ContainsFunc(all, func(o storeReplica) bool {
-			return plan.Outlived(&p.Region, &o.Region)
-		})}
+		Abandoned: abandoned}
 }
 
 // rankReplicas orders the replicas of each range with plan.RankSpans, and sets regions, ranges and
@@ -231,8 +238,9 @@ func (c *Cluster) rankReplicas() {
 	for _, s := range plan.RankSpans(ranks) {
 		r := rankedRange{Span: spanOf(s.Start, s.End)}
 		for n, i := range s.Replicas {
-			if n == 0 || !ranks[i].LastResort && !slices.ContainsFunc(r.replicas,
-				func(o storeReplica) bool { return o.on == replicas[i].on }) {
+			usable := n == 0 || !ranks[i].LastResort
+			onSameStore := func(o storeReplica) bool { return o.on == replicas[i].on }
+			if usable && !slices.ContainsFunc(r.replicas, onSameStore) {
 				r.replicas = append(r.replicas, replicas[i])
 			}
 		}
@@ -296,7 +304,7 @@ func spansOn(m *Member, chunks []Chunk) (spans []Span, places []int) {
 func scatter[A any](ctx context.Context, c *Cluster, chunks []Chunk,
 	question func(context.Context, *Member, []Span) ([]A, error)) ([]A, error) {
 	out := make([]A, len(chunks))
-	return out, c.Each(ctx, func(ctx context.Context, _ int, m *Member) error {
+	err := c.Each(ctx, func(ctx context.Context, _ int, m *Member) error {
 		spans, places := spansOn(m, chunks)
 		if len(spans) == 0 {
 			return nil
@@ -310,6 +318,7 @@ func scatter[A any](ctx context.Context, c *Cluster, chunks []Chunk,
 		}
 		return nil
 	})
+	return out, err
 }
 
 // Threads returns how many threads can read from all stores at the same time: at most want, and at
@@ -337,7 +346,7 @@ func (c *Cluster) Newest() (t mvcc.TS, ok bool) {
 // Source returns a hash of the files from which the ranges are read.
 func (c *Cluster) Source() uint64 {
 	h := fnv.New64a()
-	for _, k := range c.chunks(0, spanOf(nil, nil)) {
+	for _, k := range c.chunks(bestLayer, spanOf(nil, nil)) {
 		fmt.Fprintf(h, "%x %x %d %d\n", k.Lower, k.Upper, k.on.StoreID, k.on.Files)
 	}
 	for _, m := range c.Members {
@@ -363,7 +372,7 @@ func (c *Cluster) Damage(ctx context.Context) (all Damage, err error) {
 // those of the first store that has any.
 func (c *Cluster) Records(ctx context.Context, user []byte) (*show.KeyReport, *Member, error) {
 	members := c.Members
-	for _, k := range c.chunks(0, keySpan(c.Key(user))) {
+	for _, k := range c.chunks(bestLayer, keySpan(c.Key(user))) {
 		members = []*Member{k.on}
 	}
 	for i := 0; ; i++ {

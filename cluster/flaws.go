@@ -76,9 +76,10 @@ func (s *Snapshot) Flaws(spans ...Span) []Flaw {
 	})
 	var out []Flaw
 	for _, f := range all {
-		if n := len(out) - 1; n >= 0 && out[n].isContinuedBy(f) {
-			out[n].Upper = slices.MaxFunc([][]byte{out[n].Upper, f.Upper}, bytes.Compare)
-			out[n].Reached = min(out[n].Reached, f.Reached)
+		if len(out) > 0 && out[len(out)-1].isContinuedBy(f) {
+			last := &out[len(out)-1]
+			last.Upper = slices.MaxFunc([][]byte{last.Upper, f.Upper}, bytes.Compare)
+			last.Reached = min(last.Reached, f.Reached)
 		} else {
 			out = append(out, f)
 		}
@@ -149,10 +150,12 @@ func (s *Snapshot) unreachedFlaw(r rankedRange) (Flaw, bool) {
 			return p.on.StoreID == peer.StoreID
 		})
 	}
-	// A read at MaxTS asks for no certain time, and raw data of API V1 have no timestamps. Quorum
-	// tells here whether the missing voters are a majority.
-	return f, s.T != mvcc.MaxTS && s.Raw.Versioned() && f.Reached < s.T &&
-		plan.Quorum(&r.replicas[0].Region, missing)
+	// A read at MaxTS asks for no certain time, and raw data of API V1 have no timestamps.
+	if s.T == mvcc.MaxTS || !s.Raw.Versioned() || f.Reached >= s.T {
+		return f, false
+	}
+	majorityIsMissing := plan.Quorum(&r.replicas[0].Region, missing)
+	return f, majorityIsMissing
 }
 
 // findDestroyed notes the flaw Destroyed for keys that a store may have deleted with all their

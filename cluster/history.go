@@ -79,10 +79,11 @@ const (
 // transactions, and then adds its share to the largest ones of the cluster.
 func (s *Snapshot) History(ctx context.Context, spans []Span, tables []int64, w Window, buckets,
 	largest int) (*History, error) {
-	chunks, counts := s.chunks(0, spans...), make([]Counts, len(s.Members))
+	chunks, counts := s.chunks(bestLayer, spans...), make([]Counts, len(s.Members))
 	err := s.Each(ctx, func(ctx context.Context, i int, m *Member) (err error) {
 		mine, places := spansOn(m, chunks)
-		q := HistoryQuery{VersionQuery{Query{s.T, mine}, w}, nil, buckets, largest * candidates}
+		q := HistoryQuery{VersionQuery: VersionQuery{Query{s.T, mine}, w}, Buckets: buckets,
+			Largest: largest * candidates}
 		for _, at := range places {
 			q.Tables = append(q.Tables, tables[chunks[at].Of])
 		}
@@ -155,7 +156,8 @@ func (h *History) Wave() *FirstDelete {
 			at = i
 		}
 	}
-	for most := h.Buckets[at].Deletes; at > 0 && most > 0 && h.Buckets[at-1].Deletes*10 >= most; {
+	most := h.Buckets[at].Deletes
+	for at > 0 && most > 0 && h.Buckets[at-1].Deletes*10 >= most {
 		at--
 	}
 	return h.Buckets[at].FirstDelete
@@ -174,10 +176,17 @@ func emptyBuckets(w Window, n int) []Bucket {
 
 func (b *Bucket) add(o Bucket) {
 	b.Puts, b.Deletes, b.Bytes = b.Puts+o.Puts, b.Deletes+o.Deletes, b.Bytes+o.Bytes
-	if d, first := o.FirstDelete, b.FirstDelete; d != nil && (first == nil ||
-		cmp.Or(cmp.Compare(d.Commit, first.Commit), cmp.Compare(d.Key, first.Key)) < 0) {
-		b.FirstDelete = d
+	if o.FirstDelete == nil {
+		return
 	}
+	if b.FirstDelete == nil || o.FirstDelete.isBefore(b.FirstDelete) {
+		b.FirstDelete = o.FirstDelete
+	}
+}
+
+// isBefore orders deletes by time, and then by key.
+func (d *FirstDelete) isBefore(o *FirstDelete) bool {
+	return cmp.Or(cmp.Compare(d.Commit, o.Commit), cmp.Compare(d.Key, o.Key)) < 0
 }
 
 // addShare adds a part of a transaction to the transactions by start_ts.
@@ -218,7 +227,8 @@ func (l *Local) countVersions(ctx context.Context, q HistoryQuery) (Counts, erro
 	ph := progress.Begin(l.s.FS, "counting versions").Needs(progress.Bytes, 0, "").Main()
 	defer ph.End()
 	out, all := Counts{Buckets: emptyBuckets(q.Window, q.Buckets)}, map[mvcc.TS]*Transaction{}
-	step, dropped := q.bucketWidth(q.Buckets), int64(0)
+	step := q.bucketWidth(q.Buckets)
+	dropUpToRows := int64(0)
 	tracks := make([]*scan.Track, len(q.Spans)) // all at once, so that the total is known
 	for i, s := range q.Spans {
 		tracks[i] = scan.NewTrack(l.s.DB.CF(scan.CFWrite), s.Lower, s.Upper, ph.Meter)
@@ -232,12 +242,14 @@ func (l *Local) countVersions(ctx context.Context, q HistoryQuery) (Counts, erro
 				b.Puts, b.Deletes, b.FirstDelete = 0, 1, &FirstDelete{r.CommitTS, key}
 			}
 			out.Buckets[(r.CommitTS-q.After)/step].add(b)
-			addShare(all, Transaction{r.StartTS, r.CommitTS, b.Puts, b.Deletes, b.Bytes,
-				q.Tables[i : i+1], key, key})
+			addShare(all, Transaction{Start: r.StartTS, Commit: r.CommitTS, Puts: b.Puts,
+				Deletes: b.Deletes, Bytes: b.Bytes, Tables: q.Tables[i : i+1],
+				FirstKey: key, LastKey: key})
+			// Forget the smallest transactions until the others fit.
 			for len(all) > maxTransactions {
-				dropped++
+				dropUpToRows++
 				maps.DeleteFunc(all, func(_ mvcc.TS, t *Transaction) bool {
-					return t.Puts+t.Deletes <= dropped
+					return t.Puts+t.Deletes <= dropUpToRows
 				})
 			}
 			return nil

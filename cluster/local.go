@@ -97,8 +97,9 @@ func (l *Local) describe(_ context.Context, readAhead bool) (_ *Info, err error)
 		return nil, err
 	}
 	info.Newest, err = s.NewestCommit()
-	if info.NewestHidden = base.Unreadable(err); info.NewestHidden {
-		err = nil
+	if base.Unreadable(err) {
+		info.NewestHidden = true
+		return info, nil
 	}
 	return info, err
 }
@@ -179,8 +180,9 @@ func (l *Local) describeReplicas(ahead map[uint64]*replay.Ahead) (out []Replica,
 		// mark it as Blank, so that an old replica with the rows ranks higher. The epoch shows such
 		// a region: tikv-ctl recreate-region begins with conf_ver 1. PD's recovery and ours begin
 		// with version 1, for which RangeVersion returns Recreated.
-		if d := &p.Region; r.ID != 0 && len(p.Children) == 0 &&
-			(d.Epoch.ConfVer == 1 || plan.RangeVersion(d) == plan.Recreated) {
+		mayBeRecreated := p.Region.Epoch.ConfVer == 1 ||
+			plan.RangeVersion(&p.Region) == plan.Recreated
+		if mayBeRecreated && r.ID != 0 && len(p.Children) == 0 {
 			filled, err := s.HasRecords(r.Bounds())
 			if err != nil {
 				return nil, err

@@ -35,7 +35,8 @@ func (l *Local) cut(_ context.Context, q CutQuery) ([][]Piece, error) {
 		})
 		size := int64(0)
 		for ; at < len(ends) && s.Has(ends[at].Upper); at++ {
-			if size += ends[at].Size; size >= q.Size && !bytes.Equal(ends[at].Upper, s.Lower) {
+			size += ends[at].Size
+			if size >= q.Size && !bytes.Equal(ends[at].Upper, s.Lower) {
 				out[i] = append(out[i], Piece{ends[at].Upper, size})
 				s.Lower, size = ends[at].Upper, 0
 			}
@@ -57,14 +58,20 @@ type rowSink interface {
 // read passes the rows of the spans to a sink. Ascending spans share their iterators.
 func (l *Local) read(ctx context.Context, q Query, to rowSink) error {
 	v, err := l.view(q.T)
-	for spans := q.Spans; len(spans) > 0 && err == nil; {
+	if err != nil {
+		return err
+	}
+	for spans := q.Spans; len(spans) > 0; {
 		n := 1
 		for n < len(spans) && bytes.Compare(spans[n-1].Upper, spans[n].Lower) <= 0 {
 			n++
 		}
-		err, spans = l.readAscending(ctx, v, spans[:n], to), spans[n:]
+		if err := l.readAscending(ctx, v, spans[:n], to); err != nil {
+			return err
+		}
+		spans = spans[n:]
 	}
-	return err
+	return nil
 }
 
 // readAscending reads sorted, disjoint spans with one iterator. The sink gets the damage and the
@@ -81,7 +88,7 @@ func (l *Local) readAscending(ctx context.Context, v *scan.View, spans []Span,
 	}
 	defer func() { err = errors.Join(err, rows.Close()) }()
 	rows.Watch(ctx, nil)
-	d := damageWatch{l: l, seen: -1}
+	d := damageWatch{l: l}
 	var r Row
 	for at := 0; at < len(spans); {
 		// An iterator meets a damaged block before it returns a row after the block's beginning.
@@ -92,7 +99,7 @@ func (l *Local) readAscending(ctx context.Context, v *scan.View, spans []Span,
 			return err
 		}
 		// End the spans before that of the row; after the last row, end all that are left.
-		for ; at < len(spans); at, d.told = at+1, false {
+		for ; at < len(spans); at++ {
 			if err := d.report(spans[at], to); err != nil {
 				return err
 			}
@@ -102,6 +109,7 @@ func (l *Local) readAscending(ctx context.Context, v *scan.View, spans []Span,
 			if err := to.endSpan(); err != nil {
 				return err
 			}
+			d.told = false
 		}
 		if at == len(spans) {
 			break
@@ -121,8 +129,9 @@ func (l *Local) readAscending(ctx context.Context, v *scan.View, spans []Span,
 // damageWatch tells a rowSink about damage that can hide rows. The iterators find damaged blocks
 // while they read, so report must be called before each row.
 type damageWatch struct {
-	l    *Local
-	seen int // how many gaps of the database are in spans; -1: spans is not filled yet
+	l      *Local
+	seen   int  // how many gaps of the database are in spans
+	filled bool // spans has been computed at least once
 	// spans are the damaged rows of the store. report computes them again after each new gap.
 	spans []Span
 	told  bool // the sink knows the damage of the current span
@@ -130,20 +139,11 @@ type damageWatch struct {
 
 // report passes the damage within a span to a sink, unless the sink knows all of it.
 func (d *damageWatch) report(s Span, to rowSink) error {
-	if n := len(d.l.s.DB.GapsSince(max(d.seen, 0))); n > 0 || d.seen < 0 {
-		d.seen, d.told = max(d.seen, 0)+n, false
-		d.spans = d.l.Damaged(scan.CFWrite)
-		if d.l.raw != scan.RawNone {
-			// Raw pairs have no write records.
-			raw := spanOf(nil, nil)
-			if d.l.raw == scan.RawV2 {
-				raw = spanOf([]byte{'r'}, []byte{'r' + 1})
-			}
-			for _, damaged := range d.l.Damaged(scan.CFDefault) {
-				d.spans = append(d.spans, damaged.Within(raw))
-			}
-			d.spans = Union(d.spans)
-		}
+	newGaps := len(d.l.s.DB.GapsSince(d.seen))
+	if newGaps > 0 || !d.filled {
+		d.seen += newGaps
+		d.spans = d.l.spansWithHiddenRows()
+		d.filled, d.told = true, false
 	}
 	if d.told {
 		return nil
@@ -157,14 +157,29 @@ func (d *damageWatch) report(s Span, to rowSink) error {
 	return nil
 }
 
+// spansWithHiddenRows returns the spans in which known damage may hide that a row exists.
+func (l *Local) spansWithHiddenRows() []Span {
+	spans := l.Damaged(scan.CFWrite)
+	if l.raw == scan.RawNone {
+		return spans
+	}
+	// Raw pairs are only in the default column family. With API V2, their keys begin with r.
+	rawKeys := spanOf(nil, nil)
+	if l.raw == scan.RawV2 {
+		rawKeys = spanOf([]byte{'r'}, []byte{'r' + 1})
+	}
+	for _, damaged := range l.Damaged(scan.CFDefault) {
+		spans = append(spans, damaged.Within(rawKeys))
+	}
+	return Union(spans)
+}
+
 // writeRows writes the rows of each span.
 func (l *Local) writeRows(ctx context.Context, q RowQuery, w io.Writer) error {
 	to := &rowStream{encoder: newEncoder(w), rowsLeft: q.Limit, spansLeft: len(q.Spans)}
 	err := l.read(ctx, q.Query, to)
 	if errors.Is(err, errEnough) {
-		for err = nil; to.spansLeft > 0 && err == nil; {
-			err = to.endSpan()
-		}
+		err = to.endRemainingSpans()
 	}
 	return errors.Join(err, to.Flush())
 }
@@ -183,8 +198,11 @@ func (s *rowStream) addDamage(damaged Span) error {
 }
 
 func (s *rowStream) addRow(r *Row) error {
-	if err := s.encoder.writeRow(r); err != nil || r.Err != nil {
+	if err := s.encoder.writeRow(r); err != nil {
 		return err
+	}
+	if r.Err != nil {
+		return nil // an unreadable row does not count towards the limit
 	}
 	if s.rowsLeft--; s.rowsLeft == 0 {
 		return errEnough
@@ -195,6 +213,16 @@ func (s *rowStream) addRow(r *Row) error {
 func (s *rowStream) endSpan() error {
 	s.spansLeft--
 	return s.encoder.endSpan()
+}
+
+// endRemainingSpans completes a stream that has reached its limit of rows.
+func (s *rowStream) endRemainingSpans() error {
+	for s.spansLeft > 0 {
+		if err := s.endSpan(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // countSize is the size of the SSTs that one thread of Count reads at a time.

@@ -59,16 +59,16 @@ func (c *Cluster) At(ctx context.Context, t mvcc.TS) (*Snapshot, error) {
 	s := &Snapshot{Cluster: c, T: t}
 	// Each store lists its locks. Locked.Keys counts only those in the ranges that the store
 	// serves, that is, of which it has the best replica.
-	served, locked := c.chunks(0, spanOf(nil, nil)), make([][]Locked, len(c.Members))
+	served, locked := c.chunks(bestLayer, spanOf(nil, nil)), make([][]Locked, len(c.Members))
 	err := c.Each(ctx, func(ctx context.Context, i int, m *Member) (err error) {
 		spans, _ := spansOn(m, served)
 		locked[i], err = askLocks.Of(ctx, m, Query{t, spans})
 		return err
 	})
-	if err == nil {
-		err = s.findDestroyed(ctx, served)
-	}
 	if err != nil {
+		return nil, err
+	}
+	if err := s.findDestroyed(ctx, served); err != nil {
 		return nil, err
 	}
 	var all []*Locked
@@ -143,8 +143,9 @@ func (s *Snapshot) judge(ctx context.Context, locked []*Locked) (map[mvcc.TxnKey
 	if err != nil {
 		return nil, err
 	}
-	_, err = s.judgeBatches(ctx, slices.DeleteFunc(slices.Clone(locked),
-		func(l *Locked) bool { return commits[l.Txn.StartTS] == 0 }), commits, verdicts)
+	withCommit := slices.DeleteFunc(slices.Clone(locked),
+		func(l *Locked) bool { return commits[l.Txn.StartTS] == 0 })
+	_, err = s.judgeBatches(ctx, withCommit, commits, verdicts)
 	return verdicts, err
 }
 
@@ -212,7 +213,7 @@ type evidence struct {
 
 // bestStore returns the store with the best replica of a key; nil if there is none.
 func (e *evidence) bestStore(user []byte) *Member {
-	return overlapping(e.c.layers[0], keySpan(mvcc.LockKey(user)))[0].on
+	return overlapping(e.c.layers[bestLayer], keySpan(mvcc.LockKey(user)))[0].on
 }
 
 // lookupsFor returns the lookups of the store with the best replica of a key.
@@ -253,10 +254,11 @@ func (e *evidence) lookUp(ctx context.Context) (bool, error) {
 		}
 		asked.Store(true)
 		states, err := askLookup.Of(ctx, m, l.Open())
-		if err == nil {
-			l.Take(states)
+		if err != nil {
+			return err
 		}
-		return err
+		l.Take(states)
+		return nil
 	})
 	return asked.Load(), err
 }
@@ -267,13 +269,14 @@ func (s *Snapshot) searchCommits(ctx context.Context, starts []mvcc.TS) (map[mvc
 	slices.Sort(starts)
 	q, commits := CommitQuery{slices.Compact(starts), s.T}, map[mvcc.TS]mvcc.TS{}
 	var mu sync.Mutex
-	return commits, s.Each(ctx, func(ctx context.Context, _ int, m *Member) error {
+	err := s.Each(ctx, func(ctx context.Context, _ int, m *Member) error {
 		found, err := askCommits.Of(ctx, m, q)
 		mu.Lock()
 		defer mu.Unlock()
 		maps.Copy(commits, found)
 		return err
 	})
+	return commits, err
 }
 
 // listLocked returns the transactions that have prewritten locks. The spans must be sorted. It
@@ -291,7 +294,8 @@ func (l *Local) listLocked(_ context.Context, q Query) (out []Locked, err error)
 			}
 			k := txn.KeyOf(lock)
 			if _, ok := places[k]; !ok {
-				places[k], out = len(out), append(out, Locked{Txn: k})
+				places[k] = len(out)
+				out = append(out, Locked{Txn: k})
 			}
 			t, key := &out[places[k]], keySpan(mvcc.LockKey(at.User))
 			t.ForUpdateTS = max(t.ForUpdateTS, lock.ForUpdateTS)

@@ -32,7 +32,8 @@ var LogBudget = 8 << 20
 
 // ReadLog copies a range of a raft log.
 func ReadLog(from replay.Source, r LogRange) (log Log, err error) {
-	if log.SourceLog, log.Absent, err = from.Log(r.Region); err != nil || log.Absent != "" {
+	log.SourceLog, log.Absent, err = from.Log(r.Region)
+	if err != nil || log.Absent != "" {
 		return log, err
 	}
 	if !r.Truncated {
@@ -92,7 +93,7 @@ func (s *SentLog) Log(uint64) (replay.SourceLog, string, error) {
 }
 
 // Fork is a log entry of which two stores have different commands with the same term. Raft never
-// writes that, and takes the two for the same entry.
+// writes such entries. It also does not notice them, because it compares only index and term.
 type Fork struct {
 	Index  uint64
 	Stores [2]*Member
@@ -115,8 +116,10 @@ func findFork(logs []Log, after uint64) *Fork {
 			first, again := seen[e.Index]
 			if !again {
 				seen[e.Index] = logged{e, log.on}
-			} else if first.Term == e.Term && !bytes.Equal(first.Data, e.Data) &&
-				isDecodable(first.Entry) && isDecodable(e) {
+				continue
+			}
+			differs := first.Term == e.Term && !bytes.Equal(first.Data, e.Data)
+			if differs && isDecodable(first.Entry) && isDecodable(e) {
 				return &Fork{Index: e.Index, Stores: [2]*Member{first.on, log.on}}
 			}
 		}

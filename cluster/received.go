@@ -45,7 +45,8 @@ func (l *Local) receivedLogs(g Goal, onDisk raftstate.Derived) (logs []replay.So
 			if err != nil {
 				return nil, false, err
 			}
-			conflict = replaceEntries(source.List, applied) || conflict
+			changed := replaceEntries(source.List, applied)
+			conflict = conflict || changed
 		}
 		replaceEntries(source.List, own)
 		logs = append(logs, source)
@@ -70,9 +71,10 @@ func (l *Local) readOwnEntries(region, first, last uint64) (map[uint64]raftstate
 	own := map[uint64]raftstate.Entry{}
 	err := l.s.Raft.Entries(region, first, raftlog.After(last),
 		func(e raftstate.Entry) (err error) {
-			if _, bad := raftstate.Decode(e); bad == nil {
-				own[e.Index], err = raftstate.ParseEntry(bytes.Clone(e.Raw))
+			if !isDecodable(e) {
+				return nil
 			}
+			own[e.Index], err = raftstate.ParseEntry(bytes.Clone(e.Raw))
 			return err
 		})
 	if base.Unreadable(err) {

@@ -19,6 +19,9 @@ import (
 // store 2, and all others from store 1. The Snapshot notes the flaw Spare for the hole, because
 // store 2 may be older. Without a second replica there is no hole, and the flaw is Unreadable.
 
+// noLimit is the RowQuery.Limit that reads all rows.
+const noLimit = 0
+
 // CutQuery asks for pieces of spans whose SSTs have at least Size bytes.
 type CutQuery struct {
 	Spans []Span
@@ -65,7 +68,7 @@ func (t *Tally) Add(r *Row) {
 // Cut divides the spans into chunks whose SSTs have about size bytes, so that several threads can
 // read them. It leaves out absent keys.
 func (c *Cluster) Cut(ctx context.Context, size int64, spans ...Span) (out []Chunk, err error) {
-	uncut := c.chunks(0, spans...)
+	uncut := c.chunks(bestLayer, spans...)
 	pieces, err := scatter(ctx, c, uncut, func(ctx context.Context, m *Member,
 		spans []Span) ([][]Piece, error) {
 		return askCut.Of(ctx, m, CutQuery{spans, size})
@@ -82,7 +85,7 @@ func (c *Cluster) Cut(ctx context.Context, size int64, spans ...Span) (out []Chu
 
 // Count counts the rows of the spans beside the data. The results belong to the returned chunks.
 func (s *Snapshot) Count(ctx context.Context, spans ...Span) ([]Chunk, []Tally, error) {
-	chunks := s.chunks(0, spans...)
+	chunks := s.chunks(bestLayer, spans...)
 	tallies, err := scatter(ctx, s.Cluster, chunks, func(ctx context.Context, m *Member,
 		spans []Span) ([]Tally, error) {
 		return askCount.Of(ctx, m, Query{s.T, spans})
@@ -96,7 +99,8 @@ func (s *Snapshot) Count(ctx context.Context, spans ...Span) ([]Chunk, []Tally, 
 	var places []int
 	for i, t := range tallies {
 		if t.Damaged || t.Unreadable > 0 {
-			again, places, tallies[i] = append(again, chunks[i]), append(places, i), Tally{}
+			again, places = append(again, chunks[i]), append(places, i)
+			tallies[i] = Tally{}
 		}
 	}
 	r := s.Read(ctx, again)
@@ -112,9 +116,12 @@ func (s *Snapshot) Count(ctx context.Context, spans ...Span) ([]Chunk, []Tally, 
 // Rows calls fn for the rows of a span, in key order. If limit is not 0, it ends after so many rows
 // that can be read.
 func (s *Snapshot) Rows(ctx context.Context, span Span, limit int, fn func(*Row) error) error {
-	err := s.readLayer(ctx, 0, span, limit, func(r *Row, _ *Member) error {
-		if err := fn(r); err != nil || r.Err != nil {
+	err := s.readLayer(ctx, bestLayer, span, limit, func(r *Row, _ *Member) error {
+		if err := fn(r); err != nil {
 			return err
+		}
+		if r.Err != nil || limit == noLimit {
+			return nil
 		}
 		if limit--; limit == 0 {
 			return errEnough
@@ -151,7 +158,7 @@ type Reader struct {
 
 // Read starts to read chunks. The caller must close the Reader.
 func (s *Snapshot) Read(ctx context.Context, chunks []Chunk) *Reader {
-	return s.newReader(ctx, 0, chunks, 0)
+	return s.newReader(ctx, bestLayer, chunks, noLimit)
 }
 
 func (s *Snapshot) newReader(ctx context.Context, layer int, chunks []Chunk, limit int) *Reader {
@@ -183,10 +190,11 @@ func (r *Reader) next(fn func(*Row, *Member) error) error {
 		}
 		return p.addRow(row)
 	})
-	if n := len(p.holes); err == nil && n > 0 {
-		err = p.fillUntil(p.holes[n-1].Upper)
+	if err != nil || len(p.holes) == 0 {
+		return err
 	}
-	return err
+	// Fill the holes after the last row.
+	return p.fillUntil(p.holes[len(p.holes)-1].Upper)
 }
 
 // patcher merges the rows of one chunk with those of the next layer, where the chunk is damaged.
@@ -214,7 +222,7 @@ func (p *patcher) close() {
 	if p.stop != nil {
 		p.stop()
 	}
-	if p.replacedValues.Lower != nil && p.layer == 0 {
+	if p.replacedValues.Lower != nil && p.layer == bestLayer {
 		p.s.noteFlaw(p.replacedValues)
 	}
 }
@@ -238,7 +246,7 @@ func (p *patcher) addDamage(s Span) {
 		}
 		// A deeper layer is also read outside of the holes, where its damage affects no result. So
 		// only layer 0 notes flaws.
-		if p.layer == 0 {
+		if p.layer == bestLayer {
 			p.s.noteFlaw(f)
 		}
 	}
@@ -256,20 +264,27 @@ func (p *patcher) addRow(r *Row) error {
 		}
 		// Advance the next layer to this key if it may have the unreadable value, or if the rows of
 		// a hole must come first.
-		if r.Err != nil && p.nextLayerRanges(key)[0].on != nil || p.hasHoleBefore(key.Lower) {
+		mayReplace := r.Err != nil && p.nextLayerRanges(key)[0].on != nil
+		if mayReplace || p.hasHoleBefore(key.Lower) {
 			if err := p.fillUntil(key.Lower); err != nil {
 				return err
 			}
 		}
-		if s := p.spare; r.Err != nil && s != nil && s.Err == nil && bytes.Equal(s.Key, r.Key) {
+		if r.Err != nil && p.hasReadableSpare(r.Key) {
 			if p.replacedValues.Lower == nil {
 				p.replacedValues = Flaw{Span: key, Kind: Spare, Store: p.spareFrom.StoreID}
 			}
-			p.replacedValues.Upper, r, from = key.Upper, s, p.spareFrom
+			p.replacedValues.Upper = key.Upper
+			r, from = p.spare, p.spareFrom
 		}
 	}
 	p.last = append(p.last[:0], r.Key...)
 	return p.out(r, from)
+}
+
+// hasReadableSpare tells whether the next layer is at a user key, and can read its value.
+func (p *patcher) hasReadableSpare(user []byte) bool {
+	return p.spare != nil && p.spare.Err == nil && bytes.Equal(p.spare.Key, user)
 }
 
 // hasHoleBefore tells whether rows of a hole may have to come before a key.
@@ -286,7 +301,7 @@ func (p *patcher) fillUntil(key []byte) error {
 			rest.Lower = p.s.Key(append(bytes.Clone(p.last), 0))
 		}
 		p.pull, p.stop = iter.Pull2(func(yield func(*Row, *Member) bool) {
-			p.err = p.s.readLayer(p.ctx, p.layer+1, rest, 0, func(r *Row, m *Member) error {
+			p.err = p.s.readLayer(p.ctx, p.layer+1, rest, noLimit, func(r *Row, m *Member) error {
 				if !yield(r, m) {
 					return errEnough
 				}

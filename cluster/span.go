@@ -17,7 +17,7 @@ func spanOf(start, end []byte) Span {
 	s := Span{Lower: append([]byte{mvcc.DataPrefix}, start...),
 		Upper: append([]byte{mvcc.DataPrefix}, end...)}
 	if len(end) == 0 {
-		s.Upper[0]++
+		s.Upper[0]++ // an empty end is no bound: take the first key after all data keys
 	}
 	return s
 }
@@ -27,12 +27,14 @@ func overlapping[E interface{ Keys() Span }](all []E, s Span) []E {
 	if s.Empty() {
 		return nil
 	}
-	all = all[sort.Search(len(all), func(i int) bool {
+	first := sort.Search(len(all), func(i int) bool {
 		return bytes.Compare(all[i].Keys().Upper, s.Lower) > 0
-	}):]
-	return all[:sort.Search(len(all), func(i int) bool {
+	})
+	all = all[first:]
+	count := sort.Search(len(all), func(i int) bool {
 		return bytes.Compare(all[i].Keys().Lower, s.Upper) >= 0
-	})]
+	})
+	return all[:count]
 }
 
 // Union returns the keys of the spans as spans that are sorted, and neither overlap nor touch.

@@ -118,16 +118,19 @@ func (s *Stream) Number() (uint64, error) {
 }
 
 // Bytes reads n bytes into buf. It takes memory only for bytes that have arrived.
-func (s *Stream) Bytes(buf []byte, n uint64) (_ []byte, err error) {
+func (s *Stream) Bytes(buf []byte, n uint64) ([]byte, error) {
 	if n > uint64(ask.MaxAnswer) {
 		return nil, s.Malformed(fmt.Sprintf("a record has %d bytes", n))
 	}
-	for buf = buf[:0]; len(buf) < int(n) && err == nil; {
+	buf = buf[:0]
+	for len(buf) < int(n) {
 		from, more := len(buf), min(int(n)-len(buf), 1<<20)
 		buf = slices.Grow(buf, more)[:from+more]
-		_, err = io.ReadFull(s.Reader, buf[from:])
+		if _, err := io.ReadFull(s.Reader, buf[from:]); err != nil {
+			return buf, s.explainEOF(err)
+		}
 	}
-	return buf, s.explainEOF(err)
+	return buf, nil
 }
 
 // End fails if the call fails after its last record, or sends more.
@@ -169,15 +172,18 @@ type decoder struct {
 
 // next reads one record into r, whose slices are valid until the next call.
 func (d *decoder) next(r *Row) (kind byte, err error) {
-	kind, err = d.ReadByte()
-	var n [5]uint64
-	for i := 0; i < len(n) && err == nil; i++ {
-		n[i], err = d.Number()
+	if kind, err = d.ReadByte(); err != nil {
+		return 0, d.explainEOF(err)
 	}
-	if err == nil {
-		d.buf, err = d.Bytes(d.buf, max(n[3], n[4], n[3]+n[4])) // the sum may overflow
+	var head [5]uint64
+	for i := range head {
+		if head[i], err = d.Number(); err != nil {
+			return 0, d.explainEOF(err)
+		}
 	}
-	if err != nil {
+	commit, start, expiry, keyLen, valueLen := head[0], head[1], head[2], head[3], head[4]
+	// If the sum overflows, one of the lengths is huge, and Bytes refuses it.
+	if d.buf, err = d.Bytes(d.buf, max(keyLen, valueLen, keyLen+valueLen)); err != nil {
 		return 0, d.explainEOF(err)
 	}
 	if kind == kindDamage {
@@ -185,14 +191,15 @@ func (d *decoder) next(r *Row) (kind byte, err error) {
 			return 0, d.Malformed("it has too many damaged blocks")
 		}
 	}
-	*r = Row{CommitTS: mvcc.TS(n[0]), StartTS: mvcc.TS(n[1]), Expire: n[2],
-		Key: d.buf[:n[3]:n[3]], Value: d.buf[n[3]:], Deleted: kind == kindDelete}
+	*r = Row{CommitTS: mvcc.TS(commit), StartTS: mvcc.TS(start), Expire: expiry,
+		Key: d.buf[:keyLen:keyLen], Value: d.buf[keyLen:], Deleted: kind == kindDelete}
 	if kind == kindUnreadable {
 		var p base.Portable
 		if json.Unmarshal(r.Value, &p) != nil {
 			return 0, d.Malformed("an error is not JSON")
 		}
-		p.Next = p.Next.MapDirs(func(string) string { return d.dir }) // with its host
+		// The advice of the error must name the directory with its host.
+		p.Next = p.Next.MapDirs(func(string) string { return d.dir })
 		r.Value, r.Err = nil, p.Unpack()
 	}
 	return kind, nil

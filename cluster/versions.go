@@ -35,7 +35,7 @@ type VersionQuery struct {
 // Versions calls fn for the versions in the spans that GC has left: by key, the newest first.
 func (s *Snapshot) Versions(ctx context.Context, spans []Span, w Window,
 	fn func(*Row) error) error {
-	return readAll(ctx, s.chunks(0, spans...),
+	return readAll(ctx, s.chunks(bestLayer, spans...),
 		func(ctx context.Context, m *Member, spans []Span, out io.Writer) error {
 			return askVersions.Copy(ctx, m, VersionQuery{Query{s.T, spans}, w}, out)
 		}, func(_ byte, r *Row) error { return fn(r) })
@@ -45,8 +45,9 @@ func (s *Snapshot) Versions(ctx context.Context, spans []Span, w Window,
 func (l *Local) writeVersions(ctx context.Context, q VersionQuery, w io.Writer) error {
 	out := newEncoder(w)
 	for _, s := range q.Spans {
-		if err := errors.Join(l.eachVersion(ctx, q, s, nil, out.writeRow),
-			out.endSpan()); err != nil {
+		readErr := l.eachVersion(ctx, q, s, nil, out.writeRow)
+		endErr := out.endSpan()
+		if err := errors.Join(readErr, endErr); err != nil {
 			return err
 		}
 	}
@@ -56,7 +57,7 @@ func (l *Local) writeVersions(ctx context.Context, q VersionQuery, w io.Writer) 
 // eachVersion calls fn for the versions of one span of a query. track may be nil.
 func (l *Local) eachVersion(ctx context.Context, q VersionQuery, s Span, track *scan.Track,
 	fn func(*Row) error) error {
-	var values *scan.Values
+	var values *scan.Values // reads long values; each of the two passes below opens its own
 	var r Row
 	emitVersion := func(user []byte, w mvcc.Write, commit mvcc.TS) error {
 		if !q.has(w.StartTS, commit) {
@@ -82,32 +83,45 @@ func (l *Local) eachVersion(ctx context.Context, q VersionQuery, s Span, track *
 		return err
 	}
 	values = l.s.Values(s.Upper)
-	for n, ok := 1, in.First(); ok && err == nil; n, ok = n+1, in.Next() {
-		if n%1024 == 0 {
+	const recordsPerCheck = 1024 // of the progress, and for an interrupt
+	records := 0
+	var interruptErr, emitErr error
+	for more := in.First(); more && interruptErr == nil && emitErr == nil; more = in.Next() {
+		records++
+		if records%recordsPerCheck == 0 {
 			track.At(in.User())
-			err = base.Interrupted(ctx)
+			interruptErr = base.Interrupted(ctx)
 		}
 		prefix, commit, ok := mvcc.SplitKey(in.User())
 		if !ok || commit <= q.After || commit > q.Until {
 			continue
 		}
-		w, bad := mvcc.ParseWrite(in.Value())
-		if bad != nil || w.Type != mvcc.WritePut && w.Type != mvcc.WriteDelete {
+		w, err := mvcc.ParseWrite(in.Value())
+		if err != nil {
 			continue
 		}
-		if user, bad := mvcc.UserKey(prefix); bad == nil {
-			err = errors.Join(err, emitVersion(user, w, commit))
+		if w.Type != mvcc.WritePut && w.Type != mvcc.WriteDelete {
+			continue
 		}
+		user, err := mvcc.UserKey(prefix)
+		if err != nil {
+			continue
+		}
+		emitErr = emitVersion(user, w, commit)
 	}
 	track.End()
-	if err = errors.Join(err, in.Err(), in.Close(), values.Close()); err != nil || !q.Locks {
+	if err := errors.Join(interruptErr, emitErr, in.Err(), in.Close(), values.Close()); err != nil {
 		return err
+	}
+	if !q.Locks {
+		return nil
 	}
 	// Then the versions of committed transactions that are still locks.
 	v, err := l.view(q.T)
 	if err != nil {
 		return err
 	}
-	values = l.s.Values(s.Upper) // its keys must ascend
-	return errors.Join(v.EachCommit(s.Lower, s.Upper, emitVersion), values.Close())
+	values = l.s.Values(s.Upper) // a new reader, because a reader only moves forward
+	err = v.EachCommit(s.Lower, s.Upper, emitVersion)
+	return errors.Join(err, values.Close())
 }
