@@ -107,16 +107,20 @@ func Find(ctx context.Context, sources []ask.Store, pd *plan.PDReport,
 		s.Locks = slices.DeleteFunc(s.Locks, func(l txn.LockAt) bool {
 			return cut != 0 && l.Lock.StartTS >= cut
 		})
-		in.Stores, in.LogFloor = append(in.Stores, q.addStore(i, s)), max(in.LogFloor, s.LogFloor)
+		in.Stores = append(in.Stores, q.addStore(i, s))
+		in.LogFloor = max(in.LogFloor, s.LogFloor)
 	}
 	l, err := q.find(ctx, in)
-	if err == nil && cut != 0 {
+	if err != nil {
+		return l, err
+	}
+	if cut != 0 {
 		l.LocksBelow = cut
 		l.Words = append(l.Words, fmt.Sprintf("only the locks of transactions that started "+
 			"before %s = %s were read: --memory is too small for all locks", cut,
 			cut.RFC3339()))
 	}
-	return l, err
+	return l, nil
 }
 
 // checkSameCluster returns a usage error if the stores and PD are not of one cluster, or if a store

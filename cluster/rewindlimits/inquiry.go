@@ -97,7 +97,9 @@ func (q *inquiry) find(ctx context.Context, in limits.Input) (*limits.Limits, er
 	}
 	for {
 		q.openStarts = map[mvcc.TS]bool{}
-		l, err := limits.Find(in)
+		// While lookups are open, both results rest on provisional answers, and are dropped.
+		l, findErr := limits.Find(in)
+		var err error
 		switch {
 		case slices.ContainsFunc(q.views, (*answerCache).hasOpenLookups):
 			err = q.each(ctx, func(ctx context.Context, i int, s ask.Store) error {
@@ -106,7 +108,7 @@ func (q *inquiry) find(ctx context.Context, in limits.Input) (*limits.Limits, er
 		case len(q.openStarts) > 0: // last, because this search reads entire SSTs
 			err = q.searchCommits(ctx)
 		default:
-			return l, err
+			return l, findErr
 		}
 		if err != nil {
 			return nil, err

@@ -38,25 +38,31 @@ func (g *loggedPrewrites) add(l limits.LoggedLock) {
 		return
 	}
 	g.applied = append(g.applied, l)
-	if g.keys += 1 + len(l.Lock.Secondaries); g.keys > 2*maxLoggedKeys {
+	g.keys += keyCount(l)
+	if g.keys > 2*maxLoggedKeys { // twice the limit, so that prune sorts only rarely
 		g.prune()
 	}
 }
 
-// prune drops the prewrites of the oldest transactions.
+// keyCount counts the keys that a prewrite names: its own, and the secondary ones.
+func keyCount(l limits.LoggedLock) int { return 1 + len(l.Lock.Secondaries) }
+
+// prune drops the prewrites of the oldest transactions, down to maxLoggedKeys keys. It always keeps
+// the newest prewrite.
 func (g *loggedPrewrites) prune() {
 	slices.SortStableFunc(g.applied, func(a, b limits.LoggedLock) int {
 		return cmp.Compare(b.Lock.StartTS, a.Lock.StartTS)
 	})
 	keys := 0
 	for i, l := range g.applied {
-		if keys += 1 + len(l.Lock.Secondaries); keys > maxLoggedKeys && i > 0 {
-			g.keys = keys - 1 - len(l.Lock.Secondaries)
+		if i > 0 && keys+keyCount(l) > maxLoggedKeys {
+			g.keys = keys
 			g.floor = max(g.floor, l.Lock.StartTS+1)
 			clear(g.applied[i:])
 			g.applied = g.applied[:i]
 			return
 		}
+		keys += keyCount(l)
 	}
 }
 
@@ -175,5 +181,6 @@ func newestLogged(s *scan.Store, r LogRange) (newest mvcc.TS, complete bool, err
 	if errors.Is(err, base.ErrCorrupt) {
 		return f.Writes.MaxCommitTS, false, nil
 	}
-	return f.Writes.MaxCommitTS, complete && f.Writes.Ingests == 0 && next == r.To+1, err
+	reachedEnd := next == r.To+1
+	return f.Writes.MaxCommitTS, complete && reachedEnd && f.Writes.Ingests == 0, err
 }

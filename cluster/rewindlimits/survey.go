@@ -102,8 +102,8 @@ func newSurveyor(s *scan.Store) (*surveyor, error) {
 	v := &surveyor{s: s, indexes: map[uint64]raftstate.Derived{}}
 	for _, r := range s.LiveRegions() {
 		own, here := r.State.Region.PeerOn(s.Ident.StoreID)
-		if st := r.State.State; !here || own.IsWitness || st != raftstate.Normal &&
-			st != raftstate.Merging {
+		serving := r.State.State == raftstate.Normal || r.State.State == raftstate.Merging
+		if !here || own.IsWitness || !serving {
 			continue // the store has no data of the region, or not all of it
 		}
 		raft, err := s.RaftStateOf(r.ID)
@@ -154,6 +154,8 @@ func (v *surveyor) survey(ctx context.Context, o SurveyRequest) (*Survey, error)
 		if err := ctx.Err(); err != nil {
 			return nil, context.Cause(ctx)
 		}
+		// Exact is a commit of the region, and AtMost an upper bound that may come from a
+		// neighbour. The fields named Waiting are about unapplied entries.
 		d, b := v.indexes[r.ID], bounds[r.ID]
 		one := limits.RegionLimits{RegionID: r.ID, Newest: max(b.Exact, b.AtMost),
 			AtMost: b.AtMost > b.Exact, Applied: d.Applied,
