@@ -133,8 +133,10 @@ func (g *group) markReplaced() {
 	role := func(p *replica) (_ raftstate.PeerRole, listed bool) {
 		own, _ := p.Region.PeerOn(p.store.StoreID)
 		q, ok := newest.PeerOn(p.store.StoreID)
-		return q.Role, ok && q.ID == own.ID || p.Region.Epoch.ConfVer == newest.Epoch.ConfVer ||
-			p.store.StoreID == 0 // it has lost its identity
+		hasPeer := ok && q.ID == own.ID
+		upToDate := p.Region.Epoch.ConfVer == newest.Epoch.ConfVer
+		lostIdentity := p.store.StoreID == 0
+		return q.Role, hasPeer || upToDate || lostIdentity
 	}
 	var voters []*replica
 	for _, p := range g.replicas {
@@ -153,15 +155,18 @@ func (g *group) markReplaced() {
 		}
 		// Two lists of peers with the same epoch should be equal. But remove-fail-stores of
 		// tikv-ctl removes peers and keeps the epoch, which can leave two separate raft groups.
-		g.rivals = g.rivals || len(p.Region.Peers) != len(newest.Peers) &&
-			plan.ConflictOf(&p.Region, newest) == plan.PeersConflict
+		if len(p.Region.Peers) != len(newest.Peers) &&
+			plan.ConflictOf(&p.Region, newest) == plan.PeersConflict {
+			g.rivals = true
+		}
 		// Any voter that is ahead of p may become the leader. If all of them have truncated the
 		// next entry that p needs, p gets a snapshot.
+		lastEntry := max(p.Index, p.Last)
 		ahead := slices.DeleteFunc(slices.Clone(voters), func(v *replica) bool {
-			return v.Index <= max(p.Index, p.Last)
+			return v.Index <= lastEntry
 		})
-		if len(ahead) > 0 && !slices.ContainsFunc(ahead,
-			func(v *replica) bool { return v.Truncated <= max(p.Index, p.Last) }) {
+		hasNextEntry := func(v *replica) bool { return v.Truncated <= lastEntry }
+		if len(ahead) > 0 && !slices.ContainsFunc(ahead, hasNextEntry) {
 			p.replaced = true
 			// Such a learner is not compared. Such a voter still is: its rows may be the only ones
 			// against which the replica that is ahead can be checked.
@@ -179,7 +184,10 @@ type goal func(*group) (ahead *replica, index uint64)
 // highestApplied is the goal of the highest applied index.
 func highestApplied(g *group) (ahead *replica, index uint64) {
 	for _, p := range g.replicas {
-		if !p.noData && (ahead == nil || p.Index > index) {
+		if p.noData {
+			continue
+		}
+		if ahead == nil || p.Index > index {
 			ahead, index = p, p.Index
 		}
 	}
@@ -189,8 +197,11 @@ func highestApplied(g *group) (ahead *replica, index uint64) {
 // logEnd is the goal of the last entry of the log that would win an election.
 func logEnd(g *group) (ahead *replica, index uint64) {
 	for _, p := range g.replicas {
-		if !p.noData && (ahead == nil ||
-			cmp.Or(cmp.Compare(p.LastTerm, ahead.LastTerm), cmp.Compare(p.Last, index)) > 0) {
+		if p.noData {
+			continue
+		}
+		if ahead == nil ||
+			cmp.Or(cmp.Compare(p.LastTerm, ahead.LastTerm), cmp.Compare(p.Last, index)) > 0 {
 			ahead, index = p, p.Last
 		}
 	}
@@ -230,7 +241,8 @@ func align(ctx context.Context, c *cluster.Cluster, all []*group, to goal) (bool
 	for i, p := range lagging {
 		g := owners[i]
 		changed = changed || lags[i].Merged || len(lags[i].Born) > 0
-		p.whyApart, g.conflict = "", g.conflict || lags[i].Conflict
+		g.conflict = g.conflict || lags[i].Conflict
+		p.whyApart = ""
 		if p.Index < g.index {
 			p.whyApart = lags[i].Short
 		}

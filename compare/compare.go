@@ -190,7 +190,7 @@ func (c *comparison) gcHorizon() mvcc.TS {
 func (c *comparison) isAtBelowGC() bool { return c.o.At != 0 && c.gcHorizon() > c.o.At }
 
 // Run compares all regions of which several stores have a replica. The cluster must have been
-// opened with Options.Applied, and each of its stores must be a Store. Replicas that lag get the
+// opened with cluster.Options.Applied, and each store needs Attach. Replicas that lag get the
 // missing log entries in memory, so the cluster must not be used for anything else afterwards.
 func Run(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, error) {
 	out := &Result{Regions: []Region{}}
@@ -362,13 +362,16 @@ func (c *comparison) compareChildren(ctx context.Context, all []*group) (map[uin
 		return nil, err
 	}
 	results, err := c.compare(ctx, children)
+	if err != nil {
+		return nil, err
+	}
 	parents := map[uint64]bool{}
 	for _, r := range results {
 		for _, parent := range r.Unsplit {
 			parents[parent] = parents[parent] || r.Verdict == Differs
 		}
 	}
-	return parents, err
+	return parents, nil
 }
 
 // compareAgain compares the regions that are true in some once more, and replaces their results. A
@@ -382,12 +385,15 @@ func (c *comparison) compareAgain(ctx context.Context, all []*group, some map[*g
 		}
 	}
 	later, err := c.compare(ctx, groups)
+	if err != nil {
+		return err
+	}
 	for i, r := range later {
 		if !r.Rivals {
 			c.out.Regions[places[i]] = r
 		}
 	}
-	return err
+	return nil
 }
 
 // isUnread tells whether only the region records of a group are compared, and not its rows.
@@ -396,19 +402,24 @@ func (c *comparison) isUnread(g *group) bool { return c.o.Unread != nil && c.o.U
 // alignGroups returns the regions to compare, with their replicas at the highest applied index.
 func (c *comparison) alignGroups(ctx context.Context) (all []*group, err error) {
 	wanted := func(r *cluster.Replica) bool {
-		return (len(c.o.Regions) == 0 || slices.Contains(c.o.Regions, r.Region.ID)) &&
-			(c.o.Spans == nil || cluster.Overlap(c.o.Spans, r.Span()))
+		if len(c.o.Regions) > 0 && !slices.Contains(c.o.Regions, r.Region.ID) {
+			return false
+		}
+		return c.o.Spans == nil || cluster.Overlap(c.o.Spans, r.Span())
 	}
-	for again := true; again && err == nil; {
+	// If align applies a split or a merge, the replicas must be grouped again.
+	for outdated := true; outdated; {
 		all = c.groups(wanted)
-		again, err = align(ctx, c.cluster, slices.DeleteFunc(slices.Clone(all), c.isUnread),
-			highestApplied)
+		toRead := slices.DeleteFunc(slices.Clone(all), c.isUnread)
+		if outdated, err = align(ctx, c.cluster, toRead, highestApplied); err != nil {
+			return nil, err
+		}
 	}
 	addParents(all)
 	regions := len(all)
 	all = slices.DeleteFunc(all, (*group).isSingle)
 	c.out.Single = regions - len(all)
-	return all, err
+	return all, nil
 }
 
 // compare compares the replicas of some regions as they are now.
@@ -424,7 +435,9 @@ func (c *comparison) compare(ctx context.Context, all []*group) ([]Region, error
 			continue
 		}
 		t.compareRegionRecords()
-		if tallies, out[i].Unread = append(tallies, t), c.isUnread(g); !out[i].Unread {
+		tallies = append(tallies, t)
+		out[i].Unread = c.isUnread(g)
+		if !out[i].Unread {
 			read = append(read, t)
 		}
 	}

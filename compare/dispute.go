@@ -87,15 +87,25 @@ func (b *ballot) disputes() iter.Seq[*dispute] {
 		b.recordAnswer}
 	return func(yield func(*dispute) bool) {
 		b.hidden, b.outvoted = b.onlyShared, make([]bool, len(b.items))
-		for _, b.ts = range b.timestamps() {
+		for _, ts := range b.timestamps() {
+			b.ts = ts
 			clear(b.outvoted)
-			for i := 0; i < len(aspects) && !b.isUndisputed(); i++ {
-				if d := b.collectAnswers(aspects[i]); d.hasConflict() && !yield(d) {
+			for _, aspect := range aspects {
+				if b.isUndisputed() {
+					break
+				}
+				d := b.collectAnswers(aspect)
+				if !d.hasConflict() {
+					continue
+				}
+				if !yield(d) {
 					return
 				}
 			}
 			// A Put or Delete at or below the safe point lets GC delete all older versions.
-			b.hidden = b.hidden || b.ts <= b.safePoint && len(b.deciders()) > 0
+			if !b.hidden && b.ts <= b.safePoint {
+				b.hidden = len(b.deciders()) > 0
+			}
 		}
 		clear(b.outvoted)
 		if d := b.collectLockAnswers(); d.hasConflict() && !b.onlyShared {
@@ -139,8 +149,9 @@ func (b *ballot) collectAnswers(answer func(replica int) string) *dispute {
 	d := &dispute{at: make([]mvcc.TS, len(b.items)), answers: make([]string, len(b.items))}
 	for i, k := range b.items {
 		// A pair of RawKV has no timestamp, and any later entry may replace it.
-		if b.outvoted[i] || b.ts == 0 && b.lags(i) {
-			continue
+		mayBeReplaced := b.ts == 0 && b.lags(i)
+		if b.outvoted[i] || mayBeReplaced {
+			continue // the replica abstains
 		}
 		d.answers[i], d.at[i] = answer(i), b.ts
 		if k.find(b.ts) < 0 {
@@ -239,8 +250,11 @@ func (b *ballot) valueAnswer(replica int) string {
 		return abstains
 	}
 	w, err := mvcc.PeekWrite(k.record(i))
+	if err != nil || !w.NeedsDefault() {
+		return abstains
+	}
 	mayLack := b.hidden || b.lags(replica) || b.isInvisible(replica)
-	if err != nil || !w.NeedsDefault() || mayLack && k.commitText(i) == abstains {
+	if mayLack && k.commitText(i) == abstains {
 		return abstains
 	}
 	return k.valueText(w.StartTS)

@@ -48,7 +48,9 @@ func alignExpiries(keys []*keyRecords, now uint64) {
 		var versions []version
 		for i, v := range k.versions {
 			sum, own := k.pair(i)
-			switch expiry := plan.SharedExpiries(expiries[v.ts])[own]; {
+			// SharedExpiries maps each expiry to the one that stands for all close ones.
+			expiry := plan.SharedExpiries(expiries[v.ts])[own]
+			switch {
 			case own == 0:
 				data = append(data, k.record(i)...)
 			case plan.MayHaveExpired(expiry, now):

@@ -47,7 +47,7 @@ type value struct {
 type hash [16]byte
 
 // load takes the current row of a cursor. Raw pairs that have expired by now, in seconds since
-// 1970, count as deleted.
+// 1970, count as deleted. It continues after an error, and returns the first one.
 func (k *keyRecords) load(c *scan.Cursor, raw scan.RawMode, now uint64) (err error) {
 	k.versions, k.data, k.values = k.versions[:0], k.data[:0], k.values[:0]
 	if k.lock = append(k.lock[:0], c.Lock()...); len(k.lock) > 0 {
@@ -74,7 +74,8 @@ func (k *keyRecords) load(c *scan.Cursor, raw scan.RawMode, now uint64) (err err
 
 // addValue adds the hash of a long value, unless the value is missing.
 func (k *keyRecords) addValue(c *scan.Cursor, start mvcc.TS) error {
-	switch v, found, err := c.Value(start); {
+	v, found, err := c.Value(start)
+	switch {
 	case found && base.Unreadable(err):
 		k.values = append(k.values, value{start: start})
 	case found && err == nil:
@@ -95,11 +96,13 @@ func (k *keyRecords) addPair(c *scan.Cursor, pair scan.Record, raw scan.RawMode,
 		k.data, k.values = w.Append(k.data), append(k.values, value{start: pair.TS})
 		return nil
 	}
-	switch value, expire, deleted, bad := raw.Parse(v); {
-	case bad != nil: // the bytes are compared
+	value, expire, deleted, parseErr := raw.Parse(v)
+	expired := expire != 0 && expire <= now
+	switch {
+	case parseErr != nil: // the bytes are compared
 		sum := xxh3.Hash128(v).Bytes()
 		w.ShortValue = sum[:]
-	case deleted || expire != 0 && expire <= now: // each store deletes expired pairs by itself
+	case deleted || expired: // each store deletes expired pairs by itself
 		w = mvcc.Write{Type: mvcc.WriteDelete, StartTS: pair.TS}
 	default:
 		w = pairRecord(pair.TS, xxh3.Hash128(value).Bytes(), expire)
@@ -124,7 +127,8 @@ func (k *keyRecords) until(t mvcc.TS) *keyRecords {
 	// commit later still, and is left out. An undecodable lock is kept.
 	locks, _, err := mvcc.ParseLocks(k.lock)
 	begunByThen := slices.ContainsFunc(locks, func(l mvcc.Lock) bool { return l.StartTS <= t })
-	if err != nil || begunByThen && out.later == 0 {
+	mayCommitByThen := begunByThen && out.later == 0
+	if err != nil || mayCommitByThen {
 		out.lock = k.lock
 	}
 	return out
@@ -173,7 +177,8 @@ func (k *keyRecords) find(ts mvcc.TS) int {
 	return i
 }
 
-// findVisible returns the index of the version that a reader at t finds; -1 if there is none.
+// findVisible returns the index of the version that a reader at t finds; -1 if there is none. An
+// undecodable version at which the reader stops counts as found.
 func (k *keyRecords) findVisible(t mvcc.TS) int {
 	if k.cutAt != 0 {
 		t = min(t, k.cutAt)

@@ -38,6 +38,8 @@ type doubtedVersion struct {
 }
 
 const (
+	// noHeldAt is the doubtedVersion.heldAt of case 1.
+	noHeldAt = 0
 	// mostDoubted bounds the versions of one region that are looked up in its logs.
 	mostDoubted = 1 << 14
 	// entriesAtOnce is how many log entries one answer has.
@@ -55,7 +57,7 @@ func (g *group) noteDoubted(b *ballot, holder int, heldAt uint64) {
 	if g.doubted == nil {
 		g.doubted = map[string]*doubtedVersion{}
 	}
-	g.doubted[string(b.key[1:])] = &doubtedVersion{ts: b.ts, write: w, heldAt: heldAt}
+	g.doubted[string(b.logKey())] = &doubtedVersion{ts: b.ts, write: w, heldAt: heldAt}
 }
 
 // findCollected handles case 2 for the key of a ballot. It looks for a row that a lagging replica
@@ -93,9 +95,12 @@ func (t *tally) findCollected(b *ballot) *dispute {
 	return nil
 }
 
+// logKey returns the encoded key as a raft log has it: without the prefix z of the database.
+func (b *ballot) logKey() []byte { return b.key[1:] }
+
 // isConfirmed tells whether the logs have the disputed record of a ballot.
 func (g *group) isConfirmed(b *ballot) bool {
-	v := g.doubted[string(b.key[1:])]
+	v := g.doubted[string(b.logKey())]
 	return v != nil && v.confirmed && v.ts == b.ts && !b.lock
 }
 
@@ -111,10 +116,13 @@ func (c *comparison) confirmFromLogs(ctx context.Context, g *group) (some bool, 
 		}
 		for _, log := range g.newScans(p, c.o.until()) {
 			err := log.read(ctx, p, g)
-			if err != nil && !base.Unreadable(err) {
+			if base.Unreadable(err) {
+				continue
+			}
+			if err != nil {
 				return false, err
 			}
-			if err == nil && log.last == g.index {
+			if log.last == g.index {
 				logs = append(logs, log)
 			}
 		}
@@ -167,7 +175,7 @@ func (g *group) newScans(p *replica, until mvcc.TS) []*logScan {
 		}
 		s.doubted[row] = v
 		// In case 2, no entry has to write the version. It counts until an entry deletes it.
-		if v.heldAt != 0 {
+		if v.heldAt != noHeldAt {
 			s.written[row] = s.first
 		}
 	}
@@ -218,8 +226,11 @@ func (s *logScan) addWrite(index uint64, q raftstate.Request) {
 	}
 	w, err := mvcc.ParseWrite(q.Value)
 	switch {
-	case q.Op != raftstate.OpPut || err != nil || ts > v.ts && w.Type == mvcc.WriteDelete:
-		// The entry may remove the version, or deletes the row at a later time.
+	case q.Op != raftstate.OpPut || err != nil:
+		// The entry may remove the version.
+		delete(s.written, string(key))
+	case ts > v.ts && w.Type == mvcc.WriteDelete:
+		// The entry deletes the row at a later time.
 		delete(s.written, string(key))
 	case ts == v.ts && w.Type == v.write.Type && w.StartTS == v.write.StartTS &&
 		bytes.Equal(w.ShortValue, v.write.ShortValue):

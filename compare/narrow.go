@@ -185,6 +185,7 @@ func (c *comparison) findDifferingBuckets(ctx context.Context, jobs []*job) erro
 	if err != nil {
 		return err
 	}
+	// Each store has answered in the order of the jobs. left has the digests that are not used yet.
 	left := map[*cluster.Member][][]byte{}
 	for i, m := range c.cluster.Members {
 		if answers[i] != nil {
@@ -227,7 +228,8 @@ func (c *comparison) narrow(ctx context.Context, tallies []*tally) error {
 	}
 	var jobs, toHash []*job
 	for _, t := range tallies {
-		if kept, garbage := t.compareSums(); kept || garbage {
+		kept, garbage := t.compareSums()
+		if kept || garbage {
 			mine := t.jobs(garbage)
 			jobs = append(jobs, mine...)
 			if kept {
@@ -285,12 +287,14 @@ func (c *comparison) compareRecords(ctx context.Context, jobs []*job) error {
 		var in []*keyReader
 		var err error
 		for _, p := range j.all() {
-			in, err = append(in, readers[p.store]), errors.Join(err, readers[p.store].next())
-		}
-		if err == nil {
-			err = j.merge(in)
+			r := readers[p.store]
+			in = append(in, r)
+			err = errors.Join(err, r.next())
 		}
 		if err != nil {
+			return err
+		}
+		if err := j.merge(in); err != nil {
 			return err
 		}
 	}
@@ -352,13 +356,17 @@ func (j *job) compareKey(key []byte, all []*keyRecords) {
 	for _, k := range all {
 		b.items = append(b.items, k.until(j.c.o.until()))
 	}
-	if !b.onlyShared {
+	if !b.onlyShared && !j.ahead {
 		// j.ahead is evidence that the first replica has really applied more entries than the
 		// lagging ones; isUnfounded needs it. This key is such evidence if no lagging replica has
 		// come as far with it (isCoveredBy), unless its table is dropped. Any raw pair that differs
 		// counts, too.
-		j.ahead = j.ahead || j.Raw != scan.RawNone ||
-			!slices.ContainsFunc(all[b.numAtIndex:], all[0].isCoveredBy) && !j.isDropped(j.Raw, b)
+		if j.Raw != scan.RawNone {
+			j.ahead = true
+		} else {
+			first, lagging := all[0], all[b.numAtIndex:]
+			j.ahead = !slices.ContainsFunc(lagging, first.isCoveredBy) && !j.isDropped(j.Raw, b)
+		}
 	}
 	// The loop only fetches the first dispute, if there is one. add votes on all of them.
 	for first := range b.disputes() {

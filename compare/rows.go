@@ -115,7 +115,7 @@ func (c *comparison) listRows(ctx context.Context, tallies []*tally) error {
 func (t *tally) describeRow(l listedKey, reports map[*cluster.Member][]*show.KeyReport) (Row,
 	error) {
 	r := Row{Key: text.Hex(l.user), KeyDecoded: mvcc.DescribeUserKey(l.user)}
-	place := map[string]int{}
+	place := map[string]int{} // the index in r.Copies of each answer
 	var stored [][]byte
 	for i, p := range t.all() {
 		if l.d.isFirstWithAnswer(i) {
@@ -123,7 +123,8 @@ func (t *tally) describeRow(l listedKey, reports map[*cluster.Member][]*show.Key
 			if err != nil {
 				return r, err
 			}
-			reports[p.store], place[l.d.answers[i]] = reports[p.store][1:], len(r.Copies)
+			reports[p.store] = reports[p.store][1:]
+			place[l.d.answers[i]] = len(r.Copies)
 			r.Copies, stored = append(r.Copies, one), append(stored, value)
 		}
 		if at, ok := place[l.d.answers[i]]; ok {
@@ -140,7 +141,8 @@ func (t *tally) describeRow(l listedKey, reports map[*cluster.Member][]*show.Key
 	return r, nil
 }
 
-// copyOf returns what one store has of a record, and the value of the row.
+// copyOf picks the disputed record from one store's report of a key: the lock, or the version with
+// the timestamp at. For a Put, it also returns the value of the row.
 func copyOf(k *show.KeyReport, d *dispute, at mvcc.TS) (out Copy, value []byte, err error) {
 	if d.lock {
 		out.Lock = k.Locks
@@ -148,7 +150,11 @@ func copyOf(k *show.KeyReport, d *dispute, at mvcc.TS) (out Copy, value []byte, 
 	}
 	// A raw pair of API V1 has no timestamp, and matches at == 0.
 	for i := range k.Raw {
-		if ts := k.Raw[i].StartTS; ts == nil && at == 0 || ts != nil && *ts == at {
+		var ts mvcc.TS
+		if k.Raw[i].StartTS != nil {
+			ts = *k.Raw[i].StartTS
+		}
+		if ts == at {
 			out.Value = &k.Raw[i]
 		}
 	}

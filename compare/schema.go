@@ -96,10 +96,12 @@ func isDroppedIn(s Schema, mode scan.RawMode, dbKey []byte) bool {
 //   - No replica has a write of the key after the safe point. GC deletes a table only when the safe
 //     point has passed all its versions.
 func (t *tally) isDropped(mode scan.RawMode, b *ballot) bool {
-	dropped := !t.c.disputedSchema && isDroppedIn(t.c.schema, mode, b.key) ||
-		isDroppedIn(t.c.o.SchemaBefore, mode, b.key)
-	return dropped && !t.c.isAtBelowGC() &&
-		!slices.ContainsFunc(b.items, func(k *keyRecords) bool {
-			return k.lastWrite() > t.c.gcHorizon()
-		})
+	c := t.c
+	droppedNow := !c.disputedSchema && isDroppedIn(c.schema, mode, b.key)
+	dropped := droppedNow || isDroppedIn(c.o.SchemaBefore, mode, b.key)
+	if !dropped || c.isAtBelowGC() {
+		return false
+	}
+	writtenAfterGC := func(k *keyRecords) bool { return k.lastWrite() > c.gcHorizon() }
+	return !slices.ContainsFunc(b.items, writtenAfterGC)
 }

@@ -152,13 +152,20 @@ func (l *local) hashAreas(ctx context.Context, q Query) (*Digests, error) {
 func (l *local) writeRecords(ctx context.Context, q Query, w io.Writer) error {
 	out := bufio.NewWriterSize(w, 64<<10)
 	for _, a := range q.Areas {
-		err := l.forEachKey(ctx, a, q.Now, func(key []byte, k *keyRecords) (err error) {
-			if a.wants(key) || a.Garbage && k.gcViewAt(q.SafePoint).hasGarbage() {
-				_, err = out.Write(k.append(out.AvailableBuffer(), key))
+		err := l.forEachKey(ctx, a, q.Now, func(key []byte, k *keyRecords) error {
+			wanted := a.wants(key)
+			if !wanted && a.Garbage {
+				wanted = k.gcViewAt(q.SafePoint).hasGarbage()
 			}
+			if !wanted {
+				return nil
+			}
+			_, err := out.Write(k.append(out.AvailableBuffer(), key))
 			return err
 		})
-		if err = errors.Join(err, out.WriteByte(0)); err != nil {
+		const emptyKey = 0 // its length
+		endErr := out.WriteByte(emptyKey)
+		if err := errors.Join(err, endErr); err != nil {
 			return err
 		}
 	}
@@ -171,9 +178,12 @@ func (l *local) forEachKey(ctx context.Context, a Area, now uint64,
 	c := l.s.NewCursor(ctx, scan.Selection{Lower: a.Lower, Upper: a.Upper, Raw: a.Raw,
 		OnlyStray: a.OnlyStray})
 	var k keyRecords
-	for err == nil && c.Next() {
-		if err = k.load(c, a.Raw, now); err == nil {
-			err = fn(c.Key, &k)
+	for c.Next() {
+		if err = k.load(c, a.Raw, now); err != nil {
+			break
+		}
+		if err = fn(c.Key, &k); err != nil {
+			break
 		}
 	}
 	return errors.Join(err, c.Close())

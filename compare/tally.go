@@ -100,14 +100,15 @@ func (t *tally) end() {
 	// lack records, which the others can give it, but must have no wrong record. So the region has
 	// no majority if each replica at the index is Wrong. The exception is that known damage or GC
 	// explains all differences (Damaged).
-	if slices.ContainsFunc(t.out.Odd, func(o Odd) bool { return !o.Damaged }) &&
-		!slices.ContainsFunc(t.atIndex, func(p *replica) bool {
-			return t.odd[p] == nil || !t.odd[p].Wrong
-		}) {
+	unexplained := slices.ContainsFunc(t.out.Odd, func(o Odd) bool { return !o.Damaged })
+	canBeKept := func(p *replica) bool { return t.odd[p] == nil || !t.odd[p].Wrong }
+	if unexplained && !slices.ContainsFunc(t.atIndex, canBeKept) {
 		t.out.NoMajority = true
 	}
 	// group.conflict means that a lagging replica has committed another entry than the others.
-	t.out.Rivals = t.out.Rivals || t.group.conflict && !t.isSettledAtIndex()
+	if t.group.conflict && !t.isSettledAtIndex() {
+		t.out.Rivals = true
+	}
 }
 
 // isSettledAtIndex tells whether the differences have nothing to do with the lagging replicas. That
@@ -167,7 +168,9 @@ func (t *tally) compareRegionRecords() {
 		}
 	}
 	if !d.hasConflict() && len(compared) > 1 {
-		d.answers, compared = nil, slices.DeleteFunc(t.all(), func(p *replica) bool {
+		// The records at the index agree. Compare the ranges instead, with the lagging replicas.
+		d.answers = nil
+		compared = slices.DeleteFunc(t.all(), func(p *replica) bool {
 			return p.Region.Epoch.Version != t.atIndex[0].Region.Epoch.Version
 		})
 		for _, p := range compared {
@@ -187,7 +190,10 @@ func (t *tally) compareRegionRecords() {
 	}
 	// Describe the difference from the first replica that is not blamed; if all are, from the
 	// first.
-	right := max(0, slices.IndexFunc(compared, func(p *replica) bool { return t.odd[p] == nil }))
+	right := slices.IndexFunc(compared, func(p *replica) bool { return t.odd[p] == nil })
+	if right < 0 {
+		right = 0
+	}
 	for i, p := range compared {
 		if d.answers[i] != d.answers[right] {
 			t.out.Record = recordDifference(differingPart(compared[right], p), compared[right], p)
@@ -220,8 +226,8 @@ func (t *tally) treatAsLagging(p *replica) {
 func (t *tally) blameRefutedRanges() {
 	for _, p := range t.lagging {
 		if p.outsideRange && p.Region.ID == t.group.id && !haveSameRange(t.atIndex[0], p) {
-			// false: no known damage explains this.
-			o := t.blame(p, false)
+			const explainedByDamage = false
+			o := t.blame(p, explainedByDamage)
 			o.Record, o.Wrong = true, true
 			t.out.Record = recordDifference(partRange, t.atIndex[0], p)
 		}
@@ -291,7 +297,8 @@ func (t *tally) compareSums() (kept, garbage bool) {
 	outvoted := func(p *replica) bool { return p.sum.Kept != intact[0].sum.Kept }
 	for _, p := range t.atIndex {
 		if outvoted(p) {
-			t.blame(p, true)
+			const explainedByDamage = true
+			t.blame(p, explainedByDamage)
 		}
 	}
 	t.atIndex, t.lagging = slices.DeleteFunc(t.atIndex, outvoted),
@@ -305,7 +312,10 @@ func (t *tally) compareSums() (kept, garbage bool) {
 	last := uint64(0)
 	for _, p := range t.atIndex {
 		if g := p.sum.Garbage; g != 0 {
-			garbage, last = garbage || last != 0 && last != g, g
+			if last != 0 && last != g {
+				garbage = true
+			}
+			last = g
 		}
 	}
 	// Lagging replicas have no sums, so their keys may always differ.

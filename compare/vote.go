@@ -99,14 +99,20 @@ func (b *ballot) holder() int {
 // p.Gaps is a reason why the replica may lack applied records, or "" if it is intact. p.GapSpans
 // limits these gaps to some keys; if it is nil, any key may be affected.
 func (t *tally) isDamaged(p *replica, s cluster.Span) bool {
-	return cluster.Overlap(t.c.damaged[p.store], s) ||
-		p.Gaps != "" && (p.GapSpans == nil || cluster.Overlap(p.GapSpans, s))
+	if cluster.Overlap(t.c.damaged[p.store], s) {
+		return true
+	}
+	if p.Gaps == "" {
+		return false
+	}
+	return p.GapSpans == nil || cluster.Overlap(p.GapSpans, s)
 }
 
 // isDamagedAt is isDamaged for the key of a ballot.
 func (t *tally) isDamagedAt(b *ballot, replica int) bool {
-	end := append(mvcc.AppendTS(bytes.Clone(b.key), 0), 0)
-	return t.isDamaged(b.replicas[replica], cluster.Span{Lower: b.key, Upper: end})
+	oldestVersion := mvcc.AppendTS(bytes.Clone(b.key), 0) // it sorts last
+	allVersions := cluster.Span{Lower: b.key, Upper: append(oldestVersion, 0)}
+	return t.isDamaged(b.replicas[replica], allVersions)
 }
 
 // hasVote tells whether the answer of a replica counts. A record that TiKV never writes does not
@@ -121,7 +127,10 @@ func (t *tally) hasVote(b *ballot, replica int) bool {
 	}
 	switch b.stance(replica) {
 	case holds:
-		return !damaged || !t.mayBeUncovered(b, replica) && !t.mayHaveLostDeletion(b, replica)
+		if !damaged {
+			return true
+		}
+		return !t.mayBeUncovered(b, replica) && !t.mayHaveLostDeletion(b, replica)
 	case lacks:
 		// A record without its value shows by itself what the replica has lost.
 		onlyValue := b.lacksOnlyValue(replica) && b.holder() >= 0
@@ -154,7 +163,8 @@ func (t *tally) mayBeUncovered(b *ballot, replica int) bool {
 //   - A replica at the index has a vote, and no version of the key at all.
 func (t *tally) mayHaveLostDeletion(b *ballot, replica int) bool {
 	p := b.replicas[replica]
-	if inSST := p.Gaps == "" || p.GapSpans != nil; !inSST || b.ts > t.c.gcHorizon() {
+	damagedAtAnyKey := p.Gaps != "" && p.GapSpans == nil
+	if damagedAtAnyKey || b.ts > t.c.gcHorizon() {
 		return false
 	}
 	for i, k := range b.items[:len(t.atIndex)] {
@@ -171,14 +181,15 @@ func (t *tally) voteOnKey(b *ballot, disputes iter.Seq[*dispute]) {
 	t.out.Disputed = addRow(t.out.Disputed, b.key)
 	faults := make([]keyFault, len(b.replicas))
 	undecided := false
-	for b.dispute = range disputes {
+	for d := range disputes {
+		b.dispute = d
 		odd, hasMajority := t.vote(b.dispute, func(i int) bool { return t.hasVote(b, i) })
 		// A version is given up if a replica holds it, but no winner of the vote does.
 		// confirmFromLogs may still find it in the raft logs.
 		holder := b.holder()
 		givenUp := holder >= 0 && (!hasMajority || !b.isKept(odd))
 		if givenUp {
-			t.group.noteDoubted(b, holder, 0)
+			t.group.noteDoubted(b, holder, noHeldAt)
 		}
 		if !hasMajority {
 			undecided, odd = true, t.findUntrusted(b)
@@ -211,7 +222,10 @@ func (t *tally) voteOnKey(b *ballot, disputes iter.Seq[*dispute]) {
 // is right, these replicas must not stay as they are.
 func (t *tally) findUntrusted(b *ballot) (replicas []int) {
 	for i, answer := range b.answers {
-		if answer != abstains && !t.hasVote(b, i) && (b.isImpossible(i) || t.isDamagedAt(b, i)) {
+		if answer == abstains || t.hasVote(b, i) {
+			continue
+		}
+		if b.isImpossible(i) || t.isDamagedAt(b, i) {
 			replicas = append(replicas, i)
 		}
 	}
@@ -233,7 +247,10 @@ func (t *tally) addFault(f *keyFault, b *ballot, replica int, givenUp bool) {
 	damaged, stance := t.isDamagedAt(b, replica), b.stance(replica)
 	f.differs = true
 	// Known damage explains any difference. GC explains only a missing record.
-	f.unexplained = f.unexplained || !damaged && (stance != lacks || !b.mayBeCollected)
+	explainedByGC := stance == lacks && b.mayBeCollected
+	if !damaged && !explainedByGC {
+		f.unexplained = true
+	}
 	switch {
 	case stance == lacks:
 		f.lacks = f.lacks || !damaged

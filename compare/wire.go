@@ -7,6 +7,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
+// This file has two encodings of a key's records. A store sends all records to the control host
+// with keyRecords.append, and keyReader decodes them. gcView.appendRequired leaves out the records
+// that GC may delete; its result is only hashed.
+
 func appendBytes(dst, b []byte) []byte {
 	return append(binary.AppendUvarint(dst, uint64(len(b))), b...)
 }
@@ -56,30 +60,44 @@ func (r *keyReader) readBytes(buf []byte, n uint64) []byte {
 	return buf
 }
 
-// check fails the reader unless ok is true, and tells whether it can go on.
-func (r *keyReader) check(ok bool, why string) bool {
-	if r.err == nil && !ok {
+// readField reads a length, and so many bytes into buf.
+func (r *keyReader) readField(buf []byte) []byte { return r.readBytes(buf, r.readNumber()) }
+
+// fail notes that the stream is malformed, unless there is an earlier error.
+func (r *keyReader) fail(why string) {
+	if r.err == nil {
 		r.err = r.in.Malformed(why)
 	}
-	return r.err == nil
 }
 
 // next reads one key, in the form that keyRecords.append writes.
 func (r *keyReader) next() error {
-	if r.key = r.readBytes(r.key, r.readNumber()); len(r.key) == 0 {
+	if r.key = r.readField(r.key); len(r.key) == 0 {
 		return r.err
 	}
 	k := &r.item
-	k.data, k.lock = r.readBytes(k.data, r.readNumber()), r.readBytes(k.lock, r.readNumber())
+	k.data = r.readField(k.data)
+	k.lock = r.readField(k.lock)
 	k.versions, k.values = k.versions[:0], k.values[:0]
-	n, from := r.readNumber(), uint64(0)
-	for r.check(n <= maxVersions, "a key has too many versions") && len(k.versions) < int(n) {
-		ts, end := r.readNumber(), r.readNumber()
-		r.check(from <= end && end <= uint64(len(k.data)), "a version is outside of its key")
-		k.versions, from = append(k.versions, version{mvcc.TS(ts), int(end)}), end
+	numVersions := r.readNumber()
+	if numVersions > maxVersions {
+		r.fail("a key has too many versions")
 	}
-	n = r.readNumber()
-	for r.check(n <= maxVersions, "a key has too many values") && len(k.values) < int(n) {
+	previousEnd := uint64(0)
+	for r.err == nil && len(k.versions) < int(numVersions) {
+		ts := r.readNumber()
+		end := r.readNumber()
+		if end < previousEnd || end > uint64(len(k.data)) {
+			r.fail("a version is outside of its key")
+		}
+		k.versions = append(k.versions, version{mvcc.TS(ts), int(end)})
+		previousEnd = end
+	}
+	numValues := r.readNumber()
+	if numValues > maxVersions {
+		r.fail("a key has too many values")
+	}
+	for r.err == nil && len(k.values) < int(numValues) {
 		k.values = append(k.values, value{start: mvcc.TS(r.readNumber())})
 		sum := &k.values[len(k.values)-1].sum
 		r.readBytes(sum[:], uint64(len(sum)))
@@ -105,7 +123,7 @@ func (k gcView) isRequired(i int) bool { return i == k.visible || k.versions[i].
 // appendRequired appends a key with its required versions and its lock; nothing if it has neither.
 func (k gcView) appendRequired(dst, key []byte) []byte {
 	start := len(dst)
-	withValue := func(start mvcc.TS) {
+	appendValueHash := func(start mvcc.TS) {
 		if sum, found := k.value(start); found {
 			dst = append(dst, sum[:]...)
 		}
@@ -116,15 +134,16 @@ func (k gcView) appendRequired(dst, key []byte) []byte {
 		}
 		dst = appendBytes(binary.AppendUvarint(dst, uint64(v.ts)), k.record(i))
 		if w, err := mvcc.PeekWrite(k.record(i)); err == nil && w.NeedsDefault() {
-			withValue(w.StartTS)
+			appendValueHash(w.StartTS)
 		}
 	}
 	if len(k.lock) > 0 {
-		dst = appendBytes(append(dst, 0), k.lock)
+		const lockMarker = 0 // in the place of a version's timestamp
+		dst = appendBytes(append(dst, lockMarker), k.lock)
 		locks, _, _ := mvcc.ParseLocks(k.lock)
 		for _, l := range locks {
 			if l.NeedsDefault() {
-				withValue(l.StartTS)
+				appendValueHash(l.StartTS)
 			}
 		}
 	}
@@ -134,7 +153,8 @@ func (k gcView) appendRequired(dst, key []byte) []byte {
 	return appendBytes(dst, key)
 }
 
-// hasGarbage tells whether a key has a Put or a Delete that is not required.
+// hasGarbage tells whether a key has a Put or a Delete that is not required. A Put whose long
+// value is missing or unreadable does not count.
 func (k gcView) hasGarbage() bool {
 	for i := range k.versions {
 		if !k.isRequired(i) && k.commitText(i) != abstains {

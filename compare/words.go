@@ -3,7 +3,6 @@ package compare
 import (
 	"bytes"
 	"fmt"
-	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
@@ -100,8 +99,12 @@ func (k *keyRecords) isCoveredBy(o *keyRecords) bool {
 		return true
 	}
 	// o lags if its newest record, or its newest Put or Delete, is older than that of k.
-	if len(k.versions) > 0 && (len(o.versions) == 0 || o.versions[0].ts < k.versions[0].ts) ||
-		k.tsOf(k.findNewest(mvcc.MaxTS)) > o.tsOf(o.findNewest(mvcc.MaxTS)) {
+	if len(k.versions) > 0 {
+		if len(o.versions) == 0 || o.versions[0].ts < k.versions[0].ts {
+			return false
+		}
+	}
+	if k.tsOf(k.findNewest(mvcc.MaxTS)) > o.tsOf(o.findNewest(mvcc.MaxTS)) {
 		return false
 	}
 	if len(k.lock) == 0 || bytes.Equal(k.lock, o.lock) {
@@ -109,17 +112,29 @@ func (k *keyRecords) isCoveredBy(o *keyRecords) bool {
 	}
 	// o lacks the lock. It must have a commit or rollback record of each transaction in that lock.
 	locks, _, err := mvcc.ParseLocks(k.lock)
-	return err == nil && !slices.ContainsFunc(locks, func(l mvcc.Lock) bool {
-		for i := range o.versions {
-			if w, err := mvcc.PeekWrite(o.record(i)); err == nil && w.StartTS == l.StartTS {
-				return false
-			}
+	if err != nil {
+		return false
+	}
+	for _, l := range locks {
+		if !o.hasWriteOf(l.StartTS) {
+			return false
 		}
-		return true
-	})
+	}
+	return true
 }
 
-// valueText returns the hash of a long value.
+// hasWriteOf tells whether the key has a commit or rollback record of a transaction.
+func (k *keyRecords) hasWriteOf(start mvcc.TS) bool {
+	for i := range k.versions {
+		if w, err := mvcc.PeekWrite(k.record(i)); err == nil && w.StartTS == start {
+			return true
+		}
+	}
+	return false
+}
+
+// valueText returns the hash of a long value, or says that the value is missing or unreadable. The
+// zero hash stands for an unreadable value.
 func (k *keyRecords) valueText(start mvcc.TS) string {
 	if sum, found := k.value(start); found {
 		if sum == (hash{}) {
@@ -134,7 +149,10 @@ func (k *keyRecords) valueText(start mvcc.TS) string {
 // set flags in the record later.
 func (k *keyRecords) headText(i int) string {
 	w, err := mvcc.ParseWrite(k.record(i))
-	if err != nil || w.Type != mvcc.WritePut && w.Type != mvcc.WriteDelete {
+	if err != nil {
+		return abstains
+	}
+	if w.Type != mvcc.WritePut && w.Type != mvcc.WriteDelete {
 		return abstains
 	}
 	return fmt.Sprintf("%c %d %v %s", w.Type, w.StartTS, w.HasShortValue, w.ShortValue)
@@ -144,7 +162,10 @@ func (k *keyRecords) headText(i int) string {
 // a replica without the value abstains.
 func (k *keyRecords) commitText(i int) string {
 	s := k.headText(i)
-	if w, err := mvcc.PeekWrite(k.record(i)); s != abstains && err == nil && w.NeedsDefault() {
+	if s == abstains {
+		return abstains
+	}
+	if w, err := mvcc.PeekWrite(k.record(i)); err == nil && w.NeedsDefault() {
 		sum, found := k.value(w.StartTS)
 		if !found || sum == (hash{}) {
 			return abstains
@@ -161,8 +182,11 @@ func (k *keyRecords) lockText() string {
 	}
 	b := bytes.NewBuffer(bytes.Clone(k.lock))
 	locks, _, err := mvcc.ParseLocks(k.lock)
+	if err != nil {
+		return b.String()
+	}
 	for _, l := range locks {
-		if err == nil && l.NeedsDefault() {
+		if l.NeedsDefault() {
 			b.WriteString(k.valueText(l.StartTS))
 		}
 	}
