@@ -60,12 +60,13 @@ func Cluster(ctx context.Context, c *cluster.Cluster, o compare.Options) (_ *Res
 		snapshot := c.Avoiding(wrong).Unresolved()
 		snapshot.T = at
 		catalog, err := (&export.Cluster{Snapshot: snapshot}).Catalog(ctx)
-		if catalog != nil {
-			return catalog, nil
-		} else if errors.Is(err, base.ErrCorrupt) {
+		if errors.Is(err, base.ErrCorrupt) {
 			return nil, nil
 		}
-		return nil, err
+		if err != nil || catalog == nil {
+			return nil, err
+		}
+		return catalog, nil
 	}
 	if r.Replicas, err = compare.Run(ctx, c, o); err != nil {
 		return nil, err
@@ -98,7 +99,7 @@ func Cluster(ctx context.Context, c *cluster.Cluster, o compare.Options) (_ *Res
 	return r, nil
 }
 
-// hasDuplicateStore tells whether a store is given twice.
+// hasDuplicateStore tells whether a store is given twice. members are sorted by store id.
 func hasDuplicateStore(members []*cluster.Member) bool {
 	for i, m := range members {
 		if i > 0 && members[i-1].StoreID == m.StoreID {
@@ -155,7 +156,8 @@ func (r *Result) Regions() []problem.Problem {
 			StoreID: m.StoreID}, regions, unapplied)
 		stores, out = append(stores, s), append(out, s.Problems...)
 	}
-	return append(out, check.CheckTogether(stores, 0).Problems...)
+	const failedStores = 0
+	return append(out, check.CheckTogether(stores, failedStores).Problems...)
 }
 
 // Coverage says how many regions with several replicas an examination has compared.

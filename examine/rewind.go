@@ -49,13 +49,17 @@ func findPartialRewind(members []*cluster.Member, compared *compare.Result) *pro
 	for _, m := range suspects {
 		// m.Newest is the newest commit of the store.
 		endsInPeriod := m.Newest <= last.Until
-		if slices.ContainsFunc(compared.Regions, func(g compare.Region) bool {
-			missedRewind := g.Verdict == compare.Differs && (endsInPeriod || noWriteSince) ||
-				g.Unread && endsInPeriod
-			return missedRewind &&
-				keepsReplica(g, m.StoreID) &&
-				slices.ContainsFunc(p.Stores, func(id uint64) bool { return keepsReplica(g, id) })
-		}) {
+		showsMissedRewind := func(g compare.Region) bool {
+			differs := g.Verdict == compare.Differs
+			firstCase := endsInPeriod && (differs || g.Unread)
+			secondCase := noWriteSince && differs
+			if !firstCase && !secondCase {
+				return false
+			}
+			hasReplica := func(store uint64) bool { return keepsReplica(g, store) }
+			return hasReplica(m.StoreID) && slices.ContainsFunc(p.Stores, hasReplica)
+		}
+		if slices.ContainsFunc(compared.Regions, showsMissedRewind) {
 			p.Others = append(p.Others, m.StoreID)
 		}
 	}
