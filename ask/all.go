@@ -11,7 +11,9 @@ import (
 // answers, and the bytes in out, have the order of the stores.
 func (q Question[A, R]) All(ctx context.Context, stores []Store, arg A, out io.Writer) ([]R,
 	error) {
-	all, turns := make([]R, len(stores)), make([]chan struct{}, len(stores)+1)
+	all := make([]R, len(stores))
+	// turns[i] is closed when store i may write to out.
+	turns := make([]chan struct{}, len(stores)+1)
 	for i := range turns {
 		turns[i] = make(chan struct{})
 	}
@@ -21,10 +23,12 @@ func (q Question[A, R]) All(ctx context.Context, stores []Store, arg A, out io.W
 		if all[i], err = q.To(ctx, s, arg, w); err != nil {
 			return err
 		}
-		if err = w.wait(); err == nil {
-			close(turns[i+1])
+		// A store without output has not waited for its turn yet.
+		if err := w.wait(); err != nil {
+			return err
 		}
-		return err
+		close(turns[i+1])
+		return nil
 	})
 	if err != nil {
 		return nil, err

@@ -1,7 +1,6 @@
 package ask
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,7 +18,8 @@ const InTurn = 1
 // this machine take turns. Each other store has a process with its share of its host's memory.
 const HereInTurn = -1
 
-// ErrUnanswered is the error of a store that is not here, and whose files lack the answer.
+// ErrUnanswered is the error of a store that answers through files (Recorded), if these lack the
+// answer.
 var ErrUnanswered = errors.New("a store has yet to answer")
 
 // Each runs one step on all stores: on all hosts at once, and on at most perHost stores of a host
@@ -46,13 +46,15 @@ func Each[S Store](ctx context.Context, stores []S, perHost int,
 		for range atOnce {
 			workers.Go(func() error {
 				for i := range queue {
-					if ctx := f.begin(ctx, i); ctx != nil {
-						// A panic, too, must cancel the steps that wait for this one.
-						err := base.Catch(func() error { return step(ctx, i, stores[i]) })
-						f.end(i, base.InStore(stores[i].Dir(), err))
-						if p, ok := err.(*base.Panic); ok {
-							panic(p)
-						}
+					ctx := f.begin(ctx, i)
+					if ctx == nil {
+						continue
+					}
+					// A panic, too, must cancel the steps that wait for this one.
+					err := base.Catch(func() error { return step(ctx, i, stores[i]) })
+					f.end(i, base.InStore(stores[i].Dir(), err))
+					if p, ok := err.(*base.Panic); ok {
+						panic(p)
 					}
 				}
 				return nil
@@ -124,7 +126,9 @@ func (f *fanOut) end(i int, err error) {
 	}
 	// Cancel the running steps whose results no longer count.
 	for k, s := range f.steps {
-		if err != nil && (k > i || f.unreachable != nil) && s.cancel != nil && !s.done {
+		running := s.cancel != nil && !s.done
+		affected := k > i || f.unreachable != nil
+		if err != nil && running && affected {
 			s.cancel()
 		}
 	}
@@ -140,10 +144,13 @@ func (f *fanOut) end(i int, err error) {
 // err returns the error of Each. An unreachable host comes first, then the first failure in the
 // order of the stores, then ErrUnanswered.
 func (f *fanOut) err() error {
+	if f.unreachable != nil {
+		return f.unreachable
+	}
 	for _, s := range f.steps {
-		if f.unreachable == nil && s.err != nil {
+		if s.err != nil {
 			return s.err
 		}
 	}
-	return cmp.Or(f.unreachable, f.unanswered)
+	return f.unanswered
 }

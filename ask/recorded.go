@@ -7,8 +7,8 @@ import (
 	"fmt"
 )
 
-// Recorded is a Store that is not here. People carry questions to it, and bring back what
-// Local.Answer has returned.
+// Recorded is a Store that this process cannot reach. The operator carries the questions to its
+// host in a file, and brings back the results of Local.Answer.
 type Recorded struct {
 	Name string
 	// Implied are the answers that follow from other files of the store.
@@ -24,7 +24,8 @@ type Reply struct {
 	do   func(Call) error
 }
 
-// Reply returns a Reply. If f returns ErrUnanswered, Recorded.Find has its turn.
+// Reply returns a Reply that answers q with f. If f returns ErrUnanswered, Recorded.Ask looks
+// further.
 func (q Question[A, R]) Reply(f func(A) (R, error)) Reply {
 	return Reply{q.name, func(c Call) (err error) {
 		*c.Answer.(*R), err = f(c.Arg.(A))
@@ -41,7 +42,7 @@ func (r *Recorded) Dir() string { return r.Name }
 // Host implements Store.
 func (r *Recorded) Host() string { return "" }
 
-// Ask implements Store.
+// Ask implements Store. It tries Implied first, and then Find.
 func (r *Recorded) Ask(_ context.Context, c Call) error {
 	for _, reply := range r.Implied {
 		if reply.name == c.Name {
@@ -54,6 +55,7 @@ func (r *Recorded) Ask(_ context.Context, c Call) error {
 	if err != nil {
 		return err
 	}
+	// For a question with output, the recorded answer is the list of its output lines.
 	var lines []json.RawMessage
 	into := c.Answer
 	if questions[c.Name].hasOutput {

@@ -77,22 +77,24 @@ func (f remoteStore) Ask(ctx context.Context, c Call) error {
 		return err
 	}
 	defer in.Close()
-	answer, err := f.receive(ctx, c, &endRecorder{Reader: in}, cancel)
+	// A question can return both an answer and an error. So decode the answer even after an error.
+	// That error takes precedence over any fault of the answer.
+	answer, callErr := f.receive(ctx, c, &endRecorder{Reader: in}, cancel)
 	if answer == nil {
-		return cmp.Or(err, f.malformedError(c, errors.New("it is empty")))
+		return cmp.Or(callErr, f.malformedError(c, errors.New("it is empty")))
 	}
-	if bad := json.Unmarshal(answer, c.Answer); bad != nil {
-		return cmp.Or(err, f.malformedError(c, bad))
+	if err := json.Unmarshal(answer, c.Answer); err != nil {
+		return cmp.Or(callErr, f.malformedError(c, err))
 	}
 	if hasNilInList(reflect.ValueOf(c.Answer)) {
 		reflect.ValueOf(c.Answer).Elem().SetZero()
-		return cmp.Or(err, f.malformedError(c, errors.New("a list has a null")))
+		return cmp.Or(callErr, f.malformedError(c, errors.New("a list has a null")))
 	}
-	if err == nil && !c.fits() {
+	if callErr == nil && !c.fits() {
 		return f.malformedError(c, errors.New("it does not fit the question"))
 	}
 	f.locate(c.Answer)
-	return err
+	return callErr
 }
 
 // hasNilInList tells whether a list in v has a nil pointer. No answer of this program has one.
@@ -111,7 +113,8 @@ func hasNilInList(v reflect.Value) bool {
 			return false
 		}
 		for _, e := range v.Seq2() {
-			if e.Kind() == reflect.Pointer && e.IsNil() || hasNilInList(e) {
+			isNil := e.Kind() == reflect.Pointer && e.IsNil()
+			if isNil || hasNilInList(e) {
 				return true
 			}
 		}
@@ -152,14 +155,16 @@ func (f remoteStore) receive(ctx context.Context, c Call, in *endRecorder,
 	frames := bufio.NewReader(flate.NewReader(in))
 	var writeErr, readErr error
 	var frame []byte
-	for size := int64(0); readErr == nil; {
+	size := int64(0)
+	for {
 		var kind byte
 		if kind, frame, readErr = readFrame(frames, frame); readErr != nil {
 			break
 		}
 		// Each frame counts against MaxAnswer, with its 3 bytes of header. The exception is the
 		// output of an unlimited question, as long as it can be written.
-		if kind != frameOutput || !c.unlimited || writeErr != nil {
+		exempt := kind == frameOutput && c.unlimited && writeErr == nil
+		if !exempt {
 			size += int64(len(frame)) + 3
 		}
 		switch {
@@ -232,8 +237,9 @@ func encodeArg(arg any) ([]byte, error) {
 	var b bytes.Buffer
 	w := deflater(&b)
 	defer deflaters.Put(w)
-	err := cmp.Or(json.NewEncoder(w).Encode(arg), w.Close())
-	return b.Bytes(), err
+	encodeErr := json.NewEncoder(w).Encode(arg)
+	closeErr := w.Close()
+	return b.Bytes(), cmp.Or(encodeErr, closeErr)
 }
 
 // JSON deflates to about a tenth. Unlike zstd, the format needs little memory for each of many

@@ -29,12 +29,15 @@ func Serve(s *remote.Server, pipes io.ReadWriteCloser, at func() *Local) {
 		if err != nil {
 			return fmt.Errorf("read the argument of %s: %w", name, err)
 		}
-		// The store may keep the context. So only a call that still runs is cancelled.
+		// The store may use ctx after the call has returned. So ctx ends with the call's context
+		// only while this function runs.
 		ctx, cancel := context.WithCancel(s.Context())
-		defer context.AfterFunc(call, cancel)()
+		detach := context.AfterFunc(call, cancel)
+		defer detach()
 		r := &response{out: out, w: deflater(out)}
 		answer, err := q.do(WithSay(ctx, r.say), at(), arg, output{r, ctx})
-		return cmp.Or(err, r.end(answer))
+		sendErr := r.end(answer) // a question can return both an answer and an error
+		return cmp.Or(err, sendErr)
 	})
 }
 
@@ -48,17 +51,18 @@ type response struct {
 }
 
 // write sends p as frames of one kind. It flushes a message, so that the operator sees it at once.
-func (r *response) write(kind byte, p []byte) (err error) {
+func (r *response) write(kind byte, p []byte) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.w == nil {
 		return io.ErrClosedPipe
 	}
 	for frame := range slices.Chunk(p, maxFrame) {
-		if _, err = r.w.Write([]byte{kind, byte(len(frame) >> 8), byte(len(frame))}); err == nil {
-			_, err = r.w.Write(frame)
+		header := []byte{kind, byte(len(frame) >> 8), byte(len(frame))}
+		if _, err := r.w.Write(header); err != nil {
+			return err
 		}
-		if err != nil {
+		if _, err := r.w.Write(frame); err != nil {
 			return err
 		}
 	}
@@ -73,16 +77,17 @@ func (r *response) say(format string, args ...any) {
 	_ = r.write(frameMessage, fmt.Appendf(nil, format, args...))
 }
 
-// end sends the answer, and closes the deflated stream.
+// end sends the answer, and closes the deflated stream even if that fails.
 func (r *response) end(answer any) error {
-	b, err := json.Marshal(answer)
-	err = cmp.Or(err, r.write(frameAnswer, b))
+	b, encodeErr := json.Marshal(answer)
+	writeErr := r.write(frameAnswer, b)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	defer deflaters.Put(r.w)
 	w := r.w
 	r.w = nil
-	return cmp.Or(err, w.Close())
+	closeErr := w.Close()
+	return cmp.Or(encodeErr, writeErr, closeErr)
 }
 
 // output is the writer of a question. It fails when the call is cancelled.
