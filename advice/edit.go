@@ -90,9 +90,13 @@ func (t Text) MapDirs(to func(dir string) string) Text {
 func (t Text) In(dir string, commands ...string) Text {
 	out := slices.Clone(t)
 	for i, p := range out {
-		if n := len(p.Command) - 1; n > 0 && p.Command[n] == (Arg{Text: "DIR"}) &&
-			(commands == nil || slices.Contains(commands, p.Command[0].Text)) {
-			out[i].Command = append(slices.Clone(p.Command[:n]), Arg{dir, Dir})
+		last := len(p.Command) - 1
+		endsWithPlaceholder := last > 0 && p.Command[last] == Arg{Text: "DIR"}
+		if !endsWithPlaceholder {
+			continue
+		}
+		if name := p.Command[0].Text; commands == nil || slices.Contains(commands, name) {
+			out[i].Command = append(slices.Clone(p.Command[:last]), Arg{dir, Dir})
 		}
 	}
 	return out
@@ -125,7 +129,8 @@ func (t Text) InCluster(stores, pds []string) Text {
 	return out
 }
 
-// WithFlagsAsWords returns the text for a reader who will add its flags to a later command.
+// WithFlagsAsWords returns the text with its Flags turned into plain words. Use it if the flags
+// are meant for a later command, and not for the running one.
 func (t Text) WithFlagsAsWords() Text {
 	var b Builder
 	for _, p := range t {

@@ -10,8 +10,9 @@ import (
 // shellSafe has the characters that need no quotes in a shell.
 const shellSafe = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./:,=@%+"
 
-// Quote returns a word as every POSIX shell reads it. The result is safe to print on a terminal:
-// printf makes the control characters, because dash does not know $'…'.
+// Quote quotes a word so that every POSIX shell reads it unchanged. A word with control characters
+// or invalid UTF-8 becomes "$(printf '…')" with octal escapes, which is safe to print on a
+// terminal. The shorter form $'…' would not work in dash.
 func Quote(word string) string {
 	if word != "" && strings.Trim(word, shellSafe) == "" {
 		return word
@@ -19,12 +20,14 @@ func Quote(word string) string {
 	if utf8.ValidString(word) && !strings.ContainsFunc(word, IsControl) {
 		return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 	}
-	// A shell drops the newlines at the end of a command's output.
+	// A shell drops the newlines at the end of printf's output. So they follow it in plain quotes.
 	head := strings.TrimRight(word, "\n")
 	var b strings.Builder
 	for i, c := range []byte(head) {
 		// printf would take % for a verb, and a leading - for an option.
-		if c == '%' || c == '-' && i == 0 || strings.IndexByte(shellSafe+" ", c) < 0 {
+		looksLikeOption := i == 0 && c == '-'
+		safe := strings.IndexByte(shellSafe+" ", c) >= 0
+		if c == '%' || looksLikeOption || !safe {
 			fmt.Fprintf(&b, `\%03o`, c)
 		} else {
 			b.WriteByte(c)
