@@ -27,11 +27,17 @@ func (r Request) URLPath() string {
 // Before tells whether a release such as "6.1.7" is older than major.minor. An unknown release is
 // not.
 func Before(release string, major, minor int) bool {
-	a, rest, _ := strings.Cut(strings.TrimPrefix(release, "v"), ".")
-	b, _, _ := strings.Cut(rest, ".")
-	x, okX := parseNumber(a)
-	y, okY := parseNumber(b)
-	return okX && okY && (x < major || x == major && y < minor)
+	majorText, rest, _ := strings.Cut(strings.TrimPrefix(release, "v"), ".")
+	minorText, _, _ := strings.Cut(rest, ".")
+	itsMajor, majorOK := parseNumber(majorText)
+	itsMinor, minorOK := parseNumber(minorText)
+	if !majorOK || !minorOK {
+		return false
+	}
+	if itsMajor != major {
+		return itsMajor < major
+	}
+	return itsMinor < minor
 }
 
 func parseNumber(s string) (n int, ok bool) {

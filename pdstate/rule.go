@@ -49,16 +49,18 @@ func (c LabelConstraint) matches(labels map[string]string) bool {
 // exclusive label unless the rule names that label.
 func (r Rule) Matches(s Store) bool {
 	for key := range s.Labels {
-		if (strings.HasPrefix(key, "$") || key == engineLabel || key == "exclusive") &&
-			!slices.ContainsFunc(r.LabelConstraints, func(c LabelConstraint) bool {
-				return c.Key == key
-			}) {
+		exclusive := strings.HasPrefix(key, "$") || key == engineLabel || key == "exclusive"
+		namesLabel := func(c LabelConstraint) bool { return c.Key == key }
+		if exclusive && !slices.ContainsFunc(r.LabelConstraints, namesLabel) {
 			return false
 		}
 	}
-	return !slices.ContainsFunc(r.LabelConstraints, func(c LabelConstraint) bool {
-		return !c.matches(s.Labels)
-	})
+	for _, c := range r.LabelConstraints {
+		if !c.matches(s.Labels) {
+			return false
+		}
+	}
+	return true
 }
 
 // Leads tells whether a replica of the rule can become the leader.

@@ -24,7 +24,7 @@ type RuleSet struct {
 	MaxReplicas int
 }
 
-// BadRange is a key range whose rules PD refuses. Then no member becomes the leader.
+// BadRange is a key range whose rules PD refuses. Then no member of PD becomes the leader.
 type BadRange struct {
 	Start, End string // lower-case hex; End "": the end of the key space
 	Why        string // as in PD's log
@@ -33,18 +33,37 @@ type BadRange struct {
 
 // Loads tells whether PD keeps a rule. It deletes the others at its start.
 func (s RuleSet) Loads(r Rule) bool {
-	start, badStart := hex.DecodeString(r.StartKey)
-	end, badEnd := hex.DecodeString(r.EndKey)
-	badConstraint := func(c LabelConstraint) bool {
-		return !slices.Contains([]string{"in", "notIn", "exists", "notExists"}, c.Op) ||
-			r.IsWitness && c.Key == engineLabel && slices.Contains(c.Values, "tiflash")
+	switch {
+	case !r.hasValidRange():
+		return false
+	case r.GroupID == "" || r.ID == "" || r.Count <= 0:
+		return false
+	case !slices.Contains([]string{"leader", "voter", "follower", "learner"}, r.Role):
+		return false
+	case r.Role == "leader" && r.Count != 1:
+		return false
+	case r.IsWitness && r.Count > s.MaxReplicas/2:
+		return false
 	}
-	return badStart == nil && badEnd == nil && (len(end) == 0 || string(start) < string(end)) &&
-		r.GroupID != "" && r.ID != "" && r.Count > 0 &&
-		slices.Contains([]string{"leader", "voter", "follower", "learner"}, r.Role) &&
-		(r.Role != "leader" || r.Count == 1) && (!r.IsWitness || r.Count <= s.MaxReplicas/2) &&
-		!slices.ContainsFunc(r.LabelConstraints, badConstraint) &&
-		(len(s.Stores) == 0 || slices.ContainsFunc(s.Stores, r.Matches))
+	for _, c := range r.LabelConstraints {
+		knownOp := slices.Contains([]string{"in", "notIn", "exists", "notExists"}, c.Op)
+		witnessOnTiFlash := r.IsWitness && c.Key == engineLabel &&
+			slices.Contains(c.Values, "tiflash")
+		if !knownOp || witnessOnTiFlash {
+			return false
+		}
+	}
+	return len(s.Stores) == 0 || slices.ContainsFunc(s.Stores, r.Matches)
+}
+
+// hasValidRange tells whether both keys are hex, and the range is not empty.
+func (r Rule) hasValidRange() bool {
+	start, startErr := hex.DecodeString(r.StartKey)
+	end, endErr := hex.DecodeString(r.EndKey)
+	if startErr != nil || endErr != nil {
+		return false
+	}
+	return len(end) == 0 || string(start) < string(end)
 }
 
 // BadRanges returns the ranges that PD refuses, in key order. Like PD, it accepts a set without
@@ -86,7 +105,8 @@ func (s RuleSet) BadRanges() (out []BadRange) {
 		var applied []Rule
 		for n, i := range open {
 			r := rules[i]
-			if groups[r.GroupID].Override && (n == 0 || rules[open[n-1]].GroupID != r.GroupID) {
+			firstOfGroup := n == 0 || rules[open[n-1]].GroupID != r.GroupID
+			if firstOfGroup && groups[r.GroupID].Override {
 				applied = nil
 			} else if r.Override {
 				applied = slices.DeleteFunc(applied,
@@ -131,7 +151,9 @@ type RuleCure struct {
 func (s RuleSet) Cure(bad []BadRange) *RuleCure {
 	c := &RuleCure{Group: RuleGroup{ID: "tikv-repair", Index: 1, Override: true}}
 	for _, g := range s.Groups {
-		if g.ID != c.Group.ID && (g.ID != "tiflash" || g.Override) {
+		// The new group must come after each group that it is to hide.
+		mayComeLater := g.ID == "tiflash" && !g.Override
+		if g.ID != c.Group.ID && !mayComeLater {
 			c.Group.Index = max(c.Group.Index, g.Index+1)
 		}
 	}
