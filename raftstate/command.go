@@ -258,4 +258,7 @@ func cfName(s string) string {
 
 // OfFlashback tells whether a flashback has proposed the command. During a flashback, TiKV executes
 // no other write command.
-func (c Command) OfFlashback() bool { return c.Header.Flags&(1<<3) != 0 }
+func (c Command) OfFlashback() bool {
+	const flashbackFlag = 1 << 3
+	return c.Header.Flags&flashbackFlag != 0
+}

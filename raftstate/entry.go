@@ -42,10 +42,21 @@ type Entry struct {
 	Raw     []byte    `json:"-"` // to write an entry again, copy these bytes
 }
 
+// The numbers of the fields of Entry.
+const (
+	fieldEntryType    = 1
+	fieldEntryTerm    = 2
+	fieldEntryIndex   = 3
+	fieldEntryData    = 4
+	fieldEntryContext = 6 // the last known one
+)
+
 // EmptyEntry returns the bytes of an entry without a command. Each new leader writes such an entry.
 func EmptyEntry(index, term uint64) []byte {
-	b := protowire.AppendVarint(protowire.AppendTag(nil, 2, protowire.VarintType), term)
-	return protowire.AppendVarint(protowire.AppendTag(b, 3, protowire.VarintType), index)
+	b := protowire.AppendTag(nil, fieldEntryTerm, protowire.VarintType)
+	b = protowire.AppendVarint(b, term)
+	b = protowire.AppendTag(b, fieldEntryIndex, protowire.VarintType)
+	return protowire.AppendVarint(b, index)
 }
 
 // ParseEntry decodes an entry without copying: Data, Context and Raw are parts of b. Errors are of
@@ -54,37 +65,36 @@ func ParseEntry(b []byte) (Entry, error) {
 	e := Entry{Raw: b}
 	rest := b
 	for len(rest) > 0 {
-		// n is the number of the field: see the table at Entry. Fields above 6 are unknown, and
-		// skipped.
 		n, t, tag := protowire.ConsumeTag(rest)
 		if tag < 0 {
 			return Entry{}, &DecodeError{What: "Entry", Err: protowire.ParseError(tag)}
 		}
 		rest = rest[tag:]
+		known := n <= fieldEntryContext // other fields are skipped
 		var size int
 		switch {
 		case t == protowire.VarintType:
 			var v uint64
 			v, size = protowire.ConsumeVarint(rest)
 			switch n {
-			case 1:
+			case fieldEntryType:
 				e.Type = EntryType(int32(v))
-			case 2:
+			case fieldEntryTerm:
 				e.Term = v
-			case 3:
+			case fieldEntryIndex:
 				e.Index = v
 			}
 		case t == protowire.BytesType:
 			var v []byte
 			v, size = protowire.ConsumeBytes(rest)
 			switch n {
-			case 4:
+			case fieldEntryData:
 				e.Data = v
-			case 6:
+			case fieldEntryContext:
 				e.Context = v
 			}
 		default:
-			if n <= 6 {
+			if known {
 				return Entry{}, corruptf("Entry", "field %d has wire type %d", n, t)
 			}
 			size = protowire.ConsumeFieldValue(n, t, rest)
@@ -92,7 +102,9 @@ func ParseEntry(b []byte) (Entry, error) {
 		if size < 0 {
 			return Entry{}, &DecodeError{What: "Entry", Err: protowire.ParseError(size)}
 		}
-		if wantsBytes := n == 4 || n == 6; n <= 6 && wantsBytes != (t == protowire.BytesType) {
+		wantsBytes := n == fieldEntryData || n == fieldEntryContext
+		hasBytes := t == protowire.BytesType
+		if known && wantsBytes != hasBytes {
 			return Entry{}, corruptf("Entry", "field %d has wire type %d", n, t)
 		}
 		rest = rest[size:]

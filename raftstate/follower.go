@@ -53,6 +53,7 @@ func (o Outcome) Changes() bool {
 	if o.Admin == nil {
 		return o.Kind == CommandConfChange
 	}
+	// Exactly the admin commands that check the epoch change the region.
 	return o.Applied() && o.Admin.Type.Checks() != EpochCheck{}
 }
 
@@ -95,33 +96,52 @@ func (f *Follower) Next(e Entry) (Outcome, error) {
 
 // Apply is Next for a command that is decoded already. The caller must call Miss at a hole.
 func (f *Follower) Apply(c Command) Outcome {
-	now, h := &f.Region.Epoch, c.Header.Epoch
+	epoch, header := &f.Region.Epoch, c.Header.Epoch
 	if f.exact {
-		f.proven = *now
+		f.proven = *epoch
 	}
-	// A newer header or an unexpected flashback shows that a missing entry has changed the region.
-	// TiKV may then have refused a command that counted as applied. So the guessed version returns
-	// to the highest proven one.
-	newer := h.ConfVer > f.proven.ConfVer || h.Version > f.proven.Version
-	flashback := !f.knowsFlashback && (c.OfFlashback() || c.Admin.switchesFlashback())
-	if newer && f.TrustHeaders || !f.exact && (newer || flashback) {
+	// If a missing entry has changed the region, TiKV may have refused a command that counted as
+	// applied. So the guessed version returns to the highest proven one.
+	if f.showsMissedChange(&c) {
 		f.Miss()
-		f.proven.ConfVer, f.proven.Version = max(f.proven.ConfVer, h.ConfVer),
-			max(f.proven.Version, h.Version)
-		*now = Epoch{ConfVer: max(now.ConfVer, h.ConfVer), Version: f.proven.Version}
+		f.proven.ConfVer = max(f.proven.ConfVer, header.ConfVer)
+		f.proven.Version = max(f.proven.Version, header.Version)
+		*epoch = Epoch{ConfVer: max(epoch.ConfVer, header.ConfVer), Version: f.proven.Version}
 	}
-	o := Outcome{Command: c, Refusal: f.Region.refuses(c, f.knowsFlashback, f.exact), region: *now}
+	refusal := f.Region.refuses(c, f.knowsFlashback, f.exact)
+	o := Outcome{Command: c, Refusal: refusal, region: *epoch}
 	// Unless f is exact, the peers and the range are unknown. The end of a joint state and a split
 	// need them, so they only raise the epoch.
 	switch a := c.Admin; {
 	case !o.Changes():
-	case !f.exact && (a == nil || a.Type == AdminChangePeerV2 && len(a.Changes) == 0):
-		now.ConfVer++ // at least one peer leaves the joint state
+	case !f.exact && leavesJointState(a):
+		epoch.ConfVer++ // at least one peer leaves the joint state
 	case !f.exact && len(a.Splits) > 0:
-		now.Version += uint64(len(a.Splits))
+		epoch.Version += uint64(len(a.Splits))
 	default:
 		f.Region, f.State, o.Children = f.Region.After(f.State, a)
 		f.knowsFlashback = f.knowsFlashback || a.switchesFlashback()
 	}
 	return o
+}
+
+// showsMissedChange tells whether a command shows that a missing entry may have changed the region:
+// by a newer epoch in its header, or by an unexpected flashback.
+func (f *Follower) showsMissedChange(c *Command) bool {
+	header := c.Header.Epoch
+	newer := header.ConfVer > f.proven.ConfVer || header.Version > f.proven.Version
+	if f.exact {
+		return newer && f.TrustHeaders
+	}
+	aboutFlashback := c.OfFlashback() || c.Admin.switchesFlashback()
+	unexpectedFlashback := aboutFlashback && !f.knowsFlashback
+	return newer || unexpectedFlashback
+}
+
+// leavesJointState tells whether a command that changes the region ends a joint state.
+func leavesJointState(a *Admin) bool {
+	if a == nil {
+		return true // raft has proposed the change by itself
+	}
+	return a.Type == AdminChangePeerV2 && len(a.Changes) == 0
 }

@@ -133,18 +133,19 @@ func ParseLocalKey(key []byte) (kind KeyKind, region, index uint64, ok bool) {
 		return KeyUnknown, 0, 0, false
 	}
 	region = binary.BigEndian.Uint64(key[2:])
-	long := len(key) == 19
+	prefix, suffix, hasIndex := key[1], key[10], len(key) == 19
 	switch {
-	case key[1] == regionMetaPrefix && key[10] == suffixRegionState && !long:
+	case prefix == regionMetaPrefix && suffix == suffixRegionState && !hasIndex:
 		return KeyRegionState, region, 0, true
-	case key[1] != regionRaftPrefix:
-	case key[10] == suffixRaftLog && long:
+	case prefix != regionRaftPrefix:
+		return KeyUnknown, 0, 0, false
+	case suffix == suffixRaftLog && hasIndex:
 		return KeyRaftLog, region, binary.BigEndian.Uint64(key[11:]), true
-	case key[10] == suffixRaftState && !long:
+	case suffix == suffixRaftState && !hasIndex:
 		return KeyRaftState, region, 0, true
-	case key[10] == suffixApplyState && !long:
+	case suffix == suffixApplyState && !hasIndex:
 		return KeyApplyState, region, 0, true
-	case key[10] == suffixSnapshotState && !long:
+	case suffix == suffixSnapshotState && !hasIndex:
 		return KeySnapshotRaftState, region, 0, true
 	}
 	return KeyUnknown, 0, 0, false

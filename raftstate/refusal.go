@@ -38,7 +38,10 @@ func (r Refusal) String() string {
 // after the other, use a Follower.
 //
 // Source: tikv/tikv v8.5.7 components/raftstore/src/store/fsm/apply.rs (exec_raft_cmd).
-func (r Region) Refuses(c Command) Refusal { return r.refuses(c, true, true) }
+func (r Region) Refuses(c Command) Refusal {
+	const knowsFlashback, knowsShape = true, true
+	return r.refuses(c, knowsFlashback, knowsShape)
+}
 
 // refuses is Refuses for a region whose flashback state, or whose range and peers, may be unknown.
 func (r Region) refuses(c Command, knowsFlashback, knowsShape bool) Refusal {
@@ -126,7 +129,10 @@ func (r Region) hasKey(key Key) bool {
 }
 
 func (r Region) canDelete(start, end Key) bool {
-	return bytes.Equal(end, r.EndKey) || bytes.Compare(start, end) < 0 && r.hasKey(end)
+	if bytes.Equal(end, r.EndKey) {
+		return true
+	}
+	return bytes.Compare(start, end) < 0 && r.hasKey(end)
 }
 
 // canIngest tells whether the SST fits the region. Unlike other writes, it also needs the region's
@@ -163,7 +169,9 @@ func (r Region) canChange(a *Admin, c PeerChange) bool {
 		return exists && p == c.Peer && (len(a.Changes) == 1 || p.Role != Voter)
 	case !exists:
 		return true
-	case p.ID != c.Peer.ID || v2 && p.IsWitness != c.Peer.IsWitness:
+	case p.ID != c.Peer.ID:
+		return false
+	case v2 && p.IsWitness != c.Peer.IsWitness:
 		return false
 	case c.Type == "AddNode":
 		// For an existing peer, this is a promotion.

@@ -182,12 +182,12 @@ func (s RegionLocalState) WithEpoch(confVer, version uint64) []byte {
 	if len(s.Raw) == 0 {
 		return nil
 	}
-	const region, epoch = 2, 4
-	b, err := setVarint(s.Raw, []protowire.Number{region, epoch, 1}, confVer)
+	b, err := setVarint(s.Raw, []protowire.Number{fieldRegion, fieldEpoch, fieldConfVer}, confVer)
 	if err != nil {
 		return nil
 	}
-	if b, err = setVarint(b, []protowire.Number{region, epoch, 2}, version); err != nil {
+	b, err = setVarint(b, []protowire.Number{fieldRegion, fieldEpoch, fieldVersion}, version)
+	if err != nil {
 		return nil
 	}
 	return b

@@ -8,7 +8,8 @@ import (
 
 // WithState returns the record in another state; everything else stays byte for byte.
 func (s RegionLocalState) WithState(state PeerState) (RegionLocalState, error) {
-	raw, err := setFields("RegionLocalState", s.Raw, field{[]protowire.Number{1}, uint64(state)})
+	raw, err := setFields("RegionLocalState", s.Raw,
+		field{[]protowire.Number{fieldState}, uint64(state)})
 	if err != nil {
 		return RegionLocalState{}, err
 	}
@@ -28,7 +29,7 @@ func (s RegionLocalState) WithPeers(peers []Peer, epoch Epoch) (RegionLocalState
 	found := false
 	err := eachField(s.Raw, func(n protowire.Number, t protowire.Type, value []byte, _ uint64,
 		raw []byte) error {
-		if n != 2 || t != protowire.BytesType {
+		if n != fieldRegion || t != protowire.BytesType {
 			out = append(out, raw...)
 			return nil
 		}
@@ -62,13 +63,13 @@ func (s RegionLocalState) WithPeers(peers []Peer, epoch Epoch) (RegionLocalState
 
 // replacePeers puts the new list at the place of the first old peer, or at the end.
 func replacePeers(region []byte, peers []Peer) ([]byte, error) {
-	// Copy all fields but the peers (field 5). Keep the bytes of each old peer by its id (field 1).
+	// Copy all fields but the peers. Keep the bytes of each old peer by its id.
 	old := map[uint64][]byte{}
 	var out []byte
 	at := -1
 	err := eachField(region, func(n protowire.Number, t protowire.Type, value []byte, _ uint64,
 		raw []byte) error {
-		if n != 5 || t != protowire.BytesType {
+		if n != fieldPeers || t != protowire.BytesType {
 			out = append(out, raw...)
 			return nil
 		}
@@ -77,7 +78,7 @@ func replacePeers(region []byte, peers []Peer) ([]byte, error) {
 		}
 		return eachField(value, func(n protowire.Number, t protowire.Type, _ []byte, num uint64,
 			_ []byte) error {
-			if n == 1 && t == protowire.VarintType {
+			if n == fieldPeerID && t == protowire.VarintType {
 				old[num] = value
 			}
 			return nil
@@ -96,13 +97,14 @@ func replacePeers(region []byte, peers []Peer) ([]byte, error) {
 		if p.IsWitness {
 			witness = 1
 		}
-		b, err := setFields("Peer", old[p.ID], field{[]protowire.Number{1}, p.ID},
-			field{[]protowire.Number{2}, p.StoreID},
-			field{[]protowire.Number{3}, uint64(p.Role)}, field{[]protowire.Number{4}, witness})
+		b, err := setFields("Peer", old[p.ID], field{[]protowire.Number{fieldPeerID}, p.ID},
+			field{[]protowire.Number{fieldPeerStoreID}, p.StoreID},
+			field{[]protowire.Number{fieldPeerRole}, uint64(p.Role)},
+			field{[]protowire.Number{fieldPeerIsWitness}, witness})
 		if err != nil {
 			return nil, err
 		}
-		list = protowire.AppendBytes(protowire.AppendTag(list, 5, protowire.BytesType), b)
+		list = protowire.AppendBytes(protowire.AppendTag(list, fieldPeers, protowire.BytesType), b)
 	}
 	return append(out[:at:at], append(list, out[at:]...)...), nil
 }

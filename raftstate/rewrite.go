@@ -8,17 +8,6 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// The fields of metapb.Region and raft_serverpb.RegionLocalState that Rewrite sets.
-const (
-	fieldRegion           = 2 // of RegionLocalState
-	fieldMergeState       = 3
-	fieldID               = 1 // of Region
-	fieldStartKey         = 2
-	fieldEndKey           = 3
-	fieldInFlashback      = 7
-	fieldFlashbackStartTS = 8
-)
-
 // Rewrite returns the record with another state and another descriptor. Unknown fields, and fields
 // of the region and its peers that are not part of Region, stay byte for byte. merge_state is
 // removed unless keepMerge. A record without Raw is written anew: it must not exist yet.
@@ -67,21 +56,23 @@ func (s RegionLocalState) Rewrite(state PeerState, want Region, keepMerge bool) 
 	if want.IsInFlashback {
 		flashback = 1
 	}
-	out, err = setFields(what, out, field{[]protowire.Number{1}, uint64(state)},
+	out, err = setFields(what, out, field{[]protowire.Number{fieldState}, uint64(state)},
 		field{[]protowire.Number{fieldRegion, fieldInFlashback}, flashback},
 		field{[]protowire.Number{fieldRegion, fieldFlashbackStartTS}, want.FlashbackStartTS})
 	if err != nil {
 		return RegionLocalState{}, err
 	}
 	next, err := ParseRegionLocalState(out)
-	if err == nil {
-		next, err = next.WithPeers(want.Peers, want.Epoch)
+	if err != nil {
+		return RegionLocalState{}, err
 	}
+	next, err = next.WithPeers(want.Peers, want.Epoch)
 	if err != nil {
 		return RegionLocalState{}, err
 	}
 	// Verify that the new bytes decode to the wanted record.
-	if next.State != state || !next.Region.Equal(want) || !keepMerge && next.MergeState != nil {
+	unwantedMerge := !keepMerge && next.MergeState != nil
+	if next.State != state || !next.Region.Equal(want) || unwantedMerge {
 		return RegionLocalState{}, corruptf(what, "written %s %+v, read %s %+v", state, want,
 			next.State, next.Region)
 	}
@@ -95,8 +86,9 @@ func (r Region) Equal(o Region) bool {
 		r.IsInFlashback == o.IsInFlashback && r.FlashbackStartTS == o.FlashbackStartTS
 }
 
-// setBytes returns msg with length-delimited fields set, in the place of the first one of their
-// number, or in the order of numbers; an empty value removes the field, as proto3 writes it.
+// setBytes returns msg with some length-delimited fields replaced. It writes each new field once:
+// at the first field of msg with the same or a higher number, or else at the end. An empty value
+// removes the field, as in proto3.
 func setBytes(msg []byte, set map[protowire.Number][]byte) ([]byte, error) {
 	var out []byte
 	done := map[protowire.Number]bool{}

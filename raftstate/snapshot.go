@@ -81,6 +81,7 @@ func ParseSnapshotMeta(b []byte) (SnapshotMeta, error) {
 	s := SnapshotMeta{ForBalance: m.ForBalance, ForWitness: m.ForWitness, Start: m.Start,
 		DurationSec:    m.GenerateDurationSec,
 		TabletSnapPath: m.TabletSnapPath, CommitIndexHint: m.CommitIndexHint, Raw: bytes.Clone(b)}
+	// Each file is another part of the current family, snapshotCFs[at], or begins the next family.
 	at, part := -1, 0
 	for i, f := range m.CfFiles {
 		if at >= 0 && f.Cf == snapshotCFs[at] {
@@ -164,7 +165,10 @@ func ParseSnapshotName(name string) (n SnapshotName, ok bool) {
 	// The stem is gen or rev, the region, the term and the index. An SST adds its column family,
 	// and may add the number of a part.
 	parts := strings.Split(stem, "_")
-	if len(parts) < 4 || meta != (len(parts) == 4) || len(parts) > 6 {
+	const cfAt, partAt = 4, 5 // indexes in parts
+	hasCF, hasPart := len(parts) > cfAt, len(parts) > partAt
+	isSST := !meta
+	if len(parts) < cfAt || len(parts) > partAt+1 || hasCF != isSST {
 		return SnapshotName{}, false
 	}
 	n.Received = parts[0] == "rev"
@@ -174,11 +178,11 @@ func ParseSnapshotName(name string) (n SnapshotName, ok bool) {
 			return SnapshotName{}, false
 		}
 	}
-	if len(parts) > 4 {
-		n.CF = parts[4]
+	if hasCF {
+		n.CF = parts[cfAt]
 	}
-	if len(parts) > 5 {
-		part, err := strconv.ParseUint(parts[5], 10, 31)
+	if hasPart {
+		part, err := strconv.ParseUint(parts[partAt], 10, 31)
 		if err != nil || part == 0 {
 			return SnapshotName{}, false
 		}

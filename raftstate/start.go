@@ -72,12 +72,15 @@ func (c *Consequence) UnmarshalText(b []byte) error {
 // apply entries before they are in the log.
 const BeforeAppliedAhead = "up to 8.0"
 
+// allReleases is the Violation.Lines of a rule that every release of TiKV enforces.
+const allReleases = ""
+
 // Violation is one rule that a region breaks. Message contains the words that TiKV logs.
 type Violation struct {
 	Rule        Rule        `json:"rule"`
 	Region      uint64      `json:"region_id"`
 	Consequence Consequence `json:"consequence"`
-	Lines       string      `json:"lines,omitempty"` // TiKV lines that enforce the rule, if not all
+	Lines       string      `json:"lines,omitempty"` // the affected releases, if not all
 	Message     string      `json:"message"`
 }
 
@@ -117,10 +120,11 @@ func StartCheck(in StartInput) []Violation {
 	c.checkPeers()
 	if in.Raft == nil && in.Region.State != Applying && c.apply.AppliedIndex > InitLogIndex {
 		// The server assumes 5/5/5 and then stops at rule 3, 4 or 10: one cause, one violation.
-		c.add(RuleMissingRaft, StopsStart, "", "no raft state although applied_index is %d: the "+
-			"server assumes last_index %d, and \"log at recorded commit index\" or \"max(commit "+
-			"index, recorded commit index) > last index\" follows", c.apply.AppliedIndex,
-			InitLogIndex)
+		c.add(RuleMissingRaft, StopsStart, allReleases,
+			"no raft state although applied_index is %d: the "+
+				"server assumes last_index %d, and \"log at recorded commit index\" or "+
+				"\"max(commit index, recorded commit index) > last index\" follows",
+			c.apply.AppliedIndex, InitLogIndex)
 		return c.out
 	}
 	c.checkLog()
@@ -154,8 +158,8 @@ func (c *startChecker) recoverFromApplying() {
 	}
 	s := c.in.Snapshot
 	if s == nil {
-		c.add(RuleApplyingRecord, StopsStart, "", "failed to get raftstate from kv engine, when "+
-			"recover from applying state")
+		c.add(RuleApplyingRecord, StopsStart, allReleases,
+			"failed to get raftstate from kv engine, when recover from applying state")
 		return
 	}
 	if c.in.Raft == nil || s.HardState.Commit > c.in.Raft.HardState.Commit {
@@ -168,23 +172,26 @@ func (c *startChecker) recoverFromApplying() {
 func (c *startChecker) checkPeers() {
 	r := c.in.Region.Region
 	if p, ok := r.PeerOn(c.in.StoreID); !ok {
-		c.add(RuleOwnPeer, StopsStart, "", "find no peer for store %d in region %d", c.in.StoreID,
-			r.ID)
+		c.add(RuleOwnPeer, StopsStart, allReleases, "find no peer for store %d in region %d",
+			c.in.StoreID, r.ID)
 	} else if p.ID == 0 {
-		c.add(RuleOwnPeerID, StopsStart, "", "invalid peer id of store %d in region %d",
+		c.add(RuleOwnPeerID, StopsStart, allReleases, "invalid peer id of store %d in region %d",
 			c.in.StoreID, r.ID)
 	}
 	cs, joint := confState(r)
-	if len(r.Peers) > 0 && (joint || !isSimpleConfig(r.Peers, cs)) {
-		tr := tracker.MakeProgressTracker(1, 0)
+	surelyValid := !joint && isSimpleConfig(r.Peers, cs)
+	if len(r.Peers) > 0 && !surelyValid {
+		const maxInflight, maxInflightBytes = 1, 0 // they do not matter here
+		tr := tracker.MakeProgressTracker(maxInflight, maxInflightBytes)
 		if _, _, err := confchange.Restore(confchange.Changer{Tracker: tr,
 			LastIndex: c.raft.LastIndex}, cs); err != nil {
-			c.add(RuleConfState, StopsStart, "", "%v", err)
+			c.add(RuleConfState, StopsStart, allReleases, "%v", err)
 		}
 	}
 	if joint && len(cs.VotersOutgoing) == 0 {
-		c.add(RuleJointRoles, PanicsLater, "", "region %d has IncomingVoter but no outgoing "+
-			"voter: leaving the joint state panics (can't leave a non-joint config)", r.ID)
+		c.add(RuleJointRoles, PanicsLater, allReleases,
+			"region %d has IncomingVoter but no outgoing "+
+				"voter: leaving the joint state panics (can't leave a non-joint config)", r.ID)
 	}
 }
 
@@ -231,7 +238,7 @@ func (c *startChecker) checkLog() {
 	commit, recorded := hs.Commit, c.apply.CommitIndex
 	if commit < recorded {
 		if term, ok := c.in.EntryTerm(recorded); !ok || term != c.apply.CommitTerm {
-			c.add(RuleCommitEntry, StopsStart, "", "log at recorded commit index [%d] %d "+
+			c.add(RuleCommitEntry, StopsStart, allReleases, "log at recorded commit index [%d] %d "+
 				"doesn't exist, may lose data", c.apply.CommitTerm, recorded)
 		} else {
 			commit = recorded // the server forwards it and goes on with this value
@@ -239,24 +246,27 @@ func (c *startChecker) checkLog() {
 	}
 	inLog := c.d.Commit <= last
 	if !inLog {
-		c.add(RuleCommitInLog, StopsStart, "", "max(commit index, recorded commit index) > last "+
-			"index: %d > %d", c.d.Commit, last)
+		c.add(RuleCommitInLog, StopsStart, allReleases,
+			"max(commit index, recorded commit index) > last index: %d > %d", c.d.Commit, last)
 	}
 	if hs.Term < c.apply.CommitTerm {
-		c.add(RuleTerm, StopsStart, "", "term of raft state < commit term of apply state: %d < %d",
+		c.add(RuleTerm, StopsStart, allReleases,
+			"term of raft state < commit term of apply state: %d < %d",
 			hs.Term, c.apply.CommitTerm)
 	}
 	if last != 0 {
 		if !c.isLastTermKnown(last) {
-			c.add(RuleLastTerm, StopsStart, "", "entry at %d doesn't exist, may lose data", last)
+			c.add(RuleLastTerm, StopsStart, allReleases, "entry at %d doesn't exist, may lose data",
+				last)
 		}
 	}
-	if c.in.Raft != nil && hs == (HardState{}) && commit == 0 && c.in.Region.Region.Initialized() {
-		c.add(RuleHardState, StopsStart, "", "peer for region is initialized but local state has "+
-			"empty hard state")
+	emptyHardState := c.in.Raft != nil && hs == (HardState{}) && commit == 0
+	if emptyHardState && c.in.Region.Region.Initialized() {
+		c.add(RuleHardState, StopsStart, allReleases,
+			"peer for region is initialized but local state has empty hard state")
 	} else if inLog && commit < c.apply.TruncatedState.Index {
-		c.add(RuleCommitRange, StopsStart, "", "hs.commit %d is out of range [%d, %d]", commit,
-			c.apply.TruncatedState.Index, last)
+		c.add(RuleCommitRange, StopsStart, allReleases, "hs.commit %d is out of range [%d, %d]",
+			commit, c.apply.TruncatedState.Index, last)
 	}
 	if hs.Commit < c.apply.LastCommitIndex {
 		c.add(RuleLastCommit, StopsOldLines, "4.0",
@@ -289,7 +299,7 @@ func (c *startChecker) checkApplied() {
 			applied, c.d.Commit, c.raft.LastIndex)
 	}
 	if _, ok := c.d.TermOf(applied, c.in.EntryTerm); !ok {
-		c.add(RuleAppliedTerm, StopsStart, "",
+		c.add(RuleAppliedTerm, StopsStart, allReleases,
 			"entry at apply index %d doesn't exist, may lose data", applied)
 	}
 }

@@ -56,8 +56,9 @@ func (t *TabletRecords) Add(key string, value []byte) error {
 		return nil
 	}
 	index := binary.BigEndian.Uint64([]byte(key[len(key)-8:]))
-	switch {
-	case key[0] == 3 && len(key) == 9:
+	const regionStateKind, applyStateKind, flushedIndexKind = 3, 4, 6
+	switch kind := key[0]; {
+	case kind == regionStateKind && len(key) == 9:
 		s, err := ParseRegionLocalState(value)
 		if err != nil {
 			return err
@@ -66,7 +67,7 @@ func (t *TabletRecords) Add(key string, value []byte) error {
 		slices.SortFunc(t.States, func(a, b IndexedState) int {
 			return cmp.Compare(a.Index, b.Index)
 		})
-	case key[0] == 4 && len(key) == 9:
+	case kind == applyStateKind && len(key) == 9:
 		a, err := ParseRaftApplyState(value)
 		if err != nil {
 			return err
@@ -75,11 +76,12 @@ func (t *TabletRecords) Add(key string, value []byte) error {
 		slices.SortFunc(t.Applies, func(a, b RaftApplyState) int {
 			return cmp.Compare(a.TruncatedState.Index, b.TruncatedState.Index)
 		})
-	case key[0] == 6 && len(key) == 10:
+	case kind == flushedIndexKind && len(key) == 10:
 		if len(value) != 8 {
 			return corruptf("flushed index", "it has %d bytes", len(value))
 		}
-		t.flushed = append(t.flushed, flushedIndex{key[1], index, binary.BigEndian.Uint64(value)})
+		t.flushed = append(t.flushed,
+			flushedIndex{family: key[1], tablet: index, index: binary.BigEndian.Uint64(value)})
 	}
 	return nil
 }

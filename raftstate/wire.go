@@ -5,7 +5,7 @@ import (
 )
 
 // eachField walks the top-level fields of a message. value is the payload of a length-delimited
-// field; num the payload of a varint or fixed field; raw the entire field with its tag.
+// field; num the payload of a varint field; raw the entire field with its tag.
 func eachField(msg []byte, fn func(n protowire.Number, t protowire.Type, value []byte, num uint64,
 	raw []byte) error) error {
 	for len(msg) > 0 {
@@ -72,6 +72,7 @@ func setVarint(msg []byte, path []protowire.Number, v uint64) ([]byte, error) {
 	if err != nil || found || v == 0 {
 		return out, err
 	}
+	// The field is absent. Add it before the first field with a higher number, or at the end.
 	var field []byte
 	if len(path) == 1 {
 		field = protowire.AppendVarint(protowire.AppendTag(nil, want, protowire.VarintType), v)

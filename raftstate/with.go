@@ -28,28 +28,35 @@ func setFields(what string, raw []byte, list ...field) ([]byte, error) {
 // unknown fields and their order included; a record without Raw is written anew. The error is of
 // class ErrCorrupt: Raw and the fields of s differ.
 func (s RaftLocalState) With(h HardState, last uint64) (RaftLocalState, error) {
-	const hard, what = 1, "RaftLocalState"
+	const what = "RaftLocalState"
 	if len(s.Raw) > 0 {
-		if now, err := ParseRaftLocalState(s.Raw); err != nil {
+		stored, err := ParseRaftLocalState(s.Raw)
+		if err != nil {
 			return RaftLocalState{}, err
-		} else if now.HardState != s.HardState || now.LastIndex != s.LastIndex {
+		}
+		if stored.HardState != s.HardState || stored.LastIndex != s.LastIndex {
 			return RaftLocalState{}, corruptf(what,
-				"the bytes say %+v last %d, the fields %+v last %d", now.HardState, now.LastIndex,
-				s.HardState, s.LastIndex)
+				"the bytes say %+v last %d, the fields %+v last %d", stored.HardState,
+				stored.LastIndex, s.HardState, s.LastIndex)
 		}
 	}
-	raw, err := setFields(what, s.Raw, field{[]protowire.Number{hard, 1}, h.Term},
-		field{[]protowire.Number{hard, 2}, h.Vote},
-		field{[]protowire.Number{hard, 3}, h.Commit}, field{[]protowire.Number{2}, last})
+	raw, err := setFields(what, s.Raw,
+		field{[]protowire.Number{fieldHardState, fieldTerm}, h.Term},
+		field{[]protowire.Number{fieldHardState, fieldVote}, h.Vote},
+		field{[]protowire.Number{fieldHardState, fieldCommit}, h.Commit},
+		field{[]protowire.Number{fieldLastIndex}, last})
 	if err != nil {
 		return RaftLocalState{}, err
 	}
 	out, err := ParseRaftLocalState(raw)
-	if err == nil && (out.HardState != h || out.LastIndex != last) {
-		err = corruptf(what, "written %+v last %d, read %+v last %d", h, last, out.HardState,
+	if err != nil {
+		return out, err
+	}
+	if out.HardState != h || out.LastIndex != last {
+		return out, corruptf(what, "written %+v last %d, read %+v last %d", h, last, out.HardState,
 			out.LastIndex)
 	}
-	return out, err
+	return out, nil
 }
 
 // WithLast is With for the last index alone.
@@ -81,28 +88,34 @@ func (s RaftApplyState) with(want RaftApplyState, list ...field) (RaftApplyState
 		return fmt.Sprint(a) == fmt.Sprint(b)
 	}
 	if len(s.Raw) > 0 {
-		if now, err := ParseRaftApplyState(s.Raw); err != nil {
+		stored, err := ParseRaftApplyState(s.Raw)
+		if err != nil {
 			return RaftApplyState{}, err
-		} else if !same(now, s) {
+		}
+		if !same(stored, s) {
 			return RaftApplyState{}, corruptf(what, "the bytes and the fields differ")
 		}
 	} else {
 		// Written anew: every field counts.
-		list = []field{{[]protowire.Number{1}, want.AppliedIndex},
-			{[]protowire.Number{2, 1}, want.TruncatedState.Index},
-			{[]protowire.Number{2, 2}, want.TruncatedState.Term},
-			{[]protowire.Number{3}, want.LastCommitIndex},
-			{[]protowire.Number{4}, want.CommitIndex}, {[]protowire.Number{5}, want.CommitTerm}}
+		list = []field{{[]protowire.Number{fieldAppliedIndex}, want.AppliedIndex},
+			{[]protowire.Number{fieldTruncated, fieldTruncatedIndex}, want.TruncatedState.Index},
+			{[]protowire.Number{fieldTruncated, fieldTruncatedTerm}, want.TruncatedState.Term},
+			{[]protowire.Number{fieldLastCommitIndex}, want.LastCommitIndex},
+			{[]protowire.Number{fieldCommitIndex}, want.CommitIndex},
+			{[]protowire.Number{fieldCommitTerm}, want.CommitTerm}}
 	}
 	raw, err := setFields(what, s.Raw, list...)
 	if err != nil {
 		return RaftApplyState{}, err
 	}
 	out, err := ParseRaftApplyState(raw)
-	if err == nil && !same(out, want) {
-		err = corruptf(what, "written %v, read %v", want, out)
+	if err != nil {
+		return out, err
 	}
-	return out, err
+	if !same(out, want) {
+		return out, corruptf(what, "written %v, read %v", want, out)
+	}
+	return out, nil
 }
 
 // WithTruncated returns the record with another truncated_state; every other byte of Raw stays. A
@@ -111,8 +124,8 @@ func (s RaftApplyState) with(want RaftApplyState, list ...field) (RaftApplyState
 func (s RaftApplyState) WithTruncated(t TruncatedState) (RaftApplyState, error) {
 	want := s
 	want.TruncatedState = t
-	return s.with(want, field{[]protowire.Number{2, 1}, t.Index},
-		field{[]protowire.Number{2, 2}, t.Term})
+	return s.with(want, field{[]protowire.Number{fieldTruncated, fieldTruncatedIndex}, t.Index},
+		field{[]protowire.Number{fieldTruncated, fieldTruncatedTerm}, t.Term})
 }
 
 // WithCommit returns the record with another commit_index and commit_term, on the terms of
@@ -121,10 +134,11 @@ func (s RaftApplyState) WithTruncated(t TruncatedState) (RaftApplyState, error) 
 func (s RaftApplyState) WithCommit(index, term uint64) (RaftApplyState, error) {
 	want := s
 	want.CommitIndex, want.CommitTerm = index, term
-	list := []field{{[]protowire.Number{4}, index}, {[]protowire.Number{5}, term}}
+	list := []field{{[]protowire.Number{fieldCommitIndex}, index},
+		{[]protowire.Number{fieldCommitTerm}, term}}
 	if s.LastCommitIndex != 0 {
 		want.LastCommitIndex = index
-		list = append(list, field{[]protowire.Number{3}, index})
+		list = append(list, field{[]protowire.Number{fieldLastCommitIndex}, index})
 	}
 	return s.with(want, list...)
 }
