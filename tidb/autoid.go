@@ -92,8 +92,12 @@ func (t *TableInfo) AutoIDs() (ids []AutoID) {
 				a.Index, a.Global, a.Flagged = x.ID, x.Global, true
 			}
 		}
-		a.Unordered = a.Unordered || integerBits[c.Type.Tp] == 0
-		add(a, c, uint64(cmp.Or(integerBits[c.Type.Tp], 64)), 0)
+		width, isInteger := integerBits[c.Type.Tp]
+		if !isInteger {
+			a.Unordered, width = true, 64
+		}
+		const noShardBits = 0
+		add(a, c, uint64(width), noShardBits)
 	}
 	return ids
 }
@@ -122,9 +126,9 @@ func (a AutoID) prefix(id int64) (prefix []byte, inverted uint64) {
 	case !a.Flagged: // an unsigned handle has the form of a signed one
 		return prefix, 1 << 63
 	case a.Unsigned:
-		return append(prefix, 4), 0
+		return append(prefix, datumUint), 0
 	}
-	return append(prefix, 3), 1 << 63
+	return append(prefix, datumInt), 1 << 63
 }
 
 // Above returns the ranges of user keys whose numbers are above last, for all shards. id is that of
@@ -140,6 +144,7 @@ func (a AutoID) Above(id int64, last uint64) (ranges [][2][]byte) {
 	}
 	for shard := range uint64(1) << a.ShardBits {
 		from, to := shard<<a.Bits|(last+1), shard<<a.Bits|a.Max()
+		// Unsigned handles from 1<<63 on sort before the smaller ones. Then two ranges are needed.
 		if from^inverted > to^inverted {
 			ranges = append(ranges, [2][]byte{key(from), append(key(math.MaxInt64), 0xFF)})
 			from = 1 << 63
@@ -150,9 +155,12 @@ func (a AutoID) Above(id int64, last uint64) (ranges [][2][]byte) {
 	return ranges
 }
 
+// anyTableID is for callers of prefix that need only its length, which no id changes.
+const anyTableID = 0
+
 // Of returns the number in a key of Above, without its shard bits; 0 if the key is too short.
 func (a AutoID) Of(key []byte) uint64 {
-	prefix, inverted := a.prefix(0)
+	prefix, inverted := a.prefix(anyTableID)
 	if len(key) < len(prefix)+8 {
 		return 0
 	}
@@ -161,7 +169,7 @@ func (a AutoID) Of(key []byte) uint64 {
 
 // FirstKey returns the lowest user key that has the same number and shard as a key of Above.
 func (a AutoID) FirstKey(key []byte) []byte {
-	prefix, _ := a.prefix(0)
+	prefix, _ := a.prefix(anyTableID)
 	return key[:min(len(key), len(prefix)+8)]
 }
 

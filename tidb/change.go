@@ -13,17 +13,17 @@ func (t *TableInfo) Changes(old *TableInfo) (out []string) {
 	if t.Name != old.Name {
 		out = append(out, fmt.Sprintf("%s was renamed to %s", old.Name, t.Name))
 	}
-	was, is := old.visibleColumns(), t.visibleColumns()
+	oldColumns, newColumns := old.visibleColumns(), t.visibleColumns()
 	find := func(in []*Column, fits func(*Column) bool) *Column {
 		if i := slices.IndexFunc(in, fits); i >= 0 {
 			return in[i]
 		}
 		return nil
 	}
-	for _, o := range was {
-		c := find(is, func(c *Column) bool { return c.ID == o.ID })
+	for _, o := range oldColumns {
+		c := find(newColumns, func(c *Column) bool { return c.ID == o.ID })
 		if c == nil { // a column gets another id if its rows are written again
-			c = find(is, func(c *Column) bool { return sameName(c.Name, o.Name) })
+			c = find(newColumns, func(c *Column) bool { return sameName(c.Name, o.Name) })
 		}
 		switch {
 		case c == nil:
@@ -34,10 +34,9 @@ func (t *TableInfo) Changes(old *TableInfo) (out []string) {
 				c.Name, c.Type.sqlType()))
 		}
 	}
-	for _, c := range is {
-		if find(was, func(o *Column) bool {
-			return c.ID == o.ID || sameName(c.Name, o.Name)
-		}) == nil {
+	for _, c := range newColumns {
+		matches := func(o *Column) bool { return c.ID == o.ID || sameName(c.Name, o.Name) }
+		if !slices.ContainsFunc(oldColumns, matches) {
 			out = append(out, fmt.Sprintf("column %s was added", c.Name))
 		}
 	}
@@ -68,7 +67,8 @@ func (t *TableInfo) HiddenKey() bool { return !t.PKIsHandle && t.Primary() == ni
 func (t *TableInfo) Unique() (columns map[*Column]bool, computed bool) {
 	columns = map[*Column]bool{}
 	for _, x := range t.Indexes {
-		if !x.Unique || x.Primary && t.IsCommonHandle {
+		clustered := x.Primary && t.IsCommonHandle
+		if !x.Unique || clustered {
 			continue
 		}
 		for _, p := range x.Columns {
@@ -81,9 +81,12 @@ func (t *TableInfo) Unique() (columns map[*Column]bool, computed bool) {
 }
 
 // Enforced tells whether the server obeys the key. Before v6.6, TiDB only noted foreign keys.
-func (f *ForeignKey) Enforced() bool { return f.Version > 0 && (f.State == Public || f.State == 0) }
+func (f *ForeignKey) Enforced() bool {
+	active := f.State == Public || f.State == stateNone
+	return f.Version > 0 && active
+}
 
-// Changes tells whether rows change when the row changes or vanishes to which they refer.
+// Changes tells whether an update or a deletion of a parent row changes its child rows.
 func (f *ForeignKey) Changes() bool {
 	const cascade, setNull, setDefault = 2, 3, 5 // indexes in referenceActions
 	for _, on := range []int{f.OnDelete, f.OnUpdate} {

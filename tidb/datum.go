@@ -39,6 +39,22 @@ type datum struct {
 
 var errShort = errors.New("the value ends too early")
 
+// The flag bytes with which a datum begins.
+const (
+	datumNull         = 0
+	datumBytes        = 1 // memcomparable
+	datumCompactBytes = 2 // a signed varint with the length, and the bytes
+	datumInt          = 3
+	datumUint         = 4
+	datumFloat        = 5
+	datumDecimal      = 6
+	datumDuration     = 7
+	datumVarint       = 8
+	datumUvarint      = 9
+	datumJSON         = 10
+	datumVector       = 20 // the number of elements, and 4 bytes for each
+)
+
 // takeDatum reads one datum with its flag byte: a part of a key, or of a row in the old format.
 //
 // Source: pingcap/tidb v8.5 pkg/util/codec/codec.go.
@@ -57,54 +73,55 @@ func takeDatum(b []byte) (d datum, rest []byte, err error) {
 		return nil
 	}
 	switch flag {
-	case 0: // NULL
+	case datumNull:
 		return d, b, nil
-	case 1: // memcomparable bytes
+	case datumBytes:
 		d.kind = kindBytes
 		d.b, rest, err = mvcc.DecodeBytes(b)
 		return d, rest, err
-	case 2, 8: // a signed varint: with 8 the value, with 2 the length of the bytes after it
+	case datumCompactBytes, datumVarint:
 		n, size := binary.Varint(b)
 		if size <= 0 {
 			return d, nil, errShort
 		}
 		b = b[size:]
-		if flag == 8 {
+		if flag == datumVarint {
 			return datum{kind: kindInt, i: n, u: uint64(n)}, b, nil
 		}
 		if n < 0 || n > int64(len(b)) {
 			return d, nil, errShort
 		}
 		return datum{kind: kindBytes, b: b[:n]}, b[n:], nil
-	case 3:
+	case datumInt:
 		err = takeFixed(kindInt)
 		d.u = uint64(d.i)
-	case 4:
+	case datumUint:
 		err = takeFixed(kindUint)
 		d.i = int64(d.u)
-	case 5:
+	case datumFloat:
 		err = takeFixed(kindFloat)
 		d.f = floatOf(d.u)
-	case 6:
+	case datumDecimal:
 		d.kind = kindDecimal
 		d.text, rest, err = takeDecimal(b)
-	case 7:
+	case datumDuration:
 		err = takeFixed(kindDuration)
-	case 9:
+	case datumUvarint:
 		n, size := binary.Uvarint(b)
 		if size <= 0 {
 			return d, nil, errShort
 		}
 		return datum{kind: kindUint, u: n, i: int64(n)}, b[size:], nil
-	case 10:
+	case datumJSON:
 		if len(b) == 0 {
 			return d, nil, errShort
 		}
-		var n int
-		if n, err = jsonSize(b[0], b[1:]); err == nil {
-			d, rest = datum{kind: kindJSON, b: b[:1+n]}, b[1+n:]
+		n, err := jsonSize(b[0], b[1:])
+		if err != nil {
+			return d, nil, err
 		}
-	case 20: // a vector: the number of elements, and 4 bytes for each
+		return datum{kind: kindJSON, b: b[:1+n]}, b[1+n:], nil
+	case datumVector:
 		if len(b) < 4 || uint64(len(b)) < 4+4*uint64(binary.LittleEndian.Uint32(b)) {
 			return d, nil, errShort
 		}
@@ -146,7 +163,7 @@ func takeDecimal(b []byte) (text string, rest []byte, err error) {
 		return "", nil, errShort
 	}
 	// The first bit is set unless the number is negative. Then all other bits are inverted, too.
-	flip, first := byte(0), byte(0x80)
+	flip, signBit := byte(0), byte(0x80)
 	if b[0]&0x80 == 0 {
 		flip = 0xFF
 	}
@@ -157,7 +174,9 @@ func takeDecimal(b []byte) (text string, rest []byte, err error) {
 	take := func(digits int) {
 		n := uint64(0)
 		for range digitBytes[digits] {
-			n, first, b = n<<8|uint64(b[0]^flip^first), 0, b[1:]
+			n = n<<8 | uint64(b[0]^flip^signBit)
+			b = b[1:]
+			signBit = 0 // only the first byte has it
 		}
 		if n >= powersOfTen[digits] {
 			err = fmt.Errorf("a decimal has %d where %d digits belong", n, digits)

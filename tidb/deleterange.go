@@ -19,14 +19,19 @@ const (
 // ParseDeleteRange reads a row of one of these tables: user keys, and the time of the drop.
 func ParseDeleteRange(key, value []byte) (lower, upper []byte, ts mvcc.TS, err error) {
 	text := FieldType{Tp: typeVarchar, Flen: -1, Charset: "utf8mb4", Collate: "utf8mb4_bin"}
-	values, err := NewRows(&TableInfo{Columns: []*Column{
-		{ID: 3, State: Public, Type: text}, {ID: 4, State: Public, Type: text},
-		{ID: 5, State: Public, Type: FieldType{Tp: typeLonglong}}}}).Decode(key, value)
+	const startKeyID, endKeyID, tsID = 3, 4, 5 // the columns that matter
+	table := &TableInfo{Columns: []*Column{
+		{ID: startKeyID, State: Public, Type: text},
+		{ID: endKeyID, State: Public, Type: text},
+		{ID: tsID, State: Public, Type: FieldType{Tp: typeLonglong}},
+	}}
+	values, err := NewRows(table).Decode(key, value)
 	if err != nil {
 		return nil, nil, 0, err
 	}
-	lower, err1 := hex.DecodeString(string(values[0].Data))
-	upper, err2 := hex.DecodeString(string(values[1].Data))
-	n, err := strconv.ParseUint(string(values[2].Data), 10, 64)
-	return lower, upper, mvcc.TS(n), errors.Join(err1, err2, err)
+	startHex, endHex, tsText := values[0].Data, values[1].Data, values[2].Data
+	lower, lowerErr := hex.DecodeString(string(startHex))
+	upper, upperErr := hex.DecodeString(string(endHex))
+	n, tsErr := strconv.ParseUint(string(tsText), 10, 64)
+	return lower, upper, mvcc.TS(n), errors.Join(lowerErr, upperErr, tsErr)
 }

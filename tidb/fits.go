@@ -16,9 +16,10 @@ func (t *TableInfo) Fits(key, value []byte) (columns int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	const integer = 8 // bytes
-	// A table with a common handle must not have an integer handle, and any other table must.
-	if _, handle := SplitRow(key); (len(handle) == integer) == t.IsCommonHandle {
+	const integerSize = 8
+	_, handle := SplitRow(key)
+	hasIntegerHandle, needsIntegerHandle := len(handle) == integerSize, !t.IsCommonHandle
+	if hasIntegerHandle != needsIntegerHandle {
 		return 0, errors.New("the key has another form")
 	}
 	ids := r.row.columns()
@@ -46,10 +47,13 @@ func (t *TableInfo) Fits(key, value []byte) (columns int, err error) {
 
 // columns are the ids of all columns that the row has.
 func (r *storedRow) columns() (ids []int64) {
-	for id := range r.old {
-		ids = append(ids, id)
+	if r.old != nil { // the old row format
+		for id := range r.old {
+			ids = append(ids, id)
+		}
+		return ids
 	}
-	for i := 0; r.old == nil && i < r.notNull+r.nulls; i++ {
+	for i := range r.notNull + r.nulls {
 		ids = append(ids, r.id(i))
 	}
 	return ids

@@ -20,8 +20,9 @@ func ParseHandles(text string) (Handles, error) {
 		to = from
 	}
 	for _, end := range []string{from, to} {
-		_, err := strconv.ParseInt(end, 10, 64)
-		if _, e := strconv.ParseUint(end, 10, 64); end != "" && err != nil && e != nil {
+		_, signedErr := strconv.ParseInt(end, 10, 64)
+		_, unsignedErr := strconv.ParseUint(end, 10, 64)
+		if end != "" && signedErr != nil && unsignedErr != nil {
 			return Handles{}, fmt.Errorf("%q is not a whole number", end)
 		}
 	}
@@ -87,10 +88,12 @@ func (t *TableInfo) RowRanges(id int64, h Handles) ([][2][]byte, error) {
 		return nil, fmt.Errorf("%s is more than %s", h.From, h.To)
 	}
 	if t.IsCommonHandle {
-		lower = append(lower, 3) // the flag of a signed datum; 4 is that of an unsigned one
+		// In a clustered key of this form, a byte with the type comes before each column.
+		flag := byte(datumInt)
 		if unsigned {
-			lower[len(lower)-1] = 4
+			flag = datumUint
 		}
+		lower = append(lower, flag)
 	}
 	// The byte after a number is never 0xFF, so the end includes all keys with the number to.
 	between := func(from, to uint64) [2][]byte {
@@ -98,7 +101,9 @@ func (t *TableInfo) RowRanges(id int64, h Handles) ([][2][]byte, error) {
 		return [2][]byte{binary.BigEndian.AppendUint64(low, from),
 			append(binary.BigEndian.AppendUint64(high, to), 0xFF)}
 	}
-	const half = 1 << 63 // an unsigned handle has the form of a signed one
+	// TiDB flips the top bit of an integer handle even if it is unsigned. So the upper half of the
+	// unsigned numbers sorts first, and a range across the middle has two parts.
+	const half = 1 << 63
 	switch {
 	case !unsigned || t.IsCommonHandle:
 		return [][2][]byte{between(from, to)}, nil

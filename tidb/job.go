@@ -122,7 +122,9 @@ func (j *Jobs) Open(key, value []byte) (*Job, error) {
 		}
 		return &Job{Kind: JobChange, Table: string(t.Name)}, nil
 	}
-	if k := mvcc.DescribeUserKey(key); k.MetaType == "l" && strings.HasPrefix(k.MetaKey, "DDLJob") {
+	const listElement = "l"
+	k := mvcc.DescribeUserKey(key)
+	if k.MetaType == listElement && strings.HasPrefix(k.MetaKey, "DDLJob") {
 		return ddlJob(value), nil
 	}
 	return nil, nil
@@ -140,7 +142,8 @@ func jobOfRow(kind JobKind, rows *Rows, key, value []byte) (*Job, error) {
 	if kind == JobDDL {
 		return ddlJob(column["job_meta"]), nil
 	}
-	if slices.Contains(endStates, string(column["status"])+string(column["state"])) {
+	state := string(column["status"]) + string(column["state"]) // a table has one of the two
+	if slices.Contains(endStates, state) {
 		return nil, nil
 	}
 	id, _ := strconv.ParseInt(string(column["id"]), 10, 64)

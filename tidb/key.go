@@ -36,7 +36,8 @@ func GlobalIDRange() (lower, upper []byte) {
 		return binary.BigEndian.AppendUint64(mvcc.EncodeBytes([]byte("m"), []byte("NextGlobalID")),
 			kind)
 	}
-	return key('s'), key('s' + 1)
+	const stringKind = 's' // a single value; 'h' is the field of a hash
+	return key(stringKind), key(stringKind + 1)
 }
 
 // MaxGlobalID is the last id that TiDB gives out. Some system tables have fixed ids above it.
@@ -44,8 +45,10 @@ const MaxGlobalID = 1<<48 - 1 - 1000
 
 // TablesAbove holds the keys of all tables and partitions that can get an id above a given one.
 func TablesAbove(id int64) (lower, upper []byte) {
-	const idEnd = 1 + 8
-	return rowPrefix(id+1, 0)[:idEnd], rowPrefix(MaxGlobalID+1, 0)[:idEnd]
+	tablePrefix := func(id int64) []byte {
+		return binary.BigEndian.AppendUint64([]byte{'t'}, uint64(id)^1<<63)
+	}
+	return tablePrefix(id + 1), tablePrefix(MaxGlobalID + 1)
 }
 
 // IndexesAbove holds the entries of a table's or a partition's indexes with ids above a given one.
@@ -121,8 +124,8 @@ func Bare(user []byte) []byte {
 	return user
 }
 
-// SplitRow returns the id of the table or the partition to which the key of a row belongs, and what
-// follows it. Else the id is 0.
+// SplitRow splits the key of a row: "t", the id of its table or partition, "_r", and the handle.
+// The id has 8 bytes, with the sign bit flipped. For any other key, the returned id is 0.
 func SplitRow(user []byte) (id int64, handle []byte) {
 	user = Bare(user)
 	if len(user) < rowPrefixLen || user[0] != 't' || user[9] != '_' || user[10] != 'r' {

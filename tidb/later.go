@@ -72,8 +72,8 @@ func (x *Index) isSpecial() bool {
 	return x.Vector != nil || x.FullText != nil || x.Inverted != nil || x.Condition != ""
 }
 
-// specialIndex returns the statement that adds an index which only new releases know; "" for
-// others.
+// specialIndex returns the statement that adds an index of the kind full-text, inverted or partial;
+// "" for others. Later itself adds vector indexes.
 func (t *TableInfo) specialIndex(alter string, x *Index) string {
 	column := Quote(string(t.Columns[x.Columns[0].Offset].Name))
 	switch {
@@ -125,16 +125,17 @@ func (t *TableInfo) Later() string {
 			" TTL_ENABLE='ON';\n")
 	}
 	for _, f := range t.ForeignKeys {
-		if !f.Enforced() && (f.State == Public || f.State == 0) {
+		if !f.Enforced() && (f.State == Public || f.State == stateNone) {
 			b.WriteString(Comment("TiDB before v6.6 noted this foreign key, and never enforced it:") +
 				Comment(alter+" ADD "+f.clause()+";"))
 		}
 	}
 	for _, x := range t.Indexes {
-		if x.State == Public && len(x.Columns) > 0 {
-			b.WriteString(t.specialIndex(alter, x))
+		if x.State != Public || len(x.Columns) == 0 {
+			continue
 		}
-		if x.State == Public && x.Vector != nil && len(x.Columns) > 0 {
+		b.WriteString(t.specialIndex(alter, x))
+		if x.Vector != nil {
 			fmt.Fprintf(&b, "%s ADD VECTOR INDEX %s ((VEC_%s_DISTANCE(%s))) USING HNSW;\n", alter,
 				Quote(string(x.Name)), x.Vector.Metric,
 				Quote(string(t.Columns[x.Columns[0].Offset].Name)))

@@ -118,7 +118,8 @@ func (r *Rows) Decode(key, value []byte) ([]Value, error) {
 			if errors.Is(err, errNotText) {
 				continue
 			}
-			if r.values[i] = r.absent[i]; r.values[i].Form == Null && c.Type.has(flagNotNull) {
+			r.values[i] = r.absent[i]
+			if r.values[i].Form == Null && c.Type.has(flagNotNull) {
 				r.values[i] = c.Type.zero()
 			}
 		}
@@ -135,7 +136,7 @@ func (r *Rows) value(c *Column, inKey int, absent Value) (Value, error) {
 	switch {
 	case err != nil:
 		return Value{}, err
-	case state == present:
+	case state == present: // d has the value
 	case inKey >= 0 && inKey < len(r.handle):
 		d = r.handle[inKey]
 	case state == isNull:
@@ -328,15 +329,16 @@ func (r *storedRow) read(b []byte) error {
 	r.notNull = int(binary.LittleEndian.Uint16(b[2:]))
 	r.nulls = int(binary.LittleEndian.Uint16(b[4:]))
 	b = b[6:]
-	id, end := 1, 2
+	idSize, endSize := 1, 2
 	if r.large {
-		id, end = 4, 4
+		idSize, endSize = 4, 4
 	}
-	head := id*(r.notNull+r.nulls) + end*r.notNull
-	if len(b) < head {
+	endsAt := idSize * (r.notNull + r.nulls)
+	dataAt := endsAt + endSize*r.notNull
+	if len(b) < dataAt {
 		return errShort
 	}
-	r.ids, r.ends, r.data = b[:id*(r.notNull+r.nulls)], b[id*(r.notNull+r.nulls):head], b[head:]
+	r.ids, r.ends, r.data = b[:endsAt], b[endsAt:dataAt], b[dataAt:]
 	return nil
 }
 

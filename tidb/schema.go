@@ -26,7 +26,7 @@ func (d *Database) Create() string {
 	return s + ";\n"
 }
 
-// Later returns the statement that needs a placement policy.
+// Later returns the statement that sets the placement policy after the rows are loaded; "": none.
 func (d *Database) Later() string {
 	if d.Policy == "" {
 		return ""
@@ -98,7 +98,8 @@ func ParseDropped(value []byte) (t *TableInfo, db Database, err error) {
 	if err := json.Unmarshal(value, &x); err != nil {
 		return nil, db, fmt.Errorf("DDL job: %w", err)
 	}
-	if x.Type != dropTable && x.Type != truncateTable || len(x.Binlog.TableInfo) == 0 {
+	leavesRows := x.Type == dropTable || x.Type == truncateTable
+	if !leavesRows || len(x.Binlog.TableInfo) == 0 {
 		return nil, db, nil
 	}
 	if t, err = ParseTableInfo(x.Binlog.TableInfo); err != nil {
@@ -109,7 +110,7 @@ func ParseDropped(value []byte) (t *TableInfo, db Database, err error) {
 	}
 	t.ID, t.State = x.TableID, Public
 	for _, c := range t.Columns { // a dropped table is no longer public
-		if c.State == 0 {
+		if c.State == stateNone {
 			c.State = Public
 		}
 	}

@@ -47,6 +47,9 @@ type TableInfo struct {
 // Public is the state of what clients see. Other states belong to schema changes that run.
 const Public = 5
 
+// stateNone is the state of a dropped element, and of one whose JSON has no state.
+const stateNone = 0
+
 // Column is one column of a table.
 type Column struct {
 	ID               int64     `json:"id"`
@@ -308,10 +311,13 @@ func (t *TableInfo) Before(old *TableInfo) *TableInfo {
 	for _, c := range t.Columns {
 		was := *c
 		for _, o := range old.Columns {
-			if o.State == Public && (o.ID == c.ID || o.Name == c.Name && was.ID == c.ID) {
+			sameID := o.ID == c.ID
+			firstWithName := o.Name == c.Name && was.ID == c.ID // a match by name changes was.ID
+			matches := sameID || firstWithName
+			if o.State == Public && matches {
 				was.ID, was.Type, was.Version = o.ID, o.Type, o.Version
 				was.OriginDefault, was.OriginDefaultBit = o.OriginDefault, o.OriginDefaultBit
-				if o.ID == c.ID {
+				if sameID {
 					break
 				}
 			}
@@ -354,10 +360,10 @@ func (t *TableInfo) HasRows() bool {
 
 // Changing tells whether the table, a column, an index or a partition is not public.
 func (t *TableInfo) Changing() bool {
-	return t.State != Public ||
+	changesPartitions := t.Partition != nil && len(t.Partition.Adding)+len(t.Partition.Dropping) > 0
+	return t.State != Public || changesPartitions ||
 		slices.ContainsFunc(t.Columns, func(c *Column) bool { return c.State != Public }) ||
-		slices.ContainsFunc(t.Indexes, func(x *Index) bool { return x.State != Public }) ||
-		t.Partition != nil && len(t.Partition.Adding)+len(t.Partition.Dropping) > 0
+		slices.ContainsFunc(t.Indexes, func(x *Index) bool { return x.State != Public })
 }
 
 // Sparse tells whether a row may have no entry of an index in TiKV. That holds for a clustered
@@ -368,7 +374,8 @@ func (t *TableInfo) Sparse(x *Index) bool {
 			return true
 		}
 	}
-	return x.Primary && t.IsCommonHandle || x.Condition != "" || x.Vector != nil ||
+	clustered := x.Primary && t.IsCommonHandle
+	return clustered || x.Condition != "" || x.Vector != nil ||
 		x.FullText != nil || x.Inverted != nil
 }
 

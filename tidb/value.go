@@ -28,7 +28,10 @@ func (t *FieldType) appendValue(dst []byte, d datum) (Form, []byte, error) {
 		return t.appendInteger(dst, d)
 	case typeYear:
 		// A YEAR is 0, or from 1901 to 2155.
-		if d.kind != kindInt && d.kind != kindUint || d.i != 0 && (d.i < 1901 || d.i > 2155) {
+		isInteger := d.kind == kindInt || d.kind == kindUint
+		inRange := 1901 <= d.i && d.i <= 2155
+		isYear := d.i == 0 || inRange
+		if !isInteger || !isYear {
 			return Null, dst, errMisfit
 		}
 		return Number, fmt.Appendf(dst, "%04d", d.i), nil // in CSV, 0 is the year 2000
@@ -105,8 +108,11 @@ func (t *FieldType) appendInteger(dst []byte, d datum) (Form, []byte, error) {
 		}
 		return Number, strconv.AppendUint(dst, d.u, 10), nil
 	}
+	if d.kind == kindUint && d.u > math.MaxInt64 {
+		return Null, dst, errMisfit
+	}
 	// A signed number fits if all bits from the type's sign bit upwards are equal.
-	if d.kind == kindUint && d.u > math.MaxInt64 || bits < 64 && d.i>>(bits-1) != d.i>>63 {
+	if bits < 64 && d.i>>(bits-1) != d.i>>63 {
 		return Null, dst, errMisfit
 	}
 	return Number, strconv.AppendInt(dst, d.i, 10), nil
@@ -144,6 +150,8 @@ func (t *FieldType) appendNumbered(dst []byte, u uint64) (Form, []byte, error) {
 //
 // Source: pingcap/tidb v8.5 pkg/types/time.go (FromPackedUint).
 func (t *FieldType) appendTime(dst []byte, p uint64) ([]byte, error) {
+	// From the lowest bit: microsecond (24 bits), second (6), minute (6), hour (5), day (5), and
+	// year*13 + month.
 	micro, p := p&(1<<24-1), p>>24
 	second, minute, hour, p := p&63, p>>6&63, p>>12&31, p>>17
 	day, p := p&31, p>>5
