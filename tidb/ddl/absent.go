@@ -64,11 +64,12 @@ func literalOf(e ast.ExprNode) (literal, bool) {
 		return literalOf(e.Expr)
 	case *ast.UnaryOperationExpr:
 		l, _ := literalOf(e.V)
-		if l.kind != number || e.Op != opcode.Minus && e.Op != opcode.Plus {
+		isSign := e.Op == opcode.Minus || e.Op == opcode.Plus
+		if l.kind != number || !isSign {
 			break
 		}
 		if e.Op == opcode.Minus {
-			l.text = strings.TrimPrefix("-"+l.text, "--")
+			l.text = strings.TrimPrefix("-"+l.text, "--") // two minus signs cancel
 		}
 		return l, true
 	case *test_driver.ValueExpr:
@@ -102,7 +103,8 @@ func (l literal) number() (*big.Rat, error) {
 	return nil, fmt.Errorf("the default %.40q is no number", l.text)
 }
 
-// convertTo converts the constant to a type, as TiDB does.
+// convertTo converts the constant to a type, as TiDB does. An empty value is not nil, because
+// nil means NULL.
 func (l literal) convertTo(t *types.FieldType) ([]byte, error) {
 	tp := t.GetType()
 	switch {
@@ -147,10 +149,13 @@ func (l literal) convertToElements(t *types.FieldType) ([]byte, error) {
 	// A text has the names; an empty one is the empty SET.
 	if l.kind == number {
 		n, err := strconv.ParseUint(l.text, 10, 64)
-		if err != nil || !isSet && (n == 0 || n > uint64(len(elems))) {
+		if err != nil {
 			return nil, missing
 		}
 		if !isSet {
+			if n == 0 || n > uint64(len(elems)) {
+				return nil, missing
+			}
 			return append([]byte{}, elems[n-1]...), nil
 		}
 		for i := range elems {
@@ -158,7 +163,8 @@ func (l literal) convertToElements(t *types.FieldType) ([]byte, error) {
 				chosen = append(chosen, i)
 			}
 		}
-	} else if names := []string{l.text}; !isSet || l.text != "" {
+	} else if !isSet || l.text != "" {
+		names := []string{l.text}
 		if isSet {
 			names = strings.Split(l.text, ",")
 		}

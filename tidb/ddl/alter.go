@@ -60,6 +60,7 @@ func (t *table) alter(s *ast.AlterTableSpec) (err error) {
 		}
 	case ast.AlterTableLock, ast.AlterTableAlgorithm, ast.AlterTableForce,
 		ast.AlterTableEnableKeys, ast.AlterTableDisableKeys:
+		// These do not change the definition.
 	default:
 		return errCannotFollow
 	}
@@ -87,9 +88,11 @@ func (t *table) insert(c *ast.ColumnDef, p *ast.ColumnPosition, at int) error {
 	if p != nil && p.Tp == ast.ColumnPositionFirst {
 		at = 0
 	} else if p != nil && p.Tp == ast.ColumnPositionAfter {
-		if at = t.findColumn(p.RelativeColumn.Name.O) + 1; at == 0 {
+		previous := t.findColumn(p.RelativeColumn.Name.O)
+		if previous < 0 {
 			return fmt.Errorf("the table has no column %s", p.RelativeColumn.Name)
 		}
+		at = previous + 1
 	}
 	t.Cols = slices.Insert(t.Cols, at, c)
 	return nil
@@ -104,7 +107,9 @@ func (t *table) addColumn(c *ast.ColumnDef, s *ast.AlterTableSpec) error {
 	case hasOption(c, ast.ColumnOptionPrimaryKey, ast.ColumnOptionAutoIncrement):
 		return errCannotFollow
 	}
-	return errors.Join(t.assignColumnID(c, true), t.insert(c, s.Position, len(t.Cols)))
+	idErr := t.assignColumnID(c, byAlterTable)
+	positionErr := t.insert(c, s.Position, len(t.Cols))
+	return errors.Join(idErr, positionErr)
 }
 
 // dropColumn drops a column, and the indexes of this column alone.
@@ -118,11 +123,13 @@ func (t *table) dropColumn(name string) error {
 			return k.Column != nil && strings.EqualFold(k.Column.Name.O, name)
 		})
 	}
+	needs := func(c *ast.Constraint) bool {
+		mustStay := len(c.Keys) > 1 || c.Tp == ast.ConstraintPrimaryKey ||
+			c.Tp == ast.ConstraintForeignKey
+		return mustStay && uses(c)
+	}
 	if len(t.Cols) == 1 || hasOption(t.Cols[i], ast.ColumnOptionPrimaryKey) ||
-		slices.ContainsFunc(t.Constraints, func(c *ast.Constraint) bool {
-			return uses(c) && (len(c.Keys) > 1 || c.Tp == ast.ConstraintPrimaryKey ||
-				c.Tp == ast.ConstraintForeignKey)
-		}) {
+		slices.ContainsFunc(t.Constraints, needs) {
 		return errors.New("TiDB does not drop the last column, nor one that a key needs")
 	}
 	t.Cols, t.Constraints = slices.Delete(t.Cols, i, i+1), slices.DeleteFunc(t.Constraints, uses)
@@ -209,8 +216,9 @@ func (t *table) addKey(c *ast.Constraint) error {
 		return err
 	}
 	primary, _ := t.primaryKey()
-	switch exists := c.Tp == ast.ConstraintPrimaryKey && primary != nil ||
-		isIndex(c) && c.Name != "" && t.findKey(c.Name) >= 0; {
+	secondPrimary := c.Tp == ast.ConstraintPrimaryKey && primary != nil
+	nameTaken := isIndex(c) && c.Name != "" && t.findKey(c.Name) >= 0
+	switch exists := secondPrimary || nameTaken; {
 	case exists && !c.IfNotExists:
 		return errExists
 	case !exists:
@@ -237,11 +245,14 @@ func (t *table) dropKey(name string) error {
 			dropped = dropOption(c, ast.ColumnOptionUniqKey)
 		}
 	}
-	if i := t.findKey(name); !dropped && i >= 0 {
-		t.Constraints = slices.Delete(t.Constraints, i, i+1)
-	} else if !dropped {
+	if dropped {
+		return nil
+	}
+	i := t.findKey(name)
+	if i < 0 {
 		return errNoKey
 	}
+	t.Constraints = slices.Delete(t.Constraints, i, i+1)
 	return nil
 }
 

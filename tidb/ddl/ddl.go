@@ -46,7 +46,8 @@ type Schema struct {
 	database string                        // that USE has named
 }
 
-// tableKey is the name of a table in lower case.
+// tableKey is the name of a table in lower case. In the parser's names, the field L is in lower
+// case, and O is the original.
 type tableKey struct{ database, table string }
 
 // Error is a fault in a text.
@@ -75,11 +76,14 @@ func (s *Schema) Read(text io.Reader, database string) error {
 		} else if err != nil {
 			return &Error{in.line, err}
 		}
-		s.database, in.database = cmp.Or(in.database, s.database), ""
+		if in.database != "" { // a header of mysqldump or a prompt has named it
+			s.database, in.database = in.database, ""
+		}
 		if err := st.checkEncoding(); err != nil {
 			return err
 		}
-		nodes, _, err := p.Parse(st.text, "", "")
+		const defaultCharset, defaultCollation = "", ""
+		nodes, _, err := p.Parse(st.text, defaultCharset, defaultCollation)
 		if err != nil {
 			return st.syntaxError(err)
 		}
@@ -128,7 +132,8 @@ func (st statement) checkEncoding() error {
 		}
 		for i := 0; i < len(text); i++ {
 			if text[i] >= 0x80 {
-				if i++; i == len(text) || text[i] < 0x80 {
+				i++ // to the second byte of the pair
+				if i == len(text) || text[i] < 0x80 {
 					encoding = "LATIN1"
 				}
 			}
@@ -146,8 +151,9 @@ func (st statement) syntaxError(err error) error {
 	if m == nil {
 		return &Error{st.line, fmt.Errorf("%.200s", err)}
 	}
-	line, _ := strconv.Atoi(m[1])
-	rest := strings.TrimSuffix(strings.TrimSpace(m[2]), `"`)
+	lineText, near := m[1], m[2]
+	line, _ := strconv.Atoi(lineText)
+	rest := strings.TrimSuffix(strings.TrimSpace(near), `"`)
 	if rest == "" {
 		return &Error{st.line + line - 1, errors.New("the statement is not complete")}
 	}
@@ -260,7 +266,7 @@ func (s *Schema) create(n *ast.CreateTableStmt) error {
 		if t.findColumn(c.Name.Name.O) != i {
 			return fmt.Errorf("two columns have the name %s", c.Name.Name)
 		}
-		if err := t.assignColumnID(c, false); err != nil {
+		if err := t.assignColumnID(c, byCreateTable); err != nil {
 			return err
 		}
 	}
@@ -278,6 +284,20 @@ func (s *Schema) create(n *ast.CreateTableStmt) error {
 
 const maxPartitions = 8192
 
+// rename gives an existing table another name, and returns its new key.
+func (s *Schema) rename(from tableKey, name *ast.TableName) (tableKey, error) {
+	t, to := s.tables[from], s.key(name)
+	taken := to != from && s.tables[to] != nil
+	if to.database == "" || taken {
+		return from, errors.New("this name is taken, or has no database")
+	}
+	delete(s.tables, from)
+	s.tables[to] = t
+	t.database = cmp.Or(name.Schema.O, s.database)
+	t.Table.Name = name.Name
+	return to, nil
+}
+
 func (s *Schema) alter(name *ast.TableName, specs ...*ast.AlterTableSpec) error {
 	key := s.key(name)
 	t := s.tables[key]
@@ -286,16 +306,10 @@ func (s *Schema) alter(name *ast.TableName, specs ...*ast.AlterTableSpec) error 
 	}
 	for _, spec := range specs {
 		var err error
-		if spec.Tp != ast.AlterTableRenameTable {
-			err = t.alter(spec)
-		} else if to := s.key(spec.NewTable); to.database == "" ||
-			to != key && s.tables[to] != nil {
-			err = errors.New("this name is taken, or has no database")
+		if spec.Tp == ast.AlterTableRenameTable {
+			key, err = s.rename(key, spec.NewTable)
 		} else {
-			delete(s.tables, key)
-			key, s.tables[to] = to, t
-			t.database = cmp.Or(spec.NewTable.Schema.O, s.database)
-			t.Table.Name = spec.NewTable.Name
+			err = t.alter(spec)
 		}
 		if err != nil {
 			what, _ := sql(spec) // a part of the text names the change, too

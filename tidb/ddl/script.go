@@ -77,10 +77,11 @@ func (s *script) next() (statement, error) {
 		s.text, s.words, s.kind = s.text[:0], nil, undecided
 		s.depth, s.inExecComment, s.oneLine = 0, false, false
 		err := s.scan()
+		endedUndecided := s.kind == undecided && len(s.words) > 0 // the parser will judge it
 		switch {
 		case err != nil && err != io.EOF:
 			return statement{}, err
-		case s.kind == kept || s.kind == undecided && len(s.words) > 0:
+		case s.kind == kept || endedUndecided:
 			if s.inExecComment { // the delimiter was inside the comment
 				s.text = append(s.text, " */"...)
 			}
@@ -101,11 +102,12 @@ func (s *script) scan() error {
 				return err
 			}
 		}
-		ahead, err := s.r.Peek(max(4, len(s.delimiter)))
-		if len(ahead) == 0 || err != nil && err != io.EOF {
-			return err
+		ahead, peekErr := s.r.Peek(max(len("/*T!"), len(s.delimiter)))
+		readFailed := peekErr != nil && peekErr != io.EOF
+		if len(ahead) == 0 || readFailed {
+			return peekErr
 		}
-		err = nil
+		var err error
 		has := func(prefix string) bool { return bytes.HasPrefix(ahead, []byte(prefix)) }
 		switch c := ahead[0]; {
 		case c == '\n':
@@ -122,7 +124,9 @@ func (s *script) scan() error {
 		case has(`\G`) || has(`\g`):
 			s.drop(2)
 			return nil
-		case c == '#' || has("--") && (len(ahead) == 2 || ahead[2] <= ' '): // "--" needs a space
+		case c == '#':
+			err = s.skipComment("\n")
+		case has("--") && (len(ahead) == 2 || ahead[2] <= ' '): // "--" needs a space
 			err = s.skipComment("\n")
 		case has("/*!") || has("/*T!"): // a comment whose text MySQL or TiDB executes
 			s.enterExecComment()
@@ -139,11 +143,11 @@ func (s *script) scan() error {
 		default:
 			err = s.readToken(c)
 		}
-		if err == nil && *s.memory < 0 {
-			err = ErrTooLarge
-		}
 		if err != nil {
 			return err
+		}
+		if *s.memory < 0 {
+			return ErrTooLarge
 		}
 	}
 }
@@ -245,7 +249,10 @@ func (s *script) readQuoted(quote byte) error {
 }
 
 func isWord(c byte) bool {
-	return c == '_' || '0' <= c && c <= '9' || 'a' <= c|0x20 && c|0x20 <= 'z' || c >= 0x80
+	lower := c | 0x20
+	isLetter := 'a' <= lower && lower <= 'z'
+	isDigit := '0' <= c && c <= '9'
+	return isLetter || isDigit || c == '_' || c >= utf8.RuneSelf
 }
 
 // checkVisible refuses a word with a character such as a no-break space. The parser would take that
@@ -379,8 +386,8 @@ func (s *script) skipClientOutput() (ends bool, err error) {
 		s.lineStart = begun
 		if !begun {
 			s.drop(len(m[0]))
-			if len(m[1]) > 0 && string(m[1]) != "(none)" {
-				s.database = string(m[1])
+			if database := string(m[1]); database != "" && database != "(none)" {
+				s.database = database
 			}
 		}
 		return begun, nil
@@ -406,20 +413,20 @@ func (s *script) skipClientOutput() (ends bool, err error) {
 // readBatchLine reads a line that the client has written into a pipe: the name of a table, a tab,
 // and the escaped statement.
 func (s *script) readBatchLine() error {
-	line, err := s.r.ReadSlice('\n')
-	if errors.Is(err, bufio.ErrBufferFull) {
+	line, readErr := s.r.ReadSlice('\n') // the last line may come with io.EOF
+	if errors.Is(readErr, bufio.ErrBufferFull) {
 		return errors.New("the line is too long: let mysql write it with --raw and \\G")
 	}
 	_, text, _ := strings.Cut(string(line), "\t")
 	inner := newScript(strings.NewReader(unescaper.Replace(text)), s.memory)
-	st, e := inner.next()
-	if e != nil && e != io.EOF {
-		return e
+	st, err := inner.next()
+	if err != nil && err != io.EOF {
+		return err
 	}
 	s.others += inner.others
-	if e == nil {
+	if err != io.EOF { // the line defines a table
 		s.text, s.kind, s.firstLine = append(s.text, st.text...), kept, s.line
 	}
 	s.line, s.lineStart = s.line+1, true
-	return err
+	return readErr
 }

@@ -31,6 +31,12 @@ type storedColumn struct {
 	absent []byte
 }
 
+// The values of the argument added.
+const (
+	byCreateTable = false
+	byAlterTable  = true
+)
+
 // assignColumnID gives a new column its id, as TiDB does. added: ALTER TABLE has added it.
 func (t *table) assignColumnID(c *ast.ColumnDef, added bool) error {
 	absent, err := absentValue(c, added)
@@ -70,7 +76,7 @@ func (t *table) build() (*Table, error) {
 	}
 	out.Create = create + ";\n"
 	key, clustered := t.primaryKey()
-	forms := []bool{true, false}
+	forms := []bool{true, false} // for each form, whether its primary key is clustered
 	switch {
 	case len(key) == 0 || clustered == ast.PrimaryKeyTypeNonClustered:
 		forms = []bool{false}
@@ -87,7 +93,8 @@ func (t *table) build() (*Table, error) {
 			return nil, err
 		}
 		for i, c := range info.Columns { // JSON has no room for bytes that are no UTF-8
-			if absent := t.stored[t.Cols[i]].absent; c.Type.Tp == mysql.TypeBit {
+			absent := t.stored[t.Cols[i]].absent
+			if c.Type.Tp == mysql.TypeBit {
 				c.OriginDefaultBit = absent
 			} else if absent != nil {
 				c.OriginDefault = string(absent)
@@ -145,7 +152,9 @@ func (t *table) info(key map[string]int, clustered bool) object {
 		_, inKey := key[c.Name.Name.L]
 		col := t.columnInfo(c, inKey, charset, collate)
 		cols = append(cols, col)
-		integer = integer || inKey && len(key) == 1 && mysql.IsIntegerType(c.Tp.GetType())
+		if inKey && len(key) == 1 && mysql.IsIntegerType(c.Tp.GetType()) {
+			integer = true
+		}
 	}
 	info := object{"name": t.Table.Name.O, "state": tidb.Public, "version": 5, "charset": charset,
 		"collate": collate, "cols": cols, "pk_is_handle": clustered && integer,
@@ -186,7 +195,8 @@ func (t *table) columnInfo(c *ast.ColumnDef, inKey bool, charset, collate string
 	tp := tidb.FieldType{Tp: c.Tp.GetType(), Flag: uint64(c.Tp.GetFlag()),
 		Flen: int64(c.Tp.GetFlen()), Decimal: int64(c.Tp.GetDecimal()), Charset: c.Tp.GetCharset(),
 		Collate: c.Tp.GetCollate(), Elems: c.Tp.GetElems()}
-	if flen, decimal := mysql.GetDefaultFieldLengthAndDecimal(tp.Tp); tp.Flen < 0 {
+	if tp.Flen < 0 { // the statement gives no length
+		flen, decimal := mysql.GetDefaultFieldLengthAndDecimal(tp.Tp)
 		tp.Flen = int64(flen)
 		if tp.Decimal < 0 {
 			tp.Decimal = int64(decimal)
