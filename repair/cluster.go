@@ -126,8 +126,9 @@ func (d *driver) finish(state string) {
 		// The result leaves out an idle store, unless the command writes only this store, or the
 		// run is refused and the store has problems.
 		refusedWithProblems := state == commit.StateRefused && len(m.Result.Problems) > 0
-		if !d.plan.Store(m.Result.StoreID).Idle() || d.mode.onePart || d.mode.mends ||
-			refusedWithProblems {
+		idle := d.plan.Store(m.Result.StoreID).Idle()
+		writesOneStore := d.mode.onePart || d.mode.mends
+		if !idle || writesOneStore || refusedWithProblems {
 			m.Result.State = cmp.Or(m.Result.State, commit.Halted(m.Begun))
 			r.Stores = append(r.Stores, m.Result)
 		}
@@ -143,30 +144,32 @@ func (d *driver) finish(state string) {
 // totals returns the numbers of the rewind of a single store.
 func (d *driver) totals() *agent.Totals {
 	r := d.res
-	w := &agent.Rewind{ToTS: r.Plan.ToTS, ToTime: r.Plan.ToTime, Unapplied: []agent.RegionLine{}}
+	rewind := &agent.Rewind{ToTS: r.Plan.ToTS, ToTime: r.Plan.ToTime,
+		Unapplied: []agent.RegionLine{}}
 	all := r.Plan.Problems
 	for _, m := range d.members {
 		if m.Result.Rewind != nil {
 			one := *m.Result.Rewind
-			w = &one
+			rewind = &one
 		}
-		w.RepairID, w.PlanID, w.Backup = m.Result.RepairID, m.Result.RepairID, m.Result.Backup
+		rewind.RepairID, rewind.PlanID = m.Result.RepairID, m.Result.RepairID
+		rewind.Backup = m.Result.Backup
 		all = append(slices.Clone(all), m.Result.Problems...)
 	}
 	if r.Loss != nil {
 		all = append(slices.Clone(all), r.Loss.Listed...)
-		w.Limits = r.Loss.Limits
+		rewind.Limits = r.Loss.Limits
 	}
-	w.Problems = []problem.JSON{}
+	rewind.Problems = []problem.JSON{}
 	for _, p := range all { // a store reports some problems twice
-		if !slices.ContainsFunc(w.Problems, func(q problem.JSON) bool {
+		if !slices.ContainsFunc(rewind.Problems, func(q problem.JSON) bool {
 			return q.Name == p.Name && q.Where == p.Where && q.What == p.What
 		}) {
-			w.Problems = append(w.Problems, p)
+			rewind.Problems = append(rewind.Problems, p)
 		}
 	}
-	w.State, w.Seconds = r.State, r.Seconds
-	return (*agent.Totals)(w)
+	rewind.State, rewind.Seconds = r.State, r.Seconds
+	return (*agent.Totals)(rewind)
 }
 
 // hasBegun tells whether this run, or the one that it continues, has begun to change a store.
@@ -221,9 +224,12 @@ func (d *driver) explainStop(ctx context.Context, err error) error {
 		return &base.Error{Class: base.ErrInterrupted, Op: d.o.Command +
 			" was interrupted; the stores that it began to change are fenced, no data is lost",
 			Err: err, Advice: advice.Say("run the same command again to finish, or: %s", undo)}
-	case remote.Unreachable(err): // a lost host cannot give advice, so add it below
-	case len(d.members) == 1, errors.Is(err, base.ErrPartial) && base.Next(err) == undo.String():
-		// A single store has explained its own state, or the error has the undo command already.
+	}
+	// A single store has explained its own state, and some errors have the undo command already.
+	// But an unreachable host cannot give advice.
+	advisesUndo := errors.Is(err, base.ErrPartial) && base.Next(err) == undo.String()
+	explained := len(d.members) == 1 || advisesUndo
+	if explained && !remote.Unreachable(err) {
 		return err
 	}
 	return &base.Error{Class: base.ErrPartial, Op: d.o.Command,
@@ -231,13 +237,14 @@ func (d *driver) explainStop(ctx context.Context, err error) error {
 		Advice: advice.Say("remove the cause and run the same command again, or: %s", undo)}
 }
 
-// isAnyFenced asks the stores for their fences. unknown stands in for a store that cannot tell.
-func (d *driver) isAnyFenced(ctx context.Context, unknown bool) bool {
+// isAnyFenced asks the stores for their fences. ifUnknown is the answer of a store that fails.
+func (d *driver) isAnyFenced(ctx context.Context, ifUnknown bool) bool {
 	fenced := make([]bool, len(d.stores))
 	_ = ask.Each(ctx, d.stores, ask.InTurn,
 		func(ctx context.Context, i int, s *clusterStore) error {
-			is, err := agent.Fenced.Of(ctx, s, ask.None{})
-			fenced[i] = is || err != nil && unknown
+			hasFence, err := agent.Fenced.Of(ctx, s, ask.None{})
+			assumed := err != nil && ifUnknown
+			fenced[i] = hasFence || assumed
 			return nil
 		})
 	return slices.Contains(fenced, true)

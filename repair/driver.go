@@ -135,12 +135,15 @@ var errAgain = errors.New("the repair begins again")
 func (d *driver) planAll(ctx context.Context, o *Options) ([]*Member, error) {
 	asked := d.o.Plan
 	for {
-		d.attempt, o.Refused = attempt{res: &ClusterResult{Stores: []*agent.Result{}}}, nil
-		switch err := d.runAttempt(ctx, o); {
-		case d.mode.readsAgain && (errors.Is(err, agent.ErrDamageMet) || base.Unreadable(err)):
+		d.attempt = attempt{res: &ClusterResult{Stores: []*agent.Result{}}}
+		o.Refused = nil
+		err := d.runAttempt(ctx, o)
+		metDamage := errors.Is(err, agent.ErrDamageMet) || base.Unreadable(err)
+		if metDamage && d.mode.readsAgain {
 			d.o.Say("a store is damaged: reading all files")
-			d.o.damage, d.o.Plan = err, asked
-		case !errors.Is(err, errAgain):
+			d.o.damage = err
+			d.o.Plan = asked // forget the results of the earlier attempts
+		} else if !errors.Is(err, errAgain) {
 			return d.members, err
 		}
 		d.close()
@@ -161,9 +164,12 @@ func (d *driver) runAttempt(ctx context.Context, o *Options) (err error) {
 		if err := d.examineFirst(ctx); err != nil {
 			return err
 		}
-		// A new plan for the same decisions of the operator would not be empty.
-		if err := d.detectFinishedRepair(ctx); err != nil || d.res.DoneBefore {
+		// Stop if the same command has finished before: a new plan would repeat its changes.
+		if err := d.detectFinishedRepair(ctx); err != nil {
 			return err
+		}
+		if d.res.DoneBefore {
+			return nil
 		}
 		if err := d.makePlan(ctx); err != nil {
 			return err

@@ -33,15 +33,18 @@ func (d *driver) findPlanToContinue(ctx context.Context) (p *plan.Plan, err erro
 		return nil, err
 	}
 	for _, s := range d.stores {
-		if e := s.earlier; e.Finished != nil {
+		e := s.earlier
+		if e.Finished != nil { // FindEarlier has just finished an interrupted mend
 			return nil, &endOfMend{result: e.Finished}
-		} else if e.Unfinished {
+		}
+		if e.Unfinished {
 			stored, err := agent.StoredPlan.Of(ctx, s, e.PlanID)
-			if err == nil {
-				d.o.Say("continuing plan %s, found in %s", e.PlanID, s.Dir())
-				d.o.Plan.ToTS = stored.ToTS
+			if err != nil {
+				return stored.Plan, err
 			}
-			return stored.Plan, err
+			d.o.Say("continuing plan %s, found in %s", e.PlanID, s.Dir())
+			d.o.Plan.ToTS = stored.ToTS
+			return stored.Plan, nil
 		}
 	}
 	return nil, nil
@@ -58,10 +61,13 @@ func (d *driver) detectFinishedRepair(ctx context.Context) error {
 	}
 	// The earlier plan must have exactly the given stores.
 	stored, err := agent.StoredPlan.Of(ctx, d.stores[i], d.stores[i].earlier.PlanID)
-	p := stored.Plan
-	if err != nil || len(p.Stores) != len(d.stores) || slices.ContainsFunc(p.Stores,
-		func(part plan.StorePlan) bool { return d.store(part.StoreID) == nil }) {
+	if err != nil {
 		return err
+	}
+	p := stored.Plan
+	notGiven := func(part plan.StorePlan) bool { return d.store(part.StoreID) == nil }
+	if len(p.Stores) != len(d.stores) || slices.ContainsFunc(p.Stores, notGiven) {
+		return nil
 	}
 	// Each store must still be as that plan has left it.
 	changed := make([]bool, len(d.stores))
@@ -72,12 +78,17 @@ func (d *driver) detectFinishedRepair(ctx context.Context) error {
 				// An idle store may have no backup. It must then be as it was before the plan.
 				e = agent.Earlier{PlanHash: p.Hash, After: part.Fingerprint}
 			}
-			now, err := agent.Fingerprint.Of(ctx, s, ask.None{})
-			changed[i] = s.ClusterID != p.ClusterID || e.PlanHash != p.Hash || now != e.After
+			current, err := agent.Fingerprint.Of(ctx, s, ask.None{})
+			changed[i] = s.ClusterID != p.ClusterID || e.PlanHash != p.Hash || current != e.After
 			return err
 		})
-	if err == nil && !slices.Contains(changed, true) {
-		d.plan, d.res.Plan, d.res.PlanID, d.res.DoneBefore = p, p, p.PlanID, true
+	if err != nil {
+		return err
 	}
-	return err
+	if !slices.Contains(changed, true) {
+		d.plan = p
+		d.res.Plan, d.res.PlanID = p, p.PlanID
+		d.res.DoneBefore = true
+	}
+	return nil
 }

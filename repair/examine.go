@@ -48,7 +48,9 @@ func (d *driver) compareOptions(at mvcc.TS) compare.Options {
 		// The operator has stated no safe point, and that of PD is outdated if PD's directory is
 		// older than the stores. The comparison notices this by a commit after Clock, PD's last
 		// timestamp. But a rewind may have deleted these commits, so ask the plan, too.
-		o.Stale = o.Stale || d.plan != nil && d.plan.HasOldPD()
+		if d.plan != nil && d.plan.HasOldPD() {
+			o.Stale = true
+		}
 		for _, p := range d.o.PD {
 			o.Clock = max(o.Clock, p.TSO)
 		}
@@ -107,13 +109,14 @@ func (d *driver) examineFirst(ctx context.Context) error {
 func (d *driver) examineForPlan(ctx context.Context, o compare.Options) error {
 	o.SkipDamaged = true
 	r, err := d.examine(ctx, o)
-	if err == nil {
-		d.o.Plan.Examination = r.Examination
-		if r.Replicas != nil {
-			d.schema = r.Replicas.Schema
-		}
+	if err != nil {
+		return err
 	}
-	return err
+	d.o.Plan.Examination = r.Examination
+	if r.Replicas != nil {
+		d.schema = r.Replicas.Schema
+	}
+	return nil
 }
 
 // examineAtT compares the rows at the T of a rewind, unless an earlier examination has done so. If
@@ -147,8 +150,8 @@ func (d *driver) examineAtT(ctx context.Context) error {
 	}
 	// The plan depends on the examination. It stays valid if neither examination has found a
 	// difference, and this one could bring all replicas to the same index (InPart is empty).
-	now := d.o.Plan.Examination
-	if len(before.Differences)+len(now.Differences)+len(now.InPart) == 0 {
+	after := d.o.Plan.Examination
+	if len(before.Differences)+len(after.Differences)+len(after.InPart) == 0 {
 		return nil
 	}
 	return d.decide(ctx, d.o.Plan)
@@ -252,7 +255,8 @@ func (d *driver) examineResult(ctx context.Context) error {
 // It always compares the region records. With mode.compares, it also compares all rows. Otherwise
 // it compares at most the rows of the regions that a rewind keeps on several stores.
 func (d *driver) findContradictions(ctx context.Context) (found []string, _ error) {
-	o := d.compareOptions(0)
+	const allVersions = 0
+	o := d.compareOptions(allVersions)
 	o.SchemaBefore = d.schema
 	if !d.mode.compares {
 		kept := verify.Kept(d.plan)

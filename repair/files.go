@@ -70,7 +70,8 @@ func (f *files) plan(ctx context.Context, o plan.Options) (*Summary, error) {
 	if d.rowsCompared { // apply need not look at the rows again
 		p.RowsCompared = true
 	}
-	if p.Previewed = sum.Loss != nil; p.Previewed {
+	p.Previewed = sum.Loss != nil
+	if p.Previewed {
 		addProblems(p, sum.Loss.Listed)
 	}
 	sum.checkSpace()

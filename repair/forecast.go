@@ -55,5 +55,6 @@ func readTime(stores []agent.Load, bytes func(agent.Load) int64) time.Duration {
 		sum, largest, threads = sum+n, max(largest, n), max(threads, l.Threads)
 	}
 	seconds := max(sum/float64(threads)/threadRate, largest/diskRate)
-	return time.Duration(min(seconds*float64(time.Second), 1e18))
+	const maxNanoseconds = 1e18 // fits into a Duration
+	return time.Duration(min(seconds*float64(time.Second), maxNanoseconds))
 }

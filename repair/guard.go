@@ -41,10 +41,14 @@ func (d *driver) runGuard(ctx context.Context, o *Options) error {
 		return err
 	}
 	d.rowsCompared = !r.Idle()
+	if d.mode.continues {
+		return nil
+	}
 	// A new plan records two results of the guard. Settle solves the problem of a returned store if
 	// the repair keeps all its rows. Deleted has the lost rows that guardRows has added. After
 	// either change, Seal must compute the plan's hash again.
-	if !d.mode.continues && (guard.Settle(d.plan, found) || len(d.plan.Deleted) > 0) {
+	settled := guard.Settle(d.plan, found)
+	if settled || len(d.plan.Deleted) > 0 {
 		d.plan.KeepGuarded() // a run that continues the plan must tell the same losses
 		d.plan.Seal()
 	}
@@ -61,8 +65,11 @@ func (d *driver) findLostRecords(store uint64) (lost, withLogs bool) {
 	if d.mode.mends {
 		return d.plan.Mend.Forgets, false
 	}
-	for i := 0; d.reports != nil && i < len(d.reports.Stores); i++ {
-		if s := d.reports.Stores[i]; s.StoreID == store {
+	if d.reports == nil {
+		return false, false
+	}
+	for _, s := range d.reports.Stores {
+		if s.StoreID == store {
 			withLogs = s.RegionsLost && s.HasLogDamage() // then nothing names these replicas
 			return withLogs || len(s.LostRecords) > 0, withLogs
 		}
@@ -114,7 +121,8 @@ func knownSafePoint(stated plan.Options, pd []*plan.PDReport) (highest mvcc.TS, 
 	highest, known = stated.SafePoint, statesSafePoint(stated)
 	for _, r := range pd {
 		highest = max(highest, r.SafePoint)
-		known = known || r.GCNeverRan || r.SafePoint != 0 && !r.SafePointUnsure
+		sure := r.SafePoint != 0 && !r.SafePointUnsure
+		known = known || r.GCNeverRan || sure
 	}
 	return highest, known
 }

@@ -61,9 +61,10 @@ func (d *driver) identify(ctx context.Context) error {
 				APIVersion: s.APIVersion, Regions: known})
 		}
 		err := agent.RestoreRegions.Do(ctx, s, known)
-		if err == nil {
-			live[i], err = agent.Regions.Of(ctx, s, ask.None{})
+		if err != nil {
+			return err
 		}
+		live[i], err = agent.Regions.Of(ctx, s, ask.None{})
 		if err != nil {
 			return err
 		}
@@ -155,15 +156,16 @@ func (d *driver) freeIDs(live map[uint64]raftstate.Region) []uint64 {
 	return append([]uint64{}, slices.Sorted(maps.Keys(free))...)
 }
 
-// clusterOf returns the cluster of a store without identity, and the form of its keys.
+// clusterOf returns the cluster of a store without identity, and its API version. It takes them
+// from a store that has an id, or else the cluster from PD. The cluster is 0 if it is unknown.
 func (d *driver) clusterOf(s *clusterStore) (cluster uint64, api int32) {
 	for _, other := range d.openedStores() {
 		if other.StoreID != 0 {
 			return other.ClusterID, other.APIVersion
 		}
 	}
-	for _, pd := range d.o.PD {
-		return pd.ClusterID, s.APIVersion
+	if len(d.o.PD) > 0 {
+		return d.o.PD[0].ClusterID, s.APIVersion
 	}
 	return 0, 0
 }

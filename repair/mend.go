@@ -29,11 +29,12 @@ func Mend(ctx context.Context, store ask.Store, others []ask.Store, m plan.Mend,
 	m.ClusterID = o.ClusterID
 	stores := []ask.Store{store}
 	for _, s := range others {
-		file, err := agent.ReportFile.To(ctx, s, ask.None{},
+		isFile, err := agent.ReportFile.To(ctx, s, ask.None{},
 			&plan.LineWriter{Add: o.reportFiles.Add})
 		if err != nil {
 			return nil, err
-		} else if !file {
+		}
+		if !isFile {
 			stores = append(stores, s)
 		}
 	}
@@ -78,10 +79,12 @@ func (d *driver) setMendedStore(in *plan.Input) error {
 	for _, s := range d.stores[1:] {
 		m.Stopped = append(m.Stopped, s.StoreID)
 	}
-	reports := 0
+	ownReports := 0 // a second one means that the mended store was also given as another store
 	for _, s := range in.Stores {
-		if reports += plan.Btoi(s.StoreID == own.StoreID); reports > 1 ||
-			s.ClusterID != own.ClusterID {
+		if s.StoreID == own.StoreID {
+			ownReports++
+		}
+		if ownReports > 1 || s.ClusterID != own.ClusterID {
 			return &base.Error{Class: base.ErrUsage, Op: d.o.Command, Path: s.DataDir,
 				Reason: fmt.Sprintf("this is store %d of cluster %d, and not another store of "+
 					"cluster %d", s.StoreID, s.ClusterID, own.ClusterID),

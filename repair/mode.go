@@ -43,7 +43,8 @@ func (m mode) healsIfMet() bool { return m.readsAgain && !m.onlyRewinds }
 // readsAgain instead: if they meet damage, a second attempt does the search.
 func modeOf(o *ClusterOptions, continued *plan.Plan) mode {
 	reset := o.Command == agent.CommandReset
-	m := mode{continues: continued != nil, compares: !reset && !o.Quick && o.Given == nil,
+	thorough := !reset && !o.Quick
+	m := mode{continues: continued != nil, compares: thorough && o.Given == nil,
 		onlyRewinds: reset, onePart: o.onePart, fromFiles: o.reports != nil,
 		mends: o.Plan.Mend != nil}
 	// Choose how the stores look for damage.
@@ -57,7 +58,7 @@ func modeOf(o *ClusterOptions, continued *plan.Plan) mode {
 	case m.onePart, m.continues && continued.ToTS != 0 && !continued.Heals():
 		m.reading = agent.ReadStrict
 	// An earlier attempt has met damage, or the command searches all files anyway.
-	case o.damage != nil || !reset && !o.Quick:
+	case o.damage != nil || thorough:
 		m.reading = agent.ReadAll
 	// Any other existing plan, for reset or with --quick.
 	case m.continues:

@@ -23,7 +23,10 @@ func Apply(ctx context.Context, store ask.Store, o ClusterOptions) (*agent.Resul
 
 // onlyResult returns the result of the one store that a repair may write.
 func onlyResult(all *ClusterResult, err error) (*agent.Result, error) {
-	if all == nil || len(all.Stores) == 0 || err != nil && all.State != commit.StateRefused {
+	if all == nil || len(all.Stores) == 0 {
+		return nil, err
+	}
+	if err != nil && all.State != commit.StateRefused {
 		return nil, err
 	}
 	return all.Stores[0], err

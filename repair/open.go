@@ -27,10 +27,11 @@ func (d *driver) job(s ask.Store) agent.Job {
 		Alone: len(d.stores) == 1 && !d.mode.onePart, Reading: d.mode.reading, Quick: o.Quick,
 		Rewinds: o.Plan.ToTS != 0 || o.Plan.Consistent, RaftLost: o.RaftLost,
 		StoreID: o.StoreID, ClusterID: o.ClusterID, Failed: o.Plan.FailedStores, Typed: o.Typed}
-	if j.OnlyAnswers = d.onlyAnswers(s); !j.OnlyAnswers {
+	j.OnlyAnswers = d.onlyAnswers(s)
+	if !j.OnlyAnswers {
 		j.Mend = o.Plan.Mend
 	}
-	if s.Host() == "" { // another host has other cores
+	if s.Host() == "" { // this machine; another host uses its own number of threads
 		j.Threads = o.Threads
 	}
 	if len(d.stores) > 1 && d.mode.compares {
@@ -44,16 +45,24 @@ func (d *driver) job(s ask.Store) agent.Job {
 // can start on it meanwhile.
 func (d *driver) open(ctx context.Context) error {
 	notStore, err := d.openAll(ctx)
-	// A continued plan reports a directory without a store below, where it can name the missing
-	// store. With onePart there are no other stores, so only the plan can give lost records back.
-	if err != nil || notStore != nil && !d.mode.continues || d.mode.onePart {
-		return cmp.Or(err, notStore)
+	if err != nil {
+		return err
+	}
+	if d.mode.onePart { // there are no other stores, so only the plan can give lost records back
+		return notStore
+	}
+	// A continued plan reports notStore below, where it can name the missing store.
+	if notStore != nil && !d.mode.continues {
+		return notStore
 	}
 	if err := d.identify(ctx); err != nil {
 		return err
 	}
 	if d.mode.continues { // each store heals itself as the plan says
-		return cmp.Or(d.checkAllStoresGiven(notStore), notStore)
+		if err := d.checkAllStoresGiven(notStore); err != nil {
+			return err
+		}
+		return notStore
 	}
 	if d.mode.reading == agent.ReadStrict {
 		return nil
@@ -126,9 +135,13 @@ func (d *driver) refusesDamage() bool {
 
 // damageRefusal returns the error with which reset refuses a damaged store.
 func (d *driver) damageRefusal() error {
-	s := d.stores[max(0, slices.IndexFunc(d.stores, func(s *clusterStore) bool {
-		return s.Dir() == base.StoreOf(d.o.damage)
-	}))]
+	s := d.stores[0] // if the error names no store
+	for _, named := range d.stores {
+		if named.Dir() == base.StoreOf(d.o.damage) {
+			s = named
+			break
+		}
+	}
 	return &base.Error{Class: base.ErrCorrupt, Op: d.o.Command, Path: s.Dir(), Err: d.o.damage,
 		Reason: "a rewind needs a store without damage; the preview lacks the rows that " +
 			"cannot be read",

@@ -60,7 +60,10 @@ func (d *driver) decide(ctx context.Context, o plan.Options) (err error) {
 	if err := d.collect(ctx, in, report.Options{}); err != nil {
 		return err
 	}
-	if err := cmp.Or(d.checkNoDamageMet(ctx, in), d.checkOneCluster(in)); err != nil {
+	if err := d.checkNoDamageMet(ctx, in); err != nil {
+		return err
+	}
+	if err := d.checkOneCluster(in); err != nil {
 		return err
 	}
 	if d.mode.mends {
@@ -141,10 +144,14 @@ func planWithAnswers(in *plan.Input, o plan.Options,
 		}
 		answered := len(in.Answers)
 		err = answer(in, report.Options{Questions: p.AllQuestions(), PlanID: p.PlanID})
-		if errors.Is(err, ask.ErrUnanswered) || err == nil && len(in.Answers) == answered {
+		if errors.Is(err, ask.ErrUnanswered) {
 			return p, nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return nil, err
+		}
+		if len(in.Answers) == answered {
+			return p, nil
 		}
 	}
 }
@@ -192,13 +199,16 @@ func (d *driver) collect(ctx context.Context, in *plan.Input, o report.Options) 
 			_, err := agent.Report.To(ctx, s, o, w)
 			return cmp.Or(err, w.Close())
 		})
-	for i := 1; i < len(waiting) && err == nil; i++ {
-		_, err = io.Copy(&plan.LineWriter{Add: in.Add},
-			s2.NewReader(&waiting[i], s2.ReaderMaxBlockSize(reportBlock)))
-		waiting[i] = bytes.Buffer{}
-	}
 	if err != nil {
 		return err
+	}
+	for i := 1; i < len(waiting); i++ { // the first store has written directly into in
+		_, err = io.Copy(&plan.LineWriter{Add: in.Add},
+			s2.NewReader(&waiting[i], s2.ReaderMaxBlockSize(reportBlock)))
+		if err != nil {
+			return err
+		}
+		waiting[i] = bytes.Buffer{}
 	}
 	return in.Close()
 }

@@ -60,8 +60,11 @@ func (d *driver) prepare(ctx context.Context, o *Options) error {
 		}
 		return nil
 	}
-	if err := d.retryWithoutUnreadable(); err != nil || d.plan.ToTS == 0 {
+	if err := d.retryWithoutUnreadable(); err != nil {
 		return err
+	}
+	if d.plan.ToTS == 0 {
+		return nil
 	}
 	// The rest concerns only a new rewind.
 	d.res.Loss = sumLoss(d.plan, d.reports, d.members)
@@ -88,19 +91,20 @@ func acceptedProblems(planned, now []string) map[string]bool {
 // returns whether the preparation goes on. The dry run of a rewind can go on in spite of the
 // refusal, to show what would be lost.
 func (d *driver) refuseIfBlocked(o *Options) (goOn bool) {
-	bad := d.plan.Blocking()
-	if len(bad) == 0 || d.mode.continues || d.mode.mends { // the store of a mend refuses itself
+	blocking := d.plan.Blocking()
+	// The store of a mend refuses itself.
+	if len(blocking) == 0 || d.mode.continues || d.mode.mends {
 		return true
 	}
 	o.Refused = &base.Error{Class: base.ErrProblems, Op: d.o.Command,
-		Reason: bad[0].Name + ": " + bad[0].What + "; nothing was written",
-		Advice: bad[0].NextStep()}
-	return d.o.DryRun && d.plan.ToTS != 0 && d.plan.Final && bad[0].Severity != problem.Fatal
+		Reason: blocking[0].Name + ": " + blocking[0].What + "; nothing was written",
+		Advice: blocking[0].NextStep()}
+	return d.o.DryRun && d.plan.ToTS != 0 && d.plan.Final && blocking[0].Severity != problem.Fatal
 }
 
 // prepareRegions sends the plan to each store, lets the store plan its changes of regions, and sets
 // d.members. It adds the problems that the operator accepted in an interrupted run to o.Force. It
-// returns errAgain if the driver must make a new plan: see planWithoutStuck.
+// returns errAgain if the driver must make a new plan: see excludeStuck.
 func (d *driver) prepareRegions(ctx context.Context, o *Options) error {
 	metas, err := d.findMetas(ctx)
 	if err != nil {
@@ -114,9 +118,10 @@ func (d *driver) prepareRegions(ctx context.Context, o *Options) error {
 	sent, dirs := agent.Send(d.plan), append(d.dirs(), metas...)
 	if d.mode.onePart {
 		members, dirs = []*Member{{Store: d.stores[0]}}, nil
-	} else if err := d.checkAllStoresGiven(nil); err != nil {
-		return err // a host may have reported another store
 	} else {
+		if err := d.checkAllStoresGiven(nil); err != nil {
+			return err // a host may have reported another store
+		}
 		for _, part := range d.plan.Stores {
 			members = append(members, &Member{Store: d.store(part.StoreID)})
 		}
@@ -130,18 +135,20 @@ func (d *driver) prepareRegions(ctx context.Context, o *Options) error {
 		p, err := agent.Prepare.Of(ctx, m, agent.Preparation{Force: o.Force, PDDirs: metas,
 			Dirs: dirs, Elapsed: time.Since(d.began), OnePart: d.mode.onePart,
 			Unasked: d.o.Confirm == nil && !d.o.OnlyFence})
-		if err == nil && d.plan.Store(p.Result.StoreID) == nil {
+		if err != nil {
+			if e, ok := errors.AsType[*base.Error](err); ok && errors.Is(e, base.ErrPlanMismatch) {
+				stuck[i] = e.Region
+			}
+			return err
+		}
+		if d.plan.Store(p.Result.StoreID) == nil {
 			return remote.Malformed(m.Dir(), "it answers for a store that the plan lacks", nil)
 		}
-		if err == nil {
-			m.Prepared = *p
-		}
-		if e, ok := errors.AsType[*base.Error](err); ok && errors.Is(e, base.ErrPlanMismatch) {
-			stuck[i] = e.Region
-		}
-		return err
+		m.Prepared = *p
+		return nil
 	})
-	if d.planWithoutStuck(stuck) {
+	optionsChanged := d.excludeStuck(stuck)
+	if optionsChanged {
 		return errAgain
 	}
 	// Keep the stores that have answered, also after an error: they may be fenced already.
@@ -154,13 +161,13 @@ func (d *driver) prepareRegions(ctx context.Context, o *Options) error {
 	return err
 }
 
-// planWithoutStuck tells the planner to keep no stuck replica in its next plan. A replica is stuck
+// excludeStuck tells the planner to keep no stuck replica in its next plan. A replica is stuck
 // if it has failed to apply the log entries that the plan names. A wrong region record can cause
 // that, and no report shows it.
 //
 // regions[i] is the stuck region of the plan's store i, or 0. The result is true if a new plan can
 // help: this command may plan again, and the planner has not known one of these replicas.
-func (d *driver) planWithoutStuck(regions []uint64) (changed bool) {
+func (d *driver) excludeStuck(regions []uint64) (changed bool) {
 	if d.mode.continues || d.mode.fromFiles || d.mode.mends {
 		return false
 	}
@@ -180,7 +187,8 @@ func (d *driver) preview(ctx context.Context) (found *limits.Limits, err error) 
 	reading, _ := base.NewGroup(ctx)
 	// For the command plan (fromFiles), the limits cost the operator another exchange of files.
 	// That is not worth it if the plan already has evidence against whole transactions.
-	if d.plan.ToTS != 0 && !d.mode.continues && (!d.mode.fromFiles || d.plan.Consistency.Holds()) {
+	newRewind := d.plan.ToTS != 0 && !d.mode.continues
+	if newRewind && (!d.mode.fromFiles || d.plan.Consistency.Holds()) {
 		reading.Go(func() (err error) {
 			found, err = d.findLimits(ctx)
 			return err
@@ -195,14 +203,15 @@ func (d *driver) preview(ctx context.Context) (found *limits.Limits, err error) 
 				ask.Say(ctx, "store %d, %s", m.Result.StoreID, m.Dir())
 			}
 			p, err := agent.MakePreview.Of(ctx, m, ask.None{})
-			if err == nil {
-				m.Preview, m.Problems, m.Work = p.Preview, p.Problems, p.Work
-				m.update(p.Result)
+			if err != nil {
+				return err
 			}
-			return err
+			m.Preview, m.Problems, m.Work = p.Preview, p.Problems, p.Work
+			m.update(p.Result)
+			return nil
 		})
-	err = cmp.Or(err, reading.Wait())
-	return found, err
+	limitsErr := reading.Wait()
+	return found, cmp.Or(err, limitsErr)
 }
 
 // findLimits asks the stores for the limits of T. It returns nil if a store has yet to answer
@@ -230,9 +239,9 @@ func (d *driver) findLimits(ctx context.Context) (*limits.Limits, error) {
 // read. If other replicas have them, it excludes the unreadable replicas in the options, and
 // returns errAgain. If healing may help, it returns agent.ErrDamageMet.
 func (d *driver) retryWithoutUnreadable() error {
-	if unreadable := unreadableReplicas(d.plan, d.reports,
-		d.members); slices.ContainsFunc(unreadable,
-		func(r plan.RegionStore) bool { return !slices.Contains(d.o.Plan.Unreadable, r) }) {
+	unreadable := unreadableReplicas(d.plan, d.reports, d.members)
+	isNew := func(r plan.RegionStore) bool { return !slices.Contains(d.o.Plan.Unreadable, r) }
+	if slices.ContainsFunc(unreadable, isNew) {
 		d.o.Say("planning again without %s: rows of them cannot be read, and other stores have "+
 			"these rows", text.Plural(len(unreadable), "replica", "replicas"))
 		d.o.Plan.Unreadable = slices.Concat(d.o.Plan.Unreadable, unreadable)

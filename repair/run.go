@@ -1,7 +1,6 @@
 package repair
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -100,8 +99,8 @@ func Run(ctx context.Context, o Options, planner Planner) (state string, err err
 	if err := checkMayWrite(ctx, &o, members); err != nil {
 		return endWith(commit.StateRefused, err)
 	}
-	some := func(is func(*Member) bool) bool { return slices.ContainsFunc(members, is) }
-	if !some(func(m *Member) bool { return m.Changes || m.Begun || m.StayFenced }) {
+	anyMember := func(is func(*Member) bool) bool { return slices.ContainsFunc(members, is) }
+	if !anyMember(func(m *Member) bool { return m.Changes || m.Begun || m.StayFenced }) {
 		return endWith(commit.StateUnchanged, nil)
 	}
 	if o.rehearses {
@@ -109,12 +108,12 @@ func Run(ctx context.Context, o Options, planner Planner) (state string, err err
 	}
 	// If an earlier run has released a store, TiKV may be running. Older versions of the tool did
 	// not fence idle stores, and it is now too late for that.
-	if some((*Member).isReleased) {
+	if anyMember((*Member).isReleased) {
 		members = slices.DeleteFunc(slices.Clone(members),
 			func(m *Member) bool { return !m.Changes && !m.Begun })
 	}
 	// The operator has already confirmed a repair that has begun.
-	if !o.DryRun && !some(func(m *Member) bool { return m.Begun }) {
+	if !o.DryRun && !anyMember(func(m *Member) bool { return m.Begun }) {
 		if err := commit.Ask(o.Command, members[0].Dir(), o.Confirm); err != nil {
 			return "", err
 		}
@@ -126,12 +125,16 @@ func Run(ctx context.Context, o Options, planner Planner) (state string, err err
 		return "", err
 	}
 	if o.DryRun {
-		return endWith(commit.StateDryRun, ask.Each(ctx, members, o.atOnce, measure))
+		err := ask.Each(ctx, members, o.atOnce, measure)
+		return endWith(commit.StateDryRun, err)
 	}
 	if err := ask.Each(ctx, members, ask.InTurn, func(ctx context.Context, _ int, m *Member) error {
 		return m.fence(ctx, o.Force)
-	}); err != nil || o.OnlyFence {
+	}); err != nil {
 		return "", err
+	}
+	if o.OnlyFence {
+		return "", nil
 	}
 	if err := commitAndVerify(ctx, &o, members); err != nil {
 		return "", err
@@ -150,14 +153,22 @@ func checkMayWrite(ctx context.Context, o *Options, members []*Member) error {
 	}); err != nil {
 		return err
 	}
-	err := cmp.Or(o.Refused, commit.Refusal(o.Command, "", o.Problems, o.Force))
+	if o.Refused != nil {
+		return o.Refused
+	}
+	const noDir = "" // these problems concern all stores
+	if err := commit.Refusal(o.Command, noDir, o.Problems, o.Force); err != nil {
+		return err
+	}
 	for _, m := range members {
-		// If the change is published, the operator has accepted its problems before.
-		if err == nil && (m.Changes || !m.Begun) {
-			err = commit.Refusal(o.Command, m.Dir(), undescribe(m.Problems), o.Force)
+		if m.Begun && !m.Changes {
+			continue // the change is published, so the operator has accepted its problems before
+		}
+		if err := commit.Refusal(o.Command, m.Dir(), undescribe(m.Problems), o.Force); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // undescribe is the inverse of problem.Describe.
