@@ -14,18 +14,12 @@ import (
 // commitLock commits one key in the overlay of the data. It changes nothing if the key has its
 // commit record already, because other replicas have brought it.
 func commitLock(s *scan.Store, c plan.LockCommit) error {
-	ev, err := s.Evidence()
+	committed, overlaps, locks, err := readKeyState(s, c)
 	if err != nil {
 		return err
 	}
-	_, _, done, err1 := ev.WriteByStart(c.Key, c.StartTS)
-	overlaps, err2 := ev.RollbackAt(c.Key, c.CommitTS)
-	locks, err3 := ev.LockOf(c.Key)
-	if errors.Is(err3, txn.ErrHidden) {
-		err3 = nil
-	}
-	if err := cmp.Or(err1, err2, err3, ev.Close()); err != nil || done {
-		return err
+	if committed {
+		return nil
 	}
 	// Only the transaction's own prewrite tells how the row changes. Without it, the commit record
 	// has the type Lock, which changes no data.
@@ -44,4 +38,22 @@ func commitLock(s *scan.Store, c plan.LockCommit) error {
 		}
 	}
 	return ov.Add(scan.CFWrite, ikey.KindPut, mvcc.DataKey(c.Key, c.CommitTS), w.Append(nil))
+}
+
+// readKeyState reads the records of c.Key. committed means that the transaction has its record in
+// the write column family. overlaps means that there is a rollback at c.CommitTS.
+func readKeyState(s *scan.Store, c plan.LockCommit) (committed, overlaps bool, locks []mvcc.Lock,
+	err error) {
+	ev, err := s.Evidence()
+	if err != nil {
+		return false, false, nil, err
+	}
+	_, _, committed, writeErr := ev.WriteByStart(c.Key, c.StartTS)
+	overlaps, rollbackErr := ev.RollbackAt(c.Key, c.CommitTS)
+	locks, lockErr := ev.LockOf(c.Key)
+	if errors.Is(lockErr, txn.ErrHidden) { // a lock that damage may hide does not stop the commit
+		lockErr = nil
+	}
+	closeErr := ev.Close()
+	return committed, overlaps, locks, cmp.Or(writeErr, rollbackErr, lockErr, closeErr)
 }

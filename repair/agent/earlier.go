@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -29,8 +28,11 @@ type Arguments struct {
 
 // matchesPlan tells whether a plan was made with these arguments.
 func (a Rerun) matchesPlan(p *plan.Plan) bool {
-	return (p.ToTS == a.ToTS && !a.Consistent || p.Consistent && a.Consistent) &&
-		a.Mend.Made(p.Mend) &&
+	sameT := p.ToTS == a.ToTS
+	if a.Consistent { // the plan has chosen T itself
+		sameT = p.Consistent
+	}
+	return sameT && a.Mend.Made(p.Mend) &&
 		slices.Equal(p.ByHand, a.ByHand) && slices.Equal(p.FailedStores, a.FailedStores)
 }
 
@@ -62,11 +64,19 @@ func (e *Earlier) Locate(h ask.Host) {
 var FindEarlier = ask.New("store/earlier", (*agent).findEarlier)
 
 func (a *agent) findEarlier(ctx context.Context, r Rerun) (Earlier, error) {
-	e, err := a.findUnfinished(ctx, r, a.begin(ctx, r.Job))
-	if e == nil && err == nil && r.Mend == nil { // a second mend finds nothing to do by itself
-		e, err = a.findFinished(r)
+	so := a.begin(ctx, r.Job)
+	unfinished, err := a.findUnfinished(ctx, r, so)
+	if err != nil {
+		return Earlier{}, err
 	}
-	return *cmp.Or(e, &Earlier{}), err
+	if unfinished != nil {
+		return *unfinished, nil
+	}
+	if r.Mend != nil { // a second mend finds nothing to do by itself
+		return Earlier{}, nil
+	}
+	finished, err := a.findFinished(r)
+	return *finished, err
 }
 
 // StoredPlan returns the plan with an id that an earlier run has left in its backup.
@@ -75,9 +85,10 @@ var StoredPlan = ask.New("store/plan", (*agent).storedPlan).Checked(
 
 func (a *agent) storedPlan(_ context.Context, id string) (f PlanFile, _ error) {
 	tx, err := edit.Open(a.fs, a.dir, id)
-	if err == nil {
-		f.Plan, err = PlanOf(tx)
+	if err != nil {
+		return f, err
 	}
+	f.Plan, err = PlanOf(tx)
 	return f, err
 }
 
@@ -119,10 +130,13 @@ func (a *agent) findUnfinished(ctx context.Context, r Rerun, so scan.Options) (*
 			Reason: fmt.Sprintf(format, args...), Advice: advice.Say("`status %D`", a.dir)}
 	}
 	// own.Cluster is the plan in the backup. Older releases kept none for reset and mend.
-	if own.Cluster == nil && (own.Command == CommandReset || r.Mend != nil && isMendOfFiles(tx)) {
-		return a.finishUnplanned(ctx, r, so, tx, &own.Record)
-	}
 	if own.Cluster == nil {
+		if own.Command == CommandReset {
+			return a.finishUnplanned(ctx, r, so, tx, &own.Record)
+		}
+		if r.Mend != nil && isMendOfFiles(tx) {
+			return a.finishUnplanned(ctx, r, so, tx, &own.Record)
+		}
 		return nil, refuse("the store is fenced by an unfinished %s, repair %s", own.Command,
 			f.PlanID)
 	}
@@ -139,6 +153,7 @@ func (a *agent) findUnfinished(ctx context.Context, r Rerun, so scan.Options) (*
 }
 
 // findFinished returns the newest finished repair with a plan, if it had the same arguments.
+// Otherwise it returns an empty Earlier, never nil.
 func (a *agent) findFinished(args Rerun) (*Earlier, error) {
 	txs, err := edit.List(a.fs, a.dir)
 	if err != nil {
@@ -146,8 +161,11 @@ func (a *agent) findFinished(args Rerun) (*Earlier, error) {
 	}
 	for _, tx := range slices.Backward(txs) {
 		var own plannedRecord
-		if tx.J.State != edit.Done || tx.Plan(&own) != nil || own.Cluster == nil {
-			continue // such as clean
+		if tx.J.State != edit.Done {
+			continue
+		}
+		if err := tx.Plan(&own); err != nil || own.Cluster == nil {
+			continue // no readable plan, as after the command clean
 		}
 		p, err := own.decodeClusterPlan()
 		if err != nil || !args.matchesPlan(p) {

@@ -34,7 +34,10 @@ func (l Load) OfReplicas(n int) int64 {
 func countPassed(s *scan.Store, j Job) (n int) {
 	p := s.Passed()
 	lacksSums := j.Sums != nil && (p.Rule == nil || *p.Rule != *j.Sums)
-	if j.Rewinds || lacksSums || s.Titan != nil && !s.PassedAll() {
+	if j.Rewinds || lacksSums {
+		return 0
+	}
+	if s.Titan != nil && !s.PassedAll() {
 		return 0
 	}
 	for _, r := range p.Replicas {
@@ -53,7 +56,8 @@ func loadOf(s *scan.Store, j Job, threads int) Load {
 	if len(s.Damage()) > 0 { // a quick run reads all of a damaged store
 		l.Quick = l.All
 	} else if j.Rewinds {
-		l.Quick = min(l.All, unsettledBytes(s)+int64(float64(l.All)*comparedShare(s, j.Failed)))
+		compared := int64(float64(l.All) * comparedShare(s, j.Failed))
+		l.Quick = min(l.All, unsettledBytes(s)+compared)
 	}
 	return l
 }
@@ -88,8 +92,8 @@ func comparedShare(s *scan.Store, failed []uint64) float64 {
 	return float64(compared) / float64(max(len(regions), 1))
 }
 
-// The other functions of this file forecast the work on a store; see progress.Work. Each knows more
-// than the one before, and replaces its forecast.
+// expectJob, expectPreview and expectChange forecast the work on a store; see progress.Work. Each
+// knows more than the one before, and replaces its forecast.
 
 // expectJob forecasts a job on a store that was just opened. If checked is true, the search for
 // damage is over.
@@ -102,8 +106,9 @@ func expectJob(s *scan.Store, j Job, checked bool) {
 		left += s.DataBytes()
 	}
 	if j.Rewinds {
-		// Decoding these bytes takes twice as long as opening the store has taken for its own.
-		left += 2*rewindReads(s, j.Reading != ReadAll && !j.Quick) + regionWork(s)/2
+		readsValues := j.Reading != ReadAll && !j.Quick // ReadAll has checked them already
+		// A byte counts twice, because decoding it is slower than the reading that opens the store.
+		left += 2*rewindReads(s, readsValues) + regionWork(s)/2
 	}
 	progress.Expect(s.FS, left)
 }
@@ -193,9 +198,11 @@ func (a *plannedPart) expectChange(o *Options, rewritten int64) {
 	s := a.Store
 	rewritten += a.damagedBytes()
 	a.work = progress.WorkOn(s.FS)
-	a.work.Left, a.work.Known = changeWork(s, rewritten, false)+hashWork(s, a.plan), true
+	const dryRun = false // a.work is the forecast of the real repair, also in a dry run
+	a.work.Left = changeWork(s, rewritten, dryRun) + hashWork(s, a.plan)
+	a.work.Known = true
 	if o.DryRun {
-		progress.Expect(s.FS, changeWork(s, rewritten, true))
+		progress.Expect(s.FS, changeWork(s, rewritten, o.DryRun))
 	} else {
 		progress.Expect(s.FS, a.work.Left)
 	}

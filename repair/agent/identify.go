@@ -132,10 +132,13 @@ func identifyAlone(s *scan.Store, pds []*plan.PDReport) error {
 // identifyByPlan gives a store its lost identity and region records from a plan that was made from
 // its report. It fails if the store still has no id.
 func identifyByPlan(p *plan.Plan, s *scan.Store) error {
-	if err := restoreRecords(p, s); err != nil || s.Ident.StoreID != 0 {
+	if err := restoreRecords(p, s); err != nil {
 		return err
 	}
-	return LostIdentity(s.Layout.Dir, nil)
+	if s.Ident.StoreID == 0 {
+		return LostIdentity(s.Layout.Dir, nil)
+	}
+	return nil
 }
 
 // recallOf returns the lost records of a store, as the plan has them from PD and the other stores;
@@ -166,7 +169,8 @@ func restoreRecords(p *plan.Plan, s *scan.Store) error {
 			return err
 		}
 	}
-	return heal.RestoreRegions(s, r.Regions, false)
+	const forMend = false
+	return heal.RestoreRegions(s, r.Regions, forMend)
 }
 
 // plannedID returns the id of a store. If the store has lost its id, plannedID looks for the
@@ -175,25 +179,29 @@ func plannedID(p *plan.Plan, s *scan.Store) (uint64, error) {
 	if s.Ident.StoreID != 0 {
 		return s.Ident.StoreID, nil
 	}
-	now, err := report.Fingerprint(s)
+	current, err := report.Fingerprint(s)
 	if err != nil {
 		return 0, err
 	}
 	for _, r := range p.Recalls {
-		if r.Fingerprint == now {
+		if r.Fingerprint == current {
 			return r.StoreID, nil
 		}
 	}
 	for _, part := range p.Stores {
-		if part.Fingerprint == now {
+		if part.Fingerprint == current {
 			return part.StoreID, nil
 		}
 	}
 	// An interrupted apply can have published the raft store, and not yet the identity.
-	var record plannedRecord
-	if tx, err := edit.Open(s.FS, s.Layout.Dir, p.PlanID); err == nil &&
-		tx.Plan(&record) == nil && record.Preview != nil {
-		return record.Preview.StoreID, nil
+	// Its backup then names the store. Without a readable backup, the id stays unknown.
+	tx, err := edit.Open(s.FS, s.Layout.Dir, p.PlanID)
+	if err != nil {
+		return 0, nil
 	}
-	return 0, nil
+	var record plannedRecord
+	if err := tx.Plan(&record); err != nil || record.Preview == nil {
+		return 0, nil
+	}
+	return record.Preview.StoreID, nil
 }

@@ -36,7 +36,11 @@ func RewoundBefore(s *scan.Store, t mvcc.TS) (*problem.RewoundBefore, error) {
 		if err != nil {
 			return nil, err
 		}
-		if res == nil || res.ToTS >= t || t > res.NewestCommitTS && newest > res.ToTS {
+		if res == nil || res.ToTS >= t {
+			continue
+		}
+		inNewHistory := t > res.NewestCommitTS && newest > res.ToTS
+		if inNewHistory {
 			continue
 		}
 		if res.VersionsRemoved+res.RawRemoved+res.LocksRemoved+res.RegionsNeutralised > 0 {

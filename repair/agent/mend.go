@@ -23,8 +23,13 @@ const CommandMend = "mend"
 // the command prints, and later reports read it.
 func (a *plannedPart) describeMend() {
 	r, m := a.Result, a.plan.Mend
-	r.Command, r.Losses, r.MayLack = CommandMend, a.plan.Losses, a.plan.Summary.Data
-	r.Gaps, r.Kept, r.Unseen, r.Counters = m.Kept, len(m.Kept) > 0, m.Unseen, a.plan.Counters
+	r.Command = CommandMend
+	r.Losses = a.plan.Losses
+	r.MayLack = a.plan.Summary.Data
+	r.Gaps = m.Kept // the replicas that stay in spite of their gaps
+	r.Kept = len(m.Kept) > 0
+	r.Unseen = m.Unseen
+	r.Counters = a.plan.Counters
 	for _, p := range a.plan.Problems {
 		a.Problems = append(slices.Clip(a.Problems), p.At(0))
 	}
@@ -78,8 +83,11 @@ var ReportFile = ask.NewOutput("store/report-file", (*agent).reportFile)
 
 func (a *agent) reportFile(_ context.Context, _ ask.None, out io.Writer) (bool, error) {
 	st, err := a.fs.Stat(a.dir)
-	if err != nil || st.IsDir() {
+	if err != nil {
 		return false, base.IO("open", a.dir, err)
+	}
+	if st.IsDir() {
+		return false, nil
 	}
 	return true, report.ReadFile(a.fs, a.dir, &copiedLines{out: out})
 }
@@ -91,9 +99,9 @@ type copiedLines struct {
 }
 
 func (l *copiedLines) Add(line []byte) error {
-	err := l.Input.Add(line)
-	if err == nil {
-		_, err = l.out.Write(append(slices.Clip(line), '\n'))
+	if err := l.Input.Add(line); err != nil {
+		return err
 	}
+	_, err := l.out.Write(append(slices.Clip(line), '\n'))
 	return err
 }

@@ -54,7 +54,8 @@ func openAny(so scan.Options, how Reading,
 // the search, and sets s.unread, if how is not ReadAll and no damage has shown so far. It never
 // heals a store with tablets (partitioned-raft-kv).
 func (s *openedStore) salvage(threads int, how Reading, mend *plan.Mend) (err error) {
-	if s.unread = how != ReadAll && !s.showsDamage(); !s.unread && !s.Layout.Tablets {
+	s.unread = how != ReadAll && !s.showsDamage()
+	if !s.unread && !s.Layout.Tablets {
 		s.heal, err = heal.All(s.Store, threads, mend)
 	}
 	s.problems = report.StoreProblems(s.Store)
@@ -134,7 +135,8 @@ func (a *agent) open(ctx context.Context, j Job) (*Opened, error) {
 		}
 	}
 	s.problems = report.StoreProblems(s.Store)
-	expectJob(s.Store, j, false)
+	const damageSearched = false
+	expectJob(s.Store, j, damageSearched)
 	o := a.state()
 	o.Load = loadOf(s.Store, j, cmp.Or(j.Threads, a.host.Threads))
 	note := func(to *[]string) func(string, ...any) {
@@ -163,10 +165,15 @@ var Salvage = ask.New("store/salvage", (*agent).salvage).Checked(ask.NotNil)
 
 func (a *agent) salvage(context.Context, ask.None) (*Opened, error) {
 	s := a.opened
-	defer expectJob(s.Store, a.job, true)
+	const damageSearched = true
+	defer expectJob(s.Store, a.job, damageSearched)
 	err := s.salvage(a.job.Threads, a.job.Reading, a.job.Mend)
 	o := a.state()
-	if err == nil && a.job.Rewinds && !o.Damaged && !s.unread && s.heal == nil {
+	if err != nil {
+		return o, a.explainStop(err)
+	}
+	intact := !o.Damaged && !s.unread && s.heal == nil
+	if a.job.Rewinds && intact {
 		// The search has found no damage. If a block fails later, the rewind must stop there, and
 		// not skip it.
 		err = s.FailAtDamage()

@@ -81,13 +81,17 @@ func newPlanned(s *openedStore, p *plan.Plan, threads int, memory int64) *planne
 	a.Record, a.erased = a.buildRecord, map[uint64]guard.Erased{}
 	a.Verify = func(ctx context.Context) (string, error) {
 		found, err := verify.Part(ctx, s.Store, a.plan, a.part, a.Tx, a.broken, threads)
-		if err == nil && len(found) == 0 && a.hashes {
-			a.Result.Hashes, err = a.hashReplicas(ctx)
-		}
-		if err != nil || len(found) == 0 {
+		if err != nil {
 			return "", err
 		}
-		return fmt.Sprintf("%s (%s)", found[0], text.Plural(len(found), "problem", "problems")), nil
+		if len(found) > 0 {
+			count := text.Plural(len(found), "problem", "problems")
+			return fmt.Sprintf("%s (%s)", found[0], count), nil
+		}
+		if a.hashes {
+			a.Result.Hashes, err = a.hashReplicas(ctx)
+		}
+		return "", err
 	}
 	return a
 }
@@ -128,11 +132,15 @@ func (a *plannedPart) buildRecord(r *commit.Record) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	// As a field, the plan would be parsed once more.
+	// json.Marshal would parse the large plan once more. So encode the record without the plan, and
+	// put the plan in the place of the null.
 	rest, err := json.Marshal(&plannedRecord{Record: *r, PlanHash: a.plan.Hash, Preview: a.Result})
+	if err != nil {
+		return nil, err
+	}
 	const key = `"cluster_plan":`
 	before, after, _ := bytes.Cut(rest, []byte(key+"null"))
-	return edit.Line{before, []byte(key), bytes.TrimSpace(cluster), after}, err
+	return edit.Line{before, []byte(key), bytes.TrimSpace(cluster), after}, nil
 }
 
 func (a *plannedPart) mismatchError(reason string, next advice.Text) error {
@@ -153,7 +161,8 @@ func (a *plannedPart) resume(o *Options) (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if f != nil && f.Ours && f.PlanID != a.plan.PlanID {
+	fenced := f != nil && f.Ours
+	if fenced && f.PlanID != a.plan.PlanID {
 		return false, a.mismatchError("the store is fenced by the unfinished plan "+f.PlanID,
 			advice.Say("finish that plan first, or undo it: `undo %D`", dir))
 	}
@@ -182,7 +191,7 @@ func (a *plannedPart) resume(o *Options) (done bool, err error) {
 	case p.PlanHash != a.plan.Hash:
 		return false, a.mismatchError("another plan with the same id was applied to this store",
 			advice.Say("`undo %D`", dir))
-	case tx.J.State == edit.Undone && (f == nil || !f.Ours) || tx.J.State == edit.Discarding:
+	case tx.J.State == edit.Undone && !fenced, tx.J.State == edit.Discarding:
 		return false, a.mismatchError("this plan was undone on this store",
 			advice.Say("`discard --plan-id %s %D`, then apply again; or make a new plan",
 				a.plan.PlanID, dir))
@@ -196,7 +205,7 @@ func (a *plannedPart) resume(o *Options) (done bool, err error) {
 	case err != nil:
 		return false, err
 	case tx.J.State == edit.Done:
-		a.Result.DoneBefore, a.Result.Fenced = true, f != nil && f.Ours
+		a.Result.DoneBefore, a.Result.Fenced = true, fenced
 		// No later step verifies an idle store, so check it before its fence is removed.
 		if a.Idle && a.Result.Fenced {
 			return true, a.checkFingerprint()
@@ -227,16 +236,17 @@ func (a *plannedPart) checkUnchanged() error {
 		a.Problems = report.StoreProblems(a.Store)
 	}
 	for _, act := range a.part.Actions {
-		now, err := a.peerFingerprint(act.RegionID)
+		current, err := a.peerFingerprint(act.RegionID)
 		if err != nil {
 			return err
 		}
 		// act.Old is the fingerprint that the plan expects. Zero means that it expects no record.
-		if r, ok := a.Store.Region(act.RegionID); act.Kind == plan.ActionTombstone &&
-			act.Old == (plan.Fingerprint{}) && ok && !r.Live() {
+		expectsNoRecord := act.Old == plan.Fingerprint{}
+		r, recorded := a.Store.Region(act.RegionID)
+		if act.Kind == plan.ActionTombstone && expectsNoRecord && recorded && !r.Live() {
 			continue // the plan may replace an older tombstone, whatever it contains
 		}
-		if now != act.Old {
+		if current != act.Old {
 			return a.mismatchError(fmt.Sprintf("region %d has changed since the plan was made",
 				act.RegionID), commit.PlanAgain(a.Store))
 		}
@@ -246,11 +256,11 @@ func (a *plannedPart) checkUnchanged() error {
 
 // checkFingerprint refuses if the store differs from the report that the plan was made from.
 func (a *plannedPart) checkFingerprint() error {
-	now, err := report.Fingerprint(a.Store)
+	current, err := report.Fingerprint(a.Store)
 	if err != nil {
 		return err
 	}
-	if now != a.part.Fingerprint {
+	if current != a.part.Fingerprint {
 		return a.mismatchError("the store has changed since its report: TiKV was started on it, or "+
 			"another repair was done", commit.PlanAgain(a.Store))
 	}
@@ -310,7 +320,8 @@ func (a *plannedPart) deleteOrphanRaftRecords() error {
 		// Skip a region for which the plan has an action of its own. Also skip one that an
 		// unapplied split of Parent will create again: TiKV then goes on with its log. That split
 		// does not happen if the plan changes Parent.
-		if changed[r.Region] || r.Parent != 0 && !changed[r.Parent] {
+		splitCreates := r.Parent != 0 && !changed[r.Parent]
+		if changed[r.Region] || splitCreates {
 			continue
 		}
 		if err := commit.Forget(a.Store, r.Region, a.records, &a.batch); err != nil {
@@ -332,23 +343,28 @@ func (a *plannedPart) deleteOrphanRaftRecords() error {
 // Three kinds of action need that. Join takes records from other replicas, and may bring only a
 // part of a transaction. Apply.Holes replaces lost log entries by empty ones, so a commit may lack
 // its prewrite. Adopt gives a new region rows that belonged to no replica.
-func (a *plannedPart) dropWithoutValue() (err error) {
+func (a *plannedPart) dropWithoutValue() error {
 	h := &heal.Healing{Store: a.Store}
 	// After Join or Holes, search the entire store. Otherwise search only the adopted ranges.
 	searchAll := slices.ContainsFunc(a.part.Actions, func(act plan.Action) bool {
-		return act.Join != nil || act.Apply != nil && act.Apply.Holes
+		hasHoles := act.Apply != nil && act.Apply.Holes
+		return act.Join != nil || hasHoles
 	})
 	if searchAll {
-		// nil: at all keys. false: a lock is not broken just because this store cannot decide it.
-		err = h.FindBroken(nil, false)
-	}
-	for _, act := range a.part.Actions {
-		if act.Adopt && !searchAll && err == nil {
-			err = h.FindBrokenIn(bounds(act.New.Region))
+		const undecidedIsBroken = false // another store may be able to decide such a lock
+		if err := h.FindBroken(nil, undecidedIsBroken); err != nil {
+			return err
 		}
 	}
-	if err != nil || h.Broken() == 0 {
-		return err
+	for _, act := range a.part.Actions {
+		if act.Adopt && !searchAll {
+			if err := h.FindBrokenIn(bounds(act.New.Region)); err != nil {
+				return err
+			}
+		}
+	}
+	if h.Broken() == 0 {
+		return nil
 	}
 	skipNoRegion := func(uint64) bool { return false }
 	lost, err := h.DropBroken(skipNoRegion, func(scan.Region) {})
@@ -398,15 +414,19 @@ func (a *plannedPart) planChange(ctx context.Context, o *Options) error {
 	// Assemble the change. The healing may plan a new raft store, and then sets c.Raft itself.
 	c := &commit.Change{Store: a.Store, Records: a.records, Save: a.save}
 	if a.heal != nil {
-		if err = a.heal.Complete(c, &a.batch, o.Now); err == nil {
-			c.Save, err = base.Existing(a.Store.FS, c.Save)
+		if err := a.heal.Complete(c, &a.batch, o.Now); err != nil {
+			return err
+		}
+		c.Save, err = base.Existing(a.Store.FS, c.Save)
+		if err != nil {
+			return err
 		}
 	}
-	if err == nil && c.Raft == nil {
+	if c.Raft == nil {
 		c.Raft, err = raftlog.PlanEdit(a.Store.Raft, &a.batch, o.Now)
-	}
-	if err != nil {
-		return err
+		if err != nil {
+			return err
+		}
 	}
 	if !c.Raft.Empty() {
 		sum := c.Raft.Summary()

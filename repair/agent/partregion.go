@@ -73,10 +73,11 @@ func (a *plannedPart) planAction(ctx context.Context, act *plan.Action) (*Line, 
 	if act.DeleteData {
 		n := act.New.Region
 		held, err := guard.Held(ctx, a.Store, plan.Span{Start: n.StartKey, End: n.EndKey})
-		if err == nil {
-			a.erased[n.ID] = guard.Erased{ByEmptyRegion: held}
-			line.Deleted, err = a.deleteRange(n)
+		if err != nil {
+			return nil, err
 		}
+		a.erased[n.ID] = guard.Erased{ByEmptyRegion: held}
+		line.Deleted, err = a.deleteRange(n)
 		if err != nil {
 			return nil, err
 		}
@@ -127,7 +128,8 @@ func (a *plannedPart) regionAdvice(region uint64) advice.Text {
 // writeTombstone marks a peer as destroyed. At the next start, TiKV deletes the data of the peer,
 // because no region covers them any more. The backup keeps the SSTs that hold these data.
 func (a *plannedPart) writeTombstone(act *plan.Action, r scan.Region, line *Line) error {
-	next, err := r.State.Rewrite(raftstate.Tombstone, act.New.Region, false)
+	const keepMergeState = false
+	next, err := r.State.Rewrite(raftstate.Tombstone, act.New.Region, keepMergeState)
 	if err != nil {
 		return a.corruptError("write a tombstone", act.RegionID, err)
 	}
@@ -176,7 +178,8 @@ func (a *plannedPart) deleteRange(want raftstate.Region) (int64, error) {
 		var keys [][]byte
 		n := int64(0)
 		for ok := v.First(); ok; ok = v.Next() {
-			if n++; n <= maxPointDeletes {
+			n++
+			if n <= maxPointDeletes {
 				keys = append(keys, bytes.Clone(v.User()))
 			}
 		}
@@ -187,11 +190,12 @@ func (a *plannedPart) deleteRange(want raftstate.Region) (int64, error) {
 		}
 		ov := a.Store.DB.NewOverlay()
 		if n > maxPointDeletes {
-			keys, err = nil, ov.Add(name, ikey.KindRangeDelete, lower, upper)
-		}
-		for _, k := range keys {
-			if err == nil {
-				err = ov.Add(name, ikey.KindDelete, k, nil)
+			err = ov.Add(name, ikey.KindRangeDelete, lower, upper)
+		} else {
+			for _, k := range keys {
+				if err = ov.Add(name, ikey.KindDelete, k, nil); err != nil {
+					break
+				}
 			}
 		}
 		ov.Close()
@@ -291,11 +295,11 @@ func (a *plannedPart) describeUnapplied(act *plan.Action, r scan.Region, line *L
 	if d.Last <= d.Applied {
 		return nil
 	}
-	old, now := r.State.Region.Epoch, act.New.Region.Epoch
+	old, planned := r.State.Region.Epoch, act.New.Region.Epoch
 	l := RegionLine{Region: r.ID, Applied: d.Applied, Last: d.Last, Strategy: "drop",
 		Reason: act.Reason, Unapplied: d.Last - d.Applied,
 		OldEpoch: replay.EpochText(old.ConfVer, old.Version),
-		NewEpoch: replay.EpochText(now.ConfVer, now.Version)}
+		NewEpoch: replay.EpochText(planned.ConfVer, planned.Version)}
 	if act.Apply != nil {
 		l.AppliedFirst, l.RecordsApplied = act.Apply.To, line.Applied.Records+line.Applied.Ranges
 	}

@@ -62,15 +62,18 @@ func WritePlan(fs base.FS, path string, p *plan.Plan) error {
 	defer progress.Begin(fs, "writing "+path).End()
 	return base.WriteOutput(fs, fs, path, func(w io.Writer) error {
 		b := bufio.NewWriterSize(w, 1<<20)
-		return base.IO("write", path, cmp.Or(p.Write(b), b.Flush()))
+		writeErr := p.Write(b)
+		flushErr := b.Flush()
+		return base.IO("write", path, cmp.Or(writeErr, flushErr))
 	})
 }
 
 // Instead returns the next step for a plan that this version cannot carry out.
 func Instead(p *plan.Plan) advice.Text {
-	again := advice.Say("`collect DIR -o FILE` on each store, and plan again with all reports")
+	var again advice.Text
 	switch {
 	case !OneCommand(p.PlanID):
+		again = advice.Say("`collect DIR -o FILE` on each store, and plan again with all reports")
 	case p.ToTS == 0:
 		again = advice.Say("`recover --pd PD-DIR DIR…`")
 	default:

@@ -34,9 +34,13 @@ func (f PlanFile) MarshalJSON() ([]byte, error) {
 // UnmarshalJSON implements json.Unmarshaler.
 func (f *PlanFile) UnmarshalJSON(b []byte) (err error) {
 	var file string
-	if err = json.Unmarshal(b, &file); err == nil && file != "" {
-		f.Plan, err = plan.DecodePlan([]byte(file))
+	if err := json.Unmarshal(b, &file); err != nil {
+		return err
 	}
+	if file == "" { // null: no plan
+		return nil
+	}
+	f.Plan, err = plan.DecodePlan([]byte(file))
 	return err
 }
 
@@ -54,7 +58,8 @@ func (a *agent) takePlan(_ context.Context, sent *SentPlan) (ask.None, error) {
 	a.plan = sent.Value.Plan
 	if p := a.planned; p != nil {
 		p.plan, p.part = a.plan, a.plan.Store(p.part.StoreID)
-		if p.Idle = p.part.Idle(); p.Idle {
+		p.Idle = p.part.Idle()
+		if p.Idle {
 			p.Change = nil
 		}
 	}
@@ -132,16 +137,19 @@ func (a *agent) prepare(ctx context.Context, r Preparation) (*Prepared, error) {
 		p.hashes = verify.Compares(a.plan)
 	}
 	done, err := p.resume(a.o)
+	if err != nil {
+		return nil, a.explainStop(err)
+	}
 	// apply can run store by store, and no TiKV may start before all changed stores are done. So it
 	// leaves the fence to the command release if the plan changes several stores. It also does if
 	// the plan changes one store, and this run has only another, idle one.
 	busy := a.plan.Busy()
-	a.o.StayFenced = a.o.Command == CommandApply && (busy > 1 || busy == 1 && r.OnePart && p.Idle)
-	if err == nil && !done {
-		err = p.planChange(ctx, a.o)
-	}
-	if err != nil {
-		return nil, a.explainStop(err)
+	changesAnother := busy == 1 && r.OnePart && p.Idle
+	a.o.StayFenced = a.o.Command == CommandApply && (busy > 1 || changesAnother)
+	if !done {
+		if err := p.planChange(ctx, a.o); err != nil {
+			return nil, a.explainStop(err)
+		}
 	}
 	return a.describeChange(), nil
 }

@@ -72,8 +72,8 @@ func (a *plannedPart) readRewind(ctx context.Context, o *Options) (err error) {
 	}
 	// Write the new SSTs already while reading, if no prompt follows and no known problem refuses
 	// the repair. A continued repair (a.Tx) has no prompt.
-	ro.Ahead = !o.DryRun && (a.unasked || a.Tx != nil) &&
-		commit.Refusal(o.Command, a.dir(), general, o.Force) == nil
+	noPrompt := a.unasked || a.Tx != nil
+	ro.Ahead = !o.DryRun && noPrompt && commit.Refusal(o.Command, a.dir(), general, o.Force) == nil
 	if c.SSTs, err = rewrite.New(ctx, a.Store, ro); err != nil {
 		return err
 	}
@@ -211,9 +211,11 @@ func (a *plannedPart) fillPreview(ctx context.Context, o *Options, ro rewrite.Op
 	if p.RewoundBefore, err = RewoundBefore(s, ro.T); err != nil {
 		return err
 	}
-	p.Unchanged = len(a.part.Actions) == 0 && !s.DB.Salvaged && a.heal == nil &&
-		est.FilesToRewrite == 0 && !est.LogChanges && len(e.Locks.Lines) == 0 &&
-		e.GCFencesCleared == 0 && e.RawRemoved == 0 && e.VersionsRemoved == 0 && len(c.Remove) == 0
+	intact := !s.DB.Salvaged && a.heal == nil
+	sameFiles := est.FilesToRewrite == 0 && !est.LogChanges && len(c.Remove) == 0
+	sameRecords := len(e.Locks.Lines) == 0 && e.GCFencesCleared == 0 && e.RawRemoved == 0 &&
+		e.VersionsRemoved == 0
+	p.Unchanged = len(a.part.Actions) == 0 && intact && sameFiles && sameRecords
 	if free, err := engine.FreeSpace(s.FS, s.Layout.KVDir); err == nil {
 		// SpaceNeeded includes the SSTs that were written ahead, so their space counts as free.
 		p.SpaceFree = int64(free) + est.Ahead

@@ -89,18 +89,24 @@ func (p *Poser) Pose(store uint64, name string, arg any) (q plan.Question, err e
 		return *p.strays, nil
 	case query.Strays:
 		basis = []any{p.Plan.Stores, arg}
-		p.strays = &q // q is filled below
 	case ofGuard:
 		basis = []any{[]any{part}, arg}
 	case f.path != nil:
 		basis = append(basis, nested(f.path[1:]))
 	}
 	id, err := fingerprint(basis)
-	q = plan.Question{ID: fmt.Sprintf("%s-%s", f.kind, id), Kind: f.kind, Reason: f.reason}
-	if err == nil {
-		q.Argument, err = json.Marshal(nested(f.path))
+	if err != nil {
+		return q, err
 	}
-	return q, err
+	q = plan.Question{ID: fmt.Sprintf("%s-%s", f.kind, id), Kind: f.kind, Reason: f.reason}
+	q.Argument, err = json.Marshal(nested(f.path))
+	if err != nil {
+		return q, err
+	}
+	if query.Strays {
+		p.strays = &q
+	}
+	return q, nil
 }
 
 // rewindInput returns a hash of all that a rewind takes from a plan besides the store's part.

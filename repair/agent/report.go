@@ -74,15 +74,14 @@ func Collect(ctx context.Context, out io.Writer, so scan.Options, o CollectOptio
 	}
 	// Give a damaged store its lost records back: from the plan, or else its identity from PD.
 	if o.Plan != nil {
-		err = restoreRecords(o.Plan, s.Store)
+		if err := restoreRecords(o.Plan, s.Store); err != nil {
+			return s.Store, err
+		}
 	}
-	if err == nil {
-		err = identifyAlone(s.Store, o.PD)
-	}
-	switch {
-	case err != nil:
+	if err := identifyAlone(s.Store, o.PD); err != nil {
 		return s.Store, err
-	case s.Ident.StoreID == 0:
+	}
+	if s.Ident.StoreID == 0 {
 		o.Say("%s has lost its identity: plan looks for it in the other reports", s.Layout.Dir)
 		return s.Store, reportUnidentified(out, s.Store, o.Options)
 	}
@@ -91,7 +90,9 @@ func Collect(ctx context.Context, out io.Writer, so scan.Options, o CollectOptio
 	}
 	// Answers must describe the store as their plan sees it. So heal it only if that plan does.
 	if o.Healed == nil || o.Healed(s.Ident.StoreID) {
-		err = s.salvage(o.Threads, how, nil)
+		if err := s.salvage(o.Threads, how, nil); err != nil {
+			return s.Store, err
+		}
 	}
 	// The driver's questions are about the data after the plan. The first one applies the store's
 	// part to the view.
@@ -105,19 +106,19 @@ func Collect(ctx context.Context, out io.Writer, so scan.Options, o CollectOptio
 		}
 		return answerPosed(ask.WithSay(ctx, o.Say), at, q)
 	}
-	if err == nil {
-		err = s.report(ctx, out, o.Options)
+	if err := s.report(ctx, out, o.Options); err != nil {
+		return s.Store, err
 	}
-	if err == nil && s.hasMetDamage() {
-		err = ErrDamageMet
+	if s.hasMetDamage() {
+		return s.Store, ErrDamageMet
 	}
-	if s.heal != nil && err == nil {
+	if s.heal != nil {
 		for _, n := range slices.Sorted(maps.Keys(s.heal.SSTs)) {
 			o.Say("%s is damaged: apply writes what is left of it into a new file",
 				s.DB.TablePath(n))
 		}
 	}
-	return s.Store, err
+	return s.Store, nil
 }
 
 // reportAgain handles a plan that asks this store for a new report, because it has found records
@@ -128,13 +129,17 @@ func (o *CollectOptions) reportAgain(s *scan.Store) error {
 	for _, q := range o.Questions {
 		if plan.AskReport.Is(q) && slices.Contains(q.Stores, store) {
 			again, err := plan.AskReport.Argument(q)
+			if err != nil {
+				return err
+			}
 			o.ToTS, o.SafePoint, o.Consistent = again.ToTS, again.SafePoint, again.Consistent
 			o.Recall = cmp.Or(again.Recall, recallOf(o.Plan, store))
 			o.Questions, o.PlanID, o.Healed = nil, "", nil
-			if err == nil && again.Recall != nil {
-				err = heal.RestoreRegions(s, again.Recall.Regions, false)
+			if again.Recall == nil {
+				return nil
 			}
-			return err
+			const forMend = false
+			return heal.RestoreRegions(s, again.Recall.Regions, forMend)
 		}
 	}
 	return nil

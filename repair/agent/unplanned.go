@@ -33,8 +33,13 @@ type unplannedRecord struct {
 // isMendOfFiles tells whether a repair is a mend, and not the edit of single keys.
 func isMendOfFiles(tx *edit.Tx) bool {
 	var u unplannedRecord
-	return tx.J.Command == CommandMend && tx.Plan(&u) == nil &&
-		(len(u.Args.Keys) == 0 || slices.Contains(u.Args.Keys, "all"))
+	if tx.J.Command != CommandMend {
+		return false
+	}
+	if err := tx.Plan(&u); err != nil {
+		return false
+	}
+	return len(u.Args.Keys) == 0 || slices.Contains(u.Args.Keys, "all")
 }
 
 // finishUnplanned ends the interrupted repair tx, whose record is r. If its new files are complete,
@@ -64,13 +69,29 @@ func (a *agent) finishUnplanned(ctx context.Context, job Rerun, so scan.Options,
 	if tx.J.State != edit.Done {
 		a.o.Say("continuing repair %s, interrupted in state %s", tx.J.PlanID, tx.J.State)
 		res, err = a.publishUnplanned(ctx, so, tx, r, res)
-	} else if err = tx.RemoveFence(); err == nil && r.Command == CommandMend {
-		err = tx.Result(res)
+	} else {
+		err = releaseUnplanned(tx, r, res)
 	}
-	if err != nil || res == nil || r.Command != CommandMend {
-		return nil, commit.Stopped(a.fs, dir, job.Command, true, err)
+	if err != nil {
+		const begun = true
+		return nil, commit.Stopped(a.fs, dir, job.Command, begun, err)
+	}
+	if res == nil || r.Command != CommandMend {
+		return nil, nil
 	}
 	return &Earlier{Finished: res}, nil
+}
+
+// releaseUnplanned removes the fence of a repair that is done. For a mend, it reads the recorded
+// result into res.
+func releaseUnplanned(tx *edit.Tx, r *commit.Record, res *Result) error {
+	if err := tx.RemoveFence(); err != nil {
+		return err
+	}
+	if r.Command != CommandMend {
+		return nil
+	}
+	return tx.Result(res)
 }
 
 // publishUnplanned publishes and verifies the staged files of tx, and completes res. If the files
@@ -88,9 +109,11 @@ func (a *agent) publishUnplanned(ctx context.Context, so scan.Options, tx *edit.
 		return nil, err
 	}
 	defer s.Close()
-	if published, err := commit.ResumeCommit(s.Store, tx, r); err != nil {
+	published, err := commit.ResumeCommit(s.Store, tx, r)
+	if err != nil {
 		return nil, err
-	} else if !published {
+	}
+	if !published {
 		if err := tx.Undo(func() error { return nil }); err != nil {
 			return nil, err
 		}
@@ -101,10 +124,13 @@ func (a *agent) publishUnplanned(ctx context.Context, so scan.Options, tx *edit.
 		return nil, err
 	}
 	var u unplannedRecord
-	if err = tx.Plan(&u); err == nil && r.T != 0 {
+	if err := tx.Plan(&u); err != nil {
+		return nil, err
+	}
+	if r.T != 0 { // a reset
 		res.Rewind = &Rewind{}
 		err = json.Unmarshal(u.Preview, res.Rewind)
-	} else if err == nil {
+	} else { // a mend
 		res.Lines, res.Gaps, res.Kept = append(res.Lines, u.Lines...), u.Gaps, len(u.Gaps) > 0
 		res.After, err = report.Fingerprint(s.Store)
 	}

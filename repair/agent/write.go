@@ -108,7 +108,8 @@ func (w *writer) explainStop(err error) error {
 		tx = w.part.Tx
 	}
 	commit.Note(tx, err)
-	return commit.Stopped(w.fs, w.dir, w.o.Command, tx != nil && tx.J.State != edit.Done, err)
+	begun := tx != nil && tx.J.State != edit.Done
+	return commit.Stopped(w.fs, w.dir, w.o.Command, begun, err)
 }
 
 func (w *writer) describeChange() *Prepared {
@@ -178,12 +179,16 @@ func (w *writer) commit(ctx context.Context, _ ask.None) (_ *Result, err error) 
 	var d *rewrite.Draft
 	if part.Change != nil {
 		d, err = part.Change.Commit(ctx, part.Tx, ask.SayOf(ctx))
+		if err != nil {
+			return part.Result, w.explainStop(err)
+		}
 	}
-	switch {
-	case err != nil || part.Tx.J.State == edit.Done:
-	case part.Idle:
+	if part.Tx.J.State == edit.Done { // an earlier run has recorded the result
+		return part.Result, nil
+	}
+	if part.Idle {
 		err = part.finishIdle(w.o)
-	default:
+	} else {
 		err = part.verify(ctx, w.o, d)
 	}
 	return part.Result, w.explainStop(err)
@@ -266,8 +271,8 @@ func (p *Part) verify(ctx context.Context, o *Options, d *rewrite.Draft) error {
 	}
 	r.State, r.Fenced = commit.StateDone, o.StayFenced
 	r.Backup, r.Saved = p.Tx.Backup(), len(p.Tx.J.Saved)
-	r.Started, r.Ended = commit.ToSecond(p.Tx.J.Started),
-		o.started.Add(time.Since(o.began)).UTC().Format(time.RFC3339)
+	r.Started = commit.ToSecond(p.Tx.J.Started)
+	r.Ended = o.started.Add(time.Since(o.began)).UTC().Format(time.RFC3339)
 	r.Seconds = time.Since(o.began).Seconds()
 	r.syncRewind(time.Since(began))
 	return p.Tx.FinishFenced(r)
