@@ -70,7 +70,8 @@ type Dir struct {
 	// makes region-meta.
 	WrittenAgain []string `json:"written_again,omitempty"`
 	Notes        []string `json:"notes,omitempty"`
-	// KeysFrom is the directory for which an encrypted store had its keys. clean enters Dir.
+	// KeysFrom is the old directory of a moved store, under which its encryption keys are
+	// registered. clean registers them under Dir.
 	KeysFrom string `json:"keys_from,omitempty"`
 }
 
@@ -113,23 +114,24 @@ func Run(fs base.FS, dirs []string, o Options) (*Result, error) {
 			c.locks.Close()
 		}
 	}()
+	const notBegun, begun = false, true // whether this run has begun to write
 	for i, dir := range dirs {
 		if slices.Contains(dirs[:i], dir) {
 			return nil, &base.Error{Class: base.ErrUsage, Op: Command, Path: dir,
 				Reason: "the directory is given twice"}
 		}
 		c, err := open(fs, dir, &o)
-		if err == nil {
-			all = append(all, c)
-			err = c.readPD()
-		}
 		if err != nil {
-			return nil, commit.Stopped(fs, dir, Command, false, err)
+			return nil, commit.Stopped(fs, dir, Command, notBegun, err)
+		}
+		all = append(all, c)
+		if err := c.readPD(); err != nil {
+			return nil, commit.Stopped(fs, dir, Command, notBegun, err)
 		}
 	}
 	for _, c := range all {
 		if err := c.planChange(all); err != nil {
-			return nil, commit.Stopped(fs, c.dir, Command, false, err)
+			return nil, commit.Stopped(fs, c.dir, Command, notBegun, err)
 		}
 		res.Dirs = append(res.Dirs, c.res)
 		if c.res.State != commit.StateUnchanged {
@@ -150,7 +152,7 @@ func Run(fs base.FS, dirs []string, o Options) (*Result, error) {
 			continue
 		}
 		if err := c.apply(); err != nil {
-			return res, commit.Stopped(fs, c.dir, Command, true, err)
+			return res, commit.Stopped(fs, c.dir, Command, begun, err)
 		}
 	}
 	res.State = commit.StateDone
@@ -258,9 +260,9 @@ func (c *target) apply() error {
 			return err
 		}
 		var err error
-		if c.tx, err = edit.BeginMoves(c.fs, c.dir, c.record.RepairID, Command, &c.record,
-			c.moves(),
-			c.o.Now); err != nil {
+		c.tx, err = edit.BeginMoves(c.fs, c.dir, c.record.RepairID, Command, &c.record, c.moves(),
+			c.o.Now)
+		if err != nil {
 			return err
 		}
 	}
@@ -297,8 +299,8 @@ func abandonLeftovers(fs base.FS, dir string) error {
 		return err
 	}
 	for _, t := range txs {
-		if t.J.Command == Command && !t.J.Unfenced && (t.J.State == edit.Begun ||
-			t.J.State == edit.Staged) {
+		unpublished := t.J.State == edit.Begun || t.J.State == edit.Staged
+		if t.J.Command == Command && !t.J.Unfenced && unpublished {
 			if err := t.Abandon(); err != nil {
 				return err
 			}

@@ -42,6 +42,9 @@ type Region struct {
 	Stores *raftstate.Epoch `json:"epoch_on_stores,omitempty"`
 }
 
+// noFingerprint is the fingerprint in the record of a PD's clean. Only a store's clean has one.
+const noFingerprint = ""
+
 // HasRegionMeta tells whether a PD directory has a region-meta for repair id to set aside, or
 // whether that repair was interrupted there.
 func HasRegionMeta(fs base.FS, dir, id string) bool {
@@ -71,7 +74,7 @@ func RegionMetaOf(fs base.FS, dir, id, tool string, now time.Time) error {
 		if err := c.chooseCaches(); err != nil || len(c.res.SetAside) == 0 {
 			return err
 		}
-		c.begin(id, "")
+		c.begin(id, noFingerprint)
 	}
 	return c.apply()
 }
@@ -105,8 +108,11 @@ func (c *target) chooseCaches() error {
 // them. all are the directories of this run.
 func (c *target) planPD(all []*target) error {
 	c.listOtherMembers(all)
-	if err := c.resume(); err != nil || c.tx != nil {
+	if err := c.resume(); err != nil {
 		return err
+	}
+	if c.tx != nil { // an interrupted clean has its plan already
+		return nil
 	}
 	if err := c.chooseCaches(); err != nil || len(c.res.SetAside) == 0 {
 		return err
@@ -117,7 +123,7 @@ func (c *target) planPD(all []*target) error {
 			return err
 		}
 	}
-	c.begin(commit.NewID(Command, "", c.dir, c.o.Now), "")
+	c.begin(commit.NewID(Command, noFingerprint, c.dir, c.o.Now), noFingerprint)
 	return nil
 }
 
@@ -223,7 +229,8 @@ func (c *target) compareRegionMeta(all []*target) error {
 // stale.
 func isLater(a, b raftstate.Epoch) bool { return a.Version > b.Version || a.ConfVer > b.ConfVer }
 
-// storeEpochs returns the highest epoch of each region that lives on one of the given stores.
+// storeEpochs returns the highest epoch of each region that lives on one of the given stores. It
+// adds their ids to m.Stores, and a note for each store that it cannot use.
 func (c *target) storeEpochs(all []*target, m *RegionMeta) (map[uint64]raftstate.Epoch, error) {
 	var seen []Seen
 	for _, x := range all {
@@ -236,7 +243,7 @@ func (c *target) storeEpochs(all []*target, m *RegionMeta) (map[uint64]raftstate
 	out := map[uint64]raftstate.Epoch{}
 	for _, s := range append(seen, c.o.Elsewhere...) {
 		switch {
-		case s.PD:
+		case s.PD: // no store
 		case s.Unread != "":
 			c.res.Notes = append(c.res.Notes, "not compared with "+s.Dir+": "+s.Unread)
 		case s.ClusterID != c.known.ClusterID.Value:

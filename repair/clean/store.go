@@ -22,8 +22,11 @@ func (c *target) lastConfigPath() string { return c.fs.PathJoin(c.dir, engine.La
 // planStore plans to move last_tikv.toml away, and lists the settings that are lost with it. all
 // are the directories of this run.
 func (c *target) planStore(all []*target) error {
-	if err := c.resume(); err != nil || c.tx != nil {
+	if err := c.resume(); err != nil {
 		return err
+	}
+	if c.tx != nil { // an interrupted clean has its plan already
+		return nil
 	}
 	withPD := slices.ContainsFunc(all, func(x *target) bool { return x.store == nil }) ||
 		slices.ContainsFunc(c.o.Elsewhere, func(x Seen) bool { return x.PD })
@@ -32,12 +35,12 @@ func (c *target) planStore(all []*target) error {
 			"compare PD with it, and its directory has not changed")
 		return nil
 	}
-	there, err := base.Exists(c.fs, c.lastConfigPath())
 	// An encrypted store that has moved has its keys under the old directory (KeysFrom). clean
 	// corrects that, also without a last_tikv.toml.
 	if from := c.store.KeysFrom; from != "" {
 		c.res.KeysFrom, c.res.State = from, commit.StateDryRun
 	}
+	there, err := base.Exists(c.fs, c.lastConfigPath())
 	if err != nil || !there {
 		return err
 	}
@@ -70,9 +73,9 @@ func (c *target) findLostSettings(raw []byte) ([]restart.Setting, error) {
 		Blobs: c.store.HasTitan, Bytes: engine.ParseSize}
 	// RocksDB's OPTIONS file shows the version of RocksDB, and the format of raw values.
 	if o := c.store.Options; o != nil {
-		for _, line := range []string{"6.4", "6.29", "8.10"} {
-			if strings.HasPrefix(o.RocksDBVersion+".", line+".") {
-				in.Line = line
+		for _, version := range []string{"6.4", "6.29", "8.10"} {
+			if strings.HasPrefix(o.RocksDBVersion+".", version+".") {
+				in.Line = version
 			}
 		}
 		in.Raw = rawFormat(o.Collectors)
@@ -124,7 +127,7 @@ func (c *target) noteEarlierClean() error {
 		}
 		note := "repair " + t.J.PlanID + " has moved this file to its backup before; TiKV has " +
 			"written it again since"
-		if t.Check() == nil {
+		if t.Check() == nil { // no engine was opened since that clean
 			note = "repair " + t.J.PlanID + " has moved this file to its backup before; a start " +
 				"of TiKV that was stopped has written it again"
 		}
