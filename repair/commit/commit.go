@@ -130,9 +130,10 @@ func (c *Change) Begin(r *Record, file any) (*edit.Tx, error) {
 		}
 	}
 	tx, err := edit.Begin(fs, dir, r.RepairID, r.Command, file, dirs, r.Written)
-	if err == nil {
-		err = backUpDamagedDicts(c.Store, tx.Backup())
+	if err != nil {
+		return tx, c.addNeededSpace(err)
 	}
+	err = backUpDamagedDicts(c.Store, tx.Backup())
 	return tx, c.addNeededSpace(err)
 }
 
@@ -150,27 +151,21 @@ func (c *Change) Commit(ctx context.Context, tx *edit.Tx,
 		// rerun deletes the new files, plans again and writes them again.
 		{"writing new SSTs", func() (err error) {
 			// Files are published in the order in which they are staged, see "publishing".
-			if err = c.stageFoundFiles(tx); err == nil {
-				err = c.Raft.Stage(tx)
+			if err := c.stageFoundFiles(tx); err != nil {
+				return err
 			}
-			if err == nil {
-				d, err = c.Write(ctx, tx)
+			if err := c.Raft.Stage(tx); err != nil {
+				return err
 			}
+			d, err = c.Write(ctx, tx)
 			return err
 		}},
 		// Before "publishing": a file that cannot be read back must never replace a good one. A
 		// rerun compares the raft store with the digest, because it did not write the files itself.
-		{"reading the new files back", func() (err error) {
-			if tx.J.Proof, err = stagedDigest(c.Store, c.Raft); err == nil {
-				err = c.SSTs.Stage(ctx, tx, d)
-			}
-			if errors.Is(err, base.ErrCorrupt) { // another run would write the same files
-				_ = tx.Reject(base.Reason(err)) // only status needs it
-			}
-			if err == nil && c.Titan != nil {
-				err = c.stageTitan(tx)
-			}
-			return cmp.Or(err, stageOptions(c.Store, tx))
+		{"reading the new files back", func() error {
+			err := c.readBackAndStage(ctx, tx, d)
+			optionsErr := stageOptions(c.Store, tx)
+			return cmp.Or(err, optionsErr)
 		}},
 		// Before "publishing": TiKV deletes files that the new store does not need, and undo needs
 		// them. From here on a rerun does not plan again: it publishes.
@@ -192,6 +187,27 @@ func (c *Change) Commit(ctx context.Context, tx *edit.Tx,
 		}
 	}
 	return d, nil
+}
+
+// readBackAndStage reads the new raft store and the new SSTs back, and stages the new MANIFESTs. It
+// puts the digest of the raft store into the journal.
+func (c *Change) readBackAndStage(ctx context.Context, tx *edit.Tx, d *rewrite.Draft) (err error) {
+	rejectIfCorrupt := func(err error) error {
+		if errors.Is(err, base.ErrCorrupt) { // another run would write the same files
+			_ = tx.Reject(base.Reason(err)) // only status needs it
+		}
+		return err
+	}
+	if tx.J.Proof, err = stagedDigest(c.Store, c.Raft); err != nil {
+		return rejectIfCorrupt(err)
+	}
+	if err := c.SSTs.Stage(ctx, tx, d); err != nil {
+		return rejectIfCorrupt(err)
+	}
+	if c.Titan == nil {
+		return nil
+	}
+	return c.stageTitan(tx)
 }
 
 // stageTitan writes a new MANIFEST for Titan.
@@ -247,11 +263,11 @@ func (c *Change) backUp(tx *edit.Tx) error {
 func ResumeCommit(s *scan.Store, tx *edit.Tx, r *Record) (published bool, err error) {
 	switch tx.J.State {
 	case edit.Begun:
-		now, err := report.LongFingerprint(s)
+		fingerprint, err := report.LongFingerprint(s)
 		if err != nil {
 			return false, err
 		}
-		if now != r.Fingerprint {
+		if fingerprint != r.Fingerprint {
 			return false, CannotContinue(s.Layout.Dir, tx,
 				"the store has changed since the repair was planned",
 				advice.Say("`undo %D`", s.Layout.Dir))
@@ -299,11 +315,11 @@ func VerifyPublished(s *scan.Store, tx *edit.Tx, e raftlog.Edit) error {
 		return err
 	}
 	if e != nil && !e.Empty() {
-		now, err := e.Published()
+		published, err := e.Published()
 		if err != nil {
 			return err
 		}
-		if err := now.Close(); err != nil {
+		if err := published.Close(); err != nil {
 			return err
 		}
 	}

@@ -37,11 +37,14 @@ func OpenDamaged(so scan.Options, open func(scan.Options) (*scan.Store, error)) 
 	if canAllContinue(s, s.EachRegion) {
 		return s, nil
 	}
-	cut, err := canCatchUp(s)
-	if err == nil && cut && logsHaveAppliedEntries(s) {
+	catchesUp, err := canCatchUp(s)
+	if err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	if catchesUp && logsHaveAppliedEntries(s) {
 		return s, nil
 	}
-	if err = errors.Join(err, s.Close()); err != nil {
+	if err := s.Close(); err != nil {
 		return nil, err
 	}
 	so.Logs = rocks.LogsWhole
@@ -72,12 +75,18 @@ func canCatchUp(s *scan.Store) (bool, error) {
 		return false, err
 	}
 	regions, _, err := c.Regions()
-	return err == nil && canAllContinue(s, func(fn func(scan.Region) error) (err error) {
+	if err != nil {
+		return false, err
+	}
+	eachRegion := func(fn func(scan.Region) error) error {
 		for _, r := range regions {
-			err = cmp.Or(err, fn(r))
+			if err := fn(r); err != nil {
+				return err
+			}
 		}
-		return err
-	}), err
+		return nil
+	}
+	return canAllContinue(s, eachRegion), nil
 }
 
 // logsHaveAppliedEntries tells whether each raft log reaches as far as its region had applied. If a
@@ -87,24 +96,28 @@ func canCatchUp(s *scan.Store) (bool, error) {
 // false after an error, and if damage may have taken the end of any raft log (LogCut).
 func logsHaveAppliedEntries(s *scan.Store) bool {
 	applied := map[uint64]uint64{}
-	err := s.EachRegion(func(r scan.Region) error {
+	regionsErr := s.EachRegion(func(r scan.Region) error {
 		if r.Apply != nil {
 			applied[r.ID] = r.Apply.AppliedIndex
 		}
 		return nil
 	})
-	err = cmp.Or(err, s.DB.CF(scan.CFRaft).BehindDamage(func(k ikey.Key, value []byte) {
+	walErr := s.DB.CF(scan.CFRaft).BehindDamage(func(k ikey.Key, value []byte) {
 		if kind, id, _, _ := raftstate.ParseLocalKey(k.User); kind == raftstate.KeyApplyState {
 			a, _ := raftstate.ParseRaftApplyState(value) // a deletion has no value
 			applied[id] = a.AppliedIndex
 		}
-	}))
+	})
 	for id, index := range applied {
-		if raft, err := s.RaftStateOf(id); err != nil || raft != nil && index > raft.LastIndex {
+		raft, err := s.RaftStateOf(id)
+		if err != nil {
+			return false
+		}
+		if raft != nil && index > raft.LastIndex {
 			return false
 		}
 	}
-	return err == nil && !s.LogCut()
+	return regionsErr == nil && walErr == nil && !s.LogCut()
 }
 
 // Forgotten is the reason that CannotGoOn gives if the database has lost its newest writes, and the
@@ -117,45 +130,58 @@ const Forgotten = "the newest writes are lost"
 // CannotGoOn calls met with the error of an unreadable entry, so that the store can record the
 // damage.
 func CannotGoOn(s *scan.Store, r scan.Region, met func(error)) (string, error) {
-	raft, err := s.RaftStateOf(r.ID)
-	if err == nil {
-		var vs []raftstate.Violation
-		vs, err = s.StartCheck(r, raft)
-		for _, v := range vs {
-			if v.Rule == raftstate.RuleMissingRaft {
-				return "the raft state is lost", nil
-			}
-			// Name the cause of the violation, if the log begins after the next entry to apply.
-			first, _, has, err := s.Raft.Bounds(r.ID)
-			if err == nil && has && r.Apply != nil && first > r.Apply.AppliedIndex+1 {
-				return Forgotten, nil
-			}
-			// A rule that only older releases enforce does not count.
-			if v.Consequence != raftstate.StopsOldLines {
-				return "TiKV would not start the region: " + v.Message, nil
-			}
-		}
-	}
-	// TiKV would start the region. Check that its log has no hole.
-	if err == nil && raft != nil && r.Apply != nil {
-		d := raftstate.Derive(raft, r.Apply)
-		next := d.Truncated.Index + 1 // followers may need the applied entries, too
-		err = s.Raft.Entries(r.ID, next, raftlog.After(d.Last),
-			func(e raftstate.Entry) error {
-				if e.Index == next {
-					next++
-				}
-				return nil
-			})
-		if base.Unreadable(err) {
-			met(err)
-		}
-		if err == nil && next <= d.Last {
-			return fmt.Sprintf("the raft log lacks entry %d", next), nil
-		}
-	}
+	why, err := findObstacle(s, r, met)
 	if base.Unreadable(err) {
 		return err.Error(), nil
 	}
-	return "", err
+	return why, err
+}
+
+// findObstacle is CannotGoOn, but returns damage as an error.
+func findObstacle(s *scan.Store, r scan.Region, met func(error)) (string, error) {
+	raft, err := s.RaftStateOf(r.ID)
+	if err != nil {
+		return "", err
+	}
+	// A violation counts even if the check has failed after finding it.
+	violations, checkErr := s.StartCheck(r, raft)
+	for _, v := range violations {
+		if v.Rule == raftstate.RuleMissingRaft {
+			return "the raft state is lost", nil
+		}
+		// Name the cause of the violation, if the log begins after the next entry to apply.
+		first, _, has, err := s.Raft.Bounds(r.ID)
+		if err == nil && has && r.Apply != nil && first > r.Apply.AppliedIndex+1 {
+			return Forgotten, nil
+		}
+		// A rule that only older releases enforce does not count.
+		if v.Consequence != raftstate.StopsOldLines {
+			return "TiKV would not start the region: " + v.Message, nil
+		}
+	}
+	if checkErr != nil {
+		return "", checkErr
+	}
+	if raft == nil || r.Apply == nil {
+		return "", nil
+	}
+	// TiKV would start the region. Check that its log has no hole.
+	d := raftstate.Derive(raft, r.Apply)
+	next := d.Truncated.Index + 1 // followers may need the applied entries, too
+	err = s.Raft.Entries(r.ID, next, raftlog.After(d.Last), func(e raftstate.Entry) error {
+		if e.Index == next {
+			next++
+		}
+		return nil
+	})
+	if base.Unreadable(err) {
+		met(err)
+	}
+	if err != nil {
+		return "", err
+	}
+	if next <= d.Last {
+		return fmt.Sprintf("the raft log lacks entry %d", next), nil
+	}
+	return "", nil
 }

@@ -24,13 +24,13 @@ func PlanAgain(s *scan.Store) advice.Text {
 
 // Blocked refuses a plan with a problem that the operator has not accepted.
 func Blocked(s *scan.Store, p *plan.Plan) error {
-	bad := p.Blocking()
-	if len(bad) == 0 {
+	blocking := p.Blocking()
+	if len(blocking) == 0 {
 		return nil
 	}
 	// The flags of the problem's next step belong to plan, not to the running command.
-	return Mismatch(s, p, "the plan has the problem "+bad[0].Name+": "+bad[0].What,
-		advice.Say("plan again; %s", bad[0].Next))
+	return Mismatch(s, p, "the plan has the problem "+blocking[0].Name+": "+blocking[0].What,
+		advice.Say("plan again; %s", blocking[0].Next))
 }
 
 // PartOf returns a store's part of a plan. It refuses a plan that is not for this store, or that

@@ -23,16 +23,17 @@ func Forget(s *scan.Store, region uint64, records *rocks.Run, batch *raftlog.Bat
 			records.Add(ikey.Key{User: key, Kind: ikey.KindDelete}, nil)
 		}
 	}
-	_, hasState, err := s.Raft.RaftState(region)
-	if err != nil && !base.Unreadable(err) {
-		return err
+	_, hasState, stateErr := s.Raft.RaftState(region)
+	if stateErr != nil && !base.Unreadable(stateErr) {
+		return stateErr
 	}
 	_, _, logged, logErr := s.Raft.Bounds(region)
 	if logErr != nil && !base.Unreadable(logErr) {
 		return logErr
 	}
 	// Clean the raft store if it has a state or entries of the region, or may have unreadable ones.
-	if hasState || logged || err != nil || logErr != nil {
+	unreadable := stateErr != nil || logErr != nil
+	if hasState || logged || unreadable {
 		batch.Clean(region)
 	}
 	return nil

@@ -31,11 +31,13 @@ func (c *Change) stageFoundFiles(tx *edit.Tx) error {
 // publish puts the staged files in place. The found files are then in the store's own directories,
 // so the store stops reading them from elsewhere.
 func (c *Change) publish(tx *edit.Tx) error {
-	err := tx.Publish()
-	if err == nil && c.Store.Found.View != nil {
+	if err := tx.Publish(); err != nil {
+		return err
+	}
+	if c.Store.Found.View != nil {
 		c.Store.Found.View.End()
 	}
-	return err
+	return nil
 }
 
 // Listing returns a hash of the names and sizes of a store's logs and MANIFESTs. Unlike a
@@ -55,8 +57,8 @@ func Listing(fs base.FS, l *engine.Layout) (string, error) {
 		slices.Sort(names)
 		for _, name := range names {
 			kind, _, _ := manifest.ParseFileName(name)
-			if _, _, log := raftlog.ParseFileName(name); !log && kind != manifest.FileLog &&
-				kind != manifest.FileManifest {
+			_, _, isRaftLog := raftlog.ParseFileName(name)
+			if !isRaftLog && kind != manifest.FileLog && kind != manifest.FileManifest {
 				continue
 			}
 			st, err := fs.Stat(fs.PathJoin(dir, name))

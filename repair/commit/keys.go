@@ -15,17 +15,18 @@ func backUpDamagedDicts(s *scan.Store, backup string) error {
 	for _, name := range []string{crypt.FileDict, crypt.KeyDict} {
 		file := s.FS.PathJoin(s.Layout.Dir, name)
 		there, err := base.Exists(s.FS, file)
-		if err == nil && !there {
+		if err != nil {
+			return err
+		}
+		if !there {
 			continue
 		}
-		var b []byte
-		if err == nil {
-			b, err = base.ReadFile(s.FS, file)
+		b, err := base.ReadFile(s.FS, file)
+		if err != nil {
+			return err
 		}
-		if err == nil {
-			// The copy gets a suffix, because a directory with a file.dict counts as a store.
-			err = base.WriteFileSync(s.FS, s.FS.PathJoin(backup, name+".damaged"), b, file)
-		}
+		// The copy gets a suffix, because a directory with a file.dict counts as a store.
+		err = base.WriteFileSync(s.FS, s.FS.PathJoin(backup, name+".damaged"), b, file)
 		if err != nil {
 			return err
 		}

@@ -11,7 +11,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// optionsDir returns the directory of the database whose OPTIONS files are damaged.
+// optionsDir returns the directory of the database whose OPTIONS files are damaged. d.Path names
+// either an OPTIONS file, or that directory.
 func optionsDir(fs base.FS, d *options.Damage) string {
 	if _, ok := options.FileNumber(fs.PathBase(d.Path)); ok {
 		return fs.PathDir(d.Path)
@@ -20,7 +21,7 @@ func optionsDir(fs base.FS, d *options.Damage) string {
 }
 
 // stageOptions writes a new OPTIONS file for each database whose newest one is damaged or missing.
-// It is the newest older file that is intact, or has only the options that TiKV needs.
+// The new file is a copy of the newest intact one. If there is none, newOptions builds it.
 func stageOptions(s *scan.Store, tx *edit.Tx) error {
 	for _, d := range s.Layout.BadOptions {
 		dir := optionsDir(s.FS, d)
@@ -48,10 +49,10 @@ func stageOptions(s *scan.Store, tx *edit.Tx) error {
 			return base.IO("write", tx.Staged(final), err)
 		}
 		like, err := base.Like(s.FS, s.FS.PathJoin(dir, "CURRENT"))
-		if err == nil {
-			err = tx.Add(final, like)
-		}
 		if err != nil {
+			return err
+		}
+		if err := tx.Add(final, like); err != nil {
 			return err
 		}
 	}
@@ -68,9 +69,10 @@ func newOptions(s *scan.Store, dir string) ([]byte, error) {
 	settings := map[string]string{}
 	if c := s.Layout.Config; c != nil {
 		b, err := base.ReadFile(s.FS, c.Path)
-		if err == nil {
-			settings, err = engine.Settings(c.Path, b)
+		if err != nil {
+			return nil, err
 		}
+		settings, err = engine.Settings(c.Path, b)
 		if err != nil {
 			return nil, err
 		}
@@ -80,9 +82,9 @@ func newOptions(s *scan.Store, dir string) ([]byte, error) {
 		set := settings[section+"."+name+"cf.dynamic-level-bytes"]
 		families = append(families, options.Family{Name: name, DynamicBytes: set != "false"})
 	}
-	version := ""
-	if l := s.Line(); l.Dialect != "unknown" {
-		version = l.Dialect + ".0"
+	version := "" // of RocksDB
+	if release := s.Line(); release.Dialect != "unknown" {
+		version = release.Dialect + ".0"
 	}
 	return options.New(version, families), nil
 }

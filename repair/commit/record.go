@@ -52,13 +52,19 @@ type Record struct {
 func NewRecord(s *scan.Store, command, tool string, force map[string]bool, now time.Time) (Record,
 	error) {
 	fingerprint, err := report.LongFingerprint(s)
+	if err != nil {
+		return Record{}, err
+	}
 	listing := ""
-	if err == nil && len(s.Found.Files)+len(s.Unlisted) > 0 {
+	if len(s.Found.Files)+len(s.Unlisted) > 0 {
 		listing, err = Listing(s.Disk(), s.Layout)
+		if err != nil {
+			return Record{}, err
+		}
 	}
 	return Record{Format: Format, Command: command, Tool: tool, ClusterID: s.Ident.ClusterID,
 		StoreID: s.Ident.StoreID, Force: slices.Sorted(maps.Keys(force)), Fingerprint: fingerprint,
-		Listing: listing, Written: now}, err
+		Listing: listing, Written: now}, nil
 }
 
 // NewID returns an id that is unique for a command, a store, its arguments and a moment.
@@ -84,11 +90,14 @@ func Ask(command, path string, question func() (bool, error)) error {
 		return nil
 	}
 	yes, err := question()
-	if err == nil && !yes {
-		err = &base.Error{Class: base.ErrDeclined, Op: command, Path: path,
+	if err != nil {
+		return err
+	}
+	if !yes {
+		return &base.Error{Class: base.ErrDeclined, Op: command, Path: path,
 			Reason: "nothing was written"}
 	}
-	return err
+	return nil
 }
 
 // The states of a Result.

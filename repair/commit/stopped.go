@@ -130,8 +130,9 @@ func fullDiskAdvice(fs base.FS, dir, command string, f *engine.Fence, err error)
 // FreeSome returns the next step if the file system of the directory where has too little space for
 // a command on the store dir.
 func FreeSome(fs base.FS, dir, where string, needed int64) advice.Text {
+	neededMiB := (needed-1)>>20 + 1 // rounded up
 	text := fmt.Sprintf("free some space on the file system of %s (about %d MiB are needed", where,
-		(needed-1)>>20+1)
+		neededMiB)
 	if free, err := engine.FreeSpace(fs, where); err == nil {
 		text += fmt.Sprintf(", %d MiB are free", free>>20)
 	}
