@@ -50,8 +50,8 @@ type comparison struct {
 type keeper struct {
 	*replica
 	// old is the replica that the keeper's store has in the span before the repair; nil: none.
-	old *replica
-	now Replica // after the repair
+	old      *replica
+	repaired Replica // after the repair
 	// waits: TiKV has yet to apply a snapshot or an ingest, which may bring any row.
 	waits bool
 	// traced means that the keeper's log still has all entries of comparison.entriesAfter, so that
@@ -60,13 +60,13 @@ type keeper struct {
 }
 
 func newKeeper(r *replica, here []*replica) *keeper {
-	k := &keeper{replica: r, old: replicaOn(here, r.store, false)}
+	k := &keeper{replica: r, old: replicaOn(here, r.store, beforeRepair)}
 	if r.action != nil {
-		k.now = replicaAfter(r.action)
+		k.repaired = replicaAfter(r.action)
 	} else {
-		k.now = *r.record
+		k.repaired = *r.record
 	}
-	k.waits = k.now.Applying
+	k.waits = k.repaired.Applying
 	return k
 }
 
@@ -140,9 +140,11 @@ func (c *comparison) addRow(t *tally, x *plan.Row, others otherRows, rule rowRul
 	}
 	// No version is missing. Note each lock, unless a keeper has it too, or has a later commit.
 	for _, l := range x.Locks {
-		if slices.ContainsFunc(others.kept, func(k *plan.Row) bool {
-			return hasLock(k, l.Start) || len(k.Versions) > 0 && k.Versions[0].Commit > l.Start
-		}) {
+		hasLockOrLaterCommit := func(k *plan.Row) bool {
+			laterCommit := len(k.Versions) > 0 && k.Versions[0].Commit > l.Start
+			return laterCommit || hasLock(k, l.Start)
+		}
+		if slices.ContainsFunc(others.kept, hasLockOrLaterCommit) {
 			continue
 		}
 		if t.locks == nil {
@@ -150,7 +152,8 @@ func (c *comparison) addRow(t *tally, x *plan.Row, others otherRows, rule rowRul
 		}
 		at := txn{string(mvcc.EncodeBytes(nil, l.Primary)), l.Start}
 		rows := t.locks[at]
-		rows.add(one(0))
+		const commitUnknown = 0 // decideLocks finds the timestamp
+		rows.add(one(commitUnknown))
 		t.locks[at] = rows
 	}
 }
@@ -179,7 +182,9 @@ func (c *comparison) follows(k *keeper, index func(*replica) uint64) bool {
 }
 
 // lastIndex returns the last log entry that a keeper has, or has had.
-func (k *keeper) lastIndex() uint64 { return max(k.now.Last, k.now.Applied, k.old.appliedIndex()) }
+func (k *keeper) lastIndex() uint64 {
+	return max(k.repaired.Last, k.repaired.Applied, k.old.appliedIndex())
+}
 
 // hasSuccessor tells whether some keeper follows the deleted replica up to its commit index.
 func (c *comparison) hasSuccessor() bool {
@@ -191,8 +196,8 @@ func (c *comparison) hasSuccessor() bool {
 // hasApplied tells whether k is a replica of the same region, and has applied at least as far as
 // the deleted one. If k then lacks a row, no pending snapshot or ingest will bring it.
 func (c *comparison) hasApplied(k *keeper) bool {
-	return c.old != nil && k.old != nil && k.old.ID == c.old.ID && !k.now.Applying &&
-		c.follows(k, (*replica).appliedIndex) && k.now.Applied >= c.old.appliedIndex()
+	return c.old != nil && k.old != nil && k.old.ID == c.old.ID && !k.repaired.Applying &&
+		c.follows(k, (*replica).appliedIndex) && k.repaired.Applied >= c.old.appliedIndex()
 }
 
 // demoteLaggingKeepers makes bystanders of the unchanged keepers that lag behind the deleted
@@ -222,9 +227,12 @@ func (c *comparison) isOfLaterRegion(k *keeper) bool {
 // example, the deleted replica has committed up to 90, and the keeper has applied up to 100. The
 // result is then 91 to 100. It is empty if a split or a merge is between the two replicas.
 func (c *comparison) entriesAfter(k *keeper) plan.Indexes {
-	if !c.follows(k, (*replica).appliedIndex) || c.old == nil || c.old.record == nil ||
-		k.old.ID != c.old.ID || k.old.Epoch.Version != c.old.Epoch.Version ||
-		k.old.appliedIndex() <= c.old.commitIndex() {
+	if !c.follows(k, (*replica).appliedIndex) || c.old == nil || c.old.record == nil {
+		return plan.Indexes{}
+	}
+	sameRange := k.old.ID == c.old.ID && k.old.Epoch.Version == c.old.Epoch.Version
+	ahead := k.old.appliedIndex() > c.old.commitIndex()
+	if !sameRange || !ahead {
 		return plan.Indexes{}
 	}
 	return plan.Indexes{First: c.old.commitIndex() + 1, Last: k.old.appliedIndex()}

@@ -34,15 +34,19 @@ func (g *guard) fetchSchema(ctx context.Context, s *member) (map[int64]plan.Tabl
 func (g *guard) isDropped(ctx context.Context, from *member, at space,
 	written mvcc.TS) (bool, error) {
 	p := g.Plan
-	// Rows outside of tables are never dropped. In a rewind, GC may have gone beyond T, and deleted
-	// the definition of a table that existed then. A missing definition then proves nothing.
-	if at.table == 0 || p != nil && p.ToTS != 0 && p.MayBeCollected() {
+	if at.table == 0 { // rows outside of tables are never dropped
+		return false, nil
+	}
+	// In a rewind, GC may have gone beyond T, and deleted the definition of a table that existed
+	// then. A missing definition then proves nothing.
+	if p != nil && p.ToTS != 0 && p.MayBeCollected() {
 		return false, nil
 	}
 	// The plan of a rewind may list the tables and indexes at T.
 	if p != nil && p.SameRows != nil && len(p.SameRows.Tables) > 0 {
 		indexes, exists := p.SameRows.Tables[at.table]
-		return !exists || at.index != 0 && !slices.Contains(indexes, at.index), nil
+		lacksIndex := at.index != 0 && !slices.Contains(indexes, at.index)
+		return !exists || lacksIndex, nil
 	}
 	// Otherwise, the schemas of the stores decide. newest is the latest definition of the table on
 	// the other stores.
@@ -59,7 +63,9 @@ func (g *guard) isDropped(ctx context.Context, from *member, at space,
 		switch {
 		// The store's own schema is new enough if no change up to the time of the rows is lost.
 		case s == from:
-			outlived = outlived || !exists && len(tables) > 0 && g.hasSchemaUpTo(written)
+			if !exists && len(tables) > 0 && g.hasSchemaUpTo(written) {
+				outlived = true
+			}
 		// Table ids ascend, so a schema with a later table is new enough.
 		case !exists:
 			outlived = outlived || hasLaterTable(tables, at.table)
@@ -71,8 +77,8 @@ func (g *guard) isDropped(ctx context.Context, from *member, at space,
 		return outlived, nil
 	}
 	// The table exists. An index is dropped if a definition that is newer than its rows lacks it.
-	return at.index != 0 && newest.CommitTS > written && !slices.Contains(newest.Indexes, at.index),
-		nil
+	lacksIndex := at.index != 0 && !slices.Contains(newest.Indexes, at.index)
+	return lacksIndex && newest.CommitTS > written, nil
 }
 
 // hasSchemaUpTo tells whether the stores have all changes of the schema up to the time t. The

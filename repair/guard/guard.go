@@ -45,9 +45,11 @@ type Repair struct {
 
 // Idle tells whether the repair writes and deletes no replica, so that Check has nothing to do.
 func (r Repair) Idle() bool {
-	return (r.Plan == nil || len(r.Plan.Regions)+len(leftToTiKV(r.Plan)) == 0) &&
-		!slices.ContainsFunc(r.Stores,
-			func(s Member) bool { return len(s.Actions) > 0 || s.Forgets })
+	if r.Plan != nil && len(r.Plan.Regions)+len(leftToTiKV(r.Plan)) > 0 {
+		return false
+	}
+	return !slices.ContainsFunc(r.Stores,
+		func(s Member) bool { return len(s.Actions) > 0 || s.Forgets })
 }
 
 // guard is the state of one call of Check. newGuard sets all fields.
@@ -102,27 +104,30 @@ func Check(ctx context.Context, r Repair) (map[uint64][]problem.Problem, error) 
 		return nil, err
 	}
 	all, stretches, err := g.findRows(ctx)
-	if err == nil {
-		err = g.compareDigests(ctx, stretches)
-	}
-	if err == nil {
-		err = g.compareRows(ctx, stretches)
-	}
-	if err == nil {
-		err = g.decideLocks(ctx, all)
-	}
 	if err != nil {
+		return nil, err
+	}
+	if err := g.compareDigests(ctx, stretches); err != nil {
+		return nil, err
+	}
+	if err := g.compareRows(ctx, stretches); err != nil {
+		return nil, err
+	}
+	if err := g.decideLocks(ctx, all); err != nil {
 		return nil, err
 	}
 	for _, c := range all {
 		unsure := g.hasUnreadKeepers(c)
-		switch lost, err := g.findLosses(ctx, c, unsure); {
-		case err != nil:
+		lost, err := g.findLosses(ctx, c, unsure)
+		if err != nil {
 			return nil, err
-		case len(lost) == 0:
-		case unsure:
+		}
+		if len(lost) == 0 {
+			continue
+		}
+		if unsure {
 			c.from.notCompared.add(lost, g.unreadStores(c)...)
-		default:
+		} else {
 			g.noteDeleted(c.from, lost, c.here, c.serving)
 		}
 	}
@@ -178,30 +183,34 @@ func (g *guard) comparisons() iter.Seq[comparison] {
 			if !changed && !forgets {
 				continue
 			}
-			serving, asked := keepers(here), false
+			serving, straysCovered := keepers(here), false
 			for _, s := range g.members {
 				// A store without a replica in the span can still have stray rows there. findRows
 				// asks all such stores with one query, so one comparison stands for them all. Once
 				// a store has answered with stray rows, it gets comparisons of its own.
 				if !s.Forgets && len(s.strays) == 0 && !slices.ContainsFunc(here,
 					func(r *replica) bool { return r.store == s.StoreID }) {
-					if asked {
+					if straysCovered {
 						continue
 					}
-					asked = true
+					straysCovered = true
 				}
 				// old is the store's replica before the repair, and own the one that serves
 				// afterwards. A store that serves the span loses only rows that the repair has
 				// erased from its view. One comparison covers these for the entire replica.
-				old, own := replicaOn(here, s.StoreID, false), replicaOn(serving, s.StoreID, true)
-				switch {
-				case own != nil && own.mayErase() && !erased[own]:
+				old := replicaOn(here, s.StoreID, beforeRepair)
+				own := replicaOn(serving, s.StoreID, afterRepair)
+				if own != nil {
+					if !own.mayErase() || erased[own] {
+						continue
+					}
 					erased[own] = true
-				// Skip any other store that serves the span. Of the rest, keep a store that may
-				// have a replica without a record here, or whose rows the change deletes.
-				case own != nil,
-					!(s.Forgets && old == nil || changed && losesRows(s.StoreID, here, serving)):
-					continue
+				} else {
+					recordMayBeLost := s.Forgets && old == nil
+					rowsDeleted := changed && losesRows(s.StoreID, here, serving)
+					if !recordMayBeLost && !rowsDeleted {
+						continue
+					}
 				}
 				if !yield(comparison{span: span, from: s, old: old, here: here, serving: serving,
 					erased: own != nil}) {
@@ -219,8 +228,10 @@ func (g *guard) comparisons() iter.Seq[comparison] {
 // serves them: then nothing tells where its peers are. Or unreadStores names a store, and no new,
 // empty region replaces the rows.
 func (g *guard) hasUnreadKeepers(c *comparison) bool {
-	return c.from.Forgets && c.old == nil && len(c.serving) == 0 ||
-		!beginsEmpty(c.serving) && len(g.unreadStores(c)) > 0
+	if c.from.Forgets && c.old == nil && len(c.serving) == 0 {
+		return true
+	}
+	return !beginsEmpty(c.serving) && len(g.unreadStores(c)) > 0
 }
 
 // unreadStores returns the stores that may keep the rows of a span, and that the guard cannot read.
@@ -277,12 +288,13 @@ func (g *guard) noteDeleted(s *member, rows []loss, here, keepers []*replica) {
 	// A loss is named if the operator has asked for it, or must accept it as another problem. The
 	// deleted rows are then only a warning.
 	named := g.named[subject{store: store}]
-	if old := replicaOn(here, store, false); old != nil {
+	if old := replicaOn(here, store, beforeRepair); old != nil {
 		ids = []uint64{old.ID}
 		// The operator's --tombstone names the loss only if an empty region replaces the replica.
-		named = named || g.named[subject{store, old.ID}] || beginsEmpty(keepers) && g.Plan != nil &&
-			slices.Contains(g.Plan.ByHand,
-				plan.ByHand{Region: old.ID, Store: store, What: "tombstone"})
+		tombstone := plan.ByHand{Region: old.ID, Store: store, What: "tombstone"}
+		byOperator := beginsEmpty(keepers) && g.Plan != nil &&
+			slices.Contains(g.Plan.ByHand, tombstone)
+		named = named || g.named[subject{store, old.ID}] || byOperator
 	}
 	for _, r := range here {
 		named = named || g.named[subject{region: r.ID}] || g.named[subject{store, r.ID}]
@@ -308,8 +320,11 @@ func (g *guard) findNamed() {
 			Region uint64 `json:"region_id"`
 			Winner uint64 `json:"winner_store_id"`
 		}
+		if err := json.Unmarshal(p.Details, &at); err != nil {
+			continue
+		}
 		// A problem counts if it is an error, or if the operator has chosen a winner.
-		if json.Unmarshal(p.Details, &at) != nil || p.Severity != problem.Error && at.Winner == 0 {
+		if p.Severity != problem.Error && at.Winner == 0 {
 			continue
 		}
 		switch p.Name {

@@ -2,7 +2,6 @@ package guard
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -81,10 +80,11 @@ func rawForm(s *scan.Store) (plan.RawForm, error) {
 
 // strayForm is rawForm for a store with transactional data.
 func strayForm(s *scan.Store) (plan.RawForm, error) {
-	switch pairs, err := s.BareKeys(); {
-	case err != nil && !base.Unreadable(err):
+	pairs, err := s.BareKeys()
+	if err != nil && !base.Unreadable(err) {
 		return plan.NoRawData, err
-	case pairs == 0:
+	}
+	if pairs == 0 {
 		return plan.NoRawData, nil
 	}
 	return plan.RawStray, nil
@@ -97,16 +97,17 @@ func (l Local) Rows(ctx context.Context, q plan.RowQuery, fn func(plan.Row) erro
 		if parts == nil {
 			parts = []plan.Span{in.Span}
 		}
-		var err error
 		for _, part := range parts {
 			for x := range r.rows(part) {
-				if err = fn(plan.Row{Range: i, Key: bytes.Clone(x.Key), Locks: x.Locks,
-					Versions: append([]plan.RowVersion(nil), x.Versions...)}); err != nil {
-					return cmp.Or(err, r.close())
+				copied := plan.Row{Range: i, Key: bytes.Clone(x.Key), Locks: x.Locks,
+					Versions: append([]plan.RowVersion(nil), x.Versions...)}
+				if err := fn(copied); err != nil {
+					_ = r.close()
+					return err
 				}
 			}
 		}
-		if err = r.close(); err != nil {
+		if err := r.close(); err != nil {
 			return err
 		}
 	}
@@ -125,9 +126,12 @@ func (l Local) Digests(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, 
 	d := digester{hash: sha256.New(), safePoint: q.SafePoint}
 	// All stores get the same query for stray rows. Each skips the ranges in its own live replicas.
 	var own []plan.Span
-	for i := 0; q.Strays && i < len(l.Store.Regions); i++ {
-		if r := &l.Store.Regions[i]; r.Live() {
-			own = append(own, plan.Span{Start: r.State.Region.StartKey, End: r.State.Region.EndKey})
+	if q.Strays {
+		for i := range l.Store.Regions {
+			if r := &l.Store.Regions[i]; r.Live() {
+				region := &r.State.Region
+				own = append(own, plan.Span{Start: region.StartKey, End: region.EndKey})
+			}
 		}
 	}
 	own = plan.Union(own)
@@ -165,8 +169,8 @@ type digester struct {
 	// raw says whether the current range has RawKV pairs. It is set before each range.
 	raw bool
 	// out are the finished digests. end appends to it.
-	out  []plan.RowDigest
-	full int // digests that have ended because of their size
+	out         []plan.RowDigest
+	fullDigests int // digests that have ended because of their size
 
 	// next is the digest in progress, rows counts its rows, and hash covers them. add updates the
 	// three, and end resets them.
@@ -198,9 +202,12 @@ func (d *digester) addErased(index int, e Erased) {
 func (d *digester) divide(rows iter.Seq[*plan.Row]) {
 	var names spaceFinder
 	for x := range rows {
-		at, full := names.of(x.Key, d.raw), d.rows >= digestRows<<(d.full/digestsPerSize)
-		if full || d.rows > 0 && at != (space{d.next.Table, d.next.Index, d.raw}) {
-			d.full += plan.Btoi(full)
+		at := names.of(x.Key, d.raw)
+		doublings := d.fullDigests / digestsPerSize
+		full := d.rows >= digestRows<<doublings
+		otherSpace := d.rows > 0 && at != space{d.next.Table, d.next.Index, d.raw}
+		if full || otherSpace {
+			d.fullDigests += plan.Btoi(full)
 			d.end()
 		}
 		if d.rows == 0 {
@@ -273,11 +280,15 @@ func Held(ctx context.Context, s *scan.Store, spans ...plan.Span) (out []plan.He
 						Span: plan.Span{Start: bytes.Clone(x.Key)}})
 				}
 				h := &out[len(out)-1]
-				h.End, h.Other = append(append(h.End[:0], x.Key...), 0), h.Other+int64(len(x.Locks))
+				h.End = append(append(h.End[:0], x.Key...), 0) // the next possible key
+				h.Other += int64(len(x.Locks))
 				for _, v := range x.Versions {
 					h.Last = max(h.Last, v.Commit)
-					h.Rows += int64(plan.Btoi(!v.Deleted))
-					h.Other += int64(plan.Btoi(v.Deleted))
+					if v.Deleted {
+						h.Other++
+					} else {
+						h.Rows++
+					}
 				}
 			}
 			if err := r.close(); err != nil {

@@ -35,6 +35,9 @@ func (f *problemDraft) add(rows []loss, ids ...uint64) {
 	}
 }
 
+// The arguments of problemDraft.held.
+const disputedRows, undisputedRows = true, false
+
 // held returns either the disputed rows or the others, as plan.Held. A row is disputed if the
 // result has another record at its timestamp, without a majority.
 func (f *problemDraft) held(disputed bool) (out []plan.Held) {
@@ -48,8 +51,8 @@ func (f *problemDraft) held(disputed bool) (out []plan.Held) {
 
 // ranges returns where the rows are.
 func (f *problemDraft) ranges() []problem.KeyRows {
-	out := cluster.RangesOf(f.held(false))
-	for _, r := range cluster.RangesOf(f.held(true)) {
+	out := cluster.RangesOf(f.held(undisputedRows))
+	for _, r := range cluster.RangesOf(f.held(disputedRows)) {
 		r.Disputed = true
 		out = append(out, r)
 	}
@@ -73,23 +76,33 @@ func (f *problemDraft) firstRows() (out []problem.NamedRow) {
 	return out
 }
 
-// makeProblems turns the drafts into problems with table names, by store id.
+// fetchTableNames returns the tables of all stores. After an error it still asks the other stores,
+// and returns their tables with the first error.
+func (g *guard) fetchTableNames(ctx context.Context) (map[int64]plan.TableName, error) {
+	all := map[int64]plan.TableName{}
+	var firstErr error
+	for _, s := range g.members {
+		tables, err := g.fetchSchema(ctx, s)
+		firstErr = cmp.Or(firstErr, err)
+		maps.Copy(all, tables)
+	}
+	return all, firstErr
+}
+
+// makeProblems turns the drafts into problems with table names, by store id. If it cannot fetch all
+// names, it returns the problems together with that error.
 func (g *guard) makeProblems(ctx context.Context) (map[uint64][]problem.Problem, error) {
 	var names plan.Input
-	var err error
+	var namesErr error
 	rows := func(f *problemDraft) problem.Rows {
-		if names.Tables == nil {
-			names.Tables = map[int64]plan.TableName{}
-			for _, s := range g.members {
-				tables, bad := g.fetchSchema(ctx, s)
-				err = cmp.Or(err, bad)
-				maps.Copy(names.Tables, tables)
-			}
+		if names.Tables == nil { // only the first problem fetches the names
+			names.Tables, namesErr = g.fetchTableNames(ctx)
 		}
-		return cluster.RowsOf(names, append(f.held(false), f.held(true)...))
+		return cluster.RowsOf(names, append(f.held(undisputedRows), f.held(disputedRows)...))
 	}
 	out := map[uint64][]problem.Problem{}
 	for id, s := range g.stores {
+		// named means that the operator knows of the loss already: see guard.named.
 		for _, named := range []bool{false, true} {
 			if f := s.deleted[named]; f.rows != nil {
 				out[id] = append(out[id], &problem.RowsDeleted{Store: id, Dir: s.Dir,
@@ -102,5 +115,5 @@ func (g *guard) makeProblems(ctx context.Context) (map[uint64][]problem.Problem,
 				Others: slices.Sorted(maps.Keys(f.ids))})
 		}
 	}
-	return out, err
+	return out, namesErr
 }

@@ -68,11 +68,12 @@ func (l Local) newReader(ctx context.Context, q plan.RowQuery, in plan.RowRange)
 			region.State.Region.Epoch.Version = in.Version
 			first = r.log.BeginExactly(region.State, in.Applied)
 		}
-		r.noteError(raftlog.Readable(s.Raft, in.RegionID, first, raftlog.After(in.Last),
+		err := raftlog.Readable(s.Raft, in.RegionID, first, raftlog.After(in.Last),
 			func(error) {}, func(e raftstate.Entry) error {
 				r.log.Add(e)
 				return nil
-			}))
+			})
+		r.noteError(err)
 	}
 	r.cursor = s.NewCursor(ctx, keys)
 	return r
@@ -94,13 +95,15 @@ func (r *reader) traceDeletions(s *scan.Store) {
 	entries := r.in.Deletions
 	named := uint64(0) // counts the entries that list all keys which they change
 	first := r.log.Begin(scan.Region{}, entries.First-1)
-	r.noteError(raftlog.Readable(s.Raft, r.in.RegionID, first, raftlog.After(entries.Last),
+	err := raftlog.Readable(s.Raft, r.in.RegionID, first, raftlog.After(entries.Last),
 		func(error) {}, func(e raftstate.Entry) error {
-			if r.log.Add(e) && namesItsRows(e) {
+			added := r.log.Add(e)
+			if added && namesItsRows(e) {
 				named++
 			}
 			return nil
-		}))
+		})
+	r.noteError(err)
 	r.traced = named == entries.Last-entries.First+1
 	r.log.Ingests = false // these entries are applied, so none of their ingests is pending
 }
@@ -155,7 +158,10 @@ func (r *reader) rows(part plan.Span) iter.Seq[*plan.Row] {
 			r.addStored(&x, row)
 			r.addLogged(&x, row)
 			r.addLocks(&x, row)
-			if r.err != nil || len(x.Versions)+len(x.Locks) > 0 && !yield(&x) {
+			if r.err != nil {
+				return
+			}
+			if len(x.Versions)+len(x.Locks) > 0 && !yield(&x) {
 				return
 			}
 		}
@@ -176,18 +182,22 @@ func (r *reader) decodeVersion(row *scan.Row, rec scan.Record,
 		return r.decodePair(v, rec, withSum), mvcc.IsRawV2Prefix(row.Key)
 	}
 	w, err := mvcc.ParseWrite(rec.Value)
+	if err != nil {
+		return v, false
+	}
 	v.Start, v.Deleted = w.StartTS, w.Type == mvcc.WriteDelete
 	// A query for primary keys asks whether a transaction has committed. A record of the type Lock
 	// shows that, too.
-	selected := w.Type == mvcc.WritePut || v.Deleted || r.q.Primaries && w.Type == mvcc.WriteLock
-	if err != nil || !selected {
+	showsCommit := r.q.Primaries && w.Type == mvcc.WriteLock
+	if w.Type != mvcc.WritePut && !v.Deleted && !showsCommit {
 		return v, false
 	}
-	switch {
-	case !withSum:
-	case !w.NeedsDefault():
+	if !withSum {
+		return v, true
+	}
+	if !w.NeedsDefault() {
 		v.Sum = sumOf(v, w.ShortValue)
-	default:
+	} else {
 		value, found, err := r.cursor.Value(w.StartTS)
 		r.noteError(err)
 		if found && err == nil {
@@ -206,7 +216,8 @@ func (r *reader) decodeVersion(row *scan.Row, rec scan.Record,
 func (r *reader) decodePair(v plan.RowVersion, rec scan.Record, withSum bool) plan.RowVersion {
 	stored, err := r.cursor.RawValue(rec)
 	r.noteError(err)
-	if v.NoValue = err != nil; v.NoValue {
+	v.NoValue = err != nil
+	if v.NoValue {
 		return v
 	}
 	value, expiry, deleted, err := r.rawMode.Parse(stored)
@@ -217,7 +228,9 @@ func (r *reader) decodePair(v plan.RowVersion, rec scan.Record, withSum bool) pl
 	if withSum {
 		v.Sum = sumOf(v, value)
 	}
-	v.Deleted = deleted || expiry != 0 && r.now != 0 && plan.MayHaveExpired(expiry, r.now)
+	// Only now count the expiry, because sumOf hashes v.Deleted.
+	expired := expiry != 0 && r.now != 0 && plan.MayHaveExpired(expiry, r.now)
+	v.Deleted = deleted || expired
 	return v
 }
 
@@ -240,7 +253,8 @@ func (r *reader) addStored(x *plan.Row, row *scan.Row) {
 			continue
 		}
 		x.Versions = append(x.Versions, v)
-		if obsolete = r.in.Raw || v.Commit <= r.q.SafePoint; obsolete && !r.in.History {
+		obsolete = r.in.Raw || v.Commit <= r.q.SafePoint
+		if obsolete && !r.in.History {
 			return
 		}
 	}
@@ -253,10 +267,12 @@ func (r *reader) addLogged(x *plan.Row, row *scan.Row) {
 			continue
 		}
 		v, ok := r.decodeVersion(row, rec, r.readsValues)
+		if !ok {
+			continue
+		}
 		i, there := slices.BinarySearchFunc(x.Versions, v.Commit,
 			func(v plan.RowVersion, ts mvcc.TS) int { return cmp.Compare(ts, v.Commit) })
 		switch {
-		case !ok:
 		case !there:
 			x.Versions = slices.Insert(x.Versions, i, v)
 		case v.Sum != 0 || x.Versions[i].NoValue: // the entry replaces the record
@@ -269,10 +285,13 @@ func (r *reader) addLogged(x *plan.Row, row *scan.Row) {
 func (r *reader) addLocks(x *plan.Row, row *scan.Row) {
 	for _, rec := range row.Locks {
 		l, err := mvcc.ParseLock(rec.Value)
+		if err != nil || l.StartTS > r.q.Until {
+			continue
+		}
 		writes := l.Type == mvcc.LockPut || l.Type == mvcc.LockDelete
 		// On a primary key, a prewrite that changes no data counts, too.
-		if err == nil && l.StartTS <= r.q.Until && (writes || r.q.Primaries && !l.Pessimistic()) &&
-			!hasLock(x, l.StartTS) {
+		onPrimary := r.q.Primaries && !l.Pessimistic()
+		if (writes || onPrimary) && !hasLock(x, l.StartTS) {
 			x.Locks = append(x.Locks, plan.RowLock{Start: l.StartTS, Async: l.AsyncCommit,
 				Primary: bytes.Clone(l.Primary)})
 		}

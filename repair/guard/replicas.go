@@ -74,9 +74,11 @@ func (g *guard) findReplicas() {
 	// onlyLog has the regions in which the repair only deletes a bad raft log. The leader sends the
 	// entries again, so the guard treats such a replica as unchanged.
 	onlyLog := map[uint64]bool{}
-	for i := 0; g.Plan != nil && i < len(g.Plan.Regions); i++ {
-		if r := &g.Plan.Regions[i]; r.Cause.Kind == plan.CauseBadLog {
-			onlyLog[r.ID] = true
+	if g.Plan != nil {
+		for i := range g.Plan.Regions {
+			if r := &g.Plan.Regions[i]; r.Cause.Kind == plan.CauseBadLog {
+				onlyLog[r.ID] = true
+			}
 		}
 	}
 	for store, actions := range g.actions {
@@ -94,7 +96,8 @@ func (g *guard) findReplicas() {
 				continue
 			}
 			r := replica{Region: &a.New.Region, store: store, action: a}
-			switch byID[a.RegionID] = a; a.Kind {
+			byID[a.RegionID] = a
+			switch a.Kind {
 			case plan.ActionTombstone:
 				g.tombstones[subject{store, a.RegionID}] = true
 				// A command without a plan may delete a replica that the store's description lacks.
@@ -161,14 +164,23 @@ func spans(all []replica) iter.Seq2[plan.Span, []*replica] {
 func keepers(here []*replica) []*replica {
 	written := slices.ContainsFunc(here, (*replica).isWritten)
 	return slices.DeleteFunc(slices.Clone(here), func(r *replica) bool {
-		own, _ := r.PeerOn(r.store)
-		return !r.serves() || written != r.isWritten() ||
-			!written && slices.ContainsFunc(here, func(o *replica) bool {
-				// o shows that the region has removed r, if its newer descriptor lacks r's peer.
-				now, _ := o.PeerOn(r.store)
-				return o.after && o.ID == r.ID && o.Epoch.ConfVer > r.Epoch.ConfVer &&
-					now.ID != own.ID
-			})
+		if !r.serves() {
+			return true
+		}
+		if written {
+			return !r.isWritten()
+		}
+		return r.isRemoved(here)
+	})
+}
+
+// isRemoved tells whether a conf change has removed r. That is so if a replica in here exists after
+// the repair, and has a newer descriptor of the same region without the peer of r.
+func (r *replica) isRemoved(here []*replica) bool {
+	own, _ := r.PeerOn(r.store)
+	return slices.ContainsFunc(here, func(o *replica) bool {
+		listed, _ := o.PeerOn(r.store)
+		return o.after && o.ID == r.ID && o.Epoch.ConfVer > r.Epoch.ConfVer && listed.ID != own.ID
 	})
 }
 
@@ -177,13 +189,22 @@ func beginsEmpty(keepers []*replica) bool {
 	return len(keepers) > 0 && keepers[0].action != nil && keepers[0].action.DeleteData
 }
 
+// The values for the last argument of replicaOn.
+const beforeRepair, afterRepair = false, true
+
 // replicaOn returns the replica of a store among here; nil if there is none. If after is true, the
 // replica must exist after the repair, and otherwise before it. Of several, replicaOn prefers one
 // that the repair changes.
 func replicaOn(here []*replica, store uint64, after bool) (out *replica) {
 	for _, r := range here {
-		if r.store == store && (after && r.after || !after && r.before) &&
-			(out == nil || r.action != nil) {
+		exists := r.before
+		if after {
+			exists = r.after
+		}
+		if r.store != store || !exists {
+			continue
+		}
+		if out == nil || r.action != nil {
 			out = r
 		}
 	}
@@ -194,15 +215,16 @@ func replicaOn(here []*replica, store uint64, after bool) (out *replica) {
 // here are all replicas of the span. A store with a keeper loses nothing. At its start, TiKV
 // deletes all rows outside its live regions.
 func losesRows(store uint64, here, keepers []*replica) bool {
-	if replicaOn(keepers, store, true) != nil {
+	if replicaOn(keepers, store, afterRepair) != nil {
 		return false
 	}
-	old, now := replicaOn(here, store, false), replicaOn(here, store, true)
-	if now != nil && now.isWritten() && len(keepers) > 0 {
+	old, repaired := replicaOn(here, store, beforeRepair), replicaOn(here, store, afterRepair)
+	if repaired != nil && repaired.isWritten() && len(keepers) > 0 {
 		// The replica is written and is no keeper, such as a learner: its leader replaces its rows.
 		return true
 	}
 	// The rows count if the repair deletes or changes their replica, if nobody serves the span, or
 	// if a region that the repair writes takes the span over.
-	return old != nil && old.action != nil || len(keepers) == 0 || keepers[0].isWritten()
+	changed := old != nil && old.action != nil
+	return changed || len(keepers) == 0 || keepers[0].isWritten()
 }

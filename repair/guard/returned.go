@@ -16,7 +16,10 @@ import (
 // old replicas. The guard then compares all their rows. Otherwise the result is nil.
 func returnedStoreOf(p *plan.Plan, j problem.JSON) *problem.ReturnedStore {
 	x := new(problem.ReturnedStore)
-	if j.Name != x.Name() || json.Unmarshal(j.Details, x) != nil || p.Store(x.Store) == nil {
+	if j.Name != x.Name() {
+		return nil
+	}
+	if err := json.Unmarshal(j.Details, x); err != nil || p.Store(x.Store) == nil {
 		return nil
 	}
 	kept := map[uint64]bool{}

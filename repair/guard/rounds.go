@@ -93,8 +93,9 @@ func (g *guard) addKeeperRanges(r round, s *stretch, history bool) (parts []plan
 	}
 	s.kept = s.kept[:0]
 	for _, k := range s.keepers {
-		in := plan.RowRange{Span: s.span, Raw: s.in.Raw, RegionID: k.ID, Applied: k.now.Applied,
-			Last: k.now.Last, Version: k.Epoch.Version, Parts: parts, History: history}
+		in := plan.RowRange{Span: s.span, Raw: s.in.Raw, RegionID: k.ID,
+			Applied: k.repaired.Applied,
+			Last:    k.repaired.Last, Version: k.Epoch.Version, Parts: parts, History: history}
 		if !in.Raw {
 			in.Deletions = s.entriesAfter(k)
 		}
@@ -111,17 +112,22 @@ func (g *guard) findRows(ctx context.Context) (found []*comparison, out []*stret
 	r, strays := round{}, g.query(nil)
 	strays.Strays = true
 	for c := range g.comparisons() {
-		if n := len(strays.Ranges); !c.isStray() {
+		if !c.isStray() {
 			r[c.from] = append(r[c.from], c.ranges(g.raw)...)
-		} else if n == 0 || !bytes.Equal(strays.Ranges[n-1].Start, c.span.Start) {
+			continue
+		}
+		// Add the span to the query for stray rows, unless it is there already.
+		if n := len(strays.Ranges); n == 0 || !bytes.Equal(strays.Ranges[n-1].Start, c.span.Start) {
 			strays.Ranges = append(strays.Ranges, c.ranges(g.raw)...)
 		}
 	}
-	if err := cmp.Or(g.fetchDigests(ctx, r),
-		forEachInParallel(g.members, func(s *member) (err error) {
-			s.strays, err = s.askDigests(ctx, strays)
-			return err
-		})); err != nil {
+	// Send both queries, even if the first one fails: a plan file must get all open questions.
+	replicasErr := g.fetchDigests(ctx, r)
+	straysErr := forEachInParallel(g.members, func(s *member) (err error) {
+		s.strays, err = s.askDigests(ctx, strays)
+		return err
+	})
+	if err := cmp.Or(replicasErr, straysErr); err != nil {
 		return nil, nil, err
 	}
 	// Walk the comparisons again, in the same order, to match them with the answers. Keep only
@@ -166,8 +172,11 @@ func (g *guard) beginComparison(c comparison) *comparison {
 	}
 	// The bystanders are the old replicas of other stores that do not serve the span afterwards.
 	for _, r := range c.here {
-		if len(c.keepers) > 0 && r.record != nil && r.store != c.from.StoreID &&
-			r == replicaOn(c.here, r.store, false) && replicaOn(c.serving, r.store, true) == nil {
+		if len(c.keepers) == 0 || r.record == nil || r.store == c.from.StoreID {
+			continue
+		}
+		isOld := r == replicaOn(c.here, r.store, beforeRepair)
+		if isOld && replicaOn(c.serving, r.store, afterRepair) == nil {
 			c.bystanders = append(c.bystanders, r)
 		}
 	}
@@ -182,7 +191,7 @@ func (c *comparison) isStray() bool { return c.old == nil && !c.erased && !c.fro
 func (c *comparison) ranges(form plan.RawForm) (out []plan.RowRange) {
 	if c.erased {
 		return []plan.RowRange{{Erased: true,
-			RegionID: replicaOn(c.serving, c.from.StoreID, true).ID}}
+			RegionID: replicaOn(c.serving, c.from.StoreID, afterRepair).ID}}
 	}
 	for _, raw := range rawFlags(form) {
 		out = append(out, committedRows(c.old, c.span, raw))
@@ -205,7 +214,8 @@ func committedRows(r *replica, span plan.Span, raw bool) plan.RowRange {
 func (g *guard) compareDigests(ctx context.Context, all []*stretch) error {
 	r := round{}
 	for _, s := range all {
-		g.addKeeperRanges(r, s, false)
+		const withHistory = false
+		g.addKeeperRanges(r, s, withHistory)
 	}
 	if err := g.fetchDigests(ctx, r); err != nil {
 		return err
@@ -222,7 +232,9 @@ func (g *guard) compareDigests(ctx context.Context, all []*stretch) error {
 				}
 				equal = equal || kept[i].Hash == d.Hash
 				some = some || kept[i].Hash != plan.Fingerprint{}
-				k.waits = k.waits || kept[i].Ingests && !s.hasApplied(k)
+				if kept[i].Ingests && !s.hasApplied(k) {
+					k.waits = true
+				}
 				k.traced = k.traced || kept[i].Traced
 			}
 			switch {
@@ -230,7 +242,7 @@ func (g *guard) compareDigests(ctx context.Context, all []*stretch) error {
 				s.shared = true
 			// The third round must see the single rows. It also collects the locks, of which a
 			// digest has only the number.
-			case some || d.Locks > 0 && !g.hasUnreadKeepers(s.comparison):
+			case some, d.Locks > 0 && !g.hasUnreadKeepers(s.comparison):
 				open = append(open, d)
 			default:
 				g.countAllAsMissing(s, d)
@@ -261,7 +273,8 @@ func (g *guard) compareRows(ctx context.Context, all []*stretch) error {
 	all = slices.DeleteFunc(all, func(s *stretch) bool { return len(s.open) == 0 })
 	// Ask for the open parts: on the store that loses them, on the keepers, and on the bystanders.
 	for _, s := range all {
-		s.in.Parts = g.addKeeperRanges(r, s, true)
+		const withHistory = true
+		s.in.Parts = g.addKeeperRanges(r, s, withHistory)
 		s.own = r.add(s.from, s.in)
 		for _, w := range s.bystanders {
 			in := committedRows(w, s.span, s.in.Raw)
@@ -276,7 +289,7 @@ func (g *guard) compareRows(ctx context.Context, all []*stretch) error {
 			defer streams[s].stop()
 		}
 	}
-	failed := func() (err error) {
+	firstStreamError := func() (err error) {
 		for _, s := range g.members {
 			if v := streams[s]; v != nil {
 				err = cmp.Or(err, v.err)
@@ -286,23 +299,24 @@ func (g *guard) compareRows(ctx context.Context, all []*stretch) error {
 	}
 	// All stores answer in the order of the ranges and keys, so one pass merges the streams.
 	for _, s := range all {
-		if err := failed(); err != nil {
+		if err := firstStreamError(); err != nil {
 			return err
 		}
 		var names spaceFinder
 		plain := s.in.Raw && g.raw.Unversioned()
 		// A raw pair without versions is overwritten in place. If a keeper is ahead in the log,
 		// another value there is no conflict (replaced).
-		rule := rowRule{raw: s.in.Raw, safePoint: g.SafePoint, replaced: plain &&
-			s.lagExplainsMissing(true)}
+		rule := rowRule{raw: s.in.Raw, safePoint: g.SafePoint,
+			replaced: plain && s.lagExplainsMissing(s.in.Raw)}
 		own := streams[s.from]
 		for own.seek(s.own, nil); own.ok && own.row.Range == s.own; own.next() {
 			x := &own.row
-			s.addRow(s.tally(names.of(x.Key, s.in.Raw)), x, g.seekOtherRows(streams, s, x.Key),
-				rule, plain)
+			counts := s.tally(names.of(x.Key, s.in.Raw))
+			others := g.seekOtherRows(streams, s, x.Key)
+			s.addRow(counts, x, others, rule, plain)
 		}
 	}
-	return failed()
+	return firstStreamError()
 }
 
 // seekOtherRows moves the streams of the keepers and bystanders of a stretch to a key.
@@ -399,13 +413,15 @@ func (g *guard) decideLocks(ctx context.Context, all []*comparison) error {
 		for ; len(keys) > 0 && plan.StartBeforeEnd([]byte(keys[0]), span.End); keys = keys[1:] {
 			parts = append(parts, plan.Span{Start: []byte(keys[0]), End: []byte(keys[0] + "\x00")})
 		}
-		for i := 0; len(parts) > 0 && i < len(g.members); i++ {
+		if len(parts) == 0 {
+			continue
+		}
+		for _, s := range g.members {
 			in := plan.RowRange{Span: span, Parts: parts, History: true}
-			if old := replicaOn(here, g.members[i].StoreID, false); old != nil &&
-				old.record != nil {
+			if old := replicaOn(here, s.StoreID, beforeRepair); old != nil && old.record != nil {
 				in.RegionID, in.Applied, in.Last = old.ID, old.appliedIndex(), old.record.Last
 			}
-			r.add(g.members[i], in)
+			r.add(s, in)
 		}
 	}
 	var mu sync.Mutex
@@ -430,6 +446,9 @@ func (g *guard) decideLocks(ctx context.Context, all []*comparison) error {
 			return nil
 		})
 	})
+	if err != nil {
+		return err
+	}
 	// Count the locks of the committed transactions as missing rows.
 	for _, t := range open {
 		for x, rows := range t.locks {
@@ -439,5 +458,5 @@ func (g *guard) decideLocks(ctx context.Context, all []*comparison) error {
 			}
 		}
 	}
-	return err
+	return nil
 }

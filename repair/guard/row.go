@@ -89,9 +89,11 @@ func (r rowRule) findVersion(k *plan.Row, v plan.RowVersion) outcome {
 	switch {
 	case there && (r.replaced || !k.Versions[i].Contradicts(v)):
 		return same
-	// The keeper still has the prewrite of v. Or a newer version hides v from all readers: RawKV
-	// reads only the newest one, and nobody reads below the safe point.
-	case !there && hasLock(k, v.Start), i > 0 && (r.raw || k.Versions[i-1].Commit <= r.safePoint):
+	case !there && hasLock(k, v.Start): // the keeper still has the prewrite of v
+		return covered
+	// A newer version hides v from all readers: RawKV reads only the newest one, and nobody reads
+	// below the safe point.
+	case i > 0 && (r.raw || k.Versions[i-1].Commit <= r.safePoint):
 		return covered
 	case there:
 		return conflicting
@@ -129,9 +131,11 @@ func (r rowRule) fateOf(v plan.RowVersion, isNewest bool, best outcome, c otherR
 		return kept
 	case best == conflicting:
 		return disputed
-	// A missing Delete does harm only if an older version shows instead. And a row that all keepers
-	// lack is no loss if a bystander shows that a client has deleted it.
-	case v.Deleted && best != older, best == absent && c.showDeleted(v):
+		// A missing Delete does harm only if an older version shows instead.
+	case v.Deleted && best != older:
+		return kept
+	// A row that all keepers lack is no loss if a bystander shows that a client has deleted it.
+	case best == absent && c.showDeleted(v):
 		return kept
 	// A newer version exists, so only a read at an earlier time misses v.
 	case !isNewest || best == superseded:

@@ -56,13 +56,13 @@ func (l Local) digests(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, 
 func (l Local) writeRows(ctx context.Context, q plan.RowQuery, out io.Writer) (ask.None, error) {
 	defer progress.Begin(l.Store.FS, progressTitle).End()
 	e := json.NewEncoder(out)
-	var unwritten error
+	var writeErr error
 	err := l.Rows(ctx, q, func(x plan.Row) error {
-		unwritten = e.Encode(x)
-		return unwritten
+		writeErr = e.Encode(x)
+		return writeErr
 	})
-	if unwritten != nil { // the guard needs no more rows
-		return ask.None{}, unwritten
+	if writeErr != nil { // the guard needs no more rows
+		return ask.None{}, writeErr
 	}
 	return ask.None{}, l.wrapError(err)
 }
