@@ -32,11 +32,13 @@ func (a Args) Absolute() region.Arguments { return a }
 func (a Args) Plan(e *region.Edits) (changes bool, err error) {
 	// With Collected, old versions whose values GC has deleted count as broken, too.
 	h := &heal.Healing{Store: e.Store, Collected: true}
+	// A changed region with peers on other stores is a problem, because its replicas will differ.
 	changed := func(r scan.Region) { e.MultiStore(r.State.Region.Peers) }
 	keys := slices.DeleteFunc(slices.Clone(a.Keys), func(k string) bool { return k == RawKeys })
 	var lost []problem.Problem
 	if len(keys) > 0 {
-		if err := h.FindBroken(keys, false); err != nil {
+		const lastReplica = false // another store may decide a lock that this one cannot
+		if err := h.FindBroken(keys, lastReplica); err != nil {
 			return false, err
 		}
 		skipNoRegion := func(uint64) bool { return false }
