@@ -49,7 +49,8 @@ func (a Args) Absolute() Arguments {
 	return a
 }
 
-// Absolute returns path unchanged if it is empty, or if the current directory is not known.
+// Absolute returns the absolute form of a path. It returns path unchanged if it is empty or on
+// another host, or if the current directory is not known.
 func Absolute(path string) string {
 	if abs, err := base.Abs(path); err == nil && !remote.Parse(path).Remote() {
 		return abs
@@ -159,7 +160,8 @@ func (h *regionEdit) chosenRegions() ([]scan.Region, error) {
 	var out []scan.Region
 	all := len(h.args.Regions) == 0
 	if all && h.command != ApplyTail && h.command != CutTail {
-		return nil, h.refuse(0, "no region is named")
+		const noRegion = 0
+		return nil, h.refuse(noRegion, "no region is named")
 	}
 	want := map[uint64]bool{}
 	for _, id := range h.args.Regions {
@@ -178,7 +180,7 @@ func (h *regionEdit) chosenRegions() ([]scan.Region, error) {
 				" or has no range on this store")
 		}
 	}
-	for id := range want {
+	for id := range want { // the store lacks these regions; the error names any one
 		return nil, h.refuse(id, "there is no such region on this store")
 	}
 	return out, nil

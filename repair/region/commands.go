@@ -176,8 +176,8 @@ func (h *regionEdit) setPeers(rp *replay.RegionPlan) (*agent.Line, error) {
 	}
 	e := r.State.Region.Epoch
 	// There is nothing to do if the list is right, and no unapplied entry can change it.
-	if slices.Equal(h.args.Peers, r.State.Region.Peers) &&
-		(rp.Unapplied.Entries == 0 || rp.Unapplied.MaxEpoch.ConfVer < e.ConfVer) {
+	listStays := rp.Unapplied.Entries == 0 || rp.Unapplied.MaxEpoch.ConfVer < e.ConfVer
+	if slices.Equal(h.args.Peers, r.State.Region.Peers) && listStays {
 		return nil, nil // done before
 	}
 	epoch := raftstate.Epoch{Version: e.Version,
@@ -221,15 +221,17 @@ func (h *regionEdit) applySkipped(rp *replay.RegionPlan) (*replay.Applied, error
 	if err != nil {
 		return nil, err
 	}
-	if first, _, err := h.findSkipped(rp); err != nil {
+	stillSkipped, _, err := h.findSkipped(rp) // BringTo has advanced rp
+	if err != nil {
 		return nil, err
-	} else if first != nil {
-		h.Problems = append(h.Problems, first)
+	}
+	if stillSkipped != nil {
+		h.Problems = append(h.Problems, stillSkipped)
 	}
 	if t.To == t.From {
-		return nil, err
+		return nil, nil
 	}
-	return &t, err
+	return &t, nil
 }
 
 // findSkipped looks for unapplied entries, except conf changes, that TiKV would skip with a higher
@@ -237,10 +239,10 @@ func (h *regionEdit) applySkipped(rp *replay.RegionPlan) (*replay.Applied, error
 // none.
 func (h *regionEdit) findSkipped(rp *replay.RegionPlan) (first *problem.SkippedEntry, last uint64,
 	err error) {
-	id, now := rp.Region.ID, rp.Region.State.Region.Epoch
+	id, current := rp.Region.ID, rp.Region.State.Region.Epoch
 	// TiKV skips an entry with an older epoch anyway, so only the others count.
 	pending := func(e raftstate.Epoch) bool {
-		return e.ConfVer >= now.ConfVer && e.Version >= now.Version
+		return e.ConfVer >= current.ConfVer && e.Version >= current.Version
 	}
 	err = h.Store.Raft.Entries(id, rp.Derived.Applied+1, rp.Derived.Last+1,
 		func(e raftstate.Entry) error {
@@ -291,7 +293,9 @@ func checkPeers(peers []raftstate.Peer, store uint64) error {
 			return fmt.Errorf("peer %d: the role must be voter or learner", p.ID)
 		}
 		ids[p.ID], stores[p.StoreID] = true, true
-		voter = voter || p.Role == raftstate.Voter && !p.IsWitness
+		if p.Role == raftstate.Voter && !p.IsWitness {
+			voter = true
+		}
 	}
 	switch {
 	case !stores[store]:

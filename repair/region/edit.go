@@ -80,11 +80,13 @@ func Edit(ctx context.Context, store ask.Store, o Options) (*agent.Result, error
 		func(ctx context.Context) (*agent.Prepared, []plan.Action, error) {
 			b, err := askBegin.Of(ctx, store, request{o.Command, args, o.Force, o.DryRun,
 				o.Threads, o.Now, o.Version, o.Typed})
-			if err == nil && len(o.Sources) > 0 && !b.Published {
-				err = b.explainSourceError(store, forwardLogs(ctx, store, b, o.Sources))
-			}
 			if err != nil {
 				return nil, nil, err
+			}
+			if len(o.Sources) > 0 && !b.Published {
+				if err := forwardLogs(ctx, store, b, o.Sources); err != nil {
+					return nil, nil, b.explainSourceError(store, err)
+				}
 			}
 			p, err := askPlan.Of(ctx, store, ask.None{})
 			return p.Prepared, p.Actions, err
@@ -94,8 +96,9 @@ func Edit(ctx context.Context, store ask.Store, o Options) (*agent.Result, error
 // explainSourceError adds to the read error of a source that the edited store is fenced, if it is.
 // Errors of the edited store say so already.
 func (b editStart) explainSourceError(store ask.Store, err error) error {
-	if !b.Fenced || errors.Is(err, base.ErrPartial) ||
-		!errors.Is(err, base.ErrIO) && !base.Unreadable(err) {
+	isReadError := errors.Is(err, base.ErrIO) || base.Unreadable(err)
+	explained := errors.Is(err, base.ErrPartial)
+	if !b.Fenced || !isReadError || explained {
 		return err
 	}
 	return &base.Error{Class: base.ErrPartial, Op: "the store is fenced, no data is lost", Err: err,

@@ -106,32 +106,44 @@ func (h *regionEdit) missingSSTs(own replay.Source, r scan.Region) (out []raftst
 	for _, s := range h.sources {
 		logs = append(logs, s.logs[r.ID])
 	}
-	for _, log := range logs {
-		state, absent, err := log.Log(r.ID)
-		if err == nil && absent == "" {
-			first := max(raftstate.Derive(nil, r.Apply).Applied, state.Before.Index) + 1
-			last := min(cmp.Or(h.args.To, state.Last), state.Last)
-			err = log.Entries(r.ID, first, max(first, last+1), func(e raftstate.Entry) error {
-				// Decode returns no requests for a bad entry. BringTo stops there, and says why.
-				cmd, _ := raftstate.Decode(e)
-				for _, q := range cmd.Requests {
-					if q.Op != raftstate.OpIngest || q.SST == nil || seen[fileKey(q.SST)] {
-						continue
-					}
-					seen[fileKey(q.SST)] = true
-					if path, _ := own.ImportFile(q.SST); path == "" {
-						out = append(out,
-							raftstate.SST{UUID: bytes.Clone(q.SST.UUID), CF: q.SST.CF})
-					}
-				}
-				return nil
-			})
+	noteMissing := func(e raftstate.Entry) error {
+		// Decode returns no requests for a bad entry. BringTo stops there, and says why.
+		cmd, _ := raftstate.Decode(e)
+		for _, q := range cmd.Requests {
+			if q.Op != raftstate.OpIngest || q.SST == nil || seen[fileKey(q.SST)] {
+				continue
+			}
+			seen[fileKey(q.SST)] = true
+			if path, _ := own.ImportFile(q.SST); path == "" {
+				out = append(out,
+					raftstate.SST{UUID: bytes.Clone(q.SST.UUID), CF: q.SST.CF})
+			}
 		}
+		return nil
+	}
+	for _, log := range logs {
+		err := h.eachEntryToApply(log, r, noteMissing)
 		if err != nil && !base.Unreadable(err) { // BringTo meets the damage, too
 			return nil, err
 		}
 	}
 	return out, nil
+}
+
+// eachEntryToApply calls fn for the entries of a log after the applied index of r, up to Args.To if
+// that is set.
+func (h *regionEdit) eachEntryToApply(log replay.Source, r scan.Region,
+	fn func(raftstate.Entry) error) error {
+	state, absent, err := log.Log(r.ID)
+	if err != nil {
+		return err
+	}
+	if absent != "" { // the reason why there is no log
+		return nil
+	}
+	first := max(raftstate.Derive(nil, r.Apply).Applied, state.Before.Index) + 1
+	last := min(cmp.Or(h.args.To, state.Last), state.Last)
+	return log.Entries(r.ID, first, max(first, last+1), fn)
 }
 
 // filePart is the next bytes of an SST of a source, or its path on this machine.
@@ -156,8 +168,11 @@ func (h *regionEdit) takeFile(_ context.Context, p filePart) (ask.None, error) {
 // appendTo appends data to the temporary copy of an SST, and creates the copy if it is new. In an
 // encrypted store, base.SpillSuffix makes the file system encrypt the copy, too.
 func (h *regionEdit) appendTo(s *source, key string, data []byte) (err error) {
-	if fs := h.Store.FS; s.files[key] == "" {
-		if err := cmp.Or(h.endCopy(), fs.MkdirAll(h.temp, 0o700)); err != nil {
+	if s.files[key] == "" {
+		fs := h.Store.FS
+		closeErr := h.endCopy()
+		mkdirErr := fs.MkdirAll(h.temp, 0o700)
+		if err := cmp.Or(closeErr, mkdirErr); err != nil {
 			return base.IO("write to", h.temp, err)
 		}
 		s.files[key] = fs.PathJoin(h.temp, rand.Text()+base.SpillSuffix)
@@ -172,16 +187,18 @@ func (h *regionEdit) appendTo(s *source, key string, data []byte) (err error) {
 // endCopy closes the last copy of an SST.
 func (h *regionEdit) endCopy() (err error) {
 	if h.copying != nil {
-		err, h.copying = h.copying.Close(), nil
+		err = h.copying.Close()
+		h.copying = nil
 	}
 	return base.IO("write to", h.temp, err)
 }
 
 // planTaken plans the regions of the last batch.
 func (h *regionEdit) planTaken(context.Context, ask.None) (ask.None, error) {
-	err := h.endCopy()
-	if err == nil {
-		err = h.planNext(len(h.sources[0].logs))
+	if err := h.endCopy(); err != nil {
+		return ask.None{}, h.planning.Stopped(err)
 	}
+	regions := len(h.sources[0].logs) // the same for each source
+	err := h.planNext(regions)
 	return ask.None{}, h.planning.Stopped(err)
 }

@@ -41,9 +41,12 @@ func forwardLogs(ctx context.Context, store ask.Store, b editStart, sources []as
 		}
 		next.Damage = append(next.Damage, damage...)
 	}
-	held := make([][]cluster.Log, len(sources)) // of the first regions of wanted
-	for wanted := b.Wanted; len(wanted) > 0 || next.Damage != nil; next.Damage = nil {
-		n := len(wanted)
+	// held has, for each source, the logs that are fetched and not yet sent. They belong to the
+	// first regions of wanted.
+	held := make([][]cluster.Log, len(sources))
+	wanted := b.Wanted
+	for len(wanted) > 0 || next.Damage != nil {
+		n := len(wanted) // the number of regions in this batch
 		for i, s := range sources {
 			if len(held[i]) == 0 && n > 0 {
 				var err error
@@ -63,6 +66,7 @@ func forwardLogs(ctx context.Context, store ask.Store, b editStart, sources []as
 			return err
 		}
 		wanted = wanted[n:]
+		next.Damage = nil // only the first batch has the damage, even if it has no region
 	}
 	return nil
 }
@@ -118,13 +122,15 @@ func forwardBatch(ctx context.Context, store ask.Store, b batch, sources []ask.S
 // forwardSST copies an SST, if the source has it. If both stores are here, its path is enough.
 func forwardSST(ctx context.Context, store ask.Store, f filePart, source ask.Store) (err error) {
 	if store.Host() == "" && source.Host() == "" {
-		if f.Path, err = askImport.Of(ctx, source, importRequest{SST: f.SST}); f.Path == "" {
+		f.Path, err = askImport.Of(ctx, source, importRequest{SST: f.SST})
+		if f.Path == "" { // the question has failed, or the source lacks the file
 			return err
 		}
 		return askTakeFile.Do(ctx, store, f)
 	}
 	parts := bufio.NewWriterSize(partWriter{ctx, store, f}, 4<<20)
-	if err := askImport.Copy(ctx, source, importRequest{f.SST, true}, parts); err != nil {
+	wanted := importRequest{SST: f.SST, Copy: true}
+	if err := askImport.Copy(ctx, source, wanted, parts); err != nil {
 		return err
 	}
 	return parts.Flush()
@@ -203,9 +209,10 @@ func (s openedSource) importFile(_ context.Context, r importRequest, out io.Writ
 		return path, nil
 	}
 	f, err := s.fs.Open(path)
-	if err == nil {
-		defer f.Close()
-		_, err = io.Copy(out, f)
+	if err != nil {
+		return path, base.IO("read", path, err)
 	}
+	defer f.Close()
+	_, err = io.Copy(out, f)
 	return path, base.IO("read", path, err)
 }

@@ -89,7 +89,8 @@ func (b *directory) begin(ctx context.Context, r request) (out editStart, err er
 	so.Mode = base.LockToWrite(r.DryRun)
 	s, err := scan.Open(b.FS, b.at.Dir(), so)
 	if err != nil {
-		return out, commit.Stopped(b.FS, b.at.Dir(), string(r.Command), false, err)
+		const begun = false
+		return out, commit.Stopped(b.FS, b.at.Dir(), string(r.Command), begun, err)
 	}
 	b.opened = append(b.opened, s)
 	e := &Edits{command: r.Command, arguments: args, threads: cmp.Or(r.Threads, b.Threads),
@@ -199,7 +200,8 @@ func (e *Edits) resume() (published bool, err error) {
 			advice.Say("`undo %D`", e.Store.Layout.Dir))
 	}
 	e.broken, e.Result.Lines = r.Broken, r.Lines
-	if published, err = e.Resume(tx, &r.Record, e.o); !published {
+	published, err = e.Resume(tx, &r.Record, e.o)
+	if !published { // the edit is planned again, and adds its lines again
 		e.Result.Lines = []agent.Line{}
 	}
 	return published, err
@@ -217,8 +219,8 @@ func (e *Edits) buildRecord(r *commit.Record) (any, error) {
 // verify checks that the SSTs are intact, and that TiKV starts every region that it would have
 // started before.
 func (e *Edits) verify(context.Context) (string, error) {
-	for _, f := range commit.CheckSSTs(e.Store, e.Tx) {
-		return f.String(), nil
+	if violations := commit.CheckSSTs(e.Store, e.Tx); len(violations) > 0 {
+		return violations[0].String(), nil
 	}
 	broken, err := commit.WontStart(e.Store)
 	for _, id := range broken {
