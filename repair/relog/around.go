@@ -34,8 +34,9 @@ func AppliedAround(s *scan.Store, lost rows.Lost) (map[uint64]Around, error) {
 		// that, unless a compaction has set it to 0. Its SST can tell it, too. With lost.Unflushed,
 		// all SSTs of this column family are older than the loss. Otherwise those are older whose
 		// file number is below that of the first damaged write-ahead log.
-		old := p.File() != nil && (lost.Unflushed || p.File().Number < lost.FirstLog)
-		before := old || p.Seq() != 0 && p.Seq() < lost.Oldest
+		olderFile := p.File() != nil && (lost.Unflushed || p.File().Number < lost.FirstLog)
+		olderSeq := p.Seq() != 0 && p.Seq() < lost.Oldest
+		before := olderFile || olderSeq
 		if p.Kind() != ikey.KindPut || bytes.Equal(p.User(), done) {
 			continue
 		}
@@ -46,7 +47,8 @@ func AppliedAround(s *scan.Store, lost rows.Lost) (map[uint64]Around, error) {
 		}
 		switch kind {
 		case raftstate.KeyApplyState:
-			if a, _ := raftstate.ParseRaftApplyState(p.Value()); before {
+			a, _ := raftstate.ParseRaftApplyState(p.Value())
+			if before {
 				at.Before = a.AppliedIndex
 				atSnapshot[id] = a.AppliedIndex == a.TruncatedState.Index &&
 					a.AppliedIndex > raftstate.InitLogIndex
@@ -62,14 +64,16 @@ func AppliedAround(s *scan.Store, lost rows.Lost) (map[uint64]Around, error) {
 			// snapshot. The pass has seen the apply states already: their keys sort first.
 			r, _ := raftstate.ParseRegionLocalState(p.Value())
 			wasApplying := before && r.State == raftstate.Applying
-			if wasApplying || !before && atSnapshot[id] && !lost.Unflushed {
+			mayHaveBeenApplying := !before && atSnapshot[id] && !lost.Unflushed
+			if wasApplying || mayHaveBeenApplying {
 				at.Before = 0
 			}
 		}
 		out[id] = at
 	}
-	if err := p.Err(); !base.Unreadable(err) {
-		return out, err
+	err = p.Err()
+	if base.Unreadable(err) {
+		return nil, nil
 	}
-	return nil, nil
+	return out, err
 }

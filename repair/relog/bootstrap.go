@@ -30,8 +30,11 @@ func (c *CatchUp) bootstrap() (found bool, err error) {
 		}
 		err := g.read(g.first, g.last+1, func(e raftstate.Entry) error {
 			cmd, err := raftstate.Decode(e)
-			if err != nil || !cmd.HasHeader {
+			if err != nil {
 				return err
+			}
+			if !cmd.HasHeader {
+				return nil // no command: go on with the next entry
 			}
 			if cmd.Header.Epoch == first {
 				c.replicas[id] = &replica{stored: scan.Region{ID: id},
@@ -39,7 +42,7 @@ func (c *CatchUp) bootstrap() (found bool, err error) {
 						Peers: []raftstate.Peer{{ID: cmd.Header.PeerID, StoreID: store}}},
 					applied: raftstate.InitLogIndex, term: raftstate.InitLogTerm}
 			}
-			return errStop
+			return errStop // ends the reading: only the first command counts
 		})
 		if errors.Is(err, errStop) {
 			err = nil

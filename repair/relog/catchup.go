@@ -90,12 +90,14 @@ func (l *Logs) PlanCatchUp() (*CatchUp, error) {
 	// The keys of Parents are the regions that splits create. If the plan changes anything, create
 	// these, too. TiKV applies logs in parallel, and could reach a merge before its source exists.
 	for _, id := range slices.Sorted(maps.Keys(h.Parents)) {
-		if (bootstrapped || len(c.parts) > 0) && err == nil {
-			_, err = c.findOrCreateReplica(id)
+		if bootstrapped || len(c.parts) > 0 {
+			if _, err := c.findOrCreateReplica(id); err != nil {
+				return nil, err
+			}
 		}
 	}
-	if err = cmp.Or(err, h.err); err != nil {
-		return nil, err
+	if h.err != nil {
+		return nil, h.err
 	}
 	return c, nil
 }
@@ -103,8 +105,11 @@ func (l *Logs) PlanCatchUp() (*CatchUp, error) {
 // IsBehind tells whether the raft store shows a later state than the database.
 func IsBehind(s *scan.Store) (behind bool, err error) {
 	// Tablets (partitioned-raft-kv) never count as behind. A damaged write-ahead log always does.
-	if s.Layout.Tablets || len(s.DB.Log.Problems) > 0 {
-		return !s.Layout.Tablets, nil
+	if s.Layout.Tablets {
+		return false, nil
+	}
+	if len(s.DB.Log.Problems) > 0 {
+		return true, nil
 	}
 	logged, err := s.Raft.Regions()
 	if err != nil {
@@ -126,16 +131,18 @@ func IsBehind(s *scan.Store) (behind bool, err error) {
 		}
 		return nil
 	})
+	if err != nil || behind {
+		return behind, err
+	}
 	// A log that begins after the expected entry was compacted at a state that the database lacks.
 	for i, id := range logged {
-		if behind || err != nil {
-			break
-		}
-		var first uint64
-		first, err = firstLive(s, id)
+		first, err := firstLive(s, id)
 		behind = first > cmp.Or(needs[i], raftstate.InitLogIndex+1)
+		if err != nil || behind {
+			return behind, err
+		}
 	}
-	return behind, err
+	return false, nil
 }
 
 // firstLive returns the first index of a log that is not compacted; 0 without a raft state.
@@ -158,14 +165,18 @@ func (c *CatchUp) readReplicas() error {
 	err := c.s.EachRegion(func(r scan.Region) error {
 		own, _ := r.State.Region.PeerOn(c.s.Ident.StoreID)
 		x := &replica{stored: r, region: r.State.Region, state: r.State.State}
-		x.frozen = !r.Live() || r.Apply == nil || own.IsWitness ||
-			x.state != raftstate.Normal && x.state != raftstate.Merging
+		runs := x.state == raftstate.Normal || x.state == raftstate.Merging
+		x.frozen = !r.Live() || r.Apply == nil || own.IsWitness || !runs
 		c.replicas[r.ID] = x
 		if r.Live() {
-			x.applied, live = raftstate.Derive(nil, r.Apply).Applied, append(live, x)
+			x.applied = raftstate.Derive(nil, r.Apply).Applied
+			live = append(live, x)
 		}
 		return nil
 	})
+	if err != nil {
+		return err
+	}
 	// If damage has uncovered an old region record, its old entries would undo later ones.
 	slices.SortFunc(live, func(a, b *replica) int {
 		return bytes.Compare(a.region.StartKey, b.region.StartKey)
@@ -179,7 +190,7 @@ func (c *CatchUp) readReplicas() error {
 			widest = x
 		}
 	}
-	return err
+	return nil
 }
 
 // applyCompacted brings a region to the last compacted entry of its log.
@@ -299,7 +310,10 @@ func (c *CatchUp) advance(x *replica, last *segment, index uint64) (bool, error)
 	for g != nil && g.first > x.applied+1 {
 		g = g.before
 	}
-	if g == nil || g.version != 0 && g.version != x.region.Epoch.Version {
+	if g == nil {
+		return false, nil
+	}
+	if g.version != 0 && g.version != x.region.Epoch.Version {
 		return false, nil
 	}
 	// A merge advances other replicas, and must not come back to this one. The replica stays frozen
@@ -341,9 +355,14 @@ func (x *replica) applyEntry(e raftstate.Entry) error {
 		return err
 	}
 	log := raftstate.NewFollower(raftstate.RegionLocalState{Region: x.region}, x.applied)
-	if a := cmd.Admin; log.Apply(cmd).Applied() && a != nil &&
-		(a.Unknown || a.Type == raftstate.AdminBatchSwitchWitness) ||
-		log.Region.Epoch.Version != x.region.Epoch.Version { // the segments say it was refused
+	applied := log.Apply(cmd).Applied()
+	admin := cmd.Admin
+	cannotRepeat := admin != nil &&
+		(admin.Unknown || admin.Type == raftstate.AdminBatchSwitchWitness)
+	if applied && cannotRepeat {
+		return errStop
+	}
+	if log.Region.Epoch.Version != x.region.Epoch.Version { // the segments say it was refused
 		return errStop
 	}
 	x.region = log.Region
@@ -400,7 +419,8 @@ func (c *CatchUp) Regions() (all, changed []scan.Region, err error) {
 	for _, id := range slices.Sorted(maps.Keys(c.replicas)) {
 		x := c.replicas[id]
 		if x.beforeMerge != nil {
-			x.beforeMerge.truncated, x = x.truncated, x.beforeMerge
+			x.beforeMerge.truncated = x.truncated
+			x = x.beforeMerge
 		}
 		r := x.stored
 		if x.term != 0 || x.truncated.Index != 0 || x.state != r.State.State {
@@ -427,8 +447,8 @@ func (x *replica) records() (r scan.Region, err error) {
 	}
 	a := *cmp.Or(r.Apply, new(raftstate.InitialApplyState()))
 	if x.term != 0 {
-		if a, err = raftstate.ParseRaftApplyState(a.WithApplied(x.applied, x.applied,
-			x.term)); err != nil {
+		raw := a.WithApplied(x.applied, x.applied, x.term)
+		if a, err = raftstate.ParseRaftApplyState(raw); err != nil {
 			return r, err
 		}
 	}
@@ -447,7 +467,7 @@ func (c *CatchUp) Apply() (changed []scan.Region, records int64, err error) {
 	}
 	lost := rows.Lost{Unflushed: true}
 	for _, cf := range rows.Families {
-		lost.Add(cf, plan.Span{}, 0, ikey.MaxSeq)
+		lost.Add(cf, plan.Span{}, 0, ikey.MaxSeq) // all keys, all sequence numbers
 	}
 	if records, _, err = restore(c.s, lost, c.parts, (*rows.Restorer).Restore); err != nil {
 		return nil, 0, err
@@ -460,9 +480,11 @@ func (c *CatchUp) Apply() (changed []scan.Region, records int64, err error) {
 		if r.Apply != nil {
 			kind, apply = ikey.KindPut, r.Apply.Raw
 		}
-		err = cmp.Or(err, ov.Add(scan.CFRaft, ikey.KindPut, raftstate.RegionStateKey(r.ID), r.Raw),
-			ov.Add(scan.CFRaft, kind, raftstate.ApplyStateKey(r.ID), apply))
+		stateErr := ov.Add(scan.CFRaft, ikey.KindPut, raftstate.RegionStateKey(r.ID), r.Raw)
+		applyErr := ov.Add(scan.CFRaft, kind, raftstate.ApplyStateKey(r.ID), apply)
+		err = cmp.Or(err, stateErr, applyErr)
 	}
 	ov.Close()
-	return changed, records, cmp.Or(err, c.s.ReadRegions())
+	readErr := c.s.ReadRegions()
+	return changed, records, cmp.Or(err, readErr)
 }

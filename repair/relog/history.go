@@ -88,7 +88,9 @@ func (h *history) segments(id uint64) []*segment {
 		return all
 	}
 	for _, run := range h.Runs[id] {
-		if h.err = cmp.Or(h.err, progress.Stopped(h.s.FS)); h.err == nil {
+		interrupted := progress.Stopped(h.s.FS)
+		h.err = cmp.Or(h.err, interrupted)
+		if h.err == nil {
 			var list []*segment
 			list, h.err = cut(id, run.First, run.Last, run.Entries)
 			all = append(all, list...)
@@ -112,12 +114,12 @@ func (h *history) mergeOf(id uint64) *segment {
 		func(a *raftstate.Admin) bool { return a.Source != nil && a.Source.ID == id })
 }
 
-// lastStep returns the last segment, in the logs of some regions, whose step satisfies is; nil if
+// lastStep returns the last segment, in the logs of some regions, whose step matches; nil if
 // there is none.
-func (h *history) lastStep(regions []uint64, is func(*raftstate.Admin) bool) (last *segment) {
+func (h *history) lastStep(regions []uint64, matches func(*raftstate.Admin) bool) (last *segment) {
 	for _, id := range regions {
 		for _, g := range h.segments(id) {
-			if g.step != nil && is(g.step) {
+			if g.step != nil && matches(g.step) {
 				last = g
 			}
 		}
@@ -251,13 +253,15 @@ func (c *cutter) add(e raftstate.Entry) {
 	}
 	epoch, _ := cmd.Epoch()
 	if !c.continues(e, epoch) {
-		c.begin(e.Index, nil, 0)
+		const unknownVersion = 0
+		c.begin(e.Index, nil, unknownVersion)
 		c.log, c.stepConf = raftstate.Follower{}, 0
 	}
 	g := c.open
 	g.last, g.version = e.Index, max(g.version, epoch.Version)
 	c.next, c.term = e.Index+1, e.Term
-	switch applied := c.log.Apply(cmd).Applied(); {
+	applied := c.log.Apply(cmd).Applied()
+	switch {
 	case !applied && cmd.Kind == raftstate.CommandWrite:
 		g.refused = append(g.refused, e.Index)
 	case c.log.Region.Epoch.Version > g.version:
@@ -305,9 +309,12 @@ func (g *segment) versionAfter(index uint64) uint64 {
 func (g *segment) eachWrite(first, last uint64, fn func([]raftstate.Request) error) error {
 	return g.read(first, last+1, func(e raftstate.Entry) error {
 		cmd, err := raftstate.Decode(e)
-		if _, refused := slices.BinarySearch(g.refused, e.Index); err != nil || refused ||
-			cmd.Kind != raftstate.CommandWrite {
+		if err != nil {
 			return err
+		}
+		_, refused := slices.BinarySearch(g.refused, e.Index)
+		if refused || cmd.Kind != raftstate.CommandWrite {
+			return nil
 		}
 		return fn(cmd.Requests)
 	})

@@ -97,7 +97,9 @@ func restore(s *scan.Store, lost rows.Lost, parts []logPart,
 			}) {
 				ingested = append(ingested, p.keys...)
 			}
-			return cmp.Or(progress.Stopped(s.FS), r.Add(list, p.keys))
+			interrupted := progress.Stopped(s.FS)
+			addErr := r.Add(list, p.keys)
+			return cmp.Or(interrupted, addErr)
 		}); err != nil {
 			return 0, nil, err
 		}
@@ -133,8 +135,9 @@ type tracer struct {
 // its records.
 func (t *tracer) begin(s *scan.Store, r scan.Region) error {
 	d := r.State.Region
-	if own, _ := d.PeerOn(s.Ident.StoreID); !r.Live() || own.IsWitness ||
-		r.State.State != raftstate.Normal && r.State.State != raftstate.Merging {
+	own, _ := d.PeerOn(s.Ident.StoreID)
+	runs := r.State.State == raftstate.Normal || r.State.State == raftstate.Merging
+	if !r.Live() || own.IsWitness || !runs {
 		return nil
 	}
 	raft, err := s.RaftStateOf(r.ID)
@@ -170,8 +173,11 @@ func (t *tracer) begin(s *scan.Store, r scan.Region) error {
 	}
 	// The log must lead to the version that the region record has.
 	g, err := t.liveSegment(r.ID, newest, at)
-	if g == nil || g.version != 0 && g.versionAfter(newest) != d.Epoch.Version {
+	if err != nil || g == nil {
 		return err
+	}
+	if g.version != 0 && g.versionAfter(newest) != d.Epoch.Version {
+		return nil
 	}
 	switch {
 	case g.version == 0: // the segment has no command, and so no write
@@ -192,14 +198,17 @@ func (t *tracer) begin(s *scan.Store, r scan.Region) error {
 // may be zero.
 func (h *history) liveSegment(id, index uint64, at raftstate.Derived) (*segment, error) {
 	runs := h.Runs[id]
-	if len(runs) == 0 || runs[len(runs)-1].Ended || index < runs[len(runs)-1].First ||
-		index > runs[len(runs)-1].Last {
+	if len(runs) == 0 {
+		return nil, nil
+	}
+	current := runs[len(runs)-1]
+	if current.Ended || index < current.First || index > current.Last {
 		return nil, nil
 	}
 	// A raft RocksDB does not record that a snapshot has replaced the log. But an entry at the
 	// truncated index with another term than the apply state names shows an old log.
-	if g := segmentAt(h.segments(id), at.Truncated.Index); g != nil &&
-		at.Truncated.Index >= runs[len(runs)-1].First {
+	g := segmentAt(h.segments(id), at.Truncated.Index)
+	if g != nil && at.Truncated.Index >= current.First {
 		if term, err := g.termAt(at.Truncated.Index); err != nil || term != at.Truncated.Term {
 			return nil, err
 		}
@@ -227,7 +236,9 @@ func (t *tracer) traceToParent(id, version uint64, keys []plan.Span) {
 // handBack continues the trace of some keys in the earlier segment g. It does nothing if the region
 // of g has applied only a part of that segment.
 func (t *tracer) handBack(g *segment, keys []plan.Span) {
-	if end, cut := t.ends[g]; (!cut || end == g.last) && len(keys) > 0 {
+	end, hasEnd := t.ends[g]
+	partlyApplied := hasEnd && end != g.last
+	if !partlyApplied && len(keys) > 0 {
 		t.add(g, keys)
 	}
 }
