@@ -45,6 +45,9 @@ type activity struct {
 	split bool // an unapplied split was seen: later entries are of a part of the range
 }
 
+// The values of the argument sure below. Only a sure timestamp can raise the mark.
+const inData, onlyBound = true, false
+
 // add adds timestamps of the replica. sure: they are in the data, or in committed entries.
 func (a *activity) add(sure bool, stamps ...mvcc.TS) {
 	for _, ts := range stamps {
@@ -128,6 +131,7 @@ func (g *grouper) addTimestamps(index uint64, cmd *raftstate.Command) {
 		case q.SST != nil:
 			a.addIngest(q.SST.Start)
 		case q.Op != raftstate.OpPut:
+			continue
 		case q.CF == scan.CFLock:
 			locks, shared, _ := mvcc.ParseLocks(q.Value) // check reports those that do not decode
 			for _, l := range locks {
@@ -145,8 +149,8 @@ func (g *grouper) addTimestamps(index uint64, cmd *raftstate.Command) {
 			a.addVersion(committed && !a.split, q.Key, ts, w.StartTS)
 			// Note the commit, unless TiKV will skip the entry because of its epoch version. An
 			// applied entry may have been skipped, too: writeTxns checks that in the data.
-			if committed && w.Type != mvcc.WriteRollback &&
-				(applied || !a.split && epoch.Version == region.Epoch.Version) {
+			epochFits := !a.split && epoch.Version == region.Epoch.Version
+			if committed && w.Type != mvcc.WriteRollback && (applied || epochFits) {
 				start := w.StartTS
 				g.then.Do(func() { g.c.logged.Commit(region.ID, key, start, ts, applied) })
 			}
@@ -189,13 +193,13 @@ func (c *collector) writeActivity() error {
 	if err := c.addWaitingImports(); err != nil || len(c.active) == 0 {
 		return err
 	}
-	err := c.s.EachLoggedVersion(func(v *scan.Version) {
+	walErr := c.s.EachLoggedVersion(func(v *scan.Version) {
 		if a := c.activityOf(c.finder.ID(v.Key)); a != nil {
-			const sure = true // the version is in the data
-			a.addVersion(sure, v.Key[1:], v.TS, v.StartTS)
+			a.addVersion(inData, v.Key[1:], v.TS, v.StartTS)
 		}
 	})
-	if err = cmp.Or(err, c.addActivityInSSTs()); err != nil {
+	sstErr := c.addActivityInSSTs()
+	if err := cmp.Or(walErr, sstErr); err != nil {
 		return err
 	}
 	for _, id := range slices.Sorted(maps.Keys(c.active)) {
@@ -248,7 +252,7 @@ func (c *collector) addActivityInSSTs() error {
 		func(a, b rocks.LevelFile) int { return cmp.Compare(newest(b), newest(a)) })
 	for _, f := range files {
 		var spans []plan.Span
-		var of []*activity // by span
+		var activities []*activity // by span
 		c.finder.EachTouching(f.Smallest, f.Largest, func(id uint64, start, end []byte) {
 			a := c.activityOf(id)
 			if a == nil {
@@ -263,11 +267,14 @@ func (c *collector) addActivityInSSTs() error {
 			// Skip the SST if it is too old, or if the replica is already known to be busy. A busy
 			// region of several tables is still read, because some tables may not have shown yet. A
 			// skipped SST only raises the bound, and not the mark.
-			if a.Busy() && !(plan.Span{Start: start, End: end}).ManyTables() || newest(f) < oldest {
-				a.add(false, newest(f))
+			span := plan.Span{Start: start, End: end}
+			knownBusy := a.Busy() && !span.ManyTables()
+			if knownBusy || newest(f) < oldest {
+				a.add(onlyBound, newest(f))
 				return
 			}
-			spans, of = append(spans, plan.Span{Start: start, End: end}), append(of, a)
+			spans = append(spans, span)
+			activities = append(activities, a)
 		})
 		// Read parts of the SST in parallel. That needs no lock, because each span has an activity
 		// of its own. A block between two parts is read twice, so parts must not be too small.
@@ -276,7 +283,7 @@ func (c *collector) addActivityInSSTs() error {
 		if err := c.s.InOrder(parts, func(part int, _ base.Then) error {
 			from, to := part*len(spans)/parts, (part+1)*len(spans)/parts
 			return c.s.EachVersionIn(f, spans[from:to], func(i int, v *scan.Version) {
-				of[from+i].addVersion(true, v.Key[1:], v.TS, v.StartTS)
+				activities[from+i].addVersion(inData, v.Key[1:], v.TS, v.StartTS)
 			})
 		}); err != nil {
 			return err

@@ -14,8 +14,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// kinds has the questions that a plan may ask, each with the check of its argument. Package ask
-// knows more, and some of those change a store.
+// kinds has the questions of the planner, each with the check of its argument. It keeps a plan file
+// from asking other questions of package ask, some of which change a store.
 var kinds = map[string]func(plan.Question) error{}
 
 // Define makes f the function that answers a kind of question. It must not write to the store.
@@ -62,7 +62,13 @@ func (c *collector) writeAnswers(ctx context.Context) (err error) {
 // the preview. The planner asks about the store as it is. The later answers apply the plan to the
 // store's view, and so must wait.
 func answerOrder(q plan.Question) int {
-	return plan.Btoi(kinds[q.Kind] == nil) + plan.Btoi(q.Kind == plan.AskPreview)
+	switch {
+	case q.Kind == plan.AskPreview:
+		return 2
+	case kinds[q.Kind] == nil:
+		return 1
+	}
+	return 0
 }
 
 // answer answers one question of the planner, or passes it to Options.AfterPlan. It returns an

@@ -14,13 +14,13 @@ var _ = Define(plan.AskEdges, (*collector).readEdges)
 // readEdges returns the first and the last row of each span, with the entries of q.Logs applied.
 // The result is Unsure if a region of the span could not apply all its entries.
 func (c *collector) readEdges(ctx context.Context, q plan.EdgesQuery) (a plan.SpanEdges, _ error) {
-	err := c.withLogsApplied(q.Logs, func(unapplied []plan.Span) error {
+	err := c.withLogsApplied(q.Logs, func(incomplete []plan.Span) error {
 		for i, s := range q.Spans {
 			e, err := c.s.Edges(ctx, s, q.SeekOf(i), q.Committed)
 			if err != nil {
 				return err
 			}
-			for _, u := range unapplied {
+			for _, u := range incomplete {
 				e.Unsure = e.Unsure || plan.Overlaps(s.Start, s.End, u.Start, u.End)
 			}
 			a.Edges = append(a.Edges, e)
@@ -30,25 +30,26 @@ func (c *collector) readEdges(ctx context.Context, q plan.EdgesQuery) (a plan.Sp
 	return a, err
 }
 
-// withLogsApplied calls read while the store's view has some log entries applied. unapplied are the
-// ranges of the regions whose entries could not all be applied.
+// withLogsApplied calls read while the store's view has some log entries applied. incomplete are
+// the ranges of the regions whose entries could not all be applied.
 func (c *collector) withLogsApplied(logs []plan.KeptLog,
-	read func(unapplied []plan.Span) error) (err error) {
+	read func(incomplete []plan.Span) error) (err error) {
 	if len(logs) == 0 {
 		return read(nil)
 	}
 	rollBack := c.s.Savepoint()
 	defer func() { err = cmp.Or(err, rollBack()) }()
-	var unapplied []plan.Span
+	var incomplete []plan.Span
 	for _, l := range logs {
 		r, _ := c.s.Region(l.RegionID)
 		_, reason, err := replay.ApplyPlanned(c.s, r, &l.ApplyLog)
 		if err != nil && !base.Unreadable(err) {
 			return err
 		}
-		if d := r.State.Region; err != nil || reason != "" {
-			unapplied = append(unapplied, plan.Span{Start: d.StartKey, End: d.EndKey})
+		if err != nil || reason != "" { // the log is unreadable, or an entry cannot be applied
+			d := r.State.Region
+			incomplete = append(incomplete, plan.Span{Start: d.StartKey, End: d.EndKey})
 		}
 	}
-	return read(unapplied)
+	return read(incomplete)
 }

@@ -1,7 +1,6 @@
 package report
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
@@ -49,7 +48,8 @@ func (c *collector) lateIngests(r scan.Region, at mvcc.TS, late []plan.Span) (
 	}
 	d := raftstate.Derive(raft, r.Apply)
 	logIsLate := false // an entry so far has written a timestamp after at
-	err = raftlog.Readable(c.s.Raft, r.ID, 1, raftlog.After(d.Last), c.s.Met,
+	const lowestIndex = 1
+	err = raftlog.Readable(c.s.Raft, r.ID, lowestIndex, raftlog.After(d.Last), c.s.Met,
 		func(e raftstate.Entry) error {
 			cmd, _ := raftstate.Decode(e) // the report calls it opaque
 			for _, q := range cmd.Requests {
@@ -77,6 +77,7 @@ func (c *collector) lateIngests(r scan.Region, at mvcc.TS, late []plan.Span) (
 func stampOf(q raftstate.Request) (ts mvcc.TS) {
 	switch {
 	case q.Op != raftstate.OpPut:
+		return 0
 	case q.CF == scan.CFWrite:
 		_, ts, _ = mvcc.SplitLogKey(q.Key)
 	case q.CF == scan.CFLock:
@@ -116,20 +117,34 @@ func (c *collector) lateSSTs(ctx context.Context, at mvcc.TS) ([]plan.Span, erro
 	var spans []plan.Span
 	second := uint64(at.Time().Unix())
 	for _, f := range c.s.DB.CF(scan.CFWrite).Files() {
-		if b := bounds.Of(f.Number); f.OldestAncesterTime <= second || b.Trust && b.Max > at {
+		b := bounds.Of(f.Number)
+		hasNewerVersion := b.Trust && b.Max > at
+		if f.OldestAncesterTime <= second || hasNewerVersion {
 			continue
 		}
 		late, err := c.isIngestedAfter(f, second)
-		if err = cmp.Or(unlessUnreadable(err), context.Cause(ctx)); err != nil {
+		if unlessUnreadable(err) != nil {
 			return nil, err
 		}
-		first, _, err1 := mvcc.DecodeBytes(f.Smallest.User[min(1, len(f.Smallest.User)):])
-		last, _, err2 := mvcc.DecodeBytes(f.Largest.User[min(1, len(f.Largest.User)):])
-		if late && err1 == nil && err2 == nil {
+		if err := context.Cause(ctx); err != nil {
+			return nil, err
+		}
+		first, firstErr := decodeDataKey(f.Smallest.User)
+		last, lastErr := decodeDataKey(f.Largest.User)
+		if late && firstErr == nil && lastErr == nil {
 			spans = append(spans, plan.SpanOfRows(first, last))
 		}
 	}
 	return plan.Union(spans), nil
+}
+
+// decodeDataKey returns the user key in a database key, which has a prefix of one byte.
+func decodeDataKey(key []byte) ([]byte, error) {
+	if len(key) > 0 {
+		key = key[1:]
+	}
+	user, _, err := mvcc.DecodeBytes(key)
+	return user, err
 }
 
 // isIngestedAfter tells whether an SST came by an ingest after the Unix time second. The caller has
@@ -145,5 +160,7 @@ func (c *collector) isIngestedAfter(f rocks.LevelFile, second uint64) (bool, err
 	}
 	p := t.Props()
 	compacted := p.OldestKeyTime == 0 && p.FileCreationTime != 0 && f.Level == manifest.NumLevels-1
-	return p.ExternalVersion != 0 || compacted && p.CreationTime > second, done()
+	ingested := p.ExternalVersion != 0
+	compactedLate := compacted && p.CreationTime > second
+	return ingested || compactedLate, done()
 }

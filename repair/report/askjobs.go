@@ -33,21 +33,28 @@ func (c *collector) readJobs(ctx context.Context, q plan.JobsQuery) (a plan.Jobs
 func (r *keptRow) jobs(reader *tidb.Jobs) (jobs []plan.Job, _ error) {
 	_, _, isTable := tidb.TableKey(r.user)
 	// Skip counters, and table definitions with a single version: these show no finished change.
-	if _, _, _, counter := tidb.CounterKey(r.user); counter || isTable && len(r.versions) < 2 {
+	_, _, _, isCounter := tidb.CounterKey(r.user)
+	unchangedTable := isTable && len(r.versions) < 2
+	if isCounter || unchangedTable {
 		return nil, nil
 	}
 	open := false
 	for _, v := range slices.Backward(r.versions) {
-		var job *tidb.Job
 		value, err := r.value(v)
-		if err != nil && !isUnreadableRow(err) {
+		if isUnreadableRow(err) {
+			continue
+		}
+		if err != nil {
 			return jobs, err
-		} else if err == nil && value != nil {
+		}
+		var job *tidb.Job // nil if this version shows no open job
+		if value != nil {
 			job, err = reader.Open(r.user, value)
+			if err != nil {
+				continue // the value does not decode
+			}
 		}
 		switch {
-		case err != nil:
-			continue
 		case job != nil && !open:
 			jobs = append(jobs, plan.Job{Job: *job, Period: plan.Period{Begin: v.commit}})
 		case job == nil && open:
@@ -55,7 +62,8 @@ func (r *keptRow) jobs(reader *tidb.Jobs) (jobs []plan.Job, _ error) {
 		}
 		open = job != nil
 	}
-	// A change that never ends either has a job that is open, or is a leftover of a bug in TiDB.
+	// Leave out an unfinished change of a table definition. Either another row has its open job, or
+	// it is a leftover of a bug in TiDB.
 	if isTable && open {
 		jobs = jobs[:len(jobs)-1]
 	}

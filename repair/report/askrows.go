@@ -69,7 +69,8 @@ func (c *collector) sumsOf(q plan.ReplicaQuery, sum func(*scan.Store, scan.Regio
 		return plan.RowSums{}, nil
 	}
 	sums, err := sum(c.s, r, q)
-	if base.Unreadable(err) || c.o.Harm == nil && len(c.s.DB.Gaps()) > 0 {
+	unhealed := c.o.Harm == nil && len(c.s.DB.Gaps()) > 0
+	if base.Unreadable(err) || unhealed {
 		return plan.RowSums{}, nil
 	}
 	return plan.RowSums{Sums: sums}, err

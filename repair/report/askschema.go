@@ -24,10 +24,16 @@ func (c *collector) schemaAt(ctx context.Context, q plan.SchemaQuery) (s plan.Sc
 		}
 		s.Written = max(s.Written, written)
 		value, err := r.at(q.At)
-		if err == nil && value != nil && addToSchema(&s, r.user, value, written) != nil {
-			return errUnread
+		if err != nil {
+			return err
 		}
-		return err
+		if value == nil { // the key does not exist at that time
+			return nil
+		}
+		if err := addToSchema(&s, r.user, value, written); err != nil {
+			return errUnread // eachKeptRow skips the row, and calls the result partial
+		}
+		return nil
 	})
 	return s, err
 }
@@ -36,25 +42,28 @@ func (c *collector) schemaAt(ctx context.Context, q plan.SchemaQuery) (s plan.Sc
 func addToSchema(s *plan.Schema, key, value []byte, written mvcc.TS) (err error) {
 	if id, ok := tidb.DatabaseKey(key); ok {
 		db, err := tidb.ParseDatabase(value)
-		if err == nil {
-			s.Databases[id] = db.Name
+		if err != nil {
+			return err
 		}
-		return err
+		s.Databases[id] = db.Name
+		return nil
 	}
 	if db, _, ok := tidb.TableKey(key); ok {
 		t, err := schemaTable(db, value)
-		if err == nil {
-			s.Tables = append(s.Tables, t)
+		if err != nil {
+			return err
 		}
-		return err
+		s.Tables = append(s.Tables, t)
+		return nil
 	}
 	if kind, db, id, ok := tidb.CounterKey(key); ok {
 		n, err := strconv.ParseInt(string(value), 10, 64)
-		if err == nil {
-			s.Counters = append(s.Counters,
-				plan.Counter{Kind: kind, DBID: db, TableID: id, Value: n, Written: written})
+		if err != nil {
+			return err
 		}
-		return err
+		s.Counters = append(s.Counters,
+			plan.Counter{Kind: kind, DBID: db, TableID: id, Value: n, Written: written})
+		return nil
 	}
 	if globalID, _ := tidb.GlobalIDRange(); bytes.Equal(key, globalID) {
 		s.NextGlobalID, err = strconv.ParseInt(string(value), 10, 64)

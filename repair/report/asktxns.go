@@ -67,7 +67,7 @@ func (c *collector) appliedFacts(q plan.KeyQuery) (a plan.KeyFacts, _ error) {
 	}
 	for _, l := range locks {
 		if l.StartTS == q.StartTS {
-			r := reportLock(c.s.Ident.StoreID, region.ID, 0, q.Key, l)
+			r := reportLock(c.s.Ident.StoreID, region.ID, noEntry, q.Key, l)
 			a.Facts = append(a.Facts, plan.KeyFact{Lock: &r})
 		}
 	}
@@ -107,11 +107,12 @@ func (c *collector) sampleNewerTxns(_ context.Context, q plan.TimeQuery) (plan.N
 			all.Add(x.StartTS)
 		}
 	}
-	return plan.NewerTxns{Sample: all}, c.s.EachVersion(q.At, mvcc.MaxTS, func(v *scan.Version) {
+	err = c.s.EachVersion(q.At, mvcc.MaxTS, func(v *scan.Version) {
 		if v.Commits() {
 			all.Add(v.StartTS)
 		}
 	})
+	return plan.NewerTxns{Sample: all}, err
 }
 
 // findGCTraces tells whether GC can have deleted versions that were visible at q.At.

@@ -173,13 +173,14 @@ func (c *collector) run(ctx context.Context) error {
 			return err
 		}
 		b, err := plan.MarshalLine(p)
-		if err == nil {
-			then(func() error {
-				c.end.Regions++
-				return c.write(b)
-			})
+		if err != nil {
+			return err
 		}
-		return err
+		then(func() error {
+			c.end.Regions++
+			return c.write(b)
+		})
+		return nil
 	})
 	if err != nil {
 		return err
@@ -232,7 +233,7 @@ func (c *collector) logsWithoutRecord() (map[uint64]uint64, error) {
 // the size, the gaps and the lost SSTs of each region.
 func (c *collector) fillHead() error {
 	s := c.s
-	print, err := Fingerprint(s)
+	fingerprint, err := Fingerprint(s)
 	if err != nil {
 		return err
 	}
@@ -248,17 +249,20 @@ func (c *collector) fillHead() error {
 		Salvaged:  s.DB.Salvaged && c.o.Harm == nil, Damaged: c.o.Harm != nil,
 		RegionsLost: !s.Layout.Tablets && s.RegionsLost(), Unrecorded: Unrecorded(s),
 		LostRecords: c.o.LostRecords, LogCut: s.LogCut(), Quick: c.o.Quick,
-		Fingerprint: print, SafePoint: c.o.SafePoint, ToTS: c.o.ToTS, Consistent: c.o.Consistent,
-		Collected: c.o.Now.Format(time.RFC3339), DataDir: cmp.Or(c.o.Name, s.Layout.Dir),
+		Fingerprint: fingerprint, SafePoint: c.o.SafePoint, ToTS: c.o.ToTS,
+		Consistent: c.o.Consistent,
+		Collected:  c.o.Now.Format(time.RFC3339), DataDir: cmp.Or(c.o.Name, s.Layout.Dir),
 		Host: c.o.Host, Recall: c.o.Recall, Disk: disk(s),
 	}
 	if s.Layout.StaleConfig() {
 		c.head.MovedFrom = s.Layout.MovedFrom
 	}
-	if f, err := engine.ReadFence(s.FS, s.Layout.Dir); err != nil {
+	fence, err := engine.ReadFence(s.FS, s.Layout.Dir)
+	if err != nil {
 		return err
-	} else if f != nil && f.Ours {
-		c.head.Fenced = f.PlanID
+	}
+	if fence != nil && fence.Ours {
+		c.head.Fenced = fence.PlanID
 	}
 	repairs, err := edit.List(s.FS, s.Layout.Dir)
 	if err != nil {
@@ -290,7 +294,7 @@ func (c *collector) findLostSSTs() error {
 	c.lost = map[uint64]error{}
 	for _, name := range dataFamilies {
 		heads, err := c.s.DB.CF(name).Heads()
-		if heads == nil {
+		if heads == nil { // otherwise err is about the SSTs in heads.Lost
 			return err
 		}
 		for _, t := range heads.Lost {

@@ -19,7 +19,8 @@ type earlierPlan struct {
 }
 
 // addEarlierRepairs adds what earlier repairs of this store knew: the stores that are failed for
-// good, and doubts about transactions. It finds only repairs whose backup still exists.
+// good, and doubts about transactions. It finds only repairs whose backup still exists. An
+// unreadable backup becomes a problem of the report.
 func (c *collector) addEarlierRepairs(repairs []*edit.Tx) error {
 	for _, tx := range repairs {
 		if tx.J.State != edit.Done && tx.J.State != edit.Unreadable {
@@ -44,7 +45,7 @@ func (c *collector) addEarlierRepairs(repairs []*edit.Tx) error {
 			After plan.Fingerprint `json:"fingerprint_after"`
 		}
 		// The doubts hold only while the store is as that repair has left it.
-		if tx.Result(&result) == nil && result.After == c.head.Fingerprint {
+		if err := tx.Result(&result); err == nil && result.After == c.head.Fingerprint {
 			c.head.Earlier = p.Cluster.doubt()
 		}
 	}

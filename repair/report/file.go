@@ -33,7 +33,9 @@ func WriteFile(fs base.FS, path string, write func(io.Writer) error) error {
 		if err != nil {
 			return err
 		}
-		return errors.Join(write(z), z.Close())
+		writeErr := write(z)
+		closeErr := z.Close()
+		return errors.Join(writeErr, closeErr)
 	})
 }
 
@@ -59,6 +61,7 @@ func ReadFiles(fs base.FS, paths []string, in *plan.Input) error {
 // Lines takes the lines of reports, as plan.Input does.
 type Lines interface {
 	Add(line []byte) error
+	// Whole returns an error if the lines so far end in the middle of a report.
 	Whole() error
 }
 
@@ -69,37 +72,37 @@ func ReadFile(fs base.FS, path string, in Lines) error {
 		return base.IO("open", path, err)
 	}
 	defer f.Close()
-	n := 0
-	bad := func(err error) error {
+	lineNumber := 0
+	explain := func(err error) error {
 		var sys *os.PathError
 		if errors.As(err, &sys) || errors.Is(err, base.ErrIO) {
 			return base.IO("read", path, err)
 		}
 		return &base.Error{Class: base.ErrPlanMismatch, Op: "read report", Path: path,
-			Reason: fmt.Sprintf("line %d", n), Err: err,
+			Reason: fmt.Sprintf("line %d", lineNumber), Err: err,
 			Advice: advice.Say("`collect DIR -o %s`", path)}
 	}
 	z := decoders.Get().(*zstd.Decoder)
 	defer decoders.Put(z)
 	r, err := plainReader(f, z)
 	if err != nil {
-		return bad(err)
+		return explain(err)
 	}
 	sc := bufio.NewScanner(r)
 	sc.Buffer(make([]byte, 64<<10), maxReportLine)
 	sc.Split(reportLines())
 	for sc.Scan() {
-		n++
+		lineNumber++
 		if err := in.Add(sc.Bytes()); err != nil {
-			return bad(err)
+			return explain(err)
 		}
 	}
-	n++
+	lineNumber++ // the errors below are about the line after the last good one
 	if err := sc.Err(); err != nil {
-		return bad(err)
+		return explain(err)
 	}
 	if err := in.Whole(); err != nil {
-		return bad(err)
+		return explain(err)
 	}
 	return nil
 }
@@ -113,8 +116,9 @@ func reportLines() bufio.SplitFunc {
 			return 0, nil, errors.New("not a line of a report: it does not begin with {")
 		}
 		if i := bytes.IndexByte(data[searched:], '\n'); i >= 0 {
-			i, searched = searched+i, 0
-			return i + 1, bytes.TrimSuffix(data[:i], []byte("\r")), nil
+			end := searched + i
+			searched = 0
+			return end + 1, bytes.TrimSuffix(data[:end], []byte("\r")), nil
 		}
 		if !atEOF {
 			if searched = len(data); searched >= maxReportLine {
@@ -130,7 +134,7 @@ func reportLines() bufio.SplitFunc {
 // zstdMagic begins a zstd frame (RFC 8878, 3.1.1).
 const zstdMagic = "\x28\xb5\x2f\xfd"
 
-// decoders saves a new window for each of a thousand reports.
+// decoders lets reports share zstd decoders, because each decoder allocates a large window.
 var decoders = sync.Pool{New: func() any {
 	z, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(64<<20))
 	return z // only the options can be wrong

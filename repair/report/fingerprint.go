@@ -37,7 +37,8 @@ func LongFingerprint(s *scan.Store) (string, error) {
 		if stored, ok := s.Superseded[r.ID]; ok {
 			r.Raw = stored
 		}
-		if r.Raw == nil && s.Superseded != nil || slices.Contains(s.Restored, r.ID) {
+		onlyInView := r.Raw == nil && s.Superseded != nil
+		if onlyInView || slices.Contains(s.Restored, r.ID) {
 			return nil
 		}
 		raw, _, err := s.Raft.RaftState(r.ID)

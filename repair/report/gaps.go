@@ -48,7 +48,8 @@ func (c *collector) loadMendGaps(repairs []*edit.Tx) error {
 // New damage would have replaced the text in p.Gaps. It then copies the details that the mend has
 // recorded. These are empty if the store has changed since.
 func (c *collector) addMendDetails(p *plan.PeerReport) {
-	if p.Mended = p.Gaps != "" && p.Gaps == c.mendGaps[p.RegionID]; p.Mended {
+	p.Mended = p.Gaps != "" && p.Gaps == c.mendGaps[p.RegionID]
+	if p.Mended {
 		k := c.kept[p.RegionID]
 		p.GapKeys, p.Damage, p.Restored, p.Doubt = k.GapKeys, k.Damage, k.Restored, k.Doubt
 	}

@@ -77,22 +77,47 @@ func (c *collector) eachKeptRow(ctx context.Context, q plan.KeptRows,
 			*scan.Evidence
 			*scan.Commits
 		}{evidence, scan.NewCommits(c.s, mvcc.MaxTS)})
-		for i := 0; i < len(q.Spans) && err == nil; i++ {
-			lower, upper := scan.Bounds(q.Spans[i])
-			cursor := c.s.NewCursor(ctx, scan.Selection{Lower: lower, Upper: upper})
-			for err == nil && cursor.Next() {
+		eachRowOf := func(cursor *scan.Cursor) error {
+			for cursor.Next() {
 				row := &keptRow{cursor: cursor}
-				if err = row.read(q.Commits, judge); err == nil {
+				err := row.read(q.Commits, judge)
+				if err == nil {
 					err = fn(row)
 				}
-				err = skipUnreadable(err)
+				if err := skipUnreadable(err); err != nil {
+					return err
+				}
 			}
-			err = cmp.Or(err, skipUnreadable(cursor.Close()))
+			return nil
 		}
-		return err
+		for _, span := range q.Spans {
+			lower, upper := scan.Bounds(span)
+			cursor := c.s.NewCursor(ctx, scan.Selection{Lower: lower, Upper: upper})
+			rowErr := eachRowOf(cursor)
+			closeErr := skipUnreadable(cursor.Close())
+			if err := cmp.Or(rowErr, closeErr); err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 	err = skipUnreadable(err)
 	return partial, err
+}
+
+// commitOf returns the commit_ts of a lock's transaction: from commits, or else from judge. It is 0
+// if no commit is known. Records that damage hides are no error.
+func commitOf(l mvcc.Lock, commits []plan.FoundCommit, judge *txn.Judge) (mvcc.TS, error) {
+	for _, c := range commits {
+		if c.StartTS == l.StartTS {
+			return c.CommitTS, nil
+		}
+	}
+	verdict, err := judge.Verdict(txn.KeyOf(l))
+	if err != nil && !errors.Is(err, txn.ErrHidden) {
+		return 0, err
+	}
+	return verdict.CommitTS, nil
 }
 
 // read takes the current row of the cursor. commits and judge know which locks have committed.
@@ -107,16 +132,12 @@ func (r *keptRow) read(commits []plan.FoundCommit, judge *txn.Judge) (err error)
 	}
 	// A prewrite whose transaction has committed is the newest version of the row.
 	if l, err := mvcc.ParseLock(r.cursor.Lock()); err == nil && !l.Pessimistic() {
-		var v txn.Verdict
-		if i := slices.IndexFunc(commits,
-			func(c plan.FoundCommit) bool { return c.StartTS == l.StartTS }); i >= 0 {
-			v.CommitTS = commits[i].CommitTS
-		} else if v, err = judge.Verdict(txn.KeyOf(l)); err != nil &&
-			!errors.Is(err, txn.ErrHidden) {
+		commit, err := commitOf(l, commits, judge)
+		if err != nil {
 			return err
 		}
-		if v.CommitTS != 0 {
-			add(v.CommitTS, l.CommitRecord(v.CommitTS))
+		if commit != 0 {
+			add(commit, l.CommitRecord(commit))
 		}
 	}
 	for _, record := range r.cursor.Versions {

@@ -62,7 +62,8 @@ func (g *grouper) addMissing(index uint64) {
 			}
 		}
 		g.out = append(g.out, plan.LogGroup{First: g.next, Last: last, Kind: plan.GroupMissing})
-		g.next, g.p.Sums = last+1, ""
+		g.next = last + 1
+		g.p.Sums = "" // the checksums cover only the entries after the last hole
 	}
 }
 
@@ -78,8 +79,8 @@ func (g *grouper) addEntry(e raftstate.Entry) error {
 	one := plan.LogGroup{First: e.Index, Last: e.Index, Term: e.Term}
 	cmd, err := raftstate.Decode(e)
 	if err != nil {
-		one.Kind, one.Blocked, one.StopsTiKV = plan.GroupOpaque, "it does not decode: "+err.Error(),
-			true
+		one.Kind, one.StopsTiKV = plan.GroupOpaque, true
+		one.Blocked = "it does not decode: " + err.Error()
 		g.out = append(g.out, one)
 		return nil
 	}
@@ -136,9 +137,10 @@ func (g *grouper) add(one plan.LogGroup) {
 		last := &g.out[n-1]
 		// A group ends at the applied index and at the commit index, so that all its entries are on
 		// the same side of each.
-		if last.Kind == one.Kind && last.Term == one.Term && last.Epoch == one.Epoch &&
-			last.Blocked == "" && last.Entries() < g.runLimit(one.First) &&
-			last.Last != g.p.Applied && last.Last != g.p.Commit {
+		atBorder := last.Last == g.p.Applied || last.Last == g.p.Commit
+		alike := last.Kind == one.Kind && last.Term == one.Term && last.Epoch == one.Epoch
+		hasRoom := last.Blocked == "" && last.Entries() < g.runLimit(one.First)
+		if alike && hasRoom && !atBorder {
 			last.Last = one.Last
 			if one.Write != nil {
 				last.Write.Add(*one.Write)
@@ -149,8 +151,11 @@ func (g *grouper) add(one plan.LogGroup) {
 	g.out = append(g.out, one)
 }
 
+// noEntry is the log index of a lock that is in the data.
+const noEntry = 0
+
 // reportLock returns a lock in the form of a report. index is that of the unapplied entry that
-// would write the lock; 0 if the lock is in the data.
+// would write the lock; noEntry if the lock is in the data.
 func reportLock(store, region, index uint64, user []byte, l mvcc.Lock) plan.LockReport {
 	out := plan.LockReport{
 		StoreID: store, RegionID: region, Key: user, Index: index, Type: string(rune(l.Type)),
@@ -213,18 +218,19 @@ func (c *collector) writeLocks() error {
 		region := c.finder.ID(key)
 		for _, one := range l.Locks {
 			if a := c.activityOf(region); a != nil {
-				a.addWrite(true, key[1:], one.StartTS, one.ForUpdateTS)
+				a.addWrite(inData, key[1:], one.StartTS, one.ForUpdateTS)
 			}
 			if l.Shared || !c.selectLock(region, l.User, one) {
 				continue
 			}
-			if err := c.writeLock(reportLock(c.head.StoreID, region, 0, l.User, one)); err != nil {
+			line := reportLock(c.head.StoreID, region, noEntry, l.User, one)
+			if err := c.writeLock(line); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
-	if c.o.ToTS == 0 {
+	if c.o.ToTS == 0 { // only a rewind needs all locks
 		err = unlessUnreadable(err)
 	}
 	if err != nil {

@@ -90,8 +90,8 @@ func (c *collector) setIndexes(p *plan.PeerReport, r scan.Region,
 	raft *raftstate.RaftLocalState) error {
 	d := raftstate.Derive(raft, r.Apply)
 	terms := &raftlog.Terms{Store: c.s.Raft, Region: r.ID}
-	p.Truncated, p.Applied, p.Last, p.Commit, p.CommitTerm, p.HardTerm = d.Truncated, d.Applied,
-		d.Last, d.Commit, d.CommitTerm, d.Term
+	p.Truncated, p.Applied, p.Last = d.Truncated, d.Applied, d.Last
+	p.Commit, p.CommitTerm, p.HardTerm = d.Commit, d.CommitTerm, d.Term
 	p.AppliedTerm, _ = d.TermOf(d.Applied, terms.Term)
 	if a := r.Apply; p.AppliedTerm == 0 && a != nil && a.CommitIndex >= d.Applied {
 		// Terms never decrease along a log. So the term of a later entry is right, or too high.
@@ -179,7 +179,9 @@ func (c *collector) describeSnapshot(ctx context.Context, p *plan.PeerReport, r 
 		if !sn.Received || sn.Key != key {
 			continue
 		}
-		if p.Snapshot.Reason, err = sn.Incomplete(ctx, true, func(int64) {}); err != nil {
+		const compareContents = true
+		noProgress := func(int64) {}
+		if p.Snapshot.Reason, err = sn.Incomplete(ctx, compareContents, noProgress); err != nil {
 			return err
 		}
 		p.Snapshot.Complete = p.Snapshot.Reason == ""

@@ -39,17 +39,21 @@ func RawProblem(s *scan.Store) (*problem.RawData, error) {
 	if modeErr != nil && !base.Unreadable(modeErr) {
 		return nil, modeErr
 	}
+	if modeErr != nil { // damage hides the mode, so only the keys can tell
+		mode = scan.RawNone
+	}
 	// BareKeys also finds raw data beside transactional data, and reads no SSTs.
 	keys, err := s.BareKeys()
-	version := s.Ident.APIVersion.String()
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case mode == scan.RawV1TTL && modeErr == nil:
-		version = raftstate.APIV1TTL.String()
-	case keys == 0 && (mode != scan.RawV1 || modeErr != nil):
+	}
+	if keys == 0 && mode != scan.RawV1 && mode != scan.RawV1TTL {
 		return nil, nil
 	}
+	version := s.Ident.APIVersion.String()
+	if mode == scan.RawV1TTL {
+		version = raftstate.APIV1TTL.String()
+	}
 	return &problem.RawData{Store: s.Ident.StoreID, APIVersion: version, Keys: keys,
-		Beside: mode == scan.RawNone || modeErr != nil, Dir: s.Layout.Dir}, nil
+		Beside: mode == scan.RawNone, Dir: s.Layout.Dir}, nil
 }

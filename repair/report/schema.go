@@ -12,23 +12,28 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
-// schemaLine is the number of tables and partitions after which a new line begins.
-const schemaLine = 2000
+// tablesPerLine is the number of tables and partitions after which a new line begins.
+const tablesPerLine = 2000
 
 // writeSchema writes the names of all tables that this store knows.
 func (c *collector) writeSchema(ctx context.Context) error {
 	out := plan.SchemaReport{StoreID: c.s.Ident.StoreID}
-	err := EachTable(ctx, c.s, c.finder, func(t plan.TableName) (err error) {
-		if out.Tables = append(out.Tables, t); len(out.Tables) >= schemaLine {
-			err = c.writeLine(&out)
-			out.Tables = out.Tables[:0]
+	err := EachTable(ctx, c.s, c.finder, func(t plan.TableName) error {
+		out.Tables = append(out.Tables, t)
+		if len(out.Tables) < tablesPerLine {
+			return nil
 		}
+		err := c.writeLine(&out)
+		out.Tables = out.Tables[:0]
 		return err
 	})
-	if err == nil && len(out.Tables) > 0 {
-		err = c.writeLine(&out)
+	if err != nil {
+		return err
 	}
-	return err
+	if len(out.Tables) == 0 {
+		return nil
+	}
+	return c.writeLine(&out)
 }
 
 // EachTable calls fn for the names of all tables and partitions that a store knows. TiDB stores
@@ -63,7 +68,7 @@ func EachTable(ctx context.Context, s *scan.Store, finder scan.RegionFinder,
 			return err
 		}
 		t, err := tidb.ParseTable(value)
-		if err != nil || !hasRows(value) {
+		if err != nil || isViewOrSequence(value) {
 			return nil
 		}
 		name := plan.TableName{ID: id, DB: databases[db], Name: t.Name, CommitTS: row.CommitTS(),
@@ -77,13 +82,16 @@ func EachTable(ctx context.Context, s *scan.Store, finder scan.RegionFinder,
 	})
 }
 
-// hasRows is false for a view or a sequence.
-func hasRows(table []byte) bool {
-	if !bytes.Contains(table, []byte(`"view":{`)) && !bytes.Contains(table, []byte(`"sequence":{`)) {
-		return true
+// isViewOrSequence tells whether a table definition is that of a view or a sequence. A search in
+// the text comes first, because it is cheaper than decoding.
+func isViewOrSequence(table []byte) bool {
+	mayBeView := bytes.Contains(table, []byte(`"view":{`))
+	mayBeSequence := bytes.Contains(table, []byte(`"sequence":{`))
+	if !mayBeView && !mayBeSequence {
+		return false
 	}
 	t, err := tidb.ParseTableInfo(table)
-	return err != nil || t.HasRows()
+	return err == nil && !t.HasRows()
 }
 
 // schemaRows calls fn for the newest version of each row in a range, if a live region of this store
@@ -91,7 +99,7 @@ func hasRows(table []byte) bool {
 // store cannot be read.
 func schemaRows(ctx context.Context, s *scan.Store, finder scan.RegionFinder,
 	bounds func() (lower, upper []byte), fn func(*scan.Rows) error) error {
-	readable := func(err error) error {
+	ignoreDamage := func(err error) error {
 		if base.Unreadable(err) {
 			return nil
 		}
@@ -99,7 +107,7 @@ func schemaRows(ctx context.Context, s *scan.Store, finder scan.RegionFinder,
 	}
 	rows, err := s.NewestRows(bounds())
 	if err != nil {
-		return readable(err)
+		return ignoreDamage(err)
 	}
 	defer rows.Close()
 	rows.Watch(ctx, nil)
@@ -107,9 +115,9 @@ func schemaRows(ctx context.Context, s *scan.Store, finder scan.RegionFinder,
 		if finder.ID(mvcc.LockKey(rows.UserKey())) == 0 {
 			continue
 		}
-		if err := readable(fn(rows)); err != nil {
+		if err := ignoreDamage(fn(rows)); err != nil {
 			return err
 		}
 	}
-	return readable(rows.Err())
+	return ignoreDamage(rows.Err())
 }

@@ -98,7 +98,7 @@ func TestTablesAreNamed(t *testing.T) {
 
 // A line of the report stays short however many tables there are; a store without TiDB has none.
 func TestManyTables(t *testing.T) {
-	const n = 2*schemaLine + 1
+	const n = 2*tablesPerLine + 1
 	in, lines := schemaOf(t, "single-default", "/data", func(put putter) {
 		put("DBs", "DB:2", 10, `{"id":2,"db_name":"d"}`)
 		for id := range n {

@@ -72,11 +72,12 @@ func (c *collector) addUnapplied(u *unappliedFacts, region, index uint64,
 			var commit mvcc.TS
 			key, commit, _ = mvcc.SplitLogKey(req.Key)
 			w, err := mvcc.PeekWrite(req.Value)
+			isCommit := err == nil && commit != 0 && w.Type != mvcc.WriteRollback
 			x := plan.FoundCommit{StartTS: w.StartTS, CommitTS: commit,
 				RegionID: region, Index: index}
 			// An entry commits many keys of one transaction in a row. One of them is enough.
-			if n := len(u.commits); err == nil && commit != 0 && w.Type != mvcc.WriteRollback &&
-				(n == 0 || u.commits[n-1] != x) {
+			repeated := len(u.commits) > 0 && u.commits[len(u.commits)-1] == x
+			if isCommit && !repeated {
 				u.commits = append(u.commits, x)
 			}
 		}
@@ -116,8 +117,10 @@ func (c *collector) factOf(req raftstate.Request, enc []byte, region, index uint
 		len(req.Key) == len(enc)+8 && slices.Equal(req.Key[:len(enc)], enc):
 		_, ts, ok := mvcc.SplitLogKey(req.Key)
 		w, err := mvcc.ParseWrite(req.Value)
+		if !ok || err != nil {
+			return f, false
+		}
 		switch {
-		case !ok || err != nil:
 		case w.Type == mvcc.WriteRollback && w.StartTS == q.StartTS,
 			w.OverlappedRollback && ts == q.StartTS:
 			f.Rollback = true
