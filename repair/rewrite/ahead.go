@@ -28,7 +28,8 @@ const (
 
 // aheadWriter writes changed SSTs already during the logical pass (Read), so that they are read
 // only once. The physical pass (Write) moves the new files to their places. Until then they are in
-// the spill directory: before the fence, no other directory of the store may change.
+// the spill directory, which has the store's temporary files. Before the fence, no other directory
+// of the store may change.
 //
 // It writes only SSTs whose properties show a version above T. The logical pass reads key ranges,
 // the shards, in parallel. An SST of the lowest levels is written by the shard in which it begins.
@@ -85,10 +86,11 @@ func (w *Rewriter) newAhead(ctx context.Context) *aheadWriter {
 	var size uint64
 	var upper []rocks.LevelFile
 	for _, f := range files {
+		lowestLevel := files[len(files)-1].Level
 		switch b := bounds.Of(f.Number); {
 		case !b.Trust || b.Max <= w.o.T:
 			continue
-		case f.Level > max(0, files[len(files)-1].Level-aheadLevels):
+		case f.Level > max(0, lowestLevel-aheadLevels):
 			a.followed[f.Number] = f
 		case b.Min > w.o.T: // the physical pass drops this SST without reading it
 			continue
@@ -97,9 +99,15 @@ func (w *Rewriter) newAhead(ctx context.Context) *aheadWriter {
 		}
 		size += f.Size
 	}
+	a.p.numbers, _, err = w.assignFileNumbers()
+	if err != nil || size == 0 {
+		return nil
+	}
 	// The new files wait in the spill directory. It must be on the database's disk, and have room.
-	if a.p.numbers, _, err = w.assignFileNumbers(); err != nil || size == 0 ||
-		a.fs.MkdirAll(w.spill.Dir, 0o700) != nil || !engine.SameDisk(s.FS, w.spill.Dir, s.DB.Dir) {
+	if err := a.fs.MkdirAll(w.spill.Dir, 0o700); err != nil {
+		return nil
+	}
+	if !engine.SameDisk(s.FS, w.spill.Dir, s.DB.Dir) {
 		return nil
 	}
 	if free, err := engine.FreeSpace(s.FS, w.spill.Dir); err == nil && free < aheadSpace*size {
@@ -111,8 +119,8 @@ func (w *Rewriter) newAhead(ctx context.Context) *aheadWriter {
 	for first := range workers {
 		a.upper.Go(func() error {
 			for i := first; i < len(upper) && !a.failed.Load(); i += workers {
-				now, err := a.write(ctx, upper[i])
-				a.recordOutcome(upper[i].Number, now, err == nil)
+				newSST, err := a.write(ctx, upper[i])
+				a.recordOutcome(upper[i].Number, newSST, err == nil)
 			}
 			return nil
 		})
@@ -152,7 +160,7 @@ func (a *aheadWriter) follow(p *pass, lower, upper []byte) rocks.Follow {
 		left := r.Props().NumEntries - r.Props().NumRangeDels // records yet to come; 0: complete
 		rule := eachRecord(a.p.w.rule(scan.CFWrite))
 		return func(b *sst.Batches) {
-			if t == nil {
+			if t == nil { // the SST has ended
 				return
 			}
 			if b != nil {
@@ -167,7 +175,9 @@ func (a *aheadWriter) follow(p *pass, lower, upper []byte) rocks.Follow {
 					return
 				}
 			}
-			a.end(t, err == nil && left == 0)
+			// The old SST is at its end, or a write has failed.
+			complete := err == nil && left == 0
+			a.end(t, complete)
 			t = nil
 		}
 	}
@@ -182,26 +192,26 @@ func (a *aheadWriter) begin(t *replacement) {
 // end finishes a new SST in the background if it is complete. Otherwise it deletes the SST.
 func (a *aheadWriter) end(t *replacement, complete bool) {
 	a.ending.Go(func() error {
-		var now *manifest.FileMeta
+		var newSST *manifest.FileMeta
 		var err error
 		if complete {
-			now, err = t.end()
+			newSST, err = t.end()
 		}
 		t.abandon()
 		a.mu.Lock()
 		delete(a.open, t)
 		a.mu.Unlock()
-		a.recordOutcome(t.old.Number, now, complete && err == nil)
+		a.recordOutcome(t.old.Number, newSST, complete && err == nil)
 		return nil
 	})
 }
 
 // recordOutcome notes the new form of an SST if ok is set. Otherwise it deletes the new file.
-func (a *aheadWriter) recordOutcome(old uint64, now *manifest.FileMeta, ok bool) {
+func (a *aheadWriter) recordOutcome(old uint64, newSST *manifest.FileMeta, ok bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if ok {
-		a.done[old] = now
+		a.done[old] = newSST
 		return
 	}
 	a.failed.Store(true)
@@ -246,26 +256,29 @@ func (p *physical) takeWrittenAhead(f rocks.LevelFile) (bool, error) {
 	if !a.has(f.Number) {
 		return false, nil
 	}
-	now := a.done[f.Number]
-	if now != nil {
-		final := a.p.d.Outputs[now.Number]
-		if now.Number != p.numbers[f.Number] ||
-			a.fs.Rename(a.Staged(final), p.sink.Staged(final)) != nil {
+	newSST := a.done[f.Number]
+	if newSST != nil {
+		final := a.p.d.Outputs[newSST.Number]
+		if newSST.Number != p.numbers[f.Number] {
 			a.remove(final)
 			return false, nil
 		}
-		if err := p.addToSink(now.Number, final, p.w.store.DB.TablePath(f.Number),
-			now.Size); err != nil {
+		if err := a.fs.Rename(a.Staged(final), p.sink.Staged(final)); err != nil {
+			a.remove(final)
+			return false, nil
+		}
+		if err := p.addToSink(newSST.Number, final, p.w.store.DB.TablePath(f.Number),
+			newSST.Size); err != nil {
 			return false, err
 		}
 	}
 	p.mu.Lock()
 	p.d.BytesRead += int64(f.Size)
-	if now != nil {
-		p.d.checked[now.Number] = true
+	if newSST != nil {
+		p.d.checked[newSST.Number] = true
 	}
 	p.mu.Unlock()
-	p.recordReplacement(scan.CFWrite, f, now)
+	p.recordReplacement(scan.CFWrite, f, newSST)
 	p.w.reportBytes(int64(f.Size))
 	return true, nil
 }

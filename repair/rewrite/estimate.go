@@ -31,12 +31,11 @@ func (w *Rewriter) Estimate(ctx context.Context, e *Effect) (*Estimate, error) {
 		out.LogBytes += cf.Log().Bytes()
 		rows, locks := e.newRecords(name)
 		_, added := slices.Concat(rows, locks).Size()
-		out.Space += 2 * added // in the spill directory, and as SSTs
-		rule := w.rule(name)
+		out.Space += 2 * added // once in temporary files, and once as SSTs
+		rule := w.rule(name)   // decides each record; nil if all are kept
 		for _, f := range cf.Files() {
 			out.FilesLive++
-			if rule == nil || !(name == scan.CFWrite && w.candidates[f.Number] ||
-				name == scan.CFDefault && w.rawCandidates[f.Number]) {
+			if rule == nil || !w.isCandidate(name, f.Number) {
 				continue
 			}
 			changes, err := ph.mustChange(ctx, cf, f, rule)
@@ -54,7 +53,9 @@ func (w *Rewriter) Estimate(ctx context.Context, e *Effect) (*Estimate, error) {
 	}
 	// New SSTs, the records of the WAL with an index and a filter, and a MANIFEST like the old
 	// one. The backup needs no space: it consists of hard links.
-	out.Space += out.Rewritten + out.LogBytes + out.LogBytes/8 + 1<<20
+	const manifestBytes = 1 << 20
+	indexAndFilter := out.LogBytes / 8
+	out.Space += out.Rewritten + out.LogBytes + indexAndFilter + manifestBytes
 	var err error
 	out.LogChanges, err = w.logChanges(e)
 	return out, err

@@ -48,10 +48,15 @@ func (p *physical) fold(cf *rocks.CF, e *Effect, raft *rocks.Run) error {
 	rows, locks := e.newRecords(cf.Meta.Name)
 	for _, s := range []rocks.Spools{rows, locks} {
 		n, size := s.Size()
-		if size > fewBytes || p.w.spill.Limit > 0 && size > p.w.spill.Limit/4 {
-			large = append(large,
-				s.Split(min(max(n/targetSSTs, minSSTRecords), p.w.filterKeys()))...)
-		} else if err := s.Each(0, func(k ikey.Key, v []byte) error {
+		memory := p.w.spill.Limit // for new records; 0: no limit
+		exceedsMemory := memory > 0 && size > memory/4
+		if size > fewBytes || exceedsMemory {
+			recordsPerSST := min(max(n/targetSSTs, minSSTRecords), p.w.filterKeys())
+			large = append(large, s.Split(recordsPerSST)...)
+			continue
+		}
+		const noSeq = 0 // run.Number gives the records their sequence numbers
+		if err := s.Each(noSeq, func(k ikey.Key, v []byte) error {
 			run.Add(k, v)
 			return nil
 		}); err != nil {
@@ -130,9 +135,10 @@ func (p *physical) foldSpools(cf *rocks.CF, s rocks.Spools) {
 		// Without a filter, TiKV only reads more, until it compacts the SST.
 		if n, _ := s.Size(); n > p.w.filterKeys() {
 			o.Filter = false
-		} else if err := p.filters.Acquire(ctx, int64(n)); err != nil {
-			return context.Cause(ctx)
 		} else {
+			if err := p.filters.Acquire(ctx, int64(n)); err != nil {
+				return context.Cause(ctx)
+			}
 			defer p.filters.Release(int64(n))
 		}
 		return p.writeLevel0(ctx, o, nil, func(add addFunc) error { return s.Each(seq, add) })
@@ -148,7 +154,8 @@ func newestOnly(v *rocks.Stream, next ruleFunc) ruleFunc {
 		// record has deleted that key.
 		there := v.Jump(k.User) && bytes.Equal(v.User(), k.User)
 		deleted := !there && k.Kind != ikey.KindDelete && k.Kind != ikey.KindSingleDelete
-		if deleted || there && v.Seq() > k.Seq {
+		overwritten := there && v.Seq() > k.Seq
+		if deleted || overwritten {
 			return recordDropped, nil, v.Err()
 		}
 		if next == nil || v.Err() != nil {
@@ -196,7 +203,8 @@ func (p *physical) writeLevel0(ctx context.Context, o sst.WriterOptions, dels []
 	t, n := p.newSST(o), 0
 	defer t.abandon()
 	err := fill(func(k ikey.Key, value []byte) error {
-		if n++; n&4095 == 0 && ctx.Err() != nil {
+		n++
+		if n%interruptInterval == 0 && ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		if err := t.open(); err != nil {
@@ -207,15 +215,15 @@ func (p *physical) writeLevel0(ctx context.Context, o sst.WriterOptions, dels []
 	if err != nil {
 		return err
 	}
-	meta, err := t.finish(dels, "")
+	meta, err := t.finish(dels, likeManifest)
 	if err != nil || meta == nil {
 		return err
 	}
-	now := rocks.MetaOf(o.FileNumber, *meta, nil, p.w.o.Now)
+	newSST := rocks.MetaOf(o.FileNumber, *meta, nil, p.w.o.Now)
 	p.mu.Lock()
-	p.d.Change.Add = append(p.d.Change.Add, rocks.Added{CF: o.CFName, Level: 0, Meta: now})
+	p.d.Change.Add = append(p.d.Change.Add, rocks.Added{CF: o.CFName, Level: 0, Meta: newSST})
 	p.mu.Unlock()
-	return p.readBack(o.CFName, rocks.LevelFile{FileMeta: now})
+	return p.readBack(o.CFName, rocks.LevelFile{FileMeta: newSST})
 }
 
 // ruleIter is an iterator that applies a rule: it skips dropped records and returns changed values.

@@ -70,7 +70,8 @@ func (h Histogram) Buckets(n int) []Bucket {
 		keys = append(keys, b)
 	}
 	sort.Slice(keys, func(i, j int) bool { return keys[i] < keys[j] })
-	for keys[len(keys)-1]-keys[0] >= int64(n) {
+	first, last := keys[0], keys[len(keys)-1]
+	if last-first >= int64(n) { // too many bars; h is a copy, so the caller keeps its buckets
 		h.widen(h.Shift + 1)
 		return h.Buckets(n)
 	}
@@ -78,7 +79,7 @@ func (h Histogram) Buckets(n int) []Bucket {
 		return time.UnixMilli(b << h.Shift).UTC().Format("2006-01-02T15:04:05.000Z")
 	}
 	var out []Bucket
-	for b := keys[0]; b <= keys[len(keys)-1]; b++ {
+	for b := first; b <= last; b++ {
 		out = append(out, Bucket{From: at(b), To: at(b + 1), Versions: h.Counts[b]})
 	}
 	return out

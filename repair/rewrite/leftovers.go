@@ -75,7 +75,8 @@ func firstLeftover(ctx context.Context, it ikey.Iter, rule ruleFunc, found func(
 			found(Leftover{Key: it.Key().User, GCFence: f == recordChanged, Err: err})
 			return nil
 		}
-		if n++; n&4095 == 0 && ctx.Err() != nil {
+		n++
+		if n%interruptInterval == 0 && ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 	}

@@ -23,8 +23,8 @@ type LockEdit struct {
 	lineIndex map[LockLine]int
 	// spools has the new records, by column family.
 	spools map[string]*rocks.Spool
-	spill  rocks.Spill
-	last   []byte // the last key that was added to the lock column family
+	spill  rocks.Spill // the directory and the memory limit of the spools
+	last   []byte      // the last key that was added to the lock column family
 }
 
 // maxLockLines is the maximum number of reasons that a preview lists.
@@ -53,7 +53,8 @@ type LockLine struct {
 func (w *Rewriter) DecideLocks(e *Effect) ([]problem.Problem, error) {
 	e.Locks = w.newLockEdit()
 	defer e.Locks.counts.addTo(e)
-	values := newValueChecker(w.store, []byte{'z' + 1}, &e.Unreadable)
+	endOfData := []byte{mvcc.DataPrefix + 1}
+	values := newValueChecker(w.store, endOfData, &e.Unreadable)
 	ps, err := w.store.DecideLocks(w.o.T, func(d txn.LockDecision) error {
 		if d.Act == txn.Commit && d.Record().NeedsDefault() && w.o.Values {
 			if err := values.check(mvcc.LockKey(d.UserKey), d.Lock.StartTS); err != nil {
@@ -135,5 +136,6 @@ func (e *LockEdit) count(d txn.LockDecision) {
 // value. For an undecided lock, d.DefaultRow is never set. add deletes that lock all the same, so
 // its long value is deleted, too.
 func ownsDefaultRow(d txn.LockDecision) bool {
-	return d.DefaultRow || d.Act == txn.Undecided && d.Lock.NeedsDefault() && !d.Shared
+	undecidedWithValue := d.Act == txn.Undecided && d.Lock.NeedsDefault() && !d.Shared
+	return d.DefaultRow || undecidedWithValue
 }

@@ -18,10 +18,10 @@ import (
 // Read computes how the rewind changes the data that readers see.
 func (w *Rewriter) Read(ctx context.Context) (*Effect, error) {
 	e, err := w.logicalPass(ctx)
-	if err == nil {
-		err = w.rawPass(ctx, e)
+	if err != nil {
+		return nil, err
 	}
-	return e, err
+	return e, w.rawPass(ctx, e)
 }
 
 // logicalPass computes the effect on the write column family. It skips the settled SSTs, which are
@@ -156,7 +156,8 @@ func (p *pass) run(lower, upper []byte) (err error) {
 		}
 		if p.rows >= checkedAt+rowsBetweenChecks {
 			checkedAt = p.rows
-			if err := p.limitMemory(false); err != nil {
+			const shardEnded = false
+			if err := p.limitMemory(shardEnded); err != nil {
 				return err
 			}
 		}
@@ -168,7 +169,7 @@ func (p *pass) run(lower, upper []byte) (err error) {
 // half of the memory, finished shards the other. It must be called between two rows.
 func (p *pass) limitMemory(ended bool) error {
 	w := p.w
-	if w.spill.Dir == "" {
+	if w.spill.Dir == "" { // there is no directory for temporary files
 		return nil
 	}
 	used := p.writes.Used() + p.defaults.Used()
@@ -210,7 +211,10 @@ func (p *pass) count(row []byte, now, then *mvcc.Reading, changed bool) error {
 		return nil
 	}
 	t.RowsAtT++
-	if then.Start == 0 || p.values == nil || !changed && !p.in.Whole() {
+	if then.Start == 0 || p.values == nil {
+		return nil
+	}
+	if !changed && !p.in.Whole() {
 		return nil
 	}
 	return p.values.check(row, then.Start)
@@ -257,10 +261,13 @@ func (p *pass) handlePlainRow(row []rocks.Part, prefix []byte) (bool, error) {
 			value := part.Value(k)
 			// Once the reader has its version (Ended), an older record matters only for its
 			// gc_fence. A bare record has none.
-			if kind != ikey.KindPut || atT.Ended && mvcc.IsBareWrite(value) {
+			if kind != ikey.KindPut {
 				continue
 			}
-			if w.Read(value) != nil || w.GCFence > atT.T {
+			if atT.Ended && mvcc.IsBareWrite(value) {
+				continue
+			}
+			if err := w.Read(value); err != nil || w.GCFence > atT.T {
 				return false, nil
 			}
 			if !atT.Ended && !part.Hidden(k) {
@@ -269,7 +276,7 @@ func (p *pass) handlePlainRow(row []rocks.Part, prefix []byte) (bool, error) {
 		}
 	}
 	if !above {
-		return true, p.count(prefix, &atT, &atT, false)
+		return true, p.count(prefix, &atT, &atT, above)
 	}
 	if !p.in.Whole() { // the pass leaves out settled SSTs
 		return false, nil
@@ -285,7 +292,7 @@ func (p *pass) handlePlainRow(row []rocks.Part, prefix []byte) (bool, error) {
 	if !now.Ended {
 		now = &atT
 	}
-	return true, p.count(prefix, now, &atT, true)
+	return true, p.count(prefix, now, &atT, above)
 }
 
 // countRemovedIn counts the records of a part that are above T.
@@ -306,14 +313,16 @@ func (p *pass) countRemovedIn(part *rocks.Part) error {
 func (p *pass) handleNextRow() error {
 	prefix, _, ok := mvcc.SplitKey(p.in.User())
 	if !ok {
-		return cmp.Or(p.handleNonTxnKey(), p.step())
+		keyErr := p.handleNonTxnKey()
+		stepErr := p.step()
+		return cmp.Or(keyErr, stepErr)
 	}
 	p.beginRow(prefix)
 	p.last = p.last[:0]
 	p.in.Join(p.row)
 	for p.in.Valid() && bytes.HasPrefix(p.in.User(), p.row) {
 		handle := p.handleRecord
-		if len(p.in.User()) != len(p.row)+8 {
+		if len(p.in.User()) != len(p.row)+timestampBytes {
 			handle = p.handleNonTxnKey
 		}
 		if err := handle(); err != nil {
@@ -342,7 +351,7 @@ func (p *pass) handleRecord() error {
 	switch {
 	case p.in.Kind() != ikey.KindPut && seen:
 		return p.blobError()
-	case p.in.Kind() != ikey.KindPut || above && !seen:
+	case p.in.Kind() != ikey.KindPut, above && !seen:
 		return nil
 	case above:
 		return p.countRemoved(u, p.in.Value())

@@ -149,12 +149,13 @@ func (w *Rewriter) assignFileNumbers() (numbers map[uint64]uint64, next uint64, 
 	}
 	numbers = map[uint64]uint64{}
 	for _, name := range w.store.DB.Names() {
-		ruled, set := w.rule(name) != nil, w.candidates
+		hasRule, set := w.rule(name) != nil, w.candidates
 		if name != scan.CFWrite {
 			set = w.rawCandidates
 		}
 		for _, f := range w.store.DB.CF(name).Files() {
-			if ruled && set[f.Number] || w.o.Damaged[f.Number] {
+			mayChange := hasRule && set[f.Number]
+			if mayChange || w.o.Damaged[f.Number] {
 				numbers[f.Number] = next
 				next++
 			}
@@ -216,12 +217,13 @@ func (p *physical) rewrite(ctx context.Context, cf *rocks.CF, f rocks.LevelFile,
 	}
 	// Data blocks are counted while they are read, the rest of the SST here.
 	defer p.w.reportBytes(int64(f.Size) - dataSize(r))
-	now, err := p.writeFiltered(ctx, cf.Meta.Name, f, number, r,
+	newSST, err := p.writeFiltered(ctx, cf.Meta.Name, f, number, r,
 		p.w.batchRule(cf.Meta.Name, f, rule))
-	if err == nil {
-		p.recordReplacement(cf.Meta.Name, f, now)
+	if err != nil {
+		return err
 	}
-	return err
+	p.recordReplacement(cf.Meta.Name, f, newSST)
+	return nil
 }
 
 // writeFiltered writes the new form of an SST and reads it back. It returns nil if no record is
@@ -283,21 +285,21 @@ func (t *replacement) end() (*manifest.FileMeta, error) {
 		// tombstone can end.
 		meta.Smallest, meta.Largest = t.old.Smallest, t.old.Largest
 	}
-	now := rocks.MetaOf(t.o.FileNumber, *meta, t.old.FileMeta, t.p.w.o.Now)
-	return now, t.p.readBack(t.cf, rocks.LevelFile{Level: t.old.Level, FileMeta: now})
+	newSST := rocks.MetaOf(t.o.FileNumber, *meta, t.old.FileMeta, t.p.w.o.Now)
+	return newSST, t.p.readBack(t.cf, rocks.LevelFile{Level: t.old.Level, FileMeta: newSST})
 }
 
 // recordReplacement adds the new form of an SST to the draft; nil if no record is left.
-func (p *physical) recordReplacement(cf string, old rocks.LevelFile, now *manifest.FileMeta) {
+func (p *physical) recordReplacement(cf string, old rocks.LevelFile, newSST *manifest.FileMeta) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.d.Change.Delete = append(p.d.Change.Delete, rocks.Deleted{CF: cf, LevelFile: old})
-	if now == nil {
+	if newSST == nil {
 		p.d.Dropped++
 		return
 	}
 	p.d.Rewritten++
-	p.d.Change.Add = append(p.d.Change.Add, rocks.Added{CF: cf, Level: old.Level, Meta: now})
+	p.d.Change.Add = append(p.d.Change.Add, rocks.Added{CF: cf, Level: old.Level, Meta: newSST})
 }
 
 // dataSize is the size of the data blocks of an SST.
@@ -358,7 +360,8 @@ func (p *physical) hasChanges(ctx context.Context, r *sst.Reader, rule ruleFunc)
 		if err != nil || f != recordKept {
 			return f != recordKept, err
 		}
-		if n++; n&4095 == 0 && ctx.Err() != nil {
+		n++
+		if n%interruptInterval == 0 && ctx.Err() != nil {
 			return false, context.Cause(ctx)
 		}
 	}

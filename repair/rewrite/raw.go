@@ -8,12 +8,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// rawPass adds the API V2 raw entries to the effect.
+// rawPass counts the RawKV entries of API V2 in e: the rows now and at T, and the entries above T,
+// which the rewind deletes. These entries are in the default column family.
 func (w *Rewriter) rawPass(ctx context.Context, e *Effect) error {
 	if !w.rawV2 {
 		return nil
 	}
-	v, err := w.store.DB.CF(scan.CFDefault).NewStream([]byte{'z'}, []byte{'z' + 1}, nil)
+	lower, upper := []byte{'z'}, []byte{'z' + 1} // all data keys
+	v, err := w.store.DB.CF(scan.CFDefault).NewStream(lower, upper, nil)
 	if err != nil {
 		return err
 	}
@@ -24,7 +26,8 @@ func (w *Rewriter) rawPass(ctx context.Context, e *Effect) error {
 	var row []byte // prefix of the row that was counted last
 	atT := false   // this row has an entry at or below T
 	for ok := v.First(); ok; ok = v.Next() {
-		if n++; n&4095 == 0 && ctx.Err() != nil {
+		n++
+		if n%interruptInterval == 0 && ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		ts, raw := rawTS(v.User())
@@ -32,7 +35,7 @@ func (w *Rewriter) rawPass(ctx context.Context, e *Effect) error {
 			continue
 		}
 		t := counts.of(v.User())
-		if key := v.User()[:len(v.User())-8]; !bytes.Equal(key, row) {
+		if key := v.User()[:len(v.User())-timestampBytes]; !bytes.Equal(key, row) {
 			row, atT = append(row[:0], key...), false
 			t.RowsNow++
 		}
@@ -48,7 +51,8 @@ func (w *Rewriter) rawPass(ctx context.Context, e *Effect) error {
 		if v.Kind() == ikey.KindPut {
 			size += int64(len(v.Value()))
 		}
-		t.countRemoved(ts, size, t.table("raw entries", 0))
+		const noTableID = 0
+		t.countRemoved(ts, size, t.table("raw entries", noTableID))
 		t.VersionsRemoved-- // countRemoved has counted the entry, which RawRemoved counts already
 	}
 	return v.Err()

@@ -21,6 +21,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+const (
+	// timestampBytes is the length of the timestamp at the end of a key.
+	timestampBytes = 8
+	// interruptInterval is the number of records after which a loop checks for an interruption.
+	interruptInterval = 4096
+)
+
 // Options of a Rewriter.
 type Options struct {
 	T mvcc.TS
@@ -33,7 +40,7 @@ type Options struct {
 	// ReadAll makes Read read the settled SSTs, too.
 	ReadAll bool
 	// Memory is the maximum memory of the passes, in bytes; 0 means no limit. Records that do not
-	// fit are written into the store's spill directory.
+	// fit are written into the spill directory, which has the store's temporary files.
 	Memory int64
 	// Threads is the maximum number of goroutines of a pass; 0 means one for each core.
 	Threads int
@@ -174,14 +181,24 @@ func (w *Rewriter) Phase(name string) (end func()) {
 	return func() { w.o.Meter = before; ph.End() }
 }
 
+// isCandidate tells whether an SST of a column family may hold a record above T.
+func (w *Rewriter) isCandidate(cf string, number uint64) bool {
+	switch cf {
+	case scan.CFWrite:
+		return w.candidates[number]
+	case scan.CFDefault:
+		return w.rawCandidates[number]
+	}
+	return false
+}
+
 // candidateBytes returns the size of the SSTs that the physical pass may have to rewrite.
 func (w *Rewriter) candidateBytes() (n int64) {
 	for _, name := range w.store.DB.Names() {
 		for _, f := range w.store.DB.CF(name).Files() {
 			// w.changed is nil before the logical pass. Until then, any candidate may change.
-			changes := w.changed == nil || w.changed[f.Number] > 0
-			if name == scan.CFWrite && changes && w.candidates[f.Number] ||
-				name == scan.CFDefault && w.rawCandidates[f.Number] {
+			knownUnchanged := name == scan.CFWrite && w.changed != nil && w.changed[f.Number] == 0
+			if w.isCandidate(name, f.Number) && !knownUnchanged {
 				n += int64(f.Size)
 			}
 		}
@@ -225,7 +242,7 @@ type writeFate struct {
 }
 
 func (f *writeFate) of(k ikey.Key, value []byte) (fate, []byte, error) {
-	n := len(k.User) - 8 // the length of the key without its timestamp
+	n := len(k.User) - timestampBytes // the length of the key without its timestamp
 	// The common case needs no decoding: a bare record has no gc_fence.
 	if n > 0 && mvcc.KeyTS(k.User) <= f.w.o.T && mvcc.IsBareWrite(value) {
 		return recordKept, nil, nil
@@ -291,7 +308,8 @@ func rawTS(key []byte) (mvcc.TS, bool) {
 // function is for one goroutine.
 func (w *Rewriter) rule(cf string) func(ikey.Key, []byte) (fate, []byte, error) {
 	switch {
-	case w.o.T == mvcc.MaxTS:
+	case w.o.T == mvcc.MaxTS: // no rewind
+		return nil
 	case cf == scan.CFWrite:
 		return (&writeFate{w: w}).of
 	case cf == scan.CFDefault && w.rawV2:
@@ -358,7 +376,9 @@ func (w *Rewriter) dropAbove(b *sst.Batch, f *fates) error {
 	row := -1 // length of the row's prefix; -1: not a transactional key
 	for i := range f.drop {
 		u := b.User(i)
-		if n := len(u) - 8; i == 0 || row != n || !b.Shares(i, n) {
+		n := len(u) - timestampBytes
+		sameRow := i > 0 && row == n && b.Shares(i, n)
+		if !sameRow {
 			row = -1
 			if isTxnKey(u) {
 				row = n

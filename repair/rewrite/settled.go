@@ -122,14 +122,14 @@ func (w *Rewriter) servedShare() func(first, last []byte) float64 {
 // do not overlap, so their rows add up. Different levels, and the SSTs of level 0, can have the
 // same rows. So the result is the largest count of one such level, or of one SST of level 0.
 func rowsOf(ssts []sstFacts) (rows int64) {
-	below := map[int]int64{}
+	byLevel := map[int]int64{}
 	for _, f := range ssts {
 		if f.level == 0 {
 			rows = max(rows, f.Rows)
 			continue
 		}
-		below[f.level] += f.Rows
-		rows = max(rows, below[f.level])
+		byLevel[f.level] += f.Rows
+		rows = max(rows, byLevel[f.level])
 	}
 	return rows
 }

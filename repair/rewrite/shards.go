@@ -21,8 +21,9 @@ const (
 // shards splits the data range into parts with about the same number of bytes to read. The parts do
 // not depend on the number of threads, because the SSTs with new records end where shards do.
 //
-// If the lowest level has enough SSTs, the shards end where these SSTs end. Then one shard reads
-// all of such an SST, and aheadWriter can rewrite it without reading any block twice.
+// If the lowest level has enough SSTs, and the rewind skips none as settled, the shards end where
+// these SSTs end. Then one shard reads all of such an SST, and aheadWriter can rewrite it without
+// reading any block twice.
 func (w *Rewriter) shards() []shard {
 	var lowest []*manifest.FileMeta
 	cf := w.store.DB.CF(scan.CFWrite)
@@ -32,16 +33,17 @@ func (w *Rewriter) shards() []shard {
 		}
 	}
 	var size uint64
-	read := func(f rocks.LevelFile) bool { return !w.isSettled(f) }
+	isRead := func(f rocks.LevelFile) bool { return !w.isSettled(f) }
 	for _, f := range cf.Files() {
-		if read(f) {
+		if isRead(f) {
 			size += f.Size
 		}
 	}
 	n := min(max(int(size/shardBytes), minShards), maxShards)
+	enoughSSTs := 2*len(lowest) >= n     // one for every two shards
 	out := []shard{{Lower: []byte{'z'}}} // all data keys begin with 'z'
-	for _, at := range w.store.Cuts(n, scan.RawNone, read, scan.CFWrite) {
-		if len(w.settled) == 0 && 2*len(lowest) >= n {
+	for _, at := range w.store.Cuts(n, scan.RawNone, isRead, scan.CFWrite) {
+		if len(w.settled) == 0 && enoughSSTs {
 			at = sstBorder(lowest, at)
 		}
 		last := &out[len(out)-1]

@@ -24,13 +24,14 @@ func (t *tableNames) of(prefix []byte) (string, int64) {
 	}
 	t.start = append(t.start[:0], prefix[:n]...)
 	user, err := mvcc.UserKey(prefix)
-	t.name, t.id = "undecodable keys", 0
-	if err == nil {
-		k := mvcc.DescribeUserKey(user)
-		t.name = k.Space()
-		if k.KeyspaceID == nil {
-			t.id = k.TableID
-		}
+	if err != nil {
+		t.name, t.id = "undecodable keys", 0
+		return t.name, t.id
+	}
+	k := mvcc.DescribeUserKey(user)
+	t.name, t.id = k.Space(), 0
+	if k.KeyspaceID == nil {
+		t.id = k.TableID
 	}
 	return t.name, t.id
 }
@@ -41,16 +42,24 @@ func (t *tableNames) of(prefix []byte) (string, int64) {
 // After 'z', the key of a table has 't' and the 8 bytes of the id. In a keyspace, 4 bytes precede
 // 't'. The encoding puts a marker after every 8 bytes.
 func tableStart(prefix []byte) int {
-	const group, marker2 = 9, 1 + 9 + 8
-	if len(prefix) <= marker2 || prefix[group] != 0xFF {
+	const (
+		firstMarker   = 1 + 8 // positions in the encoded key
+		secondGroup   = firstMarker + 1
+		secondMarker  = secondGroup + 8
+		fullGroup     = 0xFF // a marker is this value minus the padding of its group
+		keyspaceBytes = 4
+	)
+	if len(prefix) <= secondMarker || prefix[firstMarker] != fullGroup {
 		return 0
 	}
-	inSecond := 8 - int(0xFF-prefix[marker2]) // bytes of the user key in its second group
+	user := prefix[1:firstMarker]                       // the first 8 bytes of the user key
+	inSecond := 8 - int(fullGroup-prefix[secondMarker]) // its bytes in the second group
+	// 't' and the id have 9 bytes, so they reach 1 byte into the second group.
 	switch {
-	case prefix[1] == 't' && inSecond >= 1:
-		return 1 + group + 1
-	case prefix[1] == 'x' && prefix[5] == 't' && inSecond >= 5:
-		return 1 + group + 5
+	case user[0] == 't' && inSecond >= 1:
+		return secondGroup + 1
+	case user[0] == 'x' && user[keyspaceBytes] == 't' && inSecond >= keyspaceBytes+1:
+		return secondGroup + keyspaceBytes + 1
 	}
 	return 0
 }

@@ -39,11 +39,13 @@ func (t *sstOut) open() (err error) {
 	if t.Writer != nil {
 		return nil
 	}
-	if t.file, err = t.p.sink.Create(t.final); err == nil {
-		t.file = base.WriteDirect(t.file)
-		t.Writer = sst.NewWriter(t.file, t.o)
+	t.file, err = t.p.sink.Create(t.final)
+	if err != nil {
+		return err
 	}
-	return err
+	t.file = base.WriteDirect(t.file)
+	t.Writer = sst.NewWriter(t.file, t.o)
+	return nil
 }
 
 // abandon closes the file of an incomplete SST.
@@ -112,7 +114,11 @@ func (t *sstOut) writeBatch(in *sst.Batches, rule batchRule) error {
 	return nil
 }
 
+// likeManifest makes finish give an SST the owner and mode of the MANIFEST.
+const likeManifest = ""
+
 // finish completes an SST and hands it to the sink. It returns nil if the SST would be empty.
+// The SST gets the owner and mode of the file like.
 func (t *sstOut) finish(dels []ikey.RangeDel, like string) (*sst.Meta, error) {
 	p := t.p
 	if t.Writer == nil && len(dels) == 0 {
@@ -138,7 +144,7 @@ func (t *sstOut) finish(dels []ikey.RangeDel, like string) (*sst.Meta, error) {
 	if err != nil {
 		return nil, base.IO("close", t.final, err)
 	}
-	if like == "" {
+	if like == likeManifest {
 		if like, err = base.Like(p.w.store.FS, p.w.store.DB.State.Path); err != nil {
 			return nil, err
 		}

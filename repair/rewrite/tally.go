@@ -147,7 +147,9 @@ func (s *tallies) of(key []byte) *counter {
 	for len(s.spans) > 0 && !plan.StartBeforeEnd(key[1:], s.spans[0].End) {
 		s.spans, s.inside = s.spans[1:], false
 	}
-	s.inside = s.inside || len(s.spans) > 0 && bytes.Compare(s.spans[0].Start, key[1:]) <= 0
+	if !s.inside && len(s.spans) > 0 {
+		s.inside = bytes.Compare(s.spans[0].Start, key[1:]) <= 0
+	}
 	if s.inside {
 		return &s.served
 	}
@@ -156,7 +158,8 @@ func (s *tallies) of(key []byte) *counter {
 
 // addTo adds the counts to an effect.
 func (s *tallies) addTo(e *Effect) {
-	e.Served.Add(s.served.flush())
-	e.Add(s.served.flush())
+	served := s.served.flush()
+	e.Served.Add(served)
+	e.Add(served)
 	e.Add(s.rest.flush())
 }

@@ -71,7 +71,8 @@ func (v *valueChecker) check(row []byte, start mvcc.TS) error {
 		f := v.store.RegionFinder()
 		v.regions = &f
 	}
-	v.lost.merge(LostValues{v.regions.ID(v.key): {1, bytes.Clone(v.key), err.Error()}})
+	lost := LostRows{Rows: 1, Key: bytes.Clone(v.key), Reason: err.Error()}
+	v.lost.merge(LostValues{v.regions.ID(v.key): lost})
 	return nil
 }
 
