@@ -94,15 +94,21 @@ func Differing(s *scan.Store, region scan.Region, q plan.DiffQuery) (out []plan.
 	}
 	send := func(span plan.Span, have []*row) (err error) {
 		rows := plan.Rows{Span: span, StoreID: s.Ident.StoreID, AllTypes: true}
-		for i := 0; i < len(have) && err == nil; i++ {
-			rows.Records, err = have[i].appendTo(rows.Records, s, q.Resolved)
+		for _, x := range have {
+			rows.Records, err = x.appendTo(rows.Records, s, q.Resolved)
+			if err != nil {
+				return err
+			}
 		}
 		out = append(out, rows)
-		return err
+		return nil
 	}
 	for _, span := range q.Spans {
 		c := s.NewCursor(context.Background(), scan.Selection{Log: log}) // no stored records
-		if err := cmp.Or(send(span, slices.Collect(rowsIn(c, span, log))), c.Close()); err != nil {
+		logged := slices.Collect(rowsIn(c, span, log))
+		sendErr := send(span, logged)
+		closeErr := c.Close()
+		if err := cmp.Or(sendErr, closeErr); err != nil {
 			return nil, err
 		}
 	}
@@ -126,11 +132,14 @@ func Differing(s *scan.Store, region scan.Region, q plan.DiffQuery) (out []plan.
 func (x *row) appendTo(out []plan.Record, s *scan.Store, resolved mvcc.TS) ([]plan.Record, error) {
 	appendValue := func(start mvcc.TS) error {
 		v, err := x.value(s, start)
-		if err == nil && v != nil {
+		if err != nil {
+			return err
+		}
+		if v != nil {
 			out = append(out, plan.Record{CF: scan.CFDefault, Key: mvcc.AppendTS(x.key, start),
 				Value: v})
 		}
-		return err
+		return nil
 	}
 	for _, v := range x.neededWrites(resolved) {
 		out = append(out, plan.Record{CF: scan.CFWrite, Key: mvcc.AppendTS(x.key, v.ts),

@@ -98,9 +98,11 @@ func (j *keyJoin) join() error {
 				continue
 			}
 			if v.NeedsDefault() {
-				if ok, err := j.copyValue(v.StartTS, o); err != nil {
+				hasValue, err := j.copyValue(v.StartTS, o)
+				if err != nil {
 					return err
-				} else if !ok {
+				}
+				if !hasValue {
 					continue
 				}
 			}
@@ -123,10 +125,17 @@ func (j *keyJoin) join() error {
 // A replica proves nothing if it has sent a Put or Delete at or below its time resolved. It has
 // left out all older records then, and may well have v.
 func (j *keyJoin) isCollected(v version) bool {
-	return v.ts <= j.safePoint && slices.ContainsFunc(j.replicas(), func(c replicaRow) bool {
-		return c.intact.Writes && !slices.ContainsFunc(c.writes, func(o version) bool {
-			return o.ts == v.ts || o.changesRow() && o.ts <= max(v.ts, c.resolved)
-		})
+	if v.ts > j.safePoint {
+		return false
+	}
+	return slices.ContainsFunc(j.replicas(), func(c replicaRow) bool {
+		refutes := func(o version) bool {
+			if o.ts == v.ts {
+				return true
+			}
+			return o.changesRow() && o.ts <= max(v.ts, c.resolved)
+		}
+		return c.intact.Writes && !slices.ContainsFunc(c.writes, refutes)
 	})
 }
 
@@ -197,14 +206,22 @@ func (j *keyJoin) copyValue(start mvcc.TS, from replicaRow) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	v, ok := from.values[start]
-	for i := 0; !ok && have == nil && i < len(j.others); i++ {
-		v, ok = j.others[i].values[start]
+	if v, ok := from.values[start]; ok {
+		if have == nil || !bytes.Equal(v, have) {
+			j.put(scan.CFDefault, mvcc.AppendTS(j.own.key, start), v)
+		}
+		return true, nil
 	}
-	if ok && (have == nil || !bytes.Equal(v, have)) {
-		j.put(scan.CFDefault, mvcc.AppendTS(j.own.key, start), v)
+	if have != nil {
+		return true, nil
 	}
-	return ok || have != nil, nil
+	for _, other := range j.others {
+		if v, ok := other.values[start]; ok {
+			j.put(scan.CFDefault, mvcc.AppendTS(j.own.key, start), v)
+			return true, nil
+		}
+	}
+	return false, nil
 }
 
 // Joined is the result of Join.

@@ -27,14 +27,16 @@ type heldLock struct {
 func (j *keyJoin) joinLock() error {
 	l := j.trueLock()
 	if l.raw != nil && l.NeedsDefault() {
-		if ok, err := j.copyValue(l.StartTS, l.from); err != nil {
+		hasValue, err := j.copyValue(l.StartTS, l.from)
+		if err != nil {
 			return err
-		} else if !ok {
+		}
+		if !hasValue {
 			l.raw = nil
 		}
 	}
 	switch {
-	case bytes.Equal(l.raw, j.own.lock):
+	case bytes.Equal(l.raw, j.own.lock): // nothing to change
 	case l.raw == nil:
 		j.delete(scan.CFLock, j.own.key)
 	default:
@@ -57,9 +59,10 @@ func (j *keyJoin) trueLock() (latest heldLock) {
 		}
 		// With someLocks, the replica has sent only locks of the types Put and Delete. If it has
 		// sent none, an own lock of another type may still be right.
-		if l, _ := j.own.holder(); c.someLocks && c.lock == nil &&
-			l.Type != mvcc.LockPut && l.Type != mvcc.LockDelete {
-			c = j.own
+		own, _ := j.own.holder()
+		ownIsOfOtherType := own.Type != mvcc.LockPut && own.Type != mvcc.LockDelete
+		if c.someLocks && c.lock == nil && ownIsOfOtherType {
+			return j.own.liveLock(j.hasOutcome)
 		}
 		return c.liveLock(j.hasOutcome)
 	}
@@ -96,7 +99,8 @@ func (c replicaRow) liveLock(ended func(l mvcc.Lock, shared bool) bool) heldLock
 // hasOutcome tells whether a replica has the commit record or the rollback record of a lock.
 func (j *keyJoin) hasOutcome(l mvcc.Lock, _ bool) bool {
 	return j.hasVersion(func(v version) bool {
-		return v.StartTS == l.StartTS || v.OverlappedRollback && v.ts == l.StartTS
+		carriesRollback := v.OverlappedRollback && v.ts == l.StartTS
+		return v.StartTS == l.StartTS || carriesRollback
 	})
 }
 
@@ -109,11 +113,20 @@ func (j *keyJoin) hasOutcome(l mvcc.Lock, _ bool) bool {
 // No transaction from before j.resolved is still open. But without intact write records, its commit
 // record may be lost. The lock then has the only copy of the change, and must stay.
 func (j *keyJoin) hasEnded(l mvcc.Lock, shared bool) bool {
-	return j.hasOutcome(l, shared) || j.hasVersion(func(v version) bool {
-		return v.ts > max(l.StartTS, l.ForUpdateTS) &&
-			(v.changesRow() || v.Type == mvcc.WriteLock && !shared)
-	}) || l.StartTS < j.resolved &&
-		slices.ContainsFunc(j.replicas(), func(c replicaRow) bool { return c.intact.Writes })
+	isLaterCommit := func(v version) bool {
+		if v.ts <= max(l.StartTS, l.ForUpdateTS) {
+			return false
+		}
+		if v.Type == mvcc.WriteLock {
+			return !shared
+		}
+		return v.changesRow()
+	}
+	if j.hasOutcome(l, shared) || j.hasVersion(isLaterCommit) {
+		return true
+	}
+	hasIntactWrites := func(c replicaRow) bool { return c.intact.Writes }
+	return l.StartTS < j.resolved && slices.ContainsFunc(j.replicas(), hasIntactWrites)
 }
 
 func (h heldLock) isAfter(o heldLock) bool { return compareLocks(h.Lock, o.Lock) > 0 }

@@ -103,6 +103,7 @@ func (r *Restorer) Add(requests []raftstate.Request, keys []plan.Span) error {
 		case q.Op == raftstate.OpIngest && q.SST != nil:
 			err = r.ingest(q.SST, keys)
 		case !slices.Contains(Families, q.CF):
+			continue
 		case q.Op == raftstate.OpDeleteRange:
 			err = r.deleteRange(q, keys)
 		case (q.Op == raftstate.OpPut || q.Op == raftstate.OpDelete) && plan.HasKey(keys, q.Key):
@@ -125,15 +126,19 @@ func (r *Restorer) addRecord(q raftstate.Request, raw bool) error {
 	key := append([]byte{mvcc.DataPrefix}, q.Key...)
 	_, _, txn := split(q.CF, key)
 	// Write records outside the gaps show whether the store has been rewound: see findRewinds.
-	if !r.lost.has(q.CF, key) && (q.CF != scan.CFWrite || !txn) {
+	isWriteRecord := q.CF == scan.CFWrite && txn
+	if !r.lost.has(q.CF, key) && !isWriteRecord {
 		return nil
 	}
 	kind := ikey.KindPut
 	if q.Op == raftstate.OpDelete {
 		kind = ikey.KindDelete
 	}
-	if txn && (!raw || kind == ikey.KindDelete) { // GC deletes values with commands of their own
-		if err := r.in.Add(q.CF, kind, key, q.Value); err != nil || !raw {
+	if txn && !raw {
+		return r.in.Add(q.CF, kind, key, q.Value)
+	}
+	if txn && kind == ikey.KindDelete { // it may come from GC, so note it as both
+		if err := r.in.Add(q.CF, kind, key, q.Value); err != nil {
 			return err
 		}
 	}
@@ -153,24 +158,29 @@ func (r *Restorer) forget(family string, s plan.Span) error {
 // not come back. It also adds the range to r.dropped, so that Restore deletes the records which
 // damage has uncovered in it. A NotifyOnly command is not added. It deletes nothing, and only says
 // that each store deletes the range by itself.
-func (r *Restorer) deleteRange(q raftstate.Request, keys []plan.Span) (err error) {
+func (r *Restorer) deleteRange(q raftstate.Request, keys []plan.Span) error {
 	for _, k := range keys {
 		s, ok := k.Cut(q.Key, q.EndKey)
 		if !ok {
 			continue
 		}
-		err = cmp.Or(err, r.forget(q.CF, s), r.forget(rawFamily(q.CF), s))
+		if err := r.forget(q.CF, s); err != nil {
+			return err
+		}
+		if err := r.forget(rawFamily(q.CF), s); err != nil {
+			return err
+		}
 		if !q.NotifyOnly {
 			r.dropped[q.CF] = append(r.dropped[q.CF], s)
 		}
 	}
-	return err
+	return nil
 }
 
 // ingest replays the ingest of an SST. The log has only the range of that file, and not its
 // records. They may have overwritten RawKV records, so ingest forgets the logged ones in the range.
 // They may also have filled a deleted range again, so ingest takes the range out of r.dropped.
-func (r *Restorer) ingest(f *raftstate.SST, keys []plan.Span) (err error) {
+func (r *Restorer) ingest(f *raftstate.SST, keys []plan.Span) error {
 	end := f.End
 	if len(end) > 0 { // the last key of the file, with or without a timestamp
 		end = append(bytes.Clone(end), bytes.Repeat([]byte{0xFF}, 9)...)
@@ -178,11 +188,13 @@ func (r *Restorer) ingest(f *raftstate.SST, keys []plan.Span) (err error) {
 	cf := cmp.Or(f.CF, scan.CFDefault)
 	for _, k := range keys {
 		if s, ok := k.Cut(f.Start, end); ok {
-			err = cmp.Or(err, r.forget(rawFamily(cf), s))
+			if err := r.forget(rawFamily(cf), s); err != nil {
+				return err
+			}
 			r.dropped[cf] = plan.Outside(r.dropped[cf], []plan.Span{s})
 		}
 	}
-	return err
+	return nil
 }
 
 // ErrMayBeRewound is the error of RestoreAlone.
@@ -233,13 +245,13 @@ func (r *Restorer) followTombstones() error {
 		}
 		for _, d := range ranges {
 			for _, family := range []string{cf, rawFamily(cf)} {
-				if d.Seq > r.lost.Newest && r.logged.CF(family) != nil {
-					err = cmp.Or(err, r.in.Add(family, ikey.KindRangeDelete, d.Start, d.End))
+				if d.Seq <= r.lost.Newest || r.logged.CF(family) == nil {
+					continue
+				}
+				if err := r.in.Add(family, ikey.KindRangeDelete, d.Start, d.End); err != nil {
+					return err
 				}
 			}
-		}
-		if err != nil {
-			return err
 		}
 	}
 	return nil

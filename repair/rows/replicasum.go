@@ -21,12 +21,20 @@ var errIncomplete = errors.New("a value or a log entry is missing")
 // ReplicaSums returns a sum for each span of a question, over the records that the replica has
 // after the log entry q.Last. It returns nil if the replica lacks a value or a log entry.
 func ReplicaSums(s *scan.Store, r scan.Region, q plan.ReplicaQuery) ([]plan.RowSum, error) {
-	return spanSums(s, r, q, (*replicaSum).addRows)
+	return nilIfIncomplete(spanSums(s, r, q, (*replicaSum).addRows))
 }
 
 // RecordSums is ReplicaSums over all records, whatever their keys are.
 func RecordSums(s *scan.Store, r scan.Region, q plan.ReplicaQuery) ([]plan.RowSum, error) {
-	return spanSums(s, r, q, (*replicaSum).addRecords)
+	return nilIfIncomplete(spanSums(s, r, q, (*replicaSum).addRecords))
+}
+
+// nilIfIncomplete turns errIncomplete into a result without sums.
+func nilIfIncomplete(sums []plan.RowSum, err error) ([]plan.RowSum, error) {
+	if errors.Is(err, errIncomplete) {
+		return nil, nil
+	}
+	return sums, err
 }
 
 // spanSums reads the unapplied entries of r and of q.Sources, and then hashes each span with add.
@@ -35,22 +43,23 @@ func spanSums(s *scan.Store, r scan.Region, q plan.ReplicaQuery,
 	h := replicaSum{Hash: sha256.New(), s: s, q: q,
 		log: &scan.LogOverlay{Spans: plan.Union(slices.Clone(q.Spans))}}
 	for _, m := range q.Sources {
-		if source, ok := s.Region(m.RegionID); ok && source.Live() && err == nil {
-			err = h.readLog(source, m.Last)
+		if source, ok := s.Region(m.RegionID); ok && source.Live() {
+			if err := h.readLog(source, m.Last); err != nil {
+				return nil, err
+			}
 		}
 	}
-	if err == nil {
-		err = h.readLog(r, q.Last)
+	if err := h.readLog(r, q.Last); err != nil {
+		return nil, err
 	}
-	for i := 0; i < len(q.Spans) && err == nil; i++ {
+	for _, span := range q.Spans {
 		h.Reset()
-		err = add(&h, q.Spans[i])
-		out = append(out, plan.RowSum{Span: q.Spans[i], Sum: plan.FingerprintOf(h.Sum(nil))})
+		if err := add(&h, span); err != nil {
+			return nil, err
+		}
+		out = append(out, plan.RowSum{Span: span, Sum: plan.FingerprintOf(h.Sum(nil))})
 	}
-	if errors.Is(err, errIncomplete) {
-		return nil, nil
-	}
-	return out, err
+	return out, nil
 }
 
 // replicaSum hashes the records of one replica, span by span, so that the planner can tell whether
@@ -74,18 +83,22 @@ func (h *replicaSum) readLog(r scan.Region, last uint64) error {
 		return nil
 	}
 	missing := last - r.Apply.AppliedIndex
-	err := h.s.Raft.Entries(r.ID, h.log.Begin(r, r.Apply.AppliedIndex), last+1,
+	first := h.log.Begin(r, r.Apply.AppliedIndex)
+	err := h.s.Raft.Entries(r.ID, first, last+1,
 		func(e raftstate.Entry) error {
 			missing--
-			if !h.log.Add(e) {
+			if added := h.log.Add(e); !added {
 				return errIncomplete
 			}
 			return nil
 		})
-	if err == nil && missing > 0 {
+	if err != nil {
+		return err
+	}
+	if missing > 0 {
 		return errIncomplete
 	}
-	return err
+	return nil
 }
 
 func (h *replicaSum) addRecords(span plan.Span) (err error) {
@@ -117,16 +130,19 @@ func (h *replicaSum) each(cf string, span plan.Span,
 	}
 	h.add(nil, []byte(cf))
 	c := h.s.NewCursor(context.Background(), in)
-	for err == nil && c.Next() {
+	for c.Next() {
 		records := c.Versions
 		if cf == scan.CFLock {
 			records = c.Locks
 		}
-		for i := 0; i < len(records) && err == nil; i++ {
-			err = fn(c, records[i])
+		for _, record := range records {
+			if err := fn(c, record); err != nil {
+				_ = c.Close()
+				return err
+			}
 		}
 	}
-	return cmp.Or(err, c.Close())
+	return c.Close()
 }
 
 func (h *replicaSum) addRecord(c *scan.Cursor, r scan.Record) error {
@@ -169,8 +185,10 @@ func (h *replicaSum) addWrites(span plan.Span) error {
 		if !bytes.Equal(c.Key, row) {
 			row, hidden, belowHorizon = append(row[:0], c.Key...), false, false
 		}
-		counts := r.TS > horizon ||
-			w.Type == mvcc.WritePut && !belowHorizon && (!hidden || horizon == h.q.SafePoint)
+		visibleAtHorizon := w.Type == mvcc.WritePut && !belowHorizon
+		replacedSince := hidden && h.q.Since > h.q.SafePoint
+		oldPutCounts := visibleAtHorizon && !replacedSince
+		counts := r.TS > horizon || oldPutCounts
 		if (version{Write: w}).changesRow() {
 			hidden, belowHorizon = true, r.TS <= horizon
 		}

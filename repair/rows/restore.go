@@ -78,12 +78,17 @@ func (r *Restorer) decide(changes *rocks.DB) (err error) {
 	defer x.values.Close()
 	// Later steps replace the changes of earlier ones.
 	for _, step := range []struct {
-		run   func() error
-		timed bool
-	}{{x.findRewinds, false}, {x.redoRangeDeletes, false}, {x.restoreRaw, true},
-		{x.restoreNeededValues, false},
-		{x.restoreWrites, true}, {x.restoreLocks, true}} {
-		x.dependsOnRewinds = step.timed
+		run              func() error
+		dependsOnRewinds bool
+	}{
+		{run: x.findRewinds},
+		{run: x.redoRangeDeletes},
+		{run: x.restoreRaw, dependsOnRewinds: true},
+		{run: x.restoreNeededValues},
+		{run: x.restoreWrites, dependsOnRewinds: true},
+		{run: x.restoreLocks, dependsOnRewinds: true},
+	} {
+		x.dependsOnRewinds = step.dependsOnRewinds
 		if err := step.run(); err != nil {
 			return err
 		}
@@ -99,7 +104,7 @@ func (x *restorePass) find(cf string, key []byte) (storedRecord, error) {
 	}
 	have := storedRecord{newer: p.Seq() > x.lost.Newest, kind: p.Kind()}
 	switch {
-	case p.Covered():
+	case p.Covered(): // by a range tombstone: neither flag is set
 	case have.kind == ikey.KindDelete || have.kind == ikey.KindSingleDelete:
 		have.deleted = true
 	default:
@@ -112,18 +117,25 @@ func (x *restorePass) find(cf string, key []byte) (storedRecord, error) {
 func (x *restorePass) set(cf string, kind ikey.Kind, key, value []byte, have storedRecord) error {
 	// Leave a record that is not lost, that was written after the loss, or that is already as the
 	// logs say.
-	if !x.lost.has(cf, key) || have.newer || kind == ikey.KindDelete && !have.exists {
+	if !x.lost.has(cf, key) || have.newer {
+		return nil
+	}
+	if kind == ikey.KindDelete && !have.exists {
 		return nil
 	}
 	if kind == ikey.KindPut && have.exists {
 		old, err := x.s.Value(cf, have.kind, key, have.value)
-		if err == nil && bytes.Equal(old, value) || err != nil && !base.Unreadable(err) {
+		if err != nil && !base.Unreadable(err) { // an unreadable value is replaced
 			return err
+		}
+		if err == nil && bytes.Equal(old, value) {
+			return nil
 		}
 	}
 	// The logs of only some regions (alone) cannot rule out that a rewind has deleted the record.
 	// The deletion of a lock is right in either case.
-	if x.alone && x.dependsOnRewinds && (kind == ikey.KindPut || cf != scan.CFLock) {
+	deletesLock := kind != ikey.KindPut && cf == scan.CFLock
+	if x.alone && x.dependsOnRewinds && !deletesLock {
 		return ErrMayBeRewound
 	}
 	return x.out.Add(cf, kind, key, value)
@@ -151,18 +163,29 @@ func (x *restorePass) deleteUnlogged(cf string, s plan.Span) error {
 		return err
 	}
 	for ok := v.First(); ok && err == nil; ok = v.Next() {
-		// Keep a record that is newer than all lost ones, or that the logs have.
-		keep := v.Seq() > x.lost.Newest
-		for _, family := range []string{cf, rawFamily(cf)} {
-			if f := x.logged.CF(family); f != nil && !keep && err == nil {
-				_, _, keep, err = f.Get(v.User())
-			}
-		}
-		if !keep && err == nil {
-			err = x.out.Add(cf, ikey.KindDelete, v.User(), nil)
+		if v.Seq() <= x.lost.Newest { // a record that is newer than all lost ones stays
+			err = x.deleteIfUnlogged(cf, v.User())
 		}
 	}
 	return cmp.Or(err, v.Close())
+}
+
+// deleteIfUnlogged deletes a record, unless the logs have it as transactional or as RawKV.
+func (x *restorePass) deleteIfUnlogged(cf string, key []byte) error {
+	for _, family := range []string{cf, rawFamily(cf)} {
+		f := x.logged.CF(family)
+		if f == nil {
+			continue
+		}
+		_, _, logged, err := f.Get(key)
+		if err != nil {
+			return err
+		}
+		if logged {
+			return nil
+		}
+	}
+	return x.out.Add(cf, ikey.KindDelete, key, nil)
 }
 
 // restoreRaw restores the records of RawKV. Those of API V2 have versions, which GC collects.
@@ -208,8 +231,12 @@ func (x *restorePass) restoreNeededValues() error {
 		}
 		_, needs := slices.BinarySearch(needed, start)
 		have, err := x.find(scan.CFDefault, p.User())
-		if err != nil || p.Kind() == ikey.KindPut && (!needs || x.isRemoved(have)) {
+		if err != nil {
 			return err
+		}
+		wanted := needs && !x.isRemoved(have)
+		if p.Kind() == ikey.KindPut && !wanted {
+			return nil
 		}
 		return x.set(scan.CFDefault, p.Kind(), p.User(), p.Value(), have)
 	})
@@ -226,22 +253,26 @@ func (x *restorePass) isRemoved(have storedRecord) bool {
 // startsOf returns the transactions whose values a row of the store needs, ascending.
 func (x *restorePass) startsOf(row []byte) (out []mvcc.TS, err error) {
 	have, err := x.find(scan.CFLock, row)
-	if l, bad := mvcc.ParseLock(have.value); have.exists && bad == nil && l.NeedsDefault() {
+	if err != nil {
+		return nil, err
+	}
+	l, parseErr := mvcc.ParseLock(have.value)
+	if have.exists && parseErr == nil && l.NeedsDefault() {
 		out = append(out, l.StartTS)
 	}
 	p, last := x.stored[scan.CFWrite], mvcc.TS(0)
 	for p.Find(row); p.Valid() && mvcc.IsVersion(p.User(), row); p.Next() {
 		if ts := mvcc.KeyTS(p.User()); ts != last { // only the newest record of each version counts
-			w, bad := mvcc.ParseWrite(p.Value())
 			last = ts
-			if p.Kind() == ikey.KindPut && !p.Covered() && bad == nil &&
-				w.NeedsDefault() {
+			exists := p.Kind() == ikey.KindPut && !p.Covered()
+			w, parseErr := mvcc.ParseWrite(p.Value())
+			if exists && parseErr == nil && w.NeedsDefault() {
 				out = append(out, w.StartTS)
 			}
 		}
 	}
 	slices.Sort(out)
-	return out, cmp.Or(err, p.Err())
+	return out, p.Err()
 }
 
 // valueState is what has become of the value of a transaction.
@@ -262,12 +293,21 @@ const (
 func (x *restorePass) valueOf(row []byte, start mvcc.TS) (valueState, storedRecord, error) {
 	key := mvcc.AppendTS(slices.Clip(row), start)
 	have, err := x.find(scan.CFDefault, key)
-	switch lost := x.lost.has(scan.CFDefault, key); {
-	// A value that is missing outside of the damage was deleted on purpose.
-	case err != nil || x.isRemoved(have) || !lost && !have.exists:
+	if err != nil {
 		return valueDeleted, have, err
-	case lost && x.values.Find(key) && x.values.Kind() == ikey.KindPut && !x.values.Covered():
-		return valueLogged, have, nil
+	}
+	if x.isRemoved(have) {
+		return valueDeleted, have, nil
+	}
+	if x.lost.has(scan.CFDefault, key) {
+		logged := x.values.Find(key)
+		if logged && x.values.Kind() == ikey.KindPut && !x.values.Covered() {
+			return valueLogged, have, nil
+		}
+	} else if !have.exists { // it is missing outside of the damage, so it was deleted on purpose
+		return valueDeleted, have, nil
+	}
+	switch {
 	case have.exists:
 		return valueThere, have, x.values.Err()
 	case have.deleted:
@@ -296,14 +336,17 @@ func (x *restorePass) restoreWrites() error {
 			return nil
 		}
 		have, err := x.find(scan.CFWrite, p.User())
-		w, bad := mvcc.ParseWrite(p.Value())
-		if err != nil || p.Kind() != ikey.KindPut || bad != nil {
-			return cmp.Or(err, x.set(scan.CFWrite, p.Kind(), p.User(), p.Value(), have))
+		if err != nil {
+			return err
+		}
+		w, parseErr := mvcc.ParseWrite(p.Value())
+		if p.Kind() != ikey.KindPut || parseErr != nil { // no version: repeat it as it is logged
+			return x.set(scan.CFWrite, p.Kind(), p.User(), p.Value(), have)
 		}
 		v := version{ts, afterRewinds(x.rewinds, ts, p.Value()), w}
 		// Keep the stored record, unless the logged one has overwritten it: see version.rank.
-		if old, bad := mvcc.ParseWrite(have.value); have.exists && bad == nil &&
-			v.rank() <= (version{Write: old}).rank() {
+		old, parseErr := mvcc.ParseWrite(have.value)
+		if have.exists && parseErr == nil && v.rank() <= (version{Write: old}).rank() {
 			return nil
 		}
 		// The record comes back only if GC has not deleted it, and if it has its value.

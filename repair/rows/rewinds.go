@@ -50,8 +50,12 @@ const maxInferredRewinds = 64
 // Put, and the store lacks it or its value, although no damage (x.lost) explains that. Then
 // somebody has deleted it on purpose. inferRewinds turns these timestamps into periods.
 func (x *restorePass) findRewinds() (err error) {
-	if x.rewinds, err = scan.Rewinds(x.s.FS, x.s.Layout.Dir); err != nil || x.lost.Unflushed {
+	x.rewinds, err = scan.Rewinds(x.s.FS, x.s.Layout.Dir)
+	if err != nil {
 		return err
+	}
+	if x.lost.Unflushed {
+		return nil
 	}
 	// Sort the commit timestamps of the logged versions: the store shows that they were kept, or
 	// they are gone without an explanation. Versions that show neither are in no list.
@@ -59,38 +63,50 @@ func (x *restorePass) findRewinds() (err error) {
 	var lastRow []byte // the last row with a Put or a Delete
 	err = eachNewest(x.logged.CF(scan.CFWrite), func(p *rocks.Pass) error {
 		row, ts, _ := mvcc.SplitKey(p.User())
-		w, bad := mvcc.ParseWrite(p.Value())
-		if p.Kind() != ikey.KindPut || bad != nil || !(version{Write: w}).changesRow() ||
-			isRewound(x.rewinds, ts) {
+		w, parseErr := mvcc.ParseWrite(p.Value())
+		if p.Kind() != ikey.KindPut || parseErr != nil {
+			return nil
+		}
+		if !(version{Write: w}).changesRow() || isRewound(x.rewinds, ts) {
 			return nil
 		}
 		newest := !bytes.Equal(row, lastRow) && w.Type == mvcc.WritePut
 		lastRow = append(lastRow[:0], row...)
 		have, err := x.find(scan.CFWrite, p.User())
+		if err != nil {
+			return err
+		}
 		switch {
 		case have.exists:
 			kept = append(kept, ts)
-		case have.deleted || err != nil: // a rewind leaves no tombstone of a version
+		case have.deleted:
+			return nil // no evidence: a rewind leaves no tombstone of a version
 		case !x.lost.has(scan.CFWrite, p.User()):
 			if newest {
 				gone = append(gone, ts)
 			}
 		case w.NeedsDefault(): // damage may have taken the record, so its value must tell
-			var state valueState
-			if state, have, err = x.valueOf(row, w.StartTS); have.exists {
+			state, value, err := x.valueOf(row, w.StartTS)
+			if err != nil {
+				return err
+			}
+			if value.exists {
 				kept = append(kept, ts)
 			} else if state == valueDeleted && newest {
 				gone = append(gone, ts)
 			}
 		}
-		return err
+		return nil
 	})
+	if err != nil {
+		return err
+	}
 	// The logs of only some regions (alone) are not enough to find the bounds of a rewind.
-	if err == nil && x.alone && len(gone) > 0 {
+	if x.alone && len(gone) > 0 {
 		return ErrMayBeRewound
 	}
 	x.rewinds = append(x.rewinds, inferRewinds(kept, gone)...)
-	return err
+	return nil
 }
 
 // inferRewinds returns the periods around deleted versions in which no version is kept. For
@@ -103,7 +119,8 @@ func inferRewinds(kept, gone []mvcc.TS) (out []scan.Rewind) {
 	slices.Sort(gone)
 	for _, ts := range gone {
 		i, found := slices.BinarySearch(kept, ts)
-		if found || len(out) > 0 && ts <= out[len(out)-1].Until {
+		inLastPeriod := len(out) > 0 && ts <= out[len(out)-1].Until
+		if found || inLastPeriod {
 			continue
 		}
 		r := scan.Rewind{Until: mvcc.MaxTS}
