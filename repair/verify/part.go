@@ -21,22 +21,22 @@ func Part(ctx context.Context, s *scan.Store, p *plan.Plan, part *plan.StorePlan
 	tx *edit.Tx, broken []uint64, threads int) ([]Violation, error) {
 	var out []Violation
 	if part.Rewind {
-		fs, err := Rewind(ctx, s, Options{T: p.ToTS, Threads: threads, Quick: true,
+		violations, err := Rewind(ctx, s, Options{T: p.ToTS, Threads: threads, Quick: true,
 			Cluster: !p.Alone})
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, fs...)
+		out = append(out, violations...)
 	} else {
 		for _, f := range commit.CheckSSTs(s, tx) {
 			out = append(out, Violation{Truth: "sound-version", CF: f.CF, Path: f.Path,
 				What: f.String()})
 		}
-		now, err := commit.WontStart(s)
+		wontStart, err := commit.WontStart(s)
 		if err != nil {
 			return nil, err
 		}
-		for _, id := range now {
+		for _, id := range wontStart {
 			out = append(out, Violation{Truth: truthStarts, Region: id,
 				What: "TiKV would not start the region"})
 		}
@@ -91,10 +91,13 @@ func differenceFromPlan(s *scan.Store, act *plan.Action) (string, error) {
 		name      string
 		got, want uint64
 	}{
-		{"applied", d.Applied, n.Applied}, {"truncated index", d.Truncated.Index,
-			n.Truncated.Index}, {"truncated term", d.Truncated.Term, n.Truncated.Term},
-		{"last", d.Last, n.Last}, {"hard_state.commit", raft.HardState.Commit, n.Commit},
-		{"hard_state.term", raft.HardState.Term, n.Term}, {"vote", raft.HardState.Vote, n.Vote},
+		{"applied", d.Applied, n.Applied},
+		{"truncated index", d.Truncated.Index, n.Truncated.Index},
+		{"truncated term", d.Truncated.Term, n.Truncated.Term},
+		{"last", d.Last, n.Last},
+		{"hard_state.commit", raft.HardState.Commit, n.Commit},
+		{"hard_state.term", raft.HardState.Term, n.Term},
+		{"vote", raft.HardState.Vote, n.Vote},
 	} {
 		if c.got != c.want {
 			return fmt.Sprintf("%s is %d, planned is %d", c.name, c.got, c.want), nil

@@ -37,7 +37,7 @@ const proofFormat = 1
 // ProofOptions of Prove.
 type ProofOptions struct {
 	Plan    *plan.Plan
-	Hash    bool // hash the visible data of every region: reads the entire store
+	Hash    bool // also compute Proof.Hashes, which reads all data of these regions
 	Threads int
 	Meter   *scan.Meter
 }
@@ -103,16 +103,16 @@ func Compares(p *plan.Plan) bool { return len(keptRegions(p)) > 0 }
 // the differences, the number of regions that it compared, and the number of the others. These have
 // a replica that was not hashed, or raw pairs with a TTL about which the hashes leave a doubt.
 func Compare(p *plan.Plan, proofs []*Proof) (differ []Violation, compared, missing int) {
-	by := map[uint64]*Proof{}
+	byStore := map[uint64]*Proof{}
 	for _, x := range proofs {
-		by[x.StoreID] = x
+		byStore[x.StoreID] = x
 	}
 	now := hashedAt(p)
 	for _, r := range keptRegions(p) {
 		var replicas []replicaHash
 		hashed := true
 		for _, id := range r.stores {
-			x := by[id]
+			x := byStore[id]
 			if x == nil || x.Hashes == nil {
 				hashed = false
 			} else if h, ok := x.Hashes[r.id]; ok {

@@ -146,7 +146,8 @@ const maxLockViolations = 1000
 func (v *verifier) checkNoLocks(context.Context) error {
 	n := 0
 	err := v.s.EachLock(func(l scan.LockAt) error {
-		if n++; n <= maxLockViolations {
+		n++
+		if n <= maxLockViolations {
 			v.add(Violation{Truth: "no-locks", CF: scan.CFLock,
 				Key: fmt.Sprintf("%X", mvcc.LockKey(l.User)), What: "a lock is left"})
 		}
@@ -210,8 +211,8 @@ func (v *verifier) checkRegions(context.Context) error {
 		}
 		// Inert entries change nothing. Others are a violation only if the rewind has covered the
 		// entire region: this is its only peer, or all stores were rewound together.
-		if !rp.Inert() && (replay.OnlyPeerHere(v.s, r) || v.o.Cluster) &&
-			r.State.State == raftstate.Normal {
+		allPeersRewound := replay.OnlyPeerHere(v.s, r) || v.o.Cluster
+		if !rp.Inert() && allPeersRewound && r.State.State == raftstate.Normal {
 			v.add(Violation{Truth: truthUnapplied, Region: r.ID,
 				What: fmt.Sprintf("TiKV would still apply %s after applied index %d",
 					text.Plural(rp.Unapplied.Entries, "log entry", "log entries"),
