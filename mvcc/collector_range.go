@@ -87,7 +87,7 @@ func (c *rangeCollector) Finish(props map[string]string) {
 	props[PropRangeIndex] = string(c.index)
 }
 
-// Titan's blob index, the value of an entry of kind 0x11.
+// parseBlobIndex returns the size in Titan's blob index, the value of an entry of KindBlobIndex.
 //
 //	+--------+--------------------+---------------+-------------+
 //	| 01     | file number varint | offset varint | size varint |  size includes the blob record's 9-byte header
@@ -95,17 +95,19 @@ func (c *rangeCollector) Finish(props map[string]string) {
 //
 // Source: titan src/blob_format.h (BlobIndex), master.
 func parseBlobIndex(b []byte) (size uint64, ok bool) {
-	if len(b) == 0 || b[0] != 1 {
+	const blobRecordType = 1
+	if len(b) == 0 || b[0] != blobRecordType {
 		return 0, false
 	}
 	b = b[1:]
-	var v [3]uint64
-	for i := range v {
+	var fields [3]uint64 // file number, offset, size
+	for i := range fields {
 		x, n := binary.Uvarint(b)
 		if n <= 0 {
 			return 0, false
 		}
-		v[i], b = x, b[n:]
+		fields[i], b = x, b[n:]
 	}
-	return v[2], true
+	const sizeField = 2
+	return fields[sizeField], true
 }

@@ -81,7 +81,8 @@ func (c *rawMVCCCollector) Add(userKey []byte, kind byte, value []byte) {
 	if expire != 0 {
 		c.expiry.add(expire)
 	}
-	if deleted || expire != 0 && expire <= c.opts.Now {
+	expired := expire != 0 && expire <= c.opts.Now
+	if deleted || expired {
 		c.deletes++
 	} else {
 		c.puts++

@@ -17,15 +17,25 @@ type Garbage struct {
 // nil for a missing one. Old versions count only if the entire SST is at or below the GC safe
 // point.
 func GarbageOf(values [][]byte, safePoint TS) Garbage {
+	// The positions in GarbageProps.
+	const (
+		entriesAt = iota
+		deletedKeysAt
+		versionsAt
+		rowsAt
+		maxTSAt
+		errorsAt
+	)
 	var g Garbage
-	g.Entries, _ = binary.Uvarint(values[0])
-	g.Deleted, _ = binary.Uvarint(values[1])
+	g.Entries, _ = binary.Uvarint(values[entriesAt])
+	g.Deleted, _ = binary.Uvarint(values[deletedKeysAt])
 	g.Deleted = min(g.Deleted, g.Entries)
-	versions, _ := u64FromProp(values[2])
-	rows, _ := u64FromProp(values[3])
-	newest, known := u64FromProp(values[4])
-	errs, _ := u64FromProp(values[5])
-	if known && errs == 0 && TS(newest) <= safePoint && rows <= versions {
+	versions, _ := u64FromProp(values[versionsAt])
+	rows, _ := u64FromProp(values[rowsAt])
+	maxTS, hasMaxTS := u64FromProp(values[maxTSAt])
+	errs, _ := u64FromProp(values[errorsAt])
+	reliable := hasMaxTS && errs == 0 && rows <= versions
+	if reliable && TS(maxTS) <= safePoint {
 		g.Old = min(versions-rows, g.Entries-g.Deleted)
 	}
 	return g

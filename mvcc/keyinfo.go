@@ -49,16 +49,19 @@ type KeyInfo struct {
 // DescribeUserKey decodes a user key (no 'z', no timestamp, memcomparable form undone). It never
 // fails: what does not parse is left as hex.
 //
-// It is DescribeKey for callers that do not know the API version. PD counts keyspaces from 0, so
-// it takes a text such as "root" for a key of API V1.
+// It is DescribeKey for callers that do not know the API version, and guesses that version. In API
+// V2, the second byte is the highest byte of a keyspace id. PD counts these ids from 0, so that
+// byte is not printable in practice. A text such as "root" therefore counts as a key of API V1.
 func DescribeUserKey(user []byte) KeyInfo {
-	return DescribeKey(user, len(user) > 1 && !isPrintable(user[1]))
+	mayHaveKeyspace := len(user) > 1 && !isPrintable(user[1])
+	return DescribeKey(user, mayHaveKeyspace)
 }
 
-// DescribeKey decodes a user key. keyspaces says that the cluster has API V2. PD splits regions at
-// the prefixes of keyspaces in other clusters, too.
+// DescribeKey decodes a user key. keyspaces says that the cluster has API V2. The key alone does
+// not prove that: PD splits regions at the prefixes of keyspaces in other clusters, too.
 func DescribeKey(user []byte, keyspaces bool) KeyInfo {
-	if !keyspaces || !IsTxnV2Key(user) && !IsRawV2Key(user) {
+	hasV2Prefix := IsTxnV2Key(user) || IsRawV2Key(user)
+	if !keyspaces || !hasV2Prefix {
 		return describe(user, KeyOther)
 	}
 	id := uint32(user[1])<<16 | uint32(user[2])<<8 | uint32(user[3])
@@ -73,7 +76,8 @@ func DescribeKey(user []byte, keyspaces bool) KeyInfo {
 	return k
 }
 
-func describe(key []byte, unknown string) KeyInfo {
+// describe decodes a key without a keyspace prefix. A key that is not TiDB's gets fallbackKind.
+func describe(key []byte, fallbackKind string) KeyInfo {
 	if len(key) > 0 {
 		switch key[0] {
 		case 't':
@@ -86,9 +90,10 @@ func describe(key []byte, unknown string) KeyInfo {
 			}
 		}
 	}
-	return KeyInfo{Kind: unknown, Rest: fmt.Sprintf("%X", key)}
+	return KeyInfo{Kind: fallbackKind, Rest: fmt.Sprintf("%X", key)}
 }
 
+// describeTable decodes the bytes after the 't'. It returns false if they have no table id.
 func describeTable(b []byte) (KeyInfo, bool) {
 	if len(b) < 8 || b[0] != 0x80 { // the ids of tables with rows are positive, and below 1<<56
 		return KeyInfo{}, false
@@ -114,6 +119,7 @@ func describeTable(b []byte) (KeyInfo, bool) {
 	return k, true
 }
 
+// describeMeta decodes the bytes after the 'm'. It returns false if they lack a name or a type.
 func describeMeta(b []byte) (KeyInfo, bool) {
 	name, rest, err := DecodeBytes(b)
 	if err != nil || len(rest) < 8 {
@@ -172,13 +178,14 @@ func (k KeyInfo) String() string {
 // key looks like text if it has six printable bytes in a row, or begins with three; fewer for a
 // short key.
 func keyText(key []byte) string {
-	const word = 6
-	start := min(3, (len(key)+3)/4)
+	const minRun = 6
+	minLeadingRun := min(3, (len(key)+3)/4)
 	text := []byte{'"'}
 	isText := len(key) == 0
 	run := 0 // printable bytes in a row, up to the current one
 	for i, c := range key {
-		switch run++; {
+		run++
+		switch {
 		case !isPrintable(c):
 			text, run = fmt.Appendf(text, `\x%02X`, c), 0
 		case c == '"' || c == '\\':
@@ -186,7 +193,10 @@ func keyText(key []byte) string {
 		default:
 			text = append(text, c)
 		}
-		isText = isText || run == word || run == start && run == i+1
+		beginsWithText := run == minLeadingRun && run == i+1
+		if beginsWithText || run == minRun {
+			isText = true
+		}
 	}
 	if !isText {
 		return fmt.Sprintf("%X", key)
@@ -212,7 +222,8 @@ func textOrHex(b []byte) string {
 	return string(b)
 }
 
-// Space names the part of the key space for sums: the table, "meta", "keyspace N", or "other keys".
+// Space names the group under which statistics count the key: "table N", "meta", "raw keys" or
+// "other keys". If the key has a keyspace, "keyspace N, " comes first.
 func (k KeyInfo) Space() string {
 	s := "other keys"
 	switch {

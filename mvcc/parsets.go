@@ -9,6 +9,9 @@ import (
 	"time"
 )
 
+// endOfMillisecond makes FromTime return the last TSO of a millisecond.
+const endOfMillisecond = true
+
 // ParseTS reads a timestamp that an operator typed, or copied from where TiKV, PD, TiDB, date(1) or
 // Go printed it: a decimal TSO, or a time with a zone. A time covers its entire millisecond.
 //
@@ -31,9 +34,11 @@ func ParseTS(s string) (TS, error) {
 		return 0, fmt.Errorf("time %q cannot be a TSO: it must lie between 1970 and %d", s,
 			time.UnixMilli(maxPhysical).UTC().Year())
 	}
-	return FromTime(t, true), nil
+	return FromTime(t, endOfMillisecond), nil
 }
 
+// parseTSO reads a decimal TSO. It refuses a number that looks like a Unix time or a date of the
+// years 2015 to 2099, or like a TSO that has lost digits.
 func parseTSO(s string) (TS, error) {
 	v, err := strconv.ParseUint(s, 10, 64)
 	if err != nil {
@@ -41,13 +46,14 @@ func parseTSO(s string) (TS, error) {
 	}
 	// As TSOs, these numbers belong to the first months of 1970, or to 2141 and later.
 	for _, unit := range []struct {
-		name  string
-		ofOne int64 // in a second
+		name      string
+		perSecond uint64
 	}{{"seconds", 1}, {"milliseconds", 1e3}, {"microseconds", 1e6}, {"nanoseconds", 1e9}} {
-		t := time.Unix(int64(v/uint64(unit.ofOne)),
-			int64(v%uint64(unit.ofOne))*(1e9/unit.ofOne)).UTC()
+		seconds, fraction := v/unit.perSecond, v%unit.perSecond
+		nanoseconds := fraction * (1e9 / unit.perSecond)
+		t := time.Unix(int64(seconds), int64(nanoseconds)).UTC()
 		if 2015 <= t.Year() && t.Year() < 2100 {
-			ts := FromTime(t, true)
+			ts := FromTime(t, endOfMillisecond)
 			return 0, fmt.Errorf("%s is a Unix time in %s, not a TSO: it means %s, which is the "+
 				"TSO %s", s, unit.name, ts.RFC3339(), ts)
 		}
@@ -76,8 +82,8 @@ var (
 	afterTime = regexp.MustCompile(`^ ?([A-Za-z]{1,5})? ?([+-]\d\d?(?::?\d\d)?)?` +
 		`(?: ([A-Z]{2,5}|[+-]\d\d(?:\d\d)?))?(?: (\d{4}))?(?: m=[+-][\d.]+)?(?: \(.*\))?$`)
 	weekday = regexp.MustCompile(`^(?i:mon|tue|wed|thu|fri|sat|sun)[a-z]*,? | ?(?:星期|週|周).$`)
-	// chinese are the signs of a Chinese or Japanese date: 2026年 11月 21日.
-	chinese = strings.NewReplacer("年 ", "-", "年", "-", "月 ", "-", "月", "-", "日", "", "/", "-")
+	// toDashes rewrites 2026/11/21, and the Chinese or Japanese 2026年 11月 21日, as 2026-11-21.
+	toDashes = strings.NewReplacer("年 ", "-", "年", "-", "月 ", "-", "月", "-", "日", "", "/", "-")
 )
 
 // zoneHours has the abbreviations that mean one offset all over the world. Others, such as CST, IST
@@ -94,25 +100,31 @@ func parseTime(s string) (time.Time, error) {
 	text := strings.Join(strings.Fields(s), " ")
 	clock, rest := "00:00", ""
 	date := text
-	if at := timeOfDay.FindStringSubmatchIndex(text); at != nil {
-		date, clock, rest = text[:at[0]], text[at[2]:at[3]], text[at[1]:]
-		if at[4] >= 0 {
-			clock += " " + strings.ToUpper(text[at[4]:at[5]])
+	if m := timeOfDay.FindStringSubmatch(text); m != nil {
+		match, digits, amOrPM := m[0], m[1], m[2]
+		start := timeOfDay.FindStringIndex(text)[0]
+		date, clock, rest = text[:start], digits, text[start+len(match):]
+		if amOrPM != "" {
+			clock += " " + strings.ToUpper(amOrPM)
 		}
 	}
 	zone := afterTime.FindStringSubmatch(rest)
 	if zone == nil {
 		return time.Time{}, unknown
 	}
-	date = weekday.ReplaceAllString(chinese.Replace(strings.TrimRight(date, " Tt-,")), "")
-	if zone[4] != "" {
-		date += " " + zone[4]
+	nameBefore, offsetText, nameAfter, year := zone[1], zone[2], zone[3], zone[4]
+	// Bring the date into a form that parseLocal knows.
+	date = strings.TrimRight(date, " Tt-,")
+	date = toDashes.Replace(date)
+	date = weekday.ReplaceAllString(date, "")
+	if year != "" {
+		date += " " + year
 	}
 	t, err := parseLocal(date, clock)
 	if err != nil {
 		return time.Time{}, unknown
 	}
-	offset, err := parseZone(zone[1], zone[2], zone[3])
+	offset, err := parseZone(nameBefore, offsetText, nameAfter)
 	if err != nil {
 		local := t.Format("2006-01-02T15:04:05.999999999")
 		return time.Time{}, fmt.Errorf("time %q has %w, for example %sZ or %s+01:00", s, err, local,
@@ -138,16 +150,20 @@ func parseLocal(date, clock string) (t time.Time, err error) {
 	return t, err
 }
 
-// parseZone returns the offset to UTC. An abbreviation beside an offset adds nothing.
+// parseZone returns the offset to UTC. before and after are the abbreviations around offset; each
+// of the three may be empty. An offset may follow only a name of UTC, as in GMT+8.
+// The text of an error continues the sentence "time X has".
 func parseZone(before, offset, after string) (time.Duration, error) {
 	name := strings.ToUpper(before + after)
 	hours, known := zoneHours[name]
+	isUTC := known && hours == 0
+	fromOtherZone := before != "" && !isUTC
 	switch {
 	case offset == "" && name == "":
 		return 0, errors.New("no zone: add Z for UTC or an offset")
 	case offset == "" && known:
 		return time.Duration(hours) * time.Hour, nil
-	case offset == "" || before != "" && (!known || hours != 0):
+	case offset == "" || fromOtherZone:
 		// The name is unknown, or the offset counts from a zone other than UTC.
 		return 0, fmt.Errorf("the zone %s, which is not the same everywhere: replace it by Z for "+
 			"UTC or an offset", name)

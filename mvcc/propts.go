@@ -38,14 +38,24 @@ const propDeletedKeys = "rocksdb.deleted.keys"
 
 // PropTSValues is PropTS of the values of PropTSNames, nil where there is none.
 func PropTSValues(values [][]byte, rangeDels uint64) (min, max TS, trust bool) {
-	lo, okLo := u64FromProp(values[0])
-	hi, okHi := u64FromProp(values[1])
+	// The positions in PropTSNames.
+	const (
+		minTSAt = iota
+		maxTSAt
+		errorsAt
+		blobSizeAt
+		deletesAt
+		deletedKeysAt
+	)
+	lo, okLo := u64FromProp(values[minTSAt])
+	hi, okHi := u64FromProp(values[maxTSAt])
 	if !okLo || !okHi {
 		return 0, MaxTS, false
 	}
-	errs, okErrs := u64FromProp(values[2])
-	trust = lo <= hi && okErrs && errs == 0 && rangeDels == 0 && !hasBlobs(values[3]) &&
-		hasCountedTombstones(values[4], values[5])
+	errs, okErrs := u64FromProp(values[errorsAt])
+	noErrors := okErrs && errs == 0
+	trust = lo <= hi && noErrors && rangeDels == 0 && !hasBlobs(values[blobSizeAt]) &&
+		hasCountedTombstones(values[deletesAt], values[deletedKeysAt])
 	return TS(lo), TS(hi), trust
 }
 

@@ -82,6 +82,9 @@ func KeyspacePrefix(id uint32) []byte {
 // IsRawV2Prefix reports whether 'z'‖enc(user) belongs to an API V2 raw key: the first group holds
 // the first 8 bytes of the user key as they are, so that no decoding is needed.
 func IsRawV2Prefix(prefix []byte) bool {
-	return len(prefix) >= 1+9 && prefix[0] == 'z' && prefix[1] == rawPrefixV2 &&
-		prefix[9] >= 0xFF-(8-1-keyspaceLen)
+	// A marker follows the group: 0xFF minus the number of padding bytes. The padding must leave
+	// room for the 'r' and the keyspace id.
+	const markerAt, maxPadding = 1 + groupSize, groupSize - 1 - keyspaceLen
+	return len(prefix) > markerAt && prefix[0] == DataPrefix && prefix[1] == rawPrefixV2 &&
+		prefix[markerAt] >= 0xFF-maxPadding
 }

@@ -120,7 +120,8 @@ func (r *Reading) See(p Peeked) {
 	}
 	hidden := p.GCFence != 0 && p.GCFence <= r.T
 	r.Ended = hidden || p.Type == WritePut || p.Type == WriteDelete
-	if r.Found = !hidden && p.Type == WritePut; r.Found && !p.HasShortValue {
+	r.Found = !hidden && p.Type == WritePut
+	if r.Found && !p.HasShortValue {
 		r.Start = p.StartTS
 	}
 }

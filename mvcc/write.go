@@ -144,7 +144,8 @@ func PeekWrite(b []byte) (Peeked, error) {
 	return p, nil
 }
 
-// Read is PeekWrite without the copy of the result, which takes as long as the reading.
+// Read is PeekWrite into p. Hot loops use it, because copying a Peeked costs as much as decoding
+// it.
 func (p *Peeked) Read(b []byte) error {
 	if len(b) == 0 || !isWriteType(b[0]) {
 		return writeError(b)
@@ -181,7 +182,8 @@ func (p *Peeked) Read(b []byte) error {
 				return writeError(b)
 			}
 			versions, n := binary.Uvarint(b[off+9:])
-			if n <= 0 || versions == 0 && binary.BigEndian.Uint64(b[off+1:]) != 0 {
+			tsWithoutVersions := versions == 0 && binary.BigEndian.Uint64(b[off+1:]) != 0
+			if n <= 0 || tsWithoutVersions {
 				return writeError(b)
 			}
 			off += 9 + n
@@ -204,9 +206,15 @@ const continuationBits = 0x8080808080808080
 // IsBareWrite tells whether b is a valid write record with only a type, a start_ts of nine bytes,
 // and at most a short value. Most records are, and none of them has a gc_fence.
 func IsBareWrite(b []byte) bool {
-	return len(b) >= 10 && isWriteType(b[0]) &&
-		^binary.LittleEndian.Uint64(b[1:])&continuationBits == 0 &&
-		b[9] < 0x80 && (len(b) == 10 || len(b) >= 12 && b[10] == 'v' && len(b) == 12+int(b[11]))
+	// The offsets of the last byte of start_ts, and of the three parts of a short value.
+	const tsLast, tagAt, lengthAt, valueAt = 9, 10, 11, 12
+	// The varint has nine bytes if the first eight have the continuation bit, and the ninth has
+	// not.
+	return len(b) > tsLast && isWriteType(b[0]) &&
+		^binary.LittleEndian.Uint64(b[1:])&continuationBits == 0 && b[tsLast] < 0x80 &&
+		// The record ends here, or after a short value.
+		(len(b) == tagAt ||
+			(len(b) >= valueAt && b[tagAt] == 'v' && len(b) == valueAt+int(b[lengthAt])))
 }
 
 // uvarintTS is binary.Uvarint, faster for timestamps: until the year 3084 they take nine bytes. It
