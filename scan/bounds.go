@@ -45,14 +45,17 @@ var boundProps = slices.Concat(mvcc.PropTSNames[:],
 // applied separately, so the bound does not depend on them.
 func boundOf(values [][]byte) rocks.Bound {
 	n := len(mvcc.PropTSNames)
-	lo, hi, trust := mvcc.PropTSValues(values[:n], 0)
+	tsProps := values[:n]
+	creationTime, numRows, numPuts, numDeletes := values[n], values[n+1], values[n+2], values[n+3]
+	const noRangeTombstones = 0
+	lo, hi, trust := mvcc.PropTSValues(tsProps, noRangeTombstones)
 	b := rocks.Bound{Min: uint64(lo), Max: uint64(hi), Trust: trust}
-	if created, used := binary.Uvarint(values[n]); used > 0 {
+	if created, used := binary.Uvarint(creationTime); used > 0 {
 		b.Created = created
 	}
-	// The newest version of a row is as often a deletion as any other version.
-	rows, puts, deletes := decodeCount(values[n+1]), decodeCount(values[n+2]),
-		decodeCount(values[n+3])
+	// A row exists if its newest version is a Put. Assume that Puts have the same share among the
+	// newest versions as among all versions.
+	rows, puts, deletes := decodeCount(numRows), decodeCount(numPuts), decodeCount(numDeletes)
 	if puts > 0 {
 		b.Rows = uint64(rows * puts / (puts + deletes))
 	}
@@ -73,15 +76,16 @@ func (s *Store) TimeBounds(name string) (*TimeBounds, error) {
 	s.boundsMu.Lock()
 	defer s.boundsMu.Unlock()
 	cf := s.DB.CF(name)
-	heads, lost := cf.Heads()
+	heads, lostErr := cf.Heads()
 	if heads == nil {
-		return nil, lost
+		return nil, lostErr
 	}
+	// After healing, lost SSTs count as empty, and are no error.
 	if s.Healed {
-		lost = nil
+		lostErr = nil
 	}
 	if b := s.bounds[name]; b != nil {
-		return b, lost
+		return b, lostErr
 	}
 	b := &TimeBounds{heads: heads}
 	for _, f := range cf.Files() {
@@ -93,5 +97,5 @@ func (s *Store) TimeBounds(name string) (*TimeBounds, error) {
 		s.bounds = map[string]*TimeBounds{}
 	}
 	s.bounds[name] = b
-	return b, lost
+	return b, lostErr
 }

@@ -27,16 +27,21 @@ const maxSpans = 1 << 12
 // Add adds the rows that have database keys from first to last, both included.
 func (r *RowSet) Add(first, last []byte) {
 	data := []byte{mvcc.DataPrefix}
-	if bytes.Compare(last, data) < 0 || len(first) > 0 && first[0] > mvcc.DataPrefix {
+	beforeData := bytes.Compare(last, data) < 0
+	afterData := len(first) > 0 && first[0] > mvcc.DataPrefix
+	if beforeData || afterData {
 		return
 	}
+	// The keys of a plan.Span lack the leading 'z'. A key outside of the data leaves its side open.
 	var s plan.Span
 	if border, ok := mvcc.RowBorder(first); ok {
 		s.Start = bytes.Clone(border[1:])
 	}
 	if border, ok := mvcc.RowBorder(last); ok {
-		versions := append(bytes.Clone(border), bytes.Repeat([]byte{0xFF}, 9)...)
-		s.End = MaxKey(versions, append(bytes.Clone(last), 0))[1:]
+		// A timestamp has 8 bytes, so 9 bytes of 0xFF sort after all versions of the row.
+		afterVersions := append(bytes.Clone(border), bytes.Repeat([]byte{0xFF}, 9)...)
+		afterLast := append(bytes.Clone(last), 0)
+		s.End = MaxKey(afterVersions, afterLast)[1:]
 	}
 	r.add(s)
 }
@@ -50,7 +55,8 @@ func (r *RowSet) Join(o *RowSet) {
 
 // add adds a span. At maxSpans, it joins neighbours until at most half as many are left.
 func (r *RowSet) add(s plan.Span) {
-	if r.spans = append(r.spans, s); len(r.spans) < maxSpans {
+	r.spans = append(r.spans, s)
+	if len(r.spans) < maxSpans {
 		return
 	}
 	all := plan.Union(r.spans)
@@ -60,7 +66,7 @@ func (r *RowSet) add(s plan.Span) {
 	}
 }
 
-// Spans returns the rows as plan.Union does.
+// Spans returns the rows as sorted and disjoint spans.
 func (r *RowSet) Spans() []plan.Span { return plan.Union(r.spans) }
 
 // rowCheck is the result of a pass over all rows. Checked creates it, and each call of Unchecked
@@ -91,7 +97,8 @@ func (s *Store) Unchecked() []plan.Span {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.seen.advance(&c.doubts, s) {
+	changed := c.seen.advance(&c.doubts, s)
+	if changed {
 		c.spans = c.doubts.Spans()
 	}
 	return c.spans
@@ -118,7 +125,8 @@ func (c *viewPosition) advance(rows *RowSet, s *Store) bool {
 	}
 	for _, cf := range []string{CFDefault, CFLock, CFWrite} {
 		for _, chunk := range s.DB.CF(cf).Log().Chunks() {
-			if err := c.addNewer(rows, chunk); err != nil { // the caller meets the error, too
+			if err := c.addNewer(rows, chunk); err != nil {
+				// Count all rows as changed. The caller meets the error when it reads them.
 				rows.add(plan.Span{})
 			}
 		}

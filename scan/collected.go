@@ -34,11 +34,7 @@ func (s *Store) Collected(t mvcc.TS) (plan.Collected, error) {
 		since: s.DB.State.Since(cf.Meta.ID, t.Time()), live: s.liveSpans(),
 		firstNewer: ikey.MaxSeq, firstLate: ikey.MaxSeq}
 	w.addDrops()
-	err := w.addFiles()
-	snapshot := false
-	if err == nil {
-		snapshot, err = s.snapshotSince(w.firstLate)
-	}
+	snapshot, err := w.readTraces()
 	// Assume the worst of an unreadable SST: a compaction may have written it.
 	if base.Unreadable(err) {
 		w.compacted, err = true, nil
@@ -88,6 +84,15 @@ type gcWalk struct {
 	found []destroyedSpan
 }
 
+// readTraces adds the traces in the files to w. It tells whether the store may have applied a
+// snapshot since the time w.late.
+func (w *gcWalk) readTraces() (snapshot bool, err error) {
+	if err := w.addFiles(); err != nil {
+		return false, err
+	}
+	return w.s.snapshotSince(w.firstLate)
+}
+
 // addFiles adds the write-ahead logs, and the SSTs that may be newer than t.
 func (w *gcWalk) addFiles() error {
 	cf := w.s.DB.CF(CFWrite)
@@ -108,17 +113,22 @@ func (w *gcWalk) addFiles() error {
 		created := time.Unix(max(int64(b.Created), f.Created().Unix()), 0)
 		// The MANIFEST of RocksDB 6.4 has no times, but it is older than each SST with a higher
 		// file number. If such an SST was created before w.t, the MANIFEST has all edits since w.t.
-		if b.Created != 0 && f.Created().IsZero() && f.Number > w.s.DB.State.Number &&
-			w.s.DB.Mended == nil && created.Before(w.t.Time()) {
+		timeOnlyInSST := b.Created != 0 && f.Created().IsZero()
+		newerThanManifest := f.Number > w.s.DB.State.Number
+		manifestIntact := w.s.DB.Mended == nil
+		if timeOnlyInSST && newerThanManifest && manifestIntact && created.Before(w.t.Time()) {
 			w.since.Complete = true
 		}
 		// olderThan tells whether the SST was created before t, and has no version newer than w.t.
 		olderThan := func(t mvcc.TS) bool {
 			return b.Trust && b.Max <= w.t && created.Before(t.Time())
 		}
-		// An SST from before w.t has no trace. And once a compaction is found, the Trace is
-		// decided. Reading the levels below level 0 would then cost much, and tell little more.
-		if olderThan(w.t) || w.compacted && f.Level > 0 {
+		if olderThan(w.t) {
+			continue // the SST has no trace
+		}
+		// Once a compaction is found, the Trace is decided. Reading the levels below level 0 would
+		// then cost much, and tell little more.
+		if w.compacted && f.Level > 0 {
 			continue
 		}
 		flushed, err := w.addSST(f)
@@ -127,7 +137,9 @@ func (w *gcWalk) addFiles() error {
 		}
 		// An SST that no flush has written may come from a compaction that knew a safe point above
 		// w.t.
-		w.compacted = w.compacted || !flushed && !olderThan(w.late)
+		if !flushed && !olderThan(w.late) {
+			w.compacted = true
+		}
 	}
 	return nil
 }
@@ -143,10 +155,13 @@ func (w *gcWalk) addSST(f rocks.LevelFile) (flushed bool, err error) {
 		return false, err
 	}
 	p := t.Props()
-	if p.ExternalVersion != 0 || p.OldestKeyTime == 0 && p.FileCreationTime != 0 {
+	ingested := p.ExternalVersion != 0
+	fromCompaction := p.OldestKeyTime == 0 && p.FileCreationTime != 0
+	if ingested || fromCompaction {
 		return false, done()
 	}
-	return true, errors.Join(w.addRecords(t.NewIter()), done())
+	err = w.addRecords(t.NewIter())
+	return true, errors.Join(err, done())
 }
 
 // addRecords reads the records of a flushed SST or of the write-ahead logs, and closes the
@@ -204,8 +219,9 @@ func (s *Store) snapshotSince(seq uint64) (may bool, err error) {
 	}
 	err = s.eachRecord(cf.Log().Iter(), func(k ikey.Key, _ []byte) {
 		_, region, _, ok := raftstate.ParseLocalKey(k.User)
-		may = may || ok && k.Seq >= seq &&
-			bytes.Equal(k.User, raftstate.SnapshotRaftStateKey(region))
+		if ok && k.Seq >= seq && !may {
+			may = bytes.Equal(k.User, raftstate.SnapshotRaftStateKey(region))
+		}
 	})
 	return may, err
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // Version is a write record as a file holds it. Newer records or tombstones may hide it.
@@ -38,14 +38,16 @@ func (s *Store) EachVersion(after, until mvcc.TS, fn func(*Version)) error {
 		return err
 	}
 	bounds, err := s.TimeBounds(CFWrite)
+	// An error that comes with bounds is about lost SSTs, which are skipped.
 	if bounds == nil {
 		return err
 	}
+	allKeys := []plan.Span{{}}
 	for _, f := range s.DB.CF(CFWrite).Files() {
 		if b := bounds.Of(f.Number); b.Trust && (b.Max <= after || b.Min > until) {
 			continue
 		}
-		err := s.EachVersionIn(f, []plan.Span{{}}, func(_ int, v *Version) { inRange(v) })
+		err := s.EachVersionIn(f, allKeys, func(_ int, v *Version) { inRange(v) })
 		if err != nil {
 			return err
 		}
@@ -69,18 +71,7 @@ func (s *Store) EachVersionIn(f rocks.LevelFile, spans []plan.Span, fn func(int,
 	}
 	b := t.NewBatches()
 	for i := 0; i < len(spans) && err == nil; i++ {
-		lower, upper := Region{State: raftstate.RegionLocalState{
-			Region: raftstate.Region{StartKey: spans[i].Start, EndKey: spans[i].End}}}.Bounds()
-		b.Until = upper
-		take := decodeVersionsFor(func(v *Version) { fn(i, v) })
-		for more := b.SeekGE(lower); more && err == nil; err = progress.Stopped(s.FS) {
-			from := b.Search(0, lower)
-			to := b.Search(from, upper)
-			for k := from; k < to; k++ {
-				take(b.Key(k), b.Value(k))
-			}
-			more = to == b.Len() && b.Next()
-		}
+		err = s.eachRecordInSpan(b, spans[i], decodeVersionsFor(func(v *Version) { fn(i, v) }))
 		// After damage, the next span gets a new reader without the error.
 		if base.Unreadable(b.Err()) {
 			b.Close()
@@ -92,24 +83,56 @@ func (s *Store) EachVersionIn(f rocks.LevelFile, spans []plan.Span, fn func(int,
 	return errors.Join(err, done())
 }
 
+// eachRecordInSpan calls fn for the records that b has in a span. It returns an error only if the
+// run is stopped. A read error stays in b.Err.
+func (s *Store) eachRecordInSpan(b *sst.Batches, span plan.Span, fn func(ikey.Key, []byte)) error {
+	lower, upper := Bounds(span)
+	b.Until = upper
+	more := b.SeekGE(lower)
+	for more {
+		// The records [from, to) of the current batch are in the span.
+		from := b.Search(0, lower)
+		to := b.Search(from, upper)
+		for k := from; k < to; k++ {
+			fn(b.Key(k), b.Value(k))
+		}
+		if to == b.Len() {
+			more = b.Next()
+		} else {
+			more = false
+		}
+		if err := progress.Stopped(s.FS); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // decodeVersionsFor returns a function that passes the write records among its arguments to fn.
 func decodeVersionsFor(fn func(*Version)) func(ikey.Key, []byte) {
 	var v Version
 	return func(k ikey.Key, value []byte) {
 		var ok bool
 		v.Key, v.TS, ok = mvcc.SplitKey(k.User)
-		if ok && k.Kind == ikey.KindPut && v.Read(value) == nil {
+		if !ok || k.Kind != ikey.KindPut {
+			return
+		}
+		if err := v.Read(value); err == nil {
 			fn(&v)
 		}
 	}
 }
+
+// recordsPerStopCheck is how many records a loop reads before it asks whether the run is stopped.
+const recordsPerStopCheck = 4096
 
 // eachRecord calls fn for all records of an iterator, and closes it.
 func (s *Store) eachRecord(it ikey.Iter, fn func(k ikey.Key, value []byte)) (err error) {
 	n := 0
 	for ok := it.First(); ok && err == nil; ok = it.Next() {
 		fn(it.Key(), it.Value())
-		if n++; n&4095 == 0 {
+		n++
+		if n%recordsPerStopCheck == 0 {
 			err = progress.Stopped(s.FS)
 		}
 	}
@@ -123,11 +146,12 @@ func (s *Store) FindCommits(starts []mvcc.TS, until mvcc.TS) (map[mvcc.TS]mvcc.T
 	if len(starts) == 0 {
 		return found, nil
 	}
-	return found, s.EachVersion(starts[0], until, func(v *Version) {
+	err := s.EachVersion(starts[0], until, func(v *Version) {
 		if _, ok := slices.BinarySearch(starts, v.StartTS); ok && v.Commits() {
 			found[v.StartTS] = v.TS
 		}
 	})
+	return found, err
 }
 
 // Commits finds the commit records of the transactions that hold locks on a store. It searches
@@ -148,7 +172,8 @@ func NewCommits(s *Store, until mvcc.TS) *Commits {
 	})}
 }
 
-// CommitOf implements txn.Evidence.
+// CommitOf returns the commit_ts of the transaction with a start_ts; 0 if none was found. It
+// implements txn.Evidence.
 func (c *Commits) CommitOf(start mvcc.TS) (mvcc.TS, error) {
 	found, err := c.found()
 	return found[start], err
@@ -160,7 +185,8 @@ func (s *Store) appendStarts(starts []mvcc.TS, until mvcc.TS) ([]mvcc.TS, error)
 	err := s.EachLock(func(at LockAt) error {
 		for _, l := range at.Locks {
 			if !at.Shared && !l.Pessimistic() && l.StartTS < until && !seen[l.StartTS] {
-				seen[l.StartTS], starts = true, append(starts, l.StartTS)
+				seen[l.StartTS] = true
+				starts = append(starts, l.StartTS)
 			}
 		}
 		return nil

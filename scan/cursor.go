@@ -170,29 +170,38 @@ func (c *Cursor) Next() bool {
 
 // skipValues moves past the long values of transactions.
 func (c *Cursor) skipValues() {
-	for f := &c.versions; f.row != nil && !RawNone.IsStrayRaw(f.row) &&
-		c.countMove(); c.findNextRecord(f) {
+	f := &c.versions
+	// A key with a timestamp is a long value. IsStrayRaw accepts the other keys.
+	for f.row != nil && !RawNone.IsStrayRaw(f.row) {
+		c.countMove()
+		if c.err != nil {
+			return
+		}
 		if f.logged {
 			f.log = f.log[1:]
 		} else {
 			f.stream.Next()
 		}
+		c.findNextRecord(f)
 	}
 }
 
-// countMove counts a move, and returns false after an error or an interruption.
-func (c *Cursor) countMove() bool {
+// countMove counts a move. Every 1024 moves, it looks for an interruption, and notes it in c.err.
+func (c *Cursor) countMove() {
 	c.moves++
 	if c.moves%1024 == 1 {
 		c.noteError(cmp.Or(base.Interrupted(c.ctx), progress.Stopped(c.s.FS)))
 	}
-	return c.err == nil
 }
 
 // Rows seeks lower, and yields the rows whose keys are below upper.
 func (c *Cursor) Rows(lower, upper []byte) iter.Seq[*Row] {
 	return func(yield func(*Row) bool) {
-		for c.Seek(lower); c.nextBelow(upper) && yield(&c.Row); {
+		c.Seek(lower)
+		for c.nextBelow(upper) {
+			if !yield(&c.Row) {
+				return
+			}
 		}
 	}
 }
@@ -203,26 +212,29 @@ func (c *Cursor) nextBelow(upper []byte) bool {
 	if c.in.OnlyStray {
 		c.skipValues()
 	}
-	if !c.countMove() {
+	c.countMove()
+	if c.err != nil {
 		return false
 	}
 	key := c.versions.row
-	if key == nil || c.locks.row != nil && bytes.Compare(c.locks.row, key) < 0 {
+	lockComesFirst := c.locks.row != nil && bytes.Compare(c.locks.row, key) < 0
+	if key == nil || lockComesFirst {
 		key = c.locks.row
 	}
 	if key == nil || bytes.Compare(key, upper) >= 0 {
 		return false
 	}
 	c.Key, c.data = append(c.Key[:0], key...), c.data[:0]
-	c.Versions, c.Locks = c.appendRowRecords(&c.versions, c.Versions[:0]),
-		c.appendRowRecords(&c.locks, c.Locks[:0])
+	c.Versions = c.appendRowRecords(&c.versions, c.Versions[:0])
+	c.Locks = c.appendRowRecords(&c.locks, c.Locks[:0])
 	return c.err == nil
 }
 
 // findNextRecord sets f.key, f.row and f.logged after a move. A change in the log replaces or
 // deletes the stored record with the same key, except with LogOverlay.History.
 func (c *Cursor) findNextRecord(f *cfCursor) {
-	for f.logged = false; ; f.log = f.log[1:] {
+	f.logged = false
+	for {
 		f.key = nil
 		if f.stream != nil && f.stream.Valid() {
 			f.key = f.stream.User()
@@ -237,17 +249,21 @@ func (c *Cursor) findNextRecord(f *cfCursor) {
 		if f.key != nil {
 			order = compareChange(f.log[0], f.key)
 		}
-		if order > 0 || order == 0 && c.in.Log.History {
+		if order > 0 {
 			break
 		}
 		if order == 0 {
-			f.stream.Next()
+			if c.in.Log.History {
+				break // the stored record comes first, and the change after it
+			}
+			f.stream.Next() // the change hides the stored record
 		}
-		// A change without a value is a deletion: go on to the next record.
 		if f.log[0].value != nil {
 			f.key, f.logged = f.log[0].key, true
 			break
 		}
+		// A change without a value is a deletion: go on to the next record.
+		f.log = f.log[1:]
 	}
 	f.row = f.key
 	if f.stamped {
@@ -292,7 +308,11 @@ func (c *Cursor) copyToBuffer(b []byte) []byte {
 
 // noteError keeps the first error. With SkipDamage, it ignores unreadable data.
 func (c *Cursor) noteError(err error) {
-	if c.err == nil && err != nil && !(c.in.SkipDamage && base.Unreadable(err)) {
+	if err == nil || c.err != nil {
+		return
+	}
+	ignored := c.in.SkipDamage && base.Unreadable(err)
+	if !ignored {
 		c.err = err
 	}
 }
@@ -342,6 +362,7 @@ func (c *Cursor) findValue(start mvcc.TS) (value []byte, kind ikey.Kind, found b
 		p.SeekGE(c.valueKey)
 	}
 	c.sought = append(c.sought[:0], c.valueKey...)
+	// Covered means that a range tombstone has deleted the record.
 	if !p.Valid() || !bytes.Equal(p.User(), c.valueKey) || p.Covered() ||
 		p.Kind() == ikey.KindDelete || p.Kind() == ikey.KindSingleDelete {
 		return nil, 0, false, p.Err()
@@ -357,7 +378,9 @@ func (c *Cursor) Close() error {
 		}
 	}
 	if p := c.values; p != nil {
-		if known, err := p.Err(), p.Close(); known == nil { // findValue has returned a known error
+		alreadyReturned := p.Err() != nil // by findValue
+		err := p.Close()
+		if !alreadyReturned {
 			c.noteError(err)
 		}
 	}

@@ -37,11 +37,15 @@ func (s *Store) Cuts(n int, mode RawMode, wanted func(rocks.LevelFile) bool,
 		// accepted from a quarter of a part before the ideal place, and another key only from a
 		// quarter after.
 		due := part*uint64(len(out)+1) + part/4
-		if b.end {
+		if b.isLast {
 			due -= part / 2
 		}
-		if key, ok := mode.RowBorder(b.key); ok && sizeSoFar >= due && len(out) < n-1 &&
-			(len(out) == 0 || bytes.Compare(key, out[len(out)-1]) > 0) {
+		key, ok := mode.RowBorder(b.key)
+		if !ok || sizeSoFar < due {
+			continue
+		}
+		afterLastCut := len(out) == 0 || bytes.Compare(key, out[len(out)-1]) > 0
+		if afterLastCut && len(out) < n-1 {
 			out = append(out, key)
 		}
 	}
@@ -53,25 +57,27 @@ func (s *Store) Cuts(n int, mode RawMode, wanted func(rocks.LevelFile) bool,
 type border struct {
 	key  []byte
 	size uint64
-	// end tells that key is the largest key of the SST.
-	end bool
+	// isLast tells that key is the largest key of the SST.
+	isLast bool
 }
 
 // borders returns the places at which an SST may be cut. Its end is always one. An SST of more than
-// part bytes also has borders between its blocks, about every eighth of a part.
+// part bytes also has borders between its blocks, about every eighth of a part, if it can be
+// opened.
 func borders(cf *rocks.CF, f rocks.LevelFile, part uint64) (out []border) {
 	left := f.Size
 	if f.Size > part {
 		if r, done, err := cf.Table(f.FileMeta); err == nil {
 			var size uint64
 			for _, b := range r.BlockBounds() {
-				if size += b.Size; size >= part/8 && size < left {
+				size += b.Size
+				if size >= part/8 && size < left {
 					out = append(out, border{key: b.Separator, size: size})
 					left, size = left-size, 0
 				}
 			}
-			_ = done() // closes an idle file at most
+			_ = done() // the SST was only read, so an error of closing it does not matter
 		}
 	}
-	return append(out, border{f.Largest.User, left, true})
+	return append(out, border{key: f.Largest.User, size: left, isLast: true})
 }

@@ -25,6 +25,8 @@ func (s *Store) Damage() []problem.Problem {
 	id := s.Ident.StoreID
 	ps := s.foundFileProblems()
 	reported := map[string]bool{}
+	// addFile reports each path once. noCF is for a file without a known column family.
+	const noCF = ""
 	addFile := func(path, cf string, err error) {
 		if !reported[path] {
 			reported[path] = true
@@ -33,11 +35,11 @@ func (s *Store) Damage() []problem.Problem {
 		}
 	}
 	for _, d := range s.Layout.BadOptions {
-		addFile(d.Path, "", d.Err)
+		addFile(d.Path, noCF, d.Err)
 	}
 	for _, err := range []error{s.Layout.BadKeys, s.Layout.BadConfig} {
 		if e, ok := errors.AsType[*base.Error](err); ok {
-			addFile(e.Path, "", e)
+			addFile(e.Path, noCF, e)
 		}
 	}
 	dbs := s.Databases()
@@ -52,15 +54,15 @@ func (s *Store) Damage() []problem.Problem {
 		// Mended is damage in CURRENT or the MANIFEST. If the list of live SSTs had to be rebuilt
 		// from the files, Rebuilt has the SSTs that are in doubt.
 		if e, ok := errors.AsType[*base.Error](db.Mended); ok {
-			addFile(e.Path, "", e)
+			addFile(e.Path, noCF, e)
 		}
 		if r := db.Rebuilt; r != nil {
 			for _, p := range r.Unreadable {
-				addFile(p, "", errors.New("no table can be read from it, and the MANIFEST that had "+
+				addFile(p, noCF, errors.New("no table can be read from it, and the MANIFEST that had "+
 					"its keys is lost"))
 			}
 			for _, p := range r.Empty {
-				addFile(p, "", errors.New("the SST is empty: most likely TiKV had just begun to write "+
+				addFile(p, noCF, errors.New("the SST is empty: most likely TiKV had just begun to write "+
 					"it; if not, its rows are lost"))
 			}
 			for _, d := range r.Ranges {
@@ -76,7 +78,7 @@ func (s *Store) Damage() []problem.Problem {
 		}
 		// Unnamed counts the SSTs outside of a MANIFEST whose end is cut off.
 		if db.Unnamed > 0 {
-			addFile(db.State.Path, "", base.Corruptf("", 0,
+			addFile(db.State.Path, noCF, base.Corruptf("", 0,
 				"the file ends in the middle of a record, and %s not named in it: data that is "+
 					"only there is lost, and TiKV deletes such tables when it starts",
 				text.Plural(db.Unnamed, "table is", "tables are")))
@@ -107,11 +109,11 @@ func (s *Store) Damage() []problem.Problem {
 	}
 	// TitanMended is damage in Titan's MANIFEST.
 	if e, ok := errors.AsType[*base.Error](s.TitanMended); ok {
-		addFile(e.Path, "", e)
+		addFile(e.Path, noCF, e)
 	}
 	if s.Titan != nil {
 		for _, f := range s.Titan.Missing {
-			addFile(s.Titan.Path(f.Number), "", s.Titan.Damage(f.Number))
+			addFile(s.Titan.Path(f.Number), noCF, s.Titan.Damage(f.Number))
 		}
 	}
 	// Last come the problems from Lacks, those of raft-engine's files, and those from Met.

@@ -26,6 +26,7 @@ type destroyedSpan struct {
 // hasLiveReplica tells whether a live replica has keys of a span. TiKV also deletes SSTs and writes
 // tombstones when a replica has moved to another store. That is no loss.
 func (w *gcWalk) hasLiveReplica(s plan.Span) bool {
+	// w.live has database keys. Cut off their 'z' to compare them with s.
 	i := sort.Search(len(w.live), func(i int) bool {
 		return plan.StartBeforeEnd(s.Start, w.live[i].Upper[1:])
 	})
@@ -102,7 +103,7 @@ func (w *gcWalk) addTombstone(p *rocks.Pass, row []byte) {
 	// newest first: for example a tombstone, and the write record that it hides.
 	for p.Valid() && mvcc.IsVersion(p.User(), row) {
 		version, seq, deleted := bytes.Clone(p.User()), p.Seq(), p.Kind() != ikey.KindPut
-		var kind byte // of the newest write record with this key
+		var kind byte // of the newest write record with this key; 0 if there is none
 		for ; p.Valid() && bytes.Equal(p.User(), version); p.Next() {
 			if kind == 0 && p.Kind() == ikey.KindPut && len(p.Value()) > 0 {
 				kind = p.Value()[0]
@@ -113,8 +114,9 @@ func (w *gcWalk) addTombstone(p *rocks.Pass, row []byte) {
 			// A reader skips these records, and takes the next older version.
 			continue
 		case deleted && kind == mvcc.WritePut:
-			// The row existed at t. With 0, it may extend the last span, whichever call added that.
-			w.addSpan(0, destroyedSpan{plan.Destroyed{Span: s, Rows: 1}, seq})
+			// The row existed at t. It may extend the last span, whichever call added that.
+			const firstExtendable = 0
+			w.addSpan(firstExtendable, destroyedSpan{plan.Destroyed{Span: s, Rows: 1}, seq})
 		case deleted && kind == 0:
 			// Only the tombstone is left, so the version may have been a row.
 			w.unknownDeleted = true
@@ -131,8 +133,9 @@ func (w *gcWalk) addTombstone(p *rocks.Pass, row []byte) {
 func (w *gcWalk) addSpan(first int, x destroyedSpan) {
 	if n := len(w.found) - 1; n >= first {
 		last := &w.found[n]
-		if (last.Rows > 0) == (x.Rows > 0) && len(last.End) > 0 && isSameIndex(last.End, x.Start) &&
-			bytes.Compare(last.Start, x.Start) <= 0 {
+		sameKind := (last.Rows > 0) == (x.Rows > 0)
+		ascending := bytes.Compare(last.Start, x.Start) <= 0
+		if sameKind && len(last.End) > 0 && isSameIndex(last.End, x.Start) && ascending {
 			if plan.CompareEnds(x.End, last.End) > 0 {
 				last.End = x.End
 			}

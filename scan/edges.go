@@ -19,7 +19,8 @@ func (s *Store) Edges(ctx context.Context, span plan.Span, seek plan.Seek,
 	f := edgeFinder{Seek: seek, committed: committed, upper: upper,
 		c: s.NewCursor(ctx, Selection{Lower: lower, Upper: upper})}
 	var e plan.Edges
-	if f.findFrom(lower) {
+	found := f.findFrom(lower)
+	if found {
 		e.First = f.edge
 		if !seek.OnlyFirst {
 			f.findLast()
@@ -56,15 +57,19 @@ func (f *edgeFinder) findFrom(key []byte) bool {
 	if bytes.Compare(key, f.upper) >= 0 {
 		return false
 	}
-	for f.c.Jump(key); f.c.nextBelow(f.upper); {
-		if ts, ok := f.evaluateRow(&f.c.Row); ok {
-			user, err := mvcc.UserKey(f.c.Key)
-			if err == nil {
-				f.key, f.edge = bytes.Clone(f.c.Key), plan.Edge{Key: bytes.Clone(user), TS: ts}
-				return true
-			}
-			f.undecodable = true
+	f.c.Jump(key)
+	for f.c.nextBelow(f.upper) {
+		ts, counts := f.evaluateRow(&f.c.Row)
+		if !counts {
+			continue
 		}
+		user, err := mvcc.UserKey(f.c.Key)
+		if err != nil {
+			f.undecodable = true
+			continue
+		}
+		f.key, f.edge = bytes.Clone(f.c.Key), plan.Edge{Key: bytes.Clone(user), TS: ts}
+		return true
 	}
 	f.upper = key
 	return false
@@ -76,9 +81,14 @@ func (f *edgeFinder) findFrom(key []byte) bool {
 // another. It passes each row at most once.
 func (f *edgeFinder) findLast() {
 	for i := 0; i < len(f.key); i++ {
-		for high := 0xFF; int(f.key[i]) < high; {
+		// Byte i of the last key is between f.key[i] and high. Each round narrows that range: if
+		// findFrom finds a row, it raises f.key.
+		high := 0xFF
+		for int(f.key[i]) < high {
 			mid := (int(f.key[i]) + high + 1) / 2
-			if !f.findFrom(append(f.key[:i:i], byte(mid))) {
+			probe := append(slices.Clip(f.key[:i]), byte(mid))
+			found := f.findFrom(probe)
+			if !found {
 				high = mid - 1
 			}
 		}
@@ -96,8 +106,9 @@ func (f *edgeFinder) evaluateRow(x *Row) (mvcc.TS, bool) {
 		f.undecodable = f.undecodable || err != nil
 		for _, l := range locks {
 			_, committed := slices.BinarySearch(f.committed, l.StartTS)
-			if (committed || f.At == mvcc.MaxTS) &&
-				(l.Type == mvcc.LockPut || l.Type == mvcc.LockDelete) {
+			countsAsCommitted := committed || f.At == mvcc.MaxTS
+			changesRow := l.Type == mvcc.LockPut || l.Type == mvcc.LockDelete
+			if countsAsCommitted && changesRow {
 				return l.StartTS, f.Deleted || l.Type == mvcc.LockPut
 			}
 		}

@@ -33,6 +33,7 @@ func (s *Store) Locks() ([]LockAt, error) {
 	var out []LockAt
 	err := s.EachLock(func(l LockAt) (err error) {
 		l.Raw = bytes.Clone(l.Raw)
+		// Parse again, so that Locks refers to the copy.
 		l.Locks, l.Shared, err = mvcc.ParseLocks(l.Raw)
 		out = append(out, l)
 		return err
@@ -72,9 +73,10 @@ func (s *Store) eachLock(ph *progress.Phase, fn func(LockAt) error) error {
 func (s *Store) parseLock(key, raw []byte) (LockAt, error) {
 	user, err := mvcc.UserKey(key)
 	l := LockAt{User: user, Raw: raw}
-	if err == nil {
-		l.Locks, l.Shared, err = mvcc.ParseLocks(raw)
+	if err != nil {
+		return l, s.BadRecord("read lock", CFLock, key, err)
 	}
+	l.Locks, l.Shared, err = mvcc.ParseLocks(raw)
 	if err != nil {
 		return l, s.BadRecord("read lock", CFLock, key, err)
 	}
@@ -157,12 +159,16 @@ func (e *Evidence) WriteByStart(user []byte, start mvcc.TS) (commit mvcc.TS, w m
 // back.
 func (e *Evidence) RollbackAt(user []byte, start mvcc.TS) (bool, error) {
 	key := mvcc.DataKey(user, start)
-	if !e.write.Jump(key) || !bytes.Equal(e.write.User(), key) {
+	valid := e.write.Jump(key)
+	if !valid || !bytes.Equal(e.write.User(), key) {
 		return false, e.write.Err()
 	}
 	w, err := e.parseCurrentWrite()
-	return err == nil && (w.Type == mvcc.WriteRollback && w.StartTS == start ||
-		w.OverlappedRollback), err
+	if err != nil {
+		return false, err
+	}
+	isRollback := w.Type == mvcc.WriteRollback && w.StartTS == start
+	return isRollback || w.OverlappedRollback, nil
 }
 
 // LockOf reads the lock record of a key. If there is none, the transaction may have committed the
@@ -213,16 +219,16 @@ func (s *Store) DecideLocksBy(t mvcc.TS, verdicts []txn.TxnVerdict,
 	})
 }
 
-// decideLocks reads the locks twice, with the decider that by creates. The first pass shows all
+// decideLocks reads the locks twice, with the decider from newDecider. The first pass shows all
 // locks to the decider. The second pass decides each lock, and calls fn.
 func (s *Store) decideLocks(open OpenEvidence, fn func(txn.LockDecision) error,
-	by func(txn.Evidence) *txn.Decider) ([]problem.Problem, error) {
+	newDecider func(txn.Evidence) *txn.Decider) ([]problem.Problem, error) {
 	ev, err := open()
 	if err != nil {
 		return nil, err
 	}
 	defer ev.Close()
-	d := by(ev)
+	d := newDecider(ev)
 	total, err := s.noteLocks(d)
 	if err != nil || total == 0 {
 		return nil, err
@@ -236,10 +242,10 @@ func (s *Store) decideLocks(open OpenEvidence, fn func(txn.LockDecision) error,
 		}
 		for _, one := range l.Locks {
 			x, err := d.Decide(txn.LockAt{UserKey: l.User, Lock: one, Shared: l.Shared})
-			if err == nil {
-				err = fn(x)
-			}
 			if err != nil {
+				return err
+			}
+			if err := fn(x); err != nil {
 				return err
 			}
 		}
@@ -269,17 +275,17 @@ func (s *Store) LookUp(ctx context.Context, keys []txn.AtKey) ([]txn.KeyState, e
 	defer ev.Close()
 	out := make([]txn.KeyState, len(keys))
 	for i, k := range keys {
-		commit, w, found, err1 := ev.WriteByStart(k.Key, k.Start)
+		commit, w, found, commitErr := ev.WriteByStart(k.Key, k.Start)
 		if found {
 			out[i].CommitTS, out[i].Type = commit, w.Type
 		}
-		rolledBack, err2 := ev.RollbackAt(k.Key, k.Start)
-		locks, err3 := ev.LockOf(k.Key)
+		rolledBack, rollbackErr := ev.RollbackAt(k.Key, k.Start)
+		locks, lockErr := ev.LockOf(k.Key)
 		out[i].RolledBack = rolledBack
-		if errors.Is(err3, txn.ErrHidden) {
-			out[i].Hidden, err3 = true, nil
+		if errors.Is(lockErr, txn.ErrHidden) {
+			out[i].Hidden, lockErr = true, nil
 		}
-		if err := cmp.Or(context.Cause(ctx), err1, err2, err3); err != nil {
+		if err := cmp.Or(context.Cause(ctx), commitErr, rollbackErr, lockErr); err != nil {
 			return nil, err
 		}
 		for _, l := range locks {

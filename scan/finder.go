@@ -132,12 +132,18 @@ func (f RegionFinder) indexOfAnyKey(key []byte) int {
 	return f.indexOf(key)
 }
 
-// isIndexOf reports whether indexOfAnyKey(key) is i, without a search. It may return false although
-// indexOfAnyKey(key) is i.
+// isIndexOf reports whether indexOfAnyKey(key) is i, without a search. For a negative i, it
+// always returns false.
 func (f RegionFinder) isIndexOf(i int, key []byte) bool {
-	return i >= 0 && i < len(f.spans) && len(key) > 0 && key[0] == 'z' &&
-		bytes.Compare(f.spans[i].start, key[1:]) <= 0 &&
-		(i+1 == len(f.spans) || bytes.Compare(key[1:], f.spans[i+1].start) < 0)
+	isDataKey := len(key) > 0 && key[0] == 'z'
+	if !isDataKey || i < 0 || i >= len(f.spans) {
+		return false
+	}
+	if bytes.Compare(key[1:], f.spans[i].start) < 0 {
+		return false
+	}
+	isLast := i+1 == len(f.spans)
+	return isLast || bytes.Compare(key[1:], f.spans[i+1].start) < 0
 }
 
 // holds reports whether a data key is below the end of span i.
@@ -183,7 +189,9 @@ func (f RegionFinder) EachTouching(smallest, largest ikey.Key,
 	for i := max(f.indexOf(lo), 0); i < len(f.spans); i++ {
 		sp := &f.spans[i]
 		if hi[0] == 'z' {
-			if c := bytes.Compare(sp.start, hi[1:]); c > 0 || c == 0 && endExclusive {
+			order := bytes.Compare(sp.start, hi[1:])
+			startsAtExcludedEnd := order == 0 && endExclusive
+			if order > 0 || startsAtExcludedEnd {
 				break
 			}
 		}

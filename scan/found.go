@@ -30,14 +30,14 @@ func Discover(fs base.FS, dir string, o Options) (*engine.Layout, error) {
 	// error stays. The store is not locked yet, so search as a reader (LockShared), which writes
 	// nothing into the data directory.
 	o.Overrides.RaftLost, o.Mode = true, base.LockShared
-	withoutRaft, worse := engine.Discover(fs, dir, o.Places())
-	if worse != nil {
+	withoutRaft, retryErr := engine.Discover(fs, dir, o.Places())
+	if retryErr != nil {
 		return nil, err
 	}
 	s := &Store{FS: fs, Layout: withoutRaft, o: o}
-	if worse := s.searchMissingFiles(); base.IsInterrupted(worse) ||
-		errors.Is(worse, base.ErrUsage) {
-		return nil, worse
+	searchErr := s.searchMissingFiles()
+	if base.IsInterrupted(searchErr) || errors.Is(searchErr, base.ErrUsage) {
+		return nil, searchErr
 	}
 	if s.FoundRaft() {
 		return withoutRaft, nil
@@ -88,7 +88,8 @@ func (s *Store) foundFileProblems() (ps []problem.Problem) {
 			Kind: string(f.Kind), From: f.From, LookIn: s.o.LookIn})
 	}
 	for _, p := range s.Unlisted {
-		p.Store, ps = s.Ident.StoreID, append(ps, p)
+		p.Store = s.Ident.StoreID
+		ps = append(ps, p)
 	}
 	return ps
 }
@@ -118,13 +119,19 @@ func (s *Store) countMismatchedRegions(fs base.FS) (n int, err error) {
 	trial := &Store{FS: fs, Layout: &l, o: s.o.PastDamage()}
 	// The trial reads past damage, also in the write-ahead logs (LogsWhole). It must not start
 	// another search, or share cached state with s.
-	trial.o.Search, trial.o.History, trial.o.Memo = false, false, nil
-	trial.o.NoRegions, trial.o.NoRaft, trial.o.Strays, trial.o.Logs = true, l.NoRaft, false,
-		rocks.LogsWhole
+	trial.o.Logs = rocks.LogsWhole
+	trial.o.Search = false
+	trial.o.Memo = nil
+	trial.o.History = false
+	trial.o.Strays = false
+	trial.o.NoRegions = true
+	trial.o.NoRaft = l.NoRaft
 	defer func() { err = errors.Join(err, trial.closeParts()) }()
-	if err := trial.open(); base.Unreadable(err) || errors.Is(err, base.ErrNotStore) {
+	err = trial.open()
+	if base.Unreadable(err) || errors.Is(err, base.ErrNotStore) {
 		return math.MaxInt, nil
-	} else if err != nil || trial.Raft == nil {
+	}
+	if err != nil || trial.Raft == nil {
 		return 0, err
 	}
 	logged, err := trial.Raft.Regions()
@@ -148,8 +155,9 @@ func (s *Store) countMismatchedRegions(fs base.FS) (n int, err error) {
 	for _, id := range logged {
 		// A log that still has the first entry of its region is no contradiction. The region may be
 		// so new that its record was in the lost end of the database: see heal.Remain.
-		if first, _, ok, _ := trial.Raft.Bounds(id); !recorded[id] && ok &&
-			first > raftstate.InitLogIndex+1 {
+		first, _, hasEntries, _ := trial.Raft.Bounds(id)
+		truncated := hasEntries && first > raftstate.InitLogIndex+1
+		if truncated && !recorded[id] {
 			n++
 		}
 	}
@@ -164,14 +172,22 @@ func (s *Store) logFitsApplyState(r Region) bool {
 		return true
 	}
 	raft, err := s.RaftStateOf(r.ID)
-	if err != nil || raft == nil {
+	if err != nil {
+		return false
+	}
+	if raft == nil {
 		// Only a replica that has applied no entry yet may lack its raft state.
-		return err == nil && r.Apply.AppliedIndex <= raftstate.InitLogIndex
+		return r.Apply.AppliedIndex <= raftstate.InitLogIndex
 	}
 	// Unless the log is empty, it must have the first entry after the truncated index.
 	needed := r.Apply.TruncatedState.Index + 1
 	first, _, ok, err := s.Raft.Bounds(r.ID)
-	return err == nil && r.Apply.CommitIndex <= raft.LastIndex &&
-		r.Apply.CommitTerm <= raft.HardState.Term &&
-		(raft.LastIndex < needed || ok && first <= needed)
+	if err != nil {
+		return false
+	}
+	isEmpty := raft.LastIndex < needed
+	hasNeeded := ok && first <= needed
+	reachesCommit := r.Apply.CommitIndex <= raft.LastIndex &&
+		r.Apply.CommitTerm <= raft.HardState.Term
+	return reachesCommit && (isEmpty || hasNeeded)
 }

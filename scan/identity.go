@@ -21,25 +21,7 @@ import (
 // loadIdent reads the store's identity, TiKV's StoreIdent record, into Ident. With SkipDamage, a
 // lost record only sets IdentLost; recoverLostIdent then looks for the ids elsewhere.
 func (s *Store) loadIdent() error {
-	v, _, ok, err := s.DB.CF(CFDefault).Get(raftstate.StoreIdentKey())
-	// An absent record is damage in two cases: a write-ahead log is damaged, or the store has
-	// regions. Otherwise the directory counts as a store that was never bootstrapped.
-	if lost := s.DB.Log.Err(); err == nil && !ok && lost != nil {
-		err = &base.Error{Class: base.ErrCorrupt, Op: "read store identity", Path: s.Layout.KVDir,
-			CF:     CFDefault,
-			Reason: "no readable record has it, and part of the write-ahead log is damaged",
-			Err:    lost, Advice: advice.Say("`check %D`", s.Layout.Dir)}
-	}
-	var bad error
-	if ok {
-		s.Ident, bad = raftstate.ParseStoreIdent(v)
-	} else if err == nil && s.hasRegionRecords() { // TiKV writes the identity first
-		bad = errors.New("the record is missing")
-	}
-	if bad != nil {
-		err = &base.Error{Class: base.ErrCorrupt, Op: "read store identity", Path: s.Layout.KVDir,
-			CF: CFDefault, Err: bad}
-	}
+	ok, err := s.readIdent()
 	if s.o.SkipDamage && base.Unreadable(err) {
 		s.IdentLost = true
 		// The identity also has the API version, which readers need to decode the rows. Take that
@@ -63,6 +45,39 @@ func (s *Store) loadIdent() error {
 				"this directory out, and recover asks for the number of the store", s.Layout.Dir)}
 	}
 	return nil
+}
+
+// readIdent decodes the StoreIdent record into s.Ident, and tells whether the record exists.
+//
+// An absent record is an error in two cases: a write-ahead log is damaged, or the store has
+// regions. Otherwise the directory counts as a store that was never bootstrapped.
+func (s *Store) readIdent() (exists bool, err error) {
+	corrupt := func(cause error) *base.Error {
+		return &base.Error{Class: base.ErrCorrupt, Op: "read store identity", Path: s.Layout.KVDir,
+			CF: CFDefault, Err: cause}
+	}
+	v, _, exists, err := s.DB.CF(CFDefault).Get(raftstate.StoreIdentKey())
+	if exists {
+		var parseErr error
+		s.Ident, parseErr = raftstate.ParseStoreIdent(v)
+		if parseErr != nil {
+			return true, corrupt(parseErr)
+		}
+		return true, err
+	}
+	if err != nil {
+		return false, err
+	}
+	if logDamage := s.DB.Log.Err(); logDamage != nil {
+		e := corrupt(logDamage)
+		e.Reason = "no readable record has it, and part of the write-ahead log is damaged"
+		e.Advice = advice.Say("`check %D`", s.Layout.Dir)
+		return false, e
+	}
+	if s.hasRegionRecords() { // TiKV writes the identity first
+		return false, corrupt(errors.New("the record is missing"))
+	}
+	return false, nil
 }
 
 // hasRegionRecords tells whether the raft column family has a readable record.
@@ -91,14 +106,14 @@ func (s *Store) PossibleIDs() (ids []uint64, err error) {
 		if !r.Live() {
 			return nil
 		}
-		all := ids == nil
-		of := []uint64{}
+		isFirstRegion := ids == nil
+		common := []uint64{}
 		for _, p := range r.State.Region.Peers {
-			if all || slices.Contains(ids, p.StoreID) {
-				of = append(of, p.StoreID)
+			if isFirstRegion || slices.Contains(ids, p.StoreID) {
+				common = append(common, p.StoreID)
 			}
 		}
-		ids = of
+		ids = common
 		return nil
 	})
 	return ids, err
@@ -117,8 +132,10 @@ func (s *Store) recoverLostIdent() error {
 	if err != nil {
 		return err
 	}
-	if o := s.o; o.StoreID != 0 && o.ClusterID != 0 &&
-		(possible == nil || slices.Contains(possible, o.StoreID)) {
+	o := s.o
+	given := o.StoreID != 0 && o.ClusterID != 0
+	fits := possible == nil || slices.Contains(possible, o.StoreID)
+	if given && fits {
 		return s.Identify(raftstate.StoreIdent{ClusterID: o.ClusterID, StoreID: o.StoreID,
 			APIVersion: s.Ident.APIVersion})
 	}
@@ -156,7 +173,10 @@ func (s *Store) identOfBackup() (id raftstate.StoreIdent, from string, err error
 			ClusterID uint64 `json:"cluster_id"`
 			StoreID   uint64 `json:"store_id"`
 		}
-		if tx.Plan(&r) == nil && r.ClusterID != 0 && r.StoreID != 0 {
+		if err := tx.Plan(&r); err != nil {
+			continue
+		}
+		if r.ClusterID != 0 && r.StoreID != 0 {
 			return raftstate.StoreIdent{ClusterID: r.ClusterID, StoreID: r.StoreID},
 				"the backup " + tx.Backup(), nil
 		}
@@ -184,17 +204,24 @@ func (s *Store) identOfLog() (id raftstate.StoreIdent, from string, err error) {
 			continue // the log is only a hint
 		}
 		cluster := ""
-		for in := bufio.NewReaderSize(f, 1<<16); err == nil; {
-			var line []byte
-			if line, err = in.ReadBytes('\n'); !bytes.Contains(line, []byte("to PD")) {
+		in := bufio.NewReaderSize(f, 1<<16)
+		for atEnd := false; !atEnd; {
+			line, err := in.ReadBytes('\n')
+			atEnd = err != nil // the last line comes with the error
+			if !bytes.Contains(line, []byte("to PD")) {
 				continue
 			}
 			if m := clusterLine.FindSubmatch(line); m != nil {
 				cluster = string(m[1])
 			}
-			if m := storeLine.FindSubmatch(line); m != nil && string(m[2]) == c.Address {
+			m := storeLine.FindSubmatch(line)
+			if m == nil {
+				continue
+			}
+			store, address := string(m[1]), string(m[2])
+			if address == c.Address {
 				id.ClusterID, _ = strconv.ParseUint(cluster, 10, 64)
-				id.StoreID, _ = strconv.ParseUint(string(m[1]), 10, 64)
+				id.StoreID, _ = strconv.ParseUint(store, 10, 64)
 			}
 		}
 		f.Close()
@@ -209,7 +236,7 @@ func (s *Store) identOfLog() (id raftstate.StoreIdent, from string, err error) {
 // their names.
 func (s *Store) logFiles(path string) []string {
 	dir, ext := s.FS.PathDir(path), filepath.Ext(path)
-	older := strings.TrimSuffix(s.FS.PathBase(path), ext) + "-2"
+	older := strings.TrimSuffix(s.FS.PathBase(path), ext) + "-2" // the first digit of the year
 	out := []string{path}
 	names, _ := s.FS.List(dir)
 	slices.Sort(names)

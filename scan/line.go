@@ -26,15 +26,16 @@ func (s *Store) Line() Line {
 	}
 	l := Line{Dialect: "unknown",
 		Evidence: "there is no OPTIONS file, and the MANIFEST does not show the version"}
+	// Only 8.10 writes epoch numbers, so they decide. Checksums show 6.29 if no SST has an epoch.
 	for _, cf := range s.DB.State.CFs {
 		for _, files := range cf.Levels {
 			for _, f := range files {
 				switch {
 				case f.Epoch != 0:
-					return Line{Dialect: "8.10", TiKV: dialects[2].tikv,
+					return Line{Dialect: dialect8_10.name, TiKV: dialect8_10.tikv,
 						Evidence: "epoch numbers in " + s.DB.State.Path}
 				case f.ChecksumFunc != "":
-					l = Line{Dialect: "6.29", TiKV: dialects[1].tikv,
+					l = Line{Dialect: dialect6_29.name, TiKV: dialect6_29.tikv,
 						Evidence: "file checksums in " + s.DB.State.Path}
 				}
 			}
@@ -43,8 +44,12 @@ func (s *Store) Line() Line {
 	return l
 }
 
-var dialects = []struct{ name, tikv string }{
-	{"6.4", "before 6.3"},
-	{"6.29", "6.3 to 8.3"},
-	{"8.10", "8.4 and later"},
-}
+// dialect is a release series of RocksDB, and the TiKV releases that use it.
+type dialect struct{ name, tikv string }
+
+var (
+	dialect6_4  = dialect{"6.4", "before 6.3"}
+	dialect6_29 = dialect{"6.29", "6.3 to 8.3"}
+	dialect8_10 = dialect{"8.10", "8.4 and later"}
+	dialects    = []dialect{dialect6_4, dialect6_29, dialect8_10}
+)

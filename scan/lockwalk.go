@@ -79,15 +79,7 @@ func (w *lockWalk) next() (out []txn.LockDecision, err error) {
 // their locks. They are part of the View, but have no write record yet.
 func (v *View) EachCommit(lower, upper []byte,
 	fn func(user []byte, w mvcc.Write, commit mvcc.TS) error) error {
-	commits, more := v.commits, (*lockWalk)(nil)
-	if v.decider != nil {
-		var err error
-		if more, err = v.walkLocks(lower, upper); err != nil {
-			return err
-		}
-		defer more.close()
-	}
-	for {
+	visit := func(commits []txn.LockDecision) error {
 		for _, d := range commits {
 			key := mvcc.LockKey(d.UserKey)
 			if bytes.Compare(key, lower) < 0 || bytes.Compare(key, upper) >= 0 {
@@ -98,11 +90,23 @@ func (v *View) EachCommit(lower, upper []byte,
 				return err
 			}
 		}
-		if more == nil {
-			return nil
+		return nil
+	}
+	// Without a decider, the view has all committed locks in memory. With one, it has none.
+	if v.decider == nil {
+		return visit(v.commits)
+	}
+	walk, err := v.walkLocks(lower, upper)
+	if err != nil {
+		return err
+	}
+	defer walk.close()
+	for {
+		batch, err := walk.next()
+		if err != nil || len(batch) == 0 {
+			return err
 		}
-		var err error
-		if commits, err = more.next(); err != nil || len(commits) == 0 {
+		if err := visit(batch); err != nil {
 			return err
 		}
 	}

@@ -45,6 +45,7 @@ func compareChange(c change, key []byte) int { return bytes.Compare(c.key, key) 
 // first index to pass to Add. That index can be lower: earlier unapplied entries decide which later
 // ones TiKV refuses.
 func (l *LogOverlay) Begin(r Region, after uint64) (first uint64) {
+	// Start at the applied index. If that is unknown or too late, start without a region state.
 	state, applied := raftstate.RegionLocalState{}, after
 	if r.Apply != nil && r.Apply.AppliedIndex <= after {
 		state, applied = r.State, r.Apply.AppliedIndex
@@ -65,8 +66,11 @@ func (l *LogOverlay) BeginExactly(state raftstate.RegionLocalState, applied uint
 // Add takes the next entry that can be read. It returns false if the entry does not decode.
 func (l *LogOverlay) Add(e raftstate.Entry) bool {
 	o, err := l.follower.Next(e)
-	if err != nil || !o.Applied() || e.Index <= l.after {
-		return err == nil
+	if err != nil {
+		return false
+	}
+	if !o.Applied() || e.Index <= l.after {
+		return true
 	}
 	if l.changes == nil {
 		l.changes = map[string][]change{}
@@ -75,14 +79,20 @@ func (l *LogOverlay) Add(e raftstate.Entry) bool {
 	for _, q := range o.Requests {
 		l.Ingests = l.Ingests || q.Op == raftstate.OpIngest
 		put := q.Op == raftstate.OpPut
-		if (put || q.Op == raftstate.OpDelete && !l.History) && plan.HasKey(l.Spans, q.Key) &&
-			(l.Keep == nil || l.Keep(q)) {
-			c := change{key: append([]byte{mvcc.DataPrefix}, q.Key...)}
-			if put {
-				c.value = append([]byte{}, q.Value...)
-			}
-			l.changes[q.CF], l.sorted = append(l.changes[q.CF], c), false
+		deletes := q.Op == raftstate.OpDelete && !l.History
+		changesKey := put || deletes
+		if !changesKey || !plan.HasKey(l.Spans, q.Key) {
+			continue
 		}
+		if l.Keep != nil && !l.Keep(q) {
+			continue
+		}
+		c := change{key: append([]byte{mvcc.DataPrefix}, q.Key...)}
+		if put {
+			c.value = append([]byte{}, q.Value...) // not nil, even if it is empty
+		}
+		l.changes[q.CF] = append(l.changes[q.CF], c)
+		l.sorted = false
 	}
 	return true
 }

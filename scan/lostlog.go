@@ -26,12 +26,16 @@ import (
 // applied entry without its row.
 func (s *Store) findLostLog() error {
 	db := s.DB
-	// LogsUnsure is true in the two cases above. Do not search in tablets, which have no
-	// write-ahead log, or while TiKV runs (AsOf is set). Do not search if logs or SSTs have known
-	// damage (Log.Err, Gaps): that damage could cause the same signs.
-	if db == nil || s.Layout.Tablets || !s.AsOf.IsZero() || !db.LogsUnsure() ||
-		db.Log.Err() != nil || len(db.Gaps()) > 0 || db.CF(CFRaft) == nil ||
-		db.CF(CFWrite) == nil || db.CF(CFLock) == nil {
+	running := !s.AsOf.IsZero()
+	// Tablets have no write-ahead log. LogsUnsure is true in the two cases above.
+	if db == nil || s.Layout.Tablets || running || !db.LogsUnsure() {
+		return nil
+	}
+	// Known damage in logs or SSTs could cause the same signs.
+	if db.Log.Err() != nil || len(db.Gaps()) > 0 {
+		return nil
+	}
+	if db.CF(CFRaft) == nil || db.CF(CFWrite) == nil || db.CF(CFLock) == nil {
 		return nil
 	}
 	// Keep the logs with records. A Skipped log is one that no column family needs.
@@ -40,8 +44,11 @@ func (s *Store) findLostLog() error {
 	})
 	// Rebuilt is set if the MANIFEST is lost. Only then can a log between two others be missing
 	// unnoticed.
-	if db.Rebuilt != nil && s.findSequenceGap(logs) {
-		return nil
+	if db.Rebuilt != nil {
+		noted := s.noteSequenceGap(logs)
+		if noted {
+			return nil
+		}
 	}
 	// The lost log would come before the oldest one with records. If there is none, take the
 	// numbers that the next log would get.
@@ -53,24 +60,11 @@ func (s *Store) findLostLog() error {
 	if err != nil {
 		return err
 	}
-	var why string
-	// MayLackLog tells whether a column family may have had unflushed records in a missing log.
-	// Skip this sign if the store was repaired and has also lost its MANIFEST. The SSTs of the
-	// repair then look like those of a flush.
-	if db.MayLackLog(CFRaft) && (!repaired || db.Rebuilt == nil) {
-		why, err = s.findRowWithoutApplyState(oldest.FirstSeq)
-	}
-	// After a repair, a missing row proves nothing: a rewind deletes versions of applied entries.
-	if why == "" && err == nil && db.MayLackLog(CFWrite) && !repaired {
-		err = s.withRaft(func(raft raftlog.Store) (err error) {
-			why, err = s.findEntryWithoutRow(raft)
-			return err
-		})
-	}
+	why, err := s.findProofOfLoss(oldest.FirstSeq, repaired)
 	if why != "" {
-		// The lost log has a lower number than oldest. Any record from sequence number 1 on may be
-		// affected.
-		db.NoteLostLog(oldest.Number-1, 1, "a write-ahead log is missing: "+why)
+		// The lost log has a lower number than oldest. Any record may be affected.
+		const firstLostSeq = 1
+		db.NoteLostLog(oldest.Number-1, firstLostSeq, "a write-ahead log is missing: "+why)
 	}
 	if base.Unreadable(err) { // the readers of these files report it
 		return nil
@@ -78,21 +72,46 @@ func (s *Store) findLostLog() error {
 	return err
 }
 
-// findSequenceGap notes a lost log, and returns true, if too many sequence numbers are missing
+// findProofOfLoss looks for a row without its apply state, and then for an applied entry without
+// its row. It describes the first proof in why, or returns "". logged is the first sequence number
+// in the existing write-ahead logs. A proof is valid even if it comes with an error.
+func (s *Store) findProofOfLoss(logged uint64, repaired bool) (why string, err error) {
+	// If the MANIFEST is lost, the SSTs of a repair look like those of a flush.
+	repairLooksLikeFlush := repaired && s.DB.Rebuilt != nil
+	// MayLackLog tells whether a column family may have had unflushed records in a missing log.
+	if s.DB.MayLackLog(CFRaft) && !repairLooksLikeFlush {
+		why, err = s.findRowWithoutApplyState(logged)
+		if err != nil || why != "" {
+			return why, err
+		}
+	}
+	// After a repair, a missing row proves nothing: a rewind deletes versions of applied entries.
+	if !s.DB.MayLackLog(CFWrite) || repaired {
+		return "", nil
+	}
+	err = s.withRaft(func(raft raftlog.Store) (err error) {
+		why, err = s.findEntryWithoutRow(raft)
+		return err
+	})
+	return why, err
+}
+
+// noteSequenceGap notes a lost log, and returns true, if too many sequence numbers are missing
 // between two logs. A few may be missing: each ingested SST takes one without a log record.
-func (s *Store) findSequenceGap(logs []*wal.LogReport) bool {
-	most := uint64(0) // the most sequence numbers that are missing inside one log
+func (s *Store) noteSequenceGap(logs []*wal.LogReport) bool {
+	maxMissing := uint64(0) // the most sequence numbers that are missing inside one log
 	for _, l := range logs {
 		all := l.LastSeq - l.FirstSeq + 1
-		most = max(most, all-min(all, l.Records))
+		maxMissing = max(maxMissing, all-min(all, l.Records))
 	}
-	// A jump is harmless up to the size of most, plus this margin for further ingests.
+	// A jump is harmless up to the size of maxMissing, plus this margin for further ingests.
 	const ingested = 16
 	for i := 1; i < len(logs); i++ {
 		a, b := logs[i-1], logs[i]
 		// The jump is a loss only if some column family has not flushed all logs before b.
-		if b.FirstSeq > a.LastSeq+1+most+ingested && slices.ContainsFunc(s.DB.State.CFs,
-			func(cf *manifest.CF) bool { return cf.LogNumber < b.Number }) {
+		needsEarlierLog := func(cf *manifest.CF) bool { return cf.LogNumber < b.Number }
+		jumps := b.FirstSeq > a.LastSeq+1+maxMissing+ingested
+		if jumps && slices.ContainsFunc(s.DB.State.CFs, needsEarlierLog) {
 			s.DB.NoteLostLog(b.Number-1, a.LastSeq+1, fmt.Sprintf("a write-ahead log before %s "+
 				"is missing: it had %d records", wal.FileName(b.Number), b.FirstSeq-a.LastSeq-1))
 			return true
@@ -118,10 +137,11 @@ func (s *Store) wasRepaired() (bool, error) {
 // logs begin at 200. If an SST has a version with the number 150, its apply state is in no file. It
 // was in a lost log.
 func (s *Store) findRowWithoutApplyState(logged uint64) (why string, err error) {
-	const first = 3 // most records before the first region: the identity, and PD's bootstrap
+	// At most this many records precede the first region: the identity, and PD's bootstrap.
+	const bootstrapRecords = 3
 	// If the raft column family has no SST, all its records must be in the logs. So the logs must
 	// reach back to the first region.
-	if len(s.DB.CF(CFRaft).Files()) == 0 && logged > first+1 {
+	if len(s.DB.CF(CFRaft).Files()) == 0 && logged > bootstrapRecords+1 {
 		return "the first records of the regions are in no file", nil
 	}
 	flushed, known := s.DB.CF(CFRaft).FlushedUpTo()
@@ -131,10 +151,11 @@ func (s *Store) findRowWithoutApplyState(logged uint64) (why string, err error) 
 			if !known || f.LargestSeq <= flushed || f.SmallestSeq >= logged {
 				continue
 			}
-			if found, err := hasPut(cf, f, flushed, logged); found || err != nil {
-				if err != nil {
-					return "", err
-				}
+			found, err := hasPut(cf, f, flushed, logged)
+			if err != nil {
+				return "", err
+			}
+			if found {
 				return fmt.Sprintf("%06d.sst has rows whose apply states are in no file",
 					f.Number), nil
 			}
@@ -186,9 +207,10 @@ func (s *Store) findEntryWithoutRow(raft raftlog.Store) (why string, err error) 
 	missing := func(r Region, q raftstate.Request) (bool, error) {
 		key := append([]byte{mvcc.DataPrefix}, q.Key...)
 		lower, upper := r.Bounds()
-		if _, commit, ok := mvcc.SplitKey(key); q.Op != raftstate.OpPut || q.CF != CFWrite ||
-			!ok || commit <= flushed || bytes.Compare(key, lower) < 0 ||
-			bytes.Compare(key, upper) >= 0 {
+		_, commit, hasTS := mvcc.SplitKey(key)
+		putsVersion := q.Op == raftstate.OpPut && q.CF == CFWrite && hasTS
+		inRegion := Span{lower, upper}.Has(key)
+		if !putsVersion || commit <= flushed || !inRegion {
 			return false, nil
 		}
 		p, err := write.NewPass(key, append(bytes.Clone(key), 0))
@@ -198,7 +220,8 @@ func (s *Store) findEntryWithoutRow(raft raftlog.Store) (why string, err error) 
 		there := p.Valid()
 		return !there, p.Close()
 	}
-	errFound := errors.New("found")
+	errFound := errors.New("found") // ends the search at the first proof
+	ignoreDamage := func(error) {}
 	err = s.EachRegion(func(r Region) error {
 		if !r.Live() || r.Apply == nil || r.State.State != raftstate.Normal {
 			return nil
@@ -207,7 +230,7 @@ func (s *Store) findEntryWithoutRow(raft raftlog.Store) (why string, err error) 
 			return nil
 		}
 		return raftlog.Readable(raft, r.ID, r.Apply.TruncatedState.Index+1, r.Apply.AppliedIndex+1,
-			func(error) {}, func(e raftstate.Entry) error {
+			ignoreDamage, func(e raftstate.Entry) error {
 				cmd, err := raftstate.Decode(e)
 				if err != nil {
 					return nil
@@ -216,9 +239,11 @@ func (s *Store) findEntryWithoutRow(raft raftlog.Store) (why string, err error) 
 					return nil // TiKV may have refused the command
 				}
 				for _, q := range cmd.Requests {
-					if lacks, err := missing(r, q); err != nil {
+					lacks, err := missing(r, q)
+					if err != nil {
 						return err
-					} else if lacks {
+					}
+					if lacks {
 						why = fmt.Sprintf("region %d has applied log entry %d, whose rows are in "+
 							"no file", r.ID, e.Index)
 						return errFound
@@ -241,13 +266,13 @@ func (s *Store) withRaft(fn func(raftlog.Store) error) (err error) {
 	} else if s.Layout.NoRaft {
 		return nil
 	}
-	with := &Store{FS: s.FS, Layout: s.Layout, o: s.o}
-	with.o.NoRaft = false
-	defer func() { err = errors.Join(err, with.closeParts()) }()
-	if err := with.openRaft(); base.IsInterrupted(err) {
+	temporary := &Store{FS: s.FS, Layout: s.Layout, o: s.o}
+	temporary.o.NoRaft = false
+	defer func() { err = errors.Join(err, temporary.closeParts()) }()
+	if err := temporary.openRaft(); base.IsInterrupted(err) {
 		return err
-	} else if err != nil || with.Raft == nil {
+	} else if err != nil || temporary.Raft == nil {
 		return nil
 	}
-	return fn(with.Raft)
+	return fn(temporary.Raft)
 }

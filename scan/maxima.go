@@ -95,55 +95,21 @@ func (s *Store) Maxima() (*Maxima, error) {
 
 // addLogMaxima reads every entry of the raft log, unapplied ones too: an unapplied split has
 // already given out ids, and an unapplied write may have been acknowledged. truncated has the
-// truncated index of each region. The data have all that the entries up to it did, and TiKV never
-// reads them again. So their damage is no error.
+// truncated index of each region. The entries up to that index are applied, and TiKV never reads
+// them again. So their damage is no error.
 func (s *Store) addLogMaxima(m *Maxima, regions []uint64,
 	truncated map[uint64]uint64) (damage error) {
 	ph := progress.Begin(s.FS, "reading the raft logs").Items(len(regions), "regions")
 	defer ph.End()
-	meet := func(then base.Then, err error) { then.Do(func() { damage = cmp.Or(damage, err) }) }
+	// The regions are read in parallel. then.Do runs the changes of m and damage one after the
+	// other, in the order of the regions.
 	err := s.InOrder(len(regions), func(i int, then base.Then) error {
 		if err := ph.Did(1); err != nil {
 			return err
 		}
 		id := regions[i]
-		var idAt, tsAt uint64 // the entries with the maxima of this log
-		var top raftstate.Facts
-		// read raises top by the entries in [from, to), and passes their damage to meet.
-		read := func(from, to uint64, meet func(base.Then, error)) error {
-			return raftlog.Readable(s.Raft, id, from, to, func(err error) {
-				s.MetThen(then)(err)
-				meet(then, err)
-			}, func(e raftstate.Entry) error {
-				c, err := raftstate.Decode(e)
-				if err != nil {
-					meet(then, &base.Error{Class: base.ErrCorrupt,
-						Op: "read log entry", Path: s.Layout.RaftDir, Region: id,
-						Reason: fmt.Sprintf("entry %d", e.Index), Err: err,
-						Advice: advice.Say("`raft-log --region %d %D`", id, s.Layout.Dir)})
-					return nil
-				}
-				var f raftstate.Facts
-				f.Add(&c)
-				if f.MaxID > top.MaxID {
-					top.MaxID, idAt = f.MaxID, e.Index
-				}
-				if f.MaxTS > top.MaxTS && f.MaxTS != mvcc.MaxTS {
-					top.MaxTS, tsAt = f.MaxTS, e.Index
-				}
-				return nil
-			})
-		}
-		// Read the truncated entries that still exist, and then those that TiKV needs. Only damage
-		// in the second part is returned.
-		first, last, _, err := s.Raft.Bounds(id)
-		firstNeeded := max(first, raftlog.After(min(truncated[id], last)))
-		if err == nil && first < firstNeeded {
-			err = read(first, firstNeeded, func(base.Then, error) {})
-		}
-		if err == nil {
-			err = read(firstNeeded, raftlog.After(last), meet)
-		}
+		noteDamage := func(err error) { then.Do(func() { damage = cmp.Or(damage, err) }) }
+		top, err := s.readLogMaxima(id, truncated[id], then, noteDamage)
 		if err != nil && !base.Unreadable(err) {
 			return err
 		}
@@ -151,11 +117,63 @@ func (s *Store) addLogMaxima(m *Maxima, regions []uint64,
 			const entry = "log entry %d of region %d in %s"
 			dir := s.Layout.RaftDir
 			m.add(raftstate.Facts{MaxID: id}, "raft state of region %d in %s", id, dir)
-			m.add(raftstate.Facts{MaxID: top.MaxID}, entry, idAt, id, dir)
-			m.add(raftstate.Facts{MaxTS: top.MaxTS}, entry, tsAt, id, dir)
+			m.add(raftstate.Facts{MaxID: top.MaxID}, entry, top.idIndex, id, dir)
+			m.add(raftstate.Facts{MaxTS: top.MaxTS}, entry, top.tsIndex, id, dir)
 			damage = cmp.Or(damage, err)
 		})
 		return nil
 	})
 	return cmp.Or(err, damage)
+}
+
+// logMaxima has the maxima of one raft log, and the indexes of the entries that have them.
+type logMaxima struct {
+	raftstate.Facts
+	idIndex, tsIndex uint64
+}
+
+// readLogMaxima reads the raft log of the region with an id. It skips damaged entries, and calls
+// noteDamage for those above the truncated index. With an error, top has the maxima so far.
+func (s *Store) readLogMaxima(id, truncated uint64, then base.Then,
+	noteDamage func(error)) (top logMaxima, err error) {
+	// read raises top by the entries in [from, to).
+	read := func(from, to uint64, onDamage func(error)) error {
+		onUnreadable := func(err error) {
+			s.MetThen(then)(err) // for Store.Damage
+			onDamage(err)
+		}
+		return raftlog.Readable(s.Raft, id, from, to, onUnreadable, func(e raftstate.Entry) error {
+			c, err := raftstate.Decode(e)
+			if err != nil {
+				onDamage(&base.Error{Class: base.ErrCorrupt,
+					Op: "read log entry", Path: s.Layout.RaftDir, Region: id,
+					Reason: fmt.Sprintf("entry %d", e.Index), Err: err,
+					Advice: advice.Say("`raft-log --region %d %D`", id, s.Layout.Dir)})
+				return nil
+			}
+			var f raftstate.Facts
+			f.Add(&c)
+			if f.MaxID > top.MaxID {
+				top.MaxID, top.idIndex = f.MaxID, e.Index
+			}
+			if f.MaxTS > top.MaxTS && f.MaxTS != mvcc.MaxTS {
+				top.MaxTS, top.tsIndex = f.MaxTS, e.Index
+			}
+			return nil
+		})
+	}
+	first, last, _, err := s.Raft.Bounds(id)
+	if err != nil {
+		return top, err
+	}
+	// Read the truncated entries that still exist, and then those that TiKV needs.
+	firstNeeded := max(first, raftlog.After(min(truncated, last)))
+	if first < firstNeeded {
+		ignoreDamage := func(error) {}
+		if err := read(first, firstNeeded, ignoreDamage); err != nil {
+			return top, err
+		}
+	}
+	err = read(firstNeeded, raftlog.After(last), noteDamage)
+	return top, err
 }

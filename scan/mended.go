@@ -54,9 +54,10 @@ func (s *Store) Mended(repairs []*edit.Tx) (Mended, error) {
 		var err error
 		// tx.J is the journal of the repair. If it is unreadable, only the id shows that the repair
 		// was a mend.
-		switch journalLost := tx.J.State == edit.Unreadable; {
-		case journalLost && strings.HasPrefix(tx.J.PlanID, "mend-"),
-			tx.J.State == edit.Done && tx.J.Command == "mend":
+		unreadableMend := tx.J.State == edit.Unreadable && strings.HasPrefix(tx.J.PlanID, "mend-")
+		finishedMend := tx.J.State == edit.Done && tx.J.Command == "mend"
+		switch {
+		case unreadableMend || finishedMend:
 			err = m.addMend(s, tx)
 		case tx.J.State == edit.Done && len(m.Gaps) > 0:
 			err = m.addPlan(s, tx)

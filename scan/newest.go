@@ -20,17 +20,21 @@ import (
 // the others.
 func (s *Store) NewestCommit() (mvcc.TS, error) {
 	newest, err := s.newestIn(CFWrite, 0)
-	if err != nil && !base.Unreadable(err) || s.Ident.APIVersion != raftstate.APIV2 {
+	if err != nil && !base.Unreadable(err) {
 		return newest, err
 	}
-	newest, also := s.newestIn(CFDefault, newest)
-	return newest, cmp.Or(err, also)
+	if s.Ident.APIVersion != raftstate.APIV2 {
+		return newest, err
+	}
+	newest, rawErr := s.newestIn(CFDefault, newest)
+	return newest, cmp.Or(err, rawErr)
 }
 
 // commitOf splits a key that carries a commit timestamp. In the default column family only the keys
 // of API V2 raw entries do; ok is false for all others.
 func commitOf(name string, key []byte) (prefix []byte, ts mvcc.TS, ok bool) {
-	if name != CFWrite && (len(key) < 2 || key[1] != 'r') {
+	isRaw := len(key) >= 2 && key[1] == 'r'
+	if name != CFWrite && !isRaw {
 		return nil, 0, false
 	}
 	return mvcc.SplitKey(key)
@@ -86,9 +90,9 @@ func (s *Store) newestIn(name string, newest mvcc.TS) (mvcc.TS, error) {
 		return 0, err
 	}
 	newest = max(newest, inLog)
-	bounds, lost := s.TimeBounds(name)
+	bounds, damage := s.TimeBounds(name)
 	if bounds == nil {
-		return 0, lost
+		return 0, damage
 	}
 	files := cf.Files()
 	ph := progress.Begin(s.FS, "looking for the newest commit").Items(len(files), "SSTs")
@@ -97,7 +101,9 @@ func (s *Store) newestIn(name string, newest mvcc.TS) (mvcc.TS, error) {
 		if err := ph.Did(1); err != nil {
 			return 0, err
 		}
-		if b := bounds.Of(f.Number); b.Trust && (name == CFWrite || b.Max <= newest) {
+		b := bounds.Of(f.Number)
+		boundSuffices := name == CFWrite || b.Max <= newest
+		if b.Trust && boundSuffices {
 			newest = max(newest, b.Max)
 			continue
 		}
@@ -105,9 +111,9 @@ func (s *Store) newestIn(name string, newest mvcc.TS) (mvcc.TS, error) {
 		if err != nil && !base.Unreadable(err) {
 			return 0, err
 		}
-		lost = cmp.Or(lost, err)
+		damage = cmp.Or(damage, err)
 	}
-	return newest, lost
+	return newest, damage
 }
 
 // Newest bounds the newest commit of one region. Exact is the timestamp of an existing commit of
@@ -133,31 +139,31 @@ func (s *Store) NewestByRegion(ctx context.Context, at RegionFinder) (map[uint64
 }
 
 // addNewestOfRegions raises the timestamps in out, by region id, to those of one column family.
-func (s *Store) addNewestOfRegions(ctx context.Context, at RegionFinder, name string,
+func (s *Store) addNewestOfRegions(ctx context.Context, finder RegionFinder, name string,
 	out map[uint64]Newest) error {
 	cf := s.DB.CF(name)
 	// Keys come in order, so the next key is usually in the same region.
-	var in regionRun
+	var run regionRun
 	finishRegion := func() {
-		if in.newest != 0 {
-			raiseNewest(out, in.id, in.newest, true)
+		if run.newest != 0 {
+			raiseExact(out, run.id, run.newest)
 		}
-		in.newest = 0
+		run.newest = 0
 	}
 	note := func(prefix []byte, ts mvcc.TS) {
-		if !at.isIndexOf(in.at, prefix) {
+		if !finder.isIndexOf(run.spanIndex, prefix) {
 			finishRegion()
-			in.at = at.indexOfAnyKey(prefix)
+			run.spanIndex = finder.indexOfAnyKey(prefix)
 		}
-		if at.holds(in.at, prefix) {
-			in.id, in.newest = at.spans[in.at].id, max(in.newest, ts)
+		if finder.holds(run.spanIndex, prefix) {
+			run.id, run.newest = finder.spans[run.spanIndex].id, max(run.newest, ts)
 		}
 	}
 	newest, err := s.newestInLog(name, note)
 	if err != nil {
 		return err
 	}
-	raiseNewest(out, AnyRegion, newest, true)
+	raiseExact(out, AnyRegion, newest)
 	finishRegion()
 	bounds, err := s.TimeBounds(name)
 	if err != nil {
@@ -169,12 +175,14 @@ func (s *Store) addNewestOfRegions(ctx context.Context, at RegionFinder, name st
 		}
 		// In the default column family the properties also cover rows that are not raw entries.
 		// There they can only show that an SST cannot raise the newest commit.
-		if b := bounds.Of(f.Number); b.Trust && (name == CFWrite || b.Max <= out[AnyRegion].Exact) {
-			at.raiseRegionsOfSST(name, f, b.Max, out)
+		b := bounds.Of(f.Number)
+		boundSuffices := name == CFWrite || b.Max <= out[AnyRegion].Exact
+		if b.Trust && boundSuffices {
+			finder.raiseRegionsOfSST(name, f, b.Max, out)
 			continue
 		}
 		err := eachCommitInSST(s.FS, cf, f, func(prefix []byte, ts mvcc.TS) {
-			raiseNewest(out, AnyRegion, ts, true)
+			raiseExact(out, AnyRegion, ts)
 			note(prefix, ts)
 		})
 		finishRegion()
@@ -187,7 +195,7 @@ func (s *Store) addNewestOfRegions(ctx context.Context, at RegionFinder, name st
 
 // regionRun is the newest commit that a walk over keys has found in its current region.
 type regionRun struct {
-	at int // index in the spans of the finder
+	spanIndex int // index in the spans of the finder
 	// id and newest are the region, and its largest timestamp so far. newest is 0 until a key is
 	// found.
 	id     uint64
@@ -199,13 +207,17 @@ type regionRun struct {
 func (at RegionFinder) raiseRegionsOfSST(name string, f rocks.LevelFile, hi mvcc.TS,
 	out map[uint64]Newest) {
 	if name == CFWrite {
-		raiseNewest(out, AnyRegion, hi, true)
+		raiseExact(out, AnyRegion, hi)
 	}
-	first, ok1 := at.Find(f.Smallest.User)
-	last, ok2 := at.Find(f.Largest.User)
+	first, hasFirst := at.Find(f.Smallest.User)
+	last, hasLast := at.Find(f.Largest.User)
+	inOneRegion := hasFirst && hasLast && first.ID == last.ID
 	for _, id := range at.Touching(f.Smallest, f.Largest) {
-		raiseNewest(out, id, hi, name == CFWrite && ok1 && ok2 && first.ID == last.ID &&
-			first.ID == id)
+		if name == CFWrite && inOneRegion && id == first.ID {
+			raiseExact(out, id, hi)
+		} else {
+			raiseAtMost(out, id, hi)
+		}
 	}
 }
 
@@ -222,20 +234,24 @@ func eachCommitInSST(fs base.FS, cf *rocks.CF, f rocks.LevelFile,
 		if prefix, ts, ok := commitOf(cf.Meta.Name, it.Key().User); ok {
 			note(prefix, ts)
 		}
-		if n++; n&4095 == 0 {
+		n++
+		if n%recordsPerStopCheck == 0 {
 			err = progress.Stopped(fs)
 		}
 	}
 	return errors.Join(err, it.Err(), it.Close(), done())
 }
 
-// raiseNewest raises Exact or AtMost of a region in out to ts.
-func raiseNewest(out map[uint64]Newest, region uint64, ts mvcc.TS, exact bool) {
+// raiseExact raises Exact of a region in out to ts.
+func raiseExact(out map[uint64]Newest, region uint64, ts mvcc.TS) {
 	n := out[region]
-	if exact {
-		n.Exact = max(n.Exact, ts)
-	} else {
-		n.AtMost = max(n.AtMost, ts)
-	}
+	n.Exact = max(n.Exact, ts)
+	out[region] = n
+}
+
+// raiseAtMost raises AtMost of a region in out to ts.
+func raiseAtMost(out map[uint64]Newest, region uint64, ts mvcc.TS) {
+	n := out[region]
+	n.AtMost = max(n.AtMost, ts)
 	out[region] = n
 }

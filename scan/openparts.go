@@ -66,10 +66,10 @@ func OpenParts(fs base.FS, l *engine.Layout, o Options) (*Store, []PartError, er
 func (s *Store) openData() error {
 	err := s.openDB(rocks.Options{WALDir: s.Layout.KVWALDir, Spill: s.Spill(),
 		Manifest: s.o.Manifest, Rebuild: kvtables.Options(families)})
-	if err == nil {
-		err = s.findRemovedSSTs()
-	}
 	if err != nil {
+		return err
+	}
+	if err := s.findRemovedSSTs(); err != nil {
 		return err
 	}
 	if v, _, ok, err := s.DB.CF(CFDefault).Get(raftstate.StoreIdentKey()); err == nil && ok {
@@ -83,22 +83,38 @@ func (s *Store) openData() error {
 // openTitan opens Titan, if the store has it. With SkipDamage, it salvages the blob files of a
 // damaged MANIFEST, and keeps the damage in TitanMended.
 func (s *Store) openTitan() (err error) {
-	if s.Layout.TitanDir != "" {
-		s.Titan, err = titan.Open(s.FS, s.Layout.TitanDir)
-		if s.o.SkipDamage && err == nil && s.Titan != nil && s.Titan.Unnamed > 0 &&
-			s.AsOf.IsZero() {
-			// The MANIFEST lacks blob files, so its end may be lost. That holds only for a stopped
-			// store: a running Titan writes each file before it names the file.
-			err = base.Corruptf(s.Titan.Manifest().Path, 0, "it does not name all blob files")
-		}
-		if s.o.SkipDamage && (base.Unreadable(err) || err == nil && s.Titan == nil) {
-			s.TitanMended = err // nil: the directory is empty
-			s.Titan, err = titan.Salvage(s.FS, s.Layout.TitanDir)
-		}
-		if s.Titan != nil {
-			s.Titan.ReadDamaged = s.o.SkipDamage
-		}
+	if s.Layout.TitanDir == "" {
+		return nil
 	}
+	s.Titan, err = titan.Open(s.FS, s.Layout.TitanDir)
+	if s.o.SkipDamage {
+		err = s.salvageTitanIfNeeded(err)
+	}
+	if s.Titan != nil {
+		s.Titan.ReadDamaged = s.o.SkipDamage
+	}
+	return err
+}
+
+// salvageTitanIfNeeded replaces s.Titan by the salvaged blob files, if titan.Open has found no
+// usable MANIFEST. openErr is the error of that call. It is returned unless it means damage.
+func (s *Store) salvageTitanIfNeeded(openErr error) (err error) {
+	stopped := s.AsOf.IsZero()
+	switch {
+	case base.Unreadable(openErr):
+		s.TitanMended = openErr
+	case openErr != nil:
+		return openErr
+	case s.Titan == nil:
+		s.TitanMended = nil // the directory is empty
+	case s.Titan.Unnamed > 0 && stopped:
+		// The MANIFEST lacks blob files, so its end may be lost. That holds only for a stopped
+		// store: a running Titan writes each file before it names the file.
+		s.TitanMended = base.Corruptf(s.Titan.Manifest().Path, 0, "it does not name all blob files")
+	default:
+		return nil
+	}
+	s.Titan, err = titan.Salvage(s.FS, s.Layout.TitanDir)
 	return err
 }
 

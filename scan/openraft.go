@@ -26,39 +26,52 @@ const maxCachedEntryBytes = 64 << 20
 // openRaft opens the raft store: raft-engine, or a raft RocksDB. A store with tablets needs it even
 // with NoRaft, because its region states are there.
 func (s *Store) openRaft() error {
-	if s.Raft != nil || s.o.NoRaft && !s.Layout.Tablets {
+	needed := !s.o.NoRaft || s.Layout.Tablets
+	if s.Raft != nil || !needed {
 		return nil
 	}
-	var err error
 	if s.Layout.Raft == engine.RaftEngine {
-		mode, err := s.recoveryMode()
-		if err != nil {
-			return err
-		}
-		o := raftlog.Options{SpillDir: s.Layout.SpillDir, Mode: mode, Salvage: s.o.SkipDamage,
-			Before: s.raftBefore, Threads: s.logThreads()}
-		if s.o.Memo != nil {
-			o.Before = s.o.Memo.raft
-			o.Keep = min(cmp.Or(s.o.Memory/8, maxCachedEntryBytes), maxCachedEntryBytes)
-		}
-		if s.o.History {
-			o.History = cmp.Or(s.o.Memory/4, math.MaxInt64)
-		}
-		e, rep, err := raftlog.Open(s.FS, s.Layout.RaftDir, o)
-		if err != nil {
-			return err // a nil *Engine must not become a Store
-		}
-		s.Raft, s.RaftReport = e, rep
-		if s.o.Memo != nil {
-			s.o.Memo.raft = e
-		}
-		return nil
+		return s.openRaftEngine()
 	}
-	if s.RaftDB, err = rocks.Open(s.FS, s.Layout.RaftDir,
-		rocks.Options{WALDir: s.Layout.RaftWALDir, Spill: s.raftSpill(), Stop: s.o.Stop,
-			SkipDamage: s.o.SkipDamage, Manifest: s.o.Manifest, Logged: true,
-			Rebuild: rebuild.Options{Families: families[:1],
-				InfoLog: infolog.Place(s.Layout.RaftInfoLog)}}); err != nil {
+	return s.openRaftDB()
+}
+
+// openRaftEngine sets s.Raft and s.RaftReport from the files of raft-engine.
+func (s *Store) openRaftEngine() error {
+	mode, err := s.recoveryMode()
+	if err != nil {
+		return err
+	}
+	o := raftlog.Options{SpillDir: s.Layout.SpillDir, Mode: mode, Salvage: s.o.SkipDamage,
+		Before: s.raftBefore, Threads: s.logThreads()}
+	if s.o.Memo != nil {
+		o.Before = s.o.Memo.raft
+		// Cached entries may take an eighth of the memory. A Memory of 0 means no limit.
+		o.Keep = min(cmp.Or(s.o.Memory/8, maxCachedEntryBytes), maxCachedEntryBytes)
+	}
+	if s.o.History {
+		// The positions of compacted entries may take a quarter of the memory.
+		o.History = cmp.Or(s.o.Memory/4, math.MaxInt64)
+	}
+	e, rep, err := raftlog.Open(s.FS, s.Layout.RaftDir, o)
+	if err != nil {
+		return err // a nil *Engine must not become a Store
+	}
+	s.Raft, s.RaftReport = e, rep
+	if s.o.Memo != nil {
+		s.o.Memo.raft = e
+	}
+	return nil
+}
+
+// openRaftDB sets s.RaftDB and s.Raft from a raft RocksDB, which has only one column family.
+func (s *Store) openRaftDB() (err error) {
+	o := rocks.Options{WALDir: s.Layout.RaftWALDir, Spill: s.raftSpill(), Stop: s.o.Stop,
+		SkipDamage: s.o.SkipDamage, Manifest: s.o.Manifest, Logged: true,
+		Rebuild: rebuild.Options{Families: []string{CFDefault},
+			InfoLog: infolog.Place(s.Layout.RaftInfoLog)}}
+	s.RaftDB, err = rocks.Open(s.FS, s.Layout.RaftDir, o)
+	if err != nil {
 		return err
 	}
 	s.Raft, err = raftlog.OpenDB(s.RaftDB)

@@ -12,7 +12,7 @@ import (
 )
 
 // Running lets Open read a store while TiKV runs on it. Disk is the file system without decryption,
-// and Over puts it and all other layers over a file system.
+// and Over adds decryption and the tool's other layers to a file system.
 type Running struct {
 	Disk base.FS
 	Over func(base.FS) base.FS
@@ -37,25 +37,47 @@ func openRunning(fs base.FS, l *engine.Layout, o Options) (*Store, error) {
 		dirs = append(dirs, l.TitanDir)
 	}
 	frozen := base.NewFrozen(o.Running.Disk, dirs, raft)
-	// TiKV changes the files meanwhile, so a snapshot can look damaged although the store is
-	// intact. Then take another one. The last snapshot is used even with damage, if it opens.
-	for try := 1; ; try++ {
-		s, err := openFrozen(fs, frozen, l.Dir, o)
-		again := try < maxSnapshots && (base.Unreadable(err) || err == nil && !s.isIntact())
-		switch {
-		case err == nil && !again:
-			s.frozen = frozen
-			return s, nil
-		case err == nil:
-			err = s.Close()
-		case errors.Is(err, base.ErrCorrupt) && !again:
-			err = &base.Error{Class: base.ErrCorrupt, Op: "read the running store", Path: l.Dir,
-				Err: err, Advice: advice.Say("stop TiKV, and then: `check %D`", l.Dir)}
+	s, err := openWithRetries(fs, frozen, l.Dir, o)
+	if err != nil {
+		return nil, errors.Join(err, frozen.Close())
+	}
+	s.frozen = frozen
+	return s, nil
+}
+
+// openWithRetries takes snapshots of the files until one is intact. TiKV changes the files
+// meanwhile, so a snapshot can look damaged although the store is not.
+func openWithRetries(fs base.FS, frozen *base.Frozen, dir string, o Options) (*Store, error) {
+	for range maxSnapshots - 1 {
+		s, err := openFrozen(fs, frozen, dir, o)
+		if base.Unreadable(err) {
+			continue
 		}
-		if !again || err != nil && !base.Unreadable(err) {
-			return nil, errors.Join(err, frozen.Close())
+		if err != nil {
+			return nil, err
+		}
+		if s.isIntact() {
+			return s, nil
+		}
+		if err := s.Close(); err != nil && !base.Unreadable(err) {
+			return nil, err
 		}
 	}
+	// The last snapshot is used even with damage, if it opens.
+	s, err := openFrozen(fs, frozen, dir, o)
+	if err != nil {
+		return nil, withStopAdvice(dir, err)
+	}
+	return s, nil
+}
+
+// withStopAdvice adds the next step to an error about damaged files of a running store.
+func withStopAdvice(dir string, err error) error {
+	if !errors.Is(err, base.ErrCorrupt) {
+		return err
+	}
+	return &base.Error{Class: base.ErrCorrupt, Op: "read the running store", Path: dir,
+		Err: err, Advice: advice.Say("stop TiKV, and then: `check %D`", dir)}
 }
 
 // openFrozen takes a new snapshot of the files of a running store, and opens the store from it.
@@ -85,7 +107,7 @@ func openFrozen(fs base.FS, frozen *base.Frozen, dir string, o Options) (*Store,
 }
 
 // isIntact tells whether a snapshot of a running store has no damage, and no region whose log
-// begins after the last entry that the region has applied.
+// begins after its first unapplied entry.
 func (s *Store) isIntact() bool {
 	if len(s.Damage()) > 0 {
 		return false

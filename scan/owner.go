@@ -10,19 +10,22 @@ import (
 
 // FileOwner returns a problem if the owner of the store cannot open all its files.
 func (s *Store) FileOwner() *problem.FileOwner {
-	c := engine.FindClosed(s.FS, s.Layout)
-	if c == nil {
+	inaccessible := engine.FindClosed(s.FS, s.Layout)
+	if inaccessible == nil {
 		return nil
 	}
-	const most = 10
+	const maxListedFiles = 10
 	roots := ""
-	for _, root := range c.Roots {
+	for _, root := range inaccessible.Roots {
 		roots += " " + advice.Quote(root)
 	}
-	command := fmt.Sprintf("chown -RH %d:%d%s", c.Owner.UID, c.Owner.GID, roots)
-	if c.Modes {
+	command := fmt.Sprintf("chown -RH %d:%d%s", inaccessible.Owner.UID, inaccessible.Owner.GID,
+		roots)
+	if inaccessible.Modes {
 		command += " && chmod -R u+rwX" + roots
 	}
-	return &problem.FileOwner{Store: s.Ident.StoreID, UID: c.Owner.UID, Unsure: c.Unsure,
-		Files: c.Files[:min(len(c.Files), most)], Count: len(c.Files), Command: command}
+	return &problem.FileOwner{Store: s.Ident.StoreID, UID: inaccessible.Owner.UID,
+		Unsure: inaccessible.Unsure,
+		Files:  inaccessible.Files[:min(len(inaccessible.Files), maxListedFiles)],
+		Count:  len(inaccessible.Files), Command: command}
 }

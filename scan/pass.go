@@ -98,14 +98,18 @@ func (s *Store) Passed() Pass {
 	unsure := p.findUnsureRows(s.dataSSTs())
 	for _, region := range s.Regions {
 		r, found := p.Replicas[region.ID]
-		now := region.State.Region
-		if !found || !region.Live() || plan.Touches(unsure, r.Span) ||
-			!bytes.Equal(r.Start, now.StartKey) || !bytes.Equal(r.End, now.EndKey) {
+		current := region.State.Region
+		sameRange := bytes.Equal(r.Start, current.StartKey) && bytes.Equal(r.End, current.EndKey)
+		if !found || !region.Live() || !sameRange || plan.Touches(unsure, r.Span) {
 			continue
 		}
 		// Both views must have the same records of the replica from the write-ahead logs. They do
 		// if they read the logs alike, or if neither has such a record.
-		if p.logs == s.logView() || p.unlogged[region.ID] && !s.mayHaveLogged(region.Bounds()) {
+		sameRecords := p.logs == s.logView()
+		if !sameRecords && p.unlogged[region.ID] {
+			sameRecords = !s.mayHaveLogged(region.Bounds())
+		}
+		if sameRecords {
 			out.Replicas[region.ID] = r
 		}
 	}

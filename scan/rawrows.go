@@ -82,7 +82,8 @@ func (s *Store) RawMode() (RawMode, error) {
 			return RawNone, err
 		}
 	}
-	bare, err := s.countBareKeys(true)
+	const detectOnly = true
+	bare, err := s.countBareKeys(detectOnly)
 	if err != nil || bare == 0 {
 		return RawNone, err
 	}
@@ -99,7 +100,8 @@ func (s *Store) BareKeys() (uint64, error) {
 	if s.Ident.APIVersion == raftstate.APIV2 {
 		return 0, nil
 	}
-	return s.countBareKeys(false)
+	const detectOnly = false
+	return s.countBareKeys(detectOnly)
 }
 
 // countBareKeys implements BareKeys. With detectOnly, the result only tells whether there are such
@@ -129,7 +131,10 @@ func (s *Store) countBareKeys(detectOnly bool) (n uint64, err error) {
 		}
 	}
 	it := cf.Log().Iter()
-	for ok := it.First(); ok && !(detectOnly && n > 0); ok = it.Next() {
+	for ok := it.First(); ok; ok = it.Next() {
+		if detectOnly && n > 0 {
+			break
+		}
 		if k := it.Key(); k.Kind == ikey.KindPut || k.Kind == ikey.KindBlobIndex {
 			countIfRaw(k.User)
 		}
@@ -168,8 +173,12 @@ func (s *Store) firstData(cf string) ([]byte, error) {
 
 // nextRawV2 reads one key of an API V2 raw range: its newest entry at or below T. It skips the
 // entry if the entry had already expired at the wall-clock time of T.
+//
+// found means that it has set r.row, perhaps to a row with an error. more means that the segment
+// may have further keys.
 func (r *Rows) nextRawV2(s segment) (found, more bool) {
-	if !r.skipVersions(r.pairs, s) {
+	inSegment := r.skipVersions(r.pairs, s)
+	if !inSegment {
 		r.err = r.pairs.Err()
 		return false, false
 	}
@@ -183,8 +192,8 @@ func (r *Rows) nextRawV2(s segment) (found, more bool) {
 		return true, true
 	}
 	r.prefix, r.keyConsumed = append(r.prefix[:0], prefix...), true
-	first := true
-	if !r.stepTo(r.pairs, &first) {
+	hasVersion := r.skipNewer(r.pairs)
+	if !hasVersion {
 		r.err = r.pairs.Err()
 		return false, r.err == nil
 	}
@@ -194,18 +203,21 @@ func (r *Rows) nextRawV2(s segment) (found, more bool) {
 	value, err := r.v.Store.Value(CFDefault, r.pairs.Kind(), key, r.pairs.Value())
 	if err != nil {
 		r.row.err = err
-		return r.decodeUserKey(), true
+		r.decodeUserKey()
+		return true, true
 	}
 	val, expire, deleted, err := mvcc.ParseRawV2(value)
 	if err != nil {
 		r.row.err = r.corruptError("read raw entry", CFDefault, key, "", err)
-		return r.decodeUserKey(), true
+		r.decodeUserKey()
+		return true, true
 	}
 	if deleted || isExpired(expire, r.v.T) {
 		return false, true
 	}
 	r.row.value, r.row.expire = val, expire
-	return r.decodeUserKey(), true
+	r.decodeUserKey()
+	return true, true
 }
 
 // isExpired reports whether an expiry time, in seconds since 1970, had passed at t. A read without
@@ -215,7 +227,7 @@ func isExpired(expire uint64, t mvcc.TS) bool {
 	return expire != 0 && t != mvcc.MaxTS && expire <= uint64(t.Physical()/1000)
 }
 
-// nextRawV1 reads the next pair without a version.
+// nextRawV1 reads the next pair without a version. Its results are those of nextRawV2.
 func (r *Rows) nextRawV1(s segment) (found, more bool) {
 	// r.keyConsumed is set if the current pair was already returned.
 	if r.keyConsumed {
@@ -230,14 +242,18 @@ func (r *Rows) nextRawV1(s segment) (found, more bool) {
 	r.prefix = append(r.prefix[:0], key...)
 	r.row = row{user: r.prefix[1:]}
 	value, err := r.v.Store.Value(CFDefault, r.pairs.Kind(), key, r.pairs.Value())
-	if err == nil && r.v.Raw == RawV1TTL {
-		if value, r.row.expire, err = mvcc.ParseRawV1TTL(value); err != nil {
-			err = r.corruptError("read raw pair", CFDefault, key, "", err)
-		}
+	if err != nil || r.v.Raw != RawV1TTL {
+		r.row.value, r.row.err = value, err
+		return true, true
 	}
-	if err == nil && r.v.Raw == RawV1TTL && isExpired(r.row.expire, r.v.T) {
+	value, r.row.expire, err = mvcc.ParseRawV1TTL(value)
+	if err != nil {
+		r.row.err = r.corruptError("read raw pair", CFDefault, key, "", err)
+		return true, true
+	}
+	if isExpired(r.row.expire, r.v.T) {
 		return false, true
 	}
-	r.row.value, r.row.err = value, err
+	r.row.value = value
 	return true, true
 }

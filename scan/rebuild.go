@@ -44,9 +44,10 @@ func (s *Store) doubtfulSSTsProblem(reason string, ssts ...rebuild.Doubt) proble
 		Reason: reason, Others: len(ssts) - 1}
 	for _, r := range s.Regions {
 		lower, upper := r.Bounds()
-		if !r.Live() || !slices.ContainsFunc(ssts, func(d rebuild.Doubt) bool {
+		overlaps := func(d rebuild.Doubt) bool {
 			return string(d.First) < string(upper) && string(d.Last) >= string(lower)
-		}) {
+		}
+		if !r.Live() || !slices.ContainsFunc(ssts, overlaps) {
 			continue
 		}
 		if len(p.Regions) < namedRegions {

@@ -98,8 +98,8 @@ func (s *Store) RegionHashesBy(ctx context.Context, t mvcc.TS, rule *HashRule,
 	return out, g.Wait()
 }
 
-// groupNeighbours splits the wanted regions into at least n parts, if there are as many. No other
-// region lies between the regions of a part.
+// groupNeighbours splits the wanted regions into parts of at most len(regions)/n+1 regions. No
+// other region lies between the regions of a part.
 func groupNeighbours(regions []Region, wanted func(uint64) bool, n int) (out [][]Region) {
 	most := len(regions)/n + 1
 	for from := 0; from < len(regions); {
@@ -167,7 +167,7 @@ func (v *View) hashRegions(ctx context.Context, regions []Region, rule *HashRule
 		}
 		if sum := h.sumFor(locks.Key); sum != nil {
 			sum.locks++
-			sum.add(l.User, l.Raw, 0)
+			sum.add(l.User, l.Raw, noTimestamp)
 		}
 	}
 	return h.sums, locks.Close()
@@ -187,7 +187,7 @@ func (h *hasher) addStrayPairs(ctx context.Context, s *Store, lower, upper []byt
 			return errors.Join(err, pairs.Close())
 		}
 		sum.rows++
-		sum.add(pairs.Key[1:], value, 0)
+		sum.add(pairs.Key[1:], value, noTimestamp)
 	}
 	return pairs.Close()
 }
@@ -230,6 +230,9 @@ func (e *expiringSum) result() ExpiringHash {
 	return ExpiringHash{Pairs: e.pairs.rows, Hash: hexOf(e.pairs.h), Expiries: hexOf(e.expiries.h),
 		Earliest: e.earliest, Latest: e.latest}
 }
+
+// noTimestamp is hashed in place of the timestamp of a record that has none.
+const noTimestamp = 0
 
 // add hashes one record. The lengths come first, so that different records never give the same
 // bytes.

@@ -48,10 +48,10 @@ func (s *Store) loadRegions() error {
 		return nil
 	})
 	s.Regions = slices.Clip(s.Regions)
-	if err == nil {
-		err = s.addStrays()
+	if err != nil {
+		return err
 	}
-	return err
+	return s.addStrays()
 }
 
 // ReadRegions fills Regions anew, also if the store was opened with NoRegions.
@@ -83,6 +83,7 @@ func (s *Store) readRegions(fn func(Region) error) error {
 		return err
 	}
 	defer v.Close()
+	// The keys of all apply states sort before those of the region states.
 	applies, err := s.DB.CF(CFRaft).NewStream(raftstate.ApplyStateKey(0), lower, nil)
 	if err != nil {
 		return err
@@ -94,10 +95,12 @@ func (s *Store) readRegions(fn func(Region) error) error {
 			continue
 		}
 		r := Region{ID: id}
-		if r.State, err = raftstate.ParseRegionLocalState(v.Value()); err != nil ||
-			s.o.SkipDamage && r.State.Region.ID != id {
-			err = UndecodableState(v.User(), v.Value())
-			if err = s.handleBadRegionState(id, err); err != nil {
+		r.State, err = raftstate.ParseRegionLocalState(v.Value())
+		wrongID := s.o.SkipDamage && r.State.Region.ID != id
+		if err != nil || wrongID {
+			// With SkipDamage, the record is noted as a gap. Otherwise it is an error.
+			cause := UndecodableState(v.User(), v.Value())
+			if err := s.handleBadRegionState(id, cause); err != nil {
 				return err
 			}
 			continue
@@ -117,7 +120,9 @@ func (s *Store) readRegions(fn func(Region) error) error {
 // readApplyState reads the apply state of a region; nil if there is none.
 func (s *Store) readApplyState(in *rocks.Stream, region uint64) (*raftstate.RaftApplyState, error) {
 	key := raftstate.ApplyStateKey(region)
-	if !in.Jump(key) || !bytes.Equal(in.User(), key) {
+	valid := in.Jump(key)
+	if !valid || !bytes.Equal(in.User(), key) {
+		// GapAt returns an error if damage may hide the record.
 		return nil, cmp.Or(in.Err(), s.DB.CF(CFRaft).GapAt(key))
 	}
 	a, err := raftstate.ParseRaftApplyState(in.Value())

@@ -33,17 +33,20 @@ func rewindOf(tx *edit.Tx) (Rewind, bool, error) {
 	if base.Unreadable(err) {
 		return Rewind{}, false, nil
 	}
+	if err != nil {
+		return Rewind{}, false, err
+	}
 	// T is 0 in a repair without a rewind. Floors.TSO is the timestamp above which PD continues
 	// after the repair.
 	r := Rewind{record.T, record.Cluster.Floors.TSO}
-	return r, err == nil && r.T != 0 && r.Until != 0, err
+	return r, r.T != 0 && r.Until != 0, nil
 }
 
 // MarkRewind leaves the mark of a repair that has rewound a store. Call it before the backup is
 // deleted.
 func MarkRewind(fs base.FS, dir string, tx *edit.Tx) error {
 	r, ok, err := rewindOf(tx)
-	if !ok {
+	if err != nil || !ok {
 		return err
 	}
 	path := fs.PathJoin(dir, fmt.Sprintf(rewindMark, r.T, r.Until))
@@ -65,7 +68,8 @@ func Rewinds(fs base.FS, dir string) (out []Rewind, err error) {
 			out = append(out, r)
 		}
 	}
-	repairs, err := edit.List(fs, dir)
+	// The repairs that List returns count even if it also returns an error.
+	repairs, listErr := edit.List(fs, dir)
 	for _, tx := range repairs {
 		r, ok, err := rewindOf(tx)
 		if err != nil {
@@ -75,5 +79,5 @@ func Rewinds(fs base.FS, dir string) (out []Rewind, err error) {
 			out = append(out, r)
 		}
 	}
-	return out, err
+	return out, listErr
 }

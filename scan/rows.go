@@ -163,17 +163,20 @@ func (r *Rows) nextTxn(s segment) (found, more bool) {
 			return false, true
 		}
 	}
-	switch {
-	case prefix == nil && lock == nil:
+	if prefix == nil && lock == nil {
 		return false, false
-	case prefix == nil || lock != nil && bytes.Compare(lock, prefix) < 0:
+	}
+	lockComesFirst := lock != nil && bytes.Compare(lock, prefix) < 0
+	if prefix == nil || lockComesFirst {
+		// The next key has only a committed lock, and no stored version.
+		const noCommit, notVisible = 0, false
 		r.prefix = append(r.prefix[:0], lock...)
-		return r.setRowFromLock(mvcc.Write{}, 0, false), true
+		return r.setRowFromLock(mvcc.Write{}, noCommit, notVisible), true
 	}
 	// The next key has write records, and perhaps a committed lock as well.
 	onLock := lock != nil && bytes.Equal(lock, prefix)
 	r.prefix, r.keyConsumed = append(r.prefix[:0], prefix...), true
-	w, commit, visible, err := mvcc.Visible(r.v.T, r.versions(s))
+	w, commit, visible, err := mvcc.Visible(r.v.T, r.versions())
 	if r.err == nil {
 		r.err = r.write.Err()
 	}
@@ -186,7 +189,8 @@ func (r *Rows) nextTxn(s segment) (found, more bool) {
 		}
 		r.row = row{err: r.corruptError("read write record", CFWrite,
 			mvcc.AppendTS(bytes.Clone(r.prefix), commit), "", err)}
-		return r.decodeUserKey(), true
+		r.decodeUserKey()
+		return true, true
 	}
 	if onLock {
 		return r.setRowFromLock(w, commit, visible), true
@@ -196,11 +200,13 @@ func (r *Rows) nextTxn(s segment) (found, more bool) {
 	}
 	r.row = row{commit: commit, start: w.StartTS, value: w.ShortValue,
 		inDefaultCF: w.NeedsDefault()}
-	return r.decodeUserKey(), true
+	r.decodeUserKey()
+	return true, true
 }
 
-// setRowFromLock sets the row of a committed lock. If the key already has a newer version, it uses
-// that version.
+// setRowFromLock consumes the next committed lock. The arguments are the result of mvcc.Visible for
+// the stored versions of its key. The newer of the two decides: if that is a visible Put,
+// setRowFromLock sets the row, and returns true.
 func (r *Rows) setRowFromLock(w mvcc.Write, commit mvcc.TS, visible bool) bool {
 	lw, lc, _ := r.commits[0].Visible()
 	r.commits = r.commits[1:]
@@ -212,18 +218,18 @@ func (r *Rows) setRowFromLock(w mvcc.Write, commit mvcc.TS, visible bool) bool {
 	}
 	r.row = row{commit: commit, start: w.StartTS, value: w.ShortValue,
 		inDefaultCF: w.NeedsDefault()}
-	return r.decodeUserKey()
+	r.decodeUserKey()
+	return true
 }
 
-// decodeUserKey decodes the current key. It always returns true: a key that does not decode is a
-// row with an error.
-func (r *Rows) decodeUserKey() bool {
+// decodeUserKey sets the user key of the current row. If the key does not decode, the row gets an
+// error.
+func (r *Rows) decodeUserKey() {
 	u, err := mvcc.UserKey(r.prefix)
 	if err != nil && r.row.err == nil {
 		r.row.err = r.corruptError("read key", CFWrite, r.prefix, "", err)
 	}
 	r.row.user = u
-	return true
 }
 
 // nearVersions is how many versions are skipped one by one. After that a seek is cheaper.
@@ -248,10 +254,16 @@ func (r *Rows) skipVersions(it *rocks.Stream, s segment) bool {
 
 // versions returns a function for mvcc.Visible, which returns the records of the current key from T
 // down. The iterator stays on the last returned record.
-func (r *Rows) versions(s segment) func() (mvcc.TS, []byte, bool) {
+func (r *Rows) versions() func() (mvcc.TS, []byte, bool) {
 	first := true
 	return func() (mvcc.TS, []byte, bool) {
-		ok := r.stepTo(r.write, &first)
+		if !first {
+			if ok := r.write.Next(); !ok {
+				return 0, nil, false
+			}
+		}
+		first = false
+		ok := r.skipNewer(r.write)
 		if !ok {
 			return 0, nil, false
 		}
@@ -268,13 +280,10 @@ func (r *Rows) versions(s segment) func() (mvcc.TS, []byte, bool) {
 	}
 }
 
-// stepTo moves to the next version of the current key at or below T.
-func (r *Rows) stepTo(it *rocks.Stream, first *bool) bool {
+// skipNewer moves a valid iterator past the versions of the current key that are newer than T.
+// It returns false if the key has no further version.
+func (r *Rows) skipNewer(it *rocks.Stream) bool {
 	ok := true
-	if !*first {
-		ok = it.Next()
-	}
-	*first = false
 	for n := 0; ok && mvcc.IsVersion(it.User(), r.prefix); n++ {
 		if _, ts, split := mvcc.SplitKey(it.User()); split && ts <= r.v.T {
 			return true
@@ -325,6 +334,7 @@ func (r *Rows) Value() ([]byte, error) {
 		return nil, r.corruptError("read value", CFDefault, key,
 			fmt.Sprintf("the value of the version committed at %s is missing", r.row.commit), nil)
 	}
+	// Add advice to damage that has none yet.
 	if errors.Is(err, base.ErrCorrupt) && base.Next(err) == "" {
 		err = r.corruptError("read value", CFDefault, key, "", err)
 	}

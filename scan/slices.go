@@ -27,18 +27,18 @@ func (v *View) SliceOf(lower, upper []byte) Slice {
 // SliceRows opens the rows of slices that ascend.
 func (v *View) SliceRows(all []Slice) (*Rows, error) {
 	var segs []segment
-	var of []int
+	var sliceOf []int
 	for i, s := range all {
 		segs = append(segs, s.segments...)
 		for range s.segments {
-			of = append(of, i)
+			sliceOf = append(sliceOf, i)
 		}
 	}
 	r, err := v.openRows(segs)
 	if err != nil {
 		return nil, err
 	}
-	r.sliceOf = of
+	r.sliceOf = sliceOf
 	return r, nil
 }
 

@@ -16,12 +16,16 @@ const SpillDirName = "tikv-repair-spill"
 // directory.
 var openedReaders atomic.Uint64
 
-// Spill returns where and when the store moves records from memory to disk.
+// Spill returns where and when the store "spills": it moves records of the write-ahead logs from
+// memory into temporary files. Without a memory limit or a directory, the result is zero, and all
+// records stay in memory.
 func (s *Store) Spill() rocks.Spill {
-	dir, temp := s.o.SpillDir, ""
+	// temp is the directory that contains TempDir. It is set only if dir is inside TempDir.
+	var dir, temp string
 	switch {
-	case dir != "":
-	case s.o.Mode == base.LockExclusive:
+	case s.o.SpillDir != "":
+		dir = s.o.SpillDir
+	case s.o.Mode == base.LockExclusive: // only a writer may use the data directory
 		dir = s.FS.PathJoin(s.Layout.Dir, SpillDirName)
 	case s.o.TempDir != "":
 		if s.temp == "" {
@@ -32,8 +36,10 @@ func (s *Store) Spill() rocks.Spill {
 	if s.o.Memory <= 0 || dir == "" {
 		return rocks.Spill{}
 	}
-	// A smaller part makes more files, and the buffers for reading all of them need more memory.
-	return rocks.Spill{Dir: dir, Temp: temp, Limit: max(s.o.Memory/6, 4<<10)}
+	// The records may take a sixth of the memory. A lower limit would make more files, and reading
+	// needs a buffer for each file.
+	const minLimit = 4 << 10
+	return rocks.Spill{Dir: dir, Temp: temp, Limit: max(s.o.Memory/6, minLimit)}
 }
 
 // raftSpill returns the same for a raft RocksDB, in a subdirectory. The raft RocksDB is opened

@@ -253,7 +253,9 @@ func (s *Store) open() error {
 	if err := s.openRaft(); err != nil {
 		return err
 	}
-	if err := cmp.Or(s.checkNewestLog(), s.findLostLog()); err != nil {
+	newestLogErr := s.checkNewestLog()
+	lostLogErr := s.findLostLog()
+	if err := cmp.Or(newestLogErr, lostLogErr); err != nil {
 		return err
 	}
 	if s.o.Sums != nil {

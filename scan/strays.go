@@ -18,15 +18,18 @@ var errStray = errors.New("its record is lost")
 // An intact store can have such rows, too: TiKV deletes the rows of a replica some time after the
 // replica has moved away. Readers must not see those, so addStrays acts only after a possible loss.
 func (s *Store) addStrays() error {
-	// Search only if the caller wants it, and if region records may be lost: the store has none at
-	// all, or RegionsLost says so.
-	if !s.o.Strays || len(s.Regions) > 0 && !s.RegionsLost() || s.Layout.Tablets {
+	if !s.o.Strays || s.Layout.Tablets {
+		return nil
+	}
+	recordsMayBeLost := len(s.Regions) == 0 || s.RegionsLost()
+	if !recordsMayBeLost {
 		return nil
 	}
 	at := []byte{mvcc.DataPrefix}
-	var free []Span
+	var free []Span // the ranges before, between and after the live regions
 	for _, r := range s.liveSpans() {
-		free, at = append(free, Span{at, r.Lower}), r.Upper
+		free = append(free, Span{at, r.Lower})
+		at = r.Upper
 	}
 	free = append(free, Span{at, []byte{mvcc.DataPrefix + 1}})
 	for _, f := range free {
@@ -39,7 +42,7 @@ func (s *Store) addStrays() error {
 		}
 		r := Region{ApplyErr: errStray}
 		r.State.Region.StartKey = bytes.Clone(f.Lower[1:])
-		if f.Upper[0] == mvcc.DataPrefix {
+		if f.Upper[0] == mvcc.DataPrefix { // otherwise the range has no end
 			r.State.Region.EndKey = bytes.Clone(f.Upper[1:])
 		}
 		// With a peer, the region counts as live.

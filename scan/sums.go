@@ -3,6 +3,7 @@ package scan
 import (
 	"maps"
 	"slices"
+	"sort"
 	"sync"
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
@@ -64,7 +65,8 @@ func (at replicaAt) bounds() (lower, upper []byte) {
 }
 
 func replicaAtAppliedIndex(r Region) replicaAt {
-	at := replicaAt{r.ID, 0, string(r.State.Region.StartKey), string(r.State.Region.EndKey)}
+	at := replicaAt{region: r.ID, start: string(r.State.Region.StartKey),
+		end: string(r.State.Region.EndKey)}
 	if r.Apply != nil {
 		at.index = r.Apply.AppliedIndex
 	}
@@ -109,8 +111,9 @@ func (m *Sums) forgetIn(spans []plan.Span) {
 		return
 	}
 	m.forget(func(at replicaAt) bool {
-		i, _ := slices.BinarySearchFunc(spans, at.start, func(s plan.Span, start string) int {
-			return 2*plan.Btoi(plan.StartBeforeEnd([]byte(start), s.End)) - 1
+		// Find the first span that ends after the start of the replica.
+		i := sort.Search(len(spans), func(i int) bool {
+			return plan.StartBeforeEnd([]byte(at.start), spans[i].End)
 		})
 		return i < len(spans) && plan.StartBeforeEnd(spans[i].Start, []byte(at.end))
 	})
@@ -185,7 +188,7 @@ func filesOnlyIn(cf, other *rocks.CF) (out []*manifest.FileMeta) {
 // Savepoint begins temporary changes of the key-value database. rollBack takes all overlays since
 // then out of the view again.
 func (s *Store) Savepoint() (rollBack func() error) {
-	s.Sums()
+	s.Sums() // forgets the sums that earlier changes have made stale
 	undo := s.DB.Savepoint()
 	s.inSavepoint = true
 	return func() error {

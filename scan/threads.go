@@ -25,7 +25,9 @@ func (s *Store) Threads(want int, cfs ...string) int {
 			}
 		}
 	}
-	return max(1, min(want, int(s.o.Memory/2/int64(max(1, sources)*sourceMemory))))
+	perThread := int64(max(1, sources) * sourceMemory)
+	affordable := int(s.o.Memory / 2 / perThread)
+	return max(1, min(want, affordable))
 }
 
 // Memory returns the memory limit of the store in bytes; 0 means no limit.
@@ -59,7 +61,10 @@ func (s *Store) InOrder(n int, work func(i int, then base.Then) error) error {
 func (s *Store) ForRegions(work func(Region, base.Then) error) error {
 	if s.o.NoRegions {
 		return s.readRegions(func(r Region) error {
-			return base.InOrder(1, 1, func(_ int, then base.Then) error { return work(r, then) })
+			// The regions come from disk one by one. InOrder only provides the base.Then.
+			const threads, items = 1, 1
+			return base.InOrder(threads, items,
+				func(_ int, then base.Then) error { return work(r, then) })
 		})
 	}
 	return s.InOrder(len(s.Regions),

@@ -36,7 +36,9 @@ func (s *Store) RefuseTiFlash() error {
 		if err != nil {
 			return nil // later steps report the damage
 		}
-		if rows := v.First(); errors.Join(v.Err(), v.Close()) != nil || rows {
+		hasRows := v.First()
+		err = errors.Join(v.Err(), v.Close())
+		if err != nil || hasRows {
 			return nil
 		}
 	}
@@ -49,15 +51,18 @@ func (s *Store) RefuseTiFlash() error {
 
 // hasOnlyLearners tells whether the store has replicas, and all are learners.
 func (s *Store) hasOnlyLearners() bool {
-	learners, errOther := false, errors.New("no learner")
-	return s.EachRegion(func(r Region) error {
+	hasLearner := false
+	errNotLearner := errors.New("no learner") // ends the search
+	err := s.EachRegion(func(r Region) error {
 		if !r.Live() {
 			return nil
 		}
 		p, _ := r.State.Region.PeerOn(s.Ident.StoreID)
-		if learners = p.Role == raftstate.Learner; !learners {
-			return errOther
+		if p.Role != raftstate.Learner {
+			return errNotLearner
 		}
+		hasLearner = true
 		return nil
-	}) == nil && learners
+	})
+	return err == nil && hasLearner
 }

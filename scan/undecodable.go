@@ -57,16 +57,22 @@ func (m RawMode) IsStrayRaw(key []byte) bool {
 // UndecodableState returns why TiKV cannot use a record of the raft column family; nil if it can,
 // or if it does not read the record.
 func UndecodableState(key, value []byte) (err error) {
-	switch kind, id, _, ok := raftstate.ParseLocalKey(key); {
-	case !ok:
-	case kind == raftstate.KeyRegionState:
-		var r raftstate.RegionLocalState
-		if r, err = raftstate.ParseRegionLocalState(value); err == nil && r.Region.ID != id {
-			err = fmt.Errorf("the region state under id %d is that of region %d", id, r.Region.ID)
+	kind, id, _, ok := raftstate.ParseLocalKey(key)
+	if !ok {
+		return nil
+	}
+	switch kind {
+	case raftstate.KeyRegionState:
+		r, err := raftstate.ParseRegionLocalState(value)
+		if err != nil {
+			return err
 		}
-	case kind == raftstate.KeyApplyState:
+		if r.Region.ID != id {
+			return fmt.Errorf("the region state under id %d is that of region %d", id, r.Region.ID)
+		}
+	case raftstate.KeyApplyState:
 		_, err = raftstate.ParseRaftApplyState(value)
-	case kind == raftstate.KeySnapshotRaftState:
+	case raftstate.KeySnapshotRaftState:
 		_, err = raftstate.ParseRaftLocalState(value)
 	}
 	return err

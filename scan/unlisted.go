@@ -49,18 +49,23 @@ func (s *Store) findRemovedSSTs() error {
 // store in that state. A repair deletes rows on purpose, and they must not come back.
 func (s *Store) FindUnlisted() error {
 	db := s.DB
-	if s.unlistedRead || db.Log.Err() != nil || !slices.ContainsFunc(db.Log.Logs,
-		func(l *wal.LogReport) bool { return !l.Skipped }) {
+	inUse := func(l *wal.LogReport) bool { return !l.Skipped }
+	if s.unlistedRead || db.Log.Err() != nil || !slices.ContainsFunc(db.Log.Logs, inUse) {
 		return nil
 	}
 	s.unlistedRead = true
 	var log *infolog.Log
 	return s.eachUnlisted(func(u *rocks.Unlisted) error {
-		// Skip three kinds of SSTs. The first were removed by ldb: findRemovedSSTs handles them.
-		// The second come from an ingest: TiKV repeats an ingest that the MANIFEST does not have
-		// yet. That argument fails if ldb has written the MANIFEST (Tampered). The third belong to
-		// the column families lock and raft, which have no rows.
-		if u.Removed || u.Ingested && !db.State.Tampered() || u.CF != CFWrite && u.CF != CFDefault {
+		if u.Removed {
+			return nil // findRemovedSSTs handles it
+		}
+		// TiKV repeats an ingest that the MANIFEST does not have yet. That argument fails if ldb
+		// has written the MANIFEST (Tampered).
+		if u.Ingested && !db.State.Tampered() {
+			return nil
+		}
+		// The column families lock and raft have no rows.
+		if u.CF != CFWrite && u.CF != CFDefault {
 			return nil
 		}
 		rows := &neededRecords{s: s, cf: u.CF}
@@ -98,14 +103,18 @@ func (s *Store) eachUnlisted(fn func(*rocks.Unlisted) error) error {
 		return nil
 	}
 	all, err := s.DB.Unlisted()
+	if err != nil {
+		return err
+	}
 	for _, u := range all {
-		if err == nil && !slices.Contains(s.Found.Surplus, u.Path) {
-			if err = fn(u); errors.Is(err, errReplaced) {
-				err = nil
-			}
+		if slices.Contains(s.Found.Surplus, u.Path) {
+			continue
+		}
+		if err := fn(u); err != nil && !errors.Is(err, errReplaced) {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // addUnlistedIfNeeded reads an unlisted SST, and calls isNeeded for each record that the store
@@ -143,9 +152,11 @@ func (s *Store) addUnlistedIfNeeded(u *rocks.Unlisted,
 	err := u.EachMissing(func(batch []rocks.Record) (err error) {
 		var needed []rocks.Record
 		for _, r := range batch {
-			if ok, err := isNeeded(r); err != nil {
+			ok, err := isNeeded(r)
+			if err != nil {
 				return err
-			} else if ok {
+			}
+			if ok {
 				countRow(r.Key.User)
 				needed = append(needed, r)
 			}
@@ -190,8 +201,9 @@ type neededRecords struct {
 func (j *neededRecords) isNeeded(r rocks.Record) (bool, error) {
 	// Only a RocksDB put of a data key can bring back a row. Overwrites means that the store has a
 	// record with exactly this key, so the key is not lost.
-	if r.Overwrites || r.Key.Kind != ikey.KindPut && r.Key.Kind != ikey.KindBlobIndex ||
-		!bytes.HasPrefix(r.Key.User, []byte{mvcc.DataPrefix}) {
+	isPut := r.Key.Kind == ikey.KindPut || r.Key.Kind == ikey.KindBlobIndex
+	isDataKey := bytes.HasPrefix(r.Key.User, []byte{mvcc.DataPrefix})
+	if r.Overwrites || !isPut || !isDataKey {
 		return false, nil
 	}
 	if j.regions == nil {
@@ -213,23 +225,32 @@ func (j *neededRecords) isNeeded(r rocks.Record) (bool, error) {
 		return false, nil
 	}
 	newestTS, newest, err := j.newestVersion(row)
-	// The key of a long value ends with the start_ts of its transaction.
-	if err != nil || j.cf == CFDefault {
-		return newestTS != 0 && newest.Type == mvcc.WritePut && newest.StartTS == ts, err
+	if err != nil {
+		return false, err
+	}
+	// A newestTS of 0 means that the store has no version of the row.
+	storeShowsRow := newestTS != 0 && newest.Type == mvcc.WritePut
+	if j.cf == CFDefault {
+		// The key of a long value ends with the start_ts of its transaction.
+		return storeShowsRow && newest.StartTS == ts, nil
 	}
 	w, err := mvcc.ParseWrite(r.Value)
-	if err != nil || w.Type != mvcc.WritePut && w.Type != mvcc.WriteDelete {
+	if err != nil || !isPutOrDelete(w) {
 		return false, nil
 	}
 	j.decided = row
-	// A newestTS of 0 means that the store has no version of the row.
-	return newestTS < ts &&
-		(w.Type == mvcc.WritePut || newestTS != 0 && newest.Type == mvcc.WritePut), nil
+	changesRow := w.Type == mvcc.WritePut || storeShowsRow
+	return ts > newestTS && changesRow, nil
+}
+
+func isPutOrDelete(w mvcc.Write) bool {
+	return w.Type == mvcc.WritePut || w.Type == mvcc.WriteDelete
 }
 
 // newestVersion returns the newest put or deletion of a row in the store; at is 0 if there is none.
 func (j *neededRecords) newestVersion(row []byte) (at mvcc.TS, w mvcc.Write, err error) {
-	end := append(bytes.Clone(row), 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0)
+	// Timestamp 0 sorts last. The extra byte makes end the first key after all versions.
+	end := append(mvcc.AppendTS(bytes.Clone(row), 0), 0)
 	v, err := j.s.DB.CF(CFWrite).NewStream(row, end, nil)
 	if err != nil {
 		return 0, w, err
@@ -237,7 +258,7 @@ func (j *neededRecords) newestVersion(row []byte) (at mvcc.TS, w mvcc.Write, err
 	defer v.Close()
 	for ok := v.First(); ok; ok = v.Next() {
 		w, err := mvcc.ParseWrite(v.Value())
-		if err == nil && (w.Type == mvcc.WritePut || w.Type == mvcc.WriteDelete) {
+		if err == nil && isPutOrDelete(w) {
 			return mvcc.KeyTS(v.User()), mvcc.Write{Type: w.Type, StartTS: w.StartTS}, nil
 		}
 	}

@@ -12,21 +12,24 @@ type Values struct {
 	s     *Store
 	upper []byte // of all keys
 	// stream is opened by Get: on first use, and again after an error.
-	stream *rocks.Stream
-	closed int64 // bytes that were read by streams that ended with an error
+	stream      *rocks.Stream
+	readEarlier int64 // bytes that were read by streams that ended with an error
 }
 
 // Values returns a reader for the values of database keys below upper.
 func (s *Store) Values(upper []byte) *Values { return &Values{s: s, upper: upper} }
 
 // Get returns the value of a database key. The value is valid until the next call.
+//
+// An absent key is no error, unless known damage may hide it: then GapAt returns that damage.
 func (v *Values) Get(key []byte) (value []byte, found bool, err error) {
 	if v.stream == nil {
 		if v.stream, err = v.s.DB.CF(CFDefault).NewStream(key, v.upper, nil); err != nil {
 			return nil, false, err
 		}
 	}
-	if v.stream.SeekGE(key) {
+	valid := v.stream.SeekGE(key)
+	if valid {
 		if !bytes.Equal(v.stream.User(), key) {
 			return nil, false, v.s.DB.CF(CFDefault).GapAt(key)
 		}
@@ -38,7 +41,7 @@ func (v *Values) Get(key []byte) (value []byte, found bool, err error) {
 	}
 	// A stream ends with its first error. Values after the damaged block need a new stream.
 	_ = v.stream.Close() // gives the same error
-	v.closed += v.stream.Read()
+	v.readEarlier += v.stream.Read()
 	v.stream = nil
 	return nil, false, err
 }
@@ -46,9 +49,9 @@ func (v *Values) Get(key []byte) (value []byte, found bool, err error) {
 // Read returns how many stored bytes have been read.
 func (v *Values) Read() int64 {
 	if v.stream == nil {
-		return v.closed
+		return v.readEarlier
 	}
-	return v.closed + v.stream.Read()
+	return v.readEarlier + v.stream.Read()
 }
 
 // Close closes the SSTs.

@@ -56,21 +56,26 @@ func (s *Store) newView(t mvcc.TS, decider func(txn.Evidence) *txn.Decider) (*Vi
 	if v.Raw == RawV1 || v.Raw == RawV1TTL {
 		return v, nil
 	}
-	var by *txn.Decider
-	v.Problems, err = s.decideLocks(v.evidence, func(d txn.LockDecision) error {
-		if !createsVersion(d) || v.decider != nil {
+	// decideLocks calls createDecider once, and then keepCommit for each lock.
+	var created *txn.Decider
+	createDecider := func(ev txn.Evidence) *txn.Decider {
+		created = decider(ev)
+		return created
+	}
+	keepCommit := func(d txn.LockDecision) error {
+		overflowed := v.decider != nil
+		if !createsVersion(d) || overflowed {
 			return nil
 		}
 		if len(v.commits) == maxCommits {
-			v.commits, v.decider = nil, by
+			// There are too many: keep the decider instead of its decisions.
+			v.commits, v.decider = nil, created
 			return nil
 		}
 		v.commits = append(v.commits, cloneForRead(d))
 		return nil
-	}, func(ev txn.Evidence) *txn.Decider {
-		by = decider(ev)
-		return by
-	})
+	}
+	v.Problems, err = s.decideLocks(v.evidence, keepCommit, createDecider)
 	if err != nil {
 		return nil, err
 	}
