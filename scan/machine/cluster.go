@@ -19,17 +19,16 @@ type Cluster struct {
 }
 
 // groupByCluster puts directories together whose PD has a common address. TiKV writes the addresses
-// into last_tikv.toml, and PD into the log of its etcd. A directory without any belongs to the only
-// other cluster, or is a cluster of its own.
+// into last_tikv.toml, and PD into the log of its etcd. A directory without an address forms a
+// group of its own. But if there is exactly one other group, the two count as one cluster.
 func groupByCluster(fs base.FS, f Found) []Cluster {
 	out := []Cluster{}
 	// add joins one with all clusters that share an address with it.
 	add := func(one Cluster) {
-		rest := out[:0:0]
+		isShared := func(address string) bool { return slices.Contains(one.addresses, address) }
+		var rest []Cluster
 		for _, c := range out {
-			if !slices.ContainsFunc(c.addresses, func(a string) bool {
-				return slices.Contains(one.addresses, a)
-			}) {
+			if !slices.ContainsFunc(c.addresses, isShared) {
 				rest = append(rest, c)
 				continue
 			}

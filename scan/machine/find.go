@@ -43,7 +43,8 @@ func Find(fs base.FS) Found {
 		if name := path.Base(args[0]); name == "tikv-server" || name == "pd-server" {
 			// Depth 1: the command line may name a configuration.
 			for _, dir := range findDataDirs(fs, strings.Join(args, "\n"), 1) {
-				dirs, running[path.Clean(dir)] = append(dirs, dir), true
+				dirs = append(dirs, dir)
+				running[path.Clean(dir)] = true
 			}
 		}
 	}
@@ -64,9 +65,11 @@ func Find(fs base.FS) Found {
 	slices.Sort(dirs)
 	out := Found{Stores: []string{}, PDs: []string{}, Running: []string{}}
 	for _, dir := range slices.Compact(dirs) {
-		if _, err := engine.Discover(fs, dir, engine.Overrides{}); show.IsPD(fs, dir) {
+		_, err := engine.Discover(fs, dir, engine.Overrides{})
+		mayBeStore := !errors.Is(err, base.ErrNotStore)
+		if show.IsPD(fs, dir) {
 			out.PDs = append(out.PDs, dir)
-		} else if ok, _ := base.Exists(fs, dir); ok && !errors.Is(err, base.ErrNotStore) {
+		} else if exists, _ := base.Exists(fs, dir); exists && mayBeStore {
 			out.Stores = append(out.Stores, dir) // perhaps a damaged one
 		} else {
 			continue
