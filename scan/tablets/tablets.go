@@ -24,6 +24,10 @@ import (
 // families are the column families that the joined database has, by id. Tablets lack the last one.
 var families = []string{scan.CFDefault, scan.CFLock, scan.CFWrite, scan.CFRaft}
 
+// storeRecordsID is the id under which raft-engine has the records of the store itself. It is no
+// region.
+const storeRecordsID = 0
+
 // Tablet is the data of one region in a store of partitioned-raft-kv: a RocksDB of its own without
 // a write-ahead log. The raft log has the newest writes. See raftstate.TabletRecords.
 //
@@ -72,7 +76,7 @@ func Open(s *scan.Store, o rocks.Options) ([]*Tablet, error) {
 		return nil, base.Unsupportedf(s.Layout.RaftDir, "tablets need raft-engine")
 	}
 	// Without an identity, scan.Open returns an error that says so.
-	ident, _ := log.Value(0, []byte(raftstate.TabletIdentKey))
+	ident, _ := log.Value(storeRecordsID, []byte(raftstate.TabletIdentKey))
 	if id, err := raftstate.ParseStoreIdent(ident); err == nil {
 		s.Ident = id
 	}
@@ -87,8 +91,7 @@ func Open(s *scan.Store, o rocks.Options) ([]*Tablet, error) {
 			s.Lacks(&problem.RaftLogDamage{Store: s.Ident.StoreID, Path: s.Layout.RaftDir,
 				Reason: fmt.Sprintf("region %d has a raft state, but no region state", id)})
 		}
-		// The id 0 has the records of the store itself, and is no region.
-		if id == 0 || len(r.States) == 0 || isUninitialized(r) {
+		if id == storeRecordsID || len(r.States) == 0 || isUninitialized(r) {
 			continue
 		}
 		if err := t.addTablet(id, r); err != nil {
@@ -108,7 +111,7 @@ func Open(s *scan.Store, o rocks.Options) ([]*Tablet, error) {
 // readRecords reads the records of all regions.
 func (t *opener) readRecords() error {
 	for _, id := range t.log.Groups() {
-		if id == 0 {
+		if id == storeRecordsID {
 			continue
 		}
 		r := &raftstate.TabletRecords{}
@@ -168,7 +171,8 @@ func (t *opener) addTablet(id uint64, r *raftstate.TabletRecords) error {
 	}
 	x.Region.Apply, x.To = &apply, from
 	// Apply the committed entries. If no other store has a voter, all entries are committed.
-	if d := raftstate.Derive(raft, &apply); t.s.OnlyVoterHere(x.Region) {
+	d := raftstate.Derive(raft, &apply)
+	if t.s.OnlyVoterHere(x.Region) {
 		x.To = max(from, d.Last)
 	} else {
 		x.To = max(from, min(d.Committed, d.Last))
@@ -249,8 +253,8 @@ func (t *opener) followRegionChanges(x *Tablet, stored uint64) error {
 	if n := len(x.Steps); n == 0 || x.Steps[n-1].Index <= stored {
 		return nil
 	}
-	// true keeps the merge state of the record.
-	x.finalState, err = x.finalState.Rewrite(state, region, true)
+	const keepMergeState = true
+	x.finalState, err = x.finalState.Rewrite(state, region, keepMergeState)
 	return err
 }
 
@@ -259,7 +263,8 @@ func (t *opener) addSplitChild(x *Tablet, index uint64, child raftstate.Region) 
 	if r := t.records[child.ID]; r != nil && len(r.States) > 0 && !isUninitialized(r) {
 		return nil
 	}
-	after, err := raftstate.RegionLocalState{}.Rewrite(raftstate.Normal, child, false)
+	const keepMergeState = false
+	after, err := raftstate.RegionLocalState{}.Rewrite(raftstate.Normal, child, keepMergeState)
 	if err != nil {
 		return err
 	}
@@ -290,7 +295,8 @@ func (t *opener) openTablets(o rocks.Options) ([]rocks.Piece, error) {
 		if !r.Live() {
 			continue
 		}
-		if x.Spans = taken.take(r.Bounds()); len(x.Spans) == 0 {
+		x.Spans = taken.take(r.Bounds())
+		if len(x.Spans) == 0 {
 			var err error
 			if x.finalState, err = x.finalState.WithState(raftstate.Tombstone); err != nil {
 				return nil, err
@@ -323,7 +329,7 @@ func (t *opener) openTablets(o rocks.Options) ([]rocks.Piece, error) {
 // damage of the store has the reason.
 func (t *opener) openTablet(dir string, o rocks.Options) (*rocks.DB, error) {
 	o.WALDir, o.Spill = "", rocks.Spill{}
-	o.Rebuild.Families = families[:3]
+	o.Rebuild.Families = families[:len(families)-1] // all but the raft column family
 	if o.Manifest == rocks.ManifestNeeded {
 		o.Manifest = rocks.ManifestMended
 	}
@@ -342,7 +348,7 @@ func (t *opener) addStateRecords() error {
 	put := func(cf string, key, value []byte) error {
 		return ov.Add(cf, ikey.KindPut, key, value)
 	}
-	if v, ok := t.log.Value(0, []byte(raftstate.TabletIdentKey)); ok {
+	if v, ok := t.log.Value(storeRecordsID, []byte(raftstate.TabletIdentKey)); ok {
 		if err := put(scan.CFDefault, raftstate.StoreIdentKey(), v); err != nil {
 			return err
 		}
@@ -356,7 +362,7 @@ func (t *opener) addStateRecords() error {
 			continue
 		}
 		apply := x.Region.Apply.Raw
-		if x.Log != id {
+		if x.Log != id { // a split creates the region, so its own log is still empty
 			apply = raftstate.InitialApplyState().WithApplied(raftstate.InitLogIndex, 0, 0)
 		}
 		if err := put(scan.CFRaft, raftstate.ApplyStateKey(id), apply); err != nil {
