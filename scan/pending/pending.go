@@ -52,9 +52,9 @@ func listDir(fs base.FS, dir string) ([]string, error) {
 	return names, base.IO("list", dir, err)
 }
 
-// Snapshots returns the snapshots in snap/, sorted by key. Received snapshots come after those that
-// this store made. Data files without metadata count as a snapshot, too. TiKV treats a snapshot
-// without metadata as missing.
+// Snapshots returns the snapshots in snap/, sorted by key. For the same key, a received snapshot
+// comes after one that this store made. Data files without metadata count as a snapshot, too. TiKV
+// treats a snapshot without metadata as missing.
 func Snapshots(s *scan.Store) ([]*Snapshot, error) {
 	names, err := listDir(s.FS, s.Layout.SnapDir)
 	if err != nil {
@@ -81,7 +81,7 @@ func Snapshots(s *scan.Store) ([]*Snapshot, error) {
 			byID[at] = sn
 			out = append(out, sn)
 		}
-		if n.CF == "" {
+		if n.CF == "" { // only data files name a column family
 			sn.hasMeta = true
 			sn.readMeta()
 			continue
@@ -100,24 +100,28 @@ func Snapshots(s *scan.Store) ([]*Snapshot, error) {
 
 // readMeta reads the metadata file into Meta. If that fails, it sets Problem.
 func (sn *Snapshot) readMeta() {
-	fs := sn.s.FS
-	st, err := fs.Stat(sn.Path)
-	var b []byte
-	switch {
-	case err != nil:
-	case st.Size() > maxSnapshotMeta:
-		err = fmt.Errorf("the file is too large for a SnapshotMeta: %d bytes", st.Size())
-	default:
-		b, err = base.ReadFile(fs, sn.Path)
+	m, err := readMetaFile(sn.s.FS, sn.Path)
+	if err != nil {
+		sn.Problem = "its metadata cannot be read: " + err.Error()
+		return
 	}
-	if err == nil {
-		var m raftstate.SnapshotMeta
-		if m, err = raftstate.ParseSnapshotMeta(b); err == nil {
-			sn.Meta, sn.Problem = &m, ""
-			return
-		}
+	sn.Meta, sn.Problem = &m, ""
+}
+
+func readMetaFile(fs base.FS, path string) (raftstate.SnapshotMeta, error) {
+	var none raftstate.SnapshotMeta
+	st, err := fs.Stat(path)
+	if err != nil {
+		return none, err
 	}
-	sn.Problem = "its metadata cannot be read: " + err.Error()
+	if st.Size() > maxSnapshotMeta {
+		return none, fmt.Errorf("the file is too large for a SnapshotMeta: %d bytes", st.Size())
+	}
+	b, err := base.ReadFile(fs, path)
+	if err != nil {
+		return none, err
+	}
+	return raftstate.ParseSnapshotMeta(b)
 }
 
 // Paths returns the existing files of the snapshot, the metadata first.
@@ -165,7 +169,7 @@ func (sn *Snapshot) Incomplete(ctx context.Context, contents bool, done func(int
 		case !contents:
 			continue
 		}
-		sum, err := crcOf(ctx, fs, path, -1, done)
+		sum, err := crcOf(ctx, fs, path, zeroNothing, done)
 		if err == nil && sum != f.Checksum && f.CF != scan.CFLock {
 			// A crash during an ingest may have left a sequence number in the file. TiKV removes it
 			// before it compares the checksum.
@@ -196,7 +200,8 @@ func Incomplete(s *scan.Store, r scan.Region) (string, error) {
 	key := raftstate.AppliedSnapshot(r.ID, r.Apply)
 	for _, sn := range all {
 		if sn.Received && sn.Key == key {
-			return sn.Incomplete(context.Background(), false, nil)
+			const compareContents = false
+			return sn.Incomplete(context.Background(), compareContents, nil)
 		}
 	}
 	return "there is no rev_" + key.String() + ".meta in snap/", nil
@@ -205,9 +210,12 @@ func Incomplete(s *scan.Store, r scan.Region) (string, error) {
 // crcBuffer is how many bytes of a file are read at once.
 const crcBuffer = 256 << 10
 
-// crcOf returns the CRC-32 (IEEE) of a file. If zero is not negative, the 8 bytes at that offset
-// count as 0.
-func crcOf(ctx context.Context, fs base.FS, path string, zero int64, done func(int64)) (uint32,
+// zeroNothing makes crcOf take all bytes as they are.
+const zeroNothing = -1
+
+// crcOf returns the CRC-32 (IEEE) of a file. The 8 bytes at the offset zeroAt count as 0, unless
+// that offset is zeroNothing. done, if not nil, gets the size of each read.
+func crcOf(ctx context.Context, fs base.FS, path string, zeroAt int64, done func(int64)) (uint32,
 	error) {
 	f, err := fs.Open(path)
 	if err != nil {
@@ -215,8 +223,8 @@ func crcOf(ctx context.Context, fs base.FS, path string, zero int64, done func(i
 	}
 	defer f.Close()
 	h := crc32.NewIEEE()
-	if zero >= 0 {
-		h = &zeroingHash{Hash32: h, at: zero}
+	if zeroAt >= 0 {
+		h = &zeroingHash{Hash32: h, at: zeroAt}
 	}
 	buf := make([]byte, crcBuffer)
 	for {
