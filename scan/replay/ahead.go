@@ -55,7 +55,7 @@ func (c *Course) Take(e raftstate.Entry) error {
 	case err != nil:
 		c.Stop = fmt.Sprintf("it does not decode: %v", err)
 		return nil
-	case cmd.Unknown || cmd.Admin != nil && cmd.Admin.Unknown:
+	case cmd.Unknown || (cmd.Admin != nil && cmd.Admin.Unknown):
 		c.Stop = blockedBy(cmd.Command, c.log.Region)
 		return nil
 	case !cmd.Changes():
@@ -121,8 +121,9 @@ func ReadAhead(s *scan.Store) (map[uint64]*Ahead, error) {
 	for i := range s.Regions {
 		r := &s.Regions[i]
 		st := r.State.State
-		if own, _ := r.State.Region.PeerOn(s.Ident.StoreID); !r.Live() || r.ApplyErr != nil ||
-			own.IsWitness || st != raftstate.Normal && st != raftstate.Merging {
+		own, _ := r.State.Region.PeerOn(s.Ident.StoreID)
+		hasAllData := st == raftstate.Normal || st == raftstate.Merging
+		if !r.Live() || r.ApplyErr != nil || own.IsWitness || !hasAllData {
 			continue
 		}
 		raft, err := s.RaftStateOf(r.ID)
@@ -134,7 +135,8 @@ func ReadAhead(s *scan.Store) (map[uint64]*Ahead, error) {
 		if err := l.follow(l.plan.Derived.Last); err != nil {
 			return nil, err
 		}
-		a.logs[r.ID], ids = l, append(ids, r.ID)
+		a.logs[r.ID] = l
+		ids = append(ids, r.ID)
 	}
 	// A merge can change the end of its source's log, so complete all logs before any is applied.
 	for _, id := range ids {
@@ -214,6 +216,7 @@ func (l *unappliedLog) endWith(merge *plan.MergeEntries, last uint64) error {
 		return err
 	}
 	if len(list) > 0 {
+		// Read the own log up to the index match, and the list after it.
 		l.view.src, l.view.match = &ListSource{Region: l.region.ID, List: list}, list[0].Index-1
 	}
 	return l.follow(last)
@@ -222,8 +225,11 @@ func (l *unappliedLog) endWith(merge *plan.MergeEntries, last uint64) error {
 // sourceOf returns the log of the region that an entry merges in. It returns nil if the entry is no
 // merge, if it may be uncommitted, or if the store has no data of that region.
 func (a *readAhead) sourceOf(target *unappliedLog, t regionChange) *unappliedLog {
-	if t.merge == nil || t.merge.Source == nil ||
-		t.Index > target.plan.Derived.Committed && !a.s.OnlyVoterHere(*target.region) {
+	if t.merge == nil || t.merge.Source == nil {
+		return nil
+	}
+	committed := t.Index <= target.plan.Derived.Committed || a.s.OnlyVoterHere(*target.region)
+	if !committed {
 		return nil
 	}
 	return a.logs[t.merge.Source.ID]
@@ -259,7 +265,8 @@ func (a *readAhead) apply(l *unappliedLog) error {
 	}
 	l.view.steps = l.course.Steps()
 	t, err := applyLog(a.s, &l.plan, l.view, limit)
-	if out.Stopped = t.Stopped; out.Stopped == nil && why != "" {
+	out.Stopped = t.Stopped
+	if out.Stopped == nil && why != "" {
 		out.Stopped = &Stop{Index: limit + 1, Reason: why}
 	}
 	l.region.Apply = l.plan.Region.Apply

@@ -138,7 +138,8 @@ func (w *applier) apply(e raftstate.Entry) (reason string, err error) {
 	if changes && !isStep(cmd, step) {
 		return fmt.Sprintf("the plan expects the command %s at this index", step.Type), nil
 	}
-	if w.log.stepsKnown(e.Index) && (cmd.Admin != nil || cmd.Kind == raftstate.CommandConfChange) {
+	isAdmin := cmd.Admin != nil || cmd.Kind == raftstate.CommandConfChange
+	if isAdmin && w.log.stepsKnown(e.Index) {
 		if changes {
 			w.region.State.Region = step.Region
 		}
@@ -156,8 +157,9 @@ func (w *applier) apply(e raftstate.Entry) (reason string, err error) {
 	}
 	// An entry has no effect if it is no write, or if TiKV refuses it. A key outside the region is
 	// the exception: the region record may be wrong, so recordOf stops there.
-	if why := w.region.State.Region.Refuses(cmd); cmd.Kind != raftstate.CommandWrite ||
-		why != raftstate.NotRefused && why != raftstate.KeyOutsideRegion {
+	why := w.region.State.Region.Refuses(cmd)
+	refused := why != raftstate.NotRefused && why != raftstate.KeyOutsideRegion
+	if cmd.Kind != raftstate.CommandWrite || refused {
 		if a := cmd.Admin; a != nil && (a.Type == raftstate.AdminComputeHash ||
 			a.Type == raftstate.AdminVerifyHash) {
 			w.result.hashChecks++
@@ -177,8 +179,8 @@ func (w *applier) write(requests []raftstate.Request) (reason string, err error)
 		if tablet != nil && tablet.Flushed[q.CF] > w.result.To {
 			continue
 		}
-		if reason, err := out.addRequest(w.store, w.region, q, w.log.importFile); reason != "" ||
-			err != nil {
+		reason, err := out.addRequest(w.store, w.region, q, w.log.importFile)
+		if err != nil || reason != "" {
 			w.lost = out.lost
 			return reason, err
 		}
@@ -211,7 +213,7 @@ type writes struct {
 }
 
 // addRequest adds the changes of a request. If the request cannot be applied, it returns the
-// reason.
+// reason. After a reason or an error, w must not be applied.
 func (w *writes) addRequest(s *scan.Store, r scan.Region, q raftstate.Request,
 	find importFinder) (reason string, err error) {
 	lower, upper := r.Bounds()
@@ -270,8 +272,9 @@ func ingestsForNewerPeers(c raftstate.Command, r raftstate.Region) bool {
 func blockedBy(c raftstate.Command, r raftstate.Region) string {
 	admin := c.Admin != nil
 	epochFits := r.Epoch.Refuses(c.Header.Epoch, c.Admin) == raftstate.NotRefused
+	unknownInAdmin := admin && c.Admin.Unknown
 	switch {
-	case c.Unknown || admin && c.Admin.Unknown:
+	case c.Unknown || unknownInAdmin:
 		return "it holds fields that this version does not know"
 	case c.Kind == raftstate.CommandOther:
 		return "its effect is not known"

@@ -24,10 +24,9 @@ func openImportSST(s *scan.Store, m *raftstate.SST, find importFinder) (x *rocks
 		return nil, absent, true, nil
 	}
 	x, err = s.DB.External(m.CF, path)
-	switch {
-	case errors.Is(err, base.ErrCorrupt), errors.Is(err, base.ErrUnsupported):
-		return nil, fmt.Sprintf("the file that it ingests cannot be used: %v", err),
-			errors.Is(err, base.ErrCorrupt), nil
+	damaged := errors.Is(err, base.ErrCorrupt)
+	if damaged || errors.Is(err, base.ErrUnsupported) {
+		return nil, fmt.Sprintf("the file that it ingests cannot be used: %v", err), damaged, nil
 	}
 	return x, "", false, err
 }
@@ -70,9 +69,9 @@ func ImportTime(s *scan.Store, m *raftstate.SST) time.Time {
 func Blocked(s *scan.Store, r scan.Region, cmd raftstate.Command, applied bool) (reason string,
 	stops bool, err error) {
 	lower, upper := r.Bounds()
-	now := r.State.Region
+	region := r.State.Region
 	// The keys can be checked only if the command is for the present range of the region.
-	pending := !applied && cmd.Header.Epoch.Version == now.Epoch.Version
+	canCheckKeys := !applied && cmd.Header.Epoch.Version == region.Epoch.Version
 	for _, q := range cmd.Requests {
 		switch {
 		case q.Op == raftstate.OpIngest && applied:
@@ -80,13 +79,13 @@ func Blocked(s *scan.Store, r scan.Region, cmd raftstate.Command, applied bool) 
 		case q.Op == raftstate.OpIngest:
 			// The epoch of a region only grows. A file with an older epoch is a no-op. A file with
 			// a newer epoch may fit when TiKV reaches the command.
-			if q.SST == nil || q.SST.Epoch.ConfVer < now.Epoch.ConfVer ||
-				q.SST.Epoch.Version < now.Epoch.Version {
+			if q.SST == nil || q.SST.Epoch.ConfVer < region.Epoch.ConfVer ||
+				q.SST.Epoch.Version < region.Epoch.Version {
 				continue
 			}
 			x, reason, lost, err := openImportSST(s, q.SST,
 				func(m *raftstate.SST) (string, string) { return importFile(s, m) })
-			if x != nil && q.SST.Epoch == now.Epoch && !x.Within(lower, upper) {
+			if x != nil && q.SST.Epoch == region.Epoch && !x.Within(lower, upper) {
 				reason = beyondRegion
 			}
 			if reason != "" || err != nil {
@@ -94,7 +93,7 @@ func Blocked(s *scan.Store, r scan.Region, cmd raftstate.Command, applied bool) 
 			}
 		case q.Op == raftstate.OpOther:
 			return "request " + q.Name, false, nil
-		case pending:
+		case canCheckKeys:
 			if _, reason := recordOf(q, lower, upper); reason != "" {
 				return reason, false, nil
 			}

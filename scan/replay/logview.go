@@ -3,6 +3,7 @@ package replay
 import (
 	"crypto/sha256"
 	"fmt"
+	"math"
 
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -60,8 +61,8 @@ func (v logView) importFile(m *raftstate.SST) (path, absent string) {
 	if absent == "" || v.src == nil {
 		return path, absent
 	}
-	if p, no := v.src.ImportFile(m); no == "" {
-		return p, ""
+	if srcPath, srcAbsent := v.src.ImportFile(m); srcAbsent == "" {
+		return srcPath, ""
 	}
 	return path, absent
 }
@@ -75,22 +76,24 @@ type entryDigest struct {
 
 // mayEqual tells whether both can be the same entry.
 func (k entryDigest) mayEqual(o entryDigest) bool {
-	return k.term == o.term && (!k.hasData || !o.hasData || k.data == o.data)
+	dataDiffer := k.hasData && o.hasData && k.data != o.data
+	return k.term == o.term && !dataDiffer
 }
 
-// readDigests reads the entries in [from, to]. also names truncated entries whose term is known.
+// readDigests returns the digests of the entries in [from, to], by index. walk reads the entries.
+// knownTerms adds the terms of entries that the log may lack, such as truncated ones.
 func readDigests(walk func(from, to uint64, fn func(raftstate.Entry) error) error, from, to uint64,
-	also []EntryID) (map[uint64]entryDigest, error) {
+	knownTerms []EntryID) (map[uint64]entryDigest, error) {
 	m := map[uint64]entryDigest{}
-	for _, id := range also {
+	for _, id := range knownTerms {
 		if id.Index >= from && id.Index <= to {
 			m[id.Index] = entryDigest{term: id.Term}
 		}
 	}
-	if from > to || to == ^uint64(0) {
+	if from > to || to == math.MaxUint64 { // the range is empty, or to+1 would overflow
 		return m, nil
 	}
-	return m, walk(from, to+1, func(e raftstate.Entry) error {
+	err := walk(from, to+1, func(e raftstate.Entry) error {
 		// Replicas may store one command in different bytes, so only its type and data count.
 		h := sha256.New()
 		fmt.Fprintf(h, "%d ", e.Type)
@@ -100,4 +103,5 @@ func readDigests(walk func(from, to uint64, fn func(raftstate.Entry) error) erro
 		m[e.Index] = k
 		return nil
 	})
+	return m, err
 }

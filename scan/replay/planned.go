@@ -42,6 +42,7 @@ func ApplyPlanned(s *scan.Store, r scan.Region, p *plan.ApplyLog) (t Applied, re
 		src.List = append(src.List, merged...)
 	}
 	if len(src.List) > 0 {
+		// Read the own log up to the index match, and src after it.
 		log.src, log.match = src, src.List[0].Index-1
 	}
 	// The steps are the entries that change the region. The map must exist even if it is empty:
@@ -53,14 +54,16 @@ func ApplyPlanned(s *scan.Store, r scan.Region, p *plan.ApplyLog) (t Applied, re
 	ov := s.DB.NewOverlay()
 	defer ov.Close()
 	t, term, err := applyEntries(s, r, log, p.From, p.To, ov)
+	if err != nil {
+		return t, "", err
+	}
 	switch {
-	case err != nil:
 	case t.Stopped != nil:
 		reason = fmt.Sprintf("entry %d cannot be applied: %s", t.Stopped.Index, t.Stopped.Reason)
 	case t.To > t.From && p.Term != 0 && term != p.Term:
 		reason = fmt.Sprintf("entry %d has term %d, but term %d in the plan", p.To, term, p.Term)
 	}
-	return t, reason, err
+	return t, reason, nil
 }
 
 // mergeEntries returns the last log entries of a region that is merged into another region. The
@@ -75,13 +78,15 @@ func mergeEntries(s *scan.Store, region uint64, m *plan.MergeEntries) (out []raf
 		}
 		return err
 	}
+	// m has the CommitMerge entry itself, or only its place in a log of this store.
 	if len(m.Entry) == 0 {
 		err = s.Raft.Entries(m.RegionID, m.Index, m.Index+1, take)
 		return out, err
 	}
 	e, err := raftstate.ParseEntry(m.Entry)
-	if err == nil {
-		err = take(e)
+	if err != nil {
+		return nil, err
 	}
+	err = take(e)
 	return out, err
 }

@@ -3,6 +3,7 @@ package replay
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -97,7 +98,7 @@ func BringTo(s *scan.Store, b *raftlog.Batch, rp *RegionPlan, g Goal) (Applied, 
 func (c *catchUpRun) chooseLog() (logView, Applied, error) {
 	s, d, id := c.s, c.rp.Derived, c.rp.Region.ID
 	best := logView{}
-	t := Applied{Region: id, From: d.Applied, To: d.Applied, Limit: d.Applied}
+	effect := Applied{Region: id, From: d.Applied, To: d.Applied, Limit: d.Applied}
 	// Only a replica with all its data can apply entries.
 	unusable := ""
 	if st := c.rp.Region.State.State; st != raftstate.Normal && st != raftstate.Merging {
@@ -111,18 +112,19 @@ func (c *catchUpRun) chooseLog() (logView, Applied, error) {
 			c.problems = append(c.problems, &problem.ApplyStops{Store: s.Ident.StoreID, Region: id,
 				Index: d.Applied + 1, Limit: limit, Reason: "the replica is " + unusable})
 		}
-		return best, t, nil
+		return best, effect, nil
 	}
 	// Read the own log, for the comparison with the sources.
 	var err error
 	if c.committedIDs, err = committedPoints(s.Raft, id, c.rp.Raft, c.rp.Region.Apply); err != nil {
-		return best, t, err
+		return best, effect, err
 	}
 	c.floor = min(d.Applied, d.Last)
 	own := ownLog(s, id)
-	if c.own, err = readDigests(own.eachEntry, c.floor, d.Last,
-		append([]EntryID{EntryID(d.Truncated)}, c.committedIDs...)); err != nil {
-		return best, t, err
+	knownTerms := append([]EntryID{EntryID(d.Truncated)}, c.committedIDs...)
+	c.own, err = readDigests(own.eachEntry, c.floor, d.Last, knownTerms)
+	if err != nil {
+		return best, effect, err
 	}
 	own.last, own.terms, own.steps = d.Last, map[uint64]uint64{}, c.g.Steps
 	for i, k := range c.own {
@@ -130,10 +132,11 @@ func (c *catchUpRun) chooseLog() (logView, Applied, error) {
 	}
 	logs, alone, err := c.findCandidateLogs(own)
 	if err != nil {
-		return best, t, err
+		return best, effect, err
 	}
 	// Try each log. logs[0] is the own log, and another one wins only if it leads further.
 	for i, log := range logs {
+		isOwn := i == 0
 		committed := c.commitIndexOf(log)
 		if alone {
 			committed = d.Last
@@ -148,33 +151,33 @@ func (c *catchUpRun) chooseLog() (logView, Applied, error) {
 		if overruled || c.g.Proven {
 			limit = min(limit, committed)
 		}
-		if limit <= t.To && i > 0 {
+		if !isOwn && limit <= effect.To {
 			continue
 		}
 		// This call only counts. BringTo applies the entries of the chosen log.
 		got, _, err := applyEntries(s, c.rp.Region, log, d.Applied, max(limit, d.Applied), nil)
 		if err != nil {
-			return best, t, err
+			return best, effect, err
 		}
 		if overruled && got.Stopped == nil && got.To < c.g.To {
-			got.Stopped, got.Limit = &Stop{Index: got.To + 1,
-				Reason: "another replica has committed a different entry at this or a later " +
-					"index"}, c.g.To
+			got.Limit = c.g.To
+			got.Stopped = &Stop{Index: got.To + 1,
+				Reason: "another replica has committed a different entry at this or a later index"}
 		}
-		if i > 0 && got.To <= t.To {
-			if got.To == t.To && got.Stopped != nil &&
-				(t.Stopped == nil || got.Stopped.Lost != nil) {
+		if !isOwn && got.To <= effect.To {
+			stopsAtSameIndex := got.To == effect.To && got.Stopped != nil
+			if stopsAtSameIndex && (effect.Stopped == nil || got.Stopped.Lost != nil) {
 				// This log leads exactly as far as the best one. Take its reason for the stop if
 				// the best one has none, or if this reason is a lost file to ingest.
-				t.Stopped, t.Limit = got.Stopped, got.Limit
+				effect.Stopped, effect.Limit = got.Stopped, got.Limit
 			}
 			continue
 		}
 		got.Committed = max(min(committed, got.To), d.Applied)
-		best, t = log, got
+		best, effect = log, got
 	}
-	c.addProblems(t)
-	return best, t, nil
+	c.addProblems(effect)
+	return best, effect, nil
 }
 
 // addProblems adds the problems that keep the region from its goal, and those of entries that may
@@ -240,10 +243,10 @@ func (c *catchUpRun) findCandidateLogs(own logView) (logs []logView, alone bool,
 			continue
 		}
 		alone = false
-		theirs, err := readDigests(func(from, to uint64, fn func(raftstate.Entry) error) error {
+		eachEntry := func(from, to uint64, fn func(raftstate.Entry) error) error {
 			return src.Entries(c.rp.Region.ID, from, to, fn)
-		},
-			max(c.floor, sl.Before.Index+1), sl.Last, nil)
+		}
+		theirs, err := readDigests(eachEntry, max(c.floor, sl.Before.Index+1), sl.Last, nil)
 		if err != nil {
 			return nil, false, err
 		}
@@ -309,7 +312,8 @@ func (c *catchUpRun) findCandidateLogs(own logView) (logs []logView, alone bool,
 // findLastMatch returns the index of the last entry that both logs have. All entries before it are
 // the same in both logs.
 func (c *catchUpRun) findLastMatch(theirs map[uint64]entryDigest, to uint64) (uint64, bool) {
-	for i := to; i >= c.floor && i != ^uint64(0); i-- {
+	// If floor is 0, the loop ends when i wraps around.
+	for i := to; i >= c.floor && i != math.MaxUint64; i-- {
 		a, okA := c.own[i]
 		b, okB := theirs[i]
 		if okA && okB && a.term == b.term {
@@ -347,15 +351,20 @@ func (c *catchUpRun) appendSourceEntries(b *raftlog.Batch, log logView, t *Appli
 	var list []raftstate.Entry
 	err := log.src.Entries(id, log.match+1, t.To+1, func(e raftstate.Entry) error {
 		copied, err := raftstate.ParseEntry(bytes.Clone(e.Raw))
+		if err != nil {
+			return err
+		}
 		list = append(list, copied)
-		return err
+		return nil
 	})
 	if err != nil {
 		return err
 	}
-	if _, last, ok, err := c.s.Raft.Bounds(id); err != nil {
+	_, last, hasEntries, err := c.s.Raft.Bounds(id)
+	if err != nil {
 		return err
-	} else if ok && last < log.match {
+	}
+	if hasEntries && last < log.match {
 		// The log has only entries from before a snapshot. The new entries follow the snapshot.
 		if log.match != d.Truncated.Index {
 			return &base.Error{Class: base.ErrCorrupt, Op: "append to the raft log",
@@ -416,11 +425,11 @@ func applyLog(s *scan.Store, rp *RegionPlan, log logView, limit uint64) (Applied
 	if err := ov.Add(scan.CFRaft, ikey.KindPut, raftstate.ApplyStateKey(r.ID), raw); err != nil {
 		return t, err
 	}
-	now, err := raftstate.ParseRaftApplyState(raw)
+	moved, err := raftstate.ParseRaftApplyState(raw)
 	if err != nil {
 		return t, err
 	}
-	rp.Region.Apply = &now
-	rp.Derived = raftstate.Derive(rp.Raft, &now)
+	rp.Region.Apply = &moved
+	rp.Derived = raftstate.Derive(rp.Raft, &moved)
 	return t, nil
 }

@@ -57,9 +57,9 @@ func PlanRegion(s *scan.Store, r scan.Region, t mvcc.TS) (RegionPlan, []problem.
 	if rp.Derived.Last > rp.Derived.Applied {
 		// Count the effects of all unapplied entries, for Inert. The nil overlay changes no data.
 		// Go beyond the commit index: if a region has a single peer, all its entries are committed.
-		if rp.dryRun, _, err = applyEntries(s, r, ownLog(s, r.ID), rp.Derived.Applied,
-			rp.Derived.Last,
-			nil); err != nil {
+		from, limit := rp.Derived.Applied, rp.Derived.Last
+		rp.dryRun, _, err = applyEntries(s, r, ownLog(s, r.ID), from, limit, nil)
+		if err != nil {
 			return rp, nil, err
 		}
 	}
@@ -69,13 +69,16 @@ func PlanRegion(s *scan.Store, r scan.Region, t mvcc.TS) (RegionPlan, []problem.
 // Inert tells whether the unapplied entries have no effect: if TiKV applies them, it changes no
 // data and no peers, and compares no data.
 func (rp *RegionPlan) Inert() bool {
-	return rp.Unapplied.Entries == 0 && rp.Derived.Last <= rp.Derived.Applied ||
-		rp.dryRun.Stopped == nil && rp.dryRun.Records+rp.dryRun.Ranges == 0 &&
-			rp.dryRun.hashChecks == 0
+	if rp.Unapplied.Entries == 0 && rp.Derived.Last <= rp.Derived.Applied {
+		return true // there are none
+	}
+	// The dry run stops at an entry that changes the region, or whose effect is unknown.
+	run := &rp.dryRun
+	return run.Stopped == nil && run.Records+run.Ranges == 0 && run.hashChecks == 0
 }
 
 // StartProblems returns a problem for each start rule that a region breaks. It skips the rules that
-// only older TiKV lines have: since 8.2, TiKV may apply entries before it persists them.
+// only older TiKV releases have: since 8.2, TiKV may apply entries before it persists them.
 func StartProblems(store uint64, r raftstate.Region,
 	broken []raftstate.Violation) []problem.Problem {
 	var out []problem.Problem

@@ -67,13 +67,16 @@ func (o storeSource) Log(region uint64) (SourceLog, string, error) {
 	if !ok {
 		return SourceLog{}, "the store has no replica of the region", nil
 	}
-	if st := r.State.State; !r.Live() || st != raftstate.Normal && st != raftstate.Merging {
+	st := r.State.State
+	hasAllData := st == raftstate.Normal || st == raftstate.Merging
+	if !r.Live() || !hasAllData {
 		return SourceLog{}, "the replica is " + st.String(), nil
 	}
 	raft, err := o.s.RaftStateOf(region)
 	if err != nil {
 		return SourceLog{}, "", err
 	}
+	// An error means that the term of an entry could not be read. The other points are still valid.
 	points, err := committedPoints(o.s.Raft, region, raft, r.Apply)
 	if raft == nil {
 		return SourceLog{Committed: points}, "the replica has no raft state", err

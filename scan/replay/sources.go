@@ -28,8 +28,8 @@ func (c *Course) ApplySources(s *scan.Store, regions map[uint64]scan.Region) (me
 		}
 		// Give up if the same course first splits the source off. The source's entries would have
 		// to follow that split, but the sources are applied before the course.
-		if t.merge.Source == nil || slices.ContainsFunc(children,
-			func(r raftstate.Region) bool { return r.ID == t.merge.Source.ID }) {
+		isSource := func(r raftstate.Region) bool { return r.ID == t.merge.Source.ID }
+		if t.merge.Source == nil || slices.ContainsFunc(children, isSource) {
 			return merged, false, nil
 		}
 		more, ok, err := applySource(s, regions, t)
@@ -44,12 +44,11 @@ func (c *Course) ApplySources(s *scan.Store, regions map[uint64]scan.Region) (me
 // applySource applies the log of the source of the merge t, up to the commit index of the merge. If
 // that log has merges, their sources come first. The results are those of ApplySources.
 func applySource(s *scan.Store, regions map[uint64]scan.Region, t regionChange) (merged []uint64,
-	ok bool,
-	err error) {
+	ok bool, err error) {
 	want := t.merge.Source
 	r := regions[want.ID]
-	if st := r.State.State; !r.Live() || r.Apply == nil ||
-		st != raftstate.Normal && st != raftstate.Merging {
+	hasAllData := r.State.State == raftstate.Normal || r.State.State == raftstate.Merging
+	if !r.Live() || r.Apply == nil || !hasAllData {
 		return nil, false, nil
 	}
 	raft, err := s.RaftStateOf(r.ID)
@@ -71,11 +70,15 @@ func applySource(s *scan.Store, regions map[uint64]scan.Region, t regionChange) 
 	gone := r
 	gone.State.State = raftstate.Tombstone
 	regions[r.ID] = gone // also ends a cycle of merges in damaged logs
-	if merged, ok, err = l.course.ApplySources(s, regions); ok {
-		l.view.steps = l.course.Steps()
-		var done Applied
-		done, err = applyLog(s, &l.plan, l.view, max(t.merge.Commit, l.plan.Derived.Applied))
-		ok = err == nil && done.Stopped == nil
+	merged, ok, err = l.course.ApplySources(s, regions)
+	merged = append(merged, r.ID) // it is a tombstone now, even after a failure
+	if err != nil || !ok {
+		return merged, false, err
 	}
-	return append(merged, r.ID), ok, err
+	l.view.steps = l.course.Steps()
+	done, err := applyLog(s, &l.plan, l.view, max(t.merge.Commit, l.plan.Derived.Applied))
+	if err != nil {
+		return merged, false, err
+	}
+	return merged, done.Stopped == nil, nil
 }

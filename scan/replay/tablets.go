@@ -66,12 +66,12 @@ func Tablets(s *scan.Store, o rocks.Options) error {
 // clipTo removes the changes outside the keys of a tablet. If that is not possible, it returns the
 // reason.
 func (w *writes) clipTo(spans []tablets.Span) string {
-	var in []record
+	var kept []record
 	for _, rec := range w.records {
 		for _, p := range spans {
 			if rec.kind != ikey.KindRangeDelete {
 				if bytes.Compare(rec.user, p.Lower) >= 0 && bytes.Compare(rec.user, p.Upper) < 0 {
-					in = append(in, rec)
+					kept = append(kept, rec)
 				}
 				continue
 			}
@@ -79,11 +79,11 @@ func (w *writes) clipTo(spans []tablets.Span) string {
 			part.user, part.valueOrEnd = scan.MaxKey(rec.user, p.Lower),
 				scan.MinKey(rec.valueOrEnd, p.Upper)
 			if bytes.Compare(part.user, part.valueOrEnd) < 0 {
-				in = append(in, part)
+				kept = append(kept, part)
 			}
 		}
 	}
-	w.records = in
+	w.records = kept
 	for _, x := range w.files {
 		inside := false
 		for _, p := range spans {
