@@ -30,7 +30,8 @@ func estimate(s *scan.Store, safePoint mvcc.TS) (*Compaction, error) {
 	write := s.DB.CF(scan.CFWrite)
 	c := &Compaction{SafePoint: safePoint, Versioned: len(write.Files())+write.Log().Len() > 0}
 	in := sst.NewHeadReader(s.FS, mvcc.GarbageProps[:])
-	var versions, old, kept, values float64 // records of the write CF, bytes of the default CF
+	var versions, old, kept float64 // records of the write CF: all, those of Old, those of Kept
+	var valueBytes float64          // of the default CF
 	for _, name := range s.DB.Names() {
 		files := s.DB.CF(name).Files()
 		ph := progress.Begin(s.FS, "reading the properties of family "+name).Items(len(files),
@@ -51,23 +52,28 @@ func estimate(s *scan.Store, safePoint mvcc.TS) (*Compaction, error) {
 			if g.Entries == 0 {
 				continue
 			}
-			record := float64(f.Size) / float64(g.Entries)
-			c.Deleted += int64(record * float64(g.Deleted))
+			recordSize := float64(f.Size) / float64(g.Entries)
+			c.Deleted += int64(recordSize * float64(g.Deleted))
 			switch name {
 			case scan.CFWrite:
-				c.Old += int64(record * float64(g.Old))
-				versions, old = versions+float64(g.Entries), old+float64(g.Old)
-				newer := float64(mvcc.GarbageOf(head.Values, mvcc.MaxTS).Old - g.Old)
-				c.Kept, kept = c.Kept+int64(record*newer), kept+newer
+				c.Old += int64(recordSize * float64(g.Old))
+				versions += float64(g.Entries)
+				old += float64(g.Old)
+				// With the highest safe point, Old counts all versions that have a newer one.
+				superseded := mvcc.GarbageOf(head.Values, mvcc.MaxTS).Old
+				keptHere := float64(superseded - g.Old)
+				c.Kept += int64(recordSize * keptHere)
+				kept += keptHere
 			case scan.CFDefault:
-				values += float64(f.Size)
+				valueBytes += float64(f.Size)
 			}
 		}
 		ph.End()
 	}
+	// Add the long values of these versions. Assume that each version has the same share of them.
 	if versions > 0 {
-		c.Old += int64(values * old / versions) // the values of the old versions
-		c.Kept += int64(values * kept / versions)
+		c.Old += int64(valueBytes * old / versions)
+		c.Kept += int64(valueBytes * kept / versions)
 	}
 	logged, err := keptInLogs(write, safePoint)
 	c.Kept += logged
@@ -80,15 +86,17 @@ func keptInLogs(write *rocks.CF, safePoint mvcc.TS) (size int64, err error) {
 		if chunk.Ingested() != nil {
 			continue
 		}
-		var newer []byte // the key before
+		var previous []byte
 		it := chunk.Iter()
 		for ok := it.First(); ok; ok = it.Next() {
 			key := it.Key().User
-			if row, _, ok := mvcc.SplitKey(key); ok && mvcc.IsVersion(newer, row) &&
-				mvcc.KeyTS(newer) > safePoint {
+			// Versions come newest first. GC keeps one if its successor is above the safe point.
+			row, _, isVersion := mvcc.SplitKey(key)
+			superseded := isVersion && mvcc.IsVersion(previous, row)
+			if superseded && mvcc.KeyTS(previous) > safePoint {
 				size += int64(len(key) + len(it.Value()))
 			}
-			newer = append(newer[:0], key...)
+			previous = append(previous[:0], key...)
 		}
 		err = cmp.Or(err, it.Err(), it.Close())
 	}

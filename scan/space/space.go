@@ -175,9 +175,11 @@ func (f *finder) addDisks() {
 	for _, dir := range []string{l.Dir, l.KVDir, l.RaftDir, l.KVWALDir, l.RaftWALDir, l.TitanDir,
 		l.SpillDir} {
 		st, err := f.fs.Stat(dir)
-		if dir == "" || err != nil || slices.ContainsFunc(f.r.Disks, func(d *Disk) bool {
-			return d.device == st.DeviceID()
-		}) {
+		if dir == "" || err != nil {
+			continue
+		}
+		sameDevice := func(d *Disk) bool { return d.device == st.DeviceID() }
+		if slices.ContainsFunc(f.r.Disks, sameDevice) {
 			continue
 		}
 		if free, err := engine.FreeSpace(f.fs, dir); err == nil {
@@ -295,10 +297,16 @@ func (f *finder) addDataFiles(o Options) error {
 		f.used[p.Path] = true
 		f.r.Kept = append(f.r.Kept, problem.Describe([]problem.Problem{p})...)
 	}
-	steps := []error{f.addUnusedSSTs(f.l.KVDir, s.DB.State), f.addUnusedRaftSSTs(),
-		f.addTemporaryFiles(), f.addSnapshots(s),
-		f.addImports(s), f.addLeftovers()}
-	if err := errors.Join(steps...); err != nil || !o.Estimate {
+	// Each step runs, even if an earlier one fails.
+	err = errors.Join(
+		f.addUnusedSSTs(f.l.KVDir, s.DB.State),
+		f.addUnusedRaftSSTs(),
+		f.addTemporaryFiles(),
+		f.addSnapshots(s),
+		f.addImports(s),
+		f.addLeftovers(),
+	)
+	if err != nil || !o.Estimate {
 		return err
 	}
 	f.r.Compaction, err = estimate(s, o.SafePoint)
@@ -343,11 +351,14 @@ func (f *finder) addUnusedRaftSSTs() error {
 		return nil
 	}
 	st, err := manifest.Load(f.fs, f.l.RaftDir)
-	if base.Unreadable(err) || err == nil && (st.TornTail || st.Tampered() || st.Repaired()) {
+	if base.Unreadable(err) {
 		return nil
 	}
 	if err != nil {
 		return err
+	}
+	if st.TornTail || st.Tampered() || st.Repaired() {
+		return nil
 	}
 	return f.addUnusedSSTs(f.l.RaftDir, st)
 }
@@ -390,13 +401,13 @@ func (f *finder) addSnapshots(s *scan.Store) error {
 // epoch only grows, and TiKV ignores an ingest with another epoch. So it needs none of them, not
 // even for log entries that other stores still send.
 func (f *finder) addImports(s *scan.Store) error {
-	now := map[uint64]raftstate.Epoch{}
+	epochs := map[uint64]raftstate.Epoch{}
 	for _, r := range s.Regions {
-		now[r.ID] = r.State.Region.Epoch
+		epochs[r.ID] = r.State.Region.Epoch
 	}
 	return f.addFiles(Imports, f.l.ImportDir, func(n string) bool {
 		name, ok := raftstate.ParseImportName(n)
-		e := now[name.Region]
+		e := epochs[name.Region]
 		return ok && (name.Epoch.ConfVer < e.ConfVer || name.Epoch.Version < e.Version)
 	})
 }
@@ -409,6 +420,7 @@ func (f *finder) addLeftovers() error {
 			return err
 		}
 	}
+	// The spill directory has records that did not fit into memory, and other temporary files.
 	spill := f.fs.PathJoin(f.l.Dir, scan.SpillDirName)
 	all := func(string) bool { return true }
 	return errors.Join(f.addFiles(Leftovers, spill, all),
