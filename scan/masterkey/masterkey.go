@@ -62,6 +62,12 @@ func (k *Keys) find(fs base.FS, s crypt.Seal) (keys [][]byte, err error) {
 	if len(keys) > 0 {
 		return keys, nil
 	}
+	return k.readConfiguredKeys(fs, s)
+}
+
+// readConfiguredKeys reads those of the current and the previous key file of TiKV's configuration
+// that exist. It fails if there is none, or if a key management service has the master key.
+func (k *Keys) readConfiguredKeys(fs base.FS, s crypt.Seal) (keys [][]byte, err error) {
 	refuse := func(next, format string, args ...any) error {
 		return &base.Error{Class: base.ErrUnsupported, Op: "open store", Path: s.Dir,
 			Reason: "the store is encrypted, and " + fmt.Sprintf(format, args...),
@@ -72,13 +78,13 @@ func (k *Keys) find(fs base.FS, s crypt.Seal) (keys [][]byte, err error) {
 			"see docs/runbooks/encrypted.md",
 			"its master key is in the key management service of %s", s.Vendor)
 	}
-	const name = "name the file with the master key with --master-key-file"
+	const useKeyFile = "name the file with the master key with --master-key-file"
 	c, err := k.readConfig(fs, s.Dir)
 	if err != nil {
 		return nil, err
 	}
 	if c == nil || c.Encryption.MasterKeyPath == "" {
-		return nil, refuse(name, "TiKV's configuration names no master key")
+		return nil, refuse(useKeyFile, "TiKV's configuration names no master key")
 	}
 	for _, file := range []string{c.Encryption.MasterKeyPath, c.Encryption.PreviousKeyPath} {
 		if there, err := base.Exists(fs, file); err != nil || !there {
@@ -91,7 +97,7 @@ func (k *Keys) find(fs base.FS, s crypt.Seal) (keys [][]byte, err error) {
 		keys = append(keys, key)
 	}
 	if len(keys) == 0 {
-		return nil, refuse(name, "its master key %s is not there", c.Encryption.MasterKeyPath)
+		return nil, refuse(useKeyFile, "its master key %s is not there", c.Encryption.MasterKeyPath)
 	}
 	return keys, nil
 }
@@ -115,7 +121,9 @@ func (k *Keys) runCommand(s crypt.Seal) ([]byte, error) {
 	c.Stdout, c.Stderr = &printed, os.Stderr
 	err := c.Run()
 	out := []byte(printed)
-	if err != nil && len(out) <= maxKeyFile {
+	// Too much output makes the command fail, too. Then judge the output, and not that failure.
+	tooLong := len(out) > maxKeyFile
+	if err != nil && !tooLong {
 		return nil, &base.Error{Class: base.ErrUsage, Op: "run --master-key-command", Err: err,
 			Advice: advice.Words("run the command by hand: it must print the master key")}
 	}
@@ -135,7 +143,8 @@ const maxKeyFile = 64 << 10
 type keyOutput []byte
 
 func (o *keyOutput) Write(b []byte) (int, error) {
-	if *o = append(*o, b...); len(*o) > maxKeyFile {
+	*o = append(*o, b...)
+	if len(*o) > maxKeyFile {
 		return 0, io.ErrShortWrite
 	}
 	return len(b), nil
@@ -162,8 +171,8 @@ func describeBadKey(b []byte) string {
 	return base.WithHidden(bytes.TrimPrefix(b, []byte("\ufeff")), err).Error()
 }
 
-// parseKey reads a key of 32 bytes: as hex, as TiKV does, as base64, as the tools of key management
-// services print it, or as it is.
+// parseKey reads a key of 32 bytes in one of three forms: the bytes themselves, hex as in TiKV's
+// key files, or base64 as the tools of key management services print it.
 func parseKey(b []byte) ([]byte, bool) {
 	const size = 32
 	if len(b) == size { // too short for a text, even if it begins with a byte order mark
