@@ -154,21 +154,21 @@ func Inspect(s *scan.Store) *Inspection {
 		Backups:   []BackupInfo{}, Warnings: append([]string{}, l.Warnings...),
 		Unreadable: []string{},
 	}
-	fail := func(part string, err error) {
+	noteError := func(part string, err error) {
 		if err != nil {
 			in.Unreadable = append(in.Unreadable, part+": "+err.Error())
 		}
 	}
 	var err error
 	in.RawData, err = s.RawMode()
-	fail("raw data", err)
+	noteError("raw data", err)
 	in.Newest, err = s.NewestCommit()
 	in.NewestTime = in.Newest.RFC3339()
-	fail("newest commit", err)
+	noteError("newest commit", err)
 	in.Locks, err = lockSummary(s)
-	fail("locks", err)
+	noteError("locks", err)
 	in.Raft, err = raftInfo(s)
-	fail("raft store", err)
+	noteError("raft store", err)
 	if s.Titan != nil {
 		in.Titan = &TitanInfo{Dir: l.TitanDir}
 		for _, f := range s.Titan.Manifest().Files {
@@ -177,12 +177,12 @@ func Inspect(s *scan.Store) *Inspection {
 		}
 	}
 	fence, err := engine.ReadFence(s.FS, l.Dir)
-	fail(engine.PanicMark, err)
+	noteError(engine.PanicMark, err)
 	if fence != nil {
 		in.PanicMark = &PanicMarkInfo{PlanID: fence.PlanID, Text: string(fence.Raw)}
 	}
 	txs, err := edit.List(s.FS, l.Dir)
-	fail("backups", err)
+	noteError("backups", err)
 	for _, t := range txs {
 		in.Backups = append(in.Backups, BackupInfo{t.J.PlanID, t.J.Command, string(t.J.State),
 			t.J.Started, t.Bytes()})

@@ -9,22 +9,29 @@ func Decoded(key []byte) (user []byte, ok bool) {
 		key = append([]byte{mvcc.DataPrefix}, key...)
 	}
 	user, err := mvcc.UserKey(key)
-	if prefix, _, split := mvcc.SplitKey(key); err != nil && split {
-		user, err = mvcc.UserKey(prefix)
+	if err == nil {
+		return user, true
 	}
+	prefix, _, hasTimestamp := mvcc.SplitKey(key)
+	if !hasTimestamp {
+		return nil, false
+	}
+	user, err = mvcc.UserKey(prefix)
 	return user, err == nil
 }
 
 // IsTableKey tells whether a user key is the prefix of a TiDB table, or is among its rows or
 // indexes, also in a keyspace. The encoded form of such a key is never one itself.
 func IsTableKey(user []byte) bool {
-	const keyspace, prefix = 4, 9
-	if len(user) > keyspace && user[0] == 'x' {
-		user = user[keyspace:]
+	const keyspaceLen = 4    // 'x' and the keyspace id
+	const prefixLen = 9      // 't' and the table id
+	const firstIDByte = 0x80 // of a positive table id below 1<<56: the sign bit is flipped
+	if len(user) > keyspaceLen && user[0] == 'x' {
+		user = user[keyspaceLen:]
 	}
-	if len(user) < prefix || user[0] != 't' || user[1] != 0x80 {
+	if len(user) < prefixLen || user[0] != 't' || user[1] != firstIDByte {
 		return false
 	}
-	rest := string(user[prefix:min(len(user), prefix+2)])
+	rest := string(user[prefixLen:min(len(user), prefixLen+2)])
 	return rest == "" || rest == "_r" || rest == "_i"
 }

@@ -1,6 +1,7 @@
 package show
 
 import (
+	"cmp"
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
@@ -27,11 +28,11 @@ func ParseKey(text string) ([]byte, error) {
 	if key, ok := parseName(inner); ok {
 		return key, nil
 	}
+	quotedText := inner != text && !isMeantAsHex(inner)
 	switch {
 	case strings.HasPrefix(inner, "["):
 		return parseList(inner)
-	case strings.Contains(inner, `\`) || strings.HasPrefix(inner, "z") ||
-		inner != text && !isMeantAsHex(inner):
+	case strings.Contains(inner, `\`) || strings.HasPrefix(inner, "z") || quotedText:
 		return unescape(inner)
 	case inner == "?":
 		return nil, errors.New("the log hides its keys (security.redact-info-log)")
@@ -61,7 +62,7 @@ func isMeantAsHex(text string) bool {
 		strings.HasPrefix(strings.TrimPrefix(t, "7a"), "74800000")
 }
 
-// trimQuotes removes a pair of quotes around more than nothing.
+// trimQuotes removes a pair of quotes around a text that is not empty.
 func trimQuotes(text string) string {
 	if n := len(text); n > 2 && text[0] == text[n-1] && (text[0] == '"' || text[0] == '\'') {
 		return text[1 : n-1]
@@ -91,25 +92,35 @@ var (
 func parseName(text string) (key []byte, ok bool) {
 	var table, kind, number, rest string
 	if m := regionsName.FindStringSubmatch(text); m != nil {
-		table, kind, number, rest = m[1], m[2]+m[4], m[3]+m[5], m[6]
+		// The groups of either a row or an index can match. The others are empty.
+		rowMark, handle, indexMark, indexID := m[2], m[3], m[4], m[5]
+		table, kind, number, rest = m[1], cmp.Or(rowMark, indexMark), cmp.Or(handle, indexID), m[6]
 	} else if m := rowName.FindStringSubmatch(text); m != nil {
-		table, kind, number = m[1]+m[3], "r", m[2]+m[4]
+		ourTable, ourHandle, tidbTable, tidbHandle := m[1], m[2], m[3], m[4]
+		table, kind, number = cmp.Or(ourTable, tidbTable), "r", cmp.Or(ourHandle, tidbHandle)
 	} else {
 		return nil, false
 	}
 	id, err := strconv.ParseInt(table, 10, 64)
+	if err != nil {
+		return nil, false
+	}
 	key = appendInt([]byte{'t'}, id)
 	if kind != "" {
 		key = append(key, '_', kind[0])
 	}
-	if number != "" && err == nil {
+	if number != "" {
 		id, err = strconv.ParseInt(number, 10, 64)
+		if err != nil {
+			return nil, false
+		}
 		key = appendInt(key, id)
 	}
 	tail, _ := hex.DecodeString(rest) // regionsName has checked it
-	return append(key, tail...), err == nil
+	return append(key, tail...), true
 }
 
+// appendInt appends TiDB's form of an integer: big endian, with the sign bit flipped.
 func appendInt(key []byte, n int64) []byte {
 	return binary.BigEndian.AppendUint64(key, uint64(n)^1<<63)
 }

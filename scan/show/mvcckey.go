@@ -46,7 +46,8 @@ func ReadableKey(s *scan.Store, user []byte) (*KeyReport, error) {
 	})
 }
 
-// readKey passes the error of each column family through fatal, which may return nil.
+// readKey implements Key and ReadableKey. fatal gets the error of reading each column family. It
+// returns that error to end the reading, or nil to go on.
 func readKey(s *scan.Store, user []byte, fatal func(error) error) (*KeyReport, error) {
 	mode, err := s.RawMode()
 	if err != nil {
@@ -66,22 +67,25 @@ func readKey(s *scan.Store, user []byte, fatal func(error) error) (*KeyReport, e
 	if bare {
 		return r, fatal(addRawV1Pair(s, r, prefix, mode))
 	}
-	if pair := append([]byte{mvcc.DataPrefix}, user...); mode == scan.RawNone &&
-		mode.IsStrayRaw(pair) { // a RawKV client may have written the same key
+	// A RawKV client may have written the same key beside the transactional data.
+	pair := append([]byte{mvcc.DataPrefix}, user...)
+	if mode == scan.RawNone && mode.IsStrayRaw(pair) {
 		// Damage at that other place must not hide the versions.
 		if err := addRawV1Pair(s, r, pair, scan.RawV1); err != nil && !base.Unreadable(err) {
 			return nil, err
 		}
 	}
-	if v, kind, ok, err := s.DB.CF(scan.CFLock).Get(prefix); fatal(err) != nil {
+	v, kind, locked, err := s.DB.CF(scan.CFLock).Get(prefix)
+	if fatal(err) != nil {
 		return nil, err
-	} else if ok {
+	}
+	if locked {
 		if v, err = s.Value(scan.CFLock, kind, prefix, v); err != nil {
 			return nil, err
 		}
 		r.Locks = viewLocks(user, v)
 	}
-	if err := eachVersion(s, scan.CFWrite, prefix, func(ts mvcc.TS, key []byte, kind ikey.Kind,
+	err = eachVersion(s, scan.CFWrite, prefix, func(ts mvcc.TS, key []byte, kind ikey.Kind,
 		value []byte) {
 		if v, err := s.Value(scan.CFWrite, kind, key, value); err != nil {
 			r.Writes = append(r.Writes, WriteView{CommitTS: ts, CommitTime: ts.RFC3339(),
@@ -89,7 +93,8 @@ func readKey(s *scan.Store, user []byte, fatal func(error) error) (*KeyReport, e
 		} else {
 			r.Writes = append(r.Writes, viewWrite(ts, v))
 		}
-	}); fatal(err) != nil {
+	})
+	if fatal(err) != nil {
 		return nil, err
 	}
 	raw := formOf(user, mode)
@@ -110,8 +115,10 @@ func readKey(s *scan.Store, user []byte, fatal func(error) error) (*KeyReport, e
 // eachVersion calls fn for each version of a key, newest first.
 func eachVersion(s *scan.Store, cf string, prefix []byte,
 	fn func(ts mvcc.TS, key []byte, kind ikey.Kind, value []byte)) error {
-	v, err := s.DB.CF(cf).NewStream(mvcc.AppendTS(bytes.Clone(prefix), mvcc.MaxTS),
-		append(mvcc.AppendTS(bytes.Clone(prefix), 0), 0), nil)
+	// Timestamp 0 sorts last. The extra byte makes upper the first key after all versions.
+	lower := mvcc.AppendTS(bytes.Clone(prefix), mvcc.MaxTS)
+	upper := append(mvcc.AppendTS(bytes.Clone(prefix), 0), 0)
+	v, err := s.DB.CF(cf).NewStream(lower, upper, nil)
 	if err != nil {
 		return err
 	}
@@ -137,13 +144,11 @@ func viewValue(s *scan.Store, key []byte, kind ikey.Kind, value []byte,
 	raw scan.RawMode) ValueView {
 	v := ValueView{InTitan: kind == ikey.KindBlobIndex}
 	full, err := s.Value(scan.CFDefault, kind, key, value)
-	switch {
-	case err != nil:
-	case raw == scan.RawV2:
-		full, v.ExpireUnix, v.Deleted, err = mvcc.ParseRawV2(full)
-	case raw == scan.RawV1TTL:
-		full, v.ExpireUnix, err = mvcc.ParseRawV1TTL(full)
+	if err != nil {
+		v.Error, v.Value = err.Error(), text.Hex(value)
+		return v
 	}
+	full, v.ExpireUnix, v.Deleted, err = raw.Parse(full)
 	if err != nil {
 		v.Error, v.Value = err.Error(), text.Hex(value)
 		return v

@@ -25,6 +25,7 @@ func (a *pdAnswer) Locate(h ask.Host) { a.MapDirs(h.Locate) }
 
 func (d PDDir) readMember(context.Context, ask.None) (pdAnswer, error) {
 	k, err := ReadPDMember(d.FS, d.Dir)
+	// The error of a damaged member lists its faults. Pack puts them into the answer.
 	return pdAnswer{pd.Pack(k, err)}, err
 }
 
@@ -34,5 +35,6 @@ func AskPDMember(ctx context.Context, dir ask.Store) (*PDMember, error) {
 	if err == nil && a.Knowledge == nil {
 		err = base.IO("talk to", dir.Dir(), errors.New("its answer has no member of PD"))
 	}
+	// Unpack returns the member, or err with the faults that readMember has packed.
 	return a.Unpack(err)
 }

@@ -20,6 +20,9 @@ type Fact struct {
 	Minor, Store bool
 }
 
+// continued is the name of a Fact that continues the one before it.
+const continued = ""
+
 // Facts returns the facts of each member, and then those of their comparison.
 func (p *PD) Facts() (out [][]Fact) {
 	for _, k := range p.Members {
@@ -68,12 +71,15 @@ func orUnknown(texts ...string) string { return cmp.Or(append(texts, "unknown").
 func (t *pdText) addComparison(p *PD) {
 	c := p.Comparison
 	t.add("newest member", "%s: %s", c.Newest, c.Why)
-	t.add("members here", "%d of %d voting members%s", c.Given, c.Voters,
-		map[bool]string{true: ": everything that was committed is in the newest one"}[c.Majority])
+	majorityNote := ""
+	if c.Majority {
+		majorityNote = ": everything that was committed is in the newest one"
+	}
+	t.add("members here", "%d of %d voting members%s", c.Given, c.Voters, majorityNote)
 	for _, d := range c.Differences {
 		t.add("they differ in", "%s:", d.What)
 		for i, v := range d.Values {
-			t.add("", "  %s: %s", c.Order[i], v)
+			t.add(continued, "  %s: %s", c.Order[i], v)
 		}
 	}
 	if len(c.Differences) == 0 {
@@ -97,7 +103,7 @@ func (t *pdText) addMember(p *PD) {
 		t.add("TSO window", "ends at %s = %s; PD gave out nothing later than %s after it (%s)",
 			w.TS, w.Time, pd.TSOMargin, w.Source)
 		if x := k.TSO.Exact; x == nil || x.Nanos != w.Nanos {
-			t.add("", "PD 9.0 and later use only the key timestamp: %s", windowText(x))
+			t.add(continued, "PD 9.0 and later use only the key timestamp: %s", windowText(x))
 		}
 	} else {
 		t.add("TSO window", "none was ever saved")
@@ -109,7 +115,7 @@ func (t *pdText) addMember(p *PD) {
 	t.addSafePoints()
 	if m := k.MinResolvedTS; m != nil {
 		t.add("min-resolved-ts", "%s = %s%s (%s)", m.TS, m.Time, ageText(e, m.TS), m.Source)
-		t.add("", "of the cluster; PD does not save the values of single stores")
+		t.add(continued, "of the cluster; PD does not save the values of single stores")
 	} else {
 		t.add("min-resolved-ts", "none was persisted")
 	}
@@ -144,9 +150,8 @@ func (t *pdText) addEtcd() {
 		if m.Learner {
 			marks = append(marks, "learner")
 		}
-		if i := slices.IndexFunc(t.k.Members, func(x pd.Member) bool {
-			return x.ID == m.ID
-		}); i >= 0 && t.k.Members[i].Priority != nil {
+		i := slices.IndexFunc(t.k.Members, func(x pd.Member) bool { return x.ID == m.ID })
+		if i >= 0 && t.k.Members[i].Priority != nil {
 			marks = append(marks, fmt.Sprintf("leader priority %d", *t.k.Members[i].Priority))
 		}
 		t.add("member", "%s, id %d, %s: %s", m.Name, m.ID, strings.Join(m.PeerURLs, " "),
@@ -215,11 +220,14 @@ func (t *pdText) addSafePoints() {
 	if g.SafePoint.TS != 0 {
 		text = fmt.Sprintf("%s = %s (%s)", g.SafePoint.TS, g.SafePoint.Time, g.SafePoint.Source)
 	}
-	t.add("GC safe point", "%s%s: %s", map[bool]string{false: "not known; at least "}[g.Known],
-		text, g.Reason)
+	caveat := ""
+	if !g.Known {
+		caveat = "not known; at least "
+	}
+	t.add("GC safe point", "%s%s: %s", caveat, text, g.Reason)
 	for _, x := range g.All {
 		if x.Source.Key != g.SafePoint.Source.Key {
-			t.add("", "%s = %s (%s)", x.TS, x.Time, x.Source)
+			t.add(continued, "%s = %s (%s)", x.TS, x.Time, x.Source)
 		}
 	}
 	for _, s := range g.Services {
@@ -233,12 +241,12 @@ func (t *pdText) addReplication(p *PD) {
 	t.add("replication", "%s", orUnknown(d.Mode, "majority"))
 	if d.Mode == "dr-auto-sync" {
 		s := d.Settings
-		t.add("", "label %s: primary %s (%d replicas), dr %s (%d replicas)", s.LabelKey, s.Primary,
-			s.PrimaryReplicas, s.DR, s.DRReplicas)
+		t.add(continued, "label %s: primary %s (%d replicas), dr %s (%d replicas)", s.LabelKey,
+			s.Primary, s.PrimaryReplicas, s.DR, s.DRReplicas)
 	}
 	for _, h := range d.History {
 		if h.Source.Certainty == pd.Superseded {
-			t.add("", "earlier: %s (revision %d)", h.DRStatus, h.Source.Revision)
+			t.add(continued, "earlier: %s (revision %d)", h.DRStatus, h.Source.Revision)
 		}
 	}
 	for _, r := range d.Records {
@@ -247,9 +255,10 @@ func (t *pdText) addReplication(p *PD) {
 	if d.Last == nil && d.Mode != "dr-auto-sync" {
 		return
 	}
-	for i, w := range p.Recovery.Words {
-		// Only the first line has a label.
-		t.add(map[bool]string{true: "meaning"}[i == 0], "%s", w)
+	name := "meaning"
+	for _, w := range p.Recovery.Words {
+		t.add(name, "%s", w)
+		name = continued
 	}
 	if p.Recovery.Next != "" {
 		t.add("next", "%s", p.Recovery.Next)
@@ -263,7 +272,7 @@ func (t *pdText) addRulesAndSettings() {
 		text.Plural(len(k.RuleGroups), "group", "groups"),
 		text.Plural(len(k.LabelRules), "label rule", "label rules"))
 	for _, r := range k.Rules {
-		t.add("", "%s/%s: %s [%s, %s)", r.GroupID, r.ID, restart.Demand(r), r.StartKey,
+		t.add(continued, "%s/%s: %s [%s, %s)", r.GroupID, r.ID, restart.Demand(r), r.StartKey,
 			orUnknown(r.EndKey, "end"))
 	}
 	for _, s := range k.Keyspaces {
@@ -291,7 +300,8 @@ func replicaSettingsText(config map[string]json.RawMessage) string {
 		Max    uint64 `json:"max-replicas"`
 		Labels string `json:"location-labels"`
 	}
-	if json.Unmarshal(config["replication"], &r) != nil || r.Max == 0 {
+	err := json.Unmarshal(config["replication"], &r)
+	if err != nil || r.Max == 0 {
 		return ""
 	}
 	return fmt.Sprintf(" (max-replicas %d, location-labels %q)", r.Max, r.Labels)

@@ -129,8 +129,8 @@ func RaftLogOf(s *scan.Store, region uint64) (*RaftLogResult, error) {
 	res := &RaftLogResult{RegionID: region}
 	for _, r := range s.Regions {
 		if r.ID == region {
-			res.region, res.Known, res.State, res.Epoch = r, true, r.State.State.String(),
-				r.State.Region.Epoch
+			res.region, res.Known = r, true
+			res.State, res.Epoch = r.State.State.String(), r.State.Region.Epoch
 		}
 	}
 	var err error
@@ -172,17 +172,21 @@ func RaftLog(ctx context.Context, s *scan.Store, res *RaftLogResult, o RaftLogOp
 	res.Unapplied.sumUpParts()
 	// First pass: follow the region through all unapplied entries, to find those without an effect.
 	follower := raftstate.NewFollower(res.region.State, d.Applied)
-	why := map[uint64]string{}
+	noOpReasons := map[uint64]string{}
 	if d.Applied < d.Last {
-		if err := log.Entries(res.RegionID, d.Applied+1, raftlog.After(d.Last),
-			func(e raftstate.Entry) error {
-				o, err := follower.Next(e)
-				if reason := o.NoOp(); err == nil && reason != "" {
-					why[e.Index] = reason
-					res.Unapplied.NoOps = append(res.Unapplied.NoOps, NoOpEntry{e.Index, reason})
-				}
-				return nil
-			}); err != nil {
+		noteNoOp := func(e raftstate.Entry) error {
+			outcome, err := follower.Next(e)
+			if err != nil {
+				return nil // viewEntry shows that the entry does not decode
+			}
+			if reason := outcome.NoOp(); reason != "" {
+				noOpReasons[e.Index] = reason
+				res.Unapplied.NoOps = append(res.Unapplied.NoOps, NoOpEntry{e.Index, reason})
+			}
+			return nil
+		}
+		err := log.Entries(res.RegionID, d.Applied+1, raftlog.After(d.Last), noteNoOp)
+		if err != nil {
 			return err
 		}
 	}
@@ -202,7 +206,7 @@ func RaftLog(ctx context.Context, s *scan.Store, res *RaftLogResult, o RaftLogOp
 	if from > to {
 		return nil
 	}
-	missing := func(up uint64) { // reports the expected indexes below up as missing
+	noteMissing := func(up uint64) { // reports the expected indexes below up as missing
 		if up = min(up, d.Last+1); expected < up {
 			res.Missing = append(res.Missing, [2]uint64{expected, up - 1})
 		}
@@ -213,20 +217,23 @@ func RaftLog(ctx context.Context, s *scan.Store, res *RaftLogResult, o RaftLogOp
 				return err
 			}
 		}
-		missing(e.Index)
+		noteMissing(e.Index)
 		expected = max(expected, e.Index+1)
 		l := viewEntry(e, o.Full)
-		l.Status, l.NoOp = entryStatus(d, e.Index), why[e.Index]
+		l.Status, l.NoOp = entryStatus(d, e.Index), noOpReasons[e.Index]
 		res.Shown++
 		if l.Error != "" {
 			res.Bad++
 		}
 		return fn(l)
 	})
-	if err == nil && to >= expected {
-		missing(raftlog.After(to))
+	if err != nil {
+		return err
 	}
-	return err
+	if to >= expected {
+		noteMissing(raftlog.After(to))
+	}
+	return nil
 }
 
 // entryStatus returns the status of an index in a region's log.
@@ -292,24 +299,10 @@ func viewRequest(q *raftstate.Request, full bool) LogRequest {
 		r.EndKey = text.Hex(append([]byte{mvcc.DataPrefix}, q.EndKey...))
 		return r
 	}
-	// The key of a lock has no timestamp. In the other column families, a key without one is not
-	// transactional.
-	prefix, ts, txn := key, mvcc.TS(0), true
-	if q.CF != scan.CFLock {
-		prefix, ts, txn = mvcc.SplitKey(key)
-	}
-	var user []byte
-	var err error
-	if txn {
-		user, err = mvcc.UserKey(prefix)
-	}
-	switch {
-	case err != nil || !txn && q.CF != scan.CFDefault:
+	user, ts, ok := decodeRequestKey(q.CF, key)
+	if !ok {
 		r.Error = "the key is not that of a transactional record"
-	case !txn:
-		user = key[1:] // raw data of API V1
-		fallthrough
-	default:
+	} else {
 		info := mvcc.DescribeUserKey(user)
 		r.Key, r.KeyDecoded = text.Hex(user), &info
 	}
@@ -343,6 +336,23 @@ func viewRequest(q *raftstate.Request, full bool) LogRequest {
 		r.shorten()
 	}
 	return r
+}
+
+// decodeRequestKey returns the user key and the timestamp of a database key. ts is 0 if the key has
+// none. ok is false if the key does not have the form that its column family needs.
+func decodeRequestKey(cf string, key []byte) (user []byte, ts mvcc.TS, ok bool) {
+	if cf == scan.CFLock {
+		user, err := mvcc.UserKey(key)
+		return user, 0, err == nil
+	}
+	if prefix, ts, hasTS := mvcc.SplitKey(key); hasTS {
+		user, err := mvcc.UserKey(prefix)
+		return user, ts, err == nil
+	}
+	if cf == scan.CFDefault {
+		return key[1:], 0, true // raw data of API V1
+	}
+	return nil, 0, false
 }
 
 // shorten cuts each value to shownValueBytes, and sets Truncated if one was longer.

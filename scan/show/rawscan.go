@@ -152,8 +152,10 @@ func (c *rawScan) emitPhysical(cf *rocks.CF, lower, upper []byte) error {
 	for first := true; in.Valid() && !c.isAtLimit(); in.Next() {
 		kind := in.Kind()
 		older := !first && bytes.Equal(in.User(), last)
-		p := &PhysicalView{Seq: in.Seq(), Kind: kind.String(), Hidden: older || in.Covered() ||
-			kind == ikey.KindDelete || kind == ikey.KindSingleDelete}
+		tombstone := kind == ikey.KindDelete || kind == ikey.KindSingleDelete
+		// Covered means that a range tombstone has deleted the record.
+		hidden := older || in.Covered() || tombstone
+		p := &PhysicalView{Seq: in.Seq(), Kind: kind.String(), Hidden: hidden}
 		if f := in.File(); f != nil {
 			level := in.Level()
 			p.File, p.Level = f.Number, &level
@@ -185,8 +187,7 @@ func (c *rawScan) emit(key []byte, kind ikey.Kind, value []byte, p *PhysicalView
 		c.decodeLocal(r, key, value, hasValue)
 		return c.fn(r)
 	}
-	var ts mvcc.TS
-	user, err := c.decodeKey(key, &ts)
+	user, ts, err := c.decodeKey(key)
 	if err != nil {
 		r.Error = err.Error()
 		if hasValue {
@@ -200,20 +201,22 @@ func (c *rawScan) emit(key []byte, kind ikey.Kind, value []byte, p *PhysicalView
 	return c.fn(r)
 }
 
-// decodeKey returns the user key of a data key. If the key has a timestamp, it stores that in ts.
-func (c *rawScan) decodeKey(key []byte, ts *mvcc.TS) ([]byte, error) {
+// decodeKey returns the user key of a data key, and its timestamp; 0 if it has none.
+func (c *rawScan) decodeKey(key []byte) (user []byte, ts mvcc.TS, err error) {
+	isRawV1 := c.mode == scan.RawV1 || c.mode == scan.RawV1TTL
 	switch {
-	case c.o.CF == scan.CFDefault && (c.mode == scan.RawV1 || c.mode == scan.RawV1TTL):
-		return key[1:], nil
+	case c.o.CF == scan.CFDefault && isRawV1:
+		return key[1:], 0, nil
 	case c.o.CF == scan.CFLock:
-		return mvcc.UserKey(key)
+		user, err = mvcc.UserKey(key)
+		return user, 0, err
 	}
-	prefix, t, ok := mvcc.SplitKey(key)
+	prefix, ts, ok := mvcc.SplitKey(key)
 	if !ok {
-		return nil, &base.Error{Class: base.ErrCorrupt, Op: "the key is not a transactional one"}
+		return nil, 0, &base.Error{Class: base.ErrCorrupt, Op: "the key is not a transactional one"}
 	}
-	*ts = t
-	return mvcc.UserKey(prefix)
+	user, err = mvcc.UserKey(prefix)
+	return user, ts, err
 }
 
 // decodeData sets r.Write, r.Locks or r.Value, depending on the column family. hasValue is false
@@ -253,9 +256,10 @@ func (c *rawScan) decodeData(r *RawRecord, user, key []byte, ts mvcc.TS, kind ik
 
 // Unreadable reports whether the record, or the value that it points to, cannot be read.
 func (r *RawRecord) Unreadable() bool {
-	return r.Error != "" || r.Value != nil && r.Value.Error != "" ||
-		r.Write != nil && r.Write.Error != "" ||
-		slices.ContainsFunc(r.Locks, func(l LockView) bool { return l.Error != "" })
+	badValue := r.Value != nil && r.Value.Error != ""
+	badWrite := r.Write != nil && r.Write.Error != ""
+	badLock := slices.ContainsFunc(r.Locks, func(l LockView) bool { return l.Error != "" })
+	return r.Error != "" || badValue || badWrite || badLock
 }
 
 // decodeLocal decodes the record at a local key.

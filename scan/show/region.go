@@ -106,11 +106,13 @@ func Regions(s *scan.Store, q RegionQuery) (RegionInfos, error) {
 	out := RegionInfos{}
 	for _, r := range s.Regions {
 		selected := all || slices.Contains(ids, r.ID)
-		if !selected || q.SkipTombstone && r.State.State == raftstate.Tombstone {
+		skipped := q.SkipTombstone && r.State.State == raftstate.Tombstone
+		if !selected || skipped {
 			continue
 		}
 		onStore := func(p raftstate.Peer) bool { return slices.Contains(q.PeerOn, p.StoreID) }
-		if len(q.PeerOn) > 0 && !(r.Live() && slices.ContainsFunc(r.State.Region.Peers, onStore)) {
+		hasWantedPeer := r.Live() && slices.ContainsFunc(r.State.Region.Peers, onStore)
+		if len(q.PeerOn) > 0 && !hasWantedPeer {
 			continue
 		}
 		info, err := describeRegion(s, r)
@@ -154,13 +156,15 @@ func describeRegion(s *scan.Store, r scan.Region) (*RegionInfo, error) {
 		}
 		in.Verdict = verdictOf(vs, err)
 		if r.State.State == raftstate.Applying {
-			if in.SnapshotRaft, err = s.SnapshotState(r.ID); err != nil &&
-				!errors.Is(err, base.ErrCorrupt) {
+			in.SnapshotRaft, err = s.SnapshotState(r.ID)
+			if err != nil && !errors.Is(err, base.ErrCorrupt) {
 				return nil, err
 			}
-			if reason, err := pending.Incomplete(s, r); err != nil {
+			reason, err := pending.Incomplete(s, r)
+			if err != nil {
 				return nil, err
-			} else if reason != "" && in.Verdict.Starts == StartsYes {
+			}
+			if reason != "" && in.Verdict.Starts == StartsYes {
 				in.Verdict.Text += "; it panics later (the snapshot that the region applies is " +
 					"not complete: " + reason + ")"
 			}
@@ -172,8 +176,11 @@ func describeRegion(s *scan.Store, r scan.Region) (*RegionInfo, error) {
 	return in, nil
 }
 
-// verdictOf sums up the violations. TiKV 8.2 and later can apply entries before they are persisted,
-// which breaks rules 6 and 11. Such a release starts the region, releases up to 8.0 do not.
+// verdictOf sums up the violations. unreadable is the error of a log entry, or nil.
+//
+// A violation that stops only old releases leaves the verdict "yes", with a remark. For example,
+// TiKV 8.2 and later can apply entries before they are persisted, and releases up to 8.0 refuse
+// that.
 func verdictOf(vs []raftstate.Violation, unreadable error) StartVerdict {
 	v := StartVerdict{Starts: StartsYes, Violations: vs}
 	var no, old, later []string
@@ -193,7 +200,7 @@ func verdictOf(vs []raftstate.Violation, unreadable error) StartVerdict {
 	case len(no) > 0:
 		v.Starts, v.Text = StartsNo, prefix+"no, because "+strings.Join(no, "; and ")
 	default:
-		v.Text = prefix + strings.Join(append(append([]string{"yes"}, old...), later...), "; ")
+		v.Text = prefix + strings.Join(slices.Concat([]string{"yes"}, old, later), "; ")
 	}
 	if unreadable != nil {
 		v.Text += "; a log entry cannot be read: " + unreadable.Error()
@@ -221,16 +228,12 @@ func decodeBoundary(s *scan.Store, k raftstate.Key) *mvcc.KeyInfo {
 // setFlags sets the names of the region's unusual properties.
 func (in *RegionInfo) setFlags() {
 	r := in.Local.Region
-	add := func(name string, is bool) {
-		if is {
+	add := func(name string, applies bool) {
+		if applies {
 			in.Flags = append(in.Flags, name)
 		}
 	}
-	switch in.Local.State {
-	case raftstate.Normal:
-	default:
-		add(strings.ToLower(in.Local.State.String()), true)
-	}
+	add(strings.ToLower(in.Local.State.String()), in.Local.State != raftstate.Normal)
 	if in.Local.State == raftstate.Tombstone {
 		return
 	}
@@ -250,11 +253,11 @@ func (in *RegionInfo) setFlags() {
 	}
 }
 
-// BoundText returns a region boundary in the shortest readable form. end says whether an empty key
-// means the end or the start of the key space.
-func BoundText(k raftstate.Key, decoded *mvcc.KeyInfo, end bool) string {
+// BoundText returns a region boundary in the shortest readable form. isEnd says whether an empty
+// key means the end or the start of the key space.
+func BoundText(k raftstate.Key, decoded *mvcc.KeyInfo, isEnd bool) string {
 	switch {
-	case len(k) == 0 && end:
+	case len(k) == 0 && isEnd:
 		return "+inf"
 	case len(k) == 0:
 		return "-inf"
