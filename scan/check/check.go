@@ -143,9 +143,12 @@ func Check(ctx context.Context, fs base.FS, dir string, o CheckOptions) (*CheckR
 	l, err := scan.Discover(fs, dir, o.Open)
 	if errors.Is(err, base.ErrCorrupt) { // perhaps only the raft data are missing
 		o.Open.NoRaft, o.Open.Overrides.NoRaft = true, true
-		if found, worse := engine.Discover(fs, dir, o.Open.Places()); worse == nil {
+		withoutRaft, retryErr := engine.Discover(fs, dir, o.Open.Places())
+		if retryErr == nil {
+			// Report the raft store, and check the other parts.
 			c.reportError("raft store", err)
-			l, err, c.o = found, nil, o
+			c.o = o
+			l, err = withoutRaft, nil
 		}
 	}
 	if err != nil {
@@ -169,21 +172,7 @@ func Check(ctx context.Context, fs base.FS, dir string, o CheckOptions) (*CheckR
 	if o.For != nil {
 		c.res.Release = o.For.Release.String()
 	}
-	steps := []func(context.Context) error{c.checkMarkFiles, c.checkFiles, c.checkBlobFiles,
-		c.checkIdentity, c.checkRegions,
-		c.refuseTiFlash, c.checkRaft, c.checkFilesToIngest, c.checkRecords, c.checkUnlistedSSTs}
-	if o.For != nil {
-		steps = append(steps, c.checkRelease)
-	}
-	if o.Checksums {
-		steps = []func(context.Context) error{c.checkMarkFiles, c.verifyChecksums}
-	} else if c.res.Running {
-		c.noteUnchecked("files, rows and raft logs: TiKV runs")
-		steps = []func(context.Context) error{c.checkIdentity, c.checkRegions}
-	} else {
-		steps = append(steps, c.checkFileOwner)
-	}
-	for _, step := range steps {
+	for _, step := range c.chooseSteps() {
 		if err := base.Interrupted(ctx); err != nil {
 			return nil, err
 		}
@@ -198,6 +187,28 @@ func Check(ctx context.Context, fs base.FS, dir string, o CheckOptions) (*CheckR
 	}
 	c.keepPass()
 	return c.finish(), nil
+}
+
+// checkStep is one step of Check.
+type checkStep func(context.Context) error
+
+// chooseSteps returns the steps of Check in their order. If it leaves steps out because TiKV runs,
+// it notes that in the result.
+func (c *checker) chooseSteps() []checkStep {
+	if c.o.Checksums {
+		return []checkStep{c.checkMarkFiles, c.verifyChecksums}
+	}
+	if c.res.Running {
+		c.noteUnchecked("files, rows and raft logs: TiKV runs")
+		return []checkStep{c.checkIdentity, c.checkRegions}
+	}
+	steps := []checkStep{c.checkMarkFiles, c.checkFiles, c.checkBlobFiles, c.checkIdentity,
+		c.checkRegions, c.refuseTiFlash, c.checkRaft, c.checkFilesToIngest, c.checkRecords,
+		c.checkUnlistedSSTs}
+	if c.o.For != nil {
+		steps = append(steps, c.checkRelease)
+	}
+	return append(steps, c.checkFileOwner)
 }
 
 // checker is the state of one Check, whose steps run one after the other. Records and Sums use a
@@ -277,7 +288,8 @@ func (c *checker) add(p problem.Problem) {
 }
 
 func (c *checker) addLocked(p problem.Problem) {
-	if c.countByName[p.Name()]++; c.countByName[p.Name()] > maxAlike {
+	c.countByName[p.Name()]++
+	if c.countByName[p.Name()] > maxAlike {
 		c.res.More[p.Name()]++
 		return
 	}

@@ -90,16 +90,22 @@ func (c *checker) verifyChecksums(ctx context.Context) error {
 // verifySST verifies the checksums of one SST, and reports damage as a problem. step gets the
 // numbers of bytes read. The only error is an interruption.
 func (c *checker) verifySST(cf *rocks.CF, f rocks.LevelFile, step func(n int) error) error {
-	r, done, err := cf.Table(f.FileMeta)
-	if err == nil {
-		err = errors.Join(r.VerifySteps(step), done())
-	}
+	err := verifySSTBlocks(cf, f, step)
 	if err == nil || base.IsInterrupted(err) {
 		return err
 	}
 	c.reportFileError(&problem.DamagedFile{Store: c.storeID(), Path: sstPath(c.s, cf, f),
 		CF: cf.Meta.Name}, err)
 	return nil
+}
+
+func verifySSTBlocks(cf *rocks.CF, f rocks.LevelFile, step func(n int) error) error {
+	r, done, err := cf.Table(f.FileMeta)
+	if err != nil {
+		return err
+	}
+	err = r.VerifySteps(step)
+	return errors.Join(err, done())
 }
 
 // verifyBlobFile is verifySST for a blob file of Titan.

@@ -25,34 +25,41 @@ func (c *checker) checkFiles(ctx context.Context) error {
 		if c.o.Quick {
 			continue
 		}
-		confirmed := map[uint64]bool{}
-		if db == c.s.DB && !c.o.twoPasses {
-			if err := c.checkSSTs(ctx, db, func(cf string, _ uint64) bool {
-				return !isData(cf)
-			}); err != nil {
-				return err
-			}
-			var err error
-			if confirmed, err = c.runFirstPass(ctx); err != nil {
-				return err
-			}
-			c.res.readOnce = len(confirmed)
-			for number := range confirmed {
-				c.noteGoodSST(number)
-			}
-		}
-		// Check the SSTs that are left: the unconfirmed ones of the data column families, or all
-		// SSTs if this database has had no first pass.
-		err := c.checkSSTs(ctx, db, func(cf string, n uint64) bool {
-			return (db != c.s.DB || c.o.twoPasses || isData(cf)) && !confirmed[n]
-		})
-		if err != nil {
+		if err := c.checkAllSSTs(ctx, db); err != nil {
 			return err
 		}
 	}
 	c.noteDamagedRanges()
 	return nil
 }
+
+// checkAllSSTs reads all SSTs of one database. Only the key-value database gets a first pass.
+func (c *checker) checkAllSSTs(ctx context.Context, db *rocks.DB) error {
+	if db != c.s.DB || c.o.twoPasses {
+		all := func(string, uint64) bool { return true }
+		return c.checkSSTs(ctx, db, all)
+	}
+	withoutData := func(cf string, _ uint64) bool { return !isData(cf) }
+	if err := c.checkSSTs(ctx, db, withoutData); err != nil {
+		return err
+	}
+	confirmed, err := c.runFirstPass(ctx)
+	if err != nil {
+		return err
+	}
+	c.res.readOnce = len(confirmed)
+	for number := range confirmed {
+		c.noteGoodSST(number)
+	}
+	unconfirmed := func(cf string, number uint64) bool { return isData(cf) && !confirmed[number] }
+	return c.checkSSTs(ctx, db, unconfirmed)
+}
+
+// Two of the numbered rules of rocks.DB.SelfCheck.
+const (
+	ruleBounds   = 3 // the records of an SST agree with its metadata
+	ruleNextFile = 6 // about file numbers; its check lists the directory
+)
 
 // isData reports whether a column family of the key-value database holds data of regions.
 func isData(cf string) bool {
@@ -68,7 +75,7 @@ func (c *checker) checkVersionRules(db *rocks.DB) {
 		case f.Err == nil:
 			c.add(&problem.VersionRule{Store: c.storeID(), Rule: f.Rule, Path: f.Path, CF: f.CF,
 				Reason: f.Reason})
-		case f.Rule == 6: // a directory that cannot be listed
+		case f.Rule == ruleNextFile: // a directory that cannot be listed
 			c.reportError("database directory", f.Err)
 		case !c.isReported(f.Err):
 			c.reportFileError(&problem.DamagedFile{Store: c.storeID(), Path: f.Path, CF: f.CF},
@@ -125,29 +132,34 @@ func (c *checker) checkSST(ctx context.Context, cf *rocks.CF, f rocks.LevelFile)
 			t.min, t.max, t.bounded = mvcc.PropTS(t.props.All, t.props.NumRangeDels)
 		}
 	}
-	sound := true
-	for _, x := range cf.CheckTable(f, func(_ string, _ rocks.LevelFile, _ int,
-		b *sst.Batches) error {
+	onBatch := func(_ string, _ rocks.LevelFile, _ int, b *sst.Batches) error {
 		t.checkBatch(&b.Batch)
 		return base.Interrupted(ctx)
-	}) {
+	}
+	faults := cf.CheckTable(f, onBatch)
+	for i, x := range faults {
 		switch {
 		case base.IsInterrupted(x.Err):
 			return x.Err
 		case x.Err != nil:
 			c.reportFileError(&problem.DamagedFile{Store: c.storeID(), Path: t.path, CF: t.cf},
 				x.Err)
-		case sound:
+		case i == 0:
 			t.reportRule(x.Rule, x.Reason)
 		}
-		sound = false
 	}
-	if n := t.records + t.props.NumRangeDels; sound && t.props.NumEntries != 0 &&
-		t.props.NumEntries != n {
-		t.reportRule(3,
+	if len(faults) > 0 {
+		return nil
+	}
+	n := t.records + t.props.NumRangeDels
+	if t.props.NumEntries != 0 && t.props.NumEntries != n {
+		t.reportRule(ruleBounds,
 			fmt.Sprintf("it holds %d records, its properties say %d", n, t.props.NumEntries))
-	} else if sound && !t.mislabelled && c.s.DB != nil && c.s.DB.CF(t.cf) == cf {
-		// Only SSTs of the key-value database are noted: a raft RocksDB has its own file numbers.
+		return nil
+	}
+	// Only SSTs of the key-value database are noted: a raft RocksDB has its own file numbers.
+	inKVDatabase := c.s.DB != nil && c.s.DB.CF(t.cf) == cf
+	if inKVDatabase && !t.mislabelled {
 		c.noteGoodSST(f.Number)
 	}
 	return nil
@@ -193,7 +205,8 @@ func (t *sstCheck) checkBatch(b *sst.Batch) {
 	t.records += uint64(b.Len())
 	for i := 0; t.bounded && i < b.Len(); i++ {
 		user := b.User(i)
-		if n := len(user) - 8; n <= 0 || n != len(t.row) || !bytes.Equal(user[:n], t.row) {
+		sameRow := len(t.row) > 0 && mvcc.IsVersion(user, t.row)
+		if !sameRow {
 			prefix, _, ok := mvcc.SplitKey(user)
 			if !ok {
 				continue
@@ -248,7 +261,8 @@ func pastVersions(key []byte) []byte {
 	if p, _, ok := mvcc.SplitKey(key); ok {
 		key = p
 	}
-	return append(bytes.Clone(key), 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0)
+	// Timestamp 0 sorts last, and the extra byte leads past it.
+	return append(mvcc.AppendTS(bytes.Clone(key), 0), 0)
 }
 
 // namedRegions is how many regions the problem of a damaged SST lists.

@@ -108,8 +108,8 @@ func (c *checker) peekRegions() (out []scan.Region, ok bool) {
 			return nil, false
 		}
 		r := scan.Region{ID: id}
-		if r.State, err = raftstate.ParseRegionLocalState(bytes.Clone(value)); err != nil ||
-			r.State.Region.ID != id {
+		r.State, err = raftstate.ParseRegionLocalState(bytes.Clone(value))
+		if err != nil || r.State.Region.ID != id {
 			return nil, false
 		}
 		out = append(out, r)
@@ -180,22 +180,31 @@ func (r *sstReads) watch() rocks.Watch {
 		}
 		t.open(table)
 		var filter *sst.Filter
-		var err error
+		var filterErr error
 		if r.checkFilters {
-			filter, err = table.Filter()
+			filter, filterErr = table.Filter()
 		}
 		// A block comes in one or more batches. n counts the records of the current block, and
 		// suspect tells whether one of its batches has failed a check.
 		block, n, suspect := -1, 0, false
-		return func(b int, end bool, batch *sst.Batch) {
+		return func(b int, endsBlock bool, batch *sst.Batch) {
 			if b != block {
 				block, n, suspect = b, 0, false
 			}
-			suspect = suspect || err != nil || !t.isBatchGood(b, n == 0, end, batch) ||
-				filter != nil && filter.Denied(batch) != nil
+			startsBlock := n == 0
+			if !suspect {
+				suspect = filterErr != nil || !t.isBatchGood(b, startsBlock, endsBlock, batch)
+			}
+			if !suspect && filter != nil {
+				suspect = filter.Denied(batch) != nil
+			}
 			n += batch.Len()
-			if (suspect || end) && t.addBlock(b, n, suspect) {
-				t.complete = t.verifyMetadata(table) // this was the last block
+			if !suspect && !endsBlock {
+				return
+			}
+			allRead := t.addBlock(b, n, suspect)
+			if allRead {
+				t.complete = t.verifyMetadata(table)
 			}
 		}
 	}
@@ -215,40 +224,46 @@ func (t *sstRead) open(r *sst.Reader) {
 	}
 }
 
-// addBlock records that a block was read. It returns true once, after the last block.
-func (t *sstRead) addBlock(block, n int, odd bool) (last bool) {
+// addBlock records that a block with n records was read, or that it is suspect. It returns true
+// once, when all blocks are read and none is suspect.
+func (t *sstRead) addBlock(block, n int, suspect bool) (last bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.suspect = t.suspect || odd; t.suspect || t.unread == 0 || t.seen[block] {
+	t.suspect = t.suspect || suspect
+	if t.suspect || t.unread == 0 || t.seen[block] {
 		return false
 	}
 	t.seen[block] = true
 	t.records += uint64(n)
-	if t.unread--; t.unread == 0 {
+	t.unread--
+	if t.unread == 0 {
 		t.seen = nil
 	}
 	return t.unread == 0
 }
 
 // isBatchGood reports whether the records of a batch agree with the MANIFEST and the properties.
-// start and end mean that it is the first or the last batch of its block.
-func (t *sstRead) isBatchGood(block int, start, end bool, b *sst.Batch) bool {
+func (t *sstRead) isBatchGood(block int, startsBlock, endsBlock bool, b *sst.Batch) bool {
 	n := b.Len()
+	if n == 0 {
+		return false
+	}
 	// The first and the last key of the SST must lie within its boundaries in the MANIFEST.
-	if n == 0 || block == 0 && start && isKeyBefore(b.Key(0), t.f.Smallest) ||
-		block == t.blocks-1 &&
-			end && isKeyBefore(t.f.Largest, b.Key(n-1)) {
+	if block == 0 && startsBlock && isKeyBefore(b.Key(0), t.f.Smallest) {
+		return false
+	}
+	if block == t.blocks-1 && endsBlock && isKeyBefore(t.f.Largest, b.Key(n-1)) {
 		return false
 	}
 	for i := range n {
-		if seq := b.Trailer(i) >> 8; seq < t.f.SmallestSeq || seq > t.f.LargestSeq {
+		if seq := b.Trailer(i) >> kindBits; seq < t.f.SmallestSeq || seq > t.f.LargestSeq {
 			return false
 		}
 	}
 	// Each version must lie within the timestamps of the properties. Other keys have no timestamp.
 	for i := 0; t.bounded && i < n; i++ {
 		u := b.User(i)
-		if len(u) < 8 {
+		if len(u) < timestampLen {
 			continue
 		}
 		if ts := mvcc.KeyTS(u); ts < t.min || ts > t.max {

@@ -45,8 +45,10 @@ func (c *checker) checkRecords(ctx context.Context) error {
 	}
 	g, ctx := base.NewGroup(ctx)
 	g.SetLimit(c.s.Threads(c.o.Threads, scan.CFWrite, scan.CFDefault, scan.CFLock))
-	for _, w := range c.splitIntoShards(c.commitFirstPass(mode), mode) {
-		g.Go(func() error { return w.runAfterTables(ctx) })
+	// Report the results of the first pass, and read only the spans that it has left.
+	unchecked := c.commitFirstPass(mode)
+	for _, w := range c.splitIntoShards(unchecked, mode) {
+		g.Go(func() error { return w.runAfterSSTs(ctx) })
 	}
 	err = g.Wait()
 	c.reportStrayKeys(&c.strayRawKeys)
@@ -120,7 +122,7 @@ func (w *shard) findNextKey() (prefix []byte, ok bool) {
 // reportBadKey reports a record that belongs to no user key.
 func (w *shard) reportBadKey(cf string, it *rocks.Stream, err error) {
 	w.sum.begin(it.User())
-	w.sum.addKept(0, it.Value())
+	w.sum.addKept(noTimestamp, it.Value())
 	w.sum.current = nil // the next key may be a lower one, of another column family
 	w.reportBadRecord(cf, it.User(), err)
 }
@@ -142,9 +144,9 @@ func (w *shard) reportBadRecord(cf string, key []byte, err error) {
 // row or the end, it is missing. So the memory holds only transactions that overlap in time,
 // however many versions the key has.
 func (w *shard) checkKey(ctx context.Context) error {
-	w.needed, w.optionalValues, w.newest, w.supersededAt, w.hasBadRecord = w.needed[:0],
-		w.optionalValues[:0], true, 0,
-		false
+	w.needed, w.optionalValues = w.needed[:0], w.optionalValues[:0]
+	w.newest, w.supersededAt = true, 0 // the key has had no Put or Delete yet
+	w.hasBadRecord = false
 	if w.locks.Valid() && bytes.Equal(w.locks.User(), w.key) {
 		w.checkLock()
 		w.locks.Next()
@@ -157,8 +159,8 @@ func (w *shard) checkKey(ctx context.Context) error {
 // cursors.
 func (w *shard) checkRestOfKey(ctx context.Context) error {
 	for {
-		hasWrite, hasValue := w.writes.Valid() && mvcc.IsVersion(w.writes.User(), w.key),
-			w.defaults.Valid() && mvcc.IsVersion(w.defaults.User(), w.key)
+		hasWrite := w.writes.Valid() && mvcc.IsVersion(w.writes.User(), w.key)
+		hasValue := w.defaults.Valid() && mvcc.IsVersion(w.defaults.User(), w.key)
 		var commitTS, startTS mvcc.TS
 		if hasWrite {
 			_, commitTS, _ = mvcc.SplitKey(w.writes.User())
@@ -169,7 +171,8 @@ func (w *shard) checkRestOfKey(ctx context.Context) error {
 		switch {
 		case !hasWrite && !hasValue:
 			// The key has no more records, so all values that are still needed are missing.
-			w.reportMissingValues(0, true)
+			const anyStart, all = 0, true
+			w.reportMissingValues(anyStart, all)
 			return nil
 		case hasWrite && (!hasValue || commitTS >= startTS):
 			if err := w.countRecords(ctx, 1, w.writes.User()); err != nil {
@@ -195,7 +198,7 @@ func (w *shard) checkLock() {
 		w.hasBadRecord = true
 		return
 	}
-	sum := w.sum.addKept(0, value)
+	sum := w.sum.addKept(noTimestamp, value)
 	locks, _, err := mvcc.ParseLocks(value)
 	if err != nil {
 		w.hasBadRecord = true
@@ -229,9 +232,7 @@ func (w *shard) checkWrite(commit mvcc.TS) {
 		return
 	}
 	sum := w.sum.addVersion(commit, p.Type, value)
-	// An import writes start_ts = commit_ts (tikv/tikv components/sst_importer/src/sst_writer.rs),
-	// a transaction start_ts < commit_ts.
-	if p.Type == mvcc.WriteRollback && p.StartTS != commit || p.StartTS > commit {
+	if !startFitsCommit(p.Type, p.StartTS, commit) {
 		w.add(&problem.TimestampOrder{Store: w.c.storeID(), Key: w.userKeyHex(),
 			Type:     mvcc.TypeName(p.Type),
 			CommitTS: commit, StartTS: p.StartTS})
@@ -253,25 +254,38 @@ func (w *shard) checkWrite(commit mvcc.TS) {
 	}
 }
 
+// startFitsCommit tells whether a write record can have these timestamps. A transaction writes
+// start_ts < commit_ts. A rollback and an import write start_ts = commit_ts (tikv/tikv
+// components/sst_importer/src/sst_writer.rs).
+func startFitsCommit(writeType byte, start, commit mvcc.TS) bool {
+	if writeType == mvcc.WriteRollback {
+		return start == commit
+	}
+	return start <= commit
+}
+
 // checkDefaultRow checks a row of the default column family.
 func (w *shard) checkDefaultRow(start mvcc.TS) {
 	w.counts.Values++
-	var sum *uint64
-	if i := slices.IndexFunc(w.needed,
-		func(x neededValue) bool { return x.start == start }); i >= 0 {
+	needsThisRow := func(x neededValue) bool { return x.start == start }
+	i := slices.IndexFunc(w.needed, needsThisRow)
+	isNeeded := i >= 0
+	var sum *uint64 // the part of the replica's sum that gets the value; nil: none
+	if isNeeded {
 		sum = w.needed[i].sum
 	}
-	wanted := len(w.needed) // a stale lock wants the same row as its version
-	w.needed = slices.DeleteFunc(w.needed, func(x neededValue) bool { return x.start == start })
-	owned := len(w.needed) < wanted || slices.Contains(w.optionalValues, start)
+	// Several elements can match: a stale lock needs the same row as its version.
+	w.needed = slices.DeleteFunc(w.needed, needsThisRow)
+	owned := isNeeded || slices.Contains(w.optionalValues, start)
 	if !owned && !w.hasBadRecord {
 		w.add(&problem.OrphanRow{Store: w.c.storeID(), Key: w.userKeyHex(), StartTS: start,
 			SafePoint: w.c.o.SafePoint})
 	}
 	// Values come newest first. So a needed value that is newer than this one cannot come any more.
-	w.reportMissingValues(start, false)
+	const all = false
+	w.reportMissingValues(start, all)
 	if value, ok := w.readValue(scan.CFDefault, w.defaults); ok {
-		w.sum.add(sum, ^start, value)
+		w.sum.add(sum, ^start, value) // inverted, so that it hashes unlike a write record
 	}
 }
 
@@ -329,13 +343,19 @@ func (w *shard) readValue(cf string, it *rocks.Stream) ([]byte, bool) {
 	}
 	// A survey, which gathers facts for a repair, may skip most blobs. It reads such a blob only
 	// for the sum of a replica, and does not report its error.
-	maySkip := w.c.survey && w.checkBlobIndex(it)
+	maySkip := false
+	if w.c.survey {
+		maySkip = w.checkBlobIndex(it)
+	}
 	if maySkip && w.sum.current == nil {
 		return nil, false
 	}
 	v, err := w.s.Value(cf, it.Kind(), it.User(), it.Value())
-	if err == nil || maySkip {
-		return v, err == nil
+	if err == nil {
+		return v, true
+	}
+	if maySkip {
+		return v, false
 	}
 	w.c.badBlob.Store(true)
 	if w.s.Titan == nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -16,12 +17,16 @@ import (
 )
 
 // open opens each part of the store separately. A part that cannot be opened stays nil and is
-// reported as a problem. An error is not about the store.
+// reported as a problem. A returned error ends the check: the store is in use, for example.
 func (c *checker) open(fs base.FS, l *engine.Layout) error {
 	s, failed, err := scan.OpenParts(fs, l, c.o.Open)
-	if o := &c.o.Open; errors.Is(err, base.ErrInUse) && o.Running != nil {
-		// raft-engine writes into its old files again, which would look like damage.
-		o.NoRaft, o.NoRegions, o.Search = true, true, false
+	o := &c.o.Open
+	if errors.Is(err, base.ErrInUse) && o.Running != nil {
+		// TiKV runs. Leave the raft store out: raft-engine writes into its old files again, which
+		// would look like damage.
+		o.NoRaft = true
+		o.NoRegions = true // loadRegions reads them
+		o.Search = false
 		s, err = scan.Open(fs, l.Dir, o.PastDamage())
 	}
 	if err != nil {
@@ -36,7 +41,10 @@ func (c *checker) open(fs base.FS, l *engine.Layout) error {
 		}
 		c.noteUnchecked(f.Without)
 	}
-	if c.o.Open.NoRaft && (c.o.Checksums || !c.res.Running) {
+	// Of a running store, Check reads only the regions or the checksums. In the first case, it
+	// notes itself that the raft logs are left out.
+	onlyRegions := c.res.Running && !c.o.Checksums
+	if o.NoRaft && !onlyRegions {
 		c.noteUnchecked("the raft store: left out")
 	}
 	c.reportOpenDamage()
@@ -120,38 +128,11 @@ func (c *checker) loadRegions() bool {
 	defer v.Close()
 	for ok := v.First(); ok; ok = v.Next() {
 		key := bytes.Clone(v.User())
-		kind, id, _, ok := raftstate.ParseLocalKey(key)
-		value, err := s.Value(scan.CFRaft, v.Kind(), key, v.Value())
-		if err == nil {
-			switch {
-			case ok && kind == raftstate.KeyRegionState:
-				r := scan.Region{ID: id, Raw: bytes.Clone(value)}
-				if r.State, err = raftstate.ParseRegionLocalState(r.Raw); err == nil &&
-					r.State.Region.ID != id {
-					err = fmt.Errorf("the region state under id %d is that of region %d", id,
-						r.State.Region.ID)
-				}
-				if err == nil {
-					s.Regions = append(s.Regions, r)
-				}
-			case ok && kind == raftstate.KeyApplyState:
-				c.applyStates = append(c.applyStates, id)
-				var a raftstate.RaftApplyState
-				if a, err = raftstate.ParseRaftApplyState(value); err == nil {
-					applies[id] = &a
-				}
-			case ok && kind == raftstate.KeySnapshotRaftState:
-				c.snapStates = append(c.snapStates, id)
-				_, err = raftstate.ParseRaftLocalState(value)
-			case ok && kind == raftstate.KeyRaftState:
-				// TiKV 4.0 wrote the raft state of a region that tikv-ctl recreated into the wrong
-				// database.
-			default:
-				countStrayKey(stray, key)
+		if err := c.loadStateRecord(key, v, applies, stray); err != nil {
+			kind, id, _, _ := raftstate.ParseLocalKey(key)
+			if kind == raftstate.KeyRegionState {
+				complete = false
 			}
-		}
-		if err != nil {
-			complete = complete && kind != raftstate.KeyRegionState
 			c.add(&problem.BadRecord{Store: c.storeID(), CF: scan.CFRaft, Key: text.Hex(key),
 				Reason: err.Error(), Dir: c.res.Dir})
 			if kind == raftstate.KeyApplyState {
@@ -173,9 +154,55 @@ func (c *checker) loadRegions() bool {
 	return complete
 }
 
+// loadStateRecord decodes the record of the raft column family at v, which has the given key. It
+// adds a region state to the store, an apply state to applies, and an unknown key to stray. The ids
+// of apply states and snapshot states are noted even if their records do not decode.
+func (c *checker) loadStateRecord(key []byte, v *rocks.Stream,
+	applies map[uint64]*raftstate.RaftApplyState, stray *problem.StrayKeys) error {
+	value, err := c.s.Value(scan.CFRaft, v.Kind(), key, v.Value())
+	if err != nil {
+		return err
+	}
+	kind, id, _, ok := raftstate.ParseLocalKey(key)
+	if !ok {
+		countStrayKey(stray, key)
+		return nil
+	}
+	switch kind {
+	case raftstate.KeyRegionState:
+		r := scan.Region{ID: id, Raw: bytes.Clone(value)}
+		r.State, err = raftstate.ParseRegionLocalState(r.Raw)
+		if err != nil {
+			return err
+		}
+		if r.State.Region.ID != id {
+			return fmt.Errorf("the region state under id %d is that of region %d", id,
+				r.State.Region.ID)
+		}
+		c.s.Regions = append(c.s.Regions, r)
+	case raftstate.KeyApplyState:
+		c.applyStates = append(c.applyStates, id)
+		a, err := raftstate.ParseRaftApplyState(value)
+		if err != nil {
+			return err
+		}
+		applies[id] = &a
+	case raftstate.KeySnapshotRaftState:
+		c.snapStates = append(c.snapStates, id)
+		_, err := raftstate.ParseRaftLocalState(value)
+		return err
+	case raftstate.KeyRaftState:
+	// TiKV 4.0 wrote the raft state of a region that tikv-ctl recreated into the wrong database.
+	default:
+		countStrayKey(stray, key)
+	}
+	return nil
+}
+
 // countStrayKey counts a key that should not exist, and remembers the first one.
 func countStrayKey(p *problem.StrayKeys, key []byte) {
-	if p.Records++; p.Records == 1 {
+	p.Records++
+	if p.Records == 1 {
 		p.First = text.Hex(key)
 	}
 }

@@ -34,7 +34,7 @@ func (c *checker) readSurvivors() (ids []uint64) {
 				} `json:"stores"`
 			} `json:"cluster_plan"`
 		}
-		if tx.Plan(&record) != nil {
+		if err := tx.Plan(&record); err != nil {
 			return nil
 		}
 		if len(record.Plan.Failed) > 0 {
@@ -77,9 +77,10 @@ func (c *checker) hasLostRegionState() bool {
 func (c *checker) lastReplicas() (out []raftstate.Region) {
 	for _, r := range c.s.Regions {
 		s := r.State
-		if s.State == raftstate.Tombstone && s.MergeState == nil && len(s.Region.Peers) == 1 &&
-			s.Region.Peers[0].StoreID == c.storeID() && !bytes.Equal(s.Region.StartKey,
-			s.Region.EndKey) {
+		destroyed := s.State == raftstate.Tombstone && s.MergeState == nil
+		onlyPeerHere := len(s.Region.Peers) == 1 && s.Region.Peers[0].StoreID == c.storeID()
+		hasRange := !bytes.Equal(s.Region.StartKey, s.Region.EndKey)
+		if destroyed && onlyPeerHere && hasRange {
 			out = append(out, s.Region)
 		}
 	}

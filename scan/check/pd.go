@@ -13,7 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// PDResult is the result of PD.
+// PDResult is the result of OfPD for one member of PD.
 type PDResult struct {
 	Dir       string            `json:"dir"`
 	ClusterID uint64            `json:"cluster_id"` // 0: the database cannot be read
@@ -107,15 +107,21 @@ func SafePoint(members []*PDResult, stated mvcc.TS) (safePoint, clock mvcc.TS) {
 			known = append(known, m.known)
 		}
 	}
-	if len(known) > 0 {
-		if _, e, err := pd.Join(known); err == nil && (e.SafePointKnown || stated != 0) {
-			if stated == 0 {
-				clock = e.TSOFloor
-			}
-			return max(stated, e.SafePoint.TS), clock
-		}
+	withoutPD := cmp.Or(stated, mvcc.MaxTS)
+	if len(known) == 0 {
+		return withoutPD, 0
 	}
-	return cmp.Or(stated, mvcc.MaxTS), 0
+	_, e, err := pd.Join(known)
+	if err != nil {
+		return withoutPD, 0
+	}
+	if stated != 0 {
+		return max(stated, e.SafePoint.TS), 0
+	}
+	if !e.SafePointKnown {
+		return mvcc.MaxTS, 0
+	}
+	return e.SafePoint.TS, e.TSOFloor
 }
 
 // maxID returns the largest id of a store, a region or a peer in one cluster.

@@ -9,6 +9,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+const (
+	// timestampLen is the number of bytes that the timestamp takes at the end of a key.
+	timestampLen = 8
+	// kindBits are the low bits of a RocksDB trailer. The sequence number lies above them.
+	kindBits = 8
+)
+
 // checkPlainRows is the fast path of the MVCC checks. It handles "plain" rows, which have neither a
 // lock nor a value in the default column family. In many stores these are almost all rows. It
 // checks their write records in batches, without moving a cursor for each record.
@@ -37,16 +44,18 @@ func (w *shard) checkPlainRows(ctx context.Context) error {
 		b, from, to := w.writes.Stretch(limit)
 		n, got := 0, plainRecord
 		if b == nil {
-			if got = w.checkPlainRecord(w.writes.User(), w.writes.Seq()<<8|uint64(w.writes.Kind()),
-				w.writes.Value()); got == plainRecord {
+			trailer := w.writes.Seq()<<kindBits | uint64(w.writes.Kind())
+			got = w.checkPlainRecord(w.writes.User(), trailer, w.writes.Value())
+			if got == plainRecord {
 				n = 1
 			}
 		} else {
-			for n = 0; from+n < to; n++ {
-				if got = w.checkPlainRecord(b.User(from+n), b.Trailer(from+n),
-					b.Value(from+n)); got != plainRecord {
+			for i := from; i < to; i++ {
+				got = w.checkPlainRecord(b.User(i), b.Trailer(i), b.Value(i))
+				if got != plainRecord {
 					break
 				}
+				n++
 			}
 		}
 		if n > 0 {
@@ -60,9 +69,9 @@ func (w *shard) checkPlainRows(ctx context.Context) error {
 			}
 		}
 		switch got {
-		case oddKey:
+		case malformedKey:
 			return nil
-		case oddRecord:
+		case needsFullCheck:
 			w.needed, w.optionalValues, w.hasBadRecord = w.needed[:0], w.optionalValues[:0], false
 			return w.checkRestOfKey(ctx)
 		}
@@ -74,31 +83,32 @@ func (w *shard) checkPlainRows(ctx context.Context) error {
 type plainness int
 
 const (
-	plainRecord plainness = iota // done: it is hidden, or valid without a default row
-	oddRecord                    // it needs the full check of checkWrite
-	oddKey                       // its key is not that of a transactional record
+	plainRecord    plainness = iota // done: it is hidden, or valid without a default row
+	needsFullCheck                  // it needs the full check of checkWrite
+	malformedKey                    // its key is not that of a transactional record
 )
 
 // checkPlainRecord checks one physical record of the write column family, which may be hidden or a
 // tombstone. For a valid record without a default row, it does the same as checkWrite. trailer is
 // RocksDB's sequence number and kind.
 func (w *shard) checkPlainRecord(user []byte, trailer uint64, value []byte) plainness {
-	n := len(user) - 8 // the length of the key without its timestamp
+	n := len(user) - timestampLen // the length of the key without its timestamp
 	if n <= 0 || n != len(w.key) || !bytes.Equal(user[:n], w.key) {
 		// A new row begins.
 		prefix, ts, ok := mvcc.SplitKey(user)
 		if !ok {
-			return oddKey
+			return malformedKey
 		}
 		w.key = append(w.key[:0], prefix...)
-		w.newest, w.supersededAt, w.latest = true, 0, ts
+		w.newest, w.supersededAt = true, 0 // the row has had no Put or Delete yet
+		w.lastCommitTS = ts
 		w.sum.begin(prefix)
 	} else {
 		ts := mvcc.KeyTS(user)
-		if ts == w.latest {
+		if ts == w.lastCommitTS {
 			return plainRecord // an older record of the same key is hidden
 		}
-		w.latest = ts
+		w.lastCommitTS = ts
 	}
 	// Tombstones, and records below a range tombstone, need no check. A blob index needs the full
 	// one.
@@ -107,22 +117,21 @@ func (w *shard) checkPlainRecord(user []byte, trailer uint64, value []byte) plai
 		return plainRecord
 	case ikey.KindPut:
 	default:
-		return oddRecord
+		return needsFullCheck
 	}
-	if w.writes.Covered(user, trailer>>8) {
+	if w.writes.Covered(user, trailer>>kindBits) {
 		return plainRecord
 	}
 	// Leave a record to checkWrite if it does not decode, if its start_ts does not fit its
-	// commit_ts (w.latest), or if it has a value in the default column family.
+	// commit_ts (w.lastCommitTS), or if it has a value in the default column family.
 	p, err := mvcc.PeekWrite(value)
-	if err != nil || p.Type == mvcc.WriteRollback && p.StartTS != w.latest ||
-		p.StartTS > w.latest || p.NeedsDefault() {
-		return oddRecord
+	if err != nil || !startFitsCommit(p.Type, p.StartTS, w.lastCommitTS) || p.NeedsDefault() {
+		return needsFullCheck
 	}
 	if p.Type == mvcc.WritePut || p.Type == mvcc.WriteDelete {
-		w.newest, w.supersededAt = false, w.latest
+		w.newest, w.supersededAt = false, w.lastCommitTS
 	}
-	w.sum.addVersion(w.latest, p.Type, value)
+	w.sum.addVersion(w.lastCommitTS, p.Type, value)
 	w.counts.Writes++
 	return plainRecord
 }

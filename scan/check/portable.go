@@ -26,8 +26,9 @@ type Portable struct {
 
 // Pack returns the result as plain data.
 func (r *CheckResult) Pack() Portable {
-	p := Portable{r, problem.Pack(r.Problems), r.Tablets, map[uint64]raftstate.RegionLocalState{},
-		r.regionsRead, r.survivors, r.splitting, r.Address}
+	p := Portable{Result: r, Problems: problem.Pack(r.Problems), Tablets: r.Tablets,
+		Regions: map[uint64]raftstate.RegionLocalState{}, RegionsRead: r.regionsRead,
+		Survivors: r.survivors, Splitting: r.splitting, Address: r.Address}
 	for _, region := range r.regions {
 		p.Regions[region.ID] = region.State
 	}
@@ -55,5 +56,5 @@ func (p Portable) Unpack(locate func(path string) string) *CheckResult {
 // jsonPathPrefix returns how the JSON of a path begins, if it is dir or below dir.
 func jsonPathPrefix(dir string) []byte {
 	b, _ := json.Marshal(dir) // a string cannot fail
-	return b[:len(b)-1]
+	return b[:len(b)-1]       // without the closing quote
 }

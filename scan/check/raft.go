@@ -135,7 +135,7 @@ func (c *checker) checkRaftLog(ctx context.Context, r scan.Region, d raftstate.D
 	var n uint64
 	log := raftstate.NewFollower(r.State, d.Applied)
 	err := c.s.Raft.Entries(region, expected, raftlog.After(d.Last), func(e raftstate.Entry) error {
-		if n&255 == 0 {
+		if n%256 == 0 {
 			if err := base.Interrupted(ctx); err != nil {
 				return err
 			}

@@ -10,7 +10,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// detectRawMode does the same as Store.RawMode, but skips SSTs that cannot be opened.
+// detectRawMode guesses the form of the raw data if Store.RawMode fails at damage. It skips SSTs
+// that cannot be opened.
 func (c *checker) detectRawMode() scan.RawMode {
 	db := c.s.DB
 	if c.s.HasRawV2() {
@@ -22,7 +23,7 @@ func (c *checker) detectRawMode() scan.RawMode {
 			continue
 		}
 		ttl := strings.Contains(r.Props().Collectors, mvcc.TTLCollectorName)
-		_ = done() // closes an idle file at most
+		_ = done() // the SST was only read, so an error of closing it does not matter
 		if ttl {
 			return scan.RawV1TTL
 		}
@@ -76,13 +77,14 @@ func (w *shard) readStrayPair() {
 		w.sum.begin(w.defaults.User())
 	}
 	if w.sum.current == nil {
+		// No sum needs the value. A survey still notes a doubtful pointer into a blob file.
 		if w.c.survey && w.defaults.Kind() == ikey.KindBlobIndex {
 			w.checkBlobIndex(w.defaults)
 		}
 		return
 	}
 	if value, ok := w.readValue(scan.CFDefault, w.defaults); ok {
-		w.sum.addRawPair(scan.RawV1, 0, value)
+		w.sum.addRawPair(scan.RawV1, noTimestamp, value)
 	}
 }
 
@@ -95,10 +97,11 @@ func (w *shard) checkRawV1Pairs(ctx context.Context) error {
 		w.counts.Values++
 		w.sum.begin(w.defaults.User())
 		v, ok := w.readValue(scan.CFDefault, w.defaults)
-		if ok {
-			w.sum.addRawPair(w.mode, 0, v)
+		if !ok {
+			continue
 		}
-		if !ok || w.mode != scan.RawV1TTL {
+		w.sum.addRawPair(w.mode, noTimestamp, v)
+		if w.mode != scan.RawV1TTL {
 			continue
 		}
 		if _, _, err := mvcc.ParseRawV1TTL(v); err != nil {

@@ -60,6 +60,9 @@ func (c *checker) hasAllPeers() bool {
 	return true
 }
 
+// noRegion stands for the missing neighbour of a gap at either end of the key space.
+const noRegion = 0
+
 // checkRanges reports overlaps between regions. If this may be the only store, it also reports
 // gaps. A gap is an error if this is the only store, or if this store has lost a region there.
 //
@@ -88,7 +91,7 @@ func (c *checker) checkRanges() {
 			After: after, Before: before, Unseen: !lost && unseen()})
 	}
 	if first := live[0].State.Region; len(first.StartKey) > 0 {
-		reportGap(nil, first.StartKey, 0, first.ID)
+		reportGap(nil, first.StartKey, noRegion, first.ID)
 	}
 	widest := live[0] // the region that reaches furthest so far
 	for _, r := range live[1:] {
@@ -99,19 +102,19 @@ func (c *checker) checkRanges() {
 		case bytes.Compare(start, end) > 0:
 			reportGap(end, start, widest.ID, r.ID)
 		}
-		if e := r.State.Region.EndKey; len(end) > 0 && (len(e) == 0 || bytes.Compare(e, end) > 0) {
+		if plan.CompareEnds(r.State.Region.EndKey, end) > 0 {
 			widest = r
 		}
 	}
 	if end := widest.State.Region.EndKey; len(end) > 0 {
-		reportGap(end, nil, widest.ID, 0)
+		reportGap(end, nil, widest.ID, noRegion)
 	}
 }
 
 func (c *checker) reportOverlap(a, b scan.Region) {
 	x, y := a.State.Region, b.State.Region
 	end := x.EndKey
-	if len(end) == 0 || len(y.EndKey) > 0 && bytes.Compare(y.EndKey, end) < 0 {
+	if plan.CompareEnds(y.EndKey, end) < 0 {
 		end = y.EndKey
 	}
 	c.add(&problem.RegionOverlap{Store: c.storeID(), Region: b.ID, Other: a.ID,
@@ -195,8 +198,7 @@ func (c *checker) withoutDamaged(spans []checkSpan) []checkSpan {
 			before := scan.Span{Lower: s.Lower, Upper: b.Lower}
 			after := scan.Span{Lower: b.Upper, Upper: s.Upper}
 			for _, cut := range []scan.Span{before, after} {
-				if bytes.Compare(cut.Lower, cut.Upper) < 0 && bytes.Compare(cut.Lower,
-					s.Lower) >= 0 && bytes.Compare(cut.Upper, s.Upper) <= 0 {
+				if !cut.Empty() {
 					next = append(next, checkSpan{cut, s.live})
 				}
 			}
@@ -242,4 +244,7 @@ func (c *checker) checkStartRules(r scan.Region, raft *raftstate.RaftLocalState)
 }
 
 // isTiKV84OrLater reports whether TiKV 8.4 or later wrote the store.
-func (c *checker) isTiKV84OrLater() bool { return c.s.Line().Dialect == "8.10" }
+func (c *checker) isTiKV84OrLater() bool { return c.s.Line().Dialect == rocksDBOfTiKV84 }
+
+// rocksDBOfTiKV84 is the version of RocksDB in TiKV 8.4 and later.
+const rocksDBOfTiKV84 = "8.10"

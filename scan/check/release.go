@@ -68,7 +68,8 @@ func ReadTargetPD(k *pd.Knowledge) (TargetPD, error) {
 // noteFormat counts one use of a format, and remembers the place of the first use.
 func (c *checker) noteFormat(f release.Format, where string) {
 	at := c.formats[f]
-	if at.Count++; at.Count == 1 {
+	at.Count++
+	if at.Count == 1 {
 		at.Where = where
 	}
 	c.formats[f] = at
@@ -115,8 +116,8 @@ func (c *checker) checkRelease(ctx context.Context) error {
 		MovedFrom: c.s.Layout.MovedFrom}
 	if c.s.DB != nil {
 		s.OnlyTiDB = c.hasOnlyTiDBKeys()
-		if line := c.s.Line().Dialect; line != "unknown" {
-			s.Line = line
+		if rocksDBVersion := c.s.Line().Dialect; rocksDBVersion != "unknown" {
+			s.Line = rocksDBVersion
 		}
 	}
 	t := *c.o.For
@@ -138,13 +139,17 @@ func (c *checker) checkRelease(ctx context.Context) error {
 // hasOnlyTiDBKeys tells whether the store is known to have no data keys but TiDB's. Then TiKV can
 // change its API version.
 func (c *checker) hasOnlyTiDBKeys() bool {
+	// TiDB's keys begin with "zm" or "zt". These ranges have all other data keys; "{" follows "z".
+	others := []struct{ lower, upper string }{{"z", "zm"}, {"zn", "zt"}, {"zu", "{"}}
 	for _, cf := range []string{scan.CFDefault, scan.CFLock, scan.CFWrite} {
-		for _, other := range [][2]string{{"z", "zm"}, {"zn", "zt"}, {"zu", "{"}} {
-			v, err := c.s.DB.CF(cf).NewStream([]byte(other[0]), []byte(other[1]), nil)
+		for _, other := range others {
+			v, err := c.s.DB.CF(cf).NewStream([]byte(other.lower), []byte(other.upper), nil)
 			if err != nil {
 				return false
 			}
-			if there := v.First(); v.Close() != nil || there {
+			hasKey := v.First()
+			err = v.Close()
+			if err != nil || hasKey {
 				return false
 			}
 		}
@@ -166,9 +171,11 @@ func (c *checker) noteSSTFormats(ctx context.Context, db *rocks.DB) error {
 			}
 			version, checksum := r.Format()
 			done()
-			if version >= 5 {
-				c.noteFormat(map[bool]release.Format{false: release.TableFormat5,
-					true: release.TableFormat6}[version > 5], sstPath(c.s, cf, f))
+			switch {
+			case version == 5:
+				c.noteFormat(release.TableFormat5, sstPath(c.s, cf, f))
+			case version > 5:
+				c.noteFormat(release.TableFormat6, sstPath(c.s, cf, f))
 			}
 			if checksum == sst.ChecksumXXH3 {
 				c.noteFormat(release.TableXXH3, sstPath(c.s, cf, f))
@@ -225,16 +232,17 @@ func (c *checker) noteSharedLocks(ctx context.Context) error {
 	return nil
 }
 
-// lastSettings reads last_tikv.toml. TiKV does not start if the file exists and does not parse.
+// lastSettings reads last_tikv.toml. A missing or damaged file is no error here.
 func (c *checker) lastSettings() (release.Settings, error) {
 	s := release.Settings{Path: c.s.FS.PathJoin(c.s.Layout.Dir, engine.LastConfig)}
 	b, err := base.ReadFile(c.s.FS, s.Path)
-	if errors.Is(err, os.ErrNotExist) {
+	if errors.Is(err, os.ErrNotExist) || errors.Is(err, base.ErrCorrupt) {
 		return s, nil
 	}
-	if err == nil {
-		s.Values, err = engine.Settings(s.Path, b)
+	if err != nil {
+		return s, err
 	}
+	s.Values, err = engine.Settings(s.Path, b)
 	if errors.Is(err, base.ErrCorrupt) { // reported with the damage
 		return s, nil
 	}

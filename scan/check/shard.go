@@ -49,7 +49,9 @@ func (c *checker) splitIntoShards(spans []checkSpan, mode scan.RawMode) []*shard
 		for len(cuts) > 0 && bytes.Compare(cuts[0], s.Upper) < 0 {
 			// A survey checks the rows outside of live regions like all others, so it splits there,
 			// too.
-			if at := cuts[0]; (s.live || c.survey) && bytes.Compare(at, s.Lower) > 0 {
+			maySplit := s.live || c.survey
+			at := cuts[0]
+			if maySplit && bytes.Compare(at, s.Lower) > 0 {
 				add(checkSpan{scan.Span{Lower: s.Lower, Upper: at}, s.live}, cut)
 				s.Lower = at
 			}
@@ -105,8 +107,8 @@ type shard struct {
 	// supersededAt is the commit_ts of the last Put or Delete of the key; it supersedes the next
 	// version
 	supersededAt mvcc.TS
-	// latest is the commit_ts of the last record that checkPlainRecord has read.
-	latest mvcc.TS
+	// lastCommitTS is the commit_ts of the last record that checkPlainRecord has read.
+	lastCommitTS mvcc.TS
 	// hasBadRecord is set if a lock or version is unreadable or invalid. Its default row is then
 	// unknown, so no row of the key is reported as an orphan.
 	hasBadRecord bool
@@ -127,9 +129,9 @@ type neededValue struct {
 	sum *uint64
 }
 
-// runAfterTables checks spans after all their SSTs were read. It returns an error only if it was
+// runAfterSSTs checks spans after all their SSTs were read. It returns an error only if it was
 // interrupted.
-func (w *shard) runAfterTables(ctx context.Context) error {
+func (w *shard) runAfterSSTs(ctx context.Context) error {
 	err := w.run(ctx)
 	if err == nil || base.IsInterrupted(err) {
 		w.commit()
@@ -159,15 +161,17 @@ func (w *shard) run(ctx context.Context) error {
 	if err := w.open(); err != nil {
 		return err
 	}
-	for _, w.part = range w.parts {
+	for _, part := range w.parts {
+		w.part = part
 		for _, it := range []*rocks.Stream{w.writes, w.defaults, w.locks} {
 			it.SeekGE(w.part.Lower)
 		}
-		look := w.reportOutsideData
+		checkPart := w.reportOutsideData
 		if w.part.live || w.c.survey { // a repair may give these rows a region
-			look = w.checkLivePart
+			checkPart = w.checkLivePart
 		}
-		if err := errors.Join(look(ctx), w.err()); err != nil {
+		checkErr := checkPart(ctx)
+		if err := errors.Join(checkErr, w.err()); err != nil {
 			return err
 		}
 	}
@@ -175,16 +179,21 @@ func (w *shard) run(ctx context.Context) error {
 	return nil
 }
 
-func (w *shard) open() error {
+// open opens the three cursors. The first pass reports its progress through w.reads. Any other pass
+// gets a w.track for that.
+func (w *shard) open() (err error) {
 	lower, upper := w.parts[0].Lower, w.parts[len(w.parts)-1].Upper
-	for _, o := range []struct {
-		cf string
-		to **rocks.Stream
-	}{{scan.CFWrite, &w.writes}, {scan.CFDefault, &w.defaults}, {scan.CFLock, &w.locks}} {
-		var err error
-		if *o.to, err = w.s.DB.CF(o.cf).NewStream(lower, upper, w.reads.watch()); err != nil {
-			return err
-		}
+	newCursor := func(cf string) (*rocks.Stream, error) {
+		return w.s.DB.CF(cf).NewStream(lower, upper, w.reads.watch())
+	}
+	if w.writes, err = newCursor(scan.CFWrite); err != nil {
+		return err
+	}
+	if w.defaults, err = newCursor(scan.CFDefault); err != nil {
+		return err
+	}
+	if w.locks, err = newCursor(scan.CFLock); err != nil {
+		return err
 	}
 	if w.reads != nil {
 		return nil
@@ -210,11 +219,13 @@ func (w *shard) close() {
 }
 
 // add keeps a problem for commit. If there are maxAlike problems of that name, add only counts it.
+// A survey, the pass that a repair makes, ignores the problems outside of live regions.
 func (w *shard) add(p problem.Problem) {
 	if w.c.survey && !w.part.live {
 		return
 	}
-	if w.countByName[p.Name()]++; w.countByName[p.Name()] <= maxAlike {
+	w.countByName[p.Name()]++
+	if w.countByName[p.Name()] <= maxAlike {
 		w.problems = append(w.problems, p)
 	}
 }
@@ -251,15 +262,17 @@ func (w *shard) commit() {
 // countRecords counts n records. After about 1,000 records it reports the progress and checks
 // whether ctx was cancelled.
 func (w *shard) countRecords(ctx context.Context, n int, key []byte) error {
-	before := (w.records + 1023) >> 10
+	// passed is the number of chunks that these records have begun.
+	const chunk = 1024
+	before := (w.records + chunk - 1) / chunk
 	w.records += uint64(n)
-	passed := (w.records+1023)>>10 - before
+	passed := (w.records+chunk-1)/chunk - before
 	if passed == 0 {
 		return nil
 	}
 	w.track.At(key)
 	w.reportProgress()
-	w.c.o.Meter.Rows.Add(int64(passed) << 10)
+	w.c.o.Meter.Rows.Add(int64(passed) * chunk)
 	return base.Interrupted(ctx)
 }
 
@@ -325,11 +338,11 @@ func (w *shard) checkLivePart(ctx context.Context) error {
 		}
 		w.key = append(w.key[:0], key...)
 		w.sum.begin(w.key)
-		look := w.checkKey
+		checkKey := w.checkKey
 		if w.mode == scan.RawV2 && mvcc.IsRawV2Prefix(w.key) {
-			look = w.checkRawV2Key
+			checkKey = w.checkRawV2Key
 		}
-		if err := look(ctx); err != nil {
+		if err := checkKey(ctx); err != nil {
 			return err
 		}
 	}

@@ -25,16 +25,18 @@ func Sums(ctx context.Context, s *scan.Store, threads int, rule scan.SumRule,
 	var unknown []scan.Region
 	places := map[uint64]int{}
 	for i, r := range replicas {
-		var ok bool
-		if out[i], ok = known.Of(r, rule); !ok {
-			unknown, places[r.ID] = append(unknown, r), i
+		if sum, ok := known.Of(r, rule); ok {
+			out[i] = sum
+		} else {
+			unknown = append(unknown, r)
+			places[r.ID] = i
 		}
 	}
 	if len(unknown) == 0 {
 		return out, nil
 	}
-	mode, err := s.RawMode()
 	c := newSurveyChecker(s, threads, nil)
+	mode, err := s.RawMode()
 	if base.Unreadable(err) {
 		mode = c.detectRawMode()
 	} else if err != nil {
@@ -44,9 +46,8 @@ func Sums(ctx context.Context, s *scan.Store, threads int, rule scan.SumRule,
 	unknown = (&scan.Store{Regions: unknown}).LiveRegions() // sorts them by start key
 	c.enableSums(rule, unknown)
 	spans, _ := spansOf(unknown)
-	shards := c.splitIntoShards(slices.DeleteFunc(spans, func(s checkSpan) bool {
-		return !s.live
-	}), mode)
+	spans = slices.DeleteFunc(spans, func(s checkSpan) bool { return !s.live })
+	shards := c.splitIntoShards(spans, mode)
 	g, ctx := base.NewGroup(ctx)
 	g.SetLimit(s.Threads(threads, scan.CFWrite, scan.CFDefault, scan.CFLock))
 	for _, w := range shards {
@@ -97,14 +98,15 @@ func (c *checker) keepSums() {
 	failed := slices.DeleteFunc(slices.Clone(c.firstPass.shards),
 		func(w *shard) bool { return w.retryReason == nil })
 	for _, r := range c.s.Regions {
-		lower, upper := r.Bounds()
 		// The pass has skipped the replicas that an earlier Check found clean, so it has no sums of
 		// them.
-		if r.Live() && !c.wasFoundClean(r) && !slices.ContainsFunc(failed,
-			func(w *shard) bool {
-				return w.overlapsAny([]scan.Span{{Lower: lower,
-					Upper: upper}})
-			}) {
+		if !r.Live() || c.wasFoundClean(r) {
+			continue
+		}
+		lower, upper := r.Bounds()
+		keys := []scan.Span{{Lower: lower, Upper: upper}}
+		overlapsRegion := func(w *shard) bool { return w.overlapsAny(keys) }
+		if !slices.ContainsFunc(failed, overlapsRegion) {
 			known.Keep(r, c.summing.SumRule, sums[r.ID])
 		}
 	}
@@ -149,6 +151,9 @@ func (m *summer) begin(key []byte) {
 	m.key, m.hidden = xxh3.Hash(key), false
 	m.current.Keys++
 }
+
+// noTimestamp is the timestamp with which a summer gets a record whose key has none.
+const noTimestamp = 0
 
 // add adds a record of the current key to a part of the sum, which may be nil.
 func (m *summer) add(part *uint64, ts mvcc.TS, record []byte) {
@@ -196,8 +201,13 @@ func (m *summer) addRawPair(mode scan.RawMode, ts mvcc.TS, stored []byte) {
 	if m.current == nil {
 		return
 	}
-	if _, expire, deleted, err := mode.Parse(stored); err == nil &&
-		(deleted || expire != 0 && expire <= m.Now) {
+	_, expire, deleted, err := mode.Parse(stored)
+	if err != nil {
+		m.addVersion(ts, mvcc.WritePut, stored) // an undecodable pair counts with its stored bytes
+		return
+	}
+	expired := expire != 0 && expire <= m.Now
+	if deleted || expired {
 		if mode.Versioned() {
 			m.addVersion(ts, mvcc.WriteDelete, nil)
 		}

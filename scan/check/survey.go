@@ -122,13 +122,14 @@ func newSurveyChecker(s *scan.Store, threads int, badBlobs map[uint64]bool) *che
 func (w *shard) noteDoubt(key []byte) { w.doubts.Add(key, key) }
 
 // noteGap notes an undecodable record or a missing value as a doubt, and in a survey also as a gap.
-// From maxAlike gaps on, it widens the last gap of the column family.
+// After the first maxAlike gaps, each column family gets only one more, which later keys widen.
 //
 // Outside the live regions, a missing value is no gap: TiKV may have been deleting the range. An
 // undecodable record is a gap there, too, because a rewind reads it.
 func (w *shard) noteGap(cf string, key []byte, why error) {
 	w.noteDoubt(key)
-	if !w.c.survey || !w.part.live && errors.Is(why, errNoValue) {
+	missingOutsideRegions := !w.part.live && errors.Is(why, errNoValue)
+	if !w.c.survey || missingOutsideRegions {
 		return
 	}
 	key = bytes.Clone(key)

@@ -33,7 +33,8 @@ func (t *Together) Add(problems ...problem.Problem) {
 }
 
 func (t *Together) add(p problem.Problem) {
-	if t.countByName[p.Name()]++; t.countByName[p.Name()] > maxAlike {
+	t.countByName[p.Name()]++
+	if t.countByName[p.Name()] > maxAlike {
 		t.More[p.Name()]++
 		return
 	}
@@ -100,7 +101,8 @@ func CheckTogether(results []*CheckResult, failed int) *Together {
 // problems are their overlaps. splitting are the regions with an unapplied split.
 func OfRegions(dir string, id raftstate.StoreIdent, regions []scan.Region,
 	splitting []raftstate.Region) *CheckResult {
-	c := newSurveyChecker(&scan.Store{Ident: id, Regions: regions}, 1, nil)
+	const threads = 1
+	c := newSurveyChecker(&scan.Store{Ident: id, Regions: regions}, threads, nil)
 	c.o.Joined, c.identKnown, c.regionsRead = true, true, true
 	c.res.Dir, c.res.splitting = dir, splitting
 	c.checkRanges()
@@ -227,16 +229,18 @@ func (j *clusterCheck) addReplica(store uint64, r scan.Region) {
 func (j *clusterCheck) compareDescriptors(r *clusterRegion) {
 	var p *problem.RegionDisagree
 	for _, x := range r.replicas {
-		switch c := plan.ConflictOf(&r.newest, &x.region); {
-		case c != plan.NoConflict && p == nil:
-			p = &problem.RegionDisagree{Region: r.newest.ID, Epoch: r.newest.Epoch,
-				OtherEpoch: x.region.Epoch, Differs: string(c), Dirs: j.dirs()}
-			fallthrough
-		case c != plan.NoConflict:
-			p.OtherStores = append(p.OtherStores, x.store)
-		case x.region.Epoch == r.newest.Epoch:
-			r.stores = append(r.stores, x.store)
+		conflict := plan.ConflictOf(&r.newest, &x.region)
+		if conflict == plan.NoConflict {
+			if x.region.Epoch == r.newest.Epoch {
+				r.stores = append(r.stores, x.store)
+			}
+			continue
 		}
+		if p == nil {
+			p = &problem.RegionDisagree{Region: r.newest.ID, Epoch: r.newest.Epoch,
+				OtherEpoch: x.region.Epoch, Differs: string(conflict), Dirs: j.dirs()}
+		}
+		p.OtherStores = append(p.OtherStores, x.store)
 	}
 	if p != nil {
 		p.Stores = r.stores
@@ -328,7 +332,7 @@ func (j *clusterCheck) checkCoverage() {
 			Before: before, Unseen: j.mayMissRegions})
 	}
 	if first := live[0].newest; len(first.StartKey) > 0 {
-		reportGap(nil, first.StartKey, 0, first.ID)
+		reportGap(nil, first.StartKey, noRegion, first.ID)
 	}
 	widest := live[0]                 // the region with the largest end key so far
 	open := []*clusterRegion{live[0]} // the regions that may end after the next start
@@ -344,12 +348,12 @@ func (j *clusterCheck) checkCoverage() {
 			j.reportOverlap(before, r)
 		}
 		open = append(open, r)
-		if e := r.newest.EndKey; len(end) > 0 && (len(e) == 0 || bytes.Compare(e, end) > 0) {
+		if plan.CompareEnds(r.newest.EndKey, end) > 0 {
 			widest = r
 		}
 	}
 	if end := widest.newest.EndKey; len(end) > 0 {
-		reportGap(end, nil, widest.newest.ID, 0)
+		reportGap(end, nil, widest.newest.ID, noRegion)
 	}
 }
 
@@ -366,7 +370,7 @@ func (j *clusterCheck) isFilledBySplit(start, end []byte) bool {
 func (j *clusterCheck) reportOverlap(a, b *clusterRegion) {
 	x, y := a.newest, b.newest
 	end := x.EndKey
-	if len(end) == 0 || len(y.EndKey) > 0 && bytes.Compare(y.EndKey, end) < 0 {
+	if plan.CompareEnds(y.EndKey, end) < 0 {
 		end = y.EndKey
 	}
 	j.t.add(&problem.ClusterOverlap{Region: y.ID, Stores: b.stores, Other: x.ID,

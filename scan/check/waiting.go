@@ -134,8 +134,8 @@ func (c *checker) checkImports(ctx context.Context) error {
 			Committed: w.committed}
 		i := slices.IndexFunc(files, func(f pending.Import) bool { return f.Holds(w.sst) })
 		if i < 0 {
-			p.File, p.Missing, p.Reason = raftstate.UUIDText(w.sst.UUID)+"_….sst", true,
-				"the file is missing"
+			p.File = raftstate.UUIDText(w.sst.UUID) + "_….sst"
+			p.Missing, p.Reason = true, "the file is missing"
 			c.add(p)
 			continue
 		}
@@ -146,11 +146,11 @@ func (c *checker) checkImports(ctx context.Context) error {
 			return err
 		}
 		lower, upper := w.region.Bounds()
+		beyondRegion := bytes.Compare(t.first, lower) < 0 || bytes.Compare(t.last, upper) >= 0
 		switch {
 		case t.reason != "":
 			p.Reason = t.reason
-		case t.first != nil && (bytes.Compare(t.first, lower) < 0 ||
-			bytes.Compare(t.last, upper) >= 0):
+		case t.first != nil && beyondRegion:
 			p.Reason = fmt.Sprintf("its keys %s to %s reach beyond the region", text.Hex(t.first),
 				text.Hex(t.last))
 		default:
@@ -226,7 +226,8 @@ func (c *checker) readImportSST(ctx context.Context, f pending.Import, cf string
 	defer it.Close()
 	n := 0
 	for ok := it.First(); ok; ok = it.Next() {
-		if n++; n&4095 == 1 {
+		n++
+		if n%4096 == 1 {
 			if err := base.Interrupted(ctx); err != nil {
 				return t, err
 			}

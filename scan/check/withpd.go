@@ -52,7 +52,9 @@ func findOrphansOn(e *pd.Evidence, s *CheckResult) (out []problem.Problem) {
 		if i < 0 {
 			p := &problem.OrphanRegion{Store: s.StoreID, Dir: s.Dir, Unknown: others,
 				Superseded: superseded}
-			i, all, out = len(all), append(all, p), append(out, p)
+			i = len(all)
+			all = append(all, p)
+			out = append(out, p)
 		}
 		all[i].Regions = append(all[i].Regions, r.ID)
 	}
@@ -79,9 +81,11 @@ func isSuperseded(known []raftstate.Region, old raftstate.Region, store uint64) 
 	for _, r := range known {
 		_, here := r.PeerOn(store)
 		// Either another region has a higher version, or the same region has since left the store.
-		newer := r.ID != old.ID && r.Epoch.Version > old.Epoch.Version ||
-			r.ID == old.ID && !here && plan.CompareEpoch(r.Epoch, old.Epoch) > 0
-		if !newer || bytes.Compare(r.StartKey, from) > 0 || !plan.StartBeforeEnd(from, r.EndKey) {
+		replaced := r.ID != old.ID && r.Epoch.Version > old.Epoch.Version
+		movedAway := r.ID == old.ID && !here && plan.CompareEpoch(r.Epoch, old.Epoch) > 0
+		newer := replaced || movedAway
+		containsFrom := bytes.Compare(r.StartKey, from) <= 0 && plan.StartBeforeEnd(from, r.EndKey)
+		if !newer || !containsFrom {
 			continue
 		}
 		if plan.CompareEnds(r.EndKey, old.EndKey) >= 0 {
@@ -101,8 +105,8 @@ const maxGCLag = 24 * time.Hour
 // safe point is not known.
 func StalledGC(e *pd.Evidence) *problem.GCStalled {
 	p := &problem.GCStalled{SafePoint: e.SafePoint.TS}
-	if !e.SafePointKnown ||
-		p.SafePoint != 0 && e.TSOFloor.Time().Sub(p.SafePoint.Time()) < maxGCLag {
+	ranRecently := p.SafePoint != 0 && e.TSOFloor.Time().Sub(p.SafePoint.Time()) < maxGCLag
+	if !e.SafePointKnown || ranRecently {
 		return nil
 	}
 	// Name the services that hold GC back: their own safe point is at most one tick above that of
@@ -120,9 +124,12 @@ func StalledGC(e *pd.Evidence) *problem.GCStalled {
 // versions to collect.
 func stalledGCProblems(e *pd.Evidence, k *pd.Knowledge, stores []*CheckResult) []problem.Problem {
 	born, err := time.Parse(time.RFC3339, k.BootstrapTime)
+	knownYoung := err == nil && e.TSOFloor.Time().Sub(born) < maxGCLag
+	hasWrites := slices.ContainsFunc(stores, func(s *CheckResult) bool {
+		return s.Counts.Writes > 0
+	})
 	p := StalledGC(e)
-	if p == nil || err == nil && e.TSOFloor.Time().Sub(born) < maxGCLag ||
-		!slices.ContainsFunc(stores, func(s *CheckResult) bool { return s.Counts.Writes > 0 }) {
+	if p == nil || knownYoung || !hasWrites {
 		return nil
 	}
 	return []problem.Problem{p}
