@@ -28,7 +28,8 @@ func Repaired(in restart.Input, p *Plan) restart.Input {
 	if a := p.AfterRepair; a != nil {
 		with := *a
 		with.RemovePeers, with.Counters = withPeerIDs(p, a.RemovePeers), p.Counters
-		if len(in.Stores) > 0 && len(in.Stores) >= len(p.Stores) { // clean may have run since
+		// If the input has all stores, it knows which are still moved: clean may have run since.
+		if len(in.Stores) > 0 && len(in.Stores) >= len(p.Stores) {
 			with.MovedDirs = nil
 			for _, s := range in.Stores {
 				if s.Moved {
@@ -38,8 +39,8 @@ func Repaired(in restart.Input, p *Plan) restart.Input {
 		}
 		in.Repair, in.PlanID = &with, p.PlanID
 	}
-	in.MaxID, in.MaxTS = pdstate.IDFound{Value: p.Floors.AllocID, Where: where},
-		pdstate.TSFound{Value: p.Floors.TSO, Where: where}
+	in.MaxID = pdstate.IDFound{Value: p.Floors.AllocID, Where: where}
+	in.MaxTS = pdstate.TSFound{Value: p.Floors.TSO, Where: where}
 	in.Regions = p.Summary.Healthy + p.Summary.Rewound + p.Summary.Rewritten + p.Summary.Created
 	for _, s := range p.Stores {
 		if !slices.ContainsFunc(in.Stores, func(x restart.KeptStore) bool {
@@ -151,7 +152,9 @@ func JoinPDSummaries(pds []*PDReport) *pdstate.Summary {
 	newest := members[0]
 	// Prefer a member that can start (not Dead), and then the higher index in etcd's log.
 	for _, p := range members {
-		if newest.Dead && !p.Dead || newest.Dead == p.Dead && p.Index > newest.Index {
+		onlyItStarts := newest.Dead && !p.Dead
+		isAhead := newest.Dead == p.Dead && p.Index > newest.Index
+		if onlyItStarts || isAhead {
 			newest = p
 		}
 	}
@@ -202,12 +205,16 @@ func FindStores(names []string, pds []*PDReport) ([]uint64, error) {
 		tombstones := 0
 		for _, p := range pds {
 			for _, s := range p.Stores {
-				host := s.Address[:max(strings.LastIndexByte(s.Address, ':'), 0)]
-				switch {
-				case s.Address != name && strings.Trim(host, "[]") != name:
-				case s.State == pdstate.StoreTombstone: // another store may have its address now
+				host := ""
+				if colon := strings.LastIndexByte(s.Address, ':'); colon >= 0 {
+					host = strings.Trim(s.Address[:colon], "[]")
+				}
+				if s.Address != name && host != name {
+					continue
+				}
+				if s.State == pdstate.StoreTombstone { // another store may have its address now
 					tombstones++
-				default:
+				} else {
 					found = append(found, s.ID)
 				}
 			}

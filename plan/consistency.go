@@ -138,18 +138,34 @@ func (c *Consistency) At() mvcc.TS { return cmp.Or(c.TS, c.Newest, 1) }
 // Verified is the strictest of three tests, before Holds and HoldsWithoutGC. It tells whether
 // transactions are proven whole, with one assumption: the tables without recent writes (Idle) have
 // missed none.
-func (c *Consistency) Verified() bool { return c == nil || c.Holds() && c.Unproven.Regions == 0 }
+func (c *Consistency) Verified() bool {
+	if c == nil {
+		return true
+	}
+	return c.Holds() && c.Unproven.Regions == 0
+}
 
 // Holds tells whether nothing shows that a transaction may be torn. Unlike Verified, it accepts
 // Unproven tables, whose replicas could lag without a sign. It is true if c is nil, as in the plans
 // of older releases.
-func (c *Consistency) Holds() bool { return c.HoldsWithoutGC() && (c == nil || !c.Collected) }
+func (c *Consistency) Holds() bool {
+	if c == nil {
+		return true
+	}
+	return c.HoldsWithoutGC() && !c.Collected
+}
 
 // HoldsWithoutGC is like Holds, but ignores that GC may have deleted versions of T (Collected). An
 // earlier T would not help against that.
 func (c *Consistency) HoldsWithoutGC() bool {
-	return c == nil || c.Torn+c.Behind.Regions+c.Silent.Regions+c.Incomplete.Regions == 0 &&
-		c.GivenUp.Regions == 0 && c.Stuck == 0 && !c.Unanswered && !c.OldVersion
+	if c == nil {
+		return true
+	}
+	brokenTxns := c.Torn != 0 || c.Stuck != 0
+	mayLag := c.Behind.Regions != 0 || c.Silent.Regions != 0
+	lacksRows := c.Incomplete.Regions != 0 || c.GivenUp.Regions != 0
+	lacksEvidence := c.Unanswered || c.OldVersion
+	return !brokenTxns && !mayLag && !lacksRows && !lacksEvidence
 }
 
 // LockCommit commits one key of a transaction that has committed at another key. A prewritten lock

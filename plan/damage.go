@@ -40,8 +40,8 @@ func (p *PeerReport) Damages() (out []Damage) {
 	case len(p.Damage) > 0:
 		return p.Damage
 	case len(p.GapKeys) == 0:
-		// No keys are named. Holes then returns one span: the entire range of the replica.
-		return []Damage{{Gap: Gap{Span: p.Holes("")[0]}, Cause: LossGaps}}
+		entireRange := Span{Start: p.Region.StartKey, End: p.Region.EndKey}
+		return []Damage{{Gap: Gap{Span: entireRange}, Cause: LossGaps}}
 	}
 	for _, g := range p.GapKeys {
 		out = append(out, Damage{Gap: g, Cause: LossGaps})
@@ -70,8 +70,14 @@ type Doubt struct {
 
 // Or returns a doubt that covers the records of both d and o.
 func (d Doubt) Or(o Doubt) Doubt {
-	return Doubt{d.Writes || o.Writes, d.Values || o.Values, min(d.Since, o.Since), d.Raw || o.Raw,
-		d.States || o.States, d.Borrowed || o.Borrowed}
+	return Doubt{
+		Writes:   d.Writes || o.Writes,
+		Values:   d.Values || o.Values,
+		Since:    min(d.Since, o.Since),
+		Raw:      d.Raw || o.Raw,
+		States:   d.States || o.States,
+		Borrowed: d.Borrowed || o.Borrowed,
+	}
 }
 
 // Doubts returns the kinds of records in which a replica can differ from an intact one.

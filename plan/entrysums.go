@@ -28,5 +28,7 @@ func (s EntrySums) At(index, last uint64) string {
 	if index > last || last-index >= s.Len() {
 		return ""
 	}
-	return string(s[(s.Len()-1-(last-index))*sumDigits:][:sumDigits])
+	laterEntries := last - index
+	start := (s.Len() - 1 - laterEntries) * sumDigits
+	return string(s[start : start+sumDigits])
 }

@@ -111,7 +111,7 @@ func (d Difference) On(store uint64) RegionStore {
 // Problem returns the problem of a difference; nil if known damage explains it.
 func (d Difference) Problem() problem.Problem {
 	switch {
-	case d.NoMajority || d.Rivals && len(d.Odd) > 0:
+	case d.NoMajority, d.Rivals && len(d.Odd) > 0:
 		return &problem.NoMajority{Replicas: d.Replicas, Rivals: d.Rivals}
 	case len(d.Odd) > 0:
 		return &problem.OddReplica{Replicas: d.Replicas, Odd: d.Odd, Alone: d.Alone()}

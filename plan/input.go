@@ -86,11 +86,16 @@ func (in *Input) AddPeer(p *PeerReport) {
 		storeLine = in.Stores[n-1]
 	}
 	// The planner has to see a peer outside of the report of its store, to refuse it.
-	k, mayPack := in.openPacking(), len(in.Stores) > 0 && storeLine.StoreID == p.StoreID
+	mayPack := len(in.Stores) > 0 && storeLine.StoreID == p.StoreID
+	k := in.openPacking()
 	if p.State == raftstate.Tombstone {
-		if t := k.tombstoneOf(p); !mayPack || !k.addTombstone(t) {
-			in.keepTombstone(t)
+		t := k.tombstoneOf(p)
+		if mayPack {
+			if packed := k.addTombstone(t); packed {
+				return
+			}
 		}
+		in.keepTombstone(t)
 		return
 	}
 	// Save memory. Only a rewind needs short runs of applied entries, and all CompactLog commands
@@ -106,10 +111,14 @@ func (in *Input) AddPeer(p *PeerReport) {
 			p.Log[i].Admin = compactLog
 		}
 	}
-	if !mayPack || !p.isPackable() || !k.addPeer(p) {
-		p = in.allocator.copyPeer(p, k.shared[p.RegionID])
-		in.Peers, k.shared[p.RegionID] = append(in.Peers, p), p.PeerRecords
+	if mayPack && p.isPackable() {
+		if packed := k.addPeer(p); packed {
+			return
+		}
 	}
+	p = in.allocator.copyPeer(p, k.shared[p.RegionID])
+	in.Peers = append(in.Peers, p)
+	k.shared[p.RegionID] = p.PeerRecords
 }
 
 // tombstoneOf returns a Tombstone whose Peers are valid until the next call.
@@ -136,10 +145,13 @@ func (in *Input) keepTombstone(t Tombstone) {
 func (p *PeerReport) joinApplied() {
 	groups := p.Log[:0]
 	for i, g := range p.Log {
-		last := i+1 == len(p.Log) || p.Log[i+1].Last > p.Applied
-		if n := len(groups); n == 0 || last || !groups[n-1].join(g) {
-			groups = append(groups, g)
+		nextIsApplied := i+1 < len(p.Log) && p.Log[i+1].Last <= p.Applied
+		if len(groups) > 0 && nextIsApplied {
+			if joined := groups[len(groups)-1].join(g); joined {
+				continue
+			}
 		}
+		groups = append(groups, g)
 	}
 	p.Log = groups
 }
@@ -168,14 +180,21 @@ func equalRegions(a, b *raftstate.Region) bool {
 
 // equal compares two groups of log entries.
 func (g LogGroup) equal(o LogGroup) bool {
-	same := (g.Write == o.Write || g.Write != nil && o.Write != nil && *g.Write == *o.Write) &&
-		equalAdmin(g.Admin, o.Admin)
+	sameWrite := g.Write == o.Write
+	if g.Write != nil && o.Write != nil {
+		sameWrite = *g.Write == *o.Write
+	}
+	same := sameWrite && equalAdmin(g.Admin, o.Admin)
+	// Without the pointers, == compares the other fields.
 	g.Write, o.Write, g.Admin, o.Admin = nil, nil, nil, nil
 	return same && g == o
 }
 
 func equalAdmin(a, b *raftstate.Admin) bool {
-	return a == b || a != nil && b != nil && a.Type == b.Type && reflect.DeepEqual(a, b)
+	if a == b {
+		return true
+	}
+	return a != nil && b != nil && a.Type == b.Type && reflect.DeepEqual(a, b)
 }
 
 // compactLog replaces each CompactLog command in the input. Every log has one, and no decision
@@ -201,7 +220,8 @@ func (r *PeerRecords) hasOnlyBasics() bool {
 // writes and CompactLog.
 func (r *PeerRecords) Plain() bool {
 	return r.isUsual() && r.Applied <= r.Last && !slices.ContainsFunc(r.Log, func(g LogGroup) bool {
-		return g.Kind > GroupWrite && g.Admin != compactLog || g.Blocked != ""
+		plain := g.Kind == GroupEmpty || g.Kind == GroupWrite || g.Admin == compactLog
+		return !plain || g.Blocked != ""
 	})
 }
 
@@ -253,17 +273,20 @@ func (in *Input) shareRegions() {
 	}
 }
 
-// isIrrelevant tells whether no decision needs a tombstone. Every peer of its region is newer, does
-// not list the tombstone's store, and has no unapplied admin command that could add it. In a
-// cluster that moves regions, this is true for nearly all tombstones.
+// isIrrelevant tells whether no decision needs a tombstone. Every peer of its region is at least as
+// new, does not list the tombstone's store, and has no unapplied admin command that could add it.
+// In a cluster that moves regions, this is true for nearly all tombstones.
 func (t Tombstone) isIrrelevant(peers []*PeerReport) bool {
-	return len(peers) > 0 && !slices.ContainsFunc(peers, func(p *PeerReport) bool {
+	isAdmin := func(g LogGroup) bool { return g.Admin != nil }
+	for _, p := range peers {
 		_, listed := p.Region.PeerOn(t.StoreID)
-		return listed || !p.Live() || p.Region.Epoch.ConfVer < t.Epoch.ConfVer ||
-			p.Region.Epoch.Version < t.Epoch.Version ||
-			slices.ContainsFunc(p.EntriesAbove(p.Applied),
-				func(g LogGroup) bool { return g.Admin != nil })
-	})
+		epoch := p.Region.Epoch
+		older := !p.Live() || epoch.ConfVer < t.Epoch.ConfVer || epoch.Version < t.Epoch.Version
+		if listed || older || slices.ContainsFunc(p.EntriesAbove(p.Applied), isAdmin) {
+			return false
+		}
+	}
+	return len(peers) > 0
 }
 
 // dropTombstones drops the tombstones that no decision needs, unless a split will create their

@@ -59,7 +59,9 @@ type JobPeriod struct {
 func JobPeriods(jobs []Job) (out []JobPeriod) {
 	slices.SortStableFunc(jobs, func(a, b Job) int { return cmp.Compare(a.Begin, b.Begin) })
 	for _, j := range jobs {
-		if n := len(out); n == 0 || !out[n-1].Has(j.Begin-1) && !out[n-1].Has(j.Begin) {
+		last := len(out) - 1
+		continuesLast := last >= 0 && (out[last].Has(j.Begin-1) || out[last].Has(j.Begin))
+		if !continuesLast {
 			out = append(out, JobPeriod{Period: j.Period})
 		}
 		p := &out[len(out)-1]
@@ -71,7 +73,8 @@ func JobPeriods(jobs []Job) (out []JobPeriod) {
 	return out
 }
 
-// At returns the jobs that are open at a time. It leaves out those that are only parts of others.
+// At returns the jobs that are open at a time. Tasks and changes are only parts of other jobs, so
+// At returns them only if no other job is open.
 func (p *JobPeriod) At(ts mvcc.TS) []tidb.Job {
 	var jobs, parts []tidb.Job
 	for _, j := range p.Jobs {

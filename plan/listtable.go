@@ -37,7 +37,8 @@ func (t *listIndex) findOrAdd(id uint64) *regionLists {
 	}
 	l := t.slot(id)
 	if l.id == 0 {
-		if t.used++; t.used > len(t.slots)/4*3 {
+		t.used++
+		if t.used > len(t.slots)/4*3 {
 			old := t.slots
 			t.slots = make([]regionLists, 2*len(old))
 			for _, o := range old {
@@ -54,9 +55,11 @@ func (t *listIndex) findOrAdd(id uint64) *regionLists {
 
 // slot returns the slot of a region, or the free one that it would get.
 func (t *listIndex) slot(id uint64) *regionLists {
-	const golden = 0x9e3779b97f4a7c15 // spreads ids that follow each other
-	for i, _ := bits.Mul64(id*golden, uint64(len(t.slots))); ; i++ {
-		if l := &t.slots[i&uint64(len(t.slots)-1)]; l.id == id || l.id == 0 {
+	const golden = 0x9e3779b97f4a7c15                       // spreads ids that follow each other
+	first, _ := bits.Mul64(id*golden, uint64(len(t.slots))) // scales the hash to an index
+	mask := uint64(len(t.slots) - 1)                        // the length is a power of two
+	for i := first; ; i++ {
+		if l := &t.slots[i&mask]; l.id == id || l.id == 0 {
 			return l
 		}
 	}

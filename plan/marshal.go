@@ -20,14 +20,14 @@ func (p *Plan) marshal(w io.Writer) error {
 	frame.Stores = slices.Clone(p.Stores)
 	var lists []*longList // in the order of the file
 	if len(frame.Stores) >= minLongList {
-		lists = takeList(lists, "stores", &frame.Stores, 1)
+		lists = takeList(lists, "stores", &frame.Stores, largeItemsPerPiece)
 	} else {
 		for i := range frame.Stores {
 			lists = takeList(lists, "actions", &frame.Stores[i].Actions, itemsPerPiece)
 		}
 	}
 	lists = takeList(lists, "regions", &frame.Regions, itemsPerPiece)
-	lists = takeList(lists, "optional_questions", &frame.Optional, 1) // one may have megabytes
+	lists = takeList(lists, "optional_questions", &frame.Optional, largeItemsPerPiece)
 	rest, err := json.Marshal(&frame)
 	if err != nil {
 		return err
@@ -65,9 +65,10 @@ type longList struct {
 }
 
 const (
-	minLongList    = 64 // items of a long list
-	itemsPerPiece  = 32 // actions or regions in a piece
-	parallelPieces = 32 // encoded at a time
+	minLongList        = 64 // items of a long list
+	itemsPerPiece      = 32 // actions or regions in a piece
+	largeItemsPerPiece = 1  // a store or a question may have megabytes
+	parallelPieces     = 32 // encoded at a time
 )
 
 // takeList replaces a long list by one empty item, which no plan has, and adds it to lists. A
@@ -79,27 +80,32 @@ func takeList[T any](lists []*longList, name string, list *[]T, n int) []*longLi
 	}
 	*list = make([]T, 1)
 	stub, _ := json.Marshal(*list) // if this fails, so does the encoding of the frame
-	return append(lists, &longList{key: `"` + name + `":`, stub: stub,
-		write: func(w io.Writer) error {
-			before := byte('[')
-			for batch := range slices.Chunk(all, parallelPieces*n) {
-				parts := slices.Collect(slices.Chunk(batch, n))
-				pieces, errs := make([][]byte, len(parts)), make([]error, len(parts))
-				var wg sync.WaitGroup
-				for i := range parts {
-					wg.Go(func() { pieces[i], errs[i] = json.Marshal(parts[i]) })
-				}
-				wg.Wait()
-				if err := errors.Join(errs...); err != nil {
-					return err
-				}
-				for i, b := range pieces { // [a] [b] becomes [a ,b
-					b[0], before, pieces[i] = before, ',', b[:len(b)-1]
-				}
-				if err := writeAll(w, pieces...); err != nil {
-					return err
-				}
-			}
-			return writeAll(w, []byte("]"))
-		}})
+	write := func(w io.Writer) error { return writeList(w, all, n) }
+	return append(lists, &longList{key: `"` + name + `":`, stub: stub, write: write})
+}
+
+// writeList writes a list that is not empty as JSON. It encodes pieces of n items in parallel.
+func writeList[T any](w io.Writer, all []T, n int) error {
+	opening := byte('[')
+	for batch := range slices.Chunk(all, parallelPieces*n) {
+		parts := slices.Collect(slices.Chunk(batch, n))
+		pieces, errs := make([][]byte, len(parts)), make([]error, len(parts))
+		var wg sync.WaitGroup
+		for i := range parts {
+			wg.Go(func() { pieces[i], errs[i] = json.Marshal(parts[i]) })
+		}
+		wg.Wait()
+		if err := errors.Join(errs...); err != nil {
+			return err
+		}
+		for i, b := range pieces { // [a] [b] becomes [a ,b
+			b[0] = opening
+			pieces[i] = b[:len(b)-1]
+			opening = ','
+		}
+		if err := writeAll(w, pieces...); err != nil {
+			return err
+		}
+	}
+	return writeAll(w, []byte("]"))
 }

@@ -6,7 +6,7 @@ import "github.com/tikv-repair/tikv-repair/raftstate"
 // work for the garbage collector.
 type peerAllocator struct {
 	peers   slab[PeerReport]
-	all     slab[PeerRecords]
+	records slab[PeerRecords]
 	regions slab[raftstate.Region]
 	members slab[raftstate.Peer]
 	keys    slab[byte]
@@ -17,7 +17,8 @@ type peerAllocator struct {
 
 // copyPeer copies a peer. It shares what it can with old, the records of another replica, or nil.
 func (s *peerAllocator) copyPeer(p *PeerReport, old *PeerRecords) *PeerReport {
-	if p = &s.peers.add(*p)[0]; old != nil && p.equal(old) {
+	p = s.peers.addOne(*p)
+	if old != nil && p.equal(old) {
 		p.PeerRecords = old
 	} else {
 		p.PeerRecords = s.copyRecords(p.PeerRecords, old)
@@ -38,11 +39,11 @@ func (s *peerAllocator) appendCopies(list, peers []*PeerReport) []*PeerReport {
 // copyRecords copies the records of a peer. It shares the region descriptor with old, the records
 // of another replica, if they are equal.
 func (s *peerAllocator) copyRecords(r, old *PeerRecords) *PeerRecords {
-	r = &s.all.add(*r)[0]
+	r = s.records.addOne(*r)
 	if old != nil && equalRegions(r.Region, old.Region) {
 		r.Region = old.Region
 	} else {
-		r.Region = &s.regions.add(*r.Region)[0]
+		r.Region = s.regions.addOne(*r.Region)
 		r.Region.StartKey = s.keys.add(r.Region.StartKey...)
 		r.Region.EndKey = s.keys.add(r.Region.EndKey...)
 		r.Region.Peers = s.members.add(r.Region.Peers...)
@@ -50,7 +51,7 @@ func (s *peerAllocator) copyRecords(r, old *PeerRecords) *PeerRecords {
 	r.Log = s.groups.add(r.Log...)
 	for i := range r.Log {
 		if g := &r.Log[i]; g.Write != nil {
-			g.Write = &s.sums.add(*g.Write)[0]
+			g.Write = s.sums.addOne(*g.Write)
 		}
 	}
 	return r
@@ -59,13 +60,18 @@ func (s *peerAllocator) copyRecords(r, old *PeerRecords) *PeerRecords {
 // slab allocates values one after the other. It holds the allocation that is being filled.
 type slab[T any] []T
 
+// addOne returns a pointer to a copy of value.
+func (s *slab[T]) addOne(value T) *T { return &s.add(value)[0] }
+
 // add returns a copy of values; nil if there are none.
 func (s *slab[T]) add(values ...T) []T {
 	if len(values) == 0 {
 		return nil
 	}
 	if len(*s)+len(values) > cap(*s) {
-		*s = make([]T, 0, max(len(values), min(1024, 8+2*cap(*s))))
+		const firstSize, maxSize = 8, 1024
+		size := min(maxSize, firstSize+2*cap(*s))
+		*s = make([]T, 0, max(len(values), size))
 	}
 	n := len(*s)
 	*s = append(*s, values...)

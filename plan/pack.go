@@ -21,10 +21,14 @@ import (
 func (p *PeerReport) isPackable() bool {
 	r := p.Region
 	own, listed := r.PeerOn(p.StoreID)
-	if !listed || own.IsWitness || !p.hasOnlyBasics() || r.ID != p.RegionID || r.IsInFlashback ||
-		r.FlashbackStartTS != 0 || !StartBeforeEnd(r.StartKey, r.EndKey) ||
-		p.Truncated.Index > p.Applied || max(p.Applied, p.Commit, p.HardCommit) > p.Last ||
-		p.CommitTerm > p.HardTerm {
+	if !listed || own.IsWitness || !p.hasOnlyBasics() {
+		return false
+	}
+	plainDescriptor := r.ID == p.RegionID && !r.IsInFlashback && r.FlashbackStartTS == 0 &&
+		StartBeforeEnd(r.StartKey, r.EndKey)
+	numbersInOrder := p.Truncated.Index <= p.Applied &&
+		max(p.Applied, p.Commit, p.HardCommit) <= p.Last && p.CommitTerm <= p.HardTerm
+	if !plainDescriptor || !numbersInOrder {
 		return false
 	}
 	// The groups must cover the log without a hole. The kinds up to GroupWrite are empty entries
@@ -33,8 +37,9 @@ func (p *PeerReport) isPackable() bool {
 	for _, g := range p.Log {
 		writes := g.Kind <= GroupWrite && g.Admin == nil && (g.Write == nil || g.Write.Ingests == 0)
 		compacts := g.Kind == GroupAdmin && g.Admin == compactLog && g.Write == nil
-		if !writes && !compacts || g.Blocked != "" || g.StopsTiKV || g.First != last+1 ||
-			g.Last < g.First {
+		plain := (writes || compacts) && g.Blocked == "" && !g.StopsTiKV
+		follows := g.First == last+1 && g.Last >= g.First
+		if !plain || !follows {
 			return false
 		}
 		last = g.Last
@@ -50,17 +55,23 @@ type arena [][]byte
 // chunk, and the high bits are the number of the chunk, counted from 1.
 type ref uint32
 
-const chunkBits = 16
+const (
+	chunkBits      = 16
+	firstChunkBits = 10
+	refSize        = 4 // each record begins with the ref of the record before it
+)
 
 // add appends a record to the list that ends at last. It returns false if the record does not fit.
 func (a *arena) add(last *ref, record []byte) bool {
-	size, n := 4+len(record), len(*a)
+	size, n := refSize+len(record), len(*a)
 	if n == 0 || len((*a)[n-1])+size > cap((*a)[n-1]) {
 		if size >= 1<<chunkBits || n == math.MaxUint32>>chunkBits {
 			return false
 		}
-		// Small clusters need little memory.
-		*a, n = append(*a, make([]byte, 0, max(size, 1<<min(10+n, chunkBits)))), n+1
+		// The chunks double in size, so small clusters need little memory.
+		chunkSize := 1 << min(firstChunkBits+n, chunkBits)
+		*a = append(*a, make([]byte, 0, max(size, chunkSize)))
+		n++
 	}
 	chunk := &(*a)[n-1]
 	at := ref(n<<chunkBits | len(*chunk))
@@ -71,8 +82,9 @@ func (a *arena) add(last *ref, record []byte) bool {
 
 // record returns the bytes from a record on, and the record before it in its list.
 func (a arena) record(at ref) (r packedBytes, prev ref) {
-	b := a[at>>chunkBits-1][at&(1<<chunkBits-1):]
-	return b[4:], ref(binary.LittleEndian.Uint32(b))
+	chunk, offset := at>>chunkBits, at&(1<<chunkBits-1)
+	b := a[chunk-1][offset:]
+	return b[refSize:], ref(binary.LittleEndian.Uint32(b))
 }
 
 // The parts of a packed peer. A part is empty if the peer before it in the list has the same one.
@@ -217,12 +229,17 @@ func (b *packedBytes) putRaftNumbers(p *PeerRecords) {
 // readRaftNumbers reads the result of putRaftNumbers into p.
 func (b *packedBytes) readRaftNumbers(p *PeerRecords) {
 	p.Last = b.readNumber()
-	p.Truncated.Index, p.Applied = p.Last-b.readNumber(), p.Last-b.readNumber()
-	p.Commit, p.HardCommit, p.HardTerm = p.Last-b.readNumber(), p.Last-b.readNumber(),
-		b.readNumber()
-	p.Truncated.Term, p.AppliedTerm = b.readNear(p.HardTerm), b.readNear(p.HardTerm)
-	p.LastTerm, p.CommitTerm = b.readNear(p.HardTerm), b.readNear(p.HardTerm)
-	p.Vote, p.Sums = b.readNumber(), EntrySums(b.readBytes())
+	p.Truncated.Index = p.Last - b.readNumber()
+	p.Applied = p.Last - b.readNumber()
+	p.Commit = p.Last - b.readNumber()
+	p.HardCommit = p.Last - b.readNumber()
+	p.HardTerm = b.readNumber()
+	p.Truncated.Term = b.readNear(p.HardTerm)
+	p.AppliedTerm = b.readNear(p.HardTerm)
+	p.LastTerm = b.readNear(p.HardTerm)
+	p.CommitTerm = b.readNear(p.HardTerm)
+	p.Vote = b.readNumber()
+	p.Sums = EntrySums(b.readBytes())
 }
 
 // putLog writes the groups of a log. Each group begins after the previous one, so its length is
@@ -291,19 +308,19 @@ func (u *peerBuffer) unpack(a arena, id uint64, last ref) []*PeerReport {
 	}
 	// Decode from the first record on. A record leaves out each part that equals that of the record
 	// before it. If it has none of the three parts, both peers share their PeerRecords.
-	var now *PeerRecords
+	var current *PeerRecords
 	var parts [partCount]packedBytes
 	for n := len(records) - 1; n >= 0; n-- {
 		r := records[n]
 		region, numbers, log := packedBytes(r.readBytes()), r.readBytes(), r.readBytes()
 		if region != nil || numbers != nil || log != nil {
-			old := now
-			now = appendZero(&u.records)
-			now.RegionID, now.Usable = id, true
+			old := current
+			current = appendZero(&u.records)
+			current.RegionID, current.Usable = id, true
 			if region != nil {
-				now.Region = u.readRegion(id, region)
+				current.Region = u.readRegion(id, region)
 			} else {
-				now.Region = old.Region
+				current.Region = old.Region
 			}
 			if numbers != nil {
 				parts[partNumbers] = numbers
@@ -312,11 +329,11 @@ func (u *peerBuffer) unpack(a arena, id uint64, last ref) []*PeerReport {
 				parts[partLog] = log
 			}
 			b := parts[partNumbers]
-			b.readRaftNumbers(now)
-			now.Log = u.readLog(now.Truncated.Index, parts[partLog])
+			b.readRaftNumbers(current)
+			current.Log = u.readLog(current.Truncated.Index, parts[partLog])
 		}
 		p := appendZero(&u.peers)
-		p.StoreID, p.Bytes, p.PeerRecords = r.readNumber(), r.readNumber(), now
+		p.StoreID, p.Bytes, p.PeerRecords = r.readNumber(), r.readNumber(), current
 		p.Fingerprint = Fingerprint(r)
 		// Insert the peer in the order of the store ids.
 		u.list = append(u.list, p)
@@ -350,10 +367,14 @@ func (u *peerBuffer) readLog(last uint64, b packedBytes) []LogGroup {
 		return mvcc.TS(newest)
 	}
 	for range b.readNumber() {
-		g, kind := appendZero(&u.groups), b.readNumber()
-		g.Kind, g.First, g.Last, g.Term = GroupKind(kind>>1), last+1, last+1+b.readNumber(),
-			b.readNumber()
-		g.Epoch, last = raftstate.Epoch{ConfVer: b.readNumber(), Version: b.readNumber()}, g.Last
+		g := appendZero(&u.groups)
+		kind := b.readNumber() // its lowest bit tells whether a WriteSum follows
+		g.Kind = GroupKind(kind >> 1)
+		g.First = last + 1
+		g.Last = g.First + b.readNumber()
+		g.Term = b.readNumber()
+		g.Epoch = raftstate.Epoch{ConfVer: b.readNumber(), Version: b.readNumber()}
+		last = g.Last
 		if g.Kind == GroupAdmin {
 			g.Admin = compactLog
 		}

@@ -118,7 +118,7 @@ func (p *Packed) Runs() (runs []Run) {
 			continue
 		}
 		first := p.regions[i]
-		for i+1 < len(p.regions) && p.state[i+1] == (packedState{adjoins: true}) {
+		for i+1 < len(p.regions) && p.state[i+1].adjoins && !p.state[i+1].unpacked {
 			i++
 		}
 		runs = append(runs,
@@ -133,17 +133,18 @@ func (p *Packed) Runs() (runs []Run) {
 func (in Input) Unpack(ids []uint64) Input {
 	p, old := &in.Packed, in.Packed.n
 	var u peerBuffer
-	var store peerAllocator
+	var allocator peerAllocator
 	for _, id := range ids {
 		i := p.find(id)
 		if i < 0 {
 			continue
 		}
-		if p.n == old {
+		if p.n == old { // before the first change, copy the slices that the caller shares
 			p.state, in.Peers = slices.Clone(p.state), slices.Clone(in.Peers)
 		}
-		p.state[i].unpacked, p.n = true, p.n-1
-		in.Peers = store.appendCopies(in.Peers, u.unpack(p.peers, id, p.regions[i].last))
+		p.state[i].unpacked = true
+		p.n--
+		in.Peers = allocator.appendCopies(in.Peers, u.unpack(p.peers, id, p.regions[i].last))
 	}
 	if p.n < old {
 		slices.SortFunc(in.Peers, comparePeers)

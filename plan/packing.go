@@ -31,13 +31,20 @@ type packing struct {
 // arena. The caller must then keep the peer unpacked.
 func (k *packing) addPeer(p *PeerReport) bool {
 	l := k.lists.findOrAdd(p.RegionID)
-	return l != nil && k.peers.add(&l.peers, k.packer.packPeer(p, k.peers.parts(l.peers)))
+	if l == nil {
+		return false
+	}
+	record := k.packer.packPeer(p, k.peers.parts(l.peers))
+	return k.peers.add(&l.peers, record)
 }
 
 // addTombstone is addPeer for a tombstone.
 func (k *packing) addTombstone(t Tombstone) bool {
 	l := k.lists.findOrAdd(t.RegionID)
-	return l != nil && k.tombs.add(&l.tombs, k.packer.packTombstone(t))
+	if l == nil {
+		return false
+	}
+	return k.tombs.add(&l.tombs, k.packer.packTombstone(t))
 }
 
 // openPacking returns in.packing, and creates it if necessary. If Close has run before, the regions
@@ -175,7 +182,9 @@ func (p *Packed) dropOverlapsAndIndex(claimed []Span, unpack func(id uint64)) {
 		if s.unpacked {
 			unpack(r.id)
 		} else {
-			p.regions[p.n], p.state[p.n], p.n = r, packedState{adjoins: s.adjoins && follows}, p.n+1
+			p.regions[p.n] = r
+			p.state[p.n] = packedState{adjoins: s.adjoins && follows}
+			p.n++
 		}
 		follows = !s.unpacked
 	}
@@ -192,11 +201,15 @@ func (p *Packed) dropOverlapsAndIndex(claimed []Span, unpack func(id uint64)) {
 func areAlike(peers []*PeerReport) bool {
 	for i, p := range peers {
 		for _, o := range peers[:i] {
+			sameEnd := p.Last == o.Last && p.LastTerm == o.LastTerm
+			if p.StoreID == o.StoreID || p.Region != o.Region || !sameEnd {
+				return false
+			}
 			// Both logs must end with the same checksums, but one may have more of them.
 			a, b := string(p.Sums), string(o.Sums)
-			if p.StoreID == o.StoreID || p.Region != o.Region || p.Last != o.Last ||
-				p.LastTerm != o.LastTerm || len(a)%sumDigits+len(b)%sumDigits != 0 ||
-				!strings.HasSuffix(a, b) && !strings.HasSuffix(b, a) {
+			wellFormed := len(a)%sumDigits == 0 && len(b)%sumDigits == 0
+			sameSums := strings.HasSuffix(a, b) || strings.HasSuffix(b, a)
+			if !wellFormed || !sameSums {
 				return false
 			}
 		}
@@ -215,8 +228,11 @@ func (in *Input) namedRegions() (ids []uint64) {
 			ids = append(ids, r.ID)
 		}
 		for _, g := range p.Log {
-			for i := 0; g.Admin != nil && i < len(g.Admin.Splits); i++ {
-				ids = append(ids, g.Admin.Splits[i].NewRegionID)
+			if g.Admin == nil {
+				continue
+			}
+			for _, s := range g.Admin.Splits {
+				ids = append(ids, s.NewRegionID)
 			}
 		}
 	}

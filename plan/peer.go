@@ -99,13 +99,13 @@ func (p *PeerReport) Stops() string {
 // (ComputeHash, VerifyHash). A write for another region version has no effect, because TiKV refuses
 // it.
 func (p *PeerReport) Inert() bool {
-	now := p.Region.Epoch
 	return !slices.ContainsFunc(p.EntriesAbove(p.Applied), func(g LogGroup) bool {
 		switch g.Kind {
 		case GroupEmpty:
 			return false
 		case GroupWrite:
-			return g.Blocked != "" || g.Write != nil && g.Epoch.Version == now.Version
+			takesEffect := g.Write != nil && g.Epoch.Version == p.Region.Epoch.Version
+			return g.Blocked != "" || takesEffect
 		case GroupAdmin:
 			return g.Changes(p.Region) || g.Admin.Type == raftstate.AdminComputeHash ||
 				g.Admin.Type == raftstate.AdminVerifyHash
@@ -148,8 +148,9 @@ func (p *PeerReport) LacksMerge(a *raftstate.Admin) bool {
 // no longer in p's peer list.
 func (p *PeerReport) ListensTo(o *PeerReport) bool {
 	_, listed := p.Region.PeerOn(o.StoreID)
-	return listed || p.Region.Epoch.ConfVer <= o.Region.Epoch.ConfVer &&
-		p.Region.Epoch.Version <= o.Region.Epoch.Version
+	own, sender := p.Region.Epoch, o.Region.Epoch
+	senderIsOlder := sender.ConfVer < own.ConfVer || sender.Version < own.Version
+	return listed || !senderIsOlder
 }
 
 // NewestCommit returns the newest commit_ts in the raft log of a peer; 0 if the log has none.
@@ -168,16 +169,18 @@ func (p *PeerReport) NewestCommit() (ts mvcc.TS) {
 func SameAt(a, b *PeerReport, index uint64) (same, known bool) {
 	ga, oka := a.GroupAt(index)
 	gb, okb := b.GroupAt(index)
-	if oka && okb && ga.Kind != GroupMissing && gb.Kind != GroupMissing && !ga.Undecodable() &&
-		!gb.Undecodable() {
+	readableA := oka && ga.Kind != GroupMissing && !ga.Undecodable()
+	readableB := okb && gb.Kind != GroupMissing && !gb.Undecodable()
+	if readableA && readableB {
 		return ga.Term == gb.Term && ga.Kind == gb.Kind && ga.Epoch == gb.Epoch, true
 	}
 	ta, oka := a.TermAt(index)
 	tb, okb := b.TermAt(index)
 	// Terms never fall along a log. So a truncated entry cannot have had a higher term than the
 	// last truncated one.
-	if oka && index < b.Truncated.Index && ta > b.Truncated.Term ||
-		okb && index < a.Truncated.Index && tb > a.Truncated.Term {
+	tooHighForB := oka && index < b.Truncated.Index && ta > b.Truncated.Term
+	tooHighForA := okb && index < a.Truncated.Index && tb > a.Truncated.Term
+	if tooHighForB || tooHighForA {
 		return false, true
 	}
 	return ta == tb, oka && okb
@@ -264,9 +267,15 @@ func (g LogGroup) changesOnlyAbove(t mvcc.TS) bool {
 	case GroupAdmin:
 		return g.Admin != nil && !isStructural(g.Admin.Type)
 	case GroupWrite:
+		if g.Blocked != "" {
+			return false
+		}
 		w := g.Write
-		return g.Blocked == "" && (w == nil || w.Unstamped == 0 && w.DeleteRanges == 0 &&
-			w.Ingests == 0 && w.MinTS() > t)
+		if w == nil {
+			return true
+		}
+		allHaveTimestamps := w.Unstamped == 0 && w.DeleteRanges == 0 && w.Ingests == 0
+		return allHaveTimestamps && w.MinTS() > t
 	}
 	return false
 }

@@ -108,21 +108,30 @@ func DecodePlan(b []byte) (*Plan, error) {
 		return nil, fmt.Errorf("plan %s was changed after tikv-repair made it (its hash does not "+
 			"match): run plan again instead of editing the file", head.PlanID)
 	}
-	d := json.NewDecoder(bytes.NewReader(b))
-	d.DisallowUnknownFields()
-	p, old := new(Plan), new(plan1)
-	var err error
-	if head.Format == 1 {
-		if err = d.Decode(old); err == nil {
-			p = old.toPlan()
-			p.source = bytes.Clone(b)
-		}
-	} else {
-		err = d.Decode(p)
-	}
+	p, err := decodeStrictly(b, head.Format)
 	if err != nil {
 		return nil, &NewerError{Tool: head.Tool, Reason: fmt.Sprintf("plan %s: %v", head.PlanID,
 			err)}
+	}
+	return p, nil
+}
+
+// decodeStrictly decodes a plan file of the given format, and refuses unknown fields.
+func decodeStrictly(b []byte, format int) (*Plan, error) {
+	d := json.NewDecoder(bytes.NewReader(b))
+	d.DisallowUnknownFields()
+	if format == 1 {
+		old := new(plan1)
+		if err := d.Decode(old); err != nil {
+			return nil, err
+		}
+		p := old.toPlan()
+		p.source = bytes.Clone(b)
+		return p, nil
+	}
+	p := new(Plan)
+	if err := d.Decode(p); err != nil {
+		return nil, err
 	}
 	return p, nil
 }
@@ -146,8 +155,13 @@ func undoFormatting(b []byte) []byte {
 // mayBeRounded tells whether a number is too large for a float64, and is printed as one would be.
 func mayBeRounded(n json.Number) bool {
 	f, err := n.Float64()
-	return err == nil && f > 1<<53 && (strings.ContainsAny(string(n), "eE") ||
-		strconv.FormatFloat(f, 'f', -1, 64) == string(n))
+	if err != nil {
+		return false
+	}
+	const maxExact = 1 << 53
+	looksLikeFloat := strings.ContainsAny(string(n), "eE") ||
+		strconv.FormatFloat(f, 'f', -1, 64) == string(n)
+	return f > maxExact && looksLikeFloat
 }
 
 // Store returns the part of the plan for one store; nil if the store is not in the plan.
@@ -190,8 +204,8 @@ func (p *Plan) KnowsSafePoint() bool { return p.SafePoint != 0 || p.GCNeverRan }
 // Blocking returns the problems that keep apply from executing the plan.
 func (p *Plan) Blocking() (out []problem.JSON) {
 	for _, f := range p.Problems {
-		if f.Severity == problem.Fatal || f.Severity == problem.Error && !slices.Contains(p.Forced,
-			f.Name) {
+		unacceptedError := f.Severity == problem.Error && !slices.Contains(p.Forced, f.Name)
+		if f.Severity == problem.Fatal || unacceptedError {
 			out = append(out, f)
 		}
 	}

@@ -57,7 +57,8 @@ func (k Kind[A, R]) Is(q Question) bool { return q.Kind == string(k) }
 func (k Kind[A, R]) Argument(q Question) (argument A, err error) {
 	d := json.NewDecoder(bytes.NewReader(q.Argument))
 	d.DisallowUnknownFields()
-	return argument, d.Decode(&argument)
+	err = d.Decode(&argument)
+	return argument, err
 }
 
 // Value returns the value of an answer to a question of this kind; nil if a is nil. The first call
@@ -124,9 +125,13 @@ func flatten(envelope, content any) ([]byte, error) {
 		return nil, err
 	}
 	inner, err := json.Marshal(content)
-	if err != nil || string(inner) == "{}" || string(inner) == "null" {
+	if err != nil {
 		return outer, err
 	}
+	if string(inner) == "{}" || string(inner) == "null" {
+		return outer, nil
+	}
+	// {a} and {b} become {a,b}.
 	return slices.Concat(outer[:len(outer)-1], []byte(","), inner[1:]), nil
 }
 
@@ -144,7 +149,7 @@ func unflatten(object []byte, envelope any, names ...string) (json.RawMessage, e
 		if err != nil {
 			return nil, err
 		}
-		if err := d.Decode(new(unused)); err != nil {
+		if err := d.Decode(new(unused)); err != nil { // skips the value
 			return nil, err
 		}
 		field := bytes.TrimLeft(object[start:d.InputOffset()], ", \t\r\n")

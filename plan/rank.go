@@ -46,12 +46,13 @@ type Rank struct {
 func (a Rank) Compare(b Rank) int {
 	x, _ := a.Region.PeerOn(a.StoreID)
 	y, _ := b.Region.PeerOn(b.StoreID)
+	// Gaps do not count against a replica if the other one has missed an earlier repair.
+	gapsA := a.Gaps && !Outlived(b.Region, a.Region)
+	gapsB := b.Gaps && !Outlived(a.Region, b.Region)
 	return cmp.Or(
 		preferFalse(a.LastResort, b.LastResort),
 		preferFalse(a.Abandoned, b.Abandoned),
-		// Gaps do not count against a replica if the other one has missed an earlier repair.
-		preferFalse(a.Gaps && !Outlived(b.Region, a.Region), b.Gaps &&
-			!Outlived(a.Region, b.Region)),
+		preferFalse(gapsA, gapsB),
 		preferFalse(a.Outvoted, b.Outvoted),
 		preferFalse(a.Forked, b.Forked),
 		preferFalse(a.Contradicted, b.Contradicted),

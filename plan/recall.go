@@ -69,13 +69,16 @@ func (s *StoreReport) recalledRecords() int {
 // A store that gets a Recall reports twice, and the reports can come in any order. The one with
 // more recalled records wins. If that is s, chooseReport deletes the earlier report from the input.
 // If neither has a Recall, both stay, and the planner refuses the duplicate.
-func (in *Input) chooseReport(s *StoreReport) bool {
+func (in *Input) chooseReport(s *StoreReport) (skip bool) {
 	i := slices.IndexFunc(in.Stores, func(old *StoreReport) bool {
 		return old.Fingerprint == s.Fingerprint && old.StoreID == s.StoreID &&
 			old.recalledRecords()+s.recalledRecords() > 0
 	})
-	if i < 0 || in.Stores[i].recalledRecords() >= s.recalledRecords() {
-		return i >= 0
+	if i < 0 {
+		return false
+	}
+	if in.Stores[i].recalledRecords() >= s.recalledRecords() {
+		return true
 	}
 	id := s.StoreID
 	in.Stores = slices.Delete(in.Stores, i, i+1)

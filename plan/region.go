@@ -48,8 +48,14 @@ func Covers(aStart, aEnd, bStart, bEnd raftstate.Key) bool {
 // needs a majority of both configurations.
 func Quorum(r *raftstate.Region, have func(raftstate.Peer) bool) bool {
 	all, here := countVoters(r, have)
-	return 2*here[0] > all[0] && 2*here[1] > all[1]
+	return 2*here[incoming] > all[incoming] && 2*here[outgoing] > all[outgoing]
 }
+
+// These index the results of countVoters. Outside of a joint configuration, both counts are equal.
+const (
+	incoming = iota
+	outgoing
+)
 
 // countVoters counts the voters of the incoming and of the outgoing configuration: all, and those
 // for which have is true.
@@ -57,12 +63,12 @@ func countVoters(r *raftstate.Region, have func(raftstate.Peer) bool) (all, here
 	for _, p := range r.Peers {
 		h := Btoi(have(p))
 		if p.Role == raftstate.Voter || p.Role == raftstate.IncomingVoter {
-			all[0]++
-			here[0] += h
+			all[incoming]++
+			here[incoming] += h
 		}
 		if p.Role == raftstate.Voter || p.Role == raftstate.DemotingVoter {
-			all[1]++
-			here[1] += h
+			all[outgoing]++
+			here[outgoing] += h
 		}
 	}
 	return all, here
@@ -71,7 +77,7 @@ func countVoters(r *raftstate.Region, have func(raftstate.Peer) bool) (all, here
 // Lacks returns which majority is missing and on which stores; "" if there is a quorum.
 func Lacks(r *raftstate.Region, have func(raftstate.Peer) bool) string {
 	all, here := countVoters(r, have)
-	for i, of := range []string{"", " of the outgoing configuration"} {
+	for i, of := range []string{incoming: "", outgoing: " of the outgoing configuration"} {
 		if 2*here[i] <= all[i] {
 			var gone []uint64
 			for _, p := range r.Peers {

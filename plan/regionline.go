@@ -169,7 +169,8 @@ func (l *regionLine) readAdmin(b lineRest) (lineRest, *raftstate.Admin) {
 	}
 	a, depth := new(raftstate.Admin), 0
 	for i, c := range b { // no string in a command has a brace
-		if depth += Btoi(c == '{') - Btoi(c == '}'); depth == 0 {
+		depth += Btoi(c == '{') - Btoi(c == '}')
+		if depth == 0 {
 			if json.Unmarshal(b[:i+1], a) != nil {
 				break
 			}
@@ -224,7 +225,8 @@ func (b lineRest) digits(to *uint64) lineRest {
 		v = v*10 + uint64(b[n]-'0')
 	}
 	*to = v
-	if n == 0 || n > 19 || n > 1 && b[0] == '0' {
+	leadingZero := n > 1 && b[0] == '0'
+	if n == 0 || n > 19 || leadingZero {
 		return nil
 	}
 	return b[n:]
@@ -259,8 +261,12 @@ func (b lineRest) text(v encoding.TextUnmarshaler) lineRest {
 // nil if there are none.
 func (b lineRest) hex(keys *[]byte) (lineRest, []byte) {
 	n, first := bytes.IndexByte(b, '"'), len(*keys)
+	if n < 0 {
+		return nil, nil
+	}
 	var err error
-	if *keys, err = hex.AppendDecode(*keys, b[:max(n, 0)]); n < 0 || err != nil {
+	*keys, err = hex.AppendDecode(*keys, b[:n])
+	if err != nil {
 		return nil, nil
 	}
 	return b[n+1:], sliceFrom(*keys, first)

@@ -28,7 +28,10 @@ func (l LiveTables) Dropped(user []byte) bool {
 		return false
 	}
 	indexes, exists := l[k.TableID]
-	return !exists || k.Kind == mvcc.KeyIndex && !slices.Contains(indexes, k.IndexID)
+	if !exists {
+		return true
+	}
+	return k.Kind == mvcc.KeyIndex && !slices.Contains(indexes, k.IndexID)
 }
 
 // LiveTables returns the tables of a result of JoinSchemas. s may be nil.

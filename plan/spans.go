@@ -13,11 +13,13 @@ import (
 func Union(spans []Span) (out []Span) {
 	slices.SortFunc(spans, func(a, b Span) int { return bytes.Compare(a.Start, b.Start) })
 	for _, s := range spans {
-		n := len(out) - 1
-		if n < 0 || len(out[n].End) > 0 && bytes.Compare(s.Start, out[n].End) > 0 {
+		last := len(out) - 1
+		touchesLast := last >= 0 &&
+			(len(out[last].End) == 0 || bytes.Compare(s.Start, out[last].End) <= 0)
+		if !touchesLast {
 			out = append(out, s)
-		} else if CompareEnds(s.End, out[n].End) > 0 {
-			out[n].End = s.End
+		} else if CompareEnds(s.End, out[last].End) > 0 {
+			out[last].End = s.End
 		}
 	}
 	return out

@@ -2,7 +2,6 @@ package plan
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"fmt"
 )
@@ -78,8 +77,8 @@ func (in *Input) Add(line []byte) error {
 	// If chooseReport has preferred an earlier report of the store, skip this one up to its end
 	// line.
 	if in.skipping {
-		if in.skipping = kind != LineEnd; !in.skipping {
-			in.current = nil
+		if kind == LineEnd {
+			in.skipping, in.current = false, nil
 		}
 		return nil
 	}
@@ -140,7 +139,10 @@ func (in *Input) Add(line []byte) error {
 		return in.checkStoreID("answer", a.StoreID)
 	case LinePD:
 		p, err := decode[PDReport](line)
-		if err = cmp.Or(err, checkFormat("PD", p.Format, p.Tool)); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := checkFormat("PD", p.Format, p.Tool); err != nil {
 			return err
 		}
 		in.PD = append(in.PD, p)
@@ -176,7 +178,11 @@ func (in *Input) beginReport(line []byte) error {
 	}
 	s.Kind = LineStore
 	in.current, in.counts = s, EndReport{StoreID: s.StoreID}
-	if in.skipping = s.Answers == "" && in.chooseReport(s); s.Answers == "" && !in.skipping {
+	if s.Answers != "" { // the lines are answers to a plan, and no new report
+		return nil
+	}
+	in.skipping = in.chooseReport(s)
+	if !in.skipping {
 		in.Stores = append(in.Stores, s)
 	}
 	return nil

@@ -44,18 +44,25 @@ func tableKey(id int64, rest ...byte) raftstate.Key {
 	return mvcc.EncodeBytes(nil, append(appendID([]byte{'t'}, id), rest...))
 }
 
+const signBit = 1 << 63
+
 // appendID appends an id as TiDB encodes it: big endian, with the sign bit flipped.
 func appendID(b []byte, id int64) []byte {
-	return binary.BigEndian.AppendUint64(b, uint64(id)^1<<63)
+	return binary.BigEndian.AppendUint64(b, uint64(id)^signBit)
 }
 
 // TableOf returns the id of the table that an encoded key is in; 0 if there is none. The key begins
 // with "t" and the id, whose first byte is 0x80. The encoding puts a marker after each 8 bytes.
 func TableOf(k []byte) int64 {
-	if len(k) < 18 || k[0] != 't' || k[1] != 0x80 || k[8] != 0xFF {
+	// The key begins: "t", 7 bytes of the id, the marker 0xFF, the last byte of the id.
+	const marker, twoGroups = 8, 18
+	if len(k) < twoGroups || k[0] != 't' || k[1] != 0x80 || k[marker] != 0xFF {
 		return 0
 	}
-	return int64((binary.BigEndian.Uint64(k[1:9])&^0xFF | uint64(k[9])) ^ 1<<63)
+	var id [8]byte
+	copy(id[:], k[1:marker])
+	id[7] = k[marker+1]
+	return int64(binary.BigEndian.Uint64(id[:]) ^ signBit)
 }
 
 // ManyTables tells whether a span can have keys of a table, and keys outside of that table.

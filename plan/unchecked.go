@@ -60,8 +60,11 @@ func (p *Plan) OpenChecks() (open []Check) {
 // That always holds for AskHistory. It can hold for AskNewer, which counts the commits after a
 // time, unless the plan chooses its T by that count (Consistent).
 func (p *Plan) onlyInforms(q Question) bool {
+	if q.Kind == AskHistory {
+		return true
+	}
 	if !AskNewer.Is(q) || p.Consistent || p.Losses == nil {
-		return q.Kind == AskHistory
+		return false
 	}
 	// The count is only the price of a rewind that the plan suggests. It matters in one case: a
 	// count of 0 shows that no transaction is torn. A statement without any loss would say so. If
