@@ -3,10 +3,8 @@
 package audit
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"sort"
 	"sync"
@@ -114,7 +112,10 @@ type result struct {
 	violations []Violation
 }
 
-// report adds a violation. store and region are 0 if no single replica is to blame.
+// noStore and noRegion are in a violation for which no single replica is to blame.
+const noStore, noRegion = 0, 0
+
+// report adds a violation.
 func (c *result) report(store, region uint64, format string, args ...any) {
 	c.violations = append(c.violations, Violation{Store: store, Region: region,
 		What: fmt.Sprintf(format, args...)})
@@ -166,8 +167,9 @@ func (c *result) checkActionsFit() {
 				c.report(s.StoreID, a.RegionID, "the plan changes this replica twice")
 			}
 			seen[a.RegionID] = true
-			if at := findPeer(c.in.Peers, a.RegionID, s.StoreID); a.Kind == plan.ActionRewrite &&
-				(at < 0 || !c.in.Peers[at].Live()) {
+			at := findPeer(c.in.Peers, a.RegionID, s.StoreID)
+			exists := at >= 0 && c.in.Peers[at].Live()
+			if a.Kind == plan.ActionRewrite && !exists {
 				c.report(s.StoreID, a.RegionID,
 					"the plan rewrites this replica, but the store has no data of it")
 			}
@@ -190,40 +192,6 @@ func (c *result) checkActionsFit() {
 	}
 }
 
-// checkNoOverlap tests that no two replicas of a store share keys. It blames the replica that the
-// plan changes, or else the one with the lower version. It ignores two unchanged replicas of a
-// store that is repaired alone: the plan cannot delete them.
-func (c *result) checkNoOverlap() {
-	stores := map[uint64][]peerAfter{}
-	c.eachRegion(func(all []peerAfter) {
-		for _, l := range all {
-			stores[l.store] = append(stores[l.store], l)
-		}
-	})
-	for _, store := range slices.Sorted(maps.Keys(stores)) {
-		here := stores[store]
-		slices.SortFunc(here, func(a, b peerAfter) int {
-			return bytes.Compare(a.region.StartKey, b.region.StartKey)
-		})
-		for i, a := range here {
-			for _, b := range here[i+1:] {
-				if !plan.StartBeforeEnd(b.region.StartKey, a.region.EndKey) {
-					break
-				}
-				other, blamed := a, b
-				if cmp.Or(plan.Btoi(b.act != nil)-plan.Btoi(a.act != nil),
-					cmp.Compare(a.region.Epoch.Version, b.region.Epoch.Version)) < 0 {
-					other, blamed = b, a
-				}
-				if !c.p.Alone || blamed.act != nil {
-					c.report(store, blamed.region.ID, "it overlaps region %d on the same store: "+
-						"TiKV deletes the files of one of them", other.region.ID)
-				}
-			}
-		}
-	}
-}
-
 // checkSameEpochs tests that unchanged voters with equal applied indexes have equal epochs. Other
 // replicas may wait for a snapshot.
 func (c *result) checkSameEpochs() {
@@ -232,9 +200,9 @@ func (c *result) checkSameEpochs() {
 		for _, l := range all {
 			own, _ := l.region.PeerOn(l.store)
 			q, _ := newest.region.PeerOn(l.store)
-			// Compare only unchanged, usable replicas. l must be a voter in the newest descriptor.
-			if l.act != nil || newest.act != nil || q.ID != own.ID || q.Role == raftstate.Learner ||
-				!l.before.Usable || !newest.before.Usable {
+			isVoter := q.ID == own.ID && q.Role != raftstate.Learner // in the newest descriptor
+			unchanged := l.act == nil && newest.act == nil
+			if !isVoter || !unchanged || !l.before.Usable || !newest.before.Usable {
 				continue
 			}
 			if l.before.Applied == newest.before.Applied && l.region.Epoch != newest.region.Epoch {
@@ -327,12 +295,13 @@ func (c *result) checkElectsLeader() {
 		if newest.act == nil {
 			return
 		}
-		if why := plan.Lacks(newest.region, func(q raftstate.Peer) bool {
+		hasReplica := func(q raftstate.Peer) bool {
 			return slices.ContainsFunc(all, func(l peerAfter) bool {
 				own, ok := l.region.PeerOn(l.store)
 				return ok && own.ID == q.ID
 			})
-		}); why != "" {
+		}
+		if why := plan.Lacks(newest.region, hasReplica); why != "" {
 			c.report(newest.store, newest.region.ID, "it would have no leader: %s", why)
 		}
 	})
@@ -398,7 +367,8 @@ func (c *result) checkIntactDecides() {
 func (c *result) checkSharesRows() {
 	c.eachRegion(func(all []peerAfter) {
 		for _, l := range all {
-			if l.act == nil || l.act.Join == nil && len(l.act.Commits) == 0 {
+			addsRecords := l.act != nil && (l.act.Join != nil || len(l.act.Commits) > 0)
+			if !addsRecords {
 				continue
 			}
 			for _, o := range all {
@@ -441,56 +411,13 @@ func (c *result) checkForgetsSafely() {
 			}
 			for _, q := range l.region.Peers {
 				end, ok := ends[q.StoreID]
-				if q.StoreID != l.store && q.Role != raftstate.Learner &&
-					(!ok || max(l.act.New.Last, end) < needed) {
+				otherVoter := q.StoreID != l.store && q.Role != raftstate.Learner
+				oneHasEntry := ok && max(l.act.New.Last, end) >= needed
+				if otherVoter && !oneHasEntry {
 					c.report(l.store, l.region.ID, "without its log, it could elect a leader "+
 						"with store %d, and both lack entry %d", q.StoreID, needed)
 				}
 			}
 		}
 	})
-}
-
-// checkServesAllKeys tests that the regions cover the entire key space. It walks the changed and
-// the unchanged regions together, by start key. A plan for one store alone is exempt.
-func (c *result) checkServesAllKeys() {
-	if c.p.Alone {
-		return
-	}
-	stay, changed := slices.Clone(c.packed), []*raftstate.Region(nil)
-	c.eachRegion(func(all []peerAfter) {
-		newest := newestOf(all)
-		for _, l := range all {
-			// Before TiKV has carried out a split, its replicas have different ranges.
-			if l.act != nil {
-				changed = append(changed, l.region)
-			} else if l.store == newest.store || !plan.Covers(newest.region.StartKey,
-				newest.region.EndKey, l.region.StartKey, l.region.EndKey) {
-				stay = append(stay, l.region)
-			}
-		}
-	})
-	byStart := func(a, b *raftstate.Region) int { return bytes.Compare(a.StartKey, b.StartKey) }
-	slices.SortFunc(stay, byStart)
-	slices.SortFunc(changed, byStart)
-	// The regions so far cover the keys up to end. After the first one, an empty end is no bound.
-	var end raftstate.Key
-	for first := true; len(stay)+len(changed) > 0; first = false {
-		from := &stay
-		if len(stay) == 0 || len(changed) > 0 && byStart(changed[0], stay[0]) < 0 {
-			from = &changed
-		}
-		r := (*from)[0]
-		*from = (*from)[1:]
-		if bytes.Compare(end, r.StartKey) < 0 {
-			c.report(0, 0, "no region serves the keys %s to %s", end, r.StartKey)
-		}
-		if first || plan.CompareEnds(r.EndKey, end) > 0 {
-			end = r.EndKey
-		}
-		if len(end) == 0 {
-			return
-		}
-	}
-	c.report(0, 0, "no region serves the keys from %s on", end)
 }

@@ -26,9 +26,10 @@ func (c *result) checkNamesLosses() {
 	}
 	var at []byte
 	for i, r := range c.p.Losses.Ranges {
-		if !bytes.Equal(r.Start, at) || (len(r.End) == 0) != (i == len(c.p.Losses.Ranges)-1) ||
-			!plan.StartBeforeEnd(r.Start, r.End) {
-			c.report(0, 0, "the loss statement does not have each key once, from %X on", at)
+		isLast, endless := i == len(c.p.Losses.Ranges)-1, len(r.End) == 0
+		if !bytes.Equal(r.Start, at) || endless != isLast || !plan.StartBeforeEnd(r.Start, r.End) {
+			c.report(noStore, noRegion,
+				"the loss statement does not have each key once, from %X on", at)
 			return
 		}
 		at = r.End
@@ -105,8 +106,10 @@ func (c *result) checkNamesLostEntries() {
 		if l.before == nil || l.onlyLosesLog() {
 			continue
 		}
-		if own, _ := l.region.PeerOn(l.store); own.Role == raftstate.Voter &&
-			(kept[l.region.ID] == nil || l.act.New.Last > kept[l.region.ID].act.New.Last) {
+		own, _ := l.region.PeerOn(l.store)
+		best := kept[l.region.ID]
+		longest := best == nil || l.act.New.Last > best.act.New.Last
+		if own.Role == raftstate.Voter && longest {
 			kept[l.region.ID] = l
 		}
 	}
@@ -133,15 +136,15 @@ func (c *result) checkNamesLostEntries() {
 		}
 		// Nothing is lost if the kept replica reaches as far, and the terms do not show another
 		// entry.
-		mine, known := k.before.TermAt(min(have, end))
-		if at, _ := r.TermAt(min(have, end)); have <= end && (!known || mine == at || term == 0) {
+		keptTerm, known := k.before.TermAt(min(have, end))
+		otherTerm, _ := r.TermAt(min(have, end))
+		termsDiffer := known && term != 0 && keptTerm != otherTerm
+		if have <= end && !termsDiffer {
 			continue
 		}
 		// Entries are lost. Both the plan of the region and the loss statement must say so.
-		if l := loss[r.RegionID]; l == nil ||
-			!slices.ContainsFunc(l.Entries, func(e plan.LostEntries) bool {
-				return e.Last >= have
-			}) {
+		namesThem := func(e plan.LostEntries) bool { return e.Last >= have }
+		if l := loss[r.RegionID]; l == nil || !slices.ContainsFunc(l.Entries, namesThem) {
 			c.report(r.StoreID, r.RegionID,
 				"it has log entries up to %d, but the result lacks some of them", have)
 			c.violations[len(c.violations)-1].Lost = &plan.LostEntries{StoreID: r.StoreID,

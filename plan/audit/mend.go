@@ -10,8 +10,8 @@ var mendInvariants = []Invariant{{check: (*result).checkActionsFit},
 func (c *result) checkFitsOtherStores() {
 	for _, l := range c.changed {
 		if l.store != c.p.Mend.Store || l.before == nil || !l.region.Equal(*l.before.Region) {
-			c.report(0, 0, "it changes the descriptor of region %d on store %d", l.region.ID,
-				l.store)
+			c.report(noStore, noRegion, "it changes the descriptor of region %d on store %d",
+				l.region.ID, l.store)
 		}
 	}
 }
