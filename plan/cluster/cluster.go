@@ -237,8 +237,8 @@ func (f *Facts) Current(peers []*plan.PeerReport) []*plan.PeerReport {
 	if len(f.abandoned) == 0 || !slices.ContainsFunc(peers, old) {
 		return peers
 	}
-	if now := slices.DeleteFunc(slices.Clone(peers), old); len(now) > 0 {
-		return now
+	if current := slices.DeleteFunc(slices.Clone(peers), old); len(current) > 0 {
+		return current
 	}
 	return peers
 }

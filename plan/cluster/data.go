@@ -30,7 +30,8 @@ func (f *Facts) SchemaIn(start, end raftstate.Key) bool {
 // TiDB.
 func (f *Facts) findLayout(s *regionSurvey) {
 	f.Layout.Keyspaces = f.in.Keyspaces()
-	f.Layout.NoTiDB = !s.keyspaceTable && (s.schema || len(f.tables) == 0 && s.firstTable)
+	noTables := len(f.tables) == 0 && s.firstTable
+	f.Layout.NoTiDB = !s.keyspaceTable && (s.schema || noTables)
 }
 
 var firstTable = plan.TableSpan(1)
@@ -45,15 +46,17 @@ func (f *Facts) noteLayout(s *regionSurvey, live []*plan.PeerReport) {
 		r := p.Region
 		if !s.keyspaceTable && f.in.Keyspaces() { // reports have no schema of a TiDB in a keyspace
 			user, _, _ := mvcc.DecodeBytes(r.StartKey)
-			k := mvcc.DescribeKey(user, true)
+			const withKeyspaces = true
+			k := mvcc.DescribeKey(user, withKeyspaces)
 			s.keyspaceTable = k.KeyspaceID != nil && k.TableID != 0
 		}
-		has := func(s plan.Span) bool {
+		coversIntact := func(s plan.Span) bool {
 			return plan.Covers(r.StartKey, r.EndKey, s.Start, s.End) && p.Gaps == "" &&
 				p.State == raftstate.Normal && f.stores[p.StoreID] != nil &&
 				!f.stores[p.StoreID].Damaged
 		}
-		s.schema, s.firstTable = s.schema || has(plan.SchemaSpan), s.firstTable || has(firstTable)
+		s.schema = s.schema || coversIntact(plan.SchemaSpan)
+		s.firstTable = s.firstTable || coversIntact(firstTable)
 	}
 }
 
@@ -96,7 +99,8 @@ func (f *Facts) Tables(spans []plan.Span) plan.Tables {
 // Add adds a range.
 func (d *Data) Add(start, end raftstate.Key) {
 	d.schema = d.schema || d.f.SchemaIn(start, end)
-	if d.tables = append(d.tables, d.f.tablesIn(start, end)...); len(d.tables) == 0 {
+	d.tables = append(d.tables, d.f.tablesIn(start, end)...)
+	if len(d.tables) == 0 {
 		d.keys = append(d.keys, plan.Span{Start: start, End: end})
 	}
 }

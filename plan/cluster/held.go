@@ -32,12 +32,13 @@ func RowsOf(in plan.Input, held []plan.Held) (out problem.Rows) {
 // RangesOf returns the key ranges in which a store holds rows, with the number of rows in each.
 // They are sorted by start key and table.
 func RangesOf(held []plan.Held) (out []problem.KeyRows) {
-	for _, h := range slices.SortedFunc(slices.Values(held), func(a, b plan.Held) int {
+	byStartAndTable := func(a, b plan.Held) int {
 		return cmp.Or(bytes.Compare(a.Start, b.Start), cmp.Compare(a.Table, b.Table))
-	}) {
-		if n := len(out) - 1; n >= 0 && out[n].Table == h.Table &&
-			bytes.Equal(out[n].Start, h.Start) {
-			out[n].Rows += h.Rows // another index of the table
+	}
+	for _, h := range slices.SortedFunc(slices.Values(held), byStartAndTable) {
+		last := len(out) - 1
+		if last >= 0 && out[last].Table == h.Table && bytes.Equal(out[last].Start, h.Start) {
+			out[last].Rows += h.Rows // another index of the table
 		} else if h.Rows > 0 {
 			out = append(out,
 				problem.KeyRows{Start: h.Start, End: h.End, Table: h.Table, Rows: h.Rows})

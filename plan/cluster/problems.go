@@ -65,7 +65,8 @@ func (f *Facts) problems() (out []problem.Problem) {
 // If GC never ran, sp is 0, and known is true.
 func (f *Facts) SafePoint() (sp mvcc.TS, source string, known bool) {
 	note := func(ts mvcc.TS, sure bool, from string) {
-		if source == "" && sure || ts > sp {
+		firstSure := source == "" && sure
+		if firstSure || ts > sp {
 			source = from
 		}
 		sp, known = max(sp, ts), known || sure
@@ -75,7 +76,8 @@ func (f *Facts) SafePoint() (sp mvcc.TS, source string, known bool) {
 		note(s.SafePoint, s.SafePoint != 0, "stated with --safe-point of collect")
 	}
 	for _, p := range f.in.PD {
-		note(p.SafePoint, p.GCNeverRan || p.SafePoint != 0 && !p.SafePointUnsure, p.SafePointSource)
+		isLatest := p.SafePoint != 0 && !p.SafePointUnsure
+		note(p.SafePoint, p.GCNeverRan || isLatest, p.SafePointSource)
 	}
 	return sp, source, known
 }
@@ -93,7 +95,9 @@ func (f *Facts) LowestSafePoint() (sp mvcc.TS, exact bool) {
 		sp = min(sp, f.opt.SafePoint)
 	}
 	for _, s := range f.in.Stores {
-		sp = min(sp, cmp.Or(s.SafePoint, sp))
+		if s.SafePoint != 0 {
+			sp = min(sp, s.SafePoint)
+		}
 	}
 	for _, p := range f.in.PD {
 		if p.SafePoint != 0 || p.GCNeverRan {
@@ -300,19 +304,23 @@ func findMismatches(in plan.Input, opt plan.Options) (out []problem.Problem) {
 		out = append(out, &problem.ReportMismatch{Store: store, OtherCluster: true,
 			Reason: fmt.Sprintf(format, args...)})
 	}
+	const noStore = 0
 	if len(in.Stores) == 0 {
-		report(0, "there is no report of a store")
+		report(noStore, "there is no report of a store")
 		return out
 	}
 	first := in.Stores[0]
 	stores := map[uint64]*plan.StoreReport{}
 	for _, s := range in.Stores {
+		// The T of a report decides which locks it has. A report without a T is enough only if it,
+		// or the plan, is for --to-ts consistent.
+		servesAnyT := s.ToTS == 0 && (opt.Consistent || s.Consistent)
 		switch {
 		case s.ClusterID != first.ClusterID:
 			otherCluster(s.StoreID, "it belongs to cluster %d, store %d belongs to cluster %d",
 				s.ClusterID, first.StoreID, first.ClusterID)
 		case s.StoreID == 0:
-			report(0, "a report has no store id")
+			report(noStore, "a report has no store id")
 		case stores[s.StoreID] != nil:
 			report(s.StoreID, "%s", describeDuplicate(stores[s.StoreID], s))
 		case slices.Contains(opt.FailedStores, s.StoreID):
@@ -329,10 +337,7 @@ func findMismatches(in plan.Input, opt plan.Options) (out []problem.Problem) {
 		case opt.Consistent && !s.HasActivity():
 			report(s.StoreID, "an older version made its report, which is not enough for --to-ts "+
 				"consistent: run collect again")
-		case opt.Mend == nil && s.ToTS != opt.ToTS &&
-			!(s.ToTS == 0 && (opt.Consistent || s.Consistent)):
-			// The T of a report decides which locks it has. A report without a T is enough only if
-			// it, or the plan, is for --to-ts consistent.
+		case opt.Mend == nil && s.ToTS != opt.ToTS && !servesAnyT:
 			report(s.StoreID, "its report was made for T %s, but the plan is for %s: run collect "+
 				"again with the same --to-ts", tsText(s.ToTS), tsText(opt.ToTS))
 		}
