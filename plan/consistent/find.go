@@ -54,7 +54,8 @@ func Before(ts mvcc.TS, d time.Duration) mvcc.TS {
 
 // tsDistance converts a duration to a difference of timestamps.
 func tsDistance(d time.Duration) mvcc.TS {
-	return mvcc.FromTime(time.UnixMilli(d.Milliseconds()), false)
+	const endOfMillisecond = false
+	return mvcc.FromTime(time.UnixMilli(d.Milliseconds()), endOfMillisecond)
 }
 
 // Decided returns the time up to which a replica has all commit records, if it has all entries up
@@ -275,9 +276,12 @@ func newModel(e *Evidence) *model {
 		// A store limits T if it has a proven lag, ends amid writes, or ends clearly before the
 		// newest commit. Without a proof, a silence longer than Reach does not count: its work may
 		// have ended.
-		if len(proven[id]) > 0 {
+		switch {
+		case len(proven[id]) > 0:
 			end.limitsT = true
-		} else if end.silent = s.Last < Before(e.Newest, Reach); !end.silent {
+		case s.Last < Before(e.Newest, Reach):
+			end.silent = true
+		default:
 			end.limitsT = s.Streaming || s.Last < Before(e.Newest, maxUnseenLag)
 		}
 		m.ends[id] = end
@@ -321,8 +325,13 @@ func (r *Range) replica() Replica {
 // For only a few replicas, k is 0: it costs little to go back to their oldest mark.
 func overduePauses(n int) (k time.Duration) {
 	const few = 8
-	for odds := 1; n > few && odds < 20*n; odds = odds * (busyStamps/2 + int(k)) / int(k) {
+	if n <= few {
+		return 0
+	}
+	const earlierPauses, clusters = busyStamps / 2, 20
+	for odds := 1; odds < clusters*n; {
 		k++
+		odds = odds * (earlierPauses + int(k)) / int(k)
 	}
 	return k
 }
@@ -357,12 +366,13 @@ func (m *model) isNearStoreEnd(r Replica) bool {
 // have stopped just at the missing write.
 func (m *model) provenLag(r Replica) lag {
 	by := cmp.Or(r.Lacks, mvcc.MaxTS)
+	rarelyWritten := r.Pause == 0 || r.Pause > Reach
 	switch {
 	case r.Short:
 		by = min(by, r.Mark)
 	case r.CutOff:
 		by = min(by, m.nextWriteDue(r))
-	case r.Mark < Before(by, Reach) && m.Floor == 0 && (r.Pause == 0 || r.Pause > Reach):
+	case r.Mark < Before(by, Reach) && m.Floor == 0 && rarelyWritten:
 		return lag{after: by, by: by} // the first write after a long silence
 	}
 	return lag{after: min(r.Mark, by), by: by}
@@ -400,7 +410,8 @@ func (m *model) rangeEnd(x *Range) End {
 		}
 	}
 	// The long silence of a store matters only for replicas that were written in its last Window.
-	end := End{Heard: store.at, Silent: store.silent && r.Mark >= max(Before(store.at, Window), 1)}
+	writtenAtEnd := r.Mark != 0 && r.Mark >= Before(store.at, Window)
+	end := End{Heard: store.at, Silent: store.silent && writtenAtEnd}
 	// A replica that shows its own lag has received entries only until its mark. If it has just
 	// fallen silent, long before the end of its store, its work may have ended (Silent).
 	ended := r.Short || m.isOverdue(r)

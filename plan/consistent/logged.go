@@ -53,7 +53,8 @@ func (g *Logged) Prewrite(r *raftstate.Region, l mvcc.Lock) {
 	}
 	for _, user := range append([][]byte{l.Primary}, l.Secondaries...) {
 		key := mvcc.EncodeBytes(nil, user)
-		if !plan.Overlaps(r.StartKey, r.EndKey, key, append(key, 0)) {
+		inRegion := plan.Overlaps(r.StartKey, r.EndKey, key, append(key, 0))
+		if !inRegion {
 			g.named[l.StartTS] = addKey(g.named[l.StartTS], user)
 		}
 	}
@@ -90,8 +91,9 @@ func (g *Logged) Commit(region uint64, key []byte, start, commit mvcc.TS, applie
 	for _, k := range named {
 		t.Keys = addKey(t.Keys, k)
 	}
+	g.keys += len(t.Keys)
 	// Thin out the sample until its keys fit into a report.
-	for g.keys += len(t.Keys); g.keys > maxKeys; {
+	for g.keys > maxKeys {
 		g.level++
 		for start, t := range g.txns {
 			if !g.level.Keeps(start) {

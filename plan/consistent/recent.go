@@ -23,17 +23,22 @@ type Recent struct {
 
 // Add adds a timestamp that PD has given out.
 func (r *Recent) Add(ts mvcc.TS) {
-	if ts == 0 || ts == mvcc.MaxTS || len(r.newest) == busyStamps && ts <= r.newest[0] {
+	full := len(r.newest) == busyStamps
+	tooOld := full && ts <= r.newest[0]
+	if ts == 0 || ts == mvcc.MaxTS || tooOld {
 		return
 	}
-	if i, found := slices.BinarySearch(r.newest, ts); found {
+	i, found := slices.BinarySearch(r.newest, ts)
+	if found {
 		return
-	} else if len(r.newest) < busyStamps {
+	}
+	if !full {
 		r.newest = slices.Insert(r.newest, i, ts)
-	} else {
-		copy(r.newest, r.newest[1:i])
-		r.newest[i-1] = ts
+		return
 	}
+	// Drop the oldest timestamp to make room.
+	copy(r.newest, r.newest[1:i])
+	r.newest[i-1] = ts
 }
 
 // Mark returns the newest timestamp; 0 if there is none.

@@ -31,8 +31,8 @@ func Verdict(c *plan.Consistency) (out []string) {
 	if c == nil {
 		return nil
 	}
-	sayIf := func(is bool, format string, args ...any) {
-		if is {
+	sayIf := func(applies bool, format string, args ...any) {
+		if applies {
 			out = append(out, fmt.Sprintf(format, args...))
 		}
 	}
@@ -57,8 +57,8 @@ func Verdict(c *plan.Consistency) (out []string) {
 	sayIf(c.Holds() && !c.Verified(), "no torn one was found, but a replica may lag unseen in: %s",
 		tableNames(c.Unproven))
 	if c.Verified() && c.State != plan.TxnsWhole {
-		sayIf(true, "whole, if these were idle at the end: %s", tableNames(c.Idle))
-		sayIf(true, "all other regions are proven to be complete")
+		out = append(out, "whole, if these were idle at the end: "+tableNames(c.Idle),
+			"all other regions are proven to be complete")
 	} else if c.State == plan.TxnsNotProvable {
 		out[0] = "not provable: " + out[0]
 	}
@@ -123,8 +123,12 @@ func describePrice(p *plan.Price, at, newest mvcc.TS) string {
 //   - The operator can accept each problem of the plan with --force.
 func Cures(p *plan.Plan) bool {
 	c := p.Consistency
-	return c != nil && c.TS != 0 && !p.Consistent && !p.Alone && (p.ToTS == 0 || p.ToTS > c.TS) &&
-		!slices.ContainsFunc(p.Problems, func(j problem.JSON) bool { return !j.Forceable })
+	if c == nil || c.TS == 0 || p.Consistent || p.Alone {
+		return false
+	}
+	keepsLaterCommits := p.ToTS == 0 || p.ToTS > c.TS
+	cannotAccept := func(j problem.JSON) bool { return !j.Forceable }
+	return keepsLaterCommits && !slices.ContainsFunc(p.Problems, cannotAccept)
 }
 
 // Loss says which data may lack their last writes, in sentences without a full stop.
