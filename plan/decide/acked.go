@@ -57,8 +57,9 @@ func addForgetfulSources(forgetful map[uint64]bool, peers []*plan.PeerReport,
 		p := peers[i]
 		own, _ := p.Region.PeerOn(p.StoreID)
 		// The argument holds only for a peer that was a member at the time of the merge.
-		if q, listed := merge.Source.PeerOn(p.StoreID); listed && q.ID == own.ID && p.Live() &&
-			p.LacksMerge(merge) {
+		q, listed := merge.Source.PeerOn(p.StoreID)
+		wasMember := listed && q.ID == own.ID
+		if wasMember && p.Live() && p.LacksMerge(merge) {
 			forgetful[p.StoreID] = true
 		}
 	}
@@ -101,18 +102,21 @@ func (in *input) ackedEnd(p *plan.PeerReport, peers []*plan.PeerReport) (index, 
 		return index, term
 	}
 	// The entries count if a majority has them, or may have had them.
-	if plan.Quorum(in.Latest(peers), func(q raftstate.Peer) bool {
+	mayHaveHadThem := func(q raftstate.Peer) bool {
 		o := g.peerOn(q.StoreID)
 		if o == nil {
 			// q has no replica to look at. If it was wiped, it may have had the entries. So may a
 			// lost store, which has no report. That counts only if p has gaps, and so cannot defend
 			// the entries in an election.
-			return wiped(q) || p.Gaps != "" && in.Store(q.StoreID) == nil
+			storeLost := in.Store(q.StoreID) == nil
+			return wiped(q) || (storeLost && p.Gaps != "")
 		}
-		last, _ := o.LogEnd()
-		// o has the same last entry as p, or its store may have lost that entry.
-		return last >= end && sameLog(p, o, end) || last < end && in.forgetful[q.StoreID]
-	}) {
+		if last, _ := o.LogEnd(); last < end {
+			return in.forgetful[q.StoreID] // its store may have lost the entries
+		}
+		return sameLog(p, o, end)
+	}
+	if plan.Quorum(in.Latest(peers), mayHaveHadThem) {
 		return end, endTerm
 	}
 	return index, term

@@ -22,14 +22,17 @@ func planChanges(replicas *replicaSet, keys *keyMap, health *diagnosis,
 		touched += plan.Btoi(health.of(&replicas.groups[i]).touched)
 	}
 	cp.changes.regions = slices.Grow(cp.changes.regions, touched)
+	needsRewrite := func(g *group) bool {
+		return health.of(g).touched && keys.shareOf(g).keeps != nil
+	}
 	for i := range replicas.groups {
-		if g := &replicas.groups[i]; health.of(g).touched && keys.shareOf(g).keeps != nil {
+		if g := &replicas.groups[i]; needsRewrite(g) {
 			cp.rewrite(g)
 		}
 	}
 	for i := range replicas.groups {
 		switch g := &replicas.groups[i]; {
-		case len(g.peers) == 0 || health.of(g).touched && keys.shareOf(g).keeps != nil:
+		case len(g.peers) == 0 || needsRewrite(g):
 			// The region has no live replica, or the loop above has rewritten it.
 		case health.of(g).touched:
 			cp.retire(g)
@@ -83,14 +86,14 @@ func (cp *changePlanner) leaveAlone(g *group) {
 	}
 	cp.noteOldReplicas(g)
 	cp.noteAlike(g)
-	now := *cp.Latest(g.peers)
-	cp.addTombstones(g, now, cp.health.findUnbornRivals(g))
+	latest := *cp.Latest(g.peers)
+	cp.addTombstones(g, latest, cp.health.findUnbornRivals(g))
 	// Find the replicas that the newest descriptor no longer lists. They are dangerous if they can
 	// elect their own leader, also with the votes of empty peers that their messages create.
 	var unlisted []*plan.PeerReport
 	for _, p := range g.peers {
 		own, _ := p.Region.PeerOn(p.StoreID)
-		if q, listed := now.PeerOn(p.StoreID); !listed || q.ID != own.ID {
+		if q, listed := latest.PeerOn(p.StoreID); !listed || q.ID != own.ID {
 			unlisted = append(unlisted, p)
 		}
 	}
@@ -101,23 +104,25 @@ func (cp *changePlanner) leaveAlone(g *group) {
 	for _, p := range g.peers {
 		// Destroy such a second group, and the replicas that an interrupted repair should have
 		// deleted. On an abandoned store, destroy each replica that is unlisted or obsolete.
-		if slices.Contains(unlisted, p) && unlistedCanElect || isLeftover(g, p) ||
-			cp.Abandoned(p.StoreID) &&
-				(cp.health.of(g).obsolete || slices.Contains(unlisted, p)) {
+		isUnlisted := slices.Contains(unlisted, p)
+		inSecondGroup := isUnlisted && unlistedCanElect
+		abandoned := cp.Abandoned(p.StoreID) && (cp.health.of(g).obsolete || isUnlisted)
+		if inSecondGroup || isLeftover(g, p) || abandoned {
 			cp.destroyPeer(p,
 				"it had been removed from the region, and could start as a second group",
-				withoutPeerOn(&now, p.StoreID))
+				withoutPeerOn(&latest, p.StoreID))
 			continue
 		}
-		if !cp.health.mustDelete(p) {
-			if own, _ := p.Region.PeerOn(p.StoreID); !p.Usable && !own.IsWitness &&
-				!p.HasSnapshot() {
-				cp.notes.addProblem(&problem.UnusablePeer{Store: p.StoreID, Region: p.RegionID,
-					Reason: p.Reason})
-			}
+		if cp.health.mustDelete(p) {
+			cp.replace(g, p)
 			continue
 		}
-		cp.replace(g, p)
+		own, _ := p.Region.PeerOn(p.StoreID)
+		needsData := !own.IsWitness && !p.HasSnapshot()
+		if needsData && !p.Usable {
+			cp.notes.addProblem(&problem.UnusablePeer{Store: p.StoreID, Region: p.RegionID,
+				Reason: p.Reason})
+		}
 	}
 }
 
@@ -147,7 +152,8 @@ func (cp *changePlanner) retire(g *group) {
 	rp := cp.health.regionPlan(g, plan.DecisionSuperseded)
 	rp.Loss.Certainty = plan.LossNone
 	rp.Reason = "newer regions hold its keys"
-	if cp.health.of(g).whyUnhealthy == "" || g.best != nil && !cp.keys.shareOf(g).covered {
+	lostKeysToNewer := g.best != nil && !cp.keys.shareOf(g).covered
+	if cp.health.of(g).whyUnhealthy == "" || lostKeysToNewer {
 		rp.Cause = plan.Cause{Kind: plan.CauseSuperseded}
 	}
 	if g.best == nil {

@@ -28,9 +28,8 @@ type orphans struct {
 // A run is the rows of one table on one store. If two runs overlap, the one with the newer commit
 // wins. If that is equal, the one with more rows wins.
 func (cp *changePlanner) findOrphans(x piece) (out []orphans, answered bool) {
-	// The question is optional (false): without the answers, the hole gets an empty region.
-	held, answered := cp.askHeldRows(cp.notes, plan.Span{Start: x.start, End: x.end}, cp.StoreIDs(),
-		false,
+	// Without the answers, the hole gets an empty region.
+	held, answered := cp.askHeldRows(cp.notes, x.span(), cp.StoreIDs(), answerOptional,
 		"whether a store holds rows at keys of which no replica is left")
 	type run struct {
 		plan.Held
@@ -40,8 +39,9 @@ func (cp *changePlanner) findOrphans(x piece) (out []orphans, answered bool) {
 	// in the hole, the rows of its store do not count. With --recreate, the hole stays empty.
 	var all, taken []run
 	for _, store := range cp.StoreIDs() {
-		refused, peers := false, []*plan.PeerReport(nil)
-		// refused also has the replicas of the regions in opt.Recreate.
+		storeRefused := false
+		var peers []*plan.PeerReport
+		// The search is needless if no replica is refused: --recreate refuses replicas, too.
 		if len(cp.replicas.refused) > 0 {
 			peers = cp.peersAt(store, x.start, x.end)
 		}
@@ -50,10 +50,10 @@ func (cp *changePlanner) findOrphans(x piece) (out []orphans, answered bool) {
 				return nil, true
 			}
 			at := plan.RegionStore{Region: p.RegionID, Store: store}
-			refused = refused || cp.replicas.refused[at] != ""
+			storeRefused = storeRefused || cp.replicas.refused[at] != ""
 		}
 		for _, h := range held[store] {
-			if h.Rows > 0 && !refused {
+			if h.Rows > 0 && !storeRefused {
 				all = append(all, run{h, store})
 			}
 		}
@@ -67,9 +67,9 @@ func (cp *changePlanner) findOrphans(x piece) (out []orphans, answered bool) {
 		i, _ := slices.BinarySearchFunc(taken, r, func(a, b run) int {
 			return bytes.Compare(a.Start, b.Start)
 		})
-		if !slices.ContainsFunc(taken[max(i-1, 0):min(i+1, len(taken))], func(o run) bool {
-			return plan.Overlaps(o.Start, o.End, r.Start, r.End)
-		}) {
+		neighbours := taken[max(i-1, 0):min(i+1, len(taken))]
+		overlaps := func(o run) bool { return plan.Overlaps(o.Start, o.End, r.Start, r.End) }
+		if !slices.ContainsFunc(neighbours, overlaps) {
 			taken = slices.Insert(taken, i, r)
 		}
 	}

@@ -40,7 +40,9 @@ func (dg *diagnosis) countReplicas(g *group, kind plan.CauseKind) plan.Cause {
 	peers := dg.Latest(g.peers).Peers
 	c := plan.Cause{Kind: kind, Replicas: len(peers)}
 	for _, q := range peers {
-		switch p := g.peerOn(q.StoreID); {
+		p := g.peerOn(q.StoreID)
+		unusable := p != nil && !p.Usable && p.State != raftstate.Applying && !q.IsWitness
+		switch {
 		case dg.Store(q.StoreID) == nil || dg.Abandoned(q.StoreID):
 			c.Lost++
 		case p != nil && dg.isNamedByHand(p):
@@ -48,8 +50,7 @@ func (dg *diagnosis) countReplicas(g *group, kind plan.CauseKind) plan.Cause {
 		case p != nil && dg.usedElsewhere[p]:
 			// A new region takes its data. mustDelete is true for it, too, but it is not damaged.
 			c.Absent++
-		case p != nil && (dg.mustDelete(p) || !p.Usable && p.State != raftstate.Applying &&
-			!q.IsWitness):
+		case p != nil && dg.mustDelete(p), unusable:
 			c.Damaged++
 		case !dg.isAlive(g, q):
 			c.Absent++

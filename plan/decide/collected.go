@@ -32,21 +32,23 @@ func (rv *review) checkGC() (collected bool) {
 	// An old directory of PD may have missed later runs of GC.
 	known = known && !rv.HasOldPD()
 	// Ask nothing outside of the two cases. Reports without activity come from an older release.
-	if !cutOff && (known || sp > at || !rv.rewinds() || !rv.HasActivity()) {
+	tracesAddLosses := !known && sp <= at && rv.rewinds() && rv.HasActivity()
+	if !cutOff && !tracesAddLosses {
 		// If the last repair has found that GC may have deleted rows, that still holds.
 		return slices.ContainsFunc(rv.reports.Stores, func(s *plan.StoreReport) bool {
 			return s.Earlier != nil && s.Earlier.Collected
 		})
 	}
 	q := rv.collectedQuestion(at)
-	// The plan does not wait for the schema (false). It waits for the traces only with cutOff.
-	schema := rv.askSchema(at, false)
+	// The plan waits for the traces only with cutOff.
+	schema := rv.askSchema(at, answerOptional)
 	if !rv.isAnswered(q) {
 		rv.notes.pose(q, cutOff)
 		return false
 	}
 	g := rv.newGCCheck(rv.Answers(q.ID), schema)
-	p := &problem.SafePointAboveT{T: at, SafePoint: sp, Data: g.addLosses()}
+	lostData := g.addLosses()
+	p := &problem.SafePointAboveT{T: at, SafePoint: sp, Data: lostData}
 	p.Trace, p.Stores = g.worstTrace()
 	switch {
 	case !cutOff:

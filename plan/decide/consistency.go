@@ -55,11 +55,13 @@ func (rv *review) judgeConsistency(counterLags lags) (*plan.Consistency, []doubt
 		if c.Price == nil {
 			rv.setPrice(c)
 		}
-	} else if c.TS != 0 && c.TS < at && c.Unanswered {
-		// Missing answers can still move c.TS. Only ask for its price, to save a round.
-		rv.askAhead(c.TS)
 	} else if c.TS != 0 && c.TS < at {
-		rv.setPrice(c)
+		if c.Unanswered {
+			// Missing answers can still move c.TS. Only ask for its price, to save a round.
+			rv.askAhead(c.TS)
+		} else {
+			rv.setPrice(c)
+		}
 	}
 	rv.nameDoubts(c, t, doubts)
 	// The chosen T leaves torn transactions that an earlier T would avoid. The rewind of one store
@@ -109,13 +111,13 @@ func (rv *review) evidenceOfTime(lags lags) (e *consistent.Evidence, incomplete 
 		}
 		// No T makes a piece complete in three cases: it has no replica; its replica has gaps, on a
 		// store with records that are lost for good; or empty entries replace lost ones in its log.
-		if x.claim == nil || rv.effects.lacking[x.p.StoreID] &&
-			rv.replicas.whyGaps(x.p, rv.replicas.follow(x.p)) != "" ||
-			rv.borrowed[x.p] != nil && len(rv.borrowed[x.p].holes) > 0 {
-			incomplete = append(incomplete, plan.Span{Start: x.start, End: x.end})
-		}
 		if x.claim == nil {
+			incomplete = append(incomplete, x.span())
 			continue
+		}
+		lacksRecords := rv.effects.lacking[x.p.StoreID] && rv.replicas.hasGaps(x.p)
+		if lacksRecords || rv.hasLogHoles(x.p) {
+			incomplete = append(incomplete, x.span())
 		}
 		if r, open := rv.rangeAt(x, lags[x], e.Newest); open {
 			e.Ranges = append(e.Ranges, r)
@@ -141,7 +143,8 @@ func (rv *review) countTears(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS) 
 		}
 		key := mvcc.EncodeBytes(nil, t.key)
 		keys = append(keys, plan.Span{Start: key, End: append(key, 0)})
-		torn[t.start], c.TornSince = true, min(cmp.Or(c.TornSince, t.commit), t.commit)
+		torn[t.start] = true
+		c.TornSince = min(cmp.Or(c.TornSince, t.commit), t.commit)
 		regions[t.in] = true
 		if t.in.claim != nil {
 			curable = min(cmp.Or(curable, t.commit), t.commit)
@@ -219,7 +222,10 @@ func (rv *review) rangeAt(x *piece, lag, newest mvcc.TS) (consistent.Range, bool
 	r.Replica = replicaEnd(x.p, a)
 	// A busy replica also counts as cut off for keys that an unapplied split gives to a child
 	// region: their later writes are in the log of the child.
-	r.CutOff, r.Lacks, r.Locked = r.CutOff || a.Busy && x.child, lag, rv.txns.locked[x]
+	if a.Busy && x.child {
+		r.CutOff = true
+	}
+	r.Lacks, r.Locked = lag, rv.txns.locked[x]
 	// One site of DR Auto-Sync is left, and the other site may have committed without it.
 	async := site != nil && site.DRState != "sync" && r.Closed != mvcc.MaxTS
 	// Date the missing writes. If the replica lacks committed entries and was written recently,
@@ -228,10 +234,12 @@ func (rv *review) rangeAt(x *piece, lag, newest mvcc.TS) (consistent.Range, bool
 	// In two other cases, writes count as missing although nothing dates them, so they get the time
 	// newest. The replica lacks committed entries, and its mark is old. Or async is true, and the
 	// log ends amid writes (it is not Quiet).
-	if short := rv.ends.lacksCommitted(x); short &&
-		r.Mark >= consistent.Before(newest, consistent.Reach) {
+	lacksEntries := rv.ends.lacksCommitted(x)
+	writtenRecently := r.Mark >= consistent.Before(newest, consistent.Reach)
+	cutFromOtherSite := async && !x.p.Quiet()
+	if lacksEntries && writtenRecently {
 		r.Short = true
-	} else if r.Lacks == 0 && (short || async && !x.p.Quiet()) {
+	} else if r.Lacks == 0 && (lacksEntries || cutFromOtherSite) {
 		r.Lacks = newest
 	}
 	for _, p := range x.g.peers {

@@ -59,8 +59,10 @@ type tableCounter struct {
 func (rv *review) checkCounters(late lateKeys) (*restart.Counters, lags) {
 	// The check needs a TiDB and all stores. A counter can be behind only if the schema may lack a
 	// write, or if a rewind keeps rows that came after T (late).
-	if len(rv.reports.Tables) == 0 || rv.Alone() ||
-		late.isEmpty() && !rv.doubtsCountersIn(plan.SchemaSpan) {
+	if len(rv.reports.Tables) == 0 || rv.Alone() {
+		return nil, nil
+	}
+	if late.isEmpty() && !rv.doubtsCountersIn(plan.SchemaSpan) {
 		return nil, nil
 	}
 	c := counterCheck{review: rv, ingested: late.ingested, lags: lags{},
@@ -81,7 +83,10 @@ func (rv *review) checkCounters(late lateKeys) (*restart.Counters, lags) {
 	}
 	// Ask the stores for the first and the last row of each span.
 	edges := c.seek(c.spans, c.written)
-	if edges == nil || !c.seekBelowMax(edges) {
+	if edges == nil {
+		return &restart.Counters{Unanswered: true}, c.lags
+	}
+	if answered := c.seekBelowMax(edges); !answered {
 		return &restart.Counters{Unanswered: true}, c.lags
 	}
 	c.checkGlobalID(edges[0])
@@ -146,14 +151,17 @@ func (rv *review) doubtsCountersIn(s plan.Span) bool {
 // doubtsCountersOf tells whether the result may lack a write to a counter in a piece.
 func (rv *review) doubtsCountersOf(x *piece) bool {
 	if m := rv.opt.Mend; m != nil { // mend deletes a shared replica, or leaves it to recover
-		return x.claim != nil && x.p.StoreID == m.Store && !hasOtherPeers(x.p) &&
-			(x.p.Gaps != "" || x.p.Stops() != "" || rv.Store(m.Store).LogCut)
+		if x.claim == nil || x.p.StoreID != m.Store || hasOtherPeers(x.p) {
+			return false
+		}
+		// The only replica has gaps, stops TiKV, or may lack the end of its log.
+		return x.p.Gaps != "" || x.p.Stops() != "" || rv.Store(m.Store).LogCut
 	}
-	// The piece has no replica, or its replica may end too early, has lost entries, or has gaps.
-	return x.claim == nil ||
-		max(rv.ends.completeUntil(x), rv.replicas.activity(x).Mark) < rv.lastTS() ||
-		rv.borrowed[x.p] != nil && len(rv.borrowed[x.p].holes) > 0 ||
-		rv.replicas.whyGaps(x.p, rv.replicas.follow(x.p)) != ""
+	if x.claim == nil { // the piece has no replica
+		return true
+	}
+	mayEndEarly := max(rv.ends.completeUntil(x), rv.replicas.activity(x).Mark) < rv.lastTS()
+	return mayEndEarly || rv.hasLogHoles(x.p) || rv.replicas.hasGaps(x.p)
 }
 
 // addTable adds the keys of a table that have ids above its counters.
@@ -174,8 +182,8 @@ func (c *counterCheck) addTable(t *plan.SchemaTable) {
 			}
 		}
 		// Without an import, a counter is right if the piece that stores it lacks no write.
-		if x.home = c.review.keys.pieceOf(a.Key(db, t.ID)); !imported &&
-			!c.review.doubtsCountersOf(x.home) {
+		x.home = c.review.keys.pieceOf(a.Key(db, t.ID))
+		if !imported && !c.review.doubtsCountersOf(x.home) {
 			continue
 		}
 		// Add one span for each shard of each partition. A global index has the id of the table.
@@ -183,13 +191,15 @@ func (c *counterCheck) addTable(t *plan.SchemaTable) {
 		if a.Global {
 			ids = []int64{t.ID}
 		}
-		x.skipped = a.Unordered || len(c.spans)+len(ids)<<a.ShardBits > maxCounterSeeks
+		seeks := len(ids) << a.ShardBits
+		x.skipped = a.Unordered || len(c.spans)+seeks > maxCounterSeeks
 		if x.skipped {
 			ids = nil
 		}
 		for _, id := range ids {
 			for _, r := range a.Above(id, x.value) {
-				c.spans = append(c.spans, userSpan(r[0], r[1]))
+				lower, upper := r[0], r[1]
+				c.spans = append(c.spans, userSpan(lower, upper))
 				c.written = append(c.written, x.written)
 			}
 		}
@@ -252,8 +262,10 @@ func (c *counterCheck) checkTables(edges []plan.Edges) {
 		}
 		found.SQL = x.Raise(x.table.DB, x.table.Name, found.Highest+1)
 		// Two kinds of ids in a table can share one counter. List it once, with the higher id.
-		if i, ok := at[shared{x.table.ID, x.Counter}]; !ok {
-			at[shared{x.table.ID, x.Counter}], c.Behind = len(c.Behind), append(c.Behind, found)
+		counter := shared{x.table.ID, x.Counter}
+		if i, ok := at[counter]; !ok {
+			at[counter] = len(c.Behind)
+			c.Behind = append(c.Behind, found)
 		} else if found.Highest > c.Behind[i].Highest {
 			c.Behind[i] = found
 		}

@@ -107,9 +107,8 @@ func (cp *changePlanner) noteHole(r raftstate.Region, o orphans, answered bool) 
 		}
 	}
 	cp.notes.addProblem(hole)
-	if cp.SchemaIn(o.Start, o.End) && !slices.ContainsFunc(o.rows, func(h plan.Held) bool {
-		return h.Table == 0 && cp.SchemaIn(h.Start, h.End)
-	}) {
+	inSchema := func(h plan.Held) bool { return h.Table == 0 && cp.SchemaIn(h.Start, h.End) }
+	if cp.SchemaIn(o.Start, o.End) && !slices.ContainsFunc(o.rows, inSchema) {
 		cp.notes.addProblem(&problem.LostSchema{Region: r.ID, Store: o.store})
 	}
 }

@@ -38,36 +38,44 @@ func (cp *changePlanner) noteDamage(p *plan.PeerReport, o outcome, in plan.Span,
 		//   - The join brings more than half of the estimate, which may be all that was lost.
 		//   - Stores have yet to send their rows (waits).
 		brought := rowsIn(joined, missing)
-		if d.Rows -= brought; !anyCovers(missing, span) || d.Rows < brought ||
-			sources != nil && sources.waits {
+		d.Rows -= brought
+		partlyRepaired := !anyCovers(missing, span)
+		mostlyBrought := d.Rows < brought
+		waits := sources != nil && sources.waits
+		if partlyRepaired || mostlyBrought || waits {
 			d.Certain, d.Rows = false, 0
 		}
-		for _, d.Span = range missing {
+		for _, part := range missing {
+			d.Span = part
 			cp.notes.losses = append(cp.notes.losses, loss.OfDamage(d))
 		}
 	}
 	return len(cp.notes.losses) > before
 }
 
-// stillMissing returns the parts of s that no other replica can repair, in the column family cf. An
-// empty cf means both the write records and the locks. If t is nil, it returns all of s.
+// stillMissing returns the parts of s that no other replica can repair, in the column family cf.
+// With anyCF, it looks at both the write records and the locks. If t is nil, it returns all of s.
 //
 // The replica t.from[i] repairs the keys at which it has all log entries (t.current[i]), and no
 // damage of its own.
 func (t *rowJoin) stillMissing(s plan.Span, cf string) []plan.Span {
-	if cf == "" {
+	if cf == anyCF {
 		return plan.Union(slices.Concat(t.stillMissing(s, plan.CFWrite),
 			t.stillMissing(s, plan.CFLock)))
 	}
 	missing := []plan.Span{s}
-	for i := 0; t != nil && i < len(t.current); i++ {
+	if t == nil {
+		return missing
+	}
+	for i := range t.current {
 		var damaged []plan.Span
 		for _, d := range t.from[i].Damages() {
-			if d.CF == "" || d.CF == cf {
+			if d.CF == anyCF || d.CF == cf {
 				damaged = append(damaged, d.Span)
 			}
 		}
-		missing = plan.Outside(missing, plan.Outside(t.current[i], damaged))
+		repaired := plan.Outside(t.current[i], damaged)
+		missing = plan.Outside(missing, repaired)
 	}
 	return missing
 }
@@ -75,13 +83,18 @@ func (t *rowJoin) stillMissing(s plan.Span, cf string) []plan.Span {
 // rowsIn counts the rows to which the join j brings a record, within spans. spans must be sorted,
 // and not empty. j may be nil.
 func rowsIn(j *plan.JoinRows, spans []plan.Span) int64 {
+	if j == nil {
+		return 0
+	}
 	rows := map[string]bool{}
-	for i := 0; j != nil && i < len(j.Rows); i++ {
-		if r := j.Rows[i]; plan.Overlaps(r.Start, r.End, spans[0].Start, spans[len(spans)-1].End) {
-			for _, x := range r.Records {
-				if row, _, ok := mvcc.SplitKey(x.Key); ok && plan.HasKey(spans, row[1:]) {
-					rows[string(row)] = true
-				}
+	for _, r := range j.Rows {
+		if !plan.Overlaps(r.Start, r.End, spans[0].Start, spans[len(spans)-1].End) {
+			continue
+		}
+		for _, x := range r.Records {
+			// Keys in the database begin with "z", and the borders of spans do not.
+			if row, _, ok := mvcc.SplitKey(x.Key); ok && plan.HasKey(spans, row[len("z"):]) {
+				rows[string(row)] = true
 			}
 		}
 	}
@@ -98,7 +111,8 @@ func (cp *changePlanner) joinAndNote(rp *plan.RegionPlan, p *plan.PeerReport, o 
 	if j != nil {
 		cp.effects.joins[cp.replicas.group(p.RegionID)] = true
 	}
-	if cp.noteDamage(p, o, in, t, j) {
+	stillLacks := cp.noteDamage(p, o, in, t, j)
+	if stillLacks {
 		cp.effects.lacking[p.StoreID] = true
 		if l.Certainty == plan.LossNone {
 			l.Certainty = plan.LossPossible

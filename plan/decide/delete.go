@@ -50,32 +50,40 @@ func (cp *changePlanner) addTombstones(g *group, n raftstate.Region, stores []ui
 // only voter. Stores 2 and 3 have yet to apply the split. They would create g with its three old
 // peers, and elect a leader without store 1.
 func (dg *diagnosis) findUnbornRivals(g *group) []uint64 {
-	now := dg.Latest(g.peers)
+	latest := dg.Latest(g.peers)
+	// An unborn rival is a peer that the region has dropped, and that a split has yet to create.
+	isUnbornRival := func(q raftstate.Peer) bool {
+		member, _ := latest.PeerOn(q.StoreID)
+		return member.ID != q.ID && dg.pendingReplicas[g.id][q.StoreID] &&
+			g.peerOn(q.StoreID) == nil
+	}
 	for _, p := range dg.replicas.splits {
 		if !dg.pendingReplicas[g.id][p.StoreID] {
 			continue
 		}
 		for _, s := range dg.replicas.follow(p).changes {
 			for _, child := range s.children {
-				// The split creates the region with the peer list of that time. Count the peers
-				// that the region has dropped since, and that a split has yet to create on their
-				// store.
-				var stores []uint64
-				if child.ID == g.id && plan.Quorum(&child, func(q raftstate.Peer) bool {
-					own, _ := now.PeerOn(q.StoreID)
-					old := own.ID != q.ID && dg.pendingReplicas[g.id][q.StoreID] &&
-						g.peerOn(q.StoreID) == nil
-					if old && !slices.Contains(stores, q.StoreID) {
-						stores = append(stores, q.StoreID)
-					}
-					return old
-				}) {
-					return stores
+				if child.ID != g.id {
+					continue
+				}
+				// The split creates the region with the peer list of that time.
+				if plan.Quorum(&child, isUnbornRival) {
+					return storesWhere(child.Peers, isUnbornRival)
 				}
 			}
 		}
 	}
 	return nil
+}
+
+// storesWhere returns the stores of the peers that match, each once.
+func storesWhere(peers []raftstate.Peer, matches func(raftstate.Peer) bool) (stores []uint64) {
+	for _, q := range peers {
+		if matches(q) && !slices.Contains(stores, q.StoreID) {
+			stores = append(stores, q.StoreID)
+		}
+	}
+	return stores
 }
 
 // destroyPeer destroys a peer. record is the descriptor in the tombstone: TiKV drops messages that
@@ -98,7 +106,8 @@ func (cp *changePlanner) destroyPeer(p *plan.PeerReport, why string, record raft
 			if a.Apply == nil {
 				a.Apply = &plan.ApplyLog{From: p.Applied}
 			}
-			a.Apply.To, a.Apply.Term, a.Apply.Merge = f.commit, 0, &f.MergeEntries
+			a.Apply.To, a.Apply.Merge = f.commit, &f.MergeEntries
+			a.Apply.Term = 0 // the last entry comes from the merge
 		}
 	}
 	cp.effects.destroyed[p] = true

@@ -53,8 +53,9 @@ func withDifferences(in plan.Input, opt plan.Options) (_ plan.Input, out voteNot
 	refuted := refutedClaim(in, opt)
 	var voted []plan.Difference
 	for _, d := range e.Differences {
-		if refuted != nil && refuted.RegionID == d.Region && refuted.Applied > refuted.Last &&
-			slices.Contains(d.Stores, refuted.StoreID) && opt.Winners[d.Region] != refuted.StoreID {
+		hasFalseIndex := refuted != nil && refuted.RegionID == d.Region &&
+			refuted.Applied > refuted.Last && slices.Contains(d.Stores, refuted.StoreID)
+		if hasFalseIndex && opt.Winners[d.Region] != refuted.StoreID {
 			continue // the other replicas could not catch up with an index that does not exist
 		}
 		// Rivals have different raft logs, so their majority means nothing: see whyHistoriesDiffer.
@@ -112,7 +113,8 @@ func (e *voteNotes) settle(d plan.Difference, peers []*plan.PeerReport, winner u
 		}
 		for _, store := range d.Stores {
 			if store != right.StoreID {
-				faults[store], others = plan.ReplicaFault{Wrong: true}, append(others, store)
+				faults[store] = plan.ReplicaFault{Wrong: true}
+				others = append(others, store)
 			}
 		}
 		distrustSnapshots(peers, d.Region)
@@ -162,7 +164,8 @@ func rightReplica(d plan.Difference, peers []*plan.PeerReport, winner uint64) *p
 	for _, store := range d.Stores {
 		i := livePeer(peers, d.On(store))
 		_, odd := d.Faults[store]
-		if i >= 0 && (store == winner || winner == 0 && (d.NoMajority || !odd)) {
+		mayBeRight := winner == 0 && (d.NoMajority || !odd)
+		if i >= 0 && (store == winner || mayBeRight) {
 			candidates = append(candidates, peers[i])
 		}
 	}
@@ -215,9 +218,11 @@ const differsFromOthers = "it differs from other replicas"
 // The entire range becomes a gap if a wrong record has no explanation. It also does if q had no
 // gaps so far, and Lacks does not describe the fault completely. Otherwise only Lacks is added.
 func markFault(q *plan.PeerReport, fault plan.ReplicaFault, explained bool) {
-	q.Differs, q.OnlyLog, q.Outvoted = true, false, q.Outvoted || fault.Wrong
+	q.Differs, q.OnlyLog = true, false
+	q.Outvoted = q.Outvoted || fault.Wrong
+	lacksTellsAll := !fault.Wrong && len(fault.Lacks) > 0
 	switch {
-	case fault.Wrong && !explained, q.Gaps == "" && (fault.Wrong || len(fault.Lacks) == 0):
+	case fault.Wrong && !explained, q.Gaps == "" && !lacksTellsAll:
 		giveGaps(q, differsFromOthers)
 	case len(fault.Lacks) > 0:
 		addGaps(q, fault.Lacks)
@@ -227,7 +232,8 @@ func markFault(q *plan.PeerReport, fault plan.ReplicaFault, explained bool) {
 // giveGaps makes the entire range of q a gap, for the reason why. It clears the fields that would
 // narrow the gap to some keys. Differs keeps a later checksum from proving q intact.
 func giveGaps(q *plan.PeerReport, why string) {
-	q.Differs, q.Gaps, q.GapKeys, q.Damage, q.Restored = true, why, nil, nil, false
+	q.Differs, q.Gaps = true, why
+	q.GapKeys, q.Damage, q.Restored = nil, nil, false
 }
 
 // addGaps adds some spans to the gaps of q. They go into GapKeys, the keys at which q cannot be
@@ -252,8 +258,14 @@ func editPeer(peers []*plan.PeerReport, at plan.RegionStore) *plan.PeerReport {
 	if i < 0 {
 		return nil
 	}
-	q := *peers[i]
-	q.PeerRecords, peers[i] = new(*q.PeerRecords), &q
+	peers[i] = copyPeer(peers[i])
+	return peers[i]
+}
+
+// copyPeer returns a copy of p with its own PeerRecords, so that the caller can set their fields.
+func copyPeer(p *plan.PeerReport) *plan.PeerReport {
+	q := *p
+	q.PeerRecords = new(*p.PeerRecords)
 	return &q
 }
 

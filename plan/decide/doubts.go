@@ -140,19 +140,25 @@ func (d *doubtFinder) addByTable(x *piece, m plan.Missing) {
 	store, a, end := d.Store(x.p.StoreID), d.replicas.activity(x), d.heardUntil(x)
 	// If the report cannot tell which tables were written, all count as written. Reports have no
 	// activity of raw data and of snapshots. Older reports have none, or none for single tables.
-	tablesUnknown := !store.HasActivity() || x.p.HasSnapshot() || store.RawData && !x.p.Quiet() ||
-		a.Tables == nil && a.Mark != 0 && a.Mark >= consistent.Before(end, consistent.Window)
+	rawWrites := store.RawData && !x.p.Quiet()
+	writtenRecently := a.Mark != 0 && a.Mark >= consistent.Before(end, consistent.Window)
+	omitsTables := a.Tables == nil && writtenRecently
+	tablesUnknown := !store.HasActivity() || x.p.HasSnapshot() || rawWrites || omitsTables
 	d.catalog.Parts(x.span(), func(part plan.Span, table int64) {
 		p := doubt{Finding: loss.Finding{Span: part, Missing: m}, x: x, table: table}
 		i, found := slices.BinarySearchFunc(a.Tables, table,
 			func(t plan.TableActivity, id int64) int { return cmp.Compare(t.Table, id) })
 		// The activity of table 0 is about keys outside of all tables. It does not count for the
 		// keys between two tables.
-		found = found && (table != 0 || plan.TableOf(part.Start) == 0 || len(part.End) == 0)
-		p.importing = a.Importing || found && a.Tables[i].Importing
+		betweenTables := table == 0 && plan.TableOf(part.Start) != 0 && len(part.End) > 0
+		p.importing = a.Importing
+		active := false
+		if found && !betweenTables {
+			p.importing = p.importing || a.Tables[i].Importing
+			active = consistent.BeingWritten(a.Tables[i], end)
+		}
 		// txns.lacking has the tables in which the piece lacks a part of a committed transaction.
-		p.written = tablesUnknown || found && consistent.BeingWritten(a.Tables[i], end) ||
-			d.txns.lacking[pieceTable{x, table}] || a.Importing
+		p.written = tablesUnknown || active || d.txns.lacking[pieceTable{x, table}] || a.Importing
 		if !p.written {
 			p.Fate = plan.FateIdle
 		}
@@ -171,7 +177,8 @@ func (d *doubtFinder) addLostEntries(x *piece) {
 		// A rewind lists only lost entries that change something up to T. So the doubt must begin
 		// before T, and before their first commit.
 		if d.rewinds() {
-			f.Since = min(f.Since, cmp.Or(e.MinCommitTS, 1)-1, d.opt.ToTS-1)
+			beforeFirstCommit := max(e.MinCommitTS, 1) - 1 // 0 if no commit is known
+			f.Since = min(f.Since, beforeFirstCommit, d.opt.ToTS-1)
 		}
 		switch {
 		case e.StoreID == 0:
@@ -183,7 +190,7 @@ func (d *doubtFinder) addLostEntries(x *piece) {
 			// rewind would delete them. Count them once, at the piece that the region keeps. Shared
 			// says that their table is unknown.
 			f.Fate, f.Rows, f.Shared = plan.FateLost, int64(e.Versions), true
-			fallthrough
+			d.add(x, f)
 		default:
 			d.add(x, f)
 		}

@@ -42,8 +42,8 @@ type gcCheck struct {
 	// known.
 	schema *plan.Schema
 	// traces has the strongest sign of GC in the files of each store.
-	traces map[uint64]problem.GCTrace
-	seen   bool // a trace shows that GC may have changed the schema, too
+	traces        map[uint64]problem.GCTrace
+	schemaInDoubt bool // a trace shows that GC may have changed the schema, too
 	// blind are the stores on which GC may have run since T. It may have deleted rows there without
 	// a sign of their keys, so destroyed can be incomplete.
 	blind   map[uint64]bool
@@ -89,7 +89,8 @@ func (rv *review) newGCCheck(answers []*plan.Answer, schema *plan.Schema) *gcChe
 		if c.Trace == problem.GCNone && !c.Searched {
 			g.traces[a.StoreID] = problem.GCUnsearched
 		}
-		g.blind[a.StoreID], g.seen = g.traces[a.StoreID] != problem.GCNone, g.seen || c.Trace.Seen()
+		g.blind[a.StoreID] = g.traces[a.StoreID] != problem.GCNone
+		g.schemaInDoubt = g.schemaInDoubt || c.Trace.Seen()
 	}
 	// Collect the ranges that were destroyed in replicas which the plan keeps.
 	for _, a := range answers {
@@ -102,7 +103,8 @@ func (rv *review) newGCCheck(answers []*plan.Answer, schema *plan.Schema) *gcChe
 				continue
 			}
 			kept := g.keptOn(a.StoreID, d.Span)
-			for _, d.Span = range kept {
+			for _, part := range kept {
+				d.Span = part
 				g.divide(d)
 				// Only the first part counts the rows.
 				d.Rows = 0
@@ -150,10 +152,14 @@ func objectsOf(s *plan.Schema) (out []object) {
 // keptOn returns the parts of a span that a store still has after the plan.
 func (g *gcCheck) keptOn(store uint64, s plan.Span) (parts []plan.Span) {
 	for _, x := range g.keys.piecesOf(s.Start, s.End) {
-		if part, ok := s.Cut(x.start, x.end); ok && x.claim != nil {
-			if p := x.g.peerOn(store); x.p.StoreID == store || p != nil && !g.effects.destroyed[p] {
-				parts = append(parts, part)
-			}
+		part, ok := s.Cut(x.start, x.end)
+		if !ok || x.claim == nil {
+			continue
+		}
+		p := x.g.peerOn(store)
+		replicaStays := p != nil && !g.effects.destroyed[p]
+		if x.p.StoreID == store || replicaStays {
+			parts = append(parts, part)
 		}
 	}
 	return plan.Union(parts)
@@ -167,10 +173,11 @@ func (g *gcCheck) keptOn(store uint64, s plan.Span) (parts []plan.Span) {
 // or if GC may have changed the schema itself.
 func (g *gcCheck) divide(d plan.Destroyed) {
 	// Only the first part counts the rows.
-	add := func(s plan.Span, in *object, doubtful bool) {
-		part := destroyedPart{d, in, doubtful}
+	add := func(s plan.Span, part destroyedPart) {
+		part.Destroyed = d
 		part.Span = s
-		g.destroyed, d.Rows = append(g.destroyed, part), 0
+		g.destroyed = append(g.destroyed, part)
+		d.Rows = 0
 	}
 	others := []plan.Span{d.Span}
 	i := sort.Search(len(g.objects), func(i int) bool {
@@ -179,7 +186,7 @@ func (g *gcCheck) divide(d plan.Destroyed) {
 	for ; i < len(g.objects) && plan.StartBeforeEnd(g.objects[i].Start, d.End); i++ {
 		o := &g.objects[i]
 		s, _ := d.Cut(o.Start, o.End)
-		add(s, o, false)
+		add(s, destroyedPart{in: o})
 		others = plan.Outside(others, []plan.Span{plan.TableSpan(o.id)})
 	}
 	for _, s := range others {
@@ -187,10 +194,10 @@ func (g *gcCheck) divide(d plan.Destroyed) {
 		case g.schema == nil || g.schema.Partial,
 			plan.TableOf(s.Start) == 0, plan.TableOf(s.End) == 0:
 			// The schema cannot tell whether these keys had rows at T.
-			add(s, nil, false)
-		case g.seen && plan.TableOf(s.Start) == plan.TableOf(s.End):
+			add(s, destroyedPart{})
+		case g.schemaInDoubt && plan.TableOf(s.Start) == plan.TableOf(s.End):
 			// GC may have deleted this table from the schema at T, so the part is doubtful.
-			add(s, nil, true)
+			add(s, destroyedPart{doubtful: true})
 		}
 	}
 }
@@ -206,6 +213,7 @@ func (g *gcCheck) addLosses() string {
 	// Each destroyed part is at least a possible loss. left has its first remaining row at T.
 	for i, d := range g.destroyed {
 		gone := left != nil && !left[i].Found() && !left[i].Unsure
+		dropped := d.in != nil && d.in.dropped
 		m := plan.Missing{Fate: plan.FatePossible}
 		switch {
 		case d.doubtful, g.joinsIn(d.Span):
@@ -213,7 +221,7 @@ func (g *gcCheck) addLosses() string {
 		case d.Rows > 0 && !d.Early:
 			// Tombstones from after T hide rows of T.
 			m.Fate, m.Rows = plan.FateLost, d.Rows
-		case gone && d.OldSSTs && (!d.MaybeCompacted || d.in != nil && d.in.dropped):
+		case gone && d.OldSSTs && (!d.MaybeCompacted || dropped):
 			// SSTs from before T were deleted, and no row is left. If they may have had only
 			// deleted records (MaybeCompacted), the loss is certain only for a dropped object.
 			m.Fate = plan.FateLost
@@ -246,7 +254,8 @@ func (g *gcCheck) markDropped() {
 	if sp, _, known := g.SafePoint(); known {
 		until = min(until, sp)
 	} else if len(g.opt.FailedStores) == 0 {
-		until = mvcc.FromTime(until.Time().Add(-tidbGCLife), false)
+		const endOfMillisecond = false
+		until = mvcc.FromTime(until.Time().Add(-tidbGCLife), endOfMillisecond)
 	}
 	if g.schema == nil {
 		return
@@ -260,7 +269,7 @@ func (g *gcCheck) markDropped() {
 	if until <= g.opt.ToTS {
 		return
 	}
-	later := g.askSchema(until, false)
+	later := g.askSchema(until, answerOptional)
 	if later == nil || later.Partial {
 		return
 	}
@@ -290,7 +299,7 @@ func (g *gcCheck) askDeleteRanges(until mvcc.TS) (ranges []plan.Span) {
 			lists = append(lists, plan.RowSpan(id))
 		}
 	}
-	answers, _, _ := askKept(g.review, plan.AskDeleteRanges, lists, false,
+	answers, _, _ := askKept(g.review, plan.AskDeleteRanges, lists, answerOptional,
 		"which tables and indexes TiDB has dropped",
 		func(q plan.KeptRows) plan.KeptRows { return q })
 	known := map[int64]bool{}
@@ -301,12 +310,14 @@ func (g *gcCheck) askDeleteRanges(until mvcc.TS) (ranges []plan.Span) {
 	}
 	for _, a := range answers {
 		for _, r := range a.Ranges {
-			if r.TS <= g.opt.ToTS || r.TS > until && r.List != doneTable {
+			notYetDeleted := r.TS > until && r.List != doneTable
+			if r.TS <= g.opt.ToTS || notYetDeleted {
 				continue
 			}
 			ranges = append(ranges, r.Span)
 			id, last := plan.TableOf(r.Start), g.schema.NextGlobalID
-			if g.seen && id != 0 && !known[id] && (last == 0 || id <= last) {
+			oldEnough := last == 0 || id <= last
+			if g.schemaInDoubt && id != 0 && !known[id] && oldEnough {
 				g.add(plan.TableSpan(id), nil, plan.Missing{Fate: plan.FatePossible})
 			}
 		}
@@ -317,7 +328,7 @@ func (g *gcCheck) askDeleteRanges(until mvcc.TS) (ranges []plan.Span) {
 // askFirstRows returns the first row of each span at T; nil if the stores have yet to answer.
 func (g *gcCheck) askFirstRows(spans []plan.Span) []plan.Edges {
 	found := g.askEdges(plan.Seek{At: g.opt.ToTS, OnlyFirst: true}, spans,
-		"whether tables and indexes have rows at "+g.opt.ToTS.String(), false)
+		"whether tables and indexes have rows at "+g.opt.ToTS.String(), answerOptional)
 	for i := range found {
 		found[i].Unsure = found[i].Unsure || slices.ContainsFunc(
 			g.keys.piecesOf(spans[i].Start, spans[i].End), func(x piece) bool {
@@ -337,7 +348,10 @@ func (g *gcCheck) seek() []plan.Edges {
 		spans = append(spans, o.Span)
 	}
 	found := g.askFirstRows(spans)
-	for i := 0; found != nil && i < len(g.objects); i++ {
+	if found == nil {
+		return nil
+	}
+	for i := range g.objects {
 		o, e := &g.objects[i], found[len(g.destroyed)+i]
 		o.filled, o.empty = e.Found(), !e.Found() && !e.Unsure
 		g.remains[o.id] = g.remains[o.id] || !o.empty
@@ -350,7 +364,9 @@ func (g *gcCheck) seek() []plan.Edges {
 func (g *gcCheck) compareIndexes() {
 	hasRows, hasEntries, rowsDropped := map[int64]bool{}, map[int64]bool{}, map[int64]bool{}
 	for _, o := range g.objects {
-		rowsDropped[o.id] = rowsDropped[o.id] || o.index == nil && o.dropped
+		if o.index == nil && o.dropped {
+			rowsDropped[o.id] = true
+		}
 		if o.filled && o.index == nil {
 			hasRows[o.id], hasRows[o.table.ID] = true, true // the second is for global indexes
 		} else if o.filled {
@@ -419,7 +435,8 @@ func (g *gcCheck) add(s plan.Span, o *object, m plan.Missing) {
 			f.Span = o.Span
 		}
 		// If neither rows nor index entries remain, name the entire table or partition.
-		if o.empty && !g.remains[o.id] && !(o.index != nil && o.index.Global) {
+		globalIndex := o.index != nil && o.index.Global
+		if o.empty && !g.remains[o.id] && !globalIndex {
 			f.Span = plan.TableSpan(o.id)
 		} else if o.index != nil {
 			index = " index " + o.index.Name

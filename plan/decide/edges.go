@@ -43,11 +43,13 @@ func (rv *review) askEdgesWithDeletions(seek plan.Seek, spans []plan.Span, delet
 			queries[store] = &plan.EdgesQuery{Seek: seek}
 		}
 		q := queries[store]
-		if n := len(parts) - 1; n >= 0 && parts[n].span == i && parts[n].store == store &&
-			bytes.Equal(q.Spans[parts[n].at].End, s.Start) {
-			q.Spans[parts[n].at].End = s.End
+		last := len(parts) - 1
+		sameSpanAndStore := last >= 0 && parts[last].span == i && parts[last].store == store
+		if sameSpanAndStore && bytes.Equal(q.Spans[parts[last].at].End, s.Start) {
+			q.Spans[parts[last].at].End = s.End
 		} else {
-			parts, q.Spans = append(parts, part{i, store, len(q.Spans)}), append(q.Spans, s)
+			parts = append(parts, part{span: i, store: store, at: len(q.Spans)})
+			q.Spans = append(q.Spans, s)
 			if deletedAfter != nil {
 				q.SpansDeletedAfter = append(q.SpansDeletedAfter, deletedAfter[i])
 			}
@@ -66,8 +68,7 @@ func (rv *review) askEdgesWithDeletions(seek plan.Seek, spans []plan.Span, delet
 			case x.p.HasSnapshot(): // the database has the rows from before it
 				out[i].Unsure = true
 			default:
-				out[i].Unsure = out[i].Unsure ||
-					rv.replicas.whyGaps(x.p, rv.replicas.follow(x.p)) != ""
+				out[i].Unsure = out[i].Unsure || rv.replicas.hasGaps(x.p)
 				logs.add(x.p)
 				add(i, x.p.StoreID, x.span())
 			}
@@ -140,7 +141,8 @@ func (k *keptLogs) addTo(p *plan.PeerReport, to uint64, merge *plan.MergeEntries
 		a = &plan.ApplyLog{From: p.Applied}
 	}
 	if a.To < to {
-		a.To, a.Term, a.Merge = to, 0, merge
+		a.To, a.Merge = to, merge
+		a.Term = 0 // the last entry comes from the merge
 	}
 	k.of[p.StoreID] = append(k.of[p.StoreID], plan.KeptLog{RegionID: p.RegionID, ApplyLog: *a})
 }

@@ -19,13 +19,18 @@ import (
 // in the state Unavailable vote without data.
 func (dg *diagnosis) votes(p *plan.PeerReport) bool {
 	own, ok := p.Region.PeerOn(p.StoreID)
+	if !ok || dg.mustDelete(p) {
+		return false
+	}
 	// A peer on an abandoned store counts only if all replicas of its region are on such stores.
-	if !ok || dg.mustDelete(p) || dg.Abandoned(p.StoreID) &&
+	if dg.Abandoned(p.StoreID) &&
 		!slices.Contains(dg.Current(dg.replicas.group(p.RegionID).peers), p) {
 		return false
 	}
-	return p.HasSnapshot() || p.State == raftstate.Unavailable || p.State != raftstate.Applying &&
-		(p.Usable || own.IsWitness)
+	if p.State == raftstate.Applying {
+		return p.HasSnapshot()
+	}
+	return p.Usable || own.IsWitness || p.State == raftstate.Unavailable
 }
 
 // knowsRemoval tells whether the committed log entries of a peer remove the peer itself.
@@ -59,77 +64,78 @@ func (dg *diagnosis) isAlive(g *group, q raftstate.Peer) bool {
 // another replica. This happens if disks lost synced writes, or if the stores are replicas from
 // different times. Such a leader would overwrite the last good replica.
 func (dg *diagnosis) whyStaleLeader(g *group) string {
-	// The closures below share these: the stores that vote for a candidate, and its epoch.
-	var electors []uint64
-	var candidateEpoch raftstate.Epoch
 	// Without raft records, a replica starts like a new one. No plan relies on its vote, but it
 	// gives that to any candidate.
 	mayVote := func(q raftstate.Peer) bool {
 		p := g.peerOn(q.StoreID)
-		return dg.isAlive(g, q) || p.NoRaft && p.NoApply && !dg.mustDelete(p)
+		if dg.isAlive(g, q) {
+			return true
+		}
+		return p.NoRaft && p.NoApply && !dg.mustDelete(p)
 	}
 	// behind tells whether q can vote, and lacks g.known: the last entry that a client may have
-	// been told about.
-	behind := func(q raftstate.Peer) bool {
+	// been told about. candidate is the epoch of the replica that asks for the vote.
+	behind := func(q raftstate.Peer, candidate raftstate.Epoch) bool {
 		p := g.peerOn(q.StoreID)
 		if p == nil {
 			// An unapplied split, or a message from another replica, can create an empty replica
 			// there. An empty replica votes for every candidate.
-			return dg.replicas.canBeCreated(g.id, q, candidateEpoch) &&
-				g.known > raftstate.InitLogIndex
+			return dg.replicas.canBeCreated(g.id, q, candidate) && g.known > raftstate.InitLogIndex
 		}
 		if !mayVote(q) {
 			return false
 		}
 		term, ok := p.TermAt(g.known)
-		return p.Last < g.known || ok && g.knownTerm != 0 && term != g.knownTerm
+		hasOtherEntry := ok && g.knownTerm != 0 && term != g.knownTerm
+		return p.Last < g.known || hasOtherEntry
 	}
 	// The first case: empty replicas alone are a majority.
-	now := dg.Latest(g.peers)
-	candidateEpoch = now.Epoch
-	if plan.Quorum(now, func(q raftstate.Peer) bool {
-		return g.peerOn(q.StoreID) == nil && behind(q)
-	}) {
+	latest := dg.Latest(g.peers)
+	isEmpty := func(q raftstate.Peer) bool {
+		return g.peerOn(q.StoreID) == nil && behind(q, latest.Epoch)
+	}
+	if plan.Quorum(latest, isEmpty) {
 		return fmt.Sprintf("its other replicas are empty, and store %d has applied log entry %d",
 			cluster.Newest(g.peers).StoreID, g.known)
 	}
 	// The second case: a replica p that is behind wins an election. Each replica counts votes by
 	// its own peer list. Replicas with longer logs do not vote for it.
-	if slices.ContainsFunc(g.peers, func(p *plan.PeerReport) bool {
+	for _, p := range g.peers {
 		r, _ := dg.replicas.follow(p).region(p, min(p.Commit, p.Last))
 		own, _ := r.PeerOn(p.StoreID)
-		candidateEpoch = p.Region.Epoch
-		if own.Role == raftstate.Learner || !behind(own) {
-			return false
+		if own.Role == raftstate.Learner || !behind(own, p.Region.Epoch) {
+			continue
 		}
-		electors = nil
-		return plan.Quorum(r, func(q raftstate.Peer) bool {
+		votesForP := func(q raftstate.Peer) bool {
 			o := g.peerOn(q.StoreID)
-			if o == nil && !behind(q) || o != nil && (!mayVote(q) || !o.ListensTo(p) ||
-				compareLogs(o, p) > 0) {
-				return false
+			if o == nil {
+				return behind(q, p.Region.Epoch)
 			}
-			electors = append(electors, q.StoreID)
-			return true
-		})
-	}) {
-		slices.Sort(electors)
-		return fmt.Sprintf("%s can elect a leader without log entry %d, which another store has",
-			text.Stores(slices.Compact(electors)), g.known)
+			return mayVote(q) && o.ListensTo(p) && compareLogs(o, p) <= 0
+		}
+		if plan.Quorum(r, votesForP) {
+			electors := storesWhere(r.Peers, votesForP)
+			slices.Sort(electors)
+			return fmt.Sprintf(
+				"%s can elect a leader without log entry %d, which another store has",
+				text.Stores(electors), g.known)
+		}
 	}
 	return ""
 }
 
 // canBeCreated tells whether a message from a replica with the epoch from would create the replica
-// q on a store that has none. A tombstone prevents this if its epoch is newer, or if it is the
-// tombstone of q or of a newer peer.
+// q on a store that has none. A tombstone prevents this if its epoch is newer, if its region was
+// merged away, or if it is the tombstone of q or of a newer peer.
 func (rs *replicaSet) canBeCreated(region uint64, q raftstate.Peer, from raftstate.Epoch) bool {
-	return rs.Store(q.StoreID) != nil && rs.group(region).peerOn(q.StoreID) == nil &&
-		!slices.ContainsFunc(rs.tombstonesOf(region), func(t plan.Tombstone) bool {
-			return t.StoreID == q.StoreID && (t.Merged || t.Own >= q.ID ||
-				t.Epoch.ConfVer > from.ConfVer ||
-				t.Epoch.Version > from.Version)
-		})
+	if rs.Store(q.StoreID) == nil || rs.group(region).peerOn(q.StoreID) != nil {
+		return false
+	}
+	prevents := func(t plan.Tombstone) bool {
+		newerEpoch := t.Epoch.ConfVer > from.ConfVer || t.Epoch.Version > from.Version
+		return t.StoreID == q.StoreID && (newerEpoch || t.Merged || t.Own >= q.ID)
+	}
+	return !slices.ContainsFunc(rs.tombstonesOf(region), prevents)
 }
 
 // whyNoLeader returns a reason if no replica with data can win an election. A candidate needs a
@@ -145,10 +151,17 @@ func (dg *diagnosis) whyNoLeader(g *group) string {
 			continue
 		}
 		r, _ := dg.replicas.follow(p).region(p, min(p.Commit, p.Last))
-		if plan.Quorum(r, func(q raftstate.Peer) bool {
+		votesForP := func(q raftstate.Peer) bool {
+			if !dg.isAlive(g, q) {
+				return false
+			}
 			o := g.peerOn(q.StoreID)
-			return dg.isAlive(g, q) && (o == nil || o.ListensTo(p) && compareEnd(o, p) <= 0)
-		}) {
+			if o == nil {
+				return true // an empty replica votes for every candidate
+			}
+			return o.ListensTo(p) && compareEnd(o, p) <= 0
+		}
+		if plan.Quorum(r, votesForP) {
 			return ""
 		}
 	}

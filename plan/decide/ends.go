@@ -81,8 +81,8 @@ func (le *logEnds) storeEnds() map[uint64]consistent.Store {
 	// the time.
 	out, open := map[uint64]consistent.Store{}, map[uint64]*consistent.Recent{}
 	for _, s := range le.reports.Stores {
-		out[s.StoreID], open[s.StoreID] = consistent.Store{Last: s.NewestCommit},
-			new(consistent.Recent)
+		out[s.StoreID] = consistent.Store{Last: s.NewestCommit}
+		open[s.StoreID] = new(consistent.Recent)
 	}
 	busy := map[uint64]mvcc.TS{}
 	peersOf, g := le.reports.PeersOf(), group{}
@@ -162,15 +162,15 @@ func (le *logEnds) hasMinorityCommit(g *group) bool {
 		}
 		known = max(known, p.Applied, p.Commit)
 	}
-	return g.best != nil && len(g.outcome.changes) == 0 &&
-		!plan.Quorum(g.best.Region, func(q raftstate.Peer) bool {
-			p := g.peerOn(q.StoreID)
-			if p == nil || !le.remembers(g, q) {
-				return true
-			}
-			end, _ := p.LogEnd()
-			return end >= known
-		})
+	mayHaveEntry := func(q raftstate.Peer) bool {
+		p := g.peerOn(q.StoreID)
+		if p == nil || !le.remembers(g, q) {
+			return true
+		}
+		end, _ := p.LogEnd()
+		return end >= known
+	}
+	return g.best != nil && len(g.outcome.changes) == 0 && !plan.Quorum(g.best.Region, mayHaveEntry)
 }
 
 // remembers tells whether the peer q can testify for the kept replica. If it is true, the kept
@@ -191,8 +191,9 @@ func (le *logEnds) remembers(g *group, q raftstate.Peer) bool {
 	end, term := p.LogEnd()
 	// The replica must be that peer, and must not have lost its raft state. Its log must end within
 	// the kept log (g.outcome), or in an older term: then its further entries were never committed.
-	return own.ID == q.ID && (!p.NoRaft || end <= raftstate.InitLogIndex) &&
-		(end <= g.outcome.index || term < g.outcome.term)
+	lostRaftState := p.NoRaft && end > raftstate.InitLogIndex
+	coveredByKeptLog := end <= g.outcome.index || term < g.outcome.term
+	return own.ID == q.ID && !lostRaftState && coveredByKeptLog
 }
 
 // lacksCommitted tells whether a piece is known to lack committed log entries. Three signs show
@@ -212,10 +213,10 @@ func (le *logEnds) completeUntil(x *piece) mvcc.TS {
 		return 0
 	}
 	g := x.g
-	now, _ := g.outcome.region(x.p, g.outcome.index)
+	afterLog, _ := g.outcome.region(x.p, g.outcome.index)
 	// skewed means that the stores are of different moments. Each proof must hold for the peer
 	// lists before and after the unapplied entries.
-	if !le.skewed && le.siteRemembers(g, now) && le.siteRemembers(g, x.p.Region) {
+	if !le.skewed && le.siteRemembers(g, afterLog) && le.siteRemembers(g, x.p.Region) {
 		return mvcc.MaxTS
 	}
 	// knownUntil tells whether each majority has a survivor that was running at ts.
@@ -223,14 +224,18 @@ func (le *logEnds) completeUntil(x *piece) mvcc.TS {
 		away := func(q raftstate.Peer) bool {
 			return !le.remembers(g, q) || le.lastRunning(q.StoreID) < ts
 		}
-		return !plan.Quorum(now, away) && (now == x.p.Region || !plan.Quorum(x.p.Region, away))
+		return !plan.Quorum(afterLog, away) &&
+			(afterLog == x.p.Region || !plan.Quorum(x.p.Region, away))
 	}
-	// Nothing is proven in two cases. First, the kept replica is a majority by itself, after an
-	// earlier repair that has left doubts. That repair may have removed voters with more entries.
-	// Second, the peers that cannot testify are a majority: knownUntil(0) ignores the time.
-	if le.repaired && plan.Quorum(now, func(q raftstate.Peer) bool {
-		return q.StoreID == x.p.StoreID
-	}) || !knownUntil(0) {
+	// An earlier repair that has left doubts may have removed voters with more entries. So nothing
+	// is proven if the kept replica is now a majority by itself.
+	isKept := func(q raftstate.Peer) bool { return q.StoreID == x.p.StoreID }
+	if le.repaired && plan.Quorum(afterLog, isKept) {
+		return 0
+	}
+	// Nor is anything proven if the peers that cannot testify are a majority.
+	const anyTime = 0
+	if !knownUntil(anyTime) {
 		return 0
 	}
 	if !le.skewed {

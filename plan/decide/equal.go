@@ -82,10 +82,13 @@ func (rs *replicaSet) isComparedInPart(p *plan.PeerReport) bool {
 	inPart := func(region uint64) bool {
 		return rs.inPart[plan.RegionStore{Region: region, Store: p.StoreID}]
 	}
-	return len(rs.inPart) > 0 && (inPart(p.RegionID) ||
-		slices.ContainsFunc(rs.follow(p).changes, func(s regionChange) bool {
-			return s.admin != nil && s.admin.Source != nil && inPart(s.admin.Source.ID)
-		}))
+	if len(rs.inPart) == 0 {
+		return false
+	}
+	sourceInPart := func(s regionChange) bool {
+		return s.admin != nil && s.admin.Source != nil && inPart(s.admin.Source.ID)
+	}
+	return inPart(p.RegionID) || slices.ContainsFunc(rs.follow(p).changes, sourceInPart)
 }
 
 // sameLog returns false only if the reports show that two logs differ at an index.
@@ -102,13 +105,21 @@ func (dg *diagnosis) isReadyForRewind(g *group) bool {
 	first := g.peers[0]
 	end, term := first.LogEnd()
 	// A replica may break only those start rules that concern old releases of TiKV alone.
-	return len(g.peers) == len(first.Region.Peers) &&
-		!slices.ContainsFunc(g.peers, func(p *plan.PeerReport) bool {
-			e, t := p.LogEnd()
-			return e != end || t != term || !p.Region.Equal(*first.Region) || dg.mustDelete(p) ||
-				p.State != raftstate.Normal || !p.Inert() || p.Region.IsInFlashback ||
-				slices.ContainsFunc(p.StartRules, func(r plan.StartRule) bool {
-					return r.Consequence != raftstate.StopsOldLines.String()
-				})
-		})
+	matters := func(r plan.StartRule) bool {
+		return r.Consequence != raftstate.StopsOldLines.String()
+	}
+	if len(g.peers) != len(first.Region.Peers) {
+		return false
+	}
+	for _, p := range g.peers {
+		ownEnd, ownTerm := p.LogEnd()
+		if ownEnd != end || ownTerm != term || !p.Region.Equal(*first.Region) {
+			return false
+		}
+		healthy := !dg.mustDelete(p) && p.State == raftstate.Normal && !p.Region.IsInFlashback
+		if !healthy || !p.Inert() || slices.ContainsFunc(p.StartRules, matters) {
+			return false
+		}
+	}
+	return true
 }

@@ -164,8 +164,8 @@ func (e *txnEvidence) WriteByStart(user []byte, start mvcc.TS) (commit mvcc.TS, 
 	found bool, err error) {
 	e.eachFact(user, start, func(_ *plan.Answer, k plan.KeyFact) bool {
 		if k.Commit != nil && len(k.Commit.Type) == 1 {
-			commit, w, found = k.Commit.CommitTS,
-				mvcc.Write{Type: k.Commit.Type[0], StartTS: start}, true
+			commit, found = k.Commit.CommitTS, true
+			w = mvcc.Write{Type: k.Commit.Type[0], StartTS: start}
 		}
 		return found
 	})
@@ -191,8 +191,9 @@ func (e *txnEvidence) LockOf(user []byte) (out []mvcc.Lock, err error) {
 			continue
 		}
 		// A lock with an Index comes from an unapplied entry. Skip it if the plan drops that entry.
-		if g := e.replicas.group(l.RegionID); l.Index > 0 && (g == nil || g.best == nil ||
-			l.Index > g.outcome.index) {
+		g := e.replicas.group(l.RegionID)
+		entryKept := g != nil && g.best != nil && l.Index <= g.outcome.index
+		if l.Index > 0 && !entryKept {
 			continue
 		}
 		// A later entry may delete the lock.

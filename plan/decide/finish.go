@@ -42,8 +42,10 @@ func assemble(in *input, c *changes, n *notes) *plan.Plan {
 	// Drop each problem that the actions solve, because they delete the replica with the wrong
 	// record. A mend also drops the problems that do not speak against its plan.
 	n.problems = slices.DeleteFunc(n.problems, func(x problem.Problem) bool {
-		return plan.Solve(c.actions[problem.StoreOf(x)], x) ||
-			in.opt.Mend != nil && !concernsMend(in.opt.Mend, x)
+		if plan.Solve(c.actions[problem.StoreOf(x)], x) {
+			return true
+		}
+		return in.opt.Mend != nil && !concernsMend(in.opt.Mend, x)
 	})
 	problem.Sort(n.problems)
 	p.Problems = problem.Describe(n.problems)
@@ -77,8 +79,11 @@ func summarise(in *input, c *changes, e *effects) (s plan.Summary) {
 			s.Created++
 			s.EmptyRegions = append(s.EmptyRegions, r.ID)
 		case plan.DecisionRewrite, plan.DecisionWait, plan.DecisionSplitOff, plan.DecisionStale:
-			s.Rewritten += plan.Btoi(len(r.Old.Peers) > 0)
-			s.Created += plan.Btoi(len(r.Old.Peers) == 0)
+			if existed := len(r.Old.Peers) > 0; existed {
+				s.Rewritten++
+			} else {
+				s.Created++
+			}
 		}
 		s.LossCertain += plan.Btoi(r.Loss.Certainty == plan.LossCertain)
 		s.LossMaybe += plan.Btoi(r.Loss.Certainty == plan.LossPossible)

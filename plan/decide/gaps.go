@@ -19,6 +19,12 @@ import (
 // keptMayLackRecords is why a replica cannot stay beside a kept replica with gaps.
 const keptMayLackRecords = "the kept copy may lack records that this one has"
 
+// anyCF stands for all column families, in a plan.Gap and as an argument.
+const anyCF = ""
+
+// hasGaps tells whether a replica has gaps after all its unapplied entries.
+func (rs *replicaSet) hasGaps(p *plan.PeerReport) bool { return rs.whyGaps(p, rs.follow(p)) != "" }
+
 // whyGaps returns why a replica may lack records among those that it has applied; "" if it is
 // intact. o is the outcome of its log: a merge brings in the gaps of its source.
 func (rs *replicaSet) whyGaps(p *plan.PeerReport, o outcome) string {
@@ -43,7 +49,7 @@ func isOutlived(a, b *plan.PeerReport) bool { return plan.Outlived(a.Region, b.R
 // completely. They do not if its replica borrows log entries from other stores, has yet to apply a
 // snapshot, or has gaps.
 func (rs *replicaSet) isAsReported(x *piece) bool {
-	return rs.borrowed[x.p] == nil && !x.p.HasSnapshot() && rs.whyGaps(x.p, rs.follow(x.p)) == ""
+	return rs.borrowed[x.p] == nil && !x.p.HasSnapshot() && !rs.hasGaps(x.p)
 }
 
 // damageOf returns what damaged files have taken from a replica, and from those that it merges in.
@@ -60,7 +66,7 @@ func (rs *replicaSet) damageOf(p *plan.PeerReport, o outcome) []plan.Damage {
 }
 
 // gapSpans returns the gaps of the kept replica w within the span in, sorted and without overlaps.
-// Only gaps in the column family cf count. If cf is "", all gaps count.
+// Only gaps in the column family cf count. With anyCF, all gaps count.
 func (rs *replicaSet) gapSpans(w *plan.PeerReport, o outcome, in plan.Span,
 	cf string) (out []plan.Span) {
 	// An unapplied merge brings in the gaps of its source on the same store.
@@ -78,12 +84,14 @@ func (rs *replicaSet) gapSpans(w *plan.PeerReport, o outcome, in plan.Span,
 	// Cut the gaps to the span, and join those that overlap.
 	for _, h := range all {
 		s, ok := h.Cut(in.Start, in.End)
-		if n := len(out); ok && n > 0 && plan.StartBeforeEnd(s.Start, out[n-1].End) {
-			if plan.CompareEnds(s.End, out[n-1].End) > 0 {
-				out[n-1].End = s.End
-			}
-		} else if ok {
+		if !ok {
+			continue
+		}
+		last := len(out) - 1
+		if last < 0 || !plan.StartBeforeEnd(s.Start, out[last].End) {
 			out = append(out, s)
+		} else if plan.CompareEnds(s.End, out[last].End) > 0 {
+			out[last].End = s.End
 		}
 	}
 	return out

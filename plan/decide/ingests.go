@@ -38,9 +38,11 @@ func (rv *review) checkLateRows() (late lateKeys) {
 	// Report each key only once, by its strongest evidence: a reused id, then a log entry, then an
 	// SST.
 	logged = plan.Outside(logged, late.reused)
-	rv.reportKeptIngests(logged, true)
-	rv.reportKeptIngests(slices.DeleteFunc(plan.Outside(unsure, late.reused),
-		func(s plan.Span) bool { return plan.Touches(logged, s) }), false)
+	unsure = plan.Outside(unsure, late.reused)
+	unsure = slices.DeleteFunc(unsure, func(s plan.Span) bool { return plan.Touches(logged, s) })
+	const shownByLog, shownBySST = true, false
+	rv.reportKeptIngests(logged, shownByLog)
+	rv.reportKeptIngests(unsure, shownBySST)
 	return late
 }
 
@@ -81,11 +83,14 @@ func (rv *review) findLateIngests() (logged, unsure []plan.Span) {
 				// counts only if each usable replica that has applied as much has one at these
 				// keys.
 				part, ok := s.Cut(x.start, x.end)
-				if ok && x.claim != nil && x.p.StoreID == store &&
-					!slices.ContainsFunc(x.g.peers, func(p *plan.PeerReport) bool {
-						return rv.replicas.isUsable(p) && p.Applied >= x.p.Applied &&
-							!plan.Touches(answers[p.StoreID].SSTs, part)
-					}) {
+				if !ok || x.claim == nil || x.p.StoreID != store {
+					continue
+				}
+				lacksSST := func(p *plan.PeerReport) bool {
+					return rv.replicas.isUsable(p) && p.Applied >= x.p.Applied &&
+						!plan.Touches(answers[p.StoreID].SSTs, part)
+				}
+				if !slices.ContainsFunc(x.g.peers, lacksSST) {
 					unsure = append(unsure, part)
 				}
 			}
@@ -133,8 +138,9 @@ func (rv *review) checkReusedIDs() (found []plan.Span) {
 	for i := range schema.Tables {
 		t := &schema.Tables[i]
 		// Only a later change of the table can have given out another id.
-		if now, exists := rv.reports.Tables[t.ID]; t.NoRows || exists && now.CommitTS <= at &&
-			!lags {
+		latest, exists := rv.reports.Tables[t.ID]
+		unchangedSinceT := exists && latest.CommitTS <= at && !lags
+		if t.NoRows || unchangedSinceT {
 			continue
 		}
 		last := t.MaxIndexID

@@ -73,8 +73,8 @@ func withoutFalseGaps(f *cluster.Facts, in plan.Input, opt plan.Options) (plan.I
 		if p.Mended || !(x.proven[p] || needsProof) {
 			continue
 		}
-		q := *p
-		q.PeerRecords, in.Peers[i] = new(*p.PeerRecords), &q
+		q := copyPeer(p)
+		in.Peers[i] = q
 		if x.proven[p] {
 			q.Gaps, q.GapKeys, q.Damage, q.Restored, q.Doubt = "", nil, nil, false, nil
 		} else {
@@ -151,7 +151,7 @@ func (x *prover) doubtedKeys(p *plan.PeerReport) []plan.Span {
 	if x.raw || p.Doubts().Raw {
 		return []plan.Span{spanOf(p.Region)}
 	}
-	return plan.Union(p.Holes(""))
+	return plan.Union(p.Holes(anyCF))
 }
 
 // matchesIntactReplica tells whether an intact replica has the same sums as p. If the other stores
@@ -169,9 +169,12 @@ func (x *prover) matchesIntactReplica(p *plan.PeerReport) bool {
 			// Both stores must bring the keys to the same entry. The rows must come from p alone on
 			// one side, and only from intact replicas on the other.
 			own, theirs := x.routes(t, w, keys)
-			if own == nil || !slices.Equal(own.peers, []*plan.PeerReport{p}) ||
-				slices.ContainsFunc(theirs.peers,
-					func(o *plan.PeerReport) bool { return !x.isIntact(o) }) {
+			if own == nil {
+				continue
+			}
+			fromSuspectAlone := slices.Equal(own.peers, []*plan.PeerReport{p})
+			notIntact := func(o *plan.PeerReport) bool { return !x.isIntact(o) }
+			if !fromSuspectAlone || slices.ContainsFunc(theirs.peers, notIntact) {
 				continue
 			}
 			q := x.question([]*plan.PeerReport{p}, t.RegionID, max(t.Applied, w.Applied),
@@ -252,9 +255,10 @@ func sharedDamage(peers []*plan.PeerReport, of func(*plan.PeerReport) []plan.Dam
 		theirs := of(p)
 		for _, d := range shared {
 			for _, o := range theirs {
-				// Two damages must share keys and a column family. An empty CF means all of them.
-				in, ok := d.Cut(o.Start, o.End)
-				if !ok || d.CF != o.CF && d.CF != "" && o.CF != "" {
+				// Two damages must share keys and a column family.
+				in, shareKeys := d.Cut(o.Start, o.End)
+				shareCF := d.CF == o.CF || d.CF == anyCF || o.CF == anyCF
+				if !shareKeys || !shareCF {
 					continue
 				}
 				part := d
@@ -291,9 +295,11 @@ func (x *prover) routes(p, w *plan.PeerReport, keys []plan.Span) (own, theirs *r
 	// With States, the apply state of p may be a guess, so w must confirm that the entry is
 	// committed. Both must also have the same descriptor, and no unapplied split or merge. After a
 	// guess, the log of p begins one entry later, and a merge may need that entry.
-	if p.Doubts().States && (index > max(w.Applied, w.Commit) || !p.Region.Equal(*w.Region) ||
-		p.SplitsOrMerges() || w.SplitsOrMerges()) {
-		return nil, nil
+	if p.Doubts().States {
+		committed := index <= max(w.Applied, w.Commit)
+		if !committed || !p.Region.Equal(*w.Region) || p.SplitsOrMerges() || w.SplitsOrMerges() {
+			return nil, nil
+		}
 	}
 	// A rewind may drop the entries that make the replicas equal.
 	if x.rewinds() && !(own.idle && theirs.idle) {
@@ -360,7 +366,8 @@ func (x *prover) question(suspects []*plan.PeerReport, region, index uint64,
 		Last: index, Sources: slices.Compact(sources)}}
 	d := plan.Doubt{Since: mvcc.MaxTS}
 	for _, p := range suspects {
-		d, q.Spans = d.Or(p.Doubts()), append(q.Spans, x.doubtedKeys(p)...)
+		d = d.Or(p.Doubts())
+		q.Spans = append(q.Spans, x.doubtedKeys(p)...)
 	}
 	q.Spans = plan.Union(q.Spans)
 	switch {

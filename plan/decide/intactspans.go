@@ -56,13 +56,18 @@ func (cp *changePlanner) findIntactSpans(t *rowJoin) (own intactSpans, others []
 	for i, p := range t.from {
 		log := cp.replicas.follow(p)
 		last := min(log.index, cp.replicas.validEnd(p))
-		if p == w || p.RegionID != w.RegionID || p.Region.Epoch.Version != w.Region.Epoch.Version ||
-			log.stop != "" || !sameLog(p, w, min(last, t.after.index)) ||
+		if p == w || p.RegionID != w.RegionID || p.Region.Epoch.Version != w.Region.Epoch.Version {
+			continue
+		}
+		readable := log.stop == ""
+		if !readable || !sameLog(p, w, min(last, t.after.index)) ||
 			slices.ContainsFunc(p.EntriesAbove(p.Applied), hasHiddenEffect) {
 			continue
 		}
-		if last < end && !cp.catchUp(&others[i], p, last, end) {
-			continue
+		if last < end {
+			if possible := cp.catchUp(&others[i], p, last, end); !possible {
+				continue
+			}
 		}
 		var in []plan.Span
 		for _, s := range t.spans {
@@ -84,8 +89,9 @@ func (cp *changePlanner) findIntactSpans(t *rowJoin) (own intactSpans, others []
 // hasHiddenEffect tells whether log entries have an effect on the data that their records do not
 // show.
 func hasHiddenEffect(g plan.LogGroup) bool {
-	return g.Write != nil && g.Write.Ingests > 0 || g.Blocked != "" ||
-		g.Admin != nil && g.Admin.Type.Checks().Version
+	ingests := g.Write != nil && g.Write.Ingests > 0
+	checksVersion := g.Admin != nil && g.Admin.Type.Checks().Version // as splits and merges do
+	return ingests || checksVersion || g.Blocked != ""
 }
 
 // maxLag is how many log entries a plan sends to a replica that lags.
@@ -101,14 +107,14 @@ func (cp *changePlanner) catchUp(to *intactSpans, p *plan.PeerReport, last, end 
 	if end-last > maxLag {
 		return false
 	}
+	// Each entry must show its effect as records, and each write must be for the version of p.
+	unsuitable := func(g plan.LogGroup) bool {
+		otherVersion := g.Write != nil && g.Epoch.Version != p.Region.Epoch.Version
+		return hasHiddenEffect(g) || g.Kind == plan.GroupOpaque || otherVersion
+	}
 	for _, o := range cp.replicas.peersOfSameHistory(p) {
-		// The log of o must continue that of p up to end. Each entry must show its effect as
-		// records, and each write must be for the version that p has.
-		if min(reachOf(o, last), cp.replicas.validEnd(o)) < end || !sameLog(p, o, last) ||
-			slices.ContainsFunc(between(o.Log, last, end), func(g plan.LogGroup) bool {
-				return hasHiddenEffect(g) || g.Kind == plan.GroupOpaque ||
-					g.Write != nil && g.Epoch.Version != p.Region.Epoch.Version
-			}) {
+		continuesLog := min(reachOf(o, last), cp.replicas.validEnd(o)) >= end && sameLog(p, o, last)
+		if !continuesLog || slices.ContainsFunc(between(o.Log, last, end), unsuitable) {
 			continue
 		}
 		q := logQuestion(o.RegionID, o.StoreID, last+1, end)
@@ -136,7 +142,8 @@ func cutAtBorders(spans []plan.Span, replicas []intactSpans) (out []plan.Span) {
 	for _, s := range spans {
 		for _, b := range borders {
 			if at := raftstate.Key(b); b > string(s.Start) && plan.StartBeforeEnd(at, s.End) {
-				out, s.Start = append(out, plan.Span{Start: s.Start, End: at}), at
+				out = append(out, plan.Span{Start: s.Start, End: at})
+				s.Start = at
 			}
 		}
 		out = append(out, s)

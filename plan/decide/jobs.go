@@ -32,7 +32,9 @@ func Jobs(in plan.Input) (periods []plan.JobPeriod, questions []plan.Question) {
 		return nil, nil
 	}
 	n := newNotes()
-	replicas := chooseReplicas(completeLogs(&input{Facts: facts, reports: in}, nil, n), nil, n)
+	var noneRefused refusals
+	completed := completeLogs(&input{Facts: facts, reports: in}, noneRefused, n)
+	replicas := chooseReplicas(completed, noneRefused, n)
 	keys := divideKeys(replicas, n)
 	ends := findEnds(replicas, keys)
 	txns := decideTransactions(replicas, keys, ends, n)
@@ -138,7 +140,10 @@ func (rv *review) addPrice(t problem.GoodTime) problem.GoodTime {
 	if t.None != "" || slices.Contains(rv.opt.Forced, new(problem.JobAtT).Name()) {
 		return t
 	}
-	if rv.HasActivity() && rv.ask(rv.newerQuestion(t.TS), false) {
+	if !rv.HasActivity() {
+		return t
+	}
+	if answered := rv.ask(rv.newerQuestion(t.TS), answerOptional); answered {
 		p := rv.commitsAfter(t.TS)
 		t.Commits, t.Estimated = &p.Commits, p.Estimated
 	}
@@ -162,7 +167,8 @@ func (rv *review) askJobs(at mvcc.TS) []plan.Job {
 	}
 	spans := []plan.Span{userSpan(tidb.TableRange()), userSpan(tidb.DatabaseRange())}
 	for _, r := range tidb.JobQueueRanges() {
-		spans = append(spans, userSpan(r[0], r[1]))
+		lower, upper := r[0], r[1]
+		spans = append(spans, userSpan(lower, upper))
 	}
 	var tables []json.RawMessage
 	for _, t := range schema.Tables {

@@ -97,7 +97,8 @@ func (dg *diagnosis) judge() {
 	for again, first := true, true; again; first = false {
 		dg.findPendingReplicas()
 		dg.replicas.eachGroup(func(g *group) {
-			mayChange := first || dg.of(g).awaitsSplit && !dg.of(g).touched
+			mayLoseReplicas := dg.of(g).awaitsSplit && !dg.of(g).touched
+			mayChange := first || mayLoseReplicas
 			if len(g.peers) > 0 && mayChange && !dg.Shared(g.peers) {
 				dg.judgeRegion(g)
 			}
@@ -134,9 +135,12 @@ func (dg *diagnosis) touchTeams(teams []teamHealth) (found bool) {
 		team.lives = team.lives || !h.obsolete
 		switch {
 		case dg.Shared(g.peers): // a plan for one store cannot judge it
-		case dg.replicas.winners[g.id] != 0, h.whyUnhealthy != "", h.commits,
-			dg.rewinds() && (h.obsolete || !dg.isReadyForRewind(g)),
-			team.merging && slices.ContainsFunc(g.peers, isDeleted): // the merge may need that peer
+		case dg.replicas.winners[g.id] != 0, h.whyUnhealthy != "", h.commits:
+			team.touched = true
+		case dg.rewinds() && (h.obsolete || !dg.isReadyForRewind(g)):
+			team.touched = true
+		case team.merging && slices.ContainsFunc(g.peers, isDeleted):
+			// The merge may need the deleted peer.
 			team.touched = true
 		}
 	}
@@ -225,8 +229,8 @@ func (dg *diagnosis) isTakenOver(g *group) bool {
 		if x.child {
 			continue
 		}
-		now, _ := x.g.outcome.region(x.p, x.g.known)
-		if !plan.Covers(now.StartKey, now.EndKey, x.start, x.end) {
+		committed, _ := x.g.outcome.region(x.p, x.g.known)
+		if !plan.Covers(committed.StartKey, committed.EndKey, x.start, x.end) {
 			return false // a merge that is not known to be committed
 		}
 	}
@@ -237,9 +241,9 @@ func (dg *diagnosis) isTakenOver(g *group) bool {
 // repair has raised conf_ver by EpochMargin on another store, and has dropped p from the peers. A
 // finished repair deletes such a replica if it has an unapplied split or merge: see dropUnlisted.
 func isLeftover(g *group, p *plan.PeerReport) bool {
-	now := cluster.Newest(g.peers).Region
+	latest := cluster.Newest(g.peers).Region
 	own, _ := p.Region.PeerOn(p.StoreID)
-	q, listed := now.PeerOn(p.StoreID)
-	return (!listed || q.ID != own.ID) && p.SplitsOrMerges() && p.Region.Epoch.ConfVer+
-		raftstate.EpochMargin <= now.Epoch.ConfVer
+	q, listed := latest.PeerOn(p.StoreID)
+	dropped := !listed || q.ID != own.ID
+	return dropped && p.SplitsOrMerges() && plan.Outlived(p.Region, latest)
 }

@@ -40,9 +40,13 @@ func (cp *changePlanner) noteAlike(g *group) {
 func (dg *diagnosis) needsNoLog(g *group, p *plan.PeerReport) bool {
 	// Nothing but the log may be wrong with the replica (OnlyLog). A mend must also know the state
 	// in which each other voter will start (Sees).
-	if !p.OnlyLog || p.Gaps != "" || !dg.replicas.isUsable(p) || p.State != raftstate.Normal ||
-		dg.usedElsewhere[p] || p.SplitsOrMerges() || dg.of(g).obsolete ||
-		!dg.opt.Mend.Sees(p.Region) {
+	onlyLogWrong := p.OnlyLog && p.Gaps == "" && dg.replicas.isUsable(p) &&
+		p.State == raftstate.Normal
+	if !onlyLogWrong || !dg.opt.Mend.Sees(p.Region) {
+		return false
+	}
+	// Its keys must stay in its region.
+	if dg.usedElsewhere[p] || p.SplitsOrMerges() || dg.of(g).obsolete {
 		return false
 	}
 	// In these cases, no comparison with a majority has confirmed its rows.
@@ -67,26 +71,43 @@ func (dg *diagnosis) needsNoLog(g *group, p *plan.PeerReport) bool {
 	w := slices.MaxFunc(voters, compareEnd)
 	end, _ := w.LogEnd()
 	committed, _ := p.CommittedEnd()
-	if same, known := plan.SameAt(p, w, p.Applied); !same || !known || end < committed ||
-		p.CommitTerm > w.HardTerm || w.State != raftstate.Normal || !w.Region.Equal(*p.Region) {
+	same, known := plan.SameAt(p, w, p.Applied)
+	continuesData := same && known && w.State == raftstate.Normal && w.Region.Equal(*p.Region)
+	hasCommitted := end >= committed && p.CommitTerm <= w.HardTerm
+	if !continuesData || !hasCommitted {
 		return false
 	}
 	// The leader must send p the entries after its applied index again. So the log of w must still
 	// have them, and they must be plain writes or commands without an effect. An ingest would lack
 	// its file, and a merge may need earlier entries.
-	if p.Applied < end && (p.Applied < w.Truncated.Index || end > w.Last) ||
-		slices.ContainsFunc(between(w.Log, p.Applied, end), func(e plan.LogGroup) bool {
-			return !hasOnlyPlainWrites(e, p.Region) && (e.Admin == nil || e.Changes(p.Region))
-		}) {
+	appliedAll := p.Applied >= end
+	stillInLog := p.Applied >= w.Truncated.Index && end <= w.Last
+	if !appliedAll && !stillInLog {
 		return false
+	}
+	for _, e := range between(w.Log, p.Applied, end) {
+		if hasOnlyPlainWrites(e, p.Region) {
+			continue
+		}
+		if e.Admin == nil || e.Changes(p.Region) {
+			return false
+		}
 	}
 	// All voters must be in the term of w. A voter may have a shorter log only if that is a prefix
 	// of w's, and p has applied all of w's.
-	return !slices.ContainsFunc(voters, func(o *plan.PeerReport) bool {
+	for _, o := range voters {
+		if o.HardTerm != w.HardTerm {
+			return false
+		}
+		if compareEnd(o, w) == 0 {
+			continue
+		}
 		last, _ := o.LogEnd()
-		return o.HardTerm != w.HardTerm ||
-			compareEnd(o, w) != 0 && (p.Applied < end || !sameLog(o, w, last))
-	})
+		if !appliedAll || !sameLog(o, w, last) {
+			return false
+		}
+	}
+	return true
 }
 
 // emptyLog keeps a replica, applies its raft log up to an index, and deletes the log.

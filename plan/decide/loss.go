@@ -36,9 +36,13 @@ func (cp *changePlanner) noteLostEntries(g *group) plan.Loss {
 	if r := cp.borrowed[w]; r != nil {
 		l.Entries = append(l.Entries, r.holes...)
 	}
-	// Add the committed entries that a survivor has, and the result lacks. In a rewind, they count
-	// only if they change something at or below T. top is the last entry that is kept, or named as
-	// lost.
+	// matters tells whether the entries (from, to] of p are a loss. In a rewind, they are only if
+	// they change something at or below T.
+	matters := func(p *plan.PeerReport, from, to uint64) bool {
+		return !cp.rewinds() || plan.LastAtOrBelow(g.peers, p, from, to, cp.opt.ToTS) > from
+	}
+	// Add the committed entries that a survivor has, and the result lacks. top is the last entry
+	// that is kept, or named as lost.
 	top := g.outcome.index
 	for _, p := range g.peers {
 		have, _ := p.CommittedEnd()
@@ -48,8 +52,7 @@ func (cp *changePlanner) noteLostEntries(g *group) plan.Loss {
 		} else if shared, ok := findFork(w, p, min(have, from)); ok {
 			from, why = shared, "the kept log has other entries in their place"
 		}
-		if e := lostRange(p, from, have, why); e != nil &&
-			(!cp.rewinds() || plan.LastAtOrBelow(g.peers, p, from, have, cp.opt.ToTS) > from) {
+		if e := lostRange(p, from, have, why); e != nil && matters(p, from, have) {
 			l.Entries = append(l.Entries, *e)
 			top = max(top, have)
 		}
@@ -64,9 +67,8 @@ func (cp *changePlanner) noteLostEntries(g *group) plan.Loss {
 	}
 	// The rest of w's log cannot be applied. It counts as committed if a majority has it.
 	if end, _ := w.LogEnd(); end > top && cp.isOnMajority(g, end) {
-		if e := lostRange(w, top, end, g.outcome.stop); !cp.rewinds() ||
-			plan.LastAtOrBelow(g.peers, w, top, end, cp.opt.ToTS) > top {
-			l.Entries = append(l.Entries, *e)
+		if matters(w, top, end) {
+			l.Entries = append(l.Entries, *lostRange(w, top, end, g.outcome.stop))
 		}
 	} else if end > top {
 		l.Notes = append(l.Notes, fmt.Sprintf("log entries %d to %d, which may have been "+
@@ -76,9 +78,13 @@ func (cp *changePlanner) noteLostEntries(g *group) plan.Loss {
 	// Add the unapplied writes from before an earlier repair, which raises an epoch by EpochMargin.
 	// TiKV checks the version of each write, and also the conf_ver of an ingest.
 	for _, e := range w.EntriesAbove(w.Applied) {
-		if now := w.Region.Epoch; e.Write != nil &&
-			(e.Epoch.Version+raftstate.EpochMargin <= now.Version ||
-				e.Write.Ingests > 0 && e.Epoch.ConfVer+raftstate.EpochMargin <= now.ConfVer) {
+		if e.Write == nil {
+			continue
+		}
+		oldVersion := e.Epoch.Version+raftstate.EpochMargin <= w.Region.Epoch.Version
+		oldIngest := e.Write.Ingests > 0 &&
+			e.Epoch.ConfVer+raftstate.EpochMargin <= w.Region.Epoch.ConfVer
+		if oldVersion || oldIngest {
 			l.Entries = append(l.Entries, plan.LostEntries{StoreID: w.StoreID, First: e.First,
 				Last: e.Last,
 				Why: "an earlier repair changed the region, and TiKV skips entries that are " +
@@ -220,16 +226,19 @@ func (cp *changePlanner) noteOldReplicas(g *group) {
 	if cp.keys.shareOf(g).uncovered || cp.keys.shareOf(g).covered || cp.keys.shareOf(g).losesRows {
 		return
 	}
-	now := cp.Latest(g.peers)
+	latest := cp.Latest(g.peers)
 	for _, p := range g.peers {
 		own, _ := p.Region.PeerOn(p.StoreID)
-		q, _ := now.PeerOn(p.StoreID)
-		// A usable replica is old in three cases. Its store is abandoned. PD has deleted its
-		// region, and no merge explains that. Or a repair has happened since, and its region has
-		// won no keys or no longer lists it.
-		if cp.replicas.isUsable(p) &&
-			(cp.Abandoned(p.StoreID) || cp.DeletedInPD(g.id) && !cp.isMergedAway(p) ||
-				(cp.keys.shareOf(g).won == 0 || own.ID != q.ID) && cp.isRepairedSince(p)) {
+		q, _ := latest.PeerOn(p.StoreID)
+		if !cp.replicas.isUsable(p) {
+			continue
+		}
+		superseded := cp.keys.shareOf(g).won == 0 || own.ID != q.ID // no keys, or no member
+		// The replica is old in three cases.
+		switch {
+		case cp.Abandoned(p.StoreID),
+			cp.DeletedInPD(g.id) && !cp.isMergedAway(p),
+			superseded && cp.isRepairedSince(p):
 			cp.changes.oldReplicas[p.StoreID] = append(cp.changes.oldReplicas[p.StoreID], g.id)
 			cp.notes.lose(spanOf(p.Region), plan.FatePossible, plan.LossDeleted)
 		}
@@ -248,14 +257,13 @@ func (cp *changePlanner) isMergedAway(p *plan.PeerReport) bool {
 }
 
 // isRepairedSince tells whether an earlier repair separates a replica from the region that has its
-// keys now. Either a recovery created that region empty, or the replica's conf_ver is so high that
-// only a repair can have raised it.
+// keys now. That region was created empty by a recovery, or has taken writes as a separate raft
+// group. Or the replica's conf_ver is so high that only a repair can have raised it.
 func (cp *changePlanner) isRepairedSince(p *plan.PeerReport) bool {
 	return slices.ContainsFunc(cp.keys.piecesOf(p.Region.StartKey, p.Region.EndKey),
 		func(x piece) bool {
 			return x.claim != nil && (x.version == plan.Recreated || x.tookWritesAlone ||
-				x.region.Epoch.ConfVer+
-					raftstate.EpochMargin <= p.Region.Epoch.ConfVer)
+				plan.Outlived(x.region, p.Region))
 		})
 }
 
@@ -263,14 +271,15 @@ func (cp *changePlanner) isRepairedSince(p *plan.PeerReport) bool {
 // leaders. The best replica of g may lose some of its keys to the side that clients have written to
 // (tookWritesAlone). noteOverrun then lists it as old, for the problem ReturnedStore.
 func (cp *changePlanner) noteOverrun(g *group) {
-	if !cp.keys.shareOf(g).keeps.tookWritesAlone &&
-		slices.ContainsFunc(cp.keys.piecesOf(g.outcome.span(g.best)),
-			func(x piece) bool {
-				return x.claim != nil && x.tookWritesAlone &&
-					x.p.StoreID != g.best.StoreID
-			}) {
-		cp.changes.oldReplicas[g.best.StoreID] = append(cp.changes.oldReplicas[g.best.StoreID],
-			g.id)
+	if cp.keys.shareOf(g).keeps.tookWritesAlone {
+		return
+	}
+	store := g.best.StoreID
+	wonByOtherSide := func(x piece) bool {
+		return x.claim != nil && x.tookWritesAlone && x.p.StoreID != store
+	}
+	if slices.ContainsFunc(cp.keys.piecesOf(g.outcome.span(g.best)), wonByOtherSide) {
+		cp.changes.oldReplicas[store] = append(cp.changes.oldReplicas[store], g.id)
 	}
 }
 

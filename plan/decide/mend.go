@@ -46,7 +46,8 @@ func planMend(replicas *replicaSet, keys *keyMap, health *diagnosis,
 			undecided = append(undecided, p)
 		case health.isNewlyDamaged(p):
 			// PastCut means that the damage of the raft store is older than the unapplied entries.
-			cp.keepDamaged(g, p, p.PastCut && !endLost)
+			lostOnlyApplied := p.PastCut && !endLost
+			cp.keepDamaged(g, p, lostOnlyApplied)
 		case !m.Alone && cp.forgetful[m.Store] && hasOtherPeers(p) && m.Sees(p.Region):
 			// The replica looks intact, but its store has lost raft log entries (forgetful). All
 			// other voters are given and stopped (Sees), so a plan for all stores can decide.
@@ -134,7 +135,8 @@ func (cp *changePlanner) provenUntil(p *plan.PeerReport, end uint64) mvcc.TS {
 func (cp *changePlanner) restartWithEmptyLog(g *group, p *plan.PeerReport) uint64 {
 	o := cp.replicas.follow(p)
 	to := min(o.index, reachOf(p, p.Applied))
-	if committed, _ := p.CommittedEnd(); hasOtherPeers(p) {
+	if hasOtherPeers(p) {
+		committed, _ := p.CommittedEnd()
 		to = min(to, committed)
 	}
 	if len(o.changes) > 0 {

@@ -68,9 +68,10 @@ func (dg *diagnosis) touchUndecided(n *notes) {
 		}
 		n.optional[id] = true // a report file answers nothing
 	}
+	lostEntries := func(q raftstate.Peer) bool { return dg.forgetful[q.StoreID] }
 	for i := range dg.replicas.groups {
-		if g := &dg.replicas.groups[i]; len(g.peers) > 0 && plan.Quorum(dg.Latest(g.peers),
-			func(q raftstate.Peer) bool { return dg.forgetful[q.StoreID] }) {
+		g := &dg.replicas.groups[i]
+		if len(g.peers) > 0 && plan.Quorum(dg.Latest(g.peers), lostEntries) {
 			dg.of(g).touched = true
 		}
 	}
@@ -89,7 +90,8 @@ func (dg *diagnosis) isServedWithoutRepair(p *plan.PeerReport) bool {
 // an earlier mend has kept (Mended).
 func (dg *diagnosis) isNewlyDamaged(p *plan.PeerReport) bool {
 	why := dg.whyDelete(p)
-	return why != "" && why != leavesMerge && !(p.Mended && why == p.Gaps)
+	onlyOldGaps := p.Mended && why == p.Gaps
+	return why != "" && why != leavesMerge && !onlyOldGaps
 }
 
 // mayHaveForgotten tells whether a replica of the mended store may have lost a vote or log entries
@@ -97,8 +99,11 @@ func (dg *diagnosis) isNewlyDamaged(p *plan.PeerReport) bool {
 // the other voters would show that, and they must be stopped for it.
 func (dg *diagnosis) mayHaveForgotten(p *plan.PeerReport) bool {
 	m := dg.opt.Mend
-	return m != nil && p.StoreID == m.Store && dg.Store(m.Store).LogCut &&
-		(!hasOtherPeers(p) || !m.Sees(p.Region))
+	if m == nil || p.StoreID != m.Store || !dg.Store(m.Store).LogCut {
+		return false
+	}
+	canCompare := hasOtherPeers(p) && m.Sees(p.Region)
+	return !canCompare
 }
 
 // mayKeep tells whether mend may keep the damaged replica p, in a region with other peers.

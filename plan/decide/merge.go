@@ -18,7 +18,7 @@ import (
 // whyMergeIsStuck returns a reason if a store cannot finish a merge of the region g; otherwise "".
 // That store has no replica of the source, or one whose log is too short.
 func (dg *diagnosis) whyMergeIsStuck(g *group) string {
-	now := dg.Latest(g.peers)
+	latest := dg.Latest(g.peers)
 	// First take g as the target. For each CommitMerge in any log, check the source on each store
 	// that has yet to apply that entry.
 	for _, holder := range g.peers {
@@ -36,23 +36,11 @@ func (dg *diagnosis) whyMergeIsStuck(g *group) string {
 				// If the log of a replica ends before the holder's log begins, the replica gets a
 				// snapshot instead.
 				end, _ := p.LogEnd()
-				_, listed := now.PeerOn(p.StoreID)
+				_, listed := latest.PeerOn(p.StoreID)
 				if !listed || p.Applied >= e.First || end < holder.Truncated.Index {
 					continue
 				}
-				// If only other stores have the source, this store is stuck.
-				s, stuck := source.peerOn(p.StoreID), source != nil
-				if s != nil {
-					stuck = s.LacksMerge(e.Admin)
-				} else if source == nil && dg.pendingReplicas[e.Admin.Source.ID][p.StoreID] {
-					// A split will create the source. Logs has the end of its log, if the store has
-					// one.
-					log := max(raftstate.InitLogIndex, dg.Store(p.StoreID).Logs[e.Admin.Source.ID])
-					stuck = log+uint64(e.Admin.SourceEntries) < e.Admin.Commit
-				} else if dg.Store(p.StoreID).Damaged { // it may have lost the record of the source
-					stuck = stuck || e.Epoch.Version >= p.Region.Epoch.Version
-				}
-				if stuck {
+				if dg.lacksSource(p, source, e) {
 					return fmt.Sprintf(
 						"store %d cannot finish the merge of region %d at log entry %d", p.StoreID,
 						e.Admin.Source.ID, e.First)
@@ -64,18 +52,21 @@ func (dg *diagnosis) whyMergeIsStuck(g *group) string {
 	// command, so each replica needs all earlier ones. A replica that a split will create begins
 	// without a log.
 	for _, p := range g.peers {
-		if p.Region.Epoch.Version+raftstate.EpochMargin <= now.Epoch.Version {
+		if p.Region.Epoch.Version+raftstate.EpochMargin <= latest.Epoch.Version {
 			continue // a repair has ended its merge, and it gets a snapshot
 		}
 		first, peers := dg.carriedFrom(p)
 		for _, q := range peers {
-			end := uint64(raftstate.InitLogIndex)
-			if o := g.peerOn(q.StoreID); o != nil && !o.HasSnapshot() {
-				end = o.Last
-			} else if o != nil {
+			var end uint64
+			switch o := g.peerOn(q.StoreID); {
+			case o == nil && dg.Store(q.StoreID) == nil:
+				continue // the store has no report
+			case o == nil:
+				end = raftstate.InitLogIndex
+			case o.HasSnapshot():
 				end, _ = o.LogEnd()
-			} else if dg.Store(q.StoreID) == nil {
-				continue
+			default:
+				end = o.Last
 			}
 			if end+1 < first {
 				return fmt.Sprintf("store %d lacks log entries that its merge counts on", q.StoreID)
@@ -83,6 +74,26 @@ func (dg *diagnosis) whyMergeIsStuck(g *group) string {
 		}
 	}
 	return ""
+}
+
+// lacksSource tells whether the store of target lacks the source of a CommitMerge entry, or log
+// entries of that source. source has the replicas of the source on all stores; nil: there are none.
+func (dg *diagnosis) lacksSource(target *plan.PeerReport, source *group, merge plan.LogGroup) bool {
+	store, sourceID := target.StoreID, merge.Admin.Source.ID
+	if s := source.peerOn(store); s != nil {
+		return s.LacksMerge(merge.Admin)
+	}
+	if source != nil {
+		return true // only other stores have the source
+	}
+	if dg.pendingReplicas[sourceID][store] {
+		// A split will create the source. Logs has the end of its log, if the store has one.
+		logEnd := max(raftstate.InitLogIndex, dg.Store(store).Logs[sourceID])
+		return logEnd+uint64(merge.Admin.SourceEntries) < merge.Admin.Commit
+	}
+	// A damaged store may have lost the record of the source. That does not matter if the entry is
+	// for an older version of the target.
+	return dg.Store(store).Damaged && merge.Epoch.Version >= target.Region.Epoch.Version
 }
 
 // carriedFrom returns the MinIndex of the merge that a replica has begun, or will begin by its log,

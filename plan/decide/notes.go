@@ -48,6 +48,12 @@ func (n *notes) loseRows(rows []plan.Held, cause plan.LossCause) {
 	}
 }
 
+// These are the values of each parameter with the name needed.
+const (
+	answerNeeded   = true  // the plan is not final without the answer
+	answerOptional = false // the plan does not wait for the answer
+)
+
 // pose adds a question to the plan. needed: the plan is not final without the answer.
 func (n *notes) pose(q *plan.Question, needed bool) {
 	if old := n.questions[q.ID]; old != nil {

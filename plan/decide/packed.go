@@ -36,7 +36,8 @@ func (n *needs) add(ids ...uint64) {
 // unpackNamed unpacks the regions that the examination names. A mend, and the rewind of one store,
 // have rules for all regions.
 func unpackNamed(in plan.Input, opt plan.Options) plan.Input {
-	if opt.Mend != nil || opt.ToTS != 0 && len(in.Stores) == 1 {
+	rewindsOneStore := opt.ToTS != 0 && len(in.Stores) == 1
+	if opt.Mend != nil || rewindsOneStore {
 		return in.UnpackAll()
 	}
 	var ids []uint64
@@ -81,9 +82,10 @@ func unpackUnsettled(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.
 	var spans []plan.Span // of active
 	g, x := new(group), &piece{claim: new(claim)}
 	for r := range in.Packed.Regions() {
-		*g = (group{id: r.ID, peers: r.Live})
+		*g = group{id: r.ID, peers: r.Live}
 		replicas.chooseBest(g)
-		if !isSettled(health, ends, g, x) {
+		settled := isSettled(health, ends, g, x) // also sets x
+		if !settled {
 			ids = append(ids, r.ID)
 		} else if bounds[r.ID] != 0 {
 			active = append(active, r.ID)
@@ -108,11 +110,14 @@ func unpackUnsettled(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.
 	return in.Unpack(ids), newest
 }
 
-// isSettled tells whether a packed region needs no change, and is proven to lack nothing. It uses x
-// for the piece of the region.
+// isSettled tells whether a packed region needs no change, and is proven to lack nothing. If so, it
+// has set x to the piece of the region. The caller reuses x, to save an allocation for each region.
 func isSettled(health *diagnosis, ends *logEnds, g *group, x *piece) bool {
 	if g.best == nil || !health.replicasAgree(g) || health.DeletedInPD(g.id) ||
-		ends.hasMinorityCommit(g) || health.rewinds() && !health.isReadyForRewind(g) {
+		ends.hasMinorityCommit(g) {
+		return false
+	}
+	if health.rewinds() && !health.isReadyForRewind(g) {
 		return false
 	}
 	r := g.best.Region
@@ -126,8 +131,8 @@ func isSettled(health *diagnosis, ends *logEnds, g *group, x *piece) bool {
 func (km *keyMap) markPacked() {
 	for _, run := range km.reports.Packed.Runs() {
 		x := &piecesIn(km.pieces, run.Start, run.End)[0]
-		if x.packed = x.claim == nil && bytes.Equal(x.start, run.Start) &&
-			bytes.Equal(x.end, run.End); !x.packed {
+		x.packed = x.claim == nil && bytes.Equal(x.start, run.Start) && bytes.Equal(x.end, run.End)
+		if !x.packed {
 			km.replicas.needs.add(run.First, run.Last)
 		}
 	}

@@ -16,7 +16,9 @@ import (
 func Make(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem) {
 	in = in.Sorted()
 	p, problems := makeAudited(in, opt)
-	if opt.Consistent && opt.ToTS == 0 && p != nil && p.Final && p.Consistency.TS != 0 {
+	// With --to-ts consistent, the first plan only finds T. A second one rewinds to it.
+	findsT := opt.Consistent && opt.ToTS == 0
+	if findsT && p != nil && p.Final && p.Consistency.TS != 0 {
 		p, problems = makeAudited(in, opt.At(p.Consistency))
 	}
 	for _, a := range in.Answers {

@@ -17,7 +17,7 @@ func (rv *review) newerQuestion(at mvcc.TS) *plan.Question {
 
 // askAhead asks for the price of a rewind to at, although that time is not certain yet. This saves
 // a round of questions. It asks only if all open questions are about transactions, whose answers
-// rarely move the time. Its questions are optional (false).
+// rarely move the time.
 func (rv *review) askAhead(at mvcc.TS) {
 	for _, q := range rv.notes.questions {
 		if !plan.AskKey.Is(*q) && !plan.AskCommits.Is(*q) {
@@ -25,10 +25,10 @@ func (rv *review) askAhead(at mvcc.TS) {
 		}
 	}
 	if rv.HasActivity() {
-		rv.ask(rv.newerQuestion(at), false)
+		rv.ask(rv.newerQuestion(at), answerOptional)
 	}
 	if rv.opt.Consistent && rv.CutOff(at) {
-		rv.ask(rv.collectedQuestion(at), false)
+		rv.ask(rv.collectedQuestion(at), answerOptional)
 	}
 }
 
@@ -40,10 +40,15 @@ func (rv *review) askAhead(at mvcc.TS) {
 // rewind, so the plan waits for it.
 func (rv *review) setPrice(c *plan.Consistency) {
 	mayBeNone := c.Torn == 0 && !rv.rewinds()
-	if !rv.HasActivity() || !rv.ask(rv.newerQuestion(c.TS), rv.opt.Consistent && mayBeNone) {
+	if !rv.HasActivity() {
 		return
 	}
-	if c.Price = rv.commitsAfter(c.TS); c.Price.Commits == 0 && mayBeNone {
+	needed := rv.opt.Consistent && mayBeNone
+	if answered := rv.ask(rv.newerQuestion(c.TS), needed); !answered {
+		return
+	}
+	c.Price = rv.commitsAfter(c.TS)
+	if c.Price.Commits == 0 && mayBeNone {
 		c.TS, c.Price = 0, nil // only rollbacks are later
 	}
 }

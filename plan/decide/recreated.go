@@ -19,8 +19,7 @@ import (
 func (km *keyMap) isLaidOver(top, old *claim) bool {
 	// Rows are inherited in a split, within one region, and between the regions of a merge (a
 	// team).
-	if top.child || top.g == old.g ||
-		km.replicas.teams.of(int(top.g.at)) == km.replicas.teams.of(int(old.g.at)) {
+	if top.child || top.g == old.g || km.replicas.inOneTeam(top.g, old.g) {
 		return false
 	}
 	// Recreated marks a region that a recovery has created. Of two such, the higher id is later.
@@ -29,15 +28,15 @@ func (km *keyMap) isLaidOver(top, old *claim) bool {
 	}
 	// tikv-ctl keeps the range, adds 1 to the version, and resets conf_ver. A split changes the
 	// range and keeps conf_ver. A merge adds at least 2, and leaves a tombstone.
-	now, was := top.region.Epoch, old.region.Epoch
-	if now.Version == was.Version+1 && bytes.Equal(top.region.StartKey, old.region.StartKey) &&
+	newer, older := top.region.Epoch, old.region.Epoch
+	if newer.Version == older.Version+1 && bytes.Equal(top.region.StartKey, old.region.StartKey) &&
 		bytes.Equal(top.region.EndKey, old.region.EndKey) {
 		return true
 	}
-	return now.ConfVer == 1 && was.ConfVer > 1 && top.g.id > old.g.id &&
-		!slices.ContainsFunc(km.tombstonesOf(old.g.id), func(t plan.Tombstone) bool {
-			return t.Merged
-		})
+	confVerReset := newer.ConfVer == 1 && older.ConfVer > 1
+	merged := func(t plan.Tombstone) bool { return t.Merged }
+	return confVerReset && top.g.id > old.g.id &&
+		!slices.ContainsFunc(km.tombstonesOf(old.g.id), merged)
 }
 
 // contests tells whether the claim old may take keys back from top, which has won them. It may if
@@ -45,12 +44,15 @@ func (km *keyMap) isLaidOver(top, old *claim) bool {
 // at all. That second rule does not hold between the regions of a merge, or for the child of an
 // unapplied split.
 func (km *keyMap) contests(old, top *claim) bool {
-	return km.isLaidOver(top, old) || km.replicas.winners[old.g.id] != 0 && old.best &&
-		!old.child &&
-		km.replicas.teams.of(int(top.g.at)) != km.replicas.teams.of(int(old.g.at)) &&
-		!slices.ContainsFunc(
-			km.piecesOf(old.region.StartKey, old.region.EndKey),
-			func(x piece) bool { return x.claim != nil && x.g == old.g })
+	if km.isLaidOver(top, old) {
+		return true
+	}
+	namedAsWinner := km.replicas.winners[old.g.id] != 0 && old.best
+	if !namedAsWinner || old.child || km.replicas.inOneTeam(top.g, old.g) {
+		return false
+	}
+	wonByOld := func(x piece) bool { return x.claim != nil && x.g == old.g }
+	return !slices.ContainsFunc(km.piecesOf(old.region.StartKey, old.region.EndKey), wonByOld)
 }
 
 // uncover gives keys back to older replicas if the region that has won them began empty, and has
@@ -124,7 +126,7 @@ type contest struct {
 func (km *keyMap) weigh(top, old *claim, s plan.Span, n *notes) *contest {
 	stores := []uint64{top.p.StoreID, old.p.StoreID}
 	slices.Sort(stores)
-	held, ok := km.askHeldRows(n, s, slices.Compact(stores), true,
+	held, ok := km.askHeldRows(n, s, slices.Compact(stores), answerNeeded,
 		fmt.Sprintf("whether region %d has the rows of the older region %d", top.g.id, old.g.id))
 	if !ok {
 		return nil
@@ -134,8 +136,14 @@ func (km *keyMap) weigh(top, old *claim, s plan.Span, n *notes) *contest {
 	c.Winners = []string{fmt.Sprintf("%d=%d", old.g.id, old.g.best.StoreID)}
 	c.Written = len(c.own) > 0 || hasUnappliedWrites(top.p)
 	// --winner decides. Without it, the old replica wins if the newer one has taken no writes.
-	c.KeepOld = km.replicas.winners[old.g.id] != 0 || !c.Written &&
-		km.replicas.winners[top.g.id] == 0
+	switch {
+	case km.replicas.winners[old.g.id] != 0:
+		c.KeepOld = true
+	case km.replicas.winners[top.g.id] != 0:
+		c.KeepOld = false
+	default:
+		c.KeepOld = !c.Written
+	}
 	// The rows of the loser are lost.
 	switch {
 	case !c.KeepOld && len(c.old) == 0 && !hasUnappliedWrites(old.p):

@@ -26,10 +26,10 @@ func withoutRelocking(in plan.Input) plan.Input {
 	in.Peers = slices.Clone(in.Peers)
 	for i, p := range in.Peers {
 		if p.Usable && p.Gaps == "" && p.Applied < lockedAt[p.RegionID] {
-			q := *p
-			q.PeerRecords, in.Peers[i] = new(*p.PeerRecords), &q
-			// Gaps holds the reason. Restored keeps these gaps out of the loss statement.
-			q.Gaps, q.Restored = "it has yet to write a lock that the other replicas delete", true
+			q := copyPeer(p)
+			q.Gaps = "it has yet to write a lock that the other replicas delete"
+			q.Restored = true // keeps these gaps out of the loss statement
+			in.Peers[i] = q
 		}
 	}
 	return in

@@ -127,8 +127,8 @@ func isUsable(p *plan.PeerReport, refused refusals) bool {
 	if !here || own.IsWitness || refused[at] != "" {
 		return false
 	}
-	return p.HasSnapshot() || p.Usable && (p.State == raftstate.Normal ||
-		p.State == raftstate.Merging)
+	hasData := p.Usable && (p.State == raftstate.Normal || p.State == raftstate.Merging)
+	return hasData || p.HasSnapshot()
 }
 
 // whyUnusable returns why a replica is not usable.
@@ -162,13 +162,17 @@ func (rs *replicaSet) eachGroup(f func(*group)) {
 // the outcome of its log. If --winner names a store, only that replica can be the best.
 func (rs *replicaSet) chooseBest(g *group) {
 	for _, p := range rs.Current(g.peers) {
-		if i, t := rs.ackedEnd(p, g.peers); i > g.known || i == g.known && t > g.knownTerm {
-			g.known, g.knownTerm = i, t
+		index, term := rs.ackedEnd(p, g.peers)
+		if index > g.known {
+			g.known, g.knownTerm = index, term
+		} else if index == g.known {
+			g.knownTerm = max(g.knownTerm, term)
 		}
 	}
 	s, named := rs.winners[g.id]
 	for _, p := range g.peers {
-		if !rs.isUsable(p) || named && p.StoreID != s {
+		otherIsNamed := named && p.StoreID != s
+		if !rs.isUsable(p) || otherIsNamed {
 			continue
 		}
 		if e := rs.follow(p); g.best == nil || rs.isBetter(g, p, e, g.best, g.outcome) {
@@ -187,6 +191,7 @@ func (rs *replicaSet) isBetter(g *group, a *plan.PeerReport, ea outcome, b *plan
 			Contradicted: isContradicted(g, p), Term: o.term, Index: o.index,
 			Snapshot: p.HasSnapshot(), Applied: p.Applied}
 	}
+	// If the logs have forked, that counts against the replica that clients have not used last.
 	later := usedLater(a, b)
 	return rank(a, ea, later < 0).Compare(rank(b, eb, later > 0)) > 0
 }
@@ -261,6 +266,12 @@ func newTeams(n int) teams {
 	return t
 }
 
+// inOneTeam tells whether two regions are the same, or are tied by unfinished merges.
+func (rs *replicaSet) inOneTeam(a, b *group) bool {
+	return rs.teams.of(int(a.at)) == rs.teams.of(int(b.at))
+}
+
+// of returns the number of the team that has the group with the index i.
 func (t teams) of(i int) int {
 	for t[i] != int32(i) {
 		i = int(t[i])

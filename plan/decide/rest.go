@@ -24,6 +24,11 @@ type borrowedLog struct {
 	holes []plan.LostEntries
 }
 
+// hasLogHoles tells whether empty entries replace lost ones in the log of p.
+func (in *input) hasLogHoles(p *plan.PeerReport) bool {
+	return in.borrowed[p] != nil && len(in.borrowed[p].holes) > 0
+}
+
 // completeLogs returns a copy of the input with longer logs. If all intact replicas of a region
 // lack committed entries, the best of them borrows these entries. All later steps see its longer
 // log.
@@ -74,8 +79,9 @@ func (in *input) completeLog(peers []*plan.PeerReport, refused refusals,
 		}
 		reach := in.applicableEnd(p, peers)
 		most = max(most, reach)
-		if p.State == raftstate.Normal &&
-			(w == nil || reach > end || reach == end && p.Applied > w.Applied) {
+		winsTie := w != nil && reach == end && p.Applied > w.Applied
+		better := w == nil || reach > end || winsTie
+		if p.State == raftstate.Normal && better {
 			w, end = p, reach
 		}
 	}
@@ -83,18 +89,19 @@ func (in *input) completeLog(peers []*plan.PeerReport, refused refusals,
 		return 0, nil, nil
 	}
 	// x is the copy of w whose log grows, by the entries of one donor after the other.
-	x, records := *w, *w.PeerRecords
-	x.PeerRecords, r = &records, &borrowedLog{after: end}
+	x := copyPeer(w)
+	r = &borrowedLog{after: end}
 	x.Log = upTo(w.Log, end)
 	x.LastTerm, _ = w.TermAt(end)
 	asked := false
 	for next := end; next < known; {
-		from := findDonor(&x, peers, next, known)
-		if from == nil && r.fillHole(&x, peers, next) {
+		from := findDonor(x, peers, next, known)
+		if from == nil {
+			if filled := r.fillHole(x, peers, next); !filled {
+				break
+			}
 			next = x.Last
 			continue
-		} else if from == nil {
-			break
 		}
 		to := reachOf(from, next)
 		q := logQuestion(w.RegionID, from.StoreID, next+1, to)
@@ -114,7 +121,7 @@ func (in *input) completeLog(peers []*plan.PeerReport, refused refusals,
 	if asked || len(r.entries) == 0 {
 		return 0, nil, nil
 	}
-	return slices.Index(all, w), &x, r
+	return slices.Index(all, w), x, r
 }
 
 // maxHole is how many missing entries in a row may become empty ones.
@@ -135,9 +142,10 @@ func (r *borrowedLog) fillHole(x *plan.PeerReport, peers []*plan.PeerReport, end
 			if g.Kind == plan.GroupMissing {
 				continue
 			}
-			fits := g.Kind == plan.GroupEmpty || g.Epoch.Version == x.Region.Epoch.Version &&
-				!g.Changes(x.Region)
-			if fits && g.First > end+1 && (last == 0 || g.First-1 < last) {
+			sameDescriptor := g.Epoch.Version == x.Region.Epoch.Version && !g.Changes(x.Region)
+			canFollowHole := g.Kind == plan.GroupEmpty || sameDescriptor
+			shortest := last == 0 || g.First-1 < last
+			if canFollowHole && g.First > end+1 && shortest {
 				last = g.First - 1
 				if t, ok := p.TermAt(last); ok {
 					term = t
@@ -194,9 +202,12 @@ func findDonor(x *plan.PeerReport, peers []*plan.PeerReport,
 		}
 		// The donor must have the same entry at end. If the reports cannot tell, the donor must
 		// know that the next entry is committed: committed entries are the same in all logs.
-		same, sure := plan.SameAt(x, p, end)
-		if committed, _ := p.CommittedEnd(); sure && !same || !sure &&
-			(committed <= end || end > known) {
+		continues, sure := plan.SameAt(x, p, end)
+		if !sure {
+			committed, _ := p.CommittedEnd()
+			continues = committed > end && end <= known
+		}
+		if !continues {
 			continue
 		}
 		if best == nil || to > reachOf(best, end) {
@@ -210,8 +221,9 @@ func findDonor(x *plan.PeerReport, peers []*plan.PeerReport,
 // counts only if a repair can apply it without other files.
 func reachOf(p *plan.PeerReport, index uint64) uint64 {
 	for _, g := range p.EntriesAbove(index) {
-		if g.First > index+1 || g.Kind == plan.GroupMissing || g.Blocked != "" || g.StopsTiKV ||
-			g.Write != nil && g.Write.Ingests > 0 {
+		hole := g.First > index+1 || g.Kind == plan.GroupMissing
+		ingests := g.Write != nil && g.Write.Ingests > 0
+		if hole || ingests || g.Blocked != "" || g.StopsTiKV {
 			break
 		}
 		index = g.Last

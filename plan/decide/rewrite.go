@@ -26,11 +26,11 @@ func (cp *changePlanner) rewrite(g *group) {
 	n.StartKey, n.EndKey = x.start, x.end
 	n.Epoch.ConfVer = cp.NewEpoch().ConfVer
 	loss := cp.noteLostEntries(g)
-	// take describes the rows that w may get from other replicas. No log entry has them, so the log
-	// must be emptied: the other replicas then need a snapshot.
-	take := cp.findRowSources(w, g.outcome, x.span())
+	// rowSources describes the rows that w may get from other replicas. No log entry has them, so
+	// the log must be emptied: the other replicas then need a snapshot.
+	rowSources := cp.findRowSources(w, g.outcome, x.span())
 	emptiesLog := !w.HasSnapshot() &&
-		(take != nil || state != raftstate.Normal || cp.needsEmptyLog(g, &n))
+		(rowSources != nil || state != raftstate.Normal || cp.needsEmptyLog(g, &n))
 	// The repair applies the entries up to the index to. The kept log starts after begin.
 	to, begin := max(w.Applied, g.outcome.offline), w.Truncated.Index
 	if emptiesLog {
@@ -45,7 +45,7 @@ func (cp *changePlanner) rewrite(g *group) {
 	}
 	rp := cp.health.regionPlan(g, plan.DecisionRewrite)
 	rp.Loss = loss
-	join := cp.joinAndNote(&rp, w, g.outcome, x.span(), take)
+	join := cp.joinAndNote(&rp, w, g.outcome, x.span(), rowSources)
 	if w.HasSnapshot() && cp.rewinds() {
 		cp.notes.addProblem(&problem.RegionState{Store: w.StoreID, Region: g.id,
 			State: w.State.String()})
@@ -158,7 +158,8 @@ func (cp *changePlanner) newPeerList(g *group, kept []*plan.PeerReport) (peers [
 	return peers
 }
 
-// newState returns the values of a kept peer's records after the repair.
+// newState returns the values of a kept peer's records after the repair. n is the new descriptor,
+// and to the index up to which the repair applies the log.
 func (cp *changePlanner) newState(g *group, p *plan.PeerReport, n raftstate.Region, to uint64,
 	strategy plan.UnappliedStrategy) plan.NewState {
 	s := plan.NewState{State: raftstate.Normal, Region: n, Applied: p.Applied,
@@ -293,9 +294,9 @@ func (cp *changePlanner) dropUnlisted(g *group, n *raftstate.Region, record raft
 		// rival. It must be destroyed, or a later plan could take it for the newer replica.
 		ahead := end > g.outcome.index || !sameLog(g.best, p, have) ||
 			p.Region.Epoch.Version > n.Epoch.Version || areRivals(g.best, p)
-		if cp.rewinds() || droppedCanElect || ahead || cp.health.mustDelete(p) ||
-			cp.Abandoned(p.StoreID) ||
-			p.State != raftstate.Normal || !cp.replicas.isUsable(p) || p.SplitsOrMerges() {
+		unsound := cp.health.mustDelete(p) || cp.Abandoned(p.StoreID) ||
+			p.State != raftstate.Normal || !cp.replicas.isUsable(p)
+		if cp.rewinds() || droppedCanElect || ahead || unsound || p.SplitsOrMerges() {
 			cp.destroyPeer(p, why, withoutPeerOn(&record, p.StoreID))
 		}
 	}

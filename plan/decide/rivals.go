@@ -3,6 +3,7 @@ package decide
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -152,9 +153,10 @@ func usedLater(a, b *plan.PeerReport) int {
 // markWritesAlone marks the claims of a side that has taken writes without its rivals. Both sides
 // may have split their regions, so versions do not tell which replica clients have used last.
 func (rs *replicaSet) markWritesAlone(claims []claim) {
-	without := map[[2]uint64]bool{} // the first store has gone on without the second
-	went := map[uint64]bool{}       // the first stores
-	wrote := map[*group]bool{}      // for each region with rivals: its best replica wrote alone
+	type parting struct{ wentOn, leftBehind uint64 } // two stores
+	without := map[parting]bool{}
+	went := map[uint64]bool{}  // the stores that have gone on without another
+	wrote := map[*group]bool{} // for each region with rivals: its best replica wrote alone
 	// Find the regions whose best replica has dropped a rival from its peers, and has written
 	// since.
 	for i := range rs.groups {
@@ -170,7 +172,8 @@ func (rs *replicaSet) markWritesAlone(claims []claim) {
 				continue
 			}
 			for _, q := range g.best.Region.Peers {
-				went[q.StoreID], without[[2]uint64{q.StoreID, p.StoreID}] = true, true
+				went[q.StoreID] = true
+				without[parting{wentOn: q.StoreID, leftBehind: p.StoreID}] = true
 			}
 		}
 	}
@@ -180,13 +183,17 @@ func (rs *replicaSet) markWritesAlone(claims []claim) {
 		if !c.best || c.splitAppliedElsewhere || !went[c.p.StoreID] {
 			continue
 		}
+		if alone, hasRivals := wrote[c.g]; hasRivals {
+			c.tookWritesAlone = alone
+			continue
+		}
 		// A region without rivals counts if only this side knows it: then it comes from one of its
 		// splits. Such a region has no tombstone, and no peer on a store that was left behind.
-		alone, contested := wrote[c.g]
-		c.tookWritesAlone = alone || !contested && len(rs.tombstonesOf(c.g.id)) == 0 &&
-			!slices.ContainsFunc(c.p.Region.Peers, func(q raftstate.Peer) bool {
-				return without[[2]uint64{c.p.StoreID, q.StoreID}]
-			})
+		leftBehind := func(q raftstate.Peer) bool {
+			return without[parting{wentOn: c.p.StoreID, leftBehind: q.StoreID}]
+		}
+		c.tookWritesAlone = len(rs.tombstonesOf(c.g.id)) == 0 &&
+			!slices.ContainsFunc(c.p.Region.Peers, leftBehind)
 	}
 }
 
@@ -194,9 +201,10 @@ func (rs *replicaSet) markWritesAlone(claims []claim) {
 func wroteWithout(w, p *plan.PeerReport) bool {
 	end, term := p.LogEnd()
 	last, _ := w.LogEnd()
-	shared, ok := findFork(w, p, min(end, last))
+	shared, forked := findFork(w, p, min(end, last))
 	return w.Truncated.Term > term || slices.ContainsFunc(w.Log, func(g plan.LogGroup) bool {
-		return g.Write != nil && (g.Term > term || ok && g.Last > shared)
+		afterFork := forked && g.Last > shared
+		return g.Write != nil && (g.Term > term || afterFork)
 	})
 }
 
@@ -209,11 +217,11 @@ func wentOwnWay(w, p *plan.PeerReport) bool {
 	if !areRivals(w, p) {
 		return false
 	}
-	mine, complete := writesIn(w, w.Truncated.Index+1, w.Last)
-	theirs, also := writesIn(p, p.Truncated.Index+1, p.Last)
-	return !complete || !also || mine != theirs || mine.Unstamped > 0 ||
-		w.Truncated != p.Truncated ||
-		w.Last != p.Last || w.LastTerm != p.LastTerm
+	kept, keptComplete := writesIn(w, w.Truncated.Index+1, w.Last)
+	rival, rivalComplete := writesIn(p, p.Truncated.Index+1, p.Last)
+	sameWrites := keptComplete && rivalComplete && kept == rival && kept.Unstamped == 0
+	sameEnds := w.Truncated == p.Truncated && w.Last == p.Last && w.LastTerm == p.LastTerm
+	return !sameWrites || !sameEnds
 }
 
 // writesIn sums up the groups of a log that have any of the entries from first to last. complete is
@@ -257,8 +265,8 @@ func findFork(w, p *plan.PeerReport, index uint64) (shared uint64, ok bool) {
 // The version of the region has stayed the same after such a split.
 func skippedSplit(p *plan.PeerReport) uint64 {
 	for _, g := range p.Log {
-		if splitsForMorePeers(p.Region, g.Admin) && (wentOnUnsplit(p, g) ||
-			g.Last <= p.Applied && g.Epoch.Version == p.Region.Epoch.Version) {
+		appliedInVain := g.Last <= p.Applied && g.Epoch.Version == p.Region.Epoch.Version
+		if splitsForMorePeers(p.Region, g.Admin) && (wentOnUnsplit(p, g) || appliedInVain) {
 			return g.First
 		}
 	}
@@ -276,13 +284,16 @@ func termIs(p *plan.PeerReport, index, term uint64) bool {
 // among those that b has at these indexes.
 func firstDifference(a, b *plan.PeerReport) uint64 {
 	for _, g := range a.Log {
+		if !sameLog(a, b, g.First) {
+			return g.First
+		}
 		theirs, complete := writesIn(b, g.First, g.Last)
-		if !sameLog(a, b, g.First) ||
-			complete && g.Write != nil && sameLog(a, b, g.Last) && !canBePartOf(*g.Write, theirs) {
+		canCompare := complete && g.Write != nil && sameLog(a, b, g.Last)
+		if canCompare && !canBePartOf(*g.Write, theirs) {
 			return g.First
 		}
 	}
-	return ^uint64(0)
+	return math.MaxUint64
 }
 
 // canBePartOf tells whether the writes that part sums up can be among those of all. part must not

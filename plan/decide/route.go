@@ -30,7 +30,11 @@ type route struct {
 // Changes of peers, splits and merges can be on the way. A range deletion, an ingest or a flashback
 // cannot. Nor can a split that takes some of the keys away.
 func (x *prover) route(t *plan.PeerReport, index uint64, keys []plan.Span) *route {
-	if !t.Usable || index > t.Applied && (index > t.Last || t.Region.IsInFlashback) {
+	if !t.Usable {
+		return nil
+	}
+	needsEntries := index > t.Applied
+	if needsEntries && (index > t.Last || t.Region.IsInFlashback) {
 		return nil
 	}
 	r := &route{region: t.Region, state: t.State, idle: true}
@@ -39,22 +43,26 @@ func (x *prover) route(t *plan.PeerReport, index uint64, keys []plan.Span) *rout
 	}
 	for _, g := range between(t.Log, t.Applied, index) {
 		switch {
-		case g.Kind <= plan.GroupWrite || g.Kind > plan.GroupConfChange:
-			// These are all entries but admin commands and conf changes.
+		case g.Kind != plan.GroupAdmin && g.Kind != plan.GroupConfChange:
 			if !hasOnlyPlainWrites(g, r.region) {
 				return nil
 			}
 			r.idle = r.idle && g.Write == nil
 		case g.Changes(r.region):
+			// notForLearners lists flashbacks, and other commands that need the old descriptor.
 			if g.Admin != nil && slices.Contains(notForLearners, g.Admin.Type) {
 				return nil
 			}
 			after, state, _ := r.region.After(r.state, asApplied(t, r.region, g))
 			// The region must lose none of the keys, and the source of a merge needs its own route.
-			if len(outside(inside(keys, r.region), &after)) > 0 ||
-				g.Admin != nil && g.Admin.Source != nil &&
-					!x.addMergeSource(r, t.StoreID, g.Admin, keys) {
+			lostKeys := outside(inside(keys, r.region), &after)
+			if len(lostKeys) > 0 {
 				return nil
+			}
+			if g.Admin != nil && g.Admin.Source != nil {
+				if ok := x.addMergeSource(r, t.StoreID, g.Admin, keys); !ok {
+					return nil
+				}
 			}
 			r.region, r.state, r.idle = &after, state, false
 		}
@@ -106,8 +114,14 @@ func (x *prover) peer(region, store uint64) *plan.PeerReport {
 // hasOnlyPlainWrites tells whether log entries do no more than put and delete single records of a
 // region.
 func hasOnlyPlainWrites(g plan.LogGroup, r *raftstate.Region) bool {
-	return g.Kind <= plan.GroupWrite && g.Blocked == "" && (g.Write == nil ||
-		g.Write.Ingests+g.Write.DeleteRanges == 0 && g.Epoch.Version == r.Epoch.Version)
+	emptyOrWrite := g.Kind == plan.GroupEmpty || g.Kind == plan.GroupWrite
+	if !emptyOrWrite || g.Blocked != "" {
+		return false
+	}
+	if g.Write == nil {
+		return true
+	}
+	return g.Write.Ingests+g.Write.DeleteRanges == 0 && g.Epoch.Version == r.Epoch.Version
 }
 
 // inside returns the parts of some spans that are in a region, and outside returns the others.

@@ -37,16 +37,17 @@ func (cp *changePlanner) findRowSources(w *plan.PeerReport, o outcome, in plan.S
 	// A rewind keeps several replicas, which must stay equal, so it normally takes no rows. The
 	// exception is a kept replica with gaps, if the plan heals damaged files, or if a comparison
 	// has found the gaps (Differs).
-	if cp.rewinds() && (intact || !cp.heals() && !w.Differs) {
+	joinsInRewind := !intact && (cp.heals() || w.Differs)
+	if cp.rewinds() && !joinsInRewind {
 		return nil
 	}
 	// An intact replica that --winner names takes no rows, nor does a store with raw data. A join
 	// also empties the log, and a log with entries that only TiKV can apply must stay.
-	if cp.replicas.winners[w.RegionID] != 0 && intact || cp.Store(w.StoreID).RawData ||
-		!appliesOffline(w, o) {
+	intactWinner := cp.replicas.winners[w.RegionID] != 0 && intact
+	if intactWinner || cp.Store(w.StoreID).RawData || !appliesOffline(w, o) {
 		return nil
 	}
-	t := &rowJoin{kept: w, after: o, spans: cp.replicas.gapSpans(w, o, in, "")}
+	t := &rowJoin{kept: w, after: o, spans: cp.replicas.gapSpans(w, o, in, anyCF)}
 	lost := uint64(0) // the first log entry that the region loses
 	if all := cp.effects.lostEntries[cp.replicas.group(w.RegionID)]; len(all) > 0 {
 		lost = all[0].First
@@ -55,17 +56,22 @@ func (cp *changePlanner) findRowSources(w *plan.PeerReport, o outcome, in plan.S
 		lost = r.holes[0].First
 	}
 	// Lost entries may have written any key, so the join then covers the entire span.
-	if t.behind = lost != 0 || cp.givesUpMerge(in); t.behind {
-		t.onlyLogs, t.spans = len(t.spans) == 0, []plan.Span{in}
+	t.behind = lost != 0 || cp.givesUpMerge(in)
+	if t.behind {
+		t.onlyLogs = len(t.spans) == 0
+		t.spans = []plan.Span{in}
 	}
 	t.from = cp.replicasWithRows(t)
 	// The logs are not enough if another replica may have the lost writes in its data. It has
 	// applied a lost entry, or has these keys in another region on another store.
-	t.onlyLogs = t.onlyLogs && !slices.ContainsFunc(t.from, func(p *plan.PeerReport) bool {
-		return p.RegionID == w.RegionID && lost != 0 && p.Applied >= lost && p != w ||
-			p.RegionID != w.RegionID && p.StoreID != w.StoreID &&
-				plan.Overlaps(p.Region.StartKey, p.Region.EndKey, in.Start, in.End)
-	})
+	mayHoldTheWrites := func(p *plan.PeerReport) bool {
+		if p.RegionID == w.RegionID {
+			return p != w && lost != 0 && p.Applied >= lost
+		}
+		return p.StoreID != w.StoreID &&
+			plan.Overlaps(p.Region.StartKey, p.Region.EndKey, in.Start, in.End)
+	}
+	t.onlyLogs = t.onlyLogs && !slices.ContainsFunc(t.from, mayHoldTheWrites)
 	if t.onlyLogs {
 		t.from = slices.DeleteFunc(t.from, func(p *plan.PeerReport) bool {
 			return !hasWrites(p, w, o)
@@ -112,8 +118,10 @@ func (cp *changePlanner) replicasWithRows(t *rowJoin) (out []*plan.PeerReport) {
 		end, _ := p.LogEnd()
 		at := plan.RegionStore{Region: p.RegionID, Store: p.StoreID}
 		// The kept replica is a source, too, if its log goes on after the entries that it applies.
-		if (p != t.kept || end > t.after.index) && p.Usable && cp.replicas.refused[at] == "" &&
-			!cp.isOld(p) && !isOutlived(p, t.kept) && !slices.Contains(out, p) {
+		canAdd := p != t.kept || end > t.after.index
+		trusted := p.Usable && cp.replicas.refused[at] == "" && !cp.isOld(p) &&
+			!isOutlived(p, t.kept)
+		if canAdd && trusted && !slices.Contains(out, p) {
 			out = append(out, p)
 		}
 	}
@@ -227,7 +235,8 @@ func (cp *changePlanner) joinRows(region uint64, t *rowJoin) (j *plan.JoinRows) 
 	// Drop the answers that change nothing: the kept replica is intact there, or the other one has
 	// no record and cannot prove a deletion.
 	j.Rows = slices.DeleteFunc(j.Rows, func(r plan.Rows) bool {
-		return r.KeptIntactIn.All() || len(r.Records) == 0 && !r.IntactIn.Any()
+		tellsNothing := len(r.Records) == 0 && !r.IntactIn.Any()
+		return r.KeptIntactIn.All() || tellsNothing
 	})
 	slices.SortStableFunc(j.Rows, func(a, b plan.Rows) int {
 		return cmp.Or(cmp.Compare(string(a.Start), string(b.Start)),

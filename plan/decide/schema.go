@@ -40,13 +40,15 @@ func userSpan(lower, upper []byte) plan.Span {
 	return plan.Span{Start: mvcc.EncodeBytes(nil, lower), End: mvcc.EncodeBytes(nil, upper)}
 }
 
-// askKept asks each store about its kept replicas in some spans, and returns the answers. complete
-// is false if the result of the plan has other rows in the spans than these replicas show.
+// askKept asks each store about its kept replicas in some spans, and returns the answers. query
+// makes the argument of the question for one store. complete is the result of keptRows. If a store
+// has yet to answer, askKept adds the question to the plan, and answered is false.
 func askKept[A, R any](rv *review, kind plan.Kind[A, R], spans []plan.Span, needed bool,
 	reason string, query func(plan.KeptRows) A) (answers []*R, complete, answered bool) {
 	kept, complete := rv.keptRows(spans)
 	answered = true
 	for _, store := range slices.Sorted(maps.Keys(kept)) {
+		// The id is a hash of the encoded argument, so it can be set only after Pose.
 		q := kind.Pose("", []uint64{store}, reason, query(*kept[store]))
 		q.ID = fmt.Sprintf("%s-%d-%s", kind, store, plan.FingerprintOf(q.Argument))
 		if a := rv.Answer(q.ID, store); a != nil {
@@ -70,14 +72,15 @@ func (rv *review) keptRows(spans []plan.Span) (kept map[uint64]*plan.KeptRows, c
 				complete = false
 				continue
 			}
-			complete = complete && rv.replicas.whyGaps(x.p, rv.replicas.follow(x.p)) == ""
+			complete = complete && !rv.replicas.hasGaps(x.p)
 			store := x.p.StoreID
 			if kept[store] == nil {
 				kept[store] = &plan.KeptRows{}
 			}
 			logs.add(x.p)
 			part, _ := s.Cut(x.start, x.end)
-			kept[store].Spans, kept[store].Logs = append(kept[store].Spans, part), logs.of[store]
+			kept[store].Spans = append(kept[store].Spans, part)
+			kept[store].Logs = logs.of[store]
 			regions[plan.RegionStore{Region: x.p.RegionID, Store: store}] = true
 		}
 	}

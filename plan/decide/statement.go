@@ -3,6 +3,7 @@ package decide
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -58,16 +59,18 @@ func (rv *review) stateLosses(doubts []doubt) *plan.Losses {
 // counts. skewed means that the stores are of different moments, and repaired that an earlier
 // repair has left doubts.
 func (rv *review) whyEndUnproven(x *piece) plan.LossCause {
-	now := rv.Latest(x.g.peers)
-	has := func(is func(store uint64) bool) bool {
-		return slices.ContainsFunc(now.Peers, func(q raftstate.Peer) bool { return is(q.StoreID) })
+	members := rv.Latest(x.g.peers).Peers
+	logDamaged := func(q raftstate.Peer) bool { return rv.ends.logDamaged[q.StoreID] }
+	storeLost := func(q raftstate.Peer) bool {
+		return rv.Store(q.StoreID) == nil || rv.Abandoned(q.StoreID)
 	}
-	switch _, old := rv.effects.stale[string(x.start)]; {
-	case old:
+	_, onlyOldReplica := rv.effects.stale[string(x.start)]
+	switch {
+	case onlyOldReplica:
 		return plan.LossOldReplica
-	case has(func(id uint64) bool { return rv.ends.logDamaged[id] }):
+	case slices.ContainsFunc(members, logDamaged):
 		return plan.LossRaftLog
-	case has(func(id uint64) bool { return rv.Store(id) == nil || rv.Abandoned(id) }):
+	case slices.ContainsFunc(members, storeLost):
 		return plan.LossStores
 	case rv.ends.lacksCommitted(x):
 		return plan.LossEntries
@@ -102,7 +105,8 @@ func (rv *review) rateDamage() {
 		if d == nil || !rv.Store(store).Damaged {
 			continue
 		}
-		d.Lost = rv.effects.lacking[store] || majorityDamaged && logDamaged[store]
+		mayLoseEntries := majorityDamaged && logDamaged[store]
+		d.Lost = rv.effects.lacking[store] || mayLoseEntries
 		rv.notes.problems[i] = d
 	}
 }
@@ -124,7 +128,7 @@ func (rv *review) describeWindow(c *plan.Consistency) string {
 	}
 	if last > since {
 		s += fmt.Sprintf("; PD gave out timestamps until %s at the latest, %s later",
-			last.RFC3339(), last.Time().Sub(since.Time()).Round(100*1e6))
+			last.RFC3339(), last.Time().Sub(since.Time()).Round(100*time.Millisecond))
 	}
 	return s
 }

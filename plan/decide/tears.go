@@ -92,20 +92,25 @@ func (tj *txnJudge) findTears() {
 	for _, t := range tj.loggedTxns() {
 		for _, key := range t.Keys {
 			x := tj.keys.peekAt(key)
-			// Do not ask if findEarlyTears has handled the key, if GC or the rewind may delete the
-			// commit, or if the replica is proven to have all commits of that time.
-			if x.claim == nil || tj.ends.endsBefore(x, key, t) || tj.mayBeCollected(t.CommitTS) ||
-				tj.rewinds() && t.CommitTS > tj.opt.ToTS ||
-				consistent.Decided(max(tj.ends.completeUntil(x),
-					tj.replicas.activity(x).Mark)) >= t.CommitTS {
+			if x.claim == nil || tj.ends.endsBefore(x, key, t) {
+				continue // findEarlyTears has handled the key
+			}
+			rewindDeletes := tj.rewinds() && t.CommitTS > tj.opt.ToTS
+			if tj.mayBeCollected(t.CommitTS) || rewindDeletes {
 				continue
 			}
-			if asked++; asked > maxTearQuestions {
+			hasEntriesUntil := max(tj.ends.completeUntil(x), tj.replicas.activity(x).Mark)
+			if consistent.Decided(hasEntriesUntil) >= t.CommitTS {
+				continue // the replica is proven to have all commits of that time
+			}
+			asked++
+			if asked > maxTearQuestions {
 				return
 			}
 			q := keyQuestion(key, t.StartTS, []uint64{x.p.StoreID})
-			if tj.txns.evidence.ask(q, tj.opt.Consistent) &&
-				tj.txns.evidence.state(key, t.StartTS) == keyMissing {
+			needed := tj.opt.Consistent // the answer can move T
+			answered := tj.txns.evidence.ask(q, needed)
+			if answered && tj.txns.evidence.state(key, t.StartTS) == keyMissing {
 				tj.txns.addTear(t.StartTS, t.CommitTS, key, x)
 			}
 		}
@@ -122,10 +127,12 @@ func (le *logEnds) endsBefore(x *piece, key []byte, t *plan.LoggedTxn) bool {
 	a, r, encoded := le.replicas.activity(x), x.p.Region, mvcc.EncodeBytes(nil, key)
 	// Bound is at or above each timestamp of the replica; 0: unknown. It counts only if the report
 	// describes the replica completely, and the key is in its reported range.
-	//
+	looksOlder := a.Bound != 0 && a.Bound < t.StartTS
+	if !looksOlder || !le.replicas.isAsReported(x) ||
+		!plan.Overlaps(r.StartKey, r.EndKey, encoded, append(encoded, 0)) {
+		return false
+	}
 	// GC may have deleted the newer records, so that the replica only looks old. A log that ends
 	// amid writes (not Quiet) rules that out, because GC does not shorten logs.
-	return a.Bound != 0 && a.Bound < t.StartTS && le.replicas.isAsReported(x) &&
-		plan.Overlaps(r.StartKey, r.EndKey, encoded, append(encoded, 0)) &&
-		!(x.p.Quiet() && le.mayBeCollected(t.CommitTS))
+	return !x.p.Quiet() || !le.mayBeCollected(t.CommitTS)
 }

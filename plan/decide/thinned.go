@@ -41,8 +41,11 @@ func withThinned(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.Inpu
 		if q != nil {
 			open = append(open, q)
 		}
-		for i := 0; differ && i < len(replicas); i++ {
-			at := plan.RegionStore{Region: r.ID, Store: replicas[i].StoreID}
+		if !differ {
+			continue
+		}
+		for _, p := range replicas {
+			at := plan.RegionStore{Region: r.ID, Store: p.StoreID}
 			markThinned(editPeer(peers, at))
 		}
 	}
@@ -60,7 +63,8 @@ func markThinned(p *plan.PeerReport) {
 	if p.Gaps == "" {
 		p.Gaps, p.Restored = "its rows at T differ from those of another replica", true
 	}
-	p.Damage, p.Differs, p.GapKeys = p.Damages(), true, nil
+	p.Damage = p.Damages()
+	p.Differs, p.GapKeys = true, nil
 }
 
 // isThinned tells whether the only gaps of a replica are those of markThinned.

@@ -117,13 +117,18 @@ func (tj *txnJudge) decideLocks() {
 	// If no region can lag, clients resolve every lock. Only damage or an earlier repair can have
 	// left one that they fail on.
 	lags := tj.ends.mayLag()
-	if !tj.rewinds() && !lags {
+	leftToClients := !tj.rewinds() && !lags
+	if leftToClients {
 		all = slices.DeleteFunc(all, func(t *lockedTxn) bool { return !tj.mayBeStuck(t) })
 	}
 	// Without a rewind, a plan without the answers only leaves the locks as they are.
-	needed := tj.rewinds() || lags && tj.opt.Consistent
+	answersMoveT := lags && tj.opt.Consistent
+	needed := tj.rewinds() || answersMoveT
 	// An unknown outcome is a problem only after the stores have searched for commit records.
-	searched := !tj.rewinds() && !lags || tj.searchCommits(j, all)
+	searched := true
+	if !leftToClients {
+		searched = tj.searchCommits(j, all)
+	}
 	unresolved := problem.UnresolvedLocks{}
 	for _, t := range all {
 		v, answered := tj.findOutcome(j, t, needed)
@@ -180,8 +185,8 @@ func (tj *txnJudge) commitsQuestion(until mvcc.TS, txns []*lockedTxn) *plan.Ques
 		"whether transactions with locks have committed at other keys", q)
 }
 
-// findOutcome returns the outcome of a transaction, and whether the stores were asked about its
-// keys.
+// findOutcome returns the outcome of a transaction, and whether it rests on answers about its keys.
+// If the locks alone do not decide, it asks for the answers that are missing.
 func (tj *txnJudge) findOutcome(j *txn.Judge, t *lockedTxn, needed bool) (v txn.Verdict,
 	answered bool) {
 	if why := j.Late(t.TxnKey); why != "" {
@@ -190,7 +195,9 @@ func (tj *txnJudge) findOutcome(j *txn.Judge, t *lockedTxn, needed bool) (v txn.
 	answered = true
 	for _, key := range t.keys {
 		q := keyQuestion(raftstate.Key(key), t.StartTS, tj.StoreIDs())
-		answered = tj.txns.evidence.ask(q, needed) && answered
+		if ok := tj.txns.evidence.ask(q, needed); !ok {
+			answered = false
+		}
 	}
 	if !answered {
 		return txn.Verdict{Outcome: txn.OutcomeUnknown,
@@ -276,9 +283,10 @@ func (tj *txnJudge) commitLocks(t *lockedTxn, commit mvcc.TS) {
 	// commit, and each lock that TiKV would refuse to commit.
 	toCommit := map[string]bool{}
 	state := func(key string) keyState { return tj.txns.evidence.state([]byte(key), t.StartTS) }
-	if state(t.Primary) != keyCommitted && slices.ContainsFunc(t.keys, func(key string) bool {
+	stopsAsyncCommit := func(key string) bool {
 		return state(key) != keyLockedAsync && state(key) != keyCommitted
-	}) {
+	}
+	if state(t.Primary) != keyCommitted && slices.ContainsFunc(t.keys, stopsAsyncCommit) {
 		toCommit[t.Primary] = true
 	}
 	for _, l := range t.locks {

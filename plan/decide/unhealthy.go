@@ -29,7 +29,7 @@ func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 	// Only the region itself, or a partner in an unfinished merge (its team), may have won its
 	// keys.
 	for _, x := range dg.keys.piecesOf(g.outcome.span(g.best)) {
-		if x.claim != nil && dg.replicas.teams.of(int(x.g.at)) != dg.replicas.teams.of(int(g.at)) {
+		if x.claim != nil && !dg.replicas.inOneTeam(x.g, g) {
 			return plan.CauseSuperseded,
 				fmt.Sprintf("region %d is newer and has keys of it", x.g.id)
 		}
@@ -42,17 +42,18 @@ func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 	}
 	// The region needs a majority of live voters. plan.Lacks says why it has none.
 	alive := func(q raftstate.Peer) bool { return dg.isAlive(g, q) }
-	now := dg.Latest(g.peers)
-	if r, _ := g.outcome.region(g.best, min(g.best.Commit, g.best.Last)); plan.CompareEpoch(r.Epoch,
-		now.Epoch) > 0 {
+	latest := dg.Latest(g.peers)
+	committed, _ := g.outcome.region(g.best, min(g.best.Commit, g.best.Last))
+	if plan.CompareEpoch(committed.Epoch, latest.Epoch) > 0 {
 		// A committed conf change counts even if it is not applied. But the plan deletes no voter
 		// that the applied configuration needs.
-		if why := plan.Lacks(now, alive); why != "" && slices.ContainsFunc(g.peers, dg.mustDelete) {
+		if why := plan.Lacks(latest, alive); why != "" &&
+			slices.ContainsFunc(g.peers, dg.mustDelete) {
 			return "", why
 		}
-		now = r
+		latest = committed
 	}
-	if why := plan.Lacks(now, alive); why != "" {
+	if why := plan.Lacks(latest, alive); why != "" {
 		return plan.CauseNoQuorum, why
 	}
 	// Each child region of an unapplied split must be able to serve, too.
@@ -85,7 +86,7 @@ func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 		{plan.CauseLogs, dg.whyStaleLeader(g)},
 		{plan.CauseNoLeader, dg.whyNoLeader(g)},
 		{plan.CauseNeighbour, cmp.Or(whyMergeLacksLog(g), dg.whyMergeIsStuck(g))},
-		{plan.CauseOldReplica, dg.whyLeftBehind(g.id, now, g.peers)},
+		{plan.CauseOldReplica, dg.whyLeftBehind(g.id, latest, g.peers)},
 	} {
 		if reason.why != "" {
 			return reason.kind, reason.why
@@ -147,9 +148,9 @@ func (dg *diagnosis) whyHalfRepaired(g *group) string {
 			}
 		}
 	}
-	now := dg.Latest(g.peers)
+	latest := dg.Latest(g.peers)
 	for _, t := range dg.tombstonesOf(g.id) {
-		if t.Epoch.ConfVer > now.Epoch.ConfVer+raftstate.EpochMargin/2 {
+		if t.Epoch.ConfVer > latest.Epoch.ConfVer+raftstate.EpochMargin/2 {
 			return fmt.Sprintf("an earlier repair has deleted its replica on store %d, and was "+
 				"not finished", t.StoreID)
 		}
@@ -159,7 +160,7 @@ func (dg *diagnosis) whyHalfRepaired(g *group) string {
 
 // whyLeftBehind returns a reason if a region had continued without its surviving replicas. In that
 // case, a tombstone or PD has a higher conf_ver and lists none of them.
-func (dg *diagnosis) whyLeftBehind(id uint64, now *raftstate.Region,
+func (dg *diagnosis) whyLeftBehind(id uint64, latest *raftstate.Region,
 	peers []*plan.PeerReport) string {
 	isSurvivor := func(q uint64) bool {
 		return slices.ContainsFunc(peers, func(p *plan.PeerReport) bool {
@@ -169,12 +170,12 @@ func (dg *diagnosis) whyLeftBehind(id uint64, now *raftstate.Region,
 	}
 	const abandoned = "its surviving replicas are old: the region continued without them, as "
 	for _, t := range dg.tombstonesOf(id) {
-		if t.Epoch.ConfVer > now.Epoch.ConfVer && len(t.Peers) > 0 && !slices.ContainsFunc(t.Peers,
-			isSurvivor) {
+		if t.Epoch.ConfVer > latest.Epoch.ConfVer && len(t.Peers) > 0 &&
+			!slices.ContainsFunc(t.Peers, isSurvivor) {
 			return fmt.Sprintf(abandoned+"store %d shows", t.StoreID)
 		}
 	}
-	if r, ok := dg.PDRegion(id); ok && r.Epoch.ConfVer > now.Epoch.ConfVer &&
+	if r, ok := dg.PDRegion(id); ok && r.Epoch.ConfVer > latest.Epoch.ConfVer &&
 		!slices.ContainsFunc(r.Peers, func(q raftstate.Peer) bool { return isSurvivor(q.ID) }) {
 		return abandoned + "PD's directory shows"
 	}

@@ -44,7 +44,8 @@ func (rv *review) nameDoubts(c *plan.Consistency, t *consistent.Time, doubts []d
 		case late:
 			behind = append(behind, d)
 		case end.Silent && d.written && end.Proven < at:
-			silent, c.SilentSince = append(silent, d), min(cmp.Or(c.SilentSince, at), end.Proven)
+			silent = append(silent, d)
+			c.SilentSince = min(cmp.Or(c.SilentSince, at), end.Proven)
 		default:
 			unproven = append(unproven, d)
 		}
@@ -92,7 +93,7 @@ func (rv *review) nameSafeTime(c *plan.Consistency, safe mvcc.TS) {
 		c.SafeTS, c.SafePrice = safe, rv.commitsAfter(safe)
 	} else {
 		c.SafeTS = safe
-		rv.notes.pose(q, false)
+		rv.notes.pose(q, answerOptional)
 	}
 	c.SafeTime = c.SafeTS.RFC3339()
 }

@@ -24,11 +24,12 @@ func (rs *replicaSet) voidEntries(p *plan.PeerReport) (out []plan.Indexes) {
 	valid := rs.validEnd(p)
 	for _, g := range p.EntriesAbove(p.Applied) {
 		checked := g.Kind == plan.GroupWrite || g.Admin != nil
-		if checked && g.First <= valid && slices.ContainsFunc(raised, func(v versionAt) bool {
+		refuses := func(v versionAt) bool {
 			atLeast := raftstate.Epoch{ConfVer: g.Epoch.ConfVer,
 				Version: max(v.version, g.Epoch.Version)}
 			return v.index <= g.First && atLeast.Refuses(g.Epoch, g.Admin) != raftstate.NotRefused
-		}) {
+		}
+		if checked && g.First <= valid && slices.ContainsFunc(raised, refuses) {
 			out = append(out, plan.Indexes{First: g.First, Last: min(g.Last, valid)})
 		}
 	}

@@ -25,11 +25,11 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 	marked := map[*plan.PeerReport]*plan.PeerReport{}
 	// mark replaces a replica by a copy on which TiKV would not start, for the given reason.
 	mark := func(p *plan.PeerReport, format string, args ...any) *plan.PeerReport {
-		q := *p
-		q.PeerRecords, marked[p] = new(*p.PeerRecords), &q
+		q := copyPeer(p)
+		marked[p] = q
 		q.StartRules = slices.Concat([]plan.StartRule{{Message: fmt.Sprintf(format, args...),
 			Consequence: raftstate.StopsStart.String()}}, p.StartRules)
-		return &q
+		return q
 	}
 	// giveUp also rules out the rows of a marked replica. distrustLog keeps them, if they are
 	// intact.
@@ -63,14 +63,16 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 				// TiKV would apply its entire log again, on rows that nobody could compare.
 				giveUp(mark(p, "it has a raft log, and no apply state"))
 			case p.HardCommit > p.Last: // no lost write explains this: both are in one record
-				mark(p, "its raft state has a commit index after its last entry").Commit = p.Applied
+				q := mark(p, "its raft state has a commit index after its last entry")
+				q.Commit = p.Applied
 			case p.Truncated.Index > p.Applied: // likewise
 				q := mark(p, "its apply state has a truncated index after its applied index")
 				q.Truncated = raftstate.TruncatedState{Index: p.Applied, Term: p.AppliedTerm}
 			case (p == refuted || isUnfounded(p, opt)) && opt.Winners[r.ID] == p.StoreID:
 				// Its apply state names an entry that no replica has, but --winner keeps it. If its
 				// applied index is false, it never applies the entries before that index.
-				out.choices = append(out.choices, undecidedKeys(spanOf(p.Region), true))
+				const byWinner = true
+				out.choices = append(out.choices, undecidedKeys(spanOf(p.Region), byWinner))
 			case p == refuted, isUnfounded(p, opt):
 				q := mark(p, "its apply state names log entry %d, which no replica has",
 					max(p.Applied, p.Commit))
@@ -260,7 +262,8 @@ func termFallsAfter(p *plan.PeerReport) uint64 {
 func loneClaim(in plan.Input, margin func(*plan.PeerReport) uint64) (lone *plan.PeerReport) {
 	for _, p := range in.Peers {
 		far := max(p.Applied, p.Commit) > p.Last+margin(p)
-		if !p.Live() || p.State == raftstate.Applying || !far && p.Commit <= p.Last {
+		beyondLog := far || p.Commit > p.Last
+		if !p.Live() || p.State == raftstate.Applying || !beyondLog {
 			continue
 		}
 		// A second such replica, or a commit index just beyond a log, points to lost writes.
