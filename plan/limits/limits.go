@@ -115,7 +115,7 @@ type View interface {
 	Holder(user []byte) (r raftstate.Region, applied uint64, ok bool)
 	// NewestLogged returns the largest commit_ts in the stored log entries of (from, to]. The
 	// second result is true if all of them are stored and decode.
-	NewestLogged(region, from, to uint64) (newest mvcc.TS, whole bool, err error)
+	NewestLogged(region, from, to uint64) (newest mvcc.TS, complete bool, err error)
 }
 
 // Store is the input of Find for one store.
@@ -266,7 +266,9 @@ func (l *Limits) addConclusions(in Input) {
 			text.Plural(n, "transaction is", "transactions are"))
 		say("an earlier T may be torn, too, because not every torn transaction leaves a trace: " +
 			"recover and reset find a whole one with --to-ts consistent")
-		if in.PD == nil || !in.PD.GCNeverRan && (in.PD.SafePoint == 0 || in.PD.SafePointUnsure) {
+		hasSafePoint := in.PD != nil && in.PD.SafePoint != 0 && !in.PD.SafePointUnsure
+		gcNeverRan := in.PD != nil && in.PD.GCNeverRan
+		if !hasSafePoint && !gcNeverRan {
 			say("the GC safe point is not known: garbage collection may have removed the " +
 				"missing records")
 		}
@@ -286,7 +288,8 @@ func (l *Limits) addConclusions(in Input) {
 			}
 		}
 		newest := "no commit is in the difference"
-		if g := l.Differ[0]; withCommits > 0 {
+		if withCommits > 0 {
+			g := l.Differ[0]
 			newest = fmt.Sprintf("by commits in %d of them, the newest %s (%s), of region %d",
 				withCommits, g.Newest, g.NewestTime, g.RegionID)
 		}

@@ -200,12 +200,18 @@ func (e *limitsEvidence) LockOf(user []byte) ([]mvcc.Lock, error) {
 func (e *limitsEvidence) stateOn(i int, user []byte, start mvcc.TS) (KeyState, mvcc.TS, error) {
 	v := e.stores[i].View
 	commit, _, found, err := v.WriteByStart(user, start)
-	if found || err != nil {
-		return KeyCommitted, commit, err
+	if err != nil {
+		return "", 0, err
+	}
+	if found {
+		return KeyCommitted, commit, nil
 	}
 	rolled, err := v.RollbackAt(user, start)
-	if rolled || err != nil {
-		return KeyRolledBack, 0, err
+	if err != nil {
+		return "", 0, err
+	}
+	if rolled {
+		return KeyRolledBack, 0, nil
 	}
 	// The data have no outcome. Pending has the commits and rollbacks in unapplied entries.
 	if p, ok := e.stores[i].Pending[KeyStart{string(user), start}]; ok {
@@ -253,7 +259,7 @@ func (e *limitsEvidence) lookUpKey(user []byte, start mvcc.TS) (TxnKeyAt, error)
 		// A commit counts on any store, and an applied one wins. Without one, the best store
 		// decides.
 		switch {
-		case state == KeyCommitted || state == KeyCommitWaits && k.State != KeyCommitted:
+		case state == KeyCommitted, state == KeyCommitWaits && k.State != KeyCommitted:
 			k.State, k.CommitTS = state, commit
 		case i == best && k.CommitTS == 0:
 			k.State = state
@@ -312,7 +318,8 @@ func (l *Limits) findUnfinishedTxns(in Input) error {
 		}
 		for _, a := range in.Stores[i].Locks {
 			if !a.Shared {
-				note(a.UserKey, a.Lock, true)
+				const held = true
+				note(a.UserKey, a.Lock, held)
 			}
 		}
 		for _, a := range in.Stores[i].Logged {
