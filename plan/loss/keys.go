@@ -19,12 +19,17 @@ type border struct {
 	after bool
 }
 
+const (
+	noKeyspaces    = false // for mvcc.DescribeKey
+	tablePrefixLen = 9     // "t" and the table id
+)
+
 func borderOf(k []byte) border {
 	user, rest, err := mvcc.DecodeBytes(k)
 	if err != nil {
 		user, rest = k, nil // raw data of API V1 are not encoded
 	}
-	return border{mvcc.DescribeKey(user, false), user, len(rest) > 0}
+	return border{mvcc.DescribeKey(user, noKeyspaces), user, len(rest) > 0}
 }
 
 // Keys describes a span without the names of tables.
@@ -33,41 +38,41 @@ func Keys(l plan.Layout, s plan.Span) string { return text.Keys(s.Start, s.End, 
 // describeInTable describes the part of a table that a span covers; "" for the entire table. Ranges
 // of row ids include both ends.
 func describeInTable(table int64, s plan.Span) string {
-	all, a, b := plan.TableSpan(table), borderOf(s.Start), borderOf(s.End)
+	all, start, end := plan.TableSpan(table), borderOf(s.Start), borderOf(s.End)
 	fromTableStart, toTableEnd := bytes.Equal(s.Start, all.Start), bytes.Equal(s.End, all.End)
 	if bytes.Equal(s.Start, plan.RowSpan(table).Start) &&
 		bytes.Equal(s.End, plan.RowSpan(table).End) {
 		return "all rows"
 	}
-	if index := plan.IndexSpan(table, a.IndexID); bytes.Equal(s.Start, index.Start) &&
+	if index := plan.IndexSpan(table, start.IndexID); bytes.Equal(s.Start, index.Start) &&
 		bytes.Equal(s.End, index.End) {
-		return a.describe()
+		return start.describe()
 	}
-	if fromTableStart && !toTableEnd && !b.after {
-		return b.describeBelow()
+	if fromTableStart && !toTableEnd && !end.after {
+		return end.describeBelow()
 	}
 	// Turn the borders into the first and the last row id (Handle) within the span.
-	if b.Handle != nil && !b.after {
-		b.Handle = new(*b.Handle - 1)
+	if end.Handle != nil && !end.after {
+		end.Handle = new(*end.Handle - 1)
 	}
-	if a.Handle != nil && a.after {
-		a.Handle = new(*a.Handle + 1)
+	if start.Handle != nil && start.after {
+		start.Handle = new(*start.Handle + 1)
 	}
 	switch {
 	case fromTableStart && toTableEnd:
 		return ""
 	case fromTableStart:
-		return "up to " + b.describe()
+		return "up to " + end.describe()
 	case toTableEnd:
-		return "from " + a.describe()
-	case a.Kind == mvcc.KeyIndex && a.describe() == b.describe():
-		return "part of " + a.describe()
-	case a.describe() == b.describe():
-		return a.describe()
-	case a.Handle != nil && b.Handle != nil:
-		return fmt.Sprintf("rows %d..%d", *a.Handle, *b.Handle)
+		return "from " + start.describe()
+	case start.Kind == mvcc.KeyIndex && start.describe() == end.describe():
+		return "part of " + start.describe()
+	case start.describe() == end.describe():
+		return start.describe()
+	case start.Handle != nil && end.Handle != nil:
+		return fmt.Sprintf("rows %d..%d", *start.Handle, *end.Handle)
 	}
-	return "from " + a.describe() + " to " + b.describe()
+	return "from " + start.describe() + " to " + end.describe()
 }
 
 // describeBelow describes the keys of a table before a border. Its indexes come before its rows.
@@ -91,5 +96,6 @@ func (b border) describe() string {
 	case b.Kind == mvcc.KeyIndex:
 		return fmt.Sprintf("index %d", b.IndexID)
 	}
-	return "key " + text.Shorten(mvcc.DescribeKey(b.user[min(len(b.user), 9):], false).String())
+	inTable := b.user[min(len(b.user), tablePrefixLen):]
+	return "key " + text.Shorten(mvcc.DescribeKey(inTable, noKeyspaces).String())
 }

@@ -201,10 +201,7 @@ func (c *Catalog) merge(found []Finding) (out []Finding) {
 		}
 		o := &out[len(out)-1]
 		overlap := plan.StartBeforeEnd(f.Start, o.End)
-		joins := overlap || bytes.Equal(f.Start, o.End) && f.Cause == o.Cause &&
-			f.Shared == o.Shared && f.table == o.table &&
-			(f.Shared || c.isSchema(f.Span) == c.isSchema(o.Span))
-		if !joins {
+		if !overlap && !c.continues(*o, f) {
 			out = append(out, f)
 			continue
 		}
@@ -217,7 +214,9 @@ func (c *Catalog) merge(found []Finding) (out []Finding) {
 		if o.Cause == plan.LossOutcome { // it only follows from another cause
 			o.Cause = f.Cause
 		}
-		if o.Rows, o.Shared = rows, o.Shared || f.Shared; o.Shared {
+		o.Rows = rows
+		o.Shared = o.Shared || f.Shared
+		if o.Shared {
 			o.table = 0
 		}
 		if plan.CompareEnds(f.End, o.End) > 0 {
@@ -225,6 +224,16 @@ func (c *Catalog) merge(found []Finding) (out []Finding) {
 		}
 	}
 	return out
+}
+
+// continues tells whether next begins where f ends, with the same cause and in the same table.
+func (c *Catalog) continues(f, next Finding) bool {
+	if !bytes.Equal(next.Start, f.End) || next.Cause != f.Cause || next.Shared != f.Shared ||
+		next.table != f.table {
+		return false
+	}
+	// The schema and the keys beside it both have the table 0.
+	return next.Shared || c.isSchema(next.Span) == c.isSchema(f.Span)
 }
 
 // widenPeriod extends the period in which m lacks writes, so that it covers the period of o.
@@ -353,11 +362,12 @@ func (c *Catalog) sumByTable(ranges []plan.LossRange) []plan.TableLoss {
 		if i, ok := index[k]; ok && (r.Name != "" || bytes.Equal(reach[r.Fate], r.Start)) {
 			groups[i] = append(groups[i], r)
 		} else if !c.hasNothingToName(r) {
-			index[k], groups = len(groups), append(groups, []plan.LossRange{r})
+			index[k] = len(groups)
+			groups = append(groups, []plan.LossRange{r})
 		}
 		for _, f := range fates[slices.Index(fates, r.Fate):] {
-			if r.Name == "" && (f == r.Fate || r.Fate == plan.FateLost &&
-				bytes.Equal(reach[f], r.Start)) {
+			bridges := r.Fate == plan.FateLost && bytes.Equal(reach[f], r.Start)
+			if r.Name == "" && (f == r.Fate || bridges) {
 				reach[f] = r.End
 			}
 		}
@@ -366,7 +376,8 @@ func (c *Catalog) sumByTable(ranges []plan.LossRange) []plan.TableLoss {
 	for _, g := range groups {
 		_, lost := index[key{plan.FateLost, g[0].Table, g[0].Name}]
 		_, possible := index[key{plan.FatePossible, g[0].Table, g[0].Name}]
-		if g[0].Fate != plan.FateIdle || g[0].Name == "" || !lost && !possible {
+		idleBesideLoss := g[0].Fate == plan.FateIdle && g[0].Name != "" && (lost || possible)
+		if !idleBesideLoss {
 			out = append(out, c.sum(g))
 		}
 	}
