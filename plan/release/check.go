@@ -69,9 +69,9 @@ func Check(v Version, s Store, config Settings, c Cluster) (ps []problem.Problem
 	} else if !pdAccepts(c.Version, v) {
 		ps = append(ps, &problem.ClusterVersion{Release: v.String(), Cluster: c.Version, PD: c.PD})
 	}
-	if line := v.Line(); s.Line != "" && isOlderLine(line, s.Line) {
+	if rocksDB := v.Line(); s.Line != "" && isOlderRocksDB(rocksDB, s.Line) {
 		unknown = append(unknown, fmt.Sprintf("a downgrade from RocksDB %s to %s: nobody tests it. "+
-			"Try it on a copy first", s.Line, line))
+			"Try it on a copy first", s.Line, rocksDB))
 	}
 	if !v.isKnown() {
 		unknown = append(unknown, fmt.Sprintf("what is new in TiKV %s: this tool knows the releases "+
@@ -87,5 +87,5 @@ func pdAccepts(cluster string, v Version) bool {
 	return semver.Compare(c, string(v)) < 0 || semver.MajorMinor(c) == semver.MajorMinor(string(v))
 }
 
-// isOlderLine tells whether the RocksDB version a, such as "6.4", is before b.
-func isOlderLine(a, b string) bool { return semver.Compare("v"+a, "v"+b) < 0 }
+// isOlderRocksDB tells whether the RocksDB version a, such as "6.4", is before b.
+func isOlderRocksDB(a, b string) bool { return semver.Compare("v"+a, "v"+b) < 0 }

@@ -3,8 +3,8 @@ package release
 // Format is something on disk that older releases do not read. The value is its name in texts.
 type Format string
 
-// The formats. Two are missing because every release reads them. Each line of RocksDB skips the
-// MANIFEST records of newer lines that TiKV writes (tikv/rocksdb db/version_edit.h
+// The formats. Two are missing because every release reads them. Each version of RocksDB skips the
+// MANIFEST records of newer versions that TiKV writes (tikv/rocksdb db/version_edit.h
 // kTagSafeIgnoreMask), and TiKV ignores unknown options in an OPTIONS file (tikv/tikv
 // components/engine_rocks/src/util.rs load_latest_options).
 const (
@@ -44,7 +44,7 @@ var formats = map[Format]rule{
 	TableXXH3: {since{"v6.3.0"}, "it cannot read these tables",
 		"start the newer release with checksum = \"crc32c\" for each column family" + thenCompact},
 	// tikv/titan src/version_edit.h: kAddedBlobFileV3. All releases that know it write it for every
-	// file, except 7.5.6 and later of this line.
+	// file, except 7.5.6 and later patches of 7.5.
 	BlobFileV3: {since{"v7.5.5", "v8.4.0"}, doesNotStart,
 		"start the newer release with rocksdb.defaultcf.titan.blob-run-mode = \"fallback\"" +
 			thenCompact + ", until titandb has no blob file"},

@@ -33,8 +33,10 @@ var releasePrefix = regexp.MustCompile(
 func Parse(s string) (Version, error) {
 	number := releasePrefix.ReplaceAllString(strings.Trim(s, " \t\r\n\"'|"), "")
 	v := "v" + buildSuffix.ReplaceAllString(number, "")
-	if !semver.IsValid(v) || strings.Count(strings.SplitN(v, "-", 2)[0], ".") != 2 ||
-		releasePrefix.FindString(number) != "" {
+	core, _, _ := strings.Cut(v, "-")
+	hasThreeNumbers := strings.Count(core, ".") == 2
+	hasSecondPrefix := releasePrefix.FindString(number) != ""
+	if !semver.IsValid(v) || !hasThreeNumbers || hasSecondPrefix {
 		return "", fmt.Errorf("%q is not a release of TiKV: write all three numbers, as 8.5.7", s)
 	}
 	if semver.Compare(v, string(oldest)) < 0 {
@@ -46,7 +48,8 @@ func Parse(s string) (Version, error) {
 // String is the number without the "v".
 func (v Version) String() string { return strings.TrimPrefix(string(v), "v") }
 
-// isKnown reports whether the sources of v, or of a later release of its line, were read.
+// isKnown reports whether the sources of v, or of a later release, were read. In the release
+// lines of lts and newest, only a later patch counts.
 func (v Version) isKnown() bool {
 	for _, last := range []Version{lts, newest} {
 		if semver.MajorMinor(string(v)) == semver.MajorMinor(string(last)) {
@@ -79,16 +82,16 @@ func (s since) String() string {
 	return strings.Join(names, " and ")
 }
 
-// rocksDBLines are the forks of RocksDB, and the releases that begin with them (tikv/tikv
+// rocksDBVersions are the forks of RocksDB, and the releases that begin with them (tikv/tikv
 // Cargo.lock librocksdb_sys).
-var rocksDBLines = []struct {
+var rocksDBVersions = []struct {
 	name  string
 	since since
 }{{"8.10", since{"v8.4.0"}}, {"6.29", since{"v6.3.0"}}, {"6.4", since{oldest}}}
 
-// Line is the line of RocksDB that a release is built with: "6.4", "6.29", "8.10".
+// Line returns the version of RocksDB that a release is built with: "6.4", "6.29", "8.10".
 func (v Version) Line() string {
-	for _, l := range rocksDBLines {
+	for _, l := range rocksDBVersions {
 		if l.since.includes(v) {
 			return l.name
 		}

@@ -2,6 +2,7 @@ package release
 
 import (
 	"path"
+	"strconv"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
@@ -60,6 +61,8 @@ func checkSettings(v Version, s Store, config Settings) []problem.Problem {
 	return c.out
 }
 
+const defaultTTL = "false" // of storage.enable-ttl
+
 const changedReason = "it does not start (\"critical config check failed\"): " +
 	"last_tikv.toml has another value"
 
@@ -77,6 +80,9 @@ func (c *settingsCheck) add(p *problem.RefusedSetting) {
 	p.Store, p.Release = c.s.ID, c.v.String()
 	c.out = append(c.out, p)
 }
+
+// These say what TiKV does if a setting has the wrong value.
+const startsAnyway, failsToStart = true, false
 
 // require adds a problem if the release would start with another value of a setting than want.
 // byDefault counts if the configuration file lacks the setting, or is not known. starts says that
@@ -98,30 +104,31 @@ func (c *settingsCheck) require(name, want, byDefault, reason string, starts boo
 // TikvConfig::validate, optional_default_cfg_adjust_with, RaftEngineConfig).
 func (c *settingsCheck) checkDefaults() {
 	if c.s.Blobs {
-		byDefault := "true"
-		if !(since{"v7.6.0"}).includes(c.v) {
-			byDefault = "false"
-		}
+		byDefault := strconv.FormatBool(since{"v7.6.0"}.includes(c.v))
 		c.require("rocksdb.titan.enabled", "true", byDefault,
-			"it does not start without Titan while titandb has blob files", false)
+			"it does not start without Titan while titandb has blob files", failsToStart)
 	}
-	enabled := map[bool]string{true: "true", false: "false"}
-	c.require("raft-engine.enable", enabled[c.s.RaftEngine],
-		enabled[(since{"v6.1.0"}).includes(c.v)],
+	engineByDefault := strconv.FormatBool(since{"v6.1.0"}.includes(c.v))
+	c.require("raft-engine.enable", strconv.FormatBool(c.s.RaftEngine), engineByDefault,
 		"it moves the whole raft log into the other kind of raft store, and undo cannot go back",
-		true)
+		startsAnyway)
 	if c.config.Values == nil {
 		return
 	}
-	api := map[bool]string{true: "2", false: "1"}
+	const defaultAPI = "1"
+	storedAPI := defaultAPI
+	if c.s.APIV2 {
+		storedAPI = "2"
+	}
 	// src/server/raft_server.rs check_api_version.
-	if !c.s.OnlyTiDB || c.isAPIV2() && !(since{"v6.1.0"}).includes(c.v) {
-		c.require("storage.api-version", api[c.s.APIV2], "1",
-			"it does not start if the store has other data than TiDB's", false)
+	tooOldForV2 := c.isAPIV2() && !since{"v6.1.0"}.includes(c.v)
+	if !c.s.OnlyTiDB || tooOldForV2 {
+		c.require("storage.api-version", storedAPI, defaultAPI,
+			"it does not start if the store has other data than TiDB's", failsToStart)
 	}
 	if c.isAPIV2() && (c.s.APIV2 || c.s.OnlyTiDB) { // src/storage/config.rs validate
-		c.require("storage.enable-ttl", "true", "false", "it does not start: API V2 needs TTL",
-			false)
+		c.require("storage.enable-ttl", "true", defaultTTL, "it does not start: API V2 needs TTL",
+			failsToStart)
 	}
 }
 
@@ -141,12 +148,13 @@ func (c *settingsCheck) checkAgainstLastConfig() {
 		}
 		return path.Join(home, otherwise)
 	}
-	check := func(name, was, is string) {
+	check := func(name, was, next string) {
 		// A relative path depends on the directory in which TiKV starts.
-		if was == is || is != "" && !path.IsAbs(is) {
+		relative := next != "" && !path.IsAbs(next)
+		if was == next || relative {
 			return
 		}
-		c.add(&problem.RefusedSetting{Path: c.config.Path, Setting: name, Value: is,
+		c.add(&problem.RefusedSetting{Path: c.config.Path, Setting: name, Value: next,
 			Reason: changedReason, Change: problem.Step(advice.Say("set %s = \"%s\" in the "+
 				"configuration file; if the directory has moved: `clean %D`", name, was, c.s.Dir))})
 	}
@@ -160,18 +168,18 @@ func (c *settingsCheck) checkAgainstLastConfig() {
 	check("raftstore.raftdb-path", below(last, "raftstore.raftdb-path", "raft"),
 		below(m, "raftstore.raftdb-path", "raft"))
 	if c.s.RaftEngine {
-		is := below(m, "raft-engine.dir", "raft-engine")
+		next := below(m, "raft-engine.dir", "raft-engine")
 		if raftdb := m["raftstore.raftdb-path"]; raftdb != "" && m["raft-engine.dir"] == "" &&
 			(since{"v7.6.0"}).includes(c.v) {
-			is = path.Join(raftdb, "raft-engine")
+			next = path.Join(raftdb, "raft-engine")
 		}
-		check("raft-engine.dir", below(last, "raft-engine.dir", "raft-engine"), is)
+		check("raft-engine.dir", below(last, "raft-engine.dir", "raft-engine"), next)
 	}
 	if !c.s.APIV2 && !c.isAPIV2() {
 		ttl := last["storage.enable-ttl"]
 		if ttl == "" {
-			ttl = "false"
+			ttl = defaultTTL
 		}
-		c.require("storage.enable-ttl", ttl, "false", changedReason, false)
+		c.require("storage.enable-ttl", ttl, defaultTTL, changedReason, failsToStart)
 	}
 }
