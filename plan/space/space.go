@@ -91,14 +91,17 @@ func (c *cluster) addStores(p *plan.Plan, in *plan.Input, written map[uint64]int
 		}
 		// s.Disk has the sizes from the report. Stores with the same Disk.ID share one simulated
 		// s.disk.
-		if s.Disk, s.disk = *r.Disk, disks[r.Disk.ID]; s.disk == nil {
+		s.Disk = *r.Disk
+		s.disk = disks[r.Disk.ID]
+		if s.disk == nil {
 			s.disk = &disk{free: int64(s.Free)}
 			disks[s.ID], c.disks = s.disk, append(c.disks, s.disk)
 		}
 		if !p.Store(s.id).Idle() {
 			s.written = cmp.Or(written[s.id], int64(s.Log))
 		}
-		s.disk.stores, s.disk.free = append(s.disk.stores, s), min(s.disk.free, int64(s.Free))
+		s.disk.stores = append(s.disk.stores, s)
+		s.disk.free = min(s.disk.free, int64(s.Free))
 		s.disk.growth += s.written + s.placeholder() - int64(s.Placeholder)
 	}
 	return len(c.order) > 0 && !slices.ContainsFunc(c.order,
@@ -120,7 +123,8 @@ func (s *store) reserve() int64 {
 // placeholder returns the size of space_placeholder_file after the next start of TiKV.
 func (s *store) placeholder() int64 { return s.reserve() / 5 }
 
-// floor returns the space that a store must keep free, and the setting that says so.
+// floor returns the space that a store must keep free, and the setting that says so. PD's ratio
+// counts only if the store receives replicas.
 func (c *cluster) floor(s *store, receives bool) (int64, problem.SpaceLimit) {
 	low := int64(math.Round(float64(s.capacity()) * (1 - c.ratio)))
 	if s.regions < fewRegions {
@@ -146,7 +150,8 @@ func (c *cluster) room(s *store) int64 {
 	if s.disk == nil {
 		return 1 << 62
 	}
-	floor, _ := c.floor(s, true)
+	const receives = true
+	floor, _ := c.floor(s, receives)
 	return min(s.disk.free-s.disk.growth, s.roomBelowCapacity()-s.copied) - floor
 }
 
@@ -212,15 +217,16 @@ func (c *cluster) copyReplicas(p *plan.Plan, in *plan.Input) {
 			r.missing += plan.Btoi(c.stores[q.StoreID] != nil ||
 				slices.Contains(p.FailedStores, q.StoreID))
 		}
-		now, holders := cmp.Or(planned[r.id], old), make([]uint64, 0, 8)
-		for _, q := range now.Peers {
+		after, holders := cmp.Or(planned[r.id], old), make([]uint64, 0, 8)
+		for _, q := range after.Peers {
 			if c.stores[q.StoreID] != nil &&
 				!destroyed[plan.RegionStore{Region: r.id, Store: q.StoreID}] {
 				holders = append(holders, q.StoreID)
 			}
 		}
 		// A region that the plan deletes has no peers, and needs no replicas.
-		if r.missing -= len(holders); r.missing > 0 && len(now.Peers) > 0 {
+		r.missing -= len(holders)
+		if r.missing > 0 && len(after.Peers) > 0 {
 			r.holders = slices.Clone(holders)
 			short = append(short, r)
 		}
@@ -272,8 +278,9 @@ func (c *cluster) shortages(d *disk) (out []problem.Problem) {
 			all.Floor, all.Limit = uint64(floor), limit
 		}
 		// Blame raftstore.capacity only if it leaves less room than the file system does.
-		if room := s.roomBelowCapacity(); s.Capacity != 0 && s.copied > 0 &&
-			room-s.copied < floor && room < d.free-s.written {
+		room := s.roomBelowCapacity()
+		overCapacity := s.Capacity != 0 && s.copied > 0 && room-s.copied < floor
+		if overCapacity && room < d.free-s.written {
 			out = append(out, &problem.LowSpace{Stores: []uint64{s.id}, Copied: uint64(s.copied),
 				Free: uint64(max(room, 0)), Floor: uint64(floor), Limit: limit,
 				Capacity: uint64(s.capacity())})
