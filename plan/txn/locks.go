@@ -142,12 +142,16 @@ const maxUndecided = 1 << 16
 // Decide decides one lock.
 func (d *Decider) Decide(l LockAt) (LockDecision, error) {
 	out := LockDecision{UserKey: l.UserKey, Lock: l.Lock, Shared: l.Shared}
-	if err := d.j.decide(&out); err != nil || out.Act != Undecided {
+	if err := d.j.decide(&out); err != nil {
 		return out, err
+	}
+	if out.Act != Undecided {
+		return out, nil
 	}
 	d.unresolved.Keys++
 	if k := KeyOf(l.Lock); !d.seen[k] {
-		if d.unresolved.More = len(d.seen) == maxUndecided; !d.unresolved.More {
+		d.unresolved.More = len(d.seen) == maxUndecided
+		if !d.unresolved.More {
 			d.seen[k] = true
 			d.unresolved.Txns = append(d.unresolved.Txns, k)
 		}

@@ -71,7 +71,8 @@ func (l *Lookups) lookUp(user []byte, start mvcc.TS) *KeyState {
 	k := keyStart{string(user), start}
 	if l.states[k] == nil {
 		l.states[k] = new(KeyState)
-		l.locks[k.key], l.open = l.states[k], append(l.open, AtKey{[]byte(k.key), start})
+		l.locks[k.key] = l.states[k]
+		l.open = append(l.open, AtKey{[]byte(k.key), start})
 	}
 	return l.states[k]
 }

@@ -12,8 +12,11 @@ type Level uint8
 
 // Keeps tells whether the transaction with a start_ts is in the sample.
 func (l Level) Keeps(start mvcc.TS) bool {
-	h := uint64(start) * 0x9E3779B97F4A7C15 // Fibonacci hashing
-	return bits.LeadingZeros64((h^h>>29)*0xBF58476D1CE4E5B9) >= int(l)
+	// Mix the bits of start_ts. One of 2^l hashes begins with l zero bits.
+	hash := uint64(start) * 0x9E3779B97F4A7C15
+	hash ^= hash >> 29
+	hash *= 0xBF58476D1CE4E5B9
+	return bits.LeadingZeros64(hash) >= int(l)
 }
 
 // maxSample is how many transactions a Sample counts exactly. Above, its error is about 1 %.
@@ -33,7 +36,8 @@ func (s *Sample) Add(start mvcc.TS) {
 	if s.Starts == nil {
 		s.Starts = map[mvcc.TS]struct{}{}
 	}
-	for s.Starts[start] = struct{}{}; len(s.Starts) > maxSample; {
+	s.Starts[start] = struct{}{}
+	for len(s.Starts) > maxSample {
 		s.thin(s.Level + 1)
 	}
 }

@@ -122,18 +122,28 @@ func (j *Judge) Verdict(k mvcc.TxnKey) (Verdict, error) {
 
 // examine applies the rules of Verdict, without the cache. It tries rule 3 last.
 func (j *Judge) examine(k mvcc.TxnKey) (Verdict, error) {
-	if v, ok, err := j.judgeByPrimaryRecord(k); ok || err != nil {
-		return v, err
+	v, decided, err := j.judgeByPrimaryRecord(k)
+	if err != nil {
+		return Verdict{}, err
 	}
-	v, err := j.judgeByLocks(k)
-	if err != nil || v.Outcome == OutcomeCommitted || v.Outcome == OutcomeLate {
-		return v, err // the search for rule 3 is expensive, and would change nothing
+	if decided {
+		return v, nil
+	}
+	v, err = j.judgeByLocks(k)
+	if err != nil {
+		return Verdict{}, err
+	}
+	if v.Outcome == OutcomeCommitted || v.Outcome == OutcomeLate {
+		return v, nil // the search for rule 3 is expensive, and would change nothing
 	}
 	commit, err := j.ev.CommitOf(k.StartTS)
+	if err != nil {
+		return Verdict{}, err
+	}
 	if commit != 0 {
 		v = j.committedVerdict(commit, fmt.Sprintf("another key committed at %s", commit))
 	}
-	return v, err
+	return v, nil
 }
 
 // judgeByPrimaryRecord applies rules 1 and 2 of Verdict. It returns false if neither fits.
@@ -143,12 +153,21 @@ func (j *Judge) judgeByPrimaryRecord(k mvcc.TxnKey) (Verdict, bool, error) {
 		return Verdict{}, false, nil
 	}
 	commit, w, found, err := j.ev.WriteByStart(p, k.StartTS)
-	if found || err != nil {
-		return j.committedVerdict(commit,
-			fmt.Sprintf("the primary committed at %s (record %c)", commit, w.Type)), true, err
+	if err != nil {
+		return Verdict{}, false, err
+	}
+	if found {
+		why := fmt.Sprintf("the primary committed at %s (record %c)", commit, w.Type)
+		return j.committedVerdict(commit, why), true, nil
 	}
 	rolled, err := j.ev.RollbackAt(p, k.StartTS)
-	return Verdict{Outcome: OutcomeRolledBack, Reason: "the primary was rolled back"}, rolled, err
+	if err != nil {
+		return Verdict{}, false, err
+	}
+	if rolled {
+		return Verdict{Outcome: OutcomeRolledBack, Reason: "the primary was rolled back"}, true, nil
+	}
+	return Verdict{}, false, nil
 }
 
 // judgeByLocks applies rules 4 and 5 of Verdict.
