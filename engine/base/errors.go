@@ -157,6 +157,15 @@ func Unreadable(err error) bool {
 	return errors.Is(err, ErrCorrupt) || errors.Is(err, os.ErrNotExist)
 }
 
+// IgnoreUnreadable returns nil for an error that is Unreadable, and any other error as it is. It is
+// for readers that take what is left of a store whose damage is reported elsewhere.
+func IgnoreUnreadable(err error) error {
+	if Unreadable(err) {
+		return nil
+	}
+	return err
+}
+
 // Advice returns the next step of the outermost Error in err's tree that has one.
 func Advice(err error) advice.Text {
 	var e *Error

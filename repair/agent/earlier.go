@@ -131,10 +131,7 @@ func (a *agent) findUnfinished(ctx context.Context, r Rerun, so scan.Options) (*
 	}
 	// own.Cluster is the plan in the backup. Older releases kept none for reset and mend.
 	if own.Cluster == nil {
-		if own.Command == CommandReset {
-			return a.finishUnplanned(ctx, r, so, tx, &own.Record)
-		}
-		if r.Mend != nil && isMendOfFiles(tx) {
+		if own.Command == CommandReset || (r.Mend != nil && isMendOfFiles(tx)) {
 			return a.finishUnplanned(ctx, r, so, tx, &own.Record)
 		}
 		return nil, refuse("the store is fenced by an unfinished %s, repair %s", own.Command,

@@ -181,7 +181,7 @@ func (r *clusterRepair) finishCommand(stores, pds []string, unnamed bool) advice
 	// All cases below build the command from the plan. The plan of a mend is not enough for that.
 	case p == nil || p.Mend:
 		return nil
-		// An Outdated plan is one that this version cannot carry out. Only files that are staged
+	// An Outdated plan is one that this version cannot carry out. Only files that are staged
 	// already could be published, and a store in the state Begun has not got that far.
 	case p.Outdated && r.hasPart(func(p part) bool { return p.State == edit.Begun }):
 		return nil
@@ -191,7 +191,7 @@ func (r *clusterRepair) finishCommand(stores, pds []string, unnamed bool) advice
 	// The command plan has made the plan, not recover or reset. So apply continues it.
 	case !agent.OneCommand(r.RepairID) && (unnamed || r.localPlanFile() != ""):
 		return r.finishApplyCommand(stores, unnamed)
-		// A second run must name all stores.
+	// A second run must name all stores.
 	case unnamed:
 		return nil
 	// An unfinished store uses files from --look-in, and only Typed would have these paths.

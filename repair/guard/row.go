@@ -131,7 +131,7 @@ func (r rowRule) fateOf(v plan.RowVersion, isNewest bool, best outcome, c otherR
 		return kept
 	case best == conflicting:
 		return disputed
-		// A missing Delete does harm only if an older version shows instead.
+	// A missing Delete does harm only if an older version shows instead.
 	case v.Deleted && best != older:
 		return kept
 	// A row that all keepers lack is no loss if a bystander shows that a client has deleted it.

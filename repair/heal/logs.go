@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -174,7 +175,7 @@ func recordMayBeOld(s *scan.Store, r scan.Region, from uint64) (old bool, err er
 	// Two changes do not show in the entries. Without a raft state, TiKV may have destroyed the
 	// replica, and the tombstone is lost. And no header shows that a flashback has ended.
 	if raft == nil || err != nil || r.State.Region.IsInFlashback {
-		return true, ignoreDamage(err)
+		return true, base.IgnoreUnreadable(err)
 	}
 	recorded := r.State.Region.Epoch
 	first := max(from, r.Apply.TruncatedState.Index) + 1
@@ -198,7 +199,7 @@ func recordMayBeOld(s *scan.Store, r scan.Region, from uint64) (old bool, err er
 		}
 		return nil
 	})
-	return old || err != nil, ignoreDamage(err)
+	return old || err != nil, base.IgnoreUnreadable(err)
 }
 
 // walState says what a region has of the lost part of the write-ahead logs.
@@ -271,7 +272,7 @@ func addLost(s *scan.Store, r scan.Region, entries plan.Indexes,
 	requests func(raftstate.Entry) []raftstate.Request) error {
 	first, _, ok, err := s.Raft.Bounds(r.ID)
 	if err != nil || !ok {
-		return ignoreDamage(err)
+		return base.IgnoreUnreadable(err)
 	}
 	ov := s.DB.NewOverlay()
 	defer ov.Close()
@@ -288,7 +289,7 @@ func addLost(s *scan.Store, r scan.Region, entries plan.Indexes,
 				if err == nil && !there {
 					err = ov.Add(q.CF, ikey.KindPut, key, bytes.Clone(q.Value))
 				}
-				if err = ignoreDamage(err); err != nil {
+				if err = base.IgnoreUnreadable(err); err != nil {
 					return err
 				}
 			}

@@ -97,7 +97,7 @@ func (h *Healing) applyStateAt(region, last uint64) (a raftstate.RaftApplyState,
 		firstTerm, _ = terms.Term(first)
 		lastTerm, _ = terms.Term(last)
 	}
-	if err := ignoreDamage(cmp.Or(err, terms.Err)); err != nil {
+	if err := base.IgnoreUnreadable(cmp.Or(err, terms.Err)); err != nil {
 		return a, err
 	}
 	if lastTerm != 0 {
@@ -197,10 +197,10 @@ func eachSplit(s *scan.Store, fn func(parent, child uint64)) error {
 		}
 		raft, err := s.RaftStateOf(r.ID)
 		if err != nil || raft == nil {
-			return ignoreDamage(err)
+			return base.IgnoreUnreadable(err)
 		}
 		d := raftstate.Derive(raft, r.Apply)
-		return ignoreDamage(s.Raft.Entries(r.ID, d.Applied+1, raftlog.After(d.Last),
+		return base.IgnoreUnreadable(s.Raft.Entries(r.ID, d.Applied+1, raftlog.After(d.Last),
 			func(e raftstate.Entry) error {
 				if cmd, err := raftstate.Decode(e); err == nil && cmd.Admin != nil {
 					for _, n := range cmd.Admin.Splits {
@@ -210,11 +210,4 @@ func eachSplit(s *scan.Store, fn func(parent, child uint64)) error {
 				return nil
 			}))
 	})
-}
-
-func ignoreDamage(err error) error {
-	if base.Unreadable(err) {
-		return nil
-	}
-	return err
 }

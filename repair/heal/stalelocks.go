@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -35,11 +36,11 @@ func (h *Healing) dropStaleLocks() error {
 		v, err := value()
 		r, live := ev.Region(user)
 		if err != nil || bad != nil || !live {
-			return false, ignoreDamage(err)
+			return false, base.IgnoreUnreadable(err)
 		}
 		rest, stale, err := withoutStale(ev, user, v)
 		if err != nil || !stale {
-			return false, ignoreDamage(err)
+			return false, base.IgnoreUnreadable(err)
 		}
 		h.StaleLocks++
 		if keys[r.ID] == nil {

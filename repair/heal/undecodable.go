@@ -173,7 +173,7 @@ func (h *Healing) dropUndecodable(in []keyRange, found func(brokenRecord)) error
 		err := h.deleteWhere(cf, in, func(key []byte, value func() ([]byte, error)) (bool, error) {
 			v, err := value()
 			if err != nil {
-				return false, ignoreDamage(err)
+				return false, base.IgnoreUnreadable(err)
 			}
 			why := mode.Undecodable(cf, key, v)
 			if why != nil {

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -60,7 +61,7 @@ type replica struct {
 func (l *Logs) PlanCatchUp() (*CatchUp, error) {
 	s := l.Store
 	if behind, err := IsBehind(s); !behind || err != nil {
-		return nil, ignoreDamage(err)
+		return nil, base.IgnoreUnreadable(err)
 	}
 	defer progress.Begin(s.FS, searching).End()
 	h, err := l.history()
@@ -197,7 +198,7 @@ func (c *CatchUp) readReplicas() error {
 func (c *CatchUp) applyCompacted(id uint64) error {
 	first, err := firstLive(c.s, id)
 	if err != nil || first <= raftstate.InitLogIndex+1 {
-		return ignoreDamage(err)
+		return base.IgnoreUnreadable(err)
 	}
 	compacted := first - 1
 	// There is nothing to do if the replica cannot apply entries, or if its apply state knows of
@@ -230,7 +231,7 @@ func (c *CatchUp) finishMerge(source uint64) error {
 		return nil
 	}
 	if raft, err := c.s.RaftStateOf(source); raft != nil || err != nil {
-		return ignoreDamage(err)
+		return base.IgnoreUnreadable(err)
 	}
 	if g := c.mergeOf(source); g != nil {
 		_, err := c.advancePastStep(g)
@@ -260,7 +261,7 @@ func (c *CatchUp) advancePastStep(g *segment) (bool, error) {
 func (c *CatchUp) isCommitted(g *segment) (bool, error) {
 	raft, err := c.s.RaftStateOf(g.region)
 	if err != nil {
-		return false, ignoreDamage(err)
+		return false, base.IgnoreUnreadable(err)
 	}
 	if raft != nil {
 		live, err := c.liveSegment(g.region, g.last, raftstate.Derived{})

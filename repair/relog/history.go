@@ -150,7 +150,7 @@ func (h *history) readSourceLog(id uint64, target *segment) ([]*segment, error) 
 		_, carried, err = raftstate.MergeEntries(e)
 		return err
 	}); err != nil {
-		return nil, ignoreDamage(err)
+		return nil, base.IgnoreUnreadable(err)
 	}
 	// The entries below border come from the region's own log, and the others from the command.
 	last := target.step.Commit
@@ -322,10 +322,3 @@ func (g *segment) eachWrite(first, last uint64, fn func([]raftstate.Request) err
 
 // errStop ends the walk through a log early. It is no failure.
 var errStop = errors.New("stop")
-
-func ignoreDamage(err error) error {
-	if base.Unreadable(err) {
-		return nil
-	}
-	return err
-}

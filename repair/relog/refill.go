@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -142,7 +143,7 @@ func (t *tracer) begin(s *scan.Store, r scan.Region) error {
 	}
 	raft, err := s.RaftStateOf(r.ID)
 	if err != nil {
-		return ignoreDamage(err)
+		return base.IgnoreUnreadable(err)
 	}
 	at := raftstate.Derive(raft, r.Apply)
 	keys := []plan.Span{{Start: d.StartKey, End: d.EndKey}}

@@ -232,7 +232,7 @@ func (c *collector) addWaitingImports() error {
 		}
 	}
 	delete(c.active, 0) // no replica has these keys
-	return unlessUnreadable(err)
+	return base.IgnoreUnreadable(err)
 }
 
 // addActivityInSSTs adds the versions in recent SSTs to the watched replicas. It reads the newest
@@ -298,7 +298,7 @@ func (c *collector) addActivityInSSTs() error {
 func (c *collector) writeTxns() error {
 	ev, err := c.s.Evidence()
 	if err != nil {
-		return unlessUnreadable(err)
+		return base.IgnoreUnreadable(err)
 	}
 	defer ev.Close()
 	txns, lacks := c.logged.Txns(), map[*consistent.LoggedTxn]bool{}
@@ -308,7 +308,7 @@ func (c *collector) writeTxns() error {
 	}) {
 		if t.Applied != nil {
 			_, _, found, err := ev.WriteByStart(t.Applied, t.StartTS)
-			if unlessUnreadable(err) != nil {
+			if base.IgnoreUnreadable(err) != nil {
 				return err
 			}
 			lacks[t] = !found
@@ -325,12 +325,4 @@ func (c *collector) writeTxns() error {
 		}
 	}
 	return nil
-}
-
-// unlessUnreadable drops the error of a damaged file: the head of the report names the damage.
-func unlessUnreadable(err error) error {
-	if base.Unreadable(err) {
-		return nil
-	}
-	return err
 }

@@ -3,6 +3,7 @@ package report
 import (
 	"context"
 
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
@@ -26,7 +27,7 @@ func (c *collector) findIngests(ctx context.Context, q plan.IngestsQuery) (a pla
 		if r, ok := c.s.Region(id); ok && r.Live() {
 			found, err := c.lateIngests(r, q.At, a.SSTs)
 			a.Logged = append(a.Logged, found...)
-			if unlessUnreadable(err) != nil {
+			if base.IgnoreUnreadable(err) != nil {
 				return a, err
 			}
 		}
@@ -112,7 +113,7 @@ func ingestSpan(m *raftstate.SST, r *raftstate.Region) plan.Span {
 func (c *collector) lateSSTs(ctx context.Context, at mvcc.TS) ([]plan.Span, error) {
 	bounds, err := c.s.TimeBounds(scan.CFWrite)
 	if bounds == nil { // otherwise the error is of lost SSTs, which the report names
-		return nil, unlessUnreadable(err)
+		return nil, base.IgnoreUnreadable(err)
 	}
 	var spans []plan.Span
 	second := uint64(at.Time().Unix())
@@ -123,7 +124,7 @@ func (c *collector) lateSSTs(ctx context.Context, at mvcc.TS) ([]plan.Span, erro
 			continue
 		}
 		late, err := c.isIngestedAfter(f, second)
-		if unlessUnreadable(err) != nil {
+		if base.IgnoreUnreadable(err) != nil {
 			return nil, err
 		}
 		if err := context.Cause(ctx); err != nil {

@@ -32,7 +32,7 @@ func (c *collector) readEntries(_ context.Context, q plan.LogQuery) (a plan.LogE
 		}
 		return nil
 	})
-	return a, unlessUnreadable(err)
+	return a, base.IgnoreUnreadable(err)
 }
 
 func (c *collector) sums(_ context.Context, q plan.SumsQuery) (a plan.RowSums, err error) {

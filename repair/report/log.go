@@ -231,7 +231,7 @@ func (c *collector) writeLocks() error {
 		return nil
 	})
 	if c.o.ToTS == 0 { // only a rewind needs all locks
-		err = unlessUnreadable(err)
+		err = base.IgnoreUnreadable(err)
 	}
 	if err != nil {
 		return err

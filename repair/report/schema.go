@@ -99,15 +99,9 @@ func isViewOrSequence(table []byte) bool {
 // store cannot be read.
 func schemaRows(ctx context.Context, s *scan.Store, finder scan.RegionFinder,
 	bounds func() (lower, upper []byte), fn func(*scan.Rows) error) error {
-	ignoreDamage := func(err error) error {
-		if base.Unreadable(err) {
-			return nil
-		}
-		return err
-	}
 	rows, err := s.NewestRows(bounds())
 	if err != nil {
-		return ignoreDamage(err)
+		return base.IgnoreUnreadable(err)
 	}
 	defer rows.Close()
 	rows.Watch(ctx, nil)
@@ -115,9 +109,9 @@ func schemaRows(ctx context.Context, s *scan.Store, finder scan.RegionFinder,
 		if finder.ID(mvcc.LockKey(rows.UserKey())) == 0 {
 			continue
 		}
-		if err := ignoreDamage(fn(rows)); err != nil {
+		if err := base.IgnoreUnreadable(fn(rows)); err != nil {
 			return err
 		}
 	}
-	return ignoreDamage(rows.Err())
+	return base.IgnoreUnreadable(rows.Err())
 }

@@ -3,6 +3,7 @@ package report
 import (
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -42,7 +43,7 @@ func (c *collector) readUnapplied() (*unappliedFacts, error) {
 			continue
 		}
 		raft, _, err := c.raftState(r.ID)
-		if err = unlessUnreadable(err); err != nil {
+		if err = base.IgnoreUnreadable(err); err != nil {
 			return nil, err
 		}
 		d := raftstate.Derive(raft, r.Apply)

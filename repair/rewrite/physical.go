@@ -149,12 +149,9 @@ func (w *Rewriter) assignFileNumbers() (numbers map[uint64]uint64, next uint64, 
 	}
 	numbers = map[uint64]uint64{}
 	for _, name := range w.store.DB.Names() {
-		hasRule, set := w.rule(name) != nil, w.candidates
-		if name != scan.CFWrite {
-			set = w.rawCandidates
-		}
+		hasRule := w.rule(name) != nil
 		for _, f := range w.store.DB.CF(name).Files() {
-			mayChange := hasRule && set[f.Number]
+			mayChange := hasRule && w.isCandidate(name, f.Number)
 			if mayChange || w.o.Damaged[f.Number] {
 				numbers[f.Number] = next
 				next++

@@ -158,24 +158,16 @@ func (x *row) value(s *scan.Store, start mvcc.TS) ([]byte, error) {
 	key := mvcc.AppendTS(x.key, start)
 	v, kind, ok, err := s.DB.CF(scan.CFDefault).Get(key)
 	if err != nil {
-		return nil, ignoreDamage(err)
+		return nil, base.IgnoreUnreadable(err)
 	}
 	if !ok {
 		return nil, nil
 	}
 	v, err = s.Value(scan.CFDefault, kind, key, v)
 	if err != nil {
-		return nil, ignoreDamage(err)
+		return nil, base.IgnoreUnreadable(err)
 	}
 	return append([]byte{}, v...), nil // not nil, even if the value is empty
-}
-
-// ignoreDamage returns err, unless it says that a file is unreadable.
-func ignoreDamage(err error) error {
-	if base.Unreadable(err) {
-		return nil
-	}
-	return err
 }
 
 // readUnapplied returns the records that the readable unapplied entries of a region write in the

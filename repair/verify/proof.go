@@ -37,7 +37,7 @@ const proofFormat = 1
 // ProofOptions of Prove.
 type ProofOptions struct {
 	Plan    *plan.Plan
-	Hash    bool // also compute Proof.Hashes, which reads all data of these regions
+	Hash    bool // also compute Proof.Hashes, which reads all data of the hashed regions
 	Threads int
 	Meter   *scan.Meter
 }

@@ -21,6 +21,7 @@ func hashRule(p *plan.Plan) *scan.HashRule {
 	if p.SameRows == nil {
 		return nil
 	}
+	// Collected is the time up to which GC may have run. MaxTS means that it is unknown.
 	rule := &scan.HashRule{Tables: p.SameRows.Tables, Collected: mvcc.MaxTS, Now: hashedAt(p)}
 	// A PD that has lost its majority may not know the last safe point.
 	if len(p.FailedStores) == 0 && p.KnowsSafePoint() && !p.HasOldPD() {
@@ -54,7 +55,7 @@ func compareHashes(replicas []replicaHash, now uint64) (differences []string, un
 	first := replicas[0]
 	for _, r := range replicas[1:] {
 		switch {
-		case r.SameRows != first.SameRows:
+		case r.SameRows != first.SameRows: // SameRows tells by which rule a store has hashed
 			differences = append(differences, fmt.Sprintf("cannot compare the hashes of stores %d "+
 				"and %d: they were made by different rules", first.store, r.store))
 		case r.Rows != first.Rows || r.Locks != first.Locks || r.Hash != first.Hash:
@@ -94,7 +95,8 @@ func compareExpiring(replicas []replicaHash, now uint64) (differences []string, 
 		return []string{fmt.Sprintf("the expiries of raw pairs differ by more than %d s",
 			plan.ExpiryTolerance)}, false
 	}
-	// If all expiries are close together, those of each pair are. A single pair has only one.
+	// The earliest expiries agree, and so do the latest ones. Those in between are unknown. They
+	// must agree too if all expiries lie within the tolerance, or if there is only one pair.
 	allClose := slices.Max(latest)-slices.Min(earliest) <= plan.ExpiryTolerance
 	return nil, !allClose && first.Expiring.Pairs > 1
 }
