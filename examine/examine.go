@@ -46,15 +46,15 @@ func Stores(ctx context.Context, stores []ask.Store, o compare.Options) (r *Resu
 	return Cluster(ctx, c, o)
 }
 
-// Cluster examines a cluster that is opened as compare.Run needs it. It sets o.Schema.
+// Cluster examines a cluster that is opened with cluster.Options.Applied. It sets o.Schema.
 func Cluster(ctx context.Context, c *cluster.Cluster, o compare.Options) (_ *Result, err error) {
 	r := &Result{members: c.Members, Examination: plan.Examination{At: o.At}}
 	if hasDuplicateStore(c.Members) {
 		return r, nil // Result.Regions reports this problem
 	}
 	// The comparison needs TiDB's schema to ignore the keys of dropped tables. Read it without
-	// resolving locks, and avoid the replicas that have lost a vote. A corrupt schema is no error:
-	// the comparison then goes on without one.
+	// resolving locks, and avoid the replicas that differ from the majority (wrong). A corrupt
+	// schema is no error: the comparison then goes on without one.
 	o.Schema = func(ctx context.Context, at mvcc.TS,
 		wrong []plan.RegionStore) (compare.Schema, error) {
 		snapshot := c.Avoiding(wrong).Unresolved()
@@ -87,7 +87,9 @@ func Cluster(ctx context.Context, c *cluster.Cluster, o compare.Options) (_ *Res
 				plan.RegionStore{Region: g.RegionID, Store: g.Unfounded})
 		}
 		// The replicas in Apart have not reached the index of the others, so nothing shows whether
-		// they lack rows. A store that has yet to apply a split has the rows in the parent region.
+		// they lack rows. InPart lists them for the planner, unless the comparison has not read the
+		// region at all (Unread). A store that has yet to apply a split has the rows in the parent
+		// region.
 		for _, p := range g.Apart {
 			if !g.Unread {
 				r.InPart = append(r.InPart, plan.RegionStore{Store: p.StoreID,

@@ -68,11 +68,12 @@ func (a Address) Namer() func(string) string {
 	return func(s string) string {
 		var out strings.Builder
 		for at := range len(s) {
-			rest, found := strings.CutPrefix(s[at:], a.Dir)
-			startsWord := at == 0 || strings.IndexByte(spaces+`"'(`, s[at-1]) >= 0
-			endsName := rest == "" || strings.IndexByte(spaces+`"'),:;/`, rest[0]) >= 0
-			if found && startsWord && endsName {
-				out.WriteString(a.Path("")) // only the prefix, such as HOST:
+			if rest, found := strings.CutPrefix(s[at:], a.Dir); found {
+				startsWord := at == 0 || strings.IndexByte(spaces+`"'(`, s[at-1]) >= 0
+				endsName := rest == "" || strings.IndexByte(spaces+`"'),:;/`, rest[0]) >= 0
+				if startsWord && endsName {
+					out.WriteString(a.Path("")) // only the prefix, such as HOST:
+				}
 			}
 			out.WriteByte(s[at])
 		}

@@ -34,7 +34,7 @@ func (r *run) doSteps(ctx context.Context) error {
 		switch {
 		case s.Automatic():
 			r.Say("%s", s.What)
-		case s.Kind == "":
+		case s.Kind == "": // a step for the operator
 			r.Say("for you: %s: %s", s.What, strings.Join(s.Commands, "; "))
 		}
 		err := r.beginStep(ctx, s)
@@ -106,8 +106,8 @@ func adviseRerun(err error) error {
 	return &base.Error{Class: base.ErrPartial, Op: "resume", Err: err, Advice: advice.Words(next)}
 }
 
-// send sends the requests of a step. Once begun, a step is not interrupted: PD must not keep the
-// marker that allows it to raise its ids.
+// send sends the requests of a step. Once begun, a step is not interrupted. To raise PD's ids,
+// one request marks PD as recovering from a snapshot, and a later one must remove that mark.
 func (r *run) send(ctx context.Context, s restart.Step) error {
 	if err := ctx.Err(); err != nil {
 		return &base.Error{Class: base.ErrInterrupted, Op: "interrupted", Err: err}

@@ -23,8 +23,8 @@ type Launcher struct {
 	Choose func(restart.Revival) (dir, url string, err error)
 	// Stores counts the stores of the cluster, also those that stay stopped.
 	Stores int
-	// PD does that revival, and starts the members of PD. TiKV starts the stores, and TiDB its
-	// servers; TiDB is nil if there are none. Some may run already.
+	// These functions start the servers of one kind, some of which may run already. The function PD
+	// first carries out the revival. TiDB is nil if the cluster has no TiDB.
 	PD, TiKV, TiDB func(context.Context) error
 	// StopClients stops the servers at the addresses Clients, and keeps them stopped.
 	StopClients func(context.Context) error
@@ -34,8 +34,8 @@ type Launcher struct {
 
 	// PDStarted: PD runs, or it is starting, so Run must leave its directories alone.
 	PDStarted bool
-	// Holds: the Launcher has kept the stores stopped since the repair, whatever PD remembers of
-	// them. Its servers may need minutes until they listen.
+	// Holds is true on Kubernetes, where no store can have started since the repair, even if PD
+	// still lists it as up. Run then also waits longer, because a pod can need minutes to start.
 	Holds bool
 	// Keep keeps the state file for runs on other machines, and Kept is what an earlier run has
 	// kept.
@@ -57,6 +57,7 @@ func (r *run) launch(ctx context.Context) (*Result, error) {
 	if ready, _ := r.pd.Ready(probe); ready {
 		return nil, nil
 	}
+	// in has the facts from which package restart derives the steps. p is the plan of the repair.
 	in, p, err := r.readRepair(ctx)
 	if err != nil {
 		return nil, err

@@ -207,7 +207,7 @@ func (t *deployed) argsAfterHold(cmd *cobra.Command, args []string) ([]string, e
 		return state.Scope.Nodes.IDs(), nil
 	case len(args) > 0 || state.Scope.Whole:
 		return args, nil
-	case name == "status", name == "undo", name == "discard":
+	case name != "clean" && slices.Contains(afterRepair, name):
 		return state.Scope.Nodes.IDs(), nil
 	}
 	return args, nil

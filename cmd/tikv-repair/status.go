@@ -19,6 +19,7 @@ import (
 )
 
 func (a *app) statusCmd() *cobra.Command {
+	// DirArgs rewrites the paths in args. The JSON result also needs them as they were typed.
 	var typed []string
 	cmd := console.Command("status", func(cmd *cobra.Command, args []string) error {
 		return a.printStatus(cmd.Context(), args, typed)
@@ -88,7 +89,8 @@ func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 
 // withResume returns s with resume as its next step, if a resume has begun and not finished. The
 // stores do not record that. On Kubernetes the hold does (withHold), and elsewhere a file in this
-// user's cache. A mixed repair keeps its own next step.
+// user's cache. The cache is not asked if only some stores are repaired (Mixed). The methods of
+// a.deployed work on nil, which means that there is no deployment.
 func (a *app) withResume(s backup.State, dirs []*backup.DirStatus) backup.State {
 	if s.Mixed() || a.deployed.stopsServers() {
 		return a.deployed.withHold(s)

@@ -192,7 +192,8 @@ func (c *checker) loadStateRecord(key []byte, v *rocks.Stream,
 		_, err := raftstate.ParseRaftLocalState(value)
 		return err
 	case raftstate.KeyRaftState:
-	// TiKV 4.0 wrote the raft state of a region that tikv-ctl recreated into the wrong database.
+		// TiKV 4.0 wrote the raft state of a region that tikv-ctl recreated into the wrong
+		// database.
 	default:
 		countStrayKey(stray, key)
 	}

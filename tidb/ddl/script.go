@@ -25,8 +25,8 @@ const (
 // ErrTooLarge is the error of statements whose trees would not fit into Schema.Memory.
 var ErrTooLarge = errors.New("the definitions of the tables do not fit into memory")
 
-// statement is a statement that defines tables, without its comments. Its lines are those of the
-// file.
+// statement is a statement that defines tables, without its comments. It keeps all line breaks, so
+// that an error can name the line of the file.
 type statement struct {
 	text string
 	line int // of its first word
@@ -42,8 +42,10 @@ type script struct {
 	// delimiter ends a statement: ";" until a DELIMITER command changes it.
 	delimiter string
 	memory    *int64 // left for the statements
-	database  string // that a header of mysqldump or a prompt has named since the last statement
-	others    int    // views, sequences and stored programs
+	// database is the name from a header of mysqldump or a prompt, if one came since the last
+	// statement.
+	database string
+	others   int // views, sequences and stored programs
 	// lineStart is true if scan must first call skipClientOutput for the current line.
 	lineStart bool
 
@@ -85,7 +87,7 @@ func (s *script) next() (statement, error) {
 			if s.inExecComment { // the delimiter was inside the comment
 				s.text = append(s.text, " */"...)
 			}
-			// A box of the client ends with a bar.
+			// The mysql client prints SHOW CREATE TABLE in a table whose rows end with "|".
 			return statement{strings.TrimRight(string(s.text), " \t\r\n|"), s.firstLine}, nil
 		case err != nil:
 			return statement{}, err
