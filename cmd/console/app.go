@@ -191,6 +191,7 @@ func (a *App) begin(cmd *cobra.Command, args []string) error {
 		a.Limit(a.Threads, int64(a.Memory))
 	}
 	a.parsed, a.cmd, a.operands = true, cmd, args
+	a.Args = withPlainSwitches(a.Args, cmd.Flags())
 	a.Hosts.typed = a.typedFlags()
 	if err := a.checkFlagHosts(args); err != nil {
 		return err

@@ -1,8 +1,12 @@
 package console
 
 import (
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
+
+	"github.com/spf13/pflag"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 )
@@ -49,4 +53,39 @@ func WithT(args []string, value string) advice.Text {
 		}
 	}
 	return Line(append(out, flag...))
+}
+
+// joinedSwitches matches several short flags without values in one word, such as -ny.
+var joinedSwitches = regexp.MustCompile(`^-[nqy]{2,}$`)
+
+// withPlainSwitches returns a command line that means the same as args, but has -n -y in place of
+// -ny, and --yes in place of --yes=true. Later code finds and drops such flags by these words.
+func withPlainSwitches(args []string, flags *pflag.FlagSet) (out []string) {
+	isValue := false // the previous word is a flag that takes this one as its value
+	for i, arg := range args {
+		name, value, hasValue := strings.Cut(arg, "=")
+		var flag *pflag.Flag
+		if long, ok := strings.CutPrefix(name, "--"); ok {
+			flag = flags.Lookup(long)
+		} else if len(name) == 2 && name[0] == '-' {
+			flag = flags.ShorthandLookup(name[1:])
+		}
+		isTrue, _ := strconv.ParseBool(value)
+		switch {
+		case isValue:
+			out, isValue = append(out, arg), false
+		case arg == "--":
+			return append(out, args[i:]...)
+		case joinedSwitches.MatchString(arg):
+			for _, letter := range arg[1:] {
+				out = append(out, "-"+string(letter))
+			}
+		case flag != nil && flag.Value.Type() == "bool" && isTrue:
+			out = append(out, name)
+		default:
+			out = append(out, arg)
+			isValue = flag != nil && !hasValue && flag.NoOptDefVal == ""
+		}
+	}
+	return out
 }
