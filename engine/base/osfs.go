@@ -218,7 +218,7 @@ func (osFS) LockFile(name string, kind LockKind, mode LockMode) (io.Closer, erro
 		err = unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &lk)
 	}
 	if err == nil {
-		return f, nil
+		return lockedFile{f, kind}, nil
 	}
 	defer f.Close()
 	if !errors.Is(err, unix.EAGAIN) && !errors.Is(err, unix.EACCES) {
@@ -243,6 +243,25 @@ func (osFS) LockFile(name string, kind LockKind, mode LockMode) (io.Closer, erro
 			"none, this command names the directory twice")
 	}
 	return nil, e
+}
+
+// lockedFile is the result of LockFile.
+type lockedFile struct {
+	*os.File
+	kind LockKind
+}
+
+// Close releases the lock, and closes the file. Closing alone is not enough: a child process that
+// is just starting, such as ssh, has a copy of the descriptor, which would keep the lock a moment
+// longer. A failure to unlock costs only that moment, so it is no error.
+func (f lockedFile) Close() error {
+	if f.kind == Flock {
+		_ = unix.Flock(int(f.Fd()), unix.LOCK_UN)
+	} else {
+		unlock := unix.Flock_t{Type: unix.F_UNLCK, Whence: io.SeekStart}
+		_ = unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unlock)
+	}
+	return f.File.Close()
 }
 
 // lockHolder returns the pid of a process that holds a conflicting lock. It returns 0 if the pid is
