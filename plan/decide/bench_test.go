@@ -27,7 +27,7 @@ var (
 // processor time of plan to that of measureDecoding, so it does not depend on the speed of the
 // machine. It holds for the plain fleet: the others have more to decide.
 const (
-	goalRatio  = 1.5
+	goalRatio  = 0.55
 	goalMemory = 512 << 20
 )
 
