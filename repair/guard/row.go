@@ -10,7 +10,8 @@ import (
 // This file decides whether one row of a deleted replica is lost. It looks for each version of the
 // row on the keepers: the replicas that serve the key after the repair. The best outcome on any
 // keeper gives the fate of the version. The worst fate of a version is that of the row. Replicas
-// that do not serve afterwards are bystanders, and only give evidence.
+// that do not serve afterwards are bystanders, and only give evidence. So are those that lag: see
+// demoteLaggingKeepers.
 //
 // With the rest of the package, that gives these rules for the newest version of a row:
 //
@@ -75,7 +76,8 @@ type otherRows struct {
 	kept []*plan.Row // after the repair
 	// joined are those of kept whose replicas take rows from other stores.
 	joined []*plan.Row
-	// ofBystanders are the rows of replicas that do not serve afterwards. They only give evidence.
+	// ofBystanders are the rows of replicas that lag, or do not serve afterwards. They only give
+	// evidence.
 	ofBystanders []*plan.Row
 }
 
