@@ -104,8 +104,12 @@ func Open(fs base.FS, path string, o ReaderOptions) (*Reader, error) {
 	if o.Skip == nil || !maySalvage {
 		return r, err
 	}
-	if r := salvage(fs, path, o, err); r != nil {
+	r, salvageErr := salvage(fs, path, o, err)
+	if salvageErr == nil {
 		return r, nil
+	}
+	if errors.Is(salvageErr, base.ErrIO) { // no damage: another attempt may read the blocks
+		return nil, salvageErr
 	}
 	if !base.Unreadable(err) {
 		return nil, err

@@ -2,6 +2,7 @@ package sst
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -13,31 +14,31 @@ import (
 // after the other, up to the first damaged one. why is the error of the normal open; it becomes the
 // error of the gap if data blocks are missing.
 //
-// That works for CRC32C, which TiKV uses, and for the format versions 2 to 5. The result is nil if
-// no block is found.
-func salvage(fs base.FS, path string, o ReaderOptions, why error) *Reader {
+// That works for CRC32C, which TiKV uses, and for the format versions 2 to 5. If no block is
+// found, the error is why.
+func salvage(fs base.FS, path string, o ReaderOptions, why error) (*Reader, error) {
 	f, err := fs.Open(path)
 	if err != nil {
-		return nil
+		return nil, openError(path, o.CF, err)
 	}
 	r := &Reader{path: path, f: f, o: o, props: &Properties{All: map[string]string{}},
 		meta: map[string]handle{}, salvaged: true}
 	st, err := f.Stat()
 	if err != nil {
 		f.Close()
-		return nil
+		return nil, base.IO("stat", path, err)
 	}
 	r.size = st.Size()
 	r.foot = footer{version: 2, checksum: ChecksumCRC32C, off: uint64(r.size)}
 	err = r.findBlocks()
 	if err != nil || len(r.index) == 0 {
 		f.Close()
-		return nil
+		return nil, cmp.Or(err, why)
 	}
 	if !r.foundAllData {
 		o.Skip(Gap{After: bytes.Clone(r.form.user(r.index[len(r.index)-1].sep)), Err: why})
 	}
-	return r
+	return r, nil
 }
 
 // Salvaged tells whether the table opens only with ReaderOptions.Skip. It may still have no gap.
@@ -51,7 +52,10 @@ func (r *Reader) findBlocks() error {
 	inData, buf := true, make([]byte, min(64<<10, r.size))
 	for off := uint64(0); ; {
 		h, ok, err := r.findBlockAt(off, buf)
-		if err != nil || !ok {
+		if err := base.IgnoreUnreadable(err); err != nil {
+			return err
+		}
+		if !ok {
 			break
 		}
 		payload, err := r.metaBlock(h)

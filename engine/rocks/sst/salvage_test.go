@@ -2,9 +2,15 @@ package sst
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
+	"syscall"
 	"testing"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -78,6 +84,37 @@ func TestSalvagedRecordsAreTrue(t *testing.T) {
 		}
 		if whole && len(got) != len(points) {
 			t.Fatalf("byte %d: %d of %d records, and no gap", i, len(got), len(points))
+		}
+	}
+}
+
+// A file operation that fails during the salvage is an error. As a gap, it would make a repair
+// delete records that a second attempt can read.
+func TestSalvageTakesNoIOErrorForDamage(t *testing.T) {
+	table, _ := write(t, WriterOptions{BlockSize: 256, CFID: 2}, manyRecords(60),
+		[]record{rangeDel("z000001", "z000009", 9)})
+	mem := vfs.NewMem()
+	if err := base.WriteFileSync(base.NewMem(mem), testFile, table[:len(table)-1], ""); err != nil {
+		t.Fatal(err)
+	}
+	for failing := 1; ; failing++ {
+		ops := 0
+		fs := base.NewMem(errorfs.Wrap(mem, errorfs.InjectorFunc(func(errorfs.Op) error {
+			ops++
+			if ops == failing {
+				return syscall.ESTALE
+			}
+			return nil
+		})))
+		r, err := Open(fs, testFile, ReaderOptions{Skip: func(g Gap) {
+			t.Errorf("operation %d fails: gap %v", failing, g)
+		}})
+		if ops < failing && err == nil {
+			r.Close()
+			return
+		}
+		if !errors.Is(err, syscall.ESTALE) {
+			t.Fatalf("operation %d fails: error %v", failing, err)
 		}
 	}
 }
