@@ -115,10 +115,17 @@ func (b *File) chooseMeta() error {
 	var err1 error
 	if err0 == nil {
 		second, err1 = b.readMeta(first.pageSize)
-	} else if second, err1 = b.lookForSecond(); err1 != nil {
-		return err0
+	} else {
+		second, err1 = b.lookForSecond()
 	}
 	switch {
+	// A page that the disk does not deliver may be intact, and the newer one.
+	case errors.Is(err0, base.ErrIO):
+		return err0
+	case errors.Is(err1, base.ErrIO):
+		return err1
+	case err0 != nil && err1 != nil:
+		return err0
 	case err0 != nil:
 		b.Notes = append(b.Notes, err0)
 		b.meta = second
@@ -140,7 +147,11 @@ func (b *File) chooseMeta() error {
 // lookForSecond finds the second meta page when the first does not tell the page size.
 func (b *File) lookForSecond() (m meta, err error) {
 	for size := int64(minPage); size <= maxPage; size *= 2 {
-		if m, err = b.readMeta(size); err == nil && m.pageSize == size {
+		m, err = b.readMeta(size)
+		if errors.Is(err, base.ErrIO) {
+			return meta{}, err
+		}
+		if err == nil && m.pageSize == size {
 			return m, nil
 		}
 	}

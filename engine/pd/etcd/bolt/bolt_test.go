@@ -8,9 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	bbolt "go.etcd.io/bbolt"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -151,6 +153,33 @@ func TestOneMetaPageLeft(t *testing.T) {
 		must(t, base.WriteFileSync(fs, "/db", c.change(bytes.Clone(content)), ""))
 		if _, _, err := ours(fs, "/db"); !errors.Is(err, c.class) {
 			t.Errorf("%s: %v", c.what, err)
+		}
+	}
+}
+
+// A meta page that the disk does not deliver may be intact, and the newer one.
+func TestIOErrorIsNoDamagedMetaPage(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "db")
+	db, err := bbolt.Open(path, 0o600, &bbolt.Options{PageSize: 4096})
+	must(t, err)
+	must(t, db.Close())
+	content, err := os.ReadFile(path)
+	must(t, err)
+	firstDamaged := bytes.Clone(content)
+	firstDamaged[headerSize] ^= 1
+	for _, content := range [][]byte{content, firstDamaged} {
+		mem := vfs.NewMem()
+		must(t, base.WriteFileSync(base.NewMem(mem), "/db", content, ""))
+		for _, offset := range []int64{0, 4096} {
+			fs := base.NewMem(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+				if op.Kind == errorfs.OpFileReadAt && op.Offset == offset {
+					return syscall.ESTALE
+				}
+				return nil
+			})))
+			if _, _, err := ours(fs, "/db"); !errors.Is(err, syscall.ESTALE) {
+				t.Errorf("the read at %d fails: error %v", offset, err)
+			}
 		}
 	}
 }
