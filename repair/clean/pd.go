@@ -46,13 +46,14 @@ type Region struct {
 const noFingerprint = ""
 
 // HasRegionMeta tells whether a PD directory has a region-meta for repair id to set aside, or
-// whether that repair was interrupted there.
+// whether that repair was interrupted there. If the disk does not tell, the result is true:
+// RegionMetaOf then tries again, and reports the error.
 func HasRegionMeta(fs base.FS, dir, id string) bool {
 	if tx, err := edit.Open(fs, dir, id); err == nil && tx.J.State != edit.Done {
 		return true
 	}
 	there, err := base.Exists(fs, fs.PathJoin(dir, regionmeta.Dir))
-	return err == nil && there
+	return there || err != nil
 }
 
 // RegionMetaOf moves region-meta of a stopped PD into the backup of repair id, as a part of that

@@ -2,6 +2,7 @@ package verify
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/tikv-repair/tikv-repair/advice"
@@ -52,9 +53,12 @@ func Prove(ctx context.Context, s *scan.Store, o ProofOptions) (*Proof, error) {
 	p := &Proof{Format: proofFormat, PlanID: o.Plan.PlanID, PlanHash: o.Plan.Hash,
 		ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID, Dir: s.Layout.Dir}
 	tx, err := edit.Open(s.FS, s.Layout.Dir, o.Plan.PlanID)
+	if errors.Is(err, base.ErrIO) {
+		return nil, err
+	}
 	var before commit.Record // stays empty without a backup: then every region must start
 	if err != nil {
-		tx = nil // discarded
+		tx = nil // the backup is discarded or damaged
 	} else if err := tx.Plan(&before); err != nil {
 		return nil, err
 	}

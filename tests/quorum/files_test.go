@@ -6,9 +6,11 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -219,6 +221,18 @@ func (f *fleet) prove(p *plan.Plan) {
 			t.Fatalf("%s: %v %v", d, err, proof)
 		}
 		proofs = append(proofs, proof)
+
+		// A journal that the disk does not deliver is no discarded backup.
+		s.FS = base.NewMem(errorfs.Wrap(f.fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if strings.HasSuffix(op.Path, "journal.json") {
+				return syscall.ESTALE
+			}
+			return nil
+		})))
+		_, err = verify.Prove(t.Context(), s, verify.ProofOptions{Plan: p})
+		if !errors.Is(err, syscall.ESTALE) {
+			t.Errorf("%s, unreadable journal: error %v", d, err)
+		}
 	}
 	if differ, _, missing := verify.Compare(p, proofs); len(differ) > 0 || missing > 0 {
 		t.Errorf("%d regions not compared, %v", missing, differ)
