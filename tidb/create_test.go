@@ -98,3 +98,12 @@ func TestFloatKey(t *testing.T) {
 		t.Errorf("%s, want %s", got, want)
 	}
 }
+
+// A null in a list is an error of the definition, and no panic later.
+func TestNullInDefinition(t *testing.T) {
+	for _, list := range []string{"cols", "index_info", "constraint_info", "fk_info"} {
+		if _, err := ParseTableInfo([]byte(`{"id":7,"` + list + `":[null]}`)); err == nil {
+			t.Errorf("%s: no error", list)
+		}
+	}
+}

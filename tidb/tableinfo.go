@@ -286,6 +286,9 @@ func ParseTableInfo(value []byte) (*TableInfo, error) {
 			}
 		}
 	}
+	if slices.Contains(t.Checks, nil) || slices.Contains(t.ForeignKeys, nil) {
+		return nil, fmt.Errorf("TableInfo: table %d has a constraint that is null", t.ID)
+	}
 	return t, nil
 }
 
