@@ -237,3 +237,20 @@ func TestSeveralStores(t *testing.T) {
 		t.Errorf("the store without the schema: %v", err)
 	}
 }
+
+// Without its counter, a loaded table or sequence would give out old numbers again.
+func TestUnreadableCounterIsNamed(t *testing.T) {
+	_, s := storeWith(t, define(60, "log", column(2, 1, "n", intType, ""), "", shop.Begin),
+		put{metaKey("DB:50", "TID:60"), []byte("3x000"), shop.Begin},
+		put{metaKey("DB:50", "TID:61"), []byte("of a dropped table"), shop.Begin})
+	c, err := openAt(t, mvcc.MaxTS, s)
+	must(t, err)
+	tables, unread, err := c.Tables(t.Context())
+	must(t, err)
+	if len(unread) != 1 || !strings.HasPrefix(unread[0], "the counter of Audit.log: ") {
+		t.Errorf("unread: %q", unread)
+	}
+	if tables[0].Name() != "Audit.log" || tables[0].Last != nil {
+		t.Errorf("first table: %s, counter %v", tables[0].Name(), tables[0].Last)
+	}
+}

@@ -34,7 +34,8 @@ type Table struct {
 // Name is the name with that of the database.
 func (t *Table) Name() string { return t.DB.Name + "." + string(t.Info.Name) }
 
-// Tables reads the schema, sorted by name. unread are the tables whose schema does not decode.
+// Tables reads the schema, sorted by name. unread are the definitions and counters that do not
+// decode.
 func (c *Cluster) Tables(ctx context.Context) (out []*Table, unread []string, err error) {
 	databases := map[int64]tidb.Database{}
 	err = c.readSchemaKeys(ctx, tidb.DatabaseRange, func(key, value []byte, readErr error) {
@@ -58,9 +59,13 @@ func (c *Cluster) Tables(ctx context.Context) (out []*Table, unread []string, er
 		id   int64
 	}
 	counters := map[counter]*int64{}
+	counterErrs := map[counter]error{}
 	err = c.readSchemaKeys(ctx, tidb.TableRange, func(key, value []byte, readErr error) {
 		if kind, _, id, ok := tidb.CounterKey(key); ok {
-			if n, err := strconv.ParseInt(string(value), 10, 64); err == nil {
+			n, parseErr := strconv.ParseInt(string(value), 10, 64)
+			if err := cmp.Or(readErr, parseErr); err != nil {
+				counterErrs[counter{kind, id}] = err
+			} else {
 				counters[counter{kind, id}] = &n
 			}
 			return
@@ -89,7 +94,14 @@ func (c *Cluster) Tables(ctx context.Context) (out []*Table, unread []string, er
 			c.statistics = t.Info
 		}
 		for _, k := range countersOf(t.Info) {
-			t.Last = cmp.Or(t.Last, counters[counter{k, t.Info.ID}])
+			if err := counterErrs[counter{k, t.Info.ID}]; err != nil {
+				unread = append(unread, fmt.Sprintf("the counter of %s: %v", t.Name(), err))
+				break
+			}
+			t.Last = counters[counter{k, t.Info.ID}]
+			if t.Last != nil {
+				break
+			}
 		}
 	}
 	slices.SortFunc(out, compareNames)
