@@ -263,28 +263,22 @@ func (j *clusterCheck) reportAbsentStores() {
 			j.mayMissRegions = true
 		}
 	}
+	isGiven := func(peer raftstate.Peer) bool { return given[peer.StoreID] }
 	missing := map[uint64]bool{}
 	p := &problem.StoreAbsent{Dirs: j.dirs(), Nameless: j.hasUnidentifiedDirs}
 	for _, r := range j.liveRegions() {
 		lacksPeer := false
-		voters, givenVoters := 0, 0
 		for _, peer := range r.newest.Peers {
 			// Nobody is expected to give the directory of a TiFlash store.
 			if !given[peer.StoreID] && !slices.Contains(j.stores[0].tiflash, peer.StoreID) {
 				missing[peer.StoreID], lacksPeer = true, true
-			}
-			if peer.Role != raftstate.Learner {
-				voters++
-				if given[peer.StoreID] {
-					givenVoters++
-				}
 			}
 		}
 		if lacksPeer {
 			p.Regions++
 		}
 		// Without a majority of its voters on the given stores, the region can elect no leader.
-		if 2*givenVoters <= voters {
+		if !plan.Quorum(&r.newest, isGiven) {
 			p.Leaderless++
 		}
 	}

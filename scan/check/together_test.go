@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -215,6 +216,26 @@ func TestTogetherFinds(t *testing.T) {
 				t.Errorf("got %v, want %q with %q\n%s", got, c.want, c.words, togetherText(j))
 			}
 		})
+	}
+}
+
+// In a joint configuration, a leader needs a majority of both the old and the new voters.
+func TestLeaderlessInJointConfiguration(t *testing.T) {
+	cl := admitCluster(t, "multi3-lost2")
+	cl.everywhere(changed(8, func(s *raft_serverpb.RegionLocalState) {
+		// Three of five peers are here, but only one of the three new voters.
+		s.Region.Peers[1].Role = metapb.PeerRole_DemotingVoter
+		s.Region.Peers[2].Role = metapb.PeerRole_DemotingVoter
+		s.Region.Peers = append(s.Region.Peers,
+			&metapb.Peer{Id: 901, StoreId: 91, Role: metapb.PeerRole_IncomingVoter},
+			&metapb.Peer{Id: 902, StoreId: 92, Role: metapb.PeerRole_IncomingVoter})
+	}))
+	var all []*check.CheckResult
+	for _, dir := range cl.dirs {
+		all = append(all, checkDir(t, cl.base(), dir, true))
+	}
+	if got := togetherText(together(all...)); !strings.Contains(got, "1 region cannot elect") {
+		t.Error(got)
 	}
 }
 
