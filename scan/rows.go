@@ -150,17 +150,17 @@ func (r *Rows) nextTxn(s segment) (found, more bool) {
 	if inWrite {
 		var ok bool
 		if prefix, _, ok = mvcc.SplitKey(r.write.User()); !ok {
-			// A malformed key becomes a row with an error, unless a lock comes before it.
+			// A malformed key becomes a row with an error. If a lock comes before it, prefix stays
+			// nil, and the key waits for the next call.
 			key := bytes.Clone(r.write.User())
-			r.write.Next()
 			if lock == nil || bytes.Compare(key, lock) < 0 {
+				r.write.Next()
 				r.prefix, r.keyConsumed = append(r.prefix[:0], key...), false
 				r.row = row{user: key[1:],
 					err: r.corruptError("read write record", CFWrite, key, "",
 						fmt.Errorf("the key is not that of a transactional record"))}
 				return true, true
 			}
-			return false, true
 		}
 	}
 	if prefix == nil && lock == nil {
