@@ -1,7 +1,6 @@
 package console
 
 import (
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -9,6 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
 const secretFlag = "--" + advice.SecretFlag
@@ -46,8 +46,12 @@ func WithT(args []string, value string) advice.Text {
 			return Line(slices.Concat(out, flag, args[i:]))
 		case a == "--to-ts":
 			i++ // drop its value, too
-		case strings.HasPrefix(a, "--to-ts="), a == "--yes", a == "-y",
-			a == "--force=torn-transactions": // dropped
+		case strings.HasPrefix(a, "--to-ts="), a == "--yes", a == "-y": // dropped
+		case a == "--force" && i+1 < len(args):
+			i++
+			out = append(out, forceForAnotherT(args[i])...)
+		case strings.HasPrefix(a, "--force="):
+			out = append(out, forceForAnotherT(strings.TrimPrefix(a, "--force="))...)
 		default:
 			out = append(out, a)
 		}
@@ -55,37 +59,54 @@ func WithT(args []string, value string) advice.Text {
 	return Line(append(out, flag...))
 }
 
-// joinedSwitches matches several short flags without values in one word, such as -ny.
-var joinedSwitches = regexp.MustCompile(`^-[nqy]{2,}$`)
+// forceForAnotherT returns the flag --force with a list of problems, but without torn-transactions;
+// nil if no problem is left.
+func forceForAnotherT(list string) []string {
+	torn := new(problem.TornTransactions).Name()
+	names := slices.DeleteFunc(SplitList(list), func(name string) bool { return name == torn })
+	if len(names) == 0 {
+		return nil
+	}
+	return []string{"--force=" + strings.Join(names, ",")}
+}
 
 // withPlainSwitches returns a command line that means the same as args, but has -n -y in place of
 // -ny, and --yes in place of --yes=true. Later code finds and drops such flags by these words.
 func withPlainSwitches(args []string, flags *pflag.FlagSet) (out []string) {
 	isValue := false // the previous word is a flag that takes this one as its value
 	for i, arg := range args {
-		name, value, hasValue := strings.Cut(arg, "=")
-		var flag *pflag.Flag
-		if long, ok := strings.CutPrefix(name, "--"); ok {
-			flag = flags.Lookup(long)
-		} else if len(name) == 2 && name[0] == '-' {
-			flag = flags.ShorthandLookup(name[1:])
-		}
-		isTrue, _ := strconv.ParseBool(value)
-		switch {
-		case isValue:
+		if isValue {
 			out, isValue = append(out, arg), false
-		case arg == "--":
-			return append(out, args[i:]...)
-		case joinedSwitches.MatchString(arg):
-			for _, letter := range arg[1:] {
-				out = append(out, "-"+string(letter))
-			}
-		case flag != nil && flag.Value.Type() == "bool" && isTrue:
-			out = append(out, name)
-		default:
-			out = append(out, arg)
-			isValue = flag != nil && !hasValue && flag.NoOptDefVal == ""
+			continue
 		}
+		if arg == "--" {
+			return append(out, args[i:]...)
+		}
+		// Take the leading switches off a word such as -nyo, until only its last flag is left.
+		for len(arg) > 2 && arg[2] != '=' && isSwitch(findFlag(flags, arg[:2])) {
+			out, arg = append(out, arg[:2]), "-"+arg[2:]
+		}
+		name, value, hasValue := strings.Cut(arg, "=")
+		flag := findFlag(flags, name)
+		isTrue, _ := strconv.ParseBool(value)
+		if isSwitch(flag) && isTrue {
+			arg = name
+		}
+		out = append(out, arg)
+		isValue = flag != nil && !hasValue && flag.NoOptDefVal == ""
 	}
 	return out
 }
+
+// findFlag returns the flag that a word such as --yes or -y names; nil for any other word.
+func findFlag(flags *pflag.FlagSet, word string) *pflag.Flag {
+	if long, ok := strings.CutPrefix(word, "--"); ok {
+		return flags.Lookup(long)
+	}
+	if len(word) == 2 && word[0] == '-' {
+		return flags.ShorthandLookup(word[1:])
+	}
+	return nil
+}
+
+func isSwitch(flag *pflag.Flag) bool { return flag != nil && flag.Value.Type() == "bool" }
