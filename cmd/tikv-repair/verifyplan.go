@@ -152,22 +152,35 @@ func verifiedDoc(v *verifiedPlan, o *verifyOptions) *console.Doc {
 	look.SomeLines(d, 2*console.LinesShown, wrong)
 	look.SomeLines(d, console.LinesShown, done)
 	if o.hash {
-		same := "nothing to compare, because no region has two of them on the given stores"
-		if v.Compared == 0 && v.NotCompared > 0 {
-			same = "none were compared"
-		} else if v.Compared > 0 {
-			same = "those of " + text.Plural(v.Compared, "region", "regions") +
-				" hold the same data"
-		}
-		if v.NotCompared > 0 {
-			same += "; " + text.Plural(v.NotCompared, "region has", "regions have") +
-				" replicas on stores that were not given, or raw pairs whose expiries leave a doubt"
-		}
-		d.Line("replicas: %s", same)
+		d.Line("replicas: %s", v.describeReplicas())
 	}
 	if v.Holds {
 		d.Result(console.OK, "Result: the plan is done on %s.",
 			text.Plural(len(v.Stores), "store", "stores"))
 	}
 	return d
+}
+
+// describeReplicas sums up the comparison of the hashes.
+func (v *verifiedPlan) describeReplicas() string {
+	differing := map[uint64]bool{}
+	for _, f := range v.Differ {
+		differing[f.Region] = true
+	}
+	var result string
+	switch {
+	case len(differing) > 0:
+		result = "those of " + text.Plural(len(differing), "region", "regions") + " differ"
+	case v.Compared > 0:
+		result = "those of " + text.Plural(v.Compared, "region", "regions") + " hold the same data"
+	case v.NotCompared > 0:
+		result = "none were compared"
+	default:
+		result = "nothing to compare, because no region has two of them on the given stores"
+	}
+	if v.NotCompared > 0 {
+		result += "; " + text.Plural(v.NotCompared, "region has", "regions have") +
+			" replicas on stores that were not given, or raw pairs whose expiries leave a doubt"
+	}
+	return result
 }
