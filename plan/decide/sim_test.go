@@ -161,6 +161,11 @@ func (c *simCluster) repair(in plan.Input, opt plan.Options, gone []bool, st sim
 	for _, v := range audit.Check(in, p) {
 		return fmt.Errorf("check: %w", v)
 	}
+	for _, r := range p.Regions {
+		if r.Cause.String() == "" {
+			return fmt.Errorf("region %d changes without a cause: %s", r.ID, r.Reason)
+		}
+	}
 	for _, x := range problems {
 		if x.Severity() == problem.Fatal {
 			return fmt.Errorf("fatal: %s: %s", x.Name(), problem.What(x))

@@ -49,7 +49,7 @@ func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 		// that the applied configuration needs.
 		if why := plan.Lacks(latest, alive); why != "" &&
 			slices.ContainsFunc(g.peers, dg.mustDelete) {
-			return "", why
+			return plan.CauseNoQuorum, why
 		}
 		latest = committed
 	}
