@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/pdstate"
@@ -135,8 +136,8 @@ func (s *stepBuilder) raiseTimestamps() {
 
 // timestampFloor is one second above a timestamp.
 func timestampFloor(ts mvcc.TS) mvcc.TS {
-	const millisPerSecond, logicalBits = 1000, 18
-	return mvcc.TS(ts.Physical()+millisPerSecond) << logicalBits
+	const lastOfMillisecond = false
+	return mvcc.FromTime(ts.Time().Add(time.Second), lastOfMillisecond)
 }
 
 // deleteRecoveringMarker adds the step that deletes the marker snapshot-recovering, if PD has it.
