@@ -35,6 +35,8 @@ type Input struct {
 	Tables map[int64]TableName
 	// TablesOf has the ids in the schema of each store.
 	TablesOf map[uint64][]int64
+	// PartialSchemas has the stores on which damage may hide some tables.
+	PartialSchemas map[uint64]bool
 
 	// current is the first line of the report that Add is reading; nil between two reports.
 	current *StoreReport
@@ -65,12 +67,16 @@ func (in Input) TableName(id int64) string {
 
 // addTableNames adds the names of tables. If the stores report different names for one id, the name
 // that was committed last counts.
-func (in *Input) addTableNames(store uint64, tables []TableName) {
+func (in *Input) addTableNames(s *SchemaReport) {
 	if in.Tables == nil {
 		in.Tables, in.TablesOf = map[int64]TableName{}, map[uint64][]int64{}
+		in.PartialSchemas = map[uint64]bool{}
 	}
-	for _, t := range tables {
-		in.TablesOf[store] = append(in.TablesOf[store], t.ID)
+	if s.Partial {
+		in.PartialSchemas[s.StoreID] = true
+	}
+	for _, t := range s.Tables {
+		in.TablesOf[s.StoreID] = append(in.TablesOf[s.StoreID], t.ID)
 		if old, ok := in.Tables[t.ID]; !ok || old.CommitTS < t.CommitTS {
 			in.Tables[t.ID] = t
 		}

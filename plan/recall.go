@@ -89,5 +89,6 @@ func (in *Input) chooseReport(s *StoreReport) (skip bool) {
 	in.Logged = slices.DeleteFunc(in.Logged, func(t *LoggedTxn) bool { return t.StoreID == id })
 	in.Activity = slices.DeleteFunc(in.Activity, func(a *Activity) bool { return a.StoreID == id })
 	delete(in.TablesOf, id)
+	delete(in.PartialSchemas, id)
 	return false
 }

@@ -382,6 +382,8 @@ type SchemaReport struct {
 	Kind    string      `json:"kind"` // LineSchema
 	StoreID uint64      `json:"store_id"`
 	Tables  []TableName `json:"tables"`
+	// Partial is set in the last such line of a store if damage may hide some of its tables.
+	Partial bool `json:"partial,omitempty"`
 }
 
 // TableName is the name for one table id: of a table, or of a partition.

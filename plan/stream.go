@@ -101,7 +101,7 @@ func (in *Input) Add(line []byte) error {
 		if err != nil {
 			return err
 		}
-		in.addTableNames(s.StoreID, s.Tables)
+		in.addTableNames(s)
 		return in.checkStoreID("schema", s.StoreID)
 	case LineLock:
 		l, err := decode[LockReport](line)

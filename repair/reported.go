@@ -129,11 +129,12 @@ func (r *reportedStore) replies(f *files) []ask.Reply {
 		guard.Describe.Reply(func(keys []raftstate.Key) (guard.Description, error) {
 			return guard.DescribeReport(r.head, f.affectedPeers(keys)[r.state.StoreID], f.in), nil
 		}),
-		guard.Tables.Reply(func(ask.None) (names []plan.TableName, _ error) {
+		guard.Tables.Reply(func(ask.None) (guard.Schema, error) {
+			schema := guard.Schema{Partial: f.in.PartialSchemas[r.state.StoreID]}
 			for _, id := range f.in.TablesOf[r.state.StoreID] {
-				names = append(names, f.in.Tables[id])
+				schema.Tables = append(schema.Tables, f.in.Tables[id])
 			}
-			return names, nil
+			return schema, nil
 		}),
 	}
 }

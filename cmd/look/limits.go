@@ -69,7 +69,7 @@ var askOpenReport = ask.NewOutput("limits/report",
 var askHasTiDB = ask.New("limits/has-tidb",
 	func(o openedStore, ctx context.Context, _ ask.None) (bool, error) {
 		found := errors.New("found")
-		err := report.EachTable(ctx, o.s, o.s.RegionFinder(),
+		_, err := report.EachTable(ctx, o.s, o.s.RegionFinder(),
 			func(plan.TableName) error { return found })
 		if errors.Is(err, found) {
 			return true, nil

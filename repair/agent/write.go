@@ -90,12 +90,13 @@ func (w *writer) setPart(at *ask.Local, part *Part) {
 
 // Guarded returns the state with which an opened store answers the guard.
 func Guarded(s *scan.Store, now time.Time) guard.Local {
-	schema := func(ctx context.Context) (all []plan.TableName, _ error) {
-		err := report.EachTable(ctx, s, s.RegionFinder(), func(t plan.TableName) error {
+	schema := func(ctx context.Context) (guard.Schema, error) {
+		var all []plan.TableName
+		partial, err := report.EachTable(ctx, s, s.RegionFinder(), func(t plan.TableName) error {
 			all = append(all, t)
 			return nil
 		})
-		return all, err
+		return guard.Schema{Tables: all, Partial: partial}, err
 	}
 	return guard.Local{Store: s, Now: now, Schema: schema}
 }

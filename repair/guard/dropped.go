@@ -21,8 +21,9 @@ func (g *guard) fetchSchema(ctx context.Context, s *member) (map[int64]plan.Tabl
 		return s.tables, nil
 	}
 	s.tables = map[int64]plan.TableName{}
-	all, err := Tables.Of(ctx, s.Store, ask.None{})
-	for _, t := range all {
+	schema, err := Tables.Of(ctx, s.Store, ask.None{})
+	s.partialSchema = schema.Partial
+	for _, t := range schema.Tables {
 		s.tables[t.ID] = t
 	}
 	return s.tables, err
@@ -61,6 +62,7 @@ func (g *guard) isDropped(ctx context.Context, from *member, at space,
 		}
 		t, exists := tables[at.table]
 		switch {
+		case !exists && s.partialSchema: // no evidence: the definition may be unreadable
 		// The store's own schema is new enough if no change up to the time of the rows is lost.
 		case s == from:
 			if !exists && len(tables) > 0 && g.hasSchemaUpTo(written) {

@@ -86,6 +86,8 @@ type member struct {
 	strays map[int][]plan.RowDigest
 	// tables is the store's schema; nil until fetchSchema has asked for it.
 	tables map[int64]plan.TableName
+	// partialSchema means that damage may hide some tables. fetchSchema sets it.
+	partialSchema bool
 	// deleted collects the rows that are lost for certain. The key says whether guard.named covers
 	// the loss. Check fills it at its end.
 	deleted map[bool]*problemDraft

@@ -69,7 +69,7 @@ func judge(t testing.TB, p *plan.Plan, safePoint mvcc.TS, stores ...*scan.Store)
 	unseen int64) {
 	t.Helper()
 	r := guard.Repair{Plan: p, SafePoint: safePoint}
-	noSchema := func(context.Context) ([]plan.TableName, error) { return nil, nil }
+	noSchema := func(context.Context) (guard.Schema, error) { return guard.Schema{}, nil }
 	for _, s := range stores {
 		r.Stores = append(r.Stores,
 			guard.Member{Store: ask.NewLocal("", guard.Local{Store: s, Schema: noSchema}),

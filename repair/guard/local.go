@@ -24,7 +24,7 @@ type Local struct {
 	// Erased is by the id of the region that the repair writes.
 	Erased map[uint64]Erased
 	// Schema returns the tables in the schema that the store has.
-	Schema func(context.Context) ([]plan.TableName, error)
+	Schema func(context.Context) (Schema, error)
 	// Failed adds the state of the store to an error; may be nil.
 	Failed func(error) error
 }

@@ -67,9 +67,9 @@ func (l Local) writeRows(ctx context.Context, q plan.RowQuery, out io.Writer) (a
 	return ask.None{}, l.wrapError(err)
 }
 
-func (l Local) tables(ctx context.Context, _ ask.None) ([]plan.TableName, error) {
-	all, err := l.Schema(ctx)
-	return all, l.wrapError(err)
+func (l Local) tables(ctx context.Context, _ ask.None) (Schema, error) {
+	schema, err := l.Schema(ctx)
+	return schema, l.wrapError(err)
 }
 
 // streamRows calls fn for the answer to Rows.
@@ -93,6 +93,13 @@ type Description struct {
 	Merged   []uint64     `json:"merged,omitempty"` // regions whose tombstones show a merge
 	// Partial: Replicas may lack those that Describe need not return.
 	Partial bool `json:",omitempty"`
+}
+
+// Schema is the answer to Tables.
+type Schema struct {
+	Tables []plan.TableName
+	// Partial means that damage may hide some tables. A missing table then proves no drop.
+	Partial bool
 }
 
 // Replica is a live replica.

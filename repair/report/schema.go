@@ -18,7 +18,7 @@ const tablesPerLine = 2000
 // writeSchema writes the names of all tables that this store knows.
 func (c *collector) writeSchema(ctx context.Context) error {
 	out := plan.SchemaReport{StoreID: c.s.Ident.StoreID}
-	err := EachTable(ctx, c.s, c.finder, func(t plan.TableName) error {
+	partial, err := EachTable(ctx, c.s, c.finder, func(t plan.TableName) error {
 		out.Tables = append(out.Tables, t)
 		if len(out.Tables) < tablesPerLine {
 			return nil
@@ -30,18 +30,21 @@ func (c *collector) writeSchema(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if len(out.Tables) == 0 {
+	out.Partial = partial
+	if len(out.Tables) == 0 && !partial {
 		return nil
 	}
 	return c.writeLine(&out)
 }
 
 // EachTable calls fn for the names of all tables and partitions that a store knows. TiDB stores
-// them in ordinary rows. Only messages use the names, so EachTable skips unreadable rows.
+// them in ordinary rows. EachTable skips the rows that it cannot read or decode. partial then says
+// that a table may exist although fn has not got it.
 func EachTable(ctx context.Context, s *scan.Store, finder scan.RegionFinder,
-	fn func(plan.TableName) error) error {
+	fn func(plan.TableName) error) (partial bool, err error) {
+	r := schemaReader{store: s, finder: finder}
 	databases := map[int64]string{}
-	err := schemaRows(ctx, s, finder, tidb.DatabaseRange, func(row *scan.Rows) error {
+	err = r.eachRow(ctx, tidb.DatabaseRange, func(row *scan.Rows) error {
 		id, ok := tidb.DatabaseKey(row.UserKey())
 		if !ok {
 			return nil
@@ -50,15 +53,18 @@ func EachTable(ctx context.Context, s *scan.Store, finder scan.RegionFinder,
 		if err != nil {
 			return err
 		}
-		if db, err := tidb.ParseDatabase(value); err == nil {
-			databases[id] = db.Name
+		db, err := tidb.ParseDatabase(value)
+		if err != nil {
+			r.partial = true
+			return nil
 		}
+		databases[id] = db.Name
 		return nil
 	})
 	if err != nil {
-		return err
+		return false, err
 	}
-	return schemaRows(ctx, s, finder, tidb.TableRange, func(row *scan.Rows) error {
+	err = r.eachRow(ctx, tidb.TableRange, func(row *scan.Rows) error {
 		db, id, ok := tidb.TableKey(row.UserKey())
 		if _, alive := databases[db]; !ok || !alive {
 			return nil // a counter, or a table of a dropped database
@@ -68,7 +74,11 @@ func EachTable(ctx context.Context, s *scan.Store, finder scan.RegionFinder,
 			return err
 		}
 		t, err := tidb.ParseTable(value)
-		if err != nil || isViewOrSequence(value) {
+		if err != nil {
+			r.partial = true
+			return nil
+		}
+		if isViewOrSequence(value) {
 			return nil
 		}
 		name := plan.TableName{ID: id, DB: databases[db], Name: t.Name, CommitTS: row.CommitTS(),
@@ -80,6 +90,7 @@ func EachTable(ctx context.Context, s *scan.Store, finder scan.RegionFinder,
 		}
 		return err
 	})
+	return r.partial, err
 }
 
 // isViewOrSequence tells whether a table definition is that of a view or a sequence. A search in
@@ -94,24 +105,49 @@ func isViewOrSequence(table []byte) bool {
 	return err == nil && !t.HasRows()
 }
 
-// schemaRows calls fn for the newest version of each row in a range, if a live region of this store
-// has the row. Damage is no error: schemaRows skips a row that fn cannot read, and ends where the
+// schemaReader reads the rows of TiDB's schema from one store.
+type schemaReader struct {
+	store  *scan.Store
+	finder scan.RegionFinder
+	// partial is set as soon as a row is skipped because of damage.
+	partial bool
+}
+
+// eachRow calls fn for the newest version of each row in a range, if a live region of this store
+// has the row. Damage is no error: eachRow skips a row that fn cannot read, and ends where the
 // store cannot be read.
-func schemaRows(ctx context.Context, s *scan.Store, finder scan.RegionFinder,
-	bounds func() (lower, upper []byte), fn func(*scan.Rows) error) error {
-	rows, err := s.NewestRows(bounds())
+func (r *schemaReader) eachRow(ctx context.Context, bounds func() (lower, upper []byte),
+	fn func(*scan.Rows) error) error {
+	lower, upper := bounds()
+	rows, err := r.store.NewestRows(lower, upper)
 	if err != nil {
-		return base.IgnoreUnreadable(err)
+		return r.skipDamage(err)
 	}
 	defer rows.Close()
 	rows.Watch(ctx, nil)
 	for rows.Next() {
-		if finder.ID(mvcc.LockKey(rows.UserKey())) == 0 {
+		if r.finder.ID(mvcc.LockKey(rows.UserKey())) == 0 {
 			continue
 		}
-		if err := base.IgnoreUnreadable(fn(rows)); err != nil {
+		if err := r.skipDamage(fn(rows)); err != nil {
 			return err
 		}
 	}
-	return base.IgnoreUnreadable(rows.Err())
+	// A store that was opened for salvage skips damaged blocks without an error.
+	for _, gap := range r.store.DB.Gaps() {
+		if gap.CF == scan.CFWrite && bytes.Compare(gap.First, mvcc.LockKey(upper)) < 0 &&
+			bytes.Compare(gap.Last, mvcc.LockKey(lower)) >= 0 {
+			r.partial = true
+		}
+	}
+	return r.skipDamage(rows.Err())
+}
+
+// skipDamage sets r.partial and returns nil if err means damage. It returns any other error.
+func (r *schemaReader) skipDamage(err error) error {
+	if base.Unreadable(err) {
+		r.partial = true
+		return nil
+	}
+	return err
 }

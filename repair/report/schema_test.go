@@ -127,3 +127,27 @@ func TestOnlyLiveRegionsNameTables(t *testing.T) {
 		}
 	}
 }
+
+// The guard takes a missing table for a dropped one, unless the report says that it has skipped a
+// row.
+func TestDamagedSchemaIsPartial(t *testing.T) {
+	const database, table = `{"id":2,"db_name":{"O":"d"}}`, `{"id":7,"name":{"O":"t"}}`
+	for _, c := range []struct {
+		name, database, table string
+		partial               bool
+	}{
+		{"intact", database, table, false},
+		{"dropped table", database, "", false},
+		{"dropped database", "", "{", false},
+		{"damaged table", database, "{", true},
+		{"damaged database", "{", table, true},
+	} {
+		in, _ := schemaOf(t, "single-clean-stop", "/data", func(put putter) {
+			put("DBs", "DB:2", 1<<60, c.database)
+			put("DB:2", "Table:7", 1<<60, c.table)
+		})
+		if got := in.PartialSchemas[in.Stores[0].StoreID]; got != c.partial {
+			t.Errorf("%s: partial = %v", c.name, got)
+		}
+	}
+}

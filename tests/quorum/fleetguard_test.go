@@ -203,6 +203,7 @@ type twins struct {
 	safePoint mvcc.TS
 	behind    bool    // /new has not applied the last entry of /old
 	schema    []int64 // the tables that /new knows
+	partial   bool    // damage may hide other tables
 }
 
 func newTwins(t *testing.T) *twins {
@@ -215,11 +216,12 @@ func newTwins(t *testing.T) *twins {
 
 // lost returns how many rows the guard misses, and what it has asked of /new.
 func (w *twins) lost() (rows int64, kept *twin) {
-	schema := func(context.Context) (all []plan.TableName, _ error) {
+	schema := func(context.Context) (guard.Schema, error) {
+		s := guard.Schema{Partial: w.partial}
 		for _, id := range w.schema {
-			all = append(all, plan.TableName{ID: id})
+			s.Tables = append(s.Tables, plan.TableName{ID: id})
 		}
-		return all, nil
+		return s, nil
 	}
 	const old = 900
 	gone, stays := open(w.t, w.mem, "/old"), open(w.t, w.mem, "/new")
@@ -338,6 +340,8 @@ func TestGuardKnowsDroppedTables(t *testing.T) {
 		w.schema = c.schema
 		w.want(c.what, c.lost)
 	}
-	w.safePoint = 5
+	w.partial = true
+	w.want("its definition may be unreadable", 1)
+	w.partial, w.safePoint = false, 5
 	w.want("FLASHBACK TABLE can bring it back", 1)
 }
