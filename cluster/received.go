@@ -15,16 +15,19 @@ import (
 // has changed the command in the replica's entry. The replica keeps and applies its own command, so
 // its rows will differ. A catch-up in memory must do the same, to show that difference.
 
-// receivedLogs returns the logs of the other replicas, g.Logs, with one change. Each unapplied
-// entry of the lagging replica replaces the entry with the same index and term. onDisk has the
-// indexes of the lagging replica, before anything was applied in memory.
+// receivedLogs returns the logs from which the local, lagging replica catches up in memory. They
+// are the logs of the other replicas, g.Logs, but each unapplied local entry replaces the entry
+// with the same index and term. onDisk has the indexes of the local replica, before anything was
+// applied in memory.
 //
-// The last applied entry is normally not replaced. If another log differs there, it may be of
-// another history, and replay.BringTo refuses to follow it.
+// The last applied entry needs care. replay.BringTo refuses a log that differs from the local log
+// at that entry, because the two may have different histories. Suppose that the local replica has
+// applied entry 11, and has yet to apply entry 12:
+//   - The other log differs only at 11. Its entry stays, and BringTo refuses the log.
+//   - The other log differs at 11 and 12. The different rows show only after 12 is applied, so
+//     BringTo must not refuse. receivedLogs therefore replaces entry 11, too.
 //
-// The exception is a log that also has another command in an unapplied entry. The rows that will
-// differ show only after that entry is applied, so BringTo must not refuse. Then the last applied
-// entry is replaced, too. conflict tells that this has hidden a difference from BringTo.
+// conflict is true in the second case. It reports the difference that BringTo can no longer see.
 func (l *Local) receivedLogs(g Goal, onDisk raftstate.Derived) (logs []replay.Source, conflict bool,
 	err error) {
 	own, err := l.readOwnEntries(g.Region, onDisk.Applied+1, min(onDisk.Last, g.Index))
@@ -66,7 +69,8 @@ func replaceEntries(log []raftstate.Entry, own map[uint64]raftstate.Entry) (chan
 	return changed
 }
 
-// readOwnEntries returns some log entries of a replica by their index, as far as they decode.
+// readOwnEntries returns the local log entries from first to last, both included, by index. Damage
+// is no error: the result then lacks the entries that could not be read or decoded.
 func (l *Local) readOwnEntries(region, first, last uint64) (map[uint64]raftstate.Entry, error) {
 	own := map[uint64]raftstate.Entry{}
 	err := l.s.Raft.Entries(region, first, raftlog.After(last),
