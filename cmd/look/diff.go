@@ -66,8 +66,8 @@ func (a *App) diffCmd() *cobra.Command {
 		if o.sql {
 			a.warnJSONIgnored(format)
 		}
-		// People may see rows whose region records are lost (Strays). Statements change a running
-		// cluster, so they use no such rows, and need the raft log.
+		// The text output also shows rows whose region records are lost (Strays). SQL statements
+		// will change a running cluster, so they must not rely on such rows, and need the raft log.
 		how := openMode{Strays: !o.sql, NeedsLog: o.sql}
 		err := a.withCluster(cmd.Context(), args, how, func(stores *cluster.Cluster) error {
 			return a.diff(cmd, stores, &o)
@@ -95,20 +95,22 @@ func (a *App) diffCmd() *cobra.Command {
 	return cmd
 }
 
-// diff prints the changes, or the statements that take them back.
+// diff prints the rows that have changed between o.from and o.to, or the SQL statements that take
+// these changes back. It reads the same stores as two MVCC snapshots, old and later, each with the
+// schema of its time. With --transaction, it sets o.from and o.to itself.
 func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) error {
 	ctx := cmd.Context()
 	// --transaction stands for the two times just before and at its commit.
-	var one *export.One
+	var onlyTxn *export.One
 	if o.transaction > 0 {
 		c, tables, _, err := a.selectTablesOrKeys(cmd, stores, o.transaction, o.tables, nil, o.keys)
 		if err != nil {
 			return err
 		}
-		if one, err = c.Find(ctx, o.transaction, tables); err != nil {
+		if onlyTxn, err = c.Find(ctx, o.transaction, tables); err != nil {
 			return err
 		}
-		o.from, o.to = one.Commit-1, one.Commit
+		o.from, o.to = onlyTxn.Commit-1, onlyTxn.Commit
 	}
 	a.failIfTooRecent(stores, o.to)
 	// Open the cluster at the earlier time. A range of keys needs no schema. But without one, the
@@ -135,7 +137,8 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 		return err
 	}
 	// Match --table at the earlier time too, so that dropped tables are noticed. Then leave out the
-	// tables that a change of the schema has made incomparable.
+	// tables that a change of the schema has made incomparable. This step is skipped if the
+	// operator has given the schema with --schema (hasSchema).
 	var schemaNotes []string
 	named := tables
 	if tables != nil && !hasSchema(cmd) {
@@ -155,8 +158,8 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 	if err := checkAllPatternsMatch(named, o.tables); err != nil {
 		return err
 	}
-	if one != nil {
-		later.Only(one)
+	if onlyTxn != nil {
+		later.Only(onlyTxn)
 	}
 	var changes []*export.Changes
 	switch {
@@ -169,7 +172,7 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 		c, err = export.PrintKeys(ctx, old, later, a.Stdout)
 		changes = append(changes, c)
 	case o.sql:
-		u := &export.Undo{From: old, To: later, Tables: tables, One: one, About: schemaNotes,
+		u := &export.Undo{From: old, To: later, Tables: tables, One: onlyTxn, About: schemaNotes,
 			KeepNewer: o.keepNewer, Whole: func() error { return checkNoHiddenRows(ctx, stores) },
 			Warn: func(line string) { a.Warn("%s", line) }}
 		changes, err = u.Print(ctx, a.Stdout)
@@ -204,15 +207,15 @@ const minGCLifeTime = 10 * time.Minute
 // If the safe point is unknown, it warns. With --format sql it refuses then too, because the
 // statements would delete such a row.
 func (a *App) refuseIfCollected(old *export.Cluster, o *diffOptions) error {
-	// sp is the GC safe point if that is after old.T, and otherwise 0. If no store has the safe
-	// point (Blind), --safe-point takes its place.
-	sp := old.Collected
+	// laterSafePoint is the GC safe point if that is after old.T, and otherwise 0. If no store has
+	// the safe point (Blind), --safe-point takes its place.
+	laterSafePoint := old.Collected
 	if old.Blind && o.safePoint > old.T {
-		sp = o.safePoint
+		laterSafePoint = o.safePoint
 	}
-	if sp > 0 {
-		next := fmt.Sprintf("choose a time from the GC safe point on: --from %s, that is %s", sp,
-			sp.RFC3339())
+	if laterSafePoint > 0 {
+		next := fmt.Sprintf("choose a time from the GC safe point on: --from %s, that is %s",
+			laterSafePoint, laterSafePoint.RFC3339())
 		if o.transaction > 0 {
 			next = "restore these rows from a backup"
 		}
@@ -223,10 +226,11 @@ func (a *App) refuseIfCollected(old *export.Cluster, o *diffOptions) error {
 	}
 	// TiDB keeps old rows for at least minGCLifeTime. They are surely there if all stores run, and
 	// were read less than that after old.T. AsOf is zero for a stopped store.
-	young := len(old.All()) > 0 && !slices.ContainsFunc(old.Members, func(s *cluster.Member) bool {
-		return s.AsOf.IsZero() || s.AsOf.Sub(old.T.Time()) >= minGCLifeTime
-	})
-	if !old.Blind || o.safePoint > 0 || young {
+	tooRecentForGC := len(old.All()) > 0 &&
+		!slices.ContainsFunc(old.Members, func(s *cluster.Member) bool {
+			return s.AsOf.IsZero() || s.AsOf.Sub(old.T.Time()) >= minGCLifeTime
+		})
+	if !old.Blind || o.safePoint > 0 || tooRecentForGC {
 		return nil
 	}
 	const why = "no directory has the GC safe point, a row of mysql.tidb: rows whose old versions " +

@@ -7,11 +7,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
+// The question of show.AskPDMember runs on the host of a directory, and needs a show.PDDir there.
+// Give one to each directory.
 func init() {
 	Attach(func(a *App, l *ask.Local) { l.Attach(show.PDDir{FS: a.FS, Dir: l.Dir()}) })
 }
 
-// readPD is show.ReadPD for directories on any hosts.
+// readPD reads the data directories of PD members, each given as DIR or HOST:DIR, and joins the
+// results. It reads local directories one after the other, and remote ones in parallel.
 func (a *App) readPD(dirs []string) (*show.PD, error) {
 	places, err := a.Reach(dirs)
 	if err != nil {

@@ -17,6 +17,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// This file builds the data for the map of regions in the HTML page. The map shows the state of
+// each replica, by store and key range, before and after the repair. buildMap first collects an
+// area for each region from the reports and the plan. It then encodes the areas as a compact
+// regionMap, which page.js draws.
+
 // state is what happened, or will happen, to a replica or a region. If the map has no room for two
 // replicas, it shows the higher state.
 type state int
@@ -24,7 +29,7 @@ type state int
 const (
 	none     state = iota
 	replaced       // after the repair, other regions have these keys
-	outdated       // the same, because they are newer
+	outdated       // newer regions have these keys
 	healthy
 	rewound
 	repaired
@@ -44,7 +49,7 @@ var stateNames = []string{"", "merged or split", "outdated copy", "healthy", "ba
 // The boundaries of all regions, in order, cut the key space into parts. A region covers Width
 // parts, from part Start on. The fields from ID to harm are columns with one element for each
 // region, because 100,000 objects would need ten times the room. "As differences" means that an
-// element holds its value minus the value before it.
+// element holds its value minus the value before it: the ids 10, 12, 13 become 10, 2, 1.
 type regionMap struct {
 	States []string   `json:"states"`
 	Stores []mapStore `json:"stores"`
@@ -54,11 +59,13 @@ type regionMap struct {
 	Texts  []string   `json:"texts"` // that many regions share
 	After  bool       `json:"after"` // there is a plan
 
+	// Before and Then have the states of the replicas, before and after the repair. Each element is
+	// an index of Texts. The text "0 3 1 9" means: healthy (3) on Stores[0], lost (9) on Stores[1].
 	ID     []int64 `json:"id"`    // as differences
 	Start  []int   `json:"start"` // as differences
 	Width  []int   `json:"width"`
-	Before []int   `json:"before"` // index of texts: pairs "store state", store is an index
-	Then   []int   `json:"then"`   // the same after the repair
+	Before []int   `json:"before"`
+	Then   []int   `json:"then"`
 	// Was and Is are the state of the region as clients see it, before and after the repair.
 	Was  []state `json:"was"`
 	Is   []state `json:"is"`
@@ -236,37 +243,41 @@ func (m *mapper) addReplicas(planned map[uint64]*plan.RegionPlan) {
 	if m.p.reports == nil {
 		return
 	}
-	// newest has the newest descriptor of each region. troubled has the errors by place, if there
-	// is no plan. Store 0 stands for all replicas of a region.
+	// newest has the newest descriptor of each region. troubled has the texts of errors by region
+	// and store, and is filled only if there is no plan. Store 0 stands for all replicas of a
+	// region.
 	newest, troubled := map[uint64]*raftstate.Region{}, map[place]string{}
 	for _, j := range m.p.problems {
 		if m.p.plan == nil && j.Severity >= problem.Error {
 			troubled[placeOf(j)] = j.What
 		}
 	}
-	for _, c := range m.p.reports.UnpackAll().Peers {
-		if !c.Live() || c.State == raftstate.Tombstone {
+	for _, replica := range m.p.reports.UnpackAll().Peers {
+		if !replica.Live() || replica.State == raftstate.Tombstone {
 			continue
 		}
-		if n := newest[c.RegionID]; n == nil || plan.CompareEpoch(n.Epoch, c.Region.Epoch) < 0 {
-			newest[c.RegionID] = c.Region
+		if n := newest[replica.RegionID]; n == nil ||
+			plan.CompareEpoch(n.Epoch, replica.Region.Epoch) < 0 {
+			newest[replica.RegionID] = replica.Region
 		}
-		a, replicaState := m.findOrAddArea(c.RegionID, c.Region.StartKey, c.Region.EndKey), healthy
-		r := planned[c.RegionID]
-		trouble := cmp.Or(troubled[place{c.RegionID, c.StoreID}], troubled[place{c.RegionID, 0}])
+		a := m.findOrAddArea(replica.RegionID, replica.Region.StartKey, replica.Region.EndKey)
+		replicaState := healthy
+		r := planned[replica.RegionID]
+		trouble := cmp.Or(troubled[place{replica.RegionID, replica.StoreID}],
+			troubled[place{replica.RegionID, 0}])
 		switch {
-		case !c.Usable:
+		case !replica.Usable:
 			replicaState = damaged
-			a.why = cmp.Or(a.why, c.Reason)
+			a.why = cmp.Or(a.why, replica.Reason)
 		case r != nil && outcome(r) == outdated:
 			replicaState = outdated
-		case r != nil && (r.LostQuorum || !plan.Quorum(c.Region, m.survives)):
+		case r != nil && (r.LostQuorum || !plan.Quorum(replica.Region, m.survives)):
 			replicaState = leaderless
 		case trouble != "":
 			replicaState, a.why = damaged, trouble
 		}
-		at := m.storeIndex[c.StoreID]
-		a.replicasBefore.set(at, replicaState)
+		store := m.storeIndex[replica.StoreID]
+		a.replicasBefore.set(store, replicaState)
 		// A region has the worst state of its current replicas.
 		if replicaState != outdated {
 			a.stateBefore = max(a.stateBefore, replicaState)
@@ -278,17 +289,17 @@ func (m *mapper) addReplicas(planned map[uint64]*plan.RegionPlan) {
 			if m.p.plan != nil && m.p.plan.ToTS != 0 {
 				a.stateAfter = rewound
 			}
-			a.replicasAfter.set(at, a.stateAfter)
+			a.replicasAfter.set(store, a.stateAfter)
 		}
 	}
 	// Lost stores have no reports. The newest descriptors tell which replicas they had.
 	for id, r := range newest {
 		a := m.findOrAddArea(id, r.StartKey, r.EndKey)
 		for _, peer := range r.Peers {
-			if at, ok := m.storeIndex[peer.StoreID]; ok && m.Stores[at].Lost {
-				a.replicasBefore.set(at, lost)
+			if store, ok := m.storeIndex[peer.StoreID]; ok && m.Stores[store].Lost {
+				a.replicasBefore.set(store, lost)
 				if planned[id] == nil {
-					a.replicasAfter.set(at, lost)
+					a.replicasAfter.set(store, lost)
 				}
 			}
 		}
@@ -367,19 +378,19 @@ func (m *mapper) fillColumns() {
 	}
 	slices.Sort(bounds)
 	bounds = slices.Compact(bounds)
-	at := make(map[string]int, len(bounds))
+	partAt := make(map[string]int, len(bounds))
 	for i, b := range bounds {
-		at[b] = i
+		partAt[b] = i
 	}
-	id, start := int64(0), 0
+	prevID, prevStart := int64(0), 0
 	for _, a := range all {
-		first, end := at[a.start], at[a.end]
+		first, end := partAt[a.start], partAt[a.end]
 		if a.end == "" {
 			end = len(bounds)
 		}
-		m.ID, m.Start = append(m.ID, int64(a.id)-id), append(m.Start, first-start)
+		m.ID, m.Start = append(m.ID, int64(a.id)-prevID), append(m.Start, first-prevStart)
 		m.Width = append(m.Width, end-first)
-		id, start = int64(a.id), first
+		prevID, prevStart = int64(a.id), first
 		m.Before = append(m.Before, m.internText(a.replicasBefore.String()))
 		m.Then = append(m.Then, m.internText(a.replicasAfter.String()))
 		m.Was, m.Is = append(m.Was, a.stateBefore), append(m.Is, a.stateAfter)

@@ -18,6 +18,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 )
 
+// This file lets the operator review a plan before it runs. "recover --dry-run -o FILE" saves the
+// plan (keepPlan), and "apply --plan FILE DIR…" carries it out on all stores (applyAll).
+
 // keepPlan writes the plan of recover --dry-run to the file of -o.
 func (a *app) keepPlan(r *repair.ClusterResult, file string) error {
 	p := r.Plan
@@ -32,6 +35,7 @@ func (a *app) keepPlan(r *repair.ClusterResult, file string) error {
 
 // keptPlanDoc says how to apply the plan that keepPlan has written.
 func keptPlanDoc(file string, dirs, pds []string) *console.Doc {
+	// Backticks enclose a suggested command. %F is a file, and %D are data directories.
 	next := advice.Say("`apply --plan %F %D`", file, dirs)
 	for _, dir := range pds {
 		next[0].Command = append(next[0].Command, advice.Arg{Text: "--pd"},
@@ -54,13 +58,13 @@ func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) erro
 	if err != nil {
 		return err
 	}
-	pd, known, err := a.PDReports(o.pd)
+	pdReports, knownPD, err := a.PDReports(o.pd)
 	if err != nil {
 		return err
 	}
-	if known != nil && known.ClusterID != p.ClusterID {
+	if knownPD != nil && knownPD.ClusterID != p.ClusterID {
 		return console.Usagef("the plan is for cluster %d, and %s is a PD of cluster %d",
-			p.ClusterID, o.pd[0], known.ClusterID)
+			p.ClusterID, o.pd[0], knownPD.ClusterID)
 	}
 	if len(stores) == 0 {
 		return a.applyToPD(ctx, p, o)
@@ -70,8 +74,10 @@ func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) erro
 	}
 	a.warnUnchecked(p, o.plan)
 	screen := a.screenAfterPlan("apply", p.Forced, forced)
+	// Show saves the problems that it prints, for explainRefusal.
 	var shown []problem.JSON
-	options := repair.ClusterOptions{Command: agent.CommandApply, Given: p, PD: pd,
+	// A plan that heals damaged stores implies --raft-lost: a missing raft directory is accepted.
+	options := repair.ClusterOptions{Command: agent.CommandApply, Given: p, PD: pdReports,
 		DryRun: o.dryRun, RaftLost: p.Heals(),
 		Plan: plan.Options{FailedStores: p.FailedStores, Forced: forced},
 		Now:  a.Now(), Threads: a.Threads, Memory: int64(a.Memory), Version: a.Version, Say: a.Say,
@@ -121,7 +127,8 @@ func (a *app) writeResults(path string, all []*agent.Result) error {
 	return base.WriteOutputBytes(a.FS, path, b.Bytes())
 }
 
-// applyToPD does the part of a plan that concerns PD: region-meta moves into the plan's backup.
+// applyToPD is apply for directories of PD alone. It moves region-meta, PD's database of regions,
+// into the backup of the plan. PD then no longer knows the regions from before the repair.
 func (a *app) applyToPD(ctx context.Context, p *plan.Plan, o *applyOptions) error {
 	if o.dryRun || o.out != "" {
 		return console.Usagef("--dry-run and -o are about stores: leave them out, or name a store")

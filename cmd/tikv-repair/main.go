@@ -49,6 +49,7 @@ func addCommands(c *console.App) {
 	a := &app{App: look.New(c)}
 	addDeploymentFlags(a.Root.PersistentFlags())
 	looks := a.Commands()
+	// take moves a reading command out of looks, so that the help lists it in another group.
 	take := func(name string) *cobra.Command {
 		i := slices.IndexFunc(looks, func(cmd *cobra.Command) bool { return cmd.Name() == name })
 		cmd := looks[i]
@@ -71,9 +72,10 @@ func addCommands(c *console.App) {
 		}},
 	)
 	for _, cmd := range a.Root.Commands() {
-		refuseTablets(cmd)
+		refuseTablets(cmd) // adds advice to the error about a store of partitioned-raft-kv
 		a.addDeploymentSupport(cmd)
 	}
+	// If a suggested next step needs a flag that reset lacks, suggest recover instead.
 	a.Instead = map[string]advice.Text{"reset": advice.Say("`recover --to-ts T DIR…`")}
 	a.Root.RunE = a.printStartScreen
 	a.Root.AddCommand(a.versionCmd())
