@@ -14,6 +14,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// Replicas of a region that have applied the same log index must have the same region record and
+// the same rows. Where they differ, they vote. For example, stores 1 and 2 have a version of a key,
+// and store 3 lacks it. Store 3 loses the vote, and is "blamed": the result lists it as odd.
+//
+// A dispute is one record on which the replicas disagree. Its answers have one string for each
+// replica, and equal strings are votes for the same side. A ballot has the records of all replicas
+// for one key, and can lead to several disputes.
+
 // tally collects the differences between the replicas of one region, and the replicas that are to
 // blame for them. newTally begins it, compareRegionRecords and add hold the votes, and end writes
 // the verdict.
@@ -47,6 +55,8 @@ func (c *comparison) newTally(g *group, out *Region) *tally {
 		if p.Parent != 0 {
 			out.noteUnsplit(p.store.StoreID, p.Parent)
 		}
+		// whyApart is the reason why a replica cannot be compared at the index. out.Apart lists
+		// such replicas. Those with noData are not compared at all.
 		if p.whyApart == "" {
 			t.atIndex, out.StoreIDs = append(t.atIndex, p), append(out.StoreIDs, p.store.StoreID)
 			out.Rivals = out.Rivals || p.Term != t.atIndex[0].Term
@@ -59,6 +69,8 @@ func (c *comparison) newTally(g *group, out *Region) *tally {
 			t.lagging = append(t.lagging, p)
 		}
 	}
+	// A store that has not applied the split that creates this region still has the rows in the
+	// parent region. Its replica of the parent takes part as a lagging one.
 	for _, p := range g.parents {
 		if len(t.atIndex) < 2 {
 			out.Verdict = Unclear
@@ -180,8 +192,9 @@ func (t *tally) compareRegionRecords() {
 	if !d.hasConflict() {
 		return
 	}
-	// Damage in the SSTs of rows cannot change a region record. So ask with an empty span: a
-	// replica loses its vote only by damage that may be at any key, or by an empty range.
+	// A replica has no vote if its range is empty, or if damage may have changed its region record.
+	// Damage in a known span of rows cannot do that. With an empty span, isDamaged ignores such
+	// damage, and reports only damage that may be at any key.
 	intact := func(i int) bool { return !t.isDamaged(compared[i], cluster.Span{}) }
 	odd, _ := t.vote(d, func(i int) bool { return intact(i) && !compared[i].Span().Empty() })
 	for _, i := range odd {
@@ -364,8 +377,9 @@ func (t *tally) add(mode scan.RawMode, b *ballot, first *dispute, all iter.Seq[*
 		t.out.Dropped++
 		return
 	}
-	// In a comparison at a past time, GC can explain a missing version in two ways. The key has a
-	// later commit (k.later) that GC may have passed, or its table was dropped since.
+	// In a comparison at a past time, GC may have deleted the version of that time on only some
+	// replicas. Tell the vote if that is possible. There are two cases: a later commit (k.later)
+	// has made the version garbage, or the table was dropped since.
 	hidden := slices.ContainsFunc(b.items,
 		func(k *keyRecords) bool { return k.later != 0 && k.later <= t.c.gcHorizon() })
 	b.mayBeDestroyed = t.c.isAtBelowGC() && isDroppedIn(t.c.schema, mode, b.key)
