@@ -9,14 +9,18 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// engineEdit adds one file to the append queue of a raft-engine.
+// engineEdit implements Edit for raft-engine. raft-engine replays its log files in order when it
+// starts. So the edit writes all changes into one new file at the end of the append queue.
 //
-//	… N-1 | N [batches][tail]          before; the tail does not decode, and only the last file may have one
-//	… N-1 | N [batches]                after the cut: what the engine itself would do at its next start
-//	… N-1 | N [batches] | N+1 [ours]   after the rename, which is the one moment at which all changes take effect
+// The last old file may end with a tail: bytes that do not decode, as after a crash. Only the last
+// file may have a tail, so the edit truncates that file first. With N as the last old file:
 //
-// A last file without a readable header holds nothing, but would be fatal if another followed: the
-// new file takes its place.
+//	… | N [batches][tail]          before
+//	… | N [batches]                truncated, as raft-engine would do at its next start
+//	… | N [batches] | N+1 [ours]   new file renamed into place: all changes take effect at once
+//
+// If file N has no readable header, it holds nothing, and the new file replaces it. raft-engine
+// would refuse such a file if another one followed.
 type engineEdit struct {
 	e *Engine
 	b *Batch
@@ -76,7 +80,7 @@ func (p *engineEdit) choosePaths() error {
 		}
 	}
 	if p.version == 0 {
-		// every release reads version 1, and the engine itself makes such a file anew as version 1
+		// No file has a readable header. Use version 1, which every release reads.
 		p.version = 1
 	}
 	name := func(seq uint64) string { return e.fs.PathJoin(e.dir, FileName(Append, seq)) }
@@ -149,7 +153,8 @@ func (p *engineEdit) checkAllowed() error {
 			}
 		}
 	}
-	// A Clean deletes all keys of a region. Only the raft state may be lost in that way.
+	// A Clean of raft-engine deletes the entries of a region, and all its key-value pairs. The
+	// batch must put each pair again, except for the raft state.
 	for _, o := range p.outcomes {
 		if !o.cleaned {
 			continue
@@ -273,19 +278,19 @@ func (p *engineEdit) verifyKeptEntries(after *Engine) error {
 	for _, o := range p.outcomes {
 		keep[o.region] = o.keepBelow
 	}
-	for id, g := range before.groups {
+	for id, oldLog := range before.groups {
 		// The first n entries are kept: all of them, unless the edit changes this region.
-		n := len(g.entries)
+		n := len(oldLog.entries)
 		if below, ok := keep[id]; ok {
-			n = int(max(below, g.first) - g.first)
+			n = int(max(below, oldLog.first) - oldLog.first)
 		}
 		if n == 0 {
 			continue
 		}
-		h := after.groups[id]
-		if h == nil || h.first != g.first || len(h.entries) < n ||
-			!slices.Equal(g.entries[:n], h.entries[:n]) {
-			return readBackError(id, "the old entries from %d on are not the same", g.first)
+		newLog := after.groups[id]
+		if newLog == nil || newLog.first != oldLog.first || len(newLog.entries) < n ||
+			!slices.Equal(oldLog.entries[:n], newLog.entries[:n]) {
+			return readBackError(id, "the old entries from %d on are not the same", oldLog.first)
 		}
 	}
 	return nil

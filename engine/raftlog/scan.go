@@ -10,6 +10,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
+// This file reads one log file of raft-engine; scanFile is the entry point. After the file header
+// come batches, each of which is one atomic write:
+//
+//	| batch header | entries block, CRC-32 | item section, CRC-32 |
+//
+// The optional entries block has the raft log entries. The items say what the batch does to each
+// region, and where its entries are in the block. So a scan needs only the items, and can skip the
+// entries blocks. The batch header has the lengths, and no checksum protects it.
+
 // windowSize is what one read fetches. Entries blocks larger than it are skipped without being
 // read, unless they are asked for.
 const windowSize = 256 << 10
@@ -86,7 +95,8 @@ type batch struct {
 func (b *batch) end() int64       { return b.off + b.hdr.total }
 func (b *batch) hasEntries() bool { return b.hdr.itemOff > batchHeaderLen }
 
-// blockRef says where the entries block of a batch is.
+// blockRef says where the entries block of a batch is. file is an index of Engine.files. readBlock
+// ignores it, so 0 will do there.
 func (b *batch) blockRef(file uint32) block {
 	return block{off: b.off + batchHeaderLen, len: b.hdr.itemOff - batchHeaderLen, file: file,
 		compression: b.hdr.compression}
@@ -97,8 +107,11 @@ type badBatch struct{ reason error }
 
 func (e *badBatch) Error() string { return e.reason.Error() }
 
-// readBatch decodes the batch at off into b. A *badBatch error means a bad batch, any other an I/O
-// error.
+// readBatch decodes the batch at off into b. Bad content gives a *badHeader or a *badBatch. Any
+// other error is an I/O error.
+//
+// sig is XORed into the checksum of the items. In format version 2 it comes from the file number,
+// so that the old batches in a recycled file fail the check.
 func readBatch(w *window, off int64, sig uint32, b *batch) error {
 	left := w.size - off
 	if left < batchHeaderLen {
@@ -161,7 +174,8 @@ func readBatch(w *window, off int64, sig uint32, b *batch) error {
 	return nil
 }
 
-// badHeader is a bad batch whose header already fails: only that may be alignment padding.
+// badHeader is a badBatch whose header does not decode. The bytes may be alignment padding, which
+// nextBatch then skips.
 type badHeader struct{ badBatch }
 
 // fileScan is the outcome of reading one file.

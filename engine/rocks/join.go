@@ -9,8 +9,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 )
 
-// Piece is a database that holds the user keys of [Lower, Upper) in a joined one. It may have other
-// keys, too.
+// A store of partitioned-raft-kv has one RocksDB, a tablet, for each region. Join lets readers
+// treat them as one database. It copies no data: it builds a MANIFEST state in memory that lists
+// the SSTs of all tablets under new file numbers.
+
+// Piece is one input of Join. The joined view shows the user keys of DB in [Lower, Upper), and
+// hides its other keys.
 type Piece struct {
 	DB           *DB
 	Lower, Upper []byte
@@ -27,8 +31,8 @@ func Join(fs base.FS, dir string, families []string, pieces []Piece, o Options) 
 	for id, name := range families[1:] { // a new state already has family 0
 		edits = append(edits, &manifest.Edit{CF: uint32(id + 1), AddCF: &name})
 	}
-	var paths []string
-	var last uint64
+	var paths []string // paths[n-1] is the SST with the new number n
+	var lastSeq uint64
 	for id, name := range families {
 		e := &manifest.Edit{CF: uint32(id)}
 		for _, p := range pieces {
@@ -39,12 +43,12 @@ func Join(fs base.FS, dir string, families []string, pieces []Piece, o Options) 
 			if !cf.log.Empty() {
 				return nil, base.Unsupportedf(p.DB.WALDir, "the write-ahead log has records")
 			}
-			last = max(last, p.DB.LastSeq)
+			lastSeq = max(lastSeq, p.DB.LastSeq)
 			depth := 0 // number of sorted runs of the piece so far
-			for l, files := range cf.Meta.Levels {
+			for level, files := range cf.Meta.Levels {
 				for i, f := range files {
 					// Each file of L0 is a sorted run, and so is each deeper level.
-					if l == 0 || i == 0 {
+					if level == 0 || i == 0 {
 						depth++
 					}
 					if cut := p.cut(f); cut != nil {
@@ -59,7 +63,7 @@ func Join(fs base.FS, dir string, families []string, pieces []Piece, o Options) 
 		edits = append(edits, e)
 	}
 	st := manifest.NewState()
-	st.Path, st.LastSeq, st.NextFile = dir, last, uint64(len(paths))
+	st.Path, st.LastSeq, st.NextFile = dir, lastSeq, uint64(len(paths))
 	if err := st.Apply(edits...); err != nil {
 		return nil, err
 	}

@@ -5,14 +5,17 @@ import (
 	"slices"
 )
 
-// Savepoint lets the caller add overlays for a trial. rollBack removes all records that overlays
-// have added since, and must be called before an edit writes the view to disk. Do not call either
-// while iterators are open.
+// Savepoint lets the caller try changes in the view, and take them back. rollBack removes all
+// overlay records that were added after the savepoint. It must be called before an edit writes the
+// view to disk. Call neither function while iterators are open.
+//
+// Overlay records are in cf.log, which plays the role of the memtables: mem takes new records, and
+// closed lists the older, read-only chunks. So it is enough to save and restore cf.log.
 func (db *DB) Savepoint() (rollBack func() error) {
 	saved, lastSeq, overlaid := map[*CF]Log{}, db.LastSeq, db.overlaid
 	for _, cf := range db.cfs {
-		// Continue with a copy of the log, so that the saved one stays unchanged. In the copy, the
-		// records in memory become a closed (read-only) chunk, and an empty run takes the new ones.
+		// New records must not reach the saved log. Continue with an empty mem, and keep the old
+		// mem visible as one more read-only chunk. Clip makes append copy the list.
 		saved[cf] = cf.log
 		cf.log = Log{closed: slices.Clip(cf.log.closed), mem: &Run{}}
 		if m := saved[cf].mem; !m.Empty() {
