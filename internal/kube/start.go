@@ -11,11 +11,18 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
 )
 
-// This file ends a hold: Start does so for some roles, and Finish for the rest. A held pod is
-// deleted, but our finalizer keeps its name occupied. A server without a pod has a placeholder, a
-// dummy pod that is held in the same way. Without the finalizer, the pod disappears, and its
-// StatefulSet or tidb-operator makes a new one. c.record describes the hold, and the state before
-// it. Its field Whole says that the entire cluster is held, and the operator paused.
+// This file starts the servers again after a repair. Start does so for some roles, and Finish for
+// the rest.
+//
+// During the repair, a hold keeps Kubernetes from restarting the servers. Their pods are deleted,
+// but our finalizer keeps the names occupied. A server without a pod has a placeholder, a dummy pod
+// that is held in the same way. If the entire cluster is held (c.record.Whole), tidb-operator is
+// also paused, and the StatefulSets are scaled to 0. c.record describes the hold and the state
+// before it, and is stored in a ConfigMap.
+//
+// So starting a server means to remove the finalizer, and to scale the StatefulSet up. A server
+// without a StatefulSet gets its pod from tidb-operator, which must be unpaused for that. In this
+// file, "the operator" is always tidb-operator.
 //
 // Several functions take two lists. all are the servers whose hold ends. wanted are those of them
 // that must get a new pod. The others, such as lost servers, may get one too.
@@ -50,8 +57,9 @@ func (c *cluster) Start(nodes deploy.Nodes) deploy.Change {
 		// Record the start first, so that the next run knows of it after an interruption.
 		r := c.record
 		r.Started = slices.Compact(slices.Sorted(slices.Values(slices.Concat(r.Started, started))))
-		// The nodes to start are no longer left out, and the others of their roles are. A revival
-		// may have changed which members have the data of PD.
+		// r.Out lists the servers that the repair leaves out. For the started roles, these are now
+		// all held servers except nodes. The old list may be wrong, because a revival can change
+		// which members have the data of PD.
 		r.Out = c.allNodes().Named(append(all.IDs(), r.Out...)...).Without(nodes).IDs()
 		if err := c.saveRecord(ctx, r); err != nil {
 			return err
@@ -75,8 +83,9 @@ func (c *cluster) Start(nodes deploy.Nodes) deploy.Change {
 	return change
 }
 
-// startPods ends the hold of all, and lets the wanted servers get new pods. If the operator is not
-// paused afterwards, it renews the hold of the other servers, with its pause.
+// startPods ends the hold of all, and lets the wanted servers get new pods. That may unpause the
+// operator. If the operator runs afterwards, startPods renews the hold of the remaining servers,
+// which also restores the pause of that hold.
 func (c *cluster) startPods(ctx context.Context, all, wanted deploy.Nodes) error {
 	c.console.Say("starting %s", listOf(all.IDs()))
 	if err := c.release(ctx, all, wanted); err != nil {
@@ -172,8 +181,8 @@ func (c *cluster) release(ctx context.Context, all, wanted deploy.Nodes) error {
 	if err := cmp.Or(c.readPods(ctx), c.readClaims(ctx), c.readSets(ctx)); err != nil {
 		return err
 	}
-	// Find all that blocks a new pod: helpers have its volumes, and placeholders and pods with our
-	// finalizer have its name.
+	// Find the pods that block a new one. Our helper pod mounts the volumes of the server. A
+	// placeholder, or an old pod with our finalizer, occupies its name.
 	var helpers, leftovers, withFinalizer []string
 	for _, n := range all {
 		if c.isHelper(c.pods[helperPrefix+n.Host]) {
