@@ -2,21 +2,22 @@ package mvcc
 
 import "encoding/binary"
 
-// PropTS reads the timestamps that bound a write-CF file: with trust, every point entry of it
-// (tombstones included) has min ≤ commit_ts ≤ max, so a file with max ≤ T need not be scanned for
-// versions above T. Without trust scan the file. (A gc_fence is inside a value and not bounded by
-// max.)
+// PropTS returns the lowest and the highest commit_ts in an SST of the write column family. TiKV's
+// property collector has stored both when it wrote the SST. A search for versions newer than T can
+// thus skip an SST with max ≤ T.
 //
-// props are all of the SST's user properties, rangeDels its number of range tombstones. Trusted
-// only if
-//   - min and max are there, 8 bytes each, min ≤ max: a file in which the collector looked at
-//     nothing has max 0;
-//   - num_errors is there and 0: a key it could not split has no part in the bounds;
-//   - there is no range tombstone: it carries no timestamp;
-//   - there is no Titan blob index in it: collectors before 6.5.8 / 7.1.3 / 7.5.1 did not look at
-//     those;
-//   - tombstones were counted: num_deletes (since 5.0) is there, or rocksdb.deleted.keys says there
-//     is no tombstone; collectors before 3.1 did not look at them.
+// The collector can miss records. If trust is false, the caller must scan the SST. If it is true,
+// the bounds cover the keys of all records, point tombstones included. They never cover a gc_fence,
+// which is inside a value.
+//
+// props are the user properties of the SST, and rangeDels counts its range tombstones. trust needs
+// all of these:
+//   - min and max exist, have 8 bytes each, and min ≤ max. If the collector saw no key, max is 0.
+//   - num_errors exists and is 0. It counts keys whose timestamp the collector could not read.
+//   - The SST has no range tombstone, which carries no timestamp.
+//   - The SST has no Titan blob index. TiKV before 6.5.8 / 7.1.3 / 7.5.1 skipped these records.
+//   - No point tombstone was skipped, as TiKV before 3.1 did. That is certain if num_deletes (since
+//     5.0) exists, or if rocksdb.deleted.keys is 0.
 //
 // Source: tikv components/engine_rocks/src/properties.rs, options.rs (TsFilter), master; compared
 // by release.
@@ -36,7 +37,8 @@ var PropTSNames = [...]string{PropMinTS, PropMaxTS, PropNumErrors, PropBlobSize,
 
 const propDeletedKeys = "rocksdb.deleted.keys"
 
-// PropTSValues is PropTS of the values of PropTSNames, nil where there is none.
+// PropTSValues is PropTS without a map. values[i] is the property PropTSNames[i]; nil if the SST
+// lacks it.
 func PropTSValues(values [][]byte, rangeDels uint64) (min, max TS, trust bool) {
 	// The positions in PropTSNames.
 	const (
