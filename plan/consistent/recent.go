@@ -8,6 +8,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
+// A replica without new writes may lag, or its region may just be idle. This file measures how
+// often a replica or a table was written, which helps to tell the two cases apart.
+
 // A region is busy if it has busyStamps distinct timestamps in the Window before its mark, which is
 // its newest timestamp. Each transaction leaves two: start_ts and commit_ts.
 const (
@@ -70,8 +73,10 @@ const (
 )
 
 // BeingWritten tells whether the writes to a table were still going on at a time. They were if the
-// last write is at most silentPauses of the table's own pauses earlier. That allowance is at least
-// minSilence and at most Reach. A table with an import counts as being written, too.
+// silence since the last write is at most silentPauses times the table's longest recent pause. For
+// example, a table with pauses of up to 5 s counts as being written for 20 s after its last write.
+// That allowance is at least minSilence and at most Reach (10 minutes). A table with an import
+// always counts as being written.
 func BeingWritten(t plan.TableActivity, at mvcc.TS) bool {
 	pause := time.Duration(t.PauseMS) * time.Millisecond
 	return t.Importing || t.Last >= Before(at, min(max(silentPauses*pause, minSilence), Reach))

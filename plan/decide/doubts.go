@@ -15,8 +15,9 @@ import (
 // more. A table that was being written then is possibly lost (FatePossible). A silent table gets
 // the milder FateIdle.
 //
-// A piece x is a key range, and x.p is the replica that serves it after the repair. If x.claim is
-// nil, the piece has no replica.
+// A piece x is a key range. x.p is the replica that serves it after the repair, and x.g is the
+// region of that replica. If x.claim is nil, the piece has no replica. lastTS() is the T of a
+// rewind, or MaxTS without a rewind.
 
 // doubt is a part of a piece that may lack the writes after Since. The loss statement and the
 // verdict on transactions are made from the same doubts, so they cannot contradict each other.
@@ -36,8 +37,11 @@ type doubt struct {
 // every doubt has to end up here.
 type doubtFinder struct {
 	*review
-	// time says up to when each piece is proven complete, and catalog cuts a piece into its tables.
-	time    *consistent.Time
+	// time.At(key) tells where the history of a piece ends; nil if nothing is missing at its end.
+	// Up to Proven, the piece has each committed write, at least as a lock. Up to Decided, it has
+	// the commit records, too.
+	time *consistent.Time
+	// catalog cuts a piece into its tables.
 	catalog *loss.Catalog
 	// all grows with each method whose name begins with add.
 	all []doubt
@@ -50,7 +54,7 @@ func (rv *review) findDoubts(t *consistent.Time) []doubt {
 	d := &doubtFinder{review: rv, time: t, catalog: rv.Catalog()}
 	for i := range rv.keys.pieces {
 		if x := &rv.keys.pieces[i]; x.claim != nil {
-			d.addOpenLogEnd(x)
+			d.addUnprovenLogEnd(x)
 			d.addLostEntries(x)
 		}
 	}
@@ -60,7 +64,9 @@ func (rv *review) findDoubts(t *consistent.Time) []doubt {
 	d.addOpenLocks()
 	written := d.writtenTables()
 	for i := range d.all {
-		// The next write to a table can go to any of its regions.
+		// A table may be silent in this piece, but busy in another region. Its next write can have
+		// come to this piece, so these keys are possibly lost after all. The doubt then begins at
+		// most one minute (Window) before the replica stopped receiving entries.
 		if p := &d.all[i]; p.Fate == plan.FateIdle && written[p.table] {
 			p.Fate = plan.FatePossible
 			p.Since = max(p.Since, consistent.Before(d.heardUntil(p.x), consistent.Window))
@@ -113,8 +119,9 @@ func (d *doubtFinder) heardUntil(x *piece) mvcc.TS {
 	return min(d.ends.stores[x.p.StoreID].Last, d.lastTS())
 }
 
-// addOpenLogEnd adds a piece whose log may have gone on after the end of the kept replica.
-func (d *doubtFinder) addOpenLogEnd(x *piece) {
+// addUnprovenLogEnd adds doubts for a piece if its region may have committed more entries than the
+// kept replica has received.
+func (d *doubtFinder) addUnprovenLogEnd(x *piece) {
 	end := d.time.At(x.start)
 	if end == nil {
 		return
@@ -137,28 +144,30 @@ func (d *doubtFinder) add(x *piece, f loss.Finding) {
 // addByTable adds one doubt for each table of a piece, and for the keys between the tables. m
 // describes the missing writes. If a table was not being written, its fate becomes FateIdle.
 func (d *doubtFinder) addByTable(x *piece, m plan.Missing) {
-	store, a, end := d.Store(x.p.StoreID), d.replicas.activity(x), d.heardUntil(x)
+	store, activity, heard := d.Store(x.p.StoreID), d.replicas.activity(x), d.heardUntil(x)
 	// If the report cannot tell which tables were written, all count as written. Reports have no
 	// activity of raw data and of snapshots. Older reports have none, or none for single tables.
 	rawWrites := store.RawData && !x.p.Quiet()
-	writtenRecently := a.Mark != 0 && a.Mark >= consistent.Before(end, consistent.Window)
-	omitsTables := a.Tables == nil && writtenRecently
+	writtenRecently := activity.Mark != 0 &&
+		activity.Mark >= consistent.Before(heard, consistent.Window)
+	omitsTables := activity.Tables == nil && writtenRecently
 	tablesUnknown := !store.HasActivity() || x.p.HasSnapshot() || rawWrites || omitsTables
 	d.catalog.Parts(x.span(), func(part plan.Span, table int64) {
 		p := doubt{Finding: loss.Finding{Span: part, Missing: m}, x: x, table: table}
-		i, found := slices.BinarySearchFunc(a.Tables, table,
+		i, found := slices.BinarySearchFunc(activity.Tables, table,
 			func(t plan.TableActivity, id int64) int { return cmp.Compare(t.Table, id) })
 		// The activity of table 0 is about keys outside of all tables. It does not count for the
 		// keys between two tables.
 		betweenTables := table == 0 && plan.TableOf(part.Start) != 0 && len(part.End) > 0
-		p.importing = a.Importing
+		p.importing = activity.Importing
 		active := false
 		if found && !betweenTables {
-			p.importing = p.importing || a.Tables[i].Importing
-			active = consistent.BeingWritten(a.Tables[i], end)
+			p.importing = p.importing || activity.Tables[i].Importing
+			active = consistent.BeingWritten(activity.Tables[i], heard)
 		}
 		// txns.lacking has the tables in which the piece lacks a part of a committed transaction.
-		p.written = tablesUnknown || active || d.txns.lacking[pieceTable{x, table}] || a.Importing
+		p.written = tablesUnknown || active || d.txns.lacking[pieceTable{x, table}] ||
+			activity.Importing
 		if !p.written {
 			p.Fate = plan.FateIdle
 		}
@@ -168,28 +177,28 @@ func (d *doubtFinder) addByTable(x *piece, m plan.Missing) {
 
 // addLostEntries adds the committed log entries that the region of a piece lacks.
 func (d *doubtFinder) addLostEntries(x *piece) {
-	for _, e := range d.effects.lostEntries[x.g] {
+	for _, lost := range d.effects.lostEntries[x.g] {
 		f := loss.Finding{Span: x.span(),
 			Missing: plan.Missing{Fate: plan.FatePossible, Cause: plan.LossEntries}}
-		if e.First > x.g.outcome.index { // the entries follow those that the result has
+		if lost.First > x.g.outcome.index { // the entries follow those that the result has
 			f.Since = consistent.Decided(d.replicas.activity(x).Mark)
 		}
 		// A rewind lists only lost entries that change something up to T. So the doubt must begin
 		// before T, and before their first commit.
 		if d.rewinds() {
-			beforeFirstCommit := max(e.MinCommitTS, 1) - 1 // 0 if no commit is known
+			beforeFirstCommit := max(lost.MinCommitTS, 1) - 1 // 0 if no commit is known
 			f.Since = min(f.Since, beforeFirstCommit, d.opt.ToTS-1)
 		}
 		switch {
-		case e.StoreID == 0:
+		case lost.StoreID == 0:
 			// No store has the entries, so nobody knows which tables they have written.
 			d.addByTable(x, f.Missing)
-		case e.Versions > 0 && x == d.keys.shareOf(x.g).keeps && !d.effects.joins[x.g] &&
+		case lost.Versions > 0 && x == d.keys.shareOf(x.g).keeps && !d.effects.joins[x.g] &&
 			!d.rewinds():
 			// The loss is certain: the entries have versions, no join can bring them back, and no
 			// rewind would delete them. Count them once, at the piece that the region keeps. Shared
 			// says that their table is unknown.
-			f.Fate, f.Rows, f.Shared = plan.FateLost, int64(e.Versions), true
+			f.Fate, f.Rows, f.Shared = plan.FateLost, int64(lost.Versions), true
 			d.add(x, f)
 		default:
 			d.add(x, f)
@@ -197,38 +206,45 @@ func (d *doubtFinder) addLostEntries(x *piece) {
 	}
 }
 
-// addOpenLocks adds the locks whose transactions may have committed in lost log entries. Clients
-// roll them back, also in a region that lacks nothing itself.
+// addOpenLocks adds doubts for locks whose transactions may have committed in lost log entries.
+//
+// For example, a transaction has its primary key in region 1, and a lock in region 2. The commit of
+// the primary is lost with the end of the log of region 1. After the repair, a client finds no
+// commit, and rolls the lock back. So region 2 loses a committed write, although its log is intact.
 func (d *doubtFinder) addOpenLocks() {
 	earliest := map[*piece]mvcc.TS{}
-	for _, t := range d.lockedTxns(d.lastTS()) {
+	for _, txn := range d.lockedTxns(d.lastTS()) {
 		// Skip the transactions whose outcome is known.
-		if rolledBack, _ := d.txns.evidence.RollbackAt([]byte(t.Primary), t.StartTS); rolledBack ||
-			d.txns.lockCommits[t.StartTS] != 0 {
+		rolledBack, _ := d.txns.evidence.RollbackAt([]byte(txn.Primary), txn.StartTS)
+		if rolledBack || d.txns.lockCommits[txn.StartTS] != 0 {
 			continue
 		}
-		// The transaction can have committed unseen only after the first of its replicas ends. For
-		// the primary, that is the end of the commit records (Decided). A nil end lacks nothing.
+		// Find the time up to which a commit of the transaction could not have been missed. It is
+		// the earliest end among the pieces of txn.keys: the primary, and the secondaries of an
+		// async commit. The primary needs its commit record (Decided). For a secondary, the lock is
+		// enough (Proven).
 		since := mvcc.MaxTS
-		for _, key := range t.keys {
+		for _, key := range txn.keys {
 			if x := d.keys.pieceOf([]byte(key)); x.claim == nil {
 				since = 0
-			} else if end := d.time.At(x.start); end != nil && key == t.Primary {
+			} else if end := d.time.At(x.start); end != nil && key == txn.Primary {
 				since = min(since, end.Decided)
 			} else if end != nil {
 				since = min(since, end.Proven)
 			}
 		}
-		m := plan.Missing{Fate: plan.FatePossible, Cause: plan.LossOutcome,
-			Since: max(since, t.earliest()-1)}
+		// txn.earliest() is the lowest commit_ts that the locks allow. Since is exclusive.
+		missing := plan.Missing{Fate: plan.FatePossible, Cause: plan.LossOutcome,
+			Since: max(since, txn.earliest()-1)}
 		// Doubt the table of each lock on a kept replica, unless the rewind would delete that
 		// commit.
-		for _, l := range t.locks {
-			if x := d.keys.pieceOf(l.Key); m.Since < d.lastTS() && d.txns.evidence.isKept(l) &&
-				x.claim != nil {
-				earliest[x] = min(cmp.Or(earliest[x], mvcc.MaxTS), m.Since)
-				p := doubt{Finding: loss.Finding{Span: x.span(), Missing: m}, x: x, written: true}
-				if p.table = tableOf(l.Key); p.table != 0 {
+		for _, lock := range txn.locks {
+			if x := d.keys.pieceOf(lock.Key); missing.Since < d.lastTS() &&
+				d.txns.evidence.isKept(lock) && x.claim != nil {
+				earliest[x] = min(cmp.Or(earliest[x], mvcc.MaxTS), missing.Since)
+				p := doubt{Finding: loss.Finding{Span: x.span(), Missing: missing}, x: x,
+					written: true}
+				if p.table = tableOf(lock.Key); p.table != 0 {
 					p.Span, _ = plan.TableSpan(p.table).Cut(x.start, x.end)
 				}
 				d.all = append(d.all, p)

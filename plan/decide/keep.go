@@ -38,8 +38,9 @@ func (cp *changePlanner) noteAlike(g *group) {
 //   - p has applied the longest log to its end. Then it forgets no entry that matters.
 //   - All other voters have the longest log. Then each of them is a safe leader.
 func (dg *diagnosis) needsNoLog(g *group, p *plan.PeerReport) bool {
-	// Nothing but the log may be wrong with the replica (OnlyLog). A mend must also know the state
-	// in which each other voter will start (Sees).
+	// Only the log of p may be damaged. The reports must also show the state in which the other
+	// voters will start. The command mend lets other stores run, so Sees checks that these voters
+	// are stopped. Sees is true for all other commands.
 	onlyLogWrong := p.OnlyLog && p.Gaps == "" && dg.replicas.isUsable(p) &&
 		p.State == raftstate.Normal
 	if !onlyLogWrong || !dg.opt.Mend.Sees(p.Region) {
@@ -49,61 +50,63 @@ func (dg *diagnosis) needsNoLog(g *group, p *plan.PeerReport) bool {
 	if dg.usedElsewhere[p] || p.SplitsOrMerges() || dg.of(g).obsolete {
 		return false
 	}
-	// In these cases, no comparison with a majority has confirmed its rows.
+	// A comparison with the majority must be able to confirm the rows of p. It cannot if the
+	// replicas have conflicting raft logs, or if p could not reach the index of the others.
 	if len(dg.rivalDifferences(g)) > 0 || dg.replicas.isComparedInPart(p) {
 		return false
 	}
 	// All other voters must be alive. It takes two of them for a majority without p.
 	var voters []*plan.PeerReport
-	for _, q := range p.Region.Peers {
-		if o := g.peerOn(q.StoreID); o != p && q.Role != raftstate.Learner {
-			if o == nil || !dg.isAlive(g, q) {
+	for _, peer := range p.Region.Peers {
+		if voter := g.peerOn(peer.StoreID); voter != p && peer.Role != raftstate.Learner {
+			if voter == nil || !dg.isAlive(g, peer) {
 				return false
 			}
-			voters = append(voters, o)
+			voters = append(voters, voter)
 		}
 	}
 	if len(voters) < 2 {
 		return false
 	}
-	// w has the longest log. It must continue the data of p, and have all that p knows as
-	// committed.
-	w := slices.MaxFunc(voters, compareEnd)
-	end, _ := w.LogEnd()
+	// The longest log must agree with p at the applied index of p, and must reach the last entry
+	// that p knows as committed.
+	longest := slices.MaxFunc(voters, compareEnd)
+	end, _ := longest.LogEnd()
 	committed, _ := p.CommittedEnd()
-	same, known := plan.SameAt(p, w, p.Applied)
-	continuesData := same && known && w.State == raftstate.Normal && w.Region.Equal(*p.Region)
-	hasCommitted := end >= committed && p.CommitTerm <= w.HardTerm
+	same, known := plan.SameAt(p, longest, p.Applied)
+	continuesData := same && known && longest.State == raftstate.Normal &&
+		longest.Region.Equal(*p.Region)
+	hasCommitted := end >= committed && p.CommitTerm <= longest.HardTerm
 	if !continuesData || !hasCommitted {
 		return false
 	}
-	// The leader must send p the entries after its applied index again. So the log of w must still
-	// have them, and they must be plain writes or commands without an effect. An ingest would lack
-	// its file, and a merge may need earlier entries.
+	// The leader must send p the entries after its applied index again. So the longest log must
+	// still have them, and they must be plain writes or commands without an effect. An ingest would
+	// lack its file, and a merge may need earlier entries.
 	appliedAll := p.Applied >= end
-	stillInLog := p.Applied >= w.Truncated.Index && end <= w.Last
+	stillInLog := p.Applied >= longest.Truncated.Index && end <= longest.Last
 	if !appliedAll && !stillInLog {
 		return false
 	}
-	for _, e := range between(w.Log, p.Applied, end) {
-		if hasOnlyPlainWrites(e, p.Region) {
+	for _, entries := range between(longest.Log, p.Applied, end) {
+		if hasOnlyPlainWrites(entries, p.Region) {
 			continue
 		}
-		if e.Admin == nil || e.Changes(p.Region) {
+		if entries.Admin == nil || entries.Changes(p.Region) {
 			return false
 		}
 	}
-	// All voters must be in the term of w. A voter may have a shorter log only if that is a prefix
-	// of w's, and p has applied all of w's.
-	for _, o := range voters {
-		if o.HardTerm != w.HardTerm {
+	// All other voters must be in the same term. A voter may have a shorter log only if it is a
+	// prefix of the longest log, and p has applied the longest log to its end.
+	for _, voter := range voters {
+		if voter.HardTerm != longest.HardTerm {
 			return false
 		}
-		if compareEnd(o, w) == 0 {
+		if compareEnd(voter, longest) == 0 {
 			continue
 		}
-		last, _ := o.LogEnd()
-		if !appliedAll || !sameLog(o, w, last) {
+		last, _ := voter.LogEnd()
+		if !appliedAll || !sameLog(voter, longest, last) {
 			return false
 		}
 	}

@@ -8,59 +8,65 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// Two replicas can be compared only at the same log entry. The one that lags adds the effect of its
-// unapplied entries to its checksums. This file finds out for the prover of intact.go whether it
-// can.
+// The prover shows that a replica on a damaged store has lost nothing, by comparing its checksums
+// with those of another replica. Both must be at the same log index. If one has applied entry 100
+// and the other 105, the first must include the entries 101 to 105 in its checksums.
+//
+// That works for puts and deletes of single records, but not for every command. This file checks on
+// the reports whether the entries in between allow it.
 
-// route is how the logs of one store bring some keys to a log entry of a region. On the way, they
-// change single records only, so a sum can include their effect.
+// route describes how one store catches up to a target index of a region, for the keys that are
+// compared. With a merge on the way, several replicas of the store take part.
 type route struct {
 	// peers are the replicas that have the keys now.
 	peers []*plan.PeerReport
 	// sources are the regions that merge into the region on the way.
 	sources []plan.MergeSource
-	// region and state are those at the entry. idle: no entry changes a record or the region.
+	// region and state are the descriptor and the peer state at the target index.
 	region *raftstate.Region
 	state  raftstate.PeerState
-	idle   bool
+	// idle is true if no entry on the way changes a record or the region.
+	idle bool
 }
 
-// route returns the route from the applied index of t to index; nil if there is none.
+// route walks the log of replica from its applied index to index. It returns nil if the checksums
+// of keys cannot include these entries, or if the region lacks some of the keys at index.
 //
 // Changes of peers, splits and merges can be on the way. A range deletion, an ingest or a flashback
 // cannot. Nor can a split that takes some of the keys away.
-func (x *prover) route(t *plan.PeerReport, index uint64, keys []plan.Span) *route {
-	if !t.Usable {
+func (x *prover) route(replica *plan.PeerReport, index uint64, keys []plan.Span) *route {
+	if !replica.Usable {
 		return nil
 	}
-	needsEntries := index > t.Applied
-	if needsEntries && (index > t.Last || t.Region.IsInFlashback) {
+	needsEntries := index > replica.Applied
+	if needsEntries && (index > replica.Last || replica.Region.IsInFlashback) {
 		return nil
 	}
-	r := &route{region: t.Region, state: t.State, idle: true}
-	if len(inside(keys, t.Region)) > 0 {
-		r.peers = append(r.peers, t)
+	r := &route{region: replica.Region, state: replica.State, idle: true}
+	if len(inside(keys, replica.Region)) > 0 {
+		r.peers = append(r.peers, replica)
 	}
-	for _, g := range between(t.Log, t.Applied, index) {
+	for _, entries := range between(replica.Log, replica.Applied, index) {
 		switch {
-		case g.Kind != plan.GroupAdmin && g.Kind != plan.GroupConfChange:
-			if !hasOnlyPlainWrites(g, r.region) {
+		case entries.Kind != plan.GroupAdmin && entries.Kind != plan.GroupConfChange:
+			if !hasOnlyPlainWrites(entries, r.region) {
 				return nil
 			}
-			r.idle = r.idle && g.Write == nil
-		case g.Changes(r.region):
-			// notForLearners lists flashbacks, and other commands that need the old descriptor.
-			if g.Admin != nil && slices.Contains(notForLearners, g.Admin.Type) {
+			r.idle = r.idle && entries.Write == nil
+		case entries.Changes(r.region):
+			// notForLearners lists the commands for flashback, witnesses and hash checks. They rule
+			// out a route for any replica, not only for a learner.
+			if entries.Admin != nil && slices.Contains(notForLearners, entries.Admin.Type) {
 				return nil
 			}
-			after, state, _ := r.region.After(r.state, asApplied(t, r.region, g))
+			after, state, _ := r.region.After(r.state, asApplied(replica, r.region, entries))
 			// The region must lose none of the keys, and the source of a merge needs its own route.
 			lostKeys := outside(inside(keys, r.region), &after)
 			if len(lostKeys) > 0 {
 				return nil
 			}
-			if g.Admin != nil && g.Admin.Source != nil {
-				if ok := x.addMergeSource(r, t.StoreID, g.Admin, keys); !ok {
+			if entries.Admin != nil && entries.Admin.Source != nil {
+				if ok := x.addMergeSource(r, replica.StoreID, entries.Admin, keys); !ok {
 					return nil
 				}
 			}
@@ -75,21 +81,25 @@ func (x *prover) route(t *plan.PeerReport, index uint64, keys []plan.Span) *rout
 
 // addMergeSource adds the source of a merge to a route, if it has some of the keys. It returns
 // false if the store cannot bring the source to the merge.
-func (x *prover) addMergeSource(r *route, store uint64, a *raftstate.Admin, keys []plan.Span) bool {
-	if keys = inside(keys, a.Source); len(keys) == 0 {
+func (x *prover) addMergeSource(r *route, store uint64, merge *raftstate.Admin,
+	keys []plan.Span) bool {
+	if keys = inside(keys, merge.Source); len(keys) == 0 {
 		return true
 	}
-	source := x.peer(a.Source.ID, store)
+	source := x.peer(merge.Source.ID, store)
 	if source == nil {
 		return false
 	}
-	from := x.route(source, max(a.Commit, source.Applied), keys)
-	if from == nil || from.state != raftstate.Merging || from.region.Epoch != a.Source.Epoch {
+	// merge is a CommitMerge. At its index Commit, the source must have applied PrepareMerge, and
+	// have the epoch that the command expects.
+	from := x.route(source, max(merge.Commit, source.Applied), keys)
+	if from == nil || from.state != raftstate.Merging || from.region.Epoch != merge.Source.Epoch {
 		return false
 	}
 	r.peers = append(r.peers, from.peers...)
 	r.sources = append(append(r.sources, from.sources...),
-		plan.MergeSource{RegionID: a.Source.ID, Version: a.Source.Epoch.Version, Last: a.Commit})
+		plan.MergeSource{RegionID: merge.Source.ID, Version: merge.Source.Epoch.Version,
+			Last: merge.Commit})
 	return true
 }
 

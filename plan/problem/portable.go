@@ -7,7 +7,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 )
 
-// Portable is a problem on its way to another process of the same build.
+// Portable carries a Problem to another process of the same build, as from a far end to the control
+// host. Problem is an interface, so JSON alone cannot restore it. The embedded JSON has the
+// finished messages, and the fields of the concrete type in Details.
 type Portable struct {
 	JSON
 	// Type is the name of the problem's Go type, into which Unpack decodes the details.
@@ -23,7 +25,9 @@ func Pack(ps []Problem) []Portable {
 	return out
 }
 
-// Unpack returns a problem with the words of p. Facts returns it with its own type.
+// Unpack returns a Problem with the same messages as in the sending process. The result is a
+// wrapper: call Facts to get the concrete type. If that type is unknown, or its fields do not
+// decode, the messages still work.
 func (p Portable) Unpack() Problem {
 	u := &unpacked{reported: reported{j: p.JSON}}
 	for _, kind := range allKinds {
@@ -41,7 +45,7 @@ func (p Portable) Unpack() Problem {
 
 // unpacked is a problem from another process. It keeps the texts that it had there.
 type unpacked struct {
-	reported
+	reported // implements Problem with the stored messages
 	// facts is the problem with its own type, as Unpack has decoded it; nil if that has failed.
 	facts Problem
 }
