@@ -29,7 +29,11 @@ type Summary struct {
 	DroppedTails []string
 }
 
-// show hands the summary to the caller, once. A run that fails after planning shows it too.
+// show builds the summary, and passes it to the callback Show, at most once. A run that fails after
+// planning calls it too.
+//
+// show also completes the plan: it adds warnings about disk space, and seals the plan, which renews
+// its hash.
 func (d *driver) show() {
 	if d.summary != nil || d.res.Plan == nil || d.res.DoneBefore {
 		return
@@ -45,7 +49,8 @@ func (d *driver) show() {
 	if d.reports != nil { // this run has made the plan, and changes it no more
 		d.plan.Seal()
 	}
-	// A store that has an older form of the plan gets this one before its fence.
+	// A store may have got the plan before its last changes, and then has another hash.
+	// Member.fence sends amendedPlan to such a store.
 	amended := agent.Send(d.plan)
 	for _, m := range d.members {
 		if m.Result.PlanHash != d.plan.Hash {
@@ -78,6 +83,7 @@ func (s *Summary) checkSpace() {
 func timeNeeded(members []*Member) time.Duration {
 	hosts := map[string][]progress.Work{}
 	for _, m := range members {
+		// Work has the effort spent on the store so far, and in Left the forecast for its change.
 		w := m.Work
 		w.Known = true
 		if !m.Changes {

@@ -19,6 +19,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// This file gets the planner's input from one store, in two ways. The driver calls Report on a
+// store that it keeps open. In a repair step by step, the command collect calls Collect, which
+// opens the store itself.
+//
+// The first Collect writes a report. If the planner needs more facts, it puts questions into the
+// plan file. The operator then runs collect again with that plan, and Collect writes the answers.
+
 // Report writes the report of the store, or its answers to the planner.
 var Report = ask.NewOutput("store/report", (*agent).report)
 
@@ -94,8 +101,8 @@ func Collect(ctx context.Context, out io.Writer, so scan.Options, o CollectOptio
 			return s.Store, err
 		}
 	}
-	// The driver's questions are about the data after the plan. The first one applies the store's
-	// part to the view.
+	// Some questions are about the data as the plan would leave them. When the first such question
+	// comes, apply the store's part of the plan to the view. No file of the store changes.
 	storeAfterPlan := sync.OnceValues(func() (*ask.Local, error) {
 		return applyPartToView(ctx, s, o, so.Memory)
 	})
@@ -121,9 +128,12 @@ func Collect(ctx context.Context, out io.Writer, so scan.Options, o CollectOptio
 	return s.Store, nil
 }
 
-// reportAgain handles a plan that asks this store for a new report, because it has found records
-// that the store has lost (a recall). reportAgain then changes o, so that Collect writes a report
-// instead of answers. If the question carries the recall, it adds these region records to the view.
+// reportAgain changes o so that Collect writes a new report instead of answers, if the plan asks
+// this store for one. Otherwise it does nothing.
+//
+// The plan asks for that if the store has lost its identity or region records, and PD or other
+// stores know them (a recall). The first report was made without these records. If the question
+// carries the recall, reportAgain adds its region records to the view.
 func (o *CollectOptions) reportAgain(s *scan.Store) error {
 	store := s.Ident.StoreID
 	for _, q := range o.Questions {

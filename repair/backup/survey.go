@@ -13,7 +13,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// Journal is all that StateOf knows about one repair in one directory.
+// Journal sums up the backup of one repair in one directory. StateOf combines the Journals of all
+// directories into the state of the cluster, and the next command to suggest.
 type Journal struct {
 	RepairID, Command, Started string
 	State                      edit.State
@@ -32,7 +33,7 @@ type Journal struct {
 	LookedIn bool
 	// RaftLost: the command had --raft-lost.
 	RaftLost bool
-	// Typed are its flags, as commit.Record has them.
+	// Typed are flags of the operator's command line, for suggesting the same command again.
 	Typed []advice.Flag
 	// Places are the directories of the repair, as it has reached them. PDs are those of PD.
 	Places, PDs []string
@@ -43,7 +44,11 @@ type Journal struct {
 // Decisions are the parts of a plan from which its command can be built again.
 type Decisions struct {
 	// Stores are all stores of the plan. Changes are those that it changes.
-	Stores, Changes, Failed    []uint64
+	// Failed are the stores that it gives up.
+	Stores, Changes, Failed []uint64
+	// Consistent means that the planner was asked to choose T. Mend stands for the command mend,
+	// and Quick for --quick. Outdated means that the plan has an older format, which this version
+	// cannot apply.
 	Consistent, Mend, Outdated bool
 	Quick                      bool
 	// OldPD: the plan was made with a directory of PD that is behind a store.
@@ -69,9 +74,11 @@ func decisionsOf(p *plan.Plan) *Decisions {
 	return d
 }
 
-// Survey returns the status of dirs, followed by that of the other stores of their repairs. It
-// looks for these stores at the places that a repair has recorded, or else among known. reach
-// connects to the places.
+// Survey returns the status of dirs, followed by that of the other stores of their repairs. The
+// operator may name only one store, while its repair is unfinished on another one.
+//
+// The backups usually record where the other stores are. If they do not, Survey tries the places in
+// known. reach connects to places, each DIR or HOST:DIR.
 func Survey(ctx context.Context, dirs []ask.Store, known []string,
 	reach func(places []string) []ask.Store) []*DirStatus {
 	all := StatusAll(ctx, dirs)
@@ -93,7 +100,7 @@ func Survey(ctx context.Context, dirs []ask.Store, known []string,
 	})
 	slices.Sort(places)
 	for _, s := range StatusAll(ctx, reach(slices.Compact(places))) {
-		s.recorded = true
+		s.recorded = true // the operator has not named this directory
 		if s.Err == nil && s.Empty {
 			s.Err = errors.New("there is no store")
 		}

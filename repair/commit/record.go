@@ -34,11 +34,14 @@ type Record struct {
 	Force     []string `json:"force,omitempty"`
 	// RaftLost: the command had --raft-lost, or has applied a plan that allows for it.
 	RaftLost bool `json:"raft_lost,omitempty"`
-	// Typed are the flags that status repeats: see backup.Repeatable. It is nil in old records.
+	// Typed are flags of the operator's command line. status repeats them when it suggests running
+	// the command again. It is nil in old records.
 	Typed []advice.Flag `json:"typed_flags,omitzero"`
 	// Fingerprint of the store, or of the file that clean moves, before the repair.
 	Fingerprint string `json:"fingerprint"`
-	// Listing is set if the repair uses files from elsewhere. Then undo compares it instead.
+	// Listing is a hash of the names and sizes of the store's logs and MANIFESTs. It is set if the
+	// repair uses files from outside the store, or SSTs that the MANIFEST does not list.
+	// Fingerprint then depends on files that may be gone later, so undo compares Listing instead.
 	Listing string `json:"listing,omitempty"`
 	// Broken are regions that TiKV would not have started before the repair, either. The repair
 	// removes the fence although they do not start.
@@ -73,7 +76,8 @@ func NewID(command, fingerprint, args string, now time.Time) string {
 	return command + "-" + now.UTC().Format("20060102T150405Z") + "-" + hex.EncodeToString(h[:3])
 }
 
-// Accept adds the problems that the operator accepted in the interrupted run.
+// Accept adds to *force the problems that the operator accepted in the interrupted run. It
+// allocates the map if that is nil.
 func (r *Record) Accept(force *map[string]bool) {
 	if *force == nil {
 		*force = map[string]bool{}

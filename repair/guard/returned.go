@@ -8,12 +8,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
-// A returned store is one without which the cluster has gone on, and that is now given again. Its
-// old replicas may have rows that no other store has, so the problem returned-store blocks the
-// plan. The guard solves that problem if it finds all these rows in the result.
+// Suppose that an earlier repair has given up store 3, and the cluster has run without it. Now the
+// operator includes store 3 in a new repair: it is a returned store. Its old replicas may have rows
+// that no other store has, so the problem returned-store blocks the plan. If the guard finds that
+// the repaired cluster has all these rows, Settle marks the problem as solved.
 
-// returnedStoreOf decodes a problem if it is returned-store, and the plan keeps none of the store's
-// old replicas. The guard then compares all their rows. Otherwise the result is nil.
+// returnedStoreOf returns the details of j if it is a returned-store problem that the guard can
+// solve, and nil otherwise. The plan must keep none of the store's old replicas, because the guard
+// then compares all their rows.
 func returnedStoreOf(p *plan.Plan, j problem.JSON) *problem.ReturnedStore {
 	x := new(problem.ReturnedStore)
 	if j.Name != x.Name() {
@@ -59,8 +61,9 @@ func Decides(p *plan.Plan) bool {
 	})
 }
 
-// Settle notes in a plan what Check has found for all its stores. A returned store is no problem if
-// the result has all its rows. If Settle returns true, the caller must seal the plan.
+// Settle marks the returned-store problem of each store as solved (RowsKept) if Check has found no
+// problem on that store. found must be the result of Check for all stores, by store id. If Settle
+// has changed the plan, the caller must seal it to renew its hash.
 func Settle(p *plan.Plan, found map[uint64][]problem.Problem) (changed bool) {
 	for i, j := range p.Problems {
 		if x := returnedStoreOf(p, j); x != nil && len(found[x.Store]) == 0 {

@@ -12,9 +12,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// An SST of the write column family is settled if it was written so long before T that a rewind
-// cannot change it. The rewind then need not read it. The properties of an SST show its newest
-// version, but not whether a record has a gc_fence after T. So its age must rule that out.
+// A rewind to T saves time by not reading old SSTs of the write column family. An SST is "settled"
+// if it was written so long before T that the rewind cannot change it.
+//
+// A rewind deletes versions newer than T, and edits older records whose gc_fence is newer than T.
+// TiKV stores a gc_fence in the value of a record: it is the commit_ts of the next version. The
+// properties of an SST show its newest version, but no gc_fence. So only its age can rule one out.
 
 // SettledBefore is how many seconds before T an SST must have been written to be settled. It is
 // the longest time for which two other bounds hold by default:
@@ -52,24 +55,25 @@ func settledSSTs(ssts []sstFacts, t mvcc.TS) map[uint64]bool {
 		return cmp.Compare(a.number, b.number)
 	})
 	seconds := func(ts mvcc.TS) uint64 { return uint64(ts.Physical()) / 1000 }
-	var behind, latest uint64
+	var clockLag, latest uint64
 	for _, f := range ssts {
 		if newest := seconds(f.Max); f.Trust && f.Created != 0 && newest > f.Created {
-			behind = max(behind, newest-f.Created)
+			clockLag = max(clockLag, newest-f.Created)
 		}
 	}
 	out := map[uint64]bool{}
 	for _, f := range ssts {
 		latest = max(latest, f.Created)
-		if f.Trust && f.Created != 0 && f.Max <= t && latest+behind+SettledBefore <= seconds(t) {
+		if f.Trust && f.Created != 0 && f.Max <= t && latest+clockLag+SettledBefore <= seconds(t) {
 			out[f.number] = true
 		}
 	}
 	return out
 }
 
-// findSettled finds the settled SSTs of the write column family. There are none in a store that has
-// lost files: its SSTs prove less.
+// findSettled sets w.settled. The rewind will not count the rows of these SSTs, so findSettled
+// estimates them from the properties. No SST is settled with ReadAll, or if the store has damaged
+// files or a damaged MANIFEST (Rebuilt, Mended): its SSTs then prove less.
 func (w *Rewriter) findSettled() error {
 	db := w.store.DB
 	if w.o.ReadAll || w.o.Damaged != nil || db.Rebuilt != nil || db.Mended != nil {
@@ -97,8 +101,9 @@ func (w *Rewriter) findSettled() error {
 	return nil
 }
 
-// servedShare returns a function that estimates which part of an SST's rows is in Options.Served,
-// from the regions between its first and its last key.
+// servedShare returns a function that estimates which fraction of an SST's rows is served. The
+// served keys (Options.Served) are those of which this store has the best replica. The estimate
+// counts regions: if the SST spans four regions, and one is served, the result is 0.25.
 func (w *Rewriter) servedShare() func(first, last []byte) float64 {
 	var starts [][]byte // of the regions, as data keys
 	served := []int{0}  // served[i] counts the served regions among the first i
@@ -107,13 +112,13 @@ func (w *Rewriter) servedShare() func(first, last []byte) float64 {
 		starts = append(starts, append([]byte{'z'}, start...))
 		served = append(served, served[i]+plan.Btoi(plan.HasKey(w.o.Served, start)))
 	}
-	upTo := func(key []byte) int {
+	startsUpTo := func(key []byte) int {
 		return sort.Search(len(starts), func(i int) bool {
 			return bytes.Compare(starts[i], key) > 0
 		})
 	}
 	return func(first, last []byte) float64 {
-		from, to := max(upTo(first)-1, 0), upTo(last)
+		from, to := max(startsUpTo(first)-1, 0), startsUpTo(last)
 		return float64(served[to]-served[from]) / float64(max(to-from, 1))
 	}
 }
@@ -134,17 +139,17 @@ func rowsOf(ssts []sstFacts) (rows int64) {
 	return rows
 }
 
-// addSettled corrects the row counts for the settled SSTs, which have about this many rows. The
-// logical pass may have counted the same rows in other SSTs. So RowsAtT is only raised to rows, if
+// addSettled corrects the row counts for the settled SSTs, which have about this many rows.
+// Rewriter.Read may have counted the same rows in other SSTs. So RowsAtT is only raised to rows, if
 // it is lower. RowsNow grows by the same number, so the difference of the two stays exact.
 func (t *Tally) addSettled(rows int64) {
 	if more := rows - t.RowsAtT; more > 0 {
 		t.RowsNow += more
 		t.RowsAtT += more
 	}
-	t.Below = t.Below || rows > 0
+	t.Below = t.Below || rows > 0 // some row has a version at or below T
 	t.Estimated = true
 }
 
-// isSettled tells whether the logical pass leaves an SST out.
+// isSettled tells whether Read skips an SST.
 func (w *Rewriter) isSettled(f rocks.LevelFile) bool { return w.settled[f.Number] }
