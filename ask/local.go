@@ -11,8 +11,12 @@ import (
 	"sync"
 )
 
-// Local is the Store beside the data. It has the states that the functions of questions need, such
-// as an opened store.
+// Local is the Store for a data directory on this machine. It answers a question by calling the
+// function that New has registered.
+//
+// The first parameter of that function is its state, such as an opened store. Local keeps the
+// states between questions, and finds the right one by its type. For example, one question opens
+// the store and attaches a *writer. Later questions that are methods of *writer get that value.
 type Local struct {
 	dir string
 
