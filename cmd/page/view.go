@@ -21,7 +21,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
-// view is what the template shows.
+// view is the data for the HTML template. A Page collects the output, the problems and the plan
+// while a command runs. buildView turns them into a verdict, grouped problems, a map of the
+// regions, and a list of SQL tables.
 type view struct {
 	Page                *Page
 	CSS                 template.CSS
@@ -40,7 +42,7 @@ type view struct {
 	Data                string // the map for the script
 	Hash                string // of the script: the browser runs no other
 	Lines               string // how long the output is
-	Open                bool   // the output is what people look for
+	Open                bool   // show the output unfolded
 }
 
 // tableLine counts the regions with rows of a table by state.
@@ -56,7 +58,7 @@ type statePart struct {
 	Text  string
 }
 
-// group has the problems of one name. The page opens with the first ones.
+// group has the problems of one name. First are visible at once, and Rest are folded.
 type group struct {
 	First, Rest []shownProblem
 	More        int // not listed
@@ -70,7 +72,7 @@ type shownProblem struct {
 	Steps    advice.Text
 }
 
-// Of each name, a page shows openAlike problems, and lists maxAlike.
+// openAlike limits group.First, and maxAlike limits group.Rest.
 const (
 	openAlike = 2
 	maxAlike  = 200
@@ -106,13 +108,15 @@ func (p *Page) buildView(failed error) (*view, error) {
 
 // tables counts the regions of each table, the worst tables first.
 func (m *regionMap) tables() []tableLine {
-	// The boundaries of all regions cut the key space into parts. Find the region that has each
-	// part in the end. owner holds its index.
+	// The boundaries of all regions cut the key space into numbered parts. The region with the
+	// index r covers m.Width[r] parts, and a table covers the parts [First, End). Old and new
+	// regions may overlap, so first find the owner of each part: the index of the region that
+	// serves it.
 	const noRegion = -1
 	owner := slices.Repeat([]int{noRegion}, len(m.Keys))
 	start := 0
-	for r, d := range m.Start {
-		start += d // m.Start has the differences between the first parts of the regions
+	for r, delta := range m.Start {
+		start += delta // m.Start is delta-encoded; start is the first part of the region
 		// The states up to outdated are those of regions whose keys belong to others.
 		if m.stateOf(r) > outdated {
 			for i := start; i < start+m.Width[r]; i++ {
@@ -125,8 +129,8 @@ func (m *regionMap) tables() []tableLine {
 	for _, t := range m.Tables {
 		line, counts := tableLine{Name: t.Name}, make([]int, len(stateNames))
 		harmed := make([]int, len(harmTexts))
-		// Count the regions of the table by state and by harm. A region with several parts counts
-		// at the first one.
+		// Count the regions of the table by state, and by harm: how much of their data is lost. A
+		// region with several parts counts only at the first one.
 		for i := t.First; i < t.End; i++ {
 			r := owner[i]
 			isCounted := i > t.First && r == owner[i-1]
@@ -241,12 +245,12 @@ func (v *view) setVerdict(p *Page, failed error) {
 	} else if dry {
 		did = "dry run, nothing was written"
 	}
-	var c *plan.Consistency
+	var txns *plan.Consistency // says whether the transactions are whole after the plan
 	if p.plan != nil {
-		c = p.plan.Verdict()
+		txns = p.plan.Verdict()
 	}
-	// Do not claim more than the repair has verified. A nil c counts as verified.
-	if !c.Verified() && did == successTexts["recover"] {
+	// Do not claim more than the repair has verified. A nil txns counts as verified.
+	if !txns.Verified() && did == successTexts["recover"] {
 		did = "repaired"
 	}
 	v.Mood = "warning"
@@ -257,14 +261,14 @@ func (v *view) setVerdict(p *Page, failed error) {
 		return
 	case slices.Contains(harmed, allData):
 		v.Mood, reservation = "error", "data is lost"
-	case c != nil && c.State == plan.TxnsTorn:
+	case txns != nil && txns.State == plan.TxnsTorn:
 		v.Mood, reservation = "error", "transactions are torn"
 	case slices.Contains(harmed, someWrites):
 		reservation = "committed writes are lost"
 	case slices.Contains(harmed, maybeLastWrites):
 		reservation = "the last writes may be lost"
 	// No torn transaction was found, but there is evidence against the result, such as a lag.
-	case !c.Holds():
+	case !txns.Holds():
 		reservation = "transactions may be torn"
 	case len(p.Lost) > 0:
 		reservation = "versions newer than T are deleted"
@@ -280,8 +284,9 @@ func (v *view) setVerdict(p *Page, failed error) {
 	}
 	v.Verdict = sentence(strings.Trim(did+"; "+reservation, "; "))
 	// Choose the next step. A rewind that cures torn transactions comes before all others.
-	if c != nil && c.State == plan.TxnsTorn && consistent.Cures(p.plan) {
-		v.Next = advice.Say("For whole transactions, at the price of %s: %s", consistent.Price(c),
+	if txns != nil && txns.State == plan.TxnsTorn && consistent.Cures(p.plan) {
+		v.Next = advice.Say("For whole transactions, at the price of %s: %s",
+			consistent.Price(txns),
 			console.WithT(p.Args, console.Consistent))
 		return
 	}
