@@ -7,9 +7,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// In a vote on a record, each replica gives an answer: a string that describes its record. Replicas
-// agree if their answers are equal. This file has the special answers, the methods that build the
-// others, and the lookups of versions that a vote needs.
+// If replicas differ at a key, they vote on its records. Each replica gives an answer: a string
+// that describes its record. Replicas agree if their answers are equal. This file has the special
+// answers, the methods that build the other answers (…Text), and the lookups that a vote needs.
+//
+// A keyRecords has the lock and the versions of one user key in one replica. The methods name a
+// version by its index in k.versions; 0 is the newest. A long value is a value in the default
+// column family, and keyRecords has only its hash.
 
 const (
 	// abstains is the answer of a replica that need not have a record. GC may have deleted it, or a
@@ -27,7 +31,8 @@ const (
 	unreadable = "unreadable "
 )
 
-// findNewest returns the index of the newest Put or Delete at or before t; -1 if there is none.
+// findNewest returns the index of the newest Put or Delete at or before t; -1 if there is none. It
+// skips a Put whose long value is missing or unreadable.
 func (k *keyRecords) findNewest(t mvcc.TS) int {
 	for i, v := range k.versions {
 		if v.ts <= t && k.commitText(i) != abstains {
@@ -69,7 +74,8 @@ func (k *keyRecords) readsAsNothing(i int, t mvcc.TS) bool {
 	return alone.findVisible(t) < 0
 }
 
-// hasSameVersion tells whether a version is the same in two replicas; -1 means none.
+// hasSameVersion tells whether version i of k equals version j of the replica o, including the long
+// value. The index -1 means no version, and equals only -1.
 func (k *keyRecords) hasSameVersion(i int, o *keyRecords, j int) bool {
 	if i < 0 || j < 0 {
 		return i == j
