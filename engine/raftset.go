@@ -14,6 +14,12 @@ import (
 // This file is the step of Discover that finds the raft log. A "raft data set" is TiKV's term for
 // the directory of either engine: raft-engine or the raft RocksDB. A store has one, or both while
 // TiKV migrates between them. The marker file MIGRATING-RAFT then names the source.
+//
+// The methods fill in the Layout d.l, and d.o has the caller's overrides, such as --raft-dir. The
+// paths come from last_tikv.toml (d.l.Config), in which TiKV saves its configuration. d.moved means
+// that this file was written for another data directory, as in a copy of a store. d.resolve then
+// maps the paths inside the old directory to the new one. A path outside may still belong to the
+// original store, so d.useOutside warns about it.
 
 // raftSet is one raft data set that was found.
 type raftSet struct {
@@ -244,7 +250,8 @@ func (d *discovery) choose(rocks, eng string) (raftSet, error) {
 	if rocks == "" {
 		only = engineSet
 	}
-	// Migrating is the content of the marker: the directory from which TiKV was moving the data.
+	// Migrating is the content of the marker: the directory from which TiKV was moving the data. A
+	// completely written marker ends with "//", and TiKV copies (dumps) no data before that.
 	source, complete := strings.CutSuffix(d.l.Migrating, "//")
 	switch {
 	case d.l.Migrating == "" && both:

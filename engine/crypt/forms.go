@@ -9,9 +9,12 @@ import (
 	"strings"
 )
 
-// signature is the known plaintext of one kind of file, such as SSTs. findKeys uses it to recover a
-// lost entry of the file dictionary. In counter mode, a data key, one block of plaintext and its
-// ciphertext give the file's initial counter.
+// signature is the known plaintext of one kind of file, such as SSTs.
+//
+// TiKV encrypts files in counter mode. The file dictionary names the data key and the initial
+// counter (IV) of each file. If an entry is lost, findKeys recovers it by trial. It takes a data
+// key, and guesses the plaintext of one cipher block (16 bytes) from head, ends or inside. With the
+// ciphertext, these give an IV. Then fits shows whether the key and the guess were right.
 type signature struct {
 	// head is how such a file begins, and ends are the ways in which it can end.
 	head string
@@ -45,6 +48,8 @@ const (
 var zeros = strings.Repeat("\x00", 20)
 
 // signatureOf returns the signature of a file by its name; nil for other kinds of files.
+// Write-ahead logs and IDENTITY have no fixed bytes. For them, h has guesses from the store's other
+// files: frequent keys and values, and the ids of the database.
 func signatureOf(name string, h *hints) *signature {
 	name = path.Base(name)
 	if i := strings.Index(name, rewriteSuffix); i >= 0 {
@@ -129,7 +134,7 @@ func startsRecord(header []byte) bool {
 
 // isLog compares the checksums of the first records of a log or a MANIFEST.
 func isLog(f io.ReaderAt, size int64) bool {
-	const enough = 64 // bytes, more than a guess has
+	const enough = 64 // bytes; the test must reach beyond the guessed block
 	at := int64(0)
 	for at < min(size, enough) {
 		var head [logHeaderSize]byte

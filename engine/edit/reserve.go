@@ -30,8 +30,10 @@ func (t *Tx) UndoBytes() int64 {
 		n += st.Size() + st.Size()/4 // an undo writes the dictionary of an encrypted store anew
 	}
 	if b, err := json.Marshal(&t.J); err == nil {
-		n += 4 * int64(len(b)) // old and new, both indented
+		n += 4 * int64(len(b)) // the old and the new journal, each doubled for its indentation
 	}
+	// A new file may have replaced an old one of the same name (Old). If the backup has the old
+	// file as a copy, and not as a hard link, undo needs room to copy it back.
 	for _, l := range t.J.Logs {
 		if s := t.findSaved(l.Path); l.Old && s != nil && s.Copied {
 			n += s.Bytes
@@ -40,8 +42,9 @@ func (t *Tx) UndoBytes() int64 {
 	return n
 }
 
-// reserveSpace writes the reserve, or enlarges it. The parts of the backup on other file systems
-// get reserves of their own.
+// reserveSpace writes the reserve, or enlarges it. Hard links and renames cannot cross file
+// systems, so a backup has a part on each further file system of the store (J.Beside). Each part
+// gets a reserve of its own.
 func (t *Tx) reserveSpace() error {
 	need := t.UndoBytes()
 	for _, p := range t.reservePaths() {
@@ -61,7 +64,7 @@ func (t *Tx) reserveSpace() error {
 func pseudoRandomBytes(n int64) []byte {
 	b, x := make([]byte, n), uint64(1)
 	for i := range b {
-		x = x*6364136223846793005 + 1442695040888963407
+		x = x*6364136223846793005 + 1442695040888963407 // a linear congruential generator
 		b[i] = byte(x >> 56)
 	}
 	return b
