@@ -52,13 +52,15 @@ type Estimate struct {
 func (c *Cluster) estimateMissing(ctx context.Context, done []*Done) {
 	var counted map[int64]int64
 	for _, d := range done {
-		if len(d.Gaps) == 0 || d.Kept > 0 { // the rows in kept files are not counted
+		// Kept counts the output files that an earlier run has finished. d.Rows lacks their rows,
+		// so an estimate would be wrong.
+		if len(d.Gaps) == 0 || d.Kept > 0 {
 			continue
 		}
 		if counted == nil {
 			counted = c.readRowCounts(ctx)
 		}
-		// A table with partitions may have counts only for these.
+		// If the table has no count of its own, add up those of its partitions.
 		n := counted[d.Table.Info.ID]
 		if n == 0 {
 			for _, id := range d.Table.Info.RowIDs() {
@@ -115,12 +117,13 @@ func (d *Done) estimateByDensity() float64 {
 	if d.Rows == 0 || d.last == 0 {
 		return 0
 	}
-	// The handles in use go from the lowest to the highest one that was read. If a counter gives
-	// out the handles (Counts), they go at least from 1 to its last value. All have the sign bit
-	// flipped, so 1<<63+1 is the handle 1.
+	// Find the range of handles in use. d.first and d.last are the lowest and the highest one that
+	// was read. If TiDB takes the handles from a counter (Counts), the range also includes 1 and
+	// the counter's value, t.Last. As in a key, all handles here have the sign bit flipped.
+	const signBit = 1 << 63
 	first, last := d.first, d.last
 	if t := d.Table; t.Last != nil && t.Info.Counts() {
-		first, last = min(first, 1<<63+1), max(last, uint64(*t.Last)^1<<63)
+		first, last = min(first, signBit+1), max(last, uint64(*t.Last)^signBit)
 	}
 	// lost counts the handles in the gaps, and held all others. Each partition counts with the
 	// entire range of handles.
