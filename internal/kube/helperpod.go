@@ -12,13 +12,18 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
 )
 
+// The tool reaches a data directory through kubectl exec, but a stopped TiKV or PD has no container
+// for that. So the tool starts a helper: an idle pod that mounts the volumes of the server. This
+// file builds the helper's manifest from the server's pod spec.
+
 // helperPrefix begins the name of a helper. Its container is helperContainer.
 const helperPrefix, helperContainer = "repair-", "repair"
 
 // templatesVariable names a directory with tikv.yaml and pd.yaml: see docs/fleet/kubernetes.
 const templatesVariable = "TIKV_REPAIR_POD_TEMPLATES"
 
-// readTemplates reads what people want to add to the helpers.
+// readTemplates reads the operator's optional additions to the helpers. Each file is the manifest
+// of a Job, and newHelper lays its pod template over the generated pod.
 func (h *helpers) readTemplates(fs base.FS) error {
 	dir := os.Getenv(templatesVariable)
 	if dir == "" {
@@ -72,24 +77,27 @@ func (c *cluster) newHelper(s *server) json.RawMessage {
 	p.Labels["app"] = "tikv-repair"
 	p.Annotations = map[string]string{"cluster-autoscaler.kubernetes.io/safe-to-evict": "false"}
 	p.Spec.NodeName = c.findNodeOfVolume(s)
-	// PD verifies its certificate when it calls itself.
+	// A PD that runs in the helper calls itself, and verifies its certificate. So the host name of
+	// its peer URL (Loopback) must resolve to the helper.
 	if name := c.Server(s.Node).Loopback; name != "" {
 		p.Spec.HostAliases = append(slices.Clip(p.Spec.HostAliases),
 			hostAlias{"127.0.0.1", []string{name}})
 	}
 
-	// The root file system may be read-only.
+	// The root file system may be read-only, so add an emptyDir for temporary files.
 	files := mount{Name: "repair-files", Path: "/repair"}
 	p.Spec.Volumes = append(s.volumes(),
 		volume{"name": encode(files.Name), "emptyDir": json.RawMessage("{}")})
 	own := &p.Spec.Containers[0]
 	own.Mounts = append(slices.Clone(s.container().Mounts), files)
 	own.Env = []variable{{Name: "TMPDIR", Value: files.Path}}
+	// Copy the server's environment. A mount may have the pod's name in its subPathExpr. So a
+	// variable with that name must keep the name of the server's pod, s.Host.
 	for _, v := range s.container().Env {
 		if stringOf(fieldOf(v.ValueFrom, "fieldRef", "fieldPath")) == "metadata.name" {
-			v = variable{Name: v.Name, Value: s.Host} // subPathExpr may use it
+			v = variable{Name: v.Name, Value: s.Host}
 		}
-		// resourceFieldRef may name the container of the server.
+		// Drop a resourceFieldRef: it may name the server's container, which the helper lacks.
 		if v.Name != "TMPDIR" && fieldOf(v.ValueFrom, "resourceFieldRef") == nil {
 			own.Env = append(own.Env, v)
 		}
