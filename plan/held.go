@@ -2,7 +2,9 @@ package plan
 
 import "github.com/tikv-repair/tikv-repair/mvcc"
 
-// AskHeld asks stores which rows they hold in some spans, with or without a replica there.
+// AskHeld asks stores which rows they hold in some spans, with or without a replica there. A store
+// can have rows without a replica if its region record is lost, or if TiKV has yet to delete them.
+// If no usable replica of these keys is left, the planner lets a new region adopt the rows.
 const AskHeld Kind[HeldQuery, HeldRows] = "held"
 
 // HeldQuery names the spans.

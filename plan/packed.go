@@ -8,12 +8,15 @@ import (
 	"sort"
 )
 
-// Packed holds the regions that are likely to need no decision, in about 200 bytes each. It loses
-// nothing of their reports: Input.Unpack gives them back.
+// Packed saves memory in a large cluster, in which most regions need no decision. It keeps the
+// reports of such regions encoded, in about 200 bytes for each region. The other regions are in
+// Input.Peers. If the planner needs a packed region after all, Input.Unpack moves it there, with
+// its complete reports.
 //
-// All peers of such a region are healthy (isPackable), have the same descriptor, and end with the
-// same entry. No other peer has keys of the region, no log names it, and it has no tombstone that
-// counts.
+// A region is packed only if all of this holds:
+//   - Its peers are healthy (isPackable), and have the same descriptor and the same last log entry.
+//   - No replica of another region overlaps it, and no log entry of another region refers to it.
+//   - None of its tombstones can affect a decision (Tombstone.isIrrelevant).
 type Packed struct {
 	// peers has the encoded peers of all regions. Input.Close sets all fields.
 	peers   arena
@@ -29,7 +32,8 @@ type Packed struct {
 // packedRegion locates the peers of one region in Packed.peers.
 type packedRegion struct {
 	id uint64
-	// first and last are the ends of the list of its peers. The first one has the descriptor.
+	// Each peer has a record that links to the previous one, so a read of all peers begins at last.
+	// The record at first has the descriptor.
 	first, last ref
 }
 
@@ -55,6 +59,8 @@ func (p *Packed) startKey(r packedRegion) []byte {
 	return b.readBytes()
 }
 
+// span returns the key range of a region. The end key is stored without the prefix that it shares
+// with the start key. span rebuilds it at the end of the buffer keys.
 func (p *Packed) span(r packedRegion, keys *[]byte) Span {
 	b := p.descriptor(r)
 	return b.readSpan(keys)

@@ -19,8 +19,8 @@ import (
 func (c *result) checkNoOverlap() {
 	stores := map[uint64][]peerAfter{}
 	c.eachRegion(func(all []peerAfter) {
-		for _, l := range all {
-			stores[l.store] = append(stores[l.store], l)
+		for _, replica := range all {
+			stores[replica.store] = append(stores[replica.store], replica)
 		}
 	})
 	for _, store := range slices.Sorted(maps.Keys(stores)) {
@@ -57,40 +57,44 @@ func (c *result) checkServesAllKeys() {
 	if c.p.Alone {
 		return
 	}
-	stay, changed := slices.Clone(c.packed), []*raftstate.Region(nil)
+	// Collect the key ranges. c.packed has those of the packed regions, which the plan does not
+	// change.
+	unchanged, changed := slices.Clone(c.packed), []*raftstate.Region(nil)
 	c.eachRegion(func(all []peerAfter) {
 		newest := newestOf(all)
-		for _, l := range all {
-			// Before TiKV has carried out a split, its replicas have different ranges.
-			if l.act != nil {
-				changed = append(changed, l.region)
-			} else if l.store == newest.store || !plan.Covers(newest.region.StartKey,
-				newest.region.EndKey, l.region.StartKey, l.region.EndKey) {
-				stay = append(stay, l.region)
+		for _, replica := range all {
+			// Of the unchanged replicas, take the one with the newest epoch, and each that has keys
+			// beyond it. A replica that has yet to apply a split still has the wider range.
+			if replica.act != nil {
+				changed = append(changed, replica.region)
+			} else if replica.store == newest.store || !plan.Covers(newest.region.StartKey,
+				newest.region.EndKey, replica.region.StartKey, replica.region.EndKey) {
+				unchanged = append(unchanged, replica.region)
 			}
 		}
 	})
 	byStart := func(a, b *raftstate.Region) int { return bytes.Compare(a.StartKey, b.StartKey) }
-	slices.SortFunc(stay, byStart)
+	slices.SortFunc(unchanged, byStart)
 	slices.SortFunc(changed, byStart)
-	// The regions so far cover the keys up to end. After the first one, an empty end is no bound.
-	var end raftstate.Key
-	for first := true; len(stay)+len(changed) > 0; first = false {
-		from := &stay
-		if len(stay) == 0 || (len(changed) > 0 && byStart(changed[0], stay[0]) < 0) {
+	// Merge the two lists. The regions so far cover all keys below coveredTo. An empty coveredTo is
+	// the start of the key space before the first region, and its end afterwards.
+	var coveredTo raftstate.Key
+	for first := true; len(unchanged)+len(changed) > 0; first = false {
+		from := &unchanged
+		if len(unchanged) == 0 || (len(changed) > 0 && byStart(changed[0], unchanged[0]) < 0) {
 			from = &changed
 		}
 		r := (*from)[0]
 		*from = (*from)[1:]
-		if bytes.Compare(end, r.StartKey) < 0 {
-			c.report(noStore, noRegion, "no region serves the keys %s to %s", end, r.StartKey)
+		if bytes.Compare(coveredTo, r.StartKey) < 0 {
+			c.report(noStore, noRegion, "no region serves the keys %s to %s", coveredTo, r.StartKey)
 		}
-		if first || plan.CompareEnds(r.EndKey, end) > 0 {
-			end = r.EndKey
+		if first || plan.CompareEnds(r.EndKey, coveredTo) > 0 {
+			coveredTo = r.EndKey
 		}
-		if len(end) == 0 {
+		if len(coveredTo) == 0 {
 			return
 		}
 	}
-	c.report(noStore, noRegion, "no region serves the keys from %s on", end)
+	c.report(noStore, noRegion, "no region serves the keys from %s on", coveredTo)
 }

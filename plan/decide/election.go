@@ -13,6 +13,13 @@ import (
 
 // This file predicts the elections of a region if TiKV starts without a repair: who votes, and
 // whether the leader would have all entries.
+//
+// Throughout, g has the surviving replicas of one region, and p and o are reports of such replicas.
+// q is only an entry in a peer list, so its store may have no replica: g.peerOn is then nil.
+//
+// A replica applies its committed entries after the start, and these may change its peer list.
+// follow(p).region(p, index) is the descriptor of p after the entry at index. A replica o ignores a
+// candidate with an older epoch that is not in its peer list: o.ListensTo is then false.
 
 // votes tells whether the replica p takes part in elections after TiKV has started. It does not if
 // the plan deletes it. Otherwise it needs usable data, or a complete snapshot. A witness and a peer
@@ -35,8 +42,8 @@ func (dg *diagnosis) votes(p *plan.PeerReport) bool {
 
 // knowsRemoval tells whether the committed log entries of a peer remove the peer itself.
 func (rs *replicaSet) knowsRemoval(p *plan.PeerReport) bool {
-	r, _ := rs.follow(p).region(p, min(p.Commit, p.Last))
-	_, listed := r.PeerOn(p.StoreID)
+	afterCommit, _ := rs.follow(p).region(p, min(p.Commit, p.Last))
+	_, listed := afterCommit.PeerOn(p.StoreID)
 	return !listed
 }
 
@@ -64,8 +71,9 @@ func (dg *diagnosis) isAlive(g *group, q raftstate.Peer) bool {
 // another replica. This happens if disks lost synced writes, or if the stores are replicas from
 // different times. Such a leader would overwrite the last good replica.
 func (dg *diagnosis) whyStaleLeader(g *group) string {
-	// Without raft records, a replica starts like a new one. No plan relies on its vote, but it
-	// gives that to any candidate.
+	// mayVote is for a q whose store has a replica. Unlike isAlive, it also counts a replica
+	// without a raft state and an apply state. That replica starts like a new one, and votes for
+	// any candidate.
 	mayVote := func(q raftstate.Peer) bool {
 		p := g.peerOn(q.StoreID)
 		if dg.isAlive(g, q) {
@@ -101,8 +109,8 @@ func (dg *diagnosis) whyStaleLeader(g *group) string {
 	// The second case: a replica p that is behind wins an election. Each replica counts votes by
 	// its own peer list. Replicas with longer logs do not vote for it.
 	for _, p := range g.peers {
-		r, _ := dg.replicas.follow(p).region(p, min(p.Commit, p.Last))
-		own, _ := r.PeerOn(p.StoreID)
+		afterCommit, _ := dg.replicas.follow(p).region(p, min(p.Commit, p.Last))
+		own, _ := afterCommit.PeerOn(p.StoreID)
 		if own.Role == raftstate.Learner || !behind(own, p.Region.Epoch) {
 			continue
 		}
@@ -113,8 +121,8 @@ func (dg *diagnosis) whyStaleLeader(g *group) string {
 			}
 			return mayVote(q) && o.ListensTo(p) && compareLogs(o, p) <= 0
 		}
-		if plan.Quorum(r, votesForP) {
-			electors := storesWhere(r.Peers, votesForP)
+		if plan.Quorum(afterCommit, votesForP) {
+			electors := storesWhere(afterCommit.Peers, votesForP)
 			slices.Sort(electors)
 			return fmt.Sprintf(
 				"%s can elect a leader without log entry %d, which another store has",
@@ -150,7 +158,7 @@ func (dg *diagnosis) whyNoLeader(g *group) string {
 			dg.replicas.knowsRemoval(p) {
 			continue
 		}
-		r, _ := dg.replicas.follow(p).region(p, min(p.Commit, p.Last))
+		afterCommit, _ := dg.replicas.follow(p).region(p, min(p.Commit, p.Last))
 		votesForP := func(q raftstate.Peer) bool {
 			if !dg.isAlive(g, q) {
 				return false
@@ -161,7 +169,7 @@ func (dg *diagnosis) whyNoLeader(g *group) string {
 			}
 			return o.ListensTo(p) && compareEnd(o, p) <= 0
 		}
-		if plan.Quorum(r, votesForP) {
+		if plan.Quorum(afterCommit, votesForP) {
 			return ""
 		}
 	}
@@ -172,8 +180,8 @@ func (dg *diagnosis) whyNoLeader(g *group) string {
 // of all peers, and of each further member for which others returns true.
 func (rs *replicaSet) canElect(peers []*plan.PeerReport, others func(raftstate.Peer) bool) bool {
 	return slices.ContainsFunc(peers, func(p *plan.PeerReport) bool {
-		r, _ := rs.follow(p).region(p, min(p.Commit, p.Last))
-		return plan.Quorum(r, func(q raftstate.Peer) bool {
+		afterCommit, _ := rs.follow(p).region(p, min(p.Commit, p.Last))
+		return plan.Quorum(afterCommit, func(q raftstate.Peer) bool {
 			return others(q) || slices.ContainsFunc(peers, func(o *plan.PeerReport) bool {
 				own, ok := o.Region.PeerOn(o.StoreID)
 				return ok && own.ID == q.ID
@@ -186,12 +194,12 @@ func (rs *replicaSet) canElect(peers []*plan.PeerReport, others func(raftstate.P
 // the old replicas can still elect a leader, which would serve these keys a second time. A replica
 // does not count if its log leaves it as the source of a merge, or cannot be applied to the end.
 func (rs *replicaSet) whySecondGroup(g *group) string {
-	free := slices.DeleteFunc(slices.Clone(g.peers), func(p *plan.PeerReport) bool {
-		o := rs.follow(p)
-		_, state := o.region(p, o.index)
-		return state == raftstate.Merging || o.stop != ""
+	candidates := slices.DeleteFunc(slices.Clone(g.peers), func(p *plan.PeerReport) bool {
+		afterLog := rs.follow(p)
+		_, state := afterLog.region(p, afterLog.index)
+		return state == raftstate.Merging || afterLog.stop != ""
 	})
-	if rs.canElect(free, func(raftstate.Peer) bool { return false }) {
+	if rs.canElect(candidates, func(raftstate.Peer) bool { return false }) {
 		return "its old replicas can elect a leader"
 	}
 	return ""

@@ -7,15 +7,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// This file judges replicas for mend, which writes only the store m.Store. How much mend may do
-// depends on its knowledge of the other stores:
-//   - m.Alone: no other store was given. m.Others is then the operator's word on them: intact
-//     (OthersWhole), or lost.
+// mend repairs one store, m.Store, where m is dg.opt.Mend. It can delete a damaged replica there,
+// and let raft copy it back, but only if the region works on the other stores. This file judges
+// which replicas are damaged, which must be deleted, and which regions mend can rely on.
+//
+// A region is "touched" if a plan for all stores would have to change it. mend cannot change other
+// stores, so it does not rely on such a region.
+//
+// How much mend may do depends on its knowledge of the other stores:
+//   - m.Alone: no other store was given. In m.Others, the operator can call them intact
+//     (OthersWhole) or lost.
 //   - m.Sees(region): all other voters of the region are given and stopped, so their reports are up
 //     to date. Otherwise they may be running.
 
-// judgeForMend is judgeRegions for a plan that may write only one store. A region that it marks as
-// touched needs a plan for all stores, so mend cannot rely on it.
+// judgeForMend finds the touched regions, and the replicas that must be deleted.
 func judgeForMend(replicas *replicaSet, keys *keyMap, n *notes) *diagnosis {
 	dg := newDiagnosis(replicas, keys)
 	// Mend may give up a merge only if there are other stores to finish it.
@@ -30,25 +35,30 @@ func judgeForMend(replicas *replicaSet, keys *keyMap, n *notes) *diagnosis {
 // isVouched tells whether mend sees no other store, and the operator says that these are intact.
 func isVouched(m *plan.Mend) bool { return m.Alone && m.Others == plan.OthersWhole }
 
+// leavesMerge is the reason that whyDelete gives for a replica in dg.leaving.
 const leavesMerge = "it cannot finish a merge without a replica that is deleted"
 
-// leaveMerges fills dg.leaving with replicas that mend deletes together. A store can finish a merge
-// only with its replicas of both regions, which form a team. So if one replica of a team is
-// damaged, all of them leave the mended store. The other stores finish the merge by themselves.
+// leaveMerges fills dg.leaving with the replicas that mend must delete together. For example,
+// region 5 is merging into region 6, and the mended store's replica of 5 is damaged. Without that
+// replica, the store cannot apply the CommitMerge in region 6. So mend deletes both replicas, and
+// the other stores finish the merge.
 //
-// If all other voters are stopped, no replica leaves: a plan for all stores can handle the merge.
+// The regions of one unfinished merge form a team. Any other region is a team by itself.
+//
+// Damage does not count here if all other voters of the region are stopped. A plan for all stores
+// can then handle the merge.
 func (dg *diagnosis) leaveMerges() {
-	m, damaged := dg.opt.Mend, map[int]bool{}
+	m, damagedTeams := dg.opt.Mend, map[int]bool{}
 	for i := range dg.replicas.groups {
 		if p := dg.replicas.groups[i].peerOn(m.Store); p != nil && dg.isNewlyDamaged(p) &&
 			!m.Sees(p.Region) {
-			damaged[dg.replicas.teams.of(i)] = true
+			damagedTeams[dg.replicas.teams.of(i)] = true
 		}
 	}
 	dg.leaving = map[*plan.PeerReport]bool{}
 	for i := range dg.replicas.groups {
 		if p := dg.replicas.groups[i].peerOn(m.Store); p != nil &&
-			damaged[dg.replicas.teams.of(i)] {
+			damagedTeams[dg.replicas.teams.of(i)] {
 			dg.leaving[p] = true
 		}
 	}
@@ -63,7 +73,7 @@ func (dg *diagnosis) leaveMerges() {
 func (dg *diagnosis) touchUndecided(n *notes) {
 	for id, q := range n.questions {
 		if plan.AskLog.Is(*q) {
-			log, _ := plan.AskLog.Argument(*q) // completeLog has just made it
+			log, _ := plan.AskLog.Argument(*q) // the planner has encoded it itself, so it decodes
 			dg.of(dg.replicas.group(log.RegionID)).touched = true
 		}
 		n.optional[id] = true // a report file answers nothing
@@ -85,9 +95,10 @@ func (dg *diagnosis) isServedWithoutRepair(p *plan.PeerReport) bool {
 		func(x piece) bool { return x.claim == nil || dg.of(x.g).touched || dg.usedElsewhere[x.p] })
 }
 
-// isNewlyDamaged tells whether p has a fault of its own that no earlier mend has handled. Each
-// reason to delete p counts, except two: p only leaves with its merge, or it only has the gaps that
-// an earlier mend has kept (Mended).
+// isNewlyDamaged tells whether the replica p has damage that no earlier mend has handled. Each
+// reason to delete p counts, except two:
+//   - p is deleted only because another replica of its merge is damaged.
+//   - The reason is the gaps of p, and an earlier mend has kept p with these gaps (Mended).
 func (dg *diagnosis) isNewlyDamaged(p *plan.PeerReport) bool {
 	why := dg.whyDelete(p)
 	onlyOldGaps := p.Mended && why == p.Gaps

@@ -12,11 +12,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// This file makes the loss statement: which keys lack writes after the repair, of which time, and
-// why.
+// This file makes the loss statement. For each affected key range, it tells the operator from which
+// time writes are missing after the repair, or may be, and why. It has three sources:
+//   - the losses that earlier steps of the planner have put into rv.notes.losses;
+//   - the doubts: key ranges whose replica may lack the writes after some time (Since);
+//   - the tears: single keys that a committed transaction has written, and that the result lacks.
+//
+// A piece is a key range with the replica that supplies its data (claim), and all surviving
+// replicas of that region (g).
 
-// stateLosses returns the loss statement. It adds the doubts and the torn transactions to the
-// losses that the steps have noted. The rewind of a single store has no statement.
+// stateLosses appends the doubts and the tears to rv.notes.losses, and returns the statement of all
+// losses. It returns nil if the plan rewinds one store without its cluster (Alone).
 func (rv *review) stateLosses(doubts []doubt) *plan.Losses {
 	if rv.Alone() {
 		return nil
@@ -39,9 +45,10 @@ func (rv *review) stateLosses(doubts []doubt) *plan.Losses {
 		rv.notes.losses = append(rv.notes.losses, d.Finding)
 	}
 	for _, t := range rv.txns.tears {
-		// The missing key of a torn transaction is lost, with three exceptions. Its range has no
-		// replica, and is named already. A join may bring the key. Or the rewind deletes the
-		// transaction anyway.
+		// Report the missing key as lost, with three exceptions:
+		//   - Its piece (t.in) has no replica, so the entire piece is reported already.
+		//   - A join may bring the key from another replica.
+		//   - The transaction has committed after T, so the rewind deletes it anyway.
 		if t.in.claim == nil || rv.effects.joins[t.in.g] || t.commit > rv.lastTS() {
 			continue
 		}
@@ -54,10 +61,9 @@ func (rv *review) stateLosses(doubts []doubt) *plan.Losses {
 	return rv.Catalog().OfCluster(rv.notes.losses)
 }
 
-// whyEndUnproven returns why the replica of the piece x may lack the last entries of its region.
-// The caller has found that nothing proves it complete. If several causes apply, the first one
-// counts. skewed means that the stores are of different moments, and repaired that an earlier
-// repair has left doubts.
+// whyEndUnproven returns why the replica of the piece x may lack the last log entries of its
+// region. The caller has found no proof that the replica is complete. The first cause that applies
+// counts.
 func (rv *review) whyEndUnproven(x *piece) plan.LossCause {
 	members := rv.Latest(x.g.peers).Peers
 	logDamaged := func(q raftstate.Peer) bool { return rv.ends.logDamaged[q.StoreID] }
@@ -74,9 +80,9 @@ func (rv *review) whyEndUnproven(x *piece) plan.LossCause {
 		return plan.LossStores
 	case rv.ends.lacksCommitted(x):
 		return plan.LossEntries
-	case rv.ends.skewed:
+	case rv.ends.skewed: // the stores are of different moments
 		return plan.LossSkewed
-	case rv.ends.repaired:
+	case rv.ends.repaired: // an earlier repair has left doubts
 		return plan.LossEarlier
 	}
 	return plan.LossStores
@@ -111,8 +117,9 @@ func (rv *review) rateDamage() {
 	}
 }
 
-// describeWindow returns the time from which writes may be missing: from the end of the first
-// replica to PD's last timestamp.
+// describeWindow tells the operator in which period writes may be missing. The period begins at
+// c.TS, the newest time at which no replica shows a lag, or else at the newest commit. It ends at
+// PD's last timestamp, if that is known. The result is "" if no commit is known.
 func (rv *review) describeWindow(c *plan.Consistency) string {
 	last := mvcc.TS(0)
 	for _, p := range rv.reports.PD {

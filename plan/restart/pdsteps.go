@@ -25,10 +25,12 @@ type Input struct {
 	URL  string           `json:"url,omitempty"`
 	// NoRegions: the running PD knows no region.
 	NoRegions bool `json:"-"`
-	// LeftStrict: an unfinished attempt at the steps has left strictly-match-label on. The caller
-	// finds that out with the function LeftStrict, before it puts the old limits into Live.
+	// LeftStrict: PD's strictly-match-label is on because of an unfinished attempt at the steps,
+	// and not by the operator's choice. The function LeftStrict recognizes such an attempt by the
+	// stopped schedulers. So call it before the old scheduling limits are put back into Live.
 	LeftStrict bool `json:"-"`
-	// ReviveAt names the member on which resume carries out the Revival; empty: people do that.
+	// ReviveAt names the member that resume makes the only one of PD. If it is empty, the operator
+	// has to do that.
 	ReviveAt string `json:"-"`
 	// PDMoved: the members of PD have other peer URLs than their data say, so they would look for
 	// each other in the cluster that they were copied from.
@@ -80,7 +82,8 @@ type AfterRepair struct {
 	NoTiDB bool `json:"no_tidb,omitempty"`
 	// Quick: the repair has skipped old data of a store.
 	Quick bool `json:"quick,omitempty"`
-	// Counters are those of the plan, which has them also for mend.
+	// Counters are TiDB's id counters that may be lower than the ids in the repaired rows. They
+	// come from the plan.
 	Counters *Counters `json:"-"`
 }
 
@@ -101,7 +104,7 @@ func Steps(in Input) []Step {
 	if in.Live == nil {
 		s.askForDirs()
 		if s.route == PDRouteUnseen {
-			return s.steps // the command prints the others
+			return s.steps // the suggested inspect --pd-steps prints the remaining steps
 		}
 		s.setMetaAside()
 	}
@@ -144,7 +147,9 @@ type stepBuilder struct {
 	lostPD *pdstate.Summary
 	// pdFaults are the faults in the directories of PD's members.
 	pdFaults []pdstate.Fault
-	// route is the way to a PD with a majority of members.
+	// route says how PD gets a quorum again: by a normal start (PDRouteStart), by
+	// --force-new-cluster on one member (PDRouteForce), or as a new PD (PDRouteRecover). It is
+	// PDRouteUnseen if nobody has looked for PD's directories.
 	route PDRoute
 	// maxID and maxTS are the highest values in the plan, the stores and PD's directories.
 	maxID pdstate.IDFound
@@ -177,6 +182,8 @@ func newStepBuilder(in Input) *stepBuilder {
 	}
 	if p := s.pd; p != nil {
 		s.pdFaults = p.Faults
+		// PD may have given out ids up to AllocID, and timestamps up to Window. Ignore an empty PD
+		// with another cluster id: it has never served these stores.
 		if !in.isNewPD() {
 			raise(p.MaxID, p.Window)
 			raise(p.AllocID, pdstate.TSFound{})

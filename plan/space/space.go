@@ -97,11 +97,14 @@ func (c *cluster) addStores(p *plan.Plan, in *plan.Input, written map[uint64]int
 			s.disk = &disk{free: int64(s.Free)}
 			disks[s.ID], c.disks = s.disk, append(c.disks, s.disk)
 		}
+		// If the size of the new files is unknown, take that of the write-ahead logs (Log). Every
+		// repair writes their records into SSTs.
 		if !p.Store(s.id).Idle() {
 			s.written = cmp.Or(written[s.id], int64(s.Log))
 		}
 		s.disk.stores = append(s.disk.stores, s)
 		s.disk.free = min(s.disk.free, int64(s.Free))
+		// TiKV resizes space_placeholder_file at its start. s.Placeholder is the size today.
 		s.disk.growth += s.written + s.placeholder() - int64(s.Placeholder)
 	}
 	return len(c.order) > 0 && !slices.ContainsFunc(c.order,
@@ -193,6 +196,7 @@ func (c *cluster) copyReplicas(p *plan.Plan, in *plan.Input) {
 		// replicas.
 		var old *raftstate.Region
 		r := region{id: all.ID}
+		// Bare peers have no range yet: TiKV has created them for a raft message.
 		for _, peers := range [...][]*plan.PeerReport{all.Live, all.Bare} {
 			for _, q := range peers {
 				s := c.stores[q.StoreID]
@@ -213,7 +217,10 @@ func (c *cluster) copyReplicas(p *plan.Plan, in *plan.Input) {
 		if old == nil {
 			continue
 		}
-		for _, q := range old.Peers { // peers on other stores, such as TiFlash's, stay there
+		// missing is the number of peers before the plan, minus those that stay (holders). Count
+		// only peers on the plan's stores and on failed stores. Others, such as TiFlash's, do not
+		// move.
+		for _, q := range old.Peers {
 			r.missing += plan.Btoi(c.stores[q.StoreID] != nil ||
 				slices.Contains(p.FailedStores, q.StoreID))
 		}
@@ -233,23 +240,23 @@ func (c *cluster) copyReplicas(p *plan.Plan, in *plan.Input) {
 	}
 	slices.SortFunc(short, func(a, b region) int { return cmp.Compare(a.id, b.id) })
 	// Then put each missing replica on a store that has none of this region.
-	var free []candidate
+	var candidates []candidate
 	for _, r := range short {
-		free = free[:0]
+		candidates = candidates[:0]
 		for _, s := range c.order {
 			if !slices.Contains(r.holders, s.id) {
-				free = append(free, candidate{s, c.room(s)})
+				candidates = append(candidates, candidate{s, c.room(s)})
 			}
 		}
-		for range min(r.missing, len(free)) {
+		for range min(r.missing, len(candidates)) {
 			best := 0
-			for i := range free {
-				if free[i].room > free[best].room {
+			for i := range candidates {
+				if candidates[i].room > candidates[best].room {
 					best = i
 				}
 			}
-			free[best].receive(r.bytes)
-			free = slices.Delete(free, best, best+1)
+			candidates[best].receive(r.bytes)
+			candidates = slices.Delete(candidates, best, best+1)
 		}
 	}
 }
@@ -267,15 +274,15 @@ func (s *store) receive(bytes int64) {
 // shortages returns a warning for each store on d whose raftstore.capacity is too small, and one if
 // the file system itself is.
 func (c *cluster) shortages(d *disk) (out []problem.Problem) {
-	all := &problem.LowSpace{Free: uint64(max(d.free, 0))}
+	total := &problem.LowSpace{Free: uint64(max(d.free, 0))}
 	for _, s := range d.stores {
 		floor, limit := c.floor(s, s.copied > 0)
-		all.Stores = append(all.Stores, s.id)
-		all.Written += uint64(s.written + max(s.placeholder()-int64(s.Placeholder), 0))
-		all.Copied += uint64(s.copied)
-		all.Pinned += uint64(s.written + s.deleted)
-		if uint64(floor) > all.Floor {
-			all.Floor, all.Limit = uint64(floor), limit
+		total.Stores = append(total.Stores, s.id)
+		total.Written += uint64(s.written + max(s.placeholder()-int64(s.Placeholder), 0))
+		total.Copied += uint64(s.copied)
+		total.Pinned += uint64(s.written + s.deleted)
+		if uint64(floor) > total.Floor {
+			total.Floor, total.Limit = uint64(floor), limit
 		}
 		// Blame raftstore.capacity only if it leaves less room than the file system does.
 		room := s.roomBelowCapacity()
@@ -286,8 +293,10 @@ func (c *cluster) shortages(d *disk) (out []problem.Problem) {
 				Capacity: uint64(s.capacity())})
 		}
 	}
-	if all.Pinned+all.Copied > 0 && all.Missing() > 0 {
-		out = append(out, all)
+	// Warn only if the repair writes, deletes or copies something on this file system. Missing is
+	// how many bytes more would have to be free.
+	if total.Pinned+total.Copied > 0 && total.Missing() > 0 {
+		out = append(out, total)
 	}
 	return out
 }
