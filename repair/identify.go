@@ -12,12 +12,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
-// identify gives damaged stores the records back that PD and the other stores know: the identity,
-// and the records of regions. The descriptor of another store counts only if checksums of the
-// replicas confirm it later.
+// identify restores two kinds of records that a damaged store may have lost: its identity (the ids
+// of cluster and store), and its region records. PD and the other stores often still know them.
+//
+// For example, store 2 has the rows and the raft log of region 7, but the SST with the region
+// record is damaged. identify offers it the descriptor of region 7 from store 1, and store 2 adds a
+// record to its view. Such a descriptor counts only if checksums of the replicas confirm it later.
 func (d *driver) identify(ctx context.Context) error {
 	stores := d.openedStores()
-	if d.mode.continues { // the interrupted repair may have changed the other stores
+	// A run that continues an interrupted repair must offer the same descriptors as before. The
+	// other stores may have changed since, so the plan keeps the offers, as recalls.
+	if d.mode.continues {
 		d.recalls = slices.Clone(d.plan.Recalls)
 	}
 	if !slices.ContainsFunc(stores, func(s *clusterStore) bool {
@@ -41,26 +46,27 @@ func (d *driver) identify(ctx context.Context) error {
 		if !s.RegionsLost {
 			continue
 		}
-		// Choose the descriptors to offer. Those of PD are for regions that no other store has.
-		// Those of other stores are for regions with a raft log here, whose record was in a damaged
-		// SST (Unrecorded).
+		// The store may have lost region records. Offer it descriptors from two sources:
+		//   - from PD, for the regions that no other store has;
+		//   - from the other stores, for s.Unrecorded. These regions have a raft log on this store,
+		//     and their record was in a damaged SST.
 		others := newestByID(slices.Concat(live[:i], live[i+1:])...)
-		known := slices.DeleteFunc(d.regionsOfPD(),
+		offered := slices.DeleteFunc(d.regionsOfPD(),
 			func(r raftstate.Region) bool { return others[r.ID].ID != 0 })
 		for _, id := range s.Unrecorded {
 			if r, ok := others[id]; ok {
-				known = append(known, r)
+				offered = append(offered, r)
 			}
 		}
-		// The plan keeps such an offer as a recall, so that a continued run repeats it exactly.
+		// Repeat a recorded offer. Otherwise record this one, if other stores may have added to it.
 		if at := slices.IndexFunc(d.recalls,
 			func(r plan.Recall) bool { return r.StoreID == s.StoreID }); at >= 0 {
-			known = d.recalls[at].Regions
+			offered = d.recalls[at].Regions
 		} else if len(s.Unrecorded) > 0 {
 			d.recalls = append(d.recalls, plan.Recall{ClusterID: s.ClusterID, StoreID: s.StoreID,
-				APIVersion: s.APIVersion, Regions: known})
+				APIVersion: s.APIVersion, Regions: offered})
 		}
-		err := agent.RestoreRegions.Do(ctx, s, known)
+		err := agent.RestoreRegions.Do(ctx, s, offered)
 		if err != nil {
 			return err
 		}
@@ -72,8 +78,10 @@ func (d *driver) identify(ctx context.Context) error {
 	return nil
 }
 
-// findIDs finds the ids of stores that have lost their identity, by elimination. It fails if a
-// store is left without an id. live are the regions of all stores.
+// findIDs finds the ids of stores that have lost their identity (StoreID is 0), by elimination. For
+// example, if the cluster has the stores 1, 2 and 3, and two directories are 1 and 3, the third is
+// 2. A store takes an id only if no other id fits. findIDs fails if a store is left without an id.
+// live are the regions of all stores.
 func (d *driver) findIDs(ctx context.Context, live map[uint64]raftstate.Region) error {
 	identify := func(s *clusterStore, r agent.Identity) error {
 		o, err := agent.Identify.Of(ctx, s, r)
@@ -134,7 +142,9 @@ func (d *driver) regionsOfPD() (all []raftstate.Region) {
 	return all
 }
 
-// freeIDs returns the ids of stores that are neither opened nor lost; nil if nobody knows them.
+// freeIDs returns the ids that a store without identity can have. These are the cluster's store
+// ids, except those of opened stores, failed stores and TiFlash. The cluster's ids come from PD, or
+// else from the peers of live. The result is nil if they are unknown, and empty if none is free.
 func (d *driver) freeIDs(live map[uint64]raftstate.Region) []uint64 {
 	free := agent.StoresOf(d.o.PD)
 	if len(free) == 0 {

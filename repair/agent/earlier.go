@@ -18,6 +18,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// After a crash or a cut link, the operator types the same command again. That run must continue an
+// unfinished repair with its old plan, and must not repeat a finished one. So the driver first asks
+// each store for an earlier run. The store answers from its fence, and from the plans in its
+// backups.
+
 // Arguments are the decisions of the operator that make two runs the same command.
 type Arguments struct {
 	ToTS         mvcc.TS
@@ -26,7 +31,8 @@ type Arguments struct {
 	FailedStores []uint64 // sorted
 }
 
-// matchesPlan tells whether a plan was made with these arguments.
+// matchesPlan tells whether a plan was made with these arguments. Mend.Made compares those of mend,
+// and is true if neither run is a mend.
 func (a Rerun) matchesPlan(p *plan.Plan) bool {
 	sameT := p.ToTS == a.ToTS
 	if a.Consistent { // the plan has chosen T itself
@@ -72,7 +78,7 @@ func (a *agent) findEarlier(ctx context.Context, r Rerun) (Earlier, error) {
 	if unfinished != nil {
 		return *unfinished, nil
 	}
-	if r.Mend != nil { // a second mend finds nothing to do by itself
+	if r.Mend != nil { // a finished mend is safe to repeat: the second one finds nothing to do
 		return Earlier{}, nil
 	}
 	finished, err := a.findFinished(r)
@@ -92,7 +98,8 @@ func (a *agent) storedPlan(_ context.Context, id string) (f PlanFile, _ error) {
 	return f, err
 }
 
-// Fenced tells whether a repair keeps TiKV from starting. It works after an interruption.
+// Fenced tells whether a repair keeps TiKV from starting. It answers even after this run has been
+// interrupted.
 var Fenced = ask.New("store/fenced", (*agent).isFenced)
 
 func (a *agent) isFenced(context.Context, ask.None) (bool, error) {
@@ -113,40 +120,40 @@ func (a *agent) fingerprint(context.Context, ask.None) (plan.Fingerprint, error)
 // that was another command. If the run has no plan, finishUnplanned ends it at once.
 func (a *agent) findUnfinished(ctx context.Context, r Rerun, so scan.Options) (*Earlier,
 	error) {
-	f, err := engine.ReadFence(a.fs, a.dir)
-	if err != nil || f == nil || !f.Ours {
+	fence, err := engine.ReadFence(a.fs, a.dir)
+	if err != nil || fence == nil || !fence.Ours {
 		return nil, err
 	}
-	tx, err := edit.Open(a.fs, a.dir, f.PlanID)
+	tx, err := edit.Open(a.fs, a.dir, fence.PlanID)
 	if err != nil {
 		return nil, err
 	}
-	var own plannedRecord
-	if err := tx.Plan(&own); err != nil {
+	var record plannedRecord
+	if err := tx.Plan(&record); err != nil {
 		return nil, err
 	}
 	refuse := func(format string, args ...any) error {
 		return &base.Error{Class: base.ErrPlanMismatch, Op: r.Command, Path: a.dir,
 			Reason: fmt.Sprintf(format, args...), Advice: advice.Say("`status %D`", a.dir)}
 	}
-	// own.Cluster is the plan in the backup. Older releases kept none for reset and mend.
-	if own.Cluster == nil {
-		if own.Command == CommandReset || (r.Mend != nil && isMendOfFiles(tx)) {
-			return a.finishUnplanned(ctx, r, so, tx, &own.Record)
+	// record.Cluster is the plan in the backup. Older releases kept none for reset and mend.
+	if record.Cluster == nil {
+		if record.Command == CommandReset || (r.Mend != nil && isMendOfFiles(tx)) {
+			return a.finishUnplanned(ctx, r, so, tx, &record.Record)
 		}
-		return nil, refuse("the store is fenced by an unfinished %s, repair %s", own.Command,
-			f.PlanID)
+		return nil, refuse("the store is fenced by an unfinished %s, repair %s", record.Command,
+			fence.PlanID)
 	}
-	switch p, err := own.decodeClusterPlan(); {
+	switch p, err := record.decodeClusterPlan(); {
 	case err != nil:
 		return nil, refuse("cannot read the plan in its backup: %v", err)
 	case !r.matchesPlan(p):
 		return nil, refuse("the store is fenced by plan %s, which was made with other arguments",
-			f.PlanID)
+			fence.PlanID)
 	case r.DryRun:
 		return nil, commit.CannotPreview(a.dir, tx)
 	}
-	return &Earlier{PlanID: f.PlanID, PlanHash: own.PlanHash, Unfinished: true}, nil
+	return &Earlier{PlanID: fence.PlanID, PlanHash: record.PlanHash, Unfinished: true}, nil
 }
 
 // findFinished returns the newest finished repair with a plan, if it had the same arguments.
@@ -157,14 +164,14 @@ func (a *agent) findFinished(args Rerun) (*Earlier, error) {
 		return &Earlier{}, nil // Open says what is wrong with the directory
 	}
 	for _, tx := range slices.Backward(txs) {
-		var own plannedRecord
+		var record plannedRecord
 		if tx.J.State != edit.Done {
 			continue
 		}
-		if err := tx.Plan(&own); err != nil || own.Cluster == nil {
+		if err := tx.Plan(&record); err != nil || record.Cluster == nil {
 			continue // no readable plan, as after the command clean
 		}
-		p, err := own.decodeClusterPlan()
+		p, err := record.decodeClusterPlan()
 		if err != nil || !args.matchesPlan(p) {
 			break
 		}

@@ -21,34 +21,44 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// This file writes the planned change of one store. The control host leads all stores through these
+// questions, in this order:
+//   - CheckDisk and CheckSpace refuse before anything is written. A dry run then ends with Measure.
+//   - Fence makes the backup, and keeps TiKV from starting.
+//   - Commit writes, publishes and verifies the new files.
+//   - Release removes the fence, after all stores have committed.
+//
+// The journal in the backup (Tx.J) records the progress. After an interruption, Part.Resume
+// continues from there.
+
 // Part is the planned change of one store, beside its data.
 type Part struct {
 	Store    *scan.Store
 	Problems []problem.Problem
-	// Result is the preview. Commit makes it the result.
+	// Result describes the planned change for the preview. Commit adds the outcome to it.
 	Result *Result
 	// Change is nil if there is nothing to write: the store needs no change, or has it already.
 	Change *commit.Change
 	// Idle: the plan changes only other stores. This one gets a journal and a fence.
 	Idle bool
-	// Tx is the repair that an interrupted run has begun; nil for a new one. Resume sets it.
+	// Tx is the backup with its journal. Fence creates it, or Resume sets that of an interrupted
+	// run. Until then it is nil.
 	Tx *edit.Tx
-	// Record adds the facts of the command to the record of a new repair, and returns the content
-	// of plan.json, with that record.
+	// Record returns the content of plan.json for a new backup. It gets the fields that all
+	// commands record, and must complete them with the command's own, such as RepairID.
 	Record func(*commit.Record) (any, error)
 	// Verify returns why the published store is not as planned; "" if it is.
 	Verify func(ctx context.Context) (string, error)
 
 	// erased tells the guard which rows planAction has already deleted from the view, by region.
 	erased map[uint64]guard.Erased
-	// work is the forecast that expectChange makes for Prepared.Work. workAfter is the share that
-	// follows Commit; expectPreview sets it.
+	// work and workAfter are for the progress display. They estimate the work of the change, and
+	// the share of it that is left after Commit.
 	work      progress.Work
 	workAfter int64
 }
 
-// writer carries out a Part. It answers the questions of this file: the checks, then Fence, Commit
-// and Release.
+// writer carries out a Part. It answers the questions of this file.
 type writer struct {
 	fs  base.FS
 	dir string
@@ -57,11 +67,12 @@ type writer struct {
 	part *Part // nil until the change is planned
 }
 
-// Planning is a change that a command plans by itself, with questions of its own.
+// Planning is the handle of a command that fills in a Part by itself, without a plan for the
+// cluster. The edits of single regions do so.
 type Planning struct{ w *writer }
 
-// Begin makes a store answer the questions of this file, and those of the guard, for a part that
-// the caller goes on to plan.
+// Begin makes the directory at answer the questions of this file, and those of the guard, for part.
+// part.Store must be open. The caller fills in the change afterwards, and then calls Prepared.
 func Begin(at *ask.Local, part *Part, o *Options) Planning {
 	o.started, o.began = o.Now, time.Now()
 	commit.Notes(part.Store, o.Say, o.Say)
@@ -80,7 +91,7 @@ func (p Planning) Stopped(err error) error { return p.w.explainStop(err) }
 // Prepared describes the change, when it is planned.
 func (p Planning) Prepared() *Prepared { return p.w.describeChange() }
 
-// setPart sets the part, and shows its result to the guard.
+// setPart sets the part, and lets the guard read the store's view, which has the planned change.
 func (w *writer) setPart(at *ask.Local, part *Part) {
 	w.part = part
 	g := Guarded(part.Store, w.o.Now)
@@ -250,7 +261,7 @@ func (p *Part) verify(ctx context.Context, o *Options, d *rewrite.Draft) error {
 	ask.Say(ctx, "verifying")
 	defer progress.Begin(p.Store.FS, "verifying").End()
 	began := time.Now()
-	p.Store.Strict() // mend opens damaged stores
+	p.Store.Strict() // mend has tolerated damage so far; the repaired store must have none
 	if err := commit.VerifyPublished(p.Store, p.Tx, p.raftEdit()); err != nil {
 		return err
 	}
@@ -259,7 +270,8 @@ func (p *Part) verify(ctx context.Context, o *Options, d *rewrite.Draft) error {
 		return err
 	}
 	if why != "" {
-		_ = p.Tx.Reject(why) // without it, the state of the journal still keeps the fence
+		// If the reason cannot be recorded, the journal is still unfinished, so the fence stays.
+		_ = p.Tx.Reject(why)
 		return commit.NotVerified(p.Store, why)
 	}
 	r := p.Result
@@ -298,13 +310,14 @@ func (p *Part) Resume(tx *edit.Tx, r *commit.Record, o *Options) (published bool
 	case o.DryRun:
 		return false, commit.CannotPreview(dir, tx)
 	}
-	p.Tx, o.Now = tx, r.Written // the same files as before
-	r.Accept(&o.Force)
+	// Use the time of the interrupted run, so that this run writes the same files.
+	p.Tx, o.Now = tx, r.Written
+	r.Accept(&o.Force) // the problems that the interrupted run has accepted stay accepted
 	if tx.J.State == edit.Done {
 		return true, tx.Result(p.Result)
 	}
 	o.Say("continuing repair %s, interrupted in state %s", tx.J.PlanID, tx.J.State)
-	// The journal may be older than the fence.
+	// The run may have been interrupted after it wrote the journal, and before the fence.
 	if err := tx.Fence(); err != nil {
 		return false, err
 	}

@@ -16,11 +16,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 )
 
-// RegionMeta describes the contents of a region-meta that are in no other place.
+// This file is the command clean for a directory of PD. PD stores the region descriptors in
+// region-meta, a LevelDB beside its etcd. It rejects each heartbeat with an older epoch than the
+// stored one, and repaired or restored stores may send such epochs. So clean moves region-meta into
+// a backup, and PD learns the regions from the heartbeats again.
+//
+// A target is one directory of the run. For a PD, its field known has the decoded data; nil if they
+// cannot be read.
+
+// RegionMeta is for the preview. It compares a region-meta with etcd and with the given stores, to
+// show which knowledge PD loses.
 type RegionMeta struct {
 	Regions    int `json:"regions"`    // all descriptors
 	Superseded int `json:"superseded"` // the part of Regions that PD deletes at its next start
-	Holes      int `json:"holes"`
+	Holes      int `json:"holes"`      // key ranges without a descriptor
 	// BeyondEtcd counts the regions that are missing or older in etcd. These are nearly all,
 	// because etcd keeps only the first region.
 	BeyondEtcd int `json:"beyond_etcd"`
@@ -187,6 +196,7 @@ func (c *target) compareRegionMeta(all []*target) error {
 	}
 	m := &RegionMeta{Stores: []uint64{}, Newer: []Region{}, Elsewhere: []Region{},
 		Damage: k.RegionMeta.Damage}
+	// A tiling is the map of regions that PD would build from region-meta at its start.
 	for _, t := range k.Tilings {
 		m.Superseded += len(t.Superseded)
 		m.Holes += len(t.Holes)

@@ -12,14 +12,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// These are all that the guard asks of a store. Its replicas are those before the repair, and its
-// rows are those after it.
+// The guard looks for rows that a repair would delete, and that no other replica has. These are its
+// questions to a store. Describe answers with the state before the repair. Digests and Rows read
+// the view, which has the planned changes.
 //
 // Check asks Describe and Rows at most twice, Digests at most three times, and Tables at most once,
 // whatever the number of regions and rows. Questions to different stores overlap; those to one
 // store do not.
 var (
-	// Describe returns at least the replicas that the repair affects, and those with some keys.
+	// Describe returns the live replicas of a store. An opened store ignores the argument, and
+	// returns all. An answer from a report file may omit packed regions. It must have the regions
+	// that the repair affects, and those that contain one of the encoded keys in the argument.
 	Describe = ask.New("guard/describe", Local.describe).Checked(hasRegions)
 	// Digests returns the digests of all ranges, in the order of the query.
 	Digests = ask.New("guard/digests", Local.digests)
@@ -29,6 +32,7 @@ var (
 	Tables = ask.New("guard/tables", Local.tables)
 )
 
+// hasRegions validates an answer to Describe: each replica must have a descriptor.
 func hasRegions(_ []raftstate.Key, d Description) bool {
 	return !slices.ContainsFunc(d.Replicas, func(r Replica) bool { return r.Region == nil })
 }
@@ -91,7 +95,8 @@ type Description struct {
 	Raw      plan.RawForm `json:"raw_form,omitempty"`
 	Replicas []Replica    `json:"replicas"`         // the live ones
 	Merged   []uint64     `json:"merged,omitempty"` // regions whose tombstones show a merge
-	// Partial: Replicas may lack those that Describe need not return.
+	// Partial: the description is from a report, and Replicas may lack packed regions. To get the
+	// region of a key, ask Describe again with that key.
 	Partial bool `json:",omitempty"`
 }
 
@@ -114,7 +119,8 @@ type Replica struct {
 // Locate implements ask.Located.
 func (d *Description) Locate(h ask.Host) { d.Dir = h.String() }
 
-// DescribeReport returns the Description that follows from a report, with its live replicas.
+// DescribeReport answers Describe from the report s, without opening the store. live are the
+// replicas to list, and in has the reports of all stores.
 func DescribeReport(s *plan.StoreReport, live []*plan.PeerReport,
 	in *plan.Input) Description {
 	d := Description{StoreID: s.StoreID, Dir: s.DataDir, Replicas: make([]Replica, len(live)),
@@ -138,7 +144,10 @@ func DescribeReport(s *plan.StoreReport, live []*plan.PeerReport,
 	return d
 }
 
-// Affected returns the reports in which the regions that Describe must return are unpacked.
+// Affected returns a copy of the reports, with all regions unpacked that Describe must return:
+//   - those that p changes, or whose keys it gives to other regions;
+//   - those with an old replica on a returned store, which TiKV deletes by itself (leftToTiKV);
+//   - those that contain one of keys.
 func Affected(in *plan.Input, p *plan.Plan, keys []raftstate.Key) plan.Input {
 	var ids []uint64
 	for _, actions := range leftToTiKV(p) {

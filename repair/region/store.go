@@ -25,7 +25,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// These questions take a store to a planned change. Those of package agent carry it out.
+// An edit is a command that changes one store by hand, such as tombstone or set-peers. This file is
+// its side beside the data. Edit, on the control host, asks in this order:
+//   - askBegin opens the store. For apply-tail, the answer names the log entries that other stores,
+//     the sources, should send next.
+//   - askPlan computes the change. The questions of package agent then fence the store and write
+//     it.
+//   - askClose closes the store.
 var (
 	askBegin = ask.New("region/begin", (*directory).begin)
 	askPlan  = ask.New("region/plan", (*Edits).plan).Checked(func(_ ask.None, p plannedEdit) bool {
@@ -34,7 +40,7 @@ var (
 	askClose = ask.New("region/close", (*directory).close)
 )
 
-// directory is the state of a directory that is changed, or that is a source.
+// directory is the state of the edited data directory, or of a source of log entries.
 type directory struct {
 	agent.Host
 	at *ask.Local
@@ -85,9 +91,9 @@ func (b *directory) begin(ctx context.Context, r request) (out editStart, err er
 	if err != nil {
 		return out, err
 	}
-	so := b.Scan
-	so.Mode = base.LockToWrite(r.DryRun)
-	s, err := scan.Open(b.FS, b.at.Dir(), so)
+	scanOptions := b.Scan
+	scanOptions.Mode = base.LockToWrite(r.DryRun)
+	s, err := scan.Open(b.FS, b.at.Dir(), scanOptions)
 	if err != nil {
 		const begun = false
 		return out, commit.Stopped(b.FS, b.at.Dir(), string(r.Command), begun, err)
@@ -96,11 +102,13 @@ func (b *directory) begin(ctx context.Context, r request) (out editStart, err er
 	e := &Edits{command: r.Command, arguments: args, threads: cmp.Or(r.Threads, b.Threads),
 		o: &agent.Options{Command: string(r.Command), Version: r.Version, Force: r.Force,
 			DryRun: r.DryRun, Now: r.Now, Typed: r.Typed, Say: ask.SayOf(ctx)}}
+	// Edits embeds an agent.Part. Package agent calls Record when it makes the backup, and Verify
+	// after it has published the change.
 	e.Store, e.Record, e.Verify = s, e.buildRecord, e.verify
 	e.Result = &agent.Result{Command: string(r.Command), Lines: []agent.Line{},
 		Problems: []problem.JSON{}, ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID}
 	e.planning = agent.Begin(b.at, &e.Part, e.o)
-	b.at.Attach(e)
+	b.at.Attach(e) // e answers askPlan
 	published, err := e.resume()
 	out = editStart{ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID, Fenced: e.Tx != nil,
 		Published: published}
@@ -108,8 +116,10 @@ func (b *directory) begin(ctx context.Context, r request) (out editStart, err er
 		return out, e.planning.Stopped(err)
 	}
 	e.Change = &commit.Change{Store: s, Effect: rewrite.NewEffect(), Records: &rocks.Run{}}
-	if own, ok := args.(Args); ok {
-		e.regionEdit = &regionEdit{Edits: e, args: own, temp: so.TempDir}
+	// The commands of this package have Args, and choose their regions now. Other packages can
+	// define edits with their own type of arguments.
+	if regionArgs, ok := args.(Args); ok {
+		e.regionEdit = &regionEdit{Edits: e, args: regionArgs, temp: scanOptions.TempDir}
 		b.at.Attach(e.regionEdit)
 		out.Wanted, err = e.regionEdit.choose()
 	}
@@ -153,6 +163,7 @@ func (e *Edits) complete() error {
 	if !e.Change.Raft.Empty() {
 		e.Result.Raft = new(e.Change.Raft.Summary())
 	}
+	// Note the regions that TiKV cannot start already, so that verify does not blame the edit.
 	if e.broken, err = commit.WontStart(s); err != nil {
 		return err
 	}
@@ -162,6 +173,7 @@ func (e *Edits) complete() error {
 		e.Change = nil
 		return nil
 	}
+	// An edit only adds records to the database. T is MaxTS because there is no rewind.
 	e.Change.SSTs = rewrite.KeepAll(s, rewrite.Options{T: mvcc.MaxTS, Threads: e.threads,
 		Now: e.o.Now})
 	e.Change.Save, err = base.Existing(s.FS, e.Change.Save)
@@ -192,6 +204,7 @@ func (e *Edits) resume() (published bool, err error) {
 			return false, err
 		}
 		args, err := decoders[e.command](r.Args)
+		// A rerun from another host has other host names for the same sources, so ignore these.
 		same = err == nil && reflect.DeepEqual(withoutHosts(args), withoutHosts(e.arguments))
 	}
 	if !same {

@@ -13,7 +13,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// The planner's questions about transactions.
+// A report cannot list all records of a store. So the planner asks for details of transactions when
+// it needs them, for example whether the primary key of a lock has a commit record. Define
+// registers the method that answers each kind of question.
 var (
 	_ = Define(plan.AskKey, (*collector).keyFacts)
 	_ = Define(plan.AskCommits, (*collector).findCommits)
@@ -36,7 +38,9 @@ func (c *collector) keyFacts(_ context.Context, q plan.KeyQuery) (plan.KeyFacts,
 	return a, nil
 }
 
-// appliedFacts returns the records that the data have of one transaction at one key.
+// appliedFacts looks up the commit, the rollback and the lock of one transaction at one key in
+// RocksDB. Here is false in the result if this store cannot tell: it has no region with the key, or
+// damage hides the answer.
 func (c *collector) appliedFacts(q plan.KeyQuery) (a plan.KeyFacts, _ error) {
 	region, ok := c.evidence.Region(q.Key)
 	if !ok {
@@ -59,8 +63,10 @@ func (c *collector) appliedFacts(q plan.KeyQuery) (a plan.KeyFacts, _ error) {
 		a.Facts = append(a.Facts, plan.KeyFact{Rollback: true})
 	}
 	locks, err := c.evidence.LockOf(q.Key)
+	// ErrHidden means that damage may hide a lock. A commit or a rollback still decides the
+	// transaction. Without either, answer as a store that does not have the region.
 	if errors.Is(err, txn.ErrHidden) {
-		if len(a.Facts) == 0 { // this store does not know, as if it did not have the region
+		if len(a.Facts) == 0 {
 			return plan.KeyFacts{}, nil
 		}
 		err = nil
@@ -74,8 +80,8 @@ func (c *collector) appliedFacts(q plan.KeyQuery) (a plan.KeyFacts, _ error) {
 	return a, err
 }
 
-// findCommits looks for commit records of the transactions q.Starts, in the data and in unapplied
-// entries.
+// findCommits looks for commit records in the data and in unapplied entries. q.Starts has the
+// start_ts of the wanted transactions, and must be sorted.
 func (c *collector) findCommits(_ context.Context, q plan.CommitsQuery) (a plan.FoundCommits,
 	_ error) {
 	u, err := c.unapplied()
@@ -118,7 +124,7 @@ func (c *collector) sampleNewerTxns(_ context.Context, q plan.TimeQuery) (plan.N
 // findGCTraces tells whether GC can have deleted versions that were visible at q.At.
 func (c *collector) findGCTraces(_ context.Context, q plan.TimeQuery) (plan.Collected, error) {
 	a, err := c.s.Collected(q.At)
-	if c.repaired {
+	if c.repaired { // an earlier repair has rewritten the files that would show the traces
 		a.Trace = problem.GCRepaired
 	}
 	return a, err

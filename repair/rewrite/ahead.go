@@ -26,19 +26,24 @@ const (
 	aheadSpace = 4
 )
 
-// aheadWriter writes changed SSTs already during the logical pass (Read), so that they are read
-// only once. The physical pass (Write) moves the new files to their places. Until then they are in
-// the spill directory, which has the store's temporary files. Before the fence, no other directory
-// of the store may change.
+// aheadWriter saves a rewind the second read of its SSTs. A rewind has two passes. The logical pass
+// (Read) reads the rows, and finds the SSTs that change. The physical pass (Write) would read these
+// again, to copy them without the versions above T. aheadWriter makes the copies already during the
+// logical pass, so the physical pass only renames them.
 //
-// It writes only SSTs whose properties show a version above T. The logical pass reads key ranges,
-// the shards, in parallel. An SST of the lowest levels is written by the shard in which it begins.
-// An SST of the upper levels spans many shards, so separate goroutines read it.
+// The copies wait in the spill directory, which has the store's temporary files. Before the fence,
+// no other directory of the store may change.
+//
+// It copies only SSTs of the write column family whose properties show a version above T. The
+// logical pass reads key ranges, the shards, in parallel. That gives two ways to copy:
+//   - An SST of the lowest levels is "followed": the shard in which it begins hands over each batch
+//     of records that it has read.
+//   - An SST of the upper levels spans many shards, so a separate goroutine reads it.
 //
 // The physical pass writes all other SSTs, and those that have failed here. So aheadWriter reports
 // no errors.
 type aheadWriter struct {
-	p  *physical // its sink is this aheadWriter
+	p  *physical // does the writing; it creates its files through this aheadWriter
 	fs base.FS
 	// followed are the SSTs of the lowest levels that the shards write, by number. newAhead sets
 	// them, and starts ending and upper.
@@ -88,7 +93,7 @@ func (w *Rewriter) newAhead(ctx context.Context) *aheadWriter {
 	for _, f := range files {
 		lowestLevel := files[len(files)-1].Level
 		switch b := bounds.Of(f.Number); {
-		case !b.Trust || b.Max <= w.o.T:
+		case !b.Trust || b.Max <= w.o.T: // Min and Max are timestamps from the properties
 			continue
 		case f.Level > max(0, lowestLevel-aheadLevels):
 			a.followed[f.Number] = f
@@ -143,7 +148,7 @@ func (a *aheadWriter) write(ctx context.Context, f rocks.LevelFile) (*manifest.F
 
 // follow returns the hook by which the shard from lower to upper passes on the batches that it
 // reads. The hook writes the followed SSTs that begin in the shard. A nil batch ends an SST.
-func (a *aheadWriter) follow(p *pass, lower, upper []byte) rocks.Follow {
+func (a *aheadWriter) follow(shard *pass, lower, upper []byte) rocks.Follow {
 	if a == nil {
 		return nil
 	}
@@ -152,33 +157,36 @@ func (a *aheadWriter) follow(p *pass, lower, upper []byte) rocks.Follow {
 		if !followed || a.failed.Load() || bytes.Compare(f.Smallest.User, lower) < 0 {
 			return nil
 		}
-		t, err := a.p.replace(scan.CFWrite, old, a.p.numbers[f.Number], r)
+		out, err := a.p.replace(scan.CFWrite, old, a.p.numbers[f.Number], r)
 		if err != nil {
 			return nil
 		}
-		a.begin(t)
-		left := r.Props().NumEntries - r.Props().NumRangeDels // records yet to come; 0: complete
+		a.begin(out)
+		recordsLeft := r.Props().NumEntries - r.Props().NumRangeDels
 		rule := eachRecord(a.p.w.rule(scan.CFWrite))
-		return func(b *sst.Batches) {
-			if t == nil { // the SST has ended
+		return func(batch *sst.Batches) {
+			if out == nil { // the SST has ended
 				return
 			}
-			if b != nil {
-				left -= uint64(b.Len())
+			if batch != nil {
+				recordsLeft -= uint64(batch.Len())
 				decide := a.p.w.dropAbove
-				// dropAbove reads only keys, so it is right only without a gc_fence above T. The
-				// pass knows that only of the records below upper: it has not seen the others.
-				if p.e.gcFenced[f.Number] || bytes.Compare(b.User(b.Len()-1), upper) >= 0 {
+				// dropAbove is the fast filter: it reads only keys. A kept record with a gc_fence
+				// above T needs a new value, and so the full rule. Use that if the shard has met
+				// such a record in this SST. Also use it if the batch reaches beyond the shard,
+				// which has not checked those records.
+				if shard.e.gcFenced[f.Number] ||
+					bytes.Compare(batch.User(batch.Len()-1), upper) >= 0 {
 					decide = rule
 				}
-				if err = t.writeBatch(b, decide); err == nil {
+				if err = out.writeBatch(batch, decide); err == nil {
 					return
 				}
 			}
 			// The old SST is at its end, or a write has failed.
-			complete := err == nil && left == 0
-			a.end(t, complete)
-			t = nil
+			complete := err == nil && recordsLeft == 0
+			a.end(out, complete)
+			out = nil
 		}
 	}
 }
@@ -239,8 +247,9 @@ func (a *aheadWriter) wait(failed bool) {
 	}
 }
 
-// has tells whether the new form of an SST is complete. An SST does not count if its properties
-// were wrong, so that it does not change.
+// has tells whether the physical pass can use the copy of the SST with the number old. The copy
+// must be complete, and the logical pass must have found a change in the SST. It finds none if the
+// SST's properties were wrong.
 func (a *aheadWriter) has(old uint64) bool {
 	if a == nil {
 		return false
@@ -259,6 +268,8 @@ func (p *physical) takeWrittenAhead(f rocks.LevelFile) (bool, error) {
 	newSST := a.done[f.Number]
 	if newSST != nil {
 		final := a.p.d.Outputs[newSST.Number]
+		// The physical pass assigns the file numbers again. A copy with another number is of no
+		// use.
 		if newSST.Number != p.numbers[f.Number] {
 			a.remove(final)
 			return false, nil

@@ -15,15 +15,16 @@ type tableNames struct {
 	id   int64
 }
 
-// of names the table of a row, or another part of the key space. It returns the name and
-// the ID of a TableLoss.
-func (t *tableNames) of(prefix []byte) (string, int64) {
-	n := tableStart(prefix)
-	if n > 0 && bytes.Equal(prefix[:n], t.start) {
+// of returns the name and the id under which a TableLoss counts a row. rowKey is its database key
+// without a timestamp. A row outside of all tables gets the name of its part of the key space. The
+// id is 0 for such a row, and for a table in a keyspace.
+func (t *tableNames) of(rowKey []byte) (string, int64) {
+	n := tableStart(rowKey)
+	if n > 0 && bytes.Equal(rowKey[:n], t.start) {
 		return t.name, t.id
 	}
-	t.start = append(t.start[:0], prefix[:n]...)
-	user, err := mvcc.UserKey(prefix)
+	t.start = append(t.start[:0], rowKey[:n]...)
+	user, err := mvcc.UserKey(rowKey)
 	if err != nil {
 		t.name, t.id = "undecodable keys", 0
 		return t.name, t.id
@@ -39,9 +40,10 @@ func (t *tableNames) of(prefix []byte) (string, int64) {
 // tableStart returns the length of the prefix of an encoded key up to the end of the table id; 0 if
 // the key is not in a table.
 //
-// After 'z', the key of a table has 't' and the 8 bytes of the id. In a keyspace, 4 bytes precede
-// 't'. The encoding puts a marker after every 8 bytes.
-func tableStart(prefix []byte) int {
+// After 'z', the key of a table has 't' and the 8 bytes of the id. In a keyspace, 'x' and 3 bytes
+// precede 't'. The memcomparable encoding puts a marker after each group of 8 bytes. So a row of
+// table 0x2A begins with these 11 bytes: z t 80 00 00 00 00 00 00 FF 2A.
+func tableStart(rowKey []byte) int {
 	const (
 		firstMarker   = 1 + 8 // positions in the encoded key
 		secondGroup   = firstMarker + 1
@@ -49,11 +51,11 @@ func tableStart(prefix []byte) int {
 		fullGroup     = 0xFF // a marker is this value minus the padding of its group
 		keyspaceBytes = 4
 	)
-	if len(prefix) <= secondMarker || prefix[firstMarker] != fullGroup {
+	if len(rowKey) <= secondMarker || rowKey[firstMarker] != fullGroup {
 		return 0
 	}
-	user := prefix[1:firstMarker]                       // the first 8 bytes of the user key
-	inSecond := 8 - int(fullGroup-prefix[secondMarker]) // its bytes in the second group
+	user := rowKey[1:firstMarker]                       // the first 8 bytes of the user key
+	inSecond := 8 - int(fullGroup-rowKey[secondMarker]) // its bytes in the second group
 	// 't' and the id have 9 bytes, so they reach 1 byte into the second group.
 	switch {
 	case user[0] == 't' && inSecond >= 1:
