@@ -47,9 +47,11 @@ func (d Dirs) ForPD(ctx context.Context) (*Restart, error) {
 	return &Restart{Route: in.Route(), Numbers: in.Numbers(), Steps: restart.Steps(in)}, nil
 }
 
-// Read returns the input from which restart.Steps works, and the plan of the last repair. The plan
-// is nil if there was none, or if TiKV has run since. After edits of single stores alone, it has
-// only an id and a cluster.
+// Read returns the input for restart.Steps, and the outline of the last repair: its plan without
+// the long lists. The outline is nil if there was no repair, or if TiKV has run since.
+//
+// Commands such as mend and tombstone edit a single store. If only such edits were made, Read sets
+// Input.Edited. The outline then has only the id of an edit and that of the cluster.
 func (d Dirs) Read(ctx context.Context) (restart.Input, *backup.Outline, error) {
 	in := restart.Input{Stores: []restart.KeptStore{}}
 	all, dirs := make([]facts, len(d.Stores)), d.names()
@@ -63,18 +65,20 @@ func (d Dirs) Read(ctx context.Context) (restart.Input, *backup.Outline, error) 
 	}
 	// All directories must be of one cluster. from is the directory that was checked last.
 	cluster, from := uint64(0), ""
-	checkCluster := func(id uint64, dir, otherwise string) error {
+	checkCluster := func(id uint64, dir, moreAdvice string) error {
 		if from != "" && id != cluster {
 			return &base.Error{Class: base.ErrUsage, Op: "compute the steps for PD", Path: dir,
 				Reason: fmt.Sprintf("it belongs to cluster %d, %s to cluster %d", id,
 					from, cluster),
-				Advice: advice.Words("name directories of one cluster" + otherwise)}
+				Advice: advice.Words("name directories of one cluster" + moreAdvice)}
 		}
 		cluster, from = id, dir
 		return nil
 	}
 	var pds []ask.Store
-	var last facts // has the newest plan: older releases left no backup on an idle store
+	// last is the answer of the store whose repair began last. The stores may name different
+	// repairs, because older releases left no backup on a store that a plan did not change.
+	var last facts
 	var editID string
 	for i, f := range all {
 		if f.Store == nil { // a directory of PD
@@ -100,6 +104,7 @@ func (d Dirs) Read(ctx context.Context) (restart.Input, *backup.Outline, error) 
 		if err != nil {
 			return in, nil, err
 		}
+		// A PD that was never bootstrapped (New) belongs to no cluster yet.
 		if !p.New && p.ClusterID != 0 {
 			const lost = "; if the PD of these stores is lost, name no directory of PD"
 			if err := checkCluster(p.ClusterID, pds[0].Dir(), lost); err != nil {
@@ -152,8 +157,9 @@ func (d Dirs) readIntactOutline(ctx context.Context, id string, all []facts) (o 
 			"and run it again", id, d.names())}
 }
 
-// backupDirs returns the directories of a repair: all that it has recorded, unless the given stores
-// have other names now.
+// backupDirs returns the directories that have the backups of a repair. It prefers the list that
+// the repair has recorded. If a given store is not in that list, the paths may have changed, so it
+// returns the given directories, dirs.
 func backupDirs(recorded []string, stores []restart.KeptStore, dirs []string) []string {
 	for _, s := range stores {
 		if !slices.Contains(recorded, s.Dir) {
