@@ -12,10 +12,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// This file is the part of Store.Collected that finds destroyed keys. When TiDB drops a table or an
-// index, its GC later deletes the keys directly in RocksDB, with all their versions. That leaves
-// deleted SSTs in the MANIFEST, range tombstones, or point tombstones. The add methods collect
-// those that may be later than the reader's time, gcWalk.t, in gcWalk.found.
+// Store.Collected tells whether GC may have deleted versions that a read at the timestamp t
+// (gcWalk.t) needs. This file handles one kind of deletion: destroyed keys.
+//
+// When TiDB drops a table or an index, its GC later deletes the keys directly in RocksDB, with all
+// their versions. No rewind brings them back. The deletion leaves traces of three kinds:
+//   - edits of the MANIFEST that only delete SSTs (addDrops),
+//   - range tombstones (addRangeTombstones),
+//   - point tombstones (addTombstone).
+//
+// These methods collect the key ranges of the traces that may be later than t in gcWalk.found.
 
 // destroyedSpan is a plan.Destroyed with the sequence number of its last tombstone; 0: it has none.
 type destroyedSpan struct {

@@ -36,19 +36,22 @@ func (s *Sum) Add(o Sum) {
 	s.Kept, s.Garbage, s.Keys = s.Kept+o.Kept, s.Garbage+o.Garbage, s.Keys+o.Keys
 }
 
-// Sums remembers the sums of the replicas of one store, so that nobody reads their rows twice. A
-// nil Sums knows none.
+// Sums is a cache of the sums of one store's replicas. A repair compares the replicas before and
+// after its change, and the cache saves the second read of unchanged ones. It holds only sums that
+// were computed with Rule. A nil Sums caches nothing.
 //
-// It forgets a replica when one of its rows changes in the view. Store.Reopen, which follows an
-// edit of the files, makes it forget more. These are the replicas with records in the write-ahead
-// logs, or in an SST that the edit has added or removed.
+// The cache forgets a sum in two cases:
+//   - A row of the replica changes in the view, by an overlay or by newly found damage.
+//   - Store.Reopen follows an edit of the files that may have moved the replica's records. They
+//     were in the write-ahead logs, or in an SST that the edit has added or removed. Only a new sum
+//     shows that the edit has lost none of them.
 type Sums struct {
 	Rule SumRule
 
 	mu sync.Mutex
 	// known has the sums that were passed to Keep, and are still valid.
 	known map[replicaAt]Sum
-	// seen is the position up to which Store.Sums has forgotten the changed replicas.
+	// seen is the state of the view when Store.Sums last looked for changed rows.
 	seen viewPosition
 }
 
@@ -125,14 +128,14 @@ func (m *Sums) forgetIn(spans []plan.Span) {
 // During a Savepoint it forgets nothing. Those changes are temporary, and come from applying log
 // entries. Each sum is stored under its applied index, so the old sums stay true.
 func (s *Store) Sums() *Sums {
-	m := s.o.Sums
-	if m == nil || s.DB == nil || s.inSavepoint {
-		return m
+	cache := s.o.Sums
+	if cache == nil || s.DB == nil || s.inSavepoint {
+		return cache
 	}
-	var rows RowSet
-	m.seen.advance(&rows, s)
-	m.forgetIn(rows.Spans())
-	return m
+	var changedRows RowSet
+	cache.seen.advance(&changedRows, s) // fills changedRows
+	cache.forgetIn(changedRows.Spans())
+	return cache
 }
 
 // dataFamilies are the column families with the rows of clients.
@@ -159,7 +162,8 @@ func (s *Store) forgetRewritten(before *rocks.DB) {
 			removed.Add(f.Smallest.User, f.Largest.User)
 		}
 		s.o.Sums.forgetIn(removed.Spans())
-		// The keys of a new SST often span the entire store: it has the records of the logs.
+		// A new SST with the records of the write-ahead logs often spans the entire store. Its key
+		// range would hit every replica, so look for records inside the SST instead.
 		added := filesOnlyIn(cf, before.CF(name))
 		s.o.Sums.forget(func(at replicaAt) bool {
 			lower, upper := at.bounds()

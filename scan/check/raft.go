@@ -13,13 +13,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// checkRaft checks the raft log and the start rules of every live region.
+// checkRaft checks the raft store against the key-value database. For each live region, TiKV must
+// accept the raft state and the apply state at its start (checkStartRules). The log must have all
+// entries that these states promise. Damage becomes a problem in the result, and the check goes on.
 func (c *checker) checkRaft(ctx context.Context) error {
 	s := c.s
 	c.unappliedUnread = s.Raft == nil || c.o.Quick || !c.regionsRead
 	if s.Raft == nil || s.DB == nil {
 		return nil
 	}
+	// logs has the truncated, applied and last index of each log, according to the two states.
 	logs := map[uint64]raftstate.Derived{}
 	states := map[uint64]*raftstate.RaftLocalState{}
 	for _, r := range s.Regions {
@@ -132,22 +135,24 @@ func (c *checker) checkRaftLog(ctx context.Context, r scan.Region, d raftstate.D
 		return nil
 	}
 	expected := d.Truncated.Index + 1
-	var n uint64
-	log := raftstate.NewFollower(r.State, d.Applied)
+	var entriesRead uint64
+	// The follower tracks the descriptor through the unapplied entries, to tell which of them TiKV
+	// would apply.
+	follower := raftstate.NewFollower(r.State, d.Applied)
 	err := c.s.Raft.Entries(region, expected, raftlog.After(d.Last), func(e raftstate.Entry) error {
-		if n%256 == 0 {
+		if entriesRead%256 == 0 {
 			if err := base.Interrupted(ctx); err != nil {
 				return err
 			}
 		}
-		n++
+		entriesRead++
 		if e.Index > expected {
 			reportLost(expected, e.Index-1, missing)
 		}
 		expected = e.Index + 1
 		var err error
 		if e.Index > d.Applied {
-			err = c.noteUnappliedEntry(r, d, log, e)
+			err = c.noteUnappliedEntry(r, d, follower, e)
 		} else {
 			_, err = raftstate.Decode(e)
 		}
@@ -156,7 +161,7 @@ func (c *checker) checkRaftLog(ctx context.Context, r scan.Region, d raftstate.D
 		}
 		return nil
 	})
-	c.res.Counts.LogEntries += n
+	c.res.Counts.LogEntries += entriesRead
 	switch {
 	case base.IsInterrupted(err):
 		return err
@@ -199,18 +204,18 @@ func (c *checker) checkRaftLeftovers() error {
 			c.reportError(fmt.Sprintf("raft state of region %d", id), err)
 			continue
 		}
-		first, last, ok, err := s.Raft.Bounds(id)
+		first, last, hasEntries, err := s.Raft.Bounds(id)
 		if err != nil {
 			c.reportRaftDamage(err)
 			continue
 		}
-		// ok means that the log has entries. A raft state without any log is that of a new peer.
-		if st != nil && (ok || st.LastIndex > 0) {
+		// A raft state without any log is that of a new peer.
+		if st != nil && (hasEntries || st.LastIndex > 0) {
 			leftovers[id] = append(leftovers[id],
 				fmt.Sprintf("a raft state (term %d, commit %d, last %d)",
 					st.HardState.Term, st.HardState.Commit, st.LastIndex))
 		}
-		if ok {
+		if hasEntries {
 			leftovers[id] = append(leftovers[id], fmt.Sprintf("log entries %d to %d", first, last))
 		}
 	}
