@@ -13,13 +13,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// This file runs on the host of a store. It answers Cluster.Cut, and the reads and counts of a
-// Snapshot. Reads and counts share Local.read, and differ in their rowSink.
+// This file runs beside the data of one store, and answers three calls of the control host:
+//   - cut divides key spans into pieces of similar size.
+//   - writeRows streams the rows that a client would read at a timestamp.
+//   - count counts these rows.
+//
+// writeRows and count both use Local.read, each with its own rowSink.
 
 // cut divides each span into pieces with at least q.Size bytes of SSTs; the last piece may be
 // smaller. It cuts only at the ends of SSTs.
+//
+// The sizes are estimates: all bytes of an SST count for the piece that has its last key. A Piece
+// has only an upper bound, and begins where the piece before it ends.
 func (l *Local) cut(_ context.Context, q CutQuery) ([][]Piece, error) {
-	var ends []Piece // one for each SST
+	var ends []Piece // the last row and the size of each SST
 	for _, cf := range []string{scan.CFWrite, scan.CFDefault} {
 		for _, f := range l.s.DB.CF(cf).Files() {
 			if at, ok := l.raw.RowBorder(f.Largest.User); ok {
@@ -48,7 +55,8 @@ func (l *Local) cut(_ context.Context, q CutQuery) ([][]Piece, error) {
 
 // rowSink takes the rows of spans.
 type rowSink interface {
-	// addDamage comes before the rows that follow the beginning of the damaged span.
+	// addDamage names a span in which damage may hide rows. It is called before addRow gets any row
+	// after the start of that span.
 	addDamage(Span) error
 	addRow(*Row) error
 	// endSpan comes after each span.
@@ -91,7 +99,9 @@ func (l *Local) readAscending(ctx context.Context, v *scan.View, spans []Span,
 	d := damageWatch{l: l}
 	var r Row
 	for at := 0; at < len(spans); {
-		// An iterator meets a damaged block before it returns a row after the block's beginning.
+		// Fetch the next row first, and pass it on last. On the way to the row, the iterator may
+		// find a damaged block, and the sink must learn of that before it gets the row. rowSpan is
+		// the index of the span with the row, or len(spans) if no row is left.
 		rowSpan := len(spans)
 		if rows.Next() {
 			rowSpan = rows.Slice()
@@ -187,13 +197,14 @@ func (l *Local) writeRows(ctx context.Context, q RowQuery, w io.Writer) error {
 // rowStream is the rowSink of writeRows: it encodes the rows for a Reader.
 type rowStream struct {
 	encoder
-	// rowsLeft counts down to RowQuery.Limit; without a limit, it is not positive. spansLeft counts
+	// rowsLeft is how many more rows RowQuery.Limit allows; 0 or less: no limit. spansLeft counts
 	// the spans whose end is not written yet.
 	rowsLeft, spansLeft int
 }
 
 func (s *rowStream) addDamage(damaged Span) error {
-	s.rowsLeft = 0 // lift the limit: the reader may drop the rows that follow
+	// Lift the limit. The receiver may drop rows that follow damage, and would then have too few.
+	s.rowsLeft = 0
 	return s.writeRecord(kindDamage, &Row{Key: damaged.Lower, Value: damaged.Upper})
 }
 
@@ -228,7 +239,8 @@ func (s *rowStream) endRemainingSpans() error {
 // countSize is the size of the SSTs that one thread of Count reads at a time.
 const countSize = 64 << 20
 
-// count counts the rows of each span.
+// count counts the rows of each span. It cuts the spans into pieces, counts the pieces in parallel,
+// and adds up their counts.
 func (l *Local) count(ctx context.Context, q Query) ([]Tally, error) {
 	pieces, err := l.cut(ctx, CutQuery{q.Spans, countSize})
 	if err != nil {
