@@ -7,10 +7,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
-// Doc is the result of a command for people, as values. The zero Doc is empty and ready. All
-// formats are those of advice.Say, so they may suggest commands: "To go back: `undo %D`".
+// Doc is the output of a command for people. A command adds titles, lines and tables to it. The Doc
+// is rendered later, as text or as the HTML page of --html ("the page"). The zero Doc is empty and
+// ready.
+//
+// All formats are those of advice.Say: backticks enclose a command of tikv-repair, and %D is a data
+// directory, as in "To go back: `undo %D`".
 type Doc struct {
-	// Data: the document is no screen; see Lines. Append does not carry this over.
+	// Data marks output that must be complete, such as the records of a key. Other documents are
+	// shortened to fit one screen. Append does not carry this over.
 	Data   bool
 	blocks []block
 }
@@ -24,7 +29,7 @@ type (
 	line     struct {
 		text  advice.Text
 		style style
-		next  bool
+		next  bool // added by Doc.Next
 	}
 	// result is a line that ends the document, wherever it was added.
 	result line
@@ -165,9 +170,9 @@ func (d *Doc) addDetail(verbose bool) *Doc {
 // Append adds another document.
 func (d *Doc) Append(other *Doc) { d.blocks = append(d.blocks, other.blocks...) }
 
-// Problems adds problems in the order given; see problem.Describe. accepted has the names that
-// --force has accepted. Without --verbose, only the first problems of each name are shown. A next
-// step lacks the alternatives that need a flag which the running command does not have.
+// Problems adds problems in the order given. accepted has the names that --force has accepted.
+// Without --verbose, only the first problems of each name are shown. Advice to add a flag is left
+// out if the running command has no such flag.
 func (d *Doc) Problems(list []problem.JSON, accepted map[string]bool) {
 	d.add(problems{list, accepted})
 }

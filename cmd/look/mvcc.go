@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
+// mvccCmd returns the command mvcc. It prints the locks, write records and values of one key.
 func (a *App) mvccCmd() *cobra.Command {
 	var k oneKey
 	cmd := console.Command("mvcc", func(cmd *cobra.Command, args []string) error {
@@ -39,7 +40,8 @@ func (a *App) printMVCC(ctx context.Context, c *cluster.Cluster, k *oneKey) erro
 	if err != nil {
 		return err
 	}
-	// Take the first candidate that has records, or else the last one.
+	// The typed key can be ambiguous: a raw key can look like an encoded one. keys has each
+	// possible meaning. Take the first that has records, or else the last.
 	user := keys[0]
 	r, from, err := c.Records(ctx, user)
 	if err != nil {
@@ -57,14 +59,16 @@ func (a *App) printMVCC(ctx context.Context, c *cluster.Cluster, k *oneKey) erro
 	if err := a.OutputDoc(r, keyDoc(r)); err != nil {
 		return err
 	}
-	// The output has records, and claims no rows. So a flaw is only a warning.
+	// Warn if the replica may lack records of this key, for example because it is damaged or lags.
+	// That does not fail the command: it shows the stored records, and does not promise that they
+	// are complete.
 	newest := export.Cluster{Snapshot: c.Unresolved()}
 	onlyThisKey := c.Span(user, append(user, 0))
 	if in := newest.IncompleteKeys(onlyThisKey); in.Has(cluster.Absent) {
 		a.Warn("no live region of these directories holds the key: clients do not see these records")
 	} else {
 		const exact = false
-		_ = a.reportIncomplete(in, exact)
+		_ = a.reportIncomplete(in, exact) // called only for its warnings
 	}
 	if hasUnreadableRecord(r) {
 		return &base.Error{Class: base.ErrCorrupt, Op: "mvcc", Path: from.Dir(),
@@ -91,6 +95,7 @@ func hasUnreadableRecord(r *show.KeyReport) bool {
 	return bad
 }
 
+// keyDoc formats the records of a key: one table for each column family, and one for RawKV data.
 func keyDoc(r *show.KeyReport) *console.Doc {
 	d := &console.Doc{Data: true}
 	d.Field("key", "%s", r.Key)

@@ -14,7 +14,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
-// Apply is the preview of one store's part of a plan.
+// This file builds the previews of the commands that change one store. Their input is the
+// agent.Result of the planned change:
+//   - Lines has one entry for each region that changes.
+//   - Lost lists the damaged parts of files, and the single records, that the repair drops.
+//   - Preview has the estimates, such as the time and the disk space that the change needs.
+
+// Apply returns the preview of the command apply, which carries out one store's part of a plan.
 func (r Run) Apply(p *plan.Plan, res *agent.Result) *console.Doc {
 	problems := r.classify(res.Problems)
 	problems.damage = append(problems.damage, repairedDamage(res)...)
@@ -23,13 +29,15 @@ func (r Run) Apply(p *plan.Plan, res *agent.Result) *console.Doc {
 	if loss != nil {
 		scope = " on this store"
 	}
+	// The section on data loss prints this advice if a rewind would make torn transactions whole.
 	r.Consistent = advice.Words("collect and plan again, with --to-ts consistent")
 	causes := map[uint64]string{}
 	for i := range p.Regions {
 		causes[p.Regions[i].ID] = p.Regions[i].Cause.String()
 	}
-	what := func(l agent.Line) string {
-		if l.Kind == plan.ActionTombstone { // its reason is that of the replica, not of the region
+	describeEdit := func(l agent.Line) string {
+		// A deletion says why this replica is deleted. Other edits say why the region needs repair.
+		if l.Kind == plan.ActionTombstone {
 			return "delete the replica, because " + l.Reason
 		}
 		return string(l.Kind) + " the replica: " + cmp.Or(causes[l.Region], l.Reason)
@@ -43,16 +51,16 @@ func (r Run) Apply(p *plan.Plan, res *agent.Result) *console.Doc {
 		s.addLoss(p, loss, scope)
 		s.addDamage(problems.damage)
 		var changes, checks console.Doc
-		s.addEdits(&changes, res.Lines, what)
+		s.addEdits(&changes, res.Lines, describeEdit)
 		addLocks(&changes, logicalCounts(loss))
 		addRestoredRecords(&changes, res)
 		s.addSection("Changes", &changes)
 		s.addNotes(&checks, problems.notes)
 		// Warn if the repair needs more than 80% of the free space. -1 means that this is unknown.
-		if r := res.Preview; r != nil && !r.Unchanged && r.SpaceFree >= 0 &&
-			r.SpaceNeeded > r.SpaceFree/5*4 {
+		if cost := res.Preview; cost != nil && !cost.Unchanged && cost.SpaceFree >= 0 &&
+			cost.SpaceNeeded > cost.SpaceFree/5*4 {
 			checks.Item(console.Warning, "store %d needs about %s, and has %s free", res.StoreID,
-				size(r.SpaceNeeded), size(r.SpaceFree))
+				size(cost.SpaceNeeded), size(cost.SpaceFree))
 		}
 		s.addSection("Checks", &checks)
 		addStoreDetails(s.Verbose(), res)
@@ -93,7 +101,8 @@ func (r Run) Store(res *agent.Result, dir string) *console.Doc {
 				regionCount(res.Raft.Regions))
 		}
 		s.addSection("Changes", &changes)
-		// mend relies on the replicas of the Unseen stores, on the operator's word alone.
+		// Unseen are other stores that mend has not read. It has only the operator's word that
+		// their replicas are intact.
 		if len(res.Unseen) > 0 {
 			checks.Item(console.Warning,
 				"%s not looked at: if a replica there is damaged, too, its "+
