@@ -16,8 +16,18 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
-// The votes know long values only by their hashes. Afterwards, this file fetches the records of the
-// first keys that differ, so that the operator can see what each replica has.
+// This file fetches example rows, so that the operator can see how replicas differ. The comparison
+// itself cannot show that, because it knows long values only by their hashes.
+//
+// The comparison leaves a tally for each region, and tally.first has the first keys that differ.
+// Each key has a dispute, which describes the record that differs. Its slices are indexed like the
+// replicas in tally.all():
+//   - answers[i] is a string that stands for the record of replica i. It is abstains if the replica
+//     need not have the record, because of GC or lag. Such a replica is not shown.
+//   - at[i] is the timestamp of that record.
+//
+// For example, the stores 1, 2 and 3 answer A, A and B. The record is fetched from stores 1 and 3.
+// The Row gets two Copies: one for stores 1 and 2, and one for store 3.
 
 // Row is one key in which the replicas differ, with the newest record that differs.
 type Row struct {
@@ -38,7 +48,8 @@ func (r *Row) Name() string {
 	return r.Table + ", " + cmp.Or(r.Row, strings.TrimPrefix(name, id))
 }
 
-// Copy is what some replicas have of the record. Without Version, Lock and Value they have nothing.
+// Copy is one variant of the record that differs, with the stores that have it. If Version, Lock
+// and Value are all nil, these stores lack the record.
 type Copy struct {
 	StoreIDs []uint64        `json:"store_ids"`
 	Version  *show.WriteView `json:"version,omitempty"`
@@ -75,10 +86,10 @@ func (d *dispute) isFirstWithAnswer(i int) bool {
 func (c *comparison) listRows(ctx context.Context, tallies []*tally) error {
 	keys := map[*cluster.Member][][]byte{}
 	for _, t := range tallies {
-		for _, l := range t.first {
-			for i, p := range t.all() {
-				if l.d.isFirstWithAnswer(i) {
-					keys[p.store] = append(keys[p.store], l.user)
+		for _, listed := range t.first {
+			for i, replica := range t.all() {
+				if listed.d.isFirstWithAnswer(i) {
+					keys[replica.store] = append(keys[replica.store], listed.user)
 				}
 			}
 		}
@@ -98,9 +109,11 @@ func (c *comparison) listRows(ctx context.Context, tallies []*tally) error {
 	if err != nil {
 		return err
 	}
+	// Visit the keys in the same order as above: describeRow takes each store's reports from the
+	// front.
 	for _, t := range tallies {
-		for _, l := range t.first {
-			row, err := t.describeRow(l, reports)
+		for _, listed := range t.first {
+			row, err := t.describeRow(listed, reports)
 			if err != nil {
 				return err
 			}
@@ -112,28 +125,29 @@ func (c *comparison) listRows(ctx context.Context, tallies []*tally) error {
 
 // describeRow describes a listed key. It consumes the next report of each store that listRows has
 // asked for this key.
-func (t *tally) describeRow(l listedKey, reports map[*cluster.Member][]*show.KeyReport) (Row,
+func (t *tally) describeRow(listed listedKey, reports map[*cluster.Member][]*show.KeyReport) (Row,
 	error) {
-	r := Row{Key: text.Hex(l.user), KeyDecoded: mvcc.DescribeUserKey(l.user)}
-	place := map[string]int{} // the index in r.Copies of each answer
-	var stored [][]byte
-	for i, p := range t.all() {
-		if l.d.isFirstWithAnswer(i) {
-			one, value, err := copyOf(reports[p.store][0], l.d, l.d.at[i])
+	r := Row{Key: text.Hex(listed.user), KeyDecoded: mvcc.DescribeUserKey(listed.user)}
+	copyIndex := map[string]int{} // the index in r.Copies of each answer
+	var stored [][]byte           // the value of the row in each of r.Copies
+	for i, replica := range t.all() {
+		if listed.d.isFirstWithAnswer(i) {
+			one, value, err := copyOf(reports[replica.store][0], listed.d, listed.d.at[i])
 			if err != nil {
 				return r, err
 			}
-			reports[p.store] = reports[p.store][1:]
-			place[l.d.answers[i]] = len(r.Copies)
+			reports[replica.store] = reports[replica.store][1:]
+			copyIndex[listed.d.answers[i]] = len(r.Copies)
 			r.Copies, stored = append(r.Copies, one), append(stored, value)
 		}
-		if at, ok := place[l.d.answers[i]]; ok {
-			r.Copies[at].StoreIDs = append(r.Copies[at].StoreIDs, p.store.StoreID)
+		if at, ok := copyIndex[listed.d.answers[i]]; ok {
+			r.Copies[at].StoreIDs = append(r.Copies[at].StoreIDs, replica.store.StoreID)
 		}
 	}
+	// If TiDB's schema is known, name the table and decode the columns.
 	if s := t.c.schema; s != nil {
 		var columns []string
-		r.Table, r.Row, columns = s.Describe(l.user, stored)
+		r.Table, r.Row, columns = s.Describe(listed.user, stored)
 		for i := range columns {
 			r.Copies[i].Columns = columns[i]
 		}
