@@ -15,8 +15,9 @@ type Source struct {
 	Info vfs.FileInfo
 }
 
-// View is a file system that shows some files at places where they are not. Only reading sees
-// them: all changes go to the file system below.
+// View is a file system with extra files laid over it. For example, it can show lost+found/#1234 as
+// db/000042.sst, so that a store can be read with that file before anything is moved. Open, Stat
+// and List see the extra files. All changes go to the file system below.
 type View struct {
 	FS
 	// shown has the files that With has added, by the path at which they appear.
@@ -76,7 +77,9 @@ func (v *View) List(dir string) ([]string, error) {
 	return names, err
 }
 
-// Real returns a file of the file system below that has the owner and the mode for path.
+// Real returns an existing path from which to copy the owner and the mode for path. That is path
+// itself, unless the view shows an extra file there. Such a file may not exist on disk, and a
+// neighbour then stands in for it.
 func (v *View) Real(path string) (string, error) {
 	if !v.Shows(path) {
 		return path, nil

@@ -98,36 +98,40 @@ type walCandidate struct {
 
 // guessWALs returns one guess for each hole that candidates can fill, at least in part. It chains
 // candidates forward from the log before the hole, and backward from the log after it.
+//
+// A guess is a list of candidates, each with the path that it would get. The caller tries the store
+// with these files, and accepts or rejects them together, by the condition of the guess.
 func (s *search) guessWALs(view *base.View, db database, st *manifest.State) (out []guess,
 	err error) {
-	rep, w, err := s.replay(view, db, st)
-	if err != nil || w == nil {
+	rep, witness, err := s.replay(view, db, st)
+	if err != nil || witness == nil {
 		return nil, err
 	}
 	for _, h := range findHoles(rep, st) {
-		pieces, err := s.readWALCandidates(view, db, st, h)
+		candidates, err := s.readWALCandidates(view, db, st, h)
 		if err != nil {
 			return nil, err
 		}
 		var forward, backward []walCandidate
-		// Logs that link up with the store's own must not add contradictions between the key-value
-		// database and the raft store. Without any intact log, they must leave none (mustFit).
+		// The condition is about contradictions between the key-value database and the raft store.
+		// If an intact log anchors the chain, the candidates must only add none (mustNotHarm).
+		// Without such a log the evidence is weaker, so no contradiction may remain (mustFit).
 		g := guess{condition: mustNotHarm}
 		switch {
 		case h.left != nil:
-			forward = buildChain(pieces, w, h.left.LastSeq, towardsNewer)
+			forward = buildChain(candidates, witness, h.left.LastSeq, towardsNewer)
 		case h.right == nil:
-			forward, g.condition = longestChain(pieces, w, st), mustFit
+			forward, g.condition = longestChain(candidates, witness, st), mustFit
 		}
 		// If the forward chain does not close the hole, chain the later candidates backward.
 		if h.right != nil {
 			holeEnd := h.right.FirstSeq
 			if len(forward) == 0 {
-				backward = buildChain(pieces, w, holeEnd, towardsOlder)
-			} else if reached := forward[len(forward)-1].Last; !w.Follows(reached, holeEnd) {
-				later := slices.DeleteFunc(slices.Clone(pieces),
+				backward = buildChain(candidates, witness, holeEnd, towardsOlder)
+			} else if reached := forward[len(forward)-1].Last; !witness.Follows(reached, holeEnd) {
+				later := slices.DeleteFunc(slices.Clone(candidates),
 					func(p walCandidate) bool { return p.First <= reached })
-				backward = buildChain(later, w, holeEnd, towardsOlder)
+				backward = buildChain(later, witness, holeEnd, towardsOlder)
 			}
 		}
 		// With no log before the hole, a chain can reach back into obsolete logs. st.WALs has the
@@ -160,8 +164,11 @@ func (s *search) readWALCandidates(view *base.View, db database, st *manifest.St
 	h *hole) (out []walCandidate,
 	err error) {
 	for _, c := range s.candidates {
-		// Choose the numbers under which to read c; 0 stands for unknown. A rekeyed candidate is
-		// decrypted with the key of the path at which it is tried, so it tries each known number.
+		// Choose the log numbers under which to read c:
+		//   - If c still has its name, the name has the number.
+		//   - In an encrypted store, each path has its own key. A rekeyed candidate is decrypted
+		//     with the key of the path at which it is tried, so try each number of the hole.
+		//   - Otherwise use 0, for unknown.
 		numbers := []uint64{0}
 		if name := c.name(s.fs); name != "" {
 			kind, n, _ := manifest.ParseFileName(name)
@@ -230,9 +237,11 @@ func buildChain(pieces []walCandidate, w *wal.Witness, at uint64,
 // candidates from a lost+found above the store (shared) do not count.
 func longestChain(pieces []walCandidate, w *wal.Witness, st *manifest.State) (best []walCandidate) {
 	const inFlight = 256 // records that are in a log before the MANIFEST counts them
-	last, end := st.LastSeq, st.LastSeq
-	if len(w.Logs) == 0 { // a recovery or a repair has flushed all logs that end there
-		end++
+	last, mustReach := st.LastSeq, st.LastSeq
+	// If the MANIFEST shows no log, a recovery or a repair has flushed all records up to LastSeq. A
+	// chain that ends there is obsolete, so it must reach further.
+	if len(w.Logs) == 0 {
+		mustReach++
 	}
 	pieces = slices.DeleteFunc(slices.Clone(pieces), func(p walCandidate) bool {
 		return p.shared && last == 0
@@ -240,8 +249,8 @@ func longestChain(pieces []walCandidate, w *wal.Witness, st *manifest.State) (be
 	length := func(c []walCandidate) uint64 { return c[len(c)-1].Last - c[0].First }
 	for _, p := range pieces {
 		c := append([]walCandidate{p}, buildChain(pieces, w, p.Last, towardsNewer)...)
-		around := p.First <= last+inFlight && c[len(c)-1].Last >= end
-		plausible := around || p.number != 0
+		coversLastSeq := p.First <= last+inFlight && c[len(c)-1].Last >= mustReach
+		plausible := coversLastSeq || p.number != 0
 		if plausible && (best == nil || length(c) > length(best)) {
 			best = c
 		}

@@ -7,9 +7,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// resume copies the state of before, an Engine that has read the same directory earlier, so that
-// Open only replays the newer files. That makes it cheap to verify an edit. files is the present
-// listing.
+// resume lets Open skip the files of raft-engine that it has replayed before. For example, a repair
+// reads the files 1 to 9, adds file 10, and opens the directory again to verify it. resume copies
+// the state after file 9 from the earlier Engine, before, so that only file 10 is replayed. files
+// is the present listing of the directory.
 //
 // It returns false and changes nothing unless a full replay would have the same result. The old
 // files must be unchanged, except that the last one may have lost its unreadable tail.
@@ -20,7 +21,8 @@ func (r *recovery) resume(before *Engine, files []logFile) (resumed bool, err er
 	if before.requestedMode != r.requestedMode {
 		return false, nil
 	}
-	// If before had to leave its requested mode to salvage, this recovery must allow that, too.
+	// A salvage can fall back to a more tolerant recovery mode than the requested one. Only another
+	// salvage may reuse such a state.
 	if before.mode != before.requestedMode && !r.salvage {
 		return false, nil
 	}
@@ -29,14 +31,15 @@ func (r *recovery) resume(before *Engine, files []logFile) (resumed bool, err er
 	added := files[len(known):]
 	for i, listed := range files[:len(known)] {
 		old, rep := &known[i], &reports[i]
-		followed := i == len(known)-1 && len(added) > 0
+		precedesAdded := i == len(known)-1 && len(added) > 0
 		switch {
 		case listed.path != old.path:
 			return false, nil
-		case followed && added[0].queue != Append:
+		case precedesAdded && added[0].queue != Append:
 			return false, nil
-		case followed && old.queue == Append && rep.Stop != "":
-			// An edit truncates the last file before it adds one.
+		case precedesAdded && old.queue == Append && rep.Stop != "":
+			// The earlier replay stopped before the end of this file (rep.Stop has the reason). An
+			// edit cuts such a tail off before it adds a file. Verify that, and record a clean end.
 			if cut, err := endsAtValid(r.fs, listed, *old, *rep); err != nil || !cut {
 				return false, err
 			}
@@ -49,8 +52,9 @@ func (r *recovery) resume(before *Engine, files []logFile) (resumed bool, err er
 	r.mode, r.files = before.mode, known
 	r.blocks, r.cache = slices.Clip(before.blocks), before.cache
 	r.report.Files, r.report.DroppedAtomic = reports, before.report.DroppedAtomic
-	// The replay needs the two queues apart. byQueue has both parts of each group with data in the
-	// rewrite queue. All other groups come from the append queue alone.
+	// Copy the state of each raft group. The replay keeps the append queue and the rewrite queue
+	// apart, but before.groups has them merged. byQueue still has both parts of each group with
+	// data in the rewrite queue. All other groups come from the append queue alone.
 	for id, g := range before.groups {
 		if q, ok := before.byQueue[id]; ok {
 			r.rewritten[id], g = q.rewritten.clone(), q.appended
@@ -59,6 +63,7 @@ func (r *recovery) resume(before *Engine, files []logFile) (resumed bool, err er
 			r.appended[id] = g.clone()
 		}
 	}
+	// past indexes the compacted entries that are still in the files. It covers only the old files.
 	if len(added) == 0 {
 		r.past = before.past.withEngine(r.Engine)
 	}
@@ -68,7 +73,8 @@ func (r *recovery) resume(before *Engine, files []logFile) (resumed bool, err er
 // endsAtValid tells whether a file has lost the bytes after its last good batch, and nothing else.
 // It reads that batch back.
 func endsAtValid(fs base.FS, listed, old logFile, rep FileReport) (bool, error) {
-	// After a torn batch, the engine verifies the entries of the batch before it.
+	// rep.Valid is the offset after the last good batch. If a torn batch was cut off, a full replay
+	// would verify the entries of the batch that is now the last. So its result could differ.
 	if listed.size != rep.Valid || rep.Torn || rep.BadHeader != "" || rep.Batches == 0 {
 		return false, nil
 	}

@@ -14,14 +14,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 )
 
+// Without the MANIFEST, nothing says on which level an SST ("table") belongs, or whether a
+// compaction has replaced it. Keys that are in several SSTs give evidence for both. This file
+// merges the SSTs of one column family in key order, and passes all records of each key to
+// compareKey, which notes the evidence.
+
 // relations is what the shared keys of the tables of one column family show.
 type relations struct {
 	// newerThan[a][b] is set if table a has a newer record of some key than table b. Then a must be
 	// on a level above b.
 	newerThan map[*table]map[*table]bool
 	// hiddenBy[a][b] is set if table b has the newest record of a key of table a, and that record
-	// is a deletion or has a copy on the last level. If a compaction has replaced b, it has also
-	// replaced a.
+	// is a deletion or has a copy on the last level. A compaction drops a deletion, or moves a
+	// record to the last level, only together with the older records of the key. So if b was
+	// replaced, a counts as replaced, too.
 	hiddenBy map[*table]map[*table]bool
 }
 
@@ -64,7 +70,7 @@ func (c *cursor) next() (bool, error) {
 	return false, errors.Join(err, c.r.Close())
 }
 
-// record is one record of a key that several tables have.
+// record is one record of the current key, and t is the table that has it.
 type record struct {
 	t     *table
 	seq   uint64
@@ -75,10 +81,14 @@ type record struct {
 
 // relate reads all tables in the order of their keys, and compares the records of shared keys. At
 // any time, only the tables are open that have the current key in their range.
+//
+// relate also replaces t.facts of each table: the evidence of whether t only has copies of the
+// records of older tables, as the output of a compaction does.
 func (b *builder) relate(tables []*table) (*relations, error) {
 	r := &relations{newerThan: map[*table]map[*table]bool{},
 		hiddenBy: map[*table]map[*table]bool{}}
 	for _, t := range tables {
+		// An ingested table comes from outside, so its records are never copies.
 		t.facts = &facts{hasOriginal: t.ingested, links: map[*table]*link{}}
 	}
 	waiting := slices.Clone(tables)
