@@ -1,5 +1,9 @@
 // Package deploy is what the commands know of the tool that runs a cluster: which servers exist,
 // and how to reach, stop and start them. Packages tiup and internal/kube implement it.
+//
+// The two differ in who stops the servers. With tiup, the operator does that before a repair. On
+// Kubernetes, the repair stops the pods itself, and holds them stopped until the command resume.
+// "Clients" are the servers that use TiKV, such as TiDB.
 package deploy
 
 import (
@@ -25,7 +29,8 @@ type Deployment interface {
 	Route(ctx context.Context, at remote.Address, doubted bool) (remote.Route, error)
 	// ReachPD returns the way to the API of a member of PD. The member need not run yet.
 	ReachPD(ctx context.Context, url string) (api.Options, error)
-	// Curl returns the words that take the place of curl, if people send a request to a member.
+	// Curl returns the beginning of the curl command in a printed step that calls a PD member's
+	// API.
 	Curl(member Node) string
 	// Close removes what the run has made to reach the servers. It also works after Ctrl-C.
 	Close() error
@@ -45,15 +50,17 @@ type Starter interface {
 	CheckStart() error
 	// StopClients stops clients, and keeps them stopped.
 	StopClients(clients Nodes) Change
-	// GiveUp keeps the old data of lost servers from starting with the others. PD itself refuses
-	// those that are not among the dangerous ones. GiveUp asks before it deletes anything.
+	// GiveUp keeps lost servers from starting with their old data. On Kubernetes, it offers to
+	// delete their volumes. dangerous are the lost servers that PD could not refuse if they
+	// started. If the operator keeps the volume of such a server, GiveUp fails.
 	GiveUp(ctx context.Context, lost, dangerous Nodes) error
 	// Start starts servers. Restart also makes clients that run already forget their state.
 	Start(nodes Nodes) Change
 	Restart(clients Nodes) Change
 	// Finish hands the servers back to their supervisor.
 	Finish(started Nodes) Change
-	// LeftToDo returns the steps about the nodes that resume has left out.
+	// LeftToDo returns the steps that remain for the operator, for the nodes that resume has left
+	// out.
 	LeftToDo(out Nodes) []restart.Step
 	// KeepResume keeps the state file of resume for State.Resume.
 	KeepResume(ctx context.Context, state []byte) error
@@ -62,8 +69,8 @@ type Starter interface {
 	Server(member Node) resume.Server
 	// HasMoved tells whether a member with this peer URL in its data comes from another deployment.
 	HasMoved(peerURL string) bool
-	// ProvidePD returns the steps after which a member can run a new PD. answers says that its
-	// directory can be reached.
+	// ProvidePD returns the steps after which a member can run a new PD. answers is true if the
+	// data directory of the member can be reached.
 	ProvidePD(member Node, answers bool) []restart.Step
 }
 

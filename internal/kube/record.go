@@ -12,6 +12,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
 )
 
+// A hold outlasts one command: a repair stops the pods, and resume starts them later, perhaps from
+// another machine. So the state of the hold is kept in Kubernetes, as JSON in the ConfigMap
+// tikv-repair-<cluster>. This file reads and writes that ConfigMap.
+
 const (
 	recordFormat = 1
 	// ownLabel has the name of the cluster, on all objects that this package makes.
@@ -22,12 +26,12 @@ const (
 	maxResume = 256 << 20
 )
 
-// record is what the cluster remembers of a hold. It has no key and no row. Without a hold, it
-// has no Pods.
+// record is the content of the ConfigMap. It has no keys or rows of the database. If there is no
+// hold, Pods is empty.
 type record struct {
 	Format int `json:"format"`
-	// Pods are the servers of the hold. Whole says that these are all, and that the operator is
-	// paused. The repair has left out those in Out.
+	// Pods are the servers that the hold keeps stopped. Whole means that the hold is for the entire
+	// cluster, and that tidb-operator is paused. Out are the servers that the repair has left out.
 	Pods  []string `json:"pods"`
 	Whole bool     `json:"whole,omitempty"`
 	Out   []string `json:"left_out,omitempty"`
@@ -42,17 +46,18 @@ type record struct {
 	// hold begins.
 	Started   []deploy.Role `json:"started,omitempty"`
 	Finishing bool          `json:"finishing,omitempty"`
-	// Packed is resume in the format of gzip.
+	// Packed is the state file of the command resume, compressed with gzip.
 	Packed []byte `json:"resume,omitempty"`
 
-	// resume is the state file of resume, and saved says that the ConfigMap exists.
+	// These two are not stored. resume is Packed, uncompressed. saved is true if the ConfigMap
+	// exists.
 	resume []byte
 	saved  bool
 }
 
 func (c *cluster) recordName() string { return "tikv-repair-" + c.name }
 
-// readRecord reads the ConfigMap; it may be nil.
+// readRecord decodes m into c.record. m is nil if the ConfigMap does not exist.
 func (c *cluster) readRecord(m *configMap) error {
 	c.record = record{saved: m != nil}
 	if m == nil || m.Data["hold"] == "" { // repair.sh of 0.4.0 has other keys, and holds no pod
@@ -98,6 +103,8 @@ func (c *cluster) newObject(kind, name string) object {
 	return object{"v1", kind, metadata{Name: name, Labels: map[string]string{ownLabel: c.name}}}
 }
 
+// KeepResume saves the state file of the command resume in the record, so that another machine can
+// continue an interrupted run. If the state is too large, it only warns.
 func (c *cluster) KeepResume(ctx context.Context, state []byte) error {
 	r := c.record
 	r.resume, r.Packed = state, pack(state)
