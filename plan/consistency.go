@@ -21,6 +21,17 @@ const (
 
 // Consistency says whether the transactions are whole after a plan, and what it would cost to make
 // them whole. docs/consistency.md explains what is provable.
+//
+// A kept replica may lack the last writes of its region. Suppose that the replica of region A ends
+// at 12:00:00, and that of B at 12:00:05. A transaction that wrote to both at 12:00:03 is torn, and
+// a rewind to 12:00:00 deletes its rest. But the files often cannot tell whether A lags, or just
+// got no more writes. So there are three times, from the weakest guarantee to the strongest:
+//   - TS assumes that a replica without a sign of lag is complete.
+//   - SafeTS assumes only that the replicas without recent writes are complete.
+//   - Proven assumes nothing.
+//
+// Below, "the result" is the data after the repair. Its time is the T of the rewind, if there is
+// one. Each string named ...Time is the timestamp beside it, written for people.
 type Consistency struct {
 	State Wholeness `json:"state"`
 
@@ -72,8 +83,8 @@ type Consistency struct {
 	// Incomplete are the tables that lack rows at every time: they have no replica, or only damaged
 	// ones.
 	Incomplete Tables `json:"incomplete,omitzero"`
-	// GivenUp are the tables with rows in which the result contradicts a replica, and no majority
-	// shows that it is right. The operator has accepted that, or has to.
+	// GivenUp are the tables in which replicas have different rows, and no majority shows that the
+	// plan keeps the right ones. The operator has accepted that, or has to.
 	GivenUp Tables `json:"given_up,omitzero"`
 	// Collected: GC may have deleted versions that were visible at the T of the rewind.
 	Collected bool `json:"maybe_collected,omitempty"`
@@ -111,11 +122,17 @@ type LagSign string
 
 // The signs.
 const (
-	SignStoreEnds  LagSign = "store-ends"     // in a stream of writes, or before the other stores
-	SignFallsQuiet LagSign = "writes-stop"    // of a busy replica, while its store goes on
-	SignLacks      LagSign = "lacks-writes"   // that a log or another replica shows
-	SignLocked     LagSign = "locks-at-end"   // of a transaction that commits after its last write
-	SignUndecided  LagSign = "no-commit-seen" // a primary key has no commit record
+	// SignStoreEnds: the store ends amid steady writes, or earlier than the other stores.
+	SignStoreEnds LagSign = "store-ends"
+	// SignFallsQuiet: a busy replica gets no more writes, while its store goes on.
+	SignFallsQuiet LagSign = "writes-stop"
+	// SignLacks: a raft log or another replica shows writes that the replica lacks.
+	SignLacks LagSign = "lacks-writes"
+	// SignLocked: the replica has locks of a transaction that commits after the replica's last
+	// write.
+	SignLocked LagSign = "locks-at-end"
+	// SignUndecided: a transaction has locks, and the commit record of its primary key may be lost.
+	SignUndecided LagSign = "no-commit-seen"
 )
 
 // Tables names the data in some regions.

@@ -6,15 +6,19 @@ import (
 )
 
 // The guard searches for rows that a plan would delete, and that no other replica has. This file
-// has the data that it exchanges with the stores. A RowQuery selects rows. A store answers with
-// digests, each a hash and counts of many rows, or with the timestamps of each Row.
+// has the data that it exchanges with the stores.
+//
+// Suppose that a plan deletes a replica on store 1, and keeps the one on store 2. The guard sends
+// both stores a RowQuery for these keys. They answer with RowDigests, each a hash of many rows. If
+// the hashes are equal, nothing is lost. If the digests do not decide, the guard asks for each Row
+// with its timestamps, and compares the rows one by one.
 
 // The driver of a repair asks these kinds of questions, and not the planner. A store answers with
 // its data after its part of the plan. Only package repair/agent knows their arguments and answers.
 const (
-	AskDigests  = "digests"  // of its rows, for the guard
+	AskDigests  = "digests"  // the digests of its rows, for the guard
 	AskVersions = "versions" // the keys and timestamps of its rows, for the guard
-	AskPreview  = "preview"  // of its rewind
+	AskPreview  = "preview"  // the preview of its rewind
 	AskHistory  = "history"  // its locks, or the records of their transactions
 )
 
@@ -47,13 +51,16 @@ func (f RawForm) Unversioned() bool { return f == RawPairs || f == RawStray }
 // RowQuery selects rows of one store.
 type RowQuery struct {
 	Raw RawForm `json:"raw_form,omitempty"`
-	// Readers get the versions between SafePoint and Until.
+	// The query selects the versions that a client can read at some time from the GC safe point to
+	// Until. Until is the T of a rewind, or else mvcc.MaxTS.
 	SafePoint mvcc.TS `json:"safe_point"`
 	Until     mvcc.TS `json:"until_ts"`
-	// Primaries: commit records and locks that write no value count, too.
+	// Primaries is set if the guard reads primary keys to learn whether their transactions have
+	// committed. Write records and prewrites of type Lock then count too, although they change no
+	// row.
 	Primaries bool `json:"primaries,omitempty"`
-	// Strays: the store skips each range that begins in one of its live replicas. So one query
-	// serves all stores.
+	// Strays asks only for rows outside of the regions of the store. It skips each range that
+	// begins in one of its live replicas, so all stores can get the same query.
 	Strays bool       `json:"strays,omitempty"`
 	Ranges []RowRange `json:"ranges"`
 }
@@ -62,22 +69,25 @@ type RowQuery struct {
 type RowRange struct {
 	Span
 	Raw bool `json:"raw,omitempty"` // RawKV data, not transactional data
-	// The writes of the log entries (Applied, Last] of a region count, too.
+	// The store adds the writes of the raft log entries (Applied, Last] of this region to its rows,
+	// as if it had applied them.
 	RegionID uint64 `json:"region_id,omitempty"`
 	Applied  uint64 `json:"applied,omitempty"`
 	Last     uint64 `json:"last,omitempty"`
-	// Version is that of the region when TiKV applies these entries. It refuses those of another
-	// version. 0: the entries themselves show it.
+	// Version is the epoch version that the region has when TiKV applies these entries. TiKV
+	// refuses entries of another version. If it is 0, the store takes it from the entries.
 	Version uint64 `json:"version,omitempty"`
-	// Deletions are applied log entries of the region. The rows that they delete count as deleted,
-	// although GC may have removed these deletions from the data.
+	// Deletions is a range of applied log entries of the region, in which the store looks for
+	// deleted rows. After GC, the data have no trace of such a row, and it would look lost.
 	Deletions Indexes `json:"deletions_in,omitzero"`
 	// Parts narrow the span, in key order. Each gets one digest. Without them, the store divides
 	// the span into digests by itself.
 	Parts []Span `json:"parts,omitempty"`
 	// History: versions below the safe point count, too.
 	History bool `json:"history,omitempty"`
-	// Erased asks for the rows that the repair has deleted when it wrote RegionID, instead.
+	// Erased asks for other rows than those of the span: the rows that the repair has deleted when
+	// it wrote the region RegionID. They are no longer in the view, so the store answers from its
+	// notes.
 	Erased bool `json:"erased,omitempty"`
 }
 
@@ -85,18 +95,20 @@ type RowRange struct {
 type RowDigest struct {
 	Range int `json:"range"` // index in RowQuery.Ranges
 	Span
-	Table int64       `json:"table_id,omitempty"` // of all rows, if the store has divided the span
+	// If the store has divided the span by itself, all rows belong to this table and index.
+	Table int64       `json:"table_id,omitempty"`
 	Index int64       `json:"index_id,omitempty"`
 	Hash  Fingerprint `json:"hash,omitzero"` // zero: there are no rows
-	// RowCounts and Locks are what a replica without any of these rows lacks.
+	// RowCounts and Locks count the loss for the case that no other replica has any of these rows.
+	// The guard then need not fetch them.
 	RowCounts
 	Locks int `json:"locks,omitempty"`
 	// FirstMissed is the key of the first row in RowCounts.
 	FirstMissed raftstate.Key `json:"first_missed,omitempty"`
 	// Ingests: the log entries ingest a file, which may bring any row.
 	Ingests bool `json:"ingests,omitempty"`
-	// Traced: the log has all entries of RowRange.Deletions, and they name each row that they
-	// delete.
+	// Traced is true if the search in RowRange.Deletions was complete: the log has all these
+	// entries, and each lists the keys that it deletes.
 	Traced bool `json:"traced,omitempty"`
 }
 

@@ -5,8 +5,10 @@ import (
 	"slices"
 )
 
-// Check names, for the operator, something that a plan cannot know from the reports alone. It stays
-// open until the stores have answered the plan's questions about it.
+// Check is a topic on which a plan still waits for answers.
+//
+// The planner reads no store. If the reports lack a fact, it adds a question to the plan. For the
+// operator, the unanswered questions are grouped into a few checks, such as "transactions".
 type Check string
 
 // The checks. String explains each.
@@ -57,8 +59,13 @@ func (p *Plan) OpenChecks() (open []Check) {
 }
 
 // onlyInforms tells whether the answer to q can change neither an action nor the loss statement.
-// That always holds for AskHistory. It can hold for AskNewer, which counts the commits after a
-// time, unless the plan chooses its T by that count (Consistent).
+// That always holds for AskHistory.
+//
+// AskNewer counts the commits after a time. Usually the count only tells the operator how much a
+// suggested rewind would delete. It matters in two cases:
+//   - With --to-ts consistent (p.Consistent), the plan chooses its T by the count.
+//   - The loss statement shows no loss so far. A count of 0 then lets it say that no transaction is
+//     torn.
 func (p *Plan) onlyInforms(q Question) bool {
 	if q.Kind == AskHistory {
 		return true
@@ -66,8 +73,6 @@ func (p *Plan) onlyInforms(q Question) bool {
 	if !AskNewer.Is(q) || p.Consistent || p.Losses == nil {
 		return false
 	}
-	// The count is only the price of a rewind that the plan suggests. It matters in one case: a
-	// count of 0 shows that no transaction is torn. A statement without any loss would say so. If
-	// the statement already has a loss, the count changes nothing.
-	return len(p.Losses.Of(FateLost))+len(p.Losses.Of(FatePossible)) > 0
+	hasLoss := len(p.Losses.Of(FateLost))+len(p.Losses.Of(FatePossible)) > 0
+	return hasLoss
 }

@@ -10,33 +10,36 @@ import (
 // This file plans tombstones. A tombstone destroys a replica, and keeps TiKV from creating the same
 // peer again.
 
-// blockOldGroup creates a tombstone on each store that the region lists and that has no replica of
-// it. Otherwise, an unapplied split in another log, or a message of the old group, could create a
-// replica there. With that replica, the old group could elect a second leader.
-func (cp *changePlanner) blockOldGroup(g *group, n raftstate.Region) {
+// blockOldGroup keeps the raft group that a region had before the repair from forming again. g has
+// the surviving replicas of the region, and record is the descriptor for the tombstones.
+//
+// A surviving store may be in the old peer list, and have no replica yet. An unapplied split or a
+// raft message could still create one there, and help the old peers to elect a second leader. So
+// each such store gets a tombstone.
+func (cp *changePlanner) blockOldGroup(g *group, record raftstate.Region) {
 	stores := cp.health.findUnbornRivals(g)
-	for _, p := range g.peers {
-		for _, q := range p.Region.Peers {
-			if !slices.Contains(stores, q.StoreID) && cp.Store(q.StoreID) != nil &&
-				g.peerOn(q.StoreID) == nil {
-				stores = append(stores, q.StoreID)
+	for _, replica := range g.peers {
+		for _, member := range replica.Region.Peers {
+			if !slices.Contains(stores, member.StoreID) && cp.Store(member.StoreID) != nil &&
+				g.peerOn(member.StoreID) == nil {
+				stores = append(stores, member.StoreID)
 			}
 		}
 	}
-	cp.addTombstones(g, n, stores)
+	cp.addTombstones(g, record, stores)
 }
 
-// addTombstones creates a tombstone with the descriptor n on stores that have no live replica of
+// addTombstones creates a tombstone with the descriptor record on stores without a live replica of
 // the region. Such a store may have a bare peer: records without a range. The action then names
 // their fingerprint, because it replaces them.
-func (cp *changePlanner) addTombstones(g *group, n raftstate.Region, stores []uint64) {
+func (cp *changePlanner) addTombstones(g *group, record raftstate.Region, stores []uint64) {
 	for _, s := range stores {
 		a := plan.Action{Kind: plan.ActionTombstone, RegionID: g.id,
 			Reason: "the old group must not start again on this store",
-			New:    plan.NewState{State: raftstate.Tombstone, Region: withoutPeerOn(&n, s)}}
-		for _, t := range cp.replicas.bare[g.id] {
-			if t.StoreID == s {
-				a.Old = t.Fingerprint
+			New:    plan.NewState{State: raftstate.Tombstone, Region: withoutPeerOn(&record, s)}}
+		for _, barePeer := range cp.replicas.bare[g.id] {
+			if barePeer.StoreID == s {
+				a.Old = barePeer.Fingerprint
 			}
 		}
 		cp.addAction(s, a)
@@ -51,18 +54,20 @@ func (cp *changePlanner) addTombstones(g *group, n raftstate.Region, stores []ui
 // peers, and elect a leader without store 1.
 func (dg *diagnosis) findUnbornRivals(g *group) []uint64 {
 	latest := dg.Latest(g.peers)
-	// An unborn rival is a peer that the region has dropped, and that a split has yet to create.
+	// An unborn rival is a peer that the newest descriptor no longer lists, and that a split has
+	// yet to create. pendingReplicas has, by region, the stores on which such a split waits.
 	isUnbornRival := func(q raftstate.Peer) bool {
 		member, _ := latest.PeerOn(q.StoreID)
 		return member.ID != q.ID && dg.pendingReplicas[g.id][q.StoreID] &&
 			g.peerOn(q.StoreID) == nil
 	}
-	for _, p := range dg.replicas.splits {
-		if !dg.pendingReplicas[g.id][p.StoreID] {
+	// Find that split among the unapplied entries of the parent regions.
+	for _, parent := range dg.replicas.splits {
+		if !dg.pendingReplicas[g.id][parent.StoreID] {
 			continue
 		}
-		for _, s := range dg.replicas.follow(p).changes {
-			for _, child := range s.children {
+		for _, change := range dg.replicas.follow(parent).changes {
+			for _, child := range change.children {
 				if child.ID != g.id {
 					continue
 				}
@@ -92,21 +97,21 @@ func (cp *changePlanner) destroyPeer(p *plan.PeerReport, why string, record raft
 	a := plan.Action{Kind: plan.ActionTombstone, RegionID: p.RegionID, Old: p.Fingerprint,
 		Reason: why,
 		New:    plan.NewState{State: raftstate.Tombstone, Region: record}}
-	// A new region takes over the rows of p, so apply its log first.
+	// If a new region takes over the rows of p, apply the log of p first, as far as possible.
 	if cp.health.usedElsewhere[p] {
 		a.Apply = cp.planApply(p, cp.replicas.follow(p).index)
 	}
-	// Likewise if the plan merges p into another region: p must first reach the entry f.commit. If
-	// its own log ends earlier, the merge command supplies the rest.
-	if f, ok := cp.sourceMerges[plan.RegionStore{Region: p.RegionID, Store: p.StoreID}]; ok &&
-		f.commit > p.Applied {
+	// If the plan applies a merge of p into another region, p must first apply its log up to the
+	// commit index of that merge. If its log ends earlier, the CommitMerge entry has the rest.
+	if merge, ok := cp.sourceMerges[plan.RegionStore{Region: p.RegionID, Store: p.StoreID}]; ok &&
+		merge.commit > p.Applied {
 		end, _ := p.LogEnd()
-		a.Apply = cp.planApply(p, min(end, f.commit))
-		if end < f.commit {
+		a.Apply = cp.planApply(p, min(end, merge.commit))
+		if end < merge.commit {
 			if a.Apply == nil {
 				a.Apply = &plan.ApplyLog{From: p.Applied}
 			}
-			a.Apply.To, a.Apply.Merge = f.commit, &f.MergeEntries
+			a.Apply.To, a.Apply.Merge = merge.commit, &merge.MergeEntries
 			a.Apply.Term = 0 // the last entry comes from the merge
 		}
 	}

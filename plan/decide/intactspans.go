@@ -30,58 +30,70 @@ func (w intactSpans) at(s plan.Span) plan.Intact {
 	return plan.Intact{Writes: anyCovers(w.writes, s), Locks: anyCovers(w.locks, s)}
 }
 
-// findIntactSpans returns where the kept replica is intact (own), and where each replica of t.from
-// is (others). It also sets t.current. A record counts as present if an unapplied entry of the
-// replica writes it.
-func (cp *changePlanner) findIntactSpans(t *rowJoin) (own intactSpans, others []intactSpans) {
-	w, all := t.kept, plan.Span{Start: t.spans[0].Start, End: t.spans[len(t.spans)-1].End}
-	others, t.current = make([]intactSpans, len(t.from)), make([][]plan.Span, len(t.from))
-	// end is the last log entry that counts. Only a replica that reaches it can be intact.
-	end := max(t.after.index, cp.replicas.group(w.RegionID).known)
-	for _, p := range t.from {
-		if p.RegionID == w.RegionID {
-			end = max(end, cp.replicas.lastWrite(p))
-		} else if p.Region.Epoch.Version > w.Region.Epoch.Version || cp.givesUpMerge(all) {
-			// The keys may have later writes in another region, so no replica counts as intact.
+// findIntactSpans returns where the replicas of a join are intact, within the spans that the join
+// must fill (join.spans). own is for the kept replica, and others[i] for the source join.from[i]. A
+// record counts as present if an unapplied entry of the replica writes it.
+//
+// It also sets join.current[i] to the spans in which source i has all log entries, even with gaps.
+func (cp *changePlanner) findIntactSpans(join *rowJoin) (own intactSpans, others []intactSpans) {
+	kept := join.kept
+	bounds := plan.Span{Start: join.spans[0].Start, End: join.spans[len(join.spans)-1].End}
+	others, join.current = make([]intactSpans, len(join.from)), make([][]plan.Span, len(join.from))
+	// A replica has all log entries if it reaches the index end. That is the highest of:
+	//   - the index of the kept replica after its unapplied entries (join.after),
+	//   - the last entry that may have been acknowledged to a client (known),
+	//   - the last write that a source has in the same region.
+	end := max(join.after.index, cp.replicas.group(kept.RegionID).known)
+	for _, source := range join.from {
+		if source.RegionID == kept.RegionID {
+			end = max(end, cp.replicas.lastWrite(source))
+		} else if source.Region.Epoch.Version > kept.Region.Epoch.Version ||
+			cp.givesUpMerge(bounds) {
+			// After a split or a merge, the log of another region may have later writes to these
+			// keys. So no replica counts as intact.
 			return own, others
 		}
 	}
 	// If the kept replica lacks no entry, it is intact outside of its gaps.
-	if !t.behind && t.after.index == end {
-		own.writes = plan.Outside(t.spans, cp.replicas.gapSpans(w, t.after, all, plan.CFWrite))
-		own.locks = plan.Outside(t.spans, cp.replicas.gapSpans(w, t.after, all, plan.CFLock))
+	if !join.behind && join.after.index == end {
+		own.writes = plan.Outside(join.spans,
+			cp.replicas.gapSpans(kept, join.after, bounds, plan.CFWrite))
+		own.locks = plan.Outside(join.spans,
+			cp.replicas.gapSpans(kept, join.after, bounds, plan.CFLock))
 	}
-	// So is another replica of the same region, version and log. Its unapplied entries must be
-	// readable, and show all their effects as records.
-	for i, p := range t.from {
-		log := cp.replicas.follow(p)
-		last := min(log.index, cp.replicas.validEnd(p))
-		if p == w || p.RegionID != w.RegionID || p.Region.Epoch.Version != w.Region.Epoch.Version {
+	// A source is intact outside of its gaps (Holes) if it has the same region, epoch version and
+	// log as the kept replica, and reaches end. Its unapplied entries must be readable, and show
+	// all their effects as records.
+	for i, source := range join.from {
+		// last is the last entry that the source can apply, and that no newer leader has replaced.
+		log := cp.replicas.follow(source)
+		last := min(log.index, cp.replicas.validEnd(source))
+		if source == kept || source.RegionID != kept.RegionID ||
+			source.Region.Epoch.Version != kept.Region.Epoch.Version {
 			continue
 		}
 		readable := log.stop == ""
-		if !readable || !sameLog(p, w, min(last, t.after.index)) ||
-			slices.ContainsFunc(p.EntriesAbove(p.Applied), hasHiddenEffect) {
+		if !readable || !sameLog(source, kept, min(last, join.after.index)) ||
+			slices.ContainsFunc(source.EntriesAbove(source.Applied), hasHiddenEffect) {
 			continue
 		}
 		if last < end {
-			if possible := cp.catchUp(&others[i], p, last, end); !possible {
+			if possible := cp.catchUp(&others[i], source, last, end); !possible {
 				continue
 			}
 		}
 		var in []plan.Span
-		for _, s := range t.spans {
-			if s, ok := s.Cut(p.Region.StartKey, p.Region.EndKey); ok {
+		for _, s := range join.spans {
+			if s, ok := s.Cut(source.Region.StartKey, source.Region.EndKey); ok {
 				in = append(in, s)
 			}
 		}
-		others[i].locks = plan.Outside(in, p.Holes(plan.CFLock))
-		if cp.replicas.winners[w.RegionID] != 0 {
-			continue // the operator wants the rows of the winner, whatever the others lack
+		others[i].locks = plan.Outside(in, source.Holes(plan.CFLock))
+		if cp.replicas.winners[kept.RegionID] != 0 {
+			continue // with --winner, a row that a source lacks must not count as deleted
 		}
-		// current has the spans in which the replica has all log entries.
-		t.current[i] = in
-		others[i].writes = plan.Outside(in, p.Holes(plan.CFWrite))
+		join.current[i] = in
+		others[i].writes = plan.Outside(in, source.Holes(plan.CFWrite))
 	}
 	return own, others
 }
@@ -112,14 +124,17 @@ func (cp *changePlanner) catchUp(to *intactSpans, p *plan.PeerReport, last, end 
 		otherVersion := g.Write != nil && g.Epoch.Version != p.Region.Epoch.Version
 		return hasHiddenEffect(g) || g.Kind == plan.GroupOpaque || otherVersion
 	}
-	for _, o := range cp.replicas.peersOfSameHistory(p) {
-		continuesLog := min(reachOf(o, last), cp.replicas.validEnd(o)) >= end && sameLog(p, o, last)
-		if !continuesLog || slices.ContainsFunc(between(o.Log, last, end), unsuitable) {
+	for _, donor := range cp.replicas.peersOfSameHistory(p) {
+		// The donor's log must agree with that of p at last, and go on to end without a missing or
+		// replaced entry.
+		continuesLog := min(reachOf(donor, last), cp.replicas.validEnd(donor)) >= end &&
+			sameLog(p, donor, last)
+		if !continuesLog || slices.ContainsFunc(between(donor.Log, last, end), unsuitable) {
 			continue
 		}
-		q := logQuestion(o.RegionID, o.StoreID, last+1, end)
+		q := logQuestion(donor.RegionID, donor.StoreID, last+1, end)
 		q.ID, q.Reason = fmt.Sprintf("%s-%d", q.ID, end), "log entries that a copy with gaps lacks"
-		if a := plan.AskLog.Value(cp.Answer(q.ID, o.StoreID)); a == nil {
+		if a := plan.AskLog.Value(cp.Answer(q.ID, donor.StoreID)); a == nil {
 			cp.notes.questions[q.ID], to.asked = q, true
 			return true
 		} else if uint64(len(a.Entries)) == end-last {

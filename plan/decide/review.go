@@ -5,19 +5,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// review describes the result of a plan: the cluster as it will be after the repair. Its methods
-// return the verdict on transactions, the loss statement, and the checks of TiDB's jobs and ids.
+// review works out what the operator must know about the cluster after the repair: whether
+// transactions are whole, which keys have lost writes, and whether TiDB's jobs and ids are in
+// order.
 //
-// It reads finished decisions, and has neither the diagnosis nor the actions. It can only add
-// problems, losses and questions to the notes.
+// It runs when the planner has decided all changes, and cannot alter them. It only adds problems,
+// losses and questions to the notes.
 type review struct {
 	*input
-	replicas *replicaSet
-	keys     *keyMap
-	ends     *logEnds // nil for mend
-	txns     *transactions
-	effects  *effects
-	notes    *notes
+	replicas *replicaSet   // the surviving replicas of each region
+	keys     *keyMap       // which replica serves each key after the repair
+	ends     *logEnds      // how far the kept replicas reach in time; nil for mend
+	txns     *transactions // the outcome of the transactions that were open
+	effects  *effects      // what the planned changes mean for the data
+	notes    *notes        // the output, which becomes a part of the plan
 
 	// schemas keeps the schemas that askSchema has put together, by their time.
 	schemas map[mvcc.TS]*plan.Schema
@@ -38,7 +39,8 @@ func (rv *review) ask(q *plan.Question, needed bool) bool {
 	return false
 }
 
-// newestCommit returns the newest commit_ts of the result.
+// newestCommit returns the newest commit_ts in the data of the stores, in the locks that the plan
+// commits, and in unapplied entries.
 func (rv *review) newestCommit() (ts mvcc.TS) {
 	for _, s := range rv.reports.Stores {
 		ts = max(ts, s.NewestCommit)
@@ -46,6 +48,7 @@ func (rv *review) newestCommit() (ts mvcc.TS) {
 	for _, commit := range rv.txns.lockCommits {
 		ts = max(ts, commit)
 	}
+	// packedCommit is the newest commit_ts in the unapplied entries of the packed regions.
 	return max(ts, rv.packedCommit, newestUnapplied(rv.reports.Peers))
 }
 

@@ -86,8 +86,9 @@ func (p *StoreAbsent) Where() string { return text.Stores(p.Stores) }
 // ClusterGap: a part of the key space that no region of any given directory holds.
 type ClusterGap struct {
 	// region boundaries as in the descriptors, upper-case hex; "" is the end of the key space
-	Start  string `json:"start_key"`
-	End    string `json:"end_key"`
+	Start string `json:"start_key"`
+	End   string `json:"end_key"`
+	// The gap lies after the region After, and before the region Before; 0: no region on that side.
 	After  uint64 `json:"after_region_id,omitempty"`
 	Before uint64 `json:"before_region_id,omitempty"`
 	// Unseen: other stores exist, and one of them may hold these keys.
@@ -111,9 +112,11 @@ type ClusterOverlap struct {
 	OtherStores []uint64 `json:"other_store_ids"`
 	Start       string   `json:"start_key"` // of the common part, upper-case hex
 	End         string   `json:"end_key"`
-	Version     uint64   `json:"version"`
-	Against     uint64   `json:"other_version"`
-	Dirs        []string `json:"dirs"` // of all stores of the cluster that were given
+	// Version is the epoch version of Region, and Against that of Other. If they are equal, nothing
+	// tells which descriptor is out of date, so the problem is an error.
+	Version uint64   `json:"version"`
+	Against uint64   `json:"other_version"`
+	Dirs    []string `json:"dirs"` // of all stores of the cluster that were given
 }
 
 func (*ClusterOverlap) Name() string { return "cluster-overlap" }
@@ -125,7 +128,8 @@ func (p *ClusterOverlap) Severity() Severity {
 }
 func (p *ClusterOverlap) Where() string { return atRegion(noStore, p.Region) }
 
-// RegionDisagree: the descriptors of a region on two stores differ more than their epochs allow.
+// RegionDisagree: the descriptors of a region on Stores and on OtherStores differ more than their
+// epochs allow. For example, they have different ranges with the same version.
 type RegionDisagree struct {
 	Region      uint64          `json:"region_id"`
 	Epoch       raftstate.Epoch `json:"region_epoch"`
