@@ -16,7 +16,18 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/verify"
 )
 
-// PlanFile is a plan that travels as its file, whose hash the receiver checks.
+// This file has the calls with which the driver gets one store ready for a repair. They run beside
+// the data, in this order:
+//
+//  1. TakePlan gives the store the plan of the cluster.
+//  2. Prepare makes the store's changes of regions in its view, an overlay over the unchanged
+//     files.
+//  3. MakePreview adds the rewind, if the plan has one, and returns the preview for the operator.
+//
+// Only the later call Commit puts the change in place.
+
+// PlanFile wraps a plan for a call. Its JSON is one string with the exact bytes of the plan file,
+// so that the receiver can check the hash of the plan.
 type PlanFile struct{ *plan.Plan }
 
 // MarshalJSON implements json.Marshaler.
@@ -56,6 +67,7 @@ var TakePlan = ask.New("store/take-plan", (*agent).takePlan)
 
 func (a *agent) takePlan(_ context.Context, sent *SentPlan) (ask.None, error) {
 	a.plan = sent.Value.Plan
+	// If Prepare has run already, switch to the amended plan. The store may now have nothing to do.
 	if p := a.planned; p != nil {
 		p.plan, p.part = a.plan, a.plan.Store(p.part.StoreID)
 		p.Idle = p.part.Idle()
@@ -76,8 +88,8 @@ type Preparation struct {
 	Elapsed time.Duration // since the command began
 	// Unasked: nobody waits for the preview, so a rewind may write SSTs while it reads.
 	Unasked bool
-	// OnePart: the run has no other store. This one takes its lost identity and region records
-	// from the plan.
+	// OnePart means that this run has only this store. If the store has lost its identity or region
+	// records, it takes them from the plan.
 	OnePart bool
 }
 
@@ -90,7 +102,8 @@ type Prepared struct {
 	Problems []problem.JSON
 	// Changes is false if there is nothing to write: the store needs no change, or has it already.
 	Changes bool
-	// Begun: the store has the backup of this repair. Accepted are the problems in its record.
+	// Begun is true if an earlier run of this repair has left its backup on the store. Accepted are
+	// the problems that the operator has accepted in that run.
 	Begun    bool
 	Accepted []string
 	// StayFenced: the operator repairs the stores one by one, and release removes the fence.
@@ -99,7 +112,7 @@ type Prepared struct {
 	Work progress.Work
 }
 
-// Locate implements ask.Located.
+// Locate implements ask.Located. It adds the store's host to the directories in the answer.
 func (p *Prepared) Locate(h ask.Host) {
 	LocateProblems(h, p.Problems)
 	if p.Preview != nil && p.Preview.RewoundBefore != nil {
@@ -110,44 +123,48 @@ func (p *Prepared) Locate(h ask.Host) {
 	}
 }
 
-// Prepare plans the store's changes of regions, or continues those of an interrupted run. From then
-// on, the store answers the questions of the guard and of package rewindlimits about the changed
-// data.
+// Prepare makes the store's changes of regions in its view, or continues an interrupted run.
+// Afterwards, the guard and the checks of a rewind (package rewindlimits) can ask the store about
+// its data. They see the data with these changes.
 var Prepare = ask.New("store/prepare", (*agent).prepare).Checked(hasResult)
 
-func (a *agent) prepare(ctx context.Context, r Preparation) (*Prepared, error) {
-	if s := a.opened; r.OnePart {
+func (a *agent) prepare(ctx context.Context, args Preparation) (*Prepared, error) {
+	if s := a.opened; args.OnePart {
 		if err := identifyByPlan(a.plan, s.Store); err != nil {
 			return nil, a.explainStop(err)
 		}
 		s.problems = report.StoreProblems(s.Store)
 	}
-	p := newPlanned(a.opened, a.plan, a.job.Threads, a.job.Memory)
-	p.quick, p.alone, p.unasked = a.job.Quick, a.job.Alone, r.Unasked
-	p.raftLost = a.job.RaftLost
-	p.Result.PDDirs, p.Result.RepairDirs = r.PDDirs, r.Dirs
-	a.planned = p
-	a.attachPart(a.at, p)
-	a.o.Say, a.o.Force = ask.SayOf(ctx), maps.Clone(r.Force)
-	a.o.started, a.o.began = a.job.Now, time.Now().Add(-r.Elapsed)
+	part := newPlanned(a.opened, a.plan, a.job.Threads, a.job.Memory)
+	part.quick, part.alone, part.unasked = a.job.Quick, a.job.Alone, args.Unasked
+	part.raftLost = a.job.RaftLost
+	part.Result.PDDirs, part.Result.RepairDirs = args.PDDirs, args.Dirs
+	a.planned = part
+	a.attachPart(a.at, part)
+	a.o.Say, a.o.Force = ask.SayOf(ctx), maps.Clone(args.Force)
+	a.o.started, a.o.began = a.job.Now, time.Now().Add(-args.Elapsed)
 	if a.o.Command == CommandApply {
-		if err := commit.Blocked(p.Store, a.plan); err != nil {
+		// A plan file may have problems that the operator has not accepted. Refuse such a plan.
+		if err := commit.Blocked(part.Store, a.plan); err != nil {
 			return nil, a.explainStop(err)
 		}
-		p.hashes = verify.Compares(a.plan)
+		// If a rewind keeps replicas on several stores, release compares them by their hashes.
+		part.hashes = verify.Compares(a.plan)
 	}
-	done, err := p.resume(a.o)
+	// Look for an earlier run of this plan. There is nothing to plan if that run has published its
+	// files, or if the store is idle.
+	nothingToPlan, err := part.resume(a.o)
 	if err != nil {
 		return nil, a.explainStop(err)
 	}
 	// apply can run store by store, and no TiKV may start before all changed stores are done. So it
 	// leaves the fence to the command release if the plan changes several stores. It also does if
 	// the plan changes one store, and this run has only another, idle one.
-	busy := a.plan.Busy()
-	changesAnother := busy == 1 && r.OnePart && p.Idle
-	a.o.StayFenced = a.o.Command == CommandApply && (busy > 1 || changesAnother)
-	if !done {
-		if err := p.planChange(ctx, a.o); err != nil {
+	changedStores := a.plan.Busy()
+	changesAnother := changedStores == 1 && args.OnePart && part.Idle
+	a.o.StayFenced = a.o.Command == CommandApply && (changedStores > 1 || changesAnother)
+	if !nothingToPlan {
+		if err := part.planChange(ctx, a.o); err != nil {
 			return nil, a.explainStop(err)
 		}
 	}
@@ -173,6 +190,7 @@ type reader struct {
 // MakePreview reads the rows that the plan rewinds, and completes the change.
 var MakePreview = ask.New("store/preview", reader.preview).Checked(hasResult)
 
+// hasResult validates the answer of a far end, so that callers need not test Result for nil.
 func hasResult[A any](_ A, p *Prepared) bool { return p != nil && p.Result != nil }
 
 func (v reader) preview(ctx context.Context, _ ask.None) (*Prepared, error) {
@@ -189,8 +207,8 @@ func (a *plannedPart) complete(ctx context.Context, o *Options) error {
 		if err := a.readRewind(ctx, o); err != nil {
 			return err
 		}
-		// Unless the plan is Previewed, nobody has judged the loss of its rewind for the cluster.
-		// So apply judges the loss on this store.
+		// If the plan is Previewed, the loss of its rewind was checked for the entire cluster.
+		// Otherwise apply checks it here, for this store alone.
 		if o.Command == CommandApply && a.part.Rewind && !a.plan.Previewed {
 			a.addLossProblems()
 		}

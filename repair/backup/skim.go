@@ -16,7 +16,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 )
 
-// skimmer reads a JSON file that may not fit into memory, and keeps a part of it.
+// skimmer reads a JSON file that may not fit into memory, such as the plan of a large cluster. It
+// builds a smaller JSON text without the unwanted values, which the caller can unmarshal.
+//
+// For example, the input is {"id":4,"regions":[{...},{...}]}. If visit enters "" and ".regions",
+// keeps ".id" and skips ".regions[]", then kept is {"id":4,"regions":[]}.
 type skimmer struct {
 	d *json.Decoder
 	// visit is called before each value, and reads it with enter, keep or skip. A path looks like
@@ -24,8 +28,10 @@ type skimmer struct {
 	visit func(path string, index int) error
 	// kept is the JSON without the skipped values. keep and enter write it.
 	kept bytes.Buffer
-	all  io.Writer       // gets the skipped values, too, and no white space
-	raw  json.RawMessage // the value that keep or skip has read
+	// all gets the entire JSON in compact form, with the skipped values, so that a caller can hash
+	// it.
+	all io.Writer
+	raw json.RawMessage // the value that keep or skip has read
 }
 
 // jsonFile is a kind of file with its limits, in bytes.
@@ -142,7 +148,8 @@ func (s *skimmer) keep() error {
 	return err
 }
 
-// enter visits the values in an object or array. Of an array, only the first ones can be kept.
+// enter reads the object or array at path, and calls s.visit for each value in it. If visit skips
+// the first value, it must skip all others, too: s.kept would otherwise get a leading comma.
 func (s *skimmer) enter(path string) error {
 	emit := func(text string) {
 		s.kept.WriteString(text)
@@ -195,6 +202,8 @@ func (s *skimmer) decodeResult(into any) error {
 		case "[]":
 			return errors.New("this is a list, not a result")
 		case "", ".regions", ".region_hashes":
+			// Read these piece by piece. They grow with the number of regions, and the size of a
+			// single value is limited.
 			return s.enter(path)
 		case ".regions[]":
 			return s.skip()

@@ -13,10 +13,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
+// This file turns the rows that the guard has found into problems for the operator:
+//   - rows-deleted: the plan deletes rows from a store, and no kept replica has them.
+//   - rows-not-compared: the plan deletes rows, and the guard cannot read the stores that should
+//     keep them.
+
 // problemDraft collects the rows for one problem of a store: rows-deleted, or rows-not-compared.
 // Check fills it, and makeProblems turns it into the problem.
 type problemDraft struct {
-	// rows are the missing rows; nil if the store does not have the problem.
+	// rows sums up the missing rows. Each element has a count and a key span within one table or
+	// index. It is nil if the store does not have the problem.
 	rows []loss
 	// ids are the regions that lose the rows. For rows-not-compared, they are the stores that the
 	// guard cannot read.
@@ -38,8 +44,9 @@ func (f *problemDraft) add(rows []loss, ids ...uint64) {
 // The arguments of problemDraft.held.
 const disputedRows, undisputedRows = true, false
 
-// held returns either the disputed rows or the others, as plan.Held. A row is disputed if the
-// result has another record at its timestamp, without a majority.
+// held returns either the disputed rows or the others as plan.Held, the form from which package
+// cluster builds its descriptions. A row is disputed if a kept replica has a different record at
+// the same timestamp, and no majority shows which one is right.
 func (f *problemDraft) held(disputed bool) (out []plan.Held) {
 	for _, l := range f.rows {
 		if l.disputed == disputed {
@@ -67,6 +74,7 @@ func (f *problemDraft) firstRows() (out []problem.NamedRow) {
 	}
 	for _, k := range all.first {
 		user, err := mvcc.UserKey(append([]byte{mvcc.DataPrefix}, k.key...))
+		// A plain key is a RawKV key of API V1, which is not encoded.
 		if k.plain || err != nil {
 			user = k.key
 		}
@@ -102,7 +110,8 @@ func (g *guard) makeProblems(ctx context.Context) (map[uint64][]problem.Problem,
 	}
 	out := map[uint64][]problem.Problem{}
 	for id, s := range g.stores {
-		// named means that the operator knows of the loss already: see guard.named.
+		// A store can have rows-deleted twice. A loss is named if the operator has asked for it, or
+		// must accept it as another problem. Such rows are reported apart, as a mere warning.
 		for _, named := range []bool{false, true} {
 			if f := s.deleted[named]; f.rows != nil {
 				out[id] = append(out[id], &problem.RowsDeleted{Store: id, Dir: s.Dir,

@@ -16,9 +16,12 @@ import (
 // This file deals with replicas that have lost their apply state or their region record, and still
 // have other records or a raft log.
 
-// guessApplied gives a new apply state to each region that has lost its own. It guesses that the
-// region has applied its entire log, because any of these entries can be in the data. The guess may
-// be too high. So addGuessed adds the versions of the committed entries that the data lack.
+// guessApplied gives a new apply state to each region that has lost its own. Nothing tells how far
+// the replica has applied its log, and any entry can be in the data. So the guess is the last
+// index.
+//
+// For example, the log ends at 50, and the lost applied index was 47. With the guess 50, TiKV never
+// applies 48 to 50. So addGuessed adds the missing versions of the committed entries itself.
 func (h *Healing) guessApplied() error {
 	h.guessed = map[uint64]bool{}
 	for i := range h.Store.Regions {
@@ -38,11 +41,13 @@ func (h *Healing) guessApplied() error {
 		if err := h.addGuessed(*r, raft.HardState.Commit); err != nil {
 			return err
 		}
+		// h.Stops has the regions with which TiKV would not start. The guess may take a region off
+		// that list only if known damage can explain the lost state. The replica then counts as one
+		// with gaps, and stays only if another replica confirms the guess.
 		if !h.hasStateInGap(*r) {
 			continue
 		}
-		// If TiKV can start with the guess, take the region out of Stops. That is safe, because the
-		// replica counts as one with gaps: it stays only if another replica confirms the guess.
+		// why is "" if TiKV can start the region now. Store.Met records unreadable log entries.
 		if why, err := commit.CannotGoOn(h.Store, *r, h.Store.Met); err != nil {
 			return err
 		} else if why == "" {
@@ -52,9 +57,9 @@ func (h *Healing) guessApplied() error {
 	return nil
 }
 
-// hasLostApplyState tells whether a region has no apply state, or only a useless one. The state is
-// useless if the log no longer reaches back to it (Forgotten), and a damaged SST may have had a
-// newer one.
+// hasLostApplyState tells whether a region has no apply state, or only an outdated one. A state is
+// outdated if two things hold: the log no longer reaches back to its applied index (Forgotten), and
+// a damaged SST may have had a newer state.
 func (h *Healing) hasLostApplyState(r *scan.Region) bool {
 	if r.Apply == nil {
 		return true
@@ -120,9 +125,9 @@ func (h *Healing) applyStateAt(region, last uint64) (a raftstate.RaftApplyState,
 // leftovers keep TiKV from creating a new replica. With a log, it stops with "log compacted".
 type Remain struct {
 	Region uint64
-	// Parent is the region whose unapplied split creates Region again; 0: there is none. TiKV then
-	// goes on with the log, which may have writes that no other store has. A plan that changes the
-	// parent on this store takes the split away.
+	// Parent is the region whose unapplied split will create Region again; 0: there is none. After
+	// that split, TiKV goes on with the leftover log, which may have writes that no other store
+	// has. If a plan changes Parent on this store, TiKV no longer applies the split.
 	Parent uint64
 
 	// hasLog means that the region's raft state shows log entries after the initial index.
@@ -132,11 +137,11 @@ type Remain struct {
 // FindRemains finds the regions without a region record.
 func FindRemains(s *scan.Store) (out []Remain, err error) {
 	// First the regions whose leftover records keep TiKV from creating a replica, or may do so.
-	kept, unsure, err := s.KeptOut()
+	blocked, maybeBlocked, err := s.KeptOut()
 	if err != nil {
 		return nil, err
 	}
-	for _, id := range slices.Concat(kept, unsure) {
+	for _, id := range slices.Concat(blocked, maybeBlocked) {
 		out = append(out, Remain{Region: id})
 	}
 	// Then the regions that only the raft store knows.

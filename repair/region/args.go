@@ -19,10 +19,10 @@ import (
 
 // The commands of this package.
 const (
-	ApplyTail Command = "apply-tail"
-	CutTail   Command = "cut-tail"
-	Tombstone Command = "tombstone"
-	SetPeers  Command = "set-peers"
+	ApplyTail Command = "apply-tail" // applies the committed entries that are still unapplied
+	CutTail   Command = "cut-tail"   // deletes the unapplied entries
+	Tombstone Command = "tombstone"  // destroys a replica
+	SetPeers  Command = "set-peers"  // replaces the peer list of a region
 )
 
 // Args are the arguments of the commands of this package.
@@ -58,8 +58,8 @@ func Absolute(path string) string {
 	return path
 }
 
-// withoutHosts returns the arguments by which two runs are the same command. The sources of
-// apply-tail have other names if a run on the store's own host continues one from another host.
+// withoutHosts strips the hosts from Args.From, for the test of whether a run continues an earlier
+// one. The same store is HOST:DIR from another host, and DIR on its own.
 func withoutHosts(a Arguments) Arguments {
 	args, ok := a.(Args)
 	if !ok {
@@ -72,9 +72,15 @@ func withoutHosts(a Arguments) Arguments {
 	return args
 }
 
+// Register Args as the type of the arguments of these commands.
 func init() { Define[Args](ApplyTail, CutTail, Tombstone, SetPeers) }
 
-// regionEdit plans one run of a command of this package.
+// regionEdit plans one run of a command of this package, beside the data of the store:
+//
+//  1. choose selects the regions.
+//  2. For apply-tail with Args.From, the control host sends the raft logs of those stores in
+//     batches. After each batch, planNext plans the regions of the batch.
+//  3. Args.Plan plans all regions that are left.
 type regionEdit struct {
 	*Edits
 	args Args
@@ -91,14 +97,15 @@ type regionEdit struct {
 	copying io.WriteCloser
 }
 
-// Plan plans the change of the chosen regions that are left.
+// Plan plans the change of the chosen regions that are left. It returns true if any region changes.
 func (a Args) Plan(e *Edits) (bool, error) {
 	err := e.regionEdit.planNext(len(e.regionEdit.pending))
 	return len(e.Result.Lines) > 0, err
 }
 
 // choose finds the regions to change. For each, it returns the log entries that the stores of
-// Args.From must send. They begin where replay.BringTo begins to compare the logs.
+// Args.From must send. They begin at the applied index, or at the last index if that is lower, so
+// that the logs overlap and can be compared.
 func (h *regionEdit) choose() (wanted []cluster.LogRange, err error) {
 	h.Problems = append(h.Problems, report.StoreProblems(h.Store)...)
 	if h.pending, err = h.chosenRegions(); err != nil {
@@ -133,7 +140,8 @@ func (h *regionEdit) planNext(n int) error {
 		if err := ph.Did(1); err != nil {
 			return err
 		}
-		// The start problems of the old records do not count: each command checks the new ones.
+		// Read the raft state and the unapplied entries; MaxTS means no rewind. Ignore the problems
+		// that keep TiKV from starting with the old records: each command checks its new records.
 		rp, _, err := replay.PlanRegion(h.Store, r, mvcc.MaxTS)
 		if err != nil {
 			return err
@@ -149,6 +157,7 @@ func (h *regionEdit) planNext(n int) error {
 	return nil
 }
 
+// refuse returns a usage error that suggests the command region. %D formats a data directory.
 func (h *regionEdit) refuse(region uint64, reason string) error {
 	return &base.Error{Class: base.ErrUsage, Op: string(h.command),
 		Path: h.Store.Layout.Dir, Region: region, Reason: reason,

@@ -8,11 +8,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
+// Register readDeleteRanges as a store's answer to the planner's question AskDeleteRanges.
 var _ = Define(plan.AskDeleteRanges, (*collector).readDeleteRanges)
 
-// readDeleteRanges reads TiDB's lists of key ranges that GC must delete, such as those of dropped
-// tables. It includes the rows that TiDB has deleted from the lists since, and skips unreadable
-// ones.
+// readDeleteRanges returns the key ranges that TiDB has told GC to delete, each with the time of
+// its drop. After a DROP TABLE, for example, TiDB adds the range of the table as a row to a system
+// table. q selects the rows of these system tables, and eachKeptRow reads them as the repair will
+// leave them.
+//
+// Every Put of a row counts, so a range is found even if TiDB has deleted its row since. Unreadable
+// rows are skipped.
 func (c *collector) readDeleteRanges(ctx context.Context, q plan.KeptRows) (a plan.DeleteRanges,
 	err error) {
 	_, err = c.eachKeptRow(ctx, q, func(r *keptRow) error {

@@ -13,34 +13,35 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// restorePass decides which lost records a store gets back from its raft logs. x.logged has the
-// last put or delete that the logged commands make to each record. x.lost has the keys at which the
-// store may have lost records, and the highest sequence number of these records (Newest).
+// restorePass gives a damaged store its lost records back from its raft logs. If an SST or a WAL is
+// lost, the logs may still have the commands that wrote its records. The Restorer has the input:
+//   - logged is a temporary database with the last put or delete of each key in these commands.
+//   - lost has the keys at which records may be lost. No lost record has a sequence number above
+//     lost.Newest.
 //
-// # The rule
+// At each such key, the pass repeats the last logged put or delete. But a store also changes
+// without raft, and the pass must not undo these changes:
 //
-// At such a key, the pass repeats the last logged put or delete. But some changes of a store are in
-// no log, and the pass must not undo them:
+//  1. GC deletes old versions. Suppose that the log has a Put at timestamp 10 and a Delete at 20.
+//     If the store has a RocksDB tombstone for version 20, version 10 must not come back: the
+//     deleted row would reappear. A deleted value is such evidence of GC, too. If GC has left no
+//     evidence, both versions come back, and version 20 still hides version 10.
+//  2. The same holds for the rows of a dropped table, unless TiKV has deleted entire SSTs.
+//  3. An earlier rewind has deleted versions and locks. They stay deleted.
+//  4. A stored record that is newer than all lost ones stays, whatever wrote it.
 //
-//  1. GC deletes versions. If a compaction does it, there is no trace, and a version can come back
-//     together with the later one that hides it. If the store shows that a Put or a Delete was
-//     deleted, by its tombstone or by its missing value, no earlier version comes back.
-//  2. A dropped table is deleted like that, too, unless entire files are deleted.
-//  3. A rewind deletes versions and locks: see scan.Rewind.
-//  4. A record that is newer than all lost ones stays, whatever wrote it.
-//
-// A value comes back only for a write record or a lock. A write record comes back only with its
-// value. restoreLocks has the rule for a lock without its value.
+// A value of the default column family comes back only if a write record or a lock points to it. A
+// write record comes back only with its value. A lock comes back even if its value is lost.
 type restorePass struct {
 	*Restorer
 	// rewinds are the earlier rewinds of the store. findRewinds sets them in the first step.
 	rewinds []scan.Rewind
 	// out collects the changes, which Restore then copies to the store's view.
 	out    *rocks.Overlay
-	stored map[string]*rocks.Pass // of the store, by column family
-	values *rocks.Pass            // of the logs
-	// dependsOnRewinds: the rewinds decide whether the current step brings a record back. decide
-	// sets it before each step.
+	stored map[string]*rocks.Pass // iterators over the store, by column family
+	values *rocks.Pass            // iterator over the logged default column family
+	// dependsOnRewinds is true during a step that could bring back a record that a rewind has
+	// deleted.
 	dependsOnRewinds bool
 }
 
@@ -113,7 +114,8 @@ func (x *restorePass) find(cf string, key []byte) (storedRecord, error) {
 	return have, nil
 }
 
-// set gives a record that may be lost the state that it has in the logs.
+// set repeats one logged put or delete (kind) in x.out, if the store needs it. have is the record
+// that the store has for the key now.
 func (x *restorePass) set(cf string, kind ikey.Kind, key, value []byte, have storedRecord) error {
 	// Leave a record that is not lost, that was written after the loss, or that is already as the
 	// logs say.
@@ -132,8 +134,8 @@ func (x *restorePass) set(cf string, kind ikey.Kind, key, value []byte, have sto
 			return nil
 		}
 	}
-	// The logs of only some regions (alone) cannot rule out that a rewind has deleted the record.
-	// The deletion of a lock is right in either case.
+	// With x.alone, only the logs of the damaged regions were read. They cannot rule out that a
+	// rewind has deleted the record, so give up. Deleting a lock is right with or without a rewind.
 	deletesLock := kind != ikey.KindPut && cf == scan.CFLock
 	if x.alone && x.dependsOnRewinds && !deletesLock {
 		return ErrMayBeRewound
@@ -141,11 +143,12 @@ func (x *restorePass) set(cf string, kind ikey.Kind, key, value []byte, have sto
 	return x.out.Add(cf, kind, key, value)
 }
 
-// redoRangeDeletes deletes the records that a range deletion has deleted, and that the damage has
-// uncovered.
+// redoRangeDeletes repeats the logged DeleteRange commands (x.dropped) within the lost spans. Their
+// tombstones may be lost, and the deleted records are then visible again.
 func (x *restorePass) redoRangeDeletes() error {
 	for _, cf := range Families {
-		intact := plan.Outside([]plan.Span{{}}, x.lost.Spans[cf])
+		allKeys := []plan.Span{{}}
+		intact := plan.Outside(allKeys, x.lost.Spans[cf])
 		for _, s := range plan.Outside(plan.Union(x.dropped[cf]), intact) {
 			if err := x.deleteUnlogged(cf, s); err != nil {
 				return err
@@ -170,7 +173,8 @@ func (x *restorePass) deleteUnlogged(cf string, s plan.Span) error {
 	return cmp.Or(err, v.Close())
 }
 
-// deleteIfUnlogged deletes a record, unless the logs have it as transactional or as RawKV.
+// deleteIfUnlogged deletes a record, unless x.logged has its key. x.logged keeps RawKV records in
+// separate column families (rawFamily), so there are two places to look.
 func (x *restorePass) deleteIfUnlogged(cf string, key []byte) error {
 	for _, family := range []string{cf, rawFamily(cf)} {
 		f := x.logged.CF(family)
@@ -250,7 +254,8 @@ func (x *restorePass) isRemoved(have storedRecord) bool {
 	return have.deleted && !x.lost.Unflushed && !x.lost.Needed
 }
 
-// startsOf returns the transactions whose values a row of the store needs, ascending.
+// startsOf returns, in ascending order, the start_ts of each stored lock and write record of a row
+// that points to a value in the default column family.
 func (x *restorePass) startsOf(row []byte) (out []mvcc.TS, err error) {
 	have, err := x.find(scan.CFLock, row)
 	if err != nil {
@@ -343,8 +348,10 @@ func (x *restorePass) restoreWrites() error {
 		if p.Kind() != ikey.KindPut || parseErr != nil { // no version: repeat it as it is logged
 			return x.set(scan.CFWrite, p.Kind(), p.User(), p.Value(), have)
 		}
+		// afterRewinds clears a gc_fence that points to a version which a rewind has deleted.
 		v := version{ts, afterRewinds(x.rewinds, ts, p.Value()), w}
-		// Keep the stored record, unless the logged one has overwritten it: see version.rank.
+		// TiKV can overwrite a write record, for example to flag an overlapped rollback. The later
+		// record has the higher rank. Keep the stored record, unless the logged one is later.
 		old, parseErr := mvcc.ParseWrite(have.value)
 		if have.exists && parseErr == nil && v.rank() <= (version{Write: old}).rank() {
 			return nil
@@ -377,6 +384,7 @@ func (x *restorePass) restoreLocks() error {
 			return err
 		}
 		kind, value := p.Kind(), p.Value()
+		// A shared lock has several holders, and any other lock has one.
 		holders, _, _ := mvcc.ParseLocks(value)
 		for _, l := range holders {
 			state := valueThere
