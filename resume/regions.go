@@ -17,16 +17,21 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
+// This file checks the regions that PD knows while the cluster comes back after a repair. Most
+// checks are a waitCondition: run.wait polls its function check, which returns how many regions are
+// left, until that is 0. explain tells the operator why a wait does not end.
+
 // countPDRegions counts the regions that PD knows. stale counts those that have a higher epoch than
 // an overlapping region of the repair. PD would reject the heartbeats of that repaired region.
 //
-// It walks both lists together, in key order: x is a region of PD, and n one of the plan.
+// It walks both lists together, in key order: the regions of PD, and those of the plan p.
+// Keys are compared as hex strings, the form in which PD sends them.
 func (r *run) countPDRegions(ctx context.Context, p *backup.Outline) (known, stale int, err error) {
 	var next func() (raftstate.Region, error, bool)
-	var n raftstate.Region // the first repaired region that does not end before x
-	var start, end string  // of n
+	var repaired raftstate.Region // the first repaired region that does not end before inPD
+	var start, end string         // of repaired
 	more := true
-	for x, err := range r.pd.Regions(ctx, "") {
+	for inPD, err := range r.pd.Regions(ctx, "") {
 		if err != nil {
 			return 0, 0, err
 		}
@@ -37,24 +42,24 @@ func (r *run) countPDRegions(ctx context.Context, p *backup.Outline) (known, sta
 			defer stop()
 		}
 		rejects := false
-		// Compare x with each repaired region that overlaps it. An empty end is the end of all
+		// Compare inPD with each repaired region that overlaps it. An empty end is the end of all
 		// keys.
 		for more {
-			if n.ID != 0 { // 0 before the first call of next
-				startsBeforeEndOfX := x.End == "" || start < x.End
-				endsAfterStartOfX := end == "" || x.Start < end
-				if startsBeforeEndOfX && endsAfterStartOfX && wouldReject(x, n) {
+			if repaired.ID != 0 { // 0 before the first call of next
+				startsBeforeItsEnd := inPD.End == "" || start < inPD.End
+				endsAfterItsStart := end == "" || inPD.Start < end
+				if startsBeforeItsEnd && endsAfterItsStart && wouldReject(inPD, repaired) {
 					rejects = true
 				}
-				reachesEndOfX := end == "" || (x.End != "" && x.End <= end)
-				if reachesEndOfX {
-					break // n may overlap PD's next region, too
+				reachesItsEnd := end == "" || (inPD.End != "" && inPD.End <= end)
+				if reachesItsEnd {
+					break // repaired may overlap PD's next region, too
 				}
 			}
-			if n, err, more = next(); err != nil {
+			if repaired, err, more = next(); err != nil {
 				return 0, 0, err
 			}
-			start, end = n.StartKey.String(), n.EndKey.String()
+			start, end = repaired.StartKey.String(), repaired.EndKey.String()
 		}
 		stale += plan.Btoi(rejects)
 	}
@@ -74,7 +79,9 @@ func wouldReject(x api.Region, n raftstate.Region) bool {
 // number of regions can decide this: TiKV finishes splits and merges by itself.
 func (r *run) untilAllKeysHaveLeaders() waitCondition {
 	var stores []api.Store
-	var from string     // all keys before it have a leader; so a poll reads one page, as a rule
+	// All keys before from have a leader. Each poll continues there, so it usually reads only one
+	// page of regions.
+	var from string
 	var next api.Region // the first region at from or after it; without an id if PD knows none
 	return waitCondition{what: "waiting for the leaders of all regions", unit: "regions",
 		total: r.saved.Regions,
@@ -87,7 +94,7 @@ func (r *run) untilAllKeysHaveLeaders() waitCondition {
 				if err != nil {
 					return 0, err
 				}
-				if x.Start > from || x.Leader.Store == 0 {
+				if x.Start > from || x.Leader.Store == 0 { // keys without a region, or no leader
 					next = x
 					break
 				}
@@ -95,6 +102,8 @@ func (r *run) untilAllKeysHaveLeaders() waitCondition {
 					return 0, nil
 				}
 			}
+			// Some keys still lack a leader. Estimate the regions that are left, but never return
+			// 0, which would end the wait.
 			left = r.saved.Regions
 			for _, s := range stores {
 				left -= s.Leaders
@@ -217,9 +226,13 @@ func fillInPeerID(destroyed *restart.DestroyedPeer, listed []api.Peer) {
 	}
 }
 
-// removePeersUntilGone returns the condition that PD knows none of the destroyed peers of a step.
-// Its check sends the removals every 30 s: PD refuses a removal while it works on the region, and
-// forgets it when it restarts. The new peer on the same store has another id.
+// removePeersUntilGone returns the condition that PD lists none of s.Peers. The repair has
+// destroyed these peers on their stores, but they are still members of their raft groups.
+// s.Requests[i] asks PD to remove s.Peers[i].
+//
+// The check repeats the requests every 30 s: PD refuses a removal while it works on the region, and
+// forgets it when it restarts. It compares peer ids, because PD may put a new peer on the same
+// store.
 func (r *run) removePeersUntilGone(s restart.Step) waitCondition {
 	const again = 30 * time.Second
 	gone := make([]bool, len(s.Peers))
