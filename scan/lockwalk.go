@@ -10,6 +10,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/txn"
 )
 
+// A transaction is committed once its primary key is, while its other keys may still have locks. A
+// read must treat such a "committed lock" as a version. A txn.Decider looks up the outcome of a
+// lock's transaction, and returns it as a txn.LockDecision.
+//
+// A View normally keeps all committed locks in memory (View.commits). If there are too many, it
+// keeps only the decider. Each read then walks the lock column family, and decides the locks again.
+
 // createsVersion reports whether the decision creates a version that a client's read has to
 // consider: a Put or a Delete.
 func createsVersion(d txn.LockDecision) bool {
@@ -25,13 +32,12 @@ func cloneForRead(d txn.LockDecision) txn.LockDecision {
 	return d
 }
 
-// lockWalk decides the locks of a range again while the rows are read. It is used if there are too
-// many committed locks for the memory.
+// lockWalk returns the committed locks of a key range in key order, batch by batch.
 type lockWalk struct {
 	s  *Store
 	d  *txn.Decider
-	ev LockEvidence
-	it *rocks.Stream
+	ev LockEvidence  // the records in which d looks up transactions
+	it *rocks.Stream // over the lock column family
 	// ok tells that the stream is at a lock that next has not decided yet.
 	ok bool
 }
@@ -114,8 +120,9 @@ func (v *View) EachCommit(lower, upper []byte,
 
 func (w *lockWalk) close() error { return errors.Join(w.it.Close(), w.ev.Close()) }
 
-// loadCommittedLocks refills r.commits if it is empty. It returns false if no committed lock is
-// left.
+// loadCommittedLocks refills r.commits, if it is empty, from the lockWalk r.moreCommits. It closes
+// the walk at its end. It returns false if no committed lock is left, or after an error, which it
+// puts into r.err.
 func (r *Rows) loadCommittedLocks() bool {
 	if len(r.commits) > 0 || r.moreCommits == nil {
 		return len(r.commits) > 0
