@@ -1,5 +1,5 @@
-// Package evidence prints what speaks against a time T to return to, for inspect and for the
-// preview of a rewind.
+// Package evidence prints the facts that limit the choice of T for a rewind, such as the newest
+// commits and unfinished transactions. inspect and the preview of a rewind use it.
 package evidence
 
 import (
@@ -20,7 +20,7 @@ const (
 	storesShown = 15
 )
 
-// stampText is a timestamp in both forms.
+// stampText returns "TIMESTAMP = TIME", or "none" for 0. at is ts as a date and time.
 func stampText(ts mvcc.TS, at string) string {
 	if ts == 0 {
 		return "none"
@@ -39,8 +39,9 @@ func atMostText(atMost bool) string {
 // with different applied indexes, TiDB's open jobs, and the locks.
 func All(l *limits.Limits) *console.Doc {
 	d := new(console.Doc)
-	// Room is the level of detail that fits the screen. The more stores there are, the more room
-	// the lists of their regions need.
+	// A Doc lowers its level of detail, the "room", from console.Roomy to 0 until it fits the
+	// screen. The lists of regions appear from the room forRegions on. So they always appear for
+	// one store, and are left out sooner the more stores there are.
 	forRegions := min(len(l.Stores), console.Roomy) - 1
 	d.List(len(l.Stores), storesShown, func(d *console.Doc, i int) {
 		s := l.Stores[i]
@@ -123,6 +124,7 @@ func addReplicaGaps(t *console.Table, gs []limits.ReplicaGap) {
 func Locks(d *console.Doc, l *limits.Limits) {
 	const oldest = "oldest lock"
 	addField := d.Field
+	// LocksBelow is set if the memory was too small for all locks: only older ones were read.
 	if t := l.OldestLock; t == nil && l.LocksBelow != 0 {
 		addField(oldest, "none of a transaction that started before %s; there are later ones",
 			stampText(l.LocksBelow, l.LocksBelow.RFC3339()))
@@ -135,6 +137,7 @@ func Locks(d *console.Doc, l *limits.Limits) {
 			strings.ToUpper(fmt.Sprintf("%x", t.Txn.Primary)))
 	}
 	d.Fit(func(d *console.Doc, room int) {
+		// List fewer transactions if the screen is full.
 		addUnfinishedTxns(l, "transactions", txnsShown*room/console.Roomy, d.Field)
 	})
 	name := "conclusion"

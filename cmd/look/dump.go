@@ -26,6 +26,8 @@ type dumpOptions struct {
 	dropped    bool
 }
 
+// dumpCmd returns the command dump, which exports the data of some stores as of a time T. The
+// formats sql and csv decode TiDB's tables. tsv and jsonl print plain pairs of key and value.
 func (a *App) dumpCmd() *cobra.Command {
 	var o dumpOptions
 	cmd := console.Command("dump", func(cmd *cobra.Command, args []string) error {
@@ -90,6 +92,8 @@ func (a *App) dump(cmd *cobra.Command, dirs []string, o *dumpOptions) error {
 			return err
 		}
 	}
+	// withCompared first compares the replicas, and then reads none that the majority contradicts.
+	// wanted limits the comparison to the keys between --from and --to; nil means all keys.
 	var wanted func(*cluster.Cluster) []cluster.Span
 	if lower != nil || upper != nil {
 		wanted = func(c *cluster.Cluster) []cluster.Span {
@@ -117,7 +121,8 @@ func (o *dumpOptions) parseBounds(a *App) (lower, upper []byte, err error) {
 	return parseBounds(a.parseUserKey, "from", o.from, "to", o.to)
 }
 
-// checkDump says how the kind of data changes a dump. hasT: the operator has given a time.
+// checkDump tells the operator which state of the data the dump shows. Data with versions need
+// --at, so it fails for them unless hasT is set. RawKV data of API V1 need no time.
 func (a *App) checkDump(c *cluster.Cluster, t mvcc.TS, hasT bool) error {
 	switch {
 	case !c.Raw.Versioned() && !hasT:
@@ -134,7 +139,9 @@ func (a *App) checkDump(c *cluster.Cluster, t mvcc.TS, hasT bool) error {
 	return nil
 }
 
-// dumpPairs prints the rows, and says what is missing. exact is passed to reportIncomplete.
+// dumpPairs prints all readable pairs. It then returns an error if rows are missing, or if the
+// outcome of a transaction is unknown. With exact, it also fails if nothing proves that the
+// replicas have all writes up to T.
 func (a *App) dumpPairs(ctx context.Context, c *export.Cluster, f export.Format, exact bool) error {
 	o := export.Options{Format: f, Threads: a.threads(), Meter: new(scan.Meter),
 		ChunkSize: pairChunk}

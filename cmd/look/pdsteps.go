@@ -7,6 +7,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/resume/steps"
 )
 
+// This file prints the numbered steps that bring a stopped cluster back to service, such as
+// starting PD and removing the lost stores. Package restart computes them.
+//
+// A console.Doc lowers its level of detail, the "room", from console.Roomy to 0 until it fits the
+// screen. A part made with IfRoom(n) appears only while the room is at least n.
+
+// init makes each directory answer the questions of package steps.
 func init() {
 	Attach(func(a *App, l *ask.Local) { steps.Attach(l, a.FS, a.ReadOptions()) })
 }
@@ -17,8 +24,10 @@ func (a *App) StepsDirs(dirs []string) (steps.Dirs, error) {
 	return steps.Dirs{FS: a.FS, Temp: a.Temp, Stores: a.AtAll(places)}, err
 }
 
-// printPDSteps prints the steps to a running cluster.
+// printPDSteps is inspect --pd-steps. It prints the steps for the given directories of PD and TiKV,
+// and the numbers from which they are computed.
 func (a *App) printPDSteps(dirs []string) error {
+	// Refuse flags such as --raft-dir if they would apply to several stores of a host.
 	if err := a.OneStore(dirs); err != nil {
 		return err
 	}
@@ -26,7 +35,7 @@ func (a *App) printPDSteps(dirs []string) error {
 	if err != nil {
 		return err
 	}
-	from.Tablets = true
+	from.Tablets = true // accept stores of partitioned-raft-kv
 	s, err := from.ForPD(a.Root.Context())
 	if err != nil {
 		return err
@@ -51,8 +60,8 @@ func (a *App) printPDSteps(dirs []string) error {
 	return a.OutputDoc(s, &d)
 }
 
-// ShortDoc has the steps after a repair, with resume. repaired are its arguments that name the
-// repair.
+// ShortDoc has the steps after a repair for an operator who uses resume: the first manual steps,
+// and then the command resume. repaired are the arguments by which resume finds the repair.
 func ShortDoc(in restart.Input, repaired ...string) *console.Doc {
 	d := RestartDoc(restart.Short(in, repaired...))
 	d.Gap()
@@ -72,8 +81,8 @@ func (a *App) SpellSteps(steps []restart.Step) {
 // RestartDoc has the steps after a repair, or before a restart, for people who type them.
 func RestartDoc(steps []restart.Step) *console.Doc { return stepsDoc(steps, false) }
 
-// ResumeDoc has the steps that resume is about to do. Their commands give way on a full screen:
-// resume sends the requests itself, and prints the other commands again when they are due.
+// ResumeDoc has the steps that resume is about to do. It leaves out their commands if the screen is
+// full. resume sends the requests itself, and prints the other commands again when they are due.
 func ResumeDoc(steps []restart.Step) *console.Doc {
 	d := stepsDoc(steps, true)
 	d.Fit(func(d *console.Doc, room int) {
@@ -97,7 +106,9 @@ func stepsDoc(steps []restart.Step, byResume bool) *console.Doc {
 			step.IfRoom(console.Roomy-2).Line("why: %s", p.Why)
 		}
 		how := step
-		isForPeople := !p.Automatic() && p.Kind == "" // they do it before TiKV starts
+		// resume sends the requests of an Automatic step, and recognizes other steps by their Kind.
+		// The operator does the remaining steps, before TiKV starts.
+		isForPeople := !p.Automatic() && p.Kind == ""
 		if byResume && !isForPeople {
 			how = step.IfRoom(console.Roomy)
 		}

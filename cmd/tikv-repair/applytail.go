@@ -7,6 +7,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/region"
 )
 
+// applyTailCmd returns the command apply-tail. It applies the committed, unapplied raft log entries
+// of one store to its data. With --from, it also takes entries from the logs of other stores.
 func (a *app) applyTailCmd() *cobra.Command {
 	var o editOptions
 	var to uint64
@@ -15,6 +17,8 @@ func (a *app) applyTailCmd() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		// PlacesBeside reads --from from the command line, so the flag needs no variable. A path
+		// without a host that this machine lacks means a directory on the store's host.
 		from, err := a.PlacesBeside(stores[0], "from")
 		if err != nil {
 			return err

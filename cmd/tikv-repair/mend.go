@@ -30,6 +30,9 @@ type mendOptions struct {
 	keys, stores []string
 }
 
+// mendCmd returns the command mend, which repairs one stopped store while the others may run. With
+// --key=KEY, it only deletes the broken records of the given keys. Without --key, or with
+// --key=all, it repairs the entire store.
 func (a *app) mendCmd() *cobra.Command {
 	var o mendOptions
 	cmd := console.Command("mend", func(cmd *cobra.Command, args []string) error {
@@ -63,7 +66,8 @@ func editsKeys(mend *cobra.Command) bool {
 	return len(keys) > 0 && !slices.Contains(keys, allKeys)
 }
 
-// parse checks the flags, and turns the keys into hex.
+// parse checks the flags, and turns o.keys into hex. It keeps the two special values: "all", and
+// "raw" for all RawKV keys beside transactional data.
 func (o *mendOptions) parse() error {
 	switch plan.OtherReplicas(o.others) {
 	case "", plan.OthersWhole:
@@ -88,6 +92,7 @@ func (o *mendOptions) parse() error {
 }
 
 // mendStore repairs the files and the replicas of one store.
+// That store, dir, becomes stores[0]. The stores of --other-store follow, and are only read.
 func (a *app) mendStore(ctx context.Context, dir string, o *mendOptions) error {
 	flags := planOptions{writeFlags: o.writeFlags}
 	if o.pd != "" {
@@ -105,6 +110,7 @@ func (a *app) mendStore(ctx context.Context, dir string, o *mendOptions) error {
 	if err != nil {
 		return err
 	}
+	// Records deletes all broken records. If there are keys here, "all" is among them.
 	m := plan.Mend{Others: plan.OtherReplicas(o.others), Records: len(o.keys) > 0,
 		Raw: slices.Contains(o.keys, mend.RawKeys)}
 	options := repair.ClusterOptions{Plan: po, PD: pd, DryRun: o.dryRun, Now: a.Now(),
@@ -112,6 +118,7 @@ func (a *app) mendStore(ctx context.Context, dir string, o *mendOptions) error {
 		RaftLost: o.raftLost, StoreID: o.storeID, ClusterID: o.clusterID,
 		Typed: backup.Repeatable(a.Typed())}
 	screen := a.screen(agent.CommandMend, po.Forced)
+	// Keep the problems of the preview, so that the error of a refusal can cover all of them.
 	var shown []problem.JSON
 	options.Show = func(s *repair.Summary) {
 		for _, r := range s.Stores {
