@@ -11,13 +11,18 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// A dispute is a record in which replicas differ, and a ballot has the records of its key in all
-// replicas. The replicas that contradict the majority are called odd.
+// This file decides which replicas of a region are wrong if their records of a key differ. The
+// replicas that contradict the majority are called odd. A tally collects the results of a region.
+//
+// A ballot b covers one key, and b.items[i] has the records of replica i. A dispute is one record
+// in which the replicas differ: the lock if b.lock is set, else the version at b.ts. b.answers[i]
+// describes that record in replica i. The answer is abstains if the replica need not have the
+// record, for example because it lags.
 //
 // A vote decides each dispute. Stores lose records far more often than they invent them, so the
 // answer of a replica that lacks a record does not always count:
 //
-//   - Known damage may have taken the record. But what a damaged replica has is a vote.
+//   - Known damage may have taken the record. The records that a damaged replica has do count.
 //   - The comparison is at a time below the GC safe point, and GC may have taken the record.
 //   - A raft log shows that the record was written, and not deleted since. See logged.go.
 //   - The replica has the record, and lacks only its value.
@@ -54,6 +59,7 @@ func (b *ballot) commitText(replica int) string {
 func (b *ballot) stance(replica int) stance {
 	k := b.items[replica]
 	switch {
+	// mayBeDestroyed: the table has been dropped, so GC may have deleted the lock.
 	case b.lock && b.mayBeDestroyed && len(k.lock) == 0:
 		return lacks
 	case b.lock:
@@ -83,7 +89,8 @@ func (b *ballot) isImpossible(replica int) bool {
 	return err != nil || w.StartTS > b.ts
 }
 
-// holder returns the first replica that holds the disputed record; -1 if there is none.
+// holder returns the first replica that holds the disputed record, and has lost no vote on it; -1
+// if there is none.
 func (b *ballot) holder() int {
 	for i := range b.items {
 		if b.stance(i) == holds && !b.outvoted[i] {
@@ -132,7 +139,8 @@ func (t *tally) hasVote(b *ballot, replica int) bool {
 		}
 		return !t.mayBeUncovered(b, replica) && !t.mayHaveLostDeletion(b, replica)
 	case lacks:
-		// A record without its value shows by itself what the replica has lost.
+		// The four reasons are damage, a lost value that another replica has, GC (mayBeCollected),
+		// and a raft log that has the record (isConfirmed).
 		onlyValue := b.lacksOnlyValue(replica) && b.holder() >= 0
 		return !damaged && !onlyValue && !b.mayBeCollected && !t.group.isConfirmed(b)
 	}
@@ -160,14 +168,14 @@ func (t *tally) mayBeUncovered(b *ballot, replica int) bool {
 // must hold:
 //   - The damage is limited to known keys, as that of an SST is.
 //   - The version is old enough for GC.
-//   - A replica at the index has a vote, and no version of the key at all.
+//   - A replica that does not lag has a vote, and no version of the key at all.
 func (t *tally) mayHaveLostDeletion(b *ballot, replica int) bool {
 	p := b.replicas[replica]
 	damagedAtAnyKey := p.Gaps != "" && p.GapSpans == nil
 	if damagedAtAnyKey || b.ts > t.c.gcHorizon() {
 		return false
 	}
-	for i, k := range b.items[:len(t.atIndex)] {
+	for i, k := range b.items[:len(t.atIndex)] { // the lagging replicas come after these
 		if len(k.versions) == 0 && t.hasVote(b, i) {
 			return true
 		}
@@ -175,8 +183,8 @@ func (t *tally) mayHaveLostDeletion(b *ballot, replica int) bool {
 	return false
 }
 
-// voteOnKey decides the disputes about a key: another replica can be wrong in each. It blames the
-// replicas that contradict the results.
+// voteOnKey holds a vote on each dispute about one key, and blames the replicas that lose. Each
+// vote can have different losers.
 func (t *tally) voteOnKey(b *ballot, disputes iter.Seq[*dispute]) {
 	t.out.Disputed = addRow(t.out.Disputed, b.key)
 	faults := make([]keyFault, len(b.replicas))
@@ -316,6 +324,7 @@ const mostSpans = 256
 
 // addRow adds the row of a database key to a list.
 func addRow(rows []plan.Span, key []byte) []plan.Span {
+	// Nine bytes 0xFF sort after each timestamp of eight bytes. A span has keys without the 'z'.
 	afterVersions := bytes.Repeat([]byte{0xFF}, 9)
 	row := plan.Span{Start: bytes.Clone(key[1:]), End: slices.Concat(key[1:], afterVersions)}
 	if len(rows) < mostSpans {
