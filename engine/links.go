@@ -10,6 +10,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
+// An operator may try a repair on a copy of a store. If /data/tikv/raft-engine is a symbolic link
+// to /ssd/raft, the copy has the same link. A repair of the copy would then change the raft logs of
+// the original. This file detects such links.
+
 // SharedLink is a part of a store that a symbolic link puts outside the data directory, and that
 // another store uses, too. cp and rsync copy such a link, and not its target.
 type SharedLink struct {
@@ -29,9 +33,12 @@ func (s SharedLink) refusal(dir string) error {
 			"store is not needed, remove its link or its db", advice.Quote(s.Target)))
 }
 
-// findSharedLinks finds the shared links of a store that was moved. A store in the place where TiKV
-// last ran owns the targets of its links. A directory that the operator has named is not
-// questioned.
+// findSharedLinks warns of each link that leads out of the data directory. If it finds another
+// store that uses the target, it also adds the link to Layout.Shared.
+//
+// It checks only a store that may be a copy: its last_tikv.toml was written for another directory,
+// or an unknown one (d.moved). A store in the place where TiKV last ran owns the targets of its
+// links.
 func (d *discovery) findSharedLinks() error {
 	l := d.l
 	home, err := base.RealPath(d.fs, l.Dir)
@@ -74,6 +81,8 @@ func (d *discovery) findSharedLinks() error {
 
 // findOtherUser returns another store that has the target of a link; "" if it finds none. Nothing
 // in the target names its users, so this searches the places where an original usually is.
+// These are the parent of the target, the data directory in last_tikv.toml (d.recordedDir), and
+// similarPaths.
 func (d *discovery) findOtherUser(part, target string) string {
 	isOther := func(dir string) bool {
 		marks, _ := base.Existing(d.fs, []string{d.join(dir, lockName), d.join(dir, LastConfig)})

@@ -23,11 +23,13 @@ func (t *Tx) PutBack(path string) error {
 	if err != nil {
 		return base.IO("create", t.Staged(path), err)
 	}
+	// The wrappers hide ReadFrom and WriteTo, so that io.Copy uses only Read and Write.
 	_, err = io.Copy(struct{ io.Writer }{out}, struct{ io.Reader }{in})
 	if err := base.Finish(out, err); err != nil {
 		return base.IO("copy to", t.Staged(path), err)
 	}
 	// Add registers the copy for publishing. If the store has no file at path, that is all.
+	// Otherwise Save keeps the old file in the backup.
 	if err := t.Add(path, path); err != nil {
 		return err
 	}

@@ -15,6 +15,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// This file handles raft logs that TiKV keeps in a RocksDB, and not in raft-engine. dbKV reads the
+// records. rocksEdit implements Edit: it writes one new SST and a new MANIFEST.
+
 // defaultCF is the one column family of a raft RocksDB.
 const defaultCF = "default"
 
@@ -55,7 +58,8 @@ type dbKV struct {
 func (k *dbKV) jump(key []byte) *rocks.Stream {
 	if !k.opened {
 		k.opened = true
-		// A lookup with its own stream has the error, too.
+		// Ignore the error: the caller then reads without the shared stream, and meets the error
+		// again if it concerns that lookup.
 		k.stream, _ = k.cf.NewStream(nil, nil, nil)
 	}
 	if k.stream == nil {
@@ -146,10 +150,13 @@ type rocksEdit struct {
 	after *manifest.State
 }
 
-// planRocks is PlanEdit for a raft RocksDB. With rewriteAll it is PlanRenewal, and accepts damaged
-// write-ahead logs.
-func planRocks(s *dbStore, b *Batch, out []*outcome, now time.Time, rewriteAll bool) (Edit, error) {
-	p := &rocksEdit{s: s, b: b, outcomes: out, now: now, run: &rocks.Run{}, rewriteAll: rewriteAll}
+// planRocks computes the records of the batch b, and writes nothing. outcomes are the states that
+// the changed regions must have afterwards. With rewriteAll, the edit replaces all SSTs, and
+// accepts damaged write-ahead logs.
+func planRocks(s *dbStore, b *Batch, outcomes []*outcome, now time.Time, rewriteAll bool) (
+	Edit, error) {
+	p := &rocksEdit{s: s, b: b, outcomes: outcomes, now: now, run: &rocks.Run{},
+		rewriteAll: rewriteAll}
 	if p.Empty() {
 		return p, nil
 	}
@@ -165,7 +172,7 @@ func planRocks(s *dbStore, b *Batch, out []*outcome, now time.Time, rewriteAll b
 		}
 	}
 	// Collect the records of the new SST. Their sequence numbers follow all existing ones.
-	for _, o := range out {
+	for _, o := range outcomes {
 		if err := p.addRecords(o); err != nil {
 			return nil, err
 		}
@@ -184,6 +191,11 @@ func planRocks(s *dbStore, b *Batch, out []*outcome, now time.Time, rewriteAll b
 
 // addRecords turns the outcome of one region into puts and deletions, one for each key that
 // changes.
+//
+// The new log has the old entries [o.first, o.keepBelow), followed by o.added. For example, the log
+// has 6 to 20, keepBelow is 15, and 15 and 16 are added. addRecords puts these two, and deletes 17
+// to 20. The RaftLocalState is replaced if o.put has one, and otherwise deleted if o.cleaned is
+// set.
 func (p *rocksEdit) addRecords(o *outcome) error {
 	put := func(key, value []byte) { p.run.Add(ikey.Key{User: key, Kind: ikey.KindPut}, value) }
 	del := func(key []byte) {
@@ -207,6 +219,7 @@ func (p *rocksEdit) addRecords(o *outcome) error {
 	if n := len(o.added); n > 0 {
 		addFirst, addEnd = o.added[0].Index, o.added[n-1].Index+1
 	}
+	// The key of a region's raft state sorts after the keys of all its entries.
 	err := p.s.kv.Scan(raftstate.RaftLogKey(o.region, from), raftstate.RaftStateKey(o.region),
 		func(key, _ []byte) error {
 			kind, _, index, ok := raftstate.ParseLocalKey(key)
@@ -281,6 +294,9 @@ func (p *rocksEdit) Summary() Summary {
 	return s
 }
 
+// Stage gives sink the new SST, a new MANIFEST that lists it, and a CURRENT that names this
+// MANIFEST. It saves the superseded files in the backup: CURRENT, the MANIFEST, the write-ahead
+// logs, and any replaced SSTs.
 func (p *rocksEdit) Stage(sink Sink) error {
 	if p.Empty() {
 		return nil
@@ -315,6 +331,7 @@ func (p *rocksEdit) Stage(sink Sink) error {
 	if err := manifest.WriteTo(f, final, records); err != nil {
 		return err
 	}
+	// The new MANIFEST gets the owner and the mode of the file like.
 	like, err := base.Like(db.FS, db.State.Path)
 	if err != nil {
 		return err
@@ -425,11 +442,13 @@ func (p *rocksEdit) sstOptions() (o sst.WriterOptions, like string, err error) {
 		}
 	}
 	now := uint64(p.now.Unix())
-	o.Compression, o.FileNumber = 0, p.number
+	o.Compression, o.FileNumber = sst.CompressionNone, p.number
 	o.CreationTime, o.OldestKeyTime, o.FileCreationTime = now, now, now
 	return o, like, nil
 }
 
+// Staged opens and verifies the database as it will be after publishing. The name of the new SST
+// still ends with suffix.
 func (p *rocksEdit) Staged(suffix string) (Store, error) {
 	if p.Empty() {
 		return p.s, nil
