@@ -82,8 +82,9 @@ func (c *cluster) planHold(scope deploy.Scope) (record, error) {
 	if len(r.Pods) == 0 {
 		// A new hold notes the present state, which resume restores.
 		r.WasPaused = c.paused
+		suspended := c.wakePatch != "" // by suspendAction of tidb-operator
 		for _, s := range c.servers {
-			if p := c.pods[s.Host]; p != nil && p.Deleted == "" && c.wakePatch == "" {
+			if p := c.pods[s.Host]; p != nil && p.Deleted == "" && !suspended {
 				r.Existed = append(r.Existed, s.Host)
 			}
 		}
@@ -239,7 +240,9 @@ func (c *cluster) hold(ctx context.Context) error {
 // holdPods stops the pods of nodes, and keeps them from being replaced. It gives each pod our
 // finalizer and deletes it, so that it stays Terminating. A missing pod first gets a placeholder.
 //
-// It is a step of await. If a pod is replaced meanwhile, the next step holds the new one.
+// It returns a description of the pods to wait for, or "" if all are stopped. await calls it until
+// then, each time with a new list of pods. If a pod is replaced meanwhile, the next call holds the
+// new one.
 func (c *cluster) holdPods(ctx context.Context, nodes deploy.Nodes) (string, error) {
 	var placeholders []pod
 	var withoutFinalizer, undeleted, waiting []string
@@ -327,6 +330,7 @@ func (c *cluster) setPaused(ctx context.Context, paused bool) error {
 	return nil
 }
 
+// AdviseStop returns the next step for an operator whose command has met a running server.
 func (c *cluster) AdviseStop(deploy.Scope) advice.Text {
 	if c.console.Command == "resume" {
 		return advice.Words("if a lost node still runs, power it off, and run the same command again")
