@@ -26,19 +26,22 @@ func RestartOf(p *Plan) restart.Input {
 func Repaired(in restart.Input, p *Plan) restart.Input {
 	const where = "the plan of the repair"
 	if a := p.AfterRepair; a != nil {
-		with := *a
-		with.RemovePeers, with.Counters = withPeerIDs(p, a.RemovePeers), p.Counters
-		// If the input has all stores, it knows which are still moved: clean may have run since.
+		work := *a
+		work.RemovePeers, work.Counters = withPeerIDs(p, a.RemovePeers), p.Counters
+		// A store is "moved" if its last_tikv.toml names another directory. The plan's list of such
+		// stores may be outdated, because clean may have run since. So if in describes all stores,
+		// take the list from there.
 		if len(in.Stores) > 0 && len(in.Stores) >= len(p.Stores) {
-			with.MovedDirs = nil
+			work.MovedDirs = nil
 			for _, s := range in.Stores {
 				if s.Moved {
-					with.MovedDirs = append(with.MovedDirs, s.Dir)
+					work.MovedDirs = append(work.MovedDirs, s.Dir)
 				}
 			}
 		}
-		in.Repair, in.PlanID = &with, p.PlanID
+		in.Repair, in.PlanID = &work, p.PlanID
 	}
+	// PD must allocate its next ids and timestamps above the floors.
 	in.MaxID = pdstate.IDFound{Value: p.Floors.AllocID, Where: where}
 	in.MaxTS = pdstate.TSFound{Value: p.Floors.TSO, Where: where}
 	in.Regions = p.Summary.Healthy + p.Summary.Rewound + p.Summary.Rewritten + p.Summary.Created
@@ -72,7 +75,8 @@ func withPeerIDs(p *Plan, peers []restart.DestroyedPeer) []restart.DestroyedPeer
 	return out
 }
 
-// AfterRepair returns the steps that a finished plan leaves to PD.
+// AfterRepair collects the facts from which package restart derives its steps. Examples are the
+// lost stores, the peers that PD must remove, and the tables that may lack writes.
 func AfterRepair(p *Plan, in Input) *restart.AfterRepair {
 	a := &restart.AfterRepair{FailedStores: p.FailedStores, Replicas: len(p.Stores),
 		ToTime: p.ToTime,
@@ -142,7 +146,7 @@ func sqlName(name string) string { return "`" + strings.ReplaceAll(name, "`", "`
 func JoinPDSummaries(pds []*PDReport) *pdstate.Summary {
 	var members []*pdstate.Summary
 	for _, pd := range pds {
-		if pd.Left != nil {
+		if pd.Left != nil { // the summary; reports of older versions have none
 			members = append(members, pd.Left)
 		}
 	}

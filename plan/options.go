@@ -7,7 +7,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// Options are what the operator decided.
+// Options are the planner's input besides the reports: the operator's decisions, and the results of
+// earlier steps of the repair.
 type Options struct {
 	PlanID string // names the plan, its fence and its backups
 	Tool   string // version of this tool
@@ -20,11 +21,13 @@ type Options struct {
 	// TiFlashStores cannot report. Regions that the plan rewrites lose their learners there.
 	TiFlashStores []uint64
 	ToTS          mvcc.TS // the timestamp to rewind to; 0: no rewind
-	// Consistent rewinds to the newest time at which no replica shows a lag, if a commit is later.
+	// Consistent is --to-ts consistent: rewind to the newest time at which no replica shows a lag,
+	// if any commit is later. That takes two plans. The first finds the time, and the second
+	// rewinds to it.
 	Consistent bool
-	// FindsT: the plan does not rewind, and the next one takes its T from it.
+	// FindsT marks a first plan, which only finds the time and does not rewind.
 	FindsT bool
-	// Found is the result of the earlier plan without T that has found ToTS. At sets both.
+	// Found gives the second plan the verdict of the first. At sets it together with ToTS.
 	Found      *Consistency
 	SafePoint  mvcc.TS // as stated by the operator; 0: not stated
 	GCNeverRan bool    // as stated by the operator
@@ -50,9 +53,11 @@ type Options struct {
 	Forced     []string // names of problems that the operator accepts
 }
 
-// At returns the options for the second plan of --to-ts consistent. The first plan does not rewind,
-// and found is its verdict. The second one rewinds to found.TS. If a job is open then, found.Step
-// names an earlier T, whose price is not counted yet.
+// At returns the options for the second plan of --to-ts consistent. found is the verdict of the
+// first plan, and T is normally found.TS.
+//
+// If a DDL job, an import or a restore is open at that time, T is the earlier time found.Step.To.
+// At then puts this time into a copy of found, and drops the price, which was counted for found.TS.
 func (o Options) At(found *Consistency) Options {
 	if s := found.Step; s != nil {
 		found = new(*found)

@@ -19,7 +19,8 @@ type ReportQuery struct {
 	SafePoint  mvcc.TS `json:"safe_point,omitempty"`
 	ToTS       mvcc.TS `json:"at_ts,omitempty"`
 	Consistent bool    `json:"to_consistent,omitempty"`
-	// Recall is set if the question is optional. The plan itself is then one without these records.
+	// Recall is nil if the plan needs the new report: Plan.Recalls then has the records. It is set
+	// if the plan is usable without the lost records, and the new report is optional.
 	Recall *Recall `json:"recall,omitempty"`
 }
 
@@ -60,7 +61,7 @@ func (s *StoreReport) recalledRecords() int {
 	if s.Recall == nil {
 		return 0
 	}
-	return 1 + len(s.Recall.Regions)
+	return 1 + len(s.Recall.Regions) // the identity, and the regions
 }
 
 // chooseReport tells whether the caller must skip the new report s, because the input has a better
@@ -82,6 +83,7 @@ func (in *Input) chooseReport(s *StoreReport) (skip bool) {
 	}
 	id := s.StoreID
 	in.Stores = slices.Delete(in.Stores, i, i+1)
+	// Packed regions also hold records of the earlier report. Move them to Peers and Tombs first.
 	in.unpackStore(id)
 	in.Peers = slices.DeleteFunc(in.Peers, func(p *PeerReport) bool { return p.StoreID == id })
 	in.Tombs = slices.DeleteFunc(in.Tombs, func(t Tombstone) bool { return t.StoreID == id })

@@ -27,6 +27,10 @@ func tableNames(t plan.Tables) string {
 
 // Verdict says whether transactions are whole, in sentences without a full stop. The first one
 // begins with the state. It returns nil for the plan of an older version.
+//
+// There are three states: proven whole, torn, and not provable. Each obstacle to a proof gets one
+// sentence. A field such as c.Behind lists the tables with one obstacle, and its Regions is 0 if
+// there are none.
 func Verdict(c *plan.Consistency) (out []string) {
 	if c == nil {
 		return nil
@@ -44,6 +48,7 @@ func Verdict(c *plan.Consistency) (out []string) {
 		tableNames(c.GivenUp))
 	sayIf(c.Torn == 0 && c.Behind.Regions > 0, "replicas end at different times. Commits after %s "+
 		"may lack keys in: %s", c.Time, tableNames(c.Behind))
+	// The writes to Silent tables stop long before the end: their work has ended, or they lag.
 	sayIf(c.Silent.Regions > 0, "writes end abruptly in: %s. If they have gone on in truth, use "+
 		"--to-ts %s (%s)", tableNames(c.Silent), c.SilentSince, c.SilentSinceTime)
 	sayIf(c.Stuck > 0,
@@ -52,8 +57,9 @@ func Verdict(c *plan.Consistency) (out []string) {
 	sayIf(c.Collected, "GC may have deleted rows of that time")
 	sayIf(c.OldVersion, "an older version made the reports: run collect again")
 	sayIf(c.Unanswered, "the stores have yet to answer the questions of this plan")
-	// Holds means that none of the objections above applies. Verified also needs a proof that the
-	// recently written tables are complete. Then only tables that look idle can lack a proof.
+	// c.Holds means that none of the obstacles above applies. c.Verified means that, in addition,
+	// all recently written tables are proven complete. The only doubt left is then about tables
+	// without recent writes (c.Idle): their replicas may have missed writes.
 	sayIf(c.Holds() && !c.Verified(), "no torn one was found, but a replica may lag unseen in: %s",
 		tableNames(c.Unproven))
 	if c.Verified() && c.State != plan.TxnsWhole {
@@ -67,7 +73,8 @@ func Verdict(c *plan.Consistency) (out []string) {
 	return out
 }
 
-// Sign says what has set the consistent time, in a sentence without a full stop.
+// Sign describes the evidence of a lagging replica that has determined the consistent time. The
+// sentence has no full stop, and its "there" means that time.
 func Sign(l *plan.Lag) string {
 	replica := fmt.Sprintf("a replica on store %d", l.Store)
 	if l.In.Names != "" {

@@ -21,11 +21,15 @@ import (
 // at 10:05, and GC deletes its keys at 10:20. After the rewind, the table exists again, but is
 // empty. This file names such losses. A tombstone is here a deletion marker of RocksDB.
 
-// gcCheck finds the rows of T that GC has deleted, above all those of tables and indexes that were
-// dropped after T. An empty table is no loss, so each finding needs evidence. A loss is certain if:
+// gcCheck finds the rows that were visible at T, and that GC has deleted since. newGCCheck collects
+// the key ranges in which the stores have found deletions. addLosses then asks which tables and
+// indexes were dropped after T, and which still have keys at T.
 //
-//   - tombstones hide rows of T, and follow a write after T;
-//   - an index has no entry beside rows, or the reverse;
+// A table without rows may really have been empty at T, so a loss needs evidence. The loss is
+// certain in three cases:
+//
+//   - Tombstones that were written after T hide rows of T.
+//   - A table has rows, but one of its indexes is empty, or the reverse.
 //   - SSTs from before T were deleted, and no row is left at their keys. They were on the last
 //     level, or the table was dropped after T.
 //
@@ -44,10 +48,10 @@ type gcCheck struct {
 	// traces has the strongest sign of GC in the files of each store.
 	traces        map[uint64]problem.GCTrace
 	schemaInDoubt bool // a trace shows that GC may have changed the schema, too
-	// blind are the stores on which GC may have run since T. It may have deleted rows there without
-	// a sign of their keys, so destroyed can be incomplete.
-	blind   map[uint64]bool
-	objects []object // of the schema at T, by key
+	// gcMayHaveRun is true for a store that shows a trace of GC since T, or was not searched for
+	// one. Its files need not show which keys GC has deleted, so destroyed can be incomplete.
+	gcMayHaveRun map[uint64]bool
+	objects      []object // of the schema at T, by key
 	// destroyed are the keys that GC has deleted as ranges since T, on the replicas that stay.
 	destroyed []destroyedPart
 	// remains has the tables and partitions with a row or an index entry at T, or maybe with one.
@@ -78,23 +82,25 @@ type destroyedPart struct {
 	doubtful bool
 }
 
-// newGCCheck sorts out the answers to plan.AskCollected. schema is that at T, and may be nil.
+// newGCCheck takes the traces of GC and the deleted key ranges from the answers of the stores to
+// plan.AskCollected. schema is the schema at T, and may be nil.
 func (rv *review) newGCCheck(answers []*plan.Answer, schema *plan.Schema) *gcCheck {
-	g := &gcCheck{review: rv, traces: map[uint64]problem.GCTrace{}, blind: map[uint64]bool{},
-		schema: schema, objects: objectsOf(schema), remains: map[int64]bool{}}
+	g := &gcCheck{review: rv, traces: map[uint64]problem.GCTrace{},
+		gcMayHaveRun: map[uint64]bool{},
+		schema:       schema, objects: objectsOf(schema), remains: map[int64]bool{}}
 	// Note each store's trace of GC. Without a search, the lack of a trace proves nothing.
 	for _, a := range answers {
-		c := plan.AskCollected.Value(a)
-		g.traces[a.StoreID] = c.Trace
-		if c.Trace == problem.GCNone && !c.Searched {
+		collected := plan.AskCollected.Value(a)
+		g.traces[a.StoreID] = collected.Trace
+		if collected.Trace == problem.GCNone && !collected.Searched {
 			g.traces[a.StoreID] = problem.GCUnsearched
 		}
-		g.blind[a.StoreID] = g.traces[a.StoreID] != problem.GCNone
-		g.schemaInDoubt = g.schemaInDoubt || c.Trace.Seen()
+		g.gcMayHaveRun[a.StoreID] = g.traces[a.StoreID] != problem.GCNone
+		g.schemaInDoubt = g.schemaInDoubt || collected.Trace.Seen()
 	}
 	// Collect the ranges that were destroyed in replicas which the plan keeps.
 	for _, a := range answers {
-		n := len(g.destroyed)
+		firstOfStore := len(g.destroyed)
 		for _, d := range plan.AskCollected.Value(a).Destroyed {
 			// An Early deletion comes before the store's first record after T. It can still be
 			// later than T, but only if the store has lagged. Without lost stores, no kept replica
@@ -112,7 +118,7 @@ func (rv *review) newGCCheck(answers []*plan.Answer, schema *plan.Schema) *gcChe
 		}
 		// A destroyed part is a trace, too, if the store has shown no other.
 		counts := func(d destroyedPart) bool { return !d.doubtful }
-		if slices.ContainsFunc(g.destroyed[n:], counts) && !g.traces[a.StoreID].Seen() {
+		if slices.ContainsFunc(g.destroyed[firstOfStore:], counts) && !g.traces[a.StoreID].Seen() {
 			g.traces[a.StoreID] = problem.GCDestroyed
 		}
 	}
@@ -151,6 +157,8 @@ func objectsOf(s *plan.Schema) (out []object) {
 
 // keptOn returns the parts of a span that a store still has after the plan.
 func (g *gcCheck) keptOn(store uint64, s plan.Span) (parts []plan.Span) {
+	// The planner has divided the key space into pieces. x.p is the newest replica with the keys of
+	// the piece x, and x.g has all replicas of its region. Without a claim, x has neither.
 	for _, x := range g.keys.piecesOf(s.Start, s.End) {
 		part, ok := s.Cut(x.start, x.end)
 		if !ok || x.claim == nil {
@@ -202,9 +210,11 @@ func (g *gcCheck) divide(d plan.Destroyed) {
 	}
 }
 
-// addLosses adds the findings to the loss statement, and names their first objects.
+// addLosses adds the rows that GC has deleted, or may have deleted, to the loss statement. It
+// returns a short list of the affected tables, indexes or keys for a message; "" if there are none.
 func (g *gcCheck) addLosses() string {
-	if len(g.destroyed) == 0 && !slices.Contains(slices.Collect(maps.Values(g.blind)), true) {
+	if len(g.destroyed) == 0 &&
+		!slices.Contains(slices.Collect(maps.Values(g.gcMayHaveRun)), true) {
 		return ""
 	}
 	g.markDropped()
@@ -299,6 +309,7 @@ func (g *gcCheck) askDeleteRanges(until mvcc.TS) (ranges []plan.Span) {
 			lists = append(lists, plan.RowSpan(id))
 		}
 	}
+	// Read both tables from the kept replicas, and use the answers that have arrived so far.
 	answers, _, _ := askKept(g.review, plan.AskDeleteRanges, lists, answerOptional,
 		"which tables and indexes TiDB has dropped",
 		func(q plan.KeptRows) plan.KeptRows { return q })
@@ -315,6 +326,7 @@ func (g *gcCheck) askDeleteRanges(until mvcc.TS) (ranges []plan.Span) {
 				continue
 			}
 			ranges = append(ranges, r.Span)
+			// NextGlobalID is the last id that TiDB had given out at T; 0 if unknown.
 			id, last := plan.TableOf(r.Start), g.schema.NextGlobalID
 			oldEnough := last == 0 || id <= last
 			if g.schemaInDoubt && id != 0 && !known[id] && oldEnough {
@@ -326,6 +338,7 @@ func (g *gcCheck) askDeleteRanges(until mvcc.TS) (ranges []plan.Span) {
 }
 
 // askFirstRows returns the first row of each span at T; nil if the stores have yet to answer.
+// A result is Unsure if the span may have other rows, also if a part of it has no known replica.
 func (g *gcCheck) askFirstRows(spans []plan.Span) []plan.Edges {
 	found := g.askEdges(plan.Seek{At: g.opt.ToTS, OnlyFirst: true}, spans,
 		"whether tables and indexes have rows at "+g.opt.ToTS.String(), answerOptional)
@@ -338,7 +351,9 @@ func (g *gcCheck) askFirstRows(spans []plan.Span) []plan.Edges {
 	return found
 }
 
-// seek finds out which objects have keys at T, and returns what is left of each destroyed part.
+// seek asks the stores which objects have keys at T, and notes that in g.objects and g.remains.
+// Element i of the result has the first remaining row of g.destroyed[i]. The result is nil if the
+// stores have yet to answer.
 func (g *gcCheck) seek() []plan.Edges {
 	var spans []plan.Span
 	for _, d := range g.destroyed {
@@ -388,8 +403,9 @@ func (g *gcCheck) compareIndexes() {
 	}
 }
 
-// addEmptiedTables adds the dropped tables of which a blind store has no row. Each store destroys a
-// table by itself, so the rows of other stores prove nothing.
+// addEmptiedTables adds a possible loss for each dropped table of which a store has no row at T, if
+// GC may have run on that store. Each store deletes its share of a dropped table by itself, so the
+// rows of other stores prove nothing.
 func (g *gcCheck) addEmptiedTables() {
 	type part struct {
 		*object
@@ -403,7 +419,7 @@ func (g *gcCheck) addEmptiedTables() {
 			continue
 		}
 		for _, x := range g.keys.piecesOf(o.Start, o.End) {
-			if s, ok := o.Cut(x.start, x.end); ok && x.claim != nil && g.blind[x.p.StoreID] {
+			if s, ok := o.Cut(x.start, x.end); ok && x.claim != nil && g.gcMayHaveRun[x.p.StoreID] {
 				parts, spans = append(parts, part{o, x.p.StoreID}), append(spans, s)
 			}
 		}

@@ -9,103 +9,115 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// This file names what a region loses by keeping one replica: committed log entries that it lacks,
-// and the writes of replicas that are deleted.
+// A repaired region continues with the data of one replica. This file reports the writes that are
+// lost by that choice. For example, the kept replica can apply its log up to entry 90, and another
+// replica has the commit index 95. Then the entries 91 to 95 are lost for certain.
+//
+// A group g has the surviving replicas of one region (g.peers). g.best is the replica to keep.
+// g.outcome.index is the last entry that g.best can apply, and g.outcome.stop says why it cannot go
+// on. A piece x is a part of the key space, and x.p is the newest replica that has these keys. If
+// x.claim is nil, the piece has no such replica.
 
 // noteLostEntries returns the loss of a region that continues with its best replica. The loss is
 // certain if the result lacks log entries that a survivor has applied, or that are known to be
 // committed. noteLostEntries then adds the problem CertainLoss. Without such entries, an unhealthy
 // region has a possible loss, and a healthy one has none.
 func (cp *changePlanner) noteLostEntries(g *group) plan.Loss {
-	w := g.best
-	l := plan.Loss{Certainty: plan.LossPossible, Notes: rivalNotes(g)}
-	// These losses have no known entries: a replica may have taken writes under another leader, or
-	// the kept replica w may have skipped entries.
+	kept := g.best
+	loss := plan.Loss{Certainty: plan.LossPossible, Notes: rivalNotes(g)}
+	// Two possible losses have no known entries. Another replica may have taken writes under a
+	// leader of its own (wentOwnWay), or the kept replica may have skipped entries.
 	for _, p := range g.peers {
-		if wentOwnWay(w, p) {
+		if wentOwnWay(kept, p) {
 			cp.notes.lose(spanOf(p.Region), plan.FatePossible, plan.LossDeleted)
 		}
 	}
 	if cp.mayHaveSkipped(g) {
-		cp.notes.lose(spanOf(w.Region), plan.FatePossible, plan.LossDeleted)
+		cp.notes.lose(spanOf(kept.Region), plan.FatePossible, plan.LossDeleted)
 	}
 	if cp.health.of(g).whyUnhealthy == "" {
-		l.Certainty = plan.LossNone
+		loss.Certainty = plan.LossNone
 	}
-	// If w takes entries from other logs, the holes between them are lost.
-	if r := cp.borrowed[w]; r != nil {
-		l.Entries = append(l.Entries, r.holes...)
+	// The kept replica may borrow entries from the logs of other stores. The holes are committed
+	// entries between them that no log has.
+	if r := cp.borrowed[kept]; r != nil {
+		loss.Entries = append(loss.Entries, r.holes...)
 	}
 	// matters tells whether the entries (from, to] of p are a loss. In a rewind, they are only if
 	// they change something at or below T.
 	matters := func(p *plan.PeerReport, from, to uint64) bool {
 		return !cp.rewinds() || plan.LastAtOrBelow(g.peers, p, from, to, cp.opt.ToTS) > from
 	}
-	// Add the committed entries that a survivor has, and the result lacks. top is the last entry
-	// that is kept, or named as lost.
-	top := g.outcome.index
+	// Add the committed entries that a survivor has, and the result lacks. All entries up to
+	// accounted are either kept, or listed as lost.
+	accounted := g.outcome.index
 	for _, p := range g.peers {
-		have, _ := p.CommittedEnd()
+		committed, _ := p.CommittedEnd()
 		from, why := g.outcome.index, "the longest surviving log does not have them"
-		if p == w {
+		if p == kept {
 			why = g.outcome.stop
-		} else if shared, ok := findFork(w, p, min(have, from)); ok {
+		} else if shared, ok := findFork(kept, p, min(committed, from)); ok {
 			from, why = shared, "the kept log has other entries in their place"
 		}
-		if e := lostRange(p, from, have, why); e != nil && matters(p, from, have) {
-			l.Entries = append(l.Entries, *e)
-			top = max(top, have)
+		if e := lostRange(p, from, committed, why); e != nil && matters(p, from, committed) {
+			loss.Entries = append(loss.Entries, *e)
+			accounted = max(accounted, committed)
 		}
 	}
 	// Add the entries that only a commit index shows.
 	for _, p := range g.peers {
-		if p.Commit > top && !cp.rewinds() {
-			l.Entries = append(l.Entries, plan.LostEntries{First: top + 1, Last: p.Commit,
-				Why: "a survivor knows them to be committed, and no survivor has them"})
-			top = p.Commit
+		if p.Commit > accounted && !cp.rewinds() {
+			loss.Entries = append(loss.Entries,
+				plan.LostEntries{First: accounted + 1, Last: p.Commit,
+					Why: "a survivor knows them to be committed, and no survivor has them"})
+			accounted = p.Commit
 		}
 	}
-	// The rest of w's log cannot be applied. It counts as committed if a majority has it.
-	if end, _ := w.LogEnd(); end > top && cp.isOnMajority(g, end) {
-		if matters(w, top, end) {
-			l.Entries = append(l.Entries, *lostRange(w, top, end, g.outcome.stop))
+	// The kept replica's log may go on with entries that cannot be applied. They count as committed
+	// if a majority has them.
+	if end, _ := kept.LogEnd(); end > accounted && cp.isOnMajority(g, end) {
+		if matters(kept, accounted, end) {
+			loss.Entries = append(loss.Entries, *lostRange(kept, accounted, end, g.outcome.stop))
 		}
-	} else if end > top {
-		l.Notes = append(l.Notes, fmt.Sprintf("log entries %d to %d, which may have been "+
+	} else if end > accounted {
+		loss.Notes = append(loss.Notes, fmt.Sprintf("log entries %d to %d, which may have been "+
 			"committed, are dropped: %s",
-			top+1, end, g.outcome.stop))
+			accounted+1, end, g.outcome.stop))
 	}
-	// Add the unapplied writes from before an earlier repair, which raises an epoch by EpochMargin.
-	// TiKV checks the version of each write, and also the conf_ver of an ingest.
-	for _, e := range w.EntriesAbove(w.Applied) {
+	// An earlier repair has raised the epoch by EpochMargin. Unapplied writes from before that
+	// repair have the old epoch, so TiKV skips them. TiKV checks the version of each write, and
+	// also the conf_ver of an ingest.
+	for _, e := range kept.EntriesAbove(kept.Applied) {
 		if e.Write == nil {
 			continue
 		}
-		oldVersion := e.Epoch.Version+raftstate.EpochMargin <= w.Region.Epoch.Version
+		oldVersion := e.Epoch.Version+raftstate.EpochMargin <= kept.Region.Epoch.Version
 		oldIngest := e.Write.Ingests > 0 &&
-			e.Epoch.ConfVer+raftstate.EpochMargin <= w.Region.Epoch.ConfVer
+			e.Epoch.ConfVer+raftstate.EpochMargin <= kept.Region.Epoch.ConfVer
 		if oldVersion || oldIngest {
-			l.Entries = append(l.Entries, plan.LostEntries{StoreID: w.StoreID, First: e.First,
-				Last: e.Last,
-				Why: "an earlier repair changed the region, and TiKV skips entries that are " +
-					"older than that repair"})
+			loss.Entries = append(loss.Entries,
+				plan.LostEntries{StoreID: kept.StoreID, First: e.First,
+					Last: e.Last,
+					Why: "an earlier repair changed the region, and TiKV skips entries that are " +
+						"older than that repair"})
 		}
 	}
-	if len(l.Entries) > 0 {
-		l.Certainty = plan.LossCertain
-		e := l.Entries[0]
-		cp.effects.lostEntries[g] = l.Entries
+	if len(loss.Entries) > 0 {
+		loss.Certainty = plan.LossCertain
+		e := loss.Entries[0]
+		cp.effects.lostEntries[g] = loss.Entries
 		// Nobody can count the versions in entries that no store has.
-		n, unknown := uint64(0), false
-		for _, x := range l.Entries {
-			n, unknown = n+x.Versions, unknown || x.StoreID == 0
+		versions, unknown := uint64(0), false
+		for _, x := range loss.Entries {
+			versions, unknown = versions+x.Versions, unknown || x.StoreID == 0
 		}
 		r := cp.Latest(g.peers)
 		cp.notes.addProblem(&problem.CertainLoss{Region: g.id, Store: e.StoreID, First: e.First,
-			Last:     l.Entries[len(l.Entries)-1].Last,
-			Versions: n, Unknown: unknown, Why: e.Why, Data: cp.DataIn(r.StartKey, r.EndKey)})
+			Last:     loss.Entries[len(loss.Entries)-1].Last,
+			Versions: versions, Unknown: unknown, Why: e.Why,
+			Data: cp.DataIn(r.StartKey, r.EndKey)})
 	}
-	return l
+	return loss
 }
 
 // mayHaveSkipped tells whether the applied index of the best replica may be too high. The replica
@@ -113,13 +125,13 @@ func (cp *changePlanner) noteLostEntries(g *group) plan.Loss {
 // replica's own log and commit index, and beyond the logs of a majority. Stores that have lost log
 // entries (forgetful) do not count for that majority.
 func (cp *changePlanner) mayHaveSkipped(g *group) bool {
-	w := g.best
+	kept := g.best
 	lacksEntry := func(q raftstate.Peer) bool {
 		p := g.peerOn(q.StoreID)
-		return p != nil && p.Last < w.Applied && !cp.forgetful[q.StoreID]
+		return p != nil && p.Last < kept.Applied && !cp.forgetful[q.StoreID]
 	}
-	return w.State != raftstate.Applying && w.Applied > max(w.Last, w.Commit) &&
-		plan.Quorum(w.Region, lacksEntry)
+	return kept.State != raftstate.Applying && kept.Applied > max(kept.Last, kept.Commit) &&
+		plan.Quorum(kept.Region, lacksEntry)
 }
 
 // isOnMajority tells whether a majority of the region has a log entry of the best replica. Then the
@@ -174,11 +186,16 @@ func lostRange(p *plan.PeerReport, from, to uint64, why string) *plan.LostEntrie
 // noteStale adds the problem StaleCopy if the replica that serves the piece x is out of date. Newer
 // regions, a tombstone or PD can show that the keys went on without it. Their later writes may be
 // lost. noteStale also updates the decision and the loss in rp.
+//
+// For example, a replica still has the range [a, z), but its region has split at m since. A newer
+// replica of [a, m) survives, and none of [m, z). The old replica must then serve [m, z), without
+// the writes since the split.
 func (cp *changePlanner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
 	why, severity := "", problem.Error
 	switch {
 	case cp.keys.shareOf(g).covered && x.p == g.best:
-		// The region began empty, and gives keys back to an older one. uncover has reported that.
+		// The region was created empty over the keys of an older one, and the plan gives keys back
+		// to the older region. keyMap.uncover has reported that.
 		return
 	case x.p != g.best || !x.isEntireClaim():
 		why = "newer regions hold the rest of its keys, and nobody else has these"
@@ -191,8 +208,8 @@ func (cp *changePlanner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
 	default:
 		why = cp.health.whyLeftBehind(g.id, cp.Latest(g.peers), g.peers)
 	}
-	// If only a higher version in PD speaks against the replica, that is a warning. An uncovered
-	// region has got its keys back from a newer one, so PD's version is no news there.
+	// If the only evidence is a higher version in PD, that is a warning. A higher version is
+	// expected if the plan takes these keys back from a newer, empty region (uncovered).
 	if v := cp.PDVersion(x.start, x.end); why == "" && v > x.version && !cp.rewinds() &&
 		!cp.keys.shareOf(g).uncovered {
 		why, severity = fmt.Sprintf("PD's directory knows version %d of these keys, this copy "+
@@ -219,22 +236,28 @@ func (cp *changePlanner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
 		Newest: x.p.NewestCommit(), Data: cp.DataIn(x.start, x.end)})
 }
 
-// noteOldReplicas notes the replicas that are older than an earlier repair. Newer replicas keep
-// their keys. Rows that only the old replicas have are lost.
+// noteOldReplicas finds the replicas of g without which the cluster has gone on, for example after
+// an earlier repair. It lists them in cp.changes.oldReplicas. Their ranges become a possible loss,
+// because they may have rows that no newer replica has.
 func (cp *changePlanner) noteOldReplicas(g *group) {
-	// keyMap.uncover has set these flags, and has reported the problem already.
+	// These flags mean that a region which was created empty overlaps an older one, and g is one of
+	// the two. keyMap.uncover has reported that already.
 	if cp.keys.shareOf(g).uncovered || cp.keys.shareOf(g).covered || cp.keys.shareOf(g).losesRows {
 		return
 	}
 	latest := cp.Latest(g.peers)
 	for _, p := range g.peers {
 		own, _ := p.Region.PeerOn(p.StoreID)
-		q, _ := latest.PeerOn(p.StoreID)
+		listed, _ := latest.PeerOn(p.StoreID)
 		if !cp.replicas.isUsable(p) {
 			continue
 		}
-		superseded := cp.keys.shareOf(g).won == 0 || own.ID != q.ID // no keys, or no member
-		// The replica is old in three cases.
+		// Newer regions have all keys of g, or the newest descriptor no longer lists this peer.
+		superseded := cp.keys.shareOf(g).won == 0 || own.ID != listed.ID
+		// The replica is old in three cases:
+		//   - An earlier repair or PD has given up its store.
+		//   - PD no longer has the region, and no merge explains that.
+		//   - It is superseded, and a repair lies between it and the present owner of its keys.
 		switch {
 		case cp.Abandoned(p.StoreID),
 			cp.DeletedInPD(g.id) && !cp.isMergedAway(p),
@@ -267,9 +290,10 @@ func (cp *changePlanner) isRepairedSince(p *plan.PeerReport) bool {
 		})
 }
 
-// noteOverrun is for a cluster that another tool has parted into two sides, each with its own
-// leaders. The best replica of g may lose some of its keys to the side that clients have written to
-// (tookWritesAlone). noteOverrun then lists it as old, for the problem ReturnedStore.
+// noteOverrun handles a split brain: another tool has divided the replicas into two sides, each
+// with its own leaders. The plan prefers the side to which clients have written (tookWritesAlone).
+// If the best replica of g loses keys to that side, noteOverrun lists it as old, for the problem
+// ReturnedStore. g must keep some of its keys.
 func (cp *changePlanner) noteOverrun(g *group) {
 	if cp.keys.shareOf(g).keeps.tookWritesAlone {
 		return
@@ -283,7 +307,9 @@ func (cp *changePlanner) noteOverrun(g *group) {
 	}
 }
 
-// rivalNotes names the rivals of the kept replica whose last writes its log cannot confirm.
+// rivalNotes returns a note for each rival that may have writes which the kept replica lacks. A
+// rival is a replica whose descriptor contradicts that of the kept one, as after tikv-ctl's
+// remove-fail-stores on only some stores. It may have followed another leader.
 func rivalNotes(g *group) (notes []string) {
 	for _, p := range g.peers {
 		if wentOwnWay(g.best, p) {

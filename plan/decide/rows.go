@@ -9,12 +9,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// rowJoin is what a kept replica can take from others, because no replica of its region is intact.
-// For example, store 1 has lost an SST with the rows a to c, and store 2 one with x to z. The plan
-// keeps store 1, and gives it a to c from store 2. repair/rows has the rules for single rows.
+// rowJoin describes how a kept replica fills its gaps with the rows of other replicas. For example,
+// store 1 has lost an SST with the rows a to c, and store 2 one with x to z. The plan keeps store
+// 1, and gives it a to c from store 2.
+//
+// findRowSources chooses the keys and the source replicas from the reports. joinRows then asks the
+// stores for the rows. repair/rows has the rules for single rows.
 type rowJoin struct {
-	// findRowSources sets the fields up to behind. kept gets the rows. after is the outcome of its
-	// log, and spans are the keys at which it may lack rows.
+	// findRowSources sets this first group of fields. kept gets the rows. after is its state once
+	// it has applied its log, up to after.index. spans are the keys at which it may lack rows.
 	kept  *plan.PeerReport
 	after outcome
 	spans []plan.Span
@@ -31,61 +34,67 @@ type rowJoin struct {
 	waits   bool
 }
 
-// findRowSources returns what a kept replica can take in a span; nil if there is nothing.
-func (cp *changePlanner) findRowSources(w *plan.PeerReport, o outcome, in plan.Span) *rowJoin {
-	intact := cp.replicas.whyGaps(w, o) == ""
+// findRowSources finds the keys within in at which the replica kept may lack rows, and the replicas
+// that may have these rows. It returns nil if no join is needed or possible. after is the state of
+// kept once it has applied its log.
+func (cp *changePlanner) findRowSources(kept *plan.PeerReport, after outcome,
+	in plan.Span) *rowJoin {
+	intact := cp.replicas.whyGaps(kept, after) == ""
 	// A rewind keeps several replicas, which must stay equal, so it normally takes no rows. The
 	// exception is a kept replica with gaps, if the plan heals damaged files, or if a comparison
 	// has found the gaps (Differs).
-	joinsInRewind := !intact && (cp.heals() || w.Differs)
+	joinsInRewind := !intact && (cp.heals() || kept.Differs)
 	if cp.rewinds() && !joinsInRewind {
 		return nil
 	}
 	// An intact replica that --winner names takes no rows, nor does a store with raw data. A join
 	// also empties the log, and a log with entries that only TiKV can apply must stay.
-	intactWinner := cp.replicas.winners[w.RegionID] != 0 && intact
-	if intactWinner || cp.Store(w.StoreID).RawData || !appliesOffline(w, o) {
+	intactWinner := cp.replicas.winners[kept.RegionID] != 0 && intact
+	if intactWinner || cp.Store(kept.StoreID).RawData || !appliesOffline(kept, after) {
 		return nil
 	}
-	t := &rowJoin{kept: w, after: o, spans: cp.replicas.gapSpans(w, o, in, anyCF)}
-	lost := uint64(0) // the first log entry that the region loses
-	if all := cp.effects.lostEntries[cp.replicas.group(w.RegionID)]; len(all) > 0 {
-		lost = all[0].First
+	join := &rowJoin{kept: kept, after: after, spans: cp.replicas.gapSpans(kept, after, in, anyCF)}
+	firstLost := uint64(0) // the first log entry that the region loses; 0: none
+	if all := cp.effects.lostEntries[cp.replicas.group(kept.RegionID)]; len(all) > 0 {
+		firstLost = all[0].First
 	}
-	if r := cp.borrowed[w]; r != nil && len(r.holes) > 0 {
-		lost = r.holes[0].First
+	// If kept borrows entries from other stores, holes are the committed ones that no log has.
+	if r := cp.borrowed[kept]; r != nil && len(r.holes) > 0 {
+		firstLost = r.holes[0].First
 	}
 	// Lost entries may have written any key, so the join then covers the entire span.
-	t.behind = lost != 0 || cp.givesUpMerge(in)
-	if t.behind {
-		t.onlyLogs = len(t.spans) == 0
-		t.spans = []plan.Span{in}
+	join.behind = firstLost != 0 || cp.givesUpMerge(in)
+	if join.behind {
+		join.onlyLogs = len(join.spans) == 0
+		join.spans = []plan.Span{in}
 	}
-	t.from = cp.replicasWithRows(t)
+	join.from = cp.replicasWithRows(join)
 	// The logs are not enough if another replica may have the lost writes in its data. It has
 	// applied a lost entry, or has these keys in another region on another store.
 	mayHoldTheWrites := func(p *plan.PeerReport) bool {
-		if p.RegionID == w.RegionID {
-			return p != w && lost != 0 && p.Applied >= lost
+		if p.RegionID == kept.RegionID {
+			return p != kept && firstLost != 0 && p.Applied >= firstLost
 		}
-		return p.StoreID != w.StoreID &&
+		return p.StoreID != kept.StoreID &&
 			plan.Overlaps(p.Region.StartKey, p.Region.EndKey, in.Start, in.End)
 	}
-	t.onlyLogs = t.onlyLogs && !slices.ContainsFunc(t.from, mayHoldTheWrites)
-	if t.onlyLogs {
-		t.from = slices.DeleteFunc(t.from, func(p *plan.PeerReport) bool {
-			return !hasWrites(p, w, o)
+	join.onlyLogs = join.onlyLogs && !slices.ContainsFunc(join.from, mayHoldTheWrites)
+	if join.onlyLogs {
+		join.from = slices.DeleteFunc(join.from, func(p *plan.PeerReport) bool {
+			return !hasWrites(p, kept, after)
 		})
 	}
-	if len(t.spans) == 0 || len(t.from) == 0 {
+	if len(join.spans) == 0 || len(join.from) == 0 {
 		return nil
 	}
-	return t
+	return join
 }
 
 // givesUpMerge tells whether the plan gives up a merge of a region in a span. The log of the other
 // region may have later writes to the span.
 func (cp *changePlanner) givesUpMerge(in plan.Span) bool {
+	// splits has the replicas with an unapplied split or merge. A merge is given up if the plan
+	// changes the target region (touched), and does not apply its log as far as the merge.
 	return slices.ContainsFunc(cp.replicas.splits, func(p *plan.PeerReport) bool {
 		g := cp.replicas.group(p.RegionID)
 		return cp.health.of(g).touched &&
@@ -94,38 +103,39 @@ func (cp *changePlanner) givesUpMerge(in plan.Span) bool {
 	})
 }
 
-// mergesIn tells whether a log entry merges a region in that overlaps a span.
+// mergesIn tells whether a log entry is a merge whose source region overlaps s.
 func mergesIn(e plan.LogGroup, s plan.Span) bool {
 	return e.Admin != nil && e.Admin.Source != nil &&
 		plan.Overlaps(e.Admin.Source.StartKey, e.Admin.Source.EndKey, s.Start, s.End)
 }
 
-// hasWrites tells whether the log of a replica has writes that the kept replica w does not apply.
-func hasWrites(p, w *plan.PeerReport, o outcome) bool {
+// hasWrites tells whether the unapplied entries of p have writes that kept does not apply.
+func hasWrites(p, kept *plan.PeerReport, after outcome) bool {
 	from := p.Applied
-	if p.RegionID == w.RegionID && sameLog(p, w, o.index) {
-		from = max(from, o.index)
+	if p.RegionID == kept.RegionID && sameLog(p, kept, after.index) {
+		from = max(from, after.index)
 	}
 	return slices.ContainsFunc(p.EntriesAbove(from), func(g plan.LogGroup) bool {
 		return g.Write != nil && g.Write.Versions > 0
 	})
 }
 
-// replicasWithRows returns the replicas that have rows in the spans. A replica that is older than
-// an earlier repair is none: its rows may have been deleted since.
-func (cp *changePlanner) replicasWithRows(t *rowJoin) (out []*plan.PeerReport) {
+// replicasWithRows returns the replicas that may have rows in join.spans, in their data or their
+// logs. It leaves out a replica from before an earlier repair: its rows may have been deleted
+// since.
+func (cp *changePlanner) replicasWithRows(join *rowJoin) (out []*plan.PeerReport) {
 	addSource := func(p *plan.PeerReport) {
 		end, _ := p.LogEnd()
 		at := plan.RegionStore{Region: p.RegionID, Store: p.StoreID}
 		// The kept replica is a source, too, if its log goes on after the entries that it applies.
-		canAdd := p != t.kept || end > t.after.index
+		canAdd := p != join.kept || end > join.after.index
 		trusted := p.Usable && cp.replicas.refused[at] == "" && !cp.isOld(p) &&
-			!isOutlived(p, t.kept)
+			!isOutlived(p, join.kept)
 		if canAdd && trusted && !slices.Contains(out, p) {
 			out = append(out, p)
 		}
 	}
-	for _, s := range t.spans {
+	for _, s := range join.spans {
 		for _, store := range cp.StoreIDs() {
 			for _, p := range cp.peersAt(store, s.Start, s.End) {
 				addSource(p)
@@ -145,55 +155,59 @@ func (cp *changePlanner) replicasWithRows(t *rowJoin) (out []*plan.PeerReport) {
 
 // joinRows returns the rows that a kept replica takes from others; nil if there are none. It first
 // asks the store of the kept replica for checksums of its rows, and then the others for the rows
-// that differ. If answers are missing, it sets t.waits, and the result is incomplete.
+// that differ. If answers are missing, it sets join.waits, and the result is incomplete.
 //
 // The result has two times. Up to SafePoint, GC may have deleted versions; without a known safe
 // point, that holds for all times. Above Resolved, an open lock may need any commit record, so the
 // stores send them all.
-func (cp *changePlanner) joinRows(region uint64, t *rowJoin) (j *plan.JoinRows) {
-	if t == nil {
+func (cp *changePlanner) joinRows(region uint64, join *rowJoin) (result *plan.JoinRows) {
+	if join == nil {
 		return nil
 	}
-	j = &plan.JoinRows{SafePoint: mvcc.MaxTS}
+	result = &plan.JoinRows{SafePoint: mvcc.MaxTS}
 	if sp, _, known := cp.SafePoint(); known {
-		j.SafePoint = sp
+		result.SafePoint = sp
 	}
-	j.Resolved = min(cp.locksResolved(), j.SafePoint, cp.lastTS())
-	ask := plan.DiffQuery{Resolved: j.Resolved, Spans: t.spans}
+	result.Resolved = min(cp.locksResolved(), result.SafePoint, cp.lastTS())
+	query := plan.DiffQuery{Resolved: result.Resolved, Spans: join.spans}
 	// Find where each replica is intact. There, a record that it lacks was deleted, and not lost.
 	var own intactSpans
-	others := make([]intactSpans, len(t.from))
-	if !t.onlyLogs {
-		own, others = cp.findIntactSpans(t)
-		ask.Spans = cutAtBorders(t.spans, append([]intactSpans{own}, others...))
+	others := make([]intactSpans, len(join.from))
+	if !join.onlyLogs {
+		own, others = cp.findIntactSpans(join)
+		query.Spans = cutAtBorders(join.spans, append([]intactSpans{own}, others...))
 	}
 	// The ids of the questions have a hash of the query, so an answer to another one never counts.
-	name := fmt.Sprintf("%d-%d-%s", region, t.kept.StoreID,
-		plan.FingerprintOf(fmt.Appendf(nil, "%t %d %x", t.onlyLogs, j.Resolved, ask.Spans)))
+	name := fmt.Sprintf("%d-%d-%s", region, join.kept.StoreID,
+		plan.FingerprintOf(fmt.Appendf(nil, "%t %d %x", join.onlyLogs, result.Resolved,
+			query.Spans)))
 	// The first round: get the sums of the kept replica.
-	if !t.onlyLogs {
-		q := plan.AskSums.Pose("sums-"+name, []uint64{t.kept.StoreID},
+	if !join.onlyLogs {
+		q := plan.AskSums.Pose("sums-"+name, []uint64{join.kept.StoreID},
 			"which rows the kept copy has",
-			plan.SumsQuery{RegionID: t.kept.RegionID, Spans: ask.Spans, Resolved: j.Resolved})
-		a := plan.AskSums.Value(cp.Answer(q.ID, t.kept.StoreID))
-		if a == nil {
+			plan.SumsQuery{RegionID: join.kept.RegionID, Spans: query.Spans,
+				Resolved: result.Resolved})
+		answer := plan.AskSums.Value(cp.Answer(q.ID, join.kept.StoreID))
+		if answer == nil {
 			cp.notes.questions[q.ID] = q
 		}
-		if a == nil || slices.ContainsFunc(others, func(w intactSpans) bool { return w.asked }) {
-			t.waits = true
+		// Also wait if a source needs log entries from another store that have not come (asked).
+		if answer == nil ||
+			slices.ContainsFunc(others, func(w intactSpans) bool { return w.asked }) {
+			join.waits = true
 			return nil
 		}
-		ask.Spans, ask.Sums = nil, a.Sums
+		query.Spans, query.Sums = nil, answer.Sums
 	}
 	// Where the kept replica is intact, by the start key of each sum.
 	keptIntact := map[string]plan.Intact{}
-	for _, sum := range ask.Sums {
+	for _, sum := range query.Sums {
 		keptIntact[string(sum.Start)] = own.at(sum.Span)
 	}
 	// The second round: get the rows of each other replica. Void names its entries that never took
 	// effect, and Entries are those that it needs to catch up.
-	for i, p := range t.from {
-		q, kind := ask, plan.AskRows
+	for i, p := range join.from {
+		q, kind := query, plan.AskRows
 		q.RegionID, q.Void = p.RegionID, cp.replicas.voidEntries(p)
 		id := fmt.Sprintf("rows-%s-%d-%d", name, p.StoreID, p.RegionID)
 		if q.Entries = others[i].entries; len(q.Entries) > 0 {
@@ -202,23 +216,25 @@ func (cp *changePlanner) joinRows(region uint64, t *rowJoin) (j *plan.JoinRows) 
 		if len(q.Void)+len(q.Entries) > 0 {
 			id += "-" + plan.FingerprintOf(fmt.Append(nil, q.Void, len(q.Entries))).String()
 		}
-		a := kind.Value(cp.Answer(id, p.StoreID))
-		if a == nil {
+		answer := kind.Value(cp.Answer(id, p.StoreID))
+		if answer == nil {
 			cp.notes.questions[id] = kind.Pose(id, []uint64{p.StoreID},
 				"rows that the kept copy may lack", q)
-			t.waits = true
+			join.waits = true
 			continue
 		}
 		differs := map[string]bool{}
-		for _, r := range a.Rows {
+		for _, r := range answer.Rows {
 			differs[string(r.Start)] = true
 			r.IntactIn = others[i].at(r.Span)
 			r.Intact = r.IntactIn.All()
-			j.Rows = append(j.Rows, r)
-			// A replica that lacks log entries may bring rows that these entries have deleted.
-			// After GC, nothing shows that, so checkGC names these keys.
+			result.Rows = append(result.Rows, r)
+			// isThinned: p has gaps only because its rows at T differ from those of another
+			// replica. If p also lacks log entries, it may bring rows that these entries have
+			// deleted. After GC, nothing shows that, so checkGC reports these keys as a possible
+			// loss.
 			if len(r.Records) > 0 && isThinned(p) &&
-				(t.onlyLogs || !anyCovers(t.current[i], r.Span)) {
+				(join.onlyLogs || !anyCovers(join.current[i], r.Span)) {
 				cp.effects.fromLagging = append(cp.effects.fromLagging, r.Span)
 			}
 		}
@@ -229,23 +245,23 @@ func (cp *changePlanner) joinRows(region uint64, t *rowJoin) (j *plan.JoinRows) 
 			}
 		}
 	}
-	for i := range j.Rows {
-		j.Rows[i].KeptIntactIn = keptIntact[string(j.Rows[i].Start)]
+	for i := range result.Rows {
+		result.Rows[i].KeptIntactIn = keptIntact[string(result.Rows[i].Start)]
 	}
 	// Drop the answers that change nothing: the kept replica is intact there, or the other one has
 	// no record and cannot prove a deletion.
-	j.Rows = slices.DeleteFunc(j.Rows, func(r plan.Rows) bool {
+	result.Rows = slices.DeleteFunc(result.Rows, func(r plan.Rows) bool {
 		tellsNothing := len(r.Records) == 0 && !r.IntactIn.Any()
 		return r.KeptIntactIn.All() || tellsNothing
 	})
-	slices.SortStableFunc(j.Rows, func(a, b plan.Rows) int {
+	slices.SortStableFunc(result.Rows, func(a, b plan.Rows) int {
 		return cmp.Or(cmp.Compare(string(a.Start), string(b.Start)),
 			cmp.Compare(a.StoreID, b.StoreID))
 	})
-	if len(j.Rows) == 0 {
-		j = nil
+	if len(result.Rows) == 0 {
+		result = nil
 	}
-	return j
+	return result
 }
 
 // locksResolved returns a time before which no lock on the stores is open; 0 if no such time is
