@@ -57,26 +57,26 @@ type Result struct {
 	// Hashes are those of the replicas that a rewind keeps on several stores, for Release.
 	Hashes map[uint64]scan.RegionHash `json:"region_hashes,omitempty"`
 
-	// Lost names what mend takes away: the parts of files that cannot be read. Tables counts the
-	// SSTs that it writes again or drops.
+	// Lost names the unreadable parts of files that mend removes.
 	Lost []problem.JSON `json:"lost,omitempty"`
-	// MayLack names the tables that may have lost rows by it, and "the schema".
+	// MayLack names the SQL tables that may lack rows after mend. It can include "the schema".
 	MayLack string `json:"may_lack_rows,omitempty"`
 	// Losses has the keys of these rows. It says nothing about other keys: mend sees one store.
 	Losses *plan.Losses `json:"losses,omitempty"`
 	// Counters are those of the plan of mend.
 	Counters *restart.Counters `json:"counters,omitempty"`
-	// Kept: regions stay that have lost something, although they have other replicas.
+	// Kept is true if Gaps is not empty.
 	Kept bool `json:"kept_with_gaps,omitempty"`
 	// Unseen are the stores whose replicas mend relies on, although it has not looked at them.
 	Unseen []uint64 `json:"stores_not_seen,omitempty"`
-	// Gaps are these regions. Reports of the store name them until a plan decides about them.
+	// Gaps are the replicas that mend keeps in spite of lost records, although their regions have
+	// other replicas. Later reports of the store name them until a plan decides about them.
 	Gaps []plan.KeptReplica `json:"gaps,omitempty"`
 	// Restored counts the lost records that the raft logs have given back.
 	Restored int64 `json:"records_restored,omitempty"`
 	// StaleLocks counts the deleted locks that were beside the commit record of their transaction.
 	StaleLocks int64 `json:"stale_locks_deleted,omitempty"`
-	Tables     int   `json:"tables_mended,omitempty"`
+	Tables     int   `json:"tables_mended,omitempty"` // SSTs that mend rewrites or drops
 	Locks      int64 `json:"locks_removed,omitempty"` // by mend, or by a rewind
 
 	// DamagedSSTs are the paths of the SSTs that Tables counts.
@@ -87,7 +87,7 @@ type Result struct {
 	Preview *Preview `json:"-"`
 }
 
-// Locate implements ask.Located.
+// Locate adds the name of the host h to the paths in the result. It implements ask.Located.
 func (r *Result) Locate(h ask.Host) {
 	r.Dir, r.Backup = h.Locate(r.Dir), h.Locate(r.Backup)
 	LocateProblems(h, r.Problems)
@@ -99,7 +99,7 @@ func (r *Result) Locate(h ask.Host) {
 	}
 }
 
-// Spell replaces the next steps of the problems.
+// Spell adds hosts and flags to the commands that the problems suggest.
 func (r *Result) Spell(spell advice.Speller) {
 	problem.Spell(spell, r.Problems, r.Lost)
 	if r.Rewind != nil {
@@ -174,8 +174,8 @@ type Rewind struct {
 	Backup           string         `json:"backup"`
 }
 
-// Totals repeats Rewind one level higher in JSON: reset of one store has it there since the first
-// release.
+// Totals is Rewind under another name. Result embeds it, so that the numbers of a rewind also
+// appear at the top level of the JSON. That keeps the output of reset for one store compatible.
 type Totals Rewind
 
 // RegionLine says what a rewind does with the unapplied entries of one region.

@@ -21,6 +21,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// A repair keeps the old files of a store in a backup. Undo puts them back, and discard deletes
+// them. This file does both for one directory; UndoAll and DiscardAll coordinate several. An
+// edit.Tx is one repair of a directory, and its field J is the journal.
+
 // Options of Undo and Discard. Overrides, Memory and TempDir belong to the host of the
 // directory: UndoAll and DiscardAll leave them to Attach.
 type Options struct {
@@ -98,8 +102,9 @@ type directory struct {
 	tx *edit.Tx
 	// notes say what askUndo has done in the directories of PD. askRelease returns them.
 	notes []string
-	// restoreMeta and discardMeta are the functions of the same names. They ask the questions of
-	// this file, so a direct call would be an initialization cycle.
+	// A repair may also set PD's region-meta aside. restoreMeta undoes that, and discardMeta
+	// deletes its backup. They are fields because they use the questions of this file: a direct
+	// call would be an initialization cycle.
 	restoreMeta func(base.FS, *edit.Tx, *[]string) error
 	discardMeta func(base.FS, *edit.Tx) []string
 }
@@ -146,6 +151,7 @@ var askChoose = ask.New("backups/choose", (*directory).choose).Checked(
 
 func (l *directory) choose(_ context.Context, r choice) (*Chosen, error) {
 	command := "discard"
+	// Accept the directory of TiFlash's proxy: an older release may have repaired it.
 	l.o.Overrides.TiFlash = true
 	l.request = r
 	if !r.Discard {
@@ -272,7 +278,7 @@ func (l *directory) restoreFiles() error {
 		if err := verifyUndone(l.fs, l.layout, l.tx, l.o); err != nil {
 			return err
 		}
-		if l.request.LeavePD {
+		if l.request.LeavePD { // the caller undoes PD's directories itself
 			return nil
 		}
 		return l.restoreMeta(l.fs, l.tx, &l.notes)
@@ -294,6 +300,7 @@ func (l *directory) release(_ context.Context, stayFenced bool) (*Backup, error)
 	}
 	own := all[slices.IndexFunc(all, func(b *Backup) bool { return b.RepairID == l.tx.J.PlanID })]
 	own.Notes = l.notes
+	// Name the repair that the next undo would take back.
 	for _, b := range all {
 		if b.CanUndo {
 			own.Earlier = b.RepairID
@@ -310,6 +317,7 @@ func (l *directory) discard(context.Context, ask.None) (*Backup, error) {
 	if !l.request.LeavePD {
 		b.Notes = l.discardMeta(l.fs, l.tx)
 	}
+	// If the repair was a rewind, MarkRewind records that in a file that outlasts the backup.
 	err := l.tx.Discard(func() error { return scan.MarkRewind(l.fs, l.dir, l.tx) })
 	return b, commit.Stopped(l.fs, l.dir, "discard", writingNotBegun, err)
 }
@@ -399,7 +407,7 @@ func verifyUndone(fs base.FS, l *engine.Layout, t *edit.Tx, o Options) error {
 		}
 		// The store has its damage again.
 		return commit.OpenDamaged(so, func(so scan.Options) (*scan.Store, error) {
-			so.Search = false // the repair has found nothing
+			so.Search = false // the repair has used no files from elsewhere
 			return scan.OpenLocked(fs, l, so)
 		})
 	}

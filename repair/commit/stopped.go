@@ -28,8 +28,10 @@ func Stopped(fs base.FS, dir, command string, begun bool, err error) error {
 	if err == nil {
 		return nil
 	}
+	// Once the run is interrupted, fs refuses file operations. err may be only a consequence of
+	// that, so report the interruption instead.
 	if cause := progress.Refused(fs); cause != nil {
-		err = cause // err can be a consequence of the interruption
+		err = cause
 	}
 	progress.Unwind(fs) // lets an interrupted run read the fence below
 	class := base.ErrIO
@@ -45,15 +47,16 @@ func Stopped(fs base.FS, dir, command string, begun bool, err error) error {
 		base.ErrInUse, base.ErrOtherRun, base.ErrNotStore:
 		return err
 	}
-	f, ferr := engine.ReadFence(fs, dir)
-	fenced := ferr == nil && f != nil && f.Ours
-	mayBeFenced := ferr != nil && begun
+	fence, fenceErr := engine.ReadFence(fs, dir)
+	fenced := fenceErr == nil && fence != nil && fence.Ours
+	mayBeFenced := fenceErr != nil && begun
 	if fenced || mayBeFenced {
+		// In advice.Say, backquotes enclose a command of this tool, and %D is a data directory.
 		next := advice.Say("run the same command again to finish, or: `undo %D`", dir)
 		if command == "undo" {
 			next = advice.Say("`undo %D`", dir)
 		}
-		next = advice.Say("%s%s", fullDiskAdvice(fs, dir, command, f, err), next)
+		next = advice.Say("%s%s", fullDiskAdvice(fs, dir, command, fence, err), next)
 		if errors.Is(err, context.Canceled) {
 			return &base.Error{Class: base.ErrInterrupted,
 				Op: command + " was interrupted; the store is fenced, no data is lost", Err: err,
@@ -80,7 +83,7 @@ func Stopped(fs base.FS, dir, command string, begun bool, err error) error {
 	}
 	next := advice.Say("no repair is unfinished: look for the cause in the kernel's log, free " +
 		"space and permissions, then run the same command again")
-	if full := fullDiskAdvice(fs, dir, command, f, err); full != nil {
+	if full := fullDiskAdvice(fs, dir, command, fence, err); full != nil {
 		next = advice.Say("%srun the same command again; no repair is unfinished", full)
 	}
 	if begun && pd.Is(fs, dir) {
@@ -88,7 +91,7 @@ func Stopped(fs base.FS, dir, command string, begun bool, err error) error {
 		next = advice.Say("do not start PD yet; look for the cause in the kernel's log, free "+
 			"space and permissions, then run the same command again, or: `undo %D`", dir)
 	}
-	if ferr != nil {
+	if fenceErr != nil {
 		next = advice.Say("look for the cause in the kernel's log and permissions, then: `status "+
 			"%D`", dir)
 	}
@@ -108,6 +111,7 @@ func (e *fullDiskError) Unwrap() error { return e.error }
 
 // fullDiskAdvice returns the first step after an error of a full disk, with the space that the
 // command needs. After other errors it returns nil.
+// The text ends with ", then ", so that the caller can append the next step. f may be nil.
 func fullDiskAdvice(fs base.FS, dir, command string, f *engine.Fence, err error) advice.Text {
 	if !errors.Is(err, syscall.ENOSPC) {
 		return nil

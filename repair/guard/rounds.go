@@ -16,14 +16,22 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// The guard looks for the rows that a store loses on the keepers: the replicas that serve these
-// keys after the repair. It asks the stores in four rounds, each for all regions at once.
+// A repair deletes replicas. The guard checks that their rows still exist on the keepers: the
+// replicas that serve the same keys after the repair. For example, a plan deletes the replica of
+// [a, m) on store 2, and keeps the one on store 1. A row that only store 2 has is then missing.
 //
-// findRows gets digests (hashes of consecutive rows) from the stores that lose rows. compareDigests
-// gets the keepers' digests of the same keys. compareRows fetches the rows of the digests that
-// differ. decideLocks looks up the primary keys of the locks that the keepers lack.
+// A comparison c covers one span (c.span) of one store that loses rows (c.from). c.old is the
+// replica that this store has there before the repair, if any. c.here has the replicas of the span
+// on all stores. Bystanders are other replicas that lag or do not serve afterwards; their rows are
+// only evidence.
+//
+// The guard asks the stores in four rounds, each for all regions at once:
+//   - findRows gets digests (hashes of consecutive rows) from the stores that lose rows.
+//   - compareDigests gets the keepers' digests of the same keys.
+//   - compareRows fetches the rows of the digests that differ.
+//   - decideLocks looks up the primary keys of the locks that the keepers lack.
 
-// round has the ranges that one query asks of each store.
+// round has the ranges to ask of each store. An answer names its range by the index in this list.
 type round map[*member][]plan.RowRange
 
 // add returns the index of the range in the query of its store.
@@ -97,6 +105,7 @@ func (g *guard) addKeeperRanges(r round, s *stretch, history bool) (parts []plan
 			Applied: k.repaired.Applied,
 			Last:    k.repaired.Last, Version: k.Epoch.Version, Parts: parts, History: history}
 		if !in.Raw {
+			// If the keeper is ahead in the log, the entries between may have deleted rows.
 			in.Deletions = s.entriesAfter(k)
 		}
 		s.kept = append(s.kept, r.add(g.stores[k.store], in))
@@ -104,7 +113,8 @@ func (g *guard) addKeeperRanges(r round, s *stretch, history bool) (parts []plan
 	return parts
 }
 
-// findRows is the first round: the stores say which rows they lose. Most spans have none.
+// findRows is the first round: the stores send digests of the rows that they lose. Most spans have
+// none. It returns the comparisons that have rows, and their stretches.
 //
 // Any store can have stray rows in a span of which it has no replica. These spans are in one query
 // for all stores: a list for each would grow with the product of stores and regions.
@@ -146,14 +156,14 @@ func (g *guard) findRows(ctx context.Context) (found []*comparison, out []*stret
 			}
 			digests, first = c.from.strays, stray
 		}
-		var kept *comparison
+		var begun *comparison
 		for i, in := range c.ranges(g.raw) {
 			if open := digests[first+i]; len(open) > 0 {
-				if kept == nil {
-					kept = g.beginComparison(c)
-					found = append(found, kept)
+				if begun == nil {
+					begun = g.beginComparison(c)
+					found = append(found, begun)
 				}
-				out = append(out, &stretch{comparison: kept, in: in, open: open})
+				out = append(out, &stretch{comparison: begun, in: in, open: open})
 			}
 		}
 	}
@@ -184,10 +194,12 @@ func (g *guard) beginComparison(c comparison) *comparison {
 	return &c
 }
 
-// isStray tells whether the store has had no replica in the span.
+// isStray tells whether the store's rows in the span belong to no replica. That is not known if the
+// store gives up replicas whose region records are lost (Forgets).
 func (c *comparison) isStray() bool { return c.old == nil && !c.erased && !c.from.Forgets }
 
-// ranges selects the rows that the store loses.
+// ranges selects the rows that the store loses. With c.erased, the store keeps its replica, and
+// loses only the rows that the repair has deleted from it.
 func (c *comparison) ranges(form plan.RawForm) (out []plan.RowRange) {
 	if c.erased {
 		return []plan.RowRange{{Erased: true,
@@ -232,9 +244,11 @@ func (g *guard) compareDigests(ctx context.Context, all []*stretch) error {
 				}
 				equal = equal || kept[i].Hash == d.Hash
 				some = some || kept[i].Hash != plan.Fingerprint{}
+				// An ingest that TiKV has yet to apply may bring the keeper any row.
 				if kept[i].Ingests && !s.hasApplied(k) {
 					k.waits = true
 				}
+				// Traced: the log shows every row that the entries in RowRange.Deletions delete.
 				k.traced = k.traced || kept[i].Traced
 			}
 			switch {
@@ -253,8 +267,9 @@ func (g *guard) compareDigests(ctx context.Context, all []*stretch) error {
 	return nil
 }
 
-// countAllAsMissing counts all rows of a digest as missing. The store has already sorted them by
-// the fate that they have if no keeper has them: d.Lost, d.Gone and d.Partly.
+// countAllAsMissing counts all rows of a digest as missing. The store has classified them for this
+// case. d.Lost lose their newest version, d.Partly lose an older one, and d.Gone are so old that GC
+// may have deleted them.
 func (g *guard) countAllAsMissing(s *stretch, d plan.RowDigest) {
 	t := s.tally(space{d.Table, d.Index, s.in.Raw})
 	for f, n := range map[fate]plan.RowCount{lost: d.Lost, maybeCollected: d.Gone,
@@ -276,10 +291,10 @@ func (g *guard) compareRows(ctx context.Context, all []*stretch) error {
 		const withHistory = true
 		s.in.Parts = g.addKeeperRanges(r, s, withHistory)
 		s.own = r.add(s.from, s.in)
-		for _, w := range s.bystanders {
-			in := committedRows(w, s.span, s.in.Raw)
+		for _, bystander := range s.bystanders {
+			in := committedRows(bystander, s.span, s.in.Raw)
 			in.Parts, in.History = s.in.Parts, true
-			s.ofBystanders = append(s.ofBystanders, r.add(g.stores[w.store], in))
+			s.ofBystanders = append(s.ofBystanders, r.add(g.stores[bystander.store], in))
 		}
 	}
 	streams := map[*member]*stream{}
@@ -303,17 +318,17 @@ func (g *guard) compareRows(ctx context.Context, all []*stretch) error {
 			return err
 		}
 		var names spaceFinder
-		plain := s.in.Raw && g.raw.Unversioned()
+		unversioned := s.in.Raw && g.raw.Unversioned()
 		// A raw pair without versions is overwritten in place. If a keeper is ahead in the log,
 		// another value there is no conflict (replaced).
 		rule := rowRule{raw: s.in.Raw, safePoint: g.SafePoint,
-			replaced: plain && s.lagExplainsMissing(s.in.Raw)}
+			replaced: unversioned && s.lagExplainsMissing(s.in.Raw)}
 		own := streams[s.from]
 		for own.seek(s.own, nil); own.ok && own.row.Range == s.own; own.next() {
 			x := &own.row
 			counts := s.tally(names.of(x.Key, s.in.Raw))
 			others := g.seekOtherRows(streams, s, x.Key)
-			s.addRow(counts, x, others, rule, plain)
+			s.addRow(counts, x, others, rule, unversioned)
 		}
 	}
 	return firstStreamError()
@@ -366,9 +381,10 @@ func newStream(ctx context.Context, s ask.Store, q plan.RowQuery) *stream {
 func (v *stream) next() { v.row, v.ok = v.pull() }
 
 // seek goes forward to a row of a range, and tells whether it is there.
-func (v *stream) seek(in int, key []byte) bool {
+func (v *stream) seek(rangeIndex int, key []byte) bool {
 	for ; v.ok; v.next() {
-		if c := cmp.Or(cmp.Compare(v.row.Range, in), bytes.Compare(v.row.Key, key)); c >= 0 {
+		if c := cmp.Or(cmp.Compare(v.row.Range, rangeIndex),
+			bytes.Compare(v.row.Key, key)); c >= 0 {
 			return c == 0
 		}
 	}

@@ -30,9 +30,11 @@ type keyRange struct {
 
 var allData = keyRange{lower: []byte{mvcc.DataPrefix}, upper: []byte{mvcc.DataPrefix + 1}}
 
-// uncheckedRanges returns the rows of a range that may be broken.
+// uncheckedRanges returns the parts of in that may have broken records. It leaves out the rows that
+// an earlier pass has found sound, if they have not changed since.
 func (h *Healing) uncheckedRanges(in keyRange) (out []keyRange) {
 	for _, s := range h.Store.Unchecked() {
+		// s has keys as in a region's range. Bounds turns them into database keys.
 		lower, upper := scan.Region{State: raftstate.RegionLocalState{
 			Region: raftstate.Region{StartKey: s.Start, EndKey: s.End}}}.Bounds()
 		lower, upper = scan.MaxKey(lower, in.lower), scan.MinKey(upper, in.upper)
@@ -61,6 +63,7 @@ func (r *rangeStream) Next() bool  { return r.Stream.Next() && r.skipToRange() }
 // skipToRange goes forward to the next record inside a range.
 func (r *rangeStream) skipToRange() bool {
 	for {
+		// The stream ends with the last range, so r.in never becomes empty.
 		for bytes.Compare(r.User(), r.in[0].upper) >= 0 {
 			r.in = r.in[1:]
 		}
@@ -85,9 +88,12 @@ func rangesOf(keys []string) (out []keyRange, err error) {
 		if err != nil {
 			return nil, err
 		}
+		// The key of a lock is the encoded user key, with which all versions of the row begin.
+		// Raising its last byte gives a bound after them.
 		row := keyRange{lower: mvcc.LockKey(key), upper: mvcc.LockKey(key)}
-		row.upper[len(row.upper)-1]++ // the marker of the last group is below 0xFF
+		row.upper[len(row.upper)-1]++ // no overflow: an encoded key never ends with 0xFF
 		out = append(out, row)
+		// A database key may be given with or without its leading 'z'.
 		for _, db := range [][]byte{key, append([]byte{mvcc.DataPrefix}, key...)} {
 			if len(db) > 0 && db[0] == mvcc.DataPrefix {
 				next := append(bytes.Clone(db), 0)
@@ -103,6 +109,8 @@ func rangesOf(keys []string) (out []keyRange, err error) {
 func (h *Healing) deleteWhere(cf string, in []keyRange,
 	pick func(key []byte, value func() ([]byte, error)) (bool, error)) error {
 	const batch = 1 << 16 // keys in memory
+	// Each round collects a batch of keys, closes the stream, and then deletes the keys. from is
+	// the start of the next round; nil after the last one.
 	for from := allData.lower; from != nil && len(in) > 0; {
 		v, err := h.recordsIn(cf, in, from)
 		if err != nil {
@@ -145,8 +153,9 @@ func (h *Healing) delete(cf string, keys [][]byte) error {
 	return nil
 }
 
-// rawMode returns the form of the store's raw data. If damage hides it, the store counts as one
-// with transactions only if it has such records.
+// rawMode returns the format of the store's RawKV data. If damage hides the format, rawMode
+// guesses. A store with records in the write column family is transactional (RawNone), and any
+// other is RawKV of API V1.
 func (h *Healing) rawMode() (scan.RawMode, error) {
 	mode, err := h.Store.RawMode()
 	if !base.Unreadable(err) {
@@ -158,8 +167,8 @@ func (h *Healing) rawMode() (scan.RawMode, error) {
 	return scan.RawV1, nil
 }
 
-// dropUndecodable deletes the records of some ranges that do not decode. It does so at once,
-// because locks cannot be decided beside them.
+// dropUndecodable deletes the records in some ranges that do not decode, and passes each to found.
+// The deletion cannot wait: the later search for the outcome of a lock needs records that decode.
 func (h *Healing) dropUndecodable(in []keyRange, found func(brokenRecord)) error {
 	mode, err := h.rawMode()
 	if err != nil {
@@ -250,7 +259,8 @@ func (h *Healing) DropRaw(keys []string, dropped func(scan.Region)) (*problem.St
 	return p, nil
 }
 
-// findBadStates finds the records of regions that do not decode. They count as lost.
+// findBadStates finds the states in the raft column family that do not decode. It notes each as a
+// gap, like a record in a damaged block, and keeps its key for DropBadStates.
 func (h *Healing) findBadStates() error {
 	cf := h.Store.DB.CF(scan.CFRaft)
 	v, err := cf.NewStream(nil, nil, nil)
@@ -267,5 +277,5 @@ func (h *Healing) findBadStates() error {
 	return errors.Join(v.Err(), v.Close())
 }
 
-// DropBadStates deletes the records of regions that do not decode.
+// DropBadStates deletes the records that findBadStates has found.
 func (h *Healing) DropBadStates() error { return h.delete(scan.CFRaft, h.badStates) }

@@ -16,9 +16,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
-// This file is the receiving side of apply-tail --from. A source is a store named by --from. For
-// each batch of regions, the control host (sources.go) sends the logs of the sources with askTake,
-// and missing SSTs with askTakeFile. Then askPlanTaken plans these regions.
+// apply-tail --from lets the replicas of one store catch up with the raft logs of other stores, the
+// sources. This file runs beside the store that catches up. The control host reads the sources, and
+// makes these calls for each batch of regions:
+//   - askTake delivers their logs. An entry that ingests an SST has only the name of the file, so
+//     the answer lists the SSTs that this store lacks.
+//   - askTakeFile delivers such an SST, or the next part of it.
+//   - askPlanTaken plans the changes of these regions.
+//
+// Each call passes its error through planning.Stopped, which adds the state of the store and the
+// next step for the operator.
 var (
 	askTake      = ask.New("region/take", (*regionEdit).take)
 	askTakeFile  = ask.New("region/take-file", (*regionEdit).takeFile)
@@ -46,7 +53,7 @@ type regionLog struct {
 	from *source
 }
 
-// ImportFile implements replay.Source.
+// ImportFile returns the path of a received SST, or in absent the reason why there is none.
 func (l regionLog) ImportFile(m *raftstate.SST) (path, absent string) {
 	if path = l.from.files[fileKey(m)]; path == "" {
 		return "", "the other store lacks the file, too"
@@ -107,7 +114,7 @@ func (h *regionEdit) missingSSTs(own replay.Source, r scan.Region) (out []raftst
 		logs = append(logs, s.logs[r.ID])
 	}
 	noteMissing := func(e raftstate.Entry) error {
-		// Decode returns no requests for a bad entry. BringTo stops there, and says why.
+		// A bad entry yields no requests. The later replay (BringTo) stops there, and says why.
 		cmd, _ := raftstate.Decode(e)
 		for _, q := range cmd.Requests {
 			if q.Op != raftstate.OpIngest || q.SST == nil || seen[fileKey(q.SST)] {
@@ -141,6 +148,7 @@ func (h *regionEdit) eachEntryToApply(log replay.Source, r scan.Region,
 	if absent != "" { // the reason why there is no log
 		return nil
 	}
+	// state.Before is the entry before the first one of the log.
 	first := max(raftstate.Derive(nil, r.Apply).Applied, state.Before.Index) + 1
 	last := min(cmp.Or(h.args.To, state.Last), state.Last)
 	return log.Entries(r.ID, first, max(first, last+1), fn)
@@ -167,6 +175,7 @@ func (h *regionEdit) takeFile(_ context.Context, p filePart) (ask.None, error) {
 
 // appendTo appends data to the temporary copy of an SST, and creates the copy if it is new. In an
 // encrypted store, base.SpillSuffix makes the file system encrypt the copy, too.
+// Only one copy is open at a time, so all parts of an SST must come before the next SST.
 func (h *regionEdit) appendTo(s *source, key string, data []byte) (err error) {
 	if s.files[key] == "" {
 		fs := h.Store.FS

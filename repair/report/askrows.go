@@ -12,7 +12,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// The planner's questions about the rows and the raft logs of replicas.
+// If the planner needs rows or log entries that a report does not have, it asks the store.
+// Define registers the method that answers each question:
+//   - AskLog fetches raft log entries.
+//   - AskSums and AskRows fill the gaps of a replica. That replica sends checksums of its rows, and
+//     the other replicas send the rows that differ. AskRowsAfter is AskRows for a replica that
+//     first needs log entries from another store.
+//   - AskReplicaSum gets one checksum for each span of a replica, to compare replicas. AskRecordSum
+//     does so for records with any form of key, as RawKV needs it.
+//   - AskHeld counts the rows in some spans, even if the store has no replica there.
 var (
 	_ = Define(plan.AskLog, (*collector).readEntries)
 	_ = Define(plan.AskSums, (*collector).sums)

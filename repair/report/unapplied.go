@@ -11,8 +11,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// unappliedFacts has the locks, commits and rollbacks in the unapplied entries of a store, for the
-// planner's questions about transactions. readUnapplied fills it.
+// unappliedFacts has the locks, commits and rollbacks in the unapplied entries of a store.
+//
+// The planner asks the stores about transactions, for example: has the transaction with start_ts
+// 100 committed at the key k (plan.KeyQuery)? The commit may be only in a raft log, and not yet in
+// the data. So the answers combine the data with these facts. readUnapplied collects them.
 type unappliedFacts struct {
 	// asked has the plan's questions about single keys, by encoded key.
 	asked map[string][]plan.KeyQuery
@@ -50,9 +53,11 @@ func (c *collector) readUnapplied() (*unappliedFacts, error) {
 		if d.Last <= d.Applied {
 			continue
 		}
+		// Skip the entries that cannot be read; c.s.Met notes them as damage of the store. Also
+		// skip those that do not decode: the report of the replica lists them as opaque.
 		err = raftlog.Readable(c.s.Raft, r.ID, d.Applied+1, raftlog.After(d.Last), c.s.Met,
 			func(e raftstate.Entry) error {
-				if cmd, err := raftstate.Decode(e); err == nil { // else the report calls it opaque
+				if cmd, err := raftstate.Decode(e); err == nil {
 					c.addUnapplied(u, r.ID, e.Index, cmd.Requests)
 				}
 				return nil

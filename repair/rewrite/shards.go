@@ -21,9 +21,11 @@ const (
 // shards splits the data range into parts with about the same number of bytes to read. The parts do
 // not depend on the number of threads, because the SSTs with new records end where shards do.
 //
-// If the lowest level has enough SSTs, and the rewind skips none as settled, the shards end where
-// these SSTs end. Then one shard reads all of such an SST, and aheadWriter can rewrite it without
-// reading any block twice.
+// A rewind does not read "settled" SSTs, which are too old to change, so their bytes do not count.
+//
+// If no SST is settled, and the lowest level has enough SSTs, each cut moves to a border between
+// these SSTs. One shard then reads all of such an SST. So it can write the replacement of the SST
+// in the same pass (aheadWriter), and no block is read twice.
 func (w *Rewriter) shards() []shard {
 	var lowest []*manifest.FileMeta
 	cf := w.store.DB.CF(scan.CFWrite)
@@ -47,6 +49,7 @@ func (w *Rewriter) shards() []shard {
 			at = sstBorder(lowest, at)
 		}
 		last := &out[len(out)-1]
+		// sstBorder can return nil, or the same border for two cuts. Skip those.
 		if bytes.Compare(at, last.Lower) > 0 {
 			last.Upper = at
 			out = append(out, shard{Lower: at})
@@ -56,8 +59,9 @@ func (w *Rewriter) shards() []shard {
 	return out
 }
 
-// sstBorder returns the first row after the SST that has the row at; nil if it is the last
-// SST. Outside of SSTs, it returns at.
+// sstBorder moves a cut that would divide an SST forward, to the first row of the next SST. It
+// returns nil if there is no next SST, and at itself if the cut divides none. files are the SSTs of
+// one level, in key order.
 func sstBorder(files []*manifest.FileMeta, at []byte) []byte {
 	i := sort.Search(len(files), func(i int) bool {
 		return bytes.Compare(files[i].Largest.User, at) >= 0
