@@ -93,11 +93,13 @@ type Options struct {
 	Pass *Pass
 	// StoreID and ClusterID are the identity of a store that has lost it, if both are set.
 	StoreID, ClusterID uint64
-	// Logs and Manifest are those of rocks.Options, for the key-value database.
+	// Logs and Manifest say how to treat the write-ahead logs and the MANIFEST of the key-value
+	// database. See rocks.Options.
 	Logs     rocks.LogUse
 	Manifest rocks.ManifestUse
-	// Tablets sets DB for a store of partitioned-raft-kv: replay.Tablets. If it is nil, such a
-	// store is refused, because no command can change it.
+	// Tablets opens a store of partitioned-raft-kv, which has one RocksDB (tablet) for each region,
+	// and sets Store.DB. Readers pass replay.Tablets. If it is nil, such a store is refused,
+	// because no command can change it.
 	Tablets func(*Store, rocks.Options) error
 }
 
@@ -154,7 +156,8 @@ type Store struct {
 	// unlistedRead is set by FindUnlisted, so that it searches only once.
 	unlistedRead bool
 
-	// rowCheck is set by Checked. It is nil until a pass has read all rows.
+	// rowCheck remembers which rows a pass over all rows has left in doubt. It is nil until that
+	// pass calls Checked.
 	rowCheck *rowCheck
 	// inSavepoint is true from Savepoint until its rollback.
 	inSavepoint bool
@@ -253,11 +256,15 @@ func (s *Store) open() error {
 	if err := s.openRaft(); err != nil {
 		return err
 	}
+	// Look for two losses that RocksDB's own files may not show: the newest write-ahead log was
+	// emptied, or a log is missing.
 	newestLogErr := s.checkNewestLog()
 	lostLogErr := s.findLostLog()
 	if err := cmp.Or(newestLogErr, lostLogErr); err != nil {
 		return err
 	}
+	// Sums caches the checksums of replicas until their rows change. Track changes from here on,
+	// and begin with the checksums of an earlier pass (Options.Pass), if it has any.
 	if s.o.Sums != nil {
 		s.o.Sums.seen = s.viewPosition()
 		s.takePassedSums()

@@ -26,6 +26,8 @@ const (
 // All write records below the next default row and the next lock belong to earlier user keys,
 // because no encoded user key is a proper prefix of another one.
 func (w *shard) checkPlainRows(ctx context.Context) error {
+	// w.writes, w.defaults and w.locks are the cursors of the three column families. The plain rows
+	// end at limit: the next row with a record in default or lock.
 	limit := w.part.Upper
 	if w.defaults.Valid() {
 		prefix, _, ok := mvcc.SplitKey(w.defaults.User())
@@ -37,7 +39,7 @@ func (w *shard) checkPlainRows(ctx context.Context) error {
 	if w.locks.Valid() {
 		limit = scan.MinKey(limit, w.locks.User())
 	}
-	w.key = w.key[:0]
+	w.key = w.key[:0] // the current row: none yet
 	for w.writes.Valid() && bytes.Compare(w.writes.User(), limit) < 0 {
 		// Take a run of records from one batch, or only the current record if the stream offers no
 		// batch. n counts the plain records, which the cursor then skips.
@@ -72,6 +74,8 @@ func (w *shard) checkPlainRows(ctx context.Context) error {
 		case malformedKey:
 			return nil
 		case needsFullCheck:
+			// The full check tracks which default rows the key needs. The records so far needed
+			// none, so clear the state of an earlier key.
 			w.needed, w.optionalValues, w.hasBadRecord = w.needed[:0], w.optionalValues[:0], false
 			return w.checkRestOfKey(ctx)
 		}
@@ -91,6 +95,9 @@ const (
 // checkPlainRecord checks one physical record of the write column family, which may be hidden or a
 // tombstone. For a valid record without a default row, it does the same as checkWrite. trailer is
 // RocksDB's sequence number and kind.
+//
+// The records must come in RocksDB's order. The function tracks the current row in w, so that the
+// full check can take over in its middle. It adds each valid version to the checksum w.sum.
 func (w *shard) checkPlainRecord(user []byte, trailer uint64, value []byte) plainness {
 	n := len(user) - timestampLen // the length of the key without its timestamp
 	if n <= 0 || n != len(w.key) || !bytes.Equal(user[:n], w.key) {

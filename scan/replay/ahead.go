@@ -11,6 +11,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// The newest writes of a stopped store may be only in its raft logs. ReadAhead makes them visible
+// to readers, and changes none of the store's files. It goes through each log twice. First a Course
+// finds the splits, merges and conf changes, and how far the log can be followed. Then the writes
+// are applied to the store's view, those of a merge's source before those of its target.
+
 // Course follows the descriptor of a region through the log entries after its applied index.
 //
 // The descriptor is the region's range, epoch and peers. Pass the entries to Take in order; that
@@ -45,7 +50,8 @@ func NewCourse(r scan.Region) *Course {
 	return &Course{start: r, End: applied, log: raftstate.NewFollower(r.State, applied)}
 }
 
-// Take accepts the entry after End, and ignores all others. It never fails.
+// Take advances the course if e is the entry End+1, and ignores all other entries. If it does not
+// understand e, it sets Stop. It always returns nil; the result lets it serve as a callback.
 func (c *Course) Take(e raftstate.Entry) error {
 	if e.Index != c.End+1 || c.Stop != "" {
 		return nil
@@ -65,16 +71,16 @@ func (c *Course) Take(e raftstate.Entry) error {
 	}
 	// Without an admin command, the entry is the conf change by which raft leaves a joint
 	// configuration.
-	t := regionChange{RegionStep: plan.RegionStep{Index: e.Index,
+	change := regionChange{RegionStep: plan.RegionStep{Index: e.Index,
 		Type: raftstate.AdminChangePeerV2}}
 	if cmd.Admin != nil {
-		t.Type = cmd.Admin.Type
+		change.Type = cmd.Admin.Type
 	}
-	if t.Type == raftstate.AdminCommitMerge {
-		t.merge, t.entry = cmd.Admin, slices.Clone(e.Raw)
+	if change.Type == raftstate.AdminCommitMerge {
+		change.merge, change.entry = cmd.Admin, slices.Clone(e.Raw)
 	}
-	t.Region, t.state, t.children = c.log.Region, c.log.State, cmd.Children
-	c.changes, c.End = append(c.changes, t), e.Index
+	change.Region, change.state, change.children = c.log.Region, c.log.State, cmd.Children
+	c.changes, c.End = append(c.changes, change), e.Index
 	return nil
 }
 
@@ -82,20 +88,20 @@ func (c *Course) Take(e raftstate.Entry) error {
 // off until then. The state has no Raw if an entry has changed it.
 func (c *Course) At(index uint64) (state raftstate.RegionLocalState, children []raftstate.Region) {
 	state = c.start.State
-	for _, t := range c.changes {
-		if t.Index <= index {
-			state = raftstate.RegionLocalState{State: t.state, Region: t.Region}
-			children = append(children, t.children...)
+	for _, change := range c.changes {
+		if change.Index <= index {
+			state = raftstate.RegionLocalState{State: change.state, Region: change.Region}
+			children = append(children, change.children...)
 		}
 	}
 	return state, children
 }
 
-// Steps returns the entries that change the descriptor, for Goal.
+// Steps returns the entries that change the descriptor, by index.
 func (c *Course) Steps() map[uint64]plan.RegionStep {
 	steps := map[uint64]plan.RegionStep{}
-	for _, t := range c.changes {
-		steps[t.Index] = t.RegionStep
+	for _, change := range c.changes {
+		steps[change.Index] = change.RegionStep
 	}
 	return steps
 }
@@ -167,8 +173,10 @@ type readAhead struct {
 // unappliedLog holds the unapplied entries of one replica.
 type unappliedLog struct {
 	region *scan.Region
-	plan   RegionPlan
-	view   logView
+	// plan.Derived has the applied, commit and last index. applyLog advances the applied one.
+	plan RegionPlan
+	// view reads the entries: the replica's own, and after endWith also those of a merge.
+	view logView
 	// follow sets last and course. last is the index to reach. course ends earlier if an entry is
 	// missing or not understood.
 	last   uint64
@@ -197,12 +205,13 @@ func (l *unappliedLog) follow(last uint64) error {
 // CommitMerge entry carries the last entries of its source. If the merge is committed, they replace
 // the end of the source's own log. That log may end too early, or have other entries there.
 func (a *readAhead) addMergeEntries(target *unappliedLog) error {
-	for _, t := range target.course.changes {
-		source := a.sourceOf(target, t)
+	for _, change := range target.course.changes {
+		source := a.sourceOf(target, change)
 		if source == nil {
 			continue
 		}
-		if err := source.endWith(&plan.MergeEntries{Entry: t.entry}, t.merge.Commit); err != nil {
+		if err := source.endWith(&plan.MergeEntries{Entry: change.entry},
+			change.merge.Commit); err != nil {
 			return err
 		}
 	}
@@ -224,15 +233,15 @@ func (l *unappliedLog) endWith(merge *plan.MergeEntries, last uint64) error {
 
 // sourceOf returns the log of the region that an entry merges in. It returns nil if the entry is no
 // merge, if it may be uncommitted, or if the store has no data of that region.
-func (a *readAhead) sourceOf(target *unappliedLog, t regionChange) *unappliedLog {
-	if t.merge == nil || t.merge.Source == nil {
+func (a *readAhead) sourceOf(target *unappliedLog, change regionChange) *unappliedLog {
+	if change.merge == nil || change.merge.Source == nil {
 		return nil
 	}
-	committed := t.Index <= target.plan.Derived.Committed || a.s.OnlyVoterHere(*target.region)
+	committed := change.Index <= target.plan.Derived.Committed || a.s.OnlyVoterHere(*target.region)
 	if !committed {
 		return nil
 	}
-	return a.logs[t.merge.Source.ID]
+	return a.logs[change.merge.Source.ID]
 }
 
 // apply applies a log, after the logs of the regions that it merges in.
@@ -244,32 +253,32 @@ func (a *readAhead) apply(l *unappliedLog) error {
 	a.done[l.region.ID] = out
 	// Stop before the first merge whose source cannot reach the commit index of that merge.
 	limit, why := l.course.End, l.course.Stop
-	for _, t := range l.course.changes {
-		if t.merge == nil {
+	for _, change := range l.course.changes {
+		if change.merge == nil {
 			continue
 		}
-		source := a.sourceOf(l, t)
+		source := a.sourceOf(l, change)
 		if source != nil {
 			if err := a.apply(source); err != nil {
 				return err
 			}
 		}
-		if source == nil || source.plan.Derived.Applied < t.merge.Commit {
-			limit = t.Index - 1
+		if source == nil || source.plan.Derived.Applied < change.merge.Commit {
+			limit = change.Index - 1
 			// The merge itself changes no row. So the stop is reported only if entries follow it.
-			if t.Index < l.last {
+			if change.Index < l.last {
 				why = "it is a merge that this store cannot finish alone"
 			}
 			break
 		}
 	}
 	l.view.steps = l.course.Steps()
-	t, err := applyLog(a.s, &l.plan, l.view, limit)
-	out.Stopped = t.Stopped
+	applied, err := applyLog(a.s, &l.plan, l.view, limit)
+	out.Stopped = applied.Stopped
 	if out.Stopped == nil && why != "" {
 		out.Stopped = &Stop{Index: limit + 1, Reason: why}
 	}
 	l.region.Apply = l.plan.Region.Apply
-	out.State, out.Children = l.course.At(t.To)
+	out.State, out.Children = l.course.At(applied.To)
 	return err
 }
