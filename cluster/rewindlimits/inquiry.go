@@ -14,11 +14,22 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// limits.Find works out to which timestamps a cluster can be rewound. As it runs, it looks up
+// single records, such as the state of a transaction at a key. The stores may be on other hosts,
+// and a round trip for each lookup would be slow.
+//
+// So inquiry.find runs limits.Find against caches. A lookup that misses gets a provisional answer,
+// and is noted as "open". After the run, each store answers all its open lookups in one call, and
+// limits.Find runs again. The first run without a miss gives the result.
+
 // Questions are the lookups of one round on one store.
 type Questions struct {
+	// Keys ask for the state of a transaction at a key. Logs ask for the newest commit in a part of
+	// a raft log.
 	Keys []txn.AtKey
 	Logs []LogRange
-	// Starts are sorted. Their commit records up to Until are searched at all keys.
+	// Starts are the sorted start_ts of transactions. The store searches all its keys for their
+	// commit records, up to the commit_ts Until.
 	Starts []mvcc.TS
 	Until  mvcc.TS
 }
@@ -45,9 +56,7 @@ type LogAnswer struct {
 	Whole  bool
 }
 
-// inquiry lets limits.Find look up records on other hosts in few round trips. A lookup whose answer
-// is not known gets a provisional one, and is noted as "open". After each run of limits.Find, the
-// inquiry sends the open lookups to the stores, and runs it again.
+// inquiry has the caches that last from one run of limits.Find to the next.
 type inquiry struct {
 	sources []ask.Store
 	o       Options
@@ -68,7 +77,9 @@ func (q *inquiry) each(ctx context.Context, do func(context.Context, int, ask.St
 	return ask.Each(ctx, q.sources, q.o.PerHost, do)
 }
 
-// addStore creates the view of one source from its survey, and returns its input for limits.Find.
+// addStore creates the empty cache for q.sources[source], and returns that store's input for
+// limits.Find. s is the store's first answer, with its replicas and locks. Call addStore for each
+// source before find.
 func (q *inquiry) addStore(source int, s *Survey) limits.Store {
 	v := &answerCache{applied: map[uint64]uint64{}, logs: map[LogRange]LogAnswer{}}
 	regions := make([]scan.Region, len(s.Replicas))
