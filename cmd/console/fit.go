@@ -6,15 +6,18 @@ import (
 	"strings"
 )
 
-// A screen is all that a run prints, except its progress. A repair has two: one ends with the
-// preview and its question, the other with the result.
+// This file shortens the output of a command, so that the operator sees it without scrolling.
+// Doc.Text renders a document again and again, with less detail each time, until it fits.
 //
-// Without --verbose, a screen has at most Lines lines, and no line has more than Columns columns.
-// The verdict is last; if the run fails, its error is the verdict. Lists and explanations give way
-// until the screen fits, and a list counts what it leaves out. A command, a step to take and the
-// name of a problem that refuses a repair never give way, even if the screen then does not fit.
+// The limits apply to a screen: all that a run prints, except its progress. A repair has two
+// screens. One ends with the preview and its question, the other with the result.
 //
-// Data is no screen, and is never cut or wrapped: --json, dump, scan, raft-log, diff, mvcc, tables,
+// Without --verbose, a screen has at most Lines lines of at most Columns columns. It ends with the
+// verdict, or with the error of a failed run. To make it fit, explanations are left out, and lists
+// end early with "and N more". Commands, steps to take, and the names of problems that refuse a
+// repair are always printed, even if the screen is then too long.
+//
+// Output of data is never cut or wrapped: --json, dump, scan, raft-log, diff, mvcc, tables,
 // and the rows of region and compare that the operator has asked for with a flag.
 const (
 	Lines   = 40
@@ -76,13 +79,15 @@ func andMore(n int) string { return fmt.Sprintf("and %d more; --verbose lists al
 // Text returns the document as lines. Control characters in its values are escaped.
 func (d *Doc) Text(f Format) string {
 	if d.Data && !f.Terminal {
+		// Data for a file or a pipe has no limit on its width.
 		f.Width = 0
 	}
 	// Render with less and less detail, until the text fits into f.Lines.
 	for room := Roomy; ; room-- {
 		r := renderer{Format: f, room: room, data: d.Data}
 		r.writeDoc(d)
-		// The results come last. If the text has paragraphs, an empty line sets them apart.
+		// writeDoc has held back the lines of the verdict, so that they come last. If the text has
+		// paragraphs, r.gap puts an empty line before them.
 		for _, l := range r.results {
 			r.gap = r.gap || strings.Contains(r.out.String(), "\n\n")
 			l.render(&r)
@@ -104,7 +109,9 @@ type word struct {
 	text          string
 }
 
-// quotedCommand finds a command in a text that does not mark its commands.
+// quotedCommand finds a shell command in plain text, as group 1. The command begins with a known
+// program, at the start or after ": ". It ends with the text, or before " shows ", as in "curl URL
+// shows a leader".
 var quotedCommand = regexp.MustCompile(`(?:^|: )((?:tikv-repair|tikv-ctl|pd-ctl|pd-recover|` +
 	`pd-server|etcdctl|curl|tiup|kubectl|ssh|scp|rsync|chown|mv|cp) .*?)(?: shows |$)`)
 

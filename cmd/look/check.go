@@ -24,6 +24,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
+// This file drives the command check, which changes no store. It has four steps:
+//   - checkEach checks each directory alone. For a store, checkStore does that on its host.
+//   - checkTogether compares the stores with each other, and with PD.
+//   - diagnose, or diagnoseStore for a single store, rehearses a repair in a silent dry run.
+//   - App.check prints the problems, and the one command that the operator should run next.
+
 func (a *App) checkCmd() *cobra.Command {
 	var quick, checksums bool
 	var safePoint, release, pd string
@@ -72,10 +78,6 @@ type checkedTogether struct {
 }
 
 // checkRun is the state of one run of check. Its exported fields are the result for --json.
-//
-// checkEach checks each directory alone, and checkTogether compares them. diagnose or diagnoseStore
-// then rehearses a repair: it makes a dry run that prints nothing. From all this, next chooses the
-// command that check suggests.
 type checkRun struct {
 	Stores   []checkedStore   `json:"stores"`
 	PD       []checkedPD      `json:"pd,omitempty"`
@@ -85,6 +87,7 @@ type checkRun struct {
 	// failures has the directories that could not be checked (Failed), and the first such error.
 	failures
 
+	// diagnosis has the results of the rehearsal for a cluster.
 	diagnosis
 	// mending is the mend that check has rehearsed for its only store; nil if there is none.
 	mending *mendRehearsal
@@ -134,6 +137,7 @@ func (c *checkRun) Spell(spell advice.Speller) {
 func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint string) error {
 	c := &checkRun{Stores: []checkedStore{}, failures: failures{Failed: []failedDir{}}, given: all}
 	c.stores, c.pds = a.splitPD(all)
+	// Refuse flags such as --raft-dir if they would apply to several stores of a host.
 	if err := a.OneStore(c.stores); err != nil {
 		return err
 	}
@@ -141,6 +145,7 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 	a.badSectorClass = base.ErrProblems
 	c.given, c.nodes = a.names(all), a.Nodes
 	o.Joined = c.isCluster(o.Release)
+	// Live is set on Kubernetes, where servers may still run during a check.
 	if live := c.nodes.Live; live != nil && o.Release == "" {
 		o.MayRun, o.Running = true, live.Running
 	}
@@ -151,6 +156,7 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 		}
 	}
 	c.options, c.typedFor, c.looksIn = o, a.TypedFor, len(a.lookIn) > 0
+	// Before a long check, run a quick one, and say at once if the cluster needs recover.
 	if err := a.adviseEarly(ctx, c); err != nil {
 		return err
 	}
@@ -163,7 +169,7 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 	}
 	c.addToPage(a.Page)
 	next := c.next()
-	next.text = a.Fit(next.text)
+	next.text = a.Fit(next.text) // suggest no flag that the command lacks
 	// Holes are sectors that a disk of this machine cannot read. hasBadSectors also covers other
 	// hosts.
 	if c.hasBadSectors || len(a.rescue.Holes()) > 0 {
@@ -305,7 +311,7 @@ func (a *App) checkTogether(ctx context.Context, c *checkRun, members []*check.P
 	if err := a.diagnose(ctx, c); err != nil {
 		return err
 	}
-	if c.unfit != nil {
+	if c.unfit != nil { // the rehearsed plan would change stores that have a quorum
 		t.Add(c.unfit)
 	}
 	c.Together = &checkedTogether{problem.Describe(t.Problems), t.More, t.NotChecked, c.coverage}
@@ -343,7 +349,9 @@ type checkArgs struct {
 	Running []string
 }
 
-// readTarget reads the PD of --for, and refuses wrong values before any store is read.
+// readTarget prepares --for, which asks whether another release of TiKV would start. It refuses a
+// wrong release or configuration before any store is read. If pd names a directory, it fills o.PD
+// from that member.
 func (a *App) readTarget(o *checkArgs, dirs []string, pd string) error {
 	config := a.Keys.Config
 	if slices.ContainsFunc(dirs, func(dir string) bool { return remote.Parse(dir).Remote() }) {
@@ -387,6 +395,7 @@ func (c *checkAnswer) isPacked() bool { return c.Packed != nil && c.Packed.Resul
 var askCheck = ask.New("check", checkStore).Checked(
 	func(_ checkArgs, c checkAnswer) bool { return c.isPacked() })
 
+// checkStore checks one store alone. It runs on the host that has the directory.
 func checkStore(a Job, ctx context.Context, args checkArgs) (c checkAnswer, err error) {
 	a.badSectorClass = base.ErrProblems
 	o := check.CheckOptions{Quick: args.Quick, Checksums: args.Checksums, Joined: args.Joined,
@@ -398,6 +407,7 @@ func checkStore(a Job, ctx context.Context, args checkArgs) (c checkAnswer, err 
 	if args.Sums != nil {
 		o.Open.Sums = &scan.Sums{Rule: *args.Sums}
 	}
+	// Keep the result of the pass over all rows, for the later steps of this run.
 	o.Open.Pass = a.passOf(a.Dir)
 	if args.Release != "" {
 		if o.For, err = check.NewTarget(a.FS, args.Release, a.Keys.Config, args.PD); err != nil {
@@ -406,6 +416,7 @@ func checkStore(a Job, ctx context.Context, args checkArgs) (c checkAnswer, err 
 	}
 	fs := a.StoreFS(a.Dir)
 	defer console.Watch(fs, "check", o.Meter)()
+	// A TiKV in a crash loop locks the store only until its next crash, so retry for a while.
 	err = retryBetweenCrashes(ctx, args.MayRun, func() (err error) {
 		c.result, err = check.Check(ctx, fs, a.Dir, o)
 		return err
