@@ -7,9 +7,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// This file has two encodings of a key's records. A store sends all records to the control host
-// with keyRecords.append, and keyReader decodes them. gcView.appendRequired leaves out the records
-// that GC may delete; its result is only hashed.
+// To compare replicas, the MVCC records of each user key (keyRecords) are encoded in two ways:
+//   - keyRecords.append encodes all of them. A store streams this form to the control host, where
+//     keyReader decodes it.
+//   - gcView.appendRequired leaves out the versions that GC may delete. This form is only hashed.
+//     Equal replicas get equal hashes, even if only one of them has run GC.
 
 func appendBytes(dst, b []byte) []byte {
 	return append(binary.AppendUvarint(dst, uint64(len(b))), b...)
@@ -18,6 +20,9 @@ func appendBytes(dst, b []byte) []byte {
 // append appends a key with all its records. Numbers are uvarints, and bytes follow their length:
 //
 //	key | data | lock | n | n × (commit_ts, end in data) | m | m × (start_ts, hash of the value)
+//
+// data is the n write records, concatenated, the newest first. lock is the lock record, or empty.
+// The m values are those in the default column family, of which only hashes are sent.
 func (k *keyRecords) append(dst, key []byte) []byte {
 	dst = appendBytes(appendBytes(appendBytes(dst, key), k.data), k.lock)
 	dst = binary.AppendUvarint(dst, uint64(len(k.versions)))
@@ -31,7 +36,8 @@ func (k *keyRecords) append(dst, key []byte) []byte {
 	return dst
 }
 
-// maxVersions of one key take about as much memory as ask.MaxAnswer.
+// maxVersions limits the versions and the values of one key, so that a bad stream cannot exhaust
+// the memory. So many versions take about as many bytes as ask.MaxAnswer.
 const maxVersions = 1 << 25
 
 // keyReader decodes the stream of askRecords, one key at a time.
@@ -41,7 +47,7 @@ type keyReader struct {
 	err error
 
 	// key is the current key, and item has its records. next sets both. key is empty at the end of
-	// an area.
+	// each key range that was requested.
 	key  []byte
 	item keyRecords
 }
@@ -157,6 +163,7 @@ func (k gcView) appendRequired(dst, key []byte) []byte {
 // value is missing or unreadable does not count.
 func (k gcView) hasGarbage() bool {
 	for i := range k.versions {
+		// commitText returns abstains for any record that is not a Delete or a readable Put.
 		if !k.isRequired(i) && k.commitText(i) != abstains {
 			return true
 		}
