@@ -6,8 +6,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Intact returns a file system for repairs. It refuses all changes as soon as DiskFails returns an
-// error. So nothing that was read from an unreadable sector can get into a store.
+// Intact wraps fs so that a repair stops writing once the disk has failed to read a sector.
+//
+// The Rescue layer below fs returns zeros for an unreadable sector, and remembers it. From then on,
+// DiskFails returns an error, and so does each method in this file that would write. So these zeros
+// never replace data that another attempt might still read.
 func Intact(fs FS) FS { return intactFS{fs} }
 
 type intactFS struct{ FS }

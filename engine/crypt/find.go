@@ -54,7 +54,8 @@ func (s *store) findKeys() error {
 	slices.SortFunc(x.keys, func(a, b candidate) int { // most files have the newest key
 		return cmp.Or(cmp.Compare(b.created, a.created), cmp.Compare(b.KeyID, a.KeyID))
 	})
-	// Files that need hints come last, because the hints are read from the other files.
+	// Some kinds of files have no fixed bytes. Their plaintext must be guessed from hints: strings
+	// that other files of the store contain. So recover the keys of those other files first.
 	var unhinted, hinted []place
 	for _, f := range files {
 		if signatureOf(f.name, &hints{}).hinted {
@@ -130,6 +131,9 @@ func (s *store) hasEncryptedFile() (bool, error) {
 // Files with an entry are tested only if dictDamaged is set. If such a file proves to be plaintext,
 // its entry is removed in memory.
 func (s *store) listUndecryptable(dictDamaged bool) (out []place, err error) {
+	// look adds one file to out, if it cannot be decrypted. p.path is its path today, and p.name
+	// its path in the dictionary. They differ if the store has moved. sig is nil for an unknown
+	// kind of file.
 	look := func(p place, size int64) error {
 		sig, e := signatureOf(p.name, &hints{}), s.entry(p.name)
 		// RocksDB can do without IDENTITY, and a crash can bring files of a deleted backup back.
@@ -257,8 +261,10 @@ func (t *trial) find() bool {
 	if t.head != "" && t.tryAllKeys(0, t.prefix, t.head) {
 		return true
 	}
+	// t.ends are the possible endings of the file. Each is long enough to cover the last complete
+	// cipher block, and the bytes after that block.
 	last := t.size/blockSize - 1
-	for _, end := range t.ends { // each has a complete block, wherever the file ends
+	for _, end := range t.ends {
 		var b [blockSize]byte
 		if n, _ := t.f.ReadAt(b[:], last*blockSize); n < len(b) {
 			break
@@ -268,6 +274,8 @@ func (t *trial) find() bool {
 			return true
 		}
 	}
+	// The strings of t.inside may be at any offset. So try each block of the file against each
+	// block-sized substring.
 	for at := 0; at+blockSize <= len(t.prefix) && len(t.inside) > 0; at += blockSize {
 		b := t.prefix[at : at+blockSize]
 		if isZero(b) {
@@ -285,28 +293,35 @@ func (t *trial) find() bool {
 }
 
 // tryAllKeys calls tryKey with each data key, until one fits.
-func (t *trial) tryAllKeys(at int64, cipher []byte, text string) bool {
+func (t *trial) tryAllKeys(blockNo int64, ciphertext []byte, plaintext string) bool {
 	for i := range t.keys {
-		if t.tryKey(&t.keys[i], at, cipher, text) {
+		if t.tryKey(&t.keys[i], blockNo, ciphertext, plaintext) {
 			return true
 		}
 	}
 	return false
 }
 
-// tryKey assumes that cipher, the block number at of the file, is text encrypted with key. It
-// computes the initial counter from that, and tells whether the file then decrypts to a valid one.
-func (t *trial) tryKey(key *candidate, at int64, cipher []byte, text string) bool {
+// tryKey tests one guess: block number blockNo of the file is plaintext, encrypted with key to
+// ciphertext. In counter mode, ciphertext = plaintext XOR Encrypt(IV + blockNo). So:
+//
+//	IV = Decrypt(ciphertext XOR plaintext) - blockNo
+//
+// A wrong guess gives an IV, too. So tryKey decrypts more of the file with this IV, and tells
+// whether the content is valid for this kind of file.
+func (t *trial) tryKey(key *candidate, blockNo int64, ciphertext []byte, plaintext string) bool {
 	for i := range t.iv {
-		t.iv[i] = cipher[i] ^ text[i]
+		t.iv[i] = ciphertext[i] ^ plaintext[i]
 	}
 	key.Decrypt(t.iv[:], t.iv[:])
+	// Subtract blockNo from the 128-bit counter.
 	high, low := binary.BigEndian.Uint64(t.iv[:]), binary.BigEndian.Uint64(t.iv[8:])
-	if low < uint64(at) {
+	if low < uint64(blockNo) {
 		high--
 	}
 	binary.BigEndian.PutUint64(t.iv[:], high)
-	binary.BigEndian.PutUint64(t.iv[8:], low-uint64(at))
+	binary.BigEndian.PutUint64(t.iv[8:], low-uint64(blockNo))
+	// begins is a quick test of the first block. If it fails, the full test is not needed.
 	if t.begins != nil {
 		key.Encrypt(t.first[:], t.iv[:])
 		for i := range t.first {
@@ -323,8 +338,9 @@ func (t *trial) tryKey(key *candidate, at int64, cipher []byte, text string) boo
 }
 
 const (
-	sampleBytes = 1 << 20 // bytes of plaintext to count strings in
-	maxFrequent = 256
+	sampleBytes    = 1 << 20 // bytes of plaintext to count strings in
+	maxFrequent    = 256     // strings to keep as hints
+	minOccurrences = 4       // of a string that is kept
 )
 
 // collectHints reads plaintext of files whose keys are known. A write-ahead log has the same keys
@@ -357,7 +373,7 @@ func (x *finder) collectHints() {
 			}
 		}
 	}
-	maps.DeleteFunc(count, func(_ [blockSize]byte, n int) bool { return n < 4 })
+	maps.DeleteFunc(count, func(_ [blockSize]byte, n int) bool { return n < minOccurrences })
 	texts := slices.SortedFunc(maps.Keys(count), func(a, b [blockSize]byte) int {
 		return cmp.Or(cmp.Compare(count[b], count[a]), bytes.Compare(a[:], b[:]))
 	})

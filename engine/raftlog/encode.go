@@ -5,8 +5,12 @@ import (
 	"io"
 )
 
-// A batch of ours is cut where its entries or its items reach these sizes. The file is the atomic
-// unit, not the batch; the engine rewrites about 128 KiB at a time.
+// This file writes a log file in raft-engine's format. The input is a Batch: a list of operations
+// of any size. On disk it becomes one or more log batches, raft-engine's records with checksums.
+//
+// A log batch ends when its entries or its items reach these sizes in bytes. Splitting is safe,
+// because a repair publishes the entire file atomically. For comparison, raft-engine rewrites about
+// 128 KiB at a time.
 const (
 	maxBatchEntries = 1 << 20
 	maxBatchItems   = 256 << 10
@@ -16,12 +20,17 @@ const (
 func AppendHeader(b []byte, version uint64) []byte {
 	b = binary.BigEndian.AppendUint64(append(b, magic...), version)
 	if version == 2 {
-		b = binary.BigEndian.AppendUint64(b, 0)
+		b = binary.BigEndian.AppendUint64(b, 0) // the alignment
 	}
 	return b
 }
 
-// batchWriter collects the operations of one log batch. format.go describes its layout.
+// batchWriter collects the operations of one log batch. Each operation becomes an item. The bytes
+// of raft entries are in a separate block, and their item has the offset at which each one ends.
+//
+//	header   total length << 8 | compression type; offset of the items
+//	entries  the raft entries, and a checksum; absent if there are none
+//	items    their count, the items, and a checksum XOR the file's signature
 type batchWriter struct {
 	n       uint64 // number of items that add has encoded
 	entries []byte // the entries block so far
@@ -65,15 +74,17 @@ func (w *batchWriter) add(op batchOp) (rest batchOp, more bool) {
 	return rest, more
 }
 
-// appendTo appends the finished batch to dst and begins the next one. Entries are never compressed:
-// every reader takes both.
+// appendTo appends the finished log batch to dst, and empties w. sig is the file's signature. The
+// entries are not compressed: compression is optional in this format.
 func (w *batchWriter) appendTo(dst []byte, sig uint32) []byte {
+	const checksumSize = 4
 	itemOff := batchHeaderLen
 	if len(w.entries) > 0 {
-		itemOff += len(w.entries) + 4
+		itemOff += len(w.entries) + checksumSize
 	}
-	section := append(binary.AppendUvarint(make([]byte, 0, len(w.items)+10), w.n), w.items...)
-	total := itemOff + len(section) + 4
+	maxSectionSize := len(w.items) + binary.MaxVarintLen64
+	section := append(binary.AppendUvarint(make([]byte, 0, maxSectionSize), w.n), w.items...)
+	total := itemOff + len(section) + checksumSize
 	dst = binary.BigEndian.AppendUint64(dst, uint64(total)<<8|compressionNone)
 	dst = binary.BigEndian.AppendUint64(dst, uint64(itemOff))
 	if len(w.entries) > 0 {

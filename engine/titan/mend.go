@@ -10,13 +10,19 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// Salvage opens a directory whose MANIFEST is damaged. The blob files that are there count as live:
-// Titan deletes those to which no record points.
+// Titan has its own MANIFEST, which lists the live blob files. This file helps to replace it after
+// damage. Salvage rebuilds the list from the directory, FindDamage finds the unreadable blob files,
+// and Manifest.Records encodes a new MANIFEST without them. None of them writes a file.
+
+// Salvage opens a directory whose MANIFEST is damaged, and counts every blob file in it as live. An
+// obsolete file among them does no harm: Titan deletes files to which no record points.
 func Salvage(fs base.FS, dir string) (*Store, error) {
 	names, err := fs.List(dir)
 	if err != nil {
 		return nil, base.IO("list", dir, err)
 	}
+	// This manifest exists only in memory, and its path is a placeholder. All files are assigned to
+	// column family 0, which is default.
 	m := &Manifest{Path: fs.PathJoin(dir, "MANIFEST-000000"), CFs: []uint32{0},
 		Files: map[uint64]File{}}
 	s := &Store{fs: fs, dir: dir, manifest: m, open: map[uint64]*handle{},
@@ -46,7 +52,9 @@ func (s *Store) describe(number uint64) (File, error) {
 		return File{}, base.IO("stat", s.Path(number), err)
 	}
 	f := File{Number: number, Size: uint64(st.Size())}
-	s.manifest.Files[number] = f // for Walk; without its meta data, no count is expected
+	// Walk looks the file up in the manifest, so list it there during this call. HasMeta is still
+	// false, so Walk expects no particular number of entries.
+	s.manifest.Files[number] = f
 	defer delete(s.manifest.Files, number)
 	err = s.Walk(number, func(_, _ int64, key, _ []byte) error {
 		f.Entries++
@@ -97,6 +105,9 @@ func containsFile(files []File, number uint64) bool {
 
 // Records returns the records of a new MANIFEST that names the live files, without the missing
 // ones. number is that of the new MANIFEST.
+//
+// There is one record for each column family. A file has one of three encodings: V1 has only its
+// number and size, V2 adds the entry count, level and key range, and V3 adds the block size.
 func (m *Manifest) Records(missing []File, number uint64) [][]byte {
 	var out [][]byte
 	for _, cf := range m.CFs {
