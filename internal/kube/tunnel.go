@@ -12,7 +12,8 @@ import (
 	"syscall"
 )
 
-// tunnels has the kubectl port-forward of a run. It leads to one pod at a time.
+// tunnels lets the control host connect to a port of a pod, such as the API of PD. It keeps one
+// kubectl port-forward process, and replaces it when another pod is wanted.
 type tunnels struct {
 	mu sync.Mutex
 	// pod is where it leads, and address where it listens. stop ends it; nil: none runs.
@@ -37,10 +38,16 @@ func (t *tunnels) dial(ctx context.Context, k kubectl, pod, port string) (net.Co
 	return dialer.DialContext(ctx, "tcp", t.address)
 }
 
-// watchdog runs its arguments until its standard input ends. So the port also closes if this
-// program is killed.
+// watchdog is a shell script that runs kubectl until the script's standard input closes. That input
+// is a pipe from this program, so kubectl ends even if this program is killed.
+//
+//	"$@" &          start kubectl in the background
+//	exec >&- 2>&-   close the shell's own output, so that the reader sees EOF if kubectl exits
+//	read -r _       wait until standard input closes
+//	kill -TERM -$$  end the process group: the shell and kubectl
 const watchdog = `"$@" & exec >&- 2>&-; read -r _; kill -TERM -$$`
 
+// forwarding matches the line in which kubectl names the local port that it has chosen.
 var forwarding = regexp.MustCompile(`^Forwarding from (127\.0\.0\.1:\d+) `)
 
 // start replaces the running port-forward with one to a port of pod, and waits until it listens.
@@ -72,6 +79,8 @@ func (t *tunnels) start(ctx context.Context, k kubectl, pod, port string) error 
 	})
 	ctx, cancel := context.WithTimeout(ctx, callLimit)
 	defer cancel()
+	// If ctx ends while start waits, stop kubectl, which ends the loop below. The deferred call
+	// removes this hook, so that a working tunnel outlives ctx.
 	defer context.AfterFunc(ctx, t.stop)()
 	said := "no answer"
 	for lines := bufio.NewScanner(output); lines.Scan(); {
