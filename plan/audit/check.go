@@ -47,6 +47,8 @@ var Invariants = []Invariant{
 // Check returns the violations of all invariants. It executes the plan on the reports and tests the
 // result.
 func Check(in plan.Input, p *plan.Plan) []Violation {
+	// Packed regions are those that the planner has skipped as healthy. The invariants do not
+	// examine their replicas, so first verify that skipping them was right.
 	c := simulate(in.Sorted().UnpackFor(p), p)
 	c.checkPacked()
 	if len(c.violations) > 0 {
@@ -197,17 +199,21 @@ func (c *result) checkActionsFit() {
 func (c *result) checkSameEpochs() {
 	c.eachRegion(func(all []peerAfter) {
 		newest := newestOf(all)
-		for _, l := range all {
-			own, _ := l.region.PeerOn(l.store)
-			q, _ := newest.region.PeerOn(l.store)
-			isVoter := q.ID == own.ID && q.Role != raftstate.Learner // in the newest descriptor
-			unchanged := l.act == nil && newest.act == nil
-			if !isVoter || !unchanged || !l.before.Usable || !newest.before.Usable {
+		for _, replica := range all {
+			own, _ := replica.region.PeerOn(replica.store)
+			listed, _ := newest.region.PeerOn(replica.store)
+			// In the newest descriptor.
+			isVoter := listed.ID == own.ID && listed.Role != raftstate.Learner
+			unchanged := replica.act == nil && newest.act == nil
+			// A replica is Usable if it has the data of its range, and a known applied index.
+			if !isVoter || !unchanged || !replica.before.Usable || !newest.before.Usable {
 				continue
 			}
-			if l.before.Applied == newest.before.Applied && l.region.Epoch != newest.region.Epoch {
-				c.report(l.store, l.region.ID, "it has an older epoch than store %d at the "+
-					"same applied index", newest.store)
+			if replica.before.Applied == newest.before.Applied &&
+				replica.region.Epoch != newest.region.Epoch {
+				c.report(replica.store, replica.region.ID,
+					"it has an older epoch than store %d at the "+
+						"same applied index", newest.store)
 			}
 		}
 	})
@@ -217,38 +223,45 @@ func (c *result) checkSameEpochs() {
 // (docs/formats/repair-semantics.md 2.2). It also tests that the log entries to apply begin at the
 // applied index.
 func (c *result) checkTiKVStarts() {
-	for _, l := range c.changed {
-		if l.act.New.State == raftstate.Applying {
+	for _, replica := range c.changed {
+		if replica.act.New.State == raftstate.Applying {
 			continue
 		}
-		n := l.act.New
-		state := raftstate.StartInput{StoreID: l.store,
-			Region: raftstate.RegionLocalState{State: n.State, Region: n.Region},
+		planned := replica.act.New
+		state := raftstate.StartInput{StoreID: replica.store,
+			Region: raftstate.RegionLocalState{State: planned.State, Region: planned.Region},
 			Raft: &raftstate.RaftLocalState{
-				HardState: raftstate.HardState{Term: n.Term, Vote: n.Vote, Commit: n.Commit},
-				LastIndex: n.Last},
-			Apply: &raftstate.RaftApplyState{AppliedIndex: n.Applied, CommitIndex: n.Applied,
-				CommitTerm:     n.AppliedTerm,
-				TruncatedState: n.Truncated},
+				HardState: raftstate.HardState{Term: planned.Term, Vote: planned.Vote,
+					Commit: planned.Commit},
+				LastIndex: planned.Last},
+			Apply: &raftstate.RaftApplyState{AppliedIndex: planned.Applied,
+				CommitIndex:    planned.Applied,
+				CommitTerm:     planned.AppliedTerm,
+				TruncatedState: planned.Truncated},
 			EntryTerm: func(i uint64) (uint64, bool) {
-				if l.before == nil || l.act.Strategy == plan.DropUnapplied ||
-					i <= n.Truncated.Index {
+				if replica.before == nil || replica.act.Strategy == plan.DropUnapplied ||
+					i <= planned.Truncated.Index {
 					return 0, false
 				}
-				g, ok := l.before.GroupAt(i)
+				g, ok := replica.before.GroupAt(i)
 				return g.Term, ok && g.Kind != plan.GroupMissing
 			}}
 		// A replica that keeps its log (KeepWrites) must still have its last committed entry.
-		if p := l.before; p != nil && l.act.Strategy == plan.KeepWrites && p.Commit > n.Applied {
+		if p := replica.before; p != nil && replica.act.Strategy == plan.KeepWrites &&
+			p.Commit > planned.Applied {
 			state.Apply.CommitIndex, state.Apply.CommitTerm = p.Commit, p.CommitTerm
 		}
 		for _, v := range raftstate.StartCheck(state) {
-			c.report(l.store, l.region.ID, "TiKV would not start with it: %s", v.Message)
+			c.report(replica.store, replica.region.ID, "TiKV would not start with it: %s",
+				v.Message)
 		}
-		if a := l.act.Apply; a != nil && (l.before == nil || a.From != l.before.Applied ||
-			a.To < a.From) {
-			c.report(l.store, l.region.ID, "the plan applies its log from %d to %d, which does "+
-				"not fit the replica; the new applied index is %d", a.From, a.To, n.Applied)
+		if a := replica.act.Apply; a != nil &&
+			(replica.before == nil || a.From != replica.before.Applied ||
+				a.To < a.From) {
+			c.report(replica.store, replica.region.ID,
+				"the plan applies its log from %d to %d, which does "+
+					"not fit the replica; the new applied index is %d",
+				a.From, a.To, planned.Applied)
 		}
 	}
 }
@@ -320,6 +333,8 @@ func (c *result) checkKeepsMajority() {
 	}
 	for i := range c.p.Regions {
 		r, destroyed := &c.p.Regions[i].New, uint64(0)
+		// Lacks says why the remaining voters are no majority; "" if they are one. destroyed
+		// becomes the first store on which the plan deletes a replica.
 		why := plan.Lacks(r, func(q raftstate.Peer) bool {
 			at := findPeer(c.in.Peers, r.ID, q.StoreID)
 			if at < 0 || c.actions[at] == nil || c.actions[at].Kind != plan.ActionTombstone {
@@ -339,24 +354,27 @@ func (c *result) checkKeepsMajority() {
 func (c *result) checkIntactDecides() {
 	c.eachRegion(func(all []peerAfter) {
 		newest := newestOf(all).region
-		member := func(l peerAfter) (voter, ok bool) {
-			own, _ := l.region.PeerOn(l.store)
-			q, listed := newest.PeerOn(l.store)
-			return q.Role != raftstate.Learner, listed && q.ID == own.ID && l.before != nil
+		// ok is true if the replica existed before the plan, and the newest descriptor lists its
+		// peer id. voter is its role there.
+		member := func(replica peerAfter) (voter, ok bool) {
+			own, _ := replica.region.PeerOn(replica.store)
+			q, listed := newest.PeerOn(replica.store)
+			return q.Role != raftstate.Learner, listed && q.ID == own.ID && replica.before != nil
 		}
-		for _, l := range all {
-			if voter, ok := member(l); !ok || !voter || l.before.Gaps == "" {
+		for _, replica := range all {
+			if voter, ok := member(replica); !ok || !voter || replica.before.Gaps == "" {
 				continue
 			}
-			i := slices.IndexFunc(all, func(o peerAfter) bool {
-				_, ok := member(o)
-				// If the log of o ends before that of l begins, a snapshot of l replaces o.
-				return ok && o.before.Usable && o.before.Gaps == "" &&
-					o.before.Last >= l.before.Truncated.Index
+			i := slices.IndexFunc(all, func(other peerAfter) bool {
+				_, ok := member(other)
+				// An intact member does not count if its log ends before that of the damaged voter
+				// begins. A snapshot of the damaged voter then replaces it.
+				return ok && other.before.Usable && other.before.Gaps == "" &&
+					other.before.Last >= replica.before.Truncated.Index
 			})
 			if i >= 0 {
-				c.report(l.store, newest.ID, "it may lack records that store %d has: %s",
-					all[i].store, l.before.Gaps)
+				c.report(replica.store, newest.ID, "it may lack records that store %d has: %s",
+					all[i].store, replica.before.Gaps)
 			}
 		}
 	})
@@ -366,20 +384,22 @@ func (c *result) checkIntactDecides() {
 // these records. So all other replicas of the region must lag far enough to need a snapshot.
 func (c *result) checkSharesRows() {
 	c.eachRegion(func(all []peerAfter) {
-		for _, l := range all {
-			addsRecords := l.act != nil && (l.act.Join != nil || len(l.act.Commits) > 0)
+		for _, extended := range all {
+			addsRecords := extended.act != nil &&
+				(extended.act.Join != nil || len(extended.act.Commits) > 0)
 			if !addsRecords {
 				continue
 			}
-			for _, o := range all {
-				q, listed := l.region.PeerOn(o.store)
-				own, _ := o.region.PeerOn(o.store)
-				if o.store == l.store || !listed || q.ID != own.ID || o.before == nil {
+			for _, other := range all {
+				q, listed := extended.region.PeerOn(other.store)
+				own, _ := other.region.PeerOn(other.store)
+				if other.store == extended.store || !listed || q.ID != own.ID ||
+					other.before == nil {
 					continue
 				}
-				if end, _ := o.before.LogEnd(); end >= l.act.New.Truncated.Index {
-					c.report(o.store, l.region.ID,
-						"it would lack the rows that store %d takes from others", l.store)
+				if end, _ := other.before.LogEnd(); end >= extended.act.New.Truncated.Index {
+					c.report(other.store, extended.region.ID,
+						"it would lack the rows that store %d takes from others", extended.store)
 				}
 			}
 		}
@@ -395,27 +415,31 @@ func (l *peerAfter) onlyLosesLog() bool {
 // checkForgetsSafely tests the replicas that stay without their log. Such a replica has forgotten
 // entries that it has acknowledged, and would vote for a peer that lacks them. So either it still
 // reaches the last known entry, or every other voter does.
+//
+// For example, voters A and B have committed entry 10, and C ends at 8. If the plan sets A back to
+// 8, A and C can elect C, and entry 10 is lost.
 func (c *result) checkForgetsSafely() {
 	c.eachRegion(func(all []peerAfter) {
-		for _, l := range all {
-			if !l.onlyLosesLog() {
+		for _, emptied := range all {
+			if !emptied.onlyLosesLog() {
 				continue
 			}
-			needed, _ := l.before.CommittedEnd()
+			needed, _ := emptied.before.CommittedEnd()
 			ends := map[uint64]uint64{}
-			for _, o := range all {
-				if o.act == nil {
-					ends[o.store], _ = o.before.LogEnd()
-					needed = max(needed, ends[o.store])
+			for _, other := range all {
+				if other.act == nil {
+					ends[other.store], _ = other.before.LogEnd()
+					needed = max(needed, ends[other.store])
 				}
 			}
-			for _, q := range l.region.Peers {
-				end, ok := ends[q.StoreID]
-				otherVoter := q.StoreID != l.store && q.Role != raftstate.Learner
-				oneHasEntry := ok && max(l.act.New.Last, end) >= needed
+			for _, peer := range emptied.region.Peers {
+				end, ok := ends[peer.StoreID]
+				otherVoter := peer.StoreID != emptied.store && peer.Role != raftstate.Learner
+				oneHasEntry := ok && max(emptied.act.New.Last, end) >= needed
 				if otherVoter && !oneHasEntry {
-					c.report(l.store, l.region.ID, "without its log, it could elect a leader "+
-						"with store %d, and both lack entry %d", q.StoreID, needed)
+					c.report(emptied.store, emptied.region.ID,
+						"without its log, it could elect a leader "+
+							"with store %d, and both lack entry %d", peer.StoreID, needed)
 				}
 			}
 		}

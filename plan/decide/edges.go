@@ -9,26 +9,33 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// This file asks the stores whether spans have rows after the repair. The edges of a span are its
-// first and its last row. They cost two seeks, however large the span is.
+// This file finds out whether key spans will have rows after the repair. It asks the stores only
+// for the first and the last row of each span: its edges. A store finds them by seeking, without a
+// scan of the span.
+//
+// The planner cannot call a store. It adds a question to the plan, and finds the answer in its
+// input when it runs again.
 
-// askEdges returns the first and the last row of each span, as the kept replicas have them after
-// their unapplied entries. If an answer is missing, it asks the stores and returns nil. needed: the
-// plan is not final without the answers.
+// askEdges returns the edges of each span, as the replicas that the plan keeps have them after
+// their unapplied entries. seek says which rows count, for example at which timestamp to read.
+//
+// If a store has not answered yet, askEdges adds the question to the plan, with reason as its
+// explanation, and returns nil. If needed is true, the plan is not final without the answer.
 func (rv *review) askEdges(seek plan.Seek, spans []plan.Span, reason string,
 	needed bool) []plan.Edges {
 	return rv.askEdgesWithDeletions(seek, spans, nil, reason, needed)
 }
 
-// askEdgesWithDeletions is askEdges with a Seek.DeletedAfter for each span. deletedAfter may be
-// nil.
+// askEdgesWithDeletions is askEdges with a separate seek.DeletedAfter for each span. With
+// seek.Deleted, a deleted row of spans[i] still counts if it was deleted after deletedAfter[i]. If
+// deletedAfter is nil, all spans use the time in seek.
 func (rv *review) askEdgesWithDeletions(seek plan.Seek, spans []plan.Span, deletedAfter []mvcc.TS,
 	reason string, needed bool) []plan.Edges {
 	// A span can lie on several stores. Each store gets one question, with all its parts.
 	type part struct {
-		span  int
+		span  int // index in spans
 		store uint64
-		at    int // in the question to the store
+		at    int // index in the Spans of the store's query, and in its answer
 	}
 	var parts []part
 	out := make([]plan.Edges, len(spans))
@@ -55,22 +62,28 @@ func (rv *review) askEdgesWithDeletions(seek plan.Seek, spans []plan.Span, delet
 			}
 		}
 	}
-	// Find the stores that have each span after the repair. Unsure means that their answers may
-	// miss rows. Keys without a claim have no replica, but a new region may adopt rows there.
+	// Find the stores that have each span after the repair. The planner has cut the key space into
+	// pieces, and has chosen the newest replica for each: piece.p. Unsure tells the caller that the
+	// span may have rows that the answers do not show.
 	for i, span := range spans {
-		for _, x := range rv.keys.piecesOf(span.Start, span.End) {
+		for _, piece := range rv.keys.piecesOf(span.Start, span.End) {
 			switch {
-			case x.claim == nil:
-				out[i].Unsure = out[i].Unsure || rv.opt.Mend != nil // another store may have it
-				for _, o := range rv.effects.adopted[string(x.start)] {
-					add(i, o.store, o.Span)
+			case piece.claim == nil:
+				// No reported replica has these keys. A mend may not see all stores, so a replica
+				// may still exist elsewhere.
+				out[i].Unsure = out[i].Unsure || rv.opt.Mend != nil
+				// A store may have rows here that belong to no region, and that the plan gives to a
+				// new region.
+				for _, orphaned := range rv.effects.adopted[string(piece.start)] {
+					add(i, orphaned.store, orphaned.Span)
 				}
-			case x.p.HasSnapshot(): // the database has the rows from before it
+			case piece.p.HasSnapshot():
+				// The current rows are in an unapplied snapshot, and not yet in the database.
 				out[i].Unsure = true
 			default:
-				out[i].Unsure = out[i].Unsure || rv.replicas.hasGaps(x.p)
-				logs.add(x.p)
-				add(i, x.p.StoreID, x.span())
+				out[i].Unsure = out[i].Unsure || rv.replicas.hasGaps(piece.p)
+				logs.add(piece.p)
+				add(i, piece.p.StoreID, piece.span())
 			}
 		}
 	}
@@ -96,7 +109,9 @@ func (rv *review) askEdgesWithDeletions(seek plan.Seek, spans []plan.Span, delet
 	return out
 }
 
-// committedIn returns the transactions that have locks in some spans, and have committed by a time.
+// committedIn returns the sorted start_ts of the transactions that have locks in spans, and whose
+// commit_ts is not above at. The store counts their locks as committed. At MaxTS, it counts every
+// lock of a write, and needs no list.
 func (rv *review) committedIn(spans []plan.Span, at mvcc.TS) []mvcc.TS {
 	if at == mvcc.MaxTS {
 		return nil
@@ -111,7 +126,8 @@ func (rv *review) committedIn(spans []plan.Span, at mvcc.TS) []mvcc.TS {
 	return slices.Sorted(maps.Keys(starts))
 }
 
-// keptLogs collects the unapplied entries that bring some replicas to the result of the plan.
+// keptLogs collects the unapplied entries of replicas that the plan keeps. A question carries them,
+// and the store applies them to its view, in order, before it answers.
 type keptLogs struct {
 	replicas *replicaSet
 	of       map[uint64][]plan.KeptLog // by store
@@ -123,26 +139,32 @@ func (rs *replicaSet) newKeptLogs() *keptLogs {
 	return &keptLogs{rs, map[uint64][]plan.KeptLog{}, map[*plan.PeerReport]bool{}}
 }
 
-// add adds the entries of a replica, after those of the regions that it merges in.
+// add adds the unapplied entries of p, up to the last one that can be applied.
 func (k *keptLogs) add(p *plan.PeerReport) { k.addTo(p, k.replicas.follow(p).index, nil) }
 
-// addTo adds the entries of a replica up to an index. If p is the source of a merge, that command
-// has the entries which its own log lacks.
+// addTo adds the unapplied entries of p up to the index to. If one of them is a CommitMerge, it
+// first adds the entries of the source region's replica on the same store.
+//
+// merge is nil, except in that recursive call, where it names the CommitMerge. This command carries
+// the last entries of the source. For example, the merge needs the source at index 20, and the
+// source's own log ends at 18. Then entries 19 and 20 come from merge.
 func (k *keptLogs) addTo(p *plan.PeerReport, to uint64, merge *plan.MergeEntries) {
 	if p == nil || to <= p.Applied || k.seen[p] {
 		return
 	}
 	k.seen[p] = true
-	a := k.replicas.entriesTo(p, min(to, k.replicas.follow(p).index),
+	lastApplicable := k.replicas.follow(p).index
+	entries := k.replicas.entriesTo(p, min(to, lastApplicable),
 		func(source uint64, m sourceMerge) {
 			k.addTo(k.replicas.group(source).peerOn(p.StoreID), m.commit, &m.MergeEntries)
 		})
-	if a == nil {
-		a = &plan.ApplyLog{From: p.Applied}
+	if entries == nil {
+		entries = &plan.ApplyLog{From: p.Applied}
 	}
-	if a.To < to {
-		a.To, a.Merge = to, merge
-		a.Term = 0 // the last entry comes from the merge
+	if entries.To < to {
+		entries.To, entries.Merge = to, merge
+		entries.Term = 0 // the last entry comes from the merge
 	}
-	k.of[p.StoreID] = append(k.of[p.StoreID], plan.KeptLog{RegionID: p.RegionID, ApplyLog: *a})
+	k.of[p.StoreID] = append(k.of[p.StoreID],
+		plan.KeptLog{RegionID: p.RegionID, ApplyLog: *entries})
 }

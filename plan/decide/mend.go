@@ -15,7 +15,8 @@ import (
 // has one of three fates:
 //   - Raft replaces it, if other stores can serve its keys. Either their reports show that, or the
 //     operator vouches for them with --other-replicas=whole.
-//   - It stays with its damage, if it is the only replica, or if mayKeep allows that.
+//   - It stays with its damage, if it is the only replica, or if mayKeep allows that: for example,
+//     because the operator has declared the other replicas lost.
 //   - Otherwise it is undecided, and the plan gets the problem OtherReplicas.
 func planMend(replicas *replicaSet, keys *keyMap, health *diagnosis,
 	n *notes) (*changes, *effects) {
@@ -32,14 +33,16 @@ func planMend(replicas *replicaSet, keys *keyMap, health *diagnosis,
 		switch p := g.peerOn(m.Store); {
 		case p == nil:
 		case health.isServedWithoutRepair(p):
-			// Healthy regions serve its keys, so raft can replace the replica if necessary.
+			// Healthy regions serve its keys, so raft can replace the replica if necessary. If all
+			// replicas have gaps and the same rows, none can repair another. noteAlike then keeps
+			// them all, and records the loss.
 			cp.noteAlike(g)
 			if health.mustDelete(p) {
 				cp.replace(g, p)
 			}
 		case vouched && hasOtherPeers(p) && (health.isNewlyDamaged(p) || health.leaving[p]):
-			// The operator says that the other stores are intact. A replica is leaving if its merge
-			// has a damaged replica.
+			// The operator says that the other stores are intact, so delete the replica. Either it
+			// is damaged itself, or it takes part in a merge with a damaged replica (leaving).
 			cp.destroyPeer(p, health.whyDelete(p), *p.Region)
 		case health.mustDelete(p) && hasOtherPeers(p) && !health.mayKeep(p):
 			// Neither deleting nor keeping the replica is known to be safe.
@@ -86,8 +89,9 @@ func (cp *changePlanner) keepDamaged(g *group, p *plan.PeerReport, lostOnlyAppli
 	if p.Stops() != "" && p.State != raftstate.Applying {
 		end = cp.restartWithEmptyLog(g, p)
 	}
-	// With an intact log, the known gaps are all that the replica lacks. Otherwise any key may lack
-	// the last writes. LogCut means that each raft log of the store may lack its end.
+	// If the raft log is intact, the replica lacks only its known gaps, so record these. Otherwise
+	// any key of the region may lack the last writes, and the entire range is a possible loss.
+	// LogCut means that each raft log of the store may have lost its end.
 	if p.Stops() == "" && !cp.Store(p.StoreID).LogCut {
 		kept.GapKeys, kept.Damage, kept.Restored, kept.Doubt = p.GapKeys, p.Damage, p.Restored,
 			p.Doubt
@@ -103,6 +107,10 @@ func (cp *changePlanner) keepDamaged(g *group, p *plan.PeerReport, lostOnlyAppli
 
 // provenUntil returns the time up to which a replica has all commits, if it keeps its log entries
 // up to end; 0 if no time is proven.
+//
+// It starts from the replica's mark: the newest timestamp in its records and committed entries. A
+// commit record can arrive some seconds after its commit_ts, so consistent.Decided subtracts a
+// margin.
 func (cp *changePlanner) provenUntil(p *plan.PeerReport, end uint64) mvcc.TS {
 	a := cp.reports.ActivityOf(p.RegionID, p.StoreID)
 	// The mark proves nothing about gaps, about raw data, or about imported rows, which can have
@@ -111,7 +119,8 @@ func (cp *changePlanner) provenUntil(p *plan.PeerReport, end uint64) mvcc.TS {
 		slices.ContainsFunc(a.Tables, func(t plan.TableActivity) bool { return t.Importing }) {
 		return 0
 	}
-	// The mark may come from the dropped entries, so lower it to their oldest timestamp.
+	// The plan drops the entries above end, but the mark may come from them. So lower it to their
+	// oldest timestamp. hole is set after an entry that is missing, or whose effect is unknown.
 	hole := false
 	for _, g := range p.EntriesAbove(end) {
 		switch {
@@ -133,14 +142,16 @@ func (cp *changePlanner) provenUntil(p *plan.PeerReport, end uint64) mvcc.TS {
 // descriptor. If the region has other peers, it applies only committed entries, because a leader
 // may replace the others.
 func (cp *changePlanner) restartWithEmptyLog(g *group, p *plan.PeerReport) uint64 {
-	o := cp.replicas.follow(p)
-	to := min(o.index, reachOf(p, p.Applied))
+	// follow simulates the unapplied entries: index is the last one that can be applied, and
+	// changes are those that change the region. reachOf also stops before an ingest.
+	replayed := cp.replicas.follow(p)
+	to := min(replayed.index, reachOf(p, p.Applied))
 	if hasOtherPeers(p) {
 		committed, _ := p.CommittedEnd()
 		to = min(to, committed)
 	}
-	if len(o.changes) > 0 {
-		to = min(to, o.changes[0].index-1)
+	if len(replayed.changes) > 0 {
+		to = min(to, replayed.changes[0].index-1)
 	}
 	to = max(to, p.Applied)
 	cp.emptyLog(g, p, to)
@@ -161,8 +172,9 @@ func (cp *changePlanner) reportLostRecords() {
 	}
 }
 
-// concernsMend tells whether a problem speaks against a plan for one store. That store adds its
-// own problems. Those of the other stores, and of PD, wait for a plan for all stores.
+// concernsMend tells whether a problem that the planner has found belongs in the plan of a mend.
+// The mended store adds its own problems separately. Problems of other stores and of PD are left to
+// a later plan for all stores.
 func concernsMend(m *plan.Mend, p problem.Problem) bool {
 	switch p := p.(type) {
 	case *problem.LostIdentity, *problem.OtherReplicas, *problem.LostRegions, *problem.RefusedCopy:

@@ -10,9 +10,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
-// askSchema returns TiDB's schema as the kept replicas have it at a time. It returns nil if the
-// cluster has no TiDB, or if an answer is missing; then the plan has the question. needed: the plan
-// is not final without the answer.
+// This file reads TiDB's schema from the replicas that the plan keeps. They can be on several
+// stores, so each store reads its share, and the planner joins the answers.
+//
+// The planner cannot call a store. It adds a question to the plan, and finds the answer in its
+// input when it runs again.
+
+// askSchema returns TiDB's schema at the timestamp at. It returns nil if the reports show no table
+// of TiDB. It also returns nil if a store has not answered yet, and then adds the question to the
+// plan. If needed is true, the plan is not final without the answer.
 func (rv *review) askSchema(at mvcc.TS, needed bool) *plan.Schema {
 	if len(rv.reports.Tables) == 0 {
 		return nil
@@ -20,6 +26,7 @@ func (rv *review) askSchema(at mvcc.TS, needed bool) *plan.Schema {
 	if s := rv.schemas[at]; s != nil {
 		return s
 	}
+	// These are TiDB's meta keys, not the rows of the tables.
 	spans := []plan.Span{userSpan(tidb.TableRange()), userSpan(tidb.DatabaseRange()),
 		userSpan(tidb.GlobalIDRange())}
 	parts, complete, answered := askKept(rv, plan.AskSchema, spans, needed, "TiDB's schema",
@@ -40,9 +47,10 @@ func userSpan(lower, upper []byte) plan.Span {
 	return plan.Span{Start: mvcc.EncodeBytes(nil, lower), End: mvcc.EncodeBytes(nil, upper)}
 }
 
-// askKept asks each store about its kept replicas in some spans, and returns the answers. query
-// makes the argument of the question for one store. complete is the result of keptRows. If a store
-// has yet to answer, askKept adds the question to the plan, and answered is false.
+// askKept asks each store about its kept replicas in spans, and returns the answers. query makes
+// the argument of the question for one store. complete is false if the answers may miss rows,
+// because some keys have no intact replica to read. If a store has yet to answer, askKept adds the
+// question to the plan, and answered is false.
 func askKept[A, R any](rv *review, kind plan.Kind[A, R], spans []plan.Span, needed bool,
 	reason string, query func(plan.KeptRows) A) (answers []*R, complete, answered bool) {
 	kept, complete := rv.keptRows(spans)
@@ -61,35 +69,41 @@ func askKept[A, R any](rv *review, kind plan.Kind[A, R], spans []plan.Span, need
 	return answers, complete, answered
 }
 
-// keptRows divides spans among the stores whose replicas the plan keeps. complete is false if some
-// keys have no replica, or one with gaps or with an unapplied snapshot.
+// keptRows returns, by store id, how to read the rows of spans from the replicas that the plan
+// keeps. Each store gets its share of the spans, the unapplied entries to apply first, and the
+// locks to count as committed.
+//
+// complete is false if some keys have no replica, or one with gaps or with an unapplied snapshot.
 func (rv *review) keptRows(spans []plan.Span) (kept map[uint64]*plan.KeptRows, complete bool) {
 	kept, complete = map[uint64]*plan.KeptRows{}, true
 	regions, logs := map[plan.RegionStore]bool{}, rv.replicas.newKeptLogs()
 	for _, s := range plan.Union(spans) {
-		for _, x := range rv.keys.piecesOf(s.Start, s.End) {
-			if x.claim == nil || x.p.HasSnapshot() {
+		// The planner has cut the key space into pieces, and has chosen the newest replica for
+		// each: piece.p. A piece without a claim has no such replica.
+		for _, piece := range rv.keys.piecesOf(s.Start, s.End) {
+			if piece.claim == nil || piece.p.HasSnapshot() {
 				complete = false
 				continue
 			}
-			complete = complete && !rv.replicas.hasGaps(x.p)
-			store := x.p.StoreID
+			complete = complete && !rv.replicas.hasGaps(piece.p)
+			store := piece.p.StoreID
 			if kept[store] == nil {
 				kept[store] = &plan.KeptRows{}
 			}
-			logs.add(x.p)
-			part, _ := s.Cut(x.start, x.end)
+			logs.add(piece.p)
+			part, _ := s.Cut(piece.start, piece.end)
 			kept[store].Spans = append(kept[store].Spans, part)
 			kept[store].Logs = logs.of[store]
-			regions[plan.RegionStore{Region: x.p.RegionID, Store: store}] = true
+			regions[plan.RegionStore{Region: piece.p.RegionID, Store: store}] = true
 		}
 	}
 	// Tell each store which locks in these replicas belong to committed transactions.
-	for _, l := range rv.reports.Locks {
-		c := plan.FoundCommit{StartTS: l.StartTS, CommitTS: rv.txns.lockCommits[l.StartTS]}
-		if c.CommitTS != 0 && regions[plan.RegionStore{Region: l.RegionID, Store: l.StoreID}] &&
-			!slices.Contains(kept[l.StoreID].Commits, c) {
-			kept[l.StoreID].Commits = append(kept[l.StoreID].Commits, c)
+	for _, lock := range rv.reports.Locks {
+		c := plan.FoundCommit{StartTS: lock.StartTS, CommitTS: rv.txns.lockCommits[lock.StartTS]}
+		if c.CommitTS != 0 &&
+			regions[plan.RegionStore{Region: lock.RegionID, Store: lock.StoreID}] &&
+			!slices.Contains(kept[lock.StoreID].Commits, c) {
+			kept[lock.StoreID].Commits = append(kept[lock.StoreID].Commits, c)
 		}
 	}
 	return kept, complete

@@ -11,6 +11,10 @@ import (
 
 // These problems are about the state of a store that is to be read, rewound or repaired. Each type
 // has the facts of one problem, and texts.txt has its message.
+//
+// Name is the name for --force, and Where is the place that the message shows. The severity Error
+// refuses a repair until the operator accepts the problem. Fatal cannot be accepted. Warning and
+// Info refuse nothing.
 
 // noStore is the store id of a problem whose store is unknown, or that is about several stores.
 const noStore = 0
@@ -30,8 +34,8 @@ func atRegion(store, region uint64) string {
 	return s
 }
 
-// UnresolvedLocks: the outcome of transactions that left locks is in a directory that was not
-// given.
+// UnresolvedLocks: the store has locks, and the given directories do not show whether their
+// transactions have committed. A store that was not given has that information.
 type UnresolvedLocks struct {
 	Store uint64        `json:"store_id,omitempty"`
 	Keys  int           `json:"keys"`
@@ -53,8 +57,8 @@ type UnappliedData struct {
 	// smallest commit_ts in the entries; 0: none
 	MinCommitTS mvcc.TS `json:"min_commit_ts,omitempty"`
 	MaxCommitTS mvcc.TS `json:"max_commit_ts,omitempty"` // the newest one
-	// Strategy says what the repair does with the entries: drop, neutralise, or left. left keeps
-	// them, because other stores hold replicas.
+	// Strategy says what the repair does with the entries: "drop", "neutralise" or "left". With
+	// "left", they stay in the log, because other stores hold replicas.
 	Strategy string `json:"strategy,omitempty"`
 	// Versions is how many Puts and Deletes would be lost, Opaque how many entries cannot be read.
 	// Keys are raw user keys of some of them, upper-case hex.
@@ -123,7 +127,10 @@ func (*PanicMark) Name() string       { return "panic-mark" }
 func (*PanicMark) Severity() Severity { return Error }
 func (p *PanicMark) Where() string    { return p.Path }
 
-// RawData: raw keys have no versions to go back to.
+// RawData: a store that is to be rewound has data of RawKV. API V1 keeps no old versions, so a
+// store with only such data cannot be rewound. The operator can accept two other cases. With API
+// V2, timestamps can lag, so writes after T may survive. With Beside, only the transactions are
+// rewound.
 type RawData struct {
 	Store      uint64 `json:"store_id,omitempty"`
 	APIVersion string `json:"api_version"` // V1, V1TTL, V2
@@ -236,7 +243,8 @@ func (p *BadRecord) Where() string {
 	return joinPlace(atStore(p.Store), "column family "+p.CF, "key "+p.Key)
 }
 
-// MissingValue: a version that is visible has no value.
+// MissingValue: a Put has no value in the default column family. That is only an Info if a newer
+// version below the GC safe point hides the Put, because nobody reads it then.
 type MissingValue struct {
 	Store    uint64  `json:"store_id,omitempty"`
 	Key      string  `json:"key"` // user key, upper-case hex
