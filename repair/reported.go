@@ -15,11 +15,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/report"
 )
 
-// reportedStore stands in for a store during the command plan, which has only the store's report.
-// It answers the questions that a report covers.
+// reportedStore plays the role of one store for the repair driver, during the command plan. That
+// command has no access to the stores, only the report files that collect has written. So
+// reportedStore answers the driver's calls from the report. If only the real store can answer, it
+// returns ask.ErrUnanswered, and the operator carries the question there in a plan file.
 //
-// The driver may give a damaged store its identity or region records back. These records are a
-// recall. The report is then outdated, and the real store must make a new one with the recall.
+// A damaged store may have lost its identity or region records. The driver then supplies them from
+// PD and the other stores: a recall. The report was made without these records, so it is now
+// outdated. The plan asks the real store for a new report, made with the recall.
 type reportedStore struct {
 	// Unidentified is the report of a store without identity. For other stores it has the
 	// fingerprint and the arguments of collect. restoreRegions adds to its Regions.
@@ -51,7 +54,9 @@ func liveOf(in plan.Input) livePeers {
 	return live
 }
 
-// reportedStores returns the stores of all reports.
+// reportedStores returns one reportedStore for each store in the reports. A store may have two
+// reports: a first one without identity, and a later one with it. They have the same fingerprint,
+// and only the later one counts.
 func reportedStores(in *plan.Input) (all []*reportedStore) {
 	for _, u := range in.Unidentified {
 		if !slices.ContainsFunc(in.Stores,
@@ -84,7 +89,9 @@ func reportedStores(in *plan.Input) (all []*reportedStore) {
 	return all
 }
 
-// replies returns the answers that follow from the report.
+// replies returns the handlers for the driver's calls to this store. Always gives a fixed answer,
+// and Reply computes one. f is the state that all reported stores share. f.poser.Plan is the plan
+// that the driver has sent last, with TakePlan.
 func (r *reportedStore) replies(f *files) []ask.Reply {
 	none := ask.None{}
 	prepared := func() *agent.Prepared {
@@ -100,18 +107,20 @@ func (r *reportedStore) replies(f *files) []ask.Reply {
 		agent.Regions.Reply(func(ask.None) ([]raftstate.Region, error) { return r.regions(), nil }),
 		agent.Identify.Reply(r.identify),
 		agent.RestoreRegions.Reply(func(known []raftstate.Region) (ask.None, error) {
+			// noRecalls is set during an attempt to plan without the lost records, which would save
+			// the operator from collecting new reports.
 			if !f.noRecalls {
 				r.restoreRegions(known)
 			}
 			return none, nil
 		}),
 		agent.Report.Reply(func(o report.Options) (ask.None, error) {
-			f.setPlan(nil)
+			f.setPlan(nil) // the driver plans anew: forget the last plan and its questions
 			// ErrUnanswered means that the real store must answer, through a plan file.
 			if r.outdated || o.Questions != nil {
 				return none, ask.ErrUnanswered
 			}
-			return none, nil // the driver has it
+			return none, nil // the driver already has the report from the file
 		}),
 		agent.TakePlan.Reply(func(sent *agent.SentPlan) (ask.None, error) {
 			f.setPlan(sent.Value.Plan)
@@ -139,6 +148,8 @@ func (r *reportedStore) replies(f *files) []ask.Reply {
 	}
 }
 
+// regions returns the descriptors of the store's live replicas, and those that restoreRegions has
+// added.
 func (r *reportedStore) regions() []raftstate.Region {
 	var peers []*plan.PeerReport
 	if r.head != nil {
@@ -151,7 +162,9 @@ func (r *reportedStore) regions() []raftstate.Region {
 	return append(all, r.Regions...)
 }
 
-// identify answers agent.Identify. The store takes an id if only one is possible.
+// identify answers agent.Identify for a store that has lost its id. The id must fit the store's
+// regions (r.Possible), and belong to no other store (q.Free). If exactly one id is left, the store
+// takes it. Otherwise its StoreID stays 0. Without a cluster id, identify fails.
 func (r *reportedStore) identify(q agent.Identity) (*agent.Opened, error) {
 	ids := heal.Narrow(r.Possible, r.Logs, q.Free, q.Known)
 	if q.ClusterID == 0 {
@@ -164,8 +177,9 @@ func (r *reportedStore) identify(q agent.Identity) (*agent.Opened, error) {
 	return &r.state, nil
 }
 
-// restoreRegions adds the known regions to the recall that have a peer on this store, and no record
-// there. They count as this store's until the new report shows otherwise.
+// restoreRegions takes the descriptors that PD and the other stores know. If one lists a peer on
+// this store, and the store has no record of that region, it is added to the recall. The region
+// counts as this store's until the new report shows otherwise.
 func (r *reportedStore) restoreRegions(known []raftstate.Region) {
 	has := newestByID(r.regions(), r.recall.Regions)
 	for _, region := range known {
@@ -200,7 +214,8 @@ func (r *reportedStore) newRecall() *plan.Recall {
 		ClusterID: r.state.ClusterID, APIVersion: r.state.APIVersion, Regions: r.recall.Regions}
 }
 
-// newReportQuestion returns the question for a new report. recall is nil if the plan has it.
+// newReportQuestion returns the question that asks the store for a new report, with the same
+// arguments as before. Pass a nil recall if Plan.Recalls already carries it.
 func (r *reportedStore) newReportQuestion(recall *plan.Recall) plan.Question {
 	id := r.state.StoreID
 	return *plan.AskReport.Pose(fmt.Sprintf("report-%d", id), []uint64{id},

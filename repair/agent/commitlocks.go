@@ -11,25 +11,31 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// commitLock commits one key in the overlay of the data. It changes nothing if the key has its
-// commit record already, because other replicas have brought it.
+// commitLock finishes a transaction at the key c.Key. The planner has found that the transaction
+// has committed at another key. commitLock deletes the transaction's lock, if the key has it, and
+// adds the commit record. Both changes go into the overlay, not yet to disk.
+//
+// It changes nothing if the key already has a write record of the transaction. The repair may have
+// copied that record from another replica.
 func commitLock(s *scan.Store, c plan.LockCommit) error {
-	committed, overlaps, locks, err := readKeyState(s, c)
+	committed, overwritesRollback, locks, err := readKeyState(s, c)
 	if err != nil {
 		return err
 	}
 	if committed {
 		return nil
 	}
-	// Only the transaction's own prewrite tells how the row changes. Without it, the commit record
-	// has the type Lock, which changes no data.
+	// Only the transaction's own prewrite lock tells how the row changes. Without that lock, write
+	// a record of type Lock. It changes no data, but at a primary key it shows clients that the
+	// transaction has committed.
 	w := mvcc.Write{Type: mvcc.WriteLock, StartTS: c.StartTS}
 	own := len(locks) == 1 && locks[0].StartTS == c.StartTS
 	if own && !locks[0].Pessimistic() {
 		w = locks[0].CommitRecord(c.CommitTS)
 	}
-	// The commit record overwrites a rollback record at its timestamp, so it must carry the flag.
-	w.OverlappedRollback = w.OverlappedRollback || overlaps
+	// Another transaction may have its rollback record at c.CommitTS, under the same database key.
+	// The commit record then overwrites it, and keeps the rollback as a flag, as in TiKV.
+	w.OverlappedRollback = w.OverlappedRollback || overwritesRollback
 	ov := s.DB.NewOverlay()
 	defer ov.Close()
 	if own {

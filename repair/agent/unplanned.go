@@ -23,9 +23,11 @@ import (
 // commands.
 type unplannedRecord struct {
 	Preview json.RawMessage `json:"preview"` // of reset; it has the numbers of the result
-	Args    struct {
+	// Args.Keys are the values of mend --key; "all" means the entire store.
+	Args struct {
 		Keys []string `json:"keys"`
 	} `json:"args"`
+	// Lines and Gaps go into the result of a mend. Gaps are the replicas that it keeps with damage.
 	Lines []Line             `json:"lines"`
 	Gaps  []plan.KeptReplica `json:"gaps"`
 }
@@ -73,7 +75,7 @@ func (a *agent) finishUnplanned(ctx context.Context, job Rerun, so scan.Options,
 		err = releaseUnplanned(tx, r, res)
 	}
 	if err != nil {
-		const begun = true
+		const begun = true // the repair has begun to write
 		return nil, commit.Stopped(a.fs, dir, job.Command, begun, err)
 	}
 	if res == nil || r.Command != CommandMend {
@@ -98,6 +100,7 @@ func releaseUnplanned(tx *edit.Tx, r *commit.Record, res *Result) error {
 // were incomplete, it undoes and discards the repair, and returns nil.
 func (a *agent) publishUnplanned(ctx context.Context, so scan.Options, tx *edit.Tx,
 	r *commit.Record, res *Result) (*Result, error) {
+	// The store of a mend may still have its damaged files. ReadStrict would refuse to open it.
 	how := ReadStrict
 	if r.Command == CommandMend {
 		how = ReadQuick
@@ -114,11 +117,13 @@ func (a *agent) publishUnplanned(ctx context.Context, so scan.Options, tx *edit.
 		return nil, err
 	}
 	if !published {
-		if err := tx.Undo(func() error { return nil }); err != nil {
+		noVerification := func() error { return nil }
+		if err := tx.Undo(noVerification); err != nil {
 			return nil, err
 		}
 		return nil, tx.Discard()
 	}
+	// The new files are in place. From now on, damage is an error when the store is reopened.
 	s.Strict()
 	if err := verifyUnplanned(ctx, s.Store, tx, r, a.job.Threads); err != nil {
 		return nil, err
@@ -137,7 +142,9 @@ func (a *agent) publishUnplanned(ctx context.Context, so scan.Options, tx *edit.
 	if err != nil {
 		return nil, err
 	}
-	res.syncRewind(0)
+	// For a reset, make the fields equal that res and res.Rewind both have.
+	const verifyTime = 0 // not measured here
+	res.syncRewind(verifyTime)
 	return res, tx.Finish(res)
 }
 
@@ -148,6 +155,7 @@ func verifyUnplanned(ctx context.Context, s *scan.Store, tx *edit.Tx, r *commit.
 	if err := commit.VerifyPublished(s, tx, nil); err != nil {
 		return err
 	}
+	// verify.Part needs a plan. Make one up that has no actions, and only the T of a reset.
 	found, err := verify.Part(ctx, s, &plan.Plan{ToTS: r.T, Alone: true},
 		&plan.StorePlan{Rewind: r.T != 0}, tx, r.Broken, threads)
 	for _, f := range found {

@@ -1,5 +1,8 @@
-// Package clean moves stale files into a backup before a restart: last_tikv.toml of a store,
-// region-meta of a PD.
+// Package clean moves stale files into a backup before a restart. The servers make them anew:
+//   - last_tikv.toml of a store is the configuration of TiKV's last run. TiKV refuses to start if
+//     critical settings differ from it, for example the paths of a moved store.
+//   - region-meta of a PD is its LevelDB of regions. If that has newer epochs than the stores, PD
+//     rejects their heartbeats as stale.
 package clean
 
 import (
@@ -234,7 +237,8 @@ func (c *target) findInterrupted() (*edit.Tx, error) {
 	return nil, err
 }
 
-// begin plans a new repair.
+// begin prepares the record of a new repair, and marks the directory as one that needs a change. It
+// writes nothing. Until apply has run, such a directory has StateDryRun, also in a real run.
 func (c *target) begin(id, fingerprint string) {
 	c.record = cleanRecord{Settings: c.res.Settings, RegionMeta: c.res.RegionMeta,
 		Record: commit.Record{Format: commit.Format, Command: Command, Tool: c.o.Version,
@@ -245,7 +249,9 @@ func (c *target) begin(id, fingerprint string) {
 // apply does the planned change, or continues an interrupted one.
 func (c *target) apply() error {
 	if c.store != nil && c.store.KeysFrom != "" {
-		// First the keys: undo does not take them back, because they only say where the store is.
+		// The store is encrypted, and has moved. TiKV finds the key of a file by its absolute path,
+		// so write the new paths into the file dictionary. undo does not revert this step, because
+		// it only records where the store is.
 		if err := crypt.Enter(c.fs, c.dir); err != nil {
 			return err
 		}
@@ -312,6 +318,8 @@ func abandonLeftovers(fs base.FS, dir string) error {
 // finish checks that the file is gone and that nobody has opened an engine meanwhile. Then it
 // removes the fence.
 func (c *target) finish() error {
+	// If the clean was interrupted, a server may have created a moved file anew. Move that one into
+	// the backup, too. Again lists such files.
 	if err := c.tx.SetAgainAside(); err != nil {
 		return err
 	}
@@ -330,5 +338,6 @@ func (c *target) finish() error {
 	}
 	c.res.State, c.res.Backup = commit.StateDone, c.tx.Backup()
 	c.res.RepairID, c.res.PlanID = c.tx.J.PlanID, c.tx.J.PlanID
+	// If TiKV had its own panic_mark_file, put it back: clean has not repaired its cause.
 	return c.tx.FinishKeepingMark(c.res)
 }

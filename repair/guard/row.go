@@ -7,34 +7,42 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// This file decides whether one row of a deleted replica is lost. It looks for each version of the
-// row on the keepers: the replicas that serve the key after the repair. The best outcome on any
-// keeper gives the fate of the version. The worst fate of a version is that of the row. Replicas
-// that do not serve afterwards are bystanders, and only give evidence. So are those that lag: see
-// demoteLaggingKeepers.
+// A plan deletes a replica, and expects other replicas to have its rows. This file tests that for
+// one row. The other replicas have one of two roles:
+//   - A keeper serves the key after the repair. Only a version on a keeper is safe.
+//   - A bystander does not serve afterwards, or lags so that a snapshot may replace its rows. It
+//     only gives evidence, for example that a client has deleted the row.
 //
-// With the rest of the package, that gives these rules for the newest version of a row:
+// judge looks for each version of the row on each keeper. The best outcome on any keeper decides
+// the fate of the version. The worst fate of any version is the fate of the row.
+//
+// For example, the deleted replica has Puts at 10 and 20, and the GC safe point is 5. If the
+// keepers have both, the row is kept. With only 20, it is partlyLost. With only 10, it is lost.
+//
+// The caller may still excuse a row, because GC or a dropped table explains why it is missing.
+// Together, these are the rules for the newest version of a row:
 //
 //	the keepers have                                         the row is
-//	it with its value, or its lock                           kept
+//	this version with its value, or its lock                 kept
 //	a newer version below the safe point                     kept
 //	another record or value at its timestamp                 kept if most replicas have that one
 //	only an older version, or this one without its value     lost
 //	nothing, and a replica has a later deletion              deleted by a client
-//	nothing, and it is a raw pair that has expired           deleted by a client
-//	nothing, and it is newer than the safe point             lost
+//	nothing, and the row is an expired RawKV pair            deleted by a client
+//	nothing, and the version is above the safe point         lost
 //	nothing, and its table or index is dropped               deleted by GC
 //	nothing, and the deleted replica is behind in the log    deleted by GC
 //	nothing, in all other cases                              lost
 //
-// To be behind is no excuse if a log still has all entries in between, and none deletes the row.
+// If the deleted replica is behind, a keeper may have applied a Delete that GC has removed since.
+// That is ruled out if a raft log still has all entries in between, and none deletes the row.
 //
-// A missing older version or lock is a loss, too, unless the table is dropped, or a keeper
-// continues the deleted replica: its log reaches as far. A keeper of another region needs a higher
-// version, and a row in common or the tombstone of the merge. No keeper continues a replica of a
-// store that has returned after a repair without it.
+// A missing older version or lock is a loss, too, with two exceptions. The table may be dropped. Or
+// a keeper shares the raft history of the deleted replica, and has come at least as far
+// (comparison.follows). That keeper may have collected the version, or resolved the lock.
 
-// outcome is what replicas have of a row, compared with one version. The better is the higher.
+// outcome says what a keeper has in the place of one version of the deleted replica. A higher value
+// is better.
 type outcome int
 
 const (
@@ -65,7 +73,7 @@ const (
 
 // rowRule says how the versions of some rows are compared.
 type rowRule struct {
-	raw       bool
+	raw       bool // the rows are pairs of RawKV
 	safePoint mvcc.TS
 	// replaced: log entries that only the keepers have may have replaced the value of a raw pair.
 	replaced bool
@@ -73,7 +81,7 @@ type rowRule struct {
 
 // otherRows are what the other stores have of a row.
 type otherRows struct {
-	kept []*plan.Row // after the repair
+	kept []*plan.Row // the row on each keeper, after the repair
 	// joined are those of kept whose replicas take rows from other stores.
 	joined []*plan.Row
 	// ofBystanders are the rows of replicas that lag, or do not serve afterwards. They only give

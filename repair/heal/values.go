@@ -22,6 +22,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// Damage can take one record of a row, and leave another that depends on it. For example, an SST of
+// the default column family is lost, and Puts in the write column family still point to its values.
+// TiKV fails when it reads such a row. This file cleans up, in the view of the store:
+//   - EmptyBlobs saves the readable values of Titan's damaged blob files.
+//   - FindBroken restores lost values from the raft logs, and lists the records that stay broken.
+//   - DropBroken deletes the listed records.
+
 // brokenRecord is a record that TiKV cannot use: a version without its value, a lock that cannot be
 // resolved, or one that does not decode.
 type brokenRecord struct {
@@ -70,6 +77,7 @@ func (h *Healing) FindBroken(keys []string, lastReplica bool) error {
 		h.broken = append(h.broken, b)
 	}
 	defer progress.Begin(h.Store.FS, "looking for missing values").End()
+	// uncheckedRanges leaves out the rows that an earlier pass has found sound.
 	for _, r := range ranges {
 		if err := h.dropUndecodable(h.uncheckedRanges(r), add); err != nil {
 			return err
@@ -99,9 +107,9 @@ func (h *Healing) FindBroken(keys []string, lastReplica bool) error {
 	return findVersionsAndLocks()
 }
 
-// restoreValuesFromLogs takes the values that broken records lack from the raft logs, and returns
-// their number. It leaves out a value that GC may have deleted: one that has a tombstone, and whose
-// version may be old.
+// restoreValuesFromLogs copies the values that broken records lack from the raft logs into the
+// view, and returns their number. It must not bring back a value that GC has deleted. So it skips a
+// value that has a RocksDB tombstone, if its row may have a newer version.
 func (h *Healing) restoreValuesFromLogs(all []brokenRecord) (int64, error) {
 	s := h.Store
 	var spans []plan.Span
@@ -126,6 +134,7 @@ func (h *Healing) restoreValuesFromLogs(all []brokenRecord) (int64, error) {
 	if len(spans) == 0 || s.Raft == nil {
 		return 0, nil
 	}
+	// Refill writes the records of these spans again. Needed does so even over a tombstone.
 	n, _, err := (&relog.Logs{Store: s}).Refill(rows.Lost{Newest: ikey.MaxSeq, Needed: true,
 		Spans: map[string][]plan.Span{scan.CFDefault: plan.Union(spans)}})
 	h.Restored += n
@@ -148,6 +157,7 @@ func (h *Healing) EmptyBlobs() error {
 	if h.BlobsDamaged() {
 		defer progress.Begin(h.Store.FS, "moving values out of damaged blob files").End()
 	}
+	// blobRanges are the rows that may point into blob files that are damaged or not live.
 	if err != nil || len(h.blobRanges) == 0 {
 		return err
 	}
@@ -165,21 +175,21 @@ func (h *Healing) findCollectedBlobs() error {
 	if h.Store.Titan == nil || len(h.blobRanges) == 0 {
 		return nil
 	}
-	v, err := h.recordsIn(scan.CFDefault, h.blobRanges, nil)
+	iter, err := h.recordsIn(scan.CFDefault, h.blobRanges, nil)
 	if err != nil {
 		return err
 	}
 	regions := h.Store.RegionFinder()
-	for ok := v.First(); ok; ok = v.Next() {
-		if v.Kind() != ikey.KindBlobIndex || regions.ID(v.User()) == 0 {
+	for ok := iter.First(); ok; ok = iter.Next() {
+		if iter.Kind() != ikey.KindBlobIndex || regions.ID(iter.User()) == 0 {
 			continue
 		}
-		x, bad := titan.ParseIndex(v.Value())
-		if _, live := h.Store.Titan.Manifest().Files[x.File]; !live || bad != nil {
-			h.damagedBlobs[x.File] = true
+		pointer, parseErr := titan.ParseIndex(iter.Value())
+		if _, live := h.Store.Titan.Manifest().Files[pointer.File]; !live || parseErr != nil {
+			h.damagedBlobs[pointer.File] = true
 		}
 	}
-	return errors.Join(v.Err(), v.Close())
+	return errors.Join(iter.Err(), iter.Close())
 }
 
 // checkNoBlobPointers returns an error if SSTs point to blob files, but Titan's directory is not
@@ -210,7 +220,7 @@ func (h *Healing) checkNoBlobPointers() error {
 // moveValues copies about 16 MiB of values out of damaged blob files into the view, and deletes the
 // pointers to unreadable ones. It returns the key at which to go on; nil at the end.
 func (h *Healing) moveValues(from []byte) (next []byte, err error) {
-	v, err := h.recordsIn(scan.CFDefault, h.blobRanges, from)
+	iter, err := h.recordsIn(scan.CFDefault, h.blobRanges, from)
 	if err != nil {
 		return nil, err
 	}
@@ -222,28 +232,28 @@ func (h *Healing) moveValues(from []byte) (next []byte, err error) {
 	var moved []record
 	const batchBytes = 16 << 20
 	size := 0
-	for ok := v.First(); ok && err == nil; ok = v.Next() {
+	for ok := iter.First(); ok && err == nil; ok = iter.Next() {
 		if size > batchBytes {
-			next = bytes.Clone(v.User())
+			next = bytes.Clone(iter.User())
 			break
 		}
-		if v.Kind() != ikey.KindBlobIndex {
+		if iter.Kind() != ikey.KindBlobIndex {
 			continue
 		}
-		x, bad := titan.ParseIndex(v.Value())
-		if _, live := h.Store.Titan.Manifest().Files[x.File]; live && bad == nil &&
-			!h.damagedBlobs[x.File] {
+		pointer, parseErr := titan.ParseIndex(iter.Value())
+		if _, live := h.Store.Titan.Manifest().Files[pointer.File]; live && parseErr == nil &&
+			!h.damagedBlobs[pointer.File] {
 			continue
 		}
-		h.damagedBlobs[x.File] = true
-		r := record{kind: ikey.KindPut, user: bytes.Clone(v.User())}
-		r.value, err = h.Store.Value(scan.CFDefault, v.Kind(), r.user, v.Value())
+		h.damagedBlobs[pointer.File] = true
+		r := record{kind: ikey.KindPut, user: bytes.Clone(iter.User())}
+		r.value, err = h.Store.Value(scan.CFDefault, iter.Kind(), r.user, iter.Value())
 		if base.Unreadable(err) {
 			r.kind, err = ikey.KindDelete, nil
 		}
 		moved, size = append(moved, r), size+len(r.user)+len(r.value)
 	}
-	if err = errors.Join(err, v.Err(), v.Close()); err != nil {
+	if err = errors.Join(err, iter.Err(), iter.Close()); err != nil {
 		return nil, err
 	}
 	ov := h.Store.DB.NewOverlay()
@@ -330,6 +340,7 @@ func (h *Healing) hasTombstone(key []byte) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+	// The highest sequence numbers belong to the overlay. A tombstone there is this repair's own.
 	found := p.Valid() && p.Seq() <= db.LastSeq-db.Overlaid() &&
 		(p.Kind() == ikey.KindDelete || p.Kind() == ikey.KindSingleDelete)
 	return found, p.Close()

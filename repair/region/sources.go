@@ -18,9 +18,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
-// apply-tail takes log entries from other stores. No store asks another one: the control host asks
-// each source, and hands its answers to the store that changes. It holds about cluster.LogBudget of
-// each source at a time, or the log of one region if that is larger.
+// With --from, apply-tail brings replicas up to date with raft log entries of other stopped stores:
+// the sources. In this file, "the store" is the one that the command changes.
+//
+// Stores do not talk to each other, so the control host fetches the entries and forwards them. To
+// bound its memory, it works in batches. It holds about cluster.LogBudget bytes of each source at a
+// time, or the log of one region if that is larger.
 //
 //	source ── entries, ingested SSTs ──> control host ──> store (received.go)
 var (
@@ -30,12 +33,15 @@ var (
 	askImport = ask.NewOutput("region/import", openedSource.importFile)
 )
 
-// forwardLogs sends the logs of the sources to the store in batches, until the store has planned
-// all its regions. A batch has the regions for which every source has answered.
-func forwardLogs(ctx context.Context, store ask.Store, b editStart, sources []ask.Store) error {
+// forwardLogs sends the store the entries that it has asked for: start.Wanted has one range of
+// indexes for each region.
+//
+// A source answers only for as many regions as fit its budget. If source A answers for 5 regions
+// and B for 3, the batch has the first 3. The other 2 logs of A wait for the next batch.
+func forwardLogs(ctx context.Context, store ask.Store, start editStart, sources []ask.Store) error {
 	next := batch{Logs: make([][]cluster.Log, len(sources))}
 	for _, s := range sources {
-		damage, err := checkSource(ctx, s, store, b)
+		damage, err := checkSource(ctx, s, store, start)
 		if err != nil {
 			return err
 		}
@@ -44,7 +50,7 @@ func forwardLogs(ctx context.Context, store ask.Store, b editStart, sources []as
 	// held has, for each source, the logs that are fetched and not yet sent. They belong to the
 	// first regions of wanted.
 	held := make([][]cluster.Log, len(sources))
-	wanted := b.Wanted
+	wanted := start.Wanted
 	for len(wanted) > 0 || next.Damage != nil {
 		n := len(wanted) // the number of regions in this batch
 		for i, s := range sources {
@@ -73,7 +79,7 @@ func forwardLogs(ctx context.Context, store ask.Store, b editStart, sources []as
 
 // checkSource opens a source, and returns its damage. It must be another stopped store of the same
 // cluster, without an unfinished repair.
-func checkSource(ctx context.Context, source, store ask.Store, b editStart) ([]problem.Portable,
+func checkSource(ctx context.Context, source, store ask.Store, start editStart) ([]problem.Portable,
 	error) {
 	const another = "give the directory of another store of the cluster to --from"
 	dir := source.Dir()
@@ -83,10 +89,10 @@ func checkSource(ctx context.Context, source, store ask.Store, b editStart) ([]p
 	switch s, err := askSource.Of(ctx, source, ask.None{}); {
 	case err != nil:
 		return nil, err
-	case s.ClusterID != b.ClusterID:
+	case s.ClusterID != start.ClusterID:
 		return nil, badSource(dir, fmt.Sprintf("the store belongs to cluster %d, not %d",
-			s.ClusterID, b.ClusterID), "give a store of the same cluster to --from")
-	case s.StoreID == b.StoreID:
+			s.ClusterID, start.ClusterID), "give a store of the same cluster to --from")
+	case s.StoreID == start.StoreID:
 		return nil, badSource(dir, fmt.Sprintf("it is store %d, too: a copy of the store that "+
 			"the command changes", s.StoreID), another)
 	case s.Fenced:
@@ -102,8 +108,9 @@ func badSource(dir, reason, next string) error {
 		Advice: advice.Words(next)}
 }
 
-// forwardBatch gives a store some logs, and the SSTs that it lacks for them. Then it plans their
-// regions.
+// forwardBatch sends one batch of logs to the store. The store answers with the SSTs that these
+// entries ingest, and that it lacks. forwardBatch forwards them from each source that has them.
+// Then it lets the store plan the changes of the regions in the batch.
 func forwardBatch(ctx context.Context, store ask.Store, b batch, sources []ask.Store) error {
 	lacking, err := askTake.Of(ctx, store, b)
 	if err != nil {
@@ -119,7 +126,8 @@ func forwardBatch(ctx context.Context, store ask.Store, b batch, sources []ask.S
 	return askPlanTaken.Do(ctx, store, ask.None{})
 }
 
-// forwardSST copies an SST, if the source has it. If both stores are here, its path is enough.
+// forwardSST copies an SST to the store, if the source has it. If both directories are on the
+// control host, it sends only the path.
 func forwardSST(ctx context.Context, store ask.Store, f filePart, source ask.Store) (err error) {
 	if store.Host() == "" && source.Host() == "" {
 		f.Path, err = askImport.Of(ctx, source, importRequest{SST: f.SST})
@@ -178,6 +186,7 @@ func (b *directory) openSource(context.Context, ask.None) (sourceInfo, error) {
 		return sourceInfo{}, err
 	}
 	b.opened = append(b.opened, s)
+	// From now on, this directory can answer askLogs and askImport.
 	b.at.Attach(openedSource{replay.StoreSource(s), b.FS})
 	return sourceInfo{s.Ident.ClusterID, s.Ident.StoreID, s.Fenced(), problem.Pack(s.Damage())}, nil
 }

@@ -17,13 +17,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 )
 
-// Stage verifies the staged SSTs of a draft, stages its MANIFEST and CURRENT, and adds the files
-// that they replace to the backup.
+// Stage prepares the switch of RocksDB to a new set of SSTs. Write has already written the new SSTs
+// under temporary names, and d lists the SSTs to add and to delete.
+//
+// Stage verifies the new SSTs, stages a new MANIFEST and CURRENT, and saves the replaced files in
+// the backup. RocksDB sees no change until the caller publishes tx. The MANIFEST takes its file
+// number from d.Change.NextNumber, which Stage advances.
 func (w *Rewriter) Stage(ctx context.Context, tx *edit.Tx, d *Draft) error {
 	s, db := w.store, w.store.DB
-	number := d.Change.NextNumber
+	manifestNumber := d.Change.NextNumber
 	d.Change.NextNumber++
-	after, records, err := db.Draft(d.Change, number)
+	after, records, err := db.Draft(d.Change, manifestNumber)
 	if err != nil {
 		return &base.Error{Class: base.ErrCorrupt, Op: "draft the new MANIFEST", Path: db.Dir,
 			Err: err, Advice: advice.Say("`undo %D`", s.Layout.Dir)}
@@ -34,23 +38,27 @@ func (w *Rewriter) Stage(ctx context.Context, tx *edit.Tx, d *Draft) error {
 		return err
 	}
 	d.Verifying += time.Since(began)
+	// like is a file whose owner and mode the new MANIFEST gets: usually the old MANIFEST.
 	like, err := base.Like(s.FS, db.State.Path)
 	if err != nil {
 		return err
 	}
-	final := s.FS.PathJoin(db.Dir, manifest.ManifestName(number))
-	if err := manifest.Write(s.FS, final+edit.StagedSuffix, records, like); err != nil {
+	manifestPath := s.FS.PathJoin(db.Dir, manifest.ManifestName(manifestNumber))
+	if err := manifest.Write(s.FS, manifestPath+edit.StagedSuffix, records, like); err != nil {
 		return err
 	}
-	if err := tx.Add(final, like); err != nil {
+	if err := tx.Add(manifestPath, like); err != nil {
 		return err
 	}
 	current := s.FS.PathJoin(db.Dir, "CURRENT")
-	if err := tx.Replace(current, []byte(manifest.ManifestName(number)+"\n")); err != nil {
+	if err := tx.Replace(current, []byte(manifest.ManifestName(manifestNumber)+"\n")); err != nil {
 		return err
 	}
 	save := []string{current, db.State.Path}
-	tx.J.Replaced = &manifest.Replaced{Next: number}
+	// List the added and the deleted SSTs in the journal. The deleted ones stay on disk until TiKV
+	// starts, and a rebuild of a lost MANIFEST must not bring them back. Next is the lowest file
+	// number that this repair uses.
+	tx.J.Replaced = &manifest.Replaced{Next: manifestNumber}
 	for _, add := range d.Change.Add {
 		tx.J.Replaced.Added = append(tx.J.Replaced.Added, add.Meta.Number)
 		tx.J.Replaced.Next = min(tx.J.Replaced.Next, add.Meta.Number)
@@ -61,18 +69,19 @@ func (w *Rewriter) Stage(ctx context.Context, tx *edit.Tx, d *Draft) error {
 	}
 	slices.Sort(tx.J.Replaced.Tables)
 	slices.Sort(tx.J.Replaced.Added)
-	if w.o.Damaged != nil { // what is gone already cannot be saved
+	if w.o.Damaged != nil { // a damaged store may lack some of these files
 		if save, err = base.Existing(s.FS, save); err != nil {
 			return err
 		}
 	}
+	// The new SSTs replace the write-ahead logs, too.
 	for _, l := range db.Log.Logs {
 		save = append(save, l.Path)
 	}
-	ph := progress.Begin(s.FS, "saving the replaced files").Items(len(save), "files")
-	defer ph.End()
+	phase := progress.Begin(s.FS, "saving the replaced files").Items(len(save), "files")
+	defer phase.End()
 	for _, p := range save {
-		if err := ph.Did(1); err != nil {
+		if err := phase.Did(1); err != nil {
 			return err
 		}
 		if err := tx.Save(p); err != nil {
@@ -86,6 +95,8 @@ func (w *Rewriter) Stage(ctx context.Context, tx *edit.Tx, d *Draft) error {
 // rocks.SelfCheck, and no staged SST may have a record that the rewind would delete or change.
 func (w *Rewriter) checkStaged(ctx context.Context, after *manifest.State, d *Draft) error {
 	s := w.store
+	// Open the database as the new MANIFEST describes it. The new SSTs still have their temporary
+	// names. For all other SSTs, "" selects the usual path.
 	db, err := rocks.Open(s.FS, s.Layout.KVDir,
 		rocks.Options{WALDir: s.Layout.KVWALDir, State: after, TablePath: func(n uint64) string {
 			if p, ok := d.Outputs[n]; ok {
@@ -97,7 +108,8 @@ func (w *Rewriter) checkStaged(ctx context.Context, after *manifest.State, d *Dr
 		return err
 	}
 	defer db.Close()
-	// Read the staged SSTs that readBack has not read.
+	// Read each new SST completely, unless it has been read back already (d.checked). The old SSTs
+	// only have to exist with their sizes.
 	unread := func(_ string, f rocks.LevelFile) bool {
 		_, ours := d.Outputs[f.Number]
 		return ours && !d.checked[f.Number]
@@ -111,6 +123,7 @@ func (w *Rewriter) checkStaged(ctx context.Context, after *manifest.State, d *Dr
 		Seen: s.DB, Batch: finder.checkBatch, Threads: w.Threads()})); err != nil {
 		return err
 	}
+	// Emitted counts the records that this open has taken from the write-ahead logs.
 	if db.Log.Emitted > 0 {
 		return w.stagedError([]rocks.Violation{
 			{Path: db.WALDir, Reason: "RocksDB would still replay the write-ahead logs"}})

@@ -13,14 +13,21 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Part checks one store's part of a plan on the opened store: the SSTs are intact, TiKV starts
-// every region, and the records of every action are there. With a rewind, it checks all that Rewind
-// checks. tx is the repair that did that part; nil if its backup is gone. broken are the regions
+// Part verifies the store s after a repair has carried out part, the store's share of the plan p.
+// It returns a violation for each of these conditions that does not hold; Truth names the
+// condition:
+//   - The SSTs are intact, and TiKV would start every region. After a rewind, the wider checks of
+//     Rewind take the place of these two.
+//   - Each region with an action has the planned descriptor, raft state and apply state.
+//
+// tx is the repair, and tells which SSTs are new; nil if its backup is gone. broken are the regions
 // that need not start, as the repair has recorded them in commit.Record.Broken.
 func Part(ctx context.Context, s *scan.Store, p *plan.Plan, part *plan.StorePlan,
 	tx *edit.Tx, broken []uint64, threads int) ([]Violation, error) {
 	var out []Violation
 	if part.Rewind {
+		// Quick skips the SSTs without data newer than T. Cluster also checks the unapplied entries
+		// of regions with peers on other stores. It is off if this store was rewound alone.
 		violations, err := Rewind(ctx, s, Options{T: p.ToTS, Threads: threads, Quick: true,
 			Cluster: !p.Alone})
 		if err != nil {
@@ -44,6 +51,7 @@ func Part(ctx context.Context, s *scan.Store, p *plan.Plan, part *plan.StorePlan
 	out = slices.DeleteFunc(out, func(f Violation) bool {
 		return f.Truth == truthStarts && slices.Contains(broken, f.Region)
 	})
+	// The actions may be checked in parallel. then.Do runs the appends one by one, in order.
 	err := s.InOrder(len(part.Actions), func(i int, then base.Then) error {
 		act := &part.Actions[i]
 		difference, err := differenceFromPlan(s, act)
@@ -69,41 +77,41 @@ func differenceFromPlan(s *scan.Store, act *plan.Action) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	_, _, logged, err := s.Raft.Bounds(r.ID)
+	_, _, hasLog, err := s.Raft.Bounds(r.ID)
 	if err != nil {
 		return "", err
 	}
-	n := act.New
+	planned := act.New
 	switch {
-	case r.State.State != n.State:
-		return fmt.Sprintf("its state is %s, planned is %s", r.State.State, n.State), nil
-	case !r.State.Region.Equal(n.Region):
+	case r.State.State != planned.State:
+		return fmt.Sprintf("its state is %s, planned is %s", r.State.State, planned.State), nil
+	case !r.State.Region.Equal(planned.Region):
 		return "its descriptor differs from the planned one", nil
-	case n.State == raftstate.Tombstone && (raft != nil || r.Apply != nil || logged):
+	case planned.State == raftstate.Tombstone && (raft != nil || r.Apply != nil || hasLog):
 		return "the tombstone has raft records", nil
-	case n.State == raftstate.Tombstone:
+	case planned.State == raftstate.Tombstone:
 		return "", nil
 	case raft == nil || r.Apply == nil:
 		return "a raft or apply state is missing", nil
 	}
-	d := raftstate.Derive(raft, r.Apply)
+	actual := raftstate.Derive(raft, r.Apply)
 	for _, c := range []struct {
 		name      string
 		got, want uint64
 	}{
-		{"applied", d.Applied, n.Applied},
-		{"truncated index", d.Truncated.Index, n.Truncated.Index},
-		{"truncated term", d.Truncated.Term, n.Truncated.Term},
-		{"last", d.Last, n.Last},
-		{"hard_state.commit", raft.HardState.Commit, n.Commit},
-		{"hard_state.term", raft.HardState.Term, n.Term},
-		{"vote", raft.HardState.Vote, n.Vote},
+		{"applied", actual.Applied, planned.Applied},
+		{"truncated index", actual.Truncated.Index, planned.Truncated.Index},
+		{"truncated term", actual.Truncated.Term, planned.Truncated.Term},
+		{"last", actual.Last, planned.Last},
+		{"hard_state.commit", raft.HardState.Commit, planned.Commit},
+		{"hard_state.term", raft.HardState.Term, planned.Term},
+		{"vote", raft.HardState.Vote, planned.Vote},
 	} {
 		if c.got != c.want {
 			return fmt.Sprintf("%s is %d, planned is %d", c.name, c.got, c.want), nil
 		}
 	}
-	if act.Strategy == plan.DropUnapplied && logged {
+	if act.Strategy == plan.DropUnapplied && hasLog {
 		return "its raft log is not empty", nil
 	}
 	return "", nil
