@@ -17,7 +17,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
-// local is the state beside the data. It holds no lock between questions.
+// To compute the steps that restart a cluster, the control host needs two things from the stores.
+// readFacts returns the ids, the highest timestamp and the last repairs of a store. readPlan
+// returns the plan in the backup of a repair. Both calls run on the host of the directory.
+
+// local answers both calls for one directory. It holds no lock between calls.
 type local struct {
 	fs   base.FS
 	dir  string
@@ -32,7 +36,8 @@ func Attach(l *ask.Local, fs base.FS, o scan.Options) {
 
 var (
 	readFacts = ask.New("steps/read", local.collectFacts)
-	// readPlan is no stream: its output goes to a file, so it needs the limit of an answer.
+	// The control host writes this output to a file. NewOutput, unlike NewStream, limits how many
+	// bytes the other host can send.
 	readPlan = ask.NewOutput("steps/plan", local.writePlan)
 )
 
@@ -59,13 +64,14 @@ func (l local) collectFacts(_ context.Context, tablets bool) (facts, error) {
 		return facts{}, nil
 	}
 	if !tablets {
-		l.scan.Tablets = nil
+		l.scan.Tablets = nil // without this hook, Open refuses partitioned-raft-kv
 	}
 	s, err := scan.Open(l.fs, l.dir, l.scan)
 	if err != nil {
 		return facts{}, err
 	}
 	defer s.Close()
+	// m has the highest id and the highest timestamp in the store, and where each was found.
 	m, err := s.Maxima()
 	if err != nil {
 		return facts{}, err
