@@ -12,7 +12,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Portable is a CheckResult on its way to another process, with all that CheckTogether needs.
+// Portable carries a CheckResult from a far end to the control host, as JSON. The JSON of Result
+// alone is made for --json, and omits fields that the control host needs to compare the stores. The
+// other fields here are copies of these, under the same names.
 type Portable struct {
 	Result      *CheckResult
 	Problems    []problem.Portable
@@ -35,7 +37,9 @@ func (r *CheckResult) Pack() Portable {
 	return p
 }
 
-// Unpack returns the result. locate gives the name that a path of the other process has here.
+// Unpack restores the CheckResult on the control host. locate turns a path of the far end into its
+// name here, such as /data/tikv into host1:/data/tikv. Unpack also changes the paths in the
+// problems. p.Result must not be nil.
 func (p Portable) Unpack(locate func(path string) string) *CheckResult {
 	r := *p.Result
 	r.Dir, r.Tablets, r.Address = locate(r.Dir), p.Tablets, p.Address

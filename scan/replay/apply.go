@@ -131,16 +131,19 @@ func (w *applier) apply(e raftstate.Entry) (reason string, err error) {
 	if err != nil {
 		return fmt.Sprintf("it does not decode: %v", err), nil
 	}
-	// The caller may have listed the entries that change the region, such as splits. Each of these
-	// "steps" has the descriptor after the entry. If there is such a list, an admin entry in it
-	// only sets that descriptor. An admin entry outside of it has no effect.
-	step, changes := w.log.steps[e.Index]
-	if changes && !isStep(cmd, step) {
+	// This code does not execute splits, merges or conf changes. The caller may have computed their
+	// results: w.log.steps has the descriptor after each such entry, by index.
+	//
+	// If that list covers this index (stepsKnown), a listed admin entry only sets the descriptor,
+	// and an unlisted one has no effect. Otherwise blockedBy stops at an entry that changes the
+	// region.
+	step, listed := w.log.steps[e.Index]
+	if listed && !isStep(cmd, step) {
 		return fmt.Sprintf("the plan expects the command %s at this index", step.Type), nil
 	}
 	isAdmin := cmd.Admin != nil || cmd.Kind == raftstate.CommandConfChange
 	if isAdmin && w.log.stepsKnown(e.Index) {
-		if changes {
+		if listed {
 			w.region.State.Region = step.Region
 		}
 		w.result.NoOps++
@@ -149,8 +152,9 @@ func (w *applier) apply(e raftstate.Entry) (reason string, err error) {
 	if reason := blockedBy(cmd, w.region.State.Region); reason != "" {
 		return reason, nil
 	}
-	// If the steps lack a change of peers, the conf_ver here is too old. The ingest would seem
-	// refused, although TiKV applies it. So stop, and do not skip its rows.
+	// TiKV ingests an SST only if its conf_ver is that of the region. A plan of format 1 lists no
+	// conf changes, so the conf_ver here may be too old. The ingest would then seem refused,
+	// although TiKV applies it. So stop, and do not skip its rows.
 	if w.log.steps != nil && w.log.tablet == nil &&
 		ingestsForNewerPeers(cmd, w.region.State.Region) {
 		return "the plan does not have the change of the region's peers before this entry", nil
@@ -173,9 +177,12 @@ func (w *applier) apply(e raftstate.Entry) (reason string, err error) {
 // write executes the requests of a write command: all of them or none.
 func (w *applier) write(requests []raftstate.Request) (reason string, err error) {
 	var out writes
+	// tablet is nil, except with partitioned-raft-kv. There it is the region's own RocksDB, and
+	// only changes within its Spans are applied.
 	tablet := w.log.tablet
 	for _, q := range requests {
-		// A tablet flushes each column family separately. This one already has the entry's writes.
+		// A tablet flushes each column family separately, up to the log index in Flushed. Skip the
+		// request if that includes the current entry, whose index is result.To+1.
 		if tablet != nil && tablet.Flushed[q.CF] > w.result.To {
 			continue
 		}
@@ -300,7 +307,7 @@ func blockedBy(c raftstate.Command, r raftstate.Region) string {
 // recordOf returns the change that a request makes to the database. lower and upper are the bounds
 // of the region. If the request cannot be applied offline, recordOf returns the reason.
 func recordOf(q raftstate.Request, lower, upper []byte) (record, string) {
-	user := append([]byte{'z'}, q.Key...)
+	user := append([]byte{'z'}, q.Key...) // keys in the raft log lack the data prefix
 	rec := record{cf: q.CF, user: user}
 	switch q.Op {
 	case raftstate.OpPut:
