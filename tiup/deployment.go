@@ -17,8 +17,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/resume"
 )
 
-// deployment is a cluster of tiup as a deploy.Deployment. People stop its servers, and tiup keeps
-// nothing about a repair.
+// deployment implements deploy.Deployment for a cluster that tiup manages. The tool does not stop
+// TiKV and PD for a repair: it prints the tiup commands, and the operator runs them. tiup stores no
+// state of a repair, so State, KeepResume and Close do nothing.
 type deployment struct {
 	*Cluster
 	console deploy.Console
@@ -67,8 +68,12 @@ func (deployment) Curl(deploy.Node) string { return "curl" }
 var askUnit = ask.New("tiup/unit",
 	func(_ *ask.Local, ctx context.Context, u Unit) (UnitState, error) { return u.State(ctx), nil })
 
-// Stop stops nothing itself. It refuses while systemd would start a server. One that crashes holds
-// no lock most of the time, and would start as soon as the repair is done.
+// Stop stops nothing itself. It fails if the systemd unit of a server in s.Nodes is active. The
+// lock of the data directory would not show that: a server in a crash loop holds no lock most of
+// the time. systemd would start it as soon as the repair is done.
+//
+// If the command covers all remaining stores (s.Whole), Stop also warns of units that start at
+// boot.
 func (d deployment) Stop(ctx context.Context, s deploy.Scope) (deploy.Change, error) {
 	stores, err := d.console.Reach(s.Nodes)
 	if err != nil {
@@ -99,16 +104,19 @@ func (d deployment) Stop(ctx context.Context, s deploy.Scope) (deploy.Change, er
 	return deploy.Change{}, nil
 }
 
-// AdviseStop returns the lines of tiup with which the operator stops the servers.
+// AdviseStop returns the tiup commands with which the operator stops the servers. If the command
+// covers all remaining stores (s.Whole), they stop and disable the clients and the servers, except
+// those in s.Out. Otherwise they stop only the servers that the operator has named.
 func (d deployment) AdviseStop(s deploy.Scope) advice.Text {
-	// Clients have lines of their own: tiup ends at a host that does not answer.
+	// Clients, such as TiDB, get separate commands, because tiup aborts a command at a host that
+	// does not answer.
 	left := d.Nodes.Without(s.Out)
 	lines := slices.Concat(d.change(left.Of(deploy.Clients...), "stop", "disable").Commands,
 		d.change(left.Of(deploy.Servers...), "stop", "disable").Commands)
 	if !s.Whole {
 		lines = d.change(s.Named, "stop").Commands
 	}
-	if d.Locked {
+	if d.Locked { // tiup stops nothing while an unfinished scale-out has its lock
 		lines = slices.Insert(lines, 0, d.Unlock())
 	}
 	return advice.Words("stop the servers with these lines, and run the same command again\n    " +
@@ -166,6 +174,7 @@ func (d deployment) LeftToDo(out deploy.Nodes) (steps []restart.Step) {
 		steps = append(steps, restart.Step{What: "Finish the scale-out",
 			Commands: d.FinishScaleOut()})
 	}
+	// A node is New if an unfinished scale-out has yet to start it.
 	old := d.Nodes.Where(func(n deploy.Node) bool { return !n.New })
 	if gone := old.Among(out); len(gone) > 0 {
 		steps = append(steps, restart.Step{
