@@ -14,14 +14,18 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Local answers the questions of Find about one store, on the host of that store.
+// Local is one store's side of Find, which computes the timestamps T to which a cluster can be
+// rewound. It runs on the host of the store. Find first calls Survey, to learn how far each replica
+// reaches and which transactions are open. Then it calls LookUp for details, such as whether such a
+// transaction has committed.
 type Local struct{ Store *scan.Store }
 
 // Attach makes a directory answer Find. The store must be opened with its raft store.
 func Attach(to *ask.Local, s *scan.Store) { to.Attach(Local{s}) }
 
-// Survey reads SST properties, write-ahead logs, locks and raft logs. It reads an entire SST of the
-// write column family only if its properties cannot be trusted.
+// Survey returns the store's replicas, their newest commits, their locks, and the prewrites in
+// their raft logs. For the commits, it reads the write-ahead logs and the properties of the SSTs.
+// It reads an entire SST only if its properties cannot be trusted.
 func (l Local) Survey(ctx context.Context, r SurveyRequest) (*Survey, error) {
 	v, err := newSurveyor(l.Store)
 	if err != nil {
@@ -30,7 +34,9 @@ func (l Local) Survey(ctx context.Context, r SurveyRequest) (*Survey, error) {
 	return v.survey(ctx, r)
 }
 
-// LookUp answers each question, in the order given.
+// LookUp searches for the records of transactions at given keys (q.Keys), the newest commit in
+// ranges of raft logs (q.Logs), and the commits of given start_ts at any key (q.Starts). The
+// answers have the order of the questions.
 func (l Local) LookUp(ctx context.Context, q Questions) (a *Answers, err error) {
 	a = new(Answers)
 	if a.Keys, err = l.Store.LookUp(ctx, q.Keys); err != nil {
@@ -47,8 +53,9 @@ func (l Local) LookUp(ctx context.Context, q Questions) (a *Answers, err error) 
 	return a, err
 }
 
-// memoryPerLock is the memory bound per lock. The locks get an eighth of the memory. A lock takes
-// about 2 KiB, with the records found for its transaction.
+// The memory limit divided by memoryPerLock is the number of locks that a survey keeps. A lock
+// takes about 2 KiB, with the records found for its transaction. All locks together may use an
+// eighth of the memory.
 const memoryPerLock = 8 * 2048
 
 // oldestLocks keeps as many locks of the oldest transactions as fit.
@@ -59,8 +66,8 @@ type oldestLocks struct {
 	locks []txn.LockAt
 }
 
-// add adds the locks of one record. If there are too many then, it lowers cut and drops the newer
-// half.
+// add takes one record of the lock column family, which has several locks if it is shared. If there
+// are too many locks then, it lowers cut and drops the newer half.
 func (o *oldestLocks) add(l scan.LockAt) error {
 	locks, _, err := mvcc.ParseLocks(l.Raw)
 	if err != nil {
@@ -154,11 +161,12 @@ func (v *surveyor) survey(ctx context.Context, o SurveyRequest) (*Survey, error)
 		if err := ctx.Err(); err != nil {
 			return nil, context.Cause(ctx)
 		}
-		// Exact is a commit of the region, and AtMost an upper bound that may come from a
-		// neighbour. The fields named Waiting are about unapplied entries.
-		d, b := v.indexes[r.ID], bounds[r.ID]
-		one := limits.RegionLimits{RegionID: r.ID, Newest: max(b.Exact, b.AtMost),
-			AtMost: b.AtMost > b.Exact, Applied: d.Applied,
+		// newest.Exact is a commit_ts found in the region. newest.AtMost is only an upper bound,
+		// because an SST can span several regions. The result has the higher of both, and says
+		// whether it is a mere bound. The fields named Waiting are about unapplied entries.
+		d, newest := v.indexes[r.ID], bounds[r.ID]
+		one := limits.RegionLimits{RegionID: r.ID, Newest: max(newest.Exact, newest.AtMost),
+			AtMost: newest.AtMost > newest.Exact, Applied: d.Applied,
 			Waiting: d.Last - min(d.Applied, d.Last)}
 		one.NewestTime = one.Newest.RFC3339()
 		for _, p := range r.State.Region.Peers {
