@@ -13,18 +13,21 @@ import (
 )
 
 // This file turns a directory into an ask.Store, which answers questions. A local directory answers
-// in this process. For HOST:DIR, a process of this program on that host answers: the far end. A
-// state is a value that is attached to the directory, and that the handler of a question gets as
-// its first argument.
+// in this process. For HOST:DIR, a process of this program on that host answers: the far end.
+//
+// On either host, newLocal makes the ask.Local that runs the handlers of the questions. It attaches
+// "states" to it: values that the handlers need, one for each Go type. The type of a handler's
+// first parameter selects its state. For example, func(j Job, ...) gets the attached Job.
 
 var attachHooks []func(*App, *ask.Local)
 
-// Attach registers a function that gives each directory the states for some questions; call it from
-// init. It runs beside the directory, which may be that of TiKV or of PD, and must not open it. At
-// a far end, the App has the store flags of the control host.
+// Attach registers a hook that adds more states to each new ask.Local. Call Attach from init. The
+// hook runs on the host of the directory. It must not open the directory, which may belong to TiKV
+// or to PD. At a far end, the App has the store flags that the operator gave on the control host.
 func Attach(attach func(*App, *ask.Local)) { attachHooks = append(attachHooks, attach) }
 
-// At returns the store that answers the questions for a directory, here or on its host.
+// At returns the ask.Store for a directory of the command line. If its host was not reached, each
+// question fails with s.Err.
 func (a *App) At(s console.Store) ask.Store {
 	switch {
 	case s.Err != nil:
@@ -80,15 +83,16 @@ func (a *App) newLocal(dir string) *ask.Local {
 	return l
 }
 
-// HostOf returns what a repair needs of the machine of a store.
+// HostOf returns the file system, the options and the number of threads with which a repair opens
+// the local store in dir.
 func (a *App) HostOf(dir string) agent.Host {
 	o := a.ScanOptions()
 	o.Pass = a.passOf(dir)
 	return agent.Host{FS: a.StoreFS(dir), Scan: o, Threads: a.Threads}
 }
 
-// passOf returns what check has learned while it read a local store, for the later steps of the
-// same run. It is empty before that, and in all other commands.
+// passOf returns the cache in which check keeps its results for a local store, so that the
+// rehearsal need not read the data again. The first call creates the cache. Only check fills it.
 func (a *App) passOf(dir string) *scan.Pass {
 	p, _ := a.passes.LoadOrStore(dir, new(scan.Pass))
 	return p.(*scan.Pass)
@@ -102,13 +106,14 @@ type unreachedStore struct {
 
 func (u unreachedStore) Ask(context.Context, ask.Call) error { return u.err }
 
-// farStores is the console.FarStores of an App.
+// farStores implements console.FarStores. With it, package console sets up a far end: AddFlags
+// defines the store flags, and Local makes the ask.Local that answers.
 type farStores struct{ a *App }
 
 func (f farStores) Local(dir string) *ask.Local { return f.a.newLocal(dir) }
 
 func (f farStores) AddFlags(set *pflag.FlagSet) {
-	f.a.Keys.Far = true
+	f.a.Keys.Far = true // the operator has named the master key files on another host
 	f.a.addReadFlags(set)
 	f.a.LookInFlag(set)
 }

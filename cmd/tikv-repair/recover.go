@@ -15,6 +15,7 @@ import (
 func (a *app) recoverCmd() *cobra.Command {
 	var o planOptions
 	cmd := console.Command("recover", func(cmd *cobra.Command, args []string) error {
+		// Several stores are fine, unless a flag such as --raft-dir would name one path for two.
 		if err := a.OneStore(args); err != nil {
 			return err
 		}
@@ -47,19 +48,21 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	if err != nil {
 		return err
 	}
-	po, pd, err := a.buildPlanOptions(command, o)
+	planner, pdReports, err := a.buildPlanOptions(command, o)
 	if err != nil {
 		return err
 	}
-	if err := a.nameStores(&po, o, pd); err != nil {
+	if err := a.nameStores(&planner, o, pdReports); err != nil {
 		return err
 	}
+	// Check for an unfinished earlier repair. If a store refuses later because of such a repair,
+	// addAdvice adds the next step for the entire cluster to the error.
 	addAdvice, err := a.checkBeforeRepair(cmd.Context(), command, stores, o.pd...)
 	if err != nil {
 		return err
 	}
-	options := repair.ClusterOptions{Command: command, Plan: po, PD: pd, DryRun: o.dryRun,
-		Quick: o.quick, Now: a.Now(), Threads: a.Threads, Memory: int64(a.Memory),
+	options := repair.ClusterOptions{Command: command, Plan: planner, PD: pdReports,
+		DryRun: o.dryRun, Quick: o.quick, Now: a.Now(), Threads: a.Threads, Memory: int64(a.Memory),
 		Version: a.Version, Say: a.Say, RaftLost: o.raftLost, StoreID: o.storeID,
 		ClusterID: o.clusterID}
 	if len(dirs) > 1 {
@@ -67,7 +70,7 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	}
 	// A rewind writes many SSTs, and gains from spare threads. But each thread of Go has its own
 	// caches of the heap, which a small --memory cannot afford.
-	mayRewind := po.ToTS != 0 || po.Consistent
+	mayRewind := planner.ToTS != 0 || planner.Consistent
 	if a.SpareThreads != nil && mayRewind && a.Memory > 128<<20 {
 		a.SpareThreads()
 	}
@@ -78,11 +81,16 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 			}
 		}
 	}
-	screen := a.screen(command, po.Forced)
+	// screen renders the preview and the result. It may suggest another T, so it gets the
+	// operator's command line with --to-ts replaced (WithT).
+	screen := a.screen(command, planner.Forced)
 	screen.Consistent = console.WithT(a.Args, console.Consistent)
-	if command == "recover" { // reset needs a T, and has no lost stores
+	if command == "recover" {
+		// Only recover gets this, because reset cannot run without a T or with lost stores.
 		screen.WithT = func(value string) advice.Text { return console.WithT(a.Args, value) }
 	}
+	// The driver calls Show with the preview. If it then refuses, its error names only the first
+	// problem. shown keeps all problems, so that explainRefusal can name them.
 	var shown []problem.JSON
 	options.Show = func(s *repair.Summary) {
 		for _, name := range s.Plan.Forced { // an interrupted run may have accepted more
@@ -100,7 +108,7 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	res, err := a.runCluster(cmd.Context(), stores, o.pd, options)
 	err = a.explainRefusal(screen, shown, addAdvice(err))
 	if err == nil {
-		err = a.finishRepair(command, res, pd, dirs, o)
+		err = a.finishRepair(command, res, pdReports, dirs, o)
 	}
 	// --json prints the result after an error, too.
 	return printOutcome(a, res, err, func(r *repair.ClusterResult) *console.Doc {
@@ -113,8 +121,8 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	})
 }
 
-// finishRepair follows a run of the driver that has not failed. It deals with the faults of PD, and
-// writes the plan to the file of -o.
+// finishRepair runs after the driver has succeeded. finishPD moves PD's damaged LevelDBs into a
+// backup, and adds PD's other faults to res. With -o, finishRepair then writes the plan file.
 func (a *app) finishRepair(command string, res *repair.ClusterResult, pd []*plan.PDReport,
 	dirs []string, o *planOptions) error {
 	if res != nil {

@@ -23,17 +23,26 @@ import (
 
 // verifiedPlan is the JSON form of the result of verify --plan.
 type verifiedPlan struct {
-	PlanID   string             `json:"plan_id"`
+	PlanID string `json:"plan_id"`
+	// Holds is true if no store has a violation, and no replicas differ.
 	Holds    bool               `json:"holds"`
 	Stores   []*verify.Proof    `json:"stores"`
 	Differ   []verify.Violation `json:"replicas_that_differ"`
 	Compared int                `json:"regions_compared"`
-	// NotCompared are kept regions that the hashes do not decide. See verify.Compare.
+	// NotCompared counts the regions whose hashes prove nothing: a replica is on a store that was
+	// not given, or raw pairs may have expired.
 	NotCompared int `json:"regions_not_compared"`
-	// Consistency is that of the plan. Holds does not cover it.
+	// Consistency is the plan's verdict on whole transactions. It is only copied from the plan, and
+	// does not affect Holds.
 	Consistency *plan.Consistency `json:"consistency,omitempty"`
 }
 
+// verifyPlan runs verify --plan, which checks that each store has carried out its part of a plan.
+// The result for one store is a "proof": its violations, and with o.hash the hashes of its
+// replicas. verifyPlan compares these hashes between the stores.
+//
+// Each argument is a data directory, or a proof file that an earlier run has written with -o. So
+// the operator can verify each store on its own host, and compare the files in one place.
 func (a *app) verifyPlan(cmd *cobra.Command, args []string, o *verifyOptions) error {
 	p, err := a.readPlanFile(o.plan)
 	if err != nil {
@@ -42,6 +51,7 @@ func (a *app) verifyPlan(cmd *cobra.Command, args []string, o *verifyOptions) er
 	if o.out != "" && len(args) != 1 {
 		return console.Usagef("-o writes the proof of one store, not of %d", len(args))
 	}
+	// Several stores are fine, unless a flag such as --raft-dir would name one path for two.
 	if err := a.OneStore(args); err != nil {
 		return err
 	}
@@ -52,6 +62,7 @@ func (a *app) verifyPlan(cmd *cobra.Command, args []string, o *verifyOptions) er
 	v := verifiedPlan{PlanID: p.PlanID, Differ: []verify.Violation{}, Consistency: p.Consistency}
 	problems := 0
 	a.Track(stores)
+	// Run verifyPart on the host of each argument. It streams no output, so the writer is nil.
 	v.Stores, err = askProof.All(cmd.Context(), a.AtAll(stores),
 		proofArgs{newSentPlan(p, o.plan), o.hash}, nil)
 	if err != nil {
@@ -96,18 +107,19 @@ type proofArgs struct {
 
 var askProof = ask.New("verify/plan", verifyPart).Checked(ask.NotNil)
 
-// verifyPart verifies a store, or reads the result of a verify on another machine.
-func verifyPart(a look.Job, ctx context.Context, o proofArgs) (*verify.Proof, error) {
+// verifyPart returns the proof for one argument. If job.Dir is a directory, it verifies that store.
+// Otherwise job.Dir is a proof file, which must belong to the same plan.
+func verifyPart(job look.Job, ctx context.Context, o proofArgs) (*verify.Proof, error) {
 	p := o.Plan.File.Plan
 	// Damage that the plan has accepted does not fail the run.
-	a.Known = func(d problem.Problem) bool { return slices.Contains(p.Forced, d.Name()) }
-	arg := a.Dir
-	st, err := a.FS.Stat(arg)
+	job.Known = func(d problem.Problem) bool { return slices.Contains(p.Forced, d.Name()) }
+	arg := job.Dir
+	st, err := job.FS.Stat(arg)
 	if err != nil {
 		return nil, base.IO("open", arg, err)
 	}
 	if !st.IsDir() {
-		proof, err := verify.ReadProof(a.FS, arg)
+		proof, err := verify.ReadProof(job.FS, arg)
 		if err != nil {
 			return proof, err
 		}
@@ -118,7 +130,7 @@ func verifyPart(a look.Job, ctx context.Context, o proofArgs) (*verify.Proof, er
 		}
 		return proof, nil
 	}
-	s, err := a.OpenStore(arg, a.ScanOptions())
+	s, err := job.OpenStore(arg, job.ScanOptions())
 	if err != nil {
 		return nil, err
 	}
@@ -127,9 +139,11 @@ func verifyPart(a look.Job, ctx context.Context, o proofArgs) (*verify.Proof, er
 	stop := console.Watch(s.FS, "verify", m)
 	defer stop()
 	return verify.Prove(ctx, s, verify.ProofOptions{Plan: p, Hash: o.Hash,
-		Threads: a.Threads, Meter: m})
+		Threads: job.Threads, Meter: m})
 }
 
+// verifiedDoc renders the result as text: the violations, the finished stores, and the comparison
+// of the replicas.
 func verifiedDoc(v *verifiedPlan, o *verifyOptions) *console.Doc {
 	holds := ""
 	if v.Consistency.Holds() {
