@@ -18,6 +18,14 @@ import (
 // FS shows the encrypted files of stores as plaintext, and encrypts what is written. It finds out
 // by itself which directories are encrypted stores, so no other package knows about encryption. All
 // files outside of such stores are as in the file system below.
+//
+// An encrypted store has two dictionaries. The file dictionary (file.dict) has an entry for each
+// encrypted file: its absolute path, its IV, and the id of its data key. The key dictionary
+// (key.dict) has the data keys, and the master key unlocks it. So each operation first finds the
+// store of a file, and the path under which the file dictionary lists the file.
+//
+// An "outside directory" belongs to a store, but is not below its data directory. An example is a
+// raft log on another disk.
 type FS struct {
 	base.FS
 	keys Keys
@@ -31,12 +39,13 @@ type FS struct {
 	spills map[string][]byte
 }
 
-// place is a file or a directory with the encrypted store that it belongs to. store is nil if there
-// is none. path is where it is now; name differs from path if the store has been moved.
+// place is a file or a directory, with the encrypted store that it belongs to; store is nil if
+// there is none. path and name differ if the store was moved since TiKV last ran. For example, path
+// is /mnt/copy/db/000012.sst, and name is still /data/tikv/db/000012.sst.
 type place struct {
 	*store
-	path string
-	name string // in the dictionary
+	path string // the present path
+	name string // the path in the file dictionary
 	// inPlainStore matters if store is nil: the directory is in a data directory without a file
 	// dictionary. So it cannot be a moved directory of an encrypted store. locateDir sets it.
 	inPlainStore bool
@@ -55,7 +64,7 @@ func (f *FS) Unwrap() vfs.FS { return f.FS }
 // last_tikv.toml and the dictionaries.
 func isEncryptable(name string) bool {
 	name = filepath.Base(name)
-	if i := strings.Index(name, rewriteSuffix); i >= 0 { // staged
+	if i := strings.Index(name, rewriteSuffix); i >= 0 { // a staged file counts by its final name
 		name = name[:i]
 	}
 	switch filepath.Ext(name) {
@@ -115,6 +124,7 @@ func (f *FS) locateDir(dir string) (place, error) {
 		}
 		p.inPlainStore = above.inPlainStore
 	}
+	// A subdirectory db, the key-value database, marks a data directory.
 	if !p.inPlainStore {
 		p.inPlainStore, err = base.Exists(f.FS, f.PathJoin(dir, "db"))
 		if err != nil {
@@ -270,7 +280,8 @@ func findLayer(fs vfs.FS) *FS {
 	return nil
 }
 
-// QuickEnd is for plaintext only. Other files are opened in the usual way.
+// QuickEnd implements base.EndReader, a shortcut to the last bytes of a file. The shortcut does not
+// decrypt. So ok is false for a file that may be encrypted, and the caller must use Open.
 func (f *FS) QuickEnd(name string, size int64, buf []byte) (end []byte, ok bool) {
 	quick, ok := f.FS.(base.EndReader)
 	p, err := f.locateFile(name)
@@ -341,7 +352,8 @@ func (p place) wrapFile(f vfs.File, err error) (vfs.File, error) {
 	return plain, nil
 }
 
-// Create gives the file a key before it exists.
+// Create writes the dictionary entry first, and then creates the file. In the other order, a crash
+// could leave a file without an entry, and TiKV would read it as plaintext.
 func (f *FS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	p, err := f.locateFile(name)
 	if err != nil {
@@ -385,8 +397,12 @@ func (f *FS) ReuseForWrite(_, name string, _ vfs.DiskWriteCategory) (vfs.File, e
 	return nil, base.Unsupportedf(name, "a file cannot be reused")
 }
 
-// Remove deletes a file, and keeps its entry. It first settles an interrupted rename: if the source
-// of that rename vanished, the next run would take the rename for done.
+// Remove deletes a file. It keeps the dictionary entry, because a power failure may bring the file
+// back.
+//
+// If a crash has interrupted a rename, a missing source file is the sign that the rename took
+// place. Deleting the source would fake that sign. So settleRename first makes the true outcome
+// durable.
 func (f *FS) Remove(name string) error {
 	p, err := f.locateFile(name)
 	if err != nil {

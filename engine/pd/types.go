@@ -10,7 +10,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// Number is an id or a counter with its source.
+// Number is an id or a counter. Here and below, a Source names the etcd key or the file from which
+// a value was read.
 type Number struct {
 	Value  uint64 `json:"value"`
 	Source Source `json:"source"`
@@ -25,13 +26,14 @@ type Timestamp struct {
 
 func stamp(ts mvcc.TS, s Source) Timestamp { return Timestamp{ts, ts.RFC3339(), s} }
 
-// Knowledge is what one PD directory says. Fields of keys that do not exist are empty: section 7 of
-// docs/formats/pd-data.md lists those that are absent until they are first used.
+// Knowledge is the decoded content of the data directory of one PD member. Most fields come from
+// keys of its embedded etcd. If a key does not exist, its field is empty. That need not be damage:
+// PD writes many keys, such as the safe points, only at their first use.
 type Knowledge struct {
 	Dir string `json:"dir"`
-	// ClusterID decides which of the /pd/<id>/ trees counts.
+	// ClusterID is the value of /pd/cluster_id. PD uses only the keys below /pd/<ClusterID>/.
 	ClusterID Number `json:"cluster_id"`
-	// OtherTrees are cluster ids of other /pd/<id>/ trees: what is left of a PD before pd-recover.
+	// OtherTrees are other cluster ids with keys below /pd/<id>/. pd-recover can leave such keys.
 	OtherTrees []uint64 `json:"other_cluster_ids,omitempty"`
 	// Recovered is the evidence that pd-recover has made this PD; empty if there is none. Such a PD
 	// lacks the records of the lost one, including its safe points.
@@ -49,8 +51,9 @@ type Knowledge struct {
 	// EtcdRegions are descriptors in etcd: the bootstrap region with its first epoch, unless
 	// use-region-storage is off.
 	EtcdRegions []raftstate.Region `json:"etcd_regions"`
-	// RegionMeta is nil when there is no such directory, or it cannot be read: RegionMetaError says
-	// why then.
+	// RegionMeta is the content of the directory region-meta, PD's cache of region descriptors. It
+	// is nil if the directory is missing or unreadable. RegionMetaError has the read error. Tilings
+	// are the region maps that PD would load from the cache, one for each key format.
 	RegionMeta      *regionmeta.Meta    `json:"region_meta,omitempty"`
 	Tilings         []regionmeta.Tiling `json:"-"`
 	RegionMetaError string              `json:"region_meta_error,omitempty"`
@@ -75,8 +78,9 @@ type Knowledge struct {
 	// snapshot-recovery mode.
 	Markers []string `json:"markers"`
 
-	// Named are keys whose purpose is known and whose value does not matter here; Unknown the
-	// others. Bad are keys whose value does not decode, in sentences.
+	// Named are the keys whose purpose is known, but whose values the tool does not need. Unknown
+	// are the keys that it does not recognize. Bad has a sentence for each value that does not
+	// decode.
 	Named   []KeyInfo `json:"other_keys"`
 	Unknown []KeyInfo `json:"unknown_keys"`
 	Bad     []string  `json:"undecodable_keys"`
@@ -156,12 +160,13 @@ type Store struct {
 	Source        Source   `json:"source"`
 }
 
-// TSO is the window of timestamps that PD has reserved: every timestamp that it ever gave out is
-// below the end of its window (section 11).
+// TSO bounds the timestamps that PD has given out. PD reserves a window of time ahead, saves the
+// end of the window in etcd, and gives out timestamps below that end. See section 11 of
+// docs/formats/pd-data.md.
 type TSO struct {
-	// Window is the largest end of a window, by the rule of PD up to 8.5, which looks at every key
-	// below /pd/<id>/ that ends with "timestamp"; nil when there is none. Exact is that of
-	// R/timestamp alone, the rule of later ones.
+	// Window is the end that PD up to 8.5 loads: the largest value of all keys below /pd/<id>/ that
+	// end with "timestamp". Exact is the end that later releases load: the value of
+	// /pd/<id>/timestamp alone. Each is nil if there is no such key.
 	Window *Window `json:"window,omitempty"`
 	Exact  *Window `json:"exact_key,omitempty"`
 	// All are the windows of all such keys, those of separate TSO services (/ms/) included.
@@ -187,8 +192,9 @@ type ServiceSafePoint struct {
 
 // GC has the safe points of garbage collection. Versions below them may be deleted.
 type GC struct {
-	// SafePoint is the highest of all safe points that GC may have used: a rewind must not go below
-	// it. Known is false when there is none and that proves nothing: Reason says why.
+	// SafePoint is the highest saved safe point, or 0. A rewind must not go below it. Known is
+	// false if the true safe point may be higher, for example after damage or pd-recover. Reason
+	// explains the value in either case.
 	SafePoint Timestamp `json:"safe_point"`
 	Known     bool      `json:"known"`
 	Reason    string    `json:"reason"`

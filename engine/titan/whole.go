@@ -6,21 +6,26 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// Whole tells whether the blob file in dir is the one that the MANIFEST describes, and reads
-// without damage. A wrong file that passes this test still gives no value of another key: Store.Get
-// compares the key of each record.
+// Whole tells whether dir has an intact copy of the blob file that the MANIFEST describes as want.
+// It reads all records, and compares the size, the number of records and the key range. An
+// unreadable file gives false, and no error.
+//
+// A different file could match in all three. Even then no reader gets the value of another key,
+// because Store.Get compares the key of each record.
 func (m *Manifest) Whole(fs base.FS, dir string, want File) (bool, error) {
+	// describe computes a MANIFEST entry from the content of the file. It changes the file list of
+	// its Store while it does so. So it gets a temporary Store, and m stays unchanged.
 	s := &Store{fs: fs, dir: dir, manifest: &Manifest{Path: m.Path, Files: map[uint64]File{}},
 		open: map[uint64]*handle{}}
 	defer s.Close()
-	f, err := s.describe(want.Number)
+	got, err := s.describe(want.Number)
 	if base.Unreadable(err) {
 		return false, nil
 	}
 	if err != nil {
 		return false, err
 	}
-	if f.Size != want.Size {
+	if got.Size != want.Size {
 		return false, nil
 	}
 	// Only the size can be compared in two cases: an old MANIFEST has no count and no keys, and
@@ -29,8 +34,8 @@ func (m *Manifest) Whole(fs base.FS, dir string, want File) (bool, error) {
 	if !want.HasMeta || aligned {
 		return true, nil
 	}
-	sameKeys := bytes.Equal(f.Smallest, want.Smallest) && bytes.Equal(f.Largest, want.Largest)
-	return f.Entries == want.Entries && sameKeys, nil
+	sameKeys := bytes.Equal(got.Smallest, want.Smallest) && bytes.Equal(got.Largest, want.Largest)
+	return got.Entries == want.Entries && sameKeys, nil
 }
 
 // Name is the name of the blob file.

@@ -9,8 +9,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
-// Batches walks all point records of a table, one block at a time. It checks the same things as an
-// iterator. It is for one goroutine and must be closed.
+// Batches reads the point records of an SST in key order, one decoded data block at a time. After
+// each successful Next or SeekGE, the embedded Batch has the records 0 to Len()-1. Like an
+// iterator, Batches verifies the checksums and the order of the keys. It is for one goroutine and
+// must be closed.
+//
+// A block is read (read), verified and decompressed (load), decoded (decode), and cut to the bounds
+// of the Reader (clip). r.index has, for each block, its place in the file (h) and its separator
+// (sep). The separator is at or above all keys of the block, and below those of the next block.
 type Batches struct {
 	Batch
 	// Watch, unless nil, is called for every decoded batch, also for those that SeekGE skips. Its
@@ -51,6 +57,8 @@ type Batch struct {
 	entireBlock bool
 }
 
+// batchRec locates one record of a Batch. Its "effective" sequence number is the stored one, except
+// in an ingested SST: there the global sequence number of the file replaces it.
 type batchRec struct {
 	trailer   uint64 // with the effective sequence
 	key, klen uint32 // in the arena, without trailer
@@ -178,6 +186,8 @@ func (b *Batches) decodeNext(blockEnded bool) bool {
 	if ok := b.decode(); !ok {
 		return false
 	}
+	// If the reader skips damaged blocks, vet checks the entire block before the caller sees any of
+	// its records.
 	return b.vet()
 }
 
@@ -195,8 +205,8 @@ func (b *Batches) skipDamagedBlock() bool {
 func (b *Batches) saveLastKey() {
 	if n := len(b.recs); n > 0 {
 		r := &b.recs[n-1]
-		// The stored trailer, not the effective one, orders the keys of a file with a global
-		// sequence number.
+		// Copy the key with its stored trailer of 8 bytes. That trailer orders the keys, even in a
+		// file with a global sequence number.
 		b.buf.last = append(b.buf.last[:0], b.arena[r.key:r.key+r.klen+8]...)
 		b.last, b.ordered = b.buf.last, true
 	}
@@ -212,6 +222,7 @@ func (b *Batches) clip() {
 	}
 	if n := len(b.recs); upper != nil && n > 0 && bytes.Compare(b.User(n-1), upper) >= 0 {
 		b.recs, b.entireBlock = b.recs[:b.Search(0, upper)], false
+		// Move to the end of the last block, so that there is no next batch.
 		b.blk, b.block, b.off = len(b.r.index)-1, block{}, 0
 	}
 }
@@ -303,8 +314,9 @@ func (b *Batches) load(i int) bool {
 	return true
 }
 
-// beginBlock checks the first record of the loaded block. After a seek, it leaves out the records
-// before the last restart point below the key.
+// beginBlock checks that the loaded block begins above the separator of the previous block. After a
+// seek, it moves b.off to the last restart point below the sought key, to decode less. With Watch,
+// it skips nothing, so that Watch sees the entire block.
 func (b *Batches) beginBlock() bool {
 	user := b.sought
 	b.sought = nil
@@ -332,8 +344,9 @@ func (b *Batches) beginBlock() bool {
 	return true
 }
 
-// read returns the stored bytes of block i. If blocks are read in order, it reads several at once.
-// After a seek their number grows slowly, because most lookups end in the next block.
+// read returns the stored bytes of block i. If sequential is set, it reads the next blocks ahead.
+// After a seek, it reads at most half as many bytes at once as were used since the seek, but at
+// least one block. The reason is that most lookups end in the next block.
 func (b *Batches) read(i int, sequential bool) ([]byte, error) {
 	r := b.r
 	h := r.index[i].h
