@@ -12,6 +12,10 @@ import (
 // healthy peer and each tombstone at once (pack.go). Only Close sees all peers of a region. It
 // moves the regions whose peers agree to Input.Packed, and decodes the others into Input.Peers and
 // Input.Tombs.
+//
+// An arena stores encoded records in a few large chunks of bytes. Each record points to the
+// previous record of its region, so the records of a region form a linked list. lists has the heads
+// of these lists: the newest peer and the newest tombstone of each region. 0 is the empty list.
 type packing struct {
 	// lists finds the records of a region in the two arenas.
 	lists listIndex
@@ -34,6 +38,8 @@ func (k *packing) addPeer(p *PeerReport) bool {
 	if l == nil {
 		return false
 	}
+	// packPeer gets the region's previous record, so that it can leave out the parts that are
+	// equal.
 	record := k.packer.packPeer(p, k.peers.parts(l.peers))
 	return k.peers.add(&l.peers, record)
 }
@@ -95,7 +101,13 @@ func (in *Input) unpackRegion(id uint64, u *peerBuffer) {
 	}
 }
 
-// finishPacking moves the regions of in.packing to Packed, or else to Peers and Tombs.
+// finishPacking decides for each region whether it stays packed, and ends in.packing. A region
+// moves to in.Packed, unless the planner must look at it for one of these reasons:
+//   - One of its peers or tombstones is unpacked, or a split or merge of an unpacked peer names it.
+//   - Its replicas disagree, or one of its tombstones matters.
+//   - Its range overlaps that of another region.
+//
+// These regions are decoded into in.Peers and in.Tombs.
 func (in *Input) finishPacking() {
 	k := in.packing
 	var u peerBuffer
@@ -127,6 +139,7 @@ func (in *Input) finishPacking() {
 			continue
 		}
 		r := packedRegion{id: id, last: l.peers}
+		// Walk back to the oldest record of the list, which has the descriptor.
 		for at := l.peers; at != 0; _, at = k.peers.record(at) {
 			r.first = at
 		}
@@ -152,13 +165,15 @@ func (in *Input) finishPacking() {
 	in.Packed, in.packing = p, nil
 }
 
-// dropOverlapsAndIndex removes the regions that overlap each other or the claimed spans, and calls
-// unpack for each of them. Then it sets state, byID and n for the remaining regions. p.regions must
-// be sorted, and claimed must be a result of Union.
+// dropOverlapsAndIndex removes the regions that overlap each other or claimed, and calls unpack for
+// each. claimed has the key ranges of the unpacked regions, as a result of Union. p.regions must be
+// sorted by start key. For the remaining regions, it sets p.state, their count p.n, and the index
+// p.byID.
 func (p *Packed) dropOverlapsAndIndex(claimed []Span, unpack func(id uint64)) {
 	// The first pass marks the regions to unpack, and those that begin where the previous one ends.
 	p.state = make([]packedState, len(p.regions))
-	var keys, end []byte // end is the highest end key so far, that of the region at top
+	var keys []byte // a buffer for the bounds of one region
+	var end []byte  // the highest end key so far, that of p.regions[top]
 	top := -1
 	for i, r := range p.regions {
 		keys = keys[:0]
@@ -176,17 +191,17 @@ func (p *Packed) dropOverlapsAndIndex(claimed []Span, unpack func(id uint64)) {
 		}
 	}
 	// The second pass moves the remaining regions to the front.
-	follows := false // the region before this one stays
+	previousStays := false
 	for i, r := range p.regions {
 		s := p.state[i]
 		if s.unpacked {
 			unpack(r.id)
 		} else {
 			p.regions[p.n] = r
-			p.state[p.n] = packedState{adjoins: s.adjoins && follows}
+			p.state[p.n] = packedState{adjoins: s.adjoins && previousStays}
 			p.n++
 		}
-		follows = !s.unpacked
+		previousStays = !s.unpacked
 	}
 	p.regions, p.state, p.byID = p.regions[:p.n], p.state[:p.n], make([]int32, p.n)
 	for i := range p.byID {
@@ -205,7 +220,8 @@ func areAlike(peers []*PeerReport) bool {
 			if p.StoreID == o.StoreID || p.Region != o.Region || !sameEnd {
 				return false
 			}
-			// Both logs must end with the same checksums, but one may have more of them.
+			// Sums has the checksums of the last log entries, with sumDigits characters each. One
+			// replica may report more entries, so only the ends must match.
 			a, b := string(p.Sums), string(o.Sums)
 			wellFormed := len(a)%sumDigits == 0 && len(b)%sumDigits == 0
 			sameSums := strings.HasSuffix(a, b) || strings.HasSuffix(b, a)

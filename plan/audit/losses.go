@@ -12,6 +12,10 @@ import (
 
 // These checks keep a plan from hiding a loss. They test its loss statement (plan.Losses), which
 // calls each key range lost, possibly lost, idle or complete.
+//
+// c.in has the reports, and c.p is the plan. c.changed has the replicas that the plan rewrites or
+// creates. For each, before is its report (nil for a new replica), act its action, and region its
+// descriptor after the plan.
 
 // checkNamesLosses tests that the loss statement has each key once, and that it is not too
 // optimistic:
@@ -24,6 +28,7 @@ func (c *result) checkNamesLosses() {
 	if c.p.Losses == nil {
 		return
 	}
+	// The ranges must follow each other from the first key to the last.
 	var at []byte
 	for i, r := range c.p.Losses.Ranges {
 		isLast, endless := i == len(c.p.Losses.Ranges)-1, len(r.End) == 0
@@ -34,24 +39,26 @@ func (c *result) checkNamesLosses() {
 		}
 		at = r.End
 	}
-	// The last rule has two exceptions. A rewind needs only the commits up to T. And in the state
-	// sync of DR Auto-Sync, each commit has reached both sites.
+	// A lost majority is harmless in two cases. A rewind needs only the commits up to T. And in the
+	// state sync of DR Auto-Sync, each commit has reached both sites.
 	needsMajority := c.p.ToTS == 0 &&
 		!slices.ContainsFunc(c.in.PD, func(p *plan.PDReport) bool { return p.DRState == "sync" })
-	stores := map[uint64]bool{}
+	survives := map[uint64]bool{}
 	for _, s := range c.in.Stores {
-		stores[s.StoreID] = true
+		survives[s.StoreID] = true
 	}
-	for _, l := range c.changed {
-		own, _ := l.region.PeerOn(l.store)
+	onLostStore := func(q raftstate.Peer) bool { return !survives[q.StoreID] }
+	for _, peer := range c.changed {
+		own, _ := peer.region.PeerOn(peer.store)
 		switch {
-		case l.act.DeleteData:
-			c.requireLost(l)
-		case l.act.Adopt:
-			c.requireNotComplete(l.store, l.region, "it adopts rows that belong to no replica")
-		case l.before != nil && own.Role == raftstate.Voter && needsMajority &&
-			plan.Quorum(l.before.Region, func(q raftstate.Peer) bool { return !stores[q.StoreID] }):
-			c.requireNotComplete(l.store, l.region, "a majority of its replicas is lost")
+		case peer.act.DeleteData: // the region begins empty
+			c.requireLost(peer)
+		case peer.act.Adopt:
+			c.requireNotComplete(peer.store, peer.region,
+				"it adopts rows that belong to no replica")
+		case peer.before != nil && own.Role == raftstate.Voter && needsMajority &&
+			plan.Quorum(peer.before.Region, onLostStore):
+			c.requireNotComplete(peer.store, peer.region, "a majority of its replicas is lost")
 		}
 	}
 }
@@ -71,11 +78,11 @@ func (c *result) rangesIn(r *raftstate.Region) []plan.LossRange {
 
 // requireLost tests that the statement has the keys of an empty region as lost, whether the plan
 // has found no replica there or deletes them all.
-func (c *result) requireLost(l peerAfter) {
-	if slices.ContainsFunc(c.rangesIn(l.region), func(r plan.LossRange) bool {
+func (c *result) requireLost(peer peerAfter) {
+	if slices.ContainsFunc(c.rangesIn(peer.region), func(r plan.LossRange) bool {
 		return r.Fate != plan.FateLost
 	}) {
-		c.reportUnderstatedLoss(l.store, l.region, plan.FateLost, "it begins empty")
+		c.reportUnderstatedLoss(peer.store, peer.region, plan.FateLost, "it begins empty")
 	}
 }
 
@@ -97,20 +104,23 @@ func (c *result) reportUnderstatedLoss(store uint64, r *raftstate.Region, fate p
 		Keys: &plan.Span{Start: r.StartKey, End: r.EndKey}, Fate: fate})
 }
 
-// checkNamesLostEntries tests that the plan names the committed entries that some replica has, and
-// that the kept replica of the region lacks.
+// checkNamesLostEntries tests that the plan admits each loss of committed log entries.
+//
+// For example, the plan keeps a replica whose log ends at 20, and a damaged replica has committed
+// entries up to 25. The plan of the region must then list lost entries up to 25. And the loss
+// statement must call no key of the region complete.
 func (c *result) checkNamesLostEntries() {
 	kept := map[uint64]*peerAfter{} // by region id: the changed voter with the longest log
 	for i := range c.changed {
-		l := &c.changed[i]
-		if l.before == nil || l.onlyLosesLog() {
+		peer := &c.changed[i]
+		if peer.before == nil || peer.onlyLosesLog() {
 			continue
 		}
-		own, _ := l.region.PeerOn(l.store)
-		best := kept[l.region.ID]
-		longest := best == nil || l.act.New.Last > best.act.New.Last
+		own, _ := peer.region.PeerOn(peer.store)
+		best := kept[peer.region.ID]
+		longest := best == nil || peer.act.New.Last > best.act.New.Last
 		if own.Role == raftstate.Voter && longest {
-			kept[l.region.ID] = l
+			kept[peer.region.ID] = peer
 		}
 	}
 	peers := map[uint64][]*plan.PeerReport{} // by region id: of the regions that change
@@ -124,35 +134,37 @@ func (c *result) checkNamesLostEntries() {
 		loss[c.p.Regions[i].ID] = &c.p.Regions[i].Loss
 	}
 	for _, r := range c.in.Peers {
-		k := kept[r.RegionID]
-		if k == nil || !r.Live() {
+		winner := kept[r.RegionID]
+		if winner == nil || !r.Live() {
 			continue
 		}
-		// The kept replica reaches end, and r has committed entries up to have.
-		end := max(k.act.New.Applied, k.act.New.Last)
-		have, term := r.CommittedEnd()
-		if c.p.ToTS != 0 && plan.LastAtOrBelow(peers[r.RegionID], r, end, have, c.p.ToTS) <= end {
-			continue // the rewind deletes the rest
+		// Compare each reported replica r with the replica that its region keeps.
+		keptEnd := max(winner.act.New.Applied, winner.act.New.Last)
+		committed, term := r.CommittedEnd()
+		if c.p.ToTS != 0 &&
+			plan.LastAtOrBelow(peers[r.RegionID], r, keptEnd, committed, c.p.ToTS) <= keptEnd {
+			continue // the entries after keptEnd are all newer than T
 		}
-		// Nothing is lost if the kept replica reaches as far, and the terms do not show another
-		// entry.
-		keptTerm, known := k.before.TermAt(min(have, end))
-		otherTerm, _ := r.TermAt(min(have, end))
+		// Nothing is lost if the kept log is long enough, and the logs have not diverged. Different
+		// terms at the same index show a divergence.
+		keptTerm, known := winner.before.TermAt(min(committed, keptEnd))
+		otherTerm, _ := r.TermAt(min(committed, keptEnd))
 		termsDiffer := known && term != 0 && keptTerm != otherTerm
-		if have <= end && !termsDiffer {
+		if committed <= keptEnd && !termsDiffer {
 			continue
 		}
 		// Entries are lost. Both the plan of the region and the loss statement must say so.
-		namesThem := func(e plan.LostEntries) bool { return e.Last >= have }
-		if l := loss[r.RegionID]; l == nil || !slices.ContainsFunc(l.Entries, namesThem) {
+		namesThem := func(e plan.LostEntries) bool { return e.Last >= committed }
+		stated := loss[r.RegionID]
+		if stated == nil || !slices.ContainsFunc(stated.Entries, namesThem) {
 			c.report(r.StoreID, r.RegionID,
-				"it has log entries up to %d, but the result lacks some of them", have)
+				"it has log entries up to %d, but the result lacks some of them", committed)
 			c.violations[len(c.violations)-1].Lost = &plan.LostEntries{StoreID: r.StoreID,
-				First: min(have, end+1),
-				Last:  have, Applied: have <= r.Applied,
+				First: min(committed, keptEnd+1),
+				Last:  committed, Applied: committed <= r.Applied,
 				Why: "the kept copy lacks them"}
 		} else {
-			c.requireNotComplete(k.store, k.region,
+			c.requireNotComplete(winner.store, winner.region,
 				fmt.Sprintf("store %d has log entries that it lacks", r.StoreID))
 		}
 	}

@@ -10,18 +10,27 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// planChanges turns the diagnosis into actions. It handles the regions that the plan keeps first,
-// because they may merge with others.
+// planChanges turns the diagnosis into actions for each store. commits are the locks to commit, by
+// the start key of their piece.
+//
+// A group is the surviving replicas of one region. keys divides the key space into pieces, and
+// names the newest replica of each piece. health says which regions are "touched": the plan must
+// change them, for example because they have lost their quorum. There are four cases:
+//   - A touched region keeps a piece: rewrite rebuilds the region from its best replica.
+//   - A touched region keeps no piece: retire destroys its replicas.
+//   - A region is not touched: leaveAlone handles only its harmful replicas.
+//   - No region keeps a piece: fillHole or createFrom makes a new region for these keys.
 func planChanges(replicas *replicaSet, keys *keyMap, health *diagnosis,
 	commits map[string][]plan.LockCommit, n *notes) (*changes, *effects) {
 	cp := newChangePlanner(replicas, keys, health, commits, n)
-	// A region is touched if the plan must change it. keeps is the piece of the key space that it
-	// keeps; nil: none. First rewrite the touched regions that keep keys.
+	// Count the touched regions, to allocate their list only once.
 	touched := 0
 	for i := range replicas.groups {
 		touched += plan.Btoi(health.of(&replicas.groups[i]).touched)
 	}
 	cp.changes.regions = slices.Grow(cp.changes.regions, touched)
+	// The rewrites come first. They may apply merges, and retire must know the sources of these
+	// merges (cp.sourceMerges).
 	needsRewrite := func(g *group) bool {
 		return health.of(g).touched && keys.shareOf(g).keeps != nil
 	}
@@ -40,18 +49,21 @@ func planChanges(replicas *replicaSet, keys *keyMap, health *diagnosis,
 			cp.leaveAlone(g)
 		}
 	}
-	// Create regions for the keys that no existing region keeps. The claim of a piece names its
-	// newest replica x.p; nil: there is none.
+	// Create regions for the pieces that no existing region keeps. x.p is the newest replica of a
+	// piece, and x.g its region. Both exist only if x.claim is not nil.
 	for i, x := range keys.pieces {
 		switch {
 		case x.packed:
 			// Healthy regions have these keys.
-		case x.claim == nil && cp.Alone(): // other stores have these keys
+		case x.claim == nil && cp.Alone():
+			// The plan is for one store alone, and other stores have these keys.
 		case x.claim == nil:
 			cp.fillHole(i)
 		case keys.shareOf(x.g).keeps == &keys.pieces[i]:
 			// The region of the replica keeps these keys.
 		case health.of(x.g).touched || health.usedElsewhere[x.p]:
+			// The replica has the newest rows of the piece, but its region does not keep them. A
+			// new region takes the rows over.
 			cp.createFrom(x)
 		}
 	}
@@ -84,9 +96,13 @@ func (cp *changePlanner) leaveAlone(g *group) {
 		}
 		return
 	}
+	// Even such a region can lose data: rows that only replicas from before an earlier repair have,
+	// and records that all its replicas lack alike.
 	cp.noteOldReplicas(g)
 	cp.noteAlike(g)
 	latest := *cp.Latest(g.peers)
+	// Stores that have yet to apply a split could create this region with an old peer list, and
+	// elect a second leader. Tombstones on these stores prevent that.
 	cp.addTombstones(g, latest, cp.health.findUnbornRivals(g))
 	// Find the replicas that the newest descriptor no longer lists. They are dangerous if they can
 	// elect their own leader, also with the votes of empty peers that their messages create.
@@ -126,7 +142,9 @@ func (cp *changePlanner) leaveAlone(g *group) {
 	}
 }
 
-// replace handles a replica that cannot stay as it is, in a region that needs no repair.
+// replace handles a bad replica p in a region that otherwise needs no repair. If only its raft log
+// is damaged, and p can safely forget that log, the plan empties the log. Otherwise the plan
+// destroys p, and the region goes on with its other replicas.
 func (cp *changePlanner) replace(g *group, p *plan.PeerReport) {
 	if cp.health.needsNoLog(g, p) {
 		cp.emptyLog(g, p, p.Applied)
@@ -156,7 +174,7 @@ func (cp *changePlanner) retire(g *group) {
 	if cp.health.of(g).whyUnhealthy == "" || lostKeysToNewer {
 		rp.Cause = plan.Cause{Kind: plan.CauseSuperseded}
 	}
-	if g.best == nil {
+	if g.best == nil { // no replica is usable
 		rp.Decision, rp.Reason = plan.DecisionRemoved,
 			cmp.Or(cp.health.of(g).whyUnhealthy, rp.Reason)
 	} else if cp.keys.shareOf(g).covered {

@@ -18,6 +18,16 @@ import (
 //
 // "The result" is the cluster after the repair. A piece x is a key range, x.p is the replica that
 // serves it in the result, and x.g is the region of that replica.
+//
+// For a region g, g.best is the replica to keep, and g.outcome is its state after its unapplied
+// entries. plan.Quorum(region, f) tells whether the peers for which f is true are a majority.
+//
+// If there is no proof, the planner must estimate when a replica stopped getting writes. This file
+// also collects the evidence for that:
+//   - Mark is the newest timestamp of a replica.
+//   - Busy means that the region was written continuously until its mark.
+//   - Quiet means that the log shows an idle region, usually by a CompactLog after the last write.
+//     A busy replica that is not quiet may have been cut off from its leader.
 
 // logEnds is the evidence for how far the kept replicas reach in time. A replica may lack the last
 // entries that lost stores have committed without it. findEnds sets all fields.
@@ -40,11 +50,13 @@ type logEnds struct {
 	// region. consistent.Find takes both as signs of a lag.
 	stores map[uint64]consistent.Store
 	behind []consistent.Replica
-	// earlyTears are the keys of committed transactions whose replicas end before these began.
+	// earlyTears are keys that a committed transaction has written, but whose replica had stopped
+	// before the transaction began.
 	earlyTears []tear
 }
 
-// findEnds sums up what the reports say about the ends of the raft logs. It needs no answers.
+// findEnds sums up the evidence about the ends of the raft logs. It uses only the reports, and asks
+// the stores no questions.
 func findEnds(replicas *replicaSet, keys *keyMap) *logEnds {
 	le := newLogEnds(replicas, keys)
 	le.stores, le.behind = le.storeEnds(), le.replicasBehind()
@@ -73,20 +85,22 @@ func newLogEnds(replicas *replicaSet, keys *keyMap) *logEnds {
 	return le
 }
 
-// storeEnds returns the time of each store's last write, and whether the store has stopped in the
-// middle of a stream of writes (Streaming).
+// storeEnds returns the time of each store's last write, by store id. It sets Streaming if the
+// store was still written continuously shortly before that time. The workload has then probably
+// gone on without the store.
 func (le *logEnds) storeEnds() map[uint64]consistent.Store {
-	// Only a log that ends amid writes (not Quiet) can show such a stream. For each store, open
-	// collects the marks of these replicas. busy has the newest mark of those that were written all
-	// the time.
-	out, open := map[uint64]consistent.Store{}, map[uint64]*consistent.Recent{}
+	// Quiet replicas do not count for Streaming. The others can show continuous writes in two ways:
+	// one replica is busy, or the marks of many replicas lie close together. For each store, marks
+	// collects these marks, and busyUntil has the end of the continuous writes.
+	out, marks := map[uint64]consistent.Store{}, map[uint64]*consistent.Recent{}
 	for _, s := range le.reports.Stores {
 		out[s.StoreID] = consistent.Store{Last: s.NewestCommit}
-		open[s.StoreID] = new(consistent.Recent)
+		marks[s.StoreID] = new(consistent.Recent)
 	}
-	busy := map[uint64]mvcc.TS{}
+	busyUntil := map[uint64]mvcc.TS{}
 	peersOf, g := le.reports.PeersOf(), group{}
 	for i, a := range le.reports.Activity {
+		// Look the peers up only when the region changes.
 		if i == 0 || a.RegionID != g.id {
 			g = group{id: a.RegionID, peers: peersOf(a.RegionID)}
 		}
@@ -98,16 +112,16 @@ func (le *logEnds) storeEnds() map[uint64]consistent.Store {
 		if p.Quiet() {
 			continue
 		}
-		open[a.StoreID].Add(a.Mark)
+		marks[a.StoreID].Add(a.Mark)
 		if a.Busy {
-			busy[a.StoreID] = max(busy[a.StoreID], a.Mark)
+			busyUntil[a.StoreID] = max(busyUntil[a.StoreID], a.Mark)
 		}
 	}
 	for id, s := range out {
-		if open[id].Busy() { // many replicas with few writes each
-			busy[id] = open[id].Mark()
+		if marks[id].Busy() { // many replicas with few writes each
+			busyUntil[id] = marks[id].Mark()
 		}
-		s.Streaming = busy[id] > consistent.Before(s.Last, consistent.Window)
+		s.Streaming = busyUntil[id] > consistent.Before(s.Last, consistent.Window)
 		out[id] = s
 	}
 	return out
@@ -127,8 +141,9 @@ func (le *logEnds) replicasBehind() (out []consistent.Replica) {
 			if g.best.Applied <= last || best.Mark <= r.Mark {
 				continue
 			}
-			// Short means that the missing entries may follow the replica's mark at once. The
-			// leader truncates entries that a follower lacks only after a long lag.
+			// Short says that the replica has stopped right at its mark, and was not just idle. The
+			// sign is that the best replica has truncated the missing entries, which happens only
+			// after a long lag. But a silence of more than Reach may be a workload that had ended.
 			r.Short = g.best.Truncated.Index > last &&
 				r.Mark >= consistent.Before(best.Mark, consistent.Reach)
 			// Date the oldest missing write by the log of the best replica, or else by its mark.
@@ -155,12 +170,12 @@ func replicaEnd(p *plan.PeerReport, a plan.Activity) consistent.Replica {
 // it. Raft never does that. So the stores are copies of different moments, or have lost synced
 // writes. A peer whose log is missing or unreliable counts as if it had the entry.
 func (le *logEnds) hasMinorityCommit(g *group) bool {
-	known := uint64(raftstate.InitLogIndex)
+	committed := uint64(raftstate.InitLogIndex)
 	for _, p := range g.peers {
 		if p.Region.Epoch.ConfVer != g.peers[0].Region.Epoch.ConfVer {
 			return false // another majority may have committed it
 		}
-		known = max(known, p.Applied, p.Commit)
+		committed = max(committed, p.Applied, p.Commit)
 	}
 	mayHaveEntry := func(q raftstate.Peer) bool {
 		p := g.peerOn(q.StoreID)
@@ -168,14 +183,14 @@ func (le *logEnds) hasMinorityCommit(g *group) bool {
 			return true
 		}
 		end, _ := p.LogEnd()
-		return end >= known
+		return end >= committed
 	}
 	return g.best != nil && len(g.outcome.changes) == 0 && !plan.Quorum(g.best.Region, mayHaveEntry)
 }
 
-// remembers tells whether the peer q can testify for the kept replica. If it is true, the kept
-// replica has each committed entry that q has ever acknowledged. It is false if the store of q is
-// lost or abandoned, or has damaged raft logs.
+// remembers tells whether the kept replica provably has each committed entry that the peer q has
+// ever acknowledged. If each majority includes such a peer, no committed entry is lost. There is no
+// proof if the store of q is lost or abandoned, or has damaged raft logs.
 func (le *logEnds) remembers(g *group, q raftstate.Peer) bool {
 	s, p := le.Store(q.StoreID), g.peerOn(q.StoreID)
 	switch {
@@ -233,7 +248,7 @@ func (le *logEnds) completeUntil(x *piece) mvcc.TS {
 	if le.repaired && plan.Quorum(afterLog, isKept) {
 		return 0
 	}
-	// Nor is anything proven if the peers that cannot testify are a majority.
+	// Nor is anything proven if the peers for which remembers is false are a majority.
 	const anyTime = 0
 	if !knownUntil(anyTime) {
 		return 0
@@ -244,8 +259,8 @@ func (le *logEnds) completeUntil(x *piece) mvcc.TS {
 	// Each store vouches only for the time in which it ran. Find the latest time that is covered.
 	until := mvcc.TS(0)
 	for _, p := range g.peers {
-		if h := le.lastRunning(p.StoreID); h > until && knownUntil(h) {
-			until = h
+		if stoppedAt := le.lastRunning(p.StoreID); stoppedAt > until && knownUntil(stoppedAt) {
+			until = stoppedAt
 		}
 	}
 	return until
@@ -289,9 +304,9 @@ func (le *logEnds) mayLag() bool {
 // activity lowers the mark to their oldest timestamp.
 func (rs *replicaSet) activity(x *piece) plan.Activity {
 	a := rs.reports.ActivityOf(x.p.RegionID, x.p.StoreID)
-	for _, g := range x.p.EntriesAbove(rs.follow(x.p).index) {
-		if g.Write != nil && g.Last <= x.p.Commit { // the result lacks these entries
-			a.Mark = min(a.Mark, g.Write.MinTS())
+	for _, entries := range x.p.EntriesAbove(rs.follow(x.p).index) {
+		if entries.Write != nil && entries.Last <= x.p.Commit { // the result lacks these entries
+			a.Mark = min(a.Mark, entries.Write.MinTS())
 		}
 	}
 	return a

@@ -8,13 +8,20 @@ import (
 // draft is a plan that the audit has yet to check.
 type draft struct {
 	plan *plan.Plan
-	// refused are the replicas that it must not keep: by an earlier audit, or by the options.
+	// refused are the replicas that the plan must not keep, because the options or the audit of an
+	// earlier draft have ruled them out.
 	refused refusals
 }
 
-// runSteps makes a plan that keeps none of the refused replicas. If a step needs regions that are
-// still packed, runSteps returns only their ids: see packed.go.
+// runSteps runs the planner once, from the reports to a draft that keeps none of the refused
+// replicas. Each step adds its problems, and its questions for the stores, to n.
+//
+// Regions that look healthy are packed to save memory, and the steps cannot see them. If a step
+// looks for such a region, its id is added to replicas.needs. runSteps then returns these ids and
+// no draft. The caller must unpack the regions, and call runSteps again.
 func runSteps(in *input, refused refusals, n *notes) (_ *draft, needs []uint64) {
+	// Let replicas borrow the committed entries that they lack from other logs. Then choose the
+	// best replica of each region, and the newest replica of each key range.
 	in = completeLogs(in, refused, n)
 	replicas := chooseReplicas(in, refused, n)
 	keys := divideKeys(replicas, n)
@@ -29,27 +36,36 @@ func runSteps(in *input, refused refusals, n *notes) (_ *draft, needs []uint64) 
 
 // planAllStores runs the remaining steps for recover, reset and plan.
 func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*draft, []uint64) {
+	// Find out whether the chosen replicas may lack committed entries. Then decide the transactions
+	// that have locks, and look for torn ones.
 	ends := findEnds(replicas, keys)
 	txns := decideTransactions(replicas, keys, ends, n)
-	if ends.skewed { // no majority proves anything, so no region is settled
+	if ends.skewed {
+		// The stores are copies of different moments, or have lost synced writes. Then even a
+		// region that looks healthy may lack entries. Ask for all: the empty span has all keys.
 		replicas.needs.add(in.reports.Packed.In(plan.Span{})...)
 	}
 	if needs := replicas.needs.regions; len(needs) > 0 {
 		return nil, needs
 	}
+	// Decide which regions must change, and make the actions for each store.
 	health := judgeRegions(replicas, keys, txns.committing)
 	changes, effects := planChanges(replicas, keys, health, txns.commits, n)
 
 	// All is decided. The review only describes the result.
 	rv := newReview(replicas, keys, ends, txns, effects, n)
+	// late has the keys that were imported after T with older timestamps, so a rewind keeps them.
 	late := rv.checkLateRows()
+	// Look for ids in the data that are above TiDB's id counters. Such an id also shows that the
+	// replica with the counter lags, which matters for the verdict on whole transactions.
 	counters, counterLags := rv.checkCounters(late)
 	verdict, doubts := rv.judgeConsistency(counterLags)
+	// If a DDL job, an import or a restore is open at T, Step may lead to an earlier T.
 	verdict.Step = rv.checkJobs(late, verdict.TS)
 	if needs := replicas.needs.regions; len(needs) > 0 {
 		return nil, needs
 	}
-	rv.rateDamage()
+	rv.rateDamage() // marks the damaged files that may cost data
 
 	p := assemble(in, changes, n)
 	p.Txns, p.Counters, p.Consistency = txns.verdicts, counters, verdict
@@ -58,13 +74,14 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 	if in.rewinds() {
 		describeRewind(p, in, rv.schemas[p.ToTS])
 	} else if p.Summary.LossCertain+p.Summary.LossMaybe > 0 {
+		// Window is the period in which writes may be missing.
 		p.Summary.Window = rv.describeWindow(verdict)
 	}
-	if p.Final {
+	if p.Final { // the plan has no open questions
 		p.PD, p.AfterRepair = plan.JoinPDSummaries(in.reports.PD), plan.AfterRepair(p, in.reports)
 		p.AfterRepair.NoTiDB = in.Layout.NoTiDB
 	}
-	p.Seal()
+	p.Seal() // computes the hash, so it comes last
 	return &draft{p, replicas.refused}, nil
 }
 
@@ -74,16 +91,18 @@ func planOneStore(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dra
 	health := judgeForMend(replicas, keys, n)
 	changes, effects := planMend(replicas, keys, health, n)
 
-	rv := newReview(replicas, keys, nil, new(transactions), effects, n)
+	// mend gives no verdict on transactions, so the review needs no evidence of lagging replicas.
+	var noEnds *logEnds
+	rv := newReview(replicas, keys, noEnds, new(transactions), effects, n)
 	counters, _ := rv.checkCounters(lateKeys{})
 	if needs := replicas.needs.regions; len(needs) > 0 {
 		return nil, needs
 	}
-	rv.rateDamage()
+	rv.rateDamage() // marks the damaged files that may cost data
 
 	p := assemble(in, changes, n)
 	p.Txns, p.Counters = []txn.TxnVerdict{}, counters
 	finishMend(p, in, changes, effects, n.losses)
-	p.Seal()
+	p.Seal() // computes the hash, so it comes last
 	return &draft{p, replicas.refused}, nil
 }

@@ -12,15 +12,22 @@ import (
 
 // This file adds the steps that correct PD's list of stores. PD must accept each store that stays,
 // and refuse each lost one.
+//
+// The methods send nothing: they append steps, which resume or the operator carries out later. s.pd
+// is the state of PD from which the steps start. It is nil if PD was not read, or has yet to be
+// made anew. s.in.Repair has the facts from the repair; nil if there was none.
 
-// SetUp is the request that ends the scale-in of a store. PD refuses it for a store that was
-// removed with force, and accepts that store only after it has forgotten its tombstone.
+// SetUp returns the request that sets an Offline store to Up, and so ends its scale-in.
+//
+// If the store was removed with force, PD refuses with "physically destroyed". Done makes that
+// refusal count as no error. PD accepts such a store only after it has forgotten its tombstone.
 func SetUp(store uint64) pdstate.Request {
 	return pdstate.Request{Method: "POST", Path: fmt.Sprintf("store/%d/state?state=Up", store),
 		Done: "physically destroyed"}
 }
 
-// ForgetTombstones is the request after which PD registers all stores that were tombstones.
+// ForgetTombstones returns the request that deletes the records of all Tombstone stores. These
+// stores can then register again.
 func ForgetTombstones() pdstate.Request { return del("stores/remove-tombstone") }
 
 // storesInScaleIn returns the stores that stay although PD was removing them.
@@ -55,25 +62,26 @@ func (s *stepBuilder) cancelScaleIn() {
 // Tombstone, but it registers a store that it does not know (tikv/pd release-8.5
 // server/cluster/cluster.go UpStore, putStoreImpl).
 func (s *stepBuilder) removeTombstones() {
-	var used, others []uint64
+	var staying, others []uint64
 	for _, st := range s.storesIn(pdstate.StoreTombstone) {
 		if s.stays[st.ID] {
-			used = append(used, st.ID)
+			staying = append(staying, st.ID)
 		} else {
 			others = append(others, st.ID)
 		}
 	}
+	// Without PD's state, use the list that the repair has recorded.
 	if s.pd == nil && s.in.Repair != nil {
-		used = s.in.Repair.TombstoneStores
+		staying = s.in.Repair.TombstoneStores
 	}
-	if len(used) == 0 {
+	if len(staying) == 0 {
 		return
 	}
 	step := Step{What: fmt.Sprintf("Let PD forget its tombstones: the repair uses %s again",
-		text.Stores(used)),
+		text.Stores(staying)),
 		Why: "TiKV does not start on a store that PD has as Tombstone. It stops with: store " +
 			"is tombstone",
-		Done: s.curlGet("store/%d", used[0]) + " says that the store is not found"}
+		Done: s.curlGet("store/%d", staying[0]) + " says that the store is not found"}
 	if len(others) > 0 {
 		step.Warnings = []string{"PD forgets all tombstones. Never start TiKV on an old disk of " +
 			text.Stores(others)}
@@ -94,13 +102,16 @@ func (s *stepBuilder) storesIn(state string) []pdstate.Store {
 	return out
 }
 
-// tombstoneLostStores makes tombstones of the stores that are lost.
+// tombstoneLostStores adds the step that deletes the lost stores from PD, so that PD refuses their
+// old disks.
 func (s *stepBuilder) tombstoneLostStores() {
 	var failed []uint64
 	if s.in.Repair != nil {
 		failed = s.in.Repair.FailedStores
 	}
 	if s.pd == nil || len(s.in.Stores) == 0 {
+		// PD's list cannot be compared with the given stores. If PD's directories were not read
+		// (PDRouteUnseen), use the ids of the repair unchecked.
 		if len(failed) > 0 && s.route == PDRouteUnseen {
 			s.addTombstoneStep(failed, "Tell PD which stores are lost: "+text.IDs(failed), nil)
 		}
@@ -119,9 +130,11 @@ func (s *stepBuilder) tombstoneLostStores() {
 			names = append(names, fmt.Sprintf("%d (%s, %s)", st.ID, st.Address, st.State))
 		}
 	}
-	// Warn of the ids that neither this PD nor the stopped one knows: they may be mistyped.
+	// Warn of the ids in --failed-stores that PD does not know: they may be mistyped. But PD may
+	// have forgotten a store. So an id is also fine if the old data of PD have it: those from
+	// before its start (s.in.PD), or from before it is made anew (s.lostPD).
 	warnings, unknown := s.lostStoreWarnings(), s.pd.Unknown(failed)
-	if old := cmp.Or(s.in.PD, s.lostPD); old != nil { // a tombstone may have been deleted since
+	if old := cmp.Or(s.in.PD, s.lostPD); old != nil {
 		unknown = old.Unknown(unknown)
 	} else if len(s.pd.Stores) == 0 { // a new PD knows no store
 		unknown = nil
