@@ -1,35 +1,44 @@
 package raftstate
 
-// EpochSim follows the region epoch through the unapplied entries. A Follower also tells the other
-// reasons why TiKV refuses an entry.
+// EpochSim predicts which unapplied entries TiKV will skip because of their region epoch. For
+// example, a split at index 11 raises the version from 5 to 6. A write at index 12 that was
+// proposed with version 5 is then a no-op.
+//
+// EpochSim wraps a Follower, which simulates the entries. Use a Follower directly to learn the
+// other reasons for which TiKV refuses an entry.
 type EpochSim struct {
-	// Epoch is that after the last entry. The caller may change it between two calls of Apply.
+	// Epoch is the region's epoch after the entries so far. The caller may change it between two
+	// calls of Apply.
 	Epoch Epoch
 	f     Follower
 }
 
-// NewEpochSim begins with a region record.
+// NewEpochSim starts from the region record s. Pass the zero value if there is no record.
 func NewEpochSim(s RegionLocalState) *EpochSim {
-	return &EpochSim{Epoch: s.Region.Epoch, f: *NewFollower(s, 0)}
+	const applied = 0 // EpochSim does not look for missing entries, so it needs no index
+	return &EpochSim{Epoch: s.Region.Epoch, f: *NewFollower(s, applied)}
 }
 
-// Apply takes the next unapplied entry. It returns the reason if the entry is a no-op because it is
-// empty or has another epoch, or "". Without a region record, it knows only the empty entries.
+// Apply simulates one entry, and updates m.Epoch. Call it in log order. If the entry is empty or
+// has the wrong epoch, Apply returns a text that says why the entry is a no-op.
+//
+// It returns "" for all other entries, also for those that do not decode. Without a region record,
+// the epoch is unknown, and only empty entries get a text.
 func (m *EpochSim) Apply(e Entry) string {
-	c, err := Decode(e)
+	cmd, err := Decode(e)
 	if err != nil {
 		return ""
 	}
 	hasRecord := m.f.exact
-	if !hasRecord && c.Kind != CommandEmpty {
+	if !hasRecord && cmd.Kind != CommandEmpty {
 		return ""
 	}
 	m.f.Region.Epoch = m.Epoch
-	o := m.f.Apply(c)
+	outcome := m.f.Apply(cmd)
 	m.Epoch = m.f.Region.Epoch
-	switch o.Refusal {
-	case NotRefused, WrongConfVer, WrongVersion: // an empty entry is NotRefused
-		return o.NoOp()
+	switch outcome.Refusal {
+	case NotRefused, WrongConfVer, WrongVersion: // with NotRefused, only an empty entry has a text
+		return outcome.NoOp()
 	}
 	return ""
 }
