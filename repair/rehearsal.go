@@ -7,13 +7,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
-// Rehearsal is a dry run by which check learns how a command would end. It ends with the refusals
-// of the preview. The stores do not read again what check has read: see scan.Pass.
+// Rehearsal has the options of a silent dry run. Before check suggests a repair command, it
+// rehearses that command, to learn whether and why the command would refuse. The run goes no
+// further than the preview. The stores reuse the results of check (scan.Pass), so they read less.
 type Rehearsal struct {
-	// Patience bounds each step. The rehearsal ends with ErrTooLong before one that would read for
-	// a longer time. If it has a plan by then, ClusterOptions.Show still gets that.
+	// Patience is the time limit for each step of the driver. If a step is estimated to take
+	// longer, the rehearsal ends with ErrTooLong before that step. If the plan exists by then,
+	// ClusterOptions.Show is still called with the plan.
 	Patience time.Duration
-	// OnlyPlan ends it before the stores prepare their parts, and the guard reads rows.
+	// OnlyPlan ends the rehearsal as soon as the plan exists. The stores then do not prepare their
+	// parts, and the guard reads no rows.
 	OnlyPlan bool
 }
 
@@ -31,7 +34,8 @@ func (d *driver) limitRehearsal(bytes func(*clusterStore) int64) error {
 		hosts[s.Host()] = append(hosts[s.Host()],
 			agent.Load{All: bytes(s), Threads: s.load.Threads})
 	}
-	if ForecastOf(hosts).All > d.o.Rehearsal.Patience {
+	duration := ForecastOf(hosts).All
+	if duration > d.o.Rehearsal.Patience {
 		return ErrTooLong
 	}
 	return nil
@@ -40,13 +44,16 @@ func (d *driver) limitRehearsal(bytes func(*clusterStore) int64) error {
 // bytesToPlan estimates the bytes that a store reads for the search for damage, the examination,
 // and the preview of a rewind.
 func (d *driver) bytesToPlan(s *clusterStore) int64 {
+	// All and Quick are the bytes of a full and of a quick run. Passed are the bytes that check has
+	// read already.
 	if d.mode.reading == agent.ReadAll {
 		return s.load.All - s.load.Passed
 	}
 	return max(0, s.load.Quick-s.load.Passed)
 }
 
-// bytesToGuard estimates the reading of the replicas that the plan changes.
+// bytesToGuard estimates the bytes that the guard reads on a store: one replica of average size for
+// each action of the plan.
 func (d *driver) bytesToGuard(s *clusterStore) int64 {
 	part := d.plan.Store(s.StoreID)
 	if part == nil {

@@ -13,8 +13,12 @@ import (
 
 // This file estimates how much a repair reads and writes on one store, for the expected time that
 // the operator sees.
+//
+// There are two estimates. Load is a rough size of the reading, from which the control host
+// predicts a duration. The expect functions tell the progress display how much work is left. Their
+// unit is one byte read; written bytes and visits to regions are converted to that unit.
 
-// Load is how much a repair has to read of a store. It needs no SST to be opened.
+// Load is how much a repair has to read of a store. Computing it opens no SST.
 type Load struct {
 	All, Quick int64 // bytes, without and with Job.Quick
 	// Passed is the part of All that check has read, and that its rehearsal does not read again.
@@ -62,9 +66,10 @@ func loadOf(s *scan.Store, j Job, threads int) Load {
 	return l
 }
 
-// unsettledBytes estimates how much a quick rewind to a recent T reads to find records with a
-// gc_fence. It adds up the SSTs of the write column family that are less than a day older than the
-// newest one, or whose age is unknown.
+// unsettledBytes estimates how much of the write column family a quick rewind reads. The rewind
+// must clear each gc_fence newer than T, and the properties of an SST do not show these. So it
+// reads the SSTs, except for "settled" ones, such as those written a day before T (SettledBefore).
+// This estimate takes the creation time of the newest SST for T. SSTs of unknown age count as read.
 func unsettledBytes(s *scan.Store) (n int64) {
 	files := s.DB.CF(scan.CFWrite).Files()
 	var newest uint64
@@ -133,7 +138,8 @@ func changeWork(s *scan.Store, rewritten int64, dryRun bool) int64 {
 	return rewritten + progress.Writing(written) + written + regionWork(s)/2
 }
 
-// regionWork returns the work of a pass over all regions.
+// regionWork returns the work of one pass over all regions and their raft logs. A pass without the
+// logs counts half.
 func regionWork(s *scan.Store) int64 { return int64(len(s.Regions)) * progress.PerRegion }
 
 // hashWork returns the work of verifying a rewind, and of hashing its replicas.
@@ -145,7 +151,8 @@ func hashWork(s *scan.Store, p *plan.Plan) int64 {
 	return regionWork(s)/2 + s.DataBytes()/int64(len(s.Regions))*int64(hashed)
 }
 
-// expectPreview forecasts the rest when the plan is known, and its rewind has yet to read.
+// expectPreview forecasts the remaining work after the plan is made, and before the preview reads
+// the rows to rewind. It sets a.workAfter to the work that follows the commit.
 func (a *plannedPart) expectPreview(o *Options) {
 	s, left := a.Store, int64(0)
 	a.workAfter = hashWork(s, a.plan)
@@ -170,6 +177,7 @@ func newerBytes(s *scan.Store, p *plan.Plan) (n int64) {
 		return 0 // the rewind will meet this error
 	}
 	for _, f := range s.DB.CF(scan.CFWrite).Files() {
+		// Max is the SST's newest timestamp. It is valid only if Trust is set.
 		if b := bounds.Of(f.Number); !b.Trust || b.Max > p.ToTS {
 			n += int64(f.Size)
 		}
@@ -192,8 +200,8 @@ func (a *plannedPart) damagedBytes() (n int64) {
 	return n
 }
 
-// expectChange forecasts the rest after the preview. rewritten is the size of the SSTs that the
-// rewind has yet to write.
+// expectChange forecasts the remaining work after the preview, and sets a.work. rewritten is the
+// size of the SSTs that the rewind has yet to write.
 func (a *plannedPart) expectChange(o *Options, rewritten int64) {
 	s := a.Store
 	rewritten += a.damagedBytes()

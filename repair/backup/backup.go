@@ -54,7 +54,8 @@ type choice struct {
 	Plan     agent.PlanFile
 	// Optional: it is no error if the directory has no backup of RepairID.
 	Optional bool
-	// LeavePD: the caller has the directories of PD. Else a store sees to those on its own host.
+	// LeavePD is set if the operator has given directories of PD, so the caller handles them.
+	// Otherwise each store also handles the directories of PD that are on its own host.
 	LeavePD bool
 }
 
@@ -134,6 +135,8 @@ func UndoAll(ctx context.Context, dirs []ask.Store, o Options) ([]*Backup, error
 
 // runUndoSteps fences, restores and releases the directories. Options.Until can end it earlier.
 func (g *group) runUndoSteps(ctx context.Context) error {
+	// If one of g.others, which the operator has not given, is still repaired, no store may start.
+	// The given stores are then restored, but keep their fences.
 	stayFenced := g.hasOthersToUndo()
 	err := g.each(ctx, func(ctx context.Context, d *groupDir) error {
 		return askFence.Do(ctx, d, ask.None{})
@@ -153,6 +156,8 @@ func (g *group) runUndoSteps(ctx context.Context) error {
 	if g.o.Until != "" { // each step that Until can name is done
 		return nil
 	}
+	// The repair may also have moved PD's region cache (region-meta) into a backup. The backups of
+	// the stores record these directories of PD. Undo the repair there, too.
 	if err := g.runInRecordedPDs(ctx); err != nil {
 		return err
 	}
@@ -186,7 +191,9 @@ func DiscardAll(ctx context.Context, dirs []ask.Store, o Options) ([]*Backup, er
 	return g.results(), nil
 }
 
-// group is one run of UndoAll or DiscardAll.
+// group is one run of UndoAll or DiscardAll. It takes all directories through each step before the
+// next. A step is a question, such as askFence, and runs on the host of its directory. The first
+// step, askChoose, locks the directory and selects the repair on which the later steps act.
 type group struct {
 	o       Options
 	discard bool
@@ -252,8 +259,9 @@ func (g *group) close() {
 	}
 }
 
-// each runs a step in the directories that have something to do. The given ones are last: while
-// one of them has its fence, the same command continues.
+// each runs a step in all directories that have something to do: first in g.others, then in those
+// that the operator has given. So the given ones lose their fences last. After an interruption, the
+// same command finds such a fence, and continues.
 func (g *group) each(ctx context.Context, step func(context.Context, *groupDir) error) error {
 	one := func(ctx context.Context, _ int, d *groupDir) error {
 		if d.Backup != nil && d.Backup.Unchanged {
@@ -263,6 +271,8 @@ func (g *group) each(ctx context.Context, step func(context.Context, *groupDir) 
 		if err == nil || !d.onlyPDCache || remote.Unreachable(err) || base.IsInterrupted(err) {
 			return err
 		}
+		// PD works without its region cache. Turn the error into a note, and skip this directory in
+		// the later steps.
 		d.Backup = &Backup{RepairID: g.id, PlanID: g.id, Unchanged: true,
 			Notes: []string{metaFailureNote(g.discard, d.Dir(), err)}}
 		return nil
@@ -440,7 +450,8 @@ func (g *group) explainStop(err error) error {
 	return e
 }
 
-// rerunCommand returns this command for one repair.
+// rerunCommand returns the undo or discard command line for the repair id. %D prints the
+// directories as arguments of the command.
 func (g *group) rerunCommand(id string, dirs ...string) advice.Text {
 	if g.discard {
 		return advice.Say("`discard --plan-id %s %D`", id, dirs)

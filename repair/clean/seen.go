@@ -8,19 +8,24 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Seen has the facts of one directory that the clean of another one needs. With them, clean
-// compares region-meta with the stores, and names the members of PD that were not given.
+// Seen is a summary of one directory, of a store or of a PD member.
+//
+// clean needs facts from all given directories. It compares PD's region cache (region-meta) with
+// the epochs on the stores, and names the members of PD that were not given. But each host can read
+// only its own directories. So the control host collects a Seen of each directory, and passes them
+// to the others in Options.Elsewhere.
 type Seen struct {
 	Dir      string
 	PD       bool
 	MemberID uint64 // in etcd; 0: unknown
 
+	// The remaining fields are set only for a store.
 	ClusterID, StoreID uint64
-	Epochs             map[uint64]raftstate.Epoch // of the live regions
+	Epochs             map[uint64]raftstate.Epoch // of the live regions, by region id
 	Unread             string                     // why the store cannot be opened
 }
 
-// See reads a directory for Options.Elsewhere.
+// See locks a directory, reads its summary, and unlocks it.
 func See(fs base.FS, dir string, o Options) (Seen, error) {
 	c, err := open(fs, dir, &o)
 	if err != nil {
@@ -37,7 +42,7 @@ func See(fs base.FS, dir string, o Options) (Seen, error) {
 // store is damaged or unsupported, it sets Seen.Unread and returns no error.
 func (c *target) summarize() (Seen, error) {
 	out := Seen{Dir: c.dir, PD: c.store == nil}
-	if c.known != nil {
+	if c.known != nil { // readPD has found readable data of PD
 		out.MemberID = c.known.Etcd.MemberID
 	}
 	if out.PD {

@@ -6,10 +6,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// FindBrokenIn notes versions without a value, and broken locks, in a range of database keys.
-// DropBroken then deletes them. A repair calls it for rows that a new region adopts, so the range
-// need not have a region yet.
+// FindBrokenIn searches the database keys [lower, upper) for versions whose value is lost, and for
+// locks that must be deleted. It only appends them to h.broken; DropBroken deletes them later.
+//
+// If no usable replica of a range is left, a repair creates a new region there. That region
+// "adopts" the leftover rows that the store still has in the range. These rows may be incomplete,
+// so the repair checks them with FindBrokenIn. The range need not have a region yet.
 func (h *Healing) FindBrokenIn(lower, upper []byte) error {
+	// findBrokenLocks searches the entire store, so add filters by the range. LockKey turns a user
+	// key into its database key without a timestamp.
 	add := func(b brokenRecord) {
 		if key := mvcc.LockKey(b.user); bytes.Compare(lower, key) <= 0 &&
 			bytes.Compare(key, upper) < 0 {
@@ -19,6 +24,9 @@ func (h *Healing) FindBrokenIn(lower, upper []byte) error {
 	if err := h.findLostValues(keyRange{lower: lower, upper: upper}, add); err != nil {
 		return err
 	}
-	const lastReplica = false // other stores may still decide a lock
-	return h.findBrokenLocks(nil, lastReplica, add)
+	// Keep a lock if this store cannot tell whether its transaction has committed. Another store
+	// may know.
+	const lastReplica = false
+	var namedByOperator []string // keys whose locks to delete in any case: none
+	return h.findBrokenLocks(namedByOperator, lastReplica, add)
 }

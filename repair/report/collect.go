@@ -33,18 +33,20 @@ type Options struct {
 	NoLocks bool
 	// SafePoint is the GC safe point that the operator gave; 0: none.
 	SafePoint mvcc.TS
-	// Questions are those of the plan PlanID, which is not final. A report with answers contains
-	// nothing else.
+	// If PlanID is set, Collect writes only the answers to Questions. The planner has put them into
+	// that plan, because it needs more facts than the first report has.
 	Questions []plan.Question
 	PlanID    string
-	// AfterPlan answers a question of the driver, in the view that the plan gives the store.
+	// AfterPlan answers a question of the driver about the store as it would be after the plan.
 	AfterPlan func(plan.Question) (json.RawMessage, error) `json:"-"`
-	// Recall has the lost records that the store was given; nil: none.
+	// Recall has the identity or region records that the store has lost, as PD and other stores
+	// know them; nil: none.
 	Recall *plan.Recall
-	// Harm says what damaged files have taken from a region. The repair takes the unreadable parts
-	// out. Nil: no file is damaged.
+	// Harm returns a region's losses from damaged files. It is set if the repair heals these files,
+	// and so drops their unreadable parts. If it is nil, Collect itself looks for unreadable data.
 	Harm func(scan.Region) Harm `json:"-"`
-	// LostRecords is that of plan.StoreReport, if Harm is set.
+	// LostRecords has the ids of the regions whose region records are lost by damage, if Harm is
+	// set.
 	LostRecords []uint64 `json:"-"`
 	Now         time.Time
 	Tool        string // version
@@ -95,9 +97,9 @@ type collector struct {
 	lost     map[uint64]error            // the error of an SST that may hold its data
 	gaps     map[uint64]string           // why records may be missing in its data
 	gapKeys  map[uint64][]plan.Gap       // where they may be missing; empty: anywhere
-	mendGaps map[uint64]string           // the part of gaps that mend has left
+	mendGaps map[uint64]string           // the gaps with which an earlier mend has kept it
 	kept     map[uint64]plan.KeptReplica // mend's details, if the store is unchanged since
-	overlaps map[uint64]uint64           // a region of a higher version with some of its keys
+	overlaps map[uint64]uint64           // an overlapping region with a higher version
 	// regions is the number of regions, for the progress display. run sets it.
 	regions int
 
@@ -164,6 +166,8 @@ func (c *collector) run(ctx context.Context) error {
 	}
 	ph := progress.Begin(c.s.FS, "collecting the regions").Items(c.regions, "regions")
 	defer ph.End()
+	// The callback runs on several threads. The functions that it passes to then run one at a time,
+	// in the order of the regions. Only they may change shared state.
 	err = c.s.ForRegions(func(r scan.Region, then base.Then) error {
 		if err := step(ctx, ph); err != nil {
 			return err
@@ -199,8 +203,9 @@ func (c *collector) run(ctx context.Context) error {
 	return c.writeLine(&c.end)
 }
 
-// logsWithoutRecord returns the last log entry of each region that has a complete log and no
-// record.
+// logsWithoutRecord finds the regions that have a raft log, but no region record. An unapplied
+// split can create such a region again. The result maps the region id to the last log index. A log
+// counts only if it is readable, and begins with the first entry of a new region.
 func (c *collector) logsWithoutRecord() (map[uint64]uint64, error) {
 	ids, err := c.s.Raft.Regions()
 	if err != nil {
@@ -237,6 +242,7 @@ func (c *collector) fillHead() error {
 	if err != nil {
 		return err
 	}
+	// raw is not nil if the store has RawKV data of API V1, which cannot be rewound.
 	raw, err := RawProblem(s)
 	if err != nil {
 		return err

@@ -11,25 +11,29 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 )
 
-// sstOut is a new SST. Its file is created with the first record.
+// sstOut writes one new SST. Typically it replaces an old SST: filter copies the records that
+// survive the rewind, and finish completes the file. After an error, call abandon. The file is
+// created only with the first record, so no file appears if all records are deleted.
 type sstOut struct {
+	// p is the pass that writes all new SSTs. Its sink stages the files, or only counts their
+	// bytes. p.d collects its results.
 	p *physical
 	o sst.WriterOptions
 	// final is the path that the SST has once it is published.
 	final string
 	// file is nil before open, and again after finish or abandon.
 	file vfs.File
-	// fates is the buffer that writeBatch reuses for each batch.
+	// fates says which records of the current batch to drop, and which get a new value. writeBatch
+	// reuses it for each batch.
 	fates fates
-	// read is the size of the old SST's blocks before the current batch. The new SST may take
-	// as much: the room of deleted versions pays for a faster compression.
+	// read is the stored size of the old SST's blocks before the current batch.
 	read int64
 	*sst.Writer
 }
 
 func (p *physical) newSST(o sst.WriterOptions) *sstOut {
 	fs := p.w.store.FS
-	o.Quick = true
+	o.Quick = true // compress with Snappy in place of LZ4, which is slower here
 	return &sstOut{p: p, o: o,
 		final: fs.PathJoin(p.w.store.DB.Dir, manifest.TableName(o.FileNumber))}
 }
@@ -77,29 +81,32 @@ func (t *sstOut) filter(ctx context.Context, r *sst.Reader, rule batchRule) erro
 // writeBatch adds the records of a batch that the rule keeps or changes. If it keeps all of them,
 // writeBatch copies the block.
 func (t *sstOut) writeBatch(in *sst.Batches, rule batchRule) error {
-	f, room := &t.fates, t.read
+	decided, oldBytes := &t.fates, t.read
 	t.read = in.Loaded()
-	f.reset(in.Len())
-	if err := rule(&in.Batch, f); err != nil {
+	decided.reset(in.Len())
+	if err := rule(&in.Batch, decided); err != nil {
 		return err
 	}
-	if f.dropped == in.Len() {
+	if decided.dropped == in.Len() {
 		return nil
 	}
 	if err := t.open(); err != nil {
 		return err
 	}
-	t.Allow(room) // use a faster compression while the new SST is no larger than the old one
-	if f.dropped+len(f.changed) == 0 && !t.p.w.o.NoBlockCopy {
+	// Snappy is faster than ZSTD, but needs more space. Allow Snappy as long as the new SST is no
+	// larger than the part of the old SST that it replaces so far.
+	t.Allow(oldBytes)
+	if decided.dropped+len(decided.changed) == 0 && !t.p.w.o.NoBlockCopy {
 		if done, err := t.CopyBlock(in); done || err != nil {
 			return err
 		}
 	}
-	changed := f.changed
+	// changed has the new values, sorted by the position i of their records in the batch.
+	changed := decided.changed
 	if len(changed) == 0 {
-		return t.AddBatch(&in.Batch, f.drop)
+		return t.AddBatch(&in.Batch, decided.drop)
 	}
-	for i, drop := range f.drop {
+	for i, drop := range decided.drop {
 		if drop {
 			continue
 		}
@@ -117,8 +124,9 @@ func (t *sstOut) writeBatch(in *sst.Batches, rule batchRule) error {
 // likeManifest makes finish give an SST the owner and mode of the MANIFEST.
 const likeManifest = ""
 
-// finish completes an SST and hands it to the sink. It returns nil if the SST would be empty.
-// The SST gets the owner and mode of the file like.
+// finish adds the range tombstones dels, syncs and closes the SST, and hands it to the sink. It
+// returns nil if the SST would be empty. like is the path of a file whose owner and mode the SST
+// gets, or likeManifest.
 func (t *sstOut) finish(dels []ikey.RangeDel, like string) (*sst.Meta, error) {
 	p := t.p
 	if t.Writer == nil && len(dels) == 0 {
