@@ -13,6 +13,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
+// After a repair, PD must accept the stores that stay, and refuse the lost ones. PD refuses a store
+// in the state Tombstone. A deleted store is first Offline, and becomes a tombstone when PD knows
+// no regions on it. This file polls the running PD until the stores are in the right states.
+//
+// run.wait calls the check of a waitCondition until that returns 0 stores left. After the time
+// stall without progress, it goes on with a warning.
+
 // storeStall is how long PD may take to make a tombstone. It looks at its stores every 10 s.
 const storeStall = time.Minute
 
@@ -33,22 +40,24 @@ func without(ids, others []uint64) []uint64 {
 	})
 }
 
-// checkTiKVStopped refuses if PD has heard from a store (Reported) that must not run. A store that
-// stays must not run yet, because PD has to be ready first. A lost store must never run again.
+// checkTiKVStopped returns an error if TiKV runs where it must not. A store that stays must wait
+// until PD is ready, and a lost store must never run again. The evidence is Reported: PD has had a
+// heartbeat from the store since PD started.
 //
-// If the Launcher has kept the stores stopped since the repair (holds), PD's memory of those that
-// stay proves nothing. Then only the lost stores are checked.
+// If Launcher.holds is true, the tool itself has kept the stores stopped since the repair. A
+// heartbeat of a store that stays is then an old one, so only the lost stores are checked.
 func (r *run) checkTiKVStopped(ctx context.Context, steps []restart.Step) error {
 	stores, err := r.pd.Stores(ctx)
 	reported := func(s api.Store) bool { return s.Reported }
 	reason := ", and PD is not ready for it"
-	running := filterStores(stores, steps[indexOfStart(steps)].Stores, reported)
+	staying := steps[indexOfStart(steps)].Stores // the step that starts TiKV lists them
+	running := filterStores(stores, staying, reported)
 	if len(running) == 0 || r.Launcher.holds() {
 		running = filterStores(stores, lostStores(steps), reported)
 		reason = ", which the repair has given up"
 	}
 	if len(running) == 0 {
-		return err
+		return err // nil, unless the request for the stores has failed
 	}
 	return &base.Error{Class: base.ErrInUse, Op: "resume", Path: r.pd.URL(),
 		Reason: "TiKV runs on " + text.Stores(running) + reason,
@@ -67,6 +76,8 @@ func (r *run) describeSilentStores(stores []api.Store) string {
 		return ""
 	}
 	how := ""
+	// If the step that switches strictly-match-label off is still to come, PD refuses a store whose
+	// labels do not fit its location-labels.
 	if restart.Has(r.saved.Steps[r.saved.Done:], restart.KindAnyLabels) {
 		how = ", with the labels that it had before"
 	}
@@ -93,8 +104,11 @@ func (r *run) untilTombstones(ids []uint64) waitCondition {
 		}}
 }
 
-// awaitAllTombstones waits for the tombstones of lost stores, and tells whether PD has made all. If
-// not, strictly-match-label must stay on, and it notes that for the operator.
+// awaitAllTombstones waits until the lost stores ids are tombstones, and tells whether all are.
+//
+// Until then, only PD's setting strictly-match-label keeps them out: an earlier step has given them
+// a label that this setting rejects. So if a store is no tombstone yet, the setting must stay on.
+// awaitAllTombstones then sets r.staysStrict, and adds a note for the operator.
 func (r *run) awaitAllTombstones(ctx context.Context, ids []uint64) (bool, error) {
 	if err := r.wait(ctx, r.untilTombstones(ids)); err != nil {
 		return false, err
@@ -145,7 +159,9 @@ func (r *run) admitUntilAccepted(ids []uint64) waitCondition {
 		}}
 }
 
-// admit tells whether PD accepts a store. If not, it sends the request that changes this.
+// admit tells whether PD accepts a store. If not, it asks PD to set an Offline store Up. A
+// tombstone cannot change its state, so PD must forget it. In both cases admit returns false, and
+// the next call sees the outcome.
 func (r *run) admit(ctx context.Context, id uint64) (accepted bool, err error) {
 	state, err := r.pd.StoreState(ctx, id)
 	if err != nil {
