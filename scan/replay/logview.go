@@ -11,8 +11,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/tablets"
 )
 
-// logView is the log that a replica has, or would have as a follower of src: own entries up to
-// match, then the entries of src.
+// logView is the raft log from which the tool applies entries to a replica offline. A lagging
+// replica can take entries from another replica, src, as a follower does from its leader. The view
+// joins both logs, and writes nothing. With match = 10, it reads the entries up to 10 from the
+// store s, and those from 11 on from src.
 type logView struct {
 	s      *scan.Store
 	region uint64
@@ -23,15 +25,17 @@ type logView struct {
 	// them, to find the committed entries.
 	last  uint64
 	terms map[uint64]uint64
-	// steps are the entries that change the region, by index, as a plan lists them. Every other
-	// admin entry is then a no-op. Without a plan, steps is nil, and applyEntries stops in front of
-	// an entry that changes the region.
+	// steps has, by log index, the entries that change the region descriptor or state, such as
+	// splits. Any admin entry that is not listed is a no-op. If steps is nil, these changes are
+	// unknown, and applyEntries stops before the first entry that changes the region.
 	steps map[uint64]plan.RegionStep
-	// tablet is set if the entries are for a tablet, which may have some of their writes.
+	// tablet is set in a store of partitioned-raft-kv, where each region has its own RocksDB, the
+	// tablet. The tablet may have flushed some writes of these entries already.
 	tablet *tablets.Tablet
 }
 
-// stepsKnown tells whether steps has the entry at index, if that entry changes the region.
+// stepsKnown tells whether v.steps can be trusted for the entry at index. The steps of a tablet are
+// computed only up to the index tablet.Known.
 func (v logView) stepsKnown(index uint64) bool {
 	return v.steps != nil && (v.tablet == nil || index <= v.tablet.Known)
 }
@@ -54,17 +58,18 @@ func (v logView) eachEntry(from, to uint64, fn func(raftstate.Entry) error) erro
 	return v.src.Entries(v.region, max(from, v.match+1), to, fn)
 }
 
-// importFile finds the file of an ingest command, in the own import/ or in that of the source: both
-// are copies of one file.
-func (v logView) importFile(m *raftstate.SST) (path, absent string) {
-	path, absent = importFile(v.s, m)
-	if absent == "" || v.src == nil {
-		return path, absent
+// importFile returns the path of the SST that an IngestSst command names. Each store has its own
+// copy in import/, so the copy of src serves if the local one is missing. If both are missing,
+// whyAbsent is the reason for the operator; otherwise it is empty.
+func (v logView) importFile(m *raftstate.SST) (path, whyAbsent string) {
+	path, whyAbsent = importFile(v.s, m)
+	if whyAbsent == "" || v.src == nil {
+		return path, whyAbsent
 	}
 	if srcPath, srcAbsent := v.src.ImportFile(m); srcAbsent == "" {
 		return srcPath, ""
 	}
-	return path, absent
+	return path, whyAbsent
 }
 
 // entryDigest is the part of a log entry by which two logs are compared.
