@@ -14,7 +14,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
-// table is a table as the statements have changed it so far.
+// table is the definition of one table while SQL text is read: its parsed CREATE TABLE, with the
+// ALTER TABLE statements so far applied to it. At the end, build turns it into the schema that TiDB
+// would have stored. With that schema, the tool can decode rows although the cluster's own schema
+// is lost.
 type table struct {
 	// database is the name of the table's database. CREATE TABLE sets it, and a rename changes it.
 	database string
@@ -24,7 +27,8 @@ type table struct {
 	lastColumnID int64
 }
 
-// storedColumn is how rows hold a column. ALTER TABLE does not change that.
+// storedColumn has the facts that decoding a column needs, and that its SQL definition does not
+// show. Encoded rows name a column by its id. A later ALTER TABLE changes neither field.
 type storedColumn struct {
 	id int64
 	// absent is the value in rows from before ADD COLUMN; nil is NULL.
@@ -66,8 +70,9 @@ func sql(n interface {
 	return b.String(), err
 }
 
-// build converts the table to a Table. That has two Forms if the statement does not say whether the
-// primary key is clustered. Each is written as TiDB's JSON, and then read by tidb.ParseTableInfo.
+// build returns the finished table. Rows are encoded differently if the primary key is clustered.
+// If the statement says neither CLUSTERED nor NONCLUSTERED, Table.Forms gets a schema for each
+// case. build writes each schema as TiDB's JSON, and parses it like a stored one.
 func (t *table) build() (*Table, error) {
 	out := &Table{Database: t.database}
 	create, err := sql(t.CreateTableStmt)
@@ -92,7 +97,9 @@ func (t *table) build() (*Table, error) {
 		if err != nil {
 			return nil, err
 		}
-		for i, c := range info.Columns { // JSON has no room for bytes that are no UTF-8
+		// Set the values for rows from before ADD COLUMN only now. They may be invalid UTF-8, which
+		// JSON would not preserve.
+		for i, c := range info.Columns {
 			absent := t.stored[t.Cols[i]].absent
 			if c.Type.Tp == mysql.TypeBit {
 				c.OriginDefaultBit = absent
@@ -105,7 +112,8 @@ func (t *table) build() (*Table, error) {
 	return out, nil
 }
 
-// primaryKey returns the columns of the primary key, with the lengths of their prefixes.
+// primaryKey maps the lower-case name of each column of the primary key to its prefix length, such
+// as 10 for name(10). key is nil if the table has no primary key.
 func (t *table) primaryKey() (key map[string]int, clustered ast.PrimaryKeyType) {
 	for _, c := range t.Cols {
 		for _, o := range c.Options {
@@ -129,7 +137,15 @@ func (t *table) primaryKey() (key map[string]int, clustered ast.PrimaryKeyType) 
 	return nil, ast.PrimaryKeyTypeDefault
 }
 
+// object is a JSON object.
 type object map[string]any
+
+// The format versions in TiDB's JSON. Lower values would switch on rules for old schemas, such as
+// reading utf8 as utf8mb4.
+const (
+	tableInfoVersion  = 5
+	columnInfoVersion = 2
+)
 
 // info returns the JSON object that TiDB would store as the table's schema. key is the result of
 // primaryKey, and clustered says whether rows are stored under that key.
@@ -156,9 +172,9 @@ func (t *table) info(key map[string]int, clustered bool) object {
 			integer = true
 		}
 	}
-	info := object{"name": t.Table.Name.O, "state": tidb.Public, "version": 5, "charset": charset,
-		"collate": collate, "cols": cols, "pk_is_handle": clustered && integer,
-		"is_common_handle": clustered && !integer}
+	info := object{"name": t.Table.Name.O, "state": tidb.Public, "version": tableInfoVersion,
+		"charset": charset, "collate": collate, "cols": cols,
+		"pk_is_handle": clustered && integer, "is_common_handle": clustered && !integer}
 	if len(key) > 0 && !(clustered && integer) {
 		info["index_info"] = []object{{"idx_name": "PRIMARY", "is_primary": true, "is_unique": true,
 			"state": tidb.Public, "idx_cols": t.keyColumns()}}
@@ -183,6 +199,7 @@ func (t *table) keyColumns() (out []object) {
 			return out
 		}
 	}
+	// Without a constraint, the key is a single column with the option PRIMARY KEY.
 	key, _ := t.primaryKey()
 	for name := range key {
 		add(name, types.UnspecifiedLength)
@@ -209,7 +226,8 @@ func (t *table) columnInfo(c *ast.ColumnDef, inKey bool, charset, collate string
 	if tp.Charset == "" {
 		tp.Charset, tp.Collate = charset, collate
 	}
-	col := object{"id": t.stored[c].id, "name": c.Name.Name.O, "state": tidb.Public, "version": 2}
+	col := object{"id": t.stored[c].id, "name": c.Name.Name.O, "state": tidb.Public,
+		"version": columnInfoVersion}
 	if inKey {
 		tp.Flag |= uint64(mysql.PriKeyFlag | mysql.NotNullFlag)
 	}
