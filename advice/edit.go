@@ -6,11 +6,16 @@ import (
 )
 
 // The code that finds a problem does not know the operator's command line or host. With these
-// methods, its callers inspect a Text and adapt it. The alternatives of a Text are its pieces
-// between two Or.
+// methods, its callers inspect a Text and adapt it.
+//
+// A Text is a list of parts. Each part has plain Words, a Command, or Flags to add to the running
+// command. The separator Or, a semicolon, divides a Text into alternatives. This Text has two, one
+// with a Command and one with Flags:
+//
+//	to go back: `undo DIR`; to continue anyway: `--force=NAME`
 
-// IfTyped returns t if it has a command or a flag. It returns nil if t has only words, so that its
-// string says everything.
+// IfTyped returns t if it has something for the operator to type: a command or a flag. Otherwise it
+// returns nil, because the plain string of t is then all that a caller needs to keep.
 func (t Text) IfTyped() Text {
 	if slices.ContainsFunc(t, func(p Part) bool { return p.Words == "" }) {
 		return t
@@ -46,8 +51,9 @@ func FlagNames(args []Arg) (names []string) {
 // Speller returns a text as the operator must type it, for example with the flag --rsh.
 type Speller func(Text) Text
 
-// Respell applies spell to a next step that is kept in two forms, as a Text and as a string. If the
-// Text is nil, both stay as they are.
+// Respell is for a caller that keeps the same advice twice, as a Text and as its string. It
+// replaces *value by spell(*value), and updates *sentence to match. If *value is nil, it does
+// nothing.
 func (spell Speller) Respell(value *Text, sentence *string) {
 	if *value != nil {
 		*value = spell(*value)
@@ -85,8 +91,8 @@ func (t Text) MapDirs(to func(dir string) string) Text {
 	return out
 }
 
-// In returns the text with dir in place of DIR, where that placeholder ends a command. If commands
-// are named, only they are completed.
+// In returns the text with dir in place of DIR, where that placeholder ends a command: `undo DIR`
+// becomes `undo /data`. If names of commands are given, it changes only those commands.
 func (t Text) In(dir string, commands ...string) Text {
 	out := slices.Clone(t)
 	for i, p := range out {
