@@ -35,9 +35,10 @@ func (a *App) SetHostFlag(f advice.Flag) error {
 	return a.Hosts.flags.Set(f.Name, f.Value)
 }
 
-// carriedFlags returns the hostFlags of this run.
+// carriedFlags returns the hostFlags that the operator has set, as arguments for a suggested
+// command.
 func (h *Hosts) carriedFlags() (args []advice.Arg) {
-	if h.origin != nil {
+	if h.origin != nil { // this is a far end, and the control host has sent the flags
 		return h.origin.Carried
 	}
 	for _, name := range hostFlags {
@@ -54,7 +55,9 @@ func (h *Hosts) carriedFlags() (args []advice.Arg) {
 var ownFlags = []string{"json", "html", "quiet", "verbose", "progress", "log-file", "pd", "for",
 	"checksums"}
 
-// TypedFor returns the flags of this run that another command has, too. Spell adds the hostFlags.
+// TypedFor returns the typed flags that a suggestion of another command should repeat. These are
+// the flags that this command accepts too, except for ownFlags and hostFlags. Spell adds the
+// hostFlags.
 func (a *App) TypedFor(command string) (args []advice.Arg) {
 	other, _, err := a.Root.Find([]string{command})
 	if err != nil {
@@ -90,6 +93,8 @@ func (a *App) Typed() (flags []advice.Flag) {
 // absoluteValue returns the value of a flag. If that names a file of this machine, it is an
 // absolute path.
 func (a *App) absoluteValue(f typedFlag) string {
+	// Two kinds of flag can name a local path: a path on the host of a store, if all stores are
+	// local, and a place (DIR or HOST:DIR). The value changes only if that path exists here.
 	mayBeHere := f.isPathOnStoreHost() && !a.Hosts.hasRemoteStore
 	switch f.Value.(type) {
 	case *Places, *OnePlace:
@@ -106,6 +111,8 @@ func (a *App) absoluteValue(f typedFlag) string {
 }
 
 // Spell returns a text whose commands work on the control host: with HOST:DIR and the hostFlags.
+// For example, in a run with --rsh myssh, "undo /data" for a store on host1 becomes "undo --rsh
+// myssh host1:/data".
 func (a *App) Spell(t advice.Text) advice.Text {
 	t = t.MapDirs(a.Locate)
 	carried := a.Hosts.carriedFlags()
@@ -119,7 +126,7 @@ func (a *App) Spell(t advice.Text) advice.Text {
 			continue
 		}
 		t[i].Command = slices.Insert(slices.Clone(p.Command), 1, carried...)
-		if a.Hosts.Shorten != nil {
+		if a.Hosts.Shorten != nil { // it drops the arguments that the hostFlags imply
 			t[i].Command = a.Hosts.Shorten(t[i].Command)
 		}
 	}

@@ -24,6 +24,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// compareCmd defines the command compare, which lists the regions and keys in which the replicas on
+// two or more stores differ.
 func (a *App) compareCmd() *cobra.Command {
 	var pd []string
 	var safePoint string
@@ -37,6 +39,7 @@ func (a *App) compareCmd() *cobra.Command {
 			return console.Usagef("--rows must not be negative")
 		}
 		o.Threads, o.Now = a.threads(), a.Now()
+		// Open the replicas as they are, without their unapplied entries.
 		how := openMode{Options: cluster.Options{Applied: true}}
 		return a.withCluster(cmd.Context(), args, how, func(c *cluster.Cluster) error {
 			if err := a.setSafePoint(&o, c, safePoint, pd); err != nil {
@@ -60,22 +63,22 @@ func (a *App) compareCmd() *cobra.Command {
 // It also refuses a PD of another cluster, and a store of TiFlash.
 func (a *App) setSafePoint(o *compare.Options, c *cluster.Cluster, stated string,
 	pd []string) error {
-	e, err := a.ReadPD(pd)
+	fromPD, err := a.ReadPD(pd)
 	if err != nil {
 		return err
 	}
-	if e == nil { // there is no --pd
+	if fromPD == nil { // there is no --pd
 		if stated != "" {
 			o.SafePoint, err = ParseSafePoint(stated)
 		}
 		return err
 	}
-	if e.ClusterID != c.ID {
+	if fromPD.ClusterID != c.ID {
 		return console.Usagef("the stores belong to cluster %d, the PD directory to cluster %d",
-			c.ID, e.ClusterID)
+			c.ID, fromPD.ClusterID)
 	}
 	for _, m := range c.Members {
-		err := scan.RefuseIfTiFlash(m.Dir(), m.StoreID, pdstate.TiFlashIDs(e.Stores))
+		err := scan.RefuseIfTiFlash(m.Dir(), m.StoreID, pdstate.TiFlashIDs(fromPD.Stores))
 		if err != nil {
 			return err
 		}
@@ -86,17 +89,19 @@ func (a *App) setSafePoint(o *compare.Options, c *cluster.Cluster, stated string
 		if err != nil {
 			return err
 		}
-		o.SafePoint = max(o.SafePoint, e.SafePoint.TS)
-	case e.SafePointKnown:
+		o.SafePoint = max(o.SafePoint, fromPD.SafePoint.TS)
+	case fromPD.SafePointKnown:
 		// Clock is PD's last timestamp. A later commit on a store shows that this PD is out of
 		// date.
-		o.SafePoint, o.Clock = e.SafePoint.TS, e.TSOFloor
+		o.SafePoint, o.Clock = fromPD.SafePoint.TS, fromPD.TSOFloor
 	}
 	return nil
 }
 
+// compare compares the replicas of c, and prints the result. If any differ, it returns an error
+// with the advice for a repair. rowsFlagSet says that the operator has typed --rows.
 func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options,
-	rows bool) error {
+	rowsFlagSet bool) error {
 	dirs := map[uint64]string{}
 	var names []string
 	for _, m := range c.Members {
@@ -122,7 +127,7 @@ func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options
 			Reason: "no region has a replica on two of these stores",
 			Advice: advice.Say("`region DIR` lists the stores that have a region")}
 	}
-	if err := a.OutputDoc(r, compareDoc(r, rows)); err != nil {
+	if err := a.OutputDoc(r, compareDoc(r, rowsFlagSet)); err != nil {
 		return err
 	}
 	if len(found.Differences) == 0 {
@@ -157,6 +162,7 @@ func adviseOnWrongReplicas(r *examine.Result, dirs map[uint64]string, names []st
 			wrong[odd[0]] = append(wrong[odd[0]], d.On(odd[0]).Region)
 		}
 	}
+	// In advice.Say, backticks enclose a command, and %D stands for one or more data directories.
 	next := advice.Say("if all stores are stopped: `recover --pd PD-DIR %D`", names)
 	for i, store := range slices.Sorted(maps.Keys(wrong)) {
 		step := advice.Say("`tombstone --regions %s %D`",
@@ -173,22 +179,22 @@ func adviseOnWrongReplicas(r *examine.Result, dirs map[uint64]string, names []st
 	return next
 }
 
-// compareDoc lists the regions that differ, then the unclear ones. rows: the operator has said how
-// many keys to list, and gets all of them.
-func compareDoc(r *compare.Result, rows bool) *console.Doc {
-	d := &console.Doc{Data: rows}
-	by := map[compare.Verdict][]*compare.Region{}
+// compareDoc lists the regions that differ, then the unclear ones. The lists are shortened to fit
+// the screen, unless the operator has typed --rows.
+func compareDoc(r *compare.Result, rowsFlagSet bool) *console.Doc {
+	d := &console.Doc{Data: rowsFlagSet}
+	byVerdict := map[compare.Verdict][]*compare.Region{}
 	for i := range r.Regions {
 		g := &r.Regions[i]
-		by[g.Verdict] = append(by[g.Verdict], g)
+		byVerdict[g.Verdict] = append(byVerdict[g.Verdict], g)
 	}
-	listed := slices.Concat(by[compare.Differs], by[compare.Unclear])
+	listed := slices.Concat(byVerdict[compare.Differs], byVerdict[compare.Unclear])
 	limit := console.LinesShown
-	if rows {
+	if rowsFlagSet {
 		limit = len(listed)
 	}
 	d.List(len(listed), limit, func(d *console.Doc, i int) {
-		addRegionDifference(d, listed[i], rows)
+		addRegionDifference(d, listed[i], rowsFlagSet)
 	})
 	if r.Single > 0 {
 		d.Line("not compared: %s of which only one of these stores has a replica",
@@ -202,14 +208,14 @@ func compareDoc(r *compare.Result, rows bool) *console.Doc {
 			"too")
 	}
 	d.Verdict(console.Unmarked, "Result: compared %s: %d equal, %d different, %d unclear.",
-		text.Plural(len(r.Regions), "region", "regions"), len(by[compare.Equal]),
-		len(by[compare.Differs]), len(by[compare.Unclear]))
+		text.Plural(len(r.Regions), "region", "regions"), len(byVerdict[compare.Equal]),
+		len(byVerdict[compare.Differs]), len(byVerdict[compare.Unclear]))
 	return d
 }
 
-// addRegionDifference says how the replicas of one region differ, and lists the keys. If rows is
-// set, a full screen does not shorten that list.
-func addRegionDifference(d *console.Doc, g *compare.Region, rows bool) {
+// addRegionDifference says how the replicas of one region differ, and lists the keys. With
+// rowsFlagSet, a full screen does not shorten that list.
+func addRegionDifference(d *console.Doc, g *compare.Region, rowsFlagSet bool) {
 	var found string
 	switch {
 	case len(g.StoreIDs) == 0:
@@ -238,7 +244,7 @@ func addRegionDifference(d *console.Doc, g *compare.Region, rows bool) {
 	}
 	d.Line("region %d, %s at log index %d: %s", g.RegionID, text.Stores(g.StoreIDs), g.Index, found)
 	d = d.Indent()
-	if g.Record != "" {
+	if g.Record != "" { // it says how the region records differ
 		d.Line("%s", g.Record)
 	}
 	for _, p := range g.Apart {
@@ -248,7 +254,7 @@ func addRegionDifference(d *console.Doc, g *compare.Region, rows bool) {
 		}
 		d.Line("store %d is at index %d: %s; %s", p.StoreID, p.Index, p.Reason, how)
 	}
-	keys := func(d *console.Doc, n int) {
+	addKeys := func(d *console.Doc, n int) {
 		for i := range n {
 			addRow(d, &g.Rows[i])
 		}
@@ -256,12 +262,15 @@ func addRegionDifference(d *console.Doc, g *compare.Region, rows bool) {
 			d.Line("… %s; --rows lists more", text.Plural(more, "more key", "more keys"))
 		}
 	}
-	d.Verbose().Fit(func(d *console.Doc, _ int) { keys(d, len(g.Rows)) })
+	// Only one of these two lists is shown: the first with --verbose and on the HTML page, the
+	// second otherwise. Fit calls its function during the layout, with the room that the list may
+	// take.
+	d.Verbose().Fit(func(d *console.Doc, _ int) { addKeys(d, len(g.Rows)) })
 	d.Brief().Fit(func(d *console.Doc, room int) {
-		if rows {
-			keys(d, len(g.Rows))
+		if rowsFlagSet {
+			addKeys(d, len(g.Rows))
 		} else {
-			keys(d, min(len(g.Rows), max(room, 1)))
+			addKeys(d, min(len(g.Rows), max(room, 1)))
 		}
 	})
 }
@@ -275,8 +284,9 @@ func addRow(d *console.Doc, r *compare.Row) {
 	}
 }
 
-// sharedStart returns how many digits at the start of long values to leave out, so that the first
-// difference is not cut off.
+// sharedStart returns how many leading hex digits to leave out of the replicas' values of one key.
+// The output shows only valueShown digits of a value. Without this, long values that differ near
+// their end would look equal.
 func sharedStart(copies []compare.Copy) int {
 	const shown = 16 // in front of the difference
 	first, n := copies[0].Hex(), 0
@@ -297,7 +307,8 @@ func sharedStart(copies []compare.Copy) int {
 	return omit
 }
 
-// recordCells describes a record as mvcc does. It leaves out the first digits of the value.
+// recordCells returns the table cells for one record, in the format of the command mvcc. It leaves
+// out the first omit hex digits of the value.
 func recordCells(c *compare.Copy, omit int) []any {
 	value := c.Hex()
 	if omit > 0 && omit < len(value) {

@@ -10,17 +10,21 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// purpose says how much of a store a command opens.
+// The commands scan, raft-log and inspect --limits read a store, perhaps on another host, in two
+// steps. The question askOpenFor opens the store beside the data, and leaves it open. Later
+// questions then read it.
+
+// purpose selects the options with which askOpenFor opens a store. With each of them, readers
+// continue after damage.
 type purpose int
 
 const (
-	forLimits purpose = iota
-	forRaftLog
-	forRecords
+	forLimits  purpose = iota // a stopped store, with its raft logs
+	forRaftLog                // the same, but TiKV may be running
+	forRecords                // TiKV may be running, and the raft logs are not opened
 )
 
-// openedStore is a store that askOpenFor has opened. The later questions of scan, raft-log and
-// inspect --limits read it.
+// openedStore is the state that askOpenFor leaves for the later questions.
 type openedStore struct {
 	Job
 	s *scan.Store
@@ -40,13 +44,16 @@ var askOpenFor = ask.New("open", func(j Job, _ context.Context, p purpose) (ask.
 	if err != nil {
 		return ask.None{}, err
 	}
+	// j.local holds the state of this directory between questions. Attach the store for the
+	// questions of this package and of rewindlimits, and close it together with j.local.
 	j.local.Defer(func() error { j.closeStore(s); return nil })
 	j.local.Attach(openedStore{j, s})
 	rewindlimits.Attach(j.local, s)
 	return ask.None{}, nil
 })
 
-// printFrom opens one store, and prints the output of a question.
+// printFrom opens the store in dir, asks it the question q with arg, and copies the text that q
+// writes to standard output.
 func printFrom[A any](ctx context.Context, a *App, dir string, p purpose,
 	q ask.Question[A, ask.None], arg A) error {
 	places, err := a.Reach([]string{dir})

@@ -12,8 +12,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/machine"
 )
 
-// scenarios pair what has happened with the command to type. README.md begins with the first one,
-// and has the others in its table, as forTiup returns them.
+// scenarios are the entries of the start screen: a situation, and the command to type in it. The
+// words in capitals are placeholders. README.md shows the same commands, in the form that forTiup
+// returns.
 var scenarios = [][2]string{
 	{"The cluster is down. Stop TiKV and PD, and keep them stopped", "check PD-DIR DIR…"},
 	{"A release or a person corrupted rows", "reset --to-ts T --pd PD-DIR DIR…"},
@@ -26,7 +27,8 @@ var scenarios = [][2]string{
 	{"One region is in the way", "region DIR"},
 }
 
-// forTiup returns a command of scenarios for a cluster of tiup.
+// forTiup rewrites a command of scenarios for a cluster that tiup manages. For example, "check
+// PD-DIR DIR…" becomes "check --tiup CLUSTER", and "check DIR" becomes "check HOST:DIR".
 func forTiup(command string) string {
 	return strings.NewReplacer(" --pd PD-DIR", "", " DIR DIR…", " --tiup CLUSTER",
 		" DIR…", " --tiup CLUSTER", " DIR", " HOST:DIR", " PD-DIR", "").Replace(command)
@@ -39,10 +41,14 @@ func (a *app) printStartScreen(*cobra.Command, []string) error {
 	return a.OutputDoc(f, startDoc(f))
 }
 
+// startDoc builds the start screen: the scenarios, the data directories found on this machine, and
+// the meaning of the placeholders. If the machine has no store, the commands use --tiup.
 func startDoc(found machine.Found) *console.Doc {
-	f := found
-	if len(f.Clusters) > 1 { // a command is for one cluster
-		f = machine.Found{}
+	// soleCluster has the directories to fill into the commands. It is empty if they belong to
+	// several clusters, because only the operator can choose one.
+	soleCluster := found
+	if len(soleCluster.Clusters) > 1 {
+		soleCluster = machine.Found{}
 	}
 	d := new(console.Doc)
 	for i, scenario := range scenarios {
@@ -51,14 +57,14 @@ func startDoc(found machine.Found) *console.Doc {
 			command = forTiup(command)
 		}
 		d.Line("%s:", situation)
-		d.Command("%s", fillInDirs(command, f))
+		d.Command("%s", fillInDirs(command, soleCluster))
 		if i == 0 {
 			d.Line("It ends with the command that repairs the cluster. In other cases:")
 			d.Gap()
 		}
 	}
 	d.Gap()
-	addFound(d, "Found on this machine", f.PDs, f.Stores, f.Running)
+	addFound(d, "Found on this machine", soleCluster.PDs, soleCluster.Stores, soleCluster.Running)
 	for i, c := range found.Clusters {
 		if len(found.Clusters) > 1 {
 			addFound(d, fmt.Sprintf("Found on this machine, cluster %d", i+1), c.PDs, c.Stores,
@@ -82,7 +88,9 @@ func startDoc(found machine.Found) *console.Doc {
 	return d
 }
 
-// fillInDirs returns a command of scenarios with the directories that were found.
+// fillInDirs replaces the placeholders in a command of scenarios by the directories in f. For
+// example, "check PD-DIR DIR…" becomes "check /pd /kv1 /kv2". A placeholder without a suitable
+// directory stays.
 func fillInDirs(command string, f machine.Found) advice.Text {
 	words := strings.Fields(command)
 	// "DIR DIR…" asks for at least two stores. If fewer were found, both placeholders stay.
@@ -95,7 +103,8 @@ func fillInDirs(command string, f machine.Found) advice.Text {
 		switch {
 		case word == "PD-DIR":
 			dirs = f.PDs
-		// A single DIR is filled in only as the last word, and if there is no choice.
+		// DIR… takes all stores, except in a remaining "DIR DIR…". DIR takes a store only if it is
+		// the last word, and the machine has exactly one store.
 		case word == "DIR…" && words[i-1] != "DIR",
 			word == "DIR" && len(f.Stores) == 1 && i == len(words)-1:
 			dirs = f.Stores
@@ -104,7 +113,7 @@ func fillInDirs(command string, f machine.Found) advice.Text {
 			args = append(args, advice.Arg{Text: word})
 		}
 		for n, dir := range dirs {
-			if n > 0 && words[i-1] == "--pd" {
+			if n > 0 && words[i-1] == "--pd" { // each directory needs its own flag
 				args = append(args, advice.Arg{Text: "--pd"})
 			}
 			args = append(args, advice.Arg{Text: dir, Kind: advice.Dir})
