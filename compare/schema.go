@@ -22,8 +22,9 @@ type Schema interface {
 	Describe(user []byte, stored [][]byte) (table, row string, columns []string)
 }
 
-// readSchema reads the schema at Options.At, unless it has done so. If GC may have deleted versions
-// of that time, it reads the newest schema.
+// readSchema loads c.schema, unless it is loaded already or known to be unavailable (NoSchema). It
+// reads the schema at the time of the comparison, Options.At. If GC may have deleted versions of
+// that time, it reads the newest schema.
 func (c *comparison) readSchema(ctx context.Context) (err error) {
 	if c.schema == nil && !c.out.NoSchema && c.o.Schema != nil {
 		at := c.o.until()
@@ -36,16 +37,19 @@ func (c *comparison) readSchema(ctx context.Context) (err error) {
 	return err
 }
 
-// checkSchema runs after the votes. It makes sure that no key was ignored just because one replica
-// of the schema has lost the record of a table.
+// checkSchema makes sure that no key was ignored because of a wrong schema. Call it after all
+// regions are compared: c.out.Regions[i] must be the result for regions[i].
 //
-// If the replicas of the schema differ, it compares the regions with ignored keys again. That reads
-// the schema anew, and avoids the replicas that have lost a vote (c.wrongSchemas). If a vote on the
-// schema has no majority (c.disputedSchema), the schema is not trusted, and not put into the
-// result.
-func (c *comparison) checkSchema(ctx context.Context, all []*group) error {
+// For example, the schema was read from store 1, which has lost the record of table 42. The table
+// seemed dropped, so its differences were ignored. But the comparison of the schema's own region
+// shows that store 1 contradicts the majority. checkSchema then compares the regions with ignored
+// keys again, with a schema from another replica.
+//
+// If the replicas of the schema differ and have no majority, the second comparison does not trust
+// the schema, and the result does not include it.
+func (c *comparison) checkSchema(ctx context.Context, regions []*group) error {
 	withDropped := map[*group]bool{}
-	for i, g := range all {
+	for i, g := range regions {
 		r := &c.out.Regions[i]
 		if r.Dropped > 0 {
 			withDropped[g] = true
@@ -58,8 +62,8 @@ func (c *comparison) checkSchema(ctx context.Context, all []*group) error {
 		return nil
 	}
 	if len(c.wrongSchemas) > 0 || c.disputedSchema {
-		c.schema = nil
-		if err := c.compareAgain(ctx, all, withDropped); err != nil {
+		c.schema = nil // readSchema loads it again, and avoids the replicas in c.wrongSchemas
+		if err := c.compareAgain(ctx, regions, withDropped); err != nil {
 			return err
 		}
 	}
@@ -73,7 +77,8 @@ func hasSchemaKeys(s plan.Span) bool {
 	return plan.Overlaps(s.Start, s.End, plan.SchemaSpan.Start, plan.SchemaSpan.End)
 }
 
-// noteWrongSchemas takes the result of a region in which keys of the schema differ.
+// noteWrongSchemas records which replicas of r contradict the majority, and whether a majority is
+// missing. r is the result for a region in which keys of the schema differ.
 func (c *comparison) noteWrongSchemas(r *Region) {
 	c.disputedSchema = c.disputedSchema || r.NoMajority
 	for _, o := range r.Odd {
@@ -95,6 +100,8 @@ func isDroppedIn(s Schema, mode scan.RawMode, dbKey []byte) bool {
 //     unknown, so the table may have existed then.
 //   - No replica has a write of the key after the safe point. GC deletes a table only when the safe
 //     point has passed all its versions.
+//
+// A ballot has the records of one key in all replicas: b.items has an element for each replica.
 func (t *tally) isDropped(mode scan.RawMode, b *ballot) bool {
 	c := t.c
 	droppedNow := !c.disputedSchema && isDroppedIn(c.schema, mode, b.key)
