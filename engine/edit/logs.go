@@ -17,6 +17,11 @@ import (
 // This file handles the two changes that log files need: a Cut truncates a file in place, and a Log
 // adds or replaces a file that an engine appends to. For each, it has the staging, the check that
 // nobody has changed the file since, and the undo. The "tail" is the bytes that a Cut removes.
+//
+// A repair normally backs a file up by a hard link, and lists it in Saved of the journal t.J. That
+// does not work for a Cut, which would truncate the link, too. So the backup gets a copy of the
+// tail. The journal has paths relative to the data directory where possible: t.rel and t.abs
+// convert to and from that form.
 
 // Cut is one file that is truncated in place. The backup keeps the bytes that are cut off.
 //
@@ -30,15 +35,16 @@ type Cut struct {
 	Tail string `json:"tail"` // file with the bytes [New, Old)
 }
 
-// Log is a created file that an engine appends to once it is started. Its content shows whether an
-// engine has been started.
+// Log is a file that the repair creates, and that RocksDB or raft-engine may append to once TiKV
+// runs. If its size or hash differs, or if the file Next exists, the store has changed since the
+// repair.
 type Log struct {
 	Path   string `json:"path"`
 	Bytes  int64  `json:"bytes"`
 	SHA256 string `json:"sha256"`
 	// Next is the file that an engine would create after this one; "" for an SST or a blob file.
 	Next string `json:"next"`
-	// Old is true if the path held another file, which is in Saved.
+	// Old is true if the file replaces another one, which Journal.Saved then lists.
 	Old bool `json:"old,omitempty"`
 }
 
@@ -92,6 +98,7 @@ func (t *Tx) copyTail(path string, from, to int64, tail string) error {
 	if err != nil {
 		return base.IO("create", tail, err)
 	}
+	// The wrapper hides any ReadFrom method, so that io.Copy uses plain writes.
 	n, err := io.Copy(struct{ io.Writer }{out}, io.NewSectionReader(in, from, to-from))
 	if err == nil && n != to-from {
 		err = io.ErrUnexpectedEOF
@@ -158,8 +165,8 @@ func (t *Tx) changedError(path, format string, args ...any) error {
 		Advice: advice.Words("the saved files are in " + t.backup)}
 }
 
-// isPublished is true if every file of Cuts must have its new length. Once the first created file
-// is in place, the old length is an error.
+// isPublished tells whether publishing has finished, so that every file of Cuts must have its new
+// length.
 func (t *Tx) isPublished() bool { return t.J.State == Published || t.J.State == Done }
 
 // checkCuts compares the length and the tail of each file in Cuts with the journal.
@@ -339,6 +346,7 @@ func (t *Tx) restoreLogs() error {
 		} else if isOld {
 			continue
 		}
+		// Keep the repair's file in the backup, too, before the old file replaces it.
 		kept, _, err := t.backUpFile(p, undonePart)
 		if err != nil {
 			return err
@@ -398,10 +406,12 @@ func (t *Tx) restoreTails() error {
 // tailPart is how many bytes of a tail are in the file and in the backup at the same time.
 const tailPart = 256 << 10
 
-// writeTail moves the tail from the backup back into its file, the last part first. A part is
-// deleted from the backup when it is durable in the file. So an undo needs no space for the tail.
+// writeTail moves the tail from the backup back into its file. left is the number of bytes that the
+// backup still has. It moves the last part first, and cuts each part off the backup when that part
+// is durable in the file. So an undo needs almost no free space.
 //
-//	crash in between: the backup has the first parts, and the file has the others; a rerun moves the rest.
+// After a crash, the backup has the first parts, and the file has the others. The next run moves
+// the rest.
 func (t *Tx) writeTail(path string, c Cut, left int64) error {
 	tail := t.abs(c.Tail)
 	b := make([]byte, tailPart)

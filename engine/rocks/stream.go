@@ -18,6 +18,9 @@ import (
 //
 // The position is before the first record, on a visible record, or at the end.
 type Stream struct {
+	// p yields all physical records, hidden ones included, and Stream filters them. p merges sorted
+	// sources: the parts of the write-ahead logs, each SST of level 0, and each deeper level. It
+	// keeps them in a min-heap, so p.heap[0] is the source of the current record.
 	p *Pass
 	// last is the user key of the last record that skipHidden has looked at. Older records of the
 	// same key are hidden.
@@ -39,8 +42,9 @@ func (cf *CF) NewStream(lower, upper []byte, watch Watch) (*Stream, error) {
 	return &Stream{p: p}, nil
 }
 
-// NewStreamOfLogs opens a view for the keys of the logs. It leaves out the tables whose records are
-// all older than those of the logs.
+// NewStreamOfLogs opens a cheaper stream that is correct only at keys that the write-ahead logs
+// have. It leaves out each SST whose records are all older than those of the logs, because such an
+// SST cannot hide a logged record.
 func (cf *CF) NewStreamOfLogs() (*Stream, error) {
 	oldest := ikey.MaxSeq
 	it := cf.log.Iter()
@@ -123,9 +127,13 @@ func (s *Stream) Seq() uint64 { return s.p.Seq() }
 // Value is the value of the current record.
 func (s *Stream) Value() []byte { return s.p.Value() }
 
-// Stretch returns the records from to to-1 of batch b. They follow each other in one table, the
-// current record first, with no record of another source in between. b is nil if the current record
-// is not in a table. Skip moves to the end of the stretch.
+// Stretch lets a caller process many records without a call of Next for each. It returns the
+// decoded batch b of the current SST, and the indexes [from, to) of a run of records in it. The run
+// begins with the current record, and ends before the next key of any other source. For example, b
+// has the keys a, b, c and f, and another SST has d. At a, the run is a, b, c.
+//
+// Stretch does not move the stream: call Skip(to) afterwards. b is nil if the current record is in
+// memory, and not in an SST.
 //
 // The records are physical ones: some may be deletions, or hidden by the record before or by a
 // range tombstone (see Covered).
@@ -159,6 +167,7 @@ func (s *Stream) Skip(to int) bool {
 	if to == src.at {
 		return true
 	}
+	// Stand on the last skipped record, as if Next had reached it, and then take a normal step.
 	s.last = append(s.last[:0], src.b.User(to-1)...)
 	src.at = to - 1
 	s.p.Next()
@@ -180,6 +189,7 @@ func (s *Stream) Err() error { return s.p.Err() }
 func (s *Stream) Close() error { return s.p.Close() }
 
 // nextKeyOfOthers is the next user key of all sources but the current one, nil if there is none.
+// In a binary min-heap, that is the smaller child of the root.
 func (p *Pass) nextKeyOfOthers() []byte {
 	switch {
 	case len(p.heap) < 2:
@@ -205,23 +215,23 @@ func (p *Pass) jump(user []byte) {
 		user = p.lower
 	}
 	p.heap, p.err = p.heap[:0], nil
-	for _, s := range p.sources {
+	for _, src := range p.sources {
 		// The last jump has shown that the source has no record from the sought key up to its
 		// current one, or up to its end. If user lies in that range, the source is in place.
-		l := &s.lastJump
-		forward := l.valid && bytes.Compare(l.sought, user) <= 0
-		inPlace := forward && (!l.found || bytes.Compare(user, s.user) <= 0)
+		prev := &src.lastJump
+		forward := prev.valid && bytes.Compare(prev.sought, user) <= 0
+		inPlace := forward && (!prev.found || bytes.Compare(user, src.user) <= 0)
 		if inPlace {
-			p.add(s, l.found, nil)
+			p.add(src, prev.found, nil)
 			continue
 		}
-		if s.b != nil && s.b.Err() != nil {
-			_ = s.close(p) // at most an idle table fails to close; the new seek may succeed
+		if src.b != nil && src.b.Err() != nil {
+			_ = src.close(p) // at most an idle table fails to close; the new seek may succeed
 		}
-		s.begun = false // lets seek go back
-		ok, err := s.seek(user, p)
-		l.sought, l.found, l.valid = append(l.sought[:0], user...), ok, err == nil
-		p.add(s, ok, err)
+		src.begun = false // lets seek go back
+		ok, err := src.seek(user, p)
+		prev.sought, prev.found, prev.valid = append(prev.sought[:0], user...), ok, err == nil
+		p.add(src, ok, err)
 	}
 }
 

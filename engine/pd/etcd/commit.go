@@ -38,12 +38,14 @@ func readLogEnd(fs base.FS, memberDir string) (end logEnd, _ error) {
 	return end, err
 }
 
-// CommitApplied raises the commit index in the log of a stopped member to the last entry that its
-// database has applied. etcd does not sync that index, so a killed member often has a lower one.
+// CommitApplied prepares a stopped member for --force-new-cluster. It raises the commit index in
+// the write-ahead log to the last entry that the member's database has applied.
 //
-// --force-new-cluster drops the entries above it, and leaves their writes in the database. A member
-// that joins later would replay the log without them, and have other revisions for ever. etcd
-// 3.5.22 and later raise the index themselves.
+// etcd does not sync the commit index. So the log of a killed member may say 90, although its
+// database has applied entry 95. --force-new-cluster would drop the entries 91 to 95 from the log,
+// and leave their writes in the database. A member that joins later would replay the log without
+// these entries, and have other revisions for ever. etcd 3.5.22 and later raise the index
+// themselves.
 func CommitApplied(fs base.FS, memberDir string) error {
 	end, err := readLogEnd(fs, memberDir)
 	if err != nil || end.commit >= end.index {
@@ -55,15 +57,21 @@ func CommitApplied(fs base.FS, memberDir string) error {
 	}
 	defer held.Close()
 	db, err := Open(fs, memberDir, Options{Locked: true})
-	if err != nil || db.Index <= end.commit {
+	if err != nil || db.Index <= end.commit { // db.Index is the applied index
 		return err
 	}
 	return end.writeCommit(fs, min(db.Index, end.index))
 }
 
-// writeCommit adds a hard state with this commit index to the log.
+// writeCommit appends a hard state with this commit index to the log, by replacing the segment file
+// that has the last record. The new bytes are:
+//
+//	length u64le | walpb.Record{1 type, 2 crc, 3 data: HardState{1 term, 2 vote, 3 commit}} | zeros
+//
+// The crc continues from that of the previous record.
 func (e logEnd) writeCommit(fs base.FS, commit uint64) error {
-	varints := func(values ...uint64) (b []byte) { // the fields 1, 2 and so on
+	// varints encodes its arguments as the protobuf fields 1, 2 and so on.
+	varints := func(values ...uint64) (b []byte) {
 		for i, v := range values {
 			b = protowire.AppendTag(b, protowire.Number(i+1), protowire.VarintType)
 			b = protowire.AppendVarint(b, v)
@@ -75,7 +83,8 @@ func (e logEnd) writeCommit(fs base.FS, commit uint64) error {
 	record := varints(recordState, uint64(checksum))
 	record = protowire.AppendTag(record, fieldRecordData, protowire.BytesType)
 	record = protowire.AppendBytes(record, state)
-	// Zeros pad the record to a multiple of 8 bytes. The top byte of the length counts them.
+	// Zeros pad the record to a multiple of 8 bytes. If there are any, the top byte of the length
+	// is 0x80 plus their number.
 	length := uint64(len(record))
 	padding := (8 - len(record)%8) % 8
 	if padding > 0 {

@@ -16,7 +16,14 @@ import (
 //   - It gives ingested tables their true sequence numbers, if the log has them.
 //   - It corrects Report.Lost, the live tables whose files are missing or do not open.
 //   - It raises the number of the first write-ahead log that each column family needs.
+//
+// For example, the directory has the SSTs 7 and 9. The log says that a compaction has replaced 7 by
+// 9. Then 7 is only a leftover, and 9 is live.
+//
+// b.tables are the SSTs of the directory that open. b.history has the facts from the readable part
+// of the MANIFEST, such as the names of the column families by id.
 func (b *builder) applyInfoLog() error {
+	// infolog.Of compares these sizes with the log, to reject the log of another store.
 	sizes := map[uint64]uint64{}
 	for _, t := range b.tables {
 		sizes[t.Number] = t.Size
@@ -32,35 +39,38 @@ func (b *builder) applyInfoLog() error {
 	// tables, and the live tables that it did not get (Missing).
 	families := map[uint64]string{}
 	for _, t := range b.tables {
-		if !t.torn { // keep the inputs of a truncated table: they may have its lost end
+		// Hide a truncated (torn) SST from log.Version. The inputs of its compaction then stay, and
+		// they may have the records of its lost end.
+		if !t.torn {
 			families[t.Number] = b.history.CFs[t.cf]
 		}
 	}
-	v := log.Version(families)
+	fromLog := log.Version(families)
 	b.tables = slices.DeleteFunc(b.tables, func(t *table) bool {
-		if v.Fates[t.Number] == infolog.Replaced {
+		if fromLog.Fates[t.Number] == infolog.Replaced {
 			b.rep.Replaced = append(b.rep.Replaced, t.path)
 			return true
 		}
-		t.knownLive = v.Fates[t.Number] == infolog.Live
+		t.knownLive = fromLog.Fates[t.Number] == infolog.Live
+		// seqGuessed marks an ingested SST whose true sequence number is still unknown.
 		if seqs, ok := log.Seqs(t.Number); ok && t.seqGuessed && seqs.Last > 0 {
 			t.seqGuessed = false
 			t.setSeq(seqs.Last)
 		}
 		return false
 	})
-	// The rest of a damaged MANIFEST can name tables that were replaced later.
+	// A damaged MANIFEST can list an SST that a later compaction has replaced. That is no loss.
 	b.rep.Lost = slices.DeleteFunc(b.rep.Lost, func(l Lost) bool { return log.Replaced(l.Number) })
 	// The truncated tables were not passed to log.Version, but they are not missing.
 	for _, t := range b.tables {
-		delete(v.Missing, t.Number)
+		delete(fromLog.Missing, t.Number)
 	}
-	for _, n := range slices.Sorted(maps.Keys(v.Missing)) {
+	for _, n := range slices.Sorted(maps.Keys(fromLog.Missing)) {
 		seqs, _ := log.Seqs(n)
-		b.reportMissingTable(n, v.Missing[n], seqs)
+		b.reportMissingTable(n, fromLog.Missing[n], seqs)
 	}
 	for id, name := range b.history.CFs {
-		b.history.Logs[id] = max(b.history.Logs[id], v.WALs[name])
+		b.history.Logs[id] = max(b.history.Logs[id], fromLog.WALs[name])
 	}
 	return nil
 }
