@@ -7,6 +7,9 @@ import (
 
 // AskEdges asks a store for the edges of some spans: the first and the last row of each. The store
 // seeks to both ends, and does not read the rows between them.
+//
+// The planner uses it to learn cheaply whether a span will have any row after the repair, and which
+// row is the last. For example, it checks whether a rewind keeps ingested rows.
 const AskEdges Kind[EdgesQuery, SpanEdges] = "edges"
 
 // EdgesQuery names spans that the store serves after the repair.
@@ -15,13 +18,14 @@ type EdgesQuery struct {
 	Spans []Span `json:"spans"`
 	// Logs are applied to the store's view first, in this order.
 	Logs []KeptLog `json:"logs,omitempty"`
-	// Committed has the start_ts of the locks that count at At, sorted.
+	// Committed has the start_ts of the transactions that have committed by At, sorted. The store
+	// reads their remaining locks as versions.
 	Committed []mvcc.TS `json:"committed,omitempty"`
 	// SpansDeletedAfter has a Seek.DeletedAfter for each span; nil: all spans have that of Seek.
 	SpansDeletedAfter []mvcc.TS `json:"spans_deleted_after_ts,omitempty"`
 }
 
-// SeekOf returns which rows count in the span with an index.
+// SeekOf returns the Seek for q.Spans[span].
 func (q *EdgesQuery) SeekOf(span int) Seek {
 	seek := q.Seek
 	if span < len(q.SpansDeletedAfter) {
@@ -30,18 +34,19 @@ func (q *EdgesQuery) SeekOf(span int) Seek {
 	return seek
 }
 
-// Seek says which rows count.
+// Seek says which rows the search can find. By default, these are the rows that a reader at At
+// sees.
 type Seek struct {
 	// At is the time of the reader. At mvcc.MaxTS, each lock of a write counts as committed.
 	At mvcc.TS `json:"at_ts"`
-	// Deleted: a row counts even if it was deleted before At, but only after DeletedAfter.
+	// Deleted also finds the rows that were deleted between DeletedAfter and At.
 	Deleted      bool    `json:"deleted,omitempty"`
 	DeletedAfter mvcc.TS `json:"deleted_after_ts,omitempty"`
 	// OnlyFirst saves the search for the last row, which takes some dozen seeks.
 	OnlyFirst bool `json:"only_first,omitempty"`
 }
 
-// KeptLog has the unapplied entries of a replica that are part of the result.
+// KeptLog names the unapplied entries of a replica whose writes will be in the repaired data.
 type KeptLog struct {
 	RegionID uint64 `json:"region_id"`
 	ApplyLog
@@ -56,8 +61,8 @@ type SpanEdges struct {
 type Edges struct {
 	First Edge `json:"first,omitzero"`
 	Last  Edge `json:"last,omitzero"`
-	// Unsure: the result may have other rows. A part of the span is damaged, waits in a snapshot,
-	// or takes rows from other replicas.
+	// Unsure: after the repair, the span may have other rows than the store sees now. A part of it
+	// is damaged, is in an unapplied snapshot, or gets rows from other replicas.
 	Unsure bool `json:"unsure,omitempty"`
 }
 

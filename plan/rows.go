@@ -99,23 +99,28 @@ type Indexes struct {
 }
 
 // RowSum is a checksum of the records that one replica would send as Rows for a span, without the
-// values.
+// values. It lets another replica find out whether it differs there, before any record is sent.
 type RowSum struct {
 	Span
 	Sum Fingerprint `json:"sum"`
 }
 
-// Rows are the records that one replica has in a span: the locks, the write records above
-// JoinRows.Resolved, the newest Put or Delete of each key at or below it, and their values.
+// Rows are the records that one replica offers to fill a gap of the kept replica. For each key of
+// the span, these are the lock, all write records above JoinRows.Resolved, the newest Put or Delete
+// at or below it, and their values.
+//
+// For example, a key has Puts at 10, 20 and 40, and Resolved is 30. Rows has those at 20 and 40.
 type Rows struct {
 	Span
 	StoreID uint64 `json:"store_id"`
-	// AllTypes is false in the answers of older versions. They have only the locks of the types Put
-	// and Delete, and count from JoinRows.SafePoint instead of JoinRows.Resolved.
+	// AllTypes is false if an older release of this tool has collected the records. Such a release
+	// sends only locks of the types Put and Delete, and uses JoinRows.SafePoint in place of
+	// Resolved.
 	AllTypes bool `json:"all_types,omitempty"`
-	// Intact: the replica lacks nothing in this span that any replica has ever had.
+	// Intact: the sending replica lacks nothing in this span that any replica has ever had.
 	Intact bool `json:"whole,omitempty"`
-	// IntactIn says the same for each column family, and KeptIntactIn says it of the kept replica.
+	// IntactIn says the same separately for write records and for locks. KeptIntactIn describes the
+	// kept replica, which receives the records.
 	IntactIn     Intact   `json:"whole_in,omitzero"`
 	KeptIntactIn Intact   `json:"kept_whole_in,omitzero"`
 	Records      []Record `json:"records"`
@@ -133,8 +138,8 @@ type Record struct {
 type JoinRows struct {
 	// SafePoint: GC may have deleted versions up to here.
 	SafePoint mvcc.TS `json:"safe_point"`
-	// Resolved: no lock with an earlier start_ts is open, so no lock needs a write record up to
-	// here. It is never above SafePoint.
+	// Resolved is a time before which no remaining lock has started. So no write record up to
+	// Resolved is needed to decide whether a lock has committed. It is never above SafePoint.
 	Resolved mvcc.TS `json:"resolved_ts,omitempty"`
 	Rows     []Rows  `json:"rows"` // by start key, then store
 }

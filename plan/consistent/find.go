@@ -28,6 +28,9 @@ import (
 // range is proven complete only until about 09:00. It is believed to have been idle since. Now
 // suppose that a busy replica of the store fell silent at 11:58. Then the idle one may have missed
 // entries, too, and its believed end is shortly before 11:58.
+//
+// Find works in three steps. newModel finds the end of each store from the lags of its replicas.
+// rangeEnd derives the two ends of each range. The earliest believed end then gives T.
 
 const (
 	// prewriteDelay is how long the prewrite of an async commit or a one-phase commit may be under
@@ -97,10 +100,11 @@ type Replica struct {
 type Range struct {
 	plan.Span
 	Replica
-	// Others are the stores of the region's other replicas. This one has all that they have.
+	// Others are the stores of the region's other replicas. The serving replica has all their
+	// entries.
 	Others []uint64
-	// Closed is the time up to which the other replicas prove this one complete; mvcc.MaxTS: it
-	// lacks nothing.
+	// Closed is a time up to which the serving replica has all entries, as the other replicas
+	// prove. It can be later than Mark. mvcc.MaxTS means that the replica lacks nothing.
 	Closed mvcc.TS
 }
 
@@ -206,7 +210,7 @@ func Find(e *Evidence) *Time {
 		}
 	}
 	if ts < e.Newest {
-		t.TS = max(ts, 1)
+		t.TS = max(ts, 1) // 0 would mean that no commit is later
 	}
 	return t
 }
@@ -248,11 +252,11 @@ type model struct {
 func newModel(e *Evidence) *model {
 	m := &model{Evidence: e, ends: map[uint64]storeEnd{}}
 	// The more replicas were busy, the longer one of them can be silent by chance.
-	n := 0
+	busyReplicas := 0
 	for i := range e.Ranges {
-		n += plan.Btoi(e.Ranges[i].CutOff)
+		busyReplicas += plan.Btoi(e.Ranges[i].CutOff)
 	}
-	m.pauses = overduePauses(n)
+	m.pauses = overduePauses(busyReplicas)
 	// The first pass. The lock of a committed transaction counts as a missing write, too.
 	proven := map[uint64][]lag{}
 	noteProvenLag := func(r Replica, keys *plan.Span) {
@@ -328,6 +332,8 @@ func overduePauses(n int) (k time.Duration) {
 	if n <= few {
 		return 0
 	}
+	// A busy replica has busyStamps recent timestamps, two for each transaction. The loop computes
+	// odds = (earlierPauses+k choose k).
 	const earlierPauses, clusters = busyStamps / 2, 20
 	for odds := 1; odds < clusters*n; {
 		k++
@@ -351,7 +357,8 @@ func (m *model) isCommitUnderWay(r Replica) bool {
 	return Decided(last) < r.Locked && r.Locked <= last
 }
 
-// isNearStoreEnd tells whether the silence of a replica began shortly before the end of its store.
+// isNearStoreEnd tells whether a replica fell silent at most Reach before the end of its store. It
+// is false if the store itself has long been silent.
 func (m *model) isNearStoreEnd(r Replica) bool {
 	end := m.ends[r.Store]
 	return !end.silent && r.Mark >= Before(end.at, Reach)
@@ -400,22 +407,23 @@ func (m *model) firstLag(store uint64, lags []lag) (end storeEnd) {
 // rangeEnd returns the proven and the believed end of a range. If its replica shows a recent lag of
 // its own, the two are equal. Otherwise the range is believed to end with its store, or with a
 // later store that has another replica of the region.
-func (m *model) rangeEnd(x *Range) End {
-	r, store := x.replica(), m.ends[x.Store]
+func (m *model) rangeEnd(rng *Range) End {
+	r, store := rng.replica(), m.ends[rng.Store]
 	// This replica has all entries of the region's other replicas. So of all their stores, the one
 	// that ends last counts. That does not hold for a replica that is known to lack writes.
-	for _, id := range x.Others {
+	for _, id := range rng.Others {
 		if other := m.ends[id]; !r.Short && r.Lacks == 0 && other.at > store.at {
 			store = other
 		}
 	}
-	// The long silence of a store matters only for replicas that were written in its last Window.
+	// The long silence of a store matters only for replicas that were written in the last minute
+	// (Window) before that silence.
 	writtenAtEnd := r.Mark != 0 && r.Mark >= Before(store.at, Window)
 	end := End{Heard: store.at, Silent: store.silent && writtenAtEnd}
 	// A replica that shows its own lag has received entries only until its mark. If it has just
 	// fallen silent, long before the end of its store, its work may have ended (Silent).
-	ended := r.Short || m.isOverdue(r)
-	if ended {
+	ownLag := r.Short || m.isOverdue(r)
+	if ownLag {
 		end.Heard, end.Silent = r.Mark, !r.Short && !m.isNearStoreEnd(r)
 	}
 	// completeUntil takes the time up to which the replica has all log entries, and returns the
@@ -427,9 +435,9 @@ func (m *model) rangeEnd(x *Range) End {
 	end.Proven, end.Decided = completeUntil(r.Mark, prewriteDelay),
 		completeUntil(r.Mark, commitDelay)
 	switch {
-	case ended && !end.Silent:
+	case ownLag && !end.Silent:
 		end.Believed, end.believedDecided = end.Proven, end.Decided
-		end.cause = Cause{plan.SignFallsQuiet, x.Store, &x.Span}
+		end.cause = Cause{plan.SignFallsQuiet, rng.Store, &rng.Span}
 		if r.Short {
 			end.cause.Sign = plan.SignLacks
 		}
@@ -443,7 +451,7 @@ func (m *model) rangeEnd(x *Range) End {
 	}
 	// The replica may have only some keys of a transaction that has committed at r.Locked.
 	if locked := max(end.Proven, r.Locked-1); r.Locked != 0 && locked < end.Believed {
-		end.Believed, end.cause = locked, Cause{plan.SignLocked, x.Store, &x.Span}
+		end.Believed, end.cause = locked, Cause{plan.SignLocked, rng.Store, &rng.Span}
 	}
 	return end
 }

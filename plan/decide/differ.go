@@ -14,6 +14,9 @@ import (
 // The examination has compared the rows of the replicas before the planner runs. This file applies
 // its result to the reports: a replica that the majority contradicts gets gaps, as if a file of it
 // were damaged. So the later steps need only one rule for both.
+//
+// For example, stores 1 and 2 have a row that store 3 lacks at the same log index. The report of
+// store 3 gets a gap at that row, so the planner prefers the other two replicas.
 
 // voteNotes is what a vote between replicas adds to the plan, besides the gaps of the losers.
 type voteNotes struct {
@@ -26,33 +29,41 @@ type voteNotes struct {
 // gaps. The planner replaces them like damaged ones, and still takes the entries of their logs. It
 // does not change in.
 func withDifferences(in plan.Input, opt plan.Options) (_ plan.Input, out voteNotes) {
-	e := opt.Examination.Before(opt.ToTS)
+	// Take only the results that still matter after a rewind to ToTS.
+	exam := opt.Examination.Before(opt.ToTS)
 	// If only some stores were rewound, the differences count only after the operator accepts that.
-	if e.Rewind != nil {
-		out.problems = append(out.problems, e.Rewind)
-		if !slices.Contains(opt.Forced, e.Rewind.Name()) {
+	if exam.Rewind != nil {
+		out.problems = append(out.problems, exam.Rewind)
+		if !slices.Contains(opt.Forced, exam.Rewind.Name()) {
 			return in, out
 		}
 	}
-	if e.HasFindings() {
+	if exam.HasFindings() {
 		in.Peers = slices.Clone(in.Peers)
 	}
-	for _, p := range e.Ingests {
-		if q := editPeer(in.Peers, plan.RegionStore{Region: p.Region, Store: p.Store}); q != nil {
-			giveGaps(q, fmt.Sprintf("it has lost the file that log entry %d ingests", p.Index))
+	// Two kinds of replica would go wrong when they catch up. The first has lost the SST that a
+	// coming entry ingests. The second (Forks) has yet to receive an entry that differs between the
+	// other logs, so its rows would depend on who becomes the leader.
+	for _, p := range exam.Ingests {
+		at := plan.RegionStore{Region: p.Region, Store: p.Store}
+		if peer := editPeer(in.Peers, at); peer != nil {
+			giveGaps(peer, fmt.Sprintf("it has lost the file that log entry %d ingests", p.Index))
 		}
 	}
-	for _, f := range e.Forks {
-		if q := editPeer(in.Peers, f.Receiver); q != nil {
-			giveGaps(q, fmt.Sprintf("it lacks log entry %d, which differs between the others",
+	for _, f := range exam.Forks {
+		if peer := editPeer(in.Peers, f.Receiver); peer != nil {
+			giveGaps(peer, fmt.Sprintf("it lacks log entry %d, which differs between the others",
 				f.Conflict.Index))
 		}
 	}
-	// Settle each difference by the majority, or by --winner. refuted is a replica whose apply
-	// state names an entry that cannot exist; withoutWrongRecords handles it.
+	// Settle each difference by the majority, or by --winner.
+	//
+	// refuted is a replica with an impossible index, such as applied index 9000 where all logs end
+	// at 50. A comparison at that index means nothing, so skip it, unless --winner names this
+	// replica. withoutWrongRecords deals with the replica.
 	refuted := refutedClaim(in, opt)
 	var voted []plan.Difference
-	for _, d := range e.Differences {
+	for _, d := range exam.Differences {
 		hasFalseIndex := refuted != nil && refuted.RegionID == d.Region &&
 			refuted.Applied > refuted.Last && slices.Contains(d.Stores, refuted.StoreID)
 		if hasFalseIndex && opt.Winners[d.Region] != refuted.StoreID {
@@ -67,15 +78,18 @@ func withDifferences(in plan.Input, opt plan.Options) (_ plan.Input, out voteNot
 			}
 		}
 	}
-	// The rows were compared at a past time, of which GC may have deleted versions.
-	if e.At != 0 {
-		markLagging(voted, e.InPart, in.Peers)
+	// If the rows were compared at a past time, GC may have caused gaps in all up-to-date replicas.
+	// A replica that lags too far for a full comparison (InPart) would then win as the only one
+	// without gaps. markLagging gives it gaps, too.
+	if exam.At != 0 {
+		markLagging(voted, exam.InPart, in.Peers)
 	}
 	return in, out
 }
 
-// winnerOf returns the store whose replica the operator wants for the rows of a difference; 0:
-// none. Before a split, that replica belongs to another region.
+// winnerOf returns the store that --winner names for the rows of a difference; 0: none. A store
+// that has yet to apply a split holds these rows in the parent region. d.On returns the replica
+// that has the rows, so --winner may name that parent, too.
 func winnerOf(d plan.Difference, opt plan.Options) uint64 {
 	for _, store := range d.Stores {
 		if opt.Winners[d.On(store).Region] == store {
@@ -93,13 +107,13 @@ func winnerOf(d plan.Difference, opt plan.Options) uint64 {
 func (e *voteNotes) settle(d plan.Difference, peers []*plan.PeerReport, winner uint64) {
 	// d.Faults has the replicas that differ from the majority. A winner from within the majority
 	// changes nothing.
-	_, overrules := d.Faults[winner]
-	if !d.NoMajority && !overrules {
+	_, winnerIsOdd := d.Faults[winner]
+	if !d.NoMajority && !winnerIsOdd {
 		winner = 0
 	}
 	right := rightReplica(d, peers, winner)
 	faults, named := d.Faults, d.Replicas
-	var others []uint64
+	var losers []uint64
 	// No majority decides: all replicas but right count as wrong. right keeps only its own gaps.
 	if winner != 0 || d.NoMajority {
 		if right == nil {
@@ -114,26 +128,27 @@ func (e *voteNotes) settle(d plan.Difference, peers []*plan.PeerReport, winner u
 		for _, store := range d.Stores {
 			if store != right.StoreID {
 				faults[store] = plan.ReplicaFault{Wrong: true}
-				others = append(others, store)
+				losers = append(losers, store)
 			}
 		}
 		distrustSnapshots(peers, d.Region)
 	}
 	for store, fault := range faults {
-		q := editPeer(peers, d.On(store))
-		if q == nil {
+		peer := editPeer(peers, d.On(store))
+		if peer == nil {
 			continue
 		}
-		markFault(q, fault, slices.Contains(d.Damaged, store))
+		markFault(peer, fault, slices.Contains(d.Damaged, store))
 		// If the region records differ, a wrong range or epoch must not outrank the right one.
-		if d.Record != "" && right != nil && q.RegionID == d.Region && right.RegionID == d.Region {
-			q.Region, q.State, q.MergeState = right.Region, right.State, right.MergeState
+		if d.Record != "" && right != nil && peer.RegionID == d.Region &&
+			right.RegionID == d.Region {
+			peer.Region, peer.State, peer.MergeState = right.Region, right.State, right.MergeState
 		}
 	}
 	switch {
 	case winner != 0:
 		e.problems = append(e.problems,
-			&problem.OddReplica{Replicas: named, Odd: others, Replaced: true, Winner: winner})
+			&problem.OddReplica{Replicas: named, Odd: losers, Replaced: true, Winner: winner})
 	case d.NoMajority:
 		e.problems = append(e.problems,
 			&problem.NoMajority{Replicas: named, Kept: right.StoreID})
@@ -190,6 +205,8 @@ func rightReplica(d plan.Difference, peers []*plan.PeerReport, winner uint64) *p
 // noteChoice notes that no majority stands behind the rows of the kept replica.
 func (e *voteNotes) noteChoice(d plan.Difference, kept *plan.PeerReport, byWinner bool) {
 	keys := d.Disputed
+	// If the differing keys are unknown, or the region records differ, the entire range is in
+	// doubt.
 	if len(keys) == 0 || d.Record != "" {
 		keys = []plan.Span{spanOf(kept.Region)}
 	}

@@ -17,20 +17,26 @@ import (
 // A job is a DDL job, an import or a restore. It writes in many transactions, so a rewind into the
 // middle of one can leave a table that TiDB cannot finish. This file checks T against the jobs.
 
-// cheapStep is how far --to-ts consistent goes back by itself, to get before a job.
+// cheapStep is how far --to-ts consistent may move T back by itself, so that T lies before a job.
 const cheapStep = 10 * time.Second
 
 // jobsNamed is how many jobs a problem names.
 const jobsNamed = 3
 
-// Jobs returns the periods in which a rewind of these stores refuses T. The result is complete only
-// if no question is left. It leaves out restores that have never ended: see dropLeftovers.
+// Jobs returns the periods in which a job was running ("open"). A rewind refuses a T in such a
+// period. Restores that have never ended are left out: see dropLeftovers.
+//
+// If Jobs returns questions, the periods are incomplete. The caller must get the answers from the
+// stores, and call it again.
 func Jobs(in plan.Input) (periods []plan.JobPeriod, questions []plan.Question) {
 	in = in.Sorted().UnpackAll()
 	facts, _ := cluster.New(in, plan.Options{})
+	// cluster.New returns nil if the reports do not belong together.
 	if facts == nil {
 		return nil, nil
 	}
+	// The jobs must be read from the replicas that a repair would keep. Run the first steps of the
+	// planner to find these replicas. n collects the questions to the stores.
 	n := newNotes()
 	var noneRefused refusals
 	completed := completeLogs(&input{Facts: facts, reports: in}, noneRefused, n)
@@ -46,43 +52,48 @@ func Jobs(in plan.Input) (periods []plan.JobPeriod, questions []plan.Question) {
 	return periods, questions
 }
 
-// checkJobs tests whether a job is open at T. --to-ts consistent makes two plans, and checkJobs
-// acts differently in each:
-//   - The first plan does not rewind, and only proposes consistentTS as T. If a job is open then,
-//     checkJobs returns a step back to a time before the job, if that costs at most cheapStep.
-//   - A plan that rewinds gets the problem JobAtT if a job is open. checkJobs returns the step of
-//     the first plan, if there was one.
+// checkJobs tests whether a job is open at T. If so, a plan that rewinds gets the problem JobAtT,
+// which suggests the nearest times before and after the job. late has the keys that were ingested
+// after T.
 //
-// late has the keys that were ingested after T.
+// With --to-ts consistent, the planner runs twice. The first plan does not rewind. It only proposes
+// consistentTS as T: the newest time that all replicas have reached. If a job is open then,
+// checkJobs tries to move T before the job, by at most cheapStep. For example, consistentTS is
+// 12:00:05, and a job began at 12:00:02. T then moves to just before 12:00:02.
+//
+// step describes that move; nil if T has not moved. The second plan, which rewinds, returns the
+// step of the first one.
 func (rv *review) checkJobs(late lateKeys, consistentTS mvcc.TS) (step *plan.JobStep) {
-	// A plan that only finds T checks consistentTS. opt.Found is the verdict of such a plan.
 	at := rv.opt.ToTS
-	if !rv.rewinds() && (rv.opt.Consistent || rv.opt.FindsT) {
+	onlyProposesT := !rv.rewinds() && (rv.opt.Consistent || rv.opt.FindsT)
+	if onlyProposesT {
 		at = consistentTS
-	} else if rv.opt.Found != nil {
+	} else if rv.opt.Found != nil { // the result of the first plan
 		step = rv.opt.Found.Step
 	}
-	// Without a later commit, a rewind leaves the state of a crash. TiDB continues jobs from there.
+	// There is no T, or no commit after T. To TiDB, the result then looks like a crash, after which
+	// it continues its jobs.
 	if at == 0 || at >= rv.newestCommit() {
 		return step
 	}
 	periods := plan.JobPeriods(rv.dropLeftovers(rv.askJobs(at), at, late))
-	p := periodAt(periods, at)
-	if p == nil {
+	period := periodAt(periods, at)
+	if period == nil {
 		return step
 	}
-	// A job is open. before and after are the nearest good times; None says why there is none.
-	jobs, before := p.At(at), rv.goodBefore(periods, min(at, cmp.Or(consistentTS, at)))
+	// A job is open. before and after are the nearest times without a job. If such a time is not
+	// usable, its field None has the reason.
+	jobs, before := period.At(at), rv.goodBefore(periods, min(at, cmp.Or(consistentTS, at)))
 	if !rv.rewinds() {
 		if before.None == "" && at.Time().Sub(before.TS.Time()) <= cheapStep {
 			step = &plan.JobStep{From: at, Job: jobs[0], To: before.TS}
 		}
 		return step
 	}
-	after := problem.GoodTime{TS: p.End}
-	if p.End == 0 {
+	after := problem.GoodTime{TS: period.End}
+	if period.End == 0 {
 		after = problem.GoodTime{None: problem.NeverEnded}
-	} else if consistentTS != 0 && p.End > consistentTS {
+	} else if consistentTS != 0 && period.End > consistentTS {
 		after = problem.GoodTime{None: problem.NotConsistent}
 	}
 	n := min(len(jobs), jobsNamed)
@@ -104,12 +115,12 @@ func (rv *review) dropLeftovers(jobs []plan.Job, at mvcc.TS, late lateKeys) []pl
 			open = append(open, j.Job)
 		}
 	}
-	// A plan that only finds T knows no ingests. The plan of the rewind then looks at them.
+	// A plan that only proposes T has no list of ingests. It leaves this check to the second plan.
 	if len(open) > 0 && rv.rewinds() {
 		if !late.isEmpty() {
 			return jobs
 		}
-		rv.notes.needIngests()
+		rv.notes.needIngests() // late may be empty only because a store has yet to answer
 		n := min(len(open), jobsNamed)
 		rv.notes.addProblem(&problem.JobAtT{T: at, Jobs: open[:n], More: len(open) - n,
 			Leftover: true})
@@ -157,14 +168,18 @@ func periodAt(periods []plan.JobPeriod, ts mvcc.TS) *plan.JobPeriod {
 	return nil
 }
 
-// askJobs returns the jobs of all times; nil if an answer is missing. The schema at a time tells
-// how to read the job tables.
+// askJobs asks the stores for the jobs of all times. It returns nil if the cluster has no TiDB, or
+// if a store has yet to answer. at does not filter the jobs. It only selects the schema with which
+// the stores decode TiDB's job tables.
 func (rv *review) askJobs(at mvcc.TS) []plan.Job {
+	// If needed is true, the plan is not final without the answers.
 	needed := (rv.rewinds() || rv.opt.Consistent) && rv.hasSystemTables()
 	schema := rv.askSchema(at, needed)
 	if schema == nil {
 		return nil
 	}
+	// Jobs show in three places: the schema records, the DDL queues, and the job tables in the
+	// database mysql. Only a table with the name of a job table has Info.
 	spans := []plan.Span{userSpan(tidb.TableRange()), userSpan(tidb.DatabaseRange())}
 	for _, r := range tidb.JobQueueRanges() {
 		lower, upper := r[0], r[1]

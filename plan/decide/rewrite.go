@@ -12,93 +12,105 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// rewrite keeps a region with its best replica as the only voter. In a rewind, all equal replicas
-// are voters.
+// rewrite plans new raft records for a region whose surviving replicas are g. The best replica
+// becomes the only voter, so it can elect itself. Other replicas stay as learners if raft can bring
+// them up to date, and are dropped if not. In a rewind, all equal replicas stay as voters.
 //
-// If possible, the region keeps its log and its version, so that TiKV applies the unapplied writes.
-// In other cases, the plan empties the log and raises the version: in a rewind, if the range
-// changes, if an entry cannot be read, or if a tombstone is newer.
+// For example, a region had five voters, and only stores 1 and 2 survive. Store 1 has the newer
+// log. The new descriptor has a voter on store 1, a learner on store 2, and a conf_ver above all
+// old ones.
+//
+// If possible, the region keeps its log and the version of its epoch, so that TiKV applies the
+// unapplied writes. Otherwise the repair applies them, empties the log, and raises the version: see
+// needsEmptyLog. HasSnapshot marks an exception: a replica with a complete snapshot that TiKV has
+// yet to apply. Its raft indexes stay as they are.
 func (cp *changePlanner) rewrite(g *group) {
-	// w is the kept replica, and x the piece of the key space that the region keeps.
-	w, x := g.best, cp.keys.shareOf(g).keeps
-	region, state := g.outcome.region(w, g.outcome.index)
-	n := *region // the new descriptor
-	n.StartKey, n.EndKey = x.start, x.end
-	n.Epoch.ConfVer = cp.NewEpoch().ConfVer
+	// keptKeys is the range of the region, without the keys that newer regions have taken.
+	// g.outcome describes best after its unapplied entries, up to the last one that can be applied
+	// (index).
+	best, keptKeys := g.best, cp.keys.shareOf(g).keeps
+	region, state := g.outcome.region(best, g.outcome.index)
+	desc := *region // the new descriptor
+	desc.StartKey, desc.EndKey = keptKeys.start, keptKeys.end
+	desc.Epoch.ConfVer = cp.NewEpoch().ConfVer
 	loss := cp.noteLostEntries(g)
-	// rowSources describes the rows that w may get from other replicas. No log entry has them, so
-	// the log must be emptied: the other replicas then need a snapshot.
-	rowSources := cp.findRowSources(w, g.outcome, x.span())
-	emptiesLog := !w.HasSnapshot() &&
-		(rowSources != nil || state != raftstate.Normal || cp.needsEmptyLog(g, &n))
-	// The repair applies the entries up to the index to. The kept log starts after begin.
-	to, begin := max(w.Applied, g.outcome.offline), w.Truncated.Index
+	// rowSources describes the rows that best may get from other replicas. No log entry has them,
+	// so the log must be emptied: the other replicas then need a snapshot.
+	rowSources := cp.findRowSources(best, g.outcome, keptKeys.span())
+	emptiesLog := !best.HasSnapshot() &&
+		(rowSources != nil || state != raftstate.Normal || cp.needsEmptyLog(g, &desc))
+	// The repair applies the entries up to applyTo, and the kept log starts after truncated. With
+	// the new conf_ver, TiKV would skip ingests, splits and merges. g.outcome.offline is the last
+	// such entry, so the repair must go at least that far.
+	applyTo, truncated := max(best.Applied, g.outcome.offline), best.Truncated.Index
 	if emptiesLog {
-		n.Epoch.Version = cp.NewEpoch().Version
-		to = g.outcome.index
-		begin = to
+		desc.Epoch.Version = cp.NewEpoch().Version
+		applyTo = g.outcome.index
+		truncated = applyTo
 	}
-	if n.IsInFlashback {
-		cp.notes.addProblem(&problem.Flashback{Store: w.StoreID, Region: g.id,
-			StartTS: mvcc.TS(n.FlashbackStartTS)})
-		n.IsInFlashback, n.FlashbackStartTS = false, 0
+	if desc.IsInFlashback {
+		cp.notes.addProblem(&problem.Flashback{Store: best.StoreID, Region: g.id,
+			StartTS: mvcc.TS(desc.FlashbackStartTS)})
+		desc.IsInFlashback, desc.FlashbackStartTS = false, 0
 	}
 	rp := cp.health.regionPlan(g, plan.DecisionRewrite)
 	rp.Loss = loss
-	join := cp.joinAndNote(&rp, w, g.outcome, x.span(), rowSources)
-	if w.HasSnapshot() && cp.rewinds() {
-		cp.notes.addProblem(&problem.RegionState{Store: w.StoreID, Region: g.id,
-			State: w.State.String()})
+	join := cp.joinAndNote(&rp, best, g.outcome, keptKeys.span(), rowSources)
+	if best.HasSnapshot() && cp.rewinds() {
+		cp.notes.addProblem(&problem.RegionState{Store: best.StoreID, Region: g.id,
+			State: best.State.String()})
 	}
 	// Choose the replicas that stay members.
 	var kept []*plan.PeerReport
 	var notKept map[uint64]string // the reason for each other replica, by store
 	if cp.rewinds() {
-		to, kept, notKept = cp.health.chooseEqualReplicas(g)
+		applyTo, kept, notKept = cp.health.chooseEqualReplicas(g)
 		if cp.health.of(g).whyUnhealthy == "" {
 			rp.Decision = plan.DecisionRewind
 		}
 	} else {
-		kept, notKept = cp.health.chooseLearners(g, &n, emptiesLog, begin)
+		kept, notKept = cp.health.chooseLearners(g, &desc, emptiesLog, truncated)
 	}
 	slices.SortFunc(kept, func(a, b *plan.PeerReport) int {
 		return cmp.Compare(a.StoreID, b.StoreID)
 	})
-	n.Peers = cp.newPeerList(g, kept)
-	rp.New, rp.Range, rp.WinnerStore = n, cp.rangeOf(n), w.StoreID
-	if w.HasSnapshot() {
+	desc.Peers = cp.newPeerList(g, kept)
+	rp.New, rp.Range, rp.WinnerStore = desc, cp.rangeOf(desc), best.StoreID
+	if best.HasSnapshot() {
 		rp.Decision = plan.DecisionWait
 	}
-	cp.noteStale(&rp, g, x)
+	// Report if best is out of date, because clients may have written its keys elsewhere.
+	cp.noteStale(&rp, g, keptKeys)
 	cp.noteOverrun(g)
-	// Give each of them its action. Without a rewind, only w applies entries or loses its log: raft
-	// brings the learners up to date.
+	// Give each kept replica its action. Without a rewind, only best applies entries or loses its
+	// log: raft brings the learners up to date.
 	for _, p := range kept {
 		rp.KeptStores = append(rp.KeptStores, p.StoreID)
 		a := plan.Action{Kind: plan.ActionRewrite, RegionID: g.id, Old: p.Fingerprint,
 			Reason: rp.Reason}
-		if p == w || cp.rewinds() {
-			a.Apply = cp.planApply(p, to)
+		if p == best || cp.rewinds() {
+			a.Apply = cp.planApply(p, applyTo)
 		}
-		if p == w {
-			a.Join, a.Commits = join, cp.commits[string(x.start)]
+		if p == best {
+			// Join has rows from other replicas, and Commits has the locks that the repair commits.
+			a.Join, a.Commits = join, cp.commits[string(keptKeys.start)]
 		}
 		a.Strategy = plan.KeepWrites
-		if emptiesLog && (p == w || cp.rewinds()) {
+		if emptiesLog && (p == best || cp.rewinds()) {
 			a.Strategy = plan.DropUnapplied
 		}
-		a.New = cp.newState(g, p, n, to, a.Strategy)
+		a.New = cp.newState(g, p, desc, applyTo, a.Strategy)
 		cp.addAction(p.StoreID, a)
 	}
-	// record is the descriptor for the tombstones. Its new conf_ver makes TiKV drop the messages of
-	// the old group. Its version must stay low, because a tombstone also blocks messages with a
+	// tombstone is the descriptor for the tombstones. Its new conf_ver makes TiKV drop the messages
+	// of the old group. Its version must stay low, because a tombstone also blocks messages with a
 	// lower version. A later repair may keep a learner, which still has its old version.
-	record := n
+	tombstone := desc
 	for _, p := range g.peers {
-		record.Epoch.Version = min(record.Epoch.Version, p.Region.Epoch.Version)
+		tombstone.Epoch.Version = min(tombstone.Epoch.Version, p.Region.Epoch.Version)
 	}
-	cp.dropUnlisted(g, &n, record, kept, notKept)
-	cp.blockOldGroup(g, record)
+	cp.dropUnlisted(g, &desc, tombstone, kept, notKept)
+	cp.blockOldGroup(g, tombstone) // on the stores of old peers that have no replica
 	for i := range rp.Survivors {
 		s := &rp.Survivors[i]
 		if s.Kept = slices.Contains(rp.KeptStores, s.StoreID); !s.Kept {
@@ -106,18 +118,21 @@ func (cp *changePlanner) rewrite(g *group) {
 		}
 	}
 	// Estimate how much TiKV copies to restore the old number of replicas.
-	rp.CopyBytes = w.Bytes * uint64(max(0, len(cp.Latest(g.peers).Peers)-len(kept)))
+	rp.CopyBytes = best.Bytes * uint64(max(0, len(cp.Latest(g.peers).Peers)-len(kept)))
 	cp.changes.regions = append(cp.changes.regions, rp)
 }
 
 // needsEmptyLog tells whether TiKV cannot go on with the log of the best replica, if the region
 // gets the descriptor n.
 func (cp *changePlanner) needsEmptyLog(g *group, n *raftstate.Region) bool {
-	w := g.best
-	changesData := cp.rewinds() || cp.health.of(g).commits || cp.borrowed[w] != nil
+	best := g.best
+	// The repair changes data if it rewinds, commits locks, or applies entries that it has borrowed
+	// from the log of another store.
+	changesData := cp.rewinds() || cp.health.of(g).commits || cp.borrowed[best] != nil
 	changesRange := !cp.keys.shareOf(g).keeps.isEntireClaim()
-	logIsBroken := g.outcome.stop != "" || w.Stops() != "" || w.Applied > w.Last ||
-		slices.ContainsFunc(w.Log, func(e plan.LogGroup) bool {
+	hasInapplicableEntry := g.outcome.stop != ""
+	logIsBroken := hasInapplicableEntry || best.Stops() != "" || best.Applied > best.Last ||
+		slices.ContainsFunc(best.Log, func(e plan.LogGroup) bool {
 			return e.Kind == plan.GroupMissing
 		})
 	// TiKV creates no replica on a store that has a tombstone with a newer version.
@@ -218,12 +233,12 @@ func (cp *changePlanner) planApply(p *plan.PeerReport, to uint64) *plan.ApplyLog
 func (dg *diagnosis) whyNoLearner(g *group, p *plan.PeerReport, n *raftstate.Region,
 	emptiesLog bool,
 	begin uint64) string {
-	w := g.best
+	best := g.best
 	end, _ := p.LogEnd()
-	last, _ := w.LogEnd()
+	bestEnd, _ := best.LogEnd()
 	commit := max(p.Applied, p.Commit)
 	agrees := func(index uint64) bool {
-		same, known := plan.SameAt(w, p, index)
+		same, known := plan.SameAt(best, p, index)
 		return same && known
 	}
 	// The order matters. The cases after "end < begin" concern only a replica that would catch up
@@ -239,13 +254,13 @@ func (dg *diagnosis) whyNoLearner(g *group, p *plan.PeerReport, n *raftstate.Reg
 		return "its state is " + p.State.String()
 	case dg.Abandoned(p.StoreID):
 		return "an earlier repair counted its store as failed"
-	case wentOwnWay(w, p):
+	case wentOwnWay(best, p): // p may have other writes, which raft would never notice
 		return ownHistory
 	case !bytes.Equal(p.Region.StartKey, n.StartKey) || !bytes.Equal(p.Region.EndKey, n.EndKey):
 		return "it has another range"
 	case end < begin:
 		return "" // it gets a snapshot
-	case dg.replicas.whyGaps(w, g.outcome) != "":
+	case dg.replicas.whyGaps(best, g.outcome) != "":
 		return keptMayLackRecords
 	case dg.whyHistoriesDiffer(g) != "":
 		return differsFromOthers
@@ -253,11 +268,11 @@ func (dg *diagnosis) whyNoLearner(g *group, p *plan.PeerReport, n *raftstate.Reg
 		return "the repair empties the log of the region"
 	case p.Region.Epoch.Version != n.Epoch.Version:
 		return "it lags behind a split or a merge"
-	case commit > last || !agrees(p.Applied) || !agrees(min(commit, p.Last)):
+	case commit > bestEnd || !agrees(p.Applied) || !agrees(min(commit, p.Last)):
 		return "its log differs from the kept one"
 	}
 	// With the new descriptor, the learner would not apply these entries as the leader has.
-	for _, e := range slices.Concat(p.EntriesAbove(p.Applied), w.EntriesAbove(p.Applied)) {
+	for _, e := range slices.Concat(p.EntriesAbove(p.Applied), best.EntriesAbove(p.Applied)) {
 		switch {
 		case e.Write != nil && e.Write.Ingests > 0,
 			e.Admin != nil && slices.Contains(notForLearners, e.Admin.Type):
@@ -276,6 +291,7 @@ var notForLearners = []raftstate.AdminType{raftstate.AdminPrepareFlashback,
 // dropUnlisted handles the survivors that a region does not keep. Normally, TiKV destroys them, and
 // PD adds new replicas. The plan destroys those that TiKV could not destroy, or that could continue
 // as a second group.
+// n is the new descriptor of the region, and record the descriptor for the tombstones.
 func (cp *changePlanner) dropUnlisted(g *group, n *raftstate.Region, record raftstate.Region,
 	kept []*plan.PeerReport, notKept map[uint64]string) {
 	var dropped []*plan.PeerReport
@@ -288,11 +304,12 @@ func (cp *changePlanner) dropUnlisted(g *group, n *raftstate.Region, record raft
 	droppedCanElect := cp.replicas.canElect(dropped, func(raftstate.Peer) bool { return false })
 	for _, p := range dropped {
 		why := cmp.Or(notKept[p.StoreID], "it cannot follow")
-		have, _ := p.CommittedEnd()
+		committed, _ := p.CommittedEnd()
 		end, _ := p.LogEnd()
-		// A replica is ahead if it has entries or a version that the kept one lacks, or is its
-		// rival. It must be destroyed, or a later plan could take it for the newer replica.
-		ahead := end > g.outcome.index || !sameLog(g.best, p, have) ||
+		// A replica is ahead if it has entries or a version that the kept one lacks, or if their
+		// raft histories conflict (areRivals). It must be destroyed, or a later plan could take it
+		// for the newer replica.
+		ahead := end > g.outcome.index || !sameLog(g.best, p, committed) ||
 			p.Region.Epoch.Version > n.Epoch.Version || areRivals(g.best, p)
 		unsound := cp.health.mustDelete(p) || cp.Abandoned(p.StoreID) ||
 			p.State != raftstate.Normal || !cp.replicas.isUsable(p)

@@ -17,7 +17,8 @@ import (
 // first is the limit for replicas, which completeReplicas raises again before the others. So
 // scheduleLimits[1:] are the limits that stay 0 until the end.
 
-// limitOf returns the value of a limit; PD's default if it is not known.
+// limitOf returns the value that the PD p has for the limit l of scheduleLimits. If p is nil or
+// lacks the limit, it returns PD's default, l.Value.
 func limitOf(p *pdstate.Summary, l pdstate.Limit) int {
 	if p != nil {
 		for _, x := range p.Limits {
@@ -74,9 +75,9 @@ func (s *stepBuilder) resumeSchedulers() {
 	s.add(step)
 }
 
-// storeLimitRequests returns the requests that restore the add-peer rates from before
-// completeReplicas. The request for all stores also sets the rate of future ones, so it carries the
-// default.
+// storeLimitRequests returns the requests that restore the add-peer rates in old: how fast PD may
+// add replicas to each store. The first request sets the default rate for all stores, future ones
+// included. One more follows for each store that had its own rate. old is nil if it is unknown.
 func storeLimitRequests(old *pdstate.Summary, stores []uint64) []pdstate.Request {
 	if old == nil {
 		return []pdstate.Request{storesLimit("stores", addPeerDefault)}
@@ -99,8 +100,11 @@ type Changed struct {
 	Unread bool `json:"unread,omitempty"`
 }
 
-// Compare returns the settings in which PD now differs from old, with the commands that restore
-// them. sent is the number of steps that PD has got. now is nil if PD does not answer.
+// Compare lists the settings that the steps have left changed, with the commands that restore them
+// on the PD at url. old and now are PD's settings before the steps and at present. steps[:sent]
+// have been sent to PD.
+//
+// now is nil if PD does not answer. All limits then count as changed.
 func Compare(url string, old, now *pdstate.Summary, steps []Step, sent int) Changed {
 	c := Changed{Settings: []string{}, Restore: []string{}, Unread: now == nil}
 	restore := func(requests ...pdstate.Request) {
@@ -130,11 +134,15 @@ func Compare(url string, old, now *pdstate.Summary, steps []Step, sent int) Chan
 		c.Settings = append(c.Settings, "store-limit")
 		restore(storeLimitRequests(old, stores)...)
 	}
+	// The steps switch strictly-match-label on for a while, so that PD refuses the lost stores. A
+	// step of KindAnyLabels switches it off again. Without such a step, leave the setting alone.
 	if Has(steps, KindAnyLabels) && (now == nil || now.StrictLabels) {
 		c.Settings = append(c.Settings, strictSetting)
 		restore(strictLabels(false))
 	}
-	// Remove the marker only if one of these steps sets it.
+	// The step that raises PD's ids sets the marker snapshot-recovering for a moment. A TiKV that
+	// starts while it is set does not serve. Suggest its removal only if one of these steps sets
+	// it: otherwise it may belong to a restore with BR. Automatic means that the step has requests.
 	setsMarker := slices.ContainsFunc(steps, func(s Step) bool {
 		return s.Automatic() && s.Requests[0].Method == "POST" &&
 			s.Requests[0].Path == recoveringMarker
