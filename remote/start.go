@@ -22,8 +22,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 )
 
-// This file starts tikv-repair in a shell. The control host does that through ssh to start the
-// relay of a host. The relay does it locally to start a far end, the process that serves one store.
+// This file starts tikv-repair in a shell. That happens in two stages:
+//   - "login": the control host starts one process on a host, through ssh. This is the relay, which
+//     carries the traffic of all stores of that host.
+//   - "store": the relay starts a far end for each store, through a local shell.
 //
 // The shell gets start.sh on its standard input. The script answers with lines that begin with
 // marker, and may ask for a copy of the program. The last such line has the version of the started
@@ -44,11 +46,16 @@ var installAdvice = advice.Say("install this version of the program on the hosts
 // maxGreeting is how many bytes a host may send before its far end runs.
 const maxGreeting = 1 << 20
 
-// machineKind is OS-ARCH. A host must not be able to name another file than a build.
+// machineKind matches OS-ARCH, such as linux-arm64. That text comes from the host, and becomes a
+// part of the name of the file to upload. The pattern keeps a host from requesting any other file.
 var machineKind = regexp.MustCompile(`^(linux|darwin|[a-z]+bsd)-[a-z0-9]+$`)
 
-// launch starts the program with args at the end of rsh, and returns when it serves. An error that
-// is no base.Error has the last words of the shell.
+// launch runs the command rsh, which must open a shell, and starts tikv-repair with args in that
+// shell. It returns the child process when tikv-repair is ready for calls. It calls loggedIn as
+// soon as the login has succeeded.
+//
+// A failure to start the program is a base.Error. A failed login is a plain error, usually with the
+// last output of rsh.
 func (s *Session) launch(ctx context.Context, rsh string, args []string,
 	loggedIn func()) (*child, error) {
 	if ctx.Err() != nil {
@@ -63,10 +70,11 @@ func (s *Session) launch(ctx context.Context, rsh string, args []string,
 	if err = s.greet(c, args, &printed, loggedIn); err == nil {
 		return c, nil
 	}
-	said, status := c.lastWords(), c.cmd.ProcessState.ExitCode()
-	_, ssh := s.loginCommand(nil, nil)
-	scriptRan := s.Home != ""
-	const sshFailed = 255 // the exit status after an error of ssh itself
+	// The start has failed. Find the most helpful explanation.
+	stderr, status := c.lastWords(), c.cmd.ProcessState.ExitCode()
+	_, usesSSH := s.loginCommand(nil, nil) // no flags or options: the command itself is not needed
+	scriptRan := s.Home != ""              // greet sets Home from the first line of start.sh
+	const sshFailed = 255                  // the exit status after an error of ssh itself
 	switch {
 	case ctx.Err() != nil:
 		return nil, base.Interrupted(ctx)
@@ -74,21 +82,21 @@ func (s *Session) launch(ctx context.Context, rsh string, args []string,
 		return nil, err
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return nil, errors.New("the host does not answer")
-	case strings.Contains(said, "unknown flag: "+relayFlag):
+	case strings.Contains(stderr, "unknown flag: "+relayFlag):
 		return nil, s.startError(base.ErrUnsupported, s.o.Program+" is an older release, and "+
 			"this one is "+s.o.Version, installAdvice)
 	case scriptRan && status != sshFailed:
-		return nil, s.startError(base.ErrIO, cmp.Or(said, "the shell has ended"), installAdvice)
-	case ssh && status == 1: // of the login shell, such as nologin or false
-		return nil, errors.New(noShell + ": " + cmp.Or(printed.String(), said))
+		return nil, s.startError(base.ErrIO, cmp.Or(stderr, "the shell has ended"), installAdvice)
+	case usesSSH && status == 1: // of the login shell, such as nologin or false
+		return nil, errors.New(noShell + ": " + cmp.Or(printed.String(), stderr))
 	}
-	return nil, errors.New(cmp.Or(said, noShell))
+	return nil, errors.New(cmp.Or(stderr, noShell))
 }
 
 // sendScript writes start.sh to the shell, with its variables and the arguments of the program.
 func (s *Session) sendScript(c *child, args []string) error {
 	own, err := ownBuild()
-	if err != nil && s.o.Program == "" {
+	if err != nil && s.o.Program == "" { // with --remote-path (Program), no copy is needed
 		return err
 	}
 	stage, words := "store", ""
@@ -137,7 +145,7 @@ func (s *Session) greet(c *child, args []string, printed io.Writer, loggedIn fun
 		case "home": // the first line after the login
 			loggedIn()
 			s.Home = rest
-		case "nosudo":
+		case "nosudo": // the script needs sudo, which has failed; rest is the reason
 			s.NoSudo = cmp.Or(rest, "sudo fails")
 		case "id":
 			s.DirID = rest
@@ -205,8 +213,7 @@ var ownBuild = sync.OnceValues(func() (build, error) {
 	return build{path: name, size: st.Size()}, nil
 })
 
-// hashedBuilds has a func() (build, error) for each path, so that all sessions share one pass over
-// it.
+// hashedBuilds maps a path to a func() (build, error) that hashes the file once for all sessions.
 var hashedBuilds sync.Map
 
 // buildFor returns the program for a machine as uname names it. For another kind of machine, that
