@@ -47,66 +47,74 @@ func (p *Preview) Takes() time.Duration {
 	return time.Duration(p.SecondsNeeded * float64(time.Second))
 }
 
-// readRewind reads the rows that the plan rewinds, and completes the change. It sees the data after
-// the log entries of all regions were applied. Without a rewind, it reads nothing.
+// readRewind works out which versions and locks the rewind changes on this store. It sets
+// a.Change.Effect to the result, and a.Change.SSTs to the rewriter that produces the new SSTs. It
+// also adds the problems of the rewind, and fills in the preview.
+//
+// The log entries of all regions must already be applied to the store's view. If the plan does not
+// rewind this store, readRewind reads nothing, and sets an empty effect.
 func (a *plannedPart) readRewind(ctx context.Context, o *Options) (err error) {
-	ro := rewrite.Options{T: mvcc.MaxTS, Threads: a.threads, Memory: a.memory, Now: o.Now}
-	c := a.Change
+	opts := rewrite.Options{T: mvcc.MaxTS, Threads: a.threads, Memory: a.memory, Now: o.Now}
+	change := a.Change
+	// a.heal is set if this repair also salvages damaged files.
 	if a.heal != nil {
-		ro.Damaged = a.heal.SSTs
+		opts.Damaged = a.heal.SSTs
 	}
 	if !a.part.Rewind {
-		c.SSTs, c.Effect = rewrite.KeepAll(a.Store, ro), rewrite.NewEffect()
-		a.expectChange(o, 0)
+		change.SSTs, change.Effect = rewrite.KeepAll(a.Store, opts), rewrite.NewEffect()
+		const bytesToRewrite = 0
+		a.expectChange(o, bytesToRewrite) // forecasts the remaining work
 		return nil
 	}
 	if err := a.refuseLostSSTs(o); err != nil {
 		return err
 	}
-	// Look up the values at T, unless --quick skips them, or an earlier pass has checked all rows.
-	ro.Values = !a.quick && len(a.Store.Unchecked()) > 0
-	ro.T, ro.Served = a.plan.ToTS, servedSpans(a.plan, a.Store)
-	general, err := a.problemsBeforeReading()
+	// Check that the values at T can be read. Skip that with --quick, or if an earlier pass over
+	// the store has left no row unchecked.
+	opts.Values = !a.quick && len(a.Store.Unchecked()) > 0
+	opts.T, opts.Served = a.plan.ToTS, servedSpans(a.plan, a.Store)
+	knownProblems, err := a.problemsBeforeReading()
 	if err != nil {
 		return err
 	}
 	// Write the new SSTs already while reading, if no prompt follows and no known problem refuses
 	// the repair. A continued repair (a.Tx) has no prompt.
 	noPrompt := a.unasked || a.Tx != nil
-	ro.Ahead = !o.DryRun && noPrompt && commit.Refusal(o.Command, a.dir(), general, o.Force) == nil
-	if c.SSTs, err = rewrite.New(ctx, a.Store, ro); err != nil {
+	opts.Ahead = !o.DryRun && noPrompt &&
+		commit.Refusal(o.Command, a.dir(), knownProblems, o.Force) == nil
+	if change.SSTs, err = rewrite.New(ctx, a.Store, opts); err != nil {
 		return err
 	}
-	o.Say("reading versions newer than %s", ro.T)
-	endPhase := c.SSTs.Phase("reading versions newer than T")
-	c.Effect, err = c.SSTs.Read(ctx)
+	o.Say("reading versions newer than %s", opts.T)
+	endPhase := change.SSTs.Phase("reading versions newer than T")
+	change.Effect, err = change.SSTs.Read(ctx)
 	endPhase()
 	if err != nil {
 		return err
 	}
-	defer c.SSTs.Phase("planning the new version")()
+	defer change.SSTs.Phase("planning the new version")()
 	// Commit or delete each lock: by this store's records alone, or by the plan's decisions.
 	var locks []problem.Problem
 	if a.alone {
-		locks, err = c.SSTs.DecideLocks(c.Effect)
+		locks, err = change.SSTs.DecideLocks(change.Effect)
 	} else {
-		locks, err = c.SSTs.DecideLocksBy(c.Effect, a.plan.Txns)
+		locks, err = change.SSTs.DecideLocksBy(change.Effect, a.plan.Txns)
 	}
 	if err != nil {
 		return err
 	}
 	// Remove the snapshots and import files from which TiKV could bring newer versions back.
-	files, pending, err := rewrite.PendingFiles(a.Store, ro.T)
+	files, pending, err := rewrite.PendingFiles(a.Store, opts.T)
 	if err != nil {
 		return err
 	}
-	c.Remove = append(c.Remove, files...)
-	a.Problems = slices.Concat(a.Problems, general, locks, pending)
-	if c.Effect.RawRemoved > 0 {
+	change.Remove = append(change.Remove, files...)
+	a.Problems = slices.Concat(a.Problems, knownProblems, locks, pending)
+	if change.Effect.RawRemoved > 0 {
 		a.Problems = append(a.Problems, &problem.RawData{Store: a.part.StoreID,
-			APIVersion: a.Store.Ident.APIVersion.String(), Keys: uint64(c.Effect.RawRemoved)})
+			APIVersion: a.Store.Ident.APIVersion.String(), Keys: uint64(change.Effect.RawRemoved)})
 	}
-	return a.fillPreview(ctx, o, ro)
+	return a.fillPreview(ctx, o, opts)
 }
 
 // refuseLostSSTs fails if the store has an SST that cannot be opened, and the repair does not heal
@@ -117,7 +125,7 @@ func (a *plannedPart) refuseLostSSTs(o *Options) error {
 		return nil
 	}
 	for _, p := range a.Store.Damage() {
-		if f, ok := p.(*problem.DamagedFile); ok && f.CF != "" {
+		if f, ok := p.(*problem.DamagedFile); ok && f.CF != "" { // an SST
 			return &base.Error{Class: base.ErrCorrupt, Op: o.Command, Path: f.Path, CF: f.CF,
 				Reason: "a rewind needs a store without damage: " + f.Reason,
 				Advice: WithoutStore(a.dir(), a.part.StoreID, nil)}
@@ -141,24 +149,24 @@ func (a *plannedPart) readsValues() bool {
 // do not count.
 func servedSpans(p *plan.Plan, s *scan.Store) []plan.Span {
 	var spans []plan.Span
-	me, rewritten := s.Ident.StoreID, map[uint64]bool{}
+	thisStore, rewritten := s.Ident.StoreID, map[uint64]bool{}
 	for i := range p.Regions {
 		r := &p.Regions[i]
 		rewritten[r.ID] = r.Decision != plan.DecisionHealthy
-		if r.WinnerStore == me {
+		if r.WinnerStore == thisStore {
 			spans = append(spans, plan.Span{Start: r.Range.Start, End: r.Range.End})
 		}
 	}
-	// Now the healthy regions. lower has the stores of the plan with a lower id than this one.
-	lower := map[uint64]bool{}
+	// Now the healthy regions. hasLowerID has the stores of the plan with a lower id than this one.
+	hasLowerID := map[uint64]bool{}
 	for _, other := range p.Stores {
-		lower[other.StoreID] = other.StoreID < me
+		hasLowerID[other.StoreID] = other.StoreID < thisStore
 	}
 	for _, r := range s.LiveRegions() {
 		d := r.State.Region
-		own, _ := d.PeerOn(me)
+		own, _ := d.PeerOn(thisStore)
 		if !rewritten[r.ID] && !own.IsWitness && !slices.ContainsFunc(d.Peers,
-			func(q raftstate.Peer) bool { return lower[q.StoreID] && !q.IsWitness }) {
+			func(q raftstate.Peer) bool { return hasLowerID[q.StoreID] && !q.IsWitness }) {
 			spans = append(spans, plan.Span{Start: d.StartKey, End: d.EndKey})
 		}
 	}
@@ -179,44 +187,47 @@ func (a *plannedPart) problemsBeforeReading() (ps []problem.Problem, err error) 
 
 // fillPreview sets Result.Preview and Result.Rewind from the effect that readRewind has computed.
 // It adds estimates of the space and the time that the change takes.
-func (a *plannedPart) fillPreview(ctx context.Context, o *Options, ro rewrite.Options) error {
-	e, s, c := a.Change.Effect, a.Store, a.Change
-	newest, err := s.NewestCommit()
+func (a *plannedPart) fillPreview(ctx context.Context, o *Options, opts rewrite.Options) error {
+	effect, store, change := a.Change.Effect, a.Store, a.Change
+	newest, err := store.NewestCommit()
 	if err != nil {
 		return err
 	}
-	newest = max(newest, e.Newest)
-	est, err := c.SSTs.Estimate(ctx, e)
+	newest = max(newest, effect.Newest)
+	est, err := change.SSTs.Estimate(ctx, effect)
 	if err != nil {
 		return err
 	}
-	r := &Rewind{State: commit.StateDryRun, ToTS: ro.T, ToTime: ro.T.RFC3339(),
+	r := &Rewind{State: commit.StateDryRun, ToTS: opts.T, ToTime: opts.T.RFC3339(),
 		NewestCommitTS: newest, NewestCommitTime: newest.RFC3339(),
-		VersionsRemoved: e.VersionsRemoved, RowsChanged: e.RowsChanged,
-		DefaultRows: e.DefaultRows + e.Locks.Rows, RawRemoved: e.RawRemoved,
-		LocksRemoved: e.LocksRemoved, LocksCommitted: e.LocksCommitted,
-		FencesCleared: e.GCFencesCleared, FilesKept: est.FilesLive, Unapplied: a.unapplied,
+		VersionsRemoved: effect.VersionsRemoved, RowsChanged: effect.RowsChanged,
+		DefaultRows: effect.DefaultRows + effect.Locks.Rows, RawRemoved: effect.RawRemoved,
+		LocksRemoved: effect.LocksRemoved, LocksCommitted: effect.LocksCommitted,
+		FencesCleared: effect.GCFencesCleared, FilesKept: est.FilesLive, Unapplied: a.unapplied,
 		Problems: []problem.JSON{}}
 	for _, l := range a.unapplied {
 		if l.AppliedFirst < l.Last { // the rewind deletes the entries that it does not apply
 			r.RegionsNeutralised++
 		}
 	}
-	p := &Preview{Rewind: r, All: e.Tally, Served: e.Served, Unreadable: e.Unreadable,
-		Locks: e.Locks.Lines, FilesLive: est.FilesLive, FilesToRewrite: est.FilesToRewrite,
-		SpaceNeeded: est.Space + c.Raft.Bytes(), SpaceFree: -1}
+	p := &Preview{Rewind: r, All: effect.Tally, Served: effect.Served,
+		Unreadable: effect.Unreadable, Locks: effect.Locks.Lines, FilesLive: est.FilesLive,
+		FilesToRewrite: est.FilesToRewrite,
+		SpaceNeeded:    est.Space + change.Raft.Bytes(), SpaceFree: -1}
+	// Forecast the remaining work, in a.work, and convert it to a duration. est.Ahead counts the
+	// bytes of SSTs that were already written while reading.
 	a.expectChange(o, est.Rewritten-est.Ahead)
 	took, _ := progress.Left(map[string][]progress.Work{"": {a.work}})
 	p.SecondsNeeded = took.Seconds()
-	if p.RewoundBefore, err = RewoundBefore(s, ro.T); err != nil {
+	if p.RewoundBefore, err = RewoundBefore(store, opts.T); err != nil {
 		return err
 	}
-	intact := !s.DB.Salvaged && a.heal == nil
-	sameFiles := est.FilesToRewrite == 0 && !est.LogChanges && len(c.Remove) == 0
-	sameRecords := len(e.Locks.Lines) == 0 && e.GCFencesCleared == 0 && e.RawRemoved == 0 &&
-		e.VersionsRemoved == 0
+	intact := !store.DB.Salvaged && a.heal == nil
+	sameFiles := est.FilesToRewrite == 0 && !est.LogChanges && len(change.Remove) == 0
+	sameRecords := len(effect.Locks.Lines) == 0 && effect.GCFencesCleared == 0 &&
+		effect.RawRemoved == 0 && effect.VersionsRemoved == 0
 	p.Unchanged = len(a.part.Actions) == 0 && intact && sameFiles && sameRecords
-	if free, err := engine.FreeSpace(s.FS, s.Layout.KVDir); err == nil {
+	if free, err := engine.FreeSpace(store.FS, store.Layout.KVDir); err == nil {
 		// SpaceNeeded includes the SSTs that were written ahead, so their space counts as free.
 		p.SpaceFree = int64(free) + est.Ahead
 	}

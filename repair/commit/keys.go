@@ -6,10 +6,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// backUpDamagedDicts copies the dictionaries of an encrypted store into the backup, if they are
-// damaged. The first new file of the repair makes them intact, and undo leaves them so.
+// backUpDamagedDicts copies the two dictionaries of TiKV's encryption into the backup, if they are
+// damaged. key.dict has the data keys, and file.dict says which key encrypts which file.
+//
+// As soon as the repair creates a file, the dictionaries are rewritten without the damage. undo
+// does not bring the damaged ones back, so only these copies preserve their bytes.
 func backUpDamagedDicts(s *scan.Store, backup string) error {
-	if s.Layout.BadKeys == nil {
+	if s.Layout.BadKeys == nil { // the dictionaries are intact, or the store is not encrypted
 		return nil
 	}
 	for _, name := range []string{crypt.FileDict, crypt.KeyDict} {
@@ -26,7 +29,8 @@ func backUpDamagedDicts(s *scan.Store, backup string) error {
 			return err
 		}
 		// The copy gets a suffix, because a directory with a file.dict counts as a store.
-		err = base.WriteFileSync(s.FS, s.FS.PathJoin(backup, name+".damaged"), b, file)
+		attrsFrom := file
+		err = base.WriteFileSync(s.FS, s.FS.PathJoin(backup, name+".damaged"), b, attrsFrom)
 		if err != nil {
 			return err
 		}

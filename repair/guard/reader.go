@@ -17,11 +17,24 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// Before a plan deletes a replica, the guard checks that the remaining replicas have its rows. This
+// file reads the rows of one replica for that comparison. It reduces each row to a plan.Row: the
+// timestamps of its versions, a hash of each value, and its prewritten locks.
+//
+// A write that is still only in the raft log counts, too. For example, a key has a stored version
+// at 10, and an unapplied entry commits one at 20. The row then has both, and the second is marked
+// as Logged.
+
 // reader reads the rows of one range of a query, beside the data and forward only. It merges the
 // stored records with the writes of the log entries that the range names. It skips records that
 // cannot be read. newReader sets it up.
 type reader struct {
-	q  plan.RowQuery
+	// q has the settings for all ranges. The reader wants the versions that clients can read
+	// between q.SafePoint and q.Until. With q.Primaries, it only looks for the outcome of
+	// transactions at their primary keys, and needs no values.
+	q plan.RowQuery
+	// in is the range to read. It has the span, the unapplied entries (Applied, Last] to include,
+	// and whether the data are RawKV pairs (Raw).
 	in plan.RowRange
 	// readsValues makes the reader hash the value of each version, and notice missing long values.
 	readsValues bool
@@ -29,14 +42,16 @@ type reader struct {
 	now         uint64 // in seconds since 1970; 0: no raw pair has expired
 	// log has the writes of the log entries, which the cursor lays over the data.
 	log scan.LogOverlay
-	// traced is set by traceDeletions if the log has all entries of in.Deletions, and these name
-	// each row that they delete.
+	// traced means that the reader knows every row that the entries in.Deletions have deleted. None
+	// of these entries is missing, an ingest or a range delete. traceDeletions sets it.
 	traced bool
 	cursor *scan.Cursor
 	// err is the first error other than damage. noteError sets it, and close returns it.
 	err error
 }
 
+// newReader opens a reader for the range in of the query q. The caller must call close, which also
+// returns the errors of the setup.
 func (l Local) newReader(ctx context.Context, q plan.RowQuery, in plan.RowRange) *reader {
 	s := l.Store
 	r := &reader{q: q, in: in, readsValues: !q.Primaries, now: uint64(max(0, l.Now.Unix())),
@@ -49,7 +64,7 @@ func (l Local) newReader(ctx context.Context, q plan.RowQuery, in plan.RowRange)
 	keys := scan.Selection{Log: &r.log, SkipDamage: true}
 	keys.Lower, keys.Upper = scan.Bounds(in.Span)
 	switch {
-	case in.Raw && q.Raw.Unversioned():
+	case in.Raw && q.Raw.Unversioned(): // API V1; with RawStray, beside transactional data
 		keys.Raw, keys.OnlyStray = scan.RawV1, q.Raw == plan.RawStray
 	case in.Raw: // the raw keys of API V2 begin with 'r'
 		keys.Raw, keys.Lower = scan.RawV2, scan.MaxKey(keys.Lower, []byte{mvcc.DataPrefix, 'r'})
@@ -68,8 +83,9 @@ func (l Local) newReader(ctx context.Context, q plan.RowQuery, in plan.RowRange)
 			region.State.Region.Epoch.Version = in.Version
 			first = r.log.BeginExactly(region.State, in.Applied)
 		}
+		ignoreDamage := func(error) {}
 		err := raftlog.Readable(s.Raft, in.RegionID, first, raftlog.After(in.Last),
-			func(error) {}, func(e raftstate.Entry) error {
+			ignoreDamage, func(e raftstate.Entry) error {
 				r.log.Add(e)
 				return nil
 			})
@@ -95,8 +111,9 @@ func (r *reader) traceDeletions(s *scan.Store) {
 	entries := r.in.Deletions
 	named := uint64(0) // counts the entries that list all keys which they change
 	first := r.log.Begin(scan.Region{}, entries.First-1)
+	ignoreDamage := func(error) {} // an unreadable entry is not counted, so traced stays false
 	err := raftlog.Readable(s.Raft, r.in.RegionID, first, raftlog.After(entries.Last),
-		func(error) {}, func(e raftstate.Entry) error {
+		ignoreDamage, func(e raftstate.Entry) error {
 			added := r.log.Add(e)
 			if added && namesItsRows(e) {
 				named++
@@ -117,6 +134,7 @@ func (r *reader) hasLostDeletion(s *scan.Store, logKey []byte) bool {
 	if !ok {
 		return false
 	}
+	// Versions sort newest first. So this reads from the Delete down to the row's oldest version.
 	older, err := s.DB.CF(scan.CFWrite).NewStream(key, mvcc.AppendTS(bytes.Clone(row), 0), nil)
 	r.noteError(err)
 	if err != nil {
@@ -154,6 +172,7 @@ func (r *reader) rows(part plan.Span) iter.Seq[*plan.Row] {
 	return func(yield func(*plan.Row) bool) {
 		var x plan.Row
 		for row := range r.cursor.Rows(scan.Bounds(part)) {
+			// [1:] drops the data prefix of the database key.
 			x.Key, x.Versions, x.Locks = row.Key[1:], x.Versions[:0], nil
 			r.addStored(&x, row)
 			r.addLogged(&x, row)
@@ -176,7 +195,7 @@ func (r *reader) decodeVersion(row *scan.Row, rec scan.Record,
 	switch {
 	case r.in.Raw && r.q.Raw.Unversioned():
 		return r.decodePair(v, rec, withSum), true
-	case !rec.Stamped || rec.TS > r.q.Until:
+	case !rec.Stamped || rec.TS > r.q.Until: // the key has no timestamp, or is too new
 		return v, false
 	case r.in.Raw:
 		return r.decodePair(v, rec, withSum), mvcc.IsRawV2Prefix(row.Key)
@@ -234,7 +253,8 @@ func (r *reader) decodePair(v plan.RowVersion, rec scan.Record, withSum bool) pl
 	return v
 }
 
-// sumOf returns plan.RowVersion.Sum, which is never 0.
+// sumOf hashes the value, the start_ts and the deletion flag of a version. The result is never 0,
+// because a Sum of 0 means that the value was not hashed.
 func sumOf(v plan.RowVersion, value []byte) uint64 {
 	return xxh3.HashSeed(value, uint64(v.Start)<<1|uint64(plan.Btoi(v.Deleted))) | 1
 }
@@ -260,7 +280,8 @@ func (r *reader) addStored(x *plan.Row, row *scan.Row) {
 	}
 }
 
-// addLogged adds the versions that the log entries write.
+// addLogged merges the versions that the log entries write into x.Versions, newest first. Call it
+// after addStored.
 func (r *reader) addLogged(x *plan.Row, row *scan.Row) {
 	for _, rec := range row.Versions {
 		if !rec.Logged {

@@ -11,31 +11,33 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// dropStaleLocks deletes stale locks. A prewritten lock is stale if its key already has the commit
-// record of the same transaction. TiKV panics when a client rolls such a lock back. No row changes.
+// dropStaleLocks deletes stale locks from the store's view. A prewritten lock is stale if its key
+// already has the commit record of the same transaction. TiKV panics when a client rolls such a
+// lock back. No row changes.
 //
 // Unlike other broken records, stale locks are deleted in intact replicas, too. The replicas stay
-// equal, because each store deletes the same locks. But a lagging replica may write such a lock
-// only later, from its log. So h.lockedAt tells the planner by which log index the locks were
-// written.
+// equal, because each store deletes the same locks. Only a lagging replica is a danger: if entry 20
+// wrote the lock, a replica at index 18 would write it after the repair. So h.lockedAt records
+// index 20 for the region, and the planner replaces the replicas that have not reached it.
 func (h *Healing) dropStaleLocks() error {
 	if !h.mayHaveStaleLocks {
 		return nil
 	}
+	// ev looks up the region and the commit records of a user key.
 	ev, err := h.Store.Evidence()
 	if err != nil {
 		return err
 	}
 	defer ev.Close()
-	keys := map[uint64]map[string]bool{} // by region, without the data prefix
-	shared := map[string][]byte{}        // locks that other transactions still hold
-	// pick returns true for a record to delete. A shared lock with other holders is not deleted,
-	// but written again below.
+	staleKeys := map[uint64]map[string]bool{} // by region, without the data prefix
+	shared := map[string][]byte{}             // locks that other transactions still hold
+	// pick returns true for a record to delete. A shared lock is one record with the locks of
+	// several transactions. If only some of them are stale, pick saves the others in shared.
 	pick := func(key []byte, value func() ([]byte, error)) (bool, error) {
-		user, bad := mvcc.UserKey(key)
+		user, keyErr := mvcc.UserKey(key)
 		v, err := value()
 		r, live := ev.Region(user)
-		if err != nil || bad != nil || !live {
+		if err != nil || keyErr != nil || !live {
 			return false, base.IgnoreUnreadable(err)
 		}
 		rest, stale, err := withoutStale(ev, user, v)
@@ -43,23 +45,25 @@ func (h *Healing) dropStaleLocks() error {
 			return false, base.IgnoreUnreadable(err)
 		}
 		h.StaleLocks++
-		if keys[r.ID] == nil {
-			keys[r.ID] = map[string]bool{}
+		if staleKeys[r.ID] == nil {
+			staleKeys[r.ID] = map[string]bool{}
 		}
-		keys[r.ID][string(key[1:])] = true
+		staleKeys[r.ID][string(key[1:])] = true
 		if rest != nil {
 			shared[string(key)] = rest
 		}
 		return rest == nil, nil
 	}
+	// Skip the rows that an earlier check has found sound.
 	if err := h.deleteWhere(scan.CFLock, h.uncheckedRanges(allData), pick); err != nil {
 		return err
 	}
 	h.lockedAt = map[uint64]uint64{}
-	for id, some := range keys {
+	for id, keys := range staleKeys {
 		r, _ := h.Store.Region(id)
-		h.lockedAt[id] = h.lastLockIndex(r, some)
+		h.lockedAt[id] = h.lastLockIndex(r, keys)
 	}
+	// Write the shared locks again, without their stale parts.
 	ov := h.Store.DB.NewOverlay()
 	defer ov.Close()
 	for key, rest := range shared {
@@ -97,8 +101,8 @@ func withoutStale(ev *scan.Evidence, user, record []byte) (rest []byte, stale bo
 }
 
 // lastLockIndex returns the index of the last applied entry that has written a lock at one of the
-// keys, or an upper bound of it. If the log has no such entry, the entry is compacted, and the
-// bound is the truncated index.
+// keys, or an upper bound of that index. If the log no longer has such an entry, the bound is the
+// truncated index. It returns 0 for a replica without an apply state.
 func (h *Healing) lastLockIndex(r scan.Region, keys map[string]bool) uint64 {
 	if r.Apply == nil {
 		return 0 // the plan does not keep this replica beside others

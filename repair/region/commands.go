@@ -39,9 +39,11 @@ func (h *regionEdit) planRegion(rp *replay.RegionPlan) (*agent.Line, error) {
 		Reason: "there is no such command"}
 }
 
-// applyTail applies the committed entries. If the only peer of the region is on this store, all
-// entries of its log count as committed. Otherwise, the records of this replica and of the sources
-// tell how far the log is committed.
+// applyTail applies the committed entries of the tail. h.sources has the raft logs of other stores
+// that the operator has named. They can supply entries that this replica lacks.
+//
+// If the only peer of the region is on this store, all entries of its log count as committed.
+// Otherwise, the raft records of this replica and of the sources tell how far the log is committed.
 func (h *regionEdit) applyTail(rp *replay.RegionPlan) (*agent.Line, error) {
 	before := rp.Derived
 	goal := replay.Goal{To: h.args.To}
@@ -112,10 +114,10 @@ func (h *regionEdit) cutTail(rp *replay.RegionPlan) (*agent.Line, error) {
 	if terms.Err != nil {
 		return nil, terms.Err
 	}
-	// Add a problem if the deleted entries may change data. Lost counts the versions that they
-	// commit. Opaque counts those with unknown contents, such as ingests. These two are not enough.
-	// A prewrite can belong to a transaction that is committed in another region, and raw data have
-	// no write records. So changes counts all records.
+	// Add a problem if the deleted entries may change data. Unapplied.Lost counts the versions that
+	// they commit, and Unapplied.Opaque the entries with unknown contents, such as ingests. Both
+	// counts miss RawKV writes, and prewrites of transactions that have committed in another
+	// region. So unappliedChanges also counts every record.
 	changes, err := unappliedChanges(h.Store.Raft, rp)
 	if err != nil {
 		return nil, err
@@ -170,24 +172,25 @@ func unappliedChanges(s raftlog.Store, rp *replay.RegionPlan) (int, error) {
 func (h *regionEdit) setPeers(rp *replay.RegionPlan) (*agent.Line, error) {
 	r := rp.Region
 	if err := checkPeers(h.args.Peers, h.Store.Ident.StoreID); err != nil {
+		// Suggest the command that shows the region. %D stands for a data directory.
 		return nil, &base.Error{Class: base.ErrUsage, Op: string(SetPeers),
 			Path: h.Store.Layout.Dir, Region: r.ID, Err: err,
 			Advice: advice.Say("`region --region %d %D`", r.ID, h.Store.Layout.Dir)}
 	}
-	e := r.State.Region.Epoch
+	oldEpoch := r.State.Region.Epoch
 	// There is nothing to do if the list is right, and no unapplied entry can change it.
-	listStays := rp.Unapplied.Entries == 0 || rp.Unapplied.MaxEpoch.ConfVer < e.ConfVer
+	listStays := rp.Unapplied.Entries == 0 || rp.Unapplied.MaxEpoch.ConfVer < oldEpoch.ConfVer
 	if slices.Equal(h.args.Peers, r.State.Region.Peers) && listStays {
 		return nil, nil // done before
 	}
-	epoch := raftstate.Epoch{Version: e.Version,
-		ConfVer: max(e.ConfVer, rp.Unapplied.MaxEpoch.ConfVer) + raftstate.EpochMargin}
-	next, err := r.State.WithPeers(h.args.Peers, epoch)
+	epoch := raftstate.Epoch{Version: oldEpoch.Version,
+		ConfVer: max(oldEpoch.ConfVer, rp.Unapplied.MaxEpoch.ConfVer) + raftstate.EpochMargin}
+	newRecord, err := r.State.WithPeers(h.args.Peers, epoch)
 	if err != nil {
 		return nil, err
 	}
 	line := &agent.Line{Region: r.ID, Action: "replace the peer list",
-		Before: replay.PeersText(r.State.Region), After: replay.PeersText(next.Region)}
+		Before: replay.PeersText(r.State.Region), After: replay.PeersText(newRecord.Region)}
 	if line.Applied, err = h.applySkipped(rp); err != nil {
 		return nil, err
 	}
@@ -195,12 +198,12 @@ func (h *regionEdit) setPeers(rp *replay.RegionPlan) (*agent.Line, error) {
 		line.Action = applyText(*line.Applied) + "; " + line.Action
 	}
 	terms := &raftlog.Terms{Store: h.Store.Raft, Region: r.ID}
-	h.CheckStart(raftstate.StartInput{Region: next, Raft: rp.Raft, Apply: rp.Region.Apply,
+	h.CheckStart(raftstate.StartInput{Region: newRecord, Raft: rp.Raft, Apply: rp.Region.Apply,
 		EntryTerm: terms.Term})
 	if terms.Err != nil {
 		return nil, terms.Err
 	}
-	h.Put(raftstate.RegionStateKey(r.ID), next.Raw)
+	h.Put(raftstate.RegionStateKey(r.ID), newRecord.Raw)
 	// Add the problem multi-store if the old or the new list has peers on other stores. These still
 	// have the old list, and may form a majority with it.
 	h.MultiStore(append(slices.Clone(h.args.Peers), r.State.Region.Peers...))
@@ -216,8 +219,8 @@ func (h *regionEdit) applySkipped(rp *replay.RegionPlan) (*replay.Applied, error
 	}
 	// If the new list has its only voter on this store, the entire log counts as committed.
 	rp.Region.State.Region.Peers = h.args.Peers
-	t, found, err := replay.BringTo(h.Store, &h.Batch, rp, replay.Goal{To: last})
-	h.Problems = append(h.Problems, found...)
+	applied, problems, err := replay.BringTo(h.Store, &h.Batch, rp, replay.Goal{To: last})
+	h.Problems = append(h.Problems, problems...)
 	if err != nil {
 		return nil, err
 	}
@@ -228,10 +231,10 @@ func (h *regionEdit) applySkipped(rp *replay.RegionPlan) (*replay.Applied, error
 	if stillSkipped != nil {
 		h.Problems = append(h.Problems, stillSkipped)
 	}
-	if t.To == t.From {
+	if applied.To == applied.From {
 		return nil, nil
 	}
-	return &t, nil
+	return &applied, nil
 }
 
 // findSkipped looks for unapplied entries, except conf changes, that TiKV would skip with a higher
@@ -241,7 +244,7 @@ func (h *regionEdit) findSkipped(rp *replay.RegionPlan) (first *problem.SkippedE
 	err error) {
 	id, current := rp.Region.ID, rp.Region.State.Region.Epoch
 	// TiKV skips an entry with an older epoch anyway, so only the others count.
-	pending := func(e raftstate.Epoch) bool {
+	notStale := func(e raftstate.Epoch) bool {
 		return e.ConfVer >= current.ConfVer && e.Version >= current.Version
 	}
 	err = h.Store.Raft.Entries(id, rp.Derived.Applied+1, rp.Derived.Last+1,
@@ -252,11 +255,11 @@ func (h *regionEdit) findSkipped(rp *replay.RegionPlan) (first *problem.SkippedE
 			}
 			kind := ""
 			// Conf changes do not check the epoch's version, so this test leaves them out.
-			if a := cmd.Admin; a != nil && a.Type.Checks().Version && pending(cmd.Header.Epoch) {
+			if a := cmd.Admin; a != nil && a.Type.Checks().Version && notStale(cmd.Header.Epoch) {
 				kind = a.Type.String()
 			}
 			for _, q := range cmd.Requests {
-				if q.Op == raftstate.OpIngest && pending(q.SST.Epoch) {
+				if q.Op == raftstate.OpIngest && notStale(q.SST.Epoch) {
 					kind = "IngestSST"
 				}
 			}

@@ -16,8 +16,9 @@ import (
 // This file builds the line of a report that describes one replica: its raft indexes, whether TiKV
 // would start it, and whether the planner may use its data.
 
-// describePeer returns the report's line for one replica. Several calls may run in parallel. They
-// pass their changes of shared state to then.Do, which runs them in the order of the regions.
+// describePeer returns the report's line for one replica. Calls for several regions run in
+// parallel. So code that changes shared state must go through then.Do, which runs it in the order
+// of the regions.
 func (c *collector) describePeer(ctx context.Context, r scan.Region,
 	then base.Then) (*plan.PeerReport, error) {
 	s := c.s
@@ -25,15 +26,15 @@ func (c *collector) describePeer(ctx context.Context, r scan.Region,
 		PeerRecords: &plan.PeerRecords{RegionID: r.ID, State: r.State.State,
 			Region: &r.State.Region, MergeState: r.State.MergeState}}
 	// An unreadable raft state or log is a fact for the report. Only other errors end the report.
-	raft, raw, raftErr := c.raftState(r.ID)
+	raft, rawRaftState, raftErr := c.raftState(r.ID)
 	if raftErr != nil && !base.Unreadable(raftErr) {
 		return nil, raftErr
 	}
-	first, last, _, err := s.Raft.Bounds(r.ID)
+	firstEntry, lastEntry, _, err := s.Raft.Bounds(r.ID)
 	if err != nil && !base.Unreadable(err) {
 		return nil, err
 	}
-	p.Fingerprint = PeerFingerprint(r, raw, first, last)
+	p.Fingerprint = PeerFingerprint(r, rawRaftState, firstEntry, lastEntry)
 	p.NoRaft, p.NoApply = raft == nil, r.Apply == nil
 	// A peer without data needs no more facts. Reason says why the planner cannot use it.
 	if r.State.State == raftstate.Tombstone {
@@ -51,18 +52,20 @@ func (c *collector) describePeer(ctx context.Context, r scan.Region,
 	if err := c.addStartRules(p, r, raft, raftErr); err != nil {
 		return nil, err
 	}
-	// OnlyLog will say that TiKV stops at this replica only because of its raft state or log. That
-	// needs the original apply state, so addHarm clears the flag if the healing has guessed one.
-	// The other conditions are known only after summarizeLog.
+	// OnlyLog means that the data is intact, and only the raft state or log would stop TiKV. It is
+	// computed in three steps. First, the replica needs an apply state. Second, addHarm clears the
+	// flag if that state was lost and is only a guess. The last test follows after summarizeLog.
 	p.OnlyLog = r.Apply != nil
 	if c.o.Harm != nil { // the store has damaged files
-		c.addHarm(p, r)
+		c.addHarm(p, r) // also records the gaps of the replica, for setUsable
 	}
 	if err := c.setUsable(ctx, p, r, raft); err != nil {
 		return nil, err
 	}
-	err = c.summarizeLog(p, r, first, then)
+	err = c.summarizeLog(p, r, firstEntry, then)
 	dataIntact := p.Usable && p.Gaps == ""
+	// Stops is the reason why TiKV would fail on this peer, at its start or when it applies the
+	// log.
 	p.OnlyLog = p.OnlyLog && dataIntact && p.Stops() != ""
 	// With LogCut, damage in the raft store may have taken the last entries of any region. PastCut
 	// says that this region wrote its unapplied entries and its last entry after that damage.
@@ -92,6 +95,8 @@ func (c *collector) setIndexes(p *plan.PeerReport, r scan.Region,
 	terms := &raftlog.Terms{Store: c.s.Raft, Region: r.ID}
 	p.Truncated, p.Applied, p.Last = d.Truncated, d.Applied, d.Last
 	p.Commit, p.CommitTerm, p.HardTerm = d.Commit, d.CommitTerm, d.Term
+	// If the term of the applied entry is unknown, TermOf gives 0. Then use an upper bound: the
+	// commit term of the apply state, or else the current term.
 	p.AppliedTerm, _ = d.TermOf(d.Applied, terms.Term)
 	if a := r.Apply; p.AppliedTerm == 0 && a != nil && a.CommitIndex >= d.Applied {
 		// Terms never decrease along a log. So the term of a later entry is right, or too high.
@@ -110,30 +115,33 @@ func (c *collector) setIndexes(p *plan.PeerReport, r scan.Region,
 	return nil
 }
 
-// addStartRules lists the start rules of TiKV that the region breaks. An unreadable log entry
-// counts only if TiKV needs the entry. badRaft is the error of a raft state that exists but cannot
-// be read.
+// addStartRules sets p.StartRules: the checks that TiKV makes when it starts a peer, and that this
+// peer fails. An unreadable log entry counts only if TiKV needs the entry. badRaft is the error of
+// a raft state that exists but cannot be read.
 func (c *collector) addStartRules(p *plan.PeerReport, r scan.Region, raft *raftstate.RaftLocalState,
 	badRaft error) error {
-	vs, err := c.s.StartCheck(r, raft)
+	violations, err := c.s.StartCheck(r, raft)
 	if err != nil && !base.Unreadable(err) {
 		return err
 	}
 	if badRaft != nil {
-		same := func(v raftstate.Violation) bool { return v.Rule == raftstate.RuleMissingRaft }
-		vs = append(slices.DeleteFunc(vs, same),
+		// StartCheck has seen no raft state at all. Report the read error in place of its message.
+		isMissingRaft := func(v raftstate.Violation) bool {
+			return v.Rule == raftstate.RuleMissingRaft
+		}
+		violations = append(slices.DeleteFunc(violations, isMissingRaft),
 			raftstate.Violation{Rule: raftstate.RuleMissingRaft,
 				Consequence: raftstate.StopsStart, Message: badRaft.Error()})
 	}
-	for _, v := range vs {
+	for _, v := range violations {
 		p.StartRules = append(p.StartRules, plan.StartRule{Rule: int(v.Rule),
 			Consequence: v.Consequence.String(), Message: v.Message})
 	}
 	return nil
 }
 
-// setUsable tells the planner whether it may use the data of this replica. The data must be
-// complete, and their applied index must be known. The raft state and the log may be missing.
+// setUsable sets p.Usable if the planner may use the data of this replica, and p.Reason if not. The
+// replica must hold data whose applied index is known. Its raft state and its log may be missing.
 func (c *collector) setUsable(ctx context.Context, p *plan.PeerReport, r scan.Region,
 	raft *raftstate.RaftLocalState) error {
 	own, here := r.State.Region.PeerOn(c.s.Ident.StoreID)
@@ -159,7 +167,7 @@ func (c *collector) setUsable(ctx context.Context, p *plan.PeerReport, r scan.Re
 		p.Usable, p.Gaps = true, c.gaps[r.ID]
 		if p.Gaps != "" {
 			p.GapKeys = c.gapKeys[r.ID]
-			c.addMendDetails(p)
+			c.addMendDetails(p) // notes whether an earlier mend has left these gaps
 		}
 	}
 	return nil

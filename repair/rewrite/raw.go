@@ -8,52 +8,59 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// rawPass counts the RawKV entries of API V2 in e: the rows now and at T, and the entries above T,
-// which the rewind deletes. These entries are in the default column family.
+// rawPass counts how the rewind affects RawKV data of API V2, and adds the counts to e. It deletes
+// nothing. Each version of a raw key is one entry in the default column family, with its timestamp
+// at the end of the key. The newest version comes first.
+//
+// For example, T is 20, and a key has entries at 30, 15 and 10. That adds one to each of RowsNow,
+// RowsAtT and RawRemoved.
 func (w *Rewriter) rawPass(ctx context.Context, e *Effect) error {
 	if !w.rawV2 {
 		return nil
 	}
 	lower, upper := []byte{'z'}, []byte{'z' + 1} // all data keys
-	v, err := w.store.DB.CF(scan.CFDefault).NewStream(lower, upper, nil)
+	stream, err := w.store.DB.CF(scan.CFDefault).NewStream(lower, upper, nil)
 	if err != nil {
 		return err
 	}
-	defer v.Close()
+	defer stream.Close()
+	// counts keeps two tallies: one for the keys of which this store has the best replica (Served),
+	// and one for the rest. counts.of returns the tally of a key.
 	counts := tallies{spans: w.o.Served}
 	defer counts.addTo(e)
 	n := 0
-	var row []byte // prefix of the row that was counted last
-	atT := false   // this row has an entry at or below T
-	for ok := v.First(); ok; ok = v.Next() {
+	var row []byte      // prefix of the row that was counted last
+	countedAtT := false // this row has an entry at or below T
+	for ok := stream.First(); ok; ok = stream.Next() {
 		n++
 		if n%interruptInterval == 0 && ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		ts, raw := rawTS(v.User())
-		if !raw {
+		ts, isRaw := rawTS(stream.User())
+		if !isRaw {
 			continue
 		}
-		t := counts.of(v.User())
-		if key := v.User()[:len(v.User())-timestampBytes]; !bytes.Equal(key, row) {
-			row, atT = append(row[:0], key...), false
-			t.RowsNow++
+		tally := counts.of(stream.User())
+		if key := stream.User()[:len(stream.User())-timestampBytes]; !bytes.Equal(key, row) {
+			row, countedAtT = append(row[:0], key...), false
+			tally.RowsNow++
 		}
 		if ts <= w.o.T {
-			if !atT {
-				atT, t.Below = true, true
-				t.RowsAtT++
+			if !countedAtT {
+				countedAtT, tally.Below = true, true // Below: some row has a version up to T
+				tally.RowsAtT++
 			}
 			continue
 		}
-		t.RawRemoved++
-		size := int64(len(v.User()))
-		if v.Kind() == ikey.KindPut {
-			size += int64(len(v.Value()))
+		tally.RawRemoved++
+		size := int64(len(stream.User()))
+		if stream.Kind() == ikey.KindPut {
+			size += int64(len(stream.Value()))
 		}
+		// Raw keys belong to no SQL table, so the loss lists them under a name of their own.
 		const noTableID = 0
-		t.countRemoved(ts, size, t.table("raw entries", noTableID))
-		t.VersionsRemoved-- // countRemoved has counted the entry, which RawRemoved counts already
+		tally.countRemoved(ts, size, tally.table("raw entries", noTableID))
+		tally.VersionsRemoved-- // countRemoved has raised it, but raw entries count in RawRemoved
 	}
-	return v.Err()
+	return stream.Err()
 }

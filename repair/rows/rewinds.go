@@ -11,9 +11,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// The raft logs can still have the versions and locks that an earlier rewind has deleted. A
-// Restorer must not bring them back. This file finds these rewinds; each has deleted the versions
-// in (T, Until].
+// A Restorer recovers the lost records of a damaged store from its raft logs. But the logs can
+// still have versions and locks that an earlier rewind has deleted on purpose. These must not come
+// back. This file finds the earlier rewinds. Each has deleted the versions in (T, Until].
 
 // isRewound tells whether a rewind has deleted the versions with a timestamp.
 func isRewound(rewinds []scan.Rewind, ts mvcc.TS) bool {
@@ -32,6 +32,8 @@ func isLockRewound(rewinds []scan.Rewind, l mvcc.Lock) bool {
 // left it. Otherwise it returns the record unchanged.
 func afterRewinds(rewinds []scan.Rewind, ts mvcc.TS, value []byte) []byte {
 	if w, err := mvcc.ParseWrite(value); err == nil && isRewound(rewinds, w.GCFence) {
+		// A rewind to the record's own commit_ts keeps the record, and clears a later gc_fence. It
+		// cannot fail, because the value has just been parsed.
 		if d, _ := mvcc.Rewind(ts, ts, value); d.Action == mvcc.ClearGCFence {
 			return d.Value
 		}
@@ -57,8 +59,9 @@ func (x *restorePass) findRewinds() (err error) {
 	if x.lost.Unflushed {
 		return nil
 	}
-	// Sort the commit timestamps of the logged versions: the store shows that they were kept, or
-	// they are gone without an explanation. Versions that show neither are in no list.
+	// x.logged is a temporary database with the writes of the raft logs. Look each of its versions
+	// up in the store. The commit_ts goes into kept if the store has the version, and into gone if
+	// only a deliberate deletion explains its absence. In case of doubt, it goes into neither.
 	var kept, gone []mvcc.TS
 	var lastRow []byte // the last row with a Put or a Delete
 	err = eachNewest(x.logged.CF(scan.CFWrite), func(p *rocks.Pass) error {
@@ -70,19 +73,20 @@ func (x *restorePass) findRewinds() (err error) {
 		if !(version{Write: w}).changesRow() || isRewound(x.rewinds, ts) {
 			return nil
 		}
-		newest := !bytes.Equal(row, lastRow) && w.Type == mvcc.WritePut
+		// The versions of a row come newest first.
+		safeFromGC := !bytes.Equal(row, lastRow) && w.Type == mvcc.WritePut
 		lastRow = append(lastRow[:0], row...)
-		have, err := x.find(scan.CFWrite, p.User())
+		stored, err := x.find(scan.CFWrite, p.User())
 		if err != nil {
 			return err
 		}
 		switch {
-		case have.exists:
+		case stored.exists:
 			kept = append(kept, ts)
-		case have.deleted:
+		case stored.deleted:
 			return nil // no evidence: a rewind leaves no tombstone of a version
-		case !x.lost.has(scan.CFWrite, p.User()):
-			if newest {
+		case !x.lost.has(scan.CFWrite, p.User()): // missing, although no damage covers the key
+			if safeFromGC {
 				gone = append(gone, ts)
 			}
 		case w.NeedsDefault(): // damage may have taken the record, so its value must tell
@@ -92,7 +96,7 @@ func (x *restorePass) findRewinds() (err error) {
 			}
 			if value.exists {
 				kept = append(kept, ts)
-			} else if state == valueDeleted && newest {
+			} else if state == valueDeleted && safeFromGC {
 				gone = append(gone, ts)
 			}
 		}
@@ -101,7 +105,8 @@ func (x *restorePass) findRewinds() (err error) {
 	if err != nil {
 		return err
 	}
-	// The logs of only some regions (alone) are not enough to find the bounds of a rewind.
+	// With x.alone, only the logs of the damaged regions were read. They are not enough to find the
+	// bounds of a rewind.
 	if x.alone && len(gone) > 0 {
 		return ErrMayBeRewound
 	}
