@@ -28,17 +28,19 @@ import (
 type Options struct {
 	URL, CACert, Cert, Key string // of PD; the last three are files
 	// Way is how a deployment reaches PD. URL and the three files replace its fields.
-	Way     api.Options
-	Plan    string // file; or else Dirs
+	Way api.Options
+	// The repair is read from the plan file Plan, or else from the backups in the data directories
+	// Dirs. Results show which stores have applied Plan.
+	Plan    string
 	Dirs    []string
-	Results []string // of Plan: files, or data directories
+	Results []string // result files of apply, or data directories
 	// Cluster is the state of the repair. The caller has refused a mixed one.
 	Cluster backup.State
 	// Reach connects to the hosts of Dirs.
 	Reach func(dirs []string) (steps.Dirs, error)
 	// ReadResults reads one of Results; nil: backup.ReadResults.
 	ReadResults func(path string, p *plan.Plan) ([]*agent.Result, error)
-	State       string // file; empty: defaultStateFile
+	State       string // path of the state file; empty: defaultStateFile
 	Cache       string // directory for copies of State; empty: none
 	Release     string // of the TiKV that starts; empty: the same as before
 	DryRun      bool
@@ -49,7 +51,8 @@ type Options struct {
 	Say     func(format string, args ...any)
 	Preview func([]restart.Step)
 	Confirm func() (bool, error)
-	// Launcher is nil if people start the servers.
+	// Launcher starts the servers through tiup or Kubernetes. It is nil if the operator starts
+	// them.
 	Launcher *Launcher
 }
 
@@ -121,7 +124,13 @@ func (o *Options) newClient(fs base.FS, url string) (*api.Client, error) {
 	return api.New(fs, way)
 }
 
-// Run brings the cluster back to service. If it is interrupted, the same call continues.
+// Run brings the cluster back to service. It starts PD if it has a Launcher, and waits for PD's
+// leader. It then computes the steps from the repair and from PD's settings, shows them, asks the
+// operator, and carries them out. Typical steps stop PD's schedulers, remove the lost stores, start
+// TiKV, and restore the settings.
+//
+// Run saves its progress in a state file after each step. If it is interrupted, the same call
+// continues from there.
 func Run(ctx context.Context, fs base.FS, o Options) (*Result, error) {
 	pd, err := o.newClient(fs, o.URL)
 	if err != nil {
@@ -134,8 +143,8 @@ func Run(ctx context.Context, fs base.FS, o Options) (*Result, error) {
 	}
 	r := &run{Options: o, fs: fs, pd: pd}
 	if o.Launcher != nil && !o.Launcher.PDStarted {
-		if dry, err := r.launch(ctx); dry != nil || err != nil {
-			return dry, err
+		if dryRunResult, err := r.launch(ctx); dryRunResult != nil || err != nil {
+			return dryRunResult, err
 		}
 	}
 	if err := r.awaitPDLeader(ctx); err != nil {
@@ -175,9 +184,11 @@ func (r *run) confirmAndDoSteps(ctx context.Context, live *pdstate.Summary) (*Re
 		return nil, err
 	}
 	if r.saved.Finished == "" {
-		// If the Launcher holds only one store, TiDB has never stopped, and needs no start.
-		starts := r.Launcher != nil && (r.Launcher.TiDB != nil || !r.Launcher.Holds)
-		r.saved.Steps = restart.WithStartOfTiDB(r.saved.Steps, r.saved.Done, starts)
+		// The steps are unfinished: Finished would have the time of their end. Decide whether
+		// resume starts TiDB. On Kubernetes (Holds), it does so only if the Launcher has a TiDB to
+		// start. After a hold of one store, TiDB has never stopped.
+		startsTiDB := r.Launcher != nil && (r.Launcher.TiDB != nil || !r.Launcher.Holds)
+		r.saved.Steps = restart.WithStartOfTiDB(r.saved.Steps, r.saved.Done, startsTiDB)
 	}
 	r.res.Steps, r.res.Left = r.saved.Steps, r.saved.stepsForPeople()
 	if r.saved.Finished != "" {
@@ -206,7 +217,9 @@ func (r *run) confirmAndDoSteps(ctx context.Context, live *pdstate.Summary) (*Re
 // the steps from the plan and the live PD. It refuses if there is no repair, if PD is of another
 // cluster or remembers newer regions, or if TiKV has started too early.
 func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
-	in, p, err := r.readRepair(ctx)
+	// in has the facts from which the steps are computed. outline is the plan of the repair without
+	// its long lists; nil if no repair was found.
+	in, outline, err := r.readRepair(ctx)
 	unfinished := r.saved != nil && r.saved.Finished == ""
 	// An unfinished run may have started TiKV, which locks the stores. Its saved steps are enough.
 	lockedByOurTiKV := unfinished && errors.Is(err, base.ErrInUse)
@@ -214,41 +227,42 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 		return err
 	}
 	if r.Launcher != nil {
+		// The Launcher must not start a store that the repair has given up.
 		if err := r.refuseLost(in); err != nil {
 			return err
 		}
 	}
-	if p != nil && p.ClusterID != live.ClusterID {
-		return r.otherClusterError(live.ClusterID, "the plan", p.ClusterID)
+	if outline != nil && outline.ClusterID != live.ClusterID {
+		return r.otherClusterError(live.ClusterID, "the plan", outline.ClusterID)
 	}
 	// Refuse if the plan file, or the unfinished run, belongs to a repair that is undone.
 	if c := r.Cluster; c.Phase == backup.Undone && r.onlyPD == nil {
-		planUndone := r.Plan != "" && p != nil && p.PlanID == c.RepairID
+		planUndone := r.Plan != "" && outline != nil && outline.PlanID == c.RepairID
 		runUndone := unfinished && r.saved.PlanID == c.RepairID
 		if planUndone || runUndone {
 			return r.refuseNoRepair()
 		}
 	}
 	if unfinished {
-		if err := r.checkStateCluster(ctx, in, p, live.ClusterID); err != nil {
+		if err := r.checkStateCluster(ctx, in, outline, live.ClusterID); err != nil {
 			return err
 		}
 		r.begun = true
 	}
-	if unfinished && (p == nil || p.PlanID == r.saved.PlanID) {
+	if unfinished && (outline == nil || outline.PlanID == r.saved.PlanID) {
 		r.Say("continuing from %s", r.State)
 		if r.saved.Done < indexOfStart(r.saved.Steps) {
 			return r.checkTiKVStopped(ctx, r.saved.Steps)
 		}
 		return nil // TiKV runs since the interrupted run
 	}
-	if p == nil {
+	if outline == nil {
 		return r.refuseNoRepair()
 	}
-	if r.saved != nil && r.saved.Finished != "" && r.saved.PlanID == p.PlanID {
+	if r.saved != nil && r.saved.Finished != "" && r.saved.PlanID == outline.PlanID {
 		return nil // an earlier run has done all steps
 	}
-	return r.computeSteps(ctx, in, p, live)
+	return r.computeSteps(ctx, in, outline, live)
 }
 
 // computeSteps sets r.saved to the new steps for the plan p. It refuses if TiKV has started too
@@ -257,38 +271,40 @@ func (r *run) computeSteps(ctx context.Context, in restart.Input, p *backup.Outl
 	live *pdstate.Summary) error {
 	// The steps must restore PD's own settings at the end, and not those with which an earlier run
 	// has halted the scheduling.
-	old, earlier := live, []restart.Step(nil)
+	original, toRevert := live, []restart.Step(nil)
 	in.LeftStrict = restart.LeftStrict(live)
 	if r.saved != nil && r.saved.Finished == "" { // the run for an earlier repair is unfinished
-		old, earlier = r.saved.oldSettings(), r.saved.stepsToRevertLater()
+		original, toRevert = r.saved.oldSettings(), r.saved.stepsToRevertLater()
 		r.replacedPlan = r.saved.PlanID
 	} else if restart.Halted(live) { // by a run whose file is lost
-		old = r.findOwnLimits(live, in.PD, p.PD)
+		original = r.findOwnLimits(live, in.PD, p.PD)
 	}
-	live.Limits, live.AddPeer, live.DefaultAddPeer = old.Limits, old.AddPeer, old.DefaultAddPeer
+	live.Limits, live.AddPeer, live.DefaultAddPeer = original.Limits, original.AddPeer,
+		original.DefaultAddPeer
 	in.Live, in.URL, in.Release = live, r.pd.URL(), r.Release
-	known, stale, err := r.countPDRegions(ctx, p)
+	pdRegions, newerInPD, err := r.countPDRegions(ctx, p)
 	if err != nil {
 		return err
 	}
-	in.NoRegions = known == 0
+	in.NoRegions = pdRegions == 0
 	list := r.steps(in)
 	if err := r.checkTiKVStopped(ctx, list); err != nil {
 		return err
 	}
-	if stale > 0 {
+	if newerInPD > 0 {
 		return &base.Error{Class: base.ErrProblems, Op: "resume", Path: r.pd.URL(),
 			Reason: fmt.Sprintf("PD remembers newer states of %s of %d, and would reject the "+
-				"repaired ones", text.Plural(stale, "region", "regions"), known),
+				"repaired ones", text.Plural(newerInPD, "region", "regions"), pdRegions),
 			Advice: advice.Say("stop all PD members, run on each: `clean PD-DIR`. Then start PD, " +
 				"and run the same command again")}
 	}
 	r.saved = &savedState{Format: stateFormat, PlanID: p.PlanID, ClusterID: p.ClusterID,
 		Flags: r.flagsForPD(), Dirs: r.Dirs,
 		Limits: live.Limits, AddPeer: live.AddPeer, DefaultAddPeer: live.DefaultAddPeer,
-		MaxReplicas: live.MaxReplicas, Regions: in.Regions, Steps: list, Earlier: earlier,
+		MaxReplicas: live.MaxReplicas, Regions: in.Regions, Steps: list, Earlier: toRevert,
 		Runs: map[string]advice.Text{}}
 	for _, s := range list {
+		// Keep suggested commands apart from the steps, so that a later run can add its own flags.
 		if s.Run != nil {
 			r.saved.Runs[s.What] = s.Run
 		}
@@ -358,8 +374,8 @@ func (r *run) readRepair(ctx context.Context) (restart.Input, *backup.Outline, e
 	return in, p, err
 }
 
-// checkApplied refuses if a store has not applied the plan. Without any result, it names the stores
-// to look at.
+// checkApplied refuses unless the results of the command apply show that each store has applied its
+// part of the plan. If no result was given or found at all, it only warns.
 func (r *run) checkApplied(p *plan.Plan) error {
 	all := r.readResultsBesidePlan(p)
 	for _, path := range r.Results {
