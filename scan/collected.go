@@ -15,7 +15,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// gcLife is the least time by which the GC safe point trails the clock. TiDB waits ten minutes.
+// gcLife is the least time by which the GC safe point is assumed to trail the clock. It is a
+// cautious bound: TiDB waits ten minutes.
 const gcLife = time.Minute
 
 // Collected tells whether GC can have deleted versions of this store that were visible at t. It
@@ -28,12 +29,15 @@ const gcLife = time.Minute
 // for the rest. This bypasses the raft log, so it also reaches a store that lags.
 //
 // Third, GC has done either on another store, which has then sent a snapshot.
+//
+// The result has two parts. Trace is a reason to suspect GC at any key, or GCNone. Destroyed has
+// the spans in which the files actually show deleted records.
 func (s *Store) Collected(t mvcc.TS) (plan.Collected, error) {
 	cf := s.DB.CF(CFWrite)
 	w := gcWalk{s: s, t: t, late: mvcc.FromTime(t.Time().Add(gcLife), false),
 		since: s.DB.State.Since(cf.Meta.ID, t.Time()), live: s.liveSpans(),
 		firstNewer: ikey.MaxSeq, firstLate: ikey.MaxSeq}
-	w.addDrops()
+	w.addDrops() // the SSTs that the MANIFEST deletes without a replacement
 	snapshot, err := w.readTraces()
 	// Assume the worst of an unreadable SST: a compaction may have written it.
 	if base.Unreadable(err) {
@@ -60,8 +64,8 @@ func (s *Store) Collected(t mvcc.TS) (plan.Collected, error) {
 // family, file by file.
 type gcWalk struct {
 	s *Store
-	// t is the time of the reader, and late is t plus gcLife. Only a store that has seen the time
-	// late can know a safe point above t.
+	// t is the time whose versions must still exist. late is t plus gcLife: the earliest moment at
+	// which the safe point can have passed t. A compaction before late is therefore harmless.
 	t, late mvcc.TS
 	// since describes the edits of the MANIFEST after t.
 	since manifest.Since
@@ -109,11 +113,13 @@ func (w *gcWalk) addFiles() error {
 		return err
 	}
 	for _, f := range cf.Files() {
-		b := bounds.Of(f.Number)
-		created := time.Unix(max(int64(b.Created), f.Created().Unix()), 0)
+		// times has the creation time that the SST itself records, and its newest commit_ts (Max),
+		// which is valid if Trust is set. f.Created is the creation time in the MANIFEST.
+		times := bounds.Of(f.Number)
+		created := time.Unix(max(int64(times.Created), f.Created().Unix()), 0)
 		// The MANIFEST of RocksDB 6.4 has no times, but it is older than each SST with a higher
 		// file number. If such an SST was created before w.t, the MANIFEST has all edits since w.t.
-		timeOnlyInSST := b.Created != 0 && f.Created().IsZero()
+		timeOnlyInSST := times.Created != 0 && f.Created().IsZero()
 		newerThanManifest := f.Number > w.s.DB.State.Number
 		manifestIntact := w.s.DB.Mended == nil
 		if timeOnlyInSST && newerThanManifest && manifestIntact && created.Before(w.t.Time()) {
@@ -121,7 +127,7 @@ func (w *gcWalk) addFiles() error {
 		}
 		// olderThan tells whether the SST was created before t, and has no version newer than w.t.
 		olderThan := func(t mvcc.TS) bool {
-			return b.Trust && b.Max <= w.t && created.Before(t.Time())
+			return times.Trust && times.Max <= w.t && created.Before(t.Time())
 		}
 		if olderThan(w.t) {
 			continue // the SST has no trace
@@ -168,20 +174,21 @@ func (w *gcWalk) addSST(f rocks.LevelFile) (flushed bool, err error) {
 // iterator. It updates firstNewer, firstLate and lastDelete, and looks for rows that tombstones
 // hide.
 func (w *gcWalk) addRecords(it ikey.Iter) error {
-	all, err := w.s.DB.CF(CFWrite).NewPass(nil, nil)
+	// addTombstone looks up hidden versions in allRecords, which covers the entire column family.
+	allRecords, err := w.s.DB.CF(CFWrite).NewPass(nil, nil)
 	if err != nil {
 		return errors.Join(err, it.Close())
 	}
 	var row []byte
 	var belowRollback bool // the last record of row that is no tombstone is a rollback
-	var looked bool        // addTombstone has seen row
+	var rowChecked bool    // addTombstone has seen row
 	err = w.s.eachRecord(it, func(k ikey.Key, value []byte) {
 		key, ts, ok := mvcc.SplitKey(k.User)
 		if !ok {
 			return
 		}
 		if !bytes.Equal(key, row) {
-			row, belowRollback, looked = append(row[:0], key...), false, false
+			row, belowRollback, rowChecked = append(row[:0], key...), false, false
 		}
 		if ts > w.t {
 			w.firstNewer = min(w.firstNewer, k.Seq)
@@ -197,13 +204,13 @@ func (w *gcWalk) addRecords(it ikey.Iter) error {
 			w.lastDelete = max(w.lastDelete, k.Seq)
 			// The tombstone deletes a version up to w.t, and may have been written after w.t. So
 			// the reader may need that version. addTombstone finds out, once for each row.
-			if ts <= w.t && k.Seq > w.since.Seq && !looked {
-				looked = true
-				w.addTombstone(all, key)
+			if ts <= w.t && k.Seq > w.since.Seq && !rowChecked {
+				rowChecked = true
+				w.addTombstone(allRecords, key)
 			}
 		}
 	})
-	return errors.Join(err, all.Close())
+	return errors.Join(err, allRecords.Close())
 }
 
 // snapshotSince tells whether the store may have applied a snapshot at or after a sequence number.

@@ -9,17 +9,19 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// LogOverlay holds in memory the puts and deletes of log entries that TiKV applies. A Cursor shows
-// them on top of the stored records. The store does not change.
+// LogOverlay lets a reader see the effect of raft log entries without changing the store. It keeps
+// their puts and deletes in memory, and a Cursor shows them on top of the stored records.
 //
-// It leaves out range deletes and ingested files. Package replay applies those, too.
+// For each replica, call Begin or BeginExactly, and then Add for each entry from the returned index
+// on. The overlay skips entries that TiKV would refuse, such as those with a stale epoch. It also
+// leaves out range deletes and ingested files; package replay can apply those.
 type LogOverlay struct {
-	// Spans are the keys that it takes, as plan.Union returns them.
+	// Spans limits the overlay to these keys. They must be sorted and disjoint, as from plan.Union.
 	Spans []plan.Span
-	// Keep, unless nil, selects the requests that it takes.
+	// Keep, unless nil, is a further filter: Add skips a request for which it returns false.
 	Keep func(raftstate.Request) bool
-	// History: an entry deletes and replaces nothing. The cursor yields the stored record of a
-	// database key, and then each put of that key.
+	// History keeps every record that was ever written. Deletes are ignored, and a put hides no
+	// earlier record. The cursor yields the stored record of a database key, and then each put.
 	History bool
 	// Ingests is set once an entry has ingested a file.
 	Ingests bool
@@ -41,9 +43,11 @@ type change struct {
 
 func compareChange(c change, key []byte) int { return bytes.Compare(c.key, key) }
 
-// Begin prepares the overlay for the entries of a replica above the index after. It returns the
-// first index to pass to Add. That index can be lower: earlier unapplied entries decide which later
-// ones TiKV refuses.
+// Begin prepares the overlay to collect the writes of a replica's entries above the index after. It
+// returns the first index to pass to Add, which can be lower.
+//
+// For example, the replica has applied entry 10, and after is 15. Begin returns 11, because entry
+// 12 may be a split that makes TiKV refuse entry 16. Only the writes from 16 on are collected.
 func (l *LogOverlay) Begin(r Region, after uint64) (first uint64) {
 	// Start at the applied index. If that is unknown or too late, start without a region state.
 	state, applied := raftstate.RegionLocalState{}, after
@@ -55,9 +59,9 @@ func (l *LogOverlay) Begin(r Region, after uint64) (first uint64) {
 	return applied + 1
 }
 
-// BeginExactly is Begin for a replica whose region state at the applied index is certain. Begin
-// lets the headers of entries overrule a region state, because it may be old. BeginExactly trusts
-// the state, as TiKV does.
+// BeginExactly is Begin for a replica whose region state at the applied index is certain. It checks
+// the epoch of each entry against that state, as TiKV does. Begin instead believes a newer epoch in
+// the header of an entry, because damage may have left an old region record.
 func (l *LogOverlay) BeginExactly(state raftstate.RegionLocalState, applied uint64) (first uint64) {
 	l.follower, l.after = raftstate.NewFollower(state, applied), applied
 	return applied + 1
@@ -65,33 +69,33 @@ func (l *LogOverlay) BeginExactly(state raftstate.RegionLocalState, applied uint
 
 // Add takes the next entry that can be read. It returns false if the entry does not decode.
 func (l *LogOverlay) Add(e raftstate.Entry) bool {
-	o, err := l.follower.Next(e)
+	outcome, err := l.follower.Next(e)
 	if err != nil {
 		return false
 	}
-	if !o.Applied() || e.Index <= l.after {
+	if !outcome.Applied() || e.Index <= l.after {
 		return true
 	}
 	if l.changes == nil {
 		l.changes = map[string][]change{}
 	}
 	// With History, the overlay keeps all records that were written, and ignores deletions.
-	for _, q := range o.Requests {
-		l.Ingests = l.Ingests || q.Op == raftstate.OpIngest
-		put := q.Op == raftstate.OpPut
-		deletes := q.Op == raftstate.OpDelete && !l.History
+	for _, req := range outcome.Requests {
+		l.Ingests = l.Ingests || req.Op == raftstate.OpIngest
+		put := req.Op == raftstate.OpPut
+		deletes := req.Op == raftstate.OpDelete && !l.History
 		changesKey := put || deletes
-		if !changesKey || !plan.HasKey(l.Spans, q.Key) {
+		if !changesKey || !plan.HasKey(l.Spans, req.Key) {
 			continue
 		}
-		if l.Keep != nil && !l.Keep(q) {
+		if l.Keep != nil && !l.Keep(req) {
 			continue
 		}
-		c := change{key: append([]byte{mvcc.DataPrefix}, q.Key...)}
+		c := change{key: append([]byte{mvcc.DataPrefix}, req.Key...)}
 		if put {
-			c.value = append([]byte{}, q.Value...) // not nil, even if it is empty
+			c.value = append([]byte{}, req.Value...) // not nil, even if it is empty
 		}
-		l.changes[q.CF] = append(l.changes[q.CF], c)
+		l.changes[req.CF] = append(l.changes[req.CF], c)
 		l.sorted = false
 	}
 	return true
