@@ -8,6 +8,9 @@ import (
 	"unicode/utf8"
 )
 
+// This file writes SQL text: names, literals, and the CREATE statements of tables, views and
+// sequences. TiDB executes a clause inside /*T![feature] ... */, and MySQL takes it for a comment.
+
 // Quote puts a name into backticks.
 func Quote(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
 
@@ -44,7 +47,8 @@ var (
 	csvEscapes = [256]byte{0: '0', '\n': 'n', '\r': 'r', '"': '"', '\\': '\\'}
 )
 
-// appendEscaped appends b. Bytes with an escape get that, after a backslash.
+// appendEscaped appends b. If escapes[c] is not 0, it writes a backslash and escapes[c] in place of
+// the byte c.
 func appendEscaped(dst, b []byte, escapes *[256]byte) []byte {
 	from := 0
 	for i, c := range b {
@@ -134,23 +138,26 @@ func (t *FieldType) sqlType() string {
 // CreateTable returns the statement that makes the table. next is the next AUTO_INCREMENT or
 // AUTO_RANDOM number; 0 leaves it out.
 //
+// It omits the parts that not every cluster supports. TableInfo.Later has statements for them.
+//
 // Source: pingcap/tidb v8.5 pkg/executor/show.go (constructResultOfShowCreateTable).
 func (t *TableInfo) CreateTable(next int64) string {
 	var lines []string
 	for _, c := range t.visibleColumns() {
 		lines = append(lines, t.columnClause(c))
 	}
+	// A primary key of one integer column is the row key itself, and is not among t.Indexes.
 	if c := t.firstKeyColumn(); c != nil && t.PKIsHandle && t.Primary() == nil {
 		lines = append(lines, "PRIMARY KEY ("+Quote(string(c.Name))+
 			") /*T![clustered_index] CLUSTERED */")
 	}
 	for _, x := range t.Indexes {
-		if x.State == Public && !x.isSpecial() { // Later adds the special indexes
+		if x.State == Public && !x.isSpecial() { // special: needs TiFlash or a new release
 			lines = append(lines, t.indexClause(x))
 		}
 	}
 	for _, f := range t.ForeignKeys {
-		if f.Enforced() { // Later lists the others in comments
+		if f.Enforced() { // TableInfo.Later lists the others in comments
 			lines = append(lines, f.clause())
 		}
 	}
@@ -164,7 +171,7 @@ func (t *TableInfo) CreateTable(next int64) string {
 		}
 	}
 	create, end := "CREATE TABLE ", ""
-	if t.Temporary == 1 {
+	if t.Temporary == 1 { // global temporary
 		create, end = "CREATE GLOBAL TEMPORARY TABLE ", " ON COMMIT DELETE ROWS"
 	}
 	return create + Quote(string(t.Name)) + " (\n  " + strings.Join(lines, ",\n  ") + "\n)" +
@@ -203,7 +210,7 @@ func (t *TableInfo) columnClause(c *Column) string {
 	}
 	if t.AutoRandomBits > 0 && c == t.firstKeyColumn() {
 		s += fmt.Sprintf(" /*T![auto_rand] AUTO_RANDOM(%d", t.AutoRandomBits)
-		if t.AutoRandomRange != 0 && t.AutoRandomRange != 64 {
+		if t.AutoRandomRange != 0 && t.AutoRandomRange != 64 { // 64 bits are the default
 			s += fmt.Sprintf(", %d", t.AutoRandomRange)
 		}
 		s += ") */"
@@ -228,22 +235,22 @@ func precisionSuffix(t *FieldType) string {
 
 func (c *Column) defaultClause() string {
 	ty := &c.Type
-	s, ok := c.Default.(string)
+	value, hasDefault := c.Default.(string)
 	switch {
-	case !ok && ty.Tp == typeBit && len(c.DefaultBit) > 0: // handled after the switch
-	case !ok && ty.has(flagNotNull):
+	case !hasDefault && ty.Tp == typeBit && len(c.DefaultBit) > 0: // handled after the switch
+	case !hasDefault && ty.has(flagNotNull):
 		return ""
-	case !ok && ty.Tp == typeTimestamp:
+	case !hasDefault && ty.Tp == typeTimestamp:
 		return " NULL DEFAULT NULL"
-	case !ok:
+	case !hasDefault:
 		return " DEFAULT NULL"
-	case c.DefaultIsExpr && strings.HasPrefix(strings.ToLower(s), "nextval("):
-		return " DEFAULT " + s // older grammars take no brackets here
+	case c.DefaultIsExpr && strings.HasPrefix(strings.ToLower(value), "nextval("):
+		return " DEFAULT " + value // older grammars take no brackets here
 	case c.DefaultIsExpr:
-		return " DEFAULT (" + s + ")"
-	case s == "CURRENT_TIMESTAMP":
+		return " DEFAULT (" + value + ")"
+	case value == "CURRENT_TIMESTAMP":
 		return " DEFAULT CURRENT_TIMESTAMP" + precisionSuffix(ty)
-	case s == "CURRENT_DATE":
+	case value == "CURRENT_DATE":
 		return " DEFAULT (CURRENT_DATE)"
 	}
 	if ty.Tp == typeBit {
@@ -253,7 +260,7 @@ func (c *Column) defaultClause() string {
 		}
 		return " DEFAULT b'" + strconv.FormatUint(u, 2) + "'"
 	}
-	return " DEFAULT " + quoteText(s)
+	return " DEFAULT " + quoteText(value)
 }
 
 func (t *TableInfo) indexClause(x *Index) string {
@@ -291,6 +298,7 @@ func (t *TableInfo) indexClause(x *Index) string {
 	return s
 }
 
+// referenceActions is indexed by ForeignKey.OnDelete and OnUpdate.
 var referenceActions = []string{"", "RESTRICT", "CASCADE", "SET NULL", "NO ACTION", "SET DEFAULT"}
 
 func (f *ForeignKey) clause() string {
@@ -309,10 +317,11 @@ func (f *ForeignKey) clause() string {
 	return s
 }
 
+// intervals is indexed by TTL.Unit.
 var intervals = []string{"", "MICROSECOND", "SECOND", "MINUTE", "HOUR", "DAY", "WEEK", "MONTH",
 	"QUARTER", "YEAR"}
 
-func (t *TableInfo) optionsClause(next int64) string {
+func (t *TableInfo) optionsClause(nextAutoID int64) string {
 	s := " ENGINE=InnoDB"
 	if t.Charset != "" {
 		s += " DEFAULT CHARSET=" + t.Charset
@@ -320,11 +329,11 @@ func (t *TableInfo) optionsClause(next int64) string {
 	if t.Collate != "" {
 		s += " COLLATE=" + t.Collate
 	}
-	if next > 0 && t.hasAutoIncrement() {
-		s += fmt.Sprintf(" AUTO_INCREMENT=%d", next)
+	if nextAutoID > 0 && t.hasAutoIncrement() {
+		s += fmt.Sprintf(" AUTO_INCREMENT=%d", nextAutoID)
 	}
-	if next > 0 && t.AutoRandomBits > 0 {
-		s += fmt.Sprintf(" /*T![auto_rand_base] AUTO_RANDOM_BASE=%d */", next)
+	if nextAutoID > 0 && t.AutoRandomBits > 0 {
+		s += fmt.Sprintf(" /*T![auto_rand_base] AUTO_RANDOM_BASE=%d */", nextAutoID)
 	}
 	if t.AutoIDCache != 0 {
 		s += fmt.Sprintf(" /*T![auto_id_cache] AUTO_ID_CACHE=%d */", t.AutoIDCache)
@@ -342,17 +351,17 @@ func (t *TableInfo) optionsClause(next int64) string {
 	if t.Comment != "" {
 		s += " COMMENT=" + quoteText(t.Comment)
 	}
-	if x := t.TTL; x != nil && x.Unit > 0 && x.Unit < len(intervals) {
+	if ttl := t.TTL; ttl != nil && ttl.Unit > 0 && ttl.Unit < len(intervals) {
 		// TTL is switched off, or TiDB would delete old rows while they are loaded.
-		column := Quote(string(x.Column))
-		one, end := " /*T![ttl] ", " */"
+		column := Quote(string(ttl.Column))
+		begin, end := " /*T![ttl] ", " */"
 		if strings.Contains(column, "*/") { // it would end the comment
-			one, end = " ", ""
+			begin, end = " ", ""
 		}
-		s += one + "TTL=" + column + " + INTERVAL " + x.Expr + " " + intervals[x.Unit] + end +
+		s += begin + "TTL=" + column + " + INTERVAL " + ttl.Expr + " " + intervals[ttl.Unit] + end +
 			" /*T![ttl] TTL_ENABLE='OFF' */"
-		if x.JobInterval != "" {
-			s += " /*T![ttl] TTL_JOB_INTERVAL=" + quoteText(x.JobInterval) + " */"
+		if ttl.JobInterval != "" {
+			s += " /*T![ttl] TTL_JOB_INTERVAL=" + quoteText(ttl.JobInterval) + " */"
 		}
 	}
 	return s
@@ -439,8 +448,9 @@ func (p *Partitioning) hashPartitionsClause() string {
 	return "\n(" + strings.Join(parts, ",\n ") + ")"
 }
 
-// ViewTable returns the statement that makes a table in the place of a view. Lightning needs it. So
-// do views that read this one and are made earlier.
+// ViewTable returns CREATE TABLE for a placeholder with the name and the columns of a view. With
+// the placeholder, another view that reads this one can be created first. TiDB Lightning needs it,
+// too.
 func (t *TableInfo) ViewTable() string {
 	var columns []string
 	for _, c := range t.Columns {

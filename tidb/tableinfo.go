@@ -44,13 +44,15 @@ type TableInfo struct {
 	MaxShardRowIDBits uint64 `json:"max_shard_row_id_bits"`
 }
 
-// Public is the state of what clients see. Other states belong to schema changes that run.
+// Public is the State of a table, a column or an index that clients can use. While a DDL job adds
+// or drops such an element, the element has another state.
 const Public = 5
 
 // stateNone is the state of a dropped element, and of one whose JSON has no state.
 const stateNone = 0
 
-// Column is one column of a table.
+// Column is one column of a table. Default applies to new rows. OriginDefault is the value for rows
+// that were written before the column was added.
 type Column struct {
 	ID               int64     `json:"id"`
 	Name             name      `json:"name"`
@@ -191,10 +193,11 @@ type View struct {
 	Select    string                               `json:"view_select"`
 }
 
-// UnmarshalJSON takes the account that TiDB found for the client as the definer, if it is noted,
-// and else the client.
+// UnmarshalJSON decodes a view. TiDB can store two names for the definer: the client that has
+// connected, such as bob@10.0.0.7, and the account that has matched, such as bob@%. Definer gets
+// the account (AuthUsername and AuthHostname) if the JSON has one.
 func (v *View) UnmarshalJSON(b []byte) error {
-	type stored View
+	type stored View // has no methods, so json.Unmarshal does not call this one again
 	var account struct {
 		Definer struct{ AuthUsername, AuthHostname string } `json:"view_definer"`
 	}
@@ -306,8 +309,13 @@ func widenUTF8(charset, collate string) (string, string) {
 	return "utf8mb4", collate
 }
 
-// Before returns a schema that decodes rows from the time of old into the columns of t. It matches
-// the columns by id, or else by name: a column can get another id when its type changes.
+// Before returns a schema for reading rows that were written under old, an earlier schema of the
+// same table. The result has the columns of t, with their names and order. Each column takes its
+// id, its type and its OriginDefault from the matching column of old, if there is one.
+//
+// A match by id wins. Otherwise the name decides, because a column can get a new id when its type
+// changes. For example, price was an INT with id 3, and is now a VARCHAR with id 7. In the result,
+// price is an INT with id 3.
 func (t *TableInfo) Before(old *TableInfo) *TableInfo {
 	out := *t
 	out.Columns = nil
@@ -345,15 +353,15 @@ func (t *TableInfo) RowIDs() []int64 {
 	return ids
 }
 
-// Only removes from t the partitions whose id does not fit, and tells whether any are left. For a
-// table without partitions, it tells whether the table's id fits.
-func (t *TableInfo) Only(fits func(id int64) bool) bool {
+// Only removes from t each partition for whose id keep returns false, and tells whether any
+// partition is left. For a table without partitions, it returns keep(t.ID).
+func (t *TableInfo) Only(keep func(id int64) bool) bool {
 	if t.Partition != nil && t.Partition.Enable {
 		t.Partition.Definitions = slices.DeleteFunc(t.Partition.Definitions,
-			func(d Definition) bool { return !fits(d.ID) })
+			func(d Definition) bool { return !keep(d.ID) })
 		return len(t.Partition.Definitions) > 0
 	}
-	return fits(t.ID)
+	return keep(t.ID)
 }
 
 // HasRows tells whether rows of the table are stored in TiKV.
