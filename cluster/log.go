@@ -8,6 +8,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
+// A replica that lags can catch up with the log entries of another store, which may be on another
+// host. This file carries such entries. ReadLog copies them into a Log beside the data. The
+// receiver calls Log.Source, and can then replay them like the entries of a local store.
+
 // LogRange names the entries from First to Last in the raft log of a region.
 type LogRange struct {
 	Region, First, Last uint64
@@ -20,17 +24,21 @@ type Log struct {
 	Dir string // of the store; the caller sets it
 	// Absent says why the store has no usable log of the region; "" if it has one.
 	Absent string
+	// SourceLog has the bounds of the replica's entire log: Before is the last truncated entry, and
+	// Last is the last index.
 	replay.SourceLog
+	// Entries are the requested entries, still encoded, in index order.
 	Entries [][]byte
 
 	// on is the store that has sent the log. fetchLogs sets it.
 	on *Member
 }
 
-// LogBudget is the size of the entries after which a store answers no more ranges, in bytes.
+// LogBudget limits the answer to a request for several LogRanges. Once the answer has so many bytes
+// of entries, the store leaves out the remaining ranges.
 var LogBudget = 8 << 20
 
-// ReadLog copies a range of a raft log.
+// ReadLog copies those entries of r that from has. A missing log is no error, and sets log.Absent.
 func ReadLog(from replay.Source, r LogRange) (log Log, err error) {
 	log.SourceLog, log.Absent, err = from.Log(r.Region)
 	if err != nil || log.Absent != "" {
@@ -68,7 +76,8 @@ func (l Log) Size() (n int) {
 	return n
 }
 
-// SentLog is a Log as a replay.Source.
+// SentLog is a received Log as a replay.Source. ListSource serves the parsed entries. The method
+// Log still describes the sender's entire log, of which the entries may be only a part.
 type SentLog struct {
 	replay.ListSource
 	log Log
