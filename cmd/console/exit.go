@@ -20,8 +20,11 @@ const (
 	exitInterrupted = 130
 )
 
-// ExitStatus maps the class of an error to the exit status. The outermost class counts: a repair
-// that stopped part way because the disk was full is "part way".
+// ExitStatus returns the exit status for an error. ExitHelp explains the numbers.
+//
+// The status depends on the class of the error, a sentinel such as base.ErrIO. If errors wrap each
+// other, the outermost class counts. For example, a repair that stops half-way on a full disk
+// returns ErrPartial around ErrIO, and exits with 3.
 func ExitStatus(err error) int {
 	class := ClassOf(err)
 	switch {
@@ -80,7 +83,9 @@ func (a *App) errorBlocks(err error) []block {
 	return []block{message{problem.Error, err.Error()}, nextStep(a.NextStep(err))}
 }
 
-// errorLines returns how many lines the error of the run will take.
+// errorLines returns how many lines err will take on the screen, below the result that waits to be
+// printed (pendingDoc). It returns 0 without such a result. It also returns 0 for a.told, an error
+// that is not printed because the result says the same.
 func (a *App) errorLines(err error) int {
 	if err == nil || err == a.told || a.pendingDoc == nil {
 		return 0
@@ -97,7 +102,7 @@ func NextStep(err error, dirs []string) advice.Text {
 	}
 	check := advice.Say("`check DIR…`")
 	if len(dirs) > 0 {
-		check = advice.Say("`check %D`", dirs)
+		check = advice.Say("`check %D`", dirs) // %D formats data directories
 	}
 	next := advice.Say("%s names the damage and its repair; if that repair fails, leave out the "+
 		"damaged store: `recover --failed-stores ID DIR…`", check)
@@ -110,6 +115,7 @@ func NextStep(err error, dirs []string) advice.Text {
 // NextStep is the function NextStep for the directories of the running command.
 func (a *App) NextStep(err error) advice.Text {
 	var dirs []string
+	// The arguments are data directories if the usage line of the command ends with DIR or DIR….
 	if a.cmd != nil && strings.HasSuffix(strings.TrimSuffix(a.cmd.Use, "…"), " DIR") {
 		dirs = a.operands
 	}
@@ -121,7 +127,8 @@ func Usagef(format string, args ...any) error {
 	return &base.Error{Class: base.ErrUsage, Op: "usage", Reason: fmt.Sprintf(format, args...)}
 }
 
-// ClassOf is the class of the outermost error.
+// ClassOf returns the class of the outermost base.Error in err. Without such a class it returns err
+// itself, so the result can always be passed to errors.Is.
 func ClassOf(err error) error {
 	var e *base.Error
 	if errors.As(err, &e) && e.Class != nil {

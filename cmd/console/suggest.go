@@ -43,9 +43,12 @@ func flagError(cmd *cobra.Command, err error) error {
 	return e
 }
 
-// Fit adapts a next step to the running command. If the step needs a flag that this command lacks,
-// Fit suggests the command of App.Instead with that flag. If that command lacks the flag too, Fit
-// leaves this alternative out.
+// Fit adapts a next step to the running command. Shared code can suggest a bare flag, which means
+// "run the same command with this flag". But the running command may not have that flag.
+//
+// a.Instead may name an equivalent command with more flags. For reset, that is `recover --to-ts T
+// DIR…`. If the equivalent has the flag, Fit suggests it with the flag added. Otherwise Fit removes
+// the suggestion from t.
 func (a *App) Fit(t advice.Text) advice.Text {
 	if a.cmd == nil {
 		return t
@@ -56,6 +59,7 @@ func (a *App) Fit(t advice.Text) advice.Text {
 		})
 	}
 	if instead := a.Instead[a.cmd.Name()]; instead != nil {
+		// instead consists of one command line. Its first word is the name of the command.
 		command := instead[0].Command
 		other, _, _ := a.Root.Find([]string{command[0].Text})
 		t = slices.Clone(t)
@@ -67,12 +71,14 @@ func (a *App) Fit(t advice.Text) advice.Text {
 			}
 		}
 	}
+	// Drop the suggestions that still need a flag which the running command lacks.
 	return t.For(func(name string) bool { return a.cmd.Flag(name) != nil })
 }
 
 // nearestName is the name that a word was probably meant to be; "" if none is near.
 func nearestName(word string, names []string) string {
-	best, least := "", 1+max(1, len(word)/3)
+	maxTypos := max(1, len(word)/3)
+	best, least := "", 1+maxTypos
 	for _, name := range names {
 		if d := editDistance(word, name); d < least {
 			best, least = name, d

@@ -17,9 +17,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// readT returns the time that the value of --at names. For "consistent", the planner finds the
-// newest time at which no replica in dirs shows a lag, and readT explains that choice. If some
-// regions lack data even at that time, the command still prints its rows, and fails at its end.
+// readT returns the timestamp at which a command reads rows. text is the value of --at.
+//
+// The value "consistent" is for surviving replicas that lag. If one region has the writes up to
+// 12:00, and another only those up to 11:58, a read at 12:00 can show torn transactions. So the
+// planner finds the newest time at which no replica in dirs shows a lag, and readT explains that
+// choice. If some regions lack data even then, the command still prints its rows, and fails at its
+// end.
 func (a *App) readT(ctx context.Context, text string, dirs []string) (t mvcc.TS, err error) {
 	if text != console.Consistent {
 		return ParseT("at", text)
@@ -28,6 +32,7 @@ func (a *App) readT(ctx context.Context, text string, dirs []string) (t mvcc.TS,
 	if err != nil {
 		return 0, err
 	}
+	// c.TS is 0 if no commit is later than the consistent time. At then returns the newest commit.
 	t = c.At()
 	if c.TS == 0 {
 		a.Say("no replica lags: the consistent time is that of the newest commit")
@@ -47,10 +52,12 @@ func (a *App) readT(ctx context.Context, text string, dirs []string) (t mvcc.TS,
 // opens the store itself. It cannot share the store with package cluster, which applies log entries
 // in memory: the planner must see them as unapplied.
 type reporter struct {
-	Job
-	s *scan.Store // nil: not open
+	Job             // the flags of the run, and the data directory
+	s   *scan.Store // nil: not open
 }
 
+// init gives each data directory a reporter, in the process that runs beside the data. That
+// reporter answers askReport, and is closed together with the directory.
 func init() {
 	Attach(func(_ *App, l *ask.Local) {
 		j, _ := ask.State[Job](l)
@@ -62,6 +69,7 @@ func init() {
 
 var askReport = ask.NewOutput("read/report", ask.Writes((*reporter).report))
 
+// report writes the report of the store to w. The store stays open for further calls.
 func (r *reporter) report(ctx context.Context, o report.Options, w io.Writer) (err error) {
 	if r.s == nil {
 		if r.s, err = scan.Open(r.FS, r.Dir, r.tolerantOptions()); err != nil {
@@ -72,7 +80,8 @@ func (r *reporter) report(ctx context.Context, o report.Options, w io.Writer) (e
 }
 
 func (r *reporter) close() error {
-	if r.s != nil { // the command names the damage when it reads the rows
+	if r.s != nil {
+		// Ignore the error: the command reports the damage of the store when it reads the rows.
 		r.s.Close()
 	}
 	r.s = nil

@@ -17,6 +17,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/report"
 )
 
+// apply and release are the last two commands of a repair with a plan file. The operator runs apply
+// on each store. It writes that store's part of the plan, saves its result with -o, and leaves the
+// fence, because the other stores may not be repaired yet. release then checks the results of all
+// stores, and removes the fence, so that TiKV can start.
+
 type applyOptions struct {
 	writeFlags
 	plan, out, until string
@@ -64,16 +69,19 @@ func (a *app) apply(ctx context.Context, dir string, o *applyOptions) error {
 	}
 	a.warnUnchecked(p, o.plan)
 	screen := a.screenAfterPlan("apply", p.Forced, forced)
+	// screen formats the output. shown keeps the problems of the preview, so that explainRefusal
+	// can name all of them if the repair is refused.
 	var shown []problem.JSON
 	options := repair.ClusterOptions{Given: p, Plan: plan.Options{Forced: forced}, DryRun: o.dryRun,
 		Threads: a.Threads, Memory: int64(a.Memory), Now: a.Now(), Version: a.Version, Say: a.Say,
 		OnlyFence: o.until != "", Typed: backup.Repeatable(a.Typed())}
 	options.Show = func(s *repair.Summary) {
+		// Each of these describes the incomplete end of a file, which TiKV would drop, too.
 		for _, tail := range s.DroppedTails {
 			a.Say("note: %s", tail)
 		}
 		for _, r := range s.Stores {
-			if !r.DoneBefore {
+			if !r.DoneBefore { // a part that an earlier run has applied needs no preview
 				shown = r.Problems
 				a.ShowDoc(screen.Apply(p, r))
 			}
@@ -84,7 +92,7 @@ func (a *app) apply(ctx context.Context, dir string, o *applyOptions) error {
 			return a.Ask("Change this store?", o.yes)
 		}
 	}
-	a.Track(stores)
+	a.Track(stores) // for the progress display
 	res, err := repair.Apply(ctx, a.At(stores[0]), options)
 	if err == nil && o.out != "" && !o.dryRun {
 		err = commit.WriteJSON(a.FS, o.out, res)
@@ -131,10 +139,10 @@ func (a *app) releaseCmd() *cobra.Command {
 	return cmd
 }
 
-// release deletes the fence of each data directory in paths. A path of a file names the result of a
-// store on another machine.
-func (a *app) release(ctx context.Context, paths []string, file string, yes bool) error {
-	p, err := a.readPlanFile(file)
+// release deletes the fence of each data directory in paths. paths can also have the result files
+// that apply -o has written for stores on other machines.
+func (a *app) release(ctx context.Context, paths []string, planFile string, yes bool) error {
+	p, err := a.readPlanFile(planFile)
 	if err != nil {
 		return err
 	}
@@ -142,14 +150,15 @@ func (a *app) release(ctx context.Context, paths []string, file string, yes bool
 	if err != nil {
 		return err
 	}
-	// Gather the results of apply from all paths. Each store is released on the strength of all.
-	ro := releaseArgs{Plan: newSentPlan(p, file)}
+	// Gather the results of apply from all paths. Each store checks all of them before it removes
+	// its fence, and names the stores whose result is missing.
+	request := releaseArgs{Plan: newSentPlan(p, planFile)}
 	var dirs []console.Store
-	results, err := askResults.All(ctx, a.AtAll(stores), ro.Plan, nil)
+	results, err := askResults.All(ctx, a.AtAll(stores), request.Plan, nil)
 	if err != nil {
 		return err
 	}
-	ro.Results = slices.Concat(results...) // Release names the stores without a result
+	request.Results = slices.Concat(results...)
 	for _, s := range stores {
 		if a.isDir(s) {
 			dirs = append(dirs, s)
@@ -163,7 +172,7 @@ func (a *app) release(ctx context.Context, paths []string, file string, yes bool
 	released := false
 	for _, s := range dirs {
 		dir := s.Name
-		res, err := a.releaseOne(ctx, s, ro, yes)
+		res, err := a.releaseOne(ctx, s, request, yes)
 		if err != nil {
 			return err
 		}
@@ -202,6 +211,6 @@ func (a *app) release(ctx context.Context, paths []string, file string, yes bool
 	} else {
 		d.Title("All stores of the plan are released. Now:")
 	}
-	d.Append(a.afterRepairDoc(plan.RestartOf(p), "--plan", file))
+	d.Append(a.afterRepairDoc(plan.RestartOf(p), "--plan", planFile))
 	return a.PrintDoc(d)
 }

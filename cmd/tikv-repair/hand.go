@@ -15,7 +15,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/region"
 )
 
-// writeFlags are the flags that the commands share which change stores.
+// This file has the common code of the commands with which the operator edits regions by hand,
+// without the planner. It also has the flags of all commands that write.
+
+// writeFlags are --force, --dry-run and --yes.
 type writeFlags struct {
 	force       []string
 	dryRun, yes bool
@@ -40,8 +43,9 @@ type editOptions struct {
 	sources []console.Store
 }
 
-func (o *editOptions) add(a *app, cmd *cobra.Command, regions string) {
-	cmd.Flags().Var(&o.regions, "regions", regions)
+// add registers --regions with the given help text, and the common flags.
+func (o *editOptions) add(a *app, cmd *cobra.Command, regionsHelp string) {
+	cmd.Flags().Var(&o.regions, "regions", regionsHelp)
 	o.addCommon(a, cmd.Flags())
 }
 
@@ -59,6 +63,8 @@ func (o *editOptions) ids() []uint64 {
 }
 
 // editRegions runs a command that edits single regions of one store.
+// It connects to dir, which is DIR or HOST:DIR. region.Edit does the work, and calls back to print
+// the preview and to ask the operator.
 func (a *app) editRegions(cmd *cobra.Command, dir string, command region.Command,
 	args region.Arguments, o *editOptions) error {
 	force, err := parseForce(o.force)
@@ -69,6 +75,8 @@ func (a *app) editRegions(cmd *cobra.Command, dir string, command region.Command
 	if err != nil {
 		return err
 	}
+	// Refuse if an unfinished repair is in the way. If the store itself refuses later for that
+	// reason, addAdvice adds the next step for the entire cluster to its error.
 	addAdvice, err := a.checkBeforeRepair(cmd.Context(), string(command), stores)
 	if err != nil {
 		return err
@@ -77,20 +85,23 @@ func (a *app) editRegions(cmd *cobra.Command, dir string, command region.Command
 		Now: a.Now(), Version: a.Version, Say: a.Say, Sources: a.AtAll(o.sources),
 		Typed: backup.Repeatable(a.Typed())}
 	screen := a.screen(string(command), slices.Collect(maps.Keys(force)))
+	// screen formats the output. shown keeps the problems of the preview, so that explainRefusal
+	// can name all of them if the edit is refused.
 	var shown []problem.JSON
 	options.Preview = func(r *agent.Result) {
 		shown = r.Problems
 		a.ShowDoc(screen.Store(r, stores[0].Name))
 	}
 	options.Confirm = func() (bool, error) { return a.Ask("Change this store?", o.yes) }
-	a.Track(stores)
+	a.Track(stores) // for the progress display
 	res, err := region.Edit(cmd.Context(), a.At(stores[0]), options)
 	err = a.explainRefusal(screen, shown, addAdvice(err))
 	return printOutcome(a, res, err,
 		func(r *agent.Result) *console.Doc { return screen.StoreEnd(r, stores[0].Name) })
 }
 
-// parseForce reads the names of --force.
+// parseForce returns the set of problems that --force accepts. An unknown name is an error. The
+// names in retiredProblems, which only older releases report, are ignored.
 func parseForce(list []string) (map[string]bool, error) {
 	force := map[string]bool{}
 	for _, n := range list {
