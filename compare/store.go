@@ -19,8 +19,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/check"
 )
 
-// A store hashes its replicas beside the data, and sends only the records of keys whose hashes
-// differ.
+// These calls are the store's side of a comparison. They narrow down a difference in three rounds,
+// so that few rows cross the network:
+//   - askSums returns one checksum for each replica.
+//   - askDigests spreads the keys of a replica over buckets, and returns a hash for each bucket.
+//   - askRecords sends the records of the buckets whose hashes differ between the stores.
+//
+// Each store runs GC at its own pace, so healthy replicas differ in old versions. The SumRule of a
+// query therefore has the GC safe point, and also the current time for raw pairs with a TTL.
+//
+// With Checked, the control host refuses an answer whose size does not fit the query.
 var (
 	askSums = ask.New("compare/sums", (*local).sumReplicas).Checked(func(q SumQuery, a *Sums) bool {
 		return a != nil && len(a.Replicas) == len(q.Regions)
@@ -49,7 +57,7 @@ type Sums struct {
 // Query asks a store for the digests, or for the records, of some parts of its replicas.
 type Query struct {
 	scan.SumRule
-	// Until: digests leave out later versions, unless they are exact.
+	// Until is the newest timestamp that digests cover. An Area with Exact ignores it.
 	Until mvcc.TS
 	Areas []Area
 }
@@ -58,7 +66,7 @@ type Query struct {
 type Area struct {
 	cluster.Span
 	Raw scan.RawMode
-	// OnlyStray: the area has the raw pairs beside transactional data. See scan.Selection.
+	// OnlyStray selects only the RawKV pairs that lie among transactional data.
 	OnlyStray bool `json:",omitempty"`
 	// Buckets is into how many buckets the keys are divided, by their hash.
 	Buckets int
@@ -92,7 +100,7 @@ type local struct {
 	threads int
 }
 
-// Attach is cluster.Attach for a store whose replicas are compared, too.
+// Attach makes an opened store answer the calls of this file, and those of package cluster.
 func Attach(to *ask.Local, s *scan.Store, threads int) *cluster.Local {
 	l := &local{cluster.Attach(to, s, threads), s, max(1, threads)}
 	to.Attach(l)
@@ -114,7 +122,8 @@ func (l *local) sumReplicas(ctx context.Context, q SumQuery) (_ *Sums, err error
 	return out, err
 }
 
-// hashAreas hashes each area.
+// hashAreas returns the digest of each bucket of each area. It hashes each key together with its
+// records, and adds that hash to the bucket of the key.
 func (l *local) hashAreas(ctx context.Context, q Query) (*Digests, error) {
 	ph := progress.Begin(l.s.FS, "looking for the keys that differ").Items(len(q.Areas), "regions")
 	defer ph.End()
@@ -129,6 +138,8 @@ func (l *local) hashAreas(ctx context.Context, q Query) (*Digests, error) {
 				if a.Exact {
 					buf = k.append(buf[:0], key)
 				} else {
+					// Encode only the records that all replicas must have: the lock, and the
+					// versions up to Until that GC must keep. buf stays empty if there are none.
 					buf = k.until(q.Until).gcViewAt(q.SafePoint).appendRequired(buf[:0], key)
 				}
 				if len(buf) > 0 {
