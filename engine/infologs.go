@@ -1,10 +1,15 @@
 package engine
 
-// findInfoLogs finds the info logs of the two RocksDBs: in info-log-dir, else in the data
-// directory.
+// findInfoLogs sets the paths of the info logs in d.l, the layout of the store that is being
+// discovered. An info log is RocksDB's text log of its flushes and compactions. The key-value
+// database and the raft database each have one. It is in the configured info-log-dir if that
+// exists, and otherwise in the data directory.
+//
+// The error is always nil: all steps of the discovery have this signature.
 func (d *discovery) findInfoLogs() error {
 	kv, raft := d.l.Dir, d.l.Dir
-	// The file of --config (d.given) comes last, so it overrides last_tikv.toml.
+	// d.l.Config is last_tikv.toml, and d.given is the file of --config, which overrides it.
+	// resolve adjusts a configured path if the data directory has moved since.
 	for _, c := range []*Config{d.l.Config, d.given} {
 		if c == nil {
 			continue
@@ -16,6 +21,7 @@ func (d *discovery) findInfoLogs() error {
 			raft = dir
 		}
 	}
+	// Warn of a missing directory only if the operator's own file names it.
 	if c := d.given; c != nil {
 		for _, dir := range []string{c.KV.InfoLogDir, c.Raft.InfoLogDir} {
 			if dir != "" && !isDir(d.fs, d.resolve(dir)) {
@@ -23,8 +29,8 @@ func (d *discovery) findInfoLogs() error {
 			}
 		}
 	}
-	d.l.InfoLog = InfoLog{d.join(kv, "rocksdb.info"), !d.isInside(kv)}
-	d.l.RaftInfoLog = InfoLog{d.join(raft, "raftdb.info"), !d.isInside(raft)}
+	d.l.InfoLog = InfoLog{Path: d.join(kv, "rocksdb.info"), Outside: !d.isInside(kv)}
+	d.l.RaftInfoLog = InfoLog{Path: d.join(raft, "raftdb.info"), Outside: !d.isInside(raft)}
 	return nil
 }
 

@@ -8,9 +8,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// As decrypts an opened file with the key that the file dictionary has for name. It is for a file
-// that somebody else has moved: the dictionary still has the old name. As closes the file if it
-// fails.
+// With encryption at rest, TiKV's file dictionary maps the name of each file to its key and IV. If
+// somebody else moves a file, for example fsck into lost+found, the dictionary knows only the old
+// name. The functions here read such a file, and write a copy of it, with the entry of the old
+// name.
+
+// As returns a decrypting view of an opened file that once had the path name. If fs has no
+// encryption layer, or name was not encrypted, it returns file itself. As closes file if it fails.
 func As(fs base.FS, file vfs.File, name string) (vfs.File, error) {
 	layer := findLayer(fs)
 	if layer == nil {
@@ -24,8 +28,9 @@ func As(fs base.FS, file vfs.File, name string) (vfs.File, error) {
 	return p.wrapFile(file, nil)
 }
 
-// CreateAs creates a file with the key that the dictionary has for like, to write the content of
-// that file again. If the new file is renamed to like, a moved original stays readable.
+// CreateAs creates the file name with the key and the IV that the dictionary has for like. The
+// caller copies the moved file into it, and then renames it to like. The dictionary entry of like
+// is thus the same as before, and still decrypts the moved original.
 func CreateAs(fs base.FS, name, like string) (vfs.File, error) {
 	f, err := fs.Create(name, base.DiskWriteCategory)
 	if err != nil {
@@ -39,10 +44,11 @@ func CreateAs(fs base.FS, name, like string) (vfs.File, error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	if to.store == nil {
+	if to.store == nil { // the file is in no encrypted store
 		return f, nil
 	}
-	// f would encrypt with the entry that Create has made. Replace that, and open the file again.
+	// Create has made a new dictionary entry for name, and f encrypts with it. Overwrite that entry
+	// with the one of like, and reopen the file so that the change takes effect.
 	if err := f.Close(); err != nil {
 		return nil, err
 	}

@@ -11,20 +11,26 @@ import (
 // roundSize is the memory of the batches of one round, in bytes. Two rounds exist at a time.
 const roundSize = 2 << 20
 
-// heldBatch is a batch of a round, with the index of its entries block.
+// heldBatch is a log batch that waits for its replay. block identifies the block of the file that
+// has the raft entries of the batch. The memtables store it to find these entries later.
 type heldBatch struct {
 	batch
 	block uint32
 }
 
-// rounds lets the reading of a raft-engine file overlap with its replay. It gathers log batches
-// into rounds of roundSize bytes. While the caller reads the next round, goroutines replay the
-// previous one and add it to the history. With one thread, each batch is handled at once.
+// rounds lets the reading of a raft-engine file overlap with its replay, by double buffering. The
+// reader passes each log batch to add, and calls finish at the end. add gathers batches until they
+// take roundSize bytes: that is one round. Goroutines then replay the round, while the reader fills
+// the next one. So the error of a replay can come from a later call of add, or from finish.
+//
+// With one thread, add replays each batch at once.
 type rounds struct {
 	threads int
 	// replay applies one batch to the memtables. It is called in the order of the file.
 	replay func(b *batch, block uint32) error
-	// past collects the compacted entries for History; nil if they are not wanted.
+	// past gets each batch, too. It builds the history: an index of all entries that the files
+	// still hold, even compacted ones. If no history is wanted, past is nil and ignores the
+	// batches.
 	past *historyBuilder
 
 	// filling is the round that add appends to. replaying is the round before it. start swaps them.
@@ -62,7 +68,8 @@ func (r *rounds) start() error {
 		return err
 	}
 	round := r.filling
-	clear(round[len(round):cap(round)]) // size has not counted these buffers
+	// Free the spare buffers that add has not reused. They are not counted in roundSize.
+	clear(round[len(round):cap(round)])
 	r.filling, r.replaying, r.size = r.replaying[:0], round, 0
 	r.busy, _ = base.NewGroup(context.Background())
 	r.busy.Go(func() error {
@@ -96,7 +103,11 @@ func (r *rounds) finish() error {
 	return r.wait()
 }
 
-// addRound is add for many batches. It decodes their entries side by side.
+// addRound adds the batches of a round to the history: their splits and merges (lineage), and the
+// positions of their entries. It does nothing if p is nil, or has used up its memory.
+//
+// Each thread decodes one part of the round. Only the functions given to then.Do change p. InOrder
+// runs them one at a time, in the order of the file.
 func (p *historyBuilder) addRound(round []heldBatch, threads int) error {
 	if p.isFull() {
 		return nil
@@ -104,7 +115,7 @@ func (p *historyBuilder) addRound(round []heldBatch, threads int) error {
 	parts := min(threads, len(round))
 	return base.InOrder(threads, parts, func(i int, then base.Then) error {
 		part := round[i*len(round)/parts : (i+1)*len(round)/parts]
-		var plain []byte
+		var plain []byte // eachAdmin reuses this buffer for each decoded block
 		for k := range part {
 			eachAdmin(&part[k].batch, &plain, func(region uint64, a *raftstate.Admin) {
 				then.Do(func() { p.lineage.addAdmin(region, a) })

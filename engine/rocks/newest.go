@@ -6,11 +6,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
-// newest returns only the newest record of each user key, as a flush without snapshots does.
+// newest is an iterator that returns only the newest record of each user key, as a flush without
+// snapshots does.
 //
-// There is one exception: after a single delete it returns the older records of the key as well. A
-// flush removes a single delete together with the put below it. Alone, the single delete must not
-// meet an older put in another table.
+// There is one exception: if the newest record is a SingleDelete, all records of the key stay. A
+// SingleDelete cancels exactly one Put, and RocksDB then drops both. If newest dropped only that
+// Put, the SingleDelete could later cancel an older Put in another SST.
 type newest struct {
 	ikey.Iter
 	// last is the user key of the last returned record. It is valid if hasLast is set, which First
@@ -20,7 +21,8 @@ type newest struct {
 	keepAll bool // the current key's newest record is a single delete
 }
 
-// Newest filters a stream in internal-key order as newest describes.
+// Newest drops the overwritten records of it, except those below a SingleDelete. The input must be
+// in internal-key order: by user key, and the newest record first.
 func Newest(it ikey.Iter) ikey.Iter { return &newest{Iter: it} }
 
 func (n *newest) First() bool { n.hasLast = false; return n.skipHidden(n.Iter.First()) }
@@ -32,6 +34,8 @@ func (n *newest) SeekGE(user []byte) bool {
 
 func (n *newest) Next() bool { return n.skipHidden(n.Iter.Next()) }
 
+// skipHidden advances the inner iterator until it is at a record to return. ok and the result tell
+// whether that iterator is at a record.
 func (n *newest) skipHidden(ok bool) bool {
 	for ; ok; ok = n.Iter.Next() {
 		k := n.Iter.Key()

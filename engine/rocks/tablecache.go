@@ -12,16 +12,19 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 )
 
-// tableCache keeps a limited number of unused SST readers open. An open reader holds a file
-// descriptor and its index block, and a store can have 100,000 files.
+// tableCache shares the readers of SSTs ("tables") among goroutines, and counts their users. A
+// reader without users stays open in an LRU list of at most limit readers. The limit is needed
+// because a reader holds a file descriptor and its index block, and a store can have 100,000 files.
 type tableCache struct {
 	fs   base.FS
 	path func(number uint64) string
-	// skip, unless nil, returns the function that notes the damage of a table
+	// skip makes the readers skip damaged blocks. It returns the callback to which the reader of f
+	// reports each skipped part. If skip is nil, damage is an error.
 	skip func(cf string, f *manifest.FileMeta) func(sst.Gap)
-	// clip hides the records outside the boundaries of a table, see Join.
+	// clip hides the records outside the key range in a table's FileMeta. It is for a view that
+	// joins several databases, and takes only one range of keys from each.
 	clip bool
-	// salvaged: a table has opened only because damage is skipped.
+	// salvaged is set once a table has opened that would have failed to open without skip.
 	salvaged atomic.Bool
 
 	mu    sync.Mutex
@@ -65,7 +68,11 @@ func (c *tableCache) acquire(cf string, f *manifest.FileMeta) (*cachedTable, err
 	c.open[f.Number] = t
 	c.mu.Unlock()
 	// Open without the lock, so that other goroutines can open other tables meanwhile.
-	fromOverlay := f.Number >= firstIngested // Overlay.Ingest has added the table
+	//
+	// Numbers from firstIngested on belong to SSTs that are ingested only in the overlay, and are
+	// not in the MANIFEST. An interrupted ingest may have left a stale sequence number in such a
+	// file.
+	fromOverlay := f.Number >= firstIngested
 	o := sst.ReaderOptions{CF: cf, Size: int64(f.Size), LargestSeq: f.LargestSeq,
 		IgnoreStoredSeq: fromOverlay}
 	if c.skip != nil {
@@ -75,6 +82,7 @@ func (c *tableCache) acquire(cf string, f *manifest.FileMeta) (*cachedTable, err
 		if c.clip {
 			o.Lower, o.Upper = clipBounds(f)
 		} else {
+			// With Skip, a block counts as damaged if it has a key outside of these bounds.
 			o.Smallest, o.Largest = f.Smallest.User, f.Largest.User
 		}
 	}
@@ -93,6 +101,7 @@ func (c *tableCache) acquire(cf string, f *manifest.FileMeta) (*cachedTable, err
 	return t, nil
 }
 
+// release ends one use of t. If too many readers are idle then, it closes the least recently used.
 func (c *tableCache) release(t *cachedTable) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

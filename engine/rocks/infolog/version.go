@@ -2,6 +2,15 @@ package infolog
 
 import "slices"
 
+// If the MANIFEST is lost, the directory alone does not tell which SSTs ("tables") belong to the
+// database. It can also have the inputs of a finished compaction, and the outputs of an unfinished
+// one. This file tells them apart by RocksDB's info log, here just "the log". A version is
+// RocksDB's term for the set of live tables.
+//
+// For example, the log shows a compaction that reads tables 18 and 20, and writes 21. If the log
+// also shows its end, 21 is Live, and 18 and 20 are Replaced. If not, and 18 and 20 still exist,
+// they are Live, and 21 is Replaced.
+
 // Fate says what became of a table.
 type Fate uint8
 
@@ -15,20 +24,25 @@ const (
 // Version is what the log says about the last version of the database.
 type Version struct {
 	Fates map[uint64]Fate // of the tables that exist
-	// Missing has the column families of live tables that do not exist, although no new table can
-	// have replaced them. That of an ingested table is "".
+	// Missing maps the number of each lost table to its column family; "" for an ingested table. A
+	// table is lost if it is live by the log, is not on disk, and no newer table can have replaced
+	// it.
 	Missing map[uint64]string
-	// WALs are the first write-ahead logs that the column families need. The older ones can have
-	// rows that were deleted since without a record in a log. A family is not in it if one of its
-	// tables may be lost.
+	// WALs has, for each column family, the number of the first write-ahead log to replay. An older
+	// WAL could bring back rows that were deleted since without a WAL record. A family has no entry
+	// if one of its tables may be lost.
 	WALs map[string]uint64
 }
 
 // Version decides which of the tables on disk were live when the process ended. tables has the
 // column family of each, by file number.
 //
-// The last lines of a log can be missing. That shows if a live table does not exist: then it is not
-// known which others of its family are still live. Without such a table, the version is complete.
+// l.createdBy has the job that wrote a table: a flush, a compaction or an ingestion. l.replacedBy
+// has the finished compaction that read it. Tables with numbers below l.firstTable predate the log.
+//
+// The last lines of the log can be missing. If a table is live by the log but is not on disk, an
+// unlogged compaction may have deleted it. That compaction may have replaced other tables, too. So
+// no table of this column family is reported as Live.
 func (l *Log) Version(tables map[uint64]string) *Version {
 	v := &Version{map[uint64]Fate{}, map[uint64]string{}, map[string]uint64{}}
 	exists := func(n uint64) bool { _, ok := tables[n]; return ok }
@@ -43,8 +57,8 @@ func (l *Log) Version(tables map[uint64]string) *Version {
 			hasLaterTables[cf] = true
 		}
 	}
-	// A compaction has finished if its inputs are deleted. If the log does not say so, the log is
-	// incomplete for that family.
+	// l.running are the compactions whose end is not logged. If an input of one is gone, that
+	// compaction has finished nevertheless, and the log is incomplete for its family.
 	deleted, incomplete := map[uint64]bool{}, map[string]bool{}
 	for _, j := range l.running {
 		for _, n := range j.in {
@@ -69,6 +83,7 @@ func (l *Log) Version(tables map[uint64]string) *Version {
 	for n, cf := range tables {
 		replacer, creator := l.replacedBy[n], l.createdBy[n]
 		olderThanLog := creator == nil && n < l.firstTable
+		// mayHaveFailed: some compaction failed while this job ran, and the log does not say which.
 		creatorSucceeded := creator != nil && creator.finished && !creator.mayHaveFailed
 		switch {
 		case replacer != nil:
