@@ -68,10 +68,20 @@ type job struct {
 }
 
 // Write writes the tables into a folder in the layout of Dumpling, which mysql, TiDB Lightning and
-// IMPORT INTO take. Files that an earlier run has finished are kept.
+// IMPORT INTO take. For the table t of the database db, the main files are:
+//
+//	metadata                  identifies the dump
+//	db-schema-create.sql      CREATE DATABASE
+//	db.t-schema.sql           CREATE TABLE, with comments on the flaws of the rows
+//	db.t.000000000.sql        the rows of the first chunk of keys
+//	db.t.000000000.unfit.tsv  the rows of that chunk that do not fit the columns
+//	db.t-later.txt            statements for after the load, such as placement policies
+//
+// Write cuts the tables into chunks, and writes these in parallel. A file gets its final name only
+// when it is complete. So a rerun keeps the existing files of rows, and writes only the others.
 func (c *Cluster) Write(ctx context.Context, fs base.FS, dir string, tables []*Table,
 	o Options) ([]*Done, error) {
-	in, done, err := c.startResults(tables)
+	selected, done, err := c.startResults(tables)
 	if err != nil {
 		return nil, err
 	}
@@ -82,24 +92,24 @@ func (c *Cluster) Write(ctx context.Context, fs base.FS, dir string, tables []*T
 	if err := f.writeSchemas(c, tables); err != nil {
 		return nil, err
 	}
-	all, err := c.Cut(ctx, o.ChunkSize, in.spans...)
+	all, err := c.Cut(ctx, o.ChunkSize, selected.spans...)
 	if err != nil {
 		return nil, err
 	}
 	var jobs []job
 	var chunks []cluster.Chunk
-	files := map[*Table]int{}
-	for _, k := range all {
-		t := in.tables[k.Of]
-		j := job{done[t], fmt.Sprintf("%s.%09d", t.fileName(), files[t])}
-		files[t]++
+	fileCount := map[*Table]int{}
+	for _, chunk := range all {
+		t := selected.tables[chunk.Of] // Of is the index of the span that the chunk was cut from
+		j := job{done[t], fmt.Sprintf("%s.%09d", t.fileName(), fileCount[t])}
+		fileCount[t]++
 		kept, err := f.keepIfFinished(j, o.Format)
 		if err != nil {
 			return nil, err
 		}
 		if !kept {
-			jobs, chunks = append(jobs, j), append(chunks, k)
-			o.Meter.Total.Add(k.Size)
+			jobs, chunks = append(jobs, j), append(chunks, chunk)
+			o.Meter.Total.Add(chunk.Size)
 		}
 	}
 	var mu sync.Mutex
@@ -115,10 +125,14 @@ func (c *Cluster) Write(ctx context.Context, fs base.FS, dir string, tables []*T
 		jobs[i].done.add(w.written, w.unfitRows)
 		return nil
 	})
-	if err == nil { // the comments must name the damaged blocks that were met
+	if err == nil {
+		// Two flaws show only while the rows are read: damaged blocks without a substitute
+		// (Unreadable), and rows taken from a replica that may be older (Spare). Add them to the
+		// comments in the schema files.
 		err = f.writeDefinitions(c, tables, cluster.Unreadable, cluster.Spare)
 	}
-	syncErr := base.SyncDir(fs, dir) // also after an error: the next run keeps the finished files
+	// Sync also after an error: the next run keeps the finished files.
+	syncErr := base.SyncDir(fs, dir)
 	if err := errors.Join(err, syncErr); err != nil {
 		return nil, err
 	}
@@ -200,12 +214,14 @@ func escapeName(name string, room int) string {
 			b.WriteByte(c)
 		}
 	}
+	// In Dumpling's layout, "-schema" marks a file with definitions.
 	s := strings.ReplaceAll(b.String(), "-schema", "%2Dschema")
 	if len(s) <= room {
 		return s
 	}
 	sum := sha256.Sum256([]byte(name))
-	return fmt.Sprintf("%s~%x", strings.ToValidUTF8(s[:room-17], ""), sum[:8])
+	const suffixLen = 17 // "~" and 16 hex digits
+	return fmt.Sprintf("%s~%x", strings.ToValidUTF8(s[:room-suffixLen], ""), sum[:8])
 }
 
 // folder is the folder that Write fills. A file gets its name when it is complete.
