@@ -13,10 +13,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
-// server is one pod of the cluster, also while that pod does not exist.
+// server is one instance of TiKV, PD or another component in Kubernetes. It describes the pod and
+// its volumes, also while the pod does not exist. Node.Host is the name of the pod.
+//
+// In this file, "operator 1" and "operator 2" are the major versions of tidb-operator, and a claim
+// is a PersistentVolumeClaim.
 type server struct {
 	deploy.Node
-	// spec is that of its pod, or of the pod that the operator would make. A client needs none.
+	// spec is the spec of the pod, or of the pod that the operator would create. It may be empty
+	// for a client of the cluster, such as TiDB.
 	spec podSpec
 	// set is its StatefulSet under operator 1, and ordinal its number there.
 	set     string
@@ -42,7 +47,8 @@ var roles = map[string]deploy.Role{"pd": deploy.PD, "tso": deploy.TSO,
 // hasData tells whether commands read the volumes of the server.
 func (s *server) hasData() bool { return s.Role == deploy.TiKV || s.Role == deploy.PD }
 
-// noteStoreID takes the id that the operator has noted for a store, if it has.
+// noteStoreID sets the StoreID of a TiKV from the decimal id that the operator has recorded. It
+// ignores a text that is empty, or no number.
 func (s *server) noteStoreID(text string) {
 	if id, err := strconv.ParseUint(text, 10, 64); err == nil && s.Role == deploy.TiKV {
 		s.StoreID = id
@@ -67,7 +73,8 @@ func (s *server) advertise(domain string, p ports, tls bool) {
 	}
 }
 
-// container returns that of TiKV or PD among the containers of the pod.
+// container returns the main container of the pod, which is named after the role, such as "tikv".
+// It returns the zero value if there is none.
 func (s *server) container() container {
 	for _, c := range s.spec.Containers {
 		if c.Name == string(s.Role) {
@@ -89,7 +96,7 @@ func (s *server) attach(v volume, mounts ...mount) {
 // tlsDir is where both operators mount the certificate of a server.
 func (s *server) tlsDir() string { return "/var/lib/" + string(s.Role) + "-tls" }
 
-// volumes returns those that the container of the server mounts.
+// volumes returns the volumes of the pod that its main container mounts.
 func (s *server) volumes() []volume {
 	mounts := s.container().Mounts
 	return slices.DeleteFunc(slices.Clone(s.spec.Volumes), func(v volume) bool {
@@ -97,7 +104,7 @@ func (s *server) volumes() []volume {
 	})
 }
 
-// claims returns the claims among these volumes.
+// claims returns the names of the claims that the main container mounts.
 func (s *server) claims() (names []string) {
 	for _, v := range s.volumes() {
 		if name := v.objectOf(fromClaim); name != "" {
@@ -107,7 +114,9 @@ func (s *server) claims() (names []string) {
 	return names
 }
 
-// ownClaims leaves out the claims that people have added, and that other pods may share.
+// ownClaims returns the claims that belong to this pod alone. Their names end with the name of the
+// pod, as tikv-basic-tikv-0 does for basic-tikv-0. Other claims were added by people, and other
+// pods may share them.
 func (s *server) ownClaims() []string {
 	return slices.DeleteFunc(s.claims(),
 		func(name string) bool { return !strings.HasSuffix(name, "-"+s.Host) })
@@ -115,6 +124,7 @@ func (s *server) ownClaims() []string {
 
 // dataClaim returns the claim that has the data directory; "" if there is none.
 func (s *server) dataClaim() string {
+	// Mounts can be nested. Find the innermost one that contains the data directory.
 	var nearest mount
 	for _, m := range s.container().Mounts {
 		if strings.HasPrefix(s.Data.Dir+"/", path.Clean(m.Path)+"/") &&
