@@ -2,8 +2,12 @@ package plan
 
 import "github.com/tikv-repair/tikv-repair/raftstate"
 
-// peerAllocator keeps the reports of many peers in a few large allocations. This saves memory and
-// work for the garbage collector.
+// peerAllocator makes compact copies of peer reports, of which a large cluster has millions. It
+// puts them into a few large allocations, which saves work for the garbage collector.
+//
+// Healthy replicas of a region mostly have equal PeerRecords: the descriptor, the raft state and
+// the summary of the log. Their copies share one PeerRecords, or at least one descriptor. So a
+// change to these parts of a copy can affect other replicas.
 type peerAllocator struct {
 	peers   slab[PeerReport]
 	records slab[PeerRecords]
@@ -15,33 +19,34 @@ type peerAllocator struct {
 	ids     slab[uint64]
 }
 
-// copyPeer copies a peer. It shares what it can with old, the records of another replica, or nil.
-func (s *peerAllocator) copyPeer(p *PeerReport, old *PeerRecords) *PeerReport {
+// copyPeer returns a copy of p. sibling has the records of another replica of the region, or is
+// nil. If p has equal records, the copy points to sibling.
+func (s *peerAllocator) copyPeer(p *PeerReport, sibling *PeerRecords) *PeerReport {
 	p = s.peers.addOne(*p)
-	if old != nil && p.equal(old) {
-		p.PeerRecords = old
+	if sibling != nil && p.equal(sibling) {
+		p.PeerRecords = sibling
 	} else {
-		p.PeerRecords = s.copyRecords(p.PeerRecords, old)
+		p.PeerRecords = s.copyRecords(p.PeerRecords, sibling)
 	}
 	return p
 }
 
 // appendCopies appends copies of the peers of one region to a list.
 func (s *peerAllocator) appendCopies(list, peers []*PeerReport) []*PeerReport {
-	var old *PeerRecords
+	var previous *PeerRecords
 	for _, p := range peers {
-		p = s.copyPeer(p, old)
-		list, old = append(list, p), p.PeerRecords
+		p = s.copyPeer(p, previous)
+		list, previous = append(list, p), p.PeerRecords
 	}
 	return list
 }
 
-// copyRecords copies the records of a peer. It shares the region descriptor with old, the records
-// of another replica, if they are equal.
-func (s *peerAllocator) copyRecords(r, old *PeerRecords) *PeerRecords {
+// copyRecords returns a copy of r. The copy shares the descriptor of sibling if the descriptors are
+// equal. sibling may be nil.
+func (s *peerAllocator) copyRecords(r, sibling *PeerRecords) *PeerRecords {
 	r = s.records.addOne(*r)
-	if old != nil && equalRegions(r.Region, old.Region) {
-		r.Region = old.Region
+	if sibling != nil && equalRegions(r.Region, sibling.Region) {
+		r.Region = sibling.Region
 	} else {
 		r.Region = s.regions.addOne(*r.Region)
 		r.Region.StartKey = s.keys.add(r.Region.StartKey...)
@@ -75,5 +80,6 @@ func (s *slab[T]) add(values ...T) []T {
 	}
 	n := len(*s)
 	*s = append(*s, values...)
+	// Limit the capacity, so that an append to the result cannot overwrite the next values.
 	return (*s)[n:len(*s):len(*s)]
 }

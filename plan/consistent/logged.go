@@ -17,13 +17,19 @@ const (
 	maxKeysOfTxn = 16
 )
 
-// Logged collects the committed transactions in the raft logs of one store, for its report. Of
-// each, it keeps the keys that its prewrites name in other regions. If such a key has neither a
-// record nor a lock, the transaction is torn.
+// Logged collects evidence of torn transactions from the raft logs of one store, for its report.
 //
-// If there are too many transactions, Logged keeps a sample. The zero value is empty.
+// A prewritten lock names other keys of its transaction: the primary key, and with async commit the
+// secondaries. Say the log of region 5 has the prewrite and the commit of key a, and the lock names
+// the primary key x in region 9. If region 9 has neither a record nor a lock of that transaction at
+// x, the transaction is torn. So Logged keeps, for each committed transaction, the named keys that
+// lie in other regions.
+//
+// Call Prewrite and Commit in log order, one region after the other, and then Txns. If there are
+// too many transactions, Logged keeps a sample. The zero value is empty.
 type Logged struct {
-	// level selects the sample. Commit raises it until keys is at most maxKeys.
+	// level selects the sample: one of 2^level transactions, by a hash of start_ts. Commit raises
+	// it until keys is at most maxKeys.
 	level txn.Level
 	// keys counts the keys of all txns.
 	keys int
@@ -42,8 +48,8 @@ type LoggedTxn struct {
 	Applied []byte
 }
 
-// Prewrite adds a lock that a committed entry of a region puts. The entries of one region must
-// come together, in their order.
+// Prewrite takes a lock from a committed log entry of the region r. It remembers the keys outside
+// of r that the lock names, until Commit sees the commit of the transaction.
 func (g *Logged) Prewrite(r *raftstate.Region, l mvcc.Lock) {
 	if g.region != r.ID || g.named == nil {
 		g.region, g.named = r.ID, map[mvcc.TS][]raftstate.Key{}
@@ -69,7 +75,9 @@ func addKey(keys []raftstate.Key, key []byte) []raftstate.Key {
 	return append(keys, bytes.Clone(key))
 }
 
-// Commit adds a commit record that a committed entry of a region puts at an encoded key.
+// Commit takes a commit record from a committed log entry of a region. It adds the transaction to
+// the result if Prewrite has remembered keys for it in the same region. key is the encoded key of
+// the record, and applied tells whether the store has applied the entry.
 func (g *Logged) Commit(region uint64, key []byte, start, commit mvcc.TS, applied bool) {
 	named := g.named[start]
 	if region != g.region || len(named) == 0 || !g.level.Keeps(start) {

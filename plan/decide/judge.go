@@ -10,6 +10,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// This step of the planner separates the regions that TiKV can recover by itself from those that
+// the plan must change ("touch"). It builds on the results of two earlier steps:
+//   - replicaSet has a group for each region: its surviving replicas (peers), and the best of them.
+//     It also joins the source and the target of an unfinished merge into a "team". Each other
+//     region is a team of its own.
+//   - keyMap divides the key space into pieces. The newest replica with the keys of a piece x has
+//     "won" it: that is x.p, of the group x.g. x.claim is nil if no group has these keys. If
+//     x.child is set, the keys belong to x.region, which an unapplied split of x.p will create.
+
 // diagnosis says which regions the plan changes, and which replicas it must delete. judgeRegions or
 // judgeForMend sets all fields.
 type diagnosis struct {
@@ -70,13 +79,17 @@ func judgeRegions(replicas *replicaSet, keys *keyMap, committing []*group) *diag
 // teamHealth sums up the regions of one team. Outside of a merge, that is a single region.
 type teamHealth struct {
 	merging bool // the team has several regions; set before the first round of judge
-	// touchTeams sets these: one of its regions is not obsolete; one of them must change.
+	// touchTeams sets these. lives: some region of the team is not obsolete. touched: the plan must
+	// change some region of the team.
 	lives, touched bool
 }
 
-// judge fills the diagnosis. If the plan changes a region, TiKV does not apply the splits in its
-// log. The replicas that such a split would have created are then missing in another region. So
-// judge repeats its work until no more regions change.
+// judge fills the diagnosis. It repeats its work until no more regions change, because the repair
+// of one region can make another one unhealthy.
+//
+// For example, store 1 has split region 8 off region 5, and store 2 has yet to apply that split.
+// Store 3 is lost. Region 8 gets its quorum when store 2 applies the split. But if the plan changes
+// region 5, TiKV never applies that entry, and region 8 must be judged again.
 func (dg *diagnosis) judge() {
 	dg.findPendingReplicas()
 	// If a replica that is not the best of its region has won keys, a new region takes its data.
@@ -97,6 +110,9 @@ func (dg *diagnosis) judge() {
 	for again, first := true, true; again; first = false {
 		dg.findPendingReplicas()
 		dg.replicas.eachGroup(func(g *group) {
+			// After the first round, judge only the regions that rely on a pending split. Never
+			// judge a Shared region: the plan rewinds one store alone, and lacks its other
+			// replicas.
 			mayLoseReplicas := dg.of(g).awaitsSplit && !dg.of(g).touched
 			mayChange := first || mayLoseReplicas
 			if len(g.peers) > 0 && mayChange && !dg.Shared(g.peers) {
@@ -116,7 +132,8 @@ func (dg *diagnosis) judgeRegion(g *group) {
 		h.cause, h.whyUnhealthy = dg.findWhyUnhealthy(g)
 		return
 	}
-	// The source of a merge still elects leaders until the merge is done.
+	// An obsolete region can still be unhealthy: the source of a merge elects leaders until the
+	// merge is done.
 	h.cause = plan.CauseSuperseded
 	h.whyUnhealthy = cmp.Or(dg.whyStaleLeader(g), whyMergeLacksLog(g), whyRivals(g),
 		dg.replicas.whySecondGroup(g))
@@ -133,11 +150,13 @@ func (dg *diagnosis) touchTeams(teams []teamHealth) (found bool) {
 			continue
 		}
 		team.lives = team.lives || !h.obsolete
+		operatorChoseReplica := dg.replicas.winners[g.id] != 0 // with --winner
 		switch {
 		case dg.Shared(g.peers): // a plan for one store cannot judge it
-		case dg.replicas.winners[g.id] != 0, h.whyUnhealthy != "", h.commits:
+		case operatorChoseReplica, h.whyUnhealthy != "", h.commits:
 			team.touched = true
 		case dg.rewinds() && (h.obsolete || !dg.isReadyForRewind(g)):
+			// Left alone, the region could bring back versions that the rewind deletes.
 			team.touched = true
 		case team.merging && slices.ContainsFunc(g.peers, isDeleted):
 			// The merge may need the deleted peer.
@@ -229,6 +248,7 @@ func (dg *diagnosis) isTakenOver(g *group) bool {
 		if x.child {
 			continue
 		}
+		// Take the winner's range at x.g.known, the last log entry that no leader may lack.
 		committed, _ := x.g.outcome.region(x.p, x.g.known)
 		if !plan.Covers(committed.StartKey, committed.EndKey, x.start, x.end) {
 			return false // a merge that is not known to be committed

@@ -11,14 +11,25 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// Two replicas of a region are rivals if their descriptors contradict each other: another tool has
-// changed the peers on some stores only. Each side may have elected a leader, even in the same
-// term. So equal terms at an index do not show that their logs are equal.
+// This file detects a split brain that another tool has caused. For example, a region has peers on
+// stores 1, 2 and 3. Somebody runs tikv-ctl remove-fail-stores only on store 1, which then lists
+// itself as the only peer, with the old epoch. Stores 2 and 3 still list all three. Each "side" now
+// has a quorum, and can elect a leader and accept writes.
+//
+// Two replicas whose descriptors contradict each other like that are "rivals". Their leaders can
+// have the same term. So equal terms at an index do not show that the logs of rivals are equal, and
+// the planner must compare their writes, too.
+//
+// A report has no single log entries. It has plan.LogGroups: each is one admin entry, or a run of
+// entries with the count and the timestamp range of their writes. The type group is unrelated. It
+// has all replicas of a region in peers, and the one that a repair would keep in best.
 
 func areRivals(a, b *plan.PeerReport) bool { return conflict(a, b) != plan.NoConflict }
 
-// conflict compares the descriptors that two replicas have, and those that they get from their
-// committed entries. At one index of one log, the versions must be equal, too.
+// conflict returns whether two replicas of a region contradict each other in their peers or in
+// their range. It compares their stored descriptors, and all that follow from their committed,
+// unapplied entries. A replica that has missed an earlier repair (isOutlived) is only out of date,
+// and has no conflict with a repaired one.
 func conflict(a, b *plan.PeerReport) plan.Conflict {
 	if a.Region == b.Region || isOutlived(a, b) || isOutlived(b, a) {
 		return plan.NoConflict
@@ -43,8 +54,8 @@ func conflict(a, b *plan.PeerReport) plan.Conflict {
 	return plan.NoConflict
 }
 
-// descriptors returns the descriptor of a replica, and each one that TiKV makes of it when it
-// applies the log up to an index.
+// descriptors returns the stored descriptor of a replica, followed by the descriptor after each
+// unapplied admin entry up to index. It skips entries without effect, and stops at a missing entry.
 func descriptors(p *plan.PeerReport, index uint64) []*raftstate.Region {
 	all := []*raftstate.Region{p.Region}
 	for _, g := range p.EntriesAbove(p.Applied) {
@@ -59,8 +70,9 @@ func descriptors(p *plan.PeerReport, index uint64) []*raftstate.Region {
 	return all
 }
 
-// whyRivals returns a reason if the replicas of a region cannot go on together after another tool
-// has changed peers.
+// whyRivals returns why a region needs a repair after another tool has changed its peers; "" if it
+// needs none. Either two replicas are rivals, or a replica has too few peers for a split in its
+// log.
 func whyRivals(g *group) string {
 	newest := cluster.Newest(g.peers)
 	peers := slices.DeleteFunc(slices.Clone(g.peers),
@@ -91,9 +103,10 @@ func whyRivals(g *group) string {
 	return ""
 }
 
-// getsSnapshot tells whether p is a learner of w's group whose log ends before that of w begins. It
-// cannot lead, and a snapshot replaces it. An earlier repair may have raised its conf_ver, so that
-// it skips its unapplied entries.
+// getsSnapshot tells whether p is a learner whose log ends before the log of w begins, and is no
+// rival of w. w is the best replica, or nil. Such a learner cannot lead, and a snapshot will
+// replace it. So its descriptor does not matter, even if an earlier repair has raised its conf_ver,
+// and it now skips its unapplied entries.
 func getsSnapshot(p, w *plan.PeerReport) bool {
 	own, _ := p.Region.PeerOn(p.StoreID)
 	end, _ := p.LogEnd()
@@ -105,9 +118,12 @@ func splitsForMorePeers(r *raftstate.Region, a *raftstate.Admin) bool {
 	return a != nil && len(a.Splits) > 0 && len(a.Splits[0].NewPeerIDs) > len(r.Peers)
 }
 
-// asApplied returns the command of a group as the repair applies it to the region r. A split that
-// TiKV would refuse takes effect, as it has on the other stores, unless the log shows that the
-// region went on without it.
+// asApplied returns the admin command of g, an entry in the log of p, in the form in which the
+// repair applies it to the region r.
+//
+// Only a split can differ from its logged form. Say the split has three new peer ids, and another
+// tool has left r with one peer. TiKV would refuse the split here, but not on the other stores. So
+// asApplied drops the surplus ids, unless the log shows that the region went on without the split.
 func asApplied(p *plan.PeerReport, r *raftstate.Region, g plan.LogGroup) *raftstate.Admin {
 	if !splitsForMorePeers(r, g.Admin) || wentOnUnsplit(p, g) {
 		return g.Admin
@@ -150,13 +166,18 @@ func usedLater(a, b *plan.PeerReport) int {
 	return cmp.Compare(a.NewestCommit(), b.NewestCommit())
 }
 
-// markWritesAlone marks the claims of a side that has taken writes without its rivals. Both sides
-// may have split their regions, so versions do not tell which replica clients have used last.
+// markWritesAlone sets tookWritesAlone in the claims of a side that has dropped its rivals from the
+// peers, and has accepted writes since.
+//
+// A claim is the offer of the replica c.p, of the region c.g, to serve a key range. Where claims
+// overlap, the higher epoch version usually wins. But both sides may have split their regions, so
+// their versions do not tell which side has the newer data. tookWritesAlone outranks the version.
 func (rs *replicaSet) markWritesAlone(claims []claim) {
 	type parting struct{ wentOn, leftBehind uint64 } // two stores
-	without := map[parting]bool{}
-	went := map[uint64]bool{}  // the stores that have gone on without another
-	wrote := map[*group]bool{} // for each region with rivals: its best replica wrote alone
+	parted := map[parting]bool{}
+	storeWentOn := map[uint64]bool{} // the stores that have gone on without another
+	// bestWroteAlone has an entry, true or false, for each region with rivals.
+	bestWroteAlone := map[*group]bool{}
 	// Find the regions whose best replica has dropped a rival from its peers, and has written
 	// since.
 	for i := range rs.groups {
@@ -167,30 +188,30 @@ func (rs *replicaSet) markWritesAlone(claims []claim) {
 			}
 			_, listed := g.best.Region.PeerOn(p.StoreID)
 			alone := !listed && wroteWithout(g.best, p)
-			wrote[g] = wrote[g] || alone
+			bestWroteAlone[g] = bestWroteAlone[g] || alone
 			if !alone {
 				continue
 			}
 			for _, q := range g.best.Region.Peers {
-				went[q.StoreID] = true
-				without[parting{wentOn: q.StoreID, leftBehind: p.StoreID}] = true
+				storeWentOn[q.StoreID] = true
+				parted[parting{wentOn: q.StoreID, leftBehind: p.StoreID}] = true
 			}
 		}
 	}
 	// Mark the best replicas on the stores that have gone on.
 	for i := range claims {
 		c := &claims[i]
-		if !c.best || c.splitAppliedElsewhere || !went[c.p.StoreID] {
+		if !c.best || c.splitAppliedElsewhere || !storeWentOn[c.p.StoreID] {
 			continue
 		}
-		if alone, hasRivals := wrote[c.g]; hasRivals {
+		if alone, hasRivals := bestWroteAlone[c.g]; hasRivals {
 			c.tookWritesAlone = alone
 			continue
 		}
 		// A region without rivals counts if only this side knows it: then it comes from one of its
 		// splits. Such a region has no tombstone, and no peer on a store that was left behind.
 		leftBehind := func(q raftstate.Peer) bool {
-			return without[parting{wentOn: c.p.StoreID, leftBehind: q.StoreID}]
+			return parted[parting{wentOn: c.p.StoreID, leftBehind: q.StoreID}]
 		}
 		c.tookWritesAlone = len(rs.tombstonesOf(c.g.id)) == 0 &&
 			!slices.ContainsFunc(c.p.Region.Peers, leftBehind)
@@ -198,6 +219,8 @@ func (rs *replicaSet) markWritesAlone(claims []claim) {
 }
 
 // wroteWithout tells whether w has writes from a leader that its rival p has not followed.
+// These are writes after the fork of the two logs, or in a term after the last term of p. Truncated
+// entries of such a term count, too: the log no longer shows whether they were writes.
 func wroteWithout(w, p *plan.PeerReport) bool {
 	end, term := p.LogEnd()
 	last, _ := w.LogEnd()
@@ -219,6 +242,7 @@ func wentOwnWay(w, p *plan.PeerReport) bool {
 	}
 	kept, keptComplete := writesIn(w, w.Truncated.Index+1, w.Last)
 	rival, rivalComplete := writesIn(p, p.Truncated.Index+1, p.Last)
+	// Unstamped counts raw records without timestamps. Equal sums say too little about them.
 	sameWrites := keptComplete && rivalComplete && kept == rival && kept.Unstamped == 0
 	sameEnds := w.Truncated == p.Truncated && w.Last == p.Last && w.LastTerm == p.LastTerm
 	return !sameWrites || !sameEnds
@@ -241,13 +265,18 @@ func writesIn(p *plan.PeerReport, first, last uint64) (sum raftstate.WriteSum, c
 
 // findFork tells whether the logs of two replicas differ at or below an index. If so, it returns
 // the last entry that they are known to share.
+//
+// For replicas that are no rivals, it is enough to compare the entry at index. Rivals have also
+// forked at a split that w has skipped, and at the first difference between their writes. sameLog
+// is true unless the reports prove a difference.
 func findFork(w, p *plan.PeerReport, index uint64) (shared uint64, ok bool) {
 	if areRivals(w, p) {
 		if at := skippedSplit(w); at != 0 && at <= index {
 			return lastSharedEntry(w, p, at), true
 		}
 		if at := min(firstDifference(w, p), firstDifference(p, w)); at <= index {
-			// Two leaders of one term have written the same first entry, and perhaps more.
+			// Two leaders of one term begin with the same empty entry, so the logs may have forked
+			// before the first visible difference. Go back to the entry before that term.
 			term, _ := p.TermAt(at)
 			for termIs(w, at, term) && termIs(p, at, term) && at > p.Truncated.Index {
 				at--

@@ -5,10 +5,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
-// These problems are about the directories of PD, and about stores that contradict PD. texts.txt
-// has their messages.
+// These problems are about the directories of PD, and about stores that contradict PD. Each type
+// implements Problem. Name is the word for --force, and Where is the store or the directory; "" for
+// the entire cluster. The fields fill in the message, whose template is in texts.txt.
 
-// AboveMinResolved: PD did not know T to be resolved on all stores.
+// AboveMinResolved: PD does not prove that the data are complete at T, the target of a rewind. T is
+// after PD's min-resolved-ts, or a cluster with DR Auto-Sync has no such timestamp. Source says
+// where MinResolved comes from, or why there is none.
 type AboveMinResolved struct {
 	T           mvcc.TS `json:"to_ts"`
 	MinResolved mvcc.TS `json:"min_resolved_ts,omitempty"` // the latest one that is proven; 0: none
@@ -19,7 +22,9 @@ func (*AboveMinResolved) Name() string       { return "above-min-resolved" }
 func (*AboveMinResolved) Severity() Severity { return Warning }
 func (*AboveMinResolved) Where() string      { return "" }
 
-// PDBehindStore: the PD directory is older than the store.
+// PDBehindStore: a store has a commit (Newest) at or after the last timestamp that PD has saved
+// (TSOFloor, read from Source). So the directory of PD is old, and GC may have passed the safe
+// point in it.
 type PDBehindStore struct {
 	Store    uint64  `json:"store_id"`
 	Newest   mvcc.TS `json:"newest_commit_ts"`
@@ -55,7 +60,7 @@ func (*PDDamage) Name() string       { return "pd-damage" }
 func (*PDDamage) Severity() Severity { return Warning }
 func (p *PDDamage) Where() string    { return p.Dir }
 
-// PDNew: a PD that knows no cluster was given with the stores of one.
+// PDNew: the given PD has no cluster yet, but the given stores belong to one.
 type PDNew struct {
 	Dir       string `json:"dir"`
 	ClusterID uint64 `json:"cluster_id"` // of the stores
@@ -65,7 +70,8 @@ func (*PDNew) Name() string       { return "pd-new" }
 func (*PDNew) Severity() Severity { return Fatal }
 func (p *PDNew) Where() string    { return p.Dir }
 
-// PDIDs: PD would give out ids that the stores use.
+// PDIDs: PD would give out ids that are in use. Its allocator is at AllocID, and the stores have
+// ids up to MaxID.
 type PDIDs struct {
 	Dir     string `json:"dir"`
 	AllocID uint64 `json:"alloc_id"`
@@ -76,7 +82,8 @@ func (*PDIDs) Name() string       { return "pd-ids" }
 func (*PDIDs) Severity() Severity { return Error }
 func (p *PDIDs) Where() string    { return p.Dir }
 
-// TiFlashStore: a store that PD knows as TiFlash was given like one of TiKV.
+// TiFlashStore: the operator has given a directory as a TiKV store, but PD knows that store as
+// TiFlash.
 type TiFlashStore struct {
 	Store uint64 `json:"store_id"`
 	Dir   string `json:"dir,omitempty"`
@@ -86,7 +93,8 @@ func (*TiFlashStore) Name() string       { return "tiflash-store" }
 func (*TiFlashStore) Severity() Severity { return Fatal }
 func (p *TiFlashStore) Where() string    { return atStore(p.Store) }
 
-// OrphanRegion: PD knows none of the other stores of some replicas.
+// OrphanRegion: a store has replicas of Regions whose other peers are all on stores that PD does
+// not know. Unknown lists these stores.
 type OrphanRegion struct {
 	Store   uint64   `json:"store_id"`
 	Dir     string   `json:"dir"`

@@ -12,9 +12,19 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
-// These steps cure the faults in the directories of PD that keep it from starting.
+// A pdstate.Fault is damage in the directory of a PD member, and its Cure says which remedy helps.
+// This file turns faults into problems, and into steps of the instructions for the restart. It only
+// builds texts and commands, and runs nothing.
+//
+//	cure         remedy                                             method
+//	CureClean    set aside a LevelDB that PD creates anew           cureFiles
+//	CureMove     move away files that PD does not need (f.Spare)    cureFiles
+//	CureDisarm   clear etcd's NOSPACE alarm                         disarm
+//	CureRules    override placement rules that PD refuses to load   cureRules
+//	CureReplace  remove the member, and let it join without data    replaceMembers
 
-// FaultProblems returns a problem for each fault.
+// FaultProblems returns a problem for each fault: a warning if PD starts in spite of the fault, and
+// otherwise an error.
 func FaultProblems(faults []pdstate.Fault) []problem.Problem {
 	var out []problem.Problem
 	for _, f := range faults {
@@ -42,7 +52,7 @@ func IDProblems(p *pdstate.Summary, maxID uint64) []problem.Problem {
 func cureCommand(f pdstate.Fault) advice.Text {
 	switch f.Cure {
 	case pdstate.CureClean:
-		return advice.Say("`clean %D`", f.Dir)
+		return advice.Say("`clean %D`", f.Dir) // %D formats a data directory
 	case pdstate.CureMove:
 		command := "mv"
 		for _, path := range f.Spare {
@@ -84,9 +94,11 @@ func (s *stepBuilder) cureFiles() {
 	}
 }
 
-// disarm adds the steps that clear etcd's NOSPACE alarm. With the alarm, PD exits at its first
-// write, so that nobody can send the request. But if PD cannot reach its own etcd, it tries for
-// some seconds, and etcd serves meanwhile.
+// disarm adds the steps that clear etcd's NOSPACE alarm. That takes a request to the etcd inside
+// PD. But with the alarm, PD exits at its first write, before anybody can send the request.
+//
+// So the operator starts PD once with a wrong client URL. PD then tries for some seconds to reach
+// its own etcd, which serves meanwhile. A shell loop repeats the request until it gets through.
 func (s *stepBuilder) disarm() {
 	faults := s.faultsCuredBy(pdstate.CureDisarm)
 	if len(faults) == 0 {
@@ -145,14 +157,15 @@ func (s *stepBuilder) cureRules(url string) {
 	if f == nil {
 		return
 	}
-	at := *s
-	at.in.URL = cmp.Or(url, s.in.URL)
+	// curl takes PD's address from the builder, so use a copy of the builder with url.
+	atURL := *s
+	atURL.in.URL = cmp.Or(url, s.in.URL)
 	s.add(Step{What: "Run this command, and do the next step while it waits. It adds the rule " +
 		"group " + f.Rules.Group.ID + ", which overrides the wrong placement rules with " +
 		Demand(f.Rules.Rules[0]),
 		Why: "PD gets no leader: " + f.Reason,
 		Commands: []string{
-			"until " + at.curl(s.cureRulesRequest(f.Rules)) + " -sf; do sleep 0.2; done"},
+			"until " + atURL.curl(s.cureRulesRequest(f.Rules)) + " -sf; do sleep 0.2; done"},
 		Done: "the command has ended",
 		Later: "when you have corrected your placement rules, delete the group " +
 			f.Rules.Group.ID,
@@ -171,9 +184,12 @@ func (s *stepBuilder) lostText() string {
 // replaceMembers gives each lost member a new directory, when a majority runs without them.
 func (s *stepBuilder) replaceMembers() {
 	for _, f := range s.faultsCuredBy(pdstate.CureReplace) {
+		// A damaged directory may not tell the name of its member. Lost lists the members without a
+		// usable directory, by name or else by URL. If it has a single name, this is the member.
+		// Otherwise the operator must fill in NAME.
 		name := cmp.Or(f.Member, "NAME")
 		if f.Member == "" && len(s.pd.Lost) == 1 && !strings.Contains(s.pd.Lost[0], "/") {
-			name = s.pd.Lost[0] // only its log knew the name
+			name = s.pd.Lost[0]
 		}
 		s.add(Step{What: fmt.Sprintf("Remove the member of %s from PD. Then start it on an empty "+
 			"directory, with --join=%s in place of --initial-cluster", f.Dir, s.url()),
