@@ -14,8 +14,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// The first argument of the program on a host. farFlag has the directory and the folders of
-// Options.Folders after it.
+// This file is the entry point of the program on a remote host, where it runs in one of two roles.
+// The login starts one relay for the host. The relay starts a far end for each data directory, and
+// forwards the bytes between the far ends and the control host. Both roles talk over standard input
+// and output.
+
+// The first argument selects the role. The FOLDERs are places that may have lost files of the
+// store.
+//
+//	tikv-repair --far-relay
+//	tikv-repair --far-end DIR [FOLDER...]
 const relayFlag, farFlag = "--far-relay", "--far-end"
 
 // Far tells whether the arguments of the program are for ServeStdio.
@@ -28,14 +36,16 @@ func Far(args []string) bool {
 // ServeStdio makes this process the relay of a host, or a far end that calls serve with the pipes
 // to the control host. It returns when the link has ended.
 func ServeStdio(version string, args []string, serve func(io.ReadWriteCloser)) error {
-	// The end of the input says that the link is gone. The calls then end in order.
+	// A broken connection must not kill the process in the middle of a call. The process notices
+	// the end of its input instead, and ends the calls in an orderly way.
 	signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE)
 	// The uploaded copy of the program has no file name, so ps would show a number.
+	// The name is only cosmetic, so errors are ignored.
 	if f, err := base.NewOS().OpenReadWrite("/proc/self/comm", base.DiskWriteCategory); err == nil {
 		_, _ = f.Write([]byte("tikv-repair"))
 		f.Close()
 	}
-	id := ""
+	id := "" // identifies the data directory by machine, device and inode; a relay has none
 	if args[0] == relayFlag {
 		serve = func(pipes io.ReadWriteCloser) {
 			NewServer(context.Background()).Serve(pipes, serveRelayCall)
@@ -63,15 +73,17 @@ type stdio struct {
 // Close leaves the files to the end of the process: closing one would wait for a blocked read.
 func (stdio) Close() error { return nil }
 
-// becomeOwner drops the rights of root, and continues as the owner of the store, whom start.sh has
-// found. Before that, it opens the files that may replace lost ones, because only root can read
-// lost+found. It does nothing if the process is not root.
+// becomeOwner drops the rights of root, and continues as the owner of the store. start.sh, which
+// starts the program, passes that owner as UID:GID in TIKV_REPAIR_OWNER. becomeOwner does nothing
+// if the variable is missing, if the process is not root, or if root owns the store.
 func becomeOwner(dir string, folders []string) error {
 	var uid, gid int
 	_, err := fmt.Sscanf(os.Getenv("TIKV_REPAIR_OWNER"), "%d:%d", &uid, &gid)
 	if err != nil || os.Geteuid() != 0 || uid == 0 {
 		return nil
 	}
+	// Only root can read lost+found. Open the files there and in folders now, so that they stay
+	// readable.
 	base.RetainLostFiles(dir, folders)
 	groups := []int{gid}
 	if u, err := user.LookupId(strconv.Itoa(uid)); err == nil { // a container may not know the user
