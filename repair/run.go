@@ -17,8 +17,8 @@ import (
 // Options of Run. They are the same for all commands.
 type Options struct {
 	agent.Options
-	// Problems concern all stores together. Refused is why nothing must be written, whatever the
-	// preview shows. The planner sets them.
+	// The Planner sets these two. Problems concern all stores together, and --force may accept
+	// them. If Refused is not nil, Run shows the preview, writes nothing, and fails.
 	Problems []problem.Problem
 	Refused  error
 	// Preview is called before anything is written; may be nil.
@@ -37,6 +37,12 @@ type Options struct {
 }
 
 // Member is one store of a Run, with its planned change.
+// Three flags of Prepared steer the run:
+//   - Changes: the store has something left to write.
+//   - Begun: the store has the backup of this repair. Before the step "fence", that means that an
+//     earlier run has begun the repair, and this run continues it.
+//   - StayFenced: the operator repairs the stores one by one, and removes the fences later with the
+//     command release.
 type Member struct {
 	ask.Store
 	agent.Prepared
@@ -54,7 +60,8 @@ func (m *Member) addGuardProblems() {
 	m.Result.Problems = problem.Merge(m.Result.Problems, m.guardProblems)
 }
 
-// update takes a newer result. Callers of Run keep the pointer to the first one.
+// update takes a newer result from the store. It overwrites *m.Result in place, because the callers
+// of Run hold that pointer.
 func (m *Member) update(r *agent.Result) {
 	if r != m.Result {
 		r.StoreID = m.Result.StoreID // it has been checked, and a host must not change it
@@ -80,6 +87,9 @@ type Planner func(context.Context, *Options) ([]*Member, error)
 //
 // Nothing is written before "fence", or if no store changes. A run that is interrupted later leaves
 // fences; the same command continues, and undo takes everything back.
+//
+// state is one of the commit.State constants. It is "" with OnlyFence, and after most errors other
+// than a refusal.
 func Run(ctx context.Context, o Options, planner Planner) (state string, err error) {
 	ctx, began := ask.WithSay(ctx, o.Say), time.Now()
 	o.Say = ask.SayOf(ctx)
@@ -107,7 +117,7 @@ func Run(ctx context.Context, o Options, planner Planner) (state string, err err
 		return endWith(commit.StateDryRun, nil)
 	}
 	// If an earlier run has released a store, TiKV may be running. Older versions of the tool did
-	// not fence idle stores, and it is now too late for that.
+	// not fence idle stores. It is too late to fence them now, so leave them out.
 	if anyMember((*Member).isReleased) {
 		members = slices.DeleteFunc(slices.Clone(members),
 			func(m *Member) bool { return !m.Changes && !m.Begun })
@@ -171,10 +181,11 @@ func checkMayWrite(ctx context.Context, o *Options, members []*Member) error {
 	return nil
 }
 
-// undescribe is the inverse of problem.Describe.
+// undescribe turns problems from their JSON form, in which a store sends them, back into Problems.
 func undescribe(described []problem.JSON) (out []problem.Problem) {
+	const noStoreID = 0
 	for _, p := range described {
-		out = append(out, p.At(0))
+		out = append(out, p.At(noStoreID))
 	}
 	return out
 }

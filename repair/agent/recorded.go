@@ -12,16 +12,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/guard"
 )
 
-// In a repair without ssh, the operator carries questions in plan files, and answers in reports.
-// This file translates between these files and the questions of package ask.
+// The driver of a repair usually calls functions on each store through package ask. Without ssh it
+// cannot, so the operator carries each call to the store in a file:
 //
-// A plan file has the questions of the driver beside those of the planner, and a store answers them
-// after it has prepared its part of that plan. In the files, the argument is a field of the
-// question, and the answer is the field with the name of the kind.
+//	Pose         turns the call into a question of the plan file
+//	answerPosed  runs the call on the store, which has prepared its part of that plan
+//	ValueOf      takes the result out of the answer that the operator has brought back
+//
+// For example, a call of rewindlimits.LookUp has the kind "history". The question has the fields
+// {"history": {"look_up": ARGUMENT}}, and the answer has {"history": RESULT}.
 
 // questionForm says how a question of package ask is written in a plan file.
 type questionForm struct {
-	// name is that of the ask.Question, and kind that of the plan.Question.
+	// name is the name of the call in package ask. kind is its plan.Question.Kind in the file. Two
+	// calls can share a kind, and then differ in path.
 	name, kind string
 	// path has the nested JSON fields that lead to the argument; nil: there is no argument.
 	path []string
@@ -58,8 +62,12 @@ type Poser struct {
 	strays *plan.Question
 }
 
-// Pose returns a question for a store. Its id covers all of the plan that the answer depends on, so
-// that no answer counts for another plan. It has no stores yet.
+// Pose returns the question that stands for the call name(arg) on a store. The caller must fill in
+// q.Stores.
+//
+// Answers are found by the id of their question. The id is a hash of arg, and of those parts of the
+// plan that the answer depends on. If a new plan changes these parts, the old answer no longer
+// matches.
 func (p *Poser) Pose(store uint64, name string, arg any) (q plan.Question, err error) {
 	f := newForm(name)
 	if i := slices.IndexFunc(releasedForms,
@@ -80,10 +88,11 @@ func (p *Poser) Pose(store uint64, name string, arg any) (q plan.Question, err e
 		}
 	}
 	part := p.Plan.Store(store)
-	// The id is a hash of basis. The guard's queries depend only on the store's part. Its query for
-	// stray rows is the same for all stores, so it depends on all parts.
+	// Choose basis, the input of that hash. By default, an answer depends on the rewind and on the
+	// store's part. The guard's queries do not depend on the rewind. Its query for stray rows goes
+	// to all stores alike, so it depends on all parts.
 	basis := []any{p.shared, part}
-	query, ofGuard := arg.(plan.RowQuery)
+	query, ofGuard := arg.(plan.RowQuery) // query is zero for any other call
 	switch {
 	case query.Strays && p.strays != nil:
 		return *p.strays, nil
@@ -92,6 +101,8 @@ func (p *Poser) Pose(store uint64, name string, arg any) (q plan.Question, err e
 	case ofGuard:
 		basis = []any{[]any{part}, arg}
 	case f.path != nil:
+		// The inner fields of the path tell apart two calls of one kind, such as survey and
+		// look_up.
 		basis = append(basis, nested(f.path[1:]))
 	}
 	id, err := fingerprint(basis)
@@ -147,7 +158,8 @@ func field(value json.RawMessage, path ...string) (_ json.RawMessage, ok bool) {
 	return value, true
 }
 
-// answerPosed answers a question of Pose.
+// answerPosed answers a question of Pose beside the data. It runs the call whose form has the kind
+// of q, and whose path exists in the argument of q.
 func answerPosed(ctx context.Context, at *ask.Local, q plan.Question) (json.RawMessage, error) {
 	for _, f := range append(slices.Clip(releasedForms), newForm(q.Kind)) {
 		if arg, ok := field(q.Argument, f.path...); ok && f.kind == q.Kind {

@@ -18,9 +18,12 @@ import (
 )
 
 // Backup describes one repair of a data directory, for status, undo and discard.
+//
+// A directory keeps one backup for each repair, and undo takes them back from the newest to the
+// oldest. A repair is "in place" from its beginning until it is completely undone.
 type Backup struct {
 	RepairID string `json:"repair_id"`
-	PlanID   string `json:"plan_id"` // the same
+	PlanID   string `json:"plan_id"` // always equal to RepairID
 	Command  string `json:"verb,omitempty"`
 	StoreID  uint64 `json:"store_id,omitempty"`
 	State    string `json:"state"` // an edit.State; "" if the repair never began
@@ -37,7 +40,8 @@ type Backup struct {
 	SavedBytes int64  `json:"saved_bytes"`
 	Fenced     bool   `json:"fenced"`
 	Next       string `json:"next,omitempty"`
-	// Advice is Next as a value.
+	// Next is the operator's next step as plain text. Advice is the same step in structured form,
+	// so that hosts and flags can still be added to its commands.
 	Advice advice.Text `json:"advice,omitempty"`
 	// Error is why the last run of an unfinished repair stopped, if that run could still write it
 	// down.
@@ -68,7 +72,7 @@ type Backup struct {
 	journal Journal
 }
 
-// Spell replaces the next steps.
+// Spell completes the suggested commands in b with their hosts and flags.
 func (b *Backup) Spell(spell advice.Speller) {
 	spell.Respell(&b.Advice, &b.Next)
 	if b.Result != nil {
@@ -89,22 +93,28 @@ type Operation struct {
 	Error   string `json:"error,omitempty"`
 }
 
-// anyRecord is the record of any command, with the fields that describe regions.
+// anyRecord decodes plan.json of a backup, in which the command has recorded its change. The form
+// of that file depends on the command, so anyRecord has the fields of several forms.
 type anyRecord struct {
 	commit.Record
-	// Preview of a plan's part.
+	// Preview is set if the store has applied its part of a plan.
 	Preview *struct {
 		Regions []agent.Line    `json:"regions"`
 		Rewind  json.RawMessage `json:"rewind"`
 		Dirs    []string        `json:"repair_dirs"`
 		PDDirs  []string        `json:"pd_dirs"`
 	} `json:"preview"`
-	// Lines of the region edits.
+	// Lines are set by the commands that edit single regions, such as cut-tail.
 	Lines []agent.Line `json:"lines"`
 }
 
-// describeBackup describes a repair. newer is the id of a later repair that is in place, or "".
-func describeBackup(t *edit.Tx, f *engine.Fence, newer, dir string) *Backup {
+// describeBackup describes the repair t of the data directory dir, mostly from its journal t.J.
+// mark is the panic_mark_file of dir, ours or TiKV's; nil if there is none. newer is the id of a
+// later repair that is in place, or "".
+//
+// It never fails. If a file of the backup is missing or unreadable, the fields from that file stay
+// empty.
+func describeBackup(t *edit.Tx, mark *engine.Fence, newer, dir string) *Backup {
 	b := &Backup{
 		RepairID:   t.J.PlanID,
 		PlanID:     t.J.PlanID,
@@ -115,12 +125,11 @@ func describeBackup(t *edit.Tx, f *engine.Fence, newer, dir string) *Backup {
 		Operations: []Operation{},
 		SavedFiles: len(t.J.Saved),
 		SavedBytes: t.Bytes(),
-		Fenced: f != nil && f.Ours &&
-			f.PlanID == t.J.PlanID,
+		Fenced:     mark != nil && mark.Ours && mark.PlanID == t.J.PlanID,
 	}
-	var p anyRecord
-	if err := t.Plan(&p); err == nil {
-		b.StoreID, b.ToTS, b.ToTime = p.StoreID, p.T, p.ToTime
+	var record anyRecord
+	if err := t.Plan(&record); err == nil {
+		b.StoreID, b.ToTS, b.ToTime = record.StoreID, record.T, record.ToTime
 	}
 	if t.J.State != "" {
 		b.Result = resultOf(t)
@@ -133,37 +142,38 @@ func describeBackup(t *edit.Tx, f *engine.Fence, newer, dir string) *Backup {
 	if again, err := t.Again(); err == nil {
 		b.WrittenAgain = again
 	}
-	b.addOperations(&p)
-	var refused error
+	b.addOperations(&record)
+	var undoErr error
 	if t.InPlace() {
-		refused = t.CheckUndo()
+		undoErr = t.CheckUndo()
 	}
 	// Undo takes back only the newest repair that is in place. If that is finished, the store must
 	// not have changed since.
-	b.CanUndo = t.InPlace() && newer == "" && (t.J.State != edit.Done || refused == nil)
+	b.CanUndo = t.InPlace() && newer == "" && (t.J.State != edit.Done || undoErr == nil)
 	// Collect the facts from which StateOf derives the state of the cluster.
 	j := &b.journal
 	*j = Journal{RepairID: b.RepairID, Command: b.Command, Started: t.J.Started, State: t.J.State,
 		StoreID: b.StoreID, ToTS: b.ToTS, Fenced: b.Fenced, Rejected: t.J.Rejected,
-		Changed: errors.Is(refused, base.ErrPlanMismatch),
-		Kept:    b.Result != nil && b.Result.Kept, LookedIn: p.Listing != "", RaftLost: p.RaftLost,
-		Typed: p.Typed}
-	if p.Preview != nil {
-		j.Places, j.PDs = p.Preview.Dirs, p.Preview.PDDirs
+		Changed: errors.Is(undoErr, base.ErrPlanMismatch),
+		Kept:    b.Result != nil && b.Result.Kept, LookedIn: record.Listing != "",
+		RaftLost: record.RaftLost, Typed: record.Typed}
+	if record.Preview != nil {
+		j.Places, j.PDs = record.Preview.Dirs, record.Preview.PDDirs
 	}
 	if clusterPlan := planOf(t); clusterPlan != nil {
 		j.Plan = decisionsOf(clusterPlan)
 		j.Plan.Forced = slices.Compact(slices.Sorted(slices.Values(slices.Concat(clusterPlan.Forced,
-			p.Force))))
+			record.Force))))
 		j.Idle = !slices.Contains(j.Plan.Changes, b.StoreID)
 		// Idle stores are sure to have a backup only if one command has reached all stores
 		// (Places). Journals of older releases, which made no such backup, have no Sequence.
 		withIdle := t.J.Sequence > 0 && len(j.Places) > 0
 		b.OtherStores = otherStores(clusterPlan, b.StoreID, withIdle)
 	}
-	// The next step is that of a cluster with only this directory and this repair.
+	// StateOf derives the next step for a cluster. Give it one with only this directory and this
+	// repair. Unfenced identifies a directory of PD, which has no fence.
 	alone := &DirStatus{Dir: dir, PD: t.J.Unfenced, Journals: []Journal{*j}}
-	if f != nil && !b.Fenced {
+	if mark != nil && !b.Fenced {
 		alone.Mark = engine.PanicMark
 	}
 	b.SetNext(StateOf([]*DirStatus{alone}).Next)
@@ -290,7 +300,8 @@ func Status(fs base.FS, dir string) ([]*Backup, error) {
 	return out, nil
 }
 
-// Locate implements ask.Located.
+// Locate adds the host h to the paths and commands in a Backup that a far end has sent. It
+// implements ask.Located.
 func (b *Backup) Locate(h ask.Host) {
 	if b == nil {
 		return

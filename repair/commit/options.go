@@ -11,6 +11,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// At its start, TiKV reads the OPTIONS file with the highest number in each RocksDB. It stops if
+// that file is damaged, or if there is none. A repair therefore adds an intact file with the next
+// number, and leaves the damaged one alone.
+
 // optionsDir returns the directory of the database whose OPTIONS files are damaged. d.Path names
 // either an OPTIONS file, or that directory.
 func optionsDir(fs base.FS, d *options.Damage) string {
@@ -23,22 +27,23 @@ func optionsDir(fs base.FS, d *options.Damage) string {
 // stageOptions writes a new OPTIONS file for each database whose newest one is damaged or missing.
 // The new file is a copy of the newest intact one. If there is none, newOptions builds it.
 func stageOptions(s *scan.Store, tx *edit.Tx) error {
-	for _, d := range s.Layout.BadOptions {
-		dir := optionsDir(s.FS, d)
-		old, _, err := options.Load(s.FS, dir)
+	for _, damage := range s.Layout.BadOptions {
+		dir := optionsDir(s.FS, damage)
+		intact, _, err := options.Load(s.FS, dir)
 		if err != nil {
 			return err
 		}
 		var text []byte
-		if old != nil {
-			text, err = base.ReadFile(s.FS, old.Path)
+		if intact != nil {
+			text, err = base.ReadFile(s.FS, intact.Path)
 		} else {
 			text, err = newOptions(s, dir)
 		}
 		if err != nil {
 			return err
 		}
-		number, _ := options.FileNumber(s.FS.PathBase(d.Path))
+		// Without any OPTIONS file, the path is that of the directory, and number is 0.
+		number, _ := options.FileNumber(s.FS.PathBase(damage.Path))
 		final := s.FS.PathJoin(dir, fmt.Sprintf("OPTIONS-%06d", number+1))
 		f, err := tx.Create(final)
 		if err != nil {
@@ -48,6 +53,8 @@ func stageOptions(s *scan.Store, tx *edit.Tx) error {
 		if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
 			return base.IO("write", tx.Staged(final), err)
 		}
+		// The new file gets the owner and the mode of CURRENT, or of another file if CURRENT is
+		// lost.
 		like, err := base.Like(s.FS, s.FS.PathJoin(dir, "CURRENT"))
 		if err != nil {
 			return err
@@ -82,7 +89,8 @@ func newOptions(s *scan.Store, dir string) ([]byte, error) {
 		set := settings[section+"."+name+"cf.dynamic-level-bytes"]
 		families = append(families, options.Family{Name: name, DynamicBytes: set != "false"})
 	}
-	version := "" // of RocksDB
+	// Dialect is the version of the store's RocksDB without the patch level, such as "8.10".
+	version := ""
 	if release := s.Line(); release.Dialect != "unknown" {
 		version = release.Dialect + ".0"
 	}

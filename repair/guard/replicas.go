@@ -10,13 +10,24 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// The guard searches for rows that a repair deletes, and that no remaining replica has. This file
+// decides where to search, without reading any row. findReplicas lists the replicas before and
+// after the repair, and spans cuts the key space at their borders. In each span, the "keepers" are
+// the replicas that serve it afterwards, and losesRows picks the stores to compare with them.
+//
+// For example, a repair keeps region 5 on store 1, and deletes it on store 2. In the range of
+// region 5, the replica on store 1 is the keeper, and must have the rows of store 2.
+
 // replica is one region on one store, before the repair or after it.
 type replica struct {
 	*raftstate.Region
-	store  uint64
-	record *Replica     // before the repair; nil: the repair creates it, or its store is elsewhere
+	store uint64
+	// record is the replica as its store describes it before the repair. It is nil if the repair
+	// creates the replica, or if the guard cannot read that store.
+	record *Replica
 	action *plan.Action // nil: the repair leaves it alone
-	// before and after tell when it exists with this range.
+	// before and after tell whether the replica exists with this range before the repair, and after
+	// it.
 	before, after bool
 	merged        bool // a tombstone shows that its region was merged into another one
 }
@@ -25,6 +36,7 @@ type replica struct {
 func (r *replica) isWritten() bool { return r.after && r.action != nil }
 
 // mayErase tells whether the repair may delete rows in the range of a replica that it writes.
+// DeleteData empties the range, and Join fills gaps with the records of other replicas.
 func (r *replica) mayErase() bool {
 	return r.isWritten() && (r.action.DeleteData || r.action.Join != nil)
 }
@@ -57,8 +69,8 @@ func replicaAfter(a *plan.Action) Replica {
 		Applying: a.New.State == raftstate.Applying}
 }
 
-// findReplicas lists the replicas of the members, and those that the plan writes elsewhere, by
-// start key.
+// findReplicas sets g.replicas, sorted by start key, and fills g.tombstones. g.members are the
+// stores that the guard can read. Of any other store, it knows only the replicas in the actions.
 func (g *guard) findReplicas() {
 	merged := map[uint64]bool{}
 	for _, s := range g.members {
@@ -82,7 +94,7 @@ func (g *guard) findReplicas() {
 		}
 	}
 	for store, actions := range g.actions {
-		records, byID := map[uint64]*Replica{}, map[uint64]*plan.Action{}
+		records, actionOf := map[uint64]*Replica{}, map[uint64]*plan.Action{}
 		if s := g.stores[store]; s != nil {
 			for i, r := range s.Replicas {
 				records[r.Region.ID] = &s.Replicas[i]
@@ -96,7 +108,7 @@ func (g *guard) findReplicas() {
 				continue
 			}
 			r := replica{Region: &a.New.Region, store: store, action: a}
-			byID[a.RegionID] = a
+			actionOf[a.RegionID] = a
 			switch a.Kind {
 			case plan.ActionTombstone:
 				g.tombstones[subject{store, a.RegionID}] = true
@@ -114,8 +126,9 @@ func (g *guard) findReplicas() {
 		}
 		// Add the replicas from before the repair. Those without an action also exist after it.
 		for id, r := range records {
-			all = append(all, replica{Region: r.Region, store: store, record: r, action: byID[id],
-				before: true, after: byID[id] == nil, merged: merged[id]})
+			all = append(all,
+				replica{Region: r.Region, store: store, record: r, action: actionOf[id],
+					before: true, after: actionOf[id] == nil, merged: merged[id]})
 		}
 	}
 	slices.SortFunc(all, func(a, b replica) int {
@@ -126,6 +139,7 @@ func (g *guard) findReplicas() {
 }
 
 // spans divides the key space at all borders of replicas. It yields each span with its replicas.
+// all must be sorted by start key. The yielded slice is valid only until the next span.
 func spans(all []replica) iter.Seq2[plan.Span, []*replica] {
 	return func(yield func(plan.Span, []*replica) bool) {
 		var open []*replica // the replicas that have the key at

@@ -6,13 +6,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/check"
 )
 
-// readAllRecords checks all blob files and rows in one pass. Later steps read only the SSTs and the
-// rows that this pass has not found good.
+// readAllRecords finds the damaged blob files of Titan, and sets h.damagedBlobs. It then checks all
+// rows in one pass. Later steps read only the SSTs and the rows that this pass has not found good.
 func (h *Healing) readAllRecords(threads int) (found *check.Survey, err error) {
 	s := h.Store
 	switch {
-	case s.Titan == nil:
-	case s.PassedAll(): // check has just read the values of all live regions
+	case s.Titan == nil: // the store has no blob files
+	case s.PassedAll(): // the command check has just read all live regions, and met no bad blob
 		h.damagedBlobs = map[uint64]bool{}
 	default:
 		if h.damagedBlobs, err = s.Titan.FindDamage(); err != nil {
@@ -23,6 +23,7 @@ func (h *Healing) readAllRecords(threads int) (found *check.Survey, err error) {
 		h.damagedBlobs); err != nil {
 		return nil, err
 	}
+	// An SST with an unreadable part is not good, even if the pass has met no error in it.
 	for _, g := range s.DB.Gaps() {
 		delete(found.Good, g.Number)
 	}
@@ -38,14 +39,15 @@ func (h *Healing) readAllRecords(threads int) (found *check.Survey, err error) {
 // mere effects of the known damage. FindBroken looks at them later, when the known gaps are filled.
 func (h *Healing) survey(threads int) (good map[uint64]bool, rewrite []uint64, err error) {
 	s := h.Store
-	// hidden: the store has known damage that may hide rows. DB.Gaps are unreadable parts of SSTs,
-	// and found.Gaps are the faults that this pass finds.
-	hidden := s.HidesRows() != nil
+	// HidesRows returns the known damage that may hide rows.
+	mayHideRows := s.HidesRows() != nil
 	found, err := h.readAllRecords(threads)
 	if err != nil {
 		return nil, nil, err
 	}
-	if !hidden && len(s.DB.Gaps()) == 0 {
+	allSSTsReadable := len(s.DB.Gaps()) == 0
+	if !mayHideRows && allSSTsReadable {
+		// found.Gaps are the undecodable records and the missing values.
 		for _, g := range found.Gaps {
 			s.DB.CF(g.CF).NoteGaps(g.First, g.Last, g.Err)
 		}
@@ -53,10 +55,12 @@ func (h *Healing) survey(threads int) (good map[uint64]bool, rewrite []uint64, e
 		for _, p := range found.Disordered {
 			s.Lacks(p)
 		}
+		// Partial: the pass could not read everything, so it may have missed bad records.
 		h.hasBadRecords, rewrite = len(found.Gaps) > 0 || found.Partial, found.Mislabelled
 	}
-	// Later steps need to read only the rows in Doubts again.
+	// Tell the store that only the rows in Doubts need a second look.
 	s.Checked(found.Doubts)
+	// A lock is stale if its transaction has already committed the same key.
 	h.mayHaveStaleLocks = found.StaleLocks
 	return found.Good, rewrite, nil
 }

@@ -21,26 +21,29 @@ import (
 // Options of Edit.
 type Options struct {
 	Command Command
-	Args    Arguments // of the command; nil means Args{}
-	Force   map[string]bool
+	Args    Arguments       // of the command; nil means Args{}
+	Force   map[string]bool // the names of the problems that the operator accepts
 	DryRun  bool
-	Threads int // 0: those of agent.Host
+	Threads int // 0: the number in the store's agent.Host
 	Now     time.Time
 	Version string
 	// Typed are the flags that the backup keeps, so that status can print the command again.
-	Typed   []advice.Flag
+	Typed []advice.Flag
+	// Preview shows the planned change. Confirm then asks the operator, and false declines. Both
+	// may be nil.
 	Preview func(*agent.Result)
 	Confirm func() (bool, error)
 	Say     func(format string, args ...any)
-	// Sources are the stores of Args.From. They need Attach.
+	// Sources are the stores from which apply-tail --from takes log entries.
 	Sources []ask.Store
 }
 
 // Command is the name of a command that changes regions of one store.
 type Command string
 
-// Arguments of a command say what it changes. They are stored with the repair. A rerun after a
-// crash must have the same. They survive JSON; see Define.
+// Arguments of a command say what it changes. Edit sends them to the store as JSON, so Define must
+// register their type. They are also stored with the repair: a rerun after a crash must have the
+// same arguments.
 type Arguments interface {
 	// Plan adds the changes to e, and returns whether there are any. It writes nothing.
 	Plan(e *Edits) (bool, error)
@@ -62,7 +65,9 @@ func Define[A Arguments](commands ...Command) {
 	}
 }
 
-// Edit changes regions of one stopped store, with preview, backup and undo. The store needs Attach.
+// Edit changes regions of one stopped store, with preview, backup and undo. Attach must have been
+// called beside the data of store and of each source, so that they answer the calls of this
+// package.
 func Edit(ctx context.Context, store ask.Store, o Options) (*agent.Result, error) {
 	if o.Args == nil {
 		o.Args = Args{}
@@ -74,33 +79,39 @@ func Edit(ctx context.Context, store ask.Store, o Options) (*agent.Result, error
 	// The sources stay locked until the end, because the edit may read their files. A far end that
 	// loses its link closes its store itself.
 	defer askClose.Try(context.Background(), append(slices.Clone(o.Sources), store), ask.None{})
-	ro := repair.Options{Confirm: o.Confirm,
+	runOptions := repair.Options{Confirm: o.Confirm,
 		Options: agent.Options{Command: string(o.Command), DryRun: o.DryRun, Say: o.Say}}
-	return repair.One(ctx, store, ro, o.Preview,
+	// repair.One shows, confirms and writes the change. The function below only plans it: it opens
+	// the store, sends it the log entries that it wants from the sources, and asks for its plan.
+	return repair.One(ctx, store, runOptions, o.Preview,
 		func(ctx context.Context) (*agent.Prepared, []plan.Action, error) {
-			b, err := askBegin.Of(ctx, store, request{o.Command, args, o.Force, o.DryRun,
+			start, err := askBegin.Of(ctx, store, request{o.Command, args, o.Force, o.DryRun,
 				o.Threads, o.Now, o.Version, o.Typed})
 			if err != nil {
 				return nil, nil, err
 			}
-			if len(o.Sources) > 0 && !b.Published {
-				if err := forwardLogs(ctx, store, b, o.Sources); err != nil {
-					return nil, nil, b.explainSourceError(store, err)
+			// Published: an interrupted run has put the new files in place, and no entries are
+			// needed.
+			if len(o.Sources) > 0 && !start.Published {
+				if err := forwardLogs(ctx, store, start, o.Sources); err != nil {
+					return nil, nil, start.explainSourceError(store, err)
 				}
 			}
-			p, err := askPlan.Of(ctx, store, ask.None{})
-			return p.Prepared, p.Actions, err
+			planned, err := askPlan.Of(ctx, store, ask.None{})
+			return planned.Prepared, planned.Actions, err
 		})
 }
 
-// explainSourceError adds to the read error of a source that the edited store is fenced, if it is.
-// Errors of the edited store say so already.
+// explainSourceError handles a source that cannot be read while an interrupted edit continues. The
+// edited store still has its fence then, so the returned error says how to finish or undo the edit.
+// Other errors stay unchanged. One of class ErrPartial has that explanation already.
 func (b editStart) explainSourceError(store ask.Store, err error) error {
 	isReadError := errors.Is(err, base.ErrIO) || base.Unreadable(err)
 	explained := errors.Is(err, base.ErrPartial)
 	if !b.Fenced || !isReadError || explained {
 		return err
 	}
+	// %D formats a data directory in a suggested command.
 	return &base.Error{Class: base.ErrPartial, Op: "the store is fenced, no data is lost", Err: err,
 		Advice: advice.Say("run the same command again to finish, or: `undo %D`", store.Dir())}
 }

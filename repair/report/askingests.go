@@ -14,10 +14,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
+// A rewind deletes versions by their timestamps. But a restore or an import ingests ready-made
+// SSTs, whose timestamps can be much older than the ingest. For example, a restore at 12:00 brings
+// rows that were committed at 9:00. A rewind to 11:00 keeps these rows, although the cluster did
+// not have them then. This file finds such "late" ingests.
+
+// Register findIngests as the function that answers the planner's question.
 var _ = Define(plan.AskIngests, (*collector).findIngests)
 
-// findIngests returns the SSTs, and the log entries of q.Regions, that show an ingest after q.At.
-// Ingested rows can have older timestamps, so a rewind to that time may keep them.
+// findIngests returns the evidence of ingests after q.At. It searches the SSTs of the entire store,
+// and the raft logs of q.Regions. It skips the files that it cannot read.
 func (c *collector) findIngests(ctx context.Context, q plan.IngestsQuery) (a plan.Ingests,
 	err error) {
 	if a.SSTs, err = c.lateSSTs(ctx, q.At); err != nil {
@@ -35,38 +41,42 @@ func (c *collector) findIngests(ctx context.Context, q plan.IngestsQuery) (a pla
 	return a, nil
 }
 
-// lateIngests returns the ingests in a region's raft log that came after the time at. An entry has
-// no time of its own, so one of three signs must show that.
-//
-// An earlier request in the log has written a timestamp after at. Or the ingest is applied, and its
-// keys touch late, the result of lateSSTs. Or it is unapplied, and its file in import/ is newer
-// than at.
+// lateIngests returns the ingests into the write column family that a region has logged after the
+// time at. late is the result of lateSSTs. A log entry has no time of its own, so an ingest counts
+// as late in any of these cases:
+//   - An earlier request in the log has written a timestamp after at.
+//   - The ingest is applied, and its keys overlap a span of late.
+//   - The ingest is unapplied, and its file in import/ is newer than at.
 func (c *collector) lateIngests(r scan.Region, at mvcc.TS, late []plan.Span) (
 	found []plan.LoggedIngest, err error) {
 	raft, _, err := c.raftState(r.ID)
 	if err != nil {
 		return nil, err
 	}
-	d := raftstate.Derive(raft, r.Apply)
+	indexes := raftstate.Derive(raft, r.Apply)
 	logIsLate := false // an entry so far has written a timestamp after at
 	const lowestIndex = 1
-	err = raftlog.Readable(c.s.Raft, r.ID, lowestIndex, raftlog.After(d.Last), c.s.Met,
+	noteDamage := c.s.Met // gets the error of each unreadable entry
+	err = raftlog.Readable(c.s.Raft, r.ID, lowestIndex, raftlog.After(indexes.Last), noteDamage,
 		func(e raftstate.Entry) error {
-			cmd, _ := raftstate.Decode(e) // the report calls it opaque
-			for _, q := range cmd.Requests {
-				if q.Op != raftstate.OpIngest || q.SST == nil || q.SST.CF != scan.CFWrite {
-					logIsLate = logIsLate || stampOf(q) > at
+			// The report of the region already lists an entry that does not decode.
+			cmd, _ := raftstate.Decode(e)
+			for _, req := range cmd.Requests {
+				if req.Op != raftstate.OpIngest || req.SST == nil || req.SST.CF != scan.CFWrite {
+					logIsLate = logIsLate || stampOf(req) > at
 					continue
 				}
-				x := plan.LoggedIngest{Span: ingestSpan(q.SST, &r.State.Region), RegionID: r.ID}
+				ingest := plan.LoggedIngest{Span: ingestSpan(req.SST, &r.State.Region),
+					RegionID: r.ID}
 				// The SST of an applied ingest is in the database. That of an unapplied one is
 				// still in import/.
-				fileIsLate := plan.Touches(late, x.Span)
-				if e.Index > d.Applied {
-					x.Index, fileIsLate = e.Index, replay.ImportTime(c.s, q.SST).After(at.Time())
+				fileIsLate := plan.Touches(late, ingest.Span)
+				if e.Index > indexes.Applied {
+					ingest.Index = e.Index
+					fileIsLate = replay.ImportTime(c.s, req.SST).After(at.Time())
 				}
 				if logIsLate || fileIsLate {
-					found = append(found, x)
+					found = append(found, ingest)
 				}
 			}
 			return nil
@@ -88,8 +98,9 @@ func stampOf(q raftstate.Request) (ts mvcc.TS) {
 	return ts
 }
 
-// ingestSpan returns the keys that an ingest states. Its end key is included. TiKV hardly looks at
-// these keys, so some clients encode them and others do not.
+// ingestSpan returns the key range in the metadata of an ingested SST. m.End is inclusive. A
+// missing bound is taken from the region r. TiKV hardly looks at these keys, so some clients encode
+// them and others do not. ingestSpan accepts both forms.
 func ingestSpan(m *raftstate.SST, r *raftstate.Region) plan.Span {
 	user := func(key []byte) []byte {
 		if decoded, _, err := mvcc.DecodeBytes(key); err == nil {
@@ -118,6 +129,7 @@ func (c *collector) lateSSTs(ctx context.Context, at mvcc.TS) ([]plan.Span, erro
 	var spans []plan.Span
 	second := uint64(at.Time().Unix())
 	for _, f := range c.s.DB.CF(scan.CFWrite).Files() {
+		// b is the range of the SST's timestamps. It is valid only if Trust is set.
 		b := bounds.Of(f.Number)
 		hasNewerVersion := b.Trust && b.Max > at
 		if f.OldestAncesterTime <= second || hasNewerVersion {
@@ -160,6 +172,7 @@ func (c *collector) isIngestedAfter(f rocks.LevelFile, second uint64) (bool, err
 		return false, err
 	}
 	p := t.Props()
+	// A flush sets OldestKeyTime, and a compaction does not. Both set FileCreationTime.
 	compacted := p.OldestKeyTime == 0 && p.FileCreationTime != 0 && f.Level == manifest.NumLevels-1
 	ingested := p.ExternalVersion != 0
 	compactedLate := compacted && p.CreationTime > second

@@ -7,9 +7,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// StoreProblems returns the problems that concern every repair of the store.
+// StoreProblems returns the problems of a store that do not depend on the kind of repair.
 func StoreProblems(s *scan.Store) []problem.Problem {
 	var ps []problem.Problem
+	// A panic_mark_file that is not our fence is TiKV's own.
 	if s.Layout.HasPanicMark && !s.Fenced() {
 		ps = append(ps, &problem.PanicMark{Store: s.Ident.StoreID,
 			Path: s.FS.PathJoin(s.Layout.Dir, "panic_mark_file"), Text: string(s.Layout.PanicMark)})
@@ -19,6 +20,8 @@ func StoreProblems(s *scan.Store) []problem.Problem {
 			Reason: "TiKV has not finished the move to another raft store; start TiKV once and " +
 				"stop it again before you repair the store"})
 	}
+	// For example, last_tikv.toml in a copy of a store still names the raft directory of the
+	// original. A repair of the copy must not write there.
 	for _, d := range s.Layout.Foreign {
 		ps = append(ps, &problem.Unsupported{Store: s.Ident.StoreID,
 			Feature: "directory outside the data directory",
@@ -26,14 +29,16 @@ func StoreProblems(s *scan.Store) []problem.Problem {
 				"may belong to another store; name the right directory with --wal-dir, " +
 				"--raft-dir, --raft-wal-dir or --titan-dir"})
 	}
+	// The owner of the store must be able to open all its files.
 	if p := s.FileOwner(); p != nil {
 		ps = append(ps, p)
 	}
 	return append(ps, s.Damage()...)
 }
 
-// RawProblem returns a problem if the store has raw data of API V1, with or without TTL: they have
-// no versions, so no rewind can bring back older ones. Damaged transactional keys look the same.
+// RawProblem returns a problem if the store has RawKV data of API V1, with or without TTL; nil
+// otherwise. Such data have no versions, so a rewind cannot bring back their older values. Damaged
+// transactional keys look like raw ones, and can cause this problem, too.
 func RawProblem(s *scan.Store) (*problem.RawData, error) {
 	mode, modeErr := s.RawMode()
 	if modeErr != nil && !base.Unreadable(modeErr) {
@@ -42,7 +47,9 @@ func RawProblem(s *scan.Store) (*problem.RawData, error) {
 	if modeErr != nil { // damage hides the mode, so only the keys can tell
 		mode = scan.RawNone
 	}
-	// BareKeys also finds raw data beside transactional data, and reads no SSTs.
+	// The mode describes the entire store, and RawNone means transactional. Such a store can still
+	// have some raw keys beside its rows. BareKeys counts those that show in the write-ahead log,
+	// or at the boundaries of SSTs.
 	keys, err := s.BareKeys()
 	if err != nil {
 		return nil, err

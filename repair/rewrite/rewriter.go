@@ -31,13 +31,14 @@ const (
 // Options of a Rewriter.
 type Options struct {
 	T mvcc.TS
-	// Served are the keys that Effect.Served counts, as plan.Union returns them.
+	// Served are the key ranges whose changes are also counted apart, in Effect.Served. They must
+	// be sorted and disjoint.
 	Served []plan.Span
-	// Values makes Read look up the value of every row that a reader finds at T.
-	//
-	// In a store with settled SSTs, these are the rows that the rewind changes.
+	// Values makes Read look up the value of every row that a reader finds at T. If Read skips
+	// settled SSTs, it looks up only the rows that the rewind changes.
 	Values bool
-	// ReadAll makes Read read the settled SSTs, too.
+	// ReadAll makes Read read the "settled" SSTs, too. These were written so long before T that a
+	// rewind cannot change them, and Read usually skips them.
 	ReadAll bool
 	// Memory is the maximum memory of the passes, in bytes; 0 means no limit. Records that do not
 	// fit are written into the spill directory, which has the store's temporary files.
@@ -62,6 +63,10 @@ type Options struct {
 // Rewriter writes the SSTs of one opened store again, without the versions newer than T. It works
 // in three steps. Read, the logical pass, counts the changes and finds the SSTs that have them.
 // Write, the physical pass, writes the new SSTs. Stage verifies them, and writes the MANIFEST.
+//
+// This file has the setup, and the rules for a single record. A record "above T" has a newer
+// timestamp in its key, and is dropped. An older record can have a gc_fence, TiKV's pointer to the
+// commit_ts of the next version. If that version is above T, the rewind clears the gc_fence.
 type Rewriter struct {
 	store *scan.Store
 	o     Options
@@ -107,6 +112,7 @@ func New(ctx context.Context, s *scan.Store, o Options) (*Rewriter, error) {
 	if err != nil {
 		return nil, err
 	}
+	// New SSTs get the same optional properties as the newest SST of the store.
 	if sample != nil {
 		_, w.staleTS = sample.User["tikv.newest_stale_version_ts"]
 		w.titan = slices.Contains(collectorNames(sample.Collectors), sst.NewBlobCollector().Name())
@@ -128,6 +134,7 @@ func (w *Rewriter) findCandidates(cfName string, set map[uint64]bool) (*sst.Prop
 		return nil, err
 	}
 	for _, f := range w.store.DB.CF(cfName).Files() {
+		// b.Max, the newest timestamp in the SST, is valid only if b.Trust is set.
 		if b := bounds.Of(f.Number); !b.Trust || b.Max > w.o.T {
 			set[f.Number] = true
 		}
@@ -162,8 +169,9 @@ func (w *Rewriter) Threads() int {
 // because some of them wait for the disk.
 func (w *Rewriter) writers() int { return 2 * w.Threads() }
 
-// passes returns how many shards are read at the same time. If they also write SSTs, there are as
-// many as writers, unless that takes too much memory.
+// passes returns how many shards, the key ranges of the logical pass, are read at the same time.
+// With Options.Ahead the readers also write SSTs. Their number then rises to that of the writers,
+// as far as Options.Memory has room.
 func (w *Rewriter) passes() int {
 	n := w.Threads()
 	if w.ahead != nil {
@@ -241,6 +249,7 @@ type writeFate struct {
 	row []byte // prefix of the last transactional key
 }
 
+// of returns the fate of a record, and with recordChanged its new value.
 func (f *writeFate) of(k ikey.Key, value []byte) (fate, []byte, error) {
 	n := len(k.User) - timestampBytes // the length of the key without its timestamp
 	// The common case needs no decoding: a bare record has no gc_fence.
@@ -273,10 +282,13 @@ func (f *writeFate) of(k ikey.Key, value []byte) (fate, []byte, error) {
 	return recordKept, nil, nil
 }
 
-// decodeError returns an error for a write record that does not decode, unless mend has deleted it.
+// decodeError decides whether a write record that does not decode stops the rewind. why is the
+// error of the decoder. The record matters only if a reader would find it. It is harmless if a
+// newer record with the same key hides it, such as a tombstone from mend.
 func (f *writeFate) decodeError(key, value []byte, why error) error {
 	visible, _, there, err := f.w.store.DB.CF(scan.CFWrite).Get(key)
-	if f.w.store.Healed && base.Unreadable(err) { // the record is a gap, and deleted
+	// In a healed store, an unreadable key lies in a known gap, and counts as deleted.
+	if f.w.store.Healed && base.Unreadable(err) {
 		return nil
 	}
 	if !there || !bytes.Equal(visible, value) {
@@ -285,9 +297,10 @@ func (f *writeFate) decodeError(key, value []byte, why error) error {
 	return f.w.store.BadRecord("read write record", scan.CFWrite, key, why)
 }
 
-// rawFate decides the records of the default column family in an API V2 store. It drops raw entries
-// above T: TiKV's raw compaction filter has the same flaw as that of writeFate. It keeps the values
-// of transactional rows, because a rewind deletes these with tombstones.
+// rawFate decides the records of the default column family in an API V2 store. It drops all raw
+// entries above T, even hidden ones: TiKV's raw compaction filter would find them, and delete older
+// versions. It keeps the values of transactional rows, because a rewind deletes these with
+// tombstones.
 func (w *Rewriter) rawFate(k ikey.Key, _ []byte) (fate, []byte, error) {
 	if ts, ok := rawTS(k.User); ok && ts > w.o.T {
 		return recordDropped, nil, nil
@@ -373,18 +386,18 @@ func eachRecord(rule ruleFunc) batchRule {
 // dropAbove drops the transactional records above T. It is the fast form of writeFate for SSTs
 // without a gc_fence above T: TestLogicalPassShortcuts compares both.
 func (w *Rewriter) dropAbove(b *sst.Batch, f *fates) error {
-	row := -1 // length of the row's prefix; -1: not a transactional key
+	rowLen := -1 // length of the row's prefix; -1: not a transactional key
 	for i := range f.drop {
-		u := b.User(i)
-		n := len(u) - timestampBytes
-		sameRow := i > 0 && row == n && b.Shares(i, n)
+		key := b.User(i)
+		n := len(key) - timestampBytes
+		sameRow := i > 0 && rowLen == n && b.Shares(i, n)
 		if !sameRow {
-			row = -1
-			if isTxnKey(u) {
-				row = n
+			rowLen = -1
+			if isTxnKey(key) {
+				rowLen = n
 			}
 		}
-		if row >= 0 && mvcc.KeyTS(u) > w.o.T {
+		if rowLen >= 0 && mvcc.KeyTS(key) > w.o.T {
 			f.drop[i] = true
 			f.dropped++
 		}
