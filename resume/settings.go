@@ -39,7 +39,7 @@ func (r *run) retryUntilTTLExpires(s restart.Step) waitCondition {
 				err = r.send(ctx, s)
 			}
 			if setting = blockingTTLSetting(err); setting != "" {
-				return 1, nil
+				return 1, nil // check counts the things left to wait for; 0 ends the wait
 			}
 			return 0, err
 		},
@@ -51,8 +51,10 @@ func (r *run) retryUntilTTLExpires(s restart.Step) waitCondition {
 		}}
 }
 
-// findOwnLimits returns the settings that PD had before a run halted it. live is the halted PD, and
-// earlier are views of it that may be nil, or halted, too.
+// findOwnLimits returns the scheduling limits to restore if an earlier run has halted PD, and the
+// state file with the old limits is missing. live is the current, halted state of PD. earlier are
+// older readings of PD, and may be nil. The first one that is not halted is the result. Without
+// any, findOwnLimits warns, and returns live with PD's default limits.
 func (r *run) findOwnLimits(live *pdstate.Summary, earlier ...*pdstate.Summary) *pdstate.Summary {
 	for _, s := range earlier {
 		if s != nil && !restart.Halted(s) {
@@ -66,25 +68,34 @@ func (r *run) findOwnLimits(live *pdstate.Summary, earlier ...*pdstate.Summary) 
 	return &defaults
 }
 
-// findChangedSettings compares PD's settings with the old ones. It also works after Ctrl-C.
+// findChangedSettings returns the settings of PD that differ from their values before the first
+// run, and the commands that restore them. r.saved, the state file, has the old values. The
+// function also works after Ctrl-C has cancelled ctx.
 func (r *run) findChangedSettings(ctx context.Context) restart.Changed {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
 	current, err := r.pd.Settings(ctx)
 	if err != nil || current.ClusterID != r.saved.ClusterID {
-		current = nil               // unknown
-		if r.saved.Finished != "" { // PD has accepted the old values
+		// PD does not answer, or belongs to another cluster. With nil, Compare lists all settings
+		// that may have changed.
+		current = nil
+		if r.saved.Finished != "" {
+			// All steps are done, so PD has its old values back. Only strictly-match-label stays on
+			// while a lost store is no tombstone yet.
 			current = r.saved.oldSettings()
 			current.StrictLabels = r.staysStrict
 		}
 	}
-	c := restart.Compare(r.pd.URL(), r.saved.oldSettings(), current, r.saved.Steps,
-		max(r.sent, r.saved.Done))
+	stepsSent := max(r.sent, r.saved.Done) // by this run, or by an earlier one
+	c := restart.Compare(r.pd.URL(), r.saved.oldSettings(), current, r.saved.Steps, stepsSent)
+	// Unfinished runs for other plans may have left changes, too.
 	c.Add(r.saved.Earlier)
 	return c
 }
 
 // addRestoreAdvice adds to the error of an unfinished run how to get PD's old settings back.
+// It changes the advice inside err, and sets r.res.Changed. An error that is no base.Error stays as
+// it is.
 func (r *run) addRestoreAdvice(ctx context.Context, err error) error {
 	var e *base.Error
 	if !errors.As(err, &e) {
@@ -97,7 +108,7 @@ func (r *run) addRestoreAdvice(ctx context.Context, err error) error {
 		return err
 	}
 	verb := "has"
-	if c.Unread {
+	if c.Unread { // PD's current settings are unknown
 		verb = "may have"
 	}
 	e.Advice = advice.Say("%s\nPD %s other values than before for %s. If you do not continue, "+
