@@ -17,11 +17,13 @@ import (
 )
 
 // RegionHash is the hash of everything that a client can read of one region.
+// With it, replicas on different stores can be compared without sending their rows.
 type RegionHash struct {
 	Rows  int64  `json:"rows"`
 	Locks int64  `json:"locks"`
 	Hash  string `json:"hash"` // XXH3, 128 bits, hex
-	// SameRows: a HashRule has chosen the rows. Hashes with and without it cannot be compared.
+	// SameRows is true if the hash was made with a HashRule. Two hashes can be compared only if
+	// they agree in this field.
 	SameRows bool `json:"same_rows,omitempty"`
 	// Expiring has the raw pairs with a TTL. With SameRows, Rows and Hash leave them out.
 	Expiring ExpiringHash `json:"expiring,omitzero"`
@@ -38,10 +40,16 @@ type ExpiringHash struct {
 	Latest   uint64 `json:"latest_unix_seconds"`
 }
 
-// HashRule makes hashes count the same rows as the examination does. They then cover raw pairs
-// beside transactions and the expiries of pairs, and leave out what each store deletes by itself.
+// HashRule makes a hash cover the same rows that the examination compares. It has two effects.
+//
+// The hash leaves out data that each store deletes at its own pace, without the raft log: the rows
+// of dropped tables and indexes, and expired RawKV pairs. Healthy replicas can differ in these.
+//
+// The hash also covers more than it does without a rule: RawKV pairs among transactional data, and
+// the expiry times of pairs with a TTL.
 type HashRule struct {
-	// The keys of other tables and indexes do not count, unless they are newer than Collected.
+	// Tables are the tables and indexes that exist. The rows of all others are left out, unless
+	// they were committed after Collected.
 	Tables plan.LiveTables
 	// Collected is the time up to which GC may have deleted versions.
 	Collected mvcc.TS
@@ -54,7 +62,8 @@ func (r *HashRule) leavesOut(rows *Rows) bool {
 	if r == nil {
 		return false
 	}
-	if rows.segs[rows.seg].raw != RawNone {
+	isRawPair := rows.segs[rows.seg].raw != RawNone
+	if isRawPair {
 		return plan.MayHaveExpired(rows.Expire(), r.Now)
 	}
 	return rows.CommitTS() <= r.Collected && r.Tables.Dropped(rows.UserKey())
@@ -83,6 +92,8 @@ func (s *Store) RegionHashesBy(ctx context.Context, t mvcc.TS, rule *HashRule,
 	out := map[uint64]RegionHash{}
 	g, ctx := base.NewGroup(ctx)
 	g.SetLimit(threads)
+	// One goroutine reads a run of neighbouring regions. Runs differ in size, so several for each
+	// thread balance the load.
 	for _, part := range groupNeighbours(s.LiveRegions(), wanted, 4*threads) {
 		g.Go(func() error {
 			sums, err := v.hashRegions(ctx, part, rule, m)
@@ -187,7 +198,7 @@ func (h *hasher) addStrayPairs(ctx context.Context, s *Store, lower, upper []byt
 			return errors.Join(err, pairs.Close())
 		}
 		sum.rows++
-		sum.add(pairs.Key[1:], value, noTimestamp)
+		sum.add(pairs.Key[1:], value, noTimestamp) // the key without its prefix 'z'
 	}
 	return pairs.Close()
 }

@@ -19,19 +19,27 @@ var openedReaders atomic.Uint64
 // Spill returns where and when the store "spills": it moves records of the write-ahead logs from
 // memory into temporary files. Without a memory limit or a directory, the result is zero, and all
 // records stay in memory.
+//
+// The options with which the store was opened (s.o) choose the directory. The first match counts:
+//
+//	SpillDir is set                SpillDir
+//	the store is open for writing  <data-dir>/tikv-repair-spill
+//	TempDir is set                 TempDir/store-N
 func (s *Store) Spill() rocks.Spill {
-	// temp is the directory that contains TempDir. It is set only if dir is inside TempDir.
-	var dir, temp string
+	// tempRoot is the parent of TempDir, such as /tmp, and is set only in the third case. It tells
+	// package rocks that dir is private to this process, and need not be usable before the first
+	// write.
+	var dir, tempRoot string
 	switch {
 	case s.o.SpillDir != "":
 		dir = s.o.SpillDir
 	case s.o.Mode == base.LockExclusive: // only a writer may use the data directory
 		dir = s.FS.PathJoin(s.Layout.Dir, SpillDirName)
 	case s.o.TempDir != "":
-		if s.temp == "" {
+		if s.temp == "" { // keep the name, so that each call returns the same directory
 			s.temp = fmt.Sprintf("store-%d", openedReaders.Add(1))
 		}
-		dir, temp = s.FS.PathJoin(s.o.TempDir, s.temp), s.FS.PathDir(s.o.TempDir)
+		dir, tempRoot = s.FS.PathJoin(s.o.TempDir, s.temp), s.FS.PathDir(s.o.TempDir)
 	}
 	if s.o.Memory <= 0 || dir == "" {
 		return rocks.Spill{}
@@ -39,7 +47,7 @@ func (s *Store) Spill() rocks.Spill {
 	// The records may take a sixth of the memory. A lower limit would make more files, and reading
 	// needs a buffer for each file.
 	const minLimit = 4 << 10
-	return rocks.Spill{Dir: dir, Temp: temp, Limit: max(s.o.Memory/6, minLimit)}
+	return rocks.Spill{Dir: dir, Temp: tempRoot, Limit: max(s.o.Memory/6, minLimit)}
 }
 
 // raftSpill returns the same for a raft RocksDB, in a subdirectory. The raft RocksDB is opened
