@@ -17,6 +17,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
+// This file carries rows from the stores to the control host. The wanted keys are divided into
+// chunks: spans that one store (Chunk.on) serves. Each store gets one query for all its chunks, and
+// answers with one stream. readAll goes through the chunks in order, and takes the records of each
+// from the stream of its store.
+//
 // A stream has the records of each span of its query, in the order of the query, and after each
 // span a record of kind kindEnd. Only one build of the program writes and reads it. All records
 // have one form, with numbers as uvarints:
@@ -155,7 +160,8 @@ func (s *Stream) Malformed(why string) error {
 	return remote.Malformed(s.dir, "its rows cannot be read: "+why, nil)
 }
 
-// flawSize is more than the memory that a Flaw takes, without its keys.
+// flawSize is an upper bound of the memory, without the keys, that the caller needs to remember one
+// record of kindDamage as a Flaw.
 const flawSize = 1 << 10
 
 // decoder reads the stream of one store.
@@ -205,7 +211,7 @@ func (d *decoder) next(r *Row) (kind byte, err error) {
 	return kind, nil
 }
 
-// streams has one stream from each store that serves one of some chunks.
+// streams has the open stream of each store that takes part in a read.
 type streams map[*Member]*decoder
 
 // openStreams starts one call for all chunks of each store.
