@@ -19,7 +19,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
-// WithHTML gives a command the flag --html. The command hands its result to a.Page.
+// WithHTML gives a command the flag --html, which also writes its result as a web page. The page
+// has the printed output, and a map of the regions on the stores.
+//
+// While the command runs, it adds its results to a.Page, which is nil without the flag. The page is
+// written even if the command fails, except after a usage error or an interruption.
 func (a *App) WithHTML(cmd *cobra.Command) *cobra.Command {
 	var file string
 	cmd.Flags().StringVar(&file, "html", "", "also write a page with a map to this `file`")
@@ -29,16 +33,19 @@ func (a *App) WithHTML(cmd *cobra.Command) *cobra.Command {
 			return run(cmd, args)
 		}
 		a.Page = &page.Page{Command: cmd.Name(), Args: a.Args, Version: a.Version, Made: a.Now()}
-		a.Record(&a.Page.Output)
+		a.Record(&a.Page.Output) // copies all that the command prints
 		err := run(cmd, args)
 		if errors.Is(err, base.ErrUsage) || errors.Is(err, base.ErrInterrupted) ||
 			errors.Is(err, context.Canceled) {
 			return err
 		}
+		// Next is the step that the command has suggested. Fit adapts suggestions to the flags that
+		// this command has.
 		a.Page.Next, a.Page.Fit = a.Next, a.Fit
 		if a.JSON {
 			a.Page.Output.Reset()
 		}
+		// The map is drawn from the reports of the stores. If the command made none, read them now.
 		if !a.Page.HasReports() {
 			a.mapStores(cmd.Context(), args)
 		}
@@ -65,8 +72,8 @@ func (a *App) ShowReport(file string) error {
 	return err
 }
 
-// mapStores reads the regions of all stores for the map. A store that cannot be read is missing
-// there: the command itself has reported the reason.
+// mapStores collects a report of each store in dirs, and gives the reports to a.Page for its map.
+// If a store cannot be read, the map leaves it out, and the page says why.
 func (a *App) mapStores(ctx context.Context, dirs []string) {
 	var in plan.Input
 	for i, s := range a.TryReach(dirs) {
@@ -83,6 +90,7 @@ func (a *App) mapStores(ctx context.Context, dirs []string) {
 	}
 }
 
+// askMap runs writeMap on the host of a data directory, and streams its output back.
 var askMap = ask.NewOutput("map", ask.Writes(Job.writeMap))
 
 // writeMap writes what collect reports of a store, and nothing for a file or for PD.
@@ -91,7 +99,7 @@ func (j Job) writeMap(ctx context.Context, now time.Time, out io.Writer) (err er
 		return nil
 	}
 	o := j.ScanOptions()
-	o.NoRegions = true
+	o.NoRegions = true // read the regions one by one, instead of keeping all in memory
 	s, err := scan.Open(j.FS, j.Dir, o)
 	if err != nil {
 		return err

@@ -10,9 +10,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
-// Survey returns the journals of the given directories, then those of the other stores that their
-// repairs have recorded. A name in a backup must not make the tool log in to a host. So of these
-// other stores, Survey asks only those on this machine and those in a.Nodes.
+// This file finds out how far the repair of a cluster has come. The operator may name only one
+// store, while the repair is unfinished on another. So the tool also reads the journals of the
+// other stores, whose places the backups have recorded.
+
+// Survey returns the status of the given directories, followed by that of the other stores of their
+// repairs. It does not log in to a host only because a backup names it. So it asks another store
+// only if that is on this machine, or belongs to the deployment (a.Nodes).
 func (a *App) Survey(ctx context.Context, given []console.Store) []*backup.DirStatus {
 	const anyHost = false
 	return a.survey(ctx, given, anyHost)
@@ -26,6 +30,7 @@ func (a *App) StateOnAllHosts(ctx context.Context, given []console.Store) backup
 
 // survey does the work of Survey. If anyHost is set, it logs in to each host that a backup names.
 func (a *App) survey(ctx context.Context, given []console.Store, anyHost bool) []*backup.DirStatus {
+	// A directory on this machine has no session.
 	anyLocal := slices.ContainsFunc(given, func(s console.Store) bool { return s.Session == nil })
 	// If a repair has not recorded its other stores, look among those of the deployment. But a
 	// given directory outside of the deployment may be a copy, to which they do not belong.
@@ -48,7 +53,8 @@ func (a *App) survey(ctx context.Context, given []console.Store, anyHost bool) [
 		places = slices.DeleteFunc(places, func(place string) bool { return !mayAsk(place) })
 		return a.AtAll(a.TryReach(places))
 	})
-	for _, d := range all { // also if it has not answered
+	// The deployment knows which directories are PD's, even if they have not answered.
+	for _, d := range all {
 		d.PD = d.PD || slices.Contains(a.Nodes.PDs, d.Dir)
 	}
 	return all
@@ -63,7 +69,7 @@ type Nodes struct {
 	Gone Gone
 	// Excluded: --without names a store.
 	Excluded bool
-	// Live is set for check if the deployment stops its servers itself.
+	// Live tells the command check which servers are running. It is set only on Kubernetes.
 	Live *Live
 }
 

@@ -16,7 +16,8 @@ import (
 )
 
 // This file has the closing lines of the commands that write: the verdict, the way back, and the
-// next steps.
+// next steps. In their formats, backticks enclose a command of this tool. There, %D stands for data
+// directories, and %F for a file.
 
 // addDone adds the verdict of a repair.
 func addDone(d *console.Doc, verified bool, seconds float64, what string) {
@@ -68,7 +69,8 @@ func (r Run) beginUnwrittenEnd(p *plan.Plan, shown bool) *console.Doc {
 	return d
 }
 
-// ClusterEnd follows the preview of recover and reset. next returns the steps after a repair.
+// ClusterEnd returns the closing lines of recover and reset. next returns the operator's next
+// steps, and is called only if this run has repaired stores.
 func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *console.Doc {
 	p := res.Plan
 	// DoneBefore means that an earlier run has done the repair. This run has then shown no preview.
@@ -78,6 +80,7 @@ func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *co
 	case res.State == commit.StateDryRun:
 		return addDryRunVerdict(d)
 	case unchanged && len(res.PDCleaned) > 0:
+		// The command has only set aside damaged LevelDBs in PD's directories.
 		d.Verdict(console.OK, "The stores need no repair.")
 		return d
 	case unchanged && res.DoneBefore:
@@ -104,7 +107,8 @@ func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *co
 	addCoverage(d, res)
 	var loss console.Doc
 	// Repeat the losses of the preview in their shortest form, without the unlikely ones.
-	addFacts(&loss, slices.DeleteFunc(Losses(p, 1), func(f Fact) bool {
+	const tablesPerLine = 1
+	addFacts(&loss, slices.DeleteFunc(Losses(p, tablesPerLine), func(f Fact) bool {
 		return f.Name == Unlikely
 	}))
 	if loss.String() != "" {
@@ -134,7 +138,8 @@ func addCoverage(d *console.Doc, res *repair.ClusterResult) {
 	}
 }
 
-// ApplyEnd follows the preview of apply. planFile and resultFile are those of the command line.
+// ApplyEnd returns the closing lines of apply. planFile and resultFile are those of the command
+// line.
 func (r Run) ApplyEnd(p *plan.Plan, res *agent.Result,
 	dir, planFile, resultFile string) *console.Doc {
 	d := new(console.Doc)
@@ -163,7 +168,7 @@ func (r Run) ApplyEnd(p *plan.Plan, res *agent.Result,
 			"store:").Line("`release --plan %F %D RESULT…`", planFile, dir)
 		d.Line("RESULT… are the results, or the data directories, of the other stores. That of "+
 			"this store is %s", cmp.Or(resultFile, res.Backup+"/result.json"))
-	} else if p.Busy() == 1 && len(p.Stores) > 1 {
+	} else if p.Busy() == 1 && len(p.Stores) > 1 { // Busy counts the stores that the plan changes
 		d.Section("The plan changes no other store, so this one has no fence now. If apply has "+
 			"fenced the others, run on each:").Line("`release --plan %F DIR %F`", planFile,
 			cmp.Or(resultFile, res.Backup+"/result.json"))
@@ -176,7 +181,7 @@ func addUndoStep(d *console.Doc, res *agent.Result, dir string) {
 	d.Verbose().Line("The backup is in %s", res.Backup)
 }
 
-// StoreEnd follows the preview of mend, and of the commands that edit single regions.
+// StoreEnd returns the closing lines of mend, and of the commands that edit single regions.
 func (r Run) StoreEnd(res *agent.Result, dir string) *console.Doc {
 	d := new(console.Doc)
 	switch res.State {

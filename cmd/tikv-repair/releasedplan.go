@@ -13,6 +13,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// Earlier releases printed plans with JSON fields that plan.Plan no longer has. This file derives
+// those fields from the current plan, so that the output of --json stays compatible. Most old*
+// types embed the current type. Their own fields add to its JSON, or replace the field with the
+// same JSON name.
+
 // oldPlan is a plan as --json prints it: with the fields that plans of earlier releases had.
 type oldPlan struct {
 	*plan.Plan
@@ -68,7 +73,8 @@ type oldStage struct {
 	Details []string            `json:"details,omitempty"`
 }
 
-// releasedPlan returns the document that --json prints for a plan.
+// releasedPlan returns the document that --json prints for a plan. Its lists are initialized so
+// that an empty one prints as [], not as null.
 func releasedPlan(p *plan.Plan) any {
 	if p == nil {
 		return nil
@@ -76,6 +82,7 @@ func releasedPlan(p *plan.Plan) any {
 	out := &oldPlan{Plan: p, Keep: "all", HoleFill: "empty", Stores: []oldStore{},
 		Regions: []oldRegion{}, Summary: oldSummary{p.Summary, []uint64{}}, Stages: oldStages(p),
 		NextSteps: []string{}, Carried: []struct{}{}}
+	// hole_fill is "stale" if the operator has accepted the use of an outdated replica.
 	if slices.Contains(p.Forced, (*problem.StaleCopy)(nil).Name()) {
 		out.HoleFill = "stale"
 	}
@@ -114,6 +121,8 @@ func releasedPlan(p *plan.Plan) any {
 	return out
 }
 
+// oldApplyOf adds the old fields to a, which may be nil. version is that of the replica's epoch
+// before the entries are applied.
 func oldApplyOf(a *plan.ApplyLog, version uint64) *oldApply {
 	if a == nil {
 		return nil
@@ -131,6 +140,7 @@ func oldStages(p *plan.Plan) []oldStage {
 	for _, r := range p.Regions {
 		rewound[r.ID] = r.Decision == plan.DecisionRewind
 	}
+	// changes has the lines of text by the name of the stage, and then by store.
 	changes := map[string]map[string][]string{"tombstone": {}, "force leader": {},
 		"create region": {}, "rewind": {}}
 	for _, s := range p.Stores {
