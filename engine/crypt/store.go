@@ -19,16 +19,19 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// store is a data directory with a file dictionary.
+// store manages the two dictionaries of a data directory with encryption at rest. key.dict has the
+// data keys. file.dict, "the dictionary", has an entry for each encrypted file: its absolute path,
+// the id of its data key, and its IV. The first change of a run rewrites file.dict. Each change of
+// an entry then appends one record.
 //
-// TiKV reads a file without an entry as plaintext. An entry without a file does no harm. So an
-// entry is durable before its file has that name, and is not removed with the file: after a power
-// failure the file may be back.
+// TiKV reads a file without an entry as plaintext, while an entry without a file does no harm. So
+// an entry must be durable before its file appears under that name. And the entry stays when the
+// file is deleted, because a power failure may bring the file back.
 type store struct {
 	fs   base.FS
 	dir  string // data directory
 	home string // the same directory in the dictionary: where TiKV last ran
-	keys Keys
+	keys Keys   // gives the master key, which decrypts key.dict
 
 	// outsideDirs are the store's directories that are not below home, such as a separate raft log.
 	// newStore takes them from the dictionary. Unlock adds more if the dictionary is damaged.
@@ -61,6 +64,10 @@ const (
 )
 
 // newStore reads the dictionary in dir. It returns nil if there is none.
+//
+// It also recovers, in memory, from a crash during the rename of one file over another. Such a
+// rename writes a renameIntent, gives the target the entry of the source, and then renames the
+// file. If the last step did not happen, the target needs its old entry back.
 func newStore(fs base.FS, dir string, keys Keys) (*store, error) {
 	d, err := loadDamaged(fs, dir)
 	if d == nil || err != nil {
@@ -84,6 +91,7 @@ func newStore(fs base.FS, dir string, keys Keys) (*store, error) {
 	s.renamePending = true
 	from, to := s.currentPath(r.From), s.currentPath(r.To)
 	if !strings.HasPrefix(r.From, s.home+"/") {
+		// The source is outside of the data directory: use the paths that the intent has recorded.
 		from, to = r.Paths[0], r.Paths[1]
 	}
 	renamed, err := s.isRenameDone(from, to)
@@ -117,7 +125,9 @@ func loadDamaged(fs base.FS, dir string) (*Dict, error) {
 	return salvage(name, nil, base.Corruptf(name, 0, "the file is missing")), nil
 }
 
-// findHome finds the data directory that the dictionary names. A store may have been moved since.
+// findHome returns the path that the data directory has in the dictionary. It differs from s.dir if
+// the store was moved. The entries of MANIFESTs show it: /old/db/MANIFEST-000005 gives /old. Among
+// several such paths, s.dir wins, or else the shortest. Without any, the result is s.dir.
 func (s *store) findHome() string {
 	home := ""
 	for _, name := range slices.Sorted(maps.Keys(s.dict.files)) {
@@ -125,7 +135,7 @@ func (s *store) findHome() string {
 			continue
 		}
 		dir, ok := strings.CutSuffix(path.Dir(name), "/db")
-		if !ok { // db/titandb, or tablets/REGION_INDEX
+		if !ok { // accept HOME/tablets/REGION_INDEX, too, but not HOME/db/titandb
 			dir, ok = strings.CutSuffix(path.Dir(path.Dir(name)), "/tablets")
 		}
 		switch {
@@ -236,6 +246,7 @@ func (s *store) set(name string, e *Entry) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, ok := s.dict.files[name]; !ok && e == nil {
+		// There is no entry to remove. Only make the outcome of an interrupted rename durable.
 		return s.settleRename()
 	}
 	if err := s.openForChanges(); err != nil {
@@ -275,6 +286,7 @@ func (s *store) moveHome(home string) error {
 		s.dict.put(name, &e)
 	}
 	s.home = home
+	// Opening the closed dictionary writes it anew, with the new names.
 	s.close()
 	err := s.openForChanges()
 	s.close()
@@ -404,7 +416,7 @@ func (s *store) hasChangedOnDisk() (bool, error) {
 	}
 	there, err := base.Exists(s.fs, s.dict.Path)
 	if err != nil || !there {
-		hadContent := s.dict.sum != 0
+		hadContent := s.dict.sum != 0 // sum is the CRC of the file as it was read
 		return hadContent, err
 	}
 	b, err := base.ReadFile(s.fs, s.dict.Path)

@@ -6,6 +6,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
+// This file estimates how long a command will still run. A Pulse counts the bytes that pass through
+// a file system, which is then "watched". These counts give the work that is done. The work that is
+// left comes from the command's forecast (Expect), or from the total of a running Phase, a long
+// step of the command. Left turns both into a time.
+
 // Work is how far a command has come on one store. Its unit is the effort of reading a byte.
 //
 // All bytes that pass the file system count, and all regions of any phase. So a command need not
@@ -24,8 +29,9 @@ func Writing(n int64) int64 { return 3 * n }
 // PerRegion is the work of one pass over the records and the raft log of a region.
 const PerRegion = 96 << 10
 
-// Part returns fs with a pulse of its own, for one of several stores. That pulse stops with the
-// first one. Part returns fs and nil if fs is not watched.
+// Part returns fs with a new Pulse, so that the work on one of several stores is counted
+// separately. Stopping the Pulse of fs also stops the new one. Part returns fs and nil if fs is not
+// watched.
 func Part(fs base.FS) (base.FS, *Pulse) {
 	w, ok := fs.(watchedFS)
 	if !ok {
@@ -45,7 +51,8 @@ func Expect(fs base.FS, left int64) {
 	}
 }
 
-// Watch begins the main phase on fs: nothing long follows it. The phase counts the bytes of m.
+// Watch begins a phase on fs, and marks it as the main phase: see Main. The caller reports its
+// progress in m, in bytes.
 func Watch(fs base.FS, name string, m *Meter) *Phase {
 	p := pulseOf(fs)
 	if p == nil {
@@ -54,7 +61,8 @@ func Watch(fs base.FS, name string, m *Meter) *Phase {
 	return p.Begin(name, m).Main()
 }
 
-// Main says that nothing long follows this phase, so that its total is the command's.
+// Main marks ph as the last long step of the command. The rest of this phase then serves as an
+// estimate for the command, even without a call of Expect.
 func (ph *Phase) Main() *Phase {
 	if ph.p != nil {
 		ph.p.mu.Lock()
@@ -91,13 +99,14 @@ func (p *Pulse) estimateWork() Work {
 		w.Left = max(rest, overrun/2, p.forecast/20)
 	}
 	for _, ph := range p.phases {
-		s := ph.sign()
+		s := ph.sign() // the current counters of the phase; a Total of 0 is unknown
 		if s.Total == 0 {
 			continue
 		}
 		left := s.Total - s.Done
 		if s.Counting == Items {
-			// Items count only in the main phase, once the finished ones show the work of each.
+			// left is a number of items, not of bytes. Convert it by the average work of the
+			// finished items. Only the main phase is estimated this way.
 			if !ph.main || s.Done == 0 {
 				continue
 			}

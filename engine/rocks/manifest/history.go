@@ -11,11 +11,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
 )
 
-// History is what the readable records of damaged MANIFESTs say.
+// This file is for a database whose CURRENT or MANIFEST may be damaged. State.Complete detects a
+// MANIFEST that has lost its end. LoadNewest looks for a usable MANIFEST without the help of
+// CURRENT. ReadHistory collects all records that are still readable, for example to rebuild a
+// MANIFEST.
+
+// History sums up the readable records of all MANIFESTs in a directory. The keys of its maps are
+// the numbers of SSTs, or the ids of column families.
 type History struct {
 	Files map[uint64]Filed // that were live at some time
 	Gone  map[uint64]bool  // files that a record deletes: a compaction has replaced them
-	// Removed are those of them that ldb unsafe_remove_sst_file has deleted.
+	// Removed are the SSTs that ldb unsafe_remove_sst_file has taken out of the MANIFEST.
 	Removed map[uint64]bool
 	CFs     map[uint32]string
 	Logs    map[uint32]uint64 // LogNumber by column family
@@ -182,9 +188,12 @@ func (s *State) checkTablesExist(fs base.FS, dir string) error {
 	return nil
 }
 
-// Complete returns an error if the end of the MANIFEST is lost. One sign is that a column family is
-// missing. The other is a table on disk that is not live, together with a torn last record or with
-// a live table that is missing.
+// Complete returns an error if the MANIFEST has lost its last records. There are three signs:
+//   - It lacks one of the column families in families.
+//   - A live SST is missing, and an SST on disk is not live: a compaction's record seems lost.
+//   - Its last record is torn, and an SST on disk is not live: that record may have added the SST.
+//
+// An SST that is not live proves nothing by itself: an unfinished flush or compaction leaves one.
 func (s *State) Complete(fs base.FS, dir string, families []string) error {
 	for _, name := range families {
 		if s.CF(name) == nil {

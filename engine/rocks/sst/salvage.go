@@ -9,13 +9,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
-// salvage opens a table without its footer and index. A block has no length, but its end is where
-// the bytes since its beginning fit the checksum that follows. So the data blocks are found one
-// after the other, up to the first damaged one. why is the error of the normal open; it becomes the
-// error of the gap if data blocks are missing.
+// salvage opens an SST whose footer or index cannot be read. Without the index, the lengths of the
+// blocks are unknown. But each block ends with its checksum. So salvage computes a running CRC from
+// the start of a block, until the next four bytes match it. It finds block after block this way, up
+// to the first damaged one.
 //
-// That works for CRC32C, which TiKV uses, and for the format versions 2 to 5. If no block is
-// found, the error is why.
+// If data blocks may be missing, salvage reports the keys after the last good block to o.Skip,
+// which must not be nil. why is the error of the normal open, and becomes the error of that gap.
+//
+// The method works for CRC32C, which TiKV uses, and for the format versions 2 to 5. If no data block
+// is found, salvage returns why.
 func salvage(fs base.FS, path string, o ReaderOptions, why error) (*Reader, error) {
 	f, err := fs.Open(path)
 	if err != nil {
@@ -44,8 +47,9 @@ func salvage(fs base.FS, path string, o ReaderOptions, why error) (*Reader, erro
 // Salvaged tells whether the table opens only with ReaderOptions.Skip. It may still have no gap.
 func (r *Reader) Salvaged() bool { return r.salvaged }
 
-// findBlocks makes the index from the data blocks, and finds the properties and the range
-// tombstones after them.
+// findBlocks walks the blocks from the start of the file. The data blocks come first, and each gets
+// an entry in r.index. Among the later blocks, it looks for the properties and the range
+// tombstones. It sets r.foundAllData if the walk has passed the last data block.
 func (r *Reader) findBlocks() error {
 	var c cursor
 	var largest, end uint64 // highest sequence number and end offset of the data blocks so far
@@ -58,7 +62,7 @@ func (r *Reader) findBlocks() error {
 		if !ok {
 			break
 		}
-		payload, err := r.metaBlock(h)
+		payload, err := r.metaBlock(h) // reads a block of any kind
 		if err != nil {
 			if base.Unreadable(err) {
 				break
@@ -79,9 +83,12 @@ func (r *Reader) findBlocks() error {
 		}
 		off = h.off + h.size + trailerSize
 	}
+	// If the properties were found, they tell exactly where the data blocks end.
 	if n := r.props.DataSize; n > 0 {
 		r.foundAllData = n == end
 	}
+	// All records of an ingested SST share one global sequence number, which their keys do not
+	// have.
 	if _, external := r.props.All[propExternalVersion]; external {
 		return r.readGlobalSeq()
 	}

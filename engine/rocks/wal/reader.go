@@ -248,7 +248,8 @@ func (r *Reader) abandon(kind DamageKind, p phys, reason string) *Damage {
 // that are not zero. RocksDB skips such space without an error, and so loses the records that were
 // there.
 func (r *Reader) checkZeroGap(p phys) *Damage {
-	// Skipped space begins at zeroFrom, which is -1 without any. The next other result decides.
+	// At a header of zeros, readPhysical skips the rest of the block. Only remember where that
+	// began. The first result of another kind shows whether the zeros were the end of the file.
 	if p.kind == physZero {
 		if r.zeroFrom < 0 {
 			r.zeroFrom = p.off
@@ -310,17 +311,18 @@ func (r *Reader) assemble(p phys) (payload []byte, off int64, done bool, d *Dama
 	return nil, 0, false, r.abandon(UnknownType, p, fmt.Sprintf("unknown record type %d", p.typ))
 }
 
+// physKind says what readPhysical has found.
 type physKind uint8
 
 const (
-	physRecord physKind = iota
-	physZero
-	physChecksum
-	physBadLength
-	physTornHeader
-	physOld
-	physEOF
-	physError
+	physRecord     physKind = iota // an intact record
+	physZero                       // a header with type and length 0, as in preallocated space
+	physChecksum                   // a record with a wrong checksum
+	physBadLength                  // a record that is longer than the rest of its block
+	physTornHeader                 // the file ends within a header
+	physOld                        // a recyclable record with the number of another log
+	physEOF                        // the end of the file
+	physError                      // a failed read, or an unsupported record type
 )
 
 // phys is one physical record, or the reason why there is none.
@@ -409,8 +411,9 @@ func (r *Reader) checkSupported(typ byte, length int, off int64) error {
 	return base.Unsupportedf(r.path, "log record type %d (%s) at offset %d", typ, name, off)
 }
 
-// readBlock reads the next block. The remaining bytes of the current block are padding, or, at the
-// end of the file, a torn header.
+// readBlock reads the next block into r.buf, and drops the padding that is left of the current one.
+// If it gets no block, it returns false and the reason: the end of the file, a torn header there,
+// or a failed read.
 func (r *Reader) readBlock() (phys, bool) {
 	off := r.Offset()
 	if r.eof {
