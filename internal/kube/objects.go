@@ -6,7 +6,10 @@ import (
 )
 
 // These types have the fields of Kubernetes that this package reads or copies. A field that it only
-// copies stays raw.
+// copies stays raw JSON.
+//
+// A "server" is a pod of the cluster, such as a TiKV. If a server does not run, the tool reaches
+// its files through a "helper": a pod that the tool creates, and that mounts the same volumes.
 
 type metadata struct {
 	Name        string            `json:"name,omitempty"`
@@ -54,8 +57,8 @@ type pod struct {
 	Status podStatus `json:"status,omitzero"`
 }
 
-// podSettings say as whom, and where, a pod runs. A helper has those of its server. A TidbCluster
-// has most of them under the same names.
+// podSettings are the fields that a helper copies from its server, so that it can run on the same
+// nodes and in the same way. tidb-operator's TidbCluster has most of them under the same names.
 type podSettings struct {
 	ImagePullSecrets  json.RawMessage   `json:"imagePullSecrets,omitempty"`
 	AutomountToken    *bool             `json:"automountServiceAccountToken,omitempty"`
@@ -68,7 +71,8 @@ type podSettings struct {
 	HostAliases       []hostAlias       `json:"hostAliases,omitempty"`
 	DNSPolicy         string            `json:"dnsPolicy,omitempty"`
 	DNSConfig         json.RawMessage   `json:"dnsConfig,omitempty"`
-	// The rules about other pods are left out: they would keep a helper away from its server.
+	// Only the node affinity is copied. Pod anti-affinity would keep a helper off its server's
+	// node.
 	Affinity struct {
 		Node json.RawMessage `json:"nodeAffinity,omitempty"`
 	} `json:"affinity,omitzero"`
@@ -139,7 +143,8 @@ type mount struct {
 	ReadOnly    bool   `json:"readOnly,omitempty"`
 }
 
-// volume has a name, and one of many sources.
+// volume is an element of a pod's volumes, such as {"name": "tls", "secret": {"secretName": "x"}}.
+// It is a map, so that a volume of any kind can be copied.
 type volume map[string]json.RawMessage
 
 // source is a kind of volume, with the field that names its object.
@@ -214,6 +219,7 @@ type node struct {
 	Status struct{ Conditions conditions }
 }
 
+// claim is a PersistentVolumeClaim.
 type claim struct {
 	object
 	Spec   struct{ AccessModes []string }
