@@ -13,6 +13,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// This file defines the lines of a report. The planner never opens a store, and decides from these
+// lines. The report of a store has one StoreReport, a PeerReport for each region record, lines
+// about locks and tables, and an EndReport.
+
 // ReportFormat is the version of the lines of a report. Add also reads older versions. Format 1 has
 // no names of tables, and names the stored ends of each log, which a plan does not need. Formats 1
 // and 2 have no "activity" and "txn" lines, and locks only with a T.
@@ -162,7 +166,8 @@ type StoreReport struct {
 	Problems    []problem.JSON `json:"problems,omitempty"`
 }
 
-// HasActivity tells whether the report has the evidence for Consistency.
+// HasActivity tells whether the format of the report has "activity" and "txn" lines. The planner
+// needs them to find lagging replicas and torn transactions.
 func (s *StoreReport) HasActivity() bool { return s.Format >= 3 }
 
 // HasLogDamage tells whether the files of the raft store are damaged.
@@ -202,11 +207,12 @@ type PeerRecords struct {
 	Usable  bool `json:"usable"`
 	NoRaft  bool `json:"no_raft_state,omitempty"` // the record is missing, or does not decode
 	NoApply bool `json:"no_apply_state,omitempty"`
-	// OnlyLog: TiKV would not start the peer, but its data and both states in them are intact.
+	// OnlyLog is true if only the raft state or the raft log makes TiKV fail on this peer. Its
+	// data, its region record and its apply state are intact.
 	OnlyLog bool   `json:"only_log_damaged,omitempty"`
 	Reason  string `json:"unusable_reason,omitempty"`
-	// PastCut: the store has LogCut, but the damage is older than the last entry of this log, and
-	// than its unapplied entries.
+	// PastCut is true if the raft store is damaged (StoreReport.LogCut), but this region wrote its
+	// unapplied entries and its last entry after the damaged place.
 	PastCut bool `json:"log_after_damage,omitempty"`
 	// Overlaps is a region with a higher version that has keys of this one on the same store.
 	Overlaps uint64 `json:"overlaps_region_id,omitempty"`
@@ -215,7 +221,8 @@ type PeerRecords struct {
 	Gaps string `json:"gaps,omitempty"`
 	// Mended: an earlier mend has left these gaps, and no new damage adds to them.
 	Mended bool `json:"gaps_of_mend,omitempty"`
-	// Differs: a comparison has found these gaps, so no proof can take them back.
+	// Differs is set by the planner if a comparison with other replicas has shown the gaps. The
+	// planner then no longer tries to prove by checksums that the replica is intact.
 	Differs bool `json:"-"`
 	// Outvoted: the replica also has a record that the majority contradicts.
 	Outvoted bool `json:"-"`
@@ -227,8 +234,9 @@ type PeerRecords struct {
 	Restored bool     `json:"restored,omitempty"`
 	// Doubt says which records a comparison with another replica must cover. Use Doubts to read it.
 	Doubt *Doubt `json:"doubt,omitempty"`
-	// LockedAt is at or after the log entries that have written the stale locks that the repair
-	// deletes here; 0: there are none.
+	// LockedAt is set if the repair deletes stale locks from this replica. The log entries that
+	// wrote them have at most this index. A replica that has applied less could write the locks
+	// again.
 	LockedAt uint64 `json:"stale_locks_index,omitempty"`
 	// StartRules are the rules of repair-semantics.md 2.2 that the records break.
 	StartRules []StartRule `json:"start_rules,omitempty"`
@@ -239,7 +247,7 @@ type PeerRecords struct {
 	// Log sums up the entries of (truncated, last], in index order, without gaps. Entries that are
 	// missing or cannot be read are groups of kind GroupMissing.
 	Log  []LogGroup `json:"log,omitempty"`
-	Sums EntrySums  `json:"entry_sums,omitempty"`
+	Sums EntrySums  `json:"entry_sums,omitempty"` // checksums of the last unapplied entries
 }
 
 // RaftNumbers are the indexes and terms of one peer, from its records and its log.

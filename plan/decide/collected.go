@@ -9,8 +9,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
-// This file checks whether GC has deleted versions that a rewind to T needs. A store shows that by
-// traces in its files. dropped.go then names the rows.
+// This file checks whether GC has deleted versions that a rewind to T needs. The GC safe point does
+// not always tell. For example, the surviving stores lost contact with PD at 10:00, and PD later
+// raised the safe point to 11:00. A rewind to 9:59 may still be safe. So the planner asks the
+// stores whether their files have traces of a GC since T.
 
 func (rv *review) collectedQuestion(at mvcc.TS) *plan.Question {
 	return plan.AskCollected.Pose(fmt.Sprintf("collected-%s", at), rv.StoreIDs(),
@@ -28,11 +30,11 @@ func (rv *review) collectedQuestion(at mvcc.TS) *plan.Question {
 func (rv *review) checkGC() (collected bool) {
 	// at is T; 0 without a rewind.
 	at, cutOff := rv.opt.ToTS, rv.CutOff(rv.opt.ToTS)
-	sp, _, known := rv.SafePoint()
+	safePoint, _, known := rv.SafePoint()
 	// An old directory of PD may have missed later runs of GC.
 	known = known && !rv.HasOldPD()
 	// Ask nothing outside of the two cases. Reports without activity come from an older release.
-	tracesAddLosses := !known && sp <= at && rv.rewinds() && rv.HasActivity()
+	tracesAddLosses := !known && safePoint <= at && rv.rewinds() && rv.HasActivity()
 	if !cutOff && !tracesAddLosses {
 		// If the last repair has found that GC may have deleted rows, that still holds.
 		return slices.ContainsFunc(rv.reports.Stores, func(s *plan.StoreReport) bool {
@@ -40,20 +42,21 @@ func (rv *review) checkGC() (collected bool) {
 		})
 	}
 	q := rv.collectedQuestion(at)
-	// The plan waits for the traces only with cutOff.
+	// The schema at T tells which tables and indexes the affected keys belong to.
 	schema := rv.askSchema(at, answerOptional)
 	if !rv.isAnswered(q) {
-		rv.notes.pose(q, cutOff)
+		waitForAnswer := cutOff
+		rv.notes.pose(q, waitForAnswer)
 		return false
 	}
 	g := rv.newGCCheck(rv.Answers(q.ID), schema)
-	lostData := g.addLosses()
-	p := &problem.SafePointAboveT{T: at, SafePoint: sp, Data: lostData}
+	lostData := g.addLosses() // names the affected tables, indexes or keys; "" if there are none
+	p := &problem.SafePointAboveT{T: at, SafePoint: safePoint, Data: lostData}
 	p.Trace, p.Stores = g.worstTrace()
 	switch {
 	case !cutOff:
 		// Package cluster has reported the problem.
-	case sp > at:
+	case safePoint > at:
 		rv.notes.addProblem(p)
 	case p.Severity() == problem.Error:
 		// The safe point is unknown, and the traces are strong enough for an error.

@@ -47,10 +47,16 @@ func (o outcome) region(p *plan.PeerReport, index uint64) (*raftstate.Region, ra
 	return p.Region, p.State
 }
 
-// follow returns the outcome of the unapplied entries of a replica.
+// follow predicts what the unapplied entries of a replica will do. It walks their summaries in the
+// report, and finds how far the log can be applied, how the descriptor changes, and which entries
+// the repair cannot leave to TiKV.
+//
+// For example, the applied index is 10. Entries 11 and 13 are writes, 12 is a split, and 14 cannot
+// be read. The outcome has index 13, offline 12, and the split as its only change.
 func (rs *replicaSet) follow(p *plan.PeerReport) outcome {
 	o := outcome{}
 	o.index, o.term = p.LogEnd()
+	// TiKV will replace the data by a complete snapshot, so the repair applies no entry.
 	if p.HasSnapshot() {
 		o.index, o.term = p.CommittedEnd()
 		return o
@@ -66,6 +72,7 @@ func (rs *replicaSet) follow(p *plan.PeerReport) outcome {
 		o.changes = slices.DeleteFunc(o.changes, func(s regionChange) bool { return s.index >= at })
 		return o
 	}
+	// Each g is one admin entry, or a run of similar entries. next is the index that must follow.
 	next := p.Applied + 1
 	for _, g := range p.EntriesAbove(p.Applied) {
 		first := max(g.First, next)
@@ -88,6 +95,8 @@ func (rs *replicaSet) follow(p *plan.PeerReport) outcome {
 			// for corruption and stop.
 			mustApplyOffline = g.Admin.HashIndex > p.Applied
 		case g.Changes(cur):
+			// The admin entry takes effect. asApplied returns its command. If a split has more new
+			// peer ids than this replica has peers, asApplied may drop the surplus ids.
 			if why := rs.whyNotApplicable(p, g); why != "" {
 				return halt(first, why)
 			}
@@ -95,6 +104,7 @@ func (rs *replicaSet) follow(p *plan.PeerReport) outcome {
 			s.after, s.state, s.children = cur.After(state, asApplied(p, cur, g))
 			o.changes = append(o.changes, s)
 			cur, state = &o.changes[len(o.changes)-1].after, s.state
+			// Splits, merges and flashbacks check the version of the epoch, and also conf_ver.
 			mustApplyOffline = g.Admin != nil && g.Admin.Type.Checks().Version
 		}
 		if mustApplyOffline && blocked != 0 {
@@ -111,8 +121,9 @@ func (rs *replicaSet) follow(p *plan.PeerReport) outcome {
 	return o
 }
 
-// whyNotApplicable returns why a repair cannot apply an admin entry that takes effect; "" if it
-// can.
+// whyNotApplicable returns why the repair cannot apply the admin entry g of p; "" if it can. Only a
+// CommitMerge can fail here. It needs a usable replica of the source region on the same store, with
+// all log entries up to the merge.
 func (rs *replicaSet) whyNotApplicable(p *plan.PeerReport, g plan.LogGroup) string {
 	if g.Admin == nil || g.Admin.Type != raftstate.AdminCommitMerge {
 		return ""
@@ -139,14 +150,17 @@ func (rs *replicaSet) whyNotApplicable(p *plan.PeerReport, g plan.LogGroup) stri
 	return ""
 }
 
-// entriesTo describes the unapplied entries of a replica up to the index to; nil if there are none.
-// It calls merges for the source of each merge among them.
+// entriesTo returns the instruction for a store to apply the log of p up to the index to; nil if p
+// has applied that index already. For each CommitMerge among the entries, it calls merges with the
+// id of the source region.
 func (rs *replicaSet) entriesTo(p *plan.PeerReport, to uint64,
 	merges func(source uint64, m sourceMerge)) *plan.ApplyLog {
 	if to <= p.Applied {
 		return nil
 	}
 	a := &plan.ApplyLog{From: p.Applied, To: to}
+	// The planner may have extended the log of p with entries from other stores. p itself has only
+	// the entries up to r.after, so the plan must carry the later ones.
 	if r := rs.borrowed[p]; r != nil && to > r.after {
 		a.Rest, a.Holes = r.entries[:to-r.after], len(r.holes) > 0
 	}

@@ -9,6 +9,9 @@ import (
 )
 
 // The price of a rewind is the number of commits that it deletes. The stores count them.
+// rv.ask tells whether they have answered. If not, it adds the question to the plan, and the
+// planner runs again with the answers. If a report is from an older release (HasActivity is false),
+// the planner does not ask for the price.
 
 func (rv *review) newerQuestion(at mvcc.TS) *plan.Question {
 	return plan.AskNewer.Pose(fmt.Sprintf("newer-%s", at), rv.StoreIDs(),
@@ -27,6 +30,8 @@ func (rv *review) askAhead(at mvcc.TS) {
 	if rv.HasActivity() {
 		rv.ask(rv.newerQuestion(at), answerOptional)
 	}
+	// If the GC safe point is unknown or above that time (CutOff), the rewind will also need to
+	// know whether GC has really run on these stores.
 	if rv.opt.Consistent && rv.CutOff(at) {
 		rv.ask(rv.collectedQuestion(at), answerOptional)
 	}
@@ -39,28 +44,31 @@ func (rv *review) askAhead(at mvcc.TS) {
 // nothing. setPrice then clears c.TS. With --to-ts consistent, the count thus decides about the
 // rewind, so the plan waits for it.
 func (rv *review) setPrice(c *plan.Consistency) {
-	mayBeNone := c.Torn == 0 && !rv.rewinds()
+	mayNeedNoRewind := c.Torn == 0 && !rv.rewinds()
 	if !rv.HasActivity() {
 		return
 	}
-	needed := rv.opt.Consistent && mayBeNone
+	needed := rv.opt.Consistent && mayNeedNoRewind
 	if answered := rv.ask(rv.newerQuestion(c.TS), needed); !answered {
 		return
 	}
 	c.Price = rv.commitsAfter(c.TS)
-	if c.Price.Commits == 0 && mayBeNone {
+	if c.Price.Commits == 0 && mayNeedNoRewind {
 		c.TS, c.Price = 0, nil // only rollbacks are later
 	}
 }
 
 // commitsAfter counts the commits after a time, from the answers to its newerQuestion.
 func (rv *review) commitsAfter(at mvcc.TS) *plan.Price {
+	// A Sample is a set of start_ts, so a transaction on several stores counts once. A large set
+	// keeps only one of 2^Level transactions, and its count is then an estimate.
 	var all txn.Sample
 	for _, a := range rv.Answers(rv.newerQuestion(at).ID) {
 		if newer := plan.AskNewer.Value(a).Sample; newer != nil {
 			all.Join(newer)
 		}
 	}
+	// Add the committed transactions that still have locks: they may have no commit record yet.
 	for start, commit := range rv.txns.lockCommits {
 		if commit > at {
 			all.Add(start)

@@ -14,6 +14,19 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// This file decides the transactions that still have locks. Normally clients resolve such locks
+// after the restart. That is not enough in two cases. A rewind must know which transactions had
+// committed by T. And if a kept replica lacks writes, clients may roll back a committed
+// transaction. For example, key B has a commit record, but the replica of the primary key A lags,
+// and still has the lock. The plan then commits A itself.
+//
+// The planner reads no store. It adds questions to the plan, and runs again with the answers. A
+// plan is not final while a "needed" question is open.
+//
+// A piece is a span of keys with the replica that serves it after the repair. For a piece x, x.p is
+// that replica, and x.g is its region. If x.claim is nil, the piece has neither. A lock is "kept"
+// if it is on the replica that serves its key.
+
 // transactions is what becomes of the transactions that were open when the stores stopped.
 // decideTransactions sets all fields.
 type transactions struct {
@@ -107,6 +120,8 @@ func (in *input) lockedTxns(until mvcc.TS) (out []*lockedTxn) {
 // decideLocks finds the outcome of each transaction with locks that clients cannot be left to
 // resolve.
 func (tj *txnJudge) decideLocks() {
+	// lastTS is T, or MaxTS without a rewind. From the noted locks, the Judge learns which
+	// transactions cannot have committed by then.
 	j := txn.NewJudge(tj.lastTS(), tj.txns.evidence)
 	all := tj.lockedTxns(tj.lastTS())
 	for _, t := range all {
@@ -121,7 +136,9 @@ func (tj *txnJudge) decideLocks() {
 	if leftToClients {
 		all = slices.DeleteFunc(all, func(t *lockedTxn) bool { return !tj.mayBeStuck(t) })
 	}
-	// Without a rewind, a plan without the answers only leaves the locks as they are.
+	// The plan must wait for the answers if it rewinds, or if they can change the T that the
+	// planner chooses (Consistent). Otherwise, a plan without the answers leaves the locks as they
+	// are.
 	answersMoveT := lags && tj.opt.Consistent
 	needed := tj.rewinds() || answersMoveT
 	// An unknown outcome is a problem only after the stores have searched for commit records.
@@ -159,10 +176,12 @@ func (tj *txnJudge) decideLocks() {
 func (tj *txnJudge) searchCommits(j *txn.Judge, all []*lockedTxn) bool {
 	q := tj.commitsQuestion(tj.lastTS(), slices.DeleteFunc(slices.Clone(all),
 		func(t *lockedTxn) bool { return j.Late(t.TxnKey) != "" }))
+	// HasActivity is false if an older release of this tool has made a report.
 	if q == nil || !tj.HasActivity() {
 		return true
 	}
-	// The plan that has found T has asked about all locks, and about all times.
+	// With --to-ts consistent, a first plan has chosen T (Found). It has asked about all locks and
+	// all times, so its answer covers q, too.
 	if tj.opt.Found != nil &&
 		tj.isAnswered(tj.commitsQuestion(mvcc.MaxTS, tj.lockedTxns(mvcc.MaxTS))) {
 		return true
@@ -185,8 +204,9 @@ func (tj *txnJudge) commitsQuestion(until mvcc.TS, txns []*lockedTxn) *plan.Ques
 		"whether transactions with locks have committed at other keys", q)
 }
 
-// findOutcome returns the outcome of a transaction, and whether it rests on answers about its keys.
-// If the locks alone do not decide, it asks for the answers that are missing.
+// findOutcome returns the outcome of a transaction. For that, it asks the stores for their records
+// at each of t.keys. answered is false while an answer is missing. It is also false if the locks
+// alone rule out a commit by T, so that nothing is asked.
 func (tj *txnJudge) findOutcome(j *txn.Judge, t *lockedTxn, needed bool) (v txn.Verdict,
 	answered bool) {
 	if why := j.Late(t.TxnKey); why != "" {
@@ -203,7 +223,7 @@ func (tj *txnJudge) findOutcome(j *txn.Judge, t *lockedTxn, needed bool) (v txn.
 		return txn.Verdict{Outcome: txn.OutcomeUnknown,
 			Reason: "the stores have not answered yet: run collect --answer, then plan again"}, false
 	}
-	tj.txns.evidence.start = t.StartTS
+	tj.txns.evidence.start = t.StartTS // selects the answers that j.Verdict reads
 	v, err := j.Verdict(t.TxnKey)
 	if err != nil {
 		v = txn.Verdict{Outcome: txn.OutcomeUnknown, Reason: err.Error()}
@@ -227,7 +247,8 @@ func (tj *txnJudge) mayBeStuck(t *lockedTxn) bool {
 	return kept[t.Primary] && unlocked >= 2
 }
 
-// noteLocked adds what a transaction with locks says about the ends of the replicas.
+// noteLocked records in tj.txns whether a transaction with locks has committed or is undecided. For
+// a committed one, it also records which kept replicas lack its writes, or may lack them.
 func (tj *txnJudge) noteLocked(t *lockedTxn, v txn.Verdict) {
 	primary := []byte(t.Primary)
 	commit := cmp.Or(v.CommitTS, tj.txns.evidence.commits[t.StartTS])
@@ -256,7 +277,8 @@ func (tj *txnJudge) noteLocked(t *lockedTxn, v txn.Verdict) {
 		tj.txns.addMissingWrite(tj.keys.pieceOf(primary), primary, commit)
 	}
 	// A replica that has a lock, and ends before the commit, may lack other keys of the
-	// transaction.
+	// transaction. Its end is the later of two times: that up to which it is proven complete, and
+	// its newest timestamp (Mark).
 	for _, l := range t.locks {
 		if x := tj.keys.pieceOf(l.Key); tj.txns.evidence.isKept(l) && !tj.mayBeCollected(commit) &&
 			max(tj.ends.completeUntil(x), tj.replicas.activity(x).Mark) < commit {

@@ -84,7 +84,7 @@ type RowsDeleted struct {
 	Rows    Rows       `json:"rows"`
 	Ranges  []KeyRows  `json:"ranges,omitempty"` // where the rows are
 	First   []NamedRow `json:"first_rows,omitempty"`
-	// Empty: a new empty region takes the keys of some of them.
+	// Empty: the repair creates an empty region at the keys of some of these rows.
 	Empty bool `json:"under_empty_region,omitempty"`
 	// Named: the operator has to accept another problem for the same loss.
 	Named bool `json:"named_by_another_problem,omitempty"`
@@ -99,7 +99,8 @@ func (p *RowsDeleted) Severity() Severity {
 	return Error
 }
 
-// RowsNotCompared: a store loses rows, and the replicas that are to keep them cannot be read here.
+// RowsNotCompared: the repair deletes rows from a store. The stores in Others should have the same
+// rows, but this command cannot read them there to make sure.
 type RowsNotCompared struct {
 	Store  uint64   `json:"store_id"`
 	Rows   Rows     `json:"rows"`
@@ -110,18 +111,20 @@ func (*RowsNotCompared) Name() string       { return "rows-not-compared" }
 func (*RowsNotCompared) Severity() Severity { return Info }
 func (p *RowsNotCompared) Where() string    { return atStore(p.Store) }
 
-// RecreatedRegion: an empty region was laid over keys of which an older replica still exists.
+// RecreatedRegion: an earlier recovery has created an empty region for keys that seemed lost, but
+// an old replica with their rows still exists. The plan can keep only one side: the new region
+// (Region on Store), or the old regions (Old).
 type RecreatedRegion struct {
 	Region uint64   `json:"region_id"` // the one that began empty
 	Store  uint64   `json:"store_id"`
-	Own    Rows     `json:"own_rows"` // that it has taken since, at the keys of Old
+	Own    Rows     `json:"own_rows"` // written to the new region, at the keys of Old
 	Old    []uint64 `json:"region_ids"`
 	// Winners are the values of --winner that keep the old replicas.
 	Winners []string `json:"winners"`
 	OldRows Rows     `json:"old_rows"`
-	// Written: the region has taken writes at these keys, so that one side is lost.
+	// Written: clients have written to the new region at these keys, so either choice loses data.
 	Written bool `json:"written"`
-	KeepOld bool `json:"keeps_old"`
+	KeepOld bool `json:"keeps_old"` // the plan keeps the old rows, and not the new ones
 }
 
 func (*RecreatedRegion) Name() string    { return "recreated-region" }
