@@ -13,9 +13,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/guard"
 )
 
-// runGuard looks for rows that the plan deletes, and that no remaining replica has. It adds them to
-// the members as problems. It skips an interrupted repair: that has passed the guard before, and
-// its stores may be half changed.
+// runGuard looks for rows that the plan deletes, and that no remaining replica has. It reports them
+// as problems of d.members, the stores that the repair may write.
+//
+// It does nothing if the guard has run before. That holds for an interrupted repair, whose stores
+// may also be half changed. It also holds for a plan file that has the guard's results
+// (RowsCompared).
 func (d *driver) runGuard(ctx context.Context, o *Options) error {
 	if d.hasBegun() || d.plan.RowsCompared {
 		return nil
@@ -23,9 +26,9 @@ func (d *driver) runGuard(ctx context.Context, o *Options) error {
 	var stores []guard.Member
 	for _, m := range d.members {
 		id := m.Result.StoreID
-		forgets, withLogs := d.findLostRecords(id)
+		recordsLost, logsLost := d.findLostRecords(id)
 		stores = append(stores, guard.Member{Store: m, Actions: d.plan.Store(id).Actions,
-			Forgets: forgets, ForgetsLogs: withLogs})
+			Forgets: recordsLost, ForgetsLogs: logsLost})
 	}
 	for _, s := range d.stores {
 		if d.onlyAnswers(s) { // the other stores of a mend do not change, but may have the rows
@@ -40,8 +43,9 @@ func (d *driver) runGuard(ctx context.Context, o *Options) error {
 	} else if err != nil {
 		return err
 	}
+	// The guard is idle, and compares nothing, if the repair writes and deletes no replica.
 	d.rowsCompared = !r.Idle()
-	if d.mode.continues {
+	if d.mode.continues { // the plan is not new: it comes from a file or from an earlier run
 		return nil
 	}
 	// A new plan records two results of the guard. Settle solves the problem of a returned store if
@@ -63,6 +67,7 @@ func (d *driver) runGuard(ctx context.Context, o *Options) error {
 // and its log, so that the report cannot list it in LostRecords.
 func (d *driver) findLostRecords(store uint64) (lost, withLogs bool) {
 	if d.mode.mends {
+		// The plan of a mend says itself whether it gives up replicas with lost records.
 		return d.plan.Mend.Forgets, false
 	}
 	if d.reports == nil {

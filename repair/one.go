@@ -13,10 +13,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/guard"
 )
 
-// Apply is Cluster for one store of the plan o.Given, whose other stores are not here. If the plan
-// changes several stores, this one stays fenced until release. The result is nil after an error
-// other than a refusal.
+// Apply carries out one store's part of the finished plan o.Given, without access to the other
+// stores. If the plan changes several stores, this store stays fenced until the command release.
+// The result is nil after an error other than a refusal.
 func Apply(ctx context.Context, store ask.Store, o ClusterOptions) (*agent.Result, error) {
+	// If the plan heals damaged files on any store, accept a missing raft directory as lost.
 	o.Command, o.RaftLost, o.onePart = agent.CommandApply, o.Given.Heals(), true
 	return onlyResult(Cluster(ctx, []ask.Store{store}, o))
 }
@@ -32,9 +33,12 @@ func onlyResult(all *ClusterResult, err error) (*agent.Result, error) {
 	return all.Stores[0], err
 }
 
-// One runs a command without a plan that changes a single store. prepare plans the change, and
-// returns the replicas that it writes or deletes. The result is nil after an error other than a
-// refusal.
+// One changes a single store without a plan for the cluster, for example to edit a region. It calls
+// prepare, runs the guard, and lets Run confirm, write and verify the change.
+//
+// prepare plans the change, and returns an action for each replica that it writes or deletes.
+// preview shows the change to the operator, and may be nil. The result is nil after an error other
+// than a refusal.
 func One(ctx context.Context, store ask.Store, o Options, preview func(*agent.Result),
 	prepare func(context.Context) (*agent.Prepared, []plan.Action, error)) (*agent.Result, error) {
 	m := &Member{Store: store}
@@ -49,6 +53,8 @@ func One(ctx context.Context, store ask.Store, o Options, preview func(*agent.Re
 		if err != nil {
 			return nil, err
 		}
+		// If this run continues an interrupted one (Begun), the problems that the operator has
+		// accepted then stay accepted.
 		m.Prepared, o.Force = *prepared, acceptedProblems(prepared.Accepted, nil)
 		// An interrupted run has passed the guard already. MaxTS says that the GC safe point is
 		// unknown.
@@ -62,6 +68,7 @@ func One(ctx context.Context, store ask.Store, o Options, preview func(*agent.Re
 	case err == nil || state == commit.StateRefused:
 		return m.Result, err
 	case m.Begun && remote.Unreachable(err):
+		// The link broke after the repair had begun, so the store may be half changed.
 		return nil, &base.Error{Class: base.ErrPartial, Op: "stopped half-way", Err: err}
 	}
 	return nil, err

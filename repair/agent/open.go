@@ -22,6 +22,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// This file has the calls with which the driver of a repair opens a store and learns of its damage.
+// They run on the store's host, where an agent keeps the store open between calls. Open locks and
+// opens the store. Salvage then searches it for damage, and hides the unreadable parts from
+// readers.
+//
+// Job.Reading says how much Salvage reads. With ReadAll, it searches all files. With ReadQuick, it
+// searches only if the store has already shown damage; MetDamage tells whether later reads have met
+// any. With ReadStrict, damage is an error.
+
 // openedStore is a store that is open for a plan.
 type openedStore struct {
 	*scan.Store
@@ -37,10 +46,12 @@ type openedStore struct {
 	unread bool
 }
 
-// openAny opens a store for a plan, also a damaged one, unless it is read strictly.
+// openAny opens a store through the function open. It accepts a damaged store, unless how is
+// ReadStrict.
 func openAny(so scan.Options, how Reading,
 	open func(scan.Options) (*scan.Store, error)) (*openedStore,
 	error) {
+	// Remember where compacted raft log entries are: they may give lost records back.
 	so.History = how == ReadAll
 	if how == ReadStrict {
 		s, err := open(so)
@@ -86,14 +97,14 @@ type Opened struct {
 	Possible []uint64
 	// Unread: Salvage has not read the SSTs.
 	Unread bool
-	Load   Load // only Open sets it
+	Load   Load // how much the job has to read; only Open sets it
 	// Warnings are no reason to refuse. Notes are those that are usual after a restore.
 	Warnings, Notes []string
 	// DroppedTails describes the incomplete ends of files, as a killed process leaves them.
 	DroppedTails []string
 }
 
-// Locate implements ask.Located.
+// Locate implements ask.Located: it makes the messages name the host of the store.
 func (o *Opened) Locate(h ask.Host) {
 	locateTexts(h, o.Warnings)
 	locateTexts(h, o.Notes)
@@ -118,6 +129,7 @@ func (a *agent) open(ctx context.Context, j Job) (*Opened, error) {
 	so := a.begin(ctx, j)
 	so.Memo = &a.memo
 	if j.Sums != nil {
+		// A pass over all rows will then also compute the checksum of each replica.
 		so.Sums = &scan.Sums{Rule: *j.Sums}
 	}
 	s, err := openAny(so, j.Reading, func(so scan.Options) (*scan.Store, error) {
@@ -128,13 +140,16 @@ func (a *agent) open(ctx context.Context, j Job) (*Opened, error) {
 	}
 	a.opened = s
 	if j.OnlyAnswers {
+		// A mend repairs another store. Let the guard look up rows in this one.
 		a.at.Attach(Guarded(s.Store, j.Now))
 	} else if j.Mend != nil && s.IdentLost {
+		// Take the ids that the operator has stated, or the only store id that fits the regions.
 		if s.possible, err = identifyAsTold(s.Store, j); err != nil {
 			return nil, a.explainStop(err)
 		}
 	}
 	s.problems = report.StoreProblems(s.Store)
+	// Forecast the remaining work, for the display of progress.
 	const damageSearched = false
 	expectJob(s.Store, j, damageSearched)
 	o := a.state()
@@ -188,7 +203,8 @@ type Suspicion struct {
 	Logs bool
 }
 
-// MetDamage tells whether the store has damage that nobody has looked for.
+// MetDamage tells whether reads have met damage although Salvage has skipped its search. With
+// Suspicion.Logs, it is also true if the raft logs show that the database has lost writes.
 var MetDamage = ask.New("store/met-damage", (*agent).hasMetDamage)
 
 func (a *agent) hasMetDamage(_ context.Context, s Suspicion) (bool, error) {
@@ -202,14 +218,17 @@ func (a *agent) hasMetDamage(_ context.Context, s Suspicion) (bool, error) {
 	return behind || a.opened.hasMetDamage(), a.explainStop(err)
 }
 
-// Examine makes the store answer the questions of an examination: as it is before Prepare, or after
-// Commit.
+// Examine enables the calls of package compare on this store, so that its replicas can be compared
+// with those of other stores. The driver calls it before Prepare for the old state, or after Commit
+// for the result.
 var Examine = ask.New("store/examine", (*agent).examine)
 
 func (a *agent) examine(context.Context, ask.None) (ask.None, error) {
 	s := a.opened
 	c := compare.Attach(a.at, s.Store, a.job.Threads)
-	if a.planned == nil && s.heal != nil { // the healing says nothing about the result
+	// Tell the comparison at which keys damage has left gaps. s.heal describes only the old state,
+	// so it no longer applies once Prepare has set a.planned.
+	if a.planned == nil && s.heal != nil {
 		c.Gaps = func(r scan.Region) (why string, keys []plan.Span) {
 			why, gaps := s.heal.Gaps(r)
 			for _, g := range gaps {
@@ -241,6 +260,7 @@ func (a *agent) explainUnreadable(err error) error {
 	if !base.Unreadable(err) || errors.Is(err, base.ErrNotStore) || a.job.Command == CommandMend {
 		return err
 	}
+	// An error that suggests --raft-lost means that the raft directory is missing.
 	if j := a.job; base.Advice(err).HasFlag("raft-lost") && j.Reading != ReadStrict {
 		elsewhere := "name it with --raft-dir"
 		if !j.Alone { // that flag is for one store
@@ -261,6 +281,7 @@ func (a *agent) explainUnreadable(err error) error {
 // two choices: to make the store readable, or to give it up with --failed-stores. id is the id of
 // the store; 0 if it is unknown.
 func WithoutStore(dir string, id uint64, err error) advice.Text {
+	// In advice.Say, backticks enclose a command of this tool, and %D is a data directory.
 	next, name := advice.Say("`mend %D`; or continue with the other stores alone", dir), "ID"
 	// If err has advice other than mend, such as to mount a directory, prefer that advice.
 	if better := base.Advice(err); better != nil && !better.Suggests("mend") {

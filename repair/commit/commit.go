@@ -60,7 +60,9 @@ func (c *Change) CheckSpace(ctx context.Context) error {
 		return err
 	}
 	l := c.Store.Layout
+	// need has the bytes by directory. Of the new SSTs (Space), a part is already written (Ahead).
 	need := map[string]int64{l.KVDir: est.Space - est.Ahead, l.Dir: edit.MinSpace}
+	// Missing SSTs and blob files that were found elsewhere need room at their proper paths.
 	for _, f := range c.Store.Found.Files {
 		if f.Kept() {
 			need[c.Store.FS.PathDir(f.Path)] += f.Bytes
@@ -114,16 +116,19 @@ func (c *Change) addNeededSpace(err error) error {
 	return err
 }
 
-// Begin makes the backup with the record of the repair, and then the fence. From then on, TiKV does
-// not start, and a rerun finds the repair. file is r together with the fields of the command.
+// Begin creates the backup directory, and then the fence. From then on, TiKV does not start, and a
+// rerun finds the repair. file is the value that the backup stores as its plan: the record r,
+// together with the command's own fields.
 func (c *Change) Begin(r *Record, file any) (*edit.Tx, error) {
 	fs, dir := c.Store.FS, c.Store.Layout.Dir
+	// Collect the directories that will get staged files.
 	dirs := append([]string{c.Store.Layout.KVDir}, c.Raft.Dirs()...)
 	if c.Titan != nil || slices.ContainsFunc(c.Store.Found.Files, func(f found.File) bool {
 		return f.Kind == found.Blob
 	}) {
 		dirs = append(dirs, c.Store.Layout.TitanDir)
 	}
+	// The repair also replaces OPTIONS files with which TiKV does not start.
 	for _, d := range c.Store.Layout.BadOptions {
 		if db := optionsDir(fs, d); !slices.Contains(dirs, db) {
 			dirs = append(dirs, db)
@@ -262,7 +267,7 @@ func (c *Change) backUp(tx *edit.Tx) error {
 // the new files were not complete: the caller must plan the change and commit it again.
 func ResumeCommit(s *scan.Store, tx *edit.Tx, r *Record) (published bool, err error) {
 	switch tx.J.State {
-	case edit.Begun:
+	case edit.Begun: // nothing is published, so the store must still be as it was planned
 		fingerprint, err := report.LongFingerprint(s)
 		if err != nil {
 			return false, err
@@ -273,7 +278,7 @@ func ResumeCommit(s *scan.Store, tx *edit.Tx, r *Record) (published bool, err er
 				advice.Say("`undo %D`", s.Layout.Dir))
 		}
 		return false, tx.Restart()
-	case edit.Staged:
+	case edit.Staged: // all new files are complete, and some may be published
 		return true, tx.Publish()
 	}
 	return true, nil
@@ -309,7 +314,8 @@ func stagedDigest(s *scan.Store, e raftlog.Edit) (string, error) {
 }
 
 // VerifyPublished reopens a store whose edit is published, and checks that the store contains the
-// staged data. Somebody may have changed the files before a rerun. e is nil after a resume.
+// staged data. Somebody may have changed the files before a rerun. e is the edit of the raft store;
+// nil after ResumeCommit.
 func VerifyPublished(s *scan.Store, tx *edit.Tx, e raftlog.Edit) error {
 	if err := tx.Check(); err != nil {
 		return err

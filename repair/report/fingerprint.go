@@ -32,8 +32,9 @@ func LongFingerprint(s *scan.Store) (string, error) {
 		fmt.Fprintf(h, "log %d %d\n", l.Number, l.Size)
 	}
 	err := s.ForRegions(func(r scan.Region, then base.Then) error {
-		// Hash the records as they are on the disk. A healing may have replaced some in the view
-		// (Superseded), or added some (Restored, and Superseded with nil).
+		// Hash the region records as they are on disk, although a healing may have changed them in
+		// the view. s.Superseded has the stored bytes of each replaced record, or nil if none was
+		// stored. s.Restored lists further regions whose records exist only in the view.
 		if stored, ok := s.Superseded[r.ID]; ok {
 			r.Raw = stored
 		}
@@ -43,6 +44,7 @@ func LongFingerprint(s *scan.Store) (string, error) {
 		}
 		raw, _, err := s.Raft.RaftState(r.ID)
 		line := fmt.Appendf(nil, "region %d %X %X\n", r.ID, r.Raw, raw)
+		// Regions may be read in parallel. then.Do runs the writes in the order of the regions.
 		then.Do(func() { h.Write(line) })
 		if base.Unreadable(err) {
 			return nil // the raft state stays unreadable, so the hash of this store stays the same
@@ -55,7 +57,7 @@ func LongFingerprint(s *scan.Store) (string, error) {
 	return hex.EncodeToString(h.Sum(nil)), nil
 }
 
-// Fingerprint returns LongFingerprint in the form that reports use.
+// Fingerprint returns the first 16 bytes of the hash of LongFingerprint, as reports store it.
 func Fingerprint(s *scan.Store) (plan.Fingerprint, error) {
 	var f plan.Fingerprint
 	text, err := LongFingerprint(s)

@@ -8,6 +8,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// This file helps to verify a rewind. It applies the rules of the rewind once more, to the result.
+// They must keep every record as it is. Any other record is a leftover that the rewind has missed.
+
 // Leftover is a record that a rewind would delete or change.
 type Leftover struct {
 	CF, Path string
@@ -25,13 +28,17 @@ func (w *Rewriter) MayChange(number uint64) bool {
 // included. It calls found for the first one of each file, from several goroutines.
 func (w *Rewriter) Leftovers(ctx context.Context, found func(Leftover)) error {
 	for _, name := range []string{scan.CFWrite, scan.CFDefault} {
+		// A rule says of each record whether the rewind keeps, changes or deletes it. It is nil if
+		// the rewind keeps all records. The default column family has a rule only for raw data of
+		// API V2.
 		rule := w.rule(name)
 		if rule == nil {
 			continue
 		}
-		set := w.candidates
+		// Only these SSTs, by file number, may have a record above T.
+		candidates := w.candidates
 		if name == scan.CFDefault {
-			set = w.rawCandidates
+			candidates = w.rawCandidates
 		}
 		cf := w.store.DB.CF(name)
 		if err := firstLeftover(ctx, cf.Log().Iter(), rule, func(l Leftover) {
@@ -43,7 +50,7 @@ func (w *Rewriter) Leftovers(ctx context.Context, found func(Leftover)) error {
 		g, ctx := base.NewGroup(ctx)
 		g.SetLimit(w.Threads())
 		for _, f := range cf.Files() {
-			if !set[f.Number] {
+			if !candidates[f.Number] {
 				continue
 			}
 			g.Go(func() error {
@@ -52,6 +59,7 @@ func (w *Rewriter) Leftovers(ctx context.Context, found func(Leftover)) error {
 					return err
 				}
 				defer done()
+				// Each goroutine needs a rule of its own.
 				return firstLeftover(ctx, r.NewIter(), w.rule(name), func(l Leftover) {
 					l.CF, l.Path = name, r.Path()
 					found(l)
@@ -70,9 +78,9 @@ func firstLeftover(ctx context.Context, it ikey.Iter, rule ruleFunc, found func(
 	defer it.Close()
 	n := 0
 	for ok := it.First(); ok; ok = it.Next() {
-		f, _, err := rule(it.Key(), it.Value())
-		if err != nil || f != recordKept {
-			found(Leftover{Key: it.Key().User, GCFence: f == recordChanged, Err: err})
+		verdict, _, err := rule(it.Key(), it.Value())
+		if err != nil || verdict != recordKept {
+			found(Leftover{Key: it.Key().User, GCFence: verdict == recordChanged, Err: err})
 			return nil
 		}
 		n++

@@ -36,7 +36,7 @@ type replicaRow struct {
 // # The rule
 //
 // The replica gets the records that the key had before the damage. The join never looks at another
-// key, and decides no transaction: it leaves the lock and the write records for those who do.
+// key, and decides no transaction: it only restores the lock and the write records.
 //
 // Damage takes records away, and uncovers the records that they had replaced or deleted. So a
 // record that only some replicas have is either lost in the others, or deleted on purpose. A
@@ -240,8 +240,9 @@ type Joined struct {
 // that the damage has uncovered. until is the newest timestamp that the repair keeps.
 func Join(s *scan.Store, p *plan.JoinRows, until mvcc.TS) (*Joined, error) {
 	out := new(Joined)
+	// p.Rows has one element for each span and sender, sorted by start key.
 	for i := 0; i < len(p.Rows); {
-		n := i + 1 // replicas that have sent rows of the same span
+		n := i + 1 // p.Rows[i:n] will be the senders of one span
 		for n < len(p.Rows) && bytes.Equal(p.Rows[n].Start, p.Rows[i].Start) {
 			n++
 		}
@@ -269,8 +270,12 @@ func intactOf(r plan.Rows) plan.Intact {
 	return r.IntactIn.Or(plan.Intact{Writes: r.Intact, Locks: r.Intact})
 }
 
-// readOwn reads this store's rows for the keys of all, and puts them into all. If a replica is
-// intact, it reads every row of the span: the intact replica may have deleted some.
+// readOwn reads this store's rows into all. sent are the rows of the other replicas for one span,
+// and all already has an empty row for each key that they have sent.
+//
+// If no replica is intact in any column family, readOwn reads only these keys. Otherwise it reads
+// the entire span. An own record may then have to be deleted just because an intact replica lacks
+// it.
 func readOwn(s *scan.Store, all map[string]*row, sent []plan.Rows) error {
 	spans := []plan.Span{sent[0].Span}
 	if !slices.ContainsFunc(sent, func(r plan.Rows) bool {
@@ -278,6 +283,7 @@ func readOwn(s *scan.Store, all map[string]*row, sent []plan.Rows) error {
 	}) {
 		spans = nil
 		for _, x := range sortedRows(all) {
+			// This span has only the key of x. Spans lack the prefix 'z' of database keys.
 			spans = append(spans, plan.Span{Start: x.key[1:], End: append(x.key[1:], 0)})
 		}
 	}
