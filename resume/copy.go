@@ -11,8 +11,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
-// The state file is in the working directory. Its copy in the user's cache lets status, and a run
-// in another directory, know how far resume has come.
+// resume saves its progress in a state file after each step, so that an interrupted run can
+// continue. That file is in the working directory. This file keeps a copy in the user's cache
+// directory, where the command status and a run in another directory can find it.
+//
+// A deployment can keep a further copy for runs on other machines, through Launcher.Keep.
 
 const (
 	copyPrefix = "resume-"
@@ -83,9 +86,11 @@ func FindUnfinished(fs base.FS, cache string, repair backup.State, stores []stri
 	if m == nil || m.Finished != "" {
 		return nil
 	}
+	// The operator has undone the repair that this state belongs to, so nothing is left to resume.
 	if repair.Phase == backup.Undone && m.PlanID == repair.RepairID {
 		return nil
 	}
+	// %D gives one argument for each data directory. m.Flags say how the first run has reached PD.
 	command := advice.Say("`resume %D`", stores)
 	for _, f := range slices.Backward(m.Flags) { // each is inserted right after the word resume
 		command[0].Command = slices.Insert(command[0].Command, 1, f.Args()...)
@@ -105,13 +110,14 @@ func (r *run) flagsForPD() []advice.Flag {
 	return flags
 }
 
-// parseCopy returns a state that a Launcher has kept; nil if there is none that can be read.
+// parseCopy decodes the copy that a deployment has kept; nil if it is missing or does not decode.
 func parseCopy(state []byte) *savedState {
 	m, _ := parseState("", state)
 	return m
 }
 
-// ResultOf returns the result of the run whose state a Launcher has kept; nil unless it has ended.
+// ResultOf returns the result of an earlier run, from the copy of its state that a deployment has
+// kept. It returns nil unless that run has finished.
 func ResultOf(state []byte) *Result {
 	m := parseCopy(state)
 	if m == nil || m.Finished == "" {
