@@ -23,8 +23,8 @@ type Memo struct {
 // maxCachedEntryBytes bounds the bytes of raft log entries that a store keeps in memory.
 const maxCachedEntryBytes = 64 << 20
 
-// openRaft opens the raft store: raft-engine, or a raft RocksDB. A store with tablets needs it even
-// with NoRaft, because its region states are there.
+// openRaft opens the raft store: raft-engine, or a raft RocksDB. Options.NoRaft skips that, except
+// for partitioned-raft-kv (Tablets), which keeps its region states in the raft store.
 func (s *Store) openRaft() error {
 	needed := !s.o.NoRaft || s.Layout.Tablets
 	if s.Raft != nil || !needed {
@@ -42,6 +42,8 @@ func (s *Store) openRaftEngine() error {
 	if err != nil {
 		return err
 	}
+	// Before is an engine that has read these directories earlier, or nil. If files were only added
+	// since, Open reads only the new ones. Reopen provides such an engine in s.raftBefore.
 	o := raftlog.Options{SpillDir: s.Layout.SpillDir, Mode: mode, Salvage: s.o.SkipDamage,
 		Before: s.raftBefore, Threads: s.logThreads()}
 	if s.o.Memo != nil {
@@ -50,12 +52,13 @@ func (s *Store) openRaftEngine() error {
 		o.Keep = min(cmp.Or(s.o.Memory/8, maxCachedEntryBytes), maxCachedEntryBytes)
 	}
 	if s.o.History {
-		// The positions of compacted entries may take a quarter of the memory.
+		// A repair may need entries that TiKV has compacted, and that are still in the files. Their
+		// positions may take a quarter of the memory.
 		o.History = cmp.Or(s.o.Memory/4, math.MaxInt64)
 	}
 	e, rep, err := raftlog.Open(s.FS, s.Layout.RaftDir, o)
 	if err != nil {
-		return err // a nil *Engine must not become a Store
+		return err // s.Raft is an interface: with a nil *Engine in it, it would not be nil
 	}
 	s.Raft, s.RaftReport = e, rep
 	if s.o.Memo != nil {
@@ -66,6 +69,8 @@ func (s *Store) openRaftEngine() error {
 
 // openRaftDB sets s.RaftDB and s.Raft from a raft RocksDB, which has only one column family.
 func (s *Store) openRaftDB() (err error) {
+	// Logged says that all writes of this database go through its write-ahead logs, so a jump in
+	// the sequence numbers shows a missing log. Rebuild is for the case that the MANIFEST is lost.
 	o := rocks.Options{WALDir: s.Layout.RaftWALDir, Spill: s.raftSpill(), Stop: s.o.Stop,
 		SkipDamage: s.o.SkipDamage, Manifest: s.o.Manifest, Logged: true,
 		Rebuild: rebuild.Options{Families: []string{CFDefault},

@@ -13,28 +13,32 @@ import (
 )
 
 // A scan.Sum adds up the hashes of a replica's records, so that replicas can be compared without
-// sending their rows. The shards compute the sums while they check the records. A sum has two
-// "parts": Kept for the records that GC must keep, and Garbage for the Puts and Deletes that GC may
-// delete.
+// sending their rows. Each store runs GC at its own pace, so a sum has two "parts". Kept is for the
+// records that GC must keep, and Garbage for the Puts and Deletes that GC may delete.
+//
+// A shard is a worker that checks the records of some key ranges. On the way, its summer adds each
+// record to the sum of its region. sumsOf then combines the results of all shards.
 
-// Sums returns the sum of each of some replicas. It reads only those that the store does not
-// remember from Check, Records or an earlier call.
+// Sums returns the sums of replicas, in the same order. The store caches the sums from Check,
+// Records and earlier calls, so only the other replicas are read.
 func Sums(ctx context.Context, s *scan.Store, threads int, rule scan.SumRule,
 	replicas []scan.Region, meter *scan.Meter) ([]scan.Sum, error) {
 	known, out := s.Sums(), make([]scan.Sum, len(replicas))
 	var unknown []scan.Region
-	places := map[uint64]int{}
+	indexOf := map[uint64]int{} // position in out, by region id
 	for i, r := range replicas {
 		if sum, ok := known.Of(r, rule); ok {
 			out[i] = sum
 		} else {
 			unknown = append(unknown, r)
-			places[r.ID] = i
+			indexOf[r.ID] = i
 		}
 	}
 	if len(unknown) == 0 {
 		return out, nil
 	}
+	// Run the usual check of the records on these replicas, only for its sums. Nobody prints the
+	// problems of this checker.
 	c := newSurveyChecker(s, threads, nil)
 	mode, err := s.RawMode()
 	if base.Unreadable(err) {
@@ -45,6 +49,7 @@ func Sums(ctx context.Context, s *scan.Store, threads int, rule scan.SumRule,
 	c.o.Meter = meter
 	unknown = (&scan.Store{Regions: unknown}).LiveRegions() // sorts them by start key
 	c.enableSums(rule, unknown)
+	// spansOf also returns the spans between the replicas, which are not needed here.
 	spans, _ := spansOf(unknown)
 	spans = slices.DeleteFunc(spans, func(s checkSpan) bool { return !s.live })
 	shards := c.splitIntoShards(spans, mode)
@@ -58,7 +63,7 @@ func Sums(ctx context.Context, s *scan.Store, threads int, rule scan.SumRule,
 	}
 	sums := sumsOf(shards)
 	for _, r := range unknown {
-		out[places[r.ID]] = sums[r.ID]
+		out[indexOf[r.ID]] = sums[r.ID]
 		known.Keep(r, rule, sums[r.ID])
 	}
 	return out, nil
@@ -88,8 +93,8 @@ func sumsOf(shards []*shard) map[uint64]scan.Sum {
 	return out
 }
 
-// keepSums lets the store remember the sums of the first pass, for the regions that it has read to
-// their end.
+// keepSums caches in the store the sums that Check has computed in its first pass over the records.
+// It leaves out each region that overlaps a failed shard, because that sum may be incomplete.
 func (c *checker) keepSums() {
 	if c.summing == nil || c.firstPass == nil {
 		return

@@ -9,6 +9,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// A replica can apply log entries that its own raft log lacks, if a Source supplies them. This file
+// has two sources: the raft log of an opened store (StoreSource), and entries in memory
+// (ListSource). A source also tells which entries it knows to be committed.
+
 // EntryID names one entry in the history of a region. If two logs have an entry with the same id,
 // all entries before it are the same, too (log matching, the Raft paper, 5.3).
 type EntryID struct {
@@ -44,14 +48,14 @@ type Source interface {
 	ImportFile(m *raftstate.SST) (path, absent string)
 }
 
-// storeSource is the log of another store, which the caller keeps open.
+// storeSource is the Source that StoreSource returns.
 type storeSource struct {
 	s *scan.Store
 	// regions has s.Regions by id, as they were when StoreSource was called.
 	regions map[uint64]scan.Region
 }
 
-// StoreSource takes entries from another store of the same cluster, opened by the caller.
+// StoreSource returns a Source that reads the raft logs of s. The caller must keep s open.
 func StoreSource(s *scan.Store) Source {
 	o := storeSource{s, make(map[uint64]scan.Region, len(s.Regions))}
 	for _, r := range s.Regions {
@@ -81,6 +85,7 @@ func (o storeSource) Log(region uint64) (SourceLog, string, error) {
 	if raft == nil {
 		return SourceLog{Committed: points}, "the replica has no raft state", err
 	}
+	// Derive takes the truncated index and the last index from the two states.
 	d := raftstate.Derive(raft, r.Apply)
 	return SourceLog{Before: EntryID(d.Truncated), Last: max(d.Last, d.Truncated.Index),
 		Committed: points}, "", err
