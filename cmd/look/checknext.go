@@ -16,10 +16,13 @@ import (
 //   - c.recovery is the rehearsal of recover, a silent dry run; nil if there was none. Its plan is
 //     nil if it has ended before it had one.
 //   - c.state describes the last repair. If c.state.Next suggests resume, that repair is done, and
-//     the cluster waits for its start.
+//     the cluster waits for its start. c.State points to c.state if that repair is mixed, and is
+//     nil otherwise.
 //   - c.usable are the given stores that a repair can use, and c.unusable the other directories,
 //     such as empty ones. c.missing are the stores of the cluster without a usable directory.
 //   - c.noQuorum says that some keys cannot be served without the missing stores.
+//
+// In advice.Say, backquotes enclose a command, and %D stands for directories.
 
 // nextStep is the one piece of advice with which check ends. checkRun.next chooses it from the
 // problems, and from the rehearsals: silent dry runs of the repairs that might help.
@@ -83,6 +86,8 @@ func (c *checkRun) next() nextStep {
 	case len(errors) == 0 && slices.ContainsFunc(all, hasType[*problem.Fenced]):
 		return nextStep{advice.Say("`status %D`", c.stores), hasType[*problem.Fenced]}
 	}
+	// The cluster may have parts that check has not seen, such as another TidbCluster. Their
+	// servers look missing, but may be sound. So suggest no repair that would give them up.
 	if next := c.nodes.Live.adviseOutside(); next != nil && !c.isPartOfDeployment() {
 		return nextStep{joinAdvice(next, c.adviseRelease()), isCuredByRecover}
 	}
@@ -135,8 +140,8 @@ func (c *checkRun) nextOfErrors(errors []problem.Problem) nextStep {
 	}
 	// A single store may need mend or tombstone. Several stores that are only a part of their
 	// deployment are not enough to suggest recover.
-	alone := len(c.given) == 1 && len(c.Stores) == 1
-	if alone {
+	singleStore := len(c.given) == 1 && len(c.Stores) == 1
+	if singleStore {
 		if next := c.nextOfStore(); next.text != nil {
 			return next
 		}
@@ -144,24 +149,26 @@ func (c *checkRun) nextOfErrors(errors []problem.Problem) nextStep {
 		return nextStep{advice.Say("check all stores, for the command that repairs them: %s",
 			c.checkOfAll()), isCuredByRecover}
 	}
-	// Fall back on the advice of the errors. If all have the same, print it once.
-	var cases advice.Text
-	if alone && c.Stores[0].HasOtherReplicas() && c.options.Release == "" {
-		cases = c.adviseClusterDown()
+	// Fall back on the advice of the errors. If all have the same, print it once. For one store of
+	// a larger cluster, first say what to do if all stores are down, except with --for (Release).
+	var ifClusterDown advice.Text
+	if singleStore && c.Stores[0].HasOtherReplicas() && c.options.Release == "" {
+		ifClusterDown = c.adviseClusterDown()
 	}
 	first := problem.Advice(errors[0])
 	if slices.ContainsFunc(errors, func(p problem.Problem) bool {
 		return problem.Next(p) != first.String()
 	}) {
-		return nextStep{text: joinAdvice(cases, advice.Words("follow the next step of each error"))}
+		return nextStep{text: joinAdvice(ifClusterDown,
+			advice.Words("follow the next step of each error"))}
 	}
 	dir := "" // the directory that has all errors, if there is one
 	for _, d := range c.dirs() {
-		if n, _ := d.count(); n >= uint64(len(errors)) {
+		if errorCount, _ := d.count(); errorCount >= uint64(len(errors)) {
 			dir = d.dir
 		}
 	}
-	return nextStep{joinAdvice(cases, c.fillInDirs(first, dir)), isError}
+	return nextStep{joinAdvice(ifClusterDown, c.fillInDirs(first, dir)), isError}
 }
 
 // fillInDirs replaces placeholders such as DIR in next, the advice of a problem. dir is the
@@ -233,10 +240,9 @@ func (c *checkRun) needsRecover() bool {
 	case r == nil:
 		return false
 	case errors.Is(r.err, repair.ErrTooLong):
-		// The rehearsal was cut short, so decide by the problems that check has found. If
-		// planWithoutT is set, the rehearsal has gone on after its first plan, and that counts as a
-		// need too. It goes on only if there is a sign of damage, or if that plan calls for a
-		// repair.
+		// The rehearsal has taken too long, so decide by the problems that check has found.
+		// planWithoutT is one more hint. It is set only if the rehearsal went on after its first
+		// plan, because of a sign of damage or because that plan calls for a repair.
 		return c.noQuorum || r.planWithoutT != nil ||
 			slices.ContainsFunc(c.errorsOfStores(), isCuredByRecover)
 	case r.fails():

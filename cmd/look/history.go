@@ -10,6 +10,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 )
 
+// historyCmd returns the command history. It shows the writes between --since and --until as a
+// histogram over time, and lists the largest transactions.
 func (a *App) historyCmd() *cobra.Command {
 	var since, until string
 	var patterns []string
@@ -21,6 +23,9 @@ func (a *App) historyCmd() *cobra.Command {
 			return err
 		}
 		return a.withCluster(cmd.Context(), args, allRows, func(stores *cluster.Cluster) error {
+			// Select the tables by the schema at t2. Without --table (patterns), namelessFinder
+			// adds the tables that have no readable schema. tables is nil if the command works on
+			// plain keys. unread names the parts of the schema that do not decode.
 			c, tables, unread, err := a.selectTablesOrKeys(cmd, stores, t2, patterns,
 				namelessFinder(cmd, patterns), keys)
 			if err != nil {
@@ -34,6 +39,7 @@ func (a *App) historyCmd() *cobra.Command {
 				return err
 			}
 			printErr := a.OutputDoc(h, historyDoc(h, tables, cmd.Flags(), args))
+			// After the output, report the data that the given stores lack.
 			const exact = false // a replica that may lag is only a warning
 			missingErr := a.reportMissing(c, tables, nil, unread, exact)
 			return errors.Join(printErr, missingErr)
@@ -51,5 +57,5 @@ func (a *App) historyCmd() *cobra.Command {
 
 const (
 	buckets     = 20 // rows of the histogram
-	largestTxns = 20 // transactions
+	largestTxns = 20 // how many of the largest transactions are listed
 )

@@ -28,6 +28,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
+// collect is the first step of a repair through files: collect, plan, apply. It reads stores and
+// PD, and writes their reports into one file. If plan needs more facts, it puts questions into the
+// plan file, and collect --answer writes the answers.
+//
+// app.collect runs on the control host, and sends collectArgs to each store. collectStore runs
+// beside the data, and streams the report back. In suggested commands, %F stands for a file.
+
 type collectOptions struct {
 	out, toTS, safePoint, answer string
 	pd                           []string
@@ -111,20 +118,21 @@ func (a *app) collect(cmd *cobra.Command, dirs []string, o *collectOptions) erro
 	if err := cmp.Or(dirsErr, flagsErr, outErr); err != nil {
 		return err
 	}
+	// Connect to the hosts of the stores and of PD at once. Only the stores get askCollect.
 	stores, err := a.Reach(slices.Concat(dirs, o.pd))
 	if err != nil {
 		return err
 	}
 	stores = stores[:len(dirs)]
-	known, evidence, err := a.PDReports(o.pd)
+	pdReports, evidence, err := a.PDReports(o.pd)
 	if err != nil {
 		return err
 	}
-	ro, err := a.collectArgs(o, evidence)
+	args, err := a.collectArgs(o, evidence)
 	if err != nil {
 		return err
 	}
-	if o.answer != "" && len(ro.Answer.File.AllQuestions()) == 0 {
+	if o.answer != "" && len(args.Answer.File.AllQuestions()) == 0 {
 		// Write an empty file, so that a script can take the same steps for every plan.
 		if err := base.WriteOutputBytes(a.FS, o.out, nil); err != nil {
 			return err
@@ -134,12 +142,12 @@ func (a *app) collect(cmd *cobra.Command, dirs []string, o *collectOptions) erro
 			o.answer, o.answer)
 		return a.PrintDoc(&d)
 	}
-	ro.PD = known
-	c, err := a.writeReport(cmd.Context(), stores, o.out, ro)
+	args.PD = pdReports
+	result, err := a.writeReport(cmd.Context(), stores, o.out, args)
 	// --quick has met damage. Start again, and read all data.
 	if errors.Is(err, agent.ErrDamageMet) {
-		ro.Quick = false
-		c, err = a.writeReport(cmd.Context(), stores, o.out, ro)
+		args.Quick = false
+		result, err = a.writeReport(cmd.Context(), stores, o.out, args)
 	}
 	if err != nil {
 		return err
@@ -150,7 +158,7 @@ func (a *app) collect(cmd *cobra.Command, dirs []string, o *collectOptions) erro
 	if a.Quiet && !a.JSON { // the result is the file
 		return nil
 	}
-	return a.OutputDoc(c, c.doc(o.answer != ""))
+	return a.OutputDoc(result, result.doc(o.answer != ""))
 }
 
 // writeReport writes the report of PD, and those of all stores.
@@ -227,6 +235,7 @@ func (c collectArgs) options(a *look.App) (ro agent.CollectOptions, err error) {
 	}
 	p := c.Answer.File.Plan
 	ro.Questions, ro.PlanID, ro.ToTS = p.AllQuestions(), p.PlanID, p.ToTS
+	// Strict makes damage an error: a rewind that heals no store expects sound files.
 	ro.Plan, ro.Strict = p, p.ToTS != 0 && !p.Heals()
 	ro.Healed = func(store uint64) bool {
 		part := p.Store(store)
@@ -254,28 +263,31 @@ func collectStore(a look.Job, ctx context.Context, c collectArgs, out io.Writer)
 	if a.Name != a.Dir { // this is a far end, and Name is HOST:DIR
 		o.Name = a.Name
 	}
-	so := a.ReadOptions()
-	so.NoRegions, so.Overrides.RaftLost = o.PlanID == "", o.RaftLost
+	openOptions := a.ReadOptions()
+	// A plain report, which has no PlanID, reads the regions from disk one by one (NoRegions). For
+	// answers, they are loaded into memory.
+	openOptions.NoRegions, openOptions.Overrides.RaftLost = o.PlanID == "", o.RaftLost
 	regions := uint64(0)
-	o.Regions = &regions
-	s, err := agent.Collect(ctx, out, so, o, func(so scan.Options) (*scan.Store, error) {
-		s, err := scan.Open(a.FS, a.Dir, so)
-		if err != nil || c.PD == nil {
-			return s, err
-		}
-		// PD is given. Refuse a store of another cluster, and one of TiFlash.
-		pd := c.PD[0]
-		if !s.IdentLost && s.Ident.ClusterID != pd.ClusterID {
-			err := console.Usagef("%s is a store of cluster %d, %s a PD of cluster %d",
-				a.Name, s.Ident.ClusterID, c.PDDirs[0], pd.ClusterID)
-			return s, errors.Join(err, s.Close())
-		}
-		err = scan.RefuseIfTiFlash(a.Name, s.Ident.StoreID, pdstate.TiFlashIDs(pd.Stores))
-		if err != nil {
-			return nil, errors.Join(err, s.Close())
-		}
-		return s, nil
-	})
+	o.Regions = &regions // receives the number of regions
+	s, err := agent.Collect(ctx, out, openOptions, o,
+		func(openOptions scan.Options) (*scan.Store, error) {
+			s, err := scan.Open(a.FS, a.Dir, openOptions)
+			if err != nil || c.PD == nil {
+				return s, err
+			}
+			// PD is given. Refuse a store of another cluster, and one of TiFlash.
+			pd := c.PD[0]
+			if !s.IdentLost && s.Ident.ClusterID != pd.ClusterID {
+				err := console.Usagef("%s is a store of cluster %d, %s a PD of cluster %d",
+					a.Name, s.Ident.ClusterID, c.PDDirs[0], pd.ClusterID)
+				return s, errors.Join(err, s.Close())
+			}
+			err = scan.RefuseIfTiFlash(a.Name, s.Ident.StoreID, pdstate.TiFlashIDs(pd.Stores))
+			if err != nil {
+				return nil, errors.Join(err, s.Close())
+			}
+			return s, nil
+		})
 	// Collect may return the store beside an error. Its warnings are printed then, too.
 	if s == nil {
 		return r, err
@@ -286,6 +298,7 @@ func collectStore(a look.Job, ctx context.Context, c collectArgs, out io.Writer)
 	return r, err
 }
 
+// doc returns the text of the result, with the next command. answers is true for --answer.
 func (c *collectResult) doc(answers bool) *console.Doc {
 	d := new(console.Doc)
 	for _, p := range c.PD {
