@@ -2,5 +2,6 @@
 
 package base
 
-// ReleaseCode does something only on Linux.
+// ReleaseCode does nothing on this system. On Linux, it saves memory by unmapping the pages of the
+// executable that the process has touched so far.
 func ReleaseCode() {}

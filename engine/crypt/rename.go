@@ -9,28 +9,33 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// renameIntent is the content of renameIntentFile, which exists during a rename over another file.
-// The dictionary and the directory cannot change at the same moment. After a crash in between,
-// newStore restores the target's old entry from this record.
+// In an encrypted store, the file dictionary maps each file name to its key id and IV: its Entry. A
+// rename of A over B must therefore give B the entry of A, and then rename the file. A crash
+// between the two steps would leave the old B with an entry that cannot decrypt it. So replace
+// first saves the old entry of B in an intent file.
+
+// renameIntent is the content of renameIntentFile, which exists only during such a rename. newStore
+// reads it after a crash.
 type renameIntent struct {
 	From, To string    // names in the dictionary
-	Paths    [2]string // where these files were
+	Paths    [2]string // of From and To on disk; they differ from the names in a moved store
 	Old      *Entry    // of To; nil if it had none
 }
 
-// replace renames a file over another one. old is the entry of the target, and e that of the
-// source. After a crash before the rename, newStore gives the target its old entry again. After a
-// later crash, the dictionary is already right.
-func (s *store) replace(from, to place, old, e *Entry) error {
+// replace renames a file over another one, and gives the target the entry of the source. After a
+// crash before the rename, newStore restores targetEntry. After a later crash, the dictionary is
+// already right.
+func (s *store) replace(from, to place, targetEntry, sourceEntry *Entry) error {
 	// The name of the source must be durable: newStore looks for it.
 	if err := base.SyncDir(s.fs, s.fs.PathDir(from.path)); err != nil {
 		return err
 	}
-	b, err := json.Marshal(renameIntent{From: from.name, To: to.name, Old: old,
+	b, err := json.Marshal(renameIntent{From: from.name, To: to.name, Old: targetEntry,
 		Paths: [2]string{from.path, to.path}})
 	if err != nil {
 		return err
 	}
+	// Open the dictionary before writing the intent: opening it deletes any intent file.
 	s.mu.Lock()
 	err = s.openForChanges()
 	s.mu.Unlock()
@@ -44,11 +49,11 @@ func (s *store) replace(from, to place, old, e *Entry) error {
 	if err := base.SyncDir(s.fs, s.dir); err != nil {
 		return err
 	}
-	if err := s.set(to.name, e); err != nil {
+	if err := s.set(to.name, sourceEntry); err != nil {
 		return err
 	}
 	if err := s.fs.Rename(from.path, to.path); err != nil {
-		return errors.Join(err, s.set(to.name, old))
+		return errors.Join(err, s.set(to.name, targetEntry))
 	}
 	if err := base.SyncDir(s.fs, s.fs.PathDir(to.path)); err != nil {
 		return err
@@ -56,8 +61,9 @@ func (s *store) replace(from, to place, old, e *Entry) error {
 	return s.removeRenameIntent()
 }
 
-// isRenameDone tells whether an interrupted rename reached the disk. Then the source is gone, or
-// both are names of one file. Two files differ in their first bytes, because they have other keys.
+// isRenameDone tells whether an interrupted rename has reached the disk. It has if the source is
+// gone, or if both paths name the same file. To detect the same file, it compares the first 4 KiB
+// of ciphertext: separate files are encrypted differently.
 func (s *store) isRenameDone(from, to string) (bool, error) {
 	var begin [2][]byte
 	for i, name := range []string{from, to} {
@@ -87,7 +93,7 @@ func (s *store) settleRename() error {
 	if !s.renamePending {
 		return nil
 	}
-	return s.openForChanges()
+	return s.openForChanges() // rewrites the dictionary, and deletes the intent file
 }
 
 func (s *store) removeRenameIntent() error {

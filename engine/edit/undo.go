@@ -16,6 +16,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 )
 
+// Undo follows the journal, t.J, which lists each kind of change that an edit makes:
+//   - Saved: old files that the backup keeps. Undo links or copies them back.
+//   - Created: new files. Undo moves them into the backup.
+//   - Logs: new files that an engine may append to. With Old, such a file has replaced a saved one.
+//   - Switches: small files such as CURRENT, whose content was replaced. Undo writes the old one.
+//   - Cuts: truncated files. Undo appends the tails that were cut off.
+//   - Renames: directories that were moved into the backup. Undo moves them back.
+
 // Undo restores the store of before the edit. It works in any state until TiKV is started on the
 // result, and it is idempotent. It refuses (ErrPlanMismatch) if a switched file holds neither its
 // old nor its new content, or if an engine has written to a new log file. A start that the fence
@@ -24,8 +32,9 @@ import (
 // Undo calls verify before it removes the fence, and keeps the fence if verify returns an error. It
 // does not call verify if nothing had been staged, because no file of the store was touched then.
 //
-//	crash at any point: the fence is there (it is written first), the journal says undoing; a rerun of undo continues.
-//	crash after the journal says undone: a rerun verifies again and removes the fence.
+// After a crash, run Undo again. It writes the fence before it restores any file, so TiKV cannot
+// start in between. If the journal already says Undone, the rerun verifies the store again and
+// removes the fence.
 func (t *Tx) Undo(verify func() error) error {
 	return runInOrder(t.BeginUndo, func() error { return t.Restore(verify) }, t.EndUndo)
 }
@@ -43,7 +52,7 @@ func (t *Tx) MayUndo() error {
 	if err := t.CheckUndo(); err != nil {
 		return err
 	}
-	if t.J.Unfenced {
+	if t.J.Unfenced { // a directory of PD has no fence
 		return nil
 	}
 	f, err := engine.ReadFence(t.fs, t.dir)
@@ -59,6 +68,8 @@ func (t *Tx) BeginUndo() error {
 	if t.J.State == Undone {
 		return nil
 	}
+	// The disk may be full, so free space first. The reserve is a file that exists for this
+	// purpose.
 	if err := runInOrder(t.MayUndo, t.freeReserve, t.freeStaged); err != nil {
 		return err
 	}
@@ -76,9 +87,9 @@ func (t *Tx) Restore(verify func() error) error {
 	if t.J.State == Undone {
 		return t.verifyUndo(verify)
 	}
-	// The old version must be complete before CURRENT names it again. The new files are moved away
-	// after that. Only the last log file may have an unreadable tail. So the tails come back after
-	// the newer files are gone.
+	// The order matters. The old files must be back before CURRENT names the old MANIFEST. Only
+	// then may the new files be moved away. The tails come last, because only the newest log file
+	// may have an unreadable tail.
 	if err := runInOrder(t.restoreSavedFiles, t.syncSavedDirs, t.renameBack, t.switchAllBack,
 		t.syncDirs,
 		t.moveCreatedToBackup, t.restoreLogs, t.restoreTails); err != nil {
@@ -255,30 +266,30 @@ func (t *Tx) removeFenceRestoringMark() error {
 
 // restoreSavedFile restores a saved file if it is missing from its place.
 func (t *Tx) restoreSavedFile(s Saved) error {
-	p, b := t.abs(s.Path), t.abs(s.Backup)
+	path, backupPath := t.abs(s.Path), t.abs(s.Backup)
 	if _, err := t.setRecreatedFileAside(s.Path); err != nil {
 		return err
 	}
-	st, err := t.fs.Stat(p)
+	st, err := t.fs.Stat(path)
 	if err == nil && st.Size() == s.Bytes {
 		return nil
 	}
 	if err != nil && !isNotExist(err) {
-		return base.IO("stat", p, err)
+		return base.IO("stat", path, err)
 	}
 	if err == nil {
-		return &base.Error{Class: base.ErrPlanMismatch, Op: "undo", Path: p,
+		return &base.Error{Class: base.ErrPlanMismatch, Op: "undo", Path: path,
 			Reason: fmt.Sprintf("it has %d bytes, before the repair it had %d", st.Size(), s.Bytes),
-			Advice: advice.Words("the saved file is " + b)}
+			Advice: advice.Words("the saved file is " + backupPath)}
 	}
-	if err := t.fs.Link(b, p); err == nil {
+	if err := t.fs.Link(backupPath, path); err == nil {
 		return nil
 	}
 	// Copy, then rename, so that a rerun never finds an incomplete file.
-	if err := t.copyFile(b, p+StagedSuffix); err != nil {
+	if err := t.copyFile(backupPath, path+StagedSuffix); err != nil {
 		return err
 	}
-	return base.IO("rename to", p, t.fs.Rename(p+StagedSuffix, p))
+	return base.IO("rename to", path, t.fs.Rename(path+StagedSuffix, path))
 }
 
 func (t *Tx) syncSavedDirs() error {
@@ -314,31 +325,31 @@ func (t *Tx) moveCreatedToBackup() error {
 		p := t.abs(c)
 		created[t.fs.PathDir(p)] = append(created[t.fs.PathDir(p)], t.fs.PathBase(p))
 	}
-	for _, d := range slices.Sorted(maps.Keys(created)) {
-		r, err := t.rel(d)
+	for _, dir := range slices.Sorted(maps.Keys(created)) {
+		relDir, err := t.rel(dir)
 		if err != nil {
 			return err
 		}
-		aside := t.fs.PathJoin(t.backup, undonePart, strings.TrimPrefix(r, "/"))
+		aside := t.fs.PathJoin(t.backup, undonePart, strings.TrimPrefix(relDir, "/"))
 		if err := mkdirDurable(t.fs, t.dir, aside); err != nil {
 			return err
 		}
-		for _, n := range created[d] {
+		for _, name := range created[dir] {
 			if err := ph.Did(1); err != nil {
 				return err
 			}
-			p := t.fs.PathJoin(d, n)
+			p := t.fs.PathJoin(dir, name)
 			if there, err := base.Exists(t.fs, p); err != nil {
 				return err
 			} else if !there {
 				continue // never published, or moved by an earlier run
 			}
-			err := t.fs.Rename(p, t.fs.PathJoin(aside, n))
-			if errors.Is(err, syscall.EXDEV) {
-				if aside, err = t.makeBackupBeside(d, undonePart); err != nil {
+			err := t.fs.Rename(p, t.fs.PathJoin(aside, name))
+			if errors.Is(err, syscall.EXDEV) { // the backup is on another file system
+				if aside, err = t.makeBackupBeside(dir, undonePart); err != nil {
 					return err
 				}
-				err = t.fs.Rename(p, t.fs.PathJoin(aside, n))
+				err = t.fs.Rename(p, t.fs.PathJoin(aside, name))
 			}
 			if err != nil {
 				return base.IO("set aside", p, err)
@@ -347,7 +358,7 @@ func (t *Tx) moveCreatedToBackup() error {
 		if err := base.SyncDir(t.fs, aside); err != nil {
 			return err
 		}
-		if err := base.SyncDir(t.fs, d); err != nil {
+		if err := base.SyncDir(t.fs, dir); err != nil {
 			return err
 		}
 	}

@@ -53,12 +53,14 @@ func adminOf(raw []byte) *raftstate.Admin {
 	return nil
 }
 
-// eachAdmin calls fn for the split and merge commands of a batch. plain is memory for its entries.
+// eachAdmin calls fn for the split and merge commands in a log batch of raft-engine. b.stored is
+// the block with all entries of the batch, and plain a reusable buffer to decompress it. Each item
+// belongs to one region (group), and its spans locate its entries in the decompressed block.
 func eachAdmin(b *batch, plain *[]byte, fn func(region uint64, a *raftstate.Admin)) {
 	if len(b.stored) == 0 {
 		return
 	}
-	// Whoever reads the entries of a broken block gets the error.
+	// Ignore a broken block here. Run.Entries reports the error if these entries are needed.
 	data, _ := decodeBlock(b.stored, b.hdr.compression, plain)
 	for i := range b.items {
 		for _, s := range b.items[i].spans {
@@ -118,7 +120,9 @@ type historyBuilder struct {
 	plain []byte // memory for a decoded block
 }
 
-// closedRun is a finished run. cleaned is set if a Clean has ended it, rather than a hole.
+// closedRun is a finished run, and group has the positions of its entries. cleaned is set if a
+// Clean has ended it: raft-engine's command that deletes the log of a region. Otherwise a hole in
+// the indexes has ended it.
 type closedRun struct {
 	*group
 	cleaned bool
@@ -145,6 +149,8 @@ func (p *historyBuilder) withEngine(files *Engine) *historyBuilder {
 	return &same
 }
 
+// history returns the runs that were collected when the engine was opened (e.past). Without these,
+// it scans all files again, with no memory limit.
 func (e *Engine) history() (*Past, error) {
 	if e.past != nil {
 		return e.past.result(), nil
@@ -165,7 +171,8 @@ func (e *Engine) history() (*Past, error) {
 // isFull tells whether the runs take no more batches: they need too much memory, or p is nil.
 func (p *historyBuilder) isFull() bool { return p == nil || p.room < 0 }
 
-// add adds a batch with its entries block.
+// add records the entries, splits and merges of a batch. block is the number that Engine.addBlock
+// has given to its block of entries.
 func (p *historyBuilder) add(b *batch, block uint32) {
 	if !p.isFull() {
 		eachAdmin(b, &p.plain, p.lineage.addAdmin)
@@ -173,7 +180,8 @@ func (p *historyBuilder) add(b *batch, block uint32) {
 	}
 }
 
-// addPositions notes where the entries of a batch are.
+// addPositions appends the positions of the entries of a batch to the open runs of their regions.
+// If a run ends at index 20 and the next entry is 25, that entry begins a new run.
 func (p *historyBuilder) addPositions(b *batch, block uint32) {
 	const perEntry, perRun = 12, 100 // bytes
 	for i := range b.items {
@@ -220,7 +228,8 @@ func (p *historyBuilder) result() *Past {
 	return out
 }
 
-// history finds the entries that tombstones hide, until a compaction of RocksDB drops them.
+// history is History for raft logs in RocksDB. It also finds the entries that tombstones hide,
+// until a compaction drops them.
 func (s *dbStore) history() (*Past, error) {
 	past := newPast()
 	out := past.Runs
@@ -243,6 +252,7 @@ func (s *dbStore) history() (*Past, error) {
 	if err != nil {
 		return nil, err
 	}
+	// If a region has no raft state any more, its log was deleted.
 	for region, runs := range out {
 		_, live, err := s.RaftState(region)
 		runs[len(runs)-1].Ended = err == nil && !live
@@ -274,6 +284,7 @@ func (s *dbStore) eachWritten(start, end []byte,
 		return err
 	}
 	defer p.Close()
+	// The pass has all records of a key, the newest first. Take the first Put, even below a Delete.
 	var last []byte
 	for ; p.Valid(); p.Next() {
 		if p.Kind() != ikey.KindPut || bytes.Equal(p.User(), last) {
