@@ -34,8 +34,11 @@ type Table struct {
 // Name is the name with that of the database.
 func (t *Table) Name() string { return t.DB.Name + "." + string(t.Info.Name) }
 
-// Tables reads the schema, sorted by name. unread are the definitions and counters that do not
-// decode.
+// Tables reads TiDB's schema at the time c.T, and returns its tables, sorted by name. unread has a
+// message for each database, table or counter that cannot be read or decoded.
+//
+// It also fills c.tables, c.policies and c.statistics for later calls. If GC has passed c.T, rows
+// may be missing, and Tables sets c.Collected to the safe point.
 func (c *Cluster) Tables(ctx context.Context) (out []*Table, unread []string, err error) {
 	databases := map[int64]tidb.Database{}
 	err = c.readSchemaKeys(ctx, tidb.DatabaseRange, func(key, value []byte, readErr error) {
@@ -132,7 +135,9 @@ func (c *Cluster) readPolicies(ctx context.Context) error {
 	})
 }
 
-// countersOf names the counters that may have the last number of a table, the best one first.
+// countersOf names the counters that may have the last number of a table, the best one first. The
+// names are those in TiDB's meta keys: SID for a sequence, TARID for AUTO_RANDOM, and IID or TID
+// for AUTO_INCREMENT.
 func countersOf(t *tidb.TableInfo) []string {
 	switch {
 	case t.Sequence != nil:
@@ -167,8 +172,9 @@ func (c *Cluster) readSchemaKeys(ctx context.Context, bounds func() (lower, uppe
 // noLimit makes Cluster.read read all rows.
 const noLimit = 0
 
-// read calls fn for the rows in [lower, upper), up to the limit of cluster.Snapshot.Rows. err says
-// that a value cannot be read. The keys have no keyspace.
+// read calls fn for the rows in [lower, upper), and passes limit on to cluster.Snapshot.Rows. fn
+// gets an error for a value that cannot be read. The bounds, and the keys that fn gets, are user
+// keys without the prefix of the keyspace.
 func (c *Cluster) read(ctx context.Context, lower, upper []byte, limit int,
 	fn func(key, value []byte, err error)) error {
 	return c.Rows(ctx, c.span(lower, upper), limit, func(r *cluster.Row) error {
@@ -219,6 +225,8 @@ func (c *Cluster) readSafePoint(ctx context.Context) (sp mvcc.TS, err error) {
 	bounds := func() ([]byte, []byte) { return lower, upper }
 	c.Blind = c.hasAbsentKeys(c.span(lower, upper))
 	err = c.eachVersion(ctx, mvcc.MaxTS, bounds, func(key, value []byte) error {
+		// Find the row of the variable tikv_gc_safe_point, and in it the column that is a time.
+		// Decoding errors are ignored: only the columns that were decoded count.
 		values, _ := rows.Decode(key, value)
 		c.noteCollation(values)
 		if !slices.ContainsFunc(values, func(v tidb.Value) bool {
