@@ -91,8 +91,8 @@ type NewerTxns struct {
 type Collected struct {
 	// Trace says why GC may have deleted versions at any key.
 	Trace problem.GCTrace `json:"collected,omitempty"`
-	// Destroyed are the keys at which the files show it. Older versions did not look for these, and
-	// leave Searched false.
+	// Destroyed are the spans in which the files show deletions. Searched is false in the answers
+	// of older releases of this tool, which did not look for such spans.
 	Destroyed []Destroyed `json:"destroyed,omitempty"`
 	Searched  bool        `json:"searched,omitempty"`
 }
@@ -101,10 +101,10 @@ type Collected struct {
 // time of the question. TiDB's GC does that to a table or an index that was dropped.
 type Destroyed struct {
 	Span
-	// Rows counts the rows of that time that are below tombstones.
+	// Rows counts the rows that existed at TimeQuery.At, and that tombstones now hide.
 	Rows int64 `json:"rows,omitempty"`
-	// Early: the tombstones precede the store's first record after that time. They are later only
-	// if the store has lagged.
+	// Early means that the store has written the tombstones before its first record newer than
+	// TimeQuery.At. So the deletion came before that time, unless the store has lagged.
 	Early bool `json:"early,omitempty"`
 	// OldSSTs: SSTs from before that time were deleted as entire files. With MaybeCompacted,
 	// tombstones may have hidden all their records already.
@@ -124,7 +124,7 @@ type DeleteRanges struct {
 type DeleteRange struct {
 	Span
 	TS   mvcc.TS `json:"ts"`
-	List int64   `json:"list_id"` // the table that has the row
+	List int64   `json:"list_id"` // id of the mysql table that lists this range
 }
 
 // AskLog asks a store for entries of a region's raft log.
@@ -147,11 +147,14 @@ type LogEntries struct {
 // differ.
 const AskSums Kind[SumsQuery, RowSums] = "sums"
 
-// SumsQuery names rows of a replica.
+// SumsQuery names the rows of a replica to checksum.
+//
+// Resolved, here and in DiffQuery, is a time before which no remaining lock has started. Write
+// records up to that time are not needed to decide a lock.
 type SumsQuery struct {
 	RegionID uint64  `json:"region_id,omitempty"`
 	Spans    []Span  `json:"spans,omitempty"`
-	Resolved mvcc.TS `json:"safe_point,omitempty"` // the value of JoinRows.Resolved
+	Resolved mvcc.TS `json:"safe_point,omitempty"`
 }
 
 // RowSums answers AskSums, AskReplicaSum and AskRecordSum with checksums, in key order.
@@ -166,11 +169,15 @@ const (
 	AskRowsAfter Kind[DiffQuery, DifferingRows] = "rows-after"
 )
 
-// DiffQuery names rows of a replica.
+// DiffQuery asks for rows of a replica, with the writes of its unapplied entries. It selects them
+// in two ways:
+//   - For each of Sums, the store computes its own checksum of the same span. If the two differ, it
+//     sends all rows of that span.
+//   - For each of Spans, it compares nothing, and sends only the records of its unapplied entries.
 type DiffQuery struct {
 	RegionID uint64    `json:"region_id,omitempty"`
-	Spans    []Span    `json:"spans,omitempty"`        // here only the rows of the raft log count
-	Resolved mvcc.TS   `json:"safe_point,omitempty"`   // the value of JoinRows.Resolved
+	Spans    []Span    `json:"spans,omitempty"`
+	Resolved mvcc.TS   `json:"safe_point,omitempty"`
 	Sums     []RowSum  `json:"sums,omitempty"`         // of the kept replica
 	Void     []Indexes `json:"void_entries,omitempty"` // log entries that must not count
 	Entries  [][]byte  `json:"entries,omitempty"`      // they continue the replica's log
@@ -190,6 +197,13 @@ const (
 )
 
 // ReplicaQuery names records of a replica, as it is after the log entry Last.
+//
+// AskReplicaSum covers locks, write records and their values. These fields narrow it:
+//   - SafePoint: of a row's versions up to this time, only the Put that is visible then counts. GC
+//     may have deleted the others.
+//   - Since, if later than SafePoint: a Put up to this time counts only if no Put or Delete
+//     follows.
+//   - OnlyLocks leaves out write records and values. NoValues leaves out the default column family.
 type ReplicaQuery struct {
 	RegionID  uint64  `json:"region_id,omitempty"`
 	Last      uint64  `json:"last,omitempty"`
@@ -197,7 +211,7 @@ type ReplicaQuery struct {
 	SafePoint mvcc.TS `json:"safe_point,omitempty"`
 	OnlyLocks bool    `json:"only_locks,omitempty"`
 	NoValues  bool    `json:"no_values,omitempty"`
-	Since     mvcc.TS `json:"since_ts,omitempty"` // the value of Doubt.Since
+	Since     mvcc.TS `json:"since_ts,omitempty"`
 	// Until leaves out the later versions, and all locks; 0: none.
 	Until mvcc.TS `json:"until_ts,omitempty"`
 	// Sources are regions that merge into this one. Their entries count before those of RegionID.

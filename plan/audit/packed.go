@@ -16,32 +16,35 @@ import (
 // checkPacked also sets c.packed to the ranges of these regions, for checkServesAllKeys. Neighbours
 // become one range.
 func (c *result) checkPacked() {
-	var last *raftstate.Region
+	// The packed regions come in key order. Each extends lastRange, or begins a new range.
+	var lastRange *raftstate.Region
 	for r := range c.in.Packed.Regions() {
 		region := r.Live[0].Region
 		unhealthy := slices.ContainsFunc(r.Live, func(p *plan.PeerReport) bool {
 			sameDescriptor := p.Region == region || p.Region.Equal(*region)
 			return p.Gaps != "" || !sameDescriptor
 		})
-		overlapsLast := last != nil && plan.StartBeforeEnd(region.StartKey, last.EndKey)
+		overlapsLast := lastRange != nil && plan.StartBeforeEnd(region.StartKey, lastRange.EndKey)
 		if unhealthy || overlapsLast {
 			c.report(noStore, noRegion, "the planner has left out region %d", r.ID)
 			return
 		}
-		if last == nil || !bytes.Equal(last.EndKey, region.StartKey) {
-			last = &raftstate.Region{ID: r.ID, StartKey: bytes.Clone(region.StartKey)}
-			c.packed = append(c.packed, last)
+		if lastRange == nil || !bytes.Equal(lastRange.EndKey, region.StartKey) {
+			lastRange = &raftstate.Region{ID: r.ID, StartKey: bytes.Clone(region.StartKey)}
+			c.packed = append(c.packed, lastRange)
 		}
-		last.EndKey = append(last.EndKey[:0], region.EndKey...)
+		lastRange.EndKey = append(lastRange.EndKey[:0], region.EndKey...)
 	}
-	c.eachRegion(func(all []peerAfter) {
-		for _, l := range all {
+	// No unpacked region may overlap these ranges after the repair. For each peer, find the first
+	// range that ends after the start of its region.
+	c.eachRegion(func(peers []peerAfter) {
+		for _, peer := range peers {
 			i := sort.Search(len(c.packed), func(i int) bool {
-				return plan.StartBeforeEnd(l.region.StartKey, c.packed[i].EndKey)
+				return plan.StartBeforeEnd(peer.region.StartKey, c.packed[i].EndKey)
 			})
-			if i < len(c.packed) && plan.StartBeforeEnd(c.packed[i].StartKey, l.region.EndKey) {
+			if i < len(c.packed) && plan.StartBeforeEnd(c.packed[i].StartKey, peer.region.EndKey) {
 				c.report(noStore, noRegion,
-					"the planner has left out a region with keys of region %d", l.region.ID)
+					"the planner has left out a region with keys of region %d", peer.region.ID)
 			}
 		}
 	})

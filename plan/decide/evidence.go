@@ -8,9 +8,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// This file reads the answers of the stores about single keys of transactions: commit records,
-// rollback records and locks, in the data and in unapplied entries.
+// To decide whether a transaction has committed, the planner asks the stores for its records at
+// single keys: commit records, rollback records and locks. This file reads the answers.
+//
+// A store answers from its data and from its unapplied entries, but the plan may drop such entries.
+// For example, entry 12 has a commit record, and the log of the kept replica ends at 10. That
+// record does not count. The "result" below is the cluster as the plan leaves it.
 
+// keyQuestion asks stores for the records of the transaction start at a raw user key.
 func keyQuestion(key raftstate.Key, start mvcc.TS, stores []uint64) *plan.Question {
 	return plan.AskKey.Pose(keyQuestionID(key, start), stores,
 		"whether the transaction with this start_ts committed: "+start.String(),
@@ -70,8 +75,10 @@ func (e *txnEvidence) ask(q *plan.Question, needed bool) bool {
 	return false
 }
 
-// replicaOf returns the replica that serves a key after the repair; nil without one.
+// replicaOf returns the kept replica of a raw user key: the one that serves the key after the
+// repair. It returns nil if there is none.
 func (e *txnEvidence) replicaOf(user []byte) *plan.PeerReport {
+	// x is the key range around the key. If a replica claims that range, x.p is the replica.
 	if x := e.keys.pieceOf(user); x.claim != nil {
 		return x.p
 	}
@@ -80,8 +87,8 @@ func (e *txnEvidence) replicaOf(user []byte) *plan.PeerReport {
 
 // isKept tells whether a lock is on the replica that serves its key after the repair.
 func (e *txnEvidence) isKept(l *plan.LockReport) bool {
-	home := e.replicaOf(l.Key)
-	return home != nil && home.StoreID == l.StoreID
+	kept := e.replicaOf(l.Key)
+	return kept != nil && kept.StoreID == l.StoreID
 }
 
 // isInResult tells whether a record that a store has found still counts after the repair. index is
@@ -93,6 +100,8 @@ func (e *txnEvidence) isInResult(store, region, index uint64) bool {
 	}
 	g := e.replicas.group(region)
 	p := g.peerOn(store)
+	// g.best is the kept replica. Its log agrees with that of p up to CommonEnd, and it applies
+	// entries up to g.outcome.index.
 	return p != nil && g.best != nil && index <= plan.CommonEnd(g.best, p) &&
 		index <= g.outcome.index
 }
@@ -126,40 +135,43 @@ const (
 func (e *txnEvidence) state(user []byte, start mvcc.TS) keyState {
 	x := e.keys.pieceOf(user)
 	if x.claim == nil {
-		return keyMissing
+		return keyMissing // no replica has the key
 	}
-	a := plan.AskKey.Value(e.Answer(keyQuestionID(user, start), x.p.StoreID))
-	if a == nil || !a.Here {
+	answer := plan.AskKey.Value(e.Answer(keyQuestionID(user, start), x.p.StoreID))
+	if answer == nil || !answer.Here {
 		return keyUnknown
 	}
 	// Replay the facts. Index is that of an unapplied entry, or 0 for a record in the data.
-	state, end := keyMissing, e.replicas.follow(x.p).index
-	for _, k := range a.Facts {
+	state, lastKeptIndex := keyMissing, e.replicas.follow(x.p).index
+	for _, fact := range answer.Facts {
 		switch {
-		case k.Index > end && a.RegionID == x.p.RegionID:
+		case fact.Index > lastKeptIndex && answer.RegionID == x.p.RegionID:
 			// The plan drops this entry.
-		case k.Commit != nil:
+		case fact.Commit != nil:
 			return keyCommitted
-		case k.Lock != nil && k.Lock.AsyncCommit:
+		case fact.Lock != nil && fact.Lock.AsyncCommit:
 			state = keyLockedAsync
-		case k.Lock != nil && !k.Lock.Lock().Pessimistic():
+		case fact.Lock != nil && !fact.Lock.Lock().Pessimistic():
 			state = keyLocked
-		case k.Lock != nil || k.Unlock:
+		case fact.Lock != nil || fact.Unlock:
 			// The lock is only pessimistic, or an entry deletes it.
 			state = keyMissing
 		}
 	}
 	// The answer may miss a record. After a merge, the log of another region has the later writes
 	// to the key. Gaps, a snapshot and entries from other stores also hide records.
-	if a.RegionID != x.p.RegionID || !e.replicas.isAsReported(x) {
+	if answer.RegionID != x.p.RegionID || !e.replicas.isAsReported(x) {
 		return keyUnknown
 	}
 	return state
 }
 
-// CommitOf and the following methods implement txn.Evidence.
+// CommitOf returns the commit_ts of a transaction, if a store has found it at any key; otherwise 0.
+// It and the following methods implement txn.Evidence.
 func (e *txnEvidence) CommitOf(start mvcc.TS) (mvcc.TS, error) { return e.commits[start], nil }
 
+// WriteByStart returns the commit record of a transaction at a key, from any store. Only the type
+// and the start_ts of w are set.
 func (e *txnEvidence) WriteByStart(user []byte, start mvcc.TS) (commit mvcc.TS, w mvcc.Write,
 	found bool, err error) {
 	e.eachFact(user, start, func(_ *plan.Answer, k plan.KeyFact) bool {
@@ -182,12 +194,12 @@ func (e *txnEvidence) RollbackAt(user []byte, start mvcc.TS) (rolled bool, err e
 
 // LockOf returns the locks that the kept replica has at a key after its unapplied entries.
 func (e *txnEvidence) LockOf(user []byte) (out []mvcc.Lock, err error) {
-	home := e.replicaOf(user)
-	if home == nil {
+	kept := e.replicaOf(user)
+	if kept == nil {
 		return nil, nil
 	}
 	for _, l := range e.locks[string(user)] {
-		if l.StoreID != home.StoreID {
+		if l.StoreID != kept.StoreID {
 			continue
 		}
 		// A lock with an Index comes from an unapplied entry. Skip it if the plan drops that entry.
@@ -199,7 +211,7 @@ func (e *txnEvidence) LockOf(user []byte) (out []mvcc.Lock, err error) {
 		// A later entry may delete the lock.
 		gone := false
 		e.eachFact(user, l.StartTS, func(a *plan.Answer, k plan.KeyFact) bool {
-			gone = k.Unlock && a.StoreID == home.StoreID && k.Index > l.Index
+			gone = k.Unlock && a.StoreID == kept.StoreID && k.Index > l.Index
 			return gone
 		})
 		if !gone {
@@ -213,10 +225,10 @@ func (e *txnEvidence) LockOf(user []byte) (out []mvcc.Lock, err error) {
 // has at a key. It cannot if the key has no replica, if the store has not answered, or if damage
 // may hide records.
 func (e *txnEvidence) Here(user []byte) bool {
-	h := e.replicaOf(user)
-	if h == nil {
+	kept := e.replicaOf(user)
+	if kept == nil {
 		return false
 	}
-	a := plan.AskKey.Value(e.Answer(keyQuestionID(user, e.start), h.StoreID))
+	a := plan.AskKey.Value(e.Answer(keyQuestionID(user, e.start), kept.StoreID))
 	return a != nil && a.Here
 }

@@ -13,12 +13,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// Most regions of a large cluster are settled: the plan only counts them as healthy. They stay in
-// plan.Packed, and have no group. A run of them is one piece without a claim.
+// Most regions of a large cluster are settled: they need no change, and are proven to lack no
+// write. To save memory, their reports stay in the compact plan.Packed, and the plan only counts
+// them as healthy. This file chooses the regions to unpack.
 //
-// The plan is the same as if all regions were unpacked. Loops over groups and pieces can leave the
-// settled regions out. If a step looks one up by its id or by a key, the planner notes that it
-// needs the region, and starts again with the region unpacked.
+// An unpacked region has a group: its surviving replicas. The planner also divides the key space
+// into pieces, each with the claim of the replica that will serve it. A packed region has no group,
+// and adjacent packed regions share one piece without a claim.
+//
+// The plan must be the same as if all regions were unpacked. So if a step looks up a packed region
+// by id or by key, the planner notes it in needs, and starts again with that region unpacked.
 
 // needs are the packed regions that the planner has looked for.
 type needs struct {
@@ -33,8 +37,9 @@ func (n *needs) add(ids ...uint64) {
 	n.regions = append(n.regions, ids...)
 }
 
-// unpackNamed unpacks the regions that the examination names. A mend, and the rewind of one store,
-// have rules for all regions.
+// unpackNamed unpacks the regions for which opt names a fault, such as replicas that differ or that
+// cannot apply their log. For a mend, or the rewind of a single store, it unpacks all regions:
+// these repairs have rules for each one.
 func unpackNamed(in plan.Input, opt plan.Options) plan.Input {
 	rewindsOneStore := opt.ToTS != 0 && len(in.Stores) == 1
 	if opt.Mend != nil || rewindsOneStore {
@@ -63,8 +68,8 @@ func unpackUnsettled(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.
 	if in.Packed.Len() == 0 {
 		return in, 0
 	}
-	// isSettled uses the methods of the later steps. Their structs have no groups here, and get one
-	// region at a time.
+	// isSettled applies the tests of the planner's later steps to one region at a time. Build just
+	// enough of their state for that. A forgetful store is one that has lost raft log entries.
 	known := &input{Facts: f, opt: opt, reports: in}
 	if known.completesLogs() {
 		known.forgetful = findForgetful(in)
@@ -78,36 +83,40 @@ func unpackUnsettled(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.
 			bounds[a.RegionID] = min(cmp.Or(bounds[a.RegionID], a.Bound), a.Bound)
 		}
 	}
-	var ids, active []uint64
-	var spans []plan.Span // of active
+	var toUnpack []uint64
+	// The settled regions that have a bound, and their ranges, in key order.
+	var settledIDs []uint64
+	var settledSpans []plan.Span
 	g, x := new(group), &piece{claim: new(claim)}
 	for r := range in.Packed.Regions() {
 		*g = group{id: r.ID, peers: r.Live}
 		replicas.chooseBest(g)
 		settled := isSettled(health, ends, g, x) // also sets x
 		if !settled {
-			ids = append(ids, r.ID)
+			toUnpack = append(toUnpack, r.ID)
 		} else if bounds[r.ID] != 0 {
-			active = append(active, r.ID)
-			spans = append(spans, plan.Span{Start: bytes.Clone(x.start), End: bytes.Clone(x.end)})
+			settledIDs = append(settledIDs, r.ID)
+			settledSpans = append(settledSpans,
+				plan.Span{Start: bytes.Clone(x.start), End: bytes.Clone(x.end)})
 		}
 		newest = max(newest, newestUnapplied(r.Live))
 	}
 	var key []byte
-	// A region may have a torn transaction if it ends before the start of a committed transaction
-	// with a key in it. Unpack it for endsBefore.
+	// A region that looks settled may still be part of a torn transaction. Say a raft log shows a
+	// committed transaction with start_ts 100, and a key in a region whose bound is 90. A replica
+	// of that region cannot have the key. Unpack the region, so that findEarlyTears examines it.
 	for _, t := range in.Logged {
 		for _, user := range t.Keys {
 			key = mvcc.EncodeBytes(key[:0], user)
-			i := sort.Search(len(spans),
-				func(i int) bool { return plan.StartBeforeEnd(key, spans[i].End) })
-			if i < len(spans) && bounds[active[i]] < t.StartTS &&
-				bytes.Compare(spans[i].Start, key) <= 0 {
-				ids = append(ids, active[i])
+			i := sort.Search(len(settledSpans),
+				func(i int) bool { return plan.StartBeforeEnd(key, settledSpans[i].End) })
+			if i < len(settledSpans) && bounds[settledIDs[i]] < t.StartTS &&
+				bytes.Compare(settledSpans[i].Start, key) <= 0 {
+				toUnpack = append(toUnpack, settledIDs[i])
 			}
 		}
 	}
-	return in.Unpack(ids), newest
+	return in.Unpack(toUnpack), newest
 }
 
 // isSettled tells whether a packed region needs no change, and is proven to lack nothing. If so, it
@@ -122,12 +131,17 @@ func isSettled(health *diagnosis, ends *logEnds, g *group, x *piece) bool {
 	}
 	r := g.best.Region
 	x.start, x.end, *x.claim = r.StartKey, r.EndKey, claim{region: r, g: g, p: g.best}
+	// The best replica must have all committed entries, of any time (MaxTS). And no peer may be on
+	// a store whose raft logs can lack entries.
 	return ends.completeUntil(x) == mvcc.MaxTS && !slices.ContainsFunc(r.Peers,
 		func(q raftstate.Peer) bool { return ends.logDamaged[q.StoreID] })
 }
 
-// markPacked marks the pieces of the packed regions. Where such regions border on a hole, the
-// planner needs the one at the border.
+// markPacked tells the pieces of packed regions from holes: keys that no replica has. Neither has a
+// claim. It sets packed on each such piece that exactly matches a run of adjacent packed regions.
+//
+// If a run borders on a hole, both lie in one larger piece. markPacked then asks to unpack the
+// first and the last region of the run, whose claims will separate the two.
 func (km *keyMap) markPacked() {
 	for _, run := range km.reports.Packed.Runs() {
 		x := &piecesIn(km.pieces, run.Start, run.End)[0]

@@ -13,6 +13,12 @@ import (
 // the primary, or the secondaries of an async commit. If the transaction has committed, each of
 // these keys needs a lock or a commit record. A key with neither is a tear.
 //
+// For example, the log of region 1 shows a transaction with start_ts 100 and commit_ts 110. It
+// names the key k of region 2. The search has two steps:
+//   - findEarlyTears uses only the reports. If the kept replica of region 2 has no timestamp above
+//     90, it cannot have k. This is an "early" tear.
+//   - findTears asks the store about k, if the reports leave the matter open.
+//
 // A piece x is a key range, and x.p is the replica that serves it after the repair. If x.claim is
 // nil, the piece has no replica.
 
@@ -20,7 +26,7 @@ import (
 type tear struct {
 	start, commit mvcc.TS
 	key           []byte // raw user key
-	in            *piece // without a claim, no T makes the transaction whole
+	in            *piece // has the key; if it has no replica, no rewind makes the transaction whole
 }
 
 // addTear notes that a committed transaction lacks a raw user key in a piece.
@@ -71,9 +77,12 @@ func (le *logEnds) findEarlyTears() {
 			}
 		}
 	}
-	// A tear in a piece that a majority proves complete is a contradiction. If GC cannot have
-	// deleted the record, the stores must be copies of different moments (skewed), and the proof is
-	// void. If nothing shows skewed stores, GC explains these tears, so drop them.
+	// A piece is complete if each possible majority of its region includes a survivor. By raft,
+	// such a piece lacks no committed entry. A tear in it has two explanations:
+	//   - GC has deleted the record. Then it is no real tear.
+	//   - The stores are copies of different moments (skewed), so that raft's guarantee fails.
+	// One such tear that is too recent for GC proves skewed stores, and all tears count. If nothing
+	// shows skewed stores, assume GC.
 	isComplete := func(t tear) bool { return le.completeUntil(t.in) == mvcc.MaxTS }
 	le.skewed = le.skewed || slices.ContainsFunc(le.earlyTears,
 		func(t tear) bool { return isComplete(t) && !le.mayBeCollected(t.commit) })
@@ -96,9 +105,13 @@ func (tj *txnJudge) findTears() {
 				continue // findEarlyTears has handled the key
 			}
 			rewindDeletes := tj.rewinds() && t.CommitTS > tj.opt.ToTS
+			// A missing record proves nothing if GC may have deleted it. It does no harm if the
+			// rewind deletes the transaction.
 			if tj.mayBeCollected(t.CommitTS) || rewindDeletes {
 				continue
 			}
+			// The replica has all log entries up to this time. A commit record is written some time
+			// after its commit_ts, so Decided subtracts a margin.
 			hasEntriesUntil := max(tj.ends.completeUntil(x), tj.replicas.activity(x).Mark)
 			if consistent.Decided(hasEntriesUntil) >= t.CommitTS {
 				continue // the replica is proven to have all commits of that time
@@ -108,7 +121,7 @@ func (tj *txnJudge) findTears() {
 				return
 			}
 			q := keyQuestion(key, t.StartTS, []uint64{x.p.StoreID})
-			needed := tj.opt.Consistent // the answer can move T
+			needed := tj.opt.Consistent // with --to-ts consistent, the answer can move T
 			answered := tj.txns.evidence.ask(q, needed)
 			if answered && tj.txns.evidence.state(key, t.StartTS) == keyMissing {
 				tj.txns.addTear(t.StartTS, t.CommitTS, key, x)
@@ -124,12 +137,12 @@ func (le *logEnds) endsBefore(x *piece, key []byte, t *plan.LoggedTxn) bool {
 	if x.claim == nil {
 		return !le.Alone()
 	}
-	a, r, encoded := le.replicas.activity(x), x.p.Region, mvcc.EncodeBytes(nil, key)
+	activity, region, encoded := le.replicas.activity(x), x.p.Region, mvcc.EncodeBytes(nil, key)
 	// Bound is at or above each timestamp of the replica; 0: unknown. It counts only if the report
 	// describes the replica completely, and the key is in its reported range.
-	looksOlder := a.Bound != 0 && a.Bound < t.StartTS
+	looksOlder := activity.Bound != 0 && activity.Bound < t.StartTS
 	if !looksOlder || !le.replicas.isAsReported(x) ||
-		!plan.Overlaps(r.StartKey, r.EndKey, encoded, append(encoded, 0)) {
+		!plan.Overlaps(region.StartKey, region.EndKey, encoded, append(encoded, 0)) {
 		return false
 	}
 	// GC may have deleted the newer records, so that the replica only looks old. A log that ends

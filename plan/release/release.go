@@ -20,12 +20,12 @@ const (
 	lts    Version = "v8.5.7"
 )
 
-// buildSuffix finds the end of "8.5.6-20260424-74347d1", a later build of 8.5.6. Semantic
-// versioning takes it for an earlier one.
+// buildSuffix matches the date and the commit in "8.5.6-20260424-74347d1", a later build of 8.5.6.
+// Parse removes them, because semver would take this for a pre-release, older than 8.5.6.
 var buildSuffix = regexp.MustCompile(`(-20[0-9]{6}(-[0-9a-f]+)?)+$`)
 
-// releasePrefix finds what stands before a release: in TiDB's VERSION(), which begins with a
-// release of MySQL; in the output of tikv-server --version; and in the name of an image.
+// releasePrefix matches the text before the release number in "8.0.11-TiDB-v8.5.7" (VERSION() of
+// TiDB), "Release Version: 8.5.7" (tikv-server --version) and "pingcap/tikv:v8.5.7" (an image).
 var releasePrefix = regexp.MustCompile(
 	`^(?i:[0-9.]+-TiDB-|Release Version:\s*|\S*(?:tikv|tidb|pd):)?[vV]?`)
 
@@ -48,8 +48,9 @@ func Parse(s string) (Version, error) {
 // String is the number without the "v".
 func (v Version) String() string { return strings.TrimPrefix(string(v), "v") }
 
-// isKnown reports whether the sources of v, or of a later release, were read. In the release
-// lines of lts and newest, only a later patch counts.
+// isKnown tells whether the rules of this package cover v. They cover the releases up to newest,
+// except the patches that follow lts in its release line. For example, if lts is 8.5.7, then 8.1.2
+// is known, and 8.5.8 is not.
 func (v Version) isKnown() bool {
 	for _, last := range []Version{lts, newest} {
 		if semver.MajorMinor(string(v)) == semver.MajorMinor(string(last)) {
