@@ -15,6 +15,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/guard"
 )
 
+// The command plan runs the same driver as recover, but cannot reach the stores. So the type files
+// plays the stores: it answers the driver's calls from the files that collect has written. A call
+// without an answer becomes a question in the plan. The operator runs collect --answer on the
+// stores, and then plan again. One such trip is a round.
+
 // PlanReports is the command plan. It makes a plan from files of reports and answers, without
 // access to the stores. The plan has the questions that the stores have yet to answer. The summary
 // has the loss of a rewind when all stores have answered.
@@ -30,9 +35,9 @@ func PlanReports(ctx context.Context, in *plan.Input, o plan.Options) (*Summary,
 		return sum, err
 	}
 	// A store needs a new report. Try a plan that gives up the replicas whose records are lost.
-	without := newFiles(in)
-	without.noRecalls = true
-	sum, err = without.plan(ask.WithSay(ctx, nil), o)
+	withoutRecalls := newFiles(in)
+	withoutRecalls.noRecalls = true
+	sum, err = withoutRecalls.plan(ask.WithSay(ctx, nil), o)
 	if err != nil || !sum.Plan.Final || len(sum.Plan.Blocking()) > 0 {
 		return &Summary{Reports: in, Plan: f.planForNewReports(o)}, nil
 	}
@@ -49,10 +54,10 @@ func PlanReports(ctx context.Context, in *plan.Input, o plan.Options) (*Summary,
 // its plan. It returns ask.ErrUnanswered if a store has to make its report again.
 func (f *files) plan(ctx context.Context, o plan.Options) (*Summary, error) {
 	in := f.in
-	o.Unexamined = true
+	o.Unexamined = true // the examination needs the stores themselves
 	d := newDriver(f.stores(), ClusterOptions{Command: "plan", Plan: o, PD: in.PD, DryRun: true,
 		Threads: 1, Say: ask.SayOf(ctx), reports: in})
-	ctx = ask.WithSay(ctx, nil) // no store is at work
+	ctx = ask.WithSay(ctx, nil) // no progress messages, because no store is being read
 	if _, err := d.planAll(ctx, new(Options)); err != nil {
 		return nil, err
 	}
@@ -79,9 +84,8 @@ func (f *files) plan(ctx context.Context, o plan.Options) (*Summary, error) {
 	return sum, nil
 }
 
-// files stands in for the stores during the command plan. The operator carries questions to the
-// stores, and answers back, as files; one such trip is a round. files answers the driver from the
-// reports and answers so far. It collects the other questions for the next round.
+// files answers the driver from the reports and answers so far. It collects the unanswered
+// questions for the next round.
 type files struct {
 	// in has the reports and answers, and all has one element for each store in them.
 	in  *plan.Input
@@ -116,6 +120,8 @@ func newFiles(in *plan.Input) *files {
 	return f
 }
 
+// stores returns a stand-in for each reported store. Implied are the replies that follow from its
+// report. All other calls go to findAnswer.
 func (f *files) stores() (out []ask.Store) {
 	for _, r := range f.all {
 		out = append(out, &ask.Recorded{Name: r.dir, Implied: r.replies(f),
@@ -151,8 +157,10 @@ func (f *files) affectedPeers(keys []raftstate.Key) livePeers {
 func (f *files) findAnswer(store uint64, name string, arg any) (json.RawMessage, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	// Until the driver has sent a plan, there is nothing to note: the planner puts its own
+	// questions into the plan.
 	if f.poser.Plan == nil {
-		return nil, ask.ErrUnanswered // the plan has the planner's questions itself
+		return nil, ask.ErrUnanswered
 	}
 	q, err := f.poser.Pose(store, name, arg)
 	if err != nil {

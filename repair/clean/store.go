@@ -16,18 +16,27 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 )
 
+// last_tikv.toml has the configuration of TiKV's last run. TiKV refuses to start if critical
+// settings differ from it, for example the paths of a moved store. clean moves the file into a
+// backup, and so turns that safety check off for the next start. This file plans the move, and
+// lists the settings that the operator must then get right.
+
 // lastConfigPath is the file of a store that clean moves into the backup.
 func (c *target) lastConfigPath() string { return c.fs.PathJoin(c.dir, engine.LastConfig) }
 
 // planStore plans to move last_tikv.toml away, and lists the settings that are lost with it. all
 // are the directories of this run.
+// It writes nothing: it fills c.res, where StateDryRun means that the directory needs a change.
 func (c *target) planStore(all []*target) error {
+	// Load an interrupted clean into c.tx, if there is one.
 	if err := c.resume(); err != nil {
 		return err
 	}
 	if c.tx != nil { // an interrupted clean has its plan already
 		return nil
 	}
+	// If the command also names a PD (a target without a store), the stores are there for the
+	// comparison with its regions. Then clean only a store that has moved to another directory.
 	withPD := slices.ContainsFunc(all, func(x *target) bool { return x.store == nil }) ||
 		slices.ContainsFunc(c.o.Elsewhere, func(x Seen) bool { return x.PD })
 	if c.store.MovedFrom == "" && withPD {
@@ -35,7 +44,7 @@ func (c *target) planStore(all []*target) error {
 			"compare PD with it, and its directory has not changed")
 		return nil
 	}
-	// An encrypted store that has moved has its keys under the old directory (KeysFrom). clean
+	// An encrypted store that has moved has old paths in its file dictionary (KeysFrom). clean
 	// corrects that, also without a last_tikv.toml.
 	if from := c.store.KeysFrom; from != "" {
 		c.res.KeysFrom, c.res.State = from, commit.StateDryRun
@@ -87,6 +96,9 @@ func (c *target) findLostSettings(raw []byte) ([]restart.Setting, error) {
 		c.res.Compared = true
 	}
 	out := append([]restart.Setting{}, restart.Settings(in)...)
+	// enable-ttl changes the format of raw values. Refuse if the given configuration file
+	// (Compared) has it wrong: TiKV would start, and misread the values. s.Line is the correct line
+	// of TOML.
 	for _, s := range out {
 		if s.Name == "storage.enable-ttl" && s.Danger == restart.DangerData && c.res.Compared {
 			return nil, &base.Error{Class: base.ErrProblems, Op: Command, Path: c.o.Config,

@@ -13,14 +13,19 @@ import (
 )
 
 // A replica with gaps may still have all its records. The planner finds that out by comparing a
-// checksum with that of another replica. A plan.Doubt says which records the checksum must cover:
-// those that the damage can have changed.
+// checksum with that of another replica. This file computes a plan.Doubt: the records that the
+// damage can have changed, and that the checksum must therefore cover.
+//   - Locks are always in doubt.
+//   - Writes adds the write records, and Values the default column family.
+//   - Since exempts old versions: one up to that time counts only if it is the newest of its row. 0
+//     exempts nothing.
 //
-// Writes puts the write records in doubt, and Values the default column family. Since limits the
-// age: of the versions up to that time, only the newest one of each row is in doubt. So a Since of
-// 0 means all old versions, and mvcc.MaxTS none. Locks are always in doubt. Doubt{Since:
-// mvcc.MaxTS} is thus the smallest doubt, and means only the locks. Doubt.Or returns the union of
-// two doubts.
+// For example, a damaged SST of the write column family had versions from 100 on, and no
+// tombstones. The doubt is {Writes: true, Since: 99}. Doubt.Or returns the union of two doubts.
+
+// noOldVersions, as Doubt.Since, exempts all versions but the newest of each row. A Doubt with no
+// other field set is the smallest one, and covers only the locks.
+const noOldVersions = mvcc.MaxTS
 
 // fullDoubt is the doubt about a replica of which nothing is known.
 var fullDoubt = plan.Doubt{Writes: true, Values: true}
@@ -50,6 +55,7 @@ func (h *Healing) doubt(r scan.Region) plan.Doubt {
 	}) {
 		d = d.Or(fullDoubt)
 	}
+	// No write record points to a RawKV pair. Raw makes the checksum cover all records.
 	if d.Writes && !d.Raw {
 		d.Raw = h.mayBeRaw(plan.Span{Start: region.StartKey, End: region.EndKey})
 	}
@@ -66,7 +72,7 @@ func (h *Healing) doubtOfWAL(r scan.Region) plan.Doubt {
 	switch state := h.walOf(r); {
 	// The region lacks nothing, or only locks.
 	case state == walIntact || h.walFamily(r) == scan.CFLock:
-		return plan.Doubt{Since: mvcc.MaxTS}
+		return plan.Doubt{Since: noOldVersions}
 	// Nothing limits the loss if TiKV would not start the region, or if the place of the damage is
 	// unknown.
 	case h.Stops[r.ID] != "" || len(s.DB.Log.Problems) == 0:
@@ -77,7 +83,7 @@ func (h *Healing) doubtOfWAL(r scan.Region) plan.Doubt {
 		return plan.Doubt{Writes: true, Values: countUnflushedDamage(s, scan.CFDefault) > 0}
 	}
 	return plan.Doubt{Writes: true, Values: countUnflushedDamage(s, scan.CFDefault) > 0,
-		Since: mvcc.MaxTS}
+		Since: noOldVersions}
 }
 
 // doubtOfGap returns the doubt that a damaged SST leaves at its keys.
@@ -85,27 +91,27 @@ func (h *Healing) doubtOfGap(g rocks.Gap) plan.Doubt {
 	switch {
 	// Locks are always in doubt, and doubtOfStates handles the raft column family.
 	case g.CF == scan.CFLock || g.CF == scan.CFRaft:
-		return plan.Doubt{Since: mvcc.MaxTS}
+		return plan.Doubt{Since: noOldVersions}
 	// FindBroken has not searched the entire store, so any version may lack its value.
 	case !h.searchedAll:
 		return fullDoubt
 	case g.CF == scan.CFDefault: // FindBroken has found each version without a value
-		return plan.Doubt{Writes: true, Values: true, Since: mvcc.MaxTS}
+		return plan.Doubt{Writes: true, Values: true, Since: noOldVersions}
 	}
 	// The SST is of the write column family. If its properties can be read, the doubt begins at its
 	// oldest version. That does not hold for an SST with tombstones: their loss can uncover
 	// versions of any age.
-	d, f := plan.Doubt{Writes: true}, h.fileOf(g)
-	if f == nil {
+	d, file := plan.Doubt{Writes: true}, h.fileOf(g)
+	if file == nil {
 		return d
 	}
-	t, done, err := h.Store.DB.CF(g.CF).Table(f)
+	reader, done, err := h.Store.DB.CF(g.CF).Table(file)
 	if err != nil {
 		return d
 	}
-	p := t.Props()
-	oldest, _, known := mvcc.PropTS(p.All, p.NumRangeDels)
-	hasTombstones := p.NumDeletions > 0
+	props := reader.Props()
+	oldest, _, known := mvcc.PropTS(props.All, props.NumRangeDels)
+	hasTombstones := props.NumDeletions > 0
 	if err := done(); err != nil {
 		return d
 	}
@@ -116,13 +122,13 @@ func (h *Healing) doubtOfGap(g rocks.Gap) plan.Doubt {
 }
 
 // doubtOfStates returns the doubt about a region whose region state or apply state may be lost.
-// Such damage takes no row. But the data may lack log entries that now count as applied, because
+// No row is damaged then. But the data may lack log entries that now count as applied, because
 // the healing guesses that the entire log is applied.
 //
 // TiKV compacts a log only after it has synced the apply state. So all entries in question are
 // still in the log, and the doubt covers their writes.
 func (h *Healing) doubtOfStates(r scan.Region) plan.Doubt {
-	d := plan.Doubt{Since: mvcc.MaxTS}
+	d := plan.Doubt{Since: noOldVersions}
 	if !h.hasStateInGap(r) {
 		return d
 	}
@@ -132,21 +138,21 @@ func (h *Healing) doubtOfStates(r scan.Region) plan.Doubt {
 		return d
 	}
 	// The apply state may be wrong. The doubt reaches back to the oldest commit in the log.
-	var f raftstate.Facts
+	var logFacts raftstate.Facts
 	first, last, ok, err := h.Store.Raft.Bounds(r.ID)
 	if ok && err == nil {
 		err = h.Store.Raft.Entries(r.ID, first, last+1, func(e raftstate.Entry) error {
 			cmd, err := raftstate.Decode(e)
-			f.Add(&cmd)
+			logFacts.Add(&cmd)
 			return err
 		})
 	}
-	if f.Writes.MinCommitTS != 0 {
-		d.Since = f.Writes.MinCommitTS - 1
+	if logFacts.Writes.MinCommitTS != 0 {
+		d.Since = logFacts.Writes.MinCommitTS - 1
 	}
 	// Ingests, range deletions and unreadable entries can change any record. Raw extends the doubt
 	// to records that no write record and no lock points to.
-	d.Raw = err != nil || f.Writes.Ingests+f.Writes.DeleteRanges > 0
+	d.Raw = err != nil || logFacts.Writes.Ingests+logFacts.Writes.DeleteRanges > 0
 	return d
 }
 

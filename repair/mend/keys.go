@@ -14,7 +14,8 @@ import (
 // Command is the name of the command.
 const Command region.Command = "mend"
 
-// RawKeys in Args.Keys means all raw keys beside transactional data.
+// RawKeys is a word that Args.Keys can have in place of a key. It selects all stray raw keys: keys
+// without a timestamp that a RawKV client has written into a store with transactional data.
 const RawKeys = "raw"
 
 // Args are the arguments of mend --key.
@@ -27,37 +28,40 @@ func init() { region.Define[Args](Command) }
 // Absolute implements region.Arguments. Args has no paths to make absolute.
 func (a Args) Absolute() region.Arguments { return a }
 
-// Plan implements region.Arguments. It plans the deletion of the broken records at the keys, and of
-// RawKV pairs there that are beside transactional data. It lists the losses in e.Result.
+// Plan implements region.Arguments. It plans two steps, and lists their losses in e.Result:
+//   - Delete the broken versions and locks at the keys. If a raft log still has a lost value,
+//     restore the value instead.
+//   - Delete the stray raw keys among the keys, or all of them with RawKeys.
 func (a Args) Plan(e *region.Edits) (changes bool, err error) {
 	// With Collected, old versions whose values GC has deleted count as broken, too.
 	h := &heal.Healing{Store: e.Store, Collected: true}
-	// A changed region with peers on other stores is a problem, because its replicas will differ.
-	changed := func(r scan.Region) { e.MultiStore(r.State.Region.Peers) }
+	// MultiStore reports a problem if a changed region has peers on other stores, because its
+	// replicas will differ.
+	noteChangedRegion := func(r scan.Region) { e.MultiStore(r.State.Region.Peers) }
 	keys := slices.DeleteFunc(slices.Clone(a.Keys), func(k string) bool { return k == RawKeys })
 	var lost []problem.Problem
-	if len(keys) > 0 {
+	if len(keys) > 0 { // without keys, FindBroken would search the entire store
 		const lastReplica = false // another store may decide a lock that this one cannot
 		if err := h.FindBroken(keys, lastReplica); err != nil {
 			return false, err
 		}
 		skipNoRegion := func(uint64) bool { return false }
-		versions, err := h.DropBroken(skipNoRegion, changed)
+		lostVersions, err := h.DropBroken(skipNoRegion, noteChangedRegion)
 		if err != nil {
 			return false, err
 		}
 		lost = h.BadRecords()
-		if versions != nil {
-			lost = append(lost, versions)
+		if lostVersions != nil {
+			lost = append(lost, lostVersions)
 		}
 	}
 	if slices.Contains(a.Keys, RawKeys) {
 		keys = nil // DropRaw then deletes all raw keys
 	}
-	raw, err := h.DropRaw(keys, changed)
-	if raw != nil {
-		lost = append(lost, raw)
+	lostRaw, err := h.DropRaw(keys, noteChangedRegion)
+	if lostRaw != nil {
+		lost = append(lost, lostRaw)
 	}
 	e.Result.Lost, e.Result.Locks, e.Result.Restored = problem.Describe(lost), h.Locks, h.Restored
-	return h.Broken() > 0 || h.Restored > 0 || raw != nil, err
+	return h.Broken() > 0 || h.Restored > 0 || lostRaw != nil, err
 }

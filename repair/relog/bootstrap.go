@@ -9,11 +9,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// bootstrap gives a database without SSTs and regions the first region of the cluster, if the raft
-// logs reach back to it. That region has all keys, and one peer on the store that has founded the
-// cluster (tikv/tikv components/raftstore/src/store/bootstrap.rs initial_region).
+// bootstrap handles a young store that has never flushed, and has lost all its region records. The
+// catch-up then has no replica to start from. But the raft logs may reach back to the first region
+// of the cluster. bootstrap adds that region to c.replicas in its initial state, and tells whether
+// it has done so. The splits in its log then create the other regions.
+//
+// The initial state is known: the region has all keys, and one peer on the store that has founded
+// the cluster (tikv/tikv components/raftstore/src/store/bootstrap.rs initial_region).
 func (c *CatchUp) bootstrap() (found bool, err error) {
-	store, first := c.s.Ident.StoreID, raftstate.Epoch{ConfVer: 1, Version: 1}
+	store, initialEpoch := c.s.Ident.StoreID, raftstate.Epoch{ConfVer: 1, Version: 1}
 	// SSTs have later records, over which the old entries must not be applied.
 	flushed := slices.ContainsFunc(c.s.DB.Names(), func(cf string) bool {
 		return len(c.s.DB.CF(cf).Files()) > 0
@@ -24,11 +28,12 @@ func (c *CatchUp) bootstrap() (found bool, err error) {
 	// The first region is the one whose log begins at the initial index with version 1. The header
 	// of its first command has the id of the peer.
 	for _, id := range slices.Sorted(maps.Keys(c.Runs)) {
-		g := segmentAt(c.segments(id), raftstate.InitLogIndex+1)
-		if g == nil || g.version != first.Version {
+		// A segment is a readable part of a log in which the region has one epoch version.
+		seg := segmentAt(c.segments(id), raftstate.InitLogIndex+1)
+		if seg == nil || seg.version != initialEpoch.Version {
 			continue
 		}
-		err := g.read(g.first, g.last+1, func(e raftstate.Entry) error {
+		err := seg.read(seg.first, seg.last+1, func(e raftstate.Entry) error {
 			cmd, err := raftstate.Decode(e)
 			if err != nil {
 				return err
@@ -36,9 +41,9 @@ func (c *CatchUp) bootstrap() (found bool, err error) {
 			if !cmd.HasHeader {
 				return nil // no command: go on with the next entry
 			}
-			if cmd.Header.Epoch == first {
+			if cmd.Header.Epoch == initialEpoch {
 				c.replicas[id] = &replica{stored: scan.Region{ID: id},
-					region: raftstate.Region{ID: id, Epoch: first,
+					region: raftstate.Region{ID: id, Epoch: initialEpoch,
 						Peers: []raftstate.Peer{{ID: cmd.Header.PeerID, StoreID: store}}},
 					applied: raftstate.InitLogIndex, term: raftstate.InitLogTerm}
 			}

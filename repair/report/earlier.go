@@ -15,12 +15,16 @@ type earlierPlan struct {
 	Failed      []uint64          `json:"failed_stores"`
 	ToTS        mvcc.TS           `json:"to_ts"`
 	Consistency *plan.Consistency `json:"consistency"`
-	Mend        *struct{}         `json:"mend"` // such a plan decides no transactions
+	Mend        *struct{}         `json:"mend"` // set for a mend, which decides no transactions
 }
 
-// addEarlierRepairs adds what earlier repairs of this store knew: the stores that are failed for
-// good, and doubts about transactions. It finds only repairs whose backup still exists. An
-// unreadable backup becomes a problem of the report.
+// addEarlierRepairs copies two facts from the backups of earlier repairs into the report:
+//   - FailedBefore: the stores that these repairs have given up. If one returns, its data are old.
+//   - Earlier: why transactions may be torn after the last repair. That repair has removed evidence
+//     such as the lost peers, so a new plan could take the cluster for sound.
+//
+// It also sets c.repaired if a repair has changed the store. It cannot see a repair whose backup
+// was discarded. An unreadable backup becomes a problem of the report.
 func (c *collector) addEarlierRepairs(repairs []*edit.Tx) error {
 	for _, tx := range repairs {
 		if tx.J.State != edit.Done && tx.J.State != edit.Unreadable {
@@ -44,7 +48,8 @@ func (c *collector) addEarlierRepairs(repairs []*edit.Tx) error {
 		var result struct {
 			After plan.Fingerprint `json:"fingerprint_after"`
 		}
-		// The doubts hold only while the store is as that repair has left it.
+		// The doubt holds only while the store is as that repair has left it, which the fingerprint
+		// shows. If the result is unreadable, the doubt is left out.
 		if err := tx.Result(&result); err == nil && result.After == c.head.Fingerprint {
 			c.head.Earlier = p.Cluster.doubt()
 		}

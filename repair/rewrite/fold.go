@@ -18,6 +18,10 @@ import (
 // To fold the WAL is to write its records into L0 SSTs, as a flush does, so that RocksDB has no WAL
 // to replay. Write does that for each column family, and adds the new records of the repair. A rule
 // (ruleFunc) drops the records that the rewind deletes.
+//
+// The type physical is the pass that writes SSTs. fold only assigns file and sequence numbers, and
+// queues one job for each SST. The jobs later run in parallel, and add their SSTs to p.d, the draft
+// of the MANIFEST edit.
 
 const (
 	// fewBytes is the size up to which new records go into the SST of the WAL.
@@ -28,8 +32,9 @@ const (
 	minSSTRecords = 1 << 18
 )
 
-// filterKeys returns how many keys the SSTs with new records may have at the same time. A writer
-// holds some bytes of each until it writes the filter.
+// filterKeys returns for how many keys the jobs of foldSpools may build Bloom filters at the same
+// time. An SST writer holds some bytes for each key until it writes its filter. The filters get
+// half of the memory limit, but at least room for minSSTRecords keys.
 func (w *Rewriter) filterKeys() int {
 	if w.spill.Limit == 0 {
 		return math.MaxInt
@@ -38,6 +43,8 @@ func (w *Rewriter) filterKeys() int {
 }
 
 // fold adds the jobs that write the records of the WAL and the new records into L0 SSTs.
+// The new records of rows and locks come from e, as spools: sorted buffers that can spill to disk.
+// raft has the new records of the raft column family, or is nil.
 func (p *physical) fold(cf *rocks.CF, e *Effect, raft *rocks.Run) error {
 	run := &rocks.Run{}
 	if cf.Meta.Name == scan.CFRaft && raft != nil {
@@ -88,9 +95,11 @@ func (p *physical) foldLog(cf *rocks.CF, run *rocks.Run) {
 		p.w.expect(c.Bytes() + added.Bytes())
 		p.jobs = append(p.jobs, func(ctx context.Context) error {
 			defer p.w.reportBytes(c.Bytes() + added.Bytes())
-			// Without a rewind, an ingested SST stays as it is. The exception is a Used one: an
-			// interrupted ingest has written a sequence number into it.
-			if in := c.Ingested(); in != nil && !in.Used && p.w.o.T == mvcc.MaxTS {
+			noRewind := p.w.o.T == mvcc.MaxTS
+			// A chunk can also stand for an SST that a raft log entry ingests. Without a rewind,
+			// take that file unchanged. The exception is a Used file: an interrupted ingest has
+			// written a sequence number into it.
+			if in := c.Ingested(); in != nil && !in.Used && noRewind {
 				return p.ingest(cf.Meta.Name, c, number)
 			}
 			return p.foldChunk(ctx, cf, c, added, number)
@@ -103,6 +112,7 @@ func (p *physical) foldLog(cf *rocks.CF, run *rocks.Run) {
 func (p *physical) foldChunk(ctx context.Context, cf *rocks.CF, c *rocks.LogChunk, added *rocks.Run,
 	number uint64) error {
 	rule := p.w.rule(cf.Meta.Name)
+	// Rebuilt means that the MANIFEST was unusable, and was reconstructed from the SSTs.
 	if p.w.store.DB.Rebuilt != nil {
 		v, err := cf.NewStreamOfLogs()
 		if err != nil {
@@ -132,7 +142,8 @@ func (p *physical) foldSpools(cf *rocks.CF, s rocks.Spools) {
 	p.number, p.seq = number+1, seq+1
 	p.jobs = append(p.jobs, func(ctx context.Context) error {
 		o := p.w.foldOptions(cf, number)
-		// Without a filter, TiKV only reads more, until it compacts the SST.
+		// Wait for memory for the Bloom filter. If the filter can never fit, leave it out. TiKV
+		// then only reads more, until it compacts the SST.
 		if n, _ := s.Size(); n > p.w.filterKeys() {
 			o.Filter = false
 		} else {
@@ -145,9 +156,12 @@ func (p *physical) foldSpools(cf *rocks.CF, s rocks.Spools) {
 	})
 }
 
-// newestOnly drops the records of the WAL that are not the newest ones of their keys. Without the
-// MANIFEST, it is not known which records are in SSTs already. An SST of level 0 with an older
-// record would hide the newer one in an SST below. Then the next rule, if any, decides.
+// newestOnly returns a rule that drops the WAL records which a newer record has overwritten or
+// deleted. The rule next, which may be nil, decides about the other records.
+//
+// Without the original MANIFEST, the WAL may have records that RocksDB has flushed long ago. Say
+// the WAL has a key at sequence 5, and an L3 SST has it at sequence 9. RocksDB looks at L0 first,
+// so a new L0 SST with the WAL record would bring the old value back.
 func newestOnly(v *rocks.Stream, next ruleFunc) ruleFunc {
 	return func(k ikey.Key, value []byte) (fate, []byte, error) {
 		// v has the visible records. If it lacks the key of a record that is no tombstone, a later
@@ -184,7 +198,9 @@ func (p *physical) ingest(cf string, c *rocks.LogChunk, number uint64) error {
 	copied, err := p.sink.Link(in.Path, final, like)
 	p.d.Outputs[number] = final
 	p.d.Change.Add = append(p.d.Change.Add, rocks.Added{CF: cf, Level: level, Meta: &meta})
-	p.d.checked[number] = !copied // rocks.External has read it, and nothing was written
+	// A hard link needs no verification, because rocks.External has read the file. If Link had to
+	// copy the file, readBack verifies the copy.
+	p.d.checked[number] = !copied
 	if copied {
 		p.d.BytesWritten += int64(meta.Size)
 	}
@@ -200,22 +216,22 @@ type addFunc = func(ikey.Key, []byte) error
 // writeLevel0 writes one L0 SST with the records that fill adds, unless it would be empty.
 func (p *physical) writeLevel0(ctx context.Context, o sst.WriterOptions, dels []ikey.RangeDel,
 	fill func(addFunc) error) error {
-	t, n := p.newSST(o), 0
-	defer t.abandon()
+	out, records := p.newSST(o), 0
+	defer out.abandon()
 	err := fill(func(k ikey.Key, value []byte) error {
-		n++
-		if n%interruptInterval == 0 && ctx.Err() != nil {
+		records++
+		if records%interruptInterval == 0 && ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		if err := t.open(); err != nil {
+		if err := out.open(); err != nil {
 			return err
 		}
-		return t.Add(k, value)
+		return out.Add(k, value)
 	})
 	if err != nil {
 		return err
 	}
-	meta, err := t.finish(dels, likeManifest)
+	meta, err := out.finish(dels, likeManifest)
 	if err != nil || meta == nil {
 		return err
 	}
@@ -331,29 +347,34 @@ func (w *Rewriter) defaults(cf *rocks.CF) (sst.WriterOptions, []string) {
 // collectors returns the property collectors of the given names, so that new SSTs have the same
 // properties as TiKV's own. It skips unknown names: TiKV can handle a missing property, but trusts
 // a wrong one.
-func (w *Rewriter) collectors(cf string, names []string, old map[string]string) []sst.Collector {
-	c := engine.CFConfig{PropSizeIndexDistance: engine.DefaultPropSizeIndexDistance,
+//
+// oldProps are the properties of the SST that the new one replaces; nil if it replaces none. A
+// replacement gets the properties about stale versions only if the old SST has them.
+func (w *Rewriter) collectors(cf string, names []string,
+	oldProps map[string]string) []sst.Collector {
+	config := engine.CFConfig{PropSizeIndexDistance: engine.DefaultPropSizeIndexDistance,
 		PropKeysIndexDistance: engine.DefaultPropKeysIndexDistance}
 	if cfg := w.store.Layout.Config; cfg != nil {
 		if have, ok := cfg.KV.CFs[cf]; ok {
-			c = have
+			config = have
 		}
 	}
-	stale := w.staleTS
-	if old != nil {
-		_, stale = old["tikv.newest_stale_version_ts"]
+	withStaleTS := w.staleTS
+	if oldProps != nil {
+		_, withStaleTS = oldProps["tikv.newest_stale_version_ts"]
 	}
 	var out []sst.Collector
 	for _, n := range names {
 		switch n {
 		case mvcc.MVCCCollectorName:
-			out = append(out, mvcc.NewMVCCCollector(mvcc.MVCCOptions{StaleTS: stale}))
+			out = append(out, mvcc.NewMVCCCollector(mvcc.MVCCOptions{StaleTS: withStaleTS}))
 		case mvcc.RangeCollectorName:
 			out = append(out, mvcc.NewRangeCollector(mvcc.RangeOptions{
-				SizeDistance: c.PropSizeIndexDistance, KeysDistance: c.PropKeysIndexDistance}))
+				SizeDistance: config.PropSizeIndexDistance,
+				KeysDistance: config.PropKeysIndexDistance}))
 		case mvcc.RawMVCCCollectorName:
 			out = append(out, mvcc.NewRawMVCCCollector(mvcc.RawMVCCOptions{
-				MVCCOptions: mvcc.MVCCOptions{StaleTS: stale}, Now: uint64(w.o.Now.Unix())}))
+				MVCCOptions: mvcc.MVCCOptions{StaleTS: withStaleTS}, Now: uint64(w.o.Now.Unix())}))
 		case mvcc.TTLCollectorName:
 			out = append(out, mvcc.NewTTLCollector())
 		case sst.NewBlobCollector().Name():

@@ -10,18 +10,24 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// valueChecker checks that the values of rows can be read from the default column family. read and
-// close accept a nil receiver.
+// valueChecker finds the rows that would have no readable value after a rewind. A Put without a
+// short value keeps its value in the default column family, where it may be damaged or missing. The
+// caller passes such Puts to check.
+//
+// read and close accept a nil receiver.
 type valueChecker struct {
-	store     *scan.Store
-	in        *scan.Values
-	unchecked []plan.Span // the other rows are known to have their values
+	store *scan.Store
+	in    *scan.Values
+	// unchecked are the rows that check must look up. An earlier pass over the store has verified
+	// all other rows.
+	unchecked []plan.Span
 	// key is the buffer for the key that check looks up. check adds the unreadable values to lost.
 	key     []byte
 	lost    *LostValues
 	regions *scan.RegionFinder // nil until a value is lost
 }
 
+// newValueChecker returns a checker for the database keys below upper, which adds to *lost.
 func newValueChecker(s *scan.Store, upper []byte, lost *LostValues) *valueChecker {
 	return &valueChecker{store: s, in: s.Values(upper), unchecked: s.Unchecked(), lost: lost}
 }
@@ -37,6 +43,7 @@ type LostRows struct {
 	Reason string
 }
 
+// merge adds the counts of o to l. Each region keeps the Key and Reason with the smaller key.
 func (l *LostValues) merge(o LostValues) {
 	if *l == nil && len(o) > 0 {
 		*l = LostValues{}
@@ -51,9 +58,9 @@ func (l *LostValues) merge(o LostValues) {
 	}
 }
 
-// check reads the value that the transaction with the given start_ts wrote to a row: 'z' and the
-// encoded user key. It counts the row if the value is damaged or missing. Rows must come in key
-// order.
+// check reads the value that the transaction start has written to a row. row is 'z' and the encoded
+// user key, and rows must come in key order. A damaged or missing value is no error: check counts
+// it in v.lost.
 func (v *valueChecker) check(row []byte, start mvcc.TS) error {
 	if !plan.HasKey(v.unchecked, row[1:]) {
 		return nil
