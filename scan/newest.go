@@ -32,16 +32,16 @@ func (s *Store) NewestCommit() (mvcc.TS, error) {
 
 // commitOf splits a key that carries a commit timestamp. In the default column family only the keys
 // of API V2 raw entries do; ok is false for all others.
-func commitOf(name string, key []byte) (prefix []byte, ts mvcc.TS, ok bool) {
-	isRaw := len(key) >= 2 && key[1] == 'r'
-	if name != CFWrite && !isRaw {
+func commitOf(cfName string, key []byte) (prefix []byte, ts mvcc.TS, ok bool) {
+	isRaw := len(key) >= 2 && key[1] == 'r' // after 'z' comes the mode prefix of API V2
+	if cfName != CFWrite && !isRaw {
 		return nil, 0, false
 	}
 	return mvcc.SplitKey(key)
 }
 
-// newestLogged is the largest timestamp in the write-ahead logs of a column family. It is valid as
-// long as rocks.DB.Overlaid returns the same number of records.
+// newestLogged caches the result of newestInLog. Records of the overlay count as part of the logs.
+// So ts is valid only while their number, rocks.DB.Overlaid, still equals overlaid.
 type newestLogged struct {
 	overlaid uint64
 	ts       mvcc.TS
@@ -49,17 +49,17 @@ type newestLogged struct {
 
 // newestInLog returns the largest commit timestamp in the write-ahead logs of a column family. If
 // each is not nil, newestInLog calls it for every key that carries one.
-func (s *Store) newestInLog(name string, each func(prefix []byte, ts mvcc.TS)) (newest mvcc.TS,
+func (s *Store) newestInLog(cfName string, each func(prefix []byte, ts mvcc.TS)) (newest mvcc.TS,
 	err error) {
 	s.boundsMu.Lock()
-	known, ok := s.newestLogged[name]
+	known, ok := s.newestLogged[cfName]
 	s.boundsMu.Unlock()
 	if ok && known.overlaid == s.DB.Overlaid() && each == nil {
 		return known.ts, nil
 	}
-	it := s.DB.CF(name).Log().Iter()
+	it := s.DB.CF(cfName).Log().Iter()
 	for ok := it.First(); ok; ok = it.Next() {
-		prefix, ts, ok := commitOf(name, it.Key().User)
+		prefix, ts, ok := commitOf(cfName, it.Key().User)
 		if !ok {
 			continue
 		}
@@ -76,21 +76,21 @@ func (s *Store) newestInLog(name string, each func(prefix []byte, ts mvcc.TS)) (
 	if s.newestLogged == nil {
 		s.newestLogged = map[string]newestLogged{}
 	}
-	s.newestLogged[name] = newestLogged{s.DB.Overlaid(), newest}
+	s.newestLogged[cfName] = newestLogged{s.DB.Overlaid(), newest}
 	return newest, nil
 }
 
 // newestIn returns the larger of newest and the largest commit timestamp in a column family. SST
 // properties cover all keys of an SST. In the default column family not all keys carry a commit
 // timestamp, so there the properties can only show that an SST cannot raise newest.
-func (s *Store) newestIn(name string, newest mvcc.TS) (mvcc.TS, error) {
-	cf := s.DB.CF(name)
-	inLog, err := s.newestInLog(name, nil)
+func (s *Store) newestIn(cfName string, newest mvcc.TS) (mvcc.TS, error) {
+	cf := s.DB.CF(cfName)
+	inLog, err := s.newestInLog(cfName, nil)
 	if err != nil {
 		return 0, err
 	}
 	newest = max(newest, inLog)
-	bounds, damage := s.TimeBounds(name)
+	bounds, damage := s.TimeBounds(cfName)
 	if bounds == nil {
 		return 0, damage
 	}
@@ -102,7 +102,7 @@ func (s *Store) newestIn(name string, newest mvcc.TS) (mvcc.TS, error) {
 			return 0, err
 		}
 		b := bounds.Of(f.Number)
-		boundSuffices := name == CFWrite || b.Max <= newest
+		boundSuffices := cfName == CFWrite || b.Max <= newest
 		if b.Trust && boundSuffices {
 			newest = max(newest, b.Max)
 			continue
@@ -116,33 +116,39 @@ func (s *Store) newestIn(name string, newest mvcc.TS) (mvcc.TS, error) {
 	return newest, damage
 }
 
-// Newest bounds the newest commit of one region. Exact is the timestamp of an existing commit of
-// the region. AtMost is an upper bound, which may come from a neighbour.
+// Newest bounds the newest commit of one region: it lies between Exact and max(Exact, AtMost).
+// Exact is the newest commit that is known to be in the region. AtMost comes from SSTs whose newest
+// timestamp may belong to other keys.
+//
+// For example, an SST within region 1 reaches up to 100, and an SST across regions 1 and 2 up to
+// 120. Region 1 then has Exact 100 and AtMost 120.
 type Newest struct{ Exact, AtMost mvcc.TS }
 
 // AnyRegion is the key for the entire store. No region has this id.
 const AnyRegion = 0
 
-// NewestByRegion returns the newest commit of each region of at, and of the entire store as
+// NewestByRegion returns the newest commit of each region of finder, and of the entire store as
 // NewestCommit does. It uses the write-ahead logs and the SST properties. If all keys of an SST
 // lie in one region, the properties give the exact value. Otherwise they are an upper bound for
 // each region of the SST.
-func (s *Store) NewestByRegion(ctx context.Context, at RegionFinder) (map[uint64]Newest, error) {
+func (s *Store) NewestByRegion(ctx context.Context, finder RegionFinder) (map[uint64]Newest,
+	error) {
 	out := map[uint64]Newest{}
-	if err := s.addNewestOfRegions(ctx, at, CFWrite, out); err != nil {
+	if err := s.addNewestOfRegions(ctx, finder, CFWrite, out); err != nil {
 		return nil, err
 	}
 	if s.HasRawV2() {
-		return out, s.addNewestOfRegions(ctx, at, CFDefault, out)
+		return out, s.addNewestOfRegions(ctx, finder, CFDefault, out)
 	}
 	return out, nil
 }
 
 // addNewestOfRegions raises the timestamps in out, by region id, to those of one column family.
-func (s *Store) addNewestOfRegions(ctx context.Context, finder RegionFinder, name string,
+func (s *Store) addNewestOfRegions(ctx context.Context, finder RegionFinder, cfName string,
 	out map[uint64]Newest) error {
-	cf := s.DB.CF(name)
-	// Keys come in order, so the next key is usually in the same region.
+	cf := s.DB.CF(cfName)
+	// note credits one commit to its region. Keys come in order, so the next key is usually in the
+	// same region. run therefore collects the maximum, and finishRegion stores it in out.
 	var run regionRun
 	finishRegion := func() {
 		if run.newest != 0 {
@@ -155,17 +161,18 @@ func (s *Store) addNewestOfRegions(ctx context.Context, finder RegionFinder, nam
 			finishRegion()
 			run.spanIndex = finder.indexOfAnyKey(prefix)
 		}
+		// The span is the last one that starts at or before the key. It may end before the key.
 		if finder.holds(run.spanIndex, prefix) {
 			run.id, run.newest = finder.spans[run.spanIndex].id, max(run.newest, ts)
 		}
 	}
-	newest, err := s.newestInLog(name, note)
+	newest, err := s.newestInLog(cfName, note)
 	if err != nil {
 		return err
 	}
 	raiseExact(out, AnyRegion, newest)
 	finishRegion()
-	bounds, err := s.TimeBounds(name)
+	bounds, err := s.TimeBounds(cfName)
 	if err != nil {
 		return err
 	}
@@ -176,9 +183,9 @@ func (s *Store) addNewestOfRegions(ctx context.Context, finder RegionFinder, nam
 		// In the default column family the properties also cover rows that are not raw entries.
 		// There they can only show that an SST cannot raise the newest commit.
 		b := bounds.Of(f.Number)
-		boundSuffices := name == CFWrite || b.Max <= out[AnyRegion].Exact
+		boundSuffices := cfName == CFWrite || b.Max <= out[AnyRegion].Exact
 		if b.Trust && boundSuffices {
-			finder.raiseRegionsOfSST(name, f, b.Max, out)
+			finder.raiseRegionsOfSST(cfName, f, b.Max, out)
 			continue
 		}
 		err := eachCommitInSST(s.FS, cf, f, func(prefix []byte, ts mvcc.TS) {
@@ -204,16 +211,16 @@ type regionRun struct {
 
 // raiseRegionsOfSST raises the newest commit of all regions of an SST to hi, the largest timestamp
 // in the properties of the SST.
-func (at RegionFinder) raiseRegionsOfSST(name string, f rocks.LevelFile, hi mvcc.TS,
+func (at RegionFinder) raiseRegionsOfSST(cfName string, f rocks.LevelFile, hi mvcc.TS,
 	out map[uint64]Newest) {
-	if name == CFWrite {
+	if cfName == CFWrite {
 		raiseExact(out, AnyRegion, hi)
 	}
 	first, hasFirst := at.Find(f.Smallest.User)
 	last, hasLast := at.Find(f.Largest.User)
 	inOneRegion := hasFirst && hasLast && first.ID == last.ID
 	for _, id := range at.Touching(f.Smallest, f.Largest) {
-		if name == CFWrite && inOneRegion && id == first.ID {
+		if cfName == CFWrite && inOneRegion && id == first.ID {
 			raiseExact(out, id, hi)
 		} else {
 			raiseAtMost(out, id, hi)

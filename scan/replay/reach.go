@@ -52,7 +52,8 @@ type catchUpRun struct {
 
 // BringTo applies the entries (applied, g.To] of one region on top of the store's view, and moves
 // its apply state. It adds the changes of the raft log to b: missing entries, entries that replace
-// uncommitted own entries, and the hard state. The caller must commit both together.
+// uncommitted own entries, and the hard state. The caller must commit both together. BringTo
+// also updates the raft state and the apply state in rp.
 //
 // The result has the index that the region has reached. The problems say why that is not g.To:
 //   - problem.ApplyStops: an entry cannot be applied offline;
@@ -63,18 +64,20 @@ type catchUpRun struct {
 func BringTo(s *scan.Store, b *raftlog.Batch, rp *RegionPlan, g Goal) (Applied, []problem.Problem,
 	error) {
 	c := &catchUpRun{s: s, rp: rp, g: g}
-	log, t, err := c.chooseLog()
-	if err != nil || t.To == t.From {
-		return t, c.problems, err
+	log, result, err := c.chooseLog()
+	if err != nil || result.To == result.From {
+		return result, c.problems, err
 	}
-	if log.src != nil && t.To > log.match {
-		t.Source = log.src.Name()
-		if err := c.appendSourceEntries(b, log, &t); err != nil {
-			return t, c.problems, err
+	// log.match is the last index at which the own log agrees with the source. Later entries must
+	// be copied into the own log.
+	if log.src != nil && result.To > log.match {
+		result.Source = log.src.Name()
+		if err := c.appendSourceEntries(b, log, &result); err != nil {
+			return result, c.problems, err
 		}
 	}
-	if _, err = applyLog(s, rp, log, t.To); err != nil {
-		return t, c.problems, err
+	if _, err = applyLog(s, rp, log, result.To); err != nil {
+		return result, c.problems, err
 	}
 	// Check that TiKV would start with the new states. The appended entries are only in b so far,
 	// so their terms come from the chosen log.
@@ -82,23 +85,24 @@ func BringTo(s *scan.Store, b *raftlog.Batch, rp *RegionPlan, g Goal) (Applied, 
 	broken := raftstate.StartCheck(raftstate.StartInput{StoreID: s.Ident.StoreID,
 		Region: rp.Region.State, Raft: rp.Raft, Apply: rp.Region.Apply,
 		EntryTerm: func(index uint64) (uint64, bool) {
-			if t.Appended == 0 || index <= log.match {
+			if result.Appended == 0 || index <= log.match {
 				return terms.Term(index)
 			}
-			return log.terms[index], index <= t.To
+			return log.terms[index], index <= result.To
 		}})
 	c.problems = append(c.problems,
 		StartProblems(s.Ident.StoreID, rp.Region.State.Region, broken)...)
-	return t, c.problems, terms.Err
+	return result, c.problems, terms.Err
 }
 
 // chooseLog returns the candidate log with which the region reaches the highest index, and the
 // effect that applying it would have. It applies nothing. If no candidate leads further than the
 // own log, it returns the own log.
 func (c *catchUpRun) chooseLog() (logView, Applied, error) {
-	s, d, id := c.s, c.rp.Derived, c.rp.Region.ID
+	s, indexes, id := c.s, c.rp.Derived, c.rp.Region.ID
 	best := logView{}
-	effect := Applied{Region: id, From: d.Applied, To: d.Applied, Limit: d.Applied}
+	bestEffect := Applied{Region: id, From: indexes.Applied, To: indexes.Applied,
+		Limit: indexes.Applied}
 	// Only a replica with all its data can apply entries.
 	unusable := ""
 	if st := c.rp.Region.State.State; st != raftstate.Normal && st != raftstate.Merging {
@@ -108,38 +112,38 @@ func (c *catchUpRun) chooseLog() (logView, Applied, error) {
 		unusable = "a witness, which holds no data"
 	}
 	if unusable != "" {
-		if limit := max(c.g.To, d.Last); limit > d.Applied {
+		if limit := max(c.g.To, indexes.Last); limit > indexes.Applied {
 			c.problems = append(c.problems, &problem.ApplyStops{Store: s.Ident.StoreID, Region: id,
-				Index: d.Applied + 1, Limit: limit, Reason: "the replica is " + unusable})
+				Index: indexes.Applied + 1, Limit: limit, Reason: "the replica is " + unusable})
 		}
-		return best, effect, nil
+		return best, bestEffect, nil
 	}
 	// Read the own log, for the comparison with the sources.
 	var err error
 	if c.committedIDs, err = committedPoints(s.Raft, id, c.rp.Raft, c.rp.Region.Apply); err != nil {
-		return best, effect, err
+		return best, bestEffect, err
 	}
-	c.floor = min(d.Applied, d.Last)
+	c.floor = min(indexes.Applied, indexes.Last)
 	own := ownLog(s, id)
-	knownTerms := append([]EntryID{EntryID(d.Truncated)}, c.committedIDs...)
-	c.own, err = readDigests(own.eachEntry, c.floor, d.Last, knownTerms)
+	knownTerms := append([]EntryID{EntryID(indexes.Truncated)}, c.committedIDs...)
+	c.own, err = readDigests(own.eachEntry, c.floor, indexes.Last, knownTerms)
 	if err != nil {
-		return best, effect, err
+		return best, bestEffect, err
 	}
-	own.last, own.terms, own.steps = d.Last, map[uint64]uint64{}, c.g.Steps
-	for i, k := range c.own {
-		own.terms[i] = k.term
+	own.last, own.terms, own.steps = indexes.Last, map[uint64]uint64{}, c.g.Steps
+	for i, digest := range c.own {
+		own.terms[i] = digest.term
 	}
 	logs, alone, err := c.findCandidateLogs(own)
 	if err != nil {
-		return best, effect, err
+		return best, bestEffect, err
 	}
 	// Try each log. logs[0] is the own log, and another one wins only if it leads further.
 	for i, log := range logs {
 		isOwn := i == 0
 		committed := c.commitIndexOf(log)
 		if alone {
-			committed = d.Last
+			committed = indexes.Last
 		}
 		limit := committed
 		if c.g.To != 0 {
@@ -151,52 +155,54 @@ func (c *catchUpRun) chooseLog() (logView, Applied, error) {
 		if overruled || c.g.Proven {
 			limit = min(limit, committed)
 		}
-		if !isOwn && limit <= effect.To {
+		if !isOwn && limit <= bestEffect.To {
 			continue
 		}
-		// This call only counts. BringTo applies the entries of the chosen log.
-		got, _, err := applyEntries(s, c.rp.Region, log, d.Applied, max(limit, d.Applied), nil)
+		// Without an overlay (nil), this is a dry run. It stops before the first entry that cannot
+		// be applied offline.
+		got, _, err := applyEntries(s, c.rp.Region, log, indexes.Applied,
+			max(limit, indexes.Applied), nil)
 		if err != nil {
-			return best, effect, err
+			return best, bestEffect, err
 		}
 		if overruled && got.Stopped == nil && got.To < c.g.To {
 			got.Limit = c.g.To
 			got.Stopped = &Stop{Index: got.To + 1,
 				Reason: "another replica has committed a different entry at this or a later index"}
 		}
-		if !isOwn && got.To <= effect.To {
-			stopsAtSameIndex := got.To == effect.To && got.Stopped != nil
-			if stopsAtSameIndex && (effect.Stopped == nil || got.Stopped.Lost != nil) {
+		if !isOwn && got.To <= bestEffect.To {
+			stopsAtSameIndex := got.To == bestEffect.To && got.Stopped != nil
+			if stopsAtSameIndex && (bestEffect.Stopped == nil || got.Stopped.Lost != nil) {
 				// This log leads exactly as far as the best one. Take its reason for the stop if
 				// the best one has none, or if this reason is a lost file to ingest.
-				effect.Stopped, effect.Limit = got.Stopped, got.Limit
+				bestEffect.Stopped, bestEffect.Limit = got.Stopped, got.Limit
 			}
 			continue
 		}
-		got.Committed = max(min(committed, got.To), d.Applied)
-		best, effect = log, got
+		got.Committed = max(min(committed, got.To), indexes.Applied)
+		best, bestEffect = log, got
 	}
-	c.addProblems(effect)
-	return best, effect, nil
+	c.addProblems(bestEffect)
+	return best, bestEffect, nil
 }
 
 // addProblems adds the problems that keep the region from its goal, and those of entries that may
 // be uncommitted.
-func (c *catchUpRun) addProblems(t Applied) {
+func (c *catchUpRun) addProblems(result Applied) {
 	store, id := c.s.Ident.StoreID, c.rp.Region.ID
-	if t.To > max(t.Committed, t.From) {
+	if result.To > max(result.Committed, result.From) {
 		c.problems = append(c.problems, &problem.NotCommitted{Store: store, Region: id,
-			Committed: t.Committed, To: t.To})
+			Committed: result.Committed, To: result.To})
 	}
 	for _, p := range c.problems {
-		if _, ok := p.(*problem.NeedsSnapshot); ok && t.Stopped != nil &&
-			t.Stopped.Index > c.rp.Derived.Last {
+		if _, ok := p.(*problem.NeedsSnapshot); ok && result.Stopped != nil &&
+			result.Stopped.Index > c.rp.Derived.Last {
 			return // NeedsSnapshot already explains the missing entry
 		}
 	}
-	if t.Stopped != nil {
+	if result.Stopped != nil {
 		c.problems = append(c.problems, &problem.ApplyStops{Store: store, Region: id,
-			Index: t.Stopped.Index, Limit: t.Limit, Reason: t.Stopped.Reason})
+			Index: result.Stopped.Index, Limit: result.Limit, Reason: result.Stopped.Reason})
 	}
 }
 
@@ -223,7 +229,7 @@ func (c *catchUpRun) commitIndexOf(log logView) uint64 {
 // would have. alone tells that all entries of the own log are committed, because the only voter is
 // on this store and no source has a replica.
 func (c *catchUpRun) findCandidateLogs(own logView) (logs []logView, alone bool, err error) {
-	d := c.rp.Derived
+	indexes := c.rp.Derived
 	logs, alone = []logView{own}, c.s.OnlyVoterHere(c.rp.Region)
 	reachable := uint64(0) // the highest committed index to which a candidate leads
 	// late is a source with new committed entries, whose log shares no entry with the own log.
@@ -233,32 +239,34 @@ func (c *catchUpRun) findCandidateLogs(own logView) (logs []logView, alone bool,
 	}
 	var tooLate []late
 	for _, src := range c.g.Sources {
-		sl, absent, err := src.Log(c.rp.Region.ID)
+		sourceLog, absent, err := src.Log(c.rp.Region.ID)
 		if err != nil {
 			return nil, false, err
 		}
 		// absent says why the source has no log. Its apply state may still prove commits.
 		if absent != "" {
-			c.committedIDs = append(c.committedIDs, sl.Committed...)
+			c.committedIDs = append(c.committedIDs, sourceLog.Committed...)
 			continue
 		}
 		alone = false
 		eachEntry := func(from, to uint64, fn func(raftstate.Entry) error) error {
 			return src.Entries(c.rp.Region.ID, from, to, fn)
 		}
-		theirs, err := readDigests(eachEntry, max(c.floor, sl.Before.Index+1), sl.Last, nil)
+		// sourceLog.Before is the entry just before the first one that the source still has.
+		theirs, err := readDigests(eachEntry, max(c.floor, sourceLog.Before.Index+1),
+			sourceLog.Last, nil)
 		if err != nil {
 			return nil, false, err
 		}
 		// The source also knows the terms of some entries that were not read, or that its log
 		// lacks.
-		for _, id := range append([]EntryID{sl.Before}, sl.Committed...) {
+		for _, id := range append([]EntryID{sourceLog.Before}, sourceLog.Committed...) {
 			if _, ok := theirs[id.Index]; !ok {
 				theirs[id.Index] = entryDigest{term: id.Term}
 			}
 		}
 		committed := uint64(0)
-		for _, id := range sl.Committed {
+		for _, id := range sourceLog.Committed {
 			committed = max(committed, id.Index)
 		}
 		if at, ok := c.findConflict(theirs, committed); ok {
@@ -266,28 +274,28 @@ func (c *catchUpRun) findCandidateLogs(own logView) (logs []logView, alone bool,
 				Region: c.rp.Region.ID, Source: src.Name(), Index: at})
 			continue
 		}
-		c.committedIDs = append(c.committedIDs, sl.Committed...)
-		match, ok := c.findLastMatch(theirs, min(d.Last, sl.Last))
+		c.committedIDs = append(c.committedIDs, sourceLog.Committed...)
+		match, ok := c.findLastMatch(theirs, min(indexes.Last, sourceLog.Last))
 		if !ok {
-			if committed > d.Applied {
-				tooLate = append(tooLate, late{src.Name(), sl.Before.Index + 1, committed})
+			if committed > indexes.Applied {
+				tooLate = append(tooLate, late{src.Name(), sourceLog.Before.Index + 1, committed})
 			}
 			continue
 		}
-		if sl.Last <= match {
+		if sourceLog.Last <= match {
 			continue // the own log has all its entries
 		}
 		// The candidate has the own entries up to match, and then those of the source.
-		log := logView{s: c.s, region: c.rp.Region.ID, src: src, match: match, last: sl.Last,
+		log := logView{s: c.s, region: c.rp.Region.ID, src: src, match: match, last: sourceLog.Last,
 			terms: map[uint64]uint64{}, steps: c.g.Steps}
-		for i, k := range c.own {
+		for i, digest := range c.own {
 			if i <= match {
-				log.terms[i] = k.term
+				log.terms[i] = digest.term
 			}
 		}
-		for i, k := range theirs {
+		for i, digest := range theirs {
 			if i > match {
-				log.terms[i] = k.term
+				log.terms[i] = digest.term
 			}
 		}
 		reachable = max(reachable, committed)
@@ -302,8 +310,8 @@ func (c *catchUpRun) findCandidateLogs(own logView) (logs []logView, alone bool,
 		}
 		if goal > reachable {
 			c.problems = append(c.problems, &problem.NeedsSnapshot{Store: c.s.Ident.StoreID,
-				Region: c.rp.Region.ID, Source: l.name, First: l.first, Last: d.Last,
-				Applied: d.Applied, Committed: l.committed})
+				Region: c.rp.Region.ID, Source: l.name, First: l.first, Last: indexes.Last,
+				Applied: indexes.Applied, Committed: l.committed})
 		}
 	}
 	return logs, alone, nil
@@ -343,13 +351,14 @@ func (c *catchUpRun) findConflict(theirs map[uint64]entryDigest, committed uint6
 	return 0, false
 }
 
-// appendSourceEntries adds to b the entries of the source up to t.To, as a follower does when it
-// receives them. It truncates the own log at the first different entry, appends the new entries,
-// and takes over their term. If the term changes, the vote of the old term is deleted.
-func (c *catchUpRun) appendSourceEntries(b *raftlog.Batch, log logView, t *Applied) error {
-	id, d := c.rp.Region.ID, c.rp.Derived
+// appendSourceEntries adds to b the entries of the source up to result.To, as a follower does when
+// it receives them. It truncates the own log at the first different entry, appends the new entries,
+// and takes over their term. If the term changes, the vote of the old term is deleted. It updates
+// c.rp.Raft, and counts the appended and the replaced entries in result.
+func (c *catchUpRun) appendSourceEntries(b *raftlog.Batch, log logView, result *Applied) error {
+	id, indexes := c.rp.Region.ID, c.rp.Derived
 	var list []raftstate.Entry
-	err := log.src.Entries(id, log.match+1, t.To+1, func(e raftstate.Entry) error {
+	err := log.src.Entries(id, log.match+1, result.To+1, func(e raftstate.Entry) error {
 		copied, err := raftstate.ParseEntry(bytes.Clone(e.Raw))
 		if err != nil {
 			return err
@@ -366,7 +375,7 @@ func (c *catchUpRun) appendSourceEntries(b *raftlog.Batch, log logView, t *Appli
 	}
 	if hasEntries && last < log.match {
 		// The log has only entries from before a snapshot. The new entries follow the snapshot.
-		if log.match != d.Truncated.Index {
+		if log.match != indexes.Truncated.Index {
 			return &base.Error{Class: base.ErrCorrupt, Op: "append to the raft log",
 				Path: c.s.Layout.RaftDir, Region: id,
 				Reason: fmt.Sprintf("the log ends with entry %d, but should contain entry %d", last,
@@ -381,21 +390,21 @@ func (c *catchUpRun) appendSourceEntries(b *raftlog.Batch, log logView, t *Appli
 	if c.rp.Raft != nil {
 		old = *c.rp.Raft
 	}
-	h := old.HardState
-	if term := list[len(list)-1].Term; term > h.Term {
-		h.Term, h.Vote = term, 0
+	hardState := old.HardState
+	if term := list[len(list)-1].Term; term > hardState.Term {
+		hardState.Term, hardState.Vote = term, 0
 	}
-	h.Commit = max(h.Commit, t.To)
-	next, err := old.With(h, t.To)
+	hardState.Commit = max(hardState.Commit, result.To)
+	next, err := old.With(hardState, result.To)
 	if err != nil {
 		return err
 	}
 	if err := b.PutState(id, next); err != nil {
 		return err
 	}
-	t.Appended = uint64(len(list))
-	if d.Last > log.match {
-		t.Replaced = d.Last - log.match
+	result.Appended = uint64(len(list))
+	if indexes.Last > log.match {
+		result.Replaced = indexes.Last - log.match
 	}
 	c.rp.Raft = &next
 	return nil
