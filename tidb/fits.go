@@ -7,26 +7,32 @@ import (
 	"unicode/utf8"
 )
 
-// Fits returns an error if a row cannot belong to the table: the key has another form, a value does
-// not fit its column, or the row has a column that the table lacks. columns is how many columns the
-// row has: rows from before ADD COLUMN have fewer.
+// Fits tests whether a stored row can belong to the table t. If the schema is lost, this matches
+// the operator's CREATE TABLE statements with the rows in the stores.
+//
+// It returns an error if the key has another form, if a value does not fit its column, or if the
+// row has a column that t lacks. Otherwise it returns the number of columns that the row stores.
+// Rows from before an ADD COLUMN have fewer than t.
 func (t *TableInfo) Fits(key, value []byte) (columns int, err error) {
 	r := NewRows(t)
 	values, err := r.Decode(key, value)
 	if err != nil {
 		return 0, err
 	}
+	// The handle identifies the row in its key. It is an int64, unless the table is clustered by
+	// another kind of primary key (a common handle).
 	const integerSize = 8
 	_, handle := SplitRow(key)
 	hasIntegerHandle, needsIntegerHandle := len(handle) == integerSize, !t.IsCommonHandle
 	if hasIntegerHandle != needsIntegerHandle {
 		return 0, errors.New("the key has another form")
 	}
-	ids := r.row.columns()
+	ids := r.row.columns() // r.row is the row that Decode has just read
 	for i, c := range r.Columns {
 		if values[i].Form == Null && c.Type.has(flagNotNull) {
 			return 0, &Misfit{string(c.Name), errors.New("the value is NULL")}
 		}
+		// Flen is the declared length, as in VARCHAR(20).
 		if c.Type.isString() && c.Type.Flen > 0 &&
 			int64(utf8.RuneCount(values[i].Data)) > c.Type.Flen {
 			return 0, &Misfit{string(c.Name), errors.New("the value is too long")}
