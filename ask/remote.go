@@ -65,6 +65,8 @@ type remoteStore struct {
 func (f remoteStore) Dir() string  { return f.at.String() }
 func (f remoteStore) Host() string { return f.at.Host }
 
+// Ask sends a question to the far end, and waits for the end of the response. It streams the output
+// into c.Out, and decodes the answer into c.Answer.
 func (f remoteStore) Ask(ctx context.Context, c Call) error {
 	arg, err := encodeArg(c.Arg)
 	if err != nil {
@@ -90,6 +92,7 @@ func (f remoteStore) Ask(ctx context.Context, c Call) error {
 		reflect.ValueOf(c.Answer).Elem().SetZero()
 		return cmp.Or(callErr, f.malformedError(c, errors.New("a list has a null")))
 	}
+	// fits runs the question's own validation of the answer, set with Question.Checked.
 	if callErr == nil && !c.fits() {
 		return f.malformedError(c, errors.New("it does not fit the question"))
 	}
@@ -97,7 +100,8 @@ func (f remoteStore) Ask(ctx context.Context, c Call) error {
 	return callErr
 }
 
-// hasNilInList tells whether a list in v has a nil pointer. No answer of this program has one.
+// hasNilInList tells whether a slice or a map anywhere in v has a nil pointer as an element. This
+// program never sends one, and a caller that uses the element would panic.
 func hasNilInList(v reflect.Value) bool {
 	switch v.Kind() {
 	case reflect.Pointer:
@@ -122,7 +126,8 @@ func hasNilInList(v reflect.Value) bool {
 	return false
 }
 
-// locate gives an answer the name of its host.
+// locate turns the paths in an answer into HOST:PATH, if the answer implements Located. The
+// argument points to the answer, which may be a pointer itself.
 func (f remoteStore) locate(answer any) {
 	v := reflect.ValueOf(answer)
 	if v.Elem().Kind() == reflect.Pointer {
@@ -133,7 +138,8 @@ func (f remoteStore) locate(answer any) {
 	}
 }
 
-// endRecorder remembers how the response has ended.
+// endRecorder wraps the compressed response, and remembers how it has ended. With that, receive can
+// tell a failed call from bytes that do not decompress into frames.
 type endRecorder struct {
 	io.Reader
 	// end is the error of the last Read: nil before the end, io.EOF after a success, or else the
