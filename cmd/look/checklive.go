@@ -116,9 +116,10 @@ func (c *checkRun) hasRunningStore() bool {
 	return slices.ContainsFunc(c.Stores, func(s checkedStore) bool { return s.Running })
 }
 
-// foreseeRecovery guesses the recover command if stores run, which rules out a rehearsal. The
-// result looks like a rehearsal that took too long. It always has a rewind, which costs nothing if
-// none is needed.
+// foreseeRecovery guesses which recover command to suggest while stores run. Normally check finds
+// the flags by a rehearsal, but that needs stopped stores. The result has repair.ErrTooLong, so
+// that it is treated like a rehearsal that did not finish. It always has a rewind, which costs
+// nothing if none is needed.
 func (c *checkRun) foreseeRecovery() *recoverRehearsal {
 	return &recoverRehearsal{rewinds: true,
 		raftLost:  slices.ContainsFunc(c.errors(), isRaftMissing),
@@ -130,12 +131,15 @@ func (c *checkRun) foreseeRecovery() *recoverRehearsal {
 //
 // Its text is nil if it has no such step, for example if no store runs, or if regions have no
 // quorum. The caller then tries its other rules.
+//
+// The second field of a nextStep, such as isAboutMissing, selects the problems that the step deals
+// with. These need no advice of their own.
 func (c *checkRun) nextOfRunning() nextStep {
 	if !c.hasRunningStore() || c.options.Checksums || c.noQuorum {
 		return nextStep{}
 	}
-	// check has not judged the entire cluster. If the operator has named only some stores, and
-	// these have no error, suggest a check of all.
+	// c.recovery is nil if check has not considered a repair of the entire cluster. If the operator
+	// has named only some stores, and these have no error, suggest a check of all.
 	if c.recovery == nil {
 		if len(c.errors()) > 0 || !c.isPartOfDeployment() {
 			return nextStep{}
@@ -144,7 +148,7 @@ func (c *checkRun) nextOfRunning() nextStep {
 			"to read the files of a running store: %s", c.checkOfAll(),
 			c.command("check", literal("--checksums"), c.stores))}
 	}
-	var damaged, down []string
+	var damaged, down []string // the stores with errors; the sound ones on which no TiKV runs
 	for _, s := range c.usable {
 		if slices.ContainsFunc(s.Problems, isError) {
 			damaged = append(damaged, s.Dir)

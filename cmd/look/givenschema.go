@@ -54,7 +54,9 @@ func tableIDs(cmd *cobra.Command) (map[string][]int64, error) {
 // addTableIDs adds one value of --table-id to ids, and returns false if it is malformed. The forms
 // are "db.t=5", "db.t=5,6" for a table with partitions, and "db.t=5,db.u=7".
 func addTableIDs(ids map[string][]int64, value string) bool {
-	entries := []string{value} // the name of a single table needs no backquotes
+	// Split the value only if it begins with a complete db.table=ID. Otherwise the separator may be
+	// a part of the name, as in "db.a,b=5".
+	entries := []string{value}
 	if list := console.SplitList(value); len(list) > 1 && hasID.MatchString(list[0]) {
 		entries = list
 	}
@@ -62,7 +64,8 @@ func addTableIDs(ids map[string][]int64, value string) bool {
 	name, ok := "", false
 	for _, entry := range entries {
 		if at := strings.LastIndex(entry, "="); at >= 0 {
-			name, ok = tableName(entry[:at], func(s string) string { return s })
+			noEscaping := func(s string) string { return s }
+			name, ok = tableName(entry[:at], noEscaping)
 			entry = entry[at+1:]
 		}
 		words := console.SplitList(entry)
@@ -80,35 +83,40 @@ func addTableIDs(ids map[string][]int64, value string) bool {
 	return true
 }
 
+// hasID matches an entry of the form db.table=ID.
 var hasID = regexp.MustCompile(`(?s)\..*=[0-9]+$`)
 
-// readGivenSchema finds the tables of --schema in the cluster.
+// readGivenSchema reads the CREATE TABLE statements of --schema, and returns the tables whose rows
+// are in the cluster. A statement has no table id, so c.Given looks for rows that fit its columns.
+// ids has the ids that the operator has fixed with --table-id.
+//
+// The first call also warns of statements and rows that have found no match.
 func (a *App) readGivenSchema(cmd *cobra.Command, c *export.Cluster,
 	ids map[string][]int64) (_ []*export.Table, err error) {
-	first := a.statements == nil // diff asks twice, and a pipe can be read only once
-	if first {
+	firstCall := a.statements == nil // diff asks twice, and a pipe can be read only once
+	if firstCall {
 		a.statements, err = export.ReadStatements(a.FS, flagValues(cmd, "schema"), int64(a.Memory))
 		if err != nil {
 			return nil, err
 		}
 	}
-	m, err := c.Given(cmd.Context(), a.statements, ids)
-	if err != nil || !first {
-		return m.Tables, err
+	matched, err := c.Given(cmd.Context(), a.statements, ids)
+	if err != nil || !firstCall {
+		return matched.Tables, err
 	}
 	if n := a.statements.Others; n > 0 {
 		a.Warn("--schema has %s: load them from there, after the tables",
 			text.Plural(n, "view, sequence or stored program",
 				"views, sequences or stored programs"))
 	}
-	for _, name := range m.Empty {
+	for _, name := range matched.Empty {
 		a.Warn("%s: no rows on the disks fit this table. If columns were added or dropped, give "+
 			"its first CREATE TABLE and these ALTER TABLE statements", name)
 	}
-	if n := len(m.Unused); n > 0 { // TiDB's own tables have the lowest ids
+	if n := len(matched.Unused); n > 0 { // TiDB's own tables have the lowest ids
 		a.Warn("the rows of %s fit no table of --schema, the highest: %s. Dropped tables and "+
 			"TiDB's own can be among them", text.Plural(n, "table id", "table ids"),
-			text.IDs(m.Unused[max(0, n-console.LinesShown):]))
+			text.IDs(matched.Unused[max(0, n-console.LinesShown):]))
 	}
-	return m.Tables, nil
+	return matched.Tables, nil
 }

@@ -14,7 +14,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 )
 
-// Clean is the preview of clean.
+// Clean returns the preview of the command clean, which removes obstacles to a restart. Its changes
+// are of three kinds:
+//   - It moves last_tikv.toml of a store into the backup. The preview lists the settings that are
+//     lost with the file.
+//   - It moves region-meta, PD's cache of regions, into the backup. The preview compares these
+//     regions with those of the stores.
+//   - If an encrypted store was moved, file.dict has its keys under the old path (Dir.KeysFrom).
+//     clean registers them under the new path.
 func (r Run) Clean(res *clean.Result) *console.Doc {
 	dirs := slices.DeleteFunc(slices.Clone(res.Dirs), func(d *clean.Dir) bool {
 		return d.State == commit.StateUnchanged
@@ -92,17 +99,19 @@ type setting struct {
 	dir string
 }
 
-// addSettings adds the settings that stores lose with last_tikv.toml, each name once.
+// addSettings lists the settings that stores lose with last_tikv.toml. Each level of danger gets a
+// section, in which the settings of all stores are grouped by name. Lines added to Verbose() show
+// with --verbose, and lines added to Brief() show without it.
 func (s *screen) addSettings(dirs []*clean.Dir) {
-	withSettings := 0
+	withSettings := 0 // the stores that have a last_tikv.toml
 	for _, d := range dirs {
 		withSettings += plan.Btoi(d.Settings != nil)
 	}
-	for _, x := range dangers {
+	for _, level := range dangers {
 		var all []setting
 		for _, d := range dirs {
 			for _, one := range d.Settings {
-				if one.Danger == x.danger {
+				if one.Danger == level.danger {
 					all = append(all, setting{one, d.Dir})
 				}
 			}
@@ -110,21 +119,21 @@ func (s *screen) addSettings(dirs []*clean.Dir) {
 		if len(all) == 0 {
 			continue
 		}
-		d, groups := s.Section("%s", x.title), groupBy(all,
+		d, byName := s.Section("%s", level.title), groupBy(all,
 			func(o setting) string { return o.Name })
 		// Settings that endanger the data or the start always show their values. Others shrink to
 		// their names on a full screen, and those for tuning always do.
-		grave := x.danger == restart.DangerData || x.danger == restart.DangerStart
-		onlyNames := s.listLimit < console.Roomy || x.danger == restart.DangerTuning
+		grave := level.danger == restart.DangerData || level.danger == restart.DangerStart
+		onlyNames := s.listLimit < console.Roomy || level.danger == restart.DangerTuning
 		if !grave && onlyNames {
-			names := mapSlice(groups, func(g []setting) string { return g[0].Name })
+			names := mapSlice(byName, func(g []setting) string { return g[0].Name })
 			d.Brief().Line("%s; see --verbose", joinFirst(names, s.listLimit))
 			d = d.Verbose()
 		}
 		// Stores may differ in a setting. Without --verbose, only the first value shows.
-		for _, g := range groups {
-			values := groupBy(g, func(o setting) restart.Setting { return o.Setting })
-			for i, same := range values {
+		for _, g := range byName {
+			byValue := groupBy(g, func(o setting) restart.Setting { return o.Setting })
+			for i, same := range byValue {
 				to, where := d, ""
 				if len(same) < withSettings {
 					where = ", in " + joinFirst(mapSlice(same, func(o setting) string {
@@ -136,7 +145,7 @@ func (s *screen) addSettings(dirs []*clean.Dir) {
 				}
 				s.addSetting(to, same[0].Setting, where)
 			}
-			if n := len(g) - len(values[0]); n > 0 {
+			if n := len(g) - len(byValue[0]); n > 0 {
 				d.Brief().Indent().Line("it differs on %s; see --verbose",
 					text.Count(n, "more store", "more stores"))
 			}
@@ -213,7 +222,8 @@ func (s *screen) addRegionMeta(to *console.Doc, d *clean.Dir) {
 		m.Holes, m.BeyondEtcd, m.MaxID)
 }
 
-// CleanEnd follows the preview of clean.
+// CleanEnd returns the last lines that clean prints: which directories it has changed, and the
+// commands to type next. In a suggested command, %D stands for data directories.
 func CleanEnd(res *clean.Result) *console.Doc {
 	d := new(console.Doc)
 	var idle, written []*clean.Dir

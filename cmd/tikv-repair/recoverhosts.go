@@ -11,23 +11,30 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/region"
 )
 
+// init lets each data directory answer the calls for the edit of a region, and for status, undo and
+// discard. The hook runs on the host of the directory, for each new ask.Local: the object that
+// answers the calls to one directory.
 func init() {
-	look.Attach(func(a *look.App, l *ask.Local) {
-		so := a.ScanOptions()
-		region.Attach(l, a.HostOf(l.Dir()))
-		backup.Attach(l, a.FS,
-			backup.Options{Overrides: so.Overrides, Memory: so.Memory, TempDir: so.TempDir})
+	look.Attach(func(a *look.App, local *ask.Local) {
+		options := a.ScanOptions()
+		region.Attach(local, a.HostOf(local.Dir()))
+		backup.Attach(local, a.FS,
+			backup.Options{Overrides: options.Overrides, Memory: options.Memory,
+				TempDir: options.TempDir})
 	})
 }
 
-// runCluster is repair.Cluster for directories on any hosts.
+// runCluster runs repair.Cluster on stores that may be on other hosts. The caller has already
+// connected to the stores in dirs. runCluster connects to pdDirs, each a DIR or HOST:DIR of PD.
 func (a *app) runCluster(ctx context.Context, dirs []console.Store, pdDirs []string,
 	o repair.ClusterOptions) (*repair.ClusterResult, error) {
-	members, err := a.Reach(pdDirs)
+	pdMembers, err := a.Reach(pdDirs)
 	if err != nil {
 		return nil, err
 	}
-	o.PDDirs, o.Typed = a.AtAll(members), backup.Repeatable(a.Typed())
-	a.Track(dirs)
+	// AtAll returns an ask.Store for each directory. Typed are flags of this command line. The
+	// backup keeps them, so that status can repeat them in its advice.
+	o.PDDirs, o.Typed = a.AtAll(pdMembers), backup.Repeatable(a.Typed())
+	a.Track(dirs) // the progress display sums up the work on these stores
 	return repair.Cluster(ctx, a.AtAll(dirs), o)
 }
