@@ -8,6 +8,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/crypt"
 )
 
+// These steps of Discover find the write-ahead logs (WALs) and the encryption keys of a store. They
+// fill in the layout d.l from the operator's flags (d.o), from last_tikv.toml (d.l.Config), and
+// from RocksDB's OPTIONS files.
+//
+// The paths in these files are outdated if the store was moved or copied. d.moved means that this
+// may have happened. d.resolve maps a path below the old data directory to the new one.
+
 // findWALDirs finds the WALs of the kv database and of the raft RocksDB.
 func (d *discovery) findWALDirs() (err error) {
 	var kvSetting string
@@ -58,8 +65,8 @@ type walDirHints struct {
 	options        string // wal_dir of OPTIONS
 }
 
-// chooseWALDir decides where the WALs of a database are. last_tikv.toml, from the last start, comes
-// first. Without it, OPTIONS from the last open decides. If the WALs are in the database's own
+// chooseWALDir returns the WAL directory of a database. The operator's flag comes first, and then
+// last_tikv.toml. Only without that file, OPTIONS decides. If the WALs are in the database's own
 // directory, RocksDB 6.4 writes that directory to OPTIONS, and later versions write nothing.
 func (d *discovery) chooseWALDir(w walDirHints) (string, error) {
 	if w.override != "" {
@@ -94,7 +101,7 @@ func (d *discovery) chooseWALDir(w walDirHints) (string, error) {
 			missingPartError(w.db, fmt.Sprintf("this directory has WALs, but %s names %s", source,
 				path), "name the right directory with "+w.flag)
 	case there:
-		d.useOutside(path, source)
+		d.useOutside(path, source) // warns that the directory may be that of the original
 		return path, nil
 	case d.moved && (hasOwnWALs || optionsNameOldDB):
 		// Either the WALs were moved into the database's directory, or OPTIONS seems to name the
@@ -139,6 +146,8 @@ func (d *discovery) unlockEncryption() error {
 		return nil
 	}
 	d.l.BadKeys = dict.Damage
+	// file.dict lists the files by absolute path, below dict.Home. If that is another directory,
+	// the store was moved, and TiKV would not find its keys.
 	if encrypted && !base.SameDir(d.fs, dict.Home, d.l.Dir) {
 		d.l.KeysFrom = dict.Home
 	}

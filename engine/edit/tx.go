@@ -16,10 +16,19 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 )
 
-// Tx is one edit of one data directory. The caller must hold the exclusive locks of the directory.
+// Tx changes the files of one data directory, so that the change can be continued after a crash, or
+// undone. The caller must hold the exclusive locks of the directory, and calls in this order:
+//   - Begin makes the backup directory and the fence.
+//   - Create and Add write new files under temporary names. Save links old files into the backup.
+//   - Stage makes these files durable, and lists them in the journal J.
+//   - Publish puts the new files in place, and Finish removes the fence.
+//
+// The journal also has Cuts, Switches and Logs. A cut truncates a file, and keeps its tail in the
+// backup. A switch replaces a small file such as CURRENT, and so activates the new files. A log is
+// a new file to which an engine (RocksDB, raft-engine) will append.
 type Tx struct {
 	fs     base.FS
-	view   *base.View // the store with the files that were found elsewhere
+	view   *base.View // fs, plus missing files of the store found elsewhere, as in lost+found
 	dir    string     // data directory
 	backup string     // backup directory of this plan
 	J      Journal
@@ -239,7 +248,7 @@ func (t *Tx) addCreated(final string) error {
 func (t *Tx) Link(path, final, like string) (copied bool, err error) {
 	staged := final + StagedSuffix
 	relative, relErr := t.rel(path)
-	inDataDir := relErr == nil && relative != path
+	inDataDir := relErr == nil && relative != path // rel returns an outside path unchanged
 	linked := false
 	if inDataDir {
 		linkErr := t.link(path, staged)
@@ -327,6 +336,7 @@ func (t *Tx) applyMoves() error {
 //
 //	crash before: state begun; a rerun stages anew. crash after: a rerun publishes.
 func (t *Tx) Stage() error {
+	// Prepare for undo: it needs a backup directory on each file system, and reserved disk space.
 	if err := t.prepareBeside(); err != nil {
 		return err
 	}
@@ -376,13 +386,13 @@ func (t *Tx) Stage() error {
 	return t.saveJournal()
 }
 
-// Publish renames the staged files to their final names, then replaces the files of Switches. It is
-// idempotent.
-//
-//	crash between the cuts: what is cut off was not readable, and an engine would have cut it off itself.
-//	crash between the renames: the new files are unreferenced; an engine that ignored the fence would purge them and run on the
-//	old version; a rerun renames the rest. An engine reads all of a new log file from its rename on.
-//	crash around the switch: the directory is on the old version or on the new one, never between; a rerun finds out by content.
+// Publish truncates the files of Cuts, renames the staged files to their final names, and then
+// replaces the files of Switches. It is idempotent, so a rerun completes it after a crash:
+//   - Between the cuts: the removed bytes were unreadable, and an engine would cut them off, too.
+//   - Between the renames: nothing refers to the new files yet. An engine that ignored the fence
+//     would purge them, and run on the old version. But it would read a renamed log file entirely.
+//   - Around a switch: the database is on the old version or on the new one, never between. A rerun
+//     tells which from the content of the file.
 func (t *Tx) Publish() error {
 	defer progress.Begin(t.fs, "publishing").End()
 	if err := runInOrder(t.Check, t.checkStagedLogs, t.applyCuts); err != nil {

@@ -46,8 +46,8 @@ func textTS(b []byte, radix int) (mvcc.TS, error) {
 // tsoLogicalBits is the number of bits of a timestamp below its milliseconds.
 const tsoLogicalBits = 18
 
-// windowEnd is the first timestamp of the millisecond in which a window ends. PD stores nanoseconds
-// since 1970.
+// windowEnd converts the end of a TSO window, which PD stores in nanoseconds since 1970, to the
+// first timestamp of that millisecond.
 func windowEnd(nanos uint64) mvcc.TS {
 	return mvcc.TS(nanos/uint64(time.Millisecond)) << tsoLogicalBits
 }
@@ -73,7 +73,7 @@ func (d *decoder) decodeBootstrap(kv etcd.KV, _ []string) error {
 	return nil
 }
 
-// idOf reads the %020d of a key.
+// idOf parses an id in a key, which PD pads with zeros to 20 digits. 0 is no valid id.
 func idOf(s string) (uint64, error) {
 	n, err := strconv.ParseUint(s, 10, 64)
 	if err != nil || n == 0 {
@@ -82,8 +82,8 @@ func idOf(s string) (uint64, error) {
 	return n, nil
 }
 
-// decodeStore decodes metapb.Store. On load PD forces the node state of Offline and Tombstone
-// stores, so stored pairs can disagree.
+// decodeStore decodes a metapb.Store. Its stored State and NodeState can disagree. When PD loads an
+// Offline or Tombstone store, it derives NodeState from State, and so does decodeStore.
 func (d *decoder) decodeStore(kv etcd.KV, args []string) error {
 	id, err := idOf(args[0])
 	if err != nil {
@@ -187,9 +187,12 @@ func (d *decoder) decodeAllocID(kv etcd.KV, _ []string) error {
 	return nil
 }
 
-// decodeTSOWindow reads the end of a TSO window. PD up to 8.5 takes the largest of all keys below
-// /pd/<id>/ that end with "timestamp" and have 8 bytes; later ones read R/timestamp alone
-// (docs/formats/pd-data.md section 11).
+// decodeTSOWindow decodes the end of a TSO window: PD saves a time in the near future, and gives
+// out only timestamps below it. Several keys can hold such a time, and the releases of PD load
+// different ones (docs/formats/pd-data.md section 11):
+//   - Up to 8.5, PD takes the largest value of the keys below /pd/<id>/ (d.root) that end with
+//     "timestamp". That is TSO.Window.
+//   - Later releases read only /pd/<id>/timestamp. That is TSO.Exact.
 func (d *decoder) decodeTSOWindow(kv etcd.KV, _ []string) error {
 	n, err := u64be(kv.Value)
 	if err != nil {
@@ -351,14 +354,18 @@ func (d *decoder) decodeKeyspaceSafePoint(kv etcd.KV, _ []string) error {
 	return nil
 }
 
+// never is the expiry of a service safe point that does not expire.
 const never = math.MaxInt64
 
-func (d *decoder) addServiceSafePoint(kv etcd.KV, id string, keyspace *uint32, expired int64,
+// addServiceSafePoint records that the service id holds GC back at ts. expiresAt is in seconds
+// since 1970; 0 also means never.
+func (d *decoder) addServiceSafePoint(kv etcd.KV, id string, keyspace *uint32, expiresAt int64,
 	ts uint64) {
-	s := ServiceSafePoint{ServiceID: id, KeyspaceID: keyspace, ExpiredAt: expired, Expires: "never",
+	s := ServiceSafePoint{ServiceID: id, KeyspaceID: keyspace, ExpiredAt: expiresAt,
+		Expires:   "never",
 		Timestamp: stamp(mvcc.TS(ts), d.source(kv))}
-	if expired != 0 && expired != never {
-		s.Expires = formatTime(time.Unix(expired, 0))
+	if expiresAt != 0 && expiresAt != never {
+		s.Expires = formatTime(time.Unix(expiresAt, 0))
 	}
 	d.k.GC.Services = append(d.k.GC.Services, s)
 }

@@ -9,13 +9,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 )
 
-// Pass walks every physical record with a user key in [lower, upper), hidden records included. It
-// merges the logs and the files.
+// Pass is a merging iterator over the user keys [lower, upper) of a column family. Unlike RocksDB's
+// iterator, it also shows deletions and overwritten records, the newest of each key first. It
+// merges the live SSTs with "the logs": the records in no live SST, mainly those of the WALs.
 //
 // After each move Valid tells whether the pass is on a record. If it is not, Err tells why.
 type Pass struct {
 	lower, upper []byte
-	dels         *tombstones
+	dels         *tombstones // the range tombstones
 	// heap has the sources that are on a record, as a binary min-heap. heap[0] has the current
 	// record.
 	heap []*passSource
@@ -23,8 +24,8 @@ type Pass struct {
 	sources []*passSource
 	// aside are the last of sources: the tables that are read only between Join and Leave.
 	aside  []*passSource
-	watch  Watch  // may be nil
-	follow Follow // may be nil
+	watch  Watch  // lets the caller see each batch of SST records that is decoded; may be nil
+	follow Follow // like watch, but after the pass has left the batch; may be nil
 	// err is the read error that has ended the pass.
 	err error
 
@@ -33,7 +34,7 @@ type Pass struct {
 	touched map[uint64]uint64
 	read    int64 // bytes of tables that are closed again
 
-	group []Part // memory of Groups
+	group []Part // buffer that the method Groups reuses
 }
 
 // passSource is one sorted stream: a part of the logs, an L0 file, or all files of a deeper level
@@ -52,8 +53,8 @@ type passSource struct {
 	begun bool        // the source has a position: seek only goes forward
 	// ingested: the file is outside the database and counts as a part of the logs.
 	ingested bool
-	aside    bool // the source is read only between Pass.Join and Pass.Leave
-	lastJump jumpResult
+	aside    bool       // the source is read only between Pass.Join and Pass.Leave
+	lastJump jumpResult // cache of the method jump; next and seek invalidate it
 
 	// user and trailer are the internal key of the current record. Every move sets them.
 	user    []byte
@@ -72,6 +73,9 @@ func (cf *CF) NewPass(lower, upper []byte) (*Pass, error) {
 
 // NewPassWithout opens a pass that reads the tables in aside, by number, only between Join and
 // Leave. Their range tombstones count all the time. follow may be nil.
+//
+// This saves reads. For example, a rewind sets aside the SSTs that are too old to change, and calls
+// Join when it needs the old versions of a row.
 func (cf *CF) NewPassWithout(aside map[uint64]bool, lower, upper []byte, follow Follow) (*Pass,
 	error) {
 	return cf.newPass(lower, upper, aside, nil, follow)

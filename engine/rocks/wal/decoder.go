@@ -21,11 +21,14 @@ const (
 	readBytes     = 8 * BlockSize
 )
 
-// decoder does the part of a replay that needs no other WAL, so several decoders can work ahead of
-// the replay in parallel. It reads one WAL, checks its batches, and keeps the records that are not
-// flushed yet. These are few in most WALs: one unflushed column family keeps all WALs alive.
+// decoder reads one WAL for a replay. It needs no other WAL, so several decoders can work ahead of
+// the replay in parallel. It checks each write batch, and keeps only the "needed" records: those
+// that their column family has not flushed yet. Most WALs have few, because one unflushed column
+// family keeps all WALs alive.
 //
-// fill produces the results in pieces of about pieceBytes. The replay consumes them with next.
+// The replay calls next for each write batch (an entry), and then neededRecords for its records.
+// fill decodes the entries in pieces of about pieceBytes. It runs in a goroutine if start has made
+// one, and otherwise inside next.
 type decoder struct {
 	fs  base.FS
 	log *LogReport
@@ -62,7 +65,8 @@ func (p *piece) memory() int {
 		len(p.entries)*int(unsafe.Sizeof(entry{}))
 }
 
-// entry is one result of Reader.Next.
+// entry is one result of Reader.Next: a write batch, a damaged place, or the error that ends the
+// WAL.
 type entry struct {
 	off  int64
 	err  error       // of Reader.Next
@@ -81,7 +85,8 @@ type keptRecord struct {
 	kind                  ikey.Kind
 }
 
-// isLast tells whether no entry can follow.
+// isLast tells whether no entry can follow. The reader goes on after a *Damage, but after no other
+// error.
 func (e *entry) isLast() bool {
 	if e.err == nil {
 		return false
@@ -208,9 +213,11 @@ func (d *decoder) fill(p *piece) (more bool) {
 	return true
 }
 
-// keep checks a batch, and copies its needed records.
+// keep appends the needed records of the write batch in payload to p, and counts them in e. It sets
+// e.bad if the batch is malformed.
 func (d *decoder) keep(p *piece, e *entry, payload []byte) {
-	records, data := len(p.records), len(p.data)
+	recordsBefore, bytesBefore := len(p.records), len(p.data)
+	// Cache the answer for the last column family, to save a map lookup for each record.
 	cf, needed := uint32(0), d.needs(0)
 	_, e.bad = walkBatch(payload, func(r Record) {
 		if r.CF != cf {
@@ -222,9 +229,10 @@ func (d *decoder) keep(p *piece, e *entry, payload []byte) {
 				uint32(len(r.Key.User)), uint32(len(r.Value)), r.Key.Kind})
 		}
 	})
-	e.kept, e.bytes = uint32(len(p.records)-records), len(p.data)-data
+	e.kept, e.bytes = uint32(len(p.records)-recordsBefore), len(p.data)-bytesBefore
 }
 
+// needs tells whether a column family exists, and has not flushed its records in this WAL.
 func (d *decoder) needs(cf uint32) bool {
 	first, known := d.minLog[cf]
 	return known && d.log.Number >= first
