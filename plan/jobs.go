@@ -13,10 +13,11 @@ import (
 // to a time at which it is open leaves it half done. With the questions of this file, the planner
 // finds such times, and the SSTs that were ingested after T.
 
-// AskJobs asks a store for all jobs in its kept replicas, as far back as GC has left them.
+// AskJobs asks a store for all jobs that are recorded in the replicas that the plan keeps. The
+// answer goes back as far as GC has left old versions.
 const AskJobs Kind[JobsQuery, Jobs] = "jobs"
 
-// JobsQuery names the keys in which jobs show.
+// JobsQuery names the rows in which a store must look for the records of jobs.
 type JobsQuery struct {
 	KeptRows
 	// Tables has the TableInfo of each table in which TiDB records jobs, from SchemaTable.Info.
@@ -92,14 +93,17 @@ func (p *JobPeriod) At(ts mvcc.TS) []tidb.Job {
 	return jobs
 }
 
-// JobStep moves the T of --to-ts consistent back, to just before some jobs.
+// JobStep moves T back from a time at which jobs are open to a time just before them. It applies if
+// the planner chooses T itself (--to-ts consistent).
 type JobStep struct {
-	From mvcc.TS  `json:"from_ts"` // Consistency.TS of the plan that has found T
-	Job  tidb.Job `json:"job"`     // one that is open then
+	From mvcc.TS  `json:"from_ts"` // the T that was found first: Consistency.TS of that plan
+	Job  tidb.Job `json:"job"`     // a job that is open at From
 	To   mvcc.TS  `json:"to_ts"`
 }
 
-// AskIngests asks a store for signs that it has got SSTs from outside after a time.
+// AskIngests asks a store for evidence that it has ingested SSTs after a time. A rewind cannot undo
+// such an ingest if the rows have old timestamps. For example, a restore at 12:00 brings rows that
+// were committed at 9:00, and a rewind to 11:00 keeps them.
 const AskIngests Kind[IngestsQuery, Ingests] = "ingests"
 
 // IngestsQuery names a time, and the regions whose raft logs have ingests.
@@ -110,9 +114,10 @@ type IngestsQuery struct {
 
 // Ingests answers AskIngests.
 type Ingests struct {
+	// Logged are the ingests after IngestsQuery.At that the raft logs show.
 	Logged []LoggedIngest `json:"logged,omitempty"`
-	// SSTs have the keys of other SSTs that have only older versions. Raft snapshots leave such
-	// SSTs, too. They are a result of Union.
+	// SSTs are the key ranges of the SSTs that were ingested after that time, but show no version
+	// newer than it. Raft snapshots leave such SSTs, too. The ranges are sorted and disjoint.
 	SSTs []Span `json:"ssts,omitempty"`
 }
 

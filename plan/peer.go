@@ -12,6 +12,8 @@ import (
 
 // This file answers questions about the raft log of a peer from its report. A report has no single
 // entries. It has groups (LogGroup): one admin entry, or a run of similar entries with one term.
+// A group is Blocked if this tool cannot apply its entry offline; the field has the reason. A
+// GroupMissing stands for entries that cannot be read.
 
 // LogEnd returns the last index that the peer has in its log or in its data, with its term. The
 // data can be ahead of the log: TiKV may apply entries before it persists them.
@@ -114,7 +116,8 @@ func (p *PeerReport) Inert() bool {
 	})
 }
 
-// SplitsOrMerges tells whether the unapplied entries of a peer hold a split or a merge.
+// SplitsOrMerges tells whether the unapplied entries of a peer hold a split or a merge. It looks
+// for the admin commands for which TiKV checks the region's version, so a flashback counts, too.
 func (p *PeerReport) SplitsOrMerges() bool {
 	return slices.ContainsFunc(p.EntriesAbove(p.Applied), func(e LogGroup) bool {
 		return e.Admin != nil && e.Admin.Type.Checks().Version
@@ -190,31 +193,32 @@ func SameAt(a, b *PeerReport, index uint64) (same, known bool) {
 // entry that has the same index and term in both (raft's log matching), and up to the last entry
 // that both have applied.
 func CommonEnd(a, b *PeerReport) uint64 {
-	floor := min(a.Applied, b.Applied)
-	ea, _ := a.LogEnd()
-	eb, _ := b.LogEnd()
-	for i := min(ea, eb); i > floor; {
-		ta, _ := a.TermAt(i)
-		tb, _ := b.TermAt(i)
+	appliedByBoth := min(a.Applied, b.Applied)
+	endA, _ := a.LogEnd()
+	endB, _ := b.LogEnd()
+	// Search backwards from the end of the shorter log.
+	for i := min(endA, endB); i > appliedByBoth; {
+		termA, _ := a.TermAt(i)
+		termB, _ := b.TermAt(i)
 		same, known := SameAt(a, b, i)
 		switch {
 		case !known:
 			i--
 			// Below the first entry of either log nothing can be compared any more.
 			if i < a.Truncated.Index || i < b.Truncated.Index {
-				return floor
+				return appliedByBoth
 			}
 			continue
 		case same:
 			return i
-		case ta == tb:
+		case termA == termB: // the entries differ in kind or epoch
 			i--
 			continue
 		}
 		// Terms never fall along a log: the log with the higher term here cannot agree before that
 		// term began.
 		higher := a
-		if tb > ta {
+		if termB > termA {
 			higher = b
 		}
 		if g, ok := higher.GroupAt(i); ok {
@@ -223,7 +227,7 @@ func CommonEnd(a, b *PeerReport) uint64 {
 			i--
 		}
 	}
-	return floor
+	return appliedByBoth
 }
 
 // LastAtOrBelow returns the last log entry of p in (from, to] that a rewind to t may need; 0 if

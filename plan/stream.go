@@ -6,6 +6,14 @@ import (
 	"fmt"
 )
 
+// This file writes and reads reports. A report is a stream of JSON objects, one on each line, whose
+// field "kind" tells their type. The report of a store begins with a LineStore. Lines for its
+// regions, locks and other facts follow. A LineEnd closes it with the counts of these lines, so
+// that the reader notices an incomplete report. A LinePD or a LineUnidentified can stand alone.
+//
+// While Input reads the report of a store, in.current has its first line, and in.counts has the
+// counts so far.
+
 // MarshalLine encodes a pointer to one of StoreReport, PeerReport, SchemaReport, LockReport,
 // Activity, LoggedTxn, Answer, PDReport, Unidentified, EndReport as a line, the newline included.
 // Kind and format are filled in.
@@ -14,6 +22,7 @@ func MarshalLine(v any) ([]byte, error) {
 	case *StoreReport:
 		x.Kind, x.Format = LineStore, ReportFormat
 	case *PeerReport:
+		// A PeerReport has no field for the kind, so insert the kind after the opening brace.
 		b, err := json.Marshal(x)
 		if err != nil {
 			return nil, err
@@ -89,6 +98,7 @@ func (in *Input) Add(line []byte) error {
 	case LineStore:
 		return in.beginReport(line)
 	case LineRegion:
+		// Region lines have their own decoder, which reuses its buffers.
 		p, err := in.openPacking().line.decode(line)
 		if err != nil {
 			return err
@@ -181,6 +191,8 @@ func (in *Input) beginReport(line []byte) error {
 	if s.Answers != "" { // the lines are answers to a plan, and no new report
 		return nil
 	}
+	// A store reports a second time after a recall of its lost records. chooseReport keeps the
+	// report with more recalled records, and returns true if that is the earlier one.
 	in.skipping = in.chooseReport(s)
 	if !in.skipping {
 		in.Stores = append(in.Stores, s)

@@ -1,17 +1,22 @@
 package audit
 
-// mendInvariants replace Invariants for a plan that may write one store. Its result may still need
-// a repair of all stores.
+// mendInvariants are the rules for the plan of a mend, which writes only one store. The audit uses
+// them instead of the full list, Invariants, because the cluster may still need a repair of all
+// stores after a mend.
 var mendInvariants = []Invariant{{check: (*result).checkActionsFit},
 	{check: (*result).checkTiKVStarts},
 	{check: (*result).checkKeepsMajority}, {check: (*result).checkFitsOtherStores}}
 
-// checkFitsOtherStores tests that the other stores can run beside the result of a mend, unchanged.
+// checkFitsOtherStores tests that the mended store still fits the other stores, which stay
+// unchanged and may be running. So the plan may rewrite replicas only on the mended store. It must
+// create no replica, and change no descriptor.
 func (c *result) checkFitsOtherStores() {
-	for _, l := range c.changed {
-		if l.store != c.p.Mend.Store || l.before == nil || !l.region.Equal(*l.before.Region) {
+	for _, replica := range c.changed {
+		onOtherStore := replica.store != c.p.Mend.Store
+		created := replica.before == nil
+		if onOtherStore || created || !replica.region.Equal(*replica.before.Region) {
 			c.report(noStore, noRegion, "it changes the descriptor of region %d on store %d",
-				l.region.ID, l.store)
+				replica.region.ID, replica.store)
 		}
 	}
 }

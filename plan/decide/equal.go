@@ -11,62 +11,73 @@ import (
 // A rewind deletes versions on each store by itself, behind the back of raft. So it may keep
 // several replicas of a region only if they are equal afterwards. This file finds them.
 
-// chooseEqualReplicas returns the replicas that a region keeps in a rewind, and the index at which
-// their new logs begin. This is the last entry that changes anything at or below T. Some replicas
-// may have applied later entries. Those change only versions newer than T, which the rewind
-// deletes.
+// chooseEqualReplicas returns the replicas of the region g that a rewind keeps. The best replica is
+// always the first. notKept has the reason against each other replica, by store id; "" if it is
+// kept.
+//
+// at is the index at which the new raft logs begin. It is the last entry that may change anything
+// at or below T, but at least the lowest applied index of the candidates. A kept replica must reach
+// at with its own log. It may be further: the rewind deletes the versions of all later entries.
+//
+// For example, the best replica has applied entry 100. Entry 90 commits before T, and 91 to 100
+// write only after T. A replica that has applied 80 is kept if its log goes up to 90, but not if
+// the log ends at 85.
 func (dg *diagnosis) chooseEqualReplicas(g *group) (at uint64, kept []*plan.PeerReport,
 	notKept map[uint64]string) {
-	w := g.best
-	last, _ := w.LogEnd()
+	best := g.best
+	bestEnd, _ := best.LogEnd()
 	notKept = map[uint64]string{}
-	// First find the candidates: the replicas whose applied data can equal those of the best
-	// replica w. from is the lowest applied index among them and w.
+	// First find the candidates: the replicas whose applied data can equal those of the best one.
+	// follow(p) predicts the state of p after its unapplied entries, and g.outcome is that state
+	// for the best replica.
 	var candidates []*plan.PeerReport
-	from := w.Applied
+	minApplied := best.Applied
 	for _, p := range g.peers {
 		end, _ := p.LogEnd()
 		why := ""
 		switch {
-		case p == w:
+		case p == best:
 			continue
 		case !dg.replicas.isUsable(p):
 			why = dg.replicas.whyUnusable(p)
-		case dg.Abandoned(p.StoreID) && !dg.Abandoned(w.StoreID):
+		case dg.Abandoned(p.StoreID) && !dg.Abandoned(best.StoreID):
 			why = "an earlier repair counted its store as failed"
 		case p.HasSnapshot():
 			why = "it waits for a snapshot"
 		case dg.replicas.whyGaps(p, dg.replicas.follow(p)) != "":
 			why = dg.replicas.whyGaps(p, dg.replicas.follow(p))
-		case dg.replicas.whyGaps(w, g.outcome) != "":
+		case dg.replicas.whyGaps(best, g.outcome) != "":
 			why = keptMayLackRecords
-		case wentOwnWay(w, p):
+		case wentOwnWay(best, p): // p may have other writes, which raft would never notice
 			why = ownHistory
 		case dg.whyHistoriesDiffer(g) != "":
 			why = differsFromOthers
 		case dg.usedElsewhere[p]:
 			why = "its data are used for another region"
-		case end < w.Truncated.Index:
+		case end < best.Truncated.Index:
 			why = "it lags behind the start of the kept log"
-		case p.Applied > last || !sameLog(w, p, p.Applied):
+		case p.Applied > bestEnd || !sameLog(best, p, p.Applied):
 			why = "it has applied entries that the kept log lacks"
-		case dg.replicas.isComparedInPart(p) || dg.replicas.isComparedInPart(w):
+		case dg.replicas.isComparedInPart(p) || dg.replicas.isComparedInPart(best):
 			why = "not all its rows could be compared with those of the kept replica"
 		}
 		notKept[p.StoreID] = why
 		if why == "" {
 			candidates = append(candidates, p)
-			from = min(from, p.Applied)
+			minApplied = min(minApplied, p.Applied)
 		}
 	}
-	// Then keep the candidates whose own logs bring them to the entry at, with the same version.
-	at = max(from, plan.LastAtOrBelow(g.peers, w, from, g.outcome.index, dg.opt.ToTS))
-	kept = append(kept, w)
-	region, _ := g.outcome.region(w, at)
+	// Then keep each candidate that can apply its own log up to the index at. There it must have
+	// the same entry and the same epoch version as the best replica.
+	at = max(minApplied,
+		plan.LastAtOrBelow(g.peers, best, minApplied, g.outcome.index, dg.opt.ToTS))
+	kept = append(kept, best)
+	bestRegion, _ := g.outcome.region(best, at)
 	for _, p := range candidates {
-		o := dg.replicas.follow(p)
-		mine, _ := o.region(p, at)
-		if o.index < at || !sameLog(w, p, at) || mine.Epoch.Version != region.Epoch.Version {
+		reached := dg.replicas.follow(p)
+		ownRegion, _ := reached.region(p, at)
+		if reached.index < at || !sameLog(best, p, at) ||
+			ownRegion.Epoch.Version != bestRegion.Epoch.Version {
 			notKept[p.StoreID] = fmt.Sprintf("its log lacks entries up to %d, which change "+
 				"something at or below T", at)
 			continue

@@ -11,6 +11,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// This file decides which surviving replica serves each key. A replica "claims" the range that it
+// has after its unapplied entries. Where claims overlap, the newest wins. The result is a list of
+// "pieces": key ranges with one winner each.
+//
+// For example, region 1 had [a, z) at version 5, and has split off [a, m) as region 2. All replicas
+// of region 2 are lost. Store 1 has region 1 as [m, z) at version 6. Store 2 never got the split,
+// and still claims [a, z). Then store 1 wins [m, z), and store 2 wins [a, m).
+//
+// A group is the set of surviving replicas of one region. Its best replica is already chosen.
+
 // keyMap says which replica serves each key after the repair. Replicas that lag behind a split or a
 // merge overlap newer regions, so the best replica of a region need not get all its keys.
 // divideKeys sets all fields.
@@ -30,8 +40,9 @@ type share struct {
 	keeps *piece
 	// won counts the pieces of all its replicas.
 	won int32
-	// uncover sets these. covered: the region began empty, and gives keys back to an older one.
-	// uncovered: it is that older one. losesRows: both have rows there, and this one loses them.
+	// uncover sets these if a newer region began empty on keys that an older replica still has.
+	// covered: this is the newer region, and it gives keys back. uncovered: this is the older one.
+	// losesRows: both have rows at these keys, and this region loses its rows.
 	covered, uncovered, losesRows bool
 }
 
@@ -65,6 +76,8 @@ type claim struct {
 	term, index uint64
 }
 
+// isNewer tells whether c wins against o where they overlap. In a tie, the lower region id wins,
+// and then the lower store id.
 func (c *claim) isNewer(o *claim) bool {
 	return cmp.Or(cmp.Compare(plan.Btoi(c.notAbandoned), plan.Btoi(o.notAbandoned)),
 		cmp.Compare(plan.Btoi(c.tookWritesAlone), plan.Btoi(o.tookWritesAlone)),
@@ -76,8 +89,8 @@ func (c *claim) isNewer(o *claim) bool {
 		cmp.Compare(o.p.StoreID, c.p.StoreID)) > 0
 }
 
-// piece is a part of the key space, with the claim of the newest replica; nil: no survivor has
-// these keys, or settled regions have them.
+// piece is a key range with the claim that has won it. The claim is nil if no usable replica has
+// these keys, or if they belong to packed regions.
 type piece struct {
 	// start and end are encoded keys, as in a region's range. An empty end is no bound.
 	start, end raftstate.Key
@@ -125,7 +138,9 @@ func divideKeys(replicas *replicaSet, n *notes) *keyMap {
 	return km
 }
 
-// divide gives each key to the newest of the claims that count. They are sorted by start key.
+// divide returns pieces that cover the entire key space, each with its newest claim. It ignores the
+// claims for which counts returns false. claims must be sorted by start key, and the pieces point
+// into that slice.
 func divide(claims []claim, counts func(*claim) bool) []piece {
 	out := make([]piece, 0, len(claims))
 	var open claimHeap // claims that begin at or before at
@@ -169,7 +184,8 @@ func appendPiece(all []piece, x piece) []piece {
 	return append(all, x)
 }
 
-// piecesOf returns the pieces that overlap a range.
+// piecesOf returns the pieces that overlap a range. A piece has no details of packed regions. So
+// piecesOf notes those in the range in replicas.needs, as regions that the planner needs unpacked.
 func (km *keyMap) piecesOf(start, end raftstate.Key) []piece {
 	all := piecesIn(km.pieces, start, end)
 	if slices.ContainsFunc(all, func(x piece) bool { return x.packed }) {
@@ -178,6 +194,7 @@ func (km *keyMap) piecesOf(start, end raftstate.Key) []piece {
 	return all
 }
 
+// piecesIn returns the pieces that overlap [start, end). all must cover the key space, in order.
 func piecesIn(all []piece, start, end raftstate.Key) []piece {
 	i, found := slices.BinarySearchFunc(all, start, func(x piece, k raftstate.Key) int {
 		return bytes.Compare(x.start, k)
@@ -215,6 +232,7 @@ func (rs *replicaSet) collectClaims() []claim {
 		if g.best == nil {
 			continue
 		}
+		// Take the descriptor that the best replica has after its unapplied entries.
 		region, _ := g.outcome.region(g.best, g.outcome.index)
 		version := plan.RangeVersion(region)
 		out = rs.appendClaims(out, g, g.best, g.outcome, version)
@@ -228,26 +246,27 @@ func (rs *replicaSet) collectClaims() []claim {
 	return out
 }
 
-// appendClaims adds the claims of one replica to out: for the region itself, and for the regions
-// that splits in its log create. top is the version of the region's best replica. No other replica
-// of the region gets a higher version.
+// appendClaims adds the claims of the replica p to out: one for its own region, and one for each
+// region that an unapplied split in its log creates. o is the state of p after its unapplied
+// entries. bestVersion is the version of the region's best replica; no claim gets a higher one.
 func (rs *replicaSet) appendClaims(out []claim, g *group, p *plan.PeerReport, o outcome,
-	top uint64) []claim {
+	bestVersion uint64) []claim {
 	region, _ := o.region(p, o.index)
 	c := claim{region: region, g: g, p: p, notAbandoned: !rs.isOld(p),
-		version: min(region.Epoch.Version, top),
+		version: min(region.Epoch.Version, bestVersion),
 		best:    p == g.best, term: o.term, index: o.index}
 	if c.best {
-		c.version = top
+		c.version = bestVersion
 	}
 	out = append(out, c)
 	for i := range o.changes {
 		for j := range o.changes[i].children {
 			r := &o.changes[i].children[j]
-			made := rs.group(r.ID) != nil && rs.group(r.ID).best != nil
-			out = append(out, claim{region: r, g: g, p: p, child: true, splitAppliedElsewhere: made,
-				notAbandoned: c.notAbandoned, version: min(r.Epoch.Version, top),
-				best: c.best, term: c.term, index: c.index})
+			childExists := rs.group(r.ID) != nil && rs.group(r.ID).best != nil
+			out = append(out,
+				claim{region: r, g: g, p: p, child: true, splitAppliedElsewhere: childExists,
+					notAbandoned: c.notAbandoned, version: min(r.Epoch.Version, bestVersion),
+					best: c.best, term: c.term, index: c.index})
 		}
 	}
 	return out

@@ -3,10 +3,12 @@ package release
 // Format is something on disk that older releases do not read. The value is its name in texts.
 type Format string
 
-// The formats. Two are missing because every release reads them. Each version of RocksDB skips the
-// MANIFEST records of newer versions that TiKV writes (tikv/rocksdb db/version_edit.h
-// kTagSafeIgnoreMask), and TiKV ignores unknown options in an OPTIONS file (tikv/tikv
-// components/engine_rocks/src/util.rs load_latest_options).
+// These formats can keep an older release of TiKV from working on a store.
+//
+// Newer MANIFEST records and newer options of RocksDB are no obstacle, so they are not listed.
+// RocksDB skips such records (tikv/rocksdb db/version_edit.h kTagSafeIgnoreMask). TiKV ignores
+// unknown options in an OPTIONS file (tikv/tikv components/engine_rocks/src/util.rs
+// load_latest_options).
 const (
 	TableFormat5 Format = "version 5 of the table format"
 	TableFormat6 Format = "version 6 of the table format"
@@ -23,9 +25,11 @@ const (
 
 // rule says which releases know a format, what the others do, and how to get rid of it.
 type rule struct {
+	// since has the first releases that read the format. {"v7.5.5", "v8.4.0"} means the patches of
+	// 7.5 from 7.5.5 on, and all releases from 8.4.0 on, but not 8.1.
 	since  since
-	effect string
-	change string
+	effect string // what a release without the format does; "it" is that release
+	change string // how the operator can remove the format from the store
 }
 
 const (

@@ -6,7 +6,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 )
 
-// checkSkipped adds the commands that read on the running cluster what --quick has skipped.
+// checkSkipped adds steps for the operator after a repair with --quick. Such a repair has not read
+// all SSTs, and has not compared all rows. The steps make up for that once the cluster runs again.
 func (s *stepBuilder) checkSkipped() {
 	if s.in.Repair == nil || !s.in.Repair.Quick {
 		return
@@ -16,8 +17,9 @@ func (s *stepBuilder) checkSkipped() {
 		dirs = append(dirs, st.Dir)
 	}
 	add := func(what, why, command string) {
+		// Backquotes mark a command of tikv-repair, and %D stands for data directories.
 		run := advice.Say("`"+command+" %D`", dirs)
-		if slices.Contains(dirs, "") { // a plan has no directories
+		if slices.Contains(dirs, "") { // a plan names no directories, so show a placeholder
 			run = advice.Say("`" + command + " DIR…`")
 		}
 		s.add(Step{Kind: KindAfter, What: what, Why: why, Run: run,
