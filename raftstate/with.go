@@ -6,6 +6,13 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
+// The With methods return a changed copy of a raft record. A parsed record keeps its stored
+// protobuf bytes in Raw. The methods patch single fields in these bytes, so that fields unknown to
+// this tool survive. They then parse the new bytes, to verify the patch. A record without Raw is
+// encoded from scratch.
+//
+// The Go fields of the record must still agree with Raw. Otherwise the error has class ErrCorrupt.
+
 // field is the path of a varint field in a message, and its new value.
 type field struct {
 	path []protowire.Number
@@ -24,9 +31,8 @@ func setFields(what string, raw []byte, list ...field) ([]byte, error) {
 	return raw, nil
 }
 
-// With returns the record with another hard state and last index. Every other byte of Raw stays,
-// unknown fields and their order included; a record without Raw is written anew. The error is of
-// class ErrCorrupt: Raw and the fields of s differ.
+// With returns the record with another hard state and last index. All other fields in Raw keep
+// their bytes and their order.
 func (s RaftLocalState) With(h HardState, last uint64) (RaftLocalState, error) {
 	const what = "RaftLocalState"
 	if len(s.Raw) > 0 {
@@ -71,7 +77,7 @@ func (s RaftLocalState) WithCommit(commit uint64) (RaftLocalState, error) {
 	return s.With(h, s.LastIndex)
 }
 
-// WithTerm is With for hard_state.term: a vote belongs to its term, so another term takes it away.
+// WithTerm is With for hard_state.term. A vote is valid for one term, so a new term clears it.
 func (s RaftLocalState) WithTerm(term uint64) (RaftLocalState, error) {
 	h := s.HardState
 	if h.Term != term {
@@ -96,7 +102,7 @@ func (s RaftApplyState) with(want RaftApplyState, list ...field) (RaftApplyState
 			return RaftApplyState{}, corruptf(what, "the bytes and the fields differ")
 		}
 	} else {
-		// Written anew: every field counts.
+		// There are no bytes to patch, so write the unchanged fields, too.
 		list = []field{{[]protowire.Number{fieldAppliedIndex}, want.AppliedIndex},
 			{[]protowire.Number{fieldTruncated, fieldTruncatedIndex}, want.TruncatedState.Index},
 			{[]protowire.Number{fieldTruncated, fieldTruncatedTerm}, want.TruncatedState.Term},
@@ -118,9 +124,7 @@ func (s RaftApplyState) with(want RaftApplyState, list ...field) (RaftApplyState
 	return out, nil
 }
 
-// WithTruncated returns the record with another truncated_state; every other byte of Raw stays. A
-// record without Raw is written anew. The error is of class ErrCorrupt: Raw and the fields of s
-// differ.
+// WithTruncated returns the record with another truncated_state.
 func (s RaftApplyState) WithTruncated(t TruncatedState) (RaftApplyState, error) {
 	want := s
 	want.TruncatedState = t
@@ -128,9 +132,9 @@ func (s RaftApplyState) WithTruncated(t TruncatedState) (RaftApplyState, error) 
 		field{[]protowire.Number{fieldTruncated, fieldTruncatedTerm}, t.Term})
 }
 
-// WithCommit returns the record with another commit_index and commit_term, on the terms of
-// WithTruncated. It also sets last_commit_index if the record has one: TiKV 4.0 demands that this
-// field is not above hard_state.commit.
+// WithCommit returns the record with another commit_index and commit_term. It also sets
+// last_commit_index if the record has one: TiKV 4.0 demands that this field is not above
+// hard_state.commit.
 func (s RaftApplyState) WithCommit(index, term uint64) (RaftApplyState, error) {
 	want := s
 	want.CommitIndex, want.CommitTerm = index, term
