@@ -17,8 +17,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Mend repairs one store, as Cluster does. It reads the other stores, and does not change them;
-// they may also be report files. The result is nil after an error that is no refusal.
+// Mend repairs one store. It runs the same driver as a repair of the cluster, but the plan may
+// write only the driver's first store. The others are only read. Each of them is a data directory,
+// or a file with reports from collect.
+//
+// The result is nil after an error, unless the error is a refusal.
 func Mend(ctx context.Context, store ask.Store, others []ask.Store, m plan.Mend,
 	o ClusterOptions) (*agent.Result, error) {
 	m.Alone = len(others) == 0
@@ -29,6 +32,8 @@ func Mend(ctx context.Context, store ask.Store, others []ask.Store, m plan.Mend,
 	m.ClusterID = o.ClusterID
 	stores := []ask.Store{store}
 	for _, s := range others {
+		// If s is a report file, this reads its lines into o.reportFiles. A directory sends nothing
+		// here, and goes to the driver.
 		isFile, err := agent.ReportFile.To(ctx, s, ask.None{},
 			&plan.LineWriter{Add: o.reportFiles.Add})
 		if err != nil {
@@ -75,6 +80,8 @@ func (d *driver) onlyAnswers(s ask.Store) bool {
 // setMendedStore tells the planner which store it may write. All reports must be of its cluster.
 func (d *driver) setMendedStore(in *plan.Input) error {
 	m, own := d.o.Plan.Mend, d.stores[0]
+	// Only the stores that were given as directories count as stopped. A store with a report file
+	// may have changed since its report.
 	m.Store, m.Stopped = own.StoreID, nil
 	for _, s := range d.stores[1:] {
 		m.Stopped = append(m.Stopped, s.StoreID)

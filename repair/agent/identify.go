@@ -20,14 +20,18 @@ import (
 // Damage can destroy the identity record of a store (its cluster id and store id), and records of
 // its regions. This file restores them in the store's view. The sources are the peers of its own
 // regions, PD, the other stores, or a plan.
+//
+// The id is found by elimination. For example, the store has one region with peers on the stores 1,
+// 2 and 3, and another with peers on 2, 3 and 4. So it is store 2 or 3. If another directory is
+// store 2, it is store 3. Until the id is found, Ident.StoreID is 0.
 
-// Identity is the argument of Identify.
+// Identity is the argument of Identify: the facts about the cluster that narrow down a store's id.
 type Identity struct {
 	// ClusterID is 0 if the store has to find its id from its own regions, or else fail.
 	ClusterID  uint64
 	APIVersion int32
 	Free       []uint64           // the ids that no other store has; nil: unknown
-	Known      []raftstate.Region // to PD and the other stores
+	Known      []raftstate.Region // the descriptors that PD and the other stores have
 }
 
 // Identify gives a store its lost identity back, if only one id fits.
@@ -76,7 +80,8 @@ func identifyByRegions(s *scan.Store) error {
 	return nil
 }
 
-// LostIdentity returns the error for a store that may have any of some ids.
+// LostIdentity returns the error for a store whose id cannot be found. possible are the ids that
+// fit.
 func LostIdentity(dir string, possible []uint64) error {
 	p := &problem.LostIdentity{Dir: dir, Candidates: possible}
 	return &base.Error{Class: base.ErrCorrupt, Op: "read store identity", Path: dir,
@@ -110,7 +115,8 @@ func StoresOf(pds []*plan.PDReport) map[uint64]bool {
 	return out
 }
 
-// identifyAlone gives a store its lost identity back, if PD and its own regions tell it.
+// identifyAlone looks for a lost identity without the other stores, from PD and the store's own
+// regions. If no single id fits, the store stays without an id, and there is no error.
 func identifyAlone(s *scan.Store, pds []*plan.PDReport) error {
 	if s.Ident.StoreID != 0 {
 		return nil

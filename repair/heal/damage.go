@@ -28,8 +28,8 @@ import (
 // Damage returns the spans in which a region may still lack records; nil if there are none. Call it
 // after FromLogs has restored records, and FindBroken has looked for missing values.
 func (h *Healing) Damage(r scan.Region) (out []plan.Damage) {
-	d, db := r.State.Region, h.Store.DB
-	all := plan.Gap{Span: plan.Span{Start: d.StartKey, End: d.EndKey}}
+	region, db := r.State.Region, h.Store.DB
+	all := plan.Gap{Span: plan.Span{Start: region.StartKey, End: region.EndKey}}
 	// The lost part of a write-ahead log can have had any key of the region.
 	if h.walOf(r) == walLost {
 		out = append(out, plan.Damage{Gap: plan.Gap{Span: all.Span, CF: h.walFamily(r)},
@@ -41,21 +41,22 @@ func (h *Healing) Damage(r scan.Region) (out []plan.Damage) {
 		out = append(out, plan.Damage{Gap: all, Cause: plan.LossSST})
 	}
 	for _, g := range db.Gaps() {
-		if in, ok := rows.SpanOf(g.First, g.Last).Cut(d.StartKey, d.EndKey); ok &&
+		if in, ok := rows.SpanOf(g.First, g.Last).Cut(region.StartKey, region.EndKey); ok &&
 			g.CF != scan.CFRaft {
 			out = append(out, h.damageIn(g, in)...)
 		}
 	}
 	// A value of RawKV has no write record, so FindBroken cannot notice its loss.
 	if lost, ok := h.lostBlobs[r.ID]; ok && h.mayBeRaw(lost) {
-		if in, ok := lost.Cut(d.StartKey, d.EndKey); ok {
+		if in, ok := lost.Cut(region.StartKey, region.EndKey); ok {
 			out = append(out, plan.Damage{Gap: plan.Gap{Span: in}, Cause: plan.LossSST})
 		}
 	}
 	return condense(append(out, h.brokenRows(r)...))
 }
 
-// noteLostBlob adds a key to lostBlobs. The keys must come in ascending order.
+// noteLostBlob notes a key whose value in a Titan blob file is lost. lostBlobs has one span for
+// each region, from its first such key to its last. The keys must come in ascending order.
 func (h *Healing) noteLostBlob(region uint64, key []byte) {
 	s := rows.SpanOf(key, key)
 	if first, ok := h.lostBlobs[region]; ok {
@@ -69,6 +70,7 @@ func (h *Healing) noteLostBlob(region uint64, key []byte) {
 // damageIn returns the damage that a gap has left in one region. in is the part of the gap inside
 // that region. Only the first element has the estimate of lost rows.
 func (h *Healing) damageIn(g rocks.Gap, in plan.Span) (out []plan.Damage) {
+	// A gap can touch many regions, so its cost is cached.
 	id := g.CF + g.Path + string(g.First) + string(g.Last)
 	c := h.gapCosts[id]
 	if c == nil {
@@ -101,44 +103,46 @@ type gapCost struct {
 // costOf returns the keys of a gap that still lack records. If rows are lost for certain, it
 // estimates their number, and divides it evenly among the regions of the gap.
 func (h *Healing) costOf(g rocks.Gap) *gapCost {
-	all := rows.SpanOf(g.First, g.Last)
-	c := &gapCost{Damage: plan.Damage{Cause: plan.LossSST, Shared: all.ManyTables()},
-		unrestored: plan.Outside([]plan.Span{all}, h.refilled)}
-	// Rows are estimated only for write records and for raw pairs. A lock is no row. The last two
-	// cases are about values of transactions, whose loss brokenRows counts exactly.
-	switch raw := h.mayBeRaw(all); {
+	gapSpan := rows.SpanOf(g.First, g.Last)
+	// Shared means that the gap covers several SQL tables, and any of them may have had the rows.
+	cost := &gapCost{Damage: plan.Damage{Cause: plan.LossSST, Shared: gapSpan.ManyTables()},
+		unrestored: plan.Outside([]plan.Span{gapSpan}, h.refilled)}
+	// Only lost write records and lost raw pairs go on to the estimate of rows. A lost lock is no
+	// lost row. The cases with !raw are gaps in the values of transactions, in the default column
+	// family. brokenRows counts those rows exactly.
+	switch raw := h.mayBeRaw(gapSpan); {
 	case g.CF == scan.CFLock:
-		c.CF = g.CF
-		return c
+		cost.CF = g.CF
+		return cost
 	case g.CF == scan.CFWrite:
-		c.CF = g.CF
+		cost.CF = g.CF
 	case !raw && h.searchedAll: // FindBroken has found each row that has lost its value
 		return &gapCost{}
 	case !raw:
-		return c
+		return cost
 	}
 	// Only the first and the last key of the gap are known to have been in the file. If the raft
 	// logs have restored both ends, the rest may have been empty, and no loss is certain.
-	f := h.fileOf(g)
-	if f == nil || len(c.unrestored) == 0 {
-		return c
+	file := h.fileOf(g)
+	if file == nil || len(cost.unrestored) == 0 {
+		return cost
 	}
-	firstKeyLost := bytes.Equal(c.unrestored[0].Start, all.Start)
-	lastKeyLost := bytes.Equal(c.unrestored[len(c.unrestored)-1].End, all.End)
+	firstKeyLost := bytes.Equal(cost.unrestored[0].Start, gapSpan.Start)
+	lastKeyLost := bytes.Equal(cost.unrestored[len(cost.unrestored)-1].End, gapSpan.End)
 	if !firstKeyLost && !lastKeyLost {
-		return c
+		return cost
 	}
 	// The estimate can be twice too high. So if the raft logs have restored more than half of it,
 	// they may have restored all rows, and the loss is not certain.
 	restored := h.countRestoredRows(g)
-	lostRows := h.estimateRows(g, f) - restored
+	lostRows := h.estimateRows(g, file) - restored
 	if lostRows < restored {
-		return c
+		return cost
 	}
 	touched := h.Store.RegionFinder().Touching(ikey.Key{User: g.First}, ikey.Key{User: g.Last})
 	regions := int64(max(1, len(touched)))
-	c.Certain, c.Rows = true, (lostRows+regions-1)/regions
-	return c
+	cost.Certain, cost.Rows = true, (lostRows+regions-1)/regions
+	return cost
 }
 
 // countRestoredRows counts the rows in a gap that have got a record back from the raft logs. Such

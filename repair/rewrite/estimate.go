@@ -7,15 +7,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Estimate says which files Write will change, before it writes.
+// Estimate is the cost of a rewind on one store, in files and disk space. A rewind has two passes:
+// Read finds the versions newer than T, and Write replaces their SSTs by copies without them. The
+// estimate is made between the two.
 type Estimate struct {
 	FilesLive, FilesToRewrite int
 	// LogBytes is the size of the records in the WAL. Write puts them into SSTs.
 	LogBytes int64
 	// LogChanges tells whether any record in the WAL is deleted or changed.
 	LogChanges bool
-	// Space is an upper estimate of the size of the new files. Ahead is the part of it that is on
-	// the disk already.
+	// Space is an upper estimate of the size of the new files. Ahead is the part of Space that is
+	// on the disk already, because Read has made some of the copies in advance.
 	Space, Ahead int64
 	// Rewritten is the size of the SSTs that FilesToRewrite counts.
 	Rewritten int64
@@ -35,6 +37,7 @@ func (w *Rewriter) Estimate(ctx context.Context, e *Effect) (*Estimate, error) {
 		rule := w.rule(name)   // decides each record; nil if all are kept
 		for _, f := range cf.Files() {
 			out.FilesLive++
+			// A candidate is an SST that may hold a record newer than T.
 			if rule == nil || !w.isCandidate(name, f.Number) {
 				continue
 			}
@@ -65,7 +68,7 @@ func (w *Rewriter) Estimate(ctx context.Context, e *Effect) (*Estimate, error) {
 func (w *Rewriter) logChanges(e *Effect) (bool, error) {
 	for _, name := range w.store.DB.Names() {
 		if name == scan.CFWrite {
-			if e.logChanged { // the logical pass has seen every record
+			if e.logChanged { // Read has already examined this column family
 				return true, nil
 			}
 			continue
@@ -76,11 +79,11 @@ func (w *Rewriter) logChanges(e *Effect) (bool, error) {
 		}
 		it := w.store.DB.CF(name).Log().Iter()
 		for ok := it.First(); ok; ok = it.Next() {
-			f, _, err := rule(it.Key(), it.Value())
+			decision, _, err := rule(it.Key(), it.Value())
 			if err != nil {
 				return false, err
 			}
-			if f != recordKept {
+			if decision != recordKept {
 				return true, nil
 			}
 		}

@@ -81,9 +81,10 @@ func (t *Tally) table(name string, id int64) *TableLoss {
 type counter struct {
 	Tally
 	last *TableLoss // of the last call of table
-	// recent are versions that the histogram does not have yet, by bucket modulo maxBuckets.
+	// recent buffers counts for the histogram. Bucket b uses the slot b modulo maxBuckets. The
+	// count of a slot moves into the histogram when another bucket needs the slot, or in flush.
 	recent [maxBuckets]struct {
-		ts mvcc.TS // of one of them
+		ts mvcc.TS // of any version counted in n; it identifies the bucket
 		n  int64
 	}
 }
@@ -105,6 +106,7 @@ func (t *counter) countRemoved(ts mvcc.TS, size int64, table *TableLoss) {
 		t.Oldest = ts
 	}
 	t.Newest = max(t.Newest, ts)
+	// A bucket of the histogram is 2^Shift milliseconds wide.
 	bucket := ts.Physical() >> t.Histogram.Shift
 	r := &t.recent[uint64(bucket)%maxBuckets]
 	if r.n > 0 && r.ts.Physical()>>t.Histogram.Shift != bucket {
@@ -135,15 +137,17 @@ func (t *Tally) TableLosses() []*TableLoss {
 	return out
 }
 
-// tallies splits the counts of a pass into those of Options.Served and the others.
+// tallies keeps two counters during a scan in key order. served counts the keys in Options.Served,
+// the ranges for which the caller wants separate numbers. rest counts all other keys.
 type tallies struct {
-	spans        []plan.Span // those that do not end before the last key
-	inside       bool        // the last key is in the first span
+	spans        []plan.Span // the served ranges that the scan has not passed yet, sorted
+	inside       bool        // the scan has entered spans[0]
 	served, rest counter
 }
 
 // of returns the counter of a data key. Keys must ascend.
 func (s *tallies) of(key []byte) *counter {
+	// key[1:] drops the prefix 'z' of a data key, which the bounds of a span do not have.
 	for len(s.spans) > 0 && !plan.StartBeforeEnd(key[1:], s.spans[0].End) {
 		s.spans, s.inside = s.spans[1:], false
 	}
@@ -156,7 +160,7 @@ func (s *tallies) of(key []byte) *counter {
 	return &s.rest
 }
 
-// addTo adds the counts to an effect.
+// addTo adds both counters to the total of e, and the served one also to e.Served.
 func (s *tallies) addTo(e *Effect) {
 	served := s.served.flush()
 	e.Served.Add(served)

@@ -70,8 +70,13 @@ func compareHashes(replicas []replicaHash, now uint64) (differences []string, un
 	return compareExpiring(replicas, now)
 }
 
-// compareExpiring is compareHashes for the raw pairs with a TTL. Their expiries may differ a
-// little, and a hash shows only that they differ. So it decides by the earliest and the latest one.
+// compareExpiring is compareHashes for the raw pairs with a TTL. In an import, each store adds the
+// TTL to its own clock. So the expiry of a pair may differ between healthy replicas by up to
+// plan.ExpiryTolerance.
+//
+// Each replica therefore has two hashes. Hash covers the pairs without their expiries, and must
+// match. Expiries covers only the expiries. If that hash differs, it does not show by how much, so
+// the earliest and the latest expiry of each replica decide.
 func compareExpiring(replicas []replicaHash, now uint64) (differences []string, unsure bool) {
 	first := replicas[0]
 	var earliest, latest []uint64
@@ -87,7 +92,8 @@ func compareExpiring(replicas []replicaHash, now uint64) (differences []string, 
 		}
 	}
 	switch {
-	case len(differences) > 0 && nearlyExpired: // one store may have left out what another counts
+	case len(differences) > 0 && nearlyExpired:
+		// A pair may have expired on one store, and not yet on another.
 		return nil, true
 	case len(differences) > 0 || sameExpiries:
 		return differences, false
@@ -101,7 +107,8 @@ func compareExpiring(replicas []replicaHash, now uint64) (differences []string, 
 	return nil, !allClose && first.Expiring.Pairs > 1
 }
 
-// areClose tells whether some expiries count as the same.
+// areClose tells whether some expiries count as the same: in sorted order, each is within
+// plan.ExpiryTolerance of the one before it.
 func areClose(expiries []uint64) bool {
 	shared := slices.Collect(maps.Values(plan.SharedExpiries(expiries)))
 	return slices.Min(shared) == slices.Max(shared)
