@@ -37,16 +37,20 @@ const (
 	maxFailures = 30
 )
 
-// wait polls until nothing is left. Polls take at most a fifth of the time, so that a cluster with
-// many regions is asked less often.
+// wait calls w.check until nothing is left, and shows the progress. It has no total time limit. It
+// gives up only after errors, or if the count has not reached a new low for too long.
+//
+// The pause between the checks doubles from firstPoll to pollEvery. After a slow check, the pause
+// is four times as long as the check, up to slowestPoll. So a cluster with many regions is asked
+// less often.
 func (r *run) wait(ctx context.Context, w waitCondition) error {
-	var ph *progress.Phase
+	var display *progress.Phase
 	const noCountYet = -1
-	best := noCountYet  // the lowest count so far
-	moved := r.Now()    // when that count was reached
-	due := explainAfter // the time without progress after which the next explanation comes
-	failures := 0       // in a row
-	for every := firstPoll; ; every = min(2*every, pollEvery) {
+	fewestLeft := noCountYet  // the lowest count so far
+	lastProgress := r.Now()   // when that count was reached
+	explainAt := explainAfter // the time without progress after which the next explanation comes
+	failures := 0             // in a row
+	for interval := firstPoll; ; interval = min(2*interval, pollEvery) {
 		began := r.Now()
 		left, err := w.check(ctx)
 		switch {
@@ -60,25 +64,26 @@ func (r *run) wait(ctx context.Context, w waitCondition) error {
 		default:
 			failures = 0
 		}
-		if ph == nil {
-			ph = progress.Begin(r.fs, w.what)
-			defer ph.End()
+		if display == nil {
+			display = progress.Begin(r.fs, w.what)
+			defer display.End()
 		}
-		now, pause := r.Now(), every
+		now, pause := r.Now(), interval
 		if err == nil {
-			pause = min(max(every, 4*now.Sub(began)), slowestPoll)
+			pause = min(max(interval, 4*now.Sub(began)), slowestPoll)
 		}
-		firstCount := best < 0
-		if err == nil && (firstCount || left < best) {
+		firstCount := fewestLeft < 0
+		if err == nil && (firstCount || left < fewestLeft) {
 			if firstCount && w.unit != "" {
-				best = max(left, w.total)
-				ph.Items(best, w.unit)
+				fewestLeft = max(left, w.total)
+				display.Items(fewestLeft, w.unit)
 			}
-			_ = ph.Did(int64(max(best-left, 0))) // Sleep tells of an interruption
-			best, moved, due = left, now, explainAfter
+			// Ignore an interruption here: Sleep reports it below.
+			_ = display.Did(int64(max(fewestLeft-left, 0)))
+			fewestLeft, lastProgress, explainAt = left, now, explainAfter
 		}
 		// Without progress, a wait with a stall time ends with a warning, and any other fails.
-		switch idle := now.Sub(moved); {
+		switch idle := now.Sub(lastProgress); {
 		case err == nil && w.stall > 0 && idle > w.stall:
 			r.Say("warning: no progress for %s, so resume goes on: %s", w.stall, w.explain())
 			r.unmetWaits = append(r.unmetWaits,
@@ -89,13 +94,13 @@ func (r *run) wait(ctx context.Context, w waitCondition) error {
 			return &base.Error{Class: base.ErrPartial, Op: "resume",
 				Reason: fmt.Sprintf("no progress for %s while %s: %s", giveUp, w.what, w.explain()),
 				Advice: advice.Words("solve this, and run the same command again: it continues")}
-		case idle < due: // too early for the next explanation
+		case idle < explainAt: // too early for the next explanation
 		case err != nil:
 			r.Say("still %s: %v. Check that PD runs", w.what, err)
-			due = idle + explainEvery
+			explainAt = idle + explainEvery
 		default:
 			r.Say("still %s: %s", w.what, w.explain())
-			due = idle + explainEvery
+			explainAt = idle + explainEvery
 		}
 		if err := r.Sleep(ctx, pause); err != nil {
 			return err
