@@ -15,6 +15,7 @@ func (s *Store) Threads(want int, cfs ...string) int {
 	if s.o.Memory <= 0 {
 		return want
 	}
+	// A stream merges one source for each SST of level 0, and one for each deeper level.
 	sources := 0
 	for _, name := range cfs {
 		for level, files := range s.DB.CF(name).Meta.Levels {
@@ -45,19 +46,21 @@ func (s *Store) logThreads() int {
 }
 
 // InOrder calls work for the items 0 to n-1, on as many threads as can read the raft store. work
-// passes changes of shared state to then, which runs them in the order of the items.
+// must not change shared state directly. It wraps each change in a function, and passes that to its
+// argument then. These functions run in the order of the items.
 //
 // A raft RocksDB allows only one thread. So does a healed store, because healing caches its results
 // for each region.
 func (s *Store) InOrder(n int, work func(i int, then base.Then) error) error {
 	threads := s.logThreads()
-	if _, shared := s.Raft.(*raftlog.Engine); !shared || s.Healed {
+	if _, isRaftEngine := s.Raft.(*raftlog.Engine); !isRaftEngine || s.Healed {
 		threads = 1
 	}
 	return base.InOrder(threads, n, work)
 }
 
-// ForRegions is InOrder for the regions of EachRegion.
+// ForRegions calls work for each region of the store, as InOrder does. With Options.NoRegions, the
+// regions are not in memory, and it uses one thread.
 func (s *Store) ForRegions(work func(Region, base.Then) error) error {
 	if s.o.NoRegions {
 		return s.readRegions(func(r Region) error {
@@ -72,7 +75,8 @@ func (s *Store) ForRegions(work func(Region, base.Then) error) error {
 }
 
 // MetThen returns a function with which a worker of InOrder reports an unreadable raft log entry.
-// The function calls Met through then.
+// Met adds the entry to the damage of the store. The call is queued with then, so that the damage
+// is listed in the order of the items.
 func (s *Store) MetThen(then base.Then) func(error) {
 	return func(err error) { then.Do(func() { s.Met(err) }) }
 }

@@ -16,6 +16,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// This file checks the regions of one store: whether their ranges fit together, and whether TiKV
+// would start with them. From the ranges, it also derives the spans for the checks of the MVCC
+// records. A "gap" here is a key range that no region covers.
+
 // checkRegions reads the region states and checks their ranges.
 func (c *checker) checkRegions(context.Context) error {
 	s := c.s
@@ -24,7 +28,7 @@ func (c *checker) checkRegions(context.Context) error {
 	}
 	c.regionsRead = c.loadRegions()
 	c.res.Counts.Regions = len(s.Regions)
-	c.nameRegions()
+	c.nameRegions() // adds the affected regions to the problem of each damaged SST
 	if !c.regionsRead {
 		c.noteUnchecked("gaps between regions, data outside regions, MVCC invariants: not all region " +
 			"states are known")
@@ -41,6 +45,8 @@ func (c *checker) checkRegions(context.Context) error {
 			c.add(&problem.RegionTransition{Store: c.storeID(), Region: r.ID, State: "Flashback"})
 		}
 	}
+	// Joined means that other stores are checked, too. For the comparison with them, note which
+	// stores have survived the last recovery.
 	if c.o.Joined {
 		c.res.survivors = c.readSurvivors()
 	}
@@ -78,7 +84,9 @@ func (c *checker) checkRanges() {
 	reportsGaps := c.regionsRead && c.identKnown && !c.o.Joined && c.hasAllPeers()
 	// A gap is marked Unseen if another store may have its keys. That is ruled out if this store
 	// has lost a region record, or has destroyed the last replica of these keys.
-	unseen := sync.OnceValue(func() bool { return !c.hasLostRegionState() && c.mayHaveOthers() })
+	mayBeElsewhere := sync.OnceValue(func() bool {
+		return !c.hasLostRegionState() && c.mayHaveOthers()
+	})
 	destroyed := c.lastReplicas()
 	reportGap := func(start, end []byte, after, before uint64) {
 		if !reportsGaps {
@@ -88,7 +96,7 @@ func (c *checker) checkRanges() {
 			return plan.StartBeforeEnd(r.StartKey, end) && plan.StartBeforeEnd(start, r.EndKey)
 		})
 		c.add(&problem.RegionGap{Store: c.storeID(), Start: text.Hex(start), End: text.Hex(end),
-			After: after, Before: before, Unseen: !lost && unseen()})
+			After: after, Before: before, Unseen: !lost && mayBeElsewhere()})
 	}
 	if first := live[0].State.Region; len(first.StartKey) > 0 {
 		reportGap(nil, first.StartKey, noRegion, first.ID)
@@ -128,8 +136,9 @@ type checkSpan struct {
 	live bool // false: no region of this store holds it
 }
 
-// spansOf splits ['z', 'z'+1) into ranges with and without a live region. It leaves out regions
-// whose data is incomplete or missing, and returns them as absent.
+// spansOf divides all data keys, which begin with 'z', into spans with and without a live region.
+// live must be sorted by start key. A region that is applying a snapshot or is unavailable has
+// incomplete data. Its keys are in no span, and it is returned in absent.
 func spansOf(live []scan.Region) (out []checkSpan, absent []scan.Region) {
 	var held []scan.Span
 	at := []byte{'z'}
@@ -155,9 +164,13 @@ func spansOf(live []scan.Region) (out []checkSpan, absent []scan.Region) {
 	return out, absent
 }
 
-// commitFirstPass adds the problems and counts of runFirstPass to the result, and returns the spans
-// that must still be checked. These are the spans of shards that have failed or overlap damaged
-// SSTs, or all spans if there is no usable first pass. The keys of damaged SSTs are left out.
+// commitFirstPass accepts the valid results of the first pass, and returns the spans whose MVCC
+// records must still be checked. These spans leave out the keys of damaged SSTs.
+//
+// The first pass (runFirstPass) has checked the records in parallel key ranges, the shards, before
+// any damage was known. It has reported nothing yet. The result of a shard is valid unless the
+// shard has failed, or overlaps a damaged SST. No result is valid if the pass has assumed other
+// spans, or another mode of RawKV.
 func (c *checker) commitFirstPass(mode scan.RawMode) []checkSpan {
 	spans, absent := spansOf(c.s.LiveRegions())
 	for _, r := range absent {
@@ -188,15 +201,16 @@ func (c *checker) withoutDamaged(spans []checkSpan) []checkSpan {
 	if len(c.damagedRanges) > 0 {
 		c.noteUnchecked("MVCC invariants of the keys in damaged files")
 	}
-	for _, b := range c.damagedRanges {
+	for _, damaged := range c.damagedRanges {
 		var next []checkSpan
 		for _, s := range spans {
-			if bytes.Compare(b.Upper, s.Lower) <= 0 || bytes.Compare(b.Lower, s.Upper) >= 0 {
+			if bytes.Compare(damaged.Upper, s.Lower) <= 0 ||
+				bytes.Compare(damaged.Lower, s.Upper) >= 0 {
 				next = append(next, s)
 				continue
 			}
-			before := scan.Span{Lower: s.Lower, Upper: b.Lower}
-			after := scan.Span{Lower: b.Upper, Upper: s.Upper}
+			before := scan.Span{Lower: s.Lower, Upper: damaged.Lower}
+			after := scan.Span{Lower: damaged.Upper, Upper: s.Upper}
 			for _, cut := range []scan.Span{before, after} {
 				if !cut.Empty() {
 					next = append(next, checkSpan{cut, s.live})
