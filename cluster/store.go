@@ -2,7 +2,9 @@
 // entries, and locks that are decided from all stores. It names each range whose rows may be
 // incomplete. It changes nothing on disk.
 //
-//	Snapshot (one time) ── Cluster (ranks the replicas) ── ask.Store ── Local ── scan.Store
+// A Snapshot reads the rows at one timestamp. Its Cluster ranks the replicas, and sends questions
+// to their stores (ask.Store). On the host of each store, a Local answers them from the opened
+// files (scan.Store).
 //
 // The package is a part of the program tikv-repair. Its names may change with each release.
 package cluster
@@ -20,6 +22,9 @@ import (
 
 // These are all questions that a Cluster asks a store. One of them covers any number of regions or
 // keys. If both argument and answer are lists, they have the same order.
+//
+// ask.New registers the method that answers a question. Checked adds a test of the answer, because
+// the other host is not trusted. For example, OneEach demands one result for each argument.
 var (
 	askDescribe = ask.New("read/describe", (*Local).describe).Checked(ask.NotNil)
 	askReset    = ask.New("read/reset", (*Local).reset)
@@ -27,6 +32,7 @@ var (
 
 	askDestroyed = ask.New("read/destroyed", (*Local).findDestroyed)
 
+	// If the logs are large, a store answers only the first ranges, but at least one.
 	askLogs = ask.New("read/logs", (*Local).readLogs).Checked(func(q []LogRange, a []Log) bool {
 		return 0 < len(a) && len(a) <= len(q)
 	})
@@ -70,7 +76,7 @@ type Info struct {
 	// ClusterID and StoreID are 0 if a damaged store does not know them.
 	ClusterID, StoreID uint64
 	Raw                scan.RawMode
-	// BareKeys is the result of scan.Store.BareKeys.
+	// BareKeys counts the RawKV keys of API V1 in the write-ahead logs and at the bounds of SSTs.
 	BareKeys uint64
 	// Newest is the newest commit. With NewestHidden, damage may hide a newer one.
 	Newest       mvcc.TS
@@ -90,7 +96,8 @@ type Info struct {
 	Replicas []Replica
 }
 
-// Replica is a replica, with the log entries that were applied to it in memory.
+// Replica describes the replica of a region on one store. The store may have applied log entries to
+// it in memory, so the fields can be ahead of the records on disk.
 type Replica struct {
 	// Region has the id 0 for rows whose region record is lost.
 	Region raftstate.Region
