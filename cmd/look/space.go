@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/space"
 )
 
+// askSpace lists the deletable files of a store, on its host. A safe point of 0 means unknown.
 var askSpace = ask.New("space", Job.findSpace).Checked(ask.NotNil)
 
 func (j Job) findSpace(_ context.Context, safePoint mvcc.TS) (*space.Report, error) {
@@ -20,47 +21,53 @@ func (j Job) findSpace(_ context.Context, safePoint mvcc.TS) (*space.Report, err
 		space.Options{Open: j.ScanOptions(), Estimate: true, SafePoint: safePoint})
 }
 
-// printSpace shows what can be deleted. With a directory of PD, it knows the GC safe point.
+// printSpace shows how to get disk space back, and deletes nothing. For each store it lists the
+// files that can be deleted now, the backups of repairs, and estimates of what TiKV frees later.
+//
+// dirs may include directories of PD. They give the GC safe point, and show whether GC has stalled.
 func (a *App) printSpace(dirs []string) error {
 	stores, pdDirs, err := a.storesAndPD(dirs, "--space")
 	if err != nil {
 		return err
 	}
 	var safePoint mvcc.TS
-	known, err := a.ReadPD(pdDirs)
+	pdReport, err := a.ReadPD(pdDirs)
 	if err != nil {
 		return err
 	}
-	if known != nil && known.SafePointKnown {
-		safePoint = known.SafePoint.TS
+	if pdReport != nil && pdReport.SafePointKnown {
+		safePoint = pdReport.SafePoint.TS
 	}
-	all, err := askSpace.All(a.Root.Context(), a.AtAll(a.TryReach(stores)), safePoint, nil)
+	reports, err := askSpace.All(a.Root.Context(), a.AtAll(a.TryReach(stores)), safePoint, nil)
 	if err != nil {
 		return err
 	}
 	var stalled []problem.JSON
-	if known != nil {
-		if p := check.StalledGC(known); p != nil {
+	if pdReport != nil {
+		if p := check.StalledGC(pdReport); p != nil {
 			stalled = problem.Describe([]problem.Problem{p})
 		}
 	}
 	var d console.Doc
 	var total int64
-	versioned := false
-	for _, r := range all {
+	showStalledGC := false
+	for _, r := range reports {
 		total += r.Bytes
 		d.Append(SpaceDoc(r))
 		if r.Bytes > 0 {
 			d.Next("To delete these files: `clean --space %D`", r.Dir)
 		}
-		for _, k := range r.Backups {
-			user := "nothing"
-			if k.State == "done" {
-				user = "undo"
+		for _, backup := range r.Backups {
+			neededBy := "nothing"
+			if backup.State == "done" {
+				neededBy = "undo"
 			}
-			d.Line("%s: a backup that %s needs. To delete it: %s", console.Bytes(uint64(k.Bytes)),
-				user, k.Advice)
+			d.Line("%s: a backup that %s needs. To delete it: %s",
+				console.Bytes(uint64(backup.Bytes)),
+				neededBy, backup.Advice)
 		}
+		// Deleted are the bytes of deletions, and Old those of superseded versions below the safe
+		// point. Kept are those of the other superseded versions.
 		if c := r.Compaction; c != nil && c.Deleted+c.Old > 0 {
 			d.Line("Estimate: when TiKV runs again, compactions free about %s.",
 				console.Bytes(uint64(c.Deleted+c.Old)))
@@ -70,17 +77,17 @@ func (a *App) printSpace(dirs []string) error {
 		}
 		// A stalled GC is worth a word only if a store has versions that GC could delete.
 		if c := r.Compaction; c != nil && c.Versioned && stalled != nil {
-			versioned, r.GC = true, &stalled[0]
+			showStalledGC, r.GC = true, &stalled[0]
 			d.Line("Estimate: if the GC safe point advances, GC frees about %s more.",
 				console.Bytes(uint64(c.Kept)))
 		}
 	}
-	if versioned {
+	if showStalledGC {
 		d.Problems(stalled, nil)
 	}
 	d.Result(console.Unmarked, "Result: %s can be deleted without harm.",
 		console.Bytes(uint64(total)))
-	return a.OutputDoc(space.Reports(all), &d)
+	return a.OutputDoc(space.Reports(reports), &d)
 }
 
 // SpaceDoc lists the files that can be deleted.
@@ -98,8 +105,10 @@ func SpaceDoc(r *space.Report) *console.Doc {
 		d.Line("Some files are kept, because of these problems:")
 		d.Problems(r.Kept, nil)
 	}
+	// Skipped is the reason why most kinds of files were not searched. Without --verbose, cut off
+	// its details.
 	if r.Skipped != "" {
-		file, _, _ := strings.Cut(r.Skipped, " at offset ") // the parser's words follow
+		file, _, _ := strings.Cut(r.Skipped, " at offset ")
 		d.Brief().Line("Only files without data are listed: %s", file)
 		d.Verbose().Line("Only files without data are listed: %s", r.Skipped)
 	}

@@ -15,8 +15,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
-// This file has the names that earlier releases promised and that have better ones today: in the
-// runbooks and scripts of their users they must keep their meaning. Help texts do not show them.
+// This file keeps scripts working that were written for earlier releases of tikv-repair. A
+// "released" name is the old name of a command, flag, problem or JSON field. Help texts do not show
+// these names. Only releasedStores is about something else: the command release, which removes
+// fences.
 
 // dropPeers is the released name of recover.
 const dropPeers = "drop-peers"
@@ -40,8 +42,9 @@ func (o *releasedFlags) add(f *pflag.FlagSet) {
 	}
 }
 
-// applyTo puts the flags into the options of the planner. It refuses the values that have another
-// flag today, because to ignore them would change the plan.
+// applyTo copies --recreate into the options of the planner. --keep and --hole-fill are accepted
+// only with their defaults. Ignoring another value would give a plan that the operator has not
+// asked for, so the error names the flag to use instead.
 func (o *releasedFlags) applyTo(out *plan.Options) error {
 	instead := func(flag, reason, next string) error {
 		return &base.Error{Class: base.ErrUsage, Op: "usage", Reason: flag + ": " + reason,
