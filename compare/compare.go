@@ -1,5 +1,12 @@
 // Package compare finds the replicas of a region that differ, as TiKV's consistency check does, and
 // the rows in which they differ. It changes nothing.
+//
+// Stopped replicas are often at different applied indexes, so a comparison has three stages:
+//  1. Put the replicas of each region into a group.
+//  2. Align each group: lagging replicas apply log entries in memory, up to a common index. A
+//     replica that cannot get there is "apart", and is compared only in part.
+//  3. Compare checksums, and narrow a mismatch down to keys. The replicas vote on each such key,
+//     and those that contradict the majority are "odd".
 package compare
 
 import (
@@ -21,7 +28,8 @@ type Options struct {
 	Spans   []cluster.Span // only the regions with such keys, sorted and disjoint; nil: all
 	// Deleted are replicas that a repair deletes. They are not compared, and have no vote.
 	Deleted map[plan.RegionStore]bool
-	// Unread tells the regions of which only the records are compared; nil: none.
+	// Unread selects the regions of which only the region records are compared, and no rows; nil:
+	// none.
 	Unread func(region uint64) bool
 	// SafePoint is the GC safe point; MaxTS if it is unknown. Stale is true if SafePoint may be out
 	// of date, so that GC may have gone further. Then only the newest version of each row must be
@@ -158,7 +166,8 @@ type Odd struct {
 	Alone int64 `json:"-"`
 }
 
-// comparison is one call of Run.
+// comparison is one call of Run. After compareAll, out.Regions[i] is the result of the group
+// all[i].
 type comparison struct {
 	o       Options
 	cluster *cluster.Cluster
@@ -238,6 +247,7 @@ func (c *comparison) listForks(all []*group) {
 	for i, g := range all {
 		r := &c.out.Regions[i]
 		for _, p := range g.replicas {
+			// replaced: TiKV deletes this replica, or sends it a snapshot instead of entries.
 			if p.fork == nil || p.replaced || r.NoMajority {
 				continue
 			}
@@ -261,6 +271,7 @@ func (c *comparison) findLostIngests(ctx context.Context, all []*group) error {
 	var unfinished []*group
 	for i, g := range all {
 		_, end := logEnd(g)
+		// A replica has entries to receive if it is not apart, and has not yet reached end.
 		receives := func(p *replica) bool { return p.whyApart == "" && max(p.Index, p.Last) < end }
 		if r := &c.out.Regions[i]; !r.Rivals && !r.Unread &&
 			slices.ContainsFunc(g.replicas, receives) {
@@ -339,6 +350,7 @@ func (c *comparison) compareAtLogEnd(ctx context.Context, all []*group) error {
 		// An entry has split the region in memory, and the replicas of the new region differ. Keep
 		// the first result then. It covers the keys of both regions, and names replicas that exist
 		// on disk.
+		// Clearing doubted leaves confirmFromLogs no versions to look up for this region.
 		for _, g := range unfinished {
 			if parents[g.id] {
 				again[g], g.doubted = false, nil
@@ -415,6 +427,8 @@ func (c *comparison) alignGroups(ctx context.Context) (all []*group, err error) 
 			return nil, err
 		}
 	}
+	// A replica that is stuck before a split also has rows of the new regions. Compare it with
+	// them.
 	addParents(all)
 	regions := len(all)
 	all = slices.DeleteFunc(all, (*group).isSingle)
@@ -422,10 +436,11 @@ func (c *comparison) alignGroups(ctx context.Context) (all []*group, err error) 
 	return all, nil
 }
 
-// compare compares the replicas of some regions as they are now.
+// compare returns one result for each group, without aligning the replicas. A tally collects the
+// votes of one region. narrow adds the keys that differ to it, and end writes the verdict to out.
 func (c *comparison) compare(ctx context.Context, all []*group) ([]Region, error) {
 	out := make([]Region, len(all))
-	var tallies, read []*tally
+	var tallies, withRows []*tally
 	for i, g := range all {
 		if c.isUnread(g) {
 			g.markLagging()
@@ -438,14 +453,14 @@ func (c *comparison) compare(ctx context.Context, all []*group) ([]Region, error
 		tallies = append(tallies, t)
 		out[i].Unread = c.isUnread(g)
 		if !out[i].Unread {
-			read = append(read, t)
+			withRows = append(withRows, t)
 		}
 	}
-	if err := c.narrow(ctx, read); err != nil {
+	if err := c.narrow(ctx, withRows); err != nil {
 		return nil, err
 	}
 	for _, t := range tallies {
 		t.end()
 	}
-	return out, c.listRows(ctx, read)
+	return out, c.listRows(ctx, withRows)
 }
