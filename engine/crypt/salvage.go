@@ -11,8 +11,18 @@ import (
 	"github.com/pingcap/kvproto/pkg/encryptionpb"
 )
 
-// salvage reads the intact parts of a damaged dictionary. The entries of the content have no
-// checksum of their own, so findKeys compares them with the files.
+// This file recovers the two dictionaries of TiKV's encryption at rest. key.dict has the data keys.
+// file.dict has the key id and the IV of each encrypted file, by absolute path:
+//
+//	file.dict: header | content (a protobuf map of files) | records (later inserts and removals)
+//	record:    crc32 (4 bytes) | name length (2) | info length (2) | type (1) | name | FileInfo
+
+// salvage returns the entries that are still readable in b, a damaged file.dict. At each offset it
+// tries to decode a record, and then an entry of the content. If both fail, it moves on by one
+// byte.
+//
+// An entry of the content has no checksum of its own, and may be wrong. findKeys later tests the
+// entries against the encrypted files.
 func salvage(name string, b []byte, damage error) *Dict {
 	d := &Dict{Path: name, Version: 2, Damage: damage, files: map[string]Entry{},
 		sum: crc32.ChecksumIEEE(b)}
@@ -107,18 +117,22 @@ func correctOneByte(b []byte) []byte {
 	binary.BigEndian.PutUint64(b[sizeAt:], uint64(len(b)-headerSize))
 	content := b[headerSize:]
 	sum := crc32.ChecksumIEEE(content)
-	wrong := sum ^ binary.BigEndian.Uint32(b[checksumAt:])
-	equalBytes := bits.LeadingZeros32(wrong)/8 + bits.TrailingZeros32(wrong)/8
-	if equalBytes >= 3 { // the wrong byte is in the header, maybe in the checksum itself
+	sumDiff := sum ^ binary.BigEndian.Uint32(b[checksumAt:])
+	equalBytes := bits.LeadingZeros32(sumDiff)/8 + bits.TrailingZeros32(sumDiff)/8
+	// If the two checksums differ in at most one of their four bytes, take the content as intact.
+	// The wrong byte was in the header, maybe in the stored checksum.
+	if equalBytes >= 3 {
 		binary.BigEndian.PutUint32(b[checksumAt:], sum)
 		return b
 	}
-	// Try each change c at each place. effect is how content[at] ^= c changes the checksum.
+	// Try each change c at each place. effect is how content[at] ^= c changes the checksum. For the
+	// last byte, that is the table entry of c. Each earlier place adds one CRC step with a zero
+	// byte.
 	place, change := -1, 0
 	for c := 1; c < 256; c++ {
 		effect := crc32.IEEETable[c]
 		for at := len(content) - 1; at >= 0; at-- {
-			if effect == wrong {
+			if effect == sumDiff {
 				if place >= 0 {
 					return nil
 				}

@@ -22,7 +22,7 @@ type block struct {
 // can be held.
 type pos struct {
 	block uint32 // index into Engine.blocks
-	span
+	span         // offset and length within the decoded block
 }
 
 // group is what the engine knows of one raft group.
@@ -133,7 +133,8 @@ func (g *group) compact(i uint64) {
 	g.entries, g.first = g.entries[i-g.first:], i
 }
 
-// apply replays one item. block is the index of the batch's entries block.
+// apply replays one operation of a batch. block is the index of the batch's entries block. it.index
+// is the index of the first new entry, and it.spans has the place of each entry in the block.
 func (t memtables) apply(it *item, block uint32, allowHole bool) error {
 	switch it.op {
 	case opEntries:
@@ -179,7 +180,8 @@ func (g *group) clone() *group {
 // groupByQueue is what each of the two queues holds of one group. appended may be nil.
 type groupByQueue struct{ rewritten, appended *group }
 
-// join returns the append queue's part on top of the other one. It changes neither.
+// join merges the two parts of a group. The append queue is newer, so its entries and pairs win.
+// join changes neither part, but the result may share memory with them.
 func (q groupByQueue) join() *group {
 	n := q.appended
 	if n == nil {
@@ -202,12 +204,15 @@ func (q groupByQueue) join() *group {
 
 // pendingBatch is a batch of an atomic group that has not ended yet.
 type pendingBatch struct {
-	section []byte
-	block   uint32
+	section []byte // the encoded items of the batch
+	block   uint32 // index into Engine.blocks
 }
 
-// atomicGroups collects the batches between Begin and End of each marker id. Ids start again with
-// every process: Begin resets.
+// atomicGroups holds back the batches of unfinished atomic groups, by the id of the group.
+//
+// An atomic group is no raft group. It is a series of batches in the rewrite queue that count only
+// together. Each batch has a marker, a put of atomicKey, that says Begin, Middle or End. Every
+// process counts the ids anew, so a Begin discards an unfinished group with the same id.
 type atomicGroups map[uint64][]pendingBatch
 
 // accept takes a marked batch and returns those to apply now. A batch whose group was never begun

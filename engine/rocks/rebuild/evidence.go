@@ -8,9 +8,18 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
-// This file collects evidence of which table a compaction made from which other table.
-// builder.relate calls compareKey once for each user key of a column family. The evidence
-// accumulates in each table's facts, and live.go decides from it.
+// Without a MANIFEST, nothing lists the live SSTs (tables). The directory may hold both the inputs
+// and the outputs of a compaction. This file collects evidence of which table was made from which,
+// by comparing their records of the same key. For example, 10.sst has a put with sequence number 7:
+//   - 12.sst has the key with number 7, too. A compaction has copied the put.
+//   - 12.sst has the same value with number 0. That is a copy on the last level, or a second write.
+//   - 12.sst has the key with number 9. The key was overwritten, which proves no compaction.
+//
+// compareKey is called once for each user key of a column family. It only counts such cases, in the
+// facts of each table. live.go decides from the counts.
+//
+// A record has its table in t, and only a hash of its value. Ingested tables are special: no
+// compaction has made them, and their sequence number may be only a guess (seqGuessed).
 //
 // Tables are "older" or "younger" by file number. Records are "older" or "newer" by the time of the
 // write, which the sequence number shows unless a compaction has set it to 0.
@@ -43,7 +52,7 @@ type facts struct {
 // link counts the keys that show whether a younger table was made from an older one.
 type link struct {
 	// copied counts the keys that prove the compaction: both records have the same sequence number,
-	// or Options.Rank shows that the older table would hide a newer value.
+	// or the values show that the younger table's record is newer (see link.count).
 	copied int
 	// The next three count keys whose sequence numbers prove nothing: the younger table's is 0, or
 	// the older table's is guessed.
@@ -101,7 +110,7 @@ func mayBeCopy(a, b record) bool {
 	case b.seq == 0:
 		return equal
 	}
-	return a.seq == b.seq // a filter may have changed the value
+	return a.seq == b.seq // a compaction filter may have changed the value
 }
 
 // isOlder tells whether the record a was surely written before b.
@@ -145,42 +154,45 @@ func compareKey(r *relations, key []byte, group []record, open cursors) {
 	}
 }
 
-// noteNewestRecord notes which tables have older records of a key than another table, and which
-// lack its newest one. If several tables have a copy of the newest record, the youngest one counts.
+// noteNewestRecord collects the evidence from the newest record of a key:
+//   - r.hiddenBy gets the tables whose older records a compaction must have taken along with it.
+//   - For a put, newestPuts grows in the youngest table that has a copy.
+//   - For a put, link.absent grows for still younger tables that lack the key.
 func noteNewestRecord(r *relations, key []byte, group []record, open cursors) {
-	// top is the newest record, in the youngest table that has it with its sequence number. last is
-	// its youngest possible copy, which may have lost that number on the last level.
-	top, last := group[0], group[0]
+	// newest is the newest record, in the youngest table that has it with its sequence number.
+	// lastCopy is its youngest possible copy, which may have lost that number on the last level.
+	newest, lastCopy := group[0], group[0]
 	for _, b := range group[1:] {
-		if b.t.Number > top.t.Number && b.seq == top.seq {
-			top = b
+		if b.t.Number > newest.t.Number && b.seq == newest.seq {
+			newest = b
 		}
-		if b.t.Number > last.t.Number && mayBeCopy(group[0], b) {
-			last = b
+		if b.t.Number > lastCopy.t.Number && mayBeCopy(group[0], b) {
+			lastCopy = b
 		}
 	}
-	// If the newest record is a deletion or has such a copy, note the tables whose records it
-	// hides. If a compaction has replaced top's table, it has replaced these tables, too.
-	if !isPut(top.kind) || last.t != top.t {
+	// A compaction drops a deletion, or moves a record to the last level, only together with the
+	// older records of the key. So if newest's table turns out to be replaced, the tables with
+	// these older records count as replaced, too.
+	if !isPut(newest.kind) || lastCopy.t != newest.t {
 		for _, b := range group {
-			if b.t != top.t && !b.t.ingested && isOlder(b, top) {
-				addToSet(r.hiddenBy, b.t, top.t)
+			if b.t != newest.t && !b.t.ingested && isOlder(b, newest) {
+				addToSet(r.hiddenBy, b.t, newest.t)
 			}
 		}
 	}
-	if !isPut(top.kind) {
+	if !isPut(newest.kind) {
 		return
 	}
-	last.t.facts.newestPuts++
+	lastCopy.t.facts.newestPuts++
 	// Count the put as absent from each younger table that spans the key but lacks it. Only tables
 	// that may consist of copies matter.
 	for _, c := range open {
-		if c.t.facts.hasOriginal || c.t.Number <= last.t.Number ||
+		if c.t.facts.hasOriginal || c.t.Number <= lastCopy.t.Number ||
 			bytes.Compare(c.t.Smallest.User, key) > 0 ||
 			slices.ContainsFunc(group, func(b record) bool { return b.t == c.t }) {
 			continue
 		}
-		last.t.facts.linkTo(c.t).absent++
+		lastCopy.t.facts.linkTo(c.t).absent++
 	}
 }
 
@@ -239,6 +251,10 @@ func comparePairs(r *relations, group []record) {
 
 // count classifies a pair whose sequence numbers prove nothing, by its values. a is the older
 // table's newest record of a key, and b is the younger table's record.
+//
+// Some values show their own age: rank is higher for a newer value, and 0 if unknown. If b has the
+// newer value, a live table of a would wrongly hide it, so that table counts as compacted. If a has
+// the newer value, a compaction of a's table would have kept it, and not b.
 func (l *link) count(a, b record) {
 	ranked := a.rank != 0 && b.rank != 0
 	switch {

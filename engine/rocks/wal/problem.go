@@ -97,10 +97,13 @@ func (p *replayer) addProblem(kind ProblemKind, log uint64, path string, off int
 	return q
 }
 
-// conclude completes the report: it computes the sums and decides which damage is a problem and
-// which is a normal torn end.
+// conclude completes the report after all WALs are replayed. It computes the totals, and decides
+// which damage is a problem and which is a normal torn end. minLog is the number of the oldest WAL
+// that the database needs.
 func (p *replayer) conclude(minLog uint64) {
 	rep := p.rep
+	// maxNext is one above the highest sequence number of any batch; 0 without batches. next is the
+	// sequence number after the batch that was replayed last.
 	rep.LastSequence = p.in.LastSequence
 	if p.maxNext > 0 {
 		rep.LastSequence = max(rep.LastSequence, p.maxNext-1)
@@ -109,8 +112,10 @@ func (p *replayer) conclude(minLog uint64) {
 	if p.next != noSequence {
 		rep.NextSequence = p.next
 	}
+	// If zeros at the end of a WAL have replaced records, add them as silent damage for the loop
+	// below.
 	p.reportZeroEnds()
-	if p.in.Salvage {
+	if p.in.Salvage { // the replay has read on after damage, unlike RocksDB
 		p.reportSkippedDamage()
 	}
 	// Go from the newest WAL to the oldest: damage is a normal torn end only if no later WAL has
@@ -145,6 +150,7 @@ func (p *replayer) conclude(minLog uint64) {
 		p.checkUntracked(minLog)
 	}
 	// Note for each missing WAL which families have already flushed past it.
+	// The new ReplayInput has no HasSST, so families without SSTs count, too.
 	for _, q := range rep.Problems {
 		if q.Kind == MissingWAL {
 			q.CFs = (&ReplayInput{MinLog: p.in.MinLog}).Ahead(q.Log)
