@@ -4,6 +4,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
+// This file has the state of the planner's stage that turns decisions into actions, such as
+// "rewrite region 7 on store 1, and delete its replica on store 2". The stage has two results.
+// changes is copied into the plan. effects is for the review, the later stage that tells the
+// operator which data are lost.
+//
+// A group is the surviving replicas of one region. A piece is a range of keys together with the
+// newest replica that has them, if any. It can be smaller than that replica's range, because a
+// replica that has missed a split overlaps newer regions.
+
 // changes is what the plan does to the stores. planChanges or planMend sets all fields.
 type changes struct {
 	// actions has the work of each store, and regions explains it for each region.
@@ -19,8 +28,8 @@ type changes struct {
 	lastID uint64
 }
 
-// effects is what the changes mean for the data. It is all that the review learns of them.
-// planChanges or planMend sets all fields.
+// effects says which data the changes delete, keep with gaps, or copy between replicas. planChanges
+// or planMend sets all fields.
 type effects struct {
 	// destroyed has the replicas that get a tombstone.
 	destroyed map[*plan.PeerReport]bool
@@ -30,15 +39,19 @@ type effects struct {
 	lostEntries map[*group][]plan.LostEntries
 	// joins has the regions whose replica takes rows from other replicas.
 	joins map[*group]bool
-	// fromLagging are the keys at which a rewind takes such rows from a replica that cannot catch
-	// up with the log. They are a possible loss if GC has run.
+	// fromLagging are the keys at which a rewind takes rows from a replica that cannot catch up
+	// with the log. They are a possible loss if GC has run.
 	fromLagging []plan.Span
 
-	// The others name a piece by its start key. adopted has the rows that a piece without a replica
-	// gets. gainsRows has the pieces that adopt rows, or take them from other replicas.
-	adopted   map[string][]orphans
+	// The key of the next three maps is the start key of a piece.
+	//
+	// adopted is for pieces without a usable replica. It has the rows that a store still holds at
+	// these keys, and that the new region takes over.
+	adopted map[string][]orphans
+	// gainsRows has the pieces that adopt rows, or take them from other replicas.
 	gainsRows map[string]bool
-	// stale has the pieces of which only an old replica is left; true: the region has removed it.
+	// stale has the pieces of which only an outdated replica is left. The value is true if the
+	// region has removed that replica from its peers.
 	stale map[string]bool
 }
 
@@ -46,18 +59,18 @@ type effects struct {
 type changePlanner struct {
 	// Its arguments.
 	*input
-	replicas *replicaSet
-	keys     *keyMap
-	health   *diagnosis
-	commits  map[string][]plan.LockCommit
-	notes    *notes
+	replicas *replicaSet                  // the surviving replicas of each region, and the best one
+	keys     *keyMap                      // the key space, divided into pieces
+	health   *diagnosis                   // which regions to change, and which replicas to delete
+	commits  map[string][]plan.LockCommit // the locks to commit, by the start key of their piece
+	notes    *notes                       // collects problems and questions
 
 	// Its results.
 	changes *changes
 	effects *effects
 
-	// sourceMerges has the sources of the merges that the actions so far apply. The tombstone of a
-	// source must first bring it to its merge.
+	// sourceMerges has the source replicas of the merges that the actions so far apply. The action
+	// that deletes such a replica must first apply its log up to the merge.
 	sourceMerges map[plan.RegionStore]sourceMerge
 	// ranges finds the replicas of each store by key. The first call of peersAt builds it.
 	ranges map[uint64]*ranges
@@ -86,7 +99,7 @@ func newChangePlanner(replicas *replicaSet, keys *keyMap, health *diagnosis,
 	}
 }
 
-// addAction gives a store one more action.
+// addAction gives a store one more action, and notes in gainsRows if the action brings in rows.
 func (cp *changePlanner) addAction(store uint64, a plan.Action) {
 	cp.changes.actions[store] = append(cp.changes.actions[store], a)
 	if a.Join != nil || a.Adopt {

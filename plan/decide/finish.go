@@ -11,9 +11,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
-// assemble writes the changes and the notes into a plan. It first takes the problems out of the
-// notes that the changes solve.
+// This file is the last stage of the planner. All decisions are made: changes has the actions of
+// each store, and notes has the problems and the open questions. The functions here copy them into
+// a plan.Plan. They sort what comes from maps, so that the same reports give the same plan.
+
+// assemble builds the plan. It also changes its arguments: it sorts c.regions, and updates
+// n.problems to be the problems of the plan.
 func assemble(in *input, c *changes, n *notes) *plan.Plan {
+	// Report each store that has replicas of regions which have gone on without it.
 	for _, store := range slices.Sorted(maps.Keys(c.oldReplicas)) {
 		n.addProblem(&problem.ReturnedStore{Store: store, Regions: c.oldReplicas[store]})
 	}
@@ -27,7 +32,7 @@ func assemble(in *input, c *changes, n *notes) *plan.Plan {
 		FailedStores: slices.Compact(slices.Sorted(slices.Values(in.opt.FailedStores))),
 		ByHand:       in.opt.ByHand(), Stores: storePlans(in, c), Regions: c.regions}
 	if p.FailedStores == nil {
-		p.FailedStores = []uint64{}
+		p.FailedStores = []uint64{} // [] in JSON, not null
 	}
 	for _, id := range slices.Sorted(maps.Keys(n.questions)) {
 		if n.optional[id] {
@@ -36,7 +41,9 @@ func assemble(in *input, c *changes, n *notes) *plan.Plan {
 			p.Questions = append(p.Questions, *n.questions[id])
 		}
 	}
+	// Optional questions do not hold the plan up: without their answers, it assumes the worst.
 	p.Final = len(p.Questions) == 0
+	// After the repair, PD must allocate ids and timestamps above all that are in use.
 	p.Floors = plan.Floors{AllocID: max(c.lastID, in.MaxID()), TSO: in.MaxTS(),
 		TSOTime: in.MaxTS().RFC3339()}
 	// Drop each problem that the actions solve, because they delete the replica with the wrong
@@ -70,7 +77,10 @@ func describeRewind(p *plan.Plan, in *input, schemaAtT *plan.Schema) {
 // summarise counts the regions by what happens to them, and names the tables with a loss.
 func summarise(in *input, c *changes, e *effects) (s plan.Summary) {
 	s.Healthy, s.EmptyRegions, s.AffectedTables = c.healthy, []uint64{}, []int64{}
-	data, gone := in.Data(), in.Data()
+	// in.Data returns an empty collector of key ranges, which can name the tables in them.
+	// recreated gets the regions that are created empty, and withLoss the others that may have lost
+	// writes.
+	withLoss, recreated := in.Data(), in.Data()
 	for _, r := range c.regions {
 		switch r.Decision {
 		case plan.DecisionRewind:
@@ -90,13 +100,13 @@ func summarise(in *input, c *changes, e *effects) (s plan.Summary) {
 		s.CopyBytes += r.CopyBytes
 		switch {
 		case r.Decision == plan.DecisionCreate:
-			gone.Add(r.Range.Start, r.Range.End)
+			recreated.Add(r.Range.Start, r.Range.End)
 		case r.Loss.Certainty != plan.LossNone:
-			data.Add(r.Range.Start, r.Range.End)
+			withLoss.Add(r.Range.Start, r.Range.End)
 		}
 	}
-	s.Data, s.DataGone = data.String(), gone.String()
-	s.AffectedTables = append(append(s.AffectedTables, data.Tables()...), gone.Tables()...)
+	s.Data, s.DataGone = withLoss.String(), recreated.String()
+	s.AffectedTables = append(append(s.AffectedTables, withLoss.Tables()...), recreated.Tables()...)
 	slices.Sort(s.AffectedTables)
 	s.AffectedTables = slices.Compact(s.AffectedTables)
 	if in.rewinds() { // the rows of all regions go back, also where no record changes
@@ -118,7 +128,8 @@ func storePlans(in *input, c *changes) (out []plan.StorePlan) {
 	return out
 }
 
-// finishMend cuts a plan down to the store that it may write.
+// finishMend turns p into the plan of a mend, which writes only one store. It drops the parts of
+// the other stores, and describes the losses.
 func finishMend(p *plan.Plan, in *input, c *changes, e *effects, losses []loss.Finding) {
 	m := in.opt.Mend
 	p.Stores, p.Alone = []plan.StorePlan{*p.Store(m.Store)}, true
@@ -129,6 +140,8 @@ func finishMend(p *plan.Plan, in *input, c *changes, e *effects, losses []loss.F
 		data.Add(f.Start, f.End)
 	}
 	p.Summary.Data = data.String()
+	// A mend that was given no other store (Alone) deletes a replica without having seen the other
+	// replicas of the region. Unseen lists the stores of those.
 	for replica := range e.destroyed {
 		if m.Alone {
 			p.Mend.Unseen = append(p.Mend.Unseen, replica.Region.OtherStores(m.Store)...)

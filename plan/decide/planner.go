@@ -21,6 +21,8 @@ func Make(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem) {
 	if findsT && p != nil && p.Final && p.Consistency.TS != 0 {
 		p, problems = makeAudited(in, opt.At(p.Consistency))
 	}
+	// The planner decodes the answers of the stores when it needs them, and a failure sets Err. So
+	// this test must come after planning.
 	for _, a := range in.Answers {
 		if a.Err != nil {
 			return nil, []problem.Problem{
@@ -30,7 +32,12 @@ func Make(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem) {
 	return p, problems
 }
 
-// makeAudited runs the steps until the audit refuses no further replica.
+// makeAudited makes drafts of the plan until one passes the audit. It starts again in two cases:
+//   - The planner needs a packed region. Regions that look healthy stay in a compact form that the
+//     planner cannot see, to save memory.
+//   - The audit objects to a replica. That replica is then "refused": no later draft may keep it.
+//
+// If the audit only finds losses that the draft does not name, makeAudited adds them to the plan.
 func makeAudited(reports plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem) {
 	in, general := prepareInput(reports, opt)
 	if in == nil {
@@ -39,65 +46,66 @@ func makeAudited(reports plan.Input, opt plan.Options) (*plan.Plan, []problem.Pr
 	}
 	refused := refusals{}
 	for {
-		n := general.clone()
-		d, needs := runSteps(in, refused, n)
-		// The steps have looked for regions that are still packed: see packed.go.
-		if len(needs) > 0 {
-			in = in.unpack(needs...)
+		// Notes are the problems, losses and questions of a plan. The general ones hold for every
+		// draft. Each draft adds its own to a copy.
+		draftNotes := general.clone()
+		drafted, toUnpack := runSteps(in, refused, draftNotes)
+		if len(toUnpack) > 0 {
+			in = in.unpack(toUnpack...)
 			continue
 		}
-		p, refusedBefore, lossesBefore := d.plan, len(refused), len(n.losses)
+		p, refusedBefore, lossesBefore := drafted.plan, len(refused), len(draftNotes.losses)
 		for _, v := range audit.Check(in.reports, p) {
-			switch at := (plan.RegionStore{Region: v.Region, Store: v.Store}); {
+			switch replica := (plan.RegionStore{Region: v.Region, Store: v.Store}); {
 			case v.Keys != nil:
 				// The loss statement is too optimistic about these keys.
-				n.lose(*v.Keys, v.Fate, plan.LossUnexplained)
+				draftNotes.lose(*v.Keys, v.Fate, plan.LossUnexplained)
 			case v.Lost != nil:
 				// The plan loses log entries, and does not name them.
-				addAuditedLoss(p, v, in, n)
-			case d.refused[at] != "" || v.Region == 0:
-				// No other replica can be refused, so the planner has a bug. The fault blocks the
-				// plan.
+				addAuditedLoss(p, v, in, draftNotes)
+			case drafted.refused[replica] != "" || v.Region == 0:
+				// The draft was already made without this replica, or the violation names no
+				// region. Planning again cannot help: the planner has a bug. Block the plan.
 				fault := &problem.PlanFault{Fault: problem.Fault{Store: v.Store, Region: v.Region,
 					What: v.What}}
 				p.Fault(fault)
-				return p, append(n.problems, fault)
-			case refused[at] == "":
+				return p, append(draftNotes.problems, fault)
+			case refused[replica] == "":
 				// Plan again without this replica.
-				refused[at] = v.What
+				refused[replica] = v.What
 				general.addProblem(&problem.RefusedCopy{Store: v.Store, Region: v.Region,
 					Reason: v.What})
 			}
 		}
 		if len(refused) > refusedBefore {
-			for at := range refused {
-				in = in.unpack(at.Region)
+			for replica := range refused {
+				in = in.unpack(replica.Region)
 			}
 			continue
 		}
 		// The audit has added losses, so the statement and the hash of the plan change.
-		if len(n.losses) > lossesBefore && p.Losses != nil {
-			p.Losses = in.Catalog().OfCluster(n.losses)
+		if len(draftNotes.losses) > lossesBefore && p.Losses != nil {
+			p.Losses = in.Catalog().OfCluster(draftNotes.losses)
 			p.Seal()
 		}
-		return p, n.problems
+		return p, draftNotes.problems
 	}
 }
 
 // addAuditedLoss adds a loss to the plan that audit.Check found and the planner did not name.
 func addAuditedLoss(p *plan.Plan, v audit.Violation, in *input, n *notes) {
-	x := &problem.CertainLoss{Region: v.Region, Store: v.Store, First: v.Lost.First,
+	certain := &problem.CertainLoss{Region: v.Region, Store: v.Store, First: v.Lost.First,
 		Last: v.Lost.Last,
 		Why:  v.Lost.Why}
 	for i := range p.Regions {
 		if r := &p.Regions[i]; r.ID == v.Region {
 			r.Loss.Certainty, r.Loss.Entries = plan.LossCertain, append(r.Loss.Entries, *v.Lost)
-			x.Data = in.DataIn(r.Range.Start, r.Range.End)
+			certain.Data = in.DataIn(r.Range.Start, r.Range.End)
 			n.lose(plan.Span{Start: r.Range.Start, End: r.Range.End}, plan.FatePossible,
 				plan.LossEntries)
 		}
 	}
-	n.addProblem(x)
+	n.addProblem(certain)
 	problem.Sort(n.problems)
 	p.Problems = problem.Describe(n.problems)
 	p.Seal()

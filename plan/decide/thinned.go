@@ -16,14 +16,18 @@ import (
 // Normally, the examination finds such replicas. A plan from report files has no examination
 // (Unexamined). It asks each replica for one sum of its rows at T instead.
 
-// comparesAtT tells whether the planner asks for these sums.
+// comparesAtT tells whether the planner must ask the replicas for their sums at T. That is so for a
+// rewind without an examination, if GC may have passed T. The rewind of one store without its
+// cluster (Alone) has nothing to compare.
 func comparesAtT(f *cluster.Facts, opt plan.Options) bool {
 	return opt.Unexamined && opt.ToTS != 0 && !f.Alone() && f.MayBeCollected(opt.ToTS)
 }
 
-// withThinned returns the input in which all replicas of a region have gaps, if their sums at T
-// differ. The region then keeps one of them, which takes the rows of the others. withThinned also
-// returns the questions that have no answer yet. It does not change in.
+// withThinned compares the sums at T of each region's replicas. Different sums do not show which
+// replica lacks versions, so it marks all of them as thinned. The planner then keeps one, and fills
+// it with the rows of the others.
+//
+// It returns a copy of in with the marks, and the questions for the sums that are still missing.
 func withThinned(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.Input,
 	open []*plan.Question) {
 	if !comparesAtT(f, opt) {
@@ -46,24 +50,25 @@ func withThinned(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.Inpu
 		}
 		for _, p := range replicas {
 			at := plan.RegionStore{Region: r.ID, Store: p.StoreID}
-			markThinned(editPeer(peers, at))
+			markThinned(editPeer(peers, at)) // editPeer puts a copy of the report into peers
 		}
 	}
 	in.Peers = peers
 	return in, open
 }
 
-// markThinned makes the entire range of p a gap, so that the kept replica takes rows from the
-// others. Gaps holds the reason, and nil in GapKeys means all keys. Differs says that a comparison
-// has found the gap.
-//
-// The gap adds nothing to the loss statement, because the verdict already says that GC may have
-// deleted rows. Restored has that effect. If p had gaps before, Damage keeps their losses.
+// markThinned changes the report p to say that the replica may lack records at any key. The planner
+// then treats it like a damaged replica. The mark adds nothing to the loss statement, because the
+// verdict already says that GC may have deleted rows.
 func markThinned(p *plan.PeerReport) {
+	// Gaps is the reason as a text; "" means intact. Restored keeps the gaps from counting as a
+	// loss.
 	if p.Gaps == "" {
 		p.Gaps, p.Restored = "its rows at T differ from those of another replica", true
 	}
+	// Save the losses of earlier gaps first: Damages may derive them from GapKeys.
 	p.Damage = p.Damages()
+	// Differs: a comparison has found the gap. No GapKeys: the gap covers the entire region.
 	p.Differs, p.GapKeys = true, nil
 }
 
@@ -81,6 +86,7 @@ func markLagging(all []plan.Difference, inPart []plan.RegionStore, peers []*plan
 	// A replica is thinned if GC or damage explains its difference (Damaged), and it has no wrong
 	// record. Collect these first: before a split, one replica is in the differences of several
 	// regions.
+	// d.On(store) is the replica that has the rows of the region on that store.
 	thinned := map[plan.RegionStore]bool{}
 	for _, d := range all {
 		for _, store := range d.Damaged {
@@ -110,6 +116,7 @@ func compareAtT(f *cluster.Facts, replicas []*plan.PeerReport,
 	opt plan.Options) (differ bool, open *plan.Question) {
 	region := replicas[0].RegionID
 	keys := spanOf(f.Latest(replicas))
+	// A later run of the planner computes the same id, and finds the answers of the stores by it.
 	id := fmt.Sprintf("rows-at-%s-%d-%s", opt.ToTS, region,
 		plan.FingerprintOf(keys.Start, keys.End))
 	var missing []uint64

@@ -17,6 +17,9 @@ import (
 // Limits is the evidence for the choice of a time T to return to: the newest commit of each region,
 // unfinished transactions, differences between replicas, and the timestamps of PD. Limits does not
 // choose T.
+//
+// For example, a transaction has committed at 100 in one region, and another region lacks its key.
+// The transaction is torn, so T must be below 100 (TornAt).
 type Limits struct {
 	Stores []StoreLimits `json:"stores"`
 	// Absent are stores that hold replicas of these regions and were not given.
@@ -45,7 +48,7 @@ type Limits struct {
 	// Unreadable are parts of logs that could not be looked at, in sentences.
 	Unreadable []string  `json:"unreadable,omitempty"`
 	PD         *PDLimits `json:"pd,omitempty"`
-	// Jobs are the periods in which a rewind refuses T. Find does not set them.
+	// Jobs are the periods of TiDB's jobs. A rewind refuses a T inside one. Find does not set them.
 	Jobs []plan.JobPeriod `json:"job_periods,omitempty"`
 	// Words are the conclusions, in sentences.
 	Words []string `json:"words"`
@@ -107,7 +110,8 @@ type PDLimits struct {
 
 // View looks up records of one store before the repair. All keys are raw user keys.
 type View interface {
-	// WriteByStart, RollbackAt and LockOf work as in txn.Evidence.
+	// WriteByStart finds the commit record of the transaction that began at start. RollbackAt tells
+	// whether that transaction is rolled back at the key. LockOf returns the locks of the key.
 	WriteByStart(user []byte, start mvcc.TS) (commit mvcc.TS, w mvcc.Write, found bool, err error)
 	RollbackAt(user []byte, start mvcc.TS) (bool, error)
 	LockOf(user []byte) ([]mvcc.Lock, error)
@@ -155,7 +159,8 @@ type PendingWrite struct {
 // Input of Find.
 type Input struct {
 	Stores []Store
-	// CommitOf is that of txn.Evidence, for the data of all stores; nil: they are not searched.
+	// CommitOf searches the data of all stores for the commit_ts of the transaction that began at
+	// start. If it is nil, there is no such search.
 	CommitOf func(start mvcc.TS) (mvcc.TS, error)
 	PD       *plan.PDReport // nil: not given
 	LogFloor mvcc.TS
@@ -205,8 +210,8 @@ func Find(in Input) (*Limits, error) {
 // reads the entries between these indexes to find their newest commit.
 func (l *Limits) findDifferences(stores []Store) error {
 	type replica struct {
-		s *Store
-		r *RegionLimits
+		store  *Store
+		region *RegionLimits
 	}
 	byID := map[uint64][]replica{}
 	for i := range stores {
@@ -216,38 +221,38 @@ func (l *Limits) findDifferences(stores []Store) error {
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(byID)) {
-		rs := byID[id]
-		low, high := rs[0].r.Applied, rs[0].r.Applied
-		g := ReplicaGap{RegionID: id, Partial: true}
-		for _, r := range rs {
-			low, high = min(low, r.r.Applied), max(high, r.r.Applied)
-			g.Replicas = append(g.Replicas, ReplicaIndex{r.s.StoreID, r.r.Applied})
+		replicas := byID[id]
+		low, high := replicas[0].region.Applied, replicas[0].region.Applied
+		diff := ReplicaGap{RegionID: id, Partial: true}
+		for _, r := range replicas {
+			low, high = min(low, r.region.Applied), max(high, r.region.Applied)
+			diff.Replicas = append(diff.Replicas, ReplicaIndex{r.store.StoreID, r.region.Applied})
 		}
 		if low == high {
 			continue
 		}
-		g.Entries = high - low
-		slices.SortFunc(g.Replicas, func(a, b ReplicaIndex) int {
+		diff.Entries = high - low
+		slices.SortFunc(diff.Replicas, func(a, b ReplicaIndex) int {
 			return cmp.Or(cmp.Compare(b.Applied, a.Applied), cmp.Compare(a.StoreID, b.StoreID))
 		})
 		// Applied entries are committed, so the log of the replica that has applied most is right.
 		// Another log may hold replaced entries above its applied index, so it is read later.
-		slices.SortStableFunc(rs, func(a, b replica) int {
-			return cmp.Compare(b.r.Applied, a.r.Applied)
+		slices.SortStableFunc(replicas, func(a, b replica) int {
+			return cmp.Compare(b.region.Applied, a.region.Applied)
 		})
-		for _, r := range rs {
-			newest, complete, err := r.s.View.NewestLogged(id, low, high)
+		for _, r := range replicas {
+			newest, complete, err := r.store.View.NewestLogged(id, low, high)
 			if err != nil {
 				return err
 			}
-			g.Newest = max(g.Newest, newest)
+			diff.Newest = max(diff.Newest, newest)
 			if complete {
-				g.Partial = false
+				diff.Partial = false
 				break
 			}
 		}
-		g.NewestTime = g.Newest.RFC3339()
-		l.Differ = append(l.Differ, g)
+		diff.NewestTime = diff.Newest.RFC3339()
+		l.Differ = append(l.Differ, diff)
 	}
 	slices.SortStableFunc(l.Differ, func(a, b ReplicaGap) int {
 		return cmp.Compare(b.Newest, a.Newest)

@@ -15,9 +15,9 @@ import (
 // 6.5.12, 7.1.6, 7.5.7, 8.1.2, 8.5.7 and 9.0.0-beta.2 were compared.
 var retypedSettings = []struct {
 	name  string
-	since since
-	newer func(value string) bool
-	old   string // what older releases accept
+	since since                   // the first release that parses the newer form
+	newer func(value string) bool // tells whether a value has the newer form
+	old   string                  // what older releases accept
 }{
 	// components/security/src/lib.rs redact_info_log: a bool, later a RedactOption.
 	{"security.redact-info-log", since{"v8.3.0"},
@@ -29,7 +29,12 @@ var retypedSettings = []struct {
 
 func isPercent(v string) bool { return strings.HasSuffix(strings.TrimSpace(v), "%") }
 
-// checkSettings returns the settings with which a release does not start on the store.
+// checkSettings predicts which settings keep the TiKV release v from starting on the store s, or
+// make it convert the raft store. A setting can fail in three ways: v cannot parse it, it does not
+// fit the data of the store, or it must not differ from the last run (last_tikv.toml).
+//
+// config is the configuration file for the next start. The Values of a file are nil if the file is
+// not known. In the suggested commands, %D formats a data directory.
 func checkSettings(v Version, s Store, config Settings) []problem.Problem {
 	c := settingsCheck{v: v, s: s, config: config}
 	// Some settings have changed their type, and an older release cannot parse the newer form. TiKV
@@ -100,8 +105,12 @@ func (c *settingsCheck) require(name, want, byDefault, reason string, starts boo
 		Default: c.config.Values == nil, MayStart: starts})
 }
 
-// checkDefaults checks settings whose default depends on the release (tikv/tikv src/config/mod.rs
-// TikvConfig::validate, optional_default_cfg_adjust_with, RaftEngineConfig).
+// checkDefaults checks that the settings fit the data of the store: Titan, the kind of raft store,
+// and the API version. Some defaults depend on the release: since{X}.includes(v) is true from
+// release X on.
+//
+// Source: tikv/tikv src/config/mod.rs TikvConfig::validate, optional_default_cfg_adjust_with,
+// RaftEngineConfig.
 func (c *settingsCheck) checkDefaults() {
 	if c.s.Blobs {
 		byDefault := strconv.FormatBool(since{"v7.6.0"}.includes(c.v))
@@ -120,7 +129,9 @@ func (c *settingsCheck) checkDefaults() {
 	if c.s.APIV2 {
 		storedAPI = "2"
 	}
-	// src/server/raft_server.rs check_api_version.
+	// TiKV switches the API version of a store only if all keys are TiDB's, and to V2 only since
+	// 6.1. Otherwise the setting must match the store (src/server/raft_server.rs
+	// check_api_version).
 	tooOldForV2 := c.isAPIV2() && !since{"v6.1.0"}.includes(c.v)
 	if !c.s.OnlyTiDB || tooOldForV2 {
 		c.require("storage.api-version", storedAPI, defaultAPI,
@@ -139,16 +150,16 @@ func (c *settingsCheck) isAPIV2() bool { return c.config.Values["storage.api-ver
 // src/config/mod.rs check_critical_cfg_with).
 func (c *settingsCheck) checkAgainstLastConfig() {
 	last := c.s.Last.Values
-	home := last["storage.data-dir"]
-	// below returns the directory of a setting, or else its default below the old data directory.
+	oldDataDir := last["storage.data-dir"]
+	// dirOf returns the directory of a setting, or else its default below the old data directory.
 	// So a changed data directory is one problem, and not one more for each default.
-	below := func(m map[string]string, name, otherwise string) string {
+	dirOf := func(m map[string]string, name, otherwise string) string {
 		if dir := m[name]; dir != "" {
 			return path.Clean(dir)
 		}
-		return path.Join(home, otherwise)
+		return path.Join(oldDataDir, otherwise)
 	}
-	check := func(name, was, next string) {
+	requireSameDir := func(name, was, next string) {
 		// A relative path depends on the directory in which TiKV starts.
 		relative := next != "" && !path.IsAbs(next)
 		if was == next || relative {
@@ -161,19 +172,20 @@ func (c *settingsCheck) checkAgainstLastConfig() {
 	m := c.config.Values
 	// The start scripts of tiup give the data directory as a flag.
 	if dir, ok := m["storage.data-dir"]; ok {
-		check("storage.data-dir", path.Clean(home), path.Clean(dir))
+		requireSameDir("storage.data-dir", path.Clean(oldDataDir), path.Clean(dir))
 	}
-	check("rocksdb.wal-dir", last["rocksdb.wal-dir"], m["rocksdb.wal-dir"])
-	check("raftdb.wal-dir", last["raftdb.wal-dir"], m["raftdb.wal-dir"])
-	check("raftstore.raftdb-path", below(last, "raftstore.raftdb-path", "raft"),
-		below(m, "raftstore.raftdb-path", "raft"))
+	requireSameDir("rocksdb.wal-dir", last["rocksdb.wal-dir"], m["rocksdb.wal-dir"])
+	requireSameDir("raftdb.wal-dir", last["raftdb.wal-dir"], m["raftdb.wal-dir"])
+	requireSameDir("raftstore.raftdb-path", dirOf(last, "raftstore.raftdb-path", "raft"),
+		dirOf(m, "raftstore.raftdb-path", "raft"))
 	if c.s.RaftEngine {
-		next := below(m, "raft-engine.dir", "raft-engine")
+		next := dirOf(m, "raft-engine.dir", "raft-engine")
+		// Since 7.6, the default directory of raft-engine is inside raftdb-path, if that is set.
 		if raftdb := m["raftstore.raftdb-path"]; raftdb != "" && m["raft-engine.dir"] == "" &&
 			(since{"v7.6.0"}).includes(c.v) {
 			next = path.Join(raftdb, "raft-engine")
 		}
-		check("raft-engine.dir", below(last, "raft-engine.dir", "raft-engine"), next)
+		requireSameDir("raft-engine.dir", dirOf(last, "raft-engine.dir", "raft-engine"), next)
 	}
 	if !c.s.APIV2 && !c.isAPIV2() {
 		ttl := last["storage.enable-ttl"]

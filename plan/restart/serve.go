@@ -10,8 +10,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
-// This file adds the steps from the start of TiKV on: PD completes the replicas, and the operator
-// checks the data.
+// This file builds the later part of the checklist that brings a cluster back: start TiKV, let PD
+// replace the lost replicas, and check the data. Each method only appends steps. The command resume
+// sends their requests to PD, or the operator types their commands.
+//
+// Step.Done tells the operator how to see that a step is finished. Request.Done is different: if PD
+// refuses a request with that text, there was nothing to do. s.in.Repair is nil without a repair.
 
 // maxPeerCommands bounds the printed commands that remove peers.
 const maxPeerCommands = 20
@@ -28,7 +32,7 @@ func (s *stepBuilder) startTiKV() {
 	for _, st := range s.in.Stores {
 		step.Stores = append(step.Stores, st.StoreID)
 	}
-	// A PD that knows no region has no holes either.
+	// Check the count first: a PD that knows no region yet also reports no holes.
 	step.Done = s.curlGet("regions/count") + " shows more than 0. After that, " +
 		s.curlGet("regions/range-holes") + " shows []"
 	if r := s.in.Repair; r != nil && r.mayLose() && !r.NoTiDB {
@@ -39,6 +43,7 @@ func (s *stepBuilder) startTiKV() {
 }
 
 // mayLose tells whether the repair may have removed writes that TiCDC, TiFlash or a backup has.
+// That is so after a rewind (ToTime), or if tables may have lost rows (Tables).
 func (r *AfterRepair) mayLose() bool { return r.ToTime != "" || len(r.Tables) > 0 }
 
 // completeReplicas lets PD promote learners and add peers. With placement rules PD promotes a
@@ -46,7 +51,8 @@ func (r *AfterRepair) mayLose() bool { return r.ToTime != "" || len(r.Tables) > 
 // pkg/schedule/checker/rule_checker.go fixRulePeer): relaxPlacementRules has lowered the rules to
 // the stores that stay.
 func (s *stepBuilder) completeReplicas() {
-	value := cmp.Or(limitOf(s.pd, replicaLimit), replicaLimit.Value)
+	// Keep PD's replica-schedule-limit. If it is 0, PD would add no replicas, so use the default.
+	scheduleLimit := cmp.Or(limitOf(s.pd, replicaLimit), replicaLimit.Value)
 	step := Step{Kind: KindComplete, What: "Let PD complete the replicas of all regions",
 		Why: fmt.Sprintf("PD adds the replicas that were lost, up to %d a minute to each store",
 			addPeerFast),
@@ -64,7 +70,7 @@ func (s *stepBuilder) completeReplicas() {
 		}
 	}
 	s.addRequests(&step, storesLimit("stores", addPeerFast),
-		post("config/schedule", map[string]int{replicaLimit.Name: value}))
+		post("config/schedule", map[string]int{replicaLimit.Name: scheduleLimit}))
 	s.add(step)
 }
 
@@ -76,8 +82,9 @@ func storesLimit(of string, rate float64) pdstate.Request {
 	return r
 }
 
-// removePeers removes destroyed peers from regions that live: PD replaces a peer only when its
-// store is down (tikv/pd release-8.5 pkg/schedule/checker/rule_checker.go fixRulePeer).
+// removePeers adds the step that removes the peers of destroyed replicas from their regions. PD
+// would not replace them by itself, because their stores are up (tikv/pd release-8.5
+// pkg/schedule/checker/rule_checker.go fixRulePeer).
 func (s *stepBuilder) removePeers() {
 	var peers []DestroyedPeer
 	if s.in.Repair != nil {

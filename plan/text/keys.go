@@ -7,8 +7,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// Key describes an encoded key for people. The result has no control characters. It is "" for the
-// ends of the key space.
+// Key describes a memcomparable key, such as the border of a region, for people. The result has no
+// control characters. It is "" for the ends of the key space. keyspaces says that the cluster has
+// API V2, whose keys begin with a keyspace.
 func Key(k []byte, keyspaces bool) string {
 	if len(k) == 0 {
 		return ""
@@ -20,15 +21,18 @@ func Key(k []byte, keyspaces bool) string {
 	return mvcc.DescribeKey(user, keyspaces).String()
 }
 
-// escapes finds four or more bytes in a row that are not printable. It matches other escapes, too,
-// so that the second half of one starts no match.
+// escapes matches a run of four or more \xNN escapes. Its second branch consumes any other
+// backslash with the next character. So an escaped backslash before an x, as in \\x41, starts no
+// run.
 var escapes = regexp.MustCompile(`(\\x..){4,}|\\.`)
 
-// Shorten makes a result of Key fit into a list: "vol\xFDA\x02…Df152". The JSON has the entire key.
+// Shorten cuts a result of Key to 48 characters. It first reduces each long run of escapes to its
+// first one: "a\x01\x02\x03\x04b" becomes "a\x01…b". If the key is still too long, Shorten cuts off
+// its end, but keeps the closing quote.
 func Shorten(key string) string {
 	const width = 48
 	key = escapes.ReplaceAllStringFunc(key, func(run string) string {
-		if len(run) == len(`\\`) {
+		if len(run) == len(`\\`) { // the second branch of escapes
 			return run
 		}
 		return run[:len(`\x00`)] + "…"
@@ -37,8 +41,10 @@ func Shorten(key string) string {
 	if len(text) <= width {
 		return key
 	}
+	// Leaves room for … and the quote.
 	cut := string(text[:width-2])
-	if i := strings.LastIndexByte(cut, '\\'); i > len(cut)-len(`\x00`) { // a part of an escape
+	// The cut may split an escape.
+	if i := strings.LastIndexByte(cut, '\\'); i > len(cut)-len(`\x00`) {
 		cut = strings.TrimRight(cut[:i], `\`)
 	}
 	cut = strings.TrimSuffix(cut, "…") + "…"
@@ -60,7 +66,7 @@ func Keys(lower, upper []byte, keyspaces bool) string {
 		return "keys from " + from
 	case start == end:
 		return "key " + from
-	case from == to:
+	case from == to: // the keys differ only in the parts that Shorten has removed
 		return "some keys " + from
 	default:
 		return "keys from " + from + " to " + to
