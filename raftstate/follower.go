@@ -2,12 +2,18 @@ package raftstate
 
 import "fmt"
 
-// Follower follows a region through the entries of its log, and tells for each entry whether TiKV
-// applies it. It changes only the region's descriptor, not the data.
+// Follower tells for each entry of a region's log whether TiKV would execute its command. A
+// committed entry can still have no effect: TiKV refuses a write that was proposed before a split
+// and is applied after it, because its header has the old epoch. So Follower tracks the region's
+// descriptor from entry to entry. It touches no data.
 //
-// Without a region record, and after a missing entry, it knows only what the later entries show.
-// Each header has an epoch that the region has had. An admin command that fits the headers counts
-// as applied, until a later header contradicts that. The zero value begins in this state.
+// Follower is exact if it began with a region record and has seen every entry since. Otherwise it
+// must guess the epoch; the zero value begins in that state. Each header proves that the region has
+// reached the header's epoch. Follower assumes that an admin command with a fitting epoch succeeds,
+// until a later header contradicts that.
+//
+// For example, a split into two regions has version 7 in its header. Version 7 is then proven, and
+// version 8 is the guess for the following entries.
 type Follower struct {
 	// Region and State are those after the last entry. Without a region record or after a missing
 	// entry, only Region.Epoch has a meaning.
@@ -51,6 +57,7 @@ func (o Outcome) Applied() bool { return o.Refusal == NotRefused }
 // Changes tells whether the command changes the region's descriptor or state.
 func (o Outcome) Changes() bool {
 	if o.Admin == nil {
+		// A conf change without an admin command is one that raft proposes to leave a joint state.
 		return o.Kind == CommandConfChange
 	}
 	// Exactly the admin commands that check the epoch change the region.
