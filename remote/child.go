@@ -23,11 +23,14 @@ type child struct {
 	stderr lastLines
 }
 
-// startChild runs a shell through rsh; "": on this machine. The only word for the login shell
-// is sh, so it does not matter which shell that is, or whether rsh uses one.
+// startChild starts sh, and connects pipes to it. rsh is the command that reaches the host, such as
+// "ssh host1"; with "", sh runs on this machine.
+//
+// The remote command is the single word sh, which needs no quoting. So it works with any login
+// shell, and with an rsh that uses none.
 func startChild(rsh string) (*child, error) {
-	// Ctrl-C reaches all processes of the terminal. The link must outlive it: the far end still has
-	// to say in which state it leaves the store.
+	// Ctrl-C reaches all processes of the terminal. The trap makes rsh ignore it, because the far
+	// end still has to say in which state it leaves the store.
 	c := &child{cmd: exec.Command("/bin/sh", "-c", "trap '' INT; exec "+rsh+" sh"),
 		ended: make(chan struct{})}
 	stdin, in, err := os.Pipe()
@@ -71,7 +74,7 @@ func (c *child) Close() error {
 // lastWords ends the child, and returns the end of its standard error, or else its exit status.
 func (c *child) lastWords() string {
 	c.Close()
-	if c.cmd.ProcessState.ExitCode() <= 0 {
+	if c.cmd.ProcessState.ExitCode() <= 0 { // success, or ended by a signal, perhaps from Close
 		return c.stderr.String()
 	}
 	return cmp.Or(c.stderr.String(), c.cmd.ProcessState.String())
@@ -92,7 +95,8 @@ func (t *lastLines) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// String returns the last three lines as one. Of a crash, it returns the first line.
+// String returns the last three lines as one. If a Go program has crashed, it returns the line with
+// the cause instead, because the last lines are only the end of a stack trace.
 func (t *lastLines) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
