@@ -19,6 +19,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 )
 
+// This file has the options and the result of Cluster, and the end of its run: the driver fills in
+// the result, and tells the operator how to finish or undo a repair that has stopped halfway.
+
 // ClusterOptions configures a repair of all stores. Nothing is written before Confirm returns.
 type ClusterOptions struct {
 	Command string // reset or recover
@@ -110,7 +113,8 @@ func (r *ClusterResult) Spell(spell advice.Speller) {
 	}
 }
 
-// finish completes the result of all stores.
+// finish completes d.res at the end of a run. A state that the result already has stays. If state
+// is "" as well, commit.Halted chooses "unfinished" or "refused", by whether writing has begun.
 func (d *driver) finish(state string) {
 	r := d.res
 	r.State = cmp.Or(r.State, state, commit.Halted(d.hasBegun()))
@@ -141,27 +145,29 @@ func (d *driver) finish(state string) {
 	}
 }
 
-// totals returns the numbers of the rewind of a single store.
+// totals returns the numbers of the rewind of a single store, with the problems of the plan, the
+// store and the loss in one list. For compatibility, reset of one store prints these at the top
+// level of its JSON.
 func (d *driver) totals() *agent.Totals {
 	r := d.res
 	rewind := &agent.Rewind{ToTS: r.Plan.ToTS, ToTime: r.Plan.ToTime,
 		Unapplied: []agent.RegionLine{}}
-	all := r.Plan.Problems
+	problems := r.Plan.Problems
 	for _, m := range d.members {
 		if m.Result.Rewind != nil {
-			one := *m.Result.Rewind
-			rewind = &one
+			copied := *m.Result.Rewind
+			rewind = &copied
 		}
 		rewind.RepairID, rewind.PlanID = m.Result.RepairID, m.Result.RepairID
 		rewind.Backup = m.Result.Backup
-		all = append(slices.Clone(all), m.Result.Problems...)
+		problems = append(slices.Clone(problems), m.Result.Problems...)
 	}
 	if r.Loss != nil {
-		all = append(slices.Clone(all), r.Loss.Listed...)
+		problems = append(slices.Clone(problems), r.Loss.Listed...)
 		rewind.Limits = r.Loss.Limits
 	}
 	rewind.Problems = []problem.JSON{}
-	for _, p := range all { // a store reports some problems twice
+	for _, p := range problems { // a store reports some problems twice
 		if !slices.ContainsFunc(rewind.Problems, func(q problem.JSON) bool {
 			return q.Name == p.Name && q.Where == p.Where && q.What == p.What
 		}) {
@@ -178,6 +184,7 @@ func (d *driver) hasBegun() bool {
 }
 
 // undoCommand returns the command that takes the repair back.
+// %D formats data directories.
 func (d *driver) undoCommand() advice.Text {
 	var pds []string
 	for _, p := range d.o.PDDirs {
@@ -190,7 +197,7 @@ func (d *driver) undoCommand() advice.Text {
 func (r *ClusterResult) UndoDirs() []string {
 	var pds []string
 	for _, s := range r.Stores {
-		pds = s.PDDirs
+		pds = s.PDDirs // each store records the list of the entire repair
 	}
 	return undoDirs(r.fenced, pds)
 }
@@ -240,6 +247,7 @@ func (d *driver) explainStop(ctx context.Context, err error) error {
 // isAnyFenced asks the stores for their fences. ifUnknown is the answer of a store that fails.
 func (d *driver) isAnyFenced(ctx context.Context, ifUnknown bool) bool {
 	fenced := make([]bool, len(d.stores))
+	// The callback returns no error.
 	_ = ask.Each(ctx, d.stores, ask.InTurn,
 		func(ctx context.Context, i int, s *clusterStore) error {
 			hasFence, err := agent.Fenced.Of(ctx, s, ask.None{})

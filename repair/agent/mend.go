@@ -16,6 +16,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// This file has the parts of the command mend that run beside the data. A mend repairs one store
+// while the others may run. The operator can give those other stores as report files.
+
 // CommandMend is the name of the repair that may write one store: see plan.Mend.
 const CommandMend = "mend"
 
@@ -25,13 +28,14 @@ func (a *plannedPart) describeMend() {
 	r, m := a.Result, a.plan.Mend
 	r.Command = CommandMend
 	r.Losses = a.plan.Losses
-	r.MayLack = a.plan.Summary.Data
-	r.Gaps = m.Kept // the replicas that stay in spite of their gaps
+	r.MayLack = a.plan.Summary.Data // names the tables with losses
+	r.Gaps = m.Kept                 // the replicas that stay in spite of their gaps
 	r.Kept = len(m.Kept) > 0
-	r.Unseen = m.Unseen
+	r.Unseen = m.Unseen // stores whose replicas the mend relies on without having read them
 	r.Counters = a.plan.Counters
 	for _, p := range a.plan.Problems {
-		a.Problems = append(slices.Clip(a.Problems), p.At(0))
+		const noStore = 0 // At turns the JSON form into a problem, and can add a store to its place
+		a.Problems = append(slices.Clip(a.Problems), p.At(noStore))
 	}
 	r.Problems = problem.Describe(a.Problems)
 }
@@ -41,28 +45,33 @@ func (a *plannedPart) describeMend() {
 func (a *plannedPart) finishMend() error {
 	deleted := map[uint64]bool{}
 	for i := range a.Result.Lines {
-		switch l := &a.Result.Lines[i]; l.Kind {
+		switch line := &a.Result.Lines[i]; line.Kind {
 		case plan.ActionTombstone:
-			r, _ := a.Store.Region(l.Region)
-			l.Action, l.Replaced = "delete this replica, because "+l.Reason, true
-			l.Before, l.After = r.State.State.String(), raftstate.Tombstone.String()
-			deleted[l.Region] = true
+			r, _ := a.Store.Region(line.Region)
+			line.Action, line.Replaced = "delete this replica, because "+line.Reason, true
+			line.Before, line.After = r.State.State.String(), raftstate.Tombstone.String()
+			deleted[line.Region] = true
 		case plan.ActionRewrite:
-			l.Action = "start from the applied state, because " + l.Reason
+			line.Action = "start from the applied state, because " + line.Reason
 		}
 	}
 	if a.heal == nil {
 		return nil
 	}
+	// Delete the unusable records of the replicas that stay. lost only informs the operator, but
+	// problems can make the mend refuse.
 	lost, problems, err := a.heal.FinishMend(deleted)
 	a.Problems = append(a.Problems, problems...)
 	a.Result.Lost, a.Result.Locks = append(a.Result.Lost, problem.Describe(lost)...), a.heal.Locks
 	return err
 }
 
-// identifyAsTold gives the store of a mend the identity that the operator has stated. Without a
-// stated store id, it takes the only id that fits the regions. It returns all ids that fit.
+// identifyAsTold gives a store that has lost its identity the ids that the operator has stated in
+// j. If j has no store id, and only one fits the store's regions, it takes that one. If the store
+// id or the cluster id remains unknown, it leaves s unchanged, without an error. It returns all
+// store ids that fit.
 func identifyAsTold(s *scan.Store, j Job) (possible []uint64, err error) {
+	// The two nils mean that PD and the other stores give no hints.
 	if possible, err = heal.Candidates(s, nil, nil); err != nil {
 		return nil, err
 	}
@@ -77,8 +86,8 @@ func identifyAsTold(s *scan.Store, j Job) (possible []uint64, err error) {
 	return possible, s.Identify(id)
 }
 
-// ReportFile writes the reports in a file that stands in for a store. It returns false for a
-// directory.
+// ReportFile fetches a report file that the operator has given in place of a data directory. It
+// writes the lines of the file to its output, and returns true. For a directory it returns false.
 var ReportFile = ask.NewOutput("store/report-file", (*agent).reportFile)
 
 func (a *agent) reportFile(_ context.Context, _ ask.None, out io.Writer) (bool, error) {

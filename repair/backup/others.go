@@ -17,11 +17,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
-// If the operator gives undo only some stores of a repair, undo looks for the others and fences
-// them. The backup of a given store has their places: DIR or HOST:DIR. That store is not trusted,
-// so undo writes only to a directory that has a backup of the same repair.
+// A repair has changed the stores 1, 2 and 3, and the operator gives undo only store 1. TiKV must
+// not start while some stores are undone and others are not. So undo looks for the stores 2 and 3,
+// in order to fence them. In a group, dirs are the given directories, and others the ones found
+// here.
+//
+// The backup of a given store has the places of all stores: DIR or HOST:DIR. That store is not
+// trusted, so undo writes only to a directory that has a backup of the same repair.
 
-// recordedStores returns the names by which a repair has reached its stores.
+// recordedStores returns the places of the stores of a repair, from its backup t. It returns nil if
+// the backup has no readable list of them.
 func recordedStores(t *edit.Tx) []string {
 	var r anyRecord
 	if err := t.Plan(&r); err != nil || r.Preview == nil {
@@ -62,6 +67,7 @@ func (d *groupDir) otherPlaces() (places []string) {
 // findOthers locks the stores of the repair that were not given, as far as they can be reached. It
 // refuses if one of them cannot be undone.
 func (g *group) findOthers(ctx context.Context) error {
+	// Find a given store that still needs the undo (not Unchanged), and whose backup names others.
 	i := slices.IndexFunc(g.dirs, func(d *groupDir) bool {
 		return !d.Backup.Unchanged && len(d.Backup.OtherStores) > 0
 	})
@@ -85,7 +91,8 @@ func (g *group) findOthers(ctx context.Context) error {
 			return err
 		}
 	}
-	// Look for the rest. It is no error if a place has no store.
+	// Look for the rest: Options.Others connects to the places. A place without a store is no
+	// error.
 	if len(missing) > 0 && g.o.Others != nil {
 		for _, s := range g.o.Others(slices.Compact(slices.Sorted(slices.Values(places)))) {
 			err := g.addOther(ctx, s, first, missing)
@@ -107,7 +114,8 @@ func (g *group) addOther(ctx context.Context, s ask.Store, first *groupDir,
 		slices.ContainsFunc(g.dirs, func(d *groupDir) bool { return d.Dir() == s.Dir() }) {
 		return nil
 	}
-	// It may be a given store by another name, whose lock this run holds.
+	// Read the status before locking: s may be a given store under another name, whose lock this
+	// run holds already. A backup has no State if its repair never began.
 	status, err := askStatus.Of(ctx, s, ask.None{})
 	if err != nil {
 		return err
@@ -118,6 +126,8 @@ func (g *group) addOther(ctx context.Context, s ask.Store, first *groupDir,
 	if status.PD || slices.ContainsFunc(status.Repairs, ofKnownStore) {
 		return nil
 	}
+	// askChoose locks the directory, and selects the backup of this repair. The backup may be
+	// absent (Optional), and the store must not touch directories of PD (LeavePD).
 	d := &groupDir{Store: s, other: true,
 		request: choice{RepairID: g.id, Optional: true, LeavePD: true}}
 	d.Backup = &Backup{Unchanged: true}
@@ -167,6 +177,8 @@ func (g *group) identify(ctx context.Context, d, first *groupDir, missing map[ui
 // hasOthersToUndo tells whether a store that was not given has files to take back.
 func (g *group) hasOthersToUndo() bool {
 	return slices.ContainsFunc(g.others, func(d *groupDir) bool {
+		// Before has only the stores that the plan changes. isInPlace: the change is not undone
+		// yet.
 		_, changed := d.Before[d.Backup.StoreID]
 		return changed && d.Backup.isInPlace()
 	})

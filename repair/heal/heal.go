@@ -34,6 +34,13 @@ import (
 //
 // A healing changes no file of the store. It adds and deletes records in the store's view: the
 // files with an overlay of changes. Later reads see these changes.
+//
+// The function All is the place to start reading. For an SST with a bad block, it works like this:
+//  1. findDamage notes the SST. The key range of the block becomes a gap.
+//  2. FromLogs restores the lost records that the raft logs still have.
+//  3. dropUnusable deletes "broken" records, such as a version whose value was in the block.
+//
+// Harms then tells the planner what each replica may still lack.
 type Healing struct {
 	Store *scan.Store
 	// SSTs are the numbers of the SSTs to write again, without their unreadable parts. All sets
@@ -129,12 +136,13 @@ func (h *Healing) findDamagedFiles(threads int, good map[uint64]bool) error {
 	if err := s.FindUnlisted(); err != nil {
 		return err
 	}
+	// Surplus are SSTs made by ldb repair, if the MANIFEST from before that run has been found.
 	h.Remove = append(h.Remove, s.Found.Surplus...)
 	for _, p := range s.Unlisted { // the view has their records
 		h.Remove = append(h.Remove, p.Path)
 	}
 	for _, db := range []*rocks.DB{s.DB, s.RaftDB} {
-		if db != nil && db.Rebuilt != nil { // RocksDB deletes SSTs that are not in the version
+		if db != nil && db.Rebuilt != nil { // save the SSTs that a rebuilt MANIFEST omits
 			h.Save = slices.Concat(h.Save, db.Rebuilt.Replaced, db.Rebuilt.Unreadable)
 			for _, l := range db.Rebuilt.Lost {
 				h.Save = append(h.Save, l.Path)
@@ -203,6 +211,8 @@ func All(s *scan.Store, threads int, mend *plan.Mend) (*Healing, error) {
 
 // findDamage finds the damaged files, and the regions that TiKV could not run.
 func (h *Healing) findDamage(threads int, forMend bool) error {
+	// survey reads all records once. good are the SSTs with intact blocks. rewrite are those whose
+	// properties do not fit their records.
 	good, rewrite, err := h.survey(threads)
 	if err != nil {
 		return err
@@ -275,6 +285,7 @@ func (h *Healing) ReadRegions(threads int) error {
 	ph := progress.Begin(s.FS, "reading the raft logs of the regions").
 		Items(len(s.Regions), "regions")
 	defer ph.End()
+	// The regions are read in parallel. then.Do runs its functions one at a time, in order.
 	err = s.ForRegions(func(r scan.Region, then base.Then) error {
 		if err := ph.Did(1); err != nil || !r.Live() {
 			return err
@@ -317,6 +328,8 @@ func (h *Healing) FilesDamaged() bool {
 	db := h.Store.DB
 	// badStates lacks a record that PD or another store has replaced in the view.
 	lostState := db.CF(scan.CFRaft).GapIn(raftstate.RegionStateRange()) != nil
+	// Salvaged: the write-ahead logs were read past damage. Mended and TitanMended: the damage of a
+	// MANIFEST that had to be replaced.
 	badFiles := len(h.SSTs) > 0 || len(db.Log.Problems) > 0 || db.Salvaged || db.Mended != nil
 	badRecords := len(h.badStates) > 0 || h.hasBadRecords || lostState || h.Store.IdentLost
 	badTitan := h.BlobsDamaged() || h.Store.TitanMended != nil
@@ -357,7 +370,7 @@ func (h *Healing) Gaps(r scan.Region) (why string, keys []plan.Gap) {
 // gapKeys returns the spans in which a region with gaps may lack records. nil means anywhere in the
 // region: the damage has no known keys, or there are too many spans.
 func (h *Healing) gapKeys(r scan.Region) (out []plan.Gap) {
-	const maxGaps = 100 // parts, in the report of a region
+	const maxGaps = 100 // limits the size of the report of a region
 	d := r.State.Region
 	add := func(cf string, first, last []byte) {
 		if s, ok := rows.SpanOf(first, last).Cut(d.StartKey, d.EndKey); ok {
@@ -369,7 +382,8 @@ func (h *Healing) gapKeys(r scan.Region) (out []plan.Gap) {
 			add(g.CF, g.First, g.Last)
 		}
 	}
-	// A lock that is only deleted leaves no gap.
+	// A broken record leaves a gap at its row (at). The exception is a lock that is deleted without
+	// a commit record (put) in its place.
 	for _, b := range h.broken {
 		leavesGap := !b.lock || b.put != nil
 		if b.region == r.ID && leavesGap && len(out) <= maxGaps {

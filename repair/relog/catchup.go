@@ -17,16 +17,17 @@ import (
 )
 
 // CatchUp is the plan for a database that has lost its newest writes. For example, a region is back
-// at applied index 50, but TiKV has compacted its log up to 80. TiKV cannot go on from there. The
-// files of the raft store often still hold the entries 51 to 80. CatchUp applies them, with their
-// splits and merges, and leaves the rest of the log to TiKV.
+// at applied index 50, but TiKV has compacted its log up to 80, and cannot go on. The files of the
+// raft store often still hold the entries 51 to 80. CatchUp applies them, and leaves the rest to
+// TiKV. PlanCatchUp moves descriptors and indexes in memory; Apply puts them and the rows in the
+// view.
 //
-// PlanCatchUp moves only the descriptors and indexes, in memory. Apply then writes them and the
-// rows to the store's view. A segment is a run of entries with one epoch version, and its step is
-// the split or merge command that ends it.
+// A segment is a run of entries with one epoch version. Its "step" is the split or merge command
+// that ends it: a split at 60 gives the segments 51 to 60 and 61 to 80. Steps make the plan
+// recursive: a new region needs its parent to reach the split, and a merge needs its source.
 type CatchUp struct {
-	s *scan.Store
-	*history
+	s        *scan.Store
+	*history // all entries that the files of the raft store still hold, as segments
 	// replicas has the planned state of each region. readReplicas fills it from the database;
 	// bootstrap and applyStep add new regions.
 	replicas map[uint64]*replica
@@ -72,6 +73,7 @@ func (l *Logs) PlanCatchUp() (*CatchUp, error) {
 	if err := c.readReplicas(); err != nil {
 		return nil, err
 	}
+	// An empty database starts from the first region of the cluster, if the logs reach back to it.
 	bootstrapped, err := c.bootstrap()
 	if err != nil {
 		return nil, err
@@ -209,19 +211,20 @@ func (c *CatchUp) applyCompacted(id uint64) error {
 	if x := c.replicas[id]; x != nil && done(x) { // most regions: their logs are not read
 		return nil
 	}
-	g, err := c.liveSegment(id, compacted, raftstate.Derived{})
-	if g == nil {
+	// Find the entry in the region's current log, and not in that of an earlier replica.
+	seg, err := c.liveSegment(id, compacted, raftstate.Derived{})
+	if seg == nil {
 		return err
 	}
 	x, err := c.findOrCreateReplica(id)
 	if x == nil || done(x) {
 		return err
 	}
-	if ok, err := c.advance(x, g, compacted); !ok {
+	if ok, err := c.advance(x, seg, compacted); !ok {
 		return err
 	}
 	x.truncated.Index = compacted
-	x.truncated.Term, err = g.termAt(compacted)
+	x.truncated.Term, err = seg.termAt(compacted)
 	return err
 }
 
@@ -267,6 +270,8 @@ func (c *CatchUp) isCommitted(g *segment) (bool, error) {
 		live, err := c.liveSegment(g.region, g.last, raftstate.Derived{})
 		return live == g && (g.last <= raft.HardState.Commit || c.hasSplit(g)), err
 	}
+	// target is the segment that ends with the CommitMerge. merged is the segment with the entry in
+	// the source's log, and must match g. A merge raises the version above that of its source.
 	target, merged := c.mergeOf(g.region), segmentAt(c.mergeSourceSegments(g.region), g.last)
 	if merged == nil || merged.last != g.last || merged.version != g.version ||
 		target.after.version <= g.version {
@@ -284,8 +289,8 @@ func (c *CatchUp) hasSplit(g *segment) bool {
 	})
 }
 
-// findOrCreateReplica returns a region. If the database has no record of it, its parent applies the
-// split.
+// findOrCreateReplica returns the replica of a region. If there is none yet, it advances the parent
+// past the split that creates the region. It returns nil if that is not possible.
 func (c *CatchUp) findOrCreateReplica(id uint64) (*replica, error) {
 	if c.replicas[id] != nil || c.sought[id] {
 		return c.replicas[id], nil
@@ -307,35 +312,35 @@ func (c *CatchUp) advance(x *replica, last *segment, index uint64) (bool, error)
 	}
 	// Go back to the segment with the replica's next entry. There must be no hole on the way, and
 	// the segment must have the replica's version. Version 0 means that it has no command.
-	g := last
-	for g != nil && g.first > x.applied+1 {
-		g = g.before
+	seg := last
+	for seg != nil && seg.first > x.applied+1 {
+		seg = seg.before
 	}
-	if g == nil {
+	if seg == nil {
 		return false, nil
 	}
-	if g.version != 0 && g.version != x.region.Epoch.Version {
+	if seg.version != 0 && seg.version != x.region.Epoch.Version {
 		return false, nil
 	}
 	// A merge advances other replicas, and must not come back to this one. The replica stays frozen
 	// if an entry stops it.
 	x.frozen = true
-	for ; x.applied < index; g = g.after {
-		p := logPart{g, x.applied + 1, min(g.last, index),
+	for ; x.applied < index; seg = seg.after {
+		part := logPart{seg, x.applied + 1, min(seg.last, index),
 			[]plan.Span{{Start: x.region.StartKey, End: x.region.EndKey}}}
 		// applyStep handles the split or merge that ends the segment, after the other entries.
 		var step *raftstate.Entry
-		err := g.read(p.from, p.to+1, func(e raftstate.Entry) error {
-			if g.step != nil && e.Index == g.last {
+		err := seg.read(part.from, part.to+1, func(e raftstate.Entry) error {
+			if seg.step != nil && e.Index == seg.last {
 				step = &raftstate.Entry{Index: e.Index, Term: e.Term}
 				return nil
 			}
 			return x.applyEntry(e)
 		})
-		p.to = x.applied
-		c.parts = append(c.parts, p)
+		part.to = x.applied
+		c.parts = append(c.parts, part)
 		if err == nil && step != nil {
-			err = c.applyStep(x, g, *step)
+			err = c.applyStep(x, seg, *step)
 		}
 		if errors.Is(err, errStop) {
 			return false, nil
@@ -355,23 +360,24 @@ func (x *replica) applyEntry(e raftstate.Entry) error {
 	if err != nil {
 		return err
 	}
-	log := raftstate.NewFollower(raftstate.RegionLocalState{Region: x.region}, x.applied)
-	applied := log.Apply(cmd).Applied()
+	follower := raftstate.NewFollower(raftstate.RegionLocalState{Region: x.region}, x.applied)
+	applied := follower.Apply(cmd).Applied()
 	admin := cmd.Admin
 	cannotRepeat := admin != nil &&
 		(admin.Unknown || admin.Type == raftstate.AdminBatchSwitchWitness)
 	if applied && cannotRepeat {
 		return errStop
 	}
-	if log.Region.Epoch.Version != x.region.Epoch.Version { // the segments say it was refused
+	if follower.Region.Epoch.Version != x.region.Epoch.Version { // the segments say it was refused
 		return errStop
 	}
-	x.region = log.Region
+	x.region = follower.Region
 	x.applied, x.term = e.Index, e.Term
 	return nil
 }
 
-// applyStep applies the split or the merge command with which a segment ends.
+// applyStep applies the split or merge command that ends a segment. It returns errStop, which is no
+// failure, if the command does not fit the next segment, or would create an existing region.
 func (c *CatchUp) applyStep(x *replica, g *segment, e raftstate.Entry) error {
 	next, state, children := x.region.After(x.state, g.step)
 	if next.Epoch.Version != g.after.version || slices.ContainsFunc(children,
@@ -466,6 +472,7 @@ func (c *CatchUp) Apply() (changed []scan.Region, records int64, err error) {
 	if _, changed, err = c.Regions(); err != nil || len(changed) == 0 {
 		return nil, 0, err
 	}
+	// Any unflushed write may be lost. restore adds those of c.parts that the store lacks.
 	lost := rows.Lost{Unflushed: true}
 	for _, cf := range rows.Families {
 		lost.Add(cf, plan.Span{}, 0, ikey.MaxSeq) // all keys, all sequence numbers
@@ -473,6 +480,7 @@ func (c *CatchUp) Apply() (changed []scan.Region, records int64, err error) {
 	if records, _, err = restore(c.s, lost, c.parts, (*rows.Restorer).Restore); err != nil {
 		return nil, 0, err
 	}
+	// Write the new region states and apply states. Superseded keeps the stored region states.
 	ov := c.s.DB.NewOverlay()
 	c.s.Superseded = map[uint64][]byte{}
 	for _, r := range changed {

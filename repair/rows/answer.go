@@ -21,9 +21,11 @@ const rowsPerSum = 128
 
 // Sums returns checksums of the rows of a store in some spans, one for every rowsPerSum rows. The
 // stores of the other replicas pass them to Differing.
+// The spans of the sums cover q.Spans without holes, so a row that this store has lost still falls
+// into one of them.
 func Sums(s *scan.Store, q plan.SumsQuery) (out []plan.RowSum, err error) {
 	for _, span := range q.Spans {
-		c := openCursor(s, span, nil)
+		c := openCursor(s, span, nil) // nil: only stored rows, without unapplied entries
 		var have []*row
 		for x := range rowsIn(c, span, nil) {
 			if len(have) == rowsPerSum {
@@ -63,17 +65,19 @@ func sumOf(rows []*row, resolved mvcc.TS) plan.Fingerprint {
 	return plan.FingerprintOf(parts...)
 }
 
-// neededWrites returns the write records that are worth comparing and sending. No lock that began
-// before resolved is still open. So all records after resolved are needed: they may decide a lock.
-// Of the older ones, it returns only the newest Put or Delete, which readers find.
+// neededWrites returns the write records that are worth comparing and sending, newest first.
+// resolved is a timestamp before which no open lock began. All later records are needed, because
+// they may decide a lock. Of the others, only the newest Put or Delete is needed: readers find it.
+//
+// For example, with resolved = 25 and Puts at 40, 30, 20 and 10, it omits only the Put at 10.
 func (x *row) neededWrites(resolved mvcc.TS) []version {
-	above := slices.IndexFunc(x.writes, func(v version) bool { return v.ts <= resolved })
-	if above < 0 {
+	firstOld := slices.IndexFunc(x.writes, func(v version) bool { return v.ts <= resolved })
+	if firstOld < 0 {
 		return x.writes
 	}
-	out := x.writes[:above:above]
-	if i := slices.IndexFunc(x.writes[above:], version.changesRow); i >= 0 {
-		out = append(out, x.writes[above+i])
+	out := x.writes[:firstOld:firstOld]
+	if i := slices.IndexFunc(x.writes[firstOld:], version.changesRow); i >= 0 {
+		out = append(out, x.writes[firstOld+i])
 	}
 	return out
 }
@@ -88,13 +92,13 @@ func Differing(s *scan.Store, region scan.Region, q plan.DiffQuery) (out []plan.
 	for _, c := range q.Sums {
 		spans = append(spans, c.Span)
 	}
-	log, err := readUnapplied(s, region, spans, q)
+	unapplied, err := readUnapplied(s, region, spans, q)
 	if err != nil {
 		return nil, err
 	}
-	send := func(span plan.Span, have []*row) (err error) {
+	send := func(span plan.Span, ours []*row) (err error) {
 		rows := plan.Rows{Span: span, StoreID: s.Ident.StoreID, AllTypes: true}
-		for _, x := range have {
+		for _, x := range ours {
 			rows.Records, err = x.appendTo(rows.Records, s, q.Resolved)
 			if err != nil {
 				return err
@@ -104,8 +108,8 @@ func Differing(s *scan.Store, region scan.Region, q plan.DiffQuery) (out []plan.
 		return nil
 	}
 	for _, span := range q.Spans {
-		c := s.NewCursor(context.Background(), scan.Selection{Log: log}) // no stored records
-		logged := slices.Collect(rowsIn(c, span, log))
+		c := s.NewCursor(context.Background(), scan.Selection{Log: unapplied}) // no stored records
+		logged := slices.Collect(rowsIn(c, span, unapplied))
 		sendErr := send(span, logged)
 		closeErr := c.Close()
 		if err := cmp.Or(sendErr, closeErr); err != nil {
@@ -113,11 +117,11 @@ func Differing(s *scan.Store, region scan.Region, q plan.DiffQuery) (out []plan.
 		}
 	}
 	d := region.State.Region
-	c := openCursor(s, plan.Span{Start: d.StartKey, End: d.EndKey}, log)
+	c := openCursor(s, plan.Span{Start: d.StartKey, End: d.EndKey}, unapplied)
 	for _, theirs := range q.Sums {
-		have := slices.Collect(rowsIn(c, theirs.Span, log))
-		if sumOf(have, q.Resolved) != theirs.Sum {
-			if err = send(theirs.Span, have); err != nil {
+		ours := slices.Collect(rowsIn(c, theirs.Span, unapplied))
+		if sumOf(ours, q.Resolved) != theirs.Sum {
+			if err = send(theirs.Span, ours); err != nil {
 				break
 			}
 		}
@@ -153,6 +157,7 @@ func (x *row) appendTo(out []plan.Record, s *scan.Store, resolved mvcc.TS) ([]pl
 	if x.lock != nil {
 		out = append(out, plan.Record{CF: scan.CFLock, Key: x.key, Value: x.lock})
 	}
+	// A lock can have a value in the default column family, too. holder decodes the lock.
 	if l, ok := x.holder(); ok && l.NeedsDefault() {
 		err := appendValue(l.StartTS)
 		return out, err
