@@ -10,14 +10,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
-// Store ids repeat from cluster to cluster. So the steps of one cluster would destroy stores of
-// another one, and these functions keep them apart.
+// resume saves its steps in a state file (path r.State, content r.saved), so that a later run can
+// continue them. The steps name stores by id, and ids repeat from cluster to cluster. Sent to the
+// wrong PD, "remove store 4" would remove a healthy store of another cluster. So this file checks
+// that PD, the stores and the state file have the same cluster id.
 
 // defaultStateFile is the default name of the state file.
 func defaultStateFile(cluster uint64) string { return fmt.Sprintf("resume-%d.json", cluster) }
 
 // checkStateCluster refuses unless the state file of an unfinished run, and the stores, belong to
 // the cluster with the id pdCluster. It fills in the cluster id of a state that lacks it.
+// p is the outline of the repair plan; nil if there is none.
 func (r *run) checkStateCluster(ctx context.Context, in restart.Input, p *backup.Outline,
 	pdCluster uint64) error {
 	for _, s := range in.Stores {
@@ -39,8 +42,11 @@ func (r *run) checkStateCluster(ctx context.Context, in restart.Input, p *backup
 	return r.otherClusterError(pdCluster, r.State, r.saved.ClusterID)
 }
 
-// findStateCluster returns the cluster of the state file; 0: unknown. A file of 0.2.0 names only
-// its plan. The stores have that plan in their backups, also while TiKV runs.
+// findStateCluster returns the cluster id of the state file; 0: unknown.
+//
+// tikv-repair 0.2.0 saved only the id of the plan. The cluster id then comes from that plan: either
+// p, or the copy in the backup of a store, which is readable while TiKV runs. The last resort is
+// the name of the state file, by which the operator can confirm the cluster.
 func (r *run) findStateCluster(ctx context.Context, p *backup.Outline, pdCluster uint64) uint64 {
 	switch {
 	case r.saved.ClusterID != 0:
@@ -49,7 +55,7 @@ func (r *run) findStateCluster(ctx context.Context, p *backup.Outline, pdCluster
 		return p.ClusterID
 	}
 	for i := range r.dirs.Stores {
-		// Idle stores have no backup.
+		// After an error, try the next store: one that the plan has not changed may have no backup.
 		if p, err := r.dirs.Outline(ctx, i, r.saved.PlanID); err == nil {
 			return p.ClusterID
 		}
@@ -74,7 +80,8 @@ func (r *run) checkCluster(ctx context.Context) error {
 func (r *run) awaitSameCluster(ctx context.Context) error {
 	return r.wait(ctx,
 		waitCondition{what: "waiting for PD", check: func(context.Context) (int, error) {
-			return 0, r.checkCluster(context.WithoutCancel(ctx))
+			const nothingLeft = 0 // ends the wait, unless there is an error
+			return nothingLeft, r.checkCluster(context.WithoutCancel(ctx))
 		}})
 }
 
