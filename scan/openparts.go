@@ -17,13 +17,14 @@ const PartTitan = "Titan"
 // PartError says why a part of a store does not open.
 type PartError struct {
 	Part    string
-	Without string // describes the checks that need the part
+	Without string // tells the operator what cannot be checked without the part
 	Err     error
 }
 
-// OpenParts opens a damaged store. A database without a MANIFEST is read as mend would leave it. A
-// part that cannot be opened stays nil; the other parts are opened. The regions are not read. The
-// caller must call Close.
+// OpenParts opens as much of a damaged store as it can. A store has three parts: the key-value
+// database, Titan and the raft store. A part that does not open stays nil in the Store, and gets a
+// PartError. A lost MANIFEST is replaced in memory, as mend would replace it on disk. The regions
+// are not read. The caller must call Close.
 //
 // An error does not mean damage: another process uses the store, or the directory for temporary
 // files cannot be used.
@@ -34,6 +35,7 @@ func OpenParts(fs base.FS, l *engine.Layout, o Options) (*Store, []PartError, er
 	}
 	o.Manifest = rocks.ManifestMended
 	s := &Store{FS: fs, Layout: l, locks: locks, o: o}
+	// If missing files are found elsewhere, the parts open as if these files were back in place.
 	if err := s.searchMissingFiles(); err != nil {
 		return nil, nil, errors.Join(err, s.Close())
 	}
@@ -55,6 +57,7 @@ func OpenParts(fs base.FS, l *engine.Layout, o Options) (*Store, []PartError, er
 			failed = append(failed, PartError{part.name, part.without, err})
 		}
 	}
+	// Look for signs of a missing write-ahead log that RocksDB's own files do not show.
 	if err := s.findLostLog(); err != nil {
 		return nil, nil, errors.Join(err, s.Close())
 	}
@@ -69,6 +72,7 @@ func (s *Store) openData() error {
 	if err != nil {
 		return err
 	}
+	// Look for SSTs that ldb unsafe_remove_sst_file has taken out of the MANIFEST.
 	if err := s.findRemovedSSTs(); err != nil {
 		return err
 	}
@@ -99,7 +103,7 @@ func (s *Store) openTitan() (err error) {
 // salvageTitanIfNeeded replaces s.Titan by the salvaged blob files, if titan.Open has found no
 // usable MANIFEST. openErr is the error of that call. It is returned unless it means damage.
 func (s *Store) salvageTitanIfNeeded(openErr error) (err error) {
-	stopped := s.AsOf.IsZero()
+	stopped := s.AsOf.IsZero() // AsOf is the time at which a running store is read
 	switch {
 	case base.Unreadable(openErr):
 		s.TitanMended = openErr

@@ -127,6 +127,9 @@ const maxAlike = 200
 // Check checks everything in a data directory. Damage becomes a problem in the result and does not
 // stop the check. An error means that nothing could be checked: there is no store, the store is in
 // use or not supported, or the check was interrupted.
+//
+// Check finds the directories of the store, opens the parts that it can, and runs the steps that
+// chooseSteps lists. Each step adds its problems to the result of one shared checker.
 func Check(ctx context.Context, fs base.FS, dir string, o CheckOptions) (*CheckResult, error) {
 	if o.Threads <= 0 {
 		o.Threads = runtime.GOMAXPROCS(0)
@@ -139,8 +142,10 @@ func Check(ctx context.Context, fs base.FS, dir string, o CheckOptions) (*CheckR
 		countByName: map[string]int{}, damagedFiles: map[string]*problem.DamagedFile{},
 		damagedPlaces: map[string]bool{},
 		badApply:      map[uint64]bool{}, formats: map[release.Format]release.Found{}}
+	// Search also reads the files that a repair would bring back, such as a misplaced SST. c.o is a
+	// copy of o, and gets the NoRaft below only if the retry succeeds.
 	o.Open.Search, c.o.Open.Search = true, true
-	l, err := scan.Discover(fs, dir, o.Open)
+	layout, err := scan.Discover(fs, dir, o.Open)
 	if errors.Is(err, base.ErrCorrupt) { // perhaps only the raft data are missing
 		o.Open.NoRaft, o.Open.Overrides.NoRaft = true, true
 		withoutRaft, retryErr := engine.Discover(fs, dir, o.Open.Places())
@@ -148,7 +153,7 @@ func Check(ctx context.Context, fs base.FS, dir string, o CheckOptions) (*CheckR
 			// Report the raft store, and check the other parts.
 			c.reportError("raft store", err)
 			c.o = o
-			l, err = withoutRaft, nil
+			layout, err = withoutRaft, nil
 		}
 	}
 	if err != nil {
@@ -161,11 +166,11 @@ func Check(ctx context.Context, fs base.FS, dir string, o CheckOptions) (*CheckR
 		c.noteUnchecked("everything: the store cannot be opened")
 		return c.finish(), nil
 	}
-	c.res.Tablets = l.Tablets
-	if l.Config != nil {
-		c.res.Address = l.Config.Address
+	c.res.Tablets = layout.Tablets
+	if layout.Config != nil {
+		c.res.Address = layout.Config.Address
 	}
-	if err := c.open(fs, l); err != nil {
+	if err := c.open(fs, layout); err != nil {
 		return nil, err
 	}
 	defer c.s.Close()
@@ -185,6 +190,7 @@ func Check(ctx context.Context, fs base.FS, dir string, o CheckOptions) (*CheckR
 	if err := progress.Refused(fs); err != nil {
 		return nil, err
 	}
+	// Record which SSTs and replicas were read, so that later readers of the store can skip them.
 	c.keepPass()
 	return c.finish(), nil
 }
@@ -384,7 +390,7 @@ func (c *checker) refuseTiFlash(context.Context) error { return c.s.RefuseTiFlas
 // checkFileOwner checks that TiKV can open the files.
 func (c *checker) checkFileOwner(context.Context) error {
 	if p := c.s.FileOwner(); p != nil {
-		p.Start = true
+		p.Start = true // the question is whether TiKV starts, so the problem can be an error
 		c.add(p)
 	}
 	return nil
@@ -405,6 +411,7 @@ func (c *checker) checkMarkFiles(context.Context) error {
 			Path: s.FS.PathJoin(s.Layout.Dir, engine.PanicMark),
 			Text: string(f.Raw)})
 	}
+	// An encrypted store was moved here from KeysFrom. TiKV looks up keys by absolute path.
 	if from := s.Layout.KeysFrom; from != "" {
 		c.add(&problem.MovedKeys{Store: c.storeID(), Dir: s.Layout.Dir, From: from,
 			Start: c.o.For != nil})
@@ -414,6 +421,7 @@ func (c *checker) checkMarkFiles(context.Context) error {
 	case s.Layout.BadKeys != nil: // reported with the damage
 	case err != nil:
 		c.reportError("file dictionary of encryption", err)
+	// The store is not encrypted, but still has a file dictionary.
 	case d != nil && !s.Layout.Encrypted:
 		c.add(&problem.EncryptionLeftover{Path: d.Path, Entries: d.Len(), Torn: d.Torn})
 	}

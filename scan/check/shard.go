@@ -15,6 +15,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// This file checks the rows of a store in parallel. It splits the key space into shards. Each shard
+// walks the write, default and lock column families side by side, one user key at a time. That
+// shows, for example, a version whose value is missing.
+//
+// Check runs shards in two passes:
+//   - The first pass (shard.reads is set) verifies the SSTs and checks their rows in a single read.
+//   - Spans that the first pass has left are read after the SSTs are verified (runAfterSSTs).
+//
+// In a survey (checker.survey), the results are for a caller such as a repair, and not for Check. A
+// survey also checks the rows outside of live regions, which Check only counts.
+
 // shardsPerThread is more than 1, so that threads with small shards can take further ones.
 const shardsPerThread = 4
 
@@ -44,6 +55,8 @@ func (c *checker) splitIntoShards(spans []checkSpan, mode scan.RawMode) []*shard
 		return after > 0 && bytes.Compare(spans[after-1].Upper, smallest) > 0
 	}
 	cuts := c.s.Cuts(shardsPerThread*c.o.Threads, mode, wanted, scan.CFWrite, scan.CFDefault)
+	// cuts are the sorted keys at which a new shard should begin. Use up those below the end of
+	// each span. If a cut cannot split the span, the new shard begins at the start of the span.
 	for _, s := range spans {
 		cut := false
 		for len(cuts) > 0 && bytes.Compare(cuts[0], s.Upper) < 0 {
@@ -69,18 +82,19 @@ type shard struct {
 	s *scan.Store
 	// parts are the spans to check, from splitIntoShards.
 	parts []checkSpan
-	mode  scan.RawMode
-	reads *sstReads // the SSTs to check in the same pass; nil: they were checked before
+	mode  scan.RawMode // which kind of RawKV data the store has, if any
+	reads *sstReads    // the SSTs to check in the same pass; nil: they were checked before
 
 	part checkSpan // the current part
 	// the cursors in the column families write, default and lock
 	writes, defaults, locks *rocks.Stream
-	track                   *scan.Track
-	read                    int64 // bytes that the meter has counted
+	// track reports the progress by the current key; nil in the first pass.
+	track *scan.Track
+	read  int64 // bytes that the meter has counted
 	// records is the total of countRecords.
 	records uint64
 	// counts, stray, sum and problems are the results of run. stray has the keys of the default
-	// column family that are not transactional.
+	// column family that are not transactional. sum computes the checksums of the replicas.
 	counts   CheckCounts
 	stray    problem.StrayKeys
 	sum      summer
@@ -99,7 +113,8 @@ type shard struct {
 	// key is the current key, with 'z' and without a timestamp. The fields from here to keyLocks
 	// describe it, and change while its records are read, newest first.
 	key []byte
-	// needed are the default rows that its versions and locks need, and that have not come yet.
+	// needed are the values that the key's versions and locks refer to, and that the cursor of the
+	// default column family has not reached yet.
 	needed []neededValue
 	// optionalValues has the start_ts of its locks that may have a default row, but need none.
 	optionalValues []mvcc.TS
@@ -137,18 +152,20 @@ func (w *shard) runAfterSSTs(ctx context.Context) error {
 		w.commit()
 		return err
 	}
-	// A part that cannot be read must not hide the problems of the others.
-	for _, s := range w.parts {
-		p := &shard{c: w.c, s: w.s, parts: []checkSpan{s}, mode: w.mode,
+	// Drop the results of the failed run, and check each part in a shard of its own. An unreadable
+	// part then does not hide the problems of the others.
+	for _, part := range w.parts {
+		single := &shard{c: w.c, s: w.s, parts: []checkSpan{part}, mode: w.mode,
 			stray: problem.StrayKeys{CF: scan.CFDefault}}
-		err := p.run(ctx)
-		p.commit()
+		err := single.run(ctx)
+		single.commit()
 		if base.IsInterrupted(err) {
 			return err
 		}
 		if err != nil {
 			w.c.reportError("data", err)
-			w.c.noteUnchecked("some of the keys " + text.Hex(s.Lower) + " to " + text.Hex(s.Upper))
+			w.c.noteUnchecked(
+				"some of the keys " + text.Hex(part.Lower) + " to " + text.Hex(part.Upper))
 		}
 	}
 	return nil
@@ -250,12 +267,12 @@ func (w *shard) commit() {
 	res.Counts.Values += w.counts.Values
 	res.Counts.Locks += w.counts.Locks
 	if w.stray.Records > 0 {
-		bare := &w.c.strayRawKeys
-		bare.CF = scan.CFDefault
-		if bare.Records == 0 || w.stray.First < bare.First {
-			bare.First = w.stray.First
+		allStray := &w.c.strayRawKeys
+		allStray.CF = scan.CFDefault
+		if allStray.Records == 0 || w.stray.First < allStray.First {
+			allStray.First = w.stray.First
 		}
-		bare.Records += w.stray.Records
+		allStray.Records += w.stray.Records
 	}
 }
 
@@ -321,13 +338,16 @@ func (w *shard) reportOutsideData(ctx context.Context) error {
 	return nil
 }
 
-// checkLivePart checks a span of live regions, key by key.
+// checkLivePart checks the current part key by key. RawKV of API V1 has no versions, and gets a
+// check of its own. In API V2, the prefix of each key tells raw from transactional data.
 func (w *shard) checkLivePart(ctx context.Context) error {
 	if w.mode == scan.RawV1 || w.mode == scan.RawV1TTL {
 		return w.checkRawV1Pairs(ctx)
 	}
 	for {
 		if w.mode == scan.RawNone && !w.c.o.twoPasses {
+			// Fast path: check rows in batches, up to the next row that needs more, such as one
+			// with a lock or a value in the default column family. Only tests set twoPasses.
 			if err := w.checkPlainRows(ctx); err != nil {
 				return err
 			}

@@ -10,11 +10,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// RegionPlan has the raft state and the unapplied entries of one region.
+// RegionPlan describes the unapplied raft log entries of one replica. It answers two questions:
+// which committed data are lost if a repair drops the entries (Unapplied), and whether anything
+// changes if TiKV applies them (Inert).
 type RegionPlan struct {
 	Region    scan.Region
 	Raft      *raftstate.RaftLocalState
-	Derived   raftstate.Derived
+	Derived   raftstate.Derived // the truncated, applied, commit and last index
 	Unapplied Unapplied
 	// dryRun is the effect of applying all unapplied entries.
 	dryRun Applied
@@ -34,8 +36,9 @@ type Unapplied struct {
 	Keys   []string // user keys of some of the lost versions, upper-case hex
 }
 
-// PlanRegion reads the raft state and the unapplied entries of one region. The problems are the
-// start rules of TiKV that the region breaks.
+// PlanRegion reads the raft state and the unapplied entries of one region, and changes nothing. t
+// is the T of a rewind; with mvcc.MaxTS, all versions count. The problems are the "start rules"
+// that the region breaks: the checks of its raft records that TiKV makes when it starts.
 func PlanRegion(s *scan.Store, r scan.Region, t mvcc.TS) (RegionPlan, []problem.Problem, error) {
 	rp := RegionPlan{Region: r}
 	if r.ApplyErr != nil {
@@ -73,6 +76,8 @@ func (rp *RegionPlan) Inert() bool {
 		return true // there are none
 	}
 	// The dry run stops at an entry that changes the region, or whose effect is unknown.
+	// Records and Ranges count writes and range deletions, and hashChecks TiKV's consistency
+	// checks.
 	run := &rp.dryRun
 	return run.Stopped == nil && run.Records+run.Ranges == 0 && run.hashChecks == 0
 }
@@ -95,45 +100,46 @@ func StartProblems(store uint64, r raftstate.Region,
 // lost. Rollback and lock records have no data, and an uncommitted prewrite is rolled back anyway.
 func readUnapplied(s *scan.Store, r scan.Region, d raftstate.Derived, t mvcc.TS) (Unapplied,
 	error) {
-	var c Unapplied
+	var total Unapplied
 	if d.Last <= d.Applied {
-		return c, nil
+		return total, nil
 	}
-	log := raftstate.NewFollower(r.State, d.Applied)
+	follower := raftstate.NewFollower(r.State, d.Applied)
 	err := s.Raft.Entries(r.ID, d.Applied+1, d.Last+1, func(e raftstate.Entry) error {
-		c.Entries++
-		cmd, err := log.Next(e)
+		total.Entries++
+		cmd, err := follower.Next(e)
 		if err != nil {
-			c.Opaque++
+			total.Opaque++
 			return nil
 		}
-		f := raftstate.Facts{MaxEpoch: c.MaxEpoch}
-		f.Add(&cmd.Command)
-		c.MaxEpoch = f.MaxEpoch
+		// Add raises MaxEpoch to the epoch of this command, and counts the SSTs that it ingests.
+		facts := raftstate.Facts{MaxEpoch: total.MaxEpoch}
+		facts.Add(&cmd.Command)
+		total.MaxEpoch = facts.MaxEpoch
 		// TiKV would refuse this command, so dropping it loses nothing.
 		if !cmd.Applied() {
 			return nil
 		}
-		c.Opaque += int64(f.Writes.Ingests)
+		total.Opaque += int64(facts.Writes.Ingests)
 		for _, q := range cmd.Requests {
 			if q.Op == raftstate.OpPut {
-				c.countPut(q, t)
+				total.countPut(q, t)
 			}
 		}
 		// A CommitMerge contains log entries of the source region.
 		if cmd.Admin != nil && cmd.Admin.Type == raftstate.AdminCommitMerge {
-			c.Opaque++
+			total.Opaque++
 		}
 		return nil
 	})
 	if err != nil {
-		return c, err
+		return total, err
 	}
-	if want := d.Last - d.Applied; c.Entries != want {
+	if want := d.Last - d.Applied; total.Entries != want {
 		// This is no error, because the start rules report the missing entries.
-		c.Opaque += int64(want - c.Entries)
+		total.Opaque += int64(want - total.Entries)
 	}
-	return c, nil
+	return total, nil
 }
 
 // countPut counts one put of an unapplied write command.
