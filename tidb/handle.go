@@ -34,6 +34,8 @@ func ParseHandles(text string) (Handles, error) {
 
 // firstKeyColumn returns the first column of the clustered primary key; nil if rows are stored
 // under _tidb_rowid.
+// TiDB sets PKIsHandle if that key is a single integer column, and IsCommonHandle for any other
+// clustered key.
 func (t *TableInfo) firstKeyColumn() *Column {
 	if primary := t.Primary(); t.IsCommonHandle && primary != nil && len(primary.Columns) > 0 {
 		return t.Columns[primary.Columns[0].Offset]
@@ -54,24 +56,28 @@ func (t *TableInfo) Counts() bool {
 		(c == nil || c.Type.has(flagAutoIncrement))
 }
 
-// RowRanges returns the user keys of the rows that are stored under an id and lie in h. Of unsigned
-// numbers, those from 1<<63 on come first.
+// RowRanges returns the ranges [start, end) of user keys that hold the rows in h, in key order. id
+// is that of the table or of a partition. It fails if h has a bound and the row keys do not begin
+// with an integer.
+//
+// A row key is t<id>_r, followed by the number in 8 big-endian bytes. So the result is usually one
+// range. An unsigned integer handle needs two if h crosses 1<<63.
 func (t *TableInfo) RowRanges(id int64, h Handles) ([][2][]byte, error) {
-	lower, upper := RowRange(id)
+	prefix, upper := RowRange(id)
 	if h == (Handles{}) {
-		return [][2][]byte{{lower, upper}}, nil
+		return [][2][]byte{{prefix, upper}}, nil
 	}
-	c := t.firstKeyColumn()
-	if c != nil && integerBits[c.Type.Tp] == 0 {
+	column := t.firstKeyColumn()
+	if column != nil && integerBits[column.Type.Tp] == 0 {
 		return nil, fmt.Errorf("the keys of %s begin with column %s, which is not an integer", t.Name,
-			c.Name)
+			column.Name)
 	}
-	unsigned := c != nil && c.Type.has(flagUnsigned)
-	// number parses one end of the range into a form that sorts as unsigned. An empty text gives
-	// open.
-	number := func(text string, open uint64) (uint64, error) {
+	unsigned := column != nil && column.Type.has(flagUnsigned)
+	// parseEnd parses one end of the range; an empty text gives ifOpen. It flips the top bit of a
+	// signed number, as TiDB does, so that negative numbers sort first.
+	parseEnd := func(text string, ifOpen uint64) (uint64, error) {
 		if text == "" {
-			return open, nil
+			return ifOpen, nil
 		}
 		if unsigned {
 			return strconv.ParseUint(text, 10, 64)
@@ -79,8 +85,8 @@ func (t *TableInfo) RowRanges(id int64, h Handles) ([][2][]byte, error) {
 		i, err := strconv.ParseInt(text, 10, 64)
 		return uint64(i) ^ 1<<63, err
 	}
-	from, err1 := number(h.From, 0)
-	to, err2 := number(h.To, math.MaxUint64)
+	from, err1 := parseEnd(h.From, 0)
+	to, err2 := parseEnd(h.To, math.MaxUint64)
 	if err := errors.Join(err1, err2); err != nil {
 		return nil, fmt.Errorf("the range does not fit the key of %s: %w", t.Name, err)
 	}
@@ -93,11 +99,13 @@ func (t *TableInfo) RowRanges(id int64, h Handles) ([][2][]byte, error) {
 		if unsigned {
 			flag = datumUint
 		}
-		lower = append(lower, flag)
+		prefix = append(prefix, flag)
 	}
-	// The byte after a number is never 0xFF, so the end includes all keys with the number to.
+	// between returns the key range of the numbers from..to, both included. More columns may follow
+	// the number in a key, but none begins with 0xFF. So that byte makes the exclusive end.
 	between := func(from, to uint64) [2][]byte {
-		low, high := lower[:len(lower):len(lower)], lower[:len(lower):len(lower)]
+		// Without spare capacity, each append copies the prefix.
+		low, high := prefix[:len(prefix):len(prefix)], prefix[:len(prefix):len(prefix)]
 		return [2][]byte{binary.BigEndian.AppendUint64(low, from),
 			append(binary.BigEndian.AppendUint64(high, to), 0xFF)}
 	}
