@@ -15,7 +15,8 @@ type Window struct {
 	After, Until mvcc.TS
 	// Txn, if it is not 0, selects only transactions that began or committed at this time.
 	Txn mvcc.TS `json:",omitempty"`
-	// Locks adds the versions whose commit is only in their locks, after the others of each span.
+	// Locks adds the writes of committed transactions whose keys still have a lock instead of a
+	// write record. They come after the other versions of each span.
 	Locks bool `json:",omitempty"`
 	// NoValues leaves out the values.
 	NoValues bool `json:",omitempty"`
@@ -26,13 +27,16 @@ func (w Window) has(start, commit mvcc.TS) bool {
 		(w.Txn == 0 || w.Txn == start || w.Txn == commit)
 }
 
-// VersionQuery asks for versions. T is the time for which the locks were decided.
+// VersionQuery asks one store for the versions of a Window in Query.Spans. Query.T is the time of
+// the Snapshot. With Window.Locks, a lock counts if its transaction has committed by then.
 type VersionQuery struct {
 	Query
 	Window
 }
 
-// Versions calls fn for the versions in the spans that GC has left: by key, the newest first.
+// Versions calls fn for the versions of the window w in the spans: by key, the newest first. It
+// reads each range from its best replica, whose store runs writeVersions. GC may have deleted some
+// versions.
 func (s *Snapshot) Versions(ctx context.Context, spans []Span, w Window,
 	fn func(*Row) error) error {
 	return readAll(ctx, s.chunks(bestLayer, spans...),
@@ -41,7 +45,8 @@ func (s *Snapshot) Versions(ctx context.Context, spans []Span, w Window,
 		}, func(_ byte, r *Row) error { return fn(r) })
 }
 
-// writeVersions writes the versions of each span.
+// writeVersions answers askVersions on the host of a store. It encodes the versions of each span
+// into w, followed by an end marker.
 func (l *Local) writeVersions(ctx context.Context, q VersionQuery, w io.Writer) error {
 	out := newEncoder(w)
 	for _, s := range q.Spans {
@@ -54,7 +59,8 @@ func (l *Local) writeVersions(ctx context.Context, q VersionQuery, w io.Writer) 
 	return out.Flush()
 }
 
-// eachVersion calls fn for the versions of one span of a query. track may be nil.
+// eachVersion calls fn for the versions of one span of a query. It reuses the Row between calls. A
+// damaged value sets Row.Err, and does not end the scan. track shows the progress, and may be nil.
 func (l *Local) eachVersion(ctx context.Context, q VersionQuery, s Span, track *scan.Track,
 	fn func(*Row) error) error {
 	var values *scan.Values // reads long values; each of the two passes below opens its own
