@@ -11,9 +11,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// This file prints results and messages. A result waits until the command ends or prompts, so that
-// its verdict comes after all warnings. It is then shortened to the lines that the messages have
-// left of the screen; fit.go has the rules.
+// This file prints results on standard output, and messages on standard error. The aim is that all
+// output fits on one screen of Lines lines, with the verdict last. So messages appear at once, and
+// a.printed counts their lines. A result, a Doc, waits in a.pendingDoc until the command ends or
+// prompts. flush then shortens it to the lines that are left.
+//
+// With --html, the output also goes to a transcript, which gets each Doc with all details.
 
 // WriterFunc is an io.Writer that takes all bytes or fails.
 type WriterFunc func([]byte) error
@@ -25,7 +28,8 @@ func (f WriterFunc) Write(p []byte) (int, error) {
 	return len(p), f(p)
 }
 
-// Record also writes to w all that the run prints from now on, except the progress.
+// Record makes w the transcript: it gets a copy of all that the run prints from now on, except the
+// progress.
 func (a *App) Record(w io.Writer) {
 	for _, to := range []*io.Writer{&a.Stdout, &a.Stderr} {
 		if t, ok := (*to).(screenWriter); ok {
@@ -35,8 +39,8 @@ func (a *App) Record(w io.Writer) {
 	}
 }
 
-// checkNotInterrupted returns an error if the run was interrupted: later file operations failed,
-// and the output would be incomplete.
+// checkNotInterrupted returns an error if a file operation was refused because the run is
+// interrupted. A result would then be incomplete, and must not be printed.
 func (a *App) checkNotInterrupted() error {
 	if a.pulse.Refused() {
 		return a.interruptError()
@@ -52,6 +56,7 @@ func (a *App) PrintJSON(v any) error {
 	if err := a.checkNotInterrupted(); err != nil {
 		return err
 	}
+	// If the operator has given flags for reaching the hosts, add them to the suggested commands.
 	if d, ok := v.(Advised); ok && len(a.Hosts.carriedFlags()) > 0 {
 		d.Spell(a.Spell)
 	}
@@ -83,7 +88,7 @@ func JSONEach[T any](out *bufio.Writer, open string) func(*T) error {
 const LinesShown = 10
 
 const (
-	// plainWidth is the width of the text on the page.
+	// plainWidth is the width of the text in the HTML page, and if the terminal's is unknown.
 	plainWidth         = 100
 	minWidth, maxWidth = 60, Columns
 )
@@ -129,8 +134,8 @@ func (a *App) OutputDoc(v any, d *Doc) error {
 	return a.queueResult(d)
 }
 
-// queueResult keeps d for the next flush, after it has printed an earlier result. The writer of
-// Record gets d at once.
+// queueResult prints any earlier result, and keeps d for the next flush. The transcript gets d at
+// once.
 func (a *App) queueResult(d *Doc) error {
 	interruptErr := a.checkNotInterrupted()
 	const noFreeLines = 0
@@ -150,8 +155,8 @@ func (a *App) ResultSays(words string) bool {
 	return a.pendingDoc != nil && strings.Contains(a.pendingDoc.String(), words)
 }
 
-// flush prints the counts of hidden damage, and the queued result. It shortens the result so that
-// free lines of the screen remain.
+// flush prints how many messages about damage were left out, and then the queued result. free is
+// the number of lines to leave on the screen for later output.
 func (a *App) flush(free int) error {
 	a.printHiddenDamage()
 	d := a.pendingDoc
@@ -181,7 +186,8 @@ func (a *App) PrintDoc(d *Doc) error {
 	return a.flush(verdictLines)
 }
 
-// ShowDoc prints a preview: on standard output, unless that is for JSON. A new screen follows.
+// ShowDoc prints a preview on standard output, or with --json on standard error. It then resets the
+// count of lines, so that later output gets an entire screen.
 func (a *App) ShowDoc(d *Doc) {
 	// Write errors are dropped here. If nobody reads the output, printing the result fails later.
 	_ = a.flush(0)
@@ -196,25 +202,25 @@ func (a *App) ShowDoc(d *Doc) {
 	a.printed.Store(0)
 }
 
-// putDoc prints d, and copies it to the writer of Record.
+// putDoc prints d, and copies it to the transcript.
 func (a *App) putDoc(w io.Writer, d *Doc, f Format) error {
 	writeErr := a.write(w, d, f)
 	copyErr := a.copyDoc(w, d, f)
 	return cmp.Or(writeErr, copyErr)
 }
 
-// write prints d, and counts its lines. The writer of Record gets no copy.
+// write prints d, and counts its lines. The transcript gets no copy.
 func (a *App) write(w io.Writer, d *Doc, f Format) error {
 	text := d.Text(f)
 	a.printed.Add(int64(linesOf(text)))
 	if t, ok := w.(screenWriter); ok {
-		return t.put(nil, []byte(text))
+		return t.put(nil, []byte(text)) // for the transcript, and for the screen
 	}
 	_, err := io.WriteString(w, text)
 	return err
 }
 
-// copyDoc writes d with all details to the writer of Record, for --html. It prints nothing.
+// copyDoc writes d with all details to the transcript, for --html. It prints nothing.
 func (a *App) copyDoc(w io.Writer, d *Doc, f Format) error {
 	t, ok := w.(screenWriter)
 	if !ok || t.transcript == nil {

@@ -7,7 +7,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair"
 )
 
-// Forecast is the first line of recover; "" if reading all data takes at most a minute.
+// Forecast returns the first line that recover prints: how long it will read, and how much time
+// --quick would save. f.All is the estimated time without that flag, and f.Quick with it. The
+// result is "" if reading all data takes at most a minute.
 func Forecast(f repair.Forecast) string {
 	if f.All <= time.Minute {
 		return ""

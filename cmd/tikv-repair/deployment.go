@@ -106,7 +106,8 @@ func addDeploymentFlags(f *pflag.FlagSet) {
 	f.Var(new(console.List), "without", "leave these hosts, `nodes` or pods out")
 }
 
-// addDeploymentSupport lets a command take its directories from a deployment.
+// addDeploymentSupport wraps the Args and RunE of a command, so that it can take its directories
+// from a deployment. For example, "check --tiup prod" runs as "check h1:/data h2:/data ...".
 func (a *app) addDeploymentSupport(cmd *cobra.Command) {
 	checkArgs, run := cmd.Args, cmd.RunE
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
@@ -185,6 +186,7 @@ func (a *app) runDeployed(cmd *cobra.Command, args []string, run func(dirs []str
 	if err != nil {
 		return err
 	}
+	// The repair script for Kubernetes sets this variable to run only one part of a command.
 	if step := os.Getenv(scriptStep); step != "" && a.deployed.stopsServers() {
 		return a.runScriptStep(cmd.Context(), step)
 	}
@@ -201,6 +203,7 @@ func (a *app) selectNodes(cmd *cobra.Command, d deploy.Deployment, args []string
 	t := &deployed{Deployment: d, Topology: d.Topology(),
 		recordsLeftOut: cmd.Name() == "recover" || cmd.Name() == "reset"}
 	a.deployed, a.Hosts.Route, a.Hosts.Shorten = t, t.route, t.shorten
+	// If a repair keeps pods stopped (a hold), commands such as resume work on these pods.
 	if args, err = t.argsAfterHold(cmd, args); err != nil {
 		return err
 	}
@@ -211,6 +214,7 @@ func (a *app) selectNodes(cmd *cobra.Command, d deploy.Deployment, args []string
 		}
 	}
 	t.namedByWithout = t.leaveOut(t.Nodes.Named(*listFlag(cmd, "without")...), "--without")
+	// --failed-stores leaves out stores, too. lostHosts are the entire hosts among its values.
 	lostHosts := t.leaveOutFailed(listFlag(cmd, "failed-stores"))
 	if t.otherArgs, err = t.choose(args); err != nil {
 		return err
@@ -236,7 +240,8 @@ func (a *app) selectNodes(cmd *cobra.Command, d deploy.Deployment, args []string
 // setArguments returns the directories of a command, and sets the flags that name nodes.
 func (a *app) setArguments(cmd *cobra.Command) (dirs []string, err error) {
 	t := a.deployed
-	// Complete --without, so that suggested commands leave out the same nodes.
+	// Suggested commands copy --without from this one. Complete the flag, so that they leave out
+	// the same nodes.
 	if named := t.leftOut.Without(t.implied); len(named) > 0 {
 		*listFlag(cmd, "without"), cmd.Flag("without").Changed = t.names(named), true
 	}
@@ -422,6 +427,7 @@ func (t *deployed) withPodNames(command []advice.Arg) []advice.Arg {
 	for i, arg := range command {
 		named := t.Nodes.Named(arg.Text)
 		isValue := i > 0 && slices.Contains(flagsWithDir, command[i-1].Text)
+		// A node whose id is just its host name is a pod.
 		if arg.Kind == advice.Dir && !isValue && len(named) == 1 && named[0].ID() == named[0].Host {
 			command[i].Text = named[0].ID()
 		}
@@ -439,7 +445,8 @@ func (t *deployed) clientsToStart(roles ...deploy.Role) deploy.Nodes {
 	})
 }
 
-// withNext is an error with another next step.
+// withNext replaces the advice of an error. first has the new advice. Unwrap lists it first, so
+// that a search of the error tree finds it before the old advice.
 type withNext struct {
 	error
 	first *base.Error
