@@ -18,7 +18,7 @@ func pairRecord(ts mvcc.TS, sum hash, expiry uint64) mvcc.Write {
 		ShortValue: binary.BigEndian.AppendUint64(sum[:], expiry)}
 }
 
-// pair is the inverse of pairRecord for a version of a raw key. The expiry is 0 if the pair never
+// pair is the inverse of pairRecord for k.versions[i]. The expiry is 0 if the pair never
 // expires, is deleted, or cannot be read.
 func (k *keyRecords) pair(i int) (sum hash, expiry uint64) {
 	w, err := mvcc.ParseWrite(k.record(i))
@@ -29,13 +29,16 @@ func (k *keyRecords) pair(i int) (sum hash, expiry uint64) {
 }
 
 // alignExpiries removes the differences that the stores' clocks make between the replicas of one
-// raw key. Expiries that are close become equal. A pair that another replica may have dropped by
-// now becomes a deletion.
-func alignExpiries(keys []*keyRecords, now uint64) {
-	expiries := map[mvcc.TS][]uint64{} // by version
-	for _, k := range keys {
-		for i, v := range k.versions {
-			if _, expiry := k.pair(i); expiry != 0 {
+// raw key. replicas has the records of that key in each replica, and is changed in place. now and
+// the expiries are seconds since 1970.
+//
+// Expiries within plan.ExpiryTolerance of each other all become the earliest of them. A pair that
+// some replica may have dropped as expired by now becomes a deletion.
+func alignExpiries(replicas []*keyRecords, now uint64) {
+	expiries := map[mvcc.TS][]uint64{} // of all replicas, by the version's timestamp
+	for _, replica := range replicas {
+		for i, v := range replica.versions {
+			if _, expiry := replica.pair(i); expiry != 0 {
 				expiries[v.ts] = append(expiries[v.ts], expiry)
 			}
 		}
@@ -43,23 +46,25 @@ func alignExpiries(keys []*keyRecords, now uint64) {
 	if len(expiries) == 0 {
 		return
 	}
-	for _, k := range keys {
+	for _, replica := range replicas {
+		// Encode the replica's records anew. data has them one after the other, and each version
+		// has the offset at which its record ends.
 		var data []byte
 		var versions []version
-		for i, v := range k.versions {
-			sum, own := k.pair(i)
+		for i, v := range replica.versions {
+			sum, ownExpiry := replica.pair(i)
 			// SharedExpiries maps each expiry to the one that stands for all close ones.
-			expiry := plan.SharedExpiries(expiries[v.ts])[own]
+			expiry := plan.SharedExpiries(expiries[v.ts])[ownExpiry]
 			switch {
-			case own == 0:
-				data = append(data, k.record(i)...)
+			case ownExpiry == 0:
+				data = append(data, replica.record(i)...)
 			case plan.MayHaveExpired(expiry, now):
 				data = mvcc.Write{Type: mvcc.WriteDelete, StartTS: v.ts}.Append(data)
 			default:
 				data = pairRecord(v.ts, sum, expiry).Append(data)
 			}
-			versions = append(versions, version{v.ts, len(data)})
+			versions = append(versions, version{ts: v.ts, end: len(data)})
 		}
-		k.data, k.versions = data, versions
+		replica.data, replica.versions = data, versions
 	}
 }
