@@ -10,7 +10,12 @@ import (
 )
 
 // This file chooses the MANIFEST of a database, which then says which SSTs and write-ahead logs to
-// look for. A candidate is a stray file, for example in lost+found, that may be one of the store's.
+// look for. For example, fsck has moved the MANIFEST to lost+found/#1234. Such a stray file is a
+// candidate. It may also be outdated, or belong to another store, so it must be tested.
+//
+// The search moves no file. A placement pairs a candidate with the path where it belongs, and
+// Result.View is a file system that shows the candidate at that path. r.with returns a copy of a
+// Result with more placements. A guess is a run of log files that the caller has yet to accept.
 
 // database is a RocksDB of the store.
 type database struct {
@@ -30,22 +35,22 @@ type database struct {
 // isWrongFile(err) means that a file is missing, damaged or of an unsupported format; the search
 // goes on after such an error.
 func (s *search) searchDatabase(r *Result, db database) ([]guess, error) {
-	st, err := manifest.Load(s.fs, db.dir)
+	own, err := manifest.Load(s.fs, db.dir)
 	if isWrongFile(err) { // CURRENT alone may be damaged
-		st, err = manifest.LoadNewest(s.fs, db.dir, db.families)
+		own, err = manifest.LoadNewest(s.fs, db.dir, db.families)
 	}
 	if err != nil && !isWrongFile(err) {
 		return nil, err
 	}
 	// Try the store's own MANIFEST. Each attempt works on a copy of r, so it can be dropped.
-	if st != nil && !st.Repaired() {
-		next := *r
-		if err := s.addSSTs(&next, db, st); err != nil {
+	if own != nil && !own.Repaired() {
+		trial := *r
+		if err := s.addSSTs(&trial, db, own); err != nil {
 			return nil, err
 		}
-		if err := st.Complete(next.View, db.dir, db.families); err == nil {
-			*r = next
-			return s.guessWALs(r.View, db, st)
+		if err := own.Complete(trial.View, db.dir, db.families); err == nil {
+			*r = trial
+			return s.guessWALs(r.View, db, own)
 		} else if !isWrongFile(err) {
 			return nil, err
 		}
@@ -54,27 +59,27 @@ func (s *search) searchDatabase(r *Result, db database) ([]guess, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, m := range all {
-		next := r.with(m.placement)
-		if err := s.addSSTs(&next, db, m.State); err != nil {
+	for _, candidate := range all {
+		trial := r.with(candidate.placement)
+		if err := s.addSSTs(&trial, db, candidate.State); err != nil {
 			return nil, err
 		}
-		wals, err := s.guessWALs(next.View, db, m.State)
+		wals, err := s.guessWALs(trial.View, db, candidate.State)
 		if err != nil {
 			return nil, err
 		}
-		if ok, err := s.acceptManifest(&next, db, m.State, wals); err != nil {
+		if ok, err := s.acceptManifest(&trial, db, candidate.State, wals); err != nil {
 			return nil, err
 		} else if ok {
-			*r = next
+			*r = trial
 			return wals, nil
 		}
 	}
 	// No candidate fits. The store's own MANIFEST, if it reads, can still identify missing SSTs.
-	if st == nil {
+	if own == nil {
 		return nil, nil
 	}
-	return nil, s.addSSTs(r, db, st)
+	return nil, s.addSSTs(r, db, own)
 }
 
 // manifestCandidate is a candidate that reads as a MANIFEST.
@@ -146,7 +151,7 @@ func (s *search) acceptManifest(r *Result, db database, st *manifest.State, wals
 		if f.Kind != SST {
 			continue
 		}
-		if o, err := rocks.ReadOrigin(r.View, f.Path); err != nil || !s.mayBeOurs(o) {
+		if origin, err := rocks.ReadOrigin(r.View, f.Path); err != nil || !s.mayBeOurs(origin) {
 			return false, err
 		}
 	}
@@ -162,12 +167,13 @@ func (s *search) acceptManifest(r *Result, db database, st *manifest.State, wals
 		}
 		path := s.fs.PathJoin(db.dir, name)
 		cf, _, f, live := st.File(n)
-		var o rocks.Origin
+		var origin rocks.Origin
 		matches := true // only a live SST can contradict st
-		if live {       // the store's own file, even if the view has another one
-			o, matches, err = s.belongs(s.fs, path, manifest.Filed{CF: cf.ID, FileMeta: f})
+		if live {
+			// Read from s.fs: r.View may show a candidate in place of the store's own file.
+			origin, matches, err = s.belongs(s.fs, path, manifest.Filed{CF: cf.ID, FileMeta: f})
 		} else {
-			o, err = rocks.ReadOrigin(s.fs, path)
+			origin, err = rocks.ReadOrigin(s.fs, path)
 		}
 		switch {
 		case isWrongFile(err): // damaged, or still being written
@@ -175,19 +181,19 @@ func (s *search) acceptManifest(r *Result, db database, st *manifest.State, wals
 			return false, err
 		case live:
 			confirming++
-			sessions[o.Session] = true
-		case o.ByRepair():
+			sessions[origin.Session] = true
+		case origin.ByRepair():
 			surplus = append(surplus, path)
 		case n >= st.NextFile:
-			newer = append(newer, o)
+			newer = append(newer, origin)
 			unnamed++
 		default:
 			unnamed++
 		}
 	}
 	namesNone := unnamed > 0 && confirming == 0
-	hasUnknownSession := slices.ContainsFunc(newer, func(o rocks.Origin) bool {
-		return o.Session == "" || !sessions[o.Session]
+	hasUnknownSession := slices.ContainsFunc(newer, func(origin rocks.Origin) bool {
+		return origin.Session == "" || !sessions[origin.Session]
 	})
 	if namesNone || hasUnknownSession {
 		return false, nil
@@ -197,11 +203,11 @@ func (s *search) acceptManifest(r *Result, db database, st *manifest.State, wals
 	for _, g := range wals {
 		withWALs = withWALs.with(g.files...)
 	}
-	rep, _, err := s.replay(withWALs.View, db, st)
+	walReport, _, err := s.replay(withWALs.View, db, st)
 	if err != nil {
 		return false, err
 	}
-	if rep.Err() != nil && (len(newer) > 0 || confirming == 0) {
+	if walReport.Err() != nil && (len(newer) > 0 || confirming == 0) {
 		return false, nil
 	}
 	r.Surplus = append(r.Surplus, surplus...)

@@ -54,6 +54,8 @@ func Open(fs base.FS, dir string, o Options) (*Engine, *Report, error) {
 	r.report = &Report{Dir: dir, SpillDir: o.SpillDir, Ignored: l.ignored, Reserved: l.reserved,
 		Odd: l.odd}
 	files := append(l.queues[Rewrite], l.queues[Append]...)
+	// If possible, take over the state of o.Before. r.files then lists the files that are replayed
+	// already. Otherwise r.files is empty, and all files are replayed.
 	if resumed, err := r.resume(o.Before, files); err != nil {
 		return nil, nil, err
 	} else if !resumed && o.History > 0 {
@@ -126,7 +128,7 @@ func (r *recovery) listFiles() (listing, error) {
 // An encrypted store looks like that if its file dictionary is lost. The test must come before the
 // replay, because the default recovery mode takes a last file with a bad header for empty.
 func refuseEncrypted(fs base.FS, l *listing) error {
-	strange := ""
+	badFile := ""
 	for q := range l.queues {
 		for i := range l.queues[q] {
 			lf := &l.queues[q][i]
@@ -146,13 +148,13 @@ func refuseEncrypted(fs base.FS, l *listing) error {
 			if string(head) == magic || len(bytes.Trim(head, "\x00")) == 0 {
 				return nil
 			}
-			strange = lf.path
+			badFile = lf.path
 		}
 	}
-	if strange == "" {
+	if badFile == "" {
 		return nil
 	}
-	return base.Unsupportedf(strange, "no file has raft-engine's header: they are encrypted at "+
+	return base.Unsupportedf(badFile, "no file has raft-engine's header: they are encrypted at "+
 		"rest, and file.dict is lost")
 }
 
@@ -181,8 +183,9 @@ func (r *recovery) replay(files []logFile) error {
 // of its queue follows.
 func (r *recovery) replayFile(lf logFile, last bool, pending atomicGroups) error {
 	r.files = append(r.files, lf)
-	// Scan the file, and apply its batches to the memtables. r.past, if set, also collects the
-	// compacted entries, until it is full.
+	// scanFile decodes the batches, and work applies them to the memtables. With several threads,
+	// it does so in the background. r.past, if set, also indexes the compacted entries for History.
+	// It is dropped if it outgrows Options.History.
 	work := &rounds{threads: r.threads, past: r.past}
 	work.replay = func(b *batch, block uint32) (err error) {
 		if lf.queue == Rewrite {
@@ -195,7 +198,7 @@ func (r *recovery) replayFile(lf logFile, last bool, pending atomicGroups) error
 		}
 		return nil
 	}
-	s, err := scanFile(r.fs, &lf, r.past != nil,
+	scanned, err := scanFile(r.fs, &lf, r.past != nil,
 		func(b *batch) error { return work.add(b, r.addBlock(b)) })
 	// Wait for the replay even if the scan has failed.
 	if replayErr := work.finish(); replayErr != nil {
@@ -207,34 +210,36 @@ func (r *recovery) replayFile(lf logFile, last bool, pending atomicGroups) error
 	if r.past.isFull() {
 		r.past = nil
 	}
-	fr := FileReport{Path: lf.path, Queue: lf.queue, Seq: lf.seq, Version: s.header.Version,
-		Size: lf.size, Valid: s.valid, Batches: s.batches, Torn: s.torn, Tail: TailNone}
-	lf.version, lf.lastBatch = s.header.Version, s.lastBatch
+	report := FileReport{Path: lf.path, Queue: lf.queue, Seq: lf.seq,
+		Version: scanned.header.Version, Size: lf.size, Valid: scanned.valid,
+		Batches: scanned.batches, Torn: scanned.torn, Tail: TailNone}
+	lf.version, lf.lastBatch = scanned.header.Version, scanned.lastBatch
 	r.files[len(r.files)-1] = lf
-	if s.badHead != nil {
-		fr.BadHeader, s.bad = s.badHead.Error(), s.badHead
+	if scanned.badHead != nil {
+		report.BadHeader, scanned.bad = scanned.badHead.Error(), scanned.badHead
 	}
-	// The scan has stopped early, at s.valid. Go on if the recovery mode or a salvage allows that.
-	if s.bad != nil {
-		if err := r.mode.checkTolerated(&lf, last, s.valid, s.bad); err != nil {
+	// bad is the reason why the scan has stopped early, at the offset scanned.valid. Go on if the
+	// recovery mode or a salvage allows that.
+	if scanned.bad != nil {
+		if err := r.mode.checkTolerated(&lf, last, scanned.valid, scanned.bad); err != nil {
 			r.salvageIfAllowed()
 			if r.mode != Salvage {
 				return err
 			}
 		}
-		fr.Stop, fr.Skipped = s.bad.Error(), !last
+		report.Stop, report.Skipped = scanned.bad.Error(), !last
 		// An intact batch further on shows that this is damage, and not the end of the log.
-		if last && s.badHead == nil {
-			if fr.Behind, err = findIntactBatchAfter(r.fs, &lf, s.header.Version,
-				s.valid); err != nil {
+		if last && scanned.badHead == nil {
+			if report.Behind, err = findIntactBatchAfter(r.fs, &lf, scanned.header.Version,
+				scanned.valid); err != nil {
 				return err
 			}
 		}
 	}
-	if fr.Tail, err = r.classifyTail(&lf, s.valid); err != nil {
+	if report.Tail, err = r.classifyTail(&lf, scanned.valid); err != nil {
 		return err
 	}
-	r.report.Files = append(r.report.Files, fr)
+	r.report.Files = append(r.report.Files, report)
 	return nil
 }
 
@@ -287,14 +292,16 @@ func (e *Engine) addBlock(b *batch) uint32 {
 // applyRewrite replays a batch of the rewrite queue. The batches of an atomic group wait in pending
 // until the group's last batch arrives.
 func (r *recovery) applyRewrite(b *batch, blk uint32, pending atomicGroups) error {
-	id, m, ok := marker(b.items)
-	if !ok {
+	// A batch of an atomic group has a marker item with the key atomicKey. It gives the id of the
+	// group, and says whether the batch is its beginning, middle or end.
+	id, position, inAtomicGroup := marker(b.items)
+	if !inAtomicGroup {
 		return r.applyItems(b.items, blk)
 	}
-	if m > markEnd {
-		return fmt.Errorf("atomic group %d has a mark of %d: raft-engine panics", id, m)
+	if position > markEnd {
+		return fmt.Errorf("atomic group %d has a mark of %d: raft-engine panics", id, position)
 	}
-	ready := pending.accept(id, m, pendingBatch{section: bytes.Clone(b.section), block: blk})
+	ready := pending.accept(id, position, pendingBatch{section: bytes.Clone(b.section), block: blk})
 	for _, p := range ready {
 		items, err := decodeItems(nil, p.section)
 		if err != nil {
@@ -305,7 +312,7 @@ func (r *recovery) applyRewrite(b *batch, blk uint32, pending atomicGroups) erro
 		}
 		for i := range items {
 			if !bytes.Equal(items[i].key, atomicKey) {
-				// As in raft-engine, the group now exists, even if it is empty.
+				// As in raft-engine, the item's raft group now exists, even if it is empty.
 				r.rewritten.getOrCreate(items[i].group)
 			}
 		}
@@ -348,7 +355,9 @@ func (r *recovery) applyAppend(b *batch, blk uint32) error {
 	return nil
 }
 
-// joinQueues ends the recovery: it puts the groups of the append queue on top of the others.
+// joinQueues ends the recovery, and sets r.groups. For each raft group, it puts the newer records
+// of the append queue on top of those of the rewrite queue. r.byQueue keeps the two parts
+// separately, so that an Open with Options.Before can continue the replay.
 func (r *recovery) joinQueues() {
 	r.groups, r.byQueue, r.appendFirst = r.appended, map[uint64]groupByQueue{}, map[uint64]uint64{}
 	for id, g := range r.appended {

@@ -10,53 +10,58 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 )
 
-// assignLevels returns a level for each table. Readers look at the levels from 0 down, and take the
-// first record of a key. So a table with a newer record of a key must be above those with older
-// ones, and below level 0 no two tables of a level may overlap. Range tombstones hide keys of all
-// tables that they meet, so these tables are in the order of their newest records.
+// assignLevels returns a level for each SST of one column family, in the order of tables. Only the
+// MANIFEST records levels, so a rebuild must choose new ones. RocksDB searches from level 0 down,
+// and takes the first record of a key. That gives three rules:
+//   - An SST with a newer record of a key must be above the SSTs with older ones. r.newerThan[t] is
+//     the set of these older SSTs: t is newer than each of them.
+//   - Below level 0, the SSTs of one level must not overlap.
+//   - An SST with range tombstones can hide keys of any SST that it overlaps. Of two such SSTs, the
+//     one that sortNewestFirst puts first must be above.
 //
-// Each table gets the deepest level that this allows. RocksDB sorts level 0 by sequence numbers,
-// which do not show the order of tables that a compaction made.
+// The SSTs are stacked in tiers, each SST as low as the rules allow. The tier of height 0 is the
+// last level. Level 0 is a last resort: RocksDB sorts it by sequence numbers, which do not show the
+// order of SSTs that a compaction made.
 func (r *relations) assignLevels(tables []*table) ([]int, error) {
 	order, err := r.sortNewestFirst(tables)
 	if err != nil {
 		return nil, err
 	}
 	height := map[*table]int{} // above the last level
-	var rows [][]*table        // by height; the tables of a row are sorted and do not overlap
-	var ranged []*table        // those with range tombstones
+	var tiers [][]*table       // by height; the tables of a tier are sorted and do not overlap
+	var withRangeDels []*table // the stacked tables that have range tombstones
 	// Stack the tables from the bottom, the oldest first.
 	for _, t := range slices.Backward(order) {
 		// t must be above the tables with older records of its keys, and above the overlapping
 		// tables with range tombstones.
 		h := 0
-		for o := range r.newerThan[t] {
-			if below, live := height[o]; live {
+		for older := range r.newerThan[t] {
+			if below, stacked := height[older]; stacked {
 				h = max(h, below+1)
 			}
 		}
-		for _, o := range ranged {
-			if overlap(o, t) {
-				h = max(h, height[o]+1)
+		for _, older := range withRangeDels {
+			if overlap(older, t) {
+				h = max(h, height[older]+1)
 			}
 		}
-		// Go up to the first row with room for t. If t has range tombstones, go above every row
+		// Go up to the first tier with room for t. If t has range tombstones, go above every tier
 		// that it overlaps.
-		for i := h; i < len(rows); i++ {
-			if (len(t.dels) > 0 || i == h) && overlapsRow(rows[i], t) {
+		for i := h; i < len(tiers); i++ {
+			if (len(t.dels) > 0 || i == h) && overlapsTier(tiers[i], t) {
 				h = i + 1
 			}
 		}
-		if h == len(rows) {
-			rows = append(rows, nil)
+		if h == len(tiers) {
+			tiers = append(tiers, nil)
 		}
 		height[t] = h
-		rows[h] = slices.Insert(rows[h], firstAfter(rows[h], t.Largest.User), t)
+		tiers[h] = slices.Insert(tiers[h], firstAfter(tiers[h], t.Largest.User), t)
 		if len(t.dels) > 0 {
-			ranged = append(ranged, t)
+			withRangeDels = append(withRangeDels, t)
 		}
 	}
-	// All rows that are too high share level 0.
+	// All tiers that are too high share level 0.
 	out := make([]int, len(tables))
 	for i, t := range tables {
 		out[i] = max(0, manifest.NumLevels-1-height[t])
@@ -64,17 +69,17 @@ func (r *relations) assignLevels(tables []*table) ([]int, error) {
 	return out, nil
 }
 
-// firstAfter returns the index of the first table of a sorted row that begins after key.
-func firstAfter(row []*table, key []byte) int {
-	return sort.Search(len(row), func(i int) bool {
-		return bytes.Compare(row[i].Smallest.User, key) > 0
+// firstAfter returns the index of the first table of a sorted tier that begins after key.
+func firstAfter(tier []*table, key []byte) int {
+	return sort.Search(len(tier), func(i int) bool {
+		return bytes.Compare(tier[i].Smallest.User, key) > 0
 	})
 }
 
-// overlapsRow tells whether a table overlaps with one of a row.
-func overlapsRow(row []*table, t *table) bool {
-	i := firstAfter(row, t.Largest.User)
-	return i > 0 && overlap(row[i-1], t)
+// overlapsTier tells whether a table overlaps with one of a tier.
+func overlapsTier(tier []*table, t *table) bool {
+	i := firstAfter(tier, t.Largest.User)
+	return i > 0 && overlap(tier[i-1], t)
 }
 
 func overlap(a, b *table) bool {
@@ -91,8 +96,8 @@ func (r *relations) sortNewestFirst(tables []*table) ([]*table, error) {
 	})
 	above := map[*table]int{} // number of the tables that must come before
 	for _, t := range rest {
-		for o := range r.newerThan[t] {
-			above[o]++
+		for older := range r.newerThan[t] {
+			above[older]++
 		}
 	}
 	var out []*table
@@ -102,8 +107,8 @@ func (r *relations) sortNewestFirst(tables []*table) ([]*table, error) {
 			return nil, base.Corruptf(rest[0].path, 0, "the SST and others of its column family "+
 				"each have newer records than the other: they cannot be live at the same time")
 		}
-		for o := range r.newerThan[rest[i]] {
-			above[o]--
+		for older := range r.newerThan[rest[i]] {
+			above[older]--
 		}
 		out = append(out, rest[i])
 		rest = slices.Delete(rest, i, i+1)

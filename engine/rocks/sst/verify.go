@@ -29,23 +29,27 @@ func (r *Reader) blocks(data bool) ([]handle, error) {
 			all = append(all, e.h)
 		}
 	}
-	for _, e := range r.partitions {
+	for _, e := range r.partitions { // the blocks of a partitioned index
 		all = append(all, e.h)
 	}
+	// Before format_version 6, the footer points to the index block. From then on, the metaindex
+	// does, so the loop over r.meta adds it.
 	if r.foot.version < 6 {
 		all = append(all, r.foot.index)
 	}
-	all = append(all, r.foot.meta)
+	all = append(all, r.foot.meta) // the metaindex block
 	for name, h := range r.meta {
 		switch {
 		case name == metaProperties || name == metaPropertiesLegacy:
 			continue // Open has verified it, allowing for a patched global sequence number
 		case strings.HasPrefix(name, metaPartFilter):
-			top, err := r.indexBlock(h, indexForm{userKey: r.form.userKey, delta: r.form.delta})
+			// The meta block of a partitioned filter is an index of the filter blocks.
+			filterBlocks, err := r.indexBlock(h,
+				indexForm{userKey: r.form.userKey, delta: r.form.delta})
 			if err != nil {
 				return nil, err
 			}
-			for _, e := range top {
+			for _, e := range filterBlocks {
 				all = append(all, e.h)
 			}
 		}
@@ -55,12 +59,15 @@ func (r *Reader) blocks(data bool) ([]handle, error) {
 	return all, nil
 }
 
-// verify reads neighbouring blocks with one read, so that most of the time goes into checksums.
+// verify checks the checksum of each block, and decompresses it. data says whether that includes
+// the data blocks. step may be nil. Neighbouring blocks are fetched with one read, so that most of
+// the time goes into checksums.
 func (r *Reader) verify(data bool, step func(n int) error) error {
 	all, err := r.blocks(data)
 	if err != nil {
 		return err
 	}
+	// buf.ahead takes the stored bytes, and buf.dec a decompressed block.
 	buf := batchPool.Get().(*batchBuffers)
 	defer func() {
 		if cap(buf.ahead) <= maxPooled && cap(buf.dec) <= maxPooled {
