@@ -15,8 +15,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
 )
 
-// Operator 1 keeps a cluster in one TidbCluster, and makes a StatefulSet for each component. The
-// rules of this file are those of its package pkg/manager/member, in 1.5 and 1.6.
+// This file finds the servers of a cluster that tidb-operator 1.x runs; a 1 in a name means that
+// version. The operator keeps a cluster in one TidbCluster object, and makes a StatefulSet for each
+// component, such as pd or tikv.
+//
+// Pods and StatefulSets may be absent, as in a suspended cluster. So this file derives names,
+// addresses and volumes as the operator does. For example, store 2 of the cluster "db" has the pod
+// db-tikv-2 and the PersistentVolumeClaim tikv-db-tikv-2. The rules are those of the operator's
+// package pkg/manager/member, in 1.5 and 1.6.
 
 const tidbClusters = "tidbclusters.pingcap.com"
 
@@ -55,7 +61,7 @@ func (t *tidbCluster) componentSpecs() map[string]json.RawMessage {
 		_ = json.Unmarshal(fieldOf(t.Spec, "pdms"), &microservices) // it may have none
 	}
 	for _, spec := range microservices {
-		specs[keyOf(spec)] = spec
+		specs[keyOf(spec)] = spec // by its field "name", such as tso
 	}
 	return specs
 }
@@ -66,15 +72,17 @@ func suspends(spec json.RawMessage) bool {
 	return isTrue(fieldOf(spec, "suspendAction", "suspendStatefulSet"))
 }
 
-// readOperator1 finds the servers of a TidbCluster.
+// readOperator1 adds the servers of a TidbCluster to c.servers. It also notes whether the cluster
+// is paused or suspended, and in c.outside the parts of the cluster that t does not run.
 func (c *cluster) readOperator1(ctx context.Context, t *tidbCluster) error {
 	c.resource, c.paused = tidbClusters, isTrue(fieldOf(t.Spec, "paused"))
 	if err := c.readSets(ctx); err != nil {
 		return err
 	}
 	specs := t.componentSpecs()
-	// wake is the merge patch that ends the suspension: a null deletes a field. A client that is
-	// suspended by its own spec stays so, because the cluster serves without it.
+	// wake is the JSON merge patch that ends the suspension: a null deletes a field. A component
+	// other than PD and TiKV that is suspended by its own spec stays so: the cluster serves without
+	// it.
 	wake := map[string]json.RawMessage{}
 	if suspends(t.Spec) {
 		wake["suspendAction"] = nil
@@ -122,13 +130,15 @@ func (c *cluster) readSets(ctx context.Context) error {
 func (c *cluster) findOrdinals(t *tidbCluster, component string, replicas int) (all []int) {
 	name := c.name + "-" + component
 	if set := c.sets[name]; set != nil {
-		// If a hold has scaled the set to 0, the record has its earlier size.
+		// If this tool has scaled the set to 0 to stop its pods, c.record has the earlier size.
 		replicas = cmp.Or(set.Spec.Replicas, c.record.Replicas[name], replicas)
 	}
-	var gaps []int // of AdvancedStatefulSet; most clusters have no such annotation
-	_ = json.Unmarshal([]byte(t.Annotations[component+".tidb.pingcap.com/delete-slots"]), &gaps)
+	// An AdvancedStatefulSet can skip ordinals. Most clusters have no such annotation: Unmarshal
+	// then fails, and the list stays empty.
+	var skipped []int
+	_ = json.Unmarshal([]byte(t.Annotations[component+".tidb.pingcap.com/delete-slots"]), &skipped)
 	for i := 0; len(all) < replicas; i++ {
-		if !slices.Contains(gaps, i) {
+		if !slices.Contains(skipped, i) {
 			all = append(all, i)
 		}
 	}
