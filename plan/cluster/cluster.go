@@ -48,21 +48,21 @@ func New(in plan.Input, opt plan.Options) (*Facts, []problem.Problem) {
 	f := &Facts{in: in, opt: opt, stores: map[uint64]*plan.StoreReport{},
 		abandoned: map[uint64]bool{}, missing: map[uint64]int{},
 		answers: map[string][]*plan.Answer{}, pdByID: map[uint64]raftstate.Region{}}
-	unknown := f.fillClusterIDs()
+	withoutClusterID := f.fillClusterIDs()
 	f.addStores()
 	f.addPD()
-	seen := f.addPeers()
+	survey := f.addPeers()
 	for _, a := range in.Answers {
 		f.answers[a.Question] = append(f.answers[a.Question], a)
 	}
-	wrong := findMismatches(in, opt)
-	problems := slices.Concat(wrong, unknown, f.problems())
-	if len(wrong) > 0 {
+	mismatches := findMismatches(in, opt)
+	problems := slices.Concat(mismatches, withoutClusterID, f.problems())
+	if len(mismatches) > 0 {
 		return nil, problems
 	}
-	f.findMissing(seen)
+	f.findMissing(survey)
 	f.findTables()
-	f.findLayout(seen)
+	f.findLayout(survey)
 	return f, append(problems, f.missingProblems()...)
 }
 
@@ -108,9 +108,11 @@ func (f *Facts) addPD() {
 type regionSurvey struct {
 	listed map[uint64]int  // store without a report → regions that list it
 	inPD   map[uint64]bool // the regions of PD that have peers
-	// noteLayout sets these signs if no report names a table. keyspaceTable: a replica begins in a
-	// table of a keyspace. schema: an intact replica covers the keys of TiDB's schema. firstTable:
-	// an intact replica covers the keys of the table with id 1.
+	// If no report names a table, findLayout must tell from the ranges of the regions what kind of
+	// data the cluster has. noteLayout collects the evidence:
+	//   - keyspaceTable: a replica begins in a table of a keyspace.
+	//   - schema: an intact replica covers the keys of TiDB's schema.
+	//   - firstTable: an intact replica covers the keys of the table with id 1.
 	keyspaceTable, schema, firstTable bool
 }
 
@@ -118,8 +120,10 @@ type regionSurvey struct {
 func (f *Facts) addPeers() *regionSurvey {
 	s := &regionSurvey{listed: map[uint64]int{}, inPD: map[uint64]bool{}}
 	for r := range f.in.AllRegions() {
+		// Bare peers have no range yet: TiKV has created them for a raft message.
 		for _, peers := range [...][]*plan.PeerReport{r.Live, r.Bare} {
 			for i, p := range peers {
+				// Equal replicas share one PeerRecords in memory. Adding it once is enough.
 				if i == 0 || p.PeerRecords != peers[i-1].PeerRecords {
 					f.addRegion(p.Region)
 					f.addLog(p.Log)
@@ -142,7 +146,7 @@ func (f *Facts) addPeers() *regionSurvey {
 		f.noteLayout(s, r.Live)
 	}
 	for _, t := range f.in.Tombs {
-		f.maxID = max(f.maxID, t.RegionID, t.Own)
+		f.maxID = max(f.maxID, t.RegionID, t.Own) // Own is the id of the destroyed peer
 		f.addIDs(t.Peers)
 		f.addEpoch(t.Epoch)
 	}
@@ -252,6 +256,8 @@ func (f *Facts) Latest(peers []*plan.PeerReport) *raftstate.Region {
 // sites have reports; else nil.
 func (f *Facts) WholeSite() *plan.PDReport {
 	for _, p := range f.in.PD {
+		// Left is a summary of PD's state, which older reports lack. Its Sites name the store label
+		// that tells the sites apart, and the values of that label for the primary and the DR site.
 		if p.DRState == "" || p.Left == nil || p.Left.Sites == nil {
 			continue
 		}
@@ -275,12 +281,13 @@ func (f *Facts) PDRegion(id uint64) (r raftstate.Region, known bool) {
 	return r, known
 }
 
-// DeletedInPD tells whether PD no longer has a region. PD may not have saved a new region yet. The
-// id of such a region is near or above the highest id in PD.
+// DeletedInPD tells whether PD has deleted a region. A region that PD lacks may also be so new that
+// PD has not saved it yet. Ids ascend, so it counts as deleted only if its id is well below the
+// highest region id in PD.
 func (f *Facts) DeletedInPD(id uint64) bool {
-	const unsaved = 1000
+	const recentIDs = 1000
 	_, known := f.pdByID[id]
-	return !known && id+unsaved < f.pdMaxID
+	return !known && id+recentIDs < f.pdMaxID
 }
 
 // PDVersion returns the highest version of the regions that PD knows in a range. PD rejects regions

@@ -18,70 +18,87 @@ import (
 // A piece x is a key range, and x.p is the replica that serves it after the repair. If x.claim is
 // nil, the piece has no replica.
 
-// judgeConsistency returns the verdict on transactions, and the doubts behind it. counterLags are
-// the signs of a lag that checkCounters has found.
+// judgeConsistency returns the verdict on transactions, and the doubts behind it: the key ranges
+// that may lack their last writes. It combines the results of three earlier steps:
+//   - rv.ends says how far in time the log of each kept replica reaches.
+//   - rv.txns has the outcome of the transactions that were open, and the writes that they lack.
+//   - rv.effects says where the planned changes add or lose rows.
+//
+// counterLags are further signs of a lag. If the data use an id above TiDB's counter for it, the
+// replica with that counter has missed a write.
 func (rv *review) judgeConsistency(counterLags lags) (*plan.Consistency, []doubt) {
-	// Find the newest time that all kept replicas have reached, t.TS. It is 0 if no commit is
+	// Find the newest time that all kept replicas have reached. Its TS is 0 if no commit is
 	// later.
 	allLags := maps.Clone(rv.txns.lags)
 	for x, written := range counterLags {
 		allLags.add(x, written)
 	}
-	e, incomplete := rv.evidenceOfTime(allLags)
-	t := consistent.Find(e)
-	doubts := rv.findDoubts(t)
+	evidence, incomplete := rv.evidenceOfTime(allLags)
+	reached := consistent.Find(evidence)
+	doubts := rv.findDoubts(reached)
 	// The verdict is about the time of the result: T, or without a rewind the end of time.
-	at := cmp.Or(rv.opt.ToTS, mvcc.MaxTS-1)
-	c := &plan.Consistency{TS: t.TS, Newest: e.Newest, Proven: t.Proven,
+	resultTS := cmp.Or(rv.opt.ToTS, mvcc.MaxTS-1)
+	verdict := &plan.Consistency{TS: reached.TS, Newest: evidence.Newest, Proven: reached.Proven,
 		Incomplete: rv.Tables(incomplete), GivenUp: rv.Tables(rv.chosenKeys()),
+		// A store has yet to answer a question about a transaction.
 		Unanswered: rv.txns.evidence.open,
-		OldVersion: !rv.HasActivity() && rv.ends.mayLag(), Collected: rv.checkGC(),
+		// A replica may lag, and the report of an older release lacks the evidence to tell.
+		OldVersion: !rv.HasActivity() && rv.ends.mayLag(),
+		// GC may have deleted versions that were visible at T.
+		Collected: rv.checkGC(),
+		// The committed transactions whose locks the plan cannot commit, and does commit.
 		Stuck: rv.txns.stuck, Completed: rv.txns.completed}
 	// curable is the oldest commit_ts of the torn transactions that an earlier T would delete.
-	curable := rv.countTears(c, at)
-	if old := rv.inheritDoubts(c, at); old != 0 {
-		curable = min(cmp.Or(curable, old), old)
+	curable := rv.countTears(verdict, resultTS)
+	if inherited := rv.inheritDoubts(verdict, resultTS); inherited != 0 {
+		curable = min(cmp.Or(curable, inherited), inherited)
 	}
-	if t.TS != 0 {
-		c.SetBy = &plan.Lag{Sign: t.Cause.Sign, Store: t.Cause.Store, Torn: c.Torn}
-		if t.Cause.Keys != nil {
-			c.SetBy.In = rv.Tables([]plan.Span{*t.Cause.Keys})
+	// Tell the operator which lag has determined the consistent time.
+	if reached.TS != 0 {
+		verdict.SetBy = &plan.Lag{Sign: reached.Cause.Sign, Store: reached.Cause.Store,
+			Torn: verdict.Torn}
+		if reached.Cause.Keys != nil {
+			verdict.SetBy.In = rv.Tables([]plan.Span{*reached.Cause.Keys})
 		}
 	}
-	// Set the price of a rewind to c.TS. opt.Found is the verdict of the earlier plan that has
-	// chosen this T. Its numbers count, because it has also seen the locks after T.
-	if f := rv.opt.Found; f != nil && rv.rewinds() {
-		c.TS, c.Newest, c.Price, c.SetBy = at, f.Newest, f.Price, f.SetBy
-		if c.Price == nil {
-			rv.setPrice(c)
+	// Set the price: how many commits a rewind to verdict.TS deletes. --to-ts consistent plans
+	// twice, first to find T and then to rewind. The second plan takes the numbers of the first
+	// (opt.Found), which has also seen the locks after T.
+	if firstVerdict := rv.opt.Found; firstVerdict != nil && rv.rewinds() {
+		verdict.TS, verdict.Newest, verdict.Price, verdict.SetBy = resultTS, firstVerdict.Newest,
+			firstVerdict.Price, firstVerdict.SetBy
+		if verdict.Price == nil {
+			rv.setPrice(verdict)
 		}
-	} else if c.TS != 0 && c.TS < at {
-		if c.Unanswered {
-			// Missing answers can still move c.TS. Only ask for its price, to save a round.
-			rv.askAhead(c.TS)
+	} else if verdict.TS != 0 && verdict.TS < resultTS {
+		if verdict.Unanswered {
+			// Missing answers can still move verdict.TS. Ask the stores for its price already: if
+			// it stays, that saves a round of questions.
+			rv.askAhead(verdict.TS)
 		} else {
-			rv.setPrice(c)
+			rv.setPrice(verdict)
 		}
 	}
-	rv.nameDoubts(c, t, doubts)
+	// List the tables of the doubts in the verdict, by how likely they are to lag.
+	rv.nameDoubts(verdict, reached, doubts)
 	// The chosen T leaves torn transactions that an earlier T would avoid. The rewind of one store
 	// (Alone) cannot judge that, because it does not see the keys of the other stores.
 	if rv.rewinds() && curable != 0 && !rv.Alone() {
-		rv.notes.addProblem(&problem.TornTransactions{T: at, Count: c.Torn, Since: curable,
-			Data: c.TornIn.Names})
+		rv.notes.addProblem(&problem.TornTransactions{T: resultTS, Count: verdict.Torn,
+			Since: curable, Data: verdict.TornIn.Names})
 	}
 	switch {
-	case c.Torn > 0:
-		c.State = plan.TxnsTorn
-	case c.Verified() && c.Idle.Regions == 0:
+	case verdict.Torn > 0:
+		verdict.State = plan.TxnsTorn
+	case verdict.Verified() && verdict.Idle.Regions == 0:
 		// No doubt is left, not even about tables without recent writes (Idle).
-		c.State = plan.TxnsWhole
+		verdict.State = plan.TxnsWhole
 	default:
-		c.State = plan.TxnsNotProvable
+		verdict.State = plan.TxnsNotProvable
 	}
-	c.Time, c.ProvenTime = c.TS.RFC3339(), c.Proven.RFC3339()
-	c.TornSinceTime = c.TornSince.RFC3339()
-	return c, doubts
+	verdict.Time, verdict.ProvenTime = verdict.TS.RFC3339(), verdict.Proven.RFC3339()
+	verdict.TornSinceTime = verdict.TornSince.RFC3339()
+	return verdict, doubts
 }
 
 // chosenKeys returns the keys at which replicas differ or may differ, and no majority has decided.
@@ -101,12 +118,14 @@ func (rv *review) evidenceOfTime(lags lags) (e *consistent.Evidence, incomplete 
 	e = &consistent.Evidence{Newest: rv.newestCommit(), Stores: rv.ends.stores,
 		Behind:    rv.ends.behind,
 		Undecided: rv.txns.undecided}
+	// If an entire site of DR Auto-Sync has survived, PD may know a time up to which it is
+	// complete.
 	if rv.ends.site != nil {
 		e.Floor = rv.ends.site.ConsistentTS
 	}
 	for i := range rv.keys.pieces {
 		x := &rv.keys.pieces[i]
-		if x.packed {
+		if x.packed { // its regions need no decision
 			continue
 		}
 		// No T makes a piece complete in three cases: it has no replica; its replica has gaps, on a
@@ -119,7 +138,7 @@ func (rv *review) evidenceOfTime(lags lags) (e *consistent.Evidence, incomplete 
 		if lacksRecords || rv.hasLogHoles(x.p) {
 			incomplete = append(incomplete, x.span())
 		}
-		if r, open := rv.rangeAt(x, lags[x], e.Newest); open {
+		if r, mayLag := rv.rangeAt(x, lags[x], e.Newest); mayLag {
 			e.Ranges = append(e.Ranges, r)
 		}
 	}
@@ -136,18 +155,19 @@ func (rv *review) evidenceOfTime(lags lags) (e *consistent.Evidence, incomplete 
 func (rv *review) countTears(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS) {
 	torn, regions := map[mvcc.TS]bool{}, map[*piece]bool{}
 	var keys []plan.Span
-	for _, t := range rv.txns.tears {
-		// The rows that a piece gains may include the missing key.
-		if t.commit > at || rv.effects.gainsRows[string(t.in.start)] {
+	for _, missing := range rv.txns.tears {
+		// A tear is one key that a committed transaction has written, and that the piece missing.in
+		// lacks. If the repair adds rows to that piece, these may include the key.
+		if missing.commit > at || rv.effects.gainsRows[string(missing.in.start)] {
 			continue
 		}
-		key := mvcc.EncodeBytes(nil, t.key)
+		key := mvcc.EncodeBytes(nil, missing.key)
 		keys = append(keys, plan.Span{Start: key, End: append(key, 0)})
-		torn[t.start] = true
-		c.TornSince = min(cmp.Or(c.TornSince, t.commit), t.commit)
-		regions[t.in] = true
-		if t.in.claim != nil {
-			curable = min(cmp.Or(curable, t.commit), t.commit)
+		torn[missing.start] = true
+		c.TornSince = min(cmp.Or(c.TornSince, missing.commit), missing.commit)
+		regions[missing.in] = true
+		if missing.in.claim != nil {
+			curable = min(cmp.Or(curable, missing.commit), missing.commit)
 		}
 	}
 	c.Torn, c.TornIn = len(torn), rv.Tables(keys)
@@ -162,42 +182,44 @@ func (rv *review) countTears(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS) 
 // returns their oldest commit_ts, and otherwise 0.
 func (rv *review) inheritDoubts(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS) {
 	for _, s := range rv.reports.Stores {
-		old := s.Earlier
-		if old == nil {
+		earlier := s.Earlier
+		if earlier == nil {
 			continue
 		}
-		// After SafeTS, replicas may lag without a sign.
-		if at > old.SafeTS && old.Unproven.Regions > c.Unproven.Regions {
-			c.Unproven = old.Unproven
+		// Unproven are the tables that were being written, and may lag without a sign. They are
+		// proven complete only up to SafeTS.
+		if at > earlier.SafeTS && earlier.Unproven.Regions > c.Unproven.Regions {
+			c.Unproven = earlier.Unproven
 		}
 		// Holds means that the earlier repair has found nothing against whole transactions.
-		if old.Holds() {
+		if earlier.Holds() {
 			continue
 		}
 		// Rows that are lost or given up are missing at every T.
 		if c.Incomplete.Regions == 0 {
-			c.Incomplete = old.Incomplete
+			c.Incomplete = earlier.Incomplete
 		}
 		if c.GivenUp.Regions == 0 {
-			c.GivenUp = old.GivenUp
+			c.GivenUp = earlier.GivenUp
 		}
-		// The remaining doubts are about commits after old.TS, the consistent time of that repair.
-		if old.TS == 0 {
+		// The remaining doubts are about commits after earlier.TS, the consistent time of that
+		// repair.
+		if earlier.TS == 0 {
 			continue
 		}
-		c.TS = min(cmp.Or(c.TS, old.TS), old.TS)
-		if at > old.TS && c.Behind.Regions == 0 {
-			c.Behind = old.Behind
+		c.TS = min(cmp.Or(c.TS, earlier.TS), earlier.TS)
+		if at > earlier.TS && c.Behind.Regions == 0 {
+			c.Behind = earlier.Behind
 		}
-		// Skip the torn transactions if this rewind deletes them all, or if even a rewind to old.TS
-		// would not delete the oldest one.
-		if old.Torn == 0 || old.TornSince > at || old.TornSince <= old.TS {
+		// Skip the torn transactions if this rewind deletes them all, or if even a rewind to
+		// earlier.TS would not delete the oldest one.
+		if earlier.Torn == 0 || earlier.TornSince > at || earlier.TornSince <= earlier.TS {
 			continue
 		}
-		curable, c.TornSince = old.TornSince, min(cmp.Or(c.TornSince, at), old.TornSince)
+		curable, c.TornSince = earlier.TornSince, min(cmp.Or(c.TornSince, at), earlier.TornSince)
 		// A rewind may delete some of the torn transactions. Then only the oldest one is certain.
-		if !rv.rewinds() && old.Torn > c.Torn {
-			c.Torn, c.TornIn = old.Torn, old.TornIn
+		if !rv.rewinds() && earlier.Torn > c.Torn {
+			c.Torn, c.TornIn = earlier.Torn, earlier.TornIn
 		}
 		c.Torn = max(c.Torn, 1)
 	}
@@ -218,22 +240,24 @@ func (rv *review) rangeAt(x *piece, lag, newest mvcc.TS) (consistent.Range, bool
 	if r.Closed == mvcc.MaxTS && lag == 0 {
 		return r, false
 	}
-	a := rv.replicas.activity(x)
-	r.Replica = replicaEnd(x.p, a)
-	// A busy replica also counts as cut off for keys that an unapplied split gives to a child
-	// region: their later writes are in the log of the child.
-	if a.Busy && x.child {
+	activity := rv.replicas.activity(x)
+	r.Replica = replicaEnd(x.p, activity)
+	// CutOff is the suspicion that a log ends amid writes. It also applies if the replica was busy,
+	// and an unapplied split gives these keys to a child region. Their later writes are in the log
+	// of the child.
+	if activity.Busy && x.child {
 		r.CutOff = true
 	}
+	// Locked is the oldest commit of which the replica has only the lock.
 	r.Lacks, r.Locked = lag, rv.txns.locked[x]
 	// One site of DR Auto-Sync is left, and the other site may have committed without it.
 	async := site != nil && site.DRState != "sync" && r.Closed != mvcc.MaxTS
-	// Date the missing writes. If the replica lacks committed entries and was written recently,
-	// these entries may follow its mark at once: Short says so.
+	// If the replica lacks committed entries, estimate since when. r.Mark is its newest timestamp.
+	// If that is recent, the missing entries may follow it at once, and Short makes Find assume so.
 	//
-	// In two other cases, writes count as missing although nothing dates them, so they get the time
-	// newest. The replica lacks committed entries, and its mark is old. Or async is true, and the
-	// log ends amid writes (it is not Quiet).
+	// If the mark is old, nothing dates the missing writes. Assume the latest possible time,
+	// newest. Do the same if the other site may have gone on alone, and the log ends amid writes
+	// (not Quiet).
 	lacksEntries := rv.ends.lacksCommitted(x)
 	writtenRecently := r.Mark >= consistent.Before(newest, consistent.Reach)
 	cutFromOtherSite := async && !x.p.Quiet()

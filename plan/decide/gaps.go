@@ -9,12 +9,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// This file tells where a replica has gaps after its unapplied entries (their result is an
-// outcome). If these entries merge another region in, the replica inherits the gaps of that source.
+// This file tells where a replica will have gaps once its unapplied entries are applied. For
+// example, region 8 is intact, but an unapplied CommitMerge merges region 7 into it. If the replica
+// of region 7 on the same store has gaps, region 8 inherits them.
 //
-// A report describes gaps in three ways. Gaps is their reason as a sentence; "" if the replica is
-// intact. Holes returns their keys. Damages returns only the parts that count as a loss, because
-// the store could not restore the records from its raft log.
+// rs.follow(p) predicts the effect of these entries, as an outcome. outcome.changes are the entries
+// that change the descriptor, and so include the merges.
+//
+// The report of a replica describes its own gaps in three ways:
+//   - Gaps is their reason as a sentence; "" if the replica is intact.
+//   - Holes returns their keys.
+//   - Damages returns only the real losses: the parts that the raft log could not restore.
 
 // keptMayLackRecords is why a replica cannot stay beside a kept replica with gaps.
 const keptMayLackRecords = "the kept copy may lack records that this one has"
@@ -31,12 +36,13 @@ func (rs *replicaSet) whyGaps(p *plan.PeerReport, o outcome) string {
 	if p.Gaps != "" {
 		return p.Gaps
 	}
-	for _, s := range o.changes {
-		if s.admin == nil || s.admin.Type != raftstate.AdminCommitMerge {
+	for _, change := range o.changes {
+		if change.admin == nil || change.admin.Type != raftstate.AdminCommitMerge {
 			continue
 		}
-		if q := rs.group(s.admin.Source.ID).peerOn(p.StoreID); q != nil && q.Gaps != "" {
-			return fmt.Sprintf("it merges region %d in: %s", q.RegionID, q.Gaps)
+		if source := rs.group(change.admin.Source.ID).peerOn(p.StoreID); source != nil &&
+			source.Gaps != "" {
+			return fmt.Sprintf("it merges region %d in: %s", source.RegionID, source.Gaps)
 		}
 	}
 	return ""
@@ -45,9 +51,9 @@ func (rs *replicaSet) whyGaps(p *plan.PeerReport, o outcome) string {
 // isOutlived tells whether an earlier repair has continued the region with b, and without a.
 func isOutlived(a, b *plan.PeerReport) bool { return plan.Outlived(a.Region, b.Region) }
 
-// isAsReported tells whether the report and the answers of its store describe the piece x
-// completely. They do not if its replica borrows log entries from other stores, has yet to apply a
-// snapshot, or has gaps.
+// isAsReported tells whether the report and the answers of a store completely describe the key
+// range x, which its replica x.p serves after the repair. They do not if that replica takes log
+// entries from other stores (borrowed), has yet to apply a snapshot, or has gaps.
 func (rs *replicaSet) isAsReported(x *piece) bool {
 	return rs.borrowed[x.p] == nil && !x.p.HasSnapshot() && !rs.hasGaps(x.p)
 }
@@ -55,26 +61,26 @@ func (rs *replicaSet) isAsReported(x *piece) bool {
 // damageOf returns what damaged files have taken from a replica, and from those that it merges in.
 func (rs *replicaSet) damageOf(p *plan.PeerReport, o outcome) []plan.Damage {
 	all := p.Damages()
-	for _, s := range o.changes {
-		if s.admin != nil && s.admin.Type == raftstate.AdminCommitMerge {
-			if q := rs.group(s.admin.Source.ID).peerOn(p.StoreID); q != nil {
-				all = slices.Concat(all, q.Damages())
+	for _, change := range o.changes {
+		if change.admin != nil && change.admin.Type == raftstate.AdminCommitMerge {
+			if source := rs.group(change.admin.Source.ID).peerOn(p.StoreID); source != nil {
+				all = slices.Concat(all, source.Damages())
 			}
 		}
 	}
 	return all
 }
 
-// gapSpans returns the gaps of the kept replica w within the span in, sorted and without overlaps.
+// gapSpans returns the gaps of the kept replica within the span in, sorted and without overlaps.
 // Only gaps in the column family cf count. With anyCF, all gaps count.
-func (rs *replicaSet) gapSpans(w *plan.PeerReport, o outcome, in plan.Span,
+func (rs *replicaSet) gapSpans(kept *plan.PeerReport, o outcome, in plan.Span,
 	cf string) (out []plan.Span) {
 	// An unapplied merge brings in the gaps of its source on the same store.
-	all := w.Holes(cf)
+	all := kept.Holes(cf)
 	for _, s := range o.changes {
 		if s.admin != nil && s.admin.Type == raftstate.AdminCommitMerge {
-			if q := rs.group(s.admin.Source.ID).peerOn(w.StoreID); q != nil {
-				all = append(all, q.Holes(cf)...)
+			if source := rs.group(s.admin.Source.ID).peerOn(kept.StoreID); source != nil {
+				all = append(all, source.Holes(cf)...)
 			}
 		}
 	}

@@ -10,15 +10,22 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
-// A higher version normally means that a region has inherited the rows of the older one, by a split
-// or a merge. But tikv-ctl's recreate-region and PD's online recovery create regions that begin
-// empty. If an older replica comes back, the rows decide which of the two gets the keys.
+// If two regions overlap, the one with the higher epoch version wins the keys: normally it has
+// inherited the rows by a split or a merge. But tikv-ctl's recreate-region and PD's online recovery
+// create regions that begin empty. This file corrects the choice for them.
+//
+// For example, all stores of region 7 were down, and the operator created the empty region 90 in
+// its range. Now a store of region 7 is back. If region 90 has taken no writes, region 7 gets the
+// keys back. Otherwise region 90 keeps them. --winner overrides both.
+//
+// A claim is the offer of the replica p, of the region g, to serve a range. A piece is a key range
+// with the claim that has won it; nil if none has. Throughout, top is a winning claim (region 90),
+// and old a claim that has lost keys to it (region 7).
 
-// isLaidOver tells whether the region of top began empty, and so has not inherited the rows of old.
-// A claim is the offer of one replica to serve a range. top has won keys that old claims, too.
-func (km *keyMap) isLaidOver(top, old *claim) bool {
-	// Rows are inherited in a split, within one region, and between the regions of a merge (a
-	// team).
+// beganEmpty tells whether the region of top began empty, and so has not inherited the rows of old.
+func (km *keyMap) beganEmpty(top, old *claim) bool {
+	// top has inherited the rows if it is the child of an unapplied split, is the same region as
+	// old, or is tied to old by an unfinished merge (inOneTeam).
 	if top.child || top.g == old.g || km.replicas.inOneTeam(top.g, old.g) {
 		return false
 	}
@@ -44,7 +51,7 @@ func (km *keyMap) isLaidOver(top, old *claim) bool {
 // at all. That second rule does not hold between the regions of a merge, or for the child of an
 // unapplied split.
 func (km *keyMap) contests(old, top *claim) bool {
-	if km.isLaidOver(top, old) {
+	if km.beganEmpty(top, old) {
 		return true
 	}
 	namedAsWinner := km.replicas.winners[old.g.id] != 0 && old.best
@@ -58,16 +65,17 @@ func (km *keyMap) contests(old, top *claim) bool {
 // uncover gives keys back to older replicas if the region that has won them began empty, and has
 // taken no writes there. If it has, the operator chooses.
 func (km *keyMap) uncover(claims []claim, n *notes) {
-	// Each round finds the winning claims that an older claim contests, and compares them with the
-	// division of the keys without their regions. tops has the regions of all rounds so far.
-	tops := map[*group]bool{}
+	// Each round finds the winning claims that an older claim contests. It then divides the keys
+	// again without their regions, to see who would win instead. setAside has the regions that were
+	// contested in any round so far.
+	setAside := map[*group]bool{}
 	for { // a replica that gets keys back may have begun empty itself
 		contested := map[*claim]bool{}
 		for i := range claims {
-			if c := &claims[i]; !c.wonAll && !tops[c.g] {
-				for _, x := range km.piecesOf(c.region.StartKey, c.region.EndKey) {
-					if x.claim != nil && !tops[x.g] && km.contests(c, x.claim) {
-						contested[x.claim] = true
+			if c := &claims[i]; !c.wonAll && !setAside[c.g] {
+				for _, won := range km.piecesOf(c.region.StartKey, c.region.EndKey) {
+					if won.claim != nil && !setAside[won.g] && km.contests(c, won.claim) {
+						contested[won.claim] = true
 					}
 				}
 			}
@@ -76,35 +84,40 @@ func (km *keyMap) uncover(claims []claim, n *notes) {
 			return
 		}
 		for c := range contested {
-			tops[c.g] = true
+			setAside[c.g] = true
 		}
-		km.settleContests(contested, divide(claims, func(c *claim) bool { return !tops[c.g] }), n)
+		km.settleContests(contested, divide(claims, func(c *claim) bool {
+			return !setAside[c.g]
+		}), n)
 	}
 }
 
-// settleContests decides the pieces of the contested claims. below are the pieces without these
-// claims.
-func (km *keyMap) settleContests(contested map[*claim]bool, below []piece, n *notes) {
+// settleContests chooses the winner anew for each piece of a contested claim, and updates
+// km.pieces. runnersUp is the division of the key space without the contested regions. It reports
+// the choices as problems in n.
+func (km *keyMap) settleContests(contested map[*claim]bool, runnersUp []piece, n *notes) {
 	var out []piece
 	var found []*contest
-	for _, x := range km.pieces {
-		if !contested[x.claim] {
-			out = appendPiece(out, x)
+	for _, top := range km.pieces {
+		if !contested[top.claim] {
+			out = appendPiece(out, top)
 			continue
 		}
-		for _, old := range piecesIn(below, x.start, x.end) {
-			s, _ := plan.Span{Start: x.start, End: x.end}.Cut(old.start, old.end)
-			winner := x.claim
-			if old.claim != nil && km.contests(old.claim, x.claim) {
-				if c := km.weigh(x.claim, old.claim, s, n); c != nil {
+		for _, old := range piecesIn(runnersUp, top.start, top.end) {
+			overlap, _ := plan.Span{Start: top.start, End: top.end}.Cut(old.start, old.end)
+			winner := top.claim
+			if old.claim != nil && km.contests(old.claim, top.claim) {
+				if c := km.decideContest(top.claim, old.claim, overlap, n); c != nil {
 					found = c.addTo(found)
 					if c.KeepOld {
 						winner = old.claim
-						km.shareOf(old.g).uncovered, km.shareOf(x.g).covered = true, true
+						// Note for later steps which region gets keys back, and which gives them
+						// up.
+						km.shareOf(old.g).uncovered, km.shareOf(top.g).covered = true, true
 					}
 				}
 			}
-			out = appendPiece(out, piece{start: s.Start, end: s.End, claim: winner})
+			out = appendPiece(out, piece{start: overlap.Start, end: overlap.End, claim: winner})
 		}
 	}
 	km.pieces = out
@@ -114,16 +127,17 @@ func (km *keyMap) settleContests(contested map[*claim]bool, below []piece, n *no
 	}
 }
 
-// contest is the choice between a region that began empty and the older replicas below it.
+// contest is the choice between a region that began empty and the older replicas of its keys.
 type contest struct {
 	problem.RecreatedRegion
 	// own are the rows of the region that began empty, and old those of the older replicas.
 	own, old []plan.Held
 }
 
-// weigh chooses between two replicas of a span. It returns nil if the stores have yet to count
-// their rows, or if only the newer replica has any.
-func (km *keyMap) weigh(top, old *claim, s plan.Span, n *notes) *contest {
+// decideContest chooses whether top or old serves the span s: see KeepOld in the result. It records
+// the rows of the loser as lost, in n. It returns nil if the stores have yet to count their rows,
+// or if top wins and old has nothing to lose.
+func (km *keyMap) decideContest(top, old *claim, s plan.Span, n *notes) *contest {
 	stores := []uint64{top.p.StoreID, old.p.StoreID}
 	slices.Sort(stores)
 	held, ok := km.askHeldRows(n, s, slices.Compact(stores), answerNeeded,
@@ -133,6 +147,7 @@ func (km *keyMap) weigh(top, old *claim, s plan.Span, n *notes) *contest {
 	}
 	c := &contest{own: held[top.p.StoreID], old: held[old.p.StoreID]}
 	c.Region, c.Store, c.Old = top.g.id, top.p.StoreID, []uint64{old.g.id}
+	// Winners has the value of --winner, REGION=STORE, that would keep the old replica.
 	c.Winners = []string{fmt.Sprintf("%d=%d", old.g.id, old.g.best.StoreID)}
 	c.Written = len(c.own) > 0 || hasUnappliedWrites(top.p)
 	// --winner decides. Without it, the old replica wins if the newer one has taken no writes.

@@ -11,12 +11,15 @@ import (
 
 // findWhyUnhealthy returns why TiKV would not serve a region, or would lose writes of it: as a
 // kind, and as a sentence. The sentence is "" if the region needs no repair.
+//
+// It asks what would happen if the surviving stores just started. The first reason that applies
+// counts. g.peers are the surviving replicas of the region. g.best is the one that a repair would
+// keep, and g.outcome its state after its unapplied entries.
 func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 	if g.best == nil {
 		return plan.CauseNoQuorum, "no survivor has usable data"
 	}
-	// The first reason that applies counts. borrowed has the replicas that take entries from other
-	// stores.
+	// borrowed has the replicas that must take log entries from other stores.
 	if slices.ContainsFunc(g.peers,
 		func(p *plan.PeerReport) bool { return dg.borrowed[p] != nil }) {
 		return plan.CauseLogs,
@@ -26,27 +29,33 @@ func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 		return plan.CauseRecreated,
 			"it began empty, and older replicas get keys of it back"
 	}
-	// Only the region itself, or a partner in an unfinished merge (its team), may have won its
-	// keys.
+	// Where regions overlap, dg.keys has given each piece of the key space to the newest replica:
+	// x.p, of the region x.g. Without such a replica, x.claim is nil. The keys of this region may
+	// go only to itself, or to a partner in an unfinished merge (inOneTeam).
 	for _, x := range dg.keys.piecesOf(g.outcome.span(g.best)) {
 		if x.claim != nil && !dg.replicas.inOneTeam(x.g, g) {
 			return plan.CauseSuperseded,
 				fmt.Sprintf("region %d is newer and has keys of it", x.g.id)
 		}
 	}
+	// The replicas may no longer form one raft group, as after another tool has changed the peers.
 	if why := cmp.Or(whyRivals(g), dg.whyHistoriesDiffer(g)); why != "" {
 		return plan.CauseRivals, why
 	}
+	// The common case needs none of the remaining checks.
 	if dg.replicasAgree(g) {
 		return "", ""
 	}
-	// The region needs a majority of live voters. plan.Lacks says why it has none.
+	// The region needs a majority of live voters. plan.Lacks says why a descriptor has none, or
+	// returns "". latest is the newest applied descriptor, and committed the one at the commit
+	// index.
 	alive := func(q raftstate.Peer) bool { return dg.isAlive(g, q) }
 	latest := dg.Latest(g.peers)
 	committed, _ := g.outcome.region(g.best, min(g.best.Commit, g.best.Last))
 	if plan.CompareEpoch(committed.Epoch, latest.Epoch) > 0 {
-		// A committed conf change counts even if it is not applied. But the plan deletes no voter
-		// that the applied configuration needs.
+		// A committed conf change counts even if it is not applied, so go on with its descriptor.
+		// There is one exception: the plan deletes a replica, and the applied configuration has no
+		// majority. This reason has no kind.
 		if why := plan.Lacks(latest, alive); why != "" &&
 			slices.ContainsFunc(g.peers, dg.mustDelete) {
 			return plan.CauseNoQuorum, why
@@ -58,8 +67,10 @@ func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 	}
 	// Each child region of an unapplied split must be able to serve, too.
 	for _, x := range dg.keys.piecesOf(g.best.Region.StartKey, g.best.Region.EndKey) {
-		if x.claim != nil && x.child && x.p == g.best {
-			// The plan retires such a region. With its tombstones, the split would create nothing.
+		splitOffByBest := x.claim != nil && x.child && x.p == g.best
+		if splitOffByBest {
+			// The child has replicas already, but none of them has won any keys. The plan turns
+			// them into tombstones, and the split would then create nothing.
 			child := dg.replicas.group(x.region.ID)
 			if child != nil && len(child.peers) > 0 && dg.keys.shareOf(child).won == 0 {
 				return plan.CauseNeighbour, fmt.Sprintf(
@@ -109,7 +120,8 @@ func (dg *diagnosis) replicasAgree(g *group) bool {
 		if i > 0 && p.PeerRecords == g.peers[i-1].PeerRecords {
 			continue
 		}
-		// g.known is the last entry that a client may have been told about.
+		// The log must have g.known, the last entry that a client may have been told about. Plain
+		// means no problem, merge or snapshot, and only writes and CompactLog in the log.
 		if term, ok := p.TermAt(g.known); !p.Plain() || !ok || term != g.knownTerm {
 			return false
 		}
@@ -120,31 +132,32 @@ func (dg *diagnosis) replicasAgree(g *group) bool {
 		plan.Quorum(first.Region, func(q raftstate.Peer) bool { return g.peerOn(q.StoreID) != nil })
 }
 
-// whyHalfRepaired returns a reason if an earlier repair has changed only some of the replicas. In
-// that case, one replica has a newer configuration than another one in its peer list, and the log
-// entries between them do not explain the difference.
+// whyHalfRepaired returns a reason if an earlier repair has changed only some of the replicas. A
+// repair raises conf_ver by at least EpochMargin, without a log entry. So the sign is a replica
+// whose conf_ver is far ahead of one of its peers, by more than the entries between them explain. A
+// tombstone that is far ahead of all replicas is such a sign, too.
 func (dg *diagnosis) whyHalfRepaired(g *group) string {
-	const most = 8 // replicas that one log entry changes
-	for _, a := range dg.Current(g.peers) {
-		for _, b := range g.peers {
-			own, _ := b.Region.PeerOn(b.StoreID)
-			if q, listed := a.Region.PeerOn(b.StoreID); !listed || q.ID != own.ID ||
-				a.Region.Epoch.ConfVer <= b.Region.Epoch.ConfVer {
+	const maxChangesPerEntry = 8 // replicas that one log entry changes
+	for _, newer := range dg.Current(g.peers) {
+		for _, older := range g.peers {
+			own, _ := older.Region.PeerOn(older.StoreID)
+			if q, listed := newer.Region.PeerOn(older.StoreID); !listed || q.ID != own.ID ||
+				newer.Region.Epoch.ConfVer <= older.Region.Epoch.ConfVer {
 				continue
 			}
-			// Estimate by how much the entries that a has applied, and b has not, can raise
+			// Estimate by how much the entries that only the newer replica has applied can raise
 			// conf_ver. Each truncated entry may be a conf change.
-			changes := max(a.Truncated.Index, b.Applied) - b.Applied
-			for _, e := range a.EntriesAbove(b.Applied) {
-				if e.First <= a.Applied && (e.Admin != nil || e.Kind == plan.GroupMissing) {
-					changes += most
+			explainedByLog := max(newer.Truncated.Index, older.Applied) - older.Applied
+			for _, e := range newer.EntriesAbove(older.Applied) {
+				if e.First <= newer.Applied && (e.Admin != nil || e.Kind == plan.GroupMissing) {
+					explainedByLog += maxChangesPerEntry
 				}
 			}
-			ahead := a.Region.Epoch.ConfVer - b.Region.Epoch.ConfVer
+			ahead := newer.Region.Epoch.ConfVer - older.Region.Epoch.ConfVer
 			// A repair raises conf_ver by at least EpochMargin, so a small lead is no sign of one.
-			if ahead > max(changes, raftstate.EpochMargin/2) {
+			if ahead > max(explainedByLog, raftstate.EpochMargin/2) {
 				return fmt.Sprintf("an earlier repair has changed store %d, and not yet store %d",
-					a.StoreID, b.StoreID)
+					newer.StoreID, older.StoreID)
 			}
 		}
 	}
@@ -182,8 +195,8 @@ func (dg *diagnosis) whyLeftBehind(id uint64, latest *raftstate.Region,
 	return ""
 }
 
-// rivalDifferences returns the differences of a region whose replicas do not have the same raft
-// log.
+// rivalDifferences returns the differences that the examination has found between replicas of g
+// that do not have the same raft log (Rivals). The examination lists differences by region id.
 func (in *input) rivalDifferences(g *group) (found []plan.Difference) {
 	all := in.opt.Examination.Differences
 	i, _ := slices.BinarySearchFunc(all, g.id,

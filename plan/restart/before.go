@@ -6,6 +6,8 @@ import "github.com/tikv-repair/tikv-repair/pdstate"
 // first do by hand, such as moving damaged files aside. The result is nil if there are none, and
 // resume can go on.
 func BeforeStart(in Input) []Step {
+	// List all steps until PD runs. These calls change nothing, and only append to s.steps: move
+	// PD's stored regions aside, move last_tikv.toml out of relocated stores, start PD.
 	s := newStepBuilder(in)
 	if in.Repair != nil {
 		s.setMetaAside()
@@ -17,10 +19,11 @@ func BeforeStart(in Input) []Step {
 	//
 	// Two faults leave even a usual start to the operator. Wrong placement rules need a command
 	// that runs during the start (ruleCure). A lost member must be replaced after it (CureReplace).
-	usual := s.route == PDRouteStart && s.ruleCure() == nil &&
+	startsAsUsual := s.route == PDRouteStart && s.ruleCure() == nil &&
 		len(s.faultsCuredBy(pdstate.CureReplace)) == 0
-	if in.ReviveAt != "" || usual { // the last step is not one for people
-		return append([]Step(nil), s.steps[:len(s.steps)-1]...)
+	resumeStartsPD := in.ReviveAt != "" || startsAsUsual
+	if resumeStartsPD {
+		return append([]Step(nil), s.steps[:len(s.steps)-1]...) // nil if no step is left
 	}
 	return s.steps
 }

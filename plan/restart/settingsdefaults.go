@@ -2,8 +2,13 @@ package restart
 
 import "strings"
 
-// settingDefault is a default of TiKV, where it is known. rocksDB is the series of RocksDB for
-// which it holds, as in SettingsInput.Line.
+// This file finds the settings that the operator had tuned, so that TiKV can be started with them
+// again. It compares last_tikv.toml, the configuration of the store's last run, with TiKV's
+// defaults.
+
+// settingDefault is the default of one setting of TiKV. Defaults change between releases, which are
+// told apart by their series of RocksDB. rocksDB is the series for which the default holds:
+// oldRocksDB (TiKV before 6.3), newRocksDB (TiKV 8.4 and later), or anyRocksDB.
 type settingDefault struct {
 	name, value, rocksDB string
 }
@@ -67,16 +72,19 @@ func columnFamilyDefaults() []settingDefault {
 	return out
 }
 
-// addTuning lists values that differ from the known defaults.
+// addTuning adds each setting whose value in last_tikv.toml differs from its known default. require
+// leaves out those that the configuration file has already. DangerTuning marks them as mere tuning.
 func (c *settingsList) addTuning() {
-	for _, d := range settingDefaults {
-		v := c.last(d.name)
-		forOtherSeries := d.rocksDB != anyRocksDB && d.rocksDB != c.in.Line
-		forUnusedEngine := c.in.RaftRocks && strings.HasPrefix(d.name, "raft-engine.")
-		if v == "" || forOtherSeries || c.isSame(v, d.value) || forUnusedEngine {
+	for _, def := range settingDefaults {
+		lastValue := c.last(def.name)
+		// c.in.Line is the store's series of RocksDB.
+		forOtherSeries := def.rocksDB != anyRocksDB && def.rocksDB != c.in.Line
+		forUnusedEngine := c.in.RaftRocks && strings.HasPrefix(def.name, "raft-engine.")
+		if lastValue == "" || forOtherSeries || c.isSame(lastValue, def.value) || forUnusedEngine {
 			continue
 		}
 		const noReason = ""
-		c.require(d.name, v, SettingRecorded, DangerTuning, d.value, noReason, noEvidence)
+		c.require(def.name, lastValue, SettingRecorded, DangerTuning, def.value, noReason,
+			noEvidence)
 	}
 }
