@@ -14,19 +14,27 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
+// This file has the first step of a repair: the driver opens all stores. A call such as
+// agent.Open.Of(ctx, s, arg) runs on the host of the store s.
+//
+// Searching all files for damage is slow, so some commands first try without (agent.ReadStrict). If
+// that attempt meets damage, the driver saves the error in d.o.damage, and opens the stores again
+// for a second attempt that reads all files. d.mode has the rules of the current attempt.
+
 // job describes the command for one store, with that store's share of the threads and the memory of
 // its host.
 func (d *driver) job(s ask.Store) agent.Job {
-	sharing := 0
+	storesOnHost := 0
 	for _, other := range d.stores {
-		sharing += plan.Btoi(other.Host() == s.Host())
+		storesOnHost += plan.Btoi(other.Host() == s.Host())
 	}
 	o := &d.o
 	j := agent.Job{Command: o.Command, Version: o.Version, DryRun: o.DryRun, Now: o.Now,
-		AtOnce: min(d.storesAtOnce(), sharing), Memory: o.Memory / int64(sharing),
+		AtOnce: min(d.storesAtOnce(), storesOnHost), Memory: o.Memory / int64(storesOnHost),
 		Alone: len(d.stores) == 1 && !d.mode.onePart, Reading: d.mode.reading, Quick: o.Quick,
 		Rewinds: o.Plan.ToTS != 0 || o.Plan.Consistent, RaftLost: o.RaftLost,
 		StoreID: o.StoreID, ClusterID: o.ClusterID, Failed: o.Plan.FailedStores, Typed: o.Typed}
+	// mend writes only one store. The other stores only answer questions.
 	j.OnlyAnswers = d.onlyAnswers(s)
 	if !j.OnlyAnswers {
 		j.Mend = o.Plan.Mend
@@ -34,6 +42,7 @@ func (d *driver) job(s ask.Store) agent.Job {
 	if s.Host() == "" { // this machine; another host uses its own number of threads
 		j.Threads = o.Threads
 	}
+	// If the replicas will be compared, the store computes their checksums while it reads its rows.
 	if len(d.stores) > 1 && d.mode.compares {
 		j.Sums = new(d.compareOptions(o.Plan.ToTS).Rule())
 	}
@@ -48,13 +57,16 @@ func (d *driver) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if d.mode.onePart { // there are no other stores, so only the plan can give lost records back
+	// This is apply on a single store. There are no other stores to ask for lost records.
+	if d.mode.onePart {
 		return notStore
 	}
-	// A continued plan reports notStore below, where it can name the missing store.
+	// continues means that the plan exists already: it is given, or is that of an interrupted run.
+	// A directory without a store is then reported below, with the id that the plan misses.
 	if notStore != nil && !d.mode.continues {
 		return notStore
 	}
+	// Restore lost store ids and region records from PD and the other stores.
 	if err := d.identify(ctx); err != nil {
 		return err
 	}
@@ -76,6 +88,7 @@ func (d *driver) open(ctx context.Context) error {
 			}
 			return err
 		})
+	// Tell the operator if a store has not searched its SSTs for damage, except in reset.
 	d.res.Unread = !d.mode.onlyRewinds &&
 		slices.ContainsFunc(d.stores, func(s *clusterStore) bool { return s.Unread })
 	return err
@@ -86,26 +99,27 @@ func (d *driver) open(ctx context.Context) error {
 func (d *driver) openAll(ctx context.Context) (notStore, err error) {
 	err = ask.Each(ctx, d.stores, d.o.Threads,
 		func(ctx context.Context, _ int, s *clusterStore) error {
-			o, err := agent.Open.Of(ctx, s, d.job(s))
+			opened, err := agent.Open.Of(ctx, s, d.job(s))
 			switch {
 			case errors.Is(err, base.ErrNotStore):
 				s.notStore = base.InStore(s.Dir(), err)
 				return nil
 			case err != nil:
 				return err
-			case d.refusesDamage() && o.RecordsUnreadable:
+			case d.refusesDamage() && opened.RecordsUnreadable:
 				return &base.Error{Class: base.ErrCorrupt, Op: d.o.Command, Path: s.Dir(),
 					Reason: "there is no preview, because region records are lost: they say which " +
 						"rows the store has", Err: d.o.damage}
-			case o.Damaged && d.mode.reading == agent.ReadStrict && d.mode.healsIfMet():
+			case opened.Damaged && d.mode.reading == agent.ReadStrict && d.mode.healsIfMet():
 				return agent.ErrDamageMet // starts a second attempt, which heals
 			}
-			s.Opened, s.load = *o, o.Load
+			s.Opened, s.load = *opened, opened.Load
 			return nil
 		})
 	if err != nil {
 		return nil, err
 	}
+	// A rehearsal ends here if reading the stores for the plan would take too long.
 	if err := d.limitRehearsal(d.bytesToPlan); err != nil {
 		return nil, err
 	}
@@ -127,8 +141,9 @@ func (d *driver) openAll(ctx context.Context) (notStore, err error) {
 	return notStore, nil
 }
 
-// refusesDamage tells whether reset has met damage in an earlier attempt. It then shows the preview
-// of its rewind, and refuses.
+// refusesDamage tells whether the command is reset (onlyRewinds) with a T, and an earlier attempt
+// has met damage. reset does not heal in that case. It only shows the preview of its rewind, and
+// then fails with damageRefusal.
 func (d *driver) refusesDamage() bool {
 	return d.mode.onlyRewinds && d.o.damage != nil && d.o.Plan.ToTS != 0
 }

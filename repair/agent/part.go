@@ -34,9 +34,13 @@ const (
 	CommandReset   = "reset"
 )
 
-// plannedPart turns one store's part of a plan into a commit.Change. Prepare creates it, and calls
-// resume and planChange. MakePreview then adds the rewind. The changes go into the store's view, an
-// overlay over its files, until Commit writes them.
+// plannedPart turns one store's part of a plan into a commit.Change, in these calls of the driver:
+//   - Prepare creates it. The method resume checks that the store fits the plan, and looks for an
+//     interrupted run. planChange then carries out the plan's actions.
+//   - MakePreview adds the rewind.
+//   - Commit writes the files. Until then, the changes are only in the store's view.
+//
+// The embedded Part has the Store, the Change, the Result for the operator, and the backup (Tx).
 type plannedPart struct {
 	Part
 	// plan is the plan of the cluster, and part this store's share, which resume looks up. TakePlan
@@ -51,7 +55,8 @@ type plannedPart struct {
 	raftLost bool
 	// unasked: nobody waits for the preview, so a rewind may write SSTs while it reads.
 	unasked bool
-	hashes  bool // the result needs Hashes
+	// hashes: Verify also computes Result.Hashes, the checksums of the rewound replicas.
+	hashes bool
 	// alone means that the command names no other store. A rewind then decides locks by this
 	// store's records, and not by the plan.
 	alone bool
@@ -68,7 +73,9 @@ type plannedPart struct {
 	unapplied []RegionLine
 }
 
-// newPlanned returns the part of a plan for an opened store.
+// newPlanned returns the part of a plan for an opened store. It sets two callbacks for later steps.
+// Record returns the plan.json of the backup. Verify returns why the written store is not as
+// planned, or "".
 func newPlanned(s *openedStore, p *plan.Plan, threads int, memory int64) *plannedPart {
 	a := &plannedPart{plan: p, threads: threads, memory: memory, heal: s.heal,
 		records: &rocks.Run{}, unapplied: []RegionLine{}}
@@ -103,7 +110,7 @@ func (a *plannedPart) hashReplicas(ctx context.Context) (map[uint64]scan.RegionH
 	return verify.Hashes(ctx, a.Store, a.plan, phase.Meter)
 }
 
-// plannedRecord is the record of one store's part of a plan.
+// plannedRecord is the content of plan.json in the backup. An interrupted run continues from it.
 type plannedRecord struct {
 	commit.Record
 	PlanHash string `json:"plan_hash"`
@@ -157,38 +164,39 @@ func (a *plannedPart) resume(o *Options) (done bool, err error) {
 	}
 	a.Result.Before, a.Result.After = a.part.Fingerprint, a.part.Fingerprint
 	a.Result.PlanHash, a.Idle = a.plan.Hash, a.part.Idle()
-	f, err := engine.ReadFence(s.FS, dir)
+	fence, err := engine.ReadFence(s.FS, dir)
 	if err != nil {
 		return false, err
 	}
-	fenced := f != nil && f.Ours
-	if fenced && f.PlanID != a.plan.PlanID {
-		return false, a.mismatchError("the store is fenced by the unfinished plan "+f.PlanID,
+	fenced := fence != nil && fence.Ours
+	if fenced && fence.PlanID != a.plan.PlanID {
+		return false, a.mismatchError("the store is fenced by the unfinished plan "+fence.PlanID,
 			advice.Say("finish that plan first, or undo it: `undo %D`", dir))
 	}
-	// Look for a backup of this plan. A journal without a state belongs to a run that never began.
-	all, err := edit.List(s.FS, dir)
+	// Look for a backup of this plan. An edit.Tx is a backup, and J its journal. A journal without
+	// a state belongs to a run that never began.
+	backups, err := edit.List(s.FS, dir)
 	if err != nil {
 		return false, err
 	}
-	i := slices.IndexFunc(all, func(t *edit.Tx) bool {
+	i := slices.IndexFunc(backups, func(t *edit.Tx) bool {
 		return t.J.PlanID == a.plan.PlanID && t.J.State != ""
 	})
 	if i < 0 {
 		return a.Idle, a.checkUnchanged()
 	}
 	// An earlier run exists. Refuse if it cannot be continued.
-	tx := all[i]
+	tx := backups[i]
 	if tx.J.State == edit.Unreadable {
 		return false, a.mismatchError("the journal of an earlier run of this plan cannot be read",
 			advice.Say("`status %D`", dir))
 	}
-	var p plannedRecord
-	if err := tx.Plan(&p); err != nil {
+	var recorded plannedRecord
+	if err := tx.Plan(&recorded); err != nil {
 		return false, err
 	}
 	switch {
-	case p.PlanHash != a.plan.Hash:
+	case recorded.PlanHash != a.plan.Hash:
 		return false, a.mismatchError("another plan with the same id was applied to this store",
 			advice.Say("`undo %D`", dir))
 	case tx.J.State == edit.Undone && !fenced, tx.J.State == edit.Discarding:
@@ -199,8 +207,8 @@ func (a *plannedPart) resume(o *Options) (done bool, err error) {
 		return false, a.mismatchError("cannot preview: apply has started or finished this plan on "+
 			"this store", advice.Say("`status %D`", dir))
 	}
-	a.broken = append([]uint64{}, p.Broken...) // not nil: planChange must keep it
-	published, err := a.Resume(tx, &p.Record, o)
+	a.broken = append([]uint64{}, recorded.Broken...) // not nil: planChange must keep it
+	published, err := a.Resume(tx, &recorded.Record, o)
 	switch {
 	case err != nil:
 		return false, err
@@ -211,7 +219,7 @@ func (a *plannedPart) resume(o *Options) (done bool, err error) {
 			return true, a.checkFingerprint()
 		}
 	case published: // the new files are in place, so the recorded preview stands for the change
-		a.Result = p.Preview
+		a.Result = recorded.Preview
 	default: // the store still has its old files, so the change is planned again
 		return a.Idle, a.checkUnchanged()
 	}
@@ -377,6 +385,7 @@ func (a *plannedPart) dropWithoutValue() error {
 // planChange turns the actions of the store's part and the healing into a.Change. It applies log
 // entries to the store's view. readRewind adds the change of the SSTs later.
 func (a *plannedPart) planChange(ctx context.Context, o *Options) error {
+	// A problem that an action of the plan solves is no reason to refuse.
 	a.Problems = slices.DeleteFunc(slices.Clone(a.Problems),
 		func(p problem.Problem) bool { return plan.Solve(a.part.Actions, p) })
 	a.describeHealing()
@@ -433,6 +442,6 @@ func (a *plannedPart) planChange(ctx context.Context, o *Options) error {
 		a.Result.Raft = &sum
 	}
 	a.Change = c
-	a.expectPreview(o)
+	a.expectPreview(o) // estimates the remaining work, for the progress display
 	return nil
 }

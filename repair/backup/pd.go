@@ -10,30 +10,35 @@ import (
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
-// The result of a store names the directories of PD whose region-meta the repair has set aside. If
-// the operator gives undo or discard no such directory, each store handles those on its own host
-// (regionmeta.go). This file handles the directories on other hosts.
+// A repair moves region-meta, PD's stored copy of the regions, into a backup in PD's directory.
+// undo must put it back, and discard must delete it, even if the operator names only the stores. So
+// the backup of a store lists these directories of PD, in Result.PDDirs.
+//
+// Each store handles the listed directories on its own host. This file handles those on other
+// hosts. A group is one run of undo or discard, and g.dirs are the directories that it was given.
 
-// recordedPD is a directory of PD that the result of a store names.
+// recordedPD is a directory of PD that the backup of a store lists.
 type recordedPD struct {
-	// by is the store whose result names the directory. It gets the notes.
+	// by is that store. Messages about the directory are added to the store's notes.
 	by *groupDir
-	// places are where it may be. A name without a host is that of the machine on which the repair
-	// ran: this one, or the store's.
+	// places are the one or two addresses, DIR or HOST:DIR, at which to look. The first is the
+	// listed one. If it has no host, the repair may have run on this machine or on the host of the
+	// store, so both are tried.
 	places []string
 }
 
-// recordedPDs returns the directories of PD that the results name, and the operator has not.
+// recordedPDs returns the directories of PD that the stores' backups list, and that the operator
+// has not given.
 func (g *group) recordedPDs() (all []recordedPD) {
-	seen, given := map[string]bool{}, 0
+	seen, givenPDs := map[string]bool{}, 0
 	for _, d := range g.dirs {
 		seen[d.Dir()] = true
-		if d.onlyPDCache {
-			given++
+		if d.onlyPDCache { // a directory of PD in which the repair has only moved region-meta
+			givenPDs++
 		}
 	}
 	for _, d := range g.dirs {
-		if d.Backup.Result == nil || given >= len(d.Backup.Result.PDDirs) {
+		if d.Backup.Result == nil || givenPDs >= len(d.Backup.Result.PDDirs) {
 			continue // all are given, perhaps by other names
 		}
 		for _, dir := range d.Backup.Result.PDDirs {
@@ -72,6 +77,7 @@ func (g *group) runInRecordedPDs(ctx context.Context) error {
 	if len(toReach) == 0 {
 		return nil
 	}
+	// Connect to all places at once. dirs and status are in the order of places.
 	dirs := g.o.Reach(places)
 	status := StatusAll(ctx, dirs)
 	for _, pd := range toReach {
@@ -92,7 +98,7 @@ func (g *group) runInRecordedPD(ctx context.Context, pd recordedPD, dirs []ask.S
 	i, backup := findBackup(status, o.RepairID)
 	switch {
 	case i < 0 && slices.ContainsFunc(status, func(s *DirStatus) bool { return s.PD }):
-		return nil // the backup was discarded, or never made
+		return nil // PD is there, but the backup was discarded, or never made
 	case i < 0 && status[0].Err == nil:
 		g.noteSkippedPD(pd, dir, "PD is not there")
 		return nil

@@ -10,28 +10,34 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// This file decides which missing rows are a loss. Not all are: a lagging replica can have rows
-// that a client has deleted since, and that GC has removed from the other replicas.
+// A repair is about to delete a replica, and the replicas that serve its keys afterwards (the
+// keepers) lack some of its rows. This file decides which of these missing rows are a loss.
 //
-// row.go gives each missing row a fate. Two fates can be excused. A row is maybeCollected if all
-// its versions are missing, and are old enough for GC. It is partlyLost if only a lock or a version
-// that is no longer the newest is missing. The fates lost and disputed always count. disputed means
-// that the result has another record at the same timestamp.
+// For example, the deleted replica has stopped at index 90 with an old row, and a keeper at index
+// 100 has no version of that row. That need not be a loss: entry 95 may have deleted the row, and
+// GC then all its versions. A keeper at index 90 has no such excuse.
+//
+// addRow counts each missing row under one of four fates, and findLosses applies the excuses:
+//   - maybeCollected: all its versions are missing, and are old enough for GC.
+//   - partlyLost: only a lock, or a version that is no longer the newest, is missing.
+//   - disputed: a keeper has another record at the same timestamp. This has no excuse.
+//   - lost: any other missing row. This has no excuse either.
 
 // comparison compares the rows that one store loses in a span with those of the keepers: the
 // replicas that serve the span after the repair. guard.comparisons sets the first group of fields.
 // The second group is set only if the store has rows in the span.
 type comparison struct {
 	span plan.Span
-	// from is the store that loses the rows, and old is its replica before the repair. old is nil
-	// if the rows belong to no replica.
+	// from is the store that loses the rows. old is "the deleted replica": the replica of that
+	// store before the repair. old is nil if the rows belong to no replica.
 	from *member
 	old  *replica
 	// here are all replicas of the span, before and after the repair. serving are those that serve
 	// it afterwards.
 	here    []*replica
 	serving []*replica
-	// erased: the store keeps the span, and has deleted the rows already. See Erased.
+	// erased: the store keeps a replica of the span, but the repair has already taken the rows out
+	// of its data.
 	erased bool
 
 	// keepers are the serving replicas that the guard can read. beginComparison sets them.
@@ -39,7 +45,7 @@ type comparison struct {
 	// bystanders are the readable replicas on other stores that do not serve the span afterwards,
 	// or that lag. Their rows are only evidence. beginComparison sets them.
 	bystanders []*replica
-	// spaces counts the missing rows of each table and index, as the rounds find them.
+	// spaces counts the missing rows by space: one table, one index, or all RawKV pairs.
 	spaces map[space]*tally
 	// shared is set as soon as a keeper is found to have one of the store's versions.
 	shared bool
@@ -59,6 +65,8 @@ type keeper struct {
 	traced bool
 }
 
+// newKeeper returns the keeper for r. here are all replicas of the span. r.action is the planned
+// change of r. Without one, the replica stays as its store has described it in r.record.
 func newKeeper(r *replica, here []*replica) *keeper {
 	k := &keeper{replica: r, old: replicaOn(here, r.store, beforeRepair)}
 	if r.action != nil {
@@ -79,7 +87,7 @@ type tally struct {
 	locks map[txn]missingRows
 }
 
-// missingRows sums up rows that the result lacks.
+// missingRows sums up rows that the keepers lack.
 type missingRows struct {
 	plan.RowCount
 	keys  plan.Span // from the first row to the last one
@@ -123,23 +131,23 @@ func (c *comparison) tally(at space) *tally {
 	return c.spaces[at]
 }
 
-// addRow compares the row x of the deleted replica with the same row on the other stores, and
-// counts it in t if a version is missing. Otherwise it notes the missing locks. These count later,
-// if their transactions have committed. plain is rowKey.plain.
-func (c *comparison) addRow(t *tally, x *plan.Row, others otherRows, rule rowRule, plain bool) {
-	one := func(newest mvcc.TS) missingRows {
+// addRow compares a row of the deleted replica with the same row on the other stores, and counts it
+// in t if a version is missing. Otherwise it notes the missing locks. These count later, if their
+// transactions have committed. plain is true for a raw key of API V1.
+func (c *comparison) addRow(t *tally, row *plan.Row, others otherRows, rule rowRule, plain bool) {
+	thisRow := func(newest mvcc.TS) missingRows {
 		return missingRows{RowCount: plan.RowCount{Rows: 1, Newest: newest},
-			keys:  plan.Span{Start: x.Key, End: append(slices.Clip(x.Key), 0)},
-			first: []rowKey{{x.Key, plain}}}
+			keys:  plan.Span{Start: row.Key, End: append(slices.Clip(row.Key), 0)},
+			first: []rowKey{{row.Key, plain}}}
 	}
-	worst, newest, shared := rule.judge(x, others)
+	rowFate, newest, shared := rule.judge(row, others)
 	c.shared = c.shared || shared
-	if worst != kept {
-		t.rows[worst].add(one(newest))
+	if rowFate != kept {
+		t.rows[rowFate].add(thisRow(newest))
 		return
 	}
 	// No version is missing. Note each lock, unless a keeper has it too, or has a later commit.
-	for _, l := range x.Locks {
+	for _, l := range row.Locks {
 		hasLockOrLaterCommit := func(k *plan.Row) bool {
 			laterCommit := len(k.Versions) > 0 && k.Versions[0].Commit > l.Start
 			return laterCommit || hasLock(k, l.Start)
@@ -153,7 +161,7 @@ func (c *comparison) addRow(t *tally, x *plan.Row, others otherRows, rule rowRul
 		at := txn{string(mvcc.EncodeBytes(nil, l.Primary)), l.Start}
 		rows := t.locks[at]
 		const commitUnknown = 0 // decideLocks finds the timestamp
-		rows.add(one(commitUnknown))
+		rows.add(thisRow(commitUnknown))
 		t.locks[at] = rows
 	}
 }
@@ -165,8 +173,9 @@ func (c *comparison) addRow(t *tally, x *plan.Row, others otherRows, rule rowRul
 // commit index of the deleted replica.
 func (c *comparison) follows(k *keeper, index func(*replica) uint64) bool {
 	switch {
-	// There is no common history if the cluster has gone on without the store that loses the rows.
-	// Nor is there one if the keeper is new on its store, begins empty, or adopts stray rows.
+	// There is no common history if the cluster has gone on without the store that loses the rows
+	// (returned). Nor is there one if the keeper is new on its store, begins empty (DeleteData), or
+	// takes over rows that belonged to no replica (Adopt).
 	case c.from.returned, k.old == nil, k.action != nil && (k.action.DeleteData || k.action.Adopt):
 		return false
 	// The rows belong to no replica, so there is no index. A version in common is the evidence,
@@ -253,7 +262,8 @@ func (c *comparison) lagExplainsMissing(raw bool) bool {
 		case raw:
 			return k.lastIndex() > c.old.appliedIndex()
 		}
-		// All deletions of a traced keeper are known, so its lead explains nothing more.
+		// If the keeper's log still has the entries by which it is ahead (traced), we know which
+		// rows they delete. Its lead then excuses no other row.
 		return k.old.appliedIndex() > c.old.commitIndex() && !k.traced
 	})
 }
@@ -274,26 +284,25 @@ type loss struct {
 func (g *guard) findLosses(ctx context.Context, c *comparison, unread bool) (out []loss,
 	err error) {
 	for at, t := range c.spaces {
-		// old collects the rows that only a dropped table or index can still excuse.
-		var old missingRows
+		var lostUnlessDropped missingRows
 		if !c.lagExplainsMissing(at.raw) {
-			old.add(t.rows[maybeCollected])
+			lostUnlessDropped.add(t.rows[maybeCollected])
 		}
 		if !c.hasSuccessor() && !unread {
-			old.add(t.rows[partlyLost])
+			lostUnlessDropped.add(t.rows[partlyLost])
 		}
-		all := t.rows[lost]
-		if old.Rows > 0 {
-			dropped, err := g.isDropped(ctx, c.from, at, old.Newest)
+		unexcused := t.rows[lost]
+		if lostUnlessDropped.Rows > 0 {
+			dropped, err := g.isDropped(ctx, c.from, at, lostUnlessDropped.Newest)
 			if err != nil {
 				return nil, err
 			}
 			if !dropped {
-				all.add(old)
+				unexcused.add(lostUnlessDropped)
 			}
 		}
-		if all.Rows > 0 {
-			out = append(out, loss{missingRows: all, table: at.table})
+		if unexcused.Rows > 0 {
+			out = append(out, loss{missingRows: unexcused, table: at.table})
 		}
 		if t.rows[disputed].Rows > 0 {
 			out = append(out, loss{missingRows: t.rows[disputed], table: at.table, disputed: true})

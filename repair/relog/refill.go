@@ -14,6 +14,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// The key-value database has lost records, but the raft logs may still have the entries that wrote
+// them. This file finds these entries, and restores the records from them.
+//
+// An entry is usable only if the later entries for its keys are there, too. For example, a region
+// has applied up to 100, and its log has 70 to 79 and 85 to 100. Only 85 to 100 are used: the
+// missing entry 82 may have deleted a row that entry 75 wrote. So the search starts at the applied
+// index, and goes backwards.
+
 // Refill restores lost records from applied log entries into the store's view, and returns their
 // number. lost says at which keys and sequence numbers records may be missing.
 //
@@ -112,12 +120,16 @@ func restore(s *scan.Store, lost rows.Lost, parts []logPart,
 // tracer finds the log entries that Refill may use. It follows the keys of each live region from
 // the applied index backwards, until a hole or an entry from before the loss.
 //
-// It moves by segments: runs of entries with one epoch version. A step is the split or merge that
-// ends a segment. If region B was split from A, the keys of B pass through B's log, and then
-// through A's log before that step.
+// It moves by segments. A segment is a run of entries, first to last, in which a region has one
+// epoch version, and so one range. Its step is the split or merge in its last entry, if any. Its
+// fields before and after are the adjacent segments of the same log; nil at a hole or an end.
+//
+// Keys can move to another log on the way. If region B was split from A, the trace of B's keys
+// passes through B's log, and then through A's log before that split.
 type tracer struct {
 	*history
-	// applied has, by region, an applied index from before the loss and one from after it.
+	// applied has two applied indexes of each region that enclose the loss. With Before 90 and
+	// After 100, only the entries 91 to 100 can have written lost records. 0 means unknown.
 	applied map[uint64]Around
 	// keys has, for each segment, the keys whose writes may be restored from it. The logs must have
 	// all later changes of such a key, or a deleted row could come back. add and endAt set them.
@@ -135,60 +147,62 @@ type tracer struct {
 // begin starts the trace of a region at its applied index. It skips a region whose log does not fit
 // its records.
 func (t *tracer) begin(s *scan.Store, r scan.Region) error {
-	d := r.State.Region
-	own, _ := d.PeerOn(s.Ident.StoreID)
-	runs := r.State.State == raftstate.Normal || r.State.State == raftstate.Merging
-	if !r.Live() || own.IsWitness || !runs {
+	region := r.State.Region
+	own, _ := region.PeerOn(s.Ident.StoreID)
+	hasAllData := r.State.State == raftstate.Normal || r.State.State == raftstate.Merging
+	if !r.Live() || own.IsWitness || !hasAllData {
 		return nil
 	}
 	raft, err := s.RaftStateOf(r.ID)
 	if err != nil {
 		return base.IgnoreUnreadable(err)
 	}
-	at := raftstate.Derive(raft, r.Apply)
-	keys := []plan.Span{{Start: d.StartKey, End: d.EndKey}}
+	indexes := raftstate.Derive(raft, r.Apply)
+	keys := []plan.Span{{Start: region.StartKey, End: region.EndKey}}
 	// Find the newest entry to use. Without an apply state, that is the last committed one.
-	newest := at.Applied
+	newest := indexes.Applied
 	if r.Apply == nil {
-		newest = min(at.Commit, at.Last)
-	} else if newest > at.Last {
+		newest = min(indexes.Commit, indexes.Last)
+	} else if newest > indexes.Last {
 		// The log lacks the last applied entries. That does no harm if no record of them is lost.
 		if raft == nil {
 			return nil
 		}
-		newest = min(at.Last, raft.HardState.Commit)
+		newest = min(indexes.Last, raft.HardState.Commit)
 		// After is an applied index from after the last lost record; 0: unknown.
 		if after := t.applied[r.ID].After; after == 0 || after > newest {
 			return nil
 		}
 	}
 	// The region has applied nothing since before the loss, so none of its records is lost.
-	if t.applied[r.ID].Before >= at.Applied {
+	if t.applied[r.ID].Before >= indexes.Applied {
 		t.reached = append(t.reached, keys...)
 		return nil
 	}
 	// There is no entry of its own to use. Its rows come from the region from which it was split.
 	if newest == raftstate.InitLogIndex {
-		t.traceToParent(r.ID, d.Epoch.Version, keys)
+		t.traceToParent(r.ID, region.Epoch.Version, keys)
 		return nil
 	}
 	// The log must lead to the version that the region record has.
-	g, err := t.liveSegment(r.ID, newest, at)
-	if err != nil || g == nil {
+	seg, err := t.liveSegment(r.ID, newest, indexes)
+	if err != nil || seg == nil {
 		return err
 	}
-	if g.version != 0 && g.versionAfter(newest) != d.Epoch.Version {
+	if seg.version != 0 && seg.versionAfter(newest) != region.Epoch.Version {
 		return nil
 	}
 	switch {
-	case g.version == 0: // the segment has no command, and so no write
-		if g.first == raftstate.InitLogIndex+1 {
-			t.traceToParent(r.ID, d.Epoch.Version, keys)
+	case seg.version == 0: // the segment has no command, and so no write
+		if seg.first == raftstate.InitLogIndex+1 {
+			t.traceToParent(r.ID, region.Epoch.Version, keys)
 		}
-	case newest == g.last && g.step != nil: // keys is the range after this split or merge
-		t.endAt(g.after, newest, keys)
+	case newest == seg.last && seg.step != nil:
+		// The newest entry is a split or merge, and keys is the range after it. Start in the next
+		// segment, with none of its entries, so that the trace crosses the step like any other.
+		t.endAt(seg.after, newest, keys)
 	default:
-		t.endAt(g, newest, keys)
+		t.endAt(seg, newest, keys)
 	}
 	return nil
 }
@@ -208,9 +222,9 @@ func (h *history) liveSegment(id, index uint64, at raftstate.Derived) (*segment,
 	}
 	// A raft RocksDB does not record that a snapshot has replaced the log. But an entry at the
 	// truncated index with another term than the apply state names shows an old log.
-	g := segmentAt(h.segments(id), at.Truncated.Index)
-	if g != nil && at.Truncated.Index >= current.First {
-		if term, err := g.termAt(at.Truncated.Index); err != nil || term != at.Truncated.Term {
+	seg := segmentAt(h.segments(id), at.Truncated.Index)
+	if seg != nil && at.Truncated.Index >= current.First {
+		if term, err := seg.termAt(at.Truncated.Index); err != nil || term != at.Truncated.Term {
 			return nil, err
 		}
 	}
@@ -227,56 +241,60 @@ func (t *tracer) traceToParent(id, version uint64, keys []plan.Span) {
 	if t.applied[id].Before != 0 && version != 1 {
 		return
 	}
-	if g := t.splitOf(id); g != nil && g.after.version == version && t.applied[id].Before == 0 {
-		t.handBack(g, keys)
-	} else if g == nil && version == 1 && t.lostInSSTs { // no split has made it: it began empty
+	// splitOf returns the parent's segment that ends with the split. A split gives parent and child
+	// the same version.
+	if seg := t.splitOf(id); seg != nil && seg.after.version == version &&
+		t.applied[id].Before == 0 {
+		t.continueIn(seg, keys)
+	} else if seg == nil && version == 1 && t.lostInSSTs { // no split has made it: it began empty
 		t.reached = append(t.reached, keys...)
 	}
 }
 
-// handBack continues the trace of some keys in the earlier segment g. It does nothing if the region
-// of g has applied only a part of that segment.
-func (t *tracer) handBack(g *segment, keys []plan.Span) {
-	end, hasEnd := t.ends[g]
-	partlyApplied := hasEnd && end != g.last
+// continueIn continues the trace of some keys in the earlier segment seg. It does nothing if the
+// region of seg has applied only a part of that segment.
+func (t *tracer) continueIn(seg *segment, keys []plan.Span) {
+	end, hasEnd := t.ends[seg]
+	partlyApplied := hasEnd && end != seg.last
 	if !partlyApplied && len(keys) > 0 {
-		t.add(g, keys)
+		t.add(seg, keys)
 	}
 }
 
-// endAt starts the trace of a region in the segment g, whose entries count up to the index applied.
-// It replaces any keys that handBack has given to g. Those came through the split or merge at the
-// end of g, which the region has not applied.
-func (t *tracer) endAt(g *segment, applied uint64, keys []plan.Span) {
-	t.add(g, nil)
-	t.keys[g], t.ends[g] = keys, applied
+// endAt starts the trace of a region in the segment seg, whose entries count up to the index
+// applied. It replaces any keys that continueIn has given to seg. Those came through the split or
+// merge at the end of seg, which the region has not applied.
+func (t *tracer) endAt(seg *segment, applied uint64, keys []plan.Span) {
+	t.add(seg, nil)
+	t.keys[seg], t.ends[seg] = keys, applied
 }
 
 // add adds keys to a segment, and queues the segment for trace if it is new.
-func (t *tracer) add(g *segment, keys []plan.Span) {
-	if _, known := t.keys[g]; !known {
-		t.waiting[g.version] = append(t.waiting[g.version], g)
+func (t *tracer) add(seg *segment, keys []plan.Span) {
+	if _, known := t.keys[seg]; !known {
+		t.waiting[seg.version] = append(t.waiting[seg.version], seg)
 	}
-	t.keys[g] = append(t.keys[g], keys...)
+	t.keys[seg] = append(t.keys[seg], keys...)
 }
 
 // trace follows all keys backwards, and returns the entries to restore, the oldest first. Each
 // split and each merge raises the epoch version. So the order of versions is the order in which
 // TiKV has written each key, even across regions.
 func (t *tracer) trace() (out []logPart) {
-	for g := range t.newestFirst {
-		keys := plan.Union(t.keys[g])
-		intact := t.applied[g.region].Before // the entries up to here wrote no lost record
-		out = append(out, logPart{g, max(g.first, intact+1), cmp.Or(t.ends[g], g.last), keys})
+	for seg := range t.newestFirst {
+		keys := plan.Union(t.keys[seg])
+		lastBeforeLoss := t.applied[seg.region].Before
+		out = append(out,
+			logPart{seg, max(seg.first, lastBeforeLoss+1), cmp.Or(t.ends[seg], seg.last), keys})
 		// Stop if the segment reaches back to before the loss. Otherwise go on with the segment
 		// before it, or with the parent at the start of the log. At a hole, no case fits.
 		switch {
-		case intact+1 >= g.first:
+		case lastBeforeLoss+1 >= seg.first:
 			t.reached = append(t.reached, keys...)
-		case g.before != nil:
-			t.traceAcrossStep(g.before, keys)
-		case g.first == raftstate.InitLogIndex+1:
-			t.traceToParent(g.region, g.version, keys)
+		case seg.before != nil:
+			t.traceAcrossStep(seg.before, keys)
+		case seg.first == raftstate.InitLogIndex+1:
+			t.traceToParent(seg.region, seg.version, keys)
 		}
 	}
 	slices.Reverse(out)
@@ -296,8 +314,8 @@ func (t *tracer) newestFirst(yield func(*segment) bool) {
 		if !found {
 			return
 		}
-		for _, g := range t.waiting[version] {
-			if !yield(g) {
+		for _, seg := range t.waiting[version] {
+			if !yield(seg) {
 				return
 			}
 		}
@@ -306,19 +324,20 @@ func (t *tracer) newestFirst(yield func(*segment) bool) {
 	}
 }
 
-// traceAcrossStep hands keys to the regions that had them before the step of a segment.
-func (t *tracer) traceAcrossStep(g *segment, keys []plan.Span) {
-	source := g.step.Source
+// traceAcrossStep continues the trace of keys backwards across the split or merge that ends seg.
+// Before a split, all keys were in seg. Before a merge, some were in the source region.
+func (t *tracer) traceAcrossStep(seg *segment, keys []plan.Span) {
+	source := seg.step.Source
 	if source == nil {
-		t.handBack(g, keys)
+		t.continueIn(seg, keys)
 		return
 	}
 	// The step is a merge. The keys of its source go on in the log of the source.
-	theirs := []plan.Span{{Start: source.StartKey, End: source.EndKey}}
-	own := plan.Outside(keys, theirs)
-	t.handBack(g, own)
-	if from := segmentAt(t.mergeSourceSegments(source.ID), g.step.Commit); from != nil &&
-		from.versionAfter(g.step.Commit) == source.Epoch.Version {
-		t.handBack(from, plan.Outside(keys, own))
+	sourceRange := []plan.Span{{Start: source.StartKey, End: source.EndKey}}
+	targetKeys := plan.Outside(keys, sourceRange)
+	t.continueIn(seg, targetKeys)
+	if from := segmentAt(t.mergeSourceSegments(source.ID), seg.step.Commit); from != nil &&
+		from.versionAfter(seg.step.Commit) == source.Epoch.Version {
+		t.continueIn(from, plan.Outside(keys, targetKeys))
 	}
 }

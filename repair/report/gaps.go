@@ -13,30 +13,34 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// This file tells the planner which replicas may lack records. There are three sources: the backups
-// of earlier runs of mend, the healing of this run (Harm), and unreadable SSTs in a store that is
-// not healed.
+// This file tells the planner which replicas may lack records. There are three causes:
+//   - An earlier run of mend has kept a damaged replica: loadMendGaps and addMendDetails.
+//   - This run has healed damaged files: addHarm.
+//   - The store is not healed, and has unreadable SSTs: findUnreadableRegions.
 //
-// A plan.PeerReport has five fields for that. Gaps is a text that says why records may be missing;
-// "" means that the replica is intact. GapKeys says where; an empty list means anywhere. Damage has
-// the spans that the raft log could not fill. Restored means that it has filled all. Doubt has the
-// kinds of records that a checksum must cover to show that nothing is missing.
+// The results end up in these fields of plan.PeerReport, the report of one replica:
+//   - Gaps says in words why records may be missing; "": the replica is intact.
+//   - GapKeys says at which keys; empty: at any key.
+//   - Damage has the spans whose records the raft log could not give back.
+//   - Restored is true if the raft log has given all records back.
+//   - Doubt says which records must match another replica to prove that none is missing.
 //
-// c.gaps and c.gapKeys collect the first two fields, by region.
+// Until a replica's report is written, its Gaps and GapKeys wait in c.gaps and c.gapKeys.
 
 // loadMendGaps reads from the backups which replicas earlier runs of mend have kept with gaps, and
 // whether they have deleted replicas. After a mend the files look intact, so only the backups tell.
 func (c *collector) loadMendGaps(repairs []*edit.Tx) error {
-	m, err := c.s.Mended(repairs)
-	c.gaps, c.gapKeys = m.Gaps, map[uint64][]plan.Gap{}
-	c.mendGaps = maps.Clone(m.Gaps)
-	// The details of the gaps hold only while the store is as the mend has left it.
-	if m.After == c.head.Fingerprint {
-		c.kept = m.Kept
+	mended, err := c.s.Mended(repairs)
+	c.gaps, c.gapKeys = mended.Gaps, map[uint64][]plan.Gap{}
+	c.mendGaps = maps.Clone(mended.Gaps)
+	// Kept has the details of the gaps. They hold only if the store is unchanged: its fingerprint
+	// after the mend must equal the present one, in the head of the report.
+	if mended.After == c.head.Fingerprint {
+		c.kept = mended.Kept
 	}
 	// Deleted has the store's fingerprint after each mend that has deleted replicas. If the store
 	// is unchanged since, undo can bring them back. Zero means that the fingerprint is unknown.
-	for _, after := range m.Deleted {
+	for _, after := range mended.Deleted {
 		if after == (plan.Fingerprint{}) || after == c.head.Fingerprint {
 			c.head.MendDeleted = true
 		}
@@ -63,8 +67,8 @@ func (c *collector) findUnreadableRegions() {
 			continue
 		}
 		gap := plan.Gap{Span: rows.SpanOf(g.First, g.Last)}
-		// An empty CF means any column family. That is needed for lost values: nobody has looked
-		// which write records and locks point to them.
+		// A gap in the default column family is reported with an empty CF, which means all
+		// families. It is not known here which write records and locks point to the lost values.
 		if g.CF != scan.CFDefault {
 			gap.CF = g.CF
 		}
@@ -95,33 +99,34 @@ type Harm struct {
 	LockedAt uint64
 }
 
-// addHarm adds the healing's description of a region to its line p, and to c.gaps and c.gapKeys.
+// addHarm asks the healing how the damage has affected region r. It adds the answer to p, the
+// report of that replica, and to c.gaps and c.gapKeys.
 func (c *collector) addHarm(p *plan.PeerReport, r scan.Region) {
-	h := c.o.Harm(r)
-	p.LockedAt = h.LockedAt
-	if h.Lacks != "" {
+	harm := c.o.Harm(r)
+	p.LockedAt = harm.LockedAt
+	if harm.Lacks != "" {
 		// The details describe only the new damage. If an earlier mend has left gaps, too, leave
 		// them out: any record may then be missing.
 		if c.gaps[r.ID] == "" {
-			c.gapKeys[r.ID] = h.Keys
+			c.gapKeys[r.ID] = harm.Keys
 			// An earlier repair (c.repaired) may have written records that no raft log has. Then
 			// the replica does not count as restored, and versions of any age are in doubt (Since
 			// 0).
-			p.Damage, p.Restored = h.Damage, len(h.Damage) == 0 && !c.repaired
-			p.Doubt = &h.Doubt
+			p.Damage, p.Restored = harm.Damage, len(harm.Damage) == 0 && !c.repaired
+			p.Doubt = &harm.Doubt
 			if c.repaired {
 				p.Doubt.Since = 0
 			}
 		}
-		c.gaps[r.ID] = h.Lacks
+		c.gaps[r.ID] = harm.Lacks
 	}
 	// OnlyLog says that only the raft state or log is at fault. A guessed apply state rules that
 	// out.
-	p.OnlyLog = p.OnlyLog && !h.Guessed
+	p.OnlyLog = p.OnlyLog && !harm.Guessed
 	// Add the healing's reason why TiKV would not start the region, unless p has one already.
-	if h.Stops != "" && p.Stops() == "" {
+	if harm.Stops != "" && p.Stops() == "" {
 		p.StartRules = append(p.StartRules, plan.StartRule{
-			Consequence: raftstate.StopsStart.String(), Message: h.Stops})
+			Consequence: raftstate.StopsStart.String(), Message: harm.Stops})
 	}
 }
 
@@ -137,7 +142,7 @@ func Unrecorded(s *scan.Store) (out []uint64) {
 		if cf.GapAt(key) == nil {
 			continue
 		}
-		if _, _, there, _ := cf.Get(key); !there {
+		if _, _, found, _ := cf.Get(key); !found {
 			out = append(out, id)
 		}
 	}
