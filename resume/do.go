@@ -16,8 +16,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
-// doSteps carries out the steps that are left. It sends the requests of each, waits for their
-// effect, and records the step in the state file.
+// doSteps carries out the steps that bring the cluster back to service. For each, it sends the
+// requests to PD, waits for their effect, and saves the state file. r.saved is the content of that
+// file: all Steps, and how many are Done. So a new run continues where an earlier one has ended.
 func (r *run) doSteps(ctx context.Context) error {
 	if err := r.awaitSameCluster(ctx); err != nil {
 		return err
@@ -26,7 +27,7 @@ func (r *run) doSteps(ctx context.Context) error {
 		return err
 	}
 	r.begun = true
-	if !r.Launcher.holds() { // a Launcher that holds the stores keeps the state itself
+	if !r.Launcher.holds() { // on Kubernetes (holds), the deployment keeps the state
 		r.Say("the old settings of PD are in %s: keep this file until resume is done", r.State)
 	}
 	for r.saved.Done < len(r.saved.Steps) {
@@ -43,7 +44,8 @@ func (r *run) doSteps(ctx context.Context) error {
 				continue
 			}
 		}
-		// After an I/O error, PD may have done the step, and only its answer is lost.
+		// r.sent counts the steps that may have reached PD. After an I/O error, PD may have done
+		// the step, and only its answer is lost.
 		if err == nil || errors.Is(err, base.ErrIO) {
 			r.sent = r.saved.Done + 1
 		}
@@ -57,7 +59,7 @@ func (r *run) doSteps(ctx context.Context) error {
 			return adviseRerun(err)
 		}
 		r.saved.Done++
-		progress.Unwind(r.fs) // a step that is done must be recorded
+		progress.Unwind(r.fs) // allows writing the state file even after an interrupt
 		if err := r.save(); err != nil {
 			return adviseRerun(err)
 		}
@@ -69,12 +71,13 @@ func (r *run) doSteps(ctx context.Context) error {
 // beginStep sends the requests of a step, as soon as PD is ready for them. If a temporary setting
 // of another tool blocks them, it waits until that expires.
 //
-// KindStrictLabels makes PD refuse the lost stores before they are tombstones. If PD rejects that
-// step, beginStep waits for the tombstones instead. KindAnyLabels takes that step back, so it is
-// sent only if all lost stores have become tombstones.
+// Before TiKV starts, PD must refuse the lost stores. PD does so once they are tombstones, but that
+// takes time. KindStrictLabels is a shortcut: it gives them an unknown label, and switches
+// strictly-match-label on. If PD rejects the shortcut, beginStep waits for the tombstones instead.
+// KindAnyLabels switches the setting off, so it is sent only if all lost stores are tombstones.
 func (r *run) beginStep(ctx context.Context, s restart.Step) error {
 	switch s.Kind {
-	case restart.KindReplace: // removePeersUntilGone sends them, as often as needed
+	case restart.KindReplace: // awaitEffect sends these requests, as often as needed
 		return nil
 	case restart.KindAnyLabels:
 		if ok, err := r.awaitAllTombstones(ctx, s.Stores); !ok || err != nil {
@@ -106,25 +109,26 @@ func adviseRerun(err error) error {
 	return &base.Error{Class: base.ErrPartial, Op: "resume", Err: err, Advice: advice.Words(next)}
 }
 
-// send sends the requests of a step. Once begun, a step is not interrupted. To raise PD's ids,
-// one request marks PD as recovering from a snapshot, and a later one must remove that mark.
+// send sends the requests of a step, and returns the first error. After an error, it sends only the
+// requests marked Always. Once begun, it ignores an interrupt, because requests can come in pairs.
+// For example, one marks PD as recovering from a snapshot, and a later one must remove that mark.
 func (r *run) send(ctx context.Context, s restart.Step) error {
 	if err := ctx.Err(); err != nil {
 		return &base.Error{Class: base.ErrInterrupted, Op: "interrupted", Err: err}
 	}
-	var first error
+	var firstErr error
 	for _, q := range s.Requests {
-		if first == nil || q.Always {
+		if firstErr == nil || q.Always {
 			_, err := r.pd.Send(context.WithoutCancel(ctx), q)
-			first = cmp.Or(first, err)
+			firstErr = cmp.Or(firstErr, err)
 		}
 	}
-	if first != nil && strings.Contains(first.Error(), restart.TooFarAhead) {
-		return &base.Error{Class: base.ErrPartial, Op: "resume", Err: first,
+	if firstErr != nil && strings.Contains(firstErr.Error(), restart.TooFarAhead) {
+		return &base.Error{Class: base.ErrPartial, Op: "resume", Err: firstErr,
 			Advice: advice.Words(strings.Join(s.Warnings, "; ") + "; then run the same command " +
 				"again")}
 	}
-	return first
+	return firstErr
 }
 
 // indexOfStart returns the index of the step that starts TiKV.
@@ -133,15 +137,15 @@ func indexOfStart(steps []restart.Step) int {
 }
 
 // postpone moves a change of placement rules after the start of TiKV, if PD refuses it because no
-// registered store fits.
+// registered store fits. It returns whether it has moved the current step.
 func (r *run) postpone(err error) bool {
-	m := r.saved
-	start := indexOfStart(m.Steps)
-	if start < m.Done || !strings.Contains(err.Error(), "can not match any store") {
+	state := r.saved
+	start := indexOfStart(state.Steps)
+	if start < state.Done || !strings.Contains(err.Error(), "can not match any store") {
 		return false
 	}
-	s := m.Steps[m.Done]
-	m.Steps = slices.Insert(slices.Delete(m.Steps, m.Done, m.Done+1), start, s)
+	s := state.Steps[state.Done]
+	state.Steps = slices.Insert(slices.Delete(state.Steps, state.Done, state.Done+1), start, s)
 	return true
 }
 
@@ -189,6 +193,9 @@ func (r *run) awaitEffect(ctx context.Context, s restart.Step) error {
 	return nil
 }
 
+// The check of a waitCondition returns how many things are left to wait for.
+const leaderMissing, leaderElected = 1, 0
+
 // reelectPDLeader revokes the lease of PD's leader, and waits until a leader has a new lease.
 func (r *run) reelectPDLeader(ctx context.Context) error {
 	old, err := r.pd.Lease(ctx)
@@ -204,9 +211,9 @@ func (r *run) reelectPDLeader(ctx context.Context) error {
 		check: func(ctx context.Context) (int, error) {
 			lease, err := r.pd.Lease(ctx)
 			if lease == 0 || lease == old {
-				return 1, err
+				return leaderMissing, err
 			}
-			return 0, err
+			return leaderElected, err
 		},
 		explain: func() string { return "only a new leader reads the raised ids. Restart PD" }})
 	if err != nil {
@@ -223,14 +230,14 @@ func (r *run) awaitPDLeader(ctx context.Context) error {
 		check: func(ctx context.Context) (int, error) {
 			ready, err := r.pd.Ready(ctx)
 			if ready {
-				return 0, err
+				return leaderElected, err
 			}
-			// The servers of such a Launcher may need minutes until they listen. So do not count
-			// the error as a failure, of which wait allows only a few.
+			// On Kubernetes (holds), a pod may need minutes until it listens. So do not count the
+			// error as a failure, of which wait allows only a few.
 			if r.Launcher.holds() && !isPermanent(err) {
 				silence, err = err, nil
 			}
-			return 1, err
+			return leaderMissing, err
 		},
 		explain: func() string {
 			if silence != nil {
@@ -245,7 +252,7 @@ func (r *run) awaitPDLeader(ctx context.Context) error {
 }
 
 // withAddresses names stores. If they are few, and PD knows them all, it adds their addresses.
-// A clone starts at other ones.
+// It says "last seen", because a copy of the cluster starts at other addresses.
 func (r *run) withAddresses(ids []uint64) string {
 	const few = 6
 	var addresses []string
