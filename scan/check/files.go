@@ -16,9 +16,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// checkFiles checks every SST of the key-value database and of a raft RocksDB. runFirstPass reads
-// the data column families, and makes the MVCC checks in the same pass. The SSTs that it could not
-// confirm are then read again, one by one.
+// checkFiles checks the SSTs of the key-value database and of a raft RocksDB: first as a set,
+// against the MANIFEST, and then the content of each. Quick skips the content.
 func (c *checker) checkFiles(ctx context.Context) error {
 	for _, db := range c.s.Databases() {
 		c.checkVersionRules(db)
@@ -33,9 +32,13 @@ func (c *checker) checkFiles(ctx context.Context) error {
 	return nil
 }
 
-// checkAllSSTs reads all SSTs of one database. Only the key-value database gets a first pass.
+// checkAllSSTs reads and checks all SSTs of one database.
+//
+// The MVCC checks must read the write, default and lock column families anyway. To read these only
+// once, runFirstPass makes the MVCC checks and verifies the blocks on the way. It returns the SSTs
+// that it has read completely and found good. Only the other SSTs are checked one by one.
 func (c *checker) checkAllSSTs(ctx context.Context, db *rocks.DB) error {
-	if db != c.s.DB || c.o.twoPasses {
+	if db != c.s.DB || c.o.twoPasses { // a raft RocksDB, or a test
 		all := func(string, uint64) bool { return true }
 		return c.checkSSTs(ctx, db, all)
 	}
@@ -69,10 +72,11 @@ func isData(cf string) bool {
 // checkVersionRules reports the violations that rocks.DB.SelfCheckWith finds in the set of live
 // SSTs, RocksDB's "version". It also counts the SSTs.
 func (c *checker) checkVersionRules(db *rocks.DB) {
+	// Apart leaves the checks of single files to checkSST, which does not run with Quick.
 	for _, f := range db.SelfCheckWith(rocks.SelfCheckOptions{Threads: c.o.Threads,
 		Apart: !c.o.Quick}) {
 		switch {
-		case f.Err == nil:
+		case f.Err == nil: // no read has failed, but a rule is broken
 			c.add(&problem.VersionRule{Store: c.storeID(), Rule: f.Rule, Path: f.Path, CF: f.CF,
 				Reason: f.Reason})
 		case f.Rule == ruleNextFile: // a directory that cannot be listed
@@ -137,15 +141,15 @@ func (c *checker) checkSST(ctx context.Context, cf *rocks.CF, f rocks.LevelFile)
 		return base.Interrupted(ctx)
 	}
 	faults := cf.CheckTable(f, onBatch)
-	for i, x := range faults {
+	for i, fault := range faults {
 		switch {
-		case base.IsInterrupted(x.Err):
-			return x.Err
-		case x.Err != nil:
+		case base.IsInterrupted(fault.Err):
+			return fault.Err
+		case fault.Err != nil:
 			c.reportFileError(&problem.DamagedFile{Store: c.storeID(), Path: t.path, CF: t.cf},
-				x.Err)
+				fault.Err)
 		case i == 0:
-			t.reportRule(x.Rule, x.Reason)
+			t.reportRule(fault.Rule, fault.Reason)
 		}
 	}
 	if len(faults) > 0 {
@@ -246,8 +250,8 @@ func (c *checker) noteDamagedRanges() {
 	}
 }
 
-// keyPrefix returns the first database key, in any column family, of the user key in a database
-// key.
+// keyPrefix returns a copy of a database key without its timestamp, if it has one. No record of the
+// same row sorts before the result, in any column family.
 func keyPrefix(key []byte) []byte {
 	if p, _, ok := mvcc.SplitKey(key); ok {
 		return bytes.Clone(p)
