@@ -10,11 +10,19 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
+// This file renders a Doc, the output of a command, as text. A Doc is a list of blocks: lines,
+// labelled items, sections, tables, problems and so on. Each type of block has a render method
+// here, which writes to a renderer. The renderer indents, colors and wraps. It never wraps inside a
+// suggested command, so that the operator can copy it. Escape makes control characters visible.
+//
+// If the text is longer than Format.Lines, Doc.Text renders it again with less "room". Tables and
+// lists of problems then show fewer entries.
+
 // Format says how a Doc becomes text.
 type Format struct {
 	Width    int  // at which sentences are wrapped; 0: never
 	Lines    int  // into which the document should fit; 0: any number
-	Terminal bool // else lines break between clauses, if they can
+	Terminal bool // false for a file or a pipe, where lines break between clauses if possible
 	Colors   bool
 	Verbose  bool
 	// Fit adapts a next step to the running command; it may be nil. See App.Fit.
@@ -68,7 +76,9 @@ type renderer struct {
 	results []line
 }
 
-// visibleBlocks returns the blocks of d that this format shows.
+// visibleBlocks returns the blocks of d, with the two conditional types replaced by their content.
+// A detail is shown either only with --verbose, or only without it. A fittedPart is a function that
+// builds its content for the current room.
 func (r *renderer) visibleBlocks(d *Doc) (out []block) {
 	for _, b := range d.blocks {
 		switch p := b.(type) {
@@ -155,6 +165,7 @@ func (r *renderer) splitWords(t advice.Text) []word {
 		if p.Words == "" { // a command, or flags
 			glue(text, cyan)
 		} else if at := quotedCommand.FindStringSubmatchIndex(text); at != nil && !r.Terminal {
+			// The plain text contains a shell command, such as one of pd-ctl. Keep it in one word.
 			commandStart, commandEnd := at[2], at[3]
 			split(text[:commandStart])
 			glue(text[commandStart:commandEnd], unstyled)
@@ -166,8 +177,9 @@ func (r *renderer) splitWords(t advice.Text) []word {
 	return words
 }
 
-// writeWrapped writes head, which is width columns wide, and then t. It breaks lines between words,
-// but never inside a command. Further lines are indented by hang.
+// writeWrapped writes the prefix head, and then t in the style st. width is the visible width of
+// head, which may contain color codes. Lines break between words, but never inside a command.
+// Continuation lines are indented by hang columns.
 func (r *renderer) writeWrapped(head string, width, hang int, t advice.Text, st style) {
 	words := r.splitWords(t)
 	// In a file or a pipe, break between clauses, so that grep still finds a phrase.
@@ -224,6 +236,7 @@ func (v verbatim) render(r *renderer) {
 	}
 }
 
+// render writes the label and then the text, aligned with the texts of the adjacent items.
 func (it item) render(r *renderer) {
 	label, width := Escape(it.label), r.labelWidth+2
 	if r.labelWidth <= 1 {
@@ -243,6 +256,11 @@ func (s section) render(r *renderer) {
 	r.indent = outer
 }
 
+// render writes each problem in this form:
+//
+//	SEVERITY NAME, WHERE
+//	  DESCRIPTION
+//	  next: ADVICE
 func (ps problems) render(r *renderer) {
 	// Without --verbose, print at most limit problems of each name. hidden are the names that have
 	// more.
@@ -302,6 +320,8 @@ func (n nextStep) render(r *renderer) {
 	}
 }
 
+// render writes the table with two spaces between its columns. t.right marks the right-aligned
+// columns. If the table is too wide, each row continues on indented lines.
 func (t *Table) render(r *renderer) {
 	rows := t.rows
 	if t.Limit > 0 && !r.Verbose {

@@ -12,6 +12,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/check"
 )
 
+// This file prints the result of check for people. From top to bottom, the output has a title, the
+// problems, a table of the directories, the skipped checks, the amounts read, the next step, and
+// the verdict. Most problems belong to one directory. Those in checkRun.together come from
+// comparing directories.
+//
+// The output should fit on one screen. So long lists are written twice: shortened into Doc.Brief,
+// and in full into Doc.Verbose. --verbose selects which of the two is printed.
+
 // Without --verbose, check prints this much. The rest is counted.
 const (
 	problemLines = 20 // at most; the worst problem is always printed
@@ -70,6 +78,7 @@ func isError(p problem.Problem) bool { return p.Severity() > problem.Warning }
 
 // doc returns the result for people. next is the one next step.
 func (c *checkRun) doc(next nextStep) *console.Doc {
+	// Build the part below the problems first, because the problems get only the remaining lines.
 	d, dirs := new(console.Doc), c.dirs()
 	if len(dirs) > 1 {
 		d.Gap()
@@ -87,12 +96,14 @@ func (c *checkRun) doc(next nextStep) *console.Doc {
 	d.Gap()
 	mark, verdict := c.verdict()
 	d.Verdict(mark, "Result: %s.", verdict)
-	// The problems get the lines that the rest leaves. The title, two gaps and the count of the
-	// hidden problems take five.
+	// The title, two empty lines and the count of the hidden problems also need room.
+	const reservedLines = 5
 	screen := new(console.Doc)
 	c.addTitle(screen, dirs)
 	screen.Gap()
-	lines := min(problemLines, console.Lines-lineCount(d)-5)
+	lines := min(problemLines, console.Lines-lineCount(d)-reservedLines)
+	// If the output is still too long, the renderer calls this function again with less room, from
+	// console.Roomy down to 0.
 	screen.Fit(func(d *console.Doc, room int) {
 		c.addProblems(d, dirs, next, lines*room/console.Roomy)
 	})
@@ -130,23 +141,24 @@ func (c *checkRun) addProblems(d *console.Doc, dirs []checkedDir, next nextStep,
 	more := map[string]uint64{}
 	for _, dir := range append(dirs, checkedDir{problems: c.together.Problems,
 		more: c.together.More}) {
-		for i, j := range problem.Describe(dir.problems) {
-			if len(dirs) > 1 && !strings.Contains(j.Where, dir.dir) {
-				j.Where = strings.TrimSuffix(dir.dir+", "+j.Where, ", ")
+		for i, entry := range problem.Describe(dir.problems) {
+			if len(dirs) > 1 && !strings.Contains(entry.Where, dir.dir) {
+				entry.Where = strings.TrimSuffix(dir.dir+", "+entry.Where, ", ")
 			}
-			if j.Advice != nil {
-				j.Advice = c.fillInDirs(j.Advice, dir.dir)
-				j.Next = j.Advice.String()
+			if entry.Advice != nil {
+				entry.Advice = c.fillInDirs(entry.Advice, dir.dir)
+				entry.Next = entry.Advice.String()
 			}
-			all = append(all, j)
+			all = append(all, entry)
+			// If the next step at the end of the output solves the problem, omit its own advice.
 			if next.cures != nil && next.cures(dir.problems[i]) {
-				j.Next, j.Advice = "", nil
+				entry.Next, entry.Advice = "", nil
 			}
-			// Two places of one file can have the same words on a screen.
+			// Skip repetitions: two damaged places of one file can have the same short text.
 			if !slices.ContainsFunc(short, func(o problem.JSON) bool {
-				return o.Name == j.Name && o.Where == j.Where && o.Brief() == j.Brief()
+				return o.Name == entry.Name && o.Where == entry.Where && o.Brief() == entry.Brief()
 			}) {
-				short = append(short, j)
+				short = append(short, entry)
 			}
 		}
 		for name, n := range dir.more {
@@ -164,8 +176,8 @@ func (c *checkRun) addProblems(d *console.Doc, dirs []checkedDir, next nextStep,
 	for i := range shown { // one by one, so that Problems leaves out none
 		d.Brief().Problems(shown[i:i+1], nil)
 	}
-	for _, j := range hidden {
-		more[j.Name]++
+	for _, entry := range hidden {
+		more[entry.Name]++
 	}
 	if len(more) > 0 {
 		d.Brief().Line("Not shown: %s. --verbose lists more.", formatCounts(more))
@@ -179,45 +191,45 @@ func pickProblems(all []problem.JSON, lines int) (shown, hidden []problem.JSON) 
 	// all[i] that have its name.
 	order, nth := make([]int, len(all)), make([]int, len(all))
 	countByName := map[string]int{}
-	for i, j := range all {
-		order[i], nth[i] = i, countByName[j.Name]
-		countByName[j.Name]++
+	for i, entry := range all {
+		order[i], nth[i] = i, countByName[entry.Name]
+		countByName[entry.Name]++
 	}
 	// Fatal problems rank with errors.
-	group := func(i int) int { return int(min(all[i].Severity, problem.Error)) }
+	rank := func(i int) int { return int(min(all[i].Severity, problem.Error)) }
 	slices.SortStableFunc(order, func(a, b int) int {
-		if group(a) != group(b) {
-			return group(b) - group(a)
+		if rank(a) != rank(b) {
+			return rank(b) - rank(a)
 		}
 		return nth[a] - nth[b]
 	})
 	// Pick until the lines are used up, but at least one problem.
 	picked, advised := map[int]problem.JSON{}, map[string]bool{}
 	for _, i := range order {
-		j := all[i]
-		if j.Severity < problem.Error && nth[i] >= othersShown {
+		entry := all[i]
+		if entry.Severity < problem.Error && nth[i] >= othersShown {
 			continue
 		}
 		if nth[i] >= errorsShown { // no warning takes the place of an error
 			break
 		}
-		if advised[j.Next] {
-			j.Next, j.Advice = "", nil
+		if advised[entry.Next] {
+			entry.Next, entry.Advice = "", nil
 		}
 		var one console.Doc
-		one.Problems([]problem.JSON{j}, nil)
+		one.Problems([]problem.JSON{entry}, nil)
 		lines -= lineCount(&one)
 		if lines < 0 && len(picked) > 0 {
 			break
 		}
-		picked[i], advised[j.Next] = j, true
+		picked[i], advised[entry.Next] = entry, true
 	}
 	// Return both lists in the order of all.
-	for i, j := range all {
+	for i, entry := range all {
 		if p, ok := picked[i]; ok {
 			shown = append(shown, p)
 		} else {
-			hidden = append(hidden, j)
+			hidden = append(hidden, entry)
 		}
 	}
 	return shown, hidden
@@ -278,12 +290,13 @@ func (c *checkRun) addReadCounts(d *console.Doc) {
 	var verified check.Verified
 	var dropped []string
 	for _, s := range c.Stores {
-		k := s.Counts
-		n.Regions, n.Files, n.BlobFiles = n.Regions+k.Regions, n.Files+k.Files,
-			n.BlobFiles+k.BlobFiles
-		n.Snapshots, n.ImportFiles = n.Snapshots+k.Snapshots, n.ImportFiles+k.ImportFiles
-		n.Writes, n.Values, n.Locks = n.Writes+k.Writes, n.Values+k.Values, n.Locks+k.Locks
-		n.LogEntries += k.LogEntries
+		counts := s.Counts
+		n.Regions, n.Files, n.BlobFiles = n.Regions+counts.Regions, n.Files+counts.Files,
+			n.BlobFiles+counts.BlobFiles
+		n.Snapshots, n.ImportFiles = n.Snapshots+counts.Snapshots, n.ImportFiles+counts.ImportFiles
+		n.Writes, n.Values, n.Locks = n.Writes+counts.Writes, n.Values+counts.Values,
+			n.Locks+counts.Locks
+		n.LogEntries += counts.LogEntries
 		if v := s.Verified; v != nil {
 			verified.Bytes, verified.Seconds = verified.Bytes+v.Bytes, verified.Seconds+v.Seconds
 		}
@@ -354,7 +367,8 @@ func (c *checkRun) verdict() (console.Mark, string) {
 		}
 	}
 	stores := func(n int) string { return Stores(n, len(c.Stores)) }
-	// release is the value of --for. c.State, below, is set only if the last repair is mixed.
+	// release is the TiKV release that the operator wants to start (--for), or "". c.State is set
+	// only if the last repair is unfinished, or undone on only some stores.
 	release := ""
 	if len(c.Stores) > 0 {
 		release = c.Stores[0].Release

@@ -14,7 +14,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/report"
 )
 
-// printLimits prints the evidence about a time T to return to.
+// printLimits implements --limits, which helps the operator to choose the time T of a rewind. It
+// prints the newest commits, unfinished transactions, differences between replicas, and the
+// timestamps of PD. For a TiDB cluster, it adds the periods of DDL jobs and imports, in which a
+// rewind refuses T. dirs are the directories of stores, and optionally of PD.
 func (a *App) printLimits(ctx context.Context, dirs []string) error {
 	names, pdDirs, err := a.storesAndPD(dirs, "--limits")
 	if err != nil {
@@ -24,20 +27,21 @@ func (a *App) printLimits(ctx context.Context, dirs []string) error {
 	if err != nil {
 		return err
 	}
-	known, _, err := a.PDReports(pdDirs)
+	pdReports, _, err := a.PDReports(pdDirs)
 	if err != nil {
 		return err
 	}
 	var pd *plan.PDReport
-	if len(known) > 0 {
-		pd = known[0]
+	if len(pdReports) > 0 {
+		pd = pdReports[0]
 	}
+	// Open each store on its host. The method All of a question calls all stores.
 	stores := a.AtAll(places)
 	defer closeLocal(stores)
 	if _, err := askOpenFor.All(ctx, stores, forLimits, nil); err != nil {
 		return err
 	}
-	l, err := rewindlimits.Find(ctx, stores, pd, rewindlimits.Options{Memory: int64(a.Memory),
+	limits, err := rewindlimits.Find(ctx, stores, pd, rewindlimits.Options{Memory: int64(a.Memory),
 		PerHost: ask.HereInTurn})
 	if err != nil {
 		return err
@@ -47,19 +51,25 @@ func (a *App) printLimits(ctx context.Context, dirs []string) error {
 		return err
 	}
 	if slices.Contains(hasTiDB, true) {
-		l.Jobs, err = repair.FindJobs(func(o report.Options, w io.Writer) error {
+		// FindJobs works on the reports of the stores. It calls this function to get them, and
+		// again for each round of further questions.
+		limits.Jobs, err = repair.FindJobs(func(o report.Options, w io.Writer) error {
 			_, err := askOpenReport.All(ctx, stores, o, w)
 			return err
 		})
 		if err != nil && ctx.Err() != nil {
 			return err
-		} else if err != nil { // the other evidence needs less of a store than a report does
-			l.Words = append(l.Words, "DDL jobs and imports could not be looked at: "+err.Error())
+		} else if err != nil {
+			// A report reads more of a store than Find does, and so can fail alone. Still print the
+			// other evidence, with a sentence about the failure.
+			limits.Words = append(limits.Words,
+				"DDL jobs and imports could not be looked at: "+err.Error())
 		}
 	}
-	return a.OutputDoc(l, evidence.All(l))
+	return a.OutputDoc(limits, evidence.All(limits))
 }
 
+// askOpenReport streams the report of a store that is already open.
 var askOpenReport = ask.NewOutput("limits/report",
 	ask.Writes(func(o openedStore, ctx context.Context, r report.Options, w io.Writer) error {
 		return report.Collect(ctx, o.s, w, r)
@@ -68,7 +78,7 @@ var askOpenReport = ask.NewOutput("limits/report",
 // askHasTiDB tells whether a store has the schema of a table.
 var askHasTiDB = ask.New("limits/has-tidb",
 	func(o openedStore, ctx context.Context, _ ask.None) (bool, error) {
-		found := errors.New("found")
+		found := errors.New("found") // stops EachTable at the first table
 		_, err := report.EachTable(ctx, o.s, o.s.RegionFinder(),
 			func(plan.TableName) error { return found })
 		if errors.Is(err, found) {

@@ -13,11 +13,22 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
+// This file shows the problems of a repair in its preview, in three parts: damaged files, notes,
+// and the errors that refuse the repair. It also builds the message of that refusal.
+//
+// The preview should fit on one screen, so each part is written twice. The form in Doc.Brief has
+// one entry for a group of similar problems. With --verbose, the form in Doc.Verbose replaces it,
+// and lists the problems one by one.
+
+// JSON.At converts a problem back from its JSON form, and takes the id of the reporting store.
+// noStore is for callers to which that store does not matter.
+const noStore = 0
+
 // blocks tells whether a problem refuses the repair.
-func (r Run) blocks(p problem.JSON) bool { return problem.Blocks(p.At(0), r.Accepted) }
+func (r Run) blocks(p problem.JSON) bool { return problem.Blocks(p.At(noStore), r.Accepted) }
 
 func isDamage(p problem.JSON) bool {
-	_, d := problem.DamageOf(p.At(0))
+	_, d := problem.DamageOf(p.At(noStore))
 	return d != nil
 }
 
@@ -46,8 +57,9 @@ func mergeProblems(lists ...[]problem.JSON) []problem.JSON {
 	return out
 }
 
+// compact returns JSON without white space, so that its formatting does not affect a comparison.
 func compact(details json.RawMessage) string {
-	b, _ := json.Marshal(details) // they were JSON
+	b, _ := json.Marshal(details) // cannot fail: details is valid JSON
 	return string(b)
 }
 
@@ -107,8 +119,9 @@ func repairedDamage(r *agent.Result) []problem.JSON {
 	return append(ps, problem.Describe(lossless)...)
 }
 
-// addDamage names the damaged files that the repair replaces. A file has one entry, which it shares
-// with those that have the same damage.
+// addDamage lists the damaged files that the repair replaces. ps has one problem for each damaged
+// place in a file. Files whose first problems have the same text share one entry: "FILE and 2 more
+// files: TEXT".
 func (s *screen) addDamage(ps []problem.JSON) {
 	type file = []problem.JSON // the damaged places of one file
 	files := groupBy(ps, placeOf)
@@ -118,11 +131,12 @@ func (s *screen) addDamage(ps []problem.JSON) {
 	d := s.Section("Damage in %s; the repair keeps what can be read",
 		text.Count(len(files), "file", "files"))
 	alike := groupBy(files, func(f file) string { return f[0].What })
-	addList(d.Brief(), alike, max(s.listLimit-1, 1), func(d *console.Doc, g []file) {
-		firstFile := g[0]
+	// The first function prints one entry. The second counts the files beyond the limit.
+	addList(d.Brief(), alike, max(s.listLimit-1, 1), func(d *console.Doc, sameDamage []file) {
+		firstFile := sameDamage[0]
 		where, what := firstFile[0].Where, firstFile[0].Brief()
-		if len(g) > 1 {
-			where += " and " + text.Count(len(g)-1, "more file", "more files")
+		if len(sameDamage) > 1 {
+			where += " and " + text.Count(len(sameDamage)-1, "more file", "more files")
 		}
 		if n := len(firstFile) - 1; n > 0 {
 			what += " (and " + text.Count(n, "more place", "more places") + ")"
@@ -134,15 +148,16 @@ func (s *screen) addDamage(ps []problem.JSON) {
 	}
 }
 
-// representative returns one problem that stands for g, a group of problems with the same name.
-// That is the first one, with a count of the others. Several missing stores become one new problem
-// instead, whose advice names all of them in one --failed-stores.
-func representative(g []problem.JSON) problem.JSON {
-	p := g[0]
-	if missing := MissingStores(g); len(missing) > 1 {
+// representative returns one problem that stands for sameName, a group of problems with the same
+// name. That is the first one, with a count of the others. Several missing stores become one new
+// problem instead, whose advice names all of them in one --failed-stores.
+func representative(sameName []problem.JSON) problem.JSON {
+	p := sameName[0]
+	if missing := MissingStores(sameName); len(missing) > 1 {
 		next := advice.Say("add their data directories; if they are lost for ever: "+
 			"`--failed-stores %s`", idList(missing))
-		if p.NextStep().HasFlag("tiflash-stores") { // PD was not asked
+		// The original advice has this flag if PD was not asked which stores are TiFlash.
+		if p.NextStep().HasFlag("tiflash-stores") {
 			next = advice.Say("%s; if some are TiFlash: `--pd PD-DIR` or `--tiflash-stores IDS`",
 				next)
 		}
@@ -150,14 +165,14 @@ func representative(g []problem.JSON) problem.JSON {
 			What: "their data directories were not given", Next: next.String(), Advice: next}
 	}
 	others := map[string]bool{}
-	for _, q := range g {
+	for _, q := range sameName {
 		others[q.Where] = true
 	}
 	delete(others, p.Where)
 	if len(others) > 0 {
 		p.Where = cmp.Or(p.Where, "this") + " and " + text.Number(len(others)) + " more"
-	} else if len(g) > 1 {
-		p.What += " (and " + text.Number(len(g)-1) + " more of this kind)"
+	} else if len(sameName) > 1 {
+		p.What += " (and " + text.Number(len(sameName)-1) + " more of this kind)"
 	}
 	return p
 }
@@ -178,18 +193,18 @@ func idList(ids []uint64) string { return strings.ReplaceAll(text.IDs(ids), " ",
 
 // addNotes adds the problems that do not stop the repair, one entry for each name.
 func (s *screen) addNotes(d *console.Doc, ps []problem.JSON) {
-	note := func(d *console.Doc, p problem.JSON, next bool) {
+	note := func(d *console.Doc, p problem.JSON, showNext bool) {
 		mark, head := console.Warning, p.Name
 		if p.Severity == problem.Info {
 			mark = console.Note
 		} else if p.Severity == problem.Error { // only --force makes a note of an error
-			head, next = head+", accepted", false
+			head, showNext = head+", accepted", false
 		}
 		if p.Where != "" {
 			head += ", " + p.Where
 		}
 		d.Item(mark, "%s: %s", head, p.What)
-		if step := s.step(p); next && len(step) > 0 {
+		if step := s.step(p); showNext && len(step) > 0 {
 			d.Item(console.Unmarked, "next: %s", step)
 		}
 	}
@@ -208,7 +223,8 @@ func (s *screen) addNotes(d *console.Doc, ps []problem.JSON) {
 	}
 }
 
-// step returns the next step of a problem, as far as the running command can take it.
+// step returns the advice of a problem, adapted to the running command. Format.Fit replaces or
+// removes the suggestions that need a flag which this command lacks.
 func (r Run) step(p problem.JSON) advice.Text {
 	if r.Format.Fit == nil {
 		return p.NextStep()

@@ -14,7 +14,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair"
 )
 
-// screen describes this run for its preview. forced are lists of accepted problems.
+// This file has the output helpers that the repair commands share: for the preview before a repair,
+// its progress, a refusal, and the result.
+
+// screen returns the settings with which package preview renders the output of a command. forced
+// has the names of the problems that the operator has accepted with --force.
 func (a *app) screen(command string, forced ...[]string) preview.Run {
 	r := preview.Run{Command: command, Format: a.Format(), Quiet: a.Quiet,
 		Held: a.deployed.isHolding(), Accepted: map[string]bool{}}
@@ -24,8 +28,9 @@ func (a *app) screen(command string, forced ...[]string) preview.Run {
 	return r
 }
 
-// screenAfterPlan is screen for the commands that follow a plan file. They do not know how it was
-// made.
+// screenAfterPlan is screen for the commands that carry out a plan file. If a rewind would make
+// torn transactions whole, the output suggests one, with the text in Run.Consistent. These commands
+// do not know the command line that made the plan, so the text only describes the steps.
 func (a *app) screenAfterPlan(command string, forced ...[]string) preview.Run {
 	r := a.screen(command, forced...)
 	r.Consistent = advice.Say("run `undo DIR` on each store; then collect and plan again, with " +
@@ -33,7 +38,7 @@ func (a *app) screenAfterPlan(command string, forced ...[]string) preview.Run {
 	return r
 }
 
-// addToPage gives the page the values of a preview.
+// addToPage adds the preview of a repair to the HTML page of --html.
 func (a *app) addToPage(s *repair.Summary) {
 	a.Page.Reports(s.Reports)
 	a.Page.Plan(s.Plan)
@@ -41,7 +46,7 @@ func (a *app) addToPage(s *repair.Summary) {
 	a.Page.Loss(s.Loss)
 }
 
-// sayStep tells which step begins on a store: with --verbose, and in the log.
+// sayStep announces that a step begins on a store. Without --verbose, it writes only to the log.
 func (a *app) sayStep(format string, args ...any) {
 	if a.Verbose {
 		a.Say(format, args...)
@@ -61,9 +66,10 @@ func (a *app) explainRefusal(r preview.Run, shown []problem.JSON, err error) err
 	return &base.Error{Class: base.ErrProblems, Op: r.Command, Reason: reason, Advice: next}
 }
 
-// printOutcome prints the result of a repair, if there is one. After an error, only --json prints
-// it.
-func printOutcome[T any](a *app, res *T, err error, end func(*T) *console.Doc) error {
+// printOutcome prints res, the result of a repair, unless it is nil. err is the error of the
+// repair, and is passed on. With --json, res is printed even after an error. Otherwise it is
+// printed only on success, as the text that render makes.
+func printOutcome[T any](a *app, res *T, err error, render func(*T) *console.Doc) error {
 	if res == nil {
 		return err
 	}
@@ -74,5 +80,5 @@ func printOutcome[T any](a *app, res *T, err error, end func(*T) *console.Doc) e
 	if err != nil {
 		return err
 	}
-	return a.OutputDoc(nil, end(res))
+	return a.OutputDoc(nil, render(res))
 }
