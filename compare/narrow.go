@@ -14,16 +14,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// A comparison narrows down the keys that differ in three rounds. Each round is one call to each
-// store, for all regions:
+// This file finds the keys at which the replicas of a region differ, without fetching all rows. It
+// narrows them down in three rounds. Each round asks each store about all regions at once, for:
+//   - Round 1: the sum of each replica, which the store may know from an earlier pass.
+//   - Round 2: for the regions that differ, one hash of each bucket of keys.
+//   - Round 3: the records of the buckets that differ. The replicas then vote on each such key.
 //
-//  1. the sum of each replica, which the store may know from an earlier pass;
-//  2. for the regions that differ, one hash of each bucket of keys;
-//  3. the records of the buckets that differ.
+// A tally has the replicas of one region, and collects their differences. The region is compared at
+// one raft log index, "the region's index". The replicas in tally.atIndex have reached it, and must
+// be equal. Those in tally.lagging have not, so only the rows that they have are compared.
 //
-// Each store collects garbage by itself, so the hashes leave it out. Without a safe point, every
-// old version counts as garbage, although clients may still read it. So if the garbage differs
-// then, the third round also reads the keys that have any.
+// Garbage means the old versions that GC may delete. Each store runs GC by itself, so the hashes
+// leave garbage out. Without a safe point, every old version counts as garbage, although clients
+// may still read it. If the garbage differs in that case, round 3 also reads the keys that have
+// any.
 
 const (
 	keysPerBucket = 16
@@ -32,8 +36,8 @@ const (
 	bucketMemory = 64 << 20
 )
 
-// job is the comparison of one Area of a region: a span, and one form of keys in it. Its results go
-// into the tally of the region.
+// job is the comparison of one Area of a region: a span, read either as transactional rows or as
+// RawKV pairs. Its results go into the tally of the region.
 type job struct {
 	*tally
 	Area
@@ -206,6 +210,8 @@ func (c *comparison) findDifferingBuckets(ctx context.Context, jobs []*job) erro
 }
 
 // markWanted sets the bit in Wanted of each bucket whose hash differs between the replicas.
+//
+// digests has one element for each replica: the hashes of all buckets, 8 bytes each.
 func (j *job) markWanted(digests [][]byte) {
 	for _, d := range digests {
 		for b := range j.Buckets {
@@ -228,11 +234,12 @@ func (c *comparison) narrow(ctx context.Context, tallies []*tally) error {
 	}
 	var jobs, toHash []*job
 	for _, t := range tallies {
-		kept, garbage := t.compareSums()
-		if kept || garbage {
-			mine := t.jobs(garbage)
+		// "Kept" are the records that GC must keep: all but the garbage.
+		keptMayDiffer, compareGarbage := t.compareSums()
+		if keptMayDiffer || compareGarbage {
+			mine := t.jobs(compareGarbage)
 			jobs = append(jobs, mine...)
-			if kept {
+			if keptMayDiffer {
 				toHash = append(toHash, mine...)
 			}
 		}
@@ -345,8 +352,12 @@ func (j *job) merge(in []*keyReader) error {
 	}
 }
 
-// compareKey puts a key to the vote, unless GC or a lag explains why its records differ. all has
-// the records of each replica.
+// compareKey lets the replicas vote on a key whose records differ, unless GC or a lag explains the
+// difference. all has the records of each replica, in the order of j.all: the lagging replicas
+// last.
+//
+// A ballot holds these records for the vote. Each of its disputes is one lock or version on which
+// the replicas disagree.
 func (j *job) compareKey(key []byte, all []*keyRecords) {
 	// A key outside of the wanted buckets was sent only by the replicas that have garbage there.
 	// Then only the versions that several replicas share can be compared.
@@ -357,10 +368,9 @@ func (j *job) compareKey(key []byte, all []*keyRecords) {
 		b.items = append(b.items, k.until(j.c.o.until()))
 	}
 	if !b.onlyShared && !j.ahead {
-		// j.ahead is evidence that the first replica has really applied more entries than the
-		// lagging ones; isUnfounded needs it. This key is such evidence if no lagging replica has
-		// come as far with it (isCoveredBy), unless its table is dropped. Any raw pair that differs
-		// counts, too.
+		// An applied index can be false. j.ahead records that the data confirm it: the first
+		// replica has a record that no lagging replica has reached. A key of a dropped table does
+		// not count for that. Any raw pair that differs does.
 		if j.Raw != scan.RawNone {
 			j.ahead = true
 		} else {
