@@ -9,9 +9,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// Renewal writes a raft store anew: one raft-engine file with everything that can be read, and then
-// a batch. It is for a store whose damaged files keep TiKV from starting, so that adding a file is
-// not enough. PlanRenewal sets all fields.
+// Renewal is an Edit that replaces all files of a raft store by one new raft-engine file. It is for
+// a store whose damaged files keep TiKV from starting, so that adding a file is not enough. The new
+// file has the readable content of the old store, followed by the Batch b with the changes of the
+// repair. The files of the directory, by number:
 //
 //	… N-1 | N                    before
 //	… N-1 | N | N+1 [ours]       after the rename: TiKV still does not start
@@ -37,21 +38,24 @@ type Renewal struct {
 	bytes int64
 }
 
-// PlanRenewal prepares the new store in dir and writes nothing. old is what can be read of the old
-// store, and replaced are its files. The caller removes them after it has published the edit.
-// needed returns the first log entry of a region that is still in use. The batch must clean every
-// region whose later entries cannot be read. A raft RocksDB stays one: it gets one new SST.
+// PlanRenewal prepares the new store in dir, and writes nothing. old is the readable content of the
+// old store, and replaced are its files. The caller removes them after it has published the edit.
+//
+// needed returns the first log entry of a region that is still in use. Earlier entries are not
+// copied. If a needed entry cannot be read, b must delete the region's log and state with Clean.
+//
+// If old is a RocksDB instead of raft-engine, the result is an edit that rewrites it as one SST.
 func PlanRenewal(fs base.FS, old Store, dir string, replaced []string,
 	needed func(region uint64) uint64, b *Batch, now time.Time) (Edit, error) {
-	out, err := b.outcomes(old)
+	expected, err := b.outcomes(old)
 	if err != nil {
 		return nil, err
 	}
 	if s, ok := old.(*dbStore); ok {
 		const rewriteAll = true
-		return planRocks(s, b, out, now, rewriteAll)
+		return planRocks(s, b, expected, now, rewriteAll)
 	}
-	r := &Renewal{fs: fs, old: old, b: b, outcomes: out, dir: dir, version: 1, seq: 1,
+	r := &Renewal{fs: fs, old: old, b: b, outcomes: expected, dir: dir, version: 1, seq: 1,
 		bytes:    b.Size(),
 		replaced: replaced, firstNeeded: needed}
 	if e, ok := old.(*Engine); ok {
@@ -77,11 +81,13 @@ func (r *Renewal) Summary() Summary {
 	return Summary{File: r.final, Regions: len(r.outcomes), Replaced: true}
 }
 
+// Stage writes the new file into sink, under a temporary name.
 func (r *Renewal) Stage(sink Sink) error {
 	if err := base.MakeDir(r.fs, r.dir); err != nil {
 		return err
 	}
-	// An empty directory has no file to take owner and mode from, but the one above has.
+	// like is the file whose owner and mode the new file gets. If the directory is empty, base.Like
+	// returns the directory itself. Then look in its parent.
 	like, err := base.Like(r.fs, r.fs.PathJoin(r.dir, "LOCK"))
 	if like == r.dir {
 		like, err = base.Like(r.fs, r.fs.PathJoin(r.fs.PathDir(r.dir), "LOCK"))
@@ -103,7 +109,7 @@ func (r *Renewal) write(w io.Writer) error {
 		return err
 	}
 	if e, ok := r.old.(*Engine); ok {
-		ids = e.Groups()
+		ids = e.Groups() // also group 0, and the groups that have neither a raft state nor entries
 	}
 	for _, id := range ids {
 		cleaned := func(o *outcome) bool { return o.region == id && o.cleaned }
@@ -156,6 +162,8 @@ func contentOf(s Store, id, from uint64) (*Batch, error) {
 	return b, err
 }
 
+// Staged opens and verifies the store as it will be after publishing. An overlay hides the old
+// files, and shows the staged file, whose name ends with suffix, under its final name.
 func (r *Renewal) Staged(suffix string) (Store, error) {
 	gone := map[string]bool{}
 	for _, f := range r.replaced {
