@@ -16,8 +16,20 @@ import (
 // A suspect is a replica with gaps. A sum is a checksum of the rows in some keys, as a replica
 // would have them at a given log entry. If a suspect has the same sums in its gaps as an intact
 // replica, it is intact, too.
+//
+// For example, store 1 has a damaged SST block with the keys c to f. Its replica has applied entry
+// 10, and the intact replica on store 2 has applied 12. Both stores sum up c to f at entry 12:
+// store 1 adds the writes of 11 and 12 from its log. If the sums are equal, the planner clears the
+// gaps.
+//
+// The planner reads no store. It puts questions for the sums into the plan, and runs again with the
+// answers. Until then, a suspect keeps its gaps.
+//
+// In a report, Gaps is the reason for the gaps, or "". GapKeys are their keys; none means the
+// entire range. Restored says that the raft log has given all lost records back. Doubts says which
+// kinds of records may be wrong: write records, values, raw pairs, or the region and apply states.
 
-// proofs is what sums tell about the replicas of damaged stores, and what they have yet to tell.
+// proofs has the results of a prover, other than the replicas that it has proven intact.
 type proofs struct {
 	// alike has the regions whose replicas all have gaps, and all have the same rows. They lack the
 	// same records, if any, so a snapshot would give them nothing.
@@ -37,8 +49,9 @@ type prover struct {
 	targets map[*plan.PeerReport]*plan.PeerReport
 	// proven has the suspects that are proven intact so far. They can then prove others.
 	proven map[*plan.PeerReport]bool
-	// safePoint: no reader and no lock needs a version that a newer one hides at this time.
-	// exact: GC has deleted no other version.
+	// safePoint is the lowest stated GC safe point, or the start_ts of the oldest lock if that is
+	// earlier. The sums omit versions that were already superseded then, because nobody needs them.
+	// exact is true if GC is known not to have gone beyond safePoint.
 	safePoint mvcc.TS
 	exact     bool
 	raw       bool // a store has data of RawKV
@@ -97,6 +110,7 @@ func newProver(f *cluster.Facts, in plan.Input, opt plan.Options) *prover {
 	}
 	for _, p := range in.Peers {
 		for _, g := range p.EntriesAbove(p.Applied) {
+			// Only a CommitMerge has a Source.
 			if g.Admin != nil && g.Admin.Source != nil {
 				x.targets[x.peer(g.Admin.Source.ID, p.StoreID)] = p
 			}
@@ -154,37 +168,42 @@ func (x *prover) doubtedKeys(p *plan.PeerReport) []plan.Span {
 	return plan.Union(p.Holes(anyCF))
 }
 
-// matchesIntactReplica tells whether an intact replica has the same sums as p. If the other stores
-// have merged the region away, it is a replica of the region that has its keys.
-func (x *prover) matchesIntactReplica(p *plan.PeerReport) bool {
-	keys := x.doubtedKeys(p)
+// matchesIntactReplica tells whether an intact replica has the same sums as suspect. If the other
+// stores have merged the region away, it is a replica of the region that has its keys.
+func (x *prover) matchesIntactReplica(suspect *plan.PeerReport) bool {
+	keys := x.doubtedKeys(suspect)
 	seen := map[*plan.PeerReport]bool{}
-	// t is first p, and then each replica on its store into which unapplied merges bring its keys.
-	for t := p; t != nil && !seen[t]; t = x.targets[t] {
-		seen[t] = true
-		for _, w := range x.replicas(t.RegionID) {
-			if w == t || !x.isIntact(w) {
+	// holder is first suspect, and then each replica on its store into which unapplied merges bring
+	// its keys.
+	for holder := suspect; holder != nil && !seen[holder]; holder = x.targets[holder] {
+		seen[holder] = true
+		for _, reference := range x.replicas(holder.RegionID) {
+			if reference == holder || !x.isIntact(reference) {
 				continue
 			}
-			// Both stores must bring the keys to the same entry. The rows must come from p alone on
-			// one side, and only from intact replicas on the other.
-			own, theirs := x.routes(t, w, keys)
+			// Both stores must bring the keys to the same entry. The rows must come from suspect
+			// alone on one side, and only from intact replicas on the other.
+			own, theirs := x.routes(holder, reference, keys)
 			if own == nil {
 				continue
 			}
-			fromSuspectAlone := slices.Equal(own.peers, []*plan.PeerReport{p})
+			fromSuspectAlone := slices.Equal(own.peers, []*plan.PeerReport{suspect})
 			notIntact := func(o *plan.PeerReport) bool { return !x.isIntact(o) }
 			if !fromSuspectAlone || slices.ContainsFunc(theirs.peers, notIntact) {
 				continue
 			}
-			q := x.question([]*plan.PeerReport{p}, t.RegionID, max(t.Applied, w.Applied),
+			q := x.question([]*plan.PeerReport{suspect}, holder.RegionID,
+				max(holder.Applied, reference.Applied),
 				slices.Concat(own.sources, theirs.sources))
 			// One class with both replicas means equal sums.
-			if classes := x.compare(q, p, w); len(classes) == 1 && len(classes[0]) == 2 {
+			if classes := x.compare(q, suspect, reference); len(classes) == 1 &&
+				len(classes[0]) == 2 {
 				return true
 			}
-			// In these cases GC cannot have made the sums differ. Otherwise try the next replica:
-			// its store may have collected the same versions as that of p.
+			// The sums differ, or are missing. Give up if GC cannot explain a difference: the safe
+			// point is exact, or the sums cover only locks or only the newest versions. Otherwise
+			// try the next replica, whose store may have collected the same versions as that of
+			// suspect.
 			if x.exact || q.OnlyLocks || q.Since == mvcc.MaxTS {
 				return false
 			}
@@ -194,7 +213,8 @@ func (x *prover) matchesIntactReplica(p *plan.PeerReport) bool {
 }
 
 // proveByEachOther handles a region without an intact replica. Replicas with equal sums are intact
-// if each key is outside the gaps of one of them.
+// if no record lies in the gaps of all of them. For example, one has a gap from a to c, and another
+// from m to p. Each then confirms the rows in the gap of the other.
 func (x *prover) proveByEachOther(peers []*plan.PeerReport) {
 	suspects := slices.DeleteFunc(slices.Clone(peers),
 		func(p *plan.PeerReport) bool { return !x.isSuspect(p) })
@@ -234,7 +254,8 @@ func (x *prover) proveByEachOther(peers []*plan.PeerReport) {
 			!slices.ContainsFunc(class,
 				func(p *plan.PeerReport) bool { return p.Doubts().States || p.Mended }):
 			// All replicas are equal, and may lack the same records. A snapshot would bring
-			// nothing, so the region can keep them all.
+			// nothing, so the region can keep them all. Mend.Sees has checked that all other voters
+			// are stopped, so that their reports still hold.
 			x.alike[top.RegionID] = lost
 		}
 	}
@@ -248,11 +269,12 @@ func gapsOf(p *plan.PeerReport) []plan.Damage {
 }
 
 // sharedDamage returns the records that each of some replicas may lack.
-func sharedDamage(peers []*plan.PeerReport, of func(*plan.PeerReport) []plan.Damage) []plan.Damage {
-	shared := of(peers[0])
+func sharedDamage(peers []*plan.PeerReport,
+	damageOf func(*plan.PeerReport) []plan.Damage) []plan.Damage {
+	shared := damageOf(peers[0])
 	for _, p := range peers[1:] {
 		var both []plan.Damage
-		theirs := of(p)
+		theirs := damageOf(p)
 		for _, d := range shared {
 			for _, o := range theirs {
 				// Two damages must share keys and a column family.
@@ -280,28 +302,35 @@ func sharedDamage(peers []*plan.PeerReport, of func(*plan.PeerReport) []plan.Dam
 	return shared
 }
 
-// routes returns how two replicas of a region bring some keys to the last entry that one of them
-// has applied. It returns nil if they need not have the same rows there.
-func (x *prover) routes(p, w *plan.PeerReport, keys []plan.Span) (own, theirs *route) {
-	index := max(p.Applied, w.Applied)
-	if same, known := plan.SameAt(p, w, index); !same || !known {
+// routes checks that two replicas of a region can be compared at the higher of their applied
+// indexes. It returns a route for each: own for p, and theirs for other. A route describes how a
+// store gets to that index through its unapplied entries. Its peers are the replicas of the store
+// that hold the keys now, and its sources are the regions that merge in on the way.
+//
+// Both results are nil if even intact replicas could have different rows there, or if a store
+// cannot compute its rows at that index.
+func (x *prover) routes(p, other *plan.PeerReport, keys []plan.Span) (own, theirs *route) {
+	index := max(p.Applied, other.Applied)
+	if same, known := plan.SameAt(p, other, index); !same || !known {
 		return nil, nil
 	}
-	own, theirs = x.route(p, index, keys), x.route(w, index, keys)
+	own, theirs = x.route(p, index, keys), x.route(other, index, keys)
 	if own == nil || theirs == nil || own.state != theirs.state ||
 		!own.region.Equal(*theirs.region) {
 		return nil, nil
 	}
-	// With States, the apply state of p may be a guess, so w must confirm that the entry is
+	// With States, the apply state of p may be a guess, so other must confirm that the entry is
 	// committed. Both must also have the same descriptor, and no unapplied split or merge. After a
 	// guess, the log of p begins one entry later, and a merge may need that entry.
 	if p.Doubts().States {
-		committed := index <= max(w.Applied, w.Commit)
-		if !committed || !p.Region.Equal(*w.Region) || p.SplitsOrMerges() || w.SplitsOrMerges() {
+		committed := index <= max(other.Applied, other.Commit)
+		if !committed || !p.Region.Equal(*other.Region) || p.SplitsOrMerges() ||
+			other.SplitsOrMerges() {
 			return nil, nil
 		}
 	}
-	// A rewind may drop the entries that make the replicas equal.
+	// A rewind may drop the unapplied entries that make the replicas equal. So both routes must be
+	// idle: none of their entries changes a record or the region.
 	if x.rewinds() && !(own.idle && theirs.idle) {
 		return nil, nil
 	}
@@ -364,27 +393,27 @@ func (x *prover) question(suspects []*plan.PeerReport, region, index uint64,
 	})
 	q := sumQuestion{kind: plan.AskReplicaSum, ReplicaQuery: plan.ReplicaQuery{RegionID: region,
 		Last: index, Sources: slices.Compact(sources)}}
-	d := plan.Doubt{Since: mvcc.MaxTS}
+	doubt := plan.Doubt{Since: mvcc.MaxTS}
 	for _, p := range suspects {
-		d = d.Or(p.Doubts())
+		doubt = doubt.Or(p.Doubts())
 		q.Spans = append(q.Spans, x.doubtedKeys(p)...)
 	}
 	q.Spans = plan.Union(q.Spans)
 	switch {
-	case !d.Writes:
+	case !doubt.Writes:
 		q.OnlyLocks = true
-	case d.Raw || x.raw:
+	case doubt.Raw || x.raw:
 		q.kind = plan.AskRecordSum
 	case x.rewinds():
 		// The rewind needs the versions of T, even if the safe point is later.
-		q.NoValues, q.SafePoint = !d.Values, min(x.safePoint, x.opt.ToTS)
+		q.NoValues, q.SafePoint = !doubt.Values, min(x.safePoint, x.opt.ToTS)
 	case x.exact:
-		q.NoValues, q.SafePoint = !d.Values, x.safePoint
+		q.NoValues, q.SafePoint = !doubt.Values, x.safePoint
 	default:
 		// GC may have gone beyond x.safePoint. Cover the newest version of each row, and older ones
-		// only after d.Since, where damage can have changed them. If only one store has collected
-		// these, the sums differ, and prove nothing.
-		q.NoValues, q.SafePoint, q.Since = !d.Values, x.safePoint, d.Since
+		// only after doubt.Since, where damage can have changed them. If only one store has
+		// collected these, the sums differ, and prove nothing.
+		q.NoValues, q.SafePoint, q.Since = !doubt.Values, x.safePoint, doubt.Since
 	}
 	q.id = fmt.Sprintf("replica-%d-%s", q.RegionID, plan.FingerprintOf(fmt.Appendf(nil,
 		"%s %d %d %d %t %t %x %v", q.kind, q.Last, q.SafePoint, q.Since, q.OnlyLocks, q.NoValues,

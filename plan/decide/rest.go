@@ -11,6 +11,10 @@ import (
 // This file lets an intact replica borrow log entries from other stores. For example, store 1 is
 // intact, and its log ends at 10. Store 2 has committed entries up to 15, but a damaged SST. The
 // plan keeps store 1, and gives it the entries 11 to 15 from store 2, the donor.
+//
+// A report has no log entries, only a summary: each plan.LogGroup describes a run of similar
+// entries. So borrowing takes two rounds of planning. The first chooses the donors, and asks their
+// stores for the entries. The second finds the entries in the answers.
 
 // borrowedLog has the log entries that the repair gives an intact replica from other stores. Raft
 // could not send them: the logs that have them belong to replicas with gaps, or begin after the
@@ -32,11 +36,14 @@ func (in *input) hasLogHoles(p *plan.PeerReport) bool {
 // completeLogs returns a copy of the input with longer logs. If all intact replicas of a region
 // lack committed entries, the best of them borrows these entries. All later steps see its longer
 // log.
+//
+// refused are the replicas that the plan must not keep. The questions to donors are added to n.
 func completeLogs(in *input, refused refusals, n *notes) *input {
 	if !in.completesLogs() {
 		return in
 	}
 	out := *in
+	// ackedEnd needs forgetful: the stores that have lost entries of some raft log.
 	out.forgetful, out.borrowed = findForgetful(in.reports), map[*plan.PeerReport]*borrowedLog{}
 	peers := in.reports.Peers // sorted by region
 	for first, end := 0, 0; first < len(peers); first = end {
@@ -55,15 +62,16 @@ func completeLogs(in *input, refused refusals, n *notes) *input {
 	return &out
 }
 
-// completeLog returns the best intact replica of a region with a longer log, and its index in
-// peers. It returns nil if that replica needs no entries of others, or if the stores have yet to
-// send them.
+// completeLog extends the log of the best intact replica of one region. at is the index of that
+// replica in peers, longer is a copy of its report with the extended log, and borrowed has the new
+// entries. longer is nil if no entries are needed or available, or if the donors have yet to send
+// them.
 func (in *input) completeLog(peers []*plan.PeerReport, refused refusals,
-	n *notes) (at int, longer *plan.PeerReport, r *borrowedLog) {
-	var w *plan.PeerReport // the intact replica that gets the entries
-	var end uint64         // the last entry that w can apply itself
-	var most uint64        // the same of any intact replica, also of one in a merge
-	var known uint64       // the last entry that must not be lost
+	n *notes) (at int, longer *plan.PeerReport, borrowed *borrowedLog) {
+	var receiver *plan.PeerReport // the intact replica that gets the entries
+	var ownEnd uint64             // the last entry that receiver can apply without help
+	var intactEnd uint64          // the highest such entry of all intact replicas, merging ones too
+	var committedEnd uint64       // the last entry that must not be lost
 	// Replicas from before an earlier repair neither give nor get entries.
 	all := peers
 	peers = slices.DeleteFunc(slices.Clone(all), func(p *plan.PeerReport) bool {
@@ -72,81 +80,85 @@ func (in *input) completeLog(peers []*plan.PeerReport, refused refusals,
 	})
 	// Choose the intact replica that gets farthest by itself.
 	for _, p := range peers {
+		// acked is the last entry of p that the plan must treat as committed.
 		acked, _ := in.ackedEnd(p, peers)
-		known = max(known, acked)
+		committedEnd = max(committedEnd, acked)
 		if !isUsable(p, refused) || p.Gaps != "" {
 			continue
 		}
 		reach := in.applicableEnd(p, peers)
-		most = max(most, reach)
-		winsTie := w != nil && reach == end && p.Applied > w.Applied
-		better := w == nil || reach > end || winsTie
+		intactEnd = max(intactEnd, reach)
+		winsTie := receiver != nil && reach == ownEnd && p.Applied > receiver.Applied
+		better := receiver == nil || reach > ownEnd || winsTie
 		if p.State == raftstate.Normal && better {
-			w, end = p, reach
+			receiver, ownEnd = p, reach
 		}
 	}
-	if w == nil || known <= most {
+	if receiver == nil || committedEnd <= intactEnd {
 		return 0, nil, nil
 	}
-	// x is the copy of w whose log grows, by the entries of one donor after the other.
-	x := copyPeer(w)
-	r = &borrowedLog{after: end}
-	x.Log = upTo(w.Log, end)
-	x.LastTerm, _ = w.TermAt(end)
+	// extended is the copy of receiver whose log grows, by the entries of one donor after the
+	// other.
+	extended := copyPeer(receiver)
+	borrowed = &borrowedLog{after: ownEnd}
+	extended.Log = upTo(receiver.Log, ownEnd)
+	extended.LastTerm, _ = receiver.TermAt(ownEnd)
 	asked := false
-	for next := end; next < known; {
-		from := findDonor(x, peers, next, known)
-		if from == nil {
-			if filled := r.fillHole(x, peers, next); !filled {
+	for last := ownEnd; last < committedEnd; {
+		donor := findDonor(extended, peers, last, committedEnd)
+		if donor == nil {
+			if filled := borrowed.fillHole(extended, peers, last); !filled {
 				break
 			}
-			next = x.Last
+			last = extended.Last
 			continue
 		}
-		to := reachOf(from, next)
-		q := logQuestion(w.RegionID, from.StoreID, next+1, to)
-		a := plan.AskLog.Value(in.Answer(q.ID, from.StoreID))
-		if a == nil {
+		to := reachOf(donor, last)
+		q := logQuestion(receiver.RegionID, donor.StoreID, last+1, to)
+		answer := plan.AskLog.Value(in.Answer(q.ID, donor.StoreID))
+		if answer == nil {
 			n.questions[q.ID], asked = q, true
-		} else if uint64(len(a.Entries)) != to-next {
+		} else if uint64(len(answer.Entries)) != to-last {
 			break // the entries cannot be read any more
 		} else {
-			r.entries = append(r.entries, a.Entries...)
+			borrowed.entries = append(borrowed.entries, answer.Entries...)
 		}
 		// Go on without the answer, too, so that one round asks all donors.
-		x.Log = append(x.Log, between(from.Log, next, to)...)
-		x.Last, next = to, to
-		x.LastTerm, _ = from.TermAt(to)
+		extended.Log = append(extended.Log, between(donor.Log, last, to)...)
+		extended.Last, last = to, to
+		extended.LastTerm, _ = donor.TermAt(to)
 	}
-	if asked || len(r.entries) == 0 {
+	if asked || len(borrowed.entries) == 0 {
 		return 0, nil, nil
 	}
-	return slices.Index(all, w), x, r
+	return slices.Index(all, receiver), extended, borrowed
 }
 
 // maxHole is how many missing entries in a row may become empty ones.
 const maxHole = 100_000
 
-// fillHole bridges entries that no log has. If the log of x ends at 10 (end), and another log goes
-// on at 14, it appends empty entries 11 to 13. It notes them as lost.
+// fillHole bridges entries that no log has. If the log of receiver ends at 10 (end), and another
+// log goes on at 14, it appends empty entries 11 to 13. It notes them as lost.
 //
-// The entry after the hole must be empty, or have the region version of x and not change the
+// The entry after the hole must be empty, or have the region version of receiver and not change the
 // descriptor. Otherwise the hole may hide a split or a merge. fillHole returns false if there is no
 // such entry, or if the hole is longer than maxHole.
-func (r *borrowedLog) fillHole(x *plan.PeerReport, peers []*plan.PeerReport, end uint64) bool {
+func (r *borrowedLog) fillHole(receiver *plan.PeerReport, peers []*plan.PeerReport,
+	end uint64) bool {
 	// last is the last entry of the hole. Look at the first readable entry after end in each log,
 	// and take the shortest hole.
-	last, term := uint64(0), x.LastTerm
+	last, term := uint64(0), receiver.LastTerm
 	for _, p := range peers {
-		for _, g := range p.EntriesAbove(end) {
-			if g.Kind == plan.GroupMissing {
+		for _, entries := range p.EntriesAbove(end) {
+			if entries.Kind == plan.GroupMissing {
 				continue
 			}
-			sameDescriptor := g.Epoch.Version == x.Region.Epoch.Version && !g.Changes(x.Region)
-			canFollowHole := g.Kind == plan.GroupEmpty || sameDescriptor
-			shortest := last == 0 || g.First-1 < last
-			if canFollowHole && g.First > end+1 && shortest {
-				last = g.First - 1
+			sameDescriptor := entries.Epoch.Version == receiver.Region.Epoch.Version &&
+				!entries.Changes(receiver.Region)
+			canFollowHole := entries.Kind == plan.GroupEmpty || sameDescriptor
+			shortest := last == 0 || entries.First-1 < last
+			if canFollowHole && entries.First > end+1 && shortest {
+				last = entries.First - 1
 				if t, ok := p.TermAt(last); ok {
 					term = t
 				}
@@ -162,9 +174,9 @@ func (r *borrowedLog) fillHole(x *plan.PeerReport, peers []*plan.PeerReport, end
 	}
 	r.holes = append(r.holes, plan.LostEntries{First: end + 1, Last: last,
 		Why: "no log has them any more"})
-	x.Log = append(x.Log, plan.LogGroup{First: end + 1, Last: last, Term: term,
+	receiver.Log = append(receiver.Log, plan.LogGroup{First: end + 1, Last: last, Term: term,
 		Kind: plan.GroupEmpty})
-	x.Last, x.LastTerm = last, term
+	receiver.Last, receiver.LastTerm = last, term
 	return true
 }
 
@@ -191,9 +203,9 @@ func (in *input) applicableEnd(p *plan.PeerReport, peers []*plan.PeerReport) uin
 	return end
 }
 
-// findDonor returns the replica whose log continues x after the entry at end, and reaches farthest.
-// known is the last entry that is known to be committed.
-func findDonor(x *plan.PeerReport, peers []*plan.PeerReport,
+// findDonor returns the replica whose log continues receiver after the entry at end, and reaches
+// farthest. known is the last entry that is known to be committed.
+func findDonor(receiver *plan.PeerReport, peers []*plan.PeerReport,
 	end, known uint64) (best *plan.PeerReport) {
 	for _, p := range peers {
 		to := reachOf(p, end)
@@ -202,7 +214,7 @@ func findDonor(x *plan.PeerReport, peers []*plan.PeerReport,
 		}
 		// The donor must have the same entry at end. If the reports cannot tell, the donor must
 		// know that the next entry is committed: committed entries are the same in all logs.
-		continues, sure := plan.SameAt(x, p, end)
+		continues, sure := plan.SameAt(receiver, p, end)
 		if !sure {
 			committed, _ := p.CommittedEnd()
 			continues = committed > end && end <= known
@@ -261,8 +273,10 @@ func logQuestion(region, store, first, last uint64) *plan.Question {
 		plan.LogQuery{RegionID: region, First: first, Last: last})
 }
 
-// completesLogs tells whether replicas take committed entries from the logs of others. A rewind of
-// sound stores needs none: it keeps the replica with the longest log.
+// completesLogs tells whether this plan lets replicas borrow entries. A plan without a rewind
+// always does. A rewind can simply keep the replica with the longest log, unless that replica may
+// have gaps. So a rewind borrows only if a store is damaged, if replicas are known to differ, or if
+// the planner itself compares their rows at T.
 func (in *input) completesLogs() bool {
 	return !in.rewinds() || in.heals() || len(in.opt.Examination.Differences) > 0 ||
 		comparesAtT(in.Facts, in.opt)

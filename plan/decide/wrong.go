@@ -13,6 +13,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// This file checks the raft records of each replica against each other, and against those of the
+// other replicas. The rules use these fields of a report:
+//   - From the raft state: Last, the last log index, and HardTerm and HardCommit of the hard state.
+//   - From the apply state: Applied, Truncated and CommitTerm. NoApply says that it is missing.
+//   - Commit is the higher of the commit indexes in these two records.
+//   - Usable says that the replica has the data of its range, and a known applied index. If Gaps is
+//     "" as well, the replica is intact.
+//   - Stops returns why TiKV would fail on the replica, or "".
+//
+// opt.Winners has, by region, the store whose replica the operator has chosen with --winner.
+
 // withoutWrongRecords finds the replicas whose raft records cannot be true, although their
 // checksums are good. An example is an applied index of 9000 in a region whose logs all end at 50.
 // The planner would take that replica for the newest one.
@@ -25,19 +36,20 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 	marked := map[*plan.PeerReport]*plan.PeerReport{}
 	// mark replaces a replica by a copy on which TiKV would not start, for the given reason.
 	mark := func(p *plan.PeerReport, format string, args ...any) *plan.PeerReport {
-		q := copyPeer(p)
-		marked[p] = q
-		q.StartRules = slices.Concat([]plan.StartRule{{Message: fmt.Sprintf(format, args...),
+		copied := copyPeer(p)
+		marked[p] = copied
+		copied.StartRules = slices.Concat([]plan.StartRule{{Message: fmt.Sprintf(format, args...),
 			Consequence: raftstate.StopsStart.String()}}, p.StartRules)
-		return q
+		return copied
 	}
-	// giveUp also rules out the rows of a marked replica. distrustLog keeps them, if they are
-	// intact.
-	giveUp := func(q *plan.PeerReport) {
-		q.Usable, q.OnlyLog, q.Reason = false, false, q.StartRules[0].Message
+	// giveUp also forbids the plan to use the rows of a marked replica.
+	giveUp := func(copied *plan.PeerReport) {
+		copied.Usable, copied.OnlyLog, copied.Reason = false, false, copied.StartRules[0].Message
 	}
-	distrustLog := func(q *plan.PeerReport) {
-		q.OnlyLog = q.Usable && q.Gaps == "" && !q.NoApply
+	// distrustLog is milder. If the rows and the apply state are intact, it notes that only the
+	// raft log is at fault (OnlyLog), so that the rows can be kept.
+	distrustLog := func(copied *plan.PeerReport) {
+		copied.OnlyLog = copied.Usable && copied.Gaps == "" && !copied.NoApply
 	}
 	refuted := refutedClaim(in, opt)
 	for r := range in.Regions() {
@@ -50,46 +62,49 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 			right := cmp.Or(outvotesRange(p, r.Live), refutesVersion(p, r.Live))
 			switch {
 			case !plan.StartBeforeEnd(p.Region.StartKey, p.Region.EndKey):
-				q := mark(p, "its range ends before it starts")
-				q.Region = new(withPossibleRange(*p.Region, r.Live))
-				giveUp(q)
+				copied := mark(p, "its range ends before it starts")
+				copied.Region = new(withPossibleRange(*p.Region, r.Live))
+				giveUp(copied)
 			case right != nil && opt.Winners[r.ID] != p.StoreID:
-				q := mark(p, "its region record is not that of store %d", right.StoreID)
-				q.Region = new(withPossibleRange(*p.Region, []*plan.PeerReport{right}))
-				giveUp(q)
+				copied := mark(p, "its region record is not that of store %d", right.StoreID)
+				copied.Region = new(withPossibleRange(*p.Region, []*plan.PeerReport{right}))
+				giveUp(copied)
 			case p.State == raftstate.Applying:
 				// The remaining rules do not hold while a replica applies a snapshot.
 			case p.NoApply && !p.Usable && p.Last > raftstate.InitLogIndex && p.Stops() == "":
 				// TiKV would apply its entire log again, on rows that nobody could compare.
 				giveUp(mark(p, "it has a raft log, and no apply state"))
-			case p.HardCommit > p.Last: // no lost write explains this: both are in one record
-				q := mark(p, "its raft state has a commit index after its last entry")
-				q.Commit = p.Applied
-			case p.Truncated.Index > p.Applied: // likewise
-				q := mark(p, "its apply state has a truncated index after its applied index")
-				q.Truncated = raftstate.TruncatedState{Index: p.Applied, Term: p.AppliedTerm}
+			case p.HardCommit > p.Last:
+				// Both indexes are in one record, so a lost write cannot explain this.
+				copied := mark(p, "its raft state has a commit index after its last entry")
+				copied.Commit = p.Applied
+			case p.Truncated.Index > p.Applied:
+				// These two are in one record as well.
+				copied := mark(p, "its apply state has a truncated index after its applied index")
+				copied.Truncated = raftstate.TruncatedState{Index: p.Applied, Term: p.AppliedTerm}
 			case (p == refuted || isUnfounded(p, opt)) && opt.Winners[r.ID] == p.StoreID:
 				// Its apply state names an entry that no replica has, but --winner keeps it. If its
-				// applied index is false, it never applies the entries before that index.
+				// applied index is false, it never applies the entries before that index. So the
+				// loss statement lists its keys as possibly lost.
 				const byWinner = true
 				out.choices = append(out.choices, undecidedKeys(spanOf(p.Region), byWinner))
 			case p == refuted, isUnfounded(p, opt):
-				q := mark(p, "its apply state names log entry %d, which no replica has",
+				copied := mark(p, "its apply state names log entry %d, which no replica has",
 					max(p.Applied, p.Commit))
-				q.Applied, q.Commit = min(p.Applied, p.HardCommit), p.HardCommit
-				giveUp(q)
+				copied.Applied, copied.Commit = min(p.Applied, p.HardCommit), p.HardCommit
+				giveUp(copied)
 			case p.Commit <= p.Last && hasUnknownTerm(p, r.Live):
 				giveUp(mark(p, "its apply state names term %d, which no replica has seen",
 					p.CommitTerm))
 			case termFallsAfter(p) != 0:
 				index := termFallsAfter(p)
-				q := mark(p, "its log entry %d has a higher term than the next one", index)
-				q.Log = withoutEntry(p.Log, index)
+				copied := mark(p, "its log entry %d has a higher term than the next one", index)
+				copied.Log = withoutEntry(p.Log, index)
 				if index > p.Applied {
-					q.Commit = min(p.Commit, p.Applied)
-					giveUp(q)
+					copied.Commit = min(p.Commit, p.Applied)
+					giveUp(copied)
 				} else {
-					distrustLog(q)
+					distrustLog(copied)
 				}
 			case badAppliedEntry(p) != 0 && p.Stops() == "":
 				distrustLog(mark(p, "its log entry %d is damaged, and followers may need it",
@@ -99,10 +114,10 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 		// An unapplied entry may differ between logs although it has the same term.
 		if d := findDispute(r.Live, opt.Winners[r.ID]); d != nil {
 			for _, p := range d.wrong {
-				q := mark(p, "its log entry %d differs from that of store %d", d.index,
+				copied := mark(p, "its log entry %d differs from that of store %d", d.index,
 					d.right.StoreID)
-				q.Commit, q.Log = min(p.Commit, d.index-1), withoutEntry(p.Log, d.index)
-				giveUp(q)
+				copied.Commit, copied.Log = min(p.Commit, d.index-1), withoutEntry(p.Log, d.index)
+				giveUp(copied)
 			}
 			if !d.settled {
 				out.problems = append(out.problems, d.problem(in))
@@ -116,8 +131,8 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 	if len(marked) > 0 {
 		in.Peers = slices.Clone(in.Peers)
 		for i, p := range in.Peers {
-			if q := marked[p]; q != nil {
-				in.Peers[i] = q
+			if copied := marked[p]; copied != nil {
+				in.Peers[i] = copied
 			}
 		}
 	}
@@ -186,9 +201,12 @@ func sameRange(a, b *raftstate.Region) bool {
 // raftstore.max-apply-unpersisted-log-limit.
 const farAhead = 1024
 
-// refutedClaim returns the replica whose applied index or commit index names an entry that cannot
-// exist; nil if there is none. That index is its claim. The claim is refuted if loneClaim finds it,
-// no other replica comes near it, and an intact replica can take over.
+// refutedClaim returns the replica that claims to have applied or committed an entry that cannot
+// exist; nil if there is none. All of this must hold:
+//   - The claimed index is far beyond the replica's own log, and nothing else in the cluster points
+//     to lost log entries (loneClaim).
+//   - No other replica of the region comes near that index.
+//   - An intact replica can take over.
 //
 // If the claim is true after all, the guard finds the rows that only this replica has.
 func refutedClaim(in plan.Input, opt plan.Options) *plan.PeerReport {
@@ -314,6 +332,7 @@ func findDispute(peers []*plan.PeerReport, winner uint64) *dispute {
 		applied = max(applied, p.Applied)
 	}
 	for _, p := range peers {
+		// p.Sums has a checksum for each of the last entries of the log. Begin with the oldest.
 		for n := p.Sums.Len(); n > 0; n-- {
 			if at := p.Last + 1 - n; at > applied {
 				if d := disputeAt(at, p, peers, winner); d != nil {
@@ -329,8 +348,9 @@ func findDispute(peers []*plan.PeerReport, winner uint64) *dispute {
 func disputeAt(index uint64, p *plan.PeerReport, peers []*plan.PeerReport, winner uint64) *dispute {
 	sum := func(o *plan.PeerReport) string { return o.Sums.At(index, o.Last) }
 	term, _ := p.TermAt(index)
-	// holds tells whether o has a readable entry of this term, with a checksum. Rivals may have had
-	// different leaders in one term, so they do not count.
+	// holds tells whether o has a readable entry of this term, with a checksum. o does not count if
+	// its descriptor contradicts that of p (areRivals): the two may have had different leaders in
+	// one term.
 	holds := func(o *plan.PeerReport) bool {
 		g, _ := o.GroupAt(index)
 		return sum(o) != "" && g.Term == term && !g.Undecodable() && !areRivals(p, o)

@@ -14,13 +14,21 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
-// The loss statement (plan.Losses) gives each key range a fate: lost, possibly lost, idle or
-// complete. Catalog.Of makes it in four steps. It cuts the findings at the borders of tables, joins
-// those of one fate, lets the worse fate win where they overlap, and sums up each table.
+// The loss statement (plan.Losses) tells the operator which data a repair cannot save. It gives
+// each key range a fate: lost, possibly lost, idle or complete. Idle means that the keys show no
+// recent write, but only a lost replica could prove that there was none.
+//
+// Catalog.Of makes the statement in four steps. It cuts the findings at the borders of SQL tables,
+// merges those of one fate, lets the worse fate win where they overlap, and sums up each table.
+//
+// For example, one finding says that the keys [a, k) are possibly lost, and another that [c, e) are
+// lost. The statement has three ranges: [a, c) possibly lost, [c, e) lost, and [e, k) possibly
+// lost.
 
 // Finding says that some keys are not proven to be complete.
 type Finding struct {
 	plan.Span
+	// Missing has the fate, its cause, the estimated rows, and the period of the missing commits.
 	plan.Missing
 	// Shared: the loss is somewhere in the span, and nobody knows in which of its tables. Such a
 	// finding is not cut at their borders.
@@ -73,8 +81,8 @@ func (c *Catalog) tablesIn(s plan.Span) []int64 {
 	return c.ids[i:j]
 }
 
-// Parts cuts a span at the borders of the tables and of the schema. The table of the keys between
-// them, and of the schema, is 0.
+// Parts cuts s at the borders of the known tables and of TiDB's schema keys, and calls fn for each
+// part in key order. table is 0 for the schema, and for keys outside of all tables.
 func (c *Catalog) Parts(s plan.Span, fn func(part plan.Span, table int64)) {
 	if len(c.ids) == 0 {
 		fn(s, 0)
@@ -151,7 +159,9 @@ func tablesOf(ranges []plan.LossRange) map[int64]string {
 
 // Of returns the statement of the findings alone. If findings overlap, the worst fate counts.
 func (c *Catalog) Of(found []Finding) *plan.Losses {
-	for _, f := range found { // lost rows can be all that shows a table
+	// A finding with rows or a name shows that its table has existed, even if the schema lacks it.
+	// Add such tables to the catalog.
+	for _, f := range found {
 		if id := plan.TableOf(f.Start); id != 0 && (f.Rows > 0 || f.Name != "") {
 			if i, known := slices.BinarySearch(c.ids, id); !known {
 				c.ids = slices.Insert(c.ids, i, id)
@@ -199,28 +209,28 @@ func (c *Catalog) merge(found []Finding) (out []Finding) {
 			out = append(out, f)
 			continue
 		}
-		o := &out[len(out)-1]
-		overlap := plan.StartBeforeEnd(f.Start, o.End)
-		if !overlap && !c.continues(*o, f) {
+		prev := &out[len(out)-1]
+		overlap := plan.StartBeforeEnd(f.Start, prev.End)
+		if !overlap && !c.continues(*prev, f) {
 			out = append(out, f)
 			continue
 		}
 		// Two SSTs hold different records. All other findings may count the same rows.
-		rows := o.Rows + f.Rows
-		if overlap && (f.Cause != plan.LossSST || o.Cause != plan.LossSST) {
-			rows = max(o.Rows, f.Rows)
+		rows := prev.Rows + f.Rows
+		if overlap && (f.Cause != plan.LossSST || prev.Cause != plan.LossSST) {
+			rows = max(prev.Rows, f.Rows)
 		}
-		widenPeriod(&o.Missing, f.Missing)
-		if o.Cause == plan.LossOutcome { // it only follows from another cause
-			o.Cause = f.Cause
+		widenPeriod(&prev.Missing, f.Missing)
+		if prev.Cause == plan.LossOutcome { // it only follows from another cause
+			prev.Cause = f.Cause
 		}
-		o.Rows = rows
-		o.Shared = o.Shared || f.Shared
-		if o.Shared {
-			o.table = 0
+		prev.Rows = rows
+		prev.Shared = prev.Shared || f.Shared
+		if prev.Shared {
+			prev.table = 0
 		}
-		if plan.CompareEnds(f.End, o.End) > 0 {
-			o.End = f.End
+		if plan.CompareEnds(f.End, prev.End) > 0 {
+			prev.End = f.End
 		}
 	}
 	return out
@@ -237,6 +247,8 @@ func (c *Catalog) continues(f, next Finding) bool {
 }
 
 // widenPeriod extends the period in which m lacks writes, so that it covers the period of o.
+//
+// A period is (Since, Until]. An Until of 0 means that it lasts until the cluster stopped.
 func widenPeriod(m *plan.Missing, o plan.Missing) {
 	if o.Since < m.Since {
 		m.Since, m.SinceTime = o.Since, o.SinceTime
@@ -348,34 +360,36 @@ func (c *Catalog) sumByTable(ranges []plan.LossRange) []plan.TableLoss {
 		name  string
 	}
 	var groups [][]plan.LossRange
-	index := map[key]int{}
-	// Ranges without a name form one group only if they are adjacent. For each fate, reach is the
-	// key at which the next range must begin for that. A lost range in between does not break a
-	// group of a milder fate: it moves the reach of that fate, too.
-	reach := map[plan.Fate][]byte{}
+	groupOf := map[key]int{}
+	// Each group becomes one line of the summary. Ranges without a name are described by their
+	// keys, so they share a group only if they are adjacent. nextStart has, for each fate, the key
+	// at which a range must begin to continue the group. A lost range does not interrupt a milder
+	// group: possibly lost [a, c) and [e, k) stay together if [c, e) is lost.
+	nextStart := map[plan.Fate][]byte{}
 	for _, r := range ranges {
 		k := key{r.Fate, r.Table, r.Name}
 		if r.Name == "" && c.hasNothingToName(r) {
 			continue
 		}
 		// Ranges with the same name form one group. Those without a name must also be adjacent.
-		if i, ok := index[k]; ok && (r.Name != "" || bytes.Equal(reach[r.Fate], r.Start)) {
+		if i, ok := groupOf[k]; ok && (r.Name != "" || bytes.Equal(nextStart[r.Fate], r.Start)) {
 			groups[i] = append(groups[i], r)
 		} else if !c.hasNothingToName(r) {
-			index[k] = len(groups)
+			groupOf[k] = len(groups)
 			groups = append(groups, []plan.LossRange{r})
 		}
+		// Advance nextStart for the fate of r, and for the milder groups that a lost r bridges.
 		for _, f := range fates[slices.Index(fates, r.Fate):] {
-			bridges := r.Fate == plan.FateLost && bytes.Equal(reach[f], r.Start)
+			bridges := r.Fate == plan.FateLost && bytes.Equal(nextStart[f], r.Start)
 			if r.Name == "" && (f == r.Fate || bridges) {
-				reach[f] = r.End
+				nextStart[f] = r.End
 			}
 		}
 	}
 	out := []plan.TableLoss{}
 	for _, g := range groups {
-		_, lost := index[key{plan.FateLost, g[0].Table, g[0].Name}]
-		_, possible := index[key{plan.FatePossible, g[0].Table, g[0].Name}]
+		_, lost := groupOf[key{plan.FateLost, g[0].Table, g[0].Name}]
+		_, possible := groupOf[key{plan.FatePossible, g[0].Table, g[0].Name}]
 		idleBesideLoss := g[0].Fate == plan.FateIdle && g[0].Name != "" && (lost || possible)
 		if !idleBesideLoss {
 			out = append(out, c.sum(g))

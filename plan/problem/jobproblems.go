@@ -9,18 +9,23 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
-// These problems speak against a T because of DDL jobs, imports or restores. texts.txt has their
-// messages.
+// A rewind deletes versions by their timestamps. That is not enough to take back a DDL job, an
+// import or a restore. A job that runs at T is left half done. And a job can ingest SSTs after T
+// whose rows have timestamps before T, so the rewind keeps these rows.
+//
+// The problems in this file warn of such a T. Their messages are templates in texts.txt, which use
+// the fields and methods below.
 
 // JobAtT: a DDL job, an import or a restore is open at T.
 type JobAtT struct {
 	T    mvcc.TS    `json:"to_ts"`
-	Jobs []tidb.Job `json:"jobs"` // the first ones
+	Jobs []tidb.Job `json:"jobs"` // the first of the open jobs; More counts the rest
 	More int        `json:"more_jobs,omitempty"`
 	// Before and After are the nearest times without an open job.
 	Before GoodTime `json:"before,omitzero"`
 	After  GoodTime `json:"after,omitzero"`
-	// Leftover: the jobs are restores that have never ended, and nothing was ingested after T.
+	// Leftover is true if the jobs are restores that have never ended, and nothing was ingested
+	// after T. They have probably failed before T, so the problem is only a warning.
 	Leftover bool `json:"leftover,omitempty"`
 }
 
@@ -48,7 +53,7 @@ func (p *JobAtT) JobNames() string {
 // GoodTime is a T to choose instead, or the reason why there is none.
 type GoodTime struct {
 	TS mvcc.TS `json:"ts,omitempty"`
-	// Commits is how many a rewind to TS deletes; nil if the stores have not counted them.
+	// Commits is the number of commits that a rewind to TS deletes; nil if they were not counted.
 	Commits   *int64     `json:"commits,omitempty"`
 	Estimated bool       `json:"estimated,omitempty"`
 	None      NoGoodTime `json:"none,omitempty"`
@@ -90,11 +95,12 @@ func (g GoodTime) String() string {
 // IngestedAfterT: a rewind keeps rows that came after T, because their timestamps are older.
 type IngestedAfterT struct {
 	T      mvcc.TS `json:"to_ts"`
-	Data   string  `json:"data"`
+	Data   string  `json:"data"` // names the affected data, for the message
 	Tables []int64 `json:"table_ids,omitempty"`
 	// Oldest is the oldest commit_ts of the rows that were looked at.
 	Oldest mvcc.TS `json:"oldest_commit_ts"`
-	// Logged: a raft log has the ingest. Otherwise the SSTs may also be of raft snapshots.
+	// Logged is true if a raft log has the ingest command, which proves an import or a restore.
+	// Otherwise the SSTs may have come with a raft snapshot, so the problem is only a warning.
 	Logged bool `json:"in_raft_log"`
 }
 
@@ -107,12 +113,12 @@ func (p *IngestedAfterT) Severity() Severity {
 	return Warning
 }
 
-// ReusedIDs: a rewind keeps rows under ids of tables or indexes that the schema at T has yet to
-// give out.
+// ReusedIDs: a rewind keeps rows of tables or indexes whose ids TiDB had not yet allocated at T. A
+// new table or index would get such an id again, and begin with these rows.
 type ReusedIDs struct {
 	T            mvcc.TS `json:"to_ts"`
 	NextGlobalID int64   `json:"next_global_id"`
-	Data         string  `json:"data"`
+	Data         string  `json:"data"` // names the affected data, for the message
 }
 
 func (*ReusedIDs) Name() string       { return "reused-ids" }
