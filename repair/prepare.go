@@ -19,6 +19,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/guard"
 )
 
+// This file has the step between planning and writing. Each store gets the plan, makes its changes
+// in its view, and returns a preview. That can show that the plan keeps an unusable replica. The
+// driver then notes the replica in the planner's options, and errAgain makes it plan again.
+//
+// Several commands share this code, and d.mode tells them apart:
+//   - continues: the plan is fixed. It was given to apply, or comes from an interrupted run.
+//   - fromFiles: the command plan. The operator carries questions and answers as files, so a call
+//     to a store returns ask.ErrUnanswered until its answer is there.
+//   - onePart: apply on a single store of the plan.
+//   - mends: the command mend, which writes only one store.
+//
+// d.o are the options of the command. The parameter o are those of Run, which later writes the
+// stores; this step fills in its Force, Problems and Refused.
+
 // prepare lets all stores plan their changes, runs the guard, and sums up the loss of a rewind.
 // Each prepared store becomes one of d.members. A store keeps its planned rewind until it writes
 // it, so it reads its rows only once.
@@ -48,7 +62,7 @@ func (d *driver) prepare(ctx context.Context, o *Options) error {
 		d.members = nil
 		return nil
 	}
-	found, err := d.preview(ctx)
+	limitsOfT, err := d.preview(ctx)
 	if errors.Is(err, ask.ErrUnanswered) {
 		return nil // the command plan: the stores answer in a later exchange of files
 	} else if err != nil {
@@ -68,10 +82,11 @@ func (d *driver) prepare(ctx context.Context, o *Options) error {
 	}
 	// The rest concerns only a new rewind.
 	d.res.Loss = sumLoss(d.plan, d.reports, d.members)
-	d.res.Loss.Limits, o.Problems = found, d.res.Loss.Problems
+	d.res.Loss.Limits, o.Problems = limitsOfT, d.res.Loss.Problems
 	if !d.mode.fromFiles {
 		d.leaveUnchanged()
 	}
+	// reset does not heal. If it has met damage, it shows the preview and then refuses.
 	if d.refusesDamage() {
 		o.Refused = d.damageRefusal()
 	}
@@ -92,7 +107,7 @@ func acceptedProblems(planned, now []string) map[string]bool {
 // refusal, to show what would be lost.
 func (d *driver) refuseIfBlocked(o *Options) (goOn bool) {
 	blocking := d.plan.Blocking()
-	// The store of a mend refuses itself.
+	// In a mend, the refusal is left to the store.
 	if len(blocking) == 0 || d.mode.continues || d.mode.mends {
 		return true
 	}
@@ -106,16 +121,17 @@ func (d *driver) refuseIfBlocked(o *Options) (goOn bool) {
 // d.members. It adds the problems that the operator accepted in an interrupted run to o.Force. It
 // returns errAgain if the driver must make a new plan: see excludeStuck.
 func (d *driver) prepareRegions(ctx context.Context, o *Options) error {
-	metas, err := d.findMetas(ctx)
+	// These are the directories of PD that have a region-meta, PD's cache of region descriptors.
+	pdDirs, err := d.findMetas(ctx)
 	if err != nil {
 		return err
 	}
-	perHost := d.o.Threads
+	perHost := d.o.Threads // how many stores of one host work at the same time
 	if d.mode.continues {
 		perHost = ask.InTurn
 	}
 	var members []*Member
-	sent, dirs := agent.Send(d.plan), append(d.dirs(), metas...)
+	sentPlan, dirs := agent.Send(d.plan), append(d.dirs(), pdDirs...)
 	if d.mode.onePart {
 		members, dirs = []*Member{{Store: d.stores[0]}}, nil
 	} else {
@@ -129,10 +145,10 @@ func (d *driver) prepareRegions(ctx context.Context, o *Options) error {
 	// Each store gets the plan, and plans its changes in its view.
 	stuck := make([]uint64, len(members)) // for each store, a region that cannot apply its log
 	err = ask.Each(ctx, members, perHost, func(ctx context.Context, i int, m *Member) error {
-		if err := agent.TakePlan.Do(ctx, m, sent); err != nil {
+		if err := agent.TakePlan.Do(ctx, m, sentPlan); err != nil {
 			return err
 		}
-		p, err := agent.Prepare.Of(ctx, m, agent.Preparation{Force: o.Force, PDDirs: metas,
+		prepared, err := agent.Prepare.Of(ctx, m, agent.Preparation{Force: o.Force, PDDirs: pdDirs,
 			Dirs: dirs, Elapsed: time.Since(d.began), OnePart: d.mode.onePart,
 			Unasked: d.o.Confirm == nil && !d.o.OnlyFence})
 		if err != nil {
@@ -141,10 +157,10 @@ func (d *driver) prepareRegions(ctx context.Context, o *Options) error {
 			}
 			return err
 		}
-		if d.plan.Store(p.Result.StoreID) == nil {
+		if d.plan.Store(prepared.Result.StoreID) == nil {
 			return remote.Malformed(m.Dir(), "it answers for a store that the plan lacks", nil)
 		}
-		m.Prepared = *p
+		m.Prepared = *prepared
 		return nil
 	})
 	optionsChanged := d.excludeStuck(stuck)
@@ -261,5 +277,5 @@ func (d *driver) leaveUnchanged() {
 			m.Changes, d.plan.Store(m.Result.StoreID).Rewind = false, false
 		}
 	}
-	d.plan.Seal()
+	d.plan.Seal() // the plan may have changed, so compute its hash again
 }

@@ -10,9 +10,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
-// A backup keeps the flags of its command, so that status can print that command again. A host is
-// not trusted, so status prints only the commands and flags that are listed here. None of them runs
-// a program, or answers a question.
+// After an interrupted repair, status prints the command that continues it, such as "recover
+// --failed-stores 4,5 --pd PD-DIR DIR1 DIR2". This file rebuilds that command from the backups:
+// from the plan, and from the flags that the operator typed (Typed).
+//
+// A command is built as an advice.Text, a list of parts. In advice.Say, backticks make a part: a
+// list of Flags if the text begins with a flag, and otherwise a Command. %D is a data directory.
+
+// The backups come from hosts that are not trusted, so status prints only the commands and flags
+// that are listed here. None of them runs another program, or answers a prompt.
 var (
 	// storeFlags tell any command where the files of a store are, and how to read them.
 	storeFlags = []string{"wal-dir", "raft-dir", "raft-wal-dir", "titan-dir", "config",
@@ -39,7 +45,9 @@ func Repeatable(typed []advice.Flag) []advice.Flag {
 // withTypedFlags inserts the flags that the operator typed for the repair into the first command of
 // t. It takes only the flags in names.
 func (r *clusterRepair) withTypedFlags(names []string, t advice.Text) advice.Text {
-	// apply can run once for each store, and then with the paths of that store alone.
+	// apply can run separately for each store, with paths that fit only that store. So add its
+	// flags only if each directory has a journal of the repair (a part), and all stores have the
+	// same flags.
 	differs := func(p part) bool { return p.isStore() && !slices.Equal(p.Typed, r.Typed) }
 	if r.Command == agent.CommandApply && (r.hasPart(differs) || len(r.parts) < len(r.dirs)) {
 		return t
@@ -54,8 +62,9 @@ func (r *clusterRepair) withTypedFlags(names []string, t advice.Text) advice.Tex
 	return t
 }
 
-// rerunCommand returns the command that continues the plan, without directories. See
-// agent.Arguments.
+// rerunCommand returns recover or reset, with the flags that repeat the operator's decisions in the
+// plan. A run counts as the same repair only if its agent.Arguments are equal. The result has one
+// part for each flag, and no directories: the function command completes it.
 func (r *clusterRepair) rerunCommand() advice.Text {
 	p, t := r.Plan, advice.Say("`recover`")
 	add := func(format string, args ...any) { t = append(t, advice.Say(format, args...)...) }
@@ -96,7 +105,8 @@ func byHandFlag(h plan.ByHand) advice.Text {
 	return advice.Say("`--recreate %d`", h.Region)
 }
 
-// command joins a command and the flags that follow it, and adds the directories.
+// command joins the parts of t into one command line, and appends the directories of PD and of the
+// stores.
 func command(t advice.Text, pds, stores []string) advice.Text {
 	for _, dir := range pds {
 		t = append(t, advice.Say("`--pd %D`", dir)...)

@@ -16,12 +16,18 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// The guard checks that the rows which a repair deletes from one store still exist on another. This
+// file is the side of one store, and runs beside its data. Describe lists the replicas. Digests
+// returns one hash for each run of consecutive rows, so that the guard can compare stores without
+// fetching their rows. Rows returns the rows themselves, where digests are not enough.
+
 // Local answers the guard from an opened store. The repair's changes are in its overlay.
 type Local struct {
 	Store *scan.Store
 	// Now decides which raw pairs have expired.
 	Now time.Time
-	// Erased is by the id of the region that the repair writes.
+	// Erased has the rows that the overlay already hides, by the id of the region that the repair
+	// writes over them.
 	Erased map[uint64]Erased
 	// Schema returns the tables in the schema that the store has.
 	Schema func(context.Context) (Schema, error)
@@ -29,11 +35,13 @@ type Local struct {
 	Failed func(error) error
 }
 
-// Erased are the rows that the repair has taken out of the data already, on a store that keeps a
-// replica with their keys.
+// Erased describes rows that the repair deletes inside the range of a replica that the store keeps.
+// A reader of the view no longer finds these rows, so the repair notes them for the guard.
 type Erased struct {
+	// ByEmptyRegion counts, by table, the rows that were deleted to create an empty region.
 	ByEmptyRegion []plan.Held
-	ByJoin        []plan.Row // in key order
+	// ByJoin are the rows that a join with other replicas has deleted, in key order.
+	ByJoin []plan.Row
 }
 
 // Describe returns the store before the repair.
@@ -78,7 +86,8 @@ func rawForm(s *scan.Store) (plan.RawForm, error) {
 	return plan.RawPairs, nil
 }
 
-// strayForm is rawForm for a store with transactional data.
+// strayForm is rawForm for a store with transactional data. Such a store can still have RawKV pairs
+// between its long values. If BareKeys counts any, the result is RawStray.
 func strayForm(s *scan.Store) (plan.RawForm, error) {
 	pairs, err := s.BareKeys()
 	if err != nil && !base.Unreadable(err) {
@@ -125,18 +134,18 @@ const (
 func (l Local) Digests(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, error) {
 	d := digester{hash: sha256.New(), safePoint: q.SafePoint}
 	// All stores get the same query for stray rows. Each skips the ranges in its own live replicas.
-	var own []plan.Span
+	var liveSpans []plan.Span
 	if q.Strays {
 		for i := range l.Store.Regions {
 			if r := &l.Store.Regions[i]; r.Live() {
 				region := &r.State.Region
-				own = append(own, plan.Span{Start: region.StartKey, End: region.EndKey})
+				liveSpans = append(liveSpans, plan.Span{Start: region.StartKey, End: region.EndKey})
 			}
 		}
 	}
-	own = plan.Union(own)
+	liveSpans = plan.Union(liveSpans)
 	for i, in := range q.Ranges {
-		if plan.HasKey(own, in.Start) {
+		if plan.HasKey(liveSpans, in.Start) {
 			continue
 		}
 		if in.Erased { // the rows are gone from the view, so use the notes of the repair
@@ -144,11 +153,14 @@ func (l Local) Digests(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, 
 			continue
 		}
 		r := l.newReader(ctx, q, in)
+		// Each digest also carries two facts about the raft log. Ingests: an unapplied entry
+		// ingests an SST, which may bring any row. Traced: the search for deleted rows in the
+		// applied entries was complete.
 		d.next, d.raw = plan.RowDigest{Range: i, Ingests: r.log.Ingests, Traced: r.traced}, in.Raw
 		// Each given part gets one digest. Without parts, the store divides the range itself.
 		for _, part := range in.Parts {
-			for x := range r.rows(part) {
-				d.add(x)
+			for row := range r.rows(part) {
+				d.add(row)
 			}
 			d.end()
 		}
@@ -181,7 +193,8 @@ type digester struct {
 	buf []byte
 }
 
-// addErased makes the digests of erased rows, for the range with an index.
+// addErased makes the digests of erased rows. index is the position of their range in the query.
+// For ByEmptyRegion only counts exist, so these digests have no hash, and count all rows as lost.
 func (d *digester) addErased(index int, e Erased) {
 	for _, h := range e.ByEmptyRegion {
 		d.out = append(d.out, plan.RowDigest{Range: index, Span: h.Span, Table: h.Table,
@@ -200,9 +213,9 @@ func (d *digester) addErased(index int, e Erased) {
 // divide makes the digests of some rows. It ends a digest when it is full, and where the table or
 // index changes.
 func (d *digester) divide(rows iter.Seq[*plan.Row]) {
-	var names spaceFinder
-	for x := range rows {
-		at := names.of(x.Key, d.raw)
+	var spaces spaceFinder
+	for row := range rows {
+		at := spaces.of(row.Key, d.raw)
 		doublings := d.fullDigests / digestsPerSize
 		full := d.rows >= digestRows<<doublings
 		otherSpace := d.rows > 0 && at != space{d.next.Table, d.next.Index, d.raw}
@@ -211,40 +224,42 @@ func (d *digester) divide(rows iter.Seq[*plan.Row]) {
 			d.end()
 		}
 		if d.rows == 0 {
-			d.next.Start, d.next.Table, d.next.Index = bytes.Clone(x.Key), at.table, at.index
+			d.next.Start, d.next.Table, d.next.Index = bytes.Clone(row.Key), at.table, at.index
 		}
-		d.next.End = append(append(d.next.End[:0], x.Key...), 0)
-		d.add(x)
+		d.next.End = append(append(d.next.End[:0], row.Key...), 0) // the next possible key
+		d.add(row)
 	}
 	if d.rows > 0 {
 		d.end()
 	}
 }
 
-// add hashes a row into the digest in progress. It also counts the fate that the row would have if
-// no other replica had it.
-func (d *digester) add(x *plan.Row) {
-	b := append(binary.AppendUvarint(d.buf[:0], uint64(len(x.Key))), x.Key...)
-	for _, v := range x.Versions {
+// add hashes a row into the digest in progress. It also counts the loss for the case that no other
+// replica has the row. If that case comes true, the guard need not fetch the rows.
+func (d *digester) add(row *plan.Row) {
+	// After the key, a tag byte begins each element: 1 to 4 a version, 'L' a lock, and 0 the end.
+	b := append(binary.AppendUvarint(d.buf[:0], uint64(len(row.Key))), row.Key...)
+	for _, v := range row.Versions {
 		b = append(b, byte(1+plan.Btoi(v.Deleted)+2*plan.Btoi(v.NoValue)))
 		b = binary.BigEndian.AppendUint64(b, uint64(v.Commit))
 		b = binary.BigEndian.AppendUint64(b, v.Sum)
 	}
-	for _, l := range x.Locks {
+	for _, l := range row.Locks {
 		b = binary.BigEndian.AppendUint64(append(b, 'L'), uint64(l.Start))
 	}
 	d.buf = append(b, 0)
 	d.hash.Write(d.buf)
 	d.rows++
-	d.next.Locks += len(x.Locks)
-	worst, newest, _ := rowRule{raw: d.raw, safePoint: d.safePoint}.judge(x, otherRows{})
+	d.next.Locks += len(row.Locks)
+	// An empty otherRows stands for other replicas that have no record of this key.
+	worst, newest, _ := rowRule{raw: d.raw, safePoint: d.safePoint}.judge(row, otherRows{})
 	if worst != kept && d.next.FirstMissed == nil {
-		d.next.FirstMissed = bytes.Clone(x.Key)
+		d.next.FirstMissed = bytes.Clone(row.Key)
 	}
 	switch one := (plan.RowCount{Rows: 1, Newest: newest}); worst {
 	case lost:
 		d.next.Lost.Add(one)
-	case maybeCollected:
+	case maybeCollected: // so old that GC may have deleted it on the other replicas
 		d.next.Gone.Add(one)
 	case partlyLost:
 		d.next.Partly.Add(one)
@@ -263,6 +278,9 @@ func (d *digester) end() {
 }
 
 // Held counts the rows that a store holds in some spans, whatever its region records say.
+//
+// The result has one element for each run of rows of one table. Its Other counts locks and deleted
+// rows.
 func Held(ctx context.Context, s *scan.Store, spans ...plan.Span) (out []plan.Held, err error) {
 	q := plan.RowQuery{SafePoint: mvcc.MaxTS, Until: mvcc.MaxTS}
 	if q.Raw, err = rawForm(s); err != nil {
@@ -272,17 +290,17 @@ func Held(ctx context.Context, s *scan.Store, spans ...plan.Span) (out []plan.He
 		for _, raw := range rawFlags(q.Raw) {
 			r := Local{Store: s}.newReader(ctx, q, plan.RowRange{Span: span, Raw: raw})
 			r.readsValues = false
-			names, begun := spaceFinder{}, len(out)
-			for x := range r.rows(span) {
-				table := names.of(x.Key, raw).table
-				if len(out) == begun || out[len(out)-1].Table != table {
+			spaces, firstOfSpan := spaceFinder{}, len(out)
+			for row := range r.rows(span) {
+				table := spaces.of(row.Key, raw).table
+				if len(out) == firstOfSpan || out[len(out)-1].Table != table {
 					out = append(out, plan.Held{Table: table,
-						Span: plan.Span{Start: bytes.Clone(x.Key)}})
+						Span: plan.Span{Start: bytes.Clone(row.Key)}})
 				}
 				h := &out[len(out)-1]
-				h.End = append(append(h.End[:0], x.Key...), 0) // the next possible key
-				h.Other += int64(len(x.Locks))
-				for _, v := range x.Versions {
+				h.End = append(append(h.End[:0], row.Key...), 0) // the next possible key
+				h.Other += int64(len(row.Locks))
+				for _, v := range row.Versions {
 					h.Last = max(h.Last, v.Commit)
 					if v.Deleted {
 						h.Other++

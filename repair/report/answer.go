@@ -14,11 +14,21 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// kinds has the questions of the planner, each with the check of its argument. It keeps a plan file
-// from asking other questions of package ask, some of which change a store.
+// If the reports lack a fact, the planner puts a question into the plan: for example, it asks store
+// 2 for some log entries. Collect then runs again with these questions, and writes the answers
+// instead of a report. This file passes each question to the function that answers it.
+//
+// A plan can also carry questions of the repair's driver, about the store as it would be after the
+// plan. The callback Options.AfterPlan answers those.
+
+// kinds lists the kinds of questions that the planner may ask. Each has a function that checks
+// whether the argument decodes. Package ask knows more calls, and some of them change a store. This
+// list keeps a plan file from invoking them.
 var kinds = map[string]func(plan.Question) error{}
 
-// Define makes f the function that answers a kind of question. It must not write to the store.
+// Define registers f as the function that answers a kind of question, and allows that kind in
+// plans. S is the object that f works on, A the argument, and R the answer. f must not write to the
+// store.
 func Define[S, A, R any](kind plan.Kind[A, R],
 	f func(S, context.Context, A) (R, error)) ask.Question[A, R] {
 	kinds[string(kind)] = func(q plan.Question) error {
@@ -34,12 +44,13 @@ func (c *collector) writeAnswers(ctx context.Context) (err error) {
 		return err
 	}
 	defer c.evidence.Close()
-	ph := progress.Begin(c.s.FS, "answering the plan").Items(len(c.o.Questions), "questions")
-	defer ph.End()
+	phase := progress.Begin(c.s.FS, "answering the plan").Items(len(c.o.Questions), "questions")
+	defer phase.End()
+	// here calls the functions of Define in this process.
 	here := ask.NewLocal(c.s.Layout.Dir, c)
 	for _, q := range slices.SortedStableFunc(slices.Values(c.o.Questions),
 		func(a, b plan.Question) int { return answerOrder(a) - answerOrder(b) }) {
-		if err := step(ctx, ph); err != nil {
+		if err := step(ctx, phase); err != nil {
 			return err
 		}
 		if !slices.Contains(q.Stores, c.s.Ident.StoreID) {

@@ -19,6 +19,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// This file writes the new SSTs of a store. A rewind to T has two passes over the candidates, the
+// SSTs that may have a record newer than T:
+//   - The logical pass (Read) has run before. For each candidate of the write column family, it has
+//     counted the records to delete or change, in Rewriter.changed.
+//   - The physical pass (Write) keeps an SST without such records, and drops an SST of which no
+//     record remains. It replaces each other SST by a filtered copy on the same level. A damaged
+//     SST is never kept.
+//
+// The old files are not touched. The new files go to a Sink, and a Draft lists the changes for the
+// MANIFEST. The calls of expect and reportBytes only feed the progress display.
+
 // Sink receives new files: an edit.Tx stages them, a CountingSink discards them.
 type Sink interface {
 	Create(final string) (vfs.File, error)
@@ -67,8 +78,8 @@ type Draft struct {
 
 func newDraft() *Draft { return &Draft{Outputs: map[uint64]string{}, checked: map[uint64]bool{}} }
 
-// Write writes the new version into the sink. raft are new records of the raft column family; nil
-// without any.
+// Write runs the physical pass, and writes the new SSTs into sink. e is the result of the logical
+// pass. raft has new records for the raft column family, or is nil.
 func (w *Rewriter) Write(ctx context.Context, sink Sink, e *Effect, raft *rocks.Run) (*Draft,
 	error) {
 	defer w.Phase("writing new SSTs")()
@@ -89,7 +100,8 @@ func (w *Rewriter) physicalPass(ctx context.Context, sink Sink, e *Effect,
 	p := &physical{w: w, sink: sink, ctx: ctx, d: newDraft(), numbers: numbers,
 		filters: semaphore.NewWeighted(int64(w.filterKeys()))}
 	p.number, p.seq = next, db.LastSeq+1
-	// The jobs have their numbers before any of them runs. New SSTs are first, as they are large.
+	// Queue all jobs, with their file numbers, before any of them runs. fold queues the new L0
+	// SSTs, which go first because they are large.
 	for _, name := range db.Names() {
 		if err := p.fold(db.CF(name), e, raft); err != nil {
 			return nil, err
@@ -132,8 +144,9 @@ type physical struct {
 	number  uint64            // next free file number
 	seq     uint64            // next free sequence number
 	// jobs each write at most one SST. fold and addRewriteJobs add them; then they run in parallel.
-	jobs    []func(context.Context) error
-	filters *semaphore.Weighted // keys whose filter is being built
+	jobs []func(context.Context) error
+	// filters limits the number of keys for which the jobs build SST filters at the same time.
+	filters *semaphore.Weighted
 
 	// mu guards d, to which the jobs add their results.
 	mu sync.Mutex
@@ -171,6 +184,8 @@ func (p *physical) addRewriteJobs(cf *rocks.CF) {
 			continue
 		}
 		p.jobs = append(p.jobs, func(ctx context.Context) error {
+			// To save a read, the logical pass may have written the filtered copy already
+			// (Rewriter.ahead). That file then only needs a rename.
 			if done, err := p.takeWrittenAhead(f); done || err != nil {
 				return err
 			}
@@ -223,8 +238,8 @@ func (p *physical) rewrite(ctx context.Context, cf *rocks.CF, f rocks.LevelFile,
 	return nil
 }
 
-// writeFiltered writes the new form of an SST and reads it back. It returns nil if no record is
-// left.
+// writeFiltered writes the filtered copy of an SST and reads it back. It returns nil if no record
+// is left.
 func (p *physical) writeFiltered(ctx context.Context, cf string, old rocks.LevelFile, number uint64,
 	r *sst.Reader, rule batchRule) (*manifest.FileMeta, error) {
 	t, err := p.replace(cf, old, number, r)
@@ -238,8 +253,10 @@ func (p *physical) writeFiltered(ctx context.Context, cf string, old rocks.Level
 	return t.end()
 }
 
-// isAllAboveT tells whether the rewind deletes all records of an SST, so that nobody has to read it
-// again. The logical pass must have counted them, and the properties must agree.
+// isAllAboveT tells whether all records of an SST are newer than T, so that it can be dropped
+// unread. The logical pass must have counted each record as changed, and the oldest timestamp in
+// the SST properties must be after T. An SST in gcFenced does not qualify: it has a record that
+// counts as changed, but is kept with its gc_fence cleared.
 func (w *Rewriter) isAllAboveT(cf string, f rocks.LevelFile, r *sst.Reader) bool {
 	props := r.Props()
 	if cf != scan.CFWrite || w.o.Damaged[f.Number] || w.gcFenced[f.Number] ||
@@ -250,16 +267,17 @@ func (w *Rewriter) isAllAboveT(cf string, f rocks.LevelFile, r *sst.Reader) bool
 	return trust && oldest > w.o.T
 }
 
-// replacement is the new form of an SST.
+// replacement is the filtered copy of an old SST, while it is being written.
 type replacement struct {
 	*sstOut
 	cf   string
 	old  rocks.LevelFile
-	like string // path of the old SST
+	like string // path of the old SST, whose owner and mode the copy gets
 	dels []ikey.RangeDel
 }
 
-// replace begins the new form of an SST. The caller adds its records.
+// replace begins the copy of the SST old, which r reads. The copy gets the same options and range
+// tombstones. The caller adds the records, and calls end.
 func (p *physical) replace(cf string, old rocks.LevelFile, number uint64, r *sst.Reader) (
 	*replacement, error) {
 	o := sst.OptionsLike(r)
@@ -270,7 +288,7 @@ func (p *physical) replace(cf string, old rocks.LevelFile, number uint64, r *sst
 	return &replacement{p.newSST(o), cf, old, r.Path(), dels}, err
 }
 
-// end completes the new form and reads it back. It returns nil if no record is left.
+// end completes the filtered copy and reads it back. It returns nil if no record is left.
 func (t *replacement) end() (*manifest.FileMeta, error) {
 	meta, err := t.finish(t.dels, t.like)
 	if meta == nil || err != nil {
@@ -286,7 +304,7 @@ func (t *replacement) end() (*manifest.FileMeta, error) {
 	return newSST, t.p.readBack(t.cf, rocks.LevelFile{Level: t.old.Level, FileMeta: newSST})
 }
 
-// recordReplacement adds the new form of an SST to the draft; nil if no record is left.
+// recordReplacement adds the filtered copy of an SST to the draft; nil if no record is left.
 func (p *physical) recordReplacement(cf string, old rocks.LevelFile, newSST *manifest.FileMeta) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -324,6 +342,7 @@ func (p *physical) readBack(cf string, f rocks.LevelFile) error {
 	found := rocks.CheckTable(p.w.store.FS, path, cf, f, finder.checkBatch)
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	// The writers run in parallel, so divide by their number to estimate the elapsed time.
 	p.d.Verifying += time.Since(began) / time.Duration(p.w.writers())
 	p.d.checked[f.Number] = true
 	return p.w.stagedError(found)

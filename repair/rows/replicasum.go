@@ -16,6 +16,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// This file computes the checksums by which the planner tells whether two replicas have the same
+// rows in some key ranges. Two harmless differences must not change a sum:
+//   - One replica has applied fewer log entries. So each store reads its rows as if it had applied
+//     its log up to the same index, q.Last.
+//   - GC has deleted more old versions on one store. So ReplicaSums leaves such versions out.
+
 var errIncomplete = errors.New("a value or a log entry is missing")
 
 // ReplicaSums returns a sum for each span of a question, over the records that the replica has
@@ -24,7 +30,8 @@ func ReplicaSums(s *scan.Store, r scan.Region, q plan.ReplicaQuery) ([]plan.RowS
 	return nilIfIncomplete(spanSums(s, r, q, (*replicaSum).addRows))
 }
 
-// RecordSums is ReplicaSums over all records, whatever their keys are.
+// RecordSums is like ReplicaSums, but hashes every record of the data column families without
+// applying the rules of MVCC. It is for replicas that may have RawKV data.
 func RecordSums(s *scan.Store, r scan.Region, q plan.ReplicaQuery) ([]plan.RowSum, error) {
 	return nilIfIncomplete(spanSums(s, r, q, (*replicaSum).addRecords))
 }
@@ -37,7 +44,8 @@ func nilIfIncomplete(sums []plan.RowSum, err error) ([]plan.RowSum, error) {
 	return sums, err
 }
 
-// spanSums reads the unapplied entries of r and of q.Sources, and then hashes each span with add.
+// spanSums reads the unapplied entries, and then hashes each span with add. q.Sources are the
+// regions that merge into r on the way to q.Last. Their entries come before those of r.
 func spanSums(s *scan.Store, r scan.Region, q plan.ReplicaQuery,
 	add func(*replicaSum, plan.Span) error) (out []plan.RowSum, err error) {
 	h := replicaSum{Hash: sha256.New(), s: s, q: q,
@@ -120,7 +128,8 @@ func (h *replicaSum) addRows(span plan.Span) error {
 	return h.addWrites(span)
 }
 
-// each calls fn with the records of a column family, in the order of their keys.
+// each hashes the name of a column family as a separator. It then calls fn for each of its records
+// in span, in key order, with the writes of h.log applied.
 func (h *replicaSum) each(cf string, span plan.Span,
 	fn func(*scan.Cursor, scan.Record) error) (err error) {
 	in := scan.Selection{Log: h.log, NoVersions: cf == scan.CFLock, NoLocks: cf != scan.CFLock}
@@ -152,6 +161,8 @@ func (h *replicaSum) addRecord(c *scan.Cursor, r scan.Record) error {
 	return err
 }
 
+// addLock hashes a lock and, unless q.OnlyLocks is set, its long value. A lock that does not decode
+// counts only with its bytes.
 func (h *replicaSum) addLock(c *scan.Cursor, r scan.Record) error {
 	h.add(c.Key, r.Value)
 	if l, err := mvcc.ParseLock(r.Value); err == nil && l.NeedsDefault() && !h.q.OnlyLocks {
@@ -170,12 +181,13 @@ func (h *replicaSum) addLock(c *scan.Cursor, r scan.Record) error {
 // With q.Since 30 and an earlier safe point, only that at 40 counts.
 func (h *replicaSum) addWrites(span plan.Span) error {
 	var row []byte
-	// Both flags are about the Puts and Deletes of the row so far, which are newer than the current
-	// record. hidden: there is one. belowHorizon: there is one at or below the horizon.
-	var hidden, belowHorizon bool
+	// The records of a row come newest first. superseded is true once the row has had a Put or a
+	// Delete. supersededAtHorizon is true once it has had one at or below the horizon.
+	var superseded, supersededAtHorizon bool
 	horizon := max(h.q.SafePoint, h.q.Since)
 	return h.each(scan.CFWrite, span, func(c *scan.Cursor, r scan.Record) error {
 		w, err := mvcc.ParseWrite(r.Value)
+		// A malformed record always counts: its key has no timestamp, or its value does not decode.
 		if !r.Stamped || err != nil {
 			return h.addRecord(c, r)
 		}
@@ -183,14 +195,14 @@ func (h *replicaSum) addWrites(span plan.Span) error {
 			return nil
 		}
 		if !bytes.Equal(c.Key, row) {
-			row, hidden, belowHorizon = append(row[:0], c.Key...), false, false
+			row, superseded, supersededAtHorizon = append(row[:0], c.Key...), false, false
 		}
-		visibleAtHorizon := w.Type == mvcc.WritePut && !belowHorizon
-		replacedSince := hidden && h.q.Since > h.q.SafePoint
+		visibleAtHorizon := w.Type == mvcc.WritePut && !supersededAtHorizon
+		replacedSince := superseded && h.q.Since > h.q.SafePoint
 		oldPutCounts := visibleAtHorizon && !replacedSince
 		counts := r.TS > horizon || oldPutCounts
 		if (version{Write: w}).changesRow() {
-			hidden, belowHorizon = true, r.TS <= horizon
+			superseded, supersededAtHorizon = true, r.TS <= horizon
 		}
 		if !counts {
 			return nil
