@@ -14,15 +14,22 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/txn"
 )
 
-// Rows iterates over the rows that a client reads, in the order of user keys. It holds at most one
-// iterator for each column family and must be used by one goroutine only.
+// Rows iterates over the rows that a client would read at the time T of a View, in the order of
+// user keys. It holds at most one iterator for each column family, and is for one goroutine only.
+//
+// Transactional rows have two sources, which Rows merges by key: the write column family, and
+// committed locks. A committed lock belongs to a transaction that has committed, but TiKV has not
+// yet replaced the lock by a write record. It counts as a version. For example, a key has a Put at
+// 10, and the lock of a Put that committed at 20. At T = 25, the row has the value of the lock.
 //
 // A row that cannot be read does not end the iteration: Value returns the error of that row. Err
 // returns only an error that ended the iteration.
 type Rows struct {
 	v *View
 	// ctx stops Next when it is cancelled. Watch sets it.
-	ctx  context.Context
+	ctx context.Context
+	// segs are the key ranges to read, in order. A segment has either only transactional keys
+	// (RawNone), or only RawKV pairs.
 	segs []segment
 	seg  int // current segment; len(segs) at the end
 	// sliceOf has the index of the slice of each segment, for SliceRows
@@ -90,6 +97,8 @@ func (r *Rows) enterSegment() {
 		return
 	}
 	r.write.SeekGE(s.Lower)
+	// Skip the locks before the segment. loadCommittedLocks refills r.commits if necessary, and
+	// tells whether r.commits[0] exists.
 	for r.loadCommittedLocks() && bytes.Compare(mvcc.LockKey(r.commits[0].UserKey), s.Lower) < 0 {
 		r.commits = r.commits[1:]
 	}
@@ -132,28 +141,28 @@ func (r *Rows) Next() bool {
 // nextTxn reads one transactional key: from the write column family, from a committed lock, or from
 // both. found means that the key has a visible row, more that the segment may have further keys.
 func (r *Rows) nextTxn(s segment) (found, more bool) {
-	// Find the next key of both sources: lock among the committed locks, and prefix in the write
+	// Find the next key of both sources: lockKey among the committed locks, and prefix in the write
 	// column family. Each is nil if its source has no more keys in the segment.
-	inWrite := r.skipVersions(r.write, s)
-	if !inWrite {
+	moreWrites := r.skipVersions(r.write, s)
+	if !moreWrites {
 		if r.err = r.write.Err(); r.err != nil {
 			return false, false
 		}
 	}
-	var lock []byte
+	var lockKey []byte
 	if r.loadCommittedLocks() {
-		if lock = mvcc.LockKey(r.commits[0].UserKey); bytes.Compare(lock, s.Upper) >= 0 {
-			lock = nil
+		if lockKey = mvcc.LockKey(r.commits[0].UserKey); bytes.Compare(lockKey, s.Upper) >= 0 {
+			lockKey = nil
 		}
 	}
 	var prefix []byte
-	if inWrite {
+	if moreWrites {
 		var ok bool
 		if prefix, _, ok = mvcc.SplitKey(r.write.User()); !ok {
 			// A malformed key becomes a row with an error. If a lock comes before it, prefix stays
 			// nil, and the key waits for the next call.
 			key := bytes.Clone(r.write.User())
-			if lock == nil || bytes.Compare(key, lock) < 0 {
+			if lockKey == nil || bytes.Compare(key, lockKey) < 0 {
 				r.write.Next()
 				r.prefix, r.keyConsumed = append(r.prefix[:0], key...), false
 				r.row = row{user: key[1:],
@@ -163,18 +172,18 @@ func (r *Rows) nextTxn(s segment) (found, more bool) {
 			}
 		}
 	}
-	if prefix == nil && lock == nil {
+	if prefix == nil && lockKey == nil {
 		return false, false
 	}
-	lockComesFirst := lock != nil && bytes.Compare(lock, prefix) < 0
+	lockComesFirst := lockKey != nil && bytes.Compare(lockKey, prefix) < 0
 	if prefix == nil || lockComesFirst {
 		// The next key has only a committed lock, and no stored version.
 		const noCommit, notVisible = 0, false
-		r.prefix = append(r.prefix[:0], lock...)
+		r.prefix = append(r.prefix[:0], lockKey...)
 		return r.setRowFromLock(mvcc.Write{}, noCommit, notVisible), true
 	}
 	// The next key has write records, and perhaps a committed lock as well.
-	onLock := lock != nil && bytes.Equal(lock, prefix)
+	hasLock := lockKey != nil && bytes.Equal(lockKey, prefix)
 	r.prefix, r.keyConsumed = append(r.prefix[:0], prefix...), true
 	w, commit, visible, err := mvcc.Visible(r.v.T, r.versions())
 	if r.err == nil {
@@ -184,7 +193,7 @@ func (r *Rows) nextTxn(s segment) (found, more bool) {
 		return false, false
 	}
 	if err != nil {
-		if onLock {
+		if hasLock {
 			r.commits = r.commits[1:]
 		}
 		r.row = row{err: r.corruptError("read write record", CFWrite,
@@ -192,7 +201,7 @@ func (r *Rows) nextTxn(s segment) (found, more bool) {
 		r.decodeUserKey()
 		return true, true
 	}
-	if onLock {
+	if hasLock {
 		return r.setRowFromLock(w, commit, visible), true
 	}
 	if !visible {
@@ -208,10 +217,10 @@ func (r *Rows) nextTxn(s segment) (found, more bool) {
 // the stored versions of its key. The newer of the two decides: if that is a visible Put,
 // setRowFromLock sets the row, and returns true.
 func (r *Rows) setRowFromLock(w mvcc.Write, commit mvcc.TS, visible bool) bool {
-	lw, lc, _ := r.commits[0].Visible()
+	lockWrite, lockCommit, _ := r.commits[0].Visible()
 	r.commits = r.commits[1:]
-	if lc > commit {
-		w, commit, visible = lw, lc, lw.Type == mvcc.WritePut
+	if lockCommit > commit {
+		w, commit, visible = lockWrite, lockCommit, lockWrite.Type == mvcc.WritePut
 	}
 	if !visible {
 		return false

@@ -17,9 +17,18 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// This file checks that the lock, the write records and the values of each user key fit together. A
-// shard does that for its ranges, with one cursor in each of the three column families. "Row" here
-// means a record of the default column family: a long value under its start_ts.
+// This file checks that the lock, the write records and the values of each user key fit together.
+// For example, a Put without a short value needs a record in the default column family, under its
+// start_ts. "Row" here means such a record. The key space is divided among shards, which run in
+// parallel. Each shard (w) has one cursor in each of the three column families.
+//
+// Besides the problems (w.add), the same scan collects:
+//   - The checksum of each replica (w.sum), for a comparison with other stores. It has one part for
+//     the records that GC must keep, and one for garbage. addKept and addVersion return the part
+//     that got a record, so that its long value can be added to the same part later.
+//   - The keys that a repair must read again (noteDoubt).
+//   - The records that are unusable or missing (noteGap). This happens only in a survey, a scan
+//     that runs for a repair.
 
 // checkRecords reads the data column families in parallel. It checks the MVCC invariants in live
 // regions, counts records outside them, and looks for keys that are neither data nor local state.
@@ -45,7 +54,8 @@ func (c *checker) checkRecords(ctx context.Context) error {
 	}
 	g, ctx := base.NewGroup(ctx)
 	g.SetLimit(c.s.Threads(c.o.Threads, scan.CFWrite, scan.CFDefault, scan.CFLock))
-	// Report the results of the first pass, and read only the spans that it has left.
+	// To read the data only once, runFirstPass may have made these checks already, while it
+	// verified the SSTs. Report its results, and read only the spans that it could not check.
 	unchecked := c.commitFirstPass(mode)
 	for _, w := range c.splitIntoShards(unchecked, mode) {
 		g.Go(func() error { return w.runAfterSSTs(ctx) })
@@ -82,8 +92,9 @@ func (c *checker) checkLocalKeys() error {
 	return nil
 }
 
-// findNextKey returns the smallest user key of the three cursors, as a prefix. It reports keys that
-// do not decode and skips them.
+// findNextKey returns the smallest user key of the three cursors: encoded, with 'z', and without a
+// timestamp. It reports and skips keys that do not decode. ok is false if all cursors have left the
+// span that the shard is checking, its current part.
 func (w *shard) findNextKey() (prefix []byte, ok bool) {
 	take := func(p []byte) {
 		if !ok || bytes.Compare(p, prefix) < 0 {
@@ -190,7 +201,8 @@ func (w *shard) checkRestOfKey(ctx context.Context) error {
 	}
 }
 
-// checkLock checks the lock of the key.
+// checkLock checks that the lock record of the key decodes. If a lock has a long value, it adds
+// that value to w.needed, the rows that the default column family has yet to show.
 func (w *shard) checkLock() {
 	w.counts.Locks++
 	value, ok := w.readValue(scan.CFLock, w.locks)
@@ -216,7 +228,9 @@ func (w *shard) checkLock() {
 	}
 }
 
-// checkWrite checks a write record.
+// checkWrite checks that the write record at the cursor decodes, and has possible timestamps. If
+// the record has a long value, it adds that value to w.needed. A Put or Delete supersedes the older
+// versions that follow, which w.newest and w.supersededAt record.
 func (w *shard) checkWrite(commit mvcc.TS) {
 	w.counts.Writes++
 	value, ok := w.readValue(scan.CFWrite, w.writes)
@@ -224,32 +238,32 @@ func (w *shard) checkWrite(commit mvcc.TS) {
 		w.hasBadRecord = true
 		return
 	}
-	p, err := mvcc.PeekWrite(value)
+	write, err := mvcc.PeekWrite(value)
 	if err != nil {
 		w.hasBadRecord = true
 		w.sum.addKept(commit, value)
 		w.reportBadRecord(scan.CFWrite, w.writes.User(), err)
 		return
 	}
-	sum := w.sum.addVersion(commit, p.Type, value)
-	if !startFitsCommit(p.Type, p.StartTS, commit) {
+	sum := w.sum.addVersion(commit, write.Type, value)
+	if !startFitsCommit(write.Type, write.StartTS, commit) {
 		w.add(&problem.TimestampOrder{Store: w.c.storeID(), Key: w.userKeyHex(),
-			Type:     mvcc.TypeName(p.Type),
-			CommitTS: commit, StartTS: p.StartTS})
+			Type:     mvcc.TypeName(write.Type),
+			CommitTS: commit, StartTS: write.StartTS})
 		w.hasBadRecord = true // its row, if it has one, cannot be found in order
 		w.noteDoubt(w.key)
-		if p.Type == mvcc.WritePut || p.Type == mvcc.WriteDelete {
+		if write.Type == mvcc.WritePut || write.Type == mvcc.WriteDelete {
 			w.newest, w.supersededAt = false, commit
 		}
 		return
 	}
-	w.reportStaleLocks(p, commit)
-	if p.NeedsDefault() {
-		w.needed = append(w.needed, neededValue{start: p.StartTS, commit: commit,
+	w.reportStaleLocks(write, commit)
+	if write.NeedsDefault() {
+		w.needed = append(w.needed, neededValue{start: write.StartTS, commit: commit,
 			supersededAt: w.supersededAt,
 			newest:       w.newest, sum: sum})
 	}
-	if p.Type == mvcc.WritePut || p.Type == mvcc.WriteDelete {
+	if write.Type == mvcc.WritePut || write.Type == mvcc.WriteDelete {
 		w.newest, w.supersededAt = false, commit
 	}
 }
@@ -264,7 +278,9 @@ func startFitsCommit(writeType byte, start, commit mvcc.TS) bool {
 	return start <= commit
 }
 
-// checkDefaultRow checks a row of the default column family.
+// checkDefaultRow removes the row at the cursor from w.needed. If no lock or version refers to the
+// row, it reports an orphan. It reports none if the key has a bad record, because the row may
+// belong to that record.
 func (w *shard) checkDefaultRow(start mvcc.TS) {
 	w.counts.Values++
 	needsThisRow := func(x neededValue) bool { return x.start == start }

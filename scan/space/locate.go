@@ -6,8 +6,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
-// Locate implements ask.Located: it adds the store's host to the directories and the advice of a
-// report.
+// Locate turns each directory in the report from DIR into HOST:DIR, also inside sentences (h.Text)
+// and suggested commands (h.Advice). Package ask calls it when the report arrives from another
+// host. All hosts may use the same paths, so a path alone would not identify the store.
 func (r *Report) Locate(h ask.Host) {
 	r.Dir, r.Skipped = h.Locate(r.Dir), h.Text(r.Skipped)
 	for _, d := range r.Disks {
@@ -16,10 +17,12 @@ func (r *Report) Locate(h ask.Host) {
 	Reports{r}.Spell(h.Advice)
 }
 
-// Reports are those of several stores.
+// Reports are the disk space reports of several stores.
 type Reports []*Report
 
-// Spell rewrites the suggested commands of all reports with spell.
+// Spell rewrites all suggested commands in place with spell, which adds hosts or flags to them. A
+// report holds each suggestion twice: structured in Advice, and as a string in Next. Respell
+// updates both.
 func (all Reports) Spell(spell advice.Speller) {
 	for _, r := range all {
 		for i := range r.Backups {
