@@ -11,6 +11,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
+// TiDB numbers new rows from counters in its schema. If a repair keeps a row, but loses the write
+// that raised the counter, TiDB gives out the same number again. This file has the means to find
+// and fix that. Key locates a counter, Above returns the keys of numbers beyond it, and Raise
+// returns the SQL that raises it.
+
 // The uses of an AutoID, as SQL names them.
 const (
 	AutoIncrement = "AUTO_INCREMENT"
@@ -18,7 +23,10 @@ const (
 	RowID         = "_tidb_rowid"
 )
 
-// AutoID is a number that TiDB gives to the new rows of a table, and the keys that begin with it.
+// AutoID describes one automatic number of a table: its counter, and its encoding in row keys or
+// index keys. The bits of a number are, from high to low:
+//
+//	| sign, unless Unsigned | ShardBits random bits | Bits from the counter |
 //
 // Source: pingcap/tidb v8.5 pkg/meta/autoid/autoid.go, pkg/meta/meta_autoid.go.
 type AutoID struct {
@@ -29,9 +37,10 @@ type AutoID struct {
 	// Index is the id of the index whose first column has the number; 0: the row keys have it.
 	Index  int64 `json:"index_id,omitempty"`
 	Global bool  `json:"global,omitempty"` // that index is under the id of the table
-	// Unordered: no key begins with the number.
+	// Unordered is true if no key begins with the number as an integer. Above is then of no use.
 	Unordered bool `json:"unordered,omitempty"`
-	// Flagged: a byte with the type is in front of the number.
+	// Flagged is true if the key has TiDB's type byte before the number. That is so in an index and
+	// in a common handle, but not in an integer handle.
 	Flagged  bool `json:"flagged,omitempty"`
 	Unsigned bool `json:"unsigned,omitempty"`
 	// Bits is how many low bits of the number come from the counter. ShardBits is how many random
@@ -116,7 +125,9 @@ func (t *TableInfo) indexOf(c *Column) *Index {
 // Max returns the highest number that the counter can give, and that the column can hold.
 func (a AutoID) Max() uint64 { return math.MaxUint64 >> (64 - a.Bits) }
 
-// prefix returns the bytes in front of the number, and the bits that a key has inverted in it.
+// prefix returns the bytes before the number in a key of the table or partition id. The key stores
+// the number XOR inverted: TiDB flips the sign bit of a signed integer, so that negative numbers
+// sort first.
 func (a AutoID) prefix(id int64) (prefix []byte, inverted uint64) {
 	prefix = rowPrefix(id, 'r')
 	if a.Index != 0 {
@@ -174,6 +185,9 @@ func (a AutoID) FirstKey(key []byte) []byte {
 }
 
 // Key returns the user key of the counter.
+//
+// The counter is the field "COUNTER:TABLE" in the hash "DB:DATABASE". "m" begins the keys of TiDB's
+// metadata, and 'h' marks the field of a hash.
 func (a AutoID) Key(database, table int64) []byte {
 	key := mvcc.EncodeBytes([]byte("m"), fmt.Appendf(nil, "DB:%d", database))
 	return mvcc.EncodeBytes(binary.BigEndian.AppendUint64(key, 'h'),
