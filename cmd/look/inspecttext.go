@@ -18,7 +18,8 @@ const (
 	exceptionsShown = 4
 )
 
-// doc prints one store, or the members of PD, in full. Several stores get a row each.
+// doc returns the output of inspect. It has all details of a single store, or of PD alone. For
+// several stores, or a store with PD, it has an overview, which --verbose replaces by the details.
 func (in *inspectResult) doc() *console.Doc {
 	d := new(console.Doc)
 	full := d
@@ -40,9 +41,11 @@ func (in *inspectResult) doc() *console.Doc {
 	return d
 }
 
-// addPDFields adds the facts of PD. On a full screen, the minor ones and the stores give way.
+// addPDFields adds the facts of PD. room is a level of detail, which Doc.Fit lowers from
+// console.Roomy until the output fits on the screen. Below Roomy, the minor facts are only named in
+// a last line, and the list of stores may be shortened.
 func addPDFields(d *console.Doc, facts []show.Fact, room int) {
-	var left []string
+	var omitted []string
 	for len(facts) > 0 {
 		n := firstPartLen(facts)
 		part := facts[:n]
@@ -50,7 +53,7 @@ func addPDFields(d *console.Doc, facts []show.Fact, room int) {
 		field := func(d *console.Doc, i int) { d.Field(part[i].Name, "%s", part[i].Value) }
 		switch {
 		case room < console.Roomy && part[0].Minor:
-			left = append(left, part[0].Name)
+			omitted = append(omitted, part[0].Name)
 		case part[0].Store:
 			d.List(n, console.Lines, field)
 		default:
@@ -59,8 +62,8 @@ func addPDFields(d *console.Doc, facts []show.Fact, room int) {
 			}
 		}
 	}
-	if len(left) > 0 {
-		d.Line("--verbose adds: %s", strings.Join(slices.Compact(left), ", "))
+	if len(omitted) > 0 {
+		d.Line("--verbose adds: %s", strings.Join(slices.Compact(omitted), ", "))
 	}
 }
 
@@ -80,6 +83,8 @@ func firstPartLen(facts []show.Fact) int {
 // The values for the argument verbose of exceptions.
 const countWALProblems, listWALProblems = false, true
 
+// addOverview adds the first problems and warnings of all directories, and a table with one row for
+// each store.
 func (in *inspectResult) addOverview(d *console.Doc) {
 	var clusters []uint64
 	var urgent, warnings []string
@@ -123,6 +128,7 @@ func (in *inspectResult) addOverview(d *console.Doc) {
 	}
 	d.Gap()
 	for _, p := range in.PD {
+		// Backticks mark a suggested command, and %D its data directories.
 		d.Line("PD knows %s. For its details: `inspect %D`",
 			text.Plural(len(p.Evidence.Stores), "store", "stores"), p.Evidence.Dirs)
 	}

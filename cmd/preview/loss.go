@@ -28,10 +28,10 @@ type Fact struct{ Name, Text string }
 
 // The names of facts, from the worst to the best.
 const (
-	Unchecked = "unchecked"
+	Unchecked = "unchecked" // a check of the plan is still open
 	Certain   = "certain"
 	Possible  = "possible"
-	Unlikely  = "unlikely"
+	Unlikely  = "unlikely" // not proven complete, but without a sign of a recent write
 )
 
 // Losses returns the lines of a plan's loss statement: first the checks that are still open, and
@@ -86,22 +86,22 @@ func mayBeCollected(p *plan.Plan) bool { return p.Consistency != nil && p.Consis
 func lossFacts(l *plan.Losses, most int) (out []Fact) {
 	// Losses with the same key share a line.
 	type line struct {
-		cause plan.LossCause
-		own   int  // a unique number, for a loss that shares its line with no other
-		old   bool // the writes may have any age
+		cause  plan.LossCause
+		own    int  // a unique number, for a loss that shares its line with no other
+		anyAge bool // the writes may have any age
 	}
-	lines := func(f plan.Fate) [][]plan.TableLoss {
+	groupsOf := func(fate plan.Fate) [][]plan.TableLoss {
 		n := 0
-		return groupBy(l.Of(f), func(t plan.TableLoss) line {
+		return groupBy(l.Of(fate), func(t plan.TableLoss) line {
 			n++
-			isLostTable := t.Name != "" && f == plan.FateLost
+			isLostTable := t.Name != "" && fate == plan.FateLost
 			isVerboseRange := t.Name == "" && most == verboseLimit
 			if isLostTable || isVerboseRange {
 				return line{own: n}
-			} else if f == plan.FateIdle {
+			} else if fate == plan.FateIdle {
 				return line{}
 			}
-			return line{cause: t.Cause, old: t.Cause == plan.LossRaftLog && t.Since == 0}
+			return line{cause: t.Cause, anyAge: t.Cause == plan.LossRaftLog && t.Since == 0}
 		})
 	}
 	const withCause, withoutCause = true, false
@@ -118,9 +118,9 @@ func lossFacts(l *plan.Losses, most int) (out []Fact) {
 		}
 	}
 	const oneName = 1
-	add(Certain, lines(plan.FateLost), max(most, 1), oneName)
-	add(Possible, lines(plan.FatePossible), verboseLimit, most)
-	idle := lines(plan.FateIdle)
+	add(Certain, groupsOf(plan.FateLost), max(most, 1), oneName)
+	add(Possible, groupsOf(plan.FatePossible), verboseLimit, most)
+	idle := groupsOf(plan.FateIdle)
 	if len(idle) > verboseLimit { // the other groups share the last line
 		rest := slices.Concat(idle[verboseLimit:]...)
 		idle = append(idle[:verboseLimit], rest)
@@ -207,24 +207,24 @@ func factsFromSummary(p *plan.Plan) (out []Fact) {
 // Rewound says in one line what the rewind of a plan deletes; "" if nothing. l is nil if the stores
 // have not counted it.
 func Rewound(p *plan.Plan, l *repair.Loss) string {
-	c := logicalCounts(l)
+	counts := logicalCounts(l)
 	switch {
-	case p.ToTS == 0:
+	case p.ToTS == 0: // no rewind
 		return ""
-	case c == nil && p.Consistent:
+	case counts == nil && p.Consistent: // the planner has chosen T
 		return consistent.Price(p.Consistency)
-	case c == nil:
+	case counts == nil:
 		return "all commits after T"
-	case c.Versions+c.RawEntries == 0:
+	case counts.Versions+counts.RawEntries == 0:
 		return ""
 	}
 	var what []string
-	if c.Versions > 0 {
-		what = append(what, text.Count(c.Versions, "version", "versions")+" of "+
-			text.Count(c.Rows, "row", "rows"))
+	if counts.Versions > 0 {
+		what = append(what, text.Count(counts.Versions, "version", "versions")+" of "+
+			text.Count(counts.Rows, "row", "rows"))
 	}
-	if c.RawEntries > 0 {
-		what = append(what, text.Count(c.RawEntries, "raw entry", "raw entries"))
+	if counts.RawEntries > 0 {
+		what = append(what, text.Count(counts.RawEntries, "raw entry", "raw entries"))
 	}
 	return strings.Join(what, " and ") + ", the last " + timeBetween(p.ToTS, l.Newest)
 }
@@ -237,45 +237,47 @@ func logicalCounts(l *repair.Loss) *repair.Counts {
 	return &l.Logical
 }
 
-// addLoss adds the loss statement of a plan, and its verdict on transactions. l counts the versions
-// that the rewind deletes; it may be nil. scope extends the heading if l is not about the entire
-// cluster: " on this store".
-func (s *screen) addLoss(p *plan.Plan, l *repair.Loss, scope string) {
-	rewound, all := Rewound(p, l), Losses(p, s.listLimit)
-	var d *console.Doc
+// addLoss adds the loss statement of a plan, and its verdict on transactions. rewindLoss counts the
+// versions that the rewind deletes; it may be nil. scope extends the heading if these counts are
+// not about the entire cluster: " on this store".
+func (s *screen) addLoss(p *plan.Plan, rewindLoss *repair.Loss, scope string) {
+	rewound, facts := Rewound(p, rewindLoss), Losses(p, s.listLimit)
+	var section *console.Doc
 	verdict := ""
-	hasOpenChecks := len(all) > 0 && all[0].Name == Unchecked
+	hasOpenChecks := len(facts) > 0 && facts[0].Name == Unchecked
 	if hasOpenChecks {
 		verdict = ": not checked yet"
 	}
 	// The versions that a rewind deletes come first. Other losses then get their own section.
 	switch {
 	case rewound != "":
-		d = s.Section("Data loss%s: %s", scope, rewound)
-	case len(all) > 0:
-		d = s.Section("Data loss%s", verdict)
+		section = s.Section("Data loss%s: %s", scope, rewound)
+	case len(facts) > 0:
+		section = s.Section("Data loss%s", verdict)
 	case p.ToTS != 0:
-		d = s.Section("Data loss%s: none; no version is newer than T", scope)
+		section = s.Section("Data loss%s: none; no version is newer than T", scope)
 	default:
-		d = s.Section("Data loss: none")
+		section = s.Section("Data loss: none")
 	}
-	if l != nil && rewound != "" {
-		s.addRewoundVersions(d, &l.Logical)
+	if rewindLoss != nil && rewound != "" {
+		s.addRewoundVersions(section, &rewindLoss.Logical)
 	}
-	if rewound != "" && len(all) > 0 {
-		d = s.Section("Other data loss%s", verdict)
+	if rewound != "" && len(facts) > 0 {
+		section = s.Section("Other data loss%s", verdict)
 	}
-	addFacts(d.Brief(), all)
-	addFacts(d.Verbose(), Losses(p, verboseLimit))
+	// Only one of the two lists is printed: the second one with --verbose.
+	addFacts(section.Brief(), facts)
+	addFacts(section.Verbose(), Losses(p, verboseLimit))
 	// After a list of losses, say how many tables are safe. Do not claim that while checks are
 	// open, or if GC may have deleted rows of any table.
-	mayClaim := len(all) > 0 && !hasOpenChecks && !mayBeCollected(p)
+	mayClaim := len(facts) > 0 && !hasOpenChecks && !mayBeCollected(p)
 	if losses := p.Loss(); mayClaim && losses != nil && losses.CompleteTables > 0 {
-		s.ifRoomy(d).Field("none", "%s proven complete",
+		s.ifRoomy(section).Field("none", "%s proven complete",
 			text.Count(losses.CompleteTables, "table is", "tables are"))
 	}
 	s.Gap()
-	s.addTxnVerdict(&s.Doc, p, "")
+	const inPreview = ""
+	s.addTxnVerdict(&s.Doc, p, inPreview)
 }
 
 func addFacts(d *console.Doc, all []Fact) {
@@ -290,6 +292,7 @@ func (s *screen) addRewoundVersions(d *console.Doc, c *repair.Counts) {
 		t := d.Table("TABLE", "ROWS CHANGED", "VERSIONS").Right(1, 2)
 		var rest rewrite.TableLoss
 		for i, l := range c.Tables {
+			// A single further table is listed, too: "1 more" would take the same line.
 			if i < most || len(c.Tables) == most+1 {
 				t.Add(l.Name, text.Number(l.Rows), text.Number(l.Versions))
 			} else {

@@ -56,6 +56,7 @@ func (a *app) leaveOutLostEarlier(cmd *cobra.Command, nodes deploy.Nodes) {
 		return
 	}
 	lost := t.nodesLostAt(t.lastRepair).Without(t.chosen)
+	// If TiKV may have run since the repair, some lost nodes may have been replaced.
 	if !t.lastRepair.InPlace {
 		lost = a.findStillLost(cmd, lost, !discarded)
 	}
@@ -64,6 +65,7 @@ func (a *app) leaveOutLostEarlier(cmd *cobra.Command, nodes deploy.Nodes) {
 		why = "no part of " + t.lastRepair.ID + ". It is undone, so they do not count as lost"
 	}
 	t.lostAtLastRepair = t.leaveOut(lost, why)
+	// Suggested commands need no --without for these nodes: they will find the same repair.
 	t.implied = append(t.implied, t.lostAtLastRepair...)
 }
 
@@ -73,9 +75,10 @@ func (a *app) findStillLost(cmd *cobra.Command, lost deploy.Nodes, hasBackup boo
 	t := a.deployed
 	readStoreIDs := hasBackup
 	probed := a.probe(cmd.Context(), t.tried.Among(lost), readStoreIDs)
+	// afterRepair lists the commands that deal with an existing repair, such as resume and undo.
 	isAboutRepair := hasBackup && slices.Contains(afterRepair, cmd.Name())
 	return lost.Where(func(n deploy.Node) bool {
-		s, tried := probed[n]
+		state, tried := probed[n]
 		switch {
 		// Under tiup, the commands about this repair keep members of PD and clients out. resume
 		// takes a member back itself if it needs one. Kubernetes (stopsServers) is different: the
@@ -85,11 +88,13 @@ func (a *app) findStillLost(cmd *cobra.Command, lost deploy.Nodes, hasBackup boo
 		// Nothing new is known of this node. A store or a member stays lost; a client does not.
 		case !tried:
 			return n.Role == deploy.TiKV || n.Role == deploy.PD
-		case s.Gone: // it is empty, or cannot be reached
+		case state.Gone: // it is empty, or cannot be reached
 			return true
 		case n.Role == deploy.TiKV && hasBackup:
-			joinedAfterRepair := s.Store > t.lastRepair.Highest
-			return !s.Runs && !joinedAfterRepair
+			// Highest is the highest store id in the repair's plan. A store that is stopped, and
+			// has no higher id, is taken for the lost one.
+			joinedAfterRepair := state.Store > t.lastRepair.Highest
+			return !state.Runs && !joinedAfterRepair
 		}
 		return false
 	})

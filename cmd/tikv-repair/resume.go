@@ -18,6 +18,8 @@ func (a *app) resumeCmd() *cobra.Command {
 	var o resume.Options
 	var yes bool
 	cmd := console.Command("resume", func(cmd *cobra.Command, args []string) error {
+		// The arguments are the data directories. With --plan, they name the results of the stores
+		// instead, as files or as directories.
 		o.Dirs = args
 		if o.Plan != "" {
 			o.Dirs, o.Results = nil, args
@@ -48,12 +50,13 @@ func (a *app) resumeCmd() *cobra.Command {
 
 // resume brings a repaired cluster back to service.
 func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
-	t := a.deployed
-	// In a launch, resume starts the servers of a deployment itself. Otherwise PD must run already.
-	controlsServers := t != nil && (t.entireCluster || t.State().Holds)
+	deployment := a.deployed // nil without --tiup and --kube
+	// resume starts the servers itself (launches) if the command is about the entire deployment, or
+	// if a repair keeps pods stopped (Holds). Otherwise, and with --plan, PD must run already.
+	controlsServers := deployment != nil && (deployment.entireCluster || deployment.State().Holds)
 	launches := controlsServers && o.Plan == ""
-	if t != nil && !launches {
-		if err := t.setWayToPD(cmd.Context(), &o); err != nil {
+	if deployment != nil && !launches {
+		if err := deployment.setWayToPD(cmd.Context(), &o); err != nil {
 			return err
 		}
 	}
@@ -75,6 +78,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	if o.Cluster, err = a.refuseIfMixed(cmd.Context(), "resume", given, nil); err != nil {
 		return err
 	}
+	// Give package resume its access to the clock, the hosts and the terminal.
 	o.Now, o.Sleep, o.Say = a.Now, resume.Sleep, a.Say
 	o.Reach, o.Cache = a.StepsDirs, a.CacheDir
 	o.ReadResults = func(path string, p *plan.Plan) ([]*agent.Result, error) {
@@ -93,7 +97,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 		res, err = resume.Run(cmd.Context(), a.FS, o)
 	}
 	if res != nil {
-		a.SpellSteps(res.Left)
+		a.SpellSteps(res.Left) // add hosts and flags to the commands that are left to the operator
 	}
 	return printOutcome(a, res, err, resumeDoc)
 }
