@@ -11,10 +11,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Rescue turns read errors of the disk into damage. Unreadable sectors read as zeros, as in a copy
-// by ddrescue, so the checksums of the engines find them like any other damage. Every reader
-// continues after them, and none needs code for read errors. The Rescue remembers the places, and
-// Intact keeps repairs from writing onto such a disk.
+// Rescue lets readers continue on a failing disk. In the file system that Over returns, a sector
+// that fails with EIO reads as zeros, as in a copy by ddrescue. The checksums of the engines then
+// find it like any other damage, so no reader needs code for read errors.
+//
+// The Rescue remembers these places. DiskFails reports them, so that no repair writes onto such a
+// disk.
 type Rescue struct {
 	mu sync.Mutex
 	// holes has one entry for each file with a read error. add merges new sectors into it.
@@ -55,7 +57,8 @@ type rescueFS struct {
 // Unwrap returns the file system below.
 func (f rescueFS) Unwrap() vfs.FS { return f.FS }
 
-// QuickEnd has no rescue: after an error, the caller opens the file.
+// QuickEnd implements EndReader, the fast way to read the end of a file. It need not handle EIO: if
+// ok is false, the caller reads again through Open.
 func (f rescueFS) QuickEnd(name string, size int64, buf []byte) (end []byte, ok bool) {
 	quick, ok := f.FS.(EndReader)
 	if !ok {
@@ -133,8 +136,8 @@ func (f *rescueFile) ReadAt(p []byte, off int64) (int, error) {
 			return n, io.EOF
 		}
 		part := p[n : n+int(min(left, sector-at%sector))]
-		// A failing disk can take seconds for each sector. Without a read, err is still the last
-		// EIO.
+		// A failing disk can take seconds for each bad sector, so stop reading after some. err then
+		// keeps the last EIO, and the remaining sectors are zeroed below.
 		const patience = 16
 		if bad < patience {
 			_, err = f.File.ReadAt(part, at)

@@ -9,25 +9,24 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 )
 
-// Discard deletes the backup of a finished or undone edit. Files in the store's own directories
-// that the repaired store no longer refers to remain: the engine deletes them at its next start.
-// Discard refuses while the fence of this plan exists. Finish and undo need the journal, and the
-// backup may hold the panic_mark_file that the fence replaced.
+// Discard deletes the backup of a finished or undone repair, if MayDiscard allows it. Obsolete
+// files in the store's own directories remain: the engine deletes them at its next start.
 //
-//	crash in between: the journal says discarding and is deleted last; a rerun deletes the rest.
-//	crash after the journal is deleted: a directory without a journal remains, as after an edit that never began; discard deletes it, too.
-//
-// If the discard is allowed, Discard first calls each function in keep. There the caller saves data
+// Before it deletes the old files, Discard calls each function in keep. There the caller saves data
 // that must outlast the backup.
+//
+// After a crash, a second discard deletes the rest. The journal (t.J) is deleted last, so that run
+// finds either the journal, or an empty backup directory.
 func (t *Tx) Discard(keep ...func() error) error {
+	// freeReserve frees the disk space that the backup has reserved. keepReplaced saves the list of
+	// replaced files outside of the backup, because a rebuild of the MANIFEST needs it.
 	if err := runInOrder(t.MayDiscard, t.freeReserve, t.keepReplaced); err != nil {
 		return err
 	}
 	if err := runInOrder(keep...); err != nil {
 		return err
 	}
-	// The first steps have freed the backup's reserved disk space, and kept the list of replaced
-	// SSTs that a rebuild of the MANIFEST needs. From the state Discarding on, undo refuses.
+	// From the state Discarding on, undo refuses.
 	if t.J.State == Done || t.J.State == Undone {
 		t.J.State = Discarding
 		if err := t.saveJournal(); err != nil {
@@ -39,7 +38,8 @@ func (t *Tx) Discard(keep ...func() error) error {
 
 // MayDiscard returns the error with which Discard would refuse, or nil. It writes nothing. There
 // are three reasons:
-//   - The store still has the fence of this repair.
+//   - The store still has the fence of this repair. Finish and undo need the journal, and the
+//     backup may hold the panic_mark_file that the fence replaced.
 //   - The repair or its undo is unfinished. A backup with a damaged journal (Unreadable) or without
 //     a journal (state "") does not count as unfinished.
 //   - The data directory is a copy, and the journal names files outside of it. These belong to the
@@ -108,6 +108,7 @@ func (t *Tx) removeBackup() error {
 	if err := removeIfThere(t.fs, t.backup); err != nil {
 		return err
 	}
+	// Delete the directory of all backups, too, if this backup was the last one.
 	root := t.fs.PathJoin(t.dir, BackupRoot)
 	left, err := t.fs.List(root)
 	if err != nil {

@@ -23,6 +23,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 )
 
+// A file that a store lacks may still exist elsewhere. fsck moves files to lost+found, ldb repair
+// to lost, and RocksDB moves old WALs to archive. A log cleaner may take 000031.log for a text log,
+// and turn it into 000031.log.1.gz.
+//
+// This file lists the files in such places as candidates, drops those of other stores, and unpacks
+// the gzipped ones. It does not decide which missing file a candidate is.
+
 // candidate is a file that may be one of the missing ones.
 type candidate struct {
 	path string
@@ -49,6 +56,7 @@ func (c *candidate) name(fs base.FS) string {
 }
 
 // placeAt returns a placement that makes a view show the candidate at path. It moves no file.
+// raft says that path belongs to the raft store.
 func (s *search) placeAt(c *candidate, kind Kind, path string, raft bool) placement {
 	open := func(o ...vfs.OpenOption) (vfs.File, error) {
 		f, err := s.fs.Open(c.data, o...)
@@ -171,14 +179,14 @@ func (s *search) prepareCandidates() error {
 	if err := s.readIdentities(); err != nil {
 		return err
 	}
-	strangers := map[string]bool{}
+	ofOtherStore := map[string]bool{}
 	var all []*candidate
 	for i, c := range s.candidates {
 		dir := s.fs.PathDir(c.path)
-		if _, known := strangers[dir]; !known {
-			strangers[dir] = s.isOfOtherStore(dir)
+		if _, known := ofOtherStore[dir]; !known {
+			ofOtherStore[dir] = s.isOfOtherStore(dir)
 		}
-		if strangers[dir] {
+		if ofOtherStore[dir] {
 			continue
 		}
 		if ok, err := s.unpack(c, i); err != nil {
@@ -197,10 +205,10 @@ func (s *search) prepareCandidates() error {
 	return nil
 }
 
-// readIdentities reads the ids of the store's databases. ldb repair writes a new IDENTITY, so it
-// asks some SSTs, too.
+// readIdentities sets s.identities to the RocksDB ids of the store's databases. ldb repair writes a
+// new IDENTITY file, so the ids in the properties of the oldest SSTs count, too.
 func (s *search) readIdentities() error {
-	const asked = 8
+	const sstsPerDB = 8
 	s.identities = map[string]bool{}
 	for _, dir := range []string{s.l.KVDir, s.l.RaftDir} {
 		if id := s.identity(dir); id != "" {
@@ -208,18 +216,18 @@ func (s *search) readIdentities() error {
 		}
 		names, _ := s.fs.List(dir)
 		slices.Sort(names)
-		left := asked
+		left := sstsPerDB
 		for _, n := range names {
 			if kind, _, ok := manifest.ParseFileName(n); !ok || kind != manifest.FileTable ||
 				left == 0 {
 				continue
 			}
-			o, err := rocks.ReadOrigin(s.fs, s.fs.PathJoin(dir, n))
+			origin, err := rocks.ReadOrigin(s.fs, s.fs.PathJoin(dir, n))
 			if base.IsInterrupted(err) {
 				return err
 			}
-			if err == nil && !o.Ingested && !o.ByRepair() && o.DB != "" {
-				s.identities[o.DB] = true
+			if err == nil && !origin.Ingested && !origin.ByRepair() && origin.DB != "" {
+				s.identities[origin.DB] = true
 				left--
 			}
 		}
@@ -236,7 +244,8 @@ func (s *search) identity(dir string) string {
 	return ""
 }
 
-// isOfOtherStore tells whether a directory is a part of another store.
+// isOfOtherStore tells whether dir, or the database to which it belongs, has an IDENTITY that is
+// not one of this store. If either id is unknown, the result is false.
 func (s *search) isOfOtherStore(dir string) bool {
 	up := s.fs.PathDir(dir)
 	dbs := []string{dir}
@@ -256,8 +265,9 @@ func isText(b []byte) bool {
 	return !slices.ContainsFunc(b, func(c byte) bool { return c < '\t' || c > '~' })
 }
 
-// unpack writes a gzipped candidate to the directory for temporary files. ok is false if the file
-// cannot be read, or is none of a store.
+// unpack writes the content of a gzipped candidate to the temporary file number n, and points
+// c.data and c.info to it. It leaves other candidates unchanged. ok is false if the caller must
+// drop the candidate: it cannot be read, or it unpacks to text or to a tar archive.
 func (s *search) unpack(c *candidate, n int) (ok bool, err error) {
 	f, err := s.fs.Open(c.path)
 	if base.IsInterrupted(err) {
@@ -268,12 +278,13 @@ func (s *search) unpack(c *candidate, n int) (ok bool, err error) {
 	}
 	defer f.Close()
 	packed := bufio.NewReader(f)
-	if magic, _ := packed.Peek(3); !bytes.Equal(magic, []byte{0x1F, 0x8B, 8}) || s.o.Temp == "" {
+	gzipMagic := []byte{0x1F, 0x8B, 8}
+	if magic, _ := packed.Peek(3); !bytes.Equal(magic, gzipMagic) || s.o.Temp == "" {
 		return true, nil
 	}
 	z, err := gzip.NewReader(packed)
 	if err != nil {
-		return true, nil // a checksum can begin with these bytes
+		return true, nil // not gzip: a WAL begins with a checksum, which can have these bytes
 	}
 	in := bufio.NewReader(z)
 	// TiKV's own logs and archives of tar can be very large.

@@ -8,15 +8,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
 )
 
-// Live builds the Evidence from the etcd keys of a running PD. where is PD's URL. Live sorts keys
-// in place.
+// Live returns the facts that a repair needs of PD, such as the GC safe point, from the etcd keys
+// of a running PD. It treats the keys like those in the directory of one stopped member. where is
+// PD's URL, and stands for that directory. Live sorts keys in place.
 func Live(where string, keys []etcd.KV) (*Evidence, error) {
 	slices.SortFunc(keys, func(a, b etcd.KV) int { return bytes.Compare(a.Key, b.Key) })
-	k, err := decode(where, &etcd.State{Keys: keys})
+	member, err := decode(where, &etcd.State{Keys: keys})
 	if err != nil {
 		return nil, &base.Error{Class: base.ErrUnsupported, Op: "read PD's keys", Path: where,
 			Err: err}
 	}
-	_, e, err := Join([]*Knowledge{k})
-	return e, err
+	// Join also returns a comparison of the members, which says nothing for a single one.
+	_, evidence, err := Join([]*Knowledge{member})
+	return evidence, err
 }

@@ -11,6 +11,13 @@ import (
 // one. A group has all records whose user keys differ only in their last 8 bytes. In TiKV these
 // bytes are the timestamp, so a group is all MVCC versions of one key. A source is one of the
 // sorted streams that the pass merges.
+//
+// For example, an L0 file has k@30, and L6 has k@20 and k@10. The group of k then has two parts,
+// which follow each other without a merge.
+//
+// A source is at the key s.user. If s.mem is set, it reads WAL records ("the logs") from memory.
+// Otherwise it reads an SST: s.b is its batch of decoded records, and s.at the index of the current
+// record.
 
 // Part is a range of records of one table, or of the logs: records From to To-1 of a batch.
 type Part struct {
@@ -21,10 +28,11 @@ type Part struct {
 	source *passSource
 }
 
-// Touch counts one record of the part, as Pass.Touch does.
+// Touch marks the file of the part as having one more record that the caller cares about.
+// Pass.Touched reports these files.
 func (t *Part) Touch() { t.source.touched++ }
 
-// Hidden tells whether the record before record i in the part has the same user key.
+// Hidden tells whether record i is overwritten: the newer record before it has the same user key.
 func (t *Part) Hidden(i int) bool { return i > t.From && t.Shares(i, len(t.User(i))) }
 
 // groupSuffix is the number of bytes at the end of a user key in which the keys of a group differ.
@@ -66,53 +74,54 @@ func (p *Pass) Groups(take func([]Part) bool) (records int) {
 	return records
 }
 
-// nextGroup finds the parts of the lowest group. It does not need the order of the heap: with few
-// sources, one comparison for each is cheaper than keeping that order.
+// nextGroup sets p.group to the parts of the lowest group. It returns false if the fast path cannot
+// take that group. It does not need the order of the heap: with few sources, one comparison for
+// each is cheaper than keeping that order.
 func (p *Pass) nextGroup() bool {
-	g := p.group[:0]
+	parts := p.group[:0]
 	var first []byte // a key of the group
 	// Collect the sources whose current key has the lowest prefix. The prefix is the key without
 	// its last groupSuffix bytes.
 	for _, s := range p.heap {
-		c := -1 // how s compares with the group so far; the first source begins a group
-		if len(g) > 0 {
+		order := -1 // how s compares with the group so far; the first source begins a group
+		if len(parts) > 0 {
 			n := len(first) - groupSuffix
-			c = bytes.Compare(s.user[:min(n, len(s.user))], first[:n])
+			order = bytes.Compare(s.user[:min(n, len(s.user))], first[:n])
 		}
 		switch {
-		case c > 0:
+		case order > 0: // s is at a later group
 			continue
-		case len(s.user) == len(first) && len(g) > 0: // keys of one length: c decides
-		case c == 0 || len(s.user) <= groupSuffix ||
+		case len(s.user) == len(first) && len(parts) > 0: // keys of one length: order decides
+		case order == 0 || len(s.user) <= groupSuffix ||
 			bytes.HasPrefix(first, s.user[:len(s.user)-groupSuffix]):
 			// The key is too short for a group, or two groups with keys of different lengths may
 			// interleave.
 			return false
 		}
-		if c < 0 {
-			g, first = g[:0], s.user
+		if order < 0 { // s is at an earlier group, so begin anew
+			parts, first = parts[:0], s.user
 		}
 		// Add a part for s, and keep the memory for the next call.
-		if len(g) == cap(g) {
-			g = append(g, Part{})[:len(g)]
-			p.group = g
+		if len(parts) == cap(parts) {
+			parts = append(parts, Part{})[:len(parts)]
+			p.group = parts
 		}
-		g = g[:len(g)+1]
-		g[len(g)-1].source = s
+		parts = parts[:len(parts)+1]
+		parts[len(parts)-1].source = s
 	}
-	p.group = g
+	p.group = parts
 	// Sort the sources by their current keys.
-	for i := 1; i < len(g); i++ {
-		for j := i; j > 0 && suffix(g[j].source.user) < suffix(g[j-1].source.user); j-- {
-			g[j].source, g[j-1].source = g[j-1].source, g[j].source
+	for i := 1; i < len(parts); i++ {
+		for j := i; j > 0 && suffix(parts[j].source.user) < suffix(parts[j-1].source.user); j-- {
+			parts[j].source, parts[j-1].source = parts[j-1].source, parts[j].source
 		}
 	}
 	// Each part must be complete, and must end before the next part begins.
-	for i := range g {
-		if complete := p.fillPart(&g[i]); !complete {
+	for i := range parts {
+		if complete := p.fillPart(&parts[i]); !complete {
 			return false
 		}
-		if i > 0 && suffix(g[i-1].User(g[i-1].To-1)) >= suffix(g[i].source.user) {
+		if i > 0 && suffix(parts[i-1].User(parts[i-1].To-1)) >= suffix(parts[i].source.user) {
 			return false
 		}
 	}
@@ -172,6 +181,7 @@ func (t *Part) extend(end int) bool {
 }
 
 // takeGroupsOf is Groups for the records of one table that come before those of all other sources.
+// p.group must have one part, that of s.
 func (p *Pass) takeGroupsOf(s *passSource, take func([]Part) bool) int {
 	end := p.recordsInBounds(s)
 	for _, o := range p.heap {
@@ -196,7 +206,7 @@ func (s *passSource) skip(n int) {
 	if s.mem != nil {
 		s.mem.i += n
 		const onRecord = true
-		_, _ = s.takeMemRecord(onRecord)
+		_, _ = s.takeMemRecord(onRecord) // sets s.user, and cannot fail
 		return
 	}
 	s.at += n

@@ -6,11 +6,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
 )
 
-// editTrail keeps facts about the sequence of edits in a MANIFEST that the final version no longer
-// shows. State.apply adds each edit.
+// editTrail keeps the history of a MANIFEST that its final version no longer shows, such as the
+// flushes and ingests. That history tells which WALs must exist, and whether ldb has changed the
+// database. State.apply adds each edit.
 //
-// A MANIFEST begins with a snapshot of the version, whose edits have no NextFileNumber. The later
-// edits are called changes here.
+// A MANIFEST begins with a snapshot: edits that describe the version at its creation. They have no
+// NextFileNumber. The later edits are called changes here.
 type editTrail struct {
 	changes int         // number of changes so far
 	from    uint64      // LastSeq after the first change
@@ -50,7 +51,9 @@ func (p *editTrail) note(s *State, e *Edit) {
 	}
 }
 
-// FlushedAt returns the last sequence number at the last flush of a column family, or a later one.
+// FlushedAt returns an upper bound for the database's sequence number at the last flush of a column
+// family. If this MANIFEST records no such flush, the flush is older than the MANIFEST. The bound
+// is then the sequence number after the first change, or the current one without changes.
 func (s *State) FlushedAt(cf uint32) uint64 {
 	for _, l := range slices.Backward(s.trail.logs) {
 		if l.cf == cf && !l.snapshot {
@@ -73,6 +76,7 @@ func isUnsafeRemove(first *Edit) bool {
 // opened the database since.
 func (s *State) Tampered() bool { return s.trail.removed }
 
+// clone shares the slices with p. They are clipped, so that an append to the copy allocates anew.
 func (p editTrail) clone() editTrail {
 	p.logs, p.ingests = slices.Clip(p.logs), slices.Clip(p.ingests)
 	p.created, p.clock, p.drops = slices.Clip(p.created), slices.Clip(p.clock), slices.Clip(p.drops)
@@ -86,17 +90,26 @@ func (s *State) Repaired() bool {
 		slices.ContainsFunc(s.CFs, func(cf *CF) bool { return len(cf.files) > 0 })
 }
 
-// Witness returns what the MANIFEST shows about WALs that it does not track. names are the files
-// of the database's directory.
+// Witness collects evidence of which WALs have existed. With it, package wal notices a missing WAL
+// even if the MANIFEST does not track WALs. For example, a flush that records LogNumber 12 proves
+// that 000012.log has existed.
+//
+// names are the files of the database's directory. The result is nil after ldb repair, whose
+// MANIFEST has no log numbers.
 func (s *State) Witness(names []string) *wal.Witness {
 	if s.Repaired() {
 		return nil
 	}
+	// An ingest can use a sequence number without a record in a WAL. So Ingests, which is complete
+	// from the number From on, explains jumps that would look like lost records.
 	w := &wal.Witness{From: s.trail.from, Ingests: s.trail.ingests,
-		// TiKV's first write is to the default family, so that family needs the first WAL.
+		// Exact means that the oldest needed WAL is known. Either MinLogToKeep names it, or the
+		// default family was never flushed. TiKV's first write is to that family, so the first WAL
+		// is then still needed.
 		Exact: s.MinLogToKeep > 0 || s.CFs[0].LogNumber == 0}
+	// When RocksDB opens, it writes a new MANIFEST, then a WAL, and then OPTIONS. Opened is the
+	// number of the first OPTIONS file after this MANIFEST. A WAL with a lower number has existed.
 	for _, name := range names {
-		// RocksDB writes a new MANIFEST when it opens, then a WAL, and then OPTIONS.
 		kind, n, ok := ParseFileName(name)
 		writtenAfterManifest := ok && kind == FileOptions && n > s.Number
 		if !writtenAfterManifest {
@@ -106,19 +119,20 @@ func (s *State) Witness(names []string) *wal.Witness {
 			w.Opened = n
 		}
 	}
-	// A flush sets the LogNumber of one family to a WAL that exists. A recovery or a repair sets
-	// that of all families to a number that may be no WAL's. Only the lowest LogNumber can be of
-	// that kind. So it counts as a WAL only if changes gave it to some families, but not to all.
+	// Logs gets the LogNumbers that are the numbers of real WALs. A flush gives one column family
+	// such a number. But a recovery or a repair gives all families a number that no WAL may ever
+	// have had. Only the lowest LogNumber can be of that kind. So it counts only if changes gave it
+	// to some families, and not to all.
 	lowest := s.lowestLog()
-	given := map[uint32]bool{}
+	cfsWithLowest := map[uint32]bool{}
 	for _, l := range s.trail.logs {
 		if l.log > lowest {
 			w.Logs = append(w.Logs, l.log)
 		} else if l.log == lowest && !l.snapshot {
-			given[l.cf] = true
+			cfsWithLowest[l.cf] = true
 		}
 	}
-	if len(given) > 0 && len(given) < len(s.CFs) {
+	if len(cfsWithLowest) > 0 && len(cfsWithLowest) < len(s.CFs) {
 		w.Logs = append(w.Logs, lowest)
 	}
 	if s.MinLogToKeep > lowest {

@@ -123,8 +123,8 @@ func (c *choice) propagate() {
 		}
 		c.markSurvivingInputs()
 		for _, t := range c.tables {
-			if f := c.replacedCertainty(t); f > c.replaced[t] {
-				c.replaced[t], more = f, true
+			if sure := c.replacedCertainty(t); sure > c.replaced[t] {
+				c.replaced[t], more = sure, true
 			}
 		}
 	}
@@ -133,9 +133,9 @@ func (c *choice) propagate() {
 // markSurvivingInputs notes which tables were made from a replaced table that still exists.
 func (c *choice) markSurvivingInputs() {
 	c.hasSurvivingInput = map[*table]bool{}
-	for t, f := range c.replaced {
+	for t, sure := range c.replaced {
 		for to, l := range t.facts.links {
-			if f == certain && l.copied+l.equalValue > 0 {
+			if sure == certain && l.copied+l.equalValue > 0 {
 				c.hasSurvivingInput[to] = true
 			}
 		}
@@ -212,22 +212,22 @@ func (c *choice) replacedCertainty(t *table) certainty {
 			return certain
 		}
 	}
-	var above certainty // of the tables with newer records
-	for by := range c.hiddenBy[t] {
+	var inherited certainty // the highest of the tables that hide records of t
+	for newer := range c.hiddenBy[t] {
 		// t inherits nothing if records are lost, or if t may itself be made from that table.
-		l := by.facts.links[t]
+		l := newer.facts.links[t]
 		mayBeItsOutput := l != nil && l.copied+l.equalValue > 0
 		if !c.recordsLost && !mayBeItsOutput {
-			above = max(above, c.replaced[by])
+			inherited = max(inherited, c.replaced[newer])
 		}
 	}
-	if above != certain && t.facts.newestPuts > 0 {
+	if inherited != certain && t.facts.newestPuts > 0 {
 		return notReplaced
 	}
 	if sum.equalValue > sum.otherValue+refutingWeight*sum.refuting {
-		return max(above, likely)
+		return max(inherited, likely)
 	}
-	return above
+	return inherited
 }
 
 // wasInput tells whether the older table of l was an input of the compaction that made the younger
@@ -251,22 +251,22 @@ func (c *choice) wasInput(l *link, hasSurvivingInput bool, refuting int) bool {
 // result is true if no table and no write-ahead log covers this number, but one has later numbers.
 // Ingested tables do not count, because they are no flushes.
 func (c *choice) isNextFlushGone(t *table) bool {
-	after := t.LargestSeq + 1 + (t.LargestSeq-t.SmallestSeq)/8
-	inWALs := c.firstWALSeq > 0 && c.firstWALSeq <= after
+	probeSeq := t.LargestSeq + 1 + (t.LargestSeq-t.SmallestSeq)/8
+	inWALs := c.firstWALSeq > 0 && c.firstWALSeq <= probeSeq
 	if t.LargestSeq == 0 || inWALs {
 		return false
 	}
-	later := c.firstWALSeq > 0
+	hasLaterSeqs := c.firstWALSeq > 0
 	for _, o := range c.tables {
 		if o.ingested {
-			continue // it was not written
+			continue
 		}
-		if o.SmallestSeq <= after && o.LargestSeq >= after {
+		if o.SmallestSeq <= probeSeq && o.LargestSeq >= probeSeq {
 			return false
 		}
-		later = later || o.SmallestSeq > after
+		hasLaterSeqs = hasLaterSeqs || o.SmallestSeq > probeSeq
 	}
-	return later
+	return hasLaterSeqs
 }
 
 // looksLikeFlush tells whether t has records for more than half of the sequence numbers in its
@@ -335,10 +335,13 @@ func (c *choice) findPossibleOutput(t *table) (by *table) {
 // findTraces also uses it as a distance between file numbers.
 const small = 32
 
-// trace is the sign of a recent compaction: an output, one of whose inputs still exists.
+// trace is the sign of a recent compaction: an output, one of whose inputs still exists. Other
+// inputs of that compaction may then exist, too.
 type trace struct {
 	output *table
-	below  uint64 // tables with lower numbers may have been replaced, too
+	// below bounds the file numbers of these other inputs. They are older than the output, and are
+	// assumed to be fewer than small numbers after the known input.
+	below uint64
 }
 
 // findTraces returns a trace for each existing input and its output, the oldest outputs first. A

@@ -10,9 +10,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
-// Bad memory can change a block before its checksum is computed. A reader that continues after
-// damage treats such a block like one with a wrong checksum. So it vets the entire block before it
-// returns a record: otherwise the records would depend on where a seek has begun.
+// Bad memory can change a block before its checksum is computed. The checksum is then right, but
+// the entries are wrong. To vet a block is to decode all its entries, and to check that they are
+// plausible.
+//
+// Only a reader that skips damaged blocks (ReaderOptions.Skip) vets. It does so before it returns
+// the first record of a block, and skips the entire block after a fault. Otherwise a scan could
+// stop at the bad entry, while a seek finds the records after it.
+//
+// Batches is the decoder. A batch is the records that it has decoded at once (recs): an entire
+// block, or a part of one.
 
 // blockSet is a set of block numbers.
 type blockSet struct {
@@ -81,12 +88,14 @@ func (b *Batches) vet() bool {
 // must be an entry with a complete key. Keys and sequence numbers must lie within the MANIFEST's
 // bounds. On a fault it sets b.err and returns false.
 func (b *Batches) checkPlausible(from int) bool {
-	restarts, highest := b.block.restarts, uint64(0)
+	// restarts is an array of 4-byte offsets. Skip those before the batch.
+	restarts, highestSeq := b.block.restarts, uint64(0)
 	for len(restarts) > 0 && int(binary.LittleEndian.Uint32(restarts)) < from {
 		restarts = restarts[4:]
 	}
-	// Walk the entries, and drop each restart point at which an entry shares 0 bytes. A remaining
-	// point is wrong if the walk has passed it, or if the block has ended.
+	// Walk the entries; at is the offset of the current one. An entry begins with the number of key
+	// bytes that it shares with the entry before. Tick off each restart point at which that is 0. A
+	// remaining point is wrong if the walk has passed it, or if the block has ended.
 	at := uint32(from)
 	for i := range b.recs {
 		if len(restarts) > 0 && binary.LittleEndian.Uint32(restarts) == at &&
@@ -94,7 +103,8 @@ func (b *Batches) checkPlausible(from int) bool {
 			restarts = restarts[4:]
 		}
 		r := &b.recs[i]
-		at, highest = r.val+r.vlen, max(highest, r.trailer>>8)
+		// The next entry begins after the value of this one.
+		at, highestSeq = r.val+r.vlen, max(highestSeq, r.trailer>>8)
 	}
 	n := len(b.recs)
 	if n == 0 {
@@ -110,8 +120,8 @@ func (b *Batches) checkPlausible(from int) bool {
 	o := &b.r.o
 	switch {
 	case o.Largest == nil: // the MANIFEST's bounds are not given
-	case highest > o.LargestSeq:
-		return b.failCorrupt("sequence %d is above the largest one in the MANIFEST, %d", highest,
+	case highestSeq > o.LargestSeq:
+		return b.failCorrupt("sequence %d is above the largest one in the MANIFEST, %d", highestSeq,
 			o.LargestSeq)
 	case bytes.Compare(b.User(0), o.Smallest) < 0 || bytes.Compare(b.User(n-1), o.Largest) > 0:
 		return b.failCorrupt("a key is outside the boundaries in the MANIFEST")
@@ -119,7 +129,9 @@ func (b *Batches) checkPlausible(from int) bool {
 	return true
 }
 
-// checkRecord returns an error if a point record of block i cannot have this stored trailer.
+// checkRecord checks the stored trailer of a point record in block i: the sequence number << 8, and
+// the type. The type must be one that TiKV writes. In an ingested SST with a global sequence number
+// (r.global), the stored number must be 0.
 func (r *Reader) checkRecord(i int, user []byte, trailer uint64) error {
 	why := "record has a sequence number of its own in a file with a global one"
 	switch kind := ikey.Kind(trailer); kind {
