@@ -16,17 +16,18 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
-// Undo prints the statements that take the changes between two times back, on a running cluster.
+// Undo prints an SQL script for a running cluster. The script takes back the changes between two
+// times: it deletes added rows, updates changed rows, and inserts deleted rows again.
 //
-// They are one transaction. Each statement touches a row only if it still has all values of the
-// later time. At the end, the transaction counts the rows that are as they were at the earlier
-// time. If one is missing, it rolls back. So a row that somebody has written since stops all of it,
-// and a second run changes nothing.
+// The script is one transaction. A statement touches a row only if the row still has all values of
+// the later time. At the end, the script counts the rows that are as they were at the earlier time.
+// If one is missing, it rolls back. So a single row that somebody has written since stops the
+// entire script, and a second run changes nothing.
 //
 // With KeepNewer, values that somebody has written since stay, and all others come back. Only rows
-// that change a unique key must still be as the transactions left them.
+// whose change touches a unique key must still be as they were at the later time.
 type Undo struct {
-	From, To *Cluster
+	From, To *Cluster // the data at the earlier and at the later time
 	Tables   []*Table
 	One      *One     // the only transaction between the two times; nil: all of them
 	About    []string // more lines for the top of the file
@@ -259,7 +260,8 @@ func (c change) clone(size *int) change {
 		c.values[i] = nil
 		for _, v := range values {
 			c.values[i] = append(c.values[i], tidb.Value{Form: v.Form, Data: bytes.Clone(v.Data)})
-			*size += len(v.Data) + 32
+			const valueOverhead = 32
+			*size += len(v.Data) + valueOverhead
 		}
 	}
 	return c
@@ -288,35 +290,38 @@ func (x *tableUndo) keyCondition(c change, side int) string {
 }
 
 // deleteStatement returns the DELETE for an added or a moved row, and no statement for others.
-func deleteStatement(x *tableUndo, c change) (p rowStatement) {
+func deleteStatement(x *tableUndo, c change) (stmt rowStatement) {
 	if c.what != Added && !x.isMoved(c) {
-		return p
+		return stmt
 	}
-	p = rowStatement{head: "DELETE FROM " + x.name + " WHERE ", separator: orRow,
+	stmt = rowStatement{head: "DELETE FROM " + x.name + " WHERE ", separator: orRow,
 		row: x.keyCondition(c, later) + x.valueCondition(c.values[later], nil)}
+	// Count the moved rows that the DELETE really finds, for writeMovedCheck.
 	if c.what == Changed {
-		p.tail = ";\nSET @tikv_repair_moved=@tikv_repair_moved+ROW_COUNT()"
+		stmt.tail = ";\nSET @tikv_repair_moved=@tikv_repair_moved+ROW_COUNT()"
 	}
-	return p
+	return stmt
 }
 
 // updateStatement returns the UPDATE for a changed row that is not moved, and no statement for
 // others.
-func updateStatement(x *tableUndo, c change) (p rowStatement) {
+func updateStatement(x *tableUndo, c change) (stmt rowStatement) {
 	if c.what != Changed || x.isMoved(c) {
-		return p
+		return stmt
 	}
 	written := x.columnsToRestore(c)
-	p = rowStatement{head: "UPDATE " + x.name + " SET ", separator: orRow,
+	stmt = rowStatement{head: "UPDATE " + x.name + " SET ", separator: orRow,
 		key: x.keyCondition(c, later)}
 	for i, column := range x.columns {
 		// Name a column with ON UPDATE CURRENT_TIMESTAMP too, or the server would set it to the
 		// present time.
 		pinsTime := column.OnUpdateNow() && !x.keepNewer
 		if slices.Contains(written, i) || pinsTime {
-			p.set = append(p.set, tidb.Quote(string(column.Name)))
-			p.values = append(p.values, string(tidb.AppendSQL(nil, c.values[earlier][i])))
-			p.alone = p.alone || !column.Mixes(c.values[earlier][i])
+			stmt.set = append(stmt.set, tidb.Quote(string(column.Name)))
+			stmt.values = append(stmt.values, string(tidb.AppendSQL(nil, c.values[earlier][i])))
+			// The UPDATEs of several rows are joined with a CASE. If a CASE could convert this
+			// value (Mixes is false), the row needs a statement of its own.
+			stmt.alone = stmt.alone || !column.Mixes(c.values[earlier][i])
 		}
 	}
 	// The row must still have its later values: in the restored columns with keepNewer, and
@@ -324,8 +329,8 @@ func updateStatement(x *tableUndo, c change) (p rowStatement) {
 	if !x.keepNewer {
 		written = nil
 	}
-	p.row = p.key + x.valueCondition(c.values[later], written)
-	return p
+	stmt.row = stmt.key + x.valueCondition(c.values[later], written)
+	return stmt
 }
 
 // columnsToRestore returns the indexes of the columns that must get their earlier values. With
@@ -345,15 +350,16 @@ func (x *tableUndo) columnsToRestore(c change) (out []int) {
 
 // insertStatement returns the INSERT for a deleted or a moved row, and no statement for others. The
 // INSERT does nothing if the row's primary key or a unique key is taken.
-func insertStatement(x *tableUndo, c change) (p rowStatement) {
+func insertStatement(x *tableUndo, c change) (stmt rowStatement) {
 	if c.what != Deleted && !x.isMoved(c) {
-		return p
+		return stmt
 	}
 	var names, values []string
 	for i, column := range x.columns {
 		names = append(names, tidb.Quote(string(column.Name)))
 		values = append(values, string(tidb.AppendSQL(nil, c.values[earlier][i])))
 	}
+	// Give the row its old hidden row id. The key has that id with the sign bit flipped.
 	if x.Info.HiddenKey() {
 		_, handle := tidb.SplitRow(c.key)
 		names = append(names, "_tidb_rowid")
