@@ -13,8 +13,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
 )
 
-// Operator 2 has one object for each server, its instance, and makes the pod itself. The rules of
-// this file are those of its packages pkg/controllers and pkg/configs.
+// This file finds the servers of a cluster under version 2 of tidb-operator. That version has one
+// custom resource for each server, the instance, and creates a pod from it.
+//
+// The tool needs the volumes and the image of a server even while its pod does not exist. So it
+// derives the pod from the instance, with the names and defaults of the operator's packages
+// pkg/controllers and pkg/configs.
 
 const (
 	group2         = "core.pingcap.com"
@@ -23,6 +27,7 @@ const (
 	componentLabel = "pingcap.com/component"
 )
 
+// cluster2 has the fields that the tool reads of the custom resource Cluster.
 type cluster2 struct {
 	Spec struct {
 		Paused        bool
@@ -31,6 +36,7 @@ type cluster2 struct {
 	}
 }
 
+// instance is the custom resource of one server, such as a TiKV or a PD.
 type instance struct {
 	object
 	Status struct{ ID string }
@@ -61,7 +67,7 @@ var instanceResources = []string{"pds", "tsos", "schedulings", "schedulers", "ro
 func (c *cluster) readOperator2(ctx context.Context, t *cluster2) error {
 	c.resource, c.paused = clusters2, t.Spec.Paused
 	if t.Spec.SuspendAction.SuspendCompute {
-		c.wakePatch = `{"suspendAction":null}`
+		c.wakePatch = `{"suspendAction":null}` // the patch that will end the suspension
 	}
 	instances, err := c.readInstances(ctx)
 	if err != nil {
@@ -74,7 +80,8 @@ func (c *cluster) readOperator2(ctx context.Context, t *cluster2) error {
 		}
 		c.servers = append(c.servers, s)
 	}
-	for _, p := range c.pods { // its instance may be gone
+	// A pod of the cluster counts as a server even if its instance is gone.
+	for _, p := range c.pods {
 		role := roles[p.Labels[componentLabel]]
 		if p.Labels[clusterLabel] == c.name && role != "" && c.serverOf(p.Name) == nil {
 			s := newServer(role, p.Name)
@@ -85,6 +92,8 @@ func (c *cluster) readOperator2(ctx context.Context, t *cluster2) error {
 	return nil
 }
 
+// readInstances returns the instances of the cluster. Their kinds depend on the operator's release,
+// so it first asks which kinds the API server has.
 func (c *cluster) readInstances(ctx context.Context) ([]instance, error) {
 	out, err := c.call(ctx, nil, "api-resources", "--api-group", group2, "--cached", "-o=name")
 	// kubectl also fails if another group does not answer, as after the loss of a node. So err
@@ -102,23 +111,25 @@ func (c *cluster) readInstances(ctx context.Context) ([]instance, error) {
 var hasTag = regexp.MustCompile(`[:@][^/]*$`)
 
 // newServer2 returns a server with the pod that the operator would make, without its ConfigMap.
-func (c *cluster) newServer2(i instance, tls bool) (*server, error) {
+func (c *cluster) newServer2(inst instance, tls bool) (*server, error) {
 	// The instance kv-a1b2 has the pod kv-tikv-a1b2.
-	component := i.Labels[componentLabel]
-	afterDash := strings.LastIndexByte(i.Name, '-') + 1
-	prefix, suffix := i.Name[:afterDash]+component, i.Name[afterDash:]
+	component := inst.Labels[componentLabel]
+	afterDash := strings.LastIndexByte(inst.Name, '-') + 1
+	prefix, suffix := inst.Name[:afterDash]+component, inst.Name[afterDash:]
 	s := newServer(roles[component], prefix+"-"+suffix)
-	s.marks = metadata{Labels: i.Labels, Owners: []owner{
-		{APIVersion: i.APIVersion, Kind: i.Kind, Name: i.Name, UID: i.UID, Controller: true}}}
+	// The operator recognizes its pod by these labels and this owner.
+	s.marks = metadata{Labels: inst.Labels, Owners: []owner{
+		{APIVersion: inst.APIVersion, Kind: inst.Kind, Name: inst.Name, UID: inst.UID,
+			Controller: true}}}
 	if !s.hasData() {
 		return s, nil
 	}
-	spec := i.Spec
+	spec := inst.Spec
 	s.Offline = spec.Offline
-	s.noteStoreID(i.Status.ID)
+	s.noteStoreID(inst.Status.ID)
 	s.advertise(s.Host+"."+spec.Subdomain+"."+c.namespace, spec.Server.Ports, tls)
 	if s.Role == deploy.PD {
-		s.Name, s.settings = i.Name, spec.Config
+		s.Name, s.settings = inst.Name, spec.Config
 	}
 	own := container{Name: component, Resources: resources{Limits: spec.Resources}}
 	own.Image = cmp.Or(spec.Image, "pingcap/"+component)
@@ -141,8 +152,9 @@ func (c *cluster) newServer2(i instance, tls bool) (*server, error) {
 		s.attach(newVolume("ti-tls", fromSecret, prefix+"-cluster-secret"),
 			mount{Path: s.tlsDir(), ReadOnly: true})
 	}
+	// The instance can override any part of the pod. Merge the two in their JSON form.
 	merged := overlay(encode(s.spec), spec.Overlay.Pod.Spec)
 	s.spec = podSpec{}
 	err := json.Unmarshal(merged, &s.spec)
-	return s, base.IO("read", "the overlay of "+i.Name, err)
+	return s, base.IO("read", "the overlay of "+inst.Name, err)
 }
