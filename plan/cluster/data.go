@@ -14,6 +14,10 @@ import (
 
 // This file finds out which SQL tables a cluster has, and which of them lie in a key range. So a
 // message can say "shop.orders" instead of a range of keys.
+//
+// Two fields of Facts have the tables. in.Tables has the names that the stores have read from
+// TiDB's schema. tables has the sorted ids of all known tables, also of those that only a key
+// shows.
 
 // SchemaIn tells whether a range has keys of TiDB's schema, in a cluster that may have one.
 func (f *Facts) SchemaIn(start, end raftstate.Key) bool {
@@ -36,8 +40,11 @@ func (f *Facts) findLayout(s *regionSurvey) {
 
 var firstTable = plan.TableSpan(1)
 
-// noteLayout records in s whether the replicas of one region speak for or against TiDB. If a report
-// names a table, no such sign is needed.
+// noteLayout gathers the evidence for findLayout from the live replicas of one region. If a report
+// names a table, the cluster has a TiDB, and no evidence is needed. Otherwise it may set:
+//   - s.keyspaceTable, if a replica begins in a table of a keyspace.
+//   - s.schema, if an intact replica covers the keys of the schema.
+//   - s.firstTable, if an intact replica covers the keys of the table with id 1.
 func (f *Facts) noteLayout(s *regionSurvey, live []*plan.PeerReport) {
 	if len(f.in.Tables) > 0 {
 		return
@@ -50,8 +57,8 @@ func (f *Facts) noteLayout(s *regionSurvey, live []*plan.PeerReport) {
 			k := mvcc.DescribeKey(user, withKeyspaces)
 			s.keyspaceTable = k.KeyspaceID != nil && k.TableID != 0
 		}
-		coversIntact := func(s plan.Span) bool {
-			return plan.Covers(r.StartKey, r.EndKey, s.Start, s.End) && p.Gaps == "" &&
+		coversIntact := func(keys plan.Span) bool {
+			return plan.Covers(r.StartKey, r.EndKey, keys.Start, keys.End) && p.Gaps == "" &&
 				p.State == raftstate.Normal && f.stores[p.StoreID] != nil &&
 				!f.stores[p.StoreID].Damaged
 		}
@@ -105,7 +112,8 @@ func (d *Data) Add(start, end raftstate.Key) {
 	}
 }
 
-// AddRows adds the keys from one row to another. The tables of both rows need not be known.
+// AddRows adds a span that begins and ends at existing rows. Unlike Add, it includes the tables of
+// these two rows even if Facts does not know them.
 func (d *Data) AddRows(s plan.Span) {
 	d.Add(s.Start, s.End)
 	for _, id := range []int64{plan.TableOf(s.Start), plan.TableOf(s.End)} {
@@ -187,7 +195,7 @@ func (f *Facts) addTable(k raftstate.Key) {
 // or ends (see addPeers), those with recent writes, and those of which a store has counted rows.
 func (f *Facts) findTables() {
 	f.tables = slices.AppendSeq(f.tables, maps.Keys(f.in.Tables))
-	for _, r := range f.pd {
+	for _, r := range f.pd { // the regions that PD knows
 		f.addTable(r.StartKey)
 	}
 	for _, a := range f.in.Activity {
@@ -210,6 +218,7 @@ func (f *Facts) findTables() {
 
 // tablesIn returns the known tables with keys in a range.
 func (f *Facts) tablesIn(start, end raftstate.Key) []int64 {
+	// Find the first table that ends after start. From there, take all that begin before end.
 	i, _ := slices.BinarySearchFunc(f.tables, start, func(id int64, k raftstate.Key) int {
 		if plan.StartBeforeEnd(k, plan.TableSpan(id).End) {
 			return 0

@@ -15,13 +15,23 @@ import (
 // TiDB takes new row ids and table ids from counters in the schema. If a repair keeps a row, and
 // loses the write that raised its counter, TiDB gives out the same id again. This file looks for
 // rows above the counters.
+//
+// For example, the AUTO_INCREMENT counter of a table says 30000. The stores are asked for the edges
+// (the first and the last row) of the keys above that id. If the last row has the id 30412, the
+// counter is behind, and the operator gets SQL that raises it.
+//
+// A piece is a key range that the plan takes from one replica, piece.p. The result is the data
+// after the repair.
 
-// maxCounterSeeks bounds the question: a table needs a seek for each shard of each partition.
+// maxCounterSeeks limits the spans that the stores must search. Random shard bits above an id
+// (SHARD_ROW_ID_BITS, AUTO_RANDOM) scatter the keys. So a table needs one span for each shard of
+// each partition.
 const maxCounterSeeks = 1 << 18
 
 // counterCheck compares TiDB's counters with the ids in the result.
 type counterCheck struct {
-	// checkCounters sets these. schema has the counters, and ingested is that of lateKeys.
+	// checkCounters sets these. schema has the counters. ingested are the keys of the SSTs that
+	// were ingested after T, or may have been.
 	review   *review
 	schema   *plan.Schema
 	ingested []plan.Span
@@ -39,17 +49,18 @@ type counterCheck struct {
 	tables  []tableCounter
 }
 
-// tableCounter is a number of a table whose counter is in doubt.
+// tableCounter is one kind of generated id in a table, such as AUTO_INCREMENT, whose counter may be
+// too low. The embedded AutoID says where the keys have that id: Of reads it from a key.
 type tableCounter struct {
 	tidb.AutoID
 	table *plan.SchemaTable
 	// value is the highest id that the counter has given out. addTable sets all fields but hasMax.
 	value    uint64
 	written  mvcc.TS // when the counter got its value
-	home     *piece  // of the counter
-	from, to int     // in spans
-	skipped  bool    // no seek finds its highest number, or it takes too many
-	// hasMax: a row has the highest possible number. No statement raises a counter above it.
+	home     *piece  // has the key that stores the counter
+	from, to int     // counterCheck.spans[from:to] are the keys of the ids above value
+	skipped  bool    // not searched: no key begins with the id, or it needs too many spans
+	// hasMax: a row has the highest possible id. No statement raises a counter above it.
 	hasMax bool
 }
 
@@ -97,34 +108,36 @@ func (rv *review) checkCounters(late lateKeys) (*restart.Counters, lags) {
 	return &c.Counters, c.lags
 }
 
-// seek returns the edges of some spans above counters; nil if an answer is missing.
+// seek returns the first and the last row of each span; nil if a store has not answered yet. A
+// deleted row of spans[i] counts, too, if it was deleted after written[i].
 func (c *counterCheck) seek(spans []plan.Span, written []mvcc.TS) []plan.Edges {
 	return c.review.askEdgesWithDeletions(plan.Seek{At: c.review.lastTS(), Deleted: true}, spans,
 		written,
 		"whether rows have ids above TiDB's counters", c.review.opt.Consistent)
 }
 
-// seekBelowMax replaces the edges that end at the highest possible number by those of the rows
-// below it. A counter at that number would leave no id for a new row, but the counter must still
-// pass the other rows. It returns false if an answer is missing.
+// seekBelowMax handles spans whose last row has the highest possible id. A counter at that id would
+// leave no id for a new row, but the counter must still pass the other rows. So seekBelowMax
+// searches these spans again without that id, and overwrites their elements of edges. It returns
+// false if an answer is missing.
 func (c *counterCheck) seekBelowMax(edges []plan.Edges) bool {
 	var places []int // in edges
 	var spans []plan.Span
 	var written []mvcc.TS
 	for i := range c.tables {
-		x := &c.tables[i]
-		for at := x.from; at < x.to; at++ {
+		counter := &c.tables[i]
+		for at := counter.from; at < counter.to; at++ {
 			last := edges[at].Last.Key
-			if x.Of(last) != x.Max() {
+			if counter.Of(last) != counter.Max() {
 				continue
 			}
-			x.hasMax = true
-			c.noteLag(x.home, c.raisedBy(edges[at]))
+			counter.hasMax = true
+			c.noteLag(counter.home, c.raisedBy(edges[at]))
 			below := c.spans[at]
-			below.End = mvcc.EncodeBytes(nil, x.FirstKey(last))
+			below.End = mvcc.EncodeBytes(nil, counter.FirstKey(last))
 			places = append(places, at)
 			spans = append(spans, below)
-			written = append(written, x.written)
+			written = append(written, counter.written)
 		}
 	}
 	lower := c.seek(spans, written)
@@ -160,6 +173,8 @@ func (rv *review) doubtsCountersOf(x *piece) bool {
 	if x.claim == nil { // the piece has no replica
 		return true
 	}
+	// The replica counts as complete up to the later of two times: the one that the surviving
+	// voters prove, and its own newest timestamp (Mark). lastTS is T, or MaxTS without a rewind.
 	mayEndEarly := max(rv.ends.completeUntil(x), rv.replicas.activity(x).Mark) < rv.lastTS()
 	return mayEndEarly || rv.hasLogHoles(x.p) || rv.replicas.hasGaps(x.p)
 }
@@ -172,39 +187,41 @@ func (c *counterCheck) addTable(t *plan.SchemaTable) {
 	// An import raises the counters after its ingests. A rewind can undo that, and keep the rows.
 	imported := slices.ContainsFunc(t.RowIDs(),
 		func(id int64) bool { return plan.Touches(c.ingested, plan.TableSpan(id)) })
-	for _, a := range t.AutoIDs {
-		x, db := tableCounter{AutoID: a, table: t, from: len(c.spans)}, t.DBID
+	for _, autoID := range t.AutoIDs {
+		counter, db := tableCounter{AutoID: autoID, table: t, from: len(c.spans)}, t.DBID
 		// Take the highest stored value: a table that was moved may have left an old counter in
 		// another database.
-		for _, n := range t.Counters {
-			if n.Kind == a.Counter && (n.Value >= 0 || a.Unsigned) && uint64(n.Value) >= x.value {
-				x.value, x.written, db = uint64(n.Value), n.Written, n.DBID
+		for _, stored := range t.Counters {
+			if stored.Kind == autoID.Counter && (stored.Value >= 0 || autoID.Unsigned) &&
+				uint64(stored.Value) >= counter.value {
+				counter.value, counter.written, db = uint64(stored.Value), stored.Written,
+					stored.DBID
 			}
 		}
 		// Without an import, a counter is right if the piece that stores it lacks no write.
-		x.home = c.review.keys.pieceOf(a.Key(db, t.ID))
-		if !imported && !c.review.doubtsCountersOf(x.home) {
+		counter.home = c.review.keys.pieceOf(autoID.Key(db, t.ID))
+		if !imported && !c.review.doubtsCountersOf(counter.home) {
 			continue
 		}
 		// Add one span for each shard of each partition. A global index has the id of the table.
 		ids := t.RowIDs()
-		if a.Global {
+		if autoID.Global {
 			ids = []int64{t.ID}
 		}
-		seeks := len(ids) << a.ShardBits
-		x.skipped = a.Unordered || len(c.spans)+seeks > maxCounterSeeks
-		if x.skipped {
+		seeks := len(ids) << autoID.ShardBits
+		counter.skipped = autoID.Unordered || len(c.spans)+seeks > maxCounterSeeks
+		if counter.skipped {
 			ids = nil
 		}
 		for _, id := range ids {
-			for _, r := range a.Above(id, x.value) {
+			for _, r := range autoID.Above(id, counter.value) {
 				lower, upper := r[0], r[1]
 				c.spans = append(c.spans, userSpan(lower, upper))
-				c.written = append(c.written, x.written)
+				c.written = append(c.written, counter.written)
 			}
 		}
-		x.to = len(c.spans)
-		c.tables = append(c.tables, x)
+		counter.to = len(c.spans)
+		c.tables = append(c.tables, counter)
 	}
 }
 

@@ -16,6 +16,10 @@ import (
 // A rewind deletes versions by their commit_ts. But imports and restores ingest SSTs whose rows
 // have older timestamps. For example, T is 10:00, and an import at 10:05 ingests rows dated 09:55.
 // The rewind keeps these rows, although they did not exist at T. This file reports such late rows.
+//
+// The planner reads no rows itself. It adds a question to the plan, and runs again with the answers
+// of the stores. Until then, askSchema and askEdges return nil. askEdges asks for the edges of each
+// span: its first and its last row.
 
 // lateKeys are the keys with rows that came after T, and have older timestamps.
 type lateKeys struct {
@@ -50,42 +54,45 @@ func (rv *review) checkLateRows() (late lateKeys) {
 // logged, an entry of a raft log shows the ingest. For unsure, only the time of an SST suggests it.
 func (rv *review) findLateIngests() (logged, unsure []plan.Span) {
 	// Ask each store. The plan waits for the answer only if a log of that store has an ingest.
-	regions := map[uint64][]uint64{}
+	ingestingRegions := map[uint64][]uint64{}
 	for _, p := range rv.reports.Peers {
 		if slices.ContainsFunc(p.Log,
 			func(g plan.LogGroup) bool { return g.Write != nil && g.Write.Ingests > 0 }) {
-			regions[p.StoreID] = append(regions[p.StoreID], p.RegionID)
+			ingestingRegions[p.StoreID] = append(ingestingRegions[p.StoreID], p.RegionID)
 		}
 	}
 	answers := map[uint64]*plan.Ingests{}
 	for _, store := range rv.StoreIDs() {
 		q := plan.AskIngests.Pose(fmt.Sprintf("ingests-%s", rv.opt.ToTS), []uint64{store},
 			"which SSTs were ingested after T", plan.IngestsQuery{At: rv.opt.ToTS,
-				Regions: regions[store]})
-		if len(regions[store]) > 0 {
+				Regions: ingestingRegions[store]})
+		logHasIngest := len(ingestingRegions[store]) > 0
+		if logHasIngest {
 			q.ID += fmt.Sprintf("-%d", store)
 		}
 		if answers[store] = plan.AskIngests.Value(rv.Answer(q.ID, store)); answers[store] == nil {
-			rv.notes.pose(q, len(regions[store]) > 0)
+			rv.notes.pose(q, logHasIngest)
 			answers[store] = &plan.Ingests{}
 		}
 	}
-	// Keep the ingests that are part of the result.
-	for store, a := range answers {
-		for _, x := range a.Logged {
+	// Keep only the ingests whose rows the repaired cluster will have.
+	for store, answer := range answers {
+		for _, x := range answer.Logged {
 			if rv.txns.evidence.isInResult(store, x.RegionID, x.Index) {
 				logged = append(logged, x.Span)
 			}
 		}
-		for _, s := range a.SSTs {
-			for _, x := range rv.keys.piecesOf(s.Start, s.End) {
-				// TiKV also ingests the SSTs of a snapshot, but only on one replica. So an SST
-				// counts only if each usable replica that has applied as much has one at these
-				// keys.
-				part, ok := s.Cut(x.start, x.end)
+		for _, sstKeys := range answer.SSTs {
+			for _, x := range rv.keys.piecesOf(sstKeys.Start, sstKeys.End) {
+				// The plan takes the keys of the piece x from the replica x.p, which must be on
+				// this store. Without a claim, x has no such replica.
+				part, ok := sstKeys.Cut(x.start, x.end)
 				if !ok || x.claim == nil || x.p.StoreID != store {
 					continue
 				}
+				// TiKV also ingests the SSTs of a raft snapshot, but only on one replica. An import
+				// reaches all replicas of the region (x.g.peers). So the SST counts only if each
+				// usable replica that has applied as much has an SST at these keys, too.
 				lacksSST := func(p *plan.PeerReport) bool {
 					return rv.replicas.isUsable(p) && p.Applied >= x.p.Applied &&
 						!plan.Touches(answers[p.StoreID].SSTs, part)
@@ -124,9 +131,14 @@ func spanOfRows(e plan.Edges) plan.Span { return plan.SpanOfRows(e.First.Key, e.
 
 // checkReusedIDs adds a problem if there are rows at T under ids that TiDB will give out after the
 // rewind. It returns their keys.
+//
+// For example, the last id at T is 100. A restore then creates table 105, and ingests rows with old
+// timestamps. The rewind deletes the table's definition, and keeps the rows. They would appear in
+// the next table that gets the id 105.
 func (rv *review) checkReusedIDs() (found []plan.Span) {
-	at, needed := rv.opt.ToTS, rv.hasSystemTables()
-	schema := rv.askSchema(at, needed)
+	// The plan waits for the answers only if a TiDB has bootstrapped the cluster.
+	at, mustWait := rv.opt.ToTS, rv.hasSystemTables()
+	schema := rv.askSchema(at, mustWait)
 	if schema == nil || schema.NextGlobalID == 0 {
 		return nil
 	}
@@ -134,38 +146,40 @@ func (rv *review) checkReusedIDs() (found []plan.Span) {
 	// table's indexes. owners has the table of each span.
 	spans := []plan.Span{userSpan(tidb.TablesAbove(schema.NextGlobalID))}
 	owners := []*plan.SchemaTable{nil}
-	lags := rv.ends.mayLag()
+	replicasMayLag := rv.ends.mayLag()
 	for i := range schema.Tables {
 		t := &schema.Tables[i]
-		// Only a later change of the table can have given out another id.
+		// Only a change of the table after T can have given out another index id. If replicas may
+		// lag, the reports may not show that change.
 		latest, exists := rv.reports.Tables[t.ID]
-		unchangedSinceT := exists && latest.CommitTS <= at && !lags
+		unchangedSinceT := exists && latest.CommitTS <= at && !replicasMayLag
 		if t.NoRows || unchangedSinceT {
 			continue
 		}
-		last := t.MaxIndexID
+		lastIndexID := t.MaxIndexID
 		for _, x := range t.Indexes {
-			last = max(last, x.ID)
+			lastIndexID = max(lastIndexID, x.ID)
 		}
 		for _, id := range slices.Compact(append(t.RowIDs(), t.ID)) {
-			spans, owners = append(spans, userSpan(tidb.IndexesAbove(id, last))), append(owners, t)
+			spans, owners = append(spans, userSpan(tidb.IndexesAbove(id, lastIndexID))),
+				append(owners, t)
 		}
 	}
 	// Name the spans that have rows at T.
 	var names []string
-	for i, e := range rv.askEdges(plan.Seek{At: at}, spans,
-		"whether rows are under ids that the schema at T has not given out", needed) {
-		if !e.Found() {
+	for i, edges := range rv.askEdges(plan.Seek{At: at}, spans,
+		"whether rows are under ids that the schema at T has not given out", mustWait) {
+		if !edges.Found() {
 			continue
 		}
 		found = append(found, spans[i])
 		if owners[i] == nil {
 			tables := rv.Data()
-			tables.AddRows(spanOfRows(e))
+			tables.AddRows(spanOfRows(edges))
 			names = append(names, tables.String())
 		} else {
 			names = append(names, fmt.Sprintf("index %d of %s",
-				mvcc.DescribeUserKey(e.First.Key).IndexID, owners[i].FullName()))
+				mvcc.DescribeUserKey(edges.First.Key).IndexID, owners[i].FullName()))
 		}
 	}
 	const most = 5

@@ -13,39 +13,48 @@ import (
 // there may be torn. This file turns the doubts into the lists of tables in the verdict on
 // transactions. The loss statement has the same doubts, so both agree.
 
-// nameDoubts sorts the doubts into the lists of c. t says where each kept replica ends.
+// nameDoubts sorts the doubts into the lists of c. ends says, for each key, up to which time
+// the kept replica has all commits. The lists are:
 //   - Behind: the replica shows that it lags.
 //   - Silent: the table was being written, and its writes stop long before the others do.
 //   - Unproven: the table was being written. Nothing shows a lag, and nothing rules it out.
 //   - Idle: the table was not being written.
 //
 // Besides, Written lists all doubts whose own keys show recent writes.
-func (rv *review) nameDoubts(c *plan.Consistency, t *consistent.Time, doubts []doubt) {
-	// idleBehind are idle tables in a replica that lags. at is the time of the last commit that the
-	// repair can keep. safe becomes the time at which the first doubt about written keys begins.
+//
+// For example, the repair keeps commits up to 12:00:05, and the last write of a busy replica is
+// from 12:00:03. With a sign that it has missed a write, its table is Behind. Without one, the
+// table is Unproven: perhaps nobody wrote there in these two seconds.
+func (rv *review) nameDoubts(c *plan.Consistency, ends *consistent.Time, doubts []doubt) {
+	// idleBehind are idle tables in a replica that lags.
 	var written, behind, silent, unproven, idle, idleBehind []doubt
-	at, safe := min(rv.lastTS(), c.Newest), mvcc.MaxTS
+	// resultTS is the time of the newest commit that the repair can keep: at most T, in a rewind.
+	resultTS := min(rv.lastTS(), c.Newest)
+	// safe becomes the earliest Since of the doubts with recent writes.
+	safe := mvcc.MaxTS
 	for _, d := range doubts {
 		if d.written {
 			written = append(written, d)
 		}
-		if d.Since >= at && !d.importing { // no commit that is left can lack a key here
+		if d.Since >= resultTS && !d.importing { // no commit that is left can lack a key here
 			continue
 		}
-		// Believed is the time up to which the replica has all commits, if it does not lag unseen.
-		// late means that it ends before the result, and an earlier consistent time c.TS exists.
-		end := cmp.Or(t.At(d.x.start), &consistent.End{Believed: mvcc.MaxTS})
-		late := c.TS != 0 && at > c.TS && end.Believed < at
+		// d.x is the key range, served by one replica, that contains the doubt. That replica
+		// certainly has all commits up to end.Proven. It shows no lag up to end.Believed.
+		end := cmp.Or(ends.At(d.x.start), &consistent.End{Believed: mvcc.MaxTS})
+		// c.TS is the newest time at which no replica shows a lag; 0 if no commit is later.
+		keepsLaterCommits := c.TS != 0 && resultTS > c.TS
+		showsLag := keepsLaterCommits && end.Believed < resultTS
 		switch {
-		case d.Fate == plan.FateIdle && late:
+		case d.Fate == plan.FateIdle && showsLag:
 			idleBehind = append(idleBehind, d)
 		case d.Fate == plan.FateIdle:
 			idle = append(idle, d)
-		case late:
+		case showsLag:
 			behind = append(behind, d)
-		case end.Silent && d.written && end.Proven < at:
+		case end.Silent && d.written && end.Proven < resultTS:
 			silent = append(silent, d)
-			c.SilentSince = min(cmp.Or(c.SilentSince, at), end.Proven)
+			c.SilentSince = min(cmp.Or(c.SilentSince, resultTS), end.Proven)
 		default:
 			unproven = append(unproven, d)
 		}
@@ -81,14 +90,15 @@ func (rv *review) nameDoubts(c *plan.Consistency, t *consistent.Time, doubts []d
 // It offers nothing if safe is not above the GC safe point, or is not earlier than both T and the
 // consistent time c.At(). Nor does it for reports of older releases, which have no activity.
 func (rv *review) nameSafeTime(c *plan.Consistency, safe mvcc.TS) {
-	if sp, _, _ := rv.SafePoint(); safe <= sp || safe >= min(c.At(), rv.lastTS()) ||
-		!rv.HasActivity() {
+	gcSafePoint, _, _ := rv.SafePoint()
+	if safe <= gcSafePoint || safe >= min(c.At(), rv.lastTS()) || !rv.HasActivity() {
 		return
 	}
 	// Prefer the offer of the earlier plan that has chosen T (Found), if it is still safe.
 	// Otherwise the stores count the price. The plan does not wait for that answer.
-	if f := rv.opt.Found; f != nil && f.SafePrice != nil && f.SafeTS <= safe {
-		c.SafeTS, c.SafePrice = f.SafeTS, f.SafePrice
+	if earlier := rv.opt.Found; earlier != nil && earlier.SafePrice != nil &&
+		earlier.SafeTS <= safe {
+		c.SafeTS, c.SafePrice = earlier.SafeTS, earlier.SafePrice
 	} else if q := rv.newerQuestion(safe); rv.isAnswered(q) {
 		c.SafeTS, c.SafePrice = safe, rv.commitsAfter(safe)
 	} else {
@@ -100,6 +110,8 @@ func (rv *review) nameSafeTime(c *plan.Consistency, safe mvcc.TS) {
 
 // tablesOf names the tables of some doubts for the operator, and counts their regions. It names
 // keys outside of tables only if there is nothing else to name.
+// A doubt about the entire range of a replica (d.entire) counts as one about tables, because it may
+// span several.
 func (rv *review) tablesOf(doubts []doubt) plan.Tables {
 	var tables, others []plan.Span
 	regions := map[*piece]bool{}

@@ -11,11 +11,13 @@ import (
 // After a plan is made, the guard may find rows that the plan deletes, and that no kept replica
 // has. This file adds these rows to the loss statement, and to the verdict on transactions.
 
-// AddDeleted adds one finding of the guard to a plan. Plan.Loss and Plan.Verdict then include its
-// rows. AddDeleted sets only fields that are not in the plan file, so the plan keeps its hash.
+// AddDeleted adds rows that the guard has found on one store to a plan. It leaves the original
+// statement and verdict alone, and stores amended copies in p.Guarded and p.GuardedConsistency.
+// Plan.Loss and Plan.Verdict return these. They are not in the plan file, so the plan keeps its
+// hash.
 //
-// Several stores may report the same rows. To count them once, it makes the statement anew from all
-// findings so far.
+// Several stores may report the same rows. To count them once, each call makes the statement anew
+// from all of p.Deleted.
 func AddDeleted(p *plan.Plan, d *problem.RowsDeleted) {
 	p.Deleted = append(p.Deleted, d)
 	if p.Losses != nil {
@@ -52,45 +54,48 @@ func withGivenUp(c plan.Consistency, d *problem.RowsDeleted) *plan.Consistency {
 	return &c
 }
 
-// withDeleted returns a new loss statement that has the deleted rows, too. It turns the ranges of l
-// back into findings, and takes the names of the tables from l and from the rows.
+// withDeleted returns a new loss statement with the losses of l and the deleted rows.
+//
+// Catalog.OfCluster makes a statement from table names and Findings, the ranges that are not proven
+// complete. withDeleted reconstructs both inputs from l, adds the deleted rows, and calls it again.
 func withDeleted(l *plan.Losses, deleted []*problem.RowsDeleted) *plan.Losses {
-	before := tablesOf(l.Ranges)
+	namedBefore := tablesOf(l.Ranges)
 	// l does not say whether TiDB's schema was known. Assume so if all its entries have names.
-	c := &Catalog{Layout: l.Layout, names: maps.Clone(before),
+	catalog := &Catalog{Layout: l.Layout, names: maps.Clone(namedBefore),
 		schema: !slices.ContainsFunc(l.Tables, func(t plan.TableLoss) bool { return t.Name == "" })}
 	var found []Finding
 	for _, r := range l.Ranges {
 		if r.Fate != plan.FateComplete {
+			// Shared keeps the range from being cut at the borders of its tables.
 			found = append(found, Finding{Span: r.Span, Missing: r.Missing,
 				Shared: len(r.Tables) > 0})
 		}
 	}
 	for _, d := range deleted {
 		for _, t := range d.Rows.Tables {
-			c.names[t.ID] = t.Name
+			catalog.names[t.ID] = t.Name
 		}
 		for _, r := range d.Ranges {
-			s := plan.Span{Start: r.Start, End: r.End}
+			span := plan.Span{Start: r.Start, End: r.End}
 			if in, ok := plan.TableSpan(r.Table).Cut(r.Start, r.End); ok && r.Table != 0 {
-				s = in
+				span = in
 			}
-			m := plan.Missing{Fate: plan.FateLost, Cause: plan.LossDeleted, Rows: r.Rows}
+			missing := plan.Missing{Fate: plan.FateLost, Cause: plan.LossDeleted, Rows: r.Rows}
 			// The replicas differ in these rows, and the kept one may be right. So the loss is only
 			// possible. If --winner has chosen the replica (LossChosen), that stays the cause.
 			if r.Disputed {
-				m.Fate, m.Cause = plan.FatePossible, plan.LossDisputed
+				missing.Fate, missing.Cause = plan.FatePossible, plan.LossDisputed
 				if known := l.At(r.Start); known != nil && known.Cause == plan.LossChosen {
-					m.Cause = plan.LossChosen
+					missing.Cause = plan.LossChosen
 				}
 			}
-			found = append(found, Finding{Span: s, Missing: m})
+			found = append(found, Finding{Span: span, Missing: missing})
 		}
 	}
-	delete(c.names, 0)
-	c.ids = slices.Sorted(maps.Keys(c.names))
-	out := c.OfCluster(found)
+	delete(catalog.names, 0) // the id 0 stands for rows outside of tables
+	catalog.ids = slices.Sorted(maps.Keys(catalog.names))
+	out := catalog.OfCluster(found)
 	// Each table that the statement names for the first time is no longer complete.
-	out.CompleteTables = max(0, l.CompleteTables+len(before)-len(tablesOf(out.Ranges)))
+	out.CompleteTables = max(0, l.CompleteTables+len(namedBefore)-len(tablesOf(out.Ranges)))
 	return out
 }

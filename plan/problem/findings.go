@@ -36,6 +36,7 @@ func inTablet(path string) bool { return strings.Contains(path, "/tablets/") }
 // ByMend tells whether the command mend solves a problem. values is true if mend has to be told to
 // look for lost values, because no file is damaged.
 func ByMend(p Problem) (mend, values bool) {
+	// Facts restores the concrete type of a problem that came from another process.
 	switch p := Facts(p).(type) {
 	case *DamagedFile, *WALDamage, *RaftLogDamage, *ReplicaKeptOut, *UnreadableKeys,
 		*UnreadableValue, *FoundFile, *UnlistedSST:
@@ -50,7 +51,7 @@ func ByMend(p Problem) (mend, values bool) {
 		needsOperator := hint.HasFlag("raft-lost") || hint.HasFlag("titan-dir")
 		return hint.Suggests("mend") && !needsOperator, false
 	case *RegionStart:
-		return len(p.Others) == 0, false
+		return len(p.Others) == 0, false // only if no other store has a replica of the region
 	case *LostValue:
 		return true, true
 	case *BadRecord:
@@ -95,7 +96,8 @@ func regionList(ids []uint64, more int) string {
 	return s
 }
 
-// VersionRule: the MANIFEST describes a version that breaks a rule which RocksDB does not test.
+// VersionRule: the set of SSTs in the MANIFEST (RocksDB's "version") breaks an invariant that
+// RocksDB does not test. Rule is the number of the invariant in rocks.DB.SelfCheck.
 type VersionRule struct {
 	Store  uint64 `json:"store_id,omitempty"`
 	Rule   int    `json:"rule"`
@@ -137,6 +139,7 @@ func (*UnreadablePart) Severity() Severity { return Error }
 func (p *UnreadablePart) Where() string    { return joinPlace(p.Part, p.Path) }
 
 // RegionGap: a part of the key space that no region holds, on a store that may be the only one.
+// After is the region that ends at the gap, and Before the one that begins at its end.
 type RegionGap struct {
 	Store uint64 `json:"store_id,omitempty"`
 	// region boundaries as in the descriptors, upper-case hex; "" is the end of the key space
@@ -219,8 +222,8 @@ type RaftEntries struct {
 	To      uint64 `json:"to_index"` // inclusive
 	Applied uint64 `json:"applied_index"`
 	Reason  string `json:"reason"`
-	// Compacted: they are the first ones of the log, and applied. The log was truncated, and the
-	// apply state that says so is lost.
+	// Compacted: the missing entries are the first ones of the log, and are applied. TiKV has
+	// truncated the log, and only the apply state that records the truncation is lost.
 	Compacted bool `json:"compacted,omitempty"`
 	// Others are the stores with other replicas of the region.
 	Others []uint64 `json:"other_store_ids,omitempty"`

@@ -11,7 +11,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
-// These steps change the settings of PD while no TiKV runs.
+// This file makes the steps that change the settings of PD after its start, while no TiKV runs. A
+// method only appends a step, with its text and its HTTP requests. It sends nothing.
+//
+// The methods look at three states of PD, each of which may be nil:
+//   - s.in.PD was read from the directories of the stopped PD.
+//   - s.in.Live was read from the running PD.
+//   - s.pd is the state that the steps start from: Live if PD runs, and otherwise PD.
 
 // recoveringMarker is the path of the marker snapshot-recovering in PD's API.
 const recoveringMarker = "admin/cluster/markers/snapshot-recovering"
@@ -23,7 +29,7 @@ const recoveringMarker = "admin/cluster/markers/snapshot-recovering"
 // the new bound is higher (tikv/pd release-8.5 server/api/admin.go recoverAllocID).
 func (s *stepBuilder) raiseIDs() {
 	if s.route == PDRouteRecover && s.in.Live == nil {
-		return // pd-recover has done it
+		return // an earlier step makes a new PD with pd-recover, which sets the ids
 	}
 	why := fmt.Sprintf("the largest known id is %d (%s)", s.maxID.Value, s.maxID.Where)
 	if p := s.pd; p != nil {
@@ -56,13 +62,14 @@ func (s *stepBuilder) raiseIDs() {
 		Warnings: []string{"send all three requests: PD accepts the id only while the marker is " +
 			"set, and TiKV must not start while it is set"}}
 	unset := del(recoveringMarker)
-	unset.Always = true
+	unset.Always = true // delete the marker even if PD refuses the id
 	s.addRequests(&step, pdstate.Request{Method: "POST", Path: recoveringMarker},
 		post("admin/base-alloc-id", map[string]string{"id": fmt.Sprint(s.newID)}), unset)
 	s.add(step)
 }
 
 // hasRaisedIDs tells whether the ids of a running PD were raised since it was stopped.
+// A jump by at least IDMargin counts as the work of raiseIDs.
 func (s *stepBuilder) hasRaisedIDs() bool {
 	base := s.maxID.Value // without the directories of PD
 	if s.in.PD != nil {
@@ -129,7 +136,7 @@ func (s *stepBuilder) raiseTimestamps() {
 			"back: " + s.curl(post("admin/reset-ts",
 			map[string]any{"tso": fmt.Sprint(uint64(floor)), "force-use-larger": true}))}}
 	reset := post("admin/reset-ts", map[string]string{"tso": fmt.Sprint(uint64(floor))})
-	reset.Done = "smaller than now"
+	reset.Done = "smaller than now" // this refusal means that there is nothing to do
 	s.addRequests(&step, reset)
 	s.add(step)
 }
