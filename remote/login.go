@@ -15,8 +15,9 @@ import (
 type Route struct {
 	// SSHFlags are more arguments for ssh.
 	SSHFlags []string
-	// Rsh replaces Options.Rsh, and names the host itself. Whoever sets it has seen that the host
-	// is there, so a failed login is a refusal. IfRefused is its next step.
+	// Rsh is a complete command that reaches the host, and replaces Options.Rsh. The deployment
+	// sets it only for a host that it knows to be up. So a failed login counts as refused, not as
+	// unreachable. IfRefused is the advice for that error.
 	Rsh       string
 	IfRefused advice.Text
 }
@@ -45,7 +46,8 @@ func (ls *Logins) Close() {
 	wg.Wait()
 }
 
-// logIn returns the login of the host. If it has failed once, it is not tried again.
+// logIn returns the session with the relay on the host of s. The first caller for a user and host
+// runs ssh, and all others share its connection or its error. A failed login is not tried again.
 func (s *Session) logIn(ctx context.Context) (*Session, error) {
 	if s.o.Route != nil {
 		var err error
@@ -54,12 +56,13 @@ func (s *Session) logIn(ctx context.Context) (*Session, error) {
 		}
 	}
 	o, flags := s.o, s.route.SSHFlags
-	o.Note, o.Trace = nil, nil
+	o.Note, o.Trace = nil, nil // these hooks are for the sessions of stores
 	key := strings.Join(append(flags, s.Login()), "\n")
 	relay := &Session{Address: Address{User: s.User, Host: s.Host}, o: o, route: s.route}
 	known, _ := s.o.Logins.all.LoadOrStore(key, &login{Session: relay})
 	l := known.(*login)
 	l.once.Do(func() {
+		// Meanwhile, the progress of s shows the upload of the program.
 		s.login.Store(l.Session)
 		defer s.login.Store(nil)
 		c, err := l.startRelay(ctx, flags)
@@ -67,7 +70,8 @@ func (s *Session) logIn(ctx context.Context) (*Session, error) {
 			l.err = err
 			return
 		}
-		// An interruption is for the far ends. The relay must carry their answers.
+		// Ctrl-C must not end the relay, which still carries the answers of the interrupted far
+		// ends.
 		l.err = l.attach(context.WithoutCancel(ctx), c)
 	})
 	if l.err != nil && !errors.As(l.err, new(*base.Error)) {
@@ -81,7 +85,7 @@ func (s *Session) logIn(ctx context.Context) (*Session, error) {
 var sshOptions = []string{"ClearAllForwardings=yes", "ForwardAgent=no", "ConnectTimeout=12",
 	"ServerAliveInterval=3", "ServerAliveCountMax=3"}
 
-// What OpenSSH says, and the reason for a login that ends although ssh has no error.
+// Texts by which a failed login is classified. All but noShell are messages of OpenSSH.
 const (
 	unknownKey       = "Host key verification failed."
 	permissionDenied = "Permission denied ("
@@ -90,9 +94,11 @@ const (
 	noShell          = "the login has ended without running sh"
 )
 
-// loginCommand returns the command that reaches the host. If its program is ssh, it gets the flags,
-// and the options that Options.Rsh does not set. They come first: Rsh may end with words for the
-// host.
+// loginCommand returns the shell command that reaches the host, and whether its program is ssh. %h
+// in Options.Rsh stands for the user and host; without it, they are appended.
+//
+// Only ssh gets flags, and the -o options that Rsh does not set itself. Both are inserted right
+// after the program, because Rsh may end with words that run on the host.
 func (s *Session) loginCommand(flags, options []string) (command string, ssh bool) {
 	if s.route.Rsh != "" {
 		return s.route.Rsh, false
@@ -130,6 +136,7 @@ var loginSlots = make(chan struct{}, 8)
 // questions. If a host needs a password or has an unknown key, it then gets the terminal for
 // itself.
 func (s *Session) startRelay(ctx context.Context, flags []string) (c *child, err error) {
+	// Both are -o options for the next try. BatchMode forbids ssh to prompt.
 	var identities, batch []string
 	if s.o.Rsh == "" || s.o.Prompt != nil { // otherwise --rsh may have its own way to ask
 		batch = []string{"BatchMode=yes"}
