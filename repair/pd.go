@@ -11,11 +11,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
-// PD rejects every region whose epoch is older than the one in its region-meta. So a repair also
-// sets region-meta of the given PD directories aside, and undo gives it back. It is a cache: if
-// that fails, PD and the stores still work, and resume finds out whether it is in the way.
+// region-meta is the database in PD's data directory that has the descriptors of all regions. PD
+// rejects a region whose epoch is older than the one stored there. So a repair moves region-meta of
+// the given PD directories into a backup, and undo moves it back.
+//
+// region-meta is only a cache, so a failed move does not fail the repair. resume later finds out
+// whether the old descriptors are in the way.
 
-// findMetas finds the directories of PD that have a region-meta, and returns their names.
+// findMetas finds the directories of PD that have a region-meta. It keeps them in d.pdsWithMeta for
+// setMetaAside, and returns their names.
 func (d *driver) findMetas(ctx context.Context) (dirs []string, err error) {
 	has := make([]bool, len(d.o.PDDirs))
 	err = ask.Each(ctx, d.o.PDDirs, ask.InTurn,
@@ -43,7 +47,7 @@ func (d *driver) setMetaAside(ctx context.Context) error {
 		}
 		if err != nil {
 			d.o.Say("warning: region-meta stays: %v. Before you start PD: %s", err,
-				advice.Say("`clean %D`", p.Dir()))
+				advice.Say("`clean %D`", p.Dir())) // %D is a data directory
 		}
 	}
 	return nil

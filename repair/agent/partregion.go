@@ -25,8 +25,12 @@ import (
 // it can, because they slow down every read of the range.
 const maxPointDeletes = 100_000
 
-// planAction plans one action of the plan. The changes go into the overlay of the data, the new
-// records of the raft column family and the raft batch.
+// planAction turns the plan's action for one region into changes of this store, and returns a Line
+// that describes them to the operator. An action rewrites a replica, creates one, or makes it a
+// tombstone. act.New has the descriptor and the raft indexes that the replica must have afterwards.
+//
+// The store's files do not change yet. Changed rows go into the overlay of a.Store, region states
+// and apply states into a.records, and changes of the raft store into a.batch.
 func (a *plannedPart) planAction(ctx context.Context, act *plan.Action) (*Line, error) {
 	r, found := a.Store.Region(act.RegionID)
 	line := &Line{Region: act.RegionID, Kind: act.Kind, Reason: act.Reason,
@@ -59,6 +63,7 @@ func (a *plannedPart) planAction(ctx context.Context, act *plan.Action) (*Line, 
 		if err != nil {
 			return nil, err
 		}
+		// Tell the guard which rows the join has deleted from the view.
 		a.erased[act.RegionID] = guard.Erased{ByJoin: joined.GivenUp}
 		line.After += fmt.Sprintf("; %s from %s", text.Plural(joined.Added, "record", "records"),
 			text.Stores(act.Join.Stores()))
@@ -120,6 +125,7 @@ func (a *plannedPart) corruptError(op string, region uint64, err error) error {
 }
 
 // regionAdvice returns the next step after an error in the records of a region.
+// In advice.Say, %D is a data directory.
 func (a *plannedPart) regionAdvice(region uint64) advice.Text {
 	return advice.Say("`region --region %d %D`; then plan again with --tombstone %d@%d if other "+
 		"replicas are sound", region, a.dir(), region, a.Store.Ident.StoreID)
@@ -134,6 +140,7 @@ func (a *plannedPart) writeTombstone(act *plan.Action, r scan.Region, line *Line
 		return a.corruptError("write a tombstone", act.RegionID, err)
 	}
 	a.put(raftstate.RegionStateKey(act.RegionID), next.Raw)
+	// Delete the other records of the replica, such as its apply state, raft state and log.
 	if err := commit.Forget(a.Store, act.RegionID, a.records, &a.batch); err != nil {
 		return err
 	}
@@ -209,9 +216,10 @@ func (a *plannedPart) deleteRange(want raftstate.Region) (int64, error) {
 
 // writeRegionRecords writes the region state and the apply state of a kept or new peer.
 func (a *plannedPart) writeRegionRecords(act *plan.Action, r scan.Region) error {
-	n := act.New
+	want := act.New
 	corrupt := func(op string, err error) error { return a.corruptError(op, act.RegionID, err) }
-	next, err := r.State.Rewrite(n.State, n.Region, n.State == raftstate.Merging)
+	keepMergeState := want.State == raftstate.Merging
+	next, err := r.State.Rewrite(want.State, want.Region, keepMergeState)
 	if err != nil {
 		return corrupt("rewrite the region state", err)
 	}
@@ -224,8 +232,9 @@ func (a *plannedPart) writeRegionRecords(act *plan.Action, r scan.Region) error 
 		old = *r.Apply
 	}
 	applyState := old
-	if len(old.Raw) == 0 || n.Applied != old.AppliedIndex {
-		raw := old.WithApplied(n.Applied, 0, 0)
+	if len(old.Raw) == 0 || want.Applied != old.AppliedIndex {
+		const keepCommitIndex, keepCommitTerm = 0, 0
+		raw := old.WithApplied(want.Applied, keepCommitIndex, keepCommitTerm)
 		if raw == nil {
 			return corrupt("move the applied index",
 				fmt.Errorf("the apply state does not decode strictly"))
@@ -234,17 +243,17 @@ func (a *plannedPart) writeRegionRecords(act *plan.Action, r scan.Region) error 
 			return corrupt("move the applied index", err)
 		}
 	}
-	if applyState.TruncatedState != n.Truncated {
-		if applyState, err = applyState.WithTruncated(n.Truncated); err != nil {
+	if applyState.TruncatedState != want.Truncated {
+		if applyState, err = applyState.WithTruncated(want.Truncated); err != nil {
 			return corrupt("move the truncated index", err)
 		}
 	}
 	// The commit index becomes the applied index if the log is cut there, or if the plan has
 	// applied entries beyond the commit index.
-	logIsCut := act.Strategy == plan.DropUnapplied && applyState.CommitIndex != n.Applied
-	appliedBeyondCommit := n.Applied > applyState.CommitIndex && n.Applied > old.AppliedIndex
+	logIsCut := act.Strategy == plan.DropUnapplied && applyState.CommitIndex != want.Applied
+	appliedBeyondCommit := want.Applied > applyState.CommitIndex && want.Applied > old.AppliedIndex
 	if logIsCut || appliedBeyondCommit {
-		if applyState, err = applyState.WithCommit(n.Applied, n.AppliedTerm); err != nil {
+		if applyState, err = applyState.WithCommit(want.Applied, want.AppliedTerm); err != nil {
 			return corrupt("set the commit index", err)
 		}
 	}
@@ -257,7 +266,7 @@ func (a *plannedPart) writeRegionRecords(act *plan.Action, r scan.Region) error 
 // writeRaftState writes the raft state of a kept or new peer, and deletes its log if the plan says
 // so.
 func (a *plannedPart) writeRaftState(act *plan.Action) error {
-	id, n := act.RegionID, act.New
+	id, want := act.RegionID, act.New
 	old := raftstate.RaftLocalState{}
 	if act.Kind == plan.ActionRewrite {
 		st, err := a.Store.RaftStateOf(id)
@@ -268,7 +277,8 @@ func (a *plannedPart) writeRaftState(act *plan.Action) error {
 			old = *st
 		}
 	}
-	next, err := old.With(raftstate.HardState{Term: n.Term, Vote: n.Vote, Commit: n.Commit}, n.Last)
+	next, err := old.With(raftstate.HardState{Term: want.Term, Vote: want.Vote,
+		Commit: want.Commit}, want.Last)
 	if err != nil {
 		return &base.Error{Class: base.ErrCorrupt, Op: "rewrite the raft state",
 			Path: a.Store.Layout.RaftDir, Region: id, Err: err, Advice: a.regionAdvice(id)}

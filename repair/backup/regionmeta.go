@@ -11,7 +11,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
-// A repair sets region-meta of PD aside, and undo gives it back.
+// region-meta is PD's database of region descriptors. A repair moves it into a backup inside PD's
+// directory, with the same repair id as the backups of the stores. The result in a store's backup
+// lists these directories. So undo and discard of a store can treat PD, too.
+//
+// In this file, t is the backup of the store, and t.J its journal. notes are lines for the
+// operator.
 
 const metaIsBack = "region-meta of PD is back: "
 
@@ -19,7 +24,9 @@ const metaIsBack = "region-meta of PD is back: "
 // the repaired store it only adds a note: these directories belong to the original.
 func pdDirsOf(t *edit.Tx, notes *[]string) []string {
 	r := new(agent.Result)
-	if t.Result(r) != nil { // region-meta is set aside after all results are written
+	// Without a readable result, no directory is known. If the result was never written, there is
+	// none: a repair moves region-meta only after it has written all results.
+	if t.Result(r) != nil {
 		return nil
 	}
 	if isCopy, _ := t.IsCopy(); isCopy && len(r.PDDirs) > 0 {
@@ -55,7 +62,7 @@ func restoreMeta(fs base.FS, t *edit.Tx, notes *[]string) error {
 func discardMeta(fs base.FS, t *edit.Tx) (notes []string) {
 	for _, dir := range pdDirsOf(t, &notes) {
 		if _, err := edit.Open(fs, dir, t.J.PlanID); err != nil {
-			continue
+			continue // for example, it was discarded with another store
 		}
 		if _, err := Discard(fs, dir, Options{RepairID: t.J.PlanID}); err != nil {
 			const discard = true

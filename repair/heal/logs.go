@@ -90,38 +90,39 @@ func (h *Healing) lostInFiles() (l rows.Lost) {
 // unless the hole may also have had a region record or deletions of GC.
 func (h *Healing) refillWAL(logs *relog.Logs) error {
 	s, damaged := h.Store, h.Store.DB.Log.Problems
-	// Describe the lost records. Unflushed: the raft column family was not flushed after any
-	// damaged place, so its SSTs have the apply states from before the damage.
-	l := rows.Lost{Unflushed: countUnflushedDamage(s, scan.CFRaft) == max(len(damaged), 1)}
+	// Describe the lost records. Unflushed means that the raft column family was not flushed after
+	// any damaged place. Its SSTs then have the apply states from before the damage. max makes
+	// Unflushed false if no damaged place is known.
+	lost := rows.Lost{Unflushed: countUnflushedDamage(s, scan.CFRaft) == max(len(damaged), 1)}
 	if len(damaged) > 0 {
-		l.FirstLog = damaged[0].Log
+		lost.FirstLog = damaged[0].Log
 	}
 	for _, cf := range rows.Families {
 		if countUnflushedDamage(s, cf) > 0 {
-			l.Add(cf, plan.Span{}, s.DB.Log.Intact, ikey.MaxSeq)
+			lost.Add(cf, plan.Span{}, s.DB.Log.Intact, ikey.MaxSeq)
 		}
 	}
 	// Lost deletions of GC can bring deleted rows back, and no raft log has these deletions.
 	var uncovered map[uint64]bool
-	if len(l.Spans[scan.CFWrite]) > 0 {
+	if len(lost.Spans[scan.CFWrite]) > 0 {
 		var err error
 		if uncovered, err = findUncoveredByGC(s, s.DB.LastSeq-s.DB.Overlaid()); err != nil {
 			return err
 		}
 	}
 	// reached are the keys whose raft logs reach back to before the damage.
-	n, reached, err := logs.Refill(l)
+	n, reached, err := logs.Refill(lost)
 	h.Restored += n
 	if err != nil {
 		return err
 	}
 	// Without Unflushed, all regions stay walLost in two cases. The place of the damage is unknown.
 	// Or the store has RawKV data of API V2, whose GC findUncoveredByGC does not see.
-	if !l.Unflushed && (s.HasRawV2() || len(damaged) == 0) {
+	if !lost.Unflushed && (s.HasRawV2() || len(damaged) == 0) {
 		return nil
 	}
 	// Decide for each region whether it has got everything back.
-	applied, err := relog.AppliedAround(s, l)
+	applied, err := relog.AppliedAround(s, lost)
 	if err != nil {
 		return err
 	}
@@ -131,24 +132,25 @@ func (h *Healing) refillWAL(logs *relog.Logs) error {
 		if !r.Live() || r.Apply == nil {
 			return nil
 		}
-		// from is an applied index from before the damage; 0: unknown.
-		d, from := r.State.Region, applied[r.ID].Before
-		idle := from >= r.Apply.AppliedIndex // it has applied nothing since the damage
+		// appliedBefore is an applied index from before the damage; 0: unknown.
+		region, appliedBefore := r.State.Region, applied[r.ID].Before
+		idle := appliedBefore >= r.Apply.AppliedIndex // it has applied nothing since the damage
 		// In the first three cases, the region stays walLost.
 		switch {
 		// The raft store may have lost its last entries, too, and SSTs may have writes of them.
-		case s.LogCut() && (idle || !l.Unflushed):
-		case len(l.Spans) > 0 && !plan.HasSpan(reached, d.StartKey, d.EndKey):
+		case s.LogCut() && (idle || !lost.Unflushed):
+		case len(lost.Spans) > 0 && !plan.HasSpan(reached, region.StartKey, region.EndKey):
 			// The logs do not reach back to the damage. Take the rows of the entries that are left.
-			if from > 0 && l.Unflushed {
-				return addLost(s, r, plan.Indexes{First: from + 1, Last: r.Apply.AppliedIndex},
+			if appliedBefore > 0 && lost.Unflushed {
+				sinceDamage := plan.Indexes{First: appliedBefore + 1, Last: r.Apply.AppliedIndex}
+				return addLost(s, r, sinceDamage,
 					func(e raftstate.Entry) []raftstate.Request {
 						return requestsInLostWAL(s, r, e)
 					})
 			}
 		case uncovered[r.ID], overlapped[r.ID] != 0: // deleted rows or an old range may be back
-		case l.Unflushed || idle: // the rows are right, but the region record may be old
-			old, err := recordMayBeOld(s, r, from)
+		case lost.Unflushed || idle: // the rows are right, but the region record may be old
+			old, err := recordMayBeOld(s, r, appliedBefore)
 			h.wal[r.ID] = walIntact
 			if old {
 				h.wal[r.ID] = walRestored
@@ -208,9 +210,9 @@ type walState int
 const (
 	// walLost: the region may lack writes.
 	walLost walState = iota
-	// walRestored: it has all rows that commands have written. But its region record may be old.
-	// Or the raft logs had to begin before the damage, and may have undone changes that are in no
-	// log.
+	// walRestored: the region has all rows that raft commands have written, but is not proven
+	// intact. Its region record may be old. Or the replay had to include entries from before the
+	// damage, and may have undone changes that TiKV makes outside of the raft log.
 	walRestored
 	// walIntact: the region has lost nothing, or has got everything back.
 	walIntact
@@ -221,7 +223,7 @@ func (h *Healing) walOf(r scan.Region) walState {
 	switch {
 	case !h.Store.DB.Salvaged:
 		return walIntact
-	case h.Stops[r.ID] != "":
+	case h.Stops[r.ID] != "": // TiKV would not start with this region
 		return walLost
 	}
 	return h.wal[r.ID]

@@ -55,8 +55,13 @@ func (r *keptRow) value(v version) ([]byte, error) {
 	return value, err
 }
 
-// eachKeptRow calls fn for rows as the repair leaves them: with the unapplied entries, and with the
-// locks of committed transactions as versions. partial is true if damage or errUnread hides a row.
+// eachKeptRow calls fn for each row in q.Spans, as the repair will leave it. That differs from the
+// stored row in two ways:
+//   - The raft log entries of q.Logs are applied, for the time of this call.
+//   - The lock of a committed transaction counts as a version.
+//
+// An unreadable row is skipped, also if fn returns the error. partial is then true. It is also true
+// if some log entries cannot be applied.
 func (c *collector) eachKeptRow(ctx context.Context, q plan.KeptRows,
 	fn func(*keptRow) error) (partial bool, _ error) {
 	skipUnreadable := func(err error) error {
@@ -66,13 +71,15 @@ func (c *collector) eachKeptRow(ctx context.Context, q plan.KeptRows,
 		}
 		return err
 	}
-	err := c.withLogsApplied(q.Logs, func(unapplied []plan.Span) error {
-		partial = len(unapplied) > 0
+	err := c.withLogsApplied(q.Logs, func(incomplete []plan.Span) error {
+		partial = len(incomplete) > 0
 		evidence, err := c.s.Evidence()
 		if err != nil {
 			return err
 		}
 		defer evidence.Close()
+		// For locks that q.Commits does not list, judge looks for the outcome of the transaction in
+		// the records of this store. With MaxTS, a commit at any time counts.
 		judge := txn.NewJudge(mvcc.MaxTS, struct {
 			*scan.Evidence
 			*scan.Commits
@@ -142,7 +149,7 @@ func (r *keptRow) read(commits []plan.FoundCommit, judge *txn.Judge) (err error)
 	}
 	for _, record := range r.cursor.Versions {
 		w, err := mvcc.ParseWrite(record.Value)
-		if err != nil || !record.Stamped {
+		if err != nil || !record.Stamped { // Stamped: the key ends with a timestamp
 			return errUnread
 		}
 		add(record.TS, w)

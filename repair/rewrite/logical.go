@@ -15,7 +15,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Read computes how the rewind changes the data that readers see.
+// Read is the first half of a rewind, the logical pass. It counts, row by row, what readers lose,
+// and marks (Touch) the files that must change. The physical pass then writes these files again.
 func (w *Rewriter) Read(ctx context.Context) (*Effect, error) {
 	e, err := w.logicalPass(ctx)
 	if err != nil {
@@ -46,6 +47,7 @@ func (w *Rewriter) logicalPass(ctx context.Context) (_ *Effect, err error) {
 			w.expect(int64(f.Size))
 		}
 	}
+	// With Options.Ahead, SSTs that are sure to change are already written again during this pass.
 	w.ahead = w.newAhead(ctx)
 	defer func() { w.ahead.wait(err != nil) }()
 	g, ctx := base.NewGroup(ctx)
@@ -80,9 +82,7 @@ func (w *Rewriter) logicalPass(ctx context.Context) (_ *Effect, err error) {
 	return total, nil
 }
 
-// pass is the logical pass over one shard, a range of keys. It counts the changes that readers will
-// see, and notes which SSTs must be written again. A settled SST is too old for any change, so the
-// pass reads it only for rows that other SSTs have, too.
+// pass is the logical pass over one shard, a range of keys. It collects its result in e.
 type pass struct {
 	w   *Rewriter
 	e   *Effect
@@ -95,7 +95,7 @@ type pass struct {
 	writes, defaults *rocks.Spool
 
 	row    []byte         // prefix of the current row
-	rewind mvcc.RowRewind // of the current row
+	rewind mvcc.RowRewind // what a reader finds in the current row, Before and After
 	values *valueChecker  // nil without Options.Values
 	// table counts the loss in the SQL table of the current row, and tally has the row's other
 	// counts. beginRow clears table. countRemoved sets both at the first deleted version.
@@ -137,6 +137,7 @@ func (p *pass) run(lower, upper []byte) (err error) {
 	defer func() {
 		p.reportBytes()
 		if err == nil {
+			// An SST that w.ahead is writing again may reach beyond upper. Give it the rest.
 			p.in.FollowRest()
 		}
 		err = cmp.Or(err, p.in.Close(), p.values.close())
@@ -206,7 +207,7 @@ func (p *pass) count(row []byte, now, then *mvcc.Reading, changed bool) error {
 	if now.Found {
 		t.RowsNow++
 	}
-	t.Below = t.Below || then.Ended
+	t.Below = t.Below || then.Ended // some row has a version at or below T
 	if !then.Found {
 		return nil
 	}
@@ -319,6 +320,7 @@ func (p *pass) handleNextRow() error {
 	}
 	p.beginRow(prefix)
 	p.last = p.last[:0]
+	// Until Leave, read the settled SSTs, too: they may have older versions of this row.
 	p.in.Join(p.row)
 	for p.in.Valid() && bytes.HasPrefix(p.in.User(), p.row) {
 		handle := p.handleRecord
@@ -341,35 +343,35 @@ func (p *pass) handleNextRow() error {
 
 // handleRecord handles the current record of handleNextRow.
 func (p *pass) handleRecord() error {
-	u, seen := p.in.User(), p.isVisible()
-	ts := mvcc.KeyTS(u)
+	key, visible := p.in.User(), p.isVisible()
+	ts := mvcc.KeyTS(key)
 	above := ts > p.w.o.T
 	if above {
 		p.in.Touch() // the rewind deletes every record above T, also one that no reader finds
 		p.changed = true
 	}
 	switch {
-	case p.in.Kind() != ikey.KindPut && seen:
+	case p.in.Kind() != ikey.KindPut && visible:
 		return p.blobError()
-	case p.in.Kind() != ikey.KindPut, above && !seen:
+	case p.in.Kind() != ikey.KindPut, above && !visible:
 		return nil
 	case above:
-		return p.countRemoved(u, p.in.Value())
+		return p.countRemoved(key, p.in.Value())
 	}
 	var w mvcc.Peeked
-	err := p.peek(&w, u, p.in.Value())
-	if err != nil && !seen {
+	err := p.peek(&w, key, p.in.Value())
+	if err != nil && !visible {
 		return nil // mend has deleted it
 	}
 	if err != nil {
 		return err
 	}
-	if seen {
+	if visible {
 		p.rewind.See(ts, w)
 	}
 	if w.Rewind(p.w.o.T, ts) == mvcc.ClearGCFence {
 		p.changed = true
-		p.clearGCFence(w, seen)
+		p.clearGCFence(w, visible)
 	}
 	return nil
 }

@@ -46,7 +46,7 @@ func (l *Lost) Add(cf string, s plan.Span, oldest, newest uint64) {
 	l.Oldest, l.Newest = min(l.Oldest, oldest), max(l.Newest, newest)
 }
 
-// has tells whether the record with a database key may be lost.
+// has tells whether the record with a database key may be lost. Spans lack the key's prefix z.
 func (l *Lost) has(cf string, key []byte) bool { return plan.HasKey(l.Spans[cf], key[1:]) }
 
 // Touches tells whether a region may have lost a record.
@@ -90,11 +90,12 @@ func NewRestorer(s *scan.Store, lost Lost) *Restorer {
 // Close deletes the temporary files.
 func (r *Restorer) Close() error { return r.logged.Close() }
 
-// Add takes the requests of the next command, as far as they concern some keys. The caller must add
-// all later commands for these keys, too.
+// Add replays the requests of the next raft command, and ignores their effects outside of keys. The
+// caller must add all later commands for these keys, too, or an outdated record could come back.
 func (r *Restorer) Add(requests []raftstate.Request, keys []plan.Span) error {
-	// A transaction writes a value together with its lock or its write record.
-	raw := !slices.ContainsFunc(requests, func(q raftstate.Request) bool {
+	// A transaction writes a value together with its lock or its write record. So a command that
+	// touches only the default column family comes from RawKV, or from GC.
+	onlyDefaultCF := !slices.ContainsFunc(requests, func(q raftstate.Request) bool {
 		return q.CF != scan.CFDefault
 	})
 	for _, q := range requests {
@@ -107,7 +108,7 @@ func (r *Restorer) Add(requests []raftstate.Request, keys []plan.Span) error {
 		case q.Op == raftstate.OpDeleteRange:
 			err = r.deleteRange(q, keys)
 		case (q.Op == raftstate.OpPut || q.Op == raftstate.OpDelete) && plan.HasKey(keys, q.Key):
-			err = r.addRecord(q, raw)
+			err = r.addRecord(q, onlyDefaultCF)
 		}
 		if err != nil {
 			return err
@@ -116,17 +117,16 @@ func (r *Restorer) Add(requests []raftstate.Request, keys []plan.Span) error {
 	return nil
 }
 
-// addRecord notes one put or delete in r.logged: as transactional, as RawKV, or as both. raw is
-// true if the command touches only the default column family.
+// addRecord notes one put or delete in r.logged: as transactional, as RawKV, or as both.
 //
-// A record is RawKV if raw is true, or if its key has no transactional form. But GC also deletes
-// long values with commands that touch only that column family. So such a delete of a transactional
-// key is noted as both.
-func (r *Restorer) addRecord(q raftstate.Request, raw bool) error {
+// A record is RawKV if its command touches only the default column family, or if its key has no
+// transactional form. But GC also deletes long values with commands that touch only that column
+// family. So such a delete of a transactional key is noted as both.
+func (r *Restorer) addRecord(q raftstate.Request, onlyDefaultCF bool) error {
 	key := append([]byte{mvcc.DataPrefix}, q.Key...)
-	_, _, txn := split(q.CF, key)
+	_, _, isTxnKey := split(q.CF, key)
 	// Write records outside the gaps show whether the store has been rewound: see findRewinds.
-	isWriteRecord := q.CF == scan.CFWrite && txn
+	isWriteRecord := q.CF == scan.CFWrite && isTxnKey
 	if !r.lost.has(q.CF, key) && !isWriteRecord {
 		return nil
 	}
@@ -134,10 +134,10 @@ func (r *Restorer) addRecord(q raftstate.Request, raw bool) error {
 	if q.Op == raftstate.OpDelete {
 		kind = ikey.KindDelete
 	}
-	if txn && !raw {
+	if isTxnKey && !onlyDefaultCF {
 		return r.in.Add(q.CF, kind, key, q.Value)
 	}
-	if txn && kind == ikey.KindDelete { // it may come from GC, so note it as both
+	if isTxnKey && kind == ikey.KindDelete { // it may come from GC, so note it as both
 		if err := r.in.Add(q.CF, kind, key, q.Value); err != nil {
 			return err
 		}
@@ -181,8 +181,10 @@ func (r *Restorer) deleteRange(q raftstate.Request, keys []plan.Span) error {
 // records. They may have overwritten RawKV records, so ingest forgets the logged ones in the range.
 // They may also have filled a deleted range again, so ingest takes the range out of r.dropped.
 func (r *Restorer) ingest(f *raftstate.SST, keys []plan.Span) error {
+	// f.End is the last key of the file, with or without its 8 bytes of timestamp. Nine bytes of
+	// 0xFF make it an exclusive bound after all versions of that key.
 	end := f.End
-	if len(end) > 0 { // the last key of the file, with or without a timestamp
+	if len(end) > 0 {
 		end = append(bytes.Clone(end), bytes.Repeat([]byte{0xFF}, 9)...)
 	}
 	cf := cmp.Or(f.CF, scan.CFDefault)
@@ -215,6 +217,8 @@ func (r *Restorer) Restore() (added int64, err error) {
 		return 0, err
 	}
 	r.in.Close()
+	// decide compares r.logged with the store, and collects the needed puts and deletes in a second
+	// temporary database. The view changes only afterwards.
 	changes := r.s.DB.Scratch("restored", Families...)
 	defer func() { err = cmp.Or(err, changes.Close()) }()
 	if err := r.decide(changes); err != nil {
