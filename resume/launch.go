@@ -37,8 +37,8 @@ type Launcher struct {
 	// Holds is true on Kubernetes, where no store can have started since the repair, even if PD
 	// still lists it as up. Run then also waits longer, because a pod can need minutes to start.
 	Holds bool
-	// Keep keeps the state file for runs on other machines, and Kept is what an earlier run has
-	// kept.
+	// Keep saves the content of resume's state file in the deployment, so that a run on another
+	// machine can continue. Kept is the content that an earlier run has saved.
 	Keep func(state []byte) error
 	Kept []byte
 }
@@ -49,44 +49,49 @@ func (l *Launcher) holds() bool { return l != nil && l.Holds }
 // probeFor is how long a running PD may take to answer.
 const probeFor = 3 * time.Second
 
-// launch starts PD if it does not answer. First it shows the steps, as they follow from the stopped
-// directories of PD and the stores, and asks the operator. It returns a result only for a dry run.
+// launch starts PD, unless PD answers already. Before that, it derives the steps of resume from the
+// directories of the stopped PD and stores, shows them, and asks the operator.
+//
+// It returns a result only for a dry run. After nil, nil the caller goes on with the steps.
 func (r *run) launch(ctx context.Context) (*Result, error) {
 	probe, cancel := context.WithTimeout(ctx, probeFor)
 	defer cancel()
 	if ready, _ := r.pd.Ready(probe); ready {
 		return nil, nil
 	}
-	// in has the facts from which package restart derives the steps. p is the plan of the repair.
-	in, p, err := r.readRepair(ctx)
+	// in has the facts from which package restart derives the steps.
+	in, repairPlan, err := r.readRepair(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if err := r.refuseLost(in); err != nil {
 		return nil, err
 	}
-	stopped, err := r.Launcher.Stopped()
+	stoppedPD, err := r.Launcher.Stopped()
 	if err != nil {
 		return nil, err
 	}
-	in.PD, in.PDUnseen, in.Release = stopped, false, r.Release
-	in.PDMoved = stopped != nil && slices.ContainsFunc(stopped.Newest.PeerURLs, r.Launcher.HasMoved)
+	in.PD, in.PDUnseen, in.Release = stoppedPD, false, r.Release
+	in.PDMoved = stoppedPD != nil &&
+		slices.ContainsFunc(stoppedPD.Newest.PeerURLs, r.Launcher.HasMoved)
 	// revival is nil unless one member must become the only one of PD, as after a lost majority.
 	revival := in.Revival()
-	if revival != nil && in.Repair == nil { // only PD needs a repair
+	if revival != nil && in.Repair == nil {
+		// The stores were not repaired, and only PD is broken. The steps need a plan, so make an
+		// empty one.
 		id := onlyPDPrefix + r.Now().UTC().Format("20060102T150405Z")
 		r.onlyPD = &plan.Plan{PlanID: id, ClusterID: in.Stores[0].ClusterID}
-		if stopped != nil { // its regions are those of the stores
-			// Without HasMeta, no step sets PD's stored regions aside.
-			stopped.HasMeta, r.onlyPD.PD = false, stopped
+		if stoppedPD != nil {
+			// PD's region-meta still matches the stores. Without HasMeta, no step sets it aside.
+			stoppedPD.HasMeta, r.onlyPD.PD = false, stoppedPD
 		}
-		in, p = r.withOnlyPD(in)
+		in, repairPlan = r.withOnlyPD(in)
 	}
-	if p == nil {
+	if repairPlan == nil {
 		return nil, r.refuseNoRepair()
 	}
-	if stopped != nil && !stopped.New && stopped.ClusterID != p.ClusterID {
-		return nil, r.otherClusterError(stopped.ClusterID, "the plan", p.ClusterID)
+	if stoppedPD != nil && !stoppedPD.New && stoppedPD.ClusterID != repairPlan.ClusterID {
+		return nil, r.otherClusterError(stoppedPD.ClusterID, "the plan", repairPlan.ClusterID)
 	}
 	if revival != nil {
 		// From now on, talk to the member that will be revived.
@@ -99,8 +104,9 @@ func (r *run) launch(ctx context.Context) (*Result, error) {
 		}
 	}
 	in.URL = r.pd.URL()
-	if first := restart.BeforeStart(in); first != nil {
-		r.Preview(first)
+	// Refuse if the operator has to do something by hand before PD can start.
+	if manualSteps := restart.BeforeStart(in); manualSteps != nil {
+		r.Preview(manualSteps)
 		return nil, &base.Error{Class: base.ErrProblems, Op: "resume",
 			Reason: "a start as usual is not enough; nothing was started",
 			Advice: advice.Words("do the steps above, and run the same command again")}
@@ -108,13 +114,13 @@ func (r *run) launch(ctx context.Context) (*Result, error) {
 	// Edited means that only single stores were changed, without a plan for the cluster.
 	// restart.Steps has a short list for that case, but uses it only if Live is set.
 	if in.Edited { // PD keeps its regions and its settings
-		in.Live = stopped
+		in.Live = stoppedPD
 	}
 	list := r.steps(in)
 	r.Preview(list)
 	if r.DryRun {
-		return &Result{State: StateDryRun, URL: r.pd.URL(), ClusterID: p.ClusterID, Steps: list,
-			Left: []restart.Step{}}, nil
+		return &Result{State: StateDryRun, URL: r.pd.URL(), ClusterID: repairPlan.ClusterID,
+			Steps: list, Left: []restart.Step{}}, nil
 	}
 	if err := r.confirmAndStartPD(ctx); err != nil {
 		return nil, err
@@ -166,6 +172,7 @@ func (r *run) confirmAndStartPD(ctx context.Context) error {
 	case r.Launcher == nil:
 		return nil
 	}
+	// r.saved has the steps of an earlier run, and the number of those that are done.
 	if r.saved == nil || r.saved.Done <= indexOfStart(r.saved.Steps) {
 		if err := r.Launcher.StopClients(ctx); err != nil {
 			return err
