@@ -6,7 +6,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// Slice is a range of the rows of a View.
+// Slice is a key range of a View, reduced to the keys that live regions have (segments). Slices let
+// a caller read many ranges with one iterator: make each with SliceOf, and pass all to SliceRows.
+// Rows.Slice then tells to which range the current row belongs.
 type Slice struct{ segments []segment }
 
 // RowBorder returns a key, at key or a little before it, at which the data can be split without
@@ -24,10 +26,10 @@ func (v *View) SliceOf(lower, upper []byte) Slice {
 	return Slice{segments: v.segments(lower, upper)}
 }
 
-// SliceRows opens the rows of slices that ascend.
+// SliceRows returns one iterator over the rows of all slices, which must be in key order.
 func (v *View) SliceRows(all []Slice) (*Rows, error) {
 	var segs []segment
-	var sliceOf []int
+	var sliceOf []int // for each element of segs, the index of its slice in all
 	for i, s := range all {
 		segs = append(segs, s.segments...)
 		for range s.segments {

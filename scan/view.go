@@ -22,7 +22,7 @@ type View struct {
 
 	Store    *Store
 	evidence OpenEvidence
-	spans    []Span
+	spans    []Span // the keys of the live regions
 	// commits has the Put and Delete locks that committed at or before T, by user key. If there are
 	// more than maxCommits, commits is empty, and Rows uses decider to decide the locks
 	// again.
@@ -54,7 +54,7 @@ func (s *Store) newView(t mvcc.TS, decider func(txn.Evidence) *txn.Decider) (*Vi
 		return nil, err
 	}
 	if v.Raw == RawV1 || v.Raw == RawV1TTL {
-		return v, nil
+		return v, nil // RawKV of API V1 has no transactions, and so no locks
 	}
 	// decideLocks calls createDecider once, and then keepCommit for each lock.
 	var created *txn.Decider
@@ -89,14 +89,14 @@ func (s *Store) NewPlainView(t mvcc.TS) (*View, error) {
 	return &View{T: t, Store: s, spans: s.liveSpans(), Raw: raw}, err
 }
 
-// NewestRows returns the rows of [lower, upper), raw user keys, from the newest write records. It
-// ignores locks and regions, so it works for a store that was opened with NoRegions.
+// NewestRows returns the rows of [lower, upper), unencoded user keys, from the newest write
+// records. It ignores locks and regions, so it works for a store that was opened with NoRegions.
 func (s *Store) NewestRows(lower, upper []byte) (*Rows, error) {
 	v := &View{T: mvcc.MaxTS, Store: s}
 	return v.openRows([]segment{{Span{mvcc.LockKey(lower), mvcc.LockKey(upper)}, RawNone}})
 }
 
-// dbBound returns the first database key of a raw user key.
+// dbBound returns the first database key of an unencoded user key.
 func (v *View) dbBound(user []byte) []byte {
 	switch {
 	case user == nil:
@@ -104,38 +104,40 @@ func (v *View) dbBound(user []byte) []byte {
 	case v.Raw == RawV1 || v.Raw == RawV1TTL:
 		return append([]byte{mvcc.DataPrefix}, user...)
 	}
-	return mvcc.LockKey(user)
+	return mvcc.LockKey(user) // it has no timestamp, so it sorts before all versions
 }
 
-// Rows returns the rows of [lower, upper). The bounds are raw user keys; nil means no bound.
+// Rows returns the rows of [lower, upper). The bounds are unencoded user keys; nil means no bound.
 func (v *View) Rows(lower, upper []byte) (*Rows, error) {
 	return v.openRows(v.segments(v.dbBound(lower), v.dbBound(upper)))
 }
 
-// openRows returns the rows of segments, which must be in key order.
+// openRows returns an iterator over the rows of segs, which must be in key order. A segment is a
+// range whose keys are either all transactional (RawNone) or all RawKV.
 func (v *View) openRows(segs []segment) (*Rows, error) {
 	r := &Rows{v: v, ctx: context.Background(), segs: segs}
 	if len(r.segs) == 0 {
 		return r, nil
 	}
 	lo, hi := r.segs[0].Lower, r.segs[len(r.segs)-1].Upper
-	var txn, raw bool
+	var hasTxnKeys, hasRawKeys bool
 	for _, s := range r.segs {
-		txn = txn || s.raw == RawNone
-		raw = raw || s.raw != RawNone
+		hasTxnKeys = hasTxnKeys || s.raw == RawNone
+		hasRawKeys = hasRawKeys || s.raw != RawNone
 	}
 	var err error
-	if txn {
+	if hasTxnKeys {
 		if r.write, err = v.Store.DB.CF(CFWrite).NewStream(lo, hi, nil); err != nil {
 			return nil, err
 		}
 		r.values = v.Store.Values(hi)
 	}
-	if raw {
+	if hasRawKeys {
 		if r.pairs, err = v.Store.DB.CF(CFDefault).NewStream(lo, hi, nil); err != nil {
 			return nil, errors.Join(err, r.Close())
 		}
 	}
+	// Committed locks count as versions. If the view could not keep them all, read them again.
 	r.commits = v.commits
 	if v.decider != nil {
 		if r.moreCommits, err = v.walkLocks(lo, hi); err != nil {
