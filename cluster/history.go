@@ -12,7 +12,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// History sums up the writes of a Window: by stretches of equal length, and by transaction.
+// History shows when rows were written or deleted, and by which large transactions. It covers a
+// Window, which is a range of commit timestamps. Buckets divide the window into periods of equal
+// length.
 type History struct {
 	Buckets []Bucket
 	Largest []Transaction // the ones with most rows, in the order of time
@@ -79,12 +81,14 @@ const (
 // transactions, and then adds its share to the largest ones of the cluster.
 func (s *Snapshot) History(ctx context.Context, spans []Span, tables []int64, w Window, buckets,
 	largest int) (*History, error) {
+	// Count each key only once, on the store with its best replica. A chunk is the part of
+	// spans[chunk.Of] that one store reads.
 	chunks, counts := s.chunks(bestLayer, spans...), make([]Counts, len(s.Members))
 	err := s.Each(ctx, func(ctx context.Context, i int, m *Member) (err error) {
-		mine, places := spansOn(m, chunks)
-		q := HistoryQuery{VersionQuery: VersionQuery{Query{s.T, mine}, w}, Buckets: buckets,
+		storeSpans, chunkIndexes := spansOn(m, chunks)
+		q := HistoryQuery{VersionQuery: VersionQuery{Query{s.T, storeSpans}, w}, Buckets: buckets,
 			Largest: largest * candidates}
-		for _, at := range places {
+		for _, at := range chunkIndexes {
 			q.Tables = append(q.Tables, tables[chunks[at].Of])
 		}
 		counts[i], err = askHistory.Of(ctx, m, q)
@@ -115,13 +119,15 @@ func (s *Snapshot) History(ctx context.Context, spans []Span, tables []int64, w 
 		return nil, err
 	}
 	// Each transaction lists its tables in the caller's order.
-	place := map[int64]int{}
+	tableOrder := map[int64]int{}
 	for i, id := range slices.Backward(tables) {
-		place[id] = i
+		tableOrder[id] = i
 	}
 	for _, size := range largestOf(sizesOf(all), largest) {
 		t := *all[size.Start]
-		slices.SortFunc(t.Tables, func(a, b int64) int { return cmp.Compare(place[a], place[b]) })
+		slices.SortFunc(t.Tables, func(a, b int64) int {
+			return cmp.Compare(tableOrder[a], tableOrder[b])
+		})
 		h.Largest = append(h.Largest, t)
 	}
 	slices.SortFunc(h.Largest, func(a, b Transaction) int {
@@ -212,7 +218,8 @@ func sizesOf(all map[mvcc.TS]*Transaction) (out []TxnSize) {
 	return out
 }
 
-// largestOf returns the n transactions with most rows. Among equals, it takes the earlier ones.
+// largestOf returns the n transactions with most rows. Among equals, it takes the earlier ones. It
+// sorts all in place.
 func largestOf(all []TxnSize, n int) []TxnSize {
 	slices.SortFunc(all, func(a, b TxnSize) int {
 		return cmp.Or(cmp.Compare(b.Rows, a.Rows), cmp.Compare(a.Commit, b.Commit),
@@ -229,7 +236,9 @@ func (l *Local) countVersions(ctx context.Context, q HistoryQuery) (Counts, erro
 	out, all := Counts{Buckets: emptyBuckets(q.Window, q.Buckets)}, map[mvcc.TS]*Transaction{}
 	step := q.bucketWidth(q.Buckets)
 	dropUpToRows := int64(0)
-	tracks := make([]*scan.Track, len(q.Spans)) // all at once, so that the total is known
+	// A Track reports the progress within one span. Make all tracks first, so that the total is
+	// known from the start.
+	tracks := make([]*scan.Track, len(q.Spans))
 	for i, s := range q.Spans {
 		tracks[i] = scan.NewTrack(l.s.DB.CF(scan.CFWrite), s.Lower, s.Upper, ph.Meter)
 	}
