@@ -28,13 +28,13 @@ const (
 func needOf(r *check.CheckResult) need {
 	n := needsNoMend
 	for _, p := range r.Problems {
-		// mend says that the command solves p, and value that it needs --key for that.
-		switch mend, value := problem.ByMend(p); {
+		// needsKeyFlag means that mend solves p only with --key.
+		switch mendSolves, needsKeyFlag := problem.ByMend(p); {
 		// A warning needs no repair, and mend refuses a store of partitioned-raft-kv.
 		case !isError(p) || r.Tablets:
-		case value && mend:
+		case needsKeyFlag && mendSolves:
 			n = max(n, needsValues)
-		case mend || isRaftMissing(p):
+		case mendSolves || isRaftMissing(p):
 			n = needsFiles
 		}
 	}
@@ -60,24 +60,26 @@ func (a *App) diagnoseStore(ctx context.Context, c *checkRun) (err error) {
 	case needOf(s.CheckResult) != needsNoMend:
 		c.mending, err = a.findMendCommand(ctx, c)
 	case !s.HasOtherReplicas() && !c.isPartOfDeployment(): // the store is the entire cluster
-		err = a.diagnose(ctx, c)
+		err = a.diagnose(ctx, c) // rehearses recover
 	case len(findStuckRegions(c.errors())) > 0:
 		c.deletion, err = a.rehearseTombstone(ctx, c, findStuckRegions(c.errors()))
 	}
 	return err
 }
 
-// nextOfStore returns the repair of the only store of a check. Its text is nil if there is none.
+// nextOfStore suggests the mend or the tombstone that diagnoseStore has rehearsed, unless the
+// rehearsal has failed. A refusal is no failure: it names problems that the operator must settle,
+// and becomes a part of the advice. The text of the result is nil if there is no suggestion.
 func (c *checkRun) nextOfStore() nextStep {
-	m, d := c.mending, c.deletion
+	mending, deletion := c.mending, c.deletion
 	switch {
-	case m != nil && !m.fails():
-		return nextStep{c.adviseMend(m), isCuredByMend}
-	case d != nil && !d.fails():
-		tombstone := c.command("tombstone", listFlagArgs("--regions", formatIDs(d.regions)),
+	case mending != nil && !mending.fails():
+		return nextStep{text: c.adviseMend(mending), cures: isCuredByMend}
+	case deletion != nil && !deletion.fails():
+		tombstone := c.command("tombstone", listFlagArgs("--regions", formatIDs(deletion.regions)),
 			c.stores)
-		return nextStep{joinAdvice(c.adviseClusterDown(), adviseRefusals(d.rehearsal),
-			advice.Say("if the other stores run: %s", tombstone)), stopsStart}
+		return nextStep{text: joinAdvice(c.adviseClusterDown(), adviseRefusals(deletion.rehearsal),
+			advice.Say("if the other stores run: %s", tombstone)), cures: stopsStart}
 	}
 	return nextStep{}
 }
@@ -88,26 +90,27 @@ func (c *checkRun) nextOfStore() nextStep {
 // really lost.
 func (c *checkRun) adviseMend(m *mendRehearsal) advice.Text {
 	var flags []advice.Arg
-	var cases advice.Text
+	var conditions advice.Text
 	recoverMayHelp := len(m.refusals) > 0 && c.Stores[0].HasOtherReplicas()
 	if m.Others == plan.OthersWhole || recoverMayHelp {
-		cases = c.adviseClusterDown()
+		conditions = c.adviseClusterDown()
 	}
-	when := "repair the store, then check again"
+	instruction := "repair the store, then check again"
 	if m.Records {
 		flags = append(flags, literal("--key", "all")...)
 	}
 	if m.Others == plan.OthersWhole {
 		flags = append(flags, literal("--other-replicas=whole")...)
-		when = "if the other stores run without errors, " + when
+		instruction = "if the other stores run without errors, " + instruction
 	}
 	if m.raftLost {
 		flags = append(flags, literal("--raft-lost")...)
-		cases = joinAdvice(advice.Words("if the raft directory still exists, mount it, or name it "+
-			"with --raft-dir, and check again. Go on ONLY if it is gone for good"), cases)
+		conditions = joinAdvice(advice.Words(
+			"if the raft directory still exists, mount it, or name it "+
+				"with --raft-dir, and check again. Go on ONLY if it is gone for good"), conditions)
 	}
-	return joinAdvice(c.adviseCopy(), cases, adviseRefusals(m.rehearsal),
-		advice.Say("%s: %s", when, c.command("mend", flags, c.stores)))
+	return joinAdvice(c.adviseCopy(), conditions, adviseRefusals(m.rehearsal),
+		advice.Say("%s: %s", instruction, c.command("mend", flags, c.stores)))
 }
 
 // adviseClusterDown says, after the check of a single store, what to do if the other stores do not
@@ -130,7 +133,7 @@ func (c *checkRun) adviseClusterDown() advice.Text {
 		c.command("recover", flags, c.stores))
 }
 
-// adviseIDs is the way on if no directory knows the id of the cluster.
+// adviseIDs is the advice if no directory knows the id of the cluster.
 var adviseIDs = advice.Say("no given directory has the ids of the store and its cluster; if no " +
 	"other one is left, take them from TiKV's log, and give recover --store-id and --cluster-id")
 

@@ -18,6 +18,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// This file has the command tables, which counts rows, and the part of dump that writes tables.
+// Both work in the same way. withCluster or withCompared opens the stores, and calls a function
+// made by onTables. That function reads the schema, selects the tables, runs the command's own
+// callback, and reports missing rows. The callback returns an export.Done, with the counts, for
+// each table.
+
 // chunkSize is the least size of the SSTs whose rows make one output file.
 const chunkSize = 64 << 20
 
@@ -33,6 +39,8 @@ func (a *App) tablesCmd() *cobra.Command {
 				return err
 			}
 		}
+		// Besides the tables of the schema, list the dropped ones if asked, and those whose schema
+		// cannot be read.
 		more := func(c *export.Cluster, all []*export.Table) (out []*export.Table, err error) {
 			if dropped {
 				if out, err = c.Dropped(cmd.Context(), t, all); err != nil {
@@ -97,7 +105,8 @@ func (a *App) dumpTables(cmd *cobra.Command, dirs []string, o *dumpOptions) erro
 			return c.Dropped(cmd.Context(), t, all)
 		}
 	}
-	exact := o.at != console.Consistent // the output claims to have all rows of t
+	// Except with --at consistent, the output claims to have all rows of t.
+	exact := o.at != console.Consistent
 	// With --table, only the replicas of these tables are compared before the dump.
 	var wanted func(*cluster.Cluster) []cluster.Span
 	if len(o.tables) > 0 {
@@ -160,8 +169,9 @@ func (l *lineWriter) Write(p []byte) (int, error) {
 }
 
 // onTables returns a function that reads the schema of a cluster at t, calls do with the tables
-// that match, and says what is missing. exact is passed to reportIncomplete. It says that the
-// output claims to have all rows of t, so that a replica which may lag is an error.
+// that match patterns, and reports missing rows. more may add tables to those of the schema, or be
+// nil. exact means that the output claims to have all rows of t. A replica that may lag is then an
+// error instead of a warning.
 func (a *App) onTables(cmd *cobra.Command, t mvcc.TS, patterns []string, more findTables,
 	exact bool, do func(*export.Cluster, []*export.Table, export.Options) ([]*export.Done, error),
 ) func(*cluster.Cluster) error {
@@ -222,7 +232,8 @@ func (a *App) readSchema(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS)
 	return c, all, unread, err
 }
 
-// findTables returns tables that are not in the schema.
+// findTables returns further tables that have rows in the stores, such as dropped ones. all are the
+// tables that are known so far.
 type findTables func(c *export.Cluster, all []*export.Table) ([]*export.Table, error)
 
 // namelessFinder returns a function that finds the tables whose schema cannot be read. It finds
@@ -310,8 +321,8 @@ func (a *App) reportMissing(c *export.Cluster, tables []*export.Table, done []*e
 	for _, u := range unread {
 		a.Warn("the schema does not decode: %s", u)
 	}
-	in := c.Incomplete(tables)
-	err := a.reportIncomplete(in, exact)
+	incomplete := c.Incomplete(tables)
+	err := a.reportIncomplete(incomplete, exact)
 	for _, d := range done {
 		unfit += d.Unfit
 		if d.Missing.Rows > 0 {
@@ -325,8 +336,8 @@ func (a *App) reportMissing(c *export.Cluster, tables []*export.Table, done []*e
 	switch {
 	case err != nil:
 		return err
-	// in.Locks is set if the stores do not have the outcome of some transactions.
-	case lost > 0 || in.Locks != nil:
+	// Locks is set if the stores do not have the outcome of some transactions.
+	case lost > 0 || incomplete.Locks != nil:
 		return &base.Error{Class: base.ErrCorrupt, Op: "read the tables",
 			Reason: "something is missing: see the warnings",
 			Advice: advice.Words(moreStores)}

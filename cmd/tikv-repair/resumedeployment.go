@@ -19,6 +19,9 @@ import (
 
 // launch is a resume under --tiup or --kube. It also stops the clients, and starts PD, TiKV and
 // TiDB. resume.Run decides when, and calls the functions of newLauncher.
+//
+// The deployment's methods Start, Restart, StopClients and Finish do nothing by themselves. Each
+// returns a deploy.Change, which the preview can show, and whose Run carries it out.
 type launch struct {
 	*app
 	pd *deployedPD
@@ -31,14 +34,15 @@ type launch struct {
 	tidbErr error
 }
 
-// resumeDeployment runs a launch. If servers are held without a repair, it only lets them go.
+// resumeDeployment is the command resume under --tiup or --kube. It runs resume.Run with a launch.
+// If pods are held, but there is no repair to resume, it only ends the hold. yes is --yes.
 func (a *app) resumeDeployment(ctx context.Context, o resume.Options, yes bool) (*resume.Result,
 	error) {
-	t := a.deployed
-	if err := t.CheckStart(); err != nil {
+	target := a.deployed
+	if err := target.CheckStart(); err != nil {
 		return nil, err
 	}
-	state := t.State()
+	state := target.State()
 	// Busy are directories that another run of this tool has locked. The end of the hold would
 	// delete the helper pods in which that run works.
 	if state.Holds && len(o.Cluster.Busy) > 0 {
@@ -50,27 +54,28 @@ func (a *app) resumeDeployment(ctx context.Context, o resume.Options, yes bool) 
 	unrepaired := state.Holds && state.Resume == nil && o.Cluster.Phase != backup.Done
 	// Only end the hold if an earlier resume has done all the rest. Do the same for a part of the
 	// cluster that has no repaired store.
-	noRepairedStore := unrepaired || len(t.given.Of(deploy.TiKV)) == 0
-	isUnrepairedPart := !t.entireCluster && noRepairedStore
-	if t.isEnding() || isUnrepairedPart {
+	noRepairedStore := unrepaired || len(target.given.Of(deploy.TiKV)) == 0
+	isUnrepairedPart := !target.entireCluster && noRepairedStore
+	if target.isEnding() || isUnrepairedPart {
 		return a.endHold(ctx, o.DryRun, yes)
 	}
-	l := &launch{app: a, pd: a.newDeployedPD(ctx), stores: t.given.Of(deploy.TiKV)}
-	if t.entireCluster {
-		l.tidb, l.clients = t.clientsToStart(deploy.EarlyClients...), t.remaining(deploy.Clients...)
+	l := &launch{app: a, pd: a.newDeployedPD(ctx), stores: target.given.Of(deploy.TiKV)}
+	if target.entireCluster {
+		l.tidb, l.clients = target.clientsToStart(deploy.EarlyClients...),
+			target.remaining(deploy.Clients...)
 	}
-	if err := t.setWayToPD(ctx, &o); err != nil {
+	if err := target.setWayToPD(ctx, &o); err != nil {
 		return nil, err
 	}
 	// An earlier resume has begun to start PD. Repeat that start: it may have been interrupted.
-	if t.entireCluster && state.HasStarted(deploy.PD) && !o.DryRun {
+	if target.entireCluster && state.HasStarted(deploy.PD) && !o.DryRun {
 		if err := l.startPD().Run(ctx); err != nil {
 			return nil, err
 		}
 	}
 	o.Dirs, o.Launcher, o.Preview = l.stores.Dirs(), l.newLauncher(ctx), l.showPreview
 	o.Confirm = func() (_ bool, err error) {
-		l.confirmed, err = a.Ask("Bring "+t.Name+" back to service?", yes)
+		l.confirmed, err = a.Ask("Bring "+target.Name+" back to service?", yes)
 		return l.confirmed, err
 	}
 	res, err := resume.Run(ctx, a.FS, o)
@@ -143,9 +148,11 @@ func (l *launch) newLauncher(ctx context.Context) *resume.Launcher {
 		if launcher.PDStarted {
 			return nil
 		}
+		// On Kubernetes, lost servers would start with the others. Offer to delete their volumes.
 		if err := l.pd.giveUp(ctx); err != nil {
 			return err
 		}
+		// If PD needs a revival, make one member its only one.
 		if err := l.pd.revive(ctx); err != nil {
 			return err
 		}
@@ -290,14 +297,17 @@ func (a *app) afterRepairDoc(in restart.Input, repaired ...string) *console.Doc 
 	if t := a.deployed; t == nil || !t.hasAllStores() {
 		return look.ShortDoc(in, repaired...)
 	}
-	if in.PD != nil { // the repair has set region-meta aside
+	// Here resume does most steps itself, and BeforeStart must list only those for the operator. So
+	// adjust the input in three ways. First, the repair has already moved PD's region cache,
+	// region-meta, aside. in.PD is copied, because it belongs to the caller.
+	if in.PD != nil {
 		in.PD = new(*in.PD)
 		in.PD.HasMeta = false
 	}
-	// resume does most steps itself here. Adjust the input, so that BeforeStart lists only those
-	// for people. resume reads PD, even if the repair has not.
+	// Second, resume reads the directories of PD, even if the repair has not.
 	in.PDUnseen = false
-	if in.Revival() != nil { // resume chooses the member, and asks
+	// Third, resume does a revival itself. It chooses the member later, so any name will do here.
+	if in.Revival() != nil {
 		in.ReviveAt = "one member"
 	}
 	what := "stops the clients, and starts PD, TiKV and TiDB"
