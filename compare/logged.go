@@ -14,7 +14,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// This file asks the raft logs about versions that the vote would give up. The first comparison
+// If the replicas of a region differ at a key, they vote, and the majority wins. A ballot has the
+// records of that key in each replica (items), and the commit_ts in dispute (ts). The replicas are
+// compared at the index of the region (group.index), which is their highest applied index. A
+// replica that cannot reach that index lags.
+//
+// A vote can discard a real version, so this file asks the raft logs, too. The first comparison
 // notes such a version as doubted. If confirmFromLogs confirms it, the region is compared again,
 // and the replicas that lack the version have no vote on it. There are two cases.
 //
@@ -31,7 +36,7 @@ import (
 type doubtedVersion struct {
 	ts    mvcc.TS
 	write mvcc.Write
-	// heldAt is the log index of a replica that lags and alone has the row; 0: there is none.
+	// heldAt is the applied index of the lagging replica in case 2, and noHeldAt in case 1.
 	heldAt uint64
 	// confirmed: the raft logs show that the version is real.
 	confirmed bool
@@ -46,11 +51,12 @@ const (
 	entriesAtOnce = 1024
 )
 
-// noteDoubted notes the disputed version of a ballot, as the replica holder has it, for a look into
-// the raft logs. heldAt is that replica's applied index if it lags and alone has the row; else 0.
+// noteDoubted adds the disputed version of a ballot to g.doubted. holder is the position in the
+// ballot of a replica that has the version. heldAt is that replica's applied index in case 2, and
+// noHeldAt in case 1. A record that does not decode is not added.
 func (g *group) noteDoubted(b *ballot, holder int, heldAt uint64) {
-	k := b.items[holder]
-	w, err := mvcc.ParseWrite(bytes.Clone(k.record(k.find(b.ts))))
+	records := b.items[holder]
+	w, err := mvcc.ParseWrite(bytes.Clone(records.record(records.find(b.ts))))
 	if err != nil || len(g.doubted) >= mostDoubted || g.isConfirmed(b) {
 		return
 	}
@@ -67,17 +73,17 @@ func (t *tally) findCollected(b *ballot) *dispute {
 	// The first n replicas are at the index of the region, and the others lag.
 	n := len(t.atIndex)
 	if slices.ContainsFunc(b.items[:n],
-		func(k *keyRecords) bool { return k.findNewest(mvcc.MaxTS) >= 0 }) {
+		func(records *keyRecords) bool { return records.findNewest(mvcc.MaxTS) >= 0 }) {
 		return nil
 	}
 	for i := n; i < len(b.items); i++ {
-		k, p := b.items[i], b.replicas[i]
-		version := k.findVisible(mvcc.MaxTS)
-		sameRange := p.Region.ID == t.group.id &&
-			p.Region.Epoch.Version == t.atIndex[0].Region.Epoch.Version
+		records, lagging := b.items[i], b.replicas[i]
+		version := records.findVisible(mvcc.MaxTS)
+		sameRange := lagging.Region.ID == t.group.id &&
+			lagging.Region.Epoch.Version == t.atIndex[0].Region.Epoch.Version
 		// Skip a replica without a readable row. Also skip one from before a split or a merge: the
 		// entries that it lacks may be in the log of another region.
-		if version < 0 || k.commitText(version) == abstains || !sameRange {
+		if version < 0 || records.commitText(version) == abstains || !sameRange {
 			continue
 		}
 		// The replicas at the index answer that they lack the row, and this one that it has the
@@ -85,12 +91,12 @@ func (t *tally) findCollected(b *ballot) *dispute {
 		b.dispute = &dispute{at: make([]mvcc.TS, len(b.items)),
 			answers: make([]string, len(b.items))}
 		copy(b.answers, slices.Repeat([]string{none}, n))
-		b.ts = k.tsOf(version)
+		b.ts = records.tsOf(version)
 		b.at[i], b.answers[i] = b.ts, present
 		if t.group.isConfirmed(b) {
 			return b.dispute
 		}
-		t.group.noteDoubted(b, i, p.Index)
+		t.group.noteDoubted(b, i, lagging.Index)
 	}
 	return nil
 }
@@ -111,6 +117,7 @@ func (c *comparison) confirmFromLogs(ctx context.Context, g *group) (some bool, 
 	// deleted the row.
 	var logs []*logScan
 	for _, p := range g.replicas {
+		// whyApart is set for a replica that is not compared at that index.
 		if p.whyApart != "" || p.Last < g.index {
 			continue
 		}
@@ -134,6 +141,7 @@ func (c *comparison) confirmFromLogs(ctx context.Context, g *group) (some bool, 
 			denied := slices.ContainsFunc(logs, func(other *logScan) bool {
 				return other.doubted[row] != nil && other.first <= index && other.written[row] == 0
 			})
+			// A log may still have a version that an earlier rewind has deleted on purpose.
 			if v := g.doubted[row]; !denied && !c.isRewound(v.ts) {
 				v.confirmed, some = true, true
 			}
@@ -161,8 +169,8 @@ type logScan struct {
 	written map[string]uint64
 }
 
-// newScans returns the scans of one replica's log. Versions without heldAt share a scan of all
-// entries. The others get a scan of the entries after their heldAt.
+// newScans prepares the scans of one replica's log. The versions of case 1 share a scan of all
+// entries. Those of case 2 get one scan for each heldAt, of the entries after that index.
 func (g *group) newScans(p *replica, until mvcc.TS) []*logScan {
 	byIndex := map[uint64]*logScan{}
 	for row, v := range g.doubted {
