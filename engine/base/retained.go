@@ -11,6 +11,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
+// After a disk fault, fsck may move files of a store into lost+found, which only root can read. But
+// a run that starts as root becomes another user before it searches for missing files. So root
+// opens these files in advance, and the process retains the descriptors.
+
 // retained has the files and directories that root has opened for this process, by their paths.
 // The file system of NewOS reads them if the process lacks the permission itself.
 var retained = map[string]retainedEntry{}
@@ -78,7 +82,8 @@ const onlyPath = 0x200000
 // descriptorPath leads to an open file, even if someone replaces a part of its path.
 func descriptorPath(f *os.File) string { return fmt.Sprint("/proc/self/fd/", f.Fd()) }
 
-// retain keeps the regular file or the directory tree at opened, which is a descriptorPath.
+// retain adds a file, or a directory with all that is below it, to retained. path is the name under
+// which readers will ask for it. retain itself reaches it through opened, a descriptorPath.
 func retain(path, opened string) {
 	info, err := vfs.Default.Stat(opened)
 	if err != nil || retained[path].info != nil {

@@ -10,9 +10,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 )
 
-// This file looks for missing files of raft-engine among the candidates, the stray files that the
-// search has listed. raft-engine numbers its files in two queues, append and rewrite. A candidate
-// fits into the append queue if its raft entries continue those of the neighbouring files. The
+// This file looks for missing files of raft-engine among the candidates: files that the search has
+// found elsewhere, as in lost+found, often without their names.
+//
+// raft-engine numbers its files in two queues, append and rewrite. A candidate fits into the append
+// queue if its raft entries continue those of the neighbouring files. For example, the log of a
+// region ends at index 100 in file 7, and goes on at 151 in file 9. A candidate with the entries
+// 101 to 150 fits as file 8. A raftlog.Outline has these indexes for each region of a file.
+//
+// No file is moved here. To try a candidate, view.With shows it at the path that it would have. The
 // results are only guesses: addLogs tests each against the key-value database.
 
 // raftFile is a candidate that reads as file seq of raft-engine.
@@ -21,8 +27,8 @@ type raftFile struct {
 	seq uint64 // 0: a file of version 1, which can have any number
 }
 
-// queue has the usable files of the append queue, by number. Only the last of a run may have a
-// damaged end.
+// queue has the usable files of the append queue, by number. A file may have a damaged end only if
+// the next number is absent.
 type queue map[uint64]*raftlog.Outline
 
 // guessRaftLogs returns the candidates that may be files of the store's raft-engine.
@@ -97,22 +103,22 @@ func (s *search) guessAppendQueue(view *base.View, f raftFile, files []raftFile)
 	// A file without a number gets one that leaves room for files before it.
 	const arbitrarySeq = 1 << 20
 	seq := cmp.Or(f.seq, arbitrarySeq)
-	p := s.placeRaftFile(f, raftlog.Append, seq)
-	o, err := raftlog.ReadOutline(view.With(p.Path, p.source), p.Path, seq)
-	if o == nil {
+	placed := s.placeRaftFile(f, raftlog.Append, seq)
+	outline, err := raftlog.ReadOutline(view.With(placed.Path, placed.source), placed.Path, seq)
+	if outline == nil {
 		return nil, err
 	}
-	run, err := s.extendQueue(view, queue{seq: o}, files)
+	linked, err := s.extendQueue(view, queue{seq: outline}, files)
 	if err != nil {
 		return nil, err
 	}
 	// A file from the operator's folders may be an old copy, unless another file continues it.
-	_, continued := run[seq+1]
-	p.Unproven = f.maybeBackup && !continued
-	run[seq] = p
+	_, continued := linked[seq+1]
+	placed.Unproven = f.maybeBackup && !continued
+	linked[seq] = placed
 	g := guess{condition: mustFit} // no contradiction with the key-value database may remain
-	for _, seq := range slices.Sorted(maps.Keys(run)) {
-		g.files = append(g.files, run[seq])
+	for _, seq := range slices.Sorted(maps.Keys(linked)) {
+		g.files = append(g.files, linked[seq])
 	}
 	return []guess{g}, nil
 }
@@ -151,6 +157,7 @@ func (s *search) guessRewriteFile(f raftFile, rewrites map[uint64]string) ([]gue
 	return []guess{{[]placement{s.placeRaftFile(f, raftlog.Rewrite, f.seq)}, mustCure}}, nil
 }
 
+// placeRaftFile pairs f with the path of file seq of the queue q in the store's raft directory.
 func (s *search) placeRaftFile(f raftFile, q raftlog.Queue, seq uint64) placement {
 	const inRaftStore = true
 	path := s.fs.PathJoin(s.l.RaftDir, raftlog.FileName(q, seq))
@@ -251,14 +258,15 @@ func (s *search) extendQueue(view *base.View, q queue, files []raftFile) (map[ui
 				if used || !free || !hasNeighbour {
 					continue
 				}
-				p := s.placeRaftFile(f, raftlog.Append, seq)
-				o, err := raftlog.ReadOutline(view.With(p.Path, p.source), p.Path, seq)
+				placed := s.placeRaftFile(f, raftlog.Append, seq)
+				outline, err := raftlog.ReadOutline(view.With(placed.Path, placed.source),
+					placed.Path, seq)
 				if err != nil {
 					return added, err
 				}
-				if o != nil && fitsBetween(left, o, right) {
-					p.Unproven = f.maybeBackup
-					q[seq], added[seq] = o, p
+				if outline != nil && fitsBetween(left, outline, right) {
+					placed.Unproven = f.maybeBackup
+					q[seq], added[seq] = outline, placed
 					files[i].candidate = nil // used
 					grown = true
 					break
@@ -268,9 +276,9 @@ func (s *search) extendQueue(view *base.View, q queue, files []raftFile) (map[ui
 	}
 	// A file from the operator's folders may be an old copy that lacks the last entries. It stays
 	// unproven unless another file continues it.
-	for seq, p := range added {
-		p.Unproven = p.Unproven && q[seq+1] == nil
-		added[seq] = p
+	for seq, placed := range added {
+		placed.Unproven = placed.Unproven && q[seq+1] == nil
+		added[seq] = placed
 	}
 	return added, nil
 }

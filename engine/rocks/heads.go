@@ -83,8 +83,10 @@ func (h *Heads) result() (*Heads, error) {
 	return h, nil
 }
 
-// findLost lists the database directory and notes the live tables that are missing. One listing
-// costs less than opening every table.
+// findLost lists the database directory, and adds the live SSTs that are missing to CF.lost. One
+// listing costs less than opening every SST. A staged SST is not missing: it has a temporary name.
+//
+// findLost also sets db.legacy, the SSTs that exist only with LevelDB's extension .ldb.
 func (db *DB) findLost() error {
 	if db.joinedPaths != nil {
 		return nil // each database of a joined view was checked when it was opened
@@ -117,7 +119,8 @@ func (db *DB) findLost() error {
 			}
 		}
 	}
-	// If the end of the MANIFEST is torn, it may have named the tables that are not live.
+	// If the end of the MANIFEST is torn, count the SSTs in the directory that it does not list.
+	// The lost end may have added them.
 	if db.State.TornTail {
 		db.Unnamed = max(0, len(there)-live)
 	}
@@ -222,7 +225,8 @@ func (h *Heads) hasDels(number uint64) bool {
 	})
 }
 
-// earlierHeads returns what Options.Before has read of the family.
+// earlierHeads returns the heads that were read when the same directory was opened before
+// (Options.Before). It never returns nil.
 func (cf *CF) earlierHeads() *Heads {
 	if h := cf.db.earlierHeads[cf.Meta.Name]; h != nil {
 		return h
@@ -230,7 +234,7 @@ func (cf *CF) earlierHeads() *Heads {
 	return &Heads{}
 }
 
-// heads returns what the view has read of the ends of its tables, by family.
+// heads returns the heads that were read so far, by the name of the column family.
 func (db *DB) heads() map[string]*Heads {
 	out := map[string]*Heads{}
 	for name, cf := range db.cfs {
@@ -274,6 +278,7 @@ func (r *headsReader) read(f *manifest.FileMeta) (*sst.Head, error) {
 	db := r.cf.db
 	o := sst.ReaderOptions{CF: r.cf.Meta.Name, Size: int64(f.Size), LargestSeq: f.LargestSeq}
 	path := r.dir + manifest.TableName(f.Number)
+	// That path is wrong for a staged SST, and in a view that joins several databases.
 	if db.staged != nil || db.joinedPaths != nil {
 		path = db.usualPath(f.Number)
 	}

@@ -4,11 +4,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// Replaced are the files that a repair has taken out of a database.
+// Replaced records which files of a database a repair has replaced. A later run needs that if it
+// must rebuild a lost MANIFEST from the files in the directory. The replaced files may still exist,
+// and must not become live again.
 type Replaced struct {
+	// Tables are the numbers of the SSTs that the repair has taken out.
 	Tables []uint64 `json:"tables,omitempty"`
-	// Added are the tables of the repair. In a result of JoinReplaced, they are known to be live
-	// unless they are among Tables.
+	// Added are the SSTs that the repair has written. JoinReplaced keeps them only if RocksDB has
+	// not started since. They are then known to be live, unless they are also in Tables.
 	Added []uint64 `json:"added,omitempty"`
 	// Next is the first file number of the repair. It has replaced all earlier write-ahead logs and
 	// MANIFESTs.

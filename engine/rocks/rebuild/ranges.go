@@ -6,28 +6,30 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
-// compareRangeDels adds the range tombstones to the evidence of which tables are live. Tables are
-// older or younger by file number.
+// compareRangeDels notes in the facts of each SST whether its range tombstones are a reason to keep
+// it. Without a MANIFEST, the contents must show which SSTs are live, and which are leftovers of a
+// compaction. An SST with a lower file number is older.
 //
-// A tombstone counts like a record: addSources notes the older tables from which a compaction may
-// have copied it. If there is none, its table is more than a copy, which is a reason to keep it.
-//
-// There is one exception for such a tombstone. A younger table may overlap its range, and have
-// records whose sequence numbers a compaction has set to 0. The tombstone would hide these records,
-// although they may have been written after it. So it is no reason to keep its table.
-// unorderedRangeDel makes chooseLive report the doubt if it drops the table.
+// For each tombstone, there are three cases:
+//   - Older SSTs have it, too. A compaction may have copied it from them, so addSources notes them.
+//   - No older SST has it. addSources gets an empty list, and notes that the SST has an original
+//     record. That is a reason to keep the SST.
+//   - No older SST has it, but it overlaps a younger SST in which a compaction has set sequence
+//     numbers to 0. The tombstone would hide these records, although they may have been written
+//     after it. So it is no reason to keep its SST. If the SST is dropped without proof that it was
+//     replaced, unorderedRangeDel makes chooseLive report the doubt.
 func (r *relations) compareRangeDels(tables []*table) {
 	for _, t := range tables {
-		for _, d := range t.dels {
+		for _, del := range t.dels {
 			var older []*table
 			overlapsZeroedSeqs := false
-			for _, o := range tables {
+			for _, other := range tables {
 				switch {
-				case o.Number < t.Number && o.hasRangeDel(d):
-					older = append(older, o)
-				case o.Number > t.Number && o.SmallestSeq == 0 && !o.ingested:
-					if bytes.Compare(o.Smallest.User, d.End) < 0 &&
-						bytes.Compare(d.Start, o.Largest.User) <= 0 {
+				case other.Number < t.Number && other.hasRangeDel(del):
+					older = append(older, other)
+				case other.Number > t.Number && other.SmallestSeq == 0 && !other.ingested:
+					if bytes.Compare(other.Smallest.User, del.End) < 0 &&
+						bytes.Compare(del.Start, other.Largest.User) <= 0 {
 						overlapsZeroedSeqs = true
 					}
 				}
@@ -41,7 +43,8 @@ func (r *relations) compareRangeDels(tables []*table) {
 	}
 }
 
-// hasRangeDel tells whether a table has a range tombstone, or a part of it.
+// hasRangeDel tells whether t has the range tombstone d, or a part of it. A compaction can cut a
+// tombstone, so any overlapping one with the same sequence number counts.
 func (t *table) hasRangeDel(d ikey.RangeDel) bool {
 	for _, o := range t.dels {
 		if o.Seq == d.Seq && bytes.Compare(o.Start, d.End) < 0 &&

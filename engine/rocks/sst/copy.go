@@ -2,11 +2,18 @@ package sst
 
 import "encoding/binary"
 
+// This file has two fast ways to copy records from an old SST into a new one. Batches reads the old
+// SST, and its current Batch has the decoded records of one data block, or of a part of it.
+// CopyBlock copies the block as it is stored, without compressing it again. AddBatch encodes the
+// records anew, and can leave some out.
+
 // AddBatch appends each record i of a batch unless drop[i] is set. The result is the same as with
 // Add, but faster: the batch has already checked the order of its keys, and knows their shared
 // prefixes.
 func (w *Writer) AddBatch(b *Batch, drop []bool) error {
-	var last []byte // the last encoded key, if the writer has no copy of it yet
+	// Add needs a copy of the previous key in the writer. The fast path below saves that copy, and
+	// only points last at the key in the batch. saveLast makes the copy when it is needed.
+	var last []byte
 	saveLast := func() {
 		if last != nil {
 			w.last, w.data.last = append(w.last[:0], last...), append(w.data.last[:0], last...)
@@ -18,16 +25,22 @@ func (w *Writer) AddBatch(b *Batch, drop []bool) error {
 	shared, lastLen := 0, 0
 	for i := range b.recs {
 		r := &b.recs[i]
+		// r.shared refers to the previous record of the batch, which may be dropped. The keys are
+		// sorted, so the minimum since the last added record is the prefix shared with that record.
 		shared = min(shared, int(r.shared))
 		if drop[i] {
 			continue
 		}
-		n := int(r.klen)
-		key, value := b.arena[r.key:][:n+8], b.Value(i)
-		// The fast path needs user keys that differ before either ends, a stored trailer without a
-		// global sequence number to apply, and room in the current block.
-		keysDiverge := shared < min(n, lastLen)
-		trailerAsStored := binary.LittleEndian.Uint64(key[n:]) == r.trailer
+		userLen := int(r.klen)
+		// key is the internal key: the user key, and a trailer of 8 bytes with sequence number and
+		// kind.
+		key, value := b.arena[r.key:][:userLen+8], b.Value(i)
+		// The fast path appends key as it is, and uses shared for the prefix compression. That
+		// needs user keys that differ before either ends, or else the common prefix could reach
+		// into a trailer. The stored trailer must be the real one, which it is not if the SST has a
+		// global sequence number. The current block must also have room.
+		keysDiverge := shared < min(userLen, lastLen)
+		trailerAsStored := binary.LittleEndian.Uint64(key[userLen:]) == r.trailer
 		if keysDiverge && trailerAsStored && len(key)+len(value) <= maxRecord &&
 			!w.shouldCutBefore(len(key), len(value)) {
 			w.data.addSharing(key, shared, value)
@@ -39,7 +52,7 @@ func (w *Writer) AddBatch(b *Batch, drop []bool) error {
 				return err
 			}
 		}
-		shared, lastLen = n, n
+		shared, lastLen = userLen, userLen
 	}
 	saveLast()
 	return nil

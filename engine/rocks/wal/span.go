@@ -7,11 +7,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
+// A file that is found elsewhere, as in lost+found, may be a missing write-ahead log (WAL) of a
+// database. Its sequence numbers show whether it fits between the other WALs.
+
 // Span is the first and the last sequence number of a WAL.
 type Span struct{ First, Last uint64 }
 
-// ReadSpan reads an entire file. ok is false if it is no WAL, has no records, or has other damage
-// than a torn end.
+// ReadSpan reads an entire file as a WAL, and returns its range of sequence numbers. ok is false if
+// the file is no WAL, has no records, or has other damage than a torn end.
 func ReadSpan(fs base.FS, path string) (s Span, ok bool, err error) {
 	f, err := fs.Open(path)
 	if err != nil {
@@ -47,8 +50,10 @@ func ReadSpan(fs base.FS, path string) (s Span, ok bool, err error) {
 	}
 }
 
-// Follows tells whether a WAL that begins at first continues one that ends at last. Only ingested
-// SSTs may have taken the numbers between them.
+// Follows tells whether a WAL that begins at the sequence number first continues one that ends at
+// last. Normally first is last+1. But the ingestion of an SST can use a number without a record in
+// a WAL. w knows the ingestions from the MANIFEST, and each explains one skipped number. For
+// example, 103 follows 100 if at least two SSTs were ingested since 100.
 func (w *Witness) Follows(last, first uint64) bool {
 	const most = 16 // ingestions that are accepted between two WALs
 	return first > last && first-last-1 <= min(w.ingestedSince(last), most)
