@@ -17,7 +17,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
-// Cluster reads a snapshot as the tables of TiDB.
+// Cluster reads the rows of a cluster at one timestamp (a cluster.Snapshot) as the tables of TiDB.
+//
+// After Open, call Keyspace if the tables are in a keyspace. Then load the schema: Tables reads it
+// from the stores, and Given takes it from the operator. Lower, Upper and Where limit the rows that
+// later calls read.
 type Cluster struct {
 	*cluster.Snapshot
 
@@ -29,7 +33,7 @@ type Cluster struct {
 	// Blind is true if no store has the GC safe point, so that Collected is not known.
 	Blind bool
 
-	// handles bounds the rows by the first number in their keys. Where sets it.
+	// handles is the range of rows that Where has set.
 	handles tidb.Handles
 	// prefix begins all user keys of the keyspace that Keyspace has chosen; nil: no keyspace.
 	prefix []byte
@@ -56,7 +60,8 @@ func Open(ctx context.Context, c *cluster.Cluster, t mvcc.TS) (*Cluster, error) 
 	return &Cluster{Snapshot: s}, nil
 }
 
-// Where bounds the rows by the first number in their keys, as 100..200; "" is all rows.
+// Where limits the rows by their integer handle, or by the first column of a clustered primary key.
+// handles is a range such as 100..200, with both ends included; "" sets no limit.
 func (c *Cluster) Where(handles string) (err error) {
 	if handles != "" {
 		c.handles, err = tidb.ParseHandles(handles)
@@ -74,8 +79,8 @@ func (c *Cluster) span(lower, upper []byte) cluster.Span {
 	return c.Span(slices.Concat(c.prefix, lower), slices.Concat(c.prefix, upper))
 }
 
-// Keyspace chooses the keyspace of API V2 that is read. Without it, the tables outside of all
-// keyspaces are.
+// Keyspace chooses the keyspace of API V2 to read. By default, c reads the tables outside of all
+// keyspaces.
 func (c *Cluster) Keyspace(id uint32) { c.prefix = mvcc.KeyspacePrefix(id) }
 
 // keyspaceOf returns the id of the keyspace with which a user key of API V2 begins.
@@ -165,8 +170,8 @@ func (c *Cluster) sourceHash() string {
 		for _, id := range slices.Sorted(maps.Keys(c.tables)) {
 			t := c.tables[id]
 			fmt.Fprintf(h, " %d %q %q %v", id, t.DB.Name, t.givenCreate, t.Info.Partition)
-			for _, c := range t.Info.Columns {
-				fmt.Fprintf(h, " %d %q %q", c.ID, c.OriginDefault, c.OriginDefaultBit)
+			for _, col := range t.Info.Columns {
+				fmt.Fprintf(h, " %d %q %q", col.ID, col.OriginDefault, col.OriginDefaultBit)
 			}
 		}
 	}

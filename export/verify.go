@@ -12,9 +12,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
-// This file writes the checks in the SQL script of an Undo. They run on the server, inside the
-// script's transaction. Each check adds the result of a query to the variable @tikv_repair. The
-// script commits only if the sum is Undo.wantSum.
+// An Undo prints an SQL script that takes back the changes between two times, on a running cluster.
+// Applications may have written the same rows since, so the script checks its own result before it
+// commits. This file writes these checks.
+//
+// Each check adds the result of a query to the variable @tikv_repair, and the expected result to
+// Undo.wantSum. For example, after restoring 100 rows, the script counts how many of them have the
+// old values, and expects 100. It commits only if the two sums are equal.
 //
 // A change has two sides: the earlier row, which the script restores, and the later row. A moved
 // row is one whose change touches a unique key. The script deletes it and inserts it again.
@@ -91,6 +95,9 @@ func (u *Undo) queryRestoredMoves(ctx context.Context, x *tableUndo,
 // writeMovedCheck writes a check that fails if somebody has deleted one of the n moved rows since:
 // the INSERT would bring it back. Either the script has just deleted all n rows, or all have their
 // earlier values because this is a second run.
+//
+// The script has counted the deleted rows in @tikv_repair_moved. The queries written here count the
+// rows with their earlier values in @tikv_repair_was.
 func (u *Undo) writeMovedCheck(ctx context.Context, all []*tableUndo, n int64) error {
 	for _, x := range all {
 		err := u.queryRestoredMoves(ctx, x, func(_ int, query string) {
@@ -160,25 +167,28 @@ type foreignKey struct {
 // The server's own checks are off: they would depend on the order of the statements, and CASCADE
 // would delete other rows.
 func (u *Undo) writeForeignKeyChecks(ctx context.Context, all []*tableUndo) error {
-	for _, r := range u.To.foreignKeys() {
-		var child, same []string
-		for i, c := range r.columns {
+	for _, fk := range u.To.foreignKeys() {
+		var notNull, joinOn []string
+		for i, c := range fk.columns {
 			column := "c." + tidb.Quote(c)
-			child = append(child, column+" IS NOT NULL")
-			same = append(same, "p."+tidb.Quote(r.refers[i])+"="+column)
+			notNull = append(notNull, column+" IS NOT NULL")
+			joinOn = append(joinOn, "p."+tidb.Quote(fk.refers[i])+"="+column)
 		}
 		// seen saves repeated checks. It is bounded to save memory: a repetition does no harm.
 		const maxSeen = 1 << 20
 		seen := map[string]bool{}
 		orphans := &conditionBatch{write: func(where string, _ int) {
 			u.writeCheck(sqlTrue, fmt.Sprintf("SELECT COUNT(*)=0 FROM %s AS c WHERE (%s) AND %s "+
-				"AND NOT EXISTS (SELECT 1 FROM %s AS p WHERE %s)", r.child.quotedName(), where,
-				strings.Join(child, " AND "), r.parent.quotedName(), strings.Join(same, " AND ")))
+				"AND NOT EXISTS (SELECT 1 FROM %s AS p WHERE %s)", fk.child.quotedName(), where,
+				strings.Join(notNull, " AND "), fk.parent.quotedName(),
+				strings.Join(joinOn, " AND ")))
 		}}
 		for _, x := range all {
+			// Check only the child rows that the script can affect. addConditions selects them by
+			// the values that one side of each change has in the named columns.
 			addConditions := func(side int, names []string) error {
 				return u.eachChange(ctx, x, func(c change) {
-					condition, ok := r.condition(x.columns, c, side, names)
+					condition, ok := fk.condition(x.columns, c, side, names)
 					if !ok || seen[condition] {
 						return
 					}
@@ -188,13 +198,13 @@ func (u *Undo) writeForeignKeyChecks(ctx context.Context, all []*tableUndo) erro
 					}
 				})
 			}
-			if x.Table.Info.ID == r.child.Info.ID { // the values that come back need a parent
-				if err := addConditions(earlier, r.columns); err != nil {
+			if x.Table.Info.ID == fk.child.Info.ID { // a restored child needs its parent
+				if err := addConditions(earlier, fk.columns); err != nil {
 					return err
 				}
 			}
-			if x.Table.Info.ID == r.parent.Info.ID { // nobody may need the values that go away
-				if err := addConditions(later, r.refers); err != nil {
+			if x.Table.Info.ID == fk.parent.Info.ID { // no child may refer to a removed value
+				if err := addConditions(later, fk.refers); err != nil {
 					return err
 				}
 			}
