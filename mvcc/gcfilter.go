@@ -5,6 +5,9 @@ import "bytes"
 // GCEntry is one point entry of a write-CF compaction, in the order RocksDB merges them: ascending
 // keys, so one key's versions newest first, and for the same key and commit_ts the newest sequence
 // number first.
+//
+// Kind is RocksDB's kind of record, so KindDelete is a tombstone. An MVCC Delete has KindPut, like
+// the other write records: their type is in Value.
 type GCEntry struct {
 	Key      []byte // 'z'|enc(user key), without the timestamp
 	CommitTS TS
@@ -22,22 +25,25 @@ type DefaultRow struct {
 type GCResult struct {
 	Kept        []GCEntry    // the output files, tombstones included
 	DefaultRows []DefaultRow // deleted from the default CF
-	// handed to the GC worker, which removes all their versions ≤ safe point from the entire DB
+	// WorkerKeys are passed to TiKV's GC worker. It deletes all their versions up to the safe point
+	// from the entire database.
 	WorkerKeys   [][]byte
 	FilteredPuts int // Puts among the versions removed by the filter
 }
 
-// GCFilter models the garbage collection TiKV does while it compacts files of the write CF: per
-// key, among versions ≤ safe point, it drops Rollback and Lock records down to the first Put or
-// Delete, keeps that one, and drops everything older. It sees only the files of this compaction.
-// That is why a rewind must not leave versions above T behind a tombstone: once the safe point has
-// passed them, a compaction of the file that holds a hidden Put > T, without the file that holds
-// its tombstone, drops the older version that readers are to see.
+// GCFilter models the garbage collection that TiKV does while it compacts SSTs of the write CF. For
+// each key, it looks at the versions at or below the safe point. It keeps the newest Put or Delete,
+// and drops all others.
 //
-// entries is one compaction in merge order; bottommost says that no file below overlaps. Snapshots
-// are not modelled. An entry that is no plain value is kept without looking at it; so is everything
-// above the safe point. Removing an older version leaves no tombstone behind, removing a Rollback
-// or Lock does.
+// The filter sees only the SSTs of one compaction. That is why a rewind must not just hide versions
+// behind RocksDB tombstones. For example, a key has Puts at 10 and 30, and a rewind to 20 hides the
+// second. Later the safe point passes 30, and a compaction reads both Puts, but not the SST with
+// the tombstone. It drops the Put at 10, and the row is lost.
+//
+// entries is the input of the compaction, in merge order. bottommost says that no SST below
+// overlaps it. A blob index is kept unread. Dropping an older version leaves no tombstone, but
+// dropping a newer Rollback or Lock does. RocksDB's snapshots are not modelled.
+//
 // Source: tikv src/server/gc_worker/compaction_filter.rs (WriteCompactionFilter::do_filter),
 // rocksdb db/compaction/compaction_iterator.cc, master.
 func GCFilter(entries []GCEntry, safePoint TS, bottommost bool) (GCResult, error) {
