@@ -10,7 +10,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
-// RowsOf sums up rows by table. in has the names of the tables.
+// A plan.Held counts the rows of one table that a store has in a span, such as rows without a
+// replica. Its Table is 0 for keys outside of all tables. This file turns these counts into the
+// forms that problems show to the operator.
+
+// RowsOf returns the number of rows of each table, sorted by table id, and the newest timestamp in
+// held. in is only used for the names of the tables.
 func RowsOf(in plan.Input, held []plan.Held) (out problem.Rows) {
 	rows := map[int64]int64{}
 	for _, h := range held {

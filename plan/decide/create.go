@@ -13,59 +13,76 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// This file plans new regions, for keys that no existing region can keep. A hole is a piece of the
-// key space of which no store has a usable replica.
+// After a repair, each key must belong to a region. The planner has divided the key space into
+// pieces (cp.keys.pieces). A piece has a claim, which names the newest usable replica with its
+// keys. A piece for which no store has such a replica is a hole.
+//
+// This file plans new regions for the pieces that no existing region can keep. Each new region has
+// a new id, one peer, and an empty raft log.
 
-// createFrom creates a new region for keys that only a replica of another region has. The data stay
-// on the store of that replica.
+// createFrom creates a region for the piece x, whose keys only a replica of another region has. The
+// rows stay on the store of that replica.
+//
+// For example, region 7 has split [a, z) at m, and kept [m, z). The region of [a, m) is lost, but a
+// lagging replica of region 7 still has these keys. They become a new region on its store.
 func (cp *changePlanner) createFrom(x piece) {
-	r := cp.newRegion(x.start, x.end, x.p.StoreID)
-	why := fmt.Sprintf("store %d has these keys, as a part of region %d", x.p.StoreID, x.g.id)
+	replica, oldRegion := x.p, x.g
+	r := cp.newRegion(x.start, x.end, replica.StoreID)
+	why := fmt.Sprintf("store %d has these keys, as a part of region %d", replica.StoreID,
+		oldRegion.id)
 	rp := plan.RegionPlan{ID: r.ID, Range: cp.rangeOf(r), Decision: plan.DecisionStale, Reason: why,
 		New: r, Cause: plan.Cause{Kind: plan.CauseOldReplica},
-		WinnerStore: x.p.StoreID, KeptStores: []uint64{x.p.StoreID},
+		WinnerStore: replica.StoreID, KeptStores: []uint64{replica.StoreID},
 		Loss: plan.Loss{Certainty: plan.LossPossible}}
-	o := cp.replicas.follow(x.p)
-	join := cp.joinAndNote(&rp, x.p, o, x.span(), cp.findRowSources(x.p, o, x.span()))
-	cp.noteStale(&rp, x.g, &x)
+	// If the replica may lack rows even after it has applied its log, take them from other
+	// replicas.
+	afterLog := cp.replicas.follow(replica)
+	join := cp.joinAndNote(&rp, replica, afterLog, x.span(),
+		cp.findRowSources(replica, afterLog, x.span()))
+	// Report the replica if it is out of date. noteStale may change rp.Decision.
+	cp.noteStale(&rp, oldRegion, &x)
 	if rp.Decision == plan.DecisionSplitOff {
 		rp.Cause.Kind = plan.CauseNeighbour
 	}
 	cp.create(rp, plan.Action{Join: join})
 }
 
-// fillHole creates regions for keys of which no survivor has a usable replica. They adopt the rows
-// that stores still hold there. Without such rows, the region is empty.
+// fillHole creates regions for the hole with the index at in cp.keys.pieces.
+//
+// Stores may still have rows in a hole, for example because a region record is lost. These rows are
+// orphans. findOrphans divides the hole among such stores, and each part becomes a region that
+// adopts the rows of its store. A hole without orphans becomes one empty region.
 func (cp *changePlanner) fillHole(at int) {
-	x := cp.keys.pieces[at]
-	all, answered := cp.findOrphans(x)
-	cp.effects.adopted[string(x.start)] = all
-	if len(all) == 0 {
-		all = []orphans{{Span: plan.Span{Start: x.start, End: x.end}, store: cp.storeFor(at)}}
+	hole := cp.keys.pieces[at]
+	parts, answered := cp.findOrphans(hole)
+	cp.effects.adopted[string(hole.start)] = parts
+	if len(parts) == 0 {
+		parts = []orphans{{Span: plan.Span{Start: hole.start, End: hole.end},
+			store: cp.storeFor(at)}}
 	}
-	for _, o := range all {
-		for _, p := range cp.peersInTheWay(o.store, piece{start: o.Start, end: o.End}) {
+	for _, part := range parts {
+		for _, p := range cp.peersInTheWay(part.store, piece{start: part.Start, end: part.End}) {
 			cp.destroyPeer(p, "its data cannot be used, and a new region takes its keys",
 				withoutPeerOn(p.Region, p.StoreID))
 		}
-		r := cp.newRegion(o.Start, o.End, o.store)
-		cp.noteHole(r, o, answered)
-		rp := plan.RegionPlan{ID: r.ID, Range: cp.rangeOf(r), New: r, WinnerStore: o.store,
-			KeptStores: []uint64{o.store}}
-		if len(o.rows) == 0 {
+		r := cp.newRegion(part.Start, part.End, part.store)
+		cp.noteHole(r, part, answered)
+		rp := plan.RegionPlan{ID: r.ID, Range: cp.rangeOf(r), New: r, WinnerStore: part.store,
+			KeptStores: []uint64{part.store}}
+		if len(part.rows) == 0 {
 			rp.Decision, rp.Reason = plan.DecisionCreate, "no survivor holds these keys"
 			rp.Cause.Kind = plan.CauseNoReplica
-			cp.notes.lose(o.Span, plan.FateLost, plan.LossNoReplica)
+			cp.notes.lose(part.Span, plan.FateLost, plan.LossNoReplica)
 			rp.Loss = plan.Loss{Certainty: plan.LossCertain,
 				Notes: []string{"all data of this range are lost"}}
 		} else {
 			rp.Decision, rp.Reason = plan.DecisionStale, "it holds rows of which no replica is left"
 			rp.Cause.Kind = plan.CauseOrphanRows
-			cp.notes.lose(o.Span, plan.FatePossible, plan.LossNoReplica)
+			cp.notes.lose(part.Span, plan.FatePossible, plan.LossNoReplica)
 			rp.Loss = plan.Loss{Certainty: plan.LossPossible,
 				Notes: []string{"no record tells how old or how complete these rows are"}}
 		}
-		cp.create(rp, plan.Action{DeleteData: len(o.rows) == 0, Adopt: len(o.rows) > 0})
+		cp.create(rp, plan.Action{DeleteData: len(part.rows) == 0, Adopt: len(part.rows) > 0})
 	}
 }
 
@@ -107,6 +124,7 @@ func (cp *changePlanner) noteHole(r raftstate.Region, o orphans, answered bool) 
 		}
 	}
 	cp.notes.addProblem(hole)
+	// The keys of TiDB's schema belong to no table, so their Table is 0.
 	inSchema := func(h plan.Held) bool { return h.Table == 0 && cp.SchemaIn(h.Start, h.End) }
 	if cp.SchemaIn(o.Start, o.End) && !slices.ContainsFunc(o.rows, inSchema) {
 		cp.notes.addProblem(&problem.LostSchema{Region: r.ID, Store: o.store})
@@ -121,13 +139,13 @@ func (cp *changePlanner) peersInTheWay(store uint64, x piece) []*plan.PeerReport
 	})
 }
 
-// ranges are the live peers of a store, by start key.
+// ranges is an index for peersAt. It has the live peers of one store, sorted by start key.
 type ranges struct {
 	peers []*plan.PeerReport
-	last  []int32 // the index of the peer with the last end key, of those up to an index
+	last  []int32 // last[i] is the index of the peer with the highest end key in peers[:i+1]
 }
 
-// end returns the last end key of the peers up to an index.
+// end returns the highest end key in peers[:i+1].
 func (r *ranges) end(i int) raftstate.Key { return r.peers[r.last[i]].Region.EndKey }
 
 // peersAt returns the live peers of a store that overlap a range.

@@ -13,8 +13,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// input is what all steps know. prepareInput makes it, and completeLogs returns a copy with longer
-// logs. The other steps only read it.
+// input has the reports, the options and the facts of the cluster, from which each step of the
+// planner works. prepareInput makes it, and completeLogs returns a copy with longer logs. The other
+// steps only read it.
 type input struct {
 	*cluster.Facts
 	opt plan.Options
@@ -35,18 +36,30 @@ type input struct {
 	borrowed  map[*plan.PeerReport]*borrowedLog
 }
 
-// prepareInput corrects the reports by all that comparisons of replicas have shown. It also returns
-// the notes that hold for any plan. The input is nil if the reports do not belong together.
+// prepareInput corrects the reports before the planner decides anything. A store reports only the
+// damage that it can see itself. A comparison with other stores may show that a replica is wrong
+// all the same. prepareInput gives such a replica gaps, so that later steps treat it as damaged.
+//
+// The notes have the problems, losses and questions that arise here. The input is nil if the
+// reports do not belong together.
 func prepareInput(reports plan.Input, opt plan.Options) (*input, *notes) {
+	// Give gaps to the replicas that the examination has found wrong. Their regions must be
+	// unpacked first.
 	reports, differences := withDifferences(unpackNamed(reports, opt), opt)
-	facts, general := cluster.New(reports, opt)
+	facts, clusterProblems := cluster.New(reports, opt)
 	if facts == nil {
-		return nil, &notes{problems: general}
+		return nil, &notes{problems: clusterProblems}
 	}
+	// Mark the replicas with impossible raft records, such as an applied index far beyond all logs.
 	reports, disputes := withoutWrongRecords(facts, reports, opt)
+	// Remove the gaps of replicas that are proven intact.
 	reports, proofs := withoutFalseGaps(facts, reports, opt)
-	reports, sumsAtT := withThinned(facts, reports, opt)
+	// Give gaps to all replicas of a region if their checksums at T differ.
+	reports, sumQuestions := withThinned(facts, reports, opt)
+	// Give gaps to a lagging replica whose log would bring back a stale lock that the repair
+	// deletes.
 	reports = withoutRelocking(reports)
+	// Unpack the regions that the plan cannot simply count as healthy.
 	reports, packedCommit := unpackUnsettled(facts, reports, opt)
 
 	inPart := map[plan.RegionStore]bool{}
@@ -54,9 +67,12 @@ func prepareInput(reports plan.Input, opt plan.Options) (*input, *notes) {
 		inPart[at] = true
 	}
 	n := newNotes()
-	n.problems = slices.Concat(general, differences.problems, disputes.problems)
+	n.problems = slices.Concat(clusterProblems, differences.problems, disputes.problems)
+	// choices are the keys at which the operator, or chance, decides between replicas that differ.
 	n.losses = slices.Concat(differences.choices, disputes.choices)
-	for _, q := range slices.AppendSeq(sumsAtT, maps.Values(proofs.ask)) {
+	// Ask the stores for the checksums and proofs that are still missing. These questions are
+	// optional: the plan can be final without their answers.
+	for _, q := range slices.AppendSeq(sumQuestions, maps.Values(proofs.ask)) {
 		n.questions[q.ID], n.optional[q.ID] = q, true
 	}
 	return &input{Facts: facts, opt: opt, reports: reports, alike: proofs.alike, inPart: inPart,
@@ -114,8 +130,9 @@ func (in *input) isAnswered(q *plan.Question) bool {
 // lastRunning returns the newest timestamp on a store. The store was running until then.
 func (in *input) lastRunning(store uint64) mvcc.TS { return in.Store(store).MaxTS }
 
-// mayBeCollected tells whether GC may have deleted the records of a transaction. Without a safe
-// point, it takes TiDB's shortest GC life time.
+// mayBeCollected tells whether GC may have deleted the records of a transaction. If the safe point
+// is unknown, it assumes TiDB's shortest GC life time: ten minutes (consistent.Reach) before the
+// newest timestamp of the cluster.
 func (in *input) mayBeCollected(commit mvcc.TS) bool {
 	sp, _, known := in.SafePoint()
 	if !known {

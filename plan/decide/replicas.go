@@ -30,7 +30,8 @@ type replicaSet struct {
 	refused refusals
 	// winners has the store that --winner names for a region, if its replica is usable.
 	winners map[uint64]uint64
-	// needs is no decision. It grows whenever any step looks for a region that is packed.
+	// needs collects the packed regions that a step has looked up. They have no group, so the
+	// planner unpacks them and starts again.
 	needs needs
 }
 
@@ -84,7 +85,8 @@ func (rs *replicaSet) groupByRegion() {
 	rs.teams = newTeams(n)
 }
 
-// indexOf returns the index of a region in rs.groups; -1 if no survivor has the region.
+// indexOf returns the index of a region in rs.groups; -1 if no survivor has the region, or if it is
+// packed. It adds a packed region to rs.needs.
 func (rs *replicaSet) indexOf(id uint64) int {
 	i := sort.Search(len(rs.groups), func(i int) bool { return rs.groups[i].id >= id })
 	if i < len(rs.groups) && rs.groups[i].id == id {
@@ -128,6 +130,7 @@ func isUsable(p *plan.PeerReport, refused refusals) bool {
 		return false
 	}
 	hasData := p.Usable && (p.State == raftstate.Normal || p.State == raftstate.Merging)
+	// A replica that has yet to apply a received snapshot gets its data from there.
 	return hasData || p.HasSnapshot()
 }
 
@@ -161,6 +164,8 @@ func (rs *replicaSet) eachGroup(f func(*group)) {
 // chooseBest sets the last entry that the region must not lose, and the best usable replica with
 // the outcome of its log. If --winner names a store, only that replica can be the best.
 func (rs *replicaSet) chooseBest(g *group) {
+	// Find the highest entry that must count as committed on any replica (ackedEnd). Current leaves
+	// out the replicas of abandoned stores, unless there are no others.
 	for _, p := range rs.Current(g.peers) {
 		index, term := rs.ackedEnd(p, g.peers)
 		if index > g.known {
@@ -169,14 +174,15 @@ func (rs *replicaSet) chooseBest(g *group) {
 			g.knownTerm = max(g.knownTerm, term)
 		}
 	}
-	s, named := rs.winners[g.id]
+	winnerStore, named := rs.winners[g.id]
 	for _, p := range g.peers {
-		otherIsNamed := named && p.StoreID != s
+		otherIsNamed := named && p.StoreID != winnerStore
 		if !rs.isUsable(p) || otherIsNamed {
 			continue
 		}
-		if e := rs.follow(p); g.best == nil || rs.isBetter(g, p, e, g.best, g.outcome) {
-			g.best, g.outcome = p, e
+		afterLog := rs.follow(p)
+		if g.best == nil || rs.isBetter(g, p, afterLog, g.best, g.outcome) {
+			g.best, g.outcome = p, afterLog
 		}
 	}
 }
@@ -192,6 +198,7 @@ func (rs *replicaSet) isBetter(g *group, a *plan.PeerReport, ea outcome, b *plan
 			Snapshot: p.HasSnapshot(), Applied: p.Applied}
 	}
 	// If the logs have forked, that counts against the replica that clients have not used last.
+	// later is positive if they have used a last, and negative for b.
 	later := usedLater(a, b)
 	return rank(a, ea, later < 0).Compare(rank(b, eb, later > 0)) > 0
 }
@@ -200,12 +207,14 @@ func (rs *replicaSet) isBetter(g *group, a *plan.PeerReport, ea outcome, b *plan
 // survivor. Its entries may come from an earlier leader, and may never have been committed.
 func isContradicted(g *group, p *plan.PeerReport) bool {
 	end, _ := p.LogEnd()
-	for _, o := range g.peers {
-		if o == p || areRivals(p, o) {
+	for _, other := range g.peers {
+		// Rivals are replicas whose descriptors contradict each other, in peers or in range. Their
+		// logs are not compared.
+		if other == p || areRivals(p, other) {
 			continue
 		}
-		held, _ := o.CommittedEnd()
-		if !sameLog(p, o, min(end, held)) {
+		committed, _ := other.CommittedEnd()
+		if !sameLog(p, other, min(end, committed)) {
 			return true
 		}
 	}
@@ -234,7 +243,9 @@ func (rs *replicaSet) joinMergeTeam(i int) {
 		if p.State == raftstate.Merging && p.MergeState != nil {
 			join(p.MergeState.Target)
 		}
-		// Another replica may not have applied a merge that this one has applied.
+		// A CommitMerge names its Source. It counts even if it is applied here, because another
+		// replica may not have applied it. A PrepareMerge names its Target, and counts while it is
+		// unapplied.
 		for _, e := range p.Log {
 			if e.Admin != nil && e.Admin.Source != nil && rs.hasLiveReplica(e.Admin.Source.ID) {
 				join(e.Admin.Source)

@@ -8,7 +8,14 @@ import (
 )
 
 // A kept replica with gaps can take records from the unapplied entries of other replicas (see
-// rowJoin). This file finds the entries that it must not take, because they never took effect.
+// rowJoin). This file finds the void entries, which it must not take because they never took
+// effect.
+//
+// For example, entry 20 splits a region, and raises the version of its epoch from 5 to 6. Entry 21
+// is a write that was proposed with version 5. Raft commits it, but TiKV refuses to apply it.
+//
+// In this file, "version" always means that of the epoch. A report describes a log in groups of
+// consecutive entries, First to Last, with the same kind, term and epoch.
 
 // voidEntries returns the unapplied entries of a replica whose records no other replica may take:
 // TiKV refuses them for their epoch, or a newer leader has replaced them. A refused one-phase
@@ -22,15 +29,18 @@ func (rs *replicaSet) voidEntries(p *plan.PeerReport) (out []plan.Indexes) {
 	// A newer leader has replaced the entries after valid. Up to there, an entry is void if TiKV
 	// checks its epoch, and the region had a version by then that refuses it.
 	valid := rs.validEnd(p)
-	for _, g := range p.EntriesAbove(p.Applied) {
-		checked := g.Kind == plan.GroupWrite || g.Admin != nil
+	for _, entries := range p.EntriesAbove(p.Applied) {
+		epochChecked := entries.Kind == plan.GroupWrite || entries.Admin != nil
 		refuses := func(v versionAt) bool {
-			atLeast := raftstate.Epoch{ConfVer: g.Epoch.ConfVer,
-				Version: max(v.version, g.Epoch.Version)}
-			return v.index <= g.First && atLeast.Refuses(g.Epoch, g.Admin) != raftstate.NotRefused
+			// v.version is only a lower bound, so it proves a refusal only if it is above the
+			// version of the entries. conf_ver is not tracked, and is assumed to match.
+			atLeast := raftstate.Epoch{ConfVer: entries.Epoch.ConfVer,
+				Version: max(v.version, entries.Epoch.Version)}
+			return v.index <= entries.First &&
+				atLeast.Refuses(entries.Epoch, entries.Admin) != raftstate.NotRefused
 		}
-		if checked && g.First <= valid && slices.ContainsFunc(raised, refuses) {
-			out = append(out, plan.Indexes{First: g.First, Last: min(g.Last, valid)})
+		if epochChecked && entries.First <= valid && slices.ContainsFunc(raised, refuses) {
+			out = append(out, plan.Indexes{First: entries.First, Last: min(entries.Last, valid)})
 		}
 	}
 	if valid < p.Last {
@@ -39,8 +49,9 @@ func (rs *replicaSet) voidEntries(p *plan.PeerReport) (out []plan.Indexes) {
 	return out
 }
 
-// peersOfSameHistory returns the replicas of p's region that no earlier repair has parted from p,
-// with p.
+// peersOfSameHistory returns p, and the replicas of its region whose logs can be compared with that
+// of p. It leaves out a replica that is known to be old, as on an abandoned store. It also leaves
+// one out if an earlier repair has continued the region with only one of the two (isOutlived).
 func (rs *replicaSet) peersOfSameHistory(p *plan.PeerReport) []*plan.PeerReport {
 	return slices.DeleteFunc(slices.Clone(rs.group(p.RegionID).peers),
 		func(o *plan.PeerReport) bool {
@@ -54,6 +65,7 @@ type versionAt struct{ index, version uint64 }
 // versions returns how the version of a region grows along the log of a replica. Unlike follow, it
 // goes on after entries that cannot be read: the epoch in a header is one that the region has had.
 func (rs *replicaSet) versions(p *plan.PeerReport) []versionAt {
+	// The Follower applies the commands to the descriptor, as TiKV would.
 	log := raftstate.NewFollower(raftstate.RegionLocalState{Region: *p.Region}, p.Applied)
 	log.TrustHeaders = true
 	out, valid := []versionAt{{p.Applied + 1, p.Region.Epoch.Version}}, rs.validEnd(p)
@@ -80,28 +92,28 @@ func (rs *replicaSet) versions(p *plan.PeerReport) []versionAt {
 // has the entries 8 to 10 of term 6. Another log has term 6 up to entry 9, and then term 7. The
 // result is 9.
 func (rs *replicaSet) validEnd(p *plan.PeerReport) uint64 {
-	peers, newest := rs.peersOfSameHistory(p), uint64(0)
-	for _, o := range peers {
-		_, term := o.LogEnd()
-		newest = max(newest, term)
+	peers, newestTerm := rs.peersOfSameHistory(p), uint64(0)
+	for _, other := range peers {
+		_, term := other.LogEnd()
+		newestTerm = max(newestTerm, term)
 	}
 	end, term := p.LogEnd()
-	if term == newest {
+	if term == newestTerm {
 		return end
 	}
 	// Begin with the committed entries, and add those that a log of the newest term also has.
 	end, _ = p.CommittedEnd()
-	for _, g := range p.EntriesAbove(end) {
-		if g.Kind == plan.GroupMissing {
+	for _, entries := range p.EntriesAbove(end) {
+		if entries.Kind == plan.GroupMissing {
 			continue
 		}
-		if g.Term >= newest {
-			end = g.Last
+		if entries.Term >= newestTerm {
+			end = entries.Last
 		}
-		for _, o := range peers {
-			if _, term := o.LogEnd(); term == newest {
-				if last := lastOfTerm(o, g.Term); last >= g.First {
-					end = max(end, min(last, g.Last))
+		for _, other := range peers {
+			if _, term := other.LogEnd(); term == newestTerm {
+				if last := lastOfTerm(other, entries.Term); last >= entries.First {
+					end = max(end, min(last, entries.Last))
 				}
 			}
 		}

@@ -13,16 +13,19 @@ func (*LastReplica) Name() string       { return "last-replica" }
 func (*LastReplica) Severity() Severity { return Error }
 func (p *LastReplica) Where() string    { return atRegion(p.Store, p.Region) }
 
-// OtherReplicas: mend must know whether the other replicas of regions that lost data here are
-// intact.
+// OtherReplicas: replicas of this store have lost data, and mend cannot decide what to do. It would
+// delete them if other stores have intact replicas, and keep them with gaps if those stores are
+// lost. Regions counts the affected regions, and First is the id of the first.
 type OtherReplicas struct {
 	Store   uint64   `json:"store_id"`
 	Regions int      `json:"regions"`
 	First   uint64   `json:"first_region_id"`
 	Others  []uint64 `json:"other_stores"` // of the first region
-	// Keys: mend has looked at single records, which recover does not.
+	// Keys is true if mend was asked to delete single broken records (--key). recover does not do
+	// that, so the advice prefers mend with --other-store.
 	Keys bool `json:"keys,omitempty"`
-	// Seen: other stores were given, and do not serve these regions without this one.
+	// Seen is true if mend was given other stores, but these cannot serve the regions without this
+	// store.
 	Seen bool `json:"other_stores_seen,omitempty"`
 }
 
@@ -33,7 +36,7 @@ func (p *OtherReplicas) Where() string    { return atStore(p.Store) }
 // LostIdentity: the record with the ids of the store and its cluster is lost.
 type LostIdentity struct {
 	Dir        string   `json:"dir"`
-	Candidates []uint64 `json:"possible_store_ids"` // that have a peer of every region
+	Candidates []uint64 `json:"possible_store_ids"` // stores with a peer in each region here
 	Cluster    uint64   `json:"cluster_id,omitempty"`
 }
 
@@ -86,7 +89,8 @@ func (*LostRegions) Name() string       { return "lost-regions" }
 func (*LostRegions) Severity() Severity { return Fatal }
 func (p *LostRegions) Where() string    { return atStore(p.Store) }
 
-// ApplyStops: some committed log entries cannot be applied offline.
+// ApplyStops: the tool was to apply the log of a replica up to the index Limit, but cannot apply
+// the entry at Index offline.
 type ApplyStops struct {
 	Store  uint64 `json:"store_id"`
 	Region uint64 `json:"region_id"`

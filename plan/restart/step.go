@@ -18,7 +18,8 @@ type Step struct {
 	What     string   `json:"what"`
 	Why      string   `json:"why,omitempty"`
 	Commands []string `json:"commands,omitempty"` // to type; each request is one of them
-	// Run is the only command as a value, if that is one of tikv-repair.
+	// Run is set if the only command of the step is one of tikv-repair. It has that command in
+	// structured form, so that it can be spelled with hosts and flags.
 	Run      advice.Text `json:"-"`
 	Done     string      `json:"done,omitempty"` // how to see that the step is done
 	Warnings []string    `json:"warnings,omitempty"`
@@ -49,7 +50,8 @@ const (
 	KindCancelScaleIn Kind = "keep"
 	// KindTombstone removes the lost stores, and waits until they are tombstones.
 	KindTombstone Kind = "bury"
-	// KindStrictLabels makes PD refuse the lost stores at once, so TiKV starts without that wait.
+	// KindStrictLabels gives the lost stores an extra label, and turns on strictly-match-label. PD
+	// then refuses them at once, so TiKV can start before they are tombstones.
 	KindStrictLabels Kind = "bar"
 	// KindAnyLabels waits for the tombstones, and then takes KindStrictLabels back.
 	KindAnyLabels Kind = "unbar"
@@ -81,9 +83,12 @@ func (p Step) Automatic() bool { return len(p.Requests) > 0 }
 // Short returns the steps for an operator who uses resume: those that come before the first request
 // to PD, and then the command resume itself. repaired are the arguments that name the repair on its
 // command line.
+//
+// repaired has either data directories, or "--plan" and a file.
 func Short(in Input, repaired ...string) []Step {
 	s := newStepBuilder(in)
-	if s.route == PDRouteUnseen { // resume reads what it needs from the running PD
+	if s.route == PDRouteUnseen {
+		// PD's directories were not read. resume reads what it needs from the running PD.
 		s.stopClients()
 		s.setConfigAside()
 		s.add(Step{What: "Start PD as usual, and no TiKV yet",
@@ -97,6 +102,8 @@ func Short(in Input, repaired ...string) []Step {
 			return p.Kind == KindByHand
 		})
 	}
+	// In advice.Say, backticks enclose a command of tikv-repair. %D takes data directories, and %F
+	// a file.
 	resume := advice.Say("`resume --pd-url %s %D`", s.url(), repaired)
 	if len(repaired) == 2 && repaired[0] == "--plan" {
 		resume = advice.Say("`resume --pd-url %s --plan %F`", s.url(), repaired[1])
@@ -127,6 +134,8 @@ const longestShown = 64 << 10
 func (s *stepBuilder) addRequests(p *Step, reqs ...pdstate.Request) {
 	for _, r := range reqs {
 		p.Requests = append(p.Requests, r)
+		// Live is set if resume talks to a running PD. The command is then only shown, so a long
+		// body can be left out.
 		if s.in.Live != nil && len(r.Body) > longestShown {
 			r.Body = fmt.Sprintf("… %d bytes …", len(r.Body))
 		}
@@ -198,8 +207,9 @@ func del(path string, args ...any) pdstate.Request {
 	return pdstate.Request{Method: "DELETE", Path: fmt.Sprintf(path, args...)}
 }
 
-// uniqueDirs returns the directories without repetitions. On a fleet, several machines have the
-// same one; then machines is a reminder.
+// uniqueDirs returns the directories sorted, and without repetitions. A path repeats if several
+// machines use it. machines is then a phrase that tells the operator to do the step on each
+// machine; otherwise it is empty.
 func uniqueDirs(dirs []string) (out []string, machines string) {
 	out = slices.Compact(slices.Sorted(slices.Values(dirs)))
 	if len(out) < len(dirs) {
