@@ -13,10 +13,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// The relay is the program that a login starts. It keeps the user of the login, and has one call,
-// which starts a far end: the process that serves one store, as the owner of its files. After one
-// line of JSON in each direction, the call carries the bytes of the session. The relay opens no
-// store.
+// All stores of a host share one ssh connection, the login. But each store needs a far end of its
+// own, which runs as the owner of its files. So the login starts a relay: a process that starts the
+// far ends and forwards their bytes. The relay keeps the user of the login, and opens no store.
+//
+// The control host makes one HTTP/2 call to the relay for each store (openTunnel), and the relay
+// serves it (serveRelayCall). Each side first sends one line of JSON. From then on, the call is a
+// tunnel: the request is the input of the far end, and the response is its output.
 
 // order is the first line of the request. It tells the relay which far end to start.
 type order struct {
@@ -46,22 +49,22 @@ func serveRelayCall(ctx context.Context, _ string, request io.Reader, out *bufio
 	s.Home = o.Home
 	const onThisMachine = "" // in place of a command such as ssh
 	args := append([]string{farFlag, o.Dir}, o.Folders...)
-	c, err := s.launch(ctx, onThisMachine, args, func() {})
+	process, err := s.launch(ctx, onThisMachine, args, func() {})
 	if err != nil {
 		return err
 	}
 	// The far end is never killed: at the end of its input, it leaves the store in order.
 	go func() {
-		_, _ = io.Copy(c, in)
-		c.in.Close()
+		_, _ = io.Copy(process, in)
+		process.in.Close()
 	}()
 	if err := json.NewEncoder(out).Encode(s.started); err == nil {
-		copyFlushing(out, c)
+		copyFlushing(out, process)
 	}
-	c.in.Close()
-	c.out.Close()
-	<-c.ended
-	return errors.New(cmp.Or(c.lastWords(), "the program has ended"))
+	process.in.Close()
+	process.out.Close()
+	<-process.ended
+	return errors.New(cmp.Or(process.lastWords(), "the program has ended"))
 }
 
 // copyFlushing copies in to out until one of them ends or fails. It flushes out before each read.
@@ -88,6 +91,7 @@ func readLine(in *bufio.Reader, v any) error {
 		switch {
 		case err == nil:
 			return json.Unmarshal(line, v)
+		// A full buffer only means that the line goes on. maxGreeting limits its length.
 		case err != bufio.ErrBufferFull || len(line) > maxGreeting:
 			return err
 		}
@@ -97,11 +101,11 @@ func readLine(in *bufio.Reader, v any) error {
 // openTunnel asks the relay of the host to start a far end, and returns the pipes to it. It logs in
 // if necessary, and sets Dir and Home.
 func (s *Session) openTunnel(ctx context.Context) (io.ReadWriteCloser, error) {
-	l, err := s.logIn(ctx)
+	relay, err := s.logIn(ctx)
 	if err != nil {
 		return nil, err
 	}
-	s.Home = l.Home
+	s.Home = relay.Home
 	s.Dir = s.Abs(s.Dir)
 	o := order{Address: s.Address, Home: s.Home, Version: s.o.Version, Program: s.o.Program}
 	if s.o.Folders != nil {
@@ -117,7 +121,7 @@ func (s *Session) openTunnel(ctx context.Context) (io.ReadWriteCloser, error) {
 		io.Reader
 		io.Closer // HTTP/2 closes the body to stop reading it
 	}{io.MultiReader(bytes.NewReader(append(line, '\n')), r), r}
-	response, err := l.call(ctx, "start", request)
+	response, err := relay.call(ctx, "start", request)
 	if err != nil {
 		w.Close()
 		return nil, s.tunnelError(err)
