@@ -21,19 +21,28 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/report"
 )
 
-// makePlan makes the plan. If the operator has asked for the consistent T, a first plan finds it.
+// This file connects the planner with the stores. The planner reads no files: it gets a report from
+// each store, and puts questions into the plan if it needs more facts. The stores answer them, and
+// the planner runs again.
+
+// makePlan sets d.plan. With --to-ts consistent, it plans twice: the first plan only finds T, and
+// the second rewinds to it. If the stores must be opened anew for that, it returns errAgain.
 func (d *driver) makePlan(ctx context.Context) error {
 	o := d.o.Plan
+	// Found is set if an earlier attempt has found T. The command plan (fromFiles) has only report
+	// files, and cannot collect them again for a T.
 	if o.Consistent && o.Found == nil && !d.mode.fromFiles {
 		d.o.Say("looking for the newest time at which no replica shows a lag")
 		o.Consistent, o.FindsT = false, true
 		if err := d.decide(ctx, o); err != nil {
 			return err
 		}
+		// Put the T that was found into the options.
 		d.o.Plan = d.o.Plan.At(d.plan.Consistency)
 		if modeOf(&d.o, nil) != d.mode {
 			return errAgain // with a T, the stores must be opened in another mode
 		}
+		// If this command compares the rows of all replicas, do that now with T.
 		if d.o.Plan.ToTS != 0 && d.mode.compares {
 			if err := d.examineFirst(ctx); err != nil {
 				return err
@@ -43,15 +52,19 @@ func (d *driver) makePlan(ctx context.Context) error {
 	if err := d.decide(ctx, d.o.Plan); err != nil {
 		return err
 	}
+	// Two comparisons depend on the plan: that of the rows at T, and that of the replicas that stay
+	// beside a deleted one. Each plans again if its result requires that.
 	if err := d.examineAtT(ctx); err != nil {
 		return err
 	}
 	return d.examineSurvivors(ctx)
 }
 
-// decide collects the reports of all stores, and plans from them.
+// decide collects the reports of all stores, and plans from them. It sets d.plan and d.reports.
 func (d *driver) decide(ctx context.Context, o plan.Options) (err error) {
 	d.reports = nil
+	// Some reports may come from files: all of them for the command plan (reports), or those of the
+	// other stores for mend (reportFiles).
 	in := d.o.reports
 	if in == nil {
 		in = cmp.Or(d.o.reportFiles, &plan.Input{})
@@ -71,6 +84,7 @@ func (d *driver) decide(ctx context.Context, o plan.Options) (err error) {
 			return err
 		}
 	}
+	// A store on another host reports its local paths. Add the host for the operator.
 	for _, head := range in.Stores {
 		if s := d.store(head.StoreID); s != nil && s.Host() != "" {
 			head.DataDir = s.Dir()
@@ -83,6 +97,8 @@ func (d *driver) decide(ctx context.Context, o plan.Options) (err error) {
 	if err != nil {
 		return err
 	}
+	// The plan keeps the region descriptors that were offered to stores which have lost their own.
+	// A run that continues the plan then offers the same ones. Seal updates the hash of the plan.
 	if p.Recalls = d.recalls; len(p.Recalls) > 0 {
 		p.Seal()
 	}
@@ -105,9 +121,11 @@ func (d *driver) checkNoDamageMet(ctx context.Context, in *plan.Input) error {
 	}
 	return ask.Each(ctx, d.stores, d.storesAtOnce(),
 		func(ctx context.Context, _ int, s *clusterStore) error {
-			unread := s.Unread || d.mode.reading == agent.ReadStrict
+			// Ask for that comparison (Logs) only if the store was not searched for damage, and a
+			// second attempt would heal it.
+			notSearched := s.Unread || d.mode.reading == agent.ReadStrict
 			met, err := agent.MetDamage.Of(ctx, s,
-				agent.Suspicion{Logs: unread && stops[s.StoreID] && d.mode.healsIfMet()})
+				agent.Suspicion{Logs: notSearched && stops[s.StoreID] && d.mode.healsIfMet()})
 			if met {
 				return agent.ErrDamageMet
 			}
@@ -181,8 +199,9 @@ func MakePlan(in plan.Input, o plan.Options) (*plan.Plan, error) {
 	return p, nil
 }
 
-// collect reads the report, or the answers, of every store. The planner takes one report after the
-// other, so those that are made side by side wait in compressed form.
+// collect adds the report of each store to in; or its answers, if o has questions. The stores work
+// in parallel, but in accepts only one report at a time. So the first store writes directly into
+// in, and the other reports wait in compressed buffers.
 func (d *driver) collect(ctx context.Context, in *plan.Input, o report.Options) error {
 	o.ToTS, o.SafePoint, o.Now, o.Tool = d.o.Plan.ToTS, d.o.Plan.SafePoint, d.o.Now, d.o.Version
 	o.Consistent, o.Quick = d.o.Plan.Consistent, d.o.Quick
@@ -242,7 +261,8 @@ func FindConsistent(reports Reports) (*plan.Consistency, error) {
 	return p.Consistency, nil
 }
 
-// FindJobs returns the periods in which a rewind of some stores refuses T, because a job is open.
+// FindJobs returns the periods in which a DDL job, an import or a restore was running. A rewind of
+// these stores refuses a T in such a period.
 func FindJobs(reports Reports) ([]plan.JobPeriod, error) {
 	var in plan.Input
 	var o report.Options

@@ -19,11 +19,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// If the operator applies a plan to each store separately, apply leaves the store fenced, and
+// writes a result. Release takes the results of all stores as the proof that the entire repair is
+// done, and then removes the fence of one store.
+
 // maxResults is how many results a file may have.
 const maxResults = 10000
 
-// ReadResults reads results of apply: from a file, which may have several, one behind the other, or
-// from the backup in a store's data directory, which may have none. It leaves out their Lines.
+// ReadResults reads results of apply. path is either a file with one or more results in JSON, or a
+// data directory. For a directory, it returns the result in the backup of the plan p; nil if there
+// is none. It skips Result.Lines, the details of each region.
 func ReadResults(fs base.FS, path string, p *plan.Plan) ([]*agent.Result, error) {
 	st, err := fs.Stat(path)
 	if err != nil {
@@ -97,7 +102,8 @@ func Missing(p *plan.Plan, results []*agent.Result) []string {
 	return out
 }
 
-// compareResults compares the replicas that a rewind keeps on several stores.
+// compareResults returns an error if the replicas that a rewind keeps on several stores have
+// different hashes. compared and missing count regions, for Released.Compared and NotCompared.
 func compareResults(p *plan.Plan, results []*agent.Result) (compared, missing int, _ error) {
 	var proofs []*verify.Proof
 	for _, r := range results {
@@ -147,6 +153,7 @@ const StateReleased = "released"
 // the stores that are not done. It also refuses if the replicas of a rewind differ.
 func Release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
 	out, err := release(fs, dir, o)
+	// Stopped adds the state of the store, and the next command, to an error.
 	return out, commit.Stopped(fs, dir, "release", writingNotBegun, err)
 }
 
@@ -155,13 +162,14 @@ func release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
 		return &base.Error{Class: base.ErrPlanMismatch, Op: "release plan " + o.Plan.PlanID,
 			Path: dir, Reason: reason, Advice: next}
 	}
-	l, locks, err := commit.LockStore(fs, dir, o.Overrides, base.LockExclusive)
+	layout, locks, err := commit.LockStore(fs, dir, o.Overrides, base.LockExclusive)
 	if err != nil {
 		return nil, err
 	}
 	defer locks.Close()
-	s, err := scan.OpenLocked(fs, l, scan.Options{Overrides: o.Overrides, Mode: base.LockExclusive,
-		Memory: o.Memory})
+	s, err := scan.OpenLocked(fs, layout,
+		scan.Options{Overrides: o.Overrides, Mode: base.LockExclusive,
+			Memory: o.Memory})
 	if err != nil {
 		return nil, err
 	}
@@ -171,11 +179,12 @@ func release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
 			State: commit.StateUnchanged,
 			Dir:   dir}, nil
 	}
-	tx, err := edit.Open(fs, l.Dir, o.Plan.PlanID)
+	tx, err := edit.Open(fs, layout.Dir, o.Plan.PlanID)
 	if err != nil {
 		return nil, err
 	}
-	// This store and all others must have finished their parts.
+	// This store and all others must have finished their parts. tx.J is this store's journal. In
+	// the advice, %D takes a data directory.
 	if tx.J.State != edit.Done {
 		return nil, refuse(fmt.Sprintf("this store's part is in state %q", tx.J.State),
 			advice.Say("`apply --plan PLAN %D`", dir))
@@ -198,20 +207,21 @@ func release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
 	}
 	out := &Released{PlanID: o.Plan.PlanID, StoreID: own.StoreID, State: StateReleased, Dir: dir}
 	// Only the fence of this plan may be removed.
-	f, err := engine.ReadFence(fs, l.Dir)
+	fence, err := engine.ReadFence(fs, layout.Dir)
 	if err != nil {
 		return nil, err
 	}
-	if f != nil && !f.Ours {
+	if fence != nil && !fence.Ours {
 		return nil, refuse("the panic_mark_file is not a fence, but TiKV's own: TiKV does not "+
 			"start while the file exists", advice.Say("`check %D`", dir))
 	}
-	if f == nil {
+	if fence == nil {
 		out.State = commit.StateUnchanged
 		return out, nil
 	}
-	if f.PlanID != o.Plan.PlanID {
-		return nil, refuse("the store is fenced by plan "+f.PlanID, advice.Say("`status %D`", dir))
+	if fence.PlanID != o.Plan.PlanID {
+		return nil,
+			refuse("the store is fenced by plan "+fence.PlanID, advice.Say("`status %D`", dir))
 	}
 	// The store must be as apply has left it, and its replicas must equal those of the others.
 	current, err := report.Fingerprint(s)

@@ -97,6 +97,10 @@ type member struct {
 
 // Check returns the problems of each store, by store id. It reads only spans in which the repair
 // writes or deletes a replica, and compares single rows only where their digests differ.
+//
+// The unit of work is a comparison: one span, and one store that loses its rows there. For example,
+// the repair deletes the replica of [a, m) on store 3, and keeps that on store 1. Check then looks
+// on store 1 for each row that store 3 has in [a, m).
 func Check(ctx context.Context, r Repair) (map[uint64][]problem.Problem, error) {
 	if r.Idle() {
 		return nil, nil
@@ -105,20 +109,27 @@ func Check(ctx context.Context, r Repair) (map[uint64][]problem.Problem, error) 
 	if err != nil {
 		return nil, err
 	}
-	all, stretches, err := g.findRows(ctx)
+	// Round 1: fetch digests of the rows that the stores lose. A stretch is the transactional or
+	// the RawKV part of a comparison.
+	comparisons, stretches, err := g.findRows(ctx)
 	if err != nil {
 		return nil, err
 	}
+	// Round 2: compare them with the digests of the keepers.
 	if err := g.compareDigests(ctx, stretches); err != nil {
 		return nil, err
 	}
+	// Round 3: where the digests differ, compare single rows.
 	if err := g.compareRows(ctx, stretches); err != nil {
 		return nil, err
 	}
-	if err := g.decideLocks(ctx, all); err != nil {
+	// Round 4: a lock that the keepers lack is a missing row if its transaction has committed.
+	if err := g.decideLocks(ctx, comparisons); err != nil {
 		return nil, err
 	}
-	for _, c := range all {
+	// Record the missing rows for the store that loses them (c.from). findLosses leaves out the
+	// harmless ones, such as old rows that GC may have deleted on the keepers.
+	for _, c := range comparisons {
 		unsure := g.hasUnreadKeepers(c)
 		lost, err := g.findLosses(ctx, c, unsure)
 		if err != nil {
@@ -157,6 +168,7 @@ func newGuard(ctx context.Context, r Repair) (*guard, error) {
 		g.stores[s.StoreID], g.actions[s.StoreID] = s, s.Actions
 		g.raw = g.raw.Join(s.Raw)
 	}
+	// TiKV itself deletes the old replicas of a returned store. Treat them as if the repair did.
 	for store, more := range leftToTiKV(r.Plan) {
 		g.actions[store] = slices.Concat(g.actions[store], more)
 	}
@@ -165,7 +177,8 @@ func newGuard(ctx context.Context, r Repair) (*guard, error) {
 	return g, nil
 }
 
-// describe asks the stores for their replicas, including those with some encoded keys.
+// describe sets the Description of each member, which lists its replicas. keys are encoded keys
+// whose replicas must be in that list; nil asks for no particular ones.
 func (g *guard) describe(ctx context.Context, keys []raftstate.Key) error {
 	return forEachInParallel(g.members, func(s *member) (err error) {
 		s.Description, err = Describe.Of(ctx, s.Store, keys)
@@ -173,13 +186,20 @@ func (g *guard) describe(ctx context.Context, keys []raftstate.Key) error {
 	})
 }
 
-// comparisons yields one comparison for each span and each store that may lose rows there. The
-// slice comparison.here is reused, so a caller that keeps it must copy it.
+// comparisons divides the key space at the borders of all replicas. It yields one comparison for
+// each span and each store that may lose rows there. A store can lose rows in three ways:
+//   - It serves the span afterwards, but the repair erases rows of its replica: it empties the
+//     range, or takes the records of other replicas in a join.
+//   - It does not serve the span afterwards, and its rows there are deleted.
+//   - It gives up a replica whose region record is lost (Forgets).
+//
+// comparison.here has all replicas of the span, before and after the repair. That slice is reused,
+// so a caller that keeps it must copy it.
 func (g *guard) comparisons() iter.Seq[comparison] {
 	return func(yield func(comparison) bool) {
 		// A store that gives up replicas without records (Forgets) may lose rows in any span.
 		forgets := slices.ContainsFunc(g.members, func(s *member) bool { return s.Forgets })
-		erased := map[*replica]bool{}
+		yielded := map[*replica]bool{} // the serving replicas that have their comparison
 		for span, here := range spans(g.replicas) {
 			changed := slices.ContainsFunc(here, func(r *replica) bool { return r.action != nil })
 			if !changed && !forgets {
@@ -198,15 +218,15 @@ func (g *guard) comparisons() iter.Seq[comparison] {
 					straysCovered = true
 				}
 				// old is the store's replica before the repair, and own the one that serves
-				// afterwards. A store that serves the span loses only rows that the repair has
-				// erased from its view. One comparison covers these for the entire replica.
+				// afterwards. own may cover several spans, but one comparison handles all its
+				// erased rows.
 				old := replicaOn(here, s.StoreID, beforeRepair)
 				own := replicaOn(serving, s.StoreID, afterRepair)
 				if own != nil {
-					if !own.mayErase() || erased[own] {
+					if !own.mayErase() || yielded[own] {
 						continue
 					}
-					erased[own] = true
+					yielded[own] = true
 				} else {
 					recordMayBeLost := s.Forgets && old == nil
 					rowsDeleted := changed && losesRows(s.StoreID, here, serving)
@@ -286,12 +306,12 @@ func (g *guard) unreadStores(c *comparison) (stores []uint64) {
 // of their span, before and after the repair.
 func (g *guard) noteDeleted(s *member, rows []loss, here, keepers []*replica) {
 	store := s.StoreID
-	var ids []uint64
+	var regionIDs []uint64
 	// A loss is named if the operator has asked for it, or must accept it as another problem. The
 	// deleted rows are then only a warning.
 	named := g.named[subject{store: store}]
 	if old := replicaOn(here, store, beforeRepair); old != nil {
-		ids = []uint64{old.ID}
+		regionIDs = []uint64{old.ID}
 		// The operator's --tombstone names the loss only if an empty region replaces the replica.
 		tombstone := plan.ByHand{Region: old.ID, Store: store, What: "tombstone"}
 		byOperator := beginsEmpty(keepers) && g.Plan != nil &&
@@ -301,9 +321,9 @@ func (g *guard) noteDeleted(s *member, rows []loss, here, keepers []*replica) {
 	for _, r := range here {
 		named = named || g.named[subject{region: r.ID}] || g.named[subject{store, r.ID}]
 	}
-	f := s.deleted[named]
-	f.add(rows, ids...)
-	f.empty = f.empty || beginsEmpty(keepers)
+	draft := s.deleted[named]
+	draft.add(rows, regionIDs...)
+	draft.empty = draft.empty || beginsEmpty(keepers)
 }
 
 // subject is a region (store is 0), a store (region is 0), or a replica.

@@ -15,6 +15,8 @@ func (h *Healing) dropRawIfAsked() (err error) {
 	if !h.mend.Raw {
 		return nil
 	}
+	// nil selects all raw keys. For each region that loses some, remember the other stores with a
+	// peer: FinishMend reports that their replicas would differ.
 	h.droppedRaw, err = h.DropRaw(nil, func(r scan.Region) {
 		others := r.State.Region.OtherStores(h.Store.Ident.StoreID)
 		h.rawOtherStores = append(h.rawOtherStores, others)
@@ -31,25 +33,26 @@ func (h *Healing) dropRawIfAsked() (err error) {
 func (h *Healing) FinishMend(deleted map[uint64]bool) (lost, problems []problem.Problem,
 	err error) {
 	store, intact := h.Store.Ident.StoreID, h.intactPredicate()
-	h.Locks = 0 // DropBroken counts them again
+	h.Locks = 0 // the number of deleted broken locks, which DropBroken counts again
 	// An intact replica is skipped, so that it stays equal to the others. There are two exceptions:
 	// no other store was given (Alone), or the operator wants all broken records deleted (Records).
 	skipIntact := !h.mend.Alone && !h.mend.Records
 	skip := func(id uint64) bool { return deleted[id] || (skipIntact && intact(id)) }
-	versions, err := h.DropBroken(skip, func(scan.Region) {})
-	writes := &problem.LostWrites{Store: store}
+	lostVersions, err := h.DropBroken(skip, func(scan.Region) {})
+	lostWrites := &problem.LostWrites{Store: store}
 	for _, id := range slices.Sorted(maps.Keys(h.Stops)) {
-		// Forgotten: the database has lost its newest writes, and the raft log no longer has them.
+		// Stops says why TiKV would not start with a region. Forgotten means that the database has
+		// lost its newest writes, and the raft log no longer has them.
 		if h.Stops[id] == commit.Forgotten {
-			writes.Regions = append(writes.Regions, id)
+			lostWrites.Regions = append(lostWrites.Regions, id)
 		}
 	}
-	if len(writes.Regions) > 0 {
-		lost = append(lost, writes)
+	if len(lostWrites.Regions) > 0 {
+		lost = append(lost, lostWrites)
 	}
 	lost = append(lost, h.BadRecords()...)
-	if versions != nil {
-		lost = append(lost, versions)
+	if lostVersions != nil {
+		lost = append(lost, lostVersions)
 	}
 	if h.droppedRaw != nil {
 		lost = append(lost, h.droppedRaw)
@@ -70,8 +73,13 @@ func (h *Healing) FinishMend(deleted map[uint64]bool) (lost, problems []problem.
 }
 
 // LostRecords returns the regions whose region records are lost. The store may still have their
-// rows. A region without a record counts if it has log entries, and no unapplied split of a Parent
-// creates it again. It also counts if a damaged SST may have had its record.
+// rows.
+//
+// It looks at the regions that have a raft log or an apply state, but no region record. The record
+// counts as lost in two cases:
+//   - The log has entries, and no unapplied split of another region (Parent) will create the
+//     region.
+//   - The key of the record lies in an unreadable part of the raft column family.
 func (h *Healing) LostRecords() (ids []uint64, err error) {
 	remains, err := FindRemains(h.Store)
 	for _, r := range remains {

@@ -13,25 +13,40 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
+// This file adds the raft logs and the locks of a store to its report.
+//
+// The report does not list each log entry. Consecutive entries of the same kind, term and epoch
+// form one plan.LogGroup, such as "entries 41 to 48 are writes of term 6". An admin command, a conf
+// change, and an entry that the tool cannot apply each get a group of their own.
+//
+// The locks come from the lock column family, and from the unapplied entries that would write one.
+
 // summarizeLog describes the log entries in (truncated, last] as groups of similar entries, in
 // p.Log. An unreadable entry counts as missing. first is the first index that the raft store has.
+//
+// Several regions are read in parallel. So changes of the collector are queued with then, which
+// runs them one after the other.
 func (c *collector) summarizeLog(p *plan.PeerReport, r scan.Region, first uint64,
 	then base.Then) error {
 	g := grouper{c: c, r: r, p: p, then: then, next: p.Truncated.Index + 1}
-	from, met := max(g.next, first), c.s.MetThen(then)
-	err := raftlog.Readable(c.s.Raft, r.ID, from, p.Last+1, met, func(e raftstate.Entry) error {
-		g.addMissing(e.Index)
-		if err := g.addEntry(e); err != nil {
-			return err
-		}
-		if e.Index > p.Applied && p.Last-e.Index < plan.MaxEntrySums {
-			p.Sums = p.Sums.With(e.Data)
-		}
-		g.next = e.Index + 1
-		return nil
-	})
+	from, onUnreadable := max(g.next, first), c.s.MetThen(then)
+	err := raftlog.Readable(c.s.Raft, r.ID, from, p.Last+1, onUnreadable,
+		func(e raftstate.Entry) error {
+			g.addMissing(e.Index)
+			if err := g.addEntry(e); err != nil {
+				return err
+			}
+			// Keep checksums of the last unapplied entries, so that the planner can compare the
+			// logs.
+			if e.Index > p.Applied && p.Last-e.Index < plan.MaxEntrySums {
+				p.Sums = p.Sums.With(e.Data)
+			}
+			g.next = e.Index + 1
+			return nil
+		})
 	g.addMissing(p.Last + 1)
 	p.Log = g.out
+	// If the replica may lag, keep the timestamps of its entries for the report.
 	then.Do(func() { c.watch(p, g.activity) })
 	return err
 }
@@ -194,6 +209,7 @@ func (c *collector) selectLock(region uint64, user []byte, l mvcc.Lock) bool {
 
 // addUnappliedLock collects the locks that a put of an unapplied entry would write.
 func (c *collector) addUnappliedLock(region, index uint64, q raftstate.Request) {
+	// Skip a put whose key or value does not decode. A shared lock gets no line, either.
 	user, _, err := mvcc.DecodeBytes(q.Key)
 	if err != nil {
 		return // WriteSum.Unstamped counts the request
@@ -217,6 +233,8 @@ func (c *collector) writeLocks() error {
 		key := mvcc.LockKey(l.User)
 		region := c.finder.ID(key)
 		for _, one := range l.Locks {
+			// Each lock shows when the replica was written, even if it gets no line. key[1:] is the
+			// key without the prefix 'z'.
 			if a := c.activityOf(region); a != nil {
 				a.addWrite(inData, key[1:], one.StartTS, one.ForUpdateTS)
 			}

@@ -1,6 +1,6 @@
 // Package rows moves rows between the replicas of a region if no replica is intact. The store of
-// the kept replica sums up its rows. The other stores send theirs where the sums differ. The kept
-// replica takes what it lacks.
+// the kept replica computes checksums of its rows. The other stores send their rows where the
+// checksums differ. The kept replica then takes the records that it lacks.
 package rows
 
 import (
@@ -24,7 +24,8 @@ type row struct {
 	// writes are the write records, the newest first. put keeps that order.
 	writes []version
 	lock   []byte // nil: none
-	// values are those that do not have to be read from the store, by start_ts.
+	// values has the records of the default column family that are in memory, as from a raft log,
+	// by start_ts. The method value reads the others from the store.
 	values map[mvcc.TS][]byte
 }
 
@@ -106,21 +107,22 @@ func split(cf string, key []byte) (row []byte, ts mvcc.TS, ok bool) {
 	return mvcc.SplitKey(key)
 }
 
-// openCursor returns a cursor for the rows that a store has in a span. log may be nil.
+// openCursor returns a cursor for the rows that a store has in a span. If log is not nil, the
+// cursor also shows the records of these unapplied entries.
 func openCursor(s *scan.Store, data plan.Span, log *scan.LogOverlay) *scan.Cursor {
 	lower, upper := scan.Bounds(data)
 	return s.NewCursor(context.Background(), scan.Selection{Lower: lower, Upper: upper, Log: log})
 }
 
-// rowsIn yields copies of the rows of a span, with the values that they have in log. It skips
-// malformed keys.
+// rowsIn yields copies of the rows of a span. If log is not nil, each row also gets the values that
+// the unapplied entries write for it. rowsIn skips malformed keys.
 func rowsIn(c *scan.Cursor, span plan.Span, log *scan.LogOverlay) iter.Seq[*row] {
 	return func(yield func(*row) bool) {
 		for from := range c.Rows(scan.Bounds(span)) {
 			x, isRow := newRow(from.Key), from.Lock() != nil
 			x.lock = bytes.Clone(from.Lock())
 			for _, v := range from.Versions {
-				if v.Stamped {
+				if v.Stamped { // the key ends with a timestamp
 					x.put(v.TS, bytes.Clone(v.Value))
 					isRow = true
 				}
@@ -150,7 +152,8 @@ func (x *row) takeValues(log *scan.LogOverlay) {
 	}
 }
 
-// value returns the value that a transaction has written to a row; nil if the replica lacks it.
+// value returns the row's record in the default column family for a start_ts. It looks in x.values,
+// and then in s unless s is nil. The result is nil if the value is missing or unreadable.
 func (x *row) value(s *scan.Store, start mvcc.TS) ([]byte, error) {
 	if v, ok := x.values[start]; ok || s == nil {
 		return v, nil
@@ -163,6 +166,7 @@ func (x *row) value(s *scan.Store, start mvcc.TS) ([]byte, error) {
 	if !ok {
 		return nil, nil
 	}
+	// With Titan, v may only point into a blob file.
 	v, err = s.Value(scan.CFDefault, kind, key, v)
 	if err != nil {
 		return nil, base.IgnoreUnreadable(err)
@@ -183,7 +187,8 @@ func readUnapplied(s *scan.Store, r scan.Region, spans []plan.Span,
 	if err != nil || r.Apply == nil {
 		return nil, err
 	}
-	// A version that an entry deletes can still be one that the other replica needs.
+	// Ignore deletions, except those of locks. The other replica may still need a version that an
+	// entry deletes.
 	log := &scan.LogOverlay{Spans: plan.Union(spans), Keep: func(q raftstate.Request) bool {
 		return q.Op == raftstate.OpPut || q.CF == scan.CFLock
 	}}
@@ -223,13 +228,15 @@ func sortedRows(rows map[string]*row) []*row {
 	return out
 }
 
-// SpanOf returns the rows that have records from first to last, both included, as database keys.
+// SpanOf returns the span of the rows from the database key first to last, both included. The span
+// has encoded keys, without the prefix 'z'. A key without that prefix leaves its side open.
 func SpanOf(first, last []byte) (s plan.Span) {
 	if border, ok := mvcc.RowBorder(first); ok {
 		s.Start = bytes.Clone(border[1:])
 	}
 	if border, ok := mvcc.RowBorder(last); ok {
-		s.End = append(bytes.Clone(border[1:]), bytes.Repeat([]byte{0xFF}, 9)...) // all timestamps
+		// Nine bytes of 0xFF sort after each timestamp, which has eight.
+		s.End = append(bytes.Clone(border[1:]), bytes.Repeat([]byte{0xFF}, 9)...)
 	}
 	return s
 }
