@@ -23,7 +23,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
-// The functions of this file run on the host of a member of PD.
+// If a majority of PD's members is lost, PD cannot elect a leader. Revive then makes one member the
+// only one: it runs pd-server for a short time with --force-new-cluster. Retire keeps the other
+// members from starting with their old data. The functions of this file run on the member's host.
 
 // MemberState says what the data directory of a member is good for.
 type MemberState string
@@ -40,24 +42,26 @@ const (
 // Lost tells whether the member can only start anew.
 func (s MemberState) Lost() bool { return s == MemberEmpty || s == MemberBroken }
 
-// StateOf reads the directory of a member.
+// StateOf returns the state of the member with the data directory dir.
 func StateOf(fs base.FS, dir string) (MemberState, error) {
 	if there, err := base.Exists(fs, fs.PathJoin(dir, "member")); err != nil {
 		return "", base.IO("open", dir, err)
 	} else if !there {
 		return MemberEmpty, nil
 	}
-	k, err := pd.Read(fs, dir)
+	knowledge, err := pd.Read(fs, dir)
 	switch {
 	case errors.Is(err, base.ErrInUse):
 		return MemberRunning, nil
-	case pdstate.Lost(pd.FaultsOf(err)), err == nil && pdstate.Lost(k.Faults):
+	case pdstate.Lost(pd.FaultsOf(err)), err == nil && pdstate.Lost(knowledge.Faults):
 		return MemberBroken, nil
 	case err != nil:
 		return "", err
 	}
-	_, e, err := pd.Join([]*pd.Knowledge{k})
-	if err == nil && e.New {
+	// Join evaluates the data of the members, here of only one. New means that no store has
+	// bootstrapped this PD.
+	_, evidence, err := pd.Join([]*pd.Knowledge{knowledge})
+	if err == nil && evidence.New {
 		return MemberEmpty, nil
 	}
 	return MemberStopped, err
@@ -71,8 +75,8 @@ type Server struct {
 	CACert, Cert, Key     string // with which it accepts a client; empty without TLS
 	// Settings are the text of the configuration, if there is no file Config.
 	Settings string
-	// Loopback is a name in its certificate that leads to 127.0.0.1; "": it has that address
-	// itself.
+	// Loopback is a host name in the member's certificate that resolves to 127.0.0.1. If it is
+	// empty, the client connects to 127.0.0.1 directly.
 	Loopback string
 }
 
@@ -117,7 +121,7 @@ func Retire(fs base.FS, dir string, now time.Time) (kept string, err error) {
 func Revive(ctx context.Context, fs base.FS, dir string, s Server, r restart.Revival,
 	now time.Time) (kept string, err error) {
 	var force []string
-	if r.Dir == "" { // the member starts without data, as a new PD
+	if r.Dir == "" { // all members are lost, so this one starts without data, as a new PD
 		kept, err = Retire(fs, dir, now)
 	} else {
 		force = []string{"--force-new-cluster"}
@@ -127,6 +131,8 @@ func Revive(ctx context.Context, fs base.FS, dir string, s Server, r restart.Rev
 		return "", err
 	}
 	return kept, s.runAlone(ctx, fs, dir, force, func(ctx context.Context, pd *api.Client) error {
+		// The request writes the ids into etcd, so that PD allocates no id twice. Moved means that
+		// the member has another peer URL than its data say.
 		if _, err := pd.Send(ctx, r.Request(now)); err != nil || !r.Moved {
 			return err
 		}
@@ -134,8 +140,9 @@ func Revive(ctx context.Context, fs base.FS, dir string, s Server, r restart.Rev
 	})
 }
 
-// prepareForcedStart saves a copy of the member's etcd files, and then runs etcd.CommitApplied on
-// the originals. It returns the directory with the copy.
+// prepareForcedStart saves a copy of the member's etcd files, and returns the directory with the
+// copy. It also raises the commit index of the originals to the last applied entry. Otherwise
+// --force-new-cluster could drop log entries that the database has already applied.
 func prepareForcedStart(fs base.FS, dir string, now time.Time) (string, error) {
 	kept, err := makeKeptDir(fs, dir, now)
 	if err != nil {
@@ -162,7 +169,8 @@ func copyTree(fs base.FS, from, to string) error {
 	return cmp.Or(err, base.SyncDir(fs, to))
 }
 
-// runAlone runs the server on loopback, where no TiKV or TiDB finds it, and calls change.
+// runAlone starts pd-server on loopback, where no TiKV or TiDB finds it. It waits until the server
+// is ready, calls change, and stops the server. flags are further arguments of pd-server.
 func (s Server) runAlone(ctx context.Context, fs base.FS, dir string, flags []string,
 	change func(context.Context, *api.Client) error) error {
 	scheme, _, _ := strings.Cut(s.PeerURL, ":")
@@ -171,8 +179,9 @@ func (s Server) runAlone(ctx context.Context, fs base.FS, dir string, flags []st
 		return base.IO("find", "a free port", err)
 	}
 	listenClient, listenPeer := urls[0], urls[1]
-	own := strings.Replace(listenClient, "127.0.0.1", cmp.Or(s.Loopback, "127.0.0.1"), 1)
-	client, err := api.New(fs, api.Options{URL: own, CACert: s.CACert, Cert: s.Cert, Key: s.Key})
+	clientURL := strings.Replace(listenClient, "127.0.0.1", cmp.Or(s.Loopback, "127.0.0.1"), 1)
+	client, err := api.New(fs,
+		api.Options{URL: clientURL, CACert: s.CACert, Cert: s.Cert, Key: s.Key})
 	if err != nil {
 		return err
 	}
@@ -184,12 +193,12 @@ func (s Server) runAlone(ctx context.Context, fs base.FS, dir string, flags []st
 	cmd := exec.CommandContext(running, s.Program, append(flags, "--name="+s.Name,
 		"--data-dir="+dir, "--config="+cmp.Or(s.Config, "/dev/stdin"),
 		"--client-urls="+listenClient,
-		"--advertise-client-urls="+own, "--peer-urls="+listenPeer,
+		"--advertise-client-urls="+clientURL, "--peer-urls="+listenPeer,
 		"--advertise-peer-urls="+s.PeerURL, "--initial-cluster="+s.Name+"="+s.PeerURL,
 		"--log-level=error")...)
-	var said bytes.Buffer
+	var output bytes.Buffer
 	cmd.Stdin = strings.NewReader(s.Settings)
-	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = s.Home, &said, &said, 10*time.Second
+	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = s.Home, &output, &output, 10*time.Second
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	if err := cmd.Start(); err != nil {
 		return base.IO("run", s.Program, err)
@@ -211,7 +220,7 @@ func (s Server) runAlone(ctx context.Context, fs base.FS, dir string, flags []st
 	case ctx.Err() != nil:
 		return base.Interrupted(ctx)
 	case !ready:
-		lines := strings.Split(strings.TrimSpace(said.String()), "\n")
+		lines := strings.Split(strings.TrimSpace(output.String()), "\n")
 		return &base.Error{Class: base.ErrIO, Op: "run", Path: s.Program,
 			Reason: fmt.Sprintf("PD has not elected itself (%v): %.400s", exit,
 				lines[len(lines)-1]),
