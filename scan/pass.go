@@ -10,9 +10,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// Pass is the result of check's pass over all rows of a store. The same run of check opens that
-// store again, to compare the replicas and to rehearse a repair. These steps need not read the
-// replicas that the pass has read. No file stores a Pass, and its zero value knows nothing.
+// Pass caches the results of reading all rows of a store, so that check reads them only once. After
+// that pass, check opens the store again to compare the replicas and to rehearse a repair.
+// Store.KeepPass fills the cache, and these later steps read it with Store.Passed. A Pass exists
+// only in memory, and its zero value is an empty cache.
 //
 // A later step can have another view of a damaged store. For example, it may keep the records after
 // a hole in the write-ahead log. Store.Passed leaves out the replicas for which that matters.
@@ -42,7 +43,8 @@ type PassedReplica struct {
 	Clean bool
 }
 
-// logView tells apart the views that have different records from the same write-ahead logs.
+// logView says how a view has read the write-ahead logs: up to which sequence number, and whether
+// it has salvaged records from damaged logs. Views with equal values have the same records.
 type logView struct {
 	lastSeq  uint64
 	salvaged bool
@@ -138,13 +140,14 @@ func (p *Pass) findUnsureRows(viewSSTs map[uint64]*manifest.FileMeta) []plan.Spa
 	return rows.Spans()
 }
 
-// takePassedSums starts Options.Sums with the sums of Options.Pass.
+// takePassedSums replaces the cached checksums of replicas, Options.Sums, by those of the earlier
+// pass that are still valid. It does nothing if that pass has computed none.
 func (s *Store) takePassedSums() {
 	p := s.Passed()
 	if p.Rule == nil {
 		return
 	}
-	s.o.Sums.forget(func(replicaAt) bool { return true }) // those of another view
+	s.o.Sums.forget(func(replicaAt) bool { return true }) // all: they are of another view
 	for _, region := range s.Regions {
 		if r, found := p.Replicas[region.ID]; found {
 			s.o.Sums.Keep(region, *p.Rule, r.Sum)

@@ -9,15 +9,21 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
+// A rewind deletes versions from the data, but old raft log entries may still contain them. A later
+// run must not take these versions for lost writes, so it needs to know the earlier rewinds.
+//
+// The backup of a repair records its rewind. Before the backup is deleted, MarkRewind saves the two
+// timestamps in the name of an empty marker file.
+
 // Rewind is an earlier rewind of a store. It has deleted the versions in (T, Until], and all locks.
 // The raft logs can still have them. Later transactions have timestamps above Until.
 type Rewind struct{ T, Until mvcc.TS }
 
-// rewindMark is the name of an empty file in the data directory that outlasts the backup of a
-// rewind.
+// rewindMark is the name of the marker file in the data directory. The numbers are T and Until.
 const rewindMark = "tikv-repair.rewound-%d-%d"
 
-// rewindOf returns the rewind that a repair has done; false if it has done none.
+// rewindOf reads the rewind from the backup of the repair tx. It returns false if the repair has no
+// rewind, if its files are not in place, or if its record is unreadable.
 func rewindOf(tx *edit.Tx) (Rewind, bool, error) {
 	var record struct {
 		T       mvcc.TS `json:"to_ts"`
@@ -42,8 +48,8 @@ func rewindOf(tx *edit.Tx) (Rewind, bool, error) {
 	return r, r.T != 0 && r.Until != 0, nil
 }
 
-// MarkRewind leaves the mark of a repair that has rewound a store. Call it before the backup is
-// deleted.
+// MarkRewind creates the marker file in dir, if the repair tx has rewound the store. Call it before
+// the backup is deleted.
 func MarkRewind(fs base.FS, dir string, tx *edit.Tx) error {
 	r, ok, err := rewindOf(tx)
 	if err != nil || !ok {
@@ -56,7 +62,7 @@ func MarkRewind(fs base.FS, dir string, tx *edit.Tx) error {
 	return base.SyncDir(fs, dir)
 }
 
-// Rewinds returns the rewinds of which a store has a backup or a mark.
+// Rewinds returns the rewinds of which a store has a backup or a marker file.
 func Rewinds(fs base.FS, dir string) (out []Rewind, err error) {
 	names, err := fs.List(dir)
 	if err != nil {

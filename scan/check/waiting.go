@@ -43,6 +43,8 @@ func (c *checker) checkSnapshots(ctx context.Context) error {
 	c.res.Counts.Snapshots = len(all)
 	needed := map[raftstate.SnapshotKey]bool{}
 	for _, r := range c.s.Regions {
+		// The apply state names the snapshot. If that record does not decode (badApply), the name
+		// is unknown.
 		if r.State.State == raftstate.Applying && !c.badApply[r.ID] {
 			needed[raftstate.AppliedSnapshot(r.ID, r.Apply)] = true
 		}
@@ -58,6 +60,7 @@ func (c *checker) checkSnapshots(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		// Count the bytes that were not read, too, so that the progress reaches its total.
 		c.o.Meter.Done.Add(sn.Bytes - n)
 		// Take each snapshot that exists out of needed, so that the missing ones remain.
 		if sn.Received && needed[sn.Key] {
@@ -129,30 +132,32 @@ func (c *checker) checkImports(ctx context.Context) error {
 	c.res.Counts.ImportFiles = len(files)
 	wanted := map[string]bool{}
 	// Each file that an entry ingests must exist, be readable, and lie within the region.
-	for _, w := range c.ingests {
-		p := &problem.IngestFile{Store: c.storeID(), Region: w.region.ID, Index: w.index,
-			Committed: w.committed}
-		i := slices.IndexFunc(files, func(f pending.Import) bool { return f.Holds(w.sst) })
+	for _, ingest := range c.ingests {
+		p := &problem.IngestFile{Store: c.storeID(), Region: ingest.region.ID, Index: ingest.index,
+			Committed: ingest.committed}
+		i := slices.IndexFunc(files, func(f pending.Import) bool { return f.Holds(ingest.sst) })
 		if i < 0 {
-			p.File = raftstate.UUIDText(w.sst.UUID) + "_….sst"
+			p.File = raftstate.UUIDText(ingest.sst.UUID) + "_….sst"
 			p.Missing, p.Reason = true, "the file is missing"
 			c.add(p)
 			continue
 		}
 		wanted[files[i].File] = true
 		p.File = files[i].File
-		t, err := c.readImportSST(ctx, files[i], w.sst.CF)
+		content, err := c.readImportSST(ctx, files[i], ingest.sst.CF)
 		if err != nil {
 			return err
 		}
-		lower, upper := w.region.Bounds()
-		beyondRegion := bytes.Compare(t.first, lower) < 0 || bytes.Compare(t.last, upper) >= 0
+		lower, upper := ingest.region.Bounds()
+		beyondRegion := bytes.Compare(content.first, lower) < 0 ||
+			bytes.Compare(content.last, upper) >= 0
 		switch {
-		case t.reason != "":
-			p.Reason = t.reason
-		case t.first != nil && beyondRegion:
-			p.Reason = fmt.Sprintf("its keys %s to %s reach beyond the region", text.Hex(t.first),
-				text.Hex(t.last))
+		case content.reason != "":
+			p.Reason = content.reason
+		case content.first != nil && beyondRegion:
+			p.Reason = fmt.Sprintf("its keys %s to %s reach beyond the region",
+				text.Hex(content.first),
+				text.Hex(content.last))
 		default:
 			continue
 		}
@@ -164,25 +169,27 @@ func (c *checker) checkImports(ctx context.Context) error {
 		if wanted[f.File] {
 			continue
 		}
-		t, err := c.readImportSST(ctx, f, f.CF)
+		content, err := c.readImportSST(ctx, f, f.CF)
 		if err != nil {
 			return err
 		}
-		one := problem.LeftoverFile{File: f.File, Region: f.Region, Epoch: f.Epoch,
-			Start: text.Hex(t.first), End: text.Hex(t.last), Reason: t.reason}
-		one.Match = slices.ContainsFunc(c.s.Regions, func(r scan.Region) bool {
+		leftover := problem.LeftoverFile{File: f.File, Region: f.Region, Epoch: f.Epoch,
+			Start: text.Hex(content.first), End: text.Hex(content.last), Reason: content.reason}
+		// The file matches if its region is live here, and still has the epoch that the file was
+		// made for. unused.Fit counts these files.
+		leftover.Match = slices.ContainsFunc(c.s.Regions, func(r scan.Region) bool {
 			return r.Live() && r.ID == f.Region && r.State.Region.Epoch == f.Epoch
 		})
 		unused.Count++
 		unused.Bytes += f.Bytes
-		if one.Reason != "" {
+		if leftover.Reason != "" {
 			unused.Broken++
 		}
-		if one.Match {
+		if leftover.Match {
 			unused.Fit++
 		}
 		if len(unused.Files) < maxLeftover {
-			unused.Files = append(unused.Files, one)
+			unused.Files = append(unused.Files, leftover)
 		}
 	}
 	switch {
@@ -201,8 +208,8 @@ type importSST struct {
 	reason      string // why it cannot be ingested
 }
 
-// readImportSST reads an SST completely. A quick check does not open it. The error is always an
-// interruption.
+// readImportSST reads an SST completely. A quick check does not open it. Damage is reported in
+// t.reason, and err is set only if the run is interrupted.
 func (c *checker) readImportSST(ctx context.Context, f pending.Import, cf string) (t importSST,
 	err error) {
 	if c.o.Quick {
@@ -210,8 +217,8 @@ func (c *checker) readImportSST(ctx context.Context, f pending.Import, cf string
 	}
 	c.o.Meter.Total.Add(f.Bytes)
 	defer c.o.Meter.Done.Add(f.Bytes)
-	// A crash during an ingest may have left a sequence number in the file. The property in the
-	// file has the right one.
+	// No MANIFEST gives this SST a sequence number, but a crash during an ingest may have left one
+	// in its properties. MaxSeq means unknown, and lets the reader accept that number.
 	r, err := sst.Open(c.s.FS, f.Path, sst.ReaderOptions{CF: cf, LargestSeq: ikey.MaxSeq})
 	if err != nil {
 		t.reason = "it cannot be read: " + base.Reason(err)
