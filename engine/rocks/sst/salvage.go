@@ -17,8 +17,8 @@ import (
 // If data blocks may be missing, salvage reports the keys after the last good block to o.Skip,
 // which must not be nil. why is the error of the normal open, and becomes the error of that gap.
 //
-// The method works for CRC32C, which TiKV uses, and for the format versions 2 to 5. If no data block
-// is found, salvage returns why.
+// The method works for CRC32C, which TiKV uses, and for the format versions 2 to 5. If no data
+// block is found, salvage returns why.
 func salvage(fs base.FS, path string, o ReaderOptions, why error) (*Reader, error) {
 	f, err := fs.Open(path)
 	if err != nil {
