@@ -16,7 +16,7 @@ func (h *Healing) FindBrokenIn(lower, upper []byte) error {
 	// findBrokenLocks searches the entire store, so add filters by the range. LockKey turns a user
 	// key into its database key without a timestamp.
 	add := func(b brokenRecord) {
-		if key := mvcc.LockKey(b.user); bytes.Compare(lower, key) <= 0 &&
+		if key := mvcc.LockKey(b.userKey); bytes.Compare(lower, key) <= 0 &&
 			bytes.Compare(key, upper) < 0 {
 			h.broken = append(h.broken, b)
 		}

@@ -32,7 +32,7 @@ func (h *Healing) Damage(r scan.Region) (out []plan.Damage) {
 	all := plan.Gap{Span: plan.Span{Start: region.StartKey, End: region.EndKey}}
 	// The lost part of a write-ahead log can have had any key of the region.
 	if h.walOf(r) == walLost {
-		out = append(out, plan.Damage{Gap: plan.Gap{Span: all.Span, CF: h.walFamily(r)},
+		out = append(out, plan.Damage{Gap: plan.Gap{Span: all.Span, CF: h.onlyCFLostInWAL(r)},
 			Cause: plan.LossWAL})
 	}
 	// The region state or the apply state may be lost. Then nothing tells which log entries the
@@ -72,13 +72,13 @@ func (h *Healing) noteLostBlob(region uint64, key []byte) {
 func (h *Healing) damageIn(g rocks.Gap, in plan.Span) (out []plan.Damage) {
 	// A gap can touch many regions, so its cost is cached.
 	id := g.CF + g.Path + string(g.First) + string(g.Last)
-	c := h.gapCosts[id]
+	c := h.gapLosses[id]
 	if c == nil {
-		c = h.costOf(g)
-		if h.gapCosts == nil {
-			h.gapCosts = map[string]*gapCost{}
+		c = h.lossOf(g)
+		if h.gapLosses == nil {
+			h.gapLosses = map[string]*gapLoss{}
 		}
-		h.gapCosts[id] = c
+		h.gapLosses[id] = c
 	}
 	for _, s := range c.unrestored {
 		if part, ok := s.Cut(in.Start, in.End); ok {
@@ -93,19 +93,19 @@ func (h *Healing) damageIn(g rocks.Gap, in plan.Span) (out []plan.Damage) {
 	return out
 }
 
-// gapCost is the loss that one rocks.Gap causes. Damage is the template for each region that the
+// gapLoss is the loss that one rocks.Gap causes. Damage is the template for each region that the
 // gap touches. It has no span yet, and its Rows are the share of one region.
-type gapCost struct {
+type gapLoss struct {
 	plan.Damage
 	unrestored []plan.Span // the keys that the raft logs have not restored
 }
 
-// costOf returns the keys of a gap that still lack records. If rows are lost for certain, it
+// lossOf returns the keys of a gap that still lack records. If rows are lost for certain, it
 // estimates their number, and divides it evenly among the regions of the gap.
-func (h *Healing) costOf(g rocks.Gap) *gapCost {
+func (h *Healing) lossOf(g rocks.Gap) *gapLoss {
 	gapSpan := rows.SpanOf(g.First, g.Last)
 	// Shared means that the gap covers several SQL tables, and any of them may have had the rows.
-	cost := &gapCost{Damage: plan.Damage{Cause: plan.LossSST, Shared: gapSpan.ManyTables()},
+	cost := &gapLoss{Damage: plan.Damage{Cause: plan.LossSST, Shared: gapSpan.ManyTables()},
 		unrestored: plan.Outside([]plan.Span{gapSpan}, h.refilled)}
 	// Only lost write records and lost raw pairs go on to the estimate of rows. A lost lock is no
 	// lost row. The cases with !raw are gaps in the values of transactions, in the default column
@@ -117,7 +117,7 @@ func (h *Healing) costOf(g rocks.Gap) *gapCost {
 	case g.CF == scan.CFWrite:
 		cost.CF = g.CF
 	case !raw && h.searchedAll: // FindBroken has found each row that has lost its value
-		return &gapCost{}
+		return &gapLoss{}
 	case !raw:
 		return cost
 	}
@@ -252,10 +252,10 @@ func rowsOf(cf *rocks.CF, f *manifest.FileMeta) (n, blocks int64) {
 func (h *Healing) brokenRows(r scan.Region) (out []plan.Damage) {
 	d := r.State.Region
 	for _, b := range h.broken {
-		if b.region != r.ID || b.lock {
+		if b.region != r.ID || b.losesOnlyLock {
 			continue
 		}
-		if s, ok := rows.SpanOf(b.at, b.at).Cut(d.StartKey, d.EndKey); ok {
+		if s, ok := rows.SpanOf(b.rowKey, b.rowKey).Cut(d.StartKey, d.EndKey); ok {
 			out = append(out, plan.Damage{Gap: plan.Gap{Span: s}, Cause: plan.LossSST,
 				Certain: b.newest, Rows: int64(plan.Btoi(b.newest))})
 		}

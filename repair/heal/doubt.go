@@ -27,8 +27,8 @@ import (
 // other field set is the smallest one, and covers only the locks.
 const noOldVersions = mvcc.MaxTS
 
-// fullDoubt is the doubt about a replica of which nothing is known.
-var fullDoubt = plan.Doubt{Writes: true, Values: true}
+// allTxnRecords is the doubt about a replica of which nothing is known.
+var allTxnRecords = plan.Doubt{Writes: true, Values: true}
 
 // doubt returns in which records a region can differ from an intact replica:
 //
@@ -51,9 +51,9 @@ func (h *Healing) doubt(r scan.Region) plan.Doubt {
 	// Lost raw values put everything in doubt, and so does a broken record. The exception is a
 	// broken lock that the healing deletes without adding a commit record (put).
 	if h.hasLostRawValues(r) || slices.ContainsFunc(h.broken, func(b brokenRecord) bool {
-		return b.region == r.ID && (!b.lock || b.put != nil)
+		return b.region == r.ID && (!b.losesOnlyLock || b.commitKey != nil)
 	}) {
-		d = d.Or(fullDoubt)
+		d = d.Or(allTxnRecords)
 	}
 	// No write record points to a RawKV pair. Raw makes the checksum cover all records.
 	if d.Writes && !d.Raw {
@@ -71,12 +71,12 @@ func (h *Healing) doubtOfWAL(r scan.Region) plan.Doubt {
 	s := h.Store
 	switch state := h.walOf(r); {
 	// The region lacks nothing, or only locks.
-	case state == walIntact || h.walFamily(r) == scan.CFLock:
+	case state == walIntact || h.onlyCFLostInWAL(r) == scan.CFLock:
 		return plan.Doubt{Since: noOldVersions}
 	// Nothing limits the loss if TiKV would not start the region, or if the place of the damage is
 	// unknown.
 	case h.Stops[r.ID] != "" || len(s.DB.Log.Problems) == 0:
-		return fullDoubt
+		return allTxnRecords
 	// Write records may be lost, and were not restored. They can have any age, so Since is 0. In
 	// the remaining cases they are restored or flushed, and no old version is in doubt.
 	case state == walLost && countUnflushedDamage(s, scan.CFWrite) > 0:
@@ -94,7 +94,7 @@ func (h *Healing) doubtOfGap(g rocks.Gap) plan.Doubt {
 		return plan.Doubt{Since: noOldVersions}
 	// FindBroken has not searched the entire store, so any version may lack its value.
 	case !h.searchedAll:
-		return fullDoubt
+		return allTxnRecords
 	case g.CF == scan.CFDefault: // FindBroken has found each version without a value
 		return plan.Doubt{Writes: true, Values: true, Since: noOldVersions}
 	}

@@ -36,7 +36,7 @@ import (
 // files with an overlay of changes. Later reads see these changes.
 //
 // The function All is the place to start reading. For an SST with a bad block, it works like this:
-//  1. findDamage notes the SST. The key range of the block becomes a gap.
+//  1. diagnose notes the SST. The key range of the block becomes a gap.
 //  2. FromLogs restores the lost records that the raft logs still have.
 //  3. dropUnusable deletes "broken" records, such as a version whose value was in the block.
 //
@@ -47,9 +47,9 @@ type Healing struct {
 	// them.
 	SSTs map[uint64]bool
 	// Save are files for the backup that RocksDB would delete, because the rebuilt MANIFEST lacks
-	// them. findDamagedFiles sets them.
+	// them. listFileChanges sets them.
 	Save []string
-	// Remove are files that must not stay in the store. findDamagedFiles and EmptyBlobs add them.
+	// Remove are files that must not stay in the store. listFileChanges and EmptyBlobs add them.
 	Remove []string
 	// Locks counts the broken locks that DropBroken has deleted.
 	Locks int64
@@ -83,7 +83,7 @@ type Healing struct {
 	// a new raft store.
 	renewsRaft bool
 	// blobRanges are the rows that may point into blob files that are damaged or not live.
-	// findDamagedFiles sets them.
+	// listFileChanges sets them.
 	blobRanges []keyRange
 	// badStates are the keys of the raft column family whose records do not decode. findBadStates
 	// sets them.
@@ -115,16 +115,16 @@ type Healing struct {
 	refilled []plan.Span
 	// searchedAll is set by FindBroken if it searches the entire store, and not only some keys.
 	searchedAll bool
-	// gapCosts is damageIn's cache of costOf, because one gap can touch many regions.
-	gapCosts map[string]*gapCost
+	// gapLosses is damageIn's cache of lossOf, because one gap can touch many regions.
+	gapLosses map[string]*gapLoss
 	// lostBlobs has, by region, the keys from the first to the last value that Titan has lost.
 	// EmptyBlobs fills it.
 	lostBlobs map[uint64]plan.Span
 }
 
-// findDamagedFiles lists the files that the healing replaces, removes, or saves in the backup. good
+// listFileChanges lists the files that the healing replaces, removes, or saves in the backup. good
 // has the numbers of SSTs that are known to be intact, and that it does not read again.
-func (h *Healing) findDamagedFiles(threads int, good map[uint64]bool) error {
+func (h *Healing) listFileChanges(threads int, good map[uint64]bool) error {
 	s := h.Store
 	if s.Layout.BadConfig != nil { // TiKV starts without the file, and writes a new one
 		h.Remove = append(h.Remove, s.FS.PathJoin(s.Layout.Dir, engine.LastConfig))
@@ -164,7 +164,7 @@ func All(s *scan.Store, threads int, mend *plan.Mend) (*Healing, error) {
 		h.mend, h.Collected = *mend, mend.Records
 	}
 	forMend := mend != nil
-	if err := h.findDamage(threads, forMend); err != nil {
+	if err := h.diagnose(threads, forMend); err != nil {
 		return nil, err
 	}
 	// A store without damaged files can still need healing, in three cases. It has leftovers: raft
@@ -209,15 +209,15 @@ func All(s *scan.Store, threads int, mend *plan.Mend) (*Healing, error) {
 	return h, nil
 }
 
-// findDamage finds the damaged files, and the regions that TiKV could not run.
-func (h *Healing) findDamage(threads int, forMend bool) error {
+// diagnose finds the damaged files, and the regions that TiKV could not run.
+func (h *Healing) diagnose(threads int, forMend bool) error {
 	// survey reads all records once. good are the SSTs with intact blocks. rewrite are those whose
 	// properties do not fit their records.
 	good, rewrite, err := h.survey(threads)
 	if err != nil {
 		return err
 	}
-	if err := h.findDamagedFiles(threads, good); err != nil {
+	if err := h.listFileChanges(threads, good); err != nil {
 		return err
 	}
 	if forMend && h.Store.Titan == nil {
@@ -385,19 +385,19 @@ func (h *Healing) gapKeys(r scan.Region) (out []plan.Gap) {
 	// A broken record leaves a gap at its row (at). The exception is a lock that is deleted without
 	// a commit record (put) in its place.
 	for _, b := range h.broken {
-		leavesGap := !b.lock || b.put != nil
+		leavesGap := !b.losesOnlyLock || b.commitKey != nil
 		if b.region == r.ID && leavesGap && len(out) <= maxGaps {
 			const anyCF = ""
-			add(anyCF, b.at, b.at)
+			add(anyCF, b.rowKey, b.rowKey)
 		}
 	}
 	// A damaged write-ahead log can have had any key. At best its column family is known.
 	if h.Store.DB.Salvaged {
-		if h.walFamily(r) == "" {
+		if h.onlyCFLostInWAL(r) == "" {
 			return nil
 		}
 		out = append(out, plan.Gap{Span: plan.Span{Start: d.StartKey, End: d.EndKey},
-			CF: h.walFamily(r)})
+			CF: h.onlyCFLostInWAL(r)})
 	}
 	if h.hasStateInGap(r) || h.hasLostRawValues(r) || len(out) > maxGaps {
 		return nil
@@ -417,7 +417,7 @@ func (h *Healing) Lacks(r scan.Region) string {
 	}
 	lost := 0
 	for _, b := range h.broken {
-		if b.region == r.ID && !b.lock {
+		if b.region == r.ID && !b.losesOnlyLock {
 			lost++
 		}
 	}

@@ -20,21 +20,21 @@ func Candidates(s *scan.Store, possible []uint64, known []raftstate.Region) ([]u
 	if out := Narrow(own, nil, possible, nil); len(out) < 2 {
 		return out, nil
 	}
-	logs, err := s.Raft.Regions()
+	loggedRegions, err := s.Raft.Regions()
 	if err != nil {
 		return nil, err
 	}
-	return Narrow(own, logs, possible, known), nil
+	return Narrow(own, loggedRegions, possible, known), nil
 }
 
 // Narrow returns the ids that a store without identity can have. An id must be in both own and
 // possible. own are the ids that the store's region records allow, and possible are those that no
 // other store has. A nil list is unknown, and rules nothing out.
 //
-// If several ids are left, the raft logs may decide. logs are the regions of which the store has a
+// If several ids are left, the raft logs may decide. loggedRegions are the regions of which the store has a
 // log, and known are descriptors from PD or other stores. If exactly one id has a peer in all known
 // regions with a log, Narrow returns only that id.
-func Narrow(own, logs, possible []uint64, known []raftstate.Region) []uint64 {
+func Narrow(own, loggedRegions, possible []uint64, known []raftstate.Region) []uint64 {
 	out := slices.Clone(own)
 	if out == nil {
 		out = possible
@@ -46,7 +46,7 @@ func Narrow(own, logs, possible []uint64, known []raftstate.Region) []uint64 {
 	}
 	withPeers := slices.Clone(out)
 	for _, r := range known {
-		if slices.Contains(logs, r.ID) {
+		if slices.Contains(loggedRegions, r.ID) {
 			withPeers = slices.DeleteFunc(withPeers, func(id uint64) bool {
 				_, hasPeer := r.PeerOn(id)
 				return !hasPeer
@@ -71,7 +71,7 @@ func RestoreRegions(s *scan.Store, known []raftstate.Region, anyCause bool) erro
 	if !mayLackRecords || len(known) == 0 {
 		return nil
 	}
-	logs, err := s.Raft.Regions()
+	loggedRegions, err := s.Raft.Regions()
 	if err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func RestoreRegions(s *scan.Store, known []raftstate.Region, anyCause bool) erro
 	for _, r := range known {
 		lost := isRecordLost(s, r.ID, anyCause)
 		_, hasPeer := r.PeerOn(s.Ident.StoreID)
-		if !lost || !hasPeer || !slices.Contains(logs, r.ID) {
+		if !lost || !hasPeer || !slices.Contains(loggedRegions, r.ID) {
 			continue
 		}
 		conflicts := func(q raftstate.Region) bool {

@@ -143,7 +143,7 @@ func (h *Healing) refillWAL(logs *relog.Logs) error {
 			// The logs do not reach back to the damage. Take the rows of the entries that are left.
 			if appliedBefore > 0 && lost.Unflushed {
 				sinceDamage := plan.Indexes{First: appliedBefore + 1, Last: r.Apply.AppliedIndex}
-				return addLost(s, r, sinceDamage,
+				return addMissingPuts(s, r, sinceDamage,
 					func(e raftstate.Entry) []raftstate.Request {
 						return requestsInLostWAL(s, r, e)
 					})
@@ -153,11 +153,11 @@ func (h *Healing) refillWAL(logs *relog.Logs) error {
 			old, err := recordMayBeOld(s, r, appliedBefore)
 			h.wal[r.ID] = walIntact
 			if old {
-				h.wal[r.ID] = walRestored
+				h.wal[r.ID] = walRowsRestored
 			}
 			return err
 		default:
-			h.wal[r.ID] = walRestored
+			h.wal[r.ID] = walRowsRestored
 		}
 		return nil
 	})
@@ -169,7 +169,7 @@ func (h *Healing) refillWAL(logs *relog.Logs) error {
 //
 // The entry that changed the record may be compacted. But the CompactLog entry came later, so its
 // header shows the new epoch.
-func recordMayBeOld(s *scan.Store, r scan.Region, from uint64) (old bool, err error) {
+func recordMayBeOld(s *scan.Store, r scan.Region, appliedBefore uint64) (old bool, err error) {
 	if countUnflushedDamage(s, scan.CFRaft) == 0 {
 		return false, nil
 	}
@@ -180,7 +180,7 @@ func recordMayBeOld(s *scan.Store, r scan.Region, from uint64) (old bool, err er
 		return true, base.IgnoreUnreadable(err)
 	}
 	recorded := r.State.Region.Epoch
-	first := max(from, r.Apply.TruncatedState.Index) + 1
+	first := max(appliedBefore, r.Apply.TruncatedState.Index) + 1
 	if first > r.Apply.AppliedIndex {
 		return false, nil
 	}
@@ -210,10 +210,10 @@ type walState int
 const (
 	// walLost: the region may lack writes.
 	walLost walState = iota
-	// walRestored: the region has all rows that raft commands have written, but is not proven
+	// walRowsRestored: the region has all rows that raft commands have written, but is not proven
 	// intact. Its region record may be old. Or the replay had to include entries from before the
 	// damage, and may have undone changes that TiKV makes outside of the raft log.
-	walRestored
+	walRowsRestored
 	// walIntact: the region has lost nothing, or has got everything back.
 	walIntact
 )
@@ -229,9 +229,9 @@ func (h *Healing) walOf(r scan.Region) walState {
 	return h.wal[r.ID]
 }
 
-// walFamily returns the only column family of a region that may lack records of the write-ahead
+// onlyCFLostInWAL returns the only column family of a region that may lack records of the write-ahead
 // logs; "": any may. The lock column family is told apart, because no GC changes it.
-func (h *Healing) walFamily(r scan.Region) string {
+func (h *Healing) onlyCFLostInWAL(r scan.Region) string {
 	s := h.Store
 	others := countUnflushedDamage(s, scan.CFRaft) + countUnflushedDamage(s, scan.CFWrite) +
 		countUnflushedDamage(s, scan.CFDefault)
@@ -267,10 +267,10 @@ func requestsInLostWAL(s *scan.Store, r scan.Region, e raftstate.Entry) []raftst
 		func(q raftstate.Request) bool { return countUnflushedDamage(s, q.CF) == 0 })
 }
 
-// addLost reads some log entries of a region, and adds the records that they put to the view, if
+// addMissingPuts reads some log entries of a region, and adds the records that they put to the view, if
 // the view lacks them. It skips unreadable entries. The function requests selects the requests of
-// an entry that count. addLost adds no lock, because an unreadable entry may have deleted it again.
-func addLost(s *scan.Store, r scan.Region, entries plan.Indexes,
+// an entry that count. addMissingPuts adds no lock, because an unreadable entry may have deleted it again.
+func addMissingPuts(s *scan.Store, r scan.Region, entries plan.Indexes,
 	requests func(raftstate.Entry) []raftstate.Request) error {
 	first, _, ok, err := s.Raft.Bounds(r.ID)
 	if err != nil || !ok {

@@ -69,7 +69,7 @@ func (h *Healing) hasLostApplyState(r *scan.Region) bool {
 
 // addGuessed adds the guessed apply state of a region to the view. It then reads the log up to the
 // index committed, and adds the versions and values that the data lack.
-func (h *Healing) addGuessed(r scan.Region, committed uint64) error {
+func (h *Healing) addGuessed(r scan.Region, commitIndex uint64) error {
 	ov := h.Store.DB.NewOverlay()
 	err := ov.Add(scan.CFRaft, ikey.KindPut, raftstate.ApplyStateKey(r.ID), r.Apply.Raw)
 	ov.Close()
@@ -77,12 +77,12 @@ func (h *Healing) addGuessed(r scan.Region, committed uint64) error {
 		return err
 	}
 	h.mayHaveStaleLocks = true // the locks of these versions are still there
-	entries := plan.Indexes{Last: min(committed, r.Apply.AppliedIndex)}
+	entries := plan.Indexes{Last: min(commitIndex, r.Apply.AppliedIndex)}
 	// The follower tells which commands TiKV has refused. It starts without a descriptor, because
 	// nothing tells to which log index the region record belongs.
-	var log raftstate.Follower
-	return addLost(h.Store, r, entries, func(e raftstate.Entry) []raftstate.Request {
-		if o, err := log.Next(e); err == nil && o.Applied() {
+	var follower raftstate.Follower
+	return addMissingPuts(h.Store, r, entries, func(e raftstate.Entry) []raftstate.Request {
+		if o, err := follower.Next(e); err == nil && o.Applied() {
 			return o.Requests
 		}
 		return nil

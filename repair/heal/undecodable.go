@@ -186,7 +186,7 @@ func (h *Healing) dropUndecodable(in []keyRange, found func(brokenRecord)) error
 			}
 			why := mode.Undecodable(cf, key, v)
 			if why != nil {
-				found(brokenRecord{at: bytes.Clone(key),
+				found(brokenRecord{rowKey: bytes.Clone(key),
 					bad: &problem.BadRecord{Dir: h.Store.Layout.Dir,
 						Store: h.Store.Ident.StoreID, CF: cf, Key: text.Hex(key),
 						Reason: why.Error()}})

@@ -35,22 +35,22 @@ type brokenRecord struct {
 	// region is the id of the region with the record. It is 0 if there is none, and after
 	// FindBrokenIn.
 	region uint64
-	// user is the user key of the record, and at is a database key of its row.
-	user []byte
-	at   []byte
+	// userKey is the user key of the record, and at is a database key of its row.
+	userKey []byte
+	rowKey  []byte
 	// bad is set if the record does not decode. Then user is nil, and dropUndecodable has deleted
 	// the record already.
 	bad *problem.BadRecord
 	// delete are the records that DropBroken deletes.
 	delete []recordKey
-	// put and content are the key and the value of the commit record that DropBroken adds, for a
+	// commitKey and content are the key and the value of the commit record that DropBroken adds, for a
 	// lock whose transaction has committed.
-	put     *recordKey
-	content []byte
-	value   []byte // the database key of the value that it lacks; nil: it lacks none
-	// lock is set for a lock, unless its value is lost: that counts as a lost version.
-	lock   bool
-	newest bool // the record is the newest version of its row
+	commitKey    *recordKey
+	commitRecord []byte
+	lostValueKey []byte // the database key of the value that it lacks; nil: it lacks none
+	// losesOnlyLock is set for a lock, unless its value is lost: that counts as a lost version.
+	losesOnlyLock bool
+	newest        bool // the record is the newest version of its row
 }
 
 type recordKey struct {
@@ -70,10 +70,10 @@ func (h *Healing) FindBroken(keys []string, lastReplica bool) error {
 	h.searchedAll = len(keys) == 0
 	finder := h.Store.RegionFinder()
 	add := func(b brokenRecord) {
-		if b.at == nil {
-			b.at = mvcc.LockKey(b.user)
+		if b.rowKey == nil {
+			b.rowKey = mvcc.LockKey(b.userKey)
 		}
-		b.region = finder.ID(b.at)
+		b.region = finder.ID(b.rowKey)
 		h.broken = append(h.broken, b)
 	}
 	defer progress.Begin(h.Store.FS, "looking for missing values").End()
@@ -114,21 +114,21 @@ func (h *Healing) restoreValuesFromLogs(all []brokenRecord) (int64, error) {
 	s := h.Store
 	var spans []plan.Span
 	for _, b := range all {
-		if b.value == nil {
+		if b.lostValueKey == nil {
 			continue
 		}
 		// A version is old if its row has a newer one. It may also be old if the newer one can be
 		// lost: in a hole of the write-ahead logs (Salvaged), or in a damaged SST.
 		hasNewer := !b.newest && b.delete[0].cf == scan.CFWrite
-		mayBeOld := hasNewer || s.DB.Salvaged || s.DB.CF(scan.CFWrite).GapIn(b.at, b.value) != nil
-		deleted, err := h.hasTombstone(b.value)
+		mayBeOld := hasNewer || s.DB.Salvaged || s.DB.CF(scan.CFWrite).GapIn(b.rowKey, b.lostValueKey) != nil
+		deleted, err := h.hasTombstone(b.lostValueKey)
 		if err != nil {
 			return 0, err
 		}
 		if deleted && mayBeOld {
 			continue
 		}
-		key := b.value[1:] // without the data prefix
+		key := b.lostValueKey[1:] // without the data prefix
 		spans = append(spans, plan.Span{Start: key, End: append(bytes.Clone(key), 0)})
 	}
 	if len(spans) == 0 || s.Raft == nil {
@@ -272,13 +272,13 @@ func (h *Healing) moveValues(from []byte) (next []byte, err error) {
 
 // findLostValues calls found for every version of a range without its value.
 func (h *Healing) findLostValues(r keyRange, found func(brokenRecord)) error {
-	in := h.uncheckedRanges(r)
-	if len(in) == 0 {
+	unchecked := h.uncheckedRanges(r)
+	if len(unchecked) == 0 {
 		return nil
 	}
 	c := h.Store.NewCursor(context.Background(),
-		scan.Selection{Lower: in[0].lower, Upper: in[len(in)-1].upper, NoLocks: true})
-	for _, part := range in {
+		scan.Selection{Lower: unchecked[0].lower, Upper: unchecked[len(unchecked)-1].upper, NoLocks: true})
+	for _, part := range unchecked {
 		for range c.Rows(part.lower, part.upper) {
 			if err := h.findLostValuesInRow(c, found); err != nil {
 				return cmp.Or(err, c.Close())
@@ -326,7 +326,7 @@ func (h *Healing) findLostValuesInRow(c *scan.Cursor, found func(brokenRecord)) 
 		if err != nil {
 			return err
 		}
-		found(brokenRecord{user: user, newest: !old, value: value,
+		found(brokenRecord{userKey: user, newest: !old, lostValueKey: value,
 			delete: []recordKey{{scan.CFWrite, mvcc.DataKey(user, commit)}}})
 	}
 	return nil
@@ -405,15 +405,15 @@ func (h *Healing) findBrokenLocks(keys []string, lastReplica bool, found func(br
 			return nil
 		}
 		// The lock will be deleted. The cases add the rest of its commit or rollback.
-		b := brokenRecord{user: bytes.Clone(d.UserKey), lock: !lacksValue,
+		b := brokenRecord{userKey: bytes.Clone(d.UserKey), losesOnlyLock: !lacksValue,
 			delete: []recordKey{{scan.CFLock, mvcc.LockKey(d.UserKey)}}}
 		switch {
 		case lacksValue:
-			b.value = mvcc.DataKey(d.UserKey, d.Lock.StartTS)
+			b.lostValueKey = mvcc.DataKey(d.UserKey, d.Lock.StartTS)
 		case resolved && commit > 0: // the version is there, so only the lock is deleted
 		case d.Act == txn.Commit:
-			b.put = &recordKey{scan.CFWrite, mvcc.DataKey(d.UserKey, d.CommitTS)}
-			b.content = d.Record().Append(nil)
+			b.commitKey = &recordKey{scan.CFWrite, mvcc.DataKey(d.UserKey, d.CommitTS)}
+			b.commitRecord = d.Record().Append(nil)
 		case d.DefaultRow: // a rollback deletes the value, too
 			b.delete = append(b.delete,
 				recordKey{scan.CFDefault, mvcc.DataKey(d.UserKey, d.Lock.StartTS)})
@@ -455,17 +455,17 @@ func (h *Healing) DropBroken(skip func(region uint64) bool, dropped func(scan.Re
 		}
 		switch {
 		case b.bad != nil: // it does not decode; BadRecords reports it
-		case b.lock:
+		case b.losesOnlyLock:
 			h.Locks++
 		default:
 			p.Versions++
-			key := mvcc.DescribeUserKey(b.user).String()
+			key := mvcc.DescribeUserKey(b.userKey).String()
 			const keysNamed = 10
 			if len(p.Keys) < keysNamed && !slices.Contains(p.Keys, key) {
 				p.Keys = append(p.Keys, key)
 			}
 		}
-		if r, ok := finder.Find(b.at); ok && !reported[r.ID] {
+		if r, ok := finder.Find(b.rowKey); ok && !reported[r.ID] {
 			reported[r.ID] = true
 			dropped(r)
 		}
@@ -474,8 +474,8 @@ func (h *Healing) DropBroken(skip func(region uint64) bool, dropped func(scan.Re
 				return nil, err
 			}
 		}
-		if b.put != nil {
-			if err := ov.Add(b.put.cf, ikey.KindPut, b.put.key, b.content); err != nil {
+		if b.commitKey != nil {
+			if err := ov.Add(b.commitKey.cf, ikey.KindPut, b.commitKey.key, b.commitRecord); err != nil {
 				return nil, err
 			}
 		}

@@ -157,8 +157,8 @@ func (x *row) appendTo(out []plan.Record, s *scan.Store, resolved mvcc.TS) ([]pl
 	if x.lock != nil {
 		out = append(out, plan.Record{CF: scan.CFLock, Key: x.key, Value: x.lock})
 	}
-	// A lock can have a value in the default column family, too. holder decodes the lock.
-	if l, ok := x.holder(); ok && l.NeedsDefault() {
+	// A lock can have a value in the default column family, too.
+	if l, ok := x.parseLock(); ok && l.NeedsDefault() {
 		err := appendValue(l.StartTS)
 		return out, err
 	}

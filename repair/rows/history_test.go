@@ -70,7 +70,7 @@ func write(ts mvcc.TS, w mvcc.Write) step {
 
 func commit(ts mvcc.TS) step {
 	return func(h *history) {
-		l, _ := h.now.holder()
+		l, _ := h.now.parseLock()
 		write(ts, l.CommitRecord(ts))(h)
 		unlock(h)
 	}
@@ -138,7 +138,7 @@ func (h *history) replicaOf(writes []version, lock []byte, whole plan.Intact) re
 		}
 	}
 	x.lock = lock
-	if l, ok := x.holder(); ok && l.NeedsDefault() {
+	if l, ok := x.parseLock(); ok && l.NeedsDefault() {
 		x.setValue(l.StartTS, valueOf(l.StartTS))
 	}
 	return replicaRow{row: x, intact: whole}

@@ -24,11 +24,11 @@ type change struct {
 type replicaRow struct {
 	*row
 	intact plan.Intact
-	// resolved says which write records the replica has sent: all after this time, but of the older
+	// completeAfter says which write records the replica has sent: all after this time, but of the older
 	// ones only the newest Put or Delete. It is 0 for the own replica, which is read completely.
-	resolved mvcc.TS
-	// someLocks is true if the sender has left out all locks but those of the types Put and Delete.
-	someLocks bool
+	completeAfter mvcc.TS
+	// onlyPutDeleteLocks is true if the sender has left out all locks but those of the types Put and Delete.
+	onlyPutDeleteLocks bool
 }
 
 // keyJoin is one user key in a replica with gaps, and in the others.
@@ -60,10 +60,10 @@ type keyJoin struct {
 	// replicas have sent. joinSpan sets all fields but changes.
 	own    replicaRow
 	others []replicaRow
-	// GC may have deleted versions up to safePoint. No lock that began before resolved is open.
-	safePoint, resolved mvcc.TS
-	// value reads a value of the own replica; nil if the replica lacks it.
-	value func(start mvcc.TS) ([]byte, error)
+	// GC may have deleted versions up to safePoint. No lock that began before lockHorizon is open.
+	safePoint, lockHorizon mvcc.TS
+	// ownValue reads a value of the own replica; nil if the replica lacks it.
+	ownValue func(start mvcc.TS) ([]byte, error)
 	// changes is the result of join: the records to put into the own replica, or to delete from it.
 	changes []change
 }
@@ -133,7 +133,7 @@ func (j *keyJoin) isCollected(v version) bool {
 			if o.ts == v.ts {
 				return true
 			}
-			return o.changesRow() && o.ts <= max(v.ts, c.resolved)
+			return o.changesRow() && o.ts <= max(v.ts, c.completeAfter)
 		}
 		return c.intact.Writes && !slices.ContainsFunc(c.writes, refutes)
 	})
@@ -142,12 +142,12 @@ func (j *keyJoin) isCollected(v version) bool {
 // findGivenUp tells whether the join takes a row away from a reader at the time at, and returns the
 // Put of that row. That is an own Put, not after at, which the join deletes as uncovered. It does
 // not count if any replica has a later Put or Delete up to at, which hides it anyway.
-func (j *keyJoin) findGivenUp(at mvcc.TS) (version, bool) {
+func (j *keyJoin) findGivenUp(readTS mvcc.TS) (version, bool) {
 	for _, v := range j.own.writes {
 		hidden := j.hasVersion(func(o version) bool {
-			return o.changesRow() && v.ts < o.ts && o.ts <= at
+			return o.changesRow() && v.ts < o.ts && o.ts <= readTS
 		})
-		if v.ts <= at && !hidden && j.isUncovered(v) {
+		if v.ts <= readTS && !hidden && j.isUncovered(v) {
 			return v, true
 		}
 	}
@@ -202,7 +202,7 @@ func (j *keyJoin) hasVersion(fits func(version) bool) bool {
 // Pipelined DML overwrites its values, so replicas can have different ones for one start_ts. The
 // value of from belongs to the record, and wins. Next comes the own value, and then any other.
 func (j *keyJoin) copyValue(start mvcc.TS, from replicaRow) (bool, error) {
-	have, err := j.value(start)
+	have, err := j.ownValue(start)
 	if err != nil {
 		return false, err
 	}
@@ -276,24 +276,24 @@ func intactOf(r plan.Rows) plan.Intact {
 // If no replica is intact in any column family, readOwn reads only these keys. Otherwise it reads
 // the entire span. An own record may then have to be deleted just because an intact replica lacks
 // it.
-func readOwn(s *scan.Store, all map[string]*row, sent []plan.Rows) error {
+func readOwn(s *scan.Store, ownRows map[string]*row, sent []plan.Rows) error {
 	spans := []plan.Span{sent[0].Span}
 	if !slices.ContainsFunc(sent, func(r plan.Rows) bool {
 		return intactOf(r).Or(r.KeptIntactIn).Any()
 	}) {
 		spans = nil
-		for _, x := range sortedRows(all) {
+		for _, x := range sortedRows(ownRows) {
 			// This span has only the key of x. Spans lack the prefix 'z' of database keys.
 			spans = append(spans, plan.Span{Start: x.key[1:], End: append(x.key[1:], 0)})
 		}
 	}
-	own := openCursor(s, sent[0].Span, nil)
+	cursor := openCursor(s, sent[0].Span, nil)
 	for _, span := range spans {
-		for x := range rowsIn(own, span, nil) {
-			all[string(x.key)] = x
+		for x := range rowsIn(cursor, span, nil) {
+			ownRows[string(x.key)] = x
 		}
 	}
-	return own.Close()
+	return cursor.Close()
 }
 
 // joinSpan plans the changes for a span of which other replicas have sent their rows.
@@ -321,17 +321,17 @@ func (out *Joined) joinSpan(s *scan.Store, sent []plan.Rows, p *plan.JoinRows,
 	}
 	for _, x := range sortedRows(all) {
 		j := keyJoin{own: replicaRow{row: x, intact: sent[0].KeptIntactIn}, safePoint: p.SafePoint,
-			resolved: p.Resolved, value: func(ts mvcc.TS) ([]byte, error) { return x.value(s, ts) }}
+			lockHorizon: p.Resolved, ownValue: func(ts mvcc.TS) ([]byte, error) { return x.value(s, ts) }}
 		for i, r := range sent {
 			o := others[i][string(x.key)]
 			if o == nil {
 				o = newRow(x.key)
 			}
-			c := replicaRow{row: o, intact: intactOf(r), resolved: p.Resolved}
+			c := replicaRow{row: o, intact: intactOf(r), completeAfter: p.Resolved}
 			if !r.AllTypes {
 				// An older release has sent these rows. It sends only Put and Delete locks, and
 				// leaves out old records up to the safe point.
-				c.resolved, c.someLocks = p.SafePoint, true
+				c.completeAfter, c.onlyPutDeleteLocks = p.SafePoint, true
 			}
 			j.others = append(j.others, c)
 		}

@@ -67,13 +67,13 @@ func TestJoinRestoresTheKey(t *testing.T) {
 
 // exchange joins replicas as a plan does: a replica with the sum of the own one sends nothing.
 func exchange(t *testing.T, p plan.JoinRows, own answered, others ...answered) *row {
-	j := keyJoin{own: own.replicaRow, safePoint: p.SafePoint, resolved: p.Resolved}
+	j := keyJoin{own: own.replicaRow, safePoint: p.SafePoint, lockHorizon: p.Resolved}
 	for _, o := range others {
 		if o.sum == own.sum {
 			j.own.intact = j.own.intact.Or(o.intact)
 		} else {
 			j.others = append(j.others,
-				replicaRow{row: o.sent, intact: o.intact, resolved: p.Resolved})
+				replicaRow{row: o.sent, intact: o.intact, completeAfter: p.Resolved})
 		}
 	}
 	return result(t, j)
@@ -103,7 +103,7 @@ func (h *history) judge(got *row, copies []replicaRow, resolved mvcc.TS) string 
 			return fmt.Sprintf("the write record at %d is missing", v.ts)
 		}
 	}
-	l, locked := got.holder()
+	l, locked := got.parseLock()
 	if locked && l.NeedsDefault() && got.values[l.StartTS] == nil {
 		return "the lock has no value"
 	}
@@ -136,7 +136,7 @@ func (h *history) judge(got *row, copies []replicaRow, resolved mvcc.TS) string 
 func result(t *testing.T, j keyJoin) *row {
 	x := &row{key: j.own.key, writes: slices.Clone(j.own.writes), lock: j.own.lock,
 		values: maps.Clone(j.own.values)}
-	j.value = func(ts mvcc.TS) ([]byte, error) { return j.own.value(nil, ts) }
+	j.ownValue = func(ts mvcc.TS) ([]byte, error) { return j.own.value(nil, ts) }
 	if err := j.join(); err != nil {
 		t.Fatal(err)
 	}
@@ -160,7 +160,7 @@ func TestJoinOfOlderPlans(t *testing.T) {
 	for _, kind := range []byte{mvcc.LockPut, mvcc.LockLock} {
 		h := historyOf("", txn(mvcc.LockPut, 10), txn(mvcc.LockPut, 20), lock(kind, 60, 0))
 		sent := h.replicaOf(h.now.writes[:1], nil, intactOf(plan.Rows{Intact: true}))
-		sent.resolved, sent.someLocks = mvcc.MaxTS, true
+		sent.completeAfter, sent.onlyPutDeleteLocks = mvcc.MaxTS, true
 		got := result(t, keyJoin{own: h.replicaOf(h.now.writes, h.now.lock, plan.Intact{}),
 			others: []replicaRow{sent}, safePoint: mvcc.MaxTS})
 		if len(got.writes) != 2 || (got.lock != nil) != (kind == mvcc.LockLock) {

@@ -57,11 +57,11 @@ func (j *keyJoin) trueLock() (latest heldLock) {
 		if !c.intact.Locks {
 			continue
 		}
-		// With someLocks, the replica has sent only locks of the types Put and Delete. If it has
+		// With onlyPutDeleteLocks, the replica has sent only locks of the types Put and Delete. If it has
 		// sent none, an own lock of another type may still be right.
-		own, _ := j.own.holder()
+		own, _ := j.own.parseLock()
 		ownIsOfOtherType := own.Type != mvcc.LockPut && own.Type != mvcc.LockDelete
-		if c.someLocks && c.lock == nil && ownIsOfOtherType {
+		if c.onlyPutDeleteLocks && c.lock == nil && ownIsOfOtherType {
 			return j.own.liveLock(j.hasOutcome)
 		}
 		return c.liveLock(j.hasOutcome)
@@ -108,9 +108,9 @@ func (j *keyJoin) hasOutcome(l mvcc.Lock, _ bool) bool {
 //   - A replica has the commit or rollback of its transaction.
 //   - Another transaction has committed at the key later, which the lock would have prevented. For
 //     a shared lock, a record of the type Lock does not count: another holder may have written it.
-//   - The lock began before j.resolved, and a replica has intact write records.
+//   - The lock began before j.lockHorizon, and a replica has intact write records.
 //
-// No transaction from before j.resolved is still open. But without intact write records, its commit
+// No transaction from before j.lockHorizon is still open. But without intact write records, its commit
 // record may be lost. The lock then has the only copy of the change, and must stay.
 func (j *keyJoin) hasEnded(l mvcc.Lock, shared bool) bool {
 	isLaterCommit := func(v version) bool {
@@ -126,7 +126,7 @@ func (j *keyJoin) hasEnded(l mvcc.Lock, shared bool) bool {
 		return true
 	}
 	hasIntactWrites := func(c replicaRow) bool { return c.intact.Writes }
-	return l.StartTS < j.resolved && slices.ContainsFunc(j.replicas(), hasIntactWrites)
+	return l.StartTS < j.lockHorizon && slices.ContainsFunc(j.replicas(), hasIntactWrites)
 }
 
 func (h heldLock) isAfter(o heldLock) bool { return compareLocks(h.Lock, o.Lock) > 0 }

@@ -64,16 +64,16 @@ func (l *Lost) Touches(r raftstate.Region) bool {
 // Restorer gives a store lost records back from the write commands that it has applied. The caller
 // passes the commands to Add, the oldest first, and then calls Restore.
 type Restorer struct {
-	s    *scan.Store
-	lost Lost
+	store *scan.Store
+	lost  Lost
 	// logged is a temporary database with the last change that the commands make to each record.
-	// Add writes to it through in. Records of RawKV have column families of their own.
-	logged *rocks.DB
-	in     *rocks.Overlay
-	// dropped are the ranges that commands have deleted, by column family.
-	dropped map[string][]plan.Span
-	// alone is set by RestoreAlone: the commands are only those of the regions with lost records.
-	alone bool
+	// Add writes to it through loggedWriter. Records of RawKV have column families of their own.
+	logged       *rocks.DB
+	loggedWriter *rocks.Overlay
+	// deletedRanges are the ranges that commands have deleted, by column family.
+	deletedRanges map[string][]plan.Span
+	// onlyDamagedRegions is set by RestoreAlone: the commands are only those of the regions with lost records.
+	onlyDamagedRegions bool
 }
 
 // rawFamily names the column family of Restorer.logged that has the RawKV records of cf.
@@ -83,8 +83,8 @@ func rawFamily(cf string) string { return "raw " + cf }
 func NewRestorer(s *scan.Store, lost Lost) *Restorer {
 	db := s.DB.Scratch("logged", scan.CFDefault, scan.CFLock, scan.CFWrite,
 		rawFamily(scan.CFDefault), rawFamily(scan.CFWrite))
-	return &Restorer{s: s, lost: lost, logged: db, in: db.NewOverlay(),
-		dropped: map[string][]plan.Span{}}
+	return &Restorer{store: s, lost: lost, logged: db, loggedWriter: db.NewOverlay(),
+		deletedRanges: map[string][]plan.Span{}}
 }
 
 // Close deletes the temporary files.
@@ -135,14 +135,14 @@ func (r *Restorer) addRecord(q raftstate.Request, onlyDefaultCF bool) error {
 		kind = ikey.KindDelete
 	}
 	if isTxnKey && !onlyDefaultCF {
-		return r.in.Add(q.CF, kind, key, q.Value)
+		return r.loggedWriter.Add(q.CF, kind, key, q.Value)
 	}
 	if isTxnKey && kind == ikey.KindDelete { // it may come from GC, so note it as both
-		if err := r.in.Add(q.CF, kind, key, q.Value); err != nil {
+		if err := r.loggedWriter.Add(q.CF, kind, key, q.Value); err != nil {
 			return err
 		}
 	}
-	return r.in.Add(rawFamily(q.CF), kind, key, q.Value)
+	return r.loggedWriter.Add(rawFamily(q.CF), kind, key, q.Value)
 }
 
 // forget hides the records that earlier commands have written to a span of a family.
@@ -151,11 +151,11 @@ func (r *Restorer) forget(family string, s plan.Span) error {
 		return nil
 	}
 	lower, upper := scan.Bounds(s)
-	return r.in.Add(family, ikey.KindRangeDelete, lower, upper)
+	return r.loggedWriter.Add(family, ikey.KindRangeDelete, lower, upper)
 }
 
 // deleteRange replays a range deletion: the records that earlier commands have written there must
-// not come back. It also adds the range to r.dropped, so that Restore deletes the records which
+// not come back. It also adds the range to r.deletedRanges, so that Restore deletes the records which
 // damage has uncovered in it. A NotifyOnly command is not added. It deletes nothing, and only says
 // that each store deletes the range by itself.
 func (r *Restorer) deleteRange(q raftstate.Request, keys []plan.Span) error {
@@ -171,7 +171,7 @@ func (r *Restorer) deleteRange(q raftstate.Request, keys []plan.Span) error {
 			return err
 		}
 		if !q.NotifyOnly {
-			r.dropped[q.CF] = append(r.dropped[q.CF], s)
+			r.deletedRanges[q.CF] = append(r.deletedRanges[q.CF], s)
 		}
 	}
 	return nil
@@ -179,7 +179,7 @@ func (r *Restorer) deleteRange(q raftstate.Request, keys []plan.Span) error {
 
 // ingest replays the ingest of an SST. The log has only the range of that file, and not its
 // records. They may have overwritten RawKV records, so ingest forgets the logged ones in the range.
-// They may also have filled a deleted range again, so ingest takes the range out of r.dropped.
+// They may also have filled a deleted range again, so ingest takes the range out of r.deletedRanges.
 func (r *Restorer) ingest(f *raftstate.SST, keys []plan.Span) error {
 	// f.End is the last key of the file, with or without its 8 bytes of timestamp. Nine bytes of
 	// 0xFF make it an exclusive bound after all versions of that key.
@@ -193,7 +193,7 @@ func (r *Restorer) ingest(f *raftstate.SST, keys []plan.Span) error {
 			if err := r.forget(rawFamily(cf), s); err != nil {
 				return err
 			}
-			r.dropped[cf] = plan.Outside(r.dropped[cf], []plan.Span{s})
+			r.deletedRanges[cf] = plan.Outside(r.deletedRanges[cf], []plan.Span{s})
 		}
 	}
 	return nil
@@ -207,7 +207,7 @@ var ErrMayBeRewound = errors.New("the logs of all regions must show whether the 
 // If that matters for the result, it changes nothing and returns ErrMayBeRewound. The caller must
 // then begin again with the commands of all regions.
 func (r *Restorer) RestoreAlone() (added int64, err error) {
-	r.alone = true
+	r.onlyDamagedRegions = true
 	return r.Restore()
 }
 
@@ -216,15 +216,15 @@ func (r *Restorer) Restore() (added int64, err error) {
 	if err := r.followTombstones(); err != nil {
 		return 0, err
 	}
-	r.in.Close()
+	r.loggedWriter.Close()
 	// decide compares r.logged with the store, and collects the needed puts and deletes in a second
 	// temporary database. The view changes only afterwards.
-	changes := r.s.DB.Scratch("restored", Families...)
+	changes := r.store.DB.Scratch("restored", Families...)
 	defer func() { err = cmp.Or(err, changes.Close()) }()
 	if err := r.decide(changes); err != nil {
 		return 0, err
 	}
-	ov := r.s.DB.NewOverlay()
+	ov := r.store.DB.NewOverlay()
 	defer ov.Close()
 	for _, cf := range Families {
 		err := eachNewest(changes.CF(cf), func(p *rocks.Pass) error {
@@ -243,7 +243,7 @@ func (r *Restorer) Restore() (added int64, err error) {
 func (r *Restorer) followTombstones() error {
 	for cf, spans := range r.lost.Spans {
 		lower, upper := scan.Bounds(plan.Span{Start: spans[0].Start, End: spans[len(spans)-1].End})
-		ranges, err := r.s.DB.CF(cf).RangeDels(lower, upper)
+		ranges, err := r.store.DB.CF(cf).RangeDels(lower, upper)
 		if err != nil {
 			return err
 		}
@@ -252,7 +252,7 @@ func (r *Restorer) followTombstones() error {
 				if d.Seq <= r.lost.Newest || r.logged.CF(family) == nil {
 					continue
 				}
-				if err := r.in.Add(family, ikey.KindRangeDelete, d.Start, d.End); err != nil {
+				if err := r.loggedWriter.Add(family, ikey.KindRangeDelete, d.Start, d.End); err != nil {
 					return err
 				}
 			}

@@ -54,8 +54,8 @@ func (x *row) search(ts mvcc.TS) (int, bool) {
 	})
 }
 
-// holder returns the lock of a row; false if it has none, or a shared one.
-func (x *row) holder() (mvcc.Lock, bool) {
+// parseLock returns the lock of a row; false if it has none, or a shared one.
+func (x *row) parseLock() (mvcc.Lock, bool) {
 	if x.lock == nil {
 		return mvcc.Lock{}, false
 	}
@@ -147,7 +147,7 @@ func (x *row) takeValues(log *scan.LogOverlay) {
 	for _, v := range x.writes {
 		take(v.StartTS)
 	}
-	if l, ok := x.holder(); ok {
+	if l, ok := x.parseLock(); ok {
 		take(l.StartTS)
 	}
 }

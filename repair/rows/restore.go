@@ -37,9 +37,9 @@ type restorePass struct {
 	// rewinds are the earlier rewinds of the store. findRewinds sets them in the first step.
 	rewinds []scan.Rewind
 	// out collects the changes, which Restore then copies to the store's view.
-	out    *rocks.Overlay
-	stored map[string]*rocks.Pass // iterators over the store, by column family
-	values *rocks.Pass            // iterator over the logged default column family
+	out          *rocks.Overlay
+	stored       map[string]*rocks.Pass // iterators over the store, by column family
+	loggedValues *rocks.Pass            // iterator over the logged default column family
 	// dependsOnRewinds is true during a step that could bring back a record that a rewind has
 	// deleted.
 	dependsOnRewinds bool
@@ -67,16 +67,16 @@ func (r *Restorer) decide(changes *rocks.DB) (err error) {
 		}
 	}()
 	for _, cf := range Families {
-		p, err := r.s.DB.CF(cf).NewPass([]byte{mvcc.DataPrefix}, []byte{mvcc.DataPrefix + 1})
+		p, err := r.store.DB.CF(cf).NewPass([]byte{mvcc.DataPrefix}, []byte{mvcc.DataPrefix + 1})
 		if err != nil {
 			return err
 		}
 		x.stored[cf] = p
 	}
-	if x.values, err = r.logged.CF(scan.CFDefault).NewPass(nil, nil); err != nil {
+	if x.loggedValues, err = r.logged.CF(scan.CFDefault).NewPass(nil, nil); err != nil {
 		return err
 	}
-	defer x.values.Close()
+	defer x.loggedValues.Close()
 	// Later steps replace the changes of earlier ones.
 	for _, step := range []struct {
 		run              func() error
@@ -114,9 +114,9 @@ func (x *restorePass) find(cf string, key []byte) (storedRecord, error) {
 	return have, nil
 }
 
-// set repeats one logged put or delete (kind) in x.out, if the store needs it. have is the record
+// redo repeats one logged put or delete (kind) in x.out, if the store needs it. have is the record
 // that the store has for the key now.
-func (x *restorePass) set(cf string, kind ikey.Kind, key, value []byte, have storedRecord) error {
+func (x *restorePass) redo(cf string, kind ikey.Kind, key, value []byte, have storedRecord) error {
 	// Leave a record that is not lost, that was written after the loss, or that is already as the
 	// logs say.
 	if !x.lost.has(cf, key) || have.newer {
@@ -126,7 +126,7 @@ func (x *restorePass) set(cf string, kind ikey.Kind, key, value []byte, have sto
 		return nil
 	}
 	if kind == ikey.KindPut && have.exists {
-		old, err := x.s.Value(cf, have.kind, key, have.value)
+		old, err := x.store.Value(cf, have.kind, key, have.value)
 		if err != nil && !base.Unreadable(err) { // an unreadable value is replaced
 			return err
 		}
@@ -134,22 +134,22 @@ func (x *restorePass) set(cf string, kind ikey.Kind, key, value []byte, have sto
 			return nil
 		}
 	}
-	// With x.alone, only the logs of the damaged regions were read. They cannot rule out that a
+	// With x.onlyDamagedRegions, only the logs of the damaged regions were read. They cannot rule out that a
 	// rewind has deleted the record, so give up. Deleting a lock is right with or without a rewind.
 	deletesLock := kind != ikey.KindPut && cf == scan.CFLock
-	if x.alone && x.dependsOnRewinds && !deletesLock {
+	if x.onlyDamagedRegions && x.dependsOnRewinds && !deletesLock {
 		return ErrMayBeRewound
 	}
 	return x.out.Add(cf, kind, key, value)
 }
 
-// redoRangeDeletes repeats the logged DeleteRange commands (x.dropped) within the lost spans. Their
+// redoRangeDeletes repeats the logged DeleteRange commands (x.deletedRanges) within the lost spans. Their
 // tombstones may be lost, and the deleted records are then visible again.
 func (x *restorePass) redoRangeDeletes() error {
 	for _, cf := range Families {
 		allKeys := []plan.Span{{}}
 		intact := plan.Outside(allKeys, x.lost.Spans[cf])
-		for _, s := range plan.Outside(plan.Union(x.dropped[cf]), intact) {
+		for _, s := range plan.Outside(plan.Union(x.deletedRanges[cf]), intact) {
 			if err := x.deleteUnlogged(cf, s); err != nil {
 				return err
 			}
@@ -161,7 +161,7 @@ func (x *restorePass) redoRangeDeletes() error {
 // deleteUnlogged deletes the records of a span that no command has written since its deletion.
 func (x *restorePass) deleteUnlogged(cf string, s plan.Span) error {
 	lower, upper := scan.Bounds(s)
-	v, err := x.s.DB.CF(cf).NewStream(lower, upper, nil)
+	v, err := x.store.DB.CF(cf).NewStream(lower, upper, nil)
 	if err != nil {
 		return err
 	}
@@ -197,7 +197,7 @@ func (x *restorePass) restoreRaw() error {
 	// collected is the last row in which the store has a tombstone for a version. GC has deleted
 	// that version, so neither it nor an older one comes back.
 	var collected []byte
-	versions := x.s.HasRawV2()
+	versions := x.store.HasRawV2()
 	for _, cf := range []string{scan.CFDefault, scan.CFWrite} {
 		err := eachNewest(x.logged.CF(rawFamily(cf)), func(p *rocks.Pass) error {
 			have, err := x.find(cf, p.User())
@@ -212,7 +212,7 @@ func (x *restorePass) restoreRaw() error {
 					return nil
 				}
 			}
-			return x.set(cf, p.Kind(), p.User(), p.Value(), have)
+			return x.redo(cf, p.Kind(), p.User(), p.Value(), have)
 		})
 		if err != nil {
 			return err
@@ -242,7 +242,7 @@ func (x *restorePass) restoreNeededValues() error {
 		if p.Kind() == ikey.KindPut && !wanted {
 			return nil
 		}
-		return x.set(scan.CFDefault, p.Kind(), p.User(), p.Value(), have)
+		return x.redo(scan.CFDefault, p.Kind(), p.User(), p.Value(), have)
 	})
 }
 
@@ -294,7 +294,7 @@ const (
 	valueDeleted
 )
 
-// valueOf looks for a value. For valueLogged, x.values is at the value.
+// valueOf looks for a value. For valueLogged, x.loggedValues is at the value.
 func (x *restorePass) valueOf(row []byte, start mvcc.TS) (valueState, storedRecord, error) {
 	key := mvcc.AppendTS(slices.Clip(row), start)
 	have, err := x.find(scan.CFDefault, key)
@@ -305,8 +305,8 @@ func (x *restorePass) valueOf(row []byte, start mvcc.TS) (valueState, storedReco
 		return valueDeleted, have, nil
 	}
 	if x.lost.has(scan.CFDefault, key) {
-		logged := x.values.Find(key)
-		if logged && x.values.Kind() == ikey.KindPut && !x.values.Covered() {
+		logged := x.loggedValues.Find(key)
+		if logged && x.loggedValues.Kind() == ikey.KindPut && !x.loggedValues.Covered() {
 			return valueLogged, have, nil
 		}
 	} else if !have.exists { // it is missing outside of the damage, so it was deleted on purpose
@@ -314,11 +314,11 @@ func (x *restorePass) valueOf(row []byte, start mvcc.TS) (valueState, storedReco
 	}
 	switch {
 	case have.exists:
-		return valueThere, have, x.values.Err()
+		return valueThere, have, x.loggedValues.Err()
 	case have.deleted:
-		return valueDeleted, have, x.values.Err()
+		return valueDeleted, have, x.loggedValues.Err()
 	}
-	return valueLost, have, x.values.Err()
+	return valueLost, have, x.loggedValues.Err()
 }
 
 // restoreValue restores the value of a transaction if that is necessary and possible.
@@ -327,7 +327,7 @@ func (x *restorePass) restoreValue(row []byte, start mvcc.TS) (valueState, error
 	if state != valueLogged {
 		return state, err
 	}
-	return valueThere, x.set(scan.CFDefault, ikey.KindPut, x.values.User(), x.values.Value(), have)
+	return valueThere, x.redo(scan.CFDefault, ikey.KindPut, x.loggedValues.User(), x.loggedValues.Value(), have)
 }
 
 // restoreWrites restores the write records, the newest of each row first.
@@ -346,7 +346,7 @@ func (x *restorePass) restoreWrites() error {
 		}
 		w, parseErr := mvcc.ParseWrite(p.Value())
 		if p.Kind() != ikey.KindPut || parseErr != nil { // no version: repeat it as it is logged
-			return x.set(scan.CFWrite, p.Kind(), p.User(), p.Value(), have)
+			return x.redo(scan.CFWrite, p.Kind(), p.User(), p.Value(), have)
 		}
 		// afterRewinds clears a gc_fence that points to a version which a rewind has deleted.
 		v := version{ts, afterRewinds(x.rewinds, ts, p.Value()), w}
@@ -372,7 +372,7 @@ func (x *restorePass) restoreWrites() error {
 		if state != valueThere {
 			return nil
 		}
-		return x.set(scan.CFWrite, ikey.KindPut, p.User(), v.raw, have)
+		return x.redo(scan.CFWrite, ikey.KindPut, p.User(), v.raw, have)
 	})
 }
 
@@ -402,6 +402,6 @@ func (x *restorePass) restoreLocks() error {
 				kind, value = ikey.KindDelete, nil
 			}
 		}
-		return x.set(scan.CFLock, kind, p.User(), value, have)
+		return x.redo(scan.CFLock, kind, p.User(), value, have)
 	})
 }

@@ -52,7 +52,7 @@ const maxInferredRewinds = 64
 // Put, and the store lacks it or its value, although no damage (x.lost) explains that. Then
 // somebody has deleted it on purpose. inferRewinds turns these timestamps into periods.
 func (x *restorePass) findRewinds() (err error) {
-	x.rewinds, err = scan.Rewinds(x.s.FS, x.s.Layout.Dir)
+	x.rewinds, err = scan.Rewinds(x.store.FS, x.store.Layout.Dir)
 	if err != nil {
 		return err
 	}
@@ -105,9 +105,9 @@ func (x *restorePass) findRewinds() (err error) {
 	if err != nil {
 		return err
 	}
-	// With x.alone, only the logs of the damaged regions were read. They are not enough to find the
+	// With x.onlyDamagedRegions, only the logs of the damaged regions were read. They are not enough to find the
 	// bounds of a rewind.
-	if x.alone && len(gone) > 0 {
+	if x.onlyDamagedRegions && len(gone) > 0 {
 		return ErrMayBeRewound
 	}
 	x.rewinds = append(x.rewinds, inferRewinds(kept, gone)...)
