@@ -63,9 +63,9 @@ type ClusterOptions struct {
 	// onePart is set by Apply: only one store of the plan is given.
 	onePart bool
 
-	// damage is the error with which an earlier attempt has met damaged files. planAll sets it, so
-	// that the next attempt reads all files.
-	damage error
+	// damageMet is the error with which an earlier attempt has met damaged files. planAll sets it,
+	// so that the next attempt reads all files.
+	damageMet error
 	// reports is set for the command plan, which reaches no store. It has all reports and answers.
 	reports *plan.Input
 	// reportFiles is set by Mend. It has the other stores that were given as report files. These
@@ -96,7 +96,7 @@ type ClusterResult struct {
 	PDProblems []problem.JSON `json:"pd_problems,omitempty"`
 	Restart    restart.Input  `json:"-"`
 
-	fenced []string // Dirs, in the order of the plan
+	dirsInPlanOrder []string // Dirs, in the order of the plan
 }
 
 // Spell replaces the next steps of the problems, except in the plan: its hash covers them.
@@ -113,25 +113,26 @@ func (r *ClusterResult) Spell(spell advice.Speller) {
 	}
 }
 
-// finish completes d.res at the end of a run. A state that the result already has stays. If state
-// is "" as well, commit.Halted chooses "unfinished" or "refused", by whether writing has begun.
+// finish completes d.result at the end of a run. A state that the result already has stays. If
+// state is "" as well, commit.Halted chooses "unfinished" or "refused", by whether writing has
+// begun.
 func (d *driver) finish(state string) {
-	r := d.res
+	r := d.result
 	r.State = cmp.Or(r.State, state, commit.Halted(d.hasBegun()))
 	r.Seconds, r.Dirs = time.Since(d.began).Seconds(), d.dirs()
 	// If a continued plan has no summary of PD, the result shows that of this run. It goes into a
 	// copy, because the stored plan must keep its hash.
-	if d.mode.continues && d.plan.PD == nil { // always so in a plan of format 1
+	if d.mode.planIsFixed && d.plan.PD == nil { // always so in a plan of format 1
 		shown := *d.plan
-		shown.PD, r.Plan = plan.JoinPDSummaries(d.o.PD), &shown
+		shown.PD, r.Plan = plan.JoinPDSummaries(d.options.PD), &shown
 	}
 	for _, m := range d.members {
-		r.fenced = append(r.fenced, m.Result.Dir)
+		r.dirsInPlanOrder = append(r.dirsInPlanOrder, m.Result.Dir)
 		// The result leaves out an idle store, unless the command writes only this store, or the
 		// run is refused and the store has problems.
 		refusedWithProblems := state == commit.StateRefused && len(m.Result.Problems) > 0
 		idle := d.plan.Store(m.Result.StoreID).Idle()
-		writesOneStore := d.mode.onePart || d.mode.mends
+		writesOneStore := d.mode.onePart || d.mode.isMend
 		if !idle || writesOneStore || refusedWithProblems {
 			m.Result.State = cmp.Or(m.Result.State, commit.Halted(m.Begun))
 			r.Stores = append(r.Stores, m.Result)
@@ -149,7 +150,7 @@ func (d *driver) finish(state string) {
 // store and the loss in one list. For compatibility, reset of one store prints these at the top
 // level of its JSON.
 func (d *driver) totals() *agent.Totals {
-	r := d.res
+	r := d.result
 	rewind := &agent.Rewind{ToTS: r.Plan.ToTS, ToTime: r.Plan.ToTime,
 		Unapplied: []agent.RegionLine{}}
 	problems := r.Plan.Problems
@@ -187,7 +188,7 @@ func (d *driver) hasBegun() bool {
 // %D formats data directories.
 func (d *driver) undoCommand() advice.Text {
 	var pds []string
-	for _, p := range d.o.PDDirs {
+	for _, p := range d.options.PDDirs {
 		pds = append(pds, p.Dir())
 	}
 	return advice.Say("`undo %D`", undoDirs(d.dirs(), pds))
@@ -199,7 +200,7 @@ func (r *ClusterResult) UndoDirs() []string {
 	for _, s := range r.Stores {
 		pds = s.PDDirs // each store records the list of the entire repair
 	}
-	return undoDirs(r.fenced, pds)
+	return undoDirs(r.dirsInPlanOrder, pds)
 }
 
 // undoDirs returns the directories to name in an undo. If all are on this machine, it leaves out
@@ -215,7 +216,7 @@ func undoDirs(stores, pds []string) []string {
 // explainStop wraps the error of a run that has left stores fenced. It adds how to finish the
 // repair, or to undo it. Other errors pass unchanged.
 func (d *driver) explainStop(ctx context.Context, err error) error {
-	if err == nil || d.o.DryRun {
+	if err == nil || d.options.DryRun {
 		return err
 	}
 	begun, undo := d.hasBegun(), d.undoCommand()
@@ -228,7 +229,7 @@ func (d *driver) explainStop(ctx context.Context, err error) error {
 	case !begun || errors.Is(err, base.ErrPlanMismatch):
 		return err
 	case interrupted:
-		return &base.Error{Class: base.ErrInterrupted, Op: d.o.Command +
+		return &base.Error{Class: base.ErrInterrupted, Op: d.options.Command +
 			" was interrupted; the stores that it began to change are fenced, no data is lost",
 			Err: err, Advice: advice.Say("run the same command again to finish, or: %s", undo)}
 	}
@@ -239,7 +240,7 @@ func (d *driver) explainStop(ctx context.Context, err error) error {
 	if explained && !remote.Unreachable(err) {
 		return err
 	}
-	return &base.Error{Class: base.ErrPartial, Op: d.o.Command,
+	return &base.Error{Class: base.ErrPartial, Op: d.options.Command,
 		Reason: "the stores that are done are still fenced", Err: err,
 		Advice: advice.Say("remove the cause and run the same command again, or: %s", undo)}
 }

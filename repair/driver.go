@@ -34,9 +34,9 @@ import (
 
 // driver is one run of a command. It makes one attempt to plan, or rarely more: see planAll.
 type driver struct {
-	// o are the caller's options. The driver adds its own results, such as the consistent T, the
-	// examination and the replicas to avoid. So these reach the next attempt.
-	o ClusterOptions
+	// options are the caller's options. The driver adds its own results, such as the consistent T,
+	// the examination and the replicas to avoid. So these reach the next attempt.
+	options ClusterOptions
 	// began is the start of the run.
 	began  time.Time
 	stores []*clusterStore // in the order of the command line
@@ -51,10 +51,10 @@ type driver struct {
 type attempt struct {
 	// mode says how the command behaves. runAttempt sets it before it opens the stores.
 	mode mode
-	// res is the result for the caller. The steps add to it, and finish completes it.
-	res *ClusterResult
-	// recalls are the region descriptors that identify has offered to stores which have lost their
-	// own. The plan keeps them, so that a run that continues it offers the same ones.
+	// result is the result for the caller. The steps add to it, and finish completes it.
+	result *ClusterResult
+	// recalls are the region descriptors that restoreLostRecords has offered to stores which have
+	// lost their own. The plan keeps them, so that a run that continues it offers the same ones.
 	recalls []plan.Recall
 	// droppedTails describe incomplete ends of files, which TiKV would drop, too. openAll collects
 	// them for the summary.
@@ -97,7 +97,7 @@ func newDriver(stores []ask.Store, o ClusterOptions) *driver {
 	if o.Step == nil {
 		o.Step = o.Say
 	}
-	d := &driver{o: o, began: time.Now()}
+	d := &driver{options: o, began: time.Now()}
 	for _, s := range stores {
 		d.stores = append(d.stores, &clusterStore{Store: s})
 	}
@@ -110,21 +110,21 @@ func newDriver(stores []ask.Store, o ClusterOptions) *driver {
 func Cluster(ctx context.Context, stores []ask.Store, o ClusterOptions) (*ClusterResult, error) {
 	d := newDriver(stores, o)
 	defer d.close()
-	ro := Options{Preview: d.show, Verified: d.examineAndResetPD, OnlyFence: o.OnlyFence,
+	run := Options{Preview: d.show, Verified: d.examineAndResetPD, OnlyFence: o.OnlyFence,
 		atOnce:    d.storesAtOnce(),
 		rehearses: o.Rehearsal != nil,
-		Options:   agent.Options{Command: o.Command, DryRun: o.DryRun, Say: d.o.Step}}
+		Options:   agent.Options{Command: o.Command, DryRun: o.DryRun, Say: d.options.Step}}
 	if o.Confirm != nil {
-		ro.Confirm = func() (bool, error) { return o.Confirm(d.summary) }
+		run.Confirm = func() (bool, error) { return o.Confirm(d.summary) }
 	}
-	state, err := Run(ctx, ro, d.planAll)
+	state, err := Run(ctx, run, d.planAll)
 	d.show()
 	d.finish(state)
 	err = d.explainStop(ctx, err)
-	if d.res.Plan == nil {
+	if d.result.Plan == nil {
 		return nil, err
 	}
-	return d.res, err
+	return d.result, err
 }
 
 // errAgain ends an attempt that has changed the options for the next one.
@@ -132,17 +132,17 @@ var errAgain = errors.New("the repair begins again")
 
 // planAll is the Planner of a cluster. A rare state costs a second attempt, which opens the stores
 // again: damage that nobody has looked for, or rows that only a rewind finds unreadable.
-func (d *driver) planAll(ctx context.Context, o *Options) ([]*Member, error) {
-	asked := d.o.Plan
+func (d *driver) planAll(ctx context.Context, run *Options) ([]*Member, error) {
+	asked := d.options.Plan
 	for {
-		d.attempt = attempt{res: &ClusterResult{Stores: []*agent.Result{}}}
-		o.Refused = nil
-		err := d.runAttempt(ctx, o)
+		d.attempt = attempt{result: &ClusterResult{Stores: []*agent.Result{}}}
+		run.Refused = nil
+		err := d.runAttempt(ctx, run)
 		metDamage := errors.Is(err, agent.ErrDamageMet) || base.Unreadable(err)
-		if metDamage && d.mode.readsAgain {
-			d.o.Say("a store is damaged: reading all files")
-			d.o.damage = err
-			d.o.Plan = asked // forget the results of the earlier attempts
+		if metDamage && d.mode.retriesOnDamage {
+			d.options.Say("a store is damaged: reading all files")
+			d.options.damageMet = err
+			d.options.Plan = asked // forget the results of the earlier attempts
 		} else if !errors.Is(err, errAgain) {
 			return d.members, err
 		}
@@ -152,37 +152,37 @@ func (d *driver) planAll(ctx context.Context, o *Options) ([]*Member, error) {
 
 // runAttempt opens and examines the stores, makes or finds the plan, and lets the stores prepare
 // their parts. It publishes no change.
-func (d *driver) runAttempt(ctx context.Context, o *Options) (err error) {
+func (d *driver) runAttempt(ctx context.Context, run *Options) (err error) {
 	if d.plan, err = d.findPlanToContinue(ctx); err != nil {
 		return err
 	}
-	d.mode = modeOf(&d.o, d.plan)
+	d.mode = modeOf(&d.options, d.plan)
 	if err := d.open(ctx); err != nil {
 		return err
 	}
-	if !d.mode.continues {
-		if err := d.examineFirst(ctx); err != nil {
+	if !d.mode.planIsFixed {
+		if err := d.examineBeforePlan(ctx); err != nil {
 			return err
 		}
 		// Stop if the same command has finished before: a new plan would repeat its changes.
 		if err := d.detectFinishedRepair(ctx); err != nil {
 			return err
 		}
-		if d.res.DoneBefore {
+		if d.result.DoneBefore {
 			return nil
 		}
 		if err := d.makePlan(ctx); err != nil {
 			return err
 		}
 	}
-	d.res.PlanID, d.res.Plan = d.plan.PlanID, d.plan
-	if r := d.o.Rehearsal; r != nil && r.OnlyPlan {
+	d.result.PlanID, d.result.Plan = d.plan.PlanID, d.plan
+	if r := d.options.Rehearsal; r != nil && r.OnlyPlan {
 		return nil
 	}
 	if err := d.limitRehearsal(d.bytesToGuard); err != nil {
 		return err
 	}
-	return d.prepare(ctx, o)
+	return d.prepare(ctx, run)
 }
 
 // examineAndResetPD compares the repaired stores, and then sets PD's region-meta aside. Run calls
@@ -190,7 +190,7 @@ func (d *driver) runAttempt(ctx context.Context, o *Options) (err error) {
 func (d *driver) examineAndResetPD(ctx context.Context) error {
 	// If one store has no fence, an earlier run has done this. That store and PD may have been
 	// started since, so that only the other fences have to be removed.
-	if d.mode.mends || slices.ContainsFunc(d.members, (*Member).isReleased) {
+	if d.mode.isMend || slices.ContainsFunc(d.members, (*Member).isReleased) {
 		return nil
 	}
 	if err := d.examineResult(ctx); err != nil {
@@ -205,9 +205,9 @@ const memoryPerStore = 64 << 20
 // storesAtOnce returns how many stores of a host fit into its threads and its memory, for a long
 // step.
 func (d *driver) storesAtOnce() int {
-	n := d.o.Threads
-	if d.o.Memory > 0 {
-		n = min(n, int(d.o.Memory/memoryPerStore))
+	n := d.options.Threads
+	if d.options.Memory > 0 {
+		n = min(n, int(d.options.Memory/memoryPerStore))
 	}
 	return max(n, 1)
 }

@@ -15,16 +15,16 @@ import (
 // findPlanToContinue returns the plan that is given, or that of an interrupted run in the backups
 // of fenced stores; nil if there is none.
 func (d *driver) findPlanToContinue(ctx context.Context) (p *plan.Plan, err error) {
-	if p := d.o.Given; p != nil {
-		d.o.Plan.ToTS = p.ToTS
+	if p := d.options.Given; p != nil {
+		d.options.Plan.ToTS = p.ToTS
 		return p, nil
 	}
-	o := d.o.Plan
+	o := d.options.Plan
 	args := agent.Arguments{ToTS: o.ToTS, Consistent: o.Consistent, ByHand: o.ByHand(),
 		FailedStores: slices.Compact(slices.Sorted(slices.Values(o.FailedStores)))}
 	if err := ask.Each(ctx, d.stores, ask.InTurn,
 		func(ctx context.Context, _ int, s *clusterStore) (err error) {
-			if !d.onlyAnswers(s) {
+			if !d.isReadOnly(s) {
 				s.earlier, err = agent.FindEarlier.Of(ctx, s,
 					agent.Rerun{Job: d.job(s), Arguments: args})
 			}
@@ -42,8 +42,8 @@ func (d *driver) findPlanToContinue(ctx context.Context) (p *plan.Plan, err erro
 			if err != nil {
 				return stored.Plan, err
 			}
-			d.o.Say("continuing plan %s, found in %s", e.PlanID, s.Dir())
-			d.o.Plan.ToTS = stored.ToTS
+			d.options.Say("continuing plan %s, found in %s", e.PlanID, s.Dir())
+			d.options.Plan.ToTS = stored.ToTS
 			return stored.Plan, nil
 		}
 	}
@@ -55,7 +55,7 @@ func (d *driver) findPlanToContinue(ctx context.Context) (p *plan.Plan, err erro
 // run has found a fault: the earlier one may have been quick.
 func (d *driver) detectFinishedRepair(ctx context.Context) error {
 	i := slices.IndexFunc(d.stores, func(s *clusterStore) bool { return s.earlier.PlanID != "" })
-	if i < 0 || d.o.Plan.Examination.HasFindings() ||
+	if i < 0 || d.options.Plan.Examination.HasFindings() ||
 		slices.ContainsFunc(d.stores, func(s *clusterStore) bool { return s.Damaged }) {
 		return nil
 	}
@@ -71,7 +71,7 @@ func (d *driver) detectFinishedRepair(ctx context.Context) error {
 	}
 	// Each store must still be as that plan has left it.
 	changed := make([]bool, len(d.stores))
-	err = ask.Each(ctx, d.stores, d.o.Threads,
+	err = ask.Each(ctx, d.stores, d.options.Threads,
 		func(ctx context.Context, i int, s *clusterStore) error {
 			part, e := p.Store(s.StoreID), s.earlier
 			if part.Idle() && e.PlanID == "" {
@@ -87,8 +87,8 @@ func (d *driver) detectFinishedRepair(ctx context.Context) error {
 	}
 	if !slices.Contains(changed, true) {
 		d.plan = p
-		d.res.Plan, d.res.PlanID = p, p.PlanID
-		d.res.DoneBefore = true
+		d.result.Plan, d.result.PlanID = p, p.PlanID
+		d.result.DoneBefore = true
 	}
 	return nil
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/verify"
 )
 
-// The driver examines the stores at up to four points. examineFirst runs before the plan.
+// The driver examines the stores at up to four points. examineBeforePlan runs before the plan.
 // examineAtT and examineSurvivors compare replicas that the plan depends on, and plan again if
 // these differ. examineResult runs after the repair, while the stores are still fenced.
 
@@ -31,27 +31,28 @@ const rowsShown = 3
 // Each store runs GC by itself, so healthy replicas can differ below the GC safe point. The options
 // say how far GC may have gone. A SafePoint of mvcc.MaxTS means that nobody knows. Stale means that
 // GC may have gone further than SafePoint.
-func (d *driver) compareOptions(at mvcc.TS) compare.Options {
-	o := compare.Options{SafePoint: mvcc.MaxTS, At: at, Now: d.o.Now, Threads: d.o.Threads,
-		Rows: rowsShown,
+func (d *driver) compareOptions(readTS mvcc.TS) compare.Options {
+	o := compare.Options{SafePoint: mvcc.MaxTS, At: readTS, Now: d.options.Now,
+		Threads: d.options.Threads,
+		Rows:    rowsShown,
 		// A PD that has lost its majority may not know the last safe point.
-		Stale: len(d.o.Plan.FailedStores) > 0}
-	if t, known := knownSafePoint(d.o.Plan, d.o.PD); known {
+		Stale: len(d.options.Plan.FailedStores) > 0}
+	if t, known := knownSafePoint(d.options.Plan, d.options.PD); known {
 		o.SafePoint = t
-	} else if d.mode.continues {
+	} else if d.mode.planIsFixed {
 		// The interrupted run may have known a safe point, and so have ignored old versions. This
 		// run must not fail because of them. So it states the highest possible safe point; MaxTS
 		// itself would mean "unknown".
 		o.SafePoint = mvcc.MaxTS - 1
 	}
-	if !statesSafePoint(d.o.Plan) {
+	if !operatorStatesSafePoint(d.options.Plan) {
 		// The operator has stated no safe point, and that of PD is outdated if PD's directory is
 		// older than the stores. The comparison notices this by a commit after Clock, PD's last
 		// timestamp. But a rewind may have deleted these commits, so ask the plan, too.
 		if d.plan != nil && d.plan.HasOldPD() {
 			o.Stale = true
 		}
-		for _, p := range d.o.PD {
+		for _, p := range d.options.PD {
 			o.Clock = max(o.Clock, p.TSO)
 		}
 	}
@@ -65,7 +66,7 @@ func (d *driver) examine(ctx context.Context, o compare.Options) (*examine.Resul
 	for _, s := range d.stores {
 		stores = append(stores, s)
 	}
-	if err := ask.Each(ctx, stores, d.o.Threads,
+	if err := ask.Each(ctx, stores, d.options.Threads,
 		func(ctx context.Context, _ int, s ask.Store) error {
 			return agent.Examine.Do(ctx, s, ask.None{})
 		}); err != nil {
@@ -73,7 +74,7 @@ func (d *driver) examine(ctx context.Context, o compare.Options) (*examine.Resul
 	}
 	r, err := examine.Stores(ctx, stores, o)
 	if err == nil && o.Regions == nil {
-		d.res.Coverage = r.Coverage()
+		d.result.Coverage = r.Coverage()
 	}
 	return r, err
 }
@@ -87,14 +88,14 @@ func (d *driver) canExamine() bool {
 		})
 }
 
-// examineFirst compares the stores before the plan is made. Without mode.compares, it compares only
-// their region records.
-func (d *driver) examineFirst(ctx context.Context) error {
+// examineBeforePlan compares the stores before the plan is made. Without mode.comparesAllRows, it
+// compares only their region records.
+func (d *driver) examineBeforePlan(ctx context.Context) error {
 	if !d.canExamine() {
 		return nil
 	}
-	o := d.compareOptions(d.o.Plan.ToTS)
-	if !d.mode.compares {
+	o := d.compareOptions(d.options.Plan.ToTS)
+	if !d.mode.comparesAllRows {
 		// Of an Unread region, no rows are compared.
 		o.At, o.Unread = 0, func(uint64) bool { return true }
 	}
@@ -112,7 +113,7 @@ func (d *driver) examineForPlan(ctx context.Context, o compare.Options) error {
 	if err != nil {
 		return err
 	}
-	d.o.Plan.Examination = r.Examination
+	d.options.Plan.Examination = r.Examination
 	if r.Replicas != nil {
 		d.schema = r.Replicas.Schema
 	}
@@ -129,11 +130,11 @@ func (d *driver) examineAtT(ctx context.Context) error {
 	p := d.plan
 	// guard.Decides is false if the plan has a blocking problem that the guard cannot solve. Such a
 	// plan will be refused, so only a dry run reads rows for it.
-	refused := !guard.Decides(p) && !d.o.DryRun
-	if !d.canExamine() || p.ToTS == 0 || d.o.Plan.Examination.At == p.ToTS || refused {
+	refused := !guard.Decides(p) && !d.options.DryRun
+	if !d.canExamine() || p.ToTS == 0 || d.options.Plan.Examination.At == p.ToTS || refused {
 		return nil
 	}
-	if d.o.Rehearsal != nil { // check has compared these rows as they are now, or is quick
+	if d.options.Rehearsal != nil { // check has compared these rows as they are now, or is quick
 		return nil
 	}
 	o := d.compareOptions(p.ToTS)
@@ -143,18 +144,18 @@ func (d *driver) examineAtT(ctx context.Context) error {
 		}
 		o.Unread = func(region uint64) bool { return !kept[region] }
 	}
-	d.o.Step("comparing the replicas at T")
-	before := d.o.Plan.Examination
+	d.options.Step("comparing the replicas at T")
+	before := d.options.Plan.Examination
 	if err := d.examineForPlan(ctx, o); err != nil {
 		return err
 	}
 	// The plan depends on the examination. It stays valid if neither examination has found a
 	// difference, and this one could bring all replicas to the same index (InPart is empty).
-	after := d.o.Plan.Examination
+	after := d.options.Plan.Examination
 	if len(before.Differences)+len(after.Differences)+len(after.InPart) == 0 {
 		return nil
 	}
-	return d.decide(ctx, d.o.Plan)
+	return d.decide(ctx, d.options.Plan)
 }
 
 // examineSurvivors compares the replicas that stay beside a deleted one, and plans again if they
@@ -164,10 +165,10 @@ func (d *driver) examineAtT(ctx context.Context) error {
 // examination compares at the highest index, which B and C cannot reach. If the plan deletes A,
 // nobody has yet compared B with C.
 func (d *driver) examineSurvivors(ctx context.Context) error {
-	if !d.canExamine() || !d.mode.compares {
+	if !d.canExamine() || !d.mode.comparesAllRows {
 		return nil
 	}
-	o := d.compareOptions(d.o.Plan.ToTS)
+	o := d.compareOptions(d.options.Plan.ToTS)
 	o.SkipDamaged, o.Deleted = true, map[plan.RegionStore]bool{}
 	for {
 		if o.Regions = d.findUncompared(o.Deleted); o.Regions == nil {
@@ -177,8 +178,8 @@ func (d *driver) examineSurvivors(ctx context.Context) error {
 		if err != nil || !r.HasFindings() {
 			return err
 		}
-		d.o.Plan.Examination = d.o.Plan.Examination.With(r.Examination)
-		if err := d.decide(ctx, d.o.Plan); err != nil {
+		d.options.Plan.Examination = d.options.Plan.Examination.With(r.Examination)
+		if err := d.decide(ctx, d.options.Plan); err != nil {
 			return err
 		}
 	}
@@ -194,10 +195,10 @@ func (d *driver) findUncompared(deleted map[plan.RegionStore]bool) (regions []ui
 	// Unsure are replicas that could not be brought to the index of the others (InPart), and those
 	// that differ and do not have the same raft log (Rivals).
 	unsure := map[plan.RegionStore]bool{}
-	for _, at := range d.o.Plan.Examination.InPart {
+	for _, at := range d.options.Plan.Examination.InPart {
 		unsure[at] = true
 	}
-	for _, x := range d.o.Plan.Examination.Differences {
+	for _, x := range d.options.Plan.Examination.Differences {
 		for _, store := range x.Stores {
 			unsure[x.On(store)] = unsure[x.On(store)] || x.Rivals
 		}
@@ -230,7 +231,7 @@ func (d *driver) examineResult(ctx context.Context) error {
 	if len(d.stores) < 2 {
 		return nil
 	}
-	d.o.Say("comparing the replicas")
+	d.options.Say("comparing the replicas")
 	found, err := d.findContradictions(ctx)
 	if base.Unreadable(err) {
 		found = []string{base.Reason(err)}
@@ -252,17 +253,17 @@ func (d *driver) examineResult(ctx context.Context) error {
 }
 
 // findContradictions examines the repaired stores, and returns one sentence for each contradiction.
-// It always compares the region records. With mode.compares, it also compares all rows. Otherwise
-// it compares at most the rows of the regions that a rewind keeps on several stores.
+// It always compares the region records. With mode.comparesAllRows, it also compares all rows.
+// Otherwise it compares at most the rows of the regions that a rewind keeps on several stores.
 func (d *driver) findContradictions(ctx context.Context) (found []string, _ error) {
 	const allVersions = 0
 	o := d.compareOptions(allVersions)
 	o.SchemaBefore = d.schema
-	if !d.mode.compares {
+	if !d.mode.comparesAllRows {
 		kept := verify.Kept(d.plan)
 		// Of an Unread region, only the region records are compared. For apply (Given), that holds
 		// for all regions: release compares the hashes in the stores' results.
-		o.Unread = func(region uint64) bool { return !kept[region] || d.o.Given != nil }
+		o.Unread = func(region uint64) bool { return !kept[region] || d.options.Given != nil }
 	}
 	r, err := d.examine(ctx, o)
 	if err != nil {

@@ -29,15 +29,15 @@ import (
 // PlanReports returns that plan, and the new reports are optional. Otherwise it returns a plan that
 // only asks for the new reports.
 func PlanReports(ctx context.Context, in *plan.Input, o plan.Options) (*Summary, error) {
-	f := newFiles(in)
-	sum, err := f.plan(ctx, o)
+	f := newOfflineCluster(in)
+	sum, err := f.runDriver(ctx, o)
 	if !errors.Is(err, ask.ErrUnanswered) {
 		return sum, err
 	}
 	// A store needs a new report. Try a plan that gives up the replicas whose records are lost.
-	withoutRecalls := newFiles(in)
-	withoutRecalls.noRecalls = true
-	sum, err = withoutRecalls.plan(ask.WithSay(ctx, nil), o)
+	withoutRecalls := newOfflineCluster(in)
+	withoutRecalls.ignoresRecalls = true
+	sum, err = withoutRecalls.runDriver(ask.WithSay(ctx, nil), o)
 	if err != nil || !sum.Plan.Final || len(sum.Plan.Blocking()) > 0 {
 		return &Summary{Reports: in, Plan: f.planForNewReports(o)}, nil
 	}
@@ -50,10 +50,10 @@ func PlanReports(ctx context.Context, in *plan.Input, o plan.Options) (*Summary,
 	return sum, nil
 }
 
-// plan runs the driver as a dry run, and adds the open questions and the problems of the stores to
-// its plan. It returns ask.ErrUnanswered if a store has to make its report again.
-func (f *files) plan(ctx context.Context, o plan.Options) (*Summary, error) {
-	in := f.in
+// runDriver runs the driver as a dry run, and adds the open questions and the problems of the
+// stores to its plan. It returns ask.ErrUnanswered if a store has to make its report again.
+func (f *offlineCluster) runDriver(ctx context.Context, o plan.Options) (*Summary, error) {
+	in := f.reports
 	o.Unexamined = true // the examination needs the stores themselves
 	d := newDriver(f.stores(), ClusterOptions{Command: "plan", Plan: o, PD: in.PD, DryRun: true,
 		Threads: 1, Say: ask.SayOf(ctx), reports: in})
@@ -62,7 +62,7 @@ func (f *files) plan(ctx context.Context, o plan.Options) (*Summary, error) {
 		return nil, err
 	}
 	p := d.plan
-	sum := &Summary{Plan: p, Reports: in, Loss: d.res.Loss}
+	sum := &Summary{Plan: p, Reports: in, Loss: d.result.Loss}
 	p.Recalls = f.recalls()
 	f.addOpenQuestions(p)
 	for _, m := range d.members {
@@ -84,27 +84,27 @@ func (f *files) plan(ctx context.Context, o plan.Options) (*Summary, error) {
 	return sum, nil
 }
 
-// files answers the driver from the reports and answers so far. It collects the unanswered
+// offlineCluster answers the driver from the reports and answers so far. It collects the unanswered
 // questions for the next round.
-type files struct {
-	// in has the reports and answers, and all has one element for each store in them.
-	in  *plan.Input
-	all []*reportedStore
-	// noRecalls makes the stores ignore the offer of region records that they have lost.
+type offlineCluster struct {
+	// reports has the reports and answers, and all has one element for each store in them.
+	reports  *plan.Input
+	reported []*reportedStore
+	// ignoresRecalls makes the stores ignore the offer of region records that they have lost.
 	// PlanReports sets it to look for a plan that needs no new reports.
-	noRecalls bool
+	ignoresRecalls bool
 
 	mu sync.Mutex
-	// answers is an index of in.Answers. newFiles builds it.
+	// answers is an index of in.Answers. newOfflineCluster builds it.
 	answers map[answerID]*plan.Answer
 	// poser has the plan that the driver has sent last, and turns the driver's calls into questions
 	// for a plan file. setPlan sets it.
 	poser agent.Poser
 	// unanswered are the questions about that plan for which findAnswer had no answer, by id.
 	unanswered map[string]*plan.Question
-	// described is the last result of affectedPeers, and keys was its argument.
-	described livePeers
-	keys      []raftstate.Key
+	// cachedPeers is the last result of affectedPeers, and keys was its argument.
+	cachedPeers livePeers
+	cachedKeys  []raftstate.Key
 }
 
 type answerID struct {
@@ -112,8 +112,9 @@ type answerID struct {
 	question string
 }
 
-func newFiles(in *plan.Input) *files {
-	f := &files{in: in, all: reportedStores(in), answers: map[answerID]*plan.Answer{}}
+func newOfflineCluster(in *plan.Input) *offlineCluster {
+	f := &offlineCluster{reports: in, reported: reportedStores(in),
+		answers: map[answerID]*plan.Answer{}}
 	for _, a := range in.Answers {
 		f.answers[answerID{a.StoreID, a.Question}] = a
 	}
@@ -122,11 +123,11 @@ func newFiles(in *plan.Input) *files {
 
 // stores returns a stand-in for each reported store. Implied are the replies that follow from its
 // report. All other calls go to findAnswer.
-func (f *files) stores() (out []ask.Store) {
-	for _, r := range f.all {
+func (f *offlineCluster) stores() (out []ask.Store) {
+	for _, r := range f.reported {
 		out = append(out, &ask.Recorded{Name: r.dir, Implied: r.replies(f),
 			Find: func(name string, arg any) (json.RawMessage, error) {
-				return f.findAnswer(r.state.StoreID, name, arg)
+				return f.findAnswer(r.opened.StoreID, name, arg)
 			}})
 	}
 	return out
@@ -134,27 +135,28 @@ func (f *files) stores() (out []ask.Store) {
 
 // setPlan makes p the plan that later questions are about. If p is a new one, it forgets the
 // questions so far.
-func (f *files) setPlan(p *plan.Plan) {
+func (f *offlineCluster) setPlan(p *plan.Plan) {
 	if f.poser.Plan != p {
-		f.poser, f.unanswered, f.described = agent.Poser{Plan: p}, map[string]*plan.Question{}, nil
+		f.poser, f.unanswered, f.cachedPeers = agent.Poser{Plan: p}, map[string]*plan.Question{},
+			nil
 	}
 }
 
 // affectedPeers returns the peers that the guard must know: those that the plan affects, and those
 // that have one of the keys. It caches the result, because the guard asks all stores with the same
 // keys.
-func (f *files) affectedPeers(keys []raftstate.Key) livePeers {
+func (f *offlineCluster) affectedPeers(keys []raftstate.Key) livePeers {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.described == nil || !slices.EqualFunc(keys, f.keys, slices.Equal) {
-		f.described, f.keys = liveOf(guard.Affected(f.in, f.poser.Plan, keys)), keys
+	if f.cachedPeers == nil || !slices.EqualFunc(keys, f.cachedKeys, slices.Equal) {
+		f.cachedPeers, f.cachedKeys = liveOf(guard.Affected(f.reports, f.poser.Plan, keys)), keys
 	}
-	return f.described
+	return f.cachedPeers
 }
 
 // findAnswer returns a store's answer from the files. If there is none, it notes the question for
 // the next round, and returns ask.ErrUnanswered. It implements ask.Recorded.Find.
-func (f *files) findAnswer(store uint64, name string, arg any) (json.RawMessage, error) {
+func (f *offlineCluster) findAnswer(store uint64, name string, arg any) (json.RawMessage, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	// Until the driver has sent a plan, there is nothing to note: the planner puts its own
@@ -179,7 +181,7 @@ func (f *files) findAnswer(store uint64, name string, arg any) (json.RawMessage,
 // addOpenQuestions adds the unanswered questions about p to that plan. Most are optional: the plan
 // can be applied without their answers. But the guard may be able to solve all problems that block
 // the plan. Then its questions must be answered, and the plan is not final.
-func (f *files) addOpenQuestions(p *plan.Plan) {
+func (f *offlineCluster) addOpenQuestions(p *plan.Plan) {
 	if f.poser.Plan != p {
 		return
 	}

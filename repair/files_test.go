@@ -22,7 +22,7 @@ func TestQuestionsDoNotGrowWithStoresTimesRegions(t *testing.T) {
 		in.Stores = append(in.Stores, &plan.StoreReport{StoreID: id})
 		p.Stores = append(p.Stores, plan.StorePlan{StoreID: id, Actions: []plan.Action{create}})
 	}
-	f, r := newFiles(in), guard.Repair{Plan: p}
+	f, r := newOfflineCluster(in), guard.Repair{Plan: p}
 	f.setPlan(p)
 	for i, s := range f.stores() {
 		r.Stores = append(r.Stores, guard.Member{Store: s, Actions: p.Stores[i].Actions})

@@ -22,15 +22,15 @@ const (
 // reportForecast hands the forecast to the caller, if this attempt is the first that reads all
 // data.
 func (d *driver) reportForecast() {
-	if d.o.Foresee == nil || d.o.Quick || d.mode.reading != agent.ReadAll {
+	if d.options.Foresee == nil || d.options.Quick || d.mode.reading != agent.ReadAll {
 		return
 	}
 	hosts := map[string][]agent.Load{}
 	for _, s := range d.stores {
 		hosts[s.Host()] = append(hosts[s.Host()], s.load)
 	}
-	d.o.Foresee(ForecastOf(hosts))
-	d.o.Foresee = nil
+	d.options.Foresee(ForecastOf(hosts))
+	d.options.Foresee = nil
 }
 
 // ForecastOf estimates the reading of some stores, which are grouped by host. Hosts read in

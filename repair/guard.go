@@ -31,12 +31,12 @@ func (d *driver) runGuard(ctx context.Context, o *Options) error {
 			Forgets: recordsLost, ForgetsLogs: logsLost})
 	}
 	for _, s := range d.stores {
-		if d.onlyAnswers(s) { // the other stores of a mend do not change, but may have the rows
+		if d.isReadOnly(s) { // the other stores of a mend do not change, but may have the rows
 			stores = append(stores, guard.Member{Store: s})
 		}
 	}
 	r := guard.Repair{Plan: d.plan, Stores: stores,
-		SafePoint: guardSafePoint(d.plan, d.o.Plan, d.o.PD)}
+		SafePoint: guardSafePoint(d.plan, d.options.Plan, d.options.PD)}
 	found, err := guardRows(ctx, r, d.members)
 	if errors.Is(err, ask.ErrUnanswered) {
 		return nil // the command plan: the stores answer in a later exchange of files
@@ -45,7 +45,7 @@ func (d *driver) runGuard(ctx context.Context, o *Options) error {
 	}
 	// The guard is idle, and compares nothing, if the repair writes and deletes no replica.
 	d.rowsCompared = !r.Idle()
-	if d.mode.continues { // the plan is not new: it comes from a file or from an earlier run
+	if d.mode.planIsFixed { // the plan is not new: it comes from a file or from an earlier run
 		return nil
 	}
 	// A new plan records two results of the guard. Settle solves the problem of a returned store if
@@ -66,7 +66,7 @@ func (d *driver) runGuard(ctx context.Context, o *Options) error {
 // withLogs means that the raft store is damaged, too. A replica may then have lost both its record
 // and its log, so that the report cannot list it in LostRecords.
 func (d *driver) findLostRecords(store uint64) (lost, withLogs bool) {
-	if d.mode.mends {
+	if d.mode.isMend {
 		// The plan of a mend says itself whether it gives up replicas with lost records.
 		return d.plan.Mend.Forgets, false
 	}
@@ -110,7 +110,7 @@ func guardRows(ctx context.Context, r guard.Repair,
 // knows. stated are the operator's options. If PD's directory is older than a store, GC may have
 // gone on since. Then the time is known only if the operator has stated it.
 func guardSafePoint(p *plan.Plan, stated plan.Options, pd []*plan.PDReport) mvcc.TS {
-	if p.HasOldPD() && !statesSafePoint(stated) {
+	if p.HasOldPD() && !operatorStatesSafePoint(stated) {
 		return mvcc.MaxTS
 	}
 	if highest, known := knownSafePoint(stated, pd); known || p.KnowsSafePoint() {
@@ -123,7 +123,7 @@ func guardSafePoint(p *plan.Plan, stated plan.Options, pd []*plan.PDReport) mvcc
 // if the operator has stated one, or a PD is sure of its own. "GC never ran" counts as a known safe
 // point of 0.
 func knownSafePoint(stated plan.Options, pd []*plan.PDReport) (highest mvcc.TS, known bool) {
-	highest, known = stated.SafePoint, statesSafePoint(stated)
+	highest, known = stated.SafePoint, operatorStatesSafePoint(stated)
 	for _, r := range pd {
 		highest = max(highest, r.SafePoint)
 		sure := r.SafePoint != 0 && !r.SafePointUnsure
@@ -132,4 +132,4 @@ func knownSafePoint(stated plan.Options, pd []*plan.PDReport) (highest mvcc.TS, 
 	return highest, known
 }
 
-func statesSafePoint(o plan.Options) bool { return o.SafePoint != 0 || o.GCNeverRan }
+func operatorStatesSafePoint(o plan.Options) bool { return o.SafePoint != 0 || o.GCNeverRan }

@@ -12,17 +12,19 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
-// identify restores two kinds of records that a damaged store may have lost: its identity (the ids
-// of cluster and store), and its region records. PD and the other stores often still know them.
+// restoreLostRecords restores two kinds of records that a damaged store may have lost: its identity
+// (the ids of cluster and store), and its region records. PD and the other stores often still know
+// them.
 //
 // For example, store 2 has the rows and the raft log of region 7, but the SST with the region
-// record is damaged. identify offers it the descriptor of region 7 from store 1, and store 2 adds a
-// record to its view. Such a descriptor counts only if checksums of the replicas confirm it later.
-func (d *driver) identify(ctx context.Context) error {
+// record is damaged. restoreLostRecords offers it the descriptor of region 7 from store 1, and
+// store 2 adds a record to its view. Such a descriptor counts only if checksums of the replicas
+// confirm it later.
+func (d *driver) restoreLostRecords(ctx context.Context) error {
 	stores := d.openedStores()
 	// A run that continues an interrupted repair must offer the same descriptors as before. The
 	// other stores may have changed since, so the plan keeps the offers, as recalls.
-	if d.mode.continues {
+	if d.mode.planIsFixed {
 		d.recalls = slices.Clone(d.plan.Recalls)
 	}
 	if !slices.ContainsFunc(stores, func(s *clusterStore) bool {
@@ -103,12 +105,12 @@ func (d *driver) findIDs(ctx context.Context, live map[uint64]raftstate.Region) 
 				return err
 			}
 			if s.StoreID != 0 {
-				d.o.Say("%s has lost its identity: it is store %d", s.Dir(), s.StoreID)
+				d.options.Say("%s has lost its identity: it is store %d", s.Dir(), s.StoreID)
 				again = true
 			}
 		}
 	}
-	if d.mode.mends && d.stores[0].StoreID == 0 {
+	if d.mode.isMend && d.stores[0].StoreID == 0 {
 		return d.lostIdentityRefusal()
 	}
 	for _, s := range d.openedStores() {
@@ -136,7 +138,7 @@ func newestByID(lists ...[]raftstate.Region) map[uint64]raftstate.Region {
 }
 
 func (d *driver) regionsOfPD() (all []raftstate.Region) {
-	for _, pd := range d.o.PD {
+	for _, pd := range d.options.PD {
 		all = append(all, pd.Regions...)
 	}
 	return all
@@ -146,7 +148,7 @@ func (d *driver) regionsOfPD() (all []raftstate.Region) {
 // ids, except those of opened stores, failed stores and TiFlash. The cluster's ids come from PD, or
 // else from the peers of live. The result is nil if they are unknown, and empty if none is free.
 func (d *driver) freeIDs(live map[uint64]raftstate.Region) []uint64 {
-	free := agent.StoresOf(d.o.PD)
+	free := agent.StoresOf(d.options.PD)
 	if len(free) == 0 {
 		for _, r := range live {
 			for _, p := range r.Peers {
@@ -160,7 +162,7 @@ func (d *driver) freeIDs(live map[uint64]raftstate.Region) []uint64 {
 	for _, s := range d.openedStores() {
 		delete(free, s.StoreID)
 	}
-	for _, id := range slices.Concat(d.o.Plan.FailedStores, d.o.Plan.TiFlashStores) {
+	for _, id := range slices.Concat(d.options.Plan.FailedStores, d.options.Plan.TiFlashStores) {
 		delete(free, id)
 	}
 	return append([]uint64{}, slices.Sorted(maps.Keys(free))...)
@@ -174,8 +176,8 @@ func (d *driver) clusterOf(s *clusterStore) (cluster uint64, api int32) {
 			return other.ClusterID, other.APIVersion
 		}
 	}
-	if len(d.o.PD) > 0 {
-		return d.o.PD[0].ClusterID, s.APIVersion
+	if len(d.options.PD) > 0 {
+		return d.options.PD[0].ClusterID, s.APIVersion
 	}
 	return 0, 0
 }

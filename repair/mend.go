@@ -66,20 +66,21 @@ func (*endOfMend) Error() string { return "mend needs no plan" }
 func (d *driver) lostIdentityRefusal() error {
 	s := d.stores[0]
 	p := []problem.Problem{
-		&problem.LostIdentity{Dir: s.Dir(), Candidates: s.Possible, Cluster: d.o.ClusterID}}
-	return &endOfMend{err: commit.Refusal(d.o.Command, s.Dir(), p, nil),
-		result: &agent.Result{Command: d.o.Command, StoreID: d.o.StoreID, ClusterID: d.o.ClusterID,
-			State: commit.StateRefused, Lines: []agent.Line{}, Problems: problem.Describe(p)}}
+		&problem.LostIdentity{Dir: s.Dir(), Candidates: s.Possible, Cluster: d.options.ClusterID}}
+	return &endOfMend{err: commit.Refusal(d.options.Command, s.Dir(), p, nil),
+		result: &agent.Result{Command: d.options.Command, StoreID: d.options.StoreID,
+			ClusterID: d.options.ClusterID,
+			State:     commit.StateRefused, Lines: []agent.Line{}, Problems: problem.Describe(p)}}
 }
 
-// onlyAnswers tells whether the command is mend, and s is a store that it must not write.
-func (d *driver) onlyAnswers(s ask.Store) bool {
-	return d.o.Plan.Mend != nil && s != ask.Store(d.stores[0])
+// isReadOnly tells whether the command is mend, and s is a store that it must not write.
+func (d *driver) isReadOnly(s ask.Store) bool {
+	return d.options.Plan.Mend != nil && s != ask.Store(d.stores[0])
 }
 
 // setMendedStore tells the planner which store it may write. All reports must be of its cluster.
 func (d *driver) setMendedStore(in *plan.Input) error {
-	m, own := d.o.Plan.Mend, d.stores[0]
+	m, own := d.options.Plan.Mend, d.stores[0]
 	// Only the stores that were given as directories count as stopped. A store with a report file
 	// may have changed since its report.
 	m.Store, m.Stopped = own.StoreID, nil
@@ -92,14 +93,14 @@ func (d *driver) setMendedStore(in *plan.Input) error {
 			ownReports++
 		}
 		if ownReports > 1 || s.ClusterID != own.ClusterID {
-			return &base.Error{Class: base.ErrUsage, Op: d.o.Command, Path: s.DataDir,
+			return &base.Error{Class: base.ErrUsage, Op: d.options.Command, Path: s.DataDir,
 				Reason: fmt.Sprintf("this is store %d of cluster %d, and not another store of "+
 					"cluster %d", s.StoreID, s.ClusterID, own.ClusterID),
 				Advice: advice.Words(
 					"give --other-store the directories or reports of the other stores")}
 		}
 	}
-	for _, p := range d.o.PD {
+	for _, p := range d.options.PD {
 		err := scan.RefuseIfTiFlash(own.Dir(), m.Store, pdstate.TiFlashIDs(p.Stores))
 		if err != nil {
 			return err

@@ -31,12 +31,13 @@ func TestMode(t *testing.T) {
 		{ClusterOptions{Command: "apply", Given: rewind}, rewind, agent.ReadStrict, false, false},
 	} {
 		m := modeOf(&c.o, c.continued)
-		if m.reading != c.reading || m.compares != c.compares || m.readsAgain != c.readsAgain {
+		if m.reading != c.reading || m.comparesAllRows != c.compares ||
+			m.retriesOnDamage != c.readsAgain {
 			t.Errorf("%+v, continues %v: %+v", c.o, c.continued != nil, m)
 		}
 		// There is no third attempt.
-		c.o.damage = agent.ErrDamageMet
-		if modeOf(&c.o, c.continued).readsAgain {
+		c.o.damageMet = agent.ErrDamageMet
+		if modeOf(&c.o, c.continued).retriesOnDamage {
 			t.Errorf("%+v reads again after damage", c.o)
 		}
 	}

@@ -28,14 +28,14 @@ func (d *driver) job(s ask.Store) agent.Job {
 	for _, other := range d.stores {
 		storesOnHost += plan.Btoi(other.Host() == s.Host())
 	}
-	o := &d.o
+	o := &d.options
 	j := agent.Job{Command: o.Command, Version: o.Version, DryRun: o.DryRun, Now: o.Now,
 		AtOnce: min(d.storesAtOnce(), storesOnHost), Memory: o.Memory / int64(storesOnHost),
 		Alone: len(d.stores) == 1 && !d.mode.onePart, Reading: d.mode.reading, Quick: o.Quick,
 		Rewinds: o.Plan.ToTS != 0 || o.Plan.Consistent, RaftLost: o.RaftLost,
 		StoreID: o.StoreID, ClusterID: o.ClusterID, Failed: o.Plan.FailedStores, Typed: o.Typed}
 	// mend writes only one store. The other stores only answer questions.
-	j.OnlyAnswers = d.onlyAnswers(s)
+	j.OnlyAnswers = d.isReadOnly(s)
 	if !j.OnlyAnswers {
 		j.Mend = o.Plan.Mend
 	}
@@ -43,7 +43,7 @@ func (d *driver) job(s ask.Store) agent.Job {
 		j.Threads = o.Threads
 	}
 	// If the replicas will be compared, the store computes their checksums while it reads its rows.
-	if len(d.stores) > 1 && d.mode.compares {
+	if len(d.stores) > 1 && d.mode.comparesAllRows {
 		j.Sums = new(d.compareOptions(o.Plan.ToTS).Rule())
 	}
 	return j
@@ -63,14 +63,14 @@ func (d *driver) open(ctx context.Context) error {
 	}
 	// continues means that the plan exists already: it is given, or is that of an interrupted run.
 	// A directory without a store is then reported below, with the id that the plan misses.
-	if notStore != nil && !d.mode.continues {
+	if notStore != nil && !d.mode.planIsFixed {
 		return notStore
 	}
 	// Restore lost store ids and region records from PD and the other stores.
-	if err := d.identify(ctx); err != nil {
+	if err := d.restoreLostRecords(ctx); err != nil {
 		return err
 	}
-	if d.mode.continues { // each store heals itself as the plan says
+	if d.mode.planIsFixed { // each store heals itself as the plan says
 		if err := d.checkAllStoresGiven(notStore); err != nil {
 			return err
 		}
@@ -89,7 +89,7 @@ func (d *driver) open(ctx context.Context) error {
 			return err
 		})
 	// Tell the operator if a store has not searched its SSTs for damage, except in reset.
-	d.res.Unread = !d.mode.onlyRewinds &&
+	d.result.Unread = !d.mode.isReset &&
 		slices.ContainsFunc(d.stores, func(s *clusterStore) bool { return s.Unread })
 	return err
 }
@@ -97,7 +97,7 @@ func (d *driver) open(ctx context.Context) error {
 // openAll opens the stores in parallel, and prints their warnings. notStore is the error of the
 // first directory that holds no store.
 func (d *driver) openAll(ctx context.Context) (notStore, err error) {
-	err = ask.Each(ctx, d.stores, d.o.Threads,
+	err = ask.Each(ctx, d.stores, d.options.Threads,
 		func(ctx context.Context, _ int, s *clusterStore) error {
 			opened, err := agent.Open.Of(ctx, s, d.job(s))
 			switch {
@@ -107,10 +107,10 @@ func (d *driver) openAll(ctx context.Context) (notStore, err error) {
 			case err != nil:
 				return err
 			case d.refusesDamage() && opened.RecordsUnreadable:
-				return &base.Error{Class: base.ErrCorrupt, Op: d.o.Command, Path: s.Dir(),
+				return &base.Error{Class: base.ErrCorrupt, Op: d.options.Command, Path: s.Dir(),
 					Reason: "there is no preview, because region records are lost: they say which " +
-						"rows the store has", Err: d.o.damage}
-			case opened.Damaged && d.mode.reading == agent.ReadStrict && d.mode.healsIfMet():
+						"rows the store has", Err: d.options.damageMet}
+			case opened.Damaged && d.mode.reading == agent.ReadStrict && d.mode.healsOnRetry():
 				return agent.ErrDamageMet // starts a second attempt, which heals
 			}
 			s.Opened, s.load = *opened, opened.Load
@@ -130,44 +130,45 @@ func (d *driver) openAll(ctx context.Context) (notStore, err error) {
 		d.droppedTails = append(d.droppedTails, s.DroppedTails...)
 		for _, warning := range s.Warnings {
 			if !told[warning] {
-				d.o.Say("%s", warning)
+				d.options.Say("%s", warning)
 			}
 			told[warning] = true
 		}
 		for _, note := range s.Notes {
-			d.o.Step("%s", note)
+			d.options.Step("%s", note)
 		}
 	}
 	return notStore, nil
 }
 
-// refusesDamage tells whether the command is reset (onlyRewinds) with a T, and an earlier attempt
+// refusesDamage tells whether the command is reset (isReset) with a T, and an earlier attempt
 // has met damage. reset does not heal in that case. It only shows the preview of its rewind, and
 // then fails with damageRefusal.
 func (d *driver) refusesDamage() bool {
-	return d.mode.onlyRewinds && d.o.damage != nil && d.o.Plan.ToTS != 0
+	return d.mode.isReset && d.options.damageMet != nil && d.options.Plan.ToTS != 0
 }
 
 // damageRefusal returns the error with which reset refuses a damaged store.
 func (d *driver) damageRefusal() error {
 	s := d.stores[0] // if the error names no store
 	for _, named := range d.stores {
-		if named.Dir() == base.StoreOf(d.o.damage) {
+		if named.Dir() == base.StoreOf(d.options.damageMet) {
 			s = named
 			break
 		}
 	}
-	return &base.Error{Class: base.ErrCorrupt, Op: d.o.Command, Path: s.Dir(), Err: d.o.damage,
+	return &base.Error{Class: base.ErrCorrupt, Op: d.options.Command, Path: s.Dir(),
+		Err: d.options.damageMet,
 		Reason: "a rewind needs a store without damage; the preview lacks the rows that " +
 			"cannot be read",
-		Advice: agent.WithoutStore(s.Dir(), s.StoreID, d.o.damage)}
+		Advice: agent.WithoutStore(s.Dir(), s.StoreID, d.options.damageMet)}
 }
 
 // checkAllStoresGiven refuses to continue a plan without one of its stores.
 func (d *driver) checkAllStoresGiven(notStore error) error {
 	for _, p := range d.plan.Stores {
 		if d.store(p.StoreID) == nil {
-			return &base.Error{Class: base.ErrPlanMismatch, Op: d.o.Command,
+			return &base.Error{Class: base.ErrPlanMismatch, Op: d.options.Command,
 				Reason: fmt.Sprintf("plan %s has a part for store %d, whose directory was "+
 					"not given", d.plan.PlanID, p.StoreID), Err: notStore,
 				Advice: advice.Say("give the directories of all stores in one command; or " +

@@ -21,13 +21,13 @@ import (
 // findMetas finds the directories of PD that have a region-meta. It keeps them in d.pdsWithMeta for
 // setMetaAside, and returns their names.
 func (d *driver) findMetas(ctx context.Context) (dirs []string, err error) {
-	has := make([]bool, len(d.o.PDDirs))
-	err = ask.Each(ctx, d.o.PDDirs, ask.InTurn,
+	has := make([]bool, len(d.options.PDDirs))
+	err = ask.Each(ctx, d.options.PDDirs, ask.InTurn,
 		func(ctx context.Context, i int, p ask.Store) (err error) {
 			has[i], err = agent.HasRegionMeta.Of(ctx, p, d.plan.PlanID)
 			return err
 		})
-	for i, p := range d.o.PDDirs {
+	for i, p := range d.options.PDDirs {
 		if has[i] {
 			d.pdsWithMeta, dirs = append(d.pdsWithMeta, p), append(dirs, p.Dir())
 		}
@@ -39,14 +39,14 @@ func (d *driver) findMetas(ctx context.Context) (dirs []string, err error) {
 // a warning, unless the run is interrupted or the host is unreachable.
 func (d *driver) setMetaAside(ctx context.Context) error {
 	for _, p := range d.pdsWithMeta {
-		d.o.Say("setting region-meta of PD aside: %s", p.Dir())
+		d.options.Say("setting region-meta of PD aside: %s", p.Dir())
 		err := agent.SetMetaAside.Do(ctx, p,
-			agent.Stamp{PlanID: d.plan.PlanID, Version: d.o.Version, Now: d.o.Now})
+			agent.Stamp{PlanID: d.plan.PlanID, Version: d.options.Version, Now: d.options.Now})
 		if errors.Is(err, base.ErrInterrupted) || remote.Unreachable(err) || ctx.Err() != nil {
 			return err
 		}
 		if err != nil {
-			d.o.Say("warning: region-meta stays: %v. Before you start PD: %s", err,
+			d.options.Say("warning: region-meta stays: %v. Before you start PD: %s", err,
 				advice.Say("`clean %D`", p.Dir())) // %D is a data directory
 		}
 	}

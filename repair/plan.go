@@ -28,28 +28,28 @@ import (
 // makePlan sets d.plan. With --to-ts consistent, it plans twice: the first plan only finds T, and
 // the second rewinds to it. If the stores must be opened anew for that, it returns errAgain.
 func (d *driver) makePlan(ctx context.Context) error {
-	o := d.o.Plan
+	o := d.options.Plan
 	// Found is set if an earlier attempt has found T. The command plan (fromFiles) has only report
 	// files, and cannot collect them again for a T.
 	if o.Consistent && o.Found == nil && !d.mode.fromFiles {
-		d.o.Say("looking for the newest time at which no replica shows a lag")
+		d.options.Say("looking for the newest time at which no replica shows a lag")
 		o.Consistent, o.FindsT = false, true
 		if err := d.decide(ctx, o); err != nil {
 			return err
 		}
 		// Put the T that was found into the options.
-		d.o.Plan = d.o.Plan.At(d.plan.Consistency)
-		if modeOf(&d.o, nil) != d.mode {
+		d.options.Plan = d.options.Plan.At(d.plan.Consistency)
+		if modeOf(&d.options, nil) != d.mode {
 			return errAgain // with a T, the stores must be opened in another mode
 		}
 		// If this command compares the rows of all replicas, do that now with T.
-		if d.o.Plan.ToTS != 0 && d.mode.compares {
-			if err := d.examineFirst(ctx); err != nil {
+		if d.options.Plan.ToTS != 0 && d.mode.comparesAllRows {
+			if err := d.examineBeforePlan(ctx); err != nil {
 				return err
 			}
 		}
 	}
-	if err := d.decide(ctx, d.o.Plan); err != nil {
+	if err := d.decide(ctx, d.options.Plan); err != nil {
 		return err
 	}
 	// Two comparisons depend on the plan: that of the rows at T, and that of the replicas that stay
@@ -65,10 +65,10 @@ func (d *driver) decide(ctx context.Context, o plan.Options) (err error) {
 	d.reports = nil
 	// Some reports may come from files: all of them for the command plan (reports), or those of the
 	// other stores for mend (reportFiles).
-	in := d.o.reports
+	in := d.options.reports
 	if in == nil {
-		in = cmp.Or(d.o.reportFiles, &plan.Input{})
-		in.PD = slices.Clone(d.o.PD)
+		in = cmp.Or(d.options.reportFiles, &plan.Input{})
+		in.PD = slices.Clone(d.options.PD)
 	}
 	if err := d.collect(ctx, in, report.Options{}); err != nil {
 		return err
@@ -79,7 +79,7 @@ func (d *driver) decide(ctx context.Context, o plan.Options) (err error) {
 	if err := d.checkOneCluster(in); err != nil {
 		return err
 	}
-	if d.mode.mends {
+	if d.mode.isMend {
 		if err := d.setMendedStore(in); err != nil {
 			return err
 		}
@@ -110,7 +110,7 @@ func (d *driver) decide(ctx context.Context, o plan.Options) (err error) {
 // agent.ErrDamageMet if a store has met damage while it made its report. The driver then begins
 // again, and searches all files.
 func (d *driver) checkNoDamageMet(ctx context.Context, in *plan.Input) error {
-	if !d.mode.readsAgain {
+	if !d.mode.retriesOnDamage {
 		return nil
 	}
 	// stops tells for each store whether TiKV would stop at one of its replicas. The cause may be a
@@ -125,7 +125,7 @@ func (d *driver) checkNoDamageMet(ctx context.Context, in *plan.Input) error {
 			// second attempt would heal it.
 			notSearched := s.Unread || d.mode.reading == agent.ReadStrict
 			met, err := agent.MetDamage.Of(ctx, s,
-				agent.Suspicion{Logs: notSearched && stops[s.StoreID] && d.mode.healsIfMet()})
+				agent.Suspicion{Logs: notSearched && stops[s.StoreID] && d.mode.healsOnRetry()})
 			if met {
 				return agent.ErrDamageMet
 			}
@@ -136,9 +136,9 @@ func (d *driver) checkNoDamageMet(ctx context.Context, in *plan.Input) error {
 // checkOneCluster returns a usage error if reset was given the PD of another cluster. For other
 // commands it returns nil, and the planner reports the same mistake as a problem.
 func (d *driver) checkOneCluster(in *plan.Input) error {
-	for _, p := range d.o.PD {
-		if d.mode.onlyRewinds && len(in.Stores) > 0 && p.ClusterID != in.Stores[0].ClusterID {
-			return &base.Error{Class: base.ErrUsage, Op: d.o.Command, Path: d.stores[0].Dir(),
+	for _, p := range d.options.PD {
+		if d.mode.isReset && len(in.Stores) > 0 && p.ClusterID != in.Stores[0].ClusterID {
+			return &base.Error{Class: base.ErrUsage, Op: d.options.Command, Path: d.stores[0].Dir(),
 				Reason: fmt.Sprintf("the store belongs to cluster %d, the PD directory to "+
 					"cluster %d", in.Stores[0].ClusterID, p.ClusterID),
 				Advice: advice.Words("name the PD directory of the store's own cluster")}
@@ -153,22 +153,22 @@ const maxRounds = 8
 // planWithAnswers plans in rounds. If a plan has questions, the function answer adds the stores'
 // answers to in, and the planner starts again. The rounds end when there is no question or no new
 // answer, or after maxRounds. So the returned plan may still have questions.
-func planWithAnswers(in *plan.Input, o plan.Options,
+func planWithAnswers(reports *plan.Input, o plan.Options,
 	answer func(*plan.Input, report.Options) error) (*plan.Plan, error) {
 	for round := 0; ; round++ {
-		p, err := MakePlan(*in, o)
+		p, err := MakePlan(*reports, o)
 		if err != nil || len(p.AllQuestions()) == 0 || round == maxRounds {
 			return p, err
 		}
-		answered := len(in.Answers)
-		err = answer(in, report.Options{Questions: p.AllQuestions(), PlanID: p.PlanID})
+		answered := len(reports.Answers)
+		err = answer(reports, report.Options{Questions: p.AllQuestions(), PlanID: p.PlanID})
 		if errors.Is(err, ask.ErrUnanswered) {
 			return p, nil
 		}
 		if err != nil {
 			return nil, err
 		}
-		if len(in.Answers) == answered {
+		if len(reports.Answers) == answered {
 			return p, nil
 		}
 	}
@@ -202,16 +202,17 @@ func MakePlan(in plan.Input, o plan.Options) (*plan.Plan, error) {
 // collect adds the report of each store to in; or its answers, if o has questions. The stores work
 // in parallel, but in accepts only one report at a time. So the first store writes directly into
 // in, and the other reports wait in compressed buffers.
-func (d *driver) collect(ctx context.Context, in *plan.Input, o report.Options) error {
-	o.ToTS, o.SafePoint, o.Now, o.Tool = d.o.Plan.ToTS, d.o.Plan.SafePoint, d.o.Now, d.o.Version
-	o.Consistent, o.Quick = d.o.Plan.Consistent, d.o.Quick
+func (d *driver) collect(ctx context.Context, reports *plan.Input, o report.Options) error {
+	o.ToTS, o.SafePoint, o.Now, o.Tool = d.options.Plan.ToTS, d.options.Plan.SafePoint,
+		d.options.Now, d.options.Version
+	o.Consistent, o.Quick = d.options.Plan.Consistent, d.options.Quick
 	// A store that is rewound alone decides its locks itself, so the planner does not need them.
-	o.NoLocks = len(d.stores) == 1 && o.ToTS != 0 && len(d.o.Plan.FailedStores) == 0
+	o.NoLocks = len(d.stores) == 1 && o.ToTS != 0 && len(d.options.Plan.FailedStores) == 0
 	waiting := make([]bytes.Buffer, len(d.stores))
-	err := ask.Each(ctx, d.stores, d.o.Threads,
+	err := ask.Each(ctx, d.stores, d.options.Threads,
 		func(ctx context.Context, i int, s *clusterStore) error {
 			if i == 0 {
-				_, err := agent.Report.To(ctx, s, o, &plan.LineWriter{Add: in.Add})
+				_, err := agent.Report.To(ctx, s, o, &plan.LineWriter{Add: reports.Add})
 				return err
 			}
 			w := s2.NewWriter(&waiting[i], s2.WriterConcurrency(1), s2.WriterBlockSize(reportBlock))
@@ -222,14 +223,14 @@ func (d *driver) collect(ctx context.Context, in *plan.Input, o report.Options) 
 		return err
 	}
 	for i := 1; i < len(waiting); i++ { // the first store has written directly into in
-		_, err = io.Copy(&plan.LineWriter{Add: in.Add},
+		_, err = io.Copy(&plan.LineWriter{Add: reports.Add},
 			s2.NewReader(&waiting[i], s2.ReaderMaxBlockSize(reportBlock)))
 		if err != nil {
 			return err
 		}
 		waiting[i] = bytes.Buffer{}
 	}
-	return in.Close()
+	return reports.Close()
 }
 
 // reportBlock is the block size of the compressed reports in driver.collect.

@@ -51,7 +51,7 @@ func (d *driver) prepare(ctx context.Context, o *Options) error {
 			return nil
 		}
 	}
-	o.Force = acceptedProblems(d.plan.Forced, d.o.Plan.Forced)
+	o.Force = acceptedProblems(d.plan.Forced, d.options.Plan.Forced)
 	if err := d.prepareRegions(ctx, o); err != nil {
 		return err
 	}
@@ -68,7 +68,7 @@ func (d *driver) prepare(ctx context.Context, o *Options) error {
 	} else if err != nil {
 		return err
 	}
-	if d.mode.continues {
+	if d.mode.planIsFixed {
 		for _, m := range d.members { // a disk may have got worse since the interruption
 			m.Problems = append(m.Problems, problem.Describe(m.unreadableRows(d.plan))...)
 		}
@@ -81,10 +81,10 @@ func (d *driver) prepare(ctx context.Context, o *Options) error {
 		return nil
 	}
 	// The rest concerns only a new rewind.
-	d.res.Loss = sumLoss(d.plan, d.reports, d.members)
-	d.res.Loss.Limits, o.Problems = limitsOfT, d.res.Loss.Problems
+	d.result.Loss = sumLoss(d.plan, d.reports, d.members)
+	d.result.Loss.Limits, o.Problems = limitsOfT, d.result.Loss.Problems
 	if !d.mode.fromFiles {
-		d.leaveUnchanged()
+		d.cancelEmptyRewinds()
 	}
 	// reset does not heal. If it has met damage, it shows the preview and then refuses.
 	if d.refusesDamage() {
@@ -108,26 +108,27 @@ func acceptedProblems(planned, now []string) map[string]bool {
 func (d *driver) refuseIfBlocked(o *Options) (goOn bool) {
 	blocking := d.plan.Blocking()
 	// In a mend, the refusal is left to the store.
-	if len(blocking) == 0 || d.mode.continues || d.mode.mends {
+	if len(blocking) == 0 || d.mode.planIsFixed || d.mode.isMend {
 		return true
 	}
-	o.Refused = &base.Error{Class: base.ErrProblems, Op: d.o.Command,
+	o.Refused = &base.Error{Class: base.ErrProblems, Op: d.options.Command,
 		Reason: blocking[0].Name + ": " + blocking[0].What + "; nothing was written",
 		Advice: blocking[0].NextStep()}
-	return d.o.DryRun && d.plan.ToTS != 0 && d.plan.Final && blocking[0].Severity != problem.Fatal
+	return d.options.DryRun && d.plan.ToTS != 0 && d.plan.Final &&
+		blocking[0].Severity != problem.Fatal
 }
 
 // prepareRegions sends the plan to each store, lets the store plan its changes of regions, and sets
 // d.members. It adds the problems that the operator accepted in an interrupted run to o.Force. It
 // returns errAgain if the driver must make a new plan: see excludeStuck.
-func (d *driver) prepareRegions(ctx context.Context, o *Options) error {
+func (d *driver) prepareRegions(ctx context.Context, run *Options) error {
 	// These are the directories of PD that have a region-meta, PD's cache of region descriptors.
 	pdDirs, err := d.findMetas(ctx)
 	if err != nil {
 		return err
 	}
-	perHost := d.o.Threads // how many stores of one host work at the same time
-	if d.mode.continues {
+	perHost := d.options.Threads // how many stores of one host work at the same time
+	if d.mode.planIsFixed {
 		perHost = ask.InTurn
 	}
 	var members []*Member
@@ -148,9 +149,10 @@ func (d *driver) prepareRegions(ctx context.Context, o *Options) error {
 		if err := agent.TakePlan.Do(ctx, m, sentPlan); err != nil {
 			return err
 		}
-		prepared, err := agent.Prepare.Of(ctx, m, agent.Preparation{Force: o.Force, PDDirs: pdDirs,
-			Dirs: dirs, Elapsed: time.Since(d.began), OnePart: d.mode.onePart,
-			Unasked: d.o.Confirm == nil && !d.o.OnlyFence})
+		prepared, err := agent.Prepare.Of(ctx, m,
+			agent.Preparation{Force: run.Force, PDDirs: pdDirs,
+				Dirs: dirs, Elapsed: time.Since(d.began), OnePart: d.mode.onePart,
+				Unasked: d.options.Confirm == nil && !d.options.OnlyFence})
 		if err != nil {
 			if e, ok := errors.AsType[*base.Error](err); ok && errors.Is(e, base.ErrPlanMismatch) {
 				stuck[i] = e.Region
@@ -171,7 +173,7 @@ func (d *driver) prepareRegions(ctx context.Context, o *Options) error {
 	d.members = slices.DeleteFunc(members, func(m *Member) bool { return m.Result == nil })
 	for _, m := range d.members {
 		for _, name := range m.Accepted {
-			o.Force[name] = true
+			run.Force[name] = true
 		}
 	}
 	return err
@@ -184,14 +186,14 @@ func (d *driver) prepareRegions(ctx context.Context, o *Options) error {
 // regions[i] is the stuck region of the plan's store i, or 0. The result is true if a new plan can
 // help: this command may plan again, and the planner has not known one of these replicas.
 func (d *driver) excludeStuck(regions []uint64) (changed bool) {
-	if d.mode.continues || d.mode.fromFiles || d.mode.mends {
+	if d.mode.planIsFixed || d.mode.fromFiles || d.mode.isMend {
 		return false
 	}
 	for i, region := range regions {
 		at := plan.RegionStore{Region: region, Store: d.plan.Stores[i].StoreID}
-		if region != 0 && !slices.Contains(d.o.Plan.Stuck, at) {
-			d.o.Say("planning again: store %d cannot apply the log of region %d", at.Store, region)
-			d.o.Plan.Stuck, changed = append(d.o.Plan.Stuck, at), true
+		if region != 0 && !slices.Contains(d.options.Plan.Stuck, at) {
+			d.options.Say("planning again: store %d cannot apply the log of region %d", at.Store, region)
+			d.options.Plan.Stuck, changed = append(d.options.Plan.Stuck, at), true
 		}
 	}
 	return changed
@@ -203,7 +205,7 @@ func (d *driver) preview(ctx context.Context) (found *limits.Limits, err error) 
 	reading, _ := base.NewGroup(ctx)
 	// For the command plan (fromFiles), the limits cost the operator another exchange of files.
 	// That is not worth it if the plan already has evidence against whole transactions.
-	newRewind := d.plan.ToTS != 0 && !d.mode.continues
+	newRewind := d.plan.ToTS != 0 && !d.mode.planIsFixed
 	if newRewind && (!d.mode.fromFiles || d.plan.Consistency.Holds()) {
 		reading.Go(func() (err error) {
 			found, err = d.findLimits(ctx)
@@ -234,8 +236,8 @@ func (d *driver) preview(ctx context.Context) (found *limits.Limits, err error) 
 // through a file.
 func (d *driver) findLimits(ctx context.Context) (*limits.Limits, error) {
 	var pd *plan.PDReport
-	if len(d.o.PD) > 0 {
-		pd = d.o.PD[0]
+	if len(d.options.PD) > 0 {
+		pd = d.options.PD[0]
 	}
 	var stores []ask.Store
 	for _, m := range d.members {
@@ -244,7 +246,7 @@ func (d *driver) findLimits(ctx context.Context) (*limits.Limits, error) {
 	// The unapplied entries are applied already or never will be, so the raft logs add no limit.
 	found, err := rewindlimits.Find(ctx, stores, pd,
 		rewindlimits.Options{NoLogs: true, Until: d.plan.ToTS,
-			Memory: d.o.Memory, PerHost: d.storesAtOnce()})
+			Memory: d.options.Memory, PerHost: d.storesAtOnce()})
 	if errors.Is(err, ask.ErrUnanswered) {
 		return nil, nil
 	}
@@ -256,22 +258,22 @@ func (d *driver) findLimits(ctx context.Context) (*limits.Limits, error) {
 // returns errAgain. If healing may help, it returns agent.ErrDamageMet.
 func (d *driver) retryWithoutUnreadable() error {
 	unreadable := unreadableReplicas(d.plan, d.reports, d.members)
-	isNew := func(r plan.RegionStore) bool { return !slices.Contains(d.o.Plan.Unreadable, r) }
+	isNew := func(r plan.RegionStore) bool { return !slices.Contains(d.options.Plan.Unreadable, r) }
 	if slices.ContainsFunc(unreadable, isNew) {
-		d.o.Say("planning again without %s: rows of them cannot be read, and other stores have "+
+		d.options.Say("planning again without %s: rows of them cannot be read, and other stores have "+
 			"these rows", text.Plural(len(unreadable), "replica", "replicas"))
-		d.o.Plan.Unreadable = slices.Concat(d.o.Plan.Unreadable, unreadable)
+		d.options.Plan.Unreadable = slices.Concat(d.options.Plan.Unreadable, unreadable)
 		return errAgain
 	}
-	if d.mode.healsIfMet() && slices.ContainsFunc(d.members,
+	if d.mode.healsOnRetry() && slices.ContainsFunc(d.members,
 		func(m *Member) bool { return len(m.unreadableRows(d.plan)) > 0 }) {
 		return agent.ErrDamageMet // the raft logs may have the values
 	}
 	return nil
 }
 
-// leaveUnchanged cancels the rewind of the stores that are at T already.
-func (d *driver) leaveUnchanged() {
+// cancelEmptyRewinds cancels the rewind of the stores that are at T already.
+func (d *driver) cancelEmptyRewinds() {
 	for _, m := range d.members {
 		if p := m.Preview; p != nil && p.Unchanged {
 			m.Changes, d.plan.Store(m.Result.StoreID).Rewind = false, false

@@ -26,7 +26,7 @@ var ErrTooLong = errors.New("that would take too long")
 // limitRehearsal returns ErrTooLong if this is a rehearsal, and its next step would take too long.
 // bytes estimates how much that step reads of a store.
 func (d *driver) limitRehearsal(bytes func(*clusterStore) int64) error {
-	if d.o.Rehearsal == nil {
+	if d.options.Rehearsal == nil {
 		return nil
 	}
 	hosts := map[string][]agent.Load{}
@@ -35,7 +35,7 @@ func (d *driver) limitRehearsal(bytes func(*clusterStore) int64) error {
 			agent.Load{All: bytes(s), Threads: s.load.Threads})
 	}
 	duration := ForecastOf(hosts).All
-	if duration > d.o.Rehearsal.Patience {
+	if duration > d.options.Rehearsal.Patience {
 		return ErrTooLong
 	}
 	return nil

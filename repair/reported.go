@@ -27,13 +27,13 @@ type reportedStore struct {
 	// Unidentified is the report of a store without identity. For other stores it has the
 	// fingerprint and the arguments of collect. restoreRegions adds to its Regions.
 	plan.Unidentified
-	// head is the store's own line of the report, and all returns the peers of all stores. Both are
-	// nil if the report has no identity.
-	head *plan.StoreReport
-	all  func() livePeers
-	dir  string
-	// state is the answer to agent.Open. identify fills in lost ids.
-	state agent.Opened
+	// report is the store's own line of the report, and all returns the peers of all stores. Both
+	// are nil if the report has no identity.
+	report       *plan.StoreReport
+	clusterPeers func() livePeers
+	dir          string
+	// opened is the answer to agent.Open. identify fills in lost ids.
+	opened agent.Opened
 	// recall has the regions with which the report was made, and those that restoreRegions adds.
 	recall plan.Recall
 	// outdated is set by identify and restoreRegions when the store gets a record that it lacked
@@ -63,7 +63,7 @@ func reportedStores(in *plan.Input) (all []*reportedStore) {
 			func(s *plan.StoreReport) bool { return s.Fingerprint == u.Fingerprint }) {
 			all = append(all, &reportedStore{Unidentified: *u,
 				dir: strings.TrimPrefix(u.Host+":"+u.Dir, ":"),
-				state: agent.Opened{APIVersion: u.APIVersion, RegionsLost: u.RegionsLost,
+				opened: agent.Opened{APIVersion: u.APIVersion, RegionsLost: u.RegionsLost,
 					Unrecorded: u.Unrecorded}})
 		}
 	}
@@ -71,14 +71,14 @@ func reportedStores(in *plan.Input) (all []*reportedStore) {
 	// Only a store that has lost records makes the driver ask for all regions.
 	live := sync.OnceValue(func() livePeers { return liveOf(sorted.UnpackAll()) })
 	for _, s := range sorted.Stores {
-		r := &reportedStore{head: s, all: live, dir: s.DataDir,
+		r := &reportedStore{report: s, clusterPeers: live, dir: s.DataDir,
 			Unidentified: plan.Unidentified{Fingerprint: s.Fingerprint, ToTS: s.ToTS,
 				SafePoint: s.SafePoint, Consistent: s.Consistent},
-			state: agent.Opened{ClusterID: s.ClusterID, StoreID: s.StoreID,
+			opened: agent.Opened{ClusterID: s.ClusterID, StoreID: s.StoreID,
 				RegionsLost: s.RegionsLost, Unrecorded: s.Unrecorded}}
 		for api := raftstate.APIV1; api <= raftstate.APIV2; api++ {
 			if api.String() == s.APIVersion {
-				r.state.APIVersion = int32(api)
+				r.opened.APIVersion = int32(api)
 			}
 		}
 		if s.Recall != nil {
@@ -92,24 +92,24 @@ func reportedStores(in *plan.Input) (all []*reportedStore) {
 // replies returns the handlers for the driver's calls to this store. Always gives a fixed answer,
 // and Reply computes one. f is the state that all reported stores share. f.poser.Plan is the plan
 // that the driver has sent last, with TakePlan.
-func (r *reportedStore) replies(f *files) []ask.Reply {
+func (r *reportedStore) replies(f *offlineCluster) []ask.Reply {
 	none := ask.None{}
 	prepared := func() *agent.Prepared {
-		id := r.state.StoreID
+		id := r.opened.StoreID
 		return &agent.Prepared{Result: &agent.Result{StoreID: id, Dir: r.dir},
 			Changes: !f.poser.Plan.Store(id).Idle()}
 	}
 	return []ask.Reply{
 		agent.FindEarlier.Always(agent.Earlier{}),
-		agent.Open.Always(&r.state),
-		agent.Salvage.Always(&r.state),
+		agent.Open.Always(&r.opened),
+		agent.Salvage.Always(&r.opened),
 		agent.Close.Always(none),
 		agent.Regions.Reply(func(ask.None) ([]raftstate.Region, error) { return r.regions(), nil }),
 		agent.Identify.Reply(r.identify),
 		agent.RestoreRegions.Reply(func(known []raftstate.Region) (ask.None, error) {
-			// noRecalls is set during an attempt to plan without the lost records, which would save
-			// the operator from collecting new reports.
-			if !f.noRecalls {
+			// ignoresRecalls is set during an attempt to plan without the lost records, which would
+			// save the operator from collecting new reports.
+			if !f.ignoresRecalls {
 				r.restoreRegions(known)
 			}
 			return none, nil
@@ -136,12 +136,13 @@ func (r *reportedStore) replies(f *files) []ask.Reply {
 			return prepared(), nil
 		}),
 		guard.Describe.Reply(func(keys []raftstate.Key) (guard.Description, error) {
-			return guard.DescribeReport(r.head, f.affectedPeers(keys)[r.state.StoreID], f.in), nil
+			return guard.DescribeReport(r.report, f.affectedPeers(keys)[r.opened.StoreID],
+				f.reports), nil
 		}),
 		guard.Tables.Reply(func(ask.None) (guard.Schema, error) {
-			schema := guard.Schema{Partial: f.in.PartialSchemas[r.state.StoreID]}
-			for _, id := range f.in.TablesOf[r.state.StoreID] {
-				schema.Tables = append(schema.Tables, f.in.Tables[id])
+			schema := guard.Schema{Partial: f.reports.PartialSchemas[r.opened.StoreID]}
+			for _, id := range f.reports.TablesOf[r.opened.StoreID] {
+				schema.Tables = append(schema.Tables, f.reports.Tables[id])
 			}
 			return schema, nil
 		}),
@@ -152,8 +153,8 @@ func (r *reportedStore) replies(f *files) []ask.Reply {
 // added.
 func (r *reportedStore) regions() []raftstate.Region {
 	var peers []*plan.PeerReport
-	if r.head != nil {
-		peers = r.all()[r.head.StoreID]
+	if r.report != nil {
+		peers = r.clusterPeers()[r.report.StoreID]
 	}
 	all := make([]raftstate.Region, 0, len(peers)+len(r.Regions))
 	for _, p := range peers {
@@ -171,10 +172,11 @@ func (r *reportedStore) identify(q agent.Identity) (*agent.Opened, error) {
 		return nil, agent.LostIdentity(r.dir, ids)
 	}
 	if len(ids) == 1 {
-		r.state.ClusterID, r.state.StoreID, r.state.APIVersion = q.ClusterID, ids[0], q.APIVersion
+		r.opened.ClusterID, r.opened.StoreID, r.opened.APIVersion = q.ClusterID, ids[0],
+			q.APIVersion
 		r.outdated = true
 	}
-	return &r.state, nil
+	return &r.opened, nil
 }
 
 // restoreRegions takes the descriptors that PD and the other stores know. If one lists a peer on
@@ -183,7 +185,7 @@ func (r *reportedStore) identify(q agent.Identity) (*agent.Opened, error) {
 func (r *reportedStore) restoreRegions(known []raftstate.Region) {
 	has := newestByID(r.regions(), r.recall.Regions)
 	for _, region := range known {
-		if _, here := region.PeerOn(r.state.StoreID); here && has[region.ID].ID == 0 {
+		if _, here := region.PeerOn(r.opened.StoreID); here && has[region.ID].ID == 0 {
 			has[region.ID], r.outdated = region, true
 			r.recall.Regions = append(r.recall.Regions, region)
 			r.Regions = append(r.Regions, region)
@@ -193,41 +195,41 @@ func (r *reportedStore) restoreRegions(known []raftstate.Region) {
 
 // planForNewReports returns a plan that only asks damaged stores for new reports, with the records
 // that they have lost.
-func (f *files) planForNewReports(o plan.Options) *plan.Plan {
+func (f *offlineCluster) planForNewReports(o plan.Options) *plan.Plan {
 	p := &plan.Plan{Format: plan.PlanFormat, PlanID: o.PlanID, Tool: o.Tool, Made: o.Made}
 	for _, r := range f.outdatedStores() {
-		p.ClusterID = r.state.ClusterID
+		p.ClusterID = r.opened.ClusterID
 		p.Recalls = append(p.Recalls, *r.newRecall())
 		p.Questions = append(p.Questions, r.newReportQuestion(nil))
 	}
 	return p
 }
 
-func (f *files) outdatedStores() []*reportedStore {
-	return slices.DeleteFunc(slices.Clone(f.all), func(r *reportedStore) bool {
+func (f *offlineCluster) outdatedStores() []*reportedStore {
+	return slices.DeleteFunc(slices.Clone(f.reported), func(r *reportedStore) bool {
 		return !r.outdated
 	})
 }
 
 func (r *reportedStore) newRecall() *plan.Recall {
-	return &plan.Recall{Fingerprint: r.Fingerprint, StoreID: r.state.StoreID,
-		ClusterID: r.state.ClusterID, APIVersion: r.state.APIVersion, Regions: r.recall.Regions}
+	return &plan.Recall{Fingerprint: r.Fingerprint, StoreID: r.opened.StoreID,
+		ClusterID: r.opened.ClusterID, APIVersion: r.opened.APIVersion, Regions: r.recall.Regions}
 }
 
 // newReportQuestion returns the question that asks the store for a new report, with the same
 // arguments as before. Pass a nil recall if Plan.Recalls already carries it.
 func (r *reportedStore) newReportQuestion(recall *plan.Recall) plan.Question {
-	id := r.state.StoreID
+	id := r.opened.StoreID
 	return *plan.AskReport.Pose(fmt.Sprintf("report-%d", id), []uint64{id},
 		"the store has lost records that PD or the other stores know", plan.ReportQuery{
 			ToTS: r.ToTS, SafePoint: r.SafePoint, Consistent: r.Consistent, Recall: recall})
 }
 
 // recalls returns the records with which the reports were made.
-func (f *files) recalls() (all []plan.Recall) {
-	for _, r := range f.all {
-		if r.head != nil && r.head.Recall != nil {
-			all = append(all, *r.head.Recall)
+func (f *offlineCluster) recalls() (all []plan.Recall) {
+	for _, r := range f.reported {
+		if r.report != nil && r.report.Recall != nil {
+			all = append(all, *r.report.Recall)
 		}
 	}
 	return all

@@ -35,13 +35,13 @@ type Summary struct {
 // show also completes the plan: it adds warnings about disk space, and seals the plan, which renews
 // its hash.
 func (d *driver) show() {
-	if d.summary != nil || d.res.Plan == nil || d.res.DoneBefore {
+	if d.summary != nil || d.result.Plan == nil || d.result.DoneBefore {
 		return
 	}
-	d.summary = &Summary{Plan: d.plan, Reports: d.reports, Loss: d.res.Loss,
+	d.summary = &Summary{Plan: d.plan, Reports: d.reports, Loss: d.result.Loss,
 		DroppedTails: d.droppedTails, Takes: timeNeeded(d.members)}
 	for _, m := range d.members {
-		if m.Changes || d.mode.mends || len(m.Result.Problems) > 0 {
+		if m.Changes || d.mode.isMend || len(m.Result.Problems) > 0 {
 			d.summary.Stores = append(d.summary.Stores, m.Result)
 		}
 	}
@@ -57,8 +57,8 @@ func (d *driver) show() {
 			m.amendedPlan = amended
 		}
 	}
-	if d.o.Show != nil {
-		d.o.Show(d.summary)
+	if d.options.Show != nil {
+		d.options.Show(d.summary)
 	}
 }
 
