@@ -21,7 +21,7 @@ import (
 // after Truncated, up to Last.
 //
 // A replica takes part in one of three ways. If whyApart is "", it is compared completely. If only
-// whyApart is set, it lags, and just the rows that it has are compared. If noData is set, too, it
+// whyApart is set, it lags, and just the rows that it has are compared. If excluded is set, too, it
 // is not compared at all.
 type replica struct {
 	*cluster.Replica
@@ -29,9 +29,9 @@ type replica struct {
 	// whyApart says why the replica is not compared at the log index of the others; "" if it is. It
 	// is set when the group is made, or when the replica fails to catch up.
 	whyApart string
-	// noData means that the replica has no data to compare, or that they will be deleted. It is set
-	// when the group is made.
-	noData bool
+	// excluded means that the replica has no data to compare, or that they will be deleted. It is
+	// set when the group is made.
+	excluded bool
 	// replaced means that TiKV deletes the replica when it starts, or sends it a snapshot.
 	// markReplaced sets it.
 	replaced bool
@@ -48,7 +48,7 @@ type replica struct {
 
 // appliedIndex returns the applied index; 0 for a replica without data.
 func (p *replica) appliedIndex() uint64 {
-	if p.noData && !p.replaced {
+	if p.excluded && !p.replaced {
 		return 0
 	}
 	return p.Index
@@ -59,9 +59,9 @@ type group struct {
 	id       uint64
 	index    uint64 // the highest applied index; align sets it
 	replicas []*replica
-	// rivals is set by markReplaced if the lists of peers show two separate raft groups. conflict
-	// is set by align if a lagging replica has committed another entry than the others.
-	rivals, conflict bool
+	// peersDiverge is set by markReplaced if the lists of peers show two separate raft groups.
+	// conflict is set by align if a lagging replica has committed another entry than the others.
+	peersDiverge, commitsDiverge bool
 	// parents are replicas of other regions that still have keys of this one, because they have not
 	// applied a split. addParents sets them.
 	parents []*replica
@@ -84,11 +84,12 @@ func (c *comparison) groups(wanted func(*cluster.Replica) bool) (out []*group) {
 			}
 			p := newReplica(m, r)
 			// An earlier round of compareAll may have found that the applied index is false.
-			if first, found := c.unfounded[r.Region.ID]; found && first.Unfounded == m.StoreID {
-				p.whyApart, p.noData = "its applied index is beyond all raft logs", true
+			if first, found := c.unfoundedResults[r.Region.ID]; found &&
+				first.Unfounded == m.StoreID {
+				p.whyApart, p.excluded = "its applied index is beyond all raft logs", true
 			}
-			if c.o.Deleted[plan.RegionStore{Region: r.Region.ID, Store: m.StoreID}] {
-				p.whyApart, p.noData = "the repair deletes it", true
+			if c.options.Deleted[plan.RegionStore{Region: r.Region.ID, Store: m.StoreID}] {
+				p.whyApart, p.excluded = "the repair deletes it", true
 			}
 			all[r.Region.ID] = append(all[r.Region.ID], p)
 			// The id 0 stands for rows whose region record is lost.
@@ -115,7 +116,7 @@ func newReplica(m *cluster.Member, r *cluster.Replica) *replica {
 	case r.Witness:
 		p.whyApart = "it is a witness, which has no data"
 	}
-	p.noData = p.whyApart != ""
+	p.excluded = p.whyApart != ""
 	return p
 }
 
@@ -141,23 +142,23 @@ func (g *group) markReplaced() {
 	var voters []*replica
 	for _, p := range g.replicas {
 		switch r, listed := role(p); {
-		case p.noData:
+		case p.excluded:
 		case !listed:
 			p.whyApart = "the region has removed it, so TiKV deletes it"
-			p.noData, p.replaced = true, true
+			p.excluded, p.replaced = true, true
 		case r != raftstate.Learner:
 			voters = append(voters, p)
 		}
 	}
 	for _, p := range g.replicas {
-		if p.noData {
+		if p.excluded {
 			continue
 		}
 		// Two lists of peers with the same epoch should be equal. But remove-fail-stores of
 		// tikv-ctl removes peers and keeps the epoch, which can leave two separate raft groups.
 		if len(p.Region.Peers) != len(newest.Peers) &&
 			plan.ConflictOf(&p.Region, newest) == plan.PeersConflict {
-			g.rivals = true
+			g.peersDiverge = true
 		}
 		// Any voter that is ahead of p may become the leader. If all of them have truncated the
 		// next entry that p needs, p gets a snapshot.
@@ -171,7 +172,7 @@ func (g *group) markReplaced() {
 			// Such a learner is not compared. Such a voter still is: its rows may be the only ones
 			// against which the replica that is ahead can be checked.
 			if r, _ := role(p); r == raftstate.Learner {
-				p.whyApart, p.noData = "it is a learner that gets a snapshot", true
+				p.whyApart, p.excluded = "it is a learner that gets a snapshot", true
 			}
 		}
 	}
@@ -184,7 +185,7 @@ type goal func(*group) (ahead *replica, index uint64)
 // highestApplied is the goal of the highest applied index.
 func highestApplied(g *group) (ahead *replica, index uint64) {
 	for _, p := range g.replicas {
-		if p.noData {
+		if p.excluded {
 			continue
 		}
 		if ahead == nil || p.Index > index {
@@ -197,7 +198,7 @@ func highestApplied(g *group) (ahead *replica, index uint64) {
 // logEnd is the goal of the last entry of the log that would win an election.
 func logEnd(g *group) (ahead *replica, index uint64) {
 	for _, p := range g.replicas {
-		if p.noData {
+		if p.excluded {
 			continue
 		}
 		if ahead == nil ||
@@ -220,7 +221,7 @@ func align(ctx context.Context, c *cluster.Cluster, all []*group, to goal) (bool
 		ahead, index := to(g)
 		_, committed := highestApplied(g)
 		for _, p := range g.replicas {
-			if !p.noData && p.Index < index {
+			if !p.excluded && p.Index < index {
 				lagging, owners = append(lagging, p), append(owners, g)
 				lags = append(lags,
 					&cluster.Lag{On: p.store, Replica: p.Replica, Ahead: ahead.store,
@@ -241,7 +242,7 @@ func align(ctx context.Context, c *cluster.Cluster, all []*group, to goal) (bool
 	for i, p := range lagging {
 		g := owners[i]
 		changed = changed || lags[i].Merged || len(lags[i].Born) > 0
-		g.conflict = g.conflict || lags[i].Conflict
+		g.commitsDiverge = g.commitsDiverge || lags[i].Conflict
 		p.whyApart = ""
 		if p.Index < g.index {
 			p.whyApart = lags[i].Short
@@ -263,7 +264,7 @@ func align(ctx context.Context, c *cluster.Cluster, all []*group, to goal) (bool
 func (g *group) markLagging() {
 	_, g.index = highestApplied(g)
 	for _, p := range g.replicas {
-		if !p.noData && p.Index < g.index {
+		if !p.excluded && p.Index < g.index {
 			p.whyApart = "it lags, and the rows are not read"
 		}
 	}
@@ -275,7 +276,7 @@ func addParents(all []*group) {
 	for _, g := range all {
 		ahead, _ := highestApplied(g)
 		for _, p := range g.replicas {
-			if p.noData || p.whyApart == "" ||
+			if p.excluded || p.whyApart == "" ||
 				p.Region.Epoch.Version >= ahead.Region.Epoch.Version {
 				continue
 			}

@@ -169,15 +169,15 @@ type Odd struct {
 // comparison is one call of Run. After compareAll, out.Regions[i] is the result of the group
 // all[i].
 type comparison struct {
-	o       Options
+	options Options
 	cluster *cluster.Cluster
 	out     *Result
 	// damaged has, for each store, the rows that may have records in damaged blocks. Each answer
 	// with sums or digests replaces it.
 	damaged map[*cluster.Member][]cluster.Span
-	// unfounded has the first result of each region in which a replica's applied index is beyond
-	// all raft logs. compareAll sets it, and compares again without that replica.
-	unfounded map[uint64]Region
+	// unfoundedResults has the first result of each region in which a replica's applied index is
+	// beyond all raft logs. compareAll sets it, and compares again without that replica.
+	unfoundedResults map[uint64]Region
 	// schema tells which tables are dropped. readSchema sets it when keys may differ; it stays nil
 	// if no store has the schema of TiDB.
 	schema Schema
@@ -189,26 +189,29 @@ type comparison struct {
 
 // gcHorizon returns the time up to which GC may have deleted versions.
 func (c *comparison) gcHorizon() mvcc.TS {
-	if c.o.Stale {
+	if c.options.Stale {
 		return mvcc.MaxTS
 	}
-	return c.o.SafePoint
+	return c.options.SafePoint
 }
 
-// isAtBelowGC tells whether GC may have deleted versions that a reader at Options.At finds.
-func (c *comparison) isAtBelowGC() bool { return c.o.At != 0 && c.gcHorizon() > c.o.At }
+// isReadBelowGC tells whether GC may have deleted versions that a reader at Options.At finds.
+func (c *comparison) isReadBelowGC() bool {
+	return c.options.At != 0 && c.gcHorizon() > c.options.At
+}
 
 // Run compares all regions of which several stores have a replica. The cluster must have been
 // opened with cluster.Options.Applied, and each store needs Attach. Replicas that lag get the
 // missing log entries in memory, so the cluster must not be used for anything else afterwards.
 func Run(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, error) {
 	out := &Result{Regions: []Region{}}
-	c := &comparison{o: o, cluster: stores, out: out, damaged: map[*cluster.Member][]cluster.Span{},
-		unfounded: map[uint64]Region{}}
+	c := &comparison{options: o, cluster: stores, out: out,
+		damaged:          map[*cluster.Member][]cluster.Span{},
+		unfoundedResults: map[uint64]Region{}}
 	for _, m := range stores.Members {
 		out.Stores = append(out.Stores, Compared{m.StoreID, m.Dir()})
 		if o.Clock != 0 && m.Newest >= o.Clock && m.Newest != mvcc.MaxTS {
-			c.o.Stale = true
+			c.options.Stale = true
 			out.OldPD = &problem.PDBehindStore{Store: m.StoreID, Newest: m.Newest,
 				TSOFloor: o.Clock, Ignored: true}
 		}
@@ -307,8 +310,8 @@ func (c *comparison) compareAll(ctx context.Context) (all []*group, err error) {
 		}
 		again = false
 		for _, r := range c.out.Regions {
-			if _, known := c.unfounded[r.RegionID]; r.Unfounded != 0 && !known {
-				c.unfounded[r.RegionID], again = r, true
+			if _, known := c.unfoundedResults[r.RegionID]; r.Unfounded != 0 && !known {
+				c.unfoundedResults[r.RegionID], again = r, true
 			}
 		}
 	}
@@ -320,7 +323,8 @@ func (c *comparison) compareAll(ctx context.Context) (all []*group, err error) {
 // has found a difference, its result counts.
 func (c *comparison) restoreUnfounded() {
 	for i, r := range c.out.Regions {
-		if first := c.unfounded[r.RegionID]; first.Verdict == Differs && r.Verdict != Differs {
+		if first := c.unfoundedResults[r.RegionID]; first.Verdict == Differs &&
+			r.Verdict != Differs {
 			c.out.Regions[i] = first
 		}
 	}
@@ -409,15 +413,17 @@ func (c *comparison) compareAgain(ctx context.Context, all []*group, some map[*g
 }
 
 // isUnread tells whether only the region records of a group are compared, and not its rows.
-func (c *comparison) isUnread(g *group) bool { return c.o.Unread != nil && c.o.Unread(g.id) }
+func (c *comparison) isUnread(g *group) bool {
+	return c.options.Unread != nil && c.options.Unread(g.id)
+}
 
 // alignGroups returns the regions to compare, with their replicas at the highest applied index.
 func (c *comparison) alignGroups(ctx context.Context) (all []*group, err error) {
 	wanted := func(r *cluster.Replica) bool {
-		if len(c.o.Regions) > 0 && !slices.Contains(c.o.Regions, r.Region.ID) {
+		if len(c.options.Regions) > 0 && !slices.Contains(c.options.Regions, r.Region.ID) {
 			return false
 		}
-		return c.o.Spans == nil || cluster.Overlap(c.o.Spans, r.Span())
+		return c.options.Spans == nil || cluster.Overlap(c.options.Spans, r.Span())
 	}
 	// If align applies a split or a merge, the replicas must be grouped again.
 	for outdated := true; outdated; {

@@ -25,8 +25,8 @@ import (
 
 // dispute is a record of one key about which the replicas do not agree.
 type dispute struct {
-	lock bool      // it is in the lock column family
-	at   []mvcc.TS // the version that each replica has there, or in its place; 0: none
+	aboutLock bool      // it is in the lock column family
+	shownTS   []mvcc.TS // the version that each replica has there, or in its place; 0: none
 	// answers has a string for each replica that describes its record. Replicas agree if their
 	// strings are equal. words.go has the special ones, such as abstains.
 	answers []string
@@ -51,8 +51,8 @@ type ballot struct {
 	*dispute
 	key      []byte // of the database, without a timestamp
 	replicas []*replica
-	// items has the records of each replica.
-	items []*keyRecords
+	// records has the records of each replica.
+	records []*keyRecords
 	// numAtIndex is how many replicas are at the log index of the region. They come first, and the
 	// others lag.
 	numAtIndex int
@@ -68,8 +68,8 @@ type ballot struct {
 
 	// ts is the timestamp that is being compared. hidden means that a newer version hides it at the
 	// safe point, so that any replica may lack it. disputes sets both as it goes.
-	ts     mvcc.TS
-	hidden bool
+	ts          mvcc.TS
+	mayBeAbsent bool
 	// outvoted marks the replicas that have lost a vote at ts. They take part in no further vote
 	// there. voteOnKey sets it, and disputes clears it for the next timestamp.
 	outvoted []bool
@@ -86,7 +86,7 @@ func (b *ballot) disputes() iter.Seq[*dispute] {
 	aspects := []func(replica int) string{b.presenceAnswer, b.headAnswer, b.valueAnswer,
 		b.recordAnswer}
 	return func(yield func(*dispute) bool) {
-		b.hidden, b.outvoted = b.onlyShared, make([]bool, len(b.items))
+		b.mayBeAbsent, b.outvoted = b.onlyShared, make([]bool, len(b.records))
 		for _, ts := range b.timestamps() {
 			b.ts = ts
 			clear(b.outvoted)
@@ -103,8 +103,8 @@ func (b *ballot) disputes() iter.Seq[*dispute] {
 				}
 			}
 			// A Put or Delete at or below the safe point lets GC delete all older versions.
-			if !b.hidden && b.ts <= b.safePoint {
-				b.hidden = len(b.deciders()) > 0
+			if !b.mayBeAbsent && b.ts <= b.safePoint {
+				b.mayBeAbsent = len(b.replicasWithChange()) > 0
 			}
 		}
 		clear(b.outvoted)
@@ -116,7 +116,7 @@ func (b *ballot) disputes() iter.Seq[*dispute] {
 
 // timestamps returns those of the versions of all replicas, the newest first.
 func (b *ballot) timestamps() (all []mvcc.TS) {
-	for _, k := range b.items {
+	for _, k := range b.records {
 		for _, v := range k.versions {
 			all = append(all, v.ts)
 		}
@@ -130,9 +130,9 @@ func (b *ballot) timestamps() (all []mvcc.TS) {
 // may lack it. This shortcut saves the four questions for most versions.
 func (b *ballot) isUndisputed() bool {
 	var first *keyRecords
-	for _, k := range b.items {
+	for _, k := range b.records {
 		switch i := k.find(b.ts); {
-		case i < 0 && b.hidden:
+		case i < 0 && b.mayBeAbsent:
 		case i < 0:
 			return false
 		case first == nil:
@@ -146,25 +146,25 @@ func (b *ballot) isUndisputed() bool {
 
 // collectAnswers collects the answers of the replicas about the version at ts.
 func (b *ballot) collectAnswers(answer func(replica int) string) *dispute {
-	d := &dispute{at: make([]mvcc.TS, len(b.items)), answers: make([]string, len(b.items))}
-	for i, k := range b.items {
+	d := &dispute{shownTS: make([]mvcc.TS, len(b.records)), answers: make([]string, len(b.records))}
+	for i, k := range b.records {
 		// A pair of RawKV has no timestamp, and any later entry may replace it.
 		mayBeReplaced := b.ts == 0 && b.lags(i)
 		if b.outvoted[i] || mayBeReplaced {
 			continue // the replica abstains
 		}
-		d.answers[i], d.at[i] = answer(i), b.ts
+		d.answers[i], d.shownTS[i] = answer(i), b.ts
 		if k.find(b.ts) < 0 {
-			d.at[i] = k.tsOf(k.findNewest(b.ts))
+			d.shownTS[i] = k.tsOf(k.findNewest(b.ts))
 		}
 	}
 	return d
 }
 
 func (b *ballot) collectLockAnswers() *dispute {
-	d := &dispute{lock: true, at: make([]mvcc.TS, len(b.items)),
-		answers: make([]string, len(b.items))}
-	for i, k := range b.items[:b.numAtIndex] {
+	d := &dispute{aboutLock: true, shownTS: make([]mvcc.TS, len(b.records)),
+		answers: make([]string, len(b.records))}
+	for i, k := range b.records[:b.numAtIndex] {
 		d.answers[i] = k.lockText()
 	}
 	return d
@@ -177,13 +177,13 @@ func (b *ballot) lags(replica int) bool { return replica >= b.numAtIndex }
 // a lagging replica with a commit of the key after that time (later is not 0), because the commits
 // of one key are applied in order.
 func (b *ballot) hasAllCommits(replica int) bool {
-	return !b.lags(replica) || b.items[replica].later != 0
+	return !b.lags(replica) || b.records[replica].later != 0
 }
 
-// deciders returns the replicas that are not outvoted, and at whose record at ts a reader stops: a
-// Put, a Delete, or an undecodable record.
-func (b *ballot) deciders() (replicas []int) {
-	for i, k := range b.items {
+// replicasWithChange returns the replicas that are not outvoted, and at whose record at ts a reader
+// stops: a Put, a Delete, or an undecodable record.
+func (b *ballot) replicasWithChange() (replicas []int) {
+	for i, k := range b.records {
 		if j := k.find(b.ts); j >= 0 && k.decidesRow(j) && !b.outvoted[i] {
 			replicas = append(replicas, i)
 		}
@@ -198,9 +198,9 @@ func (b *ballot) deciders() (replicas []int) {
 // key. B answers present, because GC deletes a Delete together with all older versions. C has only
 // a Put at 80. C answers none, because its readers find a row that should be deleted.
 func (b *ballot) presenceAnswer(replica int) string {
-	k, deciders := b.items[replica], b.deciders()
+	k, deciders := b.records[replica], b.replicasWithChange()
 	switch {
-	case b.hidden || len(deciders) == 0:
+	case b.mayBeAbsent || len(deciders) == 0:
 		return abstains
 	case slices.Contains(deciders, replica):
 		return present
@@ -212,7 +212,7 @@ func (b *ballot) presenceAnswer(replica int) string {
 	// The replica lacks a version at or below the safe point. That is a fault only if a reader at
 	// the safe point gets another result here than on the replicas with the version (deciders).
 	hasRow := func(i int) bool {
-		return !b.items[i].readsAsNothing(b.items[i].find(b.ts), b.safePoint)
+		return !b.records[i].readsAsNothing(b.records[i].find(b.ts), b.safePoint)
 	}
 	older := k.findDecider(b.ts)
 	switch {
@@ -231,7 +231,7 @@ func (b *ballot) presenceAnswer(replica int) string {
 
 // headAnswer returns the parts of a Put or a Delete that never change.
 func (b *ballot) headAnswer(replica int) string {
-	k := b.items[replica]
+	k := b.records[replica]
 	if i := k.find(b.ts); i >= 0 {
 		return k.headText(i)
 	}
@@ -244,7 +244,7 @@ func (b *ballot) headAnswer(replica int) string {
 // GC deletes a value before its record. So a replica without the value also abstains if no reader
 // needs the version, or if the replica lags.
 func (b *ballot) valueAnswer(replica int) string {
-	k := b.items[replica]
+	k := b.records[replica]
 	i := k.find(b.ts)
 	if i < 0 {
 		return abstains
@@ -253,7 +253,7 @@ func (b *ballot) valueAnswer(replica int) string {
 	if err != nil || !w.NeedsDefault() {
 		return abstains
 	}
-	mayLack := b.hidden || b.lags(replica) || b.isInvisible(replica)
+	mayLack := b.mayBeAbsent || b.lags(replica) || b.isInvisible(replica)
 	if mayLack && k.commitText(i) == abstains {
 		return abstains
 	}
@@ -262,9 +262,9 @@ func (b *ballot) valueAnswer(replica int) string {
 
 // recordAnswer returns the entire record, with its flags. It may also be a rollback or a Lock.
 func (b *ballot) recordAnswer(replica int) string {
-	k := b.items[replica]
+	k := b.records[replica]
 	switch i := k.find(b.ts); {
-	case b.hidden || b.lags(replica):
+	case b.mayBeAbsent || b.lags(replica):
 		return abstains
 	case b.isInvisible(replica):
 		return invisible
@@ -279,7 +279,7 @@ func (b *ballot) recordAnswer(replica int) string {
 // later. For that, b.ts must be at or below the safe point. The record must be missing, or be a
 // rollback, a Lock, a Delete, or a Put that its gc_fence hides. All these count as equal.
 func (b *ballot) isInvisible(replica int) bool {
-	k := b.items[replica]
+	k := b.records[replica]
 	i := k.find(b.ts)
 	return b.ts <= b.safePoint && (i < 0 || !k.decidesRow(i) || k.readsAsNothing(i, b.safePoint))
 }

@@ -36,15 +36,15 @@ import (
 type doubtedVersion struct {
 	ts    mvcc.TS
 	write mvcc.Write
-	// heldAt is the applied index of the lagging replica in case 2, and noHeldAt in case 1.
-	heldAt uint64
+	// laggingIndex is the applied index of the lagging replica in case 2, and notFromLag in case 1.
+	laggingIndex uint64
 	// confirmed: the raft logs show that the version is real.
 	confirmed bool
 }
 
 const (
-	// noHeldAt is the doubtedVersion.heldAt of case 1.
-	noHeldAt = 0
+	// notFromLag is the doubtedVersion.laggingIndex of case 1.
+	notFromLag = 0
 	// mostDoubted bounds the versions of one region that are looked up in its logs.
 	mostDoubted = 1 << 14
 	// entriesAtOnce is how many log entries one answer has.
@@ -52,10 +52,10 @@ const (
 )
 
 // noteDoubted adds the disputed version of a ballot to g.doubted. holder is the position in the
-// ballot of a replica that has the version. heldAt is that replica's applied index in case 2, and
-// noHeldAt in case 1. A record that does not decode is not added.
-func (g *group) noteDoubted(b *ballot, holder int, heldAt uint64) {
-	records := b.items[holder]
+// ballot of a replica that has the version. laggingIndex is that replica's applied index in case 2,
+// and notFromLag in case 1. A record that does not decode is not added.
+func (g *group) noteDoubted(b *ballot, holder int, laggingIndex uint64) {
+	records := b.records[holder]
 	w, err := mvcc.ParseWrite(bytes.Clone(records.record(records.find(b.ts))))
 	if err != nil || len(g.doubted) >= mostDoubted || g.isConfirmed(b) {
 		return
@@ -63,7 +63,7 @@ func (g *group) noteDoubted(b *ballot, holder int, heldAt uint64) {
 	if g.doubted == nil {
 		g.doubted = map[string]*doubtedVersion{}
 	}
-	g.doubted[string(b.logKey())] = &doubtedVersion{ts: b.ts, write: w, heldAt: heldAt}
+	g.doubted[string(b.logKey())] = &doubtedVersion{ts: b.ts, write: w, laggingIndex: laggingIndex}
 }
 
 // findCollected handles case 2 for the key of a ballot. It looks for a row that a lagging replica
@@ -72,12 +72,12 @@ func (g *group) noteDoubted(b *ballot, holder int, heldAt uint64) {
 func (t *tally) findCollected(b *ballot) *dispute {
 	// The first n replicas are at the index of the region, and the others lag.
 	n := len(t.atIndex)
-	if slices.ContainsFunc(b.items[:n],
+	if slices.ContainsFunc(b.records[:n],
 		func(records *keyRecords) bool { return records.findNewest(mvcc.MaxTS) >= 0 }) {
 		return nil
 	}
-	for i := n; i < len(b.items); i++ {
-		records, lagging := b.items[i], b.replicas[i]
+	for i := n; i < len(b.records); i++ {
+		records, lagging := b.records[i], b.replicas[i]
 		version := records.findVisible(mvcc.MaxTS)
 		sameRange := lagging.Region.ID == t.group.id &&
 			lagging.Region.Epoch.Version == t.atIndex[0].Region.Epoch.Version
@@ -88,11 +88,11 @@ func (t *tally) findCollected(b *ballot) *dispute {
 		}
 		// The replicas at the index answer that they lack the row, and this one that it has the
 		// row. The other lagging replicas abstain.
-		b.dispute = &dispute{at: make([]mvcc.TS, len(b.items)),
-			answers: make([]string, len(b.items))}
+		b.dispute = &dispute{shownTS: make([]mvcc.TS, len(b.records)),
+			answers: make([]string, len(b.records))}
 		copy(b.answers, slices.Repeat([]string{none}, n))
 		b.ts = records.tsOf(version)
-		b.at[i], b.answers[i] = b.ts, present
+		b.shownTS[i], b.answers[i] = b.ts, present
 		if t.group.isConfirmed(b) {
 			return b.dispute
 		}
@@ -107,7 +107,7 @@ func (b *ballot) logKey() []byte { return b.key[1:] }
 // isConfirmed tells whether the logs have the disputed record of a ballot.
 func (g *group) isConfirmed(b *ballot) bool {
 	v := g.doubted[string(b.logKey())]
-	return v != nil && v.confirmed && v.ts == b.ts && !b.lock
+	return v != nil && v.confirmed && v.ts == b.ts && !b.aboutLock
 }
 
 // confirmFromLogs looks for the doubted versions of a region in the logs of its replicas. It
@@ -121,7 +121,7 @@ func (c *comparison) confirmFromLogs(ctx context.Context, g *group) (some bool, 
 		if p.whyApart != "" || p.Last < g.index {
 			continue
 		}
-		for _, log := range g.newScans(p, c.o.until()) {
+		for _, log := range g.newScans(p, c.options.until()) {
 			err := log.read(ctx, p, g)
 			if base.Unreadable(err) {
 				continue
@@ -135,11 +135,12 @@ func (c *comparison) confirmFromLogs(ctx context.Context, g *group) (some bool, 
 		}
 	}
 	for _, log := range logs {
-		for row, index := range log.written {
+		for row, index := range log.surviving {
 			// An entry can be wrong in one log, too. So a version is denied if another log covers
 			// the same index, and does not show the version.
 			denied := slices.ContainsFunc(logs, func(other *logScan) bool {
-				return other.doubted[row] != nil && other.first <= index && other.written[row] == 0
+				return other.doubted[row] != nil && other.first <= index &&
+					other.surviving[row] == 0
 			})
 			// A log may still have a version that an earlier rewind has deleted on purpose.
 			if v := g.doubted[row]; !denied && !c.isRewound(v.ts) {
@@ -164,27 +165,27 @@ type logScan struct {
 	until   mvcc.TS                    // later versions do not count
 	// first and last are the entries that were read, without a hole.
 	first, last uint64
-	// written has the index of the entry that writes a doubted version, by encoded key. A later
+	// surviving has the index of the entry that writes a doubted version, by encoded key. A later
 	// entry that may delete the row takes it out again.
-	written map[string]uint64
+	surviving map[string]uint64
 }
 
 // newScans prepares the scans of one replica's log. The versions of case 1 share a scan of all
-// entries. Those of case 2 get one scan for each heldAt, of the entries after that index.
+// entries. Those of case 2 get one scan for each laggingIndex, of the entries after that index.
 func (g *group) newScans(p *replica, until mvcc.TS) []*logScan {
 	byIndex := map[uint64]*logScan{}
 	for row, v := range g.doubted {
-		s := byIndex[v.heldAt]
+		s := byIndex[v.laggingIndex]
 		if s == nil {
-			after := cmp.Or(v.heldAt, p.Truncated)
+			after := cmp.Or(v.laggingIndex, p.Truncated)
 			s = &logScan{doubted: map[string]*doubtedVersion{}, until: until, first: after + 1,
-				last: after, written: map[string]uint64{}}
-			byIndex[v.heldAt] = s
+				last: after, surviving: map[string]uint64{}}
+			byIndex[v.laggingIndex] = s
 		}
 		s.doubted[row] = v
 		// In case 2, no entry has to write the version. It counts until an entry deletes it.
-		if v.heldAt != noHeldAt {
-			s.written[row] = s.first
+		if v.laggingIndex != notFromLag {
+			s.surviving[row] = s.first
 		}
 	}
 	return slices.Collect(maps.Values(byIndex))
@@ -213,12 +214,12 @@ func (s *logScan) add(e raftstate.Entry) {
 	s.last = e.Index
 	cmd, err := raftstate.Decode(e)
 	if err != nil {
-		clear(s.written)
+		clear(s.surviving)
 		return
 	}
 	for _, q := range cmd.Requests {
 		if q.Op == raftstate.OpIngest || q.Op == raftstate.OpDeleteRange {
-			clear(s.written)
+			clear(s.surviving)
 		} else if q.CF == scan.CFWrite {
 			s.addWrite(e.Index, q)
 		}
@@ -236,13 +237,13 @@ func (s *logScan) addWrite(index uint64, q raftstate.Request) {
 	switch {
 	case q.Op != raftstate.OpPut || err != nil:
 		// The entry may remove the version.
-		delete(s.written, string(key))
+		delete(s.surviving, string(key))
 	case ts > v.ts && w.Type == mvcc.WriteDelete:
 		// The entry deletes the row at a later time.
-		delete(s.written, string(key))
+		delete(s.surviving, string(key))
 	case ts == v.ts && w.Type == v.write.Type && w.StartTS == v.write.StartTS &&
 		bytes.Equal(w.ShortValue, v.write.ShortValue):
 		// The entry commits exactly the doubted version.
-		s.written[string(key)] = index
+		s.surviving[string(key)] = index
 	}
 }

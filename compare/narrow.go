@@ -113,7 +113,7 @@ func (t *tally) splitByForm(transactions Area, agree bool) []Area {
 	}
 	// All stores have transactions. Raw pairs can still lie between their values, and are then
 	// called stray. BareKeys above 0 shows that a store has some.
-	if t.c.o.NoStrayPairs && t.c.cluster.Raw == scan.RawNone {
+	if t.c.options.NoStrayPairs && t.c.cluster.Raw == scan.RawNone {
 		return []Area{transactions}
 	}
 	pairs.OnlyStray = true
@@ -136,7 +136,7 @@ func (c *comparison) queries(jobs []*job) map[*cluster.Member]*Query {
 	for _, j := range jobs {
 		for _, p := range j.all() {
 			if out[p.store] == nil {
-				out[p.store] = &Query{SumRule: c.o.Rule(), Until: c.o.until()}
+				out[p.store] = &Query{SumRule: c.options.Rule(), Until: c.options.until()}
 			}
 			a := j.Area
 			a.Span = a.Within(p.Span()) // before a split or a merge, a replica had another range
@@ -156,7 +156,7 @@ func (c *comparison) fetchSums(ctx context.Context, tallies []*tally) error {
 	}
 	var mu sync.Mutex
 	return c.cluster.Each(ctx, func(ctx context.Context, _ int, m *cluster.Member) error {
-		q := SumQuery{SumRule: c.o.Rule()}
+		q := SumQuery{SumRule: c.options.Rule()}
 		for _, p := range asked[m] {
 			q.Regions = append(q.Regions, p.Region.ID)
 		}
@@ -265,7 +265,7 @@ func (c *comparison) narrow(ctx context.Context, tallies []*tally) error {
 		return err
 	}
 	// The jobs of one region share their tally, so they go to one thread.
-	lanes, lane := make([][]*job, c.cluster.Threads(c.o.Threads)), 0
+	lanes, lane := make([][]*job, c.cluster.Threads(c.options.Threads)), 0
 	var last *tally
 	for _, j := range jobs {
 		if j.tally != last {
@@ -336,7 +336,7 @@ func (j *job) merge(in []*keyReader) error {
 			}
 		}
 		if j.Raw != scan.RawNone {
-			alignExpiries(keys, j.c.o.Rule().Now)
+			alignExpiries(keys, j.c.options.Rule().Now)
 		}
 		if slices.ContainsFunc(keys,
 			func(k *keyRecords) bool { return !k.hasSameRecords(keys[0]) }) {
@@ -365,17 +365,18 @@ func (j *job) compareKey(key []byte, all []*keyRecords) {
 		safePoint:  j.c.gcHorizon(),
 		onlyShared: !j.wants(key)}
 	for _, k := range all {
-		b.items = append(b.items, k.until(j.c.o.until()))
+		b.records = append(b.records, k.until(j.c.options.until()))
 	}
-	if !b.onlyShared && !j.ahead {
+	if !b.onlyShared && !j.hasNewerRecord {
 		// An applied index can be false. j.ahead records that the data confirm it: the first
 		// replica has a record that no lagging replica has reached. A key of a dropped table does
 		// not count for that. Any raw pair that differs does.
 		if j.Raw != scan.RawNone {
-			j.ahead = true
+			j.hasNewerRecord = true
 		} else {
 			first, lagging := all[0], all[b.numAtIndex:]
-			j.ahead = !slices.ContainsFunc(lagging, first.isCoveredBy) && !j.isDropped(j.Raw, b)
+			j.hasNewerRecord = !slices.ContainsFunc(lagging, first.isNotAheadOf) &&
+				!j.isDropped(j.Raw, b)
 		}
 	}
 	// The loop only fetches the first dispute, if there is one. add votes on all of them.
@@ -385,7 +386,7 @@ func (j *job) compareKey(key []byte, all []*keyRecords) {
 	}
 	// There is no dispute. But if GC may have passed the time of the comparison, a lagging replica
 	// may have a row of that time which the others have deleted.
-	if b.onlyShared || j.Raw != scan.RawNone || !j.c.isAtBelowGC() {
+	if b.onlyShared || j.Raw != scan.RawNone || !j.c.isReadBelowGC() {
 		return
 	}
 	if d := j.findCollected(b); d != nil {

@@ -71,8 +71,8 @@ func (c *Copy) Hex() string {
 
 // listedKey is a user key that the result shows as an example, with its first dispute.
 type listedKey struct {
-	user []byte
-	d    *dispute
+	user    []byte
+	dispute *dispute
 }
 
 // isFirstWithAnswer tells whether replica i is the first of those that agree in a dispute. Only
@@ -86,9 +86,9 @@ func (d *dispute) isFirstWithAnswer(i int) bool {
 func (c *comparison) listRows(ctx context.Context, tallies []*tally) error {
 	keys := map[*cluster.Member][][]byte{}
 	for _, t := range tallies {
-		for _, listed := range t.first {
+		for _, listed := range t.examples {
 			for i, replica := range t.all() {
-				if listed.d.isFirstWithAnswer(i) {
+				if listed.dispute.isFirstWithAnswer(i) {
 					keys[replica.store] = append(keys[replica.store], listed.user)
 				}
 			}
@@ -112,7 +112,7 @@ func (c *comparison) listRows(ctx context.Context, tallies []*tally) error {
 	// Visit the keys in the same order as above: describeRow takes each store's reports from the
 	// front.
 	for _, t := range tallies {
-		for _, listed := range t.first {
+		for _, listed := range t.examples {
 			row, err := t.describeRow(listed, reports)
 			if err != nil {
 				return err
@@ -131,16 +131,17 @@ func (t *tally) describeRow(listed listedKey, reports map[*cluster.Member][]*sho
 	copyIndex := map[string]int{} // the index in r.Copies of each answer
 	var stored [][]byte           // the value of the row in each of r.Copies
 	for i, replica := range t.all() {
-		if listed.d.isFirstWithAnswer(i) {
-			one, value, err := copyOf(reports[replica.store][0], listed.d, listed.d.at[i])
+		if listed.dispute.isFirstWithAnswer(i) {
+			one, value, err := copyOf(reports[replica.store][0], listed.dispute,
+				listed.dispute.shownTS[i])
 			if err != nil {
 				return r, err
 			}
 			reports[replica.store] = reports[replica.store][1:]
-			copyIndex[listed.d.answers[i]] = len(r.Copies)
+			copyIndex[listed.dispute.answers[i]] = len(r.Copies)
 			r.Copies, stored = append(r.Copies, one), append(stored, value)
 		}
-		if at, ok := copyIndex[listed.d.answers[i]]; ok {
+		if at, ok := copyIndex[listed.dispute.answers[i]]; ok {
 			r.Copies[at].StoreIDs = append(r.Copies[at].StoreIDs, replica.store.StoreID)
 		}
 	}
@@ -158,7 +159,7 @@ func (t *tally) describeRow(listed listedKey, reports map[*cluster.Member][]*sho
 // copyOf picks the disputed record from one store's report of a key: the lock, or the version with
 // the timestamp at. For a Put, it also returns the value of the row.
 func copyOf(k *show.KeyReport, d *dispute, at mvcc.TS) (out Copy, value []byte, err error) {
-	if d.lock {
+	if d.aboutLock {
 		out.Lock = k.Locks
 		return out, nil, nil
 	}

@@ -26,12 +26,12 @@ type Schema interface {
 // reads the schema at the time of the comparison, Options.At. If GC may have deleted versions of
 // that time, it reads the newest schema.
 func (c *comparison) readSchema(ctx context.Context) (err error) {
-	if c.schema == nil && !c.out.NoSchema && c.o.Schema != nil {
-		at := c.o.until()
-		if c.isAtBelowGC() {
+	if c.schema == nil && !c.out.NoSchema && c.options.Schema != nil {
+		at := c.options.until()
+		if c.isReadBelowGC() {
 			at = mvcc.MaxTS
 		}
-		c.schema, err = c.o.Schema(ctx, at, c.wrongSchemas)
+		c.schema, err = c.options.Schema(ctx, at, c.wrongSchemas)
 	}
 	c.out.NoSchema = c.schema == nil
 	return err
@@ -105,10 +105,10 @@ func isDroppedIn(s Schema, mode scan.RawMode, dbKey []byte) bool {
 func (t *tally) isDropped(mode scan.RawMode, b *ballot) bool {
 	c := t.c
 	droppedNow := !c.disputedSchema && isDroppedIn(c.schema, mode, b.key)
-	dropped := droppedNow || isDroppedIn(c.o.SchemaBefore, mode, b.key)
-	if !dropped || c.isAtBelowGC() {
+	dropped := droppedNow || isDroppedIn(c.options.SchemaBefore, mode, b.key)
+	if !dropped || c.isReadBelowGC() {
 		return false
 	}
 	writtenAfterGC := func(k *keyRecords) bool { return k.lastWrite() > c.gcHorizon() }
-	return !slices.ContainsFunc(b.items, writtenAfterGC)
+	return !slices.ContainsFunc(b.records, writtenAfterGC)
 }

@@ -36,11 +36,11 @@ type tally struct {
 	out     *Region
 	// odd has the replicas that contradict the majority. blame adds them.
 	odd map[*replica]*Odd
-	// first are the first keys that differ, at most Options.Rows. add appends to it.
-	first []listedKey
-	// ahead is set by compareKey if a replica at the index has a record that no lagging one has.
-	// That is evidence that it has really applied more entries.
-	ahead bool
+	// examples are the first keys that differ, at most Options.Rows. add appends to it.
+	examples []listedKey
+	// hasNewerRecord is set by compareKey if a replica at the index has a record that no lagging
+	// one has. That is evidence that it has really applied more entries.
+	hasNewerRecord bool
 }
 
 func (t *tally) all() []*replica { return slices.Concat(t.atIndex, t.lagging) }
@@ -49,14 +49,14 @@ func (t *tally) all() []*replica { return slices.Concat(t.atIndex, t.lagging) }
 // index.
 func (c *comparison) newTally(g *group, out *Region) *tally {
 	*out = Region{RegionID: g.id, Index: g.index, Verdict: Equal, StoreIDs: []uint64{},
-		Rivals: g.rivals, Unfounded: c.unfounded[g.id].Unfounded}
+		Rivals: g.peersDiverge, Unfounded: c.unfoundedResults[g.id].Unfounded}
 	t := &tally{c: c, group: g, out: out, odd: map[*replica]*Odd{}}
 	for _, p := range g.replicas {
 		if p.Parent != 0 {
 			out.noteUnsplit(p.store.StoreID, p.Parent)
 		}
 		// whyApart is the reason why a replica cannot be compared at the index. out.Apart lists
-		// such replicas. Those with noData are not compared at all.
+		// such replicas. Those with excluded are not compared at all.
 		if p.whyApart == "" {
 			t.atIndex, out.StoreIDs = append(t.atIndex, p), append(out.StoreIDs, p.store.StoreID)
 			out.Rivals = out.Rivals || p.Term != t.atIndex[0].Term
@@ -64,8 +64,8 @@ func (c *comparison) newTally(g *group, out *Region) *tally {
 		}
 		out.Verdict = Unclear
 		out.Apart = append(out.Apart,
-			Apart{p.store.StoreID, p.appliedIndex(), p.whyApart, p.noData, p.replaced})
-		if !p.noData {
+			Apart{p.store.StoreID, p.appliedIndex(), p.whyApart, p.excluded, p.replaced})
+		if !p.excluded {
 			t.lagging = append(t.lagging, p)
 		}
 	}
@@ -118,7 +118,7 @@ func (t *tally) end() {
 		t.out.NoMajority = true
 	}
 	// group.conflict means that a lagging replica has committed another entry than the others.
-	if t.group.conflict && !t.isSettledAtIndex() {
+	if t.group.commitsDiverge && !t.isSettledAtIndex() {
 		t.out.Rivals = true
 	}
 }
@@ -144,7 +144,7 @@ func (t *tally) isSettledAtIndex() bool {
 //   - No store lags behind a split that has created the region (parents).
 //   - A lagging replica has at least the same epoch, so the entries have not changed the region.
 func (t *tally) isUnfounded() bool {
-	if t.out.Unread || len(t.group.parents) > 0 || t.ahead || len(t.atIndex) != 1 {
+	if t.out.Unread || len(t.group.parents) > 0 || t.hasNewerRecord || len(t.atIndex) != 1 {
 		return false
 	}
 	p := t.atIndex[0]
@@ -300,10 +300,11 @@ func haveSameRange(a, b *replica) bool {
 // Options.SkipDamaged saves reading the keys of damaged replicas. If the sums show that these would
 // lose every vote, compareSums takes those that differ or lag out of the tally.
 func (t *tally) compareSums() (kept, garbage bool) {
-	skipped := func(p *replica) bool { return t.c.o.SkipDamaged && t.isDamaged(p, p.Span()) }
+	skipped := func(p *replica) bool { return t.c.options.SkipDamaged && t.isDamaged(p, p.Span()) }
 	intact := slices.DeleteFunc(slices.Clone(t.atIndex), skipped)
 	if len(intact) == 0 || !t.outvotesBySum(intact[0], skipped) {
-		return true, t.c.o.SafePoint == mvcc.MaxTS // without a safe point, garbage counts, too
+		// Without a safe point, garbage counts, too.
+		return true, t.c.options.SafePoint == mvcc.MaxTS
 	}
 	// The intact replicas agree, and win each vote. A replica with another sum is damaged, which
 	// explains its difference.
@@ -332,7 +333,7 @@ func (t *tally) compareSums() (kept, garbage bool) {
 		}
 	}
 	// Lagging replicas have no sums, so their keys may always differ.
-	return len(t.lagging) > 0, garbage && t.c.o.SafePoint == mvcc.MaxTS
+	return len(t.lagging) > 0, garbage && t.c.options.SafePoint == mvcc.MaxTS
 }
 
 // outvotesBySum tells whether the sums alone show that winner would win the vote on every key.
@@ -380,13 +381,13 @@ func (t *tally) add(mode scan.RawMode, b *ballot, first *dispute, all iter.Seq[*
 	// In a comparison at a past time, GC may have deleted the version of that time on only some
 	// replicas. Tell the vote if that is possible. There are two cases: a later commit (k.later)
 	// has made the version garbage, or the table was dropped since.
-	hidden := slices.ContainsFunc(b.items,
+	hidden := slices.ContainsFunc(b.records,
 		func(k *keyRecords) bool { return k.later != 0 && k.later <= t.c.gcHorizon() })
-	b.mayBeDestroyed = t.c.isAtBelowGC() && isDroppedIn(t.c.schema, mode, b.key)
+	b.mayBeDestroyed = t.c.isReadBelowGC() && isDroppedIn(t.c.schema, mode, b.key)
 	b.mayBeCollected = b.mayBeCollected || hidden || b.mayBeDestroyed
 	t.out.Keys++
 	t.voteOnKey(b, all)
-	if len(t.first) < t.c.o.Rows {
-		t.first = append(t.first, listedKey{bytes.Clone(userKey(mode, b.key)), first})
+	if len(t.examples) < t.c.options.Rows {
+		t.examples = append(t.examples, listedKey{bytes.Clone(userKey(mode, b.key)), first})
 	}
 }

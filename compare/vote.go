@@ -49,20 +49,20 @@ const (
 // commitText returns the unchanging parts of the disputed version in a replica, with the hash of
 // its value. It returns abstains unless the replica has a Delete or a readable Put.
 func (b *ballot) commitText(replica int) string {
-	k := b.items[replica]
-	if i := k.find(b.ts); i >= 0 && !b.lock {
+	k := b.records[replica]
+	if i := k.find(b.ts); i >= 0 && !b.aboutLock {
 		return k.commitText(i)
 	}
 	return abstains
 }
 
 func (b *ballot) stance(replica int) stance {
-	k := b.items[replica]
+	k := b.records[replica]
 	switch {
 	// mayBeDestroyed: the table has been dropped, so GC may have deleted the lock.
-	case b.lock && b.mayBeDestroyed && len(k.lock) == 0:
+	case b.aboutLock && b.mayBeDestroyed && len(k.lock) == 0:
 		return lacks
-	case b.lock:
+	case b.aboutLock:
 		return hasOther
 	case k.find(b.ts) < 0, b.lacksOnlyValue(replica):
 		return lacks
@@ -80,9 +80,9 @@ func (b *ballot) lacksOnlyValue(replica int) bool {
 
 // isImpossible tells whether a replica has the disputed record in a form that TiKV never writes.
 func (b *ballot) isImpossible(replica int) bool {
-	k := b.items[replica]
+	k := b.records[replica]
 	i := k.find(b.ts)
-	if b.lock || i < 0 {
+	if b.aboutLock || i < 0 {
 		return false
 	}
 	w, err := mvcc.PeekWrite(k.record(i))
@@ -92,7 +92,7 @@ func (b *ballot) isImpossible(replica int) bool {
 // holder returns the first replica that holds the disputed record, and has lost no vote on it; -1
 // if there is none.
 func (b *ballot) holder() int {
-	for i := range b.items {
+	for i := range b.records {
 		if b.stance(i) == holds && !b.outvoted[i] {
 			return i
 		}
@@ -153,7 +153,7 @@ func (t *tally) hasVote(b *ballot, replica int) bool {
 // TiKV overwrites such a record in two cases. A raw pair without a timestamp (b.ts is 0) gets a new
 // value. Or a rollback sets a flag in a commit record, which leaves its commitText the same.
 func (t *tally) mayBeUncovered(b *ballot, replica int) bool {
-	for i := range b.items {
+	for i := range b.records {
 		rewritten := b.ts == 0 || b.commitText(i) == b.commitText(replica)
 		if rewritten && b.stance(i) == holds && b.answers[i] != abstains &&
 			b.answers[i] != b.answers[replica] && !t.isDamagedAt(b, i) {
@@ -175,7 +175,7 @@ func (t *tally) mayHaveLostDeletion(b *ballot, replica int) bool {
 	if damagedAtAnyKey || b.ts > t.c.gcHorizon() {
 		return false
 	}
-	for i, k := range b.items[:len(t.atIndex)] { // the lagging replicas come after these
+	for i, k := range b.records[:len(t.atIndex)] { // the lagging replicas come after these
 		if len(k.versions) == 0 && t.hasVote(b, i) {
 			return true
 		}
@@ -197,7 +197,7 @@ func (t *tally) voteOnKey(b *ballot, disputes iter.Seq[*dispute]) {
 		holder := b.holder()
 		givenUp := holder >= 0 && (!hasMajority || !b.isKept(odd))
 		if givenUp {
-			t.group.noteDoubted(b, holder, noHeldAt)
+			t.group.noteDoubted(b, holder, notFromLag)
 		}
 		if !hasMajority {
 			undecided, odd = true, t.findUntrusted(b)
@@ -271,7 +271,7 @@ func (t *tally) addFault(f *keyFault, b *ballot, replica int, givenUp bool) {
 
 // isKept tells whether a replica that is not among the odd ones holds the disputed record.
 func (b *ballot) isKept(odd []int) bool {
-	for i := range b.items {
+	for i := range b.records {
 		if b.stance(i) == holds && !b.outvoted[i] && !slices.Contains(odd, i) {
 			return true
 		}

@@ -93,14 +93,14 @@ func (k *keyRecords) hasSameVersion(i int, o *keyRecords, j int) bool {
 	return here == there && a == b
 }
 
-// isCoveredBy tells whether the replica o has come at least as far with a key as k. If not, that is
-// evidence that k has applied more log entries. Two things must hold:
+// isNotAheadOf tells whether the replica o has come at least as far with a key as k. If not, that
+// is evidence that k has applied more log entries. Two things must hold:
 //   - The newest version of o is at least as new as that of k.
 //   - If k has a lock, o has the same lock, or the commit or rollback of its transaction.
 //
 // The result is also true if k has no lock, and a reader finds no row in either replica. GC may
 // have removed the versions of a deleted row from o, so they prove nothing.
-func (k *keyRecords) isCoveredBy(o *keyRecords) bool {
+func (k *keyRecords) isNotAheadOf(o *keyRecords) bool {
 	if len(k.lock) == 0 && k.findVisible(mvcc.MaxTS) < 0 && o.findVisible(mvcc.MaxTS) < 0 {
 		return true
 	}

@@ -30,12 +30,12 @@ type comparison struct {
 	span plan.Span
 	// from is the store that loses the rows. old is "the deleted replica": the replica of that
 	// store before the repair. old is nil if the rows belong to no replica.
-	from *member
-	old  *replica
-	// here are all replicas of the span, before and after the repair. serving are those that serve
-	// it afterwards.
-	here    []*replica
-	serving []*replica
+	from    *member
+	deleted *replica
+	// replicas are all replicas of the span, before and after the repair. serving are those that
+	// serve it afterwards.
+	replicas []*replica
+	serving  []*replica
 	// erased: the store keeps a replica of the span, but the repair has already taken the rows out
 	// of its data.
 	erased bool
@@ -47,34 +47,35 @@ type comparison struct {
 	bystanders []*replica
 	// spaces counts the missing rows by space: one table, one index, or all RawKV pairs.
 	spaces map[space]*tally
-	// shared is set as soon as a keeper is found to have one of the store's versions.
-	shared bool
+	// hasCommonVersion is set as soon as a keeper is found to have one of the store's versions.
+	hasCommonVersion bool
 }
 
 // keeper is a replica that serves a span after the repair. Its rows are its data, and the unapplied
 // entries that it keeps.
 type keeper struct {
 	*replica
-	// old is the replica that the keeper's store has in the span before the repair; nil: none.
-	old      *replica
-	repaired Replica // after the repair
+	// beforeRepair is the replica that the keeper's store has in the span before the repair; nil:
+	// none.
+	beforeRepair *replica
+	afterRepair  Replica // after the repair
 	// waits: TiKV has yet to apply a snapshot or an ingest, which may bring any row.
 	waits bool
-	// traced means that the keeper's log still has all entries of comparison.entriesAfter, so that
-	// every row which they delete is known. compareDigests sets it.
-	traced bool
+	// deletionsKnown means that the keeper's log still has all entries of comparison.entriesAhead,
+	// so that every row which they delete is known. compareDigests sets it.
+	deletionsKnown bool
 }
 
 // newKeeper returns the keeper for r. here are all replicas of the span. r.action is the planned
 // change of r. Without one, the replica stays as its store has described it in r.record.
 func newKeeper(r *replica, here []*replica) *keeper {
-	k := &keeper{replica: r, old: replicaOn(here, r.store, beforeRepair)}
+	k := &keeper{replica: r, beforeRepair: replicaOn(here, r.store, beforeRepair)}
 	if r.action != nil {
-		k.repaired = replicaAfter(r.action)
+		k.afterRepair = replicaAfter(r.action)
 	} else {
-		k.repaired = *r.record
+		k.afterRepair = *r.described
 	}
-	k.waits = k.repaired.Applying
+	k.waits = k.afterRepair.Applying
 	return k
 }
 
@@ -141,7 +142,7 @@ func (c *comparison) addRow(t *tally, row *plan.Row, others otherRows, rule rowR
 			first: []rowKey{{row.Key, plain}}}
 	}
 	rowFate, newest, shared := rule.judge(row, others)
-	c.shared = c.shared || shared
+	c.hasCommonVersion = c.hasCommonVersion || shared
 	if rowFate != kept {
 		t.rows[rowFate].add(thisRow(newest))
 		return
@@ -152,7 +153,7 @@ func (c *comparison) addRow(t *tally, row *plan.Row, others otherRows, rule rowR
 			laterCommit := len(k.Versions) > 0 && k.Versions[0].Commit > l.Start
 			return laterCommit || hasLock(k, l.Start)
 		}
-		if slices.ContainsFunc(others.kept, hasLockOrLaterCommit) {
+		if slices.ContainsFunc(others.ofKeepers, hasLockOrLaterCommit) {
 			continue
 		}
 		if t.locks == nil {
@@ -176,23 +177,24 @@ func (c *comparison) follows(k *keeper, index func(*replica) uint64) bool {
 	// There is no common history if the cluster has gone on without the store that loses the rows
 	// (returned). Nor is there one if the keeper is new on its store, begins empty (DeleteData), or
 	// takes over rows that belonged to no replica (Adopt).
-	case c.from.returned, k.old == nil, k.action != nil && (k.action.DeleteData || k.action.Adopt):
+	case c.from.returned, k.beforeRepair == nil, k.action != nil &&
+		(k.action.DeleteData || k.action.Adopt):
 		return false
 	// The rows belong to no replica, so there is no index. A version in common is the evidence,
 	// unless the store may have lost raft logs with entries that nobody else has.
-	case c.old == nil:
-		return c.shared && !c.from.ForgetsLogs
+	case c.deleted == nil:
+		return c.hasCommonVersion && !c.from.ForgetsLogs
 	// The indexes of two regions cannot be compared. The keeper must have got the keys by a later
 	// split or merge. A version in common, or the tombstone of the merge, confirms that.
-	case k.old.ID != c.old.ID:
-		return c.isOfLaterRegion(k) && (c.shared || c.old.merged)
+	case k.beforeRepair.ID != c.deleted.ID:
+		return c.isOfLaterRegion(k) && (c.hasCommonVersion || c.deleted.merged)
 	}
-	return k.lastIndex() >= index(c.old)
+	return k.lastIndex() >= index(c.deleted)
 }
 
 // lastIndex returns the last log entry that a keeper has, or has had.
 func (k *keeper) lastIndex() uint64 {
-	return max(k.repaired.Last, k.repaired.Applied, k.old.appliedIndex())
+	return max(k.afterRepair.Last, k.afterRepair.Applied, k.beforeRepair.appliedIndex())
 }
 
 // hasSuccessor tells whether some keeper follows the deleted replica up to its commit index.
@@ -205,8 +207,9 @@ func (c *comparison) hasSuccessor() bool {
 // hasApplied tells whether k is a replica of the same region, and has applied at least as far as
 // the deleted one. If k then lacks a row, no pending snapshot or ingest will bring it.
 func (c *comparison) hasApplied(k *keeper) bool {
-	return c.old != nil && k.old != nil && k.old.ID == c.old.ID && !k.repaired.Applying &&
-		c.follows(k, (*replica).appliedIndex) && k.repaired.Applied >= c.old.appliedIndex()
+	return c.deleted != nil && k.beforeRepair != nil && k.beforeRepair.ID == c.deleted.ID &&
+		!k.afterRepair.Applying &&
+		c.follows(k, (*replica).appliedIndex) && k.afterRepair.Applied >= c.deleted.appliedIndex()
 }
 
 // demoteLaggingKeepers makes bystanders of the unchanged keepers that lag behind the deleted
@@ -229,22 +232,23 @@ func (c *comparison) demoteLaggingKeepers() {
 
 // isOfLaterRegion tells whether k has got the keys of the deleted replica by a split or a merge.
 func (c *comparison) isOfLaterRegion(k *keeper) bool {
-	return k.old.Epoch.Version > c.old.Epoch.Version
+	return k.beforeRepair.Epoch.Version > c.deleted.Epoch.Version
 }
 
-// entriesAfter returns the log entries by which a keeper is ahead of the deleted replica. For
+// entriesAhead returns the log entries by which a keeper is ahead of the deleted replica. For
 // example, the deleted replica has committed up to 90, and the keeper has applied up to 100. The
 // result is then 91 to 100. It is empty if a split or a merge is between the two replicas.
-func (c *comparison) entriesAfter(k *keeper) plan.Indexes {
-	if !c.follows(k, (*replica).appliedIndex) || c.old == nil || c.old.record == nil {
+func (c *comparison) entriesAhead(k *keeper) plan.Indexes {
+	if !c.follows(k, (*replica).appliedIndex) || c.deleted == nil || c.deleted.described == nil {
 		return plan.Indexes{}
 	}
-	sameRange := k.old.ID == c.old.ID && k.old.Epoch.Version == c.old.Epoch.Version
-	ahead := k.old.appliedIndex() > c.old.commitIndex()
+	sameRange := k.beforeRepair.ID == c.deleted.ID &&
+		k.beforeRepair.Epoch.Version == c.deleted.Epoch.Version
+	ahead := k.beforeRepair.appliedIndex() > c.deleted.commitIndex()
 	if !sameRange || !ahead {
 		return plan.Indexes{}
 	}
-	return plan.Indexes{First: c.old.commitIndex() + 1, Last: k.old.appliedIndex()}
+	return plan.Indexes{First: c.deleted.commitIndex() + 1, Last: k.beforeRepair.appliedIndex()}
 }
 
 // lagExplainsMissing tells whether the lag of the deleted replica can explain rows that the keepers
@@ -256,15 +260,15 @@ func (c *comparison) lagExplainsMissing(raw bool) bool {
 		case !c.follows(k, (*replica).appliedIndex):
 			return false
 		// There are no indexes to compare, so a keeper that follows counts as ahead.
-		case c.old == nil || k.old.ID != c.old.ID:
+		case c.deleted == nil || k.beforeRepair.ID != c.deleted.ID:
 			return true
 		// Any later entry can delete or replace a raw pair, and leave no trace.
 		case raw:
-			return k.lastIndex() > c.old.appliedIndex()
+			return k.lastIndex() > c.deleted.appliedIndex()
 		}
 		// If the keeper's log still has the entries by which it is ahead (traced), we know which
 		// rows they delete. Its lead then excuses no other row.
-		return k.old.appliedIndex() > c.old.commitIndex() && !k.traced
+		return k.beforeRepair.appliedIndex() > c.deleted.commitIndex() && !k.deletionsKnown
 	})
 }
 

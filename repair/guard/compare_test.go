@@ -31,14 +31,14 @@ func TestLaggingKeepersAreDemoted(t *testing.T) {
 			action: &plan.Action{Kind: plan.ActionRewrite}},
 	}
 	keeperOf := func(k kind) *keeper {
-		r := &replica{Region: k.record.Region, record: &k.record, action: k.action}
-		return &keeper{replica: r, old: r, repaired: k.record}
+		r := &replica{Region: k.record.Region, described: &k.record, action: k.action}
+		return &keeper{replica: r, beforeRepair: r, afterRepair: k.record}
 	}
 	for _, tested := range kinds {
 		for _, other := range kinds {
 			k := keeperOf(tested)
 			c := comparison{from: &member{}, keepers: []*keeper{k, keeperOf(other)},
-				old: &replica{Region: region, record: &Replica{Applied: 10}}}
+				deleted: &replica{Region: region, described: &Replica{Applied: 10}}}
 			c.demoteLaggingKeepers()
 			want := tested.mayBeReplaced && other.isCurrent
 			if slices.Contains(c.bystanders, k.replica) != want ||

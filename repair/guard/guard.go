@@ -56,9 +56,9 @@ func (r Repair) Idle() bool {
 type guard struct {
 	Repair
 	// members are the stores that the guard can read, sorted by id. stores finds them by id.
-	members []*member
-	stores  map[uint64]*member
-	actions map[uint64][]plan.Action // of all stores, members or not
+	members    []*member
+	memberByID map[uint64]*member
+	actions    map[uint64][]plan.Action // of all stores, members or not
 	// replicas are all known replicas, before and after the repair, sorted by start key.
 	// decideLocks may list them again, with the regions of primary keys.
 	replicas []replica
@@ -66,9 +66,9 @@ type guard struct {
 	raw plan.RawForm
 	// until is the T of a rewind, or else mvcc.MaxTS. The deletion of later versions is intended.
 	until mvcc.TS
-	// named has the regions, stores and replicas whose loss the operator has asked for, or must
-	// accept as another problem. Their deleted rows are only a warning.
-	named map[subject]bool
+	// knownLosses has the regions, stores and replicas whose loss the operator has asked for, or
+	// must accept as another problem. Their deleted rows are only a warning.
+	knownLosses map[subject]bool
 	// tombstones are the replicas that the repair deletes.
 	tombstones map[subject]bool
 }
@@ -78,12 +78,12 @@ type member struct {
 	Member
 	Description
 	// returned means that the cluster has gone on without the store, so equal log indexes prove
-	// nothing. findNamed sets it.
+	// nothing. findKnownLosses sets it.
 	returned bool
 	// digests is the store's answer to the last fetchDigests, by the index of the range.
 	digests map[int][]plan.RowDigest
-	// strays is the same for rows outside the store's replicas. findRows sets it.
-	strays map[int][]plan.RowDigest
+	// strayDigests is the same for rows outside the store's replicas. findRows sets it.
+	strayDigests map[int][]plan.RowDigest
 	// tables is the store's schema; nil until fetchSchema has asked for it.
 	tables map[int64]plan.TableName
 	// partialSchema means that damage may hide some tables. fetchSchema sets it.
@@ -141,15 +141,15 @@ func Check(ctx context.Context, r Repair) (map[uint64][]problem.Problem, error) 
 		if unsure {
 			c.from.notCompared.add(lost, g.unreadStores(c)...)
 		} else {
-			g.noteDeleted(c.from, lost, c.here, c.serving)
+			g.noteDeleted(c.from, lost, c.replicas, c.serving)
 		}
 	}
 	return g.makeProblems(ctx)
 }
 
 func newGuard(ctx context.Context, r Repair) (*guard, error) {
-	g := &guard{Repair: r, stores: map[uint64]*member{}, actions: map[uint64][]plan.Action{},
-		until: mvcc.MaxTS, named: map[subject]bool{}, tombstones: map[subject]bool{}}
+	g := &guard{Repair: r, memberByID: map[uint64]*member{}, actions: map[uint64][]plan.Action{},
+		until: mvcc.MaxTS, knownLosses: map[subject]bool{}, tombstones: map[subject]bool{}}
 	if p := r.Plan; p != nil {
 		g.until = cmp.Or(p.ToTS, g.until)
 		for _, s := range p.Stores {
@@ -165,7 +165,7 @@ func newGuard(ctx context.Context, r Repair) (*guard, error) {
 	}
 	slices.SortFunc(g.members, func(a, b *member) int { return cmp.Compare(a.StoreID, b.StoreID) })
 	for _, s := range g.members {
-		g.stores[s.StoreID], g.actions[s.StoreID] = s, s.Actions
+		g.memberByID[s.StoreID], g.actions[s.StoreID] = s, s.Actions
 		g.raw = g.raw.Join(s.Raw)
 	}
 	// TiKV itself deletes the old replicas of a returned store. Treat them as if the repair did.
@@ -173,7 +173,7 @@ func newGuard(ctx context.Context, r Repair) (*guard, error) {
 		g.actions[store] = slices.Concat(g.actions[store], more)
 	}
 	g.findReplicas()
-	g.findNamed()
+	g.findKnownLosses()
 	return g, nil
 }
 
@@ -210,7 +210,7 @@ func (g *guard) comparisons() iter.Seq[comparison] {
 				// A store without a replica in the span can still have stray rows there. findRows
 				// asks all such stores with one query, so one comparison stands for them all. Once
 				// a store has answered with stray rows, it gets comparisons of its own.
-				if !s.Forgets && len(s.strays) == 0 && !slices.ContainsFunc(here,
+				if !s.Forgets && len(s.strayDigests) == 0 && !slices.ContainsFunc(here,
 					func(r *replica) bool { return r.store == s.StoreID }) {
 					if straysCovered {
 						continue
@@ -234,8 +234,9 @@ func (g *guard) comparisons() iter.Seq[comparison] {
 						continue
 					}
 				}
-				if !yield(comparison{span: span, from: s, old: old, here: here, serving: serving,
-					erased: own != nil}) {
+				if !yield(comparison{span: span, from: s, deleted: old, replicas: here,
+					serving: serving,
+					erased:  own != nil}) {
 					return
 				}
 			}
@@ -250,7 +251,7 @@ func (g *guard) comparisons() iter.Seq[comparison] {
 // serves them: then nothing tells where its peers are. Or unreadStores names a store, and no new,
 // empty region replaces the rows.
 func (g *guard) hasUnreadKeepers(c *comparison) bool {
-	if c.from.Forgets && c.old == nil && len(c.serving) == 0 {
+	if c.from.Forgets && c.deleted == nil && len(c.serving) == 0 {
 		return true
 	}
 	return !beginsEmpty(c.serving) && len(g.unreadStores(c)) > 0
@@ -258,12 +259,13 @@ func (g *guard) hasUnreadKeepers(c *comparison) bool {
 
 // unreadStores returns the stores that may keep the rows of a span, and that the guard cannot read.
 func (g *guard) unreadStores(c *comparison) (stores []uint64) {
-	old, serving := c.old, c.serving
+	old, serving := c.deleted, c.serving
 	// add notes a store if the guard cannot read it, and it still exists. A store that is missing
 	// in a plan for the entire cluster is lost. Without a plan, or with a plan for one store
 	// (Alone), all stores are taken to exist.
 	add := func(store uint64) {
-		if g.stores[store] == nil && (g.Plan == nil || g.Plan.Alone || g.Plan.Store(store) != nil) {
+		if g.memberByID[store] == nil &&
+			(g.Plan == nil || g.Plan.Alone || g.Plan.Store(store) != nil) {
 			stores = append(stores, store)
 		}
 	}
@@ -309,17 +311,17 @@ func (g *guard) noteDeleted(s *member, rows []loss, here, keepers []*replica) {
 	var regionIDs []uint64
 	// A loss is named if the operator has asked for it, or must accept it as another problem. The
 	// deleted rows are then only a warning.
-	named := g.named[subject{store: store}]
+	named := g.knownLosses[subject{store: store}]
 	if old := replicaOn(here, store, beforeRepair); old != nil {
 		regionIDs = []uint64{old.ID}
 		// The operator's --tombstone names the loss only if an empty region replaces the replica.
 		tombstone := plan.ByHand{Region: old.ID, Store: store, What: "tombstone"}
 		byOperator := beginsEmpty(keepers) && g.Plan != nil &&
 			slices.Contains(g.Plan.ByHand, tombstone)
-		named = named || g.named[subject{store, old.ID}] || byOperator
+		named = named || g.knownLosses[subject{store, old.ID}] || byOperator
 	}
 	for _, r := range here {
-		named = named || g.named[subject{region: r.ID}] || g.named[subject{store, r.ID}]
+		named = named || g.knownLosses[subject{region: r.ID}] || g.knownLosses[subject{store, r.ID}]
 	}
 	draft := s.deleted[named]
 	draft.add(rows, regionIDs...)
@@ -329,13 +331,13 @@ func (g *guard) noteDeleted(s *member, rows []loss, here, keepers []*replica) {
 // subject is a region (store is 0), a store (region is 0), or a replica.
 type subject struct{ store, region uint64 }
 
-// findNamed fills guard.named with the losses that the operator knows of, so that nobody has to
-// accept a loss twice. It takes them from the problems and from --recreate. It also marks returned
-// stores.
+// findKnownLosses fills guard.named with the losses that the operator knows of, so that nobody has
+// to accept a loss twice. It takes them from the problems and from --recreate. It also marks
+// returned stores.
 //
 // An odd replica counts only if the operator has chosen the winner. If a majority has outvoted it,
 // nobody has agreed to lose its rows.
-func (g *guard) findNamed() {
+func (g *guard) findKnownLosses() {
 	for _, p := range g.Problems {
 		var at struct {
 			Store  uint64 `json:"store_id"`
@@ -352,18 +354,18 @@ func (g *guard) findNamed() {
 		switch p.Name {
 		case new(problem.OddReplica).Name():
 			if at.Winner != 0 {
-				g.named[subject{region: at.Region}] = true
+				g.knownLosses[subject{region: at.Region}] = true
 			}
 		case new(problem.CertainLoss).Name(), new(problem.RecreatedRegion).Name(),
 			new(problem.NoMajority).Name():
-			g.named[subject{region: at.Region}] = true
+			g.knownLosses[subject{region: at.Region}] = true
 		case new(problem.ReturnedStore).Name():
-			g.named[subject{store: at.Store}] = true
-			if s := g.stores[at.Store]; s != nil {
+			g.knownLosses[subject{store: at.Store}] = true
+			if s := g.memberByID[at.Store]; s != nil {
 				s.returned = true
 			}
 		case new(problem.LastReplica).Name(), new(problem.RefusedCopy).Name():
-			g.named[subject{at.Store, at.Region}] = true
+			g.knownLosses[subject{at.Store, at.Region}] = true
 		}
 	}
 	if g.Plan == nil {
@@ -371,7 +373,7 @@ func (g *guard) findNamed() {
 	}
 	for _, h := range g.Plan.ByHand {
 		if h.What == "recreate" {
-			g.named[subject{region: h.Region}] = true
+			g.knownLosses[subject{region: h.Region}] = true
 		}
 	}
 }

@@ -156,7 +156,8 @@ func (l Local) Digests(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, 
 		// Each digest also carries two facts about the raft log. Ingests: an unapplied entry
 		// ingests an SST, which may bring any row. Traced: the search for deleted rows in the
 		// applied entries was complete.
-		d.next, d.raw = plan.RowDigest{Range: i, Ingests: r.log.Ingests, Traced: r.traced}, in.Raw
+		d.next, d.raw = plan.RowDigest{Range: i, Ingests: r.log.Ingests, Traced: r.deletionsKnown},
+			in.Raw
 		// Each given part gets one digest. Without parts, the store divides the range itself.
 		for _, part := range in.Parts {
 			for row := range r.rows(part) {

@@ -109,7 +109,7 @@ func (g *guard) makeProblems(ctx context.Context) (map[uint64][]problem.Problem,
 		return cluster.RowsOf(names, append(f.held(undisputedRows), f.held(disputedRows)...))
 	}
 	out := map[uint64][]problem.Problem{}
-	for id, s := range g.stores {
+	for id, s := range g.memberByID {
 		// A store can have rows-deleted twice. A loss is named if the operator has asked for it, or
 		// must accept it as another problem. Such rows are reported apart, as a mere warning.
 		for _, named := range []bool{false, true} {

@@ -29,23 +29,24 @@ import (
 // stored records with the writes of the log entries that the range names. It skips records that
 // cannot be read. newReader sets it up.
 type reader struct {
-	// q has the settings for all ranges. The reader wants the versions that clients can read
+	// query has the settings for all ranges. The reader wants the versions that clients can read
 	// between q.SafePoint and q.Until. With q.Primaries, it only looks for the outcome of
 	// transactions at their primary keys, and needs no values.
-	q plan.RowQuery
-	// in is the range to read. It has the span, the unapplied entries (Applied, Last] to include,
-	// and whether the data are RawKV pairs (Raw).
-	in plan.RowRange
+	query plan.RowQuery
+	// rowRange is the range to read. It has the span, the unapplied entries (Applied, Last] to
+	// include, and whether the data are RawKV pairs (Raw).
+	rowRange plan.RowRange
 	// readsValues makes the reader hash the value of each version, and notice missing long values.
 	readsValues bool
-	rawMode     scan.RawMode
+	valueFormat scan.RawMode
 	now         uint64 // in seconds since 1970; 0: no raw pair has expired
 	// log has the writes of the log entries, which the cursor lays over the data.
 	log scan.LogOverlay
-	// traced means that the reader knows every row that the entries in.Deletions have deleted. None
-	// of these entries is missing, an ingest or a range delete. traceDeletions sets it.
-	traced bool
-	cursor *scan.Cursor
+	// deletionsKnown means that the reader knows every row that the entries in.Deletions have
+	// deleted. None of these entries is missing, an ingest or a range delete. traceDeletions sets
+	// it.
+	deletionsKnown bool
+	cursor         *scan.Cursor
 	// err is the first error other than damage. noteError sets it, and close returns it.
 	err error
 }
@@ -54,11 +55,12 @@ type reader struct {
 // returns the errors of the setup.
 func (l Local) newReader(ctx context.Context, q plan.RowQuery, in plan.RowRange) *reader {
 	s := l.Store
-	r := &reader{q: q, in: in, readsValues: !q.Primaries, now: uint64(max(0, l.Now.Unix())),
+	r := &reader{query: q, rowRange: in, readsValues: !q.Primaries,
+		now: uint64(max(0, l.Now.Unix())),
 		log: scan.LogOverlay{Spans: []plan.Span{in.Span}, History: true}}
 	if in.Raw {
 		var err error
-		r.rawMode, err = s.RawMode()
+		r.valueFormat, err = s.RawMode()
 		r.noteError(err)
 	}
 	keys := scan.Selection{Log: &r.log, SkipDamage: true}
@@ -108,11 +110,11 @@ func (r *reader) traceDeletions(s *scan.Store) {
 		return q.CF == scan.CFWrite && err == nil && w.Type == mvcc.WriteDelete &&
 			!r.hasLostDeletion(s, q.Key)
 	}
-	entries := r.in.Deletions
+	entries := r.rowRange.Deletions
 	named := uint64(0) // counts the entries that list all keys which they change
 	first := r.log.Begin(scan.Region{}, entries.First-1)
 	ignoreDamage := func(error) {} // an unreadable entry is not counted, so traced stays false
-	err := raftlog.Readable(s.Raft, r.in.RegionID, first, raftlog.After(entries.Last),
+	err := raftlog.Readable(s.Raft, r.rowRange.RegionID, first, raftlog.After(entries.Last),
 		ignoreDamage, func(e raftstate.Entry) error {
 			added := r.log.Add(e)
 			if added && namesItsRows(e) {
@@ -121,7 +123,7 @@ func (r *reader) traceDeletions(s *scan.Store) {
 			return nil
 		})
 	r.noteError(err)
-	r.traced = named == entries.Last-entries.First+1
+	r.deletionsKnown = named == entries.Last-entries.First+1
 	r.log.Ingests = false // these entries are applied, so none of their ingests is pending
 }
 
@@ -170,17 +172,17 @@ func (r *reader) close() error { return cmp.Or(r.err, r.cursor.Close()) }
 // the next one.
 func (r *reader) rows(part plan.Span) iter.Seq[*plan.Row] {
 	return func(yield func(*plan.Row) bool) {
-		var x plan.Row
+		var out plan.Row
 		for row := range r.cursor.Rows(scan.Bounds(part)) {
 			// [1:] drops the data prefix of the database key.
-			x.Key, x.Versions, x.Locks = row.Key[1:], x.Versions[:0], nil
-			r.addStored(&x, row)
-			r.addLogged(&x, row)
-			r.addLocks(&x, row)
+			out.Key, out.Versions, out.Locks = row.Key[1:], out.Versions[:0], nil
+			r.addStored(&out, row)
+			r.addLogged(&out, row)
+			r.addLocks(&out, row)
 			if r.err != nil {
 				return
 			}
-			if len(x.Versions)+len(x.Locks) > 0 && !yield(&x) {
+			if len(out.Versions)+len(out.Locks) > 0 && !yield(&out) {
 				return
 			}
 		}
@@ -193,11 +195,11 @@ func (r *reader) decodeVersion(row *scan.Row, rec scan.Record,
 	withSum bool) (v plan.RowVersion, ok bool) {
 	v = plan.RowVersion{Commit: rec.TS, Logged: rec.Logged}
 	switch {
-	case r.in.Raw && r.q.Raw.Unversioned():
+	case r.rowRange.Raw && r.query.Raw.Unversioned():
 		return r.decodePair(v, rec, withSum), true
-	case !rec.Stamped || rec.TS > r.q.Until: // the key has no timestamp, or is too new
+	case !rec.Stamped || rec.TS > r.query.Until: // the key has no timestamp, or is too new
 		return v, false
-	case r.in.Raw:
+	case r.rowRange.Raw:
 		return r.decodePair(v, rec, withSum), mvcc.IsRawV2Prefix(row.Key)
 	}
 	w, err := mvcc.ParseWrite(rec.Value)
@@ -207,7 +209,7 @@ func (r *reader) decodeVersion(row *scan.Row, rec scan.Record,
 	v.Start, v.Deleted = w.StartTS, w.Type == mvcc.WriteDelete
 	// A query for primary keys asks whether a transaction has committed. A record of the type Lock
 	// shows that, too.
-	showsCommit := r.q.Primaries && w.Type == mvcc.WriteLock
+	showsCommit := r.query.Primaries && w.Type == mvcc.WriteLock
 	if w.Type != mvcc.WritePut && !v.Deleted && !showsCommit {
 		return v, false
 	}
@@ -239,7 +241,7 @@ func (r *reader) decodePair(v plan.RowVersion, rec scan.Record, withSum bool) pl
 	if v.NoValue {
 		return v
 	}
-	value, expiry, deleted, err := r.rawMode.Parse(stored)
+	value, expiry, deleted, err := r.valueFormat.Parse(stored)
 	if err != nil {
 		value = stored
 	}
@@ -262,7 +264,7 @@ func sumOf(v plan.RowVersion, value []byte) uint64 {
 // addStored adds the versions that the data has, the newest first. It stops after the oldest
 // version that a client can read: the first one at or below the safe point, or the newest one of a
 // raw pair. With r.in.History, it adds the older versions, too, but does not hash their values.
-func (r *reader) addStored(x *plan.Row, row *scan.Row) {
+func (r *reader) addStored(out *plan.Row, row *scan.Row) {
 	obsolete := false // no reader gets the versions that follow
 	for _, rec := range row.Versions {
 		if rec.Logged {
@@ -272,9 +274,9 @@ func (r *reader) addStored(x *plan.Row, row *scan.Row) {
 		if !ok {
 			continue
 		}
-		x.Versions = append(x.Versions, v)
-		obsolete = r.in.Raw || v.Commit <= r.q.SafePoint
-		if obsolete && !r.in.History {
+		out.Versions = append(out.Versions, v)
+		obsolete = r.rowRange.Raw || v.Commit <= r.query.SafePoint
+		if obsolete && !r.rowRange.History {
 			return
 		}
 	}
@@ -282,7 +284,7 @@ func (r *reader) addStored(x *plan.Row, row *scan.Row) {
 
 // addLogged merges the versions that the log entries write into x.Versions, newest first. Call it
 // after addStored.
-func (r *reader) addLogged(x *plan.Row, row *scan.Row) {
+func (r *reader) addLogged(out *plan.Row, row *scan.Row) {
 	for _, rec := range row.Versions {
 		if !rec.Logged {
 			continue
@@ -291,29 +293,29 @@ func (r *reader) addLogged(x *plan.Row, row *scan.Row) {
 		if !ok {
 			continue
 		}
-		i, there := slices.BinarySearchFunc(x.Versions, v.Commit,
+		i, there := slices.BinarySearchFunc(out.Versions, v.Commit,
 			func(v plan.RowVersion, ts mvcc.TS) int { return cmp.Compare(ts, v.Commit) })
 		switch {
 		case !there:
-			x.Versions = slices.Insert(x.Versions, i, v)
-		case v.Sum != 0 || x.Versions[i].NoValue: // the entry replaces the record
-			x.Versions[i] = v
+			out.Versions = slices.Insert(out.Versions, i, v)
+		case v.Sum != 0 || out.Versions[i].NoValue: // the entry replaces the record
+			out.Versions[i] = v
 		}
 	}
 }
 
 // addLocks adds the prewrites in the data and in the log entries, once for each transaction.
-func (r *reader) addLocks(x *plan.Row, row *scan.Row) {
+func (r *reader) addLocks(out *plan.Row, row *scan.Row) {
 	for _, rec := range row.Locks {
 		l, err := mvcc.ParseLock(rec.Value)
-		if err != nil || l.StartTS > r.q.Until {
+		if err != nil || l.StartTS > r.query.Until {
 			continue
 		}
 		writes := l.Type == mvcc.LockPut || l.Type == mvcc.LockDelete
 		// On a primary key, a prewrite that changes no data counts, too.
-		onPrimary := r.q.Primaries && !l.Pessimistic()
-		if (writes || onPrimary) && !hasLock(x, l.StartTS) {
-			x.Locks = append(x.Locks, plan.RowLock{Start: l.StartTS, Async: l.AsyncCommit,
+		onPrimary := r.query.Primaries && !l.Pessimistic()
+		if (writes || onPrimary) && !hasLock(out, l.StartTS) {
+			out.Locks = append(out.Locks, plan.RowLock{Start: l.StartTS, Async: l.AsyncCommit,
 				Primary: bytes.Clone(l.Primary)})
 		}
 	}

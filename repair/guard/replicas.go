@@ -22,10 +22,10 @@ import (
 type replica struct {
 	*raftstate.Region
 	store uint64
-	// record is the replica as its store describes it before the repair. It is nil if the repair
+	// described is the replica as its store describes it before the repair. It is nil if the repair
 	// creates the replica, or if the guard cannot read that store.
-	record *Replica
-	action *plan.Action // nil: the repair leaves it alone
+	described *Replica
+	action    *plan.Action // nil: the repair leaves it alone
 	// before and after tell whether the replica exists with this range before the repair, and after
 	// it.
 	before, after bool
@@ -49,18 +49,18 @@ func (r *replica) serves() bool {
 }
 
 func (r *replica) appliedIndex() uint64 {
-	if r.record == nil {
+	if r.described == nil {
 		return 0
 	}
-	return r.record.Applied
+	return r.described.Applied
 }
 
 // commitIndex returns the last entry that the replica has, and knows to be committed.
 func (r *replica) commitIndex() uint64 {
-	if r.record == nil {
+	if r.described == nil {
 		return 0
 	}
-	return max(r.record.Applied, min(r.record.Commit, r.record.Last))
+	return max(r.described.Applied, min(r.described.Commit, r.described.Last))
 }
 
 // replicaAfter returns the replica that an action writes.
@@ -95,7 +95,7 @@ func (g *guard) findReplicas() {
 	}
 	for store, actions := range g.actions {
 		records, actionOf := map[uint64]*Replica{}, map[uint64]*plan.Action{}
-		if s := g.stores[store]; s != nil {
+		if s := g.memberByID[store]; s != nil {
 			for i, r := range s.Replicas {
 				records[r.Region.ID] = &s.Replicas[i]
 			}
@@ -116,7 +116,7 @@ func (g *guard) findReplicas() {
 				// The action then stands in for the old replica.
 				r.before = g.Plan == nil && records[a.RegionID] == nil
 			case plan.ActionRewrite:
-				r.record, r.after = records[a.RegionID], true
+				r.described, r.after = records[a.RegionID], true
 			default:
 				r.after = true
 			}
@@ -127,7 +127,7 @@ func (g *guard) findReplicas() {
 		// Add the replicas from before the repair. Those without an action also exist after it.
 		for id, r := range records {
 			all = append(all,
-				replica{Region: r.Region, store: store, record: r, action: actionOf[id],
+				replica{Region: r.Region, store: store, described: r, action: actionOf[id],
 					before: true, after: actionOf[id] == nil, merged: merged[id]})
 		}
 	}

@@ -82,14 +82,14 @@ func (s *member) askDigests(ctx context.Context, q plan.RowQuery) (map[int][]pla
 // transactional rows.
 type stretch struct {
 	*comparison
-	in plan.RowRange // on the store that loses them
+	rowRange plan.RowRange // on the store that loses them
 	// open are the digests whose rows are not yet found or counted as missing. findRows sets them,
 	// and compareDigests takes out those that it settles.
 	open []plan.RowDigest
 	// These are the indexes of the ranges in the current round: of the store that loses the rows,
 	// of each keeper, and of each bystander.
-	own                int
-	kept, ofBystanders []int
+	fromIndex                       int
+	keeperIndexes, bystanderIndexes []int
 }
 
 // addKeeperRanges adds the open parts of a stretch to the queries of its keepers, and returns these
@@ -99,16 +99,16 @@ func (g *guard) addKeeperRanges(r round, s *stretch, history bool) (parts []plan
 	for _, d := range s.open {
 		parts = append(parts, d.Span)
 	}
-	s.kept = s.kept[:0]
+	s.keeperIndexes = s.keeperIndexes[:0]
 	for _, k := range s.keepers {
-		in := plan.RowRange{Span: s.span, Raw: s.in.Raw, RegionID: k.ID,
-			Applied: k.repaired.Applied,
-			Last:    k.repaired.Last, Version: k.Epoch.Version, Parts: parts, History: history}
+		in := plan.RowRange{Span: s.span, Raw: s.rowRange.Raw, RegionID: k.ID,
+			Applied: k.afterRepair.Applied,
+			Last:    k.afterRepair.Last, Version: k.Epoch.Version, Parts: parts, History: history}
 		if !in.Raw {
 			// If the keeper is ahead in the log, the entries between may have deleted rows.
-			in.Deletions = s.entriesAfter(k)
+			in.Deletions = s.entriesAhead(k)
 		}
-		s.kept = append(s.kept, r.add(g.stores[k.store], in))
+		s.keeperIndexes = append(s.keeperIndexes, r.add(g.memberByID[k.store], in))
 	}
 	return parts
 }
@@ -134,7 +134,7 @@ func (g *guard) findRows(ctx context.Context) (found []*comparison, out []*stret
 	// Send both queries, even if the first one fails: a plan file must get all open questions.
 	replicasErr := g.fetchDigests(ctx, r)
 	straysErr := forEachInParallel(g.members, func(s *member) (err error) {
-		s.strays, err = s.askDigests(ctx, strays)
+		s.strayDigests, err = s.askDigests(ctx, strays)
 		return err
 	})
 	if err := cmp.Or(replicasErr, straysErr); err != nil {
@@ -148,13 +148,13 @@ func (g *guard) findRows(ctx context.Context) (found []*comparison, out []*stret
 		switch {
 		case !c.isStray():
 			next[c.from] += len(c.ranges(g.raw))
-		case len(c.from.strays) == 0:
+		case len(c.from.strayDigests) == 0:
 			continue
 		default:
 			for !bytes.Equal(strays.Ranges[stray].Start, c.span.Start) {
 				stray++
 			}
-			digests, first = c.from.strays, stray
+			digests, first = c.from.strayDigests, stray
 		}
 		var begun *comparison
 		for i, in := range c.ranges(g.raw) {
@@ -163,7 +163,7 @@ func (g *guard) findRows(ctx context.Context) (found []*comparison, out []*stret
 					begun = g.beginComparison(c)
 					found = append(found, begun)
 				}
-				out = append(out, &stretch{comparison: begun, in: in, open: open})
+				out = append(out, &stretch{comparison: begun, rowRange: in, open: open})
 			}
 		}
 	}
@@ -172,20 +172,20 @@ func (g *guard) findRows(ctx context.Context) (found []*comparison, out []*stret
 
 // beginComparison prepares a comparison in whose span the store has rows.
 func (g *guard) beginComparison(c comparison) *comparison {
-	c.here, c.spaces = slices.Clone(c.here), map[space]*tally{}
+	c.replicas, c.spaces = slices.Clone(c.replicas), map[space]*tally{}
 	// The keepers are the serving replicas that the guard can read. There are none to ask if the
 	// region begins empty, or if the repair has erased the rows.
 	for _, k := range c.serving {
-		if g.stores[k.store] != nil && !beginsEmpty(c.serving) && !c.erased {
-			c.keepers = append(c.keepers, newKeeper(k, c.here))
+		if g.memberByID[k.store] != nil && !beginsEmpty(c.serving) && !c.erased {
+			c.keepers = append(c.keepers, newKeeper(k, c.replicas))
 		}
 	}
 	// The bystanders are the old replicas of other stores that do not serve the span afterwards.
-	for _, r := range c.here {
-		if len(c.keepers) == 0 || r.record == nil || r.store == c.from.StoreID {
+	for _, r := range c.replicas {
+		if len(c.keepers) == 0 || r.described == nil || r.store == c.from.StoreID {
 			continue
 		}
-		isOld := r == replicaOn(c.here, r.store, beforeRepair)
+		isOld := r == replicaOn(c.replicas, r.store, beforeRepair)
 		if isOld && replicaOn(c.serving, r.store, afterRepair) == nil {
 			c.bystanders = append(c.bystanders, r)
 		}
@@ -196,7 +196,7 @@ func (g *guard) beginComparison(c comparison) *comparison {
 
 // isStray tells whether the store's rows in the span belong to no replica. That is not known if the
 // store gives up replicas whose region records are lost (Forgets).
-func (c *comparison) isStray() bool { return c.old == nil && !c.erased && !c.from.Forgets }
+func (c *comparison) isStray() bool { return c.deleted == nil && !c.erased && !c.from.Forgets }
 
 // ranges selects the rows that the store loses. With c.erased, the store keeps its replica, and
 // loses only the rows that the repair has deleted from it.
@@ -206,7 +206,7 @@ func (c *comparison) ranges(form plan.RawForm) (out []plan.RowRange) {
 			RegionID: replicaOn(c.serving, c.from.StoreID, afterRepair).ID}}
 	}
 	for _, raw := range rawFlags(form) {
-		out = append(out, committedRows(c.old, c.span, raw))
+		out = append(out, committedRows(c.deleted, c.span, raw))
 	}
 	return out
 }
@@ -238,7 +238,7 @@ func (g *guard) compareDigests(ctx context.Context, all []*stretch) error {
 			// equal: a keeper has exactly these rows. some: a keeper has any row in this part.
 			equal, some := false, false
 			for j, k := range s.keepers {
-				kept := g.stores[k.store].digests[s.kept[j]]
+				kept := g.memberByID[k.store].digests[s.keeperIndexes[j]]
 				if len(kept) != len(s.open) {
 					return errors.New("guard: a store has not sent all digests")
 				}
@@ -249,11 +249,11 @@ func (g *guard) compareDigests(ctx context.Context, all []*stretch) error {
 					k.waits = true
 				}
 				// Traced: the log shows every row that the entries in RowRange.Deletions delete.
-				k.traced = k.traced || kept[i].Traced
+				k.deletionsKnown = k.deletionsKnown || kept[i].Traced
 			}
 			switch {
 			case equal:
-				s.shared = true
+				s.hasCommonVersion = true
 			// The third round must see the single rows. It also collects the locks, of which a
 			// digest has only the number.
 			case some, d.Locks > 0 && !g.hasUnreadKeepers(s.comparison):
@@ -271,12 +271,12 @@ func (g *guard) compareDigests(ctx context.Context, all []*stretch) error {
 // case. d.Lost lose their newest version, d.Partly lose an older one, and d.Gone are so old that GC
 // may have deleted them.
 func (g *guard) countAllAsMissing(s *stretch, d plan.RowDigest) {
-	t := s.tally(space{d.Table, d.Index, s.in.Raw})
+	t := s.tally(space{d.Table, d.Index, s.rowRange.Raw})
 	for f, n := range map[fate]plan.RowCount{lost: d.Lost, maybeCollected: d.Gone,
 		partlyLost: d.Partly} {
 		rows := missingRows{RowCount: n, keys: d.Span}
 		if len(d.FirstMissed) > 0 {
-			rows.first = []rowKey{{d.FirstMissed, s.in.Raw && g.raw.Unversioned()}}
+			rows.first = []rowKey{{d.FirstMissed, s.rowRange.Raw && g.raw.Unversioned()}}
 		}
 		t.rows[f].add(rows)
 	}
@@ -289,12 +289,13 @@ func (g *guard) compareRows(ctx context.Context, all []*stretch) error {
 	// Ask for the open parts: on the store that loses them, on the keepers, and on the bystanders.
 	for _, s := range all {
 		const withHistory = true
-		s.in.Parts = g.addKeeperRanges(r, s, withHistory)
-		s.own = r.add(s.from, s.in)
+		s.rowRange.Parts = g.addKeeperRanges(r, s, withHistory)
+		s.fromIndex = r.add(s.from, s.rowRange)
 		for _, bystander := range s.bystanders {
-			in := committedRows(bystander, s.span, s.in.Raw)
-			in.Parts, in.History = s.in.Parts, true
-			s.ofBystanders = append(s.ofBystanders, r.add(g.stores[bystander.store], in))
+			in := committedRows(bystander, s.span, s.rowRange.Raw)
+			in.Parts, in.History = s.rowRange.Parts, true
+			s.bystanderIndexes = append(s.bystanderIndexes,
+				r.add(g.memberByID[bystander.store], in))
 		}
 	}
 	streams := map[*member]*stream{}
@@ -318,15 +319,15 @@ func (g *guard) compareRows(ctx context.Context, all []*stretch) error {
 			return err
 		}
 		var names spaceFinder
-		unversioned := s.in.Raw && g.raw.Unversioned()
+		unversioned := s.rowRange.Raw && g.raw.Unversioned()
 		// A raw pair without versions is overwritten in place. If a keeper is ahead in the log,
 		// another value there is no conflict (replaced).
-		rule := rowRule{raw: s.in.Raw, safePoint: g.SafePoint,
-			replaced: unversioned && s.lagExplainsMissing(s.in.Raw)}
+		rule := rowRule{raw: s.rowRange.Raw, safePoint: g.SafePoint,
+			replaced: unversioned && s.lagExplainsMissing(s.rowRange.Raw)}
 		own := streams[s.from]
-		for own.seek(s.own, nil); own.ok && own.row.Range == s.own; own.next() {
+		for own.seek(s.fromIndex, nil); own.ok && own.row.Range == s.fromIndex; own.next() {
 			x := &own.row
-			counts := s.tally(names.of(x.Key, s.in.Raw))
+			counts := s.tally(names.of(x.Key, s.rowRange.Raw))
 			others := g.seekOtherRows(streams, s, x.Key)
 			s.addRow(counts, x, others, rule, unversioned)
 		}
@@ -337,15 +338,15 @@ func (g *guard) compareRows(ctx context.Context, all []*stretch) error {
 // seekOtherRows moves the streams of the keepers and bystanders of a stretch to a key.
 func (g *guard) seekOtherRows(streams map[*member]*stream, s *stretch, key []byte) (c otherRows) {
 	for i, k := range s.keepers {
-		if v := streams[g.stores[k.store]]; v.seek(s.kept[i], key) {
-			c.kept = append(c.kept, &v.row)
+		if v := streams[g.memberByID[k.store]]; v.seek(s.keeperIndexes[i], key) {
+			c.ofKeepers = append(c.ofKeepers, &v.row)
 			if k.action != nil && k.action.Join != nil {
 				c.joined = append(c.joined, &v.row)
 			}
 		}
 	}
 	for i, w := range s.bystanders {
-		if v := streams[g.stores[w.store]]; v.seek(s.ofBystanders[i], key) {
+		if v := streams[g.memberByID[w.store]]; v.seek(s.bystanderIndexes[i], key) {
 			c.ofBystanders = append(c.ofBystanders, &v.row)
 		}
 	}
@@ -434,8 +435,8 @@ func (g *guard) decideLocks(ctx context.Context, all []*comparison) error {
 		}
 		for _, s := range g.members {
 			in := plan.RowRange{Span: span, Parts: parts, History: true}
-			if old := replicaOn(here, s.StoreID, beforeRepair); old != nil && old.record != nil {
-				in.RegionID, in.Applied, in.Last = old.ID, old.appliedIndex(), old.record.Last
+			if old := replicaOn(here, s.StoreID, beforeRepair); old != nil && old.described != nil {
+				in.RegionID, in.Applied, in.Last = old.ID, old.appliedIndex(), old.described.Last
 			}
 			r.add(s, in)
 		}

@@ -81,7 +81,7 @@ type rowRule struct {
 
 // otherRows are what the other stores have of a row.
 type otherRows struct {
-	kept []*plan.Row // the row on each keeper, after the repair
+	ofKeepers []*plan.Row // the row on each keeper, after the repair
 	// joined are those of kept whose replicas take rows from other stores.
 	joined []*plan.Row
 	// ofBystanders are the rows of replicas that lag, or do not serve afterwards. They only give
@@ -90,26 +90,26 @@ type otherRows struct {
 }
 
 // findVersion looks for the version v in a keeper's row, and returns what the row has in its place.
-func (r rowRule) findVersion(k *plan.Row, v plan.RowVersion) outcome {
+func (r rowRule) findVersion(row *plan.Row, v plan.RowVersion) outcome {
 	i := 0 // the versions before i are newer
-	for i < len(k.Versions) && k.Versions[i].Commit > v.Commit {
+	for i < len(row.Versions) && row.Versions[i].Commit > v.Commit {
 		i++
 	}
-	there := i < len(k.Versions) && k.Versions[i].Commit == v.Commit && !k.Versions[i].NoValue
+	there := i < len(row.Versions) && row.Versions[i].Commit == v.Commit && !row.Versions[i].NoValue
 	switch {
-	case there && (r.replaced || !k.Versions[i].Contradicts(v)):
+	case there && (r.replaced || !row.Versions[i].Contradicts(v)):
 		return same
-	case !there && hasLock(k, v.Start): // the keeper still has the prewrite of v
+	case !there && hasLock(row, v.Start): // the keeper still has the prewrite of v
 		return covered
 	// A newer version hides v from all readers: RawKV reads only the newest one, and nobody reads
 	// below the safe point.
-	case i > 0 && (r.raw || k.Versions[i-1].Commit <= r.safePoint):
+	case i > 0 && (r.raw || row.Versions[i-1].Commit <= r.safePoint):
 		return covered
 	case there:
 		return conflicting
 	case i > 0:
 		return superseded
-	case len(k.Versions) > 0:
+	case len(row.Versions) > 0:
 		return older
 	}
 	return absent
@@ -117,14 +117,14 @@ func (r rowRule) findVersion(k *plan.Row, v plan.RowVersion) outcome {
 
 // judge returns the fate of the row x of a deleted replica. newest is the latest commit among the
 // versions whose fate is not kept. shared tells whether a keeper has any version of x.
-func (r rowRule) judge(x *plan.Row, c otherRows) (worst fate, newest mvcc.TS, shared bool) {
-	for i, v := range x.Versions {
+func (r rowRule) judge(row *plan.Row, others otherRows) (worst fate, newest mvcc.TS, shared bool) {
+	for i, v := range row.Versions {
 		best := absent
-		for _, k := range c.kept {
+		for _, k := range others.ofKeepers {
 			best = max(best, r.findVersion(k, v))
 		}
 		shared = shared || best == same
-		if f := r.fateOf(v, i == 0, best, c); f != kept {
+		if f := r.fateOf(v, i == 0, best, others); f != kept {
 			worst, newest = max(worst, f), max(newest, v.Commit)
 		}
 	}
@@ -133,11 +133,11 @@ func (r rowRule) judge(x *plan.Row, c otherRows) (worst fate, newest mvcc.TS, sh
 
 // fateOf returns the fate of the version v of a deleted replica. isNewest tells whether v is the
 // newest version of its row there. best is the best outcome of findVersion on any keeper.
-func (r rowRule) fateOf(v plan.RowVersion, isNewest bool, best outcome, c otherRows) fate {
+func (r rowRule) fateOf(v plan.RowVersion, isNewest bool, best outcome, others otherRows) fate {
 	switch {
 	// Nothing is lost if a keeper has or covers v. The same holds if v itself is faulty: it has no
 	// value, or a majority has another record in its place.
-	case best >= covered, v.NoValue, best == conflicting && c.outvote(v):
+	case best >= covered, v.NoValue, best == conflicting && others.outvote(v):
 		return kept
 	case best == conflicting:
 		return disputed
@@ -145,7 +145,7 @@ func (r rowRule) fateOf(v plan.RowVersion, isNewest bool, best outcome, c otherR
 	case v.Deleted && best != older:
 		return kept
 	// A row that all keepers lack is no loss if a bystander shows that a client has deleted it.
-	case best == absent && c.showDeleted(v):
+	case best == absent && others.showDeleted(v):
 		return kept
 	// A newer version exists, so only a read at an earlier time misses v.
 	case !isNewest || best == superseded:
@@ -172,7 +172,7 @@ func (c otherRows) outvote(v plan.RowVersion) bool {
 	for _, x := range c.ofBystanders {
 		votes[sumOf(x)]++
 	}
-	for _, x := range c.kept {
+	for _, x := range c.ofKeepers {
 		// A record that a keeper may have taken from a bystander is no second vote.
 		if sum := sumOf(x); votes[sum] == 0 || !slices.Contains(c.joined, x) {
 			votes[sum]++
@@ -183,7 +183,9 @@ func (c otherRows) outvote(v plan.RowVersion) bool {
 	for _, n := range votes {
 		all += n
 	}
-	return slices.ContainsFunc(c.kept, func(x *plan.Row) bool { return 2*votes[sumOf(x)] > all })
+	return slices.ContainsFunc(c.ofKeepers, func(x *plan.Row) bool {
+		return 2*votes[sumOf(x)] > all
+	})
 }
 
 // showDeleted tells whether a bystander has a deletion of the row that is newer than v.

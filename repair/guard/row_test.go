@@ -58,14 +58,14 @@ func TestFates(t *testing.T) {
 		{"15=a", "15=b", "15=c", disputed},
 		{"15=a", "15=b; 15=b", "15=a", disputed},
 	} {
-		others := otherRows{kept: rowsOfText(c.kept), ofBystanders: rowsOfText(c.witnessed)}
+		others := otherRows{ofKeepers: rowsOfText(c.kept), ofBystanders: rowsOfText(c.witnessed)}
 		if got, _, _ := rule.judge(rowsOfText(c.deleted)[0], others); got != c.want {
 			t.Errorf("%+v: fate %d", c, got)
 		}
 	}
 	// The keeper may have taken its record from the witness.
-	others := otherRows{kept: rowsOfText("15=b"), ofBystanders: rowsOfText("15=b")}
-	others.joined = others.kept
+	others := otherRows{ofKeepers: rowsOfText("15=b"), ofBystanders: rowsOfText("15=b")}
+	others.joined = others.ofKeepers
 	if got, _, _ := rule.judge(rowsOfText("15=a")[0], others); got != disputed {
 		t.Errorf("after a join: fate %d", got)
 	}
@@ -89,12 +89,12 @@ func TestKeptMeansKept(t *testing.T) {
 	for _, deleted := range all[1:] {
 		for _, keeper := range all {
 			for _, witness := range all {
-				x, others := rowsOfText(deleted), otherRows{kept: rowsOfText(keeper),
+				x, others := rowsOfText(deleted), otherRows{ofKeepers: rowsOfText(keeper),
 					ofBystanders: rowsOfText(witness)}
 				if got, _, _ := (rowRule{safePoint: 10}).judge(x[0], others); got != kept {
 					continue
 				}
-				own, served := newest(x), newest(others.kept)
+				own, served := newest(x), newest(others.ofKeepers)
 				same := fmt.Sprintf("%d=%c", served.Commit, rune(served.Sum))
 				switch {
 				case own.NoValue, own == served, served.Commit > own.Commit:
