@@ -118,7 +118,7 @@ func (a *app) backupCmd(name, question string,
 			d = new(console.Doc)
 			d.Line("%s", undoneUntil[bo.Until])
 		} else if name == "undo" {
-			s := a.deployed.withHold(a.StateOnAllHosts(cmd.Context(), stores))
+			s := a.deployed.adviseOnHold(a.StateOnAllHosts(cmd.Context(), stores))
 			for _, b := range result.Stores {
 				b.SetNext(s.Next)
 			}
@@ -139,7 +139,7 @@ func (a *app) backupCmd(name, question string,
 func (a *app) reachOtherStores(given, places []string) []ask.Store {
 	// If the arguments are nodes of a deployment, use its directories. The recorded ones may be out
 	// of date.
-	if t := a.deployed; t != nil && len(t.chosen) == len(given) {
+	if t := a.deployed; t != nil && len(t.namedByArgs) == len(given) {
 		known := t.Nodes.Of(deploy.TiKV).Dirs()
 		// If the deployment still has all recorded places, keep to these: its other stores were no
 		// part of the repair. Otherwise take all stores that are not left out.

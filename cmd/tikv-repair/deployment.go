@@ -40,9 +40,9 @@ type deployed struct {
 	// implied are the nodes that suggested commands do not get in their --without. Most need no
 	// flag, because the next command leaves them out by itself. Others are only silent or empty,
 	// and the operator must decide whether they are lost.
-	leftOut, namedByWithout, implied deploy.Nodes
-	// reasons has a line for the screen for each group of nodes that leaveOut has added.
-	reasons []string
+	leftOut, namedByWithout, omittedFromAdvice deploy.Nodes
+	// leftOutLines has a line for the screen for each group of nodes that leaveOut has added.
+	leftOutLines []string
 	// lastRepair is the newest repair of the cluster. lostAtLastRepair is the part of leftOut that
 	// this repair has given up. leaveOutLostEarlier sets both, and also notedLost and tried.
 	lastRepair       steps.LastRepair
@@ -60,18 +60,19 @@ type deployed struct {
 	// entireCluster is true if the command has no arguments. Otherwise chosen are the nodes that
 	// the arguments name.
 	entireCluster bool
-	chosen        deploy.Nodes
-	// given are the nodes that become the arguments of the command, and members those for its --pd.
-	// otherArgs are its arguments that name no node.
-	given, members deploy.Nodes
-	otherArgs      []string
+	namedByArgs   deploy.Nodes
+	// argNodes are the nodes that become the arguments of the command, and members those for its
+	// --pd. otherArgs are its arguments that name no node.
+	argNodes, pdFlagNodes deploy.Nodes
+	otherArgs             []string
 	// livePD caches the answer of askRunningPD; nil before its first call.
 	livePD *pdstate.Summary
 }
 
 // scope returns the part of the cluster that the run is about.
 func (t *deployed) scope() deploy.Scope {
-	return deploy.Scope{Nodes: slices.Concat(t.given, t.members), Out: t.leftOut, Named: t.chosen,
+	return deploy.Scope{Nodes: slices.Concat(t.argNodes, t.pdFlagNodes), Out: t.leftOut,
+		Named: t.namedByArgs,
 		Whole: t.hasAllStores()}
 }
 
@@ -83,7 +84,7 @@ func (t *deployed) remaining(roles ...deploy.Role) deploy.Nodes {
 // hasAllStores tells whether the command gets every store that is not left out. That is so if it
 // has no arguments, or if they name all these stores.
 func (t *deployed) hasAllStores() bool {
-	return t.entireCluster || len(t.remaining(deploy.TiKV).Without(t.chosen)) == 0
+	return t.entireCluster || len(t.remaining(deploy.TiKV).Without(t.namedByArgs)) == 0
 }
 
 var (
@@ -136,7 +137,7 @@ func (a *app) addDeploymentSupport(cmd *cobra.Command) {
 		a.remindOfHold(cmd)
 		// If a node runs or is empty, the deployment has better advice than the command.
 		switch t, class := a.deployed, console.ClassOf(err); {
-		case t == nil || (!t.entireCluster && t.chosen == nil): // the command has used no node
+		case t == nil || (!t.entireCluster && t.namedByArgs == nil): // the command has used no node
 		case errors.Is(class, base.ErrInUse) && !errors.Is(err, base.ErrOtherRun):
 			return advise(err, t.AdviseStop(t.scope()))
 		case errors.Is(class, base.ErrNotStore):
@@ -204,7 +205,7 @@ func (a *app) selectNodes(cmd *cobra.Command, d deploy.Deployment, args []string
 		recordsLeftOut: cmd.Name() == "recover" || cmd.Name() == "reset"}
 	a.deployed, a.Hosts.Route, a.Hosts.Shorten = t, t.route, t.shorten
 	// If a repair keeps pods stopped (a hold), commands such as resume work on these pods.
-	if args, err = t.argsAfterHold(cmd, args); err != nil {
+	if args, err = t.argsDuringHold(cmd, args); err != nil {
 		return err
 	}
 	t.entireCluster = len(args) == 0
@@ -216,12 +217,12 @@ func (a *app) selectNodes(cmd *cobra.Command, d deploy.Deployment, args []string
 	t.namedByWithout = t.leaveOut(t.Nodes.Named(*listFlag(cmd, "without")...), "--without")
 	// --failed-stores leaves out stores, too. lostHosts are the entire hosts among its values.
 	lostHosts := t.leaveOutFailed(listFlag(cmd, "failed-stores"))
-	if t.otherArgs, err = t.choose(args); err != nil {
+	if t.otherArgs, err = t.resolveArgs(args); err != nil {
 		return err
 	}
 	// If resume has only the last held servers to start, it needs no directory.
-	if cmd.Name() == "resume" && t.isEnding() {
-		t.leaveOutOfHold(cmd)
+	if cmd.Name() == "resume" && t.onlyHoldRemains() {
+		t.leaveOutAsHoldDid(cmd)
 		return nil
 	}
 	nodes, members := t.nodesOf(cmd)
@@ -233,7 +234,7 @@ func (a *app) selectNodes(cmd *cobra.Command, d deploy.Deployment, args []string
 	if err := a.reachNodes(cmd, slices.Concat(nodes, members), lostHosts); err != nil {
 		return err
 	}
-	t.given, t.members = nodes.Without(t.leftOut), members.Without(t.leftOut)
+	t.argNodes, t.pdFlagNodes = nodes.Without(t.leftOut), members.Without(t.leftOut)
 	return nil
 }
 
@@ -242,7 +243,7 @@ func (a *app) setArguments(cmd *cobra.Command) (dirs []string, err error) {
 	t := a.deployed
 	// Suggested commands copy --without from this one. Complete the flag, so that they leave out
 	// the same nodes.
-	if named := t.leftOut.Without(t.implied); len(named) > 0 {
+	if named := t.leftOut.Without(t.omittedFromAdvice); len(named) > 0 {
 		*listFlag(cmd, "without"), cmd.Flag("without").Changed = t.names(named), true
 	}
 	a.Nodes = look.Nodes{Stores: t.remaining(deploy.TiKV).Dirs(),
@@ -254,12 +255,12 @@ func (a *app) setArguments(cmd *cobra.Command) (dirs []string, err error) {
 	if cmd.Name() == "check" && t.stopsServers() {
 		a.Nodes.Live = a.describeLive(cmd.Context())
 	}
-	if err := a.setPD(cmd, t.members); err != nil {
+	if err := a.setPD(cmd, t.pdFlagNodes); err != nil {
 		return nil, err
 	}
 	// The planner needs the nodes in --failed-stores as ids, or as addresses that PD knows.
 	if cmd.Name() == "recover" && !cmd.Flags().Changed("pd") {
-		err = a.resolveFailedWithoutPD(cmd, t.given)
+		err = a.resolveFailedWithoutPD(cmd, t.argNodes)
 	} else {
 		a.useAddressesOfPD(cmd)
 	}
@@ -267,13 +268,13 @@ func (a *app) setArguments(cmd *cobra.Command) (dirs []string, err error) {
 	if t.recordsLeftOut && !isSet(cmd, "dry-run") && len(t.leftOut) > 0 {
 		a.writeNote(steps.LastRepair{LostNodes: t.leftOut.IDs()})
 	}
-	return append(t.given.Dirs(), t.otherArgs...), err
+	return append(t.argNodes.Dirs(), t.otherArgs...), err
 }
 
 // nodesOf returns the nodes for the arguments of a command, and those that it needs for --pd.
 func (t *deployed) nodesOf(cmd *cobra.Command) (nodes, members deploy.Nodes) {
 	name := cmd.Name()
-	nodes = t.chosen
+	nodes = t.namedByArgs
 	if t.entireCluster {
 		nodes = t.remaining(deploy.TiKV)
 		// resume reads the directories of PD until it has started PD. The commands of pdAsArgument
@@ -356,9 +357,10 @@ func (t *deployed) unknownNodeError(name string) error {
 			deploy.PD).IDs(), ", "))}
 }
 
-// choose adds the nodes that args name to t.chosen, and returns the other arguments. These must be
-// paths. A word without a slash that is neither a node nor an existing file is an error.
-func (t *deployed) choose(args []string) (others []string, err error) {
+// resolveArgs adds the nodes that args name to t.namedByArgs, and returns the other arguments.
+// These must be paths. A word without a slash that is neither a node nor an existing file is an
+// error.
+func (t *deployed) resolveArgs(args []string) (others []string, err error) {
 	for _, arg := range args {
 		named := t.Nodes.Of(deploy.TiKV, deploy.PD).Named(arg)
 		if stores := named.Of(deploy.TiKV); len(stores) > 0 { // a host means its stores
@@ -369,7 +371,7 @@ func (t *deployed) choose(args []string) (others []string, err error) {
 				return nil, t.unknownNodeError(arg)
 			}
 		}
-		t.chosen = append(t.chosen, named.Without(t.chosen)...)
+		t.namedByArgs = append(t.namedByArgs, named.Without(t.namedByArgs)...)
 		if len(named) == 0 {
 			others = append(others, arg)
 		}

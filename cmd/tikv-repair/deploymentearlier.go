@@ -26,11 +26,11 @@ import (
 // The lostNote, in the user's cache, is a copy that can be read before any host is asked.
 
 // leaveOutLostEarlier connects to nodes, finds the last repair, and leaves out the nodes that this
-// repair has given up. It never leaves out a node that the arguments name (t.chosen).
+// repair has given up. It never leaves out a node that the arguments name (t.namedByArgs).
 func (a *app) leaveOutLostEarlier(cmd *cobra.Command, nodes deploy.Nodes) {
 	t, ctx, note := a.deployed, cmd.Context(), a.readNote()
 	// First ask only the nodes that the note does not call lost. That avoids a wait for dead hosts.
-	t.notedLost = t.nodesLostAt(note).Without(t.chosen)
+	t.notedLost = t.nodesLostAt(note).Without(t.namedByArgs)
 	t.tried = nodes.Without(t.notedLost)
 	t.lastRepair = a.findLastRepair(ctx)
 	// The stores confirm the note if their repair has given up all noted nodes, and TiKV has not
@@ -55,7 +55,7 @@ func (a *app) leaveOutLostEarlier(cmd *cobra.Command, nodes deploy.Nodes) {
 	if t.lastRepair.Undone && !slices.Contains([]string{"status", "undo", "discard"}, cmd.Name()) {
 		return
 	}
-	lost := t.nodesLostAt(t.lastRepair).Without(t.chosen)
+	lost := t.nodesLostAt(t.lastRepair).Without(t.namedByArgs)
 	// If TiKV may have run since the repair, some lost nodes may have been replaced.
 	if !t.lastRepair.InPlace {
 		lost = a.findStillLost(cmd, lost, !discarded)
@@ -66,7 +66,7 @@ func (a *app) leaveOutLostEarlier(cmd *cobra.Command, nodes deploy.Nodes) {
 	}
 	t.lostAtLastRepair = t.leaveOut(lost, why)
 	// Suggested commands need no --without for these nodes: they will find the same repair.
-	t.implied = append(t.implied, t.lostAtLastRepair...)
+	t.omittedFromAdvice = append(t.omittedFromAdvice, t.lostAtLastRepair...)
 }
 
 // findStillLost returns the nodes of lost that are still lost. If the cluster has run since the

@@ -118,10 +118,10 @@ func (a *app) needsStop(cmd *cobra.Command) (bool, error) {
 		return false, &base.Error{Class: base.ErrUsage, Op: name,
 			Reason: t.Name + " runs, and no repair has stopped a server",
 			Advice: t.command("check")}
-	case (name == "undo" || name == "release") && len(state.Running.Among(t.given)) > 0:
+	case (name == "undo" || name == "release") && len(state.Running.Among(t.argNodes)) > 0:
 		// A stop is worthwhile only if a repair is mixed, or can still be undone. undo then always
 		// needs it. release needs it only for a mixed repair whose servers are not held.
-		s := a.State(cmd.Context(), a.TryReach(t.given.Dirs()))
+		s := a.State(cmd.Context(), a.TryReach(t.argNodes.Dirs()))
 		if s.Mixed() || s.Phase == backup.Done {
 			mixedWithoutHold := s.Mixed() && !state.Holds
 			return name == "undo" || mixedWithoutHold, nil
@@ -191,10 +191,10 @@ func (a *app) remindOfHold(cmd *cobra.Command) {
 	}
 }
 
-// argsAfterHold returns the arguments of a command. While only some servers are held, resume gets
+// argsDuringHold returns the arguments of a command. While only some servers are held, resume gets
 // the held nodes as its arguments. So do status, undo and discard, if they have none. While the
 // entire cluster is held, resume ignores its arguments, and works on all nodes.
-func (t *deployed) argsAfterHold(cmd *cobra.Command, args []string) ([]string, error) {
+func (t *deployed) argsDuringHold(cmd *cobra.Command, args []string) ([]string, error) {
 	state := t.State()
 	switch name := cmd.Name(); {
 	case !state.Holds:
@@ -213,22 +213,23 @@ func (t *deployed) argsAfterHold(cmd *cobra.Command, args []string) ([]string, e
 	return args, nil
 }
 
-// leaveOutOfHold leaves out the same nodes as the command that began the hold. It does nothing for
-// check, recover and reset: for a new repair, the operator has to name these nodes again.
-func (t *deployed) leaveOutOfHold(cmd *cobra.Command) {
+// leaveOutAsHoldDid leaves out the same nodes as the command that began the hold. It does nothing
+// for check, recover and reset: for a new repair, the operator has to name these nodes again.
+func (t *deployed) leaveOutAsHoldDid(cmd *cobra.Command) {
 	if !t.recordsLeftOut && cmd.Name() != "check" {
 		out := t.State().Scope.Out
 		// If the arguments name only such nodes, the operator wants to work on them. Keep them.
-		if len(t.chosen.Without(out)) == 0 {
-			out = out.Without(t.chosen)
+		if len(t.namedByArgs.Without(out)) == 0 {
+			out = out.Without(t.namedByArgs)
 		}
-		t.implied = append(t.implied, t.leaveOut(out, "no part of the repair")...)
+		t.omittedFromAdvice = append(t.omittedFromAdvice,
+			t.leaveOut(out, "no part of the repair")...)
 	}
 }
 
-// withHold returns s, the state of a repair, with a next step that takes the hold into account. The
-// stores do not know that their servers stay stopped until resume. t may be nil.
-func (t *deployed) withHold(s backup.State) backup.State {
+// adviseOnHold returns s, the state of a repair, with a next step that takes the hold into account.
+// The stores do not know that their servers stay stopped until resume. t may be nil.
+func (t *deployed) adviseOnHold(s backup.State) backup.State {
 	if t.stopsServers() && !t.isHolding() && s.Phase == backup.Untouched && len(s.NotReached) > 0 {
 		s.Next = t.command("check") // no repair has begun, so the missing stores hide none
 	}
@@ -261,7 +262,7 @@ func (t *deployed) withHold(s backup.State) backup.State {
 }
 
 // describeLive tells check about the servers that run. If check is about the entire cluster, it
-// also takes the running members of PD out of t.given, and asks PD over the network instead.
+// also takes the running members of PD out of t.argNodes, and asks PD over the network instead.
 func (a *app) describeLive(ctx context.Context) *look.Live {
 	t := a.deployed
 	state := t.State()
@@ -271,9 +272,9 @@ func (a *app) describeLive(ctx context.Context) *look.Live {
 		return live
 	}
 	// The files of a running PD cannot be read.
-	for n, m := range a.askMembers(ctx, t.given.Of(deploy.PD)) {
+	for n, m := range a.askMembers(ctx, t.argNodes.Of(deploy.PD)) {
 		if m.State == resume.MemberRunning {
-			t.given, live.PDRuns = t.given.Without(deploy.Nodes{n}), true
+			t.argNodes, live.PDRuns = t.argNodes.Without(deploy.Nodes{n}), true
 		}
 	}
 	if live.PDRuns {
@@ -284,8 +285,9 @@ func (a *app) describeLive(ctx context.Context) *look.Live {
 	return live
 }
 
-// isEnding tells whether resume has done its work on PD, and only the end of the hold is left.
-func (t *deployed) isEnding() bool {
+// onlyHoldRemains tells whether resume has done its work on PD, and only the end of the hold is
+// left.
+func (t *deployed) onlyHoldRemains() bool {
 	state := t.State()
 	if state.Finishing {
 		return true

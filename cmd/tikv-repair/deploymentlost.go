@@ -39,13 +39,13 @@ import (
 func (a *app) reachNodes(cmd *cobra.Command, nodes deploy.Nodes, lostHosts []string) error {
 	t := a.deployed
 	// Leave out the nodes that are known to be lost, or to be no part of the cluster.
-	t.leaveOutOfHold(cmd)
+	t.leaveOutAsHoldDid(cmd)
 	a.leaveOutLostEarlier(cmd, nodes.Without(t.leftOut))
 	if t.entireCluster || t.stopsServers() { // a hold must know whether any other store is left
 		a.leaveOutFailedIDs(cmd)
 	}
 	if t.entireCluster {
-		a.leaveOutScaled(cmd.Context())
+		a.leaveOutUnusedByScaling(cmd.Context())
 	}
 	// leaveOutLostEarlier has tried to connect to the nodes in t.tried. Collect the errors.
 	failure := map[deploy.Node]error{}
@@ -54,7 +54,7 @@ func (a *app) reachNodes(cmd *cobra.Command, nodes deploy.Nodes, lostHosts []str
 	}
 	isUnreached := func(n deploy.Node) bool { return remote.Unreachable(failure[n]) }
 	// If a host is lost, leave out its members of PD and its clients too, unless the arguments name
-	// them (t.chosen).
+	// them (t.namedByArgs).
 	isLostHost := func(host string) bool {
 		onHost := func(n deploy.Node) bool { return n.Host == host }
 		tried := t.tried.Where(onHost)
@@ -68,7 +68,7 @@ func (a *app) reachNodes(cmd *cobra.Command, nodes deploy.Nodes, lostHosts []str
 		lostStores := t.leftOut.Without(t.namedByWithout).Of(deploy.TiKV).Where(onHost)
 		return len(tried) > 0 && len(lostStores) > 0
 	}
-	onLostHosts := t.Nodes.Without(t.chosen).Where(func(n deploy.Node) bool {
+	onLostHosts := t.Nodes.Without(t.namedByArgs).Where(func(n deploy.Node) bool {
 		return n.Role != deploy.TiKV && isLostHost(n.Host)
 	})
 	t.leaveOut(onLostHosts, "the stores of the host are lost")
@@ -105,7 +105,7 @@ func (a *app) reachNodes(cmd *cobra.Command, nodes deploy.Nodes, lostHosts []str
 
 // sayLeftOut names the nodes that the run leaves out.
 func (a *app) sayLeftOut() {
-	for _, why := range a.deployed.reasons {
+	for _, why := range a.deployed.leftOutLines {
 		a.Say("left out: %s", why)
 	}
 }
@@ -182,10 +182,10 @@ func (a *app) leaveOutGone(ctx context.Context, failure map[deploy.Node]error) {
 	t.gone.Without = t.names(others)
 	t.gone.WithoutAtResume = t.names(others.Where(
 		func(n deploy.Node) bool { return n.Role != deploy.PD || failure[n] != nil }))
-	// t.implied keeps these nodes out of the --without that every suggested command gets.
+	// t.omittedFromAdvice keeps these nodes out of the --without that every suggested command gets.
 	outAsSilent := t.leaveOut(silent, look.NoAnswer)
 	outAsEmpty := t.leaveOut(gone, look.NoData)
-	t.implied = slices.Concat(t.implied, outAsSilent, outAsEmpty)
+	t.omittedFromAdvice = slices.Concat(t.omittedFromAdvice, outAsSilent, outAsEmpty)
 }
 
 // findSilentClients returns the clients, such as TiDB, whose hosts are silent. The advice must
@@ -274,7 +274,7 @@ func (t *deployed) leaveOut(nodes deploy.Nodes, why string) deploy.Nodes {
 	nodes = t.Nodes.Among(nodes).Without(t.leftOut)
 	t.leftOut = append(t.leftOut, nodes...)
 	if len(nodes) > 0 {
-		t.reasons = append(t.reasons, strings.Join(t.names(nodes), ", ")+" ("+why+")")
+		t.leftOutLines = append(t.leftOutLines, strings.Join(t.names(nodes), ", ")+" ("+why+")")
 	}
 	return nodes
 }
@@ -291,12 +291,12 @@ func (t *deployed) names(nodes deploy.Nodes) (names []string) {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
-// leaveOutScaled leaves out two kinds of nodes that the deployment lists, but that have no
+// leaveOutUnusedByScaling leaves out two kinds of nodes that the deployment lists, but that have no
 // replicas:
 //   - A node that a scale-out has added (New), if its directory is still empty.
 //   - A store that a scale-in removes (Offline), if PD already has it as a tombstone. Until then
 //     the store may have replicas, so it stays.
-func (a *app) leaveOutScaled(ctx context.Context) {
+func (a *app) leaveOutUnusedByScaling(ctx context.Context) {
 	t := a.deployed
 	added := t.tried.Without(t.leftOut).Where(func(n deploy.Node) bool { return n.New })
 	seen := a.probe(ctx, added, onlyListDirs)
@@ -315,7 +315,7 @@ func (a *app) leaveOutScaled(ctx context.Context) {
 		removed = t.leaveOut(removed, "scaled in: PD has them as tombstones")
 		out = append(out, removed...)
 	}
-	t.implied = append(t.implied, out...)
+	t.omittedFromAdvice = append(t.omittedFromAdvice, out...)
 }
 
 // probeResult is what probe has found in the data directory of a node.

@@ -72,7 +72,7 @@ func addCommands(c *console.App) {
 		}},
 	)
 	for _, cmd := range a.Root.Commands() {
-		refuseTablets(cmd) // adds advice to the error about a store of partitioned-raft-kv
+		addTabletsAdvice(cmd) // adds advice to the error about a store of partitioned-raft-kv
 		a.addDeploymentSupport(cmd)
 	}
 	// If a suggested next step needs a flag that reset lacks, suggest recover instead.

@@ -56,7 +56,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	controlsServers := deployment != nil && (deployment.entireCluster || deployment.State().Holds)
 	launches := controlsServers && o.Plan == ""
 	if deployment != nil && !launches {
-		if err := deployment.setWayToPD(cmd.Context(), &o); err != nil {
+		if err := deployment.setPDConnection(cmd.Context(), &o); err != nil {
 			return err
 		}
 	}

@@ -54,17 +54,17 @@ func (a *app) resumeDeployment(ctx context.Context, o resume.Options, yes bool) 
 	unrepaired := state.Holds && state.Resume == nil && o.Cluster.Phase != backup.Done
 	// Only end the hold if an earlier resume has done all the rest. Do the same for a part of the
 	// cluster that has no repaired store.
-	noRepairedStore := unrepaired || len(target.given.Of(deploy.TiKV)) == 0
+	noRepairedStore := unrepaired || len(target.argNodes.Of(deploy.TiKV)) == 0
 	isUnrepairedPart := !target.entireCluster && noRepairedStore
-	if target.isEnding() || isUnrepairedPart {
+	if target.onlyHoldRemains() || isUnrepairedPart {
 		return a.endHold(ctx, o.DryRun, yes)
 	}
-	l := &launch{app: a, pd: a.newDeployedPD(ctx), stores: target.given.Of(deploy.TiKV)}
+	l := &launch{app: a, pd: a.newDeployedPD(ctx), stores: target.argNodes.Of(deploy.TiKV)}
 	if target.entireCluster {
 		l.tidb, l.clients = target.clientsToStart(deploy.EarlyClients...),
 			target.remaining(deploy.Clients...)
 	}
-	if err := target.setWayToPD(ctx, &o); err != nil {
+	if err := target.setPDConnection(ctx, &o); err != nil {
 		return nil, err
 	}
 	// An earlier resume has begun to start PD. Repeat that start: it may have been interrupted.
@@ -262,8 +262,8 @@ func (t *deployed) firstMember() deploy.Node {
 	return bestFirst[0]
 }
 
-// setWayToPD gives resume the address of PD and the certificates, unless flags have done so.
-func (t *deployed) setWayToPD(ctx context.Context, o *resume.Options) (err error) {
+// setPDConnection gives resume the address of PD and the certificates, unless flags have done so.
+func (t *deployed) setPDConnection(ctx context.Context, o *resume.Options) (err error) {
 	o.URL = cmp.Or(o.URL, t.firstMember().Advertised)
 	if o.Way, err = t.ReachPD(ctx, o.URL); err != nil {
 		return err

@@ -33,9 +33,9 @@ var insteadOf = map[string]advice.Text{
 	"inspect": advice.Say("leave --space out: `inspect DIR`"),
 }
 
-// refuseTablets makes a command say what to do instead if it refuses a store of
+// addTabletsAdvice makes a command say what to do instead if it refuses a store of
 // partitioned-raft-kv.
-func refuseTablets(cmd *cobra.Command) {
+func addTabletsAdvice(cmd *cobra.Command) {
 	run := cmd.RunE
 	if run == nil {
 		return
