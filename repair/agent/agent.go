@@ -41,7 +41,7 @@ type Host struct {
 func Attach(at *ask.Local, h Host) { attach(at, h) }
 
 func attach(at *ask.Local, h Host) *agent {
-	a := &agent{at: at, host: h, writer: writer{fs: h.FS, dir: at.Dir(), o: &Options{}}}
+	a := &agent{local: at, host: h, writer: writer{fs: h.FS, dir: at.Dir(), options: &Options{}}}
 	at.Attach(a)
 	at.Attach(&a.writer)
 	at.Defer(func() error { a.closeStore(); return nil })
@@ -51,17 +51,17 @@ func attach(at *ask.Local, h Host) *agent {
 // agent is the state that one store keeps between the questions of the driver.
 type agent struct {
 	writer
-	at   *ask.Local
-	host Host
+	local *ask.Local
+	host  Host
 	// memo keeps facts that Open has read, so that a second Open need not read them again.
 	memo scan.Memo
-	// job is the running command. FindEarlier and Open set it, through begin.
+	// job is the running command. FindEarlier and Open set it, through startJob.
 	job Job
-	// opened is set by Open, plan by TakePlan, and planned by Prepare. closeStore sets all three
+	// opened is set by Open, plan by TakePlan, and change by Prepare. closeStore sets all three
 	// back to nil.
-	opened  *openedStore
-	plan    *plan.Plan
-	planned *plannedPart
+	opened *openedStore
+	plan   *plan.Plan
+	change *storeChange
 }
 
 // Job is the command for which a store works.
@@ -120,17 +120,18 @@ type Options struct {
 	// StayFenced: the operator repairs the stores one by one, and release removes the fence.
 	StayFenced bool
 
-	// started is the start of this run as the result shows it; tests fix that time. began is the
+	// shownStart is the start of this run as the result shows it; tests fix that time. began is the
 	// same moment by the real clock, for durations. Prepare or Begin sets both.
-	started time.Time
-	began   time.Time
+	shownStart time.Time
+	realStart  time.Time
 }
 
-// begin forgets an earlier job, and returns the options with which this one opens the store.
-func (a *agent) begin(ctx context.Context, j Job) scan.Options {
+// startJob forgets an earlier job, and returns the options with which this one opens the store.
+func (a *agent) startJob(ctx context.Context, j Job) scan.Options {
 	j.Threads = cmp.Or(j.Threads, max(1, a.host.Threads/max(1, j.AtOnce)))
-	a.job, a.o = j, &Options{Command: j.Command, Version: j.Version, DryRun: j.DryRun, Now: j.Now,
-		Typed: j.Typed, Say: ask.SayOf(ctx)}
+	a.job, a.options = j,
+		&Options{Command: j.Command, Version: j.Version, DryRun: j.DryRun, Now: j.Now,
+			Typed: j.Typed, Say: ask.SayOf(ctx)}
 	so := a.host.Scan
 	so.Mode, so.Memory, so.Threads = base.LockToWrite(j.DryRun), j.Memory, j.Threads
 	so.Overrides.RaftLost = so.Overrides.RaftLost || j.RaftLost

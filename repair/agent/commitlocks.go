@@ -18,11 +18,11 @@ import (
 // It changes nothing if the key already has a write record of the transaction. The repair may have
 // copied that record from another replica.
 func commitLock(s *scan.Store, c plan.LockCommit) error {
-	committed, overwritesRollback, locks, err := readKeyState(s, c)
+	hasWriteRecord, overwritesRollback, locks, err := readKeyState(s, c)
 	if err != nil {
 		return err
 	}
-	if committed {
+	if hasWriteRecord {
 		return nil
 	}
 	// Only the transaction's own prewrite lock tells how the row changes. Without that lock, write
@@ -48,18 +48,20 @@ func commitLock(s *scan.Store, c plan.LockCommit) error {
 
 // readKeyState reads the records of c.Key. committed means that the transaction has its record in
 // the write column family. overlaps means that there is a rollback at c.CommitTS.
-func readKeyState(s *scan.Store, c plan.LockCommit) (committed, overlaps bool, locks []mvcc.Lock,
+func readKeyState(s *scan.Store, c plan.LockCommit) (hasWriteRecord, overwritesRollback bool,
+	locks []mvcc.Lock,
 	err error) {
 	ev, err := s.Evidence()
 	if err != nil {
 		return false, false, nil, err
 	}
-	_, _, committed, writeErr := ev.WriteByStart(c.Key, c.StartTS)
-	overlaps, rollbackErr := ev.RollbackAt(c.Key, c.CommitTS)
+	_, _, hasWriteRecord, writeErr := ev.WriteByStart(c.Key, c.StartTS)
+	overwritesRollback, rollbackErr := ev.RollbackAt(c.Key, c.CommitTS)
 	locks, lockErr := ev.LockOf(c.Key)
 	if errors.Is(lockErr, txn.ErrHidden) { // a lock that damage may hide does not stop the commit
 		lockErr = nil
 	}
 	closeErr := ev.Close()
-	return committed, overlaps, locks, cmp.Or(writeErr, rollbackErr, lockErr, closeErr)
+	return hasWriteRecord, overwritesRollback, locks,
+		cmp.Or(writeErr, rollbackErr, lockErr, closeErr)
 }

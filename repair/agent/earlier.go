@@ -70,7 +70,7 @@ func (e *Earlier) Locate(h ask.Host) {
 var FindEarlier = ask.New("store/earlier", (*agent).findEarlier)
 
 func (a *agent) findEarlier(ctx context.Context, r Rerun) (Earlier, error) {
-	so := a.begin(ctx, r.Job)
+	so := a.startJob(ctx, r.Job)
 	unfinished, err := a.findUnfinished(ctx, r, so)
 	if err != nil {
 		return Earlier{}, err
@@ -128,7 +128,7 @@ func (a *agent) findUnfinished(ctx context.Context, r Rerun, so scan.Options) (*
 	if err != nil {
 		return nil, err
 	}
-	var record plannedRecord
+	var record backupRecord
 	if err := tx.Plan(&record); err != nil {
 		return nil, err
 	}
@@ -164,7 +164,7 @@ func (a *agent) findFinished(args Rerun) (*Earlier, error) {
 		return &Earlier{}, nil // Open says what is wrong with the directory
 	}
 	for _, tx := range slices.Backward(txs) {
-		var record plannedRecord
+		var record backupRecord
 		if tx.J.State != edit.Done {
 			continue
 		}

@@ -32,10 +32,11 @@ func (l Load) OfReplicas(n int) int64 {
 	return int64(float64(l.All) * min(1, float64(n)/float64(max(l.Replicas, 1))))
 }
 
-// countPassed returns how many replicas a job need not read, because check has found them clean.
-// That saves time in the rehearsal of check. The result is 0 if the job needs more than check has
-// kept: the versions that a rewind deletes, checksums by another rule, or a check of Titan's files.
-func countPassed(s *scan.Store, j Job) (n int) {
+// countSkippedReplicas returns how many replicas a job need not read, because check has found them
+// clean. That saves time in the rehearsal of check. The result is 0 if the job needs more than
+// check has kept: the versions that a rewind deletes, checksums by another rule, or a check of
+// Titan's files.
+func countSkippedReplicas(s *scan.Store, j Job) (n int) {
 	p := s.Passed()
 	lacksSums := j.Sums != nil && (p.Rule == nil || *p.Rule != *j.Sums)
 	if j.Rewinds || lacksSums {
@@ -56,7 +57,7 @@ func loadOf(s *scan.Store, j Job, threads int) Load {
 		return Load{}
 	}
 	l := Load{All: s.DataBytes(), Replicas: len(s.LiveRegions()), Threads: threads}
-	l.Passed = l.OfReplicas(countPassed(s, j))
+	l.Passed = l.OfReplicas(countSkippedReplicas(s, j))
 	if len(s.Damage()) > 0 { // a quick run reads all of a damaged store
 		l.Quick = l.All
 	} else if j.Rewinds {
@@ -87,12 +88,12 @@ func unsettledBytes(s *scan.Store) (n int64) {
 // comparedShare returns the share of the regions that have another replica left. A rewind compares
 // their rows; see verify.Kept.
 func comparedShare(s *scan.Store, failed []uint64) float64 {
-	left := func(p raftstate.Peer) bool {
+	survivesElsewhere := func(p raftstate.Peer) bool {
 		return p.StoreID != s.Ident.StoreID && !slices.Contains(failed, p.StoreID)
 	}
 	regions, compared := s.LiveRegions(), 0
 	for _, r := range regions {
-		compared += plan.Btoi(slices.ContainsFunc(r.State.Region.Peers, left))
+		compared += plan.Btoi(slices.ContainsFunc(r.State.Region.Peers, survivesElsewhere))
 	}
 	return float64(compared) / float64(max(len(regions), 1))
 }
@@ -102,12 +103,12 @@ func comparedShare(s *scan.Store, failed []uint64) float64 {
 
 // expectJob forecasts a job on a store that was just opened. If checked is true, the search for
 // damage is over.
-func expectJob(s *scan.Store, j Job, checked bool) {
+func expectJob(s *scan.Store, j Job, damageSearched bool) {
 	if s.Layout.Tablets {
 		return
 	}
 	left := 2*regionWork(s) + changeWork(s, 0, j.DryRun) // the report takes two passes
-	if j.Reading == ReadAll && !checked {
+	if j.Reading == ReadAll && !damageSearched {
 		left += s.DataBytes()
 	}
 	if j.Rewinds {
@@ -153,13 +154,13 @@ func hashWork(s *scan.Store, p *plan.Plan) int64 {
 
 // expectPreview forecasts the remaining work after the plan is made, and before the preview reads
 // the rows to rewind. It sets a.workAfter to the work that follows the commit.
-func (a *plannedPart) expectPreview(o *Options) {
+func (a *storeChange) expectPreview(o *Options) {
 	s, left := a.Store, int64(0)
 	a.workAfter = hashWork(s, a.plan)
 	if a.Change != nil {
 		rewritten := a.damagedBytes()
-		if a.part.Rewind {
-			left = rewindReads(s, a.readsValues())
+		if a.storePlan.Rewind {
+			left = rewindReads(s, a.readsAllValues())
 			rewritten += newerBytes(s, a.plan)
 		}
 		left += changeWork(s, rewritten, o.DryRun)
@@ -186,7 +187,7 @@ func newerBytes(s *scan.Store, p *plan.Plan) (n int64) {
 }
 
 // damagedBytes returns the size of the SSTs that are healed.
-func (a *plannedPart) damagedBytes() (n int64) {
+func (a *storeChange) damagedBytes() (n int64) {
 	if a.heal == nil {
 		return 0
 	}
@@ -202,7 +203,7 @@ func (a *plannedPart) damagedBytes() (n int64) {
 
 // expectChange forecasts the remaining work after the preview, and sets a.work. rewritten is the
 // size of the SSTs that the rewind has yet to write.
-func (a *plannedPart) expectChange(o *Options, rewritten int64) {
+func (a *storeChange) expectChange(o *Options, rewritten int64) {
 	s := a.Store
 	rewritten += a.damagedBytes()
 	a.work = progress.WorkOn(s.FS)

@@ -205,7 +205,7 @@ func plannedID(p *plan.Plan, s *scan.Store) (uint64, error) {
 	if err != nil {
 		return 0, nil
 	}
-	var record plannedRecord
+	var record backupRecord
 	if err := tx.Plan(&record); err != nil || record.Preview == nil {
 		return 0, nil
 	}

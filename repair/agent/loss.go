@@ -74,8 +74,8 @@ func rewindOf(tx *edit.Tx) (*Rewind, error) {
 
 // addLossProblems adds the problems that the preview of a rewind shows on this store: an earlier
 // rewind past T, unreadable values, and the loss of most rows.
-func (a *plannedPart) addLossProblems() {
-	p, id := a.Result.Preview, a.part.StoreID
+func (a *storeChange) addLossProblems() {
+	p, id := a.Result.Preview, a.storePlan.StoreID
 	if p.RewoundBefore != nil {
 		a.Problems = append(a.Problems, p.RewoundBefore)
 	}

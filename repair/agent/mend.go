@@ -24,7 +24,7 @@ const CommandMend = "mend"
 
 // describeMend copies the facts of a plan for one store into its result. That result is all that
 // the command prints, and later reports read it.
-func (a *plannedPart) describeMend() {
+func (a *storeChange) describeMend() {
 	r, m := a.Result, a.plan.Mend
 	r.Command = CommandMend
 	r.Losses = a.plan.Losses
@@ -42,7 +42,7 @@ func (a *plannedPart) describeMend() {
 
 // finishMend describes the action on each region for the operator. It then completes the healing,
 // and adds the records that the mend deletes to the result.
-func (a *plannedPart) finishMend() error {
+func (a *storeChange) finishMend() error {
 	deleted := map[uint64]bool{}
 	for i := range a.Result.Lines {
 		switch line := &a.Result.Lines[i]; line.Kind {

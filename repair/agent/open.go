@@ -126,7 +126,7 @@ var Open = ask.New("store/open", (*agent).open).Checked(ask.NotNil)
 
 func (a *agent) open(ctx context.Context, j Job) (*Opened, error) {
 	a.closeStore()
-	so := a.begin(ctx, j)
+	so := a.startJob(ctx, j)
 	so.Memo = &a.memo
 	if j.Sums != nil {
 		// A pass over all rows will then also compute the checksum of each replica.
@@ -141,7 +141,7 @@ func (a *agent) open(ctx context.Context, j Job) (*Opened, error) {
 	a.opened = s
 	if j.OnlyAnswers {
 		// A mend repairs another store. Let the guard look up rows in this one.
-		a.at.Attach(Guarded(s.Store, j.Now))
+		a.local.Attach(Guarded(s.Store, j.Now))
 	} else if j.Mend != nil && s.IdentLost {
 		// Take the ids that the operator has stated, or the only store id that fits the regions.
 		if s.possible, err = identifyAsTold(s.Store, j); err != nil {
@@ -172,7 +172,7 @@ func (a *agent) closeStore() {
 	if a.opened != nil {
 		a.opened.Close()
 	}
-	a.opened, a.plan, a.planned, a.part = nil, nil, nil, nil
+	a.opened, a.plan, a.change, a.part = nil, nil, nil, nil
 }
 
 // Salvage looks for damage as the job says, and takes it out of the store's view.
@@ -225,10 +225,10 @@ var Examine = ask.New("store/examine", (*agent).examine)
 
 func (a *agent) examine(context.Context, ask.None) (ask.None, error) {
 	s := a.opened
-	c := compare.Attach(a.at, s.Store, a.job.Threads)
+	c := compare.Attach(a.local, s.Store, a.job.Threads)
 	// Tell the comparison at which keys damage has left gaps. s.heal describes only the old state,
-	// so it no longer applies once Prepare has set a.planned.
-	if a.planned == nil && s.heal != nil {
+	// so it no longer applies once Prepare has set a.change.
+	if a.change == nil && s.heal != nil {
 		c.Gaps = func(r scan.Region) (why string, keys []plan.Span) {
 			why, gaps := s.heal.Gaps(r)
 			for _, g := range gaps {

@@ -34,50 +34,50 @@ const (
 	CommandReset   = "reset"
 )
 
-// plannedPart turns one store's part of a plan into a commit.Change, in these calls of the driver:
+// storeChange turns one store's part of a plan into a commit.Change, in these calls of the driver:
 //   - Prepare creates it. The method resume checks that the store fits the plan, and looks for an
 //     interrupted run. planChange then carries out the plan's actions.
 //   - MakePreview adds the rewind.
 //   - Commit writes the files. Until then, the changes are only in the store's view.
 //
 // The embedded Part has the Store, the Change, the Result for the operator, and the backup (Tx).
-type plannedPart struct {
+type storeChange struct {
 	Part
 	// plan is the plan of the cluster, and part this store's share, which resume looks up. TakePlan
 	// replaces both when the previews have amended the plan.
-	plan    *plan.Plan
-	part    *plan.StorePlan
-	threads int
-	memory  int64
-	heal    *heal.Healing // nil: no file is damaged
-	quick   bool          // do not read the values at T
+	plan      *plan.Plan
+	storePlan *plan.StorePlan
+	threads   int
+	memory    int64
+	heal      *heal.Healing // nil: no file is damaged
+	quick     bool          // do not read the values at T
 	// raftLost: a raft directory that is missing is lost for good.
 	raftLost bool
-	// unasked: nobody waits for the preview, so a rewind may write SSTs while it reads.
-	unasked bool
-	// hashes: Verify also computes Result.Hashes, the checksums of the rewound replicas.
-	hashes bool
+	// noPrompt: nobody waits for the preview, so a rewind may write SSTs while it reads.
+	noPrompt bool
+	// wantsHashes: Verify also computes Result.Hashes, the checksums of the rewound replicas.
+	wantsHashes bool
 	// alone means that the command names no other store. A rewind then decides locks by this
 	// store's records, and not by the plan.
 	alone bool
 
 	// records, batch and save collect the output of planChange. records are new records of the raft
 	// column family, and batch has the changes of the raft store.
-	records *rocks.Run
-	batch   raftlog.Batch
-	save    []string // SSTs that TiKV deletes at its next start
-	// broken are the regions that TiKV would not start before the plan, and that the plan does not
-	// change. planChange finds them, unless resume has taken them from an earlier run.
-	broken []uint64
+	records      *rocks.Run
+	raftBatch    raftlog.Batch
+	sstsToBackUp []string // SSTs that TiKV deletes at its next start
+	// brokenBefore are the regions that TiKV would not start before the plan, and that the plan
+	// does not change. planChange finds them, unless resume has taken them from an earlier run.
+	brokenBefore []uint64
 	// unapplied are the rewound regions that have unapplied entries. describeUnapplied adds them.
 	unapplied []RegionLine
 }
 
-// newPlanned returns the part of a plan for an opened store. It sets two callbacks for later steps.
-// Record returns the plan.json of the backup. Verify returns why the written store is not as
+// newStoreChange returns the part of a plan for an opened store. It sets two callbacks for later
+// steps. Record returns the plan.json of the backup. Verify returns why the written store is not as
 // planned, or "".
-func newPlanned(s *openedStore, p *plan.Plan, threads int, memory int64) *plannedPart {
-	a := &plannedPart{plan: p, threads: threads, memory: memory, heal: s.heal,
+func newStoreChange(s *openedStore, p *plan.Plan, threads int, memory int64) *storeChange {
+	a := &storeChange{plan: p, threads: threads, memory: memory, heal: s.heal,
 		records: &rocks.Run{}, unapplied: []RegionLine{}}
 	a.Store, a.Problems = s.Store, s.problems
 	a.Result = &Result{RepairID: p.PlanID, PlanID: p.PlanID, ClusterID: p.ClusterID,
@@ -87,7 +87,7 @@ func newPlanned(s *openedStore, p *plan.Plan, threads int, memory int64) *planne
 	}
 	a.Record, a.erased = a.buildRecord, map[uint64]guard.Erased{}
 	a.Verify = func(ctx context.Context) (string, error) {
-		found, err := verify.Part(ctx, s.Store, a.plan, a.part, a.Tx, a.broken, threads)
+		found, err := verify.Part(ctx, s.Store, a.plan, a.storePlan, a.Tx, a.brokenBefore, threads)
 		if err != nil {
 			return "", err
 		}
@@ -95,7 +95,7 @@ func newPlanned(s *openedStore, p *plan.Plan, threads int, memory int64) *planne
 			count := text.Plural(len(found), "problem", "problems")
 			return fmt.Sprintf("%s (%s)", found[0], count), nil
 		}
-		if a.hashes {
+		if a.wantsHashes {
 			a.Result.Hashes, err = a.hashReplicas(ctx)
 		}
 		return "", err
@@ -104,14 +104,14 @@ func newPlanned(s *openedStore, p *plan.Plan, threads int, memory int64) *planne
 }
 
 // hashReplicas returns the hashes of the replicas that a rewind keeps on several stores.
-func (a *plannedPart) hashReplicas(ctx context.Context) (map[uint64]scan.RegionHash, error) {
+func (a *storeChange) hashReplicas(ctx context.Context) (map[uint64]scan.RegionHash, error) {
 	phase := progress.Begin(a.Store.FS, "verify").Needs(progress.Bytes, 0, "")
 	defer phase.End()
 	return verify.Hashes(ctx, a.Store, a.plan, phase.Meter)
 }
 
-// plannedRecord is the content of plan.json in the backup. An interrupted run continues from it.
-type plannedRecord struct {
+// backupRecord is the content of plan.json in the backup. An interrupted run continues from it.
+type backupRecord struct {
 	commit.Record
 	PlanHash string `json:"plan_hash"`
 	// Cluster is the entire plan with its hash. A command for several stores continues with it.
@@ -121,7 +121,7 @@ type plannedRecord struct {
 
 // decodeClusterPlan returns the entire plan. Older releases have indented the record, but the hash
 // of the plan is that of one line.
-func (p *plannedRecord) decodeClusterPlan() (*plan.Plan, error) {
+func (p *backupRecord) decodeClusterPlan() (*plan.Plan, error) {
 	var line bytes.Buffer
 	if err := json.Compact(&line, p.Cluster); err != nil {
 		return nil, err
@@ -129,10 +129,10 @@ func (p *plannedRecord) decodeClusterPlan() (*plan.Plan, error) {
 	return plan.DecodePlan(line.Bytes())
 }
 
-// buildRecord implements Part.Record. It completes r, and returns the JSON of a plannedRecord.
-func (a *plannedPart) buildRecord(r *commit.Record) (any, error) {
+// buildRecord implements Part.Record. It completes r, and returns the JSON of a backupRecord.
+func (a *storeChange) buildRecord(r *commit.Record) (any, error) {
 	r.RepairID, r.T, r.ToTime, r.Broken = a.plan.PlanID, a.plan.ToTS, a.plan.ToTS.RFC3339(),
-		a.broken
+		a.brokenBefore
 	r.Damaged, r.RaftLost = a.heal != nil, a.raftLost
 	a.Result.Command, a.Result.PlanHash = r.Command, a.plan.Hash
 	cluster, err := a.plan.Encode()
@@ -141,7 +141,7 @@ func (a *plannedPart) buildRecord(r *commit.Record) (any, error) {
 	}
 	// json.Marshal would parse the large plan once more. So encode the record without the plan, and
 	// put the plan in the place of the null.
-	rest, err := json.Marshal(&plannedRecord{Record: *r, PlanHash: a.plan.Hash, Preview: a.Result})
+	rest, err := json.Marshal(&backupRecord{Record: *r, PlanHash: a.plan.Hash, Preview: a.Result})
 	if err != nil {
 		return nil, err
 	}
@@ -150,20 +150,20 @@ func (a *plannedPart) buildRecord(r *commit.Record) (any, error) {
 	return edit.Line{before, []byte(key), bytes.TrimSpace(cluster), after}, nil
 }
 
-func (a *plannedPart) mismatchError(reason string, next advice.Text) error {
+func (a *storeChange) mismatchError(reason string, next advice.Text) error {
 	return commit.Mismatch(a.Store, a.plan, reason, next)
 }
 
-// resume looks up the store's part of the plan, and continues an earlier run of that plan if there
-// is one. It refuses a store that does not fit the plan. done means that the caller need not plan
-// the change: the store is idle, or the earlier run has published its files.
-func (a *plannedPart) resume(o *Options) (done bool, err error) {
+// continueEarlierRun looks up the store's part of the plan, and continues an earlier run of that
+// plan if there is one. It refuses a store that does not fit the plan. done means that the caller
+// need not plan the change: the store is idle, or the earlier run has published its files.
+func (a *storeChange) continueEarlierRun(o *Options) (done bool, err error) {
 	s, dir := a.Store, a.Store.Layout.Dir
-	if a.part, err = commit.PartOf(s, a.plan); err != nil {
+	if a.storePlan, err = commit.PartOf(s, a.plan); err != nil {
 		return false, err
 	}
-	a.Result.Before, a.Result.After = a.part.Fingerprint, a.part.Fingerprint
-	a.Result.PlanHash, a.Idle = a.plan.Hash, a.part.Idle()
+	a.Result.Before, a.Result.After = a.storePlan.Fingerprint, a.storePlan.Fingerprint
+	a.Result.PlanHash, a.Idle = a.plan.Hash, a.storePlan.Idle()
 	fence, err := engine.ReadFence(s.FS, dir)
 	if err != nil {
 		return false, err
@@ -191,7 +191,7 @@ func (a *plannedPart) resume(o *Options) (done bool, err error) {
 		return false, a.mismatchError("the journal of an earlier run of this plan cannot be read",
 			advice.Say("`status %D`", dir))
 	}
-	var recorded plannedRecord
+	var recorded backupRecord
 	if err := tx.Plan(&recorded); err != nil {
 		return false, err
 	}
@@ -207,7 +207,7 @@ func (a *plannedPart) resume(o *Options) (done bool, err error) {
 		return false, a.mismatchError("cannot preview: apply has started or finished this plan on "+
 			"this store", advice.Say("`status %D`", dir))
 	}
-	a.broken = append([]uint64{}, recorded.Broken...) // not nil: planChange must keep it
+	a.brokenBefore = append([]uint64{}, recorded.Broken...) // not nil: planChange must keep it
 	published, err := a.Resume(tx, &recorded.Record, o)
 	switch {
 	case err != nil:
@@ -231,19 +231,19 @@ func (a *plannedPart) resume(o *Options) (done bool, err error) {
 //
 // The report of a damaged store describes its healed view. So checkUnchanged first heals the view,
 // if the plan says so and this run has not done it yet.
-func (a *plannedPart) checkUnchanged() error {
+func (a *storeChange) checkUnchanged() error {
 	if a.plan.Outdated != "" {
 		return a.mismatchError("an older version of tikv-repair made the plan: "+a.plan.Outdated,
 			Instead(a.plan))
 	}
-	if a.part.Heal && a.heal == nil { // an interrupted run, or apply
+	if a.storePlan.Heal && a.heal == nil { // an interrupted run, or apply
 		var err error
 		if a.heal, err = heal.All(a.Store, a.threads, a.plan.Mend.Asked()); err != nil {
 			return err
 		}
 		a.Problems = report.StoreProblems(a.Store)
 	}
-	for _, act := range a.part.Actions {
+	for _, act := range a.storePlan.Actions {
 		current, err := a.peerFingerprint(act.RegionID)
 		if err != nil {
 			return err
@@ -263,12 +263,12 @@ func (a *plannedPart) checkUnchanged() error {
 }
 
 // checkFingerprint refuses if the store differs from the report that the plan was made from.
-func (a *plannedPart) checkFingerprint() error {
+func (a *storeChange) checkFingerprint() error {
 	current, err := report.Fingerprint(a.Store)
 	if err != nil {
 		return err
 	}
-	if current != a.part.Fingerprint {
+	if current != a.storePlan.Fingerprint {
 		return a.mismatchError("the store has changed since its report: TiKV was started on it, or "+
 			"another repair was done", commit.PlanAgain(a.Store))
 	}
@@ -277,7 +277,7 @@ func (a *plannedPart) checkFingerprint() error {
 
 // peerFingerprint returns the fingerprint of a region on this store. It is zero if the region has
 // no record.
-func (a *plannedPart) peerFingerprint(id uint64) (plan.Fingerprint, error) {
+func (a *storeChange) peerFingerprint(id uint64) (plan.Fingerprint, error) {
 	r, ok := a.Store.Region(id)
 	if !ok {
 		return plan.Fingerprint{}, nil
@@ -295,7 +295,7 @@ func (a *plannedPart) peerFingerprint(id uint64) (plan.Fingerprint, error) {
 
 // describeHealing copies the counts of the healing into the result. It moves the problems that the
 // healing solves to Result.Lost, so that they do not refuse the repair.
-func (a *plannedPart) describeHealing() {
+func (a *storeChange) describeHealing() {
 	if a.heal == nil {
 		return
 	}
@@ -315,13 +315,13 @@ func (a *plannedPart) describeHealing() {
 
 // deleteOrphanRaftRecords deletes the logs and apply states of regions of which the store has no
 // record, so that TiKV can create replicas of them.
-func (a *plannedPart) deleteOrphanRaftRecords() error {
+func (a *storeChange) deleteOrphanRaftRecords() error {
 	remains, err := heal.FindRemains(a.Store)
 	if err != nil {
 		return err
 	}
 	changed := map[uint64]bool{}
-	for _, act := range a.part.Actions {
+	for _, act := range a.storePlan.Actions {
 		changed[act.RegionID] = true
 	}
 	for _, r := range remains {
@@ -332,7 +332,7 @@ func (a *plannedPart) deleteOrphanRaftRecords() error {
 		if changed[r.Region] || splitCreates {
 			continue
 		}
-		if err := commit.Forget(a.Store, r.Region, a.records, &a.batch); err != nil {
+		if err := commit.Forget(a.Store, r.Region, a.records, &a.raftBatch); err != nil {
 			return err
 		}
 		if a.plan.Mend != nil {
@@ -351,10 +351,10 @@ func (a *plannedPart) deleteOrphanRaftRecords() error {
 // Three kinds of action need that. Join takes records from other replicas, and may bring only a
 // part of a transaction. Apply.Holes replaces lost log entries by empty ones, so a commit may lack
 // its prewrite. Adopt gives a new region rows that belonged to no replica.
-func (a *plannedPart) dropWithoutValue() error {
+func (a *storeChange) dropWithoutValue() error {
 	h := &heal.Healing{Store: a.Store}
 	// After Join or Holes, search the entire store. Otherwise search only the adopted ranges.
-	searchAll := slices.ContainsFunc(a.part.Actions, func(act plan.Action) bool {
+	searchAll := slices.ContainsFunc(a.storePlan.Actions, func(act plan.Action) bool {
 		hasHoles := act.Apply != nil && act.Apply.Holes
 		return act.Join != nil || hasHoles
 	})
@@ -364,7 +364,7 @@ func (a *plannedPart) dropWithoutValue() error {
 			return err
 		}
 	}
-	for _, act := range a.part.Actions {
+	for _, act := range a.storePlan.Actions {
 		if act.Adopt && !searchAll {
 			if err := h.FindBrokenIn(bounds(act.New.Region)); err != nil {
 				return err
@@ -383,11 +383,11 @@ func (a *plannedPart) dropWithoutValue() error {
 }
 
 // planChange turns the actions of the store's part and the healing into a.Change. It applies log
-// entries to the store's view. readRewind adds the change of the SSTs later.
-func (a *plannedPart) planChange(ctx context.Context, o *Options) error {
+// entries to the store's view. planRewind adds the change of the SSTs later.
+func (a *storeChange) planChange(ctx context.Context, o *Options) error {
 	// A problem that an action of the plan solves is no reason to refuse.
 	a.Problems = slices.DeleteFunc(slices.Clone(a.Problems),
-		func(p problem.Problem) bool { return plan.Solve(a.part.Actions, p) })
+		func(p problem.Problem) bool { return plan.Solve(a.storePlan.Actions, p) })
 	a.describeHealing()
 	if err := a.deleteOrphanRaftRecords(); err != nil {
 		return err
@@ -398,14 +398,14 @@ func (a *plannedPart) planChange(ctx context.Context, o *Options) error {
 	if err != nil {
 		return err
 	}
-	if a.broken == nil {
+	if a.brokenBefore == nil {
 		changed := map[uint64]bool{}
-		for _, act := range a.part.Actions {
+		for _, act := range a.storePlan.Actions {
 			changed[act.RegionID] = true
 		}
-		a.broken = slices.DeleteFunc(broken, func(id uint64) bool { return changed[id] })
+		a.brokenBefore = slices.DeleteFunc(broken, func(id uint64) bool { return changed[id] })
 	}
-	for _, act := range a.part.Actions {
+	for _, act := range a.storePlan.Actions {
 		line, err := a.planAction(ctx, &act)
 		if err != nil {
 			return err
@@ -421,9 +421,9 @@ func (a *plannedPart) planChange(ctx context.Context, o *Options) error {
 		}
 	}
 	// Assemble the change. The healing may plan a new raft store, and then sets c.Raft itself.
-	c := &commit.Change{Store: a.Store, Records: a.records, Save: a.save}
+	c := &commit.Change{Store: a.Store, Records: a.records, Save: a.sstsToBackUp}
 	if a.heal != nil {
-		if err := a.heal.Complete(c, &a.batch, o.Now); err != nil {
+		if err := a.heal.Complete(c, &a.raftBatch, o.Now); err != nil {
 			return err
 		}
 		c.Save, err = base.Existing(a.Store.FS, c.Save)
@@ -432,7 +432,7 @@ func (a *plannedPart) planChange(ctx context.Context, o *Options) error {
 		}
 	}
 	if c.Raft == nil {
-		c.Raft, err = raftlog.PlanEdit(a.Store.Raft, &a.batch, o.Now)
+		c.Raft, err = raftlog.PlanEdit(a.Store.Raft, &a.raftBatch, o.Now)
 		if err != nil {
 			return err
 		}

@@ -31,7 +31,7 @@ const maxPointDeletes = 100_000
 //
 // The store's files do not change yet. Changed rows go into the overlay of a.Store, region states
 // and apply states into a.records, and changes of the raft store into a.batch.
-func (a *plannedPart) planAction(ctx context.Context, act *plan.Action) (*Line, error) {
+func (a *storeChange) planAction(ctx context.Context, act *plan.Action) (*Line, error) {
 	r, found := a.Store.Region(act.RegionID)
 	line := &Line{Region: act.RegionID, Kind: act.Kind, Reason: act.Reason,
 		Before: "not on this store", After: replay.PeersText(act.New.Region)}
@@ -114,26 +114,26 @@ func (a *plannedPart) planAction(ctx context.Context, act *plan.Action) (*Line, 
 }
 
 // put adds a new record of the raft column family to the change.
-func (a *plannedPart) put(key, value []byte) {
+func (a *storeChange) put(key, value []byte) {
 	a.records.Add(ikey.Key{User: key, Kind: ikey.KindPut}, value)
 }
 
 // corruptError returns the error for a region record that cannot be changed.
-func (a *plannedPart) corruptError(op string, region uint64, err error) error {
+func (a *storeChange) corruptError(op string, region uint64, err error) error {
 	return &base.Error{Class: base.ErrCorrupt, Op: op, Path: a.Store.Layout.KVDir, CF: scan.CFRaft,
 		Region: region, Err: err, Advice: a.regionAdvice(region)}
 }
 
 // regionAdvice returns the next step after an error in the records of a region.
 // In advice.Say, %D is a data directory.
-func (a *plannedPart) regionAdvice(region uint64) advice.Text {
+func (a *storeChange) regionAdvice(region uint64) advice.Text {
 	return advice.Say("`region --region %d %D`; then plan again with --tombstone %d@%d if other "+
 		"replicas are sound", region, a.dir(), region, a.Store.Ident.StoreID)
 }
 
 // writeTombstone marks a peer as destroyed. At the next start, TiKV deletes the data of the peer,
 // because no region covers them any more. The backup keeps the SSTs that hold these data.
-func (a *plannedPart) writeTombstone(act *plan.Action, r scan.Region, line *Line) error {
+func (a *storeChange) writeTombstone(act *plan.Action, r scan.Region, line *Line) error {
 	const keepMergeState = false
 	next, err := r.State.Rewrite(raftstate.Tombstone, act.New.Region, keepMergeState)
 	if err != nil {
@@ -141,11 +141,11 @@ func (a *plannedPart) writeTombstone(act *plan.Action, r scan.Region, line *Line
 	}
 	a.put(raftstate.RegionStateKey(act.RegionID), next.Raw)
 	// Delete the other records of the replica, such as its apply state, raft state and log.
-	if err := commit.Forget(a.Store, act.RegionID, a.records, &a.batch); err != nil {
+	if err := commit.Forget(a.Store, act.RegionID, a.records, &a.raftBatch); err != nil {
 		return err
 	}
 	if r.Live() {
-		ssts := commit.SaveSSTs(a.Store, r, &a.save)
+		ssts := commit.SaveSSTs(a.Store, r, &a.sstsToBackUp)
 		line.After += fmt.Sprintf("; TiKV deletes its data at the next start (the backup "+
 			"keeps %s)", text.Plural(ssts, "SST", "SSTs"))
 	}
@@ -153,7 +153,7 @@ func (a *plannedPart) writeTombstone(act *plan.Action, r scan.Region, line *Line
 }
 
 // applyEntries applies the log entries of an action to the overlay of the data.
-func (a *plannedPart) applyEntries(act *plan.Action, r scan.Region, line *Line) error {
+func (a *storeChange) applyEntries(act *plan.Action, r scan.Region, line *Line) error {
 	t, reason, err := replay.ApplyPlanned(a.Store, r, act.Apply)
 	if err != nil {
 		return err
@@ -174,7 +174,7 @@ func bounds(r raftstate.Region) (lower, upper []byte) {
 
 // deleteRange deletes all records of a region's range in the data column families, and returns
 // their number.
-func (a *plannedPart) deleteRange(want raftstate.Region) (int64, error) {
+func (a *storeChange) deleteRange(want raftstate.Region) (int64, error) {
 	lower, upper := bounds(want)
 	total := int64(0)
 	for _, name := range []string{scan.CFDefault, scan.CFLock, scan.CFWrite} {
@@ -215,7 +215,7 @@ func (a *plannedPart) deleteRange(want raftstate.Region) (int64, error) {
 }
 
 // writeRegionRecords writes the region state and the apply state of a kept or new peer.
-func (a *plannedPart) writeRegionRecords(act *plan.Action, r scan.Region) error {
+func (a *storeChange) writeRegionRecords(act *plan.Action, r scan.Region) error {
 	want := act.New
 	corrupt := func(op string, err error) error { return a.corruptError(op, act.RegionID, err) }
 	keepMergeState := want.State == raftstate.Merging
@@ -265,7 +265,7 @@ func (a *plannedPart) writeRegionRecords(act *plan.Action, r scan.Region) error 
 
 // writeRaftState writes the raft state of a kept or new peer, and deletes its log if the plan says
 // so.
-func (a *plannedPart) writeRaftState(act *plan.Action) error {
+func (a *storeChange) writeRaftState(act *plan.Action) error {
 	id, want := act.RegionID, act.New
 	old := raftstate.RaftLocalState{}
 	if act.Kind == plan.ActionRewrite {
@@ -285,16 +285,16 @@ func (a *plannedPart) writeRaftState(act *plan.Action) error {
 	}
 	switch {
 	case act.Kind == plan.ActionCreate || act.Strategy == plan.DropUnapplied:
-		a.batch.Clean(id)
+		a.raftBatch.Clean(id)
 	case bytes.Equal(next.Raw, old.Raw):
 		return nil
 	}
-	return a.batch.PutState(id, next)
+	return a.raftBatch.PutState(id, next)
 }
 
 // describeUnapplied notes what a rewind does with the unapplied entries of a region.
-func (a *plannedPart) describeUnapplied(act *plan.Action, r scan.Region, line *Line) error {
-	if !a.part.Rewind || act.Kind != plan.ActionRewrite {
+func (a *storeChange) describeUnapplied(act *plan.Action, r scan.Region, line *Line) error {
+	if !a.storePlan.Rewind || act.Kind != plan.ActionRewrite {
 		return nil
 	}
 	raft, err := a.Store.RaftStateOf(r.ID)

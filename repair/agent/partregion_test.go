@@ -71,8 +71,8 @@ func TestSourceTakesItsEntriesFromTheMerge(t *testing.T) {
 		New: plan.NewState{State: raftstate.Tombstone, Region: r.State.Region},
 		Apply: &plan.ApplyLog{From: from, To: from + 2, Term: 99,
 			Merge: &plan.MergeEntries{RegionID: 14, Index: 7777}}}
-	a := newPlanned(&openedStore{Store: s}, &plan.Plan{}, 1, 0)
-	a.part = &plan.StorePlan{}
+	a := newStoreChange(&openedStore{Store: s}, &plan.Plan{}, 1, 0)
+	a.storePlan = &plan.StorePlan{}
 	line, err := a.planAction(t.Context(), act)
 	if err != nil || line.Applied == nil || line.Applied.Records != 2 {
 		t.Fatalf("%+v, %v", line, err)

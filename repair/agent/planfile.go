@@ -47,7 +47,7 @@ func ReadPlan(fs base.FS, path string) (*plan.Plan, error) {
 
 // decodePlan decodes a plan file, or the plan inside the plan.json of a backup.
 func decodePlan(b []byte) (*plan.Plan, error) {
-	var inBackup plannedRecord
+	var inBackup backupRecord
 	if json.Unmarshal(b, &inBackup) == nil && inBackup.Cluster != nil {
 		return inBackup.decodeClusterPlan()
 	}
@@ -91,7 +91,7 @@ func OneCommand(planID string) bool {
 
 // PlanOf returns the plan in the backup of a repair.
 func PlanOf(tx *edit.Tx) (*plan.Plan, error) {
-	var r plannedRecord
+	var r backupRecord
 	if err := tx.Plan(&r); err != nil {
 		return nil, err
 	}

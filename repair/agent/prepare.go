@@ -68,9 +68,9 @@ var TakePlan = ask.New("store/take-plan", (*agent).takePlan)
 func (a *agent) takePlan(_ context.Context, sent *SentPlan) (ask.None, error) {
 	a.plan = sent.Value.Plan
 	// If Prepare has run already, switch to the amended plan. The store may now have nothing to do.
-	if p := a.planned; p != nil {
-		p.plan, p.part = a.plan, a.plan.Store(p.part.StoreID)
-		p.Idle = p.part.Idle()
+	if p := a.change; p != nil {
+		p.plan, p.storePlan = a.plan, a.plan.Store(p.storePlan.StoreID)
+		p.Idle = p.storePlan.Idle()
 		if p.Idle {
 			p.Change = nil
 		}
@@ -135,25 +135,25 @@ func (a *agent) prepare(ctx context.Context, args Preparation) (*Prepared, error
 		}
 		s.problems = report.StoreProblems(s.Store)
 	}
-	part := newPlanned(a.opened, a.plan, a.job.Threads, a.job.Memory)
-	part.quick, part.alone, part.unasked = a.job.Quick, a.job.Alone, args.Unasked
+	part := newStoreChange(a.opened, a.plan, a.job.Threads, a.job.Memory)
+	part.quick, part.alone, part.noPrompt = a.job.Quick, a.job.Alone, args.Unasked
 	part.raftLost = a.job.RaftLost
 	part.Result.PDDirs, part.Result.RepairDirs = args.PDDirs, args.Dirs
-	a.planned = part
-	a.attachPart(a.at, part)
-	a.o.Say, a.o.Force = ask.SayOf(ctx), maps.Clone(args.Force)
-	a.o.started, a.o.began = a.job.Now, time.Now().Add(-args.Elapsed)
-	if a.o.Command == CommandApply {
+	a.change = part
+	a.attachReaders(a.local, part)
+	a.options.Say, a.options.Force = ask.SayOf(ctx), maps.Clone(args.Force)
+	a.options.shownStart, a.options.realStart = a.job.Now, time.Now().Add(-args.Elapsed)
+	if a.options.Command == CommandApply {
 		// A plan file may have problems that the operator has not accepted. Refuse such a plan.
 		if err := commit.Blocked(part.Store, a.plan); err != nil {
 			return nil, a.explainStop(err)
 		}
 		// If a rewind keeps replicas on several stores, release compares them by their hashes.
-		part.hashes = verify.Compares(a.plan)
+		part.wantsHashes = verify.Compares(a.plan)
 	}
 	// Look for an earlier run of this plan. There is nothing to plan if that run has published its
 	// files, or if the store is idle.
-	nothingToPlan, err := part.resume(a.o)
+	nothingToPlan, err := part.continueEarlierRun(a.options)
 	if err != nil {
 		return nil, a.explainStop(err)
 	}
@@ -162,29 +162,30 @@ func (a *agent) prepare(ctx context.Context, args Preparation) (*Prepared, error
 	// the plan changes one store, and this run has only another, idle one.
 	changedStores := a.plan.Busy()
 	changesAnother := changedStores == 1 && args.OnePart && part.Idle
-	a.o.StayFenced = a.o.Command == CommandApply && (changedStores > 1 || changesAnother)
+	a.options.StayFenced = a.options.Command == CommandApply &&
+		(changedStores > 1 || changesAnother)
 	if !nothingToPlan {
-		if err := part.planChange(ctx, a.o); err != nil {
+		if err := part.planChange(ctx, a.options); err != nil {
 			return nil, a.explainStop(err)
 		}
 	}
 	return a.describeChange(), nil
 }
 
-// attachPart makes a store answer the guard, package rewindlimits and MakePreview. The answers
+// attachReaders makes a store answer the guard, package rewindlimits and MakePreview. The answers
 // describe the data as p leaves them.
-func (w *writer) attachPart(at *ask.Local, p *plannedPart) {
-	w.setPart(at, &p.Part)
-	rewindlimits.Attach(at, p.Store)
-	at.Attach(reader{w, p})
+func (w *writer) attachReaders(local *ask.Local, change *storeChange) {
+	w.setPart(local, &change.Part)
+	rewindlimits.Attach(local, change.Store)
+	local.Attach(reader{w, change})
 }
 
 // reader answers the questions that only read a prepared store. It is a type of its own, because
 // the command collect answers such questions from a plan file. collect attaches no agent and no
 // writer, so a plan file cannot make it write.
 type reader struct {
-	w *writer
-	p *plannedPart
+	writer *writer
+	change *storeChange
 }
 
 // MakePreview reads the rows that the plan rewinds, and completes the change.
@@ -194,22 +195,22 @@ var MakePreview = ask.New("store/preview", reader.preview).Checked(hasResult)
 func hasResult[A any](_ A, p *Prepared) bool { return p != nil && p.Result != nil }
 
 func (v reader) preview(ctx context.Context, _ ask.None) (*Prepared, error) {
-	v.w.o.Say = ask.SayOf(ctx)
-	if err := v.p.complete(ctx, v.w.o); err != nil {
-		return nil, v.w.explainStop(err)
+	v.writer.options.Say = ask.SayOf(ctx)
+	if err := v.change.completePreview(ctx, v.writer.options); err != nil {
+		return nil, v.writer.explainStop(err)
 	}
-	return v.w.describeChange(), nil
+	return v.writer.describeChange(), nil
 }
 
-// complete reads the rows that the plan rewinds, and puts all problems into the result.
-func (a *plannedPart) complete(ctx context.Context, o *Options) error {
+// completePreview reads the rows that the plan rewinds, and puts all problems into the result.
+func (a *storeChange) completePreview(ctx context.Context, o *Options) error {
 	if a.Change != nil {
-		if err := a.readRewind(ctx, o); err != nil {
+		if err := a.planRewind(ctx, o); err != nil {
 			return err
 		}
 		// If the plan is Previewed, the loss of its rewind was checked for the entire cluster.
 		// Otherwise apply checks it here, for this store alone.
-		if o.Command == CommandApply && a.part.Rewind && !a.plan.Previewed {
+		if o.Command == CommandApply && a.storePlan.Rewind && !a.plan.Previewed {
 			a.addLossProblems()
 		}
 	}

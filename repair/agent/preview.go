@@ -47,20 +47,20 @@ func (p *Preview) Takes() time.Duration {
 	return time.Duration(p.SecondsNeeded * float64(time.Second))
 }
 
-// readRewind works out which versions and locks the rewind changes on this store. It sets
+// planRewind works out which versions and locks the rewind changes on this store. It sets
 // a.Change.Effect to the result, and a.Change.SSTs to the rewriter that produces the new SSTs. It
 // also adds the problems of the rewind, and fills in the preview.
 //
 // The log entries of all regions must already be applied to the store's view. If the plan does not
-// rewind this store, readRewind reads nothing, and sets an empty effect.
-func (a *plannedPart) readRewind(ctx context.Context, o *Options) (err error) {
+// rewind this store, planRewind reads nothing, and sets an empty effect.
+func (a *storeChange) planRewind(ctx context.Context, o *Options) (err error) {
 	opts := rewrite.Options{T: mvcc.MaxTS, Threads: a.threads, Memory: a.memory, Now: o.Now}
 	change := a.Change
 	// a.heal is set if this repair also salvages damaged files.
 	if a.heal != nil {
 		opts.Damaged = a.heal.SSTs
 	}
-	if !a.part.Rewind {
+	if !a.storePlan.Rewind {
 		change.SSTs, change.Effect = rewrite.KeepAll(a.Store, opts), rewrite.NewEffect()
 		const bytesToRewrite = 0
 		a.expectChange(o, bytesToRewrite) // forecasts the remaining work
@@ -79,7 +79,7 @@ func (a *plannedPart) readRewind(ctx context.Context, o *Options) (err error) {
 	}
 	// Write the new SSTs already while reading, if no prompt follows and no known problem refuses
 	// the repair. A continued repair (a.Tx) has no prompt.
-	noPrompt := a.unasked || a.Tx != nil
+	noPrompt := a.noPrompt || a.Tx != nil
 	opts.Ahead = !o.DryRun && noPrompt &&
 		commit.Refusal(o.Command, a.dir(), knownProblems, o.Force) == nil
 	if change.SSTs, err = rewrite.New(ctx, a.Store, opts); err != nil {
@@ -111,7 +111,7 @@ func (a *plannedPart) readRewind(ctx context.Context, o *Options) (err error) {
 	change.Remove = append(change.Remove, files...)
 	a.Problems = slices.Concat(a.Problems, knownProblems, locks, pending)
 	if change.Effect.RawRemoved > 0 {
-		a.Problems = append(a.Problems, &problem.RawData{Store: a.part.StoreID,
+		a.Problems = append(a.Problems, &problem.RawData{Store: a.storePlan.StoreID,
 			APIVersion: a.Store.Ident.APIVersion.String(), Keys: uint64(change.Effect.RawRemoved)})
 	}
 	return a.fillPreview(ctx, o, opts)
@@ -120,7 +120,7 @@ func (a *plannedPart) readRewind(ctx context.Context, o *Options) (err error) {
 // refuseLostSSTs fails if the store has an SST that cannot be opened, and the repair does not heal
 // the store. The rewind itself might succeed without reading that file. But the file would stay in
 // the store, and RocksDB would not open the result.
-func (a *plannedPart) refuseLostSSTs(o *Options) error {
+func (a *storeChange) refuseLostSSTs(o *Options) error {
 	if a.heal != nil {
 		return nil
 	}
@@ -128,16 +128,16 @@ func (a *plannedPart) refuseLostSSTs(o *Options) error {
 		if f, ok := p.(*problem.DamagedFile); ok && f.CF != "" { // an SST
 			return &base.Error{Class: base.ErrCorrupt, Op: o.Command, Path: f.Path, CF: f.CF,
 				Reason: "a rewind needs a store without damage: " + f.Reason,
-				Advice: WithoutStore(a.dir(), a.part.StoreID, nil)}
+				Advice: WithoutStore(a.dir(), a.storePlan.StoreID, nil)}
 		}
 	}
 	return nil
 }
 
-// readsValues tells whether the preview of a rewind reads the values of all rows at T. It does
+// readsAllValues tells whether the preview of a rewind reads the values of all rows at T. It does
 // unless --quick skips them, or an earlier pass has checked rows. The bounds nil, nil mean all
 // keys.
-func (a *plannedPart) readsValues() bool {
+func (a *storeChange) readsAllValues() bool {
 	return !a.quick && plan.HasSpan(a.Store.Unchecked(), nil, nil)
 }
 
@@ -174,7 +174,7 @@ func servedSpans(p *plan.Plan, s *scan.Store) []plan.Span {
 }
 
 // problemsBeforeReading returns the problems of a rewind that are known before any data is read.
-func (a *plannedPart) problemsBeforeReading() (ps []problem.Problem, err error) {
+func (a *storeChange) problemsBeforeReading() (ps []problem.Problem, err error) {
 	if !a.plan.KnowsSafePoint() && !a.plan.Consistent { // else the plan has dealt with it
 		ps = append(ps, &problem.UnknownSafePoint{})
 	}
@@ -185,9 +185,9 @@ func (a *plannedPart) problemsBeforeReading() (ps []problem.Problem, err error) 
 	return ps, err
 }
 
-// fillPreview sets Result.Preview and Result.Rewind from the effect that readRewind has computed.
+// fillPreview sets Result.Preview and Result.Rewind from the effect that planRewind has computed.
 // It adds estimates of the space and the time that the change takes.
-func (a *plannedPart) fillPreview(ctx context.Context, o *Options, opts rewrite.Options) error {
+func (a *storeChange) fillPreview(ctx context.Context, o *Options, opts rewrite.Options) error {
 	effect, store, change := a.Change.Effect, a.Store, a.Change
 	newest, err := store.NewestCommit()
 	if err != nil {
@@ -226,7 +226,7 @@ func (a *plannedPart) fillPreview(ctx context.Context, o *Options, opts rewrite.
 	sameFiles := est.FilesToRewrite == 0 && !est.LogChanges && len(change.Remove) == 0
 	sameRecords := len(effect.Locks.Lines) == 0 && effect.GCFencesCleared == 0 &&
 		effect.RawRemoved == 0 && effect.VersionsRemoved == 0
-	p.Unchanged = len(a.part.Actions) == 0 && intact && sameFiles && sameRecords
+	p.Unchanged = len(a.storePlan.Actions) == 0 && intact && sameFiles && sameRecords
 	if free, err := engine.FreeSpace(store.FS, store.Layout.KVDir); err == nil {
 		// SpaceNeeded includes the SSTs that were written ahead, so their space counts as free.
 		p.SpaceFree = int64(free) + est.Ahead

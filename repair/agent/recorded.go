@@ -55,11 +55,11 @@ func newForm(name string) questionForm {
 type Poser struct {
 	Plan *plan.Plan
 
-	// shared is the rewindInput of Plan. The first call of Pose computes it.
-	shared plan.Fingerprint
-	// strays is the guard's question about rows outside of live replicas. All stores get the same
-	// question, so Pose builds it once.
-	strays *plan.Question
+	// rewindHash is the hashRewindInput of Plan. The first call of Pose computes it.
+	rewindHash plan.Fingerprint
+	// straysQuestion is the guard's question about rows outside of live replicas. All stores get
+	// the same question, so Pose builds it once.
+	straysQuestion *plan.Question
 }
 
 // Pose returns the question that stands for the call name(arg) on a store. The caller must fill in
@@ -82,8 +82,8 @@ func (p *Poser) Pose(store uint64, name string, arg any) (q plan.Question, err e
 		}
 		return v
 	}
-	if p.shared == (plan.Fingerprint{}) {
-		if p.shared, err = rewindInput(p.Plan); err != nil {
+	if p.rewindHash == (plan.Fingerprint{}) {
+		if p.rewindHash, err = hashRewindInput(p.Plan); err != nil {
 			return q, err
 		}
 	}
@@ -91,11 +91,11 @@ func (p *Poser) Pose(store uint64, name string, arg any) (q plan.Question, err e
 	// Choose basis, the input of that hash. By default, an answer depends on the rewind and on the
 	// store's part. The guard's queries do not depend on the rewind. Its query for stray rows goes
 	// to all stores alike, so it depends on all parts.
-	basis := []any{p.shared, part}
+	basis := []any{p.rewindHash, part}
 	query, ofGuard := arg.(plan.RowQuery) // query is zero for any other call
 	switch {
-	case query.Strays && p.strays != nil:
-		return *p.strays, nil
+	case query.Strays && p.straysQuestion != nil:
+		return *p.straysQuestion, nil
 	case query.Strays:
 		basis = []any{p.Plan.Stores, arg}
 	case ofGuard:
@@ -115,13 +115,13 @@ func (p *Poser) Pose(store uint64, name string, arg any) (q plan.Question, err e
 		return q, err
 	}
 	if query.Strays {
-		p.strays = &q
+		p.straysQuestion = &q
 	}
 	return q, nil
 }
 
-// rewindInput returns a hash of all that a rewind takes from a plan besides the store's part.
-func rewindInput(p *plan.Plan) (plan.Fingerprint, error) {
+// hashRewindInput returns a hash of all that a rewind takes from a plan besides the store's part.
+func hashRewindInput(p *plan.Plan) (plan.Fingerprint, error) {
 	facts := []any{p.ToTS, p.Txns, p.KnowsSafePoint() || p.Consistent}
 	for _, s := range p.Stores {
 		facts = append(facts, s.StoreID)
@@ -160,10 +160,10 @@ func field(value json.RawMessage, path ...string) (_ json.RawMessage, ok bool) {
 
 // answerPosed answers a question of Pose beside the data. It runs the call whose form has the kind
 // of q, and whose path exists in the argument of q.
-func answerPosed(ctx context.Context, at *ask.Local, q plan.Question) (json.RawMessage, error) {
+func answerPosed(ctx context.Context, local *ask.Local, q plan.Question) (json.RawMessage, error) {
 	for _, f := range append(slices.Clip(releasedForms), newForm(q.Kind)) {
 		if arg, ok := field(q.Argument, f.path...); ok && f.kind == q.Kind {
-			value, err := at.Answer(ctx, f.name, arg)
+			value, err := local.Answer(ctx, f.name, arg)
 			if err != nil {
 				return nil, err
 			}

@@ -27,14 +27,16 @@ import (
 // plan file. The operator then runs collect again with that plan, and Collect writes the answers.
 
 // Report writes the report of the store, or its answers to the planner.
-var Report = ask.NewOutput("store/report", (*agent).report)
+var Report = ask.NewOutput("store/report", (*agent).writeReport)
 
-func (a *agent) report(ctx context.Context, o report.Options, out io.Writer) (ask.None, error) {
-	return ask.None{}, a.explainStop(a.explainUnreadable(a.opened.report(ctx, out, o)))
+func (a *agent) writeReport(ctx context.Context, o report.Options, out io.Writer) (ask.None,
+	error) {
+	return ask.None{}, a.explainStop(a.explainUnreadable(a.opened.writeReport(ctx, out, o)))
 }
 
-// report calls report.Collect, and tells it which damage the healing has found.
-func (s *openedStore) report(ctx context.Context, out io.Writer, o report.Options) (err error) {
+// writeReport calls report.Collect, and tells it which damage the healing has found.
+func (s *openedStore) writeReport(ctx context.Context, out io.Writer,
+	o report.Options) (err error) {
 	o.Harm = nil
 	if s.heal != nil {
 		o.Harm = s.heal.Harms
@@ -113,7 +115,7 @@ func Collect(ctx context.Context, out io.Writer, so scan.Options, o CollectOptio
 		}
 		return answerPosed(ask.WithSay(ctx, o.Say), at, q)
 	}
-	if err := s.report(ctx, out, o.Options); err != nil {
+	if err := s.writeReport(ctx, out, o.Options); err != nil {
 		return s.Store, err
 	}
 	if s.hasMetDamage() {
@@ -190,13 +192,14 @@ func reportUnidentified(out io.Writer, s *scan.Store, o report.Options) (err err
 func applyPartToView(ctx context.Context, s *openedStore, o CollectOptions,
 	memory int64) (*ask.Local, error) {
 	s.problems = report.StoreProblems(s.Store)
-	p := newPlanned(s, o.Plan, o.Threads, memory)
-	if p.part = o.Plan.Store(s.Ident.StoreID); p.part == nil {
+	p := newStoreChange(s, o.Plan, o.Threads, memory)
+	if p.storePlan = o.Plan.Store(s.Ident.StoreID); p.storePlan == nil {
 		return nil, p.mismatchError("the plan has no part for this store",
 			advice.Say("make the plan again"))
 	}
 	at := ask.NewLocal(p.dir())
-	w := &writer{fs: s.FS, dir: at.Dir(), o: &Options{Command: "collect", DryRun: true, Now: o.Now}}
-	w.attachPart(at, p)
-	return at, p.planChange(ctx, w.o)
+	w := &writer{fs: s.FS, dir: at.Dir(),
+		options: &Options{Command: "collect", DryRun: true, Now: o.Now}}
+	w.attachReaders(at, p)
+	return at, p.planChange(ctx, w.options)
 }

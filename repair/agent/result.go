@@ -108,19 +108,19 @@ func (r *Result) Spell(spell advice.Speller) {
 }
 
 // LocateProblems adds the name of a host to the paths in its problems.
-func LocateProblems(h ask.Host, all []problem.JSON) {
-	for i, j := range all {
+func LocateProblems(h ask.Host, problems []problem.JSON) {
+	for i, j := range problems {
 		j.Where, j.What, j.Next = h.Text(j.Where), h.Text(j.What), h.Text(j.Next)
 		if j.Details != nil {
 			j.Details = []byte(h.Text(string(j.Details)))
 		}
-		all[i] = j.MapDirs(h.Locate)
+		problems[i] = j.MapDirs(h.Locate)
 	}
 }
 
-func locateTexts(h ask.Host, all []string) {
-	for i, s := range all {
-		all[i] = h.Text(s)
+func locateTexts(h ask.Host, texts []string) {
+	for i, s := range texts {
+		texts[i] = h.Text(s)
 	}
 }
 

@@ -69,7 +69,7 @@ func (a *agent) finishUnplanned(ctx context.Context, job Rerun, so scan.Options,
 		Lines: []Line{}, Problems: []problem.JSON{}}
 	var err error
 	if tx.J.State != edit.Done {
-		a.o.Say("continuing repair %s, interrupted in state %s", tx.J.PlanID, tx.J.State)
+		a.options.Say("continuing repair %s, interrupted in state %s", tx.J.PlanID, tx.J.State)
 		res, err = a.publishUnplanned(ctx, so, tx, r, res)
 	} else {
 		err = releaseUnplanned(tx, r, res)

@@ -62,9 +62,9 @@ type Part struct {
 type writer struct {
 	fs  base.FS
 	dir string
-	// o are the options of the running command. agent.begin replaces them for each job.
-	o    *Options
-	part *Part // nil until the change is planned
+	// options are the options of the running command. agent.begin replaces them for each job.
+	options *Options
+	part    *Part // nil until the change is planned
 }
 
 // Planning is the handle of a command that fills in a Part by itself, without a plan for the
@@ -73,15 +73,15 @@ type Planning struct{ w *writer }
 
 // Begin makes the directory at answer the questions of this file, and those of the guard, for part.
 // part.Store must be open. The caller fills in the change afterwards, and then calls Prepared.
-func Begin(at *ask.Local, part *Part, o *Options) Planning {
-	o.started, o.began = o.Now, time.Now()
+func Begin(local *ask.Local, part *Part, o *Options) Planning {
+	o.shownStart, o.realStart = o.Now, time.Now()
 	commit.Notes(part.Store, o.Say, o.Say)
 	for _, tail := range part.Store.DroppedTails() {
 		o.Say("note: %s", tail)
 	}
-	w := &writer{fs: part.Store.FS, dir: at.Dir(), o: o}
-	at.Attach(w)
-	w.setPart(at, part)
+	w := &writer{fs: part.Store.FS, dir: local.Dir(), options: o}
+	local.Attach(w)
+	w.setPart(local, part)
 	return Planning{w}
 }
 
@@ -92,11 +92,11 @@ func (p Planning) Stopped(err error) error { return p.w.explainStop(err) }
 func (p Planning) Prepared() *Prepared { return p.w.describeChange() }
 
 // setPart sets the part, and lets the guard read the store's view, which has the planned change.
-func (w *writer) setPart(at *ask.Local, part *Part) {
+func (w *writer) setPart(local *ask.Local, part *Part) {
 	w.part = part
-	g := Guarded(part.Store, w.o.Now)
+	g := Guarded(part.Store, w.options.Now)
 	g.Erased, g.Failed = part.erased, w.explainStop
-	at.Attach(g)
+	local.Attach(g)
 }
 
 // Guarded returns the state with which an opened store answers the guard.
@@ -121,15 +121,15 @@ func (w *writer) explainStop(err error) error {
 	}
 	commit.Note(tx, err)
 	begun := tx != nil && tx.J.State != edit.Done
-	return commit.Stopped(w.fs, w.dir, w.o.Command, begun, err)
+	return commit.Stopped(w.fs, w.dir, w.options.Command, begun, err)
 }
 
 func (w *writer) describeChange() *Prepared {
 	part := w.part
 	return &Prepared{Result: part.Result, Preview: part.Result.Preview,
 		Problems: problem.Describe(part.Problems), Changes: part.Change != nil,
-		Work: part.work, Begun: part.Tx != nil, StayFenced: w.o.StayFenced,
-		Accepted: slices.Sorted(maps.Keys(w.o.Force))}
+		Work: part.work, Begun: part.Tx != nil, StayFenced: w.options.StayFenced,
+		Accepted: slices.Sorted(maps.Keys(w.options.Force))}
 }
 
 // CheckDisk fails if the disk could not read a file.
@@ -179,7 +179,7 @@ var Fence = ask.New("store/fence", (*writer).fence)
 func (w *writer) fence(ctx context.Context, c Consent) (ask.None, error) {
 	r := w.part.Result
 	r.Problems = problem.Merge(r.Problems, c.Guarded)
-	return ask.None{}, w.explainStop(w.part.fence(w.o, c.Force, ask.SayOf(ctx)))
+	return ask.None{}, w.explainStop(w.part.fence(w.options, c.Force, ask.SayOf(ctx)))
 }
 
 // Commit writes and verifies the change, and records its result. The store stays fenced.
@@ -199,9 +199,9 @@ func (w *writer) commit(ctx context.Context, _ ask.None) (_ *Result, err error) 
 		return part.Result, nil
 	}
 	if part.Idle {
-		err = part.finishIdle(w.o)
+		err = part.finishIdle(w.options)
 	} else {
-		err = part.verify(ctx, w.o, d)
+		err = part.verify(ctx, w.options, d)
 	}
 	return part.Result, w.explainStop(err)
 }
@@ -285,8 +285,8 @@ func (p *Part) verify(ctx context.Context, o *Options, d *rewrite.Draft) error {
 	r.State, r.Fenced = commit.StateDone, o.StayFenced
 	r.Backup, r.Saved = p.Tx.Backup(), len(p.Tx.J.Saved)
 	r.Started = commit.ToSecond(p.Tx.J.Started)
-	r.Ended = o.started.Add(time.Since(o.began)).UTC().Format(time.RFC3339)
-	r.Seconds = time.Since(o.began).Seconds()
+	r.Ended = o.shownStart.Add(time.Since(o.realStart)).UTC().Format(time.RFC3339)
+	r.Seconds = time.Since(o.realStart).Seconds()
 	r.syncRewind(time.Since(began))
 	return p.Tx.FinishFenced(r)
 }

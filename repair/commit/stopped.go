@@ -116,9 +116,9 @@ func fullDiskAdvice(fs base.FS, dir, command string, f *engine.Fence, err error)
 	if !errors.Is(err, syscall.ENOSPC) {
 		return nil
 	}
-	where := dir
+	fullDir := dir
 	if e := new(base.Error); errors.As(err, &e) && e.Path != "" {
-		where = fs.PathDir(e.Path)
+		fullDir = fs.PathDir(e.Path)
 	}
 	needed := int64(edit.MinSpace)
 	if full, ok := errors.AsType[*fullDiskError](err); ok {
@@ -128,16 +128,16 @@ func fullDiskAdvice(fs base.FS, dir, command string, f *engine.Fence, err error)
 			needed = max(needed, tx.UndoBytes())
 		}
 	}
-	return advice.Say("%s, then ", FreeSome(fs, dir, where, needed))
+	return advice.Say("%s, then ", FreeSome(fs, dir, fullDir, needed))
 }
 
 // FreeSome returns the next step if the file system of the directory where has too little space for
 // a command on the store dir.
-func FreeSome(fs base.FS, dir, where string, needed int64) advice.Text {
+func FreeSome(fs base.FS, dir, fullDir string, needed int64) advice.Text {
 	neededMiB := (needed-1)>>20 + 1 // rounded up
-	text := fmt.Sprintf("free some space on the file system of %s (about %d MiB are needed", where,
+	text := fmt.Sprintf("free some space on the file system of %s (about %d MiB are needed", fullDir,
 		neededMiB)
-	if free, err := engine.FreeSpace(fs, where); err == nil {
+	if free, err := engine.FreeSpace(fs, fullDir); err == nil {
 		text += fmt.Sprintf(", %d MiB are free", free>>20)
 	}
 	text += ")"

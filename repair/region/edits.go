@@ -28,14 +28,14 @@ type Edits struct {
 	command   Command
 	arguments Arguments
 	threads   int
-	o         *agent.Options
+	options   *agent.Options
 	// planning connects the edit to package agent, which writes it.
 	planning agent.Planning
 	// regionEdit plans the commands of this package; nil unless the arguments are Args.
 	regionEdit *regionEdit
-	// broken are the regions that TiKV would not start before the edit, either. complete or resume
-	// sets them, and verify ignores them.
-	broken []uint64
+	// brokenBefore are the regions that TiKV would not start before the edit, either. complete or
+	// resume sets them, and verify ignores them.
+	brokenBefore []uint64
 }
 
 // Put writes a record of the raft column family.
@@ -51,10 +51,10 @@ func (e *Edits) PutTombstone(r scan.Region, st raftstate.RegionLocalState) {
 }
 
 // CheckStart adds a problem if TiKV would not start the region with its new records.
-func (e *Edits) CheckStart(in raftstate.StartInput) {
-	in.StoreID = e.Store.Ident.StoreID
+func (e *Edits) CheckStart(input raftstate.StartInput) {
+	input.StoreID = e.Store.Ident.StoreID
 	e.Problems = append(e.Problems,
-		replay.StartProblems(in.StoreID, in.Region.Region, raftstate.StartCheck(in))...)
+		replay.StartProblems(input.StoreID, input.Region.Region, raftstate.StartCheck(input))...)
 }
 
 // MultiStore adds the problem multi-store if some of the peers are on other stores. The edit
@@ -97,8 +97,8 @@ func (e *Edits) Tombstone(r scan.Region, raft *raftstate.RaftLocalState) (*agent
 			return nil, err
 		}
 	}
-	last := replay.OnlyPeerHere(e.Store, r)
-	if last {
+	isLastReplica := replay.OnlyPeerHere(e.Store, r)
+	if isLastReplica {
 		e.Problems = append(e.Problems, &problem.LastReplica{Store: e.Store.Ident.StoreID,
 			Region: r.ID})
 	}
@@ -109,6 +109,6 @@ func (e *Edits) Tombstone(r scan.Region, raft *raftstate.RaftLocalState) (*agent
 			"next start (the backup keeps %s)", text.Plural(ssts, "SST", "SSTs")),
 		Before:   r.State.State.String(),
 		After:    raftstate.Tombstone.String(),
-		Replaced: !last,
+		Replaced: !isLastReplica,
 	}, nil
 }

@@ -181,13 +181,13 @@ type openedSource struct {
 // openSource opens a store for reading. It ignores flags such as --raft-dir, which belong to the
 // edited store.
 func (b *directory) openSource(context.Context, ask.None) (sourceInfo, error) {
-	s, err := scan.Open(b.FS, b.at.Dir(), scan.Options{Mode: base.LockShared})
+	s, err := scan.Open(b.FS, b.local.Dir(), scan.Options{Mode: base.LockShared})
 	if err != nil {
 		return sourceInfo{}, err
 	}
 	b.opened = append(b.opened, s)
 	// From now on, this directory can answer askLogs and askImport.
-	b.at.Attach(openedSource{replay.StoreSource(s), b.FS})
+	b.local.Attach(openedSource{replay.StoreSource(s), b.FS})
 	return sourceInfo{s.Ident.ClusterID, s.Ident.StoreID, s.Fenced(), problem.Pack(s.Damage())}, nil
 }
 

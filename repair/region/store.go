@@ -43,24 +43,24 @@ var (
 // directory is the state of the edited data directory, or of a source of log entries.
 type directory struct {
 	agent.Host
-	at *ask.Local
+	local *ask.Local
 	// opened are the stores that begin and openSource have opened. They stay locked until close.
 	opened []io.Closer
 }
 
 // Attach makes a directory answer Edit. It opens nothing.
-func Attach(at *ask.Local, h agent.Host) {
-	b := &directory{Host: h, at: at}
-	at.Attach(b)
-	at.Defer(func() error { return askClose.Do(context.Background(), at, ask.None{}) })
+func Attach(local *ask.Local, h agent.Host) {
+	d := &directory{Host: h, local: local}
+	local.Attach(d)
+	local.Defer(func() error { return askClose.Do(context.Background(), local, ask.None{}) })
 }
 
 // close closes the opened stores. It ignores errors, because all writes have been synced.
-func (b *directory) close(context.Context, ask.None) (ask.None, error) {
-	for _, c := range b.opened {
+func (d *directory) close(context.Context, ask.None) (ask.None, error) {
+	for _, c := range d.opened {
 		c.Close()
 	}
-	b.opened = nil
+	d.opened = nil
 	return ask.None{}, nil
 }
 
@@ -86,30 +86,30 @@ type editStart struct {
 }
 
 // begin opens the store, and looks for an interrupted edit. It writes nothing for a new one.
-func (b *directory) begin(ctx context.Context, r request) (out editStart, err error) {
+func (d *directory) begin(ctx context.Context, r request) (out editStart, err error) {
 	args, err := decoders[r.Command](r.Args)
 	if err != nil {
 		return out, err
 	}
-	scanOptions := b.Scan
+	scanOptions := d.Scan
 	scanOptions.Mode = base.LockToWrite(r.DryRun)
-	s, err := scan.Open(b.FS, b.at.Dir(), scanOptions)
+	s, err := scan.Open(d.FS, d.local.Dir(), scanOptions)
 	if err != nil {
 		const begun = false
-		return out, commit.Stopped(b.FS, b.at.Dir(), string(r.Command), begun, err)
+		return out, commit.Stopped(d.FS, d.local.Dir(), string(r.Command), begun, err)
 	}
-	b.opened = append(b.opened, s)
-	e := &Edits{command: r.Command, arguments: args, threads: cmp.Or(r.Threads, b.Threads),
-		o: &agent.Options{Command: string(r.Command), Version: r.Version, Force: r.Force,
+	d.opened = append(d.opened, s)
+	e := &Edits{command: r.Command, arguments: args, threads: cmp.Or(r.Threads, d.Threads),
+		options: &agent.Options{Command: string(r.Command), Version: r.Version, Force: r.Force,
 			DryRun: r.DryRun, Now: r.Now, Typed: r.Typed, Say: ask.SayOf(ctx)}}
 	// Edits embeds an agent.Part. Package agent calls Record when it makes the backup, and Verify
 	// after it has published the change.
 	e.Store, e.Record, e.Verify = s, e.buildRecord, e.verify
 	e.Result = &agent.Result{Command: string(r.Command), Lines: []agent.Line{},
 		Problems: []problem.JSON{}, ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID}
-	e.planning = agent.Begin(b.at, &e.Part, e.o)
-	b.at.Attach(e) // e answers askPlan
-	published, err := e.resume()
+	e.planning = agent.Begin(d.local, &e.Part, e.options)
+	d.local.Attach(e) // e answers askPlan
+	published, err := e.continueEarlierRun()
 	out = editStart{ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID, Fenced: e.Tx != nil,
 		Published: published}
 	if err != nil || published {
@@ -120,7 +120,7 @@ func (b *directory) begin(ctx context.Context, r request) (out editStart, err er
 	// define edits with their own type of arguments.
 	if regionArgs, ok := args.(Args); ok {
 		e.regionEdit = &regionEdit{Edits: e, args: regionArgs, temp: scanOptions.TempDir}
-		b.at.Attach(e.regionEdit)
+		d.local.Attach(e.regionEdit)
 		out.Wanted, err = e.regionEdit.choose()
 	}
 	return out, e.planning.Stopped(err)
@@ -142,29 +142,29 @@ func (p *plannedEdit) Locate(h ask.Host) {
 // plan completes the change. It writes nothing.
 func (e *Edits) plan(context.Context, ask.None) (plannedEdit, error) {
 	if e.Change != nil {
-		if err := e.complete(); err != nil {
+		if err := e.buildChange(); err != nil {
 			return plannedEdit{}, e.planning.Stopped(err)
 		}
 	}
 	return plannedEdit{e.planning.Prepared(), e.Actions}, nil
 }
 
-// complete lets the command plan its edits, and builds e.Change from them. It sets e.Change to nil
-// if there is nothing to change.
-func (e *Edits) complete() error {
+// buildChange lets the command plan its edits, and builds e.Change from them. It sets e.Change to
+// nil if there is nothing to change.
+func (e *Edits) buildChange() error {
 	s := e.Store
 	changes, err := e.arguments.Plan(e)
 	if err != nil {
 		return err
 	}
-	if e.Change.Raft, err = raftlog.PlanEdit(s.Raft, &e.Batch, e.o.Now); err != nil {
+	if e.Change.Raft, err = raftlog.PlanEdit(s.Raft, &e.Batch, e.options.Now); err != nil {
 		return err
 	}
 	if !e.Change.Raft.Empty() {
 		e.Result.Raft = new(e.Change.Raft.Summary())
 	}
 	// Note the regions that TiKV cannot start already, so that verify does not blame the edit.
-	if e.broken, err = commit.WontStart(s); err != nil {
+	if e.brokenBefore, err = commit.WontStart(s); err != nil {
 		return err
 	}
 	problem.Sort(e.Problems)
@@ -175,7 +175,7 @@ func (e *Edits) complete() error {
 	}
 	// An edit only adds records to the database. T is MaxTS because there is no rewind.
 	e.Change.SSTs = rewrite.KeepAll(s, rewrite.Options{T: mvcc.MaxTS, Threads: e.threads,
-		Now: e.o.Now})
+		Now: e.options.Now})
 	e.Change.Save, err = base.Existing(s.FS, e.Change.Save)
 	return err
 }
@@ -187,9 +187,9 @@ type record struct {
 	Lines []agent.Line    `json:"lines"`
 }
 
-// resume looks for an interrupted edit with the same arguments. It returns true if the edit only
-// has to be finished.
-func (e *Edits) resume() (published bool, err error) {
+// continueEarlierRun looks for an interrupted edit with the same arguments. It returns true if the
+// edit only has to be finished.
+func (e *Edits) continueEarlierRun() (published bool, err error) {
 	tx, err := commit.Unfinished(e.Store)
 	if err != nil || tx == nil {
 		return false, err
@@ -212,8 +212,8 @@ func (e *Edits) resume() (published bool, err error) {
 			fmt.Sprintf("the store is fenced by an unfinished %s with other arguments", r.Command),
 			advice.Say("`undo %D`", e.Store.Layout.Dir))
 	}
-	e.broken, e.Result.Lines = r.Broken, r.Lines
-	published, err = e.Resume(tx, &r.Record, e.o)
+	e.brokenBefore, e.Result.Lines = r.Broken, r.Lines
+	published, err = e.Resume(tx, &r.Record, e.options)
 	if !published { // the edit is planned again, and adds its lines again
 		e.Result.Lines = []agent.Line{}
 	}
@@ -224,7 +224,7 @@ func (e *Edits) resume() (published bool, err error) {
 func (e *Edits) buildRecord(r *commit.Record) (any, error) {
 	r.RepairID = commit.NewID(r.Command, r.Fingerprint, fmt.Sprint(withoutHosts(e.arguments)),
 		r.Written)
-	r.Broken = e.broken
+	r.Broken = e.brokenBefore
 	args, err := json.Marshal(e.arguments)
 	return &record{Record: *r, Args: args, Lines: e.Result.Lines}, err
 }
@@ -237,7 +237,7 @@ func (e *Edits) verify(context.Context) (string, error) {
 	}
 	broken, err := commit.WontStart(e.Store)
 	for _, id := range broken {
-		if !slices.Contains(e.broken, id) {
+		if !slices.Contains(e.brokenBefore, id) {
 			return fmt.Sprintf("TiKV would not start region %d", id), err
 		}
 	}
