@@ -68,23 +68,23 @@ type givenDir struct {
 // givenDirs lists the directories that the given file sets. It leaves out those whose override has
 // a value already, from a flag or from applyGivenConfig.
 func (d *discovery) givenDirs() []givenDir {
-	c, l, last := d.given, d.l, cmp.Or(d.l.Config, &Config{})
+	c, l, last := d.given, d.layout, cmp.Or(d.layout.Config, &Config{})
 	if c == nil {
 		return nil
 	}
 	rocks := d.raftDirCandidates(RaftRocks)
 	all := []givenDir{
-		{"rocksdb.wal-dir", c.KV.WALDir, "--wal-dir", &d.o.WALDir, &l.KVWALDir, ".log",
+		{"rocksdb.wal-dir", c.KV.WALDir, "--wal-dir", &d.overrides.WALDir, &l.KVWALDir, ".log",
 			[]string{l.KVDir, d.resolve(last.KV.WALDir)}},
-		{"rocksdb.titan.dirname", c.TitanDir, "--titan-dir", &d.o.TitanDir, &l.TitanDir, ".blob",
+		{"rocksdb.titan.dirname", c.TitanDir, "--titan-dir", &d.overrides.TitanDir, &l.TitanDir, ".blob",
 			[]string{d.join(l.KVDir, "titandb"), d.resolve(last.TitanDir)}},
-		{"raft-engine.dir", c.RaftEngine.Dir, "--raft-dir", &d.o.RaftDir, &l.RaftDir, ".raftlog",
+		{"raft-engine.dir", c.RaftEngine.Dir, "--raft-dir", &d.overrides.RaftDir, &l.RaftDir, ".raftlog",
 			d.raftDirCandidates(RaftEngine)},
 		{"raft-engine.spill-dir", c.RaftEngine.SpillDir, "", &d.spillDir, &l.SpillDir, "",
 			[]string{d.resolve(last.RaftEngine.SpillDir)}},
-		{"raftstore.raftdb-path", c.RaftDBPath, "--raft-dir", &d.o.RaftDir, &l.RaftDir, "CURRENT",
+		{"raftstore.raftdb-path", c.RaftDBPath, "--raft-dir", &d.overrides.RaftDir, &l.RaftDir, "CURRENT",
 			rocks},
-		{"raftdb.wal-dir", c.Raft.WALDir, "--raft-wal-dir", &d.o.RaftWALDir, &l.RaftWALDir, ".log",
+		{"raftdb.wal-dir", c.Raft.WALDir, "--raft-wal-dir", &d.overrides.RaftWALDir, &l.RaftWALDir, ".log",
 			append(rocks, d.resolve(c.RaftDBPath), d.resolve(last.Raft.WALDir))},
 	}
 	all = slices.DeleteFunc(all, func(g givenDir) bool { return g.path == "" || *g.override != "" })
@@ -116,7 +116,7 @@ func (d *discovery) isNeeded(g givenDir) bool {
 	if !hasFiles(g.path) || slices.ContainsFunc(g.usual, hasFiles) {
 		return false
 	}
-	isRaftDir := g.override == &d.o.RaftDir
+	isRaftDir := g.override == &d.overrides.RaftDir
 	return !isRaftDir || !hasRaft
 }
 
@@ -127,16 +127,16 @@ func (d *discovery) isNeeded(g givenDir) bool {
 // for all its stores, and the operator may give the original's file for a copy. So such a directory
 // is used only if storage.data-dir of the file is this store.
 func (d *discovery) applyGivenConfig() (err error) {
-	if d.o.Config == "" {
+	if d.overrides.Config == "" {
 		return nil
 	}
-	if d.given, err = ReadConfig(d.fs, d.o.Config); err != nil {
+	if d.given, err = ReadConfig(d.fs, d.overrides.Config); err != nil {
 		return err
 	}
 	for _, w := range d.given.Warnings {
 		d.warnUnusedf("%s", w)
 	}
-	ours := filepath.IsAbs(d.given.DataDir) && base.SameDir(d.fs, d.given.DataDir, d.l.Dir)
+	ours := filepath.IsAbs(d.given.DataDir) && base.SameDir(d.fs, d.given.DataDir, d.layout.Dir)
 	for _, g := range d.givenDirs() {
 		belongsToStore := ours || d.isInside(g.path)
 		if *g.override == "" && belongsToStore && d.isNeeded(g) {
@@ -154,11 +154,11 @@ func (d *discovery) refuseUnusedNeededDir() error {
 		if base.SameDir(d.fs, g.path, *g.used) || !d.isNeeded(g) {
 			continue
 		}
-		how := "set storage.data-dir of that file to " + d.l.Dir
+		how := "set storage.data-dir of that file to " + d.layout.Dir
 		if g.flag != "" {
 			how = "name it with " + g.flag
 		}
-		return &base.Error{Class: base.ErrUsage, Op: "open store", Path: d.l.Dir,
+		return &base.Error{Class: base.ErrUsage, Op: "open store", Path: d.layout.Dir,
 			Reason: fmt.Sprintf("%s of %s is %s, which has files that the store lacks", g.setting,
 				d.given.Path, g.path),
 			Advice: advice.Words("if that directory belongs to this store, " + how + "; if " +
@@ -177,7 +177,7 @@ func (d *discovery) checkUnusedGivenDirs() error {
 		// The settings of the raft engine that this store does not have deserve no warning.
 		isRaftSetting := strings.HasPrefix(g.setting, "raft")
 		forRaftEngine := strings.HasPrefix(g.setting, "raft-engine.")
-		usesRaftEngine := d.l.Raft == RaftEngine
+		usesRaftEngine := d.layout.Raft == RaftEngine
 		otherEngine := isRaftSetting && forRaftEngine != usesRaftEngine
 		if otherEngine || base.SameDir(d.fs, g.path, *g.used) {
 			continue
@@ -192,7 +192,7 @@ func (d *discovery) checkUnusedGivenDirs() error {
 }
 
 func (d *discovery) warnUnusedf(format string, args ...any) {
-	if d.o.Warn != nil {
-		d.o.Warn(fmt.Sprintf(format, args...))
+	if d.overrides.Warn != nil {
+		d.overrides.Warn(fmt.Sprintf(format, args...))
 	}
 }

@@ -1,16 +1,16 @@
 package engine
 
-// findInfoLogs sets the paths of the info logs in d.l, the layout of the store that is being
+// findInfoLogs sets the paths of the info logs in the layout of the store that is being
 // discovered. An info log is RocksDB's text log of its flushes and compactions. The key-value
 // database and the raft database each have one. It is in the configured info-log-dir if that
 // exists, and otherwise in the data directory.
 //
 // The error is always nil: all steps of the discovery have this signature.
 func (d *discovery) findInfoLogs() error {
-	kv, raft := d.l.Dir, d.l.Dir
-	// d.l.Config is last_tikv.toml, and d.given is the file of --config, which overrides it.
+	kv, raft := d.layout.Dir, d.layout.Dir
+	// d.layout.Config is last_tikv.toml, and d.given is the file of --config, which overrides it.
 	// resolve adjusts a configured path if the data directory has moved since.
-	for _, c := range []*Config{d.l.Config, d.given} {
+	for _, c := range []*Config{d.layout.Config, d.given} {
 		if c == nil {
 			continue
 		}
@@ -29,8 +29,8 @@ func (d *discovery) findInfoLogs() error {
 			}
 		}
 	}
-	d.l.InfoLog = InfoLog{Path: d.join(kv, "rocksdb.info"), Outside: !d.isInside(kv)}
-	d.l.RaftInfoLog = InfoLog{Path: d.join(raft, "raftdb.info"), Outside: !d.isInside(raft)}
+	d.layout.InfoLog = InfoLog{Path: d.join(kv, "rocksdb.info"), Outside: !d.isInside(kv)}
+	d.layout.RaftInfoLog = InfoLog{Path: d.join(raft, "raftdb.info"), Outside: !d.isInside(raft)}
 	return nil
 }
 

@@ -137,7 +137,7 @@ func Discover(fs base.FS, dir string, o Overrides) (*Layout, error) {
 	if sign := proxySign(fs, dir, l.Config); sign != "" && !o.TiFlash {
 		return nil, TiFlashError(dir, sign)
 	}
-	d := &discovery{fs: fs, l: l, o: o}
+	d := &discovery{fs: fs, layout: l, overrides: o}
 	d.detectMove()
 	steps := []func() error{d.applyGivenConfig, d.unlockEncryption, d.readMarkers, d.findTitanDir,
 		d.findRaftStore,
@@ -157,12 +157,12 @@ func Discover(fs base.FS, dir string, o Overrides) (*Layout, error) {
 
 // discovery is the state of one Discover. Each step fills in a part of the layout l.
 type discovery struct {
-	fs base.FS
-	l  *Layout
-	o  Overrides
+	fs        base.FS
+	layout    *Layout
+	overrides Overrides
 
-	// given is the parsed file o.Config, or nil. spillDir is its raft-engine.spill-dir, if that
-	// replaces the one of last_tikv.toml. applyGivenConfig sets both.
+	// given is the parsed file overrides.Config, or nil. spillDir is its raft-engine.spill-dir, if
+	// that replaces the one of last_tikv.toml. applyGivenConfig sets both.
 	given       *Config
 	spillDir    string
 	recordedDir string // storage.data-dir of last_tikv.toml; "" if unknown
@@ -170,7 +170,7 @@ type discovery struct {
 }
 
 func (d *discovery) warnf(format string, args ...any) {
-	d.l.Warnings = append(d.l.Warnings, fmt.Sprintf(format, args...))
+	d.layout.Warnings = append(d.layout.Warnings, fmt.Sprintf(format, args...))
 }
 
 func (d *discovery) join(elem ...string) string { return d.fs.PathJoin(elem...) }
@@ -222,16 +222,16 @@ func hasFile(fs base.FS, dir, suffix string) (bool, error) {
 // detectMove compares the data directory that last_tikv.toml names with the present one, and sets
 // recordedDir and moved. In a moved or copied store, recorded paths may belong to another store.
 func (d *discovery) detectMove() {
-	c := d.l.Config
+	c := d.layout.Config
 	if c == nil || c.DataDir == "" || !filepath.IsAbs(c.DataDir) {
 		d.moved = true
 		return
 	}
 	d.recordedDir = filepath.Clean(c.DataDir)
-	d.moved = !base.SameDir(d.fs, d.recordedDir, d.l.Dir)
+	d.moved = !base.SameDir(d.fs, d.recordedDir, d.layout.Dir)
 	if d.moved {
-		d.l.MovedFrom = d.recordedDir
-		d.warnf("%s", d.l.MovedWarning())
+		d.layout.MovedFrom = d.recordedDir
+		d.warnf("%s", d.layout.MovedWarning())
 	}
 }
 
@@ -254,7 +254,7 @@ func (l *Layout) StaleConfig() bool {
 }
 
 // isInside tells whether path is the data directory or below it.
-func (d *discovery) isInside(path string) bool { return containsPath(d.l.Dir, path) }
+func (d *discovery) isInside(path string) bool { return containsPath(d.layout.Dir, path) }
 
 // resolve converts a recorded path into a present one. A path below the recorded data directory has
 // moved with it. Any other path is unchanged.
@@ -263,17 +263,17 @@ func (d *discovery) resolve(recorded string) string {
 		return ""
 	}
 	if !filepath.IsAbs(recorded) {
-		return d.join(d.l.Dir, filepath.Clean(recorded))
+		return d.join(d.layout.Dir, filepath.Clean(recorded))
 	}
 	recorded = filepath.Clean(recorded)
 	if d.recordedDir == "" {
 		return recorded
 	}
 	if recorded == d.recordedDir {
-		return d.l.Dir
+		return d.layout.Dir
 	}
 	if rest, ok := strings.CutPrefix(recorded, strings.TrimSuffix(d.recordedDir, "/")+"/"); ok {
-		return d.join(d.l.Dir, rest)
+		return d.join(d.layout.Dir, rest)
 	}
 	return recorded
 }
@@ -285,35 +285,35 @@ func (d *discovery) useOutside(path, setting string) {
 	if !d.moved || d.isInside(path) {
 		return
 	}
-	d.l.Foreign = append(d.l.Foreign, path)
+	d.layout.Foreign = append(d.layout.Foreign, path)
 	d.warnf("%s is used because %s names it, but the store was moved: make sure that it belongs "+
 		"to this store", path, setting)
 }
 
 // readMarkers reads the marker files in the data directory itself.
 func (d *discovery) readMarkers() error {
-	names, err := list(d.fs, d.l.Dir)
+	names, err := list(d.fs, d.layout.Dir)
 	if err != nil {
 		return err
 	}
 	for _, n := range names {
-		path := d.join(d.l.Dir, n)
+		path := d.join(d.layout.Dir, n)
 		switch {
 		case strings.HasSuffix(n, ".REMOVE"):
 			d.warnf("TiKV was deleting %s when it stopped; the tool ignores it", path)
 		case n == PanicMark:
-			if d.l.PanicMark, err = base.ReadFile(d.fs, path); err != nil {
+			if d.layout.PanicMark, err = base.ReadFile(d.fs, path); err != nil {
 				return err
 			}
-			d.l.HasPanicMark = true
+			d.layout.HasPanicMark = true
 		case n == migratingMarker:
 			b, err := base.ReadFile(d.fs, path)
 			if err != nil {
 				return err
 			}
-			d.l.Migrating = string(b)
+			d.layout.Migrating = string(b)
 			if len(b) == 0 {
-				d.l.Migrating = " " // an empty file, too, means that a migration was about to start
+				d.layout.Migrating = " " // an empty file, too, means that a migration was about to start
 			}
 		}
 	}
@@ -324,56 +324,56 @@ func (d *discovery) readMarkers() error {
 // if that exists. A missing configured directory is an error. Only a moved store may fall back to
 // db/titandb, because its recorded paths can be outdated.
 func (d *discovery) findTitanDir() error {
-	if d.o.TitanDir != "" {
-		if !isDir(d.fs, d.o.TitanDir) {
-			return notADir("--titan-dir", d.o.TitanDir)
+	if d.overrides.TitanDir != "" {
+		if !isDir(d.fs, d.overrides.TitanDir) {
+			return notADir("--titan-dir", d.overrides.TitanDir)
 		}
-		d.l.TitanDir = d.o.TitanDir
+		d.layout.TitanDir = d.overrides.TitanDir
 		return nil
 	}
-	local := d.join(d.l.KVDir, "titandb")
-	if c := d.l.Config; c != nil && c.TitanDir != "" {
+	local := d.join(d.layout.KVDir, "titandb")
+	if c := d.layout.Config; c != nil && c.TitanDir != "" {
 		const setting = "rocksdb.titan.dirname of last_tikv.toml"
 		path := d.resolve(c.TitanDir)
 		switch {
 		case isDir(d.fs, path):
-			d.l.TitanDir = path
+			d.layout.TitanDir = path
 			d.useOutside(path, setting)
 			return nil
 		case !d.moved || !isDir(d.fs, local):
-			return missingPartError(d.l.Dir,
+			return missingPartError(d.layout.Dir,
 				fmt.Sprintf("%s is %s, which is not there", setting, path),
 				"name the directory with --titan-dir")
 		}
 		d.warnf("%s is %s, which is not there; %s is used", setting, path, local)
 	}
 	if isDir(d.fs, local) {
-		d.l.TitanDir = local
+		d.layout.TitanDir = local
 	}
 	return nil
 }
 
 // detectBlobs sets HasTitan if the store has blob files, or may have had some.
 func (d *discovery) detectBlobs() error {
-	if d.l.TitanDir == "" {
+	if d.layout.TitanDir == "" {
 		return nil
 	}
-	blobs, err := hasFile(d.fs, d.l.TitanDir, ".blob")
+	blobs, err := hasFile(d.fs, d.layout.TitanDir, ".blob")
 	if err != nil {
 		return err
 	}
-	d.l.HasTitan = blobs
-	m, err := titan.LoadManifest(d.fs, d.l.TitanDir)
+	d.layout.HasTitan = blobs
+	m, err := titan.LoadManifest(d.fs, d.layout.TitanDir)
 	switch {
 	case errors.Is(err, base.ErrCorrupt) || errors.Is(err, os.ErrNotExist):
 		// Lost values look the same as values that were never there. So assume that there are blob
 		// files.
-		d.l.HasTitan = true
+		d.layout.HasTitan = true
 		d.warnf("the blob store is not readable: %v", err)
 	case err != nil:
 		return err
 	case m != nil && len(m.Files) > 0:
-		d.l.HasTitan = true
+		d.layout.HasTitan = true
 	}
 	return nil
 }
@@ -381,14 +381,14 @@ func (d *discovery) detectBlobs() error {
 // loadKVOptions reads the newest OPTIONS file of the kv database, or that of any tablet: all have
 // the same options.
 func (d *discovery) loadKVOptions() (err error) {
-	dir := d.l.KVDir
-	if d.l.Tablets {
+	dir := d.layout.KVDir
+	if d.layout.Tablets {
 		names, err := list(d.fs, dir)
 		if err != nil {
 			return err
 		}
 		i := slices.IndexFunc(names, func(n string) bool {
-			name, err := options.Newest(d.fs, d.join(d.l.KVDir, n))
+			name, err := options.Newest(d.fs, d.join(d.layout.KVDir, n))
 			return err == nil && name != ""
 		})
 		if i < 0 {
@@ -396,7 +396,7 @@ func (d *discovery) loadKVOptions() (err error) {
 		}
 		dir = d.join(dir, names[i])
 	}
-	d.l.Options, err = d.loadOptions(dir)
+	d.layout.Options, err = d.loadOptions(dir)
 	return err
 }
 
@@ -405,7 +405,7 @@ func (d *discovery) loadKVOptions() (err error) {
 func (d *discovery) loadOptions(dir string) (*options.Options, error) {
 	o, damage, err := options.Load(d.fs, dir)
 	if damage != nil {
-		d.l.BadOptions = append(d.l.BadOptions, damage)
+		d.layout.BadOptions = append(d.layout.BadOptions, damage)
 	}
 	return o, err
 }

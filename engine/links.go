@@ -40,7 +40,7 @@ func (s SharedLink) refusal(dir string) error {
 // or an unknown one (d.moved). A store in the place where TiKV last ran owns the targets of its
 // links.
 func (d *discovery) findSharedLinks() error {
-	l := d.l
+	l := d.layout
 	home, err := base.RealPath(d.fs, l.Dir)
 	if err != nil {
 		return err
@@ -49,7 +49,7 @@ func (d *discovery) findSharedLinks() error {
 		return nil
 	}
 	// Skip the parts that the store does not have, and those that the operator has named.
-	skip := []string{"", d.o.WALDir, d.o.RaftDir, d.o.RaftWALDir, d.o.TitanDir}
+	skip := []string{"", d.overrides.WALDir, d.overrides.RaftDir, d.overrides.RaftWALDir, d.overrides.TitanDir}
 	// homes are the real paths of the store and of the linked parts so far. A part below one of
 	// them needs no warning of its own.
 	homes := []string{home}
@@ -86,12 +86,12 @@ func (d *discovery) findSharedLinks() error {
 func (d *discovery) findOtherUser(part, target string) string {
 	isOther := func(dir string) bool {
 		marks, _ := base.Existing(d.fs, []string{d.join(dir, lockName), d.join(dir, LastConfig)})
-		return len(marks) > 0 && isDir(d.fs, d.join(dir, "db")) && !base.SameDir(d.fs, dir, d.l.Dir)
+		return len(marks) > 0 && isDir(d.fs, d.join(dir, "db")) && !base.SameDir(d.fs, dir, d.layout.Dir)
 	}
 	if dir := filepath.Dir(target); isOther(dir) {
 		return dir
 	}
-	rel, _ := filepath.Rel(d.l.Dir, part) // part is inside
+	rel, _ := filepath.Rel(d.layout.Dir, part) // part is inside
 	for _, dir := range append([]string{d.recordedDir}, d.similarPaths()...) {
 		if dir != "" && base.SameDir(d.fs, d.join(dir, rel), target) && isOther(dir) {
 			return dir
@@ -105,7 +105,7 @@ func (d *discovery) findOtherUser(part, target string) string {
 func (d *discovery) similarPaths() (out []string) {
 	const mostNames = 1000 // of one directory
 	rest := ""             // the elements of the data directory below dir
-	for dir := d.l.Dir; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+	for dir := d.layout.Dir; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		parent := filepath.Dir(dir)
 		names, _ := list(d.fs, parent) // a directory that cannot be read shows no store
 		out = append(out, filepath.Join(parent, rest))

@@ -15,8 +15,8 @@ import (
 // the directory of either engine: raft-engine or the raft RocksDB. A store has one, or both while
 // TiKV migrates between them. The marker file MIGRATING-RAFT then names the source.
 //
-// The methods fill in the Layout d.l, and d.o has the caller's overrides, such as --raft-dir. The
-// paths come from last_tikv.toml (d.l.Config), in which TiKV saves its configuration. d.moved means
+// The methods fill in the layout, and respect the caller's overrides, such as --raft-dir. The
+// paths come from last_tikv.toml, in which TiKV saves its configuration. d.moved means
 // that this file was written for another data directory, as in a copy of a store. d.resolve then
 // maps the paths inside the old directory to the new one. A path outside may still belong to the
 // original store, so d.useOutside warns about it.
@@ -35,15 +35,15 @@ func (d *discovery) findRaftStore() error { return d.tolerateMissingRaft(d.findR
 // tolerateMissingRaft turns an error about missing raft data into a warning if the caller does not
 // need the data. The regions of partitioned-raft-kv are in the raft data, so such a store needs it.
 func (d *discovery) tolerateMissingRaft(err error) error {
-	if !d.o.NoRaft || d.l.Tablets || !errors.Is(err, base.ErrCorrupt) {
+	if !d.overrides.NoRaft || d.layout.Tablets || !errors.Is(err, base.ErrCorrupt) {
 		return err
 	}
-	if d.l.RaftDir == "" {
-		d.l.Raft, d.l.RaftDir = RaftEngine, d.raftDirCandidates(RaftEngine)[0]
+	if d.layout.RaftDir == "" {
+		d.layout.Raft, d.layout.RaftDir = RaftEngine, d.raftDirCandidates(RaftEngine)[0]
 	}
-	d.l.NoRaft = true
+	d.layout.NoRaft = true
 	d.warnf("%s has no raft log: writes that TiKV had only there (acknowledged, not yet applied) "+
-		"are missing", d.l.Dir)
+		"are missing", d.layout.Dir)
 	return nil
 }
 
@@ -53,33 +53,33 @@ func (d *discovery) findRaftAndSpillDir() error {
 	if err := d.findRaft(); err != nil {
 		return err
 	}
-	if d.l.Raft == RaftRocks {
+	if d.layout.Raft == RaftRocks {
 		return nil
 	}
-	if d.o.RaftWALDir != "" && !isDir(d.fs, d.o.RaftWALDir) {
-		return notADir("--raft-wal-dir", d.o.RaftWALDir)
+	if d.overrides.RaftWALDir != "" && !isDir(d.fs, d.overrides.RaftWALDir) {
+		return notADir("--raft-wal-dir", d.overrides.RaftWALDir)
 	}
-	c := d.l.Config
-	d.l.SpillDir = d.spillDir
+	c := d.layout.Config
+	d.layout.SpillDir = d.spillDir
 	if d.spillDir != "" || c == nil || c.RaftEngine.SpillDir == "" {
 		return nil
 	}
 	const setting = "raft-engine.spill-dir of last_tikv.toml"
 	spill := d.resolve(c.RaftEngine.SpillDir)
 	if !isDir(d.fs, spill) {
-		return missingPartError(d.l.RaftDir,
+		return missingPartError(d.layout.RaftDir,
 			fmt.Sprintf("%s is %s, which is not there: it may hold "+
 				"the newest raft log files", setting, spill),
 			"mount or copy that directory; if it held no *.raftlog and *.rewrite files, create it empty")
 	}
-	d.l.SpillDir = spill
+	d.layout.SpillDir = spill
 	d.useOutside(spill, setting)
 	return nil
 }
 
 // findRaft sets Layout.Raft and Layout.RaftDir, from --raft-dir or by a search for both engines.
 func (d *discovery) findRaft() error {
-	if d.o.RaftDir != "" {
+	if d.overrides.RaftDir != "" {
 		return d.useRaftOverride()
 	}
 	rocks, err := d.locate(RaftRocks)
@@ -94,7 +94,7 @@ func (d *discovery) findRaft() error {
 	if err != nil {
 		return err
 	}
-	d.l.Raft, d.l.RaftDir = set.kind, set.dir
+	d.layout.Raft, d.layout.RaftDir = set.kind, set.dir
 	setting := "raft-engine.dir of last_tikv.toml"
 	if set.kind == RaftRocks {
 		setting = "raftstore.raftdb-path of last_tikv.toml"
@@ -105,7 +105,7 @@ func (d *discovery) findRaft() error {
 
 // useRaftOverride uses the directory that the operator named, and finds out which engine wrote it.
 func (d *discovery) useRaftOverride() error {
-	dir := d.o.RaftDir
+	dir := d.overrides.RaftDir
 	if !isDir(d.fs, dir) {
 		return notADir("--raft-dir", dir)
 	}
@@ -121,17 +121,17 @@ func (d *discovery) useRaftOverride() error {
 	case isRocks && isEngine:
 		return unsupportedError(dir, "--raft-dir holds both a RocksDB and raft-engine files", "")
 	case isRocks:
-		d.l.Raft = RaftRocks
+		d.layout.Raft = RaftRocks
 	case isEngine:
-		d.l.Raft = RaftEngine
+		d.layout.Raft = RaftEngine
 	default:
 		return &base.Error{Class: base.ErrUsage, Op: "open store", Path: dir,
 			Reason: "--raft-dir holds neither raft-engine files (*.raftlog) nor a RocksDB (CURRENT)"}
 	}
-	d.l.RaftDir = dir
-	if d.l.Migrating != "" {
+	d.layout.RaftDir = dir
+	if d.layout.Migrating != "" {
 		d.warnf("%s is ignored, because --raft-dir names the raft data",
-			d.join(d.l.Dir, migratingMarker))
+			d.join(d.layout.Dir, migratingMarker))
 	}
 	return nil
 }
@@ -154,8 +154,8 @@ func (d *discovery) raftDirCandidates(kind RaftKind) []string {
 			out = append(out, path)
 		}
 	}
-	raft := d.join(d.l.Dir, "raft")
-	c := d.l.Config
+	raft := d.join(d.layout.Dir, "raft")
+	c := d.layout.Config
 	if c == nil {
 		c = &Config{}
 	}
@@ -166,7 +166,7 @@ func (d *discovery) raftDirCandidates(kind RaftKind) []string {
 		return out
 	}
 	add(d.resolve(c.RaftEngine.Dir))
-	add(d.join(d.l.Dir, "raft-engine"))
+	add(d.join(d.layout.Dir, "raft-engine"))
 	if configured != "" {
 		add(d.join(configured, "raft-engine"))
 	}
@@ -176,7 +176,7 @@ func (d *discovery) raftDirCandidates(kind RaftKind) []string {
 
 // isConfigured tells whether the first candidate of kind comes from last_tikv.toml.
 func (d *discovery) isConfigured(kind RaftKind) bool {
-	c := d.l.Config
+	c := d.layout.Config
 	if c == nil {
 		return false
 	}
@@ -208,7 +208,7 @@ func (d *discovery) locate(kind RaftKind) (string, error) {
 	case configuredIsEmpty && !d.moved:
 		// The store was not moved, so the configured directory is right. It is empty, probably
 		// because it is not mounted. Then the data in a default place is old.
-		return "", missingPartError(d.l.Dir, fmt.Sprintf(
+		return "", missingPartError(d.layout.Dir, fmt.Sprintf(
 			"last_tikv.toml says that %s is in %s, but it is in %s", kind, all[0], withData[0]),
 			"mount the configured directory, or name the right one with --raft-dir")
 	case len(withData) == 1:
@@ -219,7 +219,7 @@ func (d *discovery) locate(kind RaftKind) (string, error) {
 	case !configured || configuredIsEmpty || mayBeForeign:
 		// Only last_tikv.toml can choose among several places. If the store was moved, a place
 		// outside of it may belong to the original store.
-		return "", unsupportedError(d.l.Dir, fmt.Sprintf("%s data is in several places: %s", kind,
+		return "", unsupportedError(d.layout.Dir, fmt.Sprintf("%s data is in several places: %s", kind,
 			strings.Join(withData, ", ")), "name the right one with --raft-dir")
 	default:
 		d.warnf("%s data is also in %s; %s is used, as last_tikv.toml says", kind,
@@ -240,7 +240,7 @@ func (d *discovery) locate(kind RaftKind) (string, error) {
 //	one of them              without "//"       that one: no dump had started
 //	–             –          any                see chooseWithoutData
 func (d *discovery) choose(rocks, eng string) (raftSet, error) {
-	marker := d.join(d.l.Dir, migratingMarker)
+	marker := d.join(d.layout.Dir, migratingMarker)
 	rocksSet, engineSet := raftSet{RaftRocks, rocks}, raftSet{RaftEngine, eng}
 	if rocks == "" && eng == "" {
 		return d.chooseWithoutData()
@@ -252,14 +252,14 @@ func (d *discovery) choose(rocks, eng string) (raftSet, error) {
 	}
 	// Migrating is the content of the marker: the directory from which TiKV was moving the data. A
 	// completely written marker ends with "//", and TiKV copies (dumps) no data before that.
-	source, complete := strings.CutSuffix(d.l.Migrating, "//")
+	source, complete := strings.CutSuffix(d.layout.Migrating, "//")
 	switch {
-	case d.l.Migrating == "" && both:
-		return raftSet{}, unsupportedError(d.l.Dir, fmt.Sprintf(
+	case d.layout.Migrating == "" && both:
+		return raftSet{}, unsupportedError(d.layout.Dir, fmt.Sprintf(
 			"there are two raft data sets, %s and %s; TiKV does not start on them", rocks, eng),
 			"find out which one TiKV used last (raft-engine.enable of its configuration, file "+
 				"times) and name it with --raft-dir")
-	case d.l.Migrating == "":
+	case d.layout.Migrating == "":
 		return only, d.checkExpected(only)
 	case !complete && both:
 		return raftSet{}, unsupportedError(marker, "the marker is incomplete, so no raft data was copied "+
@@ -308,19 +308,19 @@ func (d *discovery) chooseWithoutData() (raftSet, error) {
 		}
 		return set, mismatch
 	}
-	if d.o.RaftLost {
+	if d.overrides.RaftLost {
 		// If the store was moved, a directory of its old machine is no place for a new log.
 		places := slices.DeleteFunc(d.raftDirCandidates(RaftEngine),
 			func(dir string) bool { return d.moved && !d.isInside(dir) && !isDir(d.fs, dir) })
 		return raftSet{RaftEngine, places[0]}, nil
 	}
-	return raftSet{}, withAdvice(missingPartError(d.l.Dir,
+	return raftSet{}, withAdvice(missingPartError(d.layout.Dir,
 		fmt.Sprintf("there is no raft data: neither *.raftlog in %s nor CURRENT in %s",
 			strings.Join(d.raftDirCandidates(RaftEngine), ", "),
 			strings.Join(d.raftDirCandidates(RaftRocks), ", ")), ""),
 		advice.Say("mount the raft directory, or name it with --raft-dir (raft-engine.dir or "+
 			"raftstore.raftdb-path of TiKV's configuration); if it is lost for good: "+
-			"`mend --raft-lost %D`", d.l.Dir))
+			"`mend --raft-lost %D`", d.layout.Dir))
 }
 
 // findRaftDBWithoutCurrent finds a raft RocksDB that has lost its CURRENT.
@@ -361,7 +361,7 @@ func (d *discovery) isSource(path string, kind RaftKind, found string) bool {
 // because TiKV saves its configuration before it moves the data. But if the expected directory lies
 // outside and is empty, it may not be mounted. Then checkExpected refuses.
 func (d *discovery) checkExpected(set raftSet) error {
-	c := d.l.Config
+	c := d.layout.Config
 	if c == nil || !c.RaftEngine.HasEnable || c.RaftEngine.Enable == (set.kind == RaftEngine) {
 		return nil
 	}
@@ -370,7 +370,7 @@ func (d *discovery) checkExpected(set raftSet) error {
 		other = RaftRocks
 	}
 	if want := d.raftDirCandidates(other)[0]; d.isConfigured(other) && !d.isInside(want) {
-		return missingPartError(d.l.Dir,
+		return missingPartError(d.layout.Dir,
 			fmt.Sprintf("last_tikv.toml says that the raft log is %s in "+
 				"%s, which has none, but %s has %s", other, want, set.dir, set.kind),
 			"mount the configured directory, or name the right one with --raft-dir")

@@ -9,7 +9,7 @@ import (
 )
 
 // These steps of Discover find the write-ahead logs (WALs) and the encryption keys of a store. They
-// fill in the layout d.l from the operator's flags (d.o), from last_tikv.toml (d.l.Config), and
+// fill in the layout from the operator's flags, from last_tikv.toml, and
 // from RocksDB's OPTIONS files.
 //
 // The paths in these files are outdated if the store was moved or copied. d.moved means that this
@@ -19,39 +19,39 @@ import (
 func (d *discovery) findWALDirs() (err error) {
 	var kvSetting string
 	var raftSetting string
-	if c := d.l.Config; c != nil {
+	if c := d.layout.Config; c != nil {
 		kvSetting, raftSetting = c.KV.WALDir, c.Raft.WALDir
 	}
 	optionsDir := ""
-	if d.l.Options != nil {
-		optionsDir = d.l.Options.WALDir
+	if d.layout.Options != nil {
+		optionsDir = d.layout.Options.WALDir
 	}
-	d.l.KVWALDir, err = d.chooseWALDir(walDirHints{
-		db: d.l.KVDir, override: d.o.WALDir, flag: "--wal-dir", setting: kvSetting,
+	d.layout.KVWALDir, err = d.chooseWALDir(walDirHints{
+		db: d.layout.KVDir, override: d.overrides.WALDir, flag: "--wal-dir", setting: kvSetting,
 		name: "rocksdb.wal-dir", options: optionsDir,
 	})
 	if err != nil {
 		return err
 	}
-	if d.l.NoRaft {
+	if d.layout.NoRaft {
 		return nil
 	}
-	if d.l.Raft != RaftRocks {
-		if d.o.RaftWALDir != "" {
+	if d.layout.Raft != RaftRocks {
+		if d.overrides.RaftWALDir != "" {
 			d.warnf("--raft-wal-dir is not needed: the raft log is in raft-engine")
 		}
 		return nil
 	}
 	optionsDir = ""
-	o, err := d.loadOptions(d.l.RaftDir)
+	o, err := d.loadOptions(d.layout.RaftDir)
 	if err != nil {
 		return err
 	}
 	if o != nil {
 		optionsDir = o.WALDir
 	}
-	d.l.RaftWALDir, err = d.chooseWALDir(walDirHints{
-		db: d.l.RaftDir, override: d.o.RaftWALDir, flag: "--raft-wal-dir", setting: raftSetting,
+	d.layout.RaftWALDir, err = d.chooseWALDir(walDirHints{
+		db: d.layout.RaftDir, override: d.overrides.RaftWALDir, flag: "--raft-wal-dir", setting: raftSetting,
 		name: "raftdb.wal-dir", options: optionsDir,
 	})
 	return d.tolerateMissingRaft(err)
@@ -76,7 +76,7 @@ func (d *discovery) chooseWALDir(w walDirHints) (string, error) {
 		return w.override, nil
 	}
 	recorded, source := w.setting, w.name+" of last_tikv.toml"
-	if d.l.Config == nil {
+	if d.layout.Config == nil {
 		recorded, source = w.options, "wal_dir of OPTIONS"
 	}
 	path := d.resolve(recorded)
@@ -94,7 +94,7 @@ func (d *discovery) chooseWALDir(w walDirHints) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	optionsNameOldDB := d.l.Config == nil && filepath.Base(path) == filepath.Base(w.db)
+	optionsNameOldDB := d.layout.Config == nil && filepath.Base(path) == filepath.Base(w.db)
 	switch {
 	case there && hasOwnWALs:
 		return "",
@@ -116,8 +116,8 @@ func (d *discovery) chooseWALDir(w walDirHints) (string, error) {
 
 // outsideDirs returns the directories of the store that are not in the data directory.
 func (d *discovery) outsideDirs() (out []string) {
-	dirs := []string{d.o.WALDir, d.o.RaftDir, d.o.RaftWALDir, d.o.TitanDir, d.spillDir}
-	if c := d.l.Config; c != nil {
+	dirs := []string{d.overrides.WALDir, d.overrides.RaftDir, d.overrides.RaftWALDir, d.overrides.TitanDir, d.spillDir}
+	if c := d.layout.Config; c != nil {
 		dirs = append(dirs, c.KV.WALDir, c.Raft.WALDir, c.RaftDBPath, c.RaftEngine.Dir,
 			c.RaftEngine.SpillDir, c.TitanDir)
 	}
@@ -131,13 +131,13 @@ func (d *discovery) outsideDirs() (out []string) {
 
 // unlockEncryption makes sure that the encrypted files of the store can be read.
 func (d *discovery) unlockEncryption() error {
-	dict, encrypted, err := crypt.Unlock(d.fs, d.l.Dir, d.outsideDirs()...)
+	dict, encrypted, err := crypt.Unlock(d.fs, d.layout.Dir, d.outsideDirs()...)
 	if err != nil {
 		return err
 	}
-	d.l.Encrypted = encrypted
+	d.layout.Encrypted = encrypted
 	if dict == nil {
-		if c := d.l.Config; c != nil && c.Encryption.Method != "" &&
+		if c := d.layout.Config; c != nil && c.Encryption.Method != "" &&
 			c.Encryption.Method != "plaintext" {
 			d.warnf(
 				"encryption is on (%s) but %s is not there: if it was lost, no file is readable",
@@ -145,11 +145,11 @@ func (d *discovery) unlockEncryption() error {
 		}
 		return nil
 	}
-	d.l.BadKeys = dict.Damage
+	d.layout.BadKeys = dict.Damage
 	// file.dict lists the files by absolute path, below dict.Home. If that is another directory,
 	// the store was moved, and TiKV would not find its keys.
-	if encrypted && !base.SameDir(d.fs, dict.Home, d.l.Dir) {
-		d.l.KeysFrom = dict.Home
+	if encrypted && !base.SameDir(d.fs, dict.Home, d.layout.Dir) {
+		d.layout.KeysFrom = dict.Home
 	}
 	if dict.Torn > 0 && dict.Damage == nil {
 		d.warnf("%s ends with an incomplete record of %d bytes, which is ignored", dict.Path,

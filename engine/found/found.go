@@ -71,9 +71,9 @@ type Options struct {
 
 // search is the state of one Search.
 type search struct {
-	fs base.FS
-	l  *engine.Layout
-	o  Options
+	fs      base.FS
+	layout  *engine.Layout
+	options Options
 	// candidates are the files that may be missing ones. listCandidates finds them, and
 	// prepareCandidates removes those of other stores.
 	candidates []*candidate
@@ -86,7 +86,7 @@ type search struct {
 // Search looks for the files that are missing in a store, or damaged. If the places have no files,
 // it only lists a few directories.
 func Search(fs base.FS, l *engine.Layout, o Options) (*Result, error) {
-	s := &search{fs: fs, l: l, o: o}
+	s := &search{fs: fs, layout: l, options: o}
 	r := Result{View: base.NewView(fs)}
 	err := s.listCandidates()
 	r.Closed = s.unreadable
@@ -202,12 +202,12 @@ func (s *search) addLogs(r *Result, wals []guess) error {
 			continue
 		}
 		if misfits < 0 {
-			if misfits, err = s.o.Misfits(r.View); err != nil {
+			if misfits, err = s.options.Misfits(r.View); err != nil {
 				return err
 			}
 		}
 		next := r.with(g.files...)
-		n, err := s.o.Misfits(next.View)
+		n, err := s.options.Misfits(next.View)
 		if err != nil {
 			return err
 		}

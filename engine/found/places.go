@@ -109,7 +109,7 @@ func (s *search) listCandidates() error {
 	}
 	// A file that only the operator's folders have may be an old copy.
 	usual := len(s.candidates)
-	for _, dir := range s.o.Folders {
+	for _, dir := range s.options.Folders {
 		if st, err := s.fs.Stat(dir); err != nil || !st.IsDir() {
 			return &base.Error{Class: base.ErrUsage, Op: "look for missing files in", Path: dir,
 				Reason: "--look-in does not name a directory"}
@@ -140,7 +140,7 @@ func isRenamedStoreFile(name string) bool {
 
 // directories returns the directories of the store, and those above them on the same file systems.
 func (s *search) directories() (own, above []string) {
-	l := s.l
+	l := s.layout
 	for _, dir := range []string{l.Dir, l.KVDir, l.KVWALDir, l.TitanDir, l.RaftDir, l.RaftWALDir,
 		l.SpillDir} {
 		if dir != "" && !slices.Contains(own, s.fs.PathJoin(dir)) {
@@ -195,7 +195,7 @@ func (s *search) prepareCandidates() error {
 			continue
 		}
 		all = append(all, c)
-		if s.l.Encrypted {
+		if s.layout.Encrypted {
 			twin := *c
 			twin.rekeyed = true
 			all = append(all, &twin)
@@ -210,7 +210,7 @@ func (s *search) prepareCandidates() error {
 func (s *search) readIdentities() error {
 	const sstsPerDB = 8
 	s.identities = map[string]bool{}
-	for _, dir := range []string{s.l.KVDir, s.l.RaftDir} {
+	for _, dir := range []string{s.layout.KVDir, s.layout.RaftDir} {
 		if id := s.identity(dir); id != "" {
 			s.identities[id] = true
 		}
@@ -279,7 +279,7 @@ func (s *search) unpack(c *candidate, n int) (ok bool, err error) {
 	defer f.Close()
 	packed := bufio.NewReader(f)
 	gzipMagic := []byte{0x1F, 0x8B, 8}
-	if magic, _ := packed.Peek(3); !bytes.Equal(magic, gzipMagic) || s.o.Temp == "" {
+	if magic, _ := packed.Peek(3); !bytes.Equal(magic, gzipMagic) || s.options.Temp == "" {
 		return true, nil
 	}
 	z, err := gzip.NewReader(packed)
@@ -292,8 +292,8 @@ func (s *search) unpack(c *candidate, n int) (ok bool, err error) {
 	if head, _ := in.Peek(tarMagicEnd); isText(head) || bytes.HasSuffix(head, []byte("ustar")) {
 		return false, nil
 	}
-	c.data = s.fs.PathJoin(s.o.Temp, fmt.Sprintf("%06d%s", n, base.SpillSuffix))
-	if err := s.fs.MkdirAll(s.o.Temp, 0o700); err != nil {
+	c.data = s.fs.PathJoin(s.options.Temp, fmt.Sprintf("%06d%s", n, base.SpillSuffix))
+	if err := s.fs.MkdirAll(s.options.Temp, 0o700); err != nil {
 		return false, unpackError(c, err)
 	}
 	out, err := s.fs.Create(c.data, base.DiskWriteCategory)

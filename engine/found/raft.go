@@ -33,7 +33,7 @@ type queue map[uint64]*raftlog.Outline
 
 // guessRaftLogs returns the candidates that may be files of the store's raft-engine.
 func (s *search) guessRaftLogs(r *Result) (out []guess, err error) {
-	if s.l.Raft != engine.RaftEngine || s.l.NoRaft {
+	if s.layout.Raft != engine.RaftEngine || s.layout.NoRaft {
 		return nil, nil
 	}
 	own, err := s.ownRaftFiles()
@@ -160,14 +160,14 @@ func (s *search) guessRewriteFile(f raftFile, rewrites map[uint64]string) ([]gue
 // placeRaftFile pairs f with the path of file seq of the queue q in the store's raft directory.
 func (s *search) placeRaftFile(f raftFile, q raftlog.Queue, seq uint64) placement {
 	const inRaftStore = true
-	path := s.fs.PathJoin(s.l.RaftDir, raftlog.FileName(q, seq))
+	path := s.fs.PathJoin(s.layout.RaftDir, raftlog.FileName(q, seq))
 	return s.placeAt(f.candidate, RaftLog, path, inRaftStore)
 }
 
 // ownRaftFiles returns the paths of the store's files, by queue and number.
 func (s *search) ownRaftFiles() (own [2]map[uint64]string, err error) {
 	own = [2]map[uint64]string{{}, {}}
-	for _, dir := range []string{s.l.RaftDir, s.l.SpillDir} {
+	for _, dir := range []string{s.layout.RaftDir, s.layout.SpillDir} {
 		if dir == "" {
 			continue
 		}

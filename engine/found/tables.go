@@ -89,7 +89,7 @@ func (s *search) mayBeOurs(o rocks.Origin) bool {
 
 // addBlobs adds the live blob files that are missing or damaged.
 func (s *search) addBlobs(r *Result) error {
-	dir := s.l.TitanDir
+	dir := s.layout.TitanDir
 	if dir == "" {
 		return nil
 	}

@@ -34,9 +34,9 @@ type hole struct {
 	left, right *wal.LogReport
 	// numbers are the log numbers that are known to be in the hole, ascending.
 	numbers []uint64
-	// sizes has the bytes that are left of each damaged log, by number. A replacement must not be
-	// shorter.
-	sizes map[uint64]int64
+	// damagedSizes has the bytes that are left of each damaged log, by number. A replacement must
+	// not be shorter.
+	damagedSizes map[uint64]int64
 }
 
 // findHoles returns the holes before, between and after the intact logs of a replay.
@@ -68,7 +68,7 @@ func findHoles(rep *wal.Report, st *manifest.State) (out []*hole) {
 	// the left log has a problem, such as missing sequence numbers after it.
 	var left *wal.LogReport
 	for _, right := range append(intact, nil) {
-		h := &hole{left: left, right: right, sizes: sizes}
+		h := &hole{left: left, right: right, damagedSizes: sizes}
 		for n := range bad {
 			if h.has(n) {
 				h.numbers = append(h.numbers, n)
@@ -294,7 +294,7 @@ func (h *hole) assignNumbers(st *manifest.State, forward,
 		// synced size in the MANIFEST, and as the damaged log that it replaces.
 		tracked := st.WALs[p.number]
 		belowSynced := tracked != wal.NoSyncedSize && size < tracked
-		belowDamaged := p.info.Size() < h.sizes[p.number]
+		belowDamaged := p.info.Size() < h.damagedSizes[p.number]
 		if p.number <= prev || !h.has(p.number) || belowSynced || belowDamaged {
 			break
 		}

@@ -100,8 +100,8 @@ type DB struct {
 	spill     Spill
 	headProps []string
 	bound     func([][]byte) Bound
-	// staged gives the path of a staged table, "" for others; it may be nil
-	staged func(number uint64) string
+	// stagedPath gives the path of a staged table, "" for others; it may be nil
+	stagedPath func(number uint64) string
 	// walOnlyCFs are the families into which no table is ingested (rebuild.Options.Written).
 	walOnlyCFs []string
 	// joinedPaths has the path of table n at index n-1. It is nil unless Join made the view.
@@ -148,7 +148,7 @@ type CF struct {
 // logs, unless the operator accepts them.
 func Open(fs base.FS, dir string, o Options) (*DB, error) {
 	db := &DB{FS: fs, Dir: dir, WALDir: o.WALDir, State: o.State, spill: o.Spill,
-		headProps: o.HeadProps, bound: o.Bound, staged: o.TablePath,
+		headProps: o.HeadProps, bound: o.Bound, stagedPath: o.TablePath,
 		walOnlyCFs: o.Rebuild.Written, joinedPaths: o.joinedPaths,
 		cfs: map[string]*CF{}}
 	if o.Before != nil {
@@ -172,8 +172,8 @@ func Open(fs base.FS, dir string, o Options) (*DB, error) {
 		if n >= firstIngested {
 			return db.ingested[n-firstIngested]
 		}
-		if db.staged != nil {
-			if p := db.staged(n); p != "" {
+		if db.stagedPath != nil {
+			if p := db.stagedPath(n); p != "" {
 				return p
 			}
 		}
@@ -309,8 +309,8 @@ func (db *DB) usualPath(n uint64) string {
 	if db.joinedPaths != nil {
 		return db.joinedPaths[n-1]
 	}
-	if db.staged != nil {
-		if p := db.staged(n); p != "" {
+	if db.stagedPath != nil {
+		if p := db.stagedPath(n); p != "" {
 			return p
 		}
 	}

@@ -17,13 +17,13 @@ type Follow func(f *manifest.FileMeta, r *sst.Reader) func(*sst.Batches)
 // batch of the current table.
 func (s *passSource) nextBatch() bool {
 	if s.follow == nil {
-		return s.b.Next()
+		return s.batch.Next()
 	}
-	if s.b.Len() > 0 {
-		s.follow(s.b)
+	if s.batch.Len() > 0 {
+		s.follow(s.batch)
 	}
-	ok := s.b.Next()
-	if !ok && s.b.Err() == nil { // the end of the table
+	ok := s.batch.Next()
+	if !ok && s.batch.Err() == nil { // the end of the table
 		s.follow(nil)
 		s.follow = nil
 	}
@@ -35,12 +35,12 @@ func (s *passSource) nextBatch() bool {
 // final nil.
 func (p *Pass) FollowRest() {
 	for _, s := range p.sources {
-		if s.follow == nil || s.b == nil {
+		if s.follow == nil || s.batch == nil {
 			continue
 		}
-		s.b.Until = nil // read ahead beyond the upper bound, too
+		s.batch.Until = nil // read ahead beyond the upper bound, too
 		// At the end of the table, nextBatch sets s.follow to nil.
-		for s.follow != nil && s.b.Err() == nil {
+		for s.follow != nil && s.batch.Err() == nil {
 			s.nextBatch()
 		}
 	}

@@ -52,15 +52,15 @@ func (p *Pass) Groups(take func([]Part) bool) (records int) {
 	// alone is the only source of the last group. If two groups in a row come from one table,
 	// takeGroupsOf continues in that table without comparing the sources each time.
 	var alone *passSource
-	for p.nextGroup() && take(p.group) {
-		for i := range p.group {
-			part := &p.group[i]
+	for p.nextGroup() && take(p.groupParts) {
+		for i := range p.groupParts {
+			part := &p.groupParts[i]
 			records += part.To - part.From
 			part.source.skip(part.To - part.From)
 		}
-		if len(p.group) > 1 {
+		if len(p.groupParts) > 1 {
 			alone = nil
-		} else if s := p.group[0].source; s != alone || s.mem != nil {
+		} else if s := p.groupParts[0].source; s != alone || s.mem != nil {
 			alone = s
 		} else {
 			records += p.takeGroupsOf(s, take)
@@ -74,11 +74,11 @@ func (p *Pass) Groups(take func([]Part) bool) (records int) {
 	return records
 }
 
-// nextGroup sets p.group to the parts of the lowest group. It returns false if the fast path cannot
-// take that group. It does not need the order of the heap: with few sources, one comparison for
-// each is cheaper than keeping that order.
+// nextGroup sets p.groupParts to the parts of the lowest group. It returns false if the fast path
+// cannot take that group. It does not need the order of the heap: with few sources, one comparison
+// for each is cheaper than keeping that order.
 func (p *Pass) nextGroup() bool {
-	parts := p.group[:0]
+	parts := p.groupParts[:0]
 	var first []byte // a key of the group
 	// Collect the sources whose current key has the lowest prefix. The prefix is the key without
 	// its last groupSuffix bytes.
@@ -104,12 +104,12 @@ func (p *Pass) nextGroup() bool {
 		// Add a part for s, and keep the memory for the next call.
 		if len(parts) == cap(parts) {
 			parts = append(parts, Part{})[:len(parts)]
-			p.group = parts
+			p.groupParts = parts
 		}
 		parts = parts[:len(parts)+1]
 		parts[len(parts)-1].source = s
 	}
-	p.group = parts
+	p.groupParts = parts
 	// Sort the sources by their current keys.
 	for i := 1; i < len(parts); i++ {
 		for j := i; j > 0 && suffix(parts[j].source.user) < suffix(parts[j-1].source.user); j-- {
@@ -136,20 +136,20 @@ func suffix(user []byte) uint64 { return binary.BigEndian.Uint64(user[len(user)-
 func (p *Pass) fillPart(part *Part) bool {
 	s := part.source
 	if s.mem == nil {
-		part.Batch, part.From = &s.b.Batch, s.at
+		part.Batch, part.From = &s.batch.Batch, s.pos
 		return part.extend(p.recordsInBounds(s))
 	}
 	// Log records in memory are in no batch, so copy them into one.
-	s.copied.Reset()
+	s.groupCopy.Reset()
 	run, prefix := s.mem.m, s.user[:len(s.user)-groupSuffix]
 	for i := s.mem.i; i < run.Len(); i++ {
 		if u := run.user(i); !bytes.HasPrefix(u, prefix) {
-			part.Batch, part.From, part.To = &s.copied, 0, s.copied.Len()
+			part.Batch, part.From, part.To = &s.groupCopy, 0, s.groupCopy.Len()
 			return p.upper == nil || bytes.Compare(u, p.upper) < 0
-		} else if len(u) != len(s.user) || s.copied.Len() == maxCopied {
+		} else if len(u) != len(s.user) || s.groupCopy.Len() == maxCopied {
 			return false
 		}
-		s.copied.Append(run.key(i), run.value(i))
+		s.groupCopy.Append(run.key(i), run.value(i))
 	}
 	return false
 }
@@ -161,9 +161,9 @@ const maxCopied = 256
 // bound.
 func (p *Pass) recordsInBounds(s *passSource) int {
 	if p.upper == nil {
-		return s.b.Len()
+		return s.batch.Len()
 	}
-	return s.inside
+	return s.belowUpper
 }
 
 // extend sets To to the first record after the group of record From. It returns false if To reaches
@@ -181,22 +181,22 @@ func (t *Part) extend(end int) bool {
 }
 
 // takeGroupsOf is Groups for the records of one table that come before those of all other sources.
-// p.group must have one part, that of s.
+// p.groupParts must have one part, that of s.
 func (p *Pass) takeGroupsOf(s *passSource, take func([]Part) bool) int {
 	end := p.recordsInBounds(s)
 	for _, o := range p.heap {
-		if o != s && bytes.Compare(s.b.User(end-1), o.user) >= 0 {
-			if end = s.b.Search(s.at, o.user); end == s.at {
+		if o != s && bytes.Compare(s.batch.User(end-1), o.user) >= 0 {
+			if end = s.batch.Search(s.pos, o.user); end == s.pos {
 				return 0
 			}
 		}
 	}
-	part := &p.group[0]
-	part.From = s.at
-	for part.extend(end) && take(p.group) {
+	part := &p.groupParts[0]
+	part.From = s.pos
+	for part.extend(end) && take(p.groupParts) {
 		part.From = part.To
 	}
-	n := part.From - s.at
+	n := part.From - s.pos
 	s.skip(n)
 	return n
 }
@@ -209,6 +209,6 @@ func (s *passSource) skip(n int) {
 		_, _ = s.takeMemRecord(onRecord) // sets s.user, and cannot fail
 		return
 	}
-	s.at += n
+	s.pos += n
 	s.takeRecord()
 }

@@ -114,7 +114,7 @@ func (db *DB) findLost() error {
 		for _, f := range cf.Files() {
 			if _, ok := there[f.Number]; ok {
 				live++
-			} else if db.staged == nil || db.staged(f.Number) == "" {
+			} else if db.stagedPath == nil || db.stagedPath(f.Number) == "" {
 				cf.lost = append(cf.lost, LostTable{f, sst.Gone(db.usualPath(f.Number), name)})
 			}
 		}
@@ -279,7 +279,7 @@ func (r *headsReader) read(f *manifest.FileMeta) (*sst.Head, error) {
 	o := sst.ReaderOptions{CF: r.cf.Meta.Name, Size: int64(f.Size), LargestSeq: f.LargestSeq}
 	path := r.dir + manifest.TableName(f.Number)
 	// That path is wrong for a staged SST, and in a view that joins several databases.
-	if db.staged != nil || db.joinedPaths != nil {
+	if db.stagedPath != nil || db.joinedPaths != nil {
 		path = db.usualPath(f.Number)
 	}
 	h, err := r.in.Read(path, o)

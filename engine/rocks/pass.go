@@ -31,37 +31,37 @@ type Pass struct {
 
 	// touched counts the calls of Touch by file number. A source adds its count when it closes a
 	// file.
-	touched map[uint64]uint64
-	read    int64 // bytes of tables that are closed again
+	touched     map[uint64]uint64
+	closedBytes int64 // bytes of tables that are closed again
 
-	group []Part // buffer that the method Groups reuses
+	groupParts []Part // buffer that the method Groups reuses
 }
 
 // passSource is one sorted stream: a part of the logs, an L0 file, or all files of a deeper level
 // in order.
 type passSource struct {
-	cf    *CF
-	level int
-	files []*manifest.FileMeta
-	i     int          // index of the current file
-	t     *cachedTable // the current file; nil while none is open
-	b     *sst.Batches // decodes t or log, and holds the current batch
-	at    int          // index of the current record in the batch
+	cf        *CF
+	level     int
+	files     []*manifest.FileMeta
+	fileIndex int          // index of the current file
+	table     *cachedTable // the current file; nil while none is open
+	batch     *sst.Batches // decodes t or log, and holds the current batch
+	pos       int          // index of the current record in the batch
 
-	mem   *memIter    // instead of files: log records in memory
-	log   *sst.Reader // instead of files: log records that were moved to a temporary SST
-	begun bool        // the source has a position: seek only goes forward
+	mem     *memIter    // instead of files: log records in memory
+	spilled *sst.Reader // instead of files: log records that were moved to a temporary SST
+	begun   bool        // the source has a position: seek only goes forward
 	// ingested: the file is outside the database and counts as a part of the logs.
 	ingested bool
-	aside    bool       // the source is read only between Pass.Join and Pass.Leave
+	isAside  bool       // the source is read only between Pass.Join and Pass.Leave
 	lastJump jumpResult // cache of the method jump; next and seek invalidate it
 
 	// user and trailer are the internal key of the current record. Every move sets them.
-	user    []byte
-	trailer uint64
-	inside  int       // records of the batch before this index are below the upper bound
-	touched uint64    // calls of Touch for the current file
-	copied  sst.Batch // of mem: the records of the current group, see Groups
+	user       []byte
+	trailer    uint64
+	belowUpper int       // records of the batch before this index are below the upper bound
+	touched    uint64    // calls of Touch for the current file
+	groupCopy  sst.Batch // of mem: the records of the current group, see Groups
 	// follow is the callback that Pass.follow has returned for the current file, or nil.
 	follow func(*sst.Batches)
 }
@@ -101,7 +101,7 @@ func (cf *CF) newPass(lower, upper []byte, aside map[uint64]bool, watch Watch, f
 			files := []*manifest.FileMeta{&c.ingested.Meta}
 			p.sources = append(p.sources, &passSource{cf: cf, files: files, ingested: true})
 		default:
-			p.sources = append(p.sources, &passSource{cf: cf, log: c.r})
+			p.sources = append(p.sources, &passSource{cf: cf, spilled: c.r})
 		}
 	}
 	// Add the live tables. Those in aside get their own sources, which are read only between Join
@@ -121,7 +121,7 @@ func (cf *CF) newPass(lower, upper []byte, aside map[uint64]bool, watch Watch, f
 		p.aside = append(p.aside, passSources(cf, l, out)...)
 	}
 	for _, s := range p.aside {
-		s.aside = true
+		s.isAside = true
 	}
 	p.sources = append(p.sources, p.aside...)
 	// Position all sources that are not set aside.
@@ -188,7 +188,7 @@ func (p *Pass) Leave() {
 	joined := p.heap
 	p.heap = p.heap[:0]
 	for _, s := range joined {
-		if !s.aside {
+		if !s.isAside {
 			const onRecord = true
 			p.add(s, onRecord, nil)
 		}
@@ -233,16 +233,16 @@ func (p *Pass) isPastUpper(s *passSource) bool {
 	if p.upper == nil {
 		return false
 	}
-	if s.mem == nil && s.at < s.inside {
+	if s.mem == nil && s.pos < s.belowUpper {
 		return false
 	}
 	if bytes.Compare(s.user, p.upper) >= 0 {
 		return true
 	}
 	if s.mem == nil {
-		s.inside = s.at + 1
-		if n := s.b.Len(); bytes.Compare(s.b.User(n-1), p.upper) < 0 {
-			s.inside = n
+		s.belowUpper = s.pos + 1
+		if n := s.batch.Len(); bytes.Compare(s.batch.User(n-1), p.upper) < 0 {
+			s.belowUpper = n
 		}
 	}
 	return false
@@ -282,7 +282,7 @@ func (p *Pass) Value() []byte {
 	if s.mem != nil {
 		return s.mem.Value()
 	}
-	return s.b.Value(s.at)
+	return s.batch.Value(s.pos)
 }
 
 // Covered tells whether a range tombstone hides the current record.
@@ -296,7 +296,7 @@ func (p *Pass) Level() int { return p.heap[0].level }
 // File is the file of the current record, nil for the logs.
 func (p *Pass) File() *manifest.FileMeta {
 	if s := p.heap[0]; !s.isLog() {
-		return s.files[s.i]
+		return s.files[s.fileIndex]
 	}
 	return nil
 }
@@ -323,10 +323,10 @@ func (p *Pass) Touched() map[uint64]uint64 { return p.touched }
 
 // Read is the number of stored bytes that have been read, spilled logs included.
 func (p *Pass) Read() int64 {
-	n := p.read
+	n := p.closedBytes
 	for _, s := range p.sources {
-		if s.b != nil {
-			n += s.b.Loaded()
+		if s.batch != nil {
+			n += s.batch.Loaded()
 		}
 	}
 	return n
@@ -353,10 +353,10 @@ func (s *passSource) open(i int, p *Pass) error {
 	if err != nil {
 		return err
 	}
-	s.i, s.t, s.b, s.at, s.follow = i, t, t.r.NewBatches(), 0, nil
-	s.b.Until = p.upper
+	s.fileIndex, s.table, s.batch, s.pos, s.follow = i, t, t.r.NewBatches(), 0, nil
+	s.batch.Until = p.upper
 	if p.watch != nil && !s.ingested {
-		s.b.Watch = p.watch(s.files[i], t.r)
+		s.batch.Watch = p.watch(s.files[i], t.r)
 	}
 	if p.follow != nil && !s.ingested {
 		s.follow = p.follow(s.files[i], t.r)
@@ -365,29 +365,29 @@ func (s *passSource) open(i int, p *Pass) error {
 }
 
 func (s *passSource) close(p *Pass) error {
-	if s.b != nil {
-		p.read += s.b.Loaded()
+	if s.batch != nil {
+		p.closedBytes += s.batch.Loaded()
 	}
-	if s.log != nil && s.b != nil {
-		s.b.Close()
-		s.b = nil
+	if s.spilled != nil && s.batch != nil {
+		s.batch.Close()
+		s.batch = nil
 	}
-	if s.t == nil {
+	if s.table == nil {
 		return nil
 	}
 	if s.touched > 0 && !s.isLog() {
-		p.touched[s.files[s.i].Number] += s.touched
+		p.touched[s.files[s.fileIndex].Number] += s.touched
 		s.touched = 0
 	}
-	s.b.Close()
-	t := s.t
-	s.t, s.b = nil, nil
+	s.batch.Close()
+	t := s.table
+	s.table, s.batch = nil, nil
 	return s.cf.db.tables.release(t)
 }
 
 // takeRecord copies key and trailer of the current batch record into the source.
 func (s *passSource) takeRecord() {
-	s.user, s.trailer = s.b.User(s.at), s.b.Trailer(s.at)
+	s.user, s.trailer = s.batch.User(s.pos), s.batch.Trailer(s.pos)
 }
 
 func (s *passSource) takeMemRecord(ok bool) (bool, error) {
@@ -403,17 +403,17 @@ func (s *passSource) next(p *Pass) (bool, error) {
 	if s.mem != nil {
 		return s.takeMemRecord(s.mem.Next())
 	}
-	s.at++
-	if s.at < s.b.Len() {
+	s.pos++
+	if s.pos < s.batch.Len() {
 		s.takeRecord()
 		return true, nil
 	}
-	s.inside = 0
+	s.belowUpper = 0
 	for !s.nextBatch() { // the file has no further batch, so open the next file
-		if err := s.b.Err(); err != nil {
+		if err := s.batch.Err(); err != nil {
 			return false, err
 		}
-		i := s.i + 1
+		i := s.fileIndex + 1
 		if i >= len(s.files) {
 			return false, nil
 		}
@@ -424,7 +424,7 @@ func (s *passSource) next(p *Pass) (bool, error) {
 			return false, err
 		}
 	}
-	s.at = 0
+	s.pos = 0
 	s.takeRecord()
 	return true, nil
 }
@@ -436,25 +436,25 @@ func (s *passSource) seek(user []byte, p *Pass) (bool, error) {
 		return s.takeMemRecord(s.mem.SeekGE(user))
 	}
 	// If the current batch reaches the key, nothing needs to be read.
-	inBatch := s.begun && s.b != nil && s.at < s.b.Len()
-	if inBatch && bytes.Compare(s.b.User(s.b.Len()-1), user) >= 0 {
-		s.at = s.b.Search(s.at, user)
+	inBatch := s.begun && s.batch != nil && s.pos < s.batch.Len()
+	if inBatch && bytes.Compare(s.batch.User(s.batch.Len()-1), user) >= 0 {
+		s.pos = s.batch.Search(s.pos, user)
 		s.takeRecord()
 		return true, nil
 	}
 	first := 0 // the first file that may have the record
 	if s.begun {
-		first = s.i
+		first = s.fileIndex
 	}
-	s.begun, s.inside = true, 0
-	if s.log != nil {
-		if s.b == nil {
-			s.b = s.log.NewBatches()
+	s.begun, s.belowUpper = true, 0
+	if s.spilled != nil {
+		if s.batch == nil {
+			s.batch = s.spilled.NewBatches()
 		}
-		if !s.b.SeekGE(user) {
-			return false, s.b.Err()
+		if !s.batch.SeekGE(user) {
+			return false, s.batch.Err()
 		}
-		s.at = s.b.Search(s.searchStart(user), user)
+		s.pos = s.batch.Search(s.searchStart(user), user)
 		s.takeRecord()
 		return true, nil
 	}
@@ -462,7 +462,7 @@ func (s *passSource) seek(user []byte, p *Pass) (bool, error) {
 		return bytes.Compare(s.files[first+i].Largest.User, user) >= 0
 	})
 	for i := first; i < len(s.files); i++ {
-		if s.t == nil || s.i != i {
+		if s.table == nil || s.fileIndex != i {
 			if err := s.close(p); err != nil {
 				return false, err
 			}
@@ -470,12 +470,12 @@ func (s *passSource) seek(user []byte, p *Pass) (bool, error) {
 				return false, err
 			}
 		}
-		if s.b.SeekGE(user) {
-			s.at = s.b.Search(s.searchStart(user), user)
+		if s.batch.SeekGE(user) {
+			s.pos = s.batch.Search(s.searchStart(user), user)
 			s.takeRecord()
 			return true, nil
 		}
-		if err := s.b.Err(); err != nil {
+		if err := s.batch.Err(); err != nil {
 			return false, err
 		}
 	}
@@ -484,8 +484,8 @@ func (s *passSource) seek(user []byte, p *Pass) (bool, error) {
 
 // searchStart is the index from which a search in the current batch may begin.
 func (s *passSource) searchStart(user []byte) int {
-	if s.at < s.b.Len() && bytes.Compare(s.b.User(s.at), user) < 0 {
-		return s.at
+	if s.pos < s.batch.Len() && bytes.Compare(s.batch.User(s.pos), user) < 0 {
+		return s.pos
 	}
 	return 0
 }

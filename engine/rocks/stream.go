@@ -145,7 +145,7 @@ func (s *Stream) Stretch(limit []byte) (b *sst.Batch, from, to int) {
 	if src.mem != nil {
 		return nil, 0, 0
 	}
-	b, from, to = &src.b.Batch, src.at, src.b.Len()
+	b, from, to = &src.batch.Batch, src.pos, src.batch.Len()
 	if limit == nil {
 		limit = s.p.upper
 	}
@@ -164,12 +164,12 @@ func (s *Stream) Stretch(limit []byte) (b *sst.Batch, from, to int) {
 // begin with the current record.
 func (s *Stream) Skip(to int) bool {
 	src := s.p.heap[0]
-	if to == src.at {
+	if to == src.pos {
 		return true
 	}
 	// Stand on the last skipped record, as if Next had reached it, and then take a normal step.
-	s.last = append(s.last[:0], src.b.User(to-1)...)
-	src.at = to - 1
+	s.last = append(s.last[:0], src.batch.User(to-1)...)
+	src.pos = to - 1
 	s.p.Next()
 	return s.skipHidden()
 }
@@ -225,7 +225,7 @@ func (p *Pass) jump(user []byte) {
 			p.add(src, prev.found, nil)
 			continue
 		}
-		if src.b != nil && src.b.Err() != nil {
+		if src.batch != nil && src.batch.Err() != nil {
 			_ = src.close(p) // at most an idle table fails to close; the new seek may succeed
 		}
 		src.begun = false // lets seek go back

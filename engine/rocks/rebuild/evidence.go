@@ -51,9 +51,9 @@ type facts struct {
 
 // link counts the keys that show whether a younger table was made from an older one.
 type link struct {
-	// copied counts the keys that prove the compaction: both records have the same sequence number,
-	// or the values show that the younger table's record is newer (see link.count).
-	copied int
+	// proving counts the keys that prove the compaction: both records have the same sequence
+	// number, or the values show that the younger table's record is newer (see link.count).
+	proving int
 	// The next three count keys whose sequence numbers prove nothing: the younger table's is 0, or
 	// the older table's is guessed.
 	//
@@ -101,11 +101,11 @@ func (f *facts) addSources(older []*table) {
 
 // mayBeCopy tells whether the record b of a younger table can be a copy of a.
 func mayBeCopy(a, b record) bool {
-	equal := a.kind == b.kind && a.value == b.value
+	equal := a.kind == b.kind && a.valueHash == b.valueHash
 	switch {
-	case a.t.Number >= b.t.Number || b.t.ingested:
+	case a.table.Number >= b.table.Number || b.table.ingested:
 		return false
-	case a.t.seqGuessed: // its true sequence number is not known
+	case a.table.seqGuessed: // its true sequence number is not known
 		return equal
 	case b.seq == 0:
 		return equal
@@ -116,7 +116,7 @@ func mayBeCopy(a, b record) bool {
 // isOlder tells whether the record a was surely written before b.
 func isOlder(a, b record) bool {
 	if a.seq == 0 { // a compaction has cleared the number, so b's table must be younger, too
-		return b.seq > 0 && a.t.Number < b.t.Number
+		return b.seq > 0 && a.table.Number < b.table.Number
 	}
 	return a.seq < b.seq
 }
@@ -129,20 +129,20 @@ func compareKey(r *relations, key []byte, group []record, open cursors) {
 		return
 	}
 	slices.SortStableFunc(group, func(a, b record) int {
-		return cmp.Or(cmp.Compare(b.seq, a.seq), cmp.Compare(b.t.Number, a.t.Number))
+		return cmp.Or(cmp.Compare(b.seq, a.seq), cmp.Compare(b.table.Number, a.table.Number))
 	})
 	// Note for each record the older tables from which it may have been copied.
 	var older []*table
 	for _, b := range group {
-		f := b.t.facts
+		f := b.table.facts
 		f.records++
 		if f.hasOriginal {
 			continue
 		}
 		older = older[:0]
 		for _, a := range group {
-			if mayBeCopy(a, b) && !slices.Contains(older, a.t) {
-				older = append(older, a.t)
+			if mayBeCopy(a, b) && !slices.Contains(older, a.table) {
+				older = append(older, a.table)
 			}
 		}
 		slices.SortFunc(older, func(x, y *table) int { return cmp.Compare(x.Number, y.Number) })
@@ -155,7 +155,8 @@ func compareKey(r *relations, key []byte, group []record, open cursors) {
 }
 
 // noteNewestRecord collects the evidence from the newest record of a key:
-//   - r.hiddenBy gets the tables whose older records a compaction must have taken along with it.
+//   - r.compactedWith gets the tables whose older records a compaction must have taken along with
+//     it.
 //   - For a put, newestPuts grows in the youngest table that has a copy.
 //   - For a put, link.absent grows for still younger tables that lack the key.
 func noteNewestRecord(r *relations, key []byte, group []record, open cursors) {
@@ -163,83 +164,83 @@ func noteNewestRecord(r *relations, key []byte, group []record, open cursors) {
 	// lastCopy is its youngest possible copy, which may have lost that number on the last level.
 	newest, lastCopy := group[0], group[0]
 	for _, b := range group[1:] {
-		if b.t.Number > newest.t.Number && b.seq == newest.seq {
+		if b.table.Number > newest.table.Number && b.seq == newest.seq {
 			newest = b
 		}
-		if b.t.Number > lastCopy.t.Number && mayBeCopy(group[0], b) {
+		if b.table.Number > lastCopy.table.Number && mayBeCopy(group[0], b) {
 			lastCopy = b
 		}
 	}
 	// A compaction drops a deletion, or moves a record to the last level, only together with the
 	// older records of the key. So if newest's table turns out to be replaced, the tables with
 	// these older records count as replaced, too.
-	if !isPut(newest.kind) || lastCopy.t != newest.t {
+	if !isPut(newest.kind) || lastCopy.table != newest.table {
 		for _, b := range group {
-			if b.t != newest.t && !b.t.ingested && isOlder(b, newest) {
-				addToSet(r.hiddenBy, b.t, newest.t)
+			if b.table != newest.table && !b.table.ingested && isOlder(b, newest) {
+				addToSet(r.compactedWith, b.table, newest.table)
 			}
 		}
 	}
 	if !isPut(newest.kind) {
 		return
 	}
-	lastCopy.t.facts.newestPuts++
+	lastCopy.table.facts.newestPuts++
 	// Count the put as absent from each younger table that spans the key but lacks it. Only tables
 	// that may consist of copies matter.
 	for _, c := range open {
-		if c.t.facts.hasOriginal || c.t.Number <= lastCopy.t.Number ||
-			bytes.Compare(c.t.Smallest.User, key) > 0 ||
-			slices.ContainsFunc(group, func(b record) bool { return b.t == c.t }) {
+		if c.table.facts.hasOriginal || c.table.Number <= lastCopy.table.Number ||
+			bytes.Compare(c.table.Smallest.User, key) > 0 ||
+			slices.ContainsFunc(group, func(b record) bool { return b.table == c.table }) {
 			continue
 		}
-		lastCopy.t.facts.linkTo(c.t).absent++
+		lastCopy.table.facts.linkTo(c.table).absent++
 	}
 }
 
 // comparePairs compares every two records of one key that are in different tables. It notes in
-// r.newerThan which table has the newer record, and counts the pair in the link from the older
+// r.mustBeAbove which table has the newer record, and counts the pair in the link from the older
 // table to the younger one. group is sorted newest first.
 func comparePairs(r *relations, group []record) {
 	for i, a := range group {
 		// The other records help to find the true sequence number of an ingested table.
-		if a.t.seqGuessed {
+		if a.table.seqGuessed {
 			for _, b := range group {
-				a.t.facts.seqEvidence.observe(a, b)
+				a.table.facts.seqEvidence.observe(a, b)
 			}
 		}
-		newestInTable := !slices.ContainsFunc(group[:i], func(b record) bool { return b.t == a.t })
+		newestInTable := !slices.ContainsFunc(group[:i], func(b record) bool { return b.table == a.table })
 		for _, b := range group[i+1:] {
-			if a.t == b.t {
+			if a.table == b.table {
 				continue
 			}
 			// With equal sequence numbers, the younger table's record counts as a copy.
-			if a.seq == b.seq && !a.t.seqGuessed && !b.t.seqGuessed {
-				from, to := a.t, b.t
+			if a.seq == b.seq && !a.table.seqGuessed && !b.table.seqGuessed {
+				from, to := a.table, b.table
 				if from.Number > to.Number {
 					from, to = to, from
 				}
 				if !to.ingested {
-					from.facts.linkTo(to).copied++
+					from.facts.linkTo(to).proving++
 				}
 				continue
 			}
 			// Otherwise a counts as the newer record, unless b may be its copy.
 			if !mayBeCopy(a, b) {
-				addToSet(r.newerThan, a.t, b.t)
+				addToSet(r.mustBeAbove, a.table, b.table)
 			}
-			if a.t.Number > b.t.Number && !a.t.ingested && !b.t.ingested {
-				b.t.facts.linkTo(a.t).overwritten++
+			if a.table.Number > b.table.Number && !a.table.ingested && !b.table.ingested {
+				b.table.facts.linkTo(a.table).overwritten++
 			}
 			// If b's table is younger and the sequence numbers prove nothing, compare the values.
-			seqsProveNothing := b.seq == 0 || a.t.seqGuessed
-			mayBeOutput := a.t.Number < b.t.Number && !b.t.ingested
+			seqsProveNothing := b.seq == 0 || a.table.seqGuessed
+			mayBeOutput := a.table.Number < b.table.Number && !b.table.ingested
 			if newestInTable && seqsProveNothing && mayBeOutput {
-				l := a.t.facts.linkTo(b.t)
-				l.count(a, b)
+				l := a.table.facts.linkTo(b.table)
+				l.countByValue(a, b)
 				// If b looks like the copy of a record older than a, its compaction did not take
 				// a's table: it would have kept a.
 				isOlderSource := func(m record) bool {
-					return m.t.Number < b.t.Number && mayBeCopy(m, b) && isOlder(m, a)
+					return m.table.Number < b.table.Number && mayBeCopy(m, b) && isOlder(m, a)
 				}
 				if !mayBeCopy(a, b) && slices.ContainsFunc(group, isOlderSource) {
 					l.refuting++
@@ -249,19 +250,19 @@ func comparePairs(r *relations, group []record) {
 	}
 }
 
-// count classifies a pair whose sequence numbers prove nothing, by its values. a is the older
-// table's newest record of a key, and b is the younger table's record.
+// countByValue classifies a pair whose sequence numbers prove nothing, by its values. a is the
+// older table's newest record of a key, and b is the younger table's record.
 //
 // Some values show their own age: rank is higher for a newer value, and 0 if unknown. If b has the
 // newer value, a live table of a would wrongly hide it, so that table counts as compacted. If a has
 // the newer value, a compaction of a's table would have kept it, and not b.
-func (l *link) count(a, b record) {
+func (l *link) countByValue(a, b record) {
 	ranked := a.rank != 0 && b.rank != 0
 	switch {
 	case mayBeCopy(a, b):
 		l.equalValue++
 	case ranked && a.rank < b.rank:
-		l.copied++
+		l.proving++
 	case ranked && a.rank > b.rank:
 		l.refuting++
 		l.otherValue++

@@ -37,15 +37,15 @@ type seqEvidence struct {
 // observe updates f with the record b, which has the same key as the ingested record a.
 func (f *seqEvidence) observe(a, b record) {
 	switch {
-	case b.t.Number <= a.t.Number || b.seq < a.seq: // b is not later, and shows nothing
-	case a.kind == b.kind && a.value == b.value:
+	case b.table.Number <= a.table.Number || b.seq < a.seq: // b is not later, and shows nothing
+	case a.kind == b.kind && a.valueHash == b.valueHash:
 		if f.copySeq != 0 && f.copySeq != b.seq {
 			f.mixed = true
 		}
 		f.copySeq = b.seq
 	case b.kind == ikey.KindDelete || b.kind == ikey.KindSingleDelete:
 		if b.seq > f.deletionSeq {
-			f.deletionSeq, f.deletedBy = b.seq, b.t
+			f.deletionSeq, f.deletedBy = b.seq, b.table
 		}
 	default:
 		f.overwritten = true
@@ -83,7 +83,7 @@ func (b *builder) correctIngestedSeqs(tables []*table) (changed bool) {
 			t.setSeq(f.copySeq)
 		case f.deletionSeq != 0 && !f.overwritten:
 			t.setSeq(f.deletionSeq + 1)
-			b.rep.Unsure = append(b.rep.Unsure, b.newDoubt(t, f.deletedBy))
+			b.report.Unsure = append(b.report.Unsure, b.newDoubt(t, f.deletedBy))
 		default:
 			continue
 		}
@@ -113,7 +113,7 @@ func (b *builder) assignUnknownCFs() error {
 			}
 		}
 		if most == 0 {
-			b.rep.Replaced = append(b.rep.Replaced, t.path)
+			b.report.Replaced = append(b.report.Replaced, t.path)
 		}
 	}
 	b.tables = slices.DeleteFunc(b.tables, func(t *table) bool { return t.cf == unknownCF })

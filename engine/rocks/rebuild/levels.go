@@ -13,8 +13,8 @@ import (
 // assignLevels returns a level for each SST of one column family, in the order of tables. Only the
 // MANIFEST records levels, so a rebuild must choose new ones. RocksDB searches from level 0 down,
 // and takes the first record of a key. That gives three rules:
-//   - An SST with a newer record of a key must be above the SSTs with older ones. r.newerThan[t] is
-//     the set of these older SSTs: t is newer than each of them.
+//   - An SST with a newer record of a key must be above the SSTs with older ones. r.mustBeAbove[t]
+//     is the set of these older SSTs: t is newer than each of them.
 //   - Below level 0, the SSTs of one level must not overlap.
 //   - An SST with range tombstones can hide keys of any SST that it overlaps. Of two such SSTs, the
 //     one that sortNewestFirst puts first must be above.
@@ -35,7 +35,7 @@ func (r *relations) assignLevels(tables []*table) ([]int, error) {
 		// t must be above the tables with older records of its keys, and above the overlapping
 		// tables with range tombstones.
 		h := 0
-		for older := range r.newerThan[t] {
+		for older := range r.mustBeAbove[t] {
 			if below, stacked := height[older]; stacked {
 				h = max(h, below+1)
 			}
@@ -96,7 +96,7 @@ func (r *relations) sortNewestFirst(tables []*table) ([]*table, error) {
 	})
 	above := map[*table]int{} // number of the tables that must come before
 	for _, t := range rest {
-		for older := range r.newerThan[t] {
+		for older := range r.mustBeAbove[t] {
 			above[older]++
 		}
 	}
@@ -107,7 +107,7 @@ func (r *relations) sortNewestFirst(tables []*table) ([]*table, error) {
 			return nil, base.Corruptf(rest[0].path, 0, "the SST and others of its column family "+
 				"each have newer records than the other: they cannot be live at the same time")
 		}
-		for older := range r.newerThan[rest[i]] {
+		for older := range r.mustBeAbove[rest[i]] {
 			above[older]--
 		}
 		out = append(out, rest[i])

@@ -38,9 +38,9 @@ type choice struct {
 	recordsLost bool
 	// firstWALSeq is the first sequence number in the write-ahead logs; 0 if there are none.
 	firstWALSeq uint64
-	// needed has the tables that count as having reached the MANIFEST, so they cannot be dropped as
-	// unfinished outputs. It starts with the tables that are known to be live, and only grows.
-	needed map[*table]bool
+	// installed has the tables that count as having reached the MANIFEST, so they cannot be dropped
+	// as unfinished outputs. It starts with the tables that are known to be live, and only grows.
+	installed map[*table]bool
 	// hasSurvivingInput has the tables that were made from a certainly replaced table whose file
 	// still exists. Each round of propagate computes it again.
 	hasSurvivingInput map[*table]bool
@@ -65,46 +65,46 @@ const (
 // doubtful decision, to the report.
 func (b *builder) chooseLive(tables []*table, r *relations) []*table {
 	lost := func(l Lost) bool { return len(tables) > 0 && l.CF == tables[0].cf }
-	c := &choice{relations: r, tables: tables, needed: map[*table]bool{},
+	c := &choice{relations: r, tables: tables, installed: map[*table]bool{},
 		replaced:    map[*table]certainty{},
-		firstWALSeq: b.o.Logged,
-		recordsLost: len(b.broken) > 0 || slices.ContainsFunc(b.rep.Lost, lost)}
+		firstWALSeq: b.options.Logged,
+		recordsLost: len(b.broken) > 0 || slices.ContainsFunc(b.report.Lost, lost)}
 	c.onlyCF = len(b.history.CFs) == 1
-	c.filtered = len(tables) > 0 && slices.Contains(b.o.Filtered, b.history.CFs[tables[0].cf])
+	c.filtered = len(tables) > 0 && slices.Contains(b.options.Filtered, b.history.CFs[tables[0].cf])
 	// Start from the tables that are known to be live, and draw conclusions until none is left.
 	for _, t := range tables {
-		c.needed[t] = t.knownLive
+		c.installed[t] = t.knownLive
 	}
 	c.propagate()
 	for t := c.findOutputLackingRecord(); t != nil; t = c.findOutputLackingRecord() {
-		c.needed[t] = true
+		c.installed[t] = true
 		c.propagate()
 	}
 	var out []*table
 	for _, t := range tables {
-		if c.needed[t] && c.replaced[t] == notReplaced {
+		if c.installed[t] && c.replaced[t] == notReplaced {
 			out = append(out, t)
 		} else {
-			b.rep.Replaced = append(b.rep.Replaced, t.path)
+			b.report.Replaced = append(b.report.Replaced, t.path)
 			// Report a dropped table whose range tombstones may still count.
 			unordered := t.facts.unorderedRangeDel && c.replaced[t] != certain
 			droppedByGuess := len(t.dels) > 0 && c.replaced[t] == likely
 			if unordered || droppedByGuess {
-				b.rep.Ranges = append(b.rep.Ranges, b.newDoubt(t, t))
+				b.report.Ranges = append(b.report.Ranges, b.newDoubt(t, t))
 			}
 		}
 	}
 	// Report the live tables that a compaction may have replaced after all.
-	traces := c.findTraces()
+	traces := c.findRecentCompactions()
 	for _, t := range out {
 		if t.knownLive {
 			continue
 		}
 		if by := cmp.Or(c.findUnfinishedOutput(t), findOutputOfSmallTable(t, traces)); by != nil {
-			b.rep.Unfinished = append(b.rep.Unfinished, b.newDoubt(t, by))
+			b.report.Unfinished = append(b.report.Unfinished, b.newDoubt(t, by))
 		}
 		if by := c.findPossibleOutput(t); by != nil {
-			b.rep.Unsure = append(b.rep.Unsure, b.newDoubt(t, by))
+			b.report.Unsure = append(b.report.Unsure, b.newDoubt(t, by))
 		}
 	}
 	return out
@@ -116,8 +116,8 @@ func (c *choice) propagate() {
 	for more := true; more; {
 		more = false
 		for _, t := range c.tables {
-			if !c.needed[t] && c.isNeeded(t) {
-				c.needed[t], more = true, true
+			if !c.installed[t] && c.mustBeInstalled(t) {
+				c.installed[t], more = true, true
 				c.recordsLost = c.recordsLost || t.torn
 			}
 		}
@@ -135,22 +135,22 @@ func (c *choice) markSurvivingInputs() {
 	c.hasSurvivingInput = map[*table]bool{}
 	for t, sure := range c.replaced {
 		for to, l := range t.facts.links {
-			if sure == certain && l.copied+l.equalValue > 0 {
+			if sure == certain && l.proving+l.equalValue > 0 {
 				c.hasSurvivingInput[to] = true
 			}
 		}
 	}
 }
 
-// isNeeded tells whether t cannot be dropped as the output of an unfinished compaction. Each of
-// these reasons is enough:
+// mustBeInstalled tells whether t cannot be dropped as the output of an unfinished compaction. Each
+// of these reasons is enough:
 //   - Another table was made from t. RocksDB compacts only tables that are in the MANIFEST.
 //   - t has a record that no older table has, or was ingested (hasOriginal).
 //   - For some record of t, all older tables that have it (its sources) are replaced.
-func (c *choice) isNeeded(t *table) bool {
+func (c *choice) mustBeInstalled(t *table) bool {
 	f := t.facts
 	for _, l := range f.links {
-		if l.copied > 0 {
+		if l.proving > 0 {
 			return true
 		}
 	}
@@ -161,9 +161,9 @@ func (c *choice) isNeeded(t *table) bool {
 	})
 }
 
-// findOutputLackingRecord finds a finished compaction that isNeeded misses. It returns the oldest
-// output that is not marked as needed, and that lacks a put of one of its inputs; nil if there is
-// none.
+// findOutputLackingRecord finds a finished compaction that mustBeInstalled misses. It returns the
+// oldest output that is not marked as needed, and that lacks a put of one of its inputs; nil if
+// there is none.
 //
 // Example: table 5 has the keys a, b and c, and its output 9 has only a and c. So another input had
 // a deletion of b. No table has that deletion now, so RocksDB has deleted that input, and the
@@ -174,8 +174,8 @@ func (c *choice) findOutputLackingRecord() (oldest *table) {
 			continue
 		}
 		for t, l := range from.facts.links {
-			isOutput := l.copied > 0 || l.equalValue > l.otherValue
-			if !c.needed[t] && l.absent > 0 && isOutput &&
+			isOutput := l.proving > 0 || l.equalValue > l.otherValue
+			if !c.installed[t] && l.absent > 0 && isOutput &&
 				(oldest == nil || t.Number < oldest.Number) {
 				oldest = t
 			}
@@ -188,7 +188,7 @@ func (c *choice) findOutputLackingRecord() (oldest *table) {
 // this order:
 //   - If t is known to be live, it is not replaced.
 //   - If a finished output was made from t, the replacement is certain.
-//   - If a table that hides records of t (hiddenBy) is replaced, t is replaced just as surely.
+//   - If a table that hides records of t (compactedWith) is replaced, t is replaced just as surely.
 //   - If the finished outputs mostly have the same values as t, the replacement is likely.
 //
 // A likely replacement does not count if t has the last copy of a key's current value (newestPuts).
@@ -200,7 +200,7 @@ func (c *choice) replacedCertainty(t *table) certainty {
 	// One record that was copied into a finished output is proof. Shared keys without comparable
 	// sequence numbers are proof only if t is a flush, and the next flush is already compacted.
 	sum := c.sumLinks(t)
-	if sum.copied > 0 {
+	if sum.proving > 0 {
 		return certain
 	}
 	sharesKeys := sum.equalValue+sum.otherValue > refutingWeight*sum.refuting
@@ -213,10 +213,10 @@ func (c *choice) replacedCertainty(t *table) certainty {
 		}
 	}
 	var inherited certainty // the highest of the tables that hide records of t
-	for newer := range c.hiddenBy[t] {
+	for newer := range c.compactedWith[t] {
 		// t inherits nothing if records are lost, or if t may itself be made from that table.
 		l := newer.facts.links[t]
-		mayBeItsOutput := l != nil && l.copied+l.equalValue > 0
+		mayBeItsOutput := l != nil && l.proving+l.equalValue > 0
 		if !c.recordsLost && !mayBeItsOutput {
 			inherited = max(inherited, c.replaced[newer])
 		}
@@ -278,7 +278,7 @@ func (c *choice) looksLikeFlush(t *table) bool {
 
 // isFinishedOutput tells whether the compaction that made a table was complete.
 func (c *choice) isFinishedOutput(t *table) bool {
-	return c.needed[t] || c.replaced[t] != notReplaced
+	return c.installed[t] || c.replaced[t] != notReplaced
 }
 
 // sumLinks adds up the links from t to the outputs of finished compactions. It leaves overwritten
@@ -286,7 +286,7 @@ func (c *choice) isFinishedOutput(t *table) bool {
 func (c *choice) sumLinks(t *table) (sum link) {
 	for to, l := range t.facts.links {
 		if c.isFinishedOutput(to) {
-			sum.copied += l.copied
+			sum.proving += l.proving
 			sum.equalValue += l.equalValue
 			sum.otherValue += l.otherValue
 			sum.refuting += l.refuting
@@ -300,7 +300,7 @@ func (c *choice) sumLinks(t *table) (sum link) {
 // did finish, t is in fact replaced.
 func (c *choice) findUnfinishedOutput(t *table) (by *table) {
 	for to, l := range t.facts.links {
-		if !c.needed[to] && l.copied+l.equalValue+l.otherValue > l.refuting &&
+		if !c.installed[to] && l.proving+l.equalValue+l.otherValue > l.refuting &&
 			(by == nil || to.Number < by.Number) {
 			by = to
 		}
@@ -332,29 +332,30 @@ func (c *choice) findPossibleOutput(t *table) (by *table) {
 }
 
 // small is the largest number of records of a table that a compaction is assumed to drop entirely.
-// findTraces also uses it as a distance between file numbers.
+// findRecentCompactions also uses it as a distance between file numbers.
 const small = 32
 
-// trace is the sign of a recent compaction: an output, one of whose inputs still exists. Other
-// inputs of that compaction may then exist, too.
-type trace struct {
+// recentCompaction is the sign of a recent compaction: an output, one of whose inputs still exists.
+// Other inputs of that compaction may then exist, too.
+type recentCompaction struct {
 	output *table
 	// below bounds the file numbers of these other inputs. They are older than the output, and are
 	// assumed to be fewer than small numbers after the known input.
 	below uint64
 }
 
-// findTraces returns a trace for each existing input and its output, the oldest outputs first. A
-// pair counts if the input is certainly replaced, or if the output is dropped as unfinished.
-func (c *choice) findTraces() (out []trace) {
+// findRecentCompactions returns a trace for each existing input and its output, the oldest outputs
+// first. A pair counts if the input is certainly replaced, or if the output is dropped as
+// unfinished.
+func (c *choice) findRecentCompactions() (out []recentCompaction) {
 	for _, t := range c.tables {
 		for to, l := range t.facts.links {
-			if (c.replaced[t] == certain || !c.needed[to]) && l.copied+l.equalValue > 0 {
-				out = append(out, trace{to, min(to.Number, t.Number+small)})
+			if (c.replaced[t] == certain || !c.installed[to]) && l.proving+l.equalValue > 0 {
+				out = append(out, recentCompaction{to, min(to.Number, t.Number+small)})
 			}
 		}
 	}
-	slices.SortFunc(out, func(a, b trace) int {
+	slices.SortFunc(out, func(a, b recentCompaction) int {
 		return cmp.Compare(a.output.Number, b.output.Number)
 	})
 	return out
@@ -364,12 +365,12 @@ func (c *choice) findTraces() (out []trace) {
 // records; nil if there is none. If all rows of t were deleted, the output shares no key with t.
 // That is only assumed if t is small, shares no key with any younger table, and has a number below
 // the limit of a trace.
-func findOutputOfSmallTable(t *table, traces []trace) *table {
+func findOutputOfSmallTable(t *table, traces []recentCompaction) *table {
 	if t.facts.records > small {
 		return nil
 	}
 	for _, l := range t.facts.links {
-		if l.copied+l.equalValue+l.otherValue+l.overwritten > 0 {
+		if l.proving+l.equalValue+l.otherValue+l.overwritten > 0 {
 			return nil
 		}
 	}

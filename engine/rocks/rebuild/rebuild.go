@@ -130,7 +130,7 @@ func State(fs base.FS, dir string, o Options) (*manifest.State, *Report, error) 
 	for _, n := range o.Replaced.Tables {
 		h.Gone[n] = true
 	}
-	b := &builder{fs: fs, dir: dir, o: o, history: h, rep: &Report{}}
+	b := &builder{fs: fs, dir: dir, options: o, history: h, report: &Report{}}
 	if err := b.readTables(); err != nil {
 		return nil, nil, err
 	}
@@ -158,17 +158,17 @@ func State(fs base.FS, dir string, o Options) (*manifest.State, *Report, error) 
 		edits = append(edits, e)
 	}
 	s, err := b.buildState(edits)
-	return s, b.rep, err
+	return s, b.report, err
 }
 
 // builder holds the state of one call of State.
 type builder struct {
-	fs  base.FS
-	dir string
-	o   Options
+	fs      base.FS
+	dir     string
+	options Options
 	// history has the readable rest of the MANIFESTs, completed from Options and the info log.
 	history *manifest.History
-	rep     *Report
+	report  *Report
 	// tables are the readable tables that may be live, by ascending number. readTables sets them;
 	// assignUnknownCFs and applyInfoLog remove some.
 	tables []*table
@@ -223,7 +223,7 @@ func (b *builder) readTables() error {
 			if err != nil {
 				b.broken = append(b.broken, t.Number)
 				if _, named := b.history.Files[t.Number]; !named {
-					b.rep.Unreadable = append(b.rep.Unreadable, t.path)
+					b.report.Unreadable = append(b.report.Unreadable, t.path)
 				}
 				return nil
 			}
@@ -238,14 +238,14 @@ func (b *builder) readTables() error {
 	for _, t := range empty {
 		b.reportEmptyTable(t)
 	}
-	slices.Sort(b.rep.Unreadable)
+	slices.Sort(b.report.Unreadable)
 	// A table that is live by the MANIFEST, but was not read, is lost unless it was compacted.
 	for _, n := range slices.Sorted(maps.Keys(b.history.Files)) {
 		here := func(t *table) bool { return t.Number == n }
 		if !b.history.Gone[n] && !slices.ContainsFunc(b.tables, here) &&
 			!b.wasCompacted(b.history.Files[n]) {
 			path := b.fs.PathJoin(b.dir, manifest.TableName(n))
-			b.rep.Lost = append(b.rep.Lost, Lost{path, b.history.Files[n]})
+			b.report.Lost = append(b.report.Lost, Lost{path, b.history.Files[n]})
 		}
 	}
 	return nil
@@ -267,9 +267,9 @@ func (b *builder) reportEmptyTable(t *table) {
 	case named:
 		b.broken = append(b.broken, t.Number)
 	case later > maxParallelWrites:
-		b.broken, b.rep.Unreadable = append(b.broken, t.Number), append(b.rep.Unreadable, t.path)
+		b.broken, b.report.Unreadable = append(b.broken, t.Number), append(b.report.Unreadable, t.path)
 	default:
-		b.rep.Empty, b.rep.Replaced = append(b.rep.Empty, t.path), append(b.rep.Replaced, t.path)
+		b.report.Empty, b.report.Replaced = append(b.report.Empty, t.path), append(b.report.Replaced, t.path)
 	}
 }
 
@@ -299,11 +299,11 @@ func (b *builder) wasCompacted(f manifest.Filed) bool {
 // below Replaced.Next never count, because an earlier repair has replaced them.
 func (b *builder) firstNeededWAL(id uint32) uint64 {
 	lost := func(l Lost) bool { return l.CF == id }
-	if len(b.rep.Unreadable) > 0 || slices.ContainsFunc(b.rep.Lost, lost) ||
-		slices.ContainsFunc(b.rep.Torn, lost) {
-		return b.o.Replaced.Next
+	if len(b.report.Unreadable) > 0 || slices.ContainsFunc(b.report.Lost, lost) ||
+		slices.ContainsFunc(b.report.Torn, lost) {
+		return b.options.Replaced.Next
 	}
-	return max(b.history.Logs[id], b.o.Replaced.Next)
+	return max(b.history.Logs[id], b.options.Replaced.Next)
 }
 
 // open opens a table. Iterators continue after damaged blocks.
@@ -369,7 +369,7 @@ func (b *builder) scanBounds(t *table, r *sst.Reader) error {
 			seq := in.Trailer(i) >> 8
 			t.SmallestSeq, t.LargestSeq = min(t.SmallestSeq, seq), max(t.LargestSeq, seq)
 			if t.cf == unknownCF && name == "" && isPut(ikey.Kind(in.Trailer(i))) {
-				name = b.o.Family(in.User(i), in.Value(i))
+				name = b.options.Family(in.User(i), in.Value(i))
 			}
 		}
 		t.Largest = in.Key(in.Len() - 1).Clone()
@@ -433,7 +433,7 @@ func (b *builder) buildFamilyEdit(id uint32) (*manifest.Edit, error) {
 	tables = b.chooseLive(tables, r)
 	for _, t := range tables {
 		if t.torn {
-			b.rep.Torn = append(b.rep.Torn, b.lostEnd(t))
+			b.report.Torn = append(b.report.Torn, b.lostEnd(t))
 		}
 	}
 	levels, err := r.assignLevels(tables)
@@ -445,7 +445,7 @@ func (b *builder) buildFamilyEdit(id uint32) (*manifest.Edit, error) {
 		f := *t.FileMeta
 		f.Epoch = 0 // it says nothing without those of all tables
 		e.NewFiles = append(e.NewFiles, manifest.NewFile{Level: levels[i], File: &f})
-		b.rep.Tables++
+		b.report.Tables++
 	}
 	return e, nil
 }

@@ -21,23 +21,23 @@ import (
 
 // relations is what the shared keys of the tables of one column family show.
 type relations struct {
-	// newerThan[a][b] is set if table a has a newer record of some key than table b. Then a must be
-	// on a level above b.
-	newerThan map[*table]map[*table]bool
-	// hiddenBy[a][b] is set if table b has the newest record of a key of table a, and that record
-	// is a deletion or has a copy on the last level. A compaction drops a deletion, or moves a
-	// record to the last level, only together with the older records of the key. So if b was
+	// mustBeAbove[a][b] is set if table a has a newer record of some key than table b. Then a must
+	// be on a level above b.
+	mustBeAbove map[*table]map[*table]bool
+	// compactedWith[a][b] is set if table b has the newest record of a key of table a, and that
+	// record is a deletion or has a copy on the last level. A compaction drops a deletion, or moves
+	// a record to the last level, only together with the older records of the key. So if b was
 	// replaced, a counts as replaced, too.
-	hiddenBy map[*table]map[*table]bool
+	compactedWith map[*table]map[*table]bool
 }
 
 // cursor walks the records of one table.
 type cursor struct {
-	t  *table
-	r  *sst.Reader
-	in *sst.Batches
-	// i is the index of the current record in the current batch.
-	i int
+	table  *table
+	reader *sst.Reader
+	batch  *sst.Batches
+	// pos is the index of the current record in the current batch.
+	pos int
 }
 
 // cursors is a heap by user key.
@@ -45,7 +45,7 @@ type cursors []*cursor
 
 func (c cursors) Len() int { return len(c) }
 func (c cursors) Less(i, j int) bool {
-	return bytes.Compare(c[i].in.User(c[i].i), c[j].in.User(c[j].i)) < 0
+	return bytes.Compare(c[i].batch.User(c[i].pos), c[j].batch.User(c[j].pos)) < 0
 }
 func (c cursors) Swap(i, j int) { c[i], c[j] = c[j], c[i] }
 func (c *cursors) Push(x any)   { *c = append(*c, x.(*cursor)) }
@@ -57,26 +57,26 @@ func (c *cursors) Pop() any {
 
 // next goes to the next record. It returns false at the end, and closes the table then.
 func (c *cursor) next() (bool, error) {
-	c.i++
-	if c.i < c.in.Len() {
+	c.pos++
+	if c.pos < c.batch.Len() {
 		return true, nil
 	}
-	c.i = 0
-	if c.in.Next() {
+	c.pos = 0
+	if c.batch.Next() {
 		return true, nil
 	}
-	err := c.in.Err()
-	c.in.Close()
-	return false, errors.Join(err, c.r.Close())
+	err := c.batch.Err()
+	c.batch.Close()
+	return false, errors.Join(err, c.reader.Close())
 }
 
 // record is one record of the current key, and t is the table that has it.
 type record struct {
-	t     *table
-	seq   uint64
-	kind  ikey.Kind
-	value uint64 // the hash of the value
-	rank  uint64 // higher for a newer value, from Options.Rank; 0 if unknown
+	table     *table
+	seq       uint64
+	kind      ikey.Kind
+	valueHash uint64 // the hash of the value
+	rank      uint64 // higher for a newer value, from Options.Rank; 0 if unknown
 }
 
 // relate reads all tables in the order of their keys, and compares the records of shared keys. At
@@ -85,8 +85,8 @@ type record struct {
 // relate also replaces t.facts of each table: the evidence of whether t only has copies of the
 // records of older tables, as the output of a compaction does.
 func (b *builder) relate(tables []*table) (*relations, error) {
-	r := &relations{newerThan: map[*table]map[*table]bool{},
-		hiddenBy: map[*table]map[*table]bool{}}
+	r := &relations{mustBeAbove: map[*table]map[*table]bool{},
+		compactedWith: map[*table]map[*table]bool{}}
 	for _, t := range tables {
 		// An ingested table comes from outside, so its records are never copies.
 		t.facts = &facts{hasOriginal: t.ingested, links: map[*table]*link{}}
@@ -103,8 +103,8 @@ func (b *builder) relate(tables []*table) (*relations, error) {
 	var open cursors
 	defer func() {
 		for _, c := range open {
-			c.in.Close()
-			c.r.Close()
+			c.batch.Close()
+			c.reader.Close()
 		}
 	}()
 	var key []byte
@@ -113,7 +113,7 @@ func (b *builder) relate(tables []*table) (*relations, error) {
 		// Open the tables that begin at or before the next key. open is a heap, so open[0] has it.
 		for len(waiting) > 0 {
 			t := waiting[0]
-			if len(open) > 0 && bytes.Compare(t.Smallest.User, open[0].in.User(open[0].i)) > 0 {
+			if len(open) > 0 && bytes.Compare(t.Smallest.User, open[0].batch.User(open[0].pos)) > 0 {
 				break
 			}
 			waiting = waiting[1:]
@@ -126,14 +126,14 @@ func (b *builder) relate(tables []*table) (*relations, error) {
 		}
 		// Take the next record. If it has a new key, the group of the key before is complete.
 		c := open[0]
-		if user := c.in.User(c.i); !bytes.Equal(user, key) {
+		if user := c.batch.User(c.pos); !bytes.Equal(user, key) {
 			compareKey(r, key, group, open)
 			key, group = append(key[:0], user...), group[:0]
 		}
-		k := c.in.Key(c.i)
-		n := record{t: c.t, seq: k.Seq, kind: k.Kind, value: xxhash.Sum64(c.in.Value(c.i))}
-		if b.o.Rank != nil && isPut(k.Kind) {
-			n.rank = b.o.Rank(k.User, c.in.Value(c.i))
+		k := c.batch.Key(c.pos)
+		n := record{table: c.table, seq: k.Seq, kind: k.Kind, valueHash: xxhash.Sum64(c.batch.Value(c.pos))}
+		if b.options.Rank != nil && isPut(k.Kind) {
+			n.rank = b.options.Rank(k.User, c.batch.Value(c.pos))
 		}
 		group = append(group, n)
 		more, err := c.next()
@@ -157,7 +157,7 @@ func (c *cursors) add(fs base.FS, t *table) error {
 	if err != nil {
 		return err
 	}
-	n := &cursor{t: t, r: r, in: r.NewBatches(), i: -1}
+	n := &cursor{table: t, reader: r, batch: r.NewBatches(), pos: -1}
 	hasRecord, err := n.next()
 	if err != nil {
 		return err

@@ -28,7 +28,7 @@ func (b *builder) applyInfoLog() error {
 	for _, t := range b.tables {
 		sizes[t.Number] = t.Size
 	}
-	log, err := infolog.Of(b.fs, b.dir, b.o.InfoLog, sizes)
+	log, err := infolog.Of(b.fs, b.dir, b.options.InfoLog, sizes)
 	if err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func (b *builder) applyInfoLog() error {
 	fromLog := log.Version(families)
 	b.tables = slices.DeleteFunc(b.tables, func(t *table) bool {
 		if fromLog.Fates[t.Number] == infolog.Replaced {
-			b.rep.Replaced = append(b.rep.Replaced, t.path)
+			b.report.Replaced = append(b.report.Replaced, t.path)
 			return true
 		}
 		t.knownLive = fromLog.Fates[t.Number] == infolog.Live
@@ -60,7 +60,7 @@ func (b *builder) applyInfoLog() error {
 		return false
 	})
 	// A damaged MANIFEST can list an SST that a later compaction has replaced. That is no loss.
-	b.rep.Lost = slices.DeleteFunc(b.rep.Lost, func(l Lost) bool { return log.Replaced(l.Number) })
+	b.report.Lost = slices.DeleteFunc(b.report.Lost, func(l Lost) bool { return log.Replaced(l.Number) })
 	// The truncated tables were not passed to log.Version, but they are not missing.
 	for _, t := range b.tables {
 		delete(fromLog.Missing, t.Number)
@@ -87,7 +87,7 @@ func (b *builder) reportMissingTable(n uint64, family string, seqs infolog.Seqs)
 	}
 	for id, name := range b.history.CFs {
 		if name == family || family == "" {
-			b.rep.Lost = append(b.rep.Lost, Lost{path, manifest.Filed{CF: id,
+			b.report.Lost = append(b.report.Lost, Lost{path, manifest.Filed{CF: id,
 				FileMeta: &manifest.FileMeta{Number: n, SmallestSeq: seqs.First,
 					LargestSeq: seqs.Last, Largest: ikey.Key{User: []byte{0xFF}}}}})
 		}

@@ -93,7 +93,7 @@ func (p *replayer) addProblem(kind ProblemKind, log uint64, path string, off int
 	args ...any) *Problem {
 	q := &Problem{Kind: kind, Log: log, Path: path, Offset: off,
 		Reason: fmt.Sprintf(format, args...)}
-	p.rep.Problems = append(p.rep.Problems, q)
+	p.report.Problems = append(p.report.Problems, q)
 	return q
 }
 
@@ -101,21 +101,21 @@ func (p *replayer) addProblem(kind ProblemKind, log uint64, path string, off int
 // which damage is a problem and which is a normal torn end. minLog is the number of the oldest WAL
 // that the database needs.
 func (p *replayer) conclude(minLog uint64) {
-	rep := p.rep
-	// maxNext is one above the highest sequence number of any batch; 0 without batches. next is the
-	// sequence number after the batch that was replayed last.
-	rep.LastSequence = p.in.LastSequence
-	if p.maxNext > 0 {
-		rep.LastSequence = max(rep.LastSequence, p.maxNext-1)
+	rep := p.report
+	// maxNextSeq is one above the highest sequence number of any batch; 0 without batches. next is
+	// the sequence number after the batch that was replayed last.
+	rep.LastSequence = p.input.LastSequence
+	if p.maxNextSeq > 0 {
+		rep.LastSequence = max(rep.LastSequence, p.maxNextSeq-1)
 	}
 	rep.NextSequence = rep.LastSequence + 1
-	if p.next != noSequence {
-		rep.NextSequence = p.next
+	if p.nextSeq != noSequence {
+		rep.NextSequence = p.nextSeq
 	}
 	// If zeros at the end of a WAL have replaced records, add them as silent damage for the loop
 	// below.
 	p.reportZeroEnds()
-	if p.in.Salvage { // the replay has read on after damage, unlike RocksDB
+	if p.input.Salvage { // the replay has read on after damage, unlike RocksDB
 		p.reportSkippedDamage()
 	}
 	// Go from the newest WAL to the oldest: damage is a normal torn end only if no later WAL has
@@ -126,7 +126,7 @@ func (p *replayer) conclude(minLog uint64) {
 		rep.Batches += l.Batches
 		rep.Emitted += l.Emitted
 		switch d := l.fatalDamage(); {
-		case p.in.Salvage: // reportSkippedDamage has done this
+		case p.input.Salvage: // reportSkippedDamage has done this
 		case d != nil:
 			if tornTail := p.reportFatalDamage(l, d, laterDropped); tornTail {
 				rep.TornTail = true
@@ -146,14 +146,14 @@ func (p *replayer) conclude(minLog uint64) {
 	p.checkAhead()
 	// Look for missing WALs that the MANIFEST does not track. That needs a replay of all WALs, so
 	// skip it if the caller has ended the replay early.
-	if p.in.End == nil {
+	if p.input.End == nil {
 		p.checkUntracked(minLog)
 	}
 	// Note for each missing WAL which families have already flushed past it.
 	// The new ReplayInput has no HasSST, so families without SSTs count, too.
 	for _, q := range rep.Problems {
 		if q.Kind == MissingWAL {
-			q.CFs = (&ReplayInput{MinLog: p.in.MinLog}).Ahead(q.Log)
+			q.CFs = (&ReplayInput{MinLog: p.input.MinLog}).Ahead(q.Log)
 		}
 	}
 	slices.SortStableFunc(rep.Problems, func(a, b *Problem) int {
@@ -205,15 +205,15 @@ func (in *ReplayInput) Ahead(log uint64) (ahead []uint32) {
 // records from a later WAL. RocksDB does the same check at the end of RecoverLogFiles.
 func (p *replayer) checkAhead() {
 	// The replay ended in damage if no batch was replayed after it. stopped shows that for a normal
-	// replay, and openDamage for a salvage. p.corrupted is then the damaged WAL.
+	// replay, and openDamage for a salvage. p.damagedLog is then the damaged WAL.
 	if !p.stopped && len(p.openDamage) == 0 {
 		return
 	}
-	ahead := p.in.Ahead(p.corrupted.Number)
+	ahead := p.input.Ahead(p.damagedLog.Number)
 	if len(ahead) == 0 {
 		return
 	}
-	l := p.corrupted
+	l := p.damagedLog
 	q := p.addProblem(SSTAhead, l.Number, l.Path, p.damage.Offset,
 		"SST file is ahead of WALs: column families %d hold data from behind the damage in WAL %d",
 		ahead, l.Number)

@@ -157,7 +157,7 @@ func (r *Report) TornPath() string {
 //     damaged WAL, and which has SSTs, means that this family went on without the others: "SST file
 //     is ahead of WALs".
 func Replay(fs base.FS, in ReplayInput, emit func(rec Record) error) (*Report, error) {
-	p := &replayer{fs: fs, in: in, emit: emit, rep: &Report{}, next: noSequence}
+	p := &replayer{fs: fs, input: in, emit: emit, report: &Report{}, nextSeq: noSequence}
 	if err := p.listLogs(); err != nil {
 		return nil, err
 	}
@@ -172,7 +172,7 @@ func Replay(fs base.FS, in ReplayInput, emit func(rec Record) error) (*Report, e
 	minLog = max(minLog, in.MinLogToKeep)
 	var size int64
 	var decoders []*decoder
-	for _, l := range p.rep.Logs {
+	for _, l := range p.report.Logs {
 		switch {
 		case l.Number < minLog:
 			l.Skipped = true
@@ -200,37 +200,37 @@ func Replay(fs base.FS, in ReplayInput, emit func(rec Record) error) (*Report, e
 		decoders[0].close()
 	}
 	p.conclude(minLog)
-	return p.rep, nil
+	return p.report, nil
 }
 
 // replayer holds the state of one Replay.
 type replayer struct {
-	fs   base.FS
-	in   ReplayInput
-	emit func(Record) error
-	rep  *Report
+	fs     base.FS
+	input  ReplayInput
+	emit   func(Record) error
+	report *Report
 
-	// next is RocksDB's next_sequence: the sequence after the last replayed batch, MaxSeq before
+	// nextSeq is RocksDB's next_sequence: the sequence after the last replayed batch, MaxSeq before
 	// the first.
-	next uint64
-	// maxNext is the highest end of any batch, 0 before the first.
-	maxNext uint64
+	nextSeq uint64
+	// maxNextSeq is the highest end of any batch, 0 before the first.
+	maxNextSeq uint64
 	// stopped is RocksDB's stop flag. Damage raises it, and later WALs are then dropped. A batch
 	// with exactly the next sequence lowers it.
-	stopped   bool
-	corrupted *LogReport // the WAL that raised the flag last, or would have without Salvage
-	damage    *Damage    // the damage in corrupted that did it
-	halted    bool       // a record that no version of RocksDB opens ended the replay
-	missing   uint64     // the first tracked WAL that is missing; 0: none
+	stopped    bool
+	damagedLog *LogReport // the WAL that raised the flag last, or would have without Salvage
+	damage     *Damage    // the damage in damagedLog that did it
+	halted     bool       // a record that no version of RocksDB opens ended the replay
+	missing    uint64     // the first tracked WAL that is missing; 0: none
 	// openDamage is the damage since the last batch; only with Salvage.
 	openDamage []*Damage
 }
 
 // listLogs adds the WALs of the directory to the report, by number.
 func (p *replayer) listLogs() error {
-	names, err := p.fs.List(p.in.Dir)
+	names, err := p.fs.List(p.input.Dir)
 	if err != nil {
-		return base.IO("list", p.in.Dir, err)
+		return base.IO("list", p.input.Dir, err)
 	}
 	seen := map[uint64]string{}
 	for _, name := range names {
@@ -238,7 +238,7 @@ func (p *replayer) listLogs() error {
 		if !ok {
 			continue
 		}
-		path := p.fs.PathJoin(p.in.Dir, name)
+		path := p.fs.PathJoin(p.input.Dir, name)
 		if other, twice := seen[n]; twice {
 			return base.Corruptf(path, 0, "second file for log number %d besides %s", n, other)
 		}
@@ -247,11 +247,11 @@ func (p *replayer) listLogs() error {
 		if err != nil {
 			return base.IO("stat", path, err)
 		}
-		p.rep.Logs = append(p.rep.Logs, &LogReport{Number: n, Path: path, Size: st.Size()})
-		p.rep.MaxLog = max(p.rep.MaxLog, n)
+		p.report.Logs = append(p.report.Logs, &LogReport{Number: n, Path: path, Size: st.Size()})
+		p.report.MaxLog = max(p.report.MaxLog, n)
 	}
-	sort.Slice(p.rep.Logs, func(i, j int) bool {
-		return p.rep.Logs[i].Number < p.rep.Logs[j].Number
+	sort.Slice(p.report.Logs, func(i, j int) bool {
+		return p.report.Logs[i].Number < p.report.Logs[j].Number
 	})
 	return nil
 }
@@ -269,18 +269,18 @@ func logNumber(name string) (uint64, bool) {
 // checkTracked checks the tracked WALs as WalSet::CheckWals does.
 func (p *replayer) checkTracked() {
 	onDisk := map[uint64]*LogReport{}
-	for _, l := range p.rep.Logs {
+	for _, l := range p.report.Logs {
 		onDisk[l.Number] = l
 	}
-	for _, n := range sortedKeys(p.in.Tracked) {
-		size := p.in.Tracked[n]
+	for _, n := range sortedKeys(p.input.Tracked) {
+		size := p.input.Tracked[n]
 		if size == NoSyncedSize {
 			continue
 		}
 		switch l := onDisk[n]; {
 		case l == nil:
 			p.missing = cmp.Or(p.missing, n)
-			p.addProblem(MissingWAL, n, p.fs.PathJoin(p.in.Dir, FileName(n)), 0, "the MANIFEST "+
+			p.addProblem(MissingWAL, n, p.fs.PathJoin(p.input.Dir, FileName(n)), 0, "the MANIFEST "+
 				"records WAL %d with a synced size of %d, but the file is missing", n, size)
 		case uint64(l.Size) < size:
 			p.addProblem(ShortWAL, n, l.Path, l.Size,
@@ -299,17 +299,17 @@ func (p *replayer) replayLog(in *decoder) error {
 		e := in.next()
 		off, err := e.off, e.err
 		if err == io.EOF {
-			l.Zeros, l.next = in.rd.Zeros(), p.next
+			l.Zeros, l.next = in.rd.Zeros(), p.nextSeq
 			// Records may be missing if the WAL ends in zeros, or is shorter than the MANIFEST
 			// says.
-			synced := p.in.Tracked[l.Number]
+			synced := p.input.Tracked[l.Number]
 			tooShort := synced != NoSyncedSize && synced > uint64(l.Size)
 			if l.Zeros > 0 || tooShort {
 				p.markPossibleLoss()
 			}
 			return nil
 		}
-		if end := p.in.End; end != nil && l.Number == end.Log && off >= end.Offset {
+		if end := p.input.End; end != nil && l.Number == end.Log && off >= end.Offset {
 			l.DroppedBytes = l.Size - off
 			return nil
 		}
@@ -348,8 +348,8 @@ func (p *replayer) replayLog(in *decoder) error {
 			}
 		}
 		p.markPossibleLoss()
-		p.corrupted, p.damage = l, d
-		if p.in.Salvage {
+		p.damagedLog, p.damage = l, d
+		if p.input.Salvage {
 			p.openDamage = append(p.openDamage, d)
 			continue
 		}
@@ -369,10 +369,10 @@ func (p *replayer) replayLog(in *decoder) error {
 // markPossibleLoss sets Report.Intact to the next expected sequence, unless an earlier loss has set
 // it.
 func (p *replayer) markPossibleLoss() {
-	if p.rep.Intact == 0 {
-		p.rep.Intact = 1
-		if p.next != noSequence {
-			p.rep.Intact = p.next
+	if p.report.Intact == 0 {
+		p.report.Intact = 1
+		if p.nextSeq != noSequence {
+			p.report.Intact = p.nextSeq
 		}
 	}
 }
@@ -403,7 +403,7 @@ func (p *replayer) replayBatch(in *decoder, b *entry) (stop bool, err error) {
 		return true, nil
 	}
 	// A batch with exactly the expected sequence shows that earlier damage has taken no record.
-	if b.seq == p.next {
+	if b.seq == p.nextSeq {
 		p.clearStop()
 	}
 	p.countLost(b.seq)
@@ -411,8 +411,8 @@ func (p *replayer) replayBatch(in *decoder, b *entry) (stop bool, err error) {
 		return true, nil
 	}
 	// Note the first batch of this WAL whose sequence goes back.
-	if b.count > 0 && b.seq < p.maxNext && l.Repeat == nil {
-		l.Repeat = &Repeat{Offset: off, Sequence: b.seq, After: p.maxNext - 1}
+	if b.count > 0 && b.seq < p.maxNextSeq && l.Repeat == nil {
+		l.Repeat = &Repeat{Offset: off, Sequence: b.seq, After: p.maxNextSeq - 1}
 	}
 	count := uint64(b.count)
 	for rec := range in.neededRecords {
@@ -426,13 +426,13 @@ func (p *replayer) replayBatch(in *decoder, b *entry) (stop bool, err error) {
 		}
 		l.Emitted++
 	}
-	p.next = b.seq + count
-	p.maxNext = max(p.maxNext, p.next)
+	p.nextSeq = b.seq + count
+	p.maxNextSeq = max(p.maxNextSeq, p.nextSeq)
 	if count > 0 {
 		if l.Records == 0 {
 			l.FirstSeq = b.seq
 		}
-		l.LastSeq = max(l.LastSeq, p.next-1)
+		l.LastSeq = max(l.LastSeq, p.nextSeq-1)
 	}
 	l.Batches++
 	l.Records += count
@@ -442,7 +442,7 @@ func (p *replayer) replayBatch(in *decoder, b *entry) (stop bool, err error) {
 // clearStop clears the stop flag: this batch continues the WAL that raised the flag without a gap.
 func (p *replayer) clearStop() {
 	if p.stopped {
-		for _, l := range p.rep.Logs {
+		for _, l := range p.report.Logs {
 			if l.fatalDamage() != nil {
 				l.Cleared = true
 			}

@@ -27,12 +27,12 @@ func (r *Report) CanEnd() bool {
 }
 
 // countLost is called for each readable batch, with its first sequence number. p.openDamage is the
-// damage that was skipped since the batch before, and p.next is the expected number. If 100 is
+// damage that was skipped since the batch before, and p.nextSeq is the expected number. If 100 is
 // expected and seq is 130, then 30 records count as lost. They are all charged to the first damage.
 // Before the first batch no number is expected (noSequence), and nothing is counted.
 func (p *replayer) countLost(seq uint64) {
-	if len(p.openDamage) > 0 && p.next != noSequence && seq > p.next {
-		p.openDamage[0].Lost = seq - p.next
+	if len(p.openDamage) > 0 && p.nextSeq != noSequence && seq > p.nextSeq {
+		p.openDamage[0].Lost = seq - p.nextSeq
 	}
 	p.openDamage = nil
 }
@@ -43,14 +43,14 @@ func (p *replayer) countLost(seq uint64) {
 //   - A torn end after which a later WAL continues without a missing sequence number.
 //   - A torn end that no batch follows. It only sets Report.TornTail.
 func (p *replayer) reportSkippedDamage() {
-	for _, l := range p.rep.Logs {
+	for _, l := range p.report.Logs {
 		for _, d := range l.Damage {
 			last := slices.Contains(p.openDamage, d) // no batch follows d
 			switch {
 			case d.Silent: // conclude reports it
 			case d.Torn() && d.Lost == 0 && !last: // no record is missing
 			case d.Torn() && last:
-				p.rep.TornTail = true
+				p.report.TornTail = true
 			default:
 				p.addProblem(MidCorruption, l.Number, l.Path, d.Offset,
 					"%s (%s); records lost here: %d",

@@ -43,11 +43,11 @@ func FileName(n uint64) string { return fmt.Sprintf("%06d.log", n) }
 // checkUntracked reports the WALs from minLog on that are missing or have lost their records,
 // although the MANIFEST does not track them.
 func (p *replayer) checkUntracked(minLog uint64) {
-	w := p.in.Witness
+	w := p.input.Witness
 	if w == nil || p.halted {
 		return
 	}
-	logs := slices.DeleteFunc(slices.Clone(p.rep.Logs), func(l *LogReport) bool {
+	logs := slices.DeleteFunc(slices.Clone(p.report.Logs), func(l *LogReport) bool {
 		return l.Skipped
 	})
 	p.checkNamed(logs, minLog)
@@ -58,7 +58,7 @@ func (p *replayer) checkUntracked(minLog uint64) {
 
 // checkNamed reports the WALs of Witness.Logs that do not exist.
 func (p *replayer) checkNamed(logs []*LogReport, minLog uint64) {
-	w := p.in.Witness
+	w := p.input.Witness
 	for i, n := range w.Logs {
 		at, there := slices.BinarySearchFunc(logs, n, func(l *LogReport, n uint64) int {
 			return int(int64(l.Number - n))
@@ -68,7 +68,7 @@ func (p *replayer) checkNamed(logs []*LogReport, minLog uint64) {
 		case there || n < minLog:
 		case at == 0 && !newest && !w.Exact:
 			// It is older than all existing WALs, so RocksDB 6.4 may have deleted it as obsolete.
-		case newest && !w.Exact && at > 0 && at == len(logs) && n == p.rep.MaxLog+1:
+		case newest && !w.Exact && at > 0 && at == len(logs) && n == p.report.MaxLog+1:
 			// A recovery of RocksDB 6.4 records the last WAL's number plus one for each family. If
 			// it is killed halfway, that looks like a flush, but no such WAL need have existed.
 		default:
@@ -81,7 +81,7 @@ func (p *replayer) checkNamed(logs []*LogReport, minLog uint64) {
 // checkEmptied reports empty WALs that had records. RocksDB begins a new WAL only if the current
 // one has records, and syncs the old one before a flush.
 func (p *replayer) checkEmptied(logs []*LogReport) {
-	named := p.in.Witness.Logs
+	named := p.input.Witness.Logs
 	for i, l := range logs {
 		if l.Size != 0 {
 			continue
@@ -101,7 +101,7 @@ func (p *replayer) checkEmptied(logs []*LogReport) {
 //   - The oldest one has a number above both minLog and Witness.Opened. So it is neither the first
 //     needed WAL nor that of the last open. This counts only if minLog is exact.
 func (p *replayer) checkOldest(logs []*LogReport, minLog uint64) {
-	w := p.in.Witness
+	w := p.input.Witness
 	// Without Opened, nothing shows that the last open came far enough to create a WAL.
 	if w.Opened == 0 {
 		return
@@ -124,7 +124,7 @@ func (p *replayer) checkOldest(logs []*LogReport, minLog uint64) {
 // explain. For example, one WAL ends at 100, the next begins at 151, and only 2 SSTs were ingested
 // since.
 func (p *replayer) checkSequences(logs []*LogReport) {
-	w := p.in.Witness
+	w := p.input.Witness
 	logs = slices.DeleteFunc(slices.Clone(logs), func(l *LogReport) bool { return l.Records == 0 })
 	// First test the premise: within an intact WAL, ingestions explain all skipped numbers. The
 	// ingestions are known from sequence w.From on.
@@ -156,7 +156,7 @@ func (p *replayer) checkSequences(logs []*LogReport) {
 
 // isReported tells whether there is a problem with a WAL from first to last.
 func (p *replayer) isReported(first, last uint64) bool {
-	return slices.ContainsFunc(p.rep.Problems, func(q *Problem) bool {
+	return slices.ContainsFunc(p.report.Problems, func(q *Problem) bool {
 		return q.Log >= first && q.Log <= last
 	})
 }
@@ -168,20 +168,20 @@ func (p *replayer) reportLost(kind ProblemKind, log uint64, off int64, reason st
 	if p.isReported(log, log) {
 		return
 	}
-	p.addProblem(kind, log, p.fs.PathJoin(p.in.Dir, FileName(log)), off, "%s", reason)
+	p.addProblem(kind, log, p.fs.PathJoin(p.input.Dir, FileName(log)), off, "%s", reason)
 	intact := uint64(1)
-	for _, l := range p.rep.Logs {
+	for _, l := range p.report.Logs {
 		if l.Number <= log && l.Records > 0 {
 			intact = l.LastSeq + 1
 		}
 	}
-	if p.rep.Intact == 0 || intact < p.rep.Intact {
-		p.rep.Intact = intact
+	if p.report.Intact == 0 || intact < p.report.Intact {
+		p.report.Intact = intact
 	}
 }
 
 // reportLostUnknown reports a missing WAL of which only the lowest possible number is known.
 func (p *replayer) reportLostUnknown(log uint64, reason string) {
 	p.reportLost(MissingWAL, log, 0, reason)
-	p.rep.Problems[len(p.rep.Problems)-1].Path = p.in.Dir
+	p.report.Problems[len(p.report.Problems)-1].Path = p.input.Dir
 }

@@ -10,7 +10,7 @@ import "fmt"
 // were there, the zeros move from that field into a silent Damage. conclude then reports a
 // SilentLoss.
 func (p *replayer) reportZeroEnds() {
-	for i, l := range p.rep.Logs {
+	for i, l := range p.report.Logs {
 		if l.Zeros == 0 {
 			continue
 		}
@@ -23,17 +23,17 @@ func (p *replayer) reportZeroEnds() {
 	}
 }
 
-// proofOfZeroedRecords returns the evidence that the zeros at the end of p.rep.Logs[i] have
+// proofOfZeroedRecords returns the evidence that the zeros at the end of p.report.Logs[i] have
 // replaced records, as a phrase for a message; "" if there is none. The zeros alone prove nothing:
 // a power failure leaves them in place of writes that were never synced.
 func (p *replayer) proofOfZeroedRecords(i int) string {
-	l := p.rep.Logs[i]
-	if n, ok := p.in.Tracked[l.Number]; ok && n != NoSyncedSize && n > uint64(l.Size-l.Zeros) {
+	l := p.report.Logs[i]
+	if n, ok := p.input.Tracked[l.Number]; ok && n != NoSyncedSize && n > uint64(l.Size-l.Zeros) {
 		return fmt.Sprintf("the MANIFEST records that %d bytes were synced", n)
 	}
 	// The next WAL with records decides. l.next is the sequence that must follow l, or noSequence
 	// if no batch was replayed up to its end.
-	for _, later := range p.rep.Logs[i+1:] {
+	for _, later := range p.report.Logs[i+1:] {
 		switch {
 		case later.Records == 0:
 		case l.next == noSequence:
@@ -49,8 +49,8 @@ func (p *replayer) proofOfZeroedRecords(i int) string {
 	// RocksDB syncs all older WALs before a flush, so a power failure cannot explain the zeros
 	// then. Records are missing if the MANIFEST's last sequence number is beyond the replayed ones,
 	// or if nothing was replayed.
-	ahead := p.in.Ahead(l.Number)
-	if len(ahead) > 0 && (l.next == noSequence || p.in.LastSequence >= l.next) {
+	ahead := p.input.Ahead(l.Number)
+	if len(ahead) > 0 && (l.next == noSequence || p.input.LastSequence >= l.next) {
 		return fmt.Sprintf("column families %d have tables with newer records", ahead)
 	}
 	return ""
