@@ -82,7 +82,7 @@ type checkRun struct {
 	Stores   []checkedStore   `json:"stores"`
 	PD       []checkedPD      `json:"pd,omitempty"`
 	Together *checkedTogether `json:"together,omitempty"`
-	// State points to the field state if the last repair is mixed. Otherwise it is nil.
+	// State points to lastRepair if the last repair is mixed. Otherwise it is nil.
 	State *backup.State `json:"cluster_state,omitempty"`
 	// failures has the directories that could not be checked (Failed), and the first such error.
 	failures
@@ -93,24 +93,23 @@ type checkRun struct {
 	mending *mendRehearsal
 	// deletion is the tombstone command that check has rehearsed instead; nil if there is none.
 	deletion *tombstoneRehearsal
-	// empty are the directories among Failed that have no data.
-	empty []string
+	// emptyDirs are the directories among Failed that have no data.
+	emptyDirs []string
 	// typedFor returns the flags of this run that another command has, too.
 	typedFor func(command string) []advice.Arg
 	looksIn  bool // --look-in is among them
 	// early: this is the quick check before a long one. It prints nothing.
 	early bool
 
-	// nodes is a copy of App.Nodes; empty without --tiup and --kube.
-	nodes Nodes
-	// state says how far the last repair has come. inspectAll sets it.
-	state backup.State
-	// given are all directories of the command, which stores and pds divide by kind. App.check sets
-	// them first, and options, which each store gets.
-	given, stores, pds []string
-	options            checkArgs
-	// together has the problems between directories. checkTogether sets it.
-	together check.Together
+	// deployment is a copy of App.Nodes; empty without --tiup and --kube.
+	deployment Nodes
+	// lastRepair says how far the last repair has come. inspectAll sets it.
+	lastRepair backup.State
+	// givenDirs are all directories of the command, which stores and pds divide by kind. App.check
+	givenDirs, storeDirs, pdDirs []string
+	options                      checkArgs
+	// crossCheck has the problems between directories. checkTogether sets it.
+	crossCheck check.Together
 	// compareOptions say how replicas are compared. checkEach sets them when it has read PD.
 	compareOptions compare.Options
 	// coverage counts the regions that checkReplicas has compared.
@@ -132,21 +131,22 @@ func (c *checkRun) Spell(spell advice.Speller) {
 	}
 }
 
-// check checks the directories of stores and PD in all. It prints their problems, and one next
+// check checks the directories of stores and of PD. It prints their problems, and one next
 // step.
-func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint string) error {
-	c := &checkRun{Stores: []checkedStore{}, failures: failures{Failed: []failedDir{}}, given: all}
-	c.stores, c.pds = a.splitPD(all)
+func (a *App) check(ctx context.Context, dirs []string, o checkArgs, safePoint string) error {
+	c := &checkRun{Stores: []checkedStore{}, failures: failures{Failed: []failedDir{}},
+		givenDirs: dirs}
+	c.storeDirs, c.pdDirs = a.splitPD(dirs)
 	// Refuse flags such as --raft-dir if they would apply to several stores of a host.
-	if err := a.OneStore(c.stores); err != nil {
+	if err := a.OneStore(c.storeDirs); err != nil {
 		return err
 	}
 	// For check, an unreadable sector has the exit status of a problem that it has found.
 	a.badSectorClass = base.ErrProblems
-	c.given, c.nodes = a.names(all), a.Nodes
+	c.givenDirs, c.deployment = a.names(dirs), a.Nodes
 	o.Joined = c.isCluster(o.Release)
 	// Live is set on Kubernetes, where servers may still run during a check.
-	if live := c.nodes.Live; live != nil && o.Release == "" {
+	if live := c.deployment.Live; live != nil && o.Release == "" {
 		o.MayRun, o.Running = true, live.Running
 	}
 	if safePoint != "" {
@@ -164,7 +164,7 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 		return err
 	}
 	// c.firstErr is the error of the first directory that could not be checked.
-	if c.firstErr != nil && len(all) == 1 && !a.JSON {
+	if c.firstErr != nil && len(dirs) == 1 && !a.JSON {
 		return c.firstErr
 	}
 	c.addToPage(a.Page)
@@ -182,12 +182,13 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 	// a node of the deployment is silent or empty. That fails the check, even if all other nodes
 	// are sound.
 	switch mark, verdict := c.verdict(); {
-	case c.firstErr != nil && len(all) == 1:
+	case c.firstErr != nil && len(dirs) == 1:
 		return c.firstErr
 	case c.firstErr != nil:
 		return a.Told(&base.Error{Class: console.ClassOf(c.firstErr), Op: "check", Reason: verdict})
-	case mark == console.Failed || c.nodes.Gone.Class != nil:
-		return a.Told(&base.Error{Class: cmp.Or(c.nodes.Gone.Class, base.ErrProblems), Op: "check",
+	case mark == console.Failed || c.deployment.Gone.Class != nil:
+		return a.Told(&base.Error{Class: cmp.Or(c.deployment.Gone.Class, base.ErrProblems),
+			Op:     "check",
 			Reason: verdict, Advice: next.text})
 	}
 	return nil
@@ -197,16 +198,17 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 // release is the value of --for.
 func (c *checkRun) isCluster(release string) bool {
 	switch {
-	case len(c.stores) > 1:
+	case len(c.storeDirs) > 1:
 		return true
 	case release != "":
 		return false
-	case len(c.pds) > 0:
+	case len(c.pdDirs) > 0:
 		return true
-	case len(c.nodes.Stores) == 1 && len(c.nodes.PDs) == 0: // the deployment has no other server
+	// The deployment has no other server.
+	case len(c.deployment.Stores) == 1 && len(c.deployment.PDs) == 0:
 		return true
-	case c.nodes.Live != nil: // on Kubernetes, PD may run, or other nodes may be gone
-		return c.nodes.Live.PDRuns || c.nodes.Gone.Class != nil
+	case c.deployment.Live != nil: // on Kubernetes, PD may run, or other nodes may be gone
+		return c.deployment.Live.PDRuns || c.deployment.Gone.Class != nil
 	}
 	return false
 }
@@ -217,15 +219,15 @@ func (a *App) inspectAll(ctx context.Context, c *checkRun) error {
 	if err != nil {
 		return err
 	}
-	c.state = a.State(ctx, a.TryReach(c.given))
-	if c.state.Mixed() {
-		c.State = &c.state
+	c.lastRepair = a.State(ctx, a.TryReach(c.givenDirs))
+	if c.lastRepair.Mixed() {
+		c.State = &c.lastRepair
 	}
 	switch {
 	case len(c.Stores) == 0:
 		a.readClusterOfPD(c)
 		return nil
-	case len(c.given) == 1 && !c.options.Joined:
+	case len(c.givenDirs) == 1 && !c.options.Joined:
 		return a.diagnoseStore(ctx, c)
 	case c.options.Checksums:
 		return a.diagnose(ctx, c)
@@ -249,9 +251,9 @@ func (c *checkRun) addToPage(p *page.Page) {
 // noteFailure notes a directory that could not be checked.
 func (a *App) noteFailure(c *checkRun, dir string, err error) {
 	if check.FoundNoData(err) {
-		c.empty = append(c.empty, dir)
+		c.emptyDirs = append(c.emptyDirs, dir)
 	}
-	a.recordFailure(&c.failures, dir, err, len(c.given) > 1 && !c.early)
+	a.recordFailure(&c.failures, dir, err, len(c.givenDirs) > 1 && !c.early)
 }
 
 // checkEach checks each directory alone. It fails only if it is interrupted.
@@ -262,10 +264,10 @@ func (a *App) checkEach(ctx context.Context, c *checkRun) ([]*check.PDResult, er
 	}
 	c.compareOptions = a.newCompareOptions(members, c.options.SafePoint)
 	// Let each store compute the sums of its replicas while it reads them, for the comparison.
-	if len(c.stores) > 1 && !c.options.Quick {
+	if len(c.storeDirs) > 1 && !c.options.Quick {
 		c.options.Sums = new(c.compareOptions.Rule())
 	}
-	stores := a.TryReach(c.stores)
+	stores := a.TryReach(c.storeDirs)
 	a.Track(stores)
 	for _, o := range askCheck.Try(ctx, a.AtAll(stores), c.options) {
 		switch {
@@ -289,38 +291,39 @@ func (a *App) checkTogether(ctx context.Context, c *checkRun, members []*check.P
 	for _, s := range c.Stores {
 		results = append(results, s.CheckResult)
 	}
-	t := &c.together
-	*t = check.Together{More: map[string]uint64{}, NotChecked: []string{}}
+	crossCheck := &c.crossCheck
+	*crossCheck = check.Together{More: map[string]uint64{}, NotChecked: []string{}}
 	if c.options.Joined {
-		*t = *check.CheckTogether(results, len(c.stores)-len(results))
+		*crossCheck = *check.CheckTogether(results, len(c.storeDirs)-len(results))
 		// Running stores were read at different moments, so their differences mean nothing. Keep
 		// only the problems about missing stores.
 		if c.hasRunningStore() {
-			t.Problems = slices.DeleteFunc(t.Problems,
+			crossCheck.Problems = slices.DeleteFunc(crossCheck.Problems,
 				func(p problem.Problem) bool { return !isAboutMissing(p) })
-		} else if err := a.checkReplicas(ctx, c, t); err != nil {
+		} else if err := a.checkReplicas(ctx, c, crossCheck); err != nil {
 			return err
 		}
 	}
-	if c.nodes.Live.hasRunningPD() {
-		t.NotChecked = append(t.NotChecked, "the files of PD: it runs")
+	if c.deployment.Live.hasRunningPD() {
+		crossCheck.NotChecked = append(crossCheck.NotChecked, "the files of PD: it runs")
 	} else {
 		// WithPD adds the problems between PD and the stores.
-		t.WithPD(members, results)
+		crossCheck.WithPD(members, results)
 	}
 	if err := a.diagnose(ctx, c); err != nil {
 		return err
 	}
 	if c.unfit != nil { // the rehearsed plan would change stores that have a quorum
-		t.Add(c.unfit)
+		crossCheck.Add(c.unfit)
 	}
-	c.Together = &checkedTogether{problem.Describe(t.Problems), t.More, t.NotChecked, c.coverage}
+	c.Together = &checkedTogether{problem.Describe(crossCheck.Problems), crossCheck.More,
+		crossCheck.NotChecked, c.coverage}
 	return nil
 }
 
 // checkPDs checks the directories of PD. It fails only if it is interrupted.
 func (a *App) checkPDs(c *checkRun) (members []*check.PDResult, _ error) {
-	for _, dir := range a.TryReach(c.pds) {
+	for _, dir := range a.TryReach(c.pdDirs) {
 		r, err := a.checkPD(dir)
 		switch {
 		case errors.Is(err, base.ErrInterrupted):

@@ -80,9 +80,10 @@ type unusableDir struct {
 
 // diagnosis is what check knows of the entire cluster. diagnose sets all fields.
 type diagnosis struct {
-	// pd is what the given members of PD know; nil if none belongs to the cluster and can be read.
-	pd       *pdstate.Summary
-	pdReport []*plan.PDReport
+	// pdSummary is what the given members of PD know; nil if none belongs to the cluster and can be
+	// read.
+	pdSummary *pdstate.Summary
+	pdReport  []*plan.PDReport
 	// usable are the stores that a repair would get, and unusable the other directories.
 	usable   []checkedStore
 	unusable []unusableDir
@@ -111,10 +112,10 @@ func (a *App) diagnose(ctx context.Context, c *checkRun) error {
 		return nil
 	}
 	c.findMissing()
-	c.noQuorum = len(c.missing) > 0 && slices.ContainsFunc(c.together.Problems, showsNoQuorum)
+	c.noQuorum = len(c.missing) > 0 && slices.ContainsFunc(c.crossCheck.Problems, showsNoQuorum)
 	if c.hasRunningStore() {
 		// A rehearsal needs stopped stores, so guess the command.
-		c.recovery = c.foreseeRecovery()
+		c.recovery = c.guessRecoverCommand()
 		return nil
 	}
 	r := a.findRecoverCommand(ctx, c)
@@ -125,10 +126,10 @@ func (a *App) diagnose(ctx context.Context, c *checkRun) error {
 	case base.IsInterrupted(r.err):
 		return r.err
 	case !sound || c.noQuorum: // other problems show already that a repair is needed
-	case r.planWithoutT != nil:
-		c.unfit = c.unfitProblem(r.planWithoutT, r.rewinds)
+	case r.planWithoutRewind != nil:
+		c.unfit = c.unfitProblem(r.planWithoutRewind, r.rewinds)
 	case r.fails():
-		c.together.NotChecked = append(c.together.NotChecked,
+		c.crossCheck.NotChecked = append(c.crossCheck.NotChecked,
 			"whether all regions can elect a leader: "+base.Reason(r.err))
 	}
 	return nil
@@ -136,27 +137,27 @@ func (a *App) diagnose(ctx context.Context, c *checkRun) error {
 
 // maySuggestRecover tells whether recover can be the next step. sound: no store has an error.
 func (c *checkRun) maySuggestRecover(sound bool) bool {
-	hasUncheckedData := len(c.Failed) > len(c.empty)
+	hasUncheckedData := len(c.Failed) > len(c.emptyDirs)
 	isNarrowCheck := c.options.Release != "" || c.options.Checksums // --for or --checksums
 	switch {
-	case c.hasBadSectors, c.state.Mixed(), hasUncheckedData, c.isPartOfDeployment():
+	case c.hasBadSectors, c.lastRepair.Mixed(), hasUncheckedData, c.isPartOfDeployment():
 		return false // the operator must deal with that first
 	case sound && isNarrowCheck:
 		return false
-	case sound && c.state.Next.Suggests("resume"):
+	case sound && c.lastRepair.Next.Suggests("resume"):
 		return false // the operator has chosen a repair already
 	case slices.ContainsFunc(c.Stores, func(s checkedStore) bool { return s.Tablets }),
-		slices.ContainsFunc(c.together.Problems, hasType[*problem.StoreTwice]):
+		slices.ContainsFunc(c.crossCheck.Problems, hasType[*problem.StoreTwice]):
 		return false // recover refuses partitioned-raft-kv, and a store that is given twice
 	case c.hasRunningStore():
-		deploymentStopsIt := c.nodes.Live != nil
+		deploymentStopsIt := c.deployment.Live != nil
 		return deploymentStopsIt && !c.options.Checksums
 	}
 	return true
 }
 
 // isPartOfDeployment tells whether the operator has named only some stores of a deployment.
-func (c *checkRun) isPartOfDeployment() bool { return len(c.nodes.Stores) > len(c.stores) }
+func (c *checkRun) isPartOfDeployment() bool { return len(c.deployment.Stores) > len(c.storeDirs) }
 
 // showsNoQuorum tells whether a problem shows keys that the given stores cannot serve alone. Either
 // a region has no majority of its voters on them (Leaderless). Or none of them has a region for
@@ -171,18 +172,18 @@ func showsNoQuorum(p problem.Problem) bool {
 	return false
 }
 
-// readClusterOfPD sets c.pd and c.pdReport from the given members of PD. It ignores a PD of another
-// cluster: some stores know their cluster id, and none has that of PD. If PD runs, only c.pd is
-// set, from its answer over the network.
+// readClusterOfPD sets c.pdSummary and c.pdReport from the given members of PD. It ignores a PD of
+// another cluster: some stores know their cluster id, and none has that of PD. If PD runs, only
+// c.pdSummary is set, from its answer over the network.
 func (a *App) readClusterOfPD(c *checkRun) {
-	if c.nodes.Live.hasRunningPD() {
-		c.pd = c.nodes.Live.PD
+	if c.deployment.Live.hasRunningPD() {
+		c.pdSummary = c.deployment.Live.PD
 		return
 	}
-	if len(c.pds) == 0 {
+	if len(c.pdDirs) == 0 {
 		return
 	}
-	pd, err := a.readPD(c.pds)
+	pd, err := a.readPD(c.pdDirs)
 	if err != nil { // check has reported it
 		return
 	}
@@ -191,24 +192,24 @@ func (a *App) readClusterOfPD(c *checkRun) {
 		func(s checkedStore) bool { return s.ClusterID == 0 })
 	isOfPD := func(s checkedStore) bool { return s.ClusterID == e.ClusterID }
 	if len(withClusterID) == 0 || slices.ContainsFunc(withClusterID, isOfPD) {
-		c.pd, c.pdReport = &e.Summary, []*plan.PDReport{report.FromPD(e, a.Version)}
+		c.pdSummary, c.pdReport = &e.Summary, []*plan.PDReport{report.FromPD(e, a.Version)}
 	}
 }
 
 // classifyStores divides the directories into usable and unusable ones. It returns false if no
 // store is usable, or if nothing tells which cluster the operator means.
 func (c *checkRun) classifyStores() bool {
-	for _, dir := range c.empty {
+	for _, dir := range c.emptyDirs {
 		c.unusable = append(c.unusable, unusableDir{dir: dir, why: "has no data", empty: true})
 	}
 	cluster, known := c.findCluster()
 	for _, s := range c.Stores {
-		isNew := slices.ContainsFunc(c.together.Problems, func(p problem.Problem) bool {
+		isNew := slices.ContainsFunc(c.crossCheck.Problems, func(p problem.Problem) bool {
 			n, ok := p.(*problem.NewStore)
 			return ok && n.Store == s.StoreID
 		})
 		switch {
-		case isNew || c.nodes.Live.isNewStore(s):
+		case isNew || c.deployment.Live.isNewStore(s):
 			c.unusable = append(c.unusable,
 				unusableDir{dir: s.Dir, why: "has a new store without data", empty: true})
 		case s.ClusterID != 0 && s.ClusterID != cluster:
@@ -226,8 +227,8 @@ func (c *checkRun) classifyStores() bool {
 // If no store knows its cluster, nothing is in conflict: the id is 0, and known is true. If the
 // directories contradict each other without a majority, known is false.
 func (c *checkRun) findCluster() (id uint64, known bool) {
-	if c.pd != nil {
-		return c.pd.ClusterID, true
+	if c.pdSummary != nil {
+		return c.pdSummary.ClusterID, true
 	}
 	stores, withClusterID := map[uint64]int{}, 0
 	for _, s := range c.Stores {
@@ -284,8 +285,8 @@ func (c *checkRun) findUnseen() (unseen []MissingStore) {
 		seen[s.StoreID] = true
 	}
 	var knownToPD []pdstate.Store
-	if c.pd != nil {
-		knownToPD = c.pd.Stores
+	if c.pdSummary != nil {
+		knownToPD = c.pdSummary.Stores
 	}
 	for _, s := range knownToPD {
 		if !seen[s.ID] && !s.TiFlash() && s.State != pdstate.StoreTombstone {
@@ -293,7 +294,7 @@ func (c *checkRun) findUnseen() (unseen []MissingStore) {
 		}
 		seen[s.ID] = true
 	}
-	for _, p := range c.together.Problems {
+	for _, p := range c.crossCheck.Problems {
 		absent, ok := p.(*problem.StoreAbsent)
 		if !ok {
 			continue
@@ -335,7 +336,8 @@ func (c *checkRun) addMissing(store MissingStore) bool {
 // and no rewind is needed.
 func (c *checkRun) unfitProblem(p *plan.Plan, rewinds bool) *problem.StoresUnfit {
 	u := &problem.StoresUnfit{Regions: len(p.Regions), Dirs: c.usableDirs(),
-		Repaired: c.state.Phase == backup.Done && !strings.HasPrefix(c.state.RepairID, "clean")}
+		Repaired: c.lastRepair.Phase == backup.Done &&
+			!strings.HasPrefix(c.lastRepair.RepairID, "clean")}
 	if rewinds {
 		u.Since = p.Consistency.Time
 	}

@@ -21,12 +21,12 @@ func (a *App) adviseEarly(ctx context.Context, full *checkRun) error {
 	o := full.options
 	// There is no early advice for one store alone (not Joined), or for a reduced check. And if
 	// parts of the cluster are outside of the deployment, check never suggests recover.
-	if !o.Joined || o.Quick || o.Checksums || full.nodes.Live.adviseOutside() != nil {
+	if !o.Joined || o.Quick || o.Checksums || full.deployment.Live.adviseOutside() != nil {
 		return nil
 	}
 	// Estimate how long the full check takes. A short one needs no early advice.
 	hosts := map[string][]agent.Load{}
-	for _, load := range askLoad.Try(ctx, a.AtAll(a.TryReach(full.stores)), ask.None{}) {
+	for _, load := range askLoad.Try(ctx, a.AtAll(a.TryReach(full.storeDirs)), ask.None{}) {
 		hosts[load.Host()] = append(hosts[load.Host()], load.Answer)
 	}
 	if repair.ForecastOf(hosts).All <= a.patience() {
@@ -39,7 +39,7 @@ func (a *App) adviseEarly(ctx context.Context, full *checkRun) error {
 		return err
 	}
 	// If PD needs a repair first, recover is not the next command.
-	if !quick.needsRecover() || quick.nextOfPD() != nil {
+	if !quick.needsRecover() || quick.advisePDRepair() != nil {
 		return nil
 	}
 	var d console.Doc

@@ -84,9 +84,9 @@ func (l *Live) adviseOutside() advice.Text {
 		advice.Words(`to repair the cluster, see "Several TidbClusters" in docs/runbooks/kubernetes.md`))
 }
 
-// adviseRelease returns the command that lets held servers start; nil if none are held.
-func (c *checkRun) adviseRelease() advice.Text {
-	if c.nodes.Live == nil || !c.nodes.Live.Holds {
+// adviseEndOfHold returns the command that lets held servers start; nil if none are held.
+func (c *checkRun) adviseEndOfHold() advice.Text {
+	if c.deployment.Live == nil || !c.deployment.Live.Holds {
 		return nil
 	}
 	return advice.Say("the servers stay stopped until you type: %s", c.resumeCommand())
@@ -116,25 +116,26 @@ func (c *checkRun) hasRunningStore() bool {
 	return slices.ContainsFunc(c.Stores, func(s checkedStore) bool { return s.Running })
 }
 
-// foreseeRecovery guesses which recover command to suggest while stores run. Normally check finds
-// the flags by a rehearsal, but that needs stopped stores. The result has repair.ErrTooLong, so
-// that it is treated like a rehearsal that did not finish. It always has a rewind, which costs
+// guessRecoverCommand guesses which recover command to suggest while stores run. Normally check
+// finds the flags by a rehearsal, but that needs stopped stores. The result has repair.ErrTooLong,
+// so that it is treated like a rehearsal that did not finish. It always has a rewind, which costs
 // nothing if none is needed.
-func (c *checkRun) foreseeRecovery() *recoverRehearsal {
+func (c *checkRun) guessRecoverCommand() *recoverRehearsal {
 	return &recoverRehearsal{rewinds: true,
 		raftLost:  slices.ContainsFunc(c.errors(), isRaftMissing),
 		rehearsal: rehearsal{err: repair.ErrTooLong}}
 }
 
-// nextOfRunning returns the next step if TiKV runs on some stores. The cluster may still serve, and
-// recover would stop it. So nextOfRunning prefers milder steps, such as the repair of one store.
+// nextWhileRunning returns the next step if TiKV runs on some stores. The cluster may still serve,
+// and recover would stop it. So nextWhileRunning prefers milder steps, such as the repair of one
+// store.
 //
 // Its text is nil if it has no such step, for example if no store runs, or if regions have no
 // quorum. The caller then tries its other rules.
 //
 // The second field of a nextStep, such as isAboutMissing, selects the problems that the step deals
 // with. These need no advice of their own.
-func (c *checkRun) nextOfRunning() nextStep {
+func (c *checkRun) nextWhileRunning() nextStep {
 	if !c.hasRunningStore() || c.options.Checksums || c.noQuorum {
 		return nextStep{}
 	}
@@ -146,7 +147,7 @@ func (c *checkRun) nextOfRunning() nextStep {
 		}
 		return nextStep{text: advice.Say("if the cluster does not serve, check all its stores: %s; "+
 			"to read the files of a running store: %s", c.checkOfAll(),
-			c.command("check", literal("--checksums"), c.stores))}
+			c.command("check", literal("--checksums"), c.storeDirs))}
 	}
 	var damaged, down []string // the stores with errors; the sound ones on which no TiKV runs
 	for _, s := range c.usable {
@@ -157,22 +158,22 @@ func (c *checkRun) nextOfRunning() nextStep {
 		}
 	}
 	switch {
-	case len(damaged) == 1 && len(down)+len(c.missing) == 0 && !c.hasLostPD():
+	case len(damaged) == 1 && len(down)+len(c.missing) == 0 && !c.hasLostPDQuorum():
 		return nextStep{advice.Say("the other stores run, so this one can be repaired alone. For "+
 			"the command: %s", c.command("check", nil, damaged)), isCuredByRecover}
 	case len(damaged) > 0:
 		// A damaged store together with any other fault needs recover.
 		return nextStep{}
-	case c.hasLostPD():
+	case c.hasLostPDQuorum():
 		return nextStep{c.adviseRevival(), isAboutMissing}
 	}
 	// No usable store is damaged, and all regions have a quorum.
 	next := joinAdvice(c.describeMissing(), c.adviseReplacement())
-	if len(down) == 0 && c.nodes.Live.PD != nil && !c.nodes.Live.Holds {
+	if len(down) == 0 && c.deployment.Live.PD != nil && !c.deployment.Live.Holds {
 		return nextStep{joinAdvice(advice.Say("nothing to repair: PD and a quorum of each region run; "+
 			"check --checksums and compare also read the files of running stores"), next), isAboutMissing}
 	}
-	if len(down) > 0 && !c.nodes.Live.Holds {
+	if len(down) > 0 && !c.deployment.Live.Holds {
 		next = joinAdvice(next, advice.Words("TiKV does not run on "+SomeDirs(down)+
 			". Search docs/errors.md for the last lines of its log"))
 	}
@@ -182,5 +183,5 @@ func (c *checkRun) nextOfRunning() nextStep {
 	next = joinAdvice(next, advice.Say("if the cluster serves, it needs no repair; ONLY if it does not, "+
 		"or if its volumes come from snapshots, stop and repair it. That may delete the last "+
 		"seconds: %s", c.recoverCommand(c.missing)))
-	return nextStep{joinAdvice(next, c.adviseRelease()), isAboutMissing}
+	return nextStep{joinAdvice(next, c.adviseEndOfHold()), isAboutMissing}
 }

@@ -15,8 +15,9 @@ import (
 // This file chooses the advice with which check ends. It uses these results of the run:
 //   - c.recovery is the rehearsal of recover, a silent dry run; nil if there was none. Its plan is
 //     nil if it has ended before it had one.
-//   - c.state describes the last repair. If c.state.Next suggests resume, that repair is done, and
-//     the cluster waits for its start. c.State points to c.state if that repair is mixed, and is
+// - c.lastRepair describes the last repair. If c.lastRepair.Next suggests resume, that repair is
+// done, and the cluster waits for its start. c.State points to c.lastRepair if that repair is
+// mixed, and is
 //     nil otherwise.
 //   - c.usable are the given stores that a repair can use, and c.unusable the other directories,
 //     such as empty ones. c.missing are the stores of the cluster without a usable directory.
@@ -36,10 +37,10 @@ type nextStep struct {
 
 // allProblems returns the problems of all directories.
 func (c *checkRun) allProblems() (all []problem.Problem) {
-	for _, dir := range c.dirs() {
+	for _, dir := range c.checkedDirs() {
 		all = append(all, dir.problems...)
 	}
-	return append(all, c.together.Problems...)
+	return append(all, c.crossCheck.Problems...)
 }
 
 func (c *checkRun) errors() []problem.Problem {
@@ -54,16 +55,16 @@ func (c *checkRun) errorsOfStores() []problem.Problem {
 	})
 }
 
-// nextOfPD returns the advice for the errors of PD; nil if there is none. PD comes before the
+// advisePDRepair returns the advice for the errors of PD; nil if there is none. PD comes before the
 // stores, because their repair reads PD.
-func (c *checkRun) nextOfPD() advice.Text {
+func (c *checkRun) advisePDRepair() advice.Text {
 	errors := c.errors()
 	// PDIDs says that PD would give out ids that the stores use. If resume will follow, that needs
 	// no advice, because resume raises the ids.
-	if c.needsRecover() || c.state.Next.Suggests("resume") {
+	if c.needsRecover() || c.lastRepair.Next.Suggests("resume") {
 		errors = slices.DeleteFunc(errors, hasType[*problem.PDIDs])
 	}
-	next := PDNext(errors, c.given)
+	next := PDNext(errors, c.givenDirs)
 	planned := c.recovery != nil && c.recovery.plan != nil
 	if next != nil && planned && !c.needsRecover() && len(c.errorsOfStores()) == 0 {
 		return joinAdvice(advice.Words("the stores need no repair, but PD does"), next)
@@ -81,23 +82,23 @@ func (c *checkRun) next() nextStep {
 		return nextStep{c.State.Next, func(problem.Problem) bool { return true }}
 	// A directory could not be checked, and is not just empty. Suggest nothing: a repair of the
 	// other stores would take it for lost.
-	case len(c.Failed) > len(c.empty):
+	case len(c.Failed) > len(c.emptyDirs):
 		return nextStep{}
 	case len(errors) == 0 && slices.ContainsFunc(all, hasType[*problem.Fenced]):
-		return nextStep{advice.Say("`status %D`", c.stores), hasType[*problem.Fenced]}
+		return nextStep{advice.Say("`status %D`", c.storeDirs), hasType[*problem.Fenced]}
 	}
 	// The cluster may have parts that check has not seen, such as another TidbCluster. Their
 	// servers look missing, but may be sound. So suggest no repair that would give them up.
-	if next := c.nodes.Live.adviseOutside(); next != nil && !c.isPartOfDeployment() {
-		return nextStep{joinAdvice(next, c.adviseRelease()), isCuredByRecover}
+	if next := c.deployment.Live.adviseOutside(); next != nil && !c.isPartOfDeployment() {
+		return nextStep{joinAdvice(next, c.adviseEndOfHold()), isCuredByRecover}
 	}
-	if next := c.nextOfPD(); next != nil {
+	if next := c.advisePDRepair(); next != nil {
 		return nextStep{next, func(p problem.Problem) bool {
 			// The step cures a member that cannot start only if it contains that member's command.
 			return hasType[*problem.PDStart](p) && strings.Contains(next.String(), problem.Next(p))
 		}}
 	}
-	if next := c.nextOfRunning(); next.text != nil {
+	if next := c.nextWhileRunning(); next.text != nil {
 		return next
 	}
 	if c.needsRecover() {
@@ -111,14 +112,14 @@ func (c *checkRun) next() nextStep {
 	if len(errors) == 0 {
 		return nextStep{}
 	}
-	return c.nextOfErrors(errors)
+	return c.nextWithoutRecover(errors)
 }
 
-// nextOfErrors returns the next step for errors that recover does not repair.
-func (c *checkRun) nextOfErrors(errors []problem.Problem) nextStep {
+// nextWithoutRecover returns the next step for errors that recover does not repair.
+func (c *checkRun) nextWithoutRecover(errors []problem.Problem) nextStep {
 	// TiKV runs on a store with damaged files. It must stop before check can rehearse a mend.
 	for _, s := range c.Stores {
-		if s.Running && needOf(s.CheckResult) == needsFiles {
+		if s.Running && mendKindOf(s.CheckResult) == needsFileMend {
 			return nextStep{joinAdvice(c.adviseCopy(),
 				advice.Say("take one store at a time: stop its "+
 					"TiKV, and check it for the command that repairs it: %s",
@@ -129,18 +130,18 @@ func (c *checkRun) nextOfErrors(errors []problem.Problem) nextStep {
 	if r := c.recovery; r != nil && r.fails() && base.Unreadable(r.err) {
 		why := advice.Words("recover cannot repair this: " + base.Reason(r.err))
 		if c.lacksClusterID() {
-			why = joinAdvice(c.adviseMissing(), adviseIDs)
+			why = joinAdvice(c.adviseBringingBack(), adviseIDs)
 		}
 		return nextStep{text: joinAdvice(c.adviseCopy(), why)}
 	}
 	// The rehearsal has made a plan, but needsRecover has found no reason to run it.
 	planned := c.recovery != nil && c.recovery.plan != nil
 	if planned && (len(c.recovery.refusals) > 0 || slices.ContainsFunc(errors, isCuredByRecover)) {
-		return c.nextOfUnchanged()
+		return c.nextIfRecoverChangesNothing()
 	}
 	// A single store may need mend or tombstone. Several stores that are only a part of their
 	// deployment are not enough to suggest recover.
-	singleStore := len(c.given) == 1 && len(c.Stores) == 1
+	singleStore := len(c.givenDirs) == 1 && len(c.Stores) == 1
 	if singleStore {
 		if next := c.nextOfStore(); next.text != nil {
 			return next
@@ -163,7 +164,7 @@ func (c *checkRun) nextOfErrors(errors []problem.Problem) nextStep {
 			advice.Words("follow the next step of each error"))}
 	}
 	dir := "" // the directory that has all errors, if there is one
-	for _, d := range c.dirs() {
+	for _, d := range c.checkedDirs() {
 		if errorCount, _ := d.count(); errorCount >= uint64(len(errors)) {
 			dir = d.dir
 		}
@@ -178,15 +179,15 @@ func (c *checkRun) fillInDirs(next advice.Text, dir string) advice.Text {
 		next = next.In(dir)
 	}
 	if c.recovery != nil { // otherwise check may have seen only a part of the cluster
-		next = next.InCluster(c.usableDirs(), c.pds)
+		next = next.InCluster(c.usableDirs(), c.pdDirs)
 	}
 	return next
 }
 
-// nextOfUnchanged returns the next step if there are errors, but the rehearsed recover would change
-// nothing. Two kinds of errors allow a start all the same, and the advice explains why. If any
-// other error needs its own step, the advice points to these steps.
-func (c *checkRun) nextOfUnchanged() nextStep {
+// nextIfRecoverChangesNothing returns the next step if there are errors, but the rehearsed recover
+// would change nothing. Two kinds of errors allow a start all the same, and the advice explains
+// why. If any other error needs its own step, the advice points to these steps.
+func (c *checkRun) nextIfRecoverChangesNothing() nextStep {
 	var why advice.Text
 	errors := c.errorsOfStores()
 	// explain takes the errors of one kind off the list. If there were any, it adds words to why.
@@ -209,7 +210,7 @@ func (c *checkRun) nextOfUnchanged() nextStep {
 		return nextStep{joinAdvice(why, c.adviseStart()), isCuredByRecover}
 	}
 	next := advice.Words("recover would change nothing: follow the next step of each error")
-	if c.state.Next.Suggests("resume") {
+	if c.lastRepair.Next.Suggests("resume") {
 		next = joinAdvice(next, c.adviseResume())
 	}
 	return nextStep{text: next}
@@ -241,13 +242,13 @@ func (c *checkRun) needsRecover() bool {
 		return false
 	case errors.Is(r.err, repair.ErrTooLong):
 		// The rehearsal has taken too long, so decide by the problems that check has found.
-		// planWithoutT is one more hint. It is set only if the rehearsal went on after its first
-		// plan, because of a sign of damage or because that plan calls for a repair.
-		return c.noQuorum || r.planWithoutT != nil ||
+		// planWithoutRewind is one more hint. It is set only if the rehearsal went on after its
+		// first plan, because of a sign of damage or because that plan calls for a repair.
+		return c.noQuorum || r.planWithoutRewind != nil ||
 			slices.ContainsFunc(c.errorsOfStores(), isCuredByRecover)
 	case r.fails():
 		return false
-	case r.changesStores(), c.state.Next.Suggests("recover"):
+	case r.changesStores(), c.lastRepair.Next.Suggests("recover"):
 		return true
 	case r.isRefusedEarly():
 		// Without a complete plan, the changes are unknown. So the problems of check decide.

@@ -19,7 +19,8 @@ import (
 // rehearsals, which are silent dry runs. The command gives up the stores in c.missing. So the
 // advice first says how to bring them back, and names each other loss, before the command.
 //
-// c.nodes describes the deployment of --tiup or --kube. Without one, c.nodes.Stores is nil.
+// c.deployment describes the deployment of --tiup or --kube. Without one, c.deployment.Stores is
+// nil.
 
 // adviseRecover returns the repair of all stores. It first names all that this repair gives up.
 func (c *checkRun) adviseRecover() advice.Text {
@@ -27,9 +28,9 @@ func (c *checkRun) adviseRecover() advice.Text {
 	if r.rewinds {
 		what += ", and return to the newest consistent time"
 	}
-	lacking := joinAdvice(c.adviseMissing(), c.adviseRaft())
+	lacking := joinAdvice(c.adviseBringingBack(), c.adviseRaft())
 	before := joinAdvice(c.adviseCopy(), lacking, r.adviseRewind(), c.adviseQuick(),
-		adviseRefusals(r.rehearsal), c.nodes.Live.adviseStop())
+		adviseRefusals(r.rehearsal), c.deployment.Live.adviseStop())
 	if lacking == nil {
 		return joinAdvice(before, advice.Say("%s. It shows a preview, and asks: %s", what,
 			c.recoverCommand(c.missing)))
@@ -66,11 +67,11 @@ func (c *checkRun) recoverCommand(lost []MissingStore) advice.Text {
 	// Without PD, lost may list one store twice: as a node without an id, and as an id from the
 	// regions. Such an id may also be one of TiFlash. So name only the nodes, if recover can find
 	// their ids itself. It does so by elimination, which needs the ids of all other stores.
-	if slices.ContainsFunc(lost, lacksStoreID) && c.isIdentified() {
+	if slices.ContainsFunc(lost, lacksStoreID) && c.knowsAllSurvivorIDs() {
 		ids = nil
 	}
 	flags := slices.Concat(listFlagArgs("--failed-stores", append(nodes, ids...)),
-		listFlagArgs("--without", c.withoutValues(c.nodes.Gone.Without)))
+		listFlagArgs("--without", c.nodesToLeaveOut(c.deployment.Gone.Without)))
 	if c.recovery.raftLost {
 		flags = append(flags, literal("--raft-lost")...)
 	}
@@ -81,14 +82,14 @@ func (c *checkRun) recoverCommand(lost []MissingStore) advice.Text {
 	if c.recovery.rewinds {
 		flags = append(flags, literal("--to-ts", console.Consistent)...)
 	}
-	if c.pd != nil { // PD can be read, and belongs to this cluster
-		for _, dir := range c.pds {
+	if c.pdSummary != nil { // PD can be read, and belongs to this cluster
+		for _, dir := range c.pdDirs {
 			flags = append(flags, advice.Arg{Text: "--pd"}, advice.Arg{Text: dir, Kind: advice.Dir})
 		}
 	}
 	// With a deployment, pass all stores: --without already takes the unusable ones out.
-	if c.nodes.Stores != nil {
-		return c.command("recover", flags, c.stores)
+	if c.deployment.Stores != nil {
+		return c.command("recover", flags, c.storeDirs)
 	}
 	return c.command("recover", flags, c.usableDirs())
 }
@@ -96,19 +97,19 @@ func (c *checkRun) recoverCommand(lost []MissingStore) advice.Text {
 // lacksStoreID tells whether a missing store is a node of a deployment whose id nobody knows.
 func lacksStoreID(m MissingStore) bool { return m.ID == 0 }
 
-// isIdentified tells whether the ids of all surviving stores are known. They are not if a directory
-// is unusable, if --without hides a store (Excluded), or if a store has lost its id.
-func (c *checkRun) isIdentified() bool {
-	return len(c.unusable) == 0 && !c.nodes.Excluded &&
+// knowsAllSurvivorIDs tells whether the ids of all surviving stores are known. They are not if a
+// directory is unusable, if --without hides a store (Excluded), or if a store has lost its id.
+func (c *checkRun) knowsAllSurvivorIDs() bool {
+	return len(c.unusable) == 0 && !c.deployment.Excluded &&
 		!slices.ContainsFunc(c.usable, func(s checkedStore) bool { return s.StoreID == 0 })
 }
 
-// withoutValues returns the values of --without for a suggested command: the names in gone, and the
-// nodes whose directories check has found unusable.
-func (c *checkRun) withoutValues(gone []string) []string {
+// nodesToLeaveOut returns the values of --without for a suggested command: the names in gone, and
+// the nodes whose directories check has found unusable.
+func (c *checkRun) nodesToLeaveOut(gone []string) []string {
 	names := slices.Clone(gone)
 	for _, d := range c.unusable {
-		if id := c.nodes.IDs[d.dir]; id != "" {
+		if id := c.deployment.IDs[d.dir]; id != "" {
 			names = append(names, id)
 		}
 	}
@@ -175,15 +176,15 @@ func (c *checkRun) adviseRaft() advice.Text {
 		"again", SomeDirs(dirs))
 }
 
-// adviseMissing names the servers that check has not seen, and says how it can see them. It returns
-// nil if there are none.
-func (c *checkRun) adviseMissing() advice.Text {
+// adviseBringingBack names the servers that check has not seen, and says how it can see them. It
+// returns nil if there are none.
+func (c *checkRun) adviseBringingBack() advice.Text {
 	missing := c.describeMissing()
 	if missing == nil {
 		return nil
 	}
 	how := "name their directories, too"
-	if c.nodes.Stores != nil {
+	if c.deployment.Stores != nil {
 		how = "bring them back"
 	} else if slices.ContainsFunc(c.unusable, func(d unusableDir) bool { return d.empty }) {
 		how = "mount their volumes or name their directories"
@@ -210,7 +211,7 @@ func (c *checkRun) describeMissing() advice.Text {
 			names = append(names, m.String())
 		}
 	}
-	names = append(names, c.nodes.Gone.Others...)
+	names = append(names, c.deployment.Gone.Others...)
 	if r := c.recovery; r != nil && r.candidates != nil {
 		names = append(names, fmt.Sprintf("all but one of the %d stores below", len(r.candidates)))
 	}

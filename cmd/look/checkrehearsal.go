@@ -73,8 +73,8 @@ type recoverRehearsal struct {
 	// onlyPlan stops the rehearsal as soon as it has a plan. That is faster, but misses the
 	// refusals of the later steps.
 	onlyPlan bool
-	// planWithoutT is the plan of the rehearsal without a rewind; nil if that has made none.
-	planWithoutT *plan.Plan
+	// planWithoutRewind is the plan of the rehearsal without a rewind; nil if that has made none.
+	planWithoutRewind *plan.Plan
 	rehearsal
 }
 
@@ -90,7 +90,7 @@ func (a *App) findRecoverCommand(ctx context.Context, c *checkRun) *recoverRehea
 		r.rehearsal = a.rehearseRecover(ctx, c, r)
 		again = c.adjust(r)
 	}
-	r.planWithoutT = r.plan
+	r.planWithoutRewind = r.plan
 	if r.plan == nil {
 		// The outcome is unknown, or a failure. If it is unknown and stores are missing, suggest
 		// --to-ts consistent: the flag costs nothing if no rewind is needed.
@@ -101,7 +101,7 @@ func (a *App) findRecoverCommand(ctx context.Context, c *checkRun) *recoverRehea
 	// Rehearse with --to-ts consistent if that gives a better result. But after an earlier repair,
 	// torn transactions alone are no reason for it. If TiKV has run since, a rewind would delete
 	// all new commits. If that repair waits for resume, the operator has just chosen its time.
-	wasRepaired := c.state.Phase == backup.InService || c.state.Next.Suggests("resume")
+	wasRepaired := c.lastRepair.Phase == backup.InService || c.lastRepair.Next.Suggests("resume")
 	mayRewind := r.changesStores() || !wasRepaired
 	if consistent.Cures(r.plan) && mayRewind {
 		rewound = new(*r)
@@ -163,7 +163,7 @@ func (c *checkRun) adjust(r *recoverRehearsal) bool {
 	}
 	added := false
 	for _, id := range preview.MissingStores(r.refusals) {
-		isNew := c.addMissing(c.describeStore(id))
+		isNew := c.addMissing(c.missingStoreOf(id))
 		added = added || isNew
 	}
 	if added {
@@ -246,12 +246,12 @@ func (c *checkRun) lacksClusterID() bool {
 	if m := c.mending; m != nil && m.plan != nil && m.plan.ClusterID != 0 {
 		return false // a repair also reads the rest of a cut SST
 	}
-	return c.pd == nil &&
+	return c.pdSummary == nil &&
 		!slices.ContainsFunc(c.Stores, func(s checkedStore) bool { return s.ClusterID != 0 })
 }
 
-// describeStore returns a missing store with the address that PD knows.
-func (c *checkRun) describeStore(id uint64) MissingStore {
+// missingStoreOf returns a missing store with the address that PD knows.
+func (c *checkRun) missingStoreOf(id uint64) MissingStore {
 	for _, m := range c.findUnseen() {
 		if m.ID == id {
 			return m
@@ -286,7 +286,7 @@ func (a *App) rehearseRecover(ctx context.Context, c *checkRun,
 	o := a.rehearsalOptions(c, "recover", &out)
 	o.RaftLost, o.Plan.Consistent = r.raftLost, r.rewinds
 	o.StoreID, o.ClusterID = r.storeID, r.clusterID
-	c.nodes.Live.standInForPD(&o.Plan)
+	c.deployment.Live.standInForPD(&o.Plan)
 	o.Quick, o.Rehearsal.OnlyPlan = c.rehearsesQuickly(), r.onlyPlan
 	for _, m := range c.missing {
 		if m.ID != 0 {
@@ -309,7 +309,7 @@ func (a *App) rehearseRecover(ctx context.Context, c *checkRun,
 func (a *App) rehearseMend(ctx context.Context, c *checkRun, m *mendRehearsal) (out rehearsal) {
 	o := a.rehearsalOptions(c, agent.CommandMend, &out)
 	o.RaftLost = m.raftLost
-	stores := a.AtAll(a.TryReach(c.stores))
+	stores := a.AtAll(a.TryReach(c.storeDirs))
 	defer closeLocal(stores)
 	out.err = retryBetweenCrashes(ctx, c.options.MayRun, func() error {
 		_, err := repair.Mend(ctx, stores[0], nil, m.Mend, o)
@@ -330,7 +330,7 @@ func (a *App) rehearsalOptions(c *checkRun, command string, out *rehearsal) repa
 			// While PD runs, an unknown GC safe point is no refusal. The real command stops PD, and
 			// then reads the safe point.
 			run := preview.Run{Accepted: map[string]bool{
-				unknownSafePoint: c.nodes.Live.hasRunningPD()}}
+				unknownSafePoint: c.deployment.Live.hasRunningPD()}}
 			out.plan, out.refusals = s.Plan, run.Blocking(preview.Problems(s))
 		}}
 }
@@ -352,7 +352,8 @@ type mendRehearsal struct {
 // interrupted.
 func (a *App) findMendCommand(ctx context.Context, c *checkRun) (*mendRehearsal, error) {
 	// Records is --key all: no file is damaged, but single records are broken.
-	m := &mendRehearsal{Mend: plan.Mend{Records: needOf(c.Stores[0].CheckResult) == needsValues}}
+	m := &mendRehearsal{Mend: plan.Mend{Records: mendKindOf(
+		c.Stores[0].CheckResult) == needsRecordMend}}
 	asksForOthers := func(p problem.JSON) bool {
 		return p.Name == new(problem.OtherReplicas).Name()
 	}
@@ -386,7 +387,7 @@ func (a *App) rehearseTombstone(ctx context.Context, c *checkRun,
 	regions []uint64) (*tombstoneRehearsal,
 	error) {
 	d := &tombstoneRehearsal{regions: regions}
-	stores := a.AtAll(a.TryReach(c.stores))
+	stores := a.AtAll(a.TryReach(c.storeDirs))
 	defer closeLocal(stores)
 	o := region.Options{Command: region.Tombstone,
 		Args: region.Args{Regions: regions}, DryRun: true, Now: a.Now(), Version: a.Version,

@@ -13,19 +13,19 @@ import (
 // This file finds the next step of check for a single store. check rehearses a repair, in a dry run
 // that prints nothing, before it suggests that repair.
 
-// need is the kind of mend that the errors of one store need.
-type need int
+// mendKind is the kind of mend that the errors of one store need.
+type mendKind int
 
 const (
-	needsNoMend need = iota
-	needsValues      // mend --key all
-	needsFiles
+	needsNoMend     mendKind = iota
+	needsRecordMend          // mend --key all
+	needsFileMend
 )
 
-// needOf returns the kind of mend that the errors of a store need. needsValues means that the files
-// are intact, but single records are broken. needsFiles covers all other work of mend, such as
-// damaged files or a missing raft directory. If both apply, needsFiles wins.
-func needOf(r *check.CheckResult) need {
+// mendKindOf returns the kind of mend that the errors of a store need. needsRecordMend means that
+// the files are intact, but single records are broken. needsFileMend covers all other work of mend,
+// such as damaged files or a missing raft directory. If both apply, needsFileMend wins.
+func mendKindOf(r *check.CheckResult) mendKind {
 	n := needsNoMend
 	for _, p := range r.Problems {
 		// needsKeyFlag means that mend solves p only with --key.
@@ -33,9 +33,9 @@ func needOf(r *check.CheckResult) need {
 		// A warning needs no repair, and mend refuses a store of partitioned-raft-kv.
 		case !isError(p) || r.Tablets:
 		case needsKeyFlag && mendSolves:
-			n = max(n, needsValues)
+			n = max(n, needsRecordMend)
 		case mendSolves || isRaftMissing(p):
-			n = needsFiles
+			n = needsFileMend
 		}
 	}
 	return n
@@ -56,8 +56,8 @@ func (a *App) diagnoseStore(ctx context.Context, c *checkRun) (err error) {
 	switch {
 	// Rehearse nothing if there is no error, or if another step comes first: to copy a failing
 	// disk, to finish a repair, or to stop TiKV.
-	case c.hasBadSectors || c.state.Mixed() || s.Running || len(c.errors()) == 0:
-	case needOf(s.CheckResult) != needsNoMend:
+	case c.hasBadSectors || c.lastRepair.Mixed() || s.Running || len(c.errors()) == 0:
+	case mendKindOf(s.CheckResult) != needsNoMend:
 		c.mending, err = a.findMendCommand(ctx, c)
 	case !s.HasOtherReplicas() && !c.isPartOfDeployment(): // the store is the entire cluster
 		err = a.diagnose(ctx, c) // rehearses recover
@@ -77,7 +77,7 @@ func (c *checkRun) nextOfStore() nextStep {
 		return nextStep{text: c.adviseMend(mending), cures: isCuredByMend}
 	case deletion != nil && !deletion.fails():
 		tombstone := c.command("tombstone", listFlagArgs("--regions", formatIDs(deletion.regions)),
-			c.stores)
+			c.storeDirs)
 		return nextStep{text: joinAdvice(c.adviseClusterDown(), adviseRefusals(deletion.rehearsal),
 			advice.Say("if the other stores run: %s", tombstone)), cures: stopsStart}
 	}
@@ -110,14 +110,14 @@ func (c *checkRun) adviseMend(m *mendRehearsal) advice.Text {
 				"with --raft-dir, and check again. Go on ONLY if it is gone for good"), conditions)
 	}
 	return joinAdvice(c.adviseCopy(), conditions, adviseRefusals(m.rehearsal),
-		advice.Say("%s: %s", instruction, c.command("mend", flags, c.stores)))
+		advice.Say("%s: %s", instruction, c.command("mend", flags, c.storeDirs)))
 }
 
 // adviseClusterDown says, after the check of a single store, what to do if the other stores do not
 // run.
 func (c *checkRun) adviseClusterDown() advice.Text {
 	// With --tiup or --kube, the other stores are known.
-	if c.nodes.Stores != nil {
+	if c.deployment.Stores != nil {
 		return advice.Say("if the whole cluster is down, check all its stores: %s", c.checkOfAll())
 	}
 	down := advice.Words("if the whole cluster is down, add the directories of PD and of all " +
@@ -130,7 +130,7 @@ func (c *checkRun) adviseClusterDown() advice.Text {
 		flags = literal("--raft-lost")
 	}
 	return advice.Say("%s; if these are all gone for good, recover asks for their ids: %s", down,
-		c.command("recover", flags, c.stores))
+		c.command("recover", flags, c.storeDirs))
 }
 
 // adviseIDs is the advice if no directory knows the id of the cluster.
@@ -139,7 +139,7 @@ var adviseIDs = advice.Say("no given directory has the ids of the store and its 
 
 // checkOfAll returns the check of all nodes of a deployment.
 func (c *checkRun) checkOfAll() advice.Text {
-	return c.command("check", nil, slices.Concat(c.nodes.PDs, c.nodes.Stores))
+	return c.command("check", nil, slices.Concat(c.deployment.PDs, c.deployment.Stores))
 }
 
 // adviseSoundStore says what can stop a store in which check has found no error.

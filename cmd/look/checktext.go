@@ -14,7 +14,7 @@ import (
 
 // This file prints the result of check for people. From top to bottom, the output has a title, the
 // problems, a table of the directories, the skipped checks, the amounts read, the next step, and
-// the verdict. Most problems belong to one directory. Those in checkRun.together come from
+// the verdict. Most problems belong to one directory. Those in checkRun.crossCheck come from
 // comparing directories.
 //
 // The output should fit on one screen. So long lists are written twice: shortened into Doc.Brief,
@@ -22,12 +22,12 @@ import (
 
 // Without --verbose, check prints this much. The rest is counted.
 const (
-	problemLines = 20 // at most; the worst problem is always printed
-	errorsShown  = 5  // errors of one name
-	othersShown  = 2  // warnings and notes of one name
-	dirsShown    = 4  // rows for directories with problems
-	notesShown   = 1  // incomplete ends of files
-	skippedShown = 2  // checks that were not made
+	problemLines  = 20 // at most; the worst problem is always printed
+	errorsShown   = 5  // errors of one name
+	othersShown   = 2  // warnings and notes of one name
+	dirsShown     = 4  // rows for directories with problems
+	cutFilesShown = 1  // incomplete ends of files
+	skippedShown  = 2  // checks that were not made
 )
 
 // checkedDir is one directory in the text of check.
@@ -38,8 +38,8 @@ type checkedDir struct {
 	failed    bool              // the directory could not be checked
 }
 
-// dirs lists the stores, PD, and the directories that could not be checked.
-func (c *checkRun) dirs() (out []checkedDir) {
+// checkedDirs lists the stores, PD, and the directories that could not be checked.
+func (c *checkRun) checkedDirs() (out []checkedDir) {
 	for _, s := range c.Stores {
 		role := "a store whose id cannot be read"
 		if s.StoreID != 0 {
@@ -79,7 +79,7 @@ func isError(p problem.Problem) bool { return p.Severity() > problem.Warning }
 // doc returns the result for people. next is the one next step.
 func (c *checkRun) doc(next nextStep) *console.Doc {
 	// Build the part below the problems first, because the problems get only the remaining lines.
-	d, dirs := new(console.Doc), c.dirs()
+	d, dirs := new(console.Doc), c.checkedDirs()
 	if len(dirs) > 1 {
 		d.Gap()
 		const onlyTroubled, all = false, true
@@ -139,8 +139,8 @@ func (c *checkRun) addProblems(d *console.Doc, dirs []checkedDir, next nextStep,
 	// more counts the problems that are not listed, by name.
 	var all, short []problem.JSON
 	more := map[string]uint64{}
-	for _, dir := range append(dirs, checkedDir{problems: c.together.Problems,
-		more: c.together.More}) {
+	for _, dir := range append(dirs, checkedDir{problems: c.crossCheck.Problems,
+		more: c.crossCheck.More}) {
 		for i, entry := range problem.Describe(dir.problems) {
 			if len(dirs) > 1 && !strings.Contains(entry.Where, dir.dir) {
 				entry.Where = strings.TrimSuffix(dir.dir+", "+entry.Where, ", ")
@@ -278,7 +278,7 @@ func (c *checkRun) notChecked() (out []string) {
 		}
 		out = append(out, "Not checked: "+n)
 	}
-	for _, n := range c.together.NotChecked {
+	for _, n := range c.crossCheck.NotChecked {
 		out = append(out, "Not checked: "+n)
 	}
 	return out
@@ -304,7 +304,7 @@ func (c *checkRun) addReadCounts(d *console.Doc) {
 			dropped = append(dropped, "Note: "+note)
 		}
 	}
-	SomeLines(d, notesShown, dropped)
+	SomeLines(d, cutFilesShown, dropped)
 	var parts []string
 	add := func(n uint64, one, many string) {
 		if n > 0 {
@@ -348,7 +348,7 @@ func (c *checkRun) addReadCounts(d *console.Doc) {
 func (c *checkRun) verdict() (console.Mark, string) {
 	var warnings uint64
 	var withErrors, fenced, problems int
-	for _, dir := range append(c.dirs(), checkedDir{problems: c.together.Problems}) {
+	for _, dir := range append(c.checkedDirs(), checkedDir{problems: c.crossCheck.Problems}) {
 		_, w := dir.count()
 		warnings, problems = warnings+w, problems+len(dir.problems)
 	}
@@ -380,9 +380,10 @@ func (c *checkRun) verdict() (console.Mark, string) {
 	cannotStart := slices.DeleteFunc(slices.Clone(c.PD), func(p checkedPD) bool { return p.Starts })
 	say(len(cannotStart) > 0, "%s of PD cannot start",
 		share(len(cannotStart), len(c.PD), "this member", "members"))
-	say(len(bad) == 0 && c.together.Worst() > problem.Warning,
+	say(len(bad) == 0 && c.crossCheck.Worst() > problem.Warning,
 		"each directory alone has no errors, but they do not fit together")
-	say(len(c.Failed) > 0, "%d of %d directories could not be checked", len(c.Failed), len(c.given))
+	say(len(c.Failed) > 0, "%d of %d directories could not be checked", len(c.Failed),
+		len(c.givenDirs))
 	// A fence alone is only a warning, so the mark is chosen before the fence is added.
 	mark := console.Failed
 	if len(bad) == 0 {
@@ -397,7 +398,7 @@ func (c *checkRun) verdict() (console.Mark, string) {
 	switch {
 	case c.noQuorum:
 		return console.Warning, "some regions have no quorum without the missing stores"
-	case len(c.missing) > 0 || c.nodes.Gone.Members > 0 || c.lacksMembers():
+	case len(c.missing) > 0 || c.deployment.Gone.Members > 0 || c.lacksMajorityOfPDDirs():
 		return console.Warning, "no errors, but not all servers were checked"
 	case release != "":
 		good = fmt.Sprintf("TiKV %s will open %s", release, stores(len(c.Stores)))

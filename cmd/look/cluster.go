@@ -125,14 +125,14 @@ func (a *App) openAs(dir string, how openMode) (s *scan.Store, done func(), err 
 }
 
 // openWithLog opens a store with its raft log, which has the newest writes. If that fails at a
-// damaged or missing file, it tries again without the log, as far as how allows. All applied rows
-// can still be read then.
-func (a *App) openWithLog(dir string, how openMode) (*scan.Store, error) {
+// damaged or missing file, it tries again without the log, unless mode.NeedsLog is set. All applied
+// rows can still be read then.
+func (a *App) openWithLog(dir string, mode openMode) (*scan.Store, error) {
 	o := a.tolerantOptions()
-	o.Strays = how.Strays
+	o.Strays = mode.Strays
 	s, err := a.OpenStore(dir, o)
 	damagedOrMissing := errors.Is(err, base.ErrCorrupt) || errors.Is(err, os.ErrNotExist)
-	if how.NeedsLog || !damagedOrMissing {
+	if mode.NeedsLog || !damagedOrMissing {
 		return s, err
 	}
 	o.NoRaft, o.Overrides.NoRaft = true, true
@@ -145,7 +145,7 @@ func (a *App) openWithLog(dir string, how openMode) (*scan.Store, error) {
 	} else {
 		a.Warn("%s: the raft log cannot be read: the newest writes may be missing", dir)
 	}
-	if !how.LogOptional {
+	if !mode.LogOptional {
 		a.FailWith(&base.Error{Class: base.ErrCorrupt, Op: "read the raft log", Path: dir,
 			Reason: "the newest writes may be missing", Advice: next})
 	}
@@ -155,9 +155,9 @@ func (a *App) openWithLog(dir string, how openMode) (*scan.Store, error) {
 // settleTime is how long after a commit all of its rows are surely on a replica that keeps up.
 const settleTime = 10 * time.Second
 
-// failIfTooRecent makes the run fail at its end, if a running store was read less than settleTime
-// after t. Rows of t may not have reached that store yet.
-func (a *App) failIfTooRecent(c *cluster.Cluster, t mvcc.TS) {
+// failAtEndIfTooRecent makes the run fail at its end, if a running store was read less than
+// settleTime after t. Rows of t may not have reached that store yet.
+func (a *App) failAtEndIfTooRecent(c *cluster.Cluster, t mvcc.TS) {
 	for _, m := range c.Members {
 		// AsOf is the time at which a running store was read; it is zero for a stopped store. MaxTS
 		// asks for the newest rows, and promises no particular time.
@@ -186,18 +186,19 @@ func checkNoHiddenRows(ctx context.Context, c *cluster.Cluster) error {
 // Unreached is a weaker flaw: nothing proves that the replica has all writes up to the time of the
 // output. That is an error only if exact is true, which says that the output claims to have all
 // rows of that time.
-func (a *App) reportIncomplete(in export.Incomplete, exact bool) error {
-	for _, line := range in.Lines() {
+func (a *App) reportIncomplete(incomplete export.Incomplete, exact bool) error {
+	for _, line := range incomplete.Lines() {
 		a.Warn("%s", line)
 	}
 	err := &base.Error{Class: base.ErrCorrupt, Op: "read the rows"}
 	switch {
-	case in.Has(cluster.Absent, cluster.Gaps, cluster.Stray, cluster.Unreadable, cluster.Lagging,
+	case incomplete.Has(cluster.Absent, cluster.Gaps, cluster.Stray, cluster.Unreadable,
+		cluster.Lagging,
 		cluster.Destroyed):
 		err.Reason = "the output is incomplete: see the warnings"
 		err.Advice = advice.Words(moreStores)
-	case exact && in.Has(cluster.Unreached):
-		err.Reason = "the last writes before " + in.T.RFC3339() + " may be missing"
+	case exact && incomplete.Has(cluster.Unreached):
+		err.Reason = "the last writes before " + incomplete.T.RFC3339() + " may be missing"
 		err.Advice = advice.Words(moreStores + ", or choose an earlier time")
 	default:
 		return nil

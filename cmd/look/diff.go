@@ -112,7 +112,7 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 		}
 		o.from, o.to = onlyTxn.Commit-1, onlyTxn.Commit
 	}
-	a.failIfTooRecent(stores, o.to)
+	a.failAtEndIfTooRecent(stores, o.to)
 	// Open the cluster at the earlier time. A range of keys needs no schema. But without one, the
 	// GC safe point in mysql.tidb is unknown (Blind).
 	old, _, _, err := a.readSchema(cmd, stores, o.from)
@@ -138,10 +138,10 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 	}
 	// Match --table at the earlier time too, so that dropped tables are noticed. Then leave out the
 	// tables that a change of the schema has made incomparable. This step is skipped if the
-	// operator has given the schema with --schema (hasSchema).
+	// operator has given the schema with --schema (hasSchemaFlag).
 	var schemaNotes []string
 	named := tables
-	if tables != nil && !hasSchema(cmd) {
+	if tables != nil && !hasSchemaFlag(cmd) {
 		oldTables, err := matchingTables(old.All(), o.tables)
 		if err != nil {
 			oldTables = nil // no such table at that time

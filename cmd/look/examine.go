@@ -32,9 +32,9 @@ func (a *App) newCompareOptions(members []*check.PDResult, stated mvcc.TS) compa
 	return o
 }
 
-// checkReplicas adds the problems of the examination to t. The stores have computed the checksums
-// of their replicas during their own check.
-func (a *App) checkReplicas(ctx context.Context, c *checkRun, t *check.Together) error {
+// checkReplicas adds the problems of the examination to crossCheck. The stores have computed the
+// checksums of their replicas during their own check.
+func (a *App) checkReplicas(ctx context.Context, c *checkRun, crossCheck *check.Together) error {
 	var dirs []string
 	for _, s := range c.Stores {
 		if s.StoreID != 0 && s.ClusterID == c.Stores[0].ClusterID {
@@ -49,7 +49,7 @@ func (a *App) checkReplicas(ctx context.Context, c *checkRun, t *check.Together)
 	// directory of PD is older than the stores, unless the operator has stated a safe point.
 	// Usually newer commits reveal such a PD, but a rewind may have deleted them. So the last
 	// repair records the fact in OldPD.
-	o.Stale = c.state.OldPD && c.options.SafePoint == 0
+	o.Stale = c.lastRepair.OldPD && c.options.SafePoint == 0
 	if c.options.Quick {
 		// Read the rows of no region, and compare only the region records.
 		o.Unread = func(uint64) bool { return true }
@@ -59,12 +59,13 @@ func (a *App) checkReplicas(ctx context.Context, c *checkRun, t *check.Together)
 		if err != nil {
 			return err
 		}
-		t.Add(r.Problems()...)
+		crossCheck.Add(r.Problems()...)
 		c.coverage = r.Coverage()
 		return nil
 	})
 	if err != nil && !errors.Is(err, base.ErrInterrupted) {
-		t.NotChecked = append(t.NotChecked, "whether the replicas are equal: "+base.Reason(err))
+		crossCheck.NotChecked = append(crossCheck.NotChecked,
+			"whether the replicas are equal: "+base.Reason(err))
 		return nil
 	}
 	return err

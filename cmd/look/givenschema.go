@@ -28,7 +28,7 @@ func markAsList(cmd *cobra.Command, flag string) {
 	cmd.Flag(flag).Annotations = map[string][]string{console.TakesList: nil}
 }
 
-func hasSchema(cmd *cobra.Command) bool {
+func hasSchemaFlag(cmd *cobra.Command) bool {
 	return slices.ContainsFunc(flagValues(cmd, "schema"), func(s string) bool { return s != "" })
 }
 
@@ -45,7 +45,7 @@ func tableIDs(cmd *cobra.Command) (map[string][]int64, error) {
 			return nil, console.Usagef("--table-id is db.table=ID, not %q", value)
 		}
 	}
-	if len(ids) > 0 && !hasSchema(cmd) {
+	if len(ids) > 0 && !hasSchemaFlag(cmd) {
 		return nil, console.Usagef("--table-id needs --schema")
 	}
 	return ids, nil

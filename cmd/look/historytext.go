@@ -20,7 +20,7 @@ import (
 const (
 	largestShown = 4 // without --verbose
 	barSize      = 40
-	whereColumns = 80
+	whereWidth   = 80
 )
 
 // historyDoc prints when rows were written, and the largest transactions. tables is nil if the
@@ -130,7 +130,7 @@ func addTransactionTable(d *console.Doc, txns []cluster.Transaction, tables []*e
 			where = describe(t.FirstKey) + " to " + describe(t.LastKey)
 		}
 		at, size := t.Commit.RFC3339(), bytesText(t.Bytes)
-		brief.Add(at, t.Commit, t.Puts, t.Deletes, size, console.Shorten(where, whereColumns))
+		brief.Add(at, t.Commit, t.Puts, t.Deletes, size, console.Shorten(where, whereWidth))
 		full.Add(at, t.Start, t.Commit, t.Puts, t.Deletes, size, where)
 	}
 }

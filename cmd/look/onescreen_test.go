@@ -50,9 +50,10 @@ func checked30(change func(r *check.CheckResult)) *checkRun {
 				Writes: 1e9, Values: 1e8, Locks: 100, LogEntries: 1e6}}
 		change(r)
 		problem.Sort(r.Problems)
-		c.Stores, c.stores = append(c.Stores, checkedStore{CheckResult: r}), append(c.stores, r.Dir)
+		c.Stores, c.storeDirs = append(c.Stores, checkedStore{CheckResult: r}),
+			append(c.storeDirs, r.Dir)
 	}
-	c.given, c.options.Joined = c.stores, true
+	c.givenDirs, c.options.Joined = c.storeDirs, true
 	c.typedFor = func(string) []advice.Arg { return nil }
 	return c
 }
@@ -109,7 +110,7 @@ func TestCheckVerdict(t *testing.T) {
 
 	c = checked30(func(*check.CheckResult) {})
 	has(t, screen(t, c.doc(c.next())), 1, `^Result: everything is sound.\n\z`)
-	c.given, c.Failed = append(c.given, "/x"), []failedDir{{Dir: "/x"}}
+	c.givenDirs, c.Failed = append(c.givenDirs, "/x"), []failedDir{{Dir: "/x"}}
 	has(t, screen(t, c.doc(c.next())), 1, `^Result: 1 of 31 directories could not be checked.$`)
 }
 

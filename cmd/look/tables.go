@@ -224,7 +224,7 @@ func (a *App) readSchema(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS)
 	if c, err = openCluster(cmd, stores, t); err != nil {
 		return nil, nil, nil, err
 	}
-	if hasSchema(cmd) {
+	if hasSchemaFlag(cmd) {
 		all, err = a.readGivenSchema(cmd, c, ids)
 	} else {
 		all, unread, err = c.Tables(cmd.Context())

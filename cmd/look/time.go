@@ -73,7 +73,7 @@ func (a *App) echoT(t, newest mvcc.TS, known bool) {
 func (a *App) announceReadTime(c *cluster.Cluster, t mvcc.TS) {
 	newest, known := c.Newest()
 	a.echoT(t, newest, known)
-	a.failIfTooRecent(c, t)
+	a.failAtEndIfTooRecent(c, t)
 }
 
 // Distance says where t is, seen from the newest commit.

@@ -30,16 +30,16 @@ func Steps(d *console.Doc, next advice.Text) {
 	}
 }
 
-// share returns "2 of 3 stores" or "all 3 stores". If of is 1, it returns the argument only, such
+// share returns "2 of 3 stores" or "all 3 stores". If total is 1, it returns single, such
 // as "this store".
-func share(n, of int, only, many string) string {
+func share(n, total int, single, many string) string {
 	switch {
-	case of == 1:
-		return only
-	case n == of:
+	case total == 1:
+		return single
+	case n == total:
 		return fmt.Sprintf("all %d %s", n, many)
 	}
-	return fmt.Sprintf("%d of %d %s", n, of, many)
+	return fmt.Sprintf("%d of %d %s", n, total, many)
 }
 
 // Stores names n of the stores that a command was given.
