@@ -81,7 +81,7 @@ type Job struct {
 	// Rewinds: the command has a T, or looks for one. With Quick, it does not read the values at T.
 	Rewinds, Quick bool
 	Failed         []uint64 // the lost stores
-	// Sums is the rule by which the pass over all rows sums up the replicas; nil: it does not.
+	// Sums is the rule by which the pass over all rows checksums the replicas; nil: it does not.
 	Sums *scan.SumRule
 	// RaftLost: a raft directory that is missing is lost for good.
 	RaftLost bool
@@ -120,10 +120,15 @@ type Options struct {
 	// StayFenced: the operator repairs the stores one by one, and release removes the fence.
 	StayFenced bool
 
-	// shownStart is the start of this run as the result shows it; tests fix that time. began is the
-	// same moment by the real clock, for durations. Prepare or Begin sets both.
+	// shownStart is the start of this run as the result shows it; tests fix that time. realStart is
+	// the same moment by the real clock, for durations.
 	shownStart time.Time
 	realStart  time.Time
+}
+
+// startClock notes when this run has started. elapsed is the time that has passed since.
+func (o *Options) startClock(shownStart time.Time, elapsed time.Duration) {
+	o.shownStart, o.realStart = shownStart, time.Now().Add(-elapsed)
 }
 
 // startJob forgets an earlier job, and returns the options with which this one opens the store.

@@ -46,8 +46,8 @@ func commitLock(s *scan.Store, c plan.LockCommit) error {
 	return ov.Add(scan.CFWrite, ikey.KindPut, mvcc.DataKey(c.Key, c.CommitTS), w.Append(nil))
 }
 
-// readKeyState reads the records of c.Key. committed means that the transaction has its record in
-// the write column family. overlaps means that there is a rollback at c.CommitTS.
+// readKeyState reads the records of c.Key. hasWriteRecord means that the transaction has its record
+// in the write column family. overwritesRollback means that there is a rollback at c.CommitTS.
 func readKeyState(s *scan.Store, c plan.LockCommit) (hasWriteRecord, overwritesRollback bool,
 	locks []mvcc.Lock,
 	err error) {

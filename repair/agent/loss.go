@@ -13,8 +13,8 @@ import (
 )
 
 // RewoundBefore returns a problem if the store cannot return to the time t, because an earlier
-// rewind has gone further back. For example, a rewind to 100 has deleted the commits up to 200. A
-// rewind to 150 cannot bring the commits between 100 and 150 back.
+// rewind has gone further back. For example, a rewind to 100 has deleted the commits from 100 to
+// 200. A rewind to 150 cannot bring the commits between 100 and 150 back.
 //
 // A t of 250 is no problem if the store has commits after 100 again. TiKV has then run since the
 // earlier rewind, and t is a time in the new history.

@@ -30,7 +30,7 @@ const maxPointDeletes = 100_000
 // tombstone. act.New has the descriptor and the raft indexes that the replica must have afterwards.
 //
 // The store's files do not change yet. Changed rows go into the overlay of a.Store, region states
-// and apply states into a.records, and changes of the raft store into a.batch.
+// and apply states into a.records, and changes of the raft store into a.raftBatch.
 func (a *storeChange) planAction(ctx context.Context, act *plan.Action) (*Line, error) {
 	r, found := a.Store.Region(act.RegionID)
 	line := &Line{Region: act.RegionID, Kind: act.Kind, Reason: act.Reason,

@@ -83,7 +83,7 @@ func Instead(p *plan.Plan) advice.Text {
 }
 
 // OneCommand tells whether recover or reset made the plan for several directories, and not the
-// command plan. The first release called recover drop-peers.
+// command plan. In the first release, recover had the name "drop-peers".
 func OneCommand(planID string) bool {
 	return slices.ContainsFunc([]string{"recover-", "reset-", "drop-peers-"},
 		func(command string) bool { return strings.HasPrefix(planID, command) })

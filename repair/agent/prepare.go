@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"encoding/json"
 	"maps"
 	"time"
 
@@ -26,56 +25,25 @@ import (
 //
 // Only the later call Commit puts the change in place.
 
-// PlanFile wraps a plan for a call. Its JSON is one string with the exact bytes of the plan file,
-// so that the receiver can check the hash of the plan.
-type PlanFile struct{ *plan.Plan }
-
-// MarshalJSON implements json.Marshaler.
-func (f PlanFile) MarshalJSON() ([]byte, error) {
-	if f.Plan == nil {
-		return []byte("null"), nil
-	}
-	b, err := f.Encode()
-	if err != nil {
-		return nil, err
-	}
-	return json.Marshal(string(b)) // as a string, no byte of it changes
-}
-
-// UnmarshalJSON implements json.Unmarshaler.
-func (f *PlanFile) UnmarshalJSON(b []byte) (err error) {
-	var file string
-	if err := json.Unmarshal(b, &file); err != nil {
-		return err
-	}
-	if file == "" { // null: no plan
-		return nil
-	}
-	f.Plan, err = plan.DecodePlan([]byte(file))
-	return err
-}
-
-// SentPlan is the plan for all stores.
-type SentPlan = ask.Shared[PlanFile]
-
-// Send returns the argument of TakePlan for a sealed plan.
-func Send(p *plan.Plan) *SentPlan { return &SentPlan{Value: PlanFile{p}} }
-
 // TakePlan gives the store the plan. The driver may send the plan again after Prepare, when the
 // previews have amended it.
 var TakePlan = ask.New("store/take-plan", (*agent).takePlan)
 
 func (a *agent) takePlan(_ context.Context, sent *SentPlan) (ask.None, error) {
 	a.plan = sent.Value.Plan
-	// If Prepare has run already, switch to the amended plan. The store may now have nothing to do.
-	if p := a.change; p != nil {
-		p.plan, p.storePlan = a.plan, a.plan.Store(p.storePlan.StoreID)
-		p.Idle = p.storePlan.Idle()
-		if p.Idle {
-			p.Change = nil
-		}
+	if a.change != nil { // Prepare has run already
+		a.change.switchPlan(a.plan)
 	}
 	return ask.None{}, nil
+}
+
+// switchPlan replaces the plan by its amended form, in which the store may have nothing to do.
+func (a *storeChange) switchPlan(amended *plan.Plan) {
+	a.plan, a.storePlan = amended, amended.Store(a.storePlan.StoreID)
+	a.Idle = a.storePlan.Idle()
+	if a.Idle {
+		a.Change = nil
+	}
 }
 
 // Preparation is the argument of Prepare.
@@ -88,16 +56,16 @@ type Preparation struct {
 	Elapsed time.Duration // since the command began
 	// Unasked: nobody waits for the preview, so a rewind may write SSTs while it reads.
 	Unasked bool
-	// OnePart means that this run has only this store. If the store has lost its identity or region
-	// records, it takes them from the plan.
+	// OnePart means that this run has only this store, although the plan may have others. If the
+	// store has lost its identity or region records, it takes them from the plan.
 	OnePart bool
 }
 
 // Prepared describes the planned change of one store.
 type Prepared struct {
-	// Result is the preview. Commit makes it the result.
+	// Result says what the change will do. Commit adds the outcome to it.
 	Result  *Result
-	Preview *Preview // nil without a rewind
+	Preview *Preview // the loss and the cost of the rewind; nil without one
 	// Problems refuse the change, unless the operator accepts them.
 	Problems []problem.JSON
 	// Changes is false if there is nothing to write: the store needs no change, or has it already.
@@ -108,7 +76,7 @@ type Prepared struct {
 	Accepted []string
 	// StayFenced: the operator repairs the stores one by one, and release removes the fence.
 	StayFenced bool
-	// Work is the work on the store so far, and that which the change takes.
+	// Work is for the progress display: how much is done on the store, and how much is left.
 	Work progress.Work
 }
 
@@ -129,51 +97,56 @@ func (p *Prepared) Locate(h ask.Host) {
 var Prepare = ask.New("store/prepare", (*agent).prepare).Checked(hasResult)
 
 func (a *agent) prepare(ctx context.Context, args Preparation) (*Prepared, error) {
-	if s := a.opened; args.OnePart {
-		if err := identifyByPlan(a.plan, s.Store); err != nil {
+	if args.OnePart {
+		if err := identifyByPlan(a.plan, a.opened.Store); err != nil {
 			return nil, a.explainStop(err)
 		}
-		s.problems = report.StoreProblems(s.Store)
+		a.opened.problems = report.StoreProblems(a.opened.Store)
 	}
-	part := newStoreChange(a.opened, a.plan, a.job.Threads, a.job.Memory)
-	part.quick, part.alone, part.noPrompt = a.job.Quick, a.job.Alone, args.Unasked
-	part.raftLost = a.job.RaftLost
-	part.Result.PDDirs, part.Result.RepairDirs = args.PDDirs, args.Dirs
-	a.change = part
-	a.attachReaders(a.local, part)
-	a.options.Say, a.options.Force = ask.SayOf(ctx), maps.Clone(args.Force)
-	a.options.shownStart, a.options.realStart = a.job.Now, time.Now().Add(-args.Elapsed)
+	a.startChange(ctx, args)
 	if a.options.Command == CommandApply {
 		// A plan file may have problems that the operator has not accepted. Refuse such a plan.
-		if err := commit.Blocked(part.Store, a.plan); err != nil {
+		if err := commit.Blocked(a.change.Store, a.plan); err != nil {
 			return nil, a.explainStop(err)
 		}
 		// If a rewind keeps replicas on several stores, release compares them by their hashes.
-		part.wantsHashes = verify.Compares(a.plan)
+		a.change.wantsHashes = verify.Compares(a.plan)
 	}
-	// Look for an earlier run of this plan. There is nothing to plan if that run has published its
-	// files, or if the store is idle.
-	nothingToPlan, err := part.continueEarlierRun(a.options)
+	needsChange, err := a.change.matchPlan(a.options)
 	if err != nil {
 		return nil, a.explainStop(err)
 	}
-	// apply can run store by store, and no TiKV may start before all changed stores are done. So it
-	// leaves the fence to the command release if the plan changes several stores. It also does if
-	// the plan changes one store, and this run has only another, idle one.
-	changedStores := a.plan.Busy()
-	changesAnother := changedStores == 1 && args.OnePart && part.Idle
-	a.options.StayFenced = a.options.Command == CommandApply &&
-		(changedStores > 1 || changesAnother)
-	if !nothingToPlan {
-		if err := part.planChange(ctx, a.options); err != nil {
+	a.options.StayFenced = a.mustStayFenced(args)
+	if needsChange {
+		if err := a.change.planChange(ctx, a.options); err != nil {
 			return nil, a.explainStop(err)
 		}
 	}
 	return a.describeChange(), nil
 }
 
+// startChange sets a.change to an empty change, and completes a.options from args.
+func (a *agent) startChange(ctx context.Context, args Preparation) {
+	change := newStoreChange(a.opened, a.plan, a.job.Threads, a.job.Memory)
+	change.quick, change.alone, change.raftLost = a.job.Quick, a.job.Alone, a.job.RaftLost
+	change.noPrompt = args.Unasked
+	change.Result.PDDirs, change.Result.RepairDirs = args.PDDirs, args.Dirs
+	a.change = change
+	a.attachReaders(a.local, change)
+	a.options.Say, a.options.Force = ask.SayOf(ctx), maps.Clone(args.Force)
+	a.options.startClock(a.job.Now, args.Elapsed)
+}
+
+// mustStayFenced tells whether this run leaves the fence to the command release. apply can run
+// store by store, and no TiKV may start before all changed stores are done.
+func (a *agent) mustStayFenced(args Preparation) bool {
+	changedStores := a.plan.Busy()
+	changesOnlyAnother := changedStores == 1 && args.OnePart && a.change.Idle
+	return a.options.Command == CommandApply && (changedStores > 1 || changesOnlyAnother)
+}
+
 // attachReaders makes a store answer the guard, package rewindlimits and MakePreview. The answers
-// describe the data as p leaves them.
+// describe the data as the change leaves them.
 func (w *writer) attachReaders(local *ask.Local, change *storeChange) {
 	w.setPart(local, &change.Part)
 	rewindlimits.Attach(local, change.Store)

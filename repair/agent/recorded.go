@@ -22,7 +22,7 @@ import (
 // For example, a call of rewindlimits.LookUp has the kind "history". The question has the fields
 // {"history": {"look_up": ARGUMENT}}, and the answer has {"history": RESULT}.
 
-// questionForm says how a question of package ask is written in a plan file.
+// questionForm says how a call of package ask is written in a plan file.
 type questionForm struct {
 	// name is the name of the call in package ask. kind is its plan.Question.Kind in the file. Two
 	// calls can share a kind, and then differ in path.
@@ -36,7 +36,7 @@ type questionForm struct {
 const forGuard = "the replicas that stay must have the rows of those that the plan deletes"
 
 // releasedForms are the forms that released versions write and read, so they must not change. All
-// other questions use newForm.
+// other calls use newForm.
 var releasedForms = []questionForm{
 	{guard.Digests.Name(), plan.AskDigests, []string{"query"}, forGuard},
 	{guard.Rows.Name(), plan.AskVersions, []string{"query"}, forGuard},
@@ -51,11 +51,21 @@ func newForm(name string) questionForm {
 	return questionForm{name, name, []string{"argument"}, "the answer can change the plan"}
 }
 
-// Poser turns the questions of the driver into questions of a plan file.
+// formOf returns the form of the call with this name.
+func formOf(name string) questionForm {
+	for _, form := range releasedForms {
+		if form.name == name {
+			return form
+		}
+	}
+	return newForm(name)
+}
+
+// Poser turns the calls of the driver into questions of a plan file.
 type Poser struct {
 	Plan *plan.Plan
 
-	// rewindHash is the hashRewindInput of Plan. The first call of Pose computes it.
+	// rewindHash caches hashRewindInput(Plan).
 	rewindHash plan.Fingerprint
 	// straysQuestion is the guard's question about rows outside of live replicas. All stores get
 	// the same question, so Pose builds it once.
@@ -64,60 +74,64 @@ type Poser struct {
 
 // Pose returns the question that stands for the call name(arg) on a store. The caller must fill in
 // q.Stores.
-//
-// Answers are found by the id of their question. The id is a hash of arg, and of those parts of the
-// plan that the answer depends on. If a new plan changes these parts, the old answer no longer
-// matches.
 func (p *Poser) Pose(store uint64, name string, arg any) (q plan.Question, err error) {
-	f := newForm(name)
-	if i := slices.IndexFunc(releasedForms,
-		func(f questionForm) bool { return f.name == name }); i >= 0 {
-		f = releasedForms[i]
-	}
-	// nested wraps arg in JSON objects: the path a, b gives {"a": {"b": arg}}.
-	nested := func(path []string) any {
-		v := arg
-		for _, field := range slices.Backward(path) {
-			v = map[string]any{field: v}
-		}
-		return v
-	}
 	if p.rewindHash == (plan.Fingerprint{}) {
 		if p.rewindHash, err = hashRewindInput(p.Plan); err != nil {
 			return q, err
 		}
 	}
-	part := p.Plan.Store(store)
-	// Choose basis, the input of that hash. By default, an answer depends on the rewind and on the
-	// store's part. The guard's queries do not depend on the rewind. Its query for stray rows goes
-	// to all stores alike, so it depends on all parts.
-	basis := []any{p.rewindHash, part}
-	query, ofGuard := arg.(plan.RowQuery) // query is zero for any other call
-	switch {
-	case query.Strays && p.straysQuestion != nil:
+	if asksForStrays(arg) && p.straysQuestion != nil {
 		return *p.straysQuestion, nil
-	case query.Strays:
-		basis = []any{p.Plan.Stores, arg}
-	case ofGuard:
-		basis = []any{[]any{part}, arg}
-	case f.path != nil:
-		// The inner fields of the path tell apart two calls of one kind, such as survey and
-		// look_up.
-		basis = append(basis, nested(f.path[1:]))
 	}
-	id, err := fingerprint(basis)
+	form := formOf(name)
+	id, err := p.hashQuestion(p.Plan.Store(store), form, arg)
 	if err != nil {
 		return q, err
 	}
-	q = plan.Question{ID: fmt.Sprintf("%s-%s", f.kind, id), Kind: f.kind, Reason: f.reason}
-	q.Argument, err = json.Marshal(nested(f.path))
-	if err != nil {
+	q = plan.Question{ID: fmt.Sprintf("%s-%s", form.kind, id), Kind: form.kind, Reason: form.reason}
+	if q.Argument, err = json.Marshal(nest(form.path, arg)); err != nil {
 		return q, err
 	}
-	if query.Strays {
+	if asksForStrays(arg) {
 		p.straysQuestion = &q
 	}
 	return q, nil
+}
+
+// hashQuestion returns the hash in the id of a question. It covers arg, and those facts of the plan
+// that the answer depends on. Answers are found by that id. So if a new plan changes these facts,
+// the old answer no longer matches.
+//
+// The nesting of the lists is hashed too. With another nesting, existing answers would not match.
+func (p *Poser) hashQuestion(part *plan.StorePlan, form questionForm,
+	arg any) (plan.Fingerprint, error) {
+	_, fromGuard := arg.(plan.RowQuery)
+	switch {
+	case asksForStrays(arg): // goes to all stores alike, so it depends on all parts
+		return fingerprint([]any{p.Plan.Stores, arg})
+	case fromGuard: // does not depend on the rewind
+		parts := []any{part}
+		return fingerprint([]any{parts, arg})
+	case form.path == nil: // has no argument
+		return fingerprint([]any{p.rewindHash, part})
+	default:
+		// The inner fields tell apart two calls of one kind, such as survey and look_up.
+		innerFields := form.path[1:]
+		return fingerprint([]any{p.rewindHash, part, nest(innerFields, arg)})
+	}
+}
+
+func asksForStrays(arg any) bool {
+	query, ok := arg.(plan.RowQuery)
+	return ok && query.Strays
+}
+
+// nest wraps a value in JSON objects: the path a, b gives {"a": {"b": value}}.
+func nest(path []string, value any) any {
+	for _, name := range slices.Backward(path) {
+		value = map[string]any{name: value}
+	}
+	return value
 }
 
 // hashRewindInput returns a hash of all that a rewind takes from a plan besides the store's part.

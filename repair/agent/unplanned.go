@@ -142,7 +142,7 @@ func (a *agent) publishUnplanned(ctx context.Context, so scan.Options, tx *edit.
 	if err != nil {
 		return nil, err
 	}
-	// For a reset, make the fields equal that res and res.Rewind both have.
+	// For a reset, copy the fields that res and res.Rewind have in common.
 	const verifyTime = 0 // not measured here
 	res.syncRewind(verifyTime)
 	return res, tx.Finish(res)

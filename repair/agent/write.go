@@ -12,7 +12,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/guard"
@@ -62,54 +61,9 @@ type Part struct {
 type writer struct {
 	fs  base.FS
 	dir string
-	// options are the options of the running command. agent.begin replaces them for each job.
+	// options are the options of the running command. agent.startJob replaces them for each job.
 	options *Options
 	part    *Part // nil until the change is planned
-}
-
-// Planning is the handle of a command that fills in a Part by itself, without a plan for the
-// cluster. The edits of single regions do so.
-type Planning struct{ w *writer }
-
-// Begin makes the directory at answer the questions of this file, and those of the guard, for part.
-// part.Store must be open. The caller fills in the change afterwards, and then calls Prepared.
-func Begin(local *ask.Local, part *Part, o *Options) Planning {
-	o.shownStart, o.realStart = o.Now, time.Now()
-	commit.Notes(part.Store, o.Say, o.Say)
-	for _, tail := range part.Store.DroppedTails() {
-		o.Say("note: %s", tail)
-	}
-	w := &writer{fs: part.Store.FS, dir: local.Dir(), options: o}
-	local.Attach(w)
-	w.setPart(local, part)
-	return Planning{w}
-}
-
-// Stopped adds the state of the store and the next step to an error.
-func (p Planning) Stopped(err error) error { return p.w.explainStop(err) }
-
-// Prepared describes the change, when it is planned.
-func (p Planning) Prepared() *Prepared { return p.w.describeChange() }
-
-// setPart sets the part, and lets the guard read the store's view, which has the planned change.
-func (w *writer) setPart(local *ask.Local, part *Part) {
-	w.part = part
-	g := Guarded(part.Store, w.options.Now)
-	g.Erased, g.Failed = part.erased, w.explainStop
-	local.Attach(g)
-}
-
-// Guarded returns the state with which an opened store answers the guard.
-func Guarded(s *scan.Store, now time.Time) guard.Local {
-	schema := func(ctx context.Context) (guard.Schema, error) {
-		var all []plan.TableName
-		partial, err := report.EachTable(ctx, s, s.RegionFinder(), func(t plan.TableName) error {
-			all = append(all, t)
-			return nil
-		})
-		return guard.Schema{Tables: all, Partial: partial}, err
-	}
-	return guard.Local{Store: s, Now: now, Schema: schema}
 }
 
 // explainStop adds the state of the store and the next step to an error, and notes it in the
@@ -260,7 +214,7 @@ func (p *Part) finishIdle(o *Options) error {
 func (p *Part) verify(ctx context.Context, o *Options, d *rewrite.Draft) error {
 	ask.Say(ctx, "verifying")
 	defer progress.Begin(p.Store.FS, "verifying").End()
-	began := time.Now()
+	verifyStart := time.Now()
 	p.Store.Strict() // mend has tolerated damage so far; the repaired store must have none
 	if err := commit.VerifyPublished(p.Store, p.Tx, p.raftEdit()); err != nil {
 		return err
@@ -274,6 +228,11 @@ func (p *Part) verify(ctx context.Context, o *Options, d *rewrite.Draft) error {
 		_ = p.Tx.Reject(why)
 		return commit.NotVerified(p.Store, why)
 	}
+	return p.finishVerified(o, d, verifyStart)
+}
+
+// finishVerified completes the result of a changed store, and records it in the backup.
+func (p *Part) finishVerified(o *Options, d *rewrite.Draft, verifyStart time.Time) (err error) {
 	r := p.Result
 	r.RepairID, r.PlanID = p.Tx.J.PlanID, p.Tx.J.PlanID
 	if r.After, err = report.Fingerprint(p.Store); err != nil {
@@ -287,7 +246,7 @@ func (p *Part) verify(ctx context.Context, o *Options, d *rewrite.Draft) error {
 	r.Started = commit.ToSecond(p.Tx.J.Started)
 	r.Ended = o.shownStart.Add(time.Since(o.realStart)).UTC().Format(time.RFC3339)
 	r.Seconds = time.Since(o.realStart).Seconds()
-	r.syncRewind(time.Since(began))
+	r.syncRewind(time.Since(verifyStart))
 	return p.Tx.FinishFenced(r)
 }
 
@@ -299,8 +258,8 @@ func (p *Part) raftEdit() raftlog.Edit {
 	return p.Change.Raft
 }
 
-// Resume continues the repair tx of an interrupted run, whose plan.json holds the record r. The
-// planner calls it. If the store is published already, the part needs no change any more.
+// Resume continues the repair tx of an interrupted run, whose plan.json holds the record r. If that
+// run has published its files already, the part needs no change any more.
 func (p *Part) Resume(tx *edit.Tx, r *commit.Record, o *Options) (published bool, err error) {
 	dir := p.dir()
 	switch {

@@ -113,7 +113,8 @@ const (
 	StateUnfinished = "unfinished" // the same command continues, or undo takes it back
 )
 
-// Halted is the state after an error that is no refusal. begun: the repair had begun to write.
+// Halted returns the state after a failure. If the repair had not begun to write, the state is the
+// same as after a refusal.
 func Halted(begun bool) string {
 	if begun {
 		return StateUnfinished

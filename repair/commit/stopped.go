@@ -131,7 +131,7 @@ func fullDiskAdvice(fs base.FS, dir, command string, f *engine.Fence, err error)
 	return advice.Say("%s, then ", FreeSome(fs, dir, fullDir, needed))
 }
 
-// FreeSome returns the next step if the file system of the directory where has too little space for
+// FreeSome returns the next step if the file system of fullDir has too little space for
 // a command on the store dir.
 func FreeSome(fs base.FS, dir, fullDir string, needed int64) advice.Text {
 	neededMiB := (needed-1)>>20 + 1 // rounded up

@@ -157,7 +157,7 @@ func (h *regionEdit) planNext(n int) error {
 	return nil
 }
 
-// refuse returns a usage error that suggests the command region. %D formats a data directory.
+// refuse returns a usage error that suggests `tikv-repair region`. %D formats a data directory.
 func (h *regionEdit) refuse(region uint64, reason string) error {
 	return &base.Error{Class: base.ErrUsage, Op: string(h.command),
 		Path: h.Store.Layout.Dir, Region: region, Reason: reason,

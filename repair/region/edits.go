@@ -17,24 +17,29 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
-// Edits collect what a command changes on one store. Change is never nil in Arguments.Plan.
+// Edits collect what a command such as tombstone changes on one store:
+//
+//  1. directory.begin opens the store, and creates the Edits.
+//  2. The command's planner, Arguments.Plan, adds changes and problems with the methods below.
+//  3. Package agent writes the change.
 type Edits struct {
+	// Part has the Store, the Problems and the Change. The Change is never nil during step 2.
 	agent.Part
 	Batch raftlog.Batch // changes of the raft store
 	// Actions are the replicas that the change writes or deletes. The guard compares their rows.
 	Actions []plan.Action
 
-	// directory.begin sets the fields from command to regionEdit when it opens the store.
 	command   Command
 	arguments Arguments
 	threads   int
 	options   *agent.Options
-	// planning connects the edit to package agent, which writes it.
+	// planning describes the finished change for the preview, and adds advice to errors.
 	planning agent.Planning
-	// regionEdit plans the commands of this package; nil unless the arguments are Args.
+	// regionEdit is the planner's state for the commands of this package. It is nil for a command
+	// that another package defines.
 	regionEdit *regionEdit
-	// brokenBefore are the regions that TiKV would not start before the edit, either. complete or
-	// resume sets them, and verify ignores them.
+	// brokenBefore are the regions that TiKV would not start before the edit, either. The
+	// verification ignores them.
 	brokenBefore []uint64
 }
 
@@ -109,6 +114,6 @@ func (e *Edits) Tombstone(r scan.Region, raft *raftstate.RaftLocalState) (*agent
 			"next start (the backup keeps %s)", text.Plural(ssts, "SST", "SSTs")),
 		Before:   r.State.State.String(),
 		After:    raftstate.Tombstone.String(),
-		Replaced: !isLastReplica,
+		Replaced: !isLastReplica, // PD can make a new replica only from another one
 	}, nil
 }

@@ -47,7 +47,7 @@ type source struct {
 
 func fileKey(m *raftstate.SST) string { return string(m.UUID) + m.CF }
 
-// regionLog is a source as the replay.Source of one region.
+// regionLog implements replay.Source for one region of a source.
 type regionLog struct {
 	*cluster.SentLog
 	from *source

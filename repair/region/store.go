@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"reflect"
 	"slices"
 	"time"
 
@@ -86,45 +85,78 @@ type editStart struct {
 }
 
 // begin opens the store, and looks for an interrupted edit. It writes nothing for a new one.
-func (d *directory) begin(ctx context.Context, r request) (out editStart, err error) {
-	args, err := decoders[r.Command](r.Args)
+func (d *directory) begin(ctx context.Context, r request) (editStart, error) {
+	arguments, err := decoders[r.Command](r.Args)
 	if err != nil {
-		return out, err
+		return editStart{}, err
 	}
-	scanOptions := d.Scan
-	scanOptions.Mode = base.LockToWrite(r.DryRun)
-	s, err := scan.Open(d.FS, d.local.Dir(), scanOptions)
+	s, err := d.openForEdit(r)
 	if err != nil {
-		const begun = false
-		return out, commit.Stopped(d.FS, d.local.Dir(), string(r.Command), begun, err)
+		return editStart{}, err
+	}
+	e := d.attachEdits(ctx, s, r, arguments)
+	published, err := e.continueEarlierRun() // sets e.Tx to the backup of that run
+	start := editStart{ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID, Fenced: e.Tx != nil,
+		Published: published}
+	if err != nil {
+		return start, e.explainStop(err)
+	}
+	if published {
+		return start, nil
+	}
+	if start.Wanted, err = d.startChange(e); err != nil {
+		return start, e.explainStop(err)
+	}
+	return start, nil
+}
+
+// openForEdit locks and opens the store. Its error tells the operator the state of the store.
+func (d *directory) openForEdit(r request) (*scan.Store, error) {
+	options := d.Scan
+	options.Mode = base.LockToWrite(r.DryRun)
+	s, err := scan.Open(d.FS, d.local.Dir(), options)
+	if err != nil {
+		const begunWriting = false
+		return nil, commit.Stopped(d.FS, d.local.Dir(), string(r.Command), begunWriting, err)
 	}
 	d.opened = append(d.opened, s)
-	e := &Edits{command: r.Command, arguments: args, threads: cmp.Or(r.Threads, d.Threads),
-		options: &agent.Options{Command: string(r.Command), Version: r.Version, Force: r.Force,
-			DryRun: r.DryRun, Now: r.Now, Typed: r.Typed, Say: ask.SayOf(ctx)}}
-	// Edits embeds an agent.Part. Package agent calls Record when it makes the backup, and Verify
-	// after it has published the change.
-	e.Store, e.Record, e.Verify = s, e.buildRecord, e.verify
-	e.Result = &agent.Result{Command: string(r.Command), Lines: []agent.Line{},
-		Problems: []problem.JSON{}, ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID}
-	e.planning = agent.Begin(d.local, &e.Part, e.options)
-	d.local.Attach(e) // e answers askPlan
-	published, err := e.continueEarlierRun()
-	out = editStart{ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID, Fenced: e.Tx != nil,
-		Published: published}
-	if err != nil || published {
-		return out, e.planning.Stopped(err)
-	}
-	e.Change = &commit.Change{Store: s, Effect: rewrite.NewEffect(), Records: &rocks.Run{}}
-	// The commands of this package have Args, and choose their regions now. Other packages can
-	// define edits with their own type of arguments.
-	if regionArgs, ok := args.(Args); ok {
-		e.regionEdit = &regionEdit{Edits: e, args: regionArgs, temp: scanOptions.TempDir}
-		d.local.Attach(e.regionEdit)
-		out.Wanted, err = e.regionEdit.choose()
-	}
-	return out, e.planning.Stopped(err)
+	return s, nil
 }
+
+// attachEdits returns empty Edits for the store. From now on, the directory answers askPlan, and
+// the questions of package agent that write these edits.
+func (d *directory) attachEdits(ctx context.Context, s *scan.Store, r request,
+	arguments Arguments) *Edits {
+	e := &Edits{command: r.Command, arguments: arguments, threads: cmp.Or(r.Threads, d.Threads)}
+	e.options = &agent.Options{Command: string(r.Command), Version: r.Version, Force: r.Force,
+		DryRun: r.DryRun, Now: r.Now, Typed: r.Typed, Say: ask.SayOf(ctx)}
+	e.Part = agent.Part{
+		Store:  s,
+		Record: e.buildRecord, // called when the backup is made
+		Verify: e.verify,      // called when the change is published
+		Result: &agent.Result{Command: string(r.Command), Lines: []agent.Line{},
+			Problems: []problem.JSON{}, ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID},
+	}
+	e.planning = agent.Begin(d.local, &e.Part, e.options)
+	d.local.Attach(e)
+	return e
+}
+
+// startChange gives e an empty change. A command of this package also chooses its regions now, and
+// returns the log entries that it wants from the sources.
+func (d *directory) startChange(e *Edits) (wanted []cluster.LogRange, err error) {
+	e.Change = &commit.Change{Store: e.Store, Effect: rewrite.NewEffect(), Records: &rocks.Run{}}
+	args, ok := e.arguments.(Args)
+	if !ok { // another package defines this command, with its own type of arguments
+		return nil, nil
+	}
+	e.regionEdit = &regionEdit{Edits: e, args: args, temp: d.Scan.TempDir}
+	d.local.Attach(e.regionEdit)
+	return e.regionEdit.choose()
+}
+
+// explainStop adds the state of the store and the next step to an error.
+func (e *Edits) explainStop(err error) error { return e.planning.Stopped(err) }
 
 // plannedEdit is the planned change, with the replicas that it writes or deletes.
 type plannedEdit struct {
@@ -141,9 +173,9 @@ func (p *plannedEdit) Locate(h ask.Host) {
 
 // plan completes the change. It writes nothing.
 func (e *Edits) plan(context.Context, ask.None) (plannedEdit, error) {
-	if e.Change != nil {
+	if e.Change != nil { // nil: an earlier run has published the change
 		if err := e.buildChange(); err != nil {
-			return plannedEdit{}, e.planning.Stopped(err)
+			return plannedEdit{}, e.explainStop(err)
 		}
 	}
 	return plannedEdit{e.planning.Prepared(), e.Actions}, nil
@@ -178,55 +210,6 @@ func (e *Edits) buildChange() error {
 		Now: e.options.Now})
 	e.Change.Save, err = base.Existing(s.FS, e.Change.Save)
 	return err
-}
-
-// record is the repair record of an edit.
-type record struct {
-	commit.Record
-	Args  json.RawMessage `json:"args"`
-	Lines []agent.Line    `json:"lines"`
-}
-
-// continueEarlierRun looks for an interrupted edit with the same arguments. It returns true if the
-// edit only has to be finished.
-func (e *Edits) continueEarlierRun() (published bool, err error) {
-	tx, err := commit.Unfinished(e.Store)
-	if err != nil || tx == nil {
-		return false, err
-	}
-	var r record
-	if err := tx.Plan(&r.Record); err != nil {
-		return false, err
-	}
-	same := r.Command == string(e.command)
-	if same {
-		if err := tx.Plan(&r); err != nil {
-			return false, err
-		}
-		args, err := decoders[e.command](r.Args)
-		// A rerun from another host has other host names for the same sources, so ignore these.
-		same = err == nil && reflect.DeepEqual(withoutHosts(args), withoutHosts(e.arguments))
-	}
-	if !same {
-		return false, commit.CannotContinue(e.Store.Layout.Dir, tx,
-			fmt.Sprintf("the store is fenced by an unfinished %s with other arguments", r.Command),
-			advice.Say("`undo %D`", e.Store.Layout.Dir))
-	}
-	e.brokenBefore, e.Result.Lines = r.Broken, r.Lines
-	published, err = e.Resume(tx, &r.Record, e.options)
-	if !published { // the edit is planned again, and adds its lines again
-		e.Result.Lines = []agent.Line{}
-	}
-	return published, err
-}
-
-// buildRecord implements agent.Part.Record. It also gives the repair its id.
-func (e *Edits) buildRecord(r *commit.Record) (any, error) {
-	r.RepairID = commit.NewID(r.Command, r.Fingerprint, fmt.Sprint(withoutHosts(e.arguments)),
-		r.Written)
-	r.Broken = e.brokenBefore
-	args, err := json.Marshal(e.arguments)
-	return &record{Record: *r, Args: args, Lines: e.Result.Lines}, err
 }
 
 // verify checks that the SSTs are intact, and that TiKV starts every region that it would have

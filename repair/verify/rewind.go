@@ -33,8 +33,8 @@ type Options struct {
 	// Cluster: the store was rewound together with all other remaining stores. Then Rewind also
 	// checks the unapplied entries of regions with peers on other stores.
 	Cluster bool
-	// Quick opens no SST without data newer than T. The rewind has already read these SSTs back
-	// before it published them.
+	// Quick skips the SSTs whose data are all at or before T. The rewind has already read these
+	// SSTs back before it published them.
 	Quick bool
 }
 

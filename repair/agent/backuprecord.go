@@ -1,0 +1,51 @@
+package agent
+
+import (
+	"bytes"
+	"encoding/json"
+
+	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
+)
+
+// backupRecord is the content of plan.json in the backup. An interrupted run continues from it.
+type backupRecord struct {
+	commit.Record
+	PlanHash string `json:"plan_hash"`
+	// Cluster is the entire plan with its hash. A command for several stores continues with it.
+	Cluster json.RawMessage `json:"cluster_plan"`
+	Preview *Result         `json:"preview"`
+}
+
+// decodeClusterPlan returns the entire plan. Older releases have indented the record, but the hash
+// of the plan is that of one line.
+func (p *backupRecord) decodeClusterPlan() (*plan.Plan, error) {
+	var line bytes.Buffer
+	if err := json.Compact(&line, p.Cluster); err != nil {
+		return nil, err
+	}
+	return plan.DecodePlan(line.Bytes())
+}
+
+// encodeBackupRecord implements Part.Record. It completes r, and returns a backupRecord as an
+// edit.Line: pieces of JSON that edit.Begin joins.
+func (a *storeChange) encodeBackupRecord(r *commit.Record) (any, error) {
+	r.RepairID, r.T, r.ToTime, r.Broken = a.plan.PlanID, a.plan.ToTS, a.plan.ToTS.RFC3339(),
+		a.brokenBefore
+	r.Damaged, r.RaftLost = a.heal != nil, a.raftLost
+	a.Result.Command, a.Result.PlanHash = r.Command, a.plan.Hash
+	cluster, err := a.plan.Encode()
+	if err != nil {
+		return nil, err
+	}
+	// json.Marshal would parse the large plan once more. So encode the record without the plan, and
+	// put the plan in the place of the null.
+	rest, err := json.Marshal(&backupRecord{Record: *r, PlanHash: a.plan.Hash, Preview: a.Result})
+	if err != nil {
+		return nil, err
+	}
+	const key = `"cluster_plan":`
+	before, after, _ := bytes.Cut(rest, []byte(key+"null"))
+	return edit.Line{before, []byte(key), bytes.TrimSpace(cluster), after}, nil
+}
