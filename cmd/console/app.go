@@ -192,7 +192,7 @@ func (a *App) begin(cmd *cobra.Command, args []string) error {
 	}
 	a.parsed, a.cmd, a.operands = true, cmd, args
 	a.Args = withPlainSwitches(a.Args, cmd.Flags())
-	a.Hosts.typed = a.typedFlags()
+	a.Hosts.commandLineFlags = a.typedFlags()
 	if err := a.checkFlagHosts(args); err != nil {
 		return err
 	}

@@ -83,7 +83,7 @@ func (a *App) mayBeValue(arg string) bool {
 // warnRepeated warns of each flag that takes one value, and was given different values.
 func (a *App) warnRepeated() {
 	last := map[string]string{}
-	for _, f := range a.Hosts.typed {
+	for _, f := range a.Hosts.commandLineFlags {
 		switch f.Value.(type) {
 		case pflag.SliceValue, *List, *IDs, *Places, *Directories:
 			continue

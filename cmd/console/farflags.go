@@ -55,7 +55,7 @@ func (f typedFlag) argsFor(s *remote.Session) []string {
 
 // lookInFolders returns the folders of --look-in on the host of s.
 func (h *Hosts) lookInFolders(s *remote.Session) (paths []string) {
-	for _, f := range h.typed {
+	for _, f := range h.commandLineFlags {
 		if on := f.argsFor(s); f.Name == "look-in" && f.value != "" && on != nil {
 			paths = append(paths, strings.TrimPrefix(on[0], "--look-in="))
 		}
@@ -73,7 +73,7 @@ func (a *App) checkFlagHosts(args []string) error {
 	// Find out whether any store is remote. Arguments name stores, and so do the flags for lists of
 	// directories, except --pd.
 	places := slices.Clone(args)
-	for _, f := range a.Hosts.typed {
+	for _, f := range a.Hosts.commandLineFlags {
 		if _, ok := f.Value.(*Places); ok && f.Name != "pd" {
 			places = append(places, f.value)
 		}
@@ -83,7 +83,7 @@ func (a *App) checkFlagHosts(args []string) error {
 		return remote.Parse(place).Remote()
 	})
 	a.Hosts.hasRemoteStore = far
-	for _, f := range a.Hosts.typed {
+	for _, f := range a.Hosts.commandLineFlags {
 		if !f.isPathOnStoreHost() {
 			continue
 		}
@@ -113,7 +113,7 @@ func (a *App) checkFlagHosts(args []string) error {
 // PlacesBeside returns the directories of a flag, for a command that changes s. A plain path that
 // this machine lacks is on the host of s.
 func (a *App) PlacesBeside(s Store, flag string) (places []string, _ error) {
-	for _, f := range a.Hosts.typed {
+	for _, f := range a.Hosts.commandLineFlags {
 		if f.Name != flag {
 			continue
 		}

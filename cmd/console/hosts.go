@@ -74,10 +74,11 @@ type Hosts struct {
 	// Shorten leaves out of a suggested command what the hostFlags imply; it may be nil.
 	Shorten func([]advice.Arg) []advice.Arg
 
-	// flags are the flags of all commands, among them --rsh and --remote-path. addFlags sets them.
-	flags *pflag.FlagSet
-	// typed are the flags of the command line, in its order. App.begin sets them.
-	typed []typedFlag
+	// globalFlags are the flags of all commands, among them --rsh and --remote-path. addFlags sets
+	// them.
+	globalFlags *pflag.FlagSet
+	// commandLineFlags are the flags of the command line, in its order. App.begin sets them.
+	commandLineFlags []typedFlag
 	// hasRemoteStore: the command line has a store on another host. checkFlagHosts sets it.
 	hasRemoteStore bool
 
@@ -110,7 +111,7 @@ type link struct {
 }
 
 func (h *Hosts) addFlags(f *pflag.FlagSet) {
-	h.flags = f
+	h.globalFlags = f
 	f.String("rsh", "", "`command` that replaces ssh for HOST:DIR")
 	f.String("remote-path", "", "`path` of this tool on the hosts; nothing is copied")
 }
@@ -119,7 +120,7 @@ func (a *App) remoteOptions() remote.Options {
 	o := a.Remote
 	o.Version, o.Route = a.Version, a.Hosts.Route
 	flag := func(name, variable string) string {
-		return cmp.Or(a.Hosts.flags.Lookup(name).Value.String(), os.Getenv(variable))
+		return cmp.Or(a.Hosts.globalFlags.Lookup(name).Value.String(), os.Getenv(variable))
 	}
 	o.Rsh = flag("rsh", "TIKV_REPAIR_RSH")
 	o.Program = flag("remote-path", "TIKV_REPAIR_REMOTE_PATH")
@@ -242,11 +243,11 @@ var storeFlags = []string{"threads", "quiet", "verbose", "without-manifest", "ma
 
 // newBeginRequest returns the first request to a far end. stores is the number of stores on its
 // host, which share --memory.
-func (a *App) newBeginRequest(s *remote.Session, stores int) beginRequest {
+func (a *App) newBeginRequest(s *remote.Session, storesOnHost int) beginRequest {
 	// Each store gets an equal share, but at least 128 MiB, or all of --memory if that is less.
-	memory := max(uint64(a.Memory)/uint64(stores), min(uint64(a.Memory), 128<<20))
+	memory := max(uint64(a.Memory)/uint64(storesOnHost), min(uint64(a.Memory), 128<<20))
 	b := beginRequest{s.Address, a.Hosts.carriedFlags(), []string{fmt.Sprint("--memory=", memory)}}
-	for _, f := range a.Hosts.typed {
+	for _, f := range a.Hosts.commandLineFlags {
 		if f.isPathOnStoreHost() || slices.Contains(storeFlags, f.Name) {
 			b.Flags = append(b.Flags, f.argsFor(s)...)
 		}
@@ -280,7 +281,7 @@ func (a *App) Disconnect() error {
 // an error of its own, which is passed to FailWith. A broken connection is ignored, because the
 // command needs no more answers.
 func (a *App) endSessions(err error) error {
-	errs, judged := make([]error, len(a.Hosts.links)), make([]error, len(a.Hosts.links))
+	errs, betterErrs := make([]error, len(a.Hosts.links)), make([]error, len(a.Hosts.links))
 	var wg sync.WaitGroup
 	for i, s := range a.Hosts.links {
 		wg.Go(func() {
@@ -288,7 +289,7 @@ func (a *App) endSessions(err error) error {
 			if s.err == nil {
 				var p *base.Portable
 				p, errs[i] = askEnd.Of(context.Background(), ask.Remote(s.Session), base.Pack(err))
-				judged[i] = s.Unpack(p)
+				betterErrs[i] = s.Unpack(p)
 			}
 		})
 	}
@@ -298,7 +299,7 @@ func (a *App) endSessions(err error) error {
 		t := s.Traffic()
 		a.Log.Info("session ended", "store", s.String(), "calls", fmt.Sprint(t.Calls),
 			"bytes_sent", fmt.Sprint(t.Sent), "bytes_received", fmt.Sprint(t.Received))
-		err = cmp.Or(judged[i], err)
+		err = cmp.Or(betterErrs[i], err)
 		if errs[i] != nil && !remote.Unreachable(errs[i]) {
 			a.FailWith(errs[i])
 		}

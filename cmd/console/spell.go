@@ -32,7 +32,7 @@ func (a *App) SetHostFlag(f advice.Flag) error {
 			a.Args[i] = f.Value
 		}
 	}
-	return a.Hosts.flags.Set(f.Name, f.Value)
+	return a.Hosts.globalFlags.Set(f.Name, f.Value)
 }
 
 // carriedFlags returns the hostFlags that the operator has set, as arguments for a suggested
@@ -42,7 +42,7 @@ func (h *Hosts) carriedFlags() (args []advice.Arg) {
 		return h.origin.Carried
 	}
 	for _, name := range hostFlags {
-		if f := h.flags.Lookup(name); f != nil && f.Changed {
+		if f := h.globalFlags.Lookup(name); f != nil && f.Changed {
 			args = append(args, advice.Arg{Text: "--" + name},
 				advice.Arg{Text: f.Value.String(), Kind: advice.Value})
 		}
@@ -75,7 +75,7 @@ func (a *App) TypedFor(command string) (args []advice.Arg) {
 // Typed returns the flags of this run. Paths of this machine are absolute, so that the flags mean
 // the same in any working directory.
 func (a *App) Typed() (flags []advice.Flag) {
-	for _, f := range a.Hosts.typed {
+	for _, f := range a.Hosts.commandLineFlags {
 		switch {
 		case f.value == "": // as if the flag were not there
 		// Keep only the name of a flag whose value is secret, and of a switch that is on.

@@ -16,8 +16,8 @@ import (
 // The HTML page draws a map of the key space. The boundaries of all regions cut that space into
 // numbered parts. This file labels the parts with readable keys and the names of SQL tables.
 
-// shortKeys is the number of boundaries above which long keys are shortened.
-const shortKeys = 20_000
+// maxBoundsWithFullKeys is the number of boundaries above which long keys are shortened.
+const maxBoundsWithFullKeys = 20_000
 
 // nameBoundaries labels the map. bounds are the sorted boundaries of all regions, beginning with
 // "". Part i begins at bounds[i]. It fills three lists:
@@ -29,8 +29,8 @@ const shortKeys = 20_000
 // one band. Table 5 is in the parts [1, 3), and table 6 in [2, 3).
 func (m *mapper) nameBoundaries(bounds []string) {
 	var in plan.Input
-	if m.p.reports != nil {
-		in = *m.p.reports
+	if m.page.reports != nil {
+		in = *m.page.reports
 	}
 	tableIDs := slices.Sorted(maps.Keys(in.Tables))
 	tables := map[int64]*table{}
@@ -57,7 +57,7 @@ func (m *mapper) nameBoundaries(bounds []string) {
 		if i == len(bounds) {
 			break
 		}
-		if len(bounds) > shortKeys {
+		if len(bounds) > maxBoundsWithFullKeys {
 			key = shorten(key)
 		}
 		m.Keys = append(m.Keys, key)

@@ -172,7 +172,7 @@ func (c cells) String() string {
 // mapper holds the state of buildMap.
 type mapper struct {
 	*regionMap
-	p *Page
+	page *Page
 	// areas has the results of findOrAddArea, by region id and range.
 	areas map[string]*area
 	// storeIndex maps a store id to its index in Stores, and textIndex a text to its index in
@@ -183,7 +183,7 @@ type mapper struct {
 
 // buildMap makes the map from the reports of the stores and from the plan.
 func (p *Page) buildMap() *regionMap {
-	m := &mapper{regionMap: &regionMap{States: stateNames, After: p.plan != nil}, p: p,
+	m := &mapper{regionMap: &regionMap{States: stateNames, After: p.plan != nil}, page: p,
 		areas: map[string]*area{}, storeIndex: map[uint64]int{}, textIndex: map[string]int{}}
 	m.internText("") // index 0 means no text
 	m.addStores()
@@ -204,13 +204,13 @@ func (p *Page) buildMap() *regionMap {
 }
 
 func (m *mapper) addStores() {
-	if in := m.p.reports; in != nil {
+	if in := m.page.reports; in != nil {
 		for _, s := range in.Stores {
 			m.Stores = append(m.Stores, mapStore{ID: s.StoreID, Name: s.DataDir,
 				Host: s.Host, TiKV: s.TiKV, Newest: s.NewestCommit})
 		}
 	}
-	if made := m.p.plan; made != nil {
+	if made := m.page.plan; made != nil {
 		for _, s := range made.Stores {
 			m.Stores = append(m.Stores, mapStore{ID: s.StoreID})
 		}
@@ -240,19 +240,19 @@ func (m *mapper) findOrAddArea(id uint64, start, end raftstate.Key) *area {
 
 // addReplicas adds the replicas that the stores have today, and those of lost stores.
 func (m *mapper) addReplicas(planned map[uint64]*plan.RegionPlan) {
-	if m.p.reports == nil {
+	if m.page.reports == nil {
 		return
 	}
 	// newest has the newest descriptor of each region. troubled has the texts of errors by region
 	// and store, and is filled only if there is no plan. Store 0 stands for all replicas of a
 	// region.
 	newest, troubled := map[uint64]*raftstate.Region{}, map[place]string{}
-	for _, j := range m.p.problems {
-		if m.p.plan == nil && j.Severity >= problem.Error {
+	for _, j := range m.page.problems {
+		if m.page.plan == nil && j.Severity >= problem.Error {
 			troubled[placeOf(j)] = j.What
 		}
 	}
-	for _, replica := range m.p.reports.UnpackAll().Peers {
+	for _, replica := range m.page.reports.UnpackAll().Peers {
 		if !replica.Live() || replica.State == raftstate.Tombstone {
 			continue
 		}
@@ -286,7 +286,7 @@ func (m *mapper) addReplicas(planned map[uint64]*plan.RegionPlan) {
 		a.stateAfter = max(a.stateAfter, replaced)
 		if r == nil { // the plan does not change it
 			a.stateAfter = max(a.stateAfter, replicaState)
-			if m.p.plan != nil && m.p.plan.ToTS != 0 {
+			if m.page.plan != nil && m.page.plan.ToTS != 0 {
 				a.stateAfter = rewound
 			}
 			a.replicasAfter.set(store, a.stateAfter)
@@ -320,14 +320,14 @@ func (m *mapper) addDecision(r *plan.RegionPlan) {
 	switch {
 	case r.Decision == plan.DecisionCreate:
 		a.stateBefore = lost
-	case m.p.reports == nil && r.LostQuorum:
+	case m.page.reports == nil && r.LostQuorum:
 		a.stateBefore = leaderless
-	case m.p.reports == nil:
+	case m.page.reports == nil:
 		a.stateBefore = healthy
 	}
 	for _, s := range r.Survivors {
 		if at, ok := m.storeIndex[s.StoreID]; ok {
-			if m.p.reports == nil {
+			if m.page.reports == nil {
 				a.replicasBefore.set(at, a.stateBefore)
 			}
 			why := m.internText(s.Why)

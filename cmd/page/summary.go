@@ -36,7 +36,7 @@ func (p *Page) tiles(m *regionMap, losses []preview.Fact) []tile {
 	}
 	if made.ToTS != 0 {
 		out = append(out, timeTile("Back to T", made.ToTS), p.deletedTile())
-	} else if ts := offeredTime(made); ts != 0 {
+	} else if ts := unusedConsistentTS(made); ts != 0 {
 		out = append(out, timeTile("Consistent time", ts))
 	}
 	out = append(out, lossTiles(made, losses)...)

@@ -23,8 +23,8 @@ type timeLine struct {
 	Lanes  []lane
 	Ticks  []mark
 
-	t, newest mvcc.TS // T (0: none), and the last end of a store
-	from, to  int64   // the milliseconds at axisLeft and axisRight
+	rewindTS, newest mvcc.TS // T (0: none), and the last end of a store
+	from, to         int64   // the milliseconds at axisLeft and axisRight
 }
 
 // mark is a labelled position.
@@ -71,14 +71,15 @@ func (p *Page) timeLine(stores []mapStore) *timeLine {
 			ending, l.newest = append(ending, s), max(l.newest, s.Newest)
 		}
 	}
-	l.t = made.ToTS
-	if l.t == 0 && len(ending) == 0 {
+	l.rewindTS = made.ToTS
+	if l.rewindTS == 0 && len(ending) == 0 {
 		return nil
 	}
 	slices.SortStableFunc(ending, func(a, b mapStore) int {
 		return cmp.Compare(a.Newest, b.Newest)
 	})
-	offered, deleted, dropped := offeredTime(made), rewrite.Histogram{}, lostVersions(made)
+	offered, deleted, dropped := unusedConsistentTS(made), rewrite.Histogram{},
+		lostLogVersions(made)
 	certain, possible := lossWindow(made, plan.FateLost), lossWindow(made, plan.FatePossible)
 
 	// Unapplied entries can be newer than the end of their store.
@@ -88,7 +89,7 @@ func (p *Page) timeLine(stores []mapStore) *timeLine {
 	}
 	// Scale the axis. It begins at the offered time or at T, if commits follow that. Otherwise it
 	// begins where the first store ends.
-	times := []mvcc.TS{last, l.t, offered, certain.Since, certain.Until, possible.Since,
+	times := []mvcc.TS{last, l.rewindTS, offered, certain.Since, certain.Until, possible.Since,
 		possible.Until}
 	for ms := range dropped.Counts {
 		times = append(times, timestampAt(ms))
@@ -96,22 +97,22 @@ func (p *Page) timeLine(stores []mapStore) *timeLine {
 	for _, s := range ending {
 		times = append(times, s.Newest)
 	}
-	if cut := cmp.Or(offered, l.t); cut != 0 && cut < last {
+	if cut := cmp.Or(offered, l.rewindTS); cut != 0 && cut < last {
 		const noSlack = 0
 		l.scale(times, cut, noSlack)
 	} else if len(ending) > 0 {
 		l.scale(times, ending[0].Newest, time.Minute)
 	} else {
-		l.scale(times, l.t, time.Minute)
+		l.scale(times, l.rewindTS, time.Minute)
 	}
 
 	// Draw the marks, the lanes of the stores, and those of the losses.
 	if offered != 0 {
 		l.Marks = append(l.Marks, mark{"offered", "consistent", l.x(offered.Physical())})
 	}
-	if l.t != 0 {
+	if l.rewindTS != 0 {
 		l.Rewind = true
-		l.Marks = append(l.Marks, mark{"t", "T", l.x(l.t.Physical())})
+		l.Marks = append(l.Marks, mark{"t", "T", l.x(l.rewindTS.Physical())})
 	}
 	for _, group := range l.groups(ending) {
 		l.addStores(group, len(ending) == 1)
@@ -119,7 +120,7 @@ func (p *Page) timeLine(stores []mapStore) *timeLine {
 	l.addUnknownEnds(silent, "no commit is known")
 	l.addUnknownEnds(p.missingStores(), "not given, end unknown")
 	l.addUnknownEnds(lost, "lost, end unknown")
-	l.addBars("deleted", deleted, l.t.Physical(), last.Physical())
+	l.addBars("deleted", deleted, l.rewindTS.Physical(), last.Physical())
 	l.addBars("lost log entries", dropped, 0, l.to)
 	l.addWindow("lost writes", "certain", certain)
 	l.addWindow("may be lost", "possible", possible)
@@ -127,20 +128,20 @@ func (p *Page) timeLine(stores []mapStore) *timeLine {
 	return l
 }
 
-// offeredTime returns the consistent time if the plan keeps later commits, and otherwise 0.
-func offeredTime(made *plan.Plan) mvcc.TS {
-	if c := made.Consistency; c != nil && (made.ToTS == 0 || c.TS < made.ToTS) {
+// unusedConsistentTS returns the consistent time if the plan keeps later commits, and otherwise 0.
+func unusedConsistentTS(repairPlan *plan.Plan) mvcc.TS {
+	if c := repairPlan.Consistency; c != nil && (repairPlan.ToTS == 0 || c.TS < repairPlan.ToTS) {
 		return c.TS
 	}
 	return 0
 }
 
-// lostVersions counts the versions in the committed log entries that a plan loses, by millisecond.
-// The plan does not have the time of each version. So all versions of a run of entries count at the
-// newest commit of that run.
-func lostVersions(made *plan.Plan) rewrite.Histogram {
+// lostLogVersions counts the versions in the committed log entries that a plan loses, by
+// millisecond. The plan does not have the time of each version. So all versions of a run of entries
+// count at the newest commit of that run.
+func lostLogVersions(repairPlan *plan.Plan) rewrite.Histogram {
 	counts := map[int64]int64{}
-	for _, r := range made.Regions {
+	for _, r := range repairPlan.Regions {
 		for _, e := range r.Loss.Entries {
 			if e.Versions > 0 && e.MaxCommitTS != 0 {
 				counts[e.MaxCommitTS.Physical()] += int64(e.Versions)
@@ -152,8 +153,8 @@ func lostVersions(made *plan.Plan) rewrite.Histogram {
 
 // lossWindow returns the time that contains all missing writes of one fate. Its Fate is "" if no
 // keys have that fate. A Since or Until of 0 means that the window is open at that end.
-func lossWindow(made *plan.Plan, fate plan.Fate) (w plan.Missing) {
-	for i, t := range rangesOf(made, fate) {
+func lossWindow(repairPlan *plan.Plan, fate plan.Fate) (w plan.Missing) {
+	for i, t := range rangesOf(repairPlan, fate) {
 		if i == 0 {
 			w = t.Missing
 		}
@@ -223,7 +224,7 @@ func (l *timeLine) groups(stores []mapStore) (out [][]mapStore) {
 	// gap is the distance between stores i-1 and i, in per cent of the width.
 	gap := func(i int) float64 {
 		a, b := stores[i-1].Newest, stores[i].Newest
-		if a <= l.t && l.t < b {
+		if a <= l.rewindTS && l.rewindTS < b {
 			return math.Inf(1)
 		}
 		return l.x(b.Physical()) - l.x(a.Physical())
@@ -250,11 +251,11 @@ func (l *timeLine) groups(stores []mapStore) (out [][]mapStore) {
 
 // addStores adds the lane of some stores that end on the same side of T. only says that the chart
 // has just one store with a known end.
-func (l *timeLine) addStores(group []mapStore, only bool) {
+func (l *timeLine) addStores(group []mapStore, isOnlyStore bool) {
 	first, last := group[0].Newest, group[len(group)-1].Newest
 	end := l.x(last.Physical())
 	shapes := []shape{box("kept", 0, end)}
-	if t := l.x(l.t.Physical()); l.t != 0 && last > l.t {
+	if t := l.x(l.rewindTS.Physical()); l.rewindTS != 0 && last > l.rewindTS {
 		shapes = []shape{box("kept", 0, t), box("deleted", t, end)}
 	} else if end == offAxis {
 		shapes[0].Class = "early"
@@ -275,17 +276,17 @@ func (l *timeLine) addStores(group []mapStore, only bool) {
 	}
 	// The note gives the distance to T or, without a T, to the newest store.
 	switch {
-	case l.t == 0 && only:
-	case l.t == 0 && first.Physical() == l.newest.Physical():
+	case l.rewindTS == 0 && isOnlyStore:
+	case l.rewindTS == 0 && first.Physical() == l.newest.Physical():
 		row.Note = "newest"
-	case l.t == 0:
+	case l.rewindTS == 0:
 		row.Note = distances(l.newest, last, first) + " earlier"
-	case first > l.t:
-		row.Note = distances(l.t, first, last) + " after T"
-	case first == l.t:
+	case first > l.rewindTS:
+		row.Note = distances(l.rewindTS, first, last) + " after T"
+	case first == l.rewindTS:
 		row.Note = "at T"
 	default:
-		row.Note = distances(l.t, last, first) + " before T"
+		row.Note = distances(l.rewindTS, last, first) + " before T"
 	}
 	l.Lanes = append(l.Lanes, row)
 }

@@ -77,7 +77,7 @@ func movedName(d *clean.Dir) string {
 }
 
 func dirOf(d *clean.Dir) string         { return d.Dir }
-func nameDirs(dirs []*clean.Dir) string { return joinFirst(mapSlice(dirs, dirOf), dirsNamed) }
+func nameDirs(dirs []*clean.Dir) string { return joinFirst(mapSlice(dirs, dirOf), maxDirsNamed) }
 
 // dangers are the groups of settings, the worst first.
 var dangers = []struct {

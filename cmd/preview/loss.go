@@ -37,18 +37,18 @@ const (
 // Losses returns the lines of a plan's loss statement: first the checks that are still open, and
 // then the known losses. The versions that a rewind deletes are not among them; see Rewound. No
 // lines means that the result is proven complete. most is about how many tables one line may name.
-func Losses(p *plan.Plan, most int) (out []Fact) {
+func Losses(p *plan.Plan, listLimit int) (out []Fact) {
 	for _, c := range p.OpenChecks() {
 		out = append(out, Fact{Unchecked, c.String()})
 	}
-	return append(out, knownLosses(p, most)...)
+	return append(out, knownLosses(p, listLimit)...)
 }
 
 // knownLosses returns the losses of a plan. Besides its key ranges, they cover rows that GC may
 // have deleted, and torn transactions.
-func knownLosses(p *plan.Plan, most int) (out []Fact) {
+func knownLosses(p *plan.Plan, listLimit int) (out []Fact) {
 	if l := p.Loss(); l != nil {
-		out = lossFacts(l, most)
+		out = lossFacts(l, listLimit)
 	} else {
 		out = factsFromSummary(p)
 	}
@@ -133,13 +133,13 @@ func lossFacts(l *plan.Losses, most int) (out []Fact) {
 
 // labels names about most of the tables and key ranges in ts, and counts the others. Key ranges
 // come last. They are long, so they get only keyColumns columns.
-func labels(ts []plan.TableLoss, most int) string {
+func labels(losses []plan.TableLoss, maxNames int) string {
 	const keyColumns = 72
-	ts = slices.SortedStableFunc(slices.Values(ts), func(a, b plan.TableLoss) int {
+	losses = slices.SortedStableFunc(slices.Values(losses), func(a, b plan.TableLoss) int {
 		return plan.Btoi(a.Name == "") - plan.Btoi(b.Name == "")
 	})
-	all, columns := mapSlice(ts, plan.TableLoss.Label), 0
-	for i, t := range ts[:min(len(ts), most+1)] {
+	all, columns := mapSlice(losses, plan.TableLoss.Label), 0
+	for i, t := range losses[:min(len(losses), maxNames+1)] {
 		if t.Name != "" {
 			continue
 		}
@@ -148,15 +148,15 @@ func labels(ts []plan.TableLoss, most int) string {
 			return strings.Join(all[:i], ", ") + " and " + text.Number(len(all)-i) + " more"
 		}
 	}
-	return joinFirst(all, most)
+	return joinFirst(all, maxNames)
 }
 
 // sumUpLosses sums up some losses: "shop.a, shop.b: about 70 rows, written after T; no replica is
 // left". most limits the names, and why says whether to add the cause of the first loss.
-func sumUpLosses(ts []plan.TableLoss, most int, why bool) string {
+func sumUpLosses(losses []plan.TableLoss, maxNames int, withCause bool) string {
 	// Widen the time window to cover all losses. A bound of 0 is open.
-	sum := ts[0].Missing
-	for _, t := range ts[1:] {
+	sum := losses[0].Missing
+	for _, t := range losses[1:] {
 		sum.Rows, sum.Since = sum.Rows+t.Rows, min(sum.Since, t.Since)
 		if sum.Until == 0 || t.Until == 0 {
 			sum.Until = 0
@@ -181,10 +181,10 @@ func sumUpLosses(ts []plan.TableLoss, most int, why bool) string {
 	case sum.Rows == 0:
 		what += " of any age"
 	}
-	if why && sum.Cause != "" {
+	if withCause && sum.Cause != "" {
 		what += "; " + sum.Cause.String()
 	}
-	return labels(ts, most) + ": " + what
+	return labels(losses, maxNames) + ": " + what
 }
 
 // factsFromSummary replaces lossFacts for a plan without a loss statement.
@@ -320,12 +320,12 @@ func (s *screen) addRewoundVersions(d *console.Doc, c *repair.Counts) {
 // chart draws the versions over time in one line.
 func chart(bars []rewrite.Bucket) string {
 	blocks := []rune("▁▂▃▄▅▆▇█")
-	most := slices.Max(mapSlice(bars, func(b rewrite.Bucket) int64 { return b.Versions }))
+	tallest := slices.Max(mapSlice(bars, func(b rewrite.Bucket) int64 { return b.Versions }))
 	line := mapSlice(bars, func(b rewrite.Bucket) rune {
 		if b.Versions == 0 {
 			return '·'
 		}
-		return blocks[(b.Versions*int64(len(blocks))-1)/most]
+		return blocks[(b.Versions*int64(len(blocks))-1)/tallest]
 	})
 	return "T " + string(line) + " newest commit"
 }

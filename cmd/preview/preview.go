@@ -112,7 +112,7 @@ func joinFirst[T any](names []T, most int) string {
 }
 
 // A line names about this many stores or directories, and counts the others.
-const storesNamed, dirsNamed = 8, 2
+const storesNamed, maxDirsNamed = 8, 2
 
 // someStores is text.Stores for a list of any length.
 func someStores(ids []uint64) string {

@@ -35,15 +35,15 @@ func UndoEnd(all []Undone) *console.Doc {
 		b, dirs := g[0], mapSlice(g, func(u Undone) string { return u.Dir })
 		switch {
 		case b.hasFailed():
-			d.Line("%s: %s", joinFirst(dirs, dirsNamed), b.Notes[0])
+			d.Line("%s: %s", joinFirst(dirs, maxDirsNamed), b.Notes[0])
 			continue
 		case b.Unchanged && b.State == "": // the store has no backup of this repair
 			d.Line("Nothing to do: %s has changed nothing on %s.", b.RepairID,
-				joinFirst(dirs, dirsNamed))
+				joinFirst(dirs, maxDirsNamed))
 			continue
 		case b.Unchanged:
 			d.Line("Nothing to do: %s was undone before on %s.", b.RepairID,
-				joinFirst(dirs, dirsNamed))
+				joinFirst(dirs, maxDirsNamed))
 			for _, u := range g {
 				u.printNotes(d)
 			}
@@ -53,7 +53,7 @@ func UndoEnd(all []Undone) *console.Doc {
 				b.RepairID)
 		default:
 			d.Verdict(console.OK, "Undone and verified: %s are as they were before %s.",
-				joinFirst(dirs, dirsNamed), b.RepairID)
+				joinFirst(dirs, maxDirsNamed), b.RepairID)
 		}
 		for _, u := range g {
 			for _, p := range u.WrittenAgain {
@@ -64,7 +64,7 @@ func UndoEnd(all []Undone) *console.Doc {
 		}
 		if b.Earlier != "" {
 			d.Line("An earlier repair, %s, is still in place on %s.", b.Earlier,
-				joinFirst(dirs, dirsNamed))
+				joinFirst(dirs, maxDirsNamed))
 		}
 	}
 	return d
@@ -83,7 +83,7 @@ func DiscardEnd(all []Undone) *console.Doc {
 			}
 		}
 		if len(without) == len(g) {
-			d.Line("Nothing to do: %s has no backup of %s.", joinFirst(without, dirsNamed),
+			d.Line("Nothing to do: %s has no backup of %s.", joinFirst(without, maxDirsNamed),
 				g[0].RepairID)
 		} else {
 			d.Line("Deleted the backup of %s: %s, %s.", g[0].RepairID,
