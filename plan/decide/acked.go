@@ -15,14 +15,14 @@ import (
 // store 1 loses the entry. Store 2 still has it, but with the commit index 7. Stores 1 and 3 could
 // now elect a leader that overwrites entry 8.
 
-// findForgetful returns the forgetful stores: those that have lost entries of at least one raft
+// findStoresThatLostEntries returns the stores that have lost entries of at least one raft
 // log. All logs of a store share their files. So on such a store, even a log that looks intact may
 // lack its last entries.
-func findForgetful(reports plan.Input) map[uint64]bool {
-	forgetful := map[uint64]bool{}
+func findStoresThatLostEntries(reports plan.Input) map[uint64]bool {
+	stores := map[uint64]bool{}
 	for _, s := range reports.Stores {
 		if s.HasLogDamage() {
-			forgetful[s.StoreID] = true
+			stores[s.StoreID] = true
 		}
 	}
 	// A store can also lose entries without a damaged file. Two signs show that.
@@ -31,26 +31,26 @@ func findForgetful(reports plan.Input) map[uint64]bool {
 			// The first sign: the log ends before its own commit index. That proves nothing while
 			// the replica applies a snapshot.
 			if p.State != raftstate.Applying && p.Commit > p.Last {
-				forgetful[p.StoreID] = true
+				stores[p.StoreID] = true
 			}
 			// The second sign: a log is too short for a merge. Only CommitMerge has a Source.
 			for _, g := range p.Log {
 				if g.Admin != nil && g.Admin.Source != nil {
-					addForgetfulSources(forgetful, reports.Peers, g.Admin)
+					addStoresWithShortSourceLog(stores, reports.Peers, g.Admin)
 				}
 			}
 		}
 	}
-	return forgetful
+	return stores
 }
 
-// addForgetfulSources adds each store on which the source region of a merge has lost log entries.
-// merge is the CommitMerge command, and peers are the replicas of all regions.
+// addStoresWithShortSourceLog adds each store on which the source region of a merge has lost log
+// entries. merge is the CommitMerge command, and peers are the replicas of all regions.
 //
 // The command carries the last entries of the source, for example 21 to 25. The leader omits the
 // entries up to 20 only because all peers have acknowledged them. So a peer whose log now ends at
 // 18 has lost two entries. LacksMerge tests for such a short log.
-func addForgetfulSources(forgetful map[uint64]bool, peers []*plan.PeerReport,
+func addStoresWithShortSourceLog(stores map[uint64]bool, peers []*plan.PeerReport,
 	merge *raftstate.Admin) {
 	i := firstPeer(peers, merge.Source.ID)
 	for ; i < len(peers) && peers[i].RegionID == merge.Source.ID; i++ {
@@ -60,7 +60,7 @@ func addForgetfulSources(forgetful map[uint64]bool, peers []*plan.PeerReport,
 		q, listed := merge.Source.PeerOn(p.StoreID)
 		wasMember := listed && q.ID == own.ID
 		if wasMember && p.Live() && p.LacksMerge(merge) {
-			forgetful[p.StoreID] = true
+			stores[p.StoreID] = true
 		}
 	}
 }
@@ -85,13 +85,13 @@ func (in *input) ackedEnd(p *plan.PeerReport, peers []*plan.PeerReport) (index, 
 		return s != nil && s.Damaged && g.peerOn(q.StoreID) == nil
 	}
 	// Stop if p has no later entries, or if the repair cannot apply all of them.
-	if end <= index || reachOf(p, index) < end {
+	if end <= index || replayableEnd(p, index) < end {
 		return index, term
 	}
 	// If a majority has the entries (index, end], raft elects only a leader that has them. That
 	// fails if a store has lost entries or a replica. It also fails if p has gaps (Gaps is their
 	// reason): the plan deletes such a replica, so it does not vote.
-	raftKeepsThem := p.Gaps == "" && len(in.forgetful) == 0 &&
+	raftKeepsThem := p.Gaps == "" && len(in.storeLostEntries) == 0 &&
 		!slices.ContainsFunc(p.Region.Peers, wiped)
 	// If another log ends in a later term, the leader of that term has decided about the entries.
 	hasNewerLeader := func(o *plan.PeerReport) bool {
@@ -112,9 +112,9 @@ func (in *input) ackedEnd(p *plan.PeerReport, peers []*plan.PeerReport) (index, 
 			return wiped(q) || (storeLost && p.Gaps != "")
 		}
 		if last, _ := o.LogEnd(); last < end {
-			return in.forgetful[q.StoreID] // its store may have lost the entries
+			return in.storeLostEntries[q.StoreID] // its store may have lost the entries
 		}
-		return sameLog(p, o, end)
+		return logsMayAgree(p, o, end)
 	}
 	if plan.Quorum(in.Latest(peers), mayHaveHadThem) {
 		return end, endTerm

@@ -13,26 +13,25 @@ import (
 // planChanges turns the diagnosis into actions for each store. commits are the locks to commit, by
 // the start key of their piece.
 //
-// A group is the surviving replicas of one region. keys divides the key space into pieces, and
-// names the newest replica of each piece. health says which regions are "touched": the plan must
-// change them, for example because they have lost their quorum. There are four cases:
-//   - A touched region keeps a piece: rewrite rebuilds the region from its best replica.
-//   - A touched region keeps no piece: retire destroys its replicas.
-//   - A region is not touched: leaveAlone handles only its harmful replicas.
-//   - No region keeps a piece: fillHole or createFrom makes a new region for these keys.
+// There are four cases:
+//   - A region that needs a repair keeps a piece: rewrite rebuilds the region from its best
+//     replica.
+//   - A region that needs a repair keeps no piece: retire destroys its replicas.
+//   - A region needs no repair: removeHarmfulReplicas handles only its harmful replicas.
+//   - A piece is kept by no region: fillHole or createFrom makes a new region for these keys.
 func planChanges(replicas *replicaSet, keys *keyMap, health *diagnosis,
 	commits map[string][]plan.LockCommit, n *notes) (*changes, *effects) {
 	cp := newChangePlanner(replicas, keys, health, commits, n)
-	// Count the touched regions, to allocate their list only once.
-	touched := 0
+	// Count the regions to repair, to allocate their list only once.
+	toRepair := 0
 	for i := range replicas.groups {
-		touched += plan.Btoi(health.of(&replicas.groups[i]).touched)
+		toRepair += plan.Btoi(health.of(&replicas.groups[i]).needsRepair)
 	}
-	cp.changes.regions = slices.Grow(cp.changes.regions, touched)
+	cp.changes.regions = slices.Grow(cp.changes.regions, toRepair)
 	// The rewrites come first. They may apply merges, and retire must know the sources of these
 	// merges (cp.sourceMerges).
 	needsRewrite := func(g *group) bool {
-		return health.of(g).touched && keys.shareOf(g).keeps != nil
+		return health.of(g).needsRepair && keys.shareOf(g).keptPiece != nil
 	}
 	for i := range replicas.groups {
 		if g := &replicas.groups[i]; needsRewrite(g) {
@@ -43,14 +42,13 @@ func planChanges(replicas *replicaSet, keys *keyMap, health *diagnosis,
 		switch g := &replicas.groups[i]; {
 		case len(g.peers) == 0 || needsRewrite(g):
 			// The region has no live replica, or the loop above has rewritten it.
-		case health.of(g).touched:
+		case health.of(g).needsRepair:
 			cp.retire(g)
 		default:
-			cp.leaveAlone(g)
+			cp.removeHarmfulReplicas(g)
 		}
 	}
-	// Create regions for the pieces that no existing region keeps. x.p is the newest replica of a
-	// piece, and x.g its region. Both exist only if x.claim is not nil.
+	// Create regions for the pieces that no existing region keeps.
 	for i, x := range keys.pieces {
 		switch {
 		case x.packed:
@@ -59,9 +57,9 @@ func planChanges(replicas *replicaSet, keys *keyMap, health *diagnosis,
 			// The plan is for one store alone, and other stores have these keys.
 		case x.claim == nil:
 			cp.fillHole(i)
-		case keys.shareOf(x.g).keeps == &keys.pieces[i]:
+		case keys.shareOf(x.group).keptPiece == &keys.pieces[i]:
 			// The region of the replica keeps these keys.
-		case health.of(x.g).touched || health.usedElsewhere[x.p]:
+		case health.of(x.group).needsRepair || health.feedsNewRegion[x.replica]:
 			// The replica has the newest rows of the piece, but its region does not keep them. A
 			// new region takes the rows over.
 			cp.createFrom(x)
@@ -76,10 +74,10 @@ func planChanges(replicas *replicaSet, keys *keyMap, health *diagnosis,
 	return cp.changes, cp.effects
 }
 
-// leaveAlone handles regions that need no repair. It destroys only the peers that must not stay.
-// Examples are a peer that keeps TiKV from starting, and one whose data are used for another
-// region.
-func (cp *changePlanner) leaveAlone(g *group) {
+// removeHarmfulReplicas handles regions that need no repair. It destroys only the peers that must
+// not stay. Examples are a peer that keeps TiKV from starting, and one whose data are used for
+// another region.
+func (cp *changePlanner) removeHarmfulReplicas(g *group) {
 	// A region is obsolete if newer regions have all its keys.
 	if !cp.health.of(g).obsolete {
 		cp.changes.healthy++
@@ -99,7 +97,7 @@ func (cp *changePlanner) leaveAlone(g *group) {
 	// Even such a region can lose data: rows that only replicas from before an earlier repair have,
 	// and records that all its replicas lack alike.
 	cp.noteOldReplicas(g)
-	cp.noteAlike(g)
+	cp.keepEquallyDamaged(g)
 	latest := *cp.Latest(g.peers)
 	// Stores that have yet to apply a split could create this region with an old peer list, and
 	// elect a second leader. Tombstones on these stores prevent that.
@@ -123,7 +121,7 @@ func (cp *changePlanner) leaveAlone(g *group) {
 		isUnlisted := slices.Contains(unlisted, p)
 		inSecondGroup := isUnlisted && unlistedCanElect
 		abandoned := cp.Abandoned(p.StoreID) && (cp.health.of(g).obsolete || isUnlisted)
-		if inSecondGroup || isLeftover(g, p) || abandoned {
+		if inSecondGroup || isLeftByInterruptedRepair(g, p) || abandoned {
 			cp.destroyPeer(p,
 				"it had been removed from the region, and could start as a second group",
 				withoutPeerOn(&latest, p.StoreID))
@@ -146,7 +144,7 @@ func (cp *changePlanner) leaveAlone(g *group) {
 // is damaged, and p can safely forget that log, the plan empties the log. Otherwise the plan
 // destroys p, and the region goes on with its other replicas.
 func (cp *changePlanner) replace(g *group, p *plan.PeerReport) {
-	if cp.health.needsNoLog(g, p) {
+	if cp.health.mayDropLog(g, p) {
 		cp.emptyLog(g, p, p.Applied)
 		return
 	}
@@ -156,7 +154,7 @@ func (cp *changePlanner) replace(g *group, p *plan.PeerReport) {
 	cp.destroyPeer(p, why, *p.Region)
 	rp := cp.health.regionPlan(g, plan.DecisionHealthy)
 	rp.Reason = "one of its replicas is destroyed: " + why
-	rp.Cause = cp.health.countReplicas(g, plan.CauseBadReplica)
+	rp.Cause = cp.health.causeWithCounts(g, plan.CauseBadReplica)
 	rp.New, rp.Loss, rp.CopyBytes = rp.Old, plan.Loss{Certainty: plan.LossNone}, p.Bytes
 	rp.Survivors[slices.Index(g.peers, p)].Why = why
 	cp.changes.regions = append(cp.changes.regions, rp)
@@ -165,19 +163,19 @@ func (cp *changePlanner) replace(g *group, p *plan.PeerReport) {
 // retire destroys all replicas of a region if newer regions have its keys, or if no replica is
 // usable.
 func (cp *changePlanner) retire(g *group) {
-	// First explain the decision. covered means that the region began empty, as after tikv-ctl's
-	// recreate-region, and gives its keys back to an older region.
+	// First explain the decision. A region gives its keys back if it began empty, as after
+	// tikv-ctl's recreate-region.
 	rp := cp.health.regionPlan(g, plan.DecisionSuperseded)
 	rp.Loss.Certainty = plan.LossNone
 	rp.Reason = "newer regions hold its keys"
-	lostKeysToNewer := g.best != nil && !cp.keys.shareOf(g).covered
+	lostKeysToNewer := g.best != nil && !cp.keys.shareOf(g).givesKeysBack
 	if cp.health.of(g).whyUnhealthy == "" || lostKeysToNewer {
 		rp.Cause = plan.Cause{Kind: plan.CauseSuperseded}
 	}
 	if g.best == nil { // no replica is usable
 		rp.Decision, rp.Reason = plan.DecisionRemoved,
 			cmp.Or(cp.health.of(g).whyUnhealthy, rp.Reason)
-	} else if cp.keys.shareOf(g).covered {
+	} else if cp.keys.shareOf(g).givesKeysBack {
 		rp.Reason = "older replicas get its keys back"
 	}
 	if cp.keys.shareOf(g).losesRows {

@@ -13,12 +13,12 @@ import (
 func (dg *diagnosis) causeOf(g *group) (plan.Cause, string) {
 	switch {
 	case dg.of(g).whyUnhealthy != "" && dg.of(g).cause == plan.CauseNoQuorum:
-		return dg.countReplicas(g, dg.of(g).cause), dg.of(g).whyUnhealthy
+		return dg.causeWithCounts(g, dg.of(g).cause), dg.of(g).whyUnhealthy
 	case dg.of(g).whyUnhealthy != "":
 		return plan.Cause{Kind: dg.of(g).cause}, dg.of(g).whyUnhealthy
 	case dg.replicas.winners[g.id] != 0:
 		return plan.Cause{Kind: plan.CauseByHand}, "--winner names the copy to keep"
-	case dg.of(g).commits:
+	case dg.of(g).commitsLocks:
 		return plan.Cause{Kind: plan.CauseCommit},
 			"it has the primary key of a transaction that clients could not finish"
 	case dg.rewinds():
@@ -28,7 +28,7 @@ func (dg *diagnosis) causeOf(g *group) (plan.Cause, string) {
 		"a split or a merge ties it to a region that is repaired"
 }
 
-// countReplicas returns a cause of the given kind, for a message such as "2 of 3 replicas are
+// causeWithCounts returns a cause of the given kind, for a message such as "2 of 3 replicas are
 // lost". It puts each peer that cannot vote into one of three counts:
 //   - Lost: its store has no report, or was given up earlier.
 //   - Damaged: the plan must delete its replica, or its data are unusable. A witness, and a peer
@@ -36,7 +36,7 @@ func (dg *diagnosis) causeOf(g *group) (plan.Cause, string) {
 //   - Absent: any other reason. For example, the store has no replica of the region.
 //
 // If --tombstone or --recreate names a replica, the result is CauseByHand without counts.
-func (dg *diagnosis) countReplicas(g *group, kind plan.CauseKind) plan.Cause {
+func (dg *diagnosis) causeWithCounts(g *group, kind plan.CauseKind) plan.Cause {
 	peers := dg.Latest(g.peers).Peers
 	c := plan.Cause{Kind: kind, Replicas: len(peers)}
 	for _, q := range peers {
@@ -47,12 +47,12 @@ func (dg *diagnosis) countReplicas(g *group, kind plan.CauseKind) plan.Cause {
 			c.Lost++
 		case p != nil && dg.isNamedByHand(p):
 			return plan.Cause{Kind: plan.CauseByHand}
-		case p != nil && dg.usedElsewhere[p]:
+		case p != nil && dg.feedsNewRegion[p]:
 			// A new region takes its data. mustDelete is true for it, too, but it is not damaged.
 			c.Absent++
 		case p != nil && dg.mustDelete(p), unusable:
 			c.Damaged++
-		case !dg.isAlive(g, q):
+		case !dg.countsForQuorum(g, q):
 			c.Absent++
 		}
 	}

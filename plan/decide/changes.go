@@ -22,8 +22,9 @@ type changes struct {
 	healthy int
 	// oldReplicas has, for each store, the regions that have gone on without its replica.
 	oldReplicas map[uint64][]uint64
-	// kept are the damaged replicas that mend keeps, although their regions have other peers.
-	kept []plan.KeptReplica
+	// keptDamaged are the damaged replicas that mend keeps, although their regions have other
+	// peers.
+	keptDamaged []plan.KeptReplica
 	// lastID is the last id that newID has given to a region or a peer; 0: none.
 	lastID uint64
 }
@@ -33,8 +34,8 @@ type changes struct {
 type effects struct {
 	// destroyed has the replicas that get a tombstone.
 	destroyed map[*plan.PeerReport]bool
-	// lacking has the stores with a kept replica that may have lost records for good.
-	lacking map[uint64]bool
+	// storeLacksRecords has the stores with a kept replica that may have lost records for good.
+	storeLacksRecords map[uint64]bool
 	// lostEntries has the committed log entries that the kept replica of a region lacks.
 	lostEntries map[*group][]plan.LostEntries
 	// joins has the regions whose replica takes rows from other replicas.
@@ -59,11 +60,14 @@ type effects struct {
 type changePlanner struct {
 	// Its arguments.
 	*input
-	replicas *replicaSet                  // the surviving replicas of each region, and the best one
-	keys     *keyMap                      // the key space, divided into pieces
-	health   *diagnosis                   // which regions to change, and which replicas to delete
-	commits  map[string][]plan.LockCommit // the locks to commit, by the start key of their piece
-	notes    *notes                       // collects problems and questions
+	// The surviving replicas of each region, and the best one.
+	replicas *replicaSet
+	keys     *keyMap // the key space, divided into pieces
+	// Which regions to change, and which replicas to delete.
+	health *diagnosis
+	// The locks to commit, by the start key of their piece.
+	locksToCommit map[string][]plan.LockCommit
+	notes         *notes // collects problems and questions
 
 	// Its results.
 	changes *changes
@@ -79,21 +83,22 @@ type changePlanner struct {
 func newChangePlanner(replicas *replicaSet, keys *keyMap, health *diagnosis,
 	commits map[string][]plan.LockCommit, n *notes) *changePlanner {
 	return &changePlanner{
-		input: replicas.input, replicas: replicas, keys: keys, health: health, commits: commits,
-		notes: n,
+		input: replicas.input, replicas: replicas, keys: keys, health: health,
+		locksToCommit: commits,
+		notes:         n,
 		changes: &changes{
 			actions:     map[uint64][]plan.Action{},
 			healthy:     replicas.reports.Packed.Len(),
 			oldReplicas: map[uint64][]uint64{},
 		},
 		effects: &effects{
-			destroyed:   map[*plan.PeerReport]bool{},
-			lacking:     map[uint64]bool{},
-			lostEntries: map[*group][]plan.LostEntries{},
-			joins:       map[*group]bool{},
-			adopted:     map[string][]orphans{},
-			gainsRows:   map[string]bool{},
-			stale:       map[string]bool{},
+			destroyed:         map[*plan.PeerReport]bool{},
+			storeLacksRecords: map[uint64]bool{},
+			lostEntries:       map[*group][]plan.LostEntries{},
+			joins:             map[*group]bool{},
+			adopted:           map[string][]orphans{},
+			gainsRows:         map[string]bool{},
+			stale:             map[string]bool{},
 		},
 		sourceMerges: map[plan.RegionStore]sourceMerge{},
 	}

@@ -14,7 +14,7 @@ import (
 // raised the safe point to 11:00. A rewind to 9:59 may still be safe. So the planner asks the
 // stores whether their files have traces of a GC since T.
 
-func (rv *review) collectedQuestion(at mvcc.TS) *plan.Question {
+func (rv *review) gcTracesQuestion(at mvcc.TS) *plan.Question {
 	return plan.AskCollected.Pose(fmt.Sprintf("collected-%s", at), rv.StoreIDs(),
 		"whether GC has deleted versions since "+at.String(), plan.TimeQuery{At: at})
 }
@@ -41,7 +41,7 @@ func (rv *review) checkGC() (collected bool) {
 			return s.Earlier != nil && s.Earlier.Collected
 		})
 	}
-	q := rv.collectedQuestion(at)
+	q := rv.gcTracesQuestion(at)
 	// The schema at T tells which tables and indexes the affected keys belong to.
 	schema := rv.askSchema(at, answerOptional)
 	if !rv.isAnswered(q) {
@@ -49,10 +49,10 @@ func (rv *review) checkGC() (collected bool) {
 		rv.notes.pose(q, waitForAnswer)
 		return false
 	}
-	g := rv.newGCCheck(rv.Answers(q.ID), schema)
-	lostData := g.addLosses() // names the affected tables, indexes or keys; "" if there are none
+	gc := rv.newGCCheck(rv.Answers(q.ID), schema)
+	lostData := gc.addLosses() // names the affected tables, indexes or keys; "" if there are none
 	p := &problem.SafePointAboveT{T: at, SafePoint: safePoint, Data: lostData}
-	p.Trace, p.Stores = g.worstTrace()
+	p.Trace, p.Stores = gc.worstTrace()
 	switch {
 	case !cutOff:
 		// Package cluster has reported the problem.
@@ -77,14 +77,14 @@ func (rv *review) checkGC() (collected bool) {
 // worstTrace returns the strongest trace of GC, and the stores that have it. From weak to strong:
 // no trace, GC cannot be ruled out, the files show possible work of GC (Seen), and destroyed
 // ranges.
-func (g *gcCheck) worstTrace() (worst problem.GCTrace, stores []uint64) {
+func (gc *gcCheck) worstTrace() (worst problem.GCTrace, stores []uint64) {
 	rank := func(t problem.GCTrace) int {
 		return plan.Btoi(t != problem.GCNone) + plan.Btoi(t.Seen()) +
 			plan.Btoi(t == problem.GCDestroyed)
 	}
 	worst = problem.GCNone
-	for _, store := range g.StoreIDs() {
-		switch t := g.traces[store]; {
+	for _, store := range gc.StoreIDs() {
+		switch t := gc.traces[store]; {
 		case rank(t) > rank(worst):
 			worst, stores = t, []uint64{store}
 		case t == worst && t != problem.GCNone:

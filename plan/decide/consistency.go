@@ -14,9 +14,6 @@ import (
 // and if not, which T would help? For example, the kept replica of one region ends at 10:00, and
 // that of another at 10:05. A transaction of 10:03 with keys in both is torn. A rewind to before
 // 10:00 deletes it. consistent.Find computes that consistent time: see docs/consistency.md.
-//
-// A piece x is a key range, and x.p is the replica that serves it after the repair. If x.claim is
-// nil, the piece has no replica.
 
 // judgeConsistency returns the verdict on transactions, and the doubts behind it: the key ranges
 // that may lack their last writes. It combines the results of three earlier steps:
@@ -39,18 +36,18 @@ func (rv *review) judgeConsistency(counterLags lags) (*plan.Consistency, []doubt
 	// The verdict is about the time of the result: T, or without a rewind the end of time.
 	resultTS := cmp.Or(rv.opt.ToTS, mvcc.MaxTS-1)
 	verdict := &plan.Consistency{TS: reached.TS, Newest: evidence.Newest, Proven: reached.Proven,
-		Incomplete: rv.Tables(incomplete), GivenUp: rv.Tables(rv.chosenKeys()),
+		Incomplete: rv.Tables(incomplete), GivenUp: rv.Tables(rv.disputedKeys()),
 		// A store has yet to answer a question about a transaction.
-		Unanswered: rv.txns.evidence.open,
+		Unanswered: rv.txns.evidence.unanswered,
 		// A replica may lag, and the report of an older release lacks the evidence to tell.
 		OldVersion: !rv.HasActivity() && rv.ends.mayLag(),
 		// GC may have deleted versions that were visible at T.
 		Collected: rv.checkGC(),
 		// The committed transactions whose locks the plan cannot commit, and does commit.
-		Stuck: rv.txns.stuck, Completed: rv.txns.completed}
+		Stuck: rv.txns.stuckCount, Completed: rv.txns.completedCount}
 	// curable is the oldest commit_ts of the torn transactions that an earlier T would delete.
 	curable := rv.countTears(verdict, resultTS)
-	if inherited := rv.inheritDoubts(verdict, resultTS); inherited != 0 {
+	if inherited := rv.addEarlierRepairDoubts(verdict, resultTS); inherited != 0 {
 		curable = min(cmp.Or(curable, inherited), inherited)
 	}
 	// Tell the operator which lag has determined the consistent time.
@@ -80,7 +77,7 @@ func (rv *review) judgeConsistency(counterLags lags) (*plan.Consistency, []doubt
 		}
 	}
 	// List the tables of the doubts in the verdict, by how likely they are to lag.
-	rv.nameDoubts(verdict, reached, doubts)
+	rv.classifyDoubts(verdict, reached, doubts)
 	// The chosen T leaves torn transactions that an earlier T would avoid. The rewind of one store
 	// (Alone) cannot judge that, because it does not see the keys of the other stores.
 	if rv.rewinds() && curable != 0 && !rv.Alone() {
@@ -101,8 +98,9 @@ func (rv *review) judgeConsistency(counterLags lags) (*plan.Consistency, []doubt
 	return verdict, doubts
 }
 
-// chosenKeys returns the keys at which replicas differ or may differ, and no majority has decided.
-func (rv *review) chosenKeys() (keys []plan.Span) {
+// disputedKeys returns the keys at which replicas differ or may differ, and no majority has
+// decided.
+func (rv *review) disputedKeys() (keys []plan.Span) {
 	for _, f := range rv.notes.losses {
 		switch f.Cause {
 		case plan.LossDisputed, plan.LossChosen, plan.LossDeleted:
@@ -116,7 +114,7 @@ func (rv *review) chosenKeys() (keys []plan.Span) {
 // incomplete are the spans that may lack rows of any age, so that no choice of T helps them.
 func (rv *review) evidenceOfTime(lags lags) (e *consistent.Evidence, incomplete []plan.Span) {
 	e = &consistent.Evidence{Newest: rv.newestCommit(), Stores: rv.ends.stores,
-		Behind:    rv.ends.behind,
+		Behind:    rv.ends.laggingReplicas,
 		Undecided: rv.txns.undecided}
 	// If an entire site of DR Auto-Sync has survived, PD may know a time up to which it is
 	// complete.
@@ -134,8 +132,9 @@ func (rv *review) evidenceOfTime(lags lags) (e *consistent.Evidence, incomplete 
 			incomplete = append(incomplete, x.span())
 			continue
 		}
-		lacksRecords := rv.effects.lacking[x.p.StoreID] && rv.replicas.hasGaps(x.p)
-		if lacksRecords || rv.hasLogHoles(x.p) {
+		lacksRecords := rv.effects.storeLacksRecords[x.replica.StoreID] &&
+			rv.replicas.hasGaps(x.replica)
+		if lacksRecords || rv.hasLogHoles(x.replica) {
 			incomplete = append(incomplete, x.span())
 		}
 		if r, mayLag := rv.rangeAt(x, lags[x], e.Newest); mayLag {
@@ -156,18 +155,18 @@ func (rv *review) countTears(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS) 
 	torn, regions := map[mvcc.TS]bool{}, map[*piece]bool{}
 	var keys []plan.Span
 	for _, missing := range rv.txns.tears {
-		// A tear is one key that a committed transaction has written, and that the piece missing.in
+		// A tear is one key that a committed transaction has written, and that its piece
 		// lacks. If the repair adds rows to that piece, these may include the key.
-		if missing.commit > at || rv.effects.gainsRows[string(missing.in.start)] {
+		if missing.commitTS > at || rv.effects.gainsRows[string(missing.piece.start)] {
 			continue
 		}
 		key := mvcc.EncodeBytes(nil, missing.key)
 		keys = append(keys, plan.Span{Start: key, End: append(key, 0)})
-		torn[missing.start] = true
-		c.TornSince = min(cmp.Or(c.TornSince, missing.commit), missing.commit)
-		regions[missing.in] = true
-		if missing.in.claim != nil {
-			curable = min(cmp.Or(curable, missing.commit), missing.commit)
+		torn[missing.startTS] = true
+		c.TornSince = min(cmp.Or(c.TornSince, missing.commitTS), missing.commitTS)
+		regions[missing.piece] = true
+		if missing.piece.claim != nil {
+			curable = min(cmp.Or(curable, missing.commitTS), missing.commitTS)
 		}
 	}
 	c.Torn, c.TornIn = len(torn), rv.Tables(keys)
@@ -175,12 +174,12 @@ func (rv *review) countTears(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS) 
 	return curable
 }
 
-// inheritDoubts adds the verdict of the last repair to c, if TiKV has not run since. That repair
-// has removed evidence, such as the lost peers. So the stores now look better than they are.
+// addEarlierRepairDoubts adds the verdict of the last repair to c, if TiKV has not run since. That
+// repair has removed evidence, such as the lost peers. So the stores now look better than they are.
 //
-// That repair may have left torn transactions that an earlier T would delete. inheritDoubts then
-// returns their oldest commit_ts, and otherwise 0.
-func (rv *review) inheritDoubts(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS) {
+// That repair may have left torn transactions that an earlier T would delete.
+// addEarlierRepairDoubts then returns their oldest commit_ts, and otherwise 0.
+func (rv *review) addEarlierRepairDoubts(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS) {
 	for _, s := range rv.reports.Stores {
 		earlier := s.Earlier
 		if earlier == nil {
@@ -241,15 +240,15 @@ func (rv *review) rangeAt(x *piece, lag, newest mvcc.TS) (consistent.Range, bool
 		return r, false
 	}
 	activity := rv.replicas.activity(x)
-	r.Replica = replicaEnd(x.p, activity)
+	r.Replica = replicaEnd(x.replica, activity)
 	// CutOff is the suspicion that a log ends amid writes. It also applies if the replica was busy,
 	// and an unapplied split gives these keys to a child region. Their later writes are in the log
 	// of the child.
-	if activity.Busy && x.child {
+	if activity.Busy && x.isSplitChild {
 		r.CutOff = true
 	}
 	// Locked is the oldest commit of which the replica has only the lock.
-	r.Lacks, r.Locked = lag, rv.txns.locked[x]
+	r.Lacks, r.Locked = lag, rv.txns.oldestLockOnlyCommit[x]
 	// One site of DR Auto-Sync is left, and the other site may have committed without it.
 	async := site != nil && site.DRState != "sync" && r.Closed != mvcc.MaxTS
 	// If the replica lacks committed entries, estimate since when. r.Mark is its newest timestamp.
@@ -260,14 +259,14 @@ func (rv *review) rangeAt(x *piece, lag, newest mvcc.TS) (consistent.Range, bool
 	// (not Quiet).
 	lacksEntries := rv.ends.lacksCommitted(x)
 	writtenRecently := r.Mark >= consistent.Before(newest, consistent.Reach)
-	cutFromOtherSite := async && !x.p.Quiet()
+	cutFromOtherSite := async && !x.replica.Quiet()
 	if lacksEntries && writtenRecently {
 		r.Short = true
 	} else if r.Lacks == 0 && (lacksEntries || cutFromOtherSite) {
 		r.Lacks = newest
 	}
-	for _, p := range x.g.peers {
-		if p != x.p {
+	for _, p := range x.group.peers {
+		if p != x.replica {
 			r.Others = append(r.Others, p.StoreID)
 		}
 	}

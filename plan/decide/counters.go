@@ -20,8 +20,7 @@ import (
 // (the first and the last row) of the keys above that id. If the last row has the id 30412, the
 // counter is behind, and the operator gets SQL that raises it.
 //
-// A piece is a key range that the plan takes from one replica, piece.p. The result is the data
-// after the repair.
+// "The result" means the data after the repair.
 
 // maxCounterSeeks limits the spans that the stores must search. Random shard bits above an id
 // (SHARD_ROW_ID_BITS, AUTO_RANDOM) scatter the keys. So a table needs one span for each shard of
@@ -57,7 +56,7 @@ type tableCounter struct {
 	// value is the highest id that the counter has given out. addTable sets all fields but hasMax.
 	value    uint64
 	written  mvcc.TS // when the counter got its value
-	home     *piece  // has the key that stores the counter
+	piece    *piece  // has the key that stores the counter
 	from, to int     // counterCheck.spans[from:to] are the keys of the ids above value
 	skipped  bool    // not searched: no key begins with the id, or it needs too many spans
 	// hasMax: a row has the highest possible id. No statement raises a counter above it.
@@ -132,7 +131,7 @@ func (c *counterCheck) seekBelowMax(edges []plan.Edges) bool {
 				continue
 			}
 			counter.hasMax = true
-			c.noteLag(counter.home, c.raisedBy(edges[at]))
+			c.noteLag(counter.piece, c.raisedBy(edges[at]))
 			below := c.spans[at]
 			below.End = mvcc.EncodeBytes(nil, counter.FirstKey(last))
 			places = append(places, at)
@@ -164,11 +163,11 @@ func (rv *review) doubtsCountersIn(s plan.Span) bool {
 // doubtsCountersOf tells whether the result may lack a write to a counter in a piece.
 func (rv *review) doubtsCountersOf(x *piece) bool {
 	if m := rv.opt.Mend; m != nil { // mend deletes a shared replica, or leaves it to recover
-		if x.claim == nil || x.p.StoreID != m.Store || hasOtherPeers(x.p) {
+		if x.claim == nil || x.replica.StoreID != m.Store || hasOtherPeers(x.replica) {
 			return false
 		}
 		// The only replica has gaps, stops TiKV, or may lack the end of its log.
-		return x.p.Gaps != "" || x.p.Stops() != "" || rv.Store(m.Store).LogCut
+		return x.replica.Gaps != "" || x.replica.Stops() != "" || rv.Store(m.Store).LogCut
 	}
 	if x.claim == nil { // the piece has no replica
 		return true
@@ -176,7 +175,7 @@ func (rv *review) doubtsCountersOf(x *piece) bool {
 	// The replica counts as complete up to the later of two times: the one that the surviving
 	// voters prove, and its own newest timestamp (Mark). lastTS is T, or MaxTS without a rewind.
 	mayEndEarly := max(rv.ends.completeUntil(x), rv.replicas.activity(x).Mark) < rv.lastTS()
-	return mayEndEarly || rv.hasLogHoles(x.p) || rv.replicas.hasGaps(x.p)
+	return mayEndEarly || rv.hasLogHoles(x.replica) || rv.replicas.hasGaps(x.replica)
 }
 
 // addTable adds the keys of a table that have ids above its counters.
@@ -199,8 +198,8 @@ func (c *counterCheck) addTable(t *plan.SchemaTable) {
 			}
 		}
 		// Without an import, a counter is right if the piece that stores it lacks no write.
-		counter.home = c.review.keys.pieceOf(autoID.Key(db, t.ID))
-		if !imported && !c.review.doubtsCountersOf(counter.home) {
+		counter.piece = c.review.keys.pieceOf(autoID.Key(db, t.ID))
+		if !imported && !c.review.doubtsCountersOf(counter.piece) {
 			continue
 		}
 		// Add one span for each shard of each partition. A global index has the id of the table.
@@ -269,7 +268,7 @@ func (c *counterCheck) checkTables(edges []plan.Edges) {
 		unsure := x.skipped
 		for _, e := range edges[x.from:x.to] {
 			found.Highest, unsure = max(found.Highest, x.Of(e.Last.Key)), unsure || e.Unsure
-			c.noteLag(x.home, c.raisedBy(e))
+			c.noteLag(x.piece, c.raisedBy(e))
 		}
 		if unsure || x.hasMax {
 			c.Unchecked = append(c.Unchecked, found)

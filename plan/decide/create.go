@@ -26,7 +26,7 @@ import (
 // For example, region 7 has split [a, z) at m, and kept [m, z). The region of [a, m) is lost, but a
 // lagging replica of region 7 still has these keys. They become a new region on its store.
 func (cp *changePlanner) createFrom(x piece) {
-	replica, oldRegion := x.p, x.g
+	replica, oldRegion := x.replica, x.group
 	r := cp.newRegion(x.start, x.end, replica.StoreID)
 	why := fmt.Sprintf("store %d has these keys, as a part of region %d", replica.StoreID,
 		oldRegion.id)
@@ -93,7 +93,7 @@ func (cp *changePlanner) storeFor(at int) uint64 {
 	var stores []uint64
 	for _, i := range []int{at - 1, at + 1} {
 		if i >= 0 && i < len(cp.keys.pieces) && cp.keys.pieces[i].claim != nil {
-			stores = append(stores, cp.keys.pieces[i].p.StoreID)
+			stores = append(stores, cp.keys.pieces[i].replica.StoreID)
 		}
 	}
 	stores = append(stores, cp.StoreIDs()...)
@@ -120,7 +120,7 @@ func (cp *changePlanner) noteHole(r raftstate.Region, o orphans, answered bool) 
 		}
 		if cp.Store(s).RegionsLost {
 			hole.Lost = append(hole.Lost, s)
-			cp.effects.lacking[s] = true
+			cp.effects.storeLacksRecords[s] = true
 		}
 	}
 	cp.notes.addProblem(hole)
@@ -197,7 +197,7 @@ func (cp *changePlanner) create(rp plan.RegionPlan, a plan.Action) {
 		Truncated: raftstate.TruncatedState{Index: i, Term: t},
 		Last:      i, LastTerm: t, Commit: i, Term: t}
 	a.Kind, a.RegionID, a.Reason, a.New = plan.ActionCreate, rp.ID, rp.Reason, s
-	a.Commits = cp.commits[string(rp.New.StartKey)]
+	a.Commits = cp.locksToCommit[string(rp.New.StartKey)]
 	cp.addAction(rp.WinnerStore, a)
 	cp.changes.regions = append(cp.changes.regions, rp)
 }

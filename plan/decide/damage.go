@@ -36,12 +36,12 @@ func (cp *changePlanner) noteDamage(p *plan.PeerReport, o outcome, in plan.Span,
 		// loss is then no longer certain in three cases:
 		//   - The join repairs a part of the span, and all lost rows may have been there.
 		//   - The join brings more than half of the estimate, which may be all that was lost.
-		//   - Stores have yet to send their rows (waits).
+		//   - Stores have yet to send their rows.
 		brought := rowsIn(joined, missing)
 		d.Rows -= brought
 		partlyRepaired := !anyCovers(missing, span)
 		mostlyBrought := d.Rows < brought
-		waits := sources != nil && sources.waits
+		waits := sources != nil && sources.awaitsAnswers
 		if partlyRepaired || mostlyBrought || waits {
 			d.Certain, d.Rows = false, 0
 		}
@@ -54,27 +54,28 @@ func (cp *changePlanner) noteDamage(p *plan.PeerReport, o outcome, in plan.Span,
 }
 
 // stillMissing returns the parts of s that no other replica can repair, in the column family cf.
-// With anyCF, it looks at both the write records and the locks. If t is nil, it returns all of s.
+// With anyCF, it looks at both the write records and the locks. If join is nil, it returns all of
+// s.
 //
-// The replica t.from[i] repairs the keys at which it has all log entries (t.current[i]), and no
-// damage of its own.
-func (t *rowJoin) stillMissing(s plan.Span, cf string) []plan.Span {
+// The replica join.sources[i] repairs the keys at which it has all log entries
+// (join.upToDateSpans[i]), and no damage of its own.
+func (join *rowJoin) stillMissing(s plan.Span, cf string) []plan.Span {
 	if cf == anyCF {
-		return plan.Union(slices.Concat(t.stillMissing(s, plan.CFWrite),
-			t.stillMissing(s, plan.CFLock)))
+		return plan.Union(slices.Concat(join.stillMissing(s, plan.CFWrite),
+			join.stillMissing(s, plan.CFLock)))
 	}
 	missing := []plan.Span{s}
-	if t == nil {
+	if join == nil {
 		return missing
 	}
-	for i := range t.current {
+	for i := range join.upToDateSpans {
 		var damaged []plan.Span
-		for _, d := range t.from[i].Damages() {
+		for _, d := range join.sources[i].Damages() {
 			if d.CF == anyCF || d.CF == cf {
 				damaged = append(damaged, d.Span)
 			}
 		}
-		repaired := plan.Outside(t.current[i], damaged)
+		repaired := plan.Outside(join.upToDateSpans[i], damaged)
 		missing = plan.Outside(missing, repaired)
 	}
 	return missing
@@ -113,7 +114,7 @@ func (cp *changePlanner) joinAndNote(rp *plan.RegionPlan, p *plan.PeerReport, o 
 	}
 	stillLacks := cp.noteDamage(p, o, in, t, j)
 	if stillLacks {
-		cp.effects.lacking[p.StoreID] = true
+		cp.effects.storeLacksRecords[p.StoreID] = true
 		if l.Certainty == plan.LossNone {
 			l.Certainty = plan.LossPossible
 		}

@@ -62,7 +62,7 @@ func (dg *diagnosis) findUnbornRivals(g *group) []uint64 {
 			g.peerOn(q.StoreID) == nil
 	}
 	// Find that split among the unapplied entries of the parent regions.
-	for _, parent := range dg.replicas.splits {
+	for _, parent := range dg.replicas.splittingOrMerging {
 		if !dg.pendingReplicas[g.id][parent.StoreID] {
 			continue
 		}
@@ -98,7 +98,7 @@ func (cp *changePlanner) destroyPeer(p *plan.PeerReport, why string, record raft
 		Reason: why,
 		New:    plan.NewState{State: raftstate.Tombstone, Region: record}}
 	// If a new region takes over the rows of p, apply the log of p first, as far as possible.
-	if cp.health.usedElsewhere[p] {
+	if cp.health.feedsNewRegion[p] {
 		a.Apply = cp.planApply(p, cp.replicas.follow(p).index)
 	}
 	// If the plan applies a merge of p into another region, p must first apply its log up to the

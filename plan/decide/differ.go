@@ -21,8 +21,9 @@ import (
 // voteNotes is what a vote between replicas adds to the plan, besides the gaps of the losers.
 type voteNotes struct {
 	problems []problem.Problem
-	// choices are the keys at which the operator, or chance, decides between replicas that differ.
-	choices []loss.Finding
+	// undecidedKeys are the keys at which the operator, or chance, decides between replicas that
+	// differ.
+	undecidedKeys []loss.Finding
 }
 
 // withDifferences returns the input in which the replicas that the examination has found wrong have
@@ -60,8 +61,8 @@ func withDifferences(in plan.Input, opt plan.Options) (_ plan.Input, out voteNot
 	//
 	// refuted is a replica with an impossible index, such as applied index 9000 where all logs end
 	// at 50. A comparison at that index means nothing, so skip it, unless --winner names this
-	// replica. withoutWrongRecords deals with the replica.
-	refuted := refutedClaim(in, opt)
+	// replica. withWrongRecordsMarked deals with the replica.
+	refuted := replicaWithImpossibleIndex(in, opt)
 	var voted []plan.Difference
 	for _, d := range exam.Differences {
 		hasFalseIndex := refuted != nil && refuted.RegionID == d.Region &&
@@ -104,7 +105,7 @@ func winnerOf(d plan.Difference, opt plan.Options) uint64 {
 //
 // Normally, the losers are the replicas that contradict the majority. If there is no majority, or
 // the winner is outside of it, one replica counts as right, and all others lose.
-func (e *voteNotes) settle(d plan.Difference, peers []*plan.PeerReport, winner uint64) {
+func (vn *voteNotes) settle(d plan.Difference, peers []*plan.PeerReport, winner uint64) {
 	// d.Faults has the replicas that differ from the majority. A winner from within the majority
 	// changes nothing.
 	_, winnerIsOdd := d.Faults[winner]
@@ -119,7 +120,7 @@ func (e *voteNotes) settle(d plan.Difference, peers []*plan.PeerReport, winner u
 		if right == nil {
 			return // applyOverrides reports a winner without a replica
 		}
-		e.noteChoice(d, right, winner != 0)
+		vn.noteChoice(d, right, winner != 0)
 		named.Region = right.RegionID // --winner needs a region that a store has
 		faults = map[uint64]plan.ReplicaFault{}
 		if lacks := d.Faults[right.StoreID].Lacks; len(lacks) > 0 {
@@ -147,13 +148,13 @@ func (e *voteNotes) settle(d plan.Difference, peers []*plan.PeerReport, winner u
 	}
 	switch {
 	case winner != 0:
-		e.problems = append(e.problems,
+		vn.problems = append(vn.problems,
 			&problem.OddReplica{Replicas: named, Odd: losers, Replaced: true, Winner: winner})
 	case d.NoMajority:
-		e.problems = append(e.problems,
+		vn.problems = append(vn.problems,
 			&problem.NoMajority{Replicas: named, Kept: right.StoreID})
 	case len(d.Odd) > 0:
-		e.problems = append(e.problems, &problem.OddReplica{Replicas: d.Replicas, Odd: d.Odd,
+		vn.problems = append(vn.problems, &problem.OddReplica{Replicas: d.Replicas, Odd: d.Odd,
 			Replaced: true, Alone: d.Alone()})
 	}
 }
@@ -203,7 +204,7 @@ func rightReplica(d plan.Difference, peers []*plan.PeerReport, winner uint64) *p
 }
 
 // noteChoice notes that no majority stands behind the rows of the kept replica.
-func (e *voteNotes) noteChoice(d plan.Difference, kept *plan.PeerReport, byWinner bool) {
+func (vn *voteNotes) noteChoice(d plan.Difference, kept *plan.PeerReport, byWinner bool) {
 	keys := d.Disputed
 	// If the differing keys are unknown, or the region records differ, the entire range is in
 	// doubt.
@@ -211,7 +212,7 @@ func (e *voteNotes) noteChoice(d plan.Difference, kept *plan.PeerReport, byWinne
 		keys = []plan.Span{spanOf(kept.Region)}
 	}
 	for _, s := range keys {
-		e.choices = append(e.choices, undecidedKeys(s, byWinner))
+		vn.undecidedKeys = append(vn.undecidedKeys, undecidedKeys(s, byWinner))
 	}
 }
 

@@ -77,7 +77,7 @@ type object struct {
 // destroyedPart is the part of a plan.Destroyed in one object, or outside of all of them.
 type destroyedPart struct {
 	plan.Destroyed
-	in *object // nil: outside
+	object *object // nil: outside
 	// doubtful: no table of the schema at T has these keys, but GC may have deleted its schema.
 	doubtful bool
 }
@@ -85,22 +85,22 @@ type destroyedPart struct {
 // newGCCheck takes the traces of GC and the deleted key ranges from the answers of the stores to
 // plan.AskCollected. schema is the schema at T, and may be nil.
 func (rv *review) newGCCheck(answers []*plan.Answer, schema *plan.Schema) *gcCheck {
-	g := &gcCheck{review: rv, traces: map[uint64]problem.GCTrace{},
+	gc := &gcCheck{review: rv, traces: map[uint64]problem.GCTrace{},
 		gcMayHaveRun: map[uint64]bool{},
 		schema:       schema, objects: objectsOf(schema), remains: map[int64]bool{}}
 	// Note each store's trace of GC. Without a search, the lack of a trace proves nothing.
 	for _, a := range answers {
 		collected := plan.AskCollected.Value(a)
-		g.traces[a.StoreID] = collected.Trace
+		gc.traces[a.StoreID] = collected.Trace
 		if collected.Trace == problem.GCNone && !collected.Searched {
-			g.traces[a.StoreID] = problem.GCUnsearched
+			gc.traces[a.StoreID] = problem.GCUnsearched
 		}
-		g.gcMayHaveRun[a.StoreID] = g.traces[a.StoreID] != problem.GCNone
-		g.schemaInDoubt = g.schemaInDoubt || collected.Trace.Seen()
+		gc.gcMayHaveRun[a.StoreID] = gc.traces[a.StoreID] != problem.GCNone
+		gc.schemaInDoubt = gc.schemaInDoubt || collected.Trace.Seen()
 	}
 	// Collect the ranges that were destroyed in replicas which the plan keeps.
 	for _, a := range answers {
-		firstOfStore := len(g.destroyed)
+		firstOfStore := len(gc.destroyed)
 		for _, d := range plan.AskCollected.Value(a).Destroyed {
 			// An Early deletion comes before the store's first record after T. It can still be
 			// later than T, but only if the store has lagged. Without lost stores, no kept replica
@@ -108,21 +108,22 @@ func (rv *review) newGCCheck(answers []*plan.Answer, schema *plan.Schema) *gcChe
 			if d.Early && len(rv.opt.FailedStores) == 0 {
 				continue
 			}
-			kept := g.keptOn(a.StoreID, d.Span)
+			kept := gc.keptOn(a.StoreID, d.Span)
 			for _, part := range kept {
 				d.Span = part
-				g.divide(d)
+				gc.addDestroyedByObject(d)
 				// Only the first part counts the rows.
 				d.Rows = 0
 			}
 		}
 		// A destroyed part is a trace, too, if the store has shown no other.
 		counts := func(d destroyedPart) bool { return !d.doubtful }
-		if slices.ContainsFunc(g.destroyed[firstOfStore:], counts) && !g.traces[a.StoreID].Seen() {
-			g.traces[a.StoreID] = problem.GCDestroyed
+		if slices.ContainsFunc(gc.destroyed[firstOfStore:], counts) &&
+			!gc.traces[a.StoreID].Seen() {
+			gc.traces[a.StoreID] = problem.GCDestroyed
 		}
 	}
-	return g
+	return gc
 }
 
 // objectsOf returns the objects that clients see, sorted by key.
@@ -156,54 +157,52 @@ func objectsOf(s *plan.Schema) (out []object) {
 }
 
 // keptOn returns the parts of a span that a store still has after the plan.
-func (g *gcCheck) keptOn(store uint64, s plan.Span) (parts []plan.Span) {
-	// The planner has divided the key space into pieces. x.p is the newest replica with the keys of
-	// the piece x, and x.g has all replicas of its region. Without a claim, x has neither.
-	for _, x := range g.keys.piecesOf(s.Start, s.End) {
+func (gc *gcCheck) keptOn(store uint64, s plan.Span) (parts []plan.Span) {
+	for _, x := range gc.keys.piecesOf(s.Start, s.End) {
 		part, ok := s.Cut(x.start, x.end)
 		if !ok || x.claim == nil {
 			continue
 		}
-		p := x.g.peerOn(store)
-		replicaStays := p != nil && !g.effects.destroyed[p]
-		if x.p.StoreID == store || replicaStays {
+		p := x.group.peerOn(store)
+		replicaStays := p != nil && !gc.effects.destroyed[p]
+		if x.replica.StoreID == store || replicaStays {
 			parts = append(parts, part)
 		}
 	}
 	return plan.Union(parts)
 }
 
-// divide cuts the destroyed range d at the borders of the objects, and appends the parts to
-// g.destroyed.
+// addDestroyedByObject cuts the destroyed range d at the borders of the objects, and appends the
+// parts to gc.destroyed.
 //
 // It normally ignores the keys of tables that the schema at T lacks. These were dropped before T or
 // created after it, so they had no rows at T. It keeps such keys if the schema is not fully known,
 // or if GC may have changed the schema itself.
-func (g *gcCheck) divide(d plan.Destroyed) {
+func (gc *gcCheck) addDestroyedByObject(d plan.Destroyed) {
 	// Only the first part counts the rows.
 	add := func(s plan.Span, part destroyedPart) {
 		part.Destroyed = d
 		part.Span = s
-		g.destroyed = append(g.destroyed, part)
+		gc.destroyed = append(gc.destroyed, part)
 		d.Rows = 0
 	}
 	others := []plan.Span{d.Span}
-	i := sort.Search(len(g.objects), func(i int) bool {
-		return plan.StartBeforeEnd(d.Start, g.objects[i].End)
+	i := sort.Search(len(gc.objects), func(i int) bool {
+		return plan.StartBeforeEnd(d.Start, gc.objects[i].End)
 	})
-	for ; i < len(g.objects) && plan.StartBeforeEnd(g.objects[i].Start, d.End); i++ {
-		o := &g.objects[i]
+	for ; i < len(gc.objects) && plan.StartBeforeEnd(gc.objects[i].Start, d.End); i++ {
+		o := &gc.objects[i]
 		s, _ := d.Cut(o.Start, o.End)
-		add(s, destroyedPart{in: o})
+		add(s, destroyedPart{object: o})
 		others = plan.Outside(others, []plan.Span{plan.TableSpan(o.id)})
 	}
 	for _, s := range others {
 		switch {
-		case g.schema == nil || g.schema.Partial,
+		case gc.schema == nil || gc.schema.Partial,
 			plan.TableOf(s.Start) == 0, plan.TableOf(s.End) == 0:
 			// The schema cannot tell whether these keys had rows at T.
 			add(s, destroyedPart{})
-		case g.schemaInDoubt && plan.TableOf(s.Start) == plan.TableOf(s.End):
+		case gc.schemaInDoubt && plan.TableOf(s.Start) == plan.TableOf(s.End):
 			// GC may have deleted this table from the schema at T, so the part is doubtful.
 			add(s, destroyedPart{doubtful: true})
 		}
@@ -212,21 +211,21 @@ func (g *gcCheck) divide(d plan.Destroyed) {
 
 // addLosses adds the rows that GC has deleted, or may have deleted, to the loss statement. It
 // returns a short list of the affected tables, indexes or keys for a message; "" if there are none.
-func (g *gcCheck) addLosses() string {
-	if len(g.destroyed) == 0 &&
-		!slices.Contains(slices.Collect(maps.Values(g.gcMayHaveRun)), true) {
+func (gc *gcCheck) addLosses() string {
+	if len(gc.destroyed) == 0 &&
+		!slices.Contains(slices.Collect(maps.Values(gc.gcMayHaveRun)), true) {
 		return ""
 	}
-	g.markDropped()
-	left := g.seek()
-	g.compareIndexes()
+	gc.markDropped()
+	left := gc.seek()
+	gc.compareIndexes()
 	// Each destroyed part is at least a possible loss. left has its first remaining row at T.
-	for i, d := range g.destroyed {
+	for i, d := range gc.destroyed {
 		gone := left != nil && !left[i].Found() && !left[i].Unsure
-		dropped := d.in != nil && d.in.dropped
+		dropped := d.object != nil && d.object.dropped
 		m := plan.Missing{Fate: plan.FatePossible}
 		switch {
-		case d.doubtful, g.joinsIn(d.Span):
+		case d.doubtful, gc.joinsIn(d.Span):
 			// The keys may have had no table at T, or other replicas may bring the rows.
 		case d.Rows > 0 && !d.Early:
 			// Tombstones from after T hide rows of T.
@@ -236,50 +235,50 @@ func (g *gcCheck) addLosses() string {
 			// deleted records (MaybeCompacted), the loss is certain only for a dropped object.
 			m.Fate = plan.FateLost
 		}
-		g.add(d.Span, d.in, m)
+		gc.add(d.Span, d.object, m)
 	}
-	g.addEmptiedTables()
-	slices.Sort(g.names)
-	g.names = slices.Compact(g.names)
-	if most := 5; len(g.names) > most {
-		g.names = append(g.names[:most], text.Plural(len(g.names)-most, "other", "others"))
+	gc.addEmptiedTables()
+	slices.Sort(gc.names)
+	gc.names = slices.Compact(gc.names)
+	if most := 5; len(gc.names) > most {
+		gc.names = append(gc.names[:most], text.Plural(len(gc.names)-most, "other", "others"))
 	}
-	return strings.Join(g.names, ", ")
+	return strings.Join(gc.names, ", ")
 }
 
 // joinsIn tells whether a kept replica in a span takes rows from others.
-func (g *gcCheck) joinsIn(s plan.Span) bool {
-	return slices.ContainsFunc(g.keys.piecesOf(s.Start, s.End),
-		func(x piece) bool { return x.claim != nil && g.effects.joins[x.g] })
+func (gc *gcCheck) joinsIn(s plan.Span) bool {
+	return slices.ContainsFunc(gc.keys.piecesOf(s.Start, s.End),
+		func(x piece) bool { return x.claim != nil && gc.effects.joins[x.group] })
 }
 
 // tidbGCLife is the shortest tidb_gc_life_time.
 const tidbGCLife = 10 * time.Minute
 
 // markDropped marks the objects that were dropped or truncated before the GC safe point.
-func (g *gcCheck) markDropped() {
+func (gc *gcCheck) markDropped() {
 	// until is the latest time that GC can have reached. Lost stores may have had later commits, so
 	// the GC life time limits it only if no store is lost.
-	until := g.newestCommit()
-	if sp, _, known := g.SafePoint(); known {
+	until := gc.newestCommit()
+	if sp, _, known := gc.SafePoint(); known {
 		until = min(until, sp)
-	} else if len(g.opt.FailedStores) == 0 {
+	} else if len(gc.opt.FailedStores) == 0 {
 		const endOfMillisecond = false
 		until = mvcc.FromTime(until.Time().Add(-tidbGCLife), endOfMillisecond)
 	}
-	if g.schema == nil {
+	if gc.schema == nil {
 		return
 	}
 	// The first sign of a drop: TiDB has given the keys to GC.
-	ranges := g.askDeleteRanges(until)
-	for i := range g.objects {
-		g.objects[i].dropped = plan.HasSpan(ranges, g.objects[i].Start, g.objects[i].End)
+	ranges := gc.askDeleteRanges(until)
+	for i := range gc.objects {
+		gc.objects[i].dropped = plan.HasSpan(ranges, gc.objects[i].Start, gc.objects[i].End)
 	}
 	// The second sign: the schema at until no longer has the object.
-	if until <= g.opt.ToTS {
+	if until <= gc.opt.ToTS {
 		return
 	}
-	later := g.askSchema(until, answerOptional)
+	later := gc.askSchema(until, answerOptional)
 	if later == nil || later.Partial {
 		return
 	}
@@ -287,8 +286,8 @@ func (g *gcCheck) markDropped() {
 	for _, o := range objectsOf(later) {
 		stays[string(o.Start)] = true
 	}
-	for i := range g.objects {
-		o := &g.objects[i]
+	for i := range gc.objects {
+		o := &gc.objects[i]
 		o.dropped = o.dropped || !stays[string(o.Start)]
 	}
 }
@@ -298,11 +297,11 @@ func (g *gcCheck) markDropped() {
 //
 // It also adds a possible loss for a dropped table that the schema at T lacks, although its id is
 // old enough. GC may have deleted that table from the schema.
-func (g *gcCheck) askDeleteRanges(until mvcc.TS) (ranges []plan.Span) {
+func (gc *gcCheck) askDeleteRanges(until mvcc.TS) (ranges []plan.Span) {
 	// TiDB lists the ranges in two system tables: one for those that wait, and one for those done.
 	var lists []plan.Span
 	var doneTable int64
-	for id, t := range g.reports.Tables {
+	for id, t := range gc.reports.Tables {
 		if t.DB == "mysql" && t.Name == tidb.DoneDeleteRangeTable {
 			lists, doneTable = append(lists, plan.RowSpan(id)), id
 		} else if t.DB == "mysql" && t.Name == tidb.DeleteRangeTable {
@@ -310,11 +309,11 @@ func (g *gcCheck) askDeleteRanges(until mvcc.TS) (ranges []plan.Span) {
 		}
 	}
 	// Read both tables from the kept replicas, and use the answers that have arrived so far.
-	answers, _, _ := askKept(g.review, plan.AskDeleteRanges, lists, answerOptional,
+	answers, _, _ := askKept(gc.review, plan.AskDeleteRanges, lists, answerOptional,
 		"which tables and indexes TiDB has dropped",
 		func(q plan.KeptRows) plan.KeptRows { return q })
 	known := map[int64]bool{}
-	for _, t := range g.schema.Tables {
+	for _, t := range gc.schema.Tables {
 		for _, id := range append(t.RowIDs(), t.ID) {
 			known[id] = true
 		}
@@ -322,15 +321,15 @@ func (g *gcCheck) askDeleteRanges(until mvcc.TS) (ranges []plan.Span) {
 	for _, a := range answers {
 		for _, r := range a.Ranges {
 			notYetDeleted := r.TS > until && r.List != doneTable
-			if r.TS <= g.opt.ToTS || notYetDeleted {
+			if r.TS <= gc.opt.ToTS || notYetDeleted {
 				continue
 			}
 			ranges = append(ranges, r.Span)
 			// NextGlobalID is the last id that TiDB had given out at T; 0 if unknown.
-			id, last := plan.TableOf(r.Start), g.schema.NextGlobalID
+			id, last := plan.TableOf(r.Start), gc.schema.NextGlobalID
 			oldEnough := last == 0 || id <= last
-			if g.schemaInDoubt && id != 0 && !known[id] && oldEnough {
-				g.add(plan.TableSpan(id), nil, plan.Missing{Fate: plan.FatePossible})
+			if gc.schemaInDoubt && id != 0 && !known[id] && oldEnough {
+				gc.add(plan.TableSpan(id), nil, plan.Missing{Fate: plan.FatePossible})
 			}
 		}
 	}
@@ -339,46 +338,46 @@ func (g *gcCheck) askDeleteRanges(until mvcc.TS) (ranges []plan.Span) {
 
 // askFirstRows returns the first row of each span at T; nil if the stores have yet to answer.
 // A result is Unsure if the span may have other rows, also if a part of it has no known replica.
-func (g *gcCheck) askFirstRows(spans []plan.Span) []plan.Edges {
-	found := g.askEdges(plan.Seek{At: g.opt.ToTS, OnlyFirst: true}, spans,
-		"whether tables and indexes have rows at "+g.opt.ToTS.String(), answerOptional)
+func (gc *gcCheck) askFirstRows(spans []plan.Span) []plan.Edges {
+	found := gc.askEdges(plan.Seek{At: gc.opt.ToTS, OnlyFirst: true}, spans,
+		"whether tables and indexes have rows at "+gc.opt.ToTS.String(), answerOptional)
 	for i := range found {
 		found[i].Unsure = found[i].Unsure || slices.ContainsFunc(
-			g.keys.piecesOf(spans[i].Start, spans[i].End), func(x piece) bool {
+			gc.keys.piecesOf(spans[i].Start, spans[i].End), func(x piece) bool {
 				return x.claim == nil
 			})
 	}
 	return found
 }
 
-// seek asks the stores which objects have keys at T, and notes that in g.objects and g.remains.
-// Element i of the result has the first remaining row of g.destroyed[i]. The result is nil if the
+// seek asks the stores which objects have keys at T, and notes that in gc.objects and gc.remains.
+// Element i of the result has the first remaining row of gc.destroyed[i]. The result is nil if the
 // stores have yet to answer.
-func (g *gcCheck) seek() []plan.Edges {
+func (gc *gcCheck) seek() []plan.Edges {
 	var spans []plan.Span
-	for _, d := range g.destroyed {
+	for _, d := range gc.destroyed {
 		spans = append(spans, d.Span)
 	}
-	for _, o := range g.objects {
+	for _, o := range gc.objects {
 		spans = append(spans, o.Span)
 	}
-	found := g.askFirstRows(spans)
+	found := gc.askFirstRows(spans)
 	if found == nil {
 		return nil
 	}
-	for i := range g.objects {
-		o, e := &g.objects[i], found[len(g.destroyed)+i]
+	for i := range gc.objects {
+		o, e := &gc.objects[i], found[len(gc.destroyed)+i]
 		o.filled, o.empty = e.Found(), !e.Found() && !e.Unsure
-		g.remains[o.id] = g.remains[o.id] || !o.empty
+		gc.remains[o.id] = gc.remains[o.id] || !o.empty
 	}
 	return found
 }
 
 // compareIndexes adds a loss if a table and its indexes contradict each other at T. Either the
 // table has rows and an index is empty, or an index has entries and the table is empty.
-func (g *gcCheck) compareIndexes() {
+func (gc *gcCheck) compareIndexes() {
 	hasRows, hasEntries, rowsDropped := map[int64]bool{}, map[int64]bool{}, map[int64]bool{}
-	for _, o := range g.objects {
+	for _, o := range gc.objects {
 		if o.index == nil && o.dropped {
 			rowsDropped[o.id] = true
 		}
@@ -388,17 +387,17 @@ func (g *gcCheck) compareIndexes() {
 			hasEntries[o.id] = true
 		}
 	}
-	for i := range g.objects {
-		o := &g.objects[i]
+	for i := range gc.objects {
+		o := &gc.objects[i]
 		switch {
 		case !o.empty:
 		case o.index == nil && hasEntries[o.id], o.index != nil && hasRows[o.id] && !o.index.Sparse:
 			// Each index entry needs a row. Each row needs an entry, unless the index is sparse.
-			g.add(o.Span, o, plan.Missing{Fate: plan.FateLost})
+			gc.add(o.Span, o, plan.Missing{Fate: plan.FateLost})
 		case o.index != nil && hasRows[o.id] && o.dropped && !rowsDropped[o.id]:
 			// A sparse index may have been empty at T. But it was dropped, so GC may have emptied
 			// it.
-			g.add(o.Span, o, plan.Missing{Fate: plan.FatePossible})
+			gc.add(o.Span, o, plan.Missing{Fate: plan.FatePossible})
 		}
 	}
 }
@@ -406,39 +405,40 @@ func (g *gcCheck) compareIndexes() {
 // addEmptiedTables adds a possible loss for each dropped table of which a store has no row at T, if
 // GC may have run on that store. Each store deletes its share of a dropped table by itself, so the
 // rows of other stores prove nothing.
-func (g *gcCheck) addEmptiedTables() {
+func (gc *gcCheck) addEmptiedTables() {
 	type part struct {
 		*object
 		store uint64
 	}
 	var parts []part
 	var spans []plan.Span
-	for i := range g.objects {
-		o := &g.objects[i]
+	for i := range gc.objects {
+		o := &gc.objects[i]
 		if !o.dropped || o.index != nil {
 			continue
 		}
-		for _, x := range g.keys.piecesOf(o.Start, o.End) {
-			if s, ok := o.Cut(x.start, x.end); ok && x.claim != nil && g.gcMayHaveRun[x.p.StoreID] {
-				parts, spans = append(parts, part{o, x.p.StoreID}), append(spans, s)
+		for _, x := range gc.keys.piecesOf(o.Start, o.End) {
+			if s, ok := o.Cut(x.start, x.end); ok && x.claim != nil &&
+				gc.gcMayHaveRun[x.replica.StoreID] {
+				parts, spans = append(parts, part{o, x.replica.StoreID}), append(spans, s)
 			}
 		}
 	}
-	found, filled := g.askFirstRows(spans), map[part]bool{}
+	found, filled := gc.askFirstRows(spans), map[part]bool{}
 	for i, e := range found {
 		filled[parts[i]] = filled[parts[i]] || e.Found()
 	}
 	for i := range found {
 		if !filled[parts[i]] {
-			g.add(spans[i], parts[i].object, plan.Missing{Fate: plan.FatePossible})
+			gc.add(spans[i], parts[i].object, plan.Missing{Fate: plan.FatePossible})
 		}
 	}
 }
 
 // add adds the loss m of the keys s to the loss statement. o is the object that has these keys; nil
 // if the schema at T has none. If o is empty at T, the loss covers all of o.
-func (g *gcCheck) add(s plan.Span, o *object, m plan.Missing) {
-	m.Cause, m.Until = plan.LossCollected, g.opt.ToTS
+func (gc *gcCheck) add(s plan.Span, o *object, m plan.Missing) {
+	m.Cause, m.Until = plan.LossCollected, gc.opt.ToTS
 	f, index := loss.Finding{Span: s, Missing: m}, ""
 	if o != nil {
 		f.Name = o.table.FullName()
@@ -452,14 +452,14 @@ func (g *gcCheck) add(s plan.Span, o *object, m plan.Missing) {
 		}
 		// If neither rows nor index entries remain, name the entire table or partition.
 		globalIndex := o.index != nil && o.index.Global
-		if o.empty && !g.remains[o.id] && !globalIndex {
+		if o.empty && !gc.remains[o.id] && !globalIndex {
 			f.Span = plan.TableSpan(o.id)
 		} else if o.index != nil {
 			index = " index " + o.index.Name
 		}
 	} else if id := plan.TableOf(s.Start); id != 0 {
-		f.Name = g.reports.TableName(id)
+		f.Name = gc.reports.TableName(id)
 	}
-	g.notes.losses = append(g.notes.losses, f)
-	g.names = append(g.names, cmp.Or(f.Name, loss.Keys(g.Layout, s))+index)
+	gc.notes.losses = append(gc.notes.losses, f)
+	gc.names = append(gc.names, cmp.Or(f.Name, loss.Keys(gc.Layout, s))+index)
 }

@@ -62,8 +62,7 @@ func (rv *review) askEdgesWithDeletions(seek plan.Seek, spans []plan.Span, delet
 			}
 		}
 	}
-	// Find the stores that have each span after the repair. The planner has cut the key space into
-	// pieces, and has chosen the newest replica for each: piece.p. Unsure tells the caller that the
+	// Find the stores that have each span after the repair. Unsure tells the caller that the
 	// span may have rows that the answers do not show.
 	for i, span := range spans {
 		for _, piece := range rv.keys.piecesOf(span.Start, span.End) {
@@ -77,13 +76,13 @@ func (rv *review) askEdgesWithDeletions(seek plan.Seek, spans []plan.Span, delet
 				for _, orphaned := range rv.effects.adopted[string(piece.start)] {
 					add(i, orphaned.store, orphaned.Span)
 				}
-			case piece.p.HasSnapshot():
+			case piece.replica.HasSnapshot():
 				// The current rows are in an unapplied snapshot, and not yet in the database.
 				out[i].Unsure = true
 			default:
-				out[i].Unsure = out[i].Unsure || rv.replicas.hasGaps(piece.p)
-				logs.add(piece.p)
-				add(i, piece.p.StoreID, piece.span())
+				out[i].Unsure = out[i].Unsure || rv.replicas.hasGaps(piece.replica)
+				logs.add(piece.replica)
+				add(i, piece.replica.StoreID, piece.span())
 			}
 		}
 	}
@@ -91,7 +90,7 @@ func (rv *review) askEdgesWithDeletions(seek plan.Seek, spans []plan.Span, delet
 	// counts.
 	answers := map[uint64][]plan.Edges{}
 	for store, q := range queries {
-		q.Logs, q.Committed = logs.of[store], rv.committedIn(q.Spans, seek.At)
+		q.Logs, q.Committed = logs.byStore[store], rv.committedIn(q.Spans, seek.At)
 		asked := plan.AskEdges.Pose("", []uint64{store}, reason, *q)
 		asked.ID = "edges-" + plan.FingerprintOf(asked.Argument).String()
 		if a := plan.AskEdges.Value(rv.Answer(asked.ID, store)); a == nil {
@@ -118,7 +117,7 @@ func (rv *review) committedIn(spans []plan.Span, at mvcc.TS) []mvcc.TS {
 	}
 	spans, starts := plan.Union(slices.Clone(spans)), map[mvcc.TS]bool{}
 	for _, l := range rv.reports.Locks {
-		if commit := rv.txns.lockCommits[l.StartTS]; commit != 0 && commit <= at &&
+		if commit := rv.txns.commitTSByStart[l.StartTS]; commit != 0 && commit <= at &&
 			plan.HasKey(spans, mvcc.EncodeBytes(nil, l.Key)) {
 			starts[l.StartTS] = true
 		}
@@ -130,8 +129,8 @@ func (rv *review) committedIn(spans []plan.Span, at mvcc.TS) []mvcc.TS {
 // and the store applies them to its view, in order, before it answers.
 type keptLogs struct {
 	replicas *replicaSet
-	of       map[uint64][]plan.KeptLog // by store
-	// seen has the replicas whose entries are in of.
+	byStore  map[uint64][]plan.KeptLog
+	// seen has the replicas whose entries are in byStore.
 	seen map[*plan.PeerReport]bool
 }
 
@@ -165,6 +164,6 @@ func (k *keptLogs) addTo(p *plan.PeerReport, to uint64, merge *plan.MergeEntries
 		entries.To, entries.Merge = to, merge
 		entries.Term = 0 // the last entry comes from the merge
 	}
-	k.of[p.StoreID] = append(k.of[p.StoreID],
+	k.byStore[p.StoreID] = append(k.byStore[p.StoreID],
 		plan.KeptLog{RegionID: p.RegionID, ApplyLog: *entries})
 }

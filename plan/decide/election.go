@@ -21,10 +21,10 @@ import (
 // follow(p).region(p, index) is the descriptor of p after the entry at index. A replica o ignores a
 // candidate with an older epoch that is not in its peer list: o.ListensTo is then false.
 
-// votes tells whether the replica p takes part in elections after TiKV has started. It does not if
-// the plan deletes it. Otherwise it needs usable data, or a complete snapshot. A witness and a peer
-// in the state Unavailable vote without data.
-func (dg *diagnosis) votes(p *plan.PeerReport) bool {
+// takesPartInElections tells whether the replica p takes part in elections after TiKV has started.
+// It does not if the plan deletes it. Otherwise it needs usable data, or a complete snapshot. A
+// witness and a peer in the state Unavailable vote without data.
+func (dg *diagnosis) takesPartInElections(p *plan.PeerReport) bool {
 	own, ok := p.Region.PeerOn(p.StoreID)
 	if !ok || dg.mustDelete(p) {
 		return false
@@ -47,7 +47,7 @@ func (rs *replicaSet) knowsRemoval(p *plan.PeerReport) bool {
 	return !listed
 }
 
-// isAlive tells whether the plan may count on the vote of q, a member in a peer list of g.
+// countsForQuorum tells whether the plan may count on the vote of q, a member in a peer list of g.
 //
 // If the store of q has a replica, that must be the same peer, must vote, and must not be about to
 // remove itself. If the store has none, q counts if TiKV will create it: by an unapplied split
@@ -55,7 +55,7 @@ func (rs *replicaSet) knowsRemoval(p *plan.PeerReport) bool {
 //
 // An empty peer does not count if the plan also deletes a replica of the region. Too few replicas
 // with data would be left.
-func (dg *diagnosis) isAlive(g *group, q raftstate.Peer) bool {
+func (dg *diagnosis) countsForQuorum(g *group, q raftstate.Peer) bool {
 	p := g.peerOn(q.StoreID)
 	if p == nil && slices.ContainsFunc(g.peers, dg.mustDelete) {
 		return dg.pendingReplicas[g.id][q.StoreID]
@@ -64,38 +64,39 @@ func (dg *diagnosis) isAlive(g *group, q raftstate.Peer) bool {
 		return dg.willExist(dg.Latest(g.peers))(q)
 	}
 	own, _ := p.Region.PeerOn(p.StoreID)
-	return own.ID == q.ID && dg.votes(p) && !dg.replicas.knowsRemoval(p)
+	return own.ID == q.ID && dg.takesPartInElections(p) && !dg.replicas.knowsRemoval(p)
 }
 
 // whyStaleLeader returns a reason if a majority can elect a leader that lacks committed entries of
 // another replica. This happens if disks lost synced writes, or if the stores are replicas from
 // different times. Such a leader would overwrite the last good replica.
 func (dg *diagnosis) whyStaleLeader(g *group) string {
-	// mayVote is for a q whose store has a replica. Unlike isAlive, it also counts a replica
-	// without a raft state and an apply state. That replica starts like a new one, and votes for
-	// any candidate.
+	// mayVote is for a q whose store has a replica. Unlike countsForQuorum, it also counts a
+	// replica without a raft state and an apply state. That replica starts like a new one, and
+	// votes for any candidate.
 	mayVote := func(q raftstate.Peer) bool {
 		p := g.peerOn(q.StoreID)
-		if dg.isAlive(g, q) {
+		if dg.countsForQuorum(g, q) {
 			return true
 		}
 		return p.NoRaft && p.NoApply && !dg.mustDelete(p)
 	}
-	// behind tells whether q can vote, and lacks g.known: the last entry that a client may have
-	// been told about. candidate is the epoch of the replica that asks for the vote.
+	// behind tells whether q can vote, and lacks g.ackedIndex: the last entry that a client may
+	// have been told about. candidate is the epoch of the replica that asks for the vote.
 	behind := func(q raftstate.Peer, candidate raftstate.Epoch) bool {
 		p := g.peerOn(q.StoreID)
 		if p == nil {
 			// An unapplied split, or a message from another replica, can create an empty replica
 			// there. An empty replica votes for every candidate.
-			return dg.replicas.canBeCreated(g.id, q, candidate) && g.known > raftstate.InitLogIndex
+			return dg.replicas.canBeCreated(g.id, q, candidate) &&
+				g.ackedIndex > raftstate.InitLogIndex
 		}
 		if !mayVote(q) {
 			return false
 		}
-		term, ok := p.TermAt(g.known)
-		hasOtherEntry := ok && g.knownTerm != 0 && term != g.knownTerm
-		return p.Last < g.known || hasOtherEntry
+		term, ok := p.TermAt(g.ackedIndex)
+		hasOtherEntry := ok && g.ackedTerm != 0 && term != g.ackedTerm
+		return p.Last < g.ackedIndex || hasOtherEntry
 	}
 	// The first case: empty replicas alone are a majority.
 	latest := dg.Latest(g.peers)
@@ -104,7 +105,7 @@ func (dg *diagnosis) whyStaleLeader(g *group) string {
 	}
 	if plan.Quorum(latest, isEmpty) {
 		return fmt.Sprintf("its other replicas are empty, and store %d has applied log entry %d",
-			cluster.Newest(g.peers).StoreID, g.known)
+			cluster.Newest(g.peers).StoreID, g.ackedIndex)
 	}
 	// The second case: a replica p that is behind wins an election. Each replica counts votes by
 	// its own peer list. Replicas with longer logs do not vote for it.
@@ -126,7 +127,7 @@ func (dg *diagnosis) whyStaleLeader(g *group) string {
 			slices.Sort(electors)
 			return fmt.Sprintf(
 				"%s can elect a leader without log entry %d, which another store has",
-				text.Stores(electors), g.known)
+				text.Stores(electors), g.ackedIndex)
 		}
 	}
 	return ""
@@ -154,13 +155,14 @@ func (dg *diagnosis) whyNoLeader(g *group) string {
 	}
 	for _, p := range g.peers {
 		own, _ := p.Region.PeerOn(p.StoreID)
-		if own.Role == raftstate.Learner || !dg.replicas.isUsable(p) || !dg.votes(p) ||
+		if own.Role == raftstate.Learner || !dg.replicas.isUsable(p) ||
+			!dg.takesPartInElections(p) ||
 			dg.replicas.knowsRemoval(p) {
 			continue
 		}
 		afterCommit, _ := dg.replicas.follow(p).region(p, min(p.Commit, p.Last))
 		votesForP := func(q raftstate.Peer) bool {
-			if !dg.isAlive(g, q) {
+			if !dg.countsForQuorum(g, q) {
 				return false
 			}
 			o := g.peerOn(q.StoreID)
@@ -190,14 +192,15 @@ func (rs *replicaSet) canElect(peers []*plan.PeerReport, others func(raftstate.P
 	})
 }
 
-// whySecondGroup is for an obsolete region: newer regions have all its keys. It returns a reason if
-// the old replicas can still elect a leader, which would serve these keys a second time. A replica
-// does not count if its log leaves it as the source of a merge, or cannot be applied to the end.
-func (rs *replicaSet) whySecondGroup(g *group) string {
+// whyObsoleteCanElect is for an obsolete region: newer regions have all its keys. It returns a
+// reason if the old replicas can still elect a leader, which would serve these keys a second time.
+// A replica does not count if its log leaves it as the source of a merge, or cannot be applied to
+// the end.
+func (rs *replicaSet) whyObsoleteCanElect(g *group) string {
 	candidates := slices.DeleteFunc(slices.Clone(g.peers), func(p *plan.PeerReport) bool {
 		afterLog := rs.follow(p)
 		_, state := afterLog.region(p, afterLog.index)
-		return state == raftstate.Merging || afterLog.stop != ""
+		return state == raftstate.Merging || afterLog.whyStopped != ""
 	})
 	if rs.canElect(candidates, func(raftstate.Peer) bool { return false }) {
 		return "its old replicas can elect a leader"

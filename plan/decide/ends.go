@@ -16,8 +16,7 @@ import (
 // logs have all entries. If two are lost, they may have committed entries that no survivor has
 // seen.
 //
-// "The result" is the cluster after the repair. A piece x is a key range, x.p is the replica that
-// serves it in the result, and x.g is the region of that replica.
+// "The result" is the cluster after the repair.
 //
 // For a region g, g.best is the replica to keep, and g.outcome is its state after its unapplied
 // entries. plan.Quorum(region, f) tells whether the peers for which f is true are a majority.
@@ -41,15 +40,15 @@ type logEnds struct {
 	skewed bool
 	// logDamaged has the stores whose raft logs may lack entries that they have acknowledged.
 	logDamaged map[uint64]bool
-	// repaired: an earlier repair could not prove that transactions are whole.
-	repaired bool
+	// earlierRepairLeftDoubts: an earlier repair could not prove that transactions are whole.
+	earlierRepairLeftDoubts bool
 	// site is the report of PD if all stores of one site of DR Auto-Sync are left; otherwise nil.
 	site *plan.PDReport
 
-	// stores has the last write of each store, and behind the replicas that lack writes of their
-	// region. consistent.Find takes both as signs of a lag.
-	stores map[uint64]consistent.Store
-	behind []consistent.Replica
+	// stores has the last write of each store, and laggingReplicas has the replicas that lack
+	// writes of their region. consistent.Find takes both as signs of a lag.
+	stores          map[uint64]consistent.Store
+	laggingReplicas []consistent.Replica
 	// earlyTears are keys that a committed transaction has written, but whose replica had stopped
 	// before the transaction began.
 	earlyTears []tear
@@ -59,7 +58,7 @@ type logEnds struct {
 // the stores no questions.
 func findEnds(replicas *replicaSet, keys *keyMap) *logEnds {
 	le := newLogEnds(replicas, keys)
-	le.stores, le.behind = le.storeEnds(), le.replicasBehind()
+	le.stores, le.laggingReplicas = le.storeEnds(), le.replicasBehind()
 	for i := 0; i < len(replicas.groups) && !le.skewed; i++ {
 		le.skewed = le.hasMinorityCommit(&replicas.groups[i])
 	}
@@ -72,7 +71,7 @@ func newLogEnds(replicas *replicaSet, keys *keyMap) *logEnds {
 	le := &logEnds{input: replicas.input, replicas: replicas, keys: keys,
 		logDamaged: map[uint64]bool{}, site: replicas.WholeSite()}
 	for _, s := range le.reports.Stores {
-		le.repaired = le.repaired || !s.Earlier.HoldsWithoutGC()
+		le.earlierRepairLeftDoubts = le.earlierRepairLeftDoubts || !s.Earlier.HoldsWithoutGC()
 		le.logDamaged[s.StoreID] = s.HasLogDamage()
 	}
 	for _, p := range le.reports.Peers {
@@ -217,8 +216,11 @@ func (le *logEnds) remembers(g *group, q raftstate.Peer) bool {
 //   - Another replica has won a part of its range, so it has missed a split or a merge.
 //   - A survivor knows of a committed entry after the last one that the plan keeps.
 func (le *logEnds) lacksCommitted(x *piece) bool {
-	return x.p != x.g.best || !x.isEntireClaim() || slices.ContainsFunc(le.Current(x.g.peers),
-		func(p *plan.PeerReport) bool { return max(p.Applied, p.Commit) > x.g.outcome.index })
+	return x.replica != x.group.best || !x.isEntireClaim() ||
+		slices.ContainsFunc(le.Current(x.group.peers),
+			func(p *plan.PeerReport) bool {
+				return max(p.Applied, p.Commit) > x.group.outcome.index
+			})
 }
 
 // completeUntil returns the time up to which a piece has all committed entries, because a survivor
@@ -227,11 +229,11 @@ func (le *logEnds) completeUntil(x *piece) mvcc.TS {
 	if x.claim == nil || le.lacksCommitted(x) {
 		return 0
 	}
-	g := x.g
-	afterLog, _ := g.outcome.region(x.p, g.outcome.index)
+	g := x.group
+	afterLog, _ := g.outcome.region(x.replica, g.outcome.index)
 	// skewed means that the stores are of different moments. Each proof must hold for the peer
 	// lists before and after the unapplied entries.
-	if !le.skewed && le.siteRemembers(g, afterLog) && le.siteRemembers(g, x.p.Region) {
+	if !le.skewed && le.siteRemembers(g, afterLog) && le.siteRemembers(g, x.replica.Region) {
 		return mvcc.MaxTS
 	}
 	// knownUntil tells whether each majority has a survivor that was running at ts.
@@ -240,12 +242,12 @@ func (le *logEnds) completeUntil(x *piece) mvcc.TS {
 			return !le.remembers(g, q) || le.lastRunning(q.StoreID) < ts
 		}
 		return !plan.Quorum(afterLog, away) &&
-			(afterLog == x.p.Region || !plan.Quorum(x.p.Region, away))
+			(afterLog == x.replica.Region || !plan.Quorum(x.replica.Region, away))
 	}
 	// An earlier repair that has left doubts may have removed voters with more entries. So nothing
 	// is proven if the kept replica is now a majority by itself.
-	isKept := func(q raftstate.Peer) bool { return q.StoreID == x.p.StoreID }
-	if le.repaired && plan.Quorum(afterLog, isKept) {
+	isKept := func(q raftstate.Peer) bool { return q.StoreID == x.replica.StoreID }
+	if le.earlierRepairLeftDoubts && plan.Quorum(afterLog, isKept) {
 		return 0
 	}
 	// Nor is anything proven if the peers for which remembers is false are a majority.
@@ -303,9 +305,10 @@ func (le *logEnds) mayLag() bool {
 // The reported mark includes all committed entries. If the repair cannot apply some of them,
 // activity lowers the mark to their oldest timestamp.
 func (rs *replicaSet) activity(x *piece) plan.Activity {
-	a := rs.reports.ActivityOf(x.p.RegionID, x.p.StoreID)
-	for _, entries := range x.p.EntriesAbove(rs.follow(x.p).index) {
-		if entries.Write != nil && entries.Last <= x.p.Commit { // the result lacks these entries
+	a := rs.reports.ActivityOf(x.replica.RegionID, x.replica.StoreID)
+	for _, entries := range x.replica.EntriesAbove(rs.follow(x.replica).index) {
+		// The result lacks these entries. Only committed writes count for the mark.
+		if entries.Write != nil && entries.Last <= x.replica.Commit {
 			a.Mark = min(a.Mark, entries.Write.MinTS())
 		}
 	}

@@ -52,11 +52,11 @@ func (dg *diagnosis) chooseEqualReplicas(g *group) (at uint64, kept []*plan.Peer
 			why = ownHistory
 		case dg.whyHistoriesDiffer(g) != "":
 			why = differsFromOthers
-		case dg.usedElsewhere[p]:
+		case dg.feedsNewRegion[p]:
 			why = "its data are used for another region"
 		case end < best.Truncated.Index:
 			why = "it lags behind the start of the kept log"
-		case p.Applied > bestEnd || !sameLog(best, p, p.Applied):
+		case p.Applied > bestEnd || !logsMayAgree(best, p, p.Applied):
 			why = "it has applied entries that the kept log lacks"
 		case dg.replicas.isComparedInPart(p) || dg.replicas.isComparedInPart(best):
 			why = "not all its rows could be compared with those of the kept replica"
@@ -76,7 +76,7 @@ func (dg *diagnosis) chooseEqualReplicas(g *group) (at uint64, kept []*plan.Peer
 	for _, p := range candidates {
 		reached := dg.replicas.follow(p)
 		ownRegion, _ := reached.region(p, at)
-		if reached.index < at || !sameLog(best, p, at) ||
+		if reached.index < at || !logsMayAgree(best, p, at) ||
 			ownRegion.Epoch.Version != bestRegion.Epoch.Version {
 			notKept[p.StoreID] = fmt.Sprintf("its log lacks entries up to %d, which change "+
 				"something at or below T", at)
@@ -91,9 +91,9 @@ func (dg *diagnosis) chooseEqualReplicas(g *group) (at uint64, kept []*plan.Peer
 // lack rows unnoticed. It is also true if that holds for the source of an unapplied merge into p.
 func (rs *replicaSet) isComparedInPart(p *plan.PeerReport) bool {
 	inPart := func(region uint64) bool {
-		return rs.inPart[plan.RegionStore{Region: region, Store: p.StoreID}]
+		return rs.comparedInPart[plan.RegionStore{Region: region, Store: p.StoreID}]
 	}
-	if len(rs.inPart) == 0 {
+	if len(rs.comparedInPart) == 0 {
 		return false
 	}
 	sourceInPart := func(s regionChange) bool {
@@ -102,8 +102,8 @@ func (rs *replicaSet) isComparedInPart(p *plan.PeerReport) bool {
 	return inPart(p.RegionID) || slices.ContainsFunc(rs.follow(p).changes, sourceInPart)
 }
 
-// sameLog returns false only if the reports show that two logs differ at an index.
-func sameLog(a, b *plan.PeerReport, index uint64) bool {
+// logsMayAgree returns false only if the reports show that two logs differ at an index.
+func logsMayAgree(a, b *plan.PeerReport, index uint64) bool {
 	same, known := plan.SameAt(a, b, index)
 	return same || !known
 }

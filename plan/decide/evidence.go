@@ -39,10 +39,11 @@ type txnEvidence struct {
 	// each commit_ts that a store has found at any key, by its start_ts.
 	locks   map[string][]*plan.LockReport
 	commits map[mvcc.TS]mvcc.TS
-	// start is the start_ts of the transaction that txn.Judge is deciding. Its caller sets it.
-	start mvcc.TS
-	// open is set as soon as a question about a transaction has no answer.
-	open bool
+	// currentStartTS is the start_ts of the transaction that txn.Judge is deciding. Its caller sets
+	// it.
+	currentStartTS mvcc.TS
+	// unanswered is set as soon as a question about a transaction has no answer.
+	unanswered bool
 }
 
 func newTxnEvidence(replicas *replicaSet, keys *keyMap, n *notes) *txnEvidence {
@@ -71,16 +72,15 @@ func (e *txnEvidence) ask(q *plan.Question, needed bool) bool {
 		return true
 	}
 	e.notes.pose(q, needed)
-	e.open = true
+	e.unanswered = true
 	return false
 }
 
 // replicaOf returns the kept replica of a raw user key: the one that serves the key after the
 // repair. It returns nil if there is none.
 func (e *txnEvidence) replicaOf(user []byte) *plan.PeerReport {
-	// x is the key range around the key. If a replica claims that range, x.p is the replica.
 	if x := e.keys.pieceOf(user); x.claim != nil {
-		return x.p
+		return x.replica
 	}
 	return nil
 }
@@ -137,15 +137,15 @@ func (e *txnEvidence) state(user []byte, start mvcc.TS) keyState {
 	if x.claim == nil {
 		return keyMissing // no replica has the key
 	}
-	answer := plan.AskKey.Value(e.Answer(keyQuestionID(user, start), x.p.StoreID))
+	answer := plan.AskKey.Value(e.Answer(keyQuestionID(user, start), x.replica.StoreID))
 	if answer == nil || !answer.Here {
 		return keyUnknown
 	}
 	// Replay the facts. Index is that of an unapplied entry, or 0 for a record in the data.
-	state, lastKeptIndex := keyMissing, e.replicas.follow(x.p).index
+	state, lastKeptIndex := keyMissing, e.replicas.follow(x.replica).index
 	for _, fact := range answer.Facts {
 		switch {
-		case fact.Index > lastKeptIndex && answer.RegionID == x.p.RegionID:
+		case fact.Index > lastKeptIndex && answer.RegionID == x.replica.RegionID:
 			// The plan drops this entry.
 		case fact.Commit != nil:
 			return keyCommitted
@@ -160,7 +160,7 @@ func (e *txnEvidence) state(user []byte, start mvcc.TS) keyState {
 	}
 	// The answer may miss a record. After a merge, the log of another region has the later writes
 	// to the key. Gaps, a snapshot and entries from other stores also hide records.
-	if answer.RegionID != x.p.RegionID || !e.replicas.isAsReported(x) {
+	if answer.RegionID != x.replica.RegionID || !e.replicas.isAsReported(x) {
 		return keyUnknown
 	}
 	return state
@@ -221,14 +221,14 @@ func (e *txnEvidence) LockOf(user []byte) (out []mvcc.Lock, err error) {
 	return out, nil
 }
 
-// Here tells whether the kept replica can say for certain what the current transaction (e.start)
-// has at a key. It cannot if the key has no replica, if the store has not answered, or if damage
-// may hide records.
+// Here tells whether the kept replica can say for certain what the current transaction has at a
+// key. It cannot if the key has no replica, if the store has not answered, or if damage may hide
+// records.
 func (e *txnEvidence) Here(user []byte) bool {
 	kept := e.replicaOf(user)
 	if kept == nil {
 		return false
 	}
-	a := plan.AskKey.Value(e.Answer(keyQuestionID(user, e.start), kept.StoreID))
+	a := plan.AskKey.Value(e.Answer(keyQuestionID(user, e.currentStartTS), kept.StoreID))
 	return a != nil && a.Here
 }

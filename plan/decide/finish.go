@@ -133,7 +133,8 @@ func storePlans(in *input, c *changes) (out []plan.StorePlan) {
 func finishMend(p *plan.Plan, in *input, c *changes, e *effects, losses []loss.Finding) {
 	m := in.opt.Mend
 	p.Stores, p.Alone = []plan.StorePlan{*p.Store(m.Store)}, true
-	p.Mend = &plan.Mended{Mend: *m, Kept: c.kept, Forgets: len(in.Store(m.Store).LostRecords) > 0}
+	p.Mend = &plan.Mended{Mend: *m, Kept: c.keptDamaged,
+		Forgets: len(in.Store(m.Store).LostRecords) > 0}
 	p.Losses = in.Catalog().Of(losses)
 	data := in.Data()
 	for _, f := range losses {

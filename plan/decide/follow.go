@@ -13,12 +13,12 @@ import (
 // entry that can be applied.
 type outcome struct {
 	index, term uint64 // of the last entry that is in the result
-	// offline is the last entry that the repair has to apply itself. After the repair has raised
-	// conf_ver, TiKV skips unapplied ingests, splits and merges, and deletes the files of the
-	// ingests.
-	offline uint64
-	changes []regionChange // entries that change the region's descriptor
-	stop    string         // why the rest of the log cannot be applied; "": all of it can
+	// lastOfflineIndex is the last entry that the repair has to apply itself. After the repair has
+	// raised conf_ver, TiKV skips unapplied ingests, splits and merges, and deletes the files of
+	// the ingests.
+	lastOfflineIndex uint64
+	changes          []regionChange // entries that change the region's descriptor
+	whyStopped       string         // why the rest of the log cannot be applied; "": all of it can
 }
 
 // regionChange is a log entry that changes the descriptor of its region.
@@ -52,7 +52,7 @@ func (o outcome) region(p *plan.PeerReport, index uint64) (*raftstate.Region, ra
 // the repair cannot leave to TiKV.
 //
 // For example, the applied index is 10. Entries 11 and 13 are writes, 12 is a split, and 14 cannot
-// be read. The outcome has index 13, offline 12, and the split as its only change.
+// be read. The outcome has index 13, lastOfflineIndex 12, and the split as its only change.
 func (rs *replicaSet) follow(p *plan.PeerReport) outcome {
 	o := outcome{}
 	o.index, o.term = p.LogEnd()
@@ -67,7 +67,7 @@ func (rs *replicaSet) follow(p *plan.PeerReport) outcome {
 	blocked, blockedWhy := uint64(0), ""
 	// halt ends the outcome before the entry at.
 	halt := func(at uint64, why string) outcome {
-		o.index, o.stop = at-1, why
+		o.index, o.whyStopped = at-1, why
 		o.term, _ = p.TermAt(at - 1)
 		o.changes = slices.DeleteFunc(o.changes, func(s regionChange) bool { return s.index >= at })
 		return o
@@ -111,7 +111,7 @@ func (rs *replicaSet) follow(p *plan.PeerReport) outcome {
 			return halt(blocked, blockedWhy)
 		}
 		if mustApplyOffline {
-			o.offline = g.Last
+			o.lastOfflineIndex = g.Last
 		}
 		next = g.Last + 1
 	}
@@ -140,7 +140,7 @@ func (rs *replicaSet) whyNotApplicable(p *plan.PeerReport, g plan.LogGroup) stri
 	case s.LacksMerge(g.Admin):
 		return fmt.Sprintf("it merges in region %d, whose log on this store ends at %d, before "+
 			"the %d entries that the merge carries", id, s.Last, g.Admin.SourceEntries)
-	case rs.follow(s).stop != "" && rs.follow(s).index < min(g.Admin.Commit, s.Last):
+	case rs.follow(s).whyStopped != "" && rs.follow(s).index < min(g.Admin.Commit, s.Last):
 		return fmt.Sprintf("it merges in region %d, whose log on this store cannot be read", id)
 	case slices.ContainsFunc(source.peers, func(o *plan.PeerReport) bool {
 		return o.Region.Epoch.Version > epoch.Version

@@ -48,14 +48,14 @@ func (rs *replicaSet) whyGaps(p *plan.PeerReport, o outcome) string {
 	return ""
 }
 
-// isOutlived tells whether an earlier repair has continued the region with b, and without a.
-func isOutlived(a, b *plan.PeerReport) bool { return plan.Outlived(a.Region, b.Region) }
+// missedRepairOf tells whether an earlier repair has continued the region with b, and without a.
+func missedRepairOf(a, b *plan.PeerReport) bool { return plan.Outlived(a.Region, b.Region) }
 
-// isAsReported tells whether the report and the answers of a store completely describe the key
-// range x, which its replica x.p serves after the repair. They do not if that replica takes log
-// entries from other stores (borrowed), has yet to apply a snapshot, or has gaps.
+// isAsReported tells whether the report and the answers of a store completely describe the piece x.
+// They do not if its replica takes log entries from other stores (borrowed), has yet to apply a
+// snapshot, or has gaps.
 func (rs *replicaSet) isAsReported(x *piece) bool {
-	return rs.borrowed[x.p] == nil && !x.p.HasSnapshot() && !rs.hasGaps(x.p)
+	return rs.borrowed[x.replica] == nil && !x.replica.HasSnapshot() && !rs.hasGaps(x.replica)
 }
 
 // damageOf returns what damaged files have taken from a replica, and from those that it merges in.

@@ -84,20 +84,19 @@ func (rv *review) findLateIngests() (logged, unsure []plan.Span) {
 		}
 		for _, sstKeys := range answer.SSTs {
 			for _, x := range rv.keys.piecesOf(sstKeys.Start, sstKeys.End) {
-				// The plan takes the keys of the piece x from the replica x.p, which must be on
-				// this store. Without a claim, x has no such replica.
+				// The plan must take these keys from this store.
 				part, ok := sstKeys.Cut(x.start, x.end)
-				if !ok || x.claim == nil || x.p.StoreID != store {
+				if !ok || x.claim == nil || x.replica.StoreID != store {
 					continue
 				}
 				// TiKV also ingests the SSTs of a raft snapshot, but only on one replica. An import
-				// reaches all replicas of the region (x.g.peers). So the SST counts only if each
+				// reaches all replicas of the region. So the SST counts only if each
 				// usable replica that has applied as much has an SST at these keys, too.
 				lacksSST := func(p *plan.PeerReport) bool {
-					return rv.replicas.isUsable(p) && p.Applied >= x.p.Applied &&
+					return rv.replicas.isUsable(p) && p.Applied >= x.replica.Applied &&
 						!plan.Touches(answers[p.StoreID].SSTs, part)
 				}
-				if !slices.ContainsFunc(x.g.peers, lacksSST) {
+				if !slices.ContainsFunc(x.group.peers, lacksSST) {
 					unsure = append(unsure, part)
 				}
 			}

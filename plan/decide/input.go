@@ -22,18 +22,18 @@ type input struct {
 	// reports are those of the stores, as corrected by prepareInput: a replica that is proven wrong
 	// has got gaps, and one that is proven intact has lost them.
 	reports plan.Input
-	// alike has the regions whose replicas all have gaps and the same rows, with the records that
-	// they may all lack.
-	alike map[uint64][]plan.Damage
-	// inPart has the replicas of which the examination could not compare all rows.
-	inPart map[plan.RegionStore]bool
-	// packedCommit is the newest commit_ts in the unapplied entries of the packed regions.
-	packedCommit mvcc.TS
+	// sharedDamage has the regions whose replicas all have gaps and the same rows, with the records
+	// that they may all lack.
+	sharedDamage map[uint64][]plan.Damage
+	// comparedInPart has the replicas of which the examination could not compare all rows.
+	comparedInPart map[plan.RegionStore]bool
+	// newestPackedCommit is the newest commit_ts in the unapplied entries of the packed regions.
+	newestPackedCommit mvcc.TS
 
-	// completeLogs sets these. forgetful has the stores whose raft logs have lost entries. borrowed
-	// has the entries that a replica takes from other stores.
-	forgetful map[uint64]bool
-	borrowed  map[*plan.PeerReport]*borrowedLog
+	// completeLogs sets these. storeLostEntries has the stores whose raft logs have lost entries.
+	// borrowed has the entries that a replica takes from other stores.
+	storeLostEntries map[uint64]bool
+	borrowed         map[*plan.PeerReport]*borrowedLog
 }
 
 // prepareInput corrects the reports before the planner decides anything. A store reports only the
@@ -51,14 +51,14 @@ func prepareInput(reports plan.Input, opt plan.Options) (*input, *notes) {
 		return nil, &notes{problems: clusterProblems}
 	}
 	// Mark the replicas with impossible raft records, such as an applied index far beyond all logs.
-	reports, disputes := withoutWrongRecords(facts, reports, opt)
+	reports, disputes := withWrongRecordsMarked(facts, reports, opt)
 	// Remove the gaps of replicas that are proven intact.
 	reports, proofs := withoutFalseGaps(facts, reports, opt)
 	// Give gaps to all replicas of a region if their checksums at T differ.
 	reports, sumQuestions := withThinned(facts, reports, opt)
 	// Give gaps to a lagging replica whose log would bring back a stale lock that the repair
 	// deletes.
-	reports = withoutRelocking(reports)
+	reports = withRelockingMarked(reports)
 	// Unpack the regions that the plan cannot simply count as healthy.
 	reports, packedCommit := unpackUnsettled(facts, reports, opt)
 
@@ -68,15 +68,15 @@ func prepareInput(reports plan.Input, opt plan.Options) (*input, *notes) {
 	}
 	n := newNotes()
 	n.problems = slices.Concat(clusterProblems, differences.problems, disputes.problems)
-	// choices are the keys at which the operator, or chance, decides between replicas that differ.
-	n.losses = slices.Concat(differences.choices, disputes.choices)
+	n.losses = slices.Concat(differences.undecidedKeys, disputes.undecidedKeys)
 	// Ask the stores for the checksums and proofs that are still missing. These questions are
 	// optional: the plan can be final without their answers.
-	for _, q := range slices.AppendSeq(sumQuestions, maps.Values(proofs.ask)) {
+	for _, q := range slices.AppendSeq(sumQuestions, maps.Values(proofs.questions)) {
 		n.questions[q.ID], n.optional[q.ID] = q, true
 	}
-	return &input{Facts: facts, opt: opt, reports: reports, alike: proofs.alike, inPart: inPart,
-		packedCommit: packedCommit}, n
+	return &input{Facts: facts, opt: opt, reports: reports, sharedDamage: proofs.sharedDamage,
+		comparedInPart:     inPart,
+		newestPackedCommit: packedCommit}, n
 }
 
 // unpack returns a copy of the input in which some regions are no longer packed.
@@ -111,9 +111,9 @@ func (in *input) tombstonesOf(id uint64) []plan.Tombstone {
 	return in.reports.Tombs[i:j]
 }
 
-// isOld tells whether a replica is known to be old: an earlier repair counted its store as failed,
-// or PD no longer has its region.
-func (in *input) isOld(p *plan.PeerReport) bool {
+// isGivenUp tells whether a replica is known to be old: an earlier repair counted its store as
+// failed, or PD no longer has its region.
+func (in *input) isGivenUp(p *plan.PeerReport) bool {
 	return in.Abandoned(p.StoreID) || in.DeletedInPD(p.RegionID)
 }
 

@@ -29,32 +29,33 @@ import (
 // entire range. Restored says that the raft log has given all lost records back. Doubts says which
 // kinds of records may be wrong: write records, values, raw pairs, or the region and apply states.
 
-// proofs has the results of a prover, other than the replicas that it has proven intact.
-type proofs struct {
-	// alike has the regions whose replicas all have gaps, and all have the same rows. They lack the
-	// same records, if any, so a snapshot would give them nothing.
-	alike map[uint64][]plan.Damage
-	// ask has the questions for sums that have no answer yet, by their ids.
-	ask map[string]*plan.Question
+// proverNotes has the results of a prover, other than the replicas that it has proven intact.
+type proverNotes struct {
+	// sharedDamage has the regions whose replicas all have gaps, and all have the same rows. They
+	// lack the same records, if any, so a snapshot would give them nothing.
+	sharedDamage map[uint64][]plan.Damage
+	// questions has the questions for sums that have no answer yet, by their ids.
+	questions map[string]*plan.Question
 }
 
 // prover finds the replicas of damaged stores that have lost nothing. It compares each of them with
-// other replicas at the same log entry. prove fills proofs and proven; newProver sets the rest.
+// other replicas at the same log entry. prove fills proverNotes and proven; newProver sets the
+// rest.
 type prover struct {
 	*cluster.Facts
-	proofs
+	proverNotes
 	opt   plan.Options
 	peers []*plan.PeerReport
-	// targets has, for the source of a merge, the replica on its store that will merge it in.
-	targets map[*plan.PeerReport]*plan.PeerReport
+	// mergeTargets has, for the source of a merge, the replica on its store that will merge it in.
+	mergeTargets map[*plan.PeerReport]*plan.PeerReport
 	// proven has the suspects that are proven intact so far. They can then prove others.
 	proven map[*plan.PeerReport]bool
 	// safePoint is the lowest stated GC safe point, or the start_ts of the oldest lock if that is
 	// earlier. The sums omit versions that were already superseded then, because nobody needs them.
-	// exact is true if GC is known not to have gone beyond safePoint.
-	safePoint mvcc.TS
-	exact     bool
-	raw       bool // a store has data of RawKV
+	// safePointIsExact is true if GC is known not to have gone beyond safePoint.
+	safePoint        mvcc.TS
+	safePointIsExact bool
+	hasRawData       bool // a store has data of RawKV
 	// assumesEqual: sums that have yet to come count as equal. Such a prover decides nothing. It
 	// only finds the questions of the next round.
 	assumesEqual bool
@@ -62,16 +63,16 @@ type prover struct {
 
 // withoutFalseGaps returns the input in which the replicas that are proven intact have no gaps. It
 // does not change in.
-func withoutFalseGaps(f *cluster.Facts, in plan.Input, opt plan.Options) (plan.Input, proofs) {
+func withoutFalseGaps(f *cluster.Facts, in plan.Input, opt plan.Options) (plan.Input, proverNotes) {
 	if !slices.ContainsFunc(in.Stores, func(s *plan.StoreReport) bool { return s.Damaged }) {
-		return in, proofs{}
+		return in, proverNotes{}
 	}
-	x := newProver(f, in, opt)
-	x.prove(in)
-	if len(x.ask) > 0 {
+	pr := newProver(f, in, opt)
+	pr.prove(in)
+	if len(pr.questions) > 0 {
 		// A replica that is proven intact proves others. To save a round, ask for their sums, too.
 		next := newProver(f, in, opt)
-		next.ask, next.assumesEqual = x.ask, true
+		next.questions, next.assumesEqual = pr.questions, true
 		next.prove(in)
 	}
 	in.Peers = slices.Clone(in.Peers)
@@ -79,66 +80,68 @@ func withoutFalseGaps(f *cluster.Facts, in plan.Input, opt plan.Options) (plan.I
 		// A replica that has lost its region record has borrowed that of another store. It may
 		// never have had all these keys, so without a proof it gives way to a replica with its own
 		// record.
-		needsProof := p.Doubts().Borrowed && slices.ContainsFunc(x.replicas(p.RegionID),
+		needsProof := p.Doubts().Borrowed && slices.ContainsFunc(pr.replicas(p.RegionID),
 			func(o *plan.PeerReport) bool { return o.Usable && !o.Doubts().Borrowed })
 		// If mend has kept the replica with gaps, each later report names them again. They stay, so
 		// that this plan replaces the replica.
-		if p.Mended || !(x.proven[p] || needsProof) {
+		if p.Mended || !(pr.proven[p] || needsProof) {
 			continue
 		}
 		q := copyPeer(p)
 		in.Peers[i] = q
-		if x.proven[p] {
+		if pr.proven[p] {
 			q.Gaps, q.GapKeys, q.Damage, q.Restored, q.Doubt = "", nil, nil, false, nil
 		} else {
 			q.Usable, q.Reason = false, "its region record is lost"
 		}
 	}
-	return in, x.proofs
+	return in, pr.proverNotes
 }
 
 func newProver(f *cluster.Facts, in plan.Input, opt plan.Options) *prover {
-	x := &prover{Facts: f, opt: opt, peers: in.Peers, proven: map[*plan.PeerReport]bool{},
-		targets: map[*plan.PeerReport]*plan.PeerReport{},
-		proofs:  proofs{map[uint64][]plan.Damage{}, map[string]*plan.Question{}}}
-	x.raw = slices.ContainsFunc(in.Stores, func(s *plan.StoreReport) bool { return s.RawData })
-	x.safePoint, x.exact = f.LowestSafePoint()
+	pr := &prover{Facts: f, opt: opt, peers: in.Peers, proven: map[*plan.PeerReport]bool{},
+		mergeTargets: map[*plan.PeerReport]*plan.PeerReport{},
+		proverNotes:  proverNotes{map[uint64][]plan.Damage{}, map[string]*plan.Question{}}}
+	pr.hasRawData = slices.ContainsFunc(in.Stores, func(s *plan.StoreReport) bool {
+		return s.RawData
+	})
+	pr.safePoint, pr.safePointIsExact = f.LowestSafePoint()
 	for _, l := range in.Locks {
-		if l.StartTS < x.safePoint {
-			x.safePoint, x.exact = l.StartTS, false
+		if l.StartTS < pr.safePoint {
+			pr.safePoint, pr.safePointIsExact = l.StartTS, false
 		}
 	}
 	for _, p := range in.Peers {
 		for _, g := range p.EntriesAbove(p.Applied) {
 			// Only a CommitMerge has a Source.
 			if g.Admin != nil && g.Admin.Source != nil {
-				x.targets[x.peer(g.Admin.Source.ID, p.StoreID)] = p
+				pr.mergeTargets[pr.peer(g.Admin.Source.ID, p.StoreID)] = p
 			}
 		}
 	}
-	return x
+	return pr
 }
 
 // prove first compares the replicas of regions that have no intact one. It then compares each
 // suspect that is left with an intact replica.
-func (x *prover) prove(in plan.Input) {
+func (pr *prover) prove(in plan.Input) {
 	for r := range in.Regions() {
-		if !slices.ContainsFunc(r.Live, x.isIntact) {
-			x.proveByEachOther(r.Live)
+		if !slices.ContainsFunc(r.Live, pr.isIntact) {
+			pr.proveByEachOther(r.Live)
 		}
 	}
 	for _, p := range in.Peers {
-		if x.isSuspect(p) && x.matchesIntactReplica(p) {
-			x.proven[p] = true
+		if pr.isSuspect(p) && pr.matchesIntactReplica(p) {
+			pr.proven[p] = true
 		}
 	}
 }
 
-func (x *prover) rewinds() bool { return x.opt.ToTS != 0 }
+func (pr *prover) rewinds() bool { return pr.opt.ToTS != 0 }
 
 // isIntact tells whether a replica has no gaps, or is proven intact.
-func (x *prover) isIntact(p *plan.PeerReport) bool {
-	return p.Usable && !x.Abandoned(p.StoreID) && (p.Gaps == "" || x.proven[p])
+func (pr *prover) isIntact(p *plan.PeerReport) bool {
+	return p.Usable && !pr.Abandoned(p.StoreID) && (p.Gaps == "" || pr.proven[p])
 }
 
 // isSuspect tells whether p has gaps that equal sums can still disprove. The gaps must come from
@@ -146,12 +149,12 @@ func (x *prover) isIntact(p *plan.PeerReport) bool {
 //
 // A replica is no suspect if it may lack any record, and has an unapplied split. It may in fact
 // have applied the split, and lost the records that say so.
-func (x *prover) isSuspect(p *plan.PeerReport) bool {
-	if p.Gaps == "" || p.Differs || x.proven[p] { // nothing is left to prove
+func (pr *prover) isSuspect(p *plan.PeerReport) bool {
+	if p.Gaps == "" || p.Differs || pr.proven[p] { // nothing is left to prove
 		return false
 	}
-	canStay := p.Usable && !x.Abandoned(p.StoreID) && p.Stops() == ""
-	fromDamage := x.Store(p.StoreID).Damaged || p.Mended && p.Doubt != nil
+	canStay := p.Usable && !pr.Abandoned(p.StoreID) && p.Stops() == ""
+	fromDamage := pr.Store(p.StoreID).Damaged || p.Mended && p.Doubt != nil
 	mayLackAnyRecord := !p.Restored && len(p.GapKeys) == 0
 	awaitsSplit := slices.ContainsFunc(p.EntriesAbove(p.Applied),
 		func(g plan.LogGroup) bool { return g.Admin != nil && len(g.Admin.Splits) > 0 })
@@ -161,8 +164,8 @@ func (x *prover) isSuspect(p *plan.PeerReport) bool {
 // doubtedKeys returns the keys at which a suspect can differ from an intact replica. Normally,
 // these are its gaps in all column families (Holes). With data of RawKV, it is the entire range:
 // the borders of gaps are made for transactional rows, and do not fit raw keys.
-func (x *prover) doubtedKeys(p *plan.PeerReport) []plan.Span {
-	if x.raw || p.Doubts().Raw {
+func (pr *prover) doubtedKeys(p *plan.PeerReport) []plan.Span {
+	if pr.hasRawData || p.Doubts().Raw {
 		return []plan.Span{spanOf(p.Region)}
 	}
 	return plan.Union(p.Holes(anyCF))
@@ -170,33 +173,33 @@ func (x *prover) doubtedKeys(p *plan.PeerReport) []plan.Span {
 
 // matchesIntactReplica tells whether an intact replica has the same sums as suspect. If the other
 // stores have merged the region away, it is a replica of the region that has its keys.
-func (x *prover) matchesIntactReplica(suspect *plan.PeerReport) bool {
-	keys := x.doubtedKeys(suspect)
+func (pr *prover) matchesIntactReplica(suspect *plan.PeerReport) bool {
+	keys := pr.doubtedKeys(suspect)
 	seen := map[*plan.PeerReport]bool{}
 	// holder is first suspect, and then each replica on its store into which unapplied merges bring
 	// its keys.
-	for holder := suspect; holder != nil && !seen[holder]; holder = x.targets[holder] {
+	for holder := suspect; holder != nil && !seen[holder]; holder = pr.mergeTargets[holder] {
 		seen[holder] = true
-		for _, reference := range x.replicas(holder.RegionID) {
-			if reference == holder || !x.isIntact(reference) {
+		for _, reference := range pr.replicas(holder.RegionID) {
+			if reference == holder || !pr.isIntact(reference) {
 				continue
 			}
 			// Both stores must bring the keys to the same entry. The rows must come from suspect
 			// alone on one side, and only from intact replicas on the other.
-			own, theirs := x.routes(holder, reference, keys)
+			own, theirs := pr.routes(holder, reference, keys)
 			if own == nil {
 				continue
 			}
 			fromSuspectAlone := slices.Equal(own.peers, []*plan.PeerReport{suspect})
-			notIntact := func(o *plan.PeerReport) bool { return !x.isIntact(o) }
+			notIntact := func(o *plan.PeerReport) bool { return !pr.isIntact(o) }
 			if !fromSuspectAlone || slices.ContainsFunc(theirs.peers, notIntact) {
 				continue
 			}
-			q := x.question([]*plan.PeerReport{suspect}, holder.RegionID,
+			q := pr.question([]*plan.PeerReport{suspect}, holder.RegionID,
 				max(holder.Applied, reference.Applied),
 				slices.Concat(own.sources, theirs.sources))
 			// One class with both replicas means equal sums.
-			if classes := x.compare(q, suspect, reference); len(classes) == 1 &&
+			if classes := pr.compare(q, suspect, reference); len(classes) == 1 &&
 				len(classes[0]) == 2 {
 				return true
 			}
@@ -204,7 +207,7 @@ func (x *prover) matchesIntactReplica(suspect *plan.PeerReport) bool {
 			// point is exact, or the sums cover only locks or only the newest versions. Otherwise
 			// try the next replica, whose store may have collected the same versions as that of
 			// suspect.
-			if x.exact || q.OnlyLocks || q.Since == mvcc.MaxTS {
+			if pr.safePointIsExact || q.OnlyLocks || q.Since == mvcc.MaxTS {
 				return false
 			}
 		}
@@ -215,9 +218,9 @@ func (x *prover) matchesIntactReplica(suspect *plan.PeerReport) bool {
 // proveByEachOther handles a region without an intact replica. Replicas with equal sums are intact
 // if no record lies in the gaps of all of them. For example, one has a gap from a to c, and another
 // from m to p. Each then confirms the rows in the gap of the other.
-func (x *prover) proveByEachOther(peers []*plan.PeerReport) {
+func (pr *prover) proveByEachOther(peers []*plan.PeerReport) {
 	suspects := slices.DeleteFunc(slices.Clone(peers),
-		func(p *plan.PeerReport) bool { return !x.isSuspect(p) })
+		func(p *plan.PeerReport) bool { return !pr.isSuspect(p) })
 	if len(suspects) < 2 {
 		return
 	}
@@ -228,15 +231,15 @@ func (x *prover) proveByEachOther(peers []*plan.PeerReport) {
 	})
 	keys := []plan.Span{spanOf(top.Region)}
 	suspects = slices.DeleteFunc(suspects, func(p *plan.PeerReport) bool {
-		own, _ := x.routes(p, top, keys)
-		back, _ := x.routes(top, p, keys)
+		own, _ := pr.routes(p, top, keys)
+		back, _ := pr.routes(top, p, keys)
 		return own == nil || back == nil || len(own.sources) > 0 ||
-			len(outside(x.doubtedKeys(p), top.Region)) > 0
+			len(outside(pr.doubtedKeys(p), top.Region)) > 0
 	})
 	if len(suspects) < 2 {
 		return
 	}
-	classes := x.compare(x.question(suspects, top.RegionID, top.Applied, nil), suspects...)
+	classes := pr.compare(pr.question(suspects, top.RegionID, top.Applied, nil), suspects...)
 	// A class has the replicas with equal sums.
 	for _, class := range classes {
 		// Damages leaves out the gaps that the raft logs have filled. Trust that only if all sums
@@ -248,15 +251,15 @@ func (x *prover) proveByEachOther(peers []*plan.PeerReport) {
 		switch lost := sharedDamage(class, damageOf); {
 		case len(class) > 1 && len(lost) == 0:
 			for _, p := range class {
-				x.proven[p] = true
+				pr.proven[p] = true
 			}
-		case len(class) == len(peers) && !x.rewinds() && x.opt.Mend.Sees(top.Region) &&
+		case len(class) == len(peers) && !pr.rewinds() && pr.opt.Mend.Sees(top.Region) &&
 			!slices.ContainsFunc(class,
 				func(p *plan.PeerReport) bool { return p.Doubts().States || p.Mended }):
 			// All replicas are equal, and may lack the same records. A snapshot would bring
 			// nothing, so the region can keep them all. Mend.Sees has checked that all other voters
 			// are stopped, so that their reports still hold.
-			x.alike[top.RegionID] = lost
+			pr.sharedDamage[top.RegionID] = lost
 		}
 	}
 }
@@ -309,12 +312,12 @@ func sharedDamage(peers []*plan.PeerReport,
 //
 // Both results are nil if even intact replicas could have different rows there, or if a store
 // cannot compute its rows at that index.
-func (x *prover) routes(p, other *plan.PeerReport, keys []plan.Span) (own, theirs *route) {
+func (pr *prover) routes(p, other *plan.PeerReport, keys []plan.Span) (own, theirs *route) {
 	index := max(p.Applied, other.Applied)
 	if same, known := plan.SameAt(p, other, index); !same || !known {
 		return nil, nil
 	}
-	own, theirs = x.route(p, index, keys), x.route(other, index, keys)
+	own, theirs = pr.route(p, index, keys), pr.route(other, index, keys)
 	if own == nil || theirs == nil || own.state != theirs.state ||
 		!own.region.Equal(*theirs.region) {
 		return nil, nil
@@ -331,7 +334,7 @@ func (x *prover) routes(p, other *plan.PeerReport, keys []plan.Span) (own, their
 	}
 	// A rewind may drop the unapplied entries that make the replicas equal. So both routes must be
 	// idle: none of their entries changes a record or the region.
-	if x.rewinds() && !(own.idle && theirs.idle) {
+	if pr.rewinds() && !(own.idle && theirs.idle) {
 		return nil, nil
 	}
 	return own, theirs
@@ -339,17 +342,17 @@ func (x *prover) routes(p, other *plan.PeerReport, keys []plan.Span) (own, their
 
 // compare divides replicas into classes with the same answer to a question. A replica that has no
 // sums is in no class. If answers are missing, compare asks for them, and returns no class.
-func (x *prover) compare(q sumQuestion, peers ...*plan.PeerReport) (classes [][]*plan.PeerReport) {
+func (pr *prover) compare(q sumQuestion, peers ...*plan.PeerReport) (classes [][]*plan.PeerReport) {
 	var sums [][]plan.RowSum // of each class
 	unanswered := false
 	for _, p := range peers {
-		a := q.kind.Value(x.Answer(q.id, p.StoreID))
+		a := q.kind.Value(pr.Answer(q.id, p.StoreID))
 		if a == nil {
 			stores := []uint64{p.StoreID}
-			if old := x.ask[q.id]; old != nil {
+			if old := pr.questions[q.id]; old != nil {
 				stores = slices.Compact(slices.Sorted(slices.Values(append(stores, old.Stores...))))
 			}
-			x.ask[q.id] = q.kind.Pose(q.id, stores,
+			pr.questions[q.id] = q.kind.Pose(q.id, stores,
 				"whether a replica of a damaged store is intact", q.ReplicaQuery)
 			unanswered = true
 			continue
@@ -365,7 +368,7 @@ func (x *prover) compare(q sumQuestion, peers ...*plan.PeerReport) (classes [][]
 		}
 	}
 	// With assumesEqual, the prover only looks ahead for the questions of the next round.
-	if unanswered && x.assumesEqual {
+	if unanswered && pr.assumesEqual {
 		return [][]*plan.PeerReport{peers}
 	} else if unanswered {
 		return nil
@@ -386,7 +389,7 @@ type sumQuestion struct {
 //
 // Each store runs GC by itself, so intact replicas differ in old versions. The sums therefore omit
 // the versions that GC may delete at q.SafePoint.
-func (x *prover) question(suspects []*plan.PeerReport, region, index uint64,
+func (pr *prover) question(suspects []*plan.PeerReport, region, index uint64,
 	sources []plan.MergeSource) sumQuestion {
 	slices.SortFunc(sources, func(a, b plan.MergeSource) int {
 		return cmp.Or(cmp.Compare(a.Version, b.Version), cmp.Compare(a.RegionID, b.RegionID))
@@ -396,24 +399,24 @@ func (x *prover) question(suspects []*plan.PeerReport, region, index uint64,
 	doubt := plan.Doubt{Since: mvcc.MaxTS}
 	for _, p := range suspects {
 		doubt = doubt.Or(p.Doubts())
-		q.Spans = append(q.Spans, x.doubtedKeys(p)...)
+		q.Spans = append(q.Spans, pr.doubtedKeys(p)...)
 	}
 	q.Spans = plan.Union(q.Spans)
 	switch {
 	case !doubt.Writes:
 		q.OnlyLocks = true
-	case doubt.Raw || x.raw:
+	case doubt.Raw || pr.hasRawData:
 		q.kind = plan.AskRecordSum
-	case x.rewinds():
+	case pr.rewinds():
 		// The rewind needs the versions of T, even if the safe point is later.
-		q.NoValues, q.SafePoint = !doubt.Values, min(x.safePoint, x.opt.ToTS)
-	case x.exact:
-		q.NoValues, q.SafePoint = !doubt.Values, x.safePoint
+		q.NoValues, q.SafePoint = !doubt.Values, min(pr.safePoint, pr.opt.ToTS)
+	case pr.safePointIsExact:
+		q.NoValues, q.SafePoint = !doubt.Values, pr.safePoint
 	default:
-		// GC may have gone beyond x.safePoint. Cover the newest version of each row, and older ones
-		// only after doubt.Since, where damage can have changed them. If only one store has
+		// GC may have gone beyond pr.safePoint. Cover the newest version of each row, and older
+		// ones only after doubt.Since, where damage can have changed them. If only one store has
 		// collected these, the sums differ, and prove nothing.
-		q.NoValues, q.SafePoint, q.Since = !doubt.Values, x.safePoint, doubt.Since
+		q.NoValues, q.SafePoint, q.Since = !doubt.Values, pr.safePoint, doubt.Since
 	}
 	q.id = fmt.Sprintf("replica-%d-%s", q.RegionID, plan.FingerprintOf(fmt.Appendf(nil,
 		"%s %d %d %d %t %t %x %v", q.kind, q.Last, q.SafePoint, q.Since, q.OnlyLocks, q.NoValues,

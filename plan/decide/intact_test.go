@@ -83,7 +83,7 @@ func TestProofOfIntactReplicas(t *testing.T) {
 		if c.what == "equal" {
 			oldest, in.PD = 40, []*plan.PDReport{{SafePoint: 100, LocksResolved: 40}}
 		}
-		prove := func() (plan.Input, proofs) {
+		prove := func() (plan.Input, proverNotes) {
 			opt := plan.Options{SafePoint: 100}
 			f, problems := cluster.New(in, opt)
 			if f == nil {
@@ -92,7 +92,7 @@ func TestProofOfIntactReplicas(t *testing.T) {
 			return withoutFalseGaps(f, in, opt)
 		}
 		_, questions := prove()
-		for _, q := range questions.ask {
+		for _, q := range questions.questions {
 			if arg, _ := plan.AskReplicaSum.Argument(*q); arg.SafePoint != oldest {
 				t.Errorf("%s: the sums begin at %d, want %d", c.what, arg.SafePoint, oldest)
 			}
@@ -111,9 +111,9 @@ func TestProofOfIntactReplicas(t *testing.T) {
 				got += fmt.Sprint(p.StoreID)
 			}
 		}
-		if got != c.want || len(open.ask) > 0 || in.Peers[0].Gaps == "" {
+		if got != c.want || len(open.questions) > 0 || in.Peers[0].Gaps == "" {
 			t.Errorf("%s: the stores %q are whole, want %q; open: %v", c.what, got, c.want,
-				open.ask)
+				open.questions)
 		}
 	}
 }

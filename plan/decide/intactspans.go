@@ -21,9 +21,9 @@ type intactSpans struct {
 	// findIntactSpans sets these two, and catchUp the others.
 	writes, locks []plan.Span
 	// entries are the log entries that the replica must get from another store to be up to date.
-	// asked is true if the plan has asked for them, and has no answer yet.
-	entries [][]byte
-	asked   bool
+	// awaitsEntries is true if the plan has asked for them, and has no answer yet.
+	entries       [][]byte
+	awaitsEntries bool
 }
 
 func (w intactSpans) at(s plan.Span) plan.Intact {
@@ -31,20 +31,22 @@ func (w intactSpans) at(s plan.Span) plan.Intact {
 }
 
 // findIntactSpans returns where the replicas of a join are intact, within the spans that the join
-// must fill (join.spans). own is for the kept replica, and others[i] for the source join.from[i]. A
-// record counts as present if an unapplied entry of the replica writes it.
+// must fill (join.spans). own is for the kept replica, and others[i] for the source
+// join.sources[i]. A record counts as present if an unapplied entry of the replica writes it.
 //
-// It also sets join.current[i] to the spans in which source i has all log entries, even with gaps.
+// It also sets join.upToDateSpans[i] to the spans in which source i has all log entries, even with
+// gaps.
 func (cp *changePlanner) findIntactSpans(join *rowJoin) (own intactSpans, others []intactSpans) {
 	kept := join.kept
 	bounds := plan.Span{Start: join.spans[0].Start, End: join.spans[len(join.spans)-1].End}
-	others, join.current = make([]intactSpans, len(join.from)), make([][]plan.Span, len(join.from))
+	others, join.upToDateSpans = make([]intactSpans, len(join.sources)),
+		make([][]plan.Span, len(join.sources))
 	// A replica has all log entries if it reaches the index end. That is the highest of:
-	//   - the index of the kept replica after its unapplied entries (join.after),
-	//   - the last entry that may have been acknowledged to a client (known),
+	//   - the index of the kept replica after its unapplied entries (join.afterLog),
+	//   - the last entry that may have been acknowledged to a client,
 	//   - the last write that a source has in the same region.
-	end := max(join.after.index, cp.replicas.group(kept.RegionID).known)
-	for _, source := range join.from {
+	end := max(join.afterLog.index, cp.replicas.group(kept.RegionID).ackedIndex)
+	for _, source := range join.sources {
 		if source.RegionID == kept.RegionID {
 			end = max(end, cp.replicas.lastWrite(source))
 		} else if source.Region.Epoch.Version > kept.Region.Epoch.Version ||
@@ -55,16 +57,16 @@ func (cp *changePlanner) findIntactSpans(join *rowJoin) (own intactSpans, others
 		}
 	}
 	// If the kept replica lacks no entry, it is intact outside of its gaps.
-	if !join.behind && join.after.index == end {
+	if !join.lacksEntries && join.afterLog.index == end {
 		own.writes = plan.Outside(join.spans,
-			cp.replicas.gapSpans(kept, join.after, bounds, plan.CFWrite))
+			cp.replicas.gapSpans(kept, join.afterLog, bounds, plan.CFWrite))
 		own.locks = plan.Outside(join.spans,
-			cp.replicas.gapSpans(kept, join.after, bounds, plan.CFLock))
+			cp.replicas.gapSpans(kept, join.afterLog, bounds, plan.CFLock))
 	}
 	// A source is intact outside of its gaps (Holes) if it has the same region, epoch version and
 	// log as the kept replica, and reaches end. Its unapplied entries must be readable, and show
 	// all their effects as records.
-	for i, source := range join.from {
+	for i, source := range join.sources {
 		// last is the last entry that the source can apply, and that no newer leader has replaced.
 		log := cp.replicas.follow(source)
 		last := min(log.index, cp.replicas.validEnd(source))
@@ -72,8 +74,8 @@ func (cp *changePlanner) findIntactSpans(join *rowJoin) (own intactSpans, others
 			source.Region.Epoch.Version != kept.Region.Epoch.Version {
 			continue
 		}
-		readable := log.stop == ""
-		if !readable || !sameLog(source, kept, min(last, join.after.index)) ||
+		readable := log.whyStopped == ""
+		if !readable || !logsMayAgree(source, kept, min(last, join.afterLog.index)) ||
 			slices.ContainsFunc(source.EntriesAbove(source.Applied), hasHiddenEffect) {
 			continue
 		}
@@ -92,7 +94,7 @@ func (cp *changePlanner) findIntactSpans(join *rowJoin) (own intactSpans, others
 		if cp.replicas.winners[kept.RegionID] != 0 {
 			continue // with --winner, a row that a source lacks must not count as deleted
 		}
-		join.current[i] = in
+		join.upToDateSpans[i] = in
 		others[i].writes = plan.Outside(in, source.Holes(plan.CFWrite))
 	}
 	return own, others
@@ -110,8 +112,8 @@ func hasHiddenEffect(g plan.LogGroup) bool {
 const maxLag = 10_000
 
 // catchUp fetches the entries (last, end] that p lacks from the log of another replica, into
-// to.entries. If that store has yet to send them, catchUp asks it and sets to.asked. It returns
-// false if no log can supply them, or if they are too many.
+// to.entries. If that store has yet to send them, catchUp asks it and sets to.awaitsEntries. It
+// returns false if no log can supply them, or if they are too many.
 //
 // Under load, most replicas lack the last entries of the leader. Without catchUp, they would be
 // intact nowhere.
@@ -127,15 +129,15 @@ func (cp *changePlanner) catchUp(to *intactSpans, p *plan.PeerReport, last, end 
 	for _, donor := range cp.replicas.peersOfSameHistory(p) {
 		// The donor's log must agree with that of p at last, and go on to end without a missing or
 		// replaced entry.
-		continuesLog := min(reachOf(donor, last), cp.replicas.validEnd(donor)) >= end &&
-			sameLog(p, donor, last)
+		continuesLog := min(replayableEnd(donor, last), cp.replicas.validEnd(donor)) >= end &&
+			logsMayAgree(p, donor, last)
 		if !continuesLog || slices.ContainsFunc(between(donor.Log, last, end), unsuitable) {
 			continue
 		}
 		q := logQuestion(donor.RegionID, donor.StoreID, last+1, end)
 		q.ID, q.Reason = fmt.Sprintf("%s-%d", q.ID, end), "log entries that a copy with gaps lacks"
 		if a := plan.AskLog.Value(cp.Answer(q.ID, donor.StoreID)); a == nil {
-			cp.notes.questions[q.ID], to.asked = q, true
+			cp.notes.questions[q.ID], to.awaitsEntries = q, true
 			return true
 		} else if uint64(len(a.Entries)) == end-last {
 			to.entries = a.Entries

@@ -154,7 +154,7 @@ func (rv *review) addPrice(t problem.GoodTime) problem.GoodTime {
 	if !rv.HasActivity() {
 		return t
 	}
-	if answered := rv.ask(rv.newerQuestion(t.TS), answerOptional); answered {
+	if answered := rv.ask(rv.priceQuestion(t.TS), answerOptional); answered {
 		p := rv.commitsAfter(t.TS)
 		t.Commits, t.Estimated = &p.Commits, p.Estimated
 	}

@@ -11,13 +11,8 @@ import (
 )
 
 // This step of the planner separates the regions that TiKV can recover by itself from those that
-// the plan must change ("touch"). It builds on the results of two earlier steps:
-//   - replicaSet has a group for each region: its surviving replicas (peers), and the best of them.
-//     It also joins the source and the target of an unfinished merge into a "team". Each other
-//     region is a team of its own.
-//   - keyMap divides the key space into pieces. The newest replica with the keys of a piece x has
-//     "won" it: that is x.p, of the group x.g. x.claim is nil if no group has these keys. If
-//     x.child is set, the keys belong to x.region, which an unapplied split of x.p will create.
+// the plan must change. The source and the target of an unfinished merge are judged together, as a
+// "team". Each other region is a team of its own.
 
 // diagnosis says which regions the plan changes, and which replicas it must delete. judgeRegions or
 // judgeForMend sets all fields.
@@ -30,11 +25,11 @@ type diagnosis struct {
 	regions []regionHealth
 	// pendingReplicas has, for a region, the stores on which TiKV will create it by a split.
 	pendingReplicas map[uint64]map[uint64]bool
-	// usedElsewhere has the replicas whose data a new region takes, because no other has these
+	// feedsNewRegion has the replicas whose data a new region takes, because no other has these
 	// keys.
-	usedElsewhere map[*plan.PeerReport]bool
-	// leaving has the replicas that mend deletes, because their merge has a damaged replica.
-	leaving map[*plan.PeerReport]bool
+	feedsNewRegion map[*plan.PeerReport]bool
+	// inDamagedMerge has the replicas that mend deletes, because their merge has a damaged replica.
+	inDamagedMerge map[*plan.PeerReport]bool
 }
 
 // regionHealth is the diagnosis of one region.
@@ -46,20 +41,20 @@ type regionHealth struct {
 	obsolete     bool // newer regions have taken over all its keys
 	awaitsSplit  bool // unapplied splits in other logs create replicas of it
 
-	// commits: the plan commits locks in its data. That is known before the region is judged.
-	commits bool
-	// touched: the plan changes the region, for a reason of its own or of its team. Once set, it
-	// stays.
-	touched bool
+	// commitsLocks: the plan commits locks in its data. That is known before the region is judged.
+	commitsLocks bool
+	// needsRepair: the plan changes the region, for a reason of its own or of its team. Once set,
+	// it stays.
+	needsRepair bool
 }
 
 func newDiagnosis(replicas *replicaSet, keys *keyMap) *diagnosis {
 	return &diagnosis{input: replicas.input, replicas: replicas, keys: keys,
-		regions:       make([]regionHealth, len(replicas.groups)),
-		usedElsewhere: map[*plan.PeerReport]bool{}}
+		regions:        make([]regionHealth, len(replicas.groups)),
+		feedsNewRegion: map[*plan.PeerReport]bool{}}
 }
 
-func (dg *diagnosis) of(g *group) *regionHealth { return &dg.regions[g.at] }
+func (dg *diagnosis) of(g *group) *regionHealth { return &dg.regions[g.position] }
 
 // judgeRegions decides which regions the plan changes. committing are those in which it commits
 // locks.
@@ -70,7 +65,7 @@ func (dg *diagnosis) of(g *group) *regionHealth { return &dg.regions[g.at] }
 func judgeRegions(replicas *replicaSet, keys *keyMap, committing []*group) *diagnosis {
 	dg := newDiagnosis(replicas, keys)
 	for _, g := range committing {
-		dg.of(g).commits = true
+		dg.of(g).commitsLocks = true
 	}
 	dg.judge()
 	return dg
@@ -79,9 +74,9 @@ func judgeRegions(replicas *replicaSet, keys *keyMap, committing []*group) *diag
 // teamHealth sums up the regions of one team. Outside of a merge, that is a single region.
 type teamHealth struct {
 	merging bool // the team has several regions; set before the first round of judge
-	// touchTeams sets these. lives: some region of the team is not obsolete. touched: the plan must
-	// change some region of the team.
-	lives, touched bool
+	// markTeamsToRepair sets these. hasCurrentRegion: some region of the team is not obsolete.
+	// needsRepair: the plan must change some region of the team.
+	hasCurrentRegion, needsRepair bool
 }
 
 // judge fills the diagnosis. It repeats its work until no more regions change, because the repair
@@ -95,15 +90,16 @@ func (dg *diagnosis) judge() {
 	// If a replica that is not the best of its region has won keys, a new region takes its data.
 	// The exception is the child of an unapplied split, if TiKV will create a majority of it.
 	for _, x := range dg.keys.pieces {
-		if x.claim != nil && x.p != x.g.best {
-			dg.usedElsewhere[x.p] = !x.child || isLeftover(x.g, x.p) ||
+		if x.claim != nil && x.replica != x.group.best {
+			dg.feedsNewRegion[x.replica] = !x.isSplitChild ||
+				isLeftByInterruptedRepair(x.group, x.replica) ||
 				!plan.Quorum(x.region, dg.willExist(x.region))
 		}
 	}
 	// A team has the regions of one unfinished merge. Its number is the index of one of them.
 	teams := make([]teamHealth, len(dg.regions))
 	for i := range teams {
-		if team := dg.replicas.teams.of(i); team != i {
+		if team := dg.replicas.mergeTeams.of(i); team != i {
 			teams[team].merging = true
 		}
 	}
@@ -113,13 +109,13 @@ func (dg *diagnosis) judge() {
 			// After the first round, judge only the regions that rely on a pending split. Never
 			// judge a Shared region: the plan rewinds one store alone, and lacks its other
 			// replicas.
-			mayLoseReplicas := dg.of(g).awaitsSplit && !dg.of(g).touched
+			mayLoseReplicas := dg.of(g).awaitsSplit && !dg.of(g).needsRepair
 			mayChange := first || mayLoseReplicas
 			if len(g.peers) > 0 && mayChange && !dg.Shared(g.peers) {
 				dg.judgeRegion(g)
 			}
 		})
-		again = dg.touchTeams(teams)
+		again = dg.markTeamsToRepair(teams)
 	}
 }
 
@@ -127,7 +123,7 @@ func (dg *diagnosis) judge() {
 func (dg *diagnosis) judgeRegion(g *group) {
 	h := dg.of(g)
 	h.awaitsSplit = len(dg.pendingReplicas[g.id]) > 0
-	h.obsolete = dg.keys.shareOf(g).won == 0 && dg.isTakenOver(g)
+	h.obsolete = dg.keys.shareOf(g).piecesWon == 0 && dg.isTakenOver(g)
 	if !h.obsolete {
 		h.cause, h.whyUnhealthy = dg.findWhyUnhealthy(g)
 		return
@@ -136,38 +132,38 @@ func (dg *diagnosis) judgeRegion(g *group) {
 	// merge is done.
 	h.cause = plan.CauseSuperseded
 	h.whyUnhealthy = cmp.Or(dg.whyStaleLeader(g), whyMergeLacksLog(g), whyRivals(g),
-		dg.replicas.whySecondGroup(g))
+		dg.replicas.whyObsoleteCanElect(g))
 }
 
-// touchTeams marks the regions that the plan changes, and tells whether it has found a new one.
-// TiKV can finish a merge only if both regions are as their logs expect them. So the plan changes
-// all regions of a team, or none.
-func (dg *diagnosis) touchTeams(teams []teamHealth) (found bool) {
-	isDeleted := func(p *plan.PeerReport) bool { return dg.mustDelete(p) && !dg.leaving[p] }
+// markTeamsToRepair marks the regions that the plan changes, and tells whether it has found a new
+// one. TiKV can finish a merge only if both regions are as their logs expect them. So the plan
+// changes all regions of a team, or none.
+func (dg *diagnosis) markTeamsToRepair(teams []teamHealth) (found bool) {
+	isDeleted := func(p *plan.PeerReport) bool { return dg.mustDelete(p) && !dg.inDamagedMerge[p] }
 	for i, h := range dg.regions {
-		g, team := &dg.replicas.groups[i], &teams[dg.replicas.teams.of(i)]
+		g, team := &dg.replicas.groups[i], &teams[dg.replicas.mergeTeams.of(i)]
 		if len(g.peers) == 0 {
 			continue
 		}
-		team.lives = team.lives || !h.obsolete
+		team.hasCurrentRegion = team.hasCurrentRegion || !h.obsolete
 		operatorChoseReplica := dg.replicas.winners[g.id] != 0 // with --winner
 		switch {
 		case dg.Shared(g.peers): // a plan for one store cannot judge it
-		case operatorChoseReplica, h.whyUnhealthy != "", h.commits:
-			team.touched = true
+		case operatorChoseReplica, h.whyUnhealthy != "", h.commitsLocks:
+			team.needsRepair = true
 		case dg.rewinds() && (h.obsolete || !dg.isReadyForRewind(g)):
 			// Left alone, the region could bring back versions that the rewind deletes.
-			team.touched = true
+			team.needsRepair = true
 		case team.merging && slices.ContainsFunc(g.peers, isDeleted):
 			// The merge may need the deleted peer.
-			team.touched = true
+			team.needsRepair = true
 		}
 	}
 	// A team also changes if all its regions are obsolete: newer regions have their keys.
 	for i := range dg.regions {
-		h, team := &dg.regions[i], teams[dg.replicas.teams.of(i)]
-		if !h.touched && (team.touched || !team.lives) {
-			h.touched, found = true, true
+		h, team := &dg.regions[i], teams[dg.replicas.mergeTeams.of(i)]
+		if !h.needsRepair && (team.needsRepair || !team.hasCurrentRegion) {
+			h.needsRepair, found = true, true
 		}
 	}
 	return found
@@ -177,8 +173,8 @@ func (dg *diagnosis) touchTeams(teams []teamHealth) (found bool) {
 // logs.
 func (dg *diagnosis) findPendingReplicas() {
 	dg.pendingReplicas = map[uint64]map[uint64]bool{}
-	for _, p := range dg.replicas.splits {
-		if dg.of(dg.replicas.group(p.RegionID)).touched || dg.mustDelete(p) {
+	for _, p := range dg.replicas.splittingOrMerging {
+		if dg.of(dg.replicas.group(p.RegionID)).needsRepair || dg.mustDelete(p) {
 			continue
 		}
 		for _, e := range p.EntriesAbove(p.Applied) {
@@ -223,15 +219,15 @@ func (dg *diagnosis) whyDelete(p *plan.PeerReport) string {
 		return why
 	case p.Snapshot != nil && !p.Snapshot.Complete:
 		return "it cannot finish its snapshot: " + p.Snapshot.Reason
-	case dg.usedElsewhere[p]:
+	case dg.feedsNewRegion[p]:
 		return "its data are used for keys that no other replica has"
 	case p.Overlaps != 0:
 		return fmt.Sprintf("it overlaps region %d, which is newer", p.Overlaps)
 	case dg.mayHaveForgotten(p):
 		return "its raft state may be older than its last vote"
-	case dg.leaving[p]:
-		return cmp.Or(p.Gaps, leavesMerge)
-	case dg.alike[p.RegionID] != nil:
+	case dg.inDamagedMerge[p]:
+		return cmp.Or(p.Gaps, mergePartnerDeleted)
+	case dg.sharedDamage[p.RegionID] != nil:
 		// All replicas have gaps, and the same rows. A new replica would be no better.
 		return ""
 	}
@@ -245,11 +241,12 @@ func (dg *diagnosis) isTakenOver(g *group) bool {
 		if x.claim == nil {
 			return false
 		}
-		if x.child {
+		if x.isSplitChild {
 			continue
 		}
-		// Take the winner's range at x.g.known, the last log entry that no leader may lack.
-		committed, _ := x.g.outcome.region(x.p, x.g.known)
+		// Take the winner's range at x.group.ackedIndex, the last log entry that no leader may
+		// lack.
+		committed, _ := x.group.outcome.region(x.replica, x.group.ackedIndex)
 		if !plan.Covers(committed.StartKey, committed.EndKey, x.start, x.end) {
 			return false // a merge that is not known to be committed
 		}
@@ -257,10 +254,11 @@ func (dg *diagnosis) isTakenOver(g *group) bool {
 	return true
 }
 
-// isLeftover tells whether an interrupted earlier repair should have deleted the replica p. That
-// repair has raised conf_ver by EpochMargin on another store, and has dropped p from the peers. A
-// finished repair deletes such a replica if it has an unapplied split or merge: see dropUnlisted.
-func isLeftover(g *group, p *plan.PeerReport) bool {
+// isLeftByInterruptedRepair tells whether an interrupted earlier repair should have deleted the
+// replica p. That repair has raised conf_ver by EpochMargin on another store, and has dropped p
+// from the peers. A finished repair deletes such a replica if it has an unapplied split or merge:
+// see dropUnlisted.
+func isLeftByInterruptedRepair(g *group, p *plan.PeerReport) bool {
 	latest := cluster.Newest(g.peers).Region
 	own, _ := p.Region.PeerOn(p.StoreID)
 	q, listed := latest.PeerOn(p.StoreID)

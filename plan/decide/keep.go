@@ -11,25 +11,26 @@ import (
 // This file has the two cases in which a healthy region keeps a damaged replica: all its replicas
 // have the same rows, or only the raft log of one is damaged.
 
-// noteAlike handles a region whose replicas all have gaps, and have the same rows. No replica could
-// repair another, so the region keeps them all. cp.alike has the records that they may all lack,
-// and noteAlike adds these to the loss statement. It does nothing for other regions.
-func (cp *changePlanner) noteAlike(g *group) {
-	if cp.alike[g.id] == nil {
+// keepEquallyDamaged handles a region whose replicas all have gaps, and have the same rows. No
+// replica could repair another, so the region keeps them all. cp.sharedDamage has the records that
+// they may all lack, and keepEquallyDamaged adds these to the loss statement. It does nothing for
+// other regions.
+func (cp *changePlanner) keepEquallyDamaged(g *group) {
+	if cp.sharedDamage[g.id] == nil {
 		return
 	}
-	for _, d := range cp.alike[g.id] {
+	for _, d := range cp.sharedDamage[g.id] {
 		cp.notes.losses = append(cp.notes.losses, loss.OfDamage(d))
 	}
 	for _, p := range g.peers {
-		cp.effects.lacking[p.StoreID] = true
+		cp.effects.storeLacksRecords[p.StoreID] = true
 	}
 	cp.keepAll(g, plan.CauseAlike, "all its replicas have the same rows",
 		plan.Loss{Certainty: plan.LossPossible,
 			Notes: []string{"all copies may lack records: " + g.best.Gaps}})
 }
 
-// needsNoLog tells whether the replica p, whose raft log is damaged, can stay with an empty log. It
+// mayDropLog tells whether the replica p, whose raft log is damaged, can stay with an empty log. It
 // then goes on from its applied index, and needs no snapshot.
 //
 // The danger is that p forgets its vote, and entries that were committed with its help. It could
@@ -37,7 +38,7 @@ func (cp *changePlanner) noteAlike(g *group) {
 // term, and one of two things must hold:
 //   - p has applied the longest log to its end. Then it forgets no entry that matters.
 //   - All other voters have the longest log. Then each of them is a safe leader.
-func (dg *diagnosis) needsNoLog(g *group, p *plan.PeerReport) bool {
+func (dg *diagnosis) mayDropLog(g *group, p *plan.PeerReport) bool {
 	// Only the log of p may be damaged. The reports must also show the state in which the other
 	// voters will start. The command mend lets other stores run, so Sees checks that these voters
 	// are stopped. Sees is true for all other commands.
@@ -47,7 +48,7 @@ func (dg *diagnosis) needsNoLog(g *group, p *plan.PeerReport) bool {
 		return false
 	}
 	// Its keys must stay in its region.
-	if dg.usedElsewhere[p] || p.SplitsOrMerges() || dg.of(g).obsolete {
+	if dg.feedsNewRegion[p] || p.SplitsOrMerges() || dg.of(g).obsolete {
 		return false
 	}
 	// A comparison with the majority must be able to confirm the rows of p. It cannot if the
@@ -59,7 +60,7 @@ func (dg *diagnosis) needsNoLog(g *group, p *plan.PeerReport) bool {
 	var voters []*plan.PeerReport
 	for _, peer := range p.Region.Peers {
 		if voter := g.peerOn(peer.StoreID); voter != p && peer.Role != raftstate.Learner {
-			if voter == nil || !dg.isAlive(g, peer) {
+			if voter == nil || !dg.countsForQuorum(g, peer) {
 				return false
 			}
 			voters = append(voters, voter)
@@ -106,7 +107,7 @@ func (dg *diagnosis) needsNoLog(g *group, p *plan.PeerReport) bool {
 			continue
 		}
 		last, _ := voter.LogEnd()
-		if !appliedAll || !sameLog(voter, longest, last) {
+		if !appliedAll || !logsMayAgree(voter, longest, last) {
 			return false
 		}
 	}

@@ -12,11 +12,6 @@ import (
 // A repaired region continues with the data of one replica. This file reports the writes that are
 // lost by that choice. For example, the kept replica can apply its log up to entry 90, and another
 // replica has the commit index 95. Then the entries 91 to 95 are lost for certain.
-//
-// A group g has the surviving replicas of one region (g.peers). g.best is the replica to keep.
-// g.outcome.index is the last entry that g.best can apply, and g.outcome.stop says why it cannot go
-// on. A piece x is a part of the key space, and x.p is the newest replica that has these keys. If
-// x.claim is nil, the piece has no such replica.
 
 // noteLostEntries returns the loss of a region that continues with its best replica. The loss is
 // certain if the result lacks log entries that a survivor has applied, or that are known to be
@@ -55,7 +50,7 @@ func (cp *changePlanner) noteLostEntries(g *group) plan.Loss {
 		committed, _ := p.CommittedEnd()
 		from, why := g.outcome.index, "the longest surviving log does not have them"
 		if p == kept {
-			why = g.outcome.stop
+			why = g.outcome.whyStopped
 		} else if shared, ok := findFork(kept, p, min(committed, from)); ok {
 			from, why = shared, "the kept log has other entries in their place"
 		}
@@ -77,12 +72,13 @@ func (cp *changePlanner) noteLostEntries(g *group) plan.Loss {
 	// if a majority has them.
 	if end, _ := kept.LogEnd(); end > accounted && cp.isOnMajority(g, end) {
 		if matters(kept, accounted, end) {
-			loss.Entries = append(loss.Entries, *lostRange(kept, accounted, end, g.outcome.stop))
+			loss.Entries = append(loss.Entries,
+				*lostRange(kept, accounted, end, g.outcome.whyStopped))
 		}
 	} else if end > accounted {
 		loss.Notes = append(loss.Notes, fmt.Sprintf("log entries %d to %d, which may have been "+
 			"committed, are dropped: %s",
-			accounted+1, end, g.outcome.stop))
+			accounted+1, end, g.outcome.whyStopped))
 	}
 	// An earlier repair has raised the epoch by EpochMargin. Unapplied writes from before that
 	// repair have the old epoch, so TiKV skips them. TiKV checks the version of each write, and
@@ -123,12 +119,12 @@ func (cp *changePlanner) noteLostEntries(g *group) plan.Loss {
 // mayHaveSkipped tells whether the applied index of the best replica may be too high. The replica
 // would then never apply the entries below that index. The index is suspicious if it is beyond the
 // replica's own log and commit index, and beyond the logs of a majority. Stores that have lost log
-// entries (forgetful) do not count for that majority.
+// entries do not count for that majority.
 func (cp *changePlanner) mayHaveSkipped(g *group) bool {
 	kept := g.best
 	lacksEntry := func(q raftstate.Peer) bool {
 		p := g.peerOn(q.StoreID)
-		return p != nil && p.Last < kept.Applied && !cp.forgetful[q.StoreID]
+		return p != nil && p.Last < kept.Applied && !cp.storeLostEntries[q.StoreID]
 	}
 	return kept.State != raftstate.Applying && kept.Applied > max(kept.Last, kept.Commit) &&
 		plan.Quorum(kept.Region, lacksEntry)
@@ -143,7 +139,7 @@ func (cp *changePlanner) isOnMajority(g *group, index uint64) bool {
 			return false
 		}
 		end, _ := p.LogEnd()
-		return end >= index && sameLog(g.best, p, index)
+		return end >= index && logsMayAgree(g.best, p, index)
 	})
 }
 
@@ -193,13 +189,13 @@ func lostRange(p *plan.PeerReport, from, to uint64, why string) *plan.LostEntrie
 func (cp *changePlanner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
 	why, severity := "", problem.Error
 	switch {
-	case cp.keys.shareOf(g).covered && x.p == g.best:
+	case cp.keys.shareOf(g).givesKeysBack && x.replica == g.best:
 		// The region was created empty over the keys of an older one, and the plan gives keys back
-		// to the older region. keyMap.uncover has reported that.
+		// to the older region. keyMap.giveKeysBack has reported that.
 		return
-	case x.p != g.best || !x.isEntireClaim():
+	case x.replica != g.best || !x.isEntireClaim():
 		why = "newer regions hold the rest of its keys, and nobody else has these"
-	case x.child:
+	case x.isSplitChild:
 		// An unapplied split gives these keys to a new region. That alone is no sign of age.
 		if why = cp.health.whyLeftBehind(x.region.ID, x.region, nil); why == "" {
 			rp.Decision = plan.DecisionSplitOff
@@ -209,9 +205,9 @@ func (cp *changePlanner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
 		why = cp.health.whyLeftBehind(g.id, cp.Latest(g.peers), g.peers)
 	}
 	// If the only evidence is a higher version in PD, that is a warning. A higher version is
-	// expected if the plan takes these keys back from a newer, empty region (uncovered).
+	// expected if the plan takes these keys back from a newer, empty region.
 	if v := cp.PDVersion(x.start, x.end); why == "" && v > x.version && !cp.rewinds() &&
-		!cp.keys.shareOf(g).uncovered {
+		!cp.keys.shareOf(g).getsKeysBack {
 		why, severity = fmt.Sprintf("PD's directory knows version %d of these keys, this copy "+
 			"has version %d", v, x.version), problem.Warning
 	}
@@ -229,11 +225,11 @@ func (cp *changePlanner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
 		rp.Loss.Certainty = plan.LossPossible
 	}
 	rp.Loss.Notes = append(rp.Loss.Notes, "an old copy: "+why)
-	cp.notes.addProblem(&problem.StaleCopy{Region: rp.ID, Store: x.p.StoreID, Start: x.start,
+	cp.notes.addProblem(&problem.StaleCopy{Region: rp.ID, Store: x.replica.StoreID, Start: x.start,
 		End:    x.end,
 		Why:    why,
 		Level:  severity,
-		Newest: x.p.NewestCommit(), Data: cp.DataIn(x.start, x.end)})
+		Newest: x.replica.NewestCommit(), Data: cp.DataIn(x.start, x.end)})
 }
 
 // noteOldReplicas finds the replicas of g without which the cluster has gone on, for example after
@@ -241,8 +237,9 @@ func (cp *changePlanner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
 // because they may have rows that no newer replica has.
 func (cp *changePlanner) noteOldReplicas(g *group) {
 	// These flags mean that a region which was created empty overlaps an older one, and g is one of
-	// the two. keyMap.uncover has reported that already.
-	if cp.keys.shareOf(g).uncovered || cp.keys.shareOf(g).covered || cp.keys.shareOf(g).losesRows {
+	// the two. keyMap.giveKeysBack has reported that already.
+	if cp.keys.shareOf(g).getsKeysBack || cp.keys.shareOf(g).givesKeysBack ||
+		cp.keys.shareOf(g).losesRows {
 		return
 	}
 	latest := cp.Latest(g.peers)
@@ -253,7 +250,7 @@ func (cp *changePlanner) noteOldReplicas(g *group) {
 			continue
 		}
 		// Newer regions have all keys of g, or the newest descriptor no longer lists this peer.
-		superseded := cp.keys.shareOf(g).won == 0 || own.ID != listed.ID
+		superseded := cp.keys.shareOf(g).piecesWon == 0 || own.ID != listed.ID
 		// The replica is old in three cases:
 		//   - An earlier repair or PD has given up its store.
 		//   - PD no longer has the region, and no merge explains that.
@@ -274,7 +271,7 @@ func (cp *changePlanner) isMergedAway(p *plan.PeerReport) bool {
 	was := p.Region.Epoch
 	return !slices.ContainsFunc(cp.keys.piecesOf(p.Region.StartKey, p.Region.EndKey),
 		func(x piece) bool {
-			return x.claim != nil && x.p != p && (x.region.Epoch.Version <= was.Version ||
+			return x.claim != nil && x.replica != p && (x.region.Epoch.Version <= was.Version ||
 				x.region.Epoch.ConfVer >= was.ConfVer+raftstate.EpochMargin)
 		})
 }
@@ -290,17 +287,17 @@ func (cp *changePlanner) isRepairedSince(p *plan.PeerReport) bool {
 		})
 }
 
-// noteOverrun handles a split brain: another tool has divided the replicas into two sides, each
-// with its own leaders. The plan prefers the side to which clients have written (tookWritesAlone).
-// If the best replica of g loses keys to that side, noteOverrun lists it as old, for the problem
-// ReturnedStore. g must keep some of its keys.
-func (cp *changePlanner) noteOverrun(g *group) {
-	if cp.keys.shareOf(g).keeps.tookWritesAlone {
+// noteKeysLostToRival handles a split brain: another tool has divided the replicas into two sides,
+// each with its own leaders. The plan prefers the side to which clients have written
+// (tookWritesAlone). If the best replica of g loses keys to that side, noteKeysLostToRival lists it
+// as old, for the problem ReturnedStore. g must keep some of its keys.
+func (cp *changePlanner) noteKeysLostToRival(g *group) {
+	if cp.keys.shareOf(g).keptPiece.tookWritesAlone {
 		return
 	}
 	store := g.best.StoreID
 	wonByOtherSide := func(x piece) bool {
-		return x.claim != nil && x.tookWritesAlone && x.p.StoreID != store
+		return x.claim != nil && x.tookWritesAlone && x.replica.StoreID != store
 	}
 	if slices.ContainsFunc(cp.keys.piecesOf(g.outcome.span(g.best)), wonByOtherSide) {
 		cp.changes.oldReplicas[store] = append(cp.changes.oldReplicas[store], g.id)

@@ -34,25 +34,26 @@ func planMend(replicas *replicaSet, keys *keyMap, health *diagnosis,
 		case p == nil:
 		case health.isServedWithoutRepair(p):
 			// Healthy regions serve its keys, so raft can replace the replica if necessary. If all
-			// replicas have gaps and the same rows, none can repair another. noteAlike then keeps
-			// them all, and records the loss.
-			cp.noteAlike(g)
+			// replicas have gaps and the same rows, none can repair another. keepEquallyDamaged
+			// then keeps them all, and records the loss.
+			cp.keepEquallyDamaged(g)
 			if health.mustDelete(p) {
 				cp.replace(g, p)
 			}
-		case vouched && hasOtherPeers(p) && (health.isNewlyDamaged(p) || health.leaving[p]):
+		case vouched && hasOtherPeers(p) &&
+			(health.hasUnmendedDamage(p) || health.inDamagedMerge[p]):
 			// The operator says that the other stores are intact, so delete the replica. Either it
-			// is damaged itself, or it takes part in a merge with a damaged replica (leaving).
+			// is damaged itself, or it takes part in a merge with a damaged replica.
 			cp.destroyPeer(p, health.whyDelete(p), *p.Region)
 		case health.mustDelete(p) && hasOtherPeers(p) && !health.mayKeep(p):
 			// Neither deleting nor keeping the replica is known to be safe.
 			undecided = append(undecided, p)
-		case health.isNewlyDamaged(p):
+		case health.hasUnmendedDamage(p):
 			// PastCut means that the damage of the raft store is older than the unapplied entries.
 			lostOnlyApplied := p.PastCut && !endLost
 			cp.keepDamaged(g, p, lostOnlyApplied)
-		case !m.Alone && cp.forgetful[m.Store] && hasOtherPeers(p) && m.Sees(p.Region):
-			// The replica looks intact, but its store has lost raft log entries (forgetful). All
+		case !m.Alone && cp.storeLostEntries[m.Store] && hasOtherPeers(p) && m.Sees(p.Region):
+			// The replica looks intact, but its store has lost raft log entries. All
 			// other voters are given and stopped (Sees), so a plan for all stores can decide.
 			undecided = append(undecided, p)
 		}
@@ -101,7 +102,7 @@ func (cp *changePlanner) keepDamaged(g *group, p *plan.PeerReport, lostOnlyAppli
 				Fate: plan.FatePossible, Cause: plan.LossRaftLog, Since: cp.provenUntil(p, end)}})
 	}
 	if hasOtherPeers(p) {
-		cp.changes.kept = append(cp.changes.kept, kept)
+		cp.changes.keptDamaged = append(cp.changes.keptDamaged, kept)
 	}
 }
 
@@ -143,9 +144,9 @@ func (cp *changePlanner) provenUntil(p *plan.PeerReport, end uint64) mvcc.TS {
 // may replace the others.
 func (cp *changePlanner) restartWithEmptyLog(g *group, p *plan.PeerReport) uint64 {
 	// follow simulates the unapplied entries: index is the last one that can be applied, and
-	// changes are those that change the region. reachOf also stops before an ingest.
+	// changes are those that change the region. replayableEnd also stops before an ingest.
 	replayed := cp.replicas.follow(p)
-	to := min(replayed.index, reachOf(p, p.Applied))
+	to := min(replayed.index, replayableEnd(p, p.Applied))
 	if hasOtherPeers(p) {
 		committed, _ := p.CommittedEnd()
 		to = min(to, committed)

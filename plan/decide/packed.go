@@ -22,16 +22,16 @@ import (
 // and adjacent packed regions share one piece without a claim.
 //
 // The plan must be the same as if all regions were unpacked. So if a step looks up a packed region
-// by id or by key, the planner notes it in needs, and starts again with that region unpacked.
+// by id or by key, the planner notes it in toUnpack, and starts again with that region unpacked.
 
-// needs are the packed regions that the planner has looked for.
-type needs struct {
+// unpackRequests are the packed regions that the planner has looked for.
+type unpackRequests struct {
 	// mu guards regions, because eachGroup runs in parallel.
 	mu      sync.Mutex
 	regions []uint64
 }
 
-func (n *needs) add(ids ...uint64) {
+func (n *unpackRequests) add(ids ...uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.regions = append(n.regions, ids...)
@@ -69,10 +69,10 @@ func unpackUnsettled(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.
 		return in, 0
 	}
 	// isSettled applies the tests of the planner's later steps to one region at a time. Build just
-	// enough of their state for that. A forgetful store is one that has lost raft log entries.
+	// enough of their state for that.
 	known := &input{Facts: f, opt: opt, reports: in}
 	if known.completesLogs() {
-		known.forgetful = findForgetful(in)
+		known.storeLostEntries = findStoresThatLostEntries(in)
 	}
 	replicas := &replicaSet{input: known}
 	health, ends := newDiagnosis(replicas, nil), newLogEnds(replicas, nil)
@@ -130,7 +130,7 @@ func isSettled(health *diagnosis, ends *logEnds, g *group, x *piece) bool {
 		return false
 	}
 	r := g.best.Region
-	x.start, x.end, *x.claim = r.StartKey, r.EndKey, claim{region: r, g: g, p: g.best}
+	x.start, x.end, *x.claim = r.StartKey, r.EndKey, claim{region: r, group: g, replica: g.best}
 	// The best replica must have all committed entries, of any time (MaxTS). And no peer may be on
 	// a store whose raft logs can lack entries.
 	return ends.completeUntil(x) == mvcc.MaxTS && !slices.ContainsFunc(r.Peers,
@@ -147,7 +147,7 @@ func (km *keyMap) markPacked() {
 		x := &piecesIn(km.pieces, run.Start, run.End)[0]
 		x.packed = x.claim == nil && bytes.Equal(x.start, run.Start) && bytes.Equal(x.end, run.End)
 		if !x.packed {
-			km.replicas.needs.add(run.First, run.Last)
+			km.replicas.toUnpack.add(run.First, run.Last)
 		}
 	}
 }

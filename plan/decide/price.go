@@ -13,7 +13,7 @@ import (
 // planner runs again with the answers. If a report is from an older release (HasActivity is false),
 // the planner does not ask for the price.
 
-func (rv *review) newerQuestion(at mvcc.TS) *plan.Question {
+func (rv *review) priceQuestion(at mvcc.TS) *plan.Question {
 	return plan.AskNewer.Pose(fmt.Sprintf("newer-%s", at), rv.StoreIDs(),
 		"how many transactions committed after "+at.String(), plan.TimeQuery{At: at})
 }
@@ -28,12 +28,12 @@ func (rv *review) askAhead(at mvcc.TS) {
 		}
 	}
 	if rv.HasActivity() {
-		rv.ask(rv.newerQuestion(at), answerOptional)
+		rv.ask(rv.priceQuestion(at), answerOptional)
 	}
 	// If the GC safe point is unknown or above that time (CutOff), the rewind will also need to
 	// know whether GC has really run on these stores.
 	if rv.opt.Consistent && rv.CutOff(at) {
-		rv.ask(rv.collectedQuestion(at), answerOptional)
+		rv.ask(rv.gcTracesQuestion(at), answerOptional)
 	}
 }
 
@@ -49,7 +49,7 @@ func (rv *review) setPrice(c *plan.Consistency) {
 		return
 	}
 	needed := rv.opt.Consistent && mayNeedNoRewind
-	if answered := rv.ask(rv.newerQuestion(c.TS), needed); !answered {
+	if answered := rv.ask(rv.priceQuestion(c.TS), needed); !answered {
 		return
 	}
 	c.Price = rv.commitsAfter(c.TS)
@@ -58,18 +58,18 @@ func (rv *review) setPrice(c *plan.Consistency) {
 	}
 }
 
-// commitsAfter counts the commits after a time, from the answers to its newerQuestion.
+// commitsAfter counts the commits after a time, from the answers to its priceQuestion.
 func (rv *review) commitsAfter(at mvcc.TS) *plan.Price {
 	// A Sample is a set of start_ts, so a transaction on several stores counts once. A large set
 	// keeps only one of 2^Level transactions, and its count is then an estimate.
 	var all txn.Sample
-	for _, a := range rv.Answers(rv.newerQuestion(at).ID) {
+	for _, a := range rv.Answers(rv.priceQuestion(at).ID) {
 		if newer := plan.AskNewer.Value(a).Sample; newer != nil {
 			all.Join(newer)
 		}
 	}
 	// Add the committed transactions that still have locks: they may have no commit record yet.
-	for start, commit := range rv.txns.lockCommits {
+	for start, commit := range rv.txns.commitTSByStart {
 		if commit > at {
 			all.Add(start)
 		}

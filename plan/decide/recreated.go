@@ -18,20 +18,20 @@ import (
 // its range. Now a store of region 7 is back. If region 90 has taken no writes, region 7 gets the
 // keys back. Otherwise region 90 keeps them. --winner overrides both.
 //
-// A claim is the offer of the replica p, of the region g, to serve a range. A piece is a key range
-// with the claim that has won it; nil if none has. Throughout, top is a winning claim (region 90),
-// and old a claim that has lost keys to it (region 7).
+// Throughout, top is a winning claim (region 90), and old a claim that has lost keys to it (region
+// 7).
 
 // beganEmpty tells whether the region of top began empty, and so has not inherited the rows of old.
 func (km *keyMap) beganEmpty(top, old *claim) bool {
 	// top has inherited the rows if it is the child of an unapplied split, is the same region as
-	// old, or is tied to old by an unfinished merge (inOneTeam).
-	if top.child || top.g == old.g || km.replicas.inOneTeam(top.g, old.g) {
+	// old, or is tied to old by an unfinished merge (inOneMergeTeam).
+	if top.isSplitChild || top.group == old.group ||
+		km.replicas.inOneMergeTeam(top.group, old.group) {
 		return false
 	}
 	// Recreated marks a region that a recovery has created. Of two such, the higher id is later.
 	if top.version == plan.Recreated {
-		return old.version != plan.Recreated || top.g.id > old.g.id
+		return old.version != plan.Recreated || top.group.id > old.group.id
 	}
 	// tikv-ctl keeps the range, adds 1 to the version, and resets conf_ver. A split changes the
 	// range and keeps conf_ver. A merge adds at least 2, and leaves a tombstone.
@@ -42,29 +42,29 @@ func (km *keyMap) beganEmpty(top, old *claim) bool {
 	}
 	confVerReset := newer.ConfVer == 1 && older.ConfVer > 1
 	merged := func(t plan.Tombstone) bool { return t.Merged }
-	return confVerReset && top.g.id > old.g.id &&
-		!slices.ContainsFunc(km.tombstonesOf(old.g.id), merged)
+	return confVerReset && top.group.id > old.group.id &&
+		!slices.ContainsFunc(km.tombstonesOf(old.group.id), merged)
 }
 
-// contests tells whether the claim old may take keys back from top, which has won them. It may if
-// top began empty. It also may if --winner names the replica of old, and its region has won no keys
-// at all. That second rule does not hold between the regions of a merge, or for the child of an
-// unapplied split.
-func (km *keyMap) contests(old, top *claim) bool {
+// mayTakeKeysBack tells whether the claim old may take keys back from top, which has won them. It
+// may if top began empty. It also may if --winner names the replica of old, and its region has won
+// no keys at all. That second rule does not hold between the regions of a merge, or for the child
+// of an unapplied split.
+func (km *keyMap) mayTakeKeysBack(old, top *claim) bool {
 	if km.beganEmpty(top, old) {
 		return true
 	}
-	namedAsWinner := km.replicas.winners[old.g.id] != 0 && old.best
-	if !namedAsWinner || old.child || km.replicas.inOneTeam(top.g, old.g) {
+	namedAsWinner := km.replicas.winners[old.group.id] != 0 && old.isBest
+	if !namedAsWinner || old.isSplitChild || km.replicas.inOneMergeTeam(top.group, old.group) {
 		return false
 	}
-	wonByOld := func(x piece) bool { return x.claim != nil && x.g == old.g }
+	wonByOld := func(x piece) bool { return x.claim != nil && x.group == old.group }
 	return !slices.ContainsFunc(km.piecesOf(old.region.StartKey, old.region.EndKey), wonByOld)
 }
 
-// uncover gives keys back to older replicas if the region that has won them began empty, and has
-// taken no writes there. If it has, the operator chooses.
-func (km *keyMap) uncover(claims []claim, n *notes) {
+// giveKeysBack gives keys back to older replicas if the region that has won them began empty, and
+// has taken no writes there. If it has, the operator chooses.
+func (km *keyMap) giveKeysBack(claims []claim, n *notes) {
 	// Each round finds the winning claims that an older claim contests. It then divides the keys
 	// again without their regions, to see who would win instead. setAside has the regions that were
 	// contested in any round so far.
@@ -72,9 +72,10 @@ func (km *keyMap) uncover(claims []claim, n *notes) {
 	for { // a replica that gets keys back may have begun empty itself
 		contested := map[*claim]bool{}
 		for i := range claims {
-			if c := &claims[i]; !c.wonAll && !setAside[c.g] {
+			if c := &claims[i]; !c.wonEntireRange && !setAside[c.group] {
 				for _, won := range km.piecesOf(c.region.StartKey, c.region.EndKey) {
-					if won.claim != nil && !setAside[won.g] && km.contests(c, won.claim) {
+					if won.claim != nil && !setAside[won.group] &&
+						km.mayTakeKeysBack(c, won.claim) {
 						contested[won.claim] = true
 					}
 				}
@@ -84,10 +85,10 @@ func (km *keyMap) uncover(claims []claim, n *notes) {
 			return
 		}
 		for c := range contested {
-			setAside[c.g] = true
+			setAside[c.group] = true
 		}
 		km.settleContests(contested, divide(claims, func(c *claim) bool {
-			return !setAside[c.g]
+			return !setAside[c.group]
 		}), n)
 	}
 }
@@ -106,14 +107,15 @@ func (km *keyMap) settleContests(contested map[*claim]bool, runnersUp []piece, n
 		for _, old := range piecesIn(runnersUp, top.start, top.end) {
 			overlap, _ := plan.Span{Start: top.start, End: top.end}.Cut(old.start, old.end)
 			winner := top.claim
-			if old.claim != nil && km.contests(old.claim, top.claim) {
+			if old.claim != nil && km.mayTakeKeysBack(old.claim, top.claim) {
 				if c := km.decideContest(top.claim, old.claim, overlap, n); c != nil {
 					found = c.addTo(found)
 					if c.KeepOld {
 						winner = old.claim
 						// Note for later steps which region gets keys back, and which gives them
 						// up.
-						km.shareOf(old.g).uncovered, km.shareOf(top.g).covered = true, true
+						km.shareOf(old.group).getsKeysBack,
+							km.shareOf(top.group).givesKeysBack = true, true
 					}
 				}
 			}
@@ -122,7 +124,8 @@ func (km *keyMap) settleContests(contested map[*claim]bool, runnersUp []piece, n
 	}
 	km.pieces = out
 	for _, c := range found {
-		c.Own, c.OldRows = cluster.RowsOf(km.reports, c.own), cluster.RowsOf(km.reports, c.old)
+		c.Own, c.OldRows = cluster.RowsOf(km.reports, c.recreatedRows),
+			cluster.RowsOf(km.reports, c.olderRows)
 		n.addProblem(&c.RecreatedRegion)
 	}
 }
@@ -130,47 +133,49 @@ func (km *keyMap) settleContests(contested map[*claim]bool, runnersUp []piece, n
 // contest is the choice between a region that began empty and the older replicas of its keys.
 type contest struct {
 	problem.RecreatedRegion
-	// own are the rows of the region that began empty, and old those of the older replicas.
-	own, old []plan.Held
+	// recreatedRows are the rows of the region that began empty, and olderRows those of the older
+	// replicas.
+	recreatedRows, olderRows []plan.Held
 }
 
 // decideContest chooses whether top or old serves the span s: see KeepOld in the result. It records
 // the rows of the loser as lost, in n. It returns nil if the stores have yet to count their rows,
 // or if top wins and old has nothing to lose.
 func (km *keyMap) decideContest(top, old *claim, s plan.Span, n *notes) *contest {
-	stores := []uint64{top.p.StoreID, old.p.StoreID}
+	stores := []uint64{top.replica.StoreID, old.replica.StoreID}
 	slices.Sort(stores)
 	held, ok := km.askHeldRows(n, s, slices.Compact(stores), answerNeeded,
-		fmt.Sprintf("whether region %d has the rows of the older region %d", top.g.id, old.g.id))
+		fmt.Sprintf("whether region %d has the rows of the older region %d",
+			top.group.id, old.group.id))
 	if !ok {
 		return nil
 	}
-	c := &contest{own: held[top.p.StoreID], old: held[old.p.StoreID]}
-	c.Region, c.Store, c.Old = top.g.id, top.p.StoreID, []uint64{old.g.id}
+	c := &contest{recreatedRows: held[top.replica.StoreID], olderRows: held[old.replica.StoreID]}
+	c.Region, c.Store, c.Old = top.group.id, top.replica.StoreID, []uint64{old.group.id}
 	// Winners has the value of --winner, REGION=STORE, that would keep the old replica.
-	c.Winners = []string{fmt.Sprintf("%d=%d", old.g.id, old.g.best.StoreID)}
-	c.Written = len(c.own) > 0 || hasUnappliedWrites(top.p)
+	c.Winners = []string{fmt.Sprintf("%d=%d", old.group.id, old.group.best.StoreID)}
+	c.Written = len(c.recreatedRows) > 0 || hasUnappliedWrites(top.replica)
 	// --winner decides. Without it, the old replica wins if the newer one has taken no writes.
 	switch {
-	case km.replicas.winners[old.g.id] != 0:
+	case km.replicas.winners[old.group.id] != 0:
 		c.KeepOld = true
-	case km.replicas.winners[top.g.id] != 0:
+	case km.replicas.winners[top.group.id] != 0:
 		c.KeepOld = false
 	default:
 		c.KeepOld = !c.Written
 	}
 	// The rows of the loser are lost.
 	switch {
-	case !c.KeepOld && len(c.old) == 0 && !hasUnappliedWrites(old.p):
+	case !c.KeepOld && len(c.olderRows) == 0 && !hasUnappliedWrites(old.replica):
 		return nil
 	case c.KeepOld && c.Written:
-		km.shareOf(top.g).losesRows = true
+		km.shareOf(top.group).losesRows = true
 		n.lose(s, plan.FatePossible, plan.LossRecreated)
-		n.loseRows(c.own, plan.LossRecreated)
+		n.loseRows(c.recreatedRows, plan.LossRecreated)
 	case !c.KeepOld:
-		km.shareOf(old.g).losesRows = true
+		km.shareOf(old.group).losesRows = true
 		n.lose(s, plan.FatePossible, plan.LossRecreated)
-		n.loseRows(c.old, plan.LossRecreated)
+		n.loseRows(c.olderRows, plan.LossRecreated)
 	}
 	return c
 }
@@ -187,13 +192,14 @@ func (c *contest) addTo(all []*contest) []*contest {
 			break
 		}
 		if o.Written == c.Written && o.KeepOld == c.KeepOld {
-			o.own, o.old = append(o.own, c.own...), append(o.old, c.old...)
+			o.recreatedRows, o.olderRows = append(o.recreatedRows, c.recreatedRows...),
+				append(o.olderRows, c.olderRows...)
 			if !slices.Contains(o.Old, c.Old[0]) {
 				o.Old, o.Winners = append(o.Old, c.Old...), append(o.Winners, c.Winners...)
 			}
 			return all
 		}
 	}
-	c.own, c.old = slices.Clone(c.own), slices.Clone(c.old)
+	c.recreatedRows, c.olderRows = slices.Clone(c.recreatedRows), slices.Clone(c.olderRows)
 	return append(all, c)
 }

@@ -6,14 +6,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// withoutRelocking returns a copy of the input in which no lagging replica can bring a stale lock
-// back.
+// withRelockingMarked returns a copy of the input in which no lagging replica can bring a stale
+// lock back.
 //
 // For example, log entry 20 has written a stale lock, and the repair deletes that lock on stores 1
 // and 2. Their reports say so with a LockedAt of at least 20. Store 3 has applied only entry 18,
 // and would write the lock after its start. It would then differ from the others, and panic as a
 // leader. So its replica gets gaps, and the planner replaces it like a damaged one.
-func withoutRelocking(in plan.Input) plan.Input {
+func withRelockingMarked(in plan.Input) plan.Input {
 	lockedAt := map[uint64]uint64{}
 	for _, p := range in.Peers {
 		if p.LockedAt > 0 {

@@ -22,17 +22,17 @@ type replicaSet struct {
 	groups []group
 	// bare has the peers that have records and no range, by region.
 	bare map[uint64][]*plan.PeerReport
-	// splits are the replicas that have yet to apply a split or a merge.
-	splits []*plan.PeerReport
-	// teams joins the regions of each unfinished merge.
-	teams teams
+	// splittingOrMerging are the replicas that have yet to apply a split or a merge.
+	splittingOrMerging []*plan.PeerReport
+	// mergeTeams joins the regions of each unfinished merge.
+	mergeTeams teams
 	// refused are the replicas that the audit or the options have ruled out.
 	refused refusals
 	// winners has the store that --winner names for a region, if its replica is usable.
 	winners map[uint64]uint64
-	// needs collects the packed regions that a step has looked up. They have no group, so the
+	// toUnpack collects the packed regions that a step has looked up. They have no group, so the
 	// planner unpacks them and starts again.
-	needs needs
+	toUnpack unpackRequests
 }
 
 // refusals has the replicas that a plan must not keep, each with the reason.
@@ -40,19 +40,20 @@ type refusals map[plan.RegionStore]string
 
 // group holds the surviving replicas of one region id.
 type group struct {
-	// groupByRegion sets these. at is the place of the group in replicaSet.groups, and in the lists
-	// that later steps keep for each group. peers are live, have a range, and are sorted by store.
-	id    uint64
-	at    int32
-	peers []*plan.PeerReport
+	// groupByRegion sets these. position is the place of the group in replicaSet.groups, and in the
+	// lists that later steps keep for each group. peers are live, have a range, and are sorted by
+	// store.
+	id       uint64
+	position int32
+	peers    []*plan.PeerReport
 
 	// chooseBest sets the others. best is the replica that the region keeps if it needs a repair;
 	// nil: no replica is usable. outcome is its state after its unapplied entries.
 	best    *plan.PeerReport
 	outcome outcome
-	// known and knownTerm name the last log entry that a client may have been told about. No leader
-	// may lack it.
-	known, knownTerm uint64
+	// ackedIndex and ackedTerm name the last log entry that a client may have been told about. No
+	// leader may lack it.
+	ackedIndex, ackedTerm uint64
 }
 
 // chooseReplicas finds the best replica of each region, and follows its raft log to the end.
@@ -77,23 +78,24 @@ func (rs *replicaSet) groupByRegion() {
 	}
 	rs.groups = make([]group, 0, n)
 	for r := range rs.reports.Regions() {
-		rs.groups = append(rs.groups, group{id: r.ID, at: int32(len(rs.groups)), peers: r.Live})
+		rs.groups = append(rs.groups,
+			group{id: r.ID, position: int32(len(rs.groups)), peers: r.Live})
 		if len(r.Bare) > 0 {
 			rs.bare[r.ID] = r.Bare
 		}
 	}
-	rs.teams = newTeams(n)
+	rs.mergeTeams = newTeams(n)
 }
 
 // indexOf returns the index of a region in rs.groups; -1 if no survivor has the region, or if it is
-// packed. It adds a packed region to rs.needs.
+// packed. It adds a packed region to rs.toUnpack.
 func (rs *replicaSet) indexOf(id uint64) int {
 	i := sort.Search(len(rs.groups), func(i int) bool { return rs.groups[i].id >= id })
 	if i < len(rs.groups) && rs.groups[i].id == id {
 		return i
 	}
 	if rs.reports.Packed.Has(id) {
-		rs.needs.add(id)
+		rs.toUnpack.add(id)
 	}
 	return -1
 }
@@ -168,10 +170,10 @@ func (rs *replicaSet) chooseBest(g *group) {
 	// out the replicas of abandoned stores, unless there are no others.
 	for _, p := range rs.Current(g.peers) {
 		index, term := rs.ackedEnd(p, g.peers)
-		if index > g.known {
-			g.known, g.knownTerm = index, term
-		} else if index == g.known {
-			g.knownTerm = max(g.knownTerm, term)
+		if index > g.ackedIndex {
+			g.ackedIndex, g.ackedTerm = index, term
+		} else if index == g.ackedIndex {
+			g.ackedTerm = max(g.ackedTerm, term)
 		}
 	}
 	winnerStore, named := rs.winners[g.id]
@@ -199,7 +201,7 @@ func (rs *replicaSet) isBetter(g *group, a *plan.PeerReport, ea outcome, b *plan
 	}
 	// If the logs have forked, that counts against the replica that clients have not used last.
 	// later is positive if they have used a last, and negative for b.
-	later := usedLater(a, b)
+	later := compareLastUse(a, b)
 	return rank(a, ea, later < 0).Compare(rank(b, eb, later > 0)) > 0
 }
 
@@ -214,7 +216,7 @@ func isContradicted(g *group, p *plan.PeerReport) bool {
 			continue
 		}
 		committed, _ := other.CommittedEnd()
-		if !sameLog(p, other, min(end, committed)) {
+		if !logsMayAgree(p, other, min(end, committed)) {
 			return true
 		}
 	}
@@ -222,7 +224,7 @@ func isContradicted(g *group, p *plan.PeerReport) bool {
 }
 
 // joinMergeTeam joins the regions of an unfinished merge into one team. It also adds the replicas
-// with an unapplied split or merge to rs.splits.
+// with an unapplied split or merge to rs.splittingOrMerging.
 func (rs *replicaSet) joinMergeTeam(i int) {
 	g := &rs.groups[i]
 	join := func(r *raftstate.Region) {
@@ -230,12 +232,12 @@ func (rs *replicaSet) joinMergeTeam(i int) {
 			return
 		}
 		if j := rs.indexOf(r.ID); j >= 0 {
-			rs.teams.join(i, j)
+			rs.mergeTeams.join(i, j)
 		}
 	}
 	for _, p := range g.peers {
 		if p.SplitsOrMerges() {
-			rs.splits = append(rs.splits, p)
+			rs.splittingOrMerging = append(rs.splittingOrMerging, p)
 		}
 		if rs.Abandoned(p.StoreID) {
 			continue
@@ -277,9 +279,9 @@ func newTeams(n int) teams {
 	return t
 }
 
-// inOneTeam tells whether two regions are the same, or are tied by unfinished merges.
-func (rs *replicaSet) inOneTeam(a, b *group) bool {
-	return rs.teams.of(int(a.at)) == rs.teams.of(int(b.at))
+// inOneMergeTeam tells whether two regions are the same, or are tied by unfinished merges.
+func (rs *replicaSet) inOneMergeTeam(a, b *group) bool {
+	return rs.mergeTeams.of(int(a.position)) == rs.mergeTeams.of(int(b.position))
 }
 
 // of returns the number of the team that has the group with the index i.

@@ -43,8 +43,9 @@ func completeLogs(in *input, refused refusals, n *notes) *input {
 		return in
 	}
 	out := *in
-	// ackedEnd needs forgetful: the stores that have lost entries of some raft log.
-	out.forgetful, out.borrowed = findForgetful(in.reports), map[*plan.PeerReport]*borrowedLog{}
+	// ackedEnd reads storeLostEntries.
+	out.storeLostEntries, out.borrowed = findStoresThatLostEntries(in.reports),
+		map[*plan.PeerReport]*borrowedLog{}
 	peers := in.reports.Peers // sorted by region
 	for first, end := 0, 0; first < len(peers); first = end {
 		for end < len(peers) && peers[end].RegionID == peers[first].RegionID {
@@ -76,7 +77,7 @@ func (in *input) completeLog(peers []*plan.PeerReport, refused refusals,
 	all := peers
 	peers = slices.DeleteFunc(slices.Clone(all), func(p *plan.PeerReport) bool {
 		return !p.Live() || in.Abandoned(p.StoreID) ||
-			slices.ContainsFunc(all, func(o *plan.PeerReport) bool { return isOutlived(p, o) })
+			slices.ContainsFunc(all, func(o *plan.PeerReport) bool { return missedRepairOf(p, o) })
 	})
 	// Choose the intact replica that gets farthest by itself.
 	for _, p := range peers {
@@ -113,7 +114,7 @@ func (in *input) completeLog(peers []*plan.PeerReport, refused refusals,
 			last = extended.Last
 			continue
 		}
-		to := reachOf(donor, last)
+		to := replayableEnd(donor, last)
 		q := logQuestion(receiver.RegionID, donor.StoreID, last+1, to)
 		answer := plan.AskLog.Value(in.Answer(q.ID, donor.StoreID))
 		if answer == nil {
@@ -196,7 +197,7 @@ func (in *input) applicableEnd(p *plan.PeerReport, peers []*plan.PeerReport) uin
 	}
 	// If the log contradicts another one, none of its unapplied entries counts.
 	for _, o := range peers {
-		if acked, _ := in.ackedEnd(o, peers); o != p && !sameLog(p, o, min(acked, end)) {
+		if acked, _ := in.ackedEnd(o, peers); o != p && !logsMayAgree(p, o, min(acked, end)) {
 			return p.Applied
 		}
 	}
@@ -208,7 +209,7 @@ func (in *input) applicableEnd(p *plan.PeerReport, peers []*plan.PeerReport) uin
 func findDonor(receiver *plan.PeerReport, peers []*plan.PeerReport,
 	end, known uint64) (best *plan.PeerReport) {
 	for _, p := range peers {
-		to := reachOf(p, end)
+		to := replayableEnd(p, end)
 		if to <= end {
 			continue
 		}
@@ -222,16 +223,16 @@ func findDonor(receiver *plan.PeerReport, peers []*plan.PeerReport,
 		if !continues {
 			continue
 		}
-		if best == nil || to > reachOf(best, end) {
+		if best == nil || to > replayableEnd(best, end) {
 			best = p
 		}
 	}
 	return best
 }
 
-// reachOf returns the last entry that a log has without a hole after the entry at index. An entry
-// counts only if a repair can apply it without other files.
-func reachOf(p *plan.PeerReport, index uint64) uint64 {
+// replayableEnd returns the last entry that a log has without a hole after the entry at index. An
+// entry counts only if a repair can apply it without other files.
+func replayableEnd(p *plan.PeerReport, index uint64) uint64 {
 	for _, g := range p.EntriesAbove(index) {
 		hole := g.First > index+1 || g.Kind == plan.GroupMissing
 		ingests := g.Write != nil && g.Write.Ingests > 0

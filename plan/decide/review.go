@@ -45,11 +45,10 @@ func (rv *review) newestCommit() (ts mvcc.TS) {
 	for _, s := range rv.reports.Stores {
 		ts = max(ts, s.NewestCommit)
 	}
-	for _, commit := range rv.txns.lockCommits {
+	for _, commit := range rv.txns.commitTSByStart {
 		ts = max(ts, commit)
 	}
-	// packedCommit is the newest commit_ts in the unapplied entries of the packed regions.
-	return max(ts, rv.packedCommit, newestUnapplied(rv.reports.Peers))
+	return max(ts, rv.newestPackedCommit, newestUnapplied(rv.reports.Peers))
 }
 
 // newestUnapplied returns the newest commit_ts in the unapplied entries of some peers.

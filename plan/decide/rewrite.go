@@ -28,7 +28,7 @@ func (cp *changePlanner) rewrite(g *group) {
 	// keptKeys is the range of the region, without the keys that newer regions have taken.
 	// g.outcome describes best after its unapplied entries, up to the last one that can be applied
 	// (index).
-	best, keptKeys := g.best, cp.keys.shareOf(g).keeps
+	best, keptKeys := g.best, cp.keys.shareOf(g).keptPiece
 	region, state := g.outcome.region(best, g.outcome.index)
 	desc := *region // the new descriptor
 	desc.StartKey, desc.EndKey = keptKeys.start, keptKeys.end
@@ -40,9 +40,9 @@ func (cp *changePlanner) rewrite(g *group) {
 	emptiesLog := !best.HasSnapshot() &&
 		(rowSources != nil || state != raftstate.Normal || cp.needsEmptyLog(g, &desc))
 	// The repair applies the entries up to applyTo, and the kept log starts after truncated. With
-	// the new conf_ver, TiKV would skip ingests, splits and merges. g.outcome.offline is the last
-	// such entry, so the repair must go at least that far.
-	applyTo, truncated := max(best.Applied, g.outcome.offline), best.Truncated.Index
+	// the new conf_ver, TiKV would skip ingests, splits and merges. g.outcome.lastOfflineIndex is
+	// the last such entry, so the repair must go at least that far.
+	applyTo, truncated := max(best.Applied, g.outcome.lastOfflineIndex), best.Truncated.Index
 	if emptiesLog {
 		desc.Epoch.Version = cp.NewEpoch().Version
 		applyTo = g.outcome.index
@@ -81,7 +81,7 @@ func (cp *changePlanner) rewrite(g *group) {
 	}
 	// Report if best is out of date, because clients may have written its keys elsewhere.
 	cp.noteStale(&rp, g, keptKeys)
-	cp.noteOverrun(g)
+	cp.noteKeysLostToRival(g)
 	// Give each kept replica its action. Without a rewind, only best applies entries or loses its
 	// log: raft brings the learners up to date.
 	for _, p := range kept {
@@ -93,7 +93,7 @@ func (cp *changePlanner) rewrite(g *group) {
 		}
 		if p == best {
 			// Join has rows from other replicas, and Commits has the locks that the repair commits.
-			a.Join, a.Commits = join, cp.commits[string(keptKeys.start)]
+			a.Join, a.Commits = join, cp.locksToCommit[string(keptKeys.start)]
 		}
 		a.Strategy = plan.KeepWrites
 		if emptiesLog && (p == best || cp.rewinds()) {
@@ -128,9 +128,9 @@ func (cp *changePlanner) needsEmptyLog(g *group, n *raftstate.Region) bool {
 	best := g.best
 	// The repair changes data if it rewinds, commits locks, or applies entries that it has borrowed
 	// from the log of another store.
-	changesData := cp.rewinds() || cp.health.of(g).commits || cp.borrowed[best] != nil
-	changesRange := !cp.keys.shareOf(g).keeps.isEntireClaim()
-	hasInapplicableEntry := g.outcome.stop != ""
+	changesData := cp.rewinds() || cp.health.of(g).commitsLocks || cp.borrowed[best] != nil
+	changesRange := !cp.keys.shareOf(g).keptPiece.isEntireClaim()
+	hasInapplicableEntry := g.outcome.whyStopped != ""
 	logIsBroken := hasInapplicableEntry || best.Stops() != "" || best.Applied > best.Last ||
 		slices.ContainsFunc(best.Log, func(e plan.LogGroup) bool {
 			return e.Kind == plan.GroupMissing
@@ -275,16 +275,16 @@ func (dg *diagnosis) whyNoLearner(g *group, p *plan.PeerReport, n *raftstate.Reg
 	for _, e := range slices.Concat(p.EntriesAbove(p.Applied), best.EntriesAbove(p.Applied)) {
 		switch {
 		case e.Write != nil && e.Write.Ingests > 0,
-			e.Admin != nil && slices.Contains(notForLearners, e.Admin.Type):
+			e.Admin != nil && slices.Contains(descriptorBoundCommands, e.Admin.Type):
 			return fmt.Sprintf("it would skip log entry %d", max(e.First, p.Applied+1))
 		}
 	}
 	return ""
 }
 
-// notForLearners are the commands that have no effect, or a wrong one, if a replica applies them
-// after a repair. They need the old epoch, or compare the old descriptor.
-var notForLearners = []raftstate.AdminType{raftstate.AdminPrepareFlashback,
+// descriptorBoundCommands are the commands that have no effect, or a wrong one, if a replica
+// applies them after a repair. They need the old epoch, or compare the old descriptor.
+var descriptorBoundCommands = []raftstate.AdminType{raftstate.AdminPrepareFlashback,
 	raftstate.AdminFinishFlashback,
 	raftstate.AdminBatchSwitchWitness, raftstate.AdminVerifyHash}
 
@@ -309,7 +309,7 @@ func (cp *changePlanner) dropUnlisted(g *group, n *raftstate.Region, record raft
 		// A replica is ahead if it has entries or a version that the kept one lacks, or if their
 		// raft histories conflict (areRivals). It must be destroyed, or a later plan could take it
 		// for the newer replica.
-		ahead := end > g.outcome.index || !sameLog(g.best, p, committed) ||
+		ahead := end > g.outcome.index || !logsMayAgree(g.best, p, committed) ||
 			p.Region.Epoch.Version > n.Epoch.Version || areRivals(g.best, p)
 		unsound := cp.health.mustDelete(p) || cp.Abandoned(p.StoreID) ||
 			p.State != raftstate.Normal || !cp.replicas.isUsable(p)

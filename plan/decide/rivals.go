@@ -28,10 +28,10 @@ func areRivals(a, b *plan.PeerReport) bool { return conflict(a, b) != plan.NoCon
 
 // conflict returns whether two replicas of a region contradict each other in their peers or in
 // their range. It compares their stored descriptors, and all that follow from their committed,
-// unapplied entries. A replica that has missed an earlier repair (isOutlived) is only out of date,
-// and has no conflict with a repaired one.
+// unapplied entries. A replica that has missed an earlier repair is only out of date, and has no
+// conflict with a repaired one.
 func conflict(a, b *plan.PeerReport) plan.Conflict {
-	if a.Region == b.Region || isOutlived(a, b) || isOutlived(b, a) {
+	if a.Region == b.Region || missedRepairOf(a, b) || missedRepairOf(b, a) {
 		return plan.NoConflict
 	}
 	if a.Applied > b.Applied {
@@ -45,7 +45,8 @@ func conflict(a, b *plan.PeerReport) plan.Conflict {
 		}
 	}
 	// If the log of a reaches the applied index of b, it must lead to the version of b.
-	if _, complete := writesIn(a, a.Applied+1, b.Applied); complete && sameLog(a, b, b.Applied) {
+	if _, complete := writesIn(a, a.Applied+1, b.Applied); complete &&
+		logsMayAgree(a, b, b.Applied) {
 		all := descriptors(a, b.Applied)
 		if all[len(all)-1].Epoch.Version != b.Region.Epoch.Version {
 			return plan.RangeConflict
@@ -78,11 +79,11 @@ func whyRivals(g *group) string {
 	peers := slices.DeleteFunc(slices.Clone(g.peers),
 		func(p *plan.PeerReport) bool { return getsSnapshot(p, g.best) })
 	for i, p := range peers {
-		if isOutlived(p, newest) {
+		if missedRepairOf(p, newest) {
 			continue
 		}
 		for _, o := range peers[:i] {
-			if c := conflict(o, p); c != plan.NoConflict && !isOutlived(o, newest) {
+			if c := conflict(o, p); c != plan.NoConflict && !missedRepairOf(o, newest) {
 				return fmt.Sprintf("stores %d and %d disagree about its %s", o.StoreID,
 					p.StoreID, c)
 			}
@@ -152,11 +153,11 @@ func wentOnUnsplit(p *plan.PeerReport, split plan.LogGroup) bool {
 	return false
 }
 
-// usedLater tells which of two rivals clients have written to last: positive for a, negative for b.
-// It returns 0 if they are no rivals, if their logs have not forked, or if a log has no commit. It
-// compares commit_ts, and not terms: a side that has run only for a moment can have the higher
-// term.
-func usedLater(a, b *plan.PeerReport) int {
+// compareLastUse tells which of two rivals clients have written to last: positive for a, negative
+// for b. It returns 0 if they are no rivals, if their logs have not forked, or if a log has no
+// commit. It compares commit_ts, and not terms: a side that has run only for a moment can have the
+// higher term.
+func compareLastUse(a, b *plan.PeerReport) int {
 	if !areRivals(a, b) || a.NewestCommit() == 0 || b.NewestCommit() == 0 {
 		return 0
 	}
@@ -169,9 +170,9 @@ func usedLater(a, b *plan.PeerReport) int {
 // markWritesAlone sets tookWritesAlone in the claims of a side that has dropped its rivals from the
 // peers, and has accepted writes since.
 //
-// A claim is the offer of the replica c.p, of the region c.g, to serve a key range. Where claims
-// overlap, the higher epoch version usually wins. But both sides may have split their regions, so
-// their versions do not tell which side has the newer data. tookWritesAlone outranks the version.
+// A claim is the offer of a replica to serve a key range. Where claims overlap, the higher epoch
+// version usually wins. But both sides may have split their regions, so their versions do not tell
+// which side has the newer data. tookWritesAlone outranks the version.
 func (rs *replicaSet) markWritesAlone(claims []claim) {
 	type parting struct{ wentOn, leftBehind uint64 } // two stores
 	parted := map[parting]bool{}
@@ -201,20 +202,20 @@ func (rs *replicaSet) markWritesAlone(claims []claim) {
 	// Mark the best replicas on the stores that have gone on.
 	for i := range claims {
 		c := &claims[i]
-		if !c.best || c.splitAppliedElsewhere || !storeWentOn[c.p.StoreID] {
+		if !c.isBest || c.splitAppliedElsewhere || !storeWentOn[c.replica.StoreID] {
 			continue
 		}
-		if alone, hasRivals := bestWroteAlone[c.g]; hasRivals {
+		if alone, hasRivals := bestWroteAlone[c.group]; hasRivals {
 			c.tookWritesAlone = alone
 			continue
 		}
 		// A region without rivals counts if only this side knows it: then it comes from one of its
 		// splits. Such a region has no tombstone, and no peer on a store that was left behind.
 		leftBehind := func(q raftstate.Peer) bool {
-			return parted[parting{wentOn: c.p.StoreID, leftBehind: q.StoreID}]
+			return parted[parting{wentOn: c.replica.StoreID, leftBehind: q.StoreID}]
 		}
-		c.tookWritesAlone = len(rs.tombstonesOf(c.g.id)) == 0 &&
-			!slices.ContainsFunc(c.p.Region.Peers, leftBehind)
+		c.tookWritesAlone = len(rs.tombstonesOf(c.group.id)) == 0 &&
+			!slices.ContainsFunc(c.replica.Region.Peers, leftBehind)
 	}
 }
 
@@ -267,8 +268,7 @@ func writesIn(p *plan.PeerReport, first, last uint64) (sum raftstate.WriteSum, c
 // the last entry that they are known to share.
 //
 // For replicas that are no rivals, it is enough to compare the entry at index. Rivals have also
-// forked at a split that w has skipped, and at the first difference between their writes. sameLog
-// is true unless the reports prove a difference.
+// forked at a split that w has skipped, and at the first difference between their writes.
 func findFork(w, p *plan.PeerReport, index uint64) (shared uint64, ok bool) {
 	if areRivals(w, p) {
 		if at := skippedSplit(w); at != 0 && at <= index {
@@ -284,7 +284,7 @@ func findFork(w, p *plan.PeerReport, index uint64) (shared uint64, ok bool) {
 			return lastSharedEntry(w, p, at), true
 		}
 	}
-	if sameLog(w, p, index) {
+	if logsMayAgree(w, p, index) {
 		return 0, false
 	}
 	return lastSharedEntry(w, p, index), true
@@ -313,11 +313,11 @@ func termIs(p *plan.PeerReport, index, term uint64) bool {
 // among those that b has at these indexes.
 func firstDifference(a, b *plan.PeerReport) uint64 {
 	for _, g := range a.Log {
-		if !sameLog(a, b, g.First) {
+		if !logsMayAgree(a, b, g.First) {
 			return g.First
 		}
 		theirs, complete := writesIn(b, g.First, g.Last)
-		canCompare := complete && g.Write != nil && sameLog(a, b, g.Last)
+		canCompare := complete && g.Write != nil && logsMayAgree(a, b, g.Last)
 		if canCompare && !canBePartOf(*g.Write, theirs) {
 			return g.First
 		}

@@ -34,7 +34,7 @@ type route struct {
 //
 // Changes of peers, splits and merges can be on the way. A range deletion, an ingest or a flashback
 // cannot. Nor can a split that takes some of the keys away.
-func (x *prover) route(replica *plan.PeerReport, index uint64, keys []plan.Span) *route {
+func (pr *prover) route(replica *plan.PeerReport, index uint64, keys []plan.Span) *route {
 	if !replica.Usable {
 		return nil
 	}
@@ -54,9 +54,9 @@ func (x *prover) route(replica *plan.PeerReport, index uint64, keys []plan.Span)
 			}
 			r.idle = r.idle && entries.Write == nil
 		case entries.Changes(r.region):
-			// notForLearners lists the commands for flashback, witnesses and hash checks. They rule
-			// out a route for any replica, not only for a learner.
-			if entries.Admin != nil && slices.Contains(notForLearners, entries.Admin.Type) {
+			// The commands for flashback, witnesses and hash checks rule out a route.
+			if entries.Admin != nil &&
+				slices.Contains(descriptorBoundCommands, entries.Admin.Type) {
 				return nil
 			}
 			after, state, _ := r.region.After(r.state, asApplied(replica, r.region, entries))
@@ -66,7 +66,7 @@ func (x *prover) route(replica *plan.PeerReport, index uint64, keys []plan.Span)
 				return nil
 			}
 			if entries.Admin != nil && entries.Admin.Source != nil {
-				if ok := x.addMergeSource(r, replica.StoreID, entries.Admin, keys); !ok {
+				if ok := pr.addMergeSource(r, replica.StoreID, entries.Admin, keys); !ok {
 					return nil
 				}
 			}
@@ -81,18 +81,18 @@ func (x *prover) route(replica *plan.PeerReport, index uint64, keys []plan.Span)
 
 // addMergeSource adds the source of a merge to a route, if it has some of the keys. It returns
 // false if the store cannot bring the source to the merge.
-func (x *prover) addMergeSource(r *route, store uint64, merge *raftstate.Admin,
+func (pr *prover) addMergeSource(r *route, store uint64, merge *raftstate.Admin,
 	keys []plan.Span) bool {
 	if keys = inside(keys, merge.Source); len(keys) == 0 {
 		return true
 	}
-	source := x.peer(merge.Source.ID, store)
+	source := pr.peer(merge.Source.ID, store)
 	if source == nil {
 		return false
 	}
 	// merge is a CommitMerge. At its index Commit, the source must have applied PrepareMerge, and
 	// have the epoch that the command expects.
-	from := x.route(source, max(merge.Commit, source.Applied), keys)
+	from := pr.route(source, max(merge.Commit, source.Applied), keys)
 	if from == nil || from.state != raftstate.Merging || from.region.Epoch != merge.Source.Epoch {
 		return false
 	}
@@ -104,16 +104,16 @@ func (x *prover) addMergeSource(r *route, store uint64, merge *raftstate.Admin,
 }
 
 // replicas returns the peers of a region.
-func (x *prover) replicas(region uint64) []*plan.PeerReport {
+func (pr *prover) replicas(region uint64) []*plan.PeerReport {
 	byRegion := func(p *plan.PeerReport, id uint64) int { return cmp.Compare(p.RegionID, id) }
-	from, _ := slices.BinarySearchFunc(x.peers, region, byRegion)
-	to, _ := slices.BinarySearchFunc(x.peers, region+1, byRegion)
-	return x.peers[from:to]
+	from, _ := slices.BinarySearchFunc(pr.peers, region, byRegion)
+	to, _ := slices.BinarySearchFunc(pr.peers, region+1, byRegion)
+	return pr.peers[from:to]
 }
 
 // peer returns the live replica of a region on a store; nil if there is none.
-func (x *prover) peer(region, store uint64) *plan.PeerReport {
-	for _, p := range x.replicas(region) {
+func (pr *prover) peer(region, store uint64) *plan.PeerReport {
+	for _, p := range pr.replicas(region) {
 		if p.StoreID == store && p.Live() {
 			return p
 		}

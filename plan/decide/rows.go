@@ -16,22 +16,24 @@ import (
 // findRowSources chooses the keys and the source replicas from the reports. joinRows then asks the
 // stores for the rows. repair/rows has the rules for single rows.
 type rowJoin struct {
-	// findRowSources sets this first group of fields. kept gets the rows. after is its state once
-	// it has applied its log, up to after.index. spans are the keys at which it may lack rows.
-	kept  *plan.PeerReport
-	after outcome
-	spans []plan.Span
-	from  []*plan.PeerReport // replicas that may have more rows
+	// findRowSources sets this first group of fields. kept gets the rows. afterLog is its state
+	// once it has applied its log, up to afterLog.index. spans are the keys at which it may lack
+	// rows.
+	kept     *plan.PeerReport
+	afterLog outcome
+	spans    []plan.Span
+	sources  []*plan.PeerReport // replicas that may have more rows
 	// onlyLogs: the data of the replica are intact. It only takes rows from log entries that nobody
 	// can apply, because earlier entries are lost.
 	onlyLogs bool
-	// behind: the replica lacks log entries, of its own region or of one that it was merged into.
-	behind bool
+	// lacksEntries: the replica lacks log entries, of its own region or of one that it was merged
+	// into.
+	lacksEntries bool
 
-	// joinRows sets these. current has, for each replica of from, the spans in which it has all log
-	// entries. waits: answers are missing.
-	current [][]plan.Span
-	waits   bool
+	// joinRows sets these. upToDateSpans has, for each source, the spans in which it has all log
+	// entries.
+	upToDateSpans [][]plan.Span
+	awaitsAnswers bool
 }
 
 // findRowSources finds the keys within in at which the replica kept may lack rows, and the replicas
@@ -53,7 +55,8 @@ func (cp *changePlanner) findRowSources(kept *plan.PeerReport, after outcome,
 	if intactWinner || cp.Store(kept.StoreID).RawData || !appliesOffline(kept, after) {
 		return nil
 	}
-	join := &rowJoin{kept: kept, after: after, spans: cp.replicas.gapSpans(kept, after, in, anyCF)}
+	join := &rowJoin{kept: kept, afterLog: after,
+		spans: cp.replicas.gapSpans(kept, after, in, anyCF)}
 	firstLost := uint64(0) // the first log entry that the region loses; 0: none
 	if all := cp.effects.lostEntries[cp.replicas.group(kept.RegionID)]; len(all) > 0 {
 		firstLost = all[0].First
@@ -63,12 +66,12 @@ func (cp *changePlanner) findRowSources(kept *plan.PeerReport, after outcome,
 		firstLost = r.holes[0].First
 	}
 	// Lost entries may have written any key, so the join then covers the entire span.
-	join.behind = firstLost != 0 || cp.givesUpMerge(in)
-	if join.behind {
+	join.lacksEntries = firstLost != 0 || cp.givesUpMerge(in)
+	if join.lacksEntries {
 		join.onlyLogs = len(join.spans) == 0
 		join.spans = []plan.Span{in}
 	}
-	join.from = cp.replicasWithRows(join)
+	join.sources = cp.replicasWithRows(join)
 	// The logs are not enough if another replica may have the lost writes in its data. It has
 	// applied a lost entry, or has these keys in another region on another store.
 	mayHoldTheWrites := func(p *plan.PeerReport) bool {
@@ -78,13 +81,13 @@ func (cp *changePlanner) findRowSources(kept *plan.PeerReport, after outcome,
 		return p.StoreID != kept.StoreID &&
 			plan.Overlaps(p.Region.StartKey, p.Region.EndKey, in.Start, in.End)
 	}
-	join.onlyLogs = join.onlyLogs && !slices.ContainsFunc(join.from, mayHoldTheWrites)
+	join.onlyLogs = join.onlyLogs && !slices.ContainsFunc(join.sources, mayHoldTheWrites)
 	if join.onlyLogs {
-		join.from = slices.DeleteFunc(join.from, func(p *plan.PeerReport) bool {
+		join.sources = slices.DeleteFunc(join.sources, func(p *plan.PeerReport) bool {
 			return !hasWrites(p, kept, after)
 		})
 	}
-	if len(join.spans) == 0 || len(join.from) == 0 {
+	if len(join.spans) == 0 || len(join.sources) == 0 {
 		return nil
 	}
 	return join
@@ -93,11 +96,11 @@ func (cp *changePlanner) findRowSources(kept *plan.PeerReport, after outcome,
 // givesUpMerge tells whether the plan gives up a merge of a region in a span. The log of the other
 // region may have later writes to the span.
 func (cp *changePlanner) givesUpMerge(in plan.Span) bool {
-	// splits has the replicas with an unapplied split or merge. A merge is given up if the plan
-	// changes the target region (touched), and does not apply its log as far as the merge.
-	return slices.ContainsFunc(cp.replicas.splits, func(p *plan.PeerReport) bool {
+	// A merge is given up if the plan changes the target region, and does not apply its log as far
+	// as the merge.
+	return slices.ContainsFunc(cp.replicas.splittingOrMerging, func(p *plan.PeerReport) bool {
 		g := cp.replicas.group(p.RegionID)
-		return cp.health.of(g).touched &&
+		return cp.health.of(g).needsRepair &&
 			slices.ContainsFunc(p.EntriesAbove(max(p.Applied, g.outcome.index)),
 				func(e plan.LogGroup) bool { return mergesIn(e, in) })
 	})
@@ -112,7 +115,7 @@ func mergesIn(e plan.LogGroup, s plan.Span) bool {
 // hasWrites tells whether the unapplied entries of p have writes that kept does not apply.
 func hasWrites(p, kept *plan.PeerReport, after outcome) bool {
 	from := p.Applied
-	if p.RegionID == kept.RegionID && sameLog(p, kept, after.index) {
+	if p.RegionID == kept.RegionID && logsMayAgree(p, kept, after.index) {
 		from = max(from, after.index)
 	}
 	return slices.ContainsFunc(p.EntriesAbove(from), func(g plan.LogGroup) bool {
@@ -128,9 +131,9 @@ func (cp *changePlanner) replicasWithRows(join *rowJoin) (out []*plan.PeerReport
 		end, _ := p.LogEnd()
 		at := plan.RegionStore{Region: p.RegionID, Store: p.StoreID}
 		// The kept replica is a source, too, if its log goes on after the entries that it applies.
-		canAdd := p != join.kept || end > join.after.index
-		trusted := p.Usable && cp.replicas.refused[at] == "" && !cp.isOld(p) &&
-			!isOutlived(p, join.kept)
+		canAdd := p != join.kept || end > join.afterLog.index
+		trusted := p.Usable && cp.replicas.refused[at] == "" && !cp.isGivenUp(p) &&
+			!missedRepairOf(p, join.kept)
 		if canAdd && trusted && !slices.Contains(out, p) {
 			out = append(out, p)
 		}
@@ -142,7 +145,7 @@ func (cp *changePlanner) replicasWithRows(join *rowJoin) (out []*plan.PeerReport
 			}
 		}
 		// The log of a region also has rows of a region that it merges in.
-		for _, p := range cp.replicas.splits {
+		for _, p := range cp.replicas.splittingOrMerging {
 			if slices.ContainsFunc(p.EntriesAbove(p.Applied), func(e plan.LogGroup) bool {
 				return mergesIn(e, s)
 			}) {
@@ -155,7 +158,7 @@ func (cp *changePlanner) replicasWithRows(join *rowJoin) (out []*plan.PeerReport
 
 // joinRows returns the rows that a kept replica takes from others; nil if there are none. It first
 // asks the store of the kept replica for checksums of its rows, and then the others for the rows
-// that differ. If answers are missing, it sets join.waits, and the result is incomplete.
+// that differ. If answers are missing, it sets join.awaitsAnswers, and the result is incomplete.
 //
 // The result has two times. Up to SafePoint, GC may have deleted versions; without a known safe
 // point, that holds for all times. Above Resolved, an open lock may need any commit record, so the
@@ -172,7 +175,7 @@ func (cp *changePlanner) joinRows(region uint64, join *rowJoin) (result *plan.Jo
 	query := plan.DiffQuery{Resolved: result.Resolved, Spans: join.spans}
 	// Find where each replica is intact. There, a record that it lacks was deleted, and not lost.
 	var own intactSpans
-	others := make([]intactSpans, len(join.from))
+	others := make([]intactSpans, len(join.sources))
 	if !join.onlyLogs {
 		own, others = cp.findIntactSpans(join)
 		query.Spans = cutAtBorders(join.spans, append([]intactSpans{own}, others...))
@@ -191,10 +194,10 @@ func (cp *changePlanner) joinRows(region uint64, join *rowJoin) (result *plan.Jo
 		if answer == nil {
 			cp.notes.questions[q.ID] = q
 		}
-		// Also wait if a source needs log entries from another store that have not come (asked).
+		// Also wait if a source needs log entries from another store that have not come.
 		if answer == nil ||
-			slices.ContainsFunc(others, func(w intactSpans) bool { return w.asked }) {
-			join.waits = true
+			slices.ContainsFunc(others, func(w intactSpans) bool { return w.awaitsEntries }) {
+			join.awaitsAnswers = true
 			return nil
 		}
 		query.Spans, query.Sums = nil, answer.Sums
@@ -206,7 +209,7 @@ func (cp *changePlanner) joinRows(region uint64, join *rowJoin) (result *plan.Jo
 	}
 	// The second round: get the rows of each other replica. Void names its entries that never took
 	// effect, and Entries are those that it needs to catch up.
-	for i, p := range join.from {
+	for i, p := range join.sources {
 		q, kind := query, plan.AskRows
 		q.RegionID, q.Void = p.RegionID, cp.replicas.voidEntries(p)
 		id := fmt.Sprintf("rows-%s-%d-%d", name, p.StoreID, p.RegionID)
@@ -220,7 +223,7 @@ func (cp *changePlanner) joinRows(region uint64, join *rowJoin) (result *plan.Jo
 		if answer == nil {
 			cp.notes.questions[id] = kind.Pose(id, []uint64{p.StoreID},
 				"rows that the kept copy may lack", q)
-			join.waits = true
+			join.awaitsAnswers = true
 			continue
 		}
 		differs := map[string]bool{}
@@ -234,7 +237,7 @@ func (cp *changePlanner) joinRows(region uint64, join *rowJoin) (result *plan.Jo
 			// deleted. After GC, nothing shows that, so checkGC reports these keys as a possible
 			// loss.
 			if len(r.Records) > 0 && isThinned(p) &&
-				(join.onlyLogs || !anyCovers(join.current[i], r.Span)) {
+				(join.onlyLogs || !anyCovers(join.upToDateSpans[i], r.Span)) {
 				cp.effects.fromLagging = append(cp.effects.fromLagging, r.Span)
 			}
 		}

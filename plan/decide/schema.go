@@ -78,28 +78,27 @@ func (rv *review) keptRows(spans []plan.Span) (kept map[uint64]*plan.KeptRows, c
 	kept, complete = map[uint64]*plan.KeptRows{}, true
 	regions, logs := map[plan.RegionStore]bool{}, rv.replicas.newKeptLogs()
 	for _, s := range plan.Union(spans) {
-		// The planner has cut the key space into pieces, and has chosen the newest replica for
-		// each: piece.p. A piece without a claim has no such replica.
 		for _, piece := range rv.keys.piecesOf(s.Start, s.End) {
-			if piece.claim == nil || piece.p.HasSnapshot() {
+			if piece.claim == nil || piece.replica.HasSnapshot() {
 				complete = false
 				continue
 			}
-			complete = complete && !rv.replicas.hasGaps(piece.p)
-			store := piece.p.StoreID
+			complete = complete && !rv.replicas.hasGaps(piece.replica)
+			store := piece.replica.StoreID
 			if kept[store] == nil {
 				kept[store] = &plan.KeptRows{}
 			}
-			logs.add(piece.p)
+			logs.add(piece.replica)
 			part, _ := s.Cut(piece.start, piece.end)
 			kept[store].Spans = append(kept[store].Spans, part)
-			kept[store].Logs = logs.of[store]
-			regions[plan.RegionStore{Region: piece.p.RegionID, Store: store}] = true
+			kept[store].Logs = logs.byStore[store]
+			regions[plan.RegionStore{Region: piece.replica.RegionID, Store: store}] = true
 		}
 	}
 	// Tell each store which locks in these replicas belong to committed transactions.
 	for _, lock := range rv.reports.Locks {
-		c := plan.FoundCommit{StartTS: lock.StartTS, CommitTS: rv.txns.lockCommits[lock.StartTS]}
+		c := plan.FoundCommit{StartTS: lock.StartTS,
+			CommitTS: rv.txns.commitTSByStart[lock.StartTS]}
 		if c.CommitTS != 0 &&
 			regions[plan.RegionStore{Region: lock.RegionID, Store: lock.StoreID}] &&
 			!slices.Contains(kept[lock.StoreID].Commits, c) {

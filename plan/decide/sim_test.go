@@ -254,7 +254,7 @@ func (c *simCluster) again(opt plan.Options) error {
 	p, problems := c.planFor(in, opt)
 	for r := range in.Regions() { // as check compares them
 		for _, x := range r.Live {
-			if newest := cluster.Newest(r.Live); !isOutlived(x, newest) &&
+			if newest := cluster.Newest(r.Live); !missedRepairOf(x, newest) &&
 				plan.ConflictOf(newest.Region, x.Region) != plan.NoConflict {
 				return fmt.Errorf("check finds that stores disagree: about region %d", r.ID)
 			}

@@ -17,9 +17,6 @@ import (
 //   - the losses that earlier steps of the planner have put into rv.notes.losses;
 //   - the doubts: key ranges whose replica may lack the writes after some time (Since);
 //   - the tears: single keys that a committed transaction has written, and that the result lacks.
-//
-// A piece is a key range with the replica that supplies its data (claim), and all surviving
-// replicas of that region (g).
 
 // stateLosses appends the doubts and the tears to rv.notes.losses, and returns the statement of all
 // losses. It returns nil if the plan rewinds one store without its cluster (Alone).
@@ -46,17 +43,17 @@ func (rv *review) stateLosses(doubts []doubt) *plan.Losses {
 	}
 	for _, t := range rv.txns.tears {
 		// Report the missing key as lost, with three exceptions:
-		//   - Its piece (t.in) has no replica, so the entire piece is reported already.
+		//   - Its piece has no replica, so the entire piece is reported already.
 		//   - A join may bring the key from another replica.
 		//   - The transaction has committed after T, so the rewind deletes it anyway.
-		if t.in.claim == nil || rv.effects.joins[t.in.g] || t.commit > rv.lastTS() {
+		if t.piece.claim == nil || rv.effects.joins[t.piece.group] || t.commitTS > rv.lastTS() {
 			continue
 		}
 		key := mvcc.EncodeBytes(nil, t.key)
 		rv.notes.losses = append(rv.notes.losses, loss.Finding{
 			Span: plan.Span{Start: key, End: append(slices.Clip(key), 0)},
 			Missing: plan.Missing{Fate: plan.FateLost, Cause: plan.LossTorn, Rows: 1,
-				Since: t.commit - 1, Until: t.commit}})
+				Since: t.commitTS - 1, Until: t.commitTS}})
 	}
 	return rv.Catalog().OfCluster(rv.notes.losses)
 }
@@ -65,7 +62,7 @@ func (rv *review) stateLosses(doubts []doubt) *plan.Losses {
 // region. The caller has found no proof that the replica is complete. The first cause that applies
 // counts.
 func (rv *review) whyEndUnproven(x *piece) plan.LossCause {
-	members := rv.Latest(x.g.peers).Peers
+	members := rv.Latest(x.group.peers).Peers
 	logDamaged := func(q raftstate.Peer) bool { return rv.ends.logDamaged[q.StoreID] }
 	storeLost := func(q raftstate.Peer) bool {
 		return rv.Store(q.StoreID) == nil || rv.Abandoned(q.StoreID)
@@ -82,7 +79,7 @@ func (rv *review) whyEndUnproven(x *piece) plan.LossCause {
 		return plan.LossEntries
 	case rv.ends.skewed: // the stores are of different moments
 		return plan.LossSkewed
-	case rv.ends.repaired: // an earlier repair has left doubts
+	case rv.ends.earlierRepairLeftDoubts:
 		return plan.LossEarlier
 	}
 	return plan.LossStores
@@ -112,7 +109,7 @@ func (rv *review) rateDamage() {
 			continue
 		}
 		mayLoseEntries := majorityDamaged && logDamaged[store]
-		d.Lost = rv.effects.lacking[store] || mayLoseEntries
+		d.Lost = rv.effects.storeLacksRecords[store] || mayLoseEntries
 		rv.notes.problems[i] = d
 	}
 }

@@ -17,15 +17,15 @@ type draft struct {
 // replicas. Each step adds its problems, and its questions for the stores, to n.
 //
 // Regions that look healthy are packed to save memory, and the steps cannot see them. If a step
-// looks for such a region, its id is added to replicas.needs. runSteps then returns these ids and
-// no draft. The caller must unpack the regions, and call runSteps again.
+// looks for such a region, its id is added to replicas.toUnpack. runSteps then returns these ids
+// and no draft. The caller must unpack the regions, and call runSteps again.
 func runSteps(in *input, refused refusals, n *notes) (_ *draft, needs []uint64) {
 	// Let replicas borrow the committed entries that they lack from other logs. Then choose the
 	// best replica of each region, and the newest replica of each key range.
 	in = completeLogs(in, refused, n)
 	replicas := chooseReplicas(in, refused, n)
 	keys := divideKeys(replicas, n)
-	if needs := replicas.needs.regions; len(needs) > 0 {
+	if needs := replicas.toUnpack.regions; len(needs) > 0 {
 		return nil, needs
 	}
 	if in.opt.Mend != nil {
@@ -43,14 +43,14 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 	if ends.skewed {
 		// The stores are copies of different moments, or have lost synced writes. Then even a
 		// region that looks healthy may lack entries. Ask for all: the empty span has all keys.
-		replicas.needs.add(in.reports.Packed.In(plan.Span{})...)
+		replicas.toUnpack.add(in.reports.Packed.In(plan.Span{})...)
 	}
-	if needs := replicas.needs.regions; len(needs) > 0 {
+	if needs := replicas.toUnpack.regions; len(needs) > 0 {
 		return nil, needs
 	}
 	// Decide which regions must change, and make the actions for each store.
-	health := judgeRegions(replicas, keys, txns.committing)
-	changes, effects := planChanges(replicas, keys, health, txns.commits, n)
+	health := judgeRegions(replicas, keys, txns.regionsWithLocksToCommit)
+	changes, effects := planChanges(replicas, keys, health, txns.locksToCommit, n)
 
 	// All is decided. The review only describes the result.
 	rv := newReview(replicas, keys, ends, txns, effects, n)
@@ -62,7 +62,7 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 	verdict, doubts := rv.judgeConsistency(counterLags)
 	// If a DDL job, an import or a restore is open at T, Step may lead to an earlier T.
 	verdict.Step = rv.checkJobs(late, verdict.TS)
-	if needs := replicas.needs.regions; len(needs) > 0 {
+	if needs := replicas.toUnpack.regions; len(needs) > 0 {
 		return nil, needs
 	}
 	rv.rateDamage() // marks the damaged files that may cost data
@@ -95,7 +95,7 @@ func planOneStore(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dra
 	var noEnds *logEnds
 	rv := newReview(replicas, keys, noEnds, new(transactions), effects, n)
 	counters, _ := rv.checkCounters(lateKeys{})
-	if needs := replicas.needs.regions; len(needs) > 0 {
+	if needs := replicas.toUnpack.regions; len(needs) > 0 {
 		return nil, needs
 	}
 	rv.rateDamage() // marks the damaged files that may cost data

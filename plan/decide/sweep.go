@@ -35,32 +35,33 @@ type keyMap struct {
 
 // share is what the replicas of one region have got of the key space.
 type share struct {
-	// keeps is the piece that the region keeps; nil: its best replica has won none of its own
+	// keptPiece is the piece that the region keeps; nil: its best replica has won none of its own
 	// range.
-	keeps *piece
-	// won counts the pieces of all its replicas.
-	won int32
-	// uncover sets these if a newer region began empty on keys that an older replica still has.
-	// covered: this is the newer region, and it gives keys back. uncovered: this is the older one.
-	// losesRows: both have rows at these keys, and this region loses its rows.
-	covered, uncovered, losesRows bool
+	keptPiece *piece
+	// piecesWon counts the pieces of all its replicas.
+	piecesWon int32
+	// giveKeysBack sets these if a newer region began empty on keys that an older replica still
+	// has. The newer region may then give the keys back to the older one. losesRows: both have rows
+	// at these keys, and this region loses its rows.
+	givesKeysBack, getsKeysBack, losesRows bool
 }
 
-func (km *keyMap) shareOf(g *group) *share { return &km.shares[g.at] }
+func (km *keyMap) shareOf(g *group) *share { return &km.shares[g.position] }
 
 // claim is a part of the key space that one replica can serve.
 type claim struct {
-	// appendClaims sets these. The replica p of the group g has the keys of region, after its
+	// appendClaims sets these. The replica, a member of group, has the keys of region, after its
 	// unapplied entries.
-	region *raftstate.Region
-	g      *group
-	p      *plan.PeerReport
-	// child: region is not that of g, but one that a split in the log of p creates.
-	child bool
+	region  *raftstate.Region
+	group   *group
+	replica *plan.PeerReport
+	// isSplitChild: region is not that of group, but one that a split in the replica's log creates.
+	isSplitChild bool
 	// splitAppliedElsewhere: another store has applied that split, so its replica is newer.
 	splitAppliedElsewhere bool
-	// wonAll: no newer replica has any of its keys. divideKeys sets it after the first division.
-	wonAll bool
+	// wonEntireRange: no newer replica has any of its keys. divideKeys sets it after the first
+	// division.
+	wonEntireRange bool
 
 	// The other fields decide which claim is the newest, in this order. notAbandoned: no earlier
 	// repair has given up the store, and PD has not deleted the region.
@@ -70,9 +71,9 @@ type claim struct {
 	tookWritesAlone bool
 	// version is that of the region's epoch. Each split and each merge raises it.
 	version uint64
-	// best: p is the best replica of its region.
-	best bool
-	// term and index are those of the last entry that p can apply.
+	// isBest: the replica is the best one of its region.
+	isBest bool
+	// term and index are those of the last entry that the replica can apply.
 	term, index uint64
 }
 
@@ -82,11 +83,11 @@ func (c *claim) isNewer(o *claim) bool {
 	return cmp.Or(cmp.Compare(plan.Btoi(c.notAbandoned), plan.Btoi(o.notAbandoned)),
 		cmp.Compare(plan.Btoi(c.tookWritesAlone), plan.Btoi(o.tookWritesAlone)),
 		cmp.Compare(c.version, o.version),
-		cmp.Compare(plan.Btoi(c.best), plan.Btoi(o.best)),
+		cmp.Compare(plan.Btoi(c.isBest), plan.Btoi(o.isBest)),
 		cmp.Compare(plan.Btoi(o.splitAppliedElsewhere), plan.Btoi(c.splitAppliedElsewhere)),
 		cmp.Compare(c.term, o.term),
-		cmp.Compare(c.index, o.index), cmp.Compare(o.g.id, c.g.id),
-		cmp.Compare(o.p.StoreID, c.p.StoreID)) > 0
+		cmp.Compare(c.index, o.index), cmp.Compare(o.group.id, c.group.id),
+		cmp.Compare(o.replica.StoreID, c.replica.StoreID)) > 0
 }
 
 // piece is a key range with the claim that has won it. The claim is nil if no usable replica has
@@ -100,8 +101,8 @@ type piece struct {
 }
 
 // isEntireClaim tells whether the replica won all keys of its claim.
-func (p piece) isEntireClaim() bool {
-	return bytes.Equal(p.start, p.region.StartKey) && bytes.Equal(p.end, p.region.EndKey)
+func (x piece) isEntireClaim() bool {
+	return bytes.Equal(x.start, x.region.StartKey) && bytes.Equal(x.end, x.region.EndKey)
 }
 
 // divideKeys divides the key space into pieces, and finds the newest replica of each.
@@ -117,11 +118,11 @@ func divideKeys(replicas *replicaSet, n *notes) *keyMap {
 	km.pieces = divide(claims, func(*claim) bool { return true })
 	for _, x := range km.pieces {
 		if x.claim != nil {
-			x.wonAll = x.isEntireClaim()
+			x.wonEntireRange = x.isEntireClaim()
 		}
 	}
 	// A newer region that began empty may have to give keys back.
-	km.uncover(claims, n)
+	km.giveKeysBack(claims, n)
 	km.markPacked()
 	// A region has one range, so it keeps only the first piece that its best replica has won for
 	// it.
@@ -129,10 +130,10 @@ func divideKeys(replicas *replicaSet, n *notes) *keyMap {
 		if x.claim == nil {
 			continue
 		}
-		s := km.shareOf(x.g)
-		s.won++
-		if x.p == x.g.best && !x.child && s.keeps == nil {
-			s.keeps = &km.pieces[i]
+		s := km.shareOf(x.group)
+		s.piecesWon++
+		if x.replica == x.group.best && !x.isSplitChild && s.keptPiece == nil {
+			s.keptPiece = &km.pieces[i]
 		}
 	}
 	return km
@@ -185,11 +186,12 @@ func appendPiece(all []piece, x piece) []piece {
 }
 
 // piecesOf returns the pieces that overlap a range. A piece has no details of packed regions. So
-// piecesOf notes those in the range in replicas.needs, as regions that the planner needs unpacked.
+// piecesOf notes those in the range in replicas.toUnpack, as regions that the planner needs
+// unpacked.
 func (km *keyMap) piecesOf(start, end raftstate.Key) []piece {
 	all := piecesIn(km.pieces, start, end)
 	if slices.ContainsFunc(all, func(x piece) bool { return x.packed }) {
-		km.replicas.needs.add(km.reports.Packed.In(plan.Span{Start: start, End: end})...)
+		km.replicas.toUnpack.add(km.reports.Packed.In(plan.Span{Start: start, End: end})...)
 	}
 	return all
 }
@@ -252,10 +254,10 @@ func (rs *replicaSet) collectClaims() []claim {
 func (rs *replicaSet) appendClaims(out []claim, g *group, p *plan.PeerReport, o outcome,
 	bestVersion uint64) []claim {
 	region, _ := o.region(p, o.index)
-	c := claim{region: region, g: g, p: p, notAbandoned: !rs.isOld(p),
+	c := claim{region: region, group: g, replica: p, notAbandoned: !rs.isGivenUp(p),
 		version: min(region.Epoch.Version, bestVersion),
-		best:    p == g.best, term: o.term, index: o.index}
-	if c.best {
+		isBest:  p == g.best, term: o.term, index: o.index}
+	if c.isBest {
 		c.version = bestVersion
 	}
 	out = append(out, c)
@@ -264,9 +266,11 @@ func (rs *replicaSet) appendClaims(out []claim, g *group, p *plan.PeerReport, o 
 			r := &o.changes[i].children[j]
 			childExists := rs.group(r.ID) != nil && rs.group(r.ID).best != nil
 			out = append(out,
-				claim{region: r, g: g, p: p, child: true, splitAppliedElsewhere: childExists,
-					notAbandoned: c.notAbandoned, version: min(r.Epoch.Version, bestVersion),
-					best: c.best, term: c.term, index: c.index})
+				claim{region: r, group: g, replica: p, isSplitChild: true,
+					splitAppliedElsewhere: childExists,
+					notAbandoned:          c.notAbandoned,
+					version:               min(r.Epoch.Version, bestVersion),
+					isBest:                c.isBest, term: c.term, index: c.index})
 		}
 	}
 	return out

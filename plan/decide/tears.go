@@ -18,32 +18,30 @@ import (
 //   - findEarlyTears uses only the reports. If the kept replica of region 2 has no timestamp above
 //     90, it cannot have k. This is an "early" tear.
 //   - findTears asks the store about k, if the reports leave the matter open.
-//
-// A piece x is a key range, and x.p is the replica that serves it after the repair. If x.claim is
-// nil, the piece has no replica.
 
 // tear is a key that a committed transaction has written, and that the result lacks.
 type tear struct {
-	start, commit mvcc.TS
-	key           []byte // raw user key
-	in            *piece // has the key; if it has no replica, no rewind makes the transaction whole
+	startTS, commitTS mvcc.TS
+	key               []byte // raw user key
+	// piece should have the key; if it has no replica, no rewind makes the transaction whole.
+	piece *piece
 }
 
 // addTear notes that a committed transaction lacks a raw user key in a piece.
-func (t *transactions) addTear(start, commit mvcc.TS, key []byte, x *piece) {
-	t.tears = append(t.tears, tear{start, commit, key, x})
-	t.addMissingWrite(x, key, commit)
+func (txns *transactions) addTear(start, commit mvcc.TS, key []byte, x *piece) {
+	txns.tears = append(txns.tears, tear{start, commit, key, x})
+	txns.addMissingWrite(x, key, commit)
 }
 
 // addMissingWrite notes that a piece lacks a part of a transaction, at a raw user key.
-func (t *transactions) addMissingWrite(x *piece, key []byte, commit mvcc.TS) {
-	t.lacking[pieceTable{x, tableOf(key)}] = true
-	t.lags.add(x, commit)
+func (txns *transactions) addMissingWrite(x *piece, key []byte, commit mvcc.TS) {
+	txns.tableLacksWrite[pieceTable{x, tableOf(key)}] = true
+	txns.lags.add(x, commit)
 }
 
 // pieceTable names the keys of one table in one piece.
 type pieceTable struct {
-	x     *piece
+	piece *piece
 	table int64
 }
 
@@ -83,9 +81,9 @@ func (le *logEnds) findEarlyTears() {
 	//   - The stores are copies of different moments (skewed), so that raft's guarantee fails.
 	// One such tear that is too recent for GC proves skewed stores, and all tears count. If nothing
 	// shows skewed stores, assume GC.
-	isComplete := func(t tear) bool { return le.completeUntil(t.in) == mvcc.MaxTS }
+	isComplete := func(t tear) bool { return le.completeUntil(t.piece) == mvcc.MaxTS }
 	le.skewed = le.skewed || slices.ContainsFunc(le.earlyTears,
-		func(t tear) bool { return isComplete(t) && !le.mayBeCollected(t.commit) })
+		func(t tear) bool { return isComplete(t) && !le.mayBeCollected(t.commitTS) })
 	if !le.skewed {
 		le.earlyTears = slices.DeleteFunc(le.earlyTears, isComplete)
 	}
@@ -95,7 +93,7 @@ func (le *logEnds) findEarlyTears() {
 // key.
 func (tj *txnJudge) findTears() {
 	for _, t := range tj.ends.earlyTears {
-		tj.txns.addTear(t.start, t.commit, t.key, t.in)
+		tj.txns.addTear(t.startTS, t.commitTS, t.key, t.piece)
 	}
 	asked := 0
 	for _, t := range tj.loggedTxns() {
@@ -120,7 +118,7 @@ func (tj *txnJudge) findTears() {
 			if asked > maxTearQuestions {
 				return
 			}
-			q := keyQuestion(key, t.StartTS, []uint64{x.p.StoreID})
+			q := keyQuestion(key, t.StartTS, []uint64{x.replica.StoreID})
 			needed := tj.opt.Consistent // with --to-ts consistent, the answer can move T
 			answered := tj.txns.evidence.ask(q, needed)
 			if answered && tj.txns.evidence.state(key, t.StartTS) == keyMissing {
@@ -137,7 +135,8 @@ func (le *logEnds) endsBefore(x *piece, key []byte, t *plan.LoggedTxn) bool {
 	if x.claim == nil {
 		return !le.Alone()
 	}
-	activity, region, encoded := le.replicas.activity(x), x.p.Region, mvcc.EncodeBytes(nil, key)
+	activity, region, encoded := le.replicas.activity(x), x.replica.Region,
+		mvcc.EncodeBytes(nil, key)
 	// Bound is at or above each timestamp of the replica; 0: unknown. It counts only if the report
 	// describes the replica completely, and the key is in its reported range.
 	looksOlder := activity.Bound != 0 && activity.Bound < t.StartTS
@@ -147,5 +146,5 @@ func (le *logEnds) endsBefore(x *piece, key []byte, t *plan.LoggedTxn) bool {
 	}
 	// GC may have deleted the newer records, so that the replica only looks old. A log that ends
 	// amid writes (not Quiet) rules that out, because GC does not shorten logs.
-	return !x.p.Quiet() || !le.mayBeCollected(t.CommitTS)
+	return !x.replica.Quiet() || !le.mayBeCollected(t.CommitTS)
 }

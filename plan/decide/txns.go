@@ -23,9 +23,7 @@ import (
 // The planner reads no store. It adds questions to the plan, and runs again with the answers. A
 // plan is not final while a "needed" question is open.
 //
-// A piece is a span of keys with the replica that serves it after the repair. For a piece x, x.p is
-// that replica, and x.g is its region. If x.claim is nil, the piece has neither. A lock is "kept"
-// if it is on the replica that serves its key.
+// A lock is "kept" if it is on the replica that serves its key.
 
 // transactions is what becomes of the transactions that were open when the stores stopped.
 // decideTransactions sets all fields.
@@ -34,25 +32,28 @@ type transactions struct {
 	evidence *txnEvidence
 	// verdicts say, in a rewind, which transactions with locks have committed by T.
 	verdicts []txn.TxnVerdict
-	// lockCommits has the commit_ts of each committed transaction that has locks, by its start_ts.
-	lockCommits map[mvcc.TS]mvcc.TS
+	// commitTSByStart has the commit_ts of each committed transaction that has locks, by its
+	// start_ts.
+	commitTSByStart map[mvcc.TS]mvcc.TS
 	// undecided are the transactions with locks whose outcome no record shows.
 	undecided []consistent.Undecided
 
-	// commits are the locks that a plan without a rewind commits, because clients could not. They
-	// are listed by the start key of their piece, and committing has their regions. completed
-	// counts these transactions, and stuck those whose locks the repair cannot reach.
-	commits          map[string][]plan.LockCommit
-	committing       []*group
-	completed, stuck int
+	// locksToCommit are the locks that a plan without a rewind commits, because clients could not.
+	// They are listed by the start key of their piece, and regionsWithLocksToCommit has their
+	// regions. completedCount counts these transactions, and stuckCount those whose locks the
+	// repair cannot reach.
+	locksToCommit              map[string][]plan.LockCommit
+	regionsWithLocksToCommit   []*group
+	completedCount, stuckCount int
 
-	// The others show that replicas lag. tears are the keys that committed transactions lack, and
-	// lags has the oldest missing write of each piece. locked has the oldest commit of which a
-	// piece has only the lock. lacking has the tables of all these writes.
-	tears   []tear
-	lags    lags
-	locked  map[*piece]mvcc.TS
-	lacking map[pieceTable]bool
+	// The remaining fields show that replicas lag. tears are the keys that committed transactions
+	// lack, and lags has the oldest missing write of each piece. oldestLockOnlyCommit has the
+	// oldest commit of which a piece has only the lock. tableLacksWrite has the tables of all these
+	// writes.
+	tears                []tear
+	lags                 lags
+	oldestLockOnlyCommit map[*piece]mvcc.TS
+	tableLacksWrite      map[pieceTable]bool
 }
 
 // txnJudge is one call of decideTransactions: its arguments, and its result txns.
@@ -69,8 +70,9 @@ type txnJudge struct {
 // reports and the answers of the stores. If an answer is missing, it adds a question to the notes.
 func decideTransactions(replicas *replicaSet, keys *keyMap, ends *logEnds, n *notes) *transactions {
 	txns := &transactions{evidence: newTxnEvidence(replicas, keys, n), verdicts: []txn.TxnVerdict{},
-		lockCommits: map[mvcc.TS]mvcc.TS{}, commits: map[string][]plan.LockCommit{},
-		lags: lags{}, locked: map[*piece]mvcc.TS{}, lacking: map[pieceTable]bool{}}
+		commitTSByStart: map[mvcc.TS]mvcc.TS{}, locksToCommit: map[string][]plan.LockCommit{},
+		lags: lags{}, oldestLockOnlyCommit: map[*piece]mvcc.TS{},
+		tableLacksWrite: map[pieceTable]bool{}}
 	tj := &txnJudge{replicas.input, replicas, keys, ends, n, txns}
 	tj.findTears()
 	tj.decideLocks()
@@ -223,7 +225,7 @@ func (tj *txnJudge) findOutcome(j *txn.Judge, t *lockedTxn, needed bool) (v txn.
 		return txn.Verdict{Outcome: txn.OutcomeUnknown,
 			Reason: "the stores have not answered yet: run collect --answer, then plan again"}, false
 	}
-	tj.txns.evidence.start = t.StartTS // selects the answers that j.Verdict reads
+	tj.txns.evidence.currentStartTS = t.StartTS // selects the answers that j.Verdict reads
 	v, err := j.Verdict(t.TxnKey)
 	if err != nil {
 		v = txn.Verdict{Outcome: txn.OutcomeUnknown, Reason: err.Error()}
@@ -263,7 +265,7 @@ func (tj *txnJudge) noteLocked(t *lockedTxn, v txn.Verdict) {
 			consistent.Undecided{Earliest: t.earliest(), Primary: mvcc.EncodeBytes(nil, primary)})
 		return
 	}
-	tj.txns.lockCommits[t.StartTS] = commit
+	tj.txns.commitTSByStart[t.StartTS] = commit
 	// The transaction has committed. A key with neither a lock nor a record tears it, unless GC may
 	// have deleted the record.
 	for _, key := range t.keys {
@@ -282,8 +284,9 @@ func (tj *txnJudge) noteLocked(t *lockedTxn, v txn.Verdict) {
 	for _, l := range t.locks {
 		if x := tj.keys.pieceOf(l.Key); tj.txns.evidence.isKept(l) && !tj.mayBeCollected(commit) &&
 			max(tj.ends.completeUntil(x), tj.replicas.activity(x).Mark) < commit {
-			tj.txns.locked[x] = min(cmp.Or(tj.txns.locked[x], commit), commit)
-			tj.txns.lacking[pieceTable{x, tableOf(l.Key)}] = true
+			tj.txns.oldestLockOnlyCommit[x] = min(cmp.Or(tj.txns.oldestLockOnlyCommit[x], commit),
+				commit)
+			tj.txns.tableLacksWrite[pieceTable{x, tableOf(l.Key)}] = true
 		}
 	}
 }
@@ -320,18 +323,18 @@ func (tj *txnJudge) commitLocks(t *lockedTxn, commit mvcc.TS) {
 	// Commit all of them or none. The repair can write only to a replica whose log it can apply.
 	for key := range toCommit {
 		if x := tj.keys.pieceOf([]byte(key)); x.claim != nil &&
-			!appliesOffline(x.p, tj.replicas.follow(x.p)) {
-			tj.txns.stuck++
+			!appliesOffline(x.replica, tj.replicas.follow(x.replica)) {
+			tj.txns.stuckCount++
 			return
 		}
 	}
-	tj.txns.completed += plan.Btoi(len(toCommit) > 0)
+	tj.txns.completedCount += plan.Btoi(len(toCommit) > 0)
 	for _, key := range slices.Sorted(maps.Keys(toCommit)) {
 		x := tj.keys.pieceOf([]byte(key))
-		tj.txns.commits[string(x.start)] = append(tj.txns.commits[string(x.start)],
+		tj.txns.locksToCommit[string(x.start)] = append(tj.txns.locksToCommit[string(x.start)],
 			plan.LockCommit{Key: raftstate.Key(key), StartTS: t.StartTS, CommitTS: commit})
 		if x.claim != nil {
-			tj.txns.committing = append(tj.txns.committing, x.g)
+			tj.txns.regionsWithLocksToCommit = append(tj.txns.regionsWithLocksToCommit, x.group)
 		}
 	}
 }

@@ -25,17 +25,15 @@ func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 		return plan.CauseLogs,
 			"its whole copies lack committed log entries that other stores have"
 	}
-	if dg.keys.shareOf(g).covered {
+	if dg.keys.shareOf(g).givesKeysBack {
 		return plan.CauseRecreated,
 			"it began empty, and older replicas get keys of it back"
 	}
-	// Where regions overlap, dg.keys has given each piece of the key space to the newest replica:
-	// x.p, of the region x.g. Without such a replica, x.claim is nil. The keys of this region may
-	// go only to itself, or to a partner in an unfinished merge (inOneTeam).
+	// The keys of this region may go only to itself, or to a partner in an unfinished merge.
 	for _, x := range dg.keys.piecesOf(g.outcome.span(g.best)) {
-		if x.claim != nil && !dg.replicas.inOneTeam(x.g, g) {
+		if x.claim != nil && !dg.replicas.inOneMergeTeam(x.group, g) {
 			return plan.CauseSuperseded,
-				fmt.Sprintf("region %d is newer and has keys of it", x.g.id)
+				fmt.Sprintf("region %d is newer and has keys of it", x.group.id)
 		}
 	}
 	// The replicas may no longer form one raft group, as after another tool has changed the peers.
@@ -49,7 +47,7 @@ func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 	// The region needs a majority of live voters. plan.Lacks says why a descriptor has none, or
 	// returns "". latest is the newest applied descriptor, and committed the one at the commit
 	// index.
-	alive := func(q raftstate.Peer) bool { return dg.isAlive(g, q) }
+	alive := func(q raftstate.Peer) bool { return dg.countsForQuorum(g, q) }
 	latest := dg.Latest(g.peers)
 	committed, _ := g.outcome.region(g.best, min(g.best.Commit, g.best.Last))
 	if plan.CompareEpoch(committed.Epoch, latest.Epoch) > 0 {
@@ -67,12 +65,12 @@ func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 	}
 	// Each child region of an unapplied split must be able to serve, too.
 	for _, x := range dg.keys.piecesOf(g.best.Region.StartKey, g.best.Region.EndKey) {
-		splitOffByBest := x.claim != nil && x.child && x.p == g.best
+		splitOffByBest := x.claim != nil && x.isSplitChild && x.replica == g.best
 		if splitOffByBest {
 			// The child has replicas already, but none of them has won any keys. The plan turns
 			// them into tombstones, and the split would then create nothing.
 			child := dg.replicas.group(x.region.ID)
-			if child != nil && len(child.peers) > 0 && dg.keys.shareOf(child).won == 0 {
+			if child != nil && len(child.peers) > 0 && dg.keys.shareOf(child).piecesWon == 0 {
 				return plan.CauseNeighbour, fmt.Sprintf(
 					"region %d, which it splits off, has no usable replica", x.region.ID)
 			}
@@ -120,9 +118,9 @@ func (dg *diagnosis) replicasAgree(g *group) bool {
 		if i > 0 && p.PeerRecords == g.peers[i-1].PeerRecords {
 			continue
 		}
-		// The log must have g.known, the last entry that a client may have been told about. Plain
-		// means no problem, merge or snapshot, and only writes and CompactLog in the log.
-		if term, ok := p.TermAt(g.known); !p.Plain() || !ok || term != g.knownTerm {
+		// The log must have g.ackedIndex, the last entry that a client may have been told about.
+		// Plain means no problem, merge or snapshot, and only writes and CompactLog in the log.
+		if term, ok := p.TermAt(g.ackedIndex); !p.Plain() || !ok || term != g.ackedTerm {
 			return false
 		}
 	}

@@ -51,11 +51,11 @@ func (rs *replicaSet) voidEntries(p *plan.PeerReport) (out []plan.Indexes) {
 
 // peersOfSameHistory returns p, and the replicas of its region whose logs can be compared with that
 // of p. It leaves out a replica that is known to be old, as on an abandoned store. It also leaves
-// one out if an earlier repair has continued the region with only one of the two (isOutlived).
+// one out if an earlier repair has continued the region with only one of the two (missedRepairOf).
 func (rs *replicaSet) peersOfSameHistory(p *plan.PeerReport) []*plan.PeerReport {
 	return slices.DeleteFunc(slices.Clone(rs.group(p.RegionID).peers),
 		func(o *plan.PeerReport) bool {
-			return o != p && (rs.isOld(o) || isOutlived(o, p) || isOutlived(p, o))
+			return o != p && (rs.isGivenUp(o) || missedRepairOf(o, p) || missedRepairOf(p, o))
 		})
 }
 

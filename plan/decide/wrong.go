@@ -24,14 +24,14 @@ import (
 //
 // opt.Winners has, by region, the store whose replica the operator has chosen with --winner.
 
-// withoutWrongRecords finds the replicas whose raft records cannot be true, although their
+// withWrongRecordsMarked finds the replicas whose raft records cannot be true, although their
 // checksums are good. An example is an applied index of 9000 in a region whose logs all end at 50.
 // The planner would take that replica for the newest one.
 //
 // It returns a copy of the reports. There, such a replica counts as one on which TiKV does not
 // start, so the plan cannot leave it as it is. Values that would mislead the planner are replaced.
 // out has the cases that no majority could decide.
-func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.Input,
+func withWrongRecordsMarked(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.Input,
 	out voteNotes) {
 	marked := map[*plan.PeerReport]*plan.PeerReport{}
 	// mark replaces a replica by a copy on which TiKV would not start, for the given reason.
@@ -51,7 +51,7 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 	distrustLog := func(copied *plan.PeerReport) {
 		copied.OnlyLog = copied.Usable && copied.Gaps == "" && !copied.NoApply
 	}
-	refuted := refutedClaim(in, opt)
+	refuted := replicaWithImpossibleIndex(in, opt)
 	for r := range in.Regions() {
 		if len(r.Live) == 0 || f.Shared(r.Live) {
 			continue
@@ -87,7 +87,8 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 				// applied index is false, it never applies the entries before that index. So the
 				// loss statement lists its keys as possibly lost.
 				const byWinner = true
-				out.choices = append(out.choices, undecidedKeys(spanOf(p.Region), byWinner))
+				out.undecidedKeys = append(out.undecidedKeys,
+					undecidedKeys(spanOf(p.Region), byWinner))
 			case p == refuted, isUnfounded(p, opt):
 				copied := mark(p, "its apply state names log entry %d, which no replica has",
 					max(p.Applied, p.Commit))
@@ -123,7 +124,7 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 				out.problems = append(out.problems, d.problem(in))
 			}
 			if !d.settled || d.overruled {
-				out.choices = append(out.choices,
+				out.undecidedKeys = append(out.undecidedKeys,
 					undecidedKeys(spanOf(d.right.Region), d.overruled))
 			}
 		}
@@ -201,15 +202,15 @@ func sameRange(a, b *raftstate.Region) bool {
 // raftstore.max-apply-unpersisted-log-limit.
 const farAhead = 1024
 
-// refutedClaim returns the replica that claims to have applied or committed an entry that cannot
-// exist; nil if there is none. All of this must hold:
+// replicaWithImpossibleIndex returns the replica that claims to have applied or committed an entry
+// that cannot exist; nil if there is none. All of this must hold:
 //   - The claimed index is far beyond the replica's own log, and nothing else in the cluster points
-//     to lost log entries (loneClaim).
+//     to lost log entries (onlyReplicaBeyondItsLog).
 //   - No other replica of the region comes near that index.
 //   - An intact replica can take over.
 //
 // If the claim is true after all, the guard finds the rows that only this replica has.
-func refutedClaim(in plan.Input, opt plan.Options) *plan.PeerReport {
+func replicaWithImpossibleIndex(in plan.Input, opt plan.Options) *plan.PeerReport {
 	// margin is how far an index may be beyond a log. It is 0 if the examination has found no rows
 	// that support the index (Unfounded).
 	margin := func(p *plan.PeerReport) uint64 {
@@ -219,7 +220,7 @@ func refutedClaim(in plan.Input, opt plan.Options) *plan.PeerReport {
 		}
 		return farAhead
 	}
-	p := loneClaim(in, margin)
+	p := onlyReplicaBeyondItsLog(in, margin)
 	if p == nil {
 		return nil
 	}
@@ -271,13 +272,14 @@ func termFallsAfter(p *plan.PeerReport) uint64 {
 	return 0
 }
 
-// loneClaim returns the only replica of the cluster whose applied index or commit index is more
-// than margin beyond its log.
+// onlyReplicaBeyondItsLog returns the only replica of the cluster whose applied index or commit
+// index is more than margin beyond its log.
 //
 // Either that index is wrong, or the log has lost entries. A disk that loses writes does so in all
-// regions that were being written. So loneClaim returns nil if anything else points to lost
-// entries.
-func loneClaim(in plan.Input, margin func(*plan.PeerReport) uint64) (lone *plan.PeerReport) {
+// regions that were being written. So onlyReplicaBeyondItsLog returns nil if anything else points
+// to lost entries.
+func onlyReplicaBeyondItsLog(in plan.Input,
+	margin func(*plan.PeerReport) uint64) (lone *plan.PeerReport) {
 	for _, p := range in.Peers {
 		far := max(p.Applied, p.Commit) > p.Last+margin(p)
 		beyondLog := far || p.Commit > p.Last
