@@ -53,9 +53,9 @@ func planChanges(replicas *replicaSet, keys *keyMap, health *diagnosis,
 		switch {
 		case x.packed:
 			// Healthy regions have these keys.
-		case x.claim == nil && cp.Alone():
+		case !x.hasReplica() && cp.Alone():
 			// The plan is for one store alone, and other stores have these keys.
-		case x.claim == nil:
+		case !x.hasReplica():
 			cp.fillHole(i)
 		case keys.shareOf(x.group).keptPiece == &keys.pieces[i]:
 			// The region of the replica keeps these keys.

@@ -128,7 +128,7 @@ func (rv *review) evidenceOfTime(lags lags) (e *consistent.Evidence, incomplete 
 		}
 		// No T makes a piece complete in three cases: it has no replica; its replica has gaps, on a
 		// store with records that are lost for good; or empty entries replace lost ones in its log.
-		if x.claim == nil {
+		if !x.hasReplica() {
 			incomplete = append(incomplete, x.span())
 			continue
 		}
@@ -165,7 +165,7 @@ func (rv *review) countTears(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS) 
 		torn[missing.startTS] = true
 		c.TornSince = min(cmp.Or(c.TornSince, missing.commitTS), missing.commitTS)
 		regions[missing.piece] = true
-		if missing.piece.claim != nil {
+		if missing.piece.hasReplica() {
 			curable = min(cmp.Or(curable, missing.commitTS), missing.commitTS)
 		}
 	}

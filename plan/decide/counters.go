@@ -163,13 +163,13 @@ func (rv *review) doubtsCountersIn(s plan.Span) bool {
 // doubtsCountersOf tells whether the result may lack a write to a counter in a piece.
 func (rv *review) doubtsCountersOf(x *piece) bool {
 	if m := rv.opt.Mend; m != nil { // mend deletes a shared replica, or leaves it to recover
-		if x.claim == nil || x.replica.StoreID != m.Store || hasOtherPeers(x.replica) {
+		if !x.hasReplica() || x.replica.StoreID != m.Store || hasOtherPeers(x.replica) {
 			return false
 		}
 		// The only replica has gaps, stops TiKV, or may lack the end of its log.
 		return x.replica.Gaps != "" || x.replica.Stops() != "" || rv.Store(m.Store).LogCut
 	}
-	if x.claim == nil { // the piece has no replica
+	if !x.hasReplica() {
 		return true
 	}
 	// The replica counts as complete up to the later of two times: the one that the surviving

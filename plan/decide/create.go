@@ -92,7 +92,7 @@ func (cp *changePlanner) fillHole(at int) {
 func (cp *changePlanner) storeFor(at int) uint64 {
 	var stores []uint64
 	for _, i := range []int{at - 1, at + 1} {
-		if i >= 0 && i < len(cp.keys.pieces) && cp.keys.pieces[i].claim != nil {
+		if i >= 0 && i < len(cp.keys.pieces) && cp.keys.pieces[i].hasReplica() {
 			stores = append(stores, cp.keys.pieces[i].replica.StoreID)
 		}
 	}

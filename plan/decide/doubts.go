@@ -50,7 +50,7 @@ type doubtFinder struct {
 func (rv *review) findDoubts(t *consistent.Time) []doubt {
 	df := &doubtFinder{review: rv, historyEnds: t, catalog: rv.Catalog()}
 	for i := range rv.keys.pieces {
-		if x := &rv.keys.pieces[i]; x.claim != nil {
+		if x := &rv.keys.pieces[i]; x.hasReplica() {
 			df.addUnprovenLogEnd(x)
 			df.addLostEntries(x)
 		}
@@ -224,7 +224,7 @@ func (df *doubtFinder) addOpenLocks() {
 		// enough (Proven).
 		since := mvcc.MaxTS
 		for _, key := range txn.keys {
-			if x := df.keys.pieceOf([]byte(key)); x.claim == nil {
+			if x := df.keys.pieceOf([]byte(key)); !x.hasReplica() {
 				since = 0
 			} else if end := df.historyEnds.At(x.start); end != nil && key == txn.Primary {
 				since = min(since, end.Decided)
@@ -239,7 +239,7 @@ func (df *doubtFinder) addOpenLocks() {
 		// commit.
 		for _, lock := range txn.locks {
 			if x := df.keys.pieceOf(lock.Key); missing.Since < df.lastTS() &&
-				df.txns.evidence.isKept(lock) && x.claim != nil {
+				df.txns.evidence.isKept(lock) && x.hasReplica() {
 				earliest[x] = min(cmp.Or(earliest[x], mvcc.MaxTS), missing.Since)
 				p := doubt{Finding: loss.Finding{Span: x.span(), Missing: missing}, piece: x,
 					hasRecentWrites: true}

@@ -160,7 +160,7 @@ func objectsOf(s *plan.Schema) (out []object) {
 func (gc *gcCheck) keptOn(store uint64, s plan.Span) (parts []plan.Span) {
 	for _, x := range gc.keys.piecesOf(s.Start, s.End) {
 		part, ok := s.Cut(x.start, x.end)
-		if !ok || x.claim == nil {
+		if !ok || !x.hasReplica() {
 			continue
 		}
 		p := x.group.peerOn(store)
@@ -249,7 +249,7 @@ func (gc *gcCheck) addLosses() string {
 // joinsIn tells whether a kept replica in a span takes rows from others.
 func (gc *gcCheck) joinsIn(s plan.Span) bool {
 	return slices.ContainsFunc(gc.keys.piecesOf(s.Start, s.End),
-		func(x piece) bool { return x.claim != nil && gc.effects.joins[x.group] })
+		func(x piece) bool { return x.hasReplica() && gc.effects.joins[x.group] })
 }
 
 // tidbGCLife is the shortest tidb_gc_life_time.
@@ -344,7 +344,7 @@ func (gc *gcCheck) askFirstRows(spans []plan.Span) []plan.Edges {
 	for i := range found {
 		found[i].Unsure = found[i].Unsure || slices.ContainsFunc(
 			gc.keys.piecesOf(spans[i].Start, spans[i].End), func(x piece) bool {
-				return x.claim == nil
+				return !x.hasReplica()
 			})
 	}
 	return found
@@ -418,7 +418,7 @@ func (gc *gcCheck) addEmptiedTables() {
 			continue
 		}
 		for _, x := range gc.keys.piecesOf(o.Start, o.End) {
-			if s, ok := o.Cut(x.start, x.end); ok && x.claim != nil &&
+			if s, ok := o.Cut(x.start, x.end); ok && x.hasReplica() &&
 				gc.gcMayHaveRun[x.replica.StoreID] {
 				parts, spans = append(parts, part{o, x.replica.StoreID}), append(spans, s)
 			}

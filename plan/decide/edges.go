@@ -67,7 +67,7 @@ func (rv *review) askEdgesWithDeletions(seek plan.Seek, spans []plan.Span, delet
 	for i, span := range spans {
 		for _, piece := range rv.keys.piecesOf(span.Start, span.End) {
 			switch {
-			case piece.claim == nil:
+			case !piece.hasReplica():
 				// No reported replica has these keys. A mend may not see all stores, so a replica
 				// may still exist elsewhere.
 				out[i].Unsure = out[i].Unsure || rv.opt.Mend != nil

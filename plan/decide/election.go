@@ -42,7 +42,7 @@ func (dg *diagnosis) takesPartInElections(p *plan.PeerReport) bool {
 
 // knowsRemoval tells whether the committed log entries of a peer remove the peer itself.
 func (rs *replicaSet) knowsRemoval(p *plan.PeerReport) bool {
-	afterCommit, _ := rs.follow(p).region(p, min(p.Commit, p.Last))
+	afterCommit := rs.committedDescriptor(p)
 	_, listed := afterCommit.PeerOn(p.StoreID)
 	return !listed
 }
@@ -110,7 +110,7 @@ func (dg *diagnosis) whyStaleLeader(g *group) string {
 	// The second case: a replica p that is behind wins an election. Each replica counts votes by
 	// its own peer list. Replicas with longer logs do not vote for it.
 	for _, p := range g.peers {
-		afterCommit, _ := dg.replicas.follow(p).region(p, min(p.Commit, p.Last))
+		afterCommit := dg.replicas.committedDescriptor(p)
 		own, _ := afterCommit.PeerOn(p.StoreID)
 		if own.Role == raftstate.Learner || !behind(own, p.Region.Epoch) {
 			continue
@@ -160,7 +160,7 @@ func (dg *diagnosis) whyNoLeader(g *group) string {
 			dg.replicas.knowsRemoval(p) {
 			continue
 		}
-		afterCommit, _ := dg.replicas.follow(p).region(p, min(p.Commit, p.Last))
+		afterCommit := dg.replicas.committedDescriptor(p)
 		votesForP := func(q raftstate.Peer) bool {
 			if !dg.countsForQuorum(g, q) {
 				return false
@@ -182,7 +182,7 @@ func (dg *diagnosis) whyNoLeader(g *group) string {
 // of all peers, and of each further member for which others returns true.
 func (rs *replicaSet) canElect(peers []*plan.PeerReport, others func(raftstate.Peer) bool) bool {
 	return slices.ContainsFunc(peers, func(p *plan.PeerReport) bool {
-		afterCommit, _ := rs.follow(p).region(p, min(p.Commit, p.Last))
+		afterCommit := rs.committedDescriptor(p)
 		return plan.Quorum(afterCommit, func(q raftstate.Peer) bool {
 			return others(q) || slices.ContainsFunc(peers, func(o *plan.PeerReport) bool {
 				own, ok := o.Region.PeerOn(o.StoreID)

@@ -226,7 +226,7 @@ func (le *logEnds) lacksCommitted(x *piece) bool {
 // completeUntil returns the time up to which a piece has all committed entries, because a survivor
 // is in every majority. It is mvcc.MaxTS if the piece lacks nothing, and 0 if nothing is proven.
 func (le *logEnds) completeUntil(x *piece) mvcc.TS {
-	if x.claim == nil || le.lacksCommitted(x) {
+	if !x.hasReplica() || le.lacksCommitted(x) {
 		return 0
 	}
 	g := x.group

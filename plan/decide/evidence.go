@@ -79,7 +79,7 @@ func (e *txnEvidence) ask(q *plan.Question, needed bool) bool {
 // replicaOf returns the kept replica of a raw user key: the one that serves the key after the
 // repair. It returns nil if there is none.
 func (e *txnEvidence) replicaOf(user []byte) *plan.PeerReport {
-	if x := e.keys.pieceOf(user); x.claim != nil {
+	if x := e.keys.pieceOf(user); x.hasReplica() {
 		return x.replica
 	}
 	return nil
@@ -134,7 +134,7 @@ const (
 // state returns what the kept replica has of a transaction at a key.
 func (e *txnEvidence) state(user []byte, start mvcc.TS) keyState {
 	x := e.keys.pieceOf(user)
-	if x.claim == nil {
+	if !x.hasReplica() {
 		return keyMissing // no replica has the key
 	}
 	answer := plan.AskKey.Value(e.Answer(keyQuestionID(user, start), x.replica.StoreID))

@@ -121,6 +121,12 @@ func (rs *replicaSet) follow(p *plan.PeerReport) outcome {
 	return o
 }
 
+// committedDescriptor returns the descriptor of p after the committed entries that it can apply.
+func (rs *replicaSet) committedDescriptor(p *plan.PeerReport) *raftstate.Region {
+	region, _ := rs.follow(p).region(p, min(p.Commit, p.Last))
+	return region
+}
+
 // whyNotApplicable returns why the repair cannot apply the admin entry g of p; "" if it can. Only a
 // CommitMerge can fail here. It needs a usable replica of the source region on the same store, with
 // all log entries up to the merge.

@@ -86,7 +86,7 @@ func (rv *review) findLateIngests() (logged, unsure []plan.Span) {
 			for _, x := range rv.keys.piecesOf(sstKeys.Start, sstKeys.End) {
 				// The plan must take these keys from this store.
 				part, ok := sstKeys.Cut(x.start, x.end)
-				if !ok || x.claim == nil || x.replica.StoreID != store {
+				if !ok || !x.hasReplica() || x.replica.StoreID != store {
 					continue
 				}
 				// TiKV also ingests the SSTs of a raft snapshot, but only on one replica. An import

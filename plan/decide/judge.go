@@ -90,7 +90,7 @@ func (dg *diagnosis) judge() {
 	// If a replica that is not the best of its region has won keys, a new region takes its data.
 	// The exception is the child of an unapplied split, if TiKV will create a majority of it.
 	for _, x := range dg.keys.pieces {
-		if x.claim != nil && x.replica != x.group.best {
+		if x.hasReplica() && x.replica != x.group.best {
 			dg.feedsNewRegion[x.replica] = !x.isSplitChild ||
 				isLeftByInterruptedRepair(x.group, x.replica) ||
 				!plan.Quorum(x.region, dg.willExist(x.region))
@@ -238,7 +238,7 @@ func (dg *diagnosis) whyDelete(p *plan.PeerReport) string {
 func (dg *diagnosis) isTakenOver(g *group) bool {
 	r := dg.Latest(g.peers)
 	for _, x := range dg.keys.piecesOf(r.StartKey, r.EndKey) {
-		if x.claim == nil {
+		if !x.hasReplica() {
 			return false
 		}
 		if x.isSplitChild {

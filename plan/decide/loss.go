@@ -271,7 +271,7 @@ func (cp *changePlanner) isMergedAway(p *plan.PeerReport) bool {
 	was := p.Region.Epoch
 	return !slices.ContainsFunc(cp.keys.piecesOf(p.Region.StartKey, p.Region.EndKey),
 		func(x piece) bool {
-			return x.claim != nil && x.replica != p && (x.region.Epoch.Version <= was.Version ||
+			return x.hasReplica() && x.replica != p && (x.region.Epoch.Version <= was.Version ||
 				x.region.Epoch.ConfVer >= was.ConfVer+raftstate.EpochMargin)
 		})
 }
@@ -282,7 +282,7 @@ func (cp *changePlanner) isMergedAway(p *plan.PeerReport) bool {
 func (cp *changePlanner) isRepairedSince(p *plan.PeerReport) bool {
 	return slices.ContainsFunc(cp.keys.piecesOf(p.Region.StartKey, p.Region.EndKey),
 		func(x piece) bool {
-			return x.claim != nil && (x.version == plan.Recreated || x.tookWritesAlone ||
+			return x.hasReplica() && (x.version == plan.Recreated || x.tookWritesAlone ||
 				plan.Outlived(x.region, p.Region))
 		})
 }
@@ -297,7 +297,7 @@ func (cp *changePlanner) noteKeysLostToRival(g *group) {
 	}
 	store := g.best.StoreID
 	wonByOtherSide := func(x piece) bool {
-		return x.claim != nil && x.tookWritesAlone && x.replica.StoreID != store
+		return x.hasReplica() && x.tookWritesAlone && x.replica.StoreID != store
 	}
 	if slices.ContainsFunc(cp.keys.piecesOf(g.outcome.span(g.best)), wonByOtherSide) {
 		cp.changes.oldReplicas[store] = append(cp.changes.oldReplicas[store], g.id)

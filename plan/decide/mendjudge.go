@@ -91,7 +91,7 @@ func (dg *diagnosis) markUnknownLogEnds(n *notes) {
 func (dg *diagnosis) isServedWithoutRepair(p *plan.PeerReport) bool {
 	return !slices.ContainsFunc(dg.keys.piecesOf(p.Region.StartKey, p.Region.EndKey),
 		func(x piece) bool {
-			return x.claim == nil || dg.of(x.group).needsRepair || dg.feedsNewRegion[x.replica]
+			return !x.hasReplica() || dg.of(x.group).needsRepair || dg.feedsNewRegion[x.replica]
 		})
 }
 

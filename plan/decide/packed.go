@@ -145,7 +145,7 @@ func isSettled(health *diagnosis, ends *logEnds, g *group, x *piece) bool {
 func (km *keyMap) markPacked() {
 	for _, run := range km.reports.Packed.Runs() {
 		x := &piecesIn(km.pieces, run.Start, run.End)[0]
-		x.packed = x.claim == nil && bytes.Equal(x.start, run.Start) && bytes.Equal(x.end, run.End)
+		x.packed = !x.hasReplica() && bytes.Equal(x.start, run.Start) && bytes.Equal(x.end, run.End)
 		if !x.packed {
 			km.replicas.toUnpack.add(run.First, run.Last)
 		}

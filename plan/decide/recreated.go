@@ -58,7 +58,7 @@ func (km *keyMap) mayTakeKeysBack(old, top *claim) bool {
 	if !namedAsWinner || old.isSplitChild || km.replicas.inOneMergeTeam(top.group, old.group) {
 		return false
 	}
-	wonByOld := func(x piece) bool { return x.claim != nil && x.group == old.group }
+	wonByOld := func(x piece) bool { return x.hasReplica() && x.group == old.group }
 	return !slices.ContainsFunc(km.piecesOf(old.region.StartKey, old.region.EndKey), wonByOld)
 }
 
@@ -74,7 +74,7 @@ func (km *keyMap) giveKeysBack(claims []claim, n *notes) {
 		for i := range claims {
 			if c := &claims[i]; !c.wonEntireRange && !setAside[c.group] {
 				for _, won := range km.piecesOf(c.region.StartKey, c.region.EndKey) {
-					if won.claim != nil && !setAside[won.group] &&
+					if won.hasReplica() && !setAside[won.group] &&
 						km.mayTakeKeysBack(c, won.claim) {
 						contested[won.claim] = true
 					}
@@ -107,7 +107,7 @@ func (km *keyMap) settleContests(contested map[*claim]bool, runnersUp []piece, n
 		for _, old := range piecesIn(runnersUp, top.start, top.end) {
 			overlap, _ := plan.Span{Start: top.start, End: top.end}.Cut(old.start, old.end)
 			winner := top.claim
-			if old.claim != nil && km.mayTakeKeysBack(old.claim, top.claim) {
+			if old.hasReplica() && km.mayTakeKeysBack(old.claim, top.claim) {
 				if c := km.decideContest(top.claim, old.claim, overlap, n); c != nil {
 					found = c.addTo(found)
 					if c.KeepOld {

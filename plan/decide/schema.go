@@ -79,7 +79,7 @@ func (rv *review) keptRows(spans []plan.Span) (kept map[uint64]*plan.KeptRows, c
 	regions, logs := map[plan.RegionStore]bool{}, rv.replicas.newKeptLogs()
 	for _, s := range plan.Union(spans) {
 		for _, piece := range rv.keys.piecesOf(s.Start, s.End) {
-			if piece.claim == nil || piece.replica.HasSnapshot() {
+			if !piece.hasReplica() || piece.replica.HasSnapshot() {
 				complete = false
 				continue
 			}

@@ -46,7 +46,7 @@ func (rv *review) stateLosses(doubts []doubt) *plan.Losses {
 		//   - Its piece has no replica, so the entire piece is reported already.
 		//   - A join may bring the key from another replica.
 		//   - The transaction has committed after T, so the rewind deletes it anyway.
-		if t.piece.claim == nil || rv.effects.joins[t.piece.group] || t.commitTS > rv.lastTS() {
+		if !t.piece.hasReplica() || rv.effects.joins[t.piece.group] || t.commitTS > rv.lastTS() {
 			continue
 		}
 		key := mvcc.EncodeBytes(nil, t.key)

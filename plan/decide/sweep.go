@@ -100,6 +100,10 @@ type piece struct {
 	packed bool
 }
 
+// hasReplica tells whether a replica has won the piece. Only then may the caller read the fields of
+// the claim. It is false for a hole, and for the keys of packed regions.
+func (x *piece) hasReplica() bool { return x.claim != nil }
+
 // isEntireClaim tells whether the replica won all keys of its claim.
 func (x piece) isEntireClaim() bool {
 	return bytes.Equal(x.start, x.region.StartKey) && bytes.Equal(x.end, x.region.EndKey)
@@ -117,7 +121,7 @@ func divideKeys(replicas *replicaSet, n *notes) *keyMap {
 	})
 	km.pieces = divide(claims, func(*claim) bool { return true })
 	for _, x := range km.pieces {
-		if x.claim != nil {
+		if x.hasReplica() {
 			x.wonEntireRange = x.isEntireClaim()
 		}
 	}
@@ -127,7 +131,7 @@ func divideKeys(replicas *replicaSet, n *notes) *keyMap {
 	// A region has one range, so it keeps only the first piece that its best replica has won for
 	// it.
 	for i, x := range km.pieces {
-		if x.claim == nil {
+		if !x.hasReplica() {
 			continue
 		}
 		s := km.shareOf(x.group)

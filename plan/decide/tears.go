@@ -49,7 +49,7 @@ type pieceTable struct {
 type lags map[*piece]mvcc.TS
 
 func (l lags) add(x *piece, written mvcc.TS) {
-	if x.claim != nil {
+	if x.hasReplica() {
 		l[x] = min(cmp.Or(l[x], mvcc.MaxTS), written)
 	}
 }
@@ -99,7 +99,7 @@ func (tj *txnJudge) findTears() {
 	for _, t := range tj.loggedTxns() {
 		for _, key := range t.Keys {
 			x := tj.keys.peekAt(key)
-			if x.claim == nil || tj.ends.endsBefore(x, key, t) {
+			if !x.hasReplica() || tj.ends.endsBefore(x, key, t) {
 				continue // findEarlyTears has handled the key
 			}
 			rewindDeletes := tj.rewinds() && t.CommitTS > tj.opt.ToTS
@@ -132,7 +132,7 @@ func (tj *txnJudge) findTears() {
 // t. They do if all timestamps of its replica are older than the start of t. A piece without a
 // replica lacks the key, too, unless the plan sees only one store of the cluster (Alone).
 func (le *logEnds) endsBefore(x *piece, key []byte, t *plan.LoggedTxn) bool {
-	if x.claim == nil {
+	if !x.hasReplica() {
 		return !le.Alone()
 	}
 	activity, region, encoded := le.replicas.activity(x), x.replica.Region,

@@ -322,7 +322,7 @@ func (tj *txnJudge) commitLocks(t *lockedTxn, commit mvcc.TS) {
 	}
 	// Commit all of them or none. The repair can write only to a replica whose log it can apply.
 	for key := range toCommit {
-		if x := tj.keys.pieceOf([]byte(key)); x.claim != nil &&
+		if x := tj.keys.pieceOf([]byte(key)); x.hasReplica() &&
 			!appliesOffline(x.replica, tj.replicas.follow(x.replica)) {
 			tj.txns.stuckCount++
 			return
@@ -333,7 +333,7 @@ func (tj *txnJudge) commitLocks(t *lockedTxn, commit mvcc.TS) {
 		x := tj.keys.pieceOf([]byte(key))
 		tj.txns.locksToCommit[string(x.start)] = append(tj.txns.locksToCommit[string(x.start)],
 			plan.LockCommit{Key: raftstate.Key(key), StartTS: t.StartTS, CommitTS: commit})
-		if x.claim != nil {
+		if x.hasReplica() {
 			tj.txns.regionsWithLocksToCommit = append(tj.txns.regionsWithLocksToCommit, x.group)
 		}
 	}

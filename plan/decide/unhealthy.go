@@ -31,7 +31,7 @@ func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 	}
 	// The keys of this region may go only to itself, or to a partner in an unfinished merge.
 	for _, x := range dg.keys.piecesOf(g.outcome.span(g.best)) {
-		if x.claim != nil && !dg.replicas.inOneMergeTeam(x.group, g) {
+		if x.hasReplica() && !dg.replicas.inOneMergeTeam(x.group, g) {
 			return plan.CauseSuperseded,
 				fmt.Sprintf("region %d is newer and has keys of it", x.group.id)
 		}
@@ -65,7 +65,7 @@ func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 	}
 	// Each child region of an unapplied split must be able to serve, too.
 	for _, x := range dg.keys.piecesOf(g.best.Region.StartKey, g.best.Region.EndKey) {
-		splitOffByBest := x.claim != nil && x.isSplitChild && x.replica == g.best
+		splitOffByBest := x.hasReplica() && x.isSplitChild && x.replica == g.best
 		if splitOffByBest {
 			// The child has replicas already, but none of them has won any keys. The plan turns
 			// them into tombstones, and the split would then create nothing.
