@@ -18,8 +18,8 @@ import (
 // q is only an entry in a peer list, so its store may have no replica: g.peerOn is then nil.
 //
 // A replica applies its committed entries after the start, and these may change its peer list.
-// follow(p).region(p, index) is the descriptor of p after the entry at index. A replica o ignores a
-// candidate with an older epoch that is not in its peer list: o.ListensTo is then false.
+// A replica o ignores a candidate with an older epoch that is not in its peer list: o.ListensTo is
+// then false.
 
 // takesPartInElections tells whether the replica p takes part in elections after TiKV has started.
 // It does not if the plan deletes it. Otherwise it needs usable data, or a complete snapshot. A
