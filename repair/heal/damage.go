@@ -2,15 +2,11 @@ package heal
 
 import (
 	"bytes"
-	"cmp"
-	"encoding/binary"
-	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
-	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/rows"
@@ -55,34 +51,13 @@ func (h *Healing) Damage(r scan.Region) (out []plan.Damage) {
 	return condense(append(out, h.brokenRows(r)...))
 }
 
-// noteLostBlob notes a key whose value in a Titan blob file is lost. lostBlobs has one span for
-// each region, from its first such key to its last. The keys must come in ascending order.
-func (h *Healing) noteLostBlob(region uint64, key []byte) {
-	s := rows.SpanOf(key, key)
-	if first, ok := h.lostBlobs[region]; ok {
-		s.Start = first.Start
-	} else if h.lostBlobs == nil {
-		h.lostBlobs = map[uint64]plan.Span{}
-	}
-	h.lostBlobs[region] = s
-}
-
-// damageIn returns the damage that a gap has left in one region. in is the part of the gap inside
-// that region. Only the first element has the estimate of lost rows.
-func (h *Healing) damageIn(g rocks.Gap, in plan.Span) (out []plan.Damage) {
-	// A gap can touch many regions, so its cost is cached.
-	id := g.CF + g.Path + string(g.First) + string(g.Last)
-	c := h.gapLosses[id]
-	if c == nil {
-		c = h.lossOf(g)
-		if h.gapLosses == nil {
-			h.gapLosses = map[string]*gapLoss{}
-		}
-		h.gapLosses[id] = c
-	}
-	for _, s := range c.unrestored {
-		if part, ok := s.Cut(in.Start, in.End); ok {
-			d := c.Damage
+// damageIn returns the damage that a gap has left in one region. Only the first element has the
+// estimate of lost rows.
+func (h *Healing) damageIn(g rocks.Gap, partInRegion plan.Span) (out []plan.Damage) {
+	loss := h.cachedLossOf(g)
+	for _, s := range loss.unrestored {
+		if part, ok := s.Cut(partInRegion.Start, partInRegion.End); ok {
+			d := loss.Damage
 			d.Span = part
 			if len(out) > 0 {
 				d.Rows = 0
@@ -100,75 +75,61 @@ type gapLoss struct {
 	unrestored []plan.Span // the keys that the raft logs have not restored
 }
 
-// lossOf returns the keys of a gap that still lack records. If rows are lost for certain, it
-// estimates their number, and divides it evenly among the regions of the gap.
-func (h *Healing) lossOf(g rocks.Gap) *gapLoss {
-	gapSpan := rows.SpanOf(g.First, g.Last)
-	// Shared means that the gap covers several SQL tables, and any of them may have had the rows.
-	cost := &gapLoss{Damage: plan.Damage{Cause: plan.LossSST, Shared: gapSpan.ManyTables()},
-		unrestored: plan.Outside([]plan.Span{gapSpan}, h.refilled)}
-	// Only lost write records and lost raw pairs go on to the estimate of rows. A lost lock is no
-	// lost row. The cases with !raw are gaps in the values of transactions, in the default column
-	// family. brokenRows counts those rows exactly.
-	switch raw := h.mayBeRaw(gapSpan); {
-	case g.CF == scan.CFLock:
-		cost.CF = g.CF
-		return cost
-	case g.CF == scan.CFWrite:
-		cost.CF = g.CF
-	case !raw && h.searchedAll: // FindBroken has found each row that has lost its value
-		return &gapLoss{}
-	case !raw:
-		return cost
+// cachedLossOf calls lossOf once for each gap, which can touch many regions.
+func (h *Healing) cachedLossOf(g rocks.Gap) *gapLoss {
+	if h.gapLosses == nil {
+		h.gapLosses = map[string]*gapLoss{}
 	}
-	// Only the first and the last key of the gap are known to have been in the file. If the raft
-	// logs have restored both ends, the rest may have been empty, and no loss is certain.
-	file := h.fileOf(g)
-	if file == nil || len(cost.unrestored) == 0 {
-		return cost
+	id := g.CF + g.Path + string(g.First) + string(g.Last)
+	if h.gapLosses[id] == nil {
+		h.gapLosses[id] = h.lossOf(g)
 	}
-	firstKeyLost := bytes.Equal(cost.unrestored[0].Start, gapSpan.Start)
-	lastKeyLost := bytes.Equal(cost.unrestored[len(cost.unrestored)-1].End, gapSpan.End)
-	if !firstKeyLost && !lastKeyLost {
-		return cost
-	}
-	// The estimate can be twice too high. So if the raft logs have restored more than half of it,
-	// they may have restored all rows, and the loss is not certain.
-	restored := h.countRestoredRows(g)
-	lostRows := h.estimateRows(g, file) - restored
-	if lostRows < restored {
-		return cost
-	}
-	touched := h.Store.RegionFinder().Touching(ikey.Key{User: g.First}, ikey.Key{User: g.Last})
-	regions := int64(max(1, len(touched)))
-	cost.Certain, cost.Rows = true, (lostRows+regions-1)/regions
-	return cost
+	return h.gapLosses[id]
 }
 
-// countRestoredRows counts the rows in a gap that have got a record back from the raft logs. Such
-// records are in the overlay, and so have the last db.Overlaid sequence numbers. After an error, it
-// returns an upper bound: the number of all restored records.
-func (h *Healing) countRestoredRows(g rocks.Gap) (n int64) {
-	db := h.Store.DB
-	if h.Restored == 0 {
-		return 0
+// lossOf returns the keys of a gap that still lack records, and whether rows are lost for certain.
+func (h *Healing) lossOf(g rocks.Gap) *gapLoss {
+	const anyCF = ""
+	mayBeRaw := h.mayBeRaw(rows.SpanOf(g.First, g.Last))
+	switch {
+	case g.CF == scan.CFLock: // a lost lock is no lost row
+		return h.possibleLoss(g, scan.CFLock)
+	case g.CF == scan.CFWrite:
+		return h.estimatedLoss(g, scan.CFWrite)
+	case mayBeRaw: // each RawKV pair is a row
+		return h.estimatedLoss(g, anyCF)
 	}
-	p, err := db.CF(g.CF).NewPass(g.First, append(bytes.Clone(g.Last), 0))
-	if err != nil {
-		return h.Restored
+	// The gap had values of transactions. After a search of the entire store, brokenRows reports
+	// exactly the rows that have lost a value, and the gap adds no loss.
+	if h.searchedAll {
+		return &gapLoss{}
 	}
-	var last []byte
-	for ; p.Valid(); p.Next() {
-		row, _ := mvcc.RowBorder(p.User())
-		if p.Kind() == ikey.KindPut && p.Seq() > db.LastSeq-db.Overlaid() &&
-			!bytes.Equal(row, last) {
-			n, last = n+1, append(last[:0], row...)
-		}
+	return h.possibleLoss(g, anyCF)
+}
+
+// possibleLoss returns the unrestored keys of a gap as a loss that is not certain.
+func (h *Healing) possibleLoss(g rocks.Gap, reportedCF string) *gapLoss {
+	span := rows.SpanOf(g.First, g.Last)
+	return &gapLoss{
+		Damage: plan.Damage{
+			Gap:    plan.Gap{CF: reportedCF},
+			Cause:  plan.LossSST,
+			Shared: span.ManyTables(), // any of these SQL tables may have had the rows
+		},
+		unrestored: plan.Outside([]plan.Span{span}, h.refilled),
 	}
-	if cmp.Or(p.Err(), p.Close()) != nil {
-		return h.Restored
+}
+
+// estimatedLoss is possibleLoss, unless rows are lost for certain. It then divides their estimated
+// number evenly among the regions of the gap.
+func (h *Healing) estimatedLoss(g rocks.Gap, reportedCF string) *gapLoss {
+	loss := h.possibleLoss(g, reportedCF)
+	if lostRows, certain := h.estimateLostRows(g, loss.unrestored); certain {
+		touched := h.Store.RegionFinder().Touching(ikey.Key{User: g.First}, ikey.Key{User: g.Last})
+		regions := int64(max(1, len(touched)))
+		loss.Certain, loss.Rows = true, (lostRows+regions-1)/regions
 	}
-	return n
+	return loss
 }
 
 // mayBeRaw tells whether the default column family may have had rows of RawKV in a span. In API V2,
@@ -199,52 +160,6 @@ func (h *Healing) fileOf(g rocks.Gap) *manifest.FileMeta {
 		}
 	}
 	return nil
-}
-
-// estimateRows estimates the rows of a gap in the SST f; 0: unknown. If f opens, the gap is taken
-// to be one average block. If the gap is all of f, the estimate is the size of f, times the rows
-// per byte of other SSTs in its column family.
-func (h *Healing) estimateRows(g rocks.Gap, f *manifest.FileMeta) int64 {
-	const samples = 16
-	cf := h.Store.DB.CF(g.CF)
-	if n, blocks := rowsOf(cf, f); n > 0 {
-		return max(1, n/blocks)
-	}
-	if !bytes.Equal(g.First, f.Smallest.User) || !bytes.Equal(g.Last, f.Largest.User) {
-		return 0
-	}
-	// The SSTs of a similar size have a similar share of metadata and of old versions.
-	others := slices.Clone(cf.Files())
-	distance := func(o rocks.LevelFile) int64 {
-		return max(int64(o.Size), int64(f.Size)) - min(int64(o.Size), int64(f.Size))
-	}
-	slices.SortStableFunc(others, func(a, b rocks.LevelFile) int {
-		return cmp.Compare(distance(a), distance(b))
-	})
-	var count, size float64
-	for _, o := range others[:min(samples, len(others))] {
-		if n, _ := rowsOf(cf, o.FileMeta); n > 0 {
-			count, size = count+float64(n), size+float64(o.Size)
-		}
-	}
-	return int64(count * float64(f.Size) / max(size, 1))
-}
-
-// rowsOf returns the rows and the data blocks of an SST; 0, 0 if it does not open.
-func rowsOf(cf *rocks.CF, f *manifest.FileMeta) (n, blocks int64) {
-	t, done, err := cf.Table(f)
-	if err != nil {
-		return 0, 0
-	}
-	p := t.Props()
-	n, blocks = int64(p.NumEntries-min(p.NumDeletions, p.NumEntries)), int64(t.Blocks())
-	if v := p.All[mvcc.PropNumRows]; len(v) == 8 && cf.Meta.Name == scan.CFWrite {
-		n = int64(binary.BigEndian.Uint64([]byte(v)))
-	}
-	if err := done(); err != nil || blocks == 0 {
-		return 0, 0
-	}
-	return n, blocks
 }
 
 // brokenRows returns the rows of a region that lose a record because its value is lost. Readers

@@ -31,9 +31,9 @@ func Candidates(s *scan.Store, possible []uint64, known []raftstate.Region) ([]u
 // possible. own are the ids that the store's region records allow, and possible are those that no
 // other store has. A nil list is unknown, and rules nothing out.
 //
-// If several ids are left, the raft logs may decide. loggedRegions are the regions of which the store has a
-// log, and known are descriptors from PD or other stores. If exactly one id has a peer in all known
-// regions with a log, Narrow returns only that id.
+// If several ids are left, the raft logs may decide. loggedRegions are the regions of which the
+// store has a log, and known are descriptors from PD or other stores. If exactly one id has a peer
+// in all known regions with a log, Narrow returns only that id.
 func Narrow(own, loggedRegions, possible []uint64, known []raftstate.Region) []uint64 {
 	out := slices.Clone(own)
 	if out == nil {
@@ -142,7 +142,7 @@ func isRecordLost(s *scan.Store, region uint64, anyCause bool) bool {
 	if !anyCause || recorded {
 		return false
 	}
-	_, _, hasEntries, _ := s.Raft.Bounds(region) // heal.All reports an error
+	_, _, hasEntries, _ := s.Raft.Bounds(region) // heal.All will report the error, so ignore it
 	return hasEntries
 }
 

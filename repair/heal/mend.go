@@ -28,8 +28,8 @@ func (h *Healing) dropRawIfAsked() (err error) {
 // broken records of the replicas that stay. deleted are the regions whose replicas the plan
 // deletes.
 //
-// lost only informs the operator of the writes, records, versions and raw keys that the store
-// loses. problems are dangers that remain after the mend, and they can make it refuse.
+// The first result lists the writes, records, versions and raw keys that the store loses, for the
+// operator's information. The second has the dangers that remain, which can make the mend refuse.
 func (h *Healing) FinishMend(deleted map[uint64]bool) (lost, problems []problem.Problem,
 	err error) {
 	store, intact := h.Store.Ident.StoreID, h.intactPredicate()

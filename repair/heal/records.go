@@ -31,7 +31,7 @@ func (h *Healing) guessApplied() error {
 		}
 		raft, err := h.Store.RaftStateOf(r.ID)
 		if err != nil || raft == nil {
-			continue // nothing tells how far the data are
+			continue // nothing tells which entries the replica may have applied
 		}
 		next, err := h.applyStateAt(r.ID, raft.LastIndex)
 		if err != nil {
@@ -67,8 +67,8 @@ func (h *Healing) hasLostApplyState(r *scan.Region) bool {
 	return h.Stops[r.ID] == commit.Forgotten && h.isInGap(raftstate.ApplyStateKey(r.ID))
 }
 
-// addGuessed adds the guessed apply state of a region to the view. It then reads the log up to the
-// index committed, and adds the versions and values that the data lack.
+// addGuessed adds the guessed apply state of a region to the view. It then reads the log up to
+// commitIndex, and adds the versions and values that the data lack.
 func (h *Healing) addGuessed(r scan.Region, commitIndex uint64) error {
 	ov := h.Store.DB.NewOverlay()
 	err := ov.Add(scan.CFRaft, ikey.KindPut, raftstate.ApplyStateKey(r.ID), r.Apply.Raw)

@@ -144,7 +144,7 @@ func (h *Healing) delete(cf string, keys [][]byte) error {
 		return nil
 	}
 	ov := h.Store.DB.NewOverlay()
-	defer ov.Close()
+	defer ov.Close() // the deletions stay in the view
 	for _, key := range keys {
 		if err := ov.Add(cf, ikey.KindDelete, key, nil); err != nil {
 			return err

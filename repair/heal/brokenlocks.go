@@ -1,0 +1,99 @@
+package heal
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/plan/txn"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// This file is the part of FindBroken that finds the locks which must not stay in the store.
+
+// findBrokenLocks calls found for each lock that must be deleted. There are five reasons.
+//
+// resolved: the key has the commit record of the lock's transaction. The lock is back only because
+// its deletion is lost.
+//
+// named: the operator has named the key in keys.
+//
+// lacksValue: the lock's value is lost, so a commit would make a version without a value.
+//
+// mustCommit: see isHalfCommitted. This does not count if a plan decides the transaction.
+//
+// undecidable: this store cannot tell whether the transaction has committed, and no other store is
+// left to tell (lastReplica). This counts only if no keys are named.
+func (h *Healing) findBrokenLocks(keys []string, lastReplica bool, found func(brokenRecord)) error {
+	ev, err := h.Store.Evidence()
+	if err != nil {
+		return err
+	}
+	defer ev.Close()
+	_, err = h.Store.DecideLocks(mvcc.MaxTS, func(d txn.LockDecision) error {
+		commit, _, resolved, err := ev.WriteByStart(d.UserKey, d.Lock.StartTS)
+		if err != nil {
+			return err
+		}
+		named := slices.Contains(keys, text.Hex(d.UserKey))
+		lacksValue, err := h.lockLacksValue(d, resolved)
+		if err != nil {
+			return err
+		}
+		halfCommitted, err := isHalfCommitted(ev, d)
+		if err != nil {
+			return err
+		}
+		mustCommit := halfCommitted && !h.planDecidesLocks
+		undecidable := len(keys) == 0 && d.Act == txn.Undecided && lastReplica
+		if !resolved && !named && !lacksValue && !mustCommit && !undecidable {
+			return nil
+		}
+		// The lock will be deleted. The cases add the rest of its commit or rollback.
+		b := brokenRecord{userKey: bytes.Clone(d.UserKey), losesOnlyLock: !lacksValue,
+			delete: []recordKey{{scan.CFLock, mvcc.LockKey(d.UserKey)}}}
+		switch {
+		case lacksValue:
+			b.lostValueKey = mvcc.DataKey(d.UserKey, d.Lock.StartTS)
+		case resolved && commit > 0: // the version is there, so only the lock is deleted
+		case d.Act == txn.Commit:
+			b.commitKey = &recordKey{scan.CFWrite, mvcc.DataKey(d.UserKey, d.CommitTS)}
+			b.commitRecord = d.Record().Append(nil)
+		case d.DefaultRow: // a rollback deletes the value, too
+			b.delete = append(b.delete,
+				recordKey{scan.CFDefault, mvcc.DataKey(d.UserKey, d.Lock.StartTS)})
+		}
+		found(b)
+		return nil
+	})
+	return err
+}
+
+// lockLacksValue tells whether a lock still needs a value that is missing or unreadable.
+func (h *Healing) lockLacksValue(d txn.LockDecision, resolved bool) (bool, error) {
+	if !d.Lock.NeedsDefault() || resolved || d.Shared {
+		return false, nil
+	}
+	_, _, found, err := h.Store.DB.CF(scan.CFDefault).Get(mvcc.DataKey(d.UserKey, d.Lock.StartTS))
+	if err != nil && !base.Unreadable(err) {
+		return false, err
+	}
+	return !found, nil
+}
+
+// isHalfCommitted tells whether a lock is the primary one of an async commit that has begun at
+// another key. If a third key has lost its lock, clients that resolve the transaction fail for
+// ever: "commit TS mismatch in async commit recovery". So the lock must become a version now.
+func isHalfCommitted(ev *scan.Evidence, d txn.LockDecision) (bool, error) {
+	if d.Act != txn.Commit || !d.Lock.AsyncCommit {
+		return false, nil
+	}
+	for _, key := range d.Lock.Secondaries {
+		if _, _, found, err := ev.WriteByStart(key, d.Lock.StartTS); found || err != nil {
+			return found, err
+		}
+	}
+	return false, nil
+}

@@ -1,0 +1,155 @@
+package heal
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/pending"
+)
+
+// This file is the first phase of a healing. It finds out which files and regions are damaged.
+
+// diagnose finds the damaged files, and the regions that TiKV could not run.
+func (h *Healing) diagnose(threads int, forMend bool) error {
+	// survey reads all records once. good are the SSTs with intact blocks. rewrite are those whose
+	// properties do not fit their records.
+	good, rewrite, err := h.survey(threads)
+	if err != nil {
+		return err
+	}
+	if err := h.listFileChanges(threads, good); err != nil {
+		return err
+	}
+	if forMend && h.Store.Titan == nil {
+		if err := h.checkNoBlobPointers(); err != nil {
+			return err
+		}
+	}
+	for _, n := range rewrite {
+		h.SSTs[n] = true
+	}
+	return h.ReadRegions(threads)
+}
+
+// listFileChanges lists the files that the healing replaces, removes, or saves in the backup. good
+// has the numbers of SSTs that are known to be intact, and that it does not read again.
+func (h *Healing) listFileChanges(threads int, good map[uint64]bool) error {
+	s := h.Store
+	if s.Layout.BadConfig != nil { // TiKV starts without the file, and writes a new one
+		h.Remove = append(h.Remove, s.FS.PathJoin(s.Layout.Dir, engine.LastConfig))
+	}
+	var err error
+	if h.SSTs, err = s.DB.FindDamage(max(threads, 2), good); err != nil {
+		return err
+	}
+	if err := s.FindUnlisted(); err != nil {
+		return err
+	}
+	// Surplus are SSTs made by ldb repair, if the MANIFEST from before that run has been found.
+	h.Remove = append(h.Remove, s.Found.Surplus...)
+	for _, p := range s.Unlisted { // the view has their records
+		h.Remove = append(h.Remove, p.Path)
+	}
+	for _, db := range []*rocks.DB{s.DB, s.RaftDB} {
+		if db != nil && db.Rebuilt != nil { // save the SSTs that a rebuilt MANIFEST omits
+			h.Save = slices.Concat(h.Save, db.Rebuilt.Replaced, db.Rebuilt.Unreadable)
+			for _, l := range db.Rebuilt.Lost {
+				h.Save = append(h.Save, l.Path)
+			}
+		}
+	}
+	// These ranges stay valid after FromLogs, which adds plain values and no blob pointers.
+	h.blobRanges = h.uncheckedRanges(allData)
+	return cmp.Or(h.findCollectedBlobs(), h.findBadStates())
+}
+
+// ReadRegions sets h.Stops and h.Ingests: the regions that TiKV would not start, or whose logs it
+// could not apply. It also decides whether the entire raft store must be written anew. That is so
+// if one of its files is damaged, because appending a new file would leave the damage in place.
+func (h *Healing) ReadRegions(threads int) error {
+	h.Stops, h.Ingests = map[uint64]string{}, map[uint64]*problem.IngestFile{}
+	s := h.Store
+	files, err := pending.Imports(s)
+	if err != nil {
+		return err
+	}
+	ph := progress.Begin(s.FS, "reading the raft logs of the regions").
+		Items(len(s.Regions), "regions")
+	defer ph.End()
+	// The regions are read in parallel. then.Do runs its functions one at a time, in order.
+	err = s.ForRegions(func(r scan.Region, then base.Then) error {
+		if err := ph.Did(1); err != nil || !r.Live() {
+			return err
+		}
+		why, err := commit.CannotGoOn(s, r, s.MetThen(then))
+		if err != nil {
+			return err
+		}
+		if why != "" {
+			then.Do(func() { h.Stops[r.ID] = why })
+			return nil
+		}
+		p, err := findLostIngest(s, r, files)
+		if p != nil {
+			then.Do(func() { h.Ingests[r.ID] = p })
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return h.checkRaftFiles(threads)
+}
+
+// checkRaftFiles sets h.renewsRaft if a file of the raft store is damaged.
+func (h *Healing) checkRaftFiles(threads int) error {
+	s := h.Store
+	h.renewsRaft = slices.ContainsFunc(s.Damage(), func(p problem.Problem) bool {
+		_, log := p.(*problem.RaftLogDamage)
+		return log
+	})
+	db := s.RaftDB
+	if db == nil {
+		return nil
+	}
+	damaged, err := db.FindDamage(threads, nil)
+	if len(damaged)+len(db.Log.Problems) > 0 || db.Mended != nil {
+		h.renewsRaft = true
+	}
+	return err
+}
+
+// BlobsDamaged tells whether values point to blob files that are damaged or missing.
+func (h *Healing) BlobsDamaged() bool { return len(h.damagedBlobs) > 0 }
+
+// FilesDamaged tells whether the key-value database or Titan has a damaged file or record. Damaged
+// OPTIONS, encryption dictionaries and configuration count, too, and so does a lost identity.
+func (h *Healing) FilesDamaged() bool {
+	db := h.Store.DB
+	// badStates lacks a record that PD or another store has replaced in the view.
+	lostState := db.CF(scan.CFRaft).GapIn(raftstate.RegionStateRange()) != nil
+	// Salvaged: the write-ahead logs were read past damage. Mended and TitanMended: the damage of a
+	// MANIFEST that had to be replaced.
+	badFiles := len(h.SSTs) > 0 || len(db.Log.Problems) > 0 || db.Salvaged || db.Mended != nil
+	badRecords := len(h.badStates) > 0 || h.hasBadRecords || lostState || h.Store.IdentLost
+	badTitan := h.BlobsDamaged() || h.Store.TitanMended != nil
+	l := h.Store.Layout
+	badSettings := len(l.BadOptions) > 0 || l.BadKeys != nil || l.BadConfig != nil
+	return badFiles || badRecords || badTitan || badSettings
+}
+
+// Damaged is wider than FilesDamaged. It also counts a damaged raft store, stale locks, regions
+// that had to catch up, and files that were found elsewhere or that the MANIFEST does not list.
+// ReadRegions must have been called.
+func (h *Healing) Damaged() bool {
+	return h.FilesDamaged() || h.renewsRaft || h.mayHaveStaleLocks ||
+		len(h.CaughtUp)+len(h.Store.Found.Files)+len(h.Store.Unlisted) > 0
+}

@@ -1,0 +1,167 @@
+package heal
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/repair/rows"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// This file tells whether a replica may still lack records after the healing, and at which keys.
+
+// Harms describes the damage of a region for the report. Lacks says why the region may lack
+// records, and Keys says where. Damage has the spans that the raft logs could not fill. Doubt has
+// the kinds of records that a checksum must cover to show that nothing is missing.
+func (h *Healing) Harms(r scan.Region) report.Harm {
+	return report.Harm{Lacks: h.Lacks(r), Keys: h.gapKeys(r), Stops: h.Stops[r.ID],
+		Damage: h.Damage(r), Doubt: h.doubt(r), Guessed: h.guessed[r.ID],
+		LockedAt: h.lockedAt[r.ID]}
+}
+
+// Gaps returns why a region may lack records, and at which keys. why is "" if the region is intact.
+// Otherwise nil keys mean any key.
+func (h *Healing) Gaps(r scan.Region) (why string, keys []plan.Gap) {
+	if why = h.Lacks(r); why != "" {
+		keys = h.gapKeys(r)
+	}
+	return why, keys
+}
+
+// gapKeys returns the spans in which a region with gaps may lack records. nil means anywhere in the
+// region: the damage has no known keys, or there are too many spans.
+func (h *Healing) gapKeys(r scan.Region) (out []plan.Gap) {
+	const maxGaps = 100 // limits the size of the report of a region
+	d := r.State.Region
+	add := func(cf string, first, last []byte) {
+		if s, ok := rows.SpanOf(first, last).Cut(d.StartKey, d.EndKey); ok {
+			out = append(out, plan.Gap{Span: s, CF: cf})
+		}
+	}
+	for _, g := range h.Store.DB.Gaps() {
+		if g.CF != scan.CFRaft {
+			add(g.CF, g.First, g.Last)
+		}
+	}
+	for _, b := range h.broken {
+		if b.region == r.ID && b.leavesGap() && len(out) <= maxGaps {
+			const anyCF = ""
+			add(anyCF, b.rowKey, b.rowKey)
+		}
+	}
+	// A damaged write-ahead log can have had any key. At best its column family is known.
+	if h.Store.DB.Salvaged {
+		if h.onlyCFLostInWAL(r) == "" {
+			return nil
+		}
+		out = append(out, plan.Gap{Span: plan.Span{Start: d.StartKey, End: d.EndKey},
+			CF: h.onlyCFLostInWAL(r)})
+	}
+	if h.hasStateInGap(r) || h.hasLostRawValues(r) || len(out) > maxGaps {
+		return nil
+	}
+	return out
+}
+
+// Lacks returns why the data of a region may lack records that it has applied; "" if they are
+// intact.
+func (h *Healing) Lacks(r scan.Region) string {
+	lower, upper := r.Bounds()
+	for _, g := range h.Store.DB.Gaps() {
+		if g.CF != scan.CFRaft && string(g.First) < string(upper) &&
+			string(g.Last) >= string(lower) {
+			return "some of its rows cannot be read"
+		}
+	}
+	lost := 0
+	for _, b := range h.broken {
+		if b.region == r.ID && !b.losesOnlyLock {
+			lost++
+		}
+	}
+	switch {
+	case h.hasStateInGap(r):
+		return "its records may be old"
+	case h.hasLostRawValues(r):
+		return "values of RawKV cannot be read"
+	case lost > 0:
+		return text.Plural(lost, "value of it is missing", "values of it are missing")
+	case h.walOf(r) != walIntact:
+		return "it may lack writes of the damaged write-ahead log"
+	}
+	return ""
+}
+
+// intactPredicate returns a function that tells whether a region has lost no record. Such a replica
+// must not change, or it would differ from the others.
+func (h *Healing) intactPredicate() func(region uint64) bool {
+	known := map[uint64]bool{}
+	return func(region uint64) bool {
+		if _, ok := known[region]; !ok {
+			r, ok := h.Store.Region(region)
+			known[region] = ok && r.Live() && h.Lacks(r) == ""
+		}
+		return known[region]
+	}
+}
+
+// hasLostRawValues tells whether Titan has lost values of a region that may be RawKV pairs. No
+// write record points to such a value, so FindBroken does not notice its loss.
+func (h *Healing) hasLostRawValues(r scan.Region) bool {
+	lost, ok := h.lostBlobs[r.ID]
+	return ok && h.mayBeRaw(lost)
+}
+
+// hasStateInGap tells whether the newest region state or apply state of a region may be lost. That
+// is so if a damaged SST may have had one of them.
+//
+// It is also so if PD or another store had to give the descriptor back (Store.Restored). The
+// exception is a store whose write-ahead logs have a hole (Salvaged): walOf covers that loss.
+func (h *Healing) hasStateInGap(r scan.Region) bool {
+	if h.isInGap(raftstate.RegionStateKey(r.ID)) || h.isInGap(raftstate.ApplyStateKey(r.ID)) {
+		return true
+	}
+	return !h.Store.DB.Salvaged && slices.Contains(h.Store.Restored, r.ID)
+}
+
+// isInGap tells whether a damaged SST may have had the newest record of a key of the raft column
+// family. It has not if TiKV has written the key again.
+func (h *Healing) isInGap(key []byte) bool {
+	db := h.Store.DB
+	cf := db.CF(scan.CFRaft)
+	if cf.GapAt(key) == nil {
+		return false
+	}
+	p, err := cf.NewPass(key, append(bytes.Clone(key), 0))
+	if err != nil {
+		return true
+	}
+	// Find the sequence number of the newest record that TiKV has written.
+	written := uint64(0)
+	for ; p.Valid() && written == 0; p.Next() {
+		if p.Seq() <= lastSeqOfTiKV(db) {
+			written = p.Seq()
+		}
+	}
+	if err := p.Close(); err != nil {
+		return true
+	}
+	return slices.ContainsFunc(db.Gaps(), func(g rocks.Gap) bool {
+		if g.CF != scan.CFRaft || bytes.Compare(key, g.First) < 0 ||
+			bytes.Compare(key, g.Last) > 0 {
+			return false
+		}
+		// The SST may have had a newer record, unless the original MANIFEST shows only older ones.
+		f := h.fileOf(g)
+		return f == nil || db.Rebuilt != nil || written <= f.LargestSeq
+	})
+}
+
+// lastSeqOfTiKV returns the last sequence number that TiKV has written. Higher ones belong to the
+// records that this repair has added to the view.
+func lastSeqOfTiKV(db *rocks.DB) uint64 { return db.LastSeq - db.Overlaid() }

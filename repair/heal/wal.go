@@ -1,0 +1,262 @@
+package heal
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair/relog"
+	"github.com/tikv-repair/tikv-repair/repair/rows"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// This file fills a hole in the middle of the write-ahead logs from the raft logs. It then decides
+// for each region whether the region has got everything back. DB.Log is the report about the
+// write-ahead logs, and its Problems are the damaged places that make up the hole.
+//
+// TiKV writes rows before their apply state. So an apply state from before the hole proves the
+// rows up to its index. For example, a region had applied 90 before the hole, and has applied 100
+// now. If its raft log has the entries 91 to 100, it gets all lost writes back. It is then intact,
+// unless the hole may also have had a region record or deletions of GC.
+
+// walState says what a region has of the lost part of the write-ahead logs.
+type walState int
+
+const (
+	// walLost: the region may lack writes.
+	walLost walState = iota
+	// walRowsRestored: the region has all rows that raft commands have written, but is not proven
+	// intact. Its region record may be old. Or the replay had to include entries from before the
+	// damage, and may have undone changes that TiKV makes outside of the raft log.
+	walRowsRestored
+	// walIntact: the region has lost nothing, or has got everything back.
+	walIntact
+)
+
+// refillWAL restores the writes in the hole from the raft logs, and notes the outcome for each
+// region in h.wal. A region without a note is walLost.
+func (h *Healing) refillWAL(raftLogs *relog.Logs) (err error) {
+	s := h.Store
+	hole := walHole{store: s, lost: lostInHole(s)}
+	// Lost deletions of GC can bring deleted rows back, and no raft log has these deletions.
+	if len(hole.lost.Spans[scan.CFWrite]) > 0 {
+		if hole.uncovered, err = findUncoveredByGC(s, lastSeqOfTiKV(s.DB)); err != nil {
+			return err
+		}
+	}
+	restored, refilled, err := raftLogs.Refill(hole.lost)
+	h.Restored += restored
+	if err != nil {
+		return err
+	}
+	if hole.leavesAllRegionsLost() {
+		return nil
+	}
+	if hole.applied, err = relog.AppliedAround(s, hole.lost); err != nil {
+		return err
+	}
+	hole.refilled, hole.overlapped = refilled, s.RegionFinder().Overlapped()
+	h.wal = map[uint64]walState{}
+	return s.EachRegion(func(r scan.Region) (err error) {
+		if r.Live() && r.Apply != nil {
+			h.wal[r.ID], err = hole.finishRegion(r)
+		}
+		return err
+	})
+}
+
+// lostInHole describes the records that the hole may have had.
+func lostInHole(s *scan.Store) (lost rows.Lost) {
+	if isHoleLocated(s) {
+		places := s.DB.Log.Problems
+		lost.FirstLog = places[0].Log
+		lost.Unflushed = countUnflushedDamage(s, scan.CFRaft) == len(places)
+	}
+	for _, cf := range rows.Families {
+		if holeAffects(s, cf) {
+			lost.Add(cf, allKeys, firstSeqOfHole(s), ikey.MaxSeq)
+		}
+	}
+	return lost
+}
+
+// walHole has the facts that decide the walState of each region. The maps are by region.
+type walHole struct {
+	store      *scan.Store
+	lost       rows.Lost
+	refilled   []plan.Span             // the keys whose raft logs reach back to before the hole
+	applied    map[uint64]relog.Around // Before is an applied index from before the hole, or 0
+	uncovered  map[uint64]bool         // deleted rows may be back
+	overlapped map[uint64]uint64       // not 0: an old range may be back
+}
+
+// sstsHaveEarlierStates tells whether the SSTs have the apply states from before the hole. They do
+// if the raft column family was not flushed after any damaged place.
+func (w *walHole) sstsHaveEarlierStates() bool { return w.lost.Unflushed }
+
+// leavesAllRegionsLost tells whether too little is known to count any region as restored.
+func (w *walHole) leavesAllRegionsLost() bool {
+	if w.sstsHaveEarlierStates() {
+		return false
+	}
+	// findUncoveredByGC does not see the GC of RawKV data in API V2.
+	return w.store.HasRawV2() || !isHoleLocated(w.store)
+}
+
+// finishRegion returns the state of a region after the refill. If the refill has not covered the
+// region, finishRegion adds the rows of the entries that its raft log still has.
+func (w *walHole) finishRegion(r scan.Region) (walState, error) {
+	switch {
+	case w.mayLackLastEntries(r):
+		return walLost, nil
+	case !w.isRefilled(r):
+		return walLost, w.addRemainingEntries(r)
+	case w.uncovered[r.ID] || w.overlapped[r.ID] != 0:
+		return walLost, nil
+	case !w.sstsHaveEarlierStates() && w.mayHaveAppliedSince(r):
+		return walRowsRestored, nil // the replay may have included entries from before the hole
+	}
+	// The rows are right. Only the region record is still in question.
+	old, err := recordMayBeOld(w.store, r, w.applied[r.ID].Before)
+	if old {
+		return walRowsRestored, err
+	}
+	return walIntact, err
+}
+
+// mayHaveAppliedSince tells whether a region's applied index is above the last one that is known
+// from before the hole.
+func (w *walHole) mayHaveAppliedSince(r scan.Region) bool {
+	return r.Apply.AppliedIndex > w.applied[r.ID].Before
+}
+
+// mayLackLastEntries tells whether the raft store may have lost the last entries of a region, too,
+// while SSTs may have writes of them.
+func (w *walHole) mayLackLastEntries(r scan.Region) bool {
+	hasNewerStateInWAL := w.sstsHaveEarlierStates() && w.mayHaveAppliedSince(r)
+	return w.store.LogCut() && !hasNewerStateInWAL
+}
+
+// isRefilled tells whether the hole had no rows, or the raft logs reach back to it for all keys of
+// a region.
+func (w *walHole) isRefilled(r scan.Region) bool {
+	region := r.State.Region
+	return len(w.lost.Spans) == 0 || plan.HasSpan(w.refilled, region.StartKey, region.EndKey)
+}
+
+// addRemainingEntries adds the missing rows of the entries that a region has applied since the hole
+// began. It does nothing if the first of these entries is unknown.
+func (w *walHole) addRemainingEntries(r scan.Region) error {
+	appliedBefore := w.applied[r.ID].Before
+	if appliedBefore == 0 || !w.sstsHaveEarlierStates() {
+		return nil
+	}
+	entries := plan.Indexes{First: appliedBefore + 1, Last: r.Apply.AppliedIndex}
+	return addMissingPuts(w.store, r, entries, func(e raftstate.Entry) []raftstate.Request {
+		return requestsInLostWAL(w.store, r, e)
+	})
+}
+
+// requestsInLostWAL returns the requests of an applied entry that the write-ahead logs may have
+// lost.
+func requestsInLostWAL(s *scan.Store, r scan.Region, e raftstate.Entry) []raftstate.Request {
+	cmd, err := raftstate.Decode(e)
+	if err != nil {
+		return nil
+	}
+	if at, ok := cmd.Epoch(); !ok || at.Version != r.State.Region.Epoch.Version {
+		return nil // TiKV may have refused the command
+	}
+	return slices.DeleteFunc(cmd.Requests,
+		func(q raftstate.Request) bool { return !holeAffects(s, q.CF) })
+}
+
+// recordMayBeOld tells whether the lost part of the write-ahead logs may have had a newer region
+// record. It compares the record with the applied entries after appliedBefore, an applied index
+// from before the hole. If it cannot tell, the result is true.
+//
+// The entry that changed the record may be compacted. But the CompactLog entry came later, so its
+// header shows the new epoch.
+func recordMayBeOld(s *scan.Store, r scan.Region, appliedBefore uint64) (old bool, err error) {
+	if !holeAffects(s, scan.CFRaft) {
+		return false, nil
+	}
+	raft, err := s.RaftStateOf(r.ID)
+	// Two changes do not show in the entries. Without a raft state, TiKV may have destroyed the
+	// replica, and the tombstone is lost. And no header shows that a flashback has ended.
+	if raft == nil || err != nil || r.State.Region.IsInFlashback {
+		return true, base.IgnoreUnreadable(err)
+	}
+	first := max(appliedBefore, r.Apply.TruncatedState.Index) + 1
+	if first > r.Apply.AppliedIndex {
+		return false, nil
+	}
+	err = s.Raft.Entries(r.ID, first, r.Apply.AppliedIndex+1, func(e raftstate.Entry) error {
+		old = old || mayOutdate(e, &r.State.Region)
+		return nil
+	})
+	return old || err != nil, base.IgnoreUnreadable(err)
+}
+
+// mayOutdate tells whether an applied entry suggests a newer descriptor than the recorded one.
+func mayOutdate(e raftstate.Entry, recorded *raftstate.Region) bool {
+	cmd, err := raftstate.Decode(e)
+	if err != nil { // the effect of the entry is unknown
+		return true
+	}
+	epoch, _ := cmd.Epoch()
+	if epoch.ConfVer > recorded.Epoch.ConfVer || epoch.Version > recorded.Epoch.Version {
+		return true
+	}
+	if cmd.Admin != nil { // an applied entry must not change the record any more
+		group := plan.LogGroup{Kind: plan.GroupAdmin, Admin: cmd.Admin, Epoch: epoch}
+		return group.Changes(recorded)
+	}
+	return cmd.Kind == raftstate.CommandConfChange // without Admin, its effect is unknown
+}
+
+// walOf returns what the damaged write-ahead logs have cost a region.
+func (h *Healing) walOf(r scan.Region) walState {
+	switch {
+	case !h.Store.DB.Salvaged:
+		return walIntact
+	case h.Stops[r.ID] != "": // TiKV would not start with this region
+		return walLost
+	}
+	return h.wal[r.ID]
+}
+
+// onlyCFLostInWAL returns the only column family of a region that may lack records of the
+// write-ahead logs; "": any may. The lock column family is told apart, because no GC changes it.
+func (h *Healing) onlyCFLostInWAL(r scan.Region) string {
+	s := h.Store
+	affectsOthers := holeAffects(s, scan.CFRaft) || holeAffects(s, scan.CFWrite) ||
+		holeAffects(s, scan.CFDefault)
+	if !affectsOthers && holeAffects(s, scan.CFLock) && h.Stops[r.ID] == "" {
+		return scan.CFLock
+	}
+	return ""
+}
+
+// isHoleLocated tells whether any damaged place of the write-ahead logs is known.
+func isHoleLocated(s *scan.Store) bool { return len(s.DB.Log.Problems) > 0 }
+
+// firstSeqOfHole returns the first sequence number that may be lost.
+func firstSeqOfHole(s *scan.Store) uint64 { return s.DB.Log.Intact }
+
+// holeAffects tells whether a column family may lack records from a known damaged place.
+func holeAffects(s *scan.Store, cf string) bool { return countUnflushedDamage(s, cf) > 0 }
+
+// countUnflushedDamage counts the damaged places of the write-ahead logs from which a column family
+// may lack records. A place does not count if the column family was flushed after it, because the
+// SSTs have those records. So 0 means that the column family has lost nothing at these places.
+func countUnflushedDamage(s *scan.Store, cf string) (n int) {
+	for _, p := range s.DB.Log.Problems {
+		if s.DB.CF(cf).Meta.LogNumber <= p.Log {
+			n++
+		}
+	}
+	return n
+}
