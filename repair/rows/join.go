@@ -24,10 +24,11 @@ type change struct {
 type replicaRow struct {
 	*row
 	intact plan.Intact
-	// completeAfter says which write records the replica has sent: all after this time, but of the older
-	// ones only the newest Put or Delete. It is 0 for the own replica, which is read completely.
+	// The replica has sent all write records after completeAfter, but of the older ones only the
+	// newest Put or Delete. It is 0 for the own replica, which is read completely.
 	completeAfter mvcc.TS
-	// onlyPutDeleteLocks is true if the sender has left out all locks but those of the types Put and Delete.
+	// onlyPutDeleteLocks is true if the sender has left out all locks but those of the types Put
+	// and Delete.
 	onlyPutDeleteLocks bool
 }
 
@@ -57,7 +58,7 @@ type replicaRow struct {
 // No record is added without its value: a read would fail instead of finding the version before.
 type keyJoin struct {
 	// own is the row of the replica with gaps, on this store. others are the rows that the other
-	// replicas have sent. joinSpan sets all fields but changes.
+	// replicas have sent.
 	own    replicaRow
 	others []replicaRow
 	// GC may have deleted versions up to safePoint. No lock that began before lockHorizon is open.
@@ -81,15 +82,26 @@ func (j *keyJoin) replicas() []replicaRow { return append([]replicaRow{j.own}, j
 
 // join plans what the replica with gaps must change at this key.
 func (j *keyJoin) join() error {
-	// Delete the Puts that GC had deleted, and that the damage has brought back.
+	j.deleteUncoveredPuts()
+	if err := j.addMissingWrites(); err != nil {
+		return err
+	}
+	return j.joinLock()
+}
+
+// deleteUncoveredPuts deletes the Puts that GC had deleted, and that the damage has brought back.
+func (j *keyJoin) deleteUncoveredPuts() {
 	for _, v := range j.own.writes {
 		if j.isUncovered(v) {
 			j.delete(scan.CFWrite, mvcc.AppendTS(j.own.key, v.ts))
 		}
 	}
-	// Collect the write records that the own replica lacks. If several replicas have one at the
-	// same timestamp, that of the highest rank wins. A record whose value no replica has is left
-	// out.
+}
+
+// addMissingWrites adds the write records that the own replica lacks. If several replicas have one
+// at the same timestamp, that of the highest rank wins. A record whose value no replica has is left
+// out.
+func (j *keyJoin) addMissingWrites() error {
 	taken := newRow(j.own.key)
 	for _, o := range j.others {
 		for _, v := range o.writes {
@@ -112,7 +124,7 @@ func (j *keyJoin) join() error {
 	for _, v := range taken.writes {
 		j.put(scan.CFWrite, mvcc.AppendTS(j.own.key, v.ts), v.raw)
 	}
-	return j.joinLock()
+	return nil
 }
 
 // isCollected tells whether GC has deleted the write record v and all older versions, so that v
@@ -121,31 +133,38 @@ func (j *keyJoin) join() error {
 //
 // For example, a row had a Put at 10 and a Delete at 20. GC has removed both from the intact
 // replica. A damaged replica has only the Put, which would bring the deleted row back.
-//
-// A replica proves nothing if it has sent a Put or Delete at or below its time resolved. It has
-// left out all older records then, and may well have v.
 func (j *keyJoin) isCollected(v version) bool {
 	if v.ts > j.safePoint {
 		return false
 	}
-	return slices.ContainsFunc(j.replicas(), func(c replicaRow) bool {
-		refutes := func(o version) bool {
-			if o.ts == v.ts {
-				return true
-			}
-			return o.changesRow() && o.ts <= max(v.ts, c.completeAfter)
+	for _, replica := range j.replicas() {
+		if replica.intact.Writes && replica.lacksWithAllOlder(v) {
+			return true
 		}
-		return c.intact.Writes && !slices.ContainsFunc(c.writes, refutes)
-	})
+	}
+	return false
 }
 
-// findGivenUp tells whether the join takes a row away from a reader at the time at, and returns the
-// Put of that row. That is an own Put, not after at, which the join deletes as uncovered. It does
-// not count if any replica has a later Put or Delete up to at, which hides it anyway.
+// lacksWithAllOlder tells whether a replica is known to have neither v nor an older Put or Delete.
+func (c replicaRow) lacksWithAllOlder(v version) bool {
+	for _, sent := range c.writes {
+		isSame := sent.ts == v.ts
+		isOlderChange := sent.changesRow() && sent.ts < v.ts
+		// The replica has sent nothing older than such a record, and may well have v.
+		endsSentRecords := sent.changesRow() && sent.ts <= c.completeAfter
+		if isSame || isOlderChange || endsSentRecords {
+			return false
+		}
+	}
+	return true
+}
+
+// findGivenUp returns the own Put that a reader at readTS would see, if the join deletes it as
+// uncovered. A Put does not count if a later Put or Delete of any replica hides it anyway.
 func (j *keyJoin) findGivenUp(readTS mvcc.TS) (version, bool) {
 	for _, v := range j.own.writes {
-		hidden := j.hasVersion(func(o version) bool {
-			return o.changesRow() && v.ts < o.ts && o.ts <= readTS
+		hidden := j.hasVersion(func(later version) bool {
+			return later.changesRow() && v.ts < later.ts && later.ts <= readTS
 		})
 		if v.ts <= readTS && !hidden && j.isUncovered(v) {
 			return v, true
@@ -222,127 +241,4 @@ func (j *keyJoin) copyValue(start mvcc.TS, from replicaRow) (bool, error) {
 		}
 	}
 	return false, nil
-}
-
-// Joined is the result of Join.
-type Joined struct {
-	Added int64 // records
-	// GivenUp are the rows that only the kept replica had, and that the join has deleted, in key
-	// order. An intact replica may also lack a row by a fault, so the guard has to judge them.
-	GivenUp []plan.Row
-
-	// changes collects the changes of all keys in joinSpan. Join writes them to the store's view at
-	// the end.
-	changes []change
-}
-
-// Join gives the replica of a store the records that only other replicas have, and deletes those
-// that the damage has uncovered. until is the newest timestamp that the repair keeps.
-func Join(s *scan.Store, p *plan.JoinRows, until mvcc.TS) (*Joined, error) {
-	out := new(Joined)
-	// p.Rows has one element for each span and sender, sorted by start key.
-	for i := 0; i < len(p.Rows); {
-		n := i + 1 // p.Rows[i:n] will be the senders of one span
-		for n < len(p.Rows) && bytes.Equal(p.Rows[n].Start, p.Rows[i].Start) {
-			n++
-		}
-		if err := out.joinSpan(s, p.Rows[i:n], p, until); err != nil {
-			return nil, err
-		}
-		i = n
-	}
-	ov := s.DB.NewOverlay()
-	defer ov.Close()
-	for _, c := range out.changes {
-		if c.kind == ikey.KindPut {
-			out.Added++
-		}
-		if err := ov.Add(c.CF, c.kind, c.Key, c.Value); err != nil {
-			return nil, err
-		}
-	}
-	return out, nil
-}
-
-// intactOf returns in which column families a replica is intact. Older plans do not tell them
-// apart.
-func intactOf(r plan.Rows) plan.Intact {
-	return r.IntactIn.Or(plan.Intact{Writes: r.Intact, Locks: r.Intact})
-}
-
-// readOwn reads this store's rows into all. sent are the rows of the other replicas for one span,
-// and all already has an empty row for each key that they have sent.
-//
-// If no replica is intact in any column family, readOwn reads only these keys. Otherwise it reads
-// the entire span. An own record may then have to be deleted just because an intact replica lacks
-// it.
-func readOwn(s *scan.Store, ownRows map[string]*row, sent []plan.Rows) error {
-	spans := []plan.Span{sent[0].Span}
-	if !slices.ContainsFunc(sent, func(r plan.Rows) bool {
-		return intactOf(r).Or(r.KeptIntactIn).Any()
-	}) {
-		spans = nil
-		for _, x := range sortedRows(ownRows) {
-			// This span has only the key of x. Spans lack the prefix 'z' of database keys.
-			spans = append(spans, plan.Span{Start: x.key[1:], End: append(x.key[1:], 0)})
-		}
-	}
-	cursor := openCursor(s, sent[0].Span, nil)
-	for _, span := range spans {
-		for x := range rowsIn(cursor, span, nil) {
-			ownRows[string(x.key)] = x
-		}
-	}
-	return cursor.Close()
-}
-
-// joinSpan plans the changes for a span of which other replicas have sent their rows.
-func (out *Joined) joinSpan(s *scan.Store, sent []plan.Rows, p *plan.JoinRows,
-	until mvcc.TS) error {
-	// Group the sent records into rows. others has the rows of each sender. all gets the own row of
-	// each key, which stays empty if this store lacks the key.
-	others := make([]map[string]*row, len(sent))
-	all := map[string]*row{}
-	for i, r := range sent {
-		others[i] = map[string]*row{}
-		for _, rec := range r.Records {
-			key, ts, ok := split(rec.CF, rec.Key)
-			if !ok {
-				continue
-			}
-			if others[i][string(key)] == nil {
-				others[i][string(key)], all[string(key)] = newRow(key), newRow(key)
-			}
-			others[i][string(key)].add(rec.CF, ts, rec.Value)
-		}
-	}
-	if err := readOwn(s, all, sent); err != nil {
-		return err
-	}
-	for _, x := range sortedRows(all) {
-		j := keyJoin{own: replicaRow{row: x, intact: sent[0].KeptIntactIn}, safePoint: p.SafePoint,
-			lockHorizon: p.Resolved, ownValue: func(ts mvcc.TS) ([]byte, error) { return x.value(s, ts) }}
-		for i, r := range sent {
-			o := others[i][string(x.key)]
-			if o == nil {
-				o = newRow(x.key)
-			}
-			c := replicaRow{row: o, intact: intactOf(r), completeAfter: p.Resolved}
-			if !r.AllTypes {
-				// An older release has sent these rows. It sends only Put and Delete locks, and
-				// leaves out old records up to the safe point.
-				c.completeAfter, c.onlyPutDeleteLocks = p.SafePoint, true
-			}
-			j.others = append(j.others, c)
-		}
-		if err := j.join(); err != nil {
-			return err
-		}
-		out.changes = append(out.changes, j.changes...)
-		if v, found := j.findGivenUp(until); found {
-			out.GivenUp = append(out.GivenUp, plan.Row{Key: x.key[1:],
-				Versions: []plan.RowVersion{{Commit: v.ts, Start: v.StartTS}}})
-		}
-	}
-	return nil
 }

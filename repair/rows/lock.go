@@ -16,7 +16,7 @@ import (
 
 // heldLock is the lock record of a replica, without the holders that have ended.
 type heldLock struct {
-	mvcc.Lock // of a shared lock, that of its latest holder
+	mvcc.Lock // for a shared lock, the latest holder
 	// raw is the encoded record; nil: there is no lock. from is the replica that has it.
 	raw  []byte
 	from replicaRow
@@ -57,8 +57,8 @@ func (j *keyJoin) trueLock() (latest heldLock) {
 		if !c.intact.Locks {
 			continue
 		}
-		// With onlyPutDeleteLocks, the replica has sent only locks of the types Put and Delete. If it has
-		// sent none, an own lock of another type may still be right.
+		// With onlyPutDeleteLocks, the replica has sent only locks of the types Put and Delete. If
+		// it has sent none, an own lock of another type may still be right.
 		own, _ := j.own.parseLock()
 		ownIsOfOtherType := own.Type != mvcc.LockPut && own.Type != mvcc.LockDelete
 		if c.onlyPutDeleteLocks && c.lock == nil && ownIsOfOtherType {
@@ -110,8 +110,8 @@ func (j *keyJoin) hasOutcome(l mvcc.Lock, _ bool) bool {
 //     a shared lock, a record of the type Lock does not count: another holder may have written it.
 //   - The lock began before j.lockHorizon, and a replica has intact write records.
 //
-// No transaction from before j.lockHorizon is still open. But without intact write records, its commit
-// record may be lost. The lock then has the only copy of the change, and must stay.
+// No transaction from before j.lockHorizon is still open. But without intact write records, its
+// commit record may be lost. The lock then has the only copy of the change, and must stay.
 func (j *keyJoin) hasEnded(l mvcc.Lock, shared bool) bool {
 	isLaterCommit := func(v version) bool {
 		if v.ts <= max(l.StartTS, l.ForUpdateTS) {

@@ -61,8 +61,8 @@ func (l *Lost) Touches(r raftstate.Region) bool {
 	return false
 }
 
-// Restorer gives a store lost records back from the write commands that it has applied. The caller
-// passes the commands to Add, the oldest first, and then calls Restore.
+// Restorer restores the lost records of a store from the write commands that it has applied. The
+// caller passes the commands to Add, the oldest first, and then calls Restore.
 type Restorer struct {
 	store *scan.Store
 	lost  Lost
@@ -72,7 +72,8 @@ type Restorer struct {
 	loggedWriter *rocks.Overlay
 	// deletedRanges are the ranges that commands have deleted, by column family.
 	deletedRanges map[string][]plan.Span
-	// onlyDamagedRegions is set by RestoreAlone: the commands are only those of the regions with lost records.
+	// onlyDamagedRegions is set by RestoreAlone: the commands are only those of the regions with
+	// lost records.
 	onlyDamagedRegions bool
 }
 
@@ -90,7 +91,7 @@ func NewRestorer(s *scan.Store, lost Lost) *Restorer {
 // Close deletes the temporary files.
 func (r *Restorer) Close() error { return r.logged.Close() }
 
-// Add replays the requests of the next raft command, and ignores their effects outside of keys. The
+// Add replays the requests of the next raft command, but only within the given spans of keys. The
 // caller must add all later commands for these keys, too, or an outdated record could come back.
 func (r *Restorer) Add(requests []raftstate.Request, keys []plan.Span) error {
 	// A transaction writes a value together with its lock or its write record. So a command that
@@ -155,9 +156,9 @@ func (r *Restorer) forget(family string, s plan.Span) error {
 }
 
 // deleteRange replays a range deletion: the records that earlier commands have written there must
-// not come back. It also adds the range to r.deletedRanges, so that Restore deletes the records which
-// damage has uncovered in it. A NotifyOnly command is not added. It deletes nothing, and only says
-// that each store deletes the range by itself.
+// not come back. It also adds the range to r.deletedRanges, so that Restore deletes the records
+// which damage has uncovered in it. A NotifyOnly command is not added. It deletes nothing, and only
+// says that each store deletes the range by itself.
 func (r *Restorer) deleteRange(q raftstate.Request, keys []plan.Span) error {
 	for _, k := range keys {
 		s, ok := k.Cut(q.Key, q.EndKey)
@@ -179,7 +180,8 @@ func (r *Restorer) deleteRange(q raftstate.Request, keys []plan.Span) error {
 
 // ingest replays the ingest of an SST. The log has only the range of that file, and not its
 // records. They may have overwritten RawKV records, so ingest forgets the logged ones in the range.
-// They may also have filled a deleted range again, so ingest takes the range out of r.deletedRanges.
+// They may also have filled a deleted range again, so ingest takes the range out of
+// r.deletedRanges.
 func (r *Restorer) ingest(f *raftstate.SST, keys []plan.Span) error {
 	// f.End is the last key of the file, with or without its 8 bytes of timestamp. Nine bytes of
 	// 0xFF make it an exclusive bound after all versions of that key.
@@ -252,7 +254,8 @@ func (r *Restorer) followTombstones() error {
 				if d.Seq <= r.lost.Newest || r.logged.CF(family) == nil {
 					continue
 				}
-				if err := r.loggedWriter.Add(family, ikey.KindRangeDelete, d.Start, d.End); err != nil {
+				err := r.loggedWriter.Add(family, ikey.KindRangeDelete, d.Start, d.End)
+				if err != nil {
 					return err
 				}
 			}

@@ -3,7 +3,6 @@ package rows
 import (
 	"bytes"
 	"cmp"
-	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
@@ -24,9 +23,10 @@ import (
 //
 //  1. GC deletes old versions. Suppose that the log has a Put at timestamp 10 and a Delete at 20.
 //     If the store has a RocksDB tombstone for version 20, version 10 must not come back: the
-//     deleted row would reappear. A deleted value is such evidence of GC, too. If GC has left no
-//     evidence, both versions come back, and version 20 still hides version 10.
-//  2. The same holds for the rows of a dropped table, unless TiKV has deleted entire SSTs.
+//     deleted row would reappear. A deleted value shows the work of GC just as that tombstone does.
+//     If the store shows neither, both versions come back, and version 20 still hides version 10.
+//  2. TiKV deletes the rows of a dropped table. Their tombstones keep them from coming back, too.
+//     If TiKV has deleted entire SSTs, there are no tombstones, and the rows may come back.
 //  3. An earlier rewind has deleted versions and locks. They stay deleted.
 //  4. A stored record that is newer than all lost ones stays, whatever wrote it.
 //
@@ -40,9 +40,6 @@ type restorePass struct {
 	out          *rocks.Overlay
 	stored       map[string]*rocks.Pass // iterators over the store, by column family
 	loggedValues *rocks.Pass            // iterator over the logged default column family
-	// dependsOnRewinds is true during a step that could bring back a record that a rewind has
-	// deleted.
-	dependsOnRewinds bool
 }
 
 // storedRecord is the newest record that a store has for a key.
@@ -78,19 +75,15 @@ func (r *Restorer) decide(changes *rocks.DB) (err error) {
 	}
 	defer x.loggedValues.Close()
 	// Later steps replace the changes of earlier ones.
-	for _, step := range []struct {
-		run              func() error
-		dependsOnRewinds bool
-	}{
-		{run: x.findRewinds},
-		{run: x.redoRangeDeletes},
-		{run: x.restoreRaw, dependsOnRewinds: true},
-		{run: x.restoreNeededValues},
-		{run: x.restoreWrites, dependsOnRewinds: true},
-		{run: x.restoreLocks, dependsOnRewinds: true},
+	for _, step := range []func() error{
+		x.findRewinds,
+		x.redoRangeDeletes,
+		x.restoreRaw,
+		x.restoreNeededValues,
+		x.restoreWrites,
+		x.restoreLocks,
 	} {
-		x.dependsOnRewinds = step.dependsOnRewinds
-		if err := step.run(); err != nil {
+		if err := step(); err != nil {
 			return err
 		}
 	}
@@ -117,45 +110,57 @@ func (x *restorePass) find(cf string, key []byte) (storedRecord, error) {
 // redo repeats one logged put or delete (kind) in x.out, if the store needs it. have is the record
 // that the store has for the key now.
 func (x *restorePass) redo(cf string, kind ikey.Kind, key, value []byte, have storedRecord) error {
-	// Leave a record that is not lost, that was written after the loss, or that is already as the
-	// logs say.
-	if !x.lost.has(cf, key) || have.newer {
-		return nil
+	if needed, err := x.needsRedo(cf, kind, key, value, have); err != nil || !needed {
+		return err
 	}
-	if kind == ikey.KindDelete && !have.exists {
-		return nil
-	}
-	if kind == ikey.KindPut && have.exists {
-		old, err := x.store.Value(cf, have.kind, key, have.value)
-		if err != nil && !base.Unreadable(err) { // an unreadable value is replaced
-			return err
-		}
-		if err == nil && bytes.Equal(old, value) {
-			return nil
-		}
-	}
-	// With x.onlyDamagedRegions, only the logs of the damaged regions were read. They cannot rule out that a
-	// rewind has deleted the record, so give up. Deleting a lock is right with or without a rewind.
+	// A rewind shows in logged versions that the store lacks although no damage explains it. The
+	// logs of the damaged regions alone have too few versions to rule one out, so give up. Deleting
+	// a lock is right with or without a rewind.
 	deletesLock := kind != ikey.KindPut && cf == scan.CFLock
-	if x.onlyDamagedRegions && x.dependsOnRewinds && !deletesLock {
+	if x.onlyDamagedRegions && !deletesLock {
 		return ErrMayBeRewound
 	}
 	return x.out.Add(cf, kind, key, value)
 }
 
-// redoRangeDeletes repeats the logged DeleteRange commands (x.deletedRanges) within the lost spans. Their
-// tombstones may be lost, and the deleted records are then visible again.
+// needsRedo tells whether a logged put or delete may be lost, and would change the store.
+func (x *restorePass) needsRedo(cf string, kind ikey.Kind, key, value []byte,
+	have storedRecord) (bool, error) {
+	switch {
+	case !x.lost.has(cf, key) || have.newer:
+		return false, nil
+	case kind == ikey.KindDelete:
+		return have.exists, nil
+	case kind == ikey.KindPut && have.exists:
+		stored, err := x.store.Value(cf, have.kind, key, have.value)
+		if err == nil {
+			return !bytes.Equal(stored, value), nil
+		}
+		if !base.Unreadable(err) {
+			return false, err
+		}
+		return true, nil // replace the unreadable value
+	}
+	return true, nil
+}
+
+// redoRangeDeletes repeats the logged DeleteRange commands (x.deletedRanges) within the lost spans.
+// Their tombstones may be lost, and the deleted records are then visible again.
 func (x *restorePass) redoRangeDeletes() error {
 	for _, cf := range Families {
-		allKeys := []plan.Span{{}}
-		intact := plan.Outside(allKeys, x.lost.Spans[cf])
-		for _, s := range plan.Outside(plan.Union(x.deletedRanges[cf]), intact) {
+		for _, s := range intersect(plan.Union(x.deletedRanges[cf]), x.lost.Spans[cf]) {
 			if err := x.deleteUnlogged(cf, s); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// intersect returns the keys that are in both a and b.
+func intersect(a, b []plan.Span) []plan.Span {
+	allKeys := []plan.Span{{}}
+	return plan.Outside(a, plan.Outside(allKeys, b))
 }
 
 // deleteUnlogged deletes the records of a span that no command has written since its deletion.
@@ -221,115 +226,6 @@ func (x *restorePass) restoreRaw() error {
 	return nil
 }
 
-// restoreNeededValues restores the values of the write records and the locks that the store has.
-func (x *restorePass) restoreNeededValues() error {
-	var row []byte
-	var needed []mvcc.TS
-	return eachNewest(x.logged.CF(scan.CFDefault), func(p *rocks.Pass) (err error) {
-		key, start, _ := mvcc.SplitKey(p.User())
-		if !bytes.Equal(key, row) {
-			row = append(row[:0], key...)
-			if needed, err = x.startsOf(row); err != nil {
-				return err
-			}
-		}
-		_, needs := slices.BinarySearch(needed, start)
-		have, err := x.find(scan.CFDefault, p.User())
-		if err != nil {
-			return err
-		}
-		wanted := needs && !x.isRemoved(have)
-		if p.Kind() == ikey.KindPut && !wanted {
-			return nil
-		}
-		return x.redo(scan.CFDefault, p.Kind(), p.User(), p.Value(), have)
-	})
-}
-
-// isRemoved tells whether the store has deleted a value on purpose, so that it must not come back.
-// A tombstone shows that, with two exceptions. If the lost records were in write-ahead logs
-// (Unflushed), the tombstone may be older than they are. If readers still need the lost values
-// (Needed), GC cannot have written it.
-func (x *restorePass) isRemoved(have storedRecord) bool {
-	return have.deleted && !x.lost.Unflushed && !x.lost.Needed
-}
-
-// startsOf returns, in ascending order, the start_ts of each stored lock and write record of a row
-// that points to a value in the default column family.
-func (x *restorePass) startsOf(row []byte) (out []mvcc.TS, err error) {
-	have, err := x.find(scan.CFLock, row)
-	if err != nil {
-		return nil, err
-	}
-	l, parseErr := mvcc.ParseLock(have.value)
-	if have.exists && parseErr == nil && l.NeedsDefault() {
-		out = append(out, l.StartTS)
-	}
-	p, last := x.stored[scan.CFWrite], mvcc.TS(0)
-	for p.Find(row); p.Valid() && mvcc.IsVersion(p.User(), row); p.Next() {
-		if ts := mvcc.KeyTS(p.User()); ts != last { // only the newest record of each version counts
-			last = ts
-			exists := p.Kind() == ikey.KindPut && !p.Covered()
-			w, parseErr := mvcc.ParseWrite(p.Value())
-			if exists && parseErr == nil && w.NeedsDefault() {
-				out = append(out, w.StartTS)
-			}
-		}
-	}
-	slices.Sort(out)
-	return out, p.Err()
-}
-
-// valueState is what has become of the value of a transaction.
-type valueState int
-
-const (
-	// valueThere: the store has the value.
-	valueThere valueState = iota
-	// valueLogged: damage may have taken the value, and the logs have it.
-	valueLogged
-	// valueLost: damage may have taken the value, and neither the store nor the logs have it.
-	valueLost
-	// valueDeleted: the store has deleted the value on purpose.
-	valueDeleted
-)
-
-// valueOf looks for a value. For valueLogged, x.loggedValues is at the value.
-func (x *restorePass) valueOf(row []byte, start mvcc.TS) (valueState, storedRecord, error) {
-	key := mvcc.AppendTS(slices.Clip(row), start)
-	have, err := x.find(scan.CFDefault, key)
-	if err != nil {
-		return valueDeleted, have, err
-	}
-	if x.isRemoved(have) {
-		return valueDeleted, have, nil
-	}
-	if x.lost.has(scan.CFDefault, key) {
-		logged := x.loggedValues.Find(key)
-		if logged && x.loggedValues.Kind() == ikey.KindPut && !x.loggedValues.Covered() {
-			return valueLogged, have, nil
-		}
-	} else if !have.exists { // it is missing outside of the damage, so it was deleted on purpose
-		return valueDeleted, have, nil
-	}
-	switch {
-	case have.exists:
-		return valueThere, have, x.loggedValues.Err()
-	case have.deleted:
-		return valueDeleted, have, x.loggedValues.Err()
-	}
-	return valueLost, have, x.loggedValues.Err()
-}
-
-// restoreValue restores the value of a transaction if that is necessary and possible.
-func (x *restorePass) restoreValue(row []byte, start mvcc.TS) (valueState, error) {
-	state, have, err := x.valueOf(row, start)
-	if state != valueLogged {
-		return state, err
-	}
-	return valueThere, x.redo(scan.CFDefault, ikey.KindPut, x.loggedValues.User(), x.loggedValues.Value(), have)
-}
-
 // restoreWrites restores the write records, the newest of each row first.
 func (x *restorePass) restoreWrites() error {
 	// collected is the last row in which GC has deleted a Put or a Delete. Its older versions must
@@ -350,10 +246,7 @@ func (x *restorePass) restoreWrites() error {
 		}
 		// afterRewinds clears a gc_fence that points to a version which a rewind has deleted.
 		v := version{ts, afterRewinds(x.rewinds, ts, p.Value()), w}
-		// TiKV can overwrite a write record, for example to flag an overlapped rollback. The later
-		// record has the higher rank. Keep the stored record, unless the logged one is later.
-		old, parseErr := mvcc.ParseWrite(have.value)
-		if have.exists && parseErr == nil && v.rank() <= (version{Write: old}).rank() {
+		if have.supersedes(v) {
 			return nil
 		}
 		// The record comes back only if GC has not deleted it, and if it has its value.
@@ -376,6 +269,14 @@ func (x *restorePass) restoreWrites() error {
 	})
 }
 
+// supersedes tells whether a stored write record is at least as recent as the logged one. TiKV can
+// overwrite a write record, for example to flag an overlapped rollback. The later record has the
+// higher rank.
+func (r storedRecord) supersedes(logged version) bool {
+	stored, err := mvcc.ParseWrite(r.value)
+	return r.exists && err == nil && logged.rank() <= (version{Write: stored}).rank()
+}
+
 // restoreLocks restores the locks, and deletes those that have ended.
 func (x *restorePass) restoreLocks() error {
 	return eachNewest(x.logged.CF(scan.CFLock), func(p *rocks.Pass) error {
@@ -387,14 +288,15 @@ func (x *restorePass) restoreLocks() error {
 		// A shared lock has several holders, and any other lock has one.
 		holders, _, _ := mvcc.ParseLocks(value)
 		for _, l := range holders {
-			state := valueThere
 			if isLockRewound(x.rewinds, l) {
 				return nil
 			}
-			if l.NeedsDefault() {
-				if state, err = x.restoreValue(p.User(), l.StartTS); err != nil {
-					return err
-				}
+			if !l.NeedsDefault() {
+				continue
+			}
+			state, err := x.restoreValue(p.User(), l.StartTS)
+			if err != nil {
+				return err
 			}
 			// If the value was deleted on purpose, the lock has ended. If the value is only lost,
 			// the lock still comes back, so that the loss can be seen.

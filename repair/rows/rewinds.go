@@ -15,7 +15,7 @@ import (
 // still have versions and locks that an earlier rewind has deleted on purpose. These must not come
 // back. This file finds the earlier rewinds. Each has deleted the versions in (T, Until].
 
-// isRewound tells whether a rewind has deleted the versions with a timestamp.
+// isRewound tells whether a rewind has deleted the versions committed at ts.
 func isRewound(rewinds []scan.Rewind, ts mvcc.TS) bool {
 	return slices.ContainsFunc(rewinds, func(r scan.Rewind) bool {
 		return r.T < ts && ts <= r.Until
@@ -105,8 +105,8 @@ func (x *restorePass) findRewinds() (err error) {
 	if err != nil {
 		return err
 	}
-	// With x.onlyDamagedRegions, only the logs of the damaged regions were read. They are not enough to find the
-	// bounds of a rewind.
+	// With x.onlyDamagedRegions, only the logs of the damaged regions were read. They are not
+	// enough to find the bounds of a rewind.
 	if x.onlyDamagedRegions && len(gone) > 0 {
 		return ErrMayBeRewound
 	}
