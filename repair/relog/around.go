@@ -4,15 +4,16 @@ import (
 	"bytes"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/rows"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Around has two applied indexes of a region that enclose a loss. The region had applied Before
-// when no lost record was written yet, and After when all were. For example, with 90 and 100, only
-// the entries 91 to 100 can have written lost records. An index of 0 is unknown.
+// Around has two applied indexes of a region: one from before the first lost record was written,
+// and one from after the last. For example, with 90 and 100, only the entries 91 to 100 can have
+// written lost records. An index of 0 is unknown.
 type Around struct{ Before, After uint64 }
 
 // AppliedAround returns an Around for each region. RocksDB keeps overwritten apply states until a
@@ -25,55 +26,91 @@ func AppliedAround(s *scan.Store, lost rows.Lost) (map[uint64]Around, error) {
 		return nil, err
 	}
 	defer p.Close()
-	out := map[uint64]Around{}
-	// The last key with a record from before the loss; its older ones are skipped.
-	var done []byte
-	atSnapshot := map[uint64]bool{} // Before is the index of a snapshot
-	for ; p.Valid(); p.Next() {     // of each key, the newest record comes first
-		// before means that this record is older than all lost ones. Its sequence number tells
-		// that, unless a compaction has set it to 0. Its SST can tell it, too. With lost.Unflushed,
-		// all SSTs of this column family are older than the loss. Otherwise those are older whose
-		// file number is below that of the first damaged write-ahead log.
-		olderFile := p.File() != nil && (lost.Unflushed || p.File().Number < lost.FirstLog)
-		olderSeq := p.Seq() != 0 && p.Seq() < lost.Oldest
-		before := olderFile || olderSeq
-		if p.Kind() != ikey.KindPut || bytes.Equal(p.User(), done) {
-			continue
-		}
-		kind, id, _, _ := raftstate.ParseLocalKey(p.User())
-		at := out[id]
-		if before {
-			done = append(done[:0], p.User()...)
-		}
-		switch kind {
-		case raftstate.KeyApplyState:
-			a, _ := raftstate.ParseRaftApplyState(p.Value())
-			if before {
-				at.Before = a.AppliedIndex
-				atSnapshot[id] = a.AppliedIndex == a.TruncatedState.Index &&
-					a.AppliedIndex > raftstate.InitLogIndex
-			} else if lost.Newest > 0 && p.Seq() > lost.Newest {
-				at.After = a.AppliedIndex
-			}
-		case raftstate.KeyRegionState:
-			// Forget Before if a snapshot may have been in progress at the loss. TiKV writes the
-			// rows of a snapshot after its apply state, and no log has them.
-			//
-			// The plain sign is the state Applying from before the loss. But a later flush may have
-			// dropped that record. So a newer region state counts, too, if Before is the index of a
-			// snapshot. The pass has seen the apply states already: their keys sort first.
-			r, _ := raftstate.ParseRegionLocalState(p.Value())
-			wasApplying := before && r.State == raftstate.Applying
-			mayHaveBeenApplying := !before && atSnapshot[id] && !lost.Unflushed
-			if wasApplying || mayHaveBeenApplying {
-				at.Before = 0
-			}
-		}
-		out[id] = at
-	}
+	search := aroundSearch{lost: lost, found: map[uint64]Around{}, atSnapshot: map[uint64]bool{}}
+	search.readStates(p)
 	err = p.Err()
 	if base.Unreadable(err) {
 		return nil, nil
 	}
-	return out, err
+	return search.found, err
+}
+
+// aroundSearch collects the result of AppliedAround. Its maps are by region.
+type aroundSearch struct {
+	lost       rows.Lost
+	found      map[uint64]Around
+	atSnapshot map[uint64]bool // Around.Before is the index of a snapshot
+}
+
+// readStates reads the records of each key, from the newest to the first that is older than the
+// loss. All apply states sort before all region states.
+func (s *aroundSearch) readStates(p *rocks.Pass) {
+	var finishedKey []byte
+	for ; p.Valid(); p.Next() {
+		if p.Kind() != ikey.KindPut || bytes.Equal(p.User(), finishedKey) {
+			continue
+		}
+		s.noteRecord(p)
+		if s.isOlderThanLoss(p) {
+			finishedKey = append(finishedKey[:0], p.User()...)
+		}
+	}
+}
+
+// noteRecord updates the Around of the region to which the current record belongs.
+func (s *aroundSearch) noteRecord(p *rocks.Pass) {
+	kind, region, _, _ := raftstate.ParseLocalKey(p.User())
+	around := s.found[region]
+	switch kind {
+	case raftstate.KeyApplyState:
+		state, _ := raftstate.ParseRaftApplyState(p.Value())
+		if s.isOlderThanLoss(p) {
+			around.Before = state.AppliedIndex
+			s.atSnapshot[region] = isStateOfSnapshot(state)
+		} else if s.isNewerThanLoss(p) {
+			around.After = state.AppliedIndex
+		}
+	case raftstate.KeyRegionState:
+		// TiKV writes the rows of a snapshot after its apply state, and no log has them. So that
+		// apply state proves nothing.
+		if s.mayHaveBeenApplyingSnapshot(p, region) {
+			around.Before = 0
+		}
+	}
+	s.found[region] = around
+}
+
+// isOlderThanLoss tells whether the current record is known to be older than all lost ones.
+func (s *aroundSearch) isOlderThanLoss(p *rocks.Pass) bool {
+	if p.Seq() != 0 && p.Seq() < s.lost.Oldest { // a compaction may have set the number to 0
+		return true
+	}
+	// An SST is older if its file number is below that of the first damaged write-ahead log.
+	file := p.File()
+	return file != nil && (s.noFlushSinceLoss() || file.Number < s.lost.FirstLog)
+}
+
+// isNewerThanLoss tells whether the current record is known to be newer than all lost ones.
+func (s *aroundSearch) isNewerThanLoss(p *rocks.Pass) bool {
+	return s.lost.Newest > 0 && p.Seq() > s.lost.Newest
+}
+
+// noFlushSinceLoss tells whether the lost records were in write-ahead logs, and the raft column
+// family has not been flushed since. All its SSTs are then older than the loss.
+func (s *aroundSearch) noFlushSinceLoss() bool { return s.lost.Unflushed }
+
+// mayHaveBeenApplyingSnapshot tells whether the current record, a region state, suggests that a
+// snapshot was in progress at the loss.
+func (s *aroundSearch) mayHaveBeenApplyingSnapshot(p *rocks.Pass, region uint64) bool {
+	if s.isOlderThanLoss(p) {
+		record, _ := raftstate.ParseRegionLocalState(p.Value())
+		return record.State == raftstate.Applying
+	}
+	// This record may have replaced one with the state Applying, which a flush has then dropped.
+	return s.atSnapshot[region] && !s.noFlushSinceLoss()
+}
+
+// isStateOfSnapshot tells whether an apply state looks as TiKV writes it for a snapshot.
+func isStateOfSnapshot(a raftstate.RaftApplyState) bool {
+	return a.AppliedIndex == a.TruncatedState.Index && a.AppliedIndex > raftstate.InitLogIndex
 }

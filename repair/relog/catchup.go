@@ -33,7 +33,7 @@ type CatchUp struct {
 	replicas map[uint64]*replica
 	// sought are the regions without a record whose split findOrCreateReplica has looked for.
 	sought map[uint64]bool
-	// parts are the entries that advance has passed, in order. Apply restores their writes.
+	// parts are the entries to apply again, in order. Apply restores their writes.
 	parts []logPart
 }
 
@@ -123,13 +123,13 @@ func IsBehind(s *scan.Store) (behind bool, err error) {
 	needs := make([]uint64, len(logged))
 	err = s.EachRegion(func(r scan.Region) error {
 		i, hasLog := slices.BinarySearch(logged, r.ID)
-		runs := r.Live() && r.Apply != nil && r.State.State != raftstate.Applying
+		canApply := r.Live() && r.Apply != nil && r.State.State != raftstate.Applying
 		switch {
-		case hasLog && runs:
+		case hasLog && canApply:
 			needs[i] = r.Apply.TruncatedState.Index + 1
 		case hasLog:
 			needs[i] = ^uint64(0) // the replica needs no entry
-		case runs && r.Apply.AppliedIndex > raftstate.InitLogIndex:
+		case canApply && r.Apply.AppliedIndex > raftstate.InitLogIndex:
 			behind = true // the database has a running replica whose log is gone
 		}
 		return nil
@@ -168,8 +168,8 @@ func (c *CatchUp) readReplicas() error {
 	err := c.s.EachRegion(func(r scan.Region) error {
 		own, _ := r.State.Region.PeerOn(c.s.Ident.StoreID)
 		x := &replica{stored: r, region: r.State.Region, state: r.State.State}
-		runs := x.state == raftstate.Normal || x.state == raftstate.Merging
-		x.frozen = !r.Live() || r.Apply == nil || own.IsWitness || !runs
+		canApply := x.state == raftstate.Normal || x.state == raftstate.Merging
+		x.frozen = !r.Live() || r.Apply == nil || own.IsWitness || !canApply
 		c.replicas[r.ID] = x
 		if r.Live() {
 			x.applied = raftstate.Derive(nil, r.Apply).Applied
