@@ -70,7 +70,7 @@ type Flags struct {
 type App struct {
 	Env
 	// Flags is an object of its own, because cobra keeps flags with completions until the process
-	// ends. It must not keep the files of a test in memory with them.
+	// ends. Flags inside App would keep App in memory, and with it the files of a test.
 	*Flags
 	Root *cobra.Command
 	Log  *logger

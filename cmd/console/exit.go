@@ -60,7 +60,7 @@ func isOSError(err error) bool {
 	return errors.As(err, &path) || errors.As(err, &no)
 }
 
-// ExitHelp ends every help with --verbose.
+// ExitHelp is the last section of each verbose help text.
 const ExitHelp = `Exit status:
   0    done, or nothing to do: go on
   1    problems were found, and nothing was written

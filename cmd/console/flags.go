@@ -52,7 +52,7 @@ func (l *List) Type() string   { return "list" }
 func (l *List) String() string { return strings.Join(*l, ",") }
 
 // SplitList returns the values of a list. Quotes, and brackets around the entire list, may have
-// been copied with it. Backquotes keep a name of SQL together, and stay.
+// been copied with it. An SQL name in backquotes is not split, and keeps its backquotes.
 func SplitList(text string) []string {
 	text = strings.Trim(text, " \t\r\n\"'")
 	if inner, ok := strings.CutPrefix(text, "["); ok {

@@ -118,8 +118,8 @@ func helpText(cmd *cobra.Command, all bool) string {
 	return text + b.String()
 }
 
-// writeCommands lists the commands below cmd. Unless all is set, it only names those after the
-// first group.
+// writeCommands lists the commands below cmd. Unless all is set, only the first group gets
+// descriptions, and the others just their names.
 func writeCommands(b *strings.Builder, cmd *cobra.Command, all bool) {
 	for i, g := range cmd.Groups() {
 		var names []string

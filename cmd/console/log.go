@@ -59,7 +59,7 @@ func (l *logger) writeLine(level, msg string, kv []string) {
 	if l.f == nil || l.err != nil {
 		return
 	}
-	// The second frame up called Info. If that is Say or Warn, the log names their caller.
+	// Log the caller of Info. If that is Say or Warn, log their caller instead.
 	pc, file, no, _ := runtime.Caller(2)
 	if name := runtime.FuncForPC(pc).Name(); strings.HasSuffix(name, ".Say") ||
 		strings.HasSuffix(name, ").Warn") {

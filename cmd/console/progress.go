@@ -12,7 +12,7 @@ import (
 )
 
 // This file runs the progress display, and words it as text or JSON. A reading is the progress of
-// the command at one moment. It has a sign, a sample of the counters, for each store that works.
+// the command at one moment. It has a sign, a sample of the counters, for each busy store.
 
 // longestSilence is the longest time between two signs of life of a run.
 const longestSilence = 2 * time.Second

@@ -81,7 +81,7 @@ func (s *screen) clear() {
 // maxLines of stores fit on every terminal. Lines that have scrolled away cannot be erased.
 const maxLines = 20
 
-// draw shows the bar of the command, and below it a line for each store that works.
+// draw shows the bar of the command, and below it a line for each busy store.
 func (s *screen) draw(r reading, columns int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -116,8 +116,8 @@ func (s *screen) isAsking() bool {
 // The bar takes the room that the numbers leave.
 const minBar, maxBar = 5, 40
 
-// percentBar is the percentage with its bar. The library would write more than fits into a line, so
-// that only this part of its line is used.
+// percentBar is the percentage with its bar. The library draws a line that is too long, so
+// percentBar uses only this part of it.
 func percentBar(percent, width int) string {
 	b := progressbar.NewOptions(100, progressbar.OptionSetWriter(io.Discard),
 		progressbar.OptionSetWidth(width), progressbar.OptionSetElapsedTime(false),

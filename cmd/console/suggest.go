@@ -59,7 +59,7 @@ func (a *App) Fit(t advice.Text) advice.Text {
 		})
 	}
 	if instead := a.Instead[a.cmd.Name()]; instead != nil {
-		// instead consists of one command line. Its first word is the name of the command.
+		// The alternative is one command line. Its first word is the name of the command.
 		command := instead[0].Command
 		other, _, _ := a.Root.Find([]string{command[0].Text})
 		t = slices.Clone(t)

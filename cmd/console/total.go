@@ -144,7 +144,7 @@ func (a *App) takeReading(command string) (r reading, ok bool) {
 	return r, true
 }
 
-// advanceShare moves the bar after the time sinceLast, if the work will take left more. The bar
+// advanceShare moves the bar by the time that has passed, given the time that is left. The bar
 // never moves back: if the estimate grows, the rest of the bar fills more slowly.
 func (w *total) advanceShare(sinceLast, left time.Duration) {
 	rest := 1 - w.share

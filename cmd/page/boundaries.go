@@ -20,85 +20,111 @@ import (
 const maxBoundsWithFullKeys = 20_000
 
 // nameBoundaries labels the map. bounds are the sorted boundaries of all regions, beginning with
-// "". Part i begins at bounds[i]. It fills three lists:
-//   - m.Keys has the readable start key of each part.
-//   - m.Bands has one label for each run of parts that begin in the same table or kind of keys.
-//   - m.Tables has, for each table, the parts [First, End) that can hold its rows.
-//
-// For example, the bounds are "", the start of table 5, and row 100 of table 5. Parts 1 and 2 form
-// one band. Table 5 is in the parts [1, 3), and table 6 in [2, 3).
+// "". Part i begins at bounds[i].
 func (m *mapper) nameBoundaries(bounds []string) {
-	var in plan.Input
+	var reports plan.Input
 	if m.page.reports != nil {
-		in = *m.page.reports
+		reports = *m.page.reports
 	}
-	tableIDs := slices.Sorted(maps.Keys(in.Tables))
-	tables := map[int64]*table{}
-	previousTable := int64(0) // table of the boundary before
-	// The added "" is the end of the key space.
-	for i, bound := range append(bounds, "") {
-		tableID, lastTable, bandName, key := describe(in, bound)
-		if bound == "" && i > 0 {
-			lastTable = math.MaxInt64 // the end of the last part
-		}
-		// This boundary ends part i-1, which covers the table ids from previousTable to lastTable.
-		// Extend each of these tables to that part. The calls of max cover i == 0, which ends no
-		// part.
-		at, _ := slices.BinarySearch(tableIDs, previousTable)
-		for ; at < len(tableIDs) && tableIDs[at] <= lastTable; at++ {
-			t := tables[tableIDs[at]]
-			if t == nil {
-				t = &table{Name: in.TableName(tableIDs[at]), First: max(0, i-1)}
-				tables[tableIDs[at]] = t
-			}
-			t.End = max(i, 1)
-		}
-		previousTable = tableID
-		if i == len(bounds) {
-			break
-		}
-		if len(bounds) > maxBoundsWithFullKeys {
-			key = shorten(key)
-		}
-		m.Keys = append(m.Keys, key)
-		if n := len(m.Bands); n == 0 || m.Bands[n-1].Name != bandName {
-			m.Bands = append(m.Bands, band{bandName, i})
-		}
+	starts := make([]boundary, len(bounds))
+	for part, bound := range bounds {
+		starts[part] = decodeBoundary(reports, bound)
 	}
-	for _, tableID := range slices.Sorted(maps.Keys(tables)) {
-		m.Tables = append(m.Tables, *tables[tableID])
-	}
+	m.addKeys(starts)
+	m.addBands(starts)
+	m.addTables(reports, starts)
 }
 
-// describe decodes a region boundary:
-//   - id is the table that the boundary lies in. It is 0 before all tables, and MaxInt64 after
-//     them.
-//   - last is the highest table id that a key below the boundary can have.
-//   - space is the label of its band: the name of the table, or else the kind of keys.
-//   - key is the boundary in readable form.
-func describe(in plan.Input, bound string) (id, last int64, space, key string) {
+// boundary is the decoded start key of a part.
+type boundary struct {
+	key      string // in readable form
+	bandName string // the name of its table, or else the kind of its key
+	// tableID is the table that the key lies in: 0 before all tables, and MaxInt64 after them.
+	tableID int64
+	// maxTableBelow is the highest table id that a smaller key can have.
+	maxTableBelow int64
+}
+
+func decodeBoundary(reports plan.Input, bound string) boundary {
 	if bound == "" {
-		return 0, 0, "", ""
+		return boundary{}
 	}
 	user, _, err := mvcc.DecodeBytes([]byte(bound))
 	if err != nil {
 		user = []byte(bound) // raw data of API V1 is not encoded
 	}
-	k := mvcc.DescribeKey(user, in.Keyspaces())
-	space, key = k.Space(), k.String()
+	k := mvcc.DescribeKey(user, reports.Keyspaces())
+	b := boundary{bandName: k.Space(), key: k.String()}
 	switch {
 	case k.TableID != 0:
-		name := in.TableName(k.TableID)
-		last = k.TableID
+		b.bandName = reports.TableName(k.TableID)
+		b.key = strings.Replace(b.key, fmt.Sprintf("table %d", k.TableID), b.bandName, 1)
+		b.tableID, b.maxTableBelow = k.TableID, k.TableID
 		if k.Kind == mvcc.KeyTable && k.Rest == "" {
-			last-- // the boundary is the bare prefix of the table, so no key of it lies below
+			b.maxTableBelow-- // no key of a table lies below its bare prefix
 		}
-		key = strings.Replace(key, fmt.Sprintf("table %d", k.TableID), name, 1)
-		return k.TableID, last, name, key
 	case bytes.Compare(user, []byte("t")) > 0: // all table keys begin with 't'
-		id = math.MaxInt64
+		b.tableID, b.maxTableBelow = math.MaxInt64, math.MaxInt64
 	}
-	return id, id, space, key
+	return b
+}
+
+// addKeys lists the start key of each part.
+func (m *mapper) addKeys(starts []boundary) {
+	for _, start := range starts {
+		key := start.key
+		if len(starts) > maxBoundsWithFullKeys {
+			key = shorten(key)
+		}
+		m.Keys = append(m.Keys, key)
+	}
+}
+
+// addBands adds one label for each run of parts that begin in the same table or kind of keys.
+func (m *mapper) addBands(starts []boundary) {
+	for part, start := range starts {
+		if n := len(m.Bands); n == 0 || m.Bands[n-1].Name != start.bandName {
+			m.Bands = append(m.Bands, band{start.bandName, part})
+		}
+	}
+}
+
+// addTables lists each table with the parts [First, End) that can hold its rows.
+func (m *mapper) addTables(reports plan.Input, starts []boundary) {
+	ids := slices.Sorted(maps.Keys(reports.Tables))
+	tables := map[int64]*table{}
+	for part, start := range starts {
+		for _, id := range idsBetween(ids, start.tableID, maxTableIn(starts, part)) {
+			if tables[id] == nil {
+				tables[id] = &table{Name: reports.TableName(id), First: part}
+			}
+			tables[id].End = part + 1
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(tables)) {
+		m.Tables = append(m.Tables, *tables[id])
+	}
+}
+
+// maxTableIn returns the highest table id that a key of a part can have.
+func maxTableIn(starts []boundary, part int) int64 {
+	switch part {
+	case len(starts) - 1: // the last part has no end
+		return math.MaxInt64
+	case 0: // the first part always includes id 0
+		return max(0, starts[1].maxTableBelow)
+	}
+	return starts[part+1].maxTableBelow
+}
+
+// idsBetween returns the ids from low to high, both included.
+func idsBetween(sorted []int64, low, high int64) []int64 {
+	first, _ := slices.BinarySearch(sorted, low)
+	end := first
+	for end < len(sorted) && sorted[end] <= high {
+		end++
+	}
+	return sorted[first:end]
 }
 
 // shorten cuts a quoted key, or each long number in a key. 12 digits are enough to find a row.

@@ -56,7 +56,7 @@ type regionMap struct {
 	Keys   []string   `json:"keys"`  // for people; part i begins at key i
 	Bands  []band     `json:"bands"` // what the parts belong to
 	Tables []table    `json:"tables"`
-	Texts  []string   `json:"texts"` // that many regions share
+	Texts  []string   `json:"texts"` // each is stored once, and shared by the regions
 	After  bool       `json:"after"` // there is a plan
 
 	// Before and Then have the states of the replicas, before and after the repair. Each element is

@@ -23,8 +23,9 @@ type timeLine struct {
 	Lanes  []lane
 	Ticks  []mark
 
-	rewindTS, newest mvcc.TS // T (0: none), and the last end of a store
-	from, to         int64   // the milliseconds at axisLeft and axisRight
+	rewindTS mvcc.TS // T; 0 without a rewind
+	newest   mvcc.TS // the newest commit of all stores
+	from, to int64   // the milliseconds at axisLeft and axisRight
 }
 
 // mark is a labelled position.
@@ -57,78 +58,112 @@ const (
 
 // timeLine builds the chart. It returns nil if no time is known.
 func (p *Page) timeLine(stores []mapStore) *timeLine {
-	made, l := cmp.Or(p.plan, &plan.Plan{}), &timeLine{}
-	// ending are the stores whose newest commit is known.
-	var ending []mapStore
-	var lost, silent []uint64
-	for _, s := range stores {
-		switch {
-		case s.Lost:
-			lost = append(lost, s.ID)
-		case s.Newest == 0:
-			silent = append(silent, s.ID)
-		default:
-			ending, l.newest = append(ending, s), max(l.newest, s.Newest)
-		}
-	}
-	l.rewindTS = made.ToTS
-	if l.rewindTS == 0 && len(ending) == 0 {
+	repairPlan, ends := cmp.Or(p.plan, &plan.Plan{}), sortByEnd(stores)
+	if repairPlan.ToTS == 0 && len(ends.known) == 0 {
 		return nil
 	}
-	slices.SortStableFunc(ending, func(a, b mapStore) int {
-		return cmp.Compare(a.Newest, b.Newest)
-	})
-	offered, deleted, dropped := unusedConsistentTS(made), rewrite.Histogram{},
-		lostLogVersions(made)
-	certain, possible := lossWindow(made, plan.FateLost), lossWindow(made, plan.FatePossible)
+	l := &timeLine{rewindTS: repairPlan.ToTS, newest: ends.newest}
+	consistentTS := unusedConsistentTS(repairPlan)
+	loss := p.lossOverTime(repairPlan, ends.newest)
 
-	// Unapplied entries can be newer than the end of their store.
-	last := l.newest
-	if p.loss != nil {
-		deleted, last = p.loss.Logical.Times, max(last, p.loss.Newest)
+	l.fitAxis(ends.known, loss, consistentTS)
+	l.addMarks(consistentTS)
+	for _, group := range l.groups(ends.known) {
+		l.addStores(group, len(ends.known) == 1)
 	}
-	// Scale the axis. It begins at the offered time or at T, if commits follow that. Otherwise it
-	// begins where the first store ends.
-	times := []mvcc.TS{last, l.rewindTS, offered, certain.Since, certain.Until, possible.Since,
-		possible.Until}
-	for ms := range dropped.Counts {
-		times = append(times, timestampAt(ms))
-	}
-	for _, s := range ending {
-		times = append(times, s.Newest)
-	}
-	if cut := cmp.Or(offered, l.rewindTS); cut != 0 && cut < last {
-		const noSlack = 0
-		l.scale(times, cut, noSlack)
-	} else if len(ending) > 0 {
-		l.scale(times, ending[0].Newest, time.Minute)
-	} else {
-		l.scale(times, l.rewindTS, time.Minute)
-	}
-
-	// Draw the marks, the lanes of the stores, and those of the losses.
-	if offered != 0 {
-		l.Marks = append(l.Marks, mark{"offered", "consistent", l.x(offered.Physical())})
-	}
-	if l.rewindTS != 0 {
-		l.Rewind = true
-		l.Marks = append(l.Marks, mark{"t", "T", l.x(l.rewindTS.Physical())})
-	}
-	for _, group := range l.groups(ending) {
-		l.addStores(group, len(ending) == 1)
-	}
-	l.addUnknownEnds(silent, "no commit is known")
+	l.addUnknownEnds(ends.withoutCommit, "no commit is known")
 	l.addUnknownEnds(p.missingStores(), "not given, end unknown")
-	l.addUnknownEnds(lost, "lost, end unknown")
-	l.addBars("deleted", deleted, l.rewindTS.Physical(), last.Physical())
-	l.addBars("lost log entries", dropped, 0, l.to)
-	l.addWindow("lost writes", "certain", certain)
-	l.addWindow("may be lost", "possible", possible)
+	l.addUnknownEnds(ends.lostStores, "lost, end unknown")
+	l.addBars("deleted", loss.rewound, l.rewindTS.Physical(), loss.lastCommit.Physical())
+	l.addBars("lost log entries", loss.inLostLogs, 0, l.to)
+	l.addWindow("lost writes", "certain", loss.certain)
+	l.addWindow("may be lost", "possible", loss.possible)
 	l.addTicks()
 	return l
 }
 
-// unusedConsistentTS returns the consistent time if the plan keeps later commits, and otherwise 0.
+// storeEnds divides the stores by whether their newest commit is known.
+type storeEnds struct {
+	known                     []mapStore // the earliest end first
+	newest                    mvcc.TS    // the latest of these ends
+	withoutCommit, lostStores []uint64
+}
+
+func sortByEnd(stores []mapStore) (ends storeEnds) {
+	for _, s := range stores {
+		switch {
+		case s.Lost:
+			ends.lostStores = append(ends.lostStores, s.ID)
+		case s.Newest == 0:
+			ends.withoutCommit = append(ends.withoutCommit, s.ID)
+		default:
+			ends.known = append(ends.known, s)
+			ends.newest = max(ends.newest, s.Newest)
+		}
+	}
+	slices.SortStableFunc(ends.known, func(a, b mapStore) int {
+		return cmp.Compare(a.Newest, b.Newest)
+	})
+	return ends
+}
+
+// timedLoss says when the data that a plan loses was written.
+type timedLoss struct {
+	rewound, inLostLogs rewrite.Histogram // numbers of versions
+	certain, possible   plan.Missing      // windows of missing writes
+	lastCommit          mvcc.TS           // no rewound version and no end of a store is newer
+}
+
+func (p *Page) lossOverTime(repairPlan *plan.Plan, newestEnd mvcc.TS) timedLoss {
+	loss := timedLoss{
+		inLostLogs: lostLogVersions(repairPlan),
+		certain:    lossWindow(repairPlan, plan.FateLost),
+		possible:   lossWindow(repairPlan, plan.FatePossible),
+		lastCommit: newestEnd,
+	}
+	if p.loss != nil {
+		loss.rewound = p.loss.Logical.Times
+		// Unapplied entries can be newer than the end of their store.
+		loss.lastCommit = max(newestEnd, p.loss.Newest)
+	}
+	return loss
+}
+
+// fitAxis scales the axis to the times of the chart. It begins at the consistent time or at T, if
+// commits follow that. Otherwise it begins where the first store ends.
+func (l *timeLine) fitAxis(stores []mapStore, loss timedLoss, consistentTS mvcc.TS) {
+	times := []mvcc.TS{loss.lastCommit, l.rewindTS, consistentTS,
+		loss.certain.Since, loss.certain.Until, loss.possible.Since, loss.possible.Until}
+	for ms := range loss.inLostLogs.Counts {
+		times = append(times, timestampAt(ms))
+	}
+	for _, s := range stores {
+		times = append(times, s.Newest)
+	}
+	switch firstMark := cmp.Or(consistentTS, l.rewindTS); {
+	case firstMark != 0 && firstMark < loss.lastCommit:
+		const noSlack = 0
+		l.scale(times, firstMark, noSlack)
+	case len(stores) > 0:
+		l.scale(times, stores[0].Newest, time.Minute)
+	default:
+		l.scale(times, l.rewindTS, time.Minute)
+	}
+}
+
+func (l *timeLine) addMarks(consistentTS mvcc.TS) {
+	if consistentTS != 0 {
+		l.Marks = append(l.Marks,
+			mark{Class: "offered", Label: "consistent", At: l.x(consistentTS.Physical())})
+	}
+	if l.rewindTS != 0 {
+		l.Rewind = true
+		l.Marks = append(l.Marks, mark{Class: "t", Label: "T", At: l.x(l.rewindTS.Physical())})
+	}
+}
+
+// unusedConsistentTS returns the time to which the operator could rewind for whole transactions.
+// It is 0 if the plan has no such time, or already rewinds that far.
 func unusedConsistentTS(repairPlan *plan.Plan) mvcc.TS {
 	if c := repairPlan.Consistency; c != nil && (repairPlan.ToTS == 0 || c.TS < repairPlan.ToTS) {
 		return c.TS
@@ -168,55 +203,9 @@ func lossWindow(repairPlan *plan.Plan, fate plan.Fate) (w plan.Missing) {
 	return w
 }
 
-// scale sets the ends of the axis, l.from and l.to, and l.Day. The axis reaches from first to the
-// newest of times. Times of 0 are ignored.
-//
-// The axis grows to the left for an earlier time, but only if that is near: within three lengths of
-// the axis, or within slack. Otherwise a store that has been idle for days would squeeze the
-// deleted seconds into one pixel.
-func (l *timeLine) scale(times []mvcc.TS, first mvcc.TS, slack time.Duration) {
-	times = slices.DeleteFunc(times, func(t mvcc.TS) bool { return t == 0 })
-	l.from, l.to = first.Physical(), slices.Max(times).Physical()
-	bound := l.from - max(3*(l.to-l.from), slack.Milliseconds())
-	for _, t := range times {
-		if t.Physical() >= bound {
-			l.from = min(l.from, t.Physical())
-		}
-	}
-	if l.from == l.to {
-		l.from -= time.Second.Milliseconds()
-	}
-	// Set Day if all times are on one day, including a margin to the left of the axis.
-	oldest := time.UnixMilli(min(l.from-(l.to-l.from)/10, slices.Min(times).Physical())).UTC()
-	if d := oldest.Format(time.DateOnly); d == time.UnixMilli(l.to).UTC().Format(time.DateOnly) {
-		l.Day = d
-	}
-}
-
-// timestampAt returns a timestamp in the Unix millisecond ms.
-func timestampAt(ms int64) mvcc.TS { return mvcc.FromTime(time.UnixMilli(ms), false) }
-
-func roundUp(n, step int64) int64 { return (n + step - 1) / step * step }
-
-// x returns the position of a millisecond.
-func (l *timeLine) x(ms int64) float64 {
-	at := axisLeft + (axisRight-axisLeft)*float64(ms-l.from)/float64(l.to-l.from)
-	return max(offAxis, math.Round(at*10)/10)
-}
-
 func box(class string, left, right float64) shape {
 	return shape{Class: class, Left: left, Width: math.Round((right-left)*10) / 10}
 }
-
-// clock returns a time of day, with its date if the heading has none.
-func (l *timeLine) clock(t mvcc.TS) string {
-	if l.Day == "" {
-		return t.Time().Format(time.DateOnly + " " + clockLayout)
-	}
-	return t.Time().Format(clockLayout)
-}
-
-const clockLayout = "15:04:05.000"
 
 // groups divides stores, sorted by their ends, into lanes. Many stores are divided at T, and at the
 // widest gaps that one can see.
@@ -249,8 +238,8 @@ func (l *timeLine) groups(stores []mapStore) (out [][]mapStore) {
 	return out
 }
 
-// addStores adds the lane of some stores that end on the same side of T. only says that the chart
-// has just one store with a known end.
+// addStores adds the lane of some stores that end on the same side of T. isOnlyStore says that the
+// chart has just one store with a known end.
 func (l *timeLine) addStores(group []mapStore, isOnlyStore bool) {
 	first, last := group[0].Newest, group[len(group)-1].Newest
 	end := l.x(last.Physical())
@@ -384,35 +373,4 @@ func (l *timeLine) addWindow(name, class string, w plan.Missing) {
 	}
 	row.Shapes = []shape{box(class, left, right)}
 	l.Lanes = append(l.Lanes, row)
-}
-
-var tickSteps = []time.Duration{time.Millisecond, 2 * time.Millisecond, 5 * time.Millisecond,
-	10 * time.Millisecond, 20 * time.Millisecond, 50 * time.Millisecond, 100 * time.Millisecond,
-	200 * time.Millisecond, 500 * time.Millisecond, time.Second, 2 * time.Second, 5 * time.Second,
-	10 * time.Second, 20 * time.Second, 30 * time.Second, time.Minute, 2 * time.Minute,
-	5 * time.Minute, 10 * time.Minute, 20 * time.Minute, 30 * time.Minute, time.Hour,
-	2 * time.Hour, 3 * time.Hour, 6 * time.Hour, 12 * time.Hour}
-
-// addTicks labels the axis with at most five round times.
-func (l *timeLine) addTicks() {
-	least := (l.to-l.from)/5 + 1
-	// Take the smallest of tickSteps that is long enough, or else a number of days.
-	step := roundUp(least, day.Milliseconds())
-	for _, s := range slices.Backward(tickSteps) {
-		if s.Milliseconds() >= least {
-			step = s.Milliseconds()
-		}
-	}
-	layout := time.TimeOnly
-	switch {
-	case step < time.Second.Milliseconds():
-		layout = clockLayout
-	case step >= day.Milliseconds():
-		layout = time.DateOnly
-	case step >= time.Hour.Milliseconds() && l.Day == "":
-		layout = "Jan 2 15:04"
-	}
-	for ms := roundUp(l.from, step); ms <= l.to; ms += step {
-		l.Ticks = append(l.Ticks, mark{Label: time.UnixMilli(ms).UTC().Format(layout), At: l.x(ms)})
-	}
 }

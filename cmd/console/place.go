@@ -1,0 +1,52 @@
+package console
+
+import (
+	"strings"
+	"unicode/utf8"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/remote"
+)
+
+// Place returns the absolute path of a local directory, and HOST:DIR as it is. A path with a colon
+// is local if it exists.
+func Place(arg string) (string, error) {
+	if remote.Parse(arg).Remote() {
+		if there, _ := base.Exists(base.NewOS(), arg); !there {
+			return arg, checkRemoteName(arg)
+		}
+	}
+	return base.Abs(arg)
+}
+
+// checkRemoteName refuses a name that is not UTF-8, because JSON cannot carry it to a host.
+func checkRemoteName(arg string) error {
+	if utf8.ValidString(arg) {
+		return nil
+	}
+	return Usagef("%q is not UTF-8: on that host, make a link with a plain name, and name it", arg)
+}
+
+// Places is a flag that names one more DIR or HOST:DIR each time.
+type Places []string
+
+func (p *Places) Set(text string) error {
+	place, err := Place(text)
+	*p = append(*p, place)
+	return err
+}
+
+func (p *Places) Type() string   { return "directory" }
+func (p *Places) String() string { return strings.Join(*p, " ") }
+
+// OnePlace is a flag that names one DIR or HOST:DIR.
+type OnePlace string
+
+func (p *OnePlace) Set(text string) error {
+	place, err := Place(text)
+	*p = OnePlace(place)
+	return err
+}
+
+func (p *OnePlace) Type() string   { return "directory" }
+func (p *OnePlace) String() string { return string(*p) }

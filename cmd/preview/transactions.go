@@ -1,0 +1,90 @@
+package preview
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/consistent"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+)
+
+// This file words the verdict on transactions, a plan.Consistency. It has three levels:
+//   - Torn counts the transactions that are known to be torn.
+//   - Holds says that nothing speaks against whole transactions.
+//   - Verified is stronger: it also needs a proof for each region with recent writes.
+
+// addTxnVerdict says whether transactions are whole, and offers a rewind if that would help. when
+// is inserted into the offer: "" in a preview, and " before TiKV starts" after the repair.
+func (r Run) addTxnVerdict(d *console.Doc, p *plan.Plan, when string) {
+	c := p.Verdict()
+	verdict := consistent.Verdict(c)
+	if verdict == nil {
+		return
+	}
+	mark := console.Warning
+	if c.Torn > 0 {
+		mark = console.Failed
+	} else if c.Verified() {
+		mark = console.OK
+	}
+	d.Verdict(mark, "Transactions: %s", verdict[0])
+	d = d.Indent()
+	for _, sentence := range verdict[1:] {
+		d.Line("%s", sentence)
+	}
+	// Offer the rewind if it gives a better result. If nothing speaks against the transactions, but
+	// they are not verified, offer a way to be sure.
+	if consistent.Cures(p) && r.Consistent != nil {
+		what := "whole transactions"
+		if c.Incomplete.Regions > 0 {
+			what += " in the rows that are left"
+		}
+		d.Line("For %s, return to %s%s. That deletes %s:", what, c.Time, when, consistent.Price(c))
+		d.Command("%s", r.Consistent)
+	} else if c.Holds() && !c.Verified() {
+		r.offerProof(d, p, when)
+	}
+}
+
+// offerProof gives the choices if no torn transaction was found, but some tables have no proof. The
+// operator can go on, or rewind to SafeTS: the newest time at which all replicas with recent writes
+// are proven complete. SafeTS is 0 if no such time can be used.
+func (r Run) offerProof(d *console.Doc, p *plan.Plan, when string) {
+	usual := ""
+	if len(p.FailedStores) > 0 {
+		usual = "That is usual after a lost majority. "
+	}
+	d.Line("%sYou can go on, and check these tables when the cluster runs.", usual)
+	c := p.Verdict()
+	if c.SafeTS == 0 {
+		return
+	}
+	offer := fmt.Sprintf("Or, for a proof, return to %s%s. That deletes %s:", c.SafeTime, when,
+		consistent.SafePrice(c))
+	if r.WithT == nil {
+		d.Line("%s --to-ts %s", offer, c.SafeTS)
+		return
+	}
+	d.Line("%s", offer)
+	d.Command("%s", r.WithT(c.SafeTS.String()))
+}
+
+// addCheckSQL adds the SQL that looks for torn transactions in the tables in doubt.
+func addCheckSQL(d *console.Doc, p *plan.Plan) {
+	const most = 3
+	if p.Consistency == nil || len(p.Consistency.CheckSQL) == 0 {
+		return
+	}
+	all := p.Consistency.CheckSQL
+	d = d.Indent()
+	d.Line("When TiDB runs, compare their rows and indexes:")
+	d = d.Indent()
+	d.Verbatim(strings.Join(all[:min(most, len(all))], "\n"))
+	if len(all) > most {
+		d.Brief().Line("and %s: --verbose and --json list all",
+			text.Count(len(all)-most, "more table", "more tables"))
+		d.Verbose().Verbatim(strings.Join(all[most:], "\n"))
+	}
+}
