@@ -18,7 +18,7 @@ func (a *app) applyTailCmd() *cobra.Command {
 			return err
 		}
 		// PlacesBeside reads --from from the command line, so the flag needs no variable. A path
-		// without a host that this machine lacks means a directory on the store's host.
+		// without HOST: is on the store's host, unless it exists on this machine.
 		from, err := a.PlacesBeside(stores[0], "from")
 		if err != nil {
 			return err

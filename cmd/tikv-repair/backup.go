@@ -16,6 +16,83 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
+// A repair keeps the old files of each directory in a backup. The command undo puts them back, and
+// discard deletes them. Both choose the repair with the same flags.
+
+func (a *app) undoCmd() *cobra.Command    { return a.backupCmd("undo", a.runUndo) }
+func (a *app) discardCmd() *cobra.Command { return a.backupCmd("discard", a.runDiscard) }
+
+func (a *app) backupCmd(name string,
+	run func(context.Context, []string, backupOptions) error) *cobra.Command {
+	var flags backupOptions
+	cmd := console.Command(name, func(cmd *cobra.Command, args []string) error {
+		// Refuse flags such as --raft-dir if they would apply to several stores of a host.
+		if err := a.OneStore(args); err != nil {
+			return err
+		}
+		return run(cmd.Context(), args, flags)
+	})
+	flags.add(a, cmd)
+	return cmd
+}
+
+func (a *app) runUndo(ctx context.Context, args []string, flags backupOptions) error {
+	options, err := a.resolveBackupFlags(args, flags, "Undo this repair?")
+	if err != nil {
+		return err
+	}
+	stores, err := a.reachOnce(args)
+	if err != nil {
+		return err
+	}
+	dirs := a.AtAll(stores)
+	backups, err := backup.UndoAll(ctx, dirs, options)
+	if err != nil {
+		return err
+	}
+	results := pairWithDirs(backups, dirs)
+	anyChanged := slices.ContainsFunc(results, func(u preview.Undone) bool { return !u.Unchanged })
+	if flags.until != "" && anyChanged { // say only how far the undo has come
+		d := new(console.Doc)
+		d.Line("%s", undoneUntil[options.Until])
+		return a.outputBackups(backups, dirs, d)
+	}
+	d := preview.UndoEnd(results)
+	state := a.deployed.adviseOnHold(a.StateOnAllHosts(ctx, stores))
+	for _, b := range backups {
+		b.SetNext(state.Next)
+	}
+	addState(d, state)
+	return a.outputBackups(backups, dirs, d)
+}
+
+func (a *app) runDiscard(ctx context.Context, args []string, flags backupOptions) error {
+	options, err := a.resolveBackupFlags(args, flags, "Delete this backup for good?")
+	if err != nil {
+		return err
+	}
+	stores, err := a.reachOnce(args)
+	if err != nil {
+		return err
+	}
+	if state := a.StateOnAllHosts(ctx, stores); forbidsDiscard(state, flags.planID) {
+		return state.Refusal("discard")
+	}
+	dirs := a.AtAll(stores)
+	backups, err := backup.DiscardAll(ctx, dirs, options)
+	if err != nil {
+		return err
+	}
+	return a.outputBackups(backups, dirs, preview.DiscardEnd(pairWithDirs(backups, dirs)))
+}
+
+// forbidsDiscard tells whether a mixed repair still needs the backup, to be finished or undone.
+func forbidsDiscard(state backup.State, repairID string) bool {
+	isOtherRepair := repairID != "" && repairID != state.RepairID // it may be deleted, to make room
+	lockedByOtherRun := len(state.Busy) > 0                       // that lock refuses instead
+	return state.Mixed() && !lockedByOtherRun && !isOtherRepair
+}
+
 type backupOptions struct {
 	planID, plan, until string
 	yes                 bool
@@ -33,121 +110,67 @@ func (o *backupOptions) add(a *app, cmd *cobra.Command) {
 	a.StoreFlags(f)
 }
 
-// undoneUntil has the last line of undo --until.
+// undoneUntil has the last line of undo --until. The operator takes all stores through one step
+// before the next.
 var undoneUntil = map[backup.UndoStep]string{
 	backup.UndoCheck:   "Checked; nothing was written. When all stores are, use --until fence.",
 	backup.UndoFence:   "Fenced: TiKV cannot start. When all stores are, use --until restore.",
 	backup.UndoRestore: "Restored, and still fenced. When all stores are, leave --until out.",
 }
 
-func (a *app) undoCmd() *cobra.Command {
-	return a.backupCmd("undo", "Undo this repair?", backup.UndoAll, preview.UndoEnd)
-}
-
-func (a *app) discardCmd() *cobra.Command {
-	return a.backupCmd("discard", "Delete this backup for good?", backup.DiscardAll,
-		preview.DiscardEnd)
-}
-
-// backupCmd returns the command undo or discard. run does its work on all directories, after the
-// operator has answered question. describe makes the document of the result.
-func (a *app) backupCmd(name, question string,
-	run func(context.Context, []ask.Store, backup.Options) ([]*backup.Backup, error),
-	describe func([]preview.Undone) *console.Doc) *cobra.Command {
-	var o backupOptions
-	cmd := console.Command(name, func(cmd *cobra.Command, args []string) (err error) {
-		// OneStore refuses flags such as --raft-dir if they would apply to several stores of a
-		// host.
-		if err := a.OneStore(args); err != nil {
-			return err
-		}
-		bo := backup.Options{RepairID: o.planID, Spell: a.Spell,
-			Until: backup.UndoStep(o.until)}
-		if o.until != "" && undoneUntil[bo.Until] == "" {
-			return console.Usagef("--until is check, fence or restore, not %q", o.until)
-		}
-		// Let the command reach the other directories that a backup names. An entire deployment
-		// needs none of them: each node is given, or left out on purpose.
-		if a.deployed == nil || !a.deployed.entireCluster {
-			bo.Reach = func(places []string) []ask.Store {
-				return a.AtAll(a.TryReach(places))
-			}
-			bo.Others = func(recorded []string) []ask.Store {
-				return a.reachOtherStores(args, recorded)
-			}
-		}
-		bo.Confirm = func(chosen []*backup.Backup) (bool, error) {
-			a.sayChosen(chosen)
-			return a.Ask(question, o.yes)
-		}
-		if o.plan != "" && o.planID != "" {
-			return console.Usagef("--plan and --plan-id exclude each other")
-		} else if o.plan != "" {
-			if bo.Plan, err = a.readPlanFile(o.plan); err != nil {
-				return err
-			}
-		}
-		stores, err := a.reachOnce(args)
-		if err != nil {
-			return err
-		}
-		if name == "discard" {
-			// Refuse to discard the backups of a mixed repair: it needs them, to be finished or
-			// undone. The backup of another repair may be discarded, to make room. If another run
-			// has locked a store (Busy), that lock refuses instead.
-			s := a.StateOnAllHosts(cmd.Context(), stores)
-			isOtherRepair := o.planID != "" && o.planID != s.RepairID
-			if s.Mixed() && len(s.Busy) == 0 && !isOtherRepair {
-				return s.Refusal(name)
-			}
-		}
-		dirs := a.AtAll(stores)
-		var result finishedBackups
-		if result.Stores, err = run(cmd.Context(), dirs, bo); err != nil {
-			return err
-		}
-		var all []preview.Undone
-		for i, b := range result.Stores {
-			all = append(all, preview.Undone{Dir: dirs[i].Dir(), Backup: b})
-		}
-		// An undo that --until has stopped says only how far it has come. A finished undo adds the
-		// state of the cluster.
-		d := describe(all)
-		anyChanged := slices.ContainsFunc(all, func(u preview.Undone) bool { return !u.Unchanged })
-		if o.until != "" && anyChanged {
-			d = new(console.Doc)
-			d.Line("%s", undoneUntil[bo.Until])
-		} else if name == "undo" {
-			s := a.deployed.adviseOnHold(a.StateOnAllHosts(cmd.Context(), stores))
-			for _, b := range result.Stores {
-				b.SetNext(s.Next)
-			}
-			addState(d, s)
-		}
-		if len(dirs) == 1 {
-			return a.OutputDoc(result.Stores[0], d)
-		}
-		return a.OutputDoc(result, d)
-	})
-	o.add(a, cmd)
-	return cmd
-}
-
-// reachOtherStores connects to the stores of a repair, also those that the operator has not named.
-// given are the arguments of the command, and places the directories that the backup has recorded.
-// A store that cannot be reached causes a warning, and is not returned.
-func (a *app) reachOtherStores(given, places []string) []ask.Store {
-	// If the arguments are nodes of a deployment, use its directories. The recorded ones may be out
-	// of date.
-	if t := a.deployed; t != nil && len(t.namedByArgs) == len(given) {
-		known := t.Nodes.Of(deploy.TiKV).Dirs()
-		// If the deployment still has all recorded places, keep to these: its other stores were no
-		// part of the repair. Otherwise take all stores that are not left out.
-		allRecordedKnown := len(places) > 0 &&
-			!slices.ContainsFunc(places, func(p string) bool { return !slices.Contains(known, p) })
-		places = slices.DeleteFunc(t.remaining(deploy.TiKV).Dirs(),
-			func(dir string) bool { return allRecordedKnown && !slices.Contains(places, dir) })
+// resolveBackupFlags checks the flags, and turns them into options. The operator has to answer
+// question before anything changes.
+func (a *app) resolveBackupFlags(args []string, flags backupOptions,
+	question string) (backup.Options, error) {
+	o := backup.Options{RepairID: flags.planID, Spell: a.Spell, Until: backup.UndoStep(flags.until)}
+	if flags.until != "" && undoneUntil[o.Until] == "" {
+		return o, console.Usagef("--until is check, fence or restore, not %q", flags.until)
 	}
+	if flags.plan != "" && flags.planID != "" {
+		return o, console.Usagef("--plan and --plan-id exclude each other")
+	}
+	if flags.plan != "" {
+		p, err := a.readPlanFile(flags.plan)
+		if err != nil {
+			return o, err
+		}
+		o.Plan = p
+	}
+	// Let the command reach the other directories that a backup names. An entire deployment needs
+	// none of them: each node is given, or left out on purpose.
+	if a.deployed == nil || !a.deployed.entireCluster {
+		o.Reach = func(pdDirs []string) []ask.Store { return a.AtAll(a.TryReach(pdDirs)) }
+		o.Others = func(storeDirs []string) []ask.Store {
+			return a.reachOrWarn(a.currentStoreDirs(args, storeDirs))
+		}
+	}
+	o.Confirm = func(chosen []*backup.Backup) (bool, error) {
+		a.sayChosen(chosen)
+		return a.Ask(question, flags.yes)
+	}
+	return o, nil
+}
+
+// currentStoreDirs returns the directories of all stores of a repair. Those that the backup has
+// recorded may be out of date, so it prefers those of a deployment.
+func (a *app) currentStoreDirs(args, recorded []string) []string {
+	t := a.deployed
+	argsAreNodes := t != nil && len(t.namedByArgs) == len(args)
+	if !argsAreNodes {
+		return recorded
+	}
+	known, remaining := t.Nodes.Of(deploy.TiKV).Dirs(), t.remaining(deploy.TiKV).Dirs()
+	isOutOfDate := func(dir string) bool { return !slices.Contains(known, dir) }
+	if len(recorded) == 0 || slices.ContainsFunc(recorded, isOutOfDate) {
+		return remaining
+	}
+	// The record is up to date, so the stores that it lacks were no part of the repair.
+	return slices.DeleteFunc(remaining,
+		func(dir string) bool { return !slices.Contains(recorded, dir) })
+}
+
+// reachOrWarn returns the stores that it can connect to, and warns of the others.
+func (a *app) reachOrWarn(places []string) []ask.Store {
 	return a.AtAll(slices.DeleteFunc(a.TryReach(places), func(s console.Store) bool {
 		if s.Err != nil {
 			a.Warn("%v", s.Err)
@@ -186,6 +209,21 @@ func (a *app) sayChosen(chosen []*backup.Backup) {
 			strings.Join(slices.Compact(states), " or "), text.Plural(files, "file", "files"),
 			console.Bytes(uint64(bytes)), where)
 	}
+}
+
+func pairWithDirs(backups []*backup.Backup, dirs []ask.Store) (results []preview.Undone) {
+	for i, b := range backups {
+		results = append(results, preview.Undone{Dir: dirs[i].Dir(), Backup: b})
+	}
+	return results
+}
+
+// outputBackups prints d or, with --json, the backups.
+func (a *app) outputBackups(backups []*backup.Backup, dirs []ask.Store, d *console.Doc) error {
+	if len(dirs) == 1 {
+		return a.OutputDoc(backups[0], d)
+	}
+	return a.OutputDoc(finishedBackups{Stores: backups}, d)
 }
 
 // finishedBackups is the JSON form of the result of undo and discard for several stores.

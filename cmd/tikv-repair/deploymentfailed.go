@@ -56,7 +56,7 @@ func (t *deployed) leaveOutFailed(failed *console.List) (hosts []string) {
 // three ways to find the node of an id, and tries them in this order:
 //   - PD knows the address of the store.
 //   - The data directory of a node has that id.
-//   - The numbers match. For example, two ids are still without a node, and exactly two nodes are
+//   - The counts match. For example, two ids are still without a node, and exactly two nodes are
 //     empty or unreachable.
 //
 // A wrong guess does no harm: the planner refuses if the regions list a store that is neither given
@@ -81,7 +81,7 @@ func (a *app) leaveOutFailedIDs(cmd *cobra.Command) {
 	}
 	var lost deploy.Nodes
 	var found []uint64
-	// take notes that nodes are the lost store id, if that id is still wanted.
+	// take assigns nodes to a lost store, unless its id is no longer in ids.
 	take := func(id uint64, nodes ...deploy.Node) {
 		if i := slices.Index(ids, id); i >= 0 && len(nodes) > 0 {
 			ids = slices.Delete(ids, i, i+1)
@@ -117,7 +117,7 @@ func (a *app) leaveOutFailedIDs(cmd *cobra.Command) {
 		for _, n := range rest {
 			take(seen[n].Store, n)
 		}
-		// Third way: by their number.
+		// Third way: by their count.
 		gone := rest.Where(func(n deploy.Node) bool { return seen[n].Gone })
 		if len(gone) == len(ids) {
 			lost, found = append(lost, gone...), append(found, ids...)

@@ -3,22 +3,16 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/ask"
-	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/remote"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // This file decides which nodes of --tiup or --kube a command leaves out, before the command runs.
@@ -26,94 +20,116 @@ import (
 //   - silent: its host does not answer.
 //   - refusing: its host answers, but refuses the login. The host is alive, so the tool never
 //     suggests giving it up. remote.Unreachable is true for silent and for refusing hosts.
-//   - empty: its directory has no data. The disk may just not be mounted.
-//   - gone: silent or empty. The node may come back.
+//   - gone: silent, or its directory is empty. The node may come back.
 //   - lost: the operator has given it up, now or at the last repair.
 //   - left out: this run does not use it, for any reason. All other nodes are the remaining ones.
 
-// reachNodes connects to nodes, and leaves out those that are lost or no part of the cluster. If
-// any other of them cannot be reached, it fails. There are two exceptions: status goes on without
-// such nodes, and check does so for those that leaveOutGone accepts.
-//
-// lostHosts are the hosts that --failed-stores names.
-func (a *app) reachNodes(cmd *cobra.Command, nodes deploy.Nodes, lostHosts []string) error {
+// reachNodes connects to nodes, and leaves out those that are lost or no part of the cluster. It
+// fails if the command needs a node that cannot be reached. failedHosts are the hosts that
+// --failed-stores names.
+func (a *app) reachNodes(cmd *cobra.Command, nodes deploy.Nodes, failedHosts []string) error {
 	t := a.deployed
-	// Leave out the nodes that are known to be lost, or to be no part of the cluster.
-	t.leaveOutAsHoldDid(cmd)
-	a.leaveOutLostEarlier(cmd, nodes.Without(t.leftOut))
-	if t.entireCluster || t.stopsServers() { // a hold must know whether any other store is left
+	t.leaveOutAsHoldDid(cmd) // a repair in progress has recorded the nodes that it leaves out
+	a.connectAndLeaveOutLost(cmd, nodes.Without(t.leftOut))
+	// Find the nodes of the store ids in --failed-stores. A hold needs that even if the arguments
+	// name the stores: it must know whether they are all the stores that remain.
+	if t.entireCluster || t.stopsServers() {
 		a.leaveOutFailedIDs(cmd)
 	}
 	if t.entireCluster {
 		a.leaveOutUnusedByScaling(cmd.Context())
 	}
-	// leaveOutLostEarlier has tried to connect to the nodes in t.tried. Collect the errors.
-	failure := map[deploy.Node]error{}
-	for i, s := range a.TryReach(t.tried.Dirs()) {
-		failure[t.tried[i]] = s.Err
-	}
-	isUnreached := func(n deploy.Node) bool { return remote.Unreachable(failure[n]) }
-	// If a host is lost, leave out its members of PD and its clients too, unless the arguments name
-	// them (t.namedByArgs).
-	isLostHost := func(host string) bool {
-		onHost := func(n deploy.Node) bool { return n.Host == host }
-		tried := t.tried.Where(onHost)
-		if len(tried.Where(isUnreached)) < len(tried) {
-			return false // a node on it was reached, so at most a disk is lost
-		}
-		if slices.Contains(lostHosts, host) {
-			return true
-		}
-		// --without alone does not say that a store is lost.
-		lostStores := t.leftOut.Without(t.namedByWithout).Of(deploy.TiKV).Where(onHost)
-		return len(tried) > 0 && len(lostStores) > 0
-	}
-	onLostHosts := t.Nodes.Without(t.namedByArgs).Where(func(n deploy.Node) bool {
-		return n.Role != deploy.TiKV && isLostHost(n.Host)
-	})
-	t.leaveOut(onLostHosts, "the stores of the host are lost")
+
+	failure := a.collectConnectErrors()
+	t.leaveOutRestOfLostHosts(failedHosts, failure)
 	isPlainCheck := cmd.Name() == "check" && !isSet(cmd, "checksums") && !cmd.Flag("for").Changed
-	if isPlainCheck && t.entireCluster {
+	if isPlainCheck && t.entireCluster { // it goes on, to suggest a repair of the other nodes
 		a.leaveOutGone(cmd.Context(), failure)
 	}
 	if cmd.Name() == "status" { // it shows the nodes that answer, and names the others
 		return nil
 	}
-	// Each node that is still needed must have answered.
-	nodes = nodes.Without(t.leftOut)
-	unreached := nodes.Where(isUnreached)
-	errs := groupByCause(unreached, failure)
-	if len(errs) > 1 {
-		// Return only the first cause. Print the others here, each with its own next step.
-		for _, err := range errs[1:] {
-			a.PrintError(err)
-		}
-		errs = errs[:1]
+	return a.requireReached(cmd, nodes.Without(t.leftOut), failure)
+}
+
+// connectErrors has the result of connecting to each node; nil for success.
+type connectErrors map[deploy.Node]error
+
+func (e connectErrors) isUnreached(n deploy.Node) bool { return remote.Unreachable(e[n]) }
+func (e connectErrors) isRefusing(n deploy.Node) bool  { return remote.Refused(e[n]) }
+
+// collectConnectErrors returns the results for the nodes that the run has tried to reach. It opens
+// no new connection, because TryReach remembers each attempt.
+func (a *app) collectConnectErrors() connectErrors {
+	tried, failure := a.deployed.tried, connectErrors{}
+	for i, s := range a.TryReach(tried.Dirs()) {
+		failure[tried[i]] = s.Err
 	}
-	for _, n := range nodes.Without(unreached) {
-		errs = append(errs, failure[n])
+	return failure
+}
+
+// leaveOutRestOfLostHosts leaves out the members of PD and the clients on lost hosts, unless the
+// arguments name them.
+func (t *deployed) leaveOutRestOfLostHosts(failedHosts []string, failure connectErrors) {
+	rest := t.Nodes.Without(t.namedByArgs).Where(func(n deploy.Node) bool {
+		return n.Role != deploy.TiKV && t.isLostHost(n.Host, failedHosts, failure)
+	})
+	t.leaveOut(rest, "the stores of the host are lost")
+}
+
+// isLostHost tells whether an entire host is lost, and not just one of its disks.
+func (t *deployed) isLostHost(host string, failedHosts []string, failure connectErrors) bool {
+	onHost := func(n deploy.Node) bool { return n.Host == host }
+	wasReached := func(n deploy.Node) bool { return !failure.isUnreached(n) }
+	tried := t.tried.Where(onHost)
+	switch {
+	case slices.ContainsFunc(tried, wasReached):
+		return false
+	case slices.Contains(failedHosts, host): // the operator says so
+		return true
+	case len(tried) == 0: // nothing is known of the host
+		return false
 	}
-	err := a.FirstError(errs)
+	// The host cannot be reached, so it is lost if one of its stores is. --without alone does not
+	// say that a store is lost.
+	lostStores := t.leftOut.Without(t.namedByWithout).Of(deploy.TiKV)
+	return slices.ContainsFunc(lostStores, onHost)
+}
+
+// requireReached fails unless the run has connected to all needed nodes.
+func (a *app) requireReached(cmd *cobra.Command, needed deploy.Nodes, failure connectErrors) error {
+	err := a.reportConnectErrors(needed, failure)
+	unreached := needed.Where(failure.isUnreached)
+	silent := unreached.Without(unreached.Where(failure.isRefusing))
 	// Suggest declaring the silent nodes lost. But if no node at all was reached, ssh is more
 	// likely at fault.
-	silent := unreached.Where(func(n deploy.Node) bool { return !remote.Refused(failure[n]) })
-	if len(silent) == 0 || len(unreached) == len(nodes) {
+	if len(silent) == 0 || len(unreached) == len(needed) {
 		return err
 	}
 	return a.adviseLost(cmd, err, silent)
 }
 
-// sayLeftOut names the nodes that the run leaves out.
-func (a *app) sayLeftOut() {
-	for _, why := range a.deployed.leftOutLines {
-		a.Say("left out: %s", why)
+// reportConnectErrors returns the first error of nodes, and prints the others. Unreached hosts come
+// first.
+func (a *app) reportConnectErrors(nodes deploy.Nodes, failure connectErrors) error {
+	unreached := nodes.Where(failure.isUnreached)
+	var errs []error
+	if causes := groupByCause(unreached, failure); len(causes) > 0 {
+		errs = append(errs, causes[0])
+		for _, err := range causes[1:] {
+			a.PrintError(err) // each with its own next step
+		}
 	}
+	for _, n := range nodes.Without(unreached) {
+		errs = append(errs, failure[n])
+	}
+	return a.FirstError(errs)
 }
 
 // groupByCause returns one error for the hosts that are silent, and then one for each reason for
 // which hosts refuse the login.
-func groupByCause(unreached deploy.Nodes, failure map[deploy.Node]error) (errs []error) {
-	refusing := unreached.Where(func(n deploy.Node) bool { return remote.Refused(failure[n]) })
+func groupByCause(unreached deploy.Nodes, failure connectErrors) (errs []error) {
+	refusing := unreached.Where(failure.isRefusing)
 	if silent := unreached.Without(refusing); len(silent) > 0 {
 		errs = append(errs, withOtherHosts(failure[silent[0]], "No answer from %s, either", silent))
 	}
@@ -128,97 +144,6 @@ func groupByCause(unreached deploy.Nodes, failure map[deploy.Node]error) (errs [
 	return errs
 }
 
-// leaveOutGone lets check go on without the nodes that are gone, so that it can suggest a repair of
-// the others. It does nothing if no store would remain. failure has each node's connection error.
-//
-// This does not make the nodes lost. For any later command, the operator has to name them.
-func (a *app) leaveOutGone(ctx context.Context, failure map[deploy.Node]error) {
-	t := a.deployed
-	nodes := t.tried.Without(t.leftOut)
-	probed := a.probe(ctx, nodes, onlyListDirs)
-	if t.stopsServers() {
-		// On Kubernetes, if PD has lost its majority, members without usable data count as empty.
-		// Otherwise check would print manual steps for them, which people cannot type there.
-		withoutData, _ := a.findLostMajority(ctx)
-		for _, n := range withoutData {
-			probed[n] = probeResult{Empty: true, Gone: true}
-		}
-	}
-	gone := nodes.Where(func(n deploy.Node) bool { return probed[n].Gone && !probed[n].Refuses })
-	if len(gone) == 0 || len(nodes.Without(gone).Of(deploy.TiKV)) == 0 {
-		return
-	}
-	// Describe the nodes in t.gone, from which check builds its advice and its exit status.
-	silent := gone.Where(func(n deploy.Node) bool { return !probed[n].Empty })
-	known := a.readPDSummary(ctx).Stores
-	stores := currentStores(gone, known)
-	t.gone = look.Gone{Members: len(gone.Of(deploy.PD)), Class: base.ErrNotStore}
-	if len(silent) > 0 {
-		t.gone.Class = base.ErrIO
-		if failure[silent[0]] != nil {
-			a.PrintError(groupByCause(silent, failure)[0])
-		}
-		silent = append(silent, a.findSilentClients(silent)...)
-	}
-	// If all remaining stores of a host are silent, the advice names the host instead of the
-	// stores. --failed-stores HOST then also leaves out its members of PD and its clients.
-	var lostHosts []string
-	for _, n := range stores {
-		m := look.MissingStore{Address: addressIn(known, n), Node: n.ID(), Why: look.NoData}
-		if slices.Contains(silent, n) {
-			m.Why = look.NoAnswer
-			if len(t.remaining(deploy.TiKV).Named(n.Host).Without(stores.Among(silent))) == 0 {
-				m.Host, lostHosts = n.Host, append(lostHosts, n.Host)
-			}
-		}
-		t.gone.Stores = append(t.gone.Stores, m)
-	}
-	// --failed-stores is only for stores. The advice names the other nodes in --without, unless
-	// they are on one of the lostHosts. For resume, it does not name the empty members of PD that
-	// were reached: resume may need one of them for a new PD.
-	others := slices.Concat(gone, silent.Without(gone)).Without(stores)
-	t.gone.Others = others.IDs()
-	others = others.Where(func(n deploy.Node) bool { return !slices.Contains(lostHosts, n.Host) })
-	t.gone.Without = t.names(others)
-	t.gone.WithoutAtResume = t.names(others.Where(
-		func(n deploy.Node) bool { return n.Role != deploy.PD || failure[n] != nil }))
-	// t.omittedFromAdvice keeps these nodes out of the --without that every suggested command gets.
-	outAsSilent := t.leaveOut(silent, look.NoAnswer)
-	outAsEmpty := t.leaveOut(gone, look.NoData)
-	t.omittedFromAdvice = slices.Concat(t.omittedFromAdvice, outAsSilent, outAsEmpty)
-}
-
-// findSilentClients returns the clients, such as TiDB, whose hosts are silent. The advice must
-// leave them out, because resume could not stop them.
-//
-// silent are the silent nodes of TiKV and PD. A client on one of their hosts needs no test. If the
-// run has not tried the host of a client yet, findSilentClients tries it now.
-func (a *app) findSilentClients(silent deploy.Nodes) deploy.Nodes {
-	t := a.deployed
-	onHostOf := func(nodes deploy.Nodes) func(deploy.Node) bool {
-		return func(n deploy.Node) bool { return len(nodes.Named(n.Host)) > 0 }
-	}
-	all := t.remaining(deploy.Clients...)
-	found, apart := all.Where(onHostOf(silent)), all.Without(all.Where(onHostOf(t.tried)))
-	for i, s := range a.TryReach(apart.Dirs()) {
-		if remote.Unreachable(s.Err) && !remote.Refused(s.Err) {
-			found = append(found, apart[i])
-		}
-	}
-	return found
-}
-
-// currentStores returns the nodes that PD knows as stores, and not as tombstones. A deployment may
-// still list a node after a scale-in. known are the stores of PD. If there are none, PD could not
-// tell, and all nodes of TiKV are returned.
-func currentStores(nodes deploy.Nodes, known []pdstate.Store) deploy.Nodes {
-	return nodes.Of(deploy.TiKV).Where(func(n deploy.Node) bool {
-		return len(known) == 0 || slices.ContainsFunc(known, func(s pdstate.Store) bool {
-			return n.IsStore(s) && s.State != pdstate.StoreTombstone
-		})
-	})
-}
-
 // withOtherHosts adds the hosts of some nodes to the error of the first one. format has one %s.
 func withOtherHosts(first error, format string, nodes deploy.Nodes) error {
 	var others []string
@@ -231,64 +156,6 @@ func withOtherHosts(first error, format string, nodes deploy.Nodes) error {
 		return first
 	}
 	return fmt.Errorf("%w. %s", first, fmt.Sprintf(format, strings.Join(others, ", ")))
-}
-
-// adviseLost returns err with advice about the nodes that are gone: how to bring them back, and
-// which flags declare them lost. silent are the nodes that the caller has found silent.
-//
-// It returns err unchanged if no node is silent and no store is gone. It also does so if all nodes
-// are gone, because no node would remain for the command.
-func (a *app) adviseLost(cmd *cobra.Command, err error, silent deploy.Nodes) error {
-	t := a.deployed
-	nodes := t.tried.Without(t.leftOut)
-	probed := a.probe(cmd.Context(), nodes, onlyListDirs)
-	gone := nodes.Where(func(n deploy.Node) bool { return probed[n].Gone && !probed[n].Refuses })
-	if len(silent)+len(gone.Of(deploy.TiKV)) == 0 || len(gone) == len(nodes) {
-		return err
-	}
-	// First advise how to bring the nodes back, and only then how to give them up.
-	next := base.Advice(err)
-	if empty := gone.Without(silent); len(silent) == 0 {
-		next = advice.Say("mount the disks of %s", strings.Join(empty.IDs(), ", "))
-	} else if len(empty) > 0 {
-		next = advice.Say("%s; mount the disks of %s", next, strings.Join(empty.IDs(), ", "))
-	}
-	if t.lastRepair.Undone && len(gone.Among(t.nodesLostAt(t.lastRepair))) > 0 {
-		next = advice.Say("%s; %s is undone, so no node counts as lost", next, t.lastRepair.ID)
-	}
-	ids := func(nodes deploy.Nodes) string { return strings.Join(nodes.IDs(), ",") }
-	flags := advice.Say("`--without %s`", ids(gone))
-	kv := currentStores(gone, a.readPDSummary(cmd.Context()).Stores)
-	if len(kv) > 0 && cmd.Flag("failed-stores") != nil {
-		flags = advice.Say("`--failed-stores %s`", ids(kv))
-		if rest := gone.Without(kv); len(rest) > 0 {
-			flags = advice.Say("`--failed-stores %s --without %s`", ids(kv), ids(rest))
-		}
-	}
-	return advise(err,
-		advice.Say("%s; only if their disks are lost for ever, add: %s", next, flags))
-}
-
-// leaveOut takes nodes out of the run, and records why. It returns those that were not out before.
-func (t *deployed) leaveOut(nodes deploy.Nodes, why string) deploy.Nodes {
-	nodes = t.Nodes.Among(nodes).Without(t.leftOut)
-	t.leftOut = append(t.leftOut, nodes...)
-	if len(nodes) > 0 {
-		t.leftOutLines = append(t.leftOutLines, strings.Join(t.names(nodes), ", ")+" ("+why+")")
-	}
-	return nodes
-}
-
-// names returns a value of --without for some nodes: the host, if all of its nodes are among them.
-func (t *deployed) names(nodes deploy.Nodes) (names []string) {
-	for _, n := range nodes {
-		if len(t.Nodes.Named(n.Host).Without(nodes)) == 0 {
-			names = append(names, n.Host)
-		} else {
-			names = append(names, n.ID())
-		}
-	}
-	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
 // leaveOutUnusedByScaling leaves out two kinds of nodes that the deployment lists, but that have no
@@ -318,60 +185,31 @@ func (a *app) leaveOutUnusedByScaling(ctx context.Context) {
 	t.omittedFromAdvice = append(t.omittedFromAdvice, out...)
 }
 
-// probeResult is what probe has found in the data directory of a node.
-type probeResult struct {
-	Empty bool // it has no data of TiKV or PD
-	// Gone is true if the directory is empty, or cannot be reached. That includes a refused login,
-	// so callers also look at Refuses.
-	Gone bool
-	// Refuses: its host answers, and refuses the login. Only the operator can call it lost.
-	Refuses bool
-	// Store is the id of a stopped store; 0: unknown. Runs: TiKV has locked the store.
-	Store uint64
-	Runs  bool
-	// ReplicasOf is the cluster of a stopped store that has region records; else 0.
-	ReplicasOf uint64
+// leaveOut takes nodes out of the run, and records why. It returns those that were not out before.
+func (t *deployed) leaveOut(nodes deploy.Nodes, why string) deploy.Nodes {
+	nodes = t.Nodes.Among(nodes).Without(t.leftOut)
+	t.leftOut = append(t.leftOut, nodes...)
+	if len(nodes) > 0 {
+		t.leftOutLines = append(t.leftOutLines, strings.Join(t.names(nodes), ", ")+" ("+why+")")
+	}
+	return nodes
 }
 
-var askProbe = ask.New("deploy/sight",
-	func(j look.Job, _ context.Context, identify bool) (s probeResult, _ error) {
-		names, err := j.FS.List(j.Dir)
-		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return s, base.IO("list", j.Dir, err)
-		}
-		s.Empty = !slices.ContainsFunc(names,
-			func(name string) bool { return name == "db" || name == "tablets" || name == "member" })
-		if s.Empty || !identify {
-			return s, nil
-		}
-		o := j.ReadOptions().PastDamage()
-		o.NoRaft, o.NoRegions = true, true
-		store, err := scan.Open(j.StoreFS(j.Dir), j.Dir, o)
-		if err != nil {
-			s.Runs = errors.Is(err, base.ErrInUse) && !errors.Is(err, base.ErrOtherRun)
-			return s, nil
-		}
-		s.Store = store.Ident.StoreID
-		regionsErr := store.ReadRegions()
-		if regionsErr == nil && len(store.Regions) > 0 {
-			s.ReplicasOf = store.Ident.ClusterID
-		}
-		return s, store.Close()
-	})
-
-// The values for the argument identify of probe.
-const onlyListDirs, openStores = false, true
-
-// probe looks into the data directories of nodes. If identify is set, it also opens each store, for
-// Store, Runs and ReplicasOf.
-func (a *app) probe(ctx context.Context, nodes deploy.Nodes,
-	identify bool) map[deploy.Node]probeResult {
-	seen := map[deploy.Node]probeResult{}
-	for i, o := range askProbe.Try(ctx, a.AtAll(a.TryReach(nodes.Dirs())), identify) {
-		o.Answer.Empty = o.Answer.Empty || errors.Is(o.Err, deploy.ErrNoVolume)
-		o.Answer.Gone = o.Answer.Empty || remote.Unreachable(o.Err)
-		o.Answer.Refuses = remote.Refused(o.Err)
-		seen[nodes[i]] = o.Answer
+// sayLeftOut names the nodes that the run leaves out.
+func (a *app) sayLeftOut() {
+	for _, why := range a.deployed.leftOutLines {
+		a.Say("left out: %s", why)
 	}
-	return seen
+}
+
+// names returns a value of --without for some nodes: the host, if all of its nodes are among them.
+func (t *deployed) names(nodes deploy.Nodes) (names []string) {
+	for _, n := range nodes {
+		if len(t.Nodes.Named(n.Host).Without(nodes)) == 0 {
+			names = append(names, n.Host)
+		} else {
+			names = append(names, n.ID())
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(names)))
 }

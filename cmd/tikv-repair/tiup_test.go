@@ -236,7 +236,8 @@ func TestTiupShortensSuggestions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	run := deployed{Topology: deploy.Topology{Nodes: c.Nodes}, leftOut: c.Nodes.Named("h2", "h3")}
+	run := deployed{Topology: deploy.Topology{Nodes: c.Nodes}}
+	run.leftOut = c.Nodes.Named("h2", "h3")
 	both := []string{"tidb@h1:/store0", "tidb@h1:/store1"}
 	for want, text := range map[string]advice.Text{
 		"recover -n":               advice.Say("`recover --pd %D -n %D`", "tidb@h1:/pd", both),

@@ -1,0 +1,191 @@
+package main
+
+import (
+	"context"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/cmd/look"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/resume"
+)
+
+// launch is a resume under --tiup or --kube. It also stops the clients, and starts PD, TiKV and
+// TiDB. resume.Run decides when, and calls the functions of newLauncher.
+//
+// The deployment's methods Start, Restart, StopClients and Finish do nothing by themselves. Each
+// returns a deploy.Change, which the preview can show, and whose Run carries it out.
+type launch struct {
+	*app
+	pd *deployedPD
+	// stores and tidb are the nodes to start, and clients those to stop first. tidb and clients
+	// are empty for a part of the cluster.
+	stores, tidb, clients deploy.Nodes
+	// confirmed is set when the operator has answered yes, or --yes has.
+	confirmed bool
+	// tidbErr is the error of the last start of TiDB.
+	tidbErr error
+}
+
+func (a *app) newLaunch(ctx context.Context) *launch {
+	t := a.deployed
+	l := &launch{app: a, pd: a.newDeployedPD(ctx), stores: t.argNodes.Of(deploy.TiKV)}
+	if t.entireCluster {
+		l.tidb = t.clientsToStart(deploy.EarlyClients...) // TiDB, and the Pump that it may need
+		l.clients = t.remaining(deploy.Clients...)
+	}
+	return l
+}
+
+// run calls resume.Run, and lets it stop and start the servers. yes is --yes.
+func (l *launch) run(ctx context.Context, o resume.Options, yes bool) (*resume.Result, error) {
+	o.Dirs, o.Launcher, o.Preview = l.stores.Dirs(), l.newLauncher(ctx), l.showPreview
+	o.Confirm = func() (_ bool, err error) {
+		l.confirmed, err = l.Ask("Bring "+l.deployed.Name+" back to service?", yes)
+		return l.confirmed, err
+	}
+	return resume.Run(ctx, l.FS, o)
+}
+
+// newLauncher returns the functions with which resume.Run stops and starts the servers.
+func (l *launch) newLauncher(ctx context.Context) *resume.Launcher {
+	t, state := l.deployed, l.deployed.State()
+	launcher := &resume.Launcher{
+		// Facts about the deployment.
+		Stores:    len(t.Nodes.Of(deploy.TiKV)),
+		Clients:   l.clients.IDs(),
+		Holds:     state.Holds,
+		PDStarted: state.HasStarted(deploy.PD),
+		Kept:      state.Resume, // the progress that an earlier resume has saved with Keep
+
+		// Callbacks. TiKV starts the stores; PD and TiDB, below, start their servers likewise.
+		Stopped:     l.pd.readStoppedMembers,
+		Choose:      l.pd.choose,
+		HasMoved:    t.HasMoved,
+		StopClients: l.stopClients,
+		TiKV:        t.Start(l.stores).Run,
+	}
+	launcher.Keep = func(state []byte) error { // a step that is done counts after Ctrl-C, too
+		return t.KeepResume(context.WithoutCancel(ctx), state)
+	}
+	launcher.PD = func(ctx context.Context) error {
+		if launcher.PDStarted {
+			return nil
+		}
+		return l.prepareAndStartPD(ctx)
+	}
+	if len(l.tidb) > 0 {
+		launcher.TiDB = func(ctx context.Context) error {
+			// Restart, because TiDB may run already, with state from before the repair.
+			l.tidbErr = t.Restart(l.tidb).Run(ctx)
+			return l.tidbErr
+		}
+	}
+	return launcher
+}
+
+func (l *launch) stopClients(ctx context.Context) error {
+	err := l.deployed.StopClients(l.clients).Run(ctx)
+	if err == nil || ctx.Err() != nil {
+		return err
+	}
+	return advise(err, advice.Say("TiKV must not start while clients run. Make this line "+
+		"work; only if a host is off, add: `--without HOST`"))
+}
+
+func (l *launch) prepareAndStartPD(ctx context.Context) error {
+	// On Kubernetes, lost servers would start with the others. Offer to delete their volumes.
+	if err := l.pd.giveUp(ctx); err != nil {
+		return err
+	}
+	// If PD needs a revival, make one member its only one.
+	if err := l.pd.revive(ctx); err != nil {
+		return err
+	}
+	return l.startPD().Run(ctx)
+}
+
+// startPD returns the change that starts PD and its microservices. The remaining members can
+// change while resume reads their directories, so each call lists them anew.
+func (l *launch) startPD() deploy.Change {
+	return l.deployed.Start(l.deployed.remaining(deploy.OfPD...))
+}
+
+// finalChange returns the change that hands the servers back to the deployment. It is empty while a
+// held client has to wait for people. The late clients, such as TiFlash and TiCDC, always wait:
+// they have state from before the repair. TiDB waits if steps has one of KindCounters, in which
+// people raise TiDB's counters before applications connect.
+func (l *launch) finalChange(steps []restart.Step) deploy.Change {
+	t := l.deployed
+	waiting := t.clientsToStart(deploy.LateClients...)
+	if restart.Has(steps, restart.KindCounters) {
+		waiting = append(waiting, l.tidb...)
+	}
+	if len(waiting.Among(t.State().Held)) > 0 {
+		return deploy.Change{}
+	}
+	return t.Finish(slices.Concat(t.remaining(deploy.Servers...), l.tidb))
+}
+
+// showPreview shows the steps of resume, and the changes of the deployment among them.
+func (l *launch) showPreview(steps []restart.Step) {
+	t, d := l.deployed, look.ResumeDoc(steps)
+	defer l.ShowDoc(d)
+	startTiDB := t.Restart(l.tidb)
+	if restart.Has(steps, restart.KindCounters) && len(l.tidb) > 0 {
+		startTiDB = deploy.Change{}
+		byHand := t.startByHand("", t.Start(l.tidb))
+		d.Line("you start TiDB yourself: %s", byHand.Commands[0])
+	}
+	const title = "resume makes these changes, each at its moment:"
+	switch {
+	case restart.Has(steps, restart.KindStart):
+		addChanges(d.Section(title), t.StopClients(l.clients), l.startPD(), t.Start(l.stores),
+			startTiDB, l.finalChange(steps))
+	case restart.Has(steps, restart.KindStartClients):
+		addChanges(d.Section(title), l.startPD(), startTiDB, l.finalChange(steps))
+	}
+}
+
+// finish hands the servers back to the deployment. It adds the steps that people still have to do
+// to res.Left.
+func (l *launch) finish(ctx context.Context, res *resume.Result) {
+	t := l.deployed
+	if restart.Has(res.Steps, restart.KindCounters) && len(l.tidb) > 0 {
+		res.Left = slices.Insert(res.Left, 0, t.startByHand(
+			"Keep applications from connecting to TiDB, and start it", t.Start(l.tidb)))
+	}
+	// TiKV serves by now, so a failed change does not end resume at once. The operator gets its
+	// commands as a step, and the run fails at its end.
+	reportIfFailed := func(c deploy.Change, err error) {
+		if err == nil {
+			return
+		}
+		step := t.startByHand("Run this line again, without hosts that are lost", c)
+		step.Why = base.Reason(err)
+		res.Left = append(res.Left, step)
+		l.FailWith(&base.Error{Class: base.ErrPartial, Op: "resume", Err: err,
+			Advice: advice.Words("TiKV serves: do the steps that are left for you")})
+	}
+	reportIfFailed(t.Restart(l.tidb), l.tidbErr)
+	last := l.finalChange(res.Steps)
+	lastErr := last.Run(ctx)
+	reportIfFailed(last, lastErr)
+	if t.entireCluster {
+		res.Left = slices.Concat(res.Left, t.remainingClientSteps(),
+			t.LeftToDo(t.leftOut))
+	}
+	t.spellRequests(res)
+}
+
+// clientsToStart returns the remaining clients of these roles that may start. It skips a client
+// that a scale-out has not started yet (New). It also skips a client that a scale-in is removing
+// (Offline): a start would bring such a Pump or Drainer back. TiFlash is the exception, because it
+// has to run until PD has moved its replicas away.
+func (t *deployed) clientsToStart(roles ...deploy.Role) deploy.Nodes {
+	return t.remaining(roles...).Where(func(n deploy.Node) bool {
+		return !n.New && (!n.Offline || n.Role == deploy.TiFlash)
+	})
+}
