@@ -105,9 +105,10 @@ type checkRun struct {
 	deployment Nodes
 	// lastRepair says how far the last repair has come. inspectAll sets it.
 	lastRepair backup.State
-	// givenDirs are all directories of the command, which stores and pds divide by kind. App.check
+	// givenDirs are all directories of the command. storeDirs and pdDirs divide them by kind.
 	givenDirs, storeDirs, pdDirs []string
-	options                      checkArgs
+	// options say how each store is checked.
+	options checkArgs
 	// crossCheck has the problems between directories. checkTogether sets it.
 	crossCheck check.Together
 	// compareOptions say how replicas are compared. checkEach sets them when it has read PD.
@@ -212,6 +213,25 @@ func (c *checkRun) isCluster(release string) bool {
 	}
 	return false
 }
+
+// hasDeployment tells whether the stores come from --tiup or --kube.
+func (c *checkRun) hasDeployment() bool { return c.deployment.Stores != nil }
+
+// isPartOfDeployment tells whether the operator has named only some stores of a deployment.
+func (c *checkRun) isPartOfDeployment() bool { return len(c.deployment.Stores) > len(c.storeDirs) }
+
+// isNarrowCheck tells whether the run only verifies checksums, or only asks whether another release
+// of TiKV would start.
+func (c *checkRun) isNarrowCheck() bool { return c.options.Checksums || c.options.Release != "" }
+
+// hasUncheckedData tells whether a directory could not be checked, and is not just empty.
+func (c *checkRun) hasUncheckedData() bool { return len(c.Failed) > len(c.emptyDirs) }
+
+// awaitsResume tells whether the last repair is done, and the cluster waits for the command resume.
+func (c *checkRun) awaitsResume() bool { return c.lastRepair.Next.Suggests("resume") }
+
+// isSingleStore tells whether check got one directory, and has read a store there.
+func (c *checkRun) isSingleStore() bool { return len(c.givenDirs) == 1 && len(c.Stores) == 1 }
 
 // inspectAll fills in the result of a check. It fails only if it is interrupted.
 func (a *App) inspectAll(ctx context.Context, c *checkRun) error {

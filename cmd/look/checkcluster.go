@@ -2,7 +2,6 @@ package look
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -14,69 +13,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/report"
 )
 
-// This file finds out which stores a repair of the cluster could use, and which it would have to
-// give up. It tells these apart:
-//   - A usable store was given to check, and belongs to the cluster. It may be damaged.
-//   - An unusable directory was given too, but is empty, unreadable, or of another cluster.
-//   - A gone node is a server of --tiup or --kube that is silent or empty. check has not read it.
-//   - An unseen store is an id that PD or a region lists, and that no usable store has.
-//   - The missing stores are the gone and the unseen ones together. The suggested recover names
-//     them in --failed-stores.
-
-// Gone are the nodes of a deployment that check goes on without: their host is silent, or their
-// directory is empty. They may come back, so only the operator can call them lost.
-type Gone struct {
-	Stores []MissingStore
-	// Others names the gone nodes that are not in Stores: members of PD, clients, and stores that
-	// PD has removed. Members is the number of members of PD among them.
-	Others  []string
-	Members int
-	// Without names the Others for the --without of a suggested command. It omits those on the Host
-	// of a MissingStore, because naming that host leaves them out already.
-	Without []string
-	// WithoutAtResume is the same for resume. It also omits the members of PD whose host answers,
-	// because resume may need one of them for a new PD.
-	WithoutAtResume []string
-	// Class decides the exit status. It is nil if no node is gone.
-	Class error
-}
-
-// The reasons why a node is gone.
-const (
-	NoData   = "no data"
-	NoAnswer = "no answer"
-)
-
-// MissingStore is a store of the cluster for which check has no usable directory. The regions know
-// a store by its ID, and a deployment by its Node. Only the Address in PD links the two. So without
-// PD, either ID is 0 or Node is "".
-type MissingStore struct {
-	ID      uint64
-	Address string
-	Node    string // of a deployment
-	Host    string // of the node, if it is silent with all its servers
-	Why     string // NoData or NoAnswer
-}
-
-func (m MissingStore) String() string {
-	switch {
-	case m.ID == 0:
-		return fmt.Sprintf("%s (%s)", m.Node, m.Why)
-	case m.Node != "":
-		return fmt.Sprintf("store %d (%s, %s)", m.ID, m.Node, m.Why)
-	case m.Address != "":
-		return fmt.Sprintf("store %d (%s)", m.ID, m.Address)
-	}
-	return fmt.Sprintf("store %d", m.ID)
-}
-
-// unusableDir is a given directory that no repair can use.
-type unusableDir struct {
-	dir string
-	why string // follows the name of the directory: "has no data"
-	// empty: it has no data of the cluster, so the right volume may not be mounted.
-	empty bool
-}
+// This file diagnoses the cluster for check. It selects the given stores that a repair can use,
+// finds out which stores are missing, and rehearses recover: a dry run that prints nothing. check
+// later chooses its advice from this diagnosis.
 
 // diagnosis is what check knows of the entire cluster. diagnose sets all fields.
 type diagnosis struct {
@@ -84,7 +23,8 @@ type diagnosis struct {
 	// read.
 	pdSummary *pdstate.Summary
 	pdReport  []*plan.PDReport
-	// usable are the stores that a repair would get, and unusable the other directories.
+	// usable are the given stores that a repair would get, even if they are damaged. unusable are
+	// the other directories: empty, unreadable, or of another cluster.
 	usable   []checkedStore
 	unusable []unusableDir
 	// missing are the stores of the cluster that are not among the usable ones.
@@ -97,6 +37,14 @@ type diagnosis struct {
 	unfit *problem.StoresUnfit
 }
 
+// unusableDir is a given directory that no repair can use.
+type unusableDir struct {
+	dir string
+	why string // follows the name of the directory: "has no data"
+	// empty: it has no data of the cluster, so the right volume may not be mounted.
+	empty bool
+}
+
 // diagnose finds the missing stores, and rehearses recover on the others: a dry run that prints
 // nothing. It does so even without errors, because stores from different moments each look sound
 // alone. It fails only if it is interrupted.
@@ -107,8 +55,9 @@ func (a *App) diagnose(ctx context.Context, c *checkRun) error {
 		return nil
 	}
 	a.readClusterOfPD(c)
-	repairable := c.classifyStores()
-	if !repairable {
+	clusterID, isClusterKnown := c.findCluster()
+	c.classifyStores(clusterID)
+	if !isClusterKnown || len(c.usable) == 0 {
 		return nil
 	}
 	c.findMissing()
@@ -118,33 +67,56 @@ func (a *App) diagnose(ctx context.Context, c *checkRun) error {
 		c.recovery = c.guessRecoverCommand()
 		return nil
 	}
-	r := a.findRecoverCommand(ctx, c)
-	c.recovery = r
-	switch {
-	case ctx.Err() != nil:
+	c.recovery = a.findRecoverCommand(ctx, c)
+	if ctx.Err() != nil {
 		return base.Interrupted(ctx)
-	case base.IsInterrupted(r.err):
-		return r.err
-	case !sound || c.noQuorum: // other problems show already that a repair is needed
+	}
+	if base.IsInterrupted(c.recovery.err) {
+		return c.recovery.err
+	}
+	if sound && !c.noQuorum { // otherwise, problems show already that a repair is needed
+		c.noteHiddenNeedForRepair()
+	}
+	return nil
+}
+
+// noteHiddenNeedForRepair is for stores that have a quorum and no error. If the rehearsed recover
+// would change or rewind them all the same, they do not fit together. Disk snapshots from different
+// moments are an example.
+func (c *checkRun) noteHiddenNeedForRepair() {
+	switch r := c.recovery; {
 	case r.planWithoutRewind != nil:
 		c.unfit = c.unfitProblem(r.planWithoutRewind, r.rewinds)
 	case r.fails():
 		c.crossCheck.NotChecked = append(c.crossCheck.NotChecked,
 			"whether all regions can elect a leader: "+base.Reason(r.err))
 	}
-	return nil
+}
+
+// unfitProblem describes the repair that the stores need. It returns nil if p changes no store, and
+// check suggests no rewind.
+func (c *checkRun) unfitProblem(p *plan.Plan, rewinds bool) *problem.StoresUnfit {
+	changesStores := p.Busy() > 0
+	if !changesStores && !rewinds {
+		return nil
+	}
+	wasCleanCommand := strings.HasPrefix(c.lastRepair.RepairID, "clean")
+	unfit := &problem.StoresUnfit{Regions: len(p.Regions), Dirs: c.usableDirs(),
+		Repaired: c.lastRepair.Phase == backup.Done && !wasCleanCommand}
+	if rewinds {
+		unfit.Since = p.Consistency.Time
+	}
+	return unfit
 }
 
 // maySuggestRecover tells whether recover can be the next step. sound: no store has an error.
 func (c *checkRun) maySuggestRecover(sound bool) bool {
-	hasUncheckedData := len(c.Failed) > len(c.emptyDirs)
-	isNarrowCheck := c.options.Release != "" || c.options.Checksums // --for or --checksums
 	switch {
-	case c.hasBadSectors, c.lastRepair.Mixed(), hasUncheckedData, c.isPartOfDeployment():
+	case c.hasBadSectors, c.lastRepair.Mixed(), c.hasUncheckedData(), c.isPartOfDeployment():
 		return false // the operator must deal with that first
-	case sound && isNarrowCheck:
+	case sound && c.isNarrowCheck():
 		return false
-	case sound && c.lastRepair.Next.Suggests("resume"):
+	case sound && c.awaitsResume():
 		return false // the operator has chosen a repair already
 	case slices.ContainsFunc(c.Stores, func(s checkedStore) bool { return s.Tablets }),
 		slices.ContainsFunc(c.crossCheck.Problems, hasType[*problem.StoreTwice]):
@@ -155,9 +127,6 @@ func (c *checkRun) maySuggestRecover(sound bool) bool {
 	}
 	return true
 }
-
-// isPartOfDeployment tells whether the operator has named only some stores of a deployment.
-func (c *checkRun) isPartOfDeployment() bool { return len(c.deployment.Stores) > len(c.storeDirs) }
 
 // showsNoQuorum tells whether a problem shows keys that the given stores cannot serve alone. Either
 // a region has no majority of its voters on them (Leaderless). Or none of them has a region for
@@ -196,29 +165,32 @@ func (a *App) readClusterOfPD(c *checkRun) {
 	}
 }
 
-// classifyStores divides the directories into usable and unusable ones. It returns false if no
-// store is usable, or if nothing tells which cluster the operator means.
-func (c *checkRun) classifyStores() bool {
+// classifyStores divides the directories into usable and unusable ones.
+func (c *checkRun) classifyStores(clusterID uint64) {
 	for _, dir := range c.emptyDirs {
 		c.unusable = append(c.unusable, unusableDir{dir: dir, why: "has no data", empty: true})
 	}
-	cluster, known := c.findCluster()
 	for _, s := range c.Stores {
-		isNew := slices.ContainsFunc(c.crossCheck.Problems, func(p problem.Problem) bool {
-			n, ok := p.(*problem.NewStore)
-			return ok && n.Store == s.StoreID
-		})
 		switch {
-		case isNew || c.deployment.Live.isNewStore(s):
+		case c.isNewStore(s):
 			c.unusable = append(c.unusable,
 				unusableDir{dir: s.Dir, why: "has a new store without data", empty: true})
-		case s.ClusterID != 0 && s.ClusterID != cluster:
+		case s.ClusterID != 0 && s.ClusterID != clusterID:
 			c.unusable = append(c.unusable, unusableDir{dir: s.Dir, why: "is of another cluster"})
 		default:
 			c.usable = append(c.usable, s)
 		}
 	}
-	return known && len(c.usable) > 0
+}
+
+// isNewStore tells whether the other directories, or the running PD, show s to be a new store
+// without data.
+func (c *checkRun) isNewStore(s checkedStore) bool {
+	callsItNew := func(p problem.Problem) bool {
+		newStore, ok := p.(*problem.NewStore)
+		return ok && newStore.Store == s.StoreID
+	}
+	return slices.ContainsFunc(c.crossCheck.Problems, callsItNew) || c.deployment.Live.isNewStore(s)
 }
 
 // findCluster returns the id of the cluster that the operator means. That is the id in PD. Without
@@ -249,102 +221,6 @@ func (c *checkRun) findCluster() (id uint64, known bool) {
 		}
 	}
 	return 0, withClusterID == 0
-}
-
-// findMissing adds the unseen stores to c.missing.
-//
-// A usable store that has lost its id needs care, because it is itself one of the unseen ids. If PD
-// knows its address, that tells which one, and this id is not missing. Otherwise it could be any of
-// them. findMissing then adds only the ids at the addresses of gone nodes, and the rehearsal finds
-// the rest.
-func (c *checkRun) findMissing() {
-	unseen := c.findUnseen()
-	for _, s := range c.usable {
-		if s.StoreID != 0 {
-			continue
-		}
-		i := slices.IndexFunc(unseen,
-			func(m MissingStore) bool { return m.Address != "" && m.Address == s.Address })
-		if i < 0 {
-			unseen = slices.DeleteFunc(unseen, func(m MissingStore) bool {
-				return c.indexOfGoneNode(m) < 0
-			})
-		} else {
-			unseen = slices.Delete(unseen, i, i+1)
-		}
-	}
-	for _, m := range unseen {
-		c.addMissing(m)
-	}
-}
-
-// findUnseen returns the stores that PD or a region lists, and whose id no usable store has.
-func (c *checkRun) findUnseen() (unseen []MissingStore) {
-	seen := map[uint64]bool{}
-	for _, s := range c.usable {
-		seen[s.StoreID] = true
-	}
-	var knownToPD []pdstate.Store
-	if c.pdSummary != nil {
-		knownToPD = c.pdSummary.Stores
-	}
-	for _, s := range knownToPD {
-		if !seen[s.ID] && !s.TiFlash() && s.State != pdstate.StoreTombstone {
-			unseen = append(unseen, MissingStore{ID: s.ID, Address: s.Address})
-		}
-		seen[s.ID] = true
-	}
-	for _, p := range c.crossCheck.Problems {
-		absent, ok := p.(*problem.StoreAbsent)
-		if !ok {
-			continue
-		}
-		for _, id := range absent.Stores {
-			if !seen[id] {
-				seen[id] = true
-				unseen = append(unseen, MissingStore{ID: id})
-			}
-		}
-	}
-	return unseen
-}
-
-// indexOfGoneNode returns the index in c.missing of the gone node that has the address of store; -1
-// if there is none.
-func (c *checkRun) indexOfGoneNode(store MissingStore) int {
-	return slices.IndexFunc(c.missing,
-		func(m MissingStore) bool { return m.Node != "" && m.Address == store.Address })
-}
-
-// addMissing adds a store with an id to c.missing. If the list has it as a gone node without an id,
-// that entry gets the id. addMissing returns false if the id was in the list already.
-func (c *checkRun) addMissing(store MissingStore) bool {
-	if slices.ContainsFunc(c.missing, func(m MissingStore) bool { return m.ID == store.ID }) {
-		return false
-	}
-	if i := c.indexOfGoneNode(store); i >= 0 && c.missing[i].ID == 0 {
-		c.missing[i].ID = store.ID
-	} else {
-		c.missing = append(c.missing, store)
-	}
-	return true
-}
-
-// unfitProblem returns a problem for stores that show no error, and still need a repair. Disk
-// snapshots from different moments are an example. p is the rehearsed plan without a rewind, and
-// rewinds says that check suggests a rewind. The result is nil if p changes no store (Busy is 0),
-// and no rewind is needed.
-func (c *checkRun) unfitProblem(p *plan.Plan, rewinds bool) *problem.StoresUnfit {
-	u := &problem.StoresUnfit{Regions: len(p.Regions), Dirs: c.usableDirs(),
-		Repaired: c.lastRepair.Phase == backup.Done &&
-			!strings.HasPrefix(c.lastRepair.RepairID, "clean")}
-	if rewinds {
-		u.Since = p.Consistency.Time
-	}
-	if p.Busy() == 0 && !rewinds {
-		return nil
-	}
-	return u
 }
 
 func (c *checkRun) usableDirs() (dirs []string) {

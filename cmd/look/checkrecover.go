@@ -2,75 +2,60 @@ package look
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/repair"
 )
 
 // This file writes the advice to run recover. c.recovery has the flags that check has found in its
 // rehearsals, which are silent dry runs. The command gives up the stores in c.missing. So the
 // advice first says how to bring them back, and names each other loss, before the command.
-//
-// c.deployment describes the deployment of --tiup or --kube. Without one, c.deployment.Stores is
-// nil.
 
-// adviseRecover returns the repair of all stores. It first names all that this repair gives up.
+// adviseRecover returns the warnings about recover, followed by its command line.
 func (c *checkRun) adviseRecover() advice.Text {
-	r, what := c.recovery, "repair the cluster"
-	if r.rewinds {
-		what += ", and return to the newest consistent time"
-	}
-	lacking := joinAdvice(c.adviseBringingBack(), c.adviseRaft())
-	before := joinAdvice(c.adviseCopy(), lacking, r.adviseRewind(), c.adviseQuick(),
+	r := c.recovery
+	bringBack := joinAdvice(c.adviseBringingBack(), c.adviseRaft())
+	warnings := joinAdvice(c.adviseCopy(), bringBack, r.adviseRewind(), c.adviseQuick(),
 		adviseRefusals(r.rehearsal), c.deployment.Live.adviseStop())
-	if lacking == nil {
-		return joinAdvice(before, advice.Say("%s. It shows a preview, and asks: %s", what,
+	switch {
+	case bringBack == nil: // no server and no raft log is missing
+		return joinAdvice(warnings, advice.Say("%s. It shows a preview, and asks: %s", r.purpose(),
 			c.recoverCommand(c.missing)))
+	case r.candidates != nil:
+		return joinAdvice(warnings, c.adviseForEachCandidate())
 	}
-	if r.candidates == nil {
-		return joinAdvice(before, advice.Say("ONLY if they are gone for good, %s: %s", what,
-			c.recoverCommand(c.missing)))
+	return joinAdvice(warnings, advice.Say("ONLY if they are gone for good, %s: %s", r.purpose(),
+		c.recoverCommand(c.missing)))
+}
+
+func (r *recoverRehearsal) purpose() string {
+	if r.rewinds {
+		return "repair the cluster, and return to the newest consistent time"
 	}
-	// One store has lost its id, and only the operator knows which of r.candidates it is. Print one
-	// command for each case, in which the other candidates are lost. c.missing already has all
-	// candidates but the last.
-	cases := advice.Say("%s has lost its id. ONLY if the other stores are gone for good, %s",
-		r.dirWithoutID, what)
-	all := slices.Concat(c.missing, r.candidates[len(r.candidates)-1:])
-	for _, own := range r.candidates {
-		others := slices.DeleteFunc(slices.Clone(all),
-			func(m MissingStore) bool { return m.ID == own.ID })
-		cases = joinAdvice(cases, advice.Say("if it is %s: %s", own, c.recoverCommand(others)))
+	return "repair the cluster"
+}
+
+// adviseForEachCandidate is for a directory that has lost its store id. Only the operator knows
+// which of the candidates it is. So each candidate gets a command that gives up the others.
+func (c *checkRun) adviseForEachCandidate() advice.Text {
+	r := c.recovery
+	next := advice.Say("%s has lost its id. ONLY if the other stores are gone for good, %s",
+		r.dirWithoutID, r.purpose())
+	for _, candidate := range r.candidates {
+		command := c.recoverCommand(c.missingIfDirIs(candidate))
+		next = joinAdvice(next, advice.Say("if it is %s: %s", candidate, command))
 	}
-	return joinAdvice(before, cases)
+	return next
 }
 
 // recoverCommand returns the rehearsed command line, with lost as its --failed-stores.
 func (c *checkRun) recoverCommand(lost []MissingStore) advice.Text {
-	// Name each lost store by its host, or else by its node, or else by its id.
-	var nodes, ids []string
-	for _, m := range lost {
-		if name := cmp.Or(m.Host, m.Node); name == "" {
-			ids = append(ids, fmt.Sprint(m.ID))
-		} else if !slices.Contains(nodes, name) {
-			nodes = append(nodes, name)
-		}
-	}
-	// Without PD, lost may list one store twice: as a node without an id, and as an id from the
-	// regions. Such an id may also be one of TiFlash. So name only the nodes, if recover can find
-	// their ids itself. It does so by elimination, which needs the ids of all other stores.
-	if slices.ContainsFunc(lost, lacksStoreID) && c.knowsAllSurvivorIDs() {
-		ids = nil
-	}
-	flags := slices.Concat(listFlagArgs("--failed-stores", append(nodes, ids...)),
+	flags := slices.Concat(listFlagArgs("--failed-stores", c.failedStoreNames(lost)),
 		listFlagArgs("--without", c.nodesToLeaveOut(c.deployment.Gone.Without)))
 	if c.recovery.raftLost {
 		flags = append(flags, literal("--raft-lost")...)
@@ -88,10 +73,29 @@ func (c *checkRun) recoverCommand(lost []MissingStore) advice.Text {
 		}
 	}
 	// With a deployment, pass all stores: --without already takes the unusable ones out.
-	if c.deployment.Stores != nil {
+	if c.hasDeployment() {
 		return c.command("recover", flags, c.storeDirs)
 	}
 	return c.command("recover", flags, c.usableDirs())
+}
+
+// failedStoreNames names each lost store by its host, or else by its node, or else by its id.
+func (c *checkRun) failedStoreNames(lost []MissingStore) []string {
+	var nodes, ids []string
+	for _, m := range lost {
+		if name := cmp.Or(m.Host, m.Node); name == "" {
+			ids = append(ids, fmt.Sprint(m.ID))
+		} else if !slices.Contains(nodes, name) {
+			nodes = append(nodes, name)
+		}
+	}
+	// Only PD links a node to its id. Without PD, lost may have the node tikv-2 and the id 5, which
+	// can be the same store, or 5 can be TiFlash. So omit the ids if recover can work them out. For
+	// that it needs the ids of all surviving stores.
+	if slices.ContainsFunc(lost, lacksStoreID) && c.knowsAllSurvivorIDs() {
+		return nodes
+	}
+	return append(nodes, ids...)
 }
 
 // lacksStoreID tells whether a missing store is a node of a deployment whose id nobody knows.
@@ -131,7 +135,7 @@ func (r *recoverRehearsal) adviseRewind() advice.Text {
 
 // adviseRefusals says why a command will refuse, and what the operator can do then.
 func adviseRefusals(r rehearsal) (next advice.Text) {
-	if errors.Is(r.err, repair.ErrTooLong) && len(r.refusals) == 0 {
+	if r.isOutcomeUnknown() && len(r.refusals) == 0 {
 		return advice.Words("the command reads everything itself. It may then refuse, and name a flag")
 	}
 	for _, p := range preview.FirstOfEachName(r.refusals) {
@@ -174,52 +178,4 @@ func (c *checkRun) adviseRaft() advice.Text {
 	}
 	return advice.Say("missing: the raft logs of %s; if they still exist, mount them, and check "+
 		"again", SomeDirs(dirs))
-}
-
-// adviseBringingBack names the servers that check has not seen, and says how it can see them. It
-// returns nil if there are none.
-func (c *checkRun) adviseBringingBack() advice.Text {
-	missing := c.describeMissing()
-	if missing == nil {
-		return nil
-	}
-	how := "name their directories, too"
-	if c.deployment.Stores != nil {
-		how = "bring them back"
-	} else if slices.ContainsFunc(c.unusable, func(d unusableDir) bool { return d.empty }) {
-		how = "mount their volumes or name their directories"
-	}
-	return advice.Say("%s; if they still exist, %s, and check again", missing, how)
-}
-
-// shownServers is how many servers a next step names.
-const shownServers = 6
-
-// describeUnusable names the directories that no repair can use; nil if there are none.
-func (c *checkRun) describeUnusable() (out advice.Text) {
-	for _, d := range c.unusable[:min(len(c.unusable), shownServers)] {
-		out = joinAdvice(out, advice.Words(d.dir+" "+d.why))
-	}
-	return out
-}
-
-// describeMissing names the servers that check has not seen; nil if there are none.
-func (c *checkRun) describeMissing() advice.Text {
-	var names []string
-	for _, m := range c.missing {
-		if !c.recovery.isCandidate(m) {
-			names = append(names, m.String())
-		}
-	}
-	names = append(names, c.deployment.Gone.Others...)
-	if r := c.recovery; r != nil && r.candidates != nil {
-		names = append(names, fmt.Sprintf("all but one of the %d stores below", len(r.candidates)))
-	}
-	if len(names) == 0 {
-		return nil
-	}
-	if more := len(names) - shownServers; more > 0 {
-		names = append(names[:shownServers], fmt.Sprintf("and %d more", more))
-	}
-	return joinAdvice(c.describeUnusable(), advice.Words("missing: "+strings.Join(names, ", ")))
 }

@@ -117,7 +117,7 @@ func (c *checkRun) adviseMend(m *mendRehearsal) advice.Text {
 // run.
 func (c *checkRun) adviseClusterDown() advice.Text {
 	// With --tiup or --kube, the other stores are known.
-	if c.deployment.Stores != nil {
+	if c.hasDeployment() {
 		return advice.Say("if the whole cluster is down, check all its stores: %s", c.checkOfAll())
 	}
 	down := advice.Words("if the whole cluster is down, add the directories of PD and of all " +

@@ -32,7 +32,7 @@ func (a *App) readT(ctx context.Context, text string, dirs []string) (t mvcc.TS,
 	if err != nil {
 		return 0, err
 	}
-	// c.TS is 0 if no commit is later than the consistent time. At then returns the newest commit.
+	// c.TS is 0 if no commit is later than the consistent time. c.At is then the newest commit.
 	t = c.At()
 	if c.TS == 0 {
 		a.Say("no replica lags: the consistent time is that of the newest commit")

@@ -103,7 +103,8 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 	// --transaction stands for the two times just before and at its commit.
 	var onlyTxn *export.One
 	if o.transaction > 0 {
-		c, tables, _, err := a.selectTablesOrKeys(cmd, stores, o.transaction, o.tables, nil, o.keys)
+		c, tables, _, err := a.selectTablesOrKeys(cmd, stores,
+			tableQuery{readTS: o.transaction, patterns: o.tables}, o.keys)
 		if err != nil {
 			return err
 		}
@@ -132,7 +133,8 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 		return err
 	}
 	// Open the cluster at the later time. tables is nil if the output has plain keys.
-	later, tables, unread, err := a.selectTablesOrKeys(cmd, stores, o.to, o.tables, nil, o.keys)
+	later, tables, unread, err := a.selectTablesOrKeys(cmd, stores,
+		tableQuery{readTS: o.to, patterns: o.tables}, o.keys)
 	if err != nil {
 		return err
 	}

@@ -66,7 +66,7 @@ func (a *App) warnJSONIgnored(format string) {
 	}
 }
 
-// pairChunk is the least size of the SSTs whose rows one thread prints at a time.
+// A thread prints the rows from at least pairChunk bytes of SSTs at a time.
 const pairChunk = 2 << 20
 
 // dump prints keys and values.
@@ -92,8 +92,9 @@ func (a *App) dump(cmd *cobra.Command, dirs []string, o *dumpOptions) error {
 			return err
 		}
 	}
-	// withCompared first compares the replicas, and then reads none that the majority contradicts.
-	// wanted limits the comparison to the keys between --from and --to; nil means all keys.
+	// withCompared first compares the replicas, and then avoids those that the majority
+	// contradicts. wanted limits the comparison to the keys between --from and --to; nil means all
+	// keys.
 	var wanted func(*cluster.Cluster) []cluster.Span
 	if lower != nil || upper != nil {
 		wanted = func(c *cluster.Cluster) []cluster.Span {

@@ -15,7 +15,8 @@ import (
 
 // reportFailingDisk may replace the error with which a run ends; it is the App.Judge of every run.
 // If the disk could not read some sectors (holes), it warns of them. It then returns an error that
-// advises copying the store, even if err is nil. Any other damage may only come from these sectors.
+// advises copying the store, even if err is nil. These sectors may be the cause of all other
+// damage.
 func (a *App) reportFailingDisk(err error) error {
 	holes := a.rescue.Holes()
 	if len(holes) == 0 || base.IsInterrupted(err) {

@@ -23,11 +23,10 @@ func (a *App) historyCmd() *cobra.Command {
 			return err
 		}
 		return a.withCluster(cmd.Context(), args, allRows, func(stores *cluster.Cluster) error {
-			// Select the tables by the schema at t2. Without --table (patterns), namelessFinder
-			// adds the tables that have no readable schema. tables is nil if the command works on
-			// plain keys. unread names the parts of the schema that do not decode.
-			c, tables, unread, err := a.selectTablesOrKeys(cmd, stores, t2, patterns,
-				namelessFinder(cmd, patterns), keys)
+			// tables is nil if the command works on plain keys. unread names the parts of the
+			// schema that do not decode.
+			query := tableQuery{readTS: t2, patterns: patterns, withNameless: true}
+			c, tables, unread, err := a.selectTablesOrKeys(cmd, stores, query, keys)
 			if err != nil {
 				return err
 			}

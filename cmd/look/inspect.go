@@ -17,7 +17,7 @@ import (
 
 func (a *App) inspectCmd() *cobra.Command {
 	var limits, pdSteps, space bool
-	var pd []string // the same as among the arguments
+	var pd []string // --pd DIR means the same as the argument DIR
 	cmd := console.Command("inspect", func(cmd *cobra.Command, args []string) error {
 		args = slices.Concat(args, pd)
 		switch {

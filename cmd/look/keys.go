@@ -205,14 +205,13 @@ func parseBounds(read func(flag, text string) ([]byte, error), fromFlag, from, t
 // selectTablesOrKeys is selectTables for commands that can also work on plain keys. They do so if k
 // has a range, or if there is no readable schema and no --table. Then tables is nil, and c is
 // limited to the range of k.
-func (a *App) selectTablesOrKeys(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS,
-	patterns []string, more findTables, k *keyRange) (c *export.Cluster, tables []*export.Table,
-	unread []string, err error) {
+func (a *App) selectTablesOrKeys(cmd *cobra.Command, stores *cluster.Cluster, query tableQuery,
+	k *keyRange) (c *export.Cluster, tables []*export.Table, unread []string, err error) {
 	if !k.isGiven() {
-		c, tables, unread, err = a.selectTables(cmd, stores, t, patterns, more)
+		c, tables, unread, err = a.selectTables(cmd, stores, query)
 		// selectTables returns c beside an error only if it could select no table.
 		lost := c != nil && errors.Is(err, base.ErrCorrupt)
-		fallsBackToKeys := (lost || errors.Is(err, errNoTables)) && len(patterns) == 0
+		fallsBackToKeys := (lost || errors.Is(err, errNoTables)) && len(query.patterns) == 0
 		if !fallsBackToKeys {
 			return c, tables, unread, err
 		}
@@ -220,10 +219,10 @@ func (a *App) selectTablesOrKeys(cmd *cobra.Command, stores *cluster.Cluster, t 
 			a.Warn("the schema cannot be read: the output has keys instead of tables")
 			a.FailWith(err)
 		}
-	} else if len(patterns) > 0 {
+	} else if len(query.patterns) > 0 {
 		return nil, nil, nil, console.Usagef("--table and --key-from or --key-to exclude each other")
 	} else {
-		c, _, _, err = a.readSchema(cmd, stores, t)
+		c, _, _, err = a.readSchema(cmd, stores, query.readTS)
 		if err != nil && !errors.Is(err, export.ErrNoSchema) { // keys need no schema
 			return nil, nil, nil, err
 		}

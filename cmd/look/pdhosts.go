@@ -7,12 +7,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
-// The question of show.AskPDMember runs on the host of a directory, and needs a show.PDDir there.
-// Give one to each directory.
-func init() {
-	Attach(func(a *App, l *ask.Local) { l.Attach(show.PDDir{FS: a.FS, Dir: l.Dir()}) })
-}
-
 // readPD reads the data directories of PD members, each given as DIR or HOST:DIR, and joins the
 // results. It reads local directories one after the other, and remote ones in parallel.
 func (a *App) readPD(dirs []string) (*show.PD, error) {
@@ -21,12 +15,19 @@ func (a *App) readPD(dirs []string) (*show.PD, error) {
 		return nil, err
 	}
 	members := make([]*show.PDMember, len(dirs))
-	if err := ask.Each(a.Root.Context(), a.AtAll(places), ask.HereInTurn,
-		func(ctx context.Context, i int, dir ask.Store) (err error) {
-			members[i], err = show.AskPDMember(ctx, dir)
-			return err
-		}); err != nil {
+	readMember := func(ctx context.Context, i int, pdDir ask.Store) (err error) {
+		members[i], err = show.AskPDMember(ctx, pdDir)
+		return err
+	}
+	pdDirs := a.AtAll(places) // an ask.Store stands for any data directory, also one of PD
+	if err := ask.Each(a.Root.Context(), pdDirs, ask.HereInTurn, readMember); err != nil {
 		return nil, err
 	}
 	return show.JoinPD(members)
 }
+
+func init() { Attach(providePDDir) }
+
+// providePDDir runs for each data directory, on its host, before the first question. It stores
+// the value from which that host answers show.AskPDMember. Package ask finds the value by its type.
+func providePDDir(a *App, dir *ask.Local) { dir.Attach(show.PDDir{FS: a.FS, Dir: dir.Dir()}) }

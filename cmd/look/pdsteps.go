@@ -61,7 +61,7 @@ func (a *App) printPDSteps(dirs []string) error {
 }
 
 // ShortDoc has the steps after a repair for an operator who uses resume: the first manual steps,
-// and then the command resume. repaired are the arguments by which resume finds the repair.
+// and then the command resume. resume finds the repair by the arguments in repaired.
 func ShortDoc(in restart.Input, repaired ...string) *console.Doc {
 	d := RestartDoc(restart.Short(in, repaired...))
 	d.Gap()
@@ -69,7 +69,7 @@ func ShortDoc(in restart.Input, repaired ...string) *console.Doc {
 	return d
 }
 
-// SpellSteps gives the commands of --json the flags by which this run reaches its hosts.
+// SpellSteps prepares steps for --json. It adds the flags for reaching the hosts to each command.
 func (a *App) SpellSteps(steps []restart.Step) {
 	for i, s := range steps {
 		if s.Run != nil {

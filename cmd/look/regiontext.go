@@ -12,13 +12,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
-// Unless the operator asks for all, region prints this many rows, and reasons against a start.
+// By default, the command region prints only this many rows, and this many reasons against a start.
 const (
 	regionsShown = 20
 	reasonsShown = 3
 )
 
-// replica is one row of region.
+// replica is one row in the output of the command region.
 type replica struct {
 	store uint64
 	*show.RegionInfo

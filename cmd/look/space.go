@@ -108,8 +108,8 @@ func SpaceDoc(r *space.Report) *console.Doc {
 	// Skipped is the reason why most kinds of files were not searched. Without --verbose, cut off
 	// its details.
 	if r.Skipped != "" {
-		file, _, _ := strings.Cut(r.Skipped, " at offset ")
-		d.Brief().Line("Only files without data are listed: %s", file)
+		reason, _, _ := strings.Cut(r.Skipped, " at offset ")
+		d.Brief().Line("Only files without data are listed: %s", reason)
 		d.Verbose().Line("Only files without data are listed: %s", r.Skipped)
 	}
 	return d

@@ -85,8 +85,8 @@ type failures struct {
 	firstErr error
 }
 
-// recordFailure notes the error of a directory. If the command has several, it prints the error at
-// once.
+// recordFailure notes the error of a directory. If the command has several directories, it prints
+// the error at once.
 func (a *App) recordFailure(f *failures, dir string, err error, several bool) {
 	if several && (len(f.Failed) < failuresShown || a.Verbose) {
 		a.PrintError(err)

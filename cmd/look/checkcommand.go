@@ -1,0 +1,67 @@
+package look
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+)
+
+// This file builds the command lines and the texts that check suggests.
+
+// command returns a command line with those flags of check that the command has, too.
+func (c *checkRun) command(name string, flags []advice.Arg, dirs []string) advice.Text {
+	args := slices.Concat(literal(name), flags, c.typedFor(name))
+	for _, dir := range dirs {
+		args = append(args, advice.Arg{Text: dir, Kind: advice.Dir})
+	}
+	return advice.Text{{Command: args}}
+}
+
+// fillInDirs replaces placeholders such as DIR in next, the advice of a problem. dir is the
+// directory that has the problem. It is "" for a problem between several directories.
+func (c *checkRun) fillInDirs(next advice.Text, dir string) advice.Text {
+	if dir != "" {
+		next = next.In(dir)
+	}
+	if c.recovery != nil { // otherwise check may have seen only a part of the cluster
+		next = next.InCluster(c.usableDirs(), c.pdDirs)
+	}
+	return next
+}
+
+// joinAdvice joins texts, so that each gets a line. It skips those that are nil.
+func joinAdvice(texts ...advice.Text) (all advice.Text) {
+	for _, t := range texts {
+		if len(all) > 0 && len(t) > 0 {
+			all = append(all, advice.Part{Words: advice.Or})
+		}
+		all = append(all, t...)
+	}
+	return all
+}
+
+// literal returns fixed words of a command line as its arguments.
+func literal(words ...string) (args []advice.Arg) {
+	for _, word := range words {
+		args = append(args, advice.Arg{Text: word})
+	}
+	return args
+}
+
+// listFlagArgs returns a flag with a list of values; nil if there are none.
+func listFlagArgs(flag string, values []string) []advice.Arg {
+	if len(values) == 0 {
+		return nil
+	}
+	return []advice.Arg{{Text: flag}, {Text: strings.Join(values, ","), Kind: advice.Value}}
+}
+
+// formatIDs returns ids in their order, each once.
+func formatIDs(ids []uint64) (out []string) {
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
+		out = append(out, fmt.Sprint(id))
+	}
+	return out
+}

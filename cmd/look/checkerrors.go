@@ -1,0 +1,119 @@
+package look
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+)
+
+// This file chooses the next step if check has found errors, but does not advise recover. Either
+// the rehearsal of recover (c.recovery) has failed, or it would change nothing, or there was none.
+
+// nextWithoutRecover returns the next step for at least one error.
+func (c *checkRun) nextWithoutRecover(errors []problem.Problem) nextStep {
+	if i := slices.IndexFunc(c.Stores, runsWithDamagedFiles); i >= 0 {
+		return nextStep{text: c.adviseStopForMend(c.Stores[i].Dir), cures: isCuredByMend}
+	}
+	if r := c.recovery; r != nil && r.fails() && base.Unreadable(r.err) {
+		return nextStep{text: joinAdvice(c.adviseCopy(), c.explainFailedRecover())}
+	}
+	looksLikeJobForRecover := slices.ContainsFunc(errors, isCuredByRecover)
+	if c.hasRecoverPlan() && (len(c.recovery.refusals) > 0 || looksLikeJobForRecover) {
+		return c.nextIfRecoverChangesNothing()
+	}
+	if c.isSingleStore() {
+		return c.nextOfSingleStore(errors)
+	}
+	if c.isPartOfDeployment() && looksLikeJobForRecover { // too few stores to suggest recover
+		return nextStep{text: advice.Say("check all stores, for the command that repairs them: %s",
+			c.checkOfAll()), cures: isCuredByRecover}
+	}
+	return c.nextFromAdviceOf(errors)
+}
+
+func runsWithDamagedFiles(s checkedStore) bool {
+	return s.Running && mendKindOf(s.CheckResult) == needsFileMend
+}
+
+// adviseStopForMend says to stop the TiKV of dir. Only then can check rehearse a mend.
+func (c *checkRun) adviseStopForMend(dir string) advice.Text {
+	return joinAdvice(c.adviseCopy(), advice.Say("take one store at a time: stop its "+
+		"TiKV, and check it for the command that repairs it: %s",
+		c.command("check", nil, []string{dir})))
+}
+
+// explainFailedRecover is for a rehearsal that has failed at damaged or missing files.
+func (c *checkRun) explainFailedRecover() advice.Text {
+	if c.lacksClusterID() {
+		return joinAdvice(c.adviseBringingBack(), adviseIDs)
+	}
+	return advice.Words("recover cannot repair this: " + base.Reason(c.recovery.err))
+}
+
+// nextOfSingleStore suggests the rehearsed mend or tombstone, or else the errors' own advice.
+func (c *checkRun) nextOfSingleStore(errors []problem.Problem) nextStep {
+	if rehearsed := c.nextOfStore(); rehearsed.text != nil {
+		return rehearsed
+	}
+	next := c.nextFromAdviceOf(errors)
+	asksAboutOtherRelease := c.options.Release != "" // would that release of TiKV start?
+	if c.Stores[0].HasOtherReplicas() && !asksAboutOtherRelease {
+		next.text = joinAdvice(c.adviseClusterDown(), next.text)
+	}
+	return next
+}
+
+// nextFromAdviceOf returns the advice that all errors share. If their advice differs, it refers the
+// operator to each error.
+func (c *checkRun) nextFromAdviceOf(errors []problem.Problem) nextStep {
+	first := problem.Advice(errors[0])
+	hasOtherAdvice := func(p problem.Problem) bool { return problem.Next(p) != first.String() }
+	if slices.ContainsFunc(errors, hasOtherAdvice) {
+		return nextStep{text: advice.Words("follow the next step of each error")}
+	}
+	return nextStep{text: joinAdvice(c.fillInDirs(first, c.dirWithAll(errors))), cures: isError}
+}
+
+// dirWithAll returns the directory that has all the errors; "" if there is none.
+func (c *checkRun) dirWithAll(errors []problem.Problem) string {
+	for _, d := range slices.Backward(c.checkedDirs()) {
+		if errorCount, _ := d.count(); errorCount >= uint64(len(errors)) {
+			return d.dir
+		}
+	}
+	return ""
+}
+
+// nextIfRecoverChangesNothing returns the next step if there are errors, but the rehearsed recover
+// would change nothing. Two kinds of errors allow a start all the same, and the advice explains
+// why. If any other error needs its own step, the advice points to these steps.
+func (c *checkRun) nextIfRecoverChangesNothing() nextStep {
+	var why advice.Text
+	errors := c.errorsOfStores()
+	// explain takes the errors of one kind off the list. If there were any, it adds words to why.
+	explain := func(isOfKind func(problem.Problem) bool, words string) {
+		if slices.ContainsFunc(errors, isOfKind) {
+			errors = slices.DeleteFunc(errors, isOfKind)
+			why = joinAdvice(why, advice.Words(words))
+		}
+	}
+	explain(hasType[*problem.TimestampOrder],
+		"recover would leave the records with wrong timestamps, "+
+			"and TiKV starts with them. Check these rows when the cluster runs")
+	// If stores are missing, the given PD may have been cut off from the cluster, and may not know
+	// the last GC safe point. Differences between replicas may then be the work of GC.
+	if len(c.missing) > 0 {
+		explain(isDifference, "without the missing stores, GC can explain these differences, so "+
+			"recover would change nothing")
+	}
+	if !slices.ContainsFunc(errors, c.needsOwnStep) {
+		return nextStep{text: joinAdvice(why, c.adviseStart()), cures: isCuredByRecover}
+	}
+	next := advice.Words("recover would change nothing: follow the next step of each error")
+	if c.awaitsResume() {
+		next = joinAdvice(next, c.adviseResume())
+	}
+	return nextStep{text: next}
+}

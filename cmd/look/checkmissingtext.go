@@ -1,0 +1,87 @@
+package look
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+)
+
+// This file has the advice of check about missing servers: which they are, how to bring them back,
+// and how to replace them.
+
+// adviseBringingBack names the servers that check has not seen, and says how it can see them. It
+// returns nil if there are none.
+func (c *checkRun) adviseBringingBack() advice.Text {
+	missing := c.describeMissing()
+	if missing == nil {
+		return nil
+	}
+	how := "name their directories, too"
+	if c.hasDeployment() {
+		how = "bring them back"
+	} else if slices.ContainsFunc(c.unusable, func(d unusableDir) bool { return d.empty }) {
+		how = "mount their volumes or name their directories"
+	}
+	return advice.Say("%s; if they still exist, %s, and check again", missing, how)
+}
+
+// shownServers is how many servers a next step names.
+const shownServers = 6
+
+// describeMissing names the servers that check has not seen; nil if there are none.
+func (c *checkRun) describeMissing() advice.Text {
+	var names []string
+	for _, m := range c.missing {
+		if !c.recovery.isCandidate(m) {
+			names = append(names, m.String())
+		}
+	}
+	names = append(names, c.deployment.Gone.Others...)
+	if r := c.recovery; r != nil && r.candidates != nil {
+		names = append(names, fmt.Sprintf("all but one of the %d stores below", len(r.candidates)))
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	if more := len(names) - shownServers; more > 0 {
+		names = append(names[:shownServers], fmt.Sprintf("and %d more", more))
+	}
+	return joinAdvice(c.describeUnusable(), advice.Words("missing: "+strings.Join(names, ", ")))
+}
+
+// describeUnusable names the directories that no repair can use; nil if there are none.
+func (c *checkRun) describeUnusable() (out advice.Text) {
+	for _, d := range c.unusable[:min(len(c.unusable), shownServers)] {
+		out = joinAdvice(out, advice.Words(d.dir+" "+d.why))
+	}
+	return out
+}
+
+// adviseReplacement returns the requests that make PD give up missing stores. PD refuses a new
+// store at the address of an old one until then. That matters only if a directory is unusable, or a
+// node is empty. Otherwise the result is nil.
+func (c *checkRun) adviseReplacement() (next advice.Text) {
+	emptied := func(m MissingStore) bool { return m.Why == NoData }
+	if len(c.unusable) == 0 && !slices.ContainsFunc(c.missing, emptied) {
+		return nil
+	}
+	curl, url := "curl", "http://PD-HOST:2379"
+	if c.deployment.Live != nil {
+		curl = c.deployment.Live.Curl
+	}
+	if c.pdSummary != nil && len(c.pdSummary.Newest.ClientURLs) > 0 {
+		url = c.pdSummary.Newest.ClientURLs[0]
+	}
+	for _, m := range c.missing {
+		// A node that is only silent may still have its data.
+		if m.ID != 0 && (!m.isGoneNode() || emptied(m)) {
+			request := advice.Quote(fmt.Sprintf("%s/pd/api/v1/store/%d?force", url, m.ID))
+			next = joinAdvice(next, advice.Say("ONLY if the data of store %d is gone for good, let "+
+				"PD give it up, so that a new store can start there: %s -X DELETE %s",
+				m.ID, curl, request))
+		}
+	}
+	return next
+}

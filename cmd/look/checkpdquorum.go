@@ -1,0 +1,52 @@
+package look
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+)
+
+// This file tells whether PD has a majority of its members, and advises how to get one back.
+//
+// With --tiup or --kube, check knows which members are gone: silent, or empty. Without a
+// deployment, it knows only the directories that were typed; the other members may well be sound.
+
+// hasLostPDQuorum tells whether at least half of PD's members in a deployment are gone.
+// c.deployment.PDs has only the remaining members.
+func (c *checkRun) hasLostPDQuorum() bool {
+	gone := c.deployment.Gone.Members
+	return gone > 0 && gone >= len(c.deployment.PDs)
+}
+
+// adviseRevival returns the next step if PD has lost its majority: resume gives it a new one.
+func (c *checkRun) adviseRevival() advice.Text {
+	goneServers := c.adviseBringingBack()
+	return advice.Say("%s; ONLY if they are gone for good, let resume give PD a quorum: %s",
+		joinAdvice(goneServers, c.deployment.Live.adviseStop()), c.resumeCommand())
+}
+
+// lacksMajorityOfPDDirs tells whether the given directories of PD are no majority of its members.
+// It is false with a deployment, where hasLostPDQuorum decides.
+func (c *checkRun) lacksMajorityOfPDDirs() bool {
+	return c.pdSummary != nil && !c.pdSummary.Majority() && c.deployment.PDs == nil
+}
+
+// advisePDMajority returns the way to a majority of PD; nil if it has one.
+func (c *checkRun) advisePDMajority() advice.Text {
+	if !c.lacksMajorityOfPDDirs() {
+		return nil
+	}
+	missing := advice.Say("missing: %s of PD (%s); if they still exist, PD can start. To check "+
+		"them, name their directories, too",
+		text.Plural(c.pdSummary.Voters-c.pdSummary.Given, "member", "members"),
+		strings.Join(c.pdSummary.Lost, ", "))
+	if len(c.Stores) == 0 {
+		return advice.Say("%s; if they are gone for good, add the directories of all stores, and "+
+			"check again", missing)
+	}
+	return advice.Say("%s; the stores need no repair; ONLY if those members are gone for good, "+
+		"give PD a majority by these steps: %s", missing,
+		c.command("inspect", literal("--pd-steps"), slices.Concat(c.pdDirs, c.usableDirs())))
+}

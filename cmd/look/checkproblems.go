@@ -1,0 +1,65 @@
+package look
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+)
+
+// This file selects among the problems that check has found. Most predicates serve as
+// nextStep.cures: they tell which problems a suggested command deals with.
+
+// allProblems returns the problems of all directories.
+func (c *checkRun) allProblems() (all []problem.Problem) {
+	for _, dir := range c.checkedDirs() {
+		all = append(all, dir.problems...)
+	}
+	return append(all, c.crossCheck.Problems...)
+}
+
+func (c *checkRun) errors() []problem.Problem {
+	return slices.DeleteFunc(c.allProblems(), func(p problem.Problem) bool { return !isError(p) })
+}
+
+// errorsOfStores leaves out the errors that only PD has.
+func (c *checkRun) errorsOfStores() []problem.Problem {
+	return slices.DeleteFunc(c.errors(), func(p problem.Problem) bool {
+		return hasType[*problem.PDStart](p) || hasType[*problem.PDNew](p) ||
+			hasType[*problem.PDIDs](p)
+	})
+}
+
+func isCuredByMend(p problem.Problem) bool {
+	mend, _ := problem.ByMend(p)
+	return mend || isRaftMissing(p) || stopsStart(p)
+}
+
+// stopsStart tells whether a problem is a region record or a raft log on which TiKV would fail.
+func stopsStart(p problem.Problem) bool {
+	return hasType[*problem.RegionStart](p) || hasType[*problem.ClusterStart](p) || isBadLog(p)
+}
+
+func isCuredByRecover(p problem.Problem) bool {
+	return isCuredByMend(p) || isAboutMissing(p) || isDifference(p) ||
+		hasType[*problem.StaleLock](p) || hasType[*problem.StoresUnfit](p) ||
+		hasType[*problem.LogConflict](p) || hasType[*problem.PDIDs](p)
+}
+
+func isDifference(p problem.Problem) bool {
+	return hasType[*problem.OddReplica](p) || hasType[*problem.NoMajority](p)
+}
+
+// isAboutMissing tells whether a problem only says that stores are missing. These are keys that a
+// store which was not given may hold, peers on such a store, and a new store without data.
+func isAboutMissing(p problem.Problem) bool {
+	gap, ok := p.(*problem.ClusterGap)
+	mayBeOnUnseenStore := ok && gap.Unseen
+	return mayBeOnUnseenStore || hasType[*problem.StoreAbsent](p) || hasType[*problem.NewStore](p)
+}
+
+// isBadLog tells whether a problem is a damaged log entry of a region that has other replicas.
+// Compacted entries do not count: they were applied, and then truncated on purpose.
+func isBadLog(p problem.Problem) bool {
+	e, ok := problem.Facts(p).(*problem.RaftEntries)
+	return ok && !e.Compacted && len(e.Others) > 0
+}

@@ -1,0 +1,95 @@
+package look
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+)
+
+// This file has the next step of check while TiKV runs on some stores. The cluster may still serve,
+// and recover would stop it. So check prefers milder steps, such as the repair of one store.
+
+// nextWhileRunning returns such a mild step. If there is none, the result has no text, and the
+// caller tries its other rules, beginning with recover.
+func (c *checkRun) nextWhileRunning() nextStep {
+	switch {
+	case !c.hasRunningStore():
+		return nextStep{}
+	case c.options.Checksums: // checksums alone do not show whether the cluster needs a repair
+		return nextStep{}
+	case c.noQuorum: // no mild step restores a quorum
+		return nextStep{}
+	case c.recovery == nil: // check has not considered a repair of the entire cluster
+		return nextStep{text: c.adviseWiderCheck()}
+	}
+	damaged, down := c.findDamagedAndDown()
+	isRestHealthy := len(down) == 0 && len(c.missing) == 0 && !c.hasLostPDQuorum()
+	switch {
+	case len(damaged) == 1 && isRestHealthy:
+		return nextStep{text: advice.Say("the other stores run, so this one can be repaired alone. For "+
+			"the command: %s", c.command("check", nil, damaged)), cures: isCuredByRecover}
+	case len(damaged) > 0: // a damaged store together with any other fault needs recover
+		return nextStep{}
+	case c.hasLostPDQuorum():
+		return nextStep{text: c.adviseRevival(), cures: isAboutMissing}
+	}
+	return nextStep{text: c.adviseUndamaged(down), cures: isAboutMissing}
+}
+
+// adviseWiderCheck suggests a check of all stores, if the operator has named only some, and these
+// have no error. Otherwise it returns nil.
+func (c *checkRun) adviseWiderCheck() advice.Text {
+	if len(c.errors()) > 0 || !c.isPartOfDeployment() {
+		return nil
+	}
+	return advice.Say("if the cluster does not serve, check all its stores: %s; "+
+		"to read the files of a running store: %s", c.checkOfAll(),
+		c.command("check", literal("--checksums"), c.storeDirs))
+}
+
+// findDamagedAndDown looks at the stores that a repair would get. It returns the directories with
+// errors, and the sound ones on which no TiKV runs.
+func (c *checkRun) findDamagedAndDown() (damaged, down []string) {
+	for _, s := range c.usable {
+		if slices.ContainsFunc(s.Problems, isError) {
+			damaged = append(damaged, s.Dir)
+		} else if !s.Running {
+			down = append(down, s.Dir)
+		}
+	}
+	return damaged, down
+}
+
+// adviseUndamaged returns the advice if no store is damaged, and all regions have a quorum. down
+// are the directories on which no TiKV runs.
+func (c *checkRun) adviseUndamaged(down []string) advice.Text {
+	pdAnswers, isHeld := c.deployment.Live.PD != nil, c.deployment.Live.Holds
+	notes := joinAdvice(c.describeMissing(), c.adviseReplacement())
+	if len(down) == 0 && pdAnswers && !isHeld {
+		return joinAdvice(advice.Say("nothing to repair: PD and a quorum of each region run; "+
+			"check --checksums and compare also read the files of running stores"), notes)
+	}
+	if len(down) > 0 && !isHeld {
+		notes = joinAdvice(notes, advice.Words("TiKV does not run on "+SomeDirs(down)+
+			". Search docs/errors.md for the last lines of its log"))
+	}
+	// check cannot tell whether the cluster serves. Stores from snapshots of different moments also
+	// look like this: none has an error, and only some start. So the operator must decide.
+	choice := advice.Say("if the cluster serves, it needs no repair; ONLY if it does not, "+
+		"or if its volumes come from snapshots, stop and repair it. That may delete the last "+
+		"seconds: %s", c.recoverCommand(c.missing))
+	return joinAdvice(notes, choice, c.adviseEndOfHold())
+}
+
+func (c *checkRun) hasRunningStore() bool {
+	return slices.ContainsFunc(c.Stores, func(s checkedStore) bool { return s.Running })
+}
+
+// guessRecoverCommand guesses which recover command to suggest while stores run. Normally check
+// finds the flags by a rehearsal, but that needs stopped stores. The guess always has a rewind,
+// which costs nothing if none is needed.
+func (c *checkRun) guessRecoverCommand() *recoverRehearsal {
+	return &recoverRehearsal{rewinds: true,
+		raftLost:  slices.ContainsFunc(c.errors(), isRaftMissing),
+		rehearsal: unknownOutcome()}
+}

@@ -1,0 +1,181 @@
+package look
+
+import (
+	"context"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/export"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+)
+
+// This file reads the schema of a cluster, and selects the tables on which a command works.
+
+// tableQuery says which tables a command wants.
+type tableQuery struct {
+	readTS   mvcc.TS  // the time of the schema and of the rows
+	patterns []string // the values of --table; none: all tables
+	// withDropped adds the dropped tables whose rows are still there.
+	withDropped bool
+	// withNameless adds the tables whose schema cannot be read, unless there are patterns.
+	withNameless bool
+}
+
+// openTables is selectTables, but also announces the time, and requires a match for each pattern.
+func (a *App) openTables(cmd *cobra.Command, stores *cluster.Cluster,
+	query tableQuery) (c *export.Cluster, tables []*export.Table, unread []string, err error) {
+	if query.readTS != mvcc.MaxTS {
+		a.announceReadTime(stores, query.readTS)
+	}
+	c, tables, unread, err = a.selectTables(cmd, stores, query)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	return c, tables, unread, checkAllPatternsMatch(tables, query.patterns)
+}
+
+// selectTables returns the cluster at the time of the query, and the tables that match. unread
+// names the parts of the schema that do not decode. If no table matches, selectTables returns c and
+// unread beside the error.
+func (a *App) selectTables(cmd *cobra.Command, stores *cluster.Cluster,
+	query tableQuery) (c *export.Cluster, tables []*export.Table, unread []string, err error) {
+	c, inSchema, unread, err := a.readSchema(cmd, stores, query.readTS)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	if len(inSchema) == 0 {
+		if err := explainEmptySchema(cmd.Context(), c, unread); err != nil {
+			return nil, nil, nil, err
+		}
+	}
+	candidates, err := query.appendExtraTables(cmd.Context(), c, inSchema)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	tables, err = matchingTables(candidates, query.patterns)
+	if err != nil {
+		return c, nil, unread, explainNoMatch(cmd.Context(), stores, unread, err)
+	}
+	return c, tables, unread, nil
+}
+
+// explainEmptySchema returns an error if the time is before the GC safe point (Collected), or if
+// the tables are in another keyspace.
+func explainEmptySchema(ctx context.Context, c *export.Cluster, unread []string) error {
+	if c.Collected > 0 {
+		return &base.Error{Class: base.ErrUsage, Op: "read the schema",
+			Reason: "garbage collection has deleted the schema of this time",
+			Advice: advice.Say("choose a time from the GC safe point on: %s = %s",
+				c.Collected, c.Collected.RFC3339())}
+	}
+	if len(unread) > 0 { // this keyspace has a schema, which does not decode
+		return nil
+	}
+	others, err := c.Keyspaces(ctx)
+	if err != nil {
+		return err
+	}
+	if len(others) > 0 {
+		return console.Usagef("these tables are in the keyspaces %s: name one with --keyspace",
+			text.IDs(others))
+	}
+	return nil
+}
+
+// appendExtraTables appends the dropped and the nameless tables, as far as q asks for them.
+func (q tableQuery) appendExtraTables(ctx context.Context, c *export.Cluster,
+	tables []*export.Table) ([]*export.Table, error) {
+	if q.withDropped {
+		dropped, err := c.Dropped(ctx, q.readTS, tables)
+		if err != nil {
+			return nil, err
+		}
+		tables = append(tables, dropped...)
+	}
+	if q.withNameless && len(q.patterns) == 0 {
+		nameless, err := c.Nameless(ctx, tables)
+		if err != nil {
+			return nil, err
+		}
+		tables = append(tables, nameless...)
+	}
+	return tables, nil
+}
+
+// explainNoMatch returns matchErr, unless the stores are damaged. Then the table may exist all the
+// same, and the error says so.
+func explainNoMatch(ctx context.Context, stores *cluster.Cluster, unread []string,
+	matchErr error) error {
+	damage, err := stores.Damage(ctx)
+	if err != nil {
+		return err
+	}
+	if !damage.Any && len(unread) == 0 {
+		return matchErr
+	}
+	return &base.Error{Class: base.ErrCorrupt, Op: "read the schema",
+		Reason: "what can be read of it has no table that matches" +
+			strings.Join(append([]string{""}, unread...), "; "),
+		Advice: advice.Say("give the directories of more stores; or print keys and values: " +
+			"`dump --format jsonl --at T DIR`")}
+}
+
+// readSchema returns the cluster at t with all its tables: those of its schema, or of --schema.
+// unread are those whose schema does not decode.
+func (a *App) readSchema(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS) (c *export.Cluster,
+	all []*export.Table, unread []string, err error) {
+	ids, err := tableIDs(cmd)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	if c, err = openCluster(cmd, stores, t); err != nil {
+		return nil, nil, nil, err
+	}
+	if hasSchemaFlag(cmd) {
+		all, err = a.readGivenSchema(cmd, c, ids)
+	} else {
+		all, unread, err = c.Tables(cmd.Context())
+	}
+	return c, all, unread, err
+}
+
+// openCluster returns the cluster at t, in the keyspace of --keyspace.
+func openCluster(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS) (*export.Cluster, error) {
+	space, err := keyspace(cmd)
+	if err != nil {
+		return nil, err
+	}
+	c, err := export.Open(cmd.Context(), stores, t)
+	if err != nil {
+		return c, err
+	}
+	if space != nil {
+		c.Keyspace(*space)
+	}
+	return c, nil
+}
+
+func addTableFlags(cmd *cobra.Command, patterns *[]string) {
+	cmd.Flags().StringArrayVar(patterns, "table", nil,
+		"only this `table`, as db.table; * stands for any name")
+	markAsList(cmd, "table")
+	cmd.Flags().Uint32("keyspace", 0, "`id` of the only keyspace to read (API V2)")
+}
+
+// keyspace returns the value of --keyspace; nil if it is not given.
+func keyspace(cmd *cobra.Command) (*uint32, error) {
+	id, err := cmd.Flags().GetUint32("keyspace")
+	if err != nil || !cmd.Flags().Changed("keyspace") {
+		return nil, err
+	}
+	if id >= 1<<24 {
+		return nil, console.Usagef("--keyspace %d: a keyspace id has 24 bits", id)
+	}
+	return &id, nil
+}
