@@ -40,7 +40,7 @@ func atMostText(atMost bool) string {
 func All(l *limits.Limits) *console.Doc {
 	d := new(console.Doc)
 	// A Doc lowers its level of detail, the "room", from console.Roomy to 0 until it fits the
-	// screen. The lists of regions appear from the room forRegions on. So they always appear for
+	// screen. The lists of regions need a room of at least forRegions. So they always appear for
 	// one store, and are left out sooner the more stores there are.
 	forRegions := min(len(l.Stores), console.Roomy) - 1
 	d.List(len(l.Stores), storesShown, func(d *console.Doc, i int) {
