@@ -51,9 +51,9 @@ func findPartialRewind(members []*cluster.Member, compared *compare.Result) *pro
 		endsInPeriod := m.Newest <= last.Until
 		showsMissedRewind := func(g compare.Region) bool {
 			differs := g.Verdict == compare.Differs
-			firstCase := endsInPeriod && (differs || g.Unread)
-			secondCase := noWriteSince && differs
-			if !firstCase && !secondCase {
+			hasDeletedCommits := endsInPeriod && (differs || g.Unread)
+			aheadOfRewound := noWriteSince && differs
+			if !hasDeletedCommits && !aheadOfRewound {
 				return false
 			}
 			hasReplica := func(store uint64) bool { return keepsReplica(g, store) }
