@@ -9,7 +9,7 @@
 //	run.go      show, ask, fence, write, examine again, release
 //
 // recover, reset, apply, mend and plan differ only in their mode, and in their stores: for plan,
-// files.go has stores that answer from files. Package agent answers beside the data, and package
+// offline.go has stores that answer from files. Package agent answers beside the data, and package
 // backup takes a repair back.
 //
 // The driver begins again, and reads the stores a second time, in rare cases. For example, --quick
@@ -56,7 +56,7 @@ type attempt struct {
 	// recalls are the region descriptors that restoreLostRecords has offered to stores which have
 	// lost their own. The plan keeps them, so that a run that continues it offers the same ones.
 	recalls []plan.Recall
-	// droppedTails describe incomplete ends of files, which TiKV would drop, too. openAll collects
+	// droppedTails describe incomplete ends of files, which TiKV would drop, too. open collects
 	// them for the summary.
 	droppedTails []string
 	// schema is the SQL schema by which the examination before the repair has skipped dropped
@@ -68,7 +68,7 @@ type attempt struct {
 	// there is one.
 	plan *plan.Plan
 	// members are the stores that have prepared their parts, in the order of the plan. They include
-	// stores that do not change. prepareRegions sets them.
+	// stores that do not change. prepareMembers sets them.
 	members []*Member
 	// pdsWithMeta are the directories of PD that have a region-meta. findMetas sets them.
 	pdsWithMeta []ask.Store
@@ -81,12 +81,13 @@ type clusterStore struct {
 	ask.Store
 	// earlier is the run of the same command that the store remembers. findPlanToContinue sets it.
 	earlier agent.Earlier
-	// notStore is the error of openAll if the directory holds no store.
+	// notStore is the error of openStore if the directory holds no store.
 	notStore error
-	// load is how much there is to read. openAll copies it out of Opened, because later answers
+	// load is how much there is to read. openStore copies it out of Opened, because later answers
 	// lack it.
 	load agent.Load
-	// Opened is set by openAll. It is replaced when the store is identified, and when it is healed.
+	// Opened is set by openStore. It is replaced when the store is identified, and when it is
+	// healed.
 	agent.Opened
 }
 
@@ -104,8 +105,8 @@ func newDriver(stores []ask.Store, o ClusterOptions) *driver {
 	return d
 }
 
-// Cluster repairs the stores of a cluster. It does at once what collect, plan, apply, verify and
-// release do step by step. After a crash or a cut link, the same call continues, on any machine:
+// Cluster repairs the stores of a cluster. It combines the commands `collect`, `plan`, `apply`,
+// `verify` and `release`. After a crash or a cut link, the same call continues, on any machine:
 // every store that it has begun to change has the plan in its backup.
 func Cluster(ctx context.Context, stores []ask.Store, o ClusterOptions) (*ClusterResult, error) {
 	d := newDriver(stores, o)
@@ -130,8 +131,8 @@ func Cluster(ctx context.Context, stores []ask.Store, o ClusterOptions) (*Cluste
 // errAgain ends an attempt that has changed the options for the next one.
 var errAgain = errors.New("the repair begins again")
 
-// planAll is the Planner of a cluster. A rare state costs a second attempt, which opens the stores
-// again: damage that nobody has looked for, or rows that only a rewind finds unreadable.
+// planAll is the Planner of a cluster. It makes another attempt, and opens the stores again, in
+// rare cases: after unexpected damage, or if a step returns errAgain.
 func (d *driver) planAll(ctx context.Context, run *Options) ([]*Member, error) {
 	asked := d.options.Plan
 	for {

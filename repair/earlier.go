@@ -52,7 +52,7 @@ func (d *driver) findPlanToContinue(ctx context.Context) (p *plan.Plan, err erro
 
 // detectFinishedRepair looks for a plan with the same arguments that is done and released on every
 // store, and puts it into the result. It does not count if a store has changed since, or if this
-// run has found a fault: the earlier one may have been quick.
+// run has found a fault: the earlier one may have run with --quick.
 func (d *driver) detectFinishedRepair(ctx context.Context) error {
 	i := slices.IndexFunc(d.stores, func(s *clusterStore) bool { return s.earlier.PlanID != "" })
 	if i < 0 || d.options.Plan.Examination.HasFindings() ||

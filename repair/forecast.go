@@ -6,7 +6,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
-// Forecast estimates the reading of all data, from its size.
+// Forecast estimates the time to read all data, from its size.
 type Forecast struct {
 	Bytes int64 // of all stores
 	// All and Quick are the times of the slowest host, without and with ClusterOptions.Quick.
@@ -33,7 +33,7 @@ func (d *driver) reportForecast() {
 	d.options.Foresee = nil
 }
 
-// ForecastOf estimates the reading of some stores, which are grouped by host. Hosts read in
+// ForecastOf estimates the time to read some stores, which are grouped by host. Hosts read in
 // parallel.
 func ForecastOf(hosts map[string][]agent.Load) (f Forecast) {
 	for _, stores := range hosts {

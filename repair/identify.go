@@ -48,27 +48,8 @@ func (d *driver) restoreLostRecords(ctx context.Context) error {
 		if !s.RegionsLost {
 			continue
 		}
-		// The store may have lost region records. Offer it descriptors from two sources:
-		//   - from PD, for the regions that no other store has;
-		//   - from the other stores, for s.Unrecorded. These regions have a raft log on this store,
-		//     and their record was in a damaged SST.
-		others := newestByID(slices.Concat(live[:i], live[i+1:])...)
-		offered := slices.DeleteFunc(d.regionsOfPD(),
-			func(r raftstate.Region) bool { return others[r.ID].ID != 0 })
-		for _, id := range s.Unrecorded {
-			if r, ok := others[id]; ok {
-				offered = append(offered, r)
-			}
-		}
-		// Repeat a recorded offer. Otherwise record this one, if other stores may have added to it.
-		if at := slices.IndexFunc(d.recalls,
-			func(r plan.Recall) bool { return r.StoreID == s.StoreID }); at >= 0 {
-			offered = d.recalls[at].Regions
-		} else if len(s.Unrecorded) > 0 {
-			d.recalls = append(d.recalls, plan.Recall{ClusterID: s.ClusterID, StoreID: s.StoreID,
-				APIVersion: s.APIVersion, Regions: offered})
-		}
-		err := agent.RestoreRegions.Do(ctx, s, offered)
+		ofOtherStores := newestByID(slices.Concat(live[:i], live[i+1:])...)
+		err := agent.RestoreRegions.Do(ctx, s, d.makeOffer(s, ofOtherStores))
 		if err != nil {
 			return err
 		}
@@ -78,6 +59,32 @@ func (d *driver) restoreLostRecords(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// makeOffer chooses the descriptors for a store that may have lost region records. It repeats an
+// offer that d.recalls has. It records a new offer there if other stores may have added to it.
+func (d *driver) makeOffer(s *clusterStore,
+	ofOtherStores map[uint64]raftstate.Region) []raftstate.Region {
+	for _, recall := range d.recalls {
+		if recall.StoreID == s.StoreID {
+			return recall.Regions
+		}
+	}
+	// PD supplies the regions that no other store has.
+	offered := slices.DeleteFunc(d.regionsOfPD(),
+		func(r raftstate.Region) bool { return ofOtherStores[r.ID].ID != 0 })
+	// The other stores supply the regions that have a raft log on this store, and whose record was
+	// in a damaged SST.
+	for _, id := range s.Unrecorded {
+		if r, ok := ofOtherStores[id]; ok {
+			offered = append(offered, r)
+		}
+	}
+	if len(s.Unrecorded) > 0 {
+		d.recalls = append(d.recalls, plan.Recall{ClusterID: s.ClusterID, StoreID: s.StoreID,
+			APIVersion: s.APIVersion, Regions: offered})
+	}
+	return offered
 }
 
 // findIDs finds the ids of stores that have lost their identity (StoreID is 0), by elimination. For

@@ -5,7 +5,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
@@ -14,8 +13,8 @@ import (
 )
 
 // Apply carries out one store's part of the finished plan o.Given, without access to the other
-// stores. If the plan changes several stores, this store stays fenced until the command release.
-// The result is nil after an error other than a refusal.
+// stores. If the plan changes several stores, this store stays fenced until the operator runs
+// `release`. The result is nil after an error other than a refusal.
 func Apply(ctx context.Context, store ask.Store, o ClusterOptions) (*agent.Result, error) {
 	// If the plan heals damaged files on any store, accept a missing raft directory as lost.
 	o.Command, o.RaftLost, o.onePart = agent.CommandApply, o.Given.Heals(), true
@@ -56,10 +55,9 @@ func One(ctx context.Context, store ask.Store, o Options, preview func(*agent.Re
 		// If this run continues an interrupted one (Begun), the problems that the operator has
 		// accepted then stay accepted.
 		m.Prepared, o.Force = *prepared, acceptedProblems(prepared.Accepted, nil)
-		// An interrupted run has passed the guard already. MaxTS says that the GC safe point is
-		// unknown.
+		// An interrupted run has passed the guard already.
 		if !m.Begun {
-			_, err = guardRows(ctx, guard.Repair{SafePoint: mvcc.MaxTS,
+			_, err = guardRows(ctx, guard.Repair{SafePoint: unknownSafePoint,
 				Stores: []guard.Member{{Store: store, Actions: actions}}}, []*Member{m})
 		}
 		return []*Member{m}, err

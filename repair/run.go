@@ -28,7 +28,7 @@ type Options struct {
 	Confirm func() (bool, error)
 	// Verified is called when each store is verified, and all are still fenced; may be nil.
 	Verified func(ctx context.Context) error
-	// OnlyFence ends the run after "fence". A run without it continues.
+	// OnlyFence ends the run after "fence". A later run without OnlyFence finishes the repair.
 	OnlyFence bool
 
 	// rehearses ends the run after "refuse". Cluster sets it for a Rehearsal.
@@ -156,7 +156,7 @@ func Run(ctx context.Context, o Options, planner Planner) (state string, err err
 // repair may begin.
 func checkMayWrite(ctx context.Context, o *Options, members []*Member) error {
 	if o.DryRun && o.Refused != nil {
-		return o.Refused // it may say what the preview lacks
+		return o.Refused // it comes first, because it may explain an incomplete preview
 	}
 	if err := ask.Each(ctx, members, ask.InTurn, func(ctx context.Context, _ int, m *Member) error {
 		return agent.CheckDisk.Do(ctx, m, ask.None{})

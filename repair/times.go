@@ -1,0 +1,57 @@
+package repair
+
+import (
+	"io"
+
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/decide"
+	"github.com/tikv-repair/tikv-repair/repair/report"
+)
+
+// Commands that only read can ask the planner which times are fit for a rewind. That needs the
+// reports of the stores, but no driver.
+
+// Reports writes the result of report.Collect for some stores, one after the other. The stores must
+// have their raft logs.
+type Reports func(report.Options, io.Writer) error
+
+func (r Reports) collect(in *plan.Input, o report.Options) error {
+	o.Consistent = true
+	if err := r(o, &plan.LineWriter{Add: in.Add}); err != nil {
+		return err
+	}
+	return in.Close()
+}
+
+// FindConsistent returns the consistent time of some stores, as a repair of exactly these stores
+// finds it.
+func FindConsistent(reports Reports) (*plan.Consistency, error) {
+	var in plan.Input
+	if err := reports.collect(&in, report.Options{}); err != nil {
+		return nil, err
+	}
+	p, err := planWithAnswers(&in, plan.Options{PlanID: "read", Consistent: true}, reports.collect)
+	if err != nil {
+		return nil, err
+	}
+	return p.Consistency, nil
+}
+
+// FindJobs returns the periods in which a DDL job, an import or a restore was running. A rewind of
+// these stores refuses a T in such a period.
+func FindJobs(reports Reports) ([]plan.JobPeriod, error) {
+	var in plan.Input
+	var o report.Options
+	for range maxRounds {
+		if err := reports.collect(&in, o); err != nil {
+			return nil, err
+		}
+		periods, questions := decide.Jobs(in)
+		if len(questions) == 0 {
+			return periods, nil
+		}
+		o = report.Options{Questions: questions, PlanID: "read"}
+	}
+	return nil, ask.ErrUnanswered
+}
