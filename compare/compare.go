@@ -51,8 +51,8 @@ type Options struct {
 	Rows        int // how many keys are listed for each region
 	Threads     int
 	Now         time.Time // raw pairs that have expired by then count as deleted
-	// Schema reads the schema at a time, if keys may differ. It avoids the replicas in wrong. Its
-	// result is nil if no store has that of TiDB.
+	// Schema reads TiDB's schema at a time; nil if no store has it. It must avoid the listed wrong
+	// replicas. Run calls it only if it has to compare single keys.
 	Schema func(ctx context.Context, at mvcc.TS, wrong []plan.RegionStore) (Schema, error)
 	// SchemaBefore is for the comparison after a repair; it may be nil. It is Result.Schema of the
 	// comparison before the repair. Tables that were dropped then still count as dropped. The
@@ -117,8 +117,8 @@ type Region struct {
 	// Record says how the region records differ; "": they are equal.
 	Record string `json:"region_record,omitempty"`
 	Keys   int64  `json:"keys_that_differ"`
-	// Odd are the stores that contradict the majority, with the number of keys. It is 0 if only the
-	// region record differs. Undecided counts the keys without a majority.
+	// Odd are the stores that contradict the majority, with the number of keys. That number is 0 if
+	// only the region record differs. Undecided counts the keys without a majority.
 	Odd       []Odd `json:"against_majority,omitempty"`
 	Undecided int64 `json:"keys_without_majority,omitempty"`
 	// NoMajority: intact replicas differ, and none is right by the majority.
@@ -298,8 +298,8 @@ func (c *comparison) findLostIngests(ctx context.Context, all []*group) error {
 //
 // That index can be false, or unfounded: one replica claims it, but no raft log reaches it, and the
 // replica has no newer record. The others cannot catch up with such an index, so they are compared
-// only in part. compareAll then saves the result in c.unfounded, and compares again without that
-// replica.
+// only in part. compareAll then saves the result in c.unfoundedResults, and compares again without
+// that replica.
 func (c *comparison) compareAll(ctx context.Context) (all []*group, err error) {
 	for again := true; again; {
 		if all, err = c.alignGroups(ctx); err != nil {

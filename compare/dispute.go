@@ -7,9 +7,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// The records of a key are compared one timestamp after the other, the newest first. Each store
-// collects garbage by itself, up to the safe point. So the replicas at the index of the region must
-// agree only in these records:
+// This file finds the records of one key about which the replicas of a region disagree. For
+// example, A and B have a Put at 90, and C lacks it. That is a dispute, with the answers present,
+// present and none. vote.go then decides who is right.
+//
+// The index of a region is the highest applied index of its replicas. Each store collects garbage
+// by itself, up to the safe point. So even the replicas at that index must agree only in:
 //
 //   - all versions newer than the safe point;
 //   - the version that a reader at the safe point finds;
@@ -25,11 +28,18 @@ import (
 
 // dispute is a record of one key about which the replicas do not agree.
 type dispute struct {
-	aboutLock bool      // it is in the lock column family
-	shownTS   []mvcc.TS // the version that each replica has there, or in its place; 0: none
+	aboutLock bool // false: about a version
+	// shownTS has, for each replica, the version to show to the operator. That is the disputed one,
+	// or the next older one if the replica lacks it; 0: none.
+	shownTS []mvcc.TS
 	// answers has a string for each replica that describes its record. Replicas agree if their
 	// strings are equal. words.go has the special ones, such as abstains.
 	answers []string
+}
+
+// newDispute returns a dispute in which all replicas still abstain.
+func newDispute(replicas int) *dispute {
+	return &dispute{shownTS: make([]mvcc.TS, replicas), answers: make([]string, replicas)}
 }
 
 // hasConflict tells whether two replicas contradict each other.
@@ -48,8 +58,8 @@ func (d *dispute) hasConflict() bool {
 // ballot has the records of one key in all replicas, and the dispute that is being decided.
 // compareKey makes it. Its methods name a replica by its position in replicas.
 type ballot struct {
-	*dispute
-	key      []byte // of the database, without a timestamp
+	dispute  *dispute // voteOnKey sets it for each vote
+	key      []byte   // of the database, without a timestamp
 	replicas []*replica
 	// records has the records of each replica.
 	records []*keyRecords
@@ -58,17 +68,18 @@ type ballot struct {
 	numAtIndex int
 	// safePoint is the time up to which GC may have deleted versions.
 	safePoint mvcc.TS
-	// onlyShared means that only replicas with garbage at the key have sent it. The others seem to
-	// be empty, so only versions that several replicas have are compared.
+	// onlyShared limits the comparison to versions that several replicas have. It is set if the key
+	// was fetched only from the replicas with garbage there, so that the others seem to be empty.
 	onlyShared bool
 	// mayBeCollected: GC can have deleted the version that a reader at Options.At finds.
 	mayBeCollected bool
-	// mayBeDestroyed: the table is dropped since, so GC can have deleted the lock, too.
+	// mayBeDestroyed: the table was dropped after Options.At, so GC can have deleted the lock, too.
 	mayBeDestroyed bool
 
-	// ts is the timestamp that is being compared. hidden means that a newer version hides it at the
-	// safe point, so that any replica may lack it. disputes sets both as it goes.
-	ts          mvcc.TS
+	// ts is the timestamp that is being compared. disputes advances it.
+	ts mvcc.TS
+	// mayBeAbsent means that any replica may lack the version at ts. Either onlyShared is set, or a
+	// newer version hides this one at the safe point.
 	mayBeAbsent bool
 	// outvoted marks the replicas that have lost a vote at ts. They take part in no further vote
 	// there. voteOnKey sets it, and disputes clears it for the next timestamp.
@@ -126,8 +137,8 @@ func (b *ballot) timestamps() (all []mvcc.TS) {
 	return slices.Compact(all)
 }
 
-// isUndisputed tells whether all replicas have the same version at b.ts. If b.hidden is set, some
-// may lack it. This shortcut saves the four questions for most versions.
+// isUndisputed tells whether all replicas have the same version at b.ts. If b.mayBeAbsent is set,
+// some may lack it. This shortcut saves the four questions for most versions.
 func (b *ballot) isUndisputed() bool {
 	var first *keyRecords
 	for _, k := range b.records {
@@ -146,7 +157,7 @@ func (b *ballot) isUndisputed() bool {
 
 // collectAnswers collects the answers of the replicas about the version at ts.
 func (b *ballot) collectAnswers(answer func(replica int) string) *dispute {
-	d := &dispute{shownTS: make([]mvcc.TS, len(b.records)), answers: make([]string, len(b.records))}
+	d := newDispute(len(b.records))
 	for i, k := range b.records {
 		// A pair of RawKV has no timestamp, and any later entry may replace it.
 		mayBeReplaced := b.ts == 0 && b.lags(i)
@@ -162,8 +173,8 @@ func (b *ballot) collectAnswers(answer func(replica int) string) *dispute {
 }
 
 func (b *ballot) collectLockAnswers() *dispute {
-	d := &dispute{aboutLock: true, shownTS: make([]mvcc.TS, len(b.records)),
-		answers: make([]string, len(b.records))}
+	d := newDispute(len(b.records))
+	d.aboutLock = true
 	for i, k := range b.records[:b.numAtIndex] {
 		d.answers[i] = k.lockText()
 	}
@@ -171,14 +182,6 @@ func (b *ballot) collectLockAnswers() *dispute {
 }
 
 func (b *ballot) lags(replica int) bool { return replica >= b.numAtIndex }
-
-// hasAllCommits tells whether a replica has applied all commits of the key up to Options.At, the
-// time of the comparison. That holds for each replica at the index of the region. It also holds for
-// a lagging replica with a commit of the key after that time (later is not 0), because the commits
-// of one key are applied in order.
-func (b *ballot) hasAllCommits(replica int) bool {
-	return !b.lags(replica) || b.records[replica].later != 0
-}
 
 // replicasWithChange returns the replicas that are not outvoted, and at whose record at ts a reader
 // stops: a Put, a Delete, or an undecodable record.
@@ -189,97 +192,4 @@ func (b *ballot) replicasWithChange() (replicas []int) {
 		}
 	}
 	return replicas
-}
-
-// presenceAnswer says whether a replica has the Put or Delete at b.ts: present or none. The replica
-// abstains if GC or its lag can explain a missing record.
-//
-// For example, the safe point is 100, and replica A has a Delete at 90. B has no version of the
-// key. B answers present, because GC deletes a Delete together with all older versions. C has only
-// a Put at 80. C answers none, because its readers find a row that should be deleted.
-func (b *ballot) presenceAnswer(replica int) string {
-	k, deciders := b.records[replica], b.replicasWithChange()
-	switch {
-	case b.mayBeAbsent || len(deciders) == 0:
-		return abstains
-	case slices.Contains(deciders, replica):
-		return present
-	case !b.hasAllCommits(replica):
-		return abstains
-	case b.ts > b.safePoint:
-		return none
-	}
-	// The replica lacks a version at or below the safe point. That is a fault only if a reader at
-	// the safe point gets another result here than on the replicas with the version (deciders).
-	hasRow := func(i int) bool {
-		return !b.records[i].readsAsNothing(b.records[i].find(b.ts), b.safePoint)
-	}
-	older := k.findDecider(b.ts)
-	switch {
-	case older >= 0 && !k.readsAsNothing(older, b.safePoint):
-		return none
-	case !slices.ContainsFunc(deciders, hasRow):
-		// No reader finds a row, here or there.
-		return present
-	case older < 0 && !slices.ContainsFunc(deciders, b.hasAllCommits):
-		// Only lagging replicas have the row. An entry that they lack may have deleted it, and GC
-		// may then have removed both versions here.
-		return abstains
-	}
-	return none
-}
-
-// headAnswer returns the parts of a Put or a Delete that never change.
-func (b *ballot) headAnswer(replica int) string {
-	k := b.records[replica]
-	if i := k.find(b.ts); i >= 0 {
-		return k.headText(i)
-	}
-	return abstains
-}
-
-// valueAnswer returns the hash of the long value of the version at b.ts, or says that the value is
-// missing or unreadable. A replica abstains if it has no record that needs a long value.
-//
-// GC deletes a value before its record. So a replica without the value also abstains if no reader
-// needs the version, or if the replica lags.
-func (b *ballot) valueAnswer(replica int) string {
-	k := b.records[replica]
-	i := k.find(b.ts)
-	if i < 0 {
-		return abstains
-	}
-	w, err := mvcc.PeekWrite(k.record(i))
-	if err != nil || !w.NeedsDefault() {
-		return abstains
-	}
-	mayLack := b.mayBeAbsent || b.lags(replica) || b.isInvisible(replica)
-	if mayLack && k.commitText(i) == abstains {
-		return abstains
-	}
-	return k.valueText(w.StartTS)
-}
-
-// recordAnswer returns the entire record, with its flags. It may also be a rollback or a Lock.
-func (b *ballot) recordAnswer(replica int) string {
-	k := b.records[replica]
-	switch i := k.find(b.ts); {
-	case b.mayBeAbsent || b.lags(replica):
-		return abstains
-	case b.isInvisible(replica):
-		return invisible
-	case i < 0:
-		return none
-	default:
-		return string(k.record(i))
-	}
-}
-
-// isInvisible tells whether the record at b.ts gives no row to any reader at the safe point or
-// later. For that, b.ts must be at or below the safe point. The record must be missing, or be a
-// rollback, a Lock, a Delete, or a Put that its gc_fence hides. All these count as equal.
-func (b *ballot) isInvisible(replica int) bool {
-	k := b.records[replica]
-	i := k.find(b.ts)
-	return b.ts <= b.safePoint && (i < 0 || !k.decidesRow(i) || k.readsAsNothing(i, b.safePoint))
 }

@@ -19,12 +19,12 @@ import (
 // This file fetches example rows, so that the operator can see how replicas differ. The comparison
 // itself cannot show that, because it knows long values only by their hashes.
 //
-// The comparison leaves a tally for each region, and tally.first has the first keys that differ.
+// The comparison leaves a tally for each region, and tally.examples has the first keys that differ.
 // Each key has a dispute, which describes the record that differs. Its slices are indexed like the
 // replicas in tally.all():
-//   - answers[i] is a string that stands for the record of replica i. It is abstains if the replica
+//   - answers[i] is a string that stands for the record of replica i. It is empty if the replica
 //     need not have the record, because of GC or lag. Such a replica is not shown.
-//   - at[i] is the timestamp of that record.
+//   - shownTS[i] is the timestamp of that record.
 //
 // For example, the stores 1, 2 and 3 answer A, A and B. The record is fetched from stores 1 and 3.
 // The Row gets two Copies: one for stores 1 and 2, and one for store 3.

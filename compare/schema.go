@@ -101,7 +101,7 @@ func isDroppedIn(s Schema, mode scan.RawMode, dbKey []byte) bool {
 //   - No replica has a write of the key after the safe point. GC deletes a table only when the safe
 //     point has passed all its versions.
 //
-// A ballot has the records of one key in all replicas: b.items has an element for each replica.
+// A ballot has the records of one key in all replicas: b.records has an element for each replica.
 func (t *tally) isDropped(mode scan.RawMode, b *ballot) bool {
 	c := t.c
 	droppedNow := !c.disputedSchema && isDroppedIn(c.schema, mode, b.key)

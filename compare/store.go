@@ -68,7 +68,7 @@ type Area struct {
 	Raw scan.RawMode
 	// OnlyStray selects only the RawKV pairs that lie among transactional data.
 	OnlyStray bool `json:",omitempty"`
-	// Buckets is into how many buckets the keys are divided, by their hash.
+	// Buckets is the number of buckets. The hash of a key chooses its bucket.
 	Buckets int
 	// Exact makes digests cover all records, also those that GC may delete.
 	Exact bool `json:",omitempty"`

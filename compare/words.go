@@ -35,12 +35,15 @@ const (
 // skips a Put whose long value is missing or unreadable.
 func (k *keyRecords) findNewest(t mvcc.TS) int {
 	for i, v := range k.versions {
-		if v.ts <= t && k.commitText(i) != abstains {
+		if v.ts <= t && k.isReadableChange(i) {
 			return i
 		}
 	}
 	return -1
 }
+
+// isReadableChange tells whether a version is a Delete, or a Put whose value can be read.
+func (k *keyRecords) isReadableChange(i int) bool { return k.commitText(i) != abstains }
 
 // tsOf returns the timestamp of a version; 0 for the index -1.
 func (k *keyRecords) tsOf(i int) mvcc.TS {

@@ -1,0 +1,113 @@
+package compare
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// A ballot b has the records of one key in all replicas of a region. To compare the version at
+// b.ts, each replica answers four questions, and this file has a method for each. Replicas agree if
+// they return equal strings. A replica abstains if GC or its lag excuses it. If b.mayBeAbsent is
+// set, any replica may lack the version.
+
+// presenceAnswer says whether a replica has the Put or Delete at b.ts: present or none. The replica
+// abstains if GC or its lag can explain a missing record.
+//
+// For example, the safe point is 100, and replica A has a Delete at 90. B has no version of the
+// key. B answers present, because GC deletes a Delete together with all older versions. C has only
+// a Put at 80. C answers none, because its readers find a row that should be deleted.
+func (b *ballot) presenceAnswer(replica int) string {
+	k, withChange := b.records[replica], b.replicasWithChange()
+	switch {
+	case b.mayBeAbsent || len(withChange) == 0:
+		return abstains
+	case slices.Contains(withChange, replica):
+		return present
+	case !b.hasAllCommits(replica):
+		return abstains
+	case b.ts > b.safePoint:
+		return none
+	}
+	// The replica lacks a version at or below the safe point. That is a fault only if a reader at
+	// the safe point gets another result here than on the replicas with the version.
+	hasRow := func(i int) bool {
+		return !b.records[i].readsAsNothing(b.records[i].find(b.ts), b.safePoint)
+	}
+	older := k.findDecider(b.ts)
+	switch {
+	case older >= 0 && !k.readsAsNothing(older, b.safePoint):
+		return none
+	case !slices.ContainsFunc(withChange, hasRow):
+		// No reader finds a row, here or there.
+		return present
+	case older < 0 && !slices.ContainsFunc(withChange, b.hasAllCommits):
+		// Only lagging replicas have the row. An entry that they lack may have deleted it, and GC
+		// may then have removed both versions here.
+		return abstains
+	}
+	return none
+}
+
+// headAnswer returns the parts of a Put or a Delete that never change.
+func (b *ballot) headAnswer(replica int) string {
+	k := b.records[replica]
+	if i := k.find(b.ts); i >= 0 {
+		return k.headText(i)
+	}
+	return abstains
+}
+
+// valueAnswer returns the hash of the long value of the version at b.ts, or says that the value is
+// missing or unreadable. A replica abstains if it has no record that needs a long value.
+//
+// GC deletes a value before its record. So a replica without the value also abstains if no reader
+// needs the version, or if the replica lags.
+func (b *ballot) valueAnswer(replica int) string {
+	k := b.records[replica]
+	i := k.find(b.ts)
+	if i < 0 {
+		return abstains
+	}
+	w, err := mvcc.PeekWrite(k.record(i))
+	if err != nil || !w.NeedsDefault() {
+		return abstains
+	}
+	mayLack := b.mayBeAbsent || b.lags(replica) || b.isInvisible(replica)
+	if mayLack && !k.isReadableChange(i) {
+		return abstains
+	}
+	return k.valueText(w.StartTS)
+}
+
+// recordAnswer returns the entire record, with its flags. It may also be a rollback or a Lock.
+func (b *ballot) recordAnswer(replica int) string {
+	k := b.records[replica]
+	switch i := k.find(b.ts); {
+	case b.mayBeAbsent || b.lags(replica):
+		return abstains
+	case b.isInvisible(replica):
+		return invisible
+	case i < 0:
+		return none
+	default:
+		return string(k.record(i))
+	}
+}
+
+// isInvisible tells whether the record at b.ts gives no row to any reader at the safe point or
+// later. For that, b.ts must be at or below the safe point. The record must be missing, or be a
+// rollback, a Lock, a Delete, or a Put that its gc_fence hides. All these count as equal.
+func (b *ballot) isInvisible(replica int) bool {
+	k := b.records[replica]
+	i := k.find(b.ts)
+	return b.ts <= b.safePoint && (i < 0 || !k.decidesRow(i) || k.readsAsNothing(i, b.safePoint))
+}
+
+// hasAllCommits tells whether a replica has applied all commits of the key up to Options.At, the
+// time of the comparison. That holds for each replica at the index of the region. It also holds for
+// a lagging replica with a commit of the key after that time (later is not 0), because the commits
+// of one key are applied in order.
+func (b *ballot) hasAllCommits(replica int) bool {
+	return !b.lags(replica) || b.records[replica].later != 0
+}

@@ -1,0 +1,109 @@
+package compare
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// A version is doubted if a replica has it, and the vote of the replicas would give it up. This
+// file reads one raft log to see whether such a version is real. There are two cases, as in
+// logged.go:
+//  1. The majority lacks the version. An entry must commit it, and no later one delete the row.
+//  2. Only a replica that has stopped at laggingIndex has it. No later entry may delete the row.
+
+// logScan looks for doubted versions in one raft log.
+type logScan struct {
+	doubted map[string]*doubtedVersion // by encoded key
+	until   mvcc.TS                    // later versions do not count
+	// first and last are the entries that were read, without a hole.
+	first, last uint64
+	// surviving has the doubted versions that the entries so far support, by encoded key. The value
+	// is the index from which the version counts. An entry that may delete the row takes it out.
+	surviving map[string]uint64
+}
+
+// newScans prepares the scans of one replica's log. The versions of case 1 share a scan of all
+// entries. Those of case 2 get one scan for each laggingIndex, of the entries after that index.
+func (g *group) newScans(p *replica, until mvcc.TS) []*logScan {
+	byIndex := map[uint64]*logScan{}
+	for row, v := range g.doubted {
+		s := byIndex[v.laggingIndex]
+		if s == nil {
+			after := cmp.Or(v.laggingIndex, p.Truncated)
+			s = &logScan{doubted: map[string]*doubtedVersion{}, until: until, first: after + 1,
+				last: after, surviving: map[string]uint64{}}
+			byIndex[v.laggingIndex] = s
+		}
+		s.doubted[row] = v
+		// In case 2, no entry has to write the version. It counts until an entry deletes it.
+		if v.laggingIndex != notFromLag {
+			s.surviving[row] = s.first
+		}
+	}
+	return slices.Collect(maps.Values(byIndex))
+}
+
+// read reads the log of a replica up to the index of its region, or up to its first hole.
+func (s *logScan) read(ctx context.Context, p *replica, g *group) error {
+	for from := s.first; from <= g.index && s.last == from-1; from += entriesAtOnce {
+		entries, err := p.store.Entries(ctx, cluster.LogRange{Region: g.id, First: from,
+			Last: min(g.index, from+entriesAtOnce-1), Truncated: true})
+		if err != nil {
+			return err
+		}
+		for _, e := range entries {
+			if e.Index == s.last+1 {
+				s.add(e)
+			}
+		}
+	}
+	return nil
+}
+
+// add takes the next entry. An entry that does not decode, an ingest and a range deletion may have
+// changed any row. So after one of them, no version that was found so far counts.
+func (s *logScan) add(e raftstate.Entry) {
+	s.last = e.Index
+	cmd, err := raftstate.Decode(e)
+	if err != nil {
+		clear(s.surviving)
+		return
+	}
+	for _, q := range cmd.Requests {
+		if q.Op == raftstate.OpIngest || q.Op == raftstate.OpDeleteRange {
+			clear(s.surviving)
+		} else if q.CF == scan.CFWrite {
+			s.addWrite(e.Index, q)
+		}
+	}
+}
+
+// addWrite takes a put or a delete in the write column family.
+func (s *logScan) addWrite(index uint64, q raftstate.Request) {
+	key, ts, ok := mvcc.SplitLogKey(q.Key)
+	v := s.doubted[string(key)]
+	if !ok || v == nil || ts < v.ts || ts > s.until {
+		return
+	}
+	w, err := mvcc.ParseWrite(q.Value)
+	switch {
+	case q.Op != raftstate.OpPut || err != nil:
+		// The entry may remove the version.
+		delete(s.surviving, string(key))
+	case ts > v.ts && w.Type == mvcc.WriteDelete:
+		// The entry deletes the row at a later time.
+		delete(s.surviving, string(key))
+	case ts == v.ts && w.Type == v.write.Type && w.StartTS == v.write.StartTS &&
+		bytes.Equal(w.ShortValue, v.write.ShortValue):
+		// The entry commits exactly the doubted version.
+		s.surviving[string(key)] = index
+	}
+}
