@@ -124,7 +124,7 @@ func (l Local) Rows(ctx context.Context, q plan.RowQuery, fn func(plan.Row) erro
 }
 
 // A digest has digestRows rows. The number doubles after every digestsPerSize digests, so that
-// those of any store fit into memory.
+// the digests of even a large store fit into memory.
 const (
 	digestRows     = 256
 	digestsPerSize = 1 << 14

@@ -27,7 +27,7 @@ type problemDraft struct {
 	// ids are the regions that lose the rows. For rows-not-compared, they are the stores that the
 	// guard cannot read.
 	ids map[uint64]bool
-	// empty means that a new, empty region takes some of the keys. noteDeleted sets it.
+	// empty means that a new, empty region takes some of the keys. recordLosses sets it.
 	empty bool
 }
 
@@ -110,13 +110,13 @@ func (g *guard) makeProblems(ctx context.Context) (map[uint64][]problem.Problem,
 	}
 	out := map[uint64][]problem.Problem{}
 	for id, s := range g.memberByID {
-		// A store can have rows-deleted twice. A loss is named if the operator has asked for it, or
-		// must accept it as another problem. Such rows are reported apart, as a mere warning.
-		for _, named := range []bool{false, true} {
-			if f := s.deleted[named]; f.rows != nil {
+		// A store can have rows-deleted twice. A loss that the operator knows of is reported apart,
+		// as a mere warning.
+		for _, known := range []bool{false, true} {
+			if f := s.lossDraft(known); f.rows != nil {
 				out[id] = append(out[id], &problem.RowsDeleted{Store: id, Dir: s.Dir,
 					Regions: slices.Sorted(maps.Keys(f.ids)), Rows: rows(f), Empty: f.empty,
-					Named: named, Ranges: f.ranges(), First: f.firstRows()})
+					Named: known, Ranges: f.ranges(), First: f.firstRows()})
 			}
 		}
 		if f := &s.notCompared; f.rows != nil {

@@ -10,10 +10,8 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -29,135 +27,68 @@ import (
 // stored records with the writes of the log entries that the range names. It skips records that
 // cannot be read. newReader sets it up.
 type reader struct {
-	// query has the settings for all ranges. The reader wants the versions that clients can read
-	// between q.SafePoint and q.Until. With q.Primaries, it only looks for the outcome of
-	// transactions at their primary keys, and needs no values.
+	// query has the settings for all ranges. It selects the versions that clients can read between
+	// SafePoint and Until. With Primaries, it only looks for the outcome of transactions at their
+	// primary keys, and needs no values.
 	query plan.RowQuery
-	// rowRange is the range to read. It has the span, the unapplied entries (Applied, Last] to
-	// include, and whether the data are RawKV pairs (Raw).
+	// rowRange has the span to read, and the unapplied entries (Applied, Last] to include. With
+	// Raw, it selects the RawKV pairs instead of the transactional rows.
 	rowRange plan.RowRange
 	// readsValues makes the reader hash the value of each version, and notice missing long values.
 	readsValues bool
+	// valueFormat says how this store encodes the expiry and the deletion flag in a RawKV value.
 	valueFormat scan.RawMode
 	now         uint64 // in seconds since 1970; 0: no raw pair has expired
 	// log has the writes of the log entries, which the cursor lays over the data.
 	log scan.LogOverlay
-	// deletionsKnown means that the reader knows every row that the entries in.Deletions have
-	// deleted. None of these entries is missing, an ingest or a range delete. traceDeletions sets
-	// it.
+	// deletionsKnown is the result of overlayDeletions.
 	deletionsKnown bool
 	cursor         *scan.Cursor
 	// err is the first error other than damage. noteError sets it, and close returns it.
 	err error
 }
 
-// newReader opens a reader for the range in of the query q. The caller must call close, which also
-// returns the errors of the setup.
-func (l Local) newReader(ctx context.Context, q plan.RowQuery, in plan.RowRange) *reader {
+// newReader opens a reader for one range of a query. The caller must call close, which also returns
+// the errors of the setup.
+func (l Local) newReader(ctx context.Context, query plan.RowQuery, rowRange plan.RowRange) *reader {
 	s := l.Store
-	r := &reader{query: q, rowRange: in, readsValues: !q.Primaries,
+	r := &reader{query: query, rowRange: rowRange, readsValues: !query.Primaries,
 		now: uint64(max(0, l.Now.Unix())),
-		log: scan.LogOverlay{Spans: []plan.Span{in.Span}, History: true}}
-	if in.Raw {
-		var err error
-		r.valueFormat, err = s.RawMode()
+		// With History, a write in the log hides no stored record. The cursor yields both.
+		log: scan.LogOverlay{Spans: []plan.Span{rowRange.Span}, History: true}}
+	if rowRange.Raw {
+		format, err := s.RawMode()
 		r.noteError(err)
+		r.valueFormat = format
 	}
-	keys := scan.Selection{Log: &r.log, SkipDamage: true}
-	keys.Lower, keys.Upper = scan.Bounds(in.Span)
-	switch {
-	case in.Raw && q.Raw.Unversioned(): // API V1; with RawStray, beside transactional data
-		keys.Raw, keys.OnlyStray = scan.RawV1, q.Raw == plan.RawStray
-	case in.Raw: // the raw keys of API V2 begin with 'r'
-		keys.Raw, keys.Lower = scan.RawV2, scan.MaxKey(keys.Lower, []byte{mvcc.DataPrefix, 'r'})
-		keys.Upper = scan.MinKey(keys.Upper, []byte{mvcc.DataPrefix, 'r' + 1})
+	if rowRange.Deletions.Last != 0 && s.Raft != nil {
+		r.deletionsKnown = r.overlayDeletions(s, rowRange.Deletions)
 	}
-	if in.Deletions.Last != 0 && s.Raft != nil {
-		r.traceDeletions(s)
+	if rowRange.Last > rowRange.Applied {
+		r.overlayUnapplied(s)
 	}
-	// Lay the writes of the unapplied entries over the data. If the query states the version of the
-	// region, entries of another version do not count: TiKV refuses them.
-	if in.Last > in.Applied {
-		r.log.Keep = func(q raftstate.Request) bool { return !in.Raw || q.CF == scan.CFDefault }
-		region, _ := s.Region(in.RegionID)
-		first := r.log.Begin(region, in.Applied)
-		if in.Version != 0 {
-			region.State.Region.Epoch.Version = in.Version
-			first = r.log.BeginExactly(region.State, in.Applied)
-		}
-		ignoreDamage := func(error) {}
-		err := raftlog.Readable(s.Raft, in.RegionID, first, raftlog.After(in.Last),
-			ignoreDamage, func(e raftstate.Entry) error {
-				r.log.Add(e)
-				return nil
-			})
-		r.noteError(err)
-	}
-	r.cursor = s.NewCursor(ctx, keys)
+	r.cursor = s.NewCursor(ctx, r.selection())
 	return r
 }
 
-// traceDeletions makes deletions visible again that GC may have removed from the data. For example,
-// entry 95 has deleted a row, and GC has since removed both the row and its Delete record. A
-// replica that lags at 90 still has the row. Only entry 95 shows that the row is not lost.
-//
-// traceDeletions reads the applied entries r.in.Deletions, and lays their Delete records over the
-// data. It takes no other write: if the data lack one, the guard must notice that. It sets r.traced
-// if no deletion can have escaped it.
-func (r *reader) traceDeletions(s *scan.Store) {
-	r.log.Keep = func(q raftstate.Request) bool {
-		w, err := mvcc.PeekWrite(q.Value)
-		return q.CF == scan.CFWrite && err == nil && w.Type == mvcc.WriteDelete &&
-			!r.hasLostDeletion(s, q.Key)
+// selection returns the keys for the cursor. The form of RawKV keys comes from the query, and is
+// the same for all stores.
+func (r *reader) selection() scan.Selection {
+	keys := scan.Selection{Log: &r.log, SkipDamage: true}
+	keys.Lower, keys.Upper = scan.Bounds(r.rowRange.Span)
+	if !r.rowRange.Raw {
+		return keys
 	}
-	entries := r.rowRange.Deletions
-	named := uint64(0) // counts the entries that list all keys which they change
-	first := r.log.Begin(scan.Region{}, entries.First-1)
-	ignoreDamage := func(error) {} // an unreadable entry is not counted, so traced stays false
-	err := raftlog.Readable(s.Raft, r.rowRange.RegionID, first, raftlog.After(entries.Last),
-		ignoreDamage, func(e raftstate.Entry) error {
-			added := r.log.Add(e)
-			if added && namesItsRows(e) {
-				named++
-			}
-			return nil
-		})
-	r.noteError(err)
-	r.deletionsKnown = named == entries.Last-entries.First+1
-	r.log.Ingests = false // these entries are applied, so none of their ingests is pending
-}
-
-// hasLostDeletion tells whether the data lack a Delete record, and still have an older Put that it
-// should hide. logKey is the key of the Delete in a log entry. GC cannot cause that, because it
-// removes the older versions first. So the record is lost, and the log must not cover that up.
-func (r *reader) hasLostDeletion(s *scan.Store, logKey []byte) bool {
-	key := append([]byte{mvcc.DataPrefix}, logKey...)
-	row, _, ok := mvcc.SplitKey(key)
-	if !ok {
-		return false
+	if form := r.query.Raw; form.Unversioned() {
+		// API V1. Stray pairs are those that lie beside transactional data.
+		keys.Raw, keys.OnlyStray = scan.RawV1, form == plan.RawStray
+		return keys
 	}
-	// Versions sort newest first. So this reads from the Delete down to the row's oldest version.
-	older, err := s.DB.CF(scan.CFWrite).NewStream(key, mvcc.AppendTS(bytes.Clone(row), 0), nil)
-	r.noteError(err)
-	if err != nil {
-		return false
-	}
-	defer func() { r.noteError(older.Close()) }()
-	for ok := older.First(); ok; ok = older.Next() {
-		w, err := mvcc.PeekWrite(older.Value())
-		if err == nil && (w.Type == mvcc.WritePut || w.Type == mvcc.WriteDelete) {
-			return w.Type == mvcc.WritePut
-		}
-	}
-	return false
-}
-
-// namesItsRows tells whether a log entry changes only the keys that it lists.
-func namesItsRows(e raftstate.Entry) bool {
-	cmd, err := raftstate.Decode(e)
-	return err == nil && !slices.ContainsFunc(cmd.Requests, func(q raftstate.Request) bool {
-		return q.Op == raftstate.OpIngest || q.Op == raftstate.OpDeleteRange
-	})
+	// The raw keys of API V2 begin with 'r'.
+	keys.Raw = scan.RawV2
+	keys.Lower = scan.MaxKey(keys.Lower, []byte{mvcc.DataPrefix, 'r'})
+	keys.Upper = scan.MinKey(keys.Upper, []byte{mvcc.DataPrefix, 'r' + 1})
+	return keys
 }
 
 func (r *reader) noteError(err error) {
@@ -185,6 +116,66 @@ func (r *reader) rows(part plan.Span) iter.Seq[*plan.Row] {
 			if len(out.Versions)+len(out.Locks) > 0 && !yield(&out) {
 				return
 			}
+		}
+	}
+}
+
+// addStored adds the versions that the data has, the newest first. It stops after the oldest
+// version that a client can read: the first one at or below the safe point, or the newest one of a
+// raw pair. With RowRange.History, it adds the older versions, too, but does not hash their values.
+func (r *reader) addStored(out *plan.Row, row *scan.Row) {
+	obsolete := false // no reader gets the versions that follow
+	for _, rec := range row.Versions {
+		if rec.Logged {
+			continue
+		}
+		v, ok := r.decodeVersion(row, rec, r.readsValues && !obsolete)
+		if !ok {
+			continue
+		}
+		out.Versions = append(out.Versions, v)
+		obsolete = r.rowRange.Raw || v.Commit <= r.query.SafePoint
+		if obsolete && !r.rowRange.History {
+			return
+		}
+	}
+}
+
+// addLogged merges the versions that the log entries write into out, newest first. Call it
+// after addStored.
+func (r *reader) addLogged(out *plan.Row, row *scan.Row) {
+	for _, rec := range row.Versions {
+		if !rec.Logged {
+			continue
+		}
+		v, ok := r.decodeVersion(row, rec, r.readsValues)
+		if !ok {
+			continue
+		}
+		i, there := slices.BinarySearchFunc(out.Versions, v.Commit,
+			func(v plan.RowVersion, ts mvcc.TS) int { return cmp.Compare(ts, v.Commit) })
+		switch {
+		case !there:
+			out.Versions = slices.Insert(out.Versions, i, v)
+		case v.Sum != 0 || out.Versions[i].NoValue: // the entry replaces the record
+			out.Versions[i] = v
+		}
+	}
+}
+
+// addLocks adds the prewrites in the data and in the log entries, once for each transaction.
+func (r *reader) addLocks(out *plan.Row, row *scan.Row) {
+	for _, rec := range row.Locks {
+		l, err := mvcc.ParseLock(rec.Value)
+		if err != nil || l.StartTS > r.query.Until {
+			continue
+		}
+		writes := l.Type == mvcc.LockPut || l.Type == mvcc.LockDelete
+		// On a primary key, a prewrite that changes no data counts, too.
+		onPrimary := r.query.Primaries && !l.Pessimistic()
+		if (writes || onPrimary) && !hasLock(out, l.StartTS) {
+			out.Locks = append(out.Locks, plan.RowLock{Start: l.StartTS, Async: l.AsyncCommit,
+				Primary: bytes.Clone(l.Primary)})
 		}
 	}
 }
@@ -259,66 +250,6 @@ func (r *reader) decodePair(v plan.RowVersion, rec scan.Record, withSum bool) pl
 // because a Sum of 0 means that the value was not hashed.
 func sumOf(v plan.RowVersion, value []byte) uint64 {
 	return xxh3.HashSeed(value, uint64(v.Start)<<1|uint64(plan.Btoi(v.Deleted))) | 1
-}
-
-// addStored adds the versions that the data has, the newest first. It stops after the oldest
-// version that a client can read: the first one at or below the safe point, or the newest one of a
-// raw pair. With r.in.History, it adds the older versions, too, but does not hash their values.
-func (r *reader) addStored(out *plan.Row, row *scan.Row) {
-	obsolete := false // no reader gets the versions that follow
-	for _, rec := range row.Versions {
-		if rec.Logged {
-			continue
-		}
-		v, ok := r.decodeVersion(row, rec, r.readsValues && !obsolete)
-		if !ok {
-			continue
-		}
-		out.Versions = append(out.Versions, v)
-		obsolete = r.rowRange.Raw || v.Commit <= r.query.SafePoint
-		if obsolete && !r.rowRange.History {
-			return
-		}
-	}
-}
-
-// addLogged merges the versions that the log entries write into x.Versions, newest first. Call it
-// after addStored.
-func (r *reader) addLogged(out *plan.Row, row *scan.Row) {
-	for _, rec := range row.Versions {
-		if !rec.Logged {
-			continue
-		}
-		v, ok := r.decodeVersion(row, rec, r.readsValues)
-		if !ok {
-			continue
-		}
-		i, there := slices.BinarySearchFunc(out.Versions, v.Commit,
-			func(v plan.RowVersion, ts mvcc.TS) int { return cmp.Compare(ts, v.Commit) })
-		switch {
-		case !there:
-			out.Versions = slices.Insert(out.Versions, i, v)
-		case v.Sum != 0 || out.Versions[i].NoValue: // the entry replaces the record
-			out.Versions[i] = v
-		}
-	}
-}
-
-// addLocks adds the prewrites in the data and in the log entries, once for each transaction.
-func (r *reader) addLocks(out *plan.Row, row *scan.Row) {
-	for _, rec := range row.Locks {
-		l, err := mvcc.ParseLock(rec.Value)
-		if err != nil || l.StartTS > r.query.Until {
-			continue
-		}
-		writes := l.Type == mvcc.LockPut || l.Type == mvcc.LockDelete
-		// On a primary key, a prewrite that changes no data counts, too.
-		onPrimary := r.query.Primaries && !l.Pessimistic()
-		if (writes || onPrimary) && !hasLock(out, l.StartTS) {
-			out.Locks = append(out.Locks, plan.RowLock{Start: l.StartTS, Async: l.AsyncCommit,
-				Primary: bytes.Clone(l.Primary)})
-		}
-	}
 }
 
 // hasLock tells whether a transaction has prewritten a row.

@@ -142,7 +142,7 @@ func (g *guard) findReplicas() {
 // all must be sorted by start key. The yielded slice is valid only until the next span.
 func spans(all []replica) iter.Seq2[plan.Span, []*replica] {
 	return func(yield func(plan.Span, []*replica) bool) {
-		var open []*replica // the replicas that have the key at
+		var open []*replica // the replicas that contain the current key
 		for at := raftstate.Key(nil); ; {
 			for ; len(all) > 0 && bytes.Compare(all[0].StartKey, at) <= 0; all = all[1:] {
 				open = append(open, &all[0])

@@ -19,30 +19,11 @@ import (
 // For example, the deleted replica has Puts at 10 and 20, and the GC safe point is 5. If the
 // keepers have both, the row is kept. With only 20, it is partlyLost. With only 10, it is lost.
 //
-// The caller may still excuse a row, because GC or a dropped table explains why it is missing.
-// Together, these are the rules for the newest version of a row:
-//
-//	the keepers have                                         the row is
-//	this version with its value, or its lock                 kept
-//	a newer version below the safe point                     kept
-//	another record or value at its timestamp                 kept if most replicas have that one
-//	only an older version, or this one without its value     lost
-//	nothing, and a replica has a later deletion              deleted by a client
-//	nothing, and the row is an expired RawKV pair            deleted by a client
-//	nothing, and the version is above the safe point         lost
-//	nothing, and its table or index is dropped               deleted by GC
-//	nothing, and the deleted replica is behind in the log    deleted by GC
-//	nothing, in all other cases                              lost
-//
-// If the deleted replica is behind, a keeper may have applied a Delete that GC has removed since.
-// That is ruled out if a raft log still has all entries in between, and none deletes the row.
-//
-// A missing older version or lock is a loss, too, with two exceptions. The table may be dropped. Or
-// a keeper shares the raft history of the deleted replica, and has come at least as far
-// (comparison.follows). That keeper may have collected the version, or resolved the lock.
+// A fate is not yet a loss. findLosses may excuse a partlyLost or maybeCollected row, because GC or
+// a dropped table explains why it is missing.
 
-// outcome says what a keeper has in the place of one version of the deleted replica. A higher value
-// is better.
+// outcome says what a keeper has in the place of one version of the deleted replica. The outcomes
+// go from worst to best.
 type outcome int
 
 const (
@@ -54,17 +35,18 @@ const (
 	same                       // the version
 )
 
-// fate is what a repair does to a row of a replica that it deletes. The worse is the higher.
+// fate is what a repair does to a row of a replica that it deletes. The fates go from best to
+// worst.
 type fate int
 
 const (
 	// kept: no reader misses anything.
 	kept fate = iota
-	// partlyLost: an older version is missing, or a newer one hides the missing one.
+	// partlyLost: a version is missing, but it is not the newest one of the row.
 	partlyLost
 	// maybeCollected: all versions are missing, and they are so old that GC can have removed them.
 	maybeCollected
-	// disputed: the result has another record at the same timestamp, and no majority has that.
+	// disputed: a keeper has another record at the same timestamp, and no majority has that.
 	disputed
 	// lost: the newest version is missing, and no deletion explains that.
 	lost
@@ -82,11 +64,27 @@ type rowRule struct {
 // otherRows are what the other stores have of a row.
 type otherRows struct {
 	ofKeepers []*plan.Row // the row on each keeper, after the repair
-	// joined are those of kept whose replicas take rows from other stores.
+	// joined are the rows in ofKeepers whose replicas take rows from other stores.
 	joined []*plan.Row
 	// ofBystanders are the rows of replicas that lag, or do not serve afterwards. They only give
 	// evidence.
 	ofBystanders []*plan.Row
+}
+
+// judge returns the fate of a row of a deleted replica. newest is the latest commit among the
+// versions whose fate is not kept. shared tells whether a keeper has any version of the row.
+func (r rowRule) judge(row *plan.Row, others otherRows) (worst fate, newest mvcc.TS, shared bool) {
+	for i, v := range row.Versions {
+		best := absent
+		for _, k := range others.ofKeepers {
+			best = max(best, r.findVersion(k, v))
+		}
+		shared = shared || best == same
+		if f := r.fateOf(v, i == 0, best, others); f != kept {
+			worst, newest = max(worst, f), max(newest, v.Commit)
+		}
+	}
+	return worst, newest, shared
 }
 
 // findVersion looks for the version v in a keeper's row, and returns what the row has in its place.
@@ -115,33 +113,18 @@ func (r rowRule) findVersion(row *plan.Row, v plan.RowVersion) outcome {
 	return absent
 }
 
-// judge returns the fate of the row x of a deleted replica. newest is the latest commit among the
-// versions whose fate is not kept. shared tells whether a keeper has any version of x.
-func (r rowRule) judge(row *plan.Row, others otherRows) (worst fate, newest mvcc.TS, shared bool) {
-	for i, v := range row.Versions {
-		best := absent
-		for _, k := range others.ofKeepers {
-			best = max(best, r.findVersion(k, v))
-		}
-		shared = shared || best == same
-		if f := r.fateOf(v, i == 0, best, others); f != kept {
-			worst, newest = max(worst, f), max(newest, v.Commit)
-		}
-	}
-	return worst, newest, shared
-}
-
 // fateOf returns the fate of the version v of a deleted replica. isNewest tells whether v is the
 // newest version of its row there. best is the best outcome of findVersion on any keeper.
 func (r rowRule) fateOf(v plan.RowVersion, isNewest bool, best outcome, others otherRows) fate {
 	switch {
-	// Nothing is lost if a keeper has or covers v. The same holds if v itself is faulty: it has no
-	// value, or a majority has another record in its place.
-	case best >= covered, v.NoValue, best == conflicting && others.outvote(v):
+	case best == same, best == covered:
+		return kept
+	// v itself is faulty: it has no value, or a majority has another record in its place.
+	case v.NoValue, best == conflicting && others.outvote(v):
 		return kept
 	case best == conflicting:
 		return disputed
-	// A missing Delete does harm only if an older version shows instead.
+	// A missing Delete, or expired RawKV pair, does harm only if an older version shows instead.
 	case v.Deleted && best != older:
 		return kept
 	// A row that all keepers lack is no loss if a bystander shows that a client has deleted it.

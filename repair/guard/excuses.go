@@ -1,0 +1,167 @@
+package guard
+
+import (
+	"context"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+)
+
+// A repair deletes a replica (c.deleted), and the replicas that serve its keys afterwards (the
+// keepers) lack some of its rows. This file decides which of these missing rows are a loss.
+//
+// For example, the deleted replica has stopped at index 90 with an old row, and a keeper at index
+// 100 has no version of that row. That need not be a loss: entry 95 may have deleted the row, and
+// GC then all its versions. A keeper at index 90 has no such excuse.
+
+// loss has the rows that a store loses in one space of a comparison. A space is the rows of one
+// table, one index, or all RawKV pairs.
+type loss struct {
+	missingRows
+	table    int64
+	disputed bool
+}
+
+// findLosses returns the missing rows of a comparison that have no excuse.
+//
+// The excuses depend on the fate of a row:
+//   - maybeCollected (all versions are missing, and old enough for GC): the deleted replica lags,
+//     or the table or index is dropped.
+//   - partlyLost (only an older version or a lock is missing): a keeper continues the deleted
+//     replica, or the table or index is dropped. If unread is true, replicas that the guard cannot
+//     read may have these rows, which excuses them, too.
+//   - lost and disputed: none.
+func (g *guard) findLosses(ctx context.Context, c *comparison, unread bool) (out []loss,
+	err error) {
+	for at, t := range c.spaces {
+		var lostUnlessDropped missingRows
+		if !c.lagExplainsMissing(at.raw) {
+			lostUnlessDropped.add(t.rows[maybeCollected])
+		}
+		if !c.hasSuccessor() && !unread {
+			lostUnlessDropped.add(t.rows[partlyLost])
+		}
+		unexcused := t.rows[lost]
+		if lostUnlessDropped.Rows > 0 {
+			dropped, err := g.isDropped(ctx, c.from, at, lostUnlessDropped.Newest)
+			if err != nil {
+				return nil, err
+			}
+			if !dropped {
+				unexcused.add(lostUnlessDropped)
+			}
+		}
+		if unexcused.Rows > 0 {
+			out = append(out, loss{missingRows: unexcused, table: at.table})
+		}
+		if t.rows[disputed].Rows > 0 {
+			out = append(out, loss{missingRows: t.rows[disputed], table: at.table, disputed: true})
+		}
+	}
+	return out, nil
+}
+
+// lagExplainsMissing tells whether the lag of the deleted replica can explain rows that the keepers
+// lack. A keeper that is ahead may have applied their deletion, and GC may have removed all traces
+// of it. raw tells whether the rows are RawKV pairs.
+func (c *comparison) lagExplainsMissing(raw bool) bool {
+	return slices.ContainsFunc(c.keepers, func(k *keeper) bool {
+		switch {
+		case !c.follows(k, (*replica).appliedIndex):
+			return false
+		// There are no indexes to compare, so a keeper that follows counts as ahead.
+		case c.deleted == nil || k.beforeRepair.ID != c.deleted.ID:
+			return true
+		// Any later entry can delete or replace a raw pair, and leave no trace.
+		case raw:
+			return k.lastIndex() > c.deleted.appliedIndex()
+		}
+		// If the keeper's log still has the entries by which it is ahead, we know which
+		// rows they delete. Its lead then excuses no other row.
+		return k.beforeRepair.appliedIndex() > c.deleted.commitIndex() && !k.deletionsKnown
+	})
+}
+
+// hasSuccessor tells whether some keeper follows the deleted replica up to its commit index.
+func (c *comparison) hasSuccessor() bool {
+	return slices.ContainsFunc(c.keepers, func(k *keeper) bool {
+		return c.follows(k, (*replica).commitIndex)
+	})
+}
+
+// follows tells whether the keeper k continues the history of the deleted replica. If so, k has had
+// the same rows, and may have resolved their locks or collected their versions since.
+//
+// Within one region, the log of k must reach index(c.deleted). The caller passes the applied or the
+// commit index of the deleted replica.
+func (c *comparison) follows(k *keeper, index func(*replica) uint64) bool {
+	switch {
+	// There is no common history if the cluster has gone on without the store that loses the rows
+	// (returned). Nor is there one if the keeper is new on its store, begins empty (DeleteData), or
+	// takes over rows that belonged to no replica (Adopt).
+	case c.from.returned, k.beforeRepair == nil, k.action != nil &&
+		(k.action.DeleteData || k.action.Adopt):
+		return false
+	// The rows belong to no replica, so there is no index. A version in common is the evidence,
+	// unless the store may have lost raft logs with entries that nobody else has.
+	case c.deleted == nil:
+		return c.hasCommonVersion && !c.from.ForgetsLogs
+	// The indexes of two regions cannot be compared. The keeper must have got the keys by a later
+	// split or merge. A version in common, or the tombstone of the merge, confirms that.
+	case k.beforeRepair.ID != c.deleted.ID:
+		return c.isOfLaterRegion(k) && (c.hasCommonVersion || c.deleted.merged)
+	}
+	return k.lastIndex() >= index(c.deleted)
+}
+
+// lastIndex returns the last log entry that a keeper has, or has had.
+func (k *keeper) lastIndex() uint64 {
+	return max(k.afterRepair.Last, k.afterRepair.Applied, k.beforeRepair.appliedIndex())
+}
+
+// isOfLaterRegion tells whether k has got the keys of the deleted replica by a split or a merge.
+func (c *comparison) isOfLaterRegion(k *keeper) bool {
+	return k.beforeRepair.Epoch.Version > c.deleted.Epoch.Version
+}
+
+// hasApplied tells whether k is a replica of the same region, and has applied at least as far as
+// the deleted one. If k then lacks a row, no pending snapshot or ingest will bring it.
+func (c *comparison) hasApplied(k *keeper) bool {
+	return c.deleted != nil && k.beforeRepair != nil && k.beforeRepair.ID == c.deleted.ID &&
+		!k.afterRepair.Applying &&
+		c.follows(k, (*replica).appliedIndex) && k.afterRepair.Applied >= c.deleted.appliedIndex()
+}
+
+// entriesAhead returns the log entries by which a keeper is ahead of the deleted replica. For
+// example, the deleted replica has committed up to 90, and the keeper has applied up to 100. The
+// result is then 91 to 100. It is empty if a split or a merge is between the two replicas.
+func (c *comparison) entriesAhead(k *keeper) plan.Indexes {
+	if !c.follows(k, (*replica).appliedIndex) || c.deleted == nil || c.deleted.described == nil {
+		return plan.Indexes{}
+	}
+	sameRange := k.beforeRepair.ID == c.deleted.ID &&
+		k.beforeRepair.Epoch.Version == c.deleted.Epoch.Version
+	ahead := k.beforeRepair.appliedIndex() > c.deleted.commitIndex()
+	if !sameRange || !ahead {
+		return plan.Indexes{}
+	}
+	return plan.Indexes{First: c.deleted.commitIndex() + 1, Last: k.beforeRepair.appliedIndex()}
+}
+
+// demoteLaggingKeepers makes bystanders of the unchanged keepers that lag behind the deleted
+// replica, if another keeper does not lag. The leader may replace their rows by a snapshot, so a
+// row is not safe just because they have it.
+func (c *comparison) demoteLaggingKeepers() {
+	if !slices.ContainsFunc(c.keepers, c.hasApplied) {
+		return
+	}
+	var current []*keeper
+	for _, k := range c.keepers {
+		if k.action == nil && !c.follows(k, (*replica).appliedIndex) && !c.isOfLaterRegion(k) {
+			c.bystanders = append(c.bystanders, k.replica)
+		} else {
+			current = append(current, k)
+		}
+	}
+	c.keepers = current
+}

@@ -1,0 +1,149 @@
+package guard
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+)
+
+// This file is the first round of the guard: the stores send digests of the rows that they lose. A
+// comparison c names such a store (c.from) and a span. Most spans have no such rows.
+//
+// Each store gets two queries. The first is about its own replicas. The second is about stray rows,
+// which any store can have in a span of which it has no replica. All stores share that query: a
+// list for each would grow with the product of stores and regions.
+
+// findRows returns the comparisons in which a store has rows to lose, and their stretches: one for
+// the transactional rows, and one for the RawKV pairs.
+func (g *guard) findRows(ctx context.Context) ([]*comparison, []*stretch, error) {
+	replicaRanges, strayRanges := g.listRanges()
+	// Send both queries, even if the first one fails: a plan file must get all open questions.
+	replicasErr := g.fetchDigests(ctx, replicaRanges)
+	straysErr := g.fetchStrayDigests(ctx, strayRanges)
+	if err := cmp.Or(replicasErr, straysErr); err != nil {
+		return nil, nil, err
+	}
+	comparisons, stretches := g.matchAnswers(strayRanges)
+	return comparisons, stretches, nil
+}
+
+// listRanges returns the ranges of the two queries, in the order of g.comparisons.
+func (g *guard) listRanges() (replicaRanges round, strayRanges []plan.RowRange) {
+	replicaRanges = round{}
+	for c := range g.comparisons() {
+		if !c.isStray() {
+			replicaRanges[c.from] = append(replicaRanges[c.from], c.ranges(g.raw)...)
+			continue
+		}
+		// The comparisons come in key order, so only the last span can repeat.
+		n := len(strayRanges)
+		if n == 0 || !bytes.Equal(strayRanges[n-1].Start, c.span.Start) {
+			strayRanges = append(strayRanges, c.ranges(g.raw)...)
+		}
+	}
+	return replicaRanges, strayRanges
+}
+
+func (g *guard) fetchStrayDigests(ctx context.Context, ranges []plan.RowRange) error {
+	query := g.query(ranges)
+	query.Strays = true
+	return forEachInParallel(g.members, func(s *member) (err error) {
+		s.strayDigests, err = s.askDigests(ctx, query)
+		return err
+	})
+}
+
+// matchAnswers returns the comparisons for which a store has sent digests, and their stretches. An
+// answer names its range by its index in the query. So matchAnswers walks the comparisons in the
+// same order as listRanges, and counts along.
+func (g *guard) matchAnswers(strayRanges []plan.RowRange) (found []*comparison, out []*stretch) {
+	replicaIndex, strayIndex := map[*member]int{}, 0
+	for c := range g.comparisons() {
+		var stretches []*stretch
+		switch {
+		case !c.isStray():
+			stretches = g.newStretches(c, c.from.digests, replicaIndex[c.from])
+			replicaIndex[c.from] += len(c.ranges(g.raw))
+		case len(c.from.strayDigests) > 0:
+			for !bytes.Equal(strayRanges[strayIndex].Start, c.span.Start) {
+				strayIndex++
+			}
+			stretches = g.newStretches(c, c.from.strayDigests, strayIndex)
+		}
+		if len(stretches) > 0 {
+			found, out = append(found, stretches[0].comparison), append(out, stretches...)
+		}
+	}
+	return found, out
+}
+
+// newStretches returns a stretch for each range of c that has digests. The stretches share one
+// comparison. The ranges of c begin at firstIndex in the answer.
+func (g *guard) newStretches(c comparison, answer map[int][]plan.RowDigest,
+	firstIndex int) (out []*stretch) {
+	var begun *comparison
+	for i, rowRange := range c.ranges(g.raw) {
+		digests := answer[firstIndex+i]
+		if len(digests) == 0 {
+			continue
+		}
+		if begun == nil {
+			begun = g.beginComparison(c)
+		}
+		out = append(out, &stretch{comparison: begun, rowRange: rowRange, open: digests})
+	}
+	return out
+}
+
+// beginComparison prepares a comparison in whose span the store has rows.
+func (g *guard) beginComparison(c comparison) *comparison {
+	c.replicas, c.spaces = slices.Clone(c.replicas), map[space]*tally{}
+	// The keepers are the serving replicas that the guard can read. There are none to ask if the
+	// region begins empty, or if the repair has erased the rows.
+	for _, k := range c.serving {
+		if g.memberByID[k.store] != nil && !beginsEmpty(c.serving) && !c.erased {
+			c.keepers = append(c.keepers, newKeeper(k, c.replicas))
+		}
+	}
+	// The bystanders are the old replicas of other stores that do not serve the span afterwards.
+	for _, r := range c.replicas {
+		if len(c.keepers) == 0 || r.described == nil || r.store == c.from.StoreID {
+			continue
+		}
+		isOld := r == replicaOn(c.replicas, r.store, beforeRepair)
+		if isOld && replicaOn(c.serving, r.store, afterRepair) == nil {
+			c.bystanders = append(c.bystanders, r)
+		}
+	}
+	c.demoteLaggingKeepers()
+	return &c
+}
+
+// isStray tells whether the store's rows in the span belong to no replica. That is not known if the
+// store gives up replicas whose region records are lost (Forgets).
+func (c *comparison) isStray() bool { return c.deleted == nil && !c.erased && !c.from.Forgets }
+
+// ranges selects the rows that the store loses. With c.erased, the store keeps its replica, and
+// loses only the rows that the repair has deleted from it.
+func (c *comparison) ranges(form plan.RawForm) (out []plan.RowRange) {
+	if c.erased {
+		return []plan.RowRange{{Erased: true,
+			RegionID: replicaOn(c.serving, c.from.StoreID, afterRepair).ID}}
+	}
+	for _, raw := range rawFlags(form) {
+		out = append(out, committedRows(c.deleted, c.span, raw))
+	}
+	return out
+}
+
+// committedRows selects the rows of a span, with the committed entries of a replica; r may be nil.
+func committedRows(r *replica, span plan.Span, raw bool) plan.RowRange {
+	in := plan.RowRange{Span: span, Raw: raw}
+	if r != nil && r.commitIndex() > r.appliedIndex() {
+		in.RegionID, in.Applied, in.Last = r.ID, r.appliedIndex(), r.commitIndex()
+	}
+	return in
+}

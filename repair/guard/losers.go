@@ -1,0 +1,83 @@
+package guard
+
+import (
+	"iter"
+	"slices"
+)
+
+// This file finds out which store may lose rows in which span. It reads no rows.
+
+// comparisons divides the key space at the borders of all replicas. It yields one comparison for
+// each span and each store that may lose rows there, in key order.
+//
+// The slice comparison.replicas is reused, so a caller that keeps it must copy it.
+func (g *guard) comparisons() iter.Seq[comparison] {
+	return func(yield func(comparison) bool) {
+		// A store that gives up replicas without region records (Forgets) may lose rows in any
+		// span.
+		forgets := slices.ContainsFunc(g.members, func(s *member) bool { return s.Forgets })
+		yielded := map[*replica]bool{} // the serving replicas that have their comparison
+		var candidates []*member
+		for span, replicas := range spans(g.replicas) {
+			changed := slices.ContainsFunc(replicas, (*replica).isChanged)
+			if !changed && !forgets {
+				continue
+			}
+			serving := keepers(replicas)
+			candidates = g.appendCandidates(candidates[:0], replicas)
+			for _, s := range candidates {
+				own := replicaOn(serving, s.StoreID, afterRepair)
+				c := comparison{span: span, from: s, replicas: replicas, serving: serving,
+					deleted: replicaOn(replicas, s.StoreID, beforeRepair), erased: own != nil}
+				if !c.mayLoseRows(own, changed) || yielded[own] {
+					continue
+				}
+				// A replica may cover several spans, but one comparison handles all its erased
+				// rows.
+				if own != nil {
+					yielded[own] = true
+				}
+				if !yield(c) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// mayLoseRows tells whether the store c.from may lose rows in the span. own is its replica that
+// serves the span afterwards, or nil. spanChanged is true if the repair changes any replica there.
+func (c *comparison) mayLoseRows(own *replica, spanChanged bool) bool {
+	if own != nil {
+		// The repair may empty the replica, or take the records of other replicas in a join.
+		return own.mayErase()
+	}
+	regionRecordMayBeLost := c.from.Forgets && c.deleted == nil
+	rowsDeleted := spanChanged && losesRows(c.from.StoreID, c.replicas, c.serving)
+	return regionRecordMayBeLost || rowsDeleted
+}
+
+// appendCandidates appends the stores to consider for the span that has these replicas.
+//
+// A store without a replica in the span can still have stray rows there. findRows asks all such
+// stores with one query, so the first one stands for them all. Once a store has answered with stray
+// rows, it is always a candidate.
+func (g *guard) appendCandidates(stores []*member, replicas []*replica) []*member {
+	straysCovered := false
+	for _, s := range g.members {
+		switch {
+		case s.needsOwnComparison(replicas):
+			stores = append(stores, s)
+		case !straysCovered:
+			stores, straysCovered = append(stores, s), true
+		}
+	}
+	return stores
+}
+
+func (s *member) needsOwnComparison(replicas []*replica) bool {
+	return s.Forgets || len(s.strayDigests) > 0 ||
+		slices.ContainsFunc(replicas, func(r *replica) bool { return r.store == s.StoreID })
+}
+
+func (r *replica) isChanged() bool { return r.action != nil }
