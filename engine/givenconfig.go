@@ -76,15 +76,19 @@ func (d *discovery) givenDirs() []givenDir {
 	all := []givenDir{
 		{"rocksdb.wal-dir", c.KV.WALDir, "--wal-dir", &d.overrides.WALDir, &l.KVWALDir, ".log",
 			[]string{l.KVDir, d.resolve(last.KV.WALDir)}},
-		{"rocksdb.titan.dirname", c.TitanDir, "--titan-dir", &d.overrides.TitanDir, &l.TitanDir, ".blob",
+		{"rocksdb.titan.dirname", c.TitanDir, "--titan-dir", &d.overrides.TitanDir,
+			&l.TitanDir, ".blob",
 			[]string{d.join(l.KVDir, "titandb"), d.resolve(last.TitanDir)}},
-		{"raft-engine.dir", c.RaftEngine.Dir, "--raft-dir", &d.overrides.RaftDir, &l.RaftDir, ".raftlog",
+		{"raft-engine.dir", c.RaftEngine.Dir, "--raft-dir", &d.overrides.RaftDir,
+			&l.RaftDir, ".raftlog",
 			d.raftDirCandidates(RaftEngine)},
 		{"raft-engine.spill-dir", c.RaftEngine.SpillDir, "", &d.spillDir, &l.SpillDir, "",
 			[]string{d.resolve(last.RaftEngine.SpillDir)}},
-		{"raftstore.raftdb-path", c.RaftDBPath, "--raft-dir", &d.overrides.RaftDir, &l.RaftDir, "CURRENT",
+		{"raftstore.raftdb-path", c.RaftDBPath, "--raft-dir", &d.overrides.RaftDir,
+			&l.RaftDir, "CURRENT",
 			rocks},
-		{"raftdb.wal-dir", c.Raft.WALDir, "--raft-wal-dir", &d.overrides.RaftWALDir, &l.RaftWALDir, ".log",
+		{"raftdb.wal-dir", c.Raft.WALDir, "--raft-wal-dir", &d.overrides.RaftWALDir,
+			&l.RaftWALDir, ".log",
 			append(rocks, d.resolve(c.RaftDBPath), d.resolve(last.Raft.WALDir))},
 	}
 	all = slices.DeleteFunc(all, func(g givenDir) bool { return g.path == "" || *g.override != "" })

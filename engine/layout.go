@@ -313,7 +313,8 @@ func (d *discovery) readMarkers() error {
 			}
 			d.layout.Migrating = string(b)
 			if len(b) == 0 {
-				d.layout.Migrating = " " // an empty file, too, means that a migration was about to start
+				// An empty file, too, means that a migration was about to start.
+				d.layout.Migrating = " "
 			}
 		}
 	}

@@ -49,7 +49,8 @@ func (d *discovery) findSharedLinks() error {
 		return nil
 	}
 	// Skip the parts that the store does not have, and those that the operator has named.
-	skip := []string{"", d.overrides.WALDir, d.overrides.RaftDir, d.overrides.RaftWALDir, d.overrides.TitanDir}
+	skip := []string{"", d.overrides.WALDir, d.overrides.RaftDir, d.overrides.RaftWALDir,
+		d.overrides.TitanDir}
 	// homes are the real paths of the store and of the linked parts so far. A part below one of
 	// them needs no warning of its own.
 	homes := []string{home}
@@ -86,7 +87,8 @@ func (d *discovery) findSharedLinks() error {
 func (d *discovery) findOtherUser(part, target string) string {
 	isOther := func(dir string) bool {
 		marks, _ := base.Existing(d.fs, []string{d.join(dir, lockName), d.join(dir, LastConfig)})
-		return len(marks) > 0 && isDir(d.fs, d.join(dir, "db")) && !base.SameDir(d.fs, dir, d.layout.Dir)
+		return len(marks) > 0 && isDir(d.fs, d.join(dir, "db")) &&
+			!base.SameDir(d.fs, dir, d.layout.Dir)
 	}
 	if dir := filepath.Dir(target); isOther(dir) {
 		return dir

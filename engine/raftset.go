@@ -219,8 +219,9 @@ func (d *discovery) locate(kind RaftKind) (string, error) {
 	case !configured || configuredIsEmpty || mayBeForeign:
 		// Only last_tikv.toml can choose among several places. If the store was moved, a place
 		// outside of it may belong to the original store.
-		return "", unsupportedError(d.layout.Dir, fmt.Sprintf("%s data is in several places: %s", kind,
-			strings.Join(withData, ", ")), "name the right one with --raft-dir")
+		return "", unsupportedError(d.layout.Dir,
+			fmt.Sprintf("%s data is in several places: %s", kind,
+				strings.Join(withData, ", ")), "name the right one with --raft-dir")
 	default:
 		d.warnf("%s data is also in %s; %s is used, as last_tikv.toml says", kind,
 			strings.Join(withData[1:], ", "), withData[0])

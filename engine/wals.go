@@ -51,8 +51,9 @@ func (d *discovery) findWALDirs() (err error) {
 		optionsDir = o.WALDir
 	}
 	d.layout.RaftWALDir, err = d.chooseWALDir(walDirHints{
-		db: d.layout.RaftDir, override: d.overrides.RaftWALDir, flag: "--raft-wal-dir", setting: raftSetting,
-		name: "raftdb.wal-dir", options: optionsDir,
+		db: d.layout.RaftDir, override: d.overrides.RaftWALDir, flag: "--raft-wal-dir",
+		setting: raftSetting,
+		name:    "raftdb.wal-dir", options: optionsDir,
 	})
 	return d.tolerateMissingRaft(err)
 }
@@ -116,7 +117,8 @@ func (d *discovery) chooseWALDir(w walDirHints) (string, error) {
 
 // outsideDirs returns the directories of the store that are not in the data directory.
 func (d *discovery) outsideDirs() (out []string) {
-	dirs := []string{d.overrides.WALDir, d.overrides.RaftDir, d.overrides.RaftWALDir, d.overrides.TitanDir, d.spillDir}
+	dirs := []string{d.overrides.WALDir, d.overrides.RaftDir, d.overrides.RaftWALDir,
+		d.overrides.TitanDir, d.spillDir}
 	if c := d.layout.Config; c != nil {
 		dirs = append(dirs, c.KV.WALDir, c.Raft.WALDir, c.RaftDBPath, c.RaftEngine.Dir,
 			c.RaftEngine.SpillDir, c.TitanDir)

@@ -63,7 +63,8 @@ type FS interface {
 	LockFile(name string, kind LockKind, mode LockMode) (io.Closer, error)
 	// CopyAttrs gives name the owner, group and permission bits of like: TiKV must be able to open
 	// what we write. For that reason, a file of root gets the owner of its directory instead.
-	// If like is a directory, a file does not become executable, and a refusal is no error.
+	// If like is a directory, a file does not get its execute bits, and it is no error if the
+	// system refuses the change.
 	CopyAttrs(name, like string) error
 	// Private lets only the owner read and write a file.
 	Private(name string) error

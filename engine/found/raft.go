@@ -18,8 +18,15 @@ import (
 // region ends at index 100 in file 7, and goes on at 151 in file 9. A candidate with the entries
 // 101 to 150 fits as file 8. A raftlog.Outline has these indexes for each region of a file.
 //
-// No file is moved here. To try a candidate, view.With shows it at the path that it would have. The
-// results are only guesses: addLogs tests each against the key-value database.
+// No file is moved here. The results are only guesses, and addLogs tries the store with each. It
+// counts the misfits: regions whose raft log contradicts the key-value database. The weaker the
+// link between the candidates and the store, the stricter the condition for accepting them:
+//
+//	the candidates                    condition    misfits with them
+//	continue the append queue         mustNotHarm  no more than before
+//	only precede the append queue     mustHelp     fewer than before
+//	are the entire append queue       mustFit      none
+//	are a file of the rewrite queue   mustCure     none, and there were some
 
 // raftFile is a candidate that reads as file seq of raft-engine.
 type raftFile struct {
@@ -27,12 +34,8 @@ type raftFile struct {
 	seq uint64 // 0: a file of version 1, which can have any number
 }
 
-// queue has the usable files of the append queue, by number. A file may have a damaged end only if
-// the next number is absent.
-type queue map[uint64]*raftlog.Outline
-
 // guessRaftLogs returns the candidates that may be files of the store's raft-engine.
-func (s *search) guessRaftLogs(r *Result) (out []guess, err error) {
+func (s *search) guessRaftLogs(r *Result) ([]guess, error) {
 	if s.layout.Raft != engine.RaftEngine || s.layout.NoRaft {
 		return nil, nil
 	}
@@ -44,53 +47,65 @@ func (s *search) guessRaftLogs(r *Result) (out []guess, err error) {
 	if err != nil || len(files) == 0 {
 		return nil, err
 	}
-	// Collect the store's usable append files. A file that does not decode to its end (Whole) is
-	// usable only if no file follows it directly.
-	usable := queue{}
-	for seq, path := range own[raftlog.Append] {
-		o, err := raftlog.ReadOutline(s.fs, path, seq)
-		if err != nil {
-			return nil, err
-		}
-		if _, hasNext := own[raftlog.Append][seq+1]; o != nil && (o.Whole || !hasNext) {
-			usable[seq] = o
-		}
+	usable, err := s.readAppendQueue(own[raftlog.Append])
+	if err != nil {
+		return nil, err
 	}
-	// The first guess has all candidates that link up with these files.
-	if len(usable) > 0 {
-		first := slices.Min(slices.Collect(maps.Keys(usable)))
-		added, err := s.extendQueue(r.View, usable, files)
-		if err != nil {
-			return nil, err
-		}
-		// Files before the store's first one may be obsolete, so they must reduce the
-		// contradictions with the key-value database (mustHelp). If a file comes later, or replaces
-		// a damaged one, the guess only must not add any (mustNotHarm).
-		g := guess{condition: mustHelp}
-		for _, seq := range slices.Sorted(maps.Keys(added)) {
-			g.files = append(g.files, added[seq])
-			if seq > first || own[raftlog.Append][seq] != "" {
-				g.condition = mustNotHarm
-			}
-		}
-		if len(added) > 0 {
-			out = append(out, g)
-		}
+	if len(usable) == 0 {
+		return guessFromEach(files, func(f raftFile) ([]guess, error) {
+			return s.guessAppendQueue(r.View, f, files)
+		})
 	}
-	// Each further guess starts from one candidate.
+	extension, err := s.guessExtension(r.View, usable, own[raftlog.Append], files)
+	if err != nil {
+		return nil, err
+	}
+	rewrites, err := guessFromEach(files, func(f raftFile) ([]guess, error) {
+		return s.guessRewriteFile(f, own[raftlog.Rewrite])
+	})
+	if err != nil {
+		return nil, err
+	}
+	return append(extension, rewrites...), nil
+}
+
+// guessFromEach collects the guesses that start from a single candidate.
+func guessFromEach(files []raftFile, guessFrom func(raftFile) ([]guess, error)) ([]guess, error) {
+	var out []guess
 	for _, f := range files {
-		var g []guess
-		if len(usable) == 0 {
-			g, err = s.guessAppendQueue(r.View, f, files)
-		} else {
-			g, err = s.guessRewriteFile(f, own[raftlog.Rewrite])
-		}
+		guesses, err := guessFrom(f)
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, g...)
+		out = append(out, guesses...)
 	}
 	return out, nil
+}
+
+// guessExtension returns at most one guess: all candidates that link up with the store's usable
+// append files. ownPaths has all append files of the store by number, also the damaged ones.
+func (s *search) guessExtension(view *base.View, usable queue, ownPaths map[uint64]string,
+	files []raftFile) ([]guess, error) {
+	firstUsable := slices.Min(slices.Collect(maps.Keys(usable)))
+	added, err := s.extendQueue(view, usable, files)
+	if err != nil || len(added) == 0 {
+		return nil, err
+	}
+	for seq := range added {
+		replacesDamaged := ownPaths[seq] != ""
+		if seq > firstUsable || replacesDamaged {
+			return []guess{{sortedByNumber(added), mustNotHarm}}, nil
+		}
+	}
+	// All added files precede the store's first one, so they may be obsolete.
+	return []guess{{sortedByNumber(added), mustHelp}}, nil
+}
+
+func sortedByNumber(files map[uint64]placement) (out []placement) {
+	for _, seq := range slices.Sorted(maps.Keys(files)) {
+		out = append(out, files[seq])
+	}
+	return out
 }
 
 // guessAppendQueue returns at most one guess: an append queue of f and the files that link up with
@@ -116,11 +131,7 @@ func (s *search) guessAppendQueue(view *base.View, f raftFile, files []raftFile)
 	_, continued := linked[seq+1]
 	placed.Unproven = f.maybeBackup && !continued
 	linked[seq] = placed
-	g := guess{condition: mustFit} // no contradiction with the key-value database may remain
-	for _, seq := range slices.Sorted(maps.Keys(linked)) {
-		g.files = append(g.files, linked[seq])
-	}
-	return []guess{g}, nil
+	return []guess{{sortedByNumber(linked), mustFit}}, nil
 }
 
 // guessRewriteFile returns at most one guess: f is a missing or damaged file of the rewrite queue,
@@ -129,32 +140,40 @@ func (s *search) guessRewriteFile(f raftFile, rewrites map[uint64]string) ([]gue
 	if q, _, named := raftlog.ParseFileName(f.name(s.fs)); named && q != raftlog.Rewrite {
 		return nil, nil
 	}
-	_, below := rewrites[f.seq-1]
-	_, above := rewrites[f.seq+1]
-	numberFits := below || above || len(rewrites) == 0
-	if path, there := rewrites[f.seq]; there {
-		// Keep the store's own file if it decodes to its end. Also keep it if it has bytes but no
-		// batch (o is nil): most stores have a rewrite file with only a header.
-		o, err := raftlog.ReadOutline(s.fs, path, f.seq)
-		if err != nil {
-			return nil, err
-		}
-		st, err := s.fs.Stat(path)
-		if err != nil {
-			return nil, nil // nothing shows that the store's file is damaged
-		}
-		intact := o != nil && o.Whole
-		noBatch := o == nil && st.Size() > 0
-		if intact || noBatch {
-			return nil, nil
-		}
-	} else if !numberFits || f.seq == 0 {
-		// The number of f is not next to that of any rewrite file, or is unknown.
-		return nil, nil
+	lacking, err := s.mayLackRewriteFile(f.seq, rewrites)
+	if err != nil || !lacking {
+		return nil, err
 	}
-	// Only its number links f to the store. So the store must have contradictions without f, and
-	// none with it (mustCure).
+	// Only its number links f to the store, so the strictest condition applies.
 	return []guess{{[]placement{s.placeRaftFile(f, raftlog.Rewrite, f.seq)}, mustCure}}, nil
+}
+
+// mayLackRewriteFile tells whether the store's rewrite file seq is damaged, or is absent and would
+// fit into the queue by its number.
+func (s *search) mayLackRewriteFile(seq uint64, rewrites map[uint64]string) (bool, error) {
+	if path, exists := rewrites[seq]; exists {
+		return s.isRewriteFileDamaged(path, seq)
+	}
+	_, hasPrevious := rewrites[seq-1]
+	_, hasNext := rewrites[seq+1]
+	numberKnown := seq != 0
+	return numberKnown && (hasPrevious || hasNext || len(rewrites) == 0), nil
+}
+
+func (s *search) isRewriteFileDamaged(path string, seq uint64) (bool, error) {
+	outline, err := raftlog.ReadOutline(s.fs, path, seq)
+	if err != nil {
+		return false, err
+	}
+	info, err := s.fs.Stat(path)
+	if err != nil {
+		return false, nil // nothing shows that the file is damaged
+	}
+	if outline == nil {
+		// The file has no batch. That alone is normal: most stores have one with only a header.
+		return info.Size() <= 0, nil
+	}
+	return !outline.Whole, nil
 }
 
 // placeRaftFile pairs f with the path of file seq of the queue q in the store's raft directory.
@@ -219,66 +238,4 @@ func (s *search) readRaftCandidates(view *base.View, own [2]map[uint64]string) (
 		return cmp.Compare(b.info.Size(), a.info.Size())
 	})
 	return out, nil
-}
-
-// fitsBetween tells whether the entries of o link up with each neighbour that is not nil. A file
-// that another one follows must also decode to its end.
-func fitsBetween(left, o, right *raftlog.Outline) bool {
-	if left != nil && !o.Continues(left) {
-		return false
-	}
-	if right == nil {
-		return true
-	}
-	return o.Whole && right.Continues(o)
-}
-
-// extendQueue adds to q each candidate that fits directly before or after one of its files, until
-// no more fits. It uses a candidate only once, and returns the added files by number.
-func (s *search) extendQueue(view *base.View, q queue, files []raftFile) (map[uint64]placement,
-	error) {
-	added := map[uint64]placement{}
-	files = slices.Clone(files)
-	for grown := true; grown; {
-		grown = false
-		for i, f := range files {
-			// A file without a number is tried before and after each file of q.
-			tries := []uint64{f.seq}
-			if f.seq == 0 {
-				tries = nil
-				for _, seq := range slices.Sorted(maps.Keys(q)) {
-					tries = append(tries, seq-1, seq+1)
-				}
-			}
-			for _, seq := range tries {
-				left, right := q[seq-1], q[seq+1]
-				used := f.candidate == nil
-				free := seq != 0 && q[seq] == nil
-				hasNeighbour := left != nil || right != nil
-				if used || !free || !hasNeighbour {
-					continue
-				}
-				placed := s.placeRaftFile(f, raftlog.Append, seq)
-				outline, err := raftlog.ReadOutline(view.With(placed.Path, placed.source),
-					placed.Path, seq)
-				if err != nil {
-					return added, err
-				}
-				if outline != nil && fitsBetween(left, outline, right) {
-					placed.Unproven = f.maybeBackup
-					q[seq], added[seq] = outline, placed
-					files[i].candidate = nil // used
-					grown = true
-					break
-				}
-			}
-		}
-	}
-	// A file from the operator's folders may be an old copy that lacks the last entries. It stays
-	// unproven unless another file continues it.
-	for seq, placed := range added {
-		placed.Unproven = placed.Unproven && q[seq+1] == nil
-		added[seq] = placed
-	}
-	return added, nil
 }

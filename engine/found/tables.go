@@ -47,7 +47,7 @@ func (s *search) replaceIfDamaged(r *Result, like File, candidates []*candidate,
 	return nil
 }
 
-// addSSTs adds the live SSTs of a version that are missing or damaged.
+// addSSTs adds replacements for the live SSTs that are missing or damaged.
 func (s *search) addSSTs(r *Result, db database, st *manifest.State) error {
 	sized := s.candidatesBySize()
 	for f := range st.Files() {

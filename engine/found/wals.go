@@ -13,82 +13,6 @@ import (
 // numbers. If log 7 ends at 100 and log 12 begins at 301, candidates with 101-200 and 201-300 fill
 // the hole.
 
-// replay reads the write-ahead logs that st needs, also after damage, and keeps no records. It
-// returns the report, and the wal.Witness: the MANIFEST's evidence of logs and ingested SSTs. The
-// witness is nil if ldb repair has written the MANIFEST.
-func (s *search) replay(fs base.FS, db database, st *manifest.State) (*wal.Report, *wal.Witness,
-	error) {
-	names, err := fs.List(db.dir)
-	if err != nil {
-		return nil, nil, base.IO("list", db.dir, err)
-	}
-	in := st.ReplayInput(db.walDir)
-	in.Witness, in.Salvage = st.Witness(names), true
-	rep, err := wal.Replay(fs, in, func(wal.Record) error { return nil })
-	return rep, in.Witness, err
-}
-
-// hole is a run of write-ahead logs that are missing or damaged.
-type hole struct {
-	// left and right are the intact logs around the hole; nil if there is none on that side.
-	left, right *wal.LogReport
-	// numbers are the log numbers that are known to be in the hole, ascending.
-	numbers []uint64
-	// damagedSizes has the bytes that are left of each damaged log, by number. A replacement must
-	// not be shorter.
-	damagedSizes map[uint64]int64
-}
-
-// findHoles returns the holes before, between and after the intact logs of a replay.
-func findHoles(rep *wal.Report, st *manifest.State) (out []*hole) {
-	// Divide the logs into bad and intact ones. The problems also name the missing logs.
-	bad := map[uint64]bool{}
-	for _, p := range rep.Problems {
-		bad[p.Log] = true
-	}
-	sizes := map[uint64]int64{}
-	var intact []*wal.LogReport
-	for _, l := range rep.Logs {
-		// tracked is the size that the MANIFEST records as synced.
-		tracked, ok := st.WALs[l.Number]
-		short := ok && tracked != wal.NoSyncedSize && tracked > uint64(l.Size)
-		// A torn end is normal after a crash, unless the replay has found a problem in this log.
-		damaged := slices.ContainsFunc(l.Damage, func(d *wal.Damage) bool {
-			return !d.Torn() || bad[l.Number]
-		})
-		switch {
-		case l.Skipped: // obsolete
-		case l.Records == 0 || short || damaged:
-			bad[l.Number], sizes[l.Number] = true, l.Size-l.Zeros
-		default:
-			intact = append(intact, l)
-		}
-	}
-	// There is a hole between two intact logs if a bad log lies between them. There is also one if
-	// the left log has a problem, such as missing sequence numbers after it.
-	var left *wal.LogReport
-	for _, right := range append(intact, nil) {
-		h := &hole{left: left, right: right, damagedSizes: sizes}
-		for n := range bad {
-			if h.has(n) {
-				h.numbers = append(h.numbers, n)
-			}
-		}
-		slices.Sort(h.numbers)
-		leftHasProblem := left != nil && bad[left.Number]
-		if len(h.numbers) > 0 || leftHasProblem {
-			out = append(out, h)
-		}
-		left = right
-	}
-	return out
-}
-
-// has tells whether a log of this number is in the hole.
-func (h *hole) has(n uint64) bool {
-	return (h.left == nil || n > h.left.Number) && (h.right == nil || n < h.right.Number)
-}
-
 // walCandidate is a candidate that reads as a write-ahead log.
 type walCandidate struct {
 	*candidate
@@ -100,7 +24,7 @@ type walCandidate struct {
 // candidates forward from the log before the hole, and backward from the log after it.
 //
 // A guess is a list of candidates, each with the path that it would get. The caller tries the store
-// with these files, and accepts or rejects them together, by the condition of the guess.
+// with these files, and accepts all of them or none.
 func (s *search) guessWALs(view *base.View, db database, st *manifest.State) (out []guess,
 	err error) {
 	rep, witness, err := s.replay(view, db, st)
@@ -112,42 +36,9 @@ func (s *search) guessWALs(view *base.View, db database, st *manifest.State) (ou
 		if err != nil {
 			return nil, err
 		}
-		var forward, backward []walCandidate
-		// The condition is about contradictions between the key-value database and the raft store.
-		// If an intact log anchors the chain, the candidates must only add none (mustNotHarm).
-		// Without such a log the evidence is weaker, so no contradiction may remain (mustFit).
-		g := guess{condition: mustNotHarm}
-		switch {
-		case h.left != nil:
-			forward = buildChain(candidates, witness, h.left.LastSeq, towardsNewer)
-		case h.right == nil:
-			forward, g.condition = longestChain(candidates, witness, st), mustFit
-		}
-		// If the forward chain does not close the hole, chain the later candidates backward.
-		if h.right != nil {
-			holeEnd := h.right.FirstSeq
-			if len(forward) == 0 {
-				backward = buildChain(candidates, witness, holeEnd, towardsOlder)
-			} else if reached := forward[len(forward)-1].Last; !witness.Follows(reached, holeEnd) {
-				later := slices.DeleteFunc(slices.Clone(candidates),
-					func(p walCandidate) bool { return p.First <= reached })
-				backward = buildChain(later, witness, holeEnd, towardsOlder)
-			}
-		}
-		// With no log before the hole, a chain can reach back into obsolete logs. st.WALs has the
-		// synced size of each log that the MANIFEST tracks. If a candidate has the size of the
-		// hole's first log, drop the candidates before it.
-		if h.left == nil && len(h.numbers) > 0 {
-			oldest := func(p walCandidate) bool {
-				return uint64(p.info.Size()) == st.WALs[h.numbers[0]]
-			}
-			if i := slices.IndexFunc(forward, oldest); i >= 0 {
-				forward = forward[i:]
-			}
-			if i := slices.IndexFunc(backward, oldest); i >= 0 {
-				backward = backward[i:]
-			}
-		}
+		forward, backward := h.buildChains(candidates, witness, st)
+		forward, backward = h.trimObsolete(forward, st), h.trimObsolete(backward, st)
+		g := guess{condition: h.condition()}
 		for _, p := range h.assignNumbers(st, forward, backward) {
 			g.files = append(g.files, s.placeAt(p.candidate, WAL,
 				s.fs.PathJoin(db.walDir, wal.FileName(p.number)), db.raft))
@@ -157,6 +48,56 @@ func (s *search) guessWALs(view *base.View, db database, st *manifest.State) (ou
 		}
 	}
 	return out, nil
+}
+
+// condition returns the test for the candidates that fill h. It is about the contradictions between
+// the key-value database and the raft store. Normally the candidates must not add any. If they link
+// up with no intact log, the evidence is weaker, so no contradiction may remain.
+func (h *hole) condition() condition {
+	if h.left == nil && h.right == nil {
+		return mustFit
+	}
+	return mustNotHarm
+}
+
+// buildChains returns the candidates that fill h from its start, and those that fill it from its
+// end.
+func (h *hole) buildChains(candidates []walCandidate, w *wal.Witness,
+	st *manifest.State) (forward, backward []walCandidate) {
+	switch {
+	case h.left == nil && h.right == nil:
+		return longestChain(candidates, w, st), nil
+	case h.left == nil:
+		return nil, chainBefore(candidates, w, h.right.FirstSeq)
+	case h.right == nil:
+		return chainAfter(candidates, w, h.left.LastSeq), nil
+	}
+	forward = chainAfter(candidates, w, h.left.LastSeq)
+	if len(forward) == 0 {
+		return nil, chainBefore(candidates, w, h.right.FirstSeq)
+	}
+	reached := forward[len(forward)-1].Last
+	if w.Follows(reached, h.right.FirstSeq) { // the hole is closed
+		return forward, nil
+	}
+	later := slices.DeleteFunc(slices.Clone(candidates),
+		func(c walCandidate) bool { return c.First <= reached })
+	return forward, chainBefore(later, w, h.right.FirstSeq)
+}
+
+// trimObsolete drops the candidates that precede the first log of h. With no log before the hole, a
+// chain can reach back into obsolete logs. The first log is recognised by its size in the MANIFEST.
+func (h *hole) trimObsolete(chain []walCandidate, st *manifest.State) []walCandidate {
+	if h.left != nil || len(h.numbers) == 0 {
+		return chain
+	}
+	firstLogSize := st.WALs[h.numbers[0]]
+	for i, c := range chain {
+		if uint64(c.info.Size()) == firstLogSize {
+			return chain[i:]
+		}
+	}
+	return chain
 }
 
 // readWALCandidates reads the candidates that may lie in a hole.
@@ -196,35 +137,37 @@ func (s *search) readWALCandidates(view *base.View, db database, st *manifest.St
 	return out, nil
 }
 
-// Values for the parameter forward of buildChain.
-const (
-	towardsNewer = true
-	towardsOlder = false
-)
-
-// buildChain returns a run of candidates whose sequence numbers follow each other, oldest first.
-// With forward, the run begins right after the sequence number at. Otherwise it ends right before
-// at. w.Follows allows small jumps, because an ingested SST takes a number without a log record. Of
-// several copies of a log, buildChain takes the longest.
-func buildChain(pieces []walCandidate, w *wal.Witness, at uint64,
-	forward bool) (out []walCandidate) {
+// chainAfter returns a run of candidates that begins right after the sequence number seq. w.Follows
+// allows small jumps, because an ingested SST takes a number without a log record.
+func chainAfter(candidates []walCandidate, w *wal.Witness, seq uint64) (chain []walCandidate) {
 	for {
-		var best *walCandidate
-		for i, p := range pieces {
-			adjacent := (forward && w.Follows(at, p.First)) || (!forward && w.Follows(p.Last, at))
-			if adjacent && (best == nil || p.Last-p.First > best.Last-best.First) {
-				best = &pieces[i]
-			}
+		next := longestLog(candidates, func(c walCandidate) bool { return w.Follows(seq, c.First) })
+		if next == nil {
+			return chain
 		}
-		switch {
-		case best == nil:
-			return out
-		case forward:
-			out, at = append(out, *best), best.Last
-		default:
-			out, at = slices.Insert(out, 0, *best), best.First
+		chain, seq = append(chain, *next), next.Last
+	}
+}
+
+// chainBefore returns a run of candidates that ends right before seq, oldest first.
+func chainBefore(candidates []walCandidate, w *wal.Witness, seq uint64) (chain []walCandidate) {
+	for {
+		prev := longestLog(candidates, func(c walCandidate) bool { return w.Follows(c.Last, seq) })
+		if prev == nil {
+			return chain
+		}
+		chain, seq = slices.Insert(chain, 0, *prev), prev.First
+	}
+}
+
+// longestLog chooses among several copies of a log. It returns nil if no candidate fits.
+func longestLog(candidates []walCandidate, fits func(walCandidate) bool) (best *walCandidate) {
+	for i, c := range candidates {
+		if fits(c) && (best == nil || c.Last-c.First > best.Last-best.First) {
+			best = &candidates[i]
 		}
 	}
+	return best
 }
 
 // longestChain chooses the logs for a store that has no intact log to link them to. It builds a
@@ -235,7 +178,8 @@ func buildChain(pieces []walCandidate, w *wal.Witness, at uint64,
 //
 // If the MANIFEST's last sequence number is 0, the first log of any store would fit. Then
 // candidates from a lost+found above the store (shared) do not count.
-func longestChain(pieces []walCandidate, w *wal.Witness, st *manifest.State) (best []walCandidate) {
+func longestChain(candidates []walCandidate, w *wal.Witness,
+	st *manifest.State) (best []walCandidate) {
 	const inFlight = 256 // records that are in a log before the MANIFEST counts them
 	last, mustReach := st.LastSeq, st.LastSeq
 	// If the MANIFEST shows no log, a recovery or a repair has flushed all records up to LastSeq. A
@@ -243,12 +187,12 @@ func longestChain(pieces []walCandidate, w *wal.Witness, st *manifest.State) (be
 	if len(w.Logs) == 0 {
 		mustReach++
 	}
-	pieces = slices.DeleteFunc(slices.Clone(pieces), func(p walCandidate) bool {
+	candidates = slices.DeleteFunc(slices.Clone(candidates), func(p walCandidate) bool {
 		return p.shared && last == 0
 	})
 	length := func(c []walCandidate) uint64 { return c[len(c)-1].Last - c[0].First }
-	for _, p := range pieces {
-		c := append([]walCandidate{p}, buildChain(pieces, w, p.Last, towardsNewer)...)
+	for _, p := range candidates {
+		c := append([]walCandidate{p}, chainAfter(candidates, w, p.Last)...)
 		coversLastSeq := p.First <= last+inFlight && c[len(c)-1].Last >= mustReach
 		plausible := coversLastSeq || p.number != 0
 		if plausible && (best == nil || length(c) > length(best)) {

@@ -21,7 +21,7 @@ type Evidence struct {
 	pdstate.Summary
 
 	// SafePoint is the highest safe point that GC may have used. SafePointKnown is false if a
-	// higher one may be lost, or if there is none and this proves nothing. SafePointWhy gives the
+	// higher one may be lost, or if none was found although GC may have run. SafePointWhy gives the
 	// reason in each case.
 	SafePoint         Timestamp
 	SafePointKnown    bool
@@ -135,7 +135,7 @@ func newestRegions(records []raftstate.Region) []raftstate.Region {
 }
 
 // Reserve returns a caveat for the operator: why PD may have had a later replication state than DR.
-// It is empty if DR is the last state, or nil.
+// The caveat is empty if DR is nil or is the last state.
 func (e *Evidence) Reserve() string {
 	if e.DR == nil {
 		return ""

@@ -69,8 +69,8 @@ type Knowledge struct {
 	RuleGroups []pdstate.RuleGroup `json:"rule_groups"`
 	LabelRules []LabelRule         `json:"region_label_rules"`
 	Keyspaces  []Keyspace          `json:"keyspaces"`
-	// Schedulers are the persisted configurations by name; Config the persisted sections of PD's
-	// configuration, those that have values. They override the configuration file at the next
+	// Schedulers are the persisted configurations by name. Config has the persisted sections of
+	// PD's configuration that are not empty. They override the configuration file at the next
 	// start.
 	Schedulers map[string]json.RawMessage `json:"schedulers"`
 	Config     map[string]json.RawMessage `json:"config"`

@@ -9,7 +9,7 @@ import (
 
 // resume lets Open skip the files of raft-engine that it has replayed before. For example, a repair
 // reads the files 1 to 9, adds file 10, and opens the directory again to verify it. resume copies
-// the state after file 9 from the earlier Engine, before, so that only file 10 is replayed. files
+// the state after file 9 from the earlier Engine, so that only file 10 is replayed. files
 // is the present listing of the directory.
 //
 // It returns false and changes nothing unless a full replay would have the same result. The old

@@ -1,8 +1,8 @@
 // Package rocks reads a stopped RocksDB directory of TiKV without RocksDB. It merges MANIFEST,
 // write-ahead logs and SSTs into one view per column family. RocksDB's own rules decide which
 // records are visible.
-//
-// selfcheck.go decides which SSTs count as damaged. change.go drafts an edit of the MANIFEST.
+// open.go builds the view. selfcheck.go decides which SSTs count as damaged. change.go drafts an
+// edit of the MANIFEST.
 package rocks
 
 import (
@@ -21,54 +21,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
 )
 
-// Options of Open.
-type Options struct {
-	// WALDir is where the *.log files are; empty means the database directory.
-	WALDir string
-	// MaxIdleTables bounds the SST readers kept open without a user; 0 means 256.
-	MaxIdleTables int
-	// State replaces the version that CURRENT and the MANIFEST describe. It is for an edited
-	// version that is staged and not yet published.
-	State *manifest.State
-	// Spill names a directory for temporary SSTs. If the log records of a family take more than
-	// half of Spill.Limit, they are "spilled": moved there. Without a directory all records stay in
-	// memory.
-	Spill Spill
-	// Stop is called regularly while the logs are replayed; its error ends the replay. It may be
-	// nil.
-	Stop func() error
-	// HeadProps are the names of the table properties that Heads reads.
-	// Bound makes a Bound of their values: as stored, in the order of the names, nil for a property
-	// that the table does not have. The values are valid during the call only. Bound is called from
-	// several goroutines.
-	HeadProps []string
-	Bound     func(values [][]byte) Bound
-	// TablePath gives the path of a staged table. Nil or "" means the usual path.
-	TablePath func(number uint64) string
-	// SkipDamage makes iterators continue after damaged blocks and tables. DB.Gaps lists them.
-	SkipDamage bool
-	// Logs says which records of damaged write-ahead logs the view has.
-	Logs LogUse
-	// Logged promises that the database writes all records through the write-ahead logs. Open then
-	// also looks for missing logs that the MANIFEST does not track, for example by a jump in the
-	// sequence numbers.
-	Logged bool
-	// Manifest says what happens if CURRENT or the MANIFEST is damaged. Rebuild is for a version
-	// that is made from the tables.
-	Manifest ManifestUse
-	Rebuild  rebuild.Options
-	// Repairs returns the files that repairs have replaced. It is only called without a usable
-	// MANIFEST, and may be nil.
-	Repairs func() ([]manifest.Replaced, error)
-
-	// Before is an earlier view of the same directory, or nil. The directory must have been locked
-	// since. What that view has read of the ends of tables is not read again.
-	Before *DB
-
-	// joinedPaths is set only by Join. Table number n of its view is the file joinedPaths[n-1].
-	joinedPaths []string
-}
-
 // DB is a read view of a stopped database. Several goroutines may use iterators and methods of
 // different column families at the same time.
 //
@@ -80,8 +32,8 @@ type DB struct {
 	// Log is the report of the replay of the write-ahead logs.
 	Log *wal.Report
 	// Salvaged is set if the view has every readable record of the write-ahead logs, also those
-	// after damage. That happens with LogsWhole, and as the fallback for logs that RocksDB would
-	// refuse or that cannot end at the damage.
+	// after damage. Options.Logs can ask for that. It is also the fallback if a replay cannot stop
+	// at the damage, for example because a family has already flushed later records.
 	Salvaged bool
 	// Mended is the damage in CURRENT or the MANIFEST that made Open take the version from another
 	// source; nil if there is none. Rebuilt is not nil if the version was made from the tables.
@@ -104,11 +56,12 @@ type DB struct {
 	stagedPath func(number uint64) string
 	// walOnlyCFs are the families into which no table is ingested (rebuild.Options.Written).
 	walOnlyCFs []string
-	// joinedPaths has the path of table n at index n-1. It is nil unless Join made the view.
+	// joinedPaths has the path of table n at index n-1. It is nil unless the view combines several
+	// databases (join.go).
 	joinedPaths []string
 	// legacy has the tables that exist only as .ldb, LevelDB's name. findLost sets it.
 	legacy map[uint64]bool
-	// earlierHeads has the table properties that Options.Before has read, by family.
+	// earlierHeads has the summaries of SSTs that Options.Before has read, by family.
 	earlierHeads map[string]*Heads
 	cfs          map[string]*CF
 	tables       *tableCache
@@ -116,7 +69,8 @@ type DB struct {
 	overlaid uint64
 	// ingested has the paths that Overlay.Ingest has added. Index i is table firstIngested+i.
 	ingested []string
-	// external caches the results of External by path. externalMu guards it.
+	// external caches, by path, the SSTs outside the database that External has verified.
+	// externalMu guards it.
 	external   map[string]*External
 	externalMu sync.Mutex
 	// gaps grows whenever a reader skips damage.
@@ -127,7 +81,7 @@ type DB struct {
 type CF struct {
 	db   *DB
 	Meta *manifest.CF
-	// log has the records that are in no live table: Open adds those of the write-ahead logs, and
+	// log stands in for the memtables. Open adds the records of the write-ahead logs, and
 	// overlays add theirs.
 	log  Log
 	lost []LostTable // live tables that were missing when the database was opened
@@ -136,172 +90,23 @@ type CF struct {
 	rangeDels sync.Map
 
 	headsMu sync.Mutex
-	// heads is nil until Heads or FindDamage has read the properties of all live tables.
+	// heads has a summary of the properties of each live table. It is nil until Heads or FindDamage
+	// has read them.
 	heads atomic.Pointer[Heads]
 }
 
-// Open rebuilds the version from CURRENT and the MANIFEST and replays the logs into memory, as
-// DB::Open does with point-in-time recovery. It writes only to the spill directory. Errors are of
-// class ErrCorrupt, ErrUnsupported or ErrIO.
-//
-// Damaged logs are no error: see DB.Log and DB.Salvaged. A caller that writes must refuse damaged
-// logs, unless the operator accepts them.
-func Open(fs base.FS, dir string, o Options) (*DB, error) {
-	db := &DB{FS: fs, Dir: dir, WALDir: o.WALDir, State: o.State, spill: o.Spill,
-		headProps: o.HeadProps, bound: o.Bound, stagedPath: o.TablePath,
-		walOnlyCFs: o.Rebuild.Written, joinedPaths: o.joinedPaths,
-		cfs: map[string]*CF{}}
-	if o.Before != nil {
-		db.earlierHeads = o.Before.heads()
+// pathToRead returns the file of table n: one that an overlay has ingested, a staged file, or a
+// usual table.
+func (db *DB) pathToRead(n uint64) string {
+	if n >= firstIngested {
+		return db.ingested[n-firstIngested]
 	}
-	if db.State == nil {
-		var err error
-		if db.State, db.Rebuilt, db.Mended, err = loadVersion(fs, dir, o); err != nil {
-			return nil, err
+	if db.stagedPath != nil {
+		if p := db.stagedPath(n); p != "" {
+			return p
 		}
 	}
-	st := db.State
-	if db.WALDir == "" {
-		db.WALDir = dir
-	}
-	if o.MaxIdleTables == 0 {
-		o.MaxIdleTables = 256
-	}
-	// A table number names a file that an overlay has ingested, a staged file, or a usual table.
-	db.tables = newTableCache(fs, o.MaxIdleTables, func(n uint64) string {
-		if n >= firstIngested {
-			return db.ingested[n-firstIngested]
-		}
-		if db.stagedPath != nil {
-			if p := db.stagedPath(n); p != "" {
-				return p
-			}
-		}
-		return db.TablePath(n)
-	})
-	db.tables.clip = db.joinedPaths != nil // Join cuts each table to the range of its piece
-	if o.SkipDamage {
-		db.tables.skip = db.gapRecorder
-	}
-	byID := map[uint32]*CF{}
-	for _, m := range st.CFs {
-		cf := &CF{db: db, Meta: m}
-		byID[m.ID], db.cfs[m.Name] = cf, cf
-	}
-	if err := db.findLost(); err != nil {
-		return nil, errors.Join(err, db.Close())
-	}
-	if o.Logged && db.Rebuilt == nil {
-		names, err := fs.List(dir)
-		if err != nil {
-			return nil, errors.Join(base.IO("list", dir, err), db.Close())
-		}
-		db.witness = st.Witness(names)
-	}
-	rep, err := db.replayAsAsked(byID, o)
-	if err != nil {
-		return nil, errors.Join(err, db.Close())
-	}
-	db.Log, db.LastSeq = rep, max(st.LastSeq, rep.LastSequence)
-	db.addGapsOfLostTables()
-	db.addGapsOfTornTables()
-	for _, cf := range byID {
-		if err := db.finishLog(cf); err != nil {
-			return nil, errors.Join(err, db.Close())
-		}
-	}
-	// Only the replayed logs can show that a readable MANIFEST has lost its last records. Then open
-	// again, with a version that is rebuilt from the tables.
-	if o.Manifest != ManifestMended || o.State != nil {
-		return db, nil
-	}
-	damage, err := db.detectLostManifestEnd()
-	if err != nil {
-		return nil, errors.Join(err, db.Close())
-	}
-	if damage == nil {
-		return db, nil
-	}
-	if err := db.Close(); err != nil {
-		return nil, err
-	}
-	o.Manifest = ManifestIgnored
-	rebuilt, err := Open(fs, dir, o)
-	if err != nil {
-		return nil, err
-	}
-	rebuilt.Mended = damage
-	return rebuilt, nil
-}
-
-// replayAsAsked replays the logs as o.Logs asks, and sets db.Salvaged. With LogsWhole it salvages
-// at once: it takes every readable record, also after damage. Otherwise it follows RocksDB's rules
-// first, and may then replay a second time.
-func (db *DB) replayAsAsked(cfs map[uint32]*CF, o Options) (*wal.Report, error) {
-	db.Salvaged = o.Logs == LogsWhole
-	first, err := db.replay(cfs, o.Stop, db.Salvaged, nil)
-	if err != nil {
-		return nil, err
-	}
-	if db.Salvaged {
-		return first, nil
-	}
-	// If RocksDB would refuse the logs, salvage them. The exception is LogsCut, which asks for the
-	// state before the damage. That state exists (CanEnd) if no family has flushed later records.
-	endsAtDamage := o.Logs == LogsCut && first.CanEnd()
-	if first.Refused() && !endsAtDamage {
-		db.Salvaged = true
-		return db.replay(cfs, o.Stop, db.Salvaged, nil)
-	}
-	hole := first.Hole()
-	if o.Logs != LogsCut || hole == nil {
-		return first, nil
-	}
-	// A hole is a place where records are missing, and after which the replay has continued. The
-	// view then has apply states that are newer than the rows. So replay again, up to the hole. If
-	// a family has tables from after the hole (Ahead), salvage instead.
-	in := db.replayInput()
-	db.Salvaged = len(in.Ahead(hole.Log)) > 0
-	second, err := db.replay(cfs, o.Stop, db.Salvaged, hole)
-	if err != nil {
-		return nil, err
-	}
-	second.Problems = first.Problems // the first replay has read past the hole
-	return second, nil
-}
-
-// replay reads the write-ahead logs into the column families. It first removes the records of an
-// earlier replay. With salvage it reads every readable record. Otherwise it follows RocksDB's
-// rules, and stops at end if that is not nil.
-func (db *DB) replay(cfs map[uint32]*CF, stop func() error, salvage bool, end *wal.Problem) (
-	*wal.Report, error) {
-	if err := db.clearLogs(); err != nil {
-		return nil, err
-	}
-	records := 0
-	in := db.replayInput()
-	in.Salvage = salvage
-	if !salvage {
-		in.End = end
-	}
-	return wal.Replay(db.FS, in, func(r wal.Record) error {
-		const stopEvery = 4096
-		records++
-		if records%stopEvery == 0 && stop != nil {
-			if err := stop(); err != nil {
-				return err
-			}
-		}
-		cf := cfs[r.CF]
-		if cf == nil {
-			return nil
-		}
-		cf.log.mem.Add(r.Key, r.Value)
-		if db.spill.Dir != "" && cf.log.mem.Used() > db.spill.Limit/2 {
-			return db.spillLog(cf)
-		}
-		return nil
-	})
+	return db.TablePath(n)
 }
 
 // usualPath is the staged path of a table, or its .sst name. It does not look for the legacy name.

@@ -14,12 +14,8 @@ import (
 //
 // For example, an L0 file has k@30, and L6 has k@20 and k@10. The group of k then has two parts,
 // which follow each other without a merge.
-//
-// A source is at the key s.user. If s.mem is set, it reads WAL records ("the logs") from memory.
-// Otherwise it reads an SST: s.b is its batch of decoded records, and s.at the index of the current
-// record.
 
-// Part is a range of records of one table, or of the logs: records From to To-1 of a batch.
+// Part is a range of records of one source: records From to To-1 of a batch.
 type Part struct {
 	*sst.Batch
 	From, To int
@@ -38,9 +34,9 @@ func (t *Part) Hidden(i int) bool { return i > t.From && t.Shares(i, len(t.User(
 // groupSuffix is the number of bytes at the end of a user key in which the keys of a group differ.
 const groupSuffix = 8
 
-// Groups moves forward by groups, and returns the number of records that it has passed. A group are
-// the records whose user keys differ only in their last 8 bytes. take gets one part for each source
-// with such records, in key order. They are valid during the call.
+// Groups moves forward by groups, and returns the number of records that it has passed. take gets
+// one part for each source with records of the group, in key order. The parts are valid during the
+// call.
 //
 // Groups stops in front of a group if take returns false, or if the batches in memory do not show
 // the entire group: a batch ends with it, its parts overlap, another key has its prefix, or there
@@ -49,73 +45,55 @@ func (p *Pass) Groups(take func([]Part) bool) (records int) {
 	if p.dels != nil {
 		return 0
 	}
-	// alone is the only source of the last group. If two groups in a row come from one table,
-	// takeGroupsOf continues in that table without comparing the sources each time.
-	var alone *passSource
+	var previous *passSource // the table that had all of the previous group, if any
 	for p.nextGroup() && take(p.groupParts) {
-		for i := range p.groupParts {
-			part := &p.groupParts[i]
-			records += part.To - part.From
-			part.source.skip(part.To - part.From)
+		records += p.skipGroup()
+		table := p.onlyTableOfGroup()
+		sameTableTwice := table != nil && table == previous
+		if !sameTableTwice {
+			previous = table
+			continue
 		}
-		if len(p.groupParts) > 1 {
-			alone = nil
-		} else if s := p.groupParts[0].source; s != alone || s.mem != nil {
-			alone = s
-		} else {
-			records += p.takeGroupsOf(s, take)
-			alone = nil
-		}
+		// Continue in this table, without comparing the sources for each group.
+		records += p.takeGroupsOf(table, take)
+		previous = nil
 	}
-	// The sources have moved, so restore the order of the heap.
-	for i := len(p.heap)/2 - 1; i >= 0 && records > 0; i-- {
-		p.siftDown(i)
+	if records > 0 { // the sources have moved, so restore the order of the heap
+		for i := len(p.heap)/2 - 1; i >= 0; i-- {
+			p.siftDown(i)
+		}
 	}
 	return records
 }
 
+// skipGroup moves the sources past the current group, and returns the number of its records.
+func (p *Pass) skipGroup() (records int) {
+	for i := range p.groupParts {
+		part := &p.groupParts[i]
+		records += part.To - part.From
+		part.source.skip(part.To - part.From)
+	}
+	return records
+}
+
+// onlyTableOfGroup returns the source of the current group if a single SST has all its records.
+// Otherwise it returns nil.
+func (p *Pass) onlyTableOfGroup() *passSource {
+	if len(p.groupParts) > 1 || p.groupParts[0].source.mem != nil {
+		return nil
+	}
+	return p.groupParts[0].source
+}
+
 // nextGroup sets p.groupParts to the parts of the lowest group. It returns false if the fast path
-// cannot take that group. It does not need the order of the heap: with few sources, one comparison
-// for each is cheaper than keeping that order.
+// cannot take that group.
 func (p *Pass) nextGroup() bool {
-	parts := p.groupParts[:0]
-	var first []byte // a key of the group
-	// Collect the sources whose current key has the lowest prefix. The prefix is the key without
-	// its last groupSuffix bytes.
-	for _, s := range p.heap {
-		order := -1 // how s compares with the group so far; the first source begins a group
-		if len(parts) > 0 {
-			n := len(first) - groupSuffix
-			order = bytes.Compare(s.user[:min(n, len(s.user))], first[:n])
-		}
-		switch {
-		case order > 0: // s is at a later group
-			continue
-		case len(s.user) == len(first) && len(parts) > 0: // keys of one length: order decides
-		case order == 0 || len(s.user) <= groupSuffix ||
-			bytes.HasPrefix(first, s.user[:len(s.user)-groupSuffix]):
-			// The key is too short for a group, or two groups with keys of different lengths may
-			// interleave.
-			return false
-		}
-		if order < 0 { // s is at an earlier group, so begin anew
-			parts, first = parts[:0], s.user
-		}
-		// Add a part for s, and keep the memory for the next call.
-		if len(parts) == cap(parts) {
-			parts = append(parts, Part{})[:len(parts)]
-			p.groupParts = parts
-		}
-		parts = parts[:len(parts)+1]
-		parts[len(parts)-1].source = s
+	parts, ok := lowestGroup(p.heap, p.groupParts)
+	p.groupParts = parts // also keeps the memory for the next call
+	if !ok {
+		return false
 	}
-	p.groupParts = parts
-	// Sort the sources by their current keys.
-	for i := 1; i < len(parts); i++ {
-		for j := i; j > 0 && suffix(parts[j].source.user) < suffix(parts[j-1].source.user); j-- {
-			parts[j].source, parts[j-1].source = parts[j-1].source, parts[j].source
-		}
-	}
+	sortSources(parts)
 	// Each part must be complete, and must end before the next part begins.
 	for i := range parts {
 		if complete := p.fillPart(&parts[i]); !complete {
@@ -128,6 +106,56 @@ func (p *Pass) nextGroup() bool {
 	return true
 }
 
+// lowestGroup returns an empty part for each source that is at the lowest group. It reuses the
+// memory of buffer. ok is false if the keys do not fall into separate groups.
+//
+// The sources may be in any order. There are few, so one comparison for each is cheaper than
+// keeping the order of the heap.
+func lowestGroup(sources []*passSource, buffer []Part) (parts []Part, ok bool) {
+	parts = buffer[:0]
+	var lowest []byte // a key of the lowest group so far
+	for _, s := range sources {
+		order := -1 // the first source begins a group
+		if len(parts) > 0 {
+			prefix := groupPrefix(lowest)
+			order = bytes.Compare(s.user[:min(len(prefix), len(s.user))], prefix)
+		}
+		if order > 0 { // s is at a later group
+			continue
+		}
+		if len(s.user) <= groupSuffix { // too short for a group
+			return parts, false
+		}
+		otherLength := len(parts) > 0 && len(s.user) != len(lowest)
+		if otherLength && mayInterleave(s.user, lowest) {
+			return parts, false
+		}
+		if order < 0 { // s is at an earlier group, so begin anew
+			parts, lowest = parts[:0], s.user
+		}
+		parts = append(parts, Part{source: s})
+	}
+	return parts, true
+}
+
+// mayInterleave tells whether one of two keys of different lengths begins with the prefix of the
+// other. It can then sort between the records of the other's group.
+func mayInterleave(a, b []byte) bool {
+	return bytes.HasPrefix(a, groupPrefix(b)) || bytes.HasPrefix(b, groupPrefix(a))
+}
+
+// sortSources orders the still empty parts of a group by the current keys of their sources.
+func sortSources(parts []Part) {
+	for i := 1; i < len(parts); i++ {
+		for j := i; j > 0 && suffix(parts[j].source.user) < suffix(parts[j-1].source.user); j-- {
+			parts[j].source, parts[j-1].source = parts[j-1].source, parts[j].source
+		}
+	}
+}
+
+// groupPrefix returns the bytes that all user keys of a group share.
+func groupPrefix(user []byte) []byte { return user[:len(user)-groupSuffix] }
+
 func suffix(user []byte) uint64 { return binary.BigEndian.Uint64(user[len(user)-groupSuffix:]) }
 
 // fillPart sets part to the records that part.source has of its current group. It returns false if
@@ -139,9 +167,9 @@ func (p *Pass) fillPart(part *Part) bool {
 		part.Batch, part.From = &s.batch.Batch, s.pos
 		return part.extend(p.recordsInBounds(s))
 	}
-	// Log records in memory are in no batch, so copy them into one.
+	// WAL records in memory are in no batch, so copy them into one.
 	s.groupCopy.Reset()
-	run, prefix := s.mem.m, s.user[:len(s.user)-groupSuffix]
+	run, prefix := s.mem.m, groupPrefix(s.user)
 	for i := s.mem.i; i < run.Len(); i++ {
 		if u := run.user(i); !bytes.HasPrefix(u, prefix) {
 			part.Batch, part.From, part.To = &s.groupCopy, 0, s.groupCopy.Len()
@@ -154,7 +182,7 @@ func (p *Pass) fillPart(part *Part) bool {
 	return false
 }
 
-// maxCopied limits the records of the logs in one group, and so the memory for their copies.
+// maxCopied limits the WAL records in one group, and so the memory for their copies.
 const maxCopied = 256
 
 // recordsInBounds returns how many records of the source's batch are known to be below the upper

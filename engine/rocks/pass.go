@@ -2,68 +2,40 @@ package rocks
 
 import (
 	"bytes"
-	"sort"
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
-	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 )
 
 // Pass is a merging iterator over the user keys [lower, upper) of a column family. Unlike RocksDB's
 // iterator, it also shows deletions and overwritten records, the newest of each key first. It
-// merges the live SSTs with "the logs": the records in no live SST, mainly those of the WALs.
+// merges the live SSTs with the family's Log, which stands in for RocksDB's memtables. The Log has
+// the records of the WALs and of overlays.
 //
 // After each move Valid tells whether the pass is on a record. If it is not, Err tells why.
 type Pass struct {
 	lower, upper []byte
 	dels         *tombstones // the range tombstones
+	// sources are all sorted streams that the pass merges, also the exhausted ones.
+	sources []*passSource
 	// heap has the sources that are on a record, as a binary min-heap. heap[0] has the current
 	// record.
-	heap []*passSource
-	// sources are all streams of the pass, also the exhausted ones. newPass sets them.
-	sources []*passSource
-	// aside are the last of sources: the tables that are read only between Join and Leave.
-	aside  []*passSource
-	watch  Watch  // lets the caller see each batch of SST records that is decoded; may be nil
-	follow Follow // like watch, but after the pass has left the batch; may be nil
-	// err is the read error that has ended the pass.
-	err error
+	heap        []*passSource
+	err         error // the read error that has ended the pass
+	closedBytes int64 // bytes that were read from tables that are closed again
 
-	// touched counts the calls of Touch by file number. A source adds its count when it closes a
-	// file.
-	touched     map[uint64]uint64
-	closedBytes int64 // bytes of tables that are closed again
+	// The other fields serve optional features. The merge does not depend on them.
 
-	groupParts []Part // buffer that the method Groups reuses
-}
-
-// passSource is one sorted stream: a part of the logs, an L0 file, or all files of a deeper level
-// in order.
-type passSource struct {
-	cf        *CF
-	level     int
-	files     []*manifest.FileMeta
-	fileIndex int          // index of the current file
-	table     *cachedTable // the current file; nil while none is open
-	batch     *sst.Batches // decodes t or log, and holds the current batch
-	pos       int          // index of the current record in the batch
-
-	mem     *memIter    // instead of files: log records in memory
-	spilled *sst.Reader // instead of files: log records that were moved to a temporary SST
-	begun   bool        // the source has a position: seek only goes forward
-	// ingested: the file is outside the database and counts as a part of the logs.
-	ingested bool
-	isAside  bool       // the source is read only between Pass.Join and Pass.Leave
-	lastJump jumpResult // cache of the method jump; next and seek invalidate it
-
-	// user and trailer are the internal key of the current record. Every move sets them.
-	user       []byte
-	trailer    uint64
-	belowUpper int       // records of the batch before this index are below the upper bound
-	touched    uint64    // calls of Touch for the current file
-	groupCopy  sst.Batch // of mem: the records of the current group, see Groups
-	// follow is the callback that Pass.follow has returned for the current file, or nil.
-	follow func(*sst.Batches)
+	// aside are the sources of SSTs that the caller wants to read only for some keys (aside.go).
+	aside []*passSource
+	// touched counts, by file number, the records that the caller has marked (touch.go).
+	touched map[uint64]uint64
+	// watch and follow let the caller inspect SSTs without reading them again; both may be nil.
+	// watch sees a batch of records when it is decoded, and follow when the pass has moved past it.
+	watch  Watch
+	follow Follow
+	// groupParts is a buffer for reading all MVCC versions of a key in one step (group.go).
+	groupParts []Part
 }
 
 // NewPass opens a pass. The caller must close it.
@@ -71,65 +43,64 @@ func (cf *CF) NewPass(lower, upper []byte) (*Pass, error) {
 	return cf.newPass(lower, upper, nil, nil, nil)
 }
 
-// NewPassWithout opens a pass that reads the tables in aside, by number, only between Join and
-// Leave. Their range tombstones count all the time. follow may be nil.
-//
-// This saves reads. For example, a rewind sets aside the SSTs that are too old to change, and calls
-// Join when it needs the old versions of a row.
-func (cf *CF) NewPassWithout(aside map[uint64]bool, lower, upper []byte, follow Follow) (*Pass,
-	error) {
-	return cf.newPass(lower, upper, aside, nil, follow)
-}
-
-func (cf *CF) newPass(lower, upper []byte, aside map[uint64]bool, watch Watch, follow Follow) (
-	*Pass, error) {
+func (cf *CF) newPass(lower, upper []byte, asideFiles map[uint64]bool, watch Watch,
+	follow Follow) (*Pass, error) {
 	ds, err := cf.RangeDels(lower, upper)
 	if err != nil {
 		return nil, err
 	}
 	p := &Pass{lower: lower, upper: upper, dels: newTombstones(ds), touched: map[uint64]uint64{},
 		watch: watch, follow: follow}
-	// Add the records that are in no live table. Each chunk of them is in memory, in an ingested
-	// table, or in a spill file.
-	p.sources = append(p.sources, &passSource{cf: cf, mem: &memIter{m: cf.log.mem}})
-	for _, c := range cf.log.closed {
-		switch {
-		case c.isOutside(lower, upper):
-		case c.mem != nil:
-			p.sources = append(p.sources, &passSource{cf: cf, mem: &memIter{m: c.mem}})
-		case c.ingested != nil:
-			files := []*manifest.FileMeta{&c.ingested.Meta}
-			p.sources = append(p.sources, &passSource{cf: cf, files: files, ingested: true})
-		default:
-			p.sources = append(p.sources, &passSource{cf: cf, spilled: c.r})
+	p.addLogSources(cf)
+	p.addTableSources(cf, asideFiles)
+	for _, s := range p.sources {
+		if !s.isAside {
+			ok, err := s.seek(lower, p)
+			p.add(s, ok, err)
 		}
 	}
-	// Add the live tables. Those in aside get their own sources, which are read only between Join
-	// and Leave.
-	for l, files := range cf.Meta.Levels {
-		var in, out []*manifest.FileMeta
+	return p, nil
+}
+
+// addLogSources adds a source for each chunk of the family's Log. A chunk is in memory, in an SST
+// that an overlay has ingested, or in a temporary SST.
+func (p *Pass) addLogSources(cf *CF) {
+	p.sources = append(p.sources, &passSource{cf: cf, mem: &memIter{m: cf.log.mem}})
+	for _, chunk := range cf.log.closed {
+		switch {
+		case chunk.isOutside(p.lower, p.upper):
+		case chunk.mem != nil:
+			p.sources = append(p.sources, &passSource{cf: cf, mem: &memIter{m: chunk.mem}})
+		case chunk.ingested != nil:
+			files := []*manifest.FileMeta{&chunk.ingested.Meta}
+			p.sources = append(p.sources, &passSource{cf: cf, files: files, ingested: true})
+		default:
+			p.sources = append(p.sources, &passSource{cf: cf, spilled: chunk.r})
+		}
+	}
+}
+
+// addTableSources adds the live SSTs within the bounds. Those whose numbers are in asideFiles get
+// sources of their own.
+func (p *Pass) addTableSources(cf *CF, asideFiles map[uint64]bool) {
+	for level, files := range cf.Meta.Levels {
+		var always, onRequest []*manifest.FileMeta
 		for _, f := range files {
 			switch {
-			case !overlaps(f, lower, upper):
-			case aside[f.Number]:
-				out = append(out, f)
+			case !overlaps(f, p.lower, p.upper):
+			case asideFiles[f.Number]:
+				onRequest = append(onRequest, f)
 			default:
-				in = append(in, f)
+				always = append(always, f)
 			}
 		}
-		p.sources = append(p.sources, passSources(cf, l, in)...)
-		p.aside = append(p.aside, passSources(cf, l, out)...)
+		p.sources = append(p.sources, passSources(cf, level, always)...)
+		p.aside = append(p.aside, passSources(cf, level, onRequest)...)
 	}
 	for _, s := range p.aside {
 		s.isAside = true
 	}
 	p.sources = append(p.sources, p.aside...)
-	// Position all sources that are not set aside.
-	for _, s := range p.sources[:len(p.sources)-len(p.aside)] {
-		ok, err := s.seek(lower, p)
-		p.add(s, ok, err)
-	}
-	return p, nil
 }
 
 // passSources returns the sources for files of one level: one for each file of L0, because these
@@ -168,41 +139,6 @@ func (p *Pass) add(s *passSource, ok bool, err error) {
 	}
 }
 
-// Join adds the records of the tables that NewPassWithout has set aside, from a user key on. The
-// keys must ascend from call to call.
-func (p *Pass) Join(user []byte) {
-	for _, s := range p.aside {
-		if p.err != nil {
-			return
-		}
-		ok, err := s.seek(user, p)
-		p.add(s, ok, err)
-	}
-}
-
-// Leave takes out the records that Join has added.
-func (p *Pass) Leave() {
-	if len(p.aside) == 0 {
-		return
-	}
-	joined := p.heap
-	p.heap = p.heap[:0]
-	for _, s := range joined {
-		if !s.isAside {
-			const onRecord = true
-			p.add(s, onRecord, nil)
-		}
-	}
-}
-
-// Whole tells whether the pass reads all tables without Join.
-func (p *Pass) Whole() bool { return len(p.aside) == 0 }
-
-func (s *passSource) before(o *passSource) bool {
-	c := bytes.Compare(s.user, o.user)
-	return c < 0 || c == 0 && s.trailer > o.trailer
-}
-
 // Valid tells whether the pass is on a record.
 func (p *Pass) Valid() bool { return len(p.heap) > 0 && p.err == nil }
 
@@ -228,7 +164,7 @@ func (p *Pass) fixHeap(ok bool, err error) {
 }
 
 // isPastUpper tells whether a source has reached the upper bound of the pass. It caches the result
-// for the batch in inside, so that most calls compare no keys.
+// for the batch in belowUpper, so that most calls compare no keys.
 func (p *Pass) isPastUpper(s *passSource) bool {
 	if p.upper == nil {
 		return false
@@ -290,10 +226,10 @@ func (p *Pass) Covered() bool {
 	return p.dels != nil && p.dels.covers(p.heap[0].user, p.heap[0].trailer>>8)
 }
 
-// Level is the level of the current record; 0 for the logs.
+// Level is the level of the current record; 0 for the Log.
 func (p *Pass) Level() int { return p.heap[0].level }
 
-// File is the file of the current record, nil for the logs.
+// File is the file of the current record, nil for the Log.
 func (p *Pass) File() *manifest.FileMeta {
 	if s := p.heap[0]; !s.isLog() {
 		return s.files[s.fileIndex]
@@ -301,27 +237,7 @@ func (p *Pass) File() *manifest.FileMeta {
 	return nil
 }
 
-// isLog tells whether the source is a part of the logs.
-func (s *passSource) isLog() bool { return len(s.files) == 0 || s.ingested }
-
-// Touch marks the current record as one that the caller cares about. Touched and LogTouched then
-// tell which files have such records.
-func (p *Pass) Touch() { p.heap[0].touched++ }
-
-// LogTouched tells whether Touch was called on a record of the logs.
-func (p *Pass) LogTouched() bool {
-	for _, s := range p.sources {
-		if s.isLog() && s.touched > 0 {
-			return true
-		}
-	}
-	return false
-}
-
-// Touched counts the calls of Touch by file number. It is complete once the pass is closed.
-func (p *Pass) Touched() map[uint64]uint64 { return p.touched }
-
-// Read is the number of stored bytes that have been read, spilled logs included.
+// Read is the number of stored bytes that have been read, the Log's temporary SSTs included.
 func (p *Pass) Read() int64 {
 	n := p.closedBytes
 	for _, s := range p.sources {
@@ -345,147 +261,4 @@ func (p *Pass) Close() error {
 	}
 	p.heap = nil
 	return err
-}
-
-// open opens file i and makes it the current file.
-func (s *passSource) open(i int, p *Pass) error {
-	t, err := s.cf.db.tables.acquire(s.cf.Meta.Name, s.files[i])
-	if err != nil {
-		return err
-	}
-	s.fileIndex, s.table, s.batch, s.pos, s.follow = i, t, t.r.NewBatches(), 0, nil
-	s.batch.Until = p.upper
-	if p.watch != nil && !s.ingested {
-		s.batch.Watch = p.watch(s.files[i], t.r)
-	}
-	if p.follow != nil && !s.ingested {
-		s.follow = p.follow(s.files[i], t.r)
-	}
-	return nil
-}
-
-func (s *passSource) close(p *Pass) error {
-	if s.batch != nil {
-		p.closedBytes += s.batch.Loaded()
-	}
-	if s.spilled != nil && s.batch != nil {
-		s.batch.Close()
-		s.batch = nil
-	}
-	if s.table == nil {
-		return nil
-	}
-	if s.touched > 0 && !s.isLog() {
-		p.touched[s.files[s.fileIndex].Number] += s.touched
-		s.touched = 0
-	}
-	s.batch.Close()
-	t := s.table
-	s.table, s.batch = nil, nil
-	return s.cf.db.tables.release(t)
-}
-
-// takeRecord copies key and trailer of the current batch record into the source.
-func (s *passSource) takeRecord() {
-	s.user, s.trailer = s.batch.User(s.pos), s.batch.Trailer(s.pos)
-}
-
-func (s *passSource) takeMemRecord(ok bool) (bool, error) {
-	if ok {
-		k := s.mem.Key()
-		s.user, s.trailer = k.User, ikey.Pack(k.Seq, k.Kind)
-	}
-	return ok, nil
-}
-
-func (s *passSource) next(p *Pass) (bool, error) {
-	s.lastJump.valid = false
-	if s.mem != nil {
-		return s.takeMemRecord(s.mem.Next())
-	}
-	s.pos++
-	if s.pos < s.batch.Len() {
-		s.takeRecord()
-		return true, nil
-	}
-	s.belowUpper = 0
-	for !s.nextBatch() { // the file has no further batch, so open the next file
-		if err := s.batch.Err(); err != nil {
-			return false, err
-		}
-		i := s.fileIndex + 1
-		if i >= len(s.files) {
-			return false, nil
-		}
-		if err := s.close(p); err != nil {
-			return false, err
-		}
-		if err := s.open(i, p); err != nil {
-			return false, err
-		}
-	}
-	s.pos = 0
-	s.takeRecord()
-	return true, nil
-}
-
-// seek goes to the first record with a user key >= user. If begun is set, it never goes back.
-func (s *passSource) seek(user []byte, p *Pass) (bool, error) {
-	s.lastJump.valid = false
-	if s.mem != nil {
-		return s.takeMemRecord(s.mem.SeekGE(user))
-	}
-	// If the current batch reaches the key, nothing needs to be read.
-	inBatch := s.begun && s.batch != nil && s.pos < s.batch.Len()
-	if inBatch && bytes.Compare(s.batch.User(s.batch.Len()-1), user) >= 0 {
-		s.pos = s.batch.Search(s.pos, user)
-		s.takeRecord()
-		return true, nil
-	}
-	first := 0 // the first file that may have the record
-	if s.begun {
-		first = s.fileIndex
-	}
-	s.begun, s.belowUpper = true, 0
-	if s.spilled != nil {
-		if s.batch == nil {
-			s.batch = s.spilled.NewBatches()
-		}
-		if !s.batch.SeekGE(user) {
-			return false, s.batch.Err()
-		}
-		s.pos = s.batch.Search(s.searchStart(user), user)
-		s.takeRecord()
-		return true, nil
-	}
-	first += sort.Search(len(s.files)-first, func(i int) bool {
-		return bytes.Compare(s.files[first+i].Largest.User, user) >= 0
-	})
-	for i := first; i < len(s.files); i++ {
-		if s.table == nil || s.fileIndex != i {
-			if err := s.close(p); err != nil {
-				return false, err
-			}
-			if err := s.open(i, p); err != nil {
-				return false, err
-			}
-		}
-		if s.batch.SeekGE(user) {
-			s.pos = s.batch.Search(s.searchStart(user), user)
-			s.takeRecord()
-			return true, nil
-		}
-		if err := s.batch.Err(); err != nil {
-			return false, err
-		}
-	}
-	return false, nil
-}
-
-// searchStart is the index from which a search in the current batch may begin.
-func (s *passSource) searchStart(user []byte) int {
-	if s.pos < s.batch.Len() && bytes.Compare(s.batch.User(s.pos), user) < 0 {
-		return s.pos
-	}
-	return 0
 }

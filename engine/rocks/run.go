@@ -91,8 +91,8 @@ func (m *Run) holds(lower, upper []byte) bool {
 }
 
 // sort orders the records by internal key. It skips the prefix that all keys share and compares the
-// next sixteen bytes as two numbers. For keys of one SQL table that is mostly enough: table id to
-// encoded handle take twelve bytes.
+// next sixteen bytes as two numbers. For keys of one SQL table that is mostly enough: the part from
+// the table id to the encoded handle has twelve bytes.
 func (m *Run) sort() {
 	first := m.user(0)
 	shared := len(first)

@@ -55,7 +55,7 @@ type handle struct {
 	elem    *list.Element // nil once evicted
 }
 
-// Open reads the MANIFEST of dir, normally <data-dir>/db/titandb. Where Titan was never on the
+// Open reads the MANIFEST of dir, normally <data-dir>/db/titandb. If Titan was never enabled, the
 // result is nil.
 func Open(fs base.FS, dir string) (*Store, error) {
 	m, err := LoadManifest(fs, dir)

@@ -20,7 +20,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
-// keyRange is the keys of etcd from start to end, without end.
+// keyRange is the keys of etcd in [start, end).
 type keyRange struct{ start, end string }
 
 // singleKey, as the end of a range, selects only the key at its start.

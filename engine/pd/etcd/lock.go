@@ -11,10 +11,10 @@ import (
 // an open-file-description lock on each WAL segment and each preallocated one (etcd v3.5.15
 // client/pkg/fileutil/lock_linux.go). Nothing is created or touched. A shared lock needs read
 // permission only. When a live process holds one, the error has class ErrInUse and names the
-// process if the kernel tells.
+// process if the kernel reports it.
 //
-// etcd started meanwhile waits for the lock on db; nothing of the directory changes under the
-// reader.
+// If etcd starts meanwhile, it waits for the lock on db. So the directory does not change while it
+// is read.
 func Lock(fs base.FS, memberDir string, mode base.LockMode) (*base.Held, error) {
 	l := new(base.Held)
 	// take adds one lock to l. If that fails, it releases all locks of l.

@@ -49,7 +49,7 @@ type Record struct {
 // Meta is the content of region-meta.
 type Meta struct {
 	Dir string `json:"dir"`
-	// Records are all descriptors, by family, cluster and region id. Nothing is sorted out:
+	// Records are all descriptors, by family, cluster and region id. Nothing is filtered out:
 	// superseded ones are here too.
 	Records []Record `json:"records"`
 	// HistoryIndex is the position of PD's region syncer; 0 until 100 changes have been written.

@@ -12,7 +12,7 @@ type Family struct {
 	DynamicBytes bool // level_compaction_dynamic_level_bytes
 }
 
-// New returns an OPTIONS file for a database that has lost all of them. RocksDB reads it, and
+// New returns an OPTIONS file for a database that has none left. RocksDB reads it, and
 // writes a complete one when it has opened the database. version is that of RocksDB, "" if unknown.
 // Source: tikv/tikv v8.5.7 components/engine_rocks/src/util.rs (adjust_dynamic_level_bytes).
 func New(version string, families []Family) []byte {

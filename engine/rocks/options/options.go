@@ -63,8 +63,8 @@ func listNewestFirst(fs base.FS, dir string) ([]string, error) {
 	return names, nil
 }
 
-// Damage is the reason why TiKV stops at its start: it reads the newest OPTIONS file of a database,
-// and no other.
+// Damage is a fault that keeps TiKV from starting. TiKV reads only the newest OPTIONS file of a
+// database.
 type Damage struct {
 	Path string // the file, or the directory without one
 	Err  error

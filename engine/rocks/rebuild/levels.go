@@ -14,7 +14,7 @@ import (
 // MANIFEST records levels, so a rebuild must choose new ones. RocksDB searches from level 0 down,
 // and takes the first record of a key. That gives three rules:
 //   - An SST with a newer record of a key must be above the SSTs with older ones. r.mustBeAbove[t]
-//     is the set of these older SSTs: t is newer than each of them.
+//     is the set of these older SSTs.
 //   - Below level 0, the SSTs of one level must not overlap.
 //   - An SST with range tombstones can hide keys of any SST that it overlaps. Of two such SSTs, the
 //     one that sortNewestFirst puts first must be above.

@@ -3,9 +3,9 @@
 //
 // Two things are not in the tables: which of them are live, and on which level they are. RocksDB's
 // info log says which are live, see applyInfoLog. Without it, the records that two tables share
-// show which one was made from the other, see facts. If a compaction may not have finished, its
-// inputs are live, see choice. The sequence numbers of shared keys show which of two live tables is
-// newer, and so on which levels they can be, see assignLevels.
+// show which one was made from the other, see evidence.go. If a compaction may not have finished,
+// its inputs are live, see live.go. The sequence numbers of shared keys show which of two live
+// tables is newer, and so on which levels they can be, see assignLevels.
 package rebuild
 
 import (
@@ -267,9 +267,11 @@ func (b *builder) reportEmptyTable(t *table) {
 	case named:
 		b.broken = append(b.broken, t.Number)
 	case later > maxParallelWrites:
-		b.broken, b.report.Unreadable = append(b.broken, t.Number), append(b.report.Unreadable, t.path)
+		b.broken, b.report.Unreadable = append(b.broken, t.Number),
+			append(b.report.Unreadable, t.path)
 	default:
-		b.report.Empty, b.report.Replaced = append(b.report.Empty, t.path), append(b.report.Replaced, t.path)
+		b.report.Empty, b.report.Replaced = append(b.report.Empty, t.path),
+			append(b.report.Replaced, t.path)
 	}
 }
 

@@ -60,7 +60,8 @@ func (b *builder) applyInfoLog() error {
 		return false
 	})
 	// A damaged MANIFEST can list an SST that a later compaction has replaced. That is no loss.
-	b.report.Lost = slices.DeleteFunc(b.report.Lost, func(l Lost) bool { return log.Replaced(l.Number) })
+	b.report.Lost = slices.DeleteFunc(b.report.Lost,
+		func(l Lost) bool { return log.Replaced(l.Number) })
 	// The truncated tables were not passed to log.Version, but they are not missing.
 	for _, t := range b.tables {
 		delete(fromLog.Missing, t.Number)

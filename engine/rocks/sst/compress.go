@@ -42,7 +42,8 @@ var compressionNames = map[byte]string{
 }
 
 // CompressionName returns RocksDB's name of a code, as in the property rocksdb.compression. The
-// property must be true: RocksDB 8.10 never decompresses the blocks of a file with NoCompression.
+// property must be accurate: RocksDB 8.10 never decompresses the blocks of a file with
+// NoCompression.
 func CompressionName(code byte) string {
 	if n, ok := compressionNames[code]; ok {
 		return n

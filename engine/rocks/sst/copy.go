@@ -11,8 +11,8 @@ import "encoding/binary"
 // Add, but faster: the batch has already checked the order of its keys, and knows their shared
 // prefixes.
 func (w *Writer) AddBatch(b *Batch, drop []bool) error {
-	// Add needs a copy of the previous key in the writer. The fast path below saves that copy, and
-	// only points last at the key in the batch. saveLast makes the copy when it is needed.
+	// Add needs a copy of the previous key in the writer. The fast path below avoids that copy: the
+	// variable last refers to the key in the batch. saveLast makes the copy when it is needed.
 	var last []byte
 	saveLast := func() {
 		if last != nil {

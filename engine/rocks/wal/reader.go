@@ -21,7 +21,7 @@ import (
 //	+-----------+--------------+-----------+---------------+
 //	recyclable header, types 5-8
 //	+-----------+--------------+-----------+--------------------------------+---------------+
-//	| crc (u32) | length (u16) | type (u8) | low 32 bits of the log (u32)   | payload       |
+//	| crc (u32) | length (u16) | type (u8) | log number, low bits (u32)     | payload       |
 //	+-----------+--------------+-----------+--------------------------------+---------------+
 //
 //	crc    : mask(crc32c(everything from the type byte to the end of the payload))

@@ -35,7 +35,7 @@ type ReplayInput struct {
 	// Tracked are the WALs that must exist: number to smallest size in bytes. A WAL with
 	// NoSyncedSize may have any size and may be missing.
 	Tracked map[uint64]uint64
-	// Witness shows more WALs that must exist; nil: only the tracked ones must.
+	// Witness has evidence of untracked WALs that must exist, too. It may be nil.
 	Witness *Witness
 	// HasSST tells whether the column family has live SSTs that are not empty. Nil means that all
 	// families have.
@@ -61,7 +61,7 @@ type LogReport struct {
 	// FirstSeq and LastSeq are the first and the highest sequence of the replayed records, 0 if
 	// there are none.
 	FirstSeq, LastSeq uint64
-	// Damage is in the order of offsets. Without Salvage, at most the last element is not silent:
+	// Damage is in the order of offsets. Without Salvage, only the last element can be fatal:
 	// that damage ended the replay of this WAL.
 	Damage []*Damage
 	// Repeat is the first batch with a sequence that is not above those before it. TiKV 7.5.7 and

@@ -38,7 +38,8 @@ func (p *replayer) countLost(seq uint64) {
 }
 
 // reportSkippedDamage adds a problem for each damage that a replay with Salvage has skipped. A torn
-// end is the incomplete last record that a killed process leaves. There are three exceptions:
+// end is the incomplete last record that a killed process leaves. Three kinds of damage get no
+// problem here:
 //   - Silent damage, which RocksDB skips without an error. conclude reports that.
 //   - A torn end after which a later WAL continues without a missing sequence number.
 //   - A torn end that no batch follows. It only sets Report.TornTail.

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// This file detects lost WALs that RocksDB does not miss. RocksDB checks only the WALs that the
+// This file detects lost WALs that RocksDB does not notice. RocksDB checks only the WALs that the
 // MANIFEST "tracks", by a record of their synced size. Older releases track no WAL, and no release
 // tracks the newest one. If an untracked WAL is gone, RocksDB silently opens without its records.
 

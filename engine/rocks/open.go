@@ -1,0 +1,160 @@
+package rocks
+
+import (
+	"cmp"
+	"errors"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/rebuild"
+)
+
+// Options of Open.
+type Options struct {
+	// WALDir is where the *.log files are; empty means the database directory.
+	WALDir string
+	// MaxIdleTables bounds the SST readers kept open without a user; 0 means 256.
+	MaxIdleTables int
+	// State replaces the version that CURRENT and the MANIFEST describe. It is for an edited
+	// version that is staged and not yet published.
+	State *manifest.State
+	// Spill names a directory for temporary SSTs. If the log records of a family take more than
+	// half of Spill.Limit, they are "spilled": moved there. Without a directory all records stay in
+	// memory.
+	Spill Spill
+	// Stop is called regularly while the logs are replayed; its error ends the replay. It may be
+	// nil.
+	Stop func() error
+	// HeadProps and Bound let the caller summarize each SST without reading its records. For TiKV,
+	// the summary has the lowest and the highest timestamp. CF.Heads returns the summaries.
+	//
+	// HeadProps names the table properties to read. Bound gets their stored values in that order,
+	// nil for an absent one, and returns the summary. It must not keep the values, and is called
+	// from several goroutines.
+	HeadProps []string
+	Bound     func(values [][]byte) Bound
+	// TablePath gives the path of a staged table. Nil or "" means the usual path.
+	TablePath func(number uint64) string
+	// SkipDamage makes iterators continue after damaged blocks and tables. DB.Gaps lists them.
+	SkipDamage bool
+	// Logs says which records of damaged write-ahead logs the view has.
+	Logs LogUse
+	// Logged promises that the database writes all records through the write-ahead logs. Open then
+	// also looks for missing logs that the MANIFEST does not track, for example by a jump in the
+	// sequence numbers.
+	Logged bool
+	// Manifest says what happens if CURRENT or the MANIFEST is damaged. Rebuild is for a version
+	// that is made from the tables.
+	Manifest ManifestUse
+	Rebuild  rebuild.Options
+	// Repairs returns the files that repairs have replaced. It is only called without a usable
+	// MANIFEST, and may be nil.
+	Repairs func() ([]manifest.Replaced, error)
+
+	// Before is an earlier view of the same directory, or nil. The directory must have been locked
+	// since. The new view reuses its summaries of SSTs.
+	Before *DB
+
+	// joinedPaths is set only by Join, which shows several databases as one. Its table n is the
+	// file joinedPaths[n-1].
+	joinedPaths []string
+}
+
+// Open rebuilds the version from CURRENT and the MANIFEST and replays the logs into memory, as
+// DB::Open does with point-in-time recovery. It writes only to the spill directory. Errors are of
+// class ErrCorrupt, ErrUnsupported or ErrIO.
+//
+// Damaged logs are no error: see DB.Log and DB.Salvaged. A caller that writes must refuse damaged
+// logs, unless the operator accepts them.
+func Open(fs base.FS, dir string, o Options) (*DB, error) {
+	db := &DB{FS: fs, Dir: dir, WALDir: o.WALDir, State: o.State, spill: o.Spill,
+		headProps: o.HeadProps, bound: o.Bound, stagedPath: o.TablePath,
+		walOnlyCFs: o.Rebuild.Written, joinedPaths: o.joinedPaths,
+		cfs: map[string]*CF{}}
+	if o.Before != nil {
+		db.earlierHeads = o.Before.heads()
+	}
+	if db.State == nil {
+		var err error
+		if db.State, db.Rebuilt, db.Mended, err = loadVersion(fs, dir, o); err != nil {
+			return nil, err
+		}
+	}
+	if db.WALDir == "" {
+		db.WALDir = dir
+	}
+	db.initTableCache(o)
+	if err := db.loadFamilies(o); err != nil {
+		return nil, errors.Join(err, db.Close())
+	}
+	mayRebuild := o.Manifest == ManifestMended && o.State == nil
+	if mayRebuild {
+		return db.reopenIfManifestEndLost(o)
+	}
+	return db, nil
+}
+
+func (db *DB) initTableCache(o Options) {
+	const defaultMaxIdle = 256
+	db.tables = newTableCache(db.FS, cmp.Or(o.MaxIdleTables, defaultMaxIdle), db.pathToRead)
+	db.tables.clip = db.joinedPaths != nil // Join shows only a key range of each database
+	if o.SkipDamage {
+		db.tables.skip = db.gapRecorder
+	}
+}
+
+// loadFamilies creates the column families of db.State, and fills them from the write-ahead logs.
+// Lost and torn tables become gaps.
+func (db *DB) loadFamilies(o Options) error {
+	byID := map[uint32]*CF{}
+	for _, meta := range db.State.CFs {
+		cf := &CF{db: db, Meta: meta}
+		byID[meta.ID], db.cfs[meta.Name] = cf, cf
+	}
+	if err := db.findLost(); err != nil {
+		return err
+	}
+	if o.Logged && db.Rebuilt == nil {
+		names, err := db.FS.List(db.Dir)
+		if err != nil {
+			return base.IO("list", db.Dir, err)
+		}
+		db.witness = db.State.Witness(names) // the evidence of which logs must exist
+	}
+	report, err := db.replayAsAsked(byID, o)
+	if err != nil {
+		return err
+	}
+	db.Log, db.LastSeq = report, max(db.State.LastSeq, report.LastSequence)
+	db.addGapsOfLostTables()
+	db.addGapsOfTornTables()
+	for _, cf := range byID {
+		if err := db.finishLog(cf); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// reopenIfManifestEndLost returns db, unless its readable MANIFEST has lost its last records. Only
+// the replayed logs can show that. It then closes db, and opens a version that is rebuilt from the
+// tables. db is also closed after an error.
+func (db *DB) reopenIfManifestEndLost(o Options) (*DB, error) {
+	damage, err := db.detectLostManifestEnd()
+	if err != nil {
+		return nil, errors.Join(err, db.Close())
+	}
+	if damage == nil {
+		return db, nil
+	}
+	if err := db.Close(); err != nil {
+		return nil, err
+	}
+	o.Manifest = ManifestIgnored
+	rebuilt, err := Open(db.FS, db.Dir, o)
+	if err != nil {
+		return nil, err
+	}
+	rebuilt.Mended = damage
+	return rebuilt, nil
+}

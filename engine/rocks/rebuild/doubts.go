@@ -1,0 +1,129 @@
+package rebuild
+
+import (
+	"cmp"
+	"slices"
+)
+
+// Without a MANIFEST, the choice of the live SSTs (tables) is partly a guess. This file changes no
+// decision. It reports three ways in which the guess may be wrong:
+//   - Report.Ranges: a dropped table has a range tombstone that may still be in force.
+//   - Report.Unfinished: a table is kept, but a compaction of it may have just finished.
+//   - Report.Unsure: a table is kept, but shares so many keys with another that it may be its
+//     input.
+//
+// t.facts.links leads from t to its possible outputs, and counts the keys for and against each.
+
+// reportDropped reports a table that is not live: a replaced input, or an unfinished output.
+func (b *builder) reportDropped(c *choice, t *table) {
+	b.report.Replaced = append(b.report.Replaced, t.path) // this list has both kinds
+	tombstoneAgeUnknown := t.facts.unorderedRangeDel && c.replaced[t] != certain
+	tombstoneDroppedByGuess := len(t.dels) > 0 && c.replaced[t] == likely
+	if tombstoneAgeUnknown || tombstoneDroppedByGuess {
+		b.report.Ranges = append(b.report.Ranges, b.newDoubt(t, t)) // it names no second table
+	}
+}
+
+// reportDoubtfulLive reports the live tables that a compaction may have replaced after all.
+func (b *builder) reportDoubtfulLive(c *choice, live []*table) {
+	recent := c.findRecentCompactions()
+	for _, t := range live {
+		if t.knownLive {
+			continue
+		}
+		unfinished := cmp.Or(c.findUnfinishedOutput(t), findOutputOfSmallTable(t, recent))
+		if unfinished != nil {
+			b.report.Unfinished = append(b.report.Unfinished, b.newDoubt(t, unfinished))
+		}
+		if output := c.findPossibleOutput(t); output != nil {
+			b.report.Unsure = append(b.report.Unsure, b.newDoubt(t, output))
+		}
+	}
+}
+
+// findUnfinishedOutput returns the oldest table that seems to be made from the live table t, but
+// was dropped as the output of an unfinished compaction; nil if there is none. If that compaction
+// did finish, t is in fact replaced.
+func (c *choice) findUnfinishedOutput(t *table) (oldest *table) {
+	for output, l := range t.facts.links {
+		if !c.installed[output] && l.proving+l.comparedByValue() > l.refuting &&
+			(oldest == nil || output.Number < oldest.Number) {
+			oldest = output
+		}
+	}
+	return oldest
+}
+
+// findPossibleOutput returns the oldest table that may have been made from the live table t, if the
+// evidence is too strong to ignore. Otherwise it returns nil.
+func (c *choice) findPossibleOutput(t *table) (oldest *table) {
+	sum := c.sumLinks(t)
+	// One of these signs is needed:
+	//   - Equal values are more than a sixteenth of the evidence that t is live.
+	//   - The shared keys outweigh the refuting ones, and the next flush is gone.
+	liveEvidence := sum.otherValue + t.facts.newestPuts + refutingWeight*sum.refuting
+	manyEqual := 16*sum.equalValue > liveEvidence
+	if !manyEqual {
+		sharesKeys := sum.comparedByValue() > refutingWeight*sum.refuting
+		if !sharesKeys || !c.isNextFlushGone(t) {
+			return nil
+		}
+	}
+	for output, l := range t.facts.links {
+		if l.comparedByValue() > 0 && (oldest == nil || output.Number < oldest.Number) {
+			oldest = output
+		}
+	}
+	return oldest
+}
+
+// small is the largest number of records of a table that a compaction is assumed to drop entirely.
+// findRecentCompactions also uses it as a distance between file numbers.
+const small = 32
+
+// recentCompaction is the sign of a recent compaction: an output, one of whose inputs still exists.
+// Other inputs of that compaction may then exist, too.
+type recentCompaction struct {
+	output *table
+	// below bounds the file numbers of these other inputs. They are older than the output, and are
+	// assumed to be fewer than small numbers after the known input.
+	below uint64
+}
+
+// findRecentCompactions returns an entry for each existing input and its output, the oldest outputs
+// first. A pair counts if the input is certainly replaced, or if the output is dropped as
+// unfinished.
+func (c *choice) findRecentCompactions() (out []recentCompaction) {
+	for _, t := range c.tables {
+		for output, l := range t.facts.links {
+			if (c.replaced[t] == certain || !c.installed[output]) && l.suggestsCopy() {
+				out = append(out, recentCompaction{output, min(output.Number, t.Number+small)})
+			}
+		}
+	}
+	slices.SortFunc(out, func(a, b recentCompaction) int {
+		return cmp.Compare(a.output.Number, b.output.Number)
+	})
+	return out
+}
+
+// findOutputOfSmallTable returns an output that may have replaced t without any evidence in the
+// records; nil if there is none. If all rows of t were deleted, the output shares no key with t.
+// That is only assumed if t is small, shares no key with any younger table, and has a number below
+// the limit of a recent compaction.
+func findOutputOfSmallTable(t *table, recent []recentCompaction) *table {
+	if t.facts.records > small {
+		return nil
+	}
+	for _, l := range t.facts.links {
+		if l.proving+l.comparedByValue()+l.overwritten > 0 {
+			return nil
+		}
+	}
+	for _, r := range recent {
+		if t.Number < r.below {
+			return r.output
+		}
+	}
+	return nil
+}
