@@ -59,11 +59,11 @@ func Remote(s *remote.Session) Store { return remoteStore{s, Host{s.Address, s.N
 // form.
 type remoteStore struct {
 	session *remote.Session
-	at      Host
+	host    Host
 }
 
-func (f remoteStore) Dir() string  { return f.at.String() }
-func (f remoteStore) Host() string { return f.at.Host }
+func (f remoteStore) Dir() string  { return f.host.String() }
+func (f remoteStore) Host() string { return f.host.Host }
 
 // Ask sends a question to the far end, and waits for the end of the response. It streams the output
 // into c.Out, and decodes the answer into c.Answer.
@@ -134,7 +134,7 @@ func (f remoteStore) locate(answer any) {
 		v = v.Elem()
 	}
 	if l, ok := v.Interface().(Located); ok && !v.IsNil() {
-		l.Locate(f.at)
+		l.Locate(f.host)
 	}
 }
 
@@ -179,7 +179,7 @@ func (f remoteStore) receive(ctx context.Context, c Call, in *endRecorder,
 		case kind == frameAnswer:
 			answer = append(answer, frame...)
 		case kind == frameMessage:
-			Say(ctx, "%s", f.at.Text(string(frame)))
+			Say(ctx, "%s", f.host.Text(string(frame)))
 		case kind != frameOutput || c.Out == nil:
 			return nil, f.malformedError(c, fmt.Errorf("it has a frame of kind %d", kind))
 		case writeErr == nil:

@@ -19,7 +19,7 @@ import (
 // Serve runs on the host of a store, and answers the questions of Remote until the link ends. It
 // calls at for each question to get the directory, because a first question may say which one it
 // is.
-func Serve(s *remote.Server, pipes io.ReadWriteCloser, at func() *Local) {
+func Serve(s *remote.Server, pipes io.ReadWriteCloser, currentDir func() *Local) {
 	s.Serve(pipes, func(call context.Context, name string, in io.Reader, out *bufio.Writer) error {
 		q := questions[name]
 		if q == nil {
@@ -35,7 +35,7 @@ func Serve(s *remote.Server, pipes io.ReadWriteCloser, at func() *Local) {
 		detach := context.AfterFunc(call, cancel)
 		defer detach()
 		r := &response{out: out, w: deflater(out)}
-		answer, err := q.do(WithSay(ctx, r.say), at(), arg, output{r, ctx})
+		answer, err := q.do(WithSay(ctx, r.say), currentDir(), arg, output{r, ctx})
 		sendErr := r.end(answer) // a question can return both an answer and an error
 		return cmp.Or(err, sendErr)
 	})

@@ -50,14 +50,14 @@ func (x *Catalog) Dropped(user []byte) bool { return x.live.Dropped(user) }
 
 // Describe names the table of a user key; "" if it is not known. For the key of a row, it also
 // returns the results of Table.Versions.
-func (x *Catalog) Describe(user []byte, stored [][]byte) (table, row string, columns []string) {
+func (x *Catalog) Describe(user []byte, rowValues [][]byte) (table, row string, columns []string) {
 	k := mvcc.DescribeUserKey(user)
 	t := x.tables[k.TableID]
 	if t == nil || k.KeyspaceID != nil {
 		return "", "", nil
 	}
 	if k.Kind == mvcc.KeyRow {
-		row, columns = t.Versions(user, stored)
+		row, columns = t.Versions(user, rowValues)
 	}
 	return t.Name(), row, columns
 }

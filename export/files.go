@@ -56,9 +56,9 @@ type Done struct {
 	// Missing estimates the number of rows in Gaps.
 	Missing Estimate
 
-	// first and last are the lowest and the highest integer handle that add has seen, with the sign
-	// bit flipped as in a key. They are 0 if the rows have no such handles.
-	first, last uint64
+	// minHandle and last are the lowest and the highest integer handle that add has seen, with the
+	// sign bit flipped as in a key. They are 0 if the rows have no such handles.
+	minHandle, maxHandle uint64
 }
 
 // job is one file of rows to write. It gets one chunk: a key range that one thread reads.
@@ -164,7 +164,7 @@ func (c *Cluster) startResults(tables []*Table) (selection, map[*Table]*Done, er
 		done[t] = &Done{Table: t}
 	}
 	for i, t := range in.tables {
-		done[t].Gaps = append(done[t].Gaps, c.gaps(in.spans[i])...)
+		done[t].Gaps = append(done[t].Gaps, c.absentRanges(in.spans[i])...)
 	}
 	return in, done, err
 }
@@ -186,7 +186,7 @@ func (d *Done) add(t cluster.Tally, unfit int64) {
 	for _, key := range [][]byte{t.First, t.Last} {
 		if _, h := tidb.SplitRow(key); len(h) == 8 {
 			n := binary.BigEndian.Uint64(h)
-			d.first, d.last = min(cmp.Or(d.first, n), n), max(d.last, n)
+			d.minHandle, d.maxHandle = min(cmp.Or(d.minHandle, n), n), max(d.maxHandle, n)
 		}
 	}
 }

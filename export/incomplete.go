@@ -85,8 +85,8 @@ func (c *Cluster) IncompleteKeys(spans ...cluster.Span) Incomplete {
 
 func (c *Cluster) gap(s cluster.Span) Gap { return Gap{c.UserKey(s.Lower), c.UserKey(s.Upper)} }
 
-// gaps returns the parts of the spans that no store has.
-func (c *Cluster) gaps(spans ...cluster.Span) (out []Gap) {
+// absentRanges returns the parts of the spans that no store has.
+func (c *Cluster) absentRanges(spans ...cluster.Span) (out []Gap) {
 	for _, f := range c.Flaws(spans...) {
 		if f.Kind == cluster.Absent {
 			out = append(out, c.gap(f.Span))
@@ -96,7 +96,9 @@ func (c *Cluster) gaps(spans ...cluster.Span) (out []Gap) {
 }
 
 // hasAbsentKeys tells whether a part of the spans is on no store.
-func (c *Cluster) hasAbsentKeys(spans ...cluster.Span) bool { return len(c.gaps(spans...)) > 0 }
+func (c *Cluster) hasAbsentKeys(spans ...cluster.Span) bool {
+	return len(c.absentRanges(spans...)) > 0
+}
 
 // Has tells whether there is a flaw of one of the kinds.
 func (in Incomplete) Has(kinds ...cluster.FlawKind) bool {

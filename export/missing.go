@@ -114,32 +114,32 @@ func (c *Cluster) readRowCounts(ctx context.Context) map[int64]int64 {
 // handles had 100 rows. It returns 0 if the rows have no integer handles, or if all gaps lie
 // outside of the handles that are known to be in use.
 func (d *Done) estimateByDensity() float64 {
-	if d.Rows == 0 || d.last == 0 {
+	if d.Rows == 0 || d.maxHandle == 0 {
 		return 0
 	}
 	// Find the range of handles in use. d.first and d.last are the lowest and the highest one that
 	// was read. If TiDB takes the handles from a counter (Counts), the range also includes 1 and
 	// the counter's value, t.Last. As in a key, all handles here have the sign bit flipped.
 	const signBit = 1 << 63
-	first, last := d.first, d.last
+	first, last := d.minHandle, d.maxHandle
 	if t := d.Table; t.Last != nil && t.Info.Counts() {
 		first, last = min(first, signBit+1), max(last, uint64(*t.Last)^signBit)
 	}
 	// lost counts the handles in the gaps, and held all others. Each partition counts with the
 	// entire range of handles.
-	lost := 0.0
+	inGaps := 0.0
 	for _, g := range d.Gaps {
 		from := max(sortableHandle(g.Lower), first)
 		to := min(sortableHandle(g.Upper), last+1)
 		if from < to {
-			lost += float64(to - from)
+			inGaps += float64(to - from)
 		}
 	}
-	held := float64(last-first+1)*float64(len(d.Table.Info.RowIDs())) - lost
-	if held <= 0 {
+	outsideGaps := float64(last-first+1)*float64(len(d.Table.Info.RowIDs())) - inGaps
+	if outsideGaps <= 0 {
 		return 0
 	}
-	return float64(d.Rows) / held * lost
+	return float64(d.Rows) / outsideGaps * inGaps
 }
 
 // sortableHandle returns the integer handle in a bound of a gap. Its sign bit stays flipped as in

@@ -23,8 +23,8 @@ var dumplingSchemaFile = regexp.MustCompile(`^([^.]+)(-schema-create|\..+-schema
 
 // ReadStatements reads files of SQL, in this order, and folders of Dumpling. The definitions take
 // at most half of memory.
-func ReadStatements(fs base.FS, paths []string, memory int64) (*Statements, error) {
-	s := ddl.Schema{Memory: memory / 2}
+func ReadStatements(fs base.FS, paths []string, memoryLimit int64) (*Statements, error) {
+	s := ddl.Schema{Memory: memoryLimit / 2}
 	for _, path := range paths {
 		files, err := definingFiles(fs, path)
 		if err != nil {

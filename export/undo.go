@@ -92,7 +92,7 @@ const maxCacheSize = 32 << 20
 func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err error) {
 	u.out = bufio.NewWriter(w)
 	// Read all changes before anything is written. all are the tables with rows to take back.
-	var all []*tableUndo
+	var tables []*tableUndo
 	for _, t := range u.Tables {
 		if t.Info.ComputedKey() {
 			return nil, &base.Error{Class: base.ErrUnsupported, Op: "make the statements",
@@ -105,7 +105,7 @@ func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err err
 		}
 		done = append(done, x.count)
 		if x.rows != [3]int64{} {
-			all = append(all, x)
+			tables = append(tables, x)
 		}
 	}
 	scope, err := u.describeScope(ctx)
@@ -121,20 +121,20 @@ func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err err
 		u.out.WriteString(incompleteComments(append(lines,
 			"these statements may take back only a part.")))
 	}
-	u.writeHeader(append(scope, u.About...), all)
-	if len(all) == 0 {
+	u.writeHeader(append(scope, u.About...), tables)
+	if len(tables) == 0 {
 		return done, base.IO("write", "the output", u.out.Flush())
 	}
-	if err := u.writeChanges(ctx, all); err != nil {
+	if err := u.writeChanges(ctx, tables); err != nil {
 		return nil, err
 	}
 	// The script commits only if these checks pass.
-	for _, x := range all {
+	for _, x := range tables {
 		if err := u.writeTableChecks(ctx, x); err != nil {
 			return nil, err
 		}
 	}
-	if err := u.writeForeignKeyChecks(ctx, all); err != nil {
+	if err := u.writeForeignKeyChecks(ctx, tables); err != nil {
 		return nil, err
 	}
 	u.writeCommit()
@@ -143,30 +143,30 @@ func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err err
 
 // writeChanges writes the DELETEs first, and the INSERTs last: a new row may hold a unique value
 // that an old one needs.
-func (u *Undo) writeChanges(ctx context.Context, all []*tableUndo) error {
-	if err := u.writeStatements(ctx, all, deleteStatement); err != nil {
+func (u *Undo) writeChanges(ctx context.Context, tables []*tableUndo) error {
+	if err := u.writeStatements(ctx, tables, deleteStatement); err != nil {
 		return err
 	}
 	// The check of the moved rows needs the state right after the DELETEs.
 	moved := int64(0)
-	for _, x := range all {
+	for _, x := range tables {
 		moved += x.moved
 	}
 	if moved > 0 {
-		if err := u.writeMovedCheck(ctx, all, moved); err != nil {
+		if err := u.writeMovedCheck(ctx, tables, moved); err != nil {
 			return err
 		}
 	}
-	if err := u.writeStatements(ctx, all, updateStatement); err != nil {
+	if err := u.writeStatements(ctx, tables, updateStatement); err != nil {
 		return err
 	}
-	return u.writeStatements(ctx, all, insertStatement)
+	return u.writeStatements(ctx, tables, insertStatement)
 }
 
 // writeStatements writes one kind of statement for the changes of all tables.
-func (u *Undo) writeStatements(ctx context.Context, all []*tableUndo,
+func (u *Undo) writeStatements(ctx context.Context, tables []*tableUndo,
 	statementOf func(*tableUndo, change) rowStatement) error {
-	for _, x := range all {
+	for _, x := range tables {
 		out := &statementBatch{w: u.out}
 		err := u.eachChange(ctx, x, func(c change) {
 			if p := statementOf(x, c); p.head != "" {
@@ -420,20 +420,20 @@ func (u *Undo) describeScope(ctx context.Context) (lines []string, err error) {
 }
 
 // writeHeader writes what the statements do, and prepares the session.
-func (u *Undo) writeHeader(about []string, all []*tableUndo) {
+func (u *Undo) writeHeader(about []string, tables []*tableUndo) {
 	say := func(format string, args ...any) {
 		u.out.WriteString(tidb.Comment(fmt.Sprintf(format, args...)))
 	}
 	for _, line := range about {
 		say("%s", line)
 	}
-	if len(all) == 0 {
+	if len(tables) == 0 {
 		say("There is nothing to take back.")
 		return
 	}
 	// TiDB accepts explicit values for AUTO_RANDOM and _tidb_rowid only with these settings.
 	random, hidden := "", ""
-	for _, x := range all {
+	for _, x := range tables {
 		var parts []string
 		for i, what := range []string{"deleted", "changed back", "inserted again"} {
 			if n := x.rows[i]; n > 0 {

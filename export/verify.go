@@ -76,12 +76,12 @@ func (u *Undo) writeRowCheck(n int, query string) {
 	u.writeAddition("@tikv_repair_rows", query)
 }
 
-// queryRestoredMoves calls count for each batch of n moved rows, with a query that counts how many
-// of them have their earlier values.
-func (u *Undo) queryRestoredMoves(ctx context.Context, x *tableUndo,
-	count func(n int, query string)) error {
+// buildMovedRowQueries calls count for each batch of n moved rows, with a query that counts how
+// many of them have their earlier values.
+func (u *Undo) buildMovedRowQueries(ctx context.Context, x *tableUndo,
+	emit func(n int, query string)) error {
 	there := &conditionBatch{write: func(where string, n int) {
-		count(n, "SELECT COUNT(*) FROM "+x.name+" WHERE "+where)
+		emit(n, "SELECT COUNT(*) FROM "+x.name+" WHERE "+where)
 	}}
 	err := u.eachChange(ctx, x, func(c change) {
 		if x.isMoved(c) {
@@ -98,9 +98,9 @@ func (u *Undo) queryRestoredMoves(ctx context.Context, x *tableUndo,
 //
 // The script has counted the deleted rows in @tikv_repair_moved. The queries written here count the
 // rows with their earlier values in @tikv_repair_was.
-func (u *Undo) writeMovedCheck(ctx context.Context, all []*tableUndo, n int64) error {
-	for _, x := range all {
-		err := u.queryRestoredMoves(ctx, x, func(_ int, query string) {
+func (u *Undo) writeMovedCheck(ctx context.Context, tables []*tableUndo, n int64) error {
+	for _, x := range tables {
+		err := u.buildMovedRowQueries(ctx, x, func(_ int, query string) {
 			u.writeAddition("@tikv_repair_was", query)
 		})
 		if err != nil {
@@ -138,7 +138,7 @@ func (u *Undo) writeTableChecks(ctx context.Context, x *tableUndo) error {
 	}}
 	err := u.eachChange(ctx, x, func(c change) {
 		switch {
-		case x.isMoved(c): // queryRestoredMoves checks these rows
+		case x.isMoved(c): // buildMovedRowQueries checks these rows
 		case c.what == Changed:
 			there.add(x.keyCondition(c, earlier) +
 				x.valueCondition(c.values[earlier], x.columnsToRestore(c)))
@@ -152,7 +152,7 @@ func (u *Undo) writeTableChecks(ctx context.Context, x *tableUndo) error {
 	})
 	there.flush()
 	gone.flush()
-	movesErr := u.queryRestoredMoves(ctx, x, u.writeCheck)
+	movesErr := u.buildMovedRowQueries(ctx, x, u.writeCheck)
 	return errors.Join(err, movesErr)
 }
 
@@ -166,7 +166,7 @@ type foreignKey struct {
 // writeForeignKeyChecks writes the checks that the script leaves no child row without its parent.
 // The server's own checks are off: they would depend on the order of the statements, and CASCADE
 // would delete other rows.
-func (u *Undo) writeForeignKeyChecks(ctx context.Context, all []*tableUndo) error {
+func (u *Undo) writeForeignKeyChecks(ctx context.Context, tables []*tableUndo) error {
 	for _, fk := range u.To.foreignKeys() {
 		var notNull, joinOn []string
 		for i, c := range fk.columns {
@@ -183,7 +183,7 @@ func (u *Undo) writeForeignKeyChecks(ctx context.Context, all []*tableUndo) erro
 				strings.Join(notNull, " AND "), fk.parent.quotedName(),
 				strings.Join(joinOn, " AND ")))
 		}}
-		for _, x := range all {
+		for _, x := range tables {
 			// Check only the child rows that the script can affect. addConditions selects them by
 			// the values that one side of each change has in the named columns.
 			addConditions := func(side int, names []string) error {

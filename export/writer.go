@@ -38,7 +38,7 @@ func (t *Table) session() string {
 
 // writer writes the rows of one table.
 type writer struct {
-	w      *bufio.Writer
+	out    *bufio.Writer
 	unfit  io.Writer // rows as they are, in hex
 	format Format
 	insert string // the beginning of a statement
@@ -57,35 +57,36 @@ type writer struct {
 
 func newWriter(t *Table, opts Options, w, unfit io.Writer) *writer {
 	f := opts.Format
-	o := &writer{w: bufio.NewWriterSize(w, 256<<10), unfit: unfit, format: f,
+	result := &writer{out: bufio.NewWriterSize(w, 256<<10), unfit: unfit, format: f,
 		rows: tidb.NewRows(t.Info), meter: opts.Meter}
 	var names, quoted []string
-	for _, c := range o.rows.Columns {
+	for _, c := range result.rows.Columns {
 		names = append(names, tidb.Quote(string(c.Name)))
 		quoted = append(quoted, string(tidb.AppendCSV(nil, tidb.Value{Form: tidb.Text,
 			Data: []byte(c.Name)})))
 	}
-	o.insert = "INSERT INTO " + tidb.Quote(string(t.Info.Name)) + " (" + strings.Join(names, ",") +
+	result.insert = "INSERT INTO " + tidb.Quote(string(t.Info.Name)) + " (" + strings.Join(names,
+		",") +
 		") VALUES\n"
-	o.head = t.session()
+	result.head = t.session()
 	if f == CSV {
-		o.head = strings.Join(quoted, ",") + "\r\n"
+		result.head = strings.Join(quoted, ",") + "\r\n"
 	}
-	return o
+	return result
 }
 
 // writeRow writes one row. If the row does not fit its table, it writes key, value and reason to
 // o.unfit. Such a row is also written normally if the decoder has returned values.
-func (o *writer) writeRow(r *cluster.Row) error {
+func (w *writer) writeRow(r *cluster.Row) error {
 	var values []tidb.Value
 	err := r.Err
 	if err == nil {
-		values, err = o.rows.Decode(r.Key, r.Value)
+		values, err = w.rows.Decode(r.Key, r.Value)
 	}
 	if err != nil {
-		o.unfitRows++
+		w.unfitRows++
 		reason := strings.ReplaceAll(err.Error(), "\n", "; ")
-		if _, err := fmt.Fprintf(o.unfit, "%s\t%s\t%s\n", hex.EncodeToString(r.Key),
+		if _, err := fmt.Fprintf(w.unfit, "%s\t%s\t%s\n", hex.EncodeToString(r.Key),
 			hex.EncodeToString(r.Value), reason); err != nil {
 			return err
 		}
@@ -93,91 +94,91 @@ func (o *writer) writeRow(r *cluster.Row) error {
 	if values == nil {
 		return nil
 	}
-	if o.written.Rows == 0 {
-		if _, err := o.w.WriteString(o.head); err != nil {
+	if w.written.Rows == 0 {
+		if _, err := w.out.WriteString(w.head); err != nil {
 			return err
 		}
 	}
-	o.written.Add(r)
-	if o.written.Rows%meterStep == 0 {
-		o.meter.Rows.Add(meterStep)
+	w.written.Add(r)
+	if w.written.Rows%meterStep == 0 {
+		w.meter.Rows.Add(meterStep)
 	}
 	// In SQL, rows share an INSERT until it has maxStatement bytes. o.size is 0 if none is open.
 	appendValue := tidb.AppendSQL
-	o.buf = o.buf[:0]
+	w.buf = w.buf[:0]
 	switch {
-	case o.format == CSV:
+	case w.format == CSV:
 		appendValue = tidb.AppendCSV
-	case o.size == 0:
-		o.buf = append(append(o.buf, o.insert...), '(')
+	case w.size == 0:
+		w.buf = append(append(w.buf, w.insert...), '(')
 	default:
-		o.buf = append(o.buf, ",\n("...)
+		w.buf = append(w.buf, ",\n("...)
 	}
 	for i, v := range values {
 		if i > 0 {
-			o.buf = append(o.buf, ',')
+			w.buf = append(w.buf, ',')
 		}
-		o.buf = appendValue(o.buf, v)
+		w.buf = appendValue(w.buf, v)
 	}
-	if o.format == CSV {
-		o.buf = append(o.buf, "\r\n"...)
+	if w.format == CSV {
+		w.buf = append(w.buf, "\r\n"...)
 	} else {
-		o.buf = append(o.buf, ')')
-		if o.size += len(o.buf); o.size >= maxStatement {
-			o.buf, o.size = append(o.buf, ";\n"...), 0
+		w.buf = append(w.buf, ')')
+		if w.size += len(w.buf); w.size >= maxStatement {
+			w.buf, w.size = append(w.buf, ";\n"...), 0
 		}
 	}
-	_, err = o.w.Write(o.buf)
+	_, err = w.out.Write(w.buf)
 	return err
 }
 
 // finish ends the open INSERT, and flushes the output.
-func (o *writer) finish() error {
-	o.meter.Rows.Add(o.written.Rows % meterStep)
-	if o.size > 0 {
-		if _, err := o.w.WriteString(";\n"); err != nil {
+func (w *writer) finish() error {
+	w.meter.Rows.Add(w.written.Rows % meterStep)
+	if w.size > 0 {
+		if _, err := w.out.WriteString(";\n"); err != nil {
 			return err
 		}
 	}
-	o.size = 0
-	return o.w.Flush()
+	w.size = 0
+	return w.out.Flush()
 }
 
 // Print writes the rows of one table to w, and rows that do not fit its schema to unfit. In SQL,
 // comments at the top say why rows may be missing. Damage that is found while reading is named at
 // the end.
-func (c *Cluster) Print(ctx context.Context, t *Table, o Options, w, unfit io.Writer) (*Done,
+func (c *Cluster) Print(ctx context.Context, t *Table, opts Options, w, unfit io.Writer) (*Done,
 	error) {
 	tables := []*Table{t}
 	in, done, err := c.startResults(tables)
 	if err != nil {
 		return nil, err
 	}
-	chunks, err := c.Cut(ctx, o.ChunkSize, in.spans...)
+	chunks, err := c.Cut(ctx, opts.ChunkSize, in.spans...)
 	if err != nil {
 		return nil, err
 	}
-	out, known := newWriter(t, o, w, unfit), c.Incomplete(tables).Lines()
-	if o.Format == SQL {
+	out, known := newWriter(t, opts, w, unfit), c.Incomplete(tables).Lines()
+	if opts.Format == SQL {
 		if _, err := io.WriteString(w, incompleteComments(known)+out.head+t.Create()); err != nil {
 			return nil, err
 		}
 		out.head = ""
 	}
 	for _, k := range chunks {
-		o.Meter.Total.Add(k.Size)
+		opts.Meter.Total.Add(k.Size)
 	}
 	const threads = 1 // keeps the rows in order
 	err = c.readInParallel(ctx, chunks, threads, func(_ context.Context, i int,
 		r *cluster.Reader) error {
-		defer o.Meter.Done.Add(chunks[i].Size)
+		defer opts.Meter.Done.Add(chunks[i].Size)
 		return r.Next(out.writeRow)
 	})
 	if err != nil {
 		return nil, err
 	}
 	err = out.finish()
-	if err == nil && o.Format == SQL {
+	if err == nil && opts.Format == SQL {
 		isKnown := func(line string) bool { return slices.Contains(known, line) }
 		newFlaws := slices.DeleteFunc(c.Incomplete(tables).Lines(), isKnown)
 		_, err = io.WriteString(w, incompleteComments(newFlaws))

@@ -77,10 +77,10 @@ type gcFilter struct {
 
 	// key is the current key, which the next two fields describe. add resets all three at the first
 	// version ≤ safePoint of another key. started is false before the first such version.
-	key            []byte
-	removeOlder    bool // the first Put or Delete ≤ safe point was met
-	deleteOverlaps int  // older versions met after a bottommost Delete; -1: no such Delete
-	started        bool
+	key                 []byte
+	removeOlder         bool // the first Put or Delete ≤ safe point was met
+	versionsBelowDelete int  // older versions met after a bottommost Delete; -1: no such Delete
+	started             bool
 }
 
 // add keeps or drops one entry that is no tombstone, and records the outcome in f.res.
@@ -91,9 +91,9 @@ func (f *gcFilter) add(e GCEntry) error {
 	}
 	if !f.started || !bytes.Equal(f.key, e.Key) {
 		f.endKey()
-		f.started, f.key, f.removeOlder, f.deleteOverlaps = true, e.Key, false, -1
-	} else if f.deleteOverlaps >= 0 {
-		f.deleteOverlaps++
+		f.started, f.key, f.removeOlder, f.versionsBelowDelete = true, e.Key, false, -1
+	} else if f.versionsBelowDelete >= 0 {
+		f.versionsBelowDelete++
 	}
 	w, err := PeekWrite(e.Value)
 	if err != nil {
@@ -111,7 +111,7 @@ func (f *gcFilter) add(e GCEntry) error {
 		case WriteDelete:
 			f.removeOlder = true
 			if f.bottommost {
-				f.deleteOverlaps = 0
+				f.versionsBelowDelete = 0
 			}
 		}
 	}
@@ -134,8 +134,8 @@ func (f *gcFilter) add(e GCEntry) error {
 
 // endKey hands a key over to the GC worker when a Delete is all that this compaction has of it.
 func (f *gcFilter) endKey() {
-	if f.started && f.deleteOverlaps == 0 {
+	if f.started && f.versionsBelowDelete == 0 {
 		f.res.WorkerKeys = append(f.res.WorkerKeys, f.key)
 	}
-	f.deleteOverlaps = -1
+	f.versionsBelowDelete = -1
 }

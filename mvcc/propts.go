@@ -80,10 +80,10 @@ func hasBlobs(size []byte) bool {
 
 // hasCountedTombstones tells whether the timestamp bounds cover all tombstones of an SST. That
 // holds if it has tikv.num_deletes (deletes), or if rocksdb.deleted.keys (deleted) is 0.
-func hasCountedTombstones(deletes, deleted []byte) bool {
-	if _, ok := u64FromProp(deletes); ok {
+func hasCountedTombstones(tikvNumDeletes, rocksDeletedKeys []byte) bool {
+	if _, ok := u64FromProp(tikvNumDeletes); ok {
 		return true
 	}
-	n, used := binary.Uvarint(deleted)
+	n, used := binary.Uvarint(rocksDeletedKeys)
 	return used > 0 && n == 0
 }

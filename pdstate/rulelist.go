@@ -91,21 +91,21 @@ func (s RuleSet) BadRanges() (out []BadRange) {
 	// Walk the ranges between the borders. The last "" is the end of the key space. A rule enters
 	// open at its first border, and leaves it at its second.
 	keys := append(slices.Sorted(maps.Keys(borders)), "")
-	var open []int // indexes of the rules that cover the range from key on, sorted
+	var activeRules []int // indexes of the rules that cover the range from key on, sorted
 	for k, key := range keys[:len(keys)-1] {
 		for _, i := range borders[key] {
-			if at, ends := slices.BinarySearch(open, i); ends {
-				open = slices.Delete(open, at, at+1)
+			if at, ends := slices.BinarySearch(activeRules, i); ends {
+				activeRules = slices.Delete(activeRules, at, at+1)
 			} else {
-				open = slices.Insert(open, at, i)
+				activeRules = slices.Insert(activeRules, at, i)
 			}
 		}
 		// A group with Override hides all earlier groups. A rule with Override hides the earlier
 		// rules of its group.
 		var applied []Rule
-		for n, i := range open {
+		for n, i := range activeRules {
 			r := rules[i]
-			firstOfGroup := n == 0 || rules[open[n-1]].GroupID != r.GroupID
+			firstOfGroup := n == 0 || rules[activeRules[n-1]].GroupID != r.GroupID
 			if firstOfGroup && groups[r.GroupID].Override {
 				applied = nil
 			} else if r.Override {

@@ -27,11 +27,11 @@ type Logins struct {
 	all sync.Map // *login by the arguments of ssh
 }
 
-// login is the one ssh connection to a host, which the sessions of all its stores share. Its
+// sharedLogin is the one ssh connection to a host, which the sessions of all its stores share. Its
 // Session talks to the relay, the process that starts one far end for each store.
-type login struct {
+type sharedLogin struct {
 	*Session
-	// once lets the first caller of logIn start the relay, while the others wait.
+	// once lets the first caller of connectRelay start the relay, while the others wait.
 	once sync.Once
 	// err is the error of that start. All later callers get it, too.
 	err error
@@ -41,30 +41,31 @@ type login struct {
 func (ls *Logins) Close() {
 	var wg sync.WaitGroup
 	for _, l := range ls.all.Range {
-		wg.Go(l.(*login).Close)
+		wg.Go(l.(*sharedLogin).Close)
 	}
 	wg.Wait()
 }
 
-// logIn returns the session with the relay on the host of s. The first caller for a user and host
-// runs ssh, and all others share its connection or its error. A failed login is not tried again.
-func (s *Session) logIn(ctx context.Context) (*Session, error) {
-	if s.o.Route != nil {
+// connectRelay returns the session with the relay on the host of s. The first caller for a user and
+// host runs ssh, and all others share its connection or its error. A failed login is not tried
+// again.
+func (s *Session) connectRelay(ctx context.Context) (*Session, error) {
+	if s.options.Route != nil {
 		var err error
-		if s.route, err = s.o.Route(ctx, s.Address); err != nil {
+		if s.route, err = s.options.Route(ctx, s.Address); err != nil {
 			return nil, err
 		}
 	}
-	o, flags := s.o, s.route.SSHFlags
+	o, flags := s.options, s.route.SSHFlags
 	o.Note, o.Trace = nil, nil // these hooks are for the sessions of stores
 	key := strings.Join(append(flags, s.Login()), "\n")
-	relay := &Session{Address: Address{User: s.User, Host: s.Host}, o: o, route: s.route}
-	known, _ := s.o.Logins.all.LoadOrStore(key, &login{Session: relay})
-	l := known.(*login)
+	relay := &Session{Address: Address{User: s.User, Host: s.Host}, options: o, route: s.route}
+	known, _ := s.options.Logins.all.LoadOrStore(key, &sharedLogin{Session: relay})
+	l := known.(*sharedLogin)
 	l.once.Do(func() {
 		// Meanwhile, the progress of s shows the upload of the program.
-		s.login.Store(l.Session)
-		defer s.login.Store(nil)
+		s.startingRelay.Store(l.Session)
+		defer s.startingRelay.Store(nil)
 		c, err := l.startRelay(ctx, flags)
 		if err != nil {
 			l.err = err
@@ -103,7 +104,7 @@ func (s *Session) loginCommand(flags, options []string) (command string, ssh boo
 	if s.route.Rsh != "" {
 		return s.route.Rsh, false
 	}
-	command = strings.TrimSpace(s.o.Rsh)
+	command = strings.TrimSpace(s.options.Rsh)
 	if command == "" {
 		command = "ssh"
 	}
@@ -138,7 +139,8 @@ var loginSlots = make(chan struct{}, 8)
 func (s *Session) startRelay(ctx context.Context, flags []string) (c *child, err error) {
 	// Both are -o options for the next try. BatchMode forbids ssh to prompt.
 	var identities, batch []string
-	if s.o.Rsh == "" || s.o.Prompt != nil { // otherwise --rsh may have its own way to ask
+	// Otherwise --rsh may have its own way to ask.
+	if s.options.Rsh == "" || s.options.Prompt != nil {
 		batch = []string{"BatchMode=yes"}
 	}
 	// try logs in once, and sets c and err. It returns the complaint of ssh, if there is one.
@@ -159,11 +161,11 @@ func (s *Session) startRelay(ctx context.Context, flags []string) (c *child, err
 		identities = []string{"IdentitiesOnly=yes"}
 		said = try(func() {})
 	}
-	if s.o.Prompt != nil &&
+	if s.options.Prompt != nil &&
 		(strings.Contains(said, permissionDenied) || strings.Contains(said, unknownKey)) {
 		// Let ssh ask the operator. The terminal is free again as soon as the login has succeeded.
 		promptMutex.Lock()
-		endPrompt := s.o.Prompt()
+		endPrompt := s.options.Prompt()
 		freeTerminal := sync.OnceFunc(func() { endPrompt(); promptMutex.Unlock() })
 		defer freeTerminal()
 		batch = nil
@@ -197,7 +199,7 @@ func (s *Session) loginError(said error) error {
 	case has(unknownKey) && !has("changed"):
 		e.Advice = advice.Say("log in once to confirm the key: ssh %s; or, to trust all new "+
 			"hosts: `--rsh %s`", s.Login(), "ssh -o StrictHostKeyChecking=accept-new")
-	case s.o.Rsh != "":
+	case s.options.Rsh != "":
 		e.Err = ErrUnreachable
 		e.Advice = advice.Say("make the command of --rsh work, and run the same command again")
 	default:

@@ -21,8 +21,8 @@ import (
 // serves it (serveRelayCall). Each side first sends one line of JSON. From then on, the call is a
 // tunnel: the request is the input of the far end, and the response is its output.
 
-// order is the first line of the request. It tells the relay which far end to start.
-type order struct {
+// startRequest is the first line of the request. It tells the relay which far end to start.
+type startRequest struct {
 	Address
 	Home, Version, Program string
 	Folders                []string
@@ -41,14 +41,14 @@ type started struct {
 // ended.
 func serveRelayCall(ctx context.Context, _ string, request io.Reader, out *bufio.Writer) error {
 	in := bufio.NewReader(request)
-	var o order
-	if err := readLine(in, &o); err != nil {
+	var start startRequest
+	if err := readLine(in, &start); err != nil {
 		return err
 	}
-	s := NewSession(o.Address, Options{Version: o.Version, Program: o.Program})
-	s.Home = o.Home
+	s := NewSession(start.Address, Options{Version: start.Version, Program: start.Program})
+	s.Home = start.Home
 	const onThisMachine = "" // in place of a command such as ssh
-	args := append([]string{farFlag, o.Dir}, o.Folders...)
+	args := append([]string{farFlag, start.Dir}, start.Folders...)
 	process, err := s.launch(ctx, onThisMachine, args, func() {})
 	if err != nil {
 		return err
@@ -101,15 +101,16 @@ func readLine(in *bufio.Reader, v any) error {
 // openTunnel asks the relay of the host to start a far end, and returns the pipes to it. It logs in
 // if necessary, and sets Dir and Home.
 func (s *Session) openTunnel(ctx context.Context) (io.ReadWriteCloser, error) {
-	relay, err := s.logIn(ctx)
+	relay, err := s.connectRelay(ctx)
 	if err != nil {
 		return nil, err
 	}
 	s.Home = relay.Home
 	s.Dir = s.Abs(s.Dir)
-	o := order{Address: s.Address, Home: s.Home, Version: s.o.Version, Program: s.o.Program}
-	if s.o.Folders != nil {
-		o.Folders = s.o.Folders(s)
+	o := startRequest{Address: s.Address, Home: s.Home, Version: s.options.Version,
+		Program: s.options.Program}
+	if s.options.Folders != nil {
+		o.Folders = s.options.Folders(s)
 	}
 	line, err := json.Marshal(o)
 	if err != nil {

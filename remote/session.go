@@ -55,19 +55,20 @@ type Session struct {
 	// started has the facts that the host reports when the far end starts.
 	started
 
-	o     Options
-	route Route // set by logIn
-	// login is set while this session logs in to the host. Progress then shows the upload of the
-	// program.
-	login atomic.Pointer[Session]
+	options Options
+	route   Route // set by connectRelay
+	// startingRelay is set while this session logs in to the host. Progress then shows the upload
+	// of the program.
+	startingRelay atomic.Pointer[Session]
 	// conn has the pipes to the far end, and http speaks HTTP/2 on them. Both are nil until attach.
 	conn *conn
 	http *http.ClientConn
 	// calls counts the calls so far. The number of a call is its id.
 	calls atomic.Int64
-	// sign and work are the last progress that the far end has sent. sign is nil while it is idle.
-	sign atomic.Pointer[progress.Sign]
-	work atomic.Pointer[progress.Work]
+	// lastProgress and work are the last progress that the far end has sent. sign is nil while it
+	// is idle.
+	lastProgress atomic.Pointer[progress.Sign]
+	work         atomic.Pointer[progress.Work]
 	// stopInterrupt keeps the end of Open's context from interrupting the far end. attach sets it,
 	// and Close calls it.
 	stopInterrupt func() bool
@@ -78,16 +79,16 @@ type Session struct {
 
 // Limits of what a host may send besides the output of calls, in bytes.
 const (
-	maxNews    = 16 << 20 // one line of the progress, or the outcome of one call
-	maxNotes   = 64 << 20 // all messages of a session
-	maxSignLen = 200      // a text of the progress
+	maxStatusBytes = 16 << 20 // one line of the progress, or the outcome of one call
+	maxNotes       = 64 << 20 // all messages of a session
+	maxSignLen     = 200      // a text of the progress
 )
 
 // noCallID is the id in a request that is about the entire session.
 const noCallID = ""
 
 // NewSession returns a session that is not open yet.
-func NewSession(a Address, o Options) *Session { return &Session{Address: a, o: o} }
+func NewSession(a Address, o Options) *Session { return &Session{Address: a, options: o} }
 
 // Open starts the far end. When ctx ends, the far end is interrupted as by Ctrl-C, and the link
 // stays up for its answers.
@@ -102,7 +103,7 @@ func (s *Session) Open(ctx context.Context) error {
 // attach starts HTTP/2 on the pipes.
 func (s *Session) attach(ctx context.Context, pipes io.ReadWriteCloser) (err error) {
 	s.conn = newConn(pipes)
-	t := &http.Transport{DisableCompression: true, MaxResponseHeaderBytes: maxNews,
+	t := &http.Transport{DisableCompression: true, MaxResponseHeaderBytes: maxStatusBytes,
 		DialContext: func(context.Context, string, string) (net.Conn, error) { return s.conn, nil }}
 	t.Protocols, t.HTTP2 = http2Settings()
 	if s.http, err = t.NewClientConn(context.WithoutCancel(ctx), "http", "far:80"); err != nil {
@@ -115,10 +116,10 @@ func (s *Session) attach(ctx context.Context, pipes io.ReadWriteCloser) (err err
 
 // dial starts the far end, and sets Dir and Home.
 func (s *Session) dial(ctx context.Context) (io.ReadWriteCloser, error) {
-	if s.o.Link == nil {
+	if s.options.Link == nil {
 		return s.openTunnel(ctx)
 	}
-	pipes, err := s.o.Link(s.Address)
+	pipes, err := s.options.Link(s.Address)
 	if err != nil {
 		return nil, s.loginError(err)
 	}
@@ -150,12 +151,12 @@ func (s *Session) Traffic() Traffic {
 // Progress returns what the far end is doing. If it waits for a call, ok is false, and only
 // Work is set.
 func (s *Session) Progress() (sign progress.Sign, ok bool) {
-	if p := s.sign.Load(); p != nil {
+	if p := s.lastProgress.Load(); p != nil {
 		return *p, true
 	}
 	if w := s.work.Load(); w != nil {
 		sign.Work = *w
-	} else if l := s.login.Load(); l != nil {
+	} else if l := s.startingRelay.Load(); l != nil {
 		return l.Progress()
 	}
 	return sign, false
@@ -163,14 +164,14 @@ func (s *Session) Progress() (sign progress.Sign, ok bool) {
 
 // followProgress reads the progress until the link ends.
 func (s *Session) followProgress() {
-	defer s.sign.Store(nil)
+	defer s.lastProgress.Store(nil)
 	resp, err := s.post(pathProgress, noCallID, nil)
 	if err != nil {
 		return
 	}
 	defer resp.Body.Close()
 	lines := bufio.NewScanner(resp.Body)
-	lines.Buffer(nil, maxNews)
+	lines.Buffer(nil, maxStatusBytes)
 	for lines.Scan() {
 		var n news
 		if json.Unmarshal(lines.Bytes(), &n) != nil {
@@ -179,7 +180,7 @@ func (s *Session) followProgress() {
 		if p := n.Sign; p != nil && len(p.Step+p.Phase+p.Unit) > maxSignLen {
 			p.Step, p.Phase, p.Unit = "", "", ""
 		}
-		s.sign.Store(n.Sign)
+		s.lastProgress.Store(n.Sign)
 		s.work.Store(&n.Work)
 		s.passNote(n.Notes)
 	}
@@ -194,8 +195,8 @@ func (s *Session) passNote(text string) {
 	switch {
 	case total > maxNotes:
 		s.refuse("the host sends more than 64 MiB of messages")
-	case text != "" && s.o.Note != nil:
-		s.o.Note(s, text)
+	case text != "" && s.options.Note != nil:
+		s.options.Note(s, text)
 	}
 }
 
@@ -251,8 +252,8 @@ func (s *Session) Call(ctx context.Context, name string, request []byte) (io.Rea
 func (s *Session) call(ctx context.Context, name string, request io.Reader) (_ *answer, err error) {
 	a := &answer{s: s, name: name}
 	id := strconv.FormatInt(s.calls.Add(1), 10)
-	if s.o.Trace != nil {
-		s.o.Trace(s, name, false)
+	if s.options.Trace != nil {
+		s.options.Trace(s, name, false)
 	}
 	a.stop = context.AfterFunc(ctx, func() { s.signal(pathCancel, id) })
 	if a.resp, err = s.post(pathCall+name, id, request); err != nil {
@@ -296,8 +297,8 @@ func (a *answer) Read(p []byte) (n int, err error) {
 // readOutcome reads the trailer after the end of the output, and passes on its notes. It returns
 // io.EOF if the handler has succeeded. Without a trailer, the link counts as cut.
 func (a *answer) readOutcome() error {
-	if a.s.o.Trace != nil {
-		a.s.o.Trace(a.s, a.name, true)
+	if a.s.options.Trace != nil {
+		a.s.options.Trace(a.s, a.name, true)
 		if a.s.conn.isClosed() {
 			return a.s.closeWithError()
 		}

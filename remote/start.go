@@ -83,8 +83,9 @@ func (s *Session) launch(ctx context.Context, rsh string, args []string,
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return nil, errors.New("the host does not answer")
 	case strings.Contains(stderr, "unknown flag: "+relayFlag):
-		return nil, s.startError(base.ErrUnsupported, s.o.Program+" is an older release, and "+
-			"this one is "+s.o.Version, installAdvice)
+		return nil,
+			s.startError(base.ErrUnsupported, s.options.Program+" is an older release, and "+
+				"this one is "+s.options.Version, installAdvice)
 	case scriptRan && status != sshFailed:
 		return nil, s.startError(base.ErrIO, cmp.Or(stderr, "the shell has ended"), installAdvice)
 	case usesSSH && status == 1: // of the login shell, such as nologin or false
@@ -96,7 +97,7 @@ func (s *Session) launch(ctx context.Context, rsh string, args []string,
 // sendScript writes start.sh to the shell, with its variables and the arguments of the program.
 func (s *Session) sendScript(c *child, args []string) error {
 	own, err := ownBuild()
-	if err != nil && s.o.Program == "" { // with --remote-path (Program), no copy is needed
+	if err != nil && s.options.Program == "" { // with --remote-path (Program), no copy is needed
 		return err
 	}
 	stage, words := "store", ""
@@ -111,7 +112,7 @@ func (s *Session) sendScript(c *child, args []string) error {
 	// The braces make sh read the entire script before it runs any of it. If the child has ended
 	// already, the read in greet fails, too.
 	_, _ = fmt.Fprintf(c, "{ set --%s; stage=%s program=%s kib=%d start=%s; eval \"$start\"; "+
-		"exit; }\n", words, stage, quote(s.o.Program), own.size*5/4>>10,
+		"exit; }\n", words, stage, quote(s.options.Program), own.size*5/4>>10,
 		quote(scriptComment.ReplaceAllString(startScript, "")))
 	return nil
 }
@@ -123,7 +124,7 @@ func (s *Session) greet(c *child, args []string, printed io.Writer, loggedIn fun
 		return err
 	}
 	var sent build
-	if s.o.Prompt == nil { // otherwise someone may be typing a password
+	if s.options.Prompt == nil { // otherwise someone may be typing a password
 		_ = c.out.SetReadDeadline(time.Now().Add(2 * linkTimeout))
 	}
 	for left := maxGreeting; left > 0; {
@@ -161,7 +162,7 @@ func (s *Session) greet(c *child, args []string, printed io.Writer, loggedIn fun
 				return err
 			}
 		case "missing":
-			return s.startError(base.ErrIO, s.o.Program+" is not there", installAdvice)
+			return s.startError(base.ErrIO, s.options.Program+" is not there", installAdvice)
 		case "nowhere":
 			return s.startError(base.ErrIO, "no directory can hold the program: "+rest,
 				installAdvice)
@@ -169,9 +170,9 @@ func (s *Session) greet(c *child, args []string, printed io.Writer, loggedIn fun
 			return s.startError(base.ErrIO, "the copy of the program has another hash",
 				advice.Words("--rsh must pass all bytes unchanged, without a terminal"))
 		case "version": // the program itself runs, and the greeting is over
-			if rest != s.o.Version {
+			if rest != s.options.Version {
 				return s.startError(base.ErrUnsupported, fmt.Sprintf("the program there is %s, "+
-					"and this one is %s", rest, s.o.Version), installAdvice)
+					"and this one is %s", rest, s.options.Version), installAdvice)
 			}
 			return errors.Join(c.out.SetReadDeadline(time.Time{}),
 				c.in.SetWriteDeadline(time.Time{}))
@@ -236,7 +237,7 @@ func (s *Session) buildFor(uname string) (build, error) {
 			return own, s.startError(base.ErrUnsupported,
 				fmt.Sprintf("the host is %s, and this program is for %s", kind, here),
 				advice.Say("save the build of %s for %s as %s, and run the same command again",
-					s.o.Version, kind, name))
+					s.options.Version, kind, name))
 		}
 	}
 	once, _ := hashedBuilds.LoadOrStore(name, sync.OnceValues(func() (build, error) {
@@ -259,10 +260,10 @@ func (s *Session) upload(c *child, b build) error {
 		return base.IO("open", b.path, err)
 	}
 	defer f.Close()
-	defer s.sign.Store(nil)
+	defer s.lastProgress.Store(nil)
 	began := time.Now()
 	for done := int64(0); done < b.size; {
-		s.sign.Store(&progress.Sign{Phase: "copying the program", Counting: progress.Bytes,
+		s.lastProgress.Store(&progress.Sign{Phase: "copying the program", Counting: progress.Bytes,
 			Done: done, Total: b.size, Since: time.Since(began)})
 		_ = c.in.SetWriteDeadline(time.Now().Add(linkTimeout))
 		n, err := io.CopyN(c.in, f, min(b.size-done, 256<<10))

@@ -128,7 +128,7 @@ func (a AutoID) Max() uint64 { return math.MaxUint64 >> (64 - a.Bits) }
 // prefix returns the bytes before the number in a key of the table or partition id. The key stores
 // the number XOR inverted: TiDB flips the sign bit of a signed integer, so that negative numbers
 // sort first.
-func (a AutoID) prefix(id int64) (prefix []byte, inverted uint64) {
+func (a AutoID) prefix(id int64) (prefix []byte, signMask uint64) {
 	prefix = rowPrefix(id, 'r')
 	if a.Index != 0 {
 		prefix = binary.BigEndian.AppendUint64(rowPrefix(id, 'i'), uint64(a.Index)^1<<63)
@@ -149,14 +149,14 @@ func (a AutoID) Above(id int64, last uint64) (ranges [][2][]byte) {
 	if last >= a.Max() {
 		return nil
 	}
-	prefix, inverted := a.prefix(id)
+	prefix, signMask := a.prefix(id)
 	key := func(n uint64) []byte {
-		return binary.BigEndian.AppendUint64(prefix[:len(prefix):len(prefix)], n^inverted)
+		return binary.BigEndian.AppendUint64(prefix[:len(prefix):len(prefix)], n^signMask)
 	}
 	for shard := range uint64(1) << a.ShardBits {
 		from, to := shard<<a.Bits|(last+1), shard<<a.Bits|a.Max()
 		// Unsigned handles from 1<<63 on sort before the smaller ones. Then two ranges are needed.
-		if from^inverted > to^inverted {
+		if from^signMask > to^signMask {
 			ranges = append(ranges, [2][]byte{key(from), append(key(math.MaxInt64), 0xFF)})
 			from = 1 << 63
 		}
@@ -171,11 +171,11 @@ const anyTableID = 0
 
 // Of returns the number in a key of Above, without its shard bits; 0 if the key is too short.
 func (a AutoID) Of(key []byte) uint64 {
-	prefix, inverted := a.prefix(anyTableID)
+	prefix, signMask := a.prefix(anyTableID)
 	if len(key) < len(prefix)+8 {
 		return 0
 	}
-	return (binary.BigEndian.Uint64(key[len(prefix):]) ^ inverted) & a.Max()
+	return (binary.BigEndian.Uint64(key[len(prefix):]) ^ signMask) & a.Max()
 }
 
 // FirstKey returns the lowest user key that has the same number and shard as a key of Above.

@@ -68,7 +68,7 @@ func (t *FieldType) appendValue(dst []byte, d datum) (Form, []byte, error) {
 		if d.kind != kindUint {
 			return Null, dst, errMisfit
 		}
-		return t.appendNumbered(dst, d.u)
+		return t.appendBitEnumOrSet(dst, d.u)
 	case typeJSON:
 		if d.kind != kindJSON {
 			return Null, dst, errMisfit
@@ -118,8 +118,8 @@ func (t *FieldType) appendInteger(dst []byte, d datum) (Form, []byte, error) {
 	return Number, strconv.AppendInt(dst, d.i, 10), nil
 }
 
-// appendNumbered appends a BIT, an ENUM or a SET.
-func (t *FieldType) appendNumbered(dst []byte, u uint64) (Form, []byte, error) {
+// appendBitEnumOrSet appends a BIT, an ENUM or a SET.
+func (t *FieldType) appendBitEnumOrSet(dst []byte, u uint64) (Form, []byte, error) {
 	switch t.Tp {
 	case typeBit:
 		n := int(t.Flen+7) / 8

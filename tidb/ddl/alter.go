@@ -51,7 +51,7 @@ func (t *table) alter(s *ast.AlterTableSpec) (err error) {
 		}
 	case ast.AlterTableOption:
 		if slices.ContainsFunc(s.Options, isCharset) {
-			return errCannotFollow
+			return errUnsupportedChange
 		}
 		for _, o := range s.Options {
 			t.Options = append(slices.DeleteFunc(t.Options, func(old *ast.TableOption) bool {
@@ -62,7 +62,7 @@ func (t *table) alter(s *ast.AlterTableSpec) (err error) {
 		ast.AlterTableEnableKeys, ast.AlterTableDisableKeys:
 		// These do not change the definition.
 	default:
-		return errCannotFollow
+		return errUnsupportedChange
 	}
 	if s.IfExists && (err == errNoColumn || err == errNoKey) {
 		return nil
@@ -105,7 +105,7 @@ func (t *table) addColumn(c *ast.ColumnDef, s *ast.AlterTableSpec) error {
 	case exists:
 		return errExists
 	case hasOption(c, ast.ColumnOptionPrimaryKey, ast.ColumnOptionAutoIncrement):
-		return errCannotFollow
+		return errUnsupportedChange
 	}
 	idErr := t.assignColumnID(c, byAlterTable)
 	positionErr := t.insert(c, s.Position, len(t.Cols))
@@ -150,12 +150,12 @@ func (t *table) modifyColumn(s *ast.AlterTableSpec) error {
 	old := t.Cols[i]
 	for _, x := range []*ast.ColumnDef{old, c} {
 		if hasOption(x, ast.ColumnOptionGenerated, ast.ColumnOptionCollate) {
-			return errCannotFollow
+			return errUnsupportedChange
 		}
 	}
 	if name.L != c.Name.Name.L || old.Tp.String() != c.Tp.String() ||
 		hasOption(c, ast.ColumnOptionPrimaryKey, ast.ColumnOptionUniqKey) {
-		return errCannotFollow
+		return errUnsupportedChange
 	}
 	for _, o := range old.Options { // keys stay
 		if o.Tp == ast.ColumnOptionPrimaryKey || o.Tp == ast.ColumnOptionUniqKey {

@@ -206,7 +206,7 @@ func (s *Schema) run(n ast.StmtNode) error {
 			ast.IndexKeyTypeNone:   ast.ConstraintIndex,
 			ast.IndexKeyTypeUnique: ast.ConstraintUniq}[n.KeyType]
 		if !ok {
-			return fmt.Errorf("CREATE INDEX %s: %w", n.IndexName, errCannotFollow)
+			return fmt.Errorf("CREATE INDEX %s: %w", n.IndexName, errUnsupportedChange)
 		}
 		return s.alter(n.Table, &ast.AlterTableSpec{Tp: ast.AlterTableAddConstraint,
 			Constraint: &ast.Constraint{Tp: kind, Name: n.IndexName, IfNotExists: n.IfNotExists,
@@ -215,14 +215,14 @@ func (s *Schema) run(n ast.StmtNode) error {
 		return s.alter(n.Table, &ast.AlterTableSpec{Tp: ast.AlterTableDropIndex, Name: n.IndexName,
 			IfExists: n.IfExists})
 	default:
-		return fmt.Errorf("%.40q: %w", n.Text(), errCannotFollow)
+		return fmt.Errorf("%.40q: %w", n.Text(), errUnsupportedChange)
 	}
 	return nil
 }
 
 var (
-	errNoTable      = errors.New("no statement before it creates this table")
-	errCannotFollow = errors.New("the tool cannot follow this change; write its result into " +
+	errNoTable           = errors.New("no statement before it creates this table")
+	errUnsupportedChange = errors.New("the tool cannot follow this change; write its result into " +
 		"CREATE TABLE")
 )
 

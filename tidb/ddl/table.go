@@ -31,8 +31,8 @@ type table struct {
 // show. Encoded rows name a column by its id. A later ALTER TABLE changes neither field.
 type storedColumn struct {
 	id int64
-	// absent is the value in rows from before ADD COLUMN; nil is NULL.
-	absent []byte
+	// originDefault is the value in rows from before ADD COLUMN; nil is NULL.
+	originDefault []byte
 }
 
 // The values of the argument added.
@@ -43,12 +43,12 @@ const (
 
 // assignColumnID gives a new column its id, as TiDB does. added: ALTER TABLE has added it.
 func (t *table) assignColumnID(c *ast.ColumnDef, added bool) error {
-	absent, err := absentValue(c, added)
+	originDefault, err := absentValue(c, added)
 	if err != nil {
 		return fmt.Errorf("column %s: %w", c.Name.Name, err)
 	}
 	t.lastColumnID++
-	t.stored[c] = storedColumn{t.lastColumnID, absent}
+	t.stored[c] = storedColumn{t.lastColumnID, originDefault}
 	return nil
 }
 
@@ -100,7 +100,7 @@ func (t *table) build() (*Table, error) {
 		// Set the values for rows from before ADD COLUMN only now. They may be invalid UTF-8, which
 		// JSON would not preserve.
 		for i, c := range info.Columns {
-			absent := t.stored[t.Cols[i]].absent
+			absent := t.stored[t.Cols[i]].originDefault
 			if c.Type.Tp == mysql.TypeBit {
 				c.OriginDefaultBit = absent
 			} else if absent != nil {
