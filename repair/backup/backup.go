@@ -36,8 +36,8 @@ type DirStatus struct {
 	// Err says why StatusAll could not read the directory.
 	Err error `json:"-"`
 
-	// recorded is true if the operator has not named the directory, but Survey has added it.
-	recorded bool
+	// addedBySurvey is true if the operator has not named the directory, but Survey has added it.
+	addedBySurvey bool
 }
 
 // Locate implements ask.Located.
@@ -141,7 +141,7 @@ func (g *group) runUndoSteps(ctx context.Context) error {
 	err := g.each(ctx, func(ctx context.Context, d *groupDir) error {
 		return askFence.Do(ctx, d, ask.None{})
 	})
-	if err != nil || g.o.Until == UndoFence {
+	if err != nil || g.options.Until == UndoFence {
 		return err
 	}
 	err = g.each(ctx, func(ctx context.Context, d *groupDir) error {
@@ -153,7 +153,7 @@ func (g *group) runUndoSteps(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if g.o.Until != "" { // each step that Until can name is done
+	if g.options.Until != "" { // each step that Until can name is done
 		return nil
 	}
 	// The repair may also have moved PD's region cache (region-meta) into a backup. The backups of
@@ -195,18 +195,18 @@ func DiscardAll(ctx context.Context, dirs []ask.Store, o Options) ([]*Backup, er
 // next. A step is a question, such as askFence, and runs on the host of its directory. The first
 // step, askChoose, locks the directory and selects the repair on which the later steps act.
 type group struct {
-	o       Options
+	options Options
 	discard bool
 	// dirs are the directories that the operator has given.
-	dirs []*groupDir
-	id   string // of the repair; "" until it is known
+	dirs     []*groupDir
+	repairID string // of the repair; "" until it is known
 	// others are the stores of the repair that were not given, but that findOthers has reached.
 	// missing are the ids of the stores that it has not reached. Only an undo sets them.
 	others  []*groupDir
 	missing []uint64
-	// discarded is the directory of a store that the repair has not changed, and that has lost its
-	// backup. Such a store cannot be fenced. identify sets it.
-	discarded string
+	// unfenceableDir is the directory of a store that the repair has not changed, and that has lost
+	// its backup. Such a store cannot be fenced. identify sets it.
+	unfenceableDir string
 }
 
 // groupDir is one directory of a group. request is the argument of its askChoose, and Chosen the
@@ -232,14 +232,14 @@ func (d *groupDir) setBackup(b *Backup, err error) error {
 }
 
 func newGroup(dirs []ask.Store, o Options, discard bool) *group {
-	g := &group{o: o, discard: discard, id: o.RepairID}
+	g := &group{options: o, discard: discard, repairID: o.RepairID}
 	for _, d := range dirs {
 		g.dirs = append(g.dirs, &groupDir{Store: d,
 			request: choice{Discard: discard, RepairID: o.RepairID,
 				Plan: agent.PlanFile{Plan: o.Plan}}})
 	}
 	if o.Plan != nil {
-		g.id = o.Plan.PlanID
+		g.repairID = o.Plan.PlanID
 	}
 	return g
 }
@@ -273,7 +273,7 @@ func (g *group) each(ctx context.Context, step func(context.Context, *groupDir) 
 		}
 		// PD works without its region cache. Turn the error into a note, and skip this directory in
 		// the later steps.
-		d.Backup = &Backup{RepairID: g.id, PlanID: g.id, Unchanged: true,
+		d.Backup = &Backup{RepairID: g.repairID, PlanID: g.repairID, Unchanged: true,
 			Notes: []string{metaFailureNote(g.discard, d.Dir(), err)}}
 		return nil
 	}
@@ -317,11 +317,11 @@ func (g *group) agreeOnRepair(all []*DirStatus) {
 	if target == nil {
 		return // askChoose says what is missing
 	}
-	g.id = target.RepairID
+	g.repairID = target.RepairID
 	withPD := slices.ContainsFunc(all, func(s *DirStatus) bool { return s.PD })
 	for i, d := range g.dirs {
 		r := &d.request
-		r.RepairID, r.Optional, r.LeavePD = g.id, true, withPD
+		r.RepairID, r.Optional, r.LeavePD = g.repairID, true, withPD
 		// In a directory of PD, a repair of the cluster has only moved the cache region-meta.
 		d.onlyPDCache = all[i].PD && target.hasClusterWideID()
 		if d.onlyPDCache {
@@ -331,7 +331,7 @@ func (g *group) agreeOnRepair(all []*DirStatus) {
 		// own. Unless the operator has named an id, such repairs count as one if they have the same
 		// command, and are both fenced or both not.
 		own := g.defaultRepair(all[i])
-		if own == nil || g.o.RepairID != "" {
+		if own == nil || g.options.RepairID != "" {
 			continue
 		}
 		idPerDir := !target.hasClusterWideID() && !own.hasClusterWideID()
@@ -359,9 +359,9 @@ func (g *group) target(all []*DirStatus) (newest *Backup) {
 	for _, s := range all {
 		for _, b := range s.Repairs {
 			switch {
-			case g.id == b.RepairID, g.id == "" && b.Fenced:
+			case g.repairID == b.RepairID, g.repairID == "" && b.Fenced:
 				return b
-			case g.id != "": // the operator has named another repair
+			case g.repairID != "": // the operator has named another repair
 			// A repair is covered if some directory has a newer one on top of it.
 			case b == g.defaultRepair(s) && !g.isCovered(b, all):
 				newest = later(newest, b)
@@ -409,11 +409,11 @@ func (g *group) confirm() error {
 			chosen = append(chosen, d.Backup)
 		}
 	}
-	if g.o.Confirm == nil || len(chosen) == 0 {
+	if g.options.Confirm == nil || len(chosen) == 0 {
 		return nil
 	}
 	return commit.Ask("change the store", chosen[0].Path,
-		func() (bool, error) { return g.o.Confirm(chosen) })
+		func() (bool, error) { return g.options.Confirm(chosen) })
 }
 
 // results returns the repair of each given directory. The first changed one gets the notes about
@@ -437,13 +437,13 @@ func (g *group) explainStop(err error) error {
 	var dirs []string
 	for _, d := range g.dirs {
 		dirs = append(dirs, d.Dir())
-		g.id = cmp.Or(g.id, d.Backup.RepairID)
+		g.repairID = cmp.Or(g.repairID, d.Backup.RepairID)
 	}
 	e := &base.Error{Class: base.ErrPartial, Op: g.command() + " stopped part way", Err: err}
 	if errors.Is(err, context.Canceled) && !remote.Unreachable(err) {
 		e.Class = base.ErrInterrupted
 	}
-	e.Advice = advice.Say("remove the cause, then: %s", g.rerunCommand(g.id, dirs...))
+	e.Advice = advice.Say("remove the cause, then: %s", g.rerunCommand(g.repairID, dirs...))
 	if !g.discard {
 		e.Advice = advice.Say("start no TiKV; %s", e.Advice)
 	}

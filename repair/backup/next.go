@@ -27,7 +27,7 @@ func (r *clusterRepair) nextStep(s State) advice.Text {
 	all, undo := slices.Concat(stores, pds), s.Undo
 	// Offer the undo, unless a store has changed since the repair.
 	var undoOffer advice.Text
-	if !r.hasPart(func(p part) bool { return p.isStore() && p.Changed }) {
+	if !r.hasJournal(func(p dirJournal) bool { return p.isStore() && p.Changed }) {
 		undoOffer = advice.Say("; to go back: %s", undo)
 	}
 	discard := advice.Say("`discard --plan-id %s %D`", r.RepairID, all)
@@ -40,14 +40,14 @@ func (r *clusterRepair) nextStep(s State) advice.Text {
 	// unnamed: the repair has stores whose places are unknown, so no command can name all stores.
 	unnamed := s.NotGiven > len(r.placesNotAsked())
 	// broken is the index of a fenced directory whose journal is unreadable or missing; -1: none.
-	broken := slices.IndexFunc(r.parts, func(p part) bool {
+	broken := slices.IndexFunc(r.journals, func(p dirJournal) bool {
 		return p.Fenced && (p.State == edit.Unreadable || p.State == "")
 	})
 	switch {
 	case len(s.Busy) > 0:
 		return advice.Say("`status %D`; first wait until the other run of tikv-repair has ended", all)
 	case broken >= 0:
-		p := r.parts[broken]
+		p := r.journals[broken]
 		return advice.Say("restore %s/%s/%s/journal.json from a copy, or move the saved files back "+
 			"by hand", p.dir.Dir, edit.BackupRoot, r.RepairID)
 	// Rejected is the reason why the result has failed a check. The same command would fail again.
@@ -73,7 +73,7 @@ func (r *clusterRepair) nextStep(s State) advice.Text {
 			s.Marked, engine.PanicMark)
 	// A directory that the operator has named cannot be read. A recorded one was not named.
 	case slices.ContainsFunc(r.dirs,
-		func(d *DirStatus) bool { return d.Err != nil && !d.recorded }):
+		func(d *DirStatus) bool { return d.Err != nil && !d.addedBySurvey }):
 		return advice.Say("`status %D`; first make all directories readable", all)
 	case s.Phase == Undone && unnamed:
 		return advice.Say("%s; after that: %s", undoOthersText(s), discard)
@@ -86,7 +86,9 @@ func (r *clusterRepair) nextStep(s State) advice.Text {
 	case s.Phase == InService:
 		return advice.Say("%s; this deletes the backup: wait until all is well. Undo is no longer "+
 			"possible", discard)
-	case s.Phase == Untouched && r.hasPart(func(p part) bool { return isInPlace(p.State) }):
+	case s.Phase == Untouched && r.hasJournal(func(p dirJournal) bool {
+		return isInPlace(p.State)
+	}):
 		return advice.Say("%s; this closes a repair that has stopped before its first change", undo)
 	case s.Phase == Untouched && r.RepairID != "":
 		return advice.Say("%s; this deletes the rest of a backup", discard)
@@ -94,9 +96,9 @@ func (r *clusterRepair) nextStep(s State) advice.Text {
 		return advice.Say("`check %D`", all)
 	// From here on, the phase is Done. Kept: a mend has kept replicas with gaps, which only recover
 	// can fill.
-	case r.hasPart(func(p part) bool { return p.Kept }):
+	case r.hasJournal(func(p dirJournal) bool { return p.Kept }):
 		return advice.Say("%s; name all stores that are left, and PD. Start no TiKV before%s",
-			command(advice.Say("`recover`"), pds, stores), undoOffer)
+			joinCommandLine(advice.Say("`recover`"), pds, stores), undoOffer)
 	case r.Command == agent.CommandApply || r.Command == agent.CommandReset ||
 		r.Command == agent.CommandRecover:
 		url := advice.Say("`--pd-url PD-URL`")
@@ -104,7 +106,8 @@ func (r *clusterRepair) nextStep(s State) advice.Text {
 			url = advice.Say("`--pd-url %s`", r.Plan.PDURL)
 		}
 		return advice.Say("%s; start no TiKV before. With --pd-url, start PD first%s",
-			command(slices.Concat(advice.Say("`resume`"), url), nil, stores), undoOrDiscardOffer)
+			joinCommandLine(slices.Concat(advice.Say("`resume`"), url), nil, stores),
+			undoOrDiscardOffer)
 	}
 	return advice.Say("`check %D`; then %s%s", all, start, undoOrDiscardOffer)
 }
@@ -127,7 +130,7 @@ func (s State) Missing() string {
 func (r *clusterRepair) dirNames() (stores, pds []string) {
 	for _, d := range r.dirs {
 		switch {
-		case d.recorded && d.Err != nil:
+		case d.addedBySurvey && d.Err != nil:
 		case d.PD:
 			pds = append(pds, d.Dir)
 		default:
@@ -143,7 +146,7 @@ func (r *clusterRepair) undoCommand() advice.Text {
 	all := slices.Concat(r.dirNames())
 	if slices.ContainsFunc(repairsOf(r.dirs), func(other *clusterRepair) bool {
 		return other.RepairID != r.RepairID && other.compare(r) >= 0 &&
-			other.hasPart(func(p part) bool { return isInPlace(p.State) })
+			other.hasJournal(func(p dirJournal) bool { return isInPlace(p.State) })
 	}) {
 		return advice.Say("`undo --plan-id %s %D`", r.RepairID, all)
 	}
@@ -156,14 +159,16 @@ func (r *clusterRepair) undoCommand() advice.Text {
 // places.
 func (r *clusterRepair) finishCommand(stores, pds []string, unnamed bool) advice.Text {
 	var open []string
-	for _, p := range r.parts {
+	for _, p := range r.journals {
 		if p.Fenced || p.isHalfWay() {
 			open = append(open, p.dir.Dir)
 		}
 	}
 	p := r.Plan
-	fenced := r.hasPart(part.isFenced)
-	storeUnfinished := r.hasPart(func(p part) bool { return p.isStore() && p.State != edit.Done })
+	fenced := r.hasJournal(dirJournal.isFenced)
+	storeUnfinished := r.hasJournal(func(p dirJournal) bool {
+		return p.isStore() && p.State != edit.Done
+	})
 	switch {
 	// If all stores are done and released, only the move of PD's region-meta is left. clean does
 	// that, too.
@@ -183,10 +188,10 @@ func (r *clusterRepair) finishCommand(stores, pds []string, unnamed bool) advice
 		return nil
 	// An Outdated plan is one that this version cannot carry out. Only files that are staged
 	// already could be published, and a store in the state Begun has not got that far.
-	case p.Outdated && r.hasPart(func(p part) bool { return p.State == edit.Begun }):
+	case p.Outdated && r.hasJournal(func(p dirJournal) bool { return p.State == edit.Begun }):
 		return nil
 	// The plan.json of a fenced store is damaged.
-	case r.hasPart(func(p part) bool { return p.Fenced && p.Plan == nil }):
+	case r.hasJournal(func(p dirJournal) bool { return p.Fenced && p.Plan == nil }):
 		return nil
 	// The command plan has made the plan, not recover or reset. So apply continues it.
 	case !agent.OneCommand(r.RepairID) && (unnamed || r.localPlanFile() != ""):
@@ -196,18 +201,18 @@ func (r *clusterRepair) finishCommand(stores, pds []string, unnamed bool) advice
 		return nil
 	// An unfinished store uses files from --look-in, and only Typed would have these paths.
 	case r.Typed == nil &&
-		r.hasPart(func(p part) bool { return p.LookedIn && p.State != edit.Done }):
+		r.hasJournal(func(p dirJournal) bool { return p.LookedIn && p.State != edit.Done }):
 		return nil
 	}
 	if len(pds) == 0 && r.isAtRecordedPlaces() {
 		pds = r.PDs
 	}
-	return r.withTypedFlags(clusterFlags, command(r.rerunCommand(), pds, stores))
+	return r.withTypedFlags(clusterFlags, joinCommandLine(r.recoverOrResetCommand(), pds, stores))
 }
 
 // localPlanFile returns a plan.json of the repair on this machine; "" if there is none.
 func (r *clusterRepair) localPlanFile() string {
-	for _, p := range r.parts {
+	for _, p := range r.journals {
 		if p.Plan != nil && !remote.Parse(p.dir.Dir).Remote() {
 			return p.dir.Dir + "/" + edit.BackupRoot + "/" + r.RepairID + "/plan.json"
 		}
@@ -219,7 +224,7 @@ func (r *clusterRepair) localPlanFile() string {
 // command cannot name all stores.
 func (r *clusterRepair) finishApplyCommand(stores []string, unnamed bool) advice.Text {
 	file, done := cmp.Or(r.localPlanFile(), "PLAN"), 0
-	for _, p := range r.parts {
+	for _, p := range r.journals {
 		if p.isStore() && p.State == edit.Done {
 			done++
 		}
@@ -237,8 +242,8 @@ func (r *clusterRepair) finishApplyCommand(stores []string, unnamed bool) advice
 
 // hasUnfinishedStore tells whether a store has not done its part.
 func (r *clusterRepair) hasUnfinishedStore() bool {
-	return r.hasPart(func(p part) bool { return p.isStore() && p.State != edit.Done }) ||
+	return r.hasJournal(func(p dirJournal) bool { return p.isStore() && p.State != edit.Done }) ||
 		slices.ContainsFunc(r.Plan.Changes, func(id uint64) bool {
-			return !r.hasPart(func(p part) bool { return p.StoreID == id })
+			return !r.hasJournal(func(p dirJournal) bool { return p.StoreID == id })
 		})
 }

@@ -77,7 +77,7 @@ func (g *group) findOthers(ctx context.Context) error {
 	// The backup of one given store lists the stores of the repair. Cross off the given ones: by
 	// the id in their backup, or else through identify.
 	first, missing := g.dirs[i], map[uint64]bool{}
-	g.id = first.Backup.RepairID
+	g.repairID = first.Backup.RepairID
 	for _, id := range first.Backup.OtherStores {
 		missing[id] = true
 	}
@@ -93,8 +93,8 @@ func (g *group) findOthers(ctx context.Context) error {
 	}
 	// Look for the rest: Options.Others connects to the places. A place without a store is no
 	// error.
-	if len(missing) > 0 && g.o.Others != nil {
-		for _, s := range g.o.Others(slices.Compact(slices.Sorted(slices.Values(places)))) {
+	if len(missing) > 0 && g.options.Others != nil {
+		for _, s := range g.options.Others(slices.Compact(slices.Sorted(slices.Values(places)))) {
 			err := g.addOther(ctx, s, first, missing)
 			if err != nil && !errors.Is(err, base.ErrNotStore) && !errors.Is(err, os.ErrNotExist) {
 				return fmt.Errorf("%s is a store of the same repair: %w", s.Dir(), err)
@@ -121,7 +121,7 @@ func (g *group) addOther(ctx context.Context, s ask.Store, first *groupDir,
 		return err
 	}
 	ofKnownStore := func(b *Backup) bool {
-		return b.RepairID == g.id && b.State != "" && !missing[b.StoreID]
+		return b.RepairID == g.repairID && b.State != "" && !missing[b.StoreID]
 	}
 	if status.PD || slices.ContainsFunc(status.Repairs, ofKnownStore) {
 		return nil
@@ -129,7 +129,7 @@ func (g *group) addOther(ctx context.Context, s ask.Store, first *groupDir,
 	// askChoose locks the directory, and selects the backup of this repair. The backup may be
 	// absent (Optional), and the store must not touch directories of PD (LeavePD).
 	d := &groupDir{Store: s, other: true,
-		request: choice{RepairID: g.id, Optional: true, LeavePD: true}}
+		request: choice{RepairID: g.repairID, Optional: true, LeavePD: true}}
 	d.Backup = &Backup{Unchanged: true}
 	g.others = append(g.others, d) // before the lock, so that close unlocks it after an error, too
 	c, err := askChoose.Of(ctx, d, d.request)
@@ -165,10 +165,10 @@ func (g *group) identify(ctx context.Context, d, first *groupDir, missing map[ui
 	}
 	if _, changes := first.Before[current.StoreID]; !changes {
 		delete(missing, current.StoreID)
-		g.discarded = d.Dir()
+		g.unfenceableDir = d.Dir()
 		return nil
 	}
-	return &base.Error{Class: base.ErrPlanMismatch, Op: "undo " + g.id, Path: d.Dir(),
+	return &base.Error{Class: base.ErrPlanMismatch, Op: "undo " + g.repairID, Path: d.Dir(),
 		Reason: fmt.Sprintf("the repair has also changed store %d, and its backup is gone; "+
 			"nothing was written", current.StoreID),
 		Advice: advice.Say("keep the repair, or restore that directory from a copy")}
@@ -187,14 +187,15 @@ func (g *group) hasOthersToUndo() bool {
 // checkAllCanBeFenced refuses to undo only some stores while another one cannot be fenced: TiKV
 // could start there before all stores are undone.
 func (g *group) checkAllCanBeFenced() error {
-	if g.discarded == "" || !g.hasOthersToUndo() {
+	if g.unfenceableDir == "" || !g.hasOthersToUndo() {
 		return nil
 	}
 	var all []string
 	for _, d := range slices.Concat(g.dirs, g.others) {
 		all = append(all, d.Dir())
 	}
-	return &base.Error{Class: base.ErrPlanMismatch, Op: "undo " + g.id, Path: g.discarded,
+	return &base.Error{Class: base.ErrPlanMismatch, Op: "undo " + g.repairID,
+		Path: g.unfenceableDir,
 		Reason: "this store has no backup of the repair any more, so it cannot be fenced until the " +
 			"others are undone; nothing was written",
 		Advice: advice.Say("undo all stores at once: `undo %D`", all)}

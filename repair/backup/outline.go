@@ -124,13 +124,13 @@ func (o *Outline) skim(region func(json.RawMessage) bool) (kept []byte, sum stri
 	enough := errors.New("enough") // ends the walk, and is no failure
 	err = skimFile(o.fs, o.path, planFile, func(s *skimmer) error {
 		// visit gets the JSON path of each value. enter descends into the value, keep copies it to
-		// s.kept, and skip does not. All three also write the value to s.all, here the hash.
+		// s.kept, and skip does not. All three also write the value to s.hashSink, here the hash.
 		s.visit = func(path string, index int) error {
 			switch strings.TrimPrefix(path, inBackup) {
 			case "": // the plan begins: at the top of the file, or once more at inBackup
 				hash.Reset()
 				s.kept.Reset()
-				s.all = hash
+				s.hashSink = hash
 				if err := s.enter(path); err != nil {
 					return err
 				}
@@ -147,7 +147,7 @@ func (o *Outline) skim(region func(json.RawMessage) bool) (kept []byte, sum stri
 				if err := s.skip(); err != nil {
 					return err
 				}
-				if more := region(s.raw); !more {
+				if more := region(s.lastValue); !more {
 					return enough
 				}
 				return nil
@@ -155,8 +155,8 @@ func (o *Outline) skim(region func(json.RawMessage) bool) (kept []byte, sum stri
 				return s.skip()
 			case ".hash": // Plan.Seal has computed the hash while this field was empty
 				hash.Write([]byte(`""`))
-				s.all = io.Discard
-				defer func() { s.all = hash }()
+				s.hashSink = io.Discard
+				defer func() { s.hashSink = hash }()
 			}
 			return s.keep()
 		}

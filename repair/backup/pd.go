@@ -19,8 +19,8 @@ import (
 
 // recordedPD is a directory of PD that the backup of a store lists.
 type recordedPD struct {
-	// by is that store. Messages about the directory are added to the store's notes.
-	by *groupDir
+	// store is that store. Messages about the directory are added to the store's notes.
+	store *groupDir
 	// places are the one or two addresses, DIR or HOST:DIR, at which to look. The first is the
 	// listed one. If it has no host, the repair may have run on this machine or on the host of the
 	// store, so both are tried.
@@ -63,11 +63,11 @@ func (g *group) runInRecordedPDs(ctx context.Context) error {
 	var toReach []recordedPD
 	var places []string
 	for _, pd := range g.recordedPDs() {
-		local := pd.by.Host() == "" && !remote.Parse(pd.places[0]).Remote()
+		local := pd.store.Host() == "" && !remote.Parse(pd.places[0]).Remote()
 		switch {
 		// With LeavePD, the operator has named directories of PD, and only those are changed.
 		// Without Reach, there is no way to connect to another host.
-		case pd.by.request.LeavePD, g.o.Reach == nil && !local:
+		case pd.store.request.LeavePD, g.options.Reach == nil && !local:
 			g.noteSkippedPD(pd, pd.places[0], "it was not given")
 		// A local directory needs no case: the store handles it itself.
 		case !local:
@@ -78,7 +78,7 @@ func (g *group) runInRecordedPDs(ctx context.Context) error {
 		return nil
 	}
 	// Connect to all places at once. dirs and status are in the order of places.
-	dirs := g.o.Reach(places)
+	dirs := g.options.Reach(places)
 	status := StatusAll(ctx, dirs)
 	for _, pd := range toReach {
 		n := len(pd.places)
@@ -94,7 +94,7 @@ func (g *group) runInRecordedPDs(ctx context.Context) error {
 // and status belong to pd.places. A failure becomes a note, unless it is an interruption.
 func (g *group) runInRecordedPD(ctx context.Context, pd recordedPD, dirs []ask.Store,
 	status []*DirStatus) (err error) {
-	o, dir := Options{RepairID: pd.by.Backup.RepairID}, pd.places[0]
+	o, dir := Options{RepairID: pd.store.Backup.RepairID}, pd.places[0]
 	i, backup := findBackup(status, o.RepairID)
 	switch {
 	case i < 0 && slices.ContainsFunc(status, func(s *DirStatus) bool { return s.PD }):
@@ -110,7 +110,7 @@ func (g *group) runInRecordedPD(ctx context.Context, pd recordedPD, dirs []ask.S
 	case !backup.Undone():
 		dir = dirs[i].Dir()
 		if _, err = UndoAll(ctx, dirs[i:i+1], o); err == nil {
-			pd.by.notes = append(pd.by.notes, metaIsBack+dir)
+			pd.store.notes = append(pd.store.notes, metaIsBack+dir)
 		}
 	}
 	if err != nil && !base.IsInterrupted(err) {
@@ -135,10 +135,11 @@ func findBackup(dirs []*DirStatus, repairID string) (int, *Backup) {
 
 // noteSkippedPD notes that the command is still to be done in a directory of PD.
 func (g *group) noteSkippedPD(pd recordedPD, dir, reason string) {
-	next := g.rerunCommand(pd.by.Backup.RepairID, dir)
-	if g.o.Spell != nil {
-		next = g.o.Spell(next)
+	next := g.rerunCommand(pd.store.Backup.RepairID, dir)
+	if g.options.Spell != nil {
+		next = g.options.Spell(next)
 	}
-	pd.by.notes = append(pd.by.notes, advice.Say("%s keeps its old region-meta in the backup "+
-		"(%s). When it can be reached, and PD is stopped: %s", dir, reason, next).String())
+	pd.store.notes = append(pd.store.notes,
+		advice.Say("%s keeps its old region-meta in the backup "+
+			"(%s). When it can be reached, and PD is stopped: %s", dir, reason, next).String())
 }

@@ -45,7 +45,7 @@ func ReadResults(fs base.FS, path string, p *plan.Plan) ([]*agent.Result, error)
 	}
 	var out []*agent.Result
 	err = skimFile(fs, path, resultFile, func(s *skimmer) error {
-		for s.d.More() {
+		for s.decoder.More() {
 			if len(out) == maxResults {
 				return fmt.Errorf("the file has more than %d results", maxResults)
 			}
@@ -56,7 +56,7 @@ func ReadResults(fs base.FS, path string, p *plan.Plan) ([]*agent.Result, error)
 			out = append(out, r)
 		}
 		// More is false at an error, too.
-		if _, err := s.d.Token(); err != io.EOF {
+		if _, err := s.decoder.Token(); err != io.EOF {
 			return err
 		}
 		return nil

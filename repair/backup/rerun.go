@@ -48,8 +48,8 @@ func (r *clusterRepair) withTypedFlags(names []string, t advice.Text) advice.Tex
 	// apply can run separately for each store, with paths that fit only that store. So add its
 	// flags only if each directory has a journal of the repair (a part), and all stores have the
 	// same flags.
-	differs := func(p part) bool { return p.isStore() && !slices.Equal(p.Typed, r.Typed) }
-	if r.Command == agent.CommandApply && (r.hasPart(differs) || len(r.parts) < len(r.dirs)) {
+	differs := func(p dirJournal) bool { return p.isStore() && !slices.Equal(p.Typed, r.Typed) }
+	if r.Command == agent.CommandApply && (r.hasJournal(differs) || len(r.journals) < len(r.dirs)) {
 		return t
 	}
 	var flags []advice.Arg
@@ -62,16 +62,16 @@ func (r *clusterRepair) withTypedFlags(names []string, t advice.Text) advice.Tex
 	return t
 }
 
-// rerunCommand returns recover or reset, with the flags that repeat the operator's decisions in the
-// plan. A run counts as the same repair only if its agent.Arguments are equal. The result has one
-// part for each flag, and no directories: the function command completes it.
-func (r *clusterRepair) rerunCommand() advice.Text {
+// recoverOrResetCommand returns recover or reset, with the flags that repeat the operator's
+// decisions in the plan. A run counts as the same repair only if its agent.Arguments are equal. The
+// result has one part for each flag, and no directories: the function command completes it.
+func (r *clusterRepair) recoverOrResetCommand() advice.Text {
 	p, t := r.Plan, advice.Say("`recover`")
 	add := func(format string, args ...any) { t = append(t, advice.Say(format, args...)...) }
 	if strings.HasPrefix(r.RepairID, "reset-") {
 		t = advice.Say("`reset`")
 	}
-	if r.hasPart(func(p part) bool { return p.RaftLost }) {
+	if r.hasJournal(func(p dirJournal) bool { return p.RaftLost }) {
 		add("`--raft-lost`")
 	}
 	if p.Quick { // without it, the command can meet damage that the plan does not know
@@ -105,9 +105,9 @@ func byHandFlag(h plan.ByHand) advice.Text {
 	return advice.Say("`--recreate %d`", h.Region)
 }
 
-// command joins the parts of t into one command line, and appends the directories of PD and of the
-// stores.
-func command(t advice.Text, pds, stores []string) advice.Text {
+// joinCommandLine joins the parts of t into one command line, and appends the directories of PD and
+// of the stores.
+func joinCommandLine(t advice.Text, pds, stores []string) advice.Text {
 	for _, dir := range pds {
 		t = append(t, advice.Say("`--pd %D`", dir)...)
 	}

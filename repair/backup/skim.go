@@ -22,22 +22,22 @@ import (
 // For example, the input is {"id":4,"regions":[{...},{...}]}. If visit enters "" and ".regions",
 // keeps ".id" and skips ".regions[]", then kept is {"id":4,"regions":[]}.
 type skimmer struct {
-	d *json.Decoder
+	decoder *json.Decoder
 	// visit is called before each value, and reads it with enter, keep or skip. A path looks like
 	// ".stores[].actions". index counts the elements of an array.
 	visit func(path string, index int) error
 	// kept is the JSON without the skipped values. keep and enter write it.
 	kept bytes.Buffer
-	// all gets the entire JSON in compact form, with the skipped values, so that a caller can hash
-	// it.
-	all io.Writer
-	raw json.RawMessage // the value that keep or skip has read
+	// hashSink gets the entire JSON in compact form, with the skipped values, so that a caller can
+	// hash it.
+	hashSink  io.Writer
+	lastValue json.RawMessage // the value that keep or skip has read
 }
 
 // jsonFile is a kind of file with its limits, in bytes.
 type jsonFile struct {
-	name        string
-	size, value int64 // of the file, and of a value that a skimmer keeps or skips
+	name                        string
+	maxFileBytes, maxValueBytes int64 // of the file, and of a value that a skimmer keeps or skips
 }
 
 var (
@@ -50,9 +50,9 @@ var (
 // open opens a file of this kind. A plan in a pipe is kept in memory, because it is read again.
 func (k jsonFile) open(fs base.FS, path string) (io.ReadCloser, error) {
 	if k != planFile || !base.IsStream(fs, path) {
-		return base.OpenLimited(fs, path, k.size)
+		return base.OpenLimited(fs, path, k.maxFileBytes)
 	}
-	b, err := base.ReadJSONText(fs, path, k.size)
+	b, err := base.ReadJSONText(fs, path, k.maxFileBytes)
 	return io.NopCloser(bytes.NewReader(b)), err
 }
 
@@ -63,10 +63,10 @@ func skimFile(fs base.FS, path string, kind jsonFile, read func(*skimmer) error)
 		return err
 	}
 	defer f.Close()
-	in := &jsonSource{r: bufio.NewReaderSize(f, 64<<10), limit: kind.value}
-	in.d = json.NewDecoder(in)
-	in.d.UseNumber()
-	err = read(&skimmer{d: in.d, all: io.Discard})
+	in := &jsonSource{r: bufio.NewReaderSize(f, 64<<10), limit: kind.maxValueBytes}
+	in.decoder = json.NewDecoder(in)
+	in.decoder.UseNumber()
+	err = read(&skimmer{decoder: in.decoder, hashSink: io.Discard})
 	switch {
 	case in.err != nil:
 		return base.IO("read", path, in.err)
@@ -79,8 +79,8 @@ func skimFile(fs base.FS, path string, kind jsonFile, read func(*skimmer) error)
 // jsonSource is the input of a decoder. It counts the lines, and bounds what the decoder buffers.
 type jsonSource struct {
 	r io.Reader
-	// d is the decoder that reads from this source.
-	d *json.Decoder
+	// decoder is the decoder that reads from this source.
+	decoder *json.Decoder
 	// read counts the bytes given to d. Read fails if d holds more than limit undecoded bytes.
 	read, limit int64
 	// lines counts the newlines given to d.
@@ -89,7 +89,7 @@ type jsonSource struct {
 }
 
 func (s *jsonSource) Read(b []byte) (int, error) {
-	if s.read-s.d.InputOffset() > s.limit {
+	if s.read-s.decoder.InputOffset() > s.limit {
 		return 0, fmt.Errorf("a value has more than %d MiB", s.limit>>20)
 	}
 	n, err := s.r.Read(b[:min(len(b), 64<<10)])
@@ -103,7 +103,7 @@ func (s *jsonSource) Read(b []byte) (int, error) {
 // locate adds the line at which the decoder has stopped to its error.
 func (s *jsonSource) locate(err error) error {
 	// rest is the input that the decoder has buffered, and not yet consumed.
-	rest, _ := io.ReadAll(s.d.Buffered())
+	rest, _ := io.ReadAll(s.decoder.Buffered())
 	at := faultOffset(rest)
 	if errors.As(err, new(*json.SyntaxError)) {
 		err = base.AtCharacter(rest[max(at, 0):], err)
@@ -125,26 +125,26 @@ func faultOffset(text []byte) int64 {
 	return start + syntax.Offset - 1
 }
 
-// skip reads the next value into s.raw and s.all, but not into s.kept.
+// skip reads the next value into s.lastValue and s.hashSink, but not into s.kept.
 func (s *skimmer) skip() error {
-	if err := s.d.Decode(&s.raw); err != nil {
+	if err := s.decoder.Decode(&s.lastValue); err != nil {
 		return err
 	}
-	if bytes.IndexByte(s.raw, '\n') >= 0 {
+	if bytes.IndexByte(s.lastValue, '\n') >= 0 {
 		var line bytes.Buffer
-		if err := json.Compact(&line, s.raw); err != nil {
+		if err := json.Compact(&line, s.lastValue); err != nil {
 			return err
 		}
-		s.raw = line.Bytes()
+		s.lastValue = line.Bytes()
 	}
-	_, err := s.all.Write(s.raw)
+	_, err := s.hashSink.Write(s.lastValue)
 	return err
 }
 
 // keep reads the next value like skip, and adds it to s.kept.
 func (s *skimmer) keep() error {
 	err := s.skip()
-	s.kept.Write(s.raw)
+	s.kept.Write(s.lastValue)
 	return err
 }
 
@@ -153,9 +153,9 @@ func (s *skimmer) keep() error {
 func (s *skimmer) enter(path string) error {
 	emit := func(text string) {
 		s.kept.WriteString(text)
-		_, _ = io.WriteString(s.all, text) // a hash does not fail
+		_, _ = io.WriteString(s.hashSink, text) // a hash does not fail
 	}
-	open, err := s.d.Token()
+	open, err := s.decoder.Token()
 	if err != nil {
 		return err
 	}
@@ -165,13 +165,13 @@ func (s *skimmer) enter(path string) error {
 		return err
 	}
 	emit(open.(json.Delim).String())
-	for i := 0; s.d.More(); i++ {
+	for i := 0; s.decoder.More(); i++ {
 		before, inner := s.kept.Len(), path+"[]"
 		if i > 0 {
 			emit(",")
 		}
 		if open == json.Delim('{') {
-			key, err := s.d.Token()
+			key, err := s.decoder.Token()
 			if err != nil {
 				return err
 			}
@@ -186,7 +186,7 @@ func (s *skimmer) enter(path string) error {
 			s.kept.Truncate(before)
 		}
 	}
-	end, err := s.d.Token()
+	end, err := s.decoder.Token()
 	if err != nil {
 		return err
 	}

@@ -115,12 +115,14 @@ func StateOf(dirs []*DirStatus) State {
 			s.Marked = append(s.Marked, d.Dir)
 		}
 	}
-	for _, p := range r.parts {
+	for _, p := range r.journals {
 		if r.phase == Unfinished {
 			s.Rejected = cmp.Or(s.Rejected, p.Rejected)
 		}
 	}
-	s.GivenFenced = r.hasPart(func(p part) bool { return p.Fenced && !p.dir.recorded })
+	s.GivenFenced = r.hasJournal(func(p dirJournal) bool {
+		return p.Fenced && !p.dir.addedBySurvey
+	})
 	s.OldPD = r.phase == Done && r.Plan != nil && r.Plan.OldPD
 	s.NotGiven, s.Absent = r.storesNotGiven()
 	s.Undo = r.undoCommand()
@@ -132,14 +134,14 @@ func StateOf(dirs []*DirStatus) State {
 type clusterRepair struct {
 	Journal
 	dirs []*DirStatus // all of the cluster
-	// parts has the journal of each directory that knows the repair, and phase follows from them.
-	// repairsOf sets both.
-	parts []part
-	phase Phase
+	// journals has the journal of each directory that knows the repair, and phase follows from
+	// them. repairsOf sets both.
+	journals []dirJournal
+	phase    Phase
 }
 
-// part is the journal of a repair in one directory.
-type part struct {
+// dirJournal is the journal of a repair in one directory.
+type dirJournal struct {
 	Journal
 	dir   *DirStatus
 	index int // in dir.Journals
@@ -155,7 +157,7 @@ func repairsOf(dirs []*DirStatus) (all []*clusterRepair) {
 				r = &clusterRepair{Journal: j, dirs: dirs}
 				all, byID[j.RepairID] = append(all, r), r
 			}
-			r.parts = append(r.parts, part{j, d, i})
+			r.journals = append(r.journals, dirJournal{j, d, i})
 			if !d.PD && r.Plan == nil {
 				r.Journal = j
 			}
@@ -167,20 +169,20 @@ func repairsOf(dirs []*DirStatus) (all []*clusterRepair) {
 	return all
 }
 
-func (r *clusterRepair) hasPart(matches func(part) bool) bool {
-	return slices.ContainsFunc(r.parts, matches)
+func (r *clusterRepair) hasJournal(matches func(dirJournal) bool) bool {
+	return slices.ContainsFunc(r.journals, matches)
 }
 
-func (p part) isFenced() bool     { return p.Fenced }
-func (p part) isStore() bool      { return !p.dir.PD }
-func (p part) hasBegunUndo() bool { return p.State == edit.Undoing || p.State == edit.Undone }
+func (p dirJournal) isFenced() bool     { return p.Fenced }
+func (p dirJournal) isStore() bool      { return !p.dir.PD }
+func (p dirJournal) hasBegunUndo() bool { return p.State == edit.Undoing || p.State == edit.Undone }
 
 // isHalfWay tells whether a repair or an undo may have begun to replace the files of a directory,
 // and has not finished. Staged counts, because publishing begins in that state.
 //
 // Begun does not count: no file is replaced yet. Nor does a staged clean of a store. Without a
 // fence, these runs have changed nothing, and the caller checks the fence itself.
-func (p part) isHalfWay() bool {
+func (p dirJournal) isHalfWay() bool {
 	if p.State == edit.Staged {
 		return p.dir.PD || p.Command != clean.Command
 	}
@@ -195,12 +197,12 @@ func (p part) isHalfWay() bool {
 func (r *clusterRepair) derivePhase() Phase {
 	// In a directory of PD, a repair of stores only moves a cache. So such a directory counts only
 	// while that move is unfinished, or if the repair has no store at all.
-	onlyPD := !r.hasPart(part.isStore)
+	onlyPD := !r.hasJournal(dirJournal.isStore)
 	// Count the directories by their state. open: fenced, or half written. changed: a server or
 	// another repair has written to it since. idle: done, and the plan changes nothing there.
 	// undone overlaps with the other counts.
 	var done, changed, undone, open, idle int
-	for _, p := range r.parts {
+	for _, p := range r.journals {
 		switch {
 		case p.Fenced, p.isHalfWay() && !p.Changed:
 			open++
@@ -251,7 +253,8 @@ func (r *clusterRepair) urgency() int {
 	case r.phase == Untouched:
 		return 0
 	case r.phase == Unfinished || r.phase == PartlyUndone:
-		if r.hasPart(part.isFenced) { // it keeps every other repair of its stores from going on
+		// It keeps every other repair of its stores from going on.
+		if r.hasJournal(dirJournal.isFenced) {
 			return 5
 		}
 		return 4
@@ -265,8 +268,8 @@ func (r *clusterRepair) urgency() int {
 
 // compare is positive if r is newer. The order in a directory counts more than the clocks of hosts.
 func (r *clusterRepair) compare(other *clusterRepair) int {
-	for _, p := range r.parts {
-		for _, q := range other.parts {
+	for _, p := range r.journals {
+		for _, q := range other.journals {
 			if p.dir == q.dir {
 				return p.index - q.index
 			}
@@ -283,12 +286,12 @@ func (r *clusterRepair) storesNotGiven() (n int, among []uint64) {
 		return 0, nil
 	}
 	among = slices.DeleteFunc(slices.Clone(r.Plan.Stores), func(id uint64) bool {
-		return r.hasPart(func(p part) bool { return p.StoreID == id })
+		return r.hasJournal(func(p dirJournal) bool { return p.StoreID == id })
 	})
 	// A given store without a journal of the repair does not tell its id. It may be any of these.
 	n = len(among)
 	for _, d := range r.dirs {
-		if !d.PD && !r.hasPart(func(p part) bool { return p.dir == d }) {
+		if !d.PD && !r.hasJournal(func(p dirJournal) bool { return p.dir == d }) {
 			n--
 		}
 	}
@@ -312,7 +315,7 @@ func (r *clusterRepair) placesNotAsked() []string {
 
 // isAtRecordedPlaces tells whether the stores are where the repair has reached them.
 func (r *clusterRepair) isAtRecordedPlaces() bool {
-	return !r.hasPart(func(p part) bool {
+	return !r.hasJournal(func(p dirJournal) bool {
 		return p.isStore() && !slices.Contains(r.Places, p.dir.Dir)
 	})
 }

@@ -85,14 +85,14 @@ func Survey(ctx context.Context, dirs []ask.Store, known []string,
 	var places []string
 	// unrecorded: the backups do not tell where the other stores are. That is so if only PD was
 	// given, after apply, and if a store has moved.
-	unrecorded := !slices.ContainsFunc(all, func(s *DirStatus) bool { return !s.PD })
+	placesUnknown := !slices.ContainsFunc(all, func(s *DirStatus) bool { return !s.PD })
 	for _, r := range repairsOf(all) {
 		if n, _ := r.storesNotGiven(); n > 0 && r.phase != InService && r.phase != Untouched {
 			places = append(places, r.placesNotAsked()...)
-			unrecorded = unrecorded || !r.isAtRecordedPlaces()
+			placesUnknown = placesUnknown || !r.isAtRecordedPlaces()
 		}
 	}
-	if unrecorded {
+	if placesUnknown {
 		places = append(places, known...)
 	}
 	places = slices.DeleteFunc(places, func(place string) bool {
@@ -100,7 +100,7 @@ func Survey(ctx context.Context, dirs []ask.Store, known []string,
 	})
 	slices.Sort(places)
 	for _, s := range StatusAll(ctx, reach(slices.Compact(places))) {
-		s.recorded = true // the operator has not named this directory
+		s.addedBySurvey = true // the operator has not named this directory
 		if s.Err == nil && s.Empty {
 			s.Err = errors.New("there is no store")
 		}

@@ -99,8 +99,8 @@ type target struct {
 	// record is the plan.json of the backup. begin makes it, or resume reads it. It has no RepairID
 	// if there is nothing to move.
 	record cleanRecord
-	// res is the preview, which apply turns into the result.
-	res *Dir
+	// result is the preview, which apply turns into the result.
+	result *Dir
 }
 
 // Run moves stale files into a backup before a restart: last_tikv.toml of a store, region-meta of a
@@ -136,8 +136,8 @@ func Run(fs base.FS, dirs []string, o Options) (*Result, error) {
 		if err := c.planChange(all); err != nil {
 			return nil, commit.Stopped(fs, c.dir, Command, notBegun, err)
 		}
-		res.Dirs = append(res.Dirs, c.res)
-		if c.res.State != commit.StateUnchanged {
+		res.Dirs = append(res.Dirs, c.result)
+		if c.result.State != commit.StateUnchanged {
 			res.State = commit.StateDryRun
 		}
 	}
@@ -151,7 +151,7 @@ func Run(fs base.FS, dirs []string, o Options) (*Result, error) {
 		return nil, err
 	}
 	for _, c := range all {
-		if c.res.State == commit.StateUnchanged {
+		if c.result.State == commit.StateUnchanged {
 			continue
 		}
 		if err := c.apply(); err != nil {
@@ -172,7 +172,7 @@ func open(fs base.FS, dir string, o *Options) (*target, error) {
 	if l == nil {
 		res.Kind = "pd"
 	}
-	return &target{fs: fs, dir: dir, store: l, locks: locks, o: o, res: res}, nil
+	return &target{fs: fs, dir: dir, store: l, locks: locks, o: o, result: res}, nil
 }
 
 // planChange plans the change of the directory, and compares it with the other directories. It
@@ -206,10 +206,10 @@ func (c *target) resume() error {
 	if err := tx.Plan(&c.record); err != nil {
 		return err
 	}
-	c.tx, c.res.State = tx, string(tx.J.State)
-	c.res.Settings, c.res.RegionMeta = c.record.Settings, c.record.RegionMeta
+	c.tx, c.result.State = tx, string(tx.J.State)
+	c.result.Settings, c.result.RegionMeta = c.record.Settings, c.record.RegionMeta
 	for _, r := range tx.J.Renames {
-		c.res.SetAside = append(c.res.SetAside, r.Path)
+		c.result.SetAside = append(c.result.SetAside, r.Path)
 	}
 	c.o.Say("continuing repair %s, interrupted in state %s", tx.J.PlanID, tx.J.State)
 	return nil
@@ -240,10 +240,10 @@ func (c *target) findInterrupted() (*edit.Tx, error) {
 // begin prepares the record of a new repair, and marks the directory as one that needs a change. It
 // writes nothing. Until apply has run, such a directory has StateDryRun, also in a real run.
 func (c *target) begin(id, fingerprint string) {
-	c.record = cleanRecord{Settings: c.res.Settings, RegionMeta: c.res.RegionMeta,
+	c.record = cleanRecord{Settings: c.result.Settings, RegionMeta: c.result.RegionMeta,
 		Record: commit.Record{Format: commit.Format, Command: Command, Tool: c.o.Version,
 			RepairID: id, Fingerprint: fingerprint, Written: c.o.Now}}
-	c.res.State = commit.StateDryRun
+	c.result.State = commit.StateDryRun
 }
 
 // apply does the planned change, or continues an interrupted one.
@@ -255,10 +255,10 @@ func (c *target) apply() error {
 		if err := crypt.Enter(c.fs, c.dir); err != nil {
 			return err
 		}
-		c.res.KeysFrom = c.store.KeysFrom
+		c.result.KeysFrom = c.store.KeysFrom
 	}
 	if c.tx == nil && c.record.RepairID == "" { // there is no last_tikv.toml
-		c.res.State = commit.StateDone
+		c.result.State = commit.StateDone
 		return nil
 	}
 	if c.tx == nil {
@@ -285,7 +285,7 @@ func (c *target) apply() error {
 func (c *target) moves() edit.Moves {
 	if c.store == nil {
 		var m edit.Moves
-		for _, name := range c.res.SetAside {
+		for _, name := range c.result.SetAside {
 			m.Dirs = append(m.Dirs, c.fs.PathJoin(c.dir, name))
 		}
 		return m
@@ -327,17 +327,17 @@ func (c *target) finish() error {
 		return err
 	}
 	var err error
-	if c.res.WrittenAgain, err = c.tx.Again(); err != nil {
+	if c.result.WrittenAgain, err = c.tx.Again(); err != nil {
 		return err
 	}
-	for _, p := range c.res.WrittenAgain {
+	for _, p := range c.result.WrittenAgain {
 		if c.store != nil {
 			c.o.Say("a start of TiKV that the fence stopped has written %s again; the new file is "+
 				"now in %s", engine.LastConfig, p)
 		}
 	}
-	c.res.State, c.res.Backup = commit.StateDone, c.tx.Backup()
-	c.res.RepairID, c.res.PlanID = c.tx.J.PlanID, c.tx.J.PlanID
+	c.result.State, c.result.Backup = commit.StateDone, c.tx.Backup()
+	c.result.RepairID, c.result.PlanID = c.tx.J.PlanID, c.tx.J.PlanID
 	// If TiKV had its own panic_mark_file, put it back: clean has not repaired its cause.
-	return c.tx.FinishKeepingMark(c.res)
+	return c.tx.FinishKeepingMark(c.result)
 }

@@ -81,7 +81,7 @@ func RegionMetaOf(fs base.FS, dir, id, tool string, now time.Time) error {
 		return err
 	}
 	if c.tx == nil {
-		if err := c.chooseCaches(); err != nil || len(c.res.SetAside) == 0 {
+		if err := c.chooseCaches(); err != nil || len(c.result.SetAside) == 0 {
 			return err
 		}
 		c.begin(id, noFingerprint)
@@ -102,13 +102,13 @@ func (c *target) chooseCaches() error {
 		return err
 	}
 	if there && !c.o.OnlyDamaged {
-		c.res.SetAside = []string{regionmeta.Dir}
+		c.result.SetAside = []string{regionmeta.Dir}
 	}
 	damaged, err := pd.DamagedCaches(c.fs, c.dir)
 	for _, f := range damaged {
 		if name := c.fs.PathBase(f.Path); f.Cure == pdstate.CureClean &&
-			!slices.Contains(c.res.SetAside, name) {
-			c.res.SetAside = append(c.res.SetAside, name)
+			!slices.Contains(c.result.SetAside, name) {
+			c.result.SetAside = append(c.result.SetAside, name)
 		}
 	}
 	return err
@@ -116,20 +116,20 @@ func (c *target) chooseCaches() error {
 
 // planPD chooses the LevelDBs that clean moves, and describes the regions that PD forgets with
 // them. all are the directories of this run.
-func (c *target) planPD(all []*target) error {
-	c.listOtherMembers(all)
+func (c *target) planPD(targets []*target) error {
+	c.listOtherMembers(targets)
 	if err := c.resume(); err != nil {
 		return err
 	}
 	if c.tx != nil { // an interrupted clean has its plan already
 		return nil
 	}
-	if err := c.chooseCaches(); err != nil || len(c.res.SetAside) == 0 {
+	if err := c.chooseCaches(); err != nil || len(c.result.SetAside) == 0 {
 		return err
 	}
-	if c.known != nil && slices.Contains(c.res.SetAside, regionmeta.Dir) {
+	if c.known != nil && slices.Contains(c.result.SetAside, regionmeta.Dir) {
 		c.noteOfflineStores()
-		if err := c.compareRegionMeta(all); err != nil {
+		if err := c.compareRegionMeta(targets); err != nil {
 			return err
 		}
 	}
@@ -146,8 +146,9 @@ func (c *target) readPD() (err error) {
 	c.known, err = pd.ReadLocked(c.fs, c.dir)
 	if errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrUnsupported) ||
 		pd.FaultsOf(err) != nil {
-		c.known, c.res.Notes = nil, append(c.res.Notes, fmt.Sprintf("cannot read the data of this "+
-			"PD, so its other members are unknown: %v", err))
+		c.known, c.result.Notes = nil,
+			append(c.result.Notes, fmt.Sprintf("cannot read the data of this "+
+				"PD, so its other members are unknown: %v", err))
 		return nil
 	}
 	return err
@@ -169,7 +170,7 @@ func (c *target) listOtherMembers(all []*target) {
 	}
 	for _, m := range c.known.Etcd.Members {
 		if !given[m.ID] {
-			c.res.OtherMembers = append(c.res.OtherMembers,
+			c.result.OtherMembers = append(c.result.OtherMembers,
 				cmp.Or(m.Name, fmt.Sprintf("member %x", m.ID)))
 		}
 	}
@@ -179,9 +180,10 @@ func (c *target) listOtherMembers(all []*target) {
 func (c *target) noteOfflineStores() {
 	for _, s := range c.known.Stores {
 		if s.State == pdstate.StoreOffline {
-			c.res.Notes = append(c.res.Notes, fmt.Sprintf("a scale-in of store %d is under way. "+
-				"Without region-meta, PD makes a tombstone of it seconds after its start. Do not "+
-				"wipe it: inspect --pd-steps prints how to keep it", s.ID))
+			c.result.Notes = append(c.result.Notes,
+				fmt.Sprintf("a scale-in of store %d is under way. "+
+					"Without region-meta, PD makes a tombstone of it seconds after its start. Do not "+
+					"wipe it: inspect --pd-steps prints how to keep it", s.ID))
 		}
 	}
 }
@@ -190,7 +192,7 @@ func (c *target) noteOfflineStores() {
 func (c *target) compareRegionMeta(all []*target) error {
 	k := c.known
 	if k.RegionMeta == nil {
-		c.res.Notes = append(c.res.Notes, "the contents of region-meta are unknown: "+
+		c.result.Notes = append(c.result.Notes, "the contents of region-meta are unknown: "+
 			k.RegionMetaError)
 		return nil
 	}
@@ -232,7 +234,7 @@ func (c *target) compareRegionMeta(all []*target) error {
 			m.Older++
 		}
 	}
-	c.res.RegionMeta = m
+	c.result.RegionMeta = m
 	return nil
 }
 
@@ -256,9 +258,9 @@ func (c *target) storeEpochs(all []*target, m *RegionMeta) (map[uint64]raftstate
 		switch {
 		case s.PD: // no store
 		case s.Unread != "":
-			c.res.Notes = append(c.res.Notes, "not compared with "+s.Dir+": "+s.Unread)
+			c.result.Notes = append(c.result.Notes, "not compared with "+s.Dir+": "+s.Unread)
 		case s.ClusterID != c.known.ClusterID.Value:
-			c.res.Notes = append(c.res.Notes,
+			c.result.Notes = append(c.result.Notes,
 				fmt.Sprintf("not compared with %s: it belongs to cluster %d, this PD to cluster %d",
 					s.Dir, s.ClusterID, c.known.ClusterID.Value))
 		default:

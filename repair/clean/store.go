@@ -26,8 +26,8 @@ func (c *target) lastConfigPath() string { return c.fs.PathJoin(c.dir, engine.La
 
 // planStore plans to move last_tikv.toml away, and lists the settings that are lost with it. all
 // are the directories of this run.
-// It writes nothing: it fills c.res, where StateDryRun means that the directory needs a change.
-func (c *target) planStore(all []*target) error {
+// It writes nothing: it fills c.result, where StateDryRun means that the directory needs a change.
+func (c *target) planStore(targets []*target) error {
 	// Load an interrupted clean into c.tx, if there is one.
 	if err := c.resume(); err != nil {
 		return err
@@ -37,17 +37,17 @@ func (c *target) planStore(all []*target) error {
 	}
 	// If the command also names a PD (a target without a store), the stores are there for the
 	// comparison with its regions. Then clean only a store that has moved to another directory.
-	withPD := slices.ContainsFunc(all, func(x *target) bool { return x.store == nil }) ||
+	withPD := slices.ContainsFunc(targets, func(x *target) bool { return x.store == nil }) ||
 		slices.ContainsFunc(c.o.Elsewhere, func(x Seen) bool { return x.PD })
 	if c.store.MovedFrom == "" && withPD {
-		c.res.Notes = append(c.res.Notes, engine.LastConfig+" stays: the store was given to "+
+		c.result.Notes = append(c.result.Notes, engine.LastConfig+" stays: the store was given to "+
 			"compare PD with it, and its directory has not changed")
 		return nil
 	}
 	// An encrypted store that has moved has old paths in its file dictionary (KeysFrom). clean
 	// corrects that, also without a last_tikv.toml.
 	if from := c.store.KeysFrom; from != "" {
-		c.res.KeysFrom, c.res.State = from, commit.StateDryRun
+		c.result.KeysFrom, c.result.State = from, commit.StateDryRun
 	}
 	there, err := base.Exists(c.fs, c.lastConfigPath())
 	if err != nil || !there {
@@ -57,7 +57,7 @@ func (c *target) planStore(all []*target) error {
 	if err != nil {
 		return err
 	}
-	if c.res.Settings, err = c.findLostSettings(raw); err != nil {
+	if c.result.Settings, err = c.findLostSettings(raw); err != nil {
 		return err
 	}
 	sum := sha256.Sum256(raw)
@@ -71,7 +71,7 @@ func (c *target) planStore(all []*target) error {
 func (c *target) findLostSettings(raw []byte) ([]restart.Setting, error) {
 	last, err := engine.Settings(c.lastConfigPath(), raw)
 	if errors.Is(err, base.ErrCorrupt) {
-		c.res.Notes = append(c.res.Notes, fmt.Sprintf("the settings in %s are unknown: %v",
+		c.result.Notes = append(c.result.Notes, fmt.Sprintf("the settings in %s are unknown: %v",
 			engine.LastConfig, err))
 		return []restart.Setting{}, nil
 	}
@@ -93,14 +93,14 @@ func (c *target) findLostSettings(raw []byte) ([]restart.Setting, error) {
 		if in.Config, err = engine.ReadSettings(c.fs, c.o.Config); err != nil {
 			return nil, err
 		}
-		c.res.Compared = true
+		c.result.Compared = true
 	}
 	out := append([]restart.Setting{}, restart.Settings(in)...)
 	// enable-ttl changes the format of raw values. Refuse if the given configuration file
 	// (Compared) has it wrong: TiKV would start, and misread the values. s.Line is the correct line
 	// of TOML.
 	for _, s := range out {
-		if s.Name == "storage.enable-ttl" && s.Danger == restart.DangerData && c.res.Compared {
+		if s.Name == "storage.enable-ttl" && s.Danger == restart.DangerData && c.result.Compared {
 			return nil, &base.Error{Class: base.ErrProblems, Op: Command, Path: c.o.Config,
 				Reason: "only last_tikv.toml keeps TiKV from reading all values wrongly: the " +
 					"store needs " + s.Line + ", and this file says otherwise",
@@ -143,7 +143,7 @@ func (c *target) noteEarlierClean() error {
 			note = "repair " + t.J.PlanID + " has moved this file to its backup before; a start " +
 				"of TiKV that was stopped has written it again"
 		}
-		c.res.Notes = append(c.res.Notes, note)
+		c.result.Notes = append(c.result.Notes, note)
 		return nil
 	}
 	return nil

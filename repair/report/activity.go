@@ -193,7 +193,7 @@ func (c *collector) writeActivity() error {
 	if err := c.addWaitingImports(); err != nil || len(c.active) == 0 {
 		return err
 	}
-	walErr := c.s.EachLoggedVersion(func(v *scan.Version) {
+	walErr := c.store.EachLoggedVersion(func(v *scan.Version) {
 		if a := c.activityOf(c.finder.ID(v.Key)); a != nil {
 			a.addVersion(inData, v.Key[1:], v.TS, v.StartTS)
 		}
@@ -216,9 +216,9 @@ func (c *collector) writeActivity() error {
 // addWaitingImports adds the files in import/. An importer writes a file to all replicas before it
 // proposes the ingest, and TiKV deletes the file afterwards.
 func (c *collector) addWaitingImports() error {
-	files, err := pending.Imports(c.s)
+	files, err := pending.Imports(c.store)
 	for _, f := range files {
-		key, id := f.FirstKey(c.s.FS), f.Region
+		key, id := f.FirstKey(c.store.FS), f.Region
 		if len(key) > 0 {
 			id = c.finder.ID(key) // the region may have split since
 		}
@@ -238,7 +238,7 @@ func (c *collector) addWaitingImports() error {
 // addActivityInSSTs adds the versions in recent SSTs to the watched replicas. It reads the newest
 // SST first, and skips an SST for a replica if it can tell nothing new.
 func (c *collector) addActivityInSSTs() error {
-	bounds, err := c.s.TimeBounds(scan.CFWrite)
+	bounds, err := c.store.TimeBounds(scan.CFWrite)
 	if bounds == nil { // otherwise the error is of lost SSTs, which the head of the report names
 		return err
 	}
@@ -248,7 +248,7 @@ func (c *collector) addActivityInSSTs() error {
 		}
 		return mvcc.MaxTS
 	}
-	files := slices.SortedFunc(slices.Values(c.s.DB.CF(scan.CFWrite).Files()),
+	files := slices.SortedFunc(slices.Values(c.store.DB.CF(scan.CFWrite).Files()),
 		func(a, b rocks.LevelFile) int { return cmp.Compare(newest(b), newest(a)) })
 	for _, f := range files {
 		var spans []plan.Span
@@ -280,9 +280,9 @@ func (c *collector) addActivityInSSTs() error {
 		// of its own. A block between two parts is read twice, so parts must not be too small.
 		const leastPart = 256 << 10
 		parts := min(len(spans), 1+int(f.Size/leastPart))
-		if err := c.s.InOrder(parts, func(part int, _ base.Then) error {
+		if err := c.store.InOrder(parts, func(part int, _ base.Then) error {
 			from, to := part*len(spans)/parts, (part+1)*len(spans)/parts
-			return c.s.EachVersionIn(f, spans[from:to], func(i int, v *scan.Version) {
+			return c.store.EachVersionIn(f, spans[from:to], func(i int, v *scan.Version) {
 				activities[from+i].addVersion(inData, v.Key[1:], v.TS, v.StartTS)
 			})
 		}); err != nil {
@@ -296,7 +296,7 @@ func (c *collector) addActivityInSSTs() error {
 // the commit, t.Applied is its key, and the data must have the commit record there. Otherwise the
 // transaction is left out: TiKV has refused the entry, or a rewind has deleted the record.
 func (c *collector) writeTxns() error {
-	ev, err := c.s.Evidence()
+	ev, err := c.store.Evidence()
 	if err != nil {
 		return base.IgnoreUnreadable(err)
 	}

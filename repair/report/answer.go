@@ -40,20 +40,21 @@ func Define[S, A, R any](kind plan.Kind[A, R],
 
 // writeAnswers writes one line for each question that names this store.
 func (c *collector) writeAnswers(ctx context.Context) (err error) {
-	if c.evidence, err = c.s.Evidence(); err != nil {
+	if c.evidence, err = c.store.Evidence(); err != nil {
 		return err
 	}
 	defer c.evidence.Close()
-	phase := progress.Begin(c.s.FS, "answering the plan").Items(len(c.o.Questions), "questions")
+	phase := progress.Begin(c.store.FS, "answering the plan").Items(len(c.options.Questions),
+		"questions")
 	defer phase.End()
 	// here calls the functions of Define in this process.
-	here := ask.NewLocal(c.s.Layout.Dir, c)
-	for _, q := range slices.SortedStableFunc(slices.Values(c.o.Questions),
+	here := ask.NewLocal(c.store.Layout.Dir, c)
+	for _, q := range slices.SortedStableFunc(slices.Values(c.options.Questions),
 		func(a, b plan.Question) int { return answerOrder(a) - answerOrder(b) }) {
 		if err := step(ctx, phase); err != nil {
 			return err
 		}
-		if !slices.Contains(q.Stores, c.s.Ident.StoreID) {
+		if !slices.Contains(q.Stores, c.store.Ident.StoreID) {
 			continue
 		}
 		value, err := c.answer(ctx, here, q)
@@ -61,8 +62,8 @@ func (c *collector) writeAnswers(ctx context.Context) (err error) {
 			return err
 		}
 		c.end.Answers++
-		if err := c.writeLine(&plan.Answer{StoreID: c.s.Ident.StoreID, Question: q.ID,
-			PlanID: c.o.PlanID, Fingerprint: c.head.Fingerprint, Value: value}); err != nil {
+		if err := c.writeLine(&plan.Answer{StoreID: c.store.Ident.StoreID, Question: q.ID,
+			PlanID: c.options.PlanID, Fingerprint: c.head.Fingerprint, Value: value}); err != nil {
 			return err
 		}
 	}
@@ -93,13 +94,13 @@ func (c *collector) answer(ctx context.Context, here *ask.Local,
 			return here.Answer(ctx, q.Kind, q.Argument)
 		}
 		fault = fmt.Sprintf("an unknown argument (%v)", err)
-	} else if c.o.AfterPlan != nil {
-		if value, err := c.o.AfterPlan(q); !errors.Is(err, ask.ErrUnknown) {
+	} else if c.options.AfterPlan != nil {
+		if value, err := c.options.AfterPlan(q); !errors.Is(err, ask.ErrUnknown) {
 			return value, err
 		}
 	}
 	return nil, &base.Error{Class: base.ErrPlanMismatch, Op: "answer the plan",
-		Path:   c.s.Layout.Dir,
+		Path:   c.store.Layout.Dir,
 		Reason: fmt.Sprintf("question %s has %s: a newer version made the plan", q.ID, fault),
 		Advice: advice.Words("use the version of tikv-repair that made the plan")}
 }

@@ -31,7 +31,7 @@ func (c *collector) readDeleteRanges(ctx context.Context, q plan.KeptRows) (a pl
 			}
 			lower, upper, ts, err := tidb.ParseDeleteRange(r.user, value)
 			if err != nil {
-				return errUnread // eachKeptRow goes on with the next row
+				return errUnreadable // eachKeptRow goes on with the next row
 			}
 			list, _ := tidb.SplitRow(r.user) // the id of the table that has this row
 			a.Ranges = append(a.Ranges, plan.DeleteRange{TS: ts, List: list, Span: plan.Span{

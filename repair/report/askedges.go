@@ -16,7 +16,7 @@ var _ = Define(plan.AskEdges, (*collector).readEdges)
 func (c *collector) readEdges(ctx context.Context, q plan.EdgesQuery) (a plan.SpanEdges, _ error) {
 	err := c.withLogsApplied(q.Logs, func(incomplete []plan.Span) error {
 		for i, s := range q.Spans {
-			e, err := c.s.Edges(ctx, s, q.SeekOf(i), q.Committed)
+			e, err := c.store.Edges(ctx, s, q.SeekOf(i), q.Committed)
 			if err != nil {
 				return err
 			}
@@ -37,12 +37,12 @@ func (c *collector) withLogsApplied(logs []plan.KeptLog,
 	if len(logs) == 0 {
 		return read(nil)
 	}
-	rollBack := c.s.Savepoint()
+	rollBack := c.store.Savepoint()
 	defer func() { err = cmp.Or(err, rollBack()) }()
 	var incomplete []plan.Span
 	for _, l := range logs {
-		r, _ := c.s.Region(l.RegionID)
-		_, reason, err := replay.ApplyPlanned(c.s, r, &l.ApplyLog)
+		r, _ := c.store.Region(l.RegionID)
+		_, reason, err := replay.ApplyPlanned(c.store, r, &l.ApplyLog)
 		if err != nil && !base.Unreadable(err) {
 			return err
 		}

@@ -30,7 +30,7 @@ func (c *collector) findIngests(ctx context.Context, q plan.IngestsQuery) (a pla
 		return a, err
 	}
 	for _, id := range q.Regions {
-		if r, ok := c.s.Region(id); ok && r.Live() {
+		if r, ok := c.store.Region(id); ok && r.Live() {
 			found, err := c.lateIngests(r, q.At, a.SSTs)
 			a.Logged = append(a.Logged, found...)
 			if base.IgnoreUnreadable(err) != nil {
@@ -56,8 +56,8 @@ func (c *collector) lateIngests(r scan.Region, at mvcc.TS, late []plan.Span) (
 	indexes := raftstate.Derive(raft, r.Apply)
 	logIsLate := false // an entry so far has written a timestamp after at
 	const lowestIndex = 1
-	noteDamage := c.s.Met // gets the error of each unreadable entry
-	err = raftlog.Readable(c.s.Raft, r.ID, lowestIndex, raftlog.After(indexes.Last), noteDamage,
+	noteDamage := c.store.Met // gets the error of each unreadable entry
+	err = raftlog.Readable(c.store.Raft, r.ID, lowestIndex, raftlog.After(indexes.Last), noteDamage,
 		func(e raftstate.Entry) error {
 			// The report of the region already lists an entry that does not decode.
 			cmd, _ := raftstate.Decode(e)
@@ -73,7 +73,7 @@ func (c *collector) lateIngests(r scan.Region, at mvcc.TS, late []plan.Span) (
 				fileIsLate := plan.Touches(late, ingest.Span)
 				if e.Index > indexes.Applied {
 					ingest.Index = e.Index
-					fileIsLate = replay.ImportTime(c.s, req.SST).After(at.Time())
+					fileIsLate = replay.ImportTime(c.store, req.SST).After(at.Time())
 				}
 				if logIsLate || fileIsLate {
 					found = append(found, ingest)
@@ -122,20 +122,20 @@ func ingestSpan(m *raftstate.SST, r *raftstate.Region) plan.Span {
 // an SST whose properties show a version newer than at: the search is for rows that look older than
 // they are.
 func (c *collector) lateSSTs(ctx context.Context, at mvcc.TS) ([]plan.Span, error) {
-	bounds, err := c.s.TimeBounds(scan.CFWrite)
+	bounds, err := c.store.TimeBounds(scan.CFWrite)
 	if bounds == nil { // otherwise the error is of lost SSTs, which the report names
 		return nil, base.IgnoreUnreadable(err)
 	}
 	var spans []plan.Span
-	second := uint64(at.Time().Unix())
-	for _, f := range c.s.DB.CF(scan.CFWrite).Files() {
+	unixSeconds := uint64(at.Time().Unix())
+	for _, f := range c.store.DB.CF(scan.CFWrite).Files() {
 		// b is the range of the SST's timestamps. It is valid only if Trust is set.
 		b := bounds.Of(f.Number)
 		hasNewerVersion := b.Trust && b.Max > at
-		if f.OldestAncesterTime <= second || hasNewerVersion {
+		if f.OldestAncesterTime <= unixSeconds || hasNewerVersion {
 			continue
 		}
-		late, err := c.isIngestedAfter(f, second)
+		late, err := c.isIngestedAfter(f, unixSeconds)
 		if base.IgnoreUnreadable(err) != nil {
 			return nil, err
 		}
@@ -167,7 +167,7 @@ func decodeDataKey(key []byte) ([]byte, error) {
 // last level at once, and the result lacks the property. So the output of a compaction on that
 // level counts, too, if its CreationTime is after second.
 func (c *collector) isIngestedAfter(f rocks.LevelFile, second uint64) (bool, error) {
-	t, done, err := c.s.DB.CF(scan.CFWrite).Table(f.FileMeta)
+	t, done, err := c.store.DB.CF(scan.CFWrite).Table(f.FileMeta)
 	if err != nil {
 		return false, err
 	}

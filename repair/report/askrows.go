@@ -34,7 +34,7 @@ var (
 // readEntries returns the encoded log entries from q.First to q.Last, up to the first one that is
 // missing or unreadable.
 func (c *collector) readEntries(_ context.Context, q plan.LogQuery) (a plan.LogEntries, err error) {
-	err = c.s.Raft.Entries(q.RegionID, q.First, q.Last+1, func(e raftstate.Entry) error {
+	err = c.store.Raft.Entries(q.RegionID, q.First, q.Last+1, func(e raftstate.Entry) error {
 		if e.Index == q.First+uint64(len(a.Entries)) {
 			a.Entries = append(a.Entries, bytes.Clone(e.Raw))
 		}
@@ -44,7 +44,7 @@ func (c *collector) readEntries(_ context.Context, q plan.LogQuery) (a plan.LogE
 }
 
 func (c *collector) sums(_ context.Context, q plan.SumsQuery) (a plan.RowSums, err error) {
-	a.Sums, err = rows.Sums(c.s, q)
+	a.Sums, err = rows.Sums(c.store, q)
 	return a, err
 }
 
@@ -52,8 +52,8 @@ func (c *collector) sums(_ context.Context, q plan.SumsQuery) (a plan.RowSums, e
 // one.
 func (c *collector) differingRows(_ context.Context, q plan.DiffQuery) (a plan.DifferingRows,
 	err error) {
-	if r, ok := c.s.Region(q.RegionID); ok && r.Live() {
-		a.Rows, err = rows.Differing(c.s, r, q)
+	if r, ok := c.store.Region(q.RegionID); ok && r.Live() {
+		a.Rows, err = rows.Differing(c.store, r, q)
 	}
 	return a, err
 }
@@ -72,12 +72,12 @@ func (c *collector) recordSums(_ context.Context, q plan.ReplicaQuery) (plan.Row
 // would trust a checksum of incomplete rows.
 func (c *collector) sumsOf(q plan.ReplicaQuery, sum func(*scan.Store, scan.Region,
 	plan.ReplicaQuery) ([]plan.RowSum, error)) (plan.RowSums, error) {
-	r, ok := c.s.Region(q.RegionID)
+	r, ok := c.store.Region(q.RegionID)
 	if !ok || !r.Live() {
 		return plan.RowSums{}, nil
 	}
-	sums, err := sum(c.s, r, q)
-	unhealed := c.o.Harm == nil && len(c.s.DB.Gaps()) > 0
+	sums, err := sum(c.store, r, q)
+	unhealed := c.options.Harm == nil && len(c.store.DB.Gaps()) > 0
 	if base.Unreadable(err) || unhealed {
 		return plan.RowSums{}, nil
 	}
@@ -85,6 +85,6 @@ func (c *collector) sumsOf(q plan.ReplicaQuery, sum func(*scan.Store, scan.Regio
 }
 
 func (c *collector) heldRows(ctx context.Context, q plan.HeldQuery) (a plan.HeldRows, err error) {
-	a.Held, err = guard.Held(ctx, c.s, q.Spans...)
+	a.Held, err = guard.Held(ctx, c.store, q.Spans...)
 	return a, err
 }

@@ -31,7 +31,7 @@ func (c *collector) schemaAt(ctx context.Context, q plan.SchemaQuery) (s plan.Sc
 			return nil
 		}
 		if err := addToSchema(&s, r.user, value, written); err != nil {
-			return errUnread // eachKeptRow skips the row, and calls the result partial
+			return errUnreadable // eachKeptRow skips the row, and calls the result partial
 		}
 		return nil
 	})

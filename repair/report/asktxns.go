@@ -73,7 +73,7 @@ func (c *collector) appliedFacts(q plan.KeyQuery) (a plan.KeyFacts, _ error) {
 	}
 	for _, l := range locks {
 		if l.StartTS == q.StartTS {
-			r := reportLock(c.s.Ident.StoreID, region.ID, noEntry, q.Key, l)
+			r := reportLock(c.store.Ident.StoreID, region.ID, noEntry, q.Key, l)
 			a.Facts = append(a.Facts, plan.KeyFact{Lock: &r})
 		}
 	}
@@ -88,7 +88,7 @@ func (c *collector) findCommits(_ context.Context, q plan.CommitsQuery) (a plan.
 	if err != nil {
 		return a, err
 	}
-	found, err := c.s.FindCommits(q.Starts, q.Until)
+	found, err := c.store.FindCommits(q.Starts, q.Until)
 	for _, start := range slices.Sorted(maps.Keys(found)) {
 		a.Commits = append(a.Commits, plan.FoundCommit{StartTS: start, CommitTS: found[start]})
 	}
@@ -113,7 +113,7 @@ func (c *collector) sampleNewerTxns(_ context.Context, q plan.TimeQuery) (plan.N
 			all.Add(x.StartTS)
 		}
 	}
-	err = c.s.EachVersion(q.At, mvcc.MaxTS, func(v *scan.Version) {
+	err = c.store.EachVersion(q.At, mvcc.MaxTS, func(v *scan.Version) {
 		if v.Commits() {
 			all.Add(v.StartTS)
 		}
@@ -123,7 +123,7 @@ func (c *collector) sampleNewerTxns(_ context.Context, q plan.TimeQuery) (plan.N
 
 // findGCTraces tells whether GC can have deleted versions that were visible at q.At.
 func (c *collector) findGCTraces(_ context.Context, q plan.TimeQuery) (plan.Collected, error) {
-	a, err := c.s.Collected(q.At)
+	a, err := c.store.Collected(q.At)
 	if c.repaired { // an earlier repair has rewritten the files that would show the traces
 		a.Trace = problem.GCRepaired
 	}

@@ -64,7 +64,7 @@ type Options struct {
 // If the store was opened with NoRegions, Collect holds only the range and id of each region in
 // memory. To answer questions, the store must be opened without NoRegions.
 func Collect(ctx context.Context, s *scan.Store, out io.Writer, o Options) error {
-	c := &collector{s: s, out: out, o: o, end: plan.EndReport{StoreID: s.Ident.StoreID},
+	c := &collector{store: s, out: out, options: o, end: plan.EndReport{StoreID: s.Ident.StoreID},
 		active: map[uint64]*activity{}, reportedTxns: map[regionTxn]bool{}}
 	c.unapplied = sync.OnceValues(c.readUnapplied)
 	return c.run(ctx)
@@ -82,9 +82,9 @@ func WritePD(out io.Writer, p *plan.PDReport) error {
 
 // collector is the state of one call of Collect.
 type collector struct {
-	s   *scan.Store
-	out io.Writer
-	o   Options
+	store   *scan.Store
+	out     io.Writer
+	options Options
 	// head is the first line of the report; fillHead and run fill it. end is the last line, and
 	// counts the lines as they are written.
 	head plan.StoreReport
@@ -140,8 +140,8 @@ func (c *collector) run(ctx context.Context) error {
 	if err := c.fillHead(); err != nil {
 		return err
 	}
-	c.head.Answers = c.o.PlanID
-	if c.o.PlanID != "" {
+	c.head.Answers = c.options.PlanID
+	if c.options.PlanID != "" {
 		if err := c.writeLine(&c.head); err != nil {
 			return err
 		}
@@ -152,7 +152,7 @@ func (c *collector) run(ctx context.Context) error {
 	}
 	// The head is the first line, but it needs numbers from all raft logs. To hold no region in
 	// memory, Collect reads the regions twice.
-	m, err := c.s.Maxima()
+	m, err := c.store.Maxima()
 	if err != nil && !base.Unreadable(err) { // the report names damaged SSTs, logs and regions
 		return err
 	}
@@ -164,11 +164,11 @@ func (c *collector) run(ctx context.Context) error {
 	if err := c.writeLine(&c.head); err != nil {
 		return err
 	}
-	ph := progress.Begin(c.s.FS, "collecting the regions").Items(c.regions, "regions")
+	ph := progress.Begin(c.store.FS, "collecting the regions").Items(c.regions, "regions")
 	defer ph.End()
 	// The callback runs on several threads. The functions that it passes to then run one at a time,
 	// in the order of the regions. Only they may change shared state.
-	err = c.s.ForRegions(func(r scan.Region, then base.Then) error {
+	err = c.store.ForRegions(func(r scan.Region, then base.Then) error {
 		if err := step(ctx, ph); err != nil {
 			return err
 		}
@@ -189,8 +189,8 @@ func (c *collector) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if c.o.Regions != nil {
-		*c.o.Regions = c.end.Regions
+	if c.options.Regions != nil {
+		*c.options.Regions = c.end.Regions
 	}
 	if err := c.writeSchema(ctx); err != nil {
 		return err
@@ -207,7 +207,7 @@ func (c *collector) run(ctx context.Context) error {
 // split can create such a region again. The result maps the region id to the last log index. A log
 // counts only if it is readable, and begins with the first entry of a new region.
 func (c *collector) logsWithoutRecord() (map[uint64]uint64, error) {
-	ids, err := c.s.Raft.Regions()
+	ids, err := c.store.Raft.Regions()
 	if err != nil {
 		return nil, err
 	}
@@ -215,14 +215,14 @@ func (c *collector) logsWithoutRecord() (map[uint64]uint64, error) {
 	for _, id := range ids {
 		out[id] = 0
 	}
-	if err := c.s.EachRegion(func(r scan.Region) error {
+	if err := c.store.EachRegion(func(r scan.Region) error {
 		delete(out, r.ID)
 		return nil
 	}); err != nil {
 		return nil, err
 	}
 	for id := range out {
-		first, last, ok, err := c.s.Raft.Bounds(id)
+		first, last, ok, err := c.store.Raft.Bounds(id)
 		if err != nil && !base.Unreadable(err) {
 			return nil, err
 		}
@@ -237,7 +237,7 @@ func (c *collector) logsWithoutRecord() (map[uint64]uint64, error) {
 // fillHead fills the head, except for the numbers that need a pass over the regions. It also finds
 // the size, the gaps and the lost SSTs of each region.
 func (c *collector) fillHead() error {
-	s := c.s
+	s := c.store
 	fingerprint, err := Fingerprint(s)
 	if err != nil {
 		return err
@@ -248,17 +248,18 @@ func (c *collector) fillHead() error {
 		return err
 	}
 	c.head = plan.StoreReport{
-		Tool: c.o.Tool, ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID,
+		Tool: c.options.Tool, ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID,
 		APIVersion: s.Ident.APIVersion.String(), Engine: engineName(s.Layout),
 		RaftStore: raftStoreName(s.Layout), TiKV: s.Line().TiKV, RawData: raw != nil,
 		RawBeside: raw != nil && raw.Beside,
-		Salvaged:  s.DB.Salvaged && c.o.Harm == nil, Damaged: c.o.Harm != nil,
+		Salvaged:  s.DB.Salvaged && c.options.Harm == nil, Damaged: c.options.Harm != nil,
 		RegionsLost: !s.Layout.Tablets && s.RegionsLost(), Unrecorded: Unrecorded(s),
-		LostRecords: c.o.LostRecords, LogCut: s.LogCut(), Quick: c.o.Quick,
-		Fingerprint: fingerprint, SafePoint: c.o.SafePoint, ToTS: c.o.ToTS,
-		Consistent: c.o.Consistent,
-		Collected:  c.o.Now.Format(time.RFC3339), DataDir: cmp.Or(c.o.Name, s.Layout.Dir),
-		Host: c.o.Host, Recall: c.o.Recall, Disk: disk(s),
+		LostRecords: c.options.LostRecords, LogCut: s.LogCut(), Quick: c.options.Quick,
+		Fingerprint: fingerprint, SafePoint: c.options.SafePoint, ToTS: c.options.ToTS,
+		Consistent: c.options.Consistent,
+		Collected:  c.options.Now.Format(time.RFC3339),
+		DataDir:    cmp.Or(c.options.Name, s.Layout.Dir),
+		Host:       c.options.Host, Recall: c.options.Recall, Disk: disk(s),
 	}
 	if s.Layout.StaleConfig() {
 		c.head.MovedFrom = s.Layout.MovedFrom
@@ -284,7 +285,7 @@ func (c *collector) fillHead() error {
 	if err := c.loadMendGaps(repairs); err != nil {
 		return err
 	}
-	if c.o.Harm == nil {
+	if c.options.Harm == nil {
 		c.findUnreadableRegions()
 		if err := c.findLostSSTs(); err != nil {
 			return err
@@ -299,7 +300,7 @@ func (c *collector) fillHead() error {
 func (c *collector) findLostSSTs() error {
 	c.lost = map[uint64]error{}
 	for _, name := range dataFamilies {
-		heads, err := c.s.DB.CF(name).Heads()
+		heads, err := c.store.DB.CF(name).Heads()
 		if heads == nil { // otherwise err is about the SSTs in heads.Lost
 			return err
 		}
@@ -331,11 +332,11 @@ var dataFamilies = []string{scan.CFDefault, scan.CFLock, scan.CFWrite}
 
 // dataBytes estimates the size of the data of each region. If an SST touches several regions, each
 // of them gets an equal part of its size.
-func dataBytes(s *scan.Store, at scan.RegionFinder) map[uint64]uint64 {
+func dataBytes(s *scan.Store, finder scan.RegionFinder) map[uint64]uint64 {
 	out := map[uint64]uint64{}
 	for _, name := range dataFamilies {
 		for _, f := range s.DB.CF(name).Files() {
-			ids := at.Touching(f.Smallest, f.Largest)
+			ids := finder.Touching(f.Smallest, f.Largest)
 			for _, id := range ids {
 				out[id] += uint64(f.Size) / uint64(len(ids))
 			}

@@ -36,7 +36,7 @@ func (c *collector) addEarlierRepairs(repairs []*edit.Tx) error {
 		err := tx.Plan(&p)
 		if base.Unreadable(err) || tx.J.State == edit.Unreadable {
 			c.head.Problems = append(c.head.Problems, problem.Describe([]problem.Problem{
-				&problem.LostBackup{Dir: c.s.Layout.Dir, Repair: tx.J.PlanID}})...)
+				&problem.LostBackup{Dir: c.store.Layout.Dir, Repair: tx.J.PlanID}})...)
 		} else if err != nil {
 			return err
 		}

@@ -66,7 +66,7 @@ type Lines interface {
 }
 
 // ReadFile adds the lines of a report file, compressed or not, to in. Close in after the last file.
-func ReadFile(fs base.FS, path string, in Lines) error {
+func ReadFile(fs base.FS, path string, lines Lines) error {
 	f, err := fs.Open(path, vfs.SequentialReadsOption)
 	if err != nil {
 		return base.IO("open", path, err)
@@ -93,7 +93,7 @@ func ReadFile(fs base.FS, path string, in Lines) error {
 	sc.Split(reportLines())
 	for sc.Scan() {
 		lineNumber++
-		if err := in.Add(sc.Bytes()); err != nil {
+		if err := lines.Add(sc.Bytes()); err != nil {
 			return explain(err)
 		}
 	}
@@ -101,7 +101,7 @@ func ReadFile(fs base.FS, path string, in Lines) error {
 	if err := sc.Err(); err != nil {
 		return explain(err)
 	}
-	if err := in.Whole(); err != nil {
+	if err := lines.Whole(); err != nil {
 		return explain(err)
 	}
 	return nil

@@ -30,7 +30,7 @@ import (
 // loadMendGaps reads from the backups which replicas earlier runs of mend have kept with gaps, and
 // whether they have deleted replicas. After a mend the files look intact, so only the backups tell.
 func (c *collector) loadMendGaps(repairs []*edit.Tx) error {
-	mended, err := c.s.Mended(repairs)
+	mended, err := c.store.Mended(repairs)
 	c.gaps, c.gapKeys = mended.Gaps, map[uint64][]plan.Gap{}
 	c.mendGaps = maps.Clone(mended.Gaps)
 	// Kept has the details of the gaps. They hold only if the store is unchanged: its fingerprint
@@ -62,7 +62,7 @@ func (c *collector) addMendDetails(p *plan.PeerReport) {
 // findUnreadableRegions finds the regions that may have rows in a part of an SST that cannot be
 // read.
 func (c *collector) findUnreadableRegions() {
-	for _, g := range c.s.DB.Gaps() {
+	for _, g := range c.store.DB.Gaps() {
 		if !slices.Contains(dataFamilies, g.CF) {
 			continue
 		}
@@ -102,7 +102,7 @@ type Harm struct {
 // addHarm asks the healing how the damage has affected region r. It adds the answer to p, the
 // report of that replica, and to c.gaps and c.gapKeys.
 func (c *collector) addHarm(p *plan.PeerReport, r scan.Region) {
-	harm := c.o.Harm(r)
+	harm := c.options.Harm(r)
 	p.LockedAt = harm.LockedAt
 	if harm.Lacks != "" {
 		// The details describe only the new damage. If an earlier mend has left gaps, too, leave

@@ -29,10 +29,12 @@ type version struct {
 	mvcc.Write
 }
 
-// errUnread is the error of a row whose value is missing, or does not decode.
-var errUnread = errors.New("the row cannot be read")
+// errUnreadable is the error of a row whose value is missing, or does not decode.
+var errUnreadable = errors.New("the row cannot be read")
 
-func isUnreadableRow(err error) bool { return base.Unreadable(err) || errors.Is(err, errUnread) }
+func isUnreadableRow(err error) bool {
+	return base.Unreadable(err) || errors.Is(err, errUnreadable)
+}
 
 // at returns the value that the row has at a time; nil if it has none.
 func (r *keptRow) at(ts mvcc.TS) ([]byte, error) {
@@ -50,7 +52,7 @@ func (r *keptRow) value(v version) ([]byte, error) {
 	}
 	value, found, err := r.cursor.Value(v.StartTS)
 	if err == nil && !found {
-		err = errUnread
+		err = errUnreadable
 	}
 	return value, err
 }
@@ -73,7 +75,7 @@ func (c *collector) eachKeptRow(ctx context.Context, q plan.KeptRows,
 	}
 	err := c.withLogsApplied(q.Logs, func(incomplete []plan.Span) error {
 		partial = len(incomplete) > 0
-		evidence, err := c.s.Evidence()
+		evidence, err := c.store.Evidence()
 		if err != nil {
 			return err
 		}
@@ -83,7 +85,7 @@ func (c *collector) eachKeptRow(ctx context.Context, q plan.KeptRows,
 		judge := txn.NewJudge(mvcc.MaxTS, struct {
 			*scan.Evidence
 			*scan.Commits
-		}{evidence, scan.NewCommits(c.s, mvcc.MaxTS)})
+		}{evidence, scan.NewCommits(c.store, mvcc.MaxTS)})
 		eachRowOf := func(cursor *scan.Cursor) error {
 			for cursor.Next() {
 				row := &keptRow{cursor: cursor}
@@ -99,7 +101,7 @@ func (c *collector) eachKeptRow(ctx context.Context, q plan.KeptRows,
 		}
 		for _, span := range q.Spans {
 			lower, upper := scan.Bounds(span)
-			cursor := c.s.NewCursor(ctx, scan.Selection{Lower: lower, Upper: upper})
+			cursor := c.store.NewCursor(ctx, scan.Selection{Lower: lower, Upper: upper})
 			rowErr := eachRowOf(cursor)
 			closeErr := skipUnreadable(cursor.Close())
 			if err := cmp.Or(rowErr, closeErr); err != nil {
@@ -130,7 +132,7 @@ func commitOf(l mvcc.Lock, commits []plan.FoundCommit, judge *txn.Judge) (mvcc.T
 // read takes the current row of the cursor. commits and judge know which locks have committed.
 func (r *keptRow) read(commits []plan.FoundCommit, judge *txn.Judge) (err error) {
 	if r.user, err = mvcc.UserKey(r.cursor.Key); err != nil {
-		return errUnread
+		return errUnreadable
 	}
 	add := func(commit mvcc.TS, w mvcc.Write) {
 		if w.Type == mvcc.WritePut || w.Type == mvcc.WriteDelete {
@@ -150,7 +152,7 @@ func (r *keptRow) read(commits []plan.FoundCommit, judge *txn.Judge) (err error)
 	for _, record := range r.cursor.Versions {
 		w, err := mvcc.ParseWrite(record.Value)
 		if err != nil || !record.Stamped { // Stamped: the key ends with a timestamp
-			return errUnread
+			return errUnreadable
 		}
 		add(record.TS, w)
 	}

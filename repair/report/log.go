@@ -29,8 +29,8 @@ import (
 func (c *collector) summarizeLog(p *plan.PeerReport, r scan.Region, first uint64,
 	then base.Then) error {
 	g := grouper{c: c, r: r, p: p, then: then, next: p.Truncated.Index + 1}
-	from, onUnreadable := max(g.next, first), c.s.MetThen(then)
-	err := raftlog.Readable(c.s.Raft, r.ID, from, p.Last+1, onUnreadable,
+	from, onUnreadable := max(g.next, first), c.store.MetThen(then)
+	err := raftlog.Readable(c.store.Raft, r.ID, from, p.Last+1, onUnreadable,
 		func(e raftstate.Entry) error {
 			g.addMissing(e.Index)
 			if err := g.addEntry(e); err != nil {
@@ -124,7 +124,8 @@ func (g *grouper) addEntry(e raftstate.Entry) error {
 		one.Blocked = "it holds fields that this version does not know"
 	}
 	if one.Blocked == "" && one.Kind == plan.GroupWrite {
-		one.Blocked, one.StopsTiKV, err = replay.Blocked(g.c.s, g.r, cmd, e.Index <= g.p.Applied)
+		one.Blocked, one.StopsTiKV, err = replay.Blocked(g.c.store, g.r, cmd,
+			e.Index <= g.p.Applied)
 		if err != nil {
 			return err
 		}
@@ -196,10 +197,10 @@ type regionTxn struct {
 // locks needs few lines.
 func (c *collector) selectLock(region uint64, user []byte, l mvcc.Lock) bool {
 	switch {
-	case l.Pessimistic() || c.o.NoLocks:
+	case l.Pessimistic() || c.options.NoLocks:
 		return false
-	case c.o.ToTS != 0:
-		return l.StartTS <= c.o.ToTS
+	case c.options.ToTS != 0:
+		return l.StartTS <= c.options.ToTS
 	}
 	at := regionTxn{region, l.StartTS}
 	first := !c.reportedTxns[at]
@@ -220,8 +221,9 @@ func (c *collector) addUnappliedLock(region, index uint64, q raftstate.Request) 
 	}
 	for _, l := range locks {
 		if !shared && c.selectLock(region, user, l) {
-			c.unappliedLocks = append(c.unappliedLocks, reportLock(c.s.Ident.StoreID, region, index,
-				slices.Clone(user), l))
+			c.unappliedLocks = append(c.unappliedLocks,
+				reportLock(c.store.Ident.StoreID, region, index,
+					slices.Clone(user), l))
 		}
 	}
 }
@@ -229,7 +231,7 @@ func (c *collector) addUnappliedLock(region, index uint64, q raftstate.Request) 
 // writeLocks writes the lines of the locks: first those in the lock column family, then those in
 // unapplied entries.
 func (c *collector) writeLocks() error {
-	err := c.s.EachLock(func(l scan.LockAt) error {
+	err := c.store.EachLock(func(l scan.LockAt) error {
 		key := mvcc.LockKey(l.User)
 		region := c.finder.ID(key)
 		for _, one := range l.Locks {
@@ -248,7 +250,7 @@ func (c *collector) writeLocks() error {
 		}
 		return nil
 	})
-	if c.o.ToTS == 0 { // only a rewind needs all locks
+	if c.options.ToTS == 0 { // only a rewind needs all locks
 		err = base.IgnoreUnreadable(err)
 	}
 	if err != nil {

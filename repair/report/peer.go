@@ -21,7 +21,7 @@ import (
 // of the regions.
 func (c *collector) describePeer(ctx context.Context, r scan.Region,
 	then base.Then) (*plan.PeerReport, error) {
-	s := c.s
+	s := c.store
 	p := &plan.PeerReport{StoreID: s.Ident.StoreID, Bytes: c.bytes[r.ID],
 		PeerRecords: &plan.PeerRecords{RegionID: r.ID, State: r.State.State,
 			Region: &r.State.Region, MergeState: r.State.MergeState}}
@@ -56,7 +56,7 @@ func (c *collector) describePeer(ctx context.Context, r scan.Region,
 	// computed in three steps. First, the replica needs an apply state. Second, addHarm clears the
 	// flag if that state was lost and is only a guess. The last test follows after summarizeLog.
 	p.OnlyLog = r.Apply != nil
-	if c.o.Harm != nil { // the store has damaged files
+	if c.options.Harm != nil { // the store has damaged files
 		c.addHarm(p, r) // also records the gaps of the replica, for setUsable
 	}
 	if err := c.setUsable(ctx, p, r, raft); err != nil {
@@ -69,21 +69,21 @@ func (c *collector) describePeer(ctx context.Context, r scan.Region,
 	p.OnlyLog = p.OnlyLog && dataIntact && p.Stops() != ""
 	// With LogCut, damage in the raft store may have taken the last entries of any region. PastCut
 	// says that this region wrote its unapplied entries and its last entry after that damage.
-	p.PastCut = c.head.LogCut && c.s.LogAfterDamage(r.ID, min(p.Applied+1, p.Last))
+	p.PastCut = c.head.LogCut && c.store.LogAfterDamage(r.ID, min(p.Applied+1, p.Last))
 	return p, err
 }
 
 // raftState returns the raft state of a region; nil if there is none. If the raft state cannot be
 // read, it is nil, and err gives the reason. The region then lacks its log, but not its data.
 func (c *collector) raftState(region uint64) (st *raftstate.RaftLocalState, raw []byte, err error) {
-	raw, ok, err := c.s.Raft.RaftState(region)
+	raw, ok, err := c.store.Raft.RaftState(region)
 	if err != nil || !ok {
 		return nil, nil, err
 	}
 	parsed, err := raftstate.ParseRaftLocalState(raw)
 	if err != nil {
 		return nil, raw, &base.Error{Class: base.ErrCorrupt, Op: "read raft state",
-			Path: c.s.Layout.RaftDir, Region: region, Err: err}
+			Path: c.store.Layout.RaftDir, Region: region, Err: err}
 	}
 	return &parsed, raw, nil
 }
@@ -92,7 +92,7 @@ func (c *collector) raftState(region uint64) (st *raftstate.RaftLocalState, raw 
 func (c *collector) setIndexes(p *plan.PeerReport, r scan.Region,
 	raft *raftstate.RaftLocalState) error {
 	d := raftstate.Derive(raft, r.Apply)
-	terms := &raftlog.Terms{Store: c.s.Raft, Region: r.ID}
+	terms := &raftlog.Terms{Store: c.store.Raft, Region: r.ID}
 	p.Truncated, p.Applied, p.Last = d.Truncated, d.Applied, d.Last
 	p.Commit, p.CommitTerm, p.HardTerm = d.Commit, d.CommitTerm, d.Term
 	// If the term of the applied entry is unknown, TermOf gives 0. Then use an upper bound: the
@@ -120,7 +120,7 @@ func (c *collector) setIndexes(p *plan.PeerReport, r scan.Region,
 // a raft state that exists but cannot be read.
 func (c *collector) addStartRules(p *plan.PeerReport, r scan.Region, raft *raftstate.RaftLocalState,
 	badRaft error) error {
-	violations, err := c.s.StartCheck(r, raft)
+	violations, err := c.store.StartCheck(r, raft)
 	if err != nil && !base.Unreadable(err) {
 		return err
 	}
@@ -144,7 +144,7 @@ func (c *collector) addStartRules(p *plan.PeerReport, r scan.Region, raft *rafts
 // replica must hold data whose applied index is known. Its raft state and its log may be missing.
 func (c *collector) setUsable(ctx context.Context, p *plan.PeerReport, r scan.Region,
 	raft *raftstate.RaftLocalState) error {
-	own, here := r.State.Region.PeerOn(c.s.Ident.StoreID)
+	own, here := r.State.Region.PeerOn(c.store.Ident.StoreID)
 	switch {
 	case !here:
 		p.Reason = "its own store is not among its peers"
@@ -179,7 +179,7 @@ func (c *collector) describeSnapshot(ctx context.Context, p *plan.PeerReport, r 
 	key := raftstate.AppliedSnapshot(r.ID, r.Apply)
 	p.Snapshot = &plan.SnapshotReport{Index: key.Index, Term: key.Term,
 		Reason: "all its files are missing"}
-	all, err := pending.Snapshots(c.s)
+	all, err := pending.Snapshots(c.store)
 	if err != nil {
 		return err
 	}

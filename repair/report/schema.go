@@ -17,8 +17,8 @@ const tablesPerLine = 2000
 
 // writeSchema writes the names of all tables that this store knows.
 func (c *collector) writeSchema(ctx context.Context) error {
-	out := plan.SchemaReport{StoreID: c.s.Ident.StoreID}
-	partial, err := EachTable(ctx, c.s, c.finder, func(t plan.TableName) error {
+	out := plan.SchemaReport{StoreID: c.store.Ident.StoreID}
+	partial, err := EachTable(ctx, c.store, c.finder, func(t plan.TableName) error {
 		out.Tables = append(out.Tables, t)
 		if len(out.Tables) < tablesPerLine {
 			return nil

@@ -34,14 +34,14 @@ type regionKey struct {
 // readUnapplied reads the unapplied entries of all regions, once for all questions.
 func (c *collector) readUnapplied() (*unappliedFacts, error) {
 	u := &unappliedFacts{asked: map[string][]plan.KeyQuery{}, facts: map[regionKey][]plan.KeyFact{}}
-	for _, q := range c.o.Questions {
+	for _, q := range c.options.Questions {
 		if plan.AskKey.Is(q) {
 			at, _ := plan.AskKey.Argument(q) // writeAnswers refuses a bad one
 			key := string(mvcc.EncodeBytes(nil, at.Key))
 			u.asked[key] = append(u.asked[key], at)
 		}
 	}
-	for _, r := range c.s.Regions {
+	for _, r := range c.store.Regions {
 		if !r.Live() {
 			continue
 		}
@@ -53,9 +53,9 @@ func (c *collector) readUnapplied() (*unappliedFacts, error) {
 		if d.Last <= d.Applied {
 			continue
 		}
-		// Skip the entries that cannot be read; c.s.Met notes them as damage of the store. Also
+		// Skip the entries that cannot be read; c.store.Met notes them as damage of the store. Also
 		// skip those that do not decode: the report of the replica lists them as opaque.
-		err = raftlog.Readable(c.s.Raft, r.ID, d.Applied+1, raftlog.After(d.Last), c.s.Met,
+		err = raftlog.Readable(c.store.Raft, r.ID, d.Applied+1, raftlog.After(d.Last), c.store.Met,
 			func(e raftstate.Entry) error {
 				if cmd, err := raftstate.Decode(e); err == nil {
 					c.addUnapplied(u, r.ID, e.Index, cmd.Requests)
@@ -113,7 +113,7 @@ func (c *collector) factOf(req raftstate.Request, enc []byte, region, index uint
 		}
 		for _, l := range locks {
 			if l.StartTS == q.StartTS {
-				r := reportLock(c.s.Ident.StoreID, region, index, q.Key, l)
+				r := reportLock(c.store.Ident.StoreID, region, index, q.Key, l)
 				f.Lock = &r
 				return f, true
 			}

@@ -43,8 +43,8 @@ const (
 // The physical pass writes all other SSTs, and those that have failed here. So aheadWriter reports
 // no errors.
 type aheadWriter struct {
-	p  *physical // does the writing; it creates its files through this aheadWriter
-	fs base.FS
+	writer *draftWriter // does the writing; it creates its files through this aheadWriter
+	fs     base.FS
 	// followed are the SSTs of the lowest levels that the shards write, by number. newAhead sets
 	// them, and starts ending and upper.
 	followed map[uint64]rocks.LevelFile
@@ -66,7 +66,7 @@ type aheadWriter struct {
 // if no SST can be written ahead.
 func (w *Rewriter) newAhead(ctx context.Context) *aheadWriter {
 	s := w.store
-	if !w.o.Ahead || w.spill.Dir == "" || w.o.Damaged != nil {
+	if !w.options.Ahead || w.spill.Dir == "" || w.options.Damaged != nil {
 		return nil
 	}
 	for _, name := range []string{crypt.FileDict, crypt.KeyDict} {
@@ -79,10 +79,11 @@ func (w *Rewriter) newAhead(ctx context.Context) *aheadWriter {
 	if err != nil {
 		return nil
 	}
-	a := &aheadWriter{p: &physical{w: w, ctx: ctx, d: newDraft()}, fs: base.Intact(s.FS),
+	a := &aheadWriter{writer: &draftWriter{rewriter: w, ctx: ctx, draft: newDraft()},
+		fs:       base.Intact(s.FS),
 		followed: map[uint64]rocks.LevelFile{}, open: map[*replacement]bool{},
 		done: map[uint64]*manifest.FileMeta{}}
-	a.p.sink = a
+	a.writer.sink = a
 	a.ending, _ = base.NewGroup(ctx)
 	a.ending.SetLimit(w.writers())
 	// Choose the SSTs whose properties show a version above T. The shards write those of the lowest
@@ -93,18 +94,18 @@ func (w *Rewriter) newAhead(ctx context.Context) *aheadWriter {
 	for _, f := range files {
 		lowestLevel := files[len(files)-1].Level
 		switch b := bounds.Of(f.Number); {
-		case !b.Trust || b.Max <= w.o.T: // Min and Max are timestamps from the properties
+		case !b.Trust || b.Max <= w.options.T: // Min and Max are timestamps from the properties
 			continue
 		case f.Level > max(0, lowestLevel-aheadLevels):
 			a.followed[f.Number] = f
-		case b.Min > w.o.T: // the physical pass drops this SST without reading it
+		case b.Min > w.options.T: // the physical pass drops this SST without reading it
 			continue
 		default:
 			upper = append(upper, f)
 		}
 		size += f.Size
 	}
-	a.p.numbers, _, err = w.assignFileNumbers()
+	a.writer.numbers, _, err = w.assignFileNumbers()
 	if err != nil || size == 0 {
 		return nil
 	}
@@ -135,20 +136,20 @@ func (w *Rewriter) newAhead(ctx context.Context) *aheadWriter {
 
 // write reads an SST and writes its new form.
 func (a *aheadWriter) write(ctx context.Context, f rocks.LevelFile) (*manifest.FileMeta, error) {
-	w := a.p.w
+	w := a.writer.rewriter
 	r, done, err := w.store.DB.CF(scan.CFWrite).Table(f.FileMeta)
 	if err != nil {
 		return nil, err
 	}
 	defer done()
 	w.expect(dataSize(r))
-	return a.p.writeFiltered(ctx, scan.CFWrite, f, a.p.numbers[f.Number], r,
+	return a.writer.writeFiltered(ctx, scan.CFWrite, f, a.writer.numbers[f.Number], r,
 		eachRecord(w.rule(scan.CFWrite)))
 }
 
 // follow returns the hook by which the shard from lower to upper passes on the batches that it
 // reads. The hook writes the followed SSTs that begin in the shard. A nil batch ends an SST.
-func (a *aheadWriter) follow(shard *pass, lower, upper []byte) rocks.Follow {
+func (a *aheadWriter) follow(shard *shardReader, lower, upper []byte) rocks.Follow {
 	if a == nil {
 		return nil
 	}
@@ -157,25 +158,25 @@ func (a *aheadWriter) follow(shard *pass, lower, upper []byte) rocks.Follow {
 		if !followed || a.failed.Load() || bytes.Compare(f.Smallest.User, lower) < 0 {
 			return nil
 		}
-		out, err := a.p.replace(scan.CFWrite, old, a.p.numbers[f.Number], r)
+		out, err := a.writer.replace(scan.CFWrite, old, a.writer.numbers[f.Number], r)
 		if err != nil {
 			return nil
 		}
 		a.begin(out)
 		recordsLeft := r.Props().NumEntries - r.Props().NumRangeDels
-		rule := eachRecord(a.p.w.rule(scan.CFWrite))
+		rule := eachRecord(a.writer.rewriter.rule(scan.CFWrite))
 		return func(batch *sst.Batches) {
 			if out == nil { // the SST has ended
 				return
 			}
 			if batch != nil {
 				recordsLeft -= uint64(batch.Len())
-				decide := a.p.w.dropAbove
+				decide := a.writer.rewriter.dropAbove
 				// dropAbove is the fast filter: it reads only keys. A kept record with a gc_fence
 				// above T needs a new value, and so the full rule. Use that if the shard has met
 				// such a record in this SST. Also use it if the batch reaches beyond the shard,
 				// which has not checked those records.
-				if shard.e.gcFenced[f.Number] ||
+				if shard.effect.gcFenced[f.Number] ||
 					bytes.Compare(batch.User(batch.Len()-1), upper) >= 0 {
 					decide = rule
 				}
@@ -223,7 +224,7 @@ func (a *aheadWriter) recordOutcome(old uint64, newSST *manifest.FileMeta, ok bo
 		return
 	}
 	a.failed.Store(true)
-	a.remove(manifest.TableName(a.p.numbers[old]))
+	a.remove(manifest.TableName(a.writer.numbers[old]))
 }
 
 // remove deletes a file that nobody needs any more: the disk may be full. If it cannot, the file is
@@ -255,19 +256,19 @@ func (a *aheadWriter) has(old uint64) bool {
 		return false
 	}
 	_, ok := a.done[old]
-	return ok && a.p.w.changed[old] > 0
+	return ok && a.writer.rewriter.changed[old] > 0
 }
 
 // takeWrittenAhead moves an SST that was written ahead to its place. It returns false if there is
 // no such SST, or if the file cannot be moved. Then the SST must be written again.
-func (p *physical) takeWrittenAhead(f rocks.LevelFile) (bool, error) {
-	a := p.w.ahead
+func (p *draftWriter) takeWrittenAhead(f rocks.LevelFile) (bool, error) {
+	a := p.rewriter.ahead
 	if !a.has(f.Number) {
 		return false, nil
 	}
 	newSST := a.done[f.Number]
 	if newSST != nil {
-		final := a.p.d.Outputs[newSST.Number]
+		final := a.writer.draft.Outputs[newSST.Number]
 		// The physical pass assigns the file numbers again. A copy with another number is of no
 		// use.
 		if newSST.Number != p.numbers[f.Number] {
@@ -278,19 +279,19 @@ func (p *physical) takeWrittenAhead(f rocks.LevelFile) (bool, error) {
 			a.remove(final)
 			return false, nil
 		}
-		if err := p.addToSink(newSST.Number, final, p.w.store.DB.TablePath(f.Number),
+		if err := p.addToSink(newSST.Number, final, p.rewriter.store.DB.TablePath(f.Number),
 			newSST.Size); err != nil {
 			return false, err
 		}
 	}
 	p.mu.Lock()
-	p.d.BytesRead += int64(f.Size)
+	p.draft.BytesRead += int64(f.Size)
 	if newSST != nil {
-		p.d.checked[newSST.Number] = true
+		p.draft.checked[newSST.Number] = true
 	}
 	p.mu.Unlock()
 	p.recordReplacement(scan.CFWrite, f, newSST)
-	p.w.reportBytes(int64(f.Size))
+	p.rewriter.reportBytes(int64(f.Size))
 	return true, nil
 }
 
@@ -301,7 +302,7 @@ func (a *aheadWriter) Create(final string) (vfs.File, error) {
 
 // Staged returns the path in the spill directory.
 func (a *aheadWriter) Staged(final string) string {
-	return a.fs.PathJoin(a.p.w.spill.Dir, a.fs.PathBase(final))
+	return a.fs.PathJoin(a.writer.rewriter.spill.Dir, a.fs.PathBase(final))
 }
 
 // Add does nothing: takeWrittenAhead gives the file its owner and mode.

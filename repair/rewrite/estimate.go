@@ -27,7 +27,7 @@ type Estimate struct {
 // Read.
 func (w *Rewriter) Estimate(ctx context.Context, e *Effect) (*Estimate, error) {
 	out := &Estimate{}
-	ph := &physical{w: w}
+	ph := &draftWriter{rewriter: w}
 	for _, name := range w.store.DB.Names() {
 		cf := w.store.DB.CF(name)
 		out.LogBytes += cf.Log().Bytes()

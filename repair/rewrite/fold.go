@@ -19,9 +19,9 @@ import (
 // to replay. Write does that for each column family, and adds the new records of the repair. A rule
 // (ruleFunc) drops the records that the rewind deletes.
 //
-// The type physical is the pass that writes SSTs. fold only assigns file and sequence numbers, and
-// queues one job for each SST. The jobs later run in parallel, and add their SSTs to p.d, the draft
-// of the MANIFEST edit.
+// fold only assigns file and sequence numbers, and
+// queues one job for each SST. The jobs later run in parallel, and add their SSTs to p.draft, the
+// draft of the MANIFEST edit.
 
 const (
 	// fewBytes is the size up to which new records go into the SST of the WAL.
@@ -45,7 +45,7 @@ func (w *Rewriter) filterKeys() int {
 // fold adds the jobs that write the records of the WAL and the new records into L0 SSTs.
 // The new records of rows and locks come from e, as spools: sorted buffers that can spill to disk.
 // raft has the new records of the raft column family, or is nil.
-func (p *physical) fold(cf *rocks.CF, e *Effect, raft *rocks.Run) error {
+func (p *draftWriter) fold(cf *rocks.CF, e *Effect, raft *rocks.Run) error {
 	run := &rocks.Run{}
 	if cf.Meta.Name == scan.CFRaft && raft != nil {
 		run.Append(raft)
@@ -55,10 +55,10 @@ func (p *physical) fold(cf *rocks.CF, e *Effect, raft *rocks.Run) error {
 	rows, locks := e.newRecords(cf.Meta.Name)
 	for _, s := range []rocks.Spools{rows, locks} {
 		n, size := s.Size()
-		memory := p.w.spill.Limit // for new records; 0: no limit
+		memory := p.rewriter.spill.Limit // for new records; 0: no limit
 		exceedsMemory := memory > 0 && size > memory/4
 		if size > fewBytes || exceedsMemory {
-			recordsPerSST := min(max(n/targetSSTs, minSSTRecords), p.w.filterKeys())
+			recordsPerSST := min(max(n/targetSSTs, minSSTRecords), p.rewriter.filterKeys())
 			large = append(large, s.Split(recordsPerSST)...)
 			continue
 		}
@@ -81,7 +81,7 @@ func (p *physical) fold(cf *rocks.CF, e *Effect, raft *rocks.Run) error {
 
 // foldLog adds a job for each part of the WAL that fits into memory: each becomes an SST, as after
 // a flush. The last one also gets the records of run.
-func (p *physical) foldLog(cf *rocks.CF, run *rocks.Run) {
+func (p *draftWriter) foldLog(cf *rocks.CF, run *rocks.Run) {
 	if cf.Log().Empty() && run.Empty() {
 		return
 	}
@@ -92,10 +92,10 @@ func (p *physical) foldLog(cf *rocks.CF, run *rocks.Run) {
 		if i == len(chunks)-1 {
 			added = run
 		}
-		p.w.expect(c.Bytes() + added.Bytes())
+		p.rewriter.expect(c.Bytes() + added.Bytes())
 		p.jobs = append(p.jobs, func(ctx context.Context) error {
-			defer p.w.reportBytes(c.Bytes() + added.Bytes())
-			noRewind := p.w.o.T == mvcc.MaxTS
+			defer p.rewriter.reportBytes(c.Bytes() + added.Bytes())
+			noRewind := p.rewriter.options.T == mvcc.MaxTS
 			// A chunk can also stand for an SST that a raft log entry ingests. Without a rewind,
 			// take that file unchanged. The exception is a Used file: an interrupted ingest has
 			// written a sequence number into it.
@@ -109,11 +109,12 @@ func (p *physical) foldLog(cf *rocks.CF, run *rocks.Run) {
 
 // foldChunk writes one part of the WAL, without the records that the rewind deletes, into an L0
 // SST. The SST also gets the records of added.
-func (p *physical) foldChunk(ctx context.Context, cf *rocks.CF, c *rocks.LogChunk, added *rocks.Run,
+func (p *draftWriter) foldChunk(ctx context.Context, cf *rocks.CF, c *rocks.LogChunk,
+	added *rocks.Run,
 	number uint64) error {
-	rule := p.w.rule(cf.Meta.Name)
+	rule := p.rewriter.rule(cf.Meta.Name)
 	// Rebuilt means that the MANIFEST was unusable, and was reconstructed from the SSTs.
-	if p.w.store.DB.Rebuilt != nil {
+	if p.rewriter.store.DB.Rebuilt != nil {
 		v, err := cf.NewStreamOfLogs()
 		if err != nil {
 			return err
@@ -125,26 +126,27 @@ func (p *physical) foldChunk(ctx context.Context, cf *rocks.CF, c *rocks.LogChun
 	// an older one.
 	it := rocks.Newest(rocks.Merge(added.Iter(), &ruleIter{Iter: c.Iter(), rule: rule}))
 	defer it.Close()
-	return p.writeLevel0(ctx, p.w.foldOptions(cf, number), c.RangeDels(), func(add addFunc) error {
-		for ok := it.First(); ok; ok = it.Next() {
-			if err := add(it.Key(), it.Value()); err != nil {
-				return err
+	return p.writeLevel0(ctx, p.rewriter.foldOptions(cf, number), c.RangeDels(),
+		func(add addFunc) error {
+			for ok := it.First(); ok; ok = it.Next() {
+				if err := add(it.Key(), it.Value()); err != nil {
+					return err
+				}
 			}
-		}
-		return it.Err()
-	})
+			return it.Err()
+		})
 }
 
 // foldSpools adds a job that writes an SST of new records. They share one sequence number, because
 // each key has only one.
-func (p *physical) foldSpools(cf *rocks.CF, s rocks.Spools) {
+func (p *draftWriter) foldSpools(cf *rocks.CF, s rocks.Spools) {
 	number, seq := p.number, p.seq
 	p.number, p.seq = number+1, seq+1
 	p.jobs = append(p.jobs, func(ctx context.Context) error {
-		o := p.w.foldOptions(cf, number)
+		o := p.rewriter.foldOptions(cf, number)
 		// Wait for memory for the Bloom filter. If the filter can never fit, leave it out. TiKV
 		// then only reads more, until it compacts the SST.
-		if n, _ := s.Size(); n > p.w.filterKeys() {
+		if n, _ := s.Size(); n > p.rewriter.filterKeys() {
 			o.Filter = false
 		} else {
 			if err := p.filters.Acquire(ctx, int64(n)); err != nil {
@@ -180,29 +182,29 @@ func newestOnly(v *rocks.Stream, next ruleFunc) ruleFunc {
 }
 
 // ingest adds an SST that an ingest command of a raft log names. The SST does not change.
-func (p *physical) ingest(cf string, c *rocks.LogChunk, number uint64) error {
+func (p *draftWriter) ingest(cf string, c *rocks.LogChunk, number uint64) error {
 	level, err := c.Level()
 	if err != nil {
 		return err
 	}
-	db, in := p.w.store.DB, c.Ingested()
-	final := p.w.store.FS.PathJoin(db.Dir, manifest.TableName(number))
-	meta, now := in.Meta, uint64(p.w.o.Now.Unix())
+	db, in := p.rewriter.store.DB, c.Ingested()
+	final := p.rewriter.store.FS.PathJoin(db.Dir, manifest.TableName(number))
+	meta, now := in.Meta, uint64(p.rewriter.options.Now.Unix())
 	meta.Number, meta.OldestAncesterTime, meta.FileCreationTime = number, now, now
 	meta.ChecksumFunc = manifest.ChecksumFuncNone
-	like, err := base.Like(p.w.store.FS, db.State.Path)
+	like, err := base.Like(p.rewriter.store.FS, db.State.Path)
 	if err != nil {
 		return err
 	}
 	p.mu.Lock()
 	copied, err := p.sink.Link(in.Path, final, like)
-	p.d.Outputs[number] = final
-	p.d.Change.Add = append(p.d.Change.Add, rocks.Added{CF: cf, Level: level, Meta: &meta})
+	p.draft.Outputs[number] = final
+	p.draft.Change.Add = append(p.draft.Change.Add, rocks.Added{CF: cf, Level: level, Meta: &meta})
 	// A hard link needs no verification, because rocks.External has read the file. If Link had to
 	// copy the file, readBack verifies the copy.
-	p.d.checked[number] = !copied
+	p.draft.checked[number] = !copied
 	if copied {
-		p.d.BytesWritten += int64(meta.Size)
+		p.draft.BytesWritten += int64(meta.Size)
 	}
 	p.mu.Unlock()
 	if err != nil || !copied {
@@ -214,7 +216,7 @@ func (p *physical) ingest(cf string, c *rocks.LogChunk, number uint64) error {
 type addFunc = func(ikey.Key, []byte) error
 
 // writeLevel0 writes one L0 SST with the records that fill adds, unless it would be empty.
-func (p *physical) writeLevel0(ctx context.Context, o sst.WriterOptions, dels []ikey.RangeDel,
+func (p *draftWriter) writeLevel0(ctx context.Context, o sst.WriterOptions, dels []ikey.RangeDel,
 	fill func(addFunc) error) error {
 	out, records := p.newSST(o), 0
 	defer out.abandon()
@@ -235,9 +237,10 @@ func (p *physical) writeLevel0(ctx context.Context, o sst.WriterOptions, dels []
 	if err != nil || meta == nil {
 		return err
 	}
-	newSST := rocks.MetaOf(o.FileNumber, *meta, nil, p.w.o.Now)
+	newSST := rocks.MetaOf(o.FileNumber, *meta, nil, p.rewriter.options.Now)
 	p.mu.Lock()
-	p.d.Change.Add = append(p.d.Change.Add, rocks.Added{CF: o.CFName, Level: 0, Meta: newSST})
+	p.draft.Change.Add = append(p.draft.Change.Add,
+		rocks.Added{CF: o.CFName, Level: 0, Meta: newSST})
 	p.mu.Unlock()
 	return p.readBack(o.CFName, rocks.LevelFile{FileMeta: newSST})
 }
@@ -293,7 +296,7 @@ func (r *ruleIter) Err() error {
 func (w *Rewriter) foldOptions(cf *rocks.CF, number uint64) sst.WriterOptions {
 	o, names := w.likeNewest(cf)
 	o.CFID, o.CFName = cf.Meta.ID, cf.Meta.Name // ingested SSTs can have others
-	now := uint64(w.o.Now.Unix())
+	now := uint64(w.options.Now.Unix())
 	o.FileNumber, o.CreationTime, o.OldestKeyTime, o.FileCreationTime = number, now, now, now
 	o.Collectors = w.collectors(cf.Meta.Name, names, nil)
 	return o
@@ -304,7 +307,7 @@ func (w *Rewriter) foldOptions(cf *rocks.CF, number uint64) sst.WriterOptions {
 func (w *Rewriter) likeNewest(cf *rocks.CF) (sst.WriterOptions, []string) {
 	var newest *manifest.FileMeta
 	for _, f := range cf.Files() {
-		if !w.o.Damaged[f.Number] && (newest == nil || f.Number > newest.Number) {
+		if !w.options.Damaged[f.Number] && (newest == nil || f.Number > newest.Number) {
 			newest = f.FileMeta
 		}
 	}
@@ -359,7 +362,7 @@ func (w *Rewriter) collectors(cf string, names []string,
 			config = have
 		}
 	}
-	withStaleTS := w.staleTS
+	withStaleTS := w.withStaleTSProps
 	if oldProps != nil {
 		_, withStaleTS = oldProps["tikv.newest_stale_version_ts"]
 	}
@@ -374,7 +377,8 @@ func (w *Rewriter) collectors(cf string, names []string,
 				KeysDistance: config.PropKeysIndexDistance}))
 		case mvcc.RawMVCCCollectorName:
 			out = append(out, mvcc.NewRawMVCCCollector(mvcc.RawMVCCOptions{
-				MVCCOptions: mvcc.MVCCOptions{StaleTS: withStaleTS}, Now: uint64(w.o.Now.Unix())}))
+				MVCCOptions: mvcc.MVCCOptions{StaleTS: withStaleTS},
+				Now:         uint64(w.options.Now.Unix())}))
 		case mvcc.TTLCollectorName:
 			out = append(out, mvcc.NewTTLCollector())
 		case sst.NewBlobCollector().Name():

@@ -34,7 +34,7 @@ func (w *Rewriter) newLockEdit() *LockEdit {
 	s := w.store
 	e := &LockEdit{lineIndex: map[LockLine]int{}, spools: map[string]*rocks.Spool{},
 		spill:  s.Spill(),
-		counts: tallies{spans: w.o.Served}}
+		counts: tallies{spans: w.options.Served}}
 	for _, cf := range []string{scan.CFLock, scan.CFWrite, scan.CFDefault} {
 		e.spools[cf] = rocks.NewSpool(s.FS, e.spill, "locks-"+cf)
 	}
@@ -55,8 +55,8 @@ func (w *Rewriter) DecideLocks(e *Effect) ([]problem.Problem, error) {
 	defer e.Locks.counts.addTo(e)
 	endOfData := []byte{mvcc.DataPrefix + 1}
 	values := newValueChecker(w.store, endOfData, &e.Unreadable)
-	ps, err := w.store.DecideLocks(w.o.T, func(d txn.LockDecision) error {
-		if d.Act == txn.Commit && d.Record().NeedsDefault() && w.o.Values {
+	ps, err := w.store.DecideLocks(w.options.T, func(d txn.LockDecision) error {
+		if d.Act == txn.Commit && d.Record().NeedsDefault() && w.options.Values {
 			if err := values.check(mvcc.LockKey(d.UserKey), d.Lock.StartTS); err != nil {
 				return err
 			}
@@ -71,7 +71,7 @@ func (w *Rewriter) DecideLocks(e *Effect) ([]problem.Problem, error) {
 func (w *Rewriter) DecideLocksBy(e *Effect, verdicts []txn.TxnVerdict) ([]problem.Problem, error) {
 	e.Locks = w.newLockEdit()
 	defer e.Locks.counts.addTo(e)
-	return w.store.DecideLocksBy(w.o.T, verdicts, e.Locks.add)
+	return w.store.DecideLocksBy(w.options.T, verdicts, e.Locks.add)
 }
 
 // add turns the decision about one lock into new records. Decisions must come in key order. It

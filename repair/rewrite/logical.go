@@ -22,7 +22,7 @@ func (w *Rewriter) Read(ctx context.Context) (*Effect, error) {
 	if err != nil {
 		return nil, err
 	}
-	return e, w.rawPass(ctx, e)
+	return e, w.countRawKV(ctx, e)
 }
 
 // logicalPass computes the effect on the write column family. It skips the settled SSTs, which are
@@ -42,7 +42,7 @@ func (w *Rewriter) logicalPass(ctx context.Context) (_ *Effect, err error) {
 			w.expect(int64(f.Size))
 		}
 	}
-	if w.o.Values && len(w.settled) == 0 {
+	if w.options.Values && len(w.settled) == 0 {
 		for _, f := range w.store.DB.CF(scan.CFDefault).Files() {
 			w.expect(int64(f.Size))
 		}
@@ -51,11 +51,11 @@ func (w *Rewriter) logicalPass(ctx context.Context) (_ *Effect, err error) {
 	w.ahead = w.newAhead(ctx)
 	defer func() { w.ahead.wait(err != nil) }()
 	g, ctx := base.NewGroup(ctx)
-	g.SetLimit(w.passes())
+	g.SetLimit(w.parallelShards())
 	for i, sh := range shards {
 		g.Go(func() error {
-			p := w.newPass(ctx, i)
-			parts[i] = p.e
+			p := w.newShardReader(ctx, i)
+			parts[i] = p.effect
 			if err := p.run(sh.Lower, sh.Upper); err != nil {
 				return err
 			}
@@ -82,42 +82,44 @@ func (w *Rewriter) logicalPass(ctx context.Context) (_ *Effect, err error) {
 	return total, nil
 }
 
-// pass is the logical pass over one shard, a range of keys. It collects its result in e.
-type pass struct {
-	w   *Rewriter
-	e   *Effect
-	ctx context.Context
-	// in yields the write records of the shard, hidden ones included. run opens it.
-	in *rocks.Pass
+// shardReader is the logical pass over one shard, a range of keys. It collects its result in e.
+type shardReader struct {
+	rewriter *Rewriter
+	effect   *Effect
+	ctx      context.Context
+	// records yields the write records of the shard, hidden ones included. run opens it.
+	records *rocks.Pass
 
-	counts tallies
+	tallies tallies
 	// writes collects write records without their gc_fence, and defaults the deletions of values.
 	writes, defaults *rocks.Spool
 
 	row    []byte         // prefix of the current row
 	rewind mvcc.RowRewind // what a reader finds in the current row, Before and After
 	values *valueChecker  // nil without Options.Values
-	// table counts the loss in the SQL table of the current row, and tally has the row's other
+	// rowTable counts the loss in the SQL table of the current row, and tally has the row's other
 	// counts. beginRow clears table. countRemoved sets both at the first deleted version.
-	table       *TableLoss
-	names       tableNames
-	removedData bool // the rewind deletes a Put or a Delete of the current row
-	tally       *counter
-	changed     bool   // the rewind deletes or changes a record of the current row
-	last        []byte // user key of the record in the last call of isVisible
-	n           int    // records since the last call of reportBytes
-	rows        int    // rows handled so far
-	read        int64  // bytes that were reported to the progress display
+	rowTable          *TableLoss
+	names             tableNames
+	removedData       bool // the rewind deletes a Put or a Delete of the current row
+	rowCounter        *counter
+	rowChanged        bool   // the rewind deletes or changes a record of the current row
+	lastKey           []byte // user key of the record in the last call of isVisible
+	unreportedRecords int    // records since the last call of reportBytes
+	rows              int    // rows handled so far
+	reportedBytes     int64  // bytes that were reported to the progress display
 
 	// defaultKey is the buffer in which countRemoved builds the key of a value.
 	defaultKey []byte
 }
 
-func (w *Rewriter) newPass(ctx context.Context, shard int) *pass {
-	p := &pass{w: w, e: NewEffect(), ctx: ctx, counts: tallies{spans: w.o.Served},
+func (w *Rewriter) newShardReader(ctx context.Context, shard int) *shardReader {
+	p := &shardReader{rewriter: w, effect: NewEffect(), ctx: ctx,
+		tallies:  tallies{spans: w.options.Served},
 		writes:   rocks.NewSpool(w.store.FS, w.spill, fmt.Sprintf("write-%06d", shard)),
 		defaults: rocks.NewSpool(w.store.FS, w.spill, fmt.Sprintf("default-%06d", shard))}
-	p.e.writeRecords, p.e.defaultRecords = rocks.Spools{p.writes}, rocks.Spools{p.defaults}
+	p.effect.writeRecords, p.effect.defaultRecords = rocks.Spools{p.writes},
+		rocks.Spools{p.defaults}
 	return p
 }
 
@@ -125,27 +127,27 @@ func (w *Rewriter) newPass(ctx context.Context, shard int) *pass {
 const rowsBetweenChecks = 256
 
 // run handles all rows from lower to upper, and leaves the result in p.e.
-func (p *pass) run(lower, upper []byte) (err error) {
-	cf := p.w.store.DB.CF(scan.CFWrite)
-	if p.in, err = cf.NewPassWithout(p.w.settled, lower, upper,
-		p.w.ahead.follow(p, lower, upper)); err != nil {
+func (p *shardReader) run(lower, upper []byte) (err error) {
+	cf := p.rewriter.store.DB.CF(scan.CFWrite)
+	if p.records, err = cf.NewPassWithout(p.rewriter.settled, lower, upper,
+		p.rewriter.ahead.follow(p, lower, upper)); err != nil {
 		return err
 	}
-	if p.w.o.Values {
-		p.values = newValueChecker(p.w.store, upper, &p.e.Unreadable)
+	if p.rewriter.options.Values {
+		p.values = newValueChecker(p.rewriter.store, upper, &p.effect.Unreadable)
 	}
 	defer func() {
 		p.reportBytes()
 		if err == nil {
 			// An SST that w.ahead is writing again may reach beyond upper. Give it the rest.
-			p.in.FollowRest()
+			p.records.FollowRest()
 		}
-		err = cmp.Or(err, p.in.Close(), p.values.close())
-		p.counts.addTo(p.e)
-		p.e.bytesRead = p.read
-		p.e.changed, p.e.logChanged = p.in.Touched(), p.in.LogTouched()
+		err = cmp.Or(err, p.records.Close(), p.values.close())
+		p.tallies.addTo(p.effect)
+		p.effect.bytesRead = p.reportedBytes
+		p.effect.changed, p.effect.logChanged = p.records.Touched(), p.records.LogTouched()
 	}()
-	for checkedAt := 0; p.in.Valid(); {
+	for checkedAt := 0; p.records.Valid(); {
 		if err := p.handlePlainRows(checkedAt + rowsBetweenChecks); err != nil {
 			return err
 		}
@@ -163,18 +165,18 @@ func (p *pass) run(lower, upper []byte) (err error) {
 			}
 		}
 	}
-	return p.in.Err()
+	return p.records.Err()
 }
 
 // limitMemory writes new records to disk if they need too much memory. Running shards share one
 // half of the memory, finished shards the other. It must be called between two rows.
-func (p *pass) limitMemory(ended bool) error {
-	w := p.w
+func (p *shardReader) limitMemory(ended bool) error {
+	w := p.rewriter
 	if w.spill.Dir == "" { // there is no directory for temporary files
 		return nil
 	}
 	used := p.writes.Used() + p.defaults.Used()
-	full := used > w.spill.Limit/int64(2*w.passes())
+	full := used > w.spill.Limit/int64(2*w.parallelShards())
 	if ended {
 		full = w.finishedBytes.Add(used) > w.spill.Limit/2
 	}
@@ -191,19 +193,19 @@ func (p *pass) limitMemory(ended bool) error {
 }
 
 // beginRow resets the state for the row with a key prefix.
-func (p *pass) beginRow(prefix []byte) {
+func (p *shardReader) beginRow(prefix []byte) {
 	p.row = append(p.row[:0], prefix...)
-	p.removedData, p.changed, p.table = false, false, nil
-	p.rewind = mvcc.NewRowRewind(p.w.o.T)
+	p.removedData, p.rowChanged, p.rowTable = false, false, nil
+	p.rewind = mvcc.NewRowRewind(p.rewriter.options.T)
 }
 
-// count counts one row. now is the result of a read today, and then that of a read at T. Ended
+// countRow counts one row. now is the result of a read today, and then that of a read at T. Ended
 // means that the reader has met a deciding version, and Found that this version gives it a row.
 //
 // With Options.Values, count also checks that the long value at T is readable; then.Start is 0 if
 // there is none. If the pass skips settled SSTs (p.in.Whole is false), it checks only changed rows.
-func (p *pass) count(row []byte, now, then *mvcc.Reading, changed bool) error {
-	t := p.counts.of(row)
+func (p *shardReader) countRow(row []byte, now, then *mvcc.Reading, changed bool) error {
+	t := p.tallies.of(row)
 	if now.Found {
 		t.RowsNow++
 	}
@@ -215,7 +217,7 @@ func (p *pass) count(row []byte, now, then *mvcc.Reading, changed bool) error {
 	if then.Start == 0 || p.values == nil {
 		return nil
 	}
-	if !changed && !p.in.Whole() {
+	if !changed && !p.records.Whole() {
 		return nil
 	}
 	return p.values.check(row, then.Start)
@@ -224,8 +226,8 @@ func (p *pass) count(row []byte, now, then *mvcc.Reading, changed bool) error {
 // handlePlainRows handles the next rows as long as they are simple, as most rows are, and until it
 // has counted limit rows. handleNextRow handles all others. Both do the same to a row, but
 // handlePlainRows does not merge the SSTs record by record.
-func (p *pass) handlePlainRows(limit int) (err error) {
-	n := p.in.Groups(func(row []rocks.Part) (plain bool) {
+func (p *shardReader) handlePlainRows(limit int) (err error) {
+	n := p.records.Groups(func(row []rocks.Part) (plain bool) {
 		if p.rows >= limit || err != nil {
 			return false
 		}
@@ -244,9 +246,9 @@ func (p *pass) handlePlainRows(limit int) (err error) {
 // needs handleNextRow:
 //   - The row has a gc_fence above T, a blob index, or a record that does not decode.
 //   - The row has a record above T, and a skipped SST may have older versions of it.
-func (p *pass) handlePlainRow(row []rocks.Part, prefix []byte) (bool, error) {
+func (p *shardReader) handlePlainRow(row []rocks.Part, prefix []byte) (bool, error) {
 	// First only read: find the version that a reader gets at T, and whether any record is above T.
-	atT, above := mvcc.Reading{T: p.w.o.T}, false
+	atT, above := mvcc.Reading{T: p.rewriter.options.T}, false
 	var w mvcc.Peeked
 	for i := range row {
 		part := &row[i]
@@ -277,9 +279,9 @@ func (p *pass) handlePlainRow(row []rocks.Part, prefix []byte) (bool, error) {
 		}
 	}
 	if !above {
-		return true, p.count(prefix, &atT, &atT, above)
+		return true, p.countRow(prefix, &atT, &atT, above)
 	}
-	if !p.in.Whole() { // the pass leaves out settled SSTs
+	if !p.records.Whole() { // the pass leaves out settled SSTs
 		return false, nil
 	}
 	// Count the records above T. If none of them decides today's row, that row is the one at T.
@@ -293,12 +295,12 @@ func (p *pass) handlePlainRow(row []rocks.Part, prefix []byte) (bool, error) {
 	if !now.Ended {
 		now = &atT
 	}
-	return true, p.count(prefix, now, &atT, above)
+	return true, p.countRow(prefix, now, &atT, above)
 }
 
 // countRemovedIn counts the records of a part that are above T.
-func (p *pass) countRemovedIn(part *rocks.Part) error {
-	for k := part.From; k < part.To && mvcc.KeyTS(part.User(k)) > p.w.o.T; k++ {
+func (p *shardReader) countRemovedIn(part *rocks.Part) error {
+	for k := part.From; k < part.To && mvcc.KeyTS(part.User(k)) > p.rewriter.options.T; k++ {
 		part.Touch()
 		if part.Hidden(k) || ikey.Kind(part.Trailer(k)) != ikey.KindPut {
 			continue
@@ -311,20 +313,20 @@ func (p *pass) countRemovedIn(part *rocks.Part) error {
 }
 
 // handleNextRow handles the next row record by record.
-func (p *pass) handleNextRow() error {
-	prefix, _, ok := mvcc.SplitKey(p.in.User())
+func (p *shardReader) handleNextRow() error {
+	prefix, _, ok := mvcc.SplitKey(p.records.User())
 	if !ok {
 		keyErr := p.handleNonTxnKey()
 		stepErr := p.step()
 		return cmp.Or(keyErr, stepErr)
 	}
 	p.beginRow(prefix)
-	p.last = p.last[:0]
+	p.lastKey = p.lastKey[:0]
 	// Until Leave, read the settled SSTs, too: they may have older versions of this row.
-	p.in.Join(p.row)
-	for p.in.Valid() && bytes.HasPrefix(p.in.User(), p.row) {
+	p.records.Join(p.row)
+	for p.records.Valid() && bytes.HasPrefix(p.records.User(), p.row) {
 		handle := p.handleRecord
-		if len(p.in.User()) != len(p.row)+timestampBytes {
+		if len(p.records.User()) != len(p.row)+timestampBytes {
 			handle = p.handleNonTxnKey
 		}
 		if err := handle(); err != nil {
@@ -334,32 +336,32 @@ func (p *pass) handleNextRow() error {
 			return err
 		}
 	}
-	p.in.Leave()
-	if err := p.in.Err(); err != nil {
+	p.records.Leave()
+	if err := p.records.Err(); err != nil {
 		return err
 	}
-	return p.count(p.row, &p.rewind.Before, &p.rewind.After, p.changed)
+	return p.countRow(p.row, &p.rewind.Before, &p.rewind.After, p.rowChanged)
 }
 
 // handleRecord handles the current record of handleNextRow.
-func (p *pass) handleRecord() error {
-	key, visible := p.in.User(), p.isVisible()
+func (p *shardReader) handleRecord() error {
+	key, visible := p.records.User(), p.isVisible()
 	ts := mvcc.KeyTS(key)
-	above := ts > p.w.o.T
+	above := ts > p.rewriter.options.T
 	if above {
-		p.in.Touch() // the rewind deletes every record above T, also one that no reader finds
-		p.changed = true
+		p.records.Touch() // the rewind deletes every record above T, also one that no reader finds
+		p.rowChanged = true
 	}
 	switch {
-	case p.in.Kind() != ikey.KindPut && visible:
+	case p.records.Kind() != ikey.KindPut && visible:
 		return p.blobError()
-	case p.in.Kind() != ikey.KindPut, above && !visible:
+	case p.records.Kind() != ikey.KindPut, above && !visible:
 		return nil
 	case above:
-		return p.countRemoved(key, p.in.Value())
+		return p.countRemoved(key, p.records.Value())
 	}
 	var w mvcc.Peeked
-	err := p.peek(&w, key, p.in.Value())
+	err := p.peek(&w, key, p.records.Value())
 	if err != nil && !visible {
 		return nil // mend has deleted it
 	}
@@ -369,8 +371,8 @@ func (p *pass) handleRecord() error {
 	if visible {
 		p.rewind.See(ts, w)
 	}
-	if w.Rewind(p.w.o.T, ts) == mvcc.ClearGCFence {
-		p.changed = true
+	if w.Rewind(p.rewriter.options.T, ts) == mvcc.ClearGCFence {
+		p.rowChanged = true
 		p.clearGCFence(w, visible)
 	}
 	return nil
@@ -378,96 +380,98 @@ func (p *pass) handleRecord() error {
 
 // handleNonTxnKey handles a record whose key is not transactional. It is an error until mend has
 // deleted it.
-func (p *pass) handleNonTxnKey() error {
+func (p *shardReader) handleNonTxnKey() error {
 	if !p.isVisible() {
 		return nil
 	}
 	// The deletion may be in an SST that the pass leaves out.
-	if _, _, there, err := p.w.store.DB.CF(scan.CFWrite).Get(p.in.User()); !there {
+	if _, _, there, err := p.rewriter.store.DB.CF(scan.CFWrite).Get(p.records.User()); !there {
 		return err
 	}
-	return p.w.store.BadRecord("read write record", scan.CFWrite, p.in.User(), scan.ErrNotTxn)
+	return p.rewriter.store.BadRecord("read write record", scan.CFWrite, p.records.User(),
+		scan.ErrNotTxn)
 }
 
 // isVisible tells whether a reader would find the current record. It must be called for every
 // record, in order.
-func (p *pass) isVisible() bool {
-	u := p.in.User()
-	if bytes.Equal(u, p.last) {
+func (p *shardReader) isVisible() bool {
+	u := p.records.User()
+	if bytes.Equal(u, p.lastKey) {
 		return false
 	}
-	p.last = append(p.last[:0], u...)
-	switch p.in.Kind() {
+	p.lastKey = append(p.lastKey[:0], u...)
+	switch p.records.Kind() {
 	case ikey.KindDelete, ikey.KindSingleDelete:
 		return false
 	}
-	return !p.in.Covered()
+	return !p.records.Covered()
 }
 
-func (p *pass) step() error {
-	p.in.Next()
+func (p *shardReader) step() error {
+	p.records.Next()
 	return p.countProgress(1)
 }
 
 // countProgress notes that the pass has moved on by n records. After every 4096, it updates the
 // progress display and checks for an interruption.
-func (p *pass) countProgress(n int) error {
-	if p.n += n; p.n >= 4096 {
-		p.n = 0
+func (p *shardReader) countProgress(n int) error {
+	if p.unreportedRecords += n; p.unreportedRecords >= 4096 {
+		p.unreportedRecords = 0
 		p.reportBytes()
 		if p.ctx.Err() != nil {
 			return context.Cause(p.ctx)
 		}
 	}
-	return p.in.Err()
+	return p.records.Err()
 }
 
 // reportBytes reports the bytes that the pass has read since the last call.
-func (p *pass) reportBytes() {
-	read := p.in.Read() + p.values.read()
-	p.w.reportBytes(read - p.read)
-	p.read = read
+func (p *shardReader) reportBytes() {
+	read := p.records.Read() + p.values.bytesRead()
+	p.rewriter.reportBytes(read - p.reportedBytes)
+	p.reportedBytes = read
 }
 
-func (p *pass) peek(w *mvcc.Peeked, user, value []byte) error {
+func (p *shardReader) peek(w *mvcc.Peeked, user, value []byte) error {
 	if err := w.Read(value); err != nil {
-		return p.w.store.BadRecord("read write record", scan.CFWrite, user, err)
+		return p.rewriter.store.BadRecord("read write record", scan.CFWrite, user, err)
 	}
 	return nil
 }
 
 // blobError returns the error for a write record in a Titan blob file.
-func (p *pass) blobError() error {
-	return &base.Error{Class: base.ErrUnsupported, Op: "rewind", Path: p.w.store.Layout.KVDir,
-		CF: scan.CFWrite, Key: bytes.Clone(p.in.User()),
+func (p *shardReader) blobError() error {
+	return &base.Error{Class: base.ErrUnsupported, Op: "rewind",
+		Path: p.rewriter.store.Layout.KVDir,
+		CF:   scan.CFWrite, Key: bytes.Clone(p.records.User()),
 		Reason: "a write record is in a Titan blob file, although TiKV writes none there",
 		Advice: advice.Words("commands that only read still work on this store")}
 }
 
 // countRemoved counts a visible record of the current row that is above T.
-func (p *pass) countRemoved(u, value []byte) error {
+func (p *shardReader) countRemoved(u, value []byte) error {
 	var d mvcc.Peeked
 	if err := p.peek(&d, u, value); err != nil {
 		return err
 	}
-	if p.table == nil {
-		p.tally = p.counts.of(p.row)
-		p.table = p.tally.table(p.names.of(p.row))
+	if p.rowTable == nil {
+		p.rowCounter = p.tallies.of(p.row)
+		p.rowTable = p.rowCounter.table(p.names.of(p.row))
 	}
-	t, ts := p.tally, mvcc.KeyTS(u)
+	t, ts := p.rowCounter, mvcc.KeyTS(u)
 	if !p.rewind.Before.Ended {
 		p.rewind.Before.See(d)
 	}
-	t.countRemoved(ts, int64(len(u)+len(value)), p.table)
+	t.countRemoved(ts, int64(len(u)+len(value)), p.rowTable)
 	if d.Type == mvcc.WritePut || d.Type == mvcc.WriteDelete {
 		if !p.removedData {
 			t.RowsChanged++
-			p.table.Rows++
+			p.rowTable.Rows++
 		}
 		p.removedData = true
 	}
 	if d.NeedsDefault() {
-		p.e.DefaultRows++
+		p.effect.DefaultRows++
 		p.defaultKey = mvcc.AppendTS(append(p.defaultKey[:0], p.row...), d.StartTS)
 		p.defaults.Add(ikey.Key{User: p.defaultKey, Kind: ikey.KindDelete}, nil)
 	}
@@ -480,21 +484,21 @@ func (p *pass) countRemoved(u, value []byte) error {
 // If the record is in the WAL (f is nil), or in an SST that may be rewritten (a candidate), Touch
 // marks that file as changed. The physical pass then removes the gc_fence. Any other SST stays as
 // it is. For a visible record there, a new record without the gc_fence overwrites the old one.
-func (p *pass) clearGCFence(w mvcc.Peeked, seen bool) {
+func (p *shardReader) clearGCFence(w mvcc.Peeked, seen bool) {
 	if seen {
-		p.e.GCFencesCleared++
+		p.effect.GCFencesCleared++
 	}
-	f := p.in.File()
-	if f == nil || p.w.candidates[f.Number] {
-		p.in.Touch()
+	f := p.records.File()
+	if f == nil || p.rewriter.candidates[f.Number] {
+		p.records.Touch()
 		if f != nil {
-			p.e.gcFenced[f.Number] = true
+			p.effect.gcFenced[f.Number] = true
 		}
 		return
 	}
 	if !seen {
 		return
 	}
-	p.writes.Add(ikey.Key{User: p.in.User(), Kind: ikey.KindPut},
-		w.WithoutGCFence(p.in.Value()))
+	p.writes.Add(ikey.Key{User: p.records.User(), Kind: ikey.KindPut},
+		w.WithoutGCFence(p.records.Value()))
 }

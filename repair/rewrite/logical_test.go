@@ -278,21 +278,22 @@ func (o *oddStore) table(t *testing.T, s *scan.Store, cf string, number uint64, 
 // plainly is the logical pass without any of its shortcuts: every row is taken record by record, in
 // one go.
 func (w *Rewriter) plainly(ctx context.Context) (*Effect, error) {
-	p := w.newPass(ctx, 0)
+	p := w.newShardReader(ctx, 0)
 	var err error
-	if p.in, err = w.store.DB.CF(scan.CFWrite).NewPass([]byte{'z'}, []byte{'z' + 1}); err != nil {
+	if p.records, err = w.store.DB.CF(scan.CFWrite).NewPass([]byte{'z'},
+		[]byte{'z' + 1}); err != nil {
 		return nil, err
 	}
-	for err == nil && p.in.Valid() {
+	for err == nil && p.records.Valid() {
 		err = p.handleNextRow()
 	}
-	err = cmp.Or(err, p.in.Err())
-	if e := p.in.Close(); err == nil {
+	err = cmp.Or(err, p.records.Err())
+	if e := p.records.Close(); err == nil {
 		err = e
 	}
-	p.counts.addTo(p.e)
-	p.e.changed, p.e.logChanged = p.in.Touched(), p.in.LogTouched()
-	return p.e, err
+	p.tallies.addTo(p.effect)
+	p.effect.changed, p.effect.logChanged = p.records.Touched(), p.records.LogTouched()
+	return p.effect, err
 }
 
 // told is everything that an effect says and writes.

@@ -97,7 +97,7 @@ func (w *Rewriter) physicalPass(ctx context.Context, sink Sink, e *Effect,
 	if err != nil {
 		return nil, err
 	}
-	p := &physical{w: w, sink: sink, ctx: ctx, d: newDraft(), numbers: numbers,
+	p := &draftWriter{rewriter: w, sink: sink, ctx: ctx, draft: newDraft(), numbers: numbers,
 		filters: semaphore.NewWeighted(int64(w.filterKeys()))}
 	p.number, p.seq = next, db.LastSeq+1
 	// Queue all jobs, with their file numbers, before any of them runs. fold queues the new L0
@@ -123,20 +123,21 @@ func (w *Rewriter) physicalPass(ctx context.Context, sink Sink, e *Effect,
 			Reason: "the sequence numbers are used up"}
 	}
 	if w.ahead != nil {
-		p.d.Verifying += w.ahead.p.d.Verifying
+		p.draft.Verifying += w.ahead.writer.draft.Verifying
 	}
-	p.d.BytesRead = max(p.d.BytesRead, e.bytesRead) // count an SST once that both passes read
-	p.d.Change.LastSeq = p.seq - 1
-	p.d.Change.FoldLogs = true
-	p.d.Change.NextNumber = p.number
-	p.d.Change.Sort()
-	return p.d, nil
+	// Count an SST once that both passes read.
+	p.draft.BytesRead = max(p.draft.BytesRead, e.bytesRead)
+	p.draft.Change.LastSeq = p.seq - 1
+	p.draft.Change.FoldLogs = true
+	p.draft.Change.NextNumber = p.number
+	p.draft.Change.Sort()
+	return p.draft, nil
 }
 
-// physical is the state of the physical pass, which writes the new SSTs. The logical pass (Read)
+// draftWriter is the state of the physical pass, which writes the new SSTs. The logical pass (Read)
 // has found before which SSTs of the write column family change.
-type physical struct {
-	w *Rewriter
+type draftWriter struct {
+	rewriter *Rewriter
 	// sink gets the new files: it is the argument of Write, or an aheadWriter.
 	sink    Sink
 	ctx     context.Context
@@ -148,9 +149,9 @@ type physical struct {
 	// filters limits the number of keys for which the jobs build SST filters at the same time.
 	filters *semaphore.Weighted
 
-	// mu guards d, to which the jobs add their results.
-	mu sync.Mutex
-	d  *Draft
+	// mu guards draft, to which the jobs add their results.
+	mu    sync.Mutex
+	draft *Draft
 }
 
 // assignFileNumbers gives a new file number to each SST that may change, by its old number. It also
@@ -165,7 +166,7 @@ func (w *Rewriter) assignFileNumbers() (numbers map[uint64]uint64, next uint64, 
 		hasRule := w.rule(name) != nil
 		for _, f := range w.store.DB.CF(name).Files() {
 			mayChange := hasRule && w.isCandidate(name, f.Number)
-			if mayChange || w.o.Damaged[f.Number] {
+			if mayChange || w.options.Damaged[f.Number] {
 				numbers[f.Number] = next
 				next++
 			}
@@ -176,11 +177,11 @@ func (w *Rewriter) assignFileNumbers() (numbers map[uint64]uint64, next uint64, 
 
 // addRewriteJobs adds a job for each SST of a column family that may change. These are the SSTs to
 // which assignFileNumbers has given a new number.
-func (p *physical) addRewriteJobs(cf *rocks.CF) {
+func (p *draftWriter) addRewriteJobs(cf *rocks.CF) {
 	for _, f := range cf.Files() {
 		number, ok := p.numbers[f.Number]
 		if !ok {
-			p.d.Kept++
+			p.draft.Kept++
 			continue
 		}
 		p.jobs = append(p.jobs, func(ctx context.Context) error {
@@ -189,7 +190,7 @@ func (p *physical) addRewriteJobs(cf *rocks.CF) {
 			if done, err := p.takeWrittenAhead(f); done || err != nil {
 				return err
 			}
-			return p.rewrite(ctx, cf, f, number, p.w.rule(cf.Meta.Name))
+			return p.rewrite(ctx, cf, f, number, p.rewriter.rule(cf.Meta.Name))
 		})
 	}
 }
@@ -199,7 +200,7 @@ func (p *physical) addRewriteJobs(cf *rocks.CF) {
 type ruleFunc func(ikey.Key, []byte) (fate, []byte, error)
 
 // rewrite keeps, drops or replaces one SST, as the rule requires. number is that of the new file.
-func (p *physical) rewrite(ctx context.Context, cf *rocks.CF, f rocks.LevelFile, number uint64,
+func (p *draftWriter) rewrite(ctx context.Context, cf *rocks.CF, f rocks.LevelFile, number uint64,
 	rule ruleFunc) error {
 	r, done, err := cf.Table(f.FileMeta)
 	if err != nil {
@@ -211,26 +212,26 @@ func (p *physical) rewrite(ctx context.Context, cf *rocks.CF, f rocks.LevelFile,
 		return err
 	}
 	p.mu.Lock()
-	p.d.BytesRead += r.Size()
+	p.draft.BytesRead += r.Size()
 	if !changed {
-		p.d.Kept++
+		p.draft.Kept++
 	}
 	p.mu.Unlock()
 	if !changed {
-		if cf.Meta.Name != scan.CFWrite || p.w.changed == nil {
-			p.w.reportBytes(int64(f.Size)) // candidateBytes counts it
+		if cf.Meta.Name != scan.CFWrite || p.rewriter.changed == nil {
+			p.rewriter.reportBytes(int64(f.Size)) // candidateBytes counts it
 		}
 		return nil
 	}
-	if p.w.isAllAboveT(cf.Meta.Name, f, r) {
-		p.w.reportBytes(int64(f.Size))
+	if p.rewriter.isAllAboveT(cf.Meta.Name, f, r) {
+		p.rewriter.reportBytes(int64(f.Size))
 		p.recordReplacement(cf.Meta.Name, f, nil)
 		return nil
 	}
 	// Data blocks are counted while they are read, the rest of the SST here.
-	defer p.w.reportBytes(int64(f.Size) - dataSize(r))
+	defer p.rewriter.reportBytes(int64(f.Size) - dataSize(r))
 	newSST, err := p.writeFiltered(ctx, cf.Meta.Name, f, number, r,
-		p.w.batchRule(cf.Meta.Name, f, rule))
+		p.rewriter.batchRule(cf.Meta.Name, f, rule))
 	if err != nil {
 		return err
 	}
@@ -240,7 +241,8 @@ func (p *physical) rewrite(ctx context.Context, cf *rocks.CF, f rocks.LevelFile,
 
 // writeFiltered writes the filtered copy of an SST and reads it back. It returns nil if no record
 // is left.
-func (p *physical) writeFiltered(ctx context.Context, cf string, old rocks.LevelFile, number uint64,
+func (p *draftWriter) writeFiltered(ctx context.Context, cf string, old rocks.LevelFile,
+	number uint64,
 	r *sst.Reader, rule batchRule) (*manifest.FileMeta, error) {
 	t, err := p.replace(cf, old, number, r)
 	if err != nil {
@@ -259,12 +261,12 @@ func (p *physical) writeFiltered(ctx context.Context, cf string, old rocks.Level
 // counts as changed, but is kept with its gc_fence cleared.
 func (w *Rewriter) isAllAboveT(cf string, f rocks.LevelFile, r *sst.Reader) bool {
 	props := r.Props()
-	if cf != scan.CFWrite || w.o.Damaged[f.Number] || w.gcFenced[f.Number] ||
+	if cf != scan.CFWrite || w.options.Damaged[f.Number] || w.gcFenced[f.Number] ||
 		w.changed[f.Number] != props.NumEntries {
 		return false
 	}
 	oldest, _, trust := mvcc.PropTS(props.All, props.NumRangeDels)
-	return trust && oldest > w.o.T
+	return trust && oldest > w.options.T
 }
 
 // replacement is the filtered copy of an old SST, while it is being written.
@@ -278,12 +280,12 @@ type replacement struct {
 
 // replace begins the copy of the SST old, which r reads. The copy gets the same options and range
 // tombstones. The caller adds the records, and calls end.
-func (p *physical) replace(cf string, old rocks.LevelFile, number uint64, r *sst.Reader) (
+func (p *draftWriter) replace(cf string, old rocks.LevelFile, number uint64, r *sst.Reader) (
 	*replacement, error) {
 	o := sst.OptionsLike(r)
 	o.FileNumber = number
-	o.FileCreationTime = uint64(p.w.o.Now.Unix())
-	o.Collectors = p.w.collectors(cf, collectorNames(r.Props().Collectors), r.Props().User)
+	o.FileCreationTime = uint64(p.rewriter.options.Now.Unix())
+	o.Collectors = p.rewriter.collectors(cf, collectorNames(r.Props().Collectors), r.Props().User)
 	dels, err := r.RangeDels()
 	return &replacement{p.newSST(o), cf, old, r.Path(), dels}, err
 }
@@ -300,21 +302,22 @@ func (t *replacement) end() (*manifest.FileMeta, error) {
 		// tombstone can end.
 		meta.Smallest, meta.Largest = t.old.Smallest, t.old.Largest
 	}
-	newSST := rocks.MetaOf(t.o.FileNumber, *meta, t.old.FileMeta, t.p.w.o.Now)
+	newSST := rocks.MetaOf(t.o.FileNumber, *meta, t.old.FileMeta, t.p.rewriter.options.Now)
 	return newSST, t.p.readBack(t.cf, rocks.LevelFile{Level: t.old.Level, FileMeta: newSST})
 }
 
 // recordReplacement adds the filtered copy of an SST to the draft; nil if no record is left.
-func (p *physical) recordReplacement(cf string, old rocks.LevelFile, newSST *manifest.FileMeta) {
+func (p *draftWriter) recordReplacement(cf string, old rocks.LevelFile, newSST *manifest.FileMeta) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.d.Change.Delete = append(p.d.Change.Delete, rocks.Deleted{CF: cf, LevelFile: old})
+	p.draft.Change.Delete = append(p.draft.Change.Delete, rocks.Deleted{CF: cf, LevelFile: old})
 	if newSST == nil {
-		p.d.Dropped++
+		p.draft.Dropped++
 		return
 	}
-	p.d.Rewritten++
-	p.d.Change.Add = append(p.d.Change.Add, rocks.Added{CF: cf, Level: old.Level, Meta: newSST})
+	p.draft.Rewritten++
+	p.draft.Change.Add = append(p.draft.Change.Add,
+		rocks.Added{CF: cf, Level: old.Level, Meta: newSST})
 }
 
 // dataSize is the size of the data blocks of an SST.
@@ -329,34 +332,34 @@ func dataSize(r *sst.Reader) int64 {
 // readBack reads a staged SST completely and verifies it: the SST must follow the rules of
 // RocksDB, and have no record that the rule would delete or change. This happens while other SSTs
 // are written, so that the processor does not wait for the disk.
-func (p *physical) readBack(cf string, f rocks.LevelFile) error {
-	final := p.w.store.FS.PathJoin(p.w.store.DB.Dir, manifest.TableName(f.Number))
+func (p *draftWriter) readBack(cf string, f rocks.LevelFile) error {
+	final := p.rewriter.store.FS.PathJoin(p.rewriter.store.DB.Dir, manifest.TableName(f.Number))
 	path := p.sink.Staged(final)
 	if path == "" {
 		return nil
 	}
 	began := time.Now()
-	finder := &leftoverFinder{w: p.w, ctx: p.ctx}
-	p.w.expect(int64(f.Size))
-	defer p.w.reportBytes(int64(f.Size))
-	found := rocks.CheckTable(p.w.store.FS, path, cf, f, finder.checkBatch)
+	finder := &leftoverFinder{w: p.rewriter, ctx: p.ctx}
+	p.rewriter.expect(int64(f.Size))
+	defer p.rewriter.reportBytes(int64(f.Size))
+	found := rocks.CheckTable(p.rewriter.store.FS, path, cf, f, finder.checkBatch)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	// The writers run in parallel, so divide by their number to estimate the elapsed time.
-	p.d.Verifying += time.Since(began) / time.Duration(p.w.writers())
-	p.d.checked[f.Number] = true
-	return p.w.stagedError(found)
+	p.draft.Verifying += time.Since(began) / time.Duration(p.rewriter.writers())
+	p.draft.checked[f.Number] = true
+	return p.rewriter.stagedError(found)
 }
 
 // mustChange tells whether a candidate has to be rewritten. The logical pass has found this out for
 // the write column family.
-func (p *physical) mustChange(ctx context.Context, cf *rocks.CF, f rocks.LevelFile,
+func (p *draftWriter) mustChange(ctx context.Context, cf *rocks.CF, f rocks.LevelFile,
 	rule ruleFunc) (bool, error) {
-	if p.w.o.Damaged[f.Number] {
+	if p.rewriter.options.Damaged[f.Number] {
 		return true, nil
 	}
-	if cf.Meta.Name == scan.CFWrite && p.w.changed != nil {
-		return p.w.changed[f.Number] > 0, nil
+	if cf.Meta.Name == scan.CFWrite && p.rewriter.changed != nil {
+		return p.rewriter.changed[f.Number] > 0, nil
 	}
 	r, done, err := cf.Table(f.FileMeta)
 	if err != nil {
@@ -367,7 +370,7 @@ func (p *physical) mustChange(ctx context.Context, cf *rocks.CF, f rocks.LevelFi
 }
 
 // hasChanges tells whether the rule deletes or changes any record of an SST.
-func (p *physical) hasChanges(ctx context.Context, r *sst.Reader, rule ruleFunc) (bool, error) {
+func (p *draftWriter) hasChanges(ctx context.Context, r *sst.Reader, rule ruleFunc) (bool, error) {
 	it := r.NewIter()
 	defer it.Close()
 	n := 0

@@ -38,7 +38,7 @@ func TestProgressEndsAtWhatIsNeeded(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.o.Meter = new(scan.Meter)
+		w.options.Meter = new(scan.Meter)
 		tables := w.candidateBytes()
 		w.expect(tables)
 		d, err := w.physicalPass(ctx, CountingSink{}, e, nil)
@@ -50,7 +50,7 @@ func TestProgressEndsAtWhatIsNeeded(t *testing.T) {
 			logs += s.DB.CF(cf).Log().Bytes()
 		}
 		_, added := slices.Concat(e.writeRecords, e.defaultRecords).Size()
-		need, done := w.o.Meter.Total.Load(), w.o.Meter.Done.Load()
+		need, done := w.options.Meter.Total.Load(), w.options.Meter.Done.Load()
 		if need != done || need < tables || need > tables+logs+added {
 			t.Errorf("%s: %d of %d bytes; %d of tables, %d of logs", name, done, need, tables, logs)
 		}

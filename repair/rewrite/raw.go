@@ -8,13 +8,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// rawPass counts how the rewind affects RawKV data of API V2, and adds the counts to e. It deletes
-// nothing. Each version of a raw key is one entry in the default column family, with its timestamp
-// at the end of the key. The newest version comes first.
+// countRawKV counts how the rewind affects RawKV data of API V2, and adds the counts to e. It
+// deletes nothing. Each version of a raw key is one entry in the default column family, with its
+// timestamp at the end of the key. The newest version comes first.
 //
 // For example, T is 20, and a key has entries at 30, 15 and 10. That adds one to each of RowsNow,
 // RowsAtT and RawRemoved.
-func (w *Rewriter) rawPass(ctx context.Context, e *Effect) error {
+func (w *Rewriter) countRawKV(ctx context.Context, e *Effect) error {
 	if !w.rawV2 {
 		return nil
 	}
@@ -26,7 +26,7 @@ func (w *Rewriter) rawPass(ctx context.Context, e *Effect) error {
 	defer stream.Close()
 	// counts keeps two tallies: one for the keys of which this store has the best replica (Served),
 	// and one for the rest. counts.of returns the tally of a key.
-	counts := tallies{spans: w.o.Served}
+	counts := tallies{spans: w.options.Served}
 	defer counts.addTo(e)
 	n := 0
 	var row []byte      // prefix of the row that was counted last
@@ -45,7 +45,7 @@ func (w *Rewriter) rawPass(ctx context.Context, e *Effect) error {
 			row, countedAtT = append(row[:0], key...), false
 			tally.RowsNow++
 		}
-		if ts <= w.o.T {
+		if ts <= w.options.T {
 			if !countedAtT {
 				countedAtT, tally.Below = true, true // Below: some row has a version up to T
 				tally.RowsAtT++

@@ -68,8 +68,8 @@ type Options struct {
 // timestamp in its key, and is dropped. An older record can have a gc_fence, TiKV's pointer to the
 // commit_ts of the next version. If that version is above T, the rewind clears the gc_fence.
 type Rewriter struct {
-	store *scan.Store
-	o     Options
+	store   *scan.Store
+	options Options
 
 	// candidates are the numbers of the write-CF SSTs that may hold a record above T.
 	// rawCandidates are those of the default CF that may hold an API V2 raw entry above T. No other
@@ -86,9 +86,9 @@ type Rewriter struct {
 	settled                    map[uint64]bool
 	settledRows, settledServed int64
 
-	rawV2   bool // the store uses API V2, so it may have raw entries; set by New
-	staleTS bool // new SSTs get the stale-version properties
-	titan   bool // new SSTs get the properties of Titan's collector
+	rawV2            bool // the store uses API V2, so it may have raw entries; set by New
+	withStaleTSProps bool // new SSTs get the stale-version properties
+	titan            bool // new SSTs get the properties of Titan's collector
 
 	ahead *aheadWriter // nil unless SSTs are written ahead
 
@@ -98,15 +98,16 @@ type Rewriter struct {
 
 // KeepAll returns a Rewriter that keeps all records of the SSTs. It only adds new ones.
 func KeepAll(s *scan.Store, o Options) *Rewriter {
-	return &Rewriter{store: s, o: o, staleTS: true, titan: s.Titan != nil}
+	return &Rewriter{store: s, options: o, withStaleTSProps: true, titan: s.Titan != nil}
 }
 
 // New returns a Rewriter that rewinds a store to o.T. It reads the properties of the SSTs to find
 // those that it may have to rewrite.
 func New(ctx context.Context, s *scan.Store, o Options) (*Rewriter, error) {
-	w := &Rewriter{store: s, o: o, candidates: map[uint64]bool{}, rawCandidates: map[uint64]bool{},
-		staleTS: true,
-		titan:   s.Titan != nil, spill: s.Spill()}
+	w := &Rewriter{store: s, options: o, candidates: map[uint64]bool{},
+		rawCandidates:    map[uint64]bool{},
+		withStaleTSProps: true,
+		titan:            s.Titan != nil, spill: s.Spill()}
 	w.rawV2 = s.HasRawV2()
 	sample, err := w.findCandidates(scan.CFWrite, w.candidates)
 	if err != nil {
@@ -114,7 +115,7 @@ func New(ctx context.Context, s *scan.Store, o Options) (*Rewriter, error) {
 	}
 	// New SSTs get the same optional properties as the newest SST of the store.
 	if sample != nil {
-		_, w.staleTS = sample.User["tikv.newest_stale_version_ts"]
+		_, w.withStaleTSProps = sample.User["tikv.newest_stale_version_ts"]
 		w.titan = slices.Contains(collectorNames(sample.Collectors), sst.NewBlobCollector().Name())
 	}
 	if w.rawV2 {
@@ -135,7 +136,7 @@ func (w *Rewriter) findCandidates(cfName string, set map[uint64]bool) (*sst.Prop
 	}
 	for _, f := range w.store.DB.CF(cfName).Files() {
 		// b.Max, the newest timestamp in the SST, is valid only if b.Trust is set.
-		if b := bounds.Of(f.Number); !b.Trust || b.Max > w.o.T {
+		if b := bounds.Of(f.Number); !b.Trust || b.Max > w.options.T {
 			set[f.Number] = true
 		}
 	}
@@ -155,12 +156,12 @@ const memoryPerThread = 16 << 20
 
 // Threads returns the number of goroutines of a pass.
 func (w *Rewriter) Threads() int {
-	n := w.o.Threads
+	n := w.options.Threads
 	if n <= 0 {
 		n = runtime.GOMAXPROCS(0)
 	}
-	if w.o.Memory > 0 {
-		n = min(n, max(1, int(w.o.Memory/memoryPerThread)))
+	if w.options.Memory > 0 {
+		n = min(n, max(1, int(w.options.Memory/memoryPerThread)))
 	}
 	return n
 }
@@ -169,13 +170,13 @@ func (w *Rewriter) Threads() int {
 // because some of them wait for the disk.
 func (w *Rewriter) writers() int { return 2 * w.Threads() }
 
-// passes returns how many shards, the key ranges of the logical pass, are read at the same time.
-// With Options.Ahead the readers also write SSTs. Their number then rises to that of the writers,
-// as far as Options.Memory has room.
-func (w *Rewriter) passes() int {
+// parallelShards returns how many shards, the key ranges of the logical pass, are read at the same
+// time. With Options.Ahead the readers also write SSTs. Their number then rises to that of the
+// writers, as far as Options.Memory has room.
+func (w *Rewriter) parallelShards() int {
 	n := w.Threads()
 	if w.ahead != nil {
-		n = max(n, min(w.writers(), int(w.o.Memory/memoryPerThread)))
+		n = max(n, min(w.writers(), int(w.options.Memory/memoryPerThread)))
 	}
 	return w.store.Threads(n, scan.CFWrite, scan.CFDefault)
 }
@@ -184,9 +185,9 @@ func (w *Rewriter) passes() int {
 // is called.
 func (w *Rewriter) Phase(name string) (end func()) {
 	ph := progress.Begin(w.store.FS, name).Needs(progress.Bytes, 0, "")
-	before := w.o.Meter
-	w.o.Meter = ph.Meter
-	return func() { w.o.Meter = before; ph.End() }
+	before := w.options.Meter
+	w.options.Meter = ph.Meter
+	return func() { w.options.Meter = before; ph.End() }
 }
 
 // isCandidate tells whether an SST of a column family may hold a record above T.
@@ -216,15 +217,15 @@ func (w *Rewriter) candidateBytes() (n int64) {
 
 // expect tells the meter that the passes must read n more bytes.
 func (w *Rewriter) expect(n int64) {
-	if w.o.Meter != nil {
-		w.o.Meter.Total.Add(n)
+	if w.options.Meter != nil {
+		w.options.Meter.Total.Add(n)
 	}
 }
 
 // reportBytes tells the meter that the passes have read n bytes.
 func (w *Rewriter) reportBytes(n int64) {
-	if w.o.Meter != nil {
-		w.o.Meter.Done.Add(n)
+	if w.options.Meter != nil {
+		w.options.Meter.Done.Add(n)
 	}
 }
 
@@ -253,7 +254,7 @@ type writeFate struct {
 func (f *writeFate) of(k ikey.Key, value []byte) (fate, []byte, error) {
 	n := len(k.User) - timestampBytes // the length of the key without its timestamp
 	// The common case needs no decoding: a bare record has no gc_fence.
-	if n > 0 && mvcc.KeyTS(k.User) <= f.w.o.T && mvcc.IsBareWrite(value) {
+	if n > 0 && mvcc.KeyTS(k.User) <= f.w.options.T && mvcc.IsBareWrite(value) {
 		return recordKept, nil, nil
 	}
 	// Check the encoding of the key, once for each row.
@@ -265,7 +266,7 @@ func (f *writeFate) of(k ikey.Key, value []byte) (fate, []byte, error) {
 		}
 		f.row = append(f.row[:0], prefix...)
 	}
-	if mvcc.KeyTS(k.User) > f.w.o.T {
+	if mvcc.KeyTS(k.User) > f.w.options.T {
 		return recordDropped, nil, nil
 	}
 	// The record stays. It changes only if it has a gc_fence above T.
@@ -276,7 +277,7 @@ func (f *writeFate) of(k ikey.Key, value []byte) (fate, []byte, error) {
 	if err != nil {
 		return recordKept, nil, f.decodeError(k.User, value, err)
 	}
-	if p.Rewind(f.w.o.T, mvcc.KeyTS(k.User)) == mvcc.ClearGCFence {
+	if p.Rewind(f.w.options.T, mvcc.KeyTS(k.User)) == mvcc.ClearGCFence {
 		return recordChanged, p.WithoutGCFence(value), nil
 	}
 	return recordKept, nil, nil
@@ -302,7 +303,7 @@ func (f *writeFate) decodeError(key, value []byte, why error) error {
 // versions. It keeps the values of transactional rows, because a rewind deletes these with
 // tombstones.
 func (w *Rewriter) rawFate(k ikey.Key, _ []byte) (fate, []byte, error) {
-	if ts, ok := rawTS(k.User); ok && ts > w.o.T {
+	if ts, ok := rawTS(k.User); ok && ts > w.options.T {
 		return recordDropped, nil, nil
 	}
 	return recordKept, nil, nil
@@ -321,7 +322,7 @@ func rawTS(key []byte) (mvcc.TS, bool) {
 // function is for one goroutine.
 func (w *Rewriter) rule(cf string) func(ikey.Key, []byte) (fate, []byte, error) {
 	switch {
-	case w.o.T == mvcc.MaxTS: // no rewind
+	case w.options.T == mvcc.MaxTS: // no rewind
 		return nil
 	case cf == scan.CFWrite:
 		return (&writeFate{w: w}).of
@@ -397,7 +398,7 @@ func (w *Rewriter) dropAbove(b *sst.Batch, f *fates) error {
 				rowLen = n
 			}
 		}
-		if rowLen >= 0 && mvcc.KeyTS(key) > w.o.T {
+		if rowLen >= 0 && mvcc.KeyTS(key) > w.options.T {
 			f.drop[i] = true
 			f.dropped++
 		}

@@ -76,7 +76,7 @@ func settledSSTs(ssts []sstFacts, t mvcc.TS) map[uint64]bool {
 // files or a damaged MANIFEST (Rebuilt, Mended): its SSTs then prove less.
 func (w *Rewriter) findSettled() error {
 	db := w.store.DB
-	if w.o.ReadAll || w.o.Damaged != nil || db.Rebuilt != nil || db.Mended != nil {
+	if w.options.ReadAll || w.options.Damaged != nil || db.Rebuilt != nil || db.Mended != nil {
 		return nil
 	}
 	bounds, err := w.store.TimeBounds(scan.CFWrite)
@@ -87,7 +87,7 @@ func (w *Rewriter) findSettled() error {
 	for _, f := range db.CF(scan.CFWrite).Files() {
 		ssts = append(ssts, sstFacts{f.Number, f.Level, bounds.Of(f.Number)})
 	}
-	w.settled = settledSSTs(ssts, w.o.T)
+	w.settled = settledSSTs(ssts, w.options.T)
 	var all, served []sstFacts
 	share := w.servedShare()
 	for i, f := range db.CF(scan.CFWrite).Files() {
@@ -110,7 +110,7 @@ func (w *Rewriter) servedShare() func(first, last []byte) float64 {
 	for i, r := range w.store.LiveRegions() {
 		start := r.State.Region.StartKey
 		starts = append(starts, append([]byte{'z'}, start...))
-		served = append(served, served[i]+plan.Btoi(plan.HasKey(w.o.Served, start)))
+		served = append(served, served[i]+plan.Btoi(plan.HasKey(w.options.Served, start)))
 	}
 	startsUpTo := func(key []byte) int {
 		return sort.Search(len(starts), func(i int) bool {

@@ -62,12 +62,12 @@ func (w *Rewriter) shards() []shard {
 // sstBorder moves a cut that would divide an SST forward, to the first row of the next SST. It
 // returns nil if there is no next SST, and at itself if the cut divides none. files are the SSTs of
 // one level, in key order.
-func sstBorder(files []*manifest.FileMeta, at []byte) []byte {
+func sstBorder(files []*manifest.FileMeta, cut []byte) []byte {
 	i := sort.Search(len(files), func(i int) bool {
-		return bytes.Compare(files[i].Largest.User, at) >= 0
+		return bytes.Compare(files[i].Largest.User, cut) >= 0
 	})
-	if i == len(files) || bytes.Compare(files[i].Smallest.User, at) >= 0 {
-		return at
+	if i == len(files) || bytes.Compare(files[i].Smallest.User, cut) >= 0 {
+		return cut
 	}
 	if i+1 == len(files) {
 		return nil

@@ -69,7 +69,7 @@ func (w *Rewriter) Stage(ctx context.Context, tx *edit.Tx, d *Draft) error {
 	}
 	slices.Sort(tx.J.Replaced.Tables)
 	slices.Sort(tx.J.Replaced.Added)
-	if w.o.Damaged != nil { // a damaged store may lack some of these files
+	if w.options.Damaged != nil { // a damaged store may lack some of these files
 		if save, err = base.Existing(s.FS, save); err != nil {
 			return err
 		}

@@ -9,7 +9,7 @@ import (
 // tableNames finds the SQL table of a row. It remembers the last table, because neighbouring rows
 // are mostly in the same one.
 type tableNames struct {
-	start []byte // rows whose keys have this prefix are in the table; empty: not in a table
+	prefix []byte // rows whose keys have this prefix are in the table; empty: not in a table
 	// name and id are the last result of the method of.
 	name string
 	id   int64
@@ -19,11 +19,11 @@ type tableNames struct {
 // without a timestamp. A row outside of all tables gets the name of its part of the key space. The
 // id is 0 for such a row, and for a table in a keyspace.
 func (t *tableNames) of(rowKey []byte) (string, int64) {
-	n := tableStart(rowKey)
-	if n > 0 && bytes.Equal(rowKey[:n], t.start) {
+	n := tablePrefixLen(rowKey)
+	if n > 0 && bytes.Equal(rowKey[:n], t.prefix) {
 		return t.name, t.id
 	}
-	t.start = append(t.start[:0], rowKey[:n]...)
+	t.prefix = append(t.prefix[:0], rowKey[:n]...)
 	user, err := mvcc.UserKey(rowKey)
 	if err != nil {
 		t.name, t.id = "undecodable keys", 0
@@ -37,13 +37,13 @@ func (t *tableNames) of(rowKey []byte) (string, int64) {
 	return t.name, t.id
 }
 
-// tableStart returns the length of the prefix of an encoded key up to the end of the table id; 0 if
-// the key is not in a table.
+// tablePrefixLen returns the length of the prefix of an encoded key up to the end of the table id;
+// 0 if the key is not in a table.
 //
 // After 'z', the key of a table has 't' and the 8 bytes of the id. In a keyspace, 'x' and 3 bytes
 // precede 't'. The memcomparable encoding puts a marker after each group of 8 bytes. So a row of
 // table 0x2A begins with these 11 bytes: z t 80 00 00 00 00 00 00 FF 2A.
-func tableStart(rowKey []byte) int {
+func tablePrefixLen(rowKey []byte) int {
 	const (
 		firstMarker   = 1 + 8 // positions in the encoded key
 		secondGroup   = firstMarker + 1

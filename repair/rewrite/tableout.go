@@ -16,8 +16,8 @@ import (
 // created only with the first record, so no file appears if all records are deleted.
 type sstOut struct {
 	// p is the pass that writes all new SSTs. Its sink stages the files, or only counts their
-	// bytes. p.d collects its results.
-	p *physical
+	// bytes. p.draft collects its results.
+	p *draftWriter
 	o sst.WriterOptions
 	// final is the path that the SST has once it is published.
 	final string
@@ -31,11 +31,11 @@ type sstOut struct {
 	*sst.Writer
 }
 
-func (p *physical) newSST(o sst.WriterOptions) *sstOut {
-	fs := p.w.store.FS
+func (p *draftWriter) newSST(o sst.WriterOptions) *sstOut {
+	fs := p.rewriter.store.FS
 	o.Quick = true // compress with Snappy in place of LZ4, which is slower here
 	return &sstOut{p: p, o: o,
-		final: fs.PathJoin(p.w.store.DB.Dir, manifest.TableName(o.FileNumber))}
+		final: fs.PathJoin(p.rewriter.store.DB.Dir, manifest.TableName(o.FileNumber))}
 }
 
 // open creates the file, unless that is done.
@@ -66,7 +66,7 @@ func (t *sstOut) filter(ctx context.Context, r *sst.Reader, rule batchRule) erro
 	defer in.Close()
 	var reported int64
 	for in.Next() {
-		t.p.w.reportBytes(in.Loaded() - reported)
+		t.p.rewriter.reportBytes(in.Loaded() - reported)
 		reported = in.Loaded()
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -96,7 +96,7 @@ func (t *sstOut) writeBatch(in *sst.Batches, rule batchRule) error {
 	// Snappy is faster than ZSTD, but needs more space. Allow Snappy as long as the new SST is no
 	// larger than the part of the old SST that it replaces so far.
 	t.Allow(oldBytes)
-	if decided.dropped+len(decided.changed) == 0 && !t.p.w.o.NoBlockCopy {
+	if decided.dropped+len(decided.changed) == 0 && !t.p.rewriter.options.NoBlockCopy {
 		if done, err := t.CopyBlock(in); done || err != nil {
 			return err
 		}
@@ -153,7 +153,7 @@ func (t *sstOut) finish(dels []ikey.RangeDel, like string) (*sst.Meta, error) {
 		return nil, base.IO("close", t.final, err)
 	}
 	if like == likeManifest {
-		if like, err = base.Like(p.w.store.FS, p.w.store.DB.State.Path); err != nil {
+		if like, err = base.Like(p.rewriter.store.FS, p.rewriter.store.DB.State.Path); err != nil {
 			return nil, err
 		}
 	}
@@ -161,13 +161,13 @@ func (t *sstOut) finish(dels []ikey.RangeDel, like string) (*sst.Meta, error) {
 }
 
 // addToSink hands a complete SST to the sink.
-func (p *physical) addToSink(number uint64, final, like string, size uint64) error {
+func (p *draftWriter) addToSink(number uint64, final, like string, size uint64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := p.sink.Add(final, like); err != nil {
 		return err
 	}
-	p.d.BytesWritten += int64(size)
-	p.d.Outputs[number] = final
+	p.draft.BytesWritten += int64(size)
+	p.draft.Outputs[number] = final
 	return nil
 }

@@ -61,11 +61,11 @@ func (l *LostValues) merge(o LostValues) {
 // check reads the value that the transaction start has written to a row. row is 'z' and the encoded
 // user key, and rows must come in key order. A damaged or missing value is no error: check counts
 // it in v.lost.
-func (v *valueChecker) check(row []byte, start mvcc.TS) error {
+func (v *valueChecker) check(row []byte, startTS mvcc.TS) error {
 	if !plan.HasKey(v.unchecked, row[1:]) {
 		return nil
 	}
-	v.key = mvcc.AppendTS(append(v.key[:0], row...), start)
+	v.key = mvcc.AppendTS(append(v.key[:0], row...), startTS)
 	_, found, err := v.in.Get(v.key)
 	if !found && err == nil {
 		err = &base.Error{Class: base.ErrCorrupt, Op: "read value", Path: v.store.Layout.KVDir,
@@ -83,8 +83,8 @@ func (v *valueChecker) check(row []byte, start mvcc.TS) error {
 	return nil
 }
 
-// read returns the number of stored bytes that have been read.
-func (v *valueChecker) read() int64 {
+// bytesRead returns the number of stored bytes that have been read.
+func (v *valueChecker) bytesRead() int64 {
 	if v == nil {
 		return 0
 	}
