@@ -1,5 +1,6 @@
-// Package advice has the next step of an error, a problem or a result as a value: words, commands
-// of tikv-repair, and flags for the running command. It survives JSON.
+// Package advice builds the sentences that tell the operator what to do next. A Text keeps plain
+// words, commands of tikv-repair, and flags for the running command apart, so that callers can
+// adapt them. It survives JSON.
 package advice
 
 import (

@@ -7,7 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// All asks all stores: those of this machine one after the other, and the others at once. The
+// All asks all stores: those of this machine one after the other, and the others in parallel. The
 // answers, and the bytes in out, have the order of the stores.
 func (q Question[A, R]) All(ctx context.Context, stores []Store, arg A, out io.Writer) ([]R,
 	error) {
@@ -67,7 +67,8 @@ type Outcome[R any] struct {
 	Err    error
 }
 
-// Try is All for a question without output, and for a caller that goes on without some stores.
+// Try asks all stores as All does, but a failure of one store does not stop the others. It discards
+// any output.
 func (q Question[A, R]) Try(ctx context.Context, stores []Store, arg A) []Outcome[R] {
 	all := make([]Outcome[R], len(stores))
 	_ = Each(ctx, stores, HereInTurn, func(ctx context.Context, i int, s Store) error {

@@ -66,8 +66,8 @@ type Question[A, R any] struct {
 
 // jsonHandler answers a question that arrives as a name and JSON: over ssh, or in a file.
 type jsonHandler struct {
-	// hasOutput is true if the question writes bytes besides its answer. It is false for one of
-	// New.
+	// hasOutput is true if the question writes bytes besides its answer. NewOutput and NewStream
+	// define such questions.
 	hasOutput bool
 	// do decodes the argument, and runs the question.
 	do func(ctx context.Context, l *Local, arg []byte, out io.Writer) (any, error)
@@ -85,7 +85,8 @@ func New[S, A, R any](name string, f func(S, context.Context, A) (R, error)) Que
 	return q
 }
 
-// NewOutput is New for a question that also writes bytes. A host may send MaxAnswer of them.
+// NewOutput is like New, but the question also writes output to a writer. A host may send at most
+// MaxAnswer bytes, output and answer together.
 func NewOutput[S, A, R any](name string,
 	f func(S, context.Context, A, io.Writer) (R, error)) Question[A, R] {
 	q := Question[A, R]{name: name}
@@ -148,7 +149,8 @@ func (q Question[A, R]) Of(ctx context.Context, s Store, arg A) (R, error) {
 	return q.To(ctx, s, arg, io.Discard)
 }
 
-// To is Of for a question with output. It returns only after the question's function has ended.
+// To asks a store, and writes the output of the question to out. It returns only after the
+// question's function has ended.
 func (q Question[A, R]) To(ctx context.Context, s Store, arg A, out io.Writer) (r R, err error) {
 	if !questions[q.name].hasOutput {
 		out = nil

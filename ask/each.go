@@ -11,20 +11,21 @@ import (
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
-// InTurn is the limit of Each for a short step whose order matters.
+// InTurn, as the perHost of Each, lets the stores of a host take turns. Use it for a short step
+// whose order matters.
 const InTurn = 1
 
-// HereInTurn is the limit of Each for a step that may use all memory of its process. The stores of
-// this machine take turns. Each other store has a process with its share of its host's memory.
+// HereInTurn, as the perHost of Each, lets local stores take turns, while remote stores run in
+// parallel. Use it for a step that may need all memory of its process. Local stores share this
+// process. Each remote store has its own, with its share of its host's memory.
 const HereInTurn = -1
 
-// ErrUnanswered is the error of a store that answers through files (Recorded), if these lack the
-// answer.
+// ErrUnanswered means that the files of a Recorded store do not have the answer yet.
 var ErrUnanswered = errors.New("a store has yet to answer")
 
-// Each runs one step on all stores: on all hosts at once, and on at most perHost stores of a host
-// at a time, in their order. Messages and error are those of a run in that order: a failure cancels
-// the later stores, and their messages are dropped. ErrUnanswered cancels none.
+// Each runs one step on all stores: on all hosts in parallel, and on at most perHost stores of a
+// host at a time, in their order. Messages and error are those of a run in that order: a failure
+// cancels the later stores, and their messages are dropped. ErrUnanswered cancels none.
 func Each[S Store](ctx context.Context, stores []S, perHost int,
 	step func(ctx context.Context, i int, s S) error) error {
 	f := &fanOut{say: SayOf(ctx), steps: make([]fanStep, len(stores))}
@@ -83,7 +84,8 @@ type fanOut struct {
 
 // fanStep is the state of the step on one store.
 type fanStep struct {
-	// cancel is called only after a failure: a store uses the context of a call until Close.
+	// cancel is called only after a failure. After a success, the store may keep using the step's
+	// context until the store is closed.
 	cancel context.CancelFunc
 	// held are the messages that wait until all earlier steps have succeeded.
 	held []string

@@ -28,7 +28,7 @@ type Local struct {
 	deferred []func() error
 }
 
-// NewLocal returns a directory of this machine.
+// NewLocal returns the Store for dir, with its initial states.
 func NewLocal(dir string, states ...any) *Local { return &Local{dir: dir, states: states} }
 
 // Dir implements Store.
@@ -84,8 +84,9 @@ func (l *Local) Close() (err error) {
 // ErrUnknown is the error for a question that this program does not have.
 var ErrUnknown = errors.New("there is no such question")
 
-// Answer answers a question from a file. Argument and answer are JSON. The output of a question
-// must be lines of JSON: the answer is then a list of them.
+// Answer answers a question from a file. Argument and answer are JSON. If the question writes
+// output, each line must be JSON. Answer then returns the list of these lines in place of the
+// question's own answer.
 func (l *Local) Answer(ctx context.Context, name string, arg json.RawMessage) (json.RawMessage,
 	error) {
 	q := questions[name]

@@ -17,8 +17,8 @@ import (
 )
 
 // Serve runs on the host of a store, and answers the questions of Remote until the link ends. It
-// calls at for each question to get the directory, because a first question may say which one it
-// is.
+// calls currentDir again for each question, because an earlier question may have chosen the
+// directory.
 func Serve(s *remote.Server, pipes io.ReadWriteCloser, currentDir func() *Local) {
 	s.Serve(pipes, func(call context.Context, name string, in io.Reader, out *bufio.Writer) error {
 		q := questions[name]

@@ -64,7 +64,7 @@ func (c *Cluster) Comparable(ctx context.Context, from *Cluster, tables []*Table
 }
 
 // schemaChanges says how the schema of a table has changed since an earlier view of the cluster,
-// and when. It is empty if values mean the same.
+// and when. It returns nil if neither the table's name nor the form of its rows has changed.
 func (c *Cluster) schemaChanges(ctx context.Context, from *Cluster, id int64) ([]string, error) {
 	was, now := from.tables[id], c.tables[id]
 	sameName := was != nil && now != nil && was.Name() == now.Name()

@@ -8,7 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// Catalog finds the tables of keys, outside of keyspaces.
+// Catalog tells which SQL table a key belongs to. It does not cover keys in a keyspace.
 type Catalog struct {
 	tables map[int64]*Table // by their ids and those of their partitions
 	// live has the index ids of each table and partition. It is nil if a part of the schema does

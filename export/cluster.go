@@ -30,7 +30,8 @@ type Cluster struct {
 	// Collected is the GC safe point if the cluster is read at an earlier time; else 0. Then rows
 	// that changed before the safe point may be missing. Tables sets it.
 	Collected mvcc.TS
-	// Blind is true if no store has the GC safe point, so that Collected is not known.
+	// Blind is true if no store has the GC safe point, so that nobody can tell whether GC has
+	// deleted rows.
 	Blind bool
 
 	// handles is the range of rows that Where has set.

@@ -79,9 +79,10 @@ func (c *Cluster) eachChange(ctx context.Context, from *Cluster, tables []*Table
 }
 
 // Diff finds the rows of a table that differ between from and to: two views of the same stores. It
-// calls fn with the values at both times, in the order of tidb.Rows.Columns, and the key. The table
-// is that of to, so a column that was added since has its default before. Tables must have been
-// called for both. If strict is set, damage is an error, and not counted as Unfit.
+// calls fn with the values at both times, in the order of tidb.Rows.Columns, and the key. t has the
+// schema of the later view. If a column was added between the two times, its earlier value is its
+// default. Call Tables on both views first. If strict is set, damage is an error, and not counted
+// as Unfit.
 func Diff(ctx context.Context, from, to *Cluster, t *Table, strict bool,
 	fn func(what Change, values [2][]tidb.Value, key []byte) error) (*Changes, error) {
 	before := t.Info

@@ -44,7 +44,7 @@ type Options struct {
 	ChunkSize int64
 }
 
-// Done says what was written of one table.
+// Done is the result of dumping one table.
 type Done struct {
 	Table  *Table
 	Rows   int64
@@ -56,8 +56,8 @@ type Done struct {
 	// Missing estimates the number of rows in Gaps.
 	Missing Estimate
 
-	// minHandle and last are the lowest and the highest integer handle that add has seen, with the
-	// sign bit flipped as in a key. They are 0 if the rows have no such handles.
+	// minHandle and maxHandle bound the integer handles that add has seen, with the sign bit
+	// flipped as in a key. They are 0 if the rows have no such handles.
 	minHandle, maxHandle uint64
 }
 

@@ -52,9 +52,10 @@ type Matched struct {
 	Unused []int64  // ids of tables and partitions whose rows fit no statement
 }
 
-// Given is Tables for a cluster that has lost its schema, with CREATE TABLE statements. It finds
-// the rows of each table by their shape. known has the ids that the operator has named, by table in
-// lower case. If more than one match is possible, Given returns an error that names all of them.
+// Given loads the schema from the operator's CREATE TABLE statements. Call it instead of Tables if
+// the cluster has lost its schema. It finds the rows of each table by their shape. known has the
+// ids that the operator has named, by table in lower case. If more than one match is possible,
+// Given returns an error that names all of them.
 func (c *Cluster) Given(ctx context.Context, statements *Statements, known map[string][]int64) (
 	out Matched, err error) {
 	given := statements.tables

@@ -15,12 +15,12 @@ import (
 )
 
 // This file tells the operator which rows of a dump may be missing or old. Each such range is a
-// flaw, and explain has the meaning of most kinds. Three names are alike:
-//   - cluster.Absent is the kind for keys that no given store has. The method gaps returns these.
+// flaw. Incomplete.explain describes most kinds of flaws. Do not confuse these:
+//   - cluster.Absent is the kind for keys that no given store has.
 //   - cluster.Gaps is the kind for keys whose best replica is there, but may lack records.
 //   - The type Gap is just a range of user keys. Flaws of any kind use it.
 
-// Incomplete says why rows may not be those that clients had.
+// Incomplete lists the reasons why the rows read at T may differ from the rows that clients saw.
 type Incomplete struct {
 	T     mvcc.TS
 	Flaws []Flaw

@@ -25,7 +25,8 @@ func (c *Cluster) loadScript(tables []*Table) string {
 		"collations='"+c.collations+"' checks='"+checks+"'", 1)
 }
 
-// Needs tells the operator which setting a new cluster needs before it loads the dump; "": none.
+// Needs returns advice on the collation setting that a new cluster needs to load the dump. It
+// returns "" unless the old cluster is known to have had new collations turned off.
 func (c *Cluster) Needs() string {
 	if c.collations != "False" {
 		return ""

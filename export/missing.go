@@ -117,16 +117,16 @@ func (d *Done) estimateByDensity() float64 {
 	if d.Rows == 0 || d.maxHandle == 0 {
 		return 0
 	}
-	// Find the range of handles in use. d.first and d.last are the lowest and the highest one that
-	// was read. If TiDB takes the handles from a counter (Counts), the range also includes 1 and
-	// the counter's value, t.Last. As in a key, all handles here have the sign bit flipped.
+	// Find the range of handles in use. It includes all handles that were read. If TiDB takes the
+	// handles from a counter (Counts), the range also includes 1 and the counter's value, t.Last.
+	// As in a key, all handles here have the sign bit flipped.
 	const signBit = 1 << 63
 	first, last := d.minHandle, d.maxHandle
 	if t := d.Table; t.Last != nil && t.Info.Counts() {
 		first, last = min(first, signBit+1), max(last, uint64(*t.Last)^signBit)
 	}
-	// lost counts the handles in the gaps, and held all others. Each partition counts with the
-	// entire range of handles.
+	// Count the handles inside and outside the gaps. Each partition counts with the entire range of
+	// handles.
 	inGaps := 0.0
 	for _, g := range d.Gaps {
 		from := max(sortableHandle(g.Lower), first)

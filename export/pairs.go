@@ -17,7 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
-// Pairs says what PrintPairs has printed.
+// Pairs counts the key-value pairs that PrintPairs has printed or skipped.
 type Pairs struct {
 	Rows  int64
 	Bytes int64 // of keys and values

@@ -31,7 +31,7 @@ type Table struct {
 	givenCreate string // the statement that makes the table, if the schema of the cluster is lost
 }
 
-// Name is the name with that of the database.
+// Name returns "database.table", without quotes.
 func (t *Table) Name() string { return t.DB.Name + "." + string(t.Info.Name) }
 
 // Tables reads TiDB's schema at the time c.T, and returns its tables, sorted by name. unread has a

@@ -6,6 +6,8 @@ import (
 	"strings"
 )
 
+// This file batches the SQL of an Undo, so that several rows share one statement.
+
 // rowStatement is the DELETE, UPDATE or INSERT that takes back the change of one row. It is kept in
 // parts, so that statementBatch can join several rows. The zero value is no statement.
 type rowStatement struct {

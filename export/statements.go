@@ -21,8 +21,8 @@ type Statements struct {
 // dumplingSchemaFile matches the files of Dumpling that define a database or a table.
 var dumplingSchemaFile = regexp.MustCompile(`^([^.]+)(-schema-create|\..+-schema)\.sql(\.gz)?$`)
 
-// ReadStatements reads files of SQL, in this order, and folders of Dumpling. The definitions take
-// at most half of memory.
+// ReadStatements reads files of SQL, in this order, and folders of Dumpling. The parsed statements
+// may take at most half of memoryLimit.
 func ReadStatements(fs base.FS, paths []string, memoryLimit int64) (*Statements, error) {
 	s := ddl.Schema{Memory: memoryLimit / 2}
 	for _, path := range paths {

@@ -93,8 +93,8 @@ func (c *Cluster) notFoundError(ts mvcc.TS, in selection) error {
 	return err
 }
 
-// within returns the parts of the spans in which the transaction has written. A nil One is all
-// transactions.
+// within returns the parts of the spans in which the transaction has written. If o is nil, no
+// transaction was chosen, and the spans are returned unchanged.
 func (o *One) within(spans []cluster.Span) (out []cluster.Span) {
 	if o == nil {
 		return spans

@@ -91,7 +91,7 @@ const maxCacheSize = 32 << 20
 // Print writes the statements, and returns the changes of each table.
 func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err error) {
 	u.out = bufio.NewWriter(w)
-	// Read all changes before anything is written. all are the tables with rows to take back.
+	// Read all changes before anything is written. Keep the tables that have rows to take back.
 	var tables []*tableUndo
 	for _, t := range u.Tables {
 		if t.Info.ComputedKey() {

@@ -12,9 +12,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
-// An Undo prints an SQL script that takes back the changes between two times, on a running cluster.
-// Applications may have written the same rows since, so the script checks its own result before it
-// commits. This file writes these checks.
+// Undo.Print, unrelated to the command undo, writes an SQL script that takes back the changes
+// between two times, on a running cluster. Applications may have written the same rows since, so
+// the script checks its own result before it commits. This file writes these checks.
 //
 // Each check adds the result of a query to the variable @tikv_repair, and the expected result to
 // Undo.wantSum. For example, after restoring 100 rows, the script counts how many of them have the
@@ -76,8 +76,8 @@ func (u *Undo) writeRowCheck(n int, query string) {
 	u.writeAddition("@tikv_repair_rows", query)
 }
 
-// buildMovedRowQueries calls count for each batch of n moved rows, with a query that counts how
-// many of them have their earlier values.
+// buildMovedRowQueries calls emit for each batch of n moved rows, with a query that counts how many
+// of them have their earlier values.
 func (u *Undo) buildMovedRowQueries(ctx context.Context, x *tableUndo,
 	emit func(n int, query string)) error {
 	there := &conditionBatch{write: func(where string, n int) {

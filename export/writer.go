@@ -76,7 +76,7 @@ func newWriter(t *Table, opts Options, w, unfit io.Writer) *writer {
 }
 
 // writeRow writes one row. If the row does not fit its table, it writes key, value and reason to
-// o.unfit. Such a row is also written normally if the decoder has returned values.
+// w.unfit. Such a row is also written normally if the decoder has returned values.
 func (w *writer) writeRow(r *cluster.Row) error {
 	var values []tidb.Value
 	err := r.Err
@@ -103,7 +103,7 @@ func (w *writer) writeRow(r *cluster.Row) error {
 	if w.written.Rows%meterStep == 0 {
 		w.meter.Rows.Add(meterStep)
 	}
-	// In SQL, rows share an INSERT until it has maxStatement bytes. o.size is 0 if none is open.
+	// In SQL, rows share an INSERT until it has maxStatement bytes. w.size is 0 if none is open.
 	appendValue := tidb.AppendSQL
 	w.buf = w.buf[:0]
 	switch {

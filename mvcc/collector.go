@@ -55,7 +55,7 @@ const (
 // rowsPerPoint is the distance of two points of tikv.rows_index.
 const rowsPerPoint = 10000
 
-// MVCCOptions say which TiKV's properties to write.
+// MVCCOptions select the SST properties that only some releases of TiKV write.
 type MVCCOptions struct {
 	// StaleTS writes the four oldest_/newest_ properties: TiKV since 7.5.7, 8.5.4 and 9.0, not 8.1.
 	// A rewritten file should have them exactly if the original had them.

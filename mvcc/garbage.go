@@ -6,7 +6,7 @@ import "encoding/binary"
 var GarbageProps = [...]string{"rocksdb.num.entries", propDeletedKeys, PropNumVersions, PropNumRows,
 	PropMaxTS, PropNumErrors}
 
-// Garbage are the numbers of records of an SST that compactions may delete.
+// Garbage counts the records of an SST, and those among them that compactions may delete.
 type Garbage struct {
 	Entries uint64 // all records
 	Deleted uint64 // deletions

@@ -73,12 +73,13 @@ func parseTSO(s string) (TS, error) {
 }
 
 var (
-	// timeOfDay finds the hour, which divides the date from the zone. Subexpressions: the time, a
-	// half of the day.
+	// timeOfDay finds the hour, which divides the date from the zone. Subexpressions: the time, and
+	// AM or PM.
 	timeOfDay = regexp.MustCompile(`(\d{1,2}:\d\d(?::\d\d(?:[.,]\d+)?)?)(?: ?([AaPp][Mm])\b)?`)
-	// afterTime is the rest: an offset with an abbreviation before or after it, or one of both;
-	// the year, as date(1) prints it; and what Go and JavaScript add. Subexpressions: the
-	// abbreviation before, the offset, the abbreviation after, the year.
+	// afterTime matches the text after the time. The zone comes first: an offset, an abbreviation,
+	// or both in either order. The year of date(1), and the suffixes of Go and JavaScript, may
+	// follow. Subexpressions: the abbreviation before, the offset, the abbreviation after, the
+	// year.
 	afterTime = regexp.MustCompile(`^ ?([A-Za-z]{1,5})? ?([+-]\d\d?(?::?\d\d)?)?` +
 		`(?: ([A-Z]{2,5}|[+-]\d\d(?:\d\d)?))?(?: (\d{4}))?(?: m=[+-][\d.]+)?(?: \(.*\))?$`)
 	weekday = regexp.MustCompile(`^(?i:mon|tue|wed|thu|fri|sat|sun)[a-z]*,? | ?(?:星期|週|周).$`)

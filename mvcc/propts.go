@@ -79,7 +79,7 @@ func hasBlobs(size []byte) bool {
 }
 
 // hasCountedTombstones tells whether the timestamp bounds cover all tombstones of an SST. That
-// holds if it has tikv.num_deletes (deletes), or if rocksdb.deleted.keys (deleted) is 0.
+// holds if it has tikv.num_deletes, or if rocksdb.deleted.keys is 0.
 func hasCountedTombstones(tikvNumDeletes, rocksDeletedKeys []byte) bool {
 	if _, ok := u64FromProp(tikvNumDeletes); ok {
 		return true

@@ -40,8 +40,8 @@ type Decision struct {
 
 // Rewind decides one record of the write CF for a rewind to t.
 //
-// Invariants (commit_ts > T ⇔ Drop; otherwise the record reads at every ts ≥ T as it read at T
-// before):
+// The action is Drop exactly if commit_ts > T. After the rewind, a reader at T or later must see
+// each remaining record as a reader at T saw it before. In detail:
 //   - with a Put above T without a short value, its default row is deleted, too. The key of this
 //     row has the start_ts, which can be ≤ T;
 //   - a record ≤ T whose gc_fence is above T would become invisible to every later reader, because
@@ -85,8 +85,8 @@ func (p Peeked) WithoutGCFence(b []byte) []byte {
 	return b
 }
 
-// RowRewind compares what readers find in one row before a rewind with what they find after it. See
-// must be called for the visible write records of the row, newest first.
+// RowRewind compares what readers find in one row before a rewind with what they find after it.
+// Call its method See with the visible write records of the row, newest first.
 type RowRewind struct{ Before, After Reading }
 
 // NewRowRewind begins a row of a rewind to t.
@@ -102,9 +102,9 @@ func (r *RowRewind) See(commitTS TS, p Peeked) Action {
 	return a
 }
 
-// Reading is the result of a read of one row at T. See must be called for the visible write records
-// at or below T, newest first. As in TiKV, a gc_fence in (0, T] ends the search at any type of
-// record. Source: tikv src/storage/mvcc/reader/point_getter.rs (load_data),
+// Reading is the result of a read of one row at T. Call its method See with the visible write
+// records at or below T, newest first. As in TiKV, a gc_fence in (0, T] ends the search at any type
+// of record. Source: tikv src/storage/mvcc/reader/point_getter.rs (load_data),
 // components/txn_types/src/write.rs (check_gc_fence_as_latest_version), master.
 type Reading struct {
 	T     TS

@@ -27,7 +27,7 @@ func (k TxnKey) MarshalJSON() ([]byte, error) {
 		k.StartTS, k.StartTS.RFC3339()})
 }
 
-// UnmarshalJSON reads what MarshalJSON writes; only the hex form and the TSO count.
+// UnmarshalJSON reads the output of MarshalJSON. It uses only the primary key in hex and the TSO.
 func (k *TxnKey) UnmarshalJSON(b []byte) error {
 	var j txnKeyJSON
 	if err := json.Unmarshal(b, &j); err != nil {

@@ -10,10 +10,10 @@ type Fault struct {
 	Cure   Cure   `json:"cure,omitempty"`
 	// Starts is true if PD starts in spite of the fault.
 	Starts bool `json:"pd_starts,omitempty"`
-	// Member is the name of the member, and Members the number of all; empty and 0: unknown.
+	// Member is the name of this member; "" if unknown. Members counts PD's members; 0 if unknown.
 	Member  string `json:"member,omitempty"`
 	Members int    `json:"members,omitempty"`
-	// Spare are the files to move away, with CureMove.
+	// Spare lists the files that PD can do without. CureMove means to move them away.
 	Spare []string `json:"spare,omitempty"`
 	// Alarms are the ids of the members that have raised etcd's alarm NOSPACE.
 	Alarms []uint64 `json:"alarms,omitempty"`

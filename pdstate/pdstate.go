@@ -73,8 +73,9 @@ type Summary struct {
 	// Newest is the member whose database goes furthest, and Why says how that is known.
 	Newest Member `json:"newest"`
 	Why    string `json:"why"`
-	// Voters counts the members of PD, and Given the voters among them with a usable directory.
-	// Others names all members but the newest, and Lost those of them without a usable directory.
+	// Given counts the voting members that have a usable directory. Voters counts all members, even
+	// learners, so that Majority claims no false majority. Others names all members but the newest,
+	// and Lost those of them without a usable directory.
 	Given  int      `json:"given"`
 	Voters int      `json:"voters"`
 	Others []string `json:"others,omitempty"`
@@ -89,7 +90,7 @@ type Summary struct {
 	Damaged string `json:"damaged,omitempty"` // what cannot be read in it
 
 	// AllocID is the end of the last block of ids in the database. Window is the end of the TSO
-	// window, with a margin for a later one.
+	// window, plus a margin: PD may have saved one more window that is not in its database yet.
 	AllocID IDFound `json:"alloc_id"`
 	Window  TSFound `json:"tso_window"`
 	MaxID   IDFound `json:"max_id"` // that PD's own records name
@@ -114,13 +115,14 @@ type Summary struct {
 	LocationLabels []string `json:"-"`
 	StrictLabels   bool     `json:"-"`
 	// Sites is nil unless the replication mode is DR Auto-Sync.
-	Sites   *Sites   `json:"dr_auto_sync,omitempty"`
+	Sites *Sites `json:"dr_auto_sync,omitempty"`
+	// Markers are the names of PD's keys below cluster/markers/.
 	Markers []string `json:"markers,omitempty"`
 	HasMeta bool     `json:"has_region_meta"`
 	Dirs    []string `json:"dirs"`
 
-	// Faults are those of all directories. A member that they make useless counts as Lost. Dead
-	// means that this holds for each member that was given.
+	// Faults are those of all directories. If a fault makes a directory unusable, its member counts
+	// as Lost. Dead is true if none of the given directories is usable.
 	Faults []Fault `json:"faults,omitempty"`
 	Dead   bool    `json:"no_member_starts,omitempty"`
 	// New is true if no store has bootstrapped this PD: it knows no cluster.

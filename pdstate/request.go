@@ -9,7 +9,8 @@ type Request struct {
 	Body   string `json:"body,omitempty"` // JSON
 	// Always: the request is sent even if an earlier one of the same step was refused.
 	Always bool `json:"always,omitempty"`
-	// Done is a part of the refusal with which PD says that there is nothing to do.
+	// Done is a text to look for if PD refuses the request. If PD's error contains it, there was
+	// nothing left to do.
 	Done string `json:"done_if,omitempty"`
 }
 

@@ -66,7 +66,8 @@ func (r Rule) Matches(s Store) bool {
 // Leads tells whether a replica of the rule can become the leader.
 func (r Rule) Leads() bool { return r.Role == "leader" || r.Role == "voter" }
 
-// Place is the part of a store's location that no two replicas of the rule may share.
+// Place returns the failure domain of a store: its labels down to the rule's isolation level, or
+// its id if there is no such level. No two replicas of the rule may share a domain.
 func (r Rule) Place(s Store) string {
 	i := slices.Index(r.LocationLabels, r.IsolationLevel)
 	if r.IsolationLevel == "" || i < 0 {

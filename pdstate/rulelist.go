@@ -88,8 +88,8 @@ func (s RuleSet) BadRanges() (out []BadRange) {
 			borders[end] = append(borders[end], i)
 		}
 	}
-	// Walk the ranges between the borders. The last "" is the end of the key space. A rule enters
-	// open at its first border, and leaves it at its second.
+	// Walk the ranges between the borders. The last "" is the end of the key space. A rule is
+	// active from its first border to its second.
 	keys := append(slices.Sorted(maps.Keys(borders)), "")
 	var activeRules []int // indexes of the rules that cover the range from key on, sorted
 	for k, key := range keys[:len(keys)-1] {
@@ -140,7 +140,7 @@ func refusal(applied []Rule) string {
 	return ""
 }
 
-// RuleCure are a group and its rules that override the rules of bad ranges.
+// RuleCure is a rule group to add to PD. Its rules override the rules of bad ranges.
 type RuleCure struct {
 	Group RuleGroup `json:"group"`
 	Rules []Rule    `json:"rules"`

@@ -133,9 +133,8 @@ var promptMutex sync.Mutex
 // loginSlots bounds the logins under way. By default, the sshd of a jump host drops the eleventh.
 var loginSlots = make(chan struct{}, 8)
 
-// startRelay logs in, and starts the relay on the host. All hosts are tried at once, without
-// questions. If a host needs a password or has an unknown key, it then gets the terminal for
-// itself.
+// startRelay logs in, and starts the relay on the host. All hosts are tried in parallel, without
+// prompts. If a host needs a password or has an unknown key, it then gets the terminal for itself.
 func (s *Session) startRelay(ctx context.Context, flags []string) (c *child, err error) {
 	// Both are -o options for the next try. BatchMode forbids ssh to prompt.
 	var identities, batch []string

@@ -53,7 +53,7 @@ func serveRelayCall(ctx context.Context, _ string, request io.Reader, out *bufio
 	if err != nil {
 		return err
 	}
-	// The far end is never killed: at the end of its input, it leaves the store in order.
+	// The far end is never killed: at the end of its input, it shuts down cleanly.
 	go func() {
 		_, _ = io.Copy(process, in)
 		process.in.Close()
@@ -117,7 +117,7 @@ func (s *Session) openTunnel(ctx context.Context) (io.ReadWriteCloser, error) {
 		return nil, err
 	}
 	r, w := io.Pipe()
-	// The request is the order, followed by all that the session writes to w.
+	// The request is the line of the startRequest, followed by all that the session writes to w.
 	request := struct {
 		io.Reader
 		io.Closer // HTTP/2 closes the body to stop reading it

@@ -114,8 +114,10 @@ func (s *Server) Serve(pipes io.ReadWriteCloser, handle Handler) {
 	})
 	h := &http.Server{Handler: mux, ErrorLog: log.New(io.Discard, "", 0)}
 	h.Protocols, h.HTTP2 = http2Settings()
-	h.HTTP2.MaxReceiveBufferPerConnection = 4<<20 - 1 // a far end that hangs must not stop others
-	_ = h.Serve(&listener{conn: newConn(pipes)})      // it always fails: the link has ended
+	// The far ends of a host share the relay's connection. Its buffer is several times that of one
+	// stream, so that the unread input of a far end that hangs does not stop the others.
+	h.HTTP2.MaxReceiveBufferPerConnection = 4<<20 - 1
+	_ = h.Serve(&listener{conn: newConn(pipes)}) // it always fails: the link has ended
 	s.interrupt(ErrUnreachable)
 	ended := make(chan error, 1)
 	go func() { ended <- s.end(0) }()

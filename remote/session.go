@@ -23,14 +23,15 @@ import (
 type Options struct {
 	// Version is that of this program. The far end must have the same.
 	Version string
-	// Rsh is a command of the shell that replaces ssh. It gets the words [USER@]HOST and sh. If it
-	// has %h, the host is put there instead.
+	// Rsh is a command of the shell that replaces ssh. Two arguments are appended: "[USER@]HOST"
+	// and "sh". If it has %h, the host is put there instead.
 	Rsh string
 	// Route returns the way to a directory; it may be nil. It is called for several at once.
 	Route func(context.Context, Address) (Route, error)
 	// Program is an installed tikv-repair on the hosts. Without it, this program is copied there.
 	Program string
-	// Folders returns more places with lost files, for base.RetainLostFiles; it may be nil.
+	// Folders returns more directories to search for lost files, for base.RetainLostFiles; it may
+	// be nil.
 	Folders func(*Session) []string
 	// Logins has the logins that the sessions share.
 	Logins *Logins
@@ -57,16 +58,15 @@ type Session struct {
 
 	options Options
 	route   Route // set by connectRelay
-	// startingRelay is set while this session logs in to the host. Progress then shows the upload
-	// of the program.
+	// startingRelay is the relay's session while s logs in to the host, and otherwise nil. Progress
+	// reads it to show the upload of the program.
 	startingRelay atomic.Pointer[Session]
 	// conn has the pipes to the far end, and http speaks HTTP/2 on them. Both are nil until attach.
 	conn *conn
 	http *http.ClientConn
 	// calls counts the calls so far. The number of a call is its id.
 	calls atomic.Int64
-	// lastProgress and work are the last progress that the far end has sent. sign is nil while it
-	// is idle.
+	// lastProgress and work come from the far end. lastProgress is nil while the far end is idle.
 	lastProgress atomic.Pointer[progress.Sign]
 	work         atomic.Pointer[progress.Work]
 	// stopInterrupt keeps the end of Open's context from interrupting the far end. attach sets it,

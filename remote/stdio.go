@@ -26,7 +26,7 @@ import (
 //	tikv-repair --far-end DIR [FOLDER...]
 const relayFlag, farFlag = "--far-relay", "--far-end"
 
-// Far tells whether the arguments of the program are for ServeStdio.
+// Far tells whether the program was started as a far end or as a relay. ServeStdio runs both.
 func Far(args []string) bool {
 	isRelay := len(args) == 1 && args[0] == relayFlag
 	isFarEnd := len(args) > 1 && args[0] == farFlag

@@ -15,7 +15,8 @@ import (
 func (c *Column) absentValue() Value {
 	t := &c.Type
 	if t.Tp == typeBit {
-		if c.OriginDefaultBit == nil { // if it is empty, the default is 0
+		// Only nil means NULL. An empty slice is the default 0.
+		if c.OriginDefaultBit == nil {
 			return Value{}
 		}
 		return Value{Binary, resizeBigEndian(c.OriginDefaultBit, int(t.Flen+7)/8)}

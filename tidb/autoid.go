@@ -47,7 +47,7 @@ type AutoID struct {
 	// bits are above them.
 	Bits      uint8 `json:"bits"`
 	ShardBits uint8 `json:"shard_bits,omitempty"`
-	// Apart: AUTO_ID_CACHE=1 gives AUTO_INCREMENT a counter of its own.
+	// Apart is true if AUTO_INCREMENT and _tidb_rowid have separate counters (AUTO_ID_CACHE=1).
 	Apart bool `json:"apart,omitempty"`
 }
 
@@ -126,8 +126,8 @@ func (t *TableInfo) indexOf(c *Column) *Index {
 func (a AutoID) Max() uint64 { return math.MaxUint64 >> (64 - a.Bits) }
 
 // prefix returns the bytes before the number in a key of the table or partition id. The key stores
-// the number XOR inverted: TiDB flips the sign bit of a signed integer, so that negative numbers
-// sort first.
+// number^signMask: TiDB flips the sign bit of a signed integer, so that negative numbers sort
+// first.
 func (a AutoID) prefix(id int64) (prefix []byte, signMask uint64) {
 	prefix = rowPrefix(id, 'r')
 	if a.Index != 0 {

@@ -7,8 +7,8 @@ import (
 )
 
 // Changes says how the rows of a table differ in form from those of an earlier schema: other
-// columns, other types, another name, or partitions with other rows. It is empty if values of both
-// times mean the same.
+// columns, other types, another name, or partitions with other rows. It returns nil if there is no
+// such difference.
 func (t *TableInfo) Changes(old *TableInfo) (out []string) {
 	if t.Name != old.Name {
 		out = append(out, fmt.Sprintf("%s was renamed to %s", old.Name, t.Name))

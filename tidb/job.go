@@ -11,7 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// JobKind tells what a job does, and how it shows.
+// JobKind classifies a job by its work, or by the record that reveals it.
 type JobKind string
 
 // The kinds of jobs.
@@ -61,7 +61,8 @@ var jobTables = map[string]JobKind{"tidb_ddl_job": JobDDL, "tidb_import_jobs": J
 // IsJobTable tells whether the table of this name in the database mysql has jobs.
 func IsJobTable(name string) bool { return jobTables[name] != "" }
 
-// endStates are the values of status and state with which a job has ended, and still has its row.
+// endStates are the values of the columns status and state that mean that a job has ended. Such a
+// job may still have a row in its job table.
 var endStates = []string{"finished", "succeed", "failed", "cancelled", "canceled", "reverted",
 	"revert_failed"}
 
@@ -97,7 +98,8 @@ func JobQueueRanges() [2][2][]byte {
 		{[]byte("mDDLJobLi"), []byte("mDDLJobLj")}}
 }
 
-// Open returns the unfinished job that a user key and its value show; nil if they show none.
+// Open decodes a user key and its value. If they show a job that is still open (unfinished), it
+// returns that job, and otherwise nil.
 func (j *Jobs) Open(key, value []byte) (*Job, error) {
 	// Four kinds of keys can show a job: a row of a job table, the database of a restore, the
 	// schema of a changing table, and an element of a DDL queue in the meta keys.

@@ -26,7 +26,7 @@ import (
 // DatabaseRange holds the keys of all databases: user keys, the end exclusive.
 func DatabaseRange() (lower, upper []byte) { return []byte("mDBs"), []byte("mDBt") }
 
-// TableRange holds the keys of all tables, and counters between them.
+// TableRange returns the range of meta keys with the schemas and the counters of all tables.
 func TableRange() (lower, upper []byte) { return []byte("mDB:"), []byte("mDB;") }
 
 // GlobalIDRange holds one key, NextGlobalID. Its value is the last id that TiDB has given to a
@@ -43,7 +43,8 @@ func GlobalIDRange() (lower, upper []byte) {
 // MaxGlobalID is the last id that TiDB gives out. Some system tables have fixed ids above it.
 const MaxGlobalID = 1<<48 - 1 - 1000
 
-// TablesAbove holds the keys of all tables and partitions that can get an id above a given one.
+// TablesAbove returns the range with the rows and index entries of all tables and partitions that
+// can get an id above a given one.
 func TablesAbove(id int64) (lower, upper []byte) {
 	tablePrefix := func(id int64) []byte {
 		return binary.BigEndian.AppendUint64([]byte{'t'}, uint64(id)^1<<63)

@@ -73,7 +73,7 @@ func (x *Index) isSpecial() bool {
 }
 
 // specialIndex returns the statement that adds an index of the kind full-text, inverted or partial;
-// "" for others. Later itself adds vector indexes.
+// "" for others. Vector indexes are left to TableInfo.Later.
 func (t *TableInfo) specialIndex(alter string, x *Index) string {
 	column := Quote(string(t.Columns[x.Columns[0].Offset].Name))
 	switch {
@@ -88,7 +88,8 @@ func (t *TableInfo) specialIndex(alter string, x *Index) string {
 	return ""
 }
 
-// Comment returns a comment on a line of its own. No name in the text can end it.
+// Comment returns text as an SQL comment of one line. It replaces unprintable characters, so that a
+// newline in a name cannot end the comment.
 func Comment(text string) string {
 	return "-- " + strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {
@@ -98,8 +99,8 @@ func Comment(text string) string {
 	}, text) + "\n"
 }
 
-// Later returns the statements that not every cluster can run, for after the rows are loaded: they
-// need stores with the labels of a placement policy, TiFlash, or a new release.
+// Later returns the statements to run after the rows are loaded. Not every cluster can run them:
+// they need stores with the labels of a placement policy, TiFlash, or a new release.
 func (t *TableInfo) Later() string {
 	var b strings.Builder
 	alter := "ALTER TABLE " + Quote(string(t.Name))

@@ -84,9 +84,9 @@ const (
 	truncateTable = 11
 )
 
-// ParseDropped reads a finished change of the schema. If it dropped or truncated a table, the
-// result is that table with the id of its old rows, and the database had the given id and name.
-// Else it is nil. Source: pingcap/tidb v8.5 pkg/meta/model/job.go.
+// ParseDropped reads a finished DDL job. If the job dropped or truncated a table, t is that table
+// with the id of its old rows. db then has the id and the name of its database. For other jobs, and
+// for a truncated table with partitions, t is nil. Source: pingcap/tidb v8.5 pkg/meta/model/job.go.
 func ParseDropped(value []byte) (t *TableInfo, db Database, err error) {
 	var x struct {
 		Type       int    `json:"type"`
@@ -106,7 +106,7 @@ func ParseDropped(value []byte) (t *TableInfo, db Database, err error) {
 		return nil, db, err
 	}
 	if x.Type == truncateTable && t.Partition != nil && t.Partition.Enable {
-		return nil, db, nil // these are the ids of the new partitions
+		return nil, db, nil // t has the ids of the new partitions, not those of the old rows
 	}
 	t.ID, t.State = x.TableID, Public
 	for _, c := range t.Columns { // a dropped table is no longer public

@@ -34,7 +34,8 @@ func (t *FieldType) appendValue(dst []byte, d datum) (Form, []byte, error) {
 		if !isInteger || !isYear {
 			return Null, dst, errMisfit
 		}
-		return Number, fmt.Appendf(dst, "%04d", d.i), nil // in CSV, 0 is the year 2000
+		// Pad to four digits: from CSV, a plain 0 would load as the year 2000.
+		return Number, fmt.Appendf(dst, "%04d", d.i), nil
 	case typeFloat, typeDouble:
 		if d.kind != kindFloat || math.IsNaN(d.f) || math.IsInf(d.f, 0) {
 			return Null, dst, errMisfit

@@ -26,15 +26,17 @@ import (
 type Cluster struct {
 	Name, Version string
 	Meta          string // the file with the topology
-	// SSHKey opens all hosts. The other files are for the API of PD; they are empty without TLS.
+	// SSHKey is the path of the private key for ssh to all hosts. The other files are for the API
+	// of PD; they are empty without TLS.
 	SSHKey, CACert, Cert, Key string
 	// UserUnits: the servers are units of systemctl --user.
 	UserUnits bool
 	Nodes     deploy.Nodes
 	// installations has the place of each node, by its ID.
 	installations map[string]installation
-	// ScaleOut is the lock of an unfinished scale-out; "" if there is none. While it is Locked,
-	// tiup refuses start, stop and restart. Otherwise the operator has set it aside: see Unlock.
+	// ScaleOut is the path of the lock file of an unfinished scale-out; "" if there is none. While
+	// Locked is true, tiup refuses start, stop and restart. Otherwise the operator has set it
+	// aside: see Unlock.
 	ScaleOut string
 	Locked   bool
 }
@@ -49,7 +51,7 @@ type installation struct {
 // asideSuffix ends the name of the lock of a scale-out while tiup is not to see it.
 const asideSuffix = ".aside"
 
-// Unlock returns the line of shell that sets the lock of a scale-out aside.
+// Unlock returns the shell command with which the operator sets the lock of a scale-out aside.
 func (c *Cluster) Unlock() string {
 	return "mv " + advice.Quote(c.ScaleOut) + " " + advice.Quote(c.ScaleOut+asideSuffix)
 }

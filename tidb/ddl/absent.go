@@ -18,8 +18,8 @@ import (
 
 // absentValue returns the value of a column in rows that were written before the column existed. It
 // has the form of tidb.Column.OriginDefault; nil is NULL. added is true for ADD COLUMN, and false
-// for a column of CREATE TABLE. That may still be newer than some rows, if the statement comes from
-// a backup.
+// for a column of CREATE TABLE. Even a column of CREATE TABLE may be newer than some rows, if the
+// statement comes from a backup.
 func absentValue(c *ast.ColumnDef, added bool) ([]byte, error) {
 	var l literal
 	for _, o := range c.Options {

@@ -112,7 +112,7 @@ func (t *table) addColumn(c *ast.ColumnDef, s *ast.AlterTableSpec) error {
 	return errors.Join(idErr, positionErr)
 }
 
-// dropColumn drops a column, and the indexes of this column alone.
+// dropColumn drops a column, and each index that has only this column.
 func (t *table) dropColumn(name string) error {
 	i := t.findColumn(name)
 	if i < 0 {

@@ -35,7 +35,7 @@ func (t *Table) Name() string { return t.Database + "." + string(t.Forms[0].Name
 // Schema is the result of statements, which it reads in the order in which they ran on the cluster.
 // A statement that changes a table works as in TiDB, or Read refuses it.
 type Schema struct {
-	// Memory is how many bytes the statements that Read has not seen yet may take.
+	// Memory is the remaining budget for parsed statements, in bytes. Read subtracts from it.
 	Memory int64
 	// Others counts the views, sequences and stored programs. Read does not keep them.
 	Others int

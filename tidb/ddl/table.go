@@ -35,7 +35,7 @@ type storedColumn struct {
 	originDefault []byte
 }
 
-// The values of the argument added.
+// These constants say which statement has defined a column, for example in assignColumnID.
 const (
 	byCreateTable = false
 	byAlterTable  = true
