@@ -97,7 +97,7 @@ func (in *Input) AddPeer(p *PeerReport) {
 	if p.State == raftstate.Tombstone {
 		t := k.tombstoneOf(p)
 		if mayPack {
-			if packed := k.addTombstone(t); packed {
+			if packed := k.tryPackTombstone(t); packed {
 				return
 			}
 		}
@@ -107,24 +107,24 @@ func (in *Input) AddPeer(p *PeerReport) {
 	// Save memory. Only a rewind needs short runs of applied entries, and all CompactLog commands
 	// can share one value.
 	if len(in.Stores) > 0 && storeLine.ToTS == 0 && !storeLine.Consistent {
-		p.joinApplied()
+		p.coalesceAppliedWrites()
 	}
 	if storeLine.Salvaged && p.Gaps == "" {
 		p.Gaps = "its store has lost records in the middle of its write-ahead logs"
 	}
 	for i, g := range p.Log {
 		if g.Admin != nil && g.Admin.Type == raftstate.AdminCompactLog {
-			p.Log[i].Admin = compactLog
+			p.Log[i].Admin = sharedCompactLog
 		}
 	}
 	if mayPack && p.isPackable() {
-		if packed := k.addPeer(p); packed {
+		if packed := k.tryPackPeer(p); packed {
 			return
 		}
 	}
-	p = in.allocator.copyPeer(p, k.shared[p.RegionID])
+	p = in.allocator.copyPeer(p, k.lastRecords[p.RegionID])
 	in.Peers = append(in.Peers, p)
-	k.shared[p.RegionID] = p.PeerRecords
+	k.lastRecords[p.RegionID] = p.PeerRecords
 }
 
 // tombstoneOf returns a Tombstone whose Peers are valid until the next call.
@@ -146,14 +146,14 @@ func (in *Input) keepTombstone(t Tombstone) {
 	in.Tombs = append(in.Tombs, t)
 }
 
-// joinApplied joins the runs of writes that the peer has applied, except the last one. Only a
-// rewind needs the single runs.
-func (p *PeerReport) joinApplied() {
+// coalesceAppliedWrites combines the runs of writes that the peer has applied, except the last one.
+// Only a rewind needs the single runs.
+func (p *PeerReport) coalesceAppliedWrites() {
 	groups := p.Log[:0]
 	for i, g := range p.Log {
 		nextIsApplied := i+1 < len(p.Log) && p.Log[i+1].Last <= p.Applied
 		if len(groups) > 0 && nextIsApplied {
-			if joined := groups[len(groups)-1].join(g); joined {
+			if joined := groups[len(groups)-1].tryExtend(g); joined {
 				continue
 			}
 		}
@@ -162,9 +162,9 @@ func (p *PeerReport) joinApplied() {
 	p.Log = groups
 }
 
-// join appends next to g if both are plain writes of one term and epoch. It returns false if they
-// are not.
-func (g *LogGroup) join(next LogGroup) bool {
+// tryExtend appends next to g if both are plain writes of one term and epoch. It returns false if
+// they are not.
+func (g *LogGroup) tryExtend(next LogGroup) bool {
 	plain := func(g *LogGroup) bool {
 		return g.Kind == GroupWrite && g.Blocked == "" && g.Write != nil && g.Write.Ingests == 0
 	}
@@ -203,9 +203,9 @@ func equalAdmin(a, b *raftstate.Admin) bool {
 	return a != nil && b != nil && a.Type == b.Type && reflect.DeepEqual(a, b)
 }
 
-// compactLog replaces each CompactLog command in the input. Every log has one, and no decision
-// needs its details.
-var compactLog = &raftstate.Admin{Type: raftstate.AdminCompactLog}
+// sharedCompactLog replaces each CompactLog command in the input. Every log has one, and no
+// decision needs its details.
+var sharedCompactLog = &raftstate.Admin{Type: raftstate.AdminCompactLog}
 
 // isUsual tells whether a peer is usable and in the state Normal, has all its state records, and
 // has no gaps, no merge and no snapshot.
@@ -226,7 +226,7 @@ func (r *PeerRecords) hasOnlyBasics() bool {
 // writes and CompactLog.
 func (r *PeerRecords) Plain() bool {
 	return r.isUsual() && r.Applied <= r.Last && !slices.ContainsFunc(r.Log, func(g LogGroup) bool {
-		plain := g.Kind == GroupEmpty || g.Kind == GroupWrite || g.Admin == compactLog
+		plain := g.Kind == GroupEmpty || g.Kind == GroupWrite || g.Admin == sharedCompactLog
 		return !plain || g.Blocked != ""
 	})
 }

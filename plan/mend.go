@@ -35,11 +35,12 @@ const (
 
 // Made tells whether o, the Plan.Mend of an existing plan, has the same arguments as m. For other
 // commands than mend, both are nil, and the result is true.
-func (m *Mend) Made(o *Mended) bool {
-	if m == nil || o == nil {
-		return m == nil && o == nil
+func (m *Mend) Made(existing *Mended) bool {
+	if m == nil || existing == nil {
+		return m == nil && existing == nil
 	}
-	return m.Alone == o.Alone && m.Others == o.Others && m.Records == o.Records && m.Raw == o.Raw
+	return m.Alone == existing.Alone && m.Others == existing.Others &&
+		m.Records == existing.Records && m.Raw == existing.Raw
 }
 
 // Asked returns the arguments of the mend; nil if m is nil.

@@ -36,7 +36,7 @@ func (p *PeerReport) isPackable() bool {
 	last := p.Truncated.Index
 	for _, g := range p.Log {
 		writes := g.Kind <= GroupWrite && g.Admin == nil && (g.Write == nil || g.Write.Ingests == 0)
-		compacts := g.Kind == GroupAdmin && g.Admin == compactLog && g.Write == nil
+		compacts := g.Kind == GroupAdmin && g.Admin == sharedCompactLog && g.Write == nil
 		plain := (writes || compacts) && g.Blocked == "" && !g.StopsTiKV
 		follows := g.First == last+1 && g.Last >= g.First
 		if !plain || !follows {
@@ -376,7 +376,7 @@ func (u *peerBuffer) readLog(last uint64, b packedBytes) []LogGroup {
 		g.Epoch = raftstate.Epoch{ConfVer: b.readNumber(), Version: b.readNumber()}
 		last = g.Last
 		if g.Kind == GroupAdmin {
-			g.Admin = compactLog
+			g.Admin = sharedCompactLog
 		}
 		if kind&1 != 0 {
 			g.Write = appendZero(&u.sums)

@@ -15,7 +15,7 @@ func eachField(v reflect.Value, name string, f func(name string, v reflect.Value
 			v.Set(reflect.New(v.Type().Elem()))
 			f(name, reflect.Value{})
 			v.SetZero()
-		} else if v.Interface() != any(compactLog) {
+		} else if v.Interface() != any(sharedCompactLog) {
 			eachField(v.Elem(), name, f)
 		}
 	case reflect.Struct:
@@ -47,7 +47,7 @@ func TestPackLosesNothing(t *testing.T) {
 		}
 		for i, g := range p.Log {
 			if g.Admin != nil && g.Admin.Type == raftstate.AdminCompactLog {
-				p.Log[i].Admin = compactLog
+				p.Log[i].Admin = sharedCompactLog
 			}
 		}
 		if !p.isPackable() {
@@ -55,7 +55,7 @@ func TestPackLosesNothing(t *testing.T) {
 		}
 		check := func(name string) {
 			k := new(Input).openPacking()
-			if !p.isPackable() || !k.addPeer(p) || !k.addPeer(p) {
+			if !p.isPackable() || !k.tryPackPeer(p) || !k.tryPackPeer(p) {
 				return
 			}
 			packed++

@@ -19,11 +19,11 @@ import (
 type packing struct {
 	// lists finds the records of a region in the two arenas.
 	lists listIndex
-	// peers and tombs have the records that addPeer and addTombstone have encoded.
+	// peers and tombs have the records that tryPackPeer and tryPackTombstone have encoded.
 	peers, tombs arena
-	// shared has, by region id, the records of the last peer that AddPeer has put into Input.Peers.
-	// The next replica of that region shares them if they are equal.
-	shared map[uint64]*PeerRecords
+	// lastRecords has, by region id, the records of the last peer that AddPeer has put into
+	// Input.Peers. The next replica of that region shares them if they are equal.
+	lastRecords map[uint64]*PeerRecords
 
 	// These buffers are reused for each line of a report.
 	line   regionLine
@@ -31,9 +31,9 @@ type packing struct {
 	ids    []uint64
 }
 
-// addPeer packs a peer. It returns false if the region id is 0, or the record does not fit into the
-// arena. The caller must then keep the peer unpacked.
-func (k *packing) addPeer(p *PeerReport) bool {
+// tryPackPeer packs a peer. It returns false if the region id is 0, or the record does not fit into
+// the arena. The caller must then keep the peer unpacked.
+func (k *packing) tryPackPeer(p *PeerReport) bool {
 	l := k.lists.findOrAdd(p.RegionID)
 	if l == nil {
 		return false
@@ -44,8 +44,8 @@ func (k *packing) addPeer(p *PeerReport) bool {
 	return k.peers.add(&l.peers, record)
 }
 
-// addTombstone is addPeer for a tombstone.
-func (k *packing) addTombstone(t Tombstone) bool {
+// tryPackTombstone is tryPackPeer for a tombstone.
+func (k *packing) tryPackTombstone(t Tombstone) bool {
 	l := k.lists.findOrAdd(t.RegionID)
 	if l == nil {
 		return false
@@ -59,7 +59,7 @@ func (in *Input) openPacking() *packing {
 	if in.packing == nil {
 		p := &in.Packed
 		// Copies of the input may share the chunks, so new records must not go into the last one.
-		in.packing = &packing{peers: slices.Clone(p.peers), shared: map[uint64]*PeerRecords{}}
+		in.packing = &packing{peers: slices.Clone(p.peers), lastRecords: map[uint64]*PeerRecords{}}
 		if n := len(p.peers); n > 0 {
 			in.packing.peers[n-1] = slices.Clip(p.peers[n-1])
 		}
@@ -240,7 +240,7 @@ func (in *Input) namedRegions() (ids []uint64) {
 	}
 	for _, p := range in.Peers {
 		ids = append(ids, p.RegionID)
-		for r := range p.mergeRegions() {
+		for r := range p.regionsOfMerges() {
 			ids = append(ids, r.ID)
 		}
 		for _, g := range p.Log {
@@ -262,7 +262,7 @@ func (in *Input) claimedKeys() []Span {
 		if p.Live() {
 			all = append(all, Span{Start: p.Region.StartKey, End: p.Region.EndKey})
 		}
-		for r := range p.mergeRegions() {
+		for r := range p.regionsOfMerges() {
 			all = append(all, Span{Start: r.StartKey, End: r.EndKey})
 		}
 	}

@@ -124,8 +124,8 @@ func (p *PeerReport) SplitsOrMerges() bool {
 	})
 }
 
-// mergeRegions returns the sources and targets of the merges in the state and the log of a peer.
-func (p *PeerReport) mergeRegions() iter.Seq[*raftstate.Region] {
+// regionsOfMerges returns the sources and targets of the merges in the state and the log of a peer.
+func (p *PeerReport) regionsOfMerges() iter.Seq[*raftstate.Region] {
 	return func(yield func(*raftstate.Region) bool) {
 		more := func(r *raftstate.Region) bool { return r == nil || yield(r) }
 		for _, g := range p.Log {

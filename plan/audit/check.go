@@ -17,31 +17,31 @@ import (
 type Invariant struct {
 	Name     string
 	Sentence string
-	check    func(*result)
+	check    func(*checker)
 }
 
 // Invariants lists all invariants, in the order in which Check returns their violations.
 var Invariants = []Invariant{
 	{"actionsFit", "Each action changes the replica that it was made for, and no replica twice.",
-		(*result).checkActionsFit},
+		(*checker).checkActionsFit},
 	{"noOverlap",
 		"No two replicas of a store overlap: TiKV would delete the files of one of them.",
-		(*result).checkNoOverlap},
+		(*checker).checkNoOverlap},
 	{"sameEpochs", "Voters with equal applied indexes have equal epochs.",
-		(*result).checkSameEpochs},
-	{"starts", "TiKV starts with every record that the plan writes.", (*result).checkTiKVStarts},
+		(*checker).checkSameEpochs},
+	{"starts", "TiKV starts with every record that the plan writes.", (*checker).checkTiKVStarts},
 	{"electsLeader", "Every region that changes has a majority of its voters.",
-		(*result).checkElectsLeader},
+		(*checker).checkElectsLeader},
 	{"wholeDecides", "No replica with gaps votes beside a whole one.",
-		(*result).checkIntactDecides},
+		(*checker).checkIntactDecides},
 	{"sharesRows", "Replicas get the rows that a copy has taken from others.",
-		(*result).checkSharesRows},
+		(*checker).checkSharesRows},
 	{"forgetsSafely", "A replica that stays without its log elects no leader that lacks " +
-		"entries.", (*result).checkForgetsSafely},
-	{"servesAllKeys", "Every key belongs to a region.", (*result).checkServesAllKeys},
+		"entries.", (*checker).checkForgetsSafely},
+	{"servesAllKeys", "Every key belongs to a region.", (*checker).checkServesAllKeys},
 	{"namesLosses",
 		"The result has every write that a survivor has applied, or the plan names it " +
-			"as lost. No range is called complete without proof.", (*result).checkNamesLosses},
+			"as lost. No range is called complete without proof.", (*checker).checkLossStatement},
 }
 
 // Check returns the violations of all invariants. It executes the plan on the reports and tests the
@@ -58,7 +58,7 @@ func Check(in plan.Input, p *plan.Plan) []Violation {
 	if p.Mend != nil {
 		invariants = mendInvariants
 	}
-	results := make([]result, len(invariants))
+	results := make([]checker, len(invariants))
 	var tests sync.WaitGroup
 	for i, invariant := range invariants {
 		results[i] = *c
@@ -97,10 +97,10 @@ type peerAfter struct {
 	act    *plan.Action     // nil: the plan does not change it
 }
 
-// result is the state of all stores after a plan, as simulate computes it from the reports. Each
+// checker has the state of all stores after a plan, as simulate computes it from the reports. Each
 // invariant is a method that reads this state, and reports violations. Check gives each invariant
 // its own copy, so they run in parallel.
-type result struct {
+type checker struct {
 	// in and p are the reports and the plan. The regions that the plan changes are unpacked.
 	in plan.Input
 	p  *plan.Plan
@@ -118,14 +118,14 @@ type result struct {
 const noStore, noRegion = 0, 0
 
 // report adds a violation.
-func (c *result) report(store, region uint64, format string, args ...any) {
+func (c *checker) report(store, region uint64, format string, args ...any) {
 	c.violations = append(c.violations, Violation{Store: store, Region: region,
 		What: fmt.Sprintf(format, args...)})
 }
 
 // simulate matches the actions of a plan with the reported peers. The input must be sorted.
-func simulate(in plan.Input, p *plan.Plan) *result {
-	c := &result{in: in, p: p, actions: make([]*plan.Action, len(in.Peers))}
+func simulate(in plan.Input, p *plan.Plan) *checker {
+	c := &checker{in: in, p: p, actions: make([]*plan.Action, len(in.Peers))}
 	for i := range p.Stores {
 		s := &p.Stores[i]
 		for j := range s.Actions {
@@ -161,7 +161,7 @@ func findPeer(peers []*plan.PeerReport, region, store uint64) int {
 
 // checkActionsFit tests that each action was made for the reported state of its replica, and that
 // no replica has two actions.
-func (c *result) checkActionsFit() {
+func (c *checker) checkActionsFit() {
 	for _, s := range c.p.Stores {
 		seen := make(map[uint64]bool, len(s.Actions))
 		for _, a := range s.Actions {
@@ -196,7 +196,7 @@ func (c *result) checkActionsFit() {
 
 // checkSameEpochs tests that unchanged voters with equal applied indexes have equal epochs. Other
 // replicas may wait for a snapshot.
-func (c *result) checkSameEpochs() {
+func (c *checker) checkSameEpochs() {
 	c.eachRegion(func(all []peerAfter) {
 		newest := newestOf(all)
 		for _, replica := range all {
@@ -222,7 +222,7 @@ func (c *result) checkSameEpochs() {
 // checkTiKVStarts tests the new records of each replica as TiKV does at its start
 // (docs/formats/repair-semantics.md 2.2). It also tests that the log entries to apply begin at the
 // applied index.
-func (c *result) checkTiKVStarts() {
+func (c *checker) checkTiKVStarts() {
 	for _, replica := range c.changed {
 		if replica.act.New.State == raftstate.Applying {
 			continue
@@ -267,7 +267,7 @@ func (c *result) checkTiKVStarts() {
 }
 
 // eachRegion calls f with the replicas of each region. The slice is valid only during the call.
-func (c *result) eachRegion(f func([]peerAfter)) {
+func (c *checker) eachRegion(f func([]peerAfter)) {
 	var all []peerAfter
 	// Merge two lists that are sorted by region id: the reported peers, and the changed ones.
 	for i, j := 0, 0; i < len(c.in.Peers) || j < len(c.changed); {
@@ -301,7 +301,7 @@ func newestOf(all []peerAfter) peerAfter {
 }
 
 // checkElectsLeader tests that a majority of the voters of each changed region has a replica.
-func (c *result) checkElectsLeader() {
+func (c *checker) checkElectsLeader() {
 	c.checkKeepsMajority()
 	c.eachRegion(func(all []peerAfter) {
 		newest := newestOf(all)
@@ -323,7 +323,7 @@ func (c *result) checkElectsLeader() {
 // checkKeepsMajority tests the regions that stay while the plan destroys some of their voters. A
 // voter without a replica counts if its store stays, because an unapplied split may create the
 // replica.
-func (c *result) checkKeepsMajority() {
+func (c *checker) checkKeepsMajority() {
 	stays := map[uint64]bool{}
 	for _, s := range c.p.Stores {
 		stays[s.StoreID] = true
@@ -351,7 +351,7 @@ func (c *result) checkKeepsMajority() {
 
 // checkIntactDecides tests that no replica with gaps stays a voter beside an intact one. Raft does
 // not see gaps, so it could elect the damaged replica.
-func (c *result) checkIntactDecides() {
+func (c *checker) checkIntactDecides() {
 	c.eachRegion(func(all []peerAfter) {
 		newest := newestOf(all).region
 		// ok is true if the replica existed before the plan, and the newest descriptor lists its
@@ -382,7 +382,7 @@ func (c *result) checkIntactDecides() {
 
 // checkSharesRows tests the replicas in which the plan adds rows or commits locks. No raft log has
 // these records. So all other replicas of the region must lag far enough to need a snapshot.
-func (c *result) checkSharesRows() {
+func (c *checker) checkSharesRows() {
 	c.eachRegion(func(all []peerAfter) {
 		for _, extended := range all {
 			addsRecords := extended.act != nil &&
@@ -418,7 +418,7 @@ func (l *peerAfter) onlyLosesLog() bool {
 //
 // For example, voters A and B have committed entry 10, and C ends at 8. If the plan sets A back to
 // 8, A and C can elect C, and entry 10 is lost.
-func (c *result) checkForgetsSafely() {
+func (c *checker) checkForgetsSafely() {
 	c.eachRegion(func(all []peerAfter) {
 		for _, emptied := range all {
 			if !emptied.onlyLosesLog() {

@@ -16,7 +16,7 @@ import (
 // checkNoOverlap tests that no two replicas of a store share keys. It blames the replica that the
 // plan changes, or else the one with the lower version. It ignores two unchanged replicas of a
 // store that is repaired alone: the plan cannot delete them.
-func (c *result) checkNoOverlap() {
+func (c *checker) checkNoOverlap() {
 	stores := map[uint64][]peerAfter{}
 	c.eachRegion(func(all []peerAfter) {
 		for _, replica := range all {
@@ -53,7 +53,7 @@ func (c *result) checkNoOverlap() {
 
 // checkServesAllKeys tests that the regions cover the entire key space. It walks the changed and
 // the unchanged regions together, by start key. A plan for one store alone is exempt.
-func (c *result) checkServesAllKeys() {
+func (c *checker) checkServesAllKeys() {
 	if c.p.Alone {
 		return
 	}

@@ -17,13 +17,13 @@ import (
 // creates. For each, before is its report (nil for a new replica), act its action, and region its
 // descriptor after the plan.
 
-// checkNamesLosses tests that the loss statement has each key once, and that it is not too
+// checkLossStatement tests that the loss statement has each key once, and that it is not too
 // optimistic:
 //   - It must call the keys of a new empty region lost.
 //   - It must not call a region complete that adopts rows which belonged to no replica.
 //   - It must not call a region complete if a majority of its voters is on lost stores. These may
 //     have committed entries that no survivor has.
-func (c *result) checkNamesLosses() {
+func (c *checker) checkLossStatement() {
 	c.checkNamesLostEntries()
 	if c.p.Losses == nil {
 		return
@@ -64,7 +64,7 @@ func (c *result) checkNamesLosses() {
 }
 
 // rangesIn returns the ranges of the loss statement that overlap a region.
-func (c *result) rangesIn(r *raftstate.Region) []plan.LossRange {
+func (c *checker) rangesIn(r *raftstate.Region) []plan.LossRange {
 	all := c.p.Losses.Ranges
 	i := sort.Search(len(all), func(i int) bool {
 		return plan.StartBeforeEnd(r.StartKey, all[i].End)
@@ -78,7 +78,7 @@ func (c *result) rangesIn(r *raftstate.Region) []plan.LossRange {
 
 // requireLost tests that the statement has the keys of an empty region as lost, whether the plan
 // has found no replica there or deletes them all.
-func (c *result) requireLost(peer peerAfter) {
+func (c *checker) requireLost(peer peerAfter) {
 	if slices.ContainsFunc(c.rangesIn(peer.region), func(r plan.LossRange) bool {
 		return r.Fate != plan.FateLost
 	}) {
@@ -87,7 +87,7 @@ func (c *result) requireLost(peer peerAfter) {
 }
 
 // requireNotComplete tests that the statement calls no key of a region complete.
-func (c *result) requireNotComplete(store uint64, r *raftstate.Region, why string) {
+func (c *checker) requireNotComplete(store uint64, r *raftstate.Region, why string) {
 	if c.p.Losses != nil && slices.ContainsFunc(c.rangesIn(r), func(r plan.LossRange) bool {
 		return r.Fate == plan.FateComplete
 	}) {
@@ -97,7 +97,7 @@ func (c *result) requireNotComplete(store uint64, r *raftstate.Region, why strin
 
 // reportUnderstatedLoss adds the violation that the loss statement gives keys of a region a better
 // fate than they can have.
-func (c *result) reportUnderstatedLoss(store uint64, r *raftstate.Region, fate plan.Fate,
+func (c *checker) reportUnderstatedLoss(store uint64, r *raftstate.Region, fate plan.Fate,
 	why string) {
 	c.violations = append(c.violations, Violation{Store: store, Region: r.ID,
 		What: "the loss statement leaves out keys of it, but " + why,
@@ -109,7 +109,7 @@ func (c *result) reportUnderstatedLoss(store uint64, r *raftstate.Region, fate p
 // For example, the plan keeps a replica whose log ends at 20, and a damaged replica has committed
 // entries up to 25. The plan of the region must then list lost entries up to 25. And the loss
 // statement must call no key of the region complete.
-func (c *result) checkNamesLostEntries() {
+func (c *checker) checkNamesLostEntries() {
 	kept := map[uint64]*peerAfter{} // by region id: the changed voter with the longest log
 	for i := range c.changed {
 		peer := &c.changed[i]

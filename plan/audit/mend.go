@@ -3,14 +3,14 @@ package audit
 // mendInvariants are the rules for the plan of a mend, which writes only one store. The audit uses
 // them instead of the full list, Invariants, because the cluster may still need a repair of all
 // stores after a mend.
-var mendInvariants = []Invariant{{check: (*result).checkActionsFit},
-	{check: (*result).checkTiKVStarts},
-	{check: (*result).checkKeepsMajority}, {check: (*result).checkFitsOtherStores}}
+var mendInvariants = []Invariant{{check: (*checker).checkActionsFit},
+	{check: (*checker).checkTiKVStarts},
+	{check: (*checker).checkKeepsMajority}, {check: (*checker).checkFitsOtherStores}}
 
 // checkFitsOtherStores tests that the mended store still fits the other stores, which stay
 // unchanged and may be running. So the plan may rewrite replicas only on the mended store. It must
 // create no replica, and change no descriptor.
-func (c *result) checkFitsOtherStores() {
+func (c *checker) checkFitsOtherStores() {
 	for _, replica := range c.changed {
 		onOtherStore := replica.store != c.p.Mend.Store
 		created := replica.before == nil

@@ -15,7 +15,7 @@ import (
 //
 // checkPacked also sets c.packed to the ranges of these regions, for checkServesAllKeys. Neighbours
 // become one range.
-func (c *result) checkPacked() {
+func (c *checker) checkPacked() {
 	// The packed regions come in key order. Each extends lastRange, or begins a new range.
 	var lastRange *raftstate.Region
 	for r := range c.in.Packed.Regions() {

@@ -13,7 +13,7 @@ import (
 func (f *Facts) CheckTables(ids []int64) (out []string) {
 	var named []plan.TableName
 	for _, id := range ids {
-		if t, ok := f.in.Tables[id]; ok && t.DB != "" {
+		if t, ok := f.input.Tables[id]; ok && t.DB != "" {
 			named = append(named, t)
 		}
 	}

@@ -16,8 +16,8 @@ import (
 type Facts struct {
 	Layout plan.Layout
 
-	in  plan.Input
-	opt plan.Options
+	input   plan.Input
+	options plan.Options
 	// stores has the first line of each store's report, by store id.
 	stores map[uint64]*plan.StoreReport
 	ids    []uint64 // of the stores, sorted
@@ -35,9 +35,9 @@ type Facts struct {
 	maxID uint64
 	maxTS mvcc.TS
 
-	pd      []raftstate.Region          // the regions that PD knows, by start key
-	pdByID  map[uint64]raftstate.Region // the same: the highest epoch of each id
-	pdMaxID uint64                      // the highest region id that PD knows
+	pdRegions []raftstate.Region          // the regions that PD knows, by start key
+	pdByID    map[uint64]raftstate.Region // the same: the highest epoch of each id
+	pdMaxID   uint64                      // the highest region id that PD knows
 
 	tables []int64 // ids of all known tables, sorted
 }
@@ -45,7 +45,7 @@ type Facts struct {
 // New sums up reports, which must be sorted. It returns nil if they do not belong together. The
 // problems are those of entire stores and of PD, not those of single regions.
 func New(in plan.Input, opt plan.Options) (*Facts, []problem.Problem) {
-	f := &Facts{in: in, opt: opt, stores: map[uint64]*plan.StoreReport{},
+	f := &Facts{input: in, options: opt, stores: map[uint64]*plan.StoreReport{},
 		abandoned: map[uint64]bool{}, missing: map[uint64]int{},
 		answers: map[string][]*plan.Answer{}, pdByID: map[uint64]raftstate.Region{}}
 	withoutClusterID := f.fillClusterIDs()
@@ -67,7 +67,7 @@ func New(in plan.Input, opt plan.Options) (*Facts, []problem.Problem) {
 }
 
 func (f *Facts) addStores() {
-	for _, s := range f.in.Stores {
+	for _, s := range f.input.Stores {
 		f.stores[s.StoreID] = s
 		f.ids = append(f.ids, s.StoreID)
 		f.maxID = max(f.maxID, s.MaxID)
@@ -80,24 +80,24 @@ func (f *Facts) addStores() {
 
 // addPD adds the ids, timestamps and regions that PD knows, and the stores that it has removed.
 func (f *Facts) addPD() {
-	f.maxID = max(f.maxID, f.opt.AllocID)
-	for _, p := range f.in.PD {
+	f.maxID = max(f.maxID, f.options.AllocID)
+	for _, p := range f.input.PD {
 		f.maxID, f.maxTS = max(f.maxID, p.AllocID), max(f.maxTS, p.TSO)
-		f.pd = append(f.pd, p.Regions...)
+		f.pdRegions = append(f.pdRegions, p.Regions...)
 		for _, s := range p.Stores {
 			if s.State == tombstone && f.stores[s.ID] != nil {
 				f.abandoned[s.ID] = true
 			}
 		}
 	}
-	for _, r := range f.pd {
+	for _, r := range f.pdRegions {
 		if old, ok := f.pdByID[r.ID]; !ok || plan.CompareEpoch(r.Epoch, old.Epoch) > 0 {
 			f.pdByID[r.ID] = r
 		}
 		f.pdMaxID = max(f.pdMaxID, r.ID)
-		f.addRegion(&r)
+		f.raiseMaxima(&r)
 	}
-	slices.SortStableFunc(f.pd, func(a, b raftstate.Region) int {
+	slices.SortStableFunc(f.pdRegions, func(a, b raftstate.Region) int {
 		return cmp.Or(slices.Compare(a.StartKey, b.StartKey), plan.CompareEnds(a.EndKey, b.EndKey),
 			plan.CompareEpoch(b.Epoch, a.Epoch), cmp.Compare(a.ID, b.ID))
 	})
@@ -119,13 +119,13 @@ type regionSurvey struct {
 // addPeers adds the epochs, ids and tables in the records and logs of all peers.
 func (f *Facts) addPeers() *regionSurvey {
 	s := &regionSurvey{listed: map[uint64]int{}, inPD: map[uint64]bool{}}
-	for r := range f.in.AllRegions() {
+	for r := range f.input.AllRegions() {
 		// Bare peers have no range yet: TiKV has created them for a raft message.
 		for _, peers := range [...][]*plan.PeerReport{r.Live, r.Bare} {
 			for i, p := range peers {
 				// Equal replicas share one PeerRecords in memory. Adding it once is enough.
 				if i == 0 || p.PeerRecords != peers[i-1].PeerRecords {
-					f.addRegion(p.Region)
+					f.raiseMaxima(p.Region)
 					f.addLog(p.Log)
 				}
 			}
@@ -145,7 +145,7 @@ func (f *Facts) addPeers() *regionSurvey {
 		f.addTable(r.Live[0].Region.EndKey)
 		f.noteLayout(s, r.Live)
 	}
-	for _, t := range f.in.Tombs {
+	for _, t := range f.input.Tombs {
 		f.maxID = max(f.maxID, t.RegionID, t.Own) // Own is the id of the destroyed peer
 		f.addIDs(t.Peers)
 		f.addEpoch(t.Epoch)
@@ -173,8 +173,8 @@ func (f *Facts) addLog(log []plan.LogGroup) {
 	}
 }
 
-// addRegion raises epoch and maxID to the values in a descriptor.
-func (f *Facts) addRegion(r *raftstate.Region) {
+// raiseMaxima raises epoch and maxID to the values in a descriptor.
+func (f *Facts) raiseMaxima(r *raftstate.Region) {
 	f.addEpoch(r.Epoch)
 	f.maxID = max(f.maxID, r.ID)
 	for _, p := range r.Peers {
@@ -255,7 +255,7 @@ func (f *Facts) Latest(peers []*plan.PeerReport) *raftstate.Region {
 // WholeSite returns the report of PD if the cluster uses DR Auto-Sync, and all stores of one of its
 // sites have reports; else nil.
 func (f *Facts) WholeSite() *plan.PDReport {
-	for _, p := range f.in.PD {
+	for _, p := range f.input.PD {
 		// Left is a summary of PD's state, which older reports lack. Its Sites name the store label
 		// that tells the sites apart, and the values of that label for the primary and the DR site.
 		if p.DRState == "" || p.Left == nil || p.Left.Sites == nil {
@@ -296,10 +296,11 @@ func (f *Facts) PDVersion(start, end raftstate.Key) (v uint64) {
 	// PD's regions overlap only if PD has not deleted an old one yet. So it is enough to look at a
 	// few regions before the first hit.
 	const lookBack = 16
-	i, _ := slices.BinarySearchFunc(f.pd, start, func(r raftstate.Region, k raftstate.Key) int {
-		return slices.Compare(r.StartKey, k)
-	})
-	for _, r := range f.pd[max(0, i-lookBack):] {
+	i, _ := slices.BinarySearchFunc(f.pdRegions, start,
+		func(r raftstate.Region, k raftstate.Key) int {
+			return slices.Compare(r.StartKey, k)
+		})
+	for _, r := range f.pdRegions[max(0, i-lookBack):] {
 		if !plan.StartBeforeEnd(r.StartKey, end) {
 			break
 		}

@@ -33,7 +33,7 @@ func (f *Facts) SchemaIn(start, end raftstate.Key) bool {
 // Neither counts if a region begins in a table of a keyspace: reports omit the schema of such a
 // TiDB.
 func (f *Facts) findLayout(s *regionSurvey) {
-	f.Layout.Keyspaces = f.in.Keyspaces()
+	f.Layout.Keyspaces = f.input.Keyspaces()
 	noTables := len(f.tables) == 0 && s.firstTable
 	f.Layout.NoTiDB = !s.keyspaceTable && (s.schema || noTables)
 }
@@ -46,12 +46,13 @@ var firstTable = plan.TableSpan(1)
 //   - s.schema, if an intact replica covers the keys of the schema.
 //   - s.firstTable, if an intact replica covers the keys of the table with id 1.
 func (f *Facts) noteLayout(s *regionSurvey, live []*plan.PeerReport) {
-	if len(f.in.Tables) > 0 {
+	if len(f.input.Tables) > 0 {
 		return
 	}
 	for _, p := range live {
 		r := p.Region
-		if !s.keyspaceTable && f.in.Keyspaces() { // reports have no schema of a TiDB in a keyspace
+		// Reports have no schema of a TiDB in a keyspace.
+		if !s.keyspaceTable && f.input.Keyspaces() {
 			user, _, _ := mvcc.DecodeBytes(r.StartKey)
 			const withKeyspaces = true
 			k := mvcc.DescribeKey(user, withKeyspaces)
@@ -79,7 +80,7 @@ type Data struct {
 
 // Catalog returns the known tables.
 func (f *Facts) Catalog() *loss.Catalog {
-	c := loss.NewCatalog(f.in.Tables, f.tables...)
+	c := loss.NewCatalog(f.input.Tables, f.tables...)
 	c.Layout = f.Layout
 	return c
 }
@@ -154,7 +155,7 @@ func (d *Data) names() (out []string) {
 	const most = 5
 	var ids, system []int64
 	for _, id := range d.Tables() {
-		if plan.SystemDB(d.f.in.Tables[id].DB) {
+		if plan.SystemDB(d.f.input.Tables[id].DB) {
 			system = append(system, id)
 		} else {
 			ids = append(ids, id)
@@ -163,9 +164,9 @@ func (d *Data) names() (out []string) {
 	ids = append(ids, system...)
 	more := 0
 	for i, next := 0, 0; i < len(ids); i = next {
-		t, named := d.f.in.Tables[ids[i]]
+		t, named := d.f.input.Tables[ids[i]]
 		for next = i + 1; named && next < len(ids); next++ { // the partitions of one table
-			if u := d.f.in.Tables[ids[next]]; u.DB != t.DB || u.Name != t.Name {
+			if u := d.f.input.Tables[ids[next]]; u.DB != t.DB || u.Name != t.Name {
 				break
 			}
 		}
@@ -175,7 +176,7 @@ func (d *Data) names() (out []string) {
 		case next > i+1:
 			out = append(out, t.DB+"."+t.Name)
 		default:
-			out = append(out, d.f.in.TableName(ids[i]))
+			out = append(out, d.f.input.TableName(ids[i]))
 		}
 	}
 	if more > 0 {
@@ -194,18 +195,18 @@ func (f *Facts) addTable(k raftstate.Key) {
 // findTables finds the known tables: those that the schema names, those in which a region begins
 // or ends (see addPeers), those with recent writes, and those of which a store has counted rows.
 func (f *Facts) findTables() {
-	f.tables = slices.AppendSeq(f.tables, maps.Keys(f.in.Tables))
-	for _, r := range f.pd { // the regions that PD knows
+	f.tables = slices.AppendSeq(f.tables, maps.Keys(f.input.Tables))
+	for _, r := range f.pdRegions { // the regions that PD knows
 		f.addTable(r.StartKey)
 	}
-	for _, a := range f.in.Activity {
+	for _, a := range f.input.Activity {
 		for _, t := range a.Tables {
 			if t.Table != 0 {
 				f.tables = append(f.tables, t.Table)
 			}
 		}
 	}
-	for _, rows := range plan.AskHeld.Values(f.in.Answers) {
+	for _, rows := range plan.AskHeld.Values(f.input.Answers) {
 		for _, h := range rows.Held {
 			if h.Table != 0 {
 				f.tables = append(f.tables, h.Table)

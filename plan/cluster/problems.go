@@ -20,8 +20,8 @@ const tombstone = "Tombstone" // the state of a store that PD has removed
 
 // problems returns the problems of the stores, and what PD says against the plan.
 func (f *Facts) problems() (out []problem.Problem) {
-	rewind := f.opt.ToTS != 0
-	for _, s := range f.in.Stores {
+	rewind := f.options.ToTS != 0
+	for _, s := range f.input.Stores {
 		if s.Fenced != "" {
 			out = append(out, &problem.Fenced{Store: s.StoreID, PlanID: s.Fenced})
 		}
@@ -36,23 +36,25 @@ func (f *Facts) problems() (out []problem.Problem) {
 	if rewind {
 		sp, _, known := f.SafePoint()
 		// With CutOff, GC may not have reached these stores. The planner then checks their files.
-		if p := problem.CheckSafePoint(f.opt.ToTS, sp, known); p != nil && !f.CutOff(f.opt.ToTS) {
+		if p := problem.CheckSafePoint(f.options.ToTS, sp, known); p != nil &&
+			!f.CutOff(f.options.ToTS) {
 			out = append(out, p)
 		}
 	}
-	for _, p := range f.in.PD {
+	for _, p := range f.input.PD {
 		for _, s := range p.Stores {
 			if s.State == tombstone && f.stores[s.ID] != nil {
 				out = append(out, &problem.TombstoneStore{Store: s.ID})
 			}
 		}
-		for _, s := range f.in.Stores {
+		for _, s := range f.input.Stores {
 			if p.IsBehind(s) {
 				out = append(out, &problem.PDBehindStore{Store: s.StoreID, Newest: s.NewestCommit,
 					TSOFloor: p.TSO, Source: p.TSOSource})
 			}
 		}
-		if above := p.AboveMinResolved(f.opt.ToTS); rewind && !f.opt.Consistent && above != nil {
+		if above := p.AboveMinResolved(f.options.ToTS); rewind && !f.options.Consistent &&
+			above != nil {
 			out = append(out, above)
 		}
 	}
@@ -71,11 +73,12 @@ func (f *Facts) SafePoint() (sp mvcc.TS, source string, known bool) {
 		}
 		sp, known = max(sp, ts), known || sure
 	}
-	note(f.opt.SafePoint, f.opt.SafePoint != 0 || f.opt.GCNeverRan, "stated with --safe-point")
-	for _, s := range f.in.Stores {
+	note(f.options.SafePoint, f.options.SafePoint != 0 ||
+		f.options.GCNeverRan, "stated with --safe-point")
+	for _, s := range f.input.Stores {
 		note(s.SafePoint, s.SafePoint != 0, "stated with --safe-point of collect")
 	}
-	for _, p := range f.in.PD {
+	for _, p := range f.input.PD {
 		isLatest := p.SafePoint != 0 && !p.SafePointUnsure
 		note(p.SafePoint, p.GCNeverRan || isLatest, p.SafePointSource)
 	}
@@ -91,15 +94,15 @@ func (f *Facts) SafePoint() (sp mvcc.TS, source string, known bool) {
 func (f *Facts) LowestSafePoint() (sp mvcc.TS, exact bool) {
 	highest, _, known := f.SafePoint()
 	sp = highest
-	if f.opt.SafePoint != 0 || f.opt.GCNeverRan {
-		sp = min(sp, f.opt.SafePoint)
+	if f.options.SafePoint != 0 || f.options.GCNeverRan {
+		sp = min(sp, f.options.SafePoint)
 	}
-	for _, s := range f.in.Stores {
+	for _, s := range f.input.Stores {
 		if s.SafePoint != 0 {
 			sp = min(sp, s.SafePoint)
 		}
 	}
-	for _, p := range f.in.PD {
+	for _, p := range f.input.PD {
 		if p.SafePoint != 0 || p.GCNeverRan {
 			sp = min(sp, p.LocksResolved)
 		}
@@ -122,9 +125,9 @@ func (f *Facts) CutOff(t mvcc.TS) bool {
 		return false
 	}
 	if sp > t {
-		return f.opt.Consistent || len(f.opt.FailedStores) > 0
+		return f.options.Consistent || len(f.options.FailedStores) > 0
 	}
-	return !known && f.opt.Consistent
+	return !known && f.options.Consistent
 }
 
 // MayBeCollected tells whether the GC safe point may be above a time: it is above, it is not known,
@@ -137,15 +140,15 @@ func (f *Facts) MayBeCollected(t mvcc.TS) bool {
 // HasOldPD tells whether the safe point may be out of date. That is so if a store has commits after
 // the last timestamp of a PD directory, and the options state no safe point.
 func (f *Facts) HasOldPD() bool {
-	return f.opt.SafePoint == 0 && !f.opt.GCNeverRan &&
-		slices.ContainsFunc(f.in.PD, func(p *plan.PDReport) bool {
-			return slices.ContainsFunc(f.in.Stores, p.IsBehind)
+	return f.options.SafePoint == 0 && !f.options.GCNeverRan &&
+		slices.ContainsFunc(f.input.PD, func(p *plan.PDReport) bool {
+			return slices.ContainsFunc(f.input.Stores, p.IsBehind)
 		})
 }
 
 // HasActivity tells whether all reports have the evidence for plan.Consistency.
 func (f *Facts) HasActivity() bool {
-	return !slices.ContainsFunc(f.in.Stores, func(s *plan.StoreReport) bool {
+	return !slices.ContainsFunc(f.input.Stores, func(s *plan.StoreReport) bool {
 		return !s.HasActivity()
 	})
 }
@@ -155,10 +158,10 @@ func (f *Facts) HasActivity() bool {
 // earlier.
 func (f *Facts) findMissing(s *regionSurvey) {
 	excused := maps.Clone(f.abandoned)
-	for _, id := range slices.Concat(f.opt.FailedStores, f.opt.TiFlashStores) {
+	for _, id := range slices.Concat(f.options.FailedStores, f.options.TiFlashStores) {
 		excused[id] = true
 	}
-	for _, p := range f.in.PD {
+	for _, p := range f.input.PD {
 		for _, s := range p.Stores {
 			excused[s.ID] = excused[s.ID] || s.TiFlash() || s.State == tombstone
 		}
@@ -169,7 +172,7 @@ func (f *Facts) findMissing(s *regionSurvey) {
 		}
 	}
 	// A store that PD knows is missing even if no region lists it.
-	for _, p := range f.in.PD {
+	for _, p := range f.input.PD {
 		for _, s := range p.Stores {
 			need(s.ID, 0)
 		}
@@ -178,7 +181,7 @@ func (f *Facts) findMissing(s *regionSurvey) {
 		need(store, regions)
 	}
 	// Add the regions that only PD knows. s.inPD has those of its regions that a report has, too.
-	for _, r := range f.pd {
+	for _, r := range f.pdRegions {
 		if !s.inPD[r.ID] {
 			for _, p := range r.Peers {
 				need(p.StoreID, 1)
@@ -190,7 +193,7 @@ func (f *Facts) findMissing(s *regionSurvey) {
 // Alone tells whether the plan rewinds one store without its cluster. The operator has to accept
 // that the replicas on the other stores then differ.
 func (f *Facts) Alone() bool {
-	return f.opt.ToTS != 0 && len(f.ids) == 1 && len(f.missing) > 0
+	return f.options.ToTS != 0 && len(f.ids) == 1 && len(f.missing) > 0
 }
 
 // Shared tells whether a region has a peer on a store that was not given, and the plan rewinds this
@@ -218,7 +221,7 @@ func (f *Facts) missingProblems() (out []problem.Problem) {
 	}
 	all := &problem.MultiStore{Given: f.ids, Missing: missing}
 	out = append(out, all)
-	for r := range f.in.Regions() {
+	for r := range f.input.Regions() {
 		if len(r.Live) == 0 || !f.Shared(r.Live) {
 			continue
 		}
@@ -238,7 +241,7 @@ func (f *Facts) unappliedProblem(p *plan.PeerReport) problem.Problem {
 	x := &problem.UnappliedData{Store: p.StoreID, Region: p.RegionID, Strategy: "left",
 		Applied: p.Applied, Commit: p.Commit, Last: p.Last}
 	for _, g := range p.EntriesAbove(p.Applied) {
-		if w := g.Write; w != nil && w.MinCommitTS != 0 && w.MinCommitTS <= f.opt.ToTS {
+		if w := g.Write; w != nil && w.MinCommitTS != 0 && w.MinCommitTS <= f.options.ToTS {
 			x.Versions += int64(w.Versions)
 			x.MinCommitTS, x.MaxCommitTS = w.MinCommitTS, w.MaxCommitTS
 		}
@@ -249,7 +252,7 @@ func (f *Facts) unappliedProblem(p *plan.PeerReport) problem.Problem {
 
 // address returns the address of a store from PD; "" if it is unknown.
 func (f *Facts) address(id uint64) string {
-	for _, p := range f.in.PD {
+	for _, p := range f.input.PD {
 		for _, s := range p.Stores {
 			if s.ID == id {
 				return s.Address
@@ -263,13 +266,13 @@ func (f *Facts) address(id uint64) string {
 // a problem for each if no other report has the id.
 func (f *Facts) fillClusterIDs() (out []problem.Problem) {
 	cluster := uint64(0)
-	for _, s := range f.in.Stores {
+	for _, s := range f.input.Stores {
 		cluster = cmp.Or(cluster, s.ClusterID)
 	}
-	for _, p := range f.in.PD {
+	for _, p := range f.input.PD {
 		cluster = cmp.Or(cluster, p.ClusterID)
 	}
-	for _, s := range f.in.Stores {
+	for _, s := range f.input.Stores {
 		if s.ClusterID = cmp.Or(s.ClusterID, cluster); s.ClusterID == 0 {
 			out = append(out, &problem.LostIdentity{Dir: s.DataDir,
 				Candidates: []uint64{s.StoreID}})

@@ -10,16 +10,17 @@ func BeforeStart(in Input) []Step {
 	// PD's stored regions aside, move last_tikv.toml out of relocated stores, start PD.
 	s := newStepBuilder(in)
 	if in.Repair != nil {
-		s.setMetaAside()
+		s.addSetMetaAside()
 	}
 	s.setConfigAside()
-	s.startPD()
+	s.addStartPD()
 	// resume can start PD in two cases: it revives the member in.ReviveAt, or a majority of the
 	// members starts as usual (PDRouteStart). The start is then the last step, and is left out.
 	//
 	// Two faults leave even a usual start to the operator. Wrong placement rules need a command
-	// that runs during the start (ruleCure). A lost member must be replaced after it (CureReplace).
-	startsAsUsual := s.route == PDRouteStart && s.ruleCure() == nil &&
+	// that runs during the start (ruleFault). A lost member must be replaced after it
+	// (CureReplace).
+	startsAsUsual := s.route == PDRouteStart && s.ruleFault() == nil &&
 		len(s.faultsCuredBy(pdstate.CureReplace)) == 0
 	resumeStartsPD := in.ReviveAt != "" || startsAsUsual
 	if resumeStartsPD {

@@ -19,7 +19,7 @@ import (
 //	cure         remedy                                             method
 //	CureClean    set aside a LevelDB that PD creates anew           cureFiles
 //	CureMove     move away files that PD does not need (f.Spare)    cureFiles
-//	CureDisarm   clear etcd's NOSPACE alarm                         disarm
+//	CureDisarm   clear etcd's NOSPACE alarm                         addClearAlarm
 //	CureRules    override placement rules that PD refuses to load   cureRules
 //	CureReplace  remove the member, and let it join without data    replaceMembers
 
@@ -94,12 +94,12 @@ func (s *stepBuilder) cureFiles() {
 	}
 }
 
-// disarm adds the steps that clear etcd's NOSPACE alarm. That takes a request to the etcd inside
-// PD. But with the alarm, PD exits at its first write, before anybody can send the request.
+// addClearAlarm adds the steps that clear etcd's NOSPACE alarm. That takes a request to the etcd
+// inside PD. But with the alarm, PD exits at its first write, before anybody can send the request.
 //
 // So the operator starts PD once with a wrong client URL. PD then tries for some seconds to reach
 // its own etcd, which serves meanwhile. A shell loop repeats the request until it gets through.
-func (s *stepBuilder) disarm() {
+func (s *stepBuilder) addClearAlarm() {
 	faults := s.faultsCuredBy(pdstate.CureDisarm)
 	if len(faults) == 0 {
 		return
@@ -124,8 +124,8 @@ func (s *stepBuilder) disarm() {
 		Done:     "the command has ended, and PD has exited with ErrEtcdMemberList"})
 }
 
-// ruleCure returns the fault of the newest member's placement rules; nil if PD loads them.
-func (s *stepBuilder) ruleCure() *pdstate.Fault {
+// ruleFault returns the fault of the newest member's placement rules; nil if PD loads them.
+func (s *stepBuilder) ruleFault() *pdstate.Fault {
 	for _, f := range s.faultsCuredBy(pdstate.CureRules) {
 		if s.pd != nil && f.Dir == s.pd.Newest.Dir {
 			return &f
@@ -153,7 +153,7 @@ func (s *stepBuilder) cureRulesRequest(c *pdstate.RuleCure) pdstate.Request {
 // cureRules overrides the placement rules with which no member can become the leader. url is where
 // PD listens meanwhile; "": at its usual address.
 func (s *stepBuilder) cureRules(url string) {
-	f := s.ruleCure()
+	f := s.ruleFault()
 	if f == nil {
 		return
 	}

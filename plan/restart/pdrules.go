@@ -65,9 +65,9 @@ type ruleChange struct {
 	New *pdstate.Rule
 }
 
-// changeRules finds the rules that these stores cannot satisfy. It looks at the rules of one group
-// and one key range together, because their replicas need different stores.
-func changeRules(rules []pdstate.Rule, stores []pdstate.Store) []ruleChange {
+// findRuleChanges finds the rules that these stores cannot satisfy. It looks at the rules of one
+// group and one key range together, because their replicas need different stores.
+func findRuleChanges(rules []pdstate.Rule, stores []pdstate.Store) []ruleChange {
 	type set struct{ group, start, end string }
 	var order []set
 	sets := map[set][]pdstate.Rule{}
@@ -176,7 +176,7 @@ func (s *stepBuilder) relaxPlacementRules() {
 	}
 	rules, stores := s.pd.Rules, s.remainingStores()
 	// If the stopped PD cannot load its rules, include those that the cure of this fault adds.
-	if f := s.ruleCure(); f != nil && s.in.Live == nil {
+	if f := s.ruleFault(); f != nil && s.in.Live == nil {
 		rules = slices.Concat(rules, f.Rules.Rules)
 	}
 	for _, id := range s.pd.Unknown(slices.Sorted(maps.Keys(s.stays))) {
@@ -186,7 +186,7 @@ func (s *stepBuilder) relaxPlacementRules() {
 			return len(r.LabelConstraints) > 0 || r.IsolationLevel != ""
 		})
 	}
-	changes := changeRules(rules, stores)
+	changes := findRuleChanges(rules, stores)
 	if len(changes) == 0 {
 		return
 	}

@@ -10,14 +10,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
-// startPD adds the steps after which PD serves again. If resume revives a member itself
+// addStartPD adds the steps after which PD serves again. If resume revives a member itself
 // (in.ReviveAt), one step announces that. Otherwise the route decides: a majority starts as usual,
 // the newest member goes on alone, or pd-recover makes a new PD.
 //
 // The other calls add steps only if PD's directories have a certain fault. cureFiles sets damaged
-// files aside, and disarm clears etcd's NOSPACE alarm. cureRules overrides wrong placement rules,
-// at the given URL, or at PD's usual one for "". replaceMembers replaces members that cannot start.
-func (s *stepBuilder) startPD() {
+// files aside, and addClearAlarm clears etcd's NOSPACE alarm. cureRules overrides wrong placement
+// rules, at the given URL, or at PD's usual one for "". replaceMembers replaces members that cannot
+// start.
+func (s *stepBuilder) addStartPD() {
 	s.cureFiles()
 	if s.in.ReviveAt != "" {
 		s.revive()
@@ -25,14 +26,14 @@ func (s *stepBuilder) startPD() {
 	}
 	switch s.route {
 	case PDRouteStart:
-		s.disarm()
+		s.addClearAlarm()
 		const atUsualURL = ""
 		s.cureRules(atUsualURL)
 		s.startAll()
 		s.replaceMembers()
 	case PDRouteForce:
 		s.forceNewCluster()
-		s.disarm()
+		s.addClearAlarm()
 	case PDRouteRecover:
 		s.recoverPD()
 	}

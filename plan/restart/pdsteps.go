@@ -95,7 +95,7 @@ func Steps(in Input) []Step {
 	if in.Edited && in.Live != nil { // PD keeps its regions and its settings
 		s.setConfigAside()
 		s.setClusterVersion()
-		s.startTiKV()
+		s.addStartTiKV()
 		s.removePeers()
 		s.discardBackups()
 		return s.steps
@@ -106,11 +106,11 @@ func Steps(in Input) []Step {
 		if s.route == PDRouteUnseen {
 			return s.steps // the suggested inspect --pd-steps prints the remaining steps
 		}
-		s.setMetaAside()
+		s.addSetMetaAside()
 	}
 	s.setConfigAside()
 	if in.Live == nil {
-		s.startPD()
+		s.addStartPD()
 	}
 	s.cancelScaleIn()
 	s.raiseIDs()
@@ -123,19 +123,19 @@ func Steps(in Input) []Step {
 	s.stopSchedulers()
 	s.setClusterVersion()
 	s.refuseLostStores()
-	s.startTiKV()
+	s.addStartTiKV()
 	s.startClients()
 	s.acceptAnyLabels()
 	s.completeReplicas()
 	s.removePeers()
 	s.resumeSchedulers()
-	s.checkData()
-	s.checkSkipped()
+	s.addDataChecks()
+	s.addSkippedChecks()
 	s.discardBackups()
 	return s.steps
 }
 
-// stepBuilder makes the list of steps for one Input. A method such as raiseIDs or startTiKV does
+// stepBuilder makes the list of steps for one Input. A method such as raiseIDs or addStartTiKV does
 // not touch the cluster: it only appends its steps, if the cluster needs them. newStepBuilder sets
 // all fields but the last two.
 type stepBuilder struct {
@@ -245,8 +245,9 @@ func (s *stepBuilder) askForDirs() {
 	}
 }
 
-// setMetaAside adds the step that moves region-meta, PD's stored regions, out of its directories.
-func (s *stepBuilder) setMetaAside() {
+// addSetMetaAside adds the step that moves region-meta, PD's stored regions, out of its
+// directories.
+func (s *stepBuilder) addSetMetaAside() {
 	p := s.pd
 	if p == nil || !p.HasMeta {
 		return

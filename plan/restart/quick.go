@@ -6,9 +6,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 )
 
-// checkSkipped adds steps for the operator after a repair with --quick. Such a repair has not read
-// all SSTs, and has not compared all rows. The steps make up for that once the cluster runs again.
-func (s *stepBuilder) checkSkipped() {
+// addSkippedChecks adds steps for the operator after a repair with --quick. Such a repair has not
+// read all SSTs, and has not compared all rows. The steps make up for that once the cluster runs
+// again.
+func (s *stepBuilder) addSkippedChecks() {
 	if s.in.Repair == nil || !s.in.Repair.Quick {
 		return
 	}

@@ -24,13 +24,13 @@ type Revival struct {
 // Revival returns how resume can bring PD back; nil if that is not necessary, or not possible.
 //
 // With PDRouteForce, the newest member goes on alone. resume cannot do that if PD has a NOSPACE
-// alarm (CureDisarm) or placement rules that it cannot load (ruleCure): the operator must cure
+// alarm (CureDisarm) or placement rules that it cannot load (ruleFault): the operator must cure
 // these. With PDRouteRecover, resume makes a new PD. That needs a store, for the id of the cluster.
 func (in Input) Revival() *Revival {
 	s := newStepBuilder(in)
 	switch {
 	case s.route == PDRouteForce && len(s.faultsCuredBy(pdstate.CureDisarm)) == 0 &&
-		s.ruleCure() == nil:
+		s.ruleFault() == nil:
 		return &Revival{Dir: s.pd.Newest.Dir, ClusterID: s.pd.ClusterID, AllocID: s.newID,
 			Moved: in.PDMoved}
 	case s.route == PDRouteRecover && len(in.Stores) > 0:

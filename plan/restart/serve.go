@@ -26,7 +26,7 @@ const (
 	addPeerFast    = 200
 )
 
-func (s *stepBuilder) startTiKV() {
+func (s *stepBuilder) addStartTiKV() {
 	step := Step{Kind: KindStart, What: "Start TiKV on all stores that stay",
 		Why: "PD must have done all steps above before the first store registers"}
 	for _, st := range s.in.Stores {
@@ -119,8 +119,8 @@ func (s *stepBuilder) removePeers() {
 	s.add(step)
 }
 
-// checkData lists what people do when TiKV serves again after a repair.
-func (s *stepBuilder) checkData() {
+// addDataChecks lists what people do when TiKV serves again after a repair.
+func (s *stepBuilder) addDataChecks() {
 	r := s.in.Repair
 	if r == nil {
 		return

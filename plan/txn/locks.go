@@ -93,16 +93,16 @@ func (d LockDecision) Visible() (w mvcc.Write, commitTS mvcc.TS, ok bool) {
 //
 // The decisions also serve a read at T that changes nothing.
 type Decider struct {
-	j *Judge
+	judge *Judge
 	// unresolved counts the locks that Decide has left undecided, and names their transactions.
 	unresolved problem.UnresolvedLocks
-	// seen has the transactions that unresolved names, so that it names each only once.
-	seen map[mvcc.TxnKey]bool
+	// listed has the transactions that unresolved names, so that it names each only once.
+	listed map[mvcc.TxnKey]bool
 }
 
 // NewDecider returns a Decider that uses the evidence of the given stores.
 func NewDecider(t mvcc.TS, ev Evidence) *Decider {
-	return &Decider{j: NewJudge(t, ev), seen: map[mvcc.TxnKey]bool{}}
+	return &Decider{judge: NewJudge(t, ev), listed: map[mvcc.TxnKey]bool{}}
 }
 
 // NewVerdictDecider returns a Decider for one store of a plan, which has the outcome of each
@@ -111,9 +111,9 @@ func NewDecider(t mvcc.TS, ev Evidence) *Decider {
 // and 2 do not decide, the lock is reported as UnresolvedLocks.
 func NewVerdictDecider(t mvcc.TS, verdicts []TxnVerdict, local Evidence) *Decider {
 	d := NewDecider(t, localEvidence{local})
-	d.j.given = make(map[mvcc.TxnKey]Verdict, len(verdicts))
+	d.judge.given = make(map[mvcc.TxnKey]Verdict, len(verdicts))
 	for _, v := range verdicts {
-		d.j.given[v.Txn] = v.Verdict
+		d.judge.given[v.Txn] = v.Verdict
 	}
 	return d
 }
@@ -121,18 +121,18 @@ func NewVerdictDecider(t mvcc.TS, verdicts []TxnVerdict, local Evidence) *Decide
 // With returns a Decider that knows the noted locks of d and uses other evidence about the same
 // stores. So several goroutines can decide. Do not call d.Note afterwards.
 func (d *Decider) With(ev Evidence) *Decider {
-	if _, ok := d.j.ev.(localEvidence); ok {
+	if _, ok := d.judge.evidence.(localEvidence); ok {
 		ev = localEvidence{ev}
 	}
-	j := NewJudge(d.j.t, ev)
-	j.late, j.given, j.verdicts = d.j.late, d.j.given, d.j.verdicts
-	return &Decider{j: j, seen: map[mvcc.TxnKey]bool{}}
+	j := NewJudge(d.judge.toTS, ev)
+	j.late, j.given, j.verdicts = d.judge.late, d.judge.given, d.judge.verdicts
+	return &Decider{judge: j, listed: map[mvcc.TxnKey]bool{}}
 }
 
 // Note remembers a lock. Call it for all locks before the first Decide.
 func (d *Decider) Note(l LockAt) {
-	if l.Lock.StartTS <= d.j.t { // a larger start_ts already decides each lock
-		d.j.Note(l)
+	if l.Lock.StartTS <= d.judge.toTS { // a larger start_ts already decides each lock
+		d.judge.Note(l)
 	}
 }
 
@@ -142,17 +142,17 @@ const maxUndecided = 1 << 16
 // Decide decides one lock.
 func (d *Decider) Decide(l LockAt) (LockDecision, error) {
 	out := LockDecision{UserKey: l.UserKey, Lock: l.Lock, Shared: l.Shared}
-	if err := d.j.decide(&out); err != nil {
+	if err := d.judge.decide(&out); err != nil {
 		return out, err
 	}
 	if out.Act != Undecided {
 		return out, nil
 	}
 	d.unresolved.Keys++
-	if k := KeyOf(l.Lock); !d.seen[k] {
-		d.unresolved.More = len(d.seen) == maxUndecided
+	if k := KeyOf(l.Lock); !d.listed[k] {
+		d.unresolved.More = len(d.listed) == maxUndecided
 		if !d.unresolved.More {
-			d.seen[k] = true
+			d.listed[k] = true
 			d.unresolved.Txns = append(d.unresolved.Txns, k)
 		}
 	}
@@ -175,9 +175,9 @@ func KeyOf(l mvcc.Lock) mvcc.TxnKey {
 
 // Judge finds the outcome of transactions, and caches the verdicts.
 type Judge struct {
-	// t is T, the timestamp to return to.
-	t  mvcc.TS
-	ev Evidence
+	// toTS is T, the timestamp to return to.
+	toTS     mvcc.TS
+	evidence Evidence
 	// verdicts caches the results of Verdict. The Judges of Decider.With share it.
 	verdicts *verdictCache
 	given    map[mvcc.TxnKey]Verdict // verdicts of a plan, which are final
@@ -189,8 +189,9 @@ type Judge struct {
 
 // NewJudge returns a Judge for a rewind to t.
 func NewJudge(t mvcc.TS, ev Evidence) *Judge {
-	return &Judge{t: t, ev: ev, verdicts: &verdictCache{byTxn: make(map[mvcc.TxnKey]Verdict)},
-		late: make(map[mvcc.TxnKey]lateReason)}
+	return &Judge{toTS: t, evidence: ev,
+		verdicts: &verdictCache{byTxn: make(map[mvcc.TxnKey]Verdict)},
+		late:     make(map[mvcc.TxnKey]lateReason)}
 }
 
 // Note remembers the transaction of a lock that cannot commit at or before T.
@@ -198,7 +199,7 @@ func (j *Judge) Note(l LockAt) {
 	if l.Lock.Pessimistic() {
 		return
 	}
-	if why := whyTooLate(j.t, l.Lock); why.field != notLate {
+	if why := whyTooLate(j.toTS, l.Lock); why.field != notLate {
 		j.late[KeyOf(l.Lock)] = why
 	}
 }
@@ -255,7 +256,7 @@ func (j *Judge) decide(d *LockDecision) error {
 	l := d.Lock
 	d.Act = Remove
 	d.DefaultRow = l.NeedsDefault() && !d.Shared
-	if why := whyTooLate(j.t, l); why.field != notLate {
+	if why := whyTooLate(j.toTS, l); why.field != notLate {
 		d.Reason = why.String()
 		return j.spareOwnValue(d)
 	}
@@ -277,7 +278,7 @@ func (j *Judge) decide(d *LockDecision) error {
 		d.Act = Undecided
 		d.DefaultRow = false
 		return nil
-	case v.Outcome == OutcomeCommitted && v.CommitTS <= j.t:
+	case v.Outcome == OutcomeCommitted && v.CommitTS <= j.toTS:
 		d.Act, d.CommitTS = Commit, v.CommitTS
 		d.DefaultRow = false
 		return nil
@@ -289,14 +290,14 @@ func (j *Judge) decide(d *LockDecision) error {
 // same start_ts: the row is the value of that version. Only a damaged store has both, because TiKV
 // removes the lock when it writes the version.
 func (j *Judge) spareOwnValue(d *LockDecision) error {
-	if !d.DefaultRow || d.Lock.StartTS >= j.t {
+	if !d.DefaultRow || d.Lock.StartTS >= j.toTS {
 		return nil
 	}
-	commit, _, found, err := j.ev.WriteByStart(d.UserKey, d.Lock.StartTS)
+	commit, _, found, err := j.evidence.WriteByStart(d.UserKey, d.Lock.StartTS)
 	if err != nil {
 		return err
 	}
-	if found && commit <= j.t {
+	if found && commit <= j.toTS {
 		d.DefaultRow = false
 		d.Reason += fmt.Sprintf("; its value stays, it belongs to the version committed at %s",
 			commit)

@@ -9,10 +9,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
-// This file finds out whether a transaction has committed, for a rewind to T (j.t). The Judge reads
-// the records and locks of the given stores through j.ev. j.ev.Here tells whether these stores have
-// the region of a key at all. If they do not, or if damage hides the key (ErrHidden), a missing
-// record proves nothing.
+// This file finds out whether a transaction has committed, for a rewind to T. The Judge reads
+// the records and locks of the given stores through j.evidence. j.evidence.Here tells whether these
+// stores have the region of a key at all. If they do not, or if damage hides the key (ErrHidden), a
+// missing record proves nothing.
 
 // Outcome of a transaction.
 type Outcome uint8
@@ -136,7 +136,7 @@ func (j *Judge) examine(k mvcc.TxnKey) (Verdict, error) {
 	if v.Outcome == OutcomeCommitted || v.Outcome == OutcomeLate {
 		return v, nil // the search for rule 3 is expensive, and would change nothing
 	}
-	commit, err := j.ev.CommitOf(k.StartTS)
+	commit, err := j.evidence.CommitOf(k.StartTS)
 	if err != nil {
 		return Verdict{}, err
 	}
@@ -149,10 +149,10 @@ func (j *Judge) examine(k mvcc.TxnKey) (Verdict, error) {
 // judgeByPrimaryRecord applies rules 1 and 2 of Verdict. It returns false if neither fits.
 func (j *Judge) judgeByPrimaryRecord(k mvcc.TxnKey) (Verdict, bool, error) {
 	p := []byte(k.Primary)
-	if !j.ev.Here(p) {
+	if !j.evidence.Here(p) {
 		return Verdict{}, false, nil
 	}
-	commit, w, found, err := j.ev.WriteByStart(p, k.StartTS)
+	commit, w, found, err := j.evidence.WriteByStart(p, k.StartTS)
 	if err != nil {
 		return Verdict{}, false, err
 	}
@@ -160,7 +160,7 @@ func (j *Judge) judgeByPrimaryRecord(k mvcc.TxnKey) (Verdict, bool, error) {
 		why := fmt.Sprintf("the primary committed at %s (record %c)", commit, w.Type)
 		return j.committedVerdict(commit, why), true, nil
 	}
-	rolled, err := j.ev.RollbackAt(p, k.StartTS)
+	rolled, err := j.evidence.RollbackAt(p, k.StartTS)
 	if err != nil {
 		return Verdict{}, false, err
 	}
@@ -173,7 +173,7 @@ func (j *Judge) judgeByPrimaryRecord(k mvcc.TxnKey) (Verdict, bool, error) {
 // judgeByLocks applies rules 4 and 5 of Verdict.
 func (j *Judge) judgeByLocks(k mvcc.TxnKey) (Verdict, error) {
 	p := []byte(k.Primary)
-	if !j.ev.Here(p) {
+	if !j.evidence.Here(p) {
 		return j.unknownVerdict(k, "the primary key is on a store that was not given"), nil
 	}
 	l, ok, err := j.lockOf(p, k.StartTS)
@@ -197,7 +197,7 @@ func (j *Judge) judgeByLocks(k mvcc.TxnKey) (Verdict, error) {
 }
 
 func (j *Judge) lockOf(user []byte, start mvcc.TS) (mvcc.Lock, bool, error) {
-	ls, err := j.ev.LockOf(user)
+	ls, err := j.evidence.LockOf(user)
 	if err != nil {
 		return mvcc.Lock{}, false, err
 	}
@@ -211,7 +211,7 @@ func (j *Judge) lockOf(user []byte, start mvcc.TS) (mvcc.Lock, bool, error) {
 
 // committedVerdict returns the verdict of a commit, and notes in the reason if it is after T.
 func (j *Judge) committedVerdict(commit mvcc.TS, why string) Verdict {
-	if commit > j.t {
+	if commit > j.toTS {
 		why += ", after T"
 	}
 	return Verdict{Outcome: OutcomeCommitted, CommitTS: commit, Reason: why}
@@ -247,11 +247,11 @@ func (j *Judge) judgeAsync(k mvcc.TxnKey, primary mvcc.Lock) (Verdict, error) {
 		isUnseen, isMissing, isFallback bool
 	)
 	for _, key := range primary.Secondaries {
-		if !j.ev.Here(key) {
+		if !j.evidence.Here(key) {
 			unseen, isUnseen = key, true
 			continue
 		}
-		commit, w, found, err := j.ev.WriteByStart(key, k.StartTS)
+		commit, w, found, err := j.evidence.WriteByStart(key, k.StartTS)
 		if err != nil {
 			return Verdict{}, err
 		}
@@ -280,7 +280,7 @@ func (j *Judge) judgeAsync(k mvcc.TxnKey, primary mvcc.Lock) (Verdict, error) {
 		return Verdict{Outcome: OutcomePending, Reason: fmt.Sprintf(
 			"async commit fell back to two phases at key %s and the primary has no record: the "+
 				"transaction did not commit", text.Hex(fellBack))}, nil
-	case maxCommit > j.t && (isUnseen || isMissing):
+	case maxCommit > j.toTS && (isUnseen || isMissing):
 		return Verdict{Outcome: OutcomeLate, Reason: fmt.Sprintf(
 			"async commit: a min_commit_ts of %s is after T, so it cannot have committed at or before T", maxCommit)}, nil
 	case isUnseen:
