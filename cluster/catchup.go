@@ -259,7 +259,7 @@ func (l *Local) readLogs(_ context.Context, ranges []LogRange) (out []Log, err e
 			break
 		}
 		log := Log{Absent: "the raft log cannot be read"}
-		if l.s.Raft != nil {
+		if l.store.Raft != nil {
 			log, err = ReadLog(l.ownLog, r)
 			if base.Unreadable(err) {
 				log.Absent, log.Entries = base.Reason(err), nil
@@ -275,7 +275,7 @@ func (l *Local) readLogs(_ context.Context, ranges []LogRange) (out []Log, err e
 
 // catchUpAll applies committed log entries to lagging replicas, in memory.
 func (l *Local) catchUpAll(_ context.Context, goals []Goal) (out []CaughtUp, err error) {
-	ph := progress.Begin(l.s.FS, "applying log entries").Items(len(goals), "regions")
+	ph := progress.Begin(l.store.FS, "applying log entries").Items(len(goals), "regions")
 	defer ph.End()
 	for _, g := range goals {
 		var c CaughtUp
@@ -298,7 +298,7 @@ func (l *Local) catchUpAll(_ context.Context, goals []Goal) (out []CaughtUp, err
 // of them.
 func (l *Local) createSplitReplicas(children []raftstate.Region) (out []Replica) {
 	for _, d := range children {
-		if _, recorded := l.s.Region(d.ID); !recorded {
+		if _, recorded := l.store.Region(d.ID); !recorded {
 			r := scan.Region{ID: d.ID, State: raftstate.RegionLocalState{Region: d},
 				Apply: new(raftstate.InitialApplyState())}
 			l.regions[d.ID], out = r, append(out, l.describeReplica(r))
@@ -311,7 +311,7 @@ func (l *Local) createSplitReplicas(children []raftstate.Region) (out []Replica)
 // entries have split off. If the replica cannot reach the goal, that is no error: out.Short then
 // has the reason.
 func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err error) {
-	s, r := l.s, l.regions[g.Region]
+	s, r := l.store, l.regions[g.Region]
 	if s.Raft == nil {
 		out.Short = "its raft log cannot be read"
 		return nil, nil

@@ -51,7 +51,7 @@ func (s *Snapshot) Changes(ctx context.Context, from *Snapshot, spans []Span, st
 // writeChanges writes the rows of each span that have changed. A deleted row comes with its earlier
 // value.
 func (l *Local) writeChanges(ctx context.Context, q ChangeQuery, w io.Writer) error {
-	ph := progress.Begin(l.s.FS, "comparing rows").Needs(progress.Bytes, 0, "")
+	ph := progress.Begin(l.store.FS, "comparing rows").Needs(progress.Bytes, 0, "")
 	defer ph.End()
 	out := newEncoder(w)
 	for _, s := range q.Spans {

@@ -183,7 +183,7 @@ func (s *Snapshot) findDestroyed(ctx context.Context, served []Chunk) error {
 // findDestroyed returns the spans whose records the store may have deleted after t, as GC does for
 // a dropped table.
 func (l *Local) findDestroyed(_ context.Context, t mvcc.TS) (out []Span, _ error) {
-	c, err := l.s.Collected(t)
+	c, err := l.store.Collected(t)
 	for _, d := range c.Destroyed {
 		// Early deletions precede the store's first record after t. They count as older than t.
 		if !d.Early {

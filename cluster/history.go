@@ -231,7 +231,7 @@ func largestOf(all []TxnSize, n int) []TxnSize {
 // countVersions counts the store's versions in the window of a query, by bucket and by transaction.
 // It keeps the transactions for the second round trip of Snapshot.History.
 func (l *Local) countVersions(ctx context.Context, q HistoryQuery) (Counts, error) {
-	ph := progress.Begin(l.s.FS, "counting versions").Needs(progress.Bytes, 0, "").Main()
+	ph := progress.Begin(l.store.FS, "counting versions").Needs(progress.Bytes, 0, "").Main()
 	defer ph.End()
 	out, all := Counts{Buckets: emptyBuckets(q.Window, q.Buckets)}, map[mvcc.TS]*Transaction{}
 	step := q.bucketWidth(q.Buckets)
@@ -240,7 +240,7 @@ func (l *Local) countVersions(ctx context.Context, q HistoryQuery) (Counts, erro
 	// known from the start.
 	tracks := make([]*scan.Track, len(q.Spans))
 	for i, s := range q.Spans {
-		tracks[i] = scan.NewTrack(l.s.DB.CF(scan.CFWrite), s.Lower, s.Upper, ph.Meter)
+		tracks[i] = scan.NewTrack(l.store.DB.CF(scan.CFWrite), s.Lower, s.Upper, ph.Meter)
 	}
 	for i, s := range q.Spans {
 		track := tracks[i]

@@ -33,7 +33,7 @@ type Local struct {
 	// nil means any key.
 	Gaps func(scan.Region) (string, []plan.Span)
 
-	s       *scan.Store
+	store   *scan.Store
 	threads int
 	// rollBack takes back the entries that were applied in memory. describe sets it, and reset
 	// calls and clears it.
@@ -56,7 +56,7 @@ type Local struct {
 // Attach registers a Local for an opened store with to, and returns it. threads limits the threads
 // that count rows.
 func Attach(to *ask.Local, s *scan.Store, threads int) *Local {
-	l := &Local{s: s, threads: max(1, threads), regions: map[uint64]scan.Region{},
+	l := &Local{store: s, threads: max(1, threads), regions: map[uint64]scan.Region{},
 		views: map[mvcc.TS]*scan.View{}}
 	to.Attach(l)
 	return l
@@ -65,13 +65,13 @@ func Attach(to *ask.Local, s *scan.Store, threads int) *Local {
 // dataFamilies are the column families with the rows of clients.
 var dataFamilies = []string{scan.CFWrite, scan.CFDefault, scan.CFLock}
 
-// describe returns the store with its replicas. It must be the first question. With readAhead, the
+// describe returns the store with its replicas. It must be the first question. With applyLog, the
 // store first applies its unapplied log entries in memory.
-func (l *Local) describe(_ context.Context, readAhead bool) (_ *Info, err error) {
-	s := l.s
+func (l *Local) describe(_ context.Context, applyLog bool) (_ *Info, err error) {
+	s := l.store
 	l.rollBack = s.Savepoint()
 	var ahead map[uint64]*replay.Ahead
-	if readAhead && s.Raft != nil {
+	if applyLog && s.Raft != nil {
 		undo, regions := l.rollBack, slices.Clone(s.Regions) // ReadAhead moves their apply states
 		l.rollBack = func() error { s.Regions = regions; return undo() }
 		if ahead, err = replay.ReadAhead(s); err != nil {
@@ -121,8 +121,8 @@ func (l *Local) Region(id uint64) scan.Region { return l.regions[id] }
 // hashSSTList returns a hash of the numbers and sizes of all SSTs.
 func (l *Local) hashSSTList() uint64 {
 	h := fnv.New64a()
-	for _, name := range l.s.DB.Names() {
-		for _, f := range l.s.DB.CF(name).Files() {
+	for _, name := range l.store.DB.Names() {
+		for _, f := range l.store.DB.CF(name).Files() {
 			fmt.Fprintln(h, f.Number, f.Size)
 		}
 	}
@@ -136,7 +136,7 @@ func (l *Local) hashSSTList() uint64 {
 // are two causes: an earlier mend has kept the replica although it had lost records, or the files
 // are damaged now.
 func (l *Local) describeReplicas(ahead map[uint64]*replay.Ahead) (out []Replica, err error) {
-	s := l.s
+	s := l.store
 	// The backups show which replicas an earlier mend has kept with gaps. Ignore an error: the
 	// backups may belong to another user.
 	repairs, _ := edit.List(s.FS, s.Layout.Dir)
@@ -197,7 +197,7 @@ func (l *Local) describeReplicas(ahead map[uint64]*replay.Ahead) (out []Replica,
 // describeReplica returns the descriptor and the log positions of a replica, without its gaps. If
 // the raft state cannot be read, the positions come from the apply state alone.
 func (l *Local) describeReplica(r scan.Region) Replica {
-	own, _ := r.State.Region.PeerOn(l.s.Ident.StoreID)
+	own, _ := r.State.Region.PeerOn(l.store.Ident.StoreID)
 	p := Replica{Region: r.State.Region, State: r.State.State, Witness: own.IsWitness,
 		NoApplyState: r.Apply == nil}
 	if r.State.Raw != nil {
@@ -208,11 +208,12 @@ func (l *Local) describeReplica(r scan.Region) Replica {
 	}
 	p.Term, p.Index = r.Apply.CommitTerm, r.Apply.AppliedIndex
 	p.Committed = max(p.Index, r.Apply.CommitIndex)
-	if l.s.Raft == nil {
+	if l.store.Raft == nil {
 		return p
 	}
-	if raft, err := l.s.RaftStateOf(r.ID); err == nil {
-		d, terms := raftstate.Derive(raft, r.Apply), &raftlog.Terms{Store: l.s.Raft, Region: r.ID}
+	if raft, err := l.store.RaftStateOf(r.ID); err == nil {
+		d, terms := raftstate.Derive(raft, r.Apply),
+			&raftlog.Terms{Store: l.store.Raft, Region: r.ID}
 		if term, ok := d.TermOf(p.Index, terms.Term); ok {
 			p.Term = term
 		}
@@ -230,11 +231,11 @@ func (l *Local) describeReplica(r scan.Region) Replica {
 func (l *Local) Damaged(families ...string) []Span {
 	var spans []Span
 	for _, cf := range families {
-		for _, t := range l.s.DB.CF(cf).Lost() {
+		for _, t := range l.store.DB.CF(cf).Lost() {
 			spans = append(spans, l.rowsBetween(t.Smallest.User, t.Largest.User))
 		}
 	}
-	for _, g := range l.s.DB.Gaps() {
+	for _, g := range l.store.DB.Gaps() {
 		if slices.Contains(families, g.CF) {
 			spans = append(spans, l.rowsBetween(g.First, g.Last))
 		}
@@ -259,10 +260,10 @@ func (l *Local) rowsBetween(first, last []byte) Span {
 
 // describeDamage sums up the damage that the store has found so far.
 func (l *Local) describeDamage(context.Context, ask.None) (Damage, error) {
-	d := Damage{Any: len(l.s.Damage()) > 0}
-	if p := l.s.HidesRows(); p != nil {
+	d := Damage{Any: len(l.store.Damage()) > 0}
+	if p := l.store.HidesRows(); p != nil {
 		d.HidesRows = base.Pack(&base.Error{Class: base.ErrCorrupt, Op: "read",
-			Path:   l.s.Layout.Dir,
+			Path:   l.store.Layout.Dir,
 			Reason: p.Name() + " in " + p.Where() + ": rows that are not new could look new"})
 	}
 	return d, nil
@@ -272,7 +273,7 @@ func (l *Local) describeDamage(context.Context, ask.None) (Damage, error) {
 func (l *Local) readKeys(_ context.Context, keys [][]byte) (out []*show.KeyReport, err error) {
 	out = make([]*show.KeyReport, len(keys))
 	for i, user := range keys {
-		if out[i], err = show.Key(l.s, user); err != nil {
+		if out[i], err = show.Key(l.store, user); err != nil {
 			return nil, err
 		}
 	}
@@ -283,7 +284,7 @@ func (l *Local) readKeys(_ context.Context, keys [][]byte) (out []*show.KeyRepor
 func (l *Local) readKeysPastDamage(_ context.Context, keys [][]byte) ([]*show.KeyReport, error) {
 	out := make([]*show.KeyReport, len(keys))
 	for i, user := range keys {
-		report, err := show.ReadableKey(l.s, user)
+		report, err := show.ReadableKey(l.store, user)
 		if err != nil {
 			return nil, err
 		}
@@ -294,7 +295,7 @@ func (l *Local) readKeysPastDamage(_ context.Context, keys [][]byte) ([]*show.Ke
 
 // resolve makes all later reads at a time see the locks of committed transactions as versions.
 func (l *Local) resolve(_ context.Context, r Resolution) (ask.None, error) {
-	v, err := l.s.NewViewBy(r.T, r.Committed)
+	v, err := l.store.NewViewBy(r.T, r.Committed)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.views[r.T] = v
@@ -306,7 +307,7 @@ func (l *Local) view(t mvcc.TS) (_ *scan.View, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.views[t] == nil {
-		l.views[t], err = l.s.NewPlainView(t)
+		l.views[t], err = l.store.NewPlainView(t)
 	}
 	return l.views[t], err
 }

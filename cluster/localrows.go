@@ -28,7 +28,7 @@ import (
 func (l *Local) cut(_ context.Context, q CutQuery) ([][]Piece, error) {
 	var ends []Piece // the last row and the size of each SST
 	for _, cf := range []string{scan.CFWrite, scan.CFDefault} {
-		for _, f := range l.s.DB.CF(cf).Files() {
+		for _, f := range l.store.DB.CF(cf).Files() {
 			if at, ok := l.raw.RowBorder(f.Largest.User); ok {
 				ends = append(ends, Piece{at, int64(f.Size)})
 			}
@@ -96,7 +96,7 @@ func (l *Local) readAscending(ctx context.Context, v *scan.View, spans []Span,
 	}
 	defer func() { err = errors.Join(err, rows.Close()) }()
 	rows.Watch(ctx, nil)
-	d := damageWatch{l: l}
+	d := damageWatch{local: l}
 	var r Row
 	for at := 0; at < len(spans); {
 		// Fetch the next row first, and pass it on last. On the way to the row, the iterator may
@@ -139,9 +139,9 @@ func (l *Local) readAscending(ctx context.Context, v *scan.View, spans []Span,
 // damageWatch tells a rowSink about damage that can hide rows. The iterators find damaged blocks
 // while they read, so report must be called before each row.
 type damageWatch struct {
-	l      *Local
-	seen   int  // how many gaps of the database are in spans
-	filled bool // spans has been computed at least once
+	local    *Local
+	gapsSeen int  // how many gaps of the database are in spans
+	filled   bool // spans has been computed at least once
 	// spans are the damaged rows of the store. report computes them again after each new gap.
 	spans []Span
 	told  bool // the sink knows the damage of the current span
@@ -149,10 +149,10 @@ type damageWatch struct {
 
 // report passes the damage within a span to a sink, unless the sink knows all of it.
 func (d *damageWatch) report(s Span, to rowSink) error {
-	newGaps := len(d.l.s.DB.GapsSince(d.seen))
+	newGaps := len(d.local.store.DB.GapsSince(d.gapsSeen))
 	if newGaps > 0 || !d.filled {
-		d.seen += newGaps
-		d.spans = d.l.spansWithHiddenRows()
+		d.gapsSeen += newGaps
+		d.spans = d.local.spansWithHiddenRows()
 		d.filled, d.told = true, false
 	}
 	if d.told {
@@ -246,13 +246,13 @@ func (l *Local) count(ctx context.Context, q Query) ([]Tally, error) {
 	if err != nil {
 		return nil, err
 	}
-	ph := progress.Begin(l.s.FS, "counting rows").Needs(progress.Bytes, 0, "")
+	ph := progress.Begin(l.store.FS, "counting rows").Needs(progress.Bytes, 0, "")
 	defer ph.End()
 	for _, p := range slices.Concat(pieces...) {
 		ph.Total.Add(p.Size)
 	}
 	g, ctx := base.NewGroup(ctx)
-	g.SetLimit(l.s.Threads(l.threads, dataFamilies...))
+	g.SetLimit(l.store.Threads(l.threads, dataFamilies...))
 	counts := make([][]counter, len(q.Spans))
 	for i, s := range q.Spans {
 		counts[i] = make([]counter, len(pieces[i]))

@@ -286,7 +286,7 @@ func (l *Local) listLocked(_ context.Context, q Query) (out []Locked, err error)
 		return nil, nil
 	}
 	places := map[mvcc.TxnKey]int{}
-	err = l.s.EachLock(func(at scan.LockAt) error {
+	err = l.store.EachLock(func(at scan.LockAt) error {
 		for _, lock := range at.Locks {
 			// Shared and pessimistic locks change no row.
 			if at.Shared || lock.Pessimistic() || lock.StartTS >= q.T {
@@ -315,10 +315,10 @@ func (l *Local) listLocked(_ context.Context, q Query) (out []Locked, err error)
 
 // lookup returns the records that transactions have left at keys.
 func (l *Local) lookup(ctx context.Context, keys []txn.AtKey) ([]txn.KeyState, error) {
-	return l.s.LookUp(ctx, keys)
+	return l.store.LookUp(ctx, keys)
 }
 
 // findCommits searches all keys for commit records, and returns commit_ts by start_ts.
 func (l *Local) findCommits(_ context.Context, q CommitQuery) (map[mvcc.TS]mvcc.TS, error) {
-	return l.s.FindCommits(q.Starts, q.Until)
+	return l.store.FindCommits(q.Starts, q.Until)
 }

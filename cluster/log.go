@@ -38,16 +38,17 @@ type Log struct {
 // of entries, the store leaves out the remaining ranges.
 var LogBudget = 8 << 20
 
-// ReadLog copies those entries of r that from has. A missing log is no error, and sets log.Absent.
-func ReadLog(from replay.Source, r LogRange) (log Log, err error) {
-	log.SourceLog, log.Absent, err = from.Log(r.Region)
+// ReadLog copies the entries in r that the source has. A missing log is no error, and sets
+// log.Absent.
+func ReadLog(source replay.Source, r LogRange) (log Log, err error) {
+	log.SourceLog, log.Absent, err = source.Log(r.Region)
 	if err != nil || log.Absent != "" {
 		return log, err
 	}
 	if !r.Truncated {
 		r.First = max(r.First, log.Before.Index+1)
 	}
-	err = from.Entries(r.Region, r.First, min(r.Last, log.Last)+1,
+	err = source.Entries(r.Region, r.First, min(r.Last, log.Last)+1,
 		func(e raftstate.Entry) error {
 			log.Entries = append(log.Entries, bytes.Clone(e.Raw))
 			return nil

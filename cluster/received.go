@@ -73,7 +73,7 @@ func replaceEntries(log []raftstate.Entry, own map[uint64]raftstate.Entry) (chan
 // is no error: the result then lacks the entries that could not be read or decoded.
 func (l *Local) readOwnEntries(region, first, last uint64) (map[uint64]raftstate.Entry, error) {
 	own := map[uint64]raftstate.Entry{}
-	err := l.s.Raft.Entries(region, first, raftlog.After(last),
+	err := l.store.Raft.Entries(region, first, raftlog.After(last),
 		func(e raftstate.Entry) (err error) {
 			if !isDecodable(e) {
 				return nil

@@ -84,11 +84,11 @@ func (l *Local) eachVersion(ctx context.Context, q VersionQuery, s Span, track *
 		return fn(&r)
 	}
 	// First the Puts and Deletes of the write column family. Undecodable records are skipped.
-	in, err := l.s.DB.CF(scan.CFWrite).NewStream(s.Lower, s.Upper, nil)
+	in, err := l.store.DB.CF(scan.CFWrite).NewStream(s.Lower, s.Upper, nil)
 	if err != nil {
 		return err
 	}
-	values = l.s.Values(s.Upper)
+	values = l.store.Values(s.Upper)
 	const recordsPerCheck = 1024 // of the progress, and for an interrupt
 	records := 0
 	var interruptErr, emitErr error
@@ -127,7 +127,7 @@ func (l *Local) eachVersion(ctx context.Context, q VersionQuery, s Span, track *
 	if err != nil {
 		return err
 	}
-	values = l.s.Values(s.Upper) // a new reader, because a reader only moves forward
+	values = l.store.Values(s.Upper) // a new reader, because a reader only moves forward
 	err = v.EachCommit(s.Lower, s.Upper, emitVersion)
 	return errors.Join(err, values.Close())
 }

@@ -68,11 +68,11 @@ func (r *run) countPDRegions(ctx context.Context, p *backup.Outline) (known, sta
 
 // wouldReject tells whether PD, which remembers x, would reject the region n that overlaps it
 // (tikv/pd release-8.5 pkg/core/region.go PreCheckPutRegion).
-func wouldReject(x api.Region, n raftstate.Region) bool {
-	if x.Epoch.Version > n.Epoch.Version {
+func wouldReject(inPD api.Region, repaired raftstate.Region) bool {
+	if inPD.Epoch.Version > repaired.Epoch.Version {
 		return true
 	}
-	return x.ID == n.ID && x.Epoch.ConfVer > n.Epoch.ConfVer
+	return inPD.ID == repaired.ID && inPD.Epoch.ConfVer > repaired.Epoch.ConfVer
 }
 
 // untilAllKeysHaveLeaders returns the condition that regions with a leader cover all keys. No
@@ -130,19 +130,19 @@ const maxNamed = 5
 
 // regionSample counts regions, and keeps the ids of the first ones.
 type regionSample struct {
-	// n counts the regions, and ids has the first maxNamed of them.
-	n   int
-	ids []uint64
+	// count is the number of regions, and ids has the first maxNamed of them.
+	count int
+	ids   []uint64
 }
 
 func (s *regionSample) add(id uint64) {
-	if s.n++; s.n <= maxNamed {
+	if s.count++; s.count <= maxNamed {
 		s.ids = append(s.ids, id)
 	}
 }
 
 func (s regionSample) String() string {
-	if more := s.n - len(s.ids); more > 0 {
+	if more := s.count - len(s.ids); more > 0 {
 		return fmt.Sprintf("%s and %d more", text.Regions(s.ids), more)
 	}
 	return text.Regions(s.ids)
@@ -164,14 +164,14 @@ func (r *run) untilReplicated(awaitLagging bool) waitCondition {
 			if !awaitLagging {
 				lagging = regionSample{}
 			}
-			return short.n + lagging.n, err
+			return short.count + lagging.count, err
 		},
 		explain: func() string {
 			var out string
-			if short.n > 0 {
+			if short.count > 0 {
 				out += fmt.Sprintf("a voter is missing in %s. ", short)
 			}
-			if lagging.n > 0 {
+			if lagging.count > 0 {
 				out += fmt.Sprintf("a replica lags in %s. ", lagging)
 			}
 			return out + cmp.Or(r.describeSilentStores(stores),
@@ -206,8 +206,8 @@ func (r *run) findIncompleteRegions(ctx context.Context) (short, lagging regionS
 	if done, err := r.pd.Replicated(ctx); err != nil || done {
 		return regionSample{}, lagging, err
 	}
-	if short.n == 0 { // rules can also want more
-		short.n, short.ids, err = r.pd.Short(ctx, maxNamed)
+	if short.count == 0 { // rules can also want more
+		short.count, short.ids, err = r.pd.Short(ctx, maxNamed)
 	}
 	return short, lagging, err
 }
@@ -278,7 +278,7 @@ func (r *run) removePeersUntilGone(s restart.Step) waitCondition {
 			if send {
 				sent = r.Now()
 			}
-			return left.n, nil
+			return left.count, nil
 		},
 		explain: func() string {
 			return fmt.Sprintf("a destroyed peer is left in %s.%s Check that all stores run, and "+

@@ -119,9 +119,9 @@ type run struct {
 }
 
 func (o *Options) newClient(fs base.FS, url string) (*api.Client, error) {
-	way := o.Way
-	way.URL, way.CACert, way.Cert, way.Key = url, o.CACert, o.Cert, o.Key
-	return api.New(fs, way)
+	options := o.Way
+	options.URL, options.CACert, options.Cert, options.Key = url, o.CACert, o.Cert, o.Key
+	return api.New(fs, options)
 }
 
 // Run brings the cluster back to service. It starts PD if it has a Launcher, and waits for PD's
@@ -277,7 +277,7 @@ func (r *run) computeSteps(ctx context.Context, in restart.Input, p *backup.Outl
 		original, toRevert = r.saved.oldSettings(), r.saved.stepsToRevertLater()
 		r.replacedPlan = r.saved.PlanID
 	} else if restart.Halted(live) { // by a run whose file is lost
-		original = r.findOwnLimits(live, in.PD, p.PD)
+		original = r.findOriginalLimits(live, in.PD, p.PD)
 	}
 	live.Limits, live.AddPeer, live.DefaultAddPeer = original.Limits, original.AddPeer,
 		original.DefaultAddPeer

@@ -51,11 +51,12 @@ func (r *run) retryUntilTTLExpires(s restart.Step) waitCondition {
 		}}
 }
 
-// findOwnLimits returns the scheduling limits to restore if an earlier run has halted PD, and the
-// state file with the old limits is missing. live is the current, halted state of PD. earlier are
-// older readings of PD, and may be nil. The first one that is not halted is the result. Without
-// any, findOwnLimits warns, and returns live with PD's default limits.
-func (r *run) findOwnLimits(live *pdstate.Summary, earlier ...*pdstate.Summary) *pdstate.Summary {
+// findOriginalLimits returns the scheduling limits to restore if an earlier run has halted PD, and
+// the state file with the old limits is missing. live is the current, halted state of PD. earlier
+// are older readings of PD, and may be nil. The first one that is not halted is the result. Without
+// any, findOriginalLimits warns, and returns live with PD's default limits.
+func (r *run) findOriginalLimits(live *pdstate.Summary,
+	earlier ...*pdstate.Summary) *pdstate.Summary {
 	for _, s := range earlier {
 		if s != nil && !restart.Halted(s) {
 			return s

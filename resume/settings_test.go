@@ -17,10 +17,10 @@ func TestHaltedLimitsAreNeverPDsOwn(t *testing.T) {
 	var said string
 	r := &run{Options: Options{State: "resume-7.json",
 		Say: func(format string, args ...any) { said = fmt.Sprintf(format, args...) }}}
-	if got := r.findOwnLimits(halted, nil, halted, own); got != own || said != "" {
+	if got := r.findOriginalLimits(halted, nil, halted, own); got != own || said != "" {
 		t.Errorf("beside a view from before the halt: %+v, %q", got, said)
 	}
-	got := r.findOwnLimits(halted, halted, nil)
+	got := r.findOriginalLimits(halted, halted, nil)
 	if restart.Halted(got) || !strings.Contains(said, "resume-7.json is missing") {
 		t.Errorf("without one: %+v, %q", got, said)
 	}

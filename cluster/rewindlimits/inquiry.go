@@ -59,9 +59,9 @@ type LogAnswer struct {
 // inquiry has the caches that last from one run of limits.Find to the next.
 type inquiry struct {
 	sources []ask.Store
-	o       Options
-	// views has the answers of each source, in the order of sources. addStore sets them.
-	views []*answerCache
+	options Options
+	// caches has the answers of each source, in the order of sources. addStore sets them.
+	caches []*answerCache
 	// commits has the results of searchCommits: the commit_ts by start_ts, or 0 for none.
 	commits map[mvcc.TS]mvcc.TS
 	// openStarts has the start_ts that the current run has asked for, and that commits lacks.
@@ -69,12 +69,12 @@ type inquiry struct {
 }
 
 func newInquiry(sources []ask.Store, o Options) *inquiry {
-	return &inquiry{sources: sources, o: o, views: make([]*answerCache, len(sources)),
+	return &inquiry{sources: sources, options: o, caches: make([]*answerCache, len(sources)),
 		commits: map[mvcc.TS]mvcc.TS{}}
 }
 
 func (q *inquiry) each(ctx context.Context, do func(context.Context, int, ask.Store) error) error {
-	return ask.Each(ctx, q.sources, q.o.PerHost, do)
+	return ask.Each(ctx, q.sources, q.options.PerHost, do)
 }
 
 // addStore creates the empty cache for q.sources[source], and returns that store's input for
@@ -87,7 +87,7 @@ func (q *inquiry) addStore(source int, s *Survey) limits.Store {
 		regions[i].ID, regions[i].State.Region = r.Region.ID, r.Region
 		v.applied[r.Region.ID] = r.Applied
 	}
-	v.finder, q.views[source] = scan.FinderOf(regions), v
+	v.finder, q.caches[source] = scan.FinderOf(regions), v
 	out := limits.Store{StoreLimits: s.StoreLimits, View: v, Locks: s.Locks, Logged: s.Logged,
 		PeerStores: s.PeerStores, Unreadable: s.Unreadable,
 		Pending: map[limits.KeyStart]limits.PendingWrite{}}
@@ -112,9 +112,9 @@ func (q *inquiry) find(ctx context.Context, in limits.Input) (*limits.Limits, er
 		l, findErr := limits.Find(in)
 		var err error
 		switch {
-		case slices.ContainsFunc(q.views, (*answerCache).hasOpenLookups):
+		case slices.ContainsFunc(q.caches, (*answerCache).hasOpenLookups):
 			err = q.each(ctx, func(ctx context.Context, i int, s ask.Store) error {
-				return q.views[i].sendOpenLookups(ctx, s)
+				return q.caches[i].sendOpenLookups(ctx, s)
 			})
 		case len(q.openStarts) > 0: // last, because this search reads entire SSTs
 			err = q.searchCommits(ctx)
@@ -131,7 +131,7 @@ func (q *inquiry) find(ctx context.Context, in limits.Input) (*limits.Limits, er
 // commits.
 func (q *inquiry) searchCommits(ctx context.Context) error {
 	open := Questions{Starts: slices.Sorted(maps.Keys(q.openStarts)),
-		Until: cmp.Or(q.o.Until, mvcc.MaxTS)}
+		Until: cmp.Or(q.options.Until, mvcc.MaxTS)}
 	found := make([]*Answers, len(q.sources))
 	if err := q.each(ctx, func(ctx context.Context, i int, s ask.Store) (err error) {
 		found[i], err = LookUp.Of(ctx, s, open)

@@ -80,27 +80,28 @@ func (v *surveyor) readLog(region uint64, out *Survey) (newest mvcc.TS, err erro
 	d := v.indexes[region]
 	undecodable := 0
 	var unapplied raftstate.Facts
-	err = v.s.Raft.Entries(region, d.Truncated.Index+1, d.Last+1, func(e raftstate.Entry) error {
-		cmd, err := raftstate.Decode(e)
-		if err != nil {
-			undecodable++
-			return nil
-		}
-		if e.Index > d.Applied {
-			unapplied.Add(&cmd)
-		}
-		for i := range cmd.Requests {
-			q := &cmd.Requests[i]
-			switch {
-			case q.Op != raftstate.OpPut:
-			case q.CF == scan.CFLock:
-				v.addPrewrite(q, e.Index <= d.Applied)
-			case q.CF == scan.CFWrite && e.Index > d.Applied:
-				out.Pending = appendPending(out.Pending, q)
+	err = v.store.Raft.Entries(region, d.Truncated.Index+1, d.Last+1,
+		func(e raftstate.Entry) error {
+			cmd, err := raftstate.Decode(e)
+			if err != nil {
+				undecodable++
+				return nil
 			}
-		}
-		return nil
-	})
+			if e.Index > d.Applied {
+				unapplied.Add(&cmd)
+			}
+			for i := range cmd.Requests {
+				q := &cmd.Requests[i]
+				switch {
+				case q.Op != raftstate.OpPut:
+				case q.CF == scan.CFLock:
+					v.addPrewrite(q, e.Index <= d.Applied)
+				case q.CF == scan.CFWrite && e.Index > d.Applied:
+					out.Pending = appendPending(out.Pending, q)
+				}
+			}
+			return nil
+		})
 	if err != nil && !errors.Is(err, base.ErrCorrupt) {
 		return 0, err
 	}

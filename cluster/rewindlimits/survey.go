@@ -96,7 +96,7 @@ func (o *oldestLocks) add(l scan.LockAt) error {
 
 // surveyor is the state of one Local.Survey. newSurveyor fills it with the replicas that hold data.
 type surveyor struct {
-	s       *scan.Store
+	store   *scan.Store
 	regions []scan.Region     // by start key
 	finder  scan.RegionFinder // for regions
 	// indexes has the truncated, applied and last index of each replica, by region id.
@@ -106,7 +106,7 @@ type surveyor struct {
 }
 
 func newSurveyor(s *scan.Store) (*surveyor, error) {
-	v := &surveyor{s: s, indexes: map[uint64]raftstate.Derived{}}
+	v := &surveyor{store: s, indexes: map[uint64]raftstate.Derived{}}
 	for _, r := range s.LiveRegions() {
 		own, here := r.State.Region.PeerOn(s.Ident.StoreID)
 		serving := r.State.State == raftstate.Normal || r.State.State == raftstate.Merging
@@ -127,7 +127,7 @@ func newSurveyor(s *scan.Store) (*surveyor, error) {
 // survey collects the replicas, their locks and their newest commits. Unless o.NoLogs is set, it
 // also reads their raft logs.
 func (v *surveyor) survey(ctx context.Context, o SurveyRequest) (*Survey, error) {
-	s := v.s
+	s := v.store
 	out := &Survey{ClusterID: s.Ident.ClusterID, StoreLimits: limits.StoreLimits{
 		StoreID: s.Ident.StoreID, Dir: s.Layout.Dir, Regions: []limits.RegionLimits{}}}
 	for _, r := range v.regions {

@@ -15,11 +15,11 @@ const pdPatience = 10 * time.Second
 // AskRunningPD returns what a running member of PD knows of its cluster.
 func AskRunningPD(ctx context.Context, fs base.FS, d Deployment, member Node) (*pdstate.Summary,
 	error) {
-	way, err := d.ReachPD(ctx, member.Advertised)
+	options, err := d.ReachPD(ctx, member.Advertised)
 	if err != nil {
 		return nil, err
 	}
-	client, err := api.New(fs, way)
+	client, err := api.New(fs, options)
 	if err != nil {
 		return nil, err
 	}

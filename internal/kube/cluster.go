@@ -21,7 +21,7 @@ type cluster struct {
 	console deploy.Console
 	name    string
 
-	// resource is tidbClusters or clusters2.
+	// resource is tidbClusters or clustersV2.
 	resource string
 	// paused is spec.paused of that object. wakePatch is the patch of its spec that ends its
 	// suspension; "": it is not suspended. The run updates both when it changes them.
@@ -121,7 +121,7 @@ func (c *cluster) readServers(ctx context.Context) error {
 	if len(first) > 0 {
 		return c.readOperator1(ctx, &first[0])
 	}
-	second, err2 := get[cluster2](ctx, c.kubectl, clusters2, c.name)
+	second, err2 := get[cluster2](ctx, c.kubectl, clustersV2, c.name)
 	if len(second) > 0 {
 		return c.readOperator2(ctx, &second[0])
 	}
@@ -137,7 +137,7 @@ func (c *cluster) readServers(ctx context.Context) error {
 	case err1 == nil:
 		e.Advice = advice.Words("to list the clusters: " + c.spell("get", "-A", tidbClusters))
 	case err2 == nil:
-		e.Advice = advice.Words("to list the clusters: " + c.spell("get", "-A", clusters2))
+		e.Advice = advice.Words("to list the clusters: " + c.spell("get", "-A", clustersV2))
 	default:
 		e.Reason = "tidb-operator is not installed in this context"
 		e.Advice = advice.Words("name another one: --kube NAMESPACE/CLUSTER@CONTEXT")

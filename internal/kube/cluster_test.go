@@ -139,7 +139,7 @@ func TestServersOfOperator2(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c := mustOpen(t, map[string]string{clusters2: "[{spec: {}}]", "tikvs.core.pingcap.com": `
+	c := mustOpen(t, map[string]string{clustersV2: "[{spec: {}}]", "tikvs.core.pingcap.com": `
 - metadata: {name: my-kv-a1, labels: {pingcap.com/component: tikv}}
   status: {id: "7"}
   spec:

@@ -35,7 +35,7 @@ func deletionOf(claims []string) []string {
 // After a no, resume may go on if the old data can do no harm. GiveUp fails if one of these servers
 // keeps a claim:
 //   - A server in dangerous. PD could not refuse it if it started with its old data.
-//   - Any lost store under tidb-operator 2 (clusters2). That operator would delete the claim which
+//   - Any lost store under tidb-operator 2 (clustersV2). That operator would delete the claim which
 //     the user wants to keep.
 func (c *cluster) GiveUp(ctx context.Context, lost, dangerous deploy.Nodes) error {
 	claims := c.claimsOf(lost)
@@ -55,7 +55,7 @@ func (c *cluster) GiveUp(ctx context.Context, lost, dangerous deploy.Nodes) erro
 	}
 	mustDelete := lost.Among(dangerous)
 	why := "if their nodes return, the old data would start, and PD could not refuse them"
-	if stores := lost.Of(deploy.TiKV); c.resource == clusters2 && len(c.claimsOf(stores)) > 0 {
+	if stores := lost.Of(deploy.TiKV); c.resource == clustersV2 && len(c.claimsOf(stores)) > 0 {
 		mustDelete = append(mustDelete.Without(stores), stores...)
 		why = "tidb-operator 2 would delete the claims of the lost stores without a question"
 	}

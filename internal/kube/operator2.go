@@ -22,7 +22,7 @@ import (
 
 const (
 	group2         = "core.pingcap.com"
-	clusters2      = "clusters." + group2
+	clustersV2     = "clusters." + group2
 	clusterLabel   = "pingcap.com/cluster"
 	componentLabel = "pingcap.com/component"
 )
@@ -65,7 +65,7 @@ var instanceResources = []string{"pds", "tsos", "schedulings", "schedulers", "ro
 
 // readOperator2 finds the servers of a Cluster.
 func (c *cluster) readOperator2(ctx context.Context, t *cluster2) error {
-	c.resource, c.paused = clusters2, t.Spec.Paused
+	c.resource, c.paused = clustersV2, t.Spec.Paused
 	if t.Spec.SuspendAction.SuspendCompute {
 		c.wakePatch = `{"suspendAction":null}` // the patch that will end the suspension
 	}
@@ -118,7 +118,7 @@ func (c *cluster) newServer2(inst instance, tls bool) (*server, error) {
 	prefix, suffix := inst.Name[:afterDash]+component, inst.Name[afterDash:]
 	s := newServer(roles[component], prefix+"-"+suffix)
 	// The operator recognizes its pod by these labels and this owner.
-	s.marks = metadata{Labels: inst.Labels, Owners: []owner{
+	s.podIdentity = metadata{Labels: inst.Labels, Owners: []owner{
 		{APIVersion: inst.APIVersion, Kind: inst.Kind, Name: inst.Name, UID: inst.UID,
 			Controller: true}}}
 	if !s.hasData() {

@@ -81,7 +81,7 @@ func (c *cluster) Curl(member deploy.Node) string {
 func (c *cluster) Server(member deploy.Node) resume.Server {
 	own := c.serverOf(member.Host)
 	s := resume.Server{Name: member.Name, PeerURL: member.PeerURL, Home: "/", Program: "/pd-server",
-		Settings: ownSettings.ReplaceAllString(own.settings, "")}
+		Settings: peerSettings.ReplaceAllString(own.settings, "")}
 	if peer, err := url.Parse(member.PeerURL); err == nil && peer.Scheme == "https" {
 		dir := own.tlsDir()
 		s.CACert, s.Cert, s.Key = dir+"/ca.crt", dir+"/tls.crt", dir+"/tls.key"
@@ -90,8 +90,8 @@ func (c *cluster) Server(member deploy.Node) resume.Server {
 	return s
 }
 
-// ownSettings matches the lines with which operator 2 tells a member where the others are.
-var ownSettings = regexp.MustCompile(`(?m)^(join|initial-cluster(-state)?) *=.*\n`)
+// peerSettings matches the lines with which operator 2 tells a member where the others are.
+var peerSettings = regexp.MustCompile(`(?m)^(join|initial-cluster(-state)?) *=.*\n`)
 
 // HasMoved tells whether peerURL, from the data of PD, belongs to no member of this cluster. That
 // is so after a restore into another namespace, or under another name. A loopback URL never counts

@@ -26,8 +26,8 @@ type server struct {
 	// set is its StatefulSet under operator 1, and ordinal its number there.
 	set     string
 	ordinal int
-	// marks are the labels and the owner by which operator 2 knows the pod.
-	marks metadata
+	// podIdentity has the labels and the owner by which operator 2 knows the pod.
+	podIdentity metadata
 	// settings is the configuration file of a member of PD.
 	settings string
 }

@@ -86,9 +86,9 @@ func (c *cluster) Start(nodes deploy.Nodes) deploy.Change {
 // startPods ends the hold of all, and lets the wanted servers get new pods. That may unpause the
 // operator. If the operator runs afterwards, startPods renews the hold of the remaining servers,
 // which also restores the pause of that hold.
-func (c *cluster) startPods(ctx context.Context, all, wanted deploy.Nodes) error {
-	c.console.Say("starting %s", listOf(all.IDs()))
-	if err := c.release(ctx, all, wanted); err != nil {
+func (c *cluster) startPods(ctx context.Context, released, wanted deploy.Nodes) error {
+	c.console.Say("starting %s", listOf(released.IDs()))
+	if err := c.release(ctx, released, wanted); err != nil {
 		return err
 	}
 	if err := c.letOperatorMake(ctx, wanted); err != nil {
@@ -145,9 +145,9 @@ func (c *cluster) Finish(deploy.Nodes) deploy.Change {
 }
 
 // describeRelease returns the effects of release, and of letOperatorMake.
-func (c *cluster) describeRelease(all, wanted deploy.Nodes) []string {
-	how := []string{"let " + listOf(all.IDs()) + " start"}
-	replicas := c.planReplicas(all, wanted)
+func (c *cluster) describeRelease(released, wanted deploy.Nodes) []string {
+	how := []string{"let " + listOf(released.IDs()) + " start"}
+	replicas := c.planReplicas(released, wanted)
 	for _, set := range slices.Sorted(maps.Keys(replicas)) {
 		how = append(how, fmt.Sprintf("scale %s to %d", set, replicas[set]))
 	}
@@ -160,9 +160,9 @@ func (c *cluster) describeRelease(all, wanted deploy.Nodes) []string {
 // planReplicas returns the new size of each StatefulSet that has to grow. A set gets its size from
 // before the hold, or more if a wanted server needs that: tikv-4 needs 5 replicas. If the old size
 // was 0, and any server of that role is wanted, the set gets room for all its servers.
-func (c *cluster) planReplicas(all, wanted deploy.Nodes) map[string]int {
+func (c *cluster) planReplicas(released, wanted deploy.Nodes) map[string]int {
 	replicas := map[string]int{}
-	for _, n := range all {
+	for _, n := range released {
 		s := c.serverOf(n.Host)
 		needed := c.record.Replicas[s.set]
 		growsFromZero := needed == 0 && len(wanted.Of(n.Role)) > 0
@@ -177,14 +177,14 @@ func (c *cluster) planReplicas(all, wanted deploy.Nodes) map[string]int {
 }
 
 // release ends the hold of all these servers, so that at least the wanted ones get new pods.
-func (c *cluster) release(ctx context.Context, all, wanted deploy.Nodes) error {
+func (c *cluster) release(ctx context.Context, released, wanted deploy.Nodes) error {
 	if err := cmp.Or(c.readPods(ctx), c.readClaims(ctx), c.readSets(ctx)); err != nil {
 		return err
 	}
 	// Find the pods that block a new one. Our helper pod mounts the volumes of the server. A
 	// placeholder, or an old pod with our finalizer, occupies its name.
 	var helpers, leftovers, withFinalizer []string
-	for _, n := range all {
+	for _, n := range released {
 		if c.isHelper(c.pods[helperPrefix+n.Host]) {
 			helpers = append(helpers, helperPrefix+n.Host)
 		}
@@ -210,7 +210,7 @@ func (c *cluster) release(ctx context.Context, all, wanted deploy.Nodes) error {
 	if err := c.patchFinalizers(ctx, withFinalizer, removeFinalizer); err != nil {
 		return err
 	}
-	replicas := c.planReplicas(all, wanted)
+	replicas := c.planReplicas(released, wanted)
 	for _, set := range slices.Sorted(maps.Keys(replicas)) {
 		if err := c.scale(ctx, replicas[set], set); err != nil {
 			return err

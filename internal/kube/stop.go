@@ -283,8 +283,9 @@ func (c *cluster) holdPods(ctx context.Context, nodes deploy.Nodes) (string, err
 // that it passes the same policies.
 func (c *cluster) newPlaceholder(s *server) pod {
 	p := c.newIdlePod(s.Host, c.serverOf(c.allNodes().Of(deploy.TiKV)[0].Host))
-	maps.Copy(p.Labels, s.marks.Labels)
-	p.Owners, p.Finalizers, p.Spec.SchedulerName = s.marks.Owners, []string{finalizer}, noScheduler
+	maps.Copy(p.Labels, s.podIdentity.Labels)
+	p.Owners, p.Finalizers, p.Spec.SchedulerName = s.podIdentity.Owners, []string{finalizer},
+		noScheduler
 	p.Spec.Containers[0].Resources.Limits = smallRequests
 	return p
 }
