@@ -65,11 +65,11 @@ func ParseEntry(b []byte) (Entry, error) {
 	e := Entry{Raw: b}
 	rest := b
 	for len(rest) > 0 {
-		n, t, tag := protowire.ConsumeTag(rest)
-		if tag < 0 {
-			return Entry{}, &DecodeError{What: "Entry", Err: protowire.ParseError(tag)}
+		n, t, tagLen := protowire.ConsumeTag(rest)
+		if tagLen < 0 {
+			return Entry{}, &DecodeError{What: "Entry", Err: protowire.ParseError(tagLen)}
 		}
-		rest = rest[tag:]
+		rest = rest[tagLen:]
 		known := n <= fieldEntryContext // other fields are skipped
 		var size int
 		switch {

@@ -9,14 +9,14 @@ package raftstate
 type EpochSim struct {
 	// Epoch is the region's epoch after the entries so far. The caller may change it between two
 	// calls of Apply.
-	Epoch Epoch
-	f     Follower
+	Epoch    Epoch
+	follower Follower
 }
 
 // NewEpochSim starts from the region record s. Pass the zero value if there is no record.
 func NewEpochSim(s RegionLocalState) *EpochSim {
 	const applied = 0 // EpochSim does not look for missing entries, so it needs no index
-	return &EpochSim{Epoch: s.Region.Epoch, f: *NewFollower(s, applied)}
+	return &EpochSim{Epoch: s.Region.Epoch, follower: *NewFollower(s, applied)}
 }
 
 // Apply simulates one entry, and updates m.Epoch. Call it in log order. If the entry is empty or
@@ -29,13 +29,13 @@ func (m *EpochSim) Apply(e Entry) string {
 	if err != nil {
 		return ""
 	}
-	hasRecord := m.f.exact
+	hasRecord := m.follower.exact
 	if !hasRecord && cmd.Kind != CommandEmpty {
 		return ""
 	}
-	m.f.Region.Epoch = m.Epoch
-	outcome := m.f.Apply(cmd)
-	m.Epoch = m.f.Region.Epoch
+	m.follower.Region.Epoch = m.Epoch
+	outcome := m.follower.Apply(cmd)
+	m.Epoch = m.follower.Region.Epoch
 	switch outcome.Refusal {
 	case NotRefused, WrongConfVer, WrongVersion: // with NotRefused, only an empty entry has a text
 		return outcome.NoOp()

@@ -48,7 +48,7 @@ type Outcome struct {
 	// Children are the regions that a split creates; nil after a missing entry.
 	Children []Region
 
-	region Epoch // before the command
+	epochBefore Epoch // before the command
 }
 
 // Applied tells whether TiKV executes the command.
@@ -71,9 +71,9 @@ func (o Outcome) NoOp() string {
 	case o.Kind == CommandEmpty:
 		return "empty entry of a new leader"
 	case o.Refusal == WrongConfVer:
-		return fmt.Sprintf(other, "conf_ver", o.Header.Epoch.ConfVer, o.region.ConfVer)
+		return fmt.Sprintf(other, "conf_ver", o.Header.Epoch.ConfVer, o.epochBefore.ConfVer)
 	case o.Refusal == WrongVersion:
-		return fmt.Sprintf(other, "version", o.Header.Epoch.Version, o.region.Version)
+		return fmt.Sprintf(other, "version", o.Header.Epoch.Version, o.epochBefore.Version)
 	}
 	return o.Refusal.String()
 }
@@ -116,7 +116,7 @@ func (f *Follower) Apply(c Command) Outcome {
 		*epoch = Epoch{ConfVer: max(epoch.ConfVer, header.ConfVer), Version: f.proven.Version}
 	}
 	refusal := f.Region.refuses(c, f.knowsFlashback, f.exact)
-	o := Outcome{Command: c, Refusal: refusal, region: *epoch}
+	o := Outcome{Command: c, Refusal: refusal, epochBefore: *epoch}
 	// Unless f is exact, the peers and the range are unknown. The end of a joint state and a split
 	// need them, so they only raise the epoch.
 	switch a := c.Admin; {

@@ -9,28 +9,28 @@ import (
 func eachField(msg []byte, fn func(n protowire.Number, t protowire.Type, value []byte, num uint64,
 	raw []byte) error) error {
 	for len(msg) > 0 {
-		n, t, tag := protowire.ConsumeTag(msg)
-		if tag < 0 {
-			return protowire.ParseError(tag)
+		n, t, tagLen := protowire.ConsumeTag(msg)
+		if tagLen < 0 {
+			return protowire.ParseError(tagLen)
 		}
 		var value []byte
 		var num uint64
 		var size int
 		switch t {
 		case protowire.VarintType:
-			num, size = protowire.ConsumeVarint(msg[tag:])
+			num, size = protowire.ConsumeVarint(msg[tagLen:])
 		case protowire.BytesType:
-			value, size = protowire.ConsumeBytes(msg[tag:])
+			value, size = protowire.ConsumeBytes(msg[tagLen:])
 		default:
-			size = protowire.ConsumeFieldValue(n, t, msg[tag:])
+			size = protowire.ConsumeFieldValue(n, t, msg[tagLen:])
 		}
 		if size < 0 {
 			return protowire.ParseError(size)
 		}
-		if err := fn(n, t, value, num, msg[:tag+size]); err != nil {
+		if err := fn(n, t, value, num, msg[:tagLen+size]); err != nil {
 			return err
 		}
-		msg = msg[tag+size:]
+		msg = msg[tagLen+size:]
 	}
 	return nil
 }

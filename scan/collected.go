@@ -34,9 +34,9 @@ const gcLife = time.Minute
 // the spans in which the files actually show deleted records.
 func (s *Store) Collected(t mvcc.TS) (plan.Collected, error) {
 	cf := s.DB.CF(CFWrite)
-	w := gcWalk{s: s, t: t, late: mvcc.FromTime(t.Time().Add(gcLife), false),
-		since: s.DB.State.Since(cf.Meta.ID, t.Time()), live: s.liveSpans(),
-		firstNewer: ikey.MaxSeq, firstLate: ikey.MaxSeq}
+	w := gcWalk{store: s, t: t, earliestGC: mvcc.FromTime(t.Time().Add(gcLife), false),
+		manifestSinceT: s.DB.State.Since(cf.Meta.ID, t.Time()), live: s.liveSpans(),
+		firstSeqAfterT: ikey.MaxSeq, earliestGCSeq: ikey.MaxSeq}
 	w.addDrops() // the SSTs that the MANIFEST deletes without a replacement
 	snapshot, err := w.readTraces()
 	// Assume the worst of an unreadable SST: a compaction may have written it.
@@ -47,12 +47,12 @@ func (s *Store) Collected(t mvcc.TS) (plan.Collected, error) {
 	switch {
 	case w.compacted:
 		a.Trace = problem.GCCompaction
-	case w.lastDelete > w.firstNewer || w.unknownDeleted:
+	case w.lastTombstoneSeq > w.firstSeqAfterT || w.unknownDeleted:
 		// A tombstone was written after a version newer than t, or has deleted an unknown record.
 		a.Trace = problem.GCTombstones
 	case snapshot:
 		a.Trace = problem.GCSnapshot
-	case !w.since.Complete:
+	case !w.manifestSinceT.Complete:
 		// There is no trace. But RocksDB begins a new MANIFEST at each start, and this one may have
 		// begun after t. Then it does not show all SSTs that were deleted since t.
 		a.Trace = problem.GCRestarted
@@ -63,20 +63,20 @@ func (s *Store) Collected(t mvcc.TS) (plan.Collected, error) {
 // gcWalk is the state of one call of Collected. It gathers the traces of GC in the write column
 // family, file by file.
 type gcWalk struct {
-	s *Store
+	store *Store
 	// t is the time whose versions must still exist. late is t plus gcLife: the earliest moment at
 	// which the safe point can have passed t. A compaction before late is therefore harmless.
-	t, late mvcc.TS
-	// since describes the edits of the MANIFEST after t.
-	since manifest.Since
+	t, earliestGC mvcc.TS
+	// manifestSinceT describes the edits of the MANIFEST after t.
+	manifestSinceT manifest.Since
 	// live has the ranges of the live replicas, sorted.
 	live []Span
 
-	// These are sequence numbers of RocksDB, which give the order of writes. firstNewer is that of
-	// the first record with a timestamp above t. firstLate is that of the first record at or above
-	// late. Both are ikey.MaxSeq until such a record is found. lastDelete is that of the last
-	// tombstone that may hide a version.
-	firstNewer, firstLate, lastDelete uint64
+	// These are sequence numbers of RocksDB, which give the order of writes. firstSeqAfterT is that
+	// of the first record with a timestamp above t. earliestGCSeq is that of the first record at or
+	// above late. Both are ikey.MaxSeq until such a record is found. lastTombstoneSeq is that of
+	// the last tombstone that may hide a version.
+	firstSeqAfterT, earliestGCSeq, lastTombstoneSeq uint64
 
 	// compacted is set when an SST, or the deletion of one, may be the work of a compaction that
 	// knew a safe point above t.
@@ -94,13 +94,13 @@ func (w *gcWalk) readTraces() (snapshot bool, err error) {
 	if err := w.addFiles(); err != nil {
 		return false, err
 	}
-	return w.s.snapshotSince(w.firstLate)
+	return w.store.snapshotSince(w.earliestGCSeq)
 }
 
 // addFiles adds the write-ahead logs, and the SSTs that may be newer than t.
 func (w *gcWalk) addFiles() error {
-	cf := w.s.DB.CF(CFWrite)
-	bounds, err := w.s.TimeBounds(CFWrite)
+	cf := w.store.DB.CF(CFWrite)
+	bounds, err := w.store.TimeBounds(CFWrite)
 	if err != nil {
 		return err
 	}
@@ -120,10 +120,10 @@ func (w *gcWalk) addFiles() error {
 		// The MANIFEST of RocksDB 6.4 has no times, but it is older than each SST with a higher
 		// file number. If such an SST was created before w.t, the MANIFEST has all edits since w.t.
 		timeOnlyInSST := times.Created != 0 && f.Created().IsZero()
-		newerThanManifest := f.Number > w.s.DB.State.Number
-		manifestIntact := w.s.DB.Mended == nil
+		newerThanManifest := f.Number > w.store.DB.State.Number
+		manifestIntact := w.store.DB.Mended == nil
 		if timeOnlyInSST && newerThanManifest && manifestIntact && created.Before(w.t.Time()) {
-			w.since.Complete = true
+			w.manifestSinceT.Complete = true
 		}
 		// olderThan tells whether the SST was created before t, and has no version newer than w.t.
 		olderThan := func(t mvcc.TS) bool {
@@ -143,7 +143,7 @@ func (w *gcWalk) addFiles() error {
 		}
 		// An SST that no flush has written may come from a compaction that knew a safe point above
 		// w.t.
-		if !flushed && !olderThan(w.late) {
+		if !flushed && !olderThan(w.earliestGC) {
 			w.compacted = true
 		}
 	}
@@ -156,7 +156,7 @@ func (w *gcWalk) addFiles() error {
 // compaction has a FileCreationTime, but no OldestKeyTime. A normal flush records an OldestKeyTime,
 // and the flush of recovered write-ahead logs records no FileCreationTime.
 func (w *gcWalk) addSST(f rocks.LevelFile) (flushed bool, err error) {
-	t, done, err := w.s.DB.CF(CFWrite).Table(f.FileMeta)
+	t, done, err := w.store.DB.CF(CFWrite).Table(f.FileMeta)
 	if err != nil {
 		return false, err
 	}
@@ -171,18 +171,18 @@ func (w *gcWalk) addSST(f rocks.LevelFile) (flushed bool, err error) {
 }
 
 // addRecords reads the records of a flushed SST or of the write-ahead logs, and closes the
-// iterator. It updates firstNewer, firstLate and lastDelete, and looks for rows that tombstones
-// hide.
+// iterator. It updates firstSeqAfterT, earliestGCSeq and lastTombstoneSeq, and looks for rows that
+// tombstones hide.
 func (w *gcWalk) addRecords(it ikey.Iter) error {
 	// addTombstone looks up hidden versions in allRecords, which covers the entire column family.
-	allRecords, err := w.s.DB.CF(CFWrite).NewPass(nil, nil)
+	allRecords, err := w.store.DB.CF(CFWrite).NewPass(nil, nil)
 	if err != nil {
 		return errors.Join(err, it.Close())
 	}
 	var row []byte
 	var belowRollback bool // the last record of row that is no tombstone is a rollback
 	var rowChecked bool    // addTombstone has seen row
-	err = w.s.eachRecord(it, func(k ikey.Key, value []byte) {
+	err = w.store.eachRecord(it, func(k ikey.Key, value []byte) {
 		key, ts, ok := mvcc.SplitKey(k.User)
 		if !ok {
 			return
@@ -191,20 +191,20 @@ func (w *gcWalk) addRecords(it ikey.Iter) error {
 			row, belowRollback, rowChecked = append(row[:0], key...), false, false
 		}
 		if ts > w.t {
-			w.firstNewer = min(w.firstNewer, k.Seq)
+			w.firstSeqAfterT = min(w.firstSeqAfterT, k.Seq)
 		}
-		if ts >= w.late {
-			w.firstLate = min(w.firstLate, k.Seq)
+		if ts >= w.earliestGC {
+			w.earliestGCSeq = min(w.earliestGCSeq, k.Seq)
 		}
 		// Every record other than a put is a tombstone. A tombstone that follows a rollback record
 		// is no trace of GC: TiKV deletes the previous rollback record when it writes a new one.
 		if k.Kind == ikey.KindPut {
 			belowRollback = len(value) > 0 && value[0] == mvcc.WriteRollback
 		} else if !belowRollback {
-			w.lastDelete = max(w.lastDelete, k.Seq)
+			w.lastTombstoneSeq = max(w.lastTombstoneSeq, k.Seq)
 			// The tombstone deletes a version up to w.t, and may have been written after w.t. So
 			// the reader may need that version. addTombstone finds out, once for each row.
-			if ts <= w.t && k.Seq > w.since.Seq && !rowChecked {
+			if ts <= w.t && k.Seq > w.manifestSinceT.Seq && !rowChecked {
 				rowChecked = true
 				w.addTombstone(allRecords, key)
 			}

@@ -23,7 +23,7 @@ import (
 // that writes refuses if data would be lost, unless the user accepts the problem by name.
 func (s *Store) Damage() []problem.Problem {
 	id := s.Ident.StoreID
-	ps := s.foundFileProblems()
+	ps := s.fileSearchProblems()
 	reported := map[string]bool{}
 	// addFile reports each path once. noCF is for a file without a known column family.
 	const noCF = ""
@@ -93,7 +93,7 @@ func (s *Store) Damage() []problem.Problem {
 		for _, name := range db.Names() {
 			for _, t := range db.CF(name).Lost() {
 				path := db.TablePath(t.Number)
-				if !s.o.SkipDamage {
+				if !s.options.SkipDamage {
 					addFile(path, name, t.Err)
 					continue
 				}
@@ -161,7 +161,7 @@ func (s *Store) HidesRows() problem.Problem {
 			// The missing file was found in another directory, and readers see it.
 		case *problem.UnlistedSST:
 			// With Search, the view has the records of that SST.
-			if !s.o.Search {
+			if !s.options.Search {
 				return p
 			}
 		case *problem.DamagedFile:

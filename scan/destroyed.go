@@ -55,7 +55,7 @@ func rowSpan(first, last []byte) (s plan.Span) {
 // Such an edit of the MANIFEST has one of two causes. GC has called DeleteFilesInRange, or a
 // compaction had no output, because tombstones hid all its records.
 func (w *gcWalk) addDrops() {
-	for _, d := range w.since.Drops {
+	for _, d := range w.manifestSinceT.Drops {
 		first := len(w.found)
 		byKey := func(a, b *manifest.FileMeta) int { return ikey.Compare(a.Smallest, b.Smallest) }
 		for _, f := range slices.SortedFunc(slices.Values(d.Files), byKey) {
@@ -83,15 +83,15 @@ func (w *gcWalk) addDrops() {
 // replica.
 func (w *gcWalk) addRangeTombstones(tombstones []ikey.RangeDel) {
 	for _, d := range tombstones {
-		w.lastDelete = max(w.lastDelete, d.Seq)
+		w.lastTombstoneSeq = max(w.lastTombstoneSeq, d.Seq)
 		s := rowSpan(d.Start, d.End)
 		// rowSpan appends a byte to include the last row. Take it off again, because the end of a
 		// range tombstone is exclusive.
 		if len(s.End) > 0 {
 			s.End = s.End[:len(s.End)-1]
 		}
-		// The records up to w.since.Seq were written before t.
-		if d.Seq > w.since.Seq && w.hasLiveReplica(s) {
+		// The records up to w.manifestSinceT.Seq were written before t.
+		if d.Seq > w.manifestSinceT.Seq && w.hasLiveReplica(s) {
 			w.found = append(w.found, destroyedSpan{plan.Destroyed{Span: s}, d.Seq})
 		}
 	}
@@ -173,7 +173,7 @@ func isSameIndex(a, b []byte) bool {
 // timestamp above t. These tombstones are older than t, unless the store has lagged.
 func (w *gcWalk) destroyedSpans() (out []plan.Destroyed) {
 	for _, d := range w.found {
-		d.Early = d.seq != 0 && d.seq < w.firstNewer
+		d.Early = d.seq != 0 && d.seq < w.firstSeqAfterT
 		out = append(out, d.Destroyed)
 	}
 	return out

@@ -26,7 +26,7 @@ func (s *Store) checkNewestLog() error {
 	}
 	newest := logs[len(logs)-1]
 	// Skipped means that no column family needs the log.
-	if newest.Size > 0 || newest.Skipped || !s.o.SkipDamage {
+	if newest.Size > 0 || newest.Skipped || !s.options.SkipDamage {
 		return nil
 	}
 	return s.withRaft(func(raft raftlog.Store) error { return s.checkEmptyLog(raft, newest.Path) })

@@ -34,7 +34,7 @@ func Discover(fs base.FS, dir string, o Options) (*engine.Layout, error) {
 	if retryErr != nil {
 		return nil, err
 	}
-	s := &Store{FS: fs, Layout: withoutRaft, o: o}
+	s := &Store{FS: fs, Layout: withoutRaft, options: o}
 	searchErr := s.searchMissingFiles()
 	if base.IsInterrupted(searchErr) || errors.Is(searchErr, base.ErrUsage) {
 		return nil, searchErr
@@ -49,12 +49,13 @@ func Discover(fs base.FS, dir string, o Options) (*engine.Layout, error) {
 // back.
 func (s *Store) searchMissingFiles() error {
 	// Found.View is set if the search has already run.
-	if !s.o.Search || s.Layout.Tablets || s.Found.View != nil {
+	if !s.options.Search || s.Layout.Tablets || s.Found.View != nil {
 		return nil
 	}
-	o := found.Options{Folders: s.o.LookIn, Families: families, Misfits: s.countMismatchedRegions}
-	if s.o.TempDir != "" {
-		o.Temp = s.FS.PathJoin(s.o.TempDir, "found-"+rand.Text())
+	o := found.Options{Folders: s.options.LookIn, Families: families,
+		Misfits: s.countMismatchedRegions}
+	if s.options.TempDir != "" {
+		o.Temp = s.FS.PathJoin(s.options.TempDir, "found-"+rand.Text())
 	}
 	r, err := found.Search(s.FS, s.Layout, o)
 	if err != nil {
@@ -80,12 +81,12 @@ func (s *Store) FoundRaft() bool {
 	return slices.ContainsFunc(s.Found.Files, func(f found.File) bool { return f.Raft })
 }
 
-// foundFileProblems returns a problem for each file that was found elsewhere, and the problems of
+// fileSearchProblems returns a problem for each file that was found elsewhere, and the problems of
 // s.Unlisted.
-func (s *Store) foundFileProblems() (ps []problem.Problem) {
+func (s *Store) fileSearchProblems() (ps []problem.Problem) {
 	for _, f := range s.Found.Files {
 		ps = append(ps, &problem.FoundFile{Store: s.Ident.StoreID, Dir: s.Layout.Dir, Path: f.Path,
-			Kind: string(f.Kind), From: f.From, LookIn: s.o.LookIn})
+			Kind: string(f.Kind), From: f.From, LookIn: s.options.LookIn})
 	}
 	for _, p := range s.Unlisted {
 		p.Store = s.Ident.StoreID
@@ -96,9 +97,9 @@ func (s *Store) foundFileProblems() (ps []problem.Problem) {
 
 // warnOfUnreadableDirs warns of the places that the search could not read (Found.Closed). They
 // matter only if a file may still be missing. So it warns only if the store has more damage than
-// foundFileProblems lists.
+// fileSearchProblems lists.
 func (s *Store) warnOfUnreadableDirs() {
-	if len(s.Found.Closed) == 0 || len(s.Damage()) == len(s.foundFileProblems()) {
+	if len(s.Found.Closed) == 0 || len(s.Damage()) == len(s.fileSearchProblems()) {
 		return
 	}
 	for _, path := range s.Found.Closed {
@@ -116,16 +117,16 @@ const ClosedWarning = " cannot be read, and may have missing files: if it belong
 // a log of another store or time. An unreadable store counts as math.MaxInt.
 func (s *Store) countMismatchedRegions(fs base.FS) (n int, err error) {
 	l := *s.Layout
-	trial := &Store{FS: fs, Layout: &l, o: s.o.PastDamage()}
+	trial := &Store{FS: fs, Layout: &l, options: s.options.PastDamage()}
 	// The trial reads past damage, also in the write-ahead logs (LogsWhole). It must not start
 	// another search, or share cached state with s.
-	trial.o.Logs = rocks.LogsWhole
-	trial.o.Search = false
-	trial.o.Memo = nil
-	trial.o.History = false
-	trial.o.Strays = false
-	trial.o.NoRegions = true
-	trial.o.NoRaft = l.NoRaft
+	trial.options.Logs = rocks.LogsWhole
+	trial.options.Search = false
+	trial.options.Memo = nil
+	trial.options.History = false
+	trial.options.Strays = false
+	trial.options.NoRegions = true
+	trial.options.NoRaft = l.NoRaft
 	defer func() { err = errors.Join(err, trial.closeParts()) }()
 	err = trial.open()
 	if base.Unreadable(err) || errors.Is(err, base.ErrNotStore) {

@@ -22,7 +22,7 @@ import (
 // lost record only sets IdentLost; recoverLostIdent then looks for the ids elsewhere.
 func (s *Store) loadIdent() error {
 	ok, err := s.readIdent()
-	if s.o.SkipDamage && base.Unreadable(err) {
+	if s.options.SkipDamage && base.Unreadable(err) {
 		s.IdentLost = true
 		// The identity also has the API version, which readers need to decode the rows. Take that
 		// from last_tikv.toml.
@@ -132,7 +132,7 @@ func (s *Store) recoverLostIdent() error {
 	if err != nil {
 		return err
 	}
-	o := s.o
+	o := s.options
 	given := o.StoreID != 0 && o.ClusterID != 0
 	fits := possible == nil || slices.Contains(possible, o.StoreID)
 	if given && fits {
@@ -154,7 +154,7 @@ func (s *Store) recoverLostIdent() error {
 		id.APIVersion = s.Ident.APIVersion
 		s.Ident = id
 		// A reader needs the ids only in s.Ident. A writer must also restore the record.
-		if s.o.Mode == base.LockShared {
+		if s.options.Mode == base.LockShared {
 			return nil
 		}
 		return s.Identify(id)

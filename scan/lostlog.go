@@ -266,8 +266,8 @@ func (s *Store) withRaft(fn func(raftlog.Store) error) (err error) {
 	} else if s.Layout.NoRaft {
 		return nil
 	}
-	temporary := &Store{FS: s.FS, Layout: s.Layout, o: s.o}
-	temporary.o.NoRaft = false
+	temporary := &Store{FS: s.FS, Layout: s.Layout, options: s.options}
+	temporary.options.NoRaft = false
 	defer func() { err = errors.Join(err, temporary.closeParts()) }()
 	if err := temporary.openRaft(); base.IsInterrupted(err) {
 		return err

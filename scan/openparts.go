@@ -34,7 +34,7 @@ func OpenParts(fs base.FS, l *engine.Layout, o Options) (*Store, []PartError, er
 		return nil, nil, err
 	}
 	o.Manifest = rocks.ManifestMended
-	s := &Store{FS: fs, Layout: l, locks: locks, o: o}
+	s := &Store{FS: fs, Layout: l, locks: locks, options: o}
 	// If missing files are found elsewhere, the parts open as if these files were back in place.
 	if err := s.searchMissingFiles(); err != nil {
 		return nil, nil, errors.Join(err, s.Close())
@@ -68,7 +68,7 @@ func OpenParts(fs base.FS, l *engine.Layout, o Options) (*Store, []PartError, er
 // the store. A bad identity is no error here.
 func (s *Store) openData() error {
 	err := s.openDB(rocks.Options{WALDir: s.Layout.KVWALDir, Spill: s.Spill(),
-		Manifest: s.o.Manifest, Rebuild: kvtables.Options(families)})
+		Manifest: s.options.Manifest, Rebuild: kvtables.Options(families)})
 	if err != nil {
 		return err
 	}
@@ -91,11 +91,11 @@ func (s *Store) openTitan() (err error) {
 		return nil
 	}
 	s.Titan, err = titan.Open(s.FS, s.Layout.TitanDir)
-	if s.o.SkipDamage {
+	if s.options.SkipDamage {
 		err = s.salvageTitanIfNeeded(err)
 	}
 	if s.Titan != nil {
-		s.Titan.ReadDamaged = s.o.SkipDamage
+		s.Titan.ReadDamaged = s.options.SkipDamage
 	}
 	return err
 }

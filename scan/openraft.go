@@ -26,7 +26,7 @@ const maxCachedEntryBytes = 64 << 20
 // openRaft opens the raft store: raft-engine, or a raft RocksDB. Options.NoRaft skips that, except
 // for partitioned-raft-kv (Tablets), which keeps its region states in the raft store.
 func (s *Store) openRaft() error {
-	needed := !s.o.NoRaft || s.Layout.Tablets
+	needed := !s.options.NoRaft || s.Layout.Tablets
 	if s.Raft != nil || !needed {
 		return nil
 	}
@@ -44,25 +44,25 @@ func (s *Store) openRaftEngine() error {
 	}
 	// Before is an engine that has read these directories earlier, or nil. If files were only added
 	// since, Open reads only the new ones. Reopen provides such an engine in s.raftBefore.
-	o := raftlog.Options{SpillDir: s.Layout.SpillDir, Mode: mode, Salvage: s.o.SkipDamage,
+	o := raftlog.Options{SpillDir: s.Layout.SpillDir, Mode: mode, Salvage: s.options.SkipDamage,
 		Before: s.raftBefore, Threads: s.logThreads()}
-	if s.o.Memo != nil {
-		o.Before = s.o.Memo.raft
+	if s.options.Memo != nil {
+		o.Before = s.options.Memo.raft
 		// Cached entries may take an eighth of the memory. A Memory of 0 means no limit.
-		o.Keep = min(cmp.Or(s.o.Memory/8, maxCachedEntryBytes), maxCachedEntryBytes)
+		o.Keep = min(cmp.Or(s.options.Memory/8, maxCachedEntryBytes), maxCachedEntryBytes)
 	}
-	if s.o.History {
+	if s.options.History {
 		// A repair may need entries that TiKV has compacted, and that are still in the files. Their
 		// positions may take a quarter of the memory.
-		o.History = cmp.Or(s.o.Memory/4, math.MaxInt64)
+		o.History = cmp.Or(s.options.Memory/4, math.MaxInt64)
 	}
 	e, rep, err := raftlog.Open(s.FS, s.Layout.RaftDir, o)
 	if err != nil {
 		return err // s.Raft is an interface: with a nil *Engine in it, it would not be nil
 	}
 	s.Raft, s.RaftReport = e, rep
-	if s.o.Memo != nil {
-		s.o.Memo.raft = e
+	if s.options.Memo != nil {
+		s.options.Memo.raft = e
 	}
 	return nil
 }
@@ -71,8 +71,8 @@ func (s *Store) openRaftEngine() error {
 func (s *Store) openRaftDB() (err error) {
 	// Logged says that all writes of this database go through its write-ahead logs, so a jump in
 	// the sequence numbers shows a missing log. Rebuild is for the case that the MANIFEST is lost.
-	o := rocks.Options{WALDir: s.Layout.RaftWALDir, Spill: s.raftSpill(), Stop: s.o.Stop,
-		SkipDamage: s.o.SkipDamage, Manifest: s.o.Manifest, Logged: true,
+	o := rocks.Options{WALDir: s.Layout.RaftWALDir, Spill: s.raftSpill(), Stop: s.options.Stop,
+		SkipDamage: s.options.SkipDamage, Manifest: s.options.Manifest, Logged: true,
 		Rebuild: rebuild.Options{Families: []string{CFDefault},
 			InfoLog: infolog.Place(s.Layout.RaftInfoLog)}}
 	s.RaftDB, err = rocks.Open(s.FS, s.Layout.RaftDir, o)

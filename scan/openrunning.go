@@ -99,7 +99,7 @@ func openFrozen(fs base.FS, frozen *base.Frozen, dir string, o Options) (*Store,
 	if o.Manifest == rocks.ManifestMended {
 		o.Manifest = rocks.ManifestNeeded
 	}
-	s := &Store{FS: over, Layout: l, o: o, AsOf: asOf}
+	s := &Store{FS: over, Layout: l, options: o, AsOf: asOf}
 	if err := s.open(); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}

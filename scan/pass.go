@@ -80,7 +80,7 @@ func (s *Store) KeepPass(p Pass) {
 			p.unlogged[id] = !s.mayHaveLogged(Bounds(r.Span))
 		}
 	}
-	*s.o.Pass = p
+	*s.options.Pass = p
 }
 
 // Passed returns the results of the earlier pass, Options.Pass, that still hold for the present
@@ -90,10 +90,10 @@ func (s *Store) KeepPass(p Pass) {
 // A store that is open for writing (LockExclusive) gets an empty Pass. A repair trusts only its own
 // reading, under its own lock.
 func (s *Store) Passed() Pass {
-	p := s.o.Pass
+	p := s.options.Pass
 	// ssts is nil until KeepPass has run. TitanMended is damage in Titan's MANIFEST, which may
 	// affect the value of any row.
-	if p == nil || p.ssts == nil || s.o.Mode == base.LockExclusive || s.TitanMended != nil {
+	if p == nil || p.ssts == nil || s.options.Mode == base.LockExclusive || s.TitanMended != nil {
 		return Pass{}
 	}
 	out := Pass{GoodSSTs: p.GoodSSTs, Replicas: map[uint64]PassedReplica{}, Rule: p.Rule}
@@ -147,10 +147,10 @@ func (s *Store) takePassedSums() {
 	if p.Rule == nil {
 		return
 	}
-	s.o.Sums.forget(func(replicaAt) bool { return true }) // all: they are of another view
+	s.options.Sums.forget(func(replicaAt) bool { return true }) // all: they are of another view
 	for _, region := range s.Regions {
 		if r, found := p.Replicas[region.ID]; found {
-			s.o.Sums.Keep(region, *p.Rule, r.Sum)
+			s.options.Sums.Keep(region, *p.Rule, r.Sum)
 		}
 	}
 }

@@ -39,7 +39,7 @@ func (r Region) Bounds() (lower, upper []byte) {
 
 // loadRegions fills Regions, unless the store was opened with NoRegions.
 func (s *Store) loadRegions() error {
-	if s.o.NoRegions {
+	if s.options.NoRegions {
 		return nil
 	}
 	defer progress.Begin(s.FS, "reading the region records").End()
@@ -56,14 +56,14 @@ func (s *Store) loadRegions() error {
 
 // ReadRegions fills Regions anew, also if the store was opened with NoRegions.
 func (s *Store) ReadRegions() error {
-	s.o.NoRegions, s.Regions = false, nil
+	s.options.NoRegions, s.Regions = false, nil
 	return s.loadRegions()
 }
 
 // EachRegion calls fn for all regions, by id. If the store was opened with NoRegions, each call
 // reads the regions again, because there can be too many for the memory.
 func (s *Store) EachRegion(fn func(Region) error) error {
-	if s.o.NoRegions {
+	if s.options.NoRegions {
 		return s.readRegions(fn)
 	}
 	for _, r := range s.Regions {
@@ -96,7 +96,7 @@ func (s *Store) readRegions(fn func(Region) error) error {
 		}
 		r := Region{ID: id}
 		r.State, err = raftstate.ParseRegionLocalState(v.Value())
-		wrongID := s.o.SkipDamage && r.State.Region.ID != id
+		wrongID := s.options.SkipDamage && r.State.Region.ID != id
 		if err != nil || wrongID {
 			// With SkipDamage, the record is noted as a gap. Otherwise it is an error.
 			cause := UndecodableState(v.User(), v.Value())

@@ -20,7 +20,7 @@ var openedReaders atomic.Uint64
 // memory into temporary files. Without a memory limit or a directory, the result is zero, and all
 // records stay in memory.
 //
-// The options with which the store was opened (s.o) choose the directory. The first match counts:
+// The options with which the store was opened choose the directory. The first match counts:
 //
 //	SpillDir is set                SpillDir
 //	the store is open for writing  <data-dir>/tikv-repair-spill
@@ -31,23 +31,23 @@ func (s *Store) Spill() rocks.Spill {
 	// write.
 	var dir, tempRoot string
 	switch {
-	case s.o.SpillDir != "":
-		dir = s.o.SpillDir
-	case s.o.Mode == base.LockExclusive: // only a writer may use the data directory
+	case s.options.SpillDir != "":
+		dir = s.options.SpillDir
+	case s.options.Mode == base.LockExclusive: // only a writer may use the data directory
 		dir = s.FS.PathJoin(s.Layout.Dir, SpillDirName)
-	case s.o.TempDir != "":
+	case s.options.TempDir != "":
 		if s.temp == "" { // keep the name, so that each call returns the same directory
 			s.temp = fmt.Sprintf("store-%d", openedReaders.Add(1))
 		}
-		dir, tempRoot = s.FS.PathJoin(s.o.TempDir, s.temp), s.FS.PathDir(s.o.TempDir)
+		dir, tempRoot = s.FS.PathJoin(s.options.TempDir, s.temp), s.FS.PathDir(s.options.TempDir)
 	}
-	if s.o.Memory <= 0 || dir == "" {
+	if s.options.Memory <= 0 || dir == "" {
 		return rocks.Spill{}
 	}
 	// The records may take a sixth of the memory. A lower limit would make more files, and reading
 	// needs a buffer for each file.
 	const minLimit = 4 << 10
-	return rocks.Spill{Dir: dir, Temp: tempRoot, Limit: max(s.o.Memory/6, minLimit)}
+	return rocks.Spill{Dir: dir, Temp: tempRoot, Limit: max(s.options.Memory/6, minLimit)}
 }
 
 // raftSpill returns the same for a raft RocksDB, in a subdirectory. The raft RocksDB is opened

@@ -183,7 +183,7 @@ type Store struct {
 	raftBefore *raftlog.Engine
 	locks      *engine.Locks
 	frozen     *base.Frozen // the files of a running store
-	o          Options
+	options    Options
 	// temp names the store's subdirectory of o.TempDir. Spill sets it on first use.
 	temp string
 }
@@ -203,7 +203,7 @@ func Open(fs base.FS, dir string, o Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{FS: fs, Layout: l, locks: locks, o: o}
+	s := &Store{FS: fs, Layout: l, locks: locks, options: o}
 	if err := s.open(); err != nil {
 		s.Close()
 		return nil, withMendAdvice(dir, err)
@@ -233,8 +233,9 @@ func (s *Store) open() error {
 	}
 	defer s.warnOfUnreadableDirs()
 	o := rocks.Options{WALDir: s.Layout.KVWALDir, Spill: s.Spill(), HeadProps: boundProps,
-		Bound: boundOf, Stop: s.o.Stop, SkipDamage: s.o.SkipDamage, Logs: s.o.Logs,
-		Manifest: s.o.Manifest, Rebuild: kvtables.Options(families), Before: s.dbBefore}
+		Bound: boundOf, Stop: s.options.Stop, SkipDamage: s.options.SkipDamage,
+		Logs:     s.options.Logs,
+		Manifest: s.options.Manifest, Rebuild: kvtables.Options(families), Before: s.dbBefore}
 	if err = s.openDB(o); err != nil {
 		return err
 	}
@@ -265,8 +266,8 @@ func (s *Store) open() error {
 	}
 	// Sums caches the checksums of replicas until their rows change. Track changes from here on,
 	// and begin with the checksums of an earlier pass (Options.Pass), if it has any.
-	if s.o.Sums != nil {
-		s.o.Sums.seen = s.viewPosition()
+	if s.options.Sums != nil {
+		s.options.Sums.seen = s.viewPosition()
 		s.takePassedSums()
 	}
 	return s.recoverLostIdent()
@@ -281,7 +282,7 @@ func (s *Store) openDB(o rocks.Options) (err error) {
 		return err
 	}
 	if err = s.openRaft(); err == nil {
-		err = s.o.Tablets(s, o)
+		err = s.options.Tablets(s, o)
 	}
 	if err != nil && s.DB != nil {
 		err = errors.Join(err, s.DB.Close())
@@ -292,7 +293,7 @@ func (s *Store) openDB(o rocks.Options) (err error) {
 
 // OpenLocked opens a store that the caller has locked. Close does not release these locks.
 func OpenLocked(fs base.FS, l *engine.Layout, o Options) (*Store, error) {
-	s := &Store{FS: fs, Layout: l, o: o}
+	s := &Store{FS: fs, Layout: l, options: o}
 	if err := s.open(); err != nil {
 		s.Close()
 		return nil, err
@@ -303,8 +304,9 @@ func OpenLocked(fs base.FS, l *engine.Layout, o Options) (*Store, error) {
 // Strict makes the next Reopen fail at damage, instead of reading past it or searching for missing
 // files. Call it when the damage has been mended.
 func (s *Store) Strict() {
-	s.o.SkipDamage, s.o.Logs, s.o.Manifest = false, rocks.LogsReplayed, rocks.ManifestNeeded
-	s.o.Overrides.RaftLost, s.o.Search = false, false
+	s.options.SkipDamage, s.options.Logs, s.options.Manifest = false, rocks.LogsReplayed,
+		rocks.ManifestNeeded
+	s.options.Overrides.RaftLost, s.options.Search = false, false
 	s.FS, s.Found = s.Disk(), found.Result{}
 }
 

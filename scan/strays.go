@@ -18,7 +18,7 @@ var errStray = errors.New("its record is lost")
 // An intact store can have such rows, too: TiKV deletes the rows of a replica some time after the
 // replica has moved away. Readers must not see those, so addStrays acts only after a possible loss.
 func (s *Store) addStrays() error {
-	if !s.o.Strays || s.Layout.Tablets {
+	if !s.options.Strays || s.Layout.Tablets {
 		return nil
 	}
 	recordsMayBeLost := len(s.Regions) == 0 || s.RegionsLost()

@@ -128,7 +128,7 @@ func (m *Sums) forgetIn(spans []plan.Span) {
 // During a Savepoint it forgets nothing. Those changes are temporary, and come from applying log
 // entries. Each sum is stored under its applied index, so the old sums stay true.
 func (s *Store) Sums() *Sums {
-	cache := s.o.Sums
+	cache := s.options.Sums
 	if cache == nil || s.DB == nil || s.inSavepoint {
 		return cache
 	}
@@ -152,7 +152,7 @@ func (s *Store) forgetLogged() {
 
 // forgetRewritten forgets the replicas with records in an SST that only one of two views has.
 func (s *Store) forgetRewritten(before *rocks.DB) {
-	if s.o.Sums == nil || before == nil || s.DB == nil {
+	if s.options.Sums == nil || before == nil || s.DB == nil {
 		return
 	}
 	for _, name := range dataFamilies {
@@ -161,11 +161,11 @@ func (s *Store) forgetRewritten(before *rocks.DB) {
 		for _, f := range filesOnlyIn(before.CF(name), cf) {
 			removed.Add(f.Smallest.User, f.Largest.User)
 		}
-		s.o.Sums.forgetIn(removed.Spans())
+		s.options.Sums.forgetIn(removed.Spans())
 		// A new SST with the records of the write-ahead logs often spans the entire store. Its key
 		// range would hit every replica, so look for records inside the SST instead.
 		added := filesOnlyIn(cf, before.CF(name))
-		s.o.Sums.forget(func(at replicaAt) bool {
+		s.options.Sums.forget(func(at replicaAt) bool {
 			lower, upper := at.bounds()
 			return slices.ContainsFunc(added, func(f *manifest.FileMeta) bool {
 				found, err := cf.Holds(f, lower, upper)

@@ -12,7 +12,7 @@ const sourceMemory = 512 << 10
 // Threads returns how many threads can stream the column families at the same time. Together they
 // may take half of the memory limit. The result is at most want and at least 1.
 func (s *Store) Threads(want int, cfs ...string) int {
-	if s.o.Memory <= 0 {
+	if s.options.Memory <= 0 {
 		return want
 	}
 	// A stream merges one source for each SST of level 0, and one for each deeper level.
@@ -27,22 +27,22 @@ func (s *Store) Threads(want int, cfs ...string) int {
 		}
 	}
 	perThread := int64(max(1, sources) * sourceMemory)
-	affordable := int(s.o.Memory / 2 / perThread)
+	affordable := int(s.options.Memory / 2 / perThread)
 	return max(1, min(want, affordable))
 }
 
 // Memory returns the memory limit of the store in bytes; 0 means no limit.
-func (s *Store) Memory() int64 { return s.o.Memory }
+func (s *Store) Memory() int64 { return s.options.Memory }
 
 // logMemory is the approximate memory of a thread that reads raft logs: a large entry in its block,
 // decompressed, and decoded.
 const logMemory = 16 << 20
 
 func (s *Store) logThreads() int {
-	if s.o.Memory <= 0 {
-		return s.o.Threads
+	if s.options.Memory <= 0 {
+		return s.options.Threads
 	}
-	return min(s.o.Threads, int(s.o.Memory/logMemory))
+	return min(s.options.Threads, int(s.options.Memory/logMemory))
 }
 
 // InOrder calls work for the items 0 to n-1, on as many threads as can read the raft store. work
@@ -62,7 +62,7 @@ func (s *Store) InOrder(n int, work func(i int, then base.Then) error) error {
 // ForRegions calls work for each region of the store, as InOrder does. With Options.NoRegions, the
 // regions are not in memory, and it uses one thread.
 func (s *Store) ForRegions(work func(Region, base.Then) error) error {
-	if s.o.NoRegions {
+	if s.options.NoRegions {
 		return s.readRegions(func(r Region) error {
 			// The regions come from disk one by one. InOrder only provides the base.Then.
 			const threads, items = 1, 1

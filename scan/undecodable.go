@@ -91,7 +91,7 @@ func (s *Store) BadRecord(op, cf string, key []byte, err error) error {
 func (s *Store) handleBadRegionState(id uint64, err error) error {
 	err = &base.Error{Class: base.ErrCorrupt, Op: "read region state", Path: s.Layout.KVDir,
 		CF: CFRaft, Region: id, Err: err, Advice: advice.Say("`mend %D`", s.Layout.Dir)}
-	if !s.o.SkipDamage {
+	if !s.options.SkipDamage {
 		return err
 	}
 	s.DB.CF(CFRaft).NoteGap(raftstate.RegionStateKey(id), err)

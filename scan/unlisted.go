@@ -161,7 +161,7 @@ func (s *Store) addUnlistedIfNeeded(u *rocks.Unlisted,
 				needed = append(needed, r)
 			}
 		}
-		if !s.o.Search {
+		if !s.options.Search {
 			return nil
 		}
 		ov := s.DB.NewOverlay()

@@ -137,14 +137,15 @@ func Check(ctx context.Context, fs base.FS, dir string, o CheckOptions) (*CheckR
 	if o.Meter == nil {
 		o.Meter = new(scan.Meter)
 	}
-	c := &checker{o: o, res: &CheckResult{Dir: dir, Quick: o.Quick, More: map[string]uint64{},
-		Problems: []problem.Problem{}, NotChecked: []string{}},
+	c := &checker{options: o,
+		result: &CheckResult{Dir: dir, Quick: o.Quick, More: map[string]uint64{},
+			Problems: []problem.Problem{}, NotChecked: []string{}},
 		countByName: map[string]int{}, damagedFiles: map[string]*problem.DamagedFile{},
 		damagedPlaces: map[string]bool{},
 		badApply:      map[uint64]bool{}, formats: map[release.Format]release.Found{}}
-	// Search also reads the files that a repair would bring back, such as a misplaced SST. c.o is a
-	// copy of o, and gets the NoRaft below only if the retry succeeds.
-	o.Open.Search, c.o.Open.Search = true, true
+	// Search also reads the files that a repair would bring back, such as a misplaced SST.
+	// c.options is a copy of o, and gets the NoRaft below only if the retry succeeds.
+	o.Open.Search, c.options.Open.Search = true, true
 	layout, err := scan.Discover(fs, dir, o.Open)
 	if errors.Is(err, base.ErrCorrupt) { // perhaps only the raft data are missing
 		o.Open.NoRaft, o.Open.Overrides.NoRaft = true, true
@@ -152,7 +153,7 @@ func Check(ctx context.Context, fs base.FS, dir string, o CheckOptions) (*CheckR
 		if retryErr == nil {
 			// Report the raft store, and check the other parts.
 			c.reportError("raft store", err)
-			c.o = o
+			c.options = o
 			layout, err = withoutRaft, nil
 		}
 	}
@@ -166,16 +167,16 @@ func Check(ctx context.Context, fs base.FS, dir string, o CheckOptions) (*CheckR
 		c.noteUnchecked("everything: the store cannot be opened")
 		return c.finish(), nil
 	}
-	c.res.Tablets = layout.Tablets
+	c.result.Tablets = layout.Tablets
 	if layout.Config != nil {
-		c.res.Address = layout.Config.Address
+		c.result.Address = layout.Config.Address
 	}
 	if err := c.open(fs, layout); err != nil {
 		return nil, err
 	}
-	defer c.s.Close()
+	defer c.store.Close()
 	if o.For != nil {
-		c.res.Release = o.For.Release.String()
+		c.result.Release = o.For.Release.String()
 	}
 	for _, step := range c.chooseSteps() {
 		if err := base.Interrupted(ctx); err != nil {
@@ -201,17 +202,17 @@ type checkStep func(context.Context) error
 // chooseSteps returns the steps of Check in their order. If it leaves steps out because TiKV runs,
 // it notes that in the result.
 func (c *checker) chooseSteps() []checkStep {
-	if c.o.Checksums {
+	if c.options.Checksums {
 		return []checkStep{c.checkMarkFiles, c.verifyChecksums}
 	}
-	if c.res.Running {
+	if c.result.Running {
 		c.noteUnchecked("files, rows and raft logs: TiKV runs")
 		return []checkStep{c.checkIdentity, c.checkRegions}
 	}
 	steps := []checkStep{c.checkMarkFiles, c.checkFiles, c.checkBlobFiles, c.checkIdentity,
 		c.checkRegions, c.refuseTiFlash, c.checkRaft, c.checkFilesToIngest, c.checkRecords,
 		c.checkUnlistedSSTs}
-	if c.o.For != nil {
+	if c.options.For != nil {
 		steps = append(steps, c.checkRelease)
 	}
 	return append(steps, c.checkFileOwner)
@@ -220,8 +221,8 @@ func (c *checker) chooseSteps() []checkStep {
 // checker is the state of one Check, whose steps run one after the other. Records and Sums use a
 // checker, too. The fields below mu are shared by goroutines.
 type checker struct {
-	o CheckOptions
-	s *scan.Store // parts that do not open are nil
+	options CheckOptions
+	store   *scan.Store // parts that do not open are nil
 
 	// identKnown is set by checkIdentity if the ids of the store and the cluster are valid.
 	identKnown bool
@@ -252,8 +253,8 @@ type checker struct {
 	// firstPass is set by runFirstPass; nil if that pass did not run.
 	firstPass *mvccPass
 
-	mu  sync.Mutex
-	res *CheckResult
+	mu     sync.Mutex
+	result *CheckResult
 	// countByName counts the problems of each name, including those beyond maxAlike.
 	countByName  map[string]int
 	damagedFiles map[string]*problem.DamagedFile // damaged files, by path
@@ -270,14 +271,14 @@ type checker struct {
 	badBlob  atomic.Bool
 }
 
-func (c *checker) storeID() uint64 { return c.s.Ident.StoreID }
+func (c *checker) storeID() uint64 { return c.store.Ident.StoreID }
 
 // finish completes and sorts the result, and returns it.
 func (c *checker) finish() *CheckResult {
-	r := c.res
-	if c.s != nil {
-		r.ClusterID, r.StoreID = c.s.Ident.ClusterID, c.s.Ident.StoreID
-		r.regions, r.regionsRead = c.s.Regions, c.regionsRead && c.identKnown
+	r := c.result
+	if c.store != nil {
+		r.ClusterID, r.StoreID = c.store.Ident.ClusterID, c.store.Ident.StoreID
+		r.regions, r.regionsRead = c.store.Regions, c.regionsRead && c.identKnown
 	}
 	problem.Sort(r.Problems)
 	slices.SortFunc(r.NotChecked, cmp.Compare)
@@ -296,17 +297,17 @@ func (c *checker) add(p problem.Problem) {
 func (c *checker) addLocked(p problem.Problem) {
 	c.countByName[p.Name()]++
 	if c.countByName[p.Name()] > maxAlike {
-		c.res.More[p.Name()]++
+		c.result.More[p.Name()]++
 		return
 	}
-	c.res.Problems = append(c.res.Problems, p)
+	c.result.Problems = append(c.result.Problems, p)
 }
 
 // noteUnchecked adds a line to NotChecked.
 func (c *checker) noteUnchecked(notChecked string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.res.NotChecked = append(c.res.NotChecked, notChecked)
+	c.result.NotChecked = append(c.result.NotChecked, notChecked)
 }
 
 // isReported reports whether the damage that caused an error was already reported. Every check that
@@ -346,7 +347,7 @@ func (c *checker) reportError(part string, err error) {
 	}
 	p := &problem.UnreadablePart{Part: part, Reason: err.Error(),
 		Hint: problem.Step(base.Advice(err))}
-	if c.s != nil {
+	if c.store != nil {
 		p.Store = c.storeID()
 	}
 	var e *base.Error
@@ -385,11 +386,11 @@ func (c *checker) reportDamagedFile(p *problem.DamagedFile) {
 }
 
 // refuseTiFlash ends the check if the regions show that the directory belongs to TiFlash.
-func (c *checker) refuseTiFlash(context.Context) error { return c.s.RefuseTiFlash() }
+func (c *checker) refuseTiFlash(context.Context) error { return c.store.RefuseTiFlash() }
 
 // checkFileOwner checks that TiKV can open the files.
 func (c *checker) checkFileOwner(context.Context) error {
-	if p := c.s.FileOwner(); p != nil {
+	if p := c.store.FileOwner(); p != nil {
 		p.Start = true // the question is whether TiKV starts, so the problem can be an error
 		c.add(p)
 	}
@@ -399,7 +400,7 @@ func (c *checker) checkFileOwner(context.Context) error {
 // checkMarkFiles checks the files beside the databases: TiKV's panic mark or our fence, and the
 // file dictionary of encryption at rest.
 func (c *checker) checkMarkFiles(context.Context) error {
-	s := c.s
+	s := c.store
 	f, err := engine.ReadFence(s.FS, s.Layout.Dir)
 	switch {
 	case err != nil:
@@ -414,7 +415,7 @@ func (c *checker) checkMarkFiles(context.Context) error {
 	// An encrypted store was moved here from KeysFrom. TiKV looks up keys by absolute path.
 	if from := s.Layout.KeysFrom; from != "" {
 		c.add(&problem.MovedKeys{Store: c.storeID(), Dir: s.Layout.Dir, From: from,
-			Start: c.o.For != nil})
+			Start: c.options.For != nil})
 	}
 	d, err := crypt.Load(s.FS, s.Layout.Dir)
 	switch {

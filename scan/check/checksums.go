@@ -31,7 +31,7 @@ func (c *checker) verifyChecksums(ctx context.Context) error {
 	var read atomic.Int64
 	step := func(n int) error {
 		read.Add(int64(n))
-		c.o.Meter.Done.Add(int64(n))
+		c.options.Meter.Done.Add(int64(n))
 		return base.Interrupted(ctx)
 	}
 	type task struct {
@@ -40,7 +40,7 @@ func (c *checker) verifyChecksums(ctx context.Context) error {
 	}
 	var tasks []task
 	v := &Verified{}
-	for _, db := range c.s.Databases() {
+	for _, db := range c.store.Databases() {
 		for _, name := range db.Names() {
 			cf := db.CF(name)
 			for _, f := range cf.Files() {
@@ -50,30 +50,30 @@ func (c *checker) verifyChecksums(ctx context.Context) error {
 			}
 		}
 	}
-	c.res.Counts.Files = len(tasks)
-	if t := c.s.Titan; t != nil {
+	c.result.Counts.Files = len(tasks)
+	if t := c.store.Titan; t != nil {
 		for _, f := range t.Manifest().Sorted() {
 			tasks = append(tasks, task{int64(f.Size), func() error {
 				return c.verifyBlobFile(f.Number, step)
 			}})
-			c.res.Counts.BlobFiles++
+			c.result.Counts.BlobFiles++
 		}
 	}
 	const hugeSize = 1 << 62
-	if e, ok := c.s.Raft.(*raftlog.Engine); ok {
+	if e, ok := c.store.Raft.(*raftlog.Engine); ok {
 		// The huge size makes this task start first. It does not count for the progress.
 		tasks = append(tasks, task{hugeSize, func() error { return c.verifyRaftEngine(ctx, e) }})
 	}
 	for _, t := range tasks {
 		if t.size < hugeSize {
-			c.o.Meter.Total.Add(t.size)
+			c.options.Meter.Total.Add(t.size)
 			v.Files++
 		}
 	}
 	// Start with the largest files, so that no thread has a long task left at the end.
 	slices.SortStableFunc(tasks, func(a, b task) int { return cmp.Compare(b.size, a.size) })
 	g, _ := base.NewGroup(ctx)
-	g.SetLimit(c.o.Threads)
+	g.SetLimit(c.options.Threads)
 	for _, t := range tasks {
 		g.Go(t.run)
 	}
@@ -81,7 +81,7 @@ func (c *checker) verifyChecksums(ctx context.Context) error {
 		return err
 	}
 	v.Bytes, v.Seconds = read.Load(), time.Since(began).Seconds()
-	c.res.Counts.Bytes, c.res.Verified = v.Bytes, v
+	c.result.Counts.Bytes, c.result.Verified = v.Bytes, v
 	c.noteUnchecked("regions, order and meaning of the records, decoding of raft log entries, snapshots " +
 		"and uploaded tables: left out by a check of the checksums")
 	return nil
@@ -94,7 +94,7 @@ func (c *checker) verifySST(cf *rocks.CF, f rocks.LevelFile, step func(n int) er
 	if err == nil || base.IsInterrupted(err) {
 		return err
 	}
-	c.reportFileError(&problem.DamagedFile{Store: c.storeID(), Path: sstPath(c.s, cf, f),
+	c.reportFileError(&problem.DamagedFile{Store: c.storeID(), Path: sstPath(c.store, cf, f),
 		CF: cf.Meta.Name}, err)
 	return nil
 }
@@ -110,15 +110,18 @@ func verifySSTBlocks(cf *rocks.CF, f rocks.LevelFile, step func(n int) error) er
 
 // verifyBlobFile is verifySST for a blob file of Titan.
 func (c *checker) verifyBlobFile(number uint64, step func(n int) error) error {
-	err := c.s.Titan.Walk(number, func(_, size int64, _, _ []byte) error { return step(int(size)) })
+	err := c.store.Titan.Walk(number, func(_, size int64, _, _ []byte) error {
+		return step(int(size))
+	})
 	if err == nil || base.IsInterrupted(err) {
 		return err
 	}
 	if errors.Is(err, base.ErrUnsupported) {
-		c.noteUnchecked(c.s.Titan.Path(number) + ": " + base.Reason(err))
+		c.noteUnchecked(c.store.Titan.Path(number) + ": " + base.Reason(err))
 		return nil
 	}
-	c.reportFileError(&problem.DamagedFile{Store: c.storeID(), Path: c.s.Titan.Path(number)}, err)
+	c.reportFileError(&problem.DamagedFile{Store: c.storeID(), Path: c.store.Titan.Path(number)},
+		err)
 	return nil
 }
 

@@ -19,9 +19,9 @@ import (
 // checkFiles checks the SSTs of the key-value database and of a raft RocksDB: first as a set,
 // against the MANIFEST, and then the content of each. Quick skips the content.
 func (c *checker) checkFiles(ctx context.Context) error {
-	for _, db := range c.s.Databases() {
+	for _, db := range c.store.Databases() {
 		c.checkVersionRules(db)
-		if c.o.Quick {
+		if c.options.Quick {
 			continue
 		}
 		if err := c.checkAllSSTs(ctx, db); err != nil {
@@ -38,7 +38,7 @@ func (c *checker) checkFiles(ctx context.Context) error {
 // once, runFirstPass makes the MVCC checks and verifies the blocks on the way. It returns the SSTs
 // that it has read completely and found good. Only the other SSTs are checked one by one.
 func (c *checker) checkAllSSTs(ctx context.Context, db *rocks.DB) error {
-	if db != c.s.DB || c.o.twoPasses { // a raft RocksDB, or a test
+	if db != c.store.DB || c.options.twoPasses { // a raft RocksDB, or a test
 		all := func(string, uint64) bool { return true }
 		return c.checkSSTs(ctx, db, all)
 	}
@@ -50,7 +50,7 @@ func (c *checker) checkAllSSTs(ctx context.Context, db *rocks.DB) error {
 	if err != nil {
 		return err
 	}
-	c.res.readOnce = len(confirmed)
+	c.result.readOnce = len(confirmed)
 	for number := range confirmed {
 		c.noteGoodSST(number)
 	}
@@ -73,8 +73,8 @@ func isData(cf string) bool {
 // SSTs, RocksDB's "version". It also counts the SSTs.
 func (c *checker) checkVersionRules(db *rocks.DB) {
 	// Apart leaves the checks of single files to checkSST, which does not run with Quick.
-	for _, f := range db.SelfCheckWith(rocks.SelfCheckOptions{Threads: c.o.Threads,
-		Apart: !c.o.Quick}) {
+	for _, f := range db.SelfCheckWith(rocks.SelfCheckOptions{Threads: c.options.Threads,
+		Apart: !c.options.Quick}) {
 		switch {
 		case f.Err == nil: // no read has failed, but a rule is broken
 			c.add(&problem.VersionRule{Store: c.storeID(), Rule: f.Rule, Path: f.Path, CF: f.CF,
@@ -88,9 +88,9 @@ func (c *checker) checkVersionRules(db *rocks.DB) {
 	}
 	for _, name := range db.Names() {
 		for _, f := range db.CF(name).Files() {
-			c.res.Counts.Files++
-			if !c.o.Quick {
-				c.res.Counts.Bytes += int64(f.Size)
+			c.result.Counts.Files++
+			if !c.options.Quick {
+				c.result.Counts.Bytes += int64(f.Size)
 			}
 		}
 	}
@@ -100,7 +100,7 @@ func (c *checker) checkVersionRules(db *rocks.DB) {
 func (c *checker) checkSSTs(ctx context.Context, db *rocks.DB,
 	chosen func(cf string, number uint64) bool) error {
 	g, ctx := base.NewGroup(ctx)
-	g.SetLimit(c.o.Threads)
+	g.SetLimit(c.options.Threads)
 	type task struct {
 		cf *rocks.CF
 		f  rocks.LevelFile
@@ -111,13 +111,13 @@ func (c *checker) checkSSTs(ctx context.Context, db *rocks.DB,
 		for _, f := range cf.Files() {
 			if chosen(name, f.Number) {
 				tasks = append(tasks, task{cf, f})
-				c.o.Meter.Total.Add(int64(f.Size))
+				c.options.Meter.Total.Add(int64(f.Size))
 			}
 		}
 	}
 	for _, t := range tasks {
 		g.Go(func() error {
-			defer c.o.Meter.Done.Add(int64(t.f.Size))
+			defer c.options.Meter.Done.Add(int64(t.f.Size))
 			return c.checkSST(ctx, t.cf, t.f)
 		})
 	}
@@ -128,7 +128,7 @@ func (c *checker) checkSSTs(ctx context.Context, db *rocks.DB,
 // sequence numbers in the MANIFEST, and the timestamps in the properties. If several rules are
 // broken, only the first becomes a problem.
 func (c *checker) checkSST(ctx context.Context, cf *rocks.CF, f rocks.LevelFile) error {
-	t := sstCheck{c: c, cf: cf.Meta.Name, path: sstPath(c.s, cf, f)}
+	t := sstCheck{c: c, cf: cf.Meta.Name, path: sstPath(c.store, cf, f)}
 	if r, done, err := cf.Table(f.FileMeta); err == nil { // CheckTable reports the error
 		defer done()
 		t.props = *r.Props()
@@ -162,7 +162,7 @@ func (c *checker) checkSST(ctx context.Context, cf *rocks.CF, f rocks.LevelFile)
 		return nil
 	}
 	// Only SSTs of the key-value database are noted: a raft RocksDB has its own file numbers.
-	inKVDatabase := c.s.DB != nil && c.s.DB.CF(t.cf) == cf
+	inKVDatabase := c.store.DB != nil && c.store.DB.CF(t.cf) == cf
 	if inKVDatabase && !t.mislabelled {
 		c.noteGoodSST(f.Number)
 	}
@@ -235,8 +235,8 @@ func isKeyBefore(a, b ikey.Key) bool {
 // noteDamagedRanges remembers the key ranges of damaged SSTs in the data column families. Records
 // that are missing there are not reported again, and records that depend on them cannot be checked.
 func (c *checker) noteDamagedRanges() {
-	db := c.s.DB
-	if db == nil || c.o.Quick {
+	db := c.store.DB
+	if db == nil || c.options.Quick {
 		return
 	}
 	for _, name := range []string{scan.CFWrite, scan.CFLock, scan.CFDefault} {
@@ -274,14 +274,14 @@ const namedRegions = 8
 
 // nameRegions adds the live regions with data in a damaged SST to the problem of that SST.
 func (c *checker) nameRegions() {
-	db := c.s.DB
+	db := c.store.DB
 	for _, name := range []string{scan.CFWrite, scan.CFLock, scan.CFDefault} {
 		for _, f := range db.CF(name).Files() {
 			p := c.damagedFiles[db.TablePath(f.Number)]
 			if p == nil {
 				continue
 			}
-			for _, r := range c.s.Regions {
+			for _, r := range c.store.Regions {
 				if !r.Live() {
 					continue
 				}
@@ -305,22 +305,25 @@ var errStopWalk = errors.New("seen")
 // the records: shard.readValue checks those that a visible record points to, and all others are
 // garbage.
 func (c *checker) checkBlobFiles(ctx context.Context) error {
-	if c.s.Titan == nil {
+	if c.store.Titan == nil {
 		return nil
 	}
-	c.s.Titan.ReadDamaged = true // shard.readValue counts the unreadable values
-	for _, f := range c.s.Titan.Manifest().Sorted() {
+	c.store.Titan.ReadDamaged = true // shard.readValue counts the unreadable values
+	for _, f := range c.store.Titan.Manifest().Sorted() {
 		if err := base.Interrupted(ctx); err != nil {
 			return err
 		}
-		c.res.Counts.BlobFiles++
-		err := c.s.Titan.Walk(f.Number, func(_, _ int64, _, _ []byte) error { return errStopWalk })
+		c.result.Counts.BlobFiles++
+		err := c.store.Titan.Walk(f.Number, func(_, _ int64, _, _ []byte) error {
+			return errStopWalk
+		})
 		if err == nil || errors.Is(err, errStopWalk) || errors.Is(err, base.ErrUnsupported) ||
 			isRecordError(err, f.Size) {
 			continue
 		}
 		c.badBlob.Store(true)
-		c.reportFileError(&problem.DamagedFile{Store: c.storeID(), Path: c.s.Titan.Path(f.Number)},
+		c.reportFileError(&problem.DamagedFile{Store: c.storeID(),
+			Path: c.store.Titan.Path(f.Number)},
 			err)
 	}
 	return nil
@@ -337,16 +340,16 @@ func isRecordError(err error, size uint64) bool {
 
 // checkUnlistedSSTs reports the SSTs that no MANIFEST names, and that have the only copy of rows.
 func (c *checker) checkUnlistedSSTs(context.Context) error {
-	if c.s.DB == nil || c.o.Quick || !c.regionsRead {
+	if c.store.DB == nil || c.options.Quick || !c.regionsRead {
 		return nil
 	}
-	known := len(c.s.Unlisted)
-	if err := c.s.FindUnlisted(); base.IsInterrupted(err) {
+	known := len(c.store.Unlisted)
+	if err := c.store.FindUnlisted(); base.IsInterrupted(err) {
 		return err
 	} else if err != nil {
 		c.reportError("SSTs that the MANIFEST does not name", err)
 	}
-	for _, p := range c.s.Unlisted[known:] {
+	for _, p := range c.store.Unlisted[known:] {
 		c.add(p)
 	}
 	return nil

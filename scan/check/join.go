@@ -25,8 +25,8 @@ type mvccPass struct {
 	spans  []checkSpan
 	absent []scan.Region // live regions that the spans leave out
 	mode   scan.RawMode
-	// shards hold their problems until commit is called. A shard that has failed keeps only its
-	// parts and retryReason.
+	// shards hold their problems until submitResults is called. A shard that has failed keeps only
+	// its spans and retryReason.
 	shards []*shard
 	// reads tells which SSTs were read completely, and which are suspect.
 	reads *sstReads
@@ -43,19 +43,19 @@ func (c *checker) runFirstPass(ctx context.Context) (good map[uint64]bool, err e
 	if !ok {
 		return nil, nil
 	}
-	mode, err := c.s.RawMode()
+	mode, err := c.store.RawMode()
 	if err != nil {
 		return nil, nil // an SST is damaged; checkSSTs reports it later
 	}
 	j := &mvccPass{mode: mode}
 	regions = (&scan.Store{Regions: regions}).LiveRegions()
 	j.spans, j.absent = spansOf(regions)
-	if sums := c.s.Sums(); sums != nil {
+	if sums := c.store.Sums(); sums != nil {
 		c.enableSums(sums.Rule, regions)
 	}
 	reads := &sstReads{ssts: map[uint64]*sstRead{}, checkFilters: c.survey}
 	for _, name := range []string{scan.CFWrite, scan.CFDefault, scan.CFLock} {
-		for _, f := range c.s.DB.CF(name).Files() {
+		for _, f := range c.store.DB.CF(name).Files() {
 			if twin := reads.ssts[f.Number]; twin != nil {
 				twin.suspect = true
 				continue
@@ -64,10 +64,10 @@ func (c *checker) runFirstPass(ctx context.Context) (good map[uint64]bool, err e
 			reads.size += int64(f.Size)
 		}
 	}
-	c.o.Meter.Total.Add(reads.size)
+	c.options.Meter.Total.Add(reads.size)
 	j.shards = c.splitIntoShards(c.withoutPassed(j.spans, regions), mode)
 	g, gctx := base.NewGroup(ctx)
-	g.SetLimit(c.s.Threads(c.o.Threads, scan.CFWrite, scan.CFDefault, scan.CFLock))
+	g.SetLimit(c.store.Threads(c.options.Threads, scan.CFWrite, scan.CFDefault, scan.CFLock))
 	for i, w := range j.shards {
 		w.reads = reads
 		g.Go(func() error {
@@ -76,7 +76,7 @@ func (c *checker) runFirstPass(ctx context.Context) (good map[uint64]bool, err e
 				return err
 			}
 			if err != nil {
-				j.shards[i] = &shard{c: c, s: c.s, parts: w.parts, retryReason: err}
+				j.shards[i] = &shard{checker: c, store: c.store, spans: w.spans, retryReason: err}
 			}
 			return nil
 		})
@@ -84,7 +84,7 @@ func (c *checker) runFirstPass(ctx context.Context) (good map[uint64]bool, err e
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
-	reads.reportProgress(c.o.Meter, reads.size)
+	reads.reportProgress(c.options.Meter, reads.size)
 	c.firstPass, j.reads = j, reads
 	return reads.goodSSTs(), nil
 }
@@ -93,7 +93,7 @@ func (c *checker) runFirstPass(ctx context.Context) (good map[uint64]bool, err e
 // read.
 func (c *checker) peekRegions() (out []scan.Region, ok bool) {
 	lower, upper := raftstate.RegionStateRange()
-	v, err := c.s.DB.CF(scan.CFRaft).NewStream(lower, upper, nil)
+	v, err := c.store.DB.CF(scan.CFRaft).NewStream(lower, upper, nil)
 	if err != nil {
 		return nil, false
 	}
@@ -103,7 +103,7 @@ func (c *checker) peekRegions() (out []scan.Region, ok bool) {
 		if !ok || kind != raftstate.KeyRegionState {
 			continue
 		}
-		value, err := c.s.Value(scan.CFRaft, v.Kind(), v.User(), v.Value())
+		value, err := c.store.Value(scan.CFRaft, v.Kind(), v.User(), v.Value())
 		if err != nil {
 			return nil, false
 		}
@@ -293,7 +293,7 @@ func (t *sstRead) verifyMetadata(r *sst.Reader) bool {
 
 // overlapsAny reports whether the shard has keys in one of the damaged ranges.
 func (w *shard) overlapsAny(bad []scan.Span) bool {
-	for _, p := range w.parts {
+	for _, p := range w.spans {
 		for _, b := range bad {
 			if bytes.Compare(b.Lower, p.Upper) < 0 && bytes.Compare(b.Upper, p.Lower) > 0 {
 				return true

@@ -13,11 +13,12 @@ func (w *shard) reportStaleLocks(p mvcc.Peeked, commit mvcc.TS) {
 		if l.StartTS != p.StartTS || p.Type == mvcc.WriteRollback {
 			continue
 		}
-		w.add(&problem.StaleLock{Store: w.c.storeID(), Key: w.userKeyHex(), StartTS: l.StartTS,
+		w.addProblem(&problem.StaleLock{Store: w.checker.storeID(), Key: w.userKeyHex(),
+			StartTS:  l.StartTS,
 			CommitTS: commit, Pessimistic: l.Pessimistic()})
 		// Tell a repair about a prewritten lock in a live region, so that it reads this row again.
 		// A pessimistic lock changes no row.
-		if !l.Pessimistic() && w.part.live {
+		if !l.Pessimistic() && w.span.live {
 			w.staleLocks = true
 			w.noteDoubt(w.key)
 		}

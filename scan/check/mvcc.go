@@ -33,10 +33,10 @@ import (
 // checkRecords reads the data column families in parallel. It checks the MVCC invariants in live
 // regions, counts records outside them, and looks for keys that are neither data nor local state.
 func (c *checker) checkRecords(ctx context.Context) error {
-	if c.s.DB == nil {
+	if c.store.DB == nil {
 		return nil
 	}
-	if c.o.Quick {
+	if c.options.Quick {
 		c.noteUnchecked("block checksums, raft log entries, data outside regions, MVCC invariants, Titan " +
 			"values: left out by a quick check")
 		return nil
@@ -47,18 +47,18 @@ func (c *checker) checkRecords(ctx context.Context) error {
 	if !c.regionsRead {
 		return nil
 	}
-	mode, err := c.s.RawMode()
+	mode, err := c.store.RawMode()
 	if err != nil {
 		// The SST that RawMode reads is damaged. The other SSTs and the MANIFEST are enough.
 		mode = c.detectRawMode()
 	}
 	g, ctx := base.NewGroup(ctx)
-	g.SetLimit(c.s.Threads(c.o.Threads, scan.CFWrite, scan.CFDefault, scan.CFLock))
+	g.SetLimit(c.store.Threads(c.options.Threads, scan.CFWrite, scan.CFDefault, scan.CFLock))
 	// To read the data only once, runFirstPass may have made these checks already, while it
 	// verified the SSTs. Report its results, and read only the spans that it could not check.
-	unchecked := c.commitFirstPass(mode)
+	unchecked := c.submitFirstPass(mode)
 	for _, w := range c.splitIntoShards(unchecked, mode) {
-		g.Go(func() error { return w.runAfterSSTs(ctx) })
+		g.Go(func() error { return w.runSecondPass(ctx) })
 	}
 	err = g.Wait()
 	c.reportStrayKeys(&c.strayRawKeys)
@@ -70,7 +70,7 @@ func (c *checker) checkLocalKeys() error {
 	for _, name := range []string{scan.CFDefault, scan.CFLock, scan.CFWrite} {
 		stray := &problem.StrayKeys{CF: name}
 		for _, b := range []scan.Span{{Upper: []byte{'z'}}, {Lower: []byte{'z' + 1}}} {
-			v, err := c.s.DB.CF(name).NewStream(b.Lower, b.Upper, nil)
+			v, err := c.store.DB.CF(name).NewStream(b.Lower, b.Upper, nil)
 			if err != nil {
 				c.reportError("column family "+name, err)
 				continue
@@ -101,7 +101,7 @@ func (w *shard) findNextKey() (prefix []byte, ok bool) {
 			prefix, ok = p, true
 		}
 	}
-	for w.isInPart(w.writes) {
+	for w.isInSpan(w.writes) {
 		if p, _, txn := mvcc.SplitKey(w.writes.User()); txn {
 			take(p)
 			break
@@ -109,7 +109,7 @@ func (w *shard) findNextKey() (prefix []byte, ok bool) {
 		w.reportBadKey(scan.CFWrite, w.writes, scan.ErrNotTxn)
 		w.writes.Next()
 	}
-	for w.isInPart(w.defaults) {
+	for w.isInSpan(w.defaults) {
 		if p, _, txn := mvcc.SplitKey(w.defaults.User()); txn {
 			take(p)
 			break
@@ -118,7 +118,7 @@ func (w *shard) findNextKey() (prefix []byte, ok bool) {
 		w.readStrayPair()
 		w.defaults.Next()
 	}
-	for w.isInPart(w.locks) {
+	for w.isInSpan(w.locks) {
 		_, err := mvcc.UserKey(w.locks.User())
 		if err == nil {
 			take(w.locks.User())
@@ -141,8 +141,9 @@ func (w *shard) reportBadKey(cf string, it *rocks.Stream, err error) {
 // reportBadRecord reports a record that TiKV cannot use, and notes it as a gap for a Survey.
 func (w *shard) reportBadRecord(cf string, key []byte, err error) {
 	w.noteGap(cf, key, err)
-	w.add(&problem.BadRecord{Store: w.c.storeID(), CF: cf, Key: text.Hex(key), Reason: err.Error(),
-		Dir: w.c.res.Dir})
+	w.addProblem(&problem.BadRecord{Store: w.checker.storeID(), CF: cf, Key: text.Hex(key),
+		Reason: err.Error(),
+		Dir:    w.checker.result.Dir})
 }
 
 // checkKey checks all records of one user key.
@@ -156,7 +157,7 @@ func (w *shard) reportBadRecord(cf string, key []byte, err error) {
 // however many versions the key has.
 func (w *shard) checkKey(ctx context.Context) error {
 	w.needed, w.optionalValues = w.needed[:0], w.optionalValues[:0]
-	w.newest, w.supersededAt = true, 0 // the key has had no Put or Delete yet
+	w.awaitsNewest, w.supersededAt = true, 0 // the key has had no Put or Delete yet
 	w.hasBadRecord = false
 	if w.locks.Valid() && bytes.Equal(w.locks.User(), w.key) {
 		w.checkLock()
@@ -195,7 +196,7 @@ func (w *shard) checkRestOfKey(ctx context.Context) error {
 			if err := w.countRecords(ctx, 1, w.defaults.User()); err != nil {
 				return err
 			}
-			w.checkDefaultRow(startTS)
+			w.checkLongValue(startTS)
 			w.defaults.Next()
 		}
 	}
@@ -247,13 +248,13 @@ func (w *shard) checkWrite(commit mvcc.TS) {
 	}
 	sum := w.sum.addVersion(commit, write.Type, value)
 	if !startFitsCommit(write.Type, write.StartTS, commit) {
-		w.add(&problem.TimestampOrder{Store: w.c.storeID(), Key: w.userKeyHex(),
+		w.addProblem(&problem.TimestampOrder{Store: w.checker.storeID(), Key: w.userKeyHex(),
 			Type:     mvcc.TypeName(write.Type),
 			CommitTS: commit, StartTS: write.StartTS})
 		w.hasBadRecord = true // its row, if it has one, cannot be found in order
 		w.noteDoubt(w.key)
 		if write.Type == mvcc.WritePut || write.Type == mvcc.WriteDelete {
-			w.newest, w.supersededAt = false, commit
+			w.awaitsNewest, w.supersededAt = false, commit
 		}
 		return
 	}
@@ -261,10 +262,10 @@ func (w *shard) checkWrite(commit mvcc.TS) {
 	if write.NeedsDefault() {
 		w.needed = append(w.needed, neededValue{start: write.StartTS, commit: commit,
 			supersededAt: w.supersededAt,
-			newest:       w.newest, sum: sum})
+			newest:       w.awaitsNewest, sum: sum})
 	}
 	if write.Type == mvcc.WritePut || write.Type == mvcc.WriteDelete {
-		w.newest, w.supersededAt = false, commit
+		w.awaitsNewest, w.supersededAt = false, commit
 	}
 }
 
@@ -278,10 +279,10 @@ func startFitsCommit(writeType byte, start, commit mvcc.TS) bool {
 	return start <= commit
 }
 
-// checkDefaultRow removes the row at the cursor from w.needed. If no lock or version refers to the
+// checkLongValue removes the row at the cursor from w.needed. If no lock or version refers to the
 // row, it reports an orphan. It reports none if the key has a bad record, because the row may
 // belong to that record.
-func (w *shard) checkDefaultRow(start mvcc.TS) {
+func (w *shard) checkLongValue(start mvcc.TS) {
 	w.counts.Values++
 	needsThisRow := func(x neededValue) bool { return x.start == start }
 	i := slices.IndexFunc(w.needed, needsThisRow)
@@ -294,8 +295,9 @@ func (w *shard) checkDefaultRow(start mvcc.TS) {
 	w.needed = slices.DeleteFunc(w.needed, needsThisRow)
 	owned := isNeeded || slices.Contains(w.optionalValues, start)
 	if !owned && !w.hasBadRecord {
-		w.add(&problem.OrphanRow{Store: w.c.storeID(), Key: w.userKeyHex(), StartTS: start,
-			SafePoint: w.c.o.SafePoint})
+		w.addProblem(&problem.OrphanRow{Store: w.checker.storeID(), Key: w.userKeyHex(),
+			StartTS:   start,
+			SafePoint: w.checker.options.SafePoint})
 	}
 	// Values come newest first. So a needed value that is newer than this one cannot come any more.
 	const all = false
@@ -320,20 +322,22 @@ func (w *shard) reportMissingValues(start mvcc.TS, all bool) {
 			return false
 		}
 		w.noteDoubt(w.key)
-		safe := w.c.o.SafePoint
+		safe := w.checker.options.SafePoint
 		switch {
 		case x.newest || x.lock:
 			// The present row, or a transaction that may still commit, needs the value.
 			w.noteGap(scan.CFDefault, mvcc.AppendTS(bytes.Clone(w.key), x.start), errNoValue)
-			w.add(&problem.LostValue{Store: w.c.storeID(), Key: w.userKeyHex(), Lock: x.lock,
+			w.addProblem(&problem.LostValue{Store: w.checker.storeID(), Key: w.userKeyHex(),
+				Lock:     x.lock,
 				CommitTS: x.commit, StartTS: x.start})
 		case safe != 0 && x.supersededAt > safe:
 			// The version is an old one, but a reader after the safe point can still see it.
-			w.add(&problem.LostValue{Store: w.c.storeID(), Key: w.userKeyHex(), CommitTS: x.commit,
-				StartTS: x.start, Until: x.supersededAt, SafePoint: safe})
+			w.addProblem(&problem.LostValue{Store: w.checker.storeID(), Key: w.userKeyHex(),
+				CommitTS: x.commit,
+				StartTS:  x.start, Until: x.supersededAt, SafePoint: safe})
 		default:
 			// GC may have deleted the value.
-			w.add(&problem.MissingValue{Store: w.c.storeID(), Key: w.userKeyHex(),
+			w.addProblem(&problem.MissingValue{Store: w.checker.storeID(), Key: w.userKeyHex(),
 				CommitTS: x.commit,
 				StartTS:  x.start, SafePoint: safe})
 		}
@@ -360,22 +364,22 @@ func (w *shard) readValue(cf string, it *rocks.Stream) ([]byte, bool) {
 	// A survey, which gathers facts for a repair, may skip most blobs. It reads such a blob only
 	// for the sum of a replica, and does not report its error.
 	maySkip := false
-	if w.c.survey {
+	if w.checker.survey {
 		maySkip = w.checkBlobIndex(it)
 	}
 	if maySkip && w.sum.current == nil {
 		return nil, false
 	}
-	v, err := w.s.Value(cf, it.Kind(), it.User(), it.Value())
+	v, err := w.store.Value(cf, it.Kind(), it.User(), it.Value())
 	if err == nil {
 		return v, true
 	}
 	if maySkip {
 		return v, false
 	}
-	w.c.badBlob.Store(true)
-	if w.s.Titan == nil {
-		w.c.reportTitanError(err)
+	w.checker.badBlob.Store(true)
+	if w.store.Titan == nil {
+		w.checker.reportTitanError(err)
 		return nil, false
 	}
 	if w.reads != nil { // this is the first pass, which reports no problems
@@ -383,17 +387,18 @@ func (w *shard) readValue(cf string, it *rocks.Stream) ([]byte, bool) {
 		return nil, false
 	}
 	// If the blob file is already reported as damaged, only count the value in that problem.
-	w.c.mu.Lock()
+	w.checker.mu.Lock()
 	var file *problem.DamagedFile
 	if e, ok := errors.AsType[*base.Error](err); ok {
-		file = w.c.damagedFiles[e.Path]
+		file = w.checker.damagedFiles[e.Path]
 	}
 	if file != nil {
 		file.Values++
 	}
-	w.c.mu.Unlock()
+	w.checker.mu.Unlock()
 	if file == nil {
-		w.add(&problem.UnreadableValue{Store: w.c.storeID(), CF: cf, Key: text.Hex(it.User()),
+		w.addProblem(&problem.UnreadableValue{Store: w.checker.storeID(), CF: cf,
+			Key:    text.Hex(it.User()),
 			Reason: err.Error()})
 	}
 	return nil, false

@@ -19,8 +19,8 @@ import (
 // open opens each part of the store separately. A part that cannot be opened stays nil and is
 // reported as a problem. A returned error ends the check: the store is in use, for example.
 func (c *checker) open(fs base.FS, l *engine.Layout) error {
-	s, failed, err := scan.OpenParts(fs, l, c.o.Open)
-	o := &c.o.Open
+	s, failed, err := scan.OpenParts(fs, l, c.options.Open)
+	o := &c.options.Open
 	if errors.Is(err, base.ErrInUse) && o.Running != nil {
 		// TiKV runs. Leave the raft store out: raft-engine writes into its old files again, which
 		// would look like damage.
@@ -32,7 +32,7 @@ func (c *checker) open(fs base.FS, l *engine.Layout) error {
 	if err != nil {
 		return err
 	}
-	c.s, c.res.Running = s, !s.AsOf.IsZero()
+	c.store, c.result.Running = s, !s.AsOf.IsZero()
 	for _, f := range failed {
 		if f.Part == scan.PartTitan {
 			c.reportTitanError(f.Err)
@@ -43,7 +43,7 @@ func (c *checker) open(fs base.FS, l *engine.Layout) error {
 	}
 	// Of a running store, Check reads only the regions or the checksums. In the first case, it
 	// notes itself that the raft logs are left out.
-	onlyRegions := c.res.Running && !c.o.Checksums
+	onlyRegions := c.result.Running && !c.options.Checksums
 	if o.NoRaft && !onlyRegions {
 		c.noteUnchecked("the raft store: left out")
 	}
@@ -54,15 +54,15 @@ func (c *checker) open(fs base.FS, l *engine.Layout) error {
 // reportOpenDamage reports the damage that was found while the store was opened, and files on which
 // raft-engine would panic.
 func (c *checker) reportOpenDamage() {
-	c.res.Dropped = c.s.DroppedTails()
-	for _, p := range c.s.Damage() {
+	c.result.Dropped = c.store.DroppedTails()
+	for _, p := range c.store.Damage() {
 		if f, ok := p.(*problem.DamagedFile); ok {
 			c.reportDamagedFile(f)
 		} else {
 			c.add(p)
 		}
 	}
-	for _, db := range c.s.Databases() {
+	for _, db := range c.store.Databases() {
 		for _, l := range db.Log.Logs {
 			if r := l.Repeat; r != nil {
 				c.add(&problem.RepeatedSequence{Store: c.storeID(), Path: l.Path, Offset: r.Offset,
@@ -70,10 +70,10 @@ func (c *checker) reportOpenDamage() {
 			}
 		}
 	}
-	if c.s.RaftReport == nil {
+	if c.store.RaftReport == nil {
 		return
 	}
-	for _, path := range c.s.RaftReport.Odd {
+	for _, path := range c.store.RaftReport.Odd {
 		c.reportError("raft store", &base.Error{Class: base.ErrUnsupported, Op: "list", Path: path,
 			Reason: "the name of this file is not UTF-8: TiKV panics when it lists the directory",
 			Advice: advice.Words("rename or move the file")})
@@ -82,7 +82,7 @@ func (c *checker) reportOpenDamage() {
 
 // checkIdentity reads the cluster id and the store id.
 func (c *checker) checkIdentity(context.Context) error {
-	s := c.s
+	s := c.store
 	if s.DB == nil {
 		return nil
 	}
@@ -116,7 +116,7 @@ func (c *checker) checkIdentity(context.Context) error {
 // loadRegions reads the raft column family. Records that do not decode become problems. It returns
 // false if not all regions are known.
 func (c *checker) loadRegions() bool {
-	s := c.s
+	s := c.store
 	stray := &problem.StrayKeys{CF: scan.CFRaft}
 	applies := map[uint64]*raftstate.RaftApplyState{}
 	complete := true
@@ -134,7 +134,7 @@ func (c *checker) loadRegions() bool {
 				complete = false
 			}
 			c.add(&problem.BadRecord{Store: c.storeID(), CF: scan.CFRaft, Key: text.Hex(key),
-				Reason: err.Error(), Dir: c.res.Dir})
+				Reason: err.Error(), Dir: c.result.Dir})
 			if kind == raftstate.KeyApplyState {
 				applies[id] = nil // it exists, but does not decode
 			}
@@ -159,7 +159,7 @@ func (c *checker) loadRegions() bool {
 // of apply states and snapshot states are noted even if their records do not decode.
 func (c *checker) loadStateRecord(key []byte, v *rocks.Stream,
 	applies map[uint64]*raftstate.RaftApplyState, stray *problem.StrayKeys) error {
-	value, err := c.s.Value(scan.CFRaft, v.Kind(), key, v.Value())
+	value, err := c.store.Value(scan.CFRaft, v.Kind(), key, v.Value())
 	if err != nil {
 		return err
 	}
@@ -179,7 +179,7 @@ func (c *checker) loadStateRecord(key []byte, v *rocks.Stream,
 			return fmt.Errorf("the region state under id %d is that of region %d", id,
 				r.State.Region.ID)
 		}
-		c.s.Regions = append(c.s.Regions, r)
+		c.store.Regions = append(c.store.Regions, r)
 	case raftstate.KeyApplyState:
 		c.applyStates = append(c.applyStates, id)
 		a, err := raftstate.ParseRaftApplyState(value)
@@ -210,7 +210,7 @@ func countStrayKey(p *problem.StrayKeys, key []byte) {
 
 func (c *checker) reportStrayKeys(p *problem.StrayKeys) {
 	if p.Records > 0 {
-		p.Store, p.Dir = c.storeID(), c.res.Dir
+		p.Store, p.Dir = c.storeID(), c.result.Dir
 		c.add(p)
 	}
 }

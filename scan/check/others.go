@@ -20,7 +20,7 @@ import (
 // backup of that repair has them. It returns nil if there is no such backup, or if it cannot be
 // read.
 func (c *checker) readSurvivors() (ids []uint64) {
-	all, _ := edit.List(c.s.FS, c.s.Layout.Dir)
+	all, _ := edit.List(c.store.FS, c.store.Layout.Dir)
 	for _, tx := range slices.Backward(all) {
 		// Skip a repair whose new files are not all in place, such as an undone one.
 		if tx.J.State != edit.Published && tx.J.State != edit.Done {
@@ -55,7 +55,7 @@ func (c *checker) mayHaveOthers() bool {
 	if ids := c.readSurvivors(); ids != nil {
 		return len(ids) > 1
 	}
-	return slices.ContainsFunc(c.s.Regions, func(r scan.Region) bool {
+	return slices.ContainsFunc(c.store.Regions, func(r scan.Region) bool {
 		return r.State.Region.Epoch.ConfVer > 1
 	})
 }
@@ -64,7 +64,7 @@ func (c *checker) mayHaveOthers() bool {
 // unknown, so any keys without a region may have been its keys.
 func (c *checker) hasLostRegionState() bool {
 	known := map[uint64]bool{}
-	for _, r := range c.s.Regions {
+	for _, r := range c.store.Regions {
 		known[r.ID] = true
 	}
 	return slices.ContainsFunc(c.applyStates, func(id uint64) bool { return !known[id] })
@@ -75,7 +75,7 @@ func (c *checker) hasLostRegionState() bool {
 // region does not count, because its neighbour has the keys. Nor does a tombstone whose start key
 // equals its end key, as in one without a range.
 func (c *checker) lastReplicas() (out []raftstate.Region) {
-	for _, r := range c.s.Regions {
+	for _, r := range c.store.Regions {
 		s := r.State
 		destroyed := s.State == raftstate.Tombstone && s.MergeState == nil
 		onlyPeerHere := len(s.Region.Peers) == 1 && s.Region.Peers[0].StoreID == c.storeID()

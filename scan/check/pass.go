@@ -14,7 +14,7 @@ import (
 // keepPass tells later readers of the store which SSTs and replicas Check has read. It tells them
 // nothing if a blob file is damaged, because any row may point into that file.
 func (c *checker) keepPass() {
-	if c.o.Open.Pass == nil || len(c.finished) == 0 || c.badBlob.Load() {
+	if c.options.Open.Pass == nil || len(c.finished) == 0 || c.badBlob.Load() {
 		return
 	}
 	// Collect the keys that the shards have read. Only a replica that lies entirely in them is
@@ -23,7 +23,7 @@ func (c *checker) keepPass() {
 	var doubts scan.RowSet
 	for _, w := range c.finished {
 		doubts.Join(&w.doubts)
-		for _, part := range w.parts {
+		for _, part := range w.spans {
 			if part.live { // the end of all data, 'z'+1, becomes the empty key
 				read = append(read, plan.Span{Start: part.Lower[1:], End: part.Upper[1:]})
 			}
@@ -36,14 +36,14 @@ func (c *checker) keepPass() {
 	if c.summing != nil {
 		p.Rule = &c.summing.SumRule
 	}
-	for _, r := range c.s.LiveRegions() {
+	for _, r := range c.store.LiveRegions() {
 		span := plan.Span{Start: r.State.Region.StartKey, End: r.State.Region.EndKey}
 		if plan.StartBeforeEnd(span.Start, span.End) && plan.HasSpan(read, span.Start, span.End) {
 			p.Replicas[r.ID] = scan.PassedReplica{Span: span, Sum: sums[r.ID],
 				Clean: !plan.Touches(doubted, span)}
 		}
 	}
-	c.s.KeepPass(p)
+	c.store.KeepPass(p)
 }
 
 // noteGoodSST adds an SST of the key-value database to scan.Pass.GoodSSTs.

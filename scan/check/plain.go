@@ -28,7 +28,7 @@ const (
 func (w *shard) checkPlainRows(ctx context.Context) error {
 	// w.writes, w.defaults and w.locks are the cursors of the three column families. The plain rows
 	// end at limit: the next row with a record in default or lock.
-	limit := w.part.Upper
+	limit := w.span.Upper
 	if w.defaults.Valid() {
 		prefix, _, ok := mvcc.SplitKey(w.defaults.User())
 		if !ok {
@@ -107,7 +107,7 @@ func (w *shard) checkPlainRecord(user []byte, trailer uint64, value []byte) plai
 			return malformedKey
 		}
 		w.key = append(w.key[:0], prefix...)
-		w.newest, w.supersededAt = true, 0 // the row has had no Put or Delete yet
+		w.awaitsNewest, w.supersededAt = true, 0 // the row has had no Put or Delete yet
 		w.lastCommitTS = ts
 		w.sum.begin(prefix)
 	} else {
@@ -136,7 +136,7 @@ func (w *shard) checkPlainRecord(user []byte, trailer uint64, value []byte) plai
 		return needsFullCheck
 	}
 	if p.Type == mvcc.WritePut || p.Type == mvcc.WriteDelete {
-		w.newest, w.supersededAt = false, w.lastCommitTS
+		w.awaitsNewest, w.supersededAt = false, w.lastCommitTS
 	}
 	w.sum.addVersion(w.lastCommitTS, p.Type, value)
 	w.counts.Writes++

@@ -17,8 +17,8 @@ import (
 // accept the raft state and the apply state at its start (checkStartRules). The log must have all
 // entries that these states promise. Damage becomes a problem in the result, and the check goes on.
 func (c *checker) checkRaft(ctx context.Context) error {
-	s := c.s
-	c.unappliedUnread = s.Raft == nil || c.o.Quick || !c.regionsRead
+	s := c.store
+	c.unappliedUnread = s.Raft == nil || c.options.Quick || !c.regionsRead
 	if s.Raft == nil || s.DB == nil {
 		return nil
 	}
@@ -57,7 +57,7 @@ func (c *checker) checkRaft(ctx context.Context) error {
 			}
 		}
 		if d, ok := logs[r.ID]; ok {
-			c.res.Counts.RaftLogs++
+			c.result.Counts.RaftLogs++
 			if err := c.checkRaftLog(ctx, r, d); err != nil {
 				return err
 			}
@@ -68,8 +68,8 @@ func (c *checker) checkRaft(ctx context.Context) error {
 
 // verifyRaftBlocks verifies all raft-engine blocks that contain live entries.
 func (c *checker) verifyRaftBlocks(logs map[uint64]raftstate.Derived) error {
-	e, ok := c.s.Raft.(*raftlog.Engine)
-	if !ok || c.o.Quick {
+	e, ok := c.store.Raft.(*raftlog.Engine)
+	if !ok || c.options.Quick {
 		return nil
 	}
 	dead := func(region, index uint64) bool {
@@ -96,7 +96,7 @@ func (c *checker) reportRaftDamage(err error) {
 		c.damagedPlaces[placeOf(e)] = true
 		c.mu.Unlock()
 	}
-	c.add(c.s.EntryDamage(err))
+	c.add(c.store.EntryDamage(err))
 }
 
 // checkRaftLog looks for missing entries in (truncated, last] and for entries that do not decode. A
@@ -117,8 +117,8 @@ func (c *checker) checkRaftLog(ctx context.Context, r scan.Region, d raftstate.D
 			Compacted: why == missing && from == d.Truncated.Index+1 && to < d.Applied &&
 				r.State.State == raftstate.Normal})
 	}
-	if c.o.Quick {
-		first, last, ok, err := c.s.Raft.Bounds(region)
+	if c.options.Quick {
+		first, last, ok, err := c.store.Raft.Bounds(region)
 		switch {
 		case err != nil:
 			c.reportRaftDamage(err)
@@ -139,29 +139,30 @@ func (c *checker) checkRaftLog(ctx context.Context, r scan.Region, d raftstate.D
 	// The follower tracks the descriptor through the unapplied entries, to tell which of them TiKV
 	// would apply.
 	follower := raftstate.NewFollower(r.State, d.Applied)
-	err := c.s.Raft.Entries(region, expected, raftlog.After(d.Last), func(e raftstate.Entry) error {
-		if entriesRead%256 == 0 {
-			if err := base.Interrupted(ctx); err != nil {
-				return err
+	err := c.store.Raft.Entries(region, expected, raftlog.After(d.Last),
+		func(e raftstate.Entry) error {
+			if entriesRead%256 == 0 {
+				if err := base.Interrupted(ctx); err != nil {
+					return err
+				}
 			}
-		}
-		entriesRead++
-		if e.Index > expected {
-			reportLost(expected, e.Index-1, missing)
-		}
-		expected = e.Index + 1
-		var err error
-		if e.Index > d.Applied {
-			err = c.noteUnappliedEntry(r, d, follower, e)
-		} else {
-			_, err = raftstate.Decode(e)
-		}
-		if err != nil {
-			reportLost(e.Index, e.Index, "it does not decode: "+err.Error())
-		}
-		return nil
-	})
-	c.res.Counts.LogEntries += entriesRead
+			entriesRead++
+			if e.Index > expected {
+				reportLost(expected, e.Index-1, missing)
+			}
+			expected = e.Index + 1
+			var err error
+			if e.Index > d.Applied {
+				err = c.noteUnappliedEntry(r, d, follower, e)
+			} else {
+				_, err = raftstate.Decode(e)
+			}
+			if err != nil {
+				reportLost(e.Index, e.Index, "it does not decode: "+err.Error())
+			}
+			return nil
+		})
+	c.result.Counts.LogEntries += entriesRead
 	switch {
 	case base.IsInterrupted(err):
 		return err
@@ -181,7 +182,7 @@ func (c *checker) checkRaftLeftovers() error {
 	if !c.regionsRead {
 		return nil
 	}
-	s := c.s
+	s := c.store
 	known := map[uint64]raftstate.PeerState{}
 	for _, r := range s.Regions {
 		known[r.ID] = r.State.State
@@ -230,7 +231,7 @@ func (c *checker) checkRaftLeftovers() error {
 // reportKeptOut reports the regions of which TiKV cannot create a new replica on this store,
 // because an old apply state is left without a raft state.
 func (c *checker) reportKeptOut() error {
-	ids, _, err := c.s.KeptOut()
+	ids, _, err := c.store.KeptOut()
 	if err != nil {
 		if base.IsInterrupted(err) {
 			return err
@@ -245,7 +246,7 @@ func (c *checker) reportKeptOut() error {
 	})
 	const most = 20
 	if n := len(ids); n > 0 {
-		c.add(&problem.ReplicaKeptOut{Store: c.storeID(), Dir: c.res.Dir,
+		c.add(&problem.ReplicaKeptOut{Store: c.storeID(), Dir: c.result.Dir,
 			Regions: ids[:min(n, most)],
 			More:    max(n-most, 0)})
 	}

@@ -23,8 +23,8 @@ import (
 // detectRawMode guesses the form of the raw data after Store.RawMode has failed on a damaged store.
 // It skips unreadable files. RawNone means that the data are transactional.
 func (c *checker) detectRawMode() scan.RawMode {
-	db := c.s.DB
-	if c.s.HasRawV2() {
+	db := c.store.DB
+	if c.store.HasRawV2() {
 		return scan.RawV2
 	}
 	// With TTL, TiKV runs an extra properties collector, whose name is in the SSTs.
@@ -46,7 +46,7 @@ func (c *checker) detectRawMode() scan.RawMode {
 			return scan.RawNone
 		}
 	}
-	if n, err := c.s.BareKeys(); err == nil && n > 0 {
+	if n, err := c.store.BareKeys(); err == nil && n > 0 {
 		return scan.RawV1
 	}
 	return scan.RawNone
@@ -97,7 +97,7 @@ func (w *shard) readStrayPair() {
 	if w.sum.current == nil {
 		// The pair is part of no checksum, so its value is not read. A survey, which gathers facts
 		// for a repair, must still note a pointer into a doubtful blob file of Titan.
-		if w.c.survey && w.defaults.Kind() == ikey.KindBlobIndex {
+		if w.checker.survey && w.defaults.Kind() == ikey.KindBlobIndex {
 			w.checkBlobIndex(w.defaults)
 		}
 		return
@@ -109,7 +109,7 @@ func (w *shard) readStrayPair() {
 
 // checkRawV1Pairs checks raw pairs of API V1. Only their expiry time can be wrong.
 func (w *shard) checkRawV1Pairs(ctx context.Context) error {
-	for ; w.isInPart(w.defaults); w.defaults.Next() {
+	for ; w.isInSpan(w.defaults); w.defaults.Next() {
 		if err := w.countRecords(ctx, 1, w.defaults.User()); err != nil {
 			return err
 		}

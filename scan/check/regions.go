@@ -22,12 +22,12 @@ import (
 
 // checkRegions reads the region states and checks their ranges.
 func (c *checker) checkRegions(context.Context) error {
-	s := c.s
+	s := c.store
 	if s.DB == nil {
 		return nil
 	}
 	c.regionsRead = c.loadRegions()
-	c.res.Counts.Regions = len(s.Regions)
+	c.result.Counts.Regions = len(s.Regions)
 	c.nameRegions() // adds the affected regions to the problem of each damaged SST
 	if !c.regionsRead {
 		c.noteUnchecked("gaps between regions, data outside regions, MVCC invariants: not all region " +
@@ -47,8 +47,8 @@ func (c *checker) checkRegions(context.Context) error {
 	}
 	// Joined means that other stores are checked, too. For the comparison with them, note which
 	// stores have survived the last recovery.
-	if c.o.Joined {
-		c.res.survivors = c.readSurvivors()
+	if c.options.Joined {
+		c.result.survivors = c.readSurvivors()
 	}
 	c.checkRanges()
 	return nil
@@ -56,9 +56,9 @@ func (c *checker) checkRegions(context.Context) error {
 
 // hasAllPeers reports whether no live region has a peer on another store.
 func (c *checker) hasAllPeers() bool {
-	for _, r := range c.s.Regions {
+	for _, r := range c.store.Regions {
 		for _, p := range r.State.Region.Peers {
-			if r.Live() && p.StoreID != c.s.Ident.StoreID {
+			if r.Live() && p.StoreID != c.store.Ident.StoreID {
 				return false
 			}
 		}
@@ -76,12 +76,12 @@ const noRegion = 0
 // the next. On the only store it ends exactly there, the first region starts at "" and the last one
 // ends at "".
 func (c *checker) checkRanges() {
-	live := c.s.LiveRegions()
+	live := c.store.LiveRegions()
 	if len(live) == 0 {
 		return
 	}
 	// With Joined, other stores are checked too, and CheckTogether reports the gaps.
-	reportsGaps := c.regionsRead && c.identKnown && !c.o.Joined && c.hasAllPeers()
+	reportsGaps := c.regionsRead && c.identKnown && !c.options.Joined && c.hasAllPeers()
 	// A gap is marked Unseen if another store may have its keys. That is ruled out if this store
 	// has lost a region record, or has destroyed the last replica of these keys.
 	mayBeElsewhere := sync.OnceValue(func() bool {
@@ -164,15 +164,15 @@ func spansOf(live []scan.Region) (out []checkSpan, absent []scan.Region) {
 	return out, absent
 }
 
-// commitFirstPass accepts the valid results of the first pass, and returns the spans whose MVCC
+// submitFirstPass accepts the valid results of the first pass, and returns the spans whose MVCC
 // records must still be checked. These spans leave out the keys of damaged SSTs.
 //
 // The first pass (runFirstPass) has checked the records in parallel key ranges, the shards, before
 // any damage was known. It has reported nothing yet. The result of a shard is valid unless the
 // shard has failed, or overlaps a damaged SST. No result is valid if the pass has assumed other
 // spans, or another mode of RawKV.
-func (c *checker) commitFirstPass(mode scan.RawMode) []checkSpan {
-	spans, absent := spansOf(c.s.LiveRegions())
+func (c *checker) submitFirstPass(mode scan.RawMode) []checkSpan {
+	spans, absent := spansOf(c.store.LiveRegions())
 	for _, r := range absent {
 		c.noteUnchecked(
 			"MVCC invariants in region " + fmt.Sprint(r.ID) + ": its data is not complete (" +
@@ -188,9 +188,9 @@ func (c *checker) commitFirstPass(mode scan.RawMode) []checkSpan {
 	var rest []checkSpan
 	for _, w := range c.firstPass.shards {
 		if w.retryReason != nil || w.overlapsAny(c.damagedRanges) {
-			rest = append(rest, w.parts...)
+			rest = append(rest, w.spans...)
 		} else {
-			w.commit()
+			w.submitResults()
 		}
 	}
 	return c.withoutDamaged(rest)
@@ -225,7 +225,7 @@ func (c *checker) withoutDamaged(spans []checkSpan) []checkSpan {
 // checkStartRules checks whether TiKV accepts the region when it starts. It reports one problem for
 // each kind of consequence.
 func (c *checker) checkStartRules(r scan.Region, raft *raftstate.RaftLocalState) error {
-	vs, err := c.s.StartCheck(r, raft)
+	vs, err := c.store.StartCheck(r, raft)
 	if err != nil {
 		if base.IsInterrupted(err) {
 			return err
@@ -247,7 +247,7 @@ func (c *checker) checkStartRules(r scan.Region, raft *raftstate.RaftLocalState)
 		// This violation does not stop every release; v.Lines names the affected ones. If the
 		// operator has named a release (For), checkRelease decides whether it accepts entries that
 		// were applied before they were persisted.
-		if c.o.For != nil && v.Lines == raftstate.BeforeAppliedAhead {
+		if c.options.For != nil && v.Lines == raftstate.BeforeAppliedAhead {
 			c.noteFormat(release.AppliedAhead, fmt.Sprintf("region %d", r.ID))
 			continue
 		}
@@ -258,7 +258,7 @@ func (c *checker) checkStartRules(r scan.Region, raft *raftstate.RaftLocalState)
 }
 
 // isTiKV84OrLater reports whether TiKV 8.4 or later wrote the store.
-func (c *checker) isTiKV84OrLater() bool { return c.s.Line().Dialect == rocksDBOfTiKV84 }
+func (c *checker) isTiKV84OrLater() bool { return c.store.Line().Dialect == rocksDBOfTiKV84 }
 
 // rocksDBOfTiKV84 is the version of RocksDB in TiKV 8.4 and later.
 const rocksDBOfTiKV84 = "8.10"

@@ -77,23 +77,23 @@ func (c *checker) noteFormat(f release.Format, where string) {
 
 // checkRelease checks whether the release of CheckOptions.For opens the store.
 func (c *checker) checkRelease(ctx context.Context) error {
-	for _, db := range []*rocks.DB{c.s.DB, c.s.RaftDB} {
+	for _, db := range []*rocks.DB{c.store.DB, c.store.RaftDB} {
 		if db != nil {
 			if err := c.noteSSTFormats(ctx, db); err != nil {
 				return err
 			}
 		}
 	}
-	if c.s.Titan != nil {
-		for _, f := range c.s.Titan.Manifest().Sorted() {
+	if c.store.Titan != nil {
+		for _, f := range c.store.Titan.Manifest().Sorted() {
 			if f.V3 {
-				c.noteFormat(release.BlobFileV3, c.s.Titan.Manifest().Path)
+				c.noteFormat(release.BlobFileV3, c.store.Titan.Manifest().Path)
 				break
 			}
 		}
 	}
-	if c.s.RaftReport != nil {
-		for _, f := range c.s.RaftReport.Files {
+	if c.store.RaftReport != nil {
+		for _, f := range c.store.RaftReport.Files {
 			if f.Version == 2 {
 				c.noteFormat(release.RaftLogV2, f.Path)
 			}
@@ -110,18 +110,18 @@ func (c *checker) checkRelease(ctx context.Context) error {
 	if last.Values["security.encryption.data-encryption-method"] == "sm4-ctr" {
 		c.noteFormat(release.SM4, last.Path)
 	}
-	s := release.Store{Dir: c.s.Layout.Dir, ID: c.storeID(), Formats: c.formats,
-		RaftEngine: c.s.Layout.Raft == engine.RaftEngine, Blobs: c.s.Layout.HasTitan,
-		APIV2: c.s.Ident.APIVersion == raftstate.APIV2, Last: last,
-		MovedFrom: c.s.Layout.MovedFrom}
-	if c.s.DB != nil {
+	s := release.Store{Dir: c.store.Layout.Dir, ID: c.storeID(), Formats: c.formats,
+		RaftEngine: c.store.Layout.Raft == engine.RaftEngine, Blobs: c.store.Layout.HasTitan,
+		APIV2: c.store.Ident.APIVersion == raftstate.APIV2, Last: last,
+		MovedFrom: c.store.Layout.MovedFrom}
+	if c.store.DB != nil {
 		s.OnlyTiDB = c.hasOnlyTiDBKeys()
-		if rocksDBVersion := c.s.Line().Dialect; rocksDBVersion != "unknown" {
+		if rocksDBVersion := c.store.Line().Dialect; rocksDBVersion != "unknown" {
 			s.Line = rocksDBVersion
 		}
 	}
-	t := *c.o.For
-	if t.clusterID != 0 && t.clusterID != c.s.Ident.ClusterID {
+	t := *c.options.For
+	if t.clusterID != 0 && t.clusterID != c.store.Ident.ClusterID {
 		c.noteUnchecked(fmt.Sprintf("PD: %s is of cluster %d, not of this one", t.cluster.PD,
 			t.clusterID))
 		t.cluster = release.Cluster{}
@@ -143,7 +143,7 @@ func (c *checker) hasOnlyTiDBKeys() bool {
 	others := []struct{ lower, upper string }{{"z", "zm"}, {"zn", "zt"}, {"zu", "{"}}
 	for _, cf := range []string{scan.CFDefault, scan.CFLock, scan.CFWrite} {
 		for _, other := range others {
-			v, err := c.s.DB.CF(cf).NewStream([]byte(other.lower), []byte(other.upper), nil)
+			v, err := c.store.DB.CF(cf).NewStream([]byte(other.lower), []byte(other.upper), nil)
 			if err != nil {
 				return false
 			}
@@ -173,12 +173,12 @@ func (c *checker) noteSSTFormats(ctx context.Context, db *rocks.DB) error {
 			done()
 			switch {
 			case version == 5:
-				c.noteFormat(release.TableFormat5, sstPath(c.s, cf, f))
+				c.noteFormat(release.TableFormat5, sstPath(c.store, cf, f))
 			case version > 5:
-				c.noteFormat(release.TableFormat6, sstPath(c.s, cf, f))
+				c.noteFormat(release.TableFormat6, sstPath(c.store, cf, f))
 			}
 			if checksum == sst.ChecksumXXH3 {
-				c.noteFormat(release.TableXXH3, sstPath(c.s, cf, f))
+				c.noteFormat(release.TableXXH3, sstPath(c.store, cf, f))
 			}
 		}
 	}
@@ -187,7 +187,7 @@ func (c *checker) noteSSTFormats(ctx context.Context, db *rocks.DB) error {
 
 // noteRegionFormats notes the regions that are unavailable, are in flashback, or have a witness.
 func (c *checker) noteRegionFormats() {
-	for _, r := range c.s.Regions {
+	for _, r := range c.store.Regions {
 		where := fmt.Sprintf("region %d", r.ID)
 		if r.State.State == raftstate.Tombstone {
 			continue
@@ -209,10 +209,10 @@ func (c *checker) noteRegionFormats() {
 
 // noteSharedLocks notes each shared lock in the lock column family.
 func (c *checker) noteSharedLocks(ctx context.Context) error {
-	if c.s.DB == nil {
+	if c.store.DB == nil {
 		return nil
 	}
-	v, err := c.s.DB.CF(scan.CFLock).NewStream(nil, nil, nil)
+	v, err := c.store.DB.CF(scan.CFLock).NewStream(nil, nil, nil)
 	if err != nil {
 		c.reportError("column family lock", err)
 		return nil
@@ -234,8 +234,8 @@ func (c *checker) noteSharedLocks(ctx context.Context) error {
 
 // lastSettings reads last_tikv.toml. A missing or damaged file is no error here.
 func (c *checker) lastSettings() (release.Settings, error) {
-	s := release.Settings{Path: c.s.FS.PathJoin(c.s.Layout.Dir, engine.LastConfig)}
-	b, err := base.ReadFile(c.s.FS, s.Path)
+	s := release.Settings{Path: c.store.FS.PathJoin(c.store.Layout.Dir, engine.LastConfig)}
+	b, err := base.ReadFile(c.store.FS, s.Path)
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, base.ErrCorrupt) {
 		return s, nil
 	}

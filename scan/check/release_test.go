@@ -29,7 +29,7 @@ func TestRegionFormats(t *testing.T) {
 		{region(1, raftstate.Unavailable, false, false), []release.Format{release.Unavailable}},
 		{region(1, raftstate.Tombstone, true, true), nil},
 	} {
-		k := &checker{s: &scan.Store{Regions: []scan.Region{c.r, c.r}},
+		k := &checker{store: &scan.Store{Regions: []scan.Region{c.r, c.r}},
 			formats: map[release.Format]release.Found{}}
 		k.noteRegionFormats()
 		if d := cmp.Diff(c.want, slices.Sorted(maps.Keys(k.formats))); d != "" {

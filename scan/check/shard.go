@@ -21,7 +21,7 @@ import (
 //
 // Check runs shards in two passes:
 //   - The first pass (shard.reads is set) verifies the SSTs and checks their rows in a single read.
-//   - Spans that the first pass has left are read after the SSTs are verified (runAfterSSTs).
+//   - Spans that the first pass has left are read after the SSTs are verified (runSecondPass).
 //
 // In a survey (checker.survey), the results are for a caller such as a repair, and not for Check. A
 // survey also checks the rows outside of live regions, which Check only counts.
@@ -42,10 +42,11 @@ func (c *checker) splitIntoShards(spans []checkSpan, mode scan.RawMode) []*shard
 			return
 		}
 		if last == nil || cut {
-			last = &shard{c: c, s: c.s, mode: mode, stray: problem.StrayKeys{CF: scan.CFDefault}}
+			last = &shard{checker: c, store: c.store, mode: mode,
+				stray: problem.StrayKeys{CF: scan.CFDefault}}
 			out = append(out, last)
 		}
-		last.parts = append(last.parts, s)
+		last.spans = append(last.spans, s)
 	}
 	// Only the SSTs that overlap a span count for the sizes.
 	wanted := func(f rocks.LevelFile) bool {
@@ -54,7 +55,8 @@ func (c *checker) splitIntoShards(spans []checkSpan, mode scan.RawMode) []*shard
 			func(i int) bool { return bytes.Compare(spans[i].Lower, largest) > 0 })
 		return after > 0 && bytes.Compare(spans[after-1].Upper, smallest) > 0
 	}
-	cuts := c.s.Cuts(shardsPerThread*c.o.Threads, mode, wanted, scan.CFWrite, scan.CFDefault)
+	cuts := c.store.Cuts(shardsPerThread*c.options.Threads, mode, wanted, scan.CFWrite,
+		scan.CFDefault)
 	// cuts are the sorted keys at which a new shard should begin. Use up those below the end of
 	// each span. If a cut cannot split the span, the new shard begins at the start of the span.
 	for _, s := range spans {
@@ -78,21 +80,21 @@ func (c *checker) splitIntoShards(spans []checkSpan, mode scan.RawMode) []*shard
 // shard checks the three data column families together over some spans, which are in key order. It
 // must be used by one goroutine only. commit adds its problems to the result.
 type shard struct {
-	c *checker
-	s *scan.Store
-	// parts are the spans to check, from splitIntoShards.
-	parts []checkSpan
+	checker *checker
+	store   *scan.Store
+	// spans are the spans to check, from splitIntoShards.
+	spans []checkSpan
 	mode  scan.RawMode // which kind of RawKV data the store has, if any
 	reads *sstReads    // the SSTs to check in the same pass; nil: they were checked before
 
-	part checkSpan // the current part
+	span checkSpan // the current part
 	// the cursors in the column families write, default and lock
 	writes, defaults, locks *rocks.Stream
 	// track reports the progress by the current key; nil in the first pass.
-	track *scan.Track
-	read  int64 // bytes that the meter has counted
-	// records is the total of countRecords.
-	records uint64
+	track         *scan.Track
+	bytesReported int64 // bytes that the meter has counted
+	// recordsRead is the total of countRecords.
+	recordsRead uint64
 	// counts, stray, sum and problems are the results of run. stray has the keys of the default
 	// column family that are not transactional. sum computes the checksums of the replicas.
 	counts   CheckCounts
@@ -118,7 +120,7 @@ type shard struct {
 	needed []neededValue
 	// optionalValues has the start_ts of its locks that may have a default row, but need none.
 	optionalValues []mvcc.TS
-	newest         bool // the key had no Put or Delete yet
+	awaitsNewest   bool // the key had no Put or Delete yet
 	// supersededAt is the commit_ts of the last Put or Delete of the key; it supersedes the next
 	// version
 	supersededAt mvcc.TS
@@ -144,27 +146,27 @@ type neededValue struct {
 	sum *uint64
 }
 
-// runAfterSSTs checks spans after all their SSTs were read. It returns an error only if it was
+// runSecondPass checks spans after all their SSTs were read. It returns an error only if it was
 // interrupted.
-func (w *shard) runAfterSSTs(ctx context.Context) error {
+func (w *shard) runSecondPass(ctx context.Context) error {
 	err := w.run(ctx)
 	if err == nil || base.IsInterrupted(err) {
-		w.commit()
+		w.submitResults()
 		return err
 	}
 	// Drop the results of the failed run, and check each part in a shard of its own. An unreadable
 	// part then does not hide the problems of the others.
-	for _, part := range w.parts {
-		single := &shard{c: w.c, s: w.s, parts: []checkSpan{part}, mode: w.mode,
+	for _, part := range w.spans {
+		single := &shard{checker: w.checker, store: w.store, spans: []checkSpan{part}, mode: w.mode,
 			stray: problem.StrayKeys{CF: scan.CFDefault}}
 		err := single.run(ctx)
-		single.commit()
+		single.submitResults()
 		if base.IsInterrupted(err) {
 			return err
 		}
 		if err != nil {
-			w.c.reportError("data", err)
-			w.c.noteUnchecked(
+			w.checker.reportError("data", err)
+			w.checker.noteUnchecked(
 				"some of the keys " + text.Hex(part.Lower) + " to " + text.Hex(part.Upper))
 		}
 	}
@@ -173,19 +175,19 @@ func (w *shard) runAfterSSTs(ctx context.Context) error {
 
 // run checks all parts.
 func (w *shard) run(ctx context.Context) error {
-	w.problems, w.countByName, w.sum = nil, map[string]uint64{}, summer{summing: w.c.summing}
+	w.problems, w.countByName, w.sum = nil, map[string]uint64{}, summer{summing: w.checker.summing}
 	defer w.close()
 	if err := w.open(); err != nil {
 		return err
 	}
-	for _, part := range w.parts {
-		w.part = part
+	for _, part := range w.spans {
+		w.span = part
 		for _, it := range []*rocks.Stream{w.writes, w.defaults, w.locks} {
-			it.SeekGE(w.part.Lower)
+			it.SeekGE(w.span.Lower)
 		}
 		checkPart := w.reportOutsideData
-		if w.part.live || w.c.survey { // a repair may give these rows a region
-			checkPart = w.checkLivePart
+		if w.span.live || w.checker.survey { // a repair may give these rows a region
+			checkPart = w.checkSpanByKey
 		}
 		checkErr := checkPart(ctx)
 		if err := errors.Join(checkErr, w.err()); err != nil {
@@ -199,9 +201,9 @@ func (w *shard) run(ctx context.Context) error {
 // open opens the three cursors. The first pass reports its progress through w.reads. Any other pass
 // gets a w.track for that.
 func (w *shard) open() (err error) {
-	lower, upper := w.parts[0].Lower, w.parts[len(w.parts)-1].Upper
+	lower, upper := w.spans[0].Lower, w.spans[len(w.spans)-1].Upper
 	newCursor := func(cf string) (*rocks.Stream, error) {
-		return w.s.DB.CF(cf).NewStream(lower, upper, w.reads.watch())
+		return w.store.DB.CF(cf).NewStream(lower, upper, w.reads.watch())
 	}
 	if w.writes, err = newCursor(scan.CFWrite); err != nil {
 		return err
@@ -219,7 +221,7 @@ func (w *shard) open() (err error) {
 	if w.mode == scan.RawV1 || w.mode == scan.RawV1TTL {
 		cf = scan.CFDefault
 	}
-	w.track = scan.NewTrack(w.s.DB.CF(cf), lower, upper, w.c.o.Meter)
+	w.track = scan.NewTrack(w.store.DB.CF(cf), lower, upper, w.checker.options.Meter)
 	return nil
 }
 
@@ -235,10 +237,10 @@ func (w *shard) close() {
 	w.writes, w.defaults, w.locks = nil, nil, nil
 }
 
-// add keeps a problem for commit. If there are maxAlike problems of that name, add only counts it.
-// A survey, the pass that a repair makes, ignores the problems outside of live regions.
-func (w *shard) add(p problem.Problem) {
-	if w.c.survey && !w.part.live {
+// addProblem keeps a problem for commit. If there are maxAlike problems of that name, add only
+// counts it. A survey, the pass that a repair makes, ignores the problems outside of live regions.
+func (w *shard) addProblem(p problem.Problem) {
+	if w.checker.survey && !w.span.live {
 		return
 	}
 	w.countByName[p.Name()]++
@@ -247,16 +249,16 @@ func (w *shard) add(p problem.Problem) {
 	}
 }
 
-// commit adds the problems and the counts of the shard to the result.
-func (w *shard) commit() {
-	w.c.mu.Lock()
-	defer w.c.mu.Unlock()
+// submitResults adds the problems and the counts of the shard to the result.
+func (w *shard) submitResults() {
+	w.checker.mu.Lock()
+	defer w.checker.mu.Unlock()
 	if w.finished {
-		w.c.finished = append(w.c.finished, w)
+		w.checker.finished = append(w.checker.finished, w)
 	}
-	res := w.c.res
+	res := w.checker.result
 	for _, p := range w.problems {
-		w.c.addLocked(p)
+		w.checker.addLocked(p)
 	}
 	for name, n := range w.countByName {
 		if n > maxAlike {
@@ -267,7 +269,7 @@ func (w *shard) commit() {
 	res.Counts.Values += w.counts.Values
 	res.Counts.Locks += w.counts.Locks
 	if w.stray.Records > 0 {
-		allStray := &w.c.strayRawKeys
+		allStray := &w.checker.strayRawKeys
 		allStray.CF = scan.CFDefault
 		if allStray.Records == 0 || w.stray.First < allStray.First {
 			allStray.First = w.stray.First
@@ -281,15 +283,15 @@ func (w *shard) commit() {
 func (w *shard) countRecords(ctx context.Context, n int, key []byte) error {
 	// passed is the number of chunks that these records have begun.
 	const chunk = 1024
-	before := (w.records + chunk - 1) / chunk
-	w.records += uint64(n)
-	passed := (w.records+chunk-1)/chunk - before
+	before := (w.recordsRead + chunk - 1) / chunk
+	w.recordsRead += uint64(n)
+	passed := (w.recordsRead+chunk-1)/chunk - before
 	if passed == 0 {
 		return nil
 	}
 	w.track.At(key)
 	w.reportProgress()
-	w.c.o.Meter.Rows.Add(int64(passed) * chunk)
+	w.checker.options.Meter.Rows.Add(int64(passed) * chunk)
 	return base.Interrupted(ctx)
 }
 
@@ -304,17 +306,17 @@ func (w *shard) reportProgress() {
 			n += it.Read()
 		}
 	}
-	w.reads.reportProgress(w.c.o.Meter, n-w.read)
-	w.read = n
+	w.reads.reportProgress(w.checker.options.Meter, n-w.bytesReported)
+	w.bytesReported = n
 }
 
 func (w *shard) err() error {
 	return errors.Join(w.writes.Err(), w.defaults.Err(), w.locks.Err(), w.retryReason)
 }
 
-// isInPart reports whether a cursor is inside the current part.
-func (w *shard) isInPart(it *rocks.Stream) bool {
-	return it.Valid() && bytes.Compare(it.User(), w.part.Upper) < 0
+// isInSpan reports whether a cursor is inside the current part.
+func (w *shard) isInSpan(it *rocks.Stream) bool {
+	return it.Valid() && bytes.Compare(it.User(), w.span.Upper) < 0
 }
 
 // reportOutsideData counts the records of a span without a live region.
@@ -324,7 +326,7 @@ func (w *shard) reportOutsideData(ctx context.Context) error {
 		cf string
 		it *rocks.Stream
 	}{{scan.CFWrite, w.writes}, {scan.CFDefault, w.defaults}, {scan.CFLock, w.locks}} {
-		for ; w.isInPart(o.it); o.it.Next() {
+		for ; w.isInSpan(o.it); o.it.Next() {
 			if err := w.countRecords(ctx, 1, o.it.User()); err != nil {
 				return err
 			}
@@ -332,20 +334,20 @@ func (w *shard) reportOutsideData(ctx context.Context) error {
 		}
 	}
 	if len(found) > 0 {
-		w.add(&problem.OutsideData{Store: w.c.storeID(), Start: text.Hex(w.part.Lower),
-			End: text.Hex(w.part.Upper), Records: found})
+		w.addProblem(&problem.OutsideData{Store: w.checker.storeID(), Start: text.Hex(w.span.Lower),
+			End: text.Hex(w.span.Upper), Records: found})
 	}
 	return nil
 }
 
-// checkLivePart checks the current part key by key. RawKV of API V1 has no versions, and gets a
+// checkSpanByKey checks the current part key by key. RawKV of API V1 has no versions, and gets a
 // check of its own. In API V2, the prefix of each key tells raw from transactional data.
-func (w *shard) checkLivePart(ctx context.Context) error {
+func (w *shard) checkSpanByKey(ctx context.Context) error {
 	if w.mode == scan.RawV1 || w.mode == scan.RawV1TTL {
 		return w.checkRawV1Pairs(ctx)
 	}
 	for {
-		if w.mode == scan.RawNone && !w.c.o.twoPasses {
+		if w.mode == scan.RawNone && !w.checker.options.twoPasses {
 			// Fast path: check rows in batches, up to the next row that needs more, such as one
 			// with a lock or a value in the default column family. Only tests set twoPasses.
 			if err := w.checkPlainRows(ctx); err != nil {

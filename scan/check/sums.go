@@ -46,7 +46,7 @@ func Sums(ctx context.Context, s *scan.Store, threads int, rule scan.SumRule,
 	} else if err != nil {
 		return nil, err
 	}
-	c.o.Meter = meter
+	c.options.Meter = meter
 	unknown = (&scan.Store{Regions: unknown}).LiveRegions() // sorts them by start key
 	c.enableSums(rule, unknown)
 	// spansOf also returns the spans between the replicas, which are not needed here.
@@ -99,10 +99,10 @@ func (c *checker) keepSums() {
 	if c.summing == nil || c.firstPass == nil {
 		return
 	}
-	known, sums := c.s.Sums(), sumsOf(c.firstPass.shards)
+	known, sums := c.store.Sums(), sumsOf(c.firstPass.shards)
 	failed := slices.DeleteFunc(slices.Clone(c.firstPass.shards),
 		func(w *shard) bool { return w.retryReason == nil })
-	for _, r := range c.s.Regions {
+	for _, r := range c.store.Regions {
 		// The pass has skipped the replicas that an earlier Check found clean, so it has no sums of
 		// them.
 		if !r.Live() || c.wasFoundClean(r) {

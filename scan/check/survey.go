@@ -82,7 +82,7 @@ func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint6
 		out.StaleLocks = out.StaleLocks || w.staleLocks
 		out.Doubts.Join(&w.doubts)
 		if failed {
-			out.Doubts.Add(w.parts[0].Lower, w.parts[len(w.parts)-1].Upper)
+			out.Doubts.Add(w.spans[0].Lower, w.spans[len(w.spans)-1].Upper)
 		}
 		for _, p := range w.problems {
 			if _, ok := p.(*problem.TimestampOrder); ok && len(out.Disordered) < maxAlike {
@@ -111,9 +111,9 @@ func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint6
 
 // newSurveyChecker returns a checker for an opened store, whose problems nobody prints.
 func newSurveyChecker(s *scan.Store, threads int, badBlobs map[uint64]bool) *checker {
-	return &checker{s: s, survey: true, badBlobs: badBlobs,
-		o:   CheckOptions{Threads: threads, Meter: new(scan.Meter)},
-		res: &CheckResult{More: map[string]uint64{}}, countByName: map[string]int{},
+	return &checker{store: s, survey: true, badBlobs: badBlobs,
+		options: CheckOptions{Threads: threads, Meter: new(scan.Meter)},
+		result:  &CheckResult{More: map[string]uint64{}}, countByName: map[string]int{},
 		damagedFiles: map[string]*problem.DamagedFile{}, damagedPlaces: map[string]bool{}}
 }
 
@@ -128,8 +128,8 @@ func (w *shard) noteDoubt(key []byte) { w.doubts.Add(key, key) }
 // undecodable record is a gap there, too, because a rewind reads it.
 func (w *shard) noteGap(cf string, key []byte, why error) {
 	w.noteDoubt(key)
-	missingOutsideRegions := !w.part.live && errors.Is(why, errNoValue)
-	if !w.c.survey || missingOutsideRegions {
+	missingOutsideRegions := !w.span.live && errors.Is(why, errNoValue)
+	if !w.checker.survey || missingOutsideRegions {
 		return
 	}
 	key = bytes.Clone(key)
@@ -151,7 +151,7 @@ func (w *shard) noteGap(cf string, key []byte, why error) {
 // notes the row as a doubt. That is so if the file is not live, is damaged, or may be the wrong
 // one. It is also so for raw data whose values have a format of their own.
 func (w *shard) checkBlobIndex(it *rocks.Stream) bool {
-	s, live := w.s, false
+	s, live := w.store, false
 	x, err := titan.ParseIndex(it.Value())
 	if err == nil && s.Titan != nil {
 		_, live = s.Titan.Manifest().Files[x.File]
@@ -160,8 +160,8 @@ func (w *shard) checkBlobIndex(it *rocks.Stream) bool {
 	// intact file with this number may be the wrong one.
 	mayBeOther := s.TitanMended != nil || len(s.Found.Files) > 0
 	hasFormat := w.mode == scan.RawV1TTL || w.mode == scan.RawV2 // the value must also decode
-	if !live || w.c.badBlobs[x.File] || mayBeOther || hasFormat {
+	if !live || w.checker.badBlobs[x.File] || mayBeOther || hasFormat {
 		w.noteDoubt(it.User())
 	}
-	return live || !w.part.live
+	return live || !w.span.live
 }

@@ -103,8 +103,8 @@ func OfRegions(dir string, id raftstate.StoreIdent, regions []scan.Region,
 	splitting []raftstate.Region) *CheckResult {
 	const threads = 1
 	c := newSurveyChecker(&scan.Store{Ident: id, Regions: regions}, threads, nil)
-	c.o.Joined, c.identKnown, c.regionsRead = true, true, true
-	c.res.Dir, c.res.splitting = dir, splitting
+	c.options.Joined, c.identKnown, c.regionsRead = true, true, true
+	c.result.Dir, c.result.splitting = dir, splitting
 	c.checkRanges()
 	return c.finish()
 }

@@ -22,7 +22,7 @@ const maxLeftover = 50
 // checkFilesToIngest checks the files beside the databases that TiKV may still ingest: snapshots,
 // and SSTs of imports.
 func (c *checker) checkFilesToIngest(ctx context.Context) error {
-	if c.s.DB == nil {
+	if c.store.DB == nil {
 		return nil
 	}
 	if err := c.checkSnapshots(ctx); err != nil {
@@ -35,33 +35,33 @@ func (c *checker) checkFilesToIngest(ctx context.Context) error {
 // Each such region needs exactly one snapshot. Without it TiKV starts, and panics later when its
 // worker applies the snapshot (worker/region.rs, apply_snap).
 func (c *checker) checkSnapshots(ctx context.Context) error {
-	all, err := pending.Snapshots(c.s)
+	all, err := pending.Snapshots(c.store)
 	if err != nil {
 		c.reportError("snap/", err)
 		return nil
 	}
-	c.res.Counts.Snapshots = len(all)
+	c.result.Counts.Snapshots = len(all)
 	needed := map[raftstate.SnapshotKey]bool{}
-	for _, r := range c.s.Regions {
+	for _, r := range c.store.Regions {
 		// The apply state names the snapshot. If that record does not decode (badApply), the name
 		// is unknown.
 		if r.State.State == raftstate.Applying && !c.badApply[r.ID] {
 			needed[raftstate.AppliedSnapshot(r.ID, r.Apply)] = true
 		}
 	}
-	unused := &problem.LeftoverFiles{Store: c.storeID(), Dir: c.s.Layout.SnapDir}
+	unused := &problem.LeftoverFiles{Store: c.storeID(), Dir: c.store.Layout.SnapDir}
 	for _, sn := range all {
-		c.o.Meter.Total.Add(sn.Bytes)
+		c.options.Meter.Total.Add(sn.Bytes)
 		var n int64
-		reason, err := sn.Incomplete(ctx, !c.o.Quick, func(k int64) {
+		reason, err := sn.Incomplete(ctx, !c.options.Quick, func(k int64) {
 			n += k
-			c.o.Meter.Done.Add(k)
+			c.options.Meter.Done.Add(k)
 		})
 		if err != nil {
 			return err
 		}
 		// Count the bytes that were not read, too, so that the progress reaches its total.
-		c.o.Meter.Done.Add(sn.Bytes - n)
+		c.options.Meter.Done.Add(sn.Bytes - n)
 		// Take each snapshot that exists out of needed, so that the missing ones remain.
 		if sn.Received && needed[sn.Key] {
 			delete(needed, sn.Key)
@@ -77,14 +77,15 @@ func (c *checker) checkSnapshots(ctx context.Context) error {
 			unused.Broken++
 		}
 		if len(unused.Files) < maxLeftover {
-			unused.Files = append(unused.Files, problem.LeftoverFile{File: c.s.FS.PathBase(sn.Path),
-				Region: sn.Key.Region, Reason: reason})
+			unused.Files = append(unused.Files,
+				problem.LeftoverFile{File: c.store.FS.PathBase(sn.Path),
+					Region: sn.Key.Region, Reason: reason})
 		}
 	}
 	for key := range needed {
 		name := raftstate.SnapshotName{Key: key, Received: true}
 		c.add(&problem.SnapshotFiles{Store: c.storeID(), Snapshot: key,
-			Path:   c.s.FS.PathJoin(c.s.Layout.SnapDir, name.String()),
+			Path:   c.store.FS.PathJoin(c.store.Layout.SnapDir, name.String()),
 			Reason: "all its files are missing"})
 	}
 	if unused.Count > 0 {
@@ -111,7 +112,7 @@ func (c *checker) noteUnappliedEntry(r scan.Region, d raftstate.Derived, log *ra
 		return err
 	}
 	if cmd.Admin != nil && len(cmd.Admin.Splits) > 0 {
-		c.res.splitting = append(c.res.splitting, r.State.Region)
+		c.result.splitting = append(c.result.splitting, r.State.Region)
 	}
 	for _, q := range cmd.Requests {
 		if q.Op == raftstate.OpIngest {
@@ -124,12 +125,12 @@ func (c *checker) noteUnappliedEntry(r scan.Region, d raftstate.Derived, log *ra
 
 // checkImports checks the files that unapplied log entries need, and sums up the others.
 func (c *checker) checkImports(ctx context.Context) error {
-	files, err := pending.Imports(c.s)
+	files, err := pending.Imports(c.store)
 	if err != nil {
 		c.reportError("import/", err)
 		return nil
 	}
-	c.res.Counts.ImportFiles = len(files)
+	c.result.Counts.ImportFiles = len(files)
 	wanted := map[string]bool{}
 	// Each file that an entry ingests must exist, be readable, and lie within the region.
 	for _, ingest := range c.ingests {
@@ -164,7 +165,8 @@ func (c *checker) checkImports(ctx context.Context) error {
 		c.add(p)
 	}
 	// The other files are leftovers. That is certain only if all unapplied entries were read.
-	unused := &problem.LeftoverFiles{Store: c.storeID(), Dir: c.s.Layout.ImportDir, Import: true}
+	unused := &problem.LeftoverFiles{Store: c.storeID(), Dir: c.store.Layout.ImportDir,
+		Import: true}
 	for _, f := range files {
 		if wanted[f.File] {
 			continue
@@ -177,7 +179,7 @@ func (c *checker) checkImports(ctx context.Context) error {
 			Start: text.Hex(content.first), End: text.Hex(content.last), Reason: content.reason}
 		// The file matches if its region is live here, and still has the epoch that the file was
 		// made for. unused.Fit counts these files.
-		leftover.Match = slices.ContainsFunc(c.s.Regions, func(r scan.Region) bool {
+		leftover.Match = slices.ContainsFunc(c.store.Regions, func(r scan.Region) bool {
 			return r.Live() && r.ID == f.Region && r.State.Region.Epoch == f.Epoch
 		})
 		unused.Count++
@@ -212,14 +214,14 @@ type importSST struct {
 // t.reason, and err is set only if the run is interrupted.
 func (c *checker) readImportSST(ctx context.Context, f pending.Import, cf string) (t importSST,
 	err error) {
-	if c.o.Quick {
+	if c.options.Quick {
 		return t, nil
 	}
-	c.o.Meter.Total.Add(f.Bytes)
-	defer c.o.Meter.Done.Add(f.Bytes)
+	c.options.Meter.Total.Add(f.Bytes)
+	defer c.options.Meter.Done.Add(f.Bytes)
 	// No MANIFEST gives this SST a sequence number, but a crash during an ingest may have left one
 	// in its properties. MaxSeq means unknown, and lets the reader accept that number.
-	r, err := sst.Open(c.s.FS, f.Path, sst.ReaderOptions{CF: cf, LargestSeq: ikey.MaxSeq})
+	r, err := sst.Open(c.store.FS, f.Path, sst.ReaderOptions{CF: cf, LargestSeq: ikey.MaxSeq})
 	if err != nil {
 		t.reason = "it cannot be read: " + base.Reason(err)
 		return t, nil

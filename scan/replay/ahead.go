@@ -192,7 +192,7 @@ func (l *unappliedLog) follow(last uint64) error {
 	}
 	err := l.view.eachEntry(l.course.End+1, last+1, l.course.Take)
 	if base.Unreadable(err) {
-		l.view.s.Met(err)
+		l.view.store.Met(err)
 		err = nil
 	}
 	if l.course.End < last && l.course.Stop == "" {
@@ -220,13 +220,14 @@ func (a *readAhead) addMergeEntries(target *unappliedLog) error {
 
 // endWith follows the log up to last, with the entries that a merge carries.
 func (l *unappliedLog) endWith(merge *plan.MergeEntries, last uint64) error {
-	list, err := mergeEntries(l.view.s, l.region.ID, merge)
+	list, err := mergeEntries(l.view.store, l.region.ID, merge)
 	if err != nil {
 		return err
 	}
 	if len(list) > 0 {
 		// Read the own log up to the index match, and the list after it.
-		l.view.src, l.view.match = &ListSource{Region: l.region.ID, List: list}, list[0].Index-1
+		l.view.src, l.view.lastShared = &ListSource{Region: l.region.ID, List: list},
+			list[0].Index-1
 	}
 	return l.follow(last)
 }

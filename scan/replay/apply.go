@@ -186,7 +186,7 @@ func (w *applier) write(requests []raftstate.Request) (reason string, err error)
 		if tablet != nil && tablet.Flushed[q.CF] > w.result.To {
 			continue
 		}
-		reason, err := out.addRequest(w.store, w.region, q, w.log.importFile)
+		reason, err := out.addRequest(w.store, w.region, q, w.log.findImportFile)
 		if err != nil || reason != "" {
 			w.lost = out.lost
 			return reason, err

@@ -34,8 +34,8 @@ func openImportSST(s *scan.Store, m *raftstate.SST, find importFinder) (x *rocks
 // importFinder finds the file that an ingest command names. If there is none, absent is the reason.
 type importFinder func(m *raftstate.SST) (path, absent string)
 
-// importFile finds the file of an ingest command in import/.
-func importFile(s *scan.Store, m *raftstate.SST) (path, absent string) {
+// findImportFile finds the file of an ingest command in import/.
+func findImportFile(s *scan.Store, m *raftstate.SST) (path, absent string) {
 	names, err := s.FS.List(s.Layout.ImportDir)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return "", err.Error()
@@ -51,7 +51,7 @@ func importFile(s *scan.Store, m *raftstate.SST) (path, absent string) {
 
 // ImportTime returns when the file of an ingest command was written; zero if it is not in import/.
 func ImportTime(s *scan.Store, m *raftstate.SST) time.Time {
-	if path, absent := importFile(s, m); absent == "" {
+	if path, absent := findImportFile(s, m); absent == "" {
 		if info, err := s.FS.Stat(path); err == nil {
 			return info.ModTime()
 		}
@@ -84,7 +84,7 @@ func Blocked(s *scan.Store, r scan.Region, cmd raftstate.Command, applied bool) 
 				continue
 			}
 			x, reason, lost, err := openImportSST(s, q.SST,
-				func(m *raftstate.SST) (string, string) { return importFile(s, m) })
+				func(m *raftstate.SST) (string, string) { return findImportFile(s, m) })
 			if x != nil && q.SST.Epoch == region.Epoch && !x.Within(lower, upper) {
 				reason = beyondRegion
 			}

@@ -43,7 +43,7 @@ func TestImportedTable(t *testing.T) {
 		t.Helper()
 		s := openStore(t, fixtures.Disk(mem), "/store1")
 		defer s.Close()
-		x, reason, _, err := openImportSST(s, m, ownLog(s, 12).importFile)
+		x, reason, _, err := openImportSST(s, m, ownLog(s, 12).findImportFile)
 		if err != nil || (x == nil) != (want != "") || !strings.Contains(reason, want) {
 			t.Errorf("%v, %q, %v; want %q", x, reason, err, want)
 		}

@@ -13,14 +13,14 @@ import (
 
 // logView is the raft log from which the tool applies entries to a replica offline. A lagging
 // replica can take entries from another replica, src, as a follower does from its leader. The view
-// joins both logs, and writes nothing. With match = 10, it reads the entries up to 10 from the
+// joins both logs, and writes nothing. With lastShared = 10, it reads the entries up to 10 from the
 // store s, and those from 11 on from src.
 type logView struct {
-	s      *scan.Store
+	store  *scan.Store
 	region uint64
 	src    Source // nil: own entries only
-	// match is the last index that is read from the own log, if src is set.
-	match uint64
+	// lastShared is the last index that is read from the own log, if src is set.
+	lastShared uint64
 	// last is the last index, and terms has the known terms by index. Only BringTo sets and needs
 	// them, to find the committed entries.
 	last  uint64
@@ -40,29 +40,29 @@ func (v logView) stepsKnown(index uint64) bool {
 	return v.steps != nil && (v.tablet == nil || index <= v.tablet.Known)
 }
 
-func ownLog(s *scan.Store, region uint64) logView { return logView{s: s, region: region} }
+func ownLog(s *scan.Store, region uint64) logView { return logView{store: s, region: region} }
 
 // eachEntry calls fn for the entries in [from, to), in index order.
 func (v logView) eachEntry(from, to uint64, fn func(raftstate.Entry) error) error {
 	if v.src == nil {
-		return v.s.Raft.Entries(v.region, from, to, fn)
+		return v.store.Raft.Entries(v.region, from, to, fn)
 	}
-	if from <= v.match {
-		if err := v.s.Raft.Entries(v.region, from, min(to, v.match+1), fn); err != nil {
+	if from <= v.lastShared {
+		if err := v.store.Raft.Entries(v.region, from, min(to, v.lastShared+1), fn); err != nil {
 			return err
 		}
 	}
-	if to <= v.match+1 {
+	if to <= v.lastShared+1 {
 		return nil
 	}
-	return v.src.Entries(v.region, max(from, v.match+1), to, fn)
+	return v.src.Entries(v.region, max(from, v.lastShared+1), to, fn)
 }
 
-// importFile returns the path of the SST that an IngestSst command names. Each store has its own
-// copy in import/, so the copy of src serves if the local one is missing. If both are missing,
+// findImportFile returns the path of the SST that an IngestSst command names. Each store has its
+// own copy in import/, so the copy of src serves if the local one is missing. If both are missing,
 // whyAbsent is the reason for the operator; otherwise it is empty.
-func (v logView) importFile(m *raftstate.SST) (path, whyAbsent string) {
-	path, whyAbsent = importFile(v.s, m)
+func (v logView) findImportFile(m *raftstate.SST) (path, whyAbsent string) {
+	path, whyAbsent = findImportFile(v.store, m)
 	if whyAbsent == "" || v.src == nil {
 		return path, whyAbsent
 	}

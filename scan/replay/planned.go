@@ -43,7 +43,7 @@ func ApplyPlanned(s *scan.Store, r scan.Region, p *plan.ApplyLog) (t Applied, re
 	}
 	if len(src.List) > 0 {
 		// Read the own log up to the index match, and src after it.
-		log.src, log.match = src, src.List[0].Index-1
+		log.src, log.lastShared = src, src.List[0].Index-1
 	}
 	// The steps are the entries that change the region. The map must exist even if it is empty:
 	// with nil, applyEntries would not know that the plan has listed all of them.

@@ -37,12 +37,12 @@ type Goal struct {
 // catchUpRun is one run of BringTo. The "own" log is that of the replica that catches up. A
 // "source" is the log of another replica.
 type catchUpRun struct {
-	s  *scan.Store
-	rp *RegionPlan
-	g  Goal
-	// own has the own entries from floor on, by index. chooseLog sets own and floor.
-	own   map[uint64]entryDigest
-	floor uint64 // up to this index, the own log is committed
+	store   *scan.Store
+	replica *RegionPlan
+	goal    Goal
+	// ownDigests has the own entries from floor on, by index. chooseLog sets own and floor.
+	ownDigests  map[uint64]entryDigest
+	compareFrom uint64 // up to this index, the own log is committed
 	// committedIDs are entries that this store or a source knows to be committed.
 	committedIDs []EntryID
 
@@ -63,14 +63,14 @@ type catchUpRun struct {
 //   - problem.RegionStart: TiKV would not start the region.
 func BringTo(s *scan.Store, b *raftlog.Batch, rp *RegionPlan, g Goal) (Applied, []problem.Problem,
 	error) {
-	c := &catchUpRun{s: s, rp: rp, g: g}
+	c := &catchUpRun{store: s, replica: rp, goal: g}
 	log, result, err := c.chooseLog()
 	if err != nil || result.To == result.From {
 		return result, c.problems, err
 	}
 	// log.match is the last index at which the own log agrees with the source. Later entries must
 	// be copied into the own log.
-	if log.src != nil && result.To > log.match {
+	if log.src != nil && result.To > log.lastShared {
 		result.Source = log.src.Name()
 		if err := c.appendSourceEntries(b, log, &result); err != nil {
 			return result, c.problems, err
@@ -85,7 +85,7 @@ func BringTo(s *scan.Store, b *raftlog.Batch, rp *RegionPlan, g Goal) (Applied, 
 	broken := raftstate.StartCheck(raftstate.StartInput{StoreID: s.Ident.StoreID,
 		Region: rp.Region.State, Raft: rp.Raft, Apply: rp.Region.Apply,
 		EntryTerm: func(index uint64) (uint64, bool) {
-			if result.Appended == 0 || index <= log.match {
+			if result.Appended == 0 || index <= log.lastShared {
 				return terms.Term(index)
 			}
 			return log.terms[index], index <= result.To
@@ -99,20 +99,20 @@ func BringTo(s *scan.Store, b *raftlog.Batch, rp *RegionPlan, g Goal) (Applied, 
 // effect that applying it would have. It applies nothing. If no candidate leads further than the
 // own log, it returns the own log.
 func (c *catchUpRun) chooseLog() (logView, Applied, error) {
-	s, indexes, id := c.s, c.rp.Derived, c.rp.Region.ID
+	s, indexes, id := c.store, c.replica.Derived, c.replica.Region.ID
 	best := logView{}
 	bestEffect := Applied{Region: id, From: indexes.Applied, To: indexes.Applied,
 		Limit: indexes.Applied}
 	// Only a replica with all its data can apply entries.
 	unusable := ""
-	if st := c.rp.Region.State.State; st != raftstate.Normal && st != raftstate.Merging {
+	if st := c.replica.Region.State.State; st != raftstate.Normal && st != raftstate.Merging {
 		unusable = st.String()
 	}
-	if p, ok := c.rp.Region.State.Region.PeerOn(s.Ident.StoreID); ok && p.IsWitness {
+	if p, ok := c.replica.Region.State.Region.PeerOn(s.Ident.StoreID); ok && p.IsWitness {
 		unusable = "a witness, which holds no data"
 	}
 	if unusable != "" {
-		if limit := max(c.g.To, indexes.Last); limit > indexes.Applied {
+		if limit := max(c.goal.To, indexes.Last); limit > indexes.Applied {
 			c.problems = append(c.problems, &problem.ApplyStops{Store: s.Ident.StoreID, Region: id,
 				Index: indexes.Applied + 1, Limit: limit, Reason: "the replica is " + unusable})
 		}
@@ -120,18 +120,19 @@ func (c *catchUpRun) chooseLog() (logView, Applied, error) {
 	}
 	// Read the own log, for the comparison with the sources.
 	var err error
-	if c.committedIDs, err = committedPoints(s.Raft, id, c.rp.Raft, c.rp.Region.Apply); err != nil {
+	if c.committedIDs, err = committedPoints(s.Raft, id, c.replica.Raft,
+		c.replica.Region.Apply); err != nil {
 		return best, bestEffect, err
 	}
-	c.floor = min(indexes.Applied, indexes.Last)
+	c.compareFrom = min(indexes.Applied, indexes.Last)
 	own := ownLog(s, id)
 	knownTerms := append([]EntryID{EntryID(indexes.Truncated)}, c.committedIDs...)
-	c.own, err = readDigests(own.eachEntry, c.floor, indexes.Last, knownTerms)
+	c.ownDigests, err = readDigests(own.eachEntry, c.compareFrom, indexes.Last, knownTerms)
 	if err != nil {
 		return best, bestEffect, err
 	}
-	own.last, own.terms, own.steps = indexes.Last, map[uint64]uint64{}, c.g.Steps
-	for i, digest := range c.own {
+	own.last, own.terms, own.steps = indexes.Last, map[uint64]uint64{}, c.goal.Steps
+	for i, digest := range c.ownDigests {
 		own.terms[i] = digest.term
 	}
 	logs, alone, err := c.findCandidateLogs(own)
@@ -146,13 +147,13 @@ func (c *catchUpRun) chooseLog() (logView, Applied, error) {
 			committed = indexes.Last
 		}
 		limit := committed
-		if c.g.To != 0 {
-			limit = c.g.To
+		if c.goal.To != 0 {
+			limit = c.goal.To
 		}
 		// Entries that may be uncommitted are left out if the goal says so, or if the log
 		// contradicts a committed entry.
 		overruled := limit > committed && c.isRefuted(log)
-		if overruled || c.g.Proven {
+		if overruled || c.goal.Proven {
 			limit = min(limit, committed)
 		}
 		if !isOwn && limit <= bestEffect.To {
@@ -160,13 +161,13 @@ func (c *catchUpRun) chooseLog() (logView, Applied, error) {
 		}
 		// Without an overlay (nil), this is a dry run. It stops before the first entry that cannot
 		// be applied offline.
-		got, _, err := applyEntries(s, c.rp.Region, log, indexes.Applied,
+		got, _, err := applyEntries(s, c.replica.Region, log, indexes.Applied,
 			max(limit, indexes.Applied), nil)
 		if err != nil {
 			return best, bestEffect, err
 		}
-		if overruled && got.Stopped == nil && got.To < c.g.To {
-			got.Limit = c.g.To
+		if overruled && got.Stopped == nil && got.To < c.goal.To {
+			got.Limit = c.goal.To
 			got.Stopped = &Stop{Index: got.To + 1,
 				Reason: "another replica has committed a different entry at this or a later index"}
 		}
@@ -189,14 +190,14 @@ func (c *catchUpRun) chooseLog() (logView, Applied, error) {
 // addProblems adds the problems that keep the region from its goal, and those of entries that may
 // be uncommitted.
 func (c *catchUpRun) addProblems(result Applied) {
-	store, id := c.s.Ident.StoreID, c.rp.Region.ID
+	store, id := c.store.Ident.StoreID, c.replica.Region.ID
 	if result.To > max(result.Committed, result.From) {
 		c.problems = append(c.problems, &problem.NotCommitted{Store: store, Region: id,
 			Committed: result.Committed, To: result.To})
 	}
 	for _, p := range c.problems {
 		if _, ok := p.(*problem.NeedsSnapshot); ok && result.Stopped != nil &&
-			result.Stopped.Index > c.rp.Derived.Last {
+			result.Stopped.Index > c.replica.Derived.Last {
 			return // NeedsSnapshot already explains the missing entry
 		}
 	}
@@ -229,8 +230,8 @@ func (c *catchUpRun) commitIndexOf(log logView) uint64 {
 // would have. alone tells that all entries of the own log are committed, because the only voter is
 // on this store and no source has a replica.
 func (c *catchUpRun) findCandidateLogs(own logView) (logs []logView, alone bool, err error) {
-	indexes := c.rp.Derived
-	logs, alone = []logView{own}, c.s.OnlyVoterHere(c.rp.Region)
+	indexes := c.replica.Derived
+	logs, alone = []logView{own}, c.store.OnlyVoterHere(c.replica.Region)
 	reachable := uint64(0) // the highest committed index to which a candidate leads
 	// late is a source with new committed entries, whose log shares no entry with the own log.
 	type late struct {
@@ -238,8 +239,8 @@ func (c *catchUpRun) findCandidateLogs(own logView) (logs []logView, alone bool,
 		first, committed uint64
 	}
 	var tooLate []late
-	for _, src := range c.g.Sources {
-		sourceLog, absent, err := src.Log(c.rp.Region.ID)
+	for _, src := range c.goal.Sources {
+		sourceLog, absent, err := src.Log(c.replica.Region.ID)
 		if err != nil {
 			return nil, false, err
 		}
@@ -250,10 +251,10 @@ func (c *catchUpRun) findCandidateLogs(own logView) (logs []logView, alone bool,
 		}
 		alone = false
 		eachEntry := func(from, to uint64, fn func(raftstate.Entry) error) error {
-			return src.Entries(c.rp.Region.ID, from, to, fn)
+			return src.Entries(c.replica.Region.ID, from, to, fn)
 		}
 		// sourceLog.Before is the entry just before the first one that the source still has.
-		theirs, err := readDigests(eachEntry, max(c.floor, sourceLog.Before.Index+1),
+		theirs, err := readDigests(eachEntry, max(c.compareFrom, sourceLog.Before.Index+1),
 			sourceLog.Last, nil)
 		if err != nil {
 			return nil, false, err
@@ -270,8 +271,8 @@ func (c *catchUpRun) findCandidateLogs(own logView) (logs []logView, alone bool,
 			committed = max(committed, id.Index)
 		}
 		if at, ok := c.findConflict(theirs, committed); ok {
-			c.problems = append(c.problems, &problem.LogConflict{Store: c.s.Ident.StoreID,
-				Region: c.rp.Region.ID, Source: src.Name(), Index: at})
+			c.problems = append(c.problems, &problem.LogConflict{Store: c.store.Ident.StoreID,
+				Region: c.replica.Region.ID, Source: src.Name(), Index: at})
 			continue
 		}
 		c.committedIDs = append(c.committedIDs, sourceLog.Committed...)
@@ -286,9 +287,10 @@ func (c *catchUpRun) findCandidateLogs(own logView) (logs []logView, alone bool,
 			continue // the own log has all its entries
 		}
 		// The candidate has the own entries up to match, and then those of the source.
-		log := logView{s: c.s, region: c.rp.Region.ID, src: src, match: match, last: sourceLog.Last,
-			terms: map[uint64]uint64{}, steps: c.g.Steps}
-		for i, digest := range c.own {
+		log := logView{store: c.store, region: c.replica.Region.ID, src: src, lastShared: match,
+			last:  sourceLog.Last,
+			terms: map[uint64]uint64{}, steps: c.goal.Steps}
+		for i, digest := range c.ownDigests {
 			if i <= match {
 				log.terms[i] = digest.term
 			}
@@ -305,12 +307,12 @@ func (c *catchUpRun) findCandidateLogs(own logView) (logs []logView, alone bool,
 	reachable = max(reachable, c.commitIndexOf(own))
 	for _, l := range tooLate {
 		goal := l.committed
-		if c.g.To != 0 {
-			goal = min(goal, c.g.To)
+		if c.goal.To != 0 {
+			goal = min(goal, c.goal.To)
 		}
 		if goal > reachable {
-			c.problems = append(c.problems, &problem.NeedsSnapshot{Store: c.s.Ident.StoreID,
-				Region: c.rp.Region.ID, Source: l.name, First: l.first, Last: indexes.Last,
+			c.problems = append(c.problems, &problem.NeedsSnapshot{Store: c.store.Ident.StoreID,
+				Region: c.replica.Region.ID, Source: l.name, First: l.first, Last: indexes.Last,
 				Applied: indexes.Applied, Committed: l.committed})
 		}
 	}
@@ -321,8 +323,8 @@ func (c *catchUpRun) findCandidateLogs(own logView) (logs []logView, alone bool,
 // the same in both logs.
 func (c *catchUpRun) findLastMatch(theirs map[uint64]entryDigest, to uint64) (uint64, bool) {
 	// If floor is 0, the loop ends when i wraps around.
-	for i := to; i >= c.floor && i != math.MaxUint64; i-- {
-		a, okA := c.own[i]
+	for i := to; i >= c.compareFrom && i != math.MaxUint64; i-- {
+		a, okA := c.ownDigests[i]
 		b, okB := theirs[i]
 		if okA && okB && a.term == b.term {
 			return i, true
@@ -337,12 +339,12 @@ func (c *catchUpRun) findLastMatch(theirs map[uint64]entryDigest, to uint64) (ui
 func (c *catchUpRun) findConflict(theirs map[uint64]entryDigest, committed uint64) (uint64, bool) {
 	// If both logs have an entry with the same term, all entries before it must be the same,
 	// committed or not.
-	to := min(committed, c.rp.Derived.Committed)
-	if m, ok := c.findLastMatch(theirs, c.rp.Derived.Last); ok {
+	to := min(committed, c.replica.Derived.Committed)
+	if m, ok := c.findLastMatch(theirs, c.replica.Derived.Last); ok {
 		to = max(to, m)
 	}
-	for i := c.floor; i <= to; i++ {
-		a, okA := c.own[i]
+	for i := c.compareFrom; i <= to; i++ {
+		a, okA := c.ownDigests[i]
 		b, okB := theirs[i]
 		if okA && okB && !a.mayEqual(b) {
 			return i, true
@@ -356,9 +358,9 @@ func (c *catchUpRun) findConflict(theirs map[uint64]entryDigest, committed uint6
 // and takes over their term. If the term changes, the vote of the old term is deleted. It updates
 // c.rp.Raft, and counts the appended and the replaced entries in result.
 func (c *catchUpRun) appendSourceEntries(b *raftlog.Batch, log logView, result *Applied) error {
-	id, indexes := c.rp.Region.ID, c.rp.Derived
+	id, indexes := c.replica.Region.ID, c.replica.Derived
 	var list []raftstate.Entry
-	err := log.src.Entries(id, log.match+1, result.To+1, func(e raftstate.Entry) error {
+	err := log.src.Entries(id, log.lastShared+1, result.To+1, func(e raftstate.Entry) error {
 		copied, err := raftstate.ParseEntry(bytes.Clone(e.Raw))
 		if err != nil {
 			return err
@@ -369,17 +371,17 @@ func (c *catchUpRun) appendSourceEntries(b *raftlog.Batch, log logView, result *
 	if err != nil {
 		return err
 	}
-	_, last, hasEntries, err := c.s.Raft.Bounds(id)
+	_, last, hasEntries, err := c.store.Raft.Bounds(id)
 	if err != nil {
 		return err
 	}
-	if hasEntries && last < log.match {
+	if hasEntries && last < log.lastShared {
 		// The log has only entries from before a snapshot. The new entries follow the snapshot.
-		if log.match != indexes.Truncated.Index {
+		if log.lastShared != indexes.Truncated.Index {
 			return &base.Error{Class: base.ErrCorrupt, Op: "append to the raft log",
-				Path: c.s.Layout.RaftDir, Region: id,
+				Path: c.store.Layout.RaftDir, Region: id,
 				Reason: fmt.Sprintf("the log ends with entry %d, but should contain entry %d", last,
-					log.match)}
+					log.lastShared)}
 		}
 		b.Clean(id)
 	}
@@ -387,8 +389,8 @@ func (c *catchUpRun) appendSourceEntries(b *raftlog.Batch, log logView, result *
 		return err
 	}
 	old := raftstate.InitialRaftState()
-	if c.rp.Raft != nil {
-		old = *c.rp.Raft
+	if c.replica.Raft != nil {
+		old = *c.replica.Raft
 	}
 	hardState := old.HardState
 	if term := list[len(list)-1].Term; term > hardState.Term {
@@ -403,10 +405,10 @@ func (c *catchUpRun) appendSourceEntries(b *raftlog.Batch, log logView, result *
 		return err
 	}
 	result.Appended = uint64(len(list))
-	if indexes.Last > log.match {
-		result.Replaced = indexes.Last - log.match
+	if indexes.Last > log.lastShared {
+		result.Replaced = indexes.Last - log.lastShared
 	}
-	c.rp.Raft = &next
+	c.replica.Raft = &next
 	return nil
 }
 

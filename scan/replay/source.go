@@ -96,7 +96,7 @@ func (o storeSource) Entries(region, from, to uint64, fn func(raftstate.Entry) e
 }
 
 func (o storeSource) ImportFile(m *raftstate.SST) (path, absent string) {
-	return importFile(o.s, m)
+	return findImportFile(o.s, m)
 }
 
 // committedPoints returns the entries that the records of one replica prove to be committed: the

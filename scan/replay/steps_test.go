@@ -68,7 +68,8 @@ func TestStepsAlongTheLog(t *testing.T) {
 					RegionEpoch: &metapb.RegionEpoch{ConfVer: e.ConfVer, Version: e.Version},
 					Range:       &import_sstpb.Range{Start: ingest.Start, End: ingest.End}}}}}})
 	}
-	log := logView{s: s, region: r.ID, src: src, match: next, steps: map[uint64]plan.RegionStep{}}
+	log := logView{store: s, region: r.ID, src: src, lastShared: next,
+		steps: map[uint64]plan.RegionStep{}}
 	step := func(kind raftstate.AdminType, after raftstate.Region) {
 		i := write(after.Epoch, &raft_cmdpb.RaftCmdRequest{
 			AdminRequest: &raft_cmdpb.AdminRequest{CmdType: raft_cmdpb.AdminCmdType(kind)}})

@@ -43,7 +43,7 @@ func Tablets(s *scan.Store, o rocks.Options) error {
 		// The tablet lacks the entries after its applied index, up to tablet.To. They are in the
 		// log of the region with the id tablet.Log. Steps are the entries that change the region
 		// itself, such as splits.
-		log := logView{s: s, region: tablet.Log, steps: map[uint64]plan.RegionStep{},
+		log := logView{store: s, region: tablet.Log, steps: map[uint64]plan.RegionStep{},
 			tablet: tablet}
 		for _, st := range tablet.Steps {
 			log.steps[st.Index] = st

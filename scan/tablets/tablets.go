@@ -60,12 +60,12 @@ type Span = scan.Span
 
 // opener is the state of one Open.
 type opener struct {
-	s   *scan.Store
-	log *raftlog.Engine
+	store *scan.Store
+	log   *raftlog.Engine
 	// records has the states in raft-engine, by region id. readRecords fills it.
 	records map[uint64]*raftstate.TabletRecords
-	// all is the result of Open. addTablet and addSplitChild append to it.
-	all []*Tablet
+	// tablets is the result of Open. addTablet and addSplitChild append to it.
+	tablets []*Tablet
 }
 
 // Open sets the key-value database of a store whose raft store is open. The caller must apply the
@@ -80,7 +80,7 @@ func Open(s *scan.Store, o rocks.Options) ([]*Tablet, error) {
 	if id, err := raftstate.ParseStoreIdent(ident); err == nil {
 		s.Ident = id
 	}
-	t := &opener{s: s, log: log, records: map[uint64]*raftstate.TabletRecords{}}
+	t := &opener{store: s, log: log, records: map[uint64]*raftstate.TabletRecords{}}
 	if err := t.readRecords(); err != nil {
 		return nil, err
 	}
@@ -105,7 +105,7 @@ func Open(s *scan.Store, o rocks.Options) ([]*Tablet, error) {
 	if s.DB, err = rocks.Join(s.FS, s.Layout.KVDir, families, pieces, o); err != nil {
 		return nil, err
 	}
-	return t.all, t.addStateRecords()
+	return t.tablets, t.addStateRecords()
 }
 
 // readRecords reads the records of all regions.
@@ -119,7 +119,7 @@ func (t *opener) readRecords() error {
 			value, _ := t.log.Value(id, key)
 			if err := r.Add(string(key), value); err != nil {
 				return &base.Error{Class: base.ErrCorrupt, Op: "read region records",
-					Path: t.s.Layout.RaftDir, Region: id, Err: err}
+					Path: t.store.Layout.RaftDir, Region: id, Err: err}
 			}
 		}
 		t.records[id] = r
@@ -132,7 +132,7 @@ func (t *opener) readRecords() error {
 func (t *opener) addTablet(id uint64, r *raftstate.TabletRecords) error {
 	newest := &r.States[len(r.States)-1].RegionLocalState
 	x := &Tablet{Log: id, Region: scan.Region{ID: id, State: *newest}, finalState: *newest}
-	t.all = append(t.all, x)
+	t.tablets = append(t.tablets, x)
 	if !x.Region.Live() {
 		return nil
 	}
@@ -157,7 +157,7 @@ func (t *opener) addTablet(id uint64, r *raftstate.TabletRecords) error {
 	if st := r.At(from); st != nil {
 		x.Region.State = *st
 	}
-	raft, err := t.s.RaftStateOf(id)
+	raft, err := t.store.RaftStateOf(id)
 	if err != nil {
 		return err
 	}
@@ -172,7 +172,7 @@ func (t *opener) addTablet(id uint64, r *raftstate.TabletRecords) error {
 	x.Region.Apply, x.To = &apply, from
 	// Apply the committed entries. If no other store has a voter, all entries are committed.
 	d := raftstate.Derive(raft, &apply)
-	if t.s.OnlyVoterHere(x.Region) {
+	if t.store.OnlyVoterHere(x.Region) {
 		x.To = max(from, d.Last)
 	} else {
 		x.To = max(from, min(d.Committed, d.Last))
@@ -191,12 +191,12 @@ func isUninitialized(r *raftstate.TabletRecords) bool {
 // snapshot, TiKV writes the state of the region before it moves the tablet to its place.
 func (t *opener) findTabletDir(id uint64, st *raftstate.RegionLocalState,
 	r *raftstate.TabletRecords) (string, error) {
-	fs, l := t.s.FS, t.s.Layout
+	fs, l := t.store.FS, t.store.Layout
 	dirs := []string{fs.PathJoin(l.KVDir, fmt.Sprintf("%d_%d", id, st.TabletIndex))}
 	if st.TabletIndex == raftstate.InitLogIndex {
 		dirs = append(dirs, fs.PathJoin(l.KVDir, fmt.Sprintf("split_%d_%d", id, st.TabletIndex)))
 	}
-	if p, ok := st.Region.PeerOn(t.s.Ident.StoreID); ok {
+	if p, ok := st.Region.PeerOn(t.store.Ident.StoreID); ok {
 		for _, a := range r.Applies {
 			if a.TruncatedState.Index == st.TabletIndex {
 				dirs = append(dirs, fs.PathJoin(l.Dir, "tablet_snap", fmt.Sprintf("rev_%d_%d_%d_%d",
@@ -246,7 +246,7 @@ func (t *opener) followRegionChanges(x *Tablet, stored uint64) error {
 		return nil
 	})
 	if base.Unreadable(err) {
-		t.s.Met(err)
+		t.store.Met(err)
 	} else if err != nil && !errors.Is(err, errMerge) {
 		return err
 	}
@@ -259,7 +259,7 @@ func (t *opener) followRegionChanges(x *Tablet, stored uint64) error {
 }
 
 // addSplitChild adds a region that a split at index creates, unless the store has a record of it.
-func (t *opener) addSplitChild(x *Tablet, index uint64, child raftstate.Region) error {
+func (t *opener) addSplitChild(parent *Tablet, index uint64, child raftstate.Region) error {
 	if r := t.records[child.ID]; r != nil && len(r.States) > 0 && !isUninitialized(r) {
 		return nil
 	}
@@ -268,24 +268,24 @@ func (t *opener) addSplitChild(x *Tablet, index uint64, child raftstate.Region) 
 	if err != nil {
 		return err
 	}
-	c := *x
+	c := *parent
 	c.Region.ID, c.To, c.Known, c.finalState = child.ID, index, index, after
-	c.Steps = slices.Clone(x.Steps)
-	t.all = append(t.all, &c)
+	c.Steps = slices.Clone(parent.Steps)
+	t.tablets = append(t.tablets, &c)
 	return nil
 }
 
 // openTablets opens the tablets, and decides which keys each of them has. If two regions overlap,
 // the keys belong to the one with the newer version: a split or a merge was not finished.
 func (t *opener) openTablets(o rocks.Options) ([]rocks.Piece, error) {
-	byVersion := slices.Clone(t.all)
+	byVersion := slices.Clone(t.tablets)
 	slices.SortStableFunc(byVersion, func(a, b *Tablet) int {
 		return cmp.Compare(b.finalState.Region.Epoch.Version, a.finalState.Region.Epoch.Version)
 	})
 	open := map[string]*rocks.DB{}
 	var out []rocks.Piece
 	var taken spans
-	ph := progress.Begin(t.s.FS, "opening the tablets").Items(len(byVersion), "regions")
+	ph := progress.Begin(t.store.FS, "opening the tablets").Items(len(byVersion), "regions")
 	defer ph.End()
 	for _, x := range byVersion {
 		if err := ph.Did(1); err != nil {
@@ -304,8 +304,9 @@ func (t *opener) openTablets(o rocks.Options) ([]rocks.Piece, error) {
 			continue
 		}
 		if x.dir == "" {
-			t.s.Lacks(&problem.DamagedFile{Store: t.s.Ident.StoreID, Regions: []uint64{r.ID},
-				Path: t.s.FS.PathJoin(t.s.Layout.KVDir,
+			t.store.Lacks(&problem.DamagedFile{Store: t.store.Ident.StoreID,
+				Regions: []uint64{r.ID},
+				Path: t.store.FS.PathJoin(t.store.Layout.KVDir,
 					fmt.Sprintf("%d_%d", r.ID, x.finalState.TabletIndex)),
 				Reason: "the tablet is missing"})
 			continue
@@ -333,9 +334,9 @@ func (t *opener) openTablet(dir string, o rocks.Options) (*rocks.DB, error) {
 	if o.Manifest == rocks.ManifestNeeded {
 		o.Manifest = rocks.ManifestMended
 	}
-	db, err := rocks.Open(t.s.FS, dir, o)
+	db, err := rocks.Open(t.store.FS, dir, o)
 	if err == nil {
-		t.s.Tablets = append(t.s.Tablets, db)
+		t.store.Tablets = append(t.store.Tablets, db)
 	}
 	return db, err
 }
@@ -343,7 +344,7 @@ func (t *opener) openTablet(dir string, o rocks.Options) (*rocks.DB, error) {
 // addStateRecords adds the store identity, the region states and the apply states to the view of
 // the joined database. Readers expect them there, as in a store without tablets.
 func (t *opener) addStateRecords() error {
-	ov := t.s.DB.NewOverlay()
+	ov := t.store.DB.NewOverlay()
 	defer ov.Close()
 	put := func(cf string, key, value []byte) error {
 		return ov.Add(cf, ikey.KindPut, key, value)
@@ -353,16 +354,17 @@ func (t *opener) addStateRecords() error {
 			return err
 		}
 	}
-	for _, x := range t.all {
-		id := x.Region.ID
-		if err := put(scan.CFRaft, raftstate.RegionStateKey(id), x.finalState.Raw); err != nil {
+	for _, tablet := range t.tablets {
+		id := tablet.Region.ID
+		if err := put(scan.CFRaft, raftstate.RegionStateKey(id),
+			tablet.finalState.Raw); err != nil {
 			return err
 		}
-		if x.Region.Apply == nil {
+		if tablet.Region.Apply == nil {
 			continue
 		}
-		apply := x.Region.Apply.Raw
-		if x.Log != id { // a split creates the region, so its own log is still empty
+		apply := tablet.Region.Apply.Raw
+		if tablet.Log != id { // a split creates the region, so its own log is still empty
 			apply = raftstate.InitialApplyState().WithApplied(raftstate.InitLogIndex, 0, 0)
 		}
 		if err := put(scan.CFRaft, raftstate.ApplyStateKey(id), apply); err != nil {
