@@ -46,13 +46,10 @@ func assemble(in *input, c *changes, n *notes) *plan.Plan {
 	// After the repair, PD must allocate ids and timestamps above all that are in use.
 	p.Floors = plan.Floors{AllocID: max(c.lastID, in.MaxID()), TSO: in.MaxTS(),
 		TSOTime: in.MaxTS().RFC3339()}
-	// Drop each problem that the actions solve, because they delete the replica with the wrong
-	// record. A mend also drops the problems that do not speak against its plan.
 	n.problems = slices.DeleteFunc(n.problems, func(x problem.Problem) bool {
-		if plan.Solve(c.actions[problem.StoreOf(x)], x) {
-			return true
-		}
-		return in.opt.Mend != nil && !concernsMend(in.opt.Mend, x)
+		// Actions solve a problem if they delete the replica with the wrong record.
+		solved := plan.Solve(c.actions[problem.StoreOf(x)], x)
+		return solved || in.opt.Mend != nil && !concernsMend(in.opt.Mend, x)
 	})
 	problem.Sort(n.problems)
 	p.Problems = problem.Describe(n.problems)

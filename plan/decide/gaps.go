@@ -71,9 +71,9 @@ func (rs *replicaSet) damageOf(p *plan.PeerReport, o outcome) []plan.Damage {
 	return all
 }
 
-// gapSpans returns the gaps of the kept replica within the span in, sorted and without overlaps.
+// gapSpans returns the gaps of the kept replica within bounds, sorted and without overlaps.
 // Only gaps in the column family cf count. With anyCF, all gaps count.
-func (rs *replicaSet) gapSpans(kept *plan.PeerReport, o outcome, in plan.Span,
+func (rs *replicaSet) gapSpans(kept *plan.PeerReport, o outcome, bounds plan.Span,
 	cf string) (out []plan.Span) {
 	// An unapplied merge brings in the gaps of its source on the same store.
 	all := kept.Holes(cf)
@@ -89,7 +89,7 @@ func (rs *replicaSet) gapSpans(kept *plan.PeerReport, o outcome, in plan.Span,
 	})
 	// Cut the gaps to the span, and join those that overlap.
 	for _, h := range all {
-		s, ok := h.Cut(in.Start, in.End)
+		s, ok := h.Cut(bounds.Start, bounds.End)
 		if !ok {
 			continue
 		}

@@ -20,7 +20,7 @@ type input struct {
 	*cluster.Facts
 	opt plan.Options
 	// reports are those of the stores, as corrected by prepareInput: a replica that is proven wrong
-	// has got gaps, and one that is proven intact has lost them.
+	// has gaps here, and one that is proven intact has none.
 	reports plan.Input
 	// sharedDamage has the regions whose replicas all have gaps and the same rows, with the records
 	// that they may all lack.

@@ -1,8 +1,6 @@
 package decide
 
 import (
-	"cmp"
-	"fmt"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -61,8 +59,8 @@ type prover struct {
 	assumesEqual bool
 }
 
-// withoutFalseGaps returns the input in which the replicas that are proven intact have no gaps. It
-// does not change in.
+// withoutFalseGaps returns a copy of the reports with the results of the proofs. A replica that is
+// proven intact has no gaps there. A replica that needs a proof, and has none, is unusable.
 func withoutFalseGaps(f *cluster.Facts, in plan.Input, opt plan.Options) (plan.Input, proverNotes) {
 	if !slices.ContainsFunc(in.Stores, func(s *plan.StoreReport) bool { return s.Damaged }) {
 		return in, proverNotes{}
@@ -71,31 +69,43 @@ func withoutFalseGaps(f *cluster.Facts, in plan.Input, opt plan.Options) (plan.I
 	pr.prove(in)
 	if len(pr.questions) > 0 {
 		// A replica that is proven intact proves others. To save a round, ask for their sums, too.
-		next := newProver(f, in, opt)
-		next.questions, next.assumesEqual = pr.questions, true
-		next.prove(in)
+		lookahead := newProver(f, in, opt)
+		lookahead.questions, lookahead.assumesEqual = pr.questions, true
+		lookahead.prove(in)
 	}
 	in.Peers = slices.Clone(in.Peers)
 	for i, p := range in.Peers {
-		// A replica that has lost its region record has borrowed that of another store. It may
-		// never have had all these keys, so without a proof it gives way to a replica with its own
-		// record.
-		needsProof := p.Doubts().Borrowed && slices.ContainsFunc(pr.replicas(p.RegionID),
-			func(o *plan.PeerReport) bool { return o.Usable && !o.Doubts().Borrowed })
-		// If mend has kept the replica with gaps, each later report names them again. They stay, so
-		// that this plan replaces the replica.
-		if p.Mended || !(pr.proven[p] || needsProof) {
-			continue
-		}
-		q := copyPeer(p)
-		in.Peers[i] = q
-		if pr.proven[p] {
-			q.Gaps, q.GapKeys, q.Damage, q.Restored, q.Doubt = "", nil, nil, false, nil
-		} else {
-			q.Usable, q.Reason = false, "its region record is lost"
-		}
+		in.Peers[i] = pr.correctedReport(p)
 	}
 	return in, pr.proverNotes
+}
+
+// correctedReport returns p, or a copy of p with the result of its proof.
+func (pr *prover) correctedReport(p *plan.PeerReport) *plan.PeerReport {
+	switch {
+	case p.Mended:
+		// mend has kept the replica with gaps, and each later report names them again. They stay,
+		// so that this plan replaces the replica. If it is proven, it only serves to prove others.
+		return p
+	case pr.proven[p]:
+		intact := copyPeer(p)
+		intact.Gaps, intact.GapKeys = "", nil
+		intact.Damage, intact.Restored, intact.Doubt = nil, false, nil
+		return intact
+	case pr.needsProof(p):
+		unusable := copyPeer(p)
+		unusable.Usable, unusable.Reason = false, "its region record is lost"
+		return unusable
+	}
+	return p
+}
+
+// needsProof tells whether p is usable only with a proof. A replica that has lost its region record
+// has borrowed that of another store. It may never have had all these keys, so it gives way to a
+// replica with its own record.
+func (pr *prover) needsProof(p *plan.PeerReport) bool {
+	hasOwnRecord := func(o *plan.PeerReport) bool { return o.Usable && !o.Doubts().Borrowed }
+	return p.Doubts().Borrowed && slices.ContainsFunc(pr.replicas(p.RegionID), hasOwnRecord)
 }
 
 func newProver(f *cluster.Facts, in plan.Input, opt plan.Options) *prover {
@@ -131,8 +141,8 @@ func (pr *prover) prove(in plan.Input) {
 		}
 	}
 	for _, p := range in.Peers {
-		if pr.isSuspect(p) && pr.matchesIntactReplica(p) {
-			pr.proven[p] = true
+		if pr.isSuspect(p) {
+			pr.proveByIntactReplica(p)
 		}
 	}
 }
@@ -154,7 +164,8 @@ func (pr *prover) isSuspect(p *plan.PeerReport) bool {
 		return false
 	}
 	canStay := p.Usable && !pr.Abandoned(p.StoreID) && p.Stops() == ""
-	fromDamage := pr.Store(p.StoreID).Damaged || p.Mended && p.Doubt != nil
+	mendRecordedDamage := p.Mended && p.Doubt != nil
+	fromDamage := pr.Store(p.StoreID).Damaged || mendRecordedDamage
 	mayLackAnyRecord := !p.Restored && len(p.GapKeys) == 0
 	awaitsSplit := slices.ContainsFunc(p.EntriesAbove(p.Applied),
 		func(g plan.LogGroup) bool { return g.Admin != nil && len(g.Admin.Splits) > 0 })
@@ -171,255 +182,54 @@ func (pr *prover) doubtedKeys(p *plan.PeerReport) []plan.Span {
 	return plan.Union(p.Holes(anyCF))
 }
 
-// matchesIntactReplica tells whether an intact replica has the same sums as suspect. If the other
-// stores have merged the region away, it is a replica of the region that has its keys.
-func (pr *prover) matchesIntactReplica(suspect *plan.PeerReport) bool {
+// proveByIntactReplica proves suspect intact if an intact replica has the same sums. If the other
+// stores have merged the region away, that is a replica of the region that has its keys.
+func (pr *prover) proveByIntactReplica(suspect *plan.PeerReport) {
 	keys := pr.doubtedKeys(suspect)
-	seen := map[*plan.PeerReport]bool{}
-	// holder is first suspect, and then each replica on its store into which unapplied merges bring
-	// its keys.
-	for holder := suspect; holder != nil && !seen[holder]; holder = pr.mergeTargets[holder] {
-		seen[holder] = true
+	for _, holder := range pr.mergeChain(suspect) {
 		for _, reference := range pr.replicas(holder.RegionID) {
 			if reference == holder || !pr.isIntact(reference) {
 				continue
 			}
-			// Both stores must bring the keys to the same entry. The rows must come from suspect
-			// alone on one side, and only from intact replicas on the other.
+			// A route is the way of a store through its log to the entry of the comparison.
 			own, theirs := pr.routes(holder, reference, keys)
-			if own == nil {
-				continue
-			}
-			fromSuspectAlone := slices.Equal(own.peers, []*plan.PeerReport{suspect})
-			notIntact := func(o *plan.PeerReport) bool { return !pr.isIntact(o) }
-			if !fromSuspectAlone || slices.ContainsFunc(theirs.peers, notIntact) {
+			if own == nil || !pr.canProve(suspect, own, theirs) {
 				continue
 			}
 			q := pr.question([]*plan.PeerReport{suspect}, holder.RegionID,
-				max(holder.Applied, reference.Applied),
-				slices.Concat(own.sources, theirs.sources))
-			// One class with both replicas means equal sums.
-			if classes := pr.compare(q, suspect, reference); len(classes) == 1 &&
-				len(classes[0]) == 2 {
-				return true
+				max(holder.Applied, reference.Applied), slices.Concat(own.sources, theirs.sources))
+			classes := pr.compare(q, suspect, reference)
+			if sumsEqual := len(classes) == 1 && len(classes[0]) == 2; sumsEqual {
+				pr.proven[suspect] = true
+				return
 			}
-			// The sums differ, or are missing. Give up if GC cannot explain a difference: the safe
-			// point is exact, or the sums cover only locks or only the newest versions. Otherwise
-			// try the next replica, whose store may have collected the same versions as that of
-			// suspect.
-			if pr.safePointIsExact || q.OnlyLocks || q.Since == mvcc.MaxTS {
-				return false
+			// The sums differ, or are missing. The next replica can help only if GC is the cause:
+			// its store may have collected the same versions as that of suspect.
+			if !pr.dependsOnGC(q) {
+				return
 			}
 		}
 	}
-	return false
 }
 
-// proveByEachOther handles a region without an intact replica. Replicas with equal sums are intact
-// if no record lies in the gaps of all of them. For example, one has a gap from a to c, and another
-// from m to p. Each then confirms the rows in the gap of the other.
-func (pr *prover) proveByEachOther(peers []*plan.PeerReport) {
-	suspects := slices.DeleteFunc(slices.Clone(peers),
-		func(p *plan.PeerReport) bool { return !pr.isSuspect(p) })
-	if len(suspects) < 2 {
-		return
+// mergeChain returns p, and each replica on its store into which unapplied merges bring its keys.
+func (pr *prover) mergeChain(p *plan.PeerReport) (chain []*plan.PeerReport) {
+	for ; p != nil && !slices.Contains(chain, p); p = pr.mergeTargets[p] {
+		chain = append(chain, p)
 	}
-	// Compare at the highest applied index. Leave out the suspects that cannot reach it, need a
-	// merge for that, or have gaps outside of the range there.
-	top := slices.MaxFunc(suspects, func(a, b *plan.PeerReport) int {
-		return cmp.Compare(a.Applied, b.Applied)
-	})
-	keys := []plan.Span{spanOf(top.Region)}
-	suspects = slices.DeleteFunc(suspects, func(p *plan.PeerReport) bool {
-		own, _ := pr.routes(p, top, keys)
-		back, _ := pr.routes(top, p, keys)
-		return own == nil || back == nil || len(own.sources) > 0 ||
-			len(outside(pr.doubtedKeys(p), top.Region)) > 0
-	})
-	if len(suspects) < 2 {
-		return
-	}
-	classes := pr.compare(pr.question(suspects, top.RegionID, top.Applied, nil), suspects...)
-	// A class has the replicas with equal sums.
-	for _, class := range classes {
-		// Damages leaves out the gaps that the raft logs have filled. Trust that only if all sums
-		// agree.
-		damageOf := gapsOf
-		if len(class) == len(suspects) {
-			damageOf = (*plan.PeerReport).Damages
-		}
-		switch lost := sharedDamage(class, damageOf); {
-		case len(class) > 1 && len(lost) == 0:
-			for _, p := range class {
-				pr.proven[p] = true
-			}
-		case len(class) == len(peers) && !pr.rewinds() && pr.opt.Mend.Sees(top.Region) &&
-			!slices.ContainsFunc(class,
-				func(p *plan.PeerReport) bool { return p.Doubts().States || p.Mended }):
-			// All replicas are equal, and may lack the same records. A snapshot would bring
-			// nothing, so the region can keep them all. Mend.Sees has checked that all other voters
-			// are stopped, so that their reports still hold.
-			pr.sharedDamage[top.RegionID] = lost
-		}
-	}
+	return chain
 }
 
-// gapsOf returns the gaps of a replica, whether or not its raft log has filled them.
-func gapsOf(p *plan.PeerReport) []plan.Damage {
-	q := *p.PeerRecords
-	q.Damage, q.Restored = nil, false
-	return (&plan.PeerReport{PeerRecords: &q}).Damages()
+// canProve tells whether equal sums of two routes would prove suspect intact. The rows must come
+// from suspect alone on its own side, and only from intact replicas on the other.
+func (pr *prover) canProve(suspect *plan.PeerReport, own, theirs *route) bool {
+	notIntact := func(p *plan.PeerReport) bool { return !pr.isIntact(p) }
+	return slices.Equal(own.peers, []*plan.PeerReport{suspect}) &&
+		!slices.ContainsFunc(theirs.peers, notIntact)
 }
 
-// sharedDamage returns the records that each of some replicas may lack.
-func sharedDamage(peers []*plan.PeerReport,
-	damageOf func(*plan.PeerReport) []plan.Damage) []plan.Damage {
-	shared := damageOf(peers[0])
-	for _, p := range peers[1:] {
-		var both []plan.Damage
-		theirs := damageOf(p)
-		for _, d := range shared {
-			for _, o := range theirs {
-				// Two damages must share keys and a column family.
-				in, shareKeys := d.Cut(o.Start, o.End)
-				shareCF := d.CF == o.CF || d.CF == anyCF || o.CF == anyCF
-				if !shareKeys || !shareCF {
-					continue
-				}
-				part := d
-				// The lost rows of d may all be outside of the shared part.
-				if !plan.Covers(o.Start, o.End, d.Start, d.End) {
-					part.Certain, part.Rows = false, 0
-				}
-				part.Span, part.CF = in, cmp.Or(d.CF, o.CF)
-				both = append(both, part)
-				// If all of d is shared, no other damage can add to it.
-				if plan.Covers(o.Start, o.End, d.Start, d.End) &&
-					part.CF == d.CF {
-					break
-				}
-			}
-		}
-		shared = both
-	}
-	return shared
-}
-
-// routes checks that two replicas of a region can be compared at the higher of their applied
-// indexes. It returns a route for each: own for p, and theirs for other. A route describes how a
-// store gets to that index through its unapplied entries. Its peers are the replicas of the store
-// that hold the keys now, and its sources are the regions that merge in on the way.
-//
-// Both results are nil if even intact replicas could have different rows there, or if a store
-// cannot compute its rows at that index.
-func (pr *prover) routes(p, other *plan.PeerReport, keys []plan.Span) (own, theirs *route) {
-	index := max(p.Applied, other.Applied)
-	if same, known := plan.SameAt(p, other, index); !same || !known {
-		return nil, nil
-	}
-	own, theirs = pr.route(p, index, keys), pr.route(other, index, keys)
-	if own == nil || theirs == nil || own.state != theirs.state ||
-		!own.region.Equal(*theirs.region) {
-		return nil, nil
-	}
-	// With States, the apply state of p may be a guess, so other must confirm that the entry is
-	// committed. Both must also have the same descriptor, and no unapplied split or merge. After a
-	// guess, the log of p begins one entry later, and a merge may need that entry.
-	if p.Doubts().States {
-		committed := index <= max(other.Applied, other.Commit)
-		if !committed || !p.Region.Equal(*other.Region) || p.SplitsOrMerges() ||
-			other.SplitsOrMerges() {
-			return nil, nil
-		}
-	}
-	// A rewind may drop the unapplied entries that make the replicas equal. So both routes must be
-	// idle: none of their entries changes a record or the region.
-	if pr.rewinds() && !(own.idle && theirs.idle) {
-		return nil, nil
-	}
-	return own, theirs
-}
-
-// compare divides replicas into classes with the same answer to a question. A replica that has no
-// sums is in no class. If answers are missing, compare asks for them, and returns no class.
-func (pr *prover) compare(q sumQuestion, peers ...*plan.PeerReport) (classes [][]*plan.PeerReport) {
-	var sums [][]plan.RowSum // of each class
-	unanswered := false
-	for _, p := range peers {
-		a := q.kind.Value(pr.Answer(q.id, p.StoreID))
-		if a == nil {
-			stores := []uint64{p.StoreID}
-			if old := pr.questions[q.id]; old != nil {
-				stores = slices.Compact(slices.Sorted(slices.Values(append(stores, old.Stores...))))
-			}
-			pr.questions[q.id] = q.kind.Pose(q.id, stores,
-				"whether a replica of a damaged store is intact", q.ReplicaQuery)
-			unanswered = true
-			continue
-		}
-		i := slices.IndexFunc(sums, func(s []plan.RowSum) bool {
-			return slices.EqualFunc(s, a.Sums,
-				func(a, b plan.RowSum) bool { return a.Sum == b.Sum })
-		})
-		if i >= 0 {
-			classes[i] = append(classes[i], p)
-		} else if len(a.Sums) == len(q.Spans) {
-			sums, classes = append(sums, a.Sums), append(classes, []*plan.PeerReport{p})
-		}
-	}
-	// With assumesEqual, the prover only looks ahead for the questions of the next round.
-	if unanswered && pr.assumesEqual {
-		return [][]*plan.PeerReport{peers}
-	} else if unanswered {
-		return nil
-	}
-	return classes
-}
-
-// sumQuestion is a question for sums of replicas, before its stores are known.
-type sumQuestion struct {
-	plan.ReplicaQuery
-	// kind says whether the sums cover rows or raw records. id is the same for equal questions.
-	kind plan.Kind[plan.ReplicaQuery, plan.RowSums]
-	id   string
-}
-
-// question builds the question for sums at the log entry index of a region. The sums cover the gaps
-// of all suspects, and only the kinds of records that the damage can have changed.
-//
-// Each store runs GC by itself, so intact replicas differ in old versions. The sums therefore omit
-// the versions that GC may delete at q.SafePoint.
-func (pr *prover) question(suspects []*plan.PeerReport, region, index uint64,
-	sources []plan.MergeSource) sumQuestion {
-	slices.SortFunc(sources, func(a, b plan.MergeSource) int {
-		return cmp.Or(cmp.Compare(a.Version, b.Version), cmp.Compare(a.RegionID, b.RegionID))
-	})
-	q := sumQuestion{kind: plan.AskReplicaSum, ReplicaQuery: plan.ReplicaQuery{RegionID: region,
-		Last: index, Sources: slices.Compact(sources)}}
-	doubt := plan.Doubt{Since: mvcc.MaxTS}
-	for _, p := range suspects {
-		doubt = doubt.Or(p.Doubts())
-		q.Spans = append(q.Spans, pr.doubtedKeys(p)...)
-	}
-	q.Spans = plan.Union(q.Spans)
-	switch {
-	case !doubt.Writes:
-		q.OnlyLocks = true
-	case doubt.Raw || pr.hasRawData:
-		q.kind = plan.AskRecordSum
-	case pr.rewinds():
-		// The rewind needs the versions of T, even if the safe point is later.
-		q.NoValues, q.SafePoint = !doubt.Values, min(pr.safePoint, pr.opt.ToTS)
-	case pr.safePointIsExact:
-		q.NoValues, q.SafePoint = !doubt.Values, pr.safePoint
-	default:
-		// GC may have gone beyond pr.safePoint. Cover the newest version of each row, and older
-		// ones only after doubt.Since, where damage can have changed them. If only one store has
-		// collected these, the sums differ, and prove nothing.
-		q.NoValues, q.SafePoint, q.Since = !doubt.Values, pr.safePoint, doubt.Since
-	}
-	q.id = fmt.Sprintf("replica-%d-%s", q.RegionID, plan.FingerprintOf(fmt.Appendf(nil,
-		"%s %d %d %d %t %t %x %v", q.kind, q.Last, q.SafePoint, q.Since, q.OnlyLocks, q.NoValues,
-		q.Spans, q.Sources)))
-	return q
+// dependsOnGC tells whether GC can explain different answers to q.
+func (pr *prover) dependsOnGC(q sumQuestion) bool {
+	coversOldVersions := !q.OnlyLocks && q.Since != mvcc.MaxTS
+	return coversOldVersions && !pr.safePointIsExact
 }

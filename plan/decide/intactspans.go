@@ -18,12 +18,15 @@ import (
 // intactSpans are the spans in which a replica lacks no write record, and those in which it lacks
 // no lock.
 type intactSpans struct {
-	// findIntactSpans sets these two, and catchUp the others.
 	writes, locks []plan.Span
-	// entries are the log entries that the replica must get from another store to be up to date.
-	// awaitsEntries is true if the plan has asked for them, and has no answer yet.
+	// A replica that lags is intact in these spans only with the entries of its backlog.
+	backlog
+}
+
+// backlog has the log entries that a replica must get from another store to be up to date.
+type backlog struct {
 	entries       [][]byte
-	awaitsEntries bool
+	awaitsEntries bool // the plan has asked for them, and has no answer yet
 }
 
 func (w intactSpans) at(s plan.Span) plan.Intact {
@@ -31,120 +34,172 @@ func (w intactSpans) at(s plan.Span) plan.Intact {
 }
 
 // findIntactSpans returns where the replicas of a join are intact, within the spans that the join
-// must fill (join.spans). own is for the kept replica, and others[i] for the source
-// join.sources[i]. A record counts as present if an unapplied entry of the replica writes it.
+// must fill. own is for the kept replica, and others[i] for join.sources[i]. A record counts as
+// present if an unapplied entry of the replica writes it.
 //
 // It also sets join.upToDateSpans[i] to the spans in which source i has all log entries, even with
-// gaps.
+// gaps. With --winner, these stay empty.
 func (cp *changePlanner) findIntactSpans(join *rowJoin) (own intactSpans, others []intactSpans) {
-	kept := join.kept
-	bounds := plan.Span{Start: join.spans[0].Start, End: join.spans[len(join.spans)-1].End}
-	others, join.upToDateSpans = make([]intactSpans, len(join.sources)),
-		make([][]plan.Span, len(join.sources))
-	// A replica has all log entries if it reaches the index end. That is the highest of:
-	//   - the index of the kept replica after its unapplied entries (join.afterLog),
-	//   - the last entry that may have been acknowledged to a client,
-	//   - the last write that a source has in the same region.
-	end := max(join.afterLog.index, cp.replicas.group(kept.RegionID).ackedIndex)
-	for _, source := range join.sources {
-		if source.RegionID == kept.RegionID {
-			end = max(end, cp.replicas.lastWrite(source))
-		} else if source.Region.Epoch.Version > kept.Region.Epoch.Version ||
-			cp.givesUpMerge(bounds) {
-			// After a split or a merge, the log of another region may have later writes to these
-			// keys. So no replica counts as intact.
-			return own, others
-		}
+	others = make([]intactSpans, len(join.sources))
+	join.upToDateSpans = make([][]plan.Span, len(join.sources))
+	if cp.otherRegionMayBeNewer(join) {
+		return intactSpans{}, others
 	}
-	// If the kept replica lacks no entry, it is intact outside of its gaps.
-	if !join.lacksEntries && join.afterLog.index == end {
-		own.writes = plan.Outside(join.spans,
-			cp.replicas.gapSpans(kept, join.afterLog, bounds, plan.CFWrite))
-		own.locks = plan.Outside(join.spans,
-			cp.replicas.gapSpans(kept, join.afterLog, bounds, plan.CFLock))
-	}
-	// A source is intact outside of its gaps (Holes) if it has the same region, epoch version and
-	// log as the kept replica, and reaches end. Its unapplied entries must be readable, and show
-	// all their effects as records.
+	requiredIndex := cp.requiredIndex(join)
+	own = cp.intactSpansOfKept(join, requiredIndex)
+	operatorChoseReplica := cp.replicas.winners[join.kept.RegionID] != 0
 	for i, source := range join.sources {
-		// last is the last entry that the source can apply, and that no newer leader has replaced.
-		log := cp.replicas.follow(source)
-		last := min(log.index, cp.replicas.validEnd(source))
-		if source == kept || source.RegionID != kept.RegionID ||
-			source.Region.Epoch.Version != kept.Region.Epoch.Version {
+		lastIndex, ok := cp.lastComparableIndex(join, source)
+		if !ok {
 			continue
 		}
-		readable := log.whyStopped == ""
-		if !readable || !logsMayAgree(source, kept, min(last, join.afterLog.index)) ||
-			slices.ContainsFunc(source.EntriesAbove(source.Applied), hasHiddenEffect) {
+		missing, ok := cp.fetchBacklog(source, lastIndex, requiredIndex)
+		if !ok {
 			continue
 		}
-		if last < end {
-			if possible := cp.catchUp(&others[i], source, last, end); !possible {
-				continue
-			}
+		upToDate := join.spansWithin(source.Region)
+		lockGaps := source.Holes(plan.CFLock)
+		others[i] = intactSpans{locks: plan.Outside(upToDate, lockGaps), backlog: missing}
+		// With --winner, a row that a source lacks must not count as deleted.
+		if !operatorChoseReplica {
+			writeGaps := source.Holes(plan.CFWrite)
+			others[i].writes = plan.Outside(upToDate, writeGaps)
+			join.upToDateSpans[i] = upToDate
 		}
-		var in []plan.Span
-		for _, s := range join.spans {
-			if s, ok := s.Cut(source.Region.StartKey, source.Region.EndKey); ok {
-				in = append(in, s)
-			}
-		}
-		others[i].locks = plan.Outside(in, source.Holes(plan.CFLock))
-		if cp.replicas.winners[kept.RegionID] != 0 {
-			continue // with --winner, a row that a source lacks must not count as deleted
-		}
-		join.upToDateSpans[i] = in
-		others[i].writes = plan.Outside(in, source.Holes(plan.CFWrite))
 	}
 	return own, others
+}
+
+// otherRegionMayBeNewer tells whether the log of another region may have later writes to the keys
+// of a join. That is so after a split or a merge, and if the plan leaves a merge unapplied. No
+// replica then counts as intact.
+func (cp *changePlanner) otherRegionMayBeNewer(join *rowJoin) bool {
+	return slices.ContainsFunc(join.sources, func(source *plan.PeerReport) bool {
+		if source.RegionID == join.kept.RegionID {
+			return false
+		}
+		return source.Region.Epoch.Version > join.kept.Region.Epoch.Version ||
+			cp.givesUpMerge(join.outerSpan())
+	})
+}
+
+// requiredIndex returns the index that a replica must reach to have all log entries. It is the
+// highest of:
+//   - the index of the kept replica after its unapplied entries,
+//   - the last entry that may have been acknowledged to a client,
+//   - the last write that a source has in the same region.
+func (cp *changePlanner) requiredIndex(join *rowJoin) uint64 {
+	region := join.kept.RegionID
+	index := max(join.afterLog.index, cp.replicas.group(region).ackedIndex)
+	for _, source := range join.sources {
+		if source.RegionID == region {
+			index = max(index, cp.replicas.lastWrite(source))
+		}
+	}
+	return index
+}
+
+// intactSpansOfKept returns the spans outside of the gaps of the kept replica, if it has all log
+// entries. It may reach requiredIndex and still lack some, such as those of a merge's target.
+func (cp *changePlanner) intactSpansOfKept(join *rowJoin, requiredIndex uint64) intactSpans {
+	if join.lacksEntries || join.afterLog.index != requiredIndex {
+		return intactSpans{}
+	}
+	outsideGaps := func(cf string) []plan.Span {
+		gaps := cp.replicas.gapSpans(join.kept, join.afterLog, join.outerSpan(), cf)
+		return plan.Outside(join.spans, gaps)
+	}
+	return intactSpans{writes: outsideGaps(plan.CFWrite), locks: outsideGaps(plan.CFLock)}
+}
+
+// lastComparableIndex returns the last entry that source can apply, and that no newer leader has
+// replaced. ok is true if source is another replica with the region, epoch version and log of the
+// kept one. Its unapplied entries must also be readable, and show all their effects as records.
+func (cp *changePlanner) lastComparableIndex(join *rowJoin,
+	source *plan.PeerReport) (index uint64, ok bool) {
+	kept := join.kept
+	if source == kept || source.RegionID != kept.RegionID ||
+		source.Region.Epoch.Version != kept.Region.Epoch.Version {
+		return 0, false
+	}
+	afterLog := cp.replicas.follow(source)
+	index = min(afterLog.index, cp.replicas.validEnd(source))
+	readable := afterLog.whyStopped == ""
+	return index, readable && logsMayAgree(source, kept, min(index, join.afterLog.index)) &&
+		!slices.ContainsFunc(source.EntriesAbove(source.Applied), hasHiddenEffect)
+}
+
+// outerSpan returns the smallest span that covers all spans of the join.
+func (join *rowJoin) outerSpan() plan.Span {
+	return plan.Span{Start: join.spans[0].Start, End: join.spans[len(join.spans)-1].End}
+}
+
+// spansWithin returns the parts of the join's spans that lie in a region.
+func (join *rowJoin) spansWithin(region *raftstate.Region) (parts []plan.Span) {
+	for _, s := range join.spans {
+		if part, ok := s.Cut(region.StartKey, region.EndKey); ok {
+			parts = append(parts, part)
+		}
+	}
+	return parts
 }
 
 // hasHiddenEffect tells whether log entries have an effect on the data that their records do not
 // show.
 func hasHiddenEffect(g plan.LogGroup) bool {
-	ingests := g.Write != nil && g.Write.Ingests > 0
 	checksVersion := g.Admin != nil && g.Admin.Type.Checks().Version // as splits and merges do
-	return ingests || checksVersion || g.Blocked != ""
+	return ingestsSST(g) || checksVersion || g.Blocked != ""
 }
 
 // maxLag is how many log entries a plan sends to a replica that lags.
 const maxLag = 10_000
 
-// catchUp fetches the entries (last, end] that p lacks from the log of another replica, into
-// to.entries. If that store has yet to send them, catchUp asks it and sets to.awaitsEntries. It
-// returns false if no log can supply them, or if they are too many.
+// fetchBacklog gets the entries (lastIndex, requiredIndex] that p lacks from the log of another
+// replica. If that store has yet to send them, fetchBacklog asks it. ok is false if no log can
+// supply them, or if they are too many.
 //
-// Under load, most replicas lack the last entries of the leader. Without catchUp, they would be
-// intact nowhere.
-func (cp *changePlanner) catchUp(to *intactSpans, p *plan.PeerReport, last, end uint64) bool {
-	if end-last > maxLag {
-		return false
+// Under load, most replicas lack the last entries of the leader. Without these entries, they would
+// be intact nowhere.
+func (cp *changePlanner) fetchBacklog(p *plan.PeerReport,
+	lastIndex, requiredIndex uint64) (missing backlog, ok bool) {
+	if lastIndex >= requiredIndex {
+		return backlog{}, true
 	}
-	// Each entry must show its effect as records, and each write must be for the version of p.
+	lag := requiredIndex - lastIndex
+	if lag > maxLag {
+		return backlog{}, false
+	}
+	for _, donor := range cp.replicas.peersOfSameHistory(p) {
+		if !cp.replicas.canSupplyBacklog(donor, p, lastIndex, requiredIndex) {
+			continue
+		}
+		q := logQuestion(donor.RegionID, donor.StoreID, lastIndex+1, requiredIndex)
+		q.ID = fmt.Sprintf("%s-%d", q.ID, requiredIndex)
+		q.Reason = "log entries that a copy with gaps lacks"
+		answer := plan.AskLog.Value(cp.Answer(q.ID, donor.StoreID))
+		if answer == nil {
+			cp.notes.questions[q.ID] = q
+			return backlog{awaitsEntries: true}, true
+		}
+		if uint64(len(answer.Entries)) == lag {
+			return backlog{entries: answer.Entries}, true
+		}
+	}
+	return backlog{}, false
+}
+
+// canSupplyBacklog tells whether the log of donor continues that of p from lastIndex to
+// requiredIndex, without a missing or replaced entry. Each entry must show its effect as records,
+// and each write must be for the epoch version of p.
+func (rs *replicaSet) canSupplyBacklog(donor, p *plan.PeerReport,
+	lastIndex, requiredIndex uint64) bool {
 	unsuitable := func(g plan.LogGroup) bool {
 		otherVersion := g.Write != nil && g.Epoch.Version != p.Region.Epoch.Version
 		return hasHiddenEffect(g) || g.Kind == plan.GroupOpaque || otherVersion
 	}
-	for _, donor := range cp.replicas.peersOfSameHistory(p) {
-		// The donor's log must agree with that of p at last, and go on to end without a missing or
-		// replaced entry.
-		continuesLog := min(replayableEnd(donor, last), cp.replicas.validEnd(donor)) >= end &&
-			logsMayAgree(p, donor, last)
-		if !continuesLog || slices.ContainsFunc(between(donor.Log, last, end), unsuitable) {
-			continue
-		}
-		q := logQuestion(donor.RegionID, donor.StoreID, last+1, end)
-		q.ID, q.Reason = fmt.Sprintf("%s-%d", q.ID, end), "log entries that a copy with gaps lacks"
-		if a := plan.AskLog.Value(cp.Answer(q.ID, donor.StoreID)); a == nil {
-			cp.notes.questions[q.ID], to.awaitsEntries = q, true
-			return true
-		} else if uint64(len(a.Entries)) == end-last {
-			to.entries = a.Entries
-			return true
-		}
-	}
-	return false
+	donorEnd := min(replayableEnd(donor, lastIndex), rs.validEnd(donor))
+	return donorEnd >= requiredIndex && logsMayAgree(p, donor, lastIndex) &&
+		!slices.ContainsFunc(between(donor.Log, lastIndex, requiredIndex), unsuitable)
 }
 
 // cutAtBorders cuts spans so that each replica is intact in all of a piece, or nowhere in it.

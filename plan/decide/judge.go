@@ -87,37 +87,63 @@ type teamHealth struct {
 // region 5, TiKV never applies that entry, and region 8 must be judged again.
 func (dg *diagnosis) judge() {
 	dg.findPendingReplicas()
-	// If a replica that is not the best of its region has won keys, a new region takes its data.
-	// The exception is the child of an unapplied split, if TiKV will create a majority of it.
-	for _, x := range dg.keys.pieces {
-		if x.hasReplica() && x.replica != x.group.best {
-			dg.feedsNewRegion[x.replica] = !x.isSplitChild ||
-				isLeftByInterruptedRepair(x.group, x.replica) ||
-				!plan.Quorum(x.region, dg.willExist(x.region))
+	dg.findFeedersOfNewRegions()
+	teams := dg.newTeams()
+	dg.judgeRound(func(*regionHealth) bool { return true })
+	for {
+		if marked := dg.markTeamsToRepair(teams); marked == 0 {
+			return
+		}
+		dg.judgeRound((*regionHealth).reliesOnSplit)
+	}
+}
+
+// reliesOnSplit tells whether the repair of another region can still make this one unhealthy.
+func (h *regionHealth) reliesOnSplit() bool { return h.awaitsSplit && !h.needsRepair }
+
+// findFeedersOfNewRegions fills dg.feedsNewRegion. A region continues only with its best replica.
+// If the keyMap takes keys from another replica, the plan must create a region for them, unless
+// TiKV does so.
+func (dg *diagnosis) findFeedersOfNewRegions() {
+	for _, piece := range dg.keys.pieces {
+		if piece.hasReplica() && piece.replica != piece.group.best {
+			dg.feedsNewRegion[piece.replica] = !dg.willSplitOffByItself(piece)
 		}
 	}
-	// A team has the regions of one unfinished merge. Its number is the index of one of them.
+}
+
+// willSplitOffByItself tells whether a piece is the child of an unapplied split, and TiKV will
+// create a majority of that child. The split does not count if an earlier repair should have
+// deleted the replica that has it.
+func (dg *diagnosis) willSplitOffByItself(child piece) bool {
+	return child.isSplitChild && !isLeftByInterruptedRepair(child.group, child.replica) &&
+		plan.Quorum(child.region, dg.willExist(child.region))
+}
+
+// newTeams returns the teams by their numbers. That number is the index of one of their regions.
+func (dg *diagnosis) newTeams() []teamHealth {
 	teams := make([]teamHealth, len(dg.regions))
 	for i := range teams {
 		if team := dg.replicas.mergeTeams.of(i); team != i {
 			teams[team].merging = true
 		}
 	}
-	for again, first := true, true; again; first = false {
-		dg.findPendingReplicas()
-		dg.replicas.eachGroup(func(g *group) {
-			// After the first round, judge only the regions that rely on a pending split. Never
-			// judge a Shared region: the plan rewinds one store alone, and lacks its other
-			// replicas.
-			mayLoseReplicas := dg.of(g).awaitsSplit && !dg.of(g).needsRepair
-			mayChange := first || mayLoseReplicas
-			if len(g.peers) > 0 && mayChange && !dg.Shared(g.peers) {
-				dg.judgeRegion(g)
-			}
-		})
-		again = dg.markTeamsToRepair(teams)
-	}
+	return teams
 }
+
+// judgeRound judges the selected regions.
+func (dg *diagnosis) judgeRound(selected func(*regionHealth) bool) {
+	// The splits in a log no longer count once the plan deletes its replica or changes its region.
+	dg.findPendingReplicas()
+	dg.replicas.eachGroup(func(g *group) {
+		if len(g.peers) > 0 && selected(dg.of(g)) && dg.canJudge(g) {
+			dg.judgeRegion(g)
+		}
+	})
+}
+
+// canJudge is false if the plan rewinds one store alone, and lacks the other replicas of g.
+func (dg *diagnosis) canJudge(g *group) bool { return !dg.Shared(g.peers) }
 
 // judgeRegion finds out whether one region is obsolete or unhealthy.
 func (dg *diagnosis) judgeRegion(g *group) {
@@ -135,27 +161,17 @@ func (dg *diagnosis) judgeRegion(g *group) {
 		dg.replicas.whyObsoleteCanElect(g))
 }
 
-// markTeamsToRepair marks the regions that the plan changes, and tells whether it has found a new
-// one. TiKV can finish a merge only if both regions are as their logs expect them. So the plan
+// markTeamsToRepair marks the regions that the plan changes, and returns how many of them are
+// new. TiKV can finish a merge only if both regions are as their logs expect them. So the plan
 // changes all regions of a team, or none.
-func (dg *diagnosis) markTeamsToRepair(teams []teamHealth) (found bool) {
-	isDeleted := func(p *plan.PeerReport) bool { return dg.mustDelete(p) && !dg.inDamagedMerge[p] }
+func (dg *diagnosis) markTeamsToRepair(teams []teamHealth) (marked int) {
 	for i, h := range dg.regions {
 		g, team := &dg.replicas.groups[i], &teams[dg.replicas.mergeTeams.of(i)]
 		if len(g.peers) == 0 {
 			continue
 		}
 		team.hasCurrentRegion = team.hasCurrentRegion || !h.obsolete
-		operatorChoseReplica := dg.replicas.winners[g.id] != 0 // with --winner
-		switch {
-		case dg.Shared(g.peers): // a plan for one store cannot judge it
-		case operatorChoseReplica, h.whyUnhealthy != "", h.commitsLocks:
-			team.needsRepair = true
-		case dg.rewinds() && (h.obsolete || !dg.isReadyForRewind(g)):
-			// Left alone, the region could bring back versions that the rewind deletes.
-			team.needsRepair = true
-		case team.merging && slices.ContainsFunc(g.peers, isDeleted):
-			// The merge may need the deleted peer.
+		if dg.canJudge(g) && dg.hasReasonForRepair(g, team) {
 			team.needsRepair = true
 		}
 	}
@@ -163,10 +179,26 @@ func (dg *diagnosis) markTeamsToRepair(teams []teamHealth) (found bool) {
 	for i := range dg.regions {
 		h, team := &dg.regions[i], teams[dg.replicas.mergeTeams.of(i)]
 		if !h.needsRepair && (team.needsRepair || !team.hasCurrentRegion) {
-			h.needsRepair, found = true, true
+			h.needsRepair = true
+			marked++
 		}
 	}
-	return found
+	return marked
+}
+
+// hasReasonForRepair tells whether the region g makes the plan change its team.
+func (dg *diagnosis) hasReasonForRepair(g *group, team *teamHealth) bool {
+	h := dg.of(g)
+	operatorChoseReplica := dg.replicas.winners[g.id] != 0 // with --winner
+	if operatorChoseReplica || h.whyUnhealthy != "" || h.commitsLocks {
+		return true
+	}
+	if dg.rewinds() && (h.obsolete || !dg.isReadyForRewind(g)) {
+		return true // left alone, the region could bring back versions that the rewind deletes
+	}
+	// A merge may need a deleted peer.
+	isDeleted := func(p *plan.PeerReport) bool { return dg.mustDelete(p) && !dg.inDamagedMerge[p] }
+	return team.merging && slices.ContainsFunc(g.peers, isDeleted)
 }
 
 // findPendingReplicas finds the replicas that TiKV will create when it applies splits from the
@@ -182,18 +214,21 @@ func (dg *diagnosis) findPendingReplicas() {
 				continue
 			}
 			for _, s := range e.Admin.Splits {
-				if slices.ContainsFunc(dg.tombstonesOf(s.NewRegionID), func(t plan.Tombstone) bool {
-					return t.StoreID == p.StoreID
-				}) {
-					continue // a split creates no replica where a tombstone exists
-				}
-				if dg.pendingReplicas[s.NewRegionID] == nil {
-					dg.pendingReplicas[s.NewRegionID] = map[uint64]bool{}
-				}
-				dg.pendingReplicas[s.NewRegionID][p.StoreID] = true
+				dg.addPendingReplica(s.NewRegionID, p.StoreID)
 			}
 		}
 	}
+}
+
+func (dg *diagnosis) addPendingReplica(region, store uint64) {
+	onStore := func(t plan.Tombstone) bool { return t.StoreID == store }
+	if slices.ContainsFunc(dg.tombstonesOf(region), onStore) {
+		return // a split creates no replica where a tombstone exists
+	}
+	if dg.pendingReplicas[region] == nil {
+		dg.pendingReplicas[region] = map[uint64]bool{}
+	}
+	dg.pendingReplicas[region][store] = true
 }
 
 // willExist returns a function that tells whether TiKV will create a replica of r by itself: from a
@@ -237,17 +272,16 @@ func (dg *diagnosis) whyDelete(p *plan.PeerReport) string {
 // isTakenOver tells whether newer regions have all keys of a region, and no log can undo that.
 func (dg *diagnosis) isTakenOver(g *group) bool {
 	r := dg.Latest(g.peers)
-	for _, x := range dg.keys.piecesOf(r.StartKey, r.EndKey) {
-		if !x.hasReplica() {
+	for _, winner := range dg.keys.piecesOf(r.StartKey, r.EndKey) {
+		if !winner.hasReplica() {
 			return false
 		}
-		if x.isSplitChild {
+		if winner.isSplitChild {
 			continue
 		}
-		// Take the winner's range at x.group.ackedIndex, the last log entry that no leader may
-		// lack.
-		committed, _ := x.group.outcome.region(x.replica, x.group.ackedIndex)
-		if !plan.Covers(committed.StartKey, committed.EndKey, x.start, x.end) {
+		// Take the winner's range at the last log entry that no leader may lack.
+		committed, _ := winner.group.outcome.region(winner.replica, winner.group.ackedIndex)
+		if !plan.Covers(committed.StartKey, committed.EndKey, winner.start, winner.end) {
 			return false // a merge that is not known to be committed
 		}
 	}

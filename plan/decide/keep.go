@@ -39,6 +39,20 @@ func (cp *changePlanner) keepEquallyDamaged(g *group) {
 //   - p has applied the longest log to its end. Then it forgets no entry that matters.
 //   - All other voters have the longest log. Then each of them is a safe leader.
 func (dg *diagnosis) mayDropLog(g *group, p *plan.PeerReport) bool {
+	if !dg.canKeepRowsWithoutLog(g, p) {
+		return false
+	}
+	voters, allAlive := dg.votersBesides(g, p)
+	if !allAlive || len(voters) < 2 { // it takes two for a majority without p
+		return false
+	}
+	longest := slices.MaxFunc(voters, compareEnd)
+	return logContinuesData(longest, p) && canResendEntries(longest, p) &&
+		areSafeLeaders(voters, longest, p)
+}
+
+// canKeepRowsWithoutLog has the conditions of mayDropLog that do not compare the logs of voters.
+func (dg *diagnosis) canKeepRowsWithoutLog(g *group, p *plan.PeerReport) bool {
 	// Only the log of p may be damaged. The reports must also show the state in which the other
 	// voters will start. The command mend lets other stores run, so Sees checks that these voters
 	// are stopped. Sees is true for all other commands.
@@ -53,37 +67,40 @@ func (dg *diagnosis) mayDropLog(g *group, p *plan.PeerReport) bool {
 	}
 	// A comparison with the majority must be able to confirm the rows of p. It cannot if the
 	// replicas have conflicting raft logs, or if p could not reach the index of the others.
-	if len(dg.rivalDifferences(g)) > 0 || dg.replicas.isComparedInPart(p) {
-		return false
-	}
-	// All other voters must be alive. It takes two of them for a majority without p.
-	var voters []*plan.PeerReport
+	return len(dg.rivalDifferences(g)) == 0 && !dg.replicas.isComparedInPart(p)
+}
+
+// votersBesides returns the other voters of the region of p, if they are all alive.
+func (dg *diagnosis) votersBesides(g *group,
+	p *plan.PeerReport) (voters []*plan.PeerReport, allAlive bool) {
 	for _, peer := range p.Region.Peers {
 		if voter := g.peerOn(peer.StoreID); voter != p && peer.Role != raftstate.Learner {
 			if voter == nil || !dg.countsForQuorum(g, peer) {
-				return false
+				return nil, false
 			}
 			voters = append(voters, voter)
 		}
 	}
-	if len(voters) < 2 {
-		return false
-	}
-	// The longest log must agree with p at the applied index of p, and must reach the last entry
-	// that p knows as committed.
-	longest := slices.MaxFunc(voters, compareEnd)
+	return voters, true
+}
+
+// logContinuesData tells whether the longest log agrees with p at the applied index of p, and
+// reaches the last entry that p knows as committed.
+func logContinuesData(longest, p *plan.PeerReport) bool {
 	end, _ := longest.LogEnd()
 	committed, _ := p.CommittedEnd()
 	same, known := plan.SameAt(p, longest, p.Applied)
 	continuesData := same && known && longest.State == raftstate.Normal &&
 		longest.Region.Equal(*p.Region)
 	hasCommitted := end >= committed && p.CommitTerm <= longest.HardTerm
-	if !continuesData || !hasCommitted {
-		return false
-	}
-	// The leader must send p the entries after its applied index again. So the longest log must
-	// still have them, and they must be plain writes or commands without an effect. An ingest would
-	// lack its file, and a merge may need earlier entries.
+	return continuesData && hasCommitted
+}
+
+// canResendEntries tells whether a leader can send p the entries after its applied index again. The
+// longest log must still have them, and they must be plain writes or commands without an effect. An
+// ingest would lack its file, and a merge may need earlier entries.
+func canResendEntries(longest, p *plan.PeerReport) bool {
+	end, _ := longest.LogEnd()
 	appliedAll := p.Applied >= end
 	stillInLog := p.Applied >= longest.Truncated.Index && end <= longest.Last
 	if !appliedAll && !stillInLog {
@@ -97,8 +114,15 @@ func (dg *diagnosis) mayDropLog(g *group, p *plan.PeerReport) bool {
 			return false
 		}
 	}
-	// All other voters must be in the same term. A voter may have a shorter log only if it is a
-	// prefix of the longest log, and p has applied the longest log to its end.
+	return true
+}
+
+// areSafeLeaders tells whether each voter may lead after p has forgotten its log. All must be in
+// the same term. A voter may have a shorter log only if it is a prefix of the longest log, and p
+// has applied the longest log to its end.
+func areSafeLeaders(voters []*plan.PeerReport, longest, p *plan.PeerReport) bool {
+	end, _ := longest.LogEnd()
+	appliedAll := p.Applied >= end
 	for _, voter := range voters {
 		if voter.HardTerm != longest.HardTerm {
 			return false

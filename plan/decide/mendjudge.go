@@ -1,24 +1,23 @@
 package decide
 
 import (
-	"slices"
-
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// mend repairs one store, m.Store, where m is dg.opt.Mend. It can delete a damaged replica there,
-// and let raft copy it back, but only if the region works on the other stores. This file judges
-// which replicas are damaged, which must be deleted, and which regions mend can rely on.
+// mend repairs one store. It can delete a damaged replica there, and let raft copy it back, but
+// only if the region works on the other stores. This file judges which replicas are damaged, which
+// must be deleted, and which regions mend can rely on.
 //
 // A region needs a repair if a plan for all stores would have to change it. mend cannot change
 // other stores, so it does not rely on such a region.
 //
 // How much mend may do depends on its knowledge of the other stores:
-//   - m.Alone: no other store was given. In m.Others, the operator can call them intact
-//     (OthersWhole) or lost.
-//   - m.Sees(region): all other voters of the region are given and stopped, so their reports are up
-//     to date. Otherwise they may be running.
+//   - No other store was given (Alone). mend follows the operator. If the others are called intact,
+//     it deletes damaged replicas. If they are called lost, it keeps damaged replicas.
+//   - The others were given, and may be running. mend judges each region by their reports.
+//   - The others were given, and are stopped. Their reports are then up to date, and mend can leave
+//     hard cases to a plan for all stores.
 
 // judgeForMend finds the regions that need a repair, and the replicas that must be deleted.
 func judgeForMend(replicas *replicaSet, keys *keyMap, n *notes) *diagnosis {
@@ -28,12 +27,22 @@ func judgeForMend(replicas *replicaSet, keys *keyMap, n *notes) *diagnosis {
 		dg.markDamagedMerges()
 	}
 	dg.judge()
-	dg.markUnknownLogEnds(n)
+	dg.markRegionsAwaitingLogs(n)
+	dg.markRegionsWithLostLogs()
+	// The other stores may be given as report files, which cannot answer.
+	for id := range n.questions {
+		n.optional[id] = true
+	}
 	return dg
 }
 
 // isVouched tells whether mend sees no other store, and the operator says that these are intact.
 func isVouched(m *plan.Mend) bool { return m.Alone && m.Others == plan.OthersWhole }
+
+// areOtherVotersStopped tells whether all other voters of the region of p are given and stopped.
+func (dg *diagnosis) areOtherVotersStopped(p *plan.PeerReport) bool {
+	return dg.opt.Mend.Sees(p.Region)
+}
 
 // mergePartnerDeleted is the reason that whyDelete gives for a replica in dg.inDamagedMerge.
 const mergePartnerDeleted = "it cannot finish a merge without a replica that is deleted"
@@ -44,40 +53,37 @@ const mergePartnerDeleted = "it cannot finish a merge without a replica that is 
 // replicas, and the other stores finish the merge.
 //
 // The regions of one unfinished merge form a team. Any other region is a team by itself.
-//
-// Damage does not count here if all other voters of the region are stopped. A plan for all stores
-// can then handle the merge.
 func (dg *diagnosis) markDamagedMerges() {
-	m, damagedTeams := dg.opt.Mend, map[int]bool{}
+	store, teams := dg.opt.Mend.Store, dg.replicas.mergeTeams
+	damagedTeams := map[int]bool{}
 	for i := range dg.replicas.groups {
-		if p := dg.replicas.groups[i].peerOn(m.Store); p != nil && dg.hasUnmendedDamage(p) &&
-			!m.Sees(p.Region) {
-			damagedTeams[dg.replicas.mergeTeams.of(i)] = true
+		p := dg.replicas.groups[i].peerOn(store)
+		// If the other voters are stopped, a plan for all stores can handle the merge instead.
+		if p != nil && dg.hasUnmendedDamage(p) && !dg.areOtherVotersStopped(p) {
+			damagedTeams[teams.of(i)] = true
 		}
 	}
 	dg.inDamagedMerge = map[*plan.PeerReport]bool{}
 	for i := range dg.replicas.groups {
-		if p := dg.replicas.groups[i].peerOn(m.Store); p != nil &&
-			damagedTeams[dg.replicas.mergeTeams.of(i)] {
+		if p := dg.replicas.groups[i].peerOn(store); p != nil && damagedTeams[teams.of(i)] {
 			dg.inDamagedMerge[p] = true
 		}
 	}
 }
 
-// markUnknownLogEnds sets needsRepair for a region if nobody knows where its log ends. Mend then
-// does not rely on that region. There are two cases: a store has not sent the entries that the
-// planner has asked for, or a majority is on stores that have lost entries.
-//
-// It also makes all open questions optional. The other stores may be given as report files, which
-// cannot answer.
-func (dg *diagnosis) markUnknownLogEnds(n *notes) {
-	for id, q := range n.questions {
+// markRegionsAwaitingLogs keeps mend from relying on a region if a store has not sent the log
+// entries that the planner has asked for. Nobody knows where the log of that region ends.
+func (dg *diagnosis) markRegionsAwaitingLogs(n *notes) {
+	for _, q := range n.questions {
 		if plan.AskLog.Is(*q) {
 			log, _ := plan.AskLog.Argument(*q) // the planner has encoded it itself, so it decodes
 			dg.of(dg.replicas.group(log.RegionID)).needsRepair = true
 		}
-		n.optional[id] = true // a report file answers nothing
 	}
+}
+
+// markRegionsWithLostLogs does the same if a majority is on stores that have lost log entries.
+func (dg *diagnosis) markRegionsWithLostLogs() {
 	lostEntries := func(q raftstate.Peer) bool { return dg.storeLostEntries[q.StoreID] }
 	for i := range dg.replicas.groups {
 		g := &dg.replicas.groups[i]
@@ -89,20 +95,27 @@ func (dg *diagnosis) markUnknownLogEnds(n *notes) {
 
 // isServedWithoutRepair tells whether healthy regions serve all keys of the replica p.
 func (dg *diagnosis) isServedWithoutRepair(p *plan.PeerReport) bool {
-	return !slices.ContainsFunc(dg.keys.piecesOf(p.Region.StartKey, p.Region.EndKey),
-		func(x piece) bool {
-			return !x.hasReplica() || dg.of(x.group).needsRepair || dg.feedsNewRegion[x.replica]
-		})
+	for _, piece := range dg.keys.piecesOf(p.Region.StartKey, p.Region.EndKey) {
+		if !piece.hasReplica() || dg.of(piece.group).needsRepair ||
+			dg.feedsNewRegion[piece.replica] {
+			return false
+		}
+	}
+	return true
 }
 
-// hasUnmendedDamage tells whether the replica p has damage that no earlier mend has handled. Each
-// reason to delete p counts, except two:
-//   - p is deleted only because another replica of its merge is damaged.
-//   - The reason is the gaps of p, and an earlier mend has kept p with these gaps (Mended).
+// hasUnmendedDamage tells whether the replica p has damage that no earlier mend has handled.
 func (dg *diagnosis) hasUnmendedDamage(p *plan.PeerReport) bool {
-	why := dg.whyDelete(p)
-	onlyOldGaps := p.Mended && why == p.Gaps
-	return why != "" && why != mergePartnerDeleted && !onlyOldGaps
+	whyGaps := p.Gaps
+	switch dg.whyDelete(p) {
+	case "":
+		return false
+	case mergePartnerDeleted: // only another replica of its merge is damaged
+		return false
+	case whyGaps: // p only has gaps, and an earlier mend may have kept it with these
+		return !p.Mended
+	}
+	return true
 }
 
 // mayHaveForgotten tells whether a replica of the mended store may have lost a vote or log entries
@@ -113,20 +126,17 @@ func (dg *diagnosis) mayHaveForgotten(p *plan.PeerReport) bool {
 	if m == nil || p.StoreID != m.Store || !dg.Store(m.Store).LogCut {
 		return false
 	}
-	canCompare := hasOtherPeers(p) && m.Sees(p.Region)
+	canCompare := hasOtherPeers(p) && dg.areOtherVotersStopped(p)
 	return !canCompare
 }
 
 // mayKeep tells whether mend may keep the damaged replica p, in a region with other peers.
-//
-// If no other store was given, the operator must have called them lost, or the damage must not be
-// new. If others were given, a later plan for all stores needs the raft log of p as evidence. So
-// mend must have no cause to change that log: TiKV can run p (Stops is ""), and the store has lost
-// no entries.
 func (dg *diagnosis) mayKeep(p *plan.PeerReport) bool {
 	m := dg.opt.Mend
 	if m.Alone {
 		return m.Others == plan.OthersLost || !dg.hasUnmendedDamage(p)
 	}
-	return p.Stops() == "" && !dg.storeLostEntries[m.Store] && !dg.Store(m.Store).LogCut
+	// To keep a replica with a damaged raft log, mend may have to change that log. But a later
+	// plan for all stores needs the log as evidence.
+	return dg.hasIntactLog(p) && !dg.storeLostEntries[m.Store]
 }

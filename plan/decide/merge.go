@@ -7,8 +7,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// This file finds unfinished merges on which TiKV would panic. The plan then finishes or ends such
-// a merge itself.
+// This file finds unfinished merges on which TiKV would panic. The plan then commits or aborts
+// such a merge itself.
 //
 // In a merge, the source region logs PrepareMerge, and the target logs CommitMerge. That command
 // carries the last entries of the source, from MinIndex on. Each store needs its own replica of the
@@ -19,61 +19,90 @@ import (
 // That store has no replica of the source, or one whose log is too short.
 func (dg *diagnosis) whyMergeIsStuck(g *group) string {
 	latest := dg.Latest(g.peers)
-	// First take g as the target. For each CommitMerge in any log, check the source on each store
-	// that has yet to apply that entry.
-	for _, holder := range g.peers {
-		for _, e := range holder.Log {
-			if e.Admin == nil || e.Admin.Type != raftstate.AdminCommitMerge ||
-				e.Admin.Source == nil {
+	if why := dg.whyTargetIsStuck(g, latest); why != "" {
+		return why
+	}
+	return dg.whySourceIsStuck(g, latest)
+}
+
+// whyTargetIsStuck looks at each CommitMerge in any log of a region. Each store that has yet to
+// apply that entry needs the source. latest is the newest descriptor of the region.
+func (dg *diagnosis) whyTargetIsStuck(target *group, latest *raftstate.Region) string {
+	for _, holder := range target.peers {
+		for _, entry := range holder.Log {
+			if !isLastingCommitMerge(holder, entry) {
 				continue
 			}
-			if own, _ := holder.Region.PeerOn(holder.StoreID); own.Role == raftstate.Learner &&
-				e.First > holder.Commit {
-				continue // a leader overwrites this entry
-			}
-			source := dg.replicas.group(e.Admin.Source.ID)
-			for _, p := range g.peers {
-				// If the log of a replica ends before the holder's log begins, the replica gets a
-				// snapshot instead.
-				end, _ := p.LogEnd()
-				_, listed := latest.PeerOn(p.StoreID)
-				if !listed || p.Applied >= e.First || end < holder.Truncated.Index {
-					continue
-				}
-				if dg.lacksSource(p, source, e) {
+			// An admin entry is a LogGroup of its own.
+			index, sourceID := entry.First, entry.Admin.Source.ID
+			source := dg.replicas.group(sourceID)
+			for _, p := range target.peers {
+				_, isMember := latest.PeerOn(p.StoreID)
+				if isMember && willApplyFromLog(p, holder, index) &&
+					dg.lacksSource(p, source, entry) {
 					return fmt.Sprintf(
-						"store %d cannot finish the merge of region %d at log entry %d", p.StoreID,
-						e.Admin.Source.ID, e.First)
+						"store %d cannot finish the merge of region %d at log entry %d",
+						p.StoreID, sourceID, index)
 				}
-			}
-		}
-	}
-	// Then take g as the source. Its leader puts the entries from MinIndex on into the merge
-	// command, so each replica needs all earlier ones. A replica that a split will create begins
-	// without a log.
-	for _, p := range g.peers {
-		if p.Region.Epoch.Version+raftstate.EpochMargin <= latest.Epoch.Version {
-			continue // a repair has ended its merge, and it gets a snapshot
-		}
-		first, peers := dg.carriedFrom(p)
-		for _, q := range peers {
-			var end uint64
-			switch o := g.peerOn(q.StoreID); {
-			case o == nil && dg.Store(q.StoreID) == nil:
-				continue // the store has no report
-			case o == nil:
-				end = raftstate.InitLogIndex
-			case o.HasSnapshot():
-				end, _ = o.LogEnd()
-			default:
-				end = o.Last
-			}
-			if end+1 < first {
-				return fmt.Sprintf("store %d lacks log entries that its merge counts on", q.StoreID)
 			}
 		}
 	}
 	return ""
+}
+
+// isLastingCommitMerge tells whether an entry in the log of holder is a CommitMerge that can reach
+// the other replicas. A learner cannot become the leader, so a leader overwrites an uncommitted
+// entry that only the learner has.
+func isLastingCommitMerge(holder *plan.PeerReport, entry plan.LogGroup) bool {
+	admin := entry.Admin
+	if admin == nil || admin.Type != raftstate.AdminCommitMerge || admin.Source == nil {
+		return false
+	}
+	peer, _ := holder.Region.PeerOn(holder.StoreID)
+	return peer.Role != raftstate.Learner || entry.First <= holder.Commit
+}
+
+// willApplyFromLog tells whether p has yet to apply the entry that holder has at index. If the log
+// of p ends before that of holder begins, p gets a snapshot instead.
+func willApplyFromLog(p, holder *plan.PeerReport, index uint64) bool {
+	logEnd, _ := p.LogEnd()
+	return p.Applied < index && logEnd >= holder.Truncated.Index
+}
+
+// whySourceIsStuck looks at each merge that a replica of a region prepares. Each peer needs all
+// entries before the first one that the CommitMerge will carry.
+func (dg *diagnosis) whySourceIsStuck(source *group, latest *raftstate.Region) string {
+	for _, p := range source.peers {
+		// A repair raises the epoch by EpochMargin.
+		missedRepair := p.Region.Epoch.Version+raftstate.EpochMargin <= latest.Epoch.Version
+		if missedRepair {
+			continue // that repair has ended the merge, and p gets a snapshot
+		}
+		firstCarried, peers := dg.preparedMerge(p)
+		for _, peer := range peers {
+			logEnd, known := dg.sourceLogEnd(source, peer.StoreID)
+			if known && logEnd+1 < firstCarried {
+				return fmt.Sprintf("store %d lacks log entries that its merge counts on",
+					peer.StoreID)
+			}
+		}
+	}
+	return ""
+}
+
+// sourceLogEnd returns the last log entry that a store has of the source of a merge.
+func (dg *diagnosis) sourceLogEnd(source *group, store uint64) (index uint64, known bool) {
+	switch p := source.peerOn(store); {
+	case p == nil && dg.Store(store) == nil: // the store has no report
+		return 0, false
+	case p == nil: // a replica that a split will create begins without a log
+		return raftstate.InitLogIndex, true
+	case p.HasSnapshot():
+		index, _ = p.LogEnd()
+		return index, true
+	default:
+		return p.Last, true
+	}
 }
 
 // lacksSource tells whether the store of target lacks the source of a CommitMerge entry, or log
@@ -89,26 +118,27 @@ func (dg *diagnosis) lacksSource(target *plan.PeerReport, source *group, merge p
 	if dg.pendingReplicas[sourceID][store] {
 		// A split will create the source. Logs has the end of its log, if the store has one.
 		logEnd := max(raftstate.InitLogIndex, dg.Store(store).Logs[sourceID])
-		return logEnd+uint64(merge.Admin.SourceEntries) < merge.Admin.Commit
+		carried, lastNeeded := uint64(merge.Admin.SourceEntries), merge.Admin.Commit
+		return logEnd+carried < lastNeeded
 	}
 	// A damaged store may have lost the record of the source. That does not matter if the entry is
 	// for an older version of the target.
 	return dg.Store(store).Damaged && merge.Epoch.Version >= target.Region.Epoch.Version
 }
 
-// carriedFrom returns the MinIndex of the merge that a replica has begun, or will begin by its log,
-// and the peers that the region then has; 0: there is no merge.
-func (dg *diagnosis) carriedFrom(p *plan.PeerReport) (first uint64, peers []raftstate.Peer) {
+// preparedMerge returns the MinIndex of the merge that a replica has begun, or will begin by its
+// log, and the peers that the region then has; 0: there is no merge.
+func (dg *diagnosis) preparedMerge(p *plan.PeerReport) (minIndex uint64, peers []raftstate.Peer) {
 	if m := p.MergeState; p.State == raftstate.Merging && m != nil {
-		first, peers = m.MinIndex, p.Region.Peers
+		minIndex, peers = m.MinIndex, p.Region.Peers
 	}
 	for _, e := range p.EntriesAbove(p.Applied) {
 		if e.Admin != nil && e.Admin.Type == raftstate.AdminPrepareMerge {
-			r, _ := dg.replicas.follow(p).region(p, e.First)
-			first, peers = e.Admin.MinIndex, r.Peers
+			regionAtEntry, _ := dg.replicas.follow(p).region(p, e.First)
+			minIndex, peers = e.Admin.MinIndex, regionAtEntry.Peers
 		}
 	}
-	return first, peers
+	return minIndex, peers
 }
 
 // whyMergeLacksLog returns a reason if a replica that is being merged lacks log entries from

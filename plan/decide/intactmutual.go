@@ -1,0 +1,120 @@
+package decide
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// This file handles a region in which no replica is known to be intact. Its suspects (replicas with
+// gaps) can still prove each other intact. They need equal sums (checksums of their rows), and no
+// record may lie in the gaps of all of them.
+//
+// For example, one has a gap from a to c, and another from m to p. Each then confirms the rows in
+// the gap of the other.
+
+// proveByEachOther compares the suspects among the replicas of one region, at their highest applied
+// index. It adds to pr.proven or to pr.sharedDamage.
+func (pr *prover) proveByEachOther(peers []*plan.PeerReport) {
+	suspects := slices.DeleteFunc(slices.Clone(peers),
+		func(p *plan.PeerReport) bool { return !pr.isSuspect(p) })
+	if len(suspects) < 2 {
+		return
+	}
+	furthest := slices.MaxFunc(suspects, func(a, b *plan.PeerReport) int {
+		return cmp.Compare(a.Applied, b.Applied)
+	})
+	suspects = slices.DeleteFunc(suspects,
+		func(p *plan.PeerReport) bool { return !pr.isComparable(p, furthest) })
+	if len(suspects) < 2 {
+		return
+	}
+	q := pr.question(suspects, furthest.RegionID, furthest.Applied, nil)
+	for _, equals := range pr.compare(q, suspects...) {
+		// Damages leaves out the gaps that the raft logs have filled. Trust that only if all sums
+		// agree.
+		damageOf := gapsOf
+		if len(equals) == len(suspects) {
+			damageOf = (*plan.PeerReport).Damages
+		}
+		shared := sharedDamage(equals, damageOf)
+		switch {
+		case len(equals) > 1 && len(shared) == 0:
+			for _, p := range equals {
+				pr.proven[p] = true
+			}
+		case len(equals) == len(peers) && pr.mayKeepAll(equals, furthest.Region):
+			// All replicas are equal, and may lack the same records. A snapshot would bring
+			// nothing.
+			pr.sharedDamage[furthest.RegionID] = shared
+		}
+	}
+}
+
+// isComparable tells whether p can reach the applied index of furthest without a merge, and has no
+// gaps outside of the range there.
+func (pr *prover) isComparable(p, furthest *plan.PeerReport) bool {
+	keys := []plan.Span{spanOf(furthest.Region)}
+	// routes tests the doubts of its first replica only, and here both are suspects.
+	own, _ := pr.routes(p, furthest, keys)
+	theirs, _ := pr.routes(furthest, p, keys)
+	if own == nil || theirs == nil {
+		return false
+	}
+	needsMerge := len(own.sources) > 0
+	return !needsMerge && len(outside(pr.doubtedKeys(p), furthest.Region)) == 0
+}
+
+// mayKeepAll tells whether a region may keep replicas that are all equally damaged. The other
+// voters must be stopped, so that their reports still hold.
+func (pr *prover) mayKeepAll(equals []*plan.PeerReport, region *raftstate.Region) bool {
+	if pr.rewinds() {
+		return false
+	}
+	votersStopped := pr.opt.Mend.Sees(region)
+	cannotStay := func(p *plan.PeerReport) bool { return p.Doubts().States || p.Mended }
+	return votersStopped && !slices.ContainsFunc(equals, cannotStay)
+}
+
+// gapsOf returns the gaps of a replica, whether or not its raft log has filled them.
+func gapsOf(p *plan.PeerReport) []plan.Damage {
+	q := *p.PeerRecords
+	q.Damage, q.Restored = nil, false
+	return (&plan.PeerReport{PeerRecords: &q}).Damages()
+}
+
+// sharedDamage returns the records that each of some replicas may lack.
+func sharedDamage(peers []*plan.PeerReport,
+	damageOf func(*plan.PeerReport) []plan.Damage) []plan.Damage {
+	shared := damageOf(peers[0])
+	for _, p := range peers[1:] {
+		shared = intersectDamage(shared, damageOf(p))
+	}
+	return shared
+}
+
+// intersectDamage returns the parts of ours that share keys and a column family with theirs.
+func intersectDamage(ours, theirs []plan.Damage) (shared []plan.Damage) {
+	for _, own := range ours {
+		for _, other := range theirs {
+			keys, shareKeys := own.Cut(other.Start, other.End)
+			shareCF := own.CF == other.CF || own.CF == anyCF || other.CF == anyCF
+			if !shareKeys || !shareCF {
+				continue
+			}
+			part := own
+			part.Span, part.CF = keys, cmp.Or(own.CF, other.CF)
+			hasAllKeys := plan.Covers(other.Start, other.End, own.Start, own.End)
+			if !hasAllKeys { // the lost rows may all be outside of this part
+				part.Certain, part.Rows = false, 0
+			}
+			shared = append(shared, part)
+			if hasAllKeys && part.CF == own.CF {
+				break // no other damage can add to it
+			}
+		}
+	}
+	return shared
+}
