@@ -12,7 +12,7 @@ import (
 )
 
 // resume saves its progress in a state file after each step, so that an interrupted run can
-// continue. That file is in the working directory. This file keeps a copy in the user's cache
+// continue. The state file is in the working directory. resume keeps a copy in the user's cache
 // directory, where the command status and a run in another directory can find it.
 //
 // A deployment can keep a further copy for runs on other machines, through Launcher.Keep.

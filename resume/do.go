@@ -27,7 +27,7 @@ func (r *run) doSteps(ctx context.Context) error {
 		return err
 	}
 	r.begun = true
-	if !r.Launcher.holds() { // on Kubernetes (holds), the deployment keeps the state
+	if !r.Launcher.holds() { // on Kubernetes, the deployment keeps the state
 		r.Say("the old settings of PD are in %s: keep this file until resume is done", r.State)
 	}
 	for r.saved.Done < len(r.saved.Steps) {
@@ -232,7 +232,7 @@ func (r *run) awaitPDLeader(ctx context.Context) error {
 			if ready {
 				return leaderElected, err
 			}
-			// On Kubernetes (holds), a pod may need minutes until it listens. So do not count the
+			// On Kubernetes, a pod may need minutes until it listens. So do not count the
 			// error as a failure, of which wait allows only a few.
 			if r.Launcher.holds() && !isPermanent(err) {
 				silence, err = err, nil

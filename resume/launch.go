@@ -9,118 +9,35 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/pdstate"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
-// Launcher lets Run start the servers itself, through a deployment. If PD cannot start as it is, as
-// after the loss of its majority, it needs a revival: one member becomes the only one.
-type Launcher struct {
-	// Stopped reads the directories of PD; nil if none is left. Run calls it if PD does not answer.
-	Stopped func() (*pdstate.Summary, error)
-	// Choose returns the directory and the client URL of the member for a revival.
-	Choose func(restart.Revival) (dir, url string, err error)
-	// Stores counts the stores of the cluster, also those that stay stopped.
-	Stores int
-	// These functions start the servers of one kind, some of which may run already. The function PD
-	// first carries out the revival. TiDB is nil if the cluster has no TiDB.
-	PD, TiKV, TiDB func(context.Context) error
-	// StopClients stops the servers at the addresses Clients, and keeps them stopped.
-	StopClients func(context.Context) error
-	Clients     []string
-	// HasMoved tells whether a member of PD with this peer URL comes from another deployment.
-	HasMoved func(peerURL string) bool
+// With a Launcher, resume starts PD itself. The operator must first see and confirm the steps, but
+// a stopped PD cannot be asked for its state. So this file fills a restart.Input from the
+// directories of PD and the stores, and package restart derives the steps from it.
 
-	// PDStarted: PD runs, or it is starting, so Run must leave its directories alone.
-	PDStarted bool
-	// Holds is true on Kubernetes, where no store can have started since the repair, even if PD
-	// still lists it as up. Run then also waits longer, because a pod can need minutes to start.
-	Holds bool
-	// Keep saves the content of resume's state file in the deployment, so that a run on another
-	// machine can continue. Kept is the content that an earlier run has saved.
-	Keep func(state []byte) error
-	Kept []byte
-}
-
-// holds returns l.Holds; false if there is no Launcher.
-func (l *Launcher) holds() bool { return l != nil && l.Holds }
-
-// probeFor is how long a running PD may take to answer.
-const probeFor = 3 * time.Second
-
-// launch starts PD, unless PD answers already. Before that, it derives the steps of resume from the
-// directories of the stopped PD and stores, shows them, and asks the operator.
-//
-// It returns a result only for a dry run. After nil, nil the caller goes on with the steps.
+// launch shows the steps, asks the operator, and starts PD. It does nothing if PD answers already.
+// It returns a result only for a dry run.
 func (r *run) launch(ctx context.Context) (*Result, error) {
+	const probeFor = 3 * time.Second // how long a running PD may take to answer
 	probe, cancel := context.WithTimeout(ctx, probeFor)
 	defer cancel()
 	if ready, _ := r.pd.Ready(probe); ready {
 		return nil, nil
 	}
-	// in has the facts from which package restart derives the steps.
-	in, repairPlan, err := r.readRepair(ctx)
+	input, outline, err := r.prepareLaunch(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if err := r.refuseLost(in); err != nil {
+	if err := r.refuseIfManualSteps(input); err != nil {
 		return nil, err
 	}
-	stoppedPD, err := r.Launcher.Stopped()
-	if err != nil {
-		return nil, err
-	}
-	in.PD, in.PDUnseen, in.Release = stoppedPD, false, r.Release
-	in.PDMoved = stoppedPD != nil &&
-		slices.ContainsFunc(stoppedPD.Newest.PeerURLs, r.Launcher.HasMoved)
-	// revival is nil unless one member must become the only one of PD, as after a lost majority.
-	revival := in.Revival()
-	if revival != nil && in.Repair == nil {
-		// The stores were not repaired, and only PD is broken. The steps need a plan, so make an
-		// empty one.
-		id := onlyPDPrefix + r.Now().UTC().Format("20060102T150405Z")
-		r.onlyPD = &plan.Plan{PlanID: id, ClusterID: in.Stores[0].ClusterID}
-		if stoppedPD != nil {
-			// PD's region-meta still matches the stores. Without HasMeta, no step sets it aside.
-			stoppedPD.HasMeta, r.onlyPD.PD = false, stoppedPD
-		}
-		in, repairPlan = r.withOnlyPD(in)
-	}
-	if repairPlan == nil {
-		return nil, r.refuseNoRepair()
-	}
-	if stoppedPD != nil && !stoppedPD.New && stoppedPD.ClusterID != repairPlan.ClusterID {
-		return nil, r.otherClusterError(stoppedPD.ClusterID, "the plan", repairPlan.ClusterID)
-	}
-	if revival != nil {
-		// From now on, talk to the member that will be revived.
-		url := ""
-		if in.ReviveAt, url, err = r.Launcher.Choose(*revival); err != nil {
-			return nil, err
-		}
-		if r.pd, err = r.newClient(r.fs, url); err != nil {
-			return nil, err
-		}
-	}
-	in.URL = r.pd.URL()
-	// Refuse if the operator has to do something by hand before PD can start.
-	if manualSteps := restart.BeforeStart(in); manualSteps != nil {
-		r.Preview(manualSteps)
-		return nil, &base.Error{Class: base.ErrProblems, Op: "resume",
-			Reason: "a start as usual is not enough; nothing was started",
-			Advice: advice.Words("do the steps above, and run the same command again")}
-	}
-	// Edited means that only single stores were changed, without a plan for the cluster.
-	// restart.Steps has a short list for that case, but uses it only if Live is set.
-	if in.Edited { // PD keeps its regions and its settings
-		in.Live = stoppedPD
-	}
-	list := r.steps(in)
-	r.Preview(list)
+	steps := r.stepsWhilePDIsStopped(input)
+	r.Preview(steps)
 	if r.DryRun {
-		return &Result{State: StateDryRun, URL: r.pd.URL(), ClusterID: repairPlan.ClusterID,
-			Steps: list, Left: []restart.Step{}}, nil
+		return &Result{State: StateDryRun, URL: r.pd.URL(), ClusterID: outline.ClusterID,
+			Steps: steps, Left: []restart.Step{}}, nil
 	}
 	if err := r.confirmAndStartPD(ctx); err != nil {
 		return nil, err
@@ -129,23 +46,107 @@ func (r *run) launch(ctx context.Context) (*Result, error) {
 	return nil, nil
 }
 
-// withOnlyPD returns the input and the plan for a repair of only PD. Its steps are those after a
-// repair that has lost no store.
-func (r *run) withOnlyPD(in restart.Input) (restart.Input, *backup.Outline) {
-	in.Edited, in.Repair = false, &restart.AfterRepair{Replicas: r.Launcher.Stores}
-	return in, &backup.Outline{Plan: r.onlyPD}
+// prepareLaunch returns the input for the steps, and the outline of the repair's plan. If PD needs
+// a revival, as after the loss of its majority, it also chooses the member to revive.
+func (r *run) prepareLaunch(ctx context.Context) (restart.Input, *backup.Outline, error) {
+	input, outline, err := r.readStoppedCluster(ctx)
+	if err != nil {
+		return input, nil, err
+	}
+	revival := input.Revival()
+	if onlyPDIsBroken := revival != nil && input.Repair == nil; onlyPDIsBroken {
+		keepRegionMeta(input.PD) // PD's regions still match the stores
+		r.onlyPD = r.newEmptyPlan(input)
+		input, outline = r.withOnlyPD(input)
+	}
+	if outline == nil {
+		return input, nil, r.refuseNoRepair()
+	}
+	if isOfOtherCluster(input.PD, outline.ClusterID) {
+		return input, nil, r.otherClusterError(input.PD.ClusterID, "the plan", outline.ClusterID)
+	}
+	if revival != nil {
+		if input.ReviveAt, err = r.chooseMemberToRevive(*revival); err != nil {
+			return input, nil, err
+		}
+	}
+	input.URL = r.pd.URL()
+	return input, outline, nil
+}
+
+// readStoppedCluster reads the repair, and the directories of PD. The outline is nil if there was
+// no repair. Input.PD is nil if PD has no directory left.
+func (r *run) readStoppedCluster(ctx context.Context) (restart.Input, *backup.Outline, error) {
+	input, outline, err := r.readRepair(ctx)
+	if err != nil {
+		return input, nil, err
+	}
+	if err := r.refuseLost(input); err != nil {
+		return input, nil, err
+	}
+	stoppedPD, err := r.Launcher.Stopped()
+	if err != nil {
+		return input, nil, err
+	}
+	input.PD = stoppedPD
+	input.PDUnseen = false // the Launcher has looked for PD, so nil means that PD is lost
+	input.PDMoved = stoppedPD != nil &&
+		slices.ContainsFunc(stoppedPD.Newest.PeerURLs, r.Launcher.HasMoved)
+	input.Release = r.Release
+	return input, outline, nil
+}
+
+// isOfOtherCluster is false for a lost PD (nil), and for a new one, which has no cluster yet.
+func isOfOtherCluster(pd *pdstate.Summary, clusterID uint64) bool {
+	return pd != nil && !pd.New && pd.ClusterID != clusterID
+}
+
+// chooseMemberToRevive returns the directory of the member that the Launcher chooses. From then on,
+// r.pd talks to that member.
+func (r *run) chooseMemberToRevive(revival restart.Revival) (string, error) {
+	dir, url, err := r.Launcher.Choose(revival)
+	if err != nil {
+		return "", err
+	}
+	r.pd, err = r.newClient(r.fs, url)
+	return dir, err
+}
+
+// refuseIfManualSteps refuses if the operator has to do something by hand before PD can start, and
+// shows those steps.
+func (r *run) refuseIfManualSteps(input restart.Input) error {
+	manualSteps := restart.BeforeStart(input)
+	if manualSteps == nil {
+		return nil
+	}
+	r.Preview(manualSteps)
+	return &base.Error{Class: base.ErrProblems, Op: "resume",
+		Reason: "a start as usual is not enough; nothing was started",
+		Advice: advice.Words("do the steps above, and run the same command again")}
+}
+
+// stepsWhilePDIsStopped predicts the steps of this run.
+//
+// If only single stores were edited, without a plan for the cluster, fewer steps are needed.
+// Package restart derives those only from the state of a running PD (Live). After such edits PD
+// keeps its regions and settings, so its stopped state can stand in for the running one.
+func (r *run) stepsWhilePDIsStopped(input restart.Input) []restart.Step {
+	if input.Edited {
+		input.Live = input.PD
+	}
+	return r.steps(input)
 }
 
 // steps returns the steps of this run. A repair of only PD leaves no backup to discard.
-func (r *run) steps(in restart.Input) []restart.Step {
-	return slices.DeleteFunc(restart.Steps(in),
+func (r *run) steps(input restart.Input) []restart.Step {
+	return slices.DeleteFunc(restart.Steps(input),
 		func(s restart.Step) bool { return r.onlyPD != nil && s.Discards })
 }
 
 // refuseLost refuses to start a store that the repair has given up: it has the old data.
-func (r *run) refuseLost(in restart.Input) error {
-	for _, s := range in.Stores {
-		if in.Repair != nil && slices.Contains(in.Repair.FailedStores, s.StoreID) {
+func (r *run) refuseLost(input restart.Input) error {
+	for _, s := range input.Stores {
+		if input.Repair != nil && slices.Contains(input.Repair.FailedStores, s.StoreID) {
 			return &base.Error{Class: base.ErrPlanMismatch, Op: "resume", Path: s.Dir,
 				Reason: fmt.Sprintf("the repair has given up store %d, so it must not start",
 					s.StoreID),
@@ -172,8 +173,8 @@ func (r *run) confirmAndStartPD(ctx context.Context) error {
 	case r.Launcher == nil:
 		return nil
 	}
-	// r.saved has the steps of an earlier run, and the number of those that are done.
-	if r.saved == nil || r.saved.Done <= indexOfStart(r.saved.Steps) {
+	beforeStartOfTiKV := r.saved == nil || r.saved.Done <= indexOfStart(r.saved.Steps)
+	if beforeStartOfTiKV {
 		if err := r.Launcher.StopClients(ctx); err != nil {
 			return err
 		}

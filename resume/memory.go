@@ -44,7 +44,7 @@ type savedState struct {
 	Runs    map[string]advice.Text `json:"runs,omitempty"`
 	Discard advice.Text            `json:"discard,omitempty"`
 
-	// Steps are all steps in their order, and the first Done of them are done. Finished is the time
+	// Steps are all steps in their order. Done counts the completed ones. Finished is the time
 	// at which the last one was done; "" until then.
 	Steps    []restart.Step `json:"steps"`
 	Done     int            `json:"steps_done"`

@@ -3,80 +3,20 @@ package resume
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"iter"
 	"slices"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine/pd/api"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
-// This file checks the regions that PD knows while the cluster comes back after a repair. Most
-// checks are a waitCondition: run.wait polls its function check, which returns how many regions are
-// left, until that is 0. explain tells the operator why a wait does not end.
+// After TiKV has started, resume waits until all regions have leaders, and then all their replicas.
+// Each wait is a waitCondition: run.wait polls its function check, which returns how many regions
+// are left, until that is 0. explain tells the operator why a wait does not end.
 
-// countPDRegions counts the regions that PD knows. stale counts those that have a higher epoch than
-// an overlapping region of the repair. PD would reject the heartbeats of that repaired region.
-//
-// It walks both lists together, in key order: the regions of PD, and those of the plan p.
-// Keys are compared as hex strings, the form in which PD sends them.
-func (r *run) countPDRegions(ctx context.Context, p *backup.Outline) (known, stale int, err error) {
-	var next func() (raftstate.Region, error, bool)
-	var repaired raftstate.Region // the first repaired region that does not end before inPD
-	var start, end string         // of repaired
-	more := true
-	for inPD, err := range r.pd.Regions(ctx, "") {
-		if err != nil {
-			return 0, 0, err
-		}
-		known++
-		if next == nil { // as a rule PD knows none, and the plan is not read again
-			var stop func()
-			next, stop = iter.Pull2(p.NewRegions())
-			defer stop()
-		}
-		rejects := false
-		// Compare inPD with each repaired region that overlaps it. An empty end is the end of all
-		// keys.
-		for more {
-			if repaired.ID != 0 { // 0 before the first call of next
-				startsBeforeItsEnd := inPD.End == "" || start < inPD.End
-				endsAfterItsStart := end == "" || inPD.Start < end
-				if startsBeforeItsEnd && endsAfterItsStart && wouldReject(inPD, repaired) {
-					rejects = true
-				}
-				reachesItsEnd := end == "" || (inPD.End != "" && inPD.End <= end)
-				if reachesItsEnd {
-					break // repaired may overlap PD's next region, too
-				}
-			}
-			if repaired, err, more = next(); err != nil {
-				return 0, 0, err
-			}
-			start, end = repaired.StartKey.String(), repaired.EndKey.String()
-		}
-		stale += plan.Btoi(rejects)
-	}
-	return known, stale, nil
-}
-
-// wouldReject tells whether PD, which remembers x, would reject the region n that overlaps it
-// (tikv/pd release-8.5 pkg/core/region.go PreCheckPutRegion).
-func wouldReject(inPD api.Region, repaired raftstate.Region) bool {
-	if inPD.Epoch.Version > repaired.Epoch.Version {
-		return true
-	}
-	return inPD.ID == repaired.ID && inPD.Epoch.ConfVer > repaired.Epoch.ConfVer
-}
-
-// untilAllKeysHaveLeaders returns the condition that regions with a leader cover all keys. No
-// number of regions can decide this: TiKV finishes splits and merges by itself.
+// untilAllKeysHaveLeaders returns the condition that regions with a leader cover all keys. Counting
+// the leaders is not enough, because TiKV finishes splits and merges by itself.
 func (r *run) untilAllKeysHaveLeaders() waitCondition {
 	var stores []api.Store
 	// All keys before from have a leader. Each poll continues there, so it usually reads only one
@@ -210,78 +150,4 @@ func (r *run) findIncompleteRegions(ctx context.Context) (short, lagging regionS
 		short.count, short.ids, err = r.pd.Short(ctx, maxNamed)
 	}
 	return short, lagging, err
-}
-
-// fillInPeerID takes the id of a destroyed peer from the peers that PD lists for its region, if the
-// id is unknown. That is so if the store has lost its record.
-func fillInPeerID(destroyed *restart.DestroyedPeer, listed []api.Peer) {
-	if destroyed.Peer != 0 {
-		return
-	}
-	for _, p := range listed {
-		if p.Store == destroyed.Store {
-			destroyed.Peer = p.ID
-			return
-		}
-	}
-}
-
-// removePeersUntilGone returns the condition that PD lists none of s.Peers. The repair has
-// destroyed these peers on their stores, but they are still members of their raft groups.
-// s.Requests[i] asks PD to remove s.Peers[i].
-//
-// The check repeats the requests every 30 s: PD refuses a removal while it works on the region, and
-// forgets it when it restarts. It compares peer ids, because PD may put a new peer on the same
-// store.
-func (r *run) removePeersUntilGone(s restart.Step) waitCondition {
-	const again = 30 * time.Second
-	gone := make([]bool, len(s.Peers))
-	var sent time.Time
-	var left regionSample
-	var refusal string
-	return waitCondition{what: "waiting until PD has removed the destroyed peers", unit: "regions",
-		stall: replicaStall,
-		check: func(ctx context.Context) (int, error) {
-			send := r.Now().Sub(sent) >= again
-			if send {
-				if err := r.checkCluster(ctx); err != nil {
-					return 0, err
-				}
-			}
-			left = regionSample{}
-			for i, x := range s.Peers {
-				if gone[i] {
-					continue
-				}
-				region, err := r.pd.Region(ctx, x.Region)
-				if err != nil {
-					return 0, err
-				}
-				fillInPeerID(&s.Peers[i], region.Peers)
-				gone[i] = !slices.ContainsFunc(region.Peers, func(p api.Peer) bool {
-					return p.ID == s.Peers[i].Peer && p.Store == x.Store
-				})
-				if gone[i] {
-					continue
-				}
-				left.add(x.Region)
-				if !send {
-					continue
-				}
-				_, err = r.pd.Send(ctx, s.Requests[i])
-				if no := new(api.Refusal); errors.As(err, &no) {
-					refusal = " PD's last refusal: " + no.Text + "."
-				} else if err != nil {
-					return 0, err
-				}
-			}
-			if send {
-				sent = r.Now()
-			}
-			return left.count, nil
-		},
-		explain: func() string {
-			return fmt.Sprintf("a destroyed peer is left in %s.%s Check that all stores run, and "+
-				"search the log of PD for these regions", left, refusal)
-		}}
 }

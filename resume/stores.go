@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd/api"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
@@ -17,73 +16,11 @@ import (
 // in the state Tombstone. A deleted store is first Offline, and becomes a tombstone when PD knows
 // no regions on it. This file polls the running PD until the stores are in the right states.
 //
-// run.wait calls the check of a waitCondition until that returns 0 stores left. After the time
-// stall without progress, it goes on with a warning.
+// run.wait calls the check of a waitCondition until that returns 0 stores left. If the count makes
+// no progress for storeStall, resume goes on with a warning.
 
 // storeStall is how long PD may take to make a tombstone. It looks at its stores every 10 s.
 const storeStall = time.Minute
-
-// filterStores returns those of the ids whose stores meet a condition.
-func filterStores(stores []api.Store, ids []uint64, meets func(api.Store) bool) (out []uint64) {
-	for _, s := range stores {
-		if slices.Contains(ids, s.ID) && meets(s) {
-			out = append(out, s.ID)
-		}
-	}
-	slices.Sort(out)
-	return out
-}
-
-func without(ids, others []uint64) []uint64 {
-	return slices.DeleteFunc(slices.Clone(ids), func(id uint64) bool {
-		return slices.Contains(others, id)
-	})
-}
-
-// checkTiKVStopped returns an error if TiKV runs where it must not. A store that stays must wait
-// until PD is ready, and a lost store must never run again. The evidence is Reported: PD has had a
-// heartbeat from the store since PD started.
-//
-// If Launcher.holds is true, the tool itself has kept the stores stopped since the repair. A
-// heartbeat of a store that stays is then an old one, so only the lost stores are checked.
-func (r *run) checkTiKVStopped(ctx context.Context, steps []restart.Step) error {
-	stores, err := r.pd.Stores(ctx)
-	reported := func(s api.Store) bool { return s.Reported }
-	reason := ", and PD is not ready for it"
-	staying := steps[indexOfStart(steps)].Stores // the step that starts TiKV lists them
-	running := filterStores(stores, staying, reported)
-	if len(running) == 0 || r.Launcher.holds() {
-		running = filterStores(stores, lostStores(steps), reported)
-		reason = ", which the repair has given up"
-	}
-	if len(running) == 0 {
-		return err // nil, unless the request for the stores has failed
-	}
-	return &base.Error{Class: base.ErrInUse, Op: "resume", Path: r.pd.URL(),
-		Reason: "TiKV runs on " + text.Stores(running) + reason,
-		Advice: advice.Words("stop TiKV on all stores, restart PD, and run the same command again")}
-}
-
-// describeSilentStores names the kept stores that send no heartbeats, and says what to do; "" if
-// there are none.
-func (r *run) describeSilentStores(stores []api.Store) string {
-	kept := r.saved.keptStores()
-	heard := filterStores(stores, kept, func(s api.Store) bool {
-		return s.Reported && s.State != "Disconnected" && s.State != "Down"
-	})
-	ids := without(kept, heard)
-	if len(ids) == 0 {
-		return ""
-	}
-	how := ""
-	// If the step that switches strictly-match-label off is still to come, PD refuses a store whose
-	// labels do not fit its location-labels.
-	if restart.Has(r.saved.Steps[r.saved.Done:], restart.KindAnyLabels) {
-		how = ", with the labels that it had before"
-	}
-	return advice.Say("PD hears nothing from %s: start TiKV there%s. If it does not start, read "+
-		"its log, and run: `check DIR`", text.Stores(ids), how).String()
-}
 
 // untilTombstones returns the condition that PD has made tombstones of lost stores, so that their
 // old disks cannot join. It ignores a store with regions: PD first replaces their replicas.
@@ -104,7 +41,7 @@ func (r *run) untilTombstones(ids []uint64) waitCondition {
 		}}
 }
 
-// awaitAllTombstones waits until the lost stores ids are tombstones, and tells whether all are.
+// awaitAllTombstones waits until the given lost stores are tombstones, and tells whether all are.
 //
 // Until then, only PD's setting strictly-match-label keeps them out: an earlier step has given them
 // a label that this setting rejects. So if a store is no tombstone yet, the setting must stay on.
@@ -141,7 +78,7 @@ func (r *run) admitUntilAccepted(ids []uint64) waitCondition {
 			}
 			left = nil
 			inService := filterStores(stores, ids, func(s api.Store) bool {
-				return s.State != pdstate.StoreOffline && s.State != pdstate.StoreTombstone
+				return isInService(s.State)
 			})
 			for _, id := range without(ids, inService) {
 				if accepted, err := r.admit(ctx, id); err != nil {
@@ -159,7 +96,7 @@ func (r *run) admitUntilAccepted(ids []uint64) waitCondition {
 		}}
 }
 
-// admit tells whether PD accepts a store. If not, it asks PD to set an Offline store Up. A
+// admit returns true if PD accepts a store. Otherwise it asks PD to set an Offline store Up. A
 // tombstone cannot change its state, so PD must forget it. In both cases admit returns false, and
 // the next call sees the outcome.
 func (r *run) admit(ctx context.Context, id uint64) (accepted bool, err error) {
@@ -167,18 +104,39 @@ func (r *run) admit(ctx context.Context, id uint64) (accepted bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if state != pdstate.StoreOffline && state != pdstate.StoreTombstone {
+	if isInService(state) {
 		return true, nil
 	}
 	if err := r.checkCluster(ctx); err != nil {
 		return false, err
 	}
-	q := restart.SetUp(id)
+	request := restart.SetUp(id)
 	if state == pdstate.StoreTombstone {
-		q = restart.ForgetTombstones()
+		request = restart.ForgetTombstones()
 		r.Say("careful: store %d has become a tombstone, so PD must forget all tombstones. Never "+
 			"start TiKV on the old disk of a removed store", id)
 	}
-	_, err = r.pd.Send(ctx, q)
+	_, err = r.pd.Send(ctx, request)
 	return false, err
+}
+
+func isInService(state string) bool {
+	return state != pdstate.StoreOffline && state != pdstate.StoreTombstone
+}
+
+// filterStores returns those of the ids whose stores meet a condition.
+func filterStores(stores []api.Store, ids []uint64, meets func(api.Store) bool) (out []uint64) {
+	for _, s := range stores {
+		if slices.Contains(ids, s.ID) && meets(s) {
+			out = append(out, s.ID)
+		}
+	}
+	slices.Sort(out)
+	return out
+}
+
+func without(ids, others []uint64) []uint64 {
+	return slices.DeleteFunc(slices.Clone(ids), func(id uint64) bool {
+		return slices.Contains(others, id)
+	})
 }

@@ -31,7 +31,7 @@ const (
 	firstPoll, pollEvery, slowestPoll = 50 * time.Millisecond, time.Second, time.Minute
 	// A wait without progress explains itself after explainAfter, and then every explainEvery.
 	explainAfter, explainEvery = 20 * time.Second, 2 * time.Minute
-	// giveUp ends a wait without progress that resume cannot leave out.
+	// giveUp is the time without progress after which a mandatory wait fails.
 	giveUp = 30 * time.Minute
 	// maxFailures bounds failures in a row, while PD starts or elects a leader.
 	maxFailures = 30

@@ -42,7 +42,7 @@ func (d *facts) readRepairs(s *scan.Store) error {
 			Newest   mvcc.TS          `json:"newest_commit_ts"`
 			Rewind   struct {
 				Newest mvcc.TS `json:"newest_commit_ts"`
-			} `json:"rewind"` // of apply
+			} `json:"rewind"` // in a result of the command apply
 		}
 		if t.J.State == "" { // the repair never began
 			continue
