@@ -113,9 +113,9 @@ func (c *cluster) read(ctx context.Context) error {
 	return nil
 }
 
-// readServers finds the cluster as an object of operator 1, or else of operator 2, and reads its
-// servers. An error of one lookup counts only if neither finds the cluster: the user may have the
-// rights for only one operator.
+// readServers finds the cluster as an object of tidb-operator v1, or else of tidb-operator v2, and
+// reads its servers. An error of one lookup counts only if neither finds the cluster: the user may
+// have the rights for only one operator.
 func (c *cluster) readServers(ctx context.Context) error {
 	first, err1 := get[tidbCluster](ctx, c.kubectl, tidbClusters, c.name)
 	if len(first) > 0 {

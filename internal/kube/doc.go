@@ -12,7 +12,7 @@
 // kubelet ends the containers, and never starts them again. But the object stays, so neither a
 // StatefulSet nor the operator can make another pod of that name. A server without a pod gets a
 // placeholder, which is held in the same way. That works for one pod as for all, and lets PD start
-// before TiKV even under operator 2, which would start them together (start.go).
+// before TiKV even under tidb-operator v2, which would start them together (start.go).
 //
 // A repair of the whole cluster also pauses the operator, whose failover would delete claims, and
 // scales the StatefulSets to 0, because a pod that is being deleted accepts no finalizer.

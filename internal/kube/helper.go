@@ -18,8 +18,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
-// This file reaches the data directory of a server, through kubectl exec. If the server runs, its
-// own container serves. Otherwise a helper does: an idle pod that mounts the same volumes.
+// This file reaches the data directory of a server, through kubectl exec. If the server runs, the
+// tool uses its container. Otherwise it uses a helper: an idle pod that mounts the same volumes.
 //
 // The kind of an error decides the later advice. remote.ErrUnreachable says that the volume or its
 // node may be lost, so a command may suggest giving the server up. remote.ErrRefused says that

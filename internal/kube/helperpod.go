@@ -92,7 +92,7 @@ func (c *cluster) newHelper(s *server) json.RawMessage {
 	own.Mounts = append(slices.Clone(s.container().Mounts), files)
 	own.Env = []variable{{Name: "TMPDIR", Value: files.Path}}
 	// Copy the server's environment. A mount may have the pod's name in its subPathExpr. So a
-	// variable with that name must keep the name of the server's pod, s.Host.
+	// variable whose value is the pod's name must keep that of the server's pod, s.Host.
 	for _, v := range s.container().Env {
 		if stringOf(fieldOf(v.ValueFrom, "fieldRef", "fieldPath")) == "metadata.name" {
 			v = variable{Name: v.Name, Value: s.Host}

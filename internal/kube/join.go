@@ -10,67 +10,91 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
 )
 
-// Members of PD with new volumes must join one at a time. If two add themselves at once, each ends
+// Members of PD with new volumes must join one at a time. If two add themselves at once, each exits
 // because the other has not started, and PD has lost its majority again.
 
 // joinPatience is how long resume waits for one member. It may need a new node or volume.
 const joinPatience = 2 * time.Minute
 
-// findJoiners returns the members of PD that must join one at a time. all are the servers whose
-// hold ends now. wanted are those of them that have the data, and start first. The joiners are the
-// other members, with the one exception below.
-func (c *cluster) findJoiners(all, wanted deploy.Nodes) deploy.Nodes {
-	return all.Of(deploy.PD).Without(wanted).Where(func(n deploy.Node) bool {
-		// A placeholder is our dummy pod, which occupies the name of a server. If pd-0 is one, the
-		// StatefulSet does not make pd-1. So if pd-1 is wanted, pd-0 cannot wait for its turn, and
-		// starts with pd-1. Its start script waits a random time, as in a new cluster.
-		p, ordinal := c.pods[n.Host], c.serverOf(n.Host).ordinal
-		isLater := func(w deploy.Node) bool { return c.serverOf(w.Host).ordinal > ordinal }
-		return p == nil || !p.isPlaceholder() || !slices.ContainsFunc(wanted.Of(deploy.PD), isLater)
+// findJoiners returns the released members of PD that must join one at a time. The members withData
+// are not among them: they start first, and form the PD that the others join.
+func (c *cluster) findJoiners(released, withData deploy.Nodes) deploy.Nodes {
+	return released.Of(deploy.PD).Without(withData).Where(func(n deploy.Node) bool {
+		// A member that blocks those with data cannot wait for its turn, and starts with them. Its
+		// start script waits a random time, as in a new cluster.
+		return !c.blocksAny(n, withData.Of(deploy.PD))
 	})
 }
 
-// letJoin starts the joiners one after the other, and waits until PD lists each. It asks running, a
-// member that has started before them. A member that does not join in time causes only a warning.
+// blocksAny tells whether the hold of a member keeps one of the others from getting a pod. While
+// pd-0 is a placeholder, the StatefulSet does not make pd-1.
+func (c *cluster) blocksAny(member deploy.Node, others deploy.Nodes) bool {
+	ordinal := c.serverOf(member.Host).ordinal
+	comesLater := func(other deploy.Node) bool { return c.serverOf(other.Host).ordinal > ordinal }
+	return c.hasPlaceholder(member) && slices.ContainsFunc(others, comesLater)
+}
+
+// hasPlaceholder tells whether our dummy pod occupies the name of a server.
+func (c *cluster) hasPlaceholder(n deploy.Node) bool {
+	p := c.pods[n.Host]
+	return p != nil && p.isPlaceholder()
+}
+
+// letJoin starts the joiners one after the other. It reaches PD through a member that runs already.
 func (c *cluster) letJoin(ctx context.Context, joiners deploy.Nodes, running deploy.Node) error {
-	way, err := c.ReachPD(ctx, running.Advertised)
+	options, err := c.ReachPD(ctx, running.Advertised)
 	if err != nil {
 		return err
 	}
-	pd, err := api.New(nil, way) // it has no files
+	pd, err := api.New(nil, options) // no file system: the options name no certificate files
 	if err != nil {
 		return err
 	}
-	for _, n := range joiners {
-		// Wait only for a leader (limit 0). If PD lists the member although it does not run, that
-		// is its old entry, which keeps a new volume from joining. LeftToDo says how to remove it.
-		isListed, err := c.awaitMember(ctx, pd, n, 0)
+	for _, joiner := range joiners {
+		if err := c.noteIfStale(ctx, pd, joiner); err != nil {
+			return err
+		}
+		if err := c.startJoiner(ctx, joiner); err != nil {
+			return err
+		}
+		joined, err := c.awaitMember(ctx, pd, joiner, joinPatience)
 		if err != nil {
 			return err
 		}
-		if isListed && !slices.Contains(c.State().Running, n) {
-			c.staleMembers = append(c.staleMembers, n)
-		}
-		// A StatefulSet that has met the placeholder may wait minutes before it tries to make the
-		// pod again. So scale it down to just below this pod. startPods scales it up, and it then
-		// tries at once.
-		s, p := c.serverOf(n.Host), c.pods[n.Host]
-		if c.sets[s.set] != nil && p != nil && p.isPlaceholder() {
-			if err := c.scale(ctx, s.ordinal, s.set); err != nil {
-				return err
-			}
-		}
-		if err := c.startPods(ctx, deploy.Nodes{n}, deploy.Nodes{n}); err != nil {
-			return err
-		}
-		if isListed, err = c.awaitMember(ctx, pd, n, joinPatience); err != nil {
-			return err
-		}
-		if !isListed {
-			c.console.Warn("%s has not joined PD yet. resume goes on without it", n.Host)
+		if !joined {
+			c.console.Warn("%s has not joined PD yet. resume goes on without it", joiner.Host)
 		}
 	}
 	return nil
+}
+
+// noteIfStale notes a joiner that PD lists although it does not run. That old entry keeps a new
+// volume from joining. LeftToDo later tells the user how to remove the entry.
+func (c *cluster) noteIfStale(ctx context.Context, pd *api.Client, joiner deploy.Node) error {
+	const takeFirstAnswer = 0 // wait for a leader, but not for the joiner
+	isListed, err := c.awaitMember(ctx, pd, joiner, takeFirstAnswer)
+	if err != nil {
+		return err
+	}
+	if isListed && !slices.Contains(c.State().Running, joiner) {
+		c.staleMembers = append(c.staleMembers, joiner)
+	}
+	return nil
+}
+
+// startJoiner ends the hold of one member, and lets it get a new pod.
+func (c *cluster) startJoiner(ctx context.Context, joiner deploy.Node) error {
+	// A StatefulSet that has met the placeholder may wait minutes before it tries to make the pod
+	// again. So scale it down to just below this pod. startPods scales it up, and it then tries at
+	// once.
+	s := c.serverOf(joiner.Host)
+	if c.sets[s.set] != nil && c.hasPlaceholder(joiner) {
+		if err := c.scale(ctx, s.ordinal, s.set); err != nil {
+			return err
+		}
+	}
+	released, wanted := deploy.Nodes{joiner}, deploy.Nodes{joiner}
+	return c.startPods(ctx, released, wanted)
 }
 
 // awaitMember waits until PD has a leader, and then until PD lists n as a member. The second wait

@@ -26,8 +26,8 @@ func stringOf(value json.RawMessage) (s string) {
 	return s
 }
 
-// overlay lays one part of a pod over another, as operator 2 does. Objects are merged by their
-// fields, and lists by the keys of their items. In all other cases, over wins.
+// overlay lays one part of a pod over another, as tidb-operator v2 does. Objects are merged by
+// their fields, and lists by the keys of their items. In all other cases, over wins.
 func overlay(under, over json.RawMessage) json.RawMessage {
 	if len(over) == 0 || string(over) == "null" {
 		return under

@@ -20,9 +20,9 @@ import (
 // component, such as pd or tikv.
 //
 // Pods and StatefulSets may be absent, as in a suspended cluster. So this file derives names,
-// addresses and volumes as the operator does. For example, store 2 of the cluster "db" has the pod
-// db-tikv-2 and the PersistentVolumeClaim tikv-db-tikv-2. The rules are those of the operator's
-// package pkg/manager/member, in 1.5 and 1.6.
+// addresses and volumes as the operator does. For example, the third TiKV of the cluster "db" has
+// the pod db-tikv-2 and the PersistentVolumeClaim tikv-db-tikv-2. The rules are those of the
+// operator's package pkg/manager/member, in 1.5 and 1.6.
 
 const tidbClusters = "tidbclusters.pingcap.com"
 

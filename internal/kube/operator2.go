@@ -59,7 +59,7 @@ type instance struct {
 	}
 }
 
-// instanceResources are the kinds of instances, from all releases of operator 2.
+// instanceResources are the kinds of instances, from all releases of tidb-operator v2.
 var instanceResources = []string{"pds", "tsos", "schedulings", "schedulers", "routers",
 	"resourcemanagers", "tikvs", "tidbs", "tiflashes", "ticdcs"}
 

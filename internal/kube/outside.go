@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Under operator 1, several TidbClusters can share one PD. A hold of one of them would leave the
-// servers of the others running, and a repair would take their stores for lost.
+// Under tidb-operator v1, several TidbClusters can share one PD. A hold of one of them would leave
+// the servers of the others running, and a repair would take their stores for lost.
 
 // foreignServers is a part of the status of a component. The operator lists there the servers that
 // PD knows, and that have no pod in this TidbCluster.
@@ -27,7 +27,7 @@ func (c *cluster) listTidbClusters(ctx context.Context) ([]tidbCluster, error) {
 	return all, err
 }
 
-// findOutside names the parts of the cluster that the TidbCluster own does not run. all are the
+// findOutside names the parts of the cluster that our own TidbCluster does not run. all are the
 // TidbClusters that the user can list.
 //
 // It first reads the specs: own may use servers elsewhere, or another TidbCluster may have joined

@@ -22,7 +22,7 @@ import (
 // is used directly. The client certificate is never written to a file.
 func (c *cluster) ReachPD(ctx context.Context, url string) (way api.Options, err error) {
 	way.URL = url
-	if len(c.allNodes().Of(deploy.PD).Named(url)) == 0 { // the user has a way
+	if len(c.allNodes().Of(deploy.PD).Named(url)) == 0 { // the user's own URL needs no tunnel
 		return way, nil
 	}
 	way.Dial = func(ctx context.Context, _, address string) (net.Conn, error) {
@@ -90,7 +90,7 @@ func (c *cluster) Server(member deploy.Node) resume.Server {
 	return s
 }
 
-// peerSettings matches the lines with which operator 2 tells a member where the others are.
+// peerSettings matches the lines with which tidb-operator v2 tells a member where the others are.
 var peerSettings = regexp.MustCompile(`(?m)^(join|initial-cluster(-state)?) *=.*\n`)
 
 // HasMoved tells whether peerURL, from the data of PD, belongs to no member of this cluster. That

@@ -41,8 +41,8 @@ func (c *cluster) checkRights(ctx context.Context, whole bool) error {
 		{Verb: "update", Resource: "configmaps", Name: c.recordName()},
 		{Verb: "delete", Resource: "configmaps", Name: c.recordName()},
 	}
-	// A hold of the entire cluster pauses the operator. Under operator 1, which has TidbClusters,
-	// it also scales the StatefulSets.
+	// A hold of the entire cluster pauses the operator. Under tidb-operator v1, which has
+	// TidbClusters, it also scales the StatefulSets.
 	if whole || c.paused {
 		resource, group, _ := strings.Cut(c.resource, ".")
 		rights = append(rights,

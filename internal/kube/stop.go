@@ -25,7 +25,7 @@ const (
 	finalizer = "tikv-repair/hold"
 	// noScheduler is the scheduler of a placeholder. It does not exist, so that pod gets no node.
 	noScheduler = "tikv-repair-placeholder"
-	// graceSeconds is the time that a server gets for its end. Operator 2 would give TiKV hours to
+	// graceSeconds is the time that a server gets to shut down. Operator 2 would give TiKV hours to
 	// move its leaders, which it cannot do without a quorum.
 	graceSeconds = 30
 )
