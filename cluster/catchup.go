@@ -63,7 +63,7 @@ type Lag struct {
 	// Uncommitted also applies entries that no replica knows to be committed.
 	Uncommitted bool
 	// Short is set by CatchUp. It says why the replica has not reached Index; "" if it has.
-	// Conflict: two replicas have committed different entries. That is mostly the reason.
+	// Conflict: two replicas have committed different entries. Short then usually says so.
 	Short    string
 	Conflict bool
 	// Ingest is set if the reason is an entry that the replica has yet to receive, and whose file

@@ -22,7 +22,7 @@ type ChangeQuery struct {
 }
 
 // Changes calls fn for the rows of the spans that differ between an earlier snapshot of the cluster
-// and s. was is nil for a new row, and now for a deleted one. Only Key and Value are set. The
+// and s. A new row has was == nil, and a deleted row now == nil. Only Key and Value are set. The
 // stores compare the rows, so only the changes travel. strict is ChangeQuery.Strict.
 func (s *Snapshot) Changes(ctx context.Context, from *Snapshot, spans []Span, strict bool,
 	fn func(was, now *Row) error) error {

@@ -150,7 +150,7 @@ func (s *Snapshot) unreachedFlaw(r rankedRange) (Flaw, bool) {
 			return p.on.StoreID == peer.StoreID
 		})
 	}
-	// A read at MaxTS asks for no certain time, and raw data of API V1 have no timestamps.
+	// A read at MaxTS wants the newest data, and raw data of API V1 have no timestamps.
 	if s.T == mvcc.MaxTS || !s.Raw.Versioned() || f.Reached >= s.T {
 		return f, false
 	}

@@ -66,8 +66,8 @@ type TxnSize struct {
 }
 
 const (
-	// candidates is how many transactions each store names for each one in History.Largest. A
-	// transaction is missed only if it is among the largest ones on none of its stores.
+	// candidates is a factor: a store names that many times more transactions than History.Largest
+	// has. A transaction is missed only if it is among the largest ones on none of its stores.
 	candidates = 5
 	// maxTransactions is how many transactions a store keeps in memory. Above it, the smallest ones
 	// are only in the buckets.
@@ -274,7 +274,7 @@ func (l *Local) countVersions(ctx context.Context, q HistoryQuery) (Counts, erro
 	return out, nil
 }
 
-// countedTransactions returns the transactions with some start_ts, as the last call of
+// countedTransactions returns the transactions with the given start_ts, as the last call of
 // countVersions has counted them.
 func (l *Local) countedTransactions(_ context.Context, starts []mvcc.TS) (out []Transaction,
 	_ error) {

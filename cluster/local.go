@@ -53,8 +53,8 @@ type Local struct {
 	counted map[mvcc.TS]*Transaction
 }
 
-// Attach registers a Local for an opened store with to, and returns it. threads limits the threads
-// that count rows.
+// Attach registers and returns the Local that answers for an opened store. threads limits the
+// threads that count rows.
 func Attach(to *ask.Local, s *scan.Store, threads int) *Local {
 	l := &Local{store: s, threads: max(1, threads), regions: map[uint64]scan.Region{},
 		views: map[mvcc.TS]*scan.View{}}

@@ -140,7 +140,7 @@ func (l *Local) readAscending(ctx context.Context, v *scan.View, spans []Span,
 // while they read, so report must be called before each row.
 type damageWatch struct {
 	local    *Local
-	gapsSeen int  // how many gaps of the database are in spans
+	gapsSeen int  // the number of gaps in the database when spans was computed
 	filled   bool // spans has been computed at least once
 	// spans are the damaged rows of the store. report computes them again after each new gap.
 	spans []Span

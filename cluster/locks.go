@@ -40,7 +40,8 @@ type Locked struct {
 	Span Span
 }
 
-// CommitQuery asks for the commits up to Until of the transactions with some start_ts, sorted.
+// CommitQuery asks for the commits up to Until of some transactions. Starts has their start_ts,
+// sorted.
 type CommitQuery struct {
 	Starts []mvcc.TS
 	Until  mvcc.TS

@@ -20,59 +20,79 @@ import (
 // with the same index and term. onDisk has the indexes of the local replica, before anything was
 // applied in memory.
 //
-// The last applied entry needs care. replay.BringTo refuses a log that differs from the local log
-// at that entry, because the two may have different histories. Suppose that the local replica has
-// applied entry 11, and has yet to apply entry 12:
-//   - The other log differs only at 11. Its entry stays, and BringTo refuses the log.
-//   - The other log differs at 11 and 12. The different rows show only after 12 is applied, so
-//     BringTo must not refuse. receivedLogs therefore replaces entry 11, too.
-//
-// conflict is true in the second case. It reports the difference that BringTo can no longer see.
+// conflict is true if adoptLastApplied has hidden a difference between committed entries. The
+// caller must report that difference.
 func (l *Local) receivedLogs(g Goal, onDisk raftstate.Derived) (logs []replay.Source, conflict bool,
 	err error) {
-	own, err := l.readOwnEntries(g.Region, onDisk.Applied+1, min(onDisk.Last, g.Index))
+	unapplied, err := l.readOwnEntries(g.Region, onDisk.Applied+1, min(onDisk.Last, g.Index))
 	if err != nil {
 		return nil, false, err
-	}
-	differs := func(e raftstate.Entry) bool {
-		mine, ok := own[e.Index]
-		return ok && mine.Term == e.Term && !bytes.Equal(mine.Data, e.Data)
 	}
 	for _, log := range g.Logs {
 		source, err := log.Source(g.Region)
 		if err != nil {
 			return nil, false, err
 		}
-		if slices.ContainsFunc(source.List, differs) {
-			applied, err := l.readOwnEntries(g.Region, onDisk.Applied, onDisk.Applied)
+		if unapplied.contradict(source.List) {
+			differed, err := l.adoptLastApplied(source.List, g.Region, onDisk.Applied)
 			if err != nil {
 				return nil, false, err
 			}
-			changed := replaceEntries(source.List, applied)
-			conflict = conflict || changed
+			conflict = conflict || differed
 		}
-		replaceEntries(source.List, own)
+		unapplied.copyInto(source.List)
 		logs = append(logs, source)
 	}
 	return logs, conflict, nil
 }
 
-// replaceEntries puts own entries in the place of those with the same index and term. It tells
-// whether that has changed a command.
-func replaceEntries(log []raftstate.Entry, own map[uint64]raftstate.Entry) (changed bool) {
+// adoptLastApplied copies the last applied local entry into the log of another replica, and tells
+// whether the two commands differed.
+//
+// The catch-up (replay.BringTo) refuses a log that differs at that entry, because the replicas may
+// have different histories. Usually that refusal is wanted. But if an unapplied entry differs too,
+// the refusal would keep it from being applied, and so hide the rows that it makes different.
+func (l *Local) adoptLastApplied(log []raftstate.Entry, region, appliedIndex uint64) (differed bool,
+	err error) {
+	lastApplied, err := l.readOwnEntries(region, appliedIndex, appliedIndex)
+	if err != nil {
+		return false, err
+	}
+	differed = lastApplied.contradict(log)
+	lastApplied.copyInto(log)
+	return differed, nil
+}
+
+// ownEntries are entries of the local log, by index.
+type ownEntries map[uint64]raftstate.Entry
+
+// match returns the local entry with the index and term of e.
+func (own ownEntries) match(e raftstate.Entry) (raftstate.Entry, bool) {
+	local, ok := own[e.Index]
+	return local, ok && local.Term == e.Term
+}
+
+// contradict tells whether an entry of the log has another command than its local match.
+func (own ownEntries) contradict(log []raftstate.Entry) bool {
+	return slices.ContainsFunc(log, func(e raftstate.Entry) bool {
+		local, ok := own.match(e)
+		return ok && !bytes.Equal(local.Data, e.Data)
+	})
+}
+
+// copyInto replaces each entry of the log that has a local match.
+func (own ownEntries) copyInto(log []raftstate.Entry) {
 	for i, e := range log {
-		if mine, ok := own[e.Index]; ok && mine.Term == e.Term {
-			changed = changed || !bytes.Equal(mine.Data, e.Data)
-			log[i] = mine
+		if local, ok := own.match(e); ok {
+			log[i] = local
 		}
 	}
-	return changed
 }
 
 // readOwnEntries returns the local log entries from first to last, both included, by index. Damage
 // is no error: the result then lacks the entries that could not be read or decoded.
-func (l *Local) readOwnEntries(region, first, last uint64) (map[uint64]raftstate.Entry, error) {
-	own := map[uint64]raftstate.Entry{}
+func (l *Local) readOwnEntries(region, first, last uint64) (ownEntries, error) {
+	own := ownEntries{}
 	err := l.store.Raft.Entries(region, first, raftlog.After(last),
 		func(e raftstate.Entry) (err error) {
 			if !isDecodable(e) {
@@ -82,7 +102,7 @@ func (l *Local) readOwnEntries(region, first, last uint64) (map[uint64]raftstate
 			return err
 		})
 	if base.Unreadable(err) {
-		err = nil
+		return own, nil
 	}
 	return own, err
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// These are all questions that a Cluster asks a store. One of them covers any number of regions or
+// These are all questions that a Cluster asks a store. Each covers any number of regions or
 // keys. If both argument and answer are lists, they have the same order.
 //
 // ask.New registers the method that answers a question. Checked adds a test of the answer, because
@@ -122,7 +122,8 @@ type Replica struct {
 	Blank bool `json:",omitempty"`
 	// Gaps says why applied records may be missing; "" if the replica is intact.
 	Gaps string `json:",omitempty"`
-	// GapSpans are the only keys that may lack records, sorted; nil with Gaps: any key may.
+	// GapSpans are the only keys that may lack records, sorted. If Gaps is set and GapSpans is
+	// nil, any key may lack records.
 	GapSpans []Span `json:",omitempty"`
 	// Stopped says why the entry after Index cannot be applied; "" if there is no such entry.
 	Stopped string `json:",omitempty"`

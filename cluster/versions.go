@@ -89,7 +89,7 @@ func (l *Local) eachVersion(ctx context.Context, q VersionQuery, s Span, track *
 		return err
 	}
 	values = l.store.Values(s.Upper)
-	const recordsPerCheck = 1024 // of the progress, and for an interrupt
+	const recordsPerCheck = 1024 // how often to report progress, and look for an interrupt
 	records := 0
 	var interruptErr, emitErr error
 	for more := in.First(); more && interruptErr == nil && emitErr == nil; more = in.Next() {

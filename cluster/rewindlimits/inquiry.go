@@ -64,7 +64,7 @@ type inquiry struct {
 	caches []*answerCache
 	// commits has the results of searchCommits: the commit_ts by start_ts, or 0 for none.
 	commits map[mvcc.TS]mvcc.TS
-	// openStarts has the start_ts that the current run has asked for, and that commits lacks.
+	// openStarts has the start_ts that the current run has asked for and not found in q.commits.
 	openStarts map[mvcc.TS]bool
 }
 
@@ -150,7 +150,7 @@ func (q *inquiry) searchCommits(ctx context.Context) error {
 // answerCache is the limits.View of the answers that one store has given.
 type answerCache struct {
 	txn.Lookups
-	// finder has the replicas of the survey, and applied their applied indexes by region id.
+	// finder has the replicas of the survey. The map has their applied indexes by region id.
 	finder  scan.RegionFinder
 	applied map[uint64]uint64
 	// logs has the answered ranges. NewestLogged adds other ranges to openLogs, and sendOpenLookups

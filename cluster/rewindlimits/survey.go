@@ -20,7 +20,7 @@ import (
 // transaction has committed.
 type Local struct{ Store *scan.Store }
 
-// Attach makes a directory answer Find. The store must be opened with its raft store.
+// Attach lets a store answer the questions of Find. The store must be opened with its raft store.
 func Attach(to *ask.Local, s *scan.Store) { to.Attach(Local{s}) }
 
 // Survey returns the store's replicas, their newest commits, their locks, and the prewrites in
