@@ -91,8 +91,8 @@ func StatusAll(ctx context.Context, dirs []ask.Store) []*DirStatus {
 	return all
 }
 
-// UndoStep names a step after which UndoAll can stop. If no command reaches all stores, the
-// operator takes all of them through one step before the next.
+// UndoStep names a step after which UndoAll can stop. If the stores need separate undo
+// commands, the operator takes all stores through one step before the next.
 type UndoStep string
 
 // The steps, in their order. The release follows.
@@ -199,13 +199,13 @@ type group struct {
 	discard bool
 	// dirs are the directories that the operator has given.
 	dirs     []*groupDir
-	repairID string // of the repair; "" until it is known
+	repairID string // "" until it is known
 	// others are the stores of the repair that were not given, but that findOthers has reached.
 	// missing are the ids of the stores that it has not reached. Only an undo sets them.
 	others  []*groupDir
 	missing []uint64
 	// unfenceableDir is the directory of a store that the repair has not changed, and that has lost
-	// its backup. Such a store cannot be fenced. identify sets it.
+	// its backup. Such a store cannot be fenced. findOthers sets it.
 	unfenceableDir string
 }
 

@@ -12,9 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/remote"
 )
 
 // A repair has changed the stores 1, 2 and 3, and the operator gives undo only store 1. TiKV must
@@ -25,152 +23,165 @@ import (
 // The backup of a given store has the places of all stores: DIR or HOST:DIR. That store is not
 // trusted, so undo writes only to a directory that has a backup of the same repair.
 
-// recordedStores returns the places of the stores of a repair, from its backup t. It returns nil if
-// the backup has no readable list of them.
-func recordedStores(t *edit.Tx) []string {
-	var r anyRecord
-	if err := t.Plan(&r); err != nil || r.Preview == nil {
-		return nil
-	}
-	return slices.DeleteFunc(r.Preview.Dirs,
-		func(dir string) bool { return slices.Contains(r.Preview.PDDirs, dir) })
-}
-
-// otherPlaces returns the places of the repair's stores, as this machine reaches them. d.Places has
-// them as the operator typed them for the repair, perhaps on another machine. For example, a repair
-// on the host h has recorded /a and /b. If undo is now given h:/a, the places are h:/a and h:/b.
-//
-// It returns none if d is not at its own recorded place. Then d may be a copy, and the other stores
-// belong to the original.
-func (d *groupDir) otherPlaces() (places []string) {
-	at := remote.Parse(d.Dir())
-	if at.Remote() && slices.Contains(d.Places, d.Dir()) {
-		// The repair has reached d by the same HOST:DIR, so take the other names unchanged, too.
-		return d.Places
-	}
-	if !slices.Contains(d.Places, at.Dir) {
-		return nil
-	}
-	for _, p := range d.Places { // the repair was typed on the machine of this store
-		switch far := remote.Parse(p).Remote(); {
-		case !far && at.Remote():
-			places = append(places, at.Path(p))
-		// A place on another host counts only if d is still on the machine on which it was
-		// repaired.
-		case !far || d.SameHost:
-			places = append(places, p)
-		}
-	}
-	return places
-}
-
 // findOthers locks the stores of the repair that were not given, as far as they can be reached. It
 // refuses if one of them cannot be undone.
 func (g *group) findOthers(ctx context.Context) error {
-	// Find a given store that still needs the undo (not Unchanged), and whose backup names others.
-	i := slices.IndexFunc(g.dirs, func(d *groupDir) bool {
-		return !d.Backup.Unchanged && len(d.Backup.OtherStores) > 0
-	})
+	i := slices.IndexFunc(g.dirs, (*groupDir).needsUndoWithOthers)
 	if i < 0 {
 		return nil
 	}
-	// The backup of one given store lists the stores of the repair. Cross off the given ones: by
-	// the id in their backup, or else through identify.
-	first, missing := g.dirs[i], map[uint64]bool{}
-	g.repairID = first.Backup.RepairID
-	for _, id := range first.Backup.OtherStores {
-		missing[id] = true
+	g.repairID = g.dirs[i].Backup.RepairID
+	search := newStoreSearch(g, g.dirs[i])
+	if err := search.crossOffGiven(ctx); err != nil {
+		return err
 	}
-	var places []string
-	for _, d := range g.dirs {
-		delete(missing, d.Backup.StoreID)
-		places = append(places, d.otherPlaces()...)
+	if err := search.visitRecordedPlaces(ctx); err != nil {
+		return err
 	}
-	for _, d := range g.dirs {
-		if err := g.identify(ctx, d, first, missing); err != nil {
-			return err
-		}
-	}
-	// Look for the rest: Options.Others connects to the places. A place without a store is no
-	// error.
-	if len(missing) > 0 && g.options.Others != nil {
-		for _, s := range g.options.Others(slices.Compact(slices.Sorted(slices.Values(places)))) {
-			err := g.addOther(ctx, s, first, missing)
-			if err != nil && !errors.Is(err, base.ErrNotStore) && !errors.Is(err, os.ErrNotExist) {
-				return fmt.Errorf("%s is a store of the same repair: %w", s.Dir(), err)
-			}
-		}
-	}
-	g.missing = slices.Sorted(maps.Keys(missing))
+	g.missing = slices.Sorted(maps.Keys(search.wanted))
 	return nil
 }
 
-// addOther locks the directory s, adds it to g.others, and deletes its store id from missing. It
-// skips a directory that was given, that is of PD, or whose backup shows a store that is not
-// missing. first is a given store that has the backup.
-func (g *group) addOther(ctx context.Context, s ask.Store, first *groupDir,
-	missing map[uint64]bool) error {
-	if len(missing) == 0 ||
-		slices.ContainsFunc(g.dirs, func(d *groupDir) bool { return d.Dir() == s.Dir() }) {
-		return nil
-	}
-	// Read the status before locking: s may be a given store under another name, whose lock this
-	// run holds already. A backup has no State if its repair never began.
-	status, err := askStatus.Of(ctx, s, ask.None{})
-	if err != nil {
-		return err
-	}
-	ofKnownStore := func(b *Backup) bool {
-		return b.RepairID == g.repairID && b.State != "" && !missing[b.StoreID]
-	}
-	if status.PD || slices.ContainsFunc(status.Repairs, ofKnownStore) {
-		return nil
-	}
-	// askChoose locks the directory, and selects the backup of this repair. The backup may be
-	// absent (Optional), and the store must not touch directories of PD (LeavePD).
-	d := &groupDir{Store: s, other: true,
-		request: choice{RepairID: g.repairID, Optional: true, LeavePD: true}}
-	d.Backup = &Backup{Unchanged: true}
-	g.others = append(g.others, d) // before the lock, so that close unlocks it after an error, too
-	c, err := askChoose.Of(ctx, d, d.request)
-	if err != nil {
-		return err
-	}
-	d.Chosen = *c
-	delete(missing, d.Backup.StoreID)
-	return g.identify(ctx, d, first, missing)
+// needsUndoWithOthers tells whether d still needs the undo, and its backup names other stores.
+func (d *groupDir) needsUndoWithOthers() bool {
+	return !d.Backup.Unchanged && len(d.Backup.OtherStores) > 0
 }
 
-// identify finds out which store d is, if no backup tells its id. first is a store that has the
-// backup. first.Before has the old fingerprint of each store that the plan changes.
-//
-// If d still has such a fingerprint, it needs no undo, and identify deletes its id from missing. It
-// does the same if the plan leaves d unchanged, and notes in g.discarded that d cannot be fenced.
-// If the repair has changed d, identify refuses: nothing can undo that without the backup.
-func (g *group) identify(ctx context.Context, d, first *groupDir, missing map[uint64]bool) error {
-	if len(missing) == 0 || d.Backup.StoreID != 0 || d.onlyPDCache {
+// storeSearch is a checklist of the stores of a repair. Each store that turns up is crossed off.
+type storeSearch struct {
+	group *group
+	// reference is the given store whose backup lists the stores.
+	reference *groupDir
+	// wanted has the ids of the stores that are not crossed off yet.
+	wanted map[uint64]bool
+}
+
+func newStoreSearch(g *group, reference *groupDir) *storeSearch {
+	wanted := map[uint64]bool{}
+	for _, id := range reference.Backup.OtherStores {
+		wanted[id] = true
+	}
+	return &storeSearch{group: g, reference: reference, wanted: wanted}
+}
+
+func (s *storeSearch) crossOff(storeID uint64) { delete(s.wanted, storeID) }
+func (s *storeSearch) isComplete() bool        { return len(s.wanted) == 0 }
+
+// crossOffGiven crosses off the given stores, first those whose backup tells their id.
+func (s *storeSearch) crossOffGiven(ctx context.Context) error {
+	for _, d := range s.group.dirs {
+		s.crossOff(d.Backup.StoreID)
+	}
+	for _, d := range s.group.dirs {
+		if err := s.checkStoreWithoutBackup(ctx, d); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// visitRecordedPlaces looks for the wanted stores. A place without a store is no error.
+func (s *storeSearch) visitRecordedPlaces(ctx context.Context) error {
+	connect := s.group.options.Others
+	if s.isComplete() || connect == nil {
+		return nil
+	}
+	var places []string
+	for _, d := range s.group.dirs {
+		places = append(places, d.otherPlaces()...)
+	}
+	slices.Sort(places)
+	for _, store := range connect(slices.Compact(places)) {
+		err := s.visit(ctx, store)
+		if err != nil && !errors.Is(err, base.ErrNotStore) && !errors.Is(err, os.ErrNotExist) {
+			return fmt.Errorf("%s is a store of the same repair: %w", store.Dir(), err)
+		}
+	}
+	return nil
+}
+
+// visit locks a store that may be wanted, and crosses it off.
+func (s *storeSearch) visit(ctx context.Context, store ask.Store) error {
+	if s.isComplete() || s.group.isGiven(store) {
+		return nil
+	}
+	// Read the status before locking: this may be a given store under another name, whose lock this
+	// run holds already.
+	status, err := askStatus.Of(ctx, store, ask.None{})
+	if err != nil {
+		return err
+	}
+	if status.PD || slices.ContainsFunc(status.Repairs, s.showsUnwantedStore) {
+		return nil
+	}
+	d, err := s.group.lockOther(ctx, store)
+	if err != nil {
+		return err
+	}
+	s.crossOff(d.Backup.StoreID)
+	return s.checkStoreWithoutBackup(ctx, d)
+}
+
+func (g *group) isGiven(store ask.Store) bool {
+	return slices.ContainsFunc(g.dirs, func(d *groupDir) bool { return d.Dir() == store.Dir() })
+}
+
+// showsUnwantedStore tells whether b is a backup of this repair, from a store that is not wanted.
+func (s *storeSearch) showsUnwantedStore(b *Backup) bool {
+	repairBegan := b.State != ""
+	return b.RepairID == s.group.repairID && repairBegan && !s.wanted[b.StoreID]
+}
+
+// lockOther adds a store to g.others, locks it, and selects its backup of the repair. The backup
+// may be absent (Optional), and the store must not touch directories of PD (LeavePD).
+func (g *group) lockOther(ctx context.Context, store ask.Store) (*groupDir, error) {
+	d := &groupDir{Store: store, other: true,
+		request: choice{RepairID: g.repairID, Optional: true, LeavePD: true}}
+	g.others = append(g.others, d) // before the lock, so that close unlocks it after an error, too
+	chosen, err := askChoose.Of(ctx, d, d.request)
+	if err != nil {
+		d.Backup = &Backup{Unchanged: true} // so the later steps skip d
+		return nil, err
+	}
+	d.Chosen = *chosen
+	return d, nil
+}
+
+// checkStoreWithoutBackup reads the data of a store whose id no backup tells. It crosses the store
+// off if it needs no undo, and refuses if the repair has changed it. It ignores other directories.
+func (s *storeSearch) checkStoreWithoutBackup(ctx context.Context, d *groupDir) error {
+	hasBackup, isPD := d.Backup.StoreID != 0, d.onlyPDCache
+	if s.isComplete() || hasBackup || isPD {
 		return nil
 	}
 	current, err := askFingerprint.Of(ctx, d, ask.None{})
 	if err != nil {
 		return err
 	}
-	for id, before := range first.Before { // a damaged store may have lost its identity
-		if before == current.Fingerprint {
-			delete(missing, id)
+	// A store that is still as before the repair needs no undo. Look for the fingerprint, not for
+	// the id: a damaged store may have lost its identity.
+	oldFingerprints := s.reference.Before // only of the stores that the plan changes
+	for id, old := range oldFingerprints {
+		if old == current.Fingerprint {
+			s.crossOff(id)
 		}
 	}
-	if current.ClusterID != first.ClusterID || !missing[current.StoreID] {
+	if current.ClusterID != s.reference.ClusterID || !s.wanted[current.StoreID] {
 		return nil
 	}
-	if _, changes := first.Before[current.StoreID]; !changes {
-		delete(missing, current.StoreID)
-		g.unfenceableDir = d.Dir()
-		return nil
+	if _, changedByPlan := oldFingerprints[current.StoreID]; changedByPlan {
+		return s.group.backupGoneError(d, current.StoreID)
 	}
+	// The store is idle in the plan. It needs no undo, but cannot be fenced without a backup.
+	s.crossOff(current.StoreID)
+	s.group.unfenceableDir = d.Dir()
+	return nil
+}
+
+func (g *group) backupGoneError(d *groupDir, storeID uint64) error {
 	return &base.Error{Class: base.ErrPlanMismatch, Op: "undo " + g.repairID, Path: d.Dir(),
 		Reason: fmt.Sprintf("the repair has also changed store %d, and its backup is gone; "+
-			"nothing was written", current.StoreID),
+			"nothing was written", storeID),
 		Advice: advice.Say("keep the repair, or restore that directory from a copy")}
 }
 

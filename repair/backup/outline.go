@@ -2,16 +2,11 @@ package backup
 
 import (
 	"bytes"
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
-	"io"
 	"iter"
-	"strings"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
@@ -19,8 +14,8 @@ import (
 )
 
 // Outline is a plan without the lists that grow with the cluster: the plan for a million regions
-// has gigabytes. A store keeps its first action, so that Idle works. Regions has the new
-// descriptors of the regions in AfterRepair.RemovePeers.
+// has gigabytes. Each store has only its first action, which shows that it is not idle. Regions has
+// the new descriptors of the regions in AfterRepair.RemovePeers.
 type Outline struct {
 	*plan.Plan
 	fs base.FS
@@ -31,17 +26,18 @@ type Outline struct {
 // ReadOutline reads the same files as ReadPlan, and refuses a plan that was edited.
 func ReadOutline(fs base.FS, path string) (*Outline, error) {
 	o := &Outline{fs: fs, path: path}
-	b, hash, err := o.skim(func(json.RawMessage) bool { return true })
+	ignoreRegion := func(json.RawMessage) bool { return true }
+	skimmed, err := skimPlan(fs, path, ignoreRegion)
 	if errors.Is(err, base.ErrPlanMismatch) {
 		return readEntirePlan(fs, path)
 	}
 	if err != nil {
 		return nil, err
 	}
-	d := json.NewDecoder(bytes.NewReader(b))
+	d := json.NewDecoder(bytes.NewReader(skimmed.shortJSON))
 	d.DisallowUnknownFields()
 	err = d.Decode(&o.Plan)
-	if err != nil || o.Plan == nil || o.Format != plan.PlanFormat || o.Hash != hash {
+	if err != nil || o.Plan == nil || o.Format != plan.PlanFormat || o.Hash != skimmed.hash {
 		return readEntirePlan(fs, path)
 	}
 	return o, o.loadRegionsOfRemovedPeers()
@@ -80,90 +76,37 @@ func (o *Outline) loadRegionsOfRemovedPeers() error {
 // NewRegions returns the descriptors of the regions that the plan changes and keeps, in the order
 // of their keys. It reads the file again.
 func (o *Outline) NewRegions() iter.Seq2[raftstate.Region, error] {
-	return func(yield func(raftstate.Region, error) bool) {
-		if o.path == "" { // the entire plan is in memory
-			for _, r := range o.Regions {
-				if r.New.ID != 0 && !yield(r.New, nil) {
-					return
-				}
-			}
+	if o.path == "" {
+		return o.yieldRegionsFromMemory
+	}
+	return o.yieldRegionsFromFile
+}
+
+func (o *Outline) yieldRegionsFromMemory(yield func(raftstate.Region, error) bool) {
+	for _, r := range o.Regions {
+		if r.New.ID != 0 && !yield(r.New, nil) {
 			return
-		}
-		var bad error
-		_, _, err := o.skim(func(b json.RawMessage) bool {
-			var r struct {
-				New raftstate.Region `json:"new_region"`
-			}
-			if bad = json.Unmarshal(b, &r); bad != nil {
-				return false
-			}
-			if r.New.ID == 0 { // the region has no new descriptor
-				return true
-			}
-			return yield(r.New, nil)
-		})
-		if bad != nil {
-			err = commit.NotOurs(o.path, "plan", bad)
-		}
-		if err != nil {
-			yield(raftstate.Region{}, err)
 		}
 	}
 }
 
-// skim returns the plan without its long lists, and the hash of the entire plan. It calls region
-// with each element of Plan.Regions, until that returns false.
-func (o *Outline) skim(region func(json.RawMessage) bool) (kept []byte, sum string, err error) {
-	st, err := o.fs.Stat(o.path)
-	if err != nil {
-		return nil, "", base.IO("open", o.path, err)
-	}
-	defer progress.Begin(o.fs, "reading "+o.path).Reads(st.Size()).End()
-	const inBackup = ".cluster_plan" // the field that has the plan in the plan.json of a backup
-	hash := sha256.New()
-	enough := errors.New("enough") // ends the walk, and is no failure
-	err = skimFile(o.fs, o.path, planFile, func(s *skimmer) error {
-		// visit gets the JSON path of each value. enter descends into the value, keep copies it to
-		// s.kept, and skip does not. All three also write the value to s.hashSink, here the hash.
-		s.visit = func(path string, index int) error {
-			switch strings.TrimPrefix(path, inBackup) {
-			case "": // the plan begins: at the top of the file, or once more at inBackup
-				hash.Reset()
-				s.kept.Reset()
-				s.hashSink = hash
-				if err := s.enter(path); err != nil {
-					return err
-				}
-				kept, sum = s.kept.Bytes(), hex.EncodeToString(hash.Sum(nil))
-				return enough
-			case ".stores", ".stores[]", ".stores[].actions", ".regions", ".transactions",
-				".problems", ".questions", ".optional_questions":
-				return s.enter(path)
-			case ".stores[].actions[]":
-				if index > 0 {
-					return s.skip()
-				}
-			case ".regions[]":
-				if err := s.skip(); err != nil {
-					return err
-				}
-				if more := region(s.lastValue); !more {
-					return enough
-				}
-				return nil
-			case ".transactions[]", ".problems[]", ".questions[]", ".optional_questions[]":
-				return s.skip()
-			case ".hash": // Plan.Seal has computed the hash while this field was empty
-				hash.Write([]byte(`""`))
-				s.hashSink = io.Discard
-				defer func() { s.hashSink = hash }()
-			}
-			return s.keep()
+func (o *Outline) yieldRegionsFromFile(yield func(raftstate.Region, error) bool) {
+	var decodeErr error
+	_, err := skimPlan(o.fs, o.path, func(regionJSON json.RawMessage) bool {
+		var r struct {
+			New raftstate.Region `json:"new_region"`
 		}
-		if err := s.visit("", 0); err != enough {
-			return err
+		if decodeErr = json.Unmarshal(regionJSON, &r); decodeErr != nil {
+			return false
 		}
-		return nil
+		if r.New.ID == 0 { // the region has no new descriptor
+			return true
+		}
+		return yield(r.New, nil)
 	})
-	return kept, sum, err
+	if decodeErr != nil {
+		yield(raftstate.Region{}, commit.NotOurs(o.path, "plan", decodeErr))
+	} else if err != nil {
+		yield(raftstate.Region{}, err)
+	}
 }

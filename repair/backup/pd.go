@@ -14,17 +14,36 @@ import (
 // undo must put it back, and discard must delete it, even if the operator names only the stores. So
 // the backup of a store lists these directories of PD, in Result.PDDirs.
 //
-// Each store handles the listed directories on its own host. This file handles those on other
-// hosts. A group is one run of undo or discard, and g.dirs are the directories that it was given.
+// Each store's own undo or discard handles the listed directories on its host. That is enough if
+// both are on the control host. In the other cases, this file connects to the directory:
+//
+//	store   listed   places to try
+//	any     k:/pd    k:/pd
+//	h:/a    /pd      /pd, then h:/pd: the repair may have been typed on either machine
+//
+// A group is one run of undo or discard, and g.dirs are the directories that it was given.
 
 // recordedPD is a directory of PD that the backup of a store lists.
 type recordedPD struct {
-	// store is that store. Messages about the directory are added to the store's notes.
-	store *groupDir
-	// places are the one or two addresses, DIR or HOST:DIR, at which to look. The first is the
-	// listed one. If it has no host, the repair may have run on this machine or on the host of the
-	// store, so both are tried.
-	places []string
+	store  *groupDir // its notes get the messages about the directory
+	listed string    // DIR or HOST:DIR
+}
+
+// runInRecordedPDs runs the command in the recorded directories, and notes the outcomes. It fails
+// only if it is interrupted: PD works without its region-meta.
+func (g *group) runInRecordedPDs(ctx context.Context) error {
+	var toReach []recordedPD
+	for _, pd := range g.recordedPDs() {
+		if g.mustSkip(pd) {
+			g.noteSkippedPD(pd, pd.listed, "it was not given")
+		} else if pd.needsConnection() {
+			toReach = append(toReach, pd)
+		}
+	}
+	if len(toReach) == 0 {
+		return nil
+	}
+	return g.connectAndRun(ctx, toReach)
 }
 
 // recordedPDs returns the directories of PD that the stores' backups list, and that the operator
@@ -45,43 +64,47 @@ func (g *group) recordedPDs() (all []recordedPD) {
 			if seen[dir] {
 				continue
 			}
-			pd := recordedPD{d, []string{dir}}
 			seen[dir] = true
-			// A path without a host may also be on the host of the store.
-			if d.Host() != "" && !remote.Parse(dir).Remote() {
-				pd.places = append(pd.places, remote.Parse(d.Dir()).Path(dir))
-			}
-			all = append(all, pd)
+			all = append(all, recordedPD{store: d, listed: dir})
 		}
 	}
 	return all
 }
 
-// runInRecordedPDs runs the command in the recorded directories, and notes the outcomes. It fails
-// only if it is interrupted: PD works without its region-meta.
-func (g *group) runInRecordedPDs(ctx context.Context) error {
-	var toReach []recordedPD
+// mustSkip tells whether the command may not change a directory, or cannot reach it.
+func (g *group) mustSkip(pd recordedPD) bool {
+	if pd.store.request.LeavePD {
+		return true // the operator has named directories of PD, and only those are changed
+	}
+	canConnect := g.options.Reach != nil
+	return pd.needsConnection() && !canConnect
+}
+
+// needsConnection tells whether the store or the listed directory is on another host.
+func (pd recordedPD) needsConnection() bool {
+	return pd.store.Host() != "" || remote.Parse(pd.listed).Remote()
+}
+
+// places returns the places to try, the listed one first.
+func (pd recordedPD) places() []string {
+	if pd.store.Host() == "" || remote.Parse(pd.listed).Remote() {
+		return []string{pd.listed}
+	}
+	onStoreHost := remote.Parse(pd.store.Dir()).Path(pd.listed)
+	return []string{pd.listed, onStoreHost}
+}
+
+// connectAndRun connects to all places at once, and then runs the command for one PD after another.
+func (g *group) connectAndRun(ctx context.Context, pds []recordedPD) error {
 	var places []string
-	for _, pd := range g.recordedPDs() {
-		local := pd.store.Host() == "" && !remote.Parse(pd.places[0]).Remote()
-		switch {
-		// With LeavePD, the operator has named directories of PD, and only those are changed.
-		// Without Reach, there is no way to connect to another host.
-		case pd.store.request.LeavePD, g.options.Reach == nil && !local:
-			g.noteSkippedPD(pd, pd.places[0], "it was not given")
-		// A local directory needs no case: the store handles it itself.
-		case !local:
-			toReach, places = append(toReach, pd), append(places, pd.places...)
-		}
+	for _, pd := range pds {
+		places = append(places, pd.places()...)
 	}
-	if len(toReach) == 0 {
-		return nil
-	}
-	// Connect to all places at once. dirs and status are in the order of places.
+	// dirs and status are in the order of places.
 	dirs := g.options.Reach(places)
 	status := StatusAll(ctx, dirs)
-	for _, pd := range toReach {
-		n := len(pd.places)
+	for _, pd := range pds {
+		n := len(pd.places())
 		if err := g.runInRecordedPD(ctx, pd, dirs[:n], status[:n]); err != nil {
 			return err
 		}
@@ -90,34 +113,48 @@ func (g *group) runInRecordedPDs(ctx context.Context) error {
 	return nil
 }
 
-// runInRecordedPD undoes or discards the repair in the first place of pd that has its backup. dirs
-// and status belong to pd.places. A failure becomes a note, unless it is an interruption.
+// runInRecordedPD runs the command in the first place of pd that has the backup. dirs and status
+// have one element for each place.
 func (g *group) runInRecordedPD(ctx context.Context, pd recordedPD, dirs []ask.Store,
-	status []*DirStatus) (err error) {
-	o, dir := Options{RepairID: pd.store.Backup.RepairID}, pd.places[0]
-	i, backup := findBackup(status, o.RepairID)
-	switch {
-	case i < 0 && slices.ContainsFunc(status, func(s *DirStatus) bool { return s.PD }):
+	status []*DirStatus) error {
+	if i, backup := findBackup(status, pd.store.Backup.RepairID); i >= 0 {
+		err := g.undoOrDiscardPD(ctx, pd, dirs[i], backup)
+		return g.turnFailureIntoNote(pd, dirs[i].Dir(), err)
+	}
+	if slices.ContainsFunc(status, func(s *DirStatus) bool { return s.PD }) {
 		return nil // PD is there, but the backup was discarded, or never made
-	case i < 0 && status[0].Err == nil:
-		g.noteSkippedPD(pd, dir, "PD is not there")
-		return nil
-	case i < 0:
-		err = status[0].Err
-	case g.discard:
-		dir = dirs[i].Dir()
-		_, err = DiscardAll(ctx, dirs[i:i+1], o)
-	case !backup.Undone():
-		dir = dirs[i].Dir()
-		if _, err = UndoAll(ctx, dirs[i:i+1], o); err == nil {
-			pd.store.notes = append(pd.store.notes, metaIsBack+dir)
-		}
 	}
-	if err != nil && !base.IsInterrupted(err) {
-		g.noteSkippedPD(pd, dir, err.Error())
+	if err := status[0].Err; err != nil {
+		return g.turnFailureIntoNote(pd, pd.listed, err)
+	}
+	g.noteSkippedPD(pd, pd.listed, "PD is not there")
+	return nil
+}
+
+func (g *group) undoOrDiscardPD(ctx context.Context, pd recordedPD, dir ask.Store,
+	backup *Backup) error {
+	options := Options{RepairID: pd.store.Backup.RepairID}
+	if g.discard {
+		_, err := DiscardAll(ctx, []ask.Store{dir}, options)
+		return err
+	}
+	if backup.Undone() {
 		return nil
 	}
-	return err
+	if _, err := UndoAll(ctx, []ask.Store{dir}, options); err != nil {
+		return err
+	}
+	pd.store.notes = append(pd.store.notes, metaIsBack+dir.Dir())
+	return nil
+}
+
+// turnFailureIntoNote returns err only if it is an interruption.
+func (g *group) turnFailureIntoNote(pd recordedPD, dir string, err error) error {
+	if err == nil || base.IsInterrupted(err) {
+		return err
+	}
+	g.noteSkippedPD(pd, dir, err.Error())
+	return nil
 }
 
 // findBackup returns the index of the first directory with a backup of a repair, and that backup.

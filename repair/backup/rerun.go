@@ -14,64 +14,20 @@ import (
 // --failed-stores 4,5 --pd PD-DIR DIR1 DIR2". This file rebuilds that command from the backups:
 // from the plan, and from the flags that the operator typed (Typed).
 //
-// A command is built as an advice.Text, a list of parts. In advice.Say, backticks make a part: a
-// list of Flags if the text begins with a flag, and otherwise a Command. %D is a data directory.
-
-// The backups come from hosts that are not trusted, so status prints only the commands and flags
-// that are listed here. None of them runs another program, or answers a prompt.
-var (
-	// storeFlags tell any command where the files of a store are, and how to read them.
-	storeFlags = []string{"wal-dir", "raft-dir", "raft-wal-dir", "titan-dir", "config",
-		"master-key-file", advice.SecretFlag, "memory", "threads"}
-	applyFlags = slices.Concat(storeFlags, []string{"look-in"})
-	// clusterFlags are those of recover and reset, without the decisions that their plan has. The
-	// plan is more exact: a typed T or address can have another meaning later.
-	clusterFlags = slices.Concat(applyFlags,
-		[]string{"safe-point", "tiflash-stores", "alloc-id", "store-id", "cluster-id"})
-	// allFlags also has those of the oneStoreCommands.
-	allFlags = slices.Concat(clusterFlags, []string{"force", "pd", "raft-lost", "other-replicas",
-		"other-store", "key", "regions", "all", "keep-history", "from", "to-index", "peer"})
-
-	oneStoreCommands = []string{agent.CommandMend, "tombstone", "set-peers", "cut-tail",
-		"apply-tail"}
-)
-
-// Repeatable returns those flags of a command that its backup keeps. The result is not nil.
-func Repeatable(typed []advice.Flag) []advice.Flag {
-	return slices.DeleteFunc(append([]advice.Flag{}, typed...),
-		func(f advice.Flag) bool { return !slices.Contains(allFlags, f.Name) })
-}
-
-// withTypedFlags inserts the flags that the operator typed for the repair into the first command of
-// t. It takes only the flags in names.
-func (r *clusterRepair) withTypedFlags(names []string, t advice.Text) advice.Text {
-	// apply can run separately for each store, with paths that fit only that store. So add its
-	// flags only if each directory has a journal of the repair (a part), and all stores have the
-	// same flags.
-	differs := func(p dirJournal) bool { return p.isStore() && !slices.Equal(p.Typed, r.Typed) }
-	if r.Command == agent.CommandApply && (r.hasJournal(differs) || len(r.journals) < len(r.dirs)) {
-		return t
-	}
-	var flags []advice.Arg
-	for _, f := range r.Typed {
-		if slices.Contains(names, f.Name) {
-			flags = append(flags, f.Args()...)
-		}
-	}
-	t[0].Command = slices.Insert(t[0].Command, 1, flags...)
-	return t
-}
+// An advice.Text is a list of elements. In advice.Say, each pair of backquotes makes one element.
+// Its arguments are in the field Flags if they begin with a flag, and otherwise in Command. %D is a
+// data directory.
 
 // recoverOrResetCommand returns recover or reset, with the flags that repeat the operator's
 // decisions in the plan. A run counts as the same repair only if its agent.Arguments are equal. The
-// result has one part for each flag, and no directories: the function command completes it.
+// result has one element for each flag, and no directories: pass it to joinCommandLine.
 func (r *clusterRepair) recoverOrResetCommand() advice.Text {
 	p, t := r.Plan, advice.Say("`recover`")
 	add := func(format string, args ...any) { t = append(t, advice.Say(format, args...)...) }
 	if strings.HasPrefix(r.RepairID, "reset-") {
 		t = advice.Say("`reset`")
 	}
-	if r.hasJournal(func(p dirJournal) bool { return p.RaftLost }) {
+	if r.hasJournal(func(j dirJournal) bool { return j.RaftLost }) {
 		add("`--raft-lost`")
 	}
 	if p.Quick { // without it, the command can meet damage that the plan does not know
@@ -105,18 +61,68 @@ func byHandFlag(h plan.ByHand) advice.Text {
 	return advice.Say("`--recreate %d`", h.Region)
 }
 
-// joinCommandLine joins the parts of t into one command line, and appends the directories of PD and
-// of the stores.
+// joinCommandLine joins the elements of t into one command line, and appends the directories of PD
+// and of the stores.
 func joinCommandLine(t advice.Text, pds, stores []string) advice.Text {
 	for _, dir := range pds {
 		t = append(t, advice.Say("`--pd %D`", dir)...)
 	}
 	var args []advice.Arg
-	for _, p := range t {
-		args = slices.Concat(args, p.Command, p.Flags)
+	for _, element := range t {
+		args = slices.Concat(args, element.Command, element.Flags)
 	}
 	for _, dir := range stores {
 		args = append(args, advice.Arg{Text: dir, Kind: advice.Dir})
 	}
 	return advice.Text{{Command: args}}
+}
+
+// The backups come from hosts that are not trusted, so status prints only the commands and flags
+// that are listed here. None of them runs another program, or answers a prompt.
+var (
+	// storeFlags tell any command where the files of a store are, and how to read them.
+	storeFlags = []string{"wal-dir", "raft-dir", "raft-wal-dir", "titan-dir", "config",
+		"master-key-file", advice.SecretFlag, "memory", "threads"}
+	applyFlags = slices.Concat(storeFlags, []string{"look-in"})
+	// clusterFlags are those of recover and reset, without the decisions that their plan has. The
+	// plan is more exact: a typed T or address can have another meaning later.
+	clusterFlags = slices.Concat(applyFlags,
+		[]string{"safe-point", "tiflash-stores", "alloc-id", "store-id", "cluster-id"})
+	// allFlags also has those of the oneStoreCommands.
+	allFlags = slices.Concat(clusterFlags, []string{"force", "pd", "raft-lost", "other-replicas",
+		"other-store", "key", "regions", "all", "keep-history", "from", "to-index", "peer"})
+
+	oneStoreCommands = []string{agent.CommandMend, "tombstone", "set-peers", "cut-tail",
+		"apply-tail"}
+)
+
+// Repeatable returns those flags of a command that its backup keeps. The result is not nil.
+func Repeatable(typed []advice.Flag) []advice.Flag {
+	return slices.DeleteFunc(append([]advice.Flag{}, typed...),
+		func(f advice.Flag) bool { return !slices.Contains(allFlags, f.Name) })
+}
+
+// withTypedFlags inserts the flags that the operator typed for the repair into the first command of
+// t. It takes only the flags in names.
+func (r *clusterRepair) withTypedFlags(names []string, t advice.Text) advice.Text {
+	// apply can run separately for each store, with paths that fit only that store.
+	if r.Command == agent.CommandApply && !r.hasSameFlagsEverywhere() {
+		return t
+	}
+	var flags []advice.Arg
+	for _, f := range r.Typed {
+		if slices.Contains(names, f.Name) {
+			flags = append(flags, f.Args()...)
+		}
+	}
+	const afterCommandName = 1
+	t[0].Command = slices.Insert(t[0].Command, afterCommandName, flags...)
+	return t
+}
+
+// hasSameFlagsEverywhere tells whether each directory has a journal of the repair, and all stores
+// have recorded the same flags.
+func (r *clusterRepair) hasSameFlagsEverywhere() bool {
+	differs := func(j dirJournal) bool { return j.isStore() && !slices.Equal(j.Typed, r.Typed) }
+	return !r.hasJournal(differs) && len(r.journals) >= len(r.dirs)
 }

@@ -79,11 +79,12 @@ func skimFile(fs base.FS, path string, kind jsonFile, read func(*skimmer) error)
 // jsonSource is the input of a decoder. It counts the lines, and bounds what the decoder buffers.
 type jsonSource struct {
 	r io.Reader
-	// decoder is the decoder that reads from this source.
+	// decoder reads from this source.
 	decoder *json.Decoder
-	// read counts the bytes given to d. Read fails if d holds more than limit undecoded bytes.
+	// read counts the bytes given to the decoder. Read fails if it holds more than limit undecoded
+	// bytes.
 	read, limit int64
-	// lines counts the newlines given to d.
+	// lines counts the newlines given to the decoder.
 	lines int
 	err   error // of the disk, and not in the JSON
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair/clean"
 )
 
@@ -40,8 +41,8 @@ type State struct {
 	Stores int `json:"stores"`
 	// GivenFenced: a store that the operator has named has the fence of the repair.
 	GivenFenced bool `json:"-"`
-	// NotGiven counts the stores of the repair that nobody has asked, and Absent has their possible
-	// ids. Absent can be longer: see storesNotGiven.
+	// NotGiven counts the stores of the repair whose status was not requested, and Absent has their
+	// possible ids. Absent can be longer: see storesNotGiven.
 	NotGiven int      `json:"not_given,omitempty"`
 	Absent   []uint64 `json:"not_given_among,omitempty"`
 	// NotReached are directories that have not answered.
@@ -74,6 +75,15 @@ func (s State) String() string {
 		return fmt.Sprintf("the repair %s has failed a check: %s", s.RepairID, s.Rejected)
 	}
 	return fmt.Sprintf("the repair %s is %s", s.RepairID, s.Phase)
+}
+
+// Missing names the stores that were not given. If their ids are uncertain, it says how many of the
+// possible ones they are: see storesNotGiven.
+func (s State) Missing() string {
+	if s.NotGiven < len(s.Absent) {
+		return fmt.Sprintf("%d of %s", s.NotGiven, text.Stores(s.Absent))
+	}
+	return text.Stores(s.Absent)
 }
 
 // Refusal returns the error of a command that does not fit the state.
@@ -115,13 +125,13 @@ func StateOf(dirs []*DirStatus) State {
 			s.Marked = append(s.Marked, d.Dir)
 		}
 	}
-	for _, p := range r.journals {
+	for _, j := range r.journals {
 		if r.phase == Unfinished {
-			s.Rejected = cmp.Or(s.Rejected, p.Rejected)
+			s.Rejected = cmp.Or(s.Rejected, j.Rejected)
 		}
 	}
-	s.GivenFenced = r.hasJournal(func(p dirJournal) bool {
-		return p.Fenced && !p.dir.addedBySurvey
+	s.GivenFenced = r.hasJournal(func(j dirJournal) bool {
+		return j.Fenced && !j.dir.addedBySurvey
 	})
 	s.OldPD = r.phase == Done && r.Plan != nil && r.Plan.OldPD
 	s.NotGiven, s.Absent = r.storesNotGiven()
@@ -173,20 +183,20 @@ func (r *clusterRepair) hasJournal(matches func(dirJournal) bool) bool {
 	return slices.ContainsFunc(r.journals, matches)
 }
 
-func (p dirJournal) isFenced() bool     { return p.Fenced }
-func (p dirJournal) isStore() bool      { return !p.dir.PD }
-func (p dirJournal) hasBegunUndo() bool { return p.State == edit.Undoing || p.State == edit.Undone }
+func (j dirJournal) isFenced() bool     { return j.Fenced }
+func (j dirJournal) isStore() bool      { return !j.dir.PD }
+func (j dirJournal) hasBegunUndo() bool { return j.State == edit.Undoing || j.State == edit.Undone }
 
 // isHalfWay tells whether a repair or an undo may have begun to replace the files of a directory,
 // and has not finished. Staged counts, because publishing begins in that state.
 //
 // Begun does not count: no file is replaced yet. Nor does a staged clean of a store. Without a
 // fence, these runs have changed nothing, and the caller checks the fence itself.
-func (p dirJournal) isHalfWay() bool {
-	if p.State == edit.Staged {
-		return p.dir.PD || p.Command != clean.Command
+func (j dirJournal) isHalfWay() bool {
+	if j.State == edit.Staged {
+		return j.dir.PD || j.Command != clean.Command
 	}
-	return p.State == edit.Published || p.State == edit.Undoing
+	return j.State == edit.Published || j.State == edit.Undoing
 }
 
 // derivePhase returns the phase that follows from the journals of the repair.
@@ -202,20 +212,20 @@ func (r *clusterRepair) derivePhase() Phase {
 	// another repair has written to it since. idle: done, and the plan changes nothing there.
 	// undone overlaps with the other counts.
 	var done, changed, undone, open, idle int
-	for _, p := range r.journals {
+	for _, j := range r.journals {
 		switch {
-		case p.Fenced, p.isHalfWay() && !p.Changed:
+		case j.Fenced, j.isHalfWay() && !j.Changed:
 			open++
-		case p.dir.PD && !onlyPD:
+		case j.dir.PD && !onlyPD:
 			continue
-		case p.Changed:
+		case j.Changed:
 			changed++
-		case p.State == edit.Done && p.Idle:
+		case j.State == edit.Done && j.Idle:
 			idle++
-		case p.State == edit.Done:
+		case j.State == edit.Done:
 			done++
 		}
-		if p.hasBegunUndo() {
+		if j.hasBegunUndo() {
 			undone++
 		}
 	}
@@ -253,7 +263,7 @@ func (r *clusterRepair) urgency() int {
 	case r.phase == Untouched:
 		return 0
 	case r.phase == Unfinished || r.phase == PartlyUndone:
-		// It keeps every other repair of its stores from going on.
+		// A fence keeps every other repair of its stores from going on.
 		if r.hasJournal(dirJournal.isFenced) {
 			return 5
 		}
@@ -268,10 +278,10 @@ func (r *clusterRepair) urgency() int {
 
 // compare is positive if r is newer. The order in a directory counts more than the clocks of hosts.
 func (r *clusterRepair) compare(other *clusterRepair) int {
-	for _, p := range r.journals {
-		for _, q := range other.journals {
-			if p.dir == q.dir {
-				return p.index - q.index
+	for _, j := range r.journals {
+		for _, otherJournal := range other.journals {
+			if j.dir == otherJournal.dir {
+				return j.index - otherJournal.index
 			}
 		}
 	}
@@ -286,12 +296,12 @@ func (r *clusterRepair) storesNotGiven() (n int, among []uint64) {
 		return 0, nil
 	}
 	among = slices.DeleteFunc(slices.Clone(r.Plan.Stores), func(id uint64) bool {
-		return r.hasJournal(func(p dirJournal) bool { return p.StoreID == id })
+		return r.hasJournal(func(j dirJournal) bool { return j.StoreID == id })
 	})
 	// A given store without a journal of the repair does not tell its id. It may be any of these.
 	n = len(among)
 	for _, d := range r.dirs {
-		if !d.PD && !r.hasJournal(func(p dirJournal) bool { return p.dir == d }) {
+		if !d.PD && !r.hasJournal(func(j dirJournal) bool { return j.dir == d }) {
 			n--
 		}
 	}
@@ -301,8 +311,8 @@ func (r *clusterRepair) storesNotGiven() (n int, among []uint64) {
 	return n, among
 }
 
-// placesNotAsked returns the stores that the repair has recorded, and that nobody has asked.
-// It returns none if a store has another name now: that may be a copy.
+// placesNotAsked returns the stores that the repair has recorded, and whose status was not
+// requested. It returns none if a store has another name now: that may be a copy.
 func (r *clusterRepair) placesNotAsked() []string {
 	if !r.isAtRecordedPlaces() {
 		return nil
@@ -315,7 +325,7 @@ func (r *clusterRepair) placesNotAsked() []string {
 
 // isAtRecordedPlaces tells whether the stores are where the repair has reached them.
 func (r *clusterRepair) isAtRecordedPlaces() bool {
-	return !r.hasJournal(func(p dirJournal) bool {
-		return p.isStore() && !slices.Contains(r.Places, p.dir.Dir)
+	return !r.hasJournal(func(j dirJournal) bool {
+		return j.isStore() && !slices.Contains(r.Places, j.dir.Dir)
 	})
 }

@@ -35,7 +35,7 @@ type Journal struct {
 	RaftLost bool
 	// Typed are flags of the operator's command line, for suggesting the same command again.
 	Typed []advice.Flag
-	// Places are the directories of the repair, as it has reached them. PDs are those of PD.
+	// Places are the directories of the repair, as the operator typed them. PDs are those of PD.
 	Places, PDs []string
 	// Plan is nil for a command that needs none.
 	Plan *Decisions
@@ -83,8 +83,8 @@ func Survey(ctx context.Context, dirs []ask.Store, known []string,
 	reach func(places []string) []ask.Store) []*DirStatus {
 	all := StatusAll(ctx, dirs)
 	var places []string
-	// unrecorded: the backups do not tell where the other stores are. That is so if only PD was
-	// given, after apply, and if a store has moved.
+	// The backups do not tell where the other stores are if only PD was given, after apply, and
+	// if a store has moved.
 	placesUnknown := !slices.ContainsFunc(all, func(s *DirStatus) bool { return !s.PD })
 	for _, r := range repairsOf(all) {
 		if n, _ := r.storesNotGiven(); n > 0 && r.phase != InService && r.phase != Untouched {
@@ -100,7 +100,7 @@ func Survey(ctx context.Context, dirs []ask.Store, known []string,
 	})
 	slices.Sort(places)
 	for _, s := range StatusAll(ctx, reach(slices.Compact(places))) {
-		s.addedBySurvey = true // the operator has not named this directory
+		s.addedBySurvey = true
 		if s.Err == nil && s.Empty {
 			s.Err = errors.New("there is no store")
 		}

@@ -26,7 +26,7 @@ import (
 // edit.Tx is one repair of a directory, and its field J is the journal.
 
 // Options of Undo and Discard. Overrides, Memory and TempDir belong to the host of the
-// directory: UndoAll and DiscardAll leave them to Attach.
+// directory: UndoAll and DiscardAll ignore them, and use those that Attach got on that host.
 type Options struct {
 	Overrides engine.Overrides
 	// RepairID chooses the repair. If it is empty, the repair that the fence names is chosen, else
