@@ -239,7 +239,7 @@ func (c *collector) addWaitingImports() error {
 // SST first, and skips an SST for a replica if it can tell nothing new.
 func (c *collector) addActivityInSSTs() error {
 	bounds, err := c.store.TimeBounds(scan.CFWrite)
-	if bounds == nil { // otherwise the error is of lost SSTs, which the head of the report names
+	if bounds == nil { // otherwise err is about lost SSTs, which the head of the report names
 		return err
 	}
 	newest := func(f rocks.LevelFile) mvcc.TS {

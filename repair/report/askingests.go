@@ -123,7 +123,7 @@ func ingestSpan(m *raftstate.SST, r *raftstate.Region) plan.Span {
 // they are.
 func (c *collector) lateSSTs(ctx context.Context, at mvcc.TS) ([]plan.Span, error) {
 	bounds, err := c.store.TimeBounds(scan.CFWrite)
-	if bounds == nil { // otherwise the error is of lost SSTs, which the report names
+	if bounds == nil { // otherwise err is about lost SSTs, which the report names
 		return nil, base.IgnoreUnreadable(err)
 	}
 	var spans []plan.Span

@@ -91,15 +91,13 @@ type collector struct {
 	end  plan.EndReport
 
 	// finder maps keys to regions. fillHead sets the fields from here to overlaps, and addHarm adds
-	// to gaps and gapKeys. The maps are by region id.
-	finder   scan.RegionFinder
-	bytes    map[uint64]uint64           // the estimated size of its data
-	lost     map[uint64]error            // the error of an SST that may hold its data
-	gaps     map[uint64]string           // why records may be missing in its data
-	gapKeys  map[uint64][]plan.Gap       // where they may be missing; empty: anywhere
-	mendGaps map[uint64]string           // the gaps with which an earlier mend has kept it
-	kept     map[uint64]plan.KeptReplica // mend's details, if the store is unchanged since
-	overlaps map[uint64]uint64           // an overlapping region with a higher version
+	// to gaps. The maps are by region id.
+	finder      scan.RegionFinder
+	bytes       map[uint64]uint64           // the estimated size of its data
+	lost        map[uint64]error            // the error of an SST that may hold its data
+	gaps        map[uint64]replicaGaps      // why and where it may lack records
+	mendDetails map[uint64]plan.KeptReplica // nil if the store has changed since the mend
+	overlaps    map[uint64]uint64           // an overlapping region with a higher version
 	// regions is the number of regions, for the progress display. run sets it.
 	regions int
 

@@ -65,7 +65,8 @@ type Lines interface {
 	Whole() error
 }
 
-// ReadFile adds the lines of a report file, compressed or not, to in. Close in after the last file.
+// ReadFile adds a report file, compressed or not, to lines. The caller closes lines after the last
+// file.
 func ReadFile(fs base.FS, path string, lines Lines) error {
 	f, err := fs.Open(path, vfs.SequentialReadsOption)
 	if err != nil {

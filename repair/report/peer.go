@@ -21,8 +21,7 @@ import (
 // of the regions.
 func (c *collector) describePeer(ctx context.Context, r scan.Region,
 	then base.Then) (*plan.PeerReport, error) {
-	s := c.store
-	p := &plan.PeerReport{StoreID: s.Ident.StoreID, Bytes: c.bytes[r.ID],
+	p := &plan.PeerReport{StoreID: c.store.Ident.StoreID, Bytes: c.bytes[r.ID],
 		PeerRecords: &plan.PeerRecords{RegionID: r.ID, State: r.State.State,
 			Region: &r.State.Region, MergeState: r.State.MergeState}}
 	// An unreadable raft state or log is a fact for the report. Only other errors end the report.
@@ -30,20 +29,14 @@ func (c *collector) describePeer(ctx context.Context, r scan.Region,
 	if raftErr != nil && !base.Unreadable(raftErr) {
 		return nil, raftErr
 	}
-	firstEntry, lastEntry, _, err := s.Raft.Bounds(r.ID)
+	firstEntry, lastEntry, _, err := c.store.Raft.Bounds(r.ID)
 	if err != nil && !base.Unreadable(err) {
 		return nil, err
 	}
 	p.Fingerprint = PeerFingerprint(r, rawRaftState, firstEntry, lastEntry)
 	p.NoRaft, p.NoApply = raft == nil, r.Apply == nil
-	// A peer without data needs no more facts. Reason says why the planner cannot use it.
-	if r.State.State == raftstate.Tombstone {
-		p.Reason = plan.IsTombstone
-		return p, nil
-	}
-	if !r.State.Region.Initialized() {
-		p.Reason = "it has no range yet, because it has received no snapshot"
-		return p, nil
+	if p.Reason = whyNoData(r); p.Reason != "" {
+		return p, nil // the planner cannot use the peer, and needs no more facts
 	}
 	p.Overlaps = c.overlaps[r.ID]
 	if err := c.setIndexes(p, r, raft); err != nil {
@@ -52,25 +45,43 @@ func (c *collector) describePeer(ctx context.Context, r scan.Region,
 	if err := c.addStartRules(p, r, raft, raftErr); err != nil {
 		return nil, err
 	}
-	// OnlyLog means that the data is intact, and only the raft state or log would stop TiKV. It is
-	// computed in three steps. First, the replica needs an apply state. Second, addHarm clears the
-	// flag if that state was lost and is only a guess. The last test follows after summarizeLog.
-	p.OnlyLog = r.Apply != nil
-	if c.options.Harm != nil { // the store has damaged files
-		c.addHarm(p, r) // also records the gaps of the replica, for setUsable
-	}
+	harm := c.harmOf(r) // the losses from damaged files
+	c.addHarm(p, harm)
 	if err := c.setUsable(ctx, p, r, raft); err != nil {
 		return nil, err
 	}
-	err = c.summarizeLog(p, r, firstEntry, then)
+	if err := c.summarizeLog(p, r, firstEntry, then); err != nil {
+		return nil, err
+	}
+	p.OnlyLog = isOnlyLogAtFault(p, harm)
+	p.PastCut = c.hasLogEndSurvivedDamage(p)
+	return p, nil
+}
+
+// whyNoData returns why a peer has no range with data; "" if it has one.
+func whyNoData(r scan.Region) string {
+	if r.State.State == raftstate.Tombstone {
+		return plan.IsTombstone
+	}
+	if !r.State.Region.Initialized() {
+		return "it has no range yet, because it has received no snapshot"
+	}
+	return ""
+}
+
+// isOnlyLogAtFault tells whether TiKV would fail on a peer only because of its raft state or log.
+func isOnlyLogAtFault(p *plan.PeerReport, harm Harm) bool {
+	applyStateIntact := !p.NoApply && !harm.Guessed
 	dataIntact := p.Usable && p.Gaps == ""
-	// Stops is the reason why TiKV would fail on this peer, at its start or when it applies the
-	// log.
-	p.OnlyLog = p.OnlyLog && dataIntact && p.Stops() != ""
-	// With LogCut, damage in the raft store may have taken the last entries of any region. PastCut
-	// says that this region wrote its unapplied entries and its last entry after that damage.
-	p.PastCut = c.head.LogCut && c.store.LogAfterDamage(r.ID, min(p.Applied+1, p.Last))
-	return p, err
+	return applyStateIntact && dataIntact && p.Stops() != "" // Stops says why TiKV would fail
+}
+
+// hasLogEndSurvivedDamage tells whether a replica has kept the end of its log in a damaged raft
+// store (LogCut). Such damage may take the last entries of any region. But if an entry was written
+// after the damaged place, the damage has taken no later entry.
+func (c *collector) hasLogEndSurvivedDamage(p *plan.PeerReport) bool {
+	firstUnappliedOrLast := min(p.Applied+1, p.Last)
+	return c.head.LogCut && c.store.LogAfterDamage(p.RegionID, firstUnappliedOrLast)
 }
 
 // raftState returns the raft state of a region; nil if there is none. If the raft state cannot be
@@ -116,22 +127,22 @@ func (c *collector) setIndexes(p *plan.PeerReport, r scan.Region,
 }
 
 // addStartRules sets p.StartRules: the checks that TiKV makes when it starts a peer, and that this
-// peer fails. An unreadable log entry counts only if TiKV needs the entry. badRaft is the error of
+// peer fails. An unreadable log entry counts only if TiKV needs the entry. raftErr is the error of
 // a raft state that exists but cannot be read.
 func (c *collector) addStartRules(p *plan.PeerReport, r scan.Region, raft *raftstate.RaftLocalState,
-	badRaft error) error {
+	raftErr error) error {
 	violations, err := c.store.StartCheck(r, raft)
 	if err != nil && !base.Unreadable(err) {
 		return err
 	}
-	if badRaft != nil {
+	if raftErr != nil {
 		// StartCheck has seen no raft state at all. Report the read error in place of its message.
 		isMissingRaft := func(v raftstate.Violation) bool {
 			return v.Rule == raftstate.RuleMissingRaft
 		}
 		violations = append(slices.DeleteFunc(violations, isMissingRaft),
 			raftstate.Violation{Rule: raftstate.RuleMissingRaft,
-				Consequence: raftstate.StopsStart, Message: badRaft.Error()})
+				Consequence: raftstate.StopsStart, Message: raftErr.Error()})
 	}
 	for _, v := range violations {
 		p.StartRules = append(p.StartRules, plan.StartRule{Rule: int(v.Rule),
@@ -164,11 +175,8 @@ func (c *collector) setUsable(ctx context.Context, p *plan.PeerReport, r scan.Re
 		p.Reason = "it has no apply state"
 	default:
 		// Gaps do not make a replica unusable: the planner decides about them.
-		p.Usable, p.Gaps = true, c.gaps[r.ID]
-		if p.Gaps != "" {
-			p.GapKeys = c.gapKeys[r.ID]
-			c.addMendDetails(p) // notes whether an earlier mend has left these gaps
-		}
+		p.Usable = true
+		c.reportGaps(p)
 	}
 	return nil
 }

@@ -39,7 +39,7 @@ func (c *collector) writeSchema(ctx context.Context) error {
 
 // EachTable calls fn for the names of all tables and partitions that a store knows. TiDB stores
 // them in ordinary rows. EachTable skips the rows that it cannot read or decode. partial then says
-// that a table may exist although fn has not got it.
+// that fn may have missed some tables.
 func EachTable(ctx context.Context, s *scan.Store, finder scan.RegionFinder,
 	fn func(plan.TableName) error) (partial bool, err error) {
 	r := schemaReader{store: s, finder: finder}
