@@ -46,7 +46,7 @@ type aheadWriter struct {
 	writer *draftWriter // does the writing; it creates its files through this aheadWriter
 	fs     base.FS
 	// followed are the SSTs of the lowest levels that the shards write, by number. newAhead sets
-	// them, and starts ending and upper.
+	// them, and starts the two groups of goroutines below.
 	followed map[uint64]rocks.LevelFile
 	failed   atomic.Bool // an SST could not be written: write no more
 	// ending has the goroutines that complete these SSTs, so that their shards can read on.

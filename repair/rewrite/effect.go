@@ -20,9 +20,9 @@ type Effect struct {
 	// Locks is never nil. Its records are added like writeRecords and defaultRecords.
 	Locks *LockEdit
 
-	// writeRecords are new write records without the gc_fence that the old ones have in SSTs that
-	// are not rewritten. defaultRecords delete default-CF rows. Both get new sequence numbers, so
-	// that they replace the old records.
+	// writeRecords clear a gc_fence in an SST that is not rewritten: each is the old record without
+	// its gc_fence. defaultRecords delete default-CF rows. Both get new sequence numbers, so that
+	// they replace the old records.
 	writeRecords, defaultRecords rocks.Spools
 	// changed counts the records that the rewind deletes or changes, by the number of their SST.
 	changed map[uint64]uint64

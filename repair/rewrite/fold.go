@@ -19,9 +19,8 @@ import (
 // to replay. Write does that for each column family, and adds the new records of the repair. A rule
 // (ruleFunc) drops the records that the rewind deletes.
 //
-// fold only assigns file and sequence numbers, and
-// queues one job for each SST. The jobs later run in parallel, and add their SSTs to p.draft, the
-// draft of the MANIFEST edit.
+// fold only assigns file and sequence numbers, and queues one job for each SST. The jobs later run
+// in parallel, and add their SSTs to the draft of the MANIFEST edit.
 
 const (
 	// fewBytes is the size up to which new records go into the SST of the WAL.
@@ -138,7 +137,7 @@ func (p *draftWriter) foldChunk(ctx context.Context, cf *rocks.CF, c *rocks.LogC
 }
 
 // foldSpools adds a job that writes an SST of new records. They share one sequence number, because
-// each key has only one.
+// each key has only one record.
 func (p *draftWriter) foldSpools(cf *rocks.CF, s rocks.Spools) {
 	number, seq := p.number, p.seq
 	p.number, p.seq = number+1, seq+1

@@ -9,7 +9,7 @@ import (
 )
 
 // This file helps to verify a rewind. It applies the rules of the rewind once more, to the result.
-// They must keep every record as it is. Any other record is a leftover that the rewind has missed.
+// If the rules would still delete or change a record, the rewind has missed it: it is a leftover.
 
 // Leftover is a record that a rewind would delete or change.
 type Leftover struct {

@@ -125,7 +125,7 @@ func (w *Rewriter) physicalPass(ctx context.Context, sink Sink, e *Effect,
 	if w.ahead != nil {
 		p.draft.Verifying += w.ahead.writer.draft.Verifying
 	}
-	// Count an SST once that both passes read.
+	// If both passes read an SST, count it only once.
 	p.draft.BytesRead = max(p.draft.BytesRead, e.bytesRead)
 	p.draft.Change.LastSeq = p.seq - 1
 	p.draft.Change.FoldLogs = true

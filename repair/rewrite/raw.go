@@ -24,8 +24,8 @@ func (w *Rewriter) countRawKV(ctx context.Context, e *Effect) error {
 		return err
 	}
 	defer stream.Close()
-	// counts keeps two tallies: one for the keys of which this store has the best replica (Served),
-	// and one for the rest. counts.of returns the tally of a key.
+	// counts keeps two tallies: one for the key ranges in Options.Served, and one for the rest.
+	// counts.of returns the tally of a key.
 	counts := tallies{spans: w.options.Served}
 	defer counts.addTo(e)
 	n := 0

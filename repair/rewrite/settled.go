@@ -19,8 +19,8 @@ import (
 // TiKV stores a gc_fence in the value of a record: it is the commit_ts of the next version. The
 // properties of an SST show its newest version, but no gc_fence. So only its age can rule one out.
 
-// SettledBefore is how many seconds before T an SST must have been written to be settled. It is
-// the longest time for which two other bounds hold by default:
+// SettledBefore is how many seconds before T an SST must have been written to be settled. It covers
+// the defaults of two limits:
 //   - An operator can set the clock of PD ahead by a day (max-gap-reset-ts).
 //   - TiDB lets a transaction live for a day (tidb_gc_max_wait_time).
 const SettledBefore = 24 * 60 * 60

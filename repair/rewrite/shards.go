@@ -60,7 +60,7 @@ func (w *Rewriter) shards() []shard {
 }
 
 // sstBorder moves a cut that would divide an SST forward, to the first row of the next SST. It
-// returns nil if there is no next SST, and at itself if the cut divides none. files are the SSTs of
+// returns nil if there is no next SST, and the same cut if it divides none. files are the SSTs of
 // one level, in key order.
 func sstBorder(files []*manifest.FileMeta, cut []byte) []byte {
 	i := sort.Search(len(files), func(i int) bool {

@@ -10,7 +10,7 @@ import (
 // are mostly in the same one.
 type tableNames struct {
 	prefix []byte // rows whose keys have this prefix are in the table; empty: not in a table
-	// name and id are the last result of the method of.
+	// name and id belong to the row that was looked up last.
 	name string
 	id   int64
 }

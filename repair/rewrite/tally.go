@@ -10,8 +10,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// Tally counts what a rewind deletes and leaves in some keys. It is plain data, and the tallies of
-// different keys add up.
+// Tally counts the data that a rewind deletes and keeps, for a set of keys. It is plain data, and
+// the tallies of different keys add up.
 type Tally struct {
 	VersionsRemoved int64
 	RowsChanged     int64   // user keys with a removed Put or Delete

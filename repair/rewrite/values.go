@@ -58,9 +58,9 @@ func (l *LostValues) merge(o LostValues) {
 	}
 }
 
-// check reads the value that the transaction start has written to a row. row is 'z' and the encoded
-// user key, and rows must come in key order. A damaged or missing value is no error: check counts
-// it in v.lost.
+// check reads the value that the transaction with startTS has written to a row. row is 'z' and the
+// encoded user key, and rows must come in key order. A damaged or missing value is no error: check
+// counts it in v.lost.
 func (v *valueChecker) check(row []byte, startTS mvcc.TS) error {
 	if !plan.HasKey(v.unchecked, row[1:]) {
 		return nil
