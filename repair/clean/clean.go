@@ -58,8 +58,8 @@ type Dir struct {
 	Backup   string `json:"backup,omitempty"`
 	// Settings are lost with last_tikv.toml; nil if the file does not exist.
 	Settings []restart.Setting `json:"settings,omitzero"`
-	// Compared: the configuration file was given. Then Settings does not list the settings that the
-	// file has.
+	// Compared: the configuration file was given. Then Settings leaves out the settings that are in
+	// the configuration file, too.
 	Compared bool `json:"compared_with_config,omitempty"`
 	// SetAside are the LevelDBs of PD that clean moves; nil for a store.
 	SetAside []string `json:"set_aside,omitempty"`

@@ -55,7 +55,7 @@ type Region struct {
 const noFingerprint = ""
 
 // HasRegionMeta tells whether a PD directory has a region-meta for repair id to set aside, or
-// whether that repair was interrupted there. If the disk does not tell, the result is true:
+// whether that repair was interrupted there. After a read error, the result is true:
 // RegionMetaOf then tries again, and reports the error.
 func HasRegionMeta(fs base.FS, dir, id string) bool {
 	if tx, err := edit.Open(fs, dir, id); err == nil && tx.J.State != edit.Done {
@@ -94,8 +94,8 @@ func RegionMetaOf(fs base.FS, dir, id, tool string, now time.Time) error {
 // finds an interrupted clean by its journal.
 //
 //	crash before the rename: PD starts as before. A rerun or undo ends the repair.
-//	crash after the rename: PD starts with an empty cache. A rerun ends the repair, or undo if PD was
-//	not started.
+//	crash after the rename: PD starts with an empty cache. A rerun ends the repair. So does undo,
+//	if PD was not started.
 func (c *target) chooseCaches() error {
 	there, err := base.Exists(c.fs, c.fs.PathJoin(c.dir, regionmeta.Dir))
 	if err != nil {
@@ -115,7 +115,7 @@ func (c *target) chooseCaches() error {
 }
 
 // planPD chooses the LevelDBs that clean moves, and describes the regions that PD forgets with
-// them. all are the directories of this run.
+// them. targets are the directories of this run.
 func (c *target) planPD(targets []*target) error {
 	c.listOtherMembers(targets)
 	if err := c.resume(); err != nil {

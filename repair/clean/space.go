@@ -41,8 +41,8 @@ func (r *SpaceResult) Locate(h ask.Host) {
 // Spell replaces the next steps.
 func (r *SpaceResult) Spell(spell advice.Speller) { space.Reports(r.Stores).Spell(spell) }
 
-// Space deletes the files that space.Find lists, for good. It writes nothing, so it works on a full
-// disk. It locks all stores before it deletes the first file.
+// Space deletes the files that space.Find lists, for good. It needs no free space, so it works on a
+// full disk. It locks all stores before it deletes the first file.
 //
 //	crash in between: some files are left; a rerun deletes them.
 func Space(fs base.FS, dirs []string, o SpaceOptions) (*SpaceResult, error) {

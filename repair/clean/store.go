@@ -24,9 +24,9 @@ import (
 // lastConfigPath is the file of a store that clean moves into the backup.
 func (c *target) lastConfigPath() string { return c.fs.PathJoin(c.dir, engine.LastConfig) }
 
-// planStore plans to move last_tikv.toml away, and lists the settings that are lost with it. all
-// are the directories of this run.
-// It writes nothing: it fills c.result, where StateDryRun means that the directory needs a change.
+// planStore plans to move last_tikv.toml away, and lists the settings that are lost with it.
+// targets are the directories of this run. It writes nothing: it fills c.result, where StateDryRun
+// means that the directory needs a change.
 func (c *target) planStore(targets []*target) error {
 	// Load an interrupted clean into c.tx, if there is one.
 	if err := c.resume(); err != nil {
