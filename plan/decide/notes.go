@@ -48,7 +48,7 @@ func (n *notes) loseRows(rows []plan.Held, cause plan.LossCause) {
 	}
 }
 
-// These are the values of each parameter with the name needed.
+// A function that asks the stores a question takes one of these as its parameter "needed".
 const (
 	answerNeeded   = true  // the plan is not final without the answer
 	answerOptional = false // the plan does not wait for the answer

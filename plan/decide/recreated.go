@@ -18,8 +18,63 @@ import (
 // its range. Now a store of region 7 is back. If region 90 has taken no writes, region 7 gets the
 // keys back. Otherwise region 90 keeps them. --winner overrides both.
 //
-// Throughout, top is a winning claim (region 90), and old a claim that has lost keys to it (region
-// 7).
+// A claim is the range that one replica could serve, and a piece is a range with the claim that has
+// won it. Throughout, top is a winning claim (region 90), and old has lost keys to it (region 7).
+
+// giveKeysBack gives keys back to older replicas if the region that has won them began empty, and
+// has taken no writes there. If it has, the operator chooses.
+func (km *keyMap) giveKeysBack(claims []claim, n *notes) {
+	// A replica that gets keys back may have begun empty itself, so this can take several rounds.
+	// Each region is challenged in at most one of them.
+	setAside := map[*group]bool{}
+	for {
+		challenged := km.challengedClaims(claims, setAside)
+		if len(challenged) == 0 {
+			return
+		}
+		for top := range challenged {
+			setAside[top.group] = true
+		}
+		// See who would win without the regions that were challenged so far.
+		runnersUp := divide(claims, func(c *claim) bool { return !setAside[c.group] })
+		contests := km.reassignPieces(challenged, runnersUp, n)
+		km.reportContests(contests, n)
+	}
+}
+
+// challengedClaims returns the winning claims from which an older claim may take keys back. It
+// ignores the regions in setAside.
+func (km *keyMap) challengedClaims(claims []claim, setAside map[*group]bool) map[*claim]bool {
+	challenged := map[*claim]bool{}
+	for i := range claims {
+		old := &claims[i]
+		if old.wonEntireRange || setAside[old.group] {
+			continue
+		}
+		for _, won := range km.piecesOf(old.region.StartKey, old.region.EndKey) {
+			if won.hasReplica() && !setAside[won.group] && km.mayTakeKeysBack(old, won.claim) {
+				challenged[won.claim] = true
+			}
+		}
+	}
+	return challenged
+}
+
+// mayTakeKeysBack tells whether the claim old may take keys back from top, which has won them. It
+// may if top began empty. It also may if --winner names the replica of old, and its region has won
+// no keys at all. That second rule does not hold between the regions of a merge, or for the child
+// of an unapplied split.
+func (km *keyMap) mayTakeKeysBack(old, top *claim) bool {
+	if km.beganEmpty(top, old) {
+		return true
+	}
+	namedAsWinner := km.replicas.winners[old.group.id] != 0 && old.isBest
+	if !namedAsWinner || old.isSplitChild || km.replicas.inOneMergeTeam(top.group, old.group) {
+		return false
+	}
+	wonByOld := func(x piece) bool { return x.hasReplica() && x.group == old.group }
+	return !slices.ContainsFunc(km.piecesOf(old.region.StartKey, old.region.EndKey), wonByOld)
+}
 
 // beganEmpty tells whether the region of top began empty, and so has not inherited the rows of old.
 func (km *keyMap) beganEmpty(top, old *claim) bool {
@@ -46,88 +101,28 @@ func (km *keyMap) beganEmpty(top, old *claim) bool {
 		!slices.ContainsFunc(km.tombstonesOf(old.group.id), merged)
 }
 
-// mayTakeKeysBack tells whether the claim old may take keys back from top, which has won them. It
-// may if top began empty. It also may if --winner names the replica of old, and its region has won
-// no keys at all. That second rule does not hold between the regions of a merge, or for the child
-// of an unapplied split.
-func (km *keyMap) mayTakeKeysBack(old, top *claim) bool {
-	if km.beganEmpty(top, old) {
-		return true
-	}
-	namedAsWinner := km.replicas.winners[old.group.id] != 0 && old.isBest
-	if !namedAsWinner || old.isSplitChild || km.replicas.inOneMergeTeam(top.group, old.group) {
-		return false
-	}
-	wonByOld := func(x piece) bool { return x.hasReplica() && x.group == old.group }
-	return !slices.ContainsFunc(km.piecesOf(old.region.StartKey, old.region.EndKey), wonByOld)
-}
-
-// giveKeysBack gives keys back to older replicas if the region that has won them began empty, and
-// has taken no writes there. If it has, the operator chooses.
-func (km *keyMap) giveKeysBack(claims []claim, n *notes) {
-	// Each round finds the winning claims that an older claim contests. It then divides the keys
-	// again without their regions, to see who would win instead. setAside has the regions that were
-	// contested in any round so far.
-	setAside := map[*group]bool{}
-	for { // a replica that gets keys back may have begun empty itself
-		contested := map[*claim]bool{}
-		for i := range claims {
-			if c := &claims[i]; !c.wonEntireRange && !setAside[c.group] {
-				for _, won := range km.piecesOf(c.region.StartKey, c.region.EndKey) {
-					if won.hasReplica() && !setAside[won.group] &&
-						km.mayTakeKeysBack(c, won.claim) {
-						contested[won.claim] = true
-					}
-				}
-			}
-		}
-		if len(contested) == 0 {
-			return
-		}
-		for c := range contested {
-			setAside[c.group] = true
-		}
-		km.settleContests(contested, divide(claims, func(c *claim) bool {
-			return !setAside[c.group]
-		}), n)
-	}
-}
-
-// settleContests chooses the winner anew for each piece of a contested claim, and updates
-// km.pieces. runnersUp is the division of the key space without the contested regions. It reports
-// the choices as problems in n.
-func (km *keyMap) settleContests(contested map[*claim]bool, runnersUp []piece, n *notes) {
-	var out []piece
-	var found []*contest
-	for _, top := range km.pieces {
-		if !contested[top.claim] {
-			out = appendPiece(out, top)
+// reassignPieces chooses between each challenged claim and the runners-up for its keys. It updates
+// km.pieces, and returns the choices.
+func (km *keyMap) reassignPieces(challenged map[*claim]bool, runnersUp []piece,
+	n *notes) (contests []*contest) {
+	var pieces []piece
+	for _, won := range km.pieces {
+		if !challenged[won.claim] {
+			pieces = appendPiece(pieces, won)
 			continue
 		}
-		for _, old := range piecesIn(runnersUp, top.start, top.end) {
-			overlap, _ := plan.Span{Start: top.start, End: top.end}.Cut(old.start, old.end)
-			winner := top.claim
-			if old.hasReplica() && km.mayTakeKeysBack(old.claim, top.claim) {
-				if c := km.decideContest(top.claim, old.claim, overlap, n); c != nil {
-					found = c.addTo(found)
-					if c.KeepOld {
-						winner = old.claim
-						// Note for later steps which region gets keys back, and which gives them
-						// up.
-						km.shareOf(old.group).getsKeysBack,
-							km.shareOf(top.group).givesKeysBack = true, true
-					}
-				}
+		for _, runnerUp := range piecesIn(runnersUp, won.start, won.end) {
+			overlap, _ := won.span().Cut(runnerUp.start, runnerUp.end)
+			winner, c := km.decideContest(won.claim, runnerUp.claim, overlap, n)
+			if c != nil {
+				contests = c.addTo(contests)
 			}
-			out = appendPiece(out, piece{start: overlap.Start, end: overlap.End, claim: winner})
+			pieces = appendPiece(pieces,
+				piece{start: overlap.Start, end: overlap.End, claim: winner})
 		}
 	}
-	km.pieces = out
-	for _, c := range found {
-		c.Own, c.OldRows = cluster.RowsOf(km.reports, c.recreatedRows),
-			cluster.RowsOf(km.reports, c.olderRows)
-		n.addProblem(&c.RecreatedRegion)
-	}
+	km.pieces = pieces
+	return contests
 }
 
 // contest is the choice between a region that began empty and the older replicas of its keys.
@@ -138,13 +133,38 @@ type contest struct {
 	recreatedRows, olderRows []plan.Held
 }
 
-// decideContest chooses whether top or old serves the span s: see KeepOld in the result. It records
-// the rows of the loser as lost, in n. It returns nil if the stores have yet to count their rows,
-// or if top wins and old has nothing to lose.
-func (km *keyMap) decideContest(top, old *claim, s plan.Span, n *notes) *contest {
+// decideContest chooses whether top or old serves keys, and records the rows of the loser as lost.
+// old is nil if no other replica has the keys. c is nil if there is no choice to report.
+func (km *keyMap) decideContest(top, old *claim, keys plan.Span,
+	n *notes) (winner *claim, c *contest) {
+	if old == nil || !km.mayTakeKeysBack(old, top) {
+		return top, nil
+	}
+	c = km.prepareContest(top, old, keys, n)
+	switch {
+	case c == nil: // the stores have yet to count their rows
+		return top, nil
+	case c.KeepOld:
+		if c.Written {
+			km.noteContestLost(top, keys, c.recreatedRows, n)
+		}
+		km.shareOf(old.group).getsKeysBack = true
+		km.shareOf(top.group).givesKeysBack = true
+		return old, c
+	case len(c.olderRows) == 0 && !hasUnappliedWrites(old.replica): // old has nothing to lose
+		return top, nil
+	default:
+		km.noteContestLost(old, keys, c.olderRows, n)
+		return top, c
+	}
+}
+
+// prepareContest asks the stores of both claims to count their rows at keys. It returns nil until
+// they have answered.
+func (km *keyMap) prepareContest(top, old *claim, keys plan.Span, n *notes) *contest {
 	stores := []uint64{top.replica.StoreID, old.replica.StoreID}
 	slices.Sort(stores)
-	held, ok := km.askHeldRows(n, s, slices.Compact(stores), answerNeeded,
+	held, ok := km.askHeldRows(n, keys, slices.Compact(stores), answerNeeded,
 		fmt.Sprintf("whether region %d has the rows of the older region %d",
 			top.group.id, old.group.id))
 	if !ok {
@@ -155,29 +175,35 @@ func (km *keyMap) decideContest(top, old *claim, s plan.Span, n *notes) *contest
 	// Winners has the value of --winner, REGION=STORE, that would keep the old replica.
 	c.Winners = []string{fmt.Sprintf("%d=%d", old.group.id, old.group.best.StoreID)}
 	c.Written = len(c.recreatedRows) > 0 || hasUnappliedWrites(top.replica)
-	// --winner decides. Without it, the old replica wins if the newer one has taken no writes.
+	c.KeepOld = km.oldClaimWins(top, old, c.Written)
+	return c
+}
+
+// oldClaimWins lets --winner decide. Without that flag, old wins if top has taken no writes.
+func (km *keyMap) oldClaimWins(top, old *claim, topTookWrites bool) bool {
 	switch {
 	case km.replicas.winners[old.group.id] != 0:
-		c.KeepOld = true
+		return true
 	case km.replicas.winners[top.group.id] != 0:
-		c.KeepOld = false
-	default:
-		c.KeepOld = !c.Written
+		return false
 	}
-	// The rows of the loser are lost.
-	switch {
-	case !c.KeepOld && len(c.olderRows) == 0 && !hasUnappliedWrites(old.replica):
-		return nil
-	case c.KeepOld && c.Written:
-		km.shareOf(top.group).losesRows = true
-		n.lose(s, plan.FatePossible, plan.LossRecreated)
-		n.loseRows(c.recreatedRows, plan.LossRecreated)
-	case !c.KeepOld:
-		km.shareOf(old.group).losesRows = true
-		n.lose(s, plan.FatePossible, plan.LossRecreated)
-		n.loseRows(c.olderRows, plan.LossRecreated)
+	return !topTookWrites
+}
+
+// noteContestLost adds the rows that the loser has at keys to the loss statement.
+func (km *keyMap) noteContestLost(loser *claim, keys plan.Span, rows []plan.Held, n *notes) {
+	km.shareOf(loser.group).losesRows = true
+	n.lose(keys, plan.FatePossible, plan.LossRecreated)
+	n.loseRows(rows, plan.LossRecreated)
+}
+
+// reportContests adds a problem for each contest, with the rows of both sides.
+func (km *keyMap) reportContests(contests []*contest, n *notes) {
+	for _, c := range contests {
+		c.Own = cluster.RowsOf(km.reports, c.recreatedRows)
+		c.OldRows = cluster.RowsOf(km.reports, c.olderRows)
+		n.addProblem(&c.RecreatedRegion)
 	}
-	return c
 }
 
 func hasUnappliedWrites(p *plan.PeerReport) bool {
@@ -186,20 +212,21 @@ func hasUnappliedWrites(p *plan.PeerReport) bool {
 }
 
 // addTo adds a contest to those before it. Contests of one region with one outcome become one.
-func (c *contest) addTo(all []*contest) []*contest {
-	for _, o := range slices.Backward(all) {
-		if o.Region != c.Region {
+func (c *contest) addTo(contests []*contest) []*contest {
+	for _, earlier := range slices.Backward(contests) {
+		if earlier.Region != c.Region {
 			break
 		}
-		if o.Written == c.Written && o.KeepOld == c.KeepOld {
-			o.recreatedRows, o.olderRows = append(o.recreatedRows, c.recreatedRows...),
-				append(o.olderRows, c.olderRows...)
-			if !slices.Contains(o.Old, c.Old[0]) {
-				o.Old, o.Winners = append(o.Old, c.Old...), append(o.Winners, c.Winners...)
+		if earlier.Written == c.Written && earlier.KeepOld == c.KeepOld {
+			earlier.recreatedRows = append(earlier.recreatedRows, c.recreatedRows...)
+			earlier.olderRows = append(earlier.olderRows, c.olderRows...)
+			if !slices.Contains(earlier.Old, c.Old[0]) {
+				earlier.Old = append(earlier.Old, c.Old...)
+				earlier.Winners = append(earlier.Winners, c.Winners...)
 			}
-			return all
+			return contests
 		}
 	}
 	c.recreatedRows, c.olderRows = slices.Clone(c.recreatedRows), slices.Clone(c.olderRows)
-	return append(all, c)
+	return append(contests, c)
 }

@@ -14,7 +14,7 @@ import (
 // and would write the lock after its start. It would then differ from the others, and panic as a
 // leader. So its replica gets gaps, and the planner replaces it like a damaged one.
 func withRelockingMarked(in plan.Input) plan.Input {
-	lockedAt := map[uint64]uint64{}
+	lockedAt := map[uint64]uint64{} // a log index for each region
 	for _, p := range in.Peers {
 		if p.LockedAt > 0 {
 			lockedAt[p.RegionID] = max(lockedAt[p.RegionID], p.LockedAt)

@@ -1,9 +1,6 @@
 package decide
 
 import (
-	"bytes"
-	"cmp"
-	"fmt"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -12,120 +9,70 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// rewrite plans new raft records for a region whose surviving replicas are g. The best replica
-// becomes the only voter, so it can elect itself. Other replicas stay as learners if raft can bring
-// them up to date, and are dropped if not. In a rewind, all equal replicas stay as voters.
+// This file plans new raft records for a region that needs a repair. Its best replica becomes the
+// only voter, so it can elect itself. Other replicas stay as learners if raft can bring them up to
+// date, and are dropped if not. In a rewind, all equal replicas stay as voters.
 //
 // For example, a region had five voters, and only stores 1 and 2 survive. Store 1 has the newer
 // log. The new descriptor has a voter on store 1, a learner on store 2, and a conf_ver above all
 // old ones.
 //
 // If possible, the region keeps its log and the version of its epoch, so that TiKV applies the
-// unapplied writes. Otherwise the repair applies them, empties the log, and raises the version: see
-// needsEmptyLog. HasSnapshot marks an exception: a replica with a complete snapshot that TiKV has
-// yet to apply. Its raft indexes stay as they are.
+// unapplied writes. Otherwise the repair applies them, empties the log, and raises the version.
+
+// rewrite plans the repair of the region whose surviving replicas are g.
 func (cp *changePlanner) rewrite(g *group) {
 	// keptKeys is the range of the region, without the keys that newer regions have taken.
-	// g.outcome describes best after its unapplied entries, up to the last one that can be applied
-	// (index).
-	best, keptKeys := g.best, cp.keys.shareOf(g).keptPiece
-	region, state := g.outcome.region(best, g.outcome.index)
-	desc := *region // the new descriptor
-	desc.StartKey, desc.EndKey = keptKeys.start, keptKeys.end
-	desc.Epoch.ConfVer = cp.NewEpoch().ConfVer
+	keptKeys := cp.keys.shareOf(g).keptPiece
 	loss := cp.noteLostEntries(g)
-	// rowSources describes the rows that best may get from other replicas. No log entry has them,
-	// so the log must be emptied: the other replicas then need a snapshot.
-	rowSources := cp.findRowSources(best, g.outcome, keptKeys.span())
-	emptiesLog := !best.HasSnapshot() &&
-		(rowSources != nil || state != raftstate.Normal || cp.needsEmptyLog(g, &desc))
-	// The repair applies the entries up to applyTo, and the kept log starts after truncated. With
-	// the new conf_ver, TiKV would skip ingests, splits and merges. g.outcome.lastOfflineIndex is
-	// the last such entry, so the repair must go at least that far.
-	applyTo, truncated := max(best.Applied, g.outcome.lastOfflineIndex), best.Truncated.Index
-	if emptiesLog {
-		desc.Epoch.Version = cp.NewEpoch().Version
-		applyTo = g.outcome.index
-		truncated = applyTo
-	}
-	if desc.IsInFlashback {
-		cp.notes.addProblem(&problem.Flashback{Store: best.StoreID, Region: g.id,
-			StartTS: mvcc.TS(desc.FlashbackStartTS)})
-		desc.IsInFlashback, desc.FlashbackStartTS = false, 0
-	}
+	rowSources := cp.findRowSources(g.best, g.outcome, keptKeys.span())
+	emptiesLog := cp.needsEmptyLog(g, rowSources)
+	desc := cp.planDescriptor(g, emptiesLog)
+
 	rp := cp.health.regionPlan(g, plan.DecisionRewrite)
 	rp.Loss = loss
-	join := cp.joinAndNote(&rp, best, g.outcome, keptKeys.span(), rowSources)
-	if best.HasSnapshot() && cp.rewinds() {
-		cp.notes.addProblem(&problem.RegionState{Store: best.StoreID, Region: g.id,
-			State: best.State.String()})
+	joinedRows := cp.joinAndNote(&rp, g.best, g.outcome, keptKeys.span(), rowSources)
+	if g.best.HasSnapshot() && cp.rewinds() {
+		cp.notes.addProblem(&problem.RegionState{Store: g.best.StoreID, Region: g.id,
+			State: g.best.State.String()})
 	}
-	// Choose the replicas that stay members.
-	var kept []*plan.PeerReport
-	var notKept map[uint64]string // the reason for each other replica, by store
-	if cp.rewinds() {
-		applyTo, kept, notKept = cp.health.chooseEqualReplicas(g)
-		if cp.health.of(g).whyUnhealthy == "" {
-			rp.Decision = plan.DecisionRewind
-		}
-	} else {
-		kept, notKept = cp.health.chooseLearners(g, &desc, emptiesLog, truncated)
-	}
-	slices.SortFunc(kept, func(a, b *plan.PeerReport) int {
-		return cmp.Compare(a.StoreID, b.StoreID)
-	})
-	desc.Peers = cp.newPeerList(g, kept)
-	rp.New, rp.Range, rp.WinnerStore = desc, cp.rangeOf(desc), best.StoreID
-	if best.HasSnapshot() {
-		rp.Decision = plan.DecisionWait
-	}
-	// Report if best is out of date, because clients may have written its keys elsewhere.
+
+	members := cp.chooseMembers(g, &desc, emptiesLog)
+	desc.Peers = cp.newPeerList(g, members.kept)
+	rp.New, rp.Range, rp.WinnerStore = desc, cp.rangeOf(desc), g.best.StoreID
+	rp.Decision = cp.rewriteDecision(g)
+	// Report if the best replica is out of date: clients may have written its keys elsewhere.
 	cp.noteStale(&rp, g, keptKeys)
 	cp.noteKeysLostToRival(g)
-	// Give each kept replica its action. Without a rewind, only best applies entries or loses its
-	// log: raft brings the learners up to date.
-	for _, p := range kept {
-		rp.KeptStores = append(rp.KeptStores, p.StoreID)
-		a := plan.Action{Kind: plan.ActionRewrite, RegionID: g.id, Old: p.Fingerprint,
-			Reason: rp.Reason}
-		if p == best || cp.rewinds() {
-			a.Apply = cp.planApply(p, applyTo)
+
+	for _, p := range members.kept {
+		action := cp.planKeptReplica(g, p, desc, members.applyTo, emptiesLog)
+		action.Reason = rp.Reason
+		if p == g.best {
+			action.Join, action.Commits = joinedRows, cp.locksToCommit[string(keptKeys.start)]
 		}
-		if p == best {
-			// Join has rows from other replicas, and Commits has the locks that the repair commits.
-			a.Join, a.Commits = join, cp.locksToCommit[string(keptKeys.start)]
-		}
-		a.Strategy = plan.KeepWrites
-		if emptiesLog && (p == best || cp.rewinds()) {
-			a.Strategy = plan.DropUnapplied
-		}
-		a.New = cp.newState(g, p, desc, applyTo, a.Strategy)
-		cp.addAction(p.StoreID, a)
+		cp.addAction(p.StoreID, action)
 	}
-	// tombstone is the descriptor for the tombstones. Its new conf_ver makes TiKV drop the messages
-	// of the old group. Its version must stay low, because a tombstone also blocks messages with a
-	// lower version. A later repair may keep a learner, which still has its old version.
-	tombstone := desc
-	for _, p := range g.peers {
-		tombstone.Epoch.Version = min(tombstone.Epoch.Version, p.Region.Epoch.Version)
-	}
-	cp.dropUnlisted(g, &desc, tombstone, kept, notKept)
+	tombstone := tombstoneDescriptor(g, desc)
+	cp.dropUnlisted(g, &desc, tombstone, members.kept, members.whyDropped)
 	cp.blockOldGroup(g, tombstone) // on the stores of old peers that have no replica
-	for i := range rp.Survivors {
-		s := &rp.Survivors[i]
-		if s.Kept = slices.Contains(rp.KeptStores, s.StoreID); !s.Kept {
-			s.Why = notKept[s.StoreID]
-		}
-	}
-	// Estimate how much TiKV copies to restore the old number of replicas.
-	rp.CopyBytes = best.Bytes * uint64(max(0, len(cp.Latest(g.peers).Peers)-len(kept)))
-	cp.changes.regions = append(cp.changes.regions, rp)
+	cp.addRewrittenRegion(g, rp, members)
 }
 
-// needsEmptyLog tells whether TiKV cannot go on with the log of the best replica, if the region
-// gets the descriptor n.
-func (cp *changePlanner) needsEmptyLog(g *group, n *raftstate.Region) bool {
+// needsEmptyLog tells whether TiKV cannot go on with the log of the best replica. rowSources is nil
+// if that replica takes no rows from others.
+func (cp *changePlanner) needsEmptyLog(g *group, rowSources *rowJoin) bool {
 	best := g.best
+	if best.HasSnapshot() {
+		return false // TiKV has yet to apply the snapshot, and the raft indexes stay as they are
+	}
+	if rowSources != nil {
+		return true // no log entry has the new rows, so the other replicas need a snapshot
+	}
+	afterLog, state := g.outcome.region(best, g.outcome.index)
+	if state != raftstate.Normal {
+		return true
+	}
 	// The repair changes data if it rewinds, commits locks, or applies entries that it has borrowed
 	// from the log of another store.
 	changesData := cp.rewinds() || cp.health.of(g).commitsLocks || cp.borrowed[best] != nil
@@ -137,47 +84,63 @@ func (cp *changePlanner) needsEmptyLog(g *group, n *raftstate.Region) bool {
 		})
 	// TiKV creates no replica on a store that has a tombstone with a newer version.
 	needsNewVersion := slices.ContainsFunc(cp.tombstonesOf(g.id),
-		func(t plan.Tombstone) bool { return t.Epoch.Version > n.Epoch.Version })
+		func(t plan.Tombstone) bool { return t.Epoch.Version > afterLog.Epoch.Version })
 	return changesData || changesRange || logIsBroken || needsNewVersion
 }
 
-// chooseLearners returns the best replica, and those that can follow it as learners. notKept has
-// the reason for each other store. The arguments are those of whyNoLearner.
-func (dg *diagnosis) chooseLearners(g *group, n *raftstate.Region, emptiesLog bool,
-	begin uint64) (kept []*plan.PeerReport, notKept map[uint64]string) {
-	kept, notKept = []*plan.PeerReport{g.best}, map[uint64]string{}
-	for _, p := range g.peers {
-		if p == g.best {
-			continue
-		}
-		if why := dg.whyNoLearner(g, p, n, emptiesLog, begin); why != "" {
-			notKept[p.StoreID] = why
-		} else {
-			kept = append(kept, p)
-		}
+// planDescriptor returns the new descriptor of a region, still with the old peers. If the region is
+// in a flashback, it ends the flashback, and reports that as a problem.
+func (cp *changePlanner) planDescriptor(g *group, emptiesLog bool) raftstate.Region {
+	afterLog, _ := g.outcome.region(g.best, g.outcome.index)
+	keptKeys := cp.keys.shareOf(g).keptPiece
+	desc := *afterLog
+	desc.StartKey, desc.EndKey = keptKeys.start, keptKeys.end
+	desc.Epoch.ConfVer = cp.NewEpoch().ConfVer
+	if emptiesLog {
+		desc.Epoch.Version = cp.NewEpoch().Version
 	}
-	return kept, notKept
+	if desc.IsInFlashback {
+		cp.notes.addProblem(&problem.Flashback{Store: g.best.StoreID, Region: g.id,
+			StartTS: mvcc.TS(desc.FlashbackStartTS)})
+		desc.IsInFlashback, desc.FlashbackStartTS = false, 0
+	}
+	return desc
 }
 
-// newPeerList gives the kept replicas their roles. They keep their peer ids.
-func (cp *changePlanner) newPeerList(g *group, kept []*plan.PeerReport) (peers []raftstate.Peer) {
-	for _, p := range kept {
-		own, _ := p.Region.PeerOn(p.StoreID)
-		staysLearner := own.Role == raftstate.Learner && cp.health.of(g).whyUnhealthy == ""
-		role := raftstate.Learner
-		if p == g.best || cp.rewinds() && !staysLearner {
-			role = raftstate.Voter
-		}
-		peers = append(peers, raftstate.Peer{ID: own.ID, StoreID: p.StoreID, Role: role})
+// rewriteDecision returns the name under which the plan lists a rewritten region.
+func (cp *changePlanner) rewriteDecision(g *group) plan.Decision {
+	switch {
+	case g.best.HasSnapshot():
+		return plan.DecisionWait
+	case cp.rewinds() && cp.health.of(g).whyUnhealthy == "":
+		return plan.DecisionRewind
 	}
-	return peers
+	return plan.DecisionRewrite
 }
 
-// newState returns the values of a kept peer's records after the repair. n is the new descriptor,
-// and to the index up to which the repair applies the log.
-func (cp *changePlanner) newState(g *group, p *plan.PeerReport, n raftstate.Region, to uint64,
+// planKeptReplica returns the action that gives the replica p its new raft records.
+func (cp *changePlanner) planKeptReplica(g *group, p *plan.PeerReport, desc raftstate.Region,
+	applyTo uint64, emptiesLog bool) plan.Action {
+	action := plan.Action{Kind: plan.ActionRewrite, RegionID: g.id, Old: p.Fingerprint,
+		Strategy: plan.KeepWrites}
+	// Without a rewind, only the best replica applies entries or loses its log: raft brings the
+	// learners up to date.
+	if p == g.best || cp.rewinds() {
+		action.Apply = cp.planApply(p, applyTo)
+		if emptiesLog {
+			action.Strategy = plan.DropUnapplied // the entries that remain after action.Apply
+		}
+	}
+	action.New = cp.newState(g, p, desc, applyTo, action.Strategy)
+	return action
+}
+
+// newState returns the values of a kept peer's records after the repair. desc is the new
+// descriptor, and applyTo the index up to which the repair applies the log.
+func (cp *changePlanner) newState(g *group, p *plan.PeerReport, desc raftstate.Region,
+	applyTo uint64,
 	strategy plan.UnappliedStrategy) plan.NewState {
-	s := plan.NewState{State: raftstate.Normal, Region: n, Applied: p.Applied,
+	s := plan.NewState{State: raftstate.Normal, Region: desc, Applied: p.Applied,
 		AppliedTerm: p.AppliedTerm,
 		Truncated:   p.Truncated, Last: p.Last, LastTerm: p.LastTerm, Commit: p.HardCommit,
 		Term: p.HardTerm, Vote: p.Vote}
@@ -191,12 +154,12 @@ func (cp *changePlanner) newState(g *group, p *plan.PeerReport, n raftstate.Regi
 		s.Region.Epoch.Version = p.Region.Epoch.Version
 		return s
 	}
-	s.Applied = to
-	s.AppliedTerm = cp.termOf(g, p, to)
-	s.Commit = max(p.HardCommit, to)
+	s.Applied = applyTo
+	s.AppliedTerm = cp.termOf(g, p, applyTo)
+	s.Commit = max(p.HardCommit, applyTo)
 	if strategy == plan.DropUnapplied {
-		s.Truncated = raftstate.TruncatedState{Index: to, Term: s.AppliedTerm}
-		s.Last, s.LastTerm, s.Commit = to, s.AppliedTerm, to
+		s.Truncated = raftstate.TruncatedState{Index: applyTo, Term: s.AppliedTerm}
+		s.Last, s.LastTerm, s.Commit = applyTo, s.AppliedTerm, applyTo
 	}
 	for _, o := range g.peers {
 		s.Term = max(s.Term, o.HardTerm, s.AppliedTerm)
@@ -227,94 +190,31 @@ func (cp *changePlanner) planApply(p *plan.PeerReport, to uint64) *plan.ApplyLog
 	})
 }
 
-// whyNoLearner returns why a survivor cannot be a learner of the region. It returns "" if raft can
-// bring the survivor up to date, by a snapshot or from the kept log. n is the new descriptor, and
-// the kept log starts after begin. emptiesLog says that the repair leaves no entry in that log.
-func (dg *diagnosis) whyNoLearner(g *group, p *plan.PeerReport, n *raftstate.Region,
-	emptiesLog bool,
-	begin uint64) string {
-	best := g.best
-	end, _ := p.LogEnd()
-	bestEnd, _ := best.LogEnd()
-	commit := max(p.Applied, p.Commit)
-	agrees := func(index uint64) bool {
-		same, known := plan.SameAt(best, p, index)
-		return same && known
+// tombstoneDescriptor derives the descriptor for the tombstones from the new one of the region. The
+// new conf_ver makes TiKV drop the messages of the old group. The version must stay low, because a
+// tombstone also blocks messages with a lower version. A later repair may keep a learner, which
+// still has its old version.
+func tombstoneDescriptor(g *group, desc raftstate.Region) raftstate.Region {
+	for _, p := range g.peers {
+		desc.Epoch.Version = min(desc.Epoch.Version, p.Region.Epoch.Version)
 	}
-	// The order matters. The cases after "end < begin" concern only a replica that would catch up
-	// from the log.
-	switch {
-	case !dg.replicas.isUsable(p):
-		return dg.replicas.whyUnusable(p)
-	case dg.mustDelete(p):
-		return dg.whyDelete(p)
-	case p.Applied > p.Last || dg.borrowed[p] != nil:
-		return "its log ends before its data"
-	case p.State != raftstate.Normal:
-		return "its state is " + p.State.String()
-	case dg.Abandoned(p.StoreID):
-		return "an earlier repair counted its store as failed"
-	case wentOwnWay(best, p): // p may have other writes, which raft would never notice
-		return ownHistory
-	case !bytes.Equal(p.Region.StartKey, n.StartKey) || !bytes.Equal(p.Region.EndKey, n.EndKey):
-		return "it has another range"
-	case end < begin:
-		return "" // it gets a snapshot
-	case dg.replicas.whyGaps(best, g.outcome) != "":
-		return keptMayLackRecords
-	case dg.whyHistoriesDiffer(g) != "":
-		return differsFromOthers
-	case emptiesLog:
-		return "the repair empties the log of the region"
-	case p.Region.Epoch.Version != n.Epoch.Version:
-		return "it lags behind a split or a merge"
-	case commit > bestEnd || !agrees(p.Applied) || !agrees(min(commit, p.Last)):
-		return "its log differs from the kept one"
-	}
-	// With the new descriptor, the learner would not apply these entries as the leader has.
-	for _, e := range slices.Concat(p.EntriesAbove(p.Applied), best.EntriesAbove(p.Applied)) {
-		switch {
-		case e.Write != nil && e.Write.Ingests > 0,
-			e.Admin != nil && slices.Contains(descriptorBoundCommands, e.Admin.Type):
-			return fmt.Sprintf("it would skip log entry %d", max(e.First, p.Applied+1))
-		}
-	}
-	return ""
+	return desc
 }
 
-// descriptorBoundCommands are the commands that have no effect, or a wrong one, if a replica
-// applies them after a repair. They need the old epoch, or compare the old descriptor.
-var descriptorBoundCommands = []raftstate.AdminType{raftstate.AdminPrepareFlashback,
-	raftstate.AdminFinishFlashback,
-	raftstate.AdminBatchSwitchWitness, raftstate.AdminVerifyHash}
-
-// dropUnlisted handles the survivors that a region does not keep. Normally, TiKV destroys them, and
-// PD adds new replicas. The plan destroys those that TiKV could not destroy, or that could continue
-// as a second group.
-// n is the new descriptor of the region, and record the descriptor for the tombstones.
-func (cp *changePlanner) dropUnlisted(g *group, n *raftstate.Region, record raftstate.Region,
-	kept []*plan.PeerReport, notKept map[uint64]string) {
-	var dropped []*plan.PeerReport
-	for _, p := range g.peers {
-		if !slices.Contains(kept, p) {
-			dropped = append(dropped, p)
+// addRewrittenRegion adds rp to the plan, with the fate of each survivor.
+func (cp *changePlanner) addRewrittenRegion(g *group, rp plan.RegionPlan, members membership) {
+	for _, p := range members.kept {
+		rp.KeptStores = append(rp.KeptStores, p.StoreID)
+	}
+	for i := range rp.Survivors {
+		s := &rp.Survivors[i]
+		s.Kept = slices.Contains(rp.KeptStores, s.StoreID)
+		if !s.Kept {
+			s.Why = members.whyDropped[s.StoreID]
 		}
 	}
-	// The dropped replicas are a danger if they can elect a leader without any other vote.
-	droppedCanElect := cp.replicas.canElect(dropped, func(raftstate.Peer) bool { return false })
-	for _, p := range dropped {
-		why := cmp.Or(notKept[p.StoreID], "it cannot follow")
-		committed, _ := p.CommittedEnd()
-		end, _ := p.LogEnd()
-		// A replica is ahead if it has entries or a version that the kept one lacks, or if their
-		// raft histories conflict (areRivals). It must be destroyed, or a later plan could take it
-		// for the newer replica.
-		ahead := end > g.outcome.index || !logsMayAgree(g.best, p, committed) ||
-			p.Region.Epoch.Version > n.Epoch.Version || areRivals(g.best, p)
-		unsound := cp.health.mustDelete(p) || cp.Abandoned(p.StoreID) ||
-			p.State != raftstate.Normal || !cp.replicas.isUsable(p)
-		if cp.rewinds() || droppedCanElect || ahead || unsound || p.SplitsOrMerges() {
-			cp.destroyPeer(p, why, withoutPeerOn(&record, p.StoreID))
-		}
-	}
+	// Estimate how much TiKV copies to restore the old number of replicas.
+	missingReplicas := max(0, len(cp.Latest(g.peers).Peers)-len(members.kept))
+	rp.CopyBytes = g.best.Bytes * uint64(missingReplicas)
+	cp.changes.regions = append(cp.changes.regions, rp)
 }

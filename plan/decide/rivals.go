@@ -20,7 +20,7 @@ import (
 // have the same term. So equal terms at an index do not show that the logs of rivals are equal, and
 // the planner must compare their writes, too.
 //
-// A report has no single log entries. It has plan.LogGroups: each is one admin entry, or a run of
+// A report sums up the log in plan.LogGroups: each is one admin entry, or a run of
 // entries with the count and the timestamp range of their writes. The type group is unrelated. It
 // has all replicas of a region in peers, and the one that a repair would keep in best.
 

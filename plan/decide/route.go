@@ -12,8 +12,8 @@ import (
 // with those of another replica. Both must be at the same log index. If one has applied entry 100
 // and the other 105, the first must include the entries 101 to 105 in its checksums.
 //
-// That works for puts and deletes of single records, but not for every command. This file checks on
-// the reports whether the entries in between allow it.
+// That works for puts and deletes of single records, but not for every command. This file uses
+// the reports to check whether the entries in between allow it.
 
 // route describes how one store catches up to a target index of a region, for the keys that are
 // compared. With a merge on the way, several replicas of the store take part.

@@ -60,7 +60,7 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 	// replica with the counter lags, which matters for the verdict on whole transactions.
 	counters, counterLags := rv.checkCounters(late)
 	verdict, doubts := rv.judgeConsistency(counterLags)
-	// If a DDL job, an import or a restore is open at T, Step may lead to an earlier T.
+	// If a DDL job, an import or a restore is open at T, the verdict may suggest an earlier T.
 	verdict.Step = rv.checkJobs(late, verdict.TS)
 	if needs := replicas.toUnpack.regions; len(needs) > 0 {
 		return nil, needs

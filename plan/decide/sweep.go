@@ -63,7 +63,7 @@ type claim struct {
 	// division.
 	wonEntireRange bool
 
-	// The other fields decide which claim is the newest, in this order. notAbandoned: no earlier
+	// The other fields decide which claim is the newest: see isNewer. notAbandoned: no earlier
 	// repair has given up the store, and PD has not deleted the region.
 	notAbandoned bool
 	// tookWritesAlone: another tool has parted the replicas into two raft groups, and clients have

@@ -18,44 +18,134 @@ import (
 //   - findEarlyTears uses only the reports. If the kept replica of region 2 has no timestamp above
 //     90, it cannot have k. This is an "early" tear.
 //   - findTears asks the store about k, if the reports leave the matter open.
+//
+// The first belongs to the planner's step that finds how far each replica reaches (logEnds). The
+// second belongs to the next step, which decides transactions (txnJudge).
 
 // tear is a key that a committed transaction has written, and that the result lacks.
 type tear struct {
 	startTS, commitTS mvcc.TS
 	key               []byte // raw user key
-	// piece should have the key; if it has no replica, no rewind makes the transaction whole.
+	// piece is the range around the key, with the replica that the plan keeps for it. If there is
+	// no such replica, no rewind makes the transaction whole.
 	piece *piece
 }
 
-// addTear notes that a committed transaction lacks a raw user key in a piece.
-func (txns *transactions) addTear(start, commit mvcc.TS, key []byte, x *piece) {
-	txns.tears = append(txns.tears, tear{start, commit, key, x})
-	txns.addMissingWrite(x, key, commit)
-}
-
-// addMissingWrite notes that a piece lacks a part of a transaction, at a raw user key.
-func (txns *transactions) addMissingWrite(x *piece, key []byte, commit mvcc.TS) {
-	txns.tableLacksWrite[pieceTable{x, tableOf(key)}] = true
-	txns.lags.add(x, commit)
-}
-
-// pieceTable names the keys of one table in one piece.
-type pieceTable struct {
-	piece *piece
-	table int64
-}
-
-// lags has, for some pieces, the time of the oldest write that their replica is known to lack.
-type lags map[*piece]mvcc.TS
-
-func (l lags) add(x *piece, written mvcc.TS) {
-	if x.hasReplica() {
-		l[x] = min(cmp.Or(l[x], mvcc.MaxTS), written)
+// findEarlyTears finds the tears that the reports alone show. It leaves packed regions out:
+// unpackUnsettled has unpacked each one that could have such a tear.
+func (le *logEnds) findEarlyTears() {
+	for _, logged := range le.loggedTxns() {
+		for _, key := range logged.Keys {
+			if x := le.keys.peekAt(key); !x.packed && le.reportsShowTear(x, key, logged) {
+				le.earlyTears = append(le.earlyTears, tear{logged.StartTS, logged.CommitTS, key, x})
+			}
+		}
 	}
+	le.explainImpossibleTears()
+}
+
+// explainImpossibleTears handles the early tears in complete pieces. A piece is complete if each
+// possible majority of its region includes a survivor. By raft, it then lacks no committed entry. A
+// tear in it has two explanations:
+//   - GC has deleted the record. Then it is no real tear.
+//   - The stores were copied at different times (skewed), so that raft's guarantee fails.
+//
+// If nothing shows skewed stores, it assumes GC, and drops these tears.
+func (le *logEnds) explainImpossibleTears() {
+	if le.skewed {
+		return
+	}
+	isComplete := func(t tear) bool { return le.completeUntil(t.piece) == mvcc.MaxTS }
+	provesSkew := func(t tear) bool { return isComplete(t) && !le.mayBeCollected(t.commitTS) }
+	if slices.ContainsFunc(le.earlyTears, provesSkew) {
+		le.skewed = true
+	} else {
+		le.earlyTears = slices.DeleteFunc(le.earlyTears, isComplete)
+	}
+}
+
+// reportsShowTear tells whether the reports alone show that the piece x lacks a key of a
+// transaction.
+func (le *logEnds) reportsShowTear(x *piece, key []byte, logged *plan.LoggedTxn) bool {
+	if !x.hasReplica() {
+		return !le.Alone() // if the plan sees only one store, another one may have the key
+	}
+	if !le.looksOlderThan(x, key, logged.StartTS) {
+		return false
+	}
+	// The replica may only look old, because GC has deleted its newer records. But GC does not
+	// shorten raft logs: if the log ends amid writes, the replica has really stopped there.
+	logEndsAmidWrites := !x.replica.Quiet()
+	return logEndsAmidWrites || !le.mayBeCollected(logged.CommitTS)
+}
+
+// looksOlderThan tells whether all timestamps of the replica that serves key are below ts.
+func (le *logEnds) looksOlderThan(x *piece, key []byte, ts mvcc.TS) bool {
+	upperBound := le.replicas.activity(x).Bound // of the replica's timestamps; 0: unknown
+	if upperBound == 0 || upperBound >= ts {
+		return false
+	}
+	// The bound counts only if the report describes the replica completely, and covers the key.
+	region, encoded := x.replica.Region, mvcc.EncodeBytes(nil, key)
+	return le.replicas.isAsReported(x) &&
+		plan.Overlaps(region.StartKey, region.EndKey, encoded, append(encoded, 0))
 }
 
 // maxTearQuestions bounds the keys of logged transactions that one plan asks for.
 const maxTearQuestions = 20_000
+
+// findTears collects all tears: the early ones, and those for which it must ask a store about the
+// key.
+func (tj *txnJudge) findTears() {
+	for _, early := range tj.ends.earlyTears {
+		tj.txns.addTear(early.startTS, early.commitTS, early.key, early.piece)
+	}
+	asked := 0
+	for _, logged := range tj.loggedTxns() {
+		for _, key := range logged.Keys {
+			x := tj.keys.peekAt(key)
+			if !tj.isWorthAsking(x, key, logged) {
+				continue
+			}
+			if asked == maxTearQuestions {
+				return
+			}
+			asked++
+			tj.askAboutTear(x, key, logged)
+		}
+	}
+}
+
+// isWorthAsking tells whether only the store can show if the piece x lacks a key of a transaction.
+func (tj *txnJudge) isWorthAsking(x *piece, key []byte, logged *plan.LoggedTxn) bool {
+	switch {
+	case !x.hasReplica() || tj.ends.reportsShowTear(x, key, logged):
+		return false // findEarlyTears has handled the key
+	case tj.mayBeCollected(logged.CommitTS):
+		return false // GC may have deleted the record, so its absence proves nothing
+	case tj.rewinds() && logged.CommitTS > tj.opt.ToTS:
+		return false // the rewind deletes the transaction
+	}
+	// A commit record is written some time after its commit_ts, so Decided subtracts a margin.
+	hasCommitsUntil := consistent.Decided(tj.hasEntriesUntil(x))
+	return hasCommitsUntil < logged.CommitTS
+}
+
+// hasEntriesUntil returns the time up to which the replica of x has all log entries. That is its
+// mark, unless raft's majorities prove a later time.
+func (tj *txnJudge) hasEntriesUntil(x *piece) mvcc.TS {
+	return max(tj.ends.completeUntil(x), tj.replicas.activity(x).Mark)
+}
+
+// askAboutTear asks the store of x for a key of a transaction, and notes a tear if it is missing.
+func (tj *txnJudge) askAboutTear(x *piece, key []byte, logged *plan.LoggedTxn) {
+	q := keyQuestion(key, logged.StartTS, []uint64{x.replica.StoreID})
+	needed := tj.opt.Consistent // with --to-ts consistent, the answer can move T
+	answered := tj.txns.evidence.ask(q, needed)
+	if answered && tj.txns.evidence.state(key, logged.StartTS) == keyMissing {
+		tj.txns.addTear(logged.StartTS, logged.CommitTS, key, x)
+	}
+}
 
 // loggedTxns returns the committed transactions whose keys the raft logs name, oldest first.
 func (in *input) loggedTxns() []*plan.LoggedTxn {
@@ -63,88 +153,4 @@ func (in *input) loggedTxns() []*plan.LoggedTxn {
 		return cmp.Or(cmp.Compare(a.CommitTS, b.CommitTS), cmp.Compare(a.StartTS, b.StartTS),
 			cmp.Compare(a.StoreID, b.StoreID))
 	})
-}
-
-// findEarlyTears finds the tears that the reports alone show. It leaves packed regions out:
-// unpackUnsettled has unpacked each one that could have such a tear.
-func (le *logEnds) findEarlyTears() {
-	for _, t := range le.loggedTxns() {
-		for _, key := range t.Keys {
-			if x := le.keys.peekAt(key); !x.packed && le.endsBefore(x, key, t) {
-				le.earlyTears = append(le.earlyTears, tear{t.StartTS, t.CommitTS, key, x})
-			}
-		}
-	}
-	// A piece is complete if each possible majority of its region includes a survivor. By raft,
-	// such a piece lacks no committed entry. A tear in it has two explanations:
-	//   - GC has deleted the record. Then it is no real tear.
-	//   - The stores are copies of different moments (skewed), so that raft's guarantee fails.
-	// One such tear that is too recent for GC proves skewed stores, and all tears count. If nothing
-	// shows skewed stores, assume GC.
-	isComplete := func(t tear) bool { return le.completeUntil(t.piece) == mvcc.MaxTS }
-	le.skewed = le.skewed || slices.ContainsFunc(le.earlyTears,
-		func(t tear) bool { return isComplete(t) && !le.mayBeCollected(t.commitTS) })
-	if !le.skewed {
-		le.earlyTears = slices.DeleteFunc(le.earlyTears, isComplete)
-	}
-}
-
-// findTears collects all tears: the early ones, and those for which it must ask a store about the
-// key.
-func (tj *txnJudge) findTears() {
-	for _, t := range tj.ends.earlyTears {
-		tj.txns.addTear(t.startTS, t.commitTS, t.key, t.piece)
-	}
-	asked := 0
-	for _, t := range tj.loggedTxns() {
-		for _, key := range t.Keys {
-			x := tj.keys.peekAt(key)
-			if !x.hasReplica() || tj.ends.endsBefore(x, key, t) {
-				continue // findEarlyTears has handled the key
-			}
-			rewindDeletes := tj.rewinds() && t.CommitTS > tj.opt.ToTS
-			// A missing record proves nothing if GC may have deleted it. It does no harm if the
-			// rewind deletes the transaction.
-			if tj.mayBeCollected(t.CommitTS) || rewindDeletes {
-				continue
-			}
-			// The replica has all log entries up to this time. A commit record is written some time
-			// after its commit_ts, so Decided subtracts a margin.
-			hasEntriesUntil := max(tj.ends.completeUntil(x), tj.replicas.activity(x).Mark)
-			if consistent.Decided(hasEntriesUntil) >= t.CommitTS {
-				continue // the replica is proven to have all commits of that time
-			}
-			asked++
-			if asked > maxTearQuestions {
-				return
-			}
-			q := keyQuestion(key, t.StartTS, []uint64{x.replica.StoreID})
-			needed := tj.opt.Consistent // with --to-ts consistent, the answer can move T
-			answered := tj.txns.evidence.ask(q, needed)
-			if answered && tj.txns.evidence.state(key, t.StartTS) == keyMissing {
-				tj.txns.addTear(t.StartTS, t.CommitTS, key, x)
-			}
-		}
-	}
-}
-
-// endsBefore tells whether the reports alone show that the piece x lacks a key of the transaction
-// t. They do if all timestamps of its replica are older than the start of t. A piece without a
-// replica lacks the key, too, unless the plan sees only one store of the cluster (Alone).
-func (le *logEnds) endsBefore(x *piece, key []byte, t *plan.LoggedTxn) bool {
-	if !x.hasReplica() {
-		return !le.Alone()
-	}
-	activity, region, encoded := le.replicas.activity(x), x.replica.Region,
-		mvcc.EncodeBytes(nil, key)
-	// Bound is at or above each timestamp of the replica; 0: unknown. It counts only if the report
-	// describes the replica completely, and the key is in its reported range.
-	looksOlder := activity.Bound != 0 && activity.Bound < t.StartTS
-	if !looksOlder || !le.replicas.isAsReported(x) ||
-		!plan.Overlaps(region.StartKey, region.EndKey, encoded, append(encoded, 0)) {
-		return false
-	}
-	// GC may have deleted the newer records, so that the replica only looks old. A log that ends
-	// amid writes (not Quiet) rules that out, because GC does not shorten logs.
-	return !x.replica.Quiet() || !le.mayBeCollected(t.CommitTS)
 }

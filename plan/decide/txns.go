@@ -1,7 +1,6 @@
 package decide
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -23,7 +22,8 @@ import (
 // The planner reads no store. It adds questions to the plan, and runs again with the answers. A
 // plan is not final while a "needed" question is open.
 //
-// A lock is "kept" if it is on the replica that serves its key.
+// A lock is "kept" if it is on the replica that serves its key. A piece is a key range with
+// the replica that serves it.
 
 // transactions is what becomes of the transactions that were open when the stores stopped.
 // decideTransactions sets all fields.
@@ -46,14 +46,15 @@ type transactions struct {
 	regionsWithLocksToCommit   []*group
 	completedCount, stuckCount int
 
-	// The remaining fields show that replicas lag. tears are the keys that committed transactions
-	// lack, and lags has the oldest missing write of each piece. oldestLockOnlyCommit has the
-	// oldest commit of which a piece has only the lock. tableLacksWrite has the tables of all these
-	// writes.
-	tears                []tear
-	lags                 lags
+	// tears are the keys that committed transactions lack.
+	tears []tear
+	// lags has the oldest write that each piece is known to lack.
+	lags lags
+	// oldestLockOnlyCommit has the pieces whose replica got a lock, but ends before the commit of
+	// that lock. The value is the oldest such commit_ts.
 	oldestLockOnlyCommit map[*piece]mvcc.TS
-	tableLacksWrite      map[pieceTable]bool
+	// tableLacksWrite has the tables of the writes in the three fields above.
+	tableLacksWrite map[pieceTable]bool
 }
 
 // txnJudge is one call of decideTransactions: its arguments, and its result txns.
@@ -75,8 +76,64 @@ func decideTransactions(replicas *replicaSet, keys *keyMap, ends *logEnds, n *no
 		tableLacksWrite: map[pieceTable]bool{}}
 	tj := &txnJudge{replicas.input, replicas, keys, ends, n, txns}
 	tj.findTears()
-	tj.decideLocks()
+	if tj.rewinds() {
+		tj.decideLocksAtT()
+	} else {
+		tj.finishCommittedTxns()
+	}
 	return txns
+}
+
+// decideLocksAtT finds, for a rewind, which transactions with locks had committed by T.
+func (tj *txnJudge) decideLocksAtT() {
+	locked := tj.lockedTxns(tj.lastTS())
+	rules := tj.newCommitRules(locked)
+	searchPending := tj.searchCommits(rules, locked)
+	unresolved := problem.UnresolvedLocks{}
+	for _, t := range locked {
+		v, answered := tj.findOutcome(rules, t, answerNeeded)
+		tj.txns.verdicts = append(tj.txns.verdicts,
+			txn.TxnVerdict{Txn: t.TxnKey, Verdict: v, Locks: len(t.locks)})
+		if !answered {
+			continue
+		}
+		tj.noteOutcome(t, v)
+		// An unknown outcome is a problem only after the stores have searched for commit records.
+		if v.Outcome == txn.OutcomeUnknown && !searchPending {
+			unresolved.Keys += len(t.locks)
+			unresolved.Txns = append(unresolved.Txns, t.TxnKey)
+		}
+	}
+	if unresolved.Keys > 0 {
+		tj.notes.addProblem(&unresolved)
+	}
+}
+
+// finishCommittedTxns plans, without a rewind, to commit the locks that clients would get wrong.
+func (tj *txnJudge) finishCommittedTxns() {
+	locked := tj.lockedTxns(tj.lastTS())
+	rules := tj.newCommitRules(locked)
+	mayLag := tj.ends.mayLag()
+	if mayLag {
+		tj.searchCommits(rules, locked)
+	} else {
+		// Clients resolve the locks. Only damage or an earlier repair can have left one that they
+		// fail on.
+		locked = slices.DeleteFunc(locked, func(t *lockedTxn) bool { return !tj.mayBeStuck(t) })
+	}
+	// The plan waits for the answers only if they can change the T of --to-ts consistent.
+	// Otherwise, a plan without the answers leaves the locks as they are.
+	needed := mayLag && tj.opt.Consistent
+	for _, t := range locked {
+		v, answered := tj.findOutcome(rules, t, needed)
+		if !answered {
+			continue
+		}
+		tj.noteOutcome(t, v)
+		if v.Outcome == txn.OutcomeCommitted {
+			tj.commitLocks(t, v.CommitTS)
+		}
+	}
 }
 
 // lockedTxn is a transaction that has locks on some store.
@@ -97,98 +154,58 @@ func (t *lockedTxn) earliest() (ts mvcc.TS) {
 
 // lockedTxns returns the transactions of the reported locks, by start_ts, up to until.
 func (in *input) lockedTxns(until mvcc.TS) (out []*lockedTxn) {
-	all := map[mvcc.TxnKey]*lockedTxn{}
+	byKey := map[mvcc.TxnKey]*lockedTxn{}
 	for _, l := range in.reports.Locks {
 		if l.StartTS > until {
 			continue // in a report that was made without T
 		}
 		k := txn.KeyOf(l.Lock())
-		if all[k] == nil {
-			all[k] = &lockedTxn{TxnKey: k, keys: []string{k.Primary}}
+		if byKey[k] == nil {
+			byKey[k] = &lockedTxn{TxnKey: k, keys: []string{k.Primary}}
 		}
-		t := all[k]
+		t := byKey[k]
 		t.locks = append(t.locks, l)
 		for _, s := range l.Secondaries {
 			t.keys = append(t.keys, string(s))
 		}
 	}
-	for _, k := range slices.SortedFunc(maps.Keys(all), mvcc.TxnKey.Compare) {
-		all[k].keys = slices.Compact(slices.Sorted(slices.Values(all[k].keys)))
-		out = append(out, all[k])
+	for _, k := range slices.SortedFunc(maps.Keys(byKey), mvcc.TxnKey.Compare) {
+		byKey[k].keys = slices.Compact(slices.Sorted(slices.Values(byKey[k].keys)))
+		out = append(out, byKey[k])
 	}
 	return out
 }
 
-// decideLocks finds the outcome of each transaction with locks that clients cannot be left to
-// resolve.
-func (tj *txnJudge) decideLocks() {
-	// lastTS is T, or MaxTS without a rewind. From the noted locks, the Judge learns which
-	// transactions cannot have committed by then.
-	j := txn.NewJudge(tj.lastTS(), tj.txns.evidence)
-	all := tj.lockedTxns(tj.lastTS())
-	for _, t := range all {
+// newCommitRules returns the rules that decide whether one transaction has committed by T, or at
+// any time without a rewind. They learn from the locks which transactions are too late for T.
+func (tj *txnJudge) newCommitRules(locked []*lockedTxn) *txn.Judge {
+	rules := txn.NewJudge(tj.lastTS(), tj.txns.evidence)
+	for _, t := range locked {
 		for _, l := range t.locks {
-			j.Note(txn.LockAt{UserKey: l.Key, Lock: l.Lock()})
+			rules.Note(txn.LockAt{UserKey: l.Key, Lock: l.Lock()})
 		}
 	}
-	// If no region can lag, clients resolve every lock. Only damage or an earlier repair can have
-	// left one that they fail on.
-	lags := tj.ends.mayLag()
-	leftToClients := !tj.rewinds() && !lags
-	if leftToClients {
-		all = slices.DeleteFunc(all, func(t *lockedTxn) bool { return !tj.mayBeStuck(t) })
-	}
-	// The plan must wait for the answers if it rewinds, or if they can change the T that the
-	// planner chooses (Consistent). Otherwise, a plan without the answers leaves the locks as they
-	// are.
-	answersMoveT := lags && tj.opt.Consistent
-	needed := tj.rewinds() || answersMoveT
-	// An unknown outcome is a problem only after the stores have searched for commit records.
-	searched := true
-	if !leftToClients {
-		searched = tj.searchCommits(j, all)
-	}
-	unresolved := problem.UnresolvedLocks{}
-	for _, t := range all {
-		v, answered := tj.findOutcome(j, t, needed)
-		if tj.rewinds() {
-			tj.txns.verdicts = append(tj.txns.verdicts,
-				txn.TxnVerdict{Txn: t.TxnKey, Verdict: v, Locks: len(t.locks)})
-		}
-		if !answered {
-			continue
-		}
-		tj.noteLocked(t, v)
-		switch {
-		case !tj.rewinds() && v.Outcome == txn.OutcomeCommitted:
-			tj.commitLocks(t, v.CommitTS)
-		case tj.rewinds() && v.Outcome == txn.OutcomeUnknown && searched:
-			unresolved.Keys += len(t.locks)
-			unresolved.Txns = append(unresolved.Txns, t.TxnKey)
-		}
-	}
-	if unresolved.Keys > 0 {
-		tj.notes.addProblem(&unresolved)
-	}
+	return rules
 }
 
 // searchCommits asks all stores for commit records of the transactions, at any key. It skips the
-// transactions whose locks rule out a commit by T (Late). It returns false while it waits for
+// transactions whose locks rule out a commit by T (Late). pending is true while it waits for
 // answers.
-func (tj *txnJudge) searchCommits(j *txn.Judge, all []*lockedTxn) bool {
-	q := tj.commitsQuestion(tj.lastTS(), slices.DeleteFunc(slices.Clone(all),
-		func(t *lockedTxn) bool { return j.Late(t.TxnKey) != "" }))
+func (tj *txnJudge) searchCommits(rules *txn.Judge, locked []*lockedTxn) (pending bool) {
+	q := tj.commitsQuestion(tj.lastTS(), slices.DeleteFunc(slices.Clone(locked),
+		func(t *lockedTxn) bool { return rules.Late(t.TxnKey) != "" }))
 	// HasActivity is false if an older release of this tool has made a report.
 	if q == nil || !tj.HasActivity() {
-		return true
+		return false
 	}
 	// With --to-ts consistent, a first plan has chosen T (Found). It has asked about all locks and
 	// all times, so its answer covers q, too.
 	if tj.opt.Found != nil &&
 		tj.isAnswered(tj.commitsQuestion(mvcc.MaxTS, tj.lockedTxns(mvcc.MaxTS))) {
-		return true
+		return false
 	}
-	return tj.txns.evidence.ask(q, tj.rewinds() || tj.opt.Consistent)
+	answered := tj.txns.evidence.ask(q, tj.rewinds() || tj.opt.Consistent)
+	return !answered
 }
 
 // commitsQuestion asks all stores for any commit record of some transactions, up to a time. It
@@ -209,9 +226,9 @@ func (tj *txnJudge) commitsQuestion(until mvcc.TS, txns []*lockedTxn) *plan.Ques
 // findOutcome returns the outcome of a transaction. For that, it asks the stores for their records
 // at each of t.keys. answered is false while an answer is missing. It is also false if the locks
 // alone rule out a commit by T, so that nothing is asked.
-func (tj *txnJudge) findOutcome(j *txn.Judge, t *lockedTxn, needed bool) (v txn.Verdict,
+func (tj *txnJudge) findOutcome(rules *txn.Judge, t *lockedTxn, needed bool) (v txn.Verdict,
 	answered bool) {
-	if why := j.Late(t.TxnKey); why != "" {
+	if why := rules.Late(t.TxnKey); why != "" {
 		return txn.Verdict{Outcome: txn.OutcomeLate, Reason: why}, false
 	}
 	answered = true
@@ -225,125 +242,10 @@ func (tj *txnJudge) findOutcome(j *txn.Judge, t *lockedTxn, needed bool) (v txn.
 		return txn.Verdict{Outcome: txn.OutcomeUnknown,
 			Reason: "the stores have not answered yet: run collect --answer, then plan again"}, false
 	}
-	tj.txns.evidence.currentStartTS = t.StartTS // selects the answers that j.Verdict reads
-	v, err := j.Verdict(t.TxnKey)
+	tj.txns.evidence.currentStartTS = t.StartTS // selects the answers that rules.Verdict reads
+	v, err := rules.Verdict(t.TxnKey)
 	if err != nil {
 		v = txn.Verdict{Outcome: txn.OutcomeUnknown, Reason: err.Error()}
 	}
 	return v, true
-}
-
-// mayBeStuck tells whether clients may fail on the locks of an async commit. They do if one
-// secondary has committed and another one is missing: "commit TS mismatch in async commit
-// recovery".
-func (tj *txnJudge) mayBeStuck(t *lockedTxn) bool {
-	kept := map[string]bool{}
-	for _, l := range t.locks {
-		kept[string(l.Key)] = kept[string(l.Key)] || tj.txns.evidence.isKept(l)
-	}
-	unlocked := 0
-	for _, key := range t.keys {
-		unlocked += plan.Btoi(!kept[key])
-	}
-	// That needs a primary that is still locked, and two secondaries without a lock.
-	return kept[t.Primary] && unlocked >= 2
-}
-
-// noteLocked records in tj.txns whether a transaction with locks has committed or is undecided. For
-// a committed one, it also records which kept replicas lack its writes, or may lack them.
-func (tj *txnJudge) noteLocked(t *lockedTxn, v txn.Verdict) {
-	primary := []byte(t.Primary)
-	commit := cmp.Or(v.CommitTS, tj.txns.evidence.commits[t.StartTS])
-	// Without a commit or a rollback, the outcome may be in entries that the primary's replica
-	// lacks.
-	if commit == 0 {
-		rolledBack, _ := tj.txns.evidence.RollbackAt(primary, t.StartTS)
-		if rolledBack || !slices.ContainsFunc(t.locks, tj.txns.evidence.isKept) {
-			return
-		}
-		tj.txns.undecided = append(tj.txns.undecided,
-			consistent.Undecided{Earliest: t.earliest(), Primary: mvcc.EncodeBytes(nil, primary)})
-		return
-	}
-	tj.txns.commitTSByStart[t.StartTS] = commit
-	// The transaction has committed. A key with neither a lock nor a record tears it, unless GC may
-	// have deleted the record.
-	for _, key := range t.keys {
-		if tj.txns.evidence.state([]byte(key), t.StartTS) == keyMissing &&
-			!tj.mayBeCollected(commit) {
-			tj.txns.addTear(t.StartTS, commit, []byte(key), tj.keys.pieceOf([]byte(key)))
-		}
-	}
-	// A two-phase commit commits its primary first. If that is still locked, its replica lags.
-	if tj.txns.evidence.state(primary, t.StartTS) == keyLocked {
-		tj.txns.addMissingWrite(tj.keys.pieceOf(primary), primary, commit)
-	}
-	// A replica that has a lock, and ends before the commit, may lack other keys of the
-	// transaction. Its end is the later of two times: that up to which it is proven complete, and
-	// its newest timestamp (Mark).
-	for _, l := range t.locks {
-		if x := tj.keys.pieceOf(l.Key); tj.txns.evidence.isKept(l) && !tj.mayBeCollected(commit) &&
-			max(tj.ends.completeUntil(x), tj.replicas.activity(x).Mark) < commit {
-			tj.txns.oldestLockOnlyCommit[x] = min(cmp.Or(tj.txns.oldestLockOnlyCommit[x], commit),
-				commit)
-			tj.txns.tableLacksWrite[pieceTable{x, tableOf(l.Key)}] = true
-		}
-	}
-}
-
-// commitLocks plans what clients need to finish a committed transaction. They follow these rules
-// (tikv/client-go txnkv/txnlock/lock_resolver.go):
-//   - If the primary has a commit record, they commit the other locks. TiKV refuses that for a lock
-//     whose min_commit_ts is above the commit_ts.
-//   - If the primary has an async-commit lock, they commit if every secondary has such a lock or a
-//     commit record. If one has a commit record and another one has nothing, they fail for ever.
-//   - In all other cases they roll the locks back, also if another key has committed.
-//
-// So it is nearly always enough to commit the primary.
-func (tj *txnJudge) commitLocks(t *lockedTxn, commit mvcc.TS) {
-	if !slices.ContainsFunc(t.locks, tj.txns.evidence.isKept) {
-		return
-	}
-	// Collect the keys that the repair must commit: the primary if clients would not find the
-	// commit, and each lock that TiKV would refuse to commit.
-	toCommit := map[string]bool{}
-	state := func(key string) keyState { return tj.txns.evidence.state([]byte(key), t.StartTS) }
-	stopsAsyncCommit := func(key string) bool {
-		return state(key) != keyLockedAsync && state(key) != keyCommitted
-	}
-	if state(t.Primary) != keyCommitted && slices.ContainsFunc(t.keys, stopsAsyncCommit) {
-		toCommit[t.Primary] = true
-	}
-	for _, l := range t.locks {
-		if l.MinCommitTS > commit && tj.txns.evidence.isKept(l) &&
-			state(string(l.Key)) != keyCommitted {
-			toCommit[string(l.Key)] = true
-		}
-	}
-	// Commit all of them or none. The repair can write only to a replica whose log it can apply.
-	for key := range toCommit {
-		if x := tj.keys.pieceOf([]byte(key)); x.hasReplica() &&
-			!appliesOffline(x.replica, tj.replicas.follow(x.replica)) {
-			tj.txns.stuckCount++
-			return
-		}
-	}
-	tj.txns.completedCount += plan.Btoi(len(toCommit) > 0)
-	for _, key := range slices.Sorted(maps.Keys(toCommit)) {
-		x := tj.keys.pieceOf([]byte(key))
-		tj.txns.locksToCommit[string(x.start)] = append(tj.txns.locksToCommit[string(x.start)],
-			plan.LockCommit{Key: raftstate.Key(key), StartTS: t.StartTS, CommitTS: commit})
-		if x.hasReplica() {
-			tj.txns.regionsWithLocksToCommit = append(tj.txns.regionsWithLocksToCommit, x.group)
-		}
-	}
-}
-
-// appliesOffline tells whether the repair can apply the entire log of a replica, and so can change
-// its data afterwards.
-func appliesOffline(p *plan.PeerReport, o outcome) bool {
-	return !p.HasSnapshot() && !slices.ContainsFunc(p.EntriesAbove(p.Applied),
-		func(g plan.LogGroup) bool {
-			return g.Last <= o.index && (g.Blocked != "" || g.Kind == plan.GroupOpaque)
-		})
 }

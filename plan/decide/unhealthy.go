@@ -25,16 +25,13 @@ func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 		return plan.CauseLogs,
 			"its whole copies lack committed log entries that other stores have"
 	}
+	// A recovery has created the region over keys whose old replicas are back: see recreated.go.
 	if dg.keys.shareOf(g).givesKeysBack {
 		return plan.CauseRecreated,
 			"it began empty, and older replicas get keys of it back"
 	}
-	// The keys of this region may go only to itself, or to a partner in an unfinished merge.
-	for _, x := range dg.keys.piecesOf(g.outcome.span(g.best)) {
-		if x.hasReplica() && !dg.replicas.inOneMergeTeam(x.group, g) {
-			return plan.CauseSuperseded,
-				fmt.Sprintf("region %d is newer and has keys of it", x.group.id)
-		}
+	if newer := dg.supersedingRegion(g); newer != nil {
+		return plan.CauseSuperseded, fmt.Sprintf("region %d is newer and has keys of it", newer.id)
 	}
 	// The replicas may no longer form one raft group, as after another tool has changed the peers.
 	if why := cmp.Or(whyRivals(g), dg.whyHistoriesDiffer(g)); why != "" {
@@ -44,48 +41,29 @@ func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 	if dg.replicasAgree(g) {
 		return "", ""
 	}
-	// The region needs a majority of live voters. plan.Lacks says why a descriptor has none, or
-	// returns "". latest is the newest applied descriptor, and committed the one at the commit
-	// index.
-	alive := func(q raftstate.Peer) bool { return dg.countsForQuorum(g, q) }
-	latest := dg.Latest(g.peers)
-	committed, _ := g.outcome.region(g.best, min(g.best.Commit, g.best.Last))
-	if plan.CompareEpoch(committed.Epoch, latest.Epoch) > 0 {
-		// A committed conf change counts even if it is not applied, so go on with its descriptor.
-		// There is one exception: the plan deletes a replica, and the applied configuration has no
-		// majority. This reason has no kind.
-		if why := plan.Lacks(latest, alive); why != "" &&
-			slices.ContainsFunc(g.peers, dg.mustDelete) {
+	return dg.whyRaftCannotRecover(g)
+}
+
+// whyRaftCannotRecover is findWhyUnhealthy for replicas that form one raft group, but may be too
+// few or too different.
+func (dg *diagnosis) whyRaftCannotRecover(g *group) (plan.CauseKind, string) {
+	applied := dg.Latest(g.peers) // the newest descriptor that a replica has applied
+	latest := descriptorInForce(g, applied)
+	// If the plan deletes a replica, the applied configuration needs a majority, too.
+	if latest != applied {
+		why := dg.whyTooFewVoters(g, applied)
+		if why != "" && slices.ContainsFunc(g.peers, dg.mustDelete) {
 			return plan.CauseNoQuorum, why
 		}
-		latest = committed
 	}
-	if why := plan.Lacks(latest, alive); why != "" {
+	if why := dg.whyTooFewVoters(g, latest); why != "" {
 		return plan.CauseNoQuorum, why
 	}
-	// Each child region of an unapplied split must be able to serve, too.
-	for _, x := range dg.keys.piecesOf(g.best.Region.StartKey, g.best.Region.EndKey) {
-		splitOffByBest := x.hasReplica() && x.isSplitChild && x.replica == g.best
-		if splitOffByBest {
-			// The child has replicas already, but none of them has won any keys. The plan turns
-			// them into tombstones, and the split would then create nothing.
-			child := dg.replicas.group(x.region.ID)
-			if child != nil && len(child.peers) > 0 && dg.keys.shareOf(child).piecesWon == 0 {
-				return plan.CauseNeighbour, fmt.Sprintf(
-					"region %d, which it splits off, has no usable replica", x.region.ID)
-			}
-			if why := plan.Lacks(x.region, dg.willExist(x.region)); why != "" {
-				return plan.CauseNeighbour, fmt.Sprintf(
-					"region %d, which it splits off, would have no leader: %s", x.region.ID, why)
-			}
-		}
+	if why := dg.whySplitChildFails(g); why != "" {
+		return plan.CauseNeighbour, why
 	}
-	// Raft may have to commit the unapplied conf changes: each configuration needs a majority.
-	for _, s := range g.outcome.changes {
-		if why := plan.Lacks(&s.after, alive); why != "" {
-			return plan.CauseNoQuorum,
-				fmt.Sprintf("%s once log entry %d is applied", why, s.index)
-		}
+	if why := dg.whyConfChangeLosesQuorum(g); why != "" {
+		return plan.CauseNoQuorum, why
 	}
 	for _, reason := range []struct {
 		kind plan.CauseKind
@@ -102,6 +80,65 @@ func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 		}
 	}
 	return "", ""
+}
+
+// supersedingRegion returns a region that has won keys of g; nil if there is none. A partner in an
+// unfinished merge does not count.
+func (dg *diagnosis) supersedingRegion(g *group) *group {
+	for _, won := range dg.keys.piecesOf(g.outcome.span(g.best)) {
+		if won.hasReplica() && !dg.replicas.inOneMergeTeam(won.group, g) {
+			return won.group
+		}
+	}
+	return nil
+}
+
+// descriptorInForce returns the descriptor at the commit index of the best replica, if it is newer
+// than the applied one. A committed conf change counts even if it is not applied.
+func descriptorInForce(g *group, applied *raftstate.Region) *raftstate.Region {
+	committed, _ := g.outcome.region(g.best, min(g.best.Commit, g.best.Last))
+	if plan.CompareEpoch(committed.Epoch, applied.Epoch) > 0 {
+		return committed
+	}
+	return applied
+}
+
+// whyTooFewVoters returns a reason if the live voters are no majority of desc.
+func (dg *diagnosis) whyTooFewVoters(g *group, desc *raftstate.Region) string {
+	return plan.Lacks(desc, func(q raftstate.Peer) bool { return dg.countsForQuorum(g, q) })
+}
+
+// whySplitChildFails returns a reason if an unapplied split creates a region that could not serve.
+func (dg *diagnosis) whySplitChildFails(g *group) string {
+	for _, won := range dg.keys.piecesOf(g.best.Region.StartKey, g.best.Region.EndKey) {
+		splitOffByBest := won.hasReplica() && won.isSplitChild && won.replica == g.best
+		if !splitOffByBest {
+			continue
+		}
+		child := won.region
+		// The child may have replicas already. If none of them has won any keys, the plan turns
+		// them into tombstones, and the split would then create nothing.
+		existing := dg.replicas.group(child.ID)
+		if existing != nil && len(existing.peers) > 0 && dg.keys.shareOf(existing).piecesWon == 0 {
+			return fmt.Sprintf("region %d, which it splits off, has no usable replica", child.ID)
+		}
+		if why := plan.Lacks(child, dg.willExist(child)); why != "" {
+			return fmt.Sprintf("region %d, which it splits off, would have no leader: %s",
+				child.ID, why)
+		}
+	}
+	return ""
+}
+
+// whyConfChangeLosesQuorum returns a reason if an unapplied entry leads to a configuration without
+// a majority. Raft may have to commit that entry.
+func (dg *diagnosis) whyConfChangeLosesQuorum(g *group) string {
+	for _, change := range g.outcome.changes {
+		if why := dg.whyTooFewVoters(g, &change.after); why != "" {
+			return fmt.Sprintf("%s once log entry %d is applied", why, change.index)
+		}
+	}
+	return ""
 }
 
 // replicasAgree tells whether a majority of a region survived, and all survivors are equal. They
@@ -128,45 +165,6 @@ func (dg *diagnosis) replicasAgree(g *group) bool {
 	inPD, _ := dg.PDRegion(g.id)
 	return len(dg.tombstonesOf(g.id)) == 0 && inPD.Epoch.ConfVer <= first.Region.Epoch.ConfVer &&
 		plan.Quorum(first.Region, func(q raftstate.Peer) bool { return g.peerOn(q.StoreID) != nil })
-}
-
-// whyHalfRepaired returns a reason if an earlier repair has changed only some of the replicas. A
-// repair raises conf_ver by at least EpochMargin, without a log entry. So the sign is a replica
-// whose conf_ver is far ahead of one of its peers, by more than the entries between them explain. A
-// tombstone that is far ahead of all replicas is such a sign, too.
-func (dg *diagnosis) whyHalfRepaired(g *group) string {
-	const maxChangesPerEntry = 8 // replicas that one log entry changes
-	for _, newer := range dg.Current(g.peers) {
-		for _, older := range g.peers {
-			own, _ := older.Region.PeerOn(older.StoreID)
-			if q, listed := newer.Region.PeerOn(older.StoreID); !listed || q.ID != own.ID ||
-				newer.Region.Epoch.ConfVer <= older.Region.Epoch.ConfVer {
-				continue
-			}
-			// Estimate by how much the entries that only the newer replica has applied can raise
-			// conf_ver. Each truncated entry may be a conf change.
-			explainedByLog := max(newer.Truncated.Index, older.Applied) - older.Applied
-			for _, e := range newer.EntriesAbove(older.Applied) {
-				if e.First <= newer.Applied && (e.Admin != nil || e.Kind == plan.GroupMissing) {
-					explainedByLog += maxChangesPerEntry
-				}
-			}
-			ahead := newer.Region.Epoch.ConfVer - older.Region.Epoch.ConfVer
-			// A repair raises conf_ver by at least EpochMargin, so a small lead is no sign of one.
-			if ahead > max(explainedByLog, raftstate.EpochMargin/2) {
-				return fmt.Sprintf("an earlier repair has changed store %d, and not yet store %d",
-					newer.StoreID, older.StoreID)
-			}
-		}
-	}
-	latest := dg.Latest(g.peers)
-	for _, t := range dg.tombstonesOf(g.id) {
-		if t.Epoch.ConfVer > latest.Epoch.ConfVer+raftstate.EpochMargin/2 {
-			return fmt.Sprintf("an earlier repair has deleted its replica on store %d, and was "+
-				"not finished", t.StoreID)
-		}
-	}
-	return ""
 }
 
 // whyLeftBehind returns a reason if a region had continued without its surviving replicas. In that

@@ -13,99 +13,143 @@ import (
 // there may be torn. This file turns the doubts into the lists of tables in the verdict on
 // transactions. The loss statement has the same doubts, so both agree.
 
-// classifyDoubts sorts the doubts into the lists of c. ends says, for each key, up to which time
-// the kept replica has all commits. The lists are:
-//   - Behind: the replica shows that it lags.
-//   - Silent: the table was being written, and its writes stop long before the others do.
-//   - Unproven: the table was being written. Nothing shows a lag, and nothing rules it out.
-//   - Idle: the table was not being written.
-//
-// Besides, Written lists all doubts whose own keys show recent writes.
+// doubtClass says how much points to missing writes in the table of a doubt.
 //
 // For example, the repair keeps commits up to 12:00:05, and the last write of a busy replica is
-// from 12:00:03. With a sign that it has missed a write, its table is Behind. Without one, the
-// table is Unproven: perhaps nobody wrote there in these two seconds.
-func (rv *review) classifyDoubts(c *plan.Consistency, ends *consistent.Time, doubts []doubt) {
-	// idleBehind are idle tables in a replica that lags.
-	var written, behind, silent, unproven, idle, idleBehind []doubt
-	// resultTS is the time of the newest commit that the repair can keep: at most T, in a rewind.
-	resultTS := min(rv.lastTS(), c.Newest)
-	// safe becomes the earliest Since of the doubts with recent writes.
-	safe := mvcc.MaxTS
-	for _, d := range doubts {
-		if d.hasRecentWrites {
-			written = append(written, d)
-		}
-		if d.Since >= resultTS && !d.importing { // no commit that is left can lack a key here
-			continue
-		}
-		// The replica of the doubt certainly has all commits up to end.Proven. It shows no lag up
-		// to end.Believed.
+// from 12:00:03. With a sign that it has missed a write, its table is behind. Without one, the
+// table is unproven: perhaps nobody wrote there in these two seconds.
+type doubtClass int
+
+const (
+	// The table was being written, and:
+	doubtBehind   doubtClass = iota // its replica shows a lag
+	doubtSilent                     // its writes stop long before the others do
+	doubtUnproven                   // nothing shows a lag, and nothing rules it out
+
+	// The table was not being written, and:
+	doubtIdleBehind // its replica shows a lag
+	doubtIdle       // its replica shows none
+)
+
+// classifyDoubts sorts the doubts into the lists of the verdict. ends says, for each key, up to
+// which time the kept replica has all commits.
+func (rv *review) classifyDoubts(verdict *plan.Consistency, ends *consistent.Time, doubts []doubt) {
+	newestKept := min(rv.lastTS(), verdict.Newest) // the newest commit; at most T, in a rewind
+	// verdict.TS is the newest time at which no replica shows a lag; 0 if that includes all
+	// commits.
+	lagsMatter := verdict.TS != 0 && newestKept > verdict.TS
+	relevant := doubtsBefore(doubts, newestKept)
+	byClass := map[doubtClass][]doubt{}
+	for _, d := range relevant {
 		end := cmp.Or(ends.At(d.piece.start), &consistent.End{Believed: mvcc.MaxTS})
-		// c.TS is the newest time at which no replica shows a lag; 0 if no commit is later.
-		keepsLaterCommits := c.TS != 0 && resultTS > c.TS
-		showsLag := keepsLaterCommits && end.Believed < resultTS
-		switch {
-		case d.Fate == plan.FateIdle && showsLag:
-			idleBehind = append(idleBehind, d)
-		case d.Fate == plan.FateIdle:
-			idle = append(idle, d)
-		case showsLag:
-			behind = append(behind, d)
-		case end.Silent && d.hasRecentWrites && end.Proven < resultTS:
-			silent = append(silent, d)
-			c.SilentSince = min(cmp.Or(c.SilentSince, resultTS), end.Proven)
-		default:
-			unproven = append(unproven, d)
-		}
-		if d.importing {
-			// Imported rows can have timestamps of any age, so no time is safe.
-			safe = 0
-		} else if d.hasRecentWrites {
-			safe = min(safe, d.Since)
+		class := classOfDoubt(d, end, newestKept, lagsMatter)
+		byClass[class] = append(byClass[class], d)
+		if class == doubtSilent {
+			verdict.SilentSince = min(cmp.Or(verdict.SilentSince, newestKept), end.Proven)
 		}
 	}
-	// Idle tables are named as behind only if no other table shows the lag.
-	if len(behind) == 0 {
-		behind, idleBehind = idleBehind, nil
-	}
-	// Without new doubts, keep those that addEarlierRepairDoubts has taken from an earlier repair.
-	if c.Behind.Regions == 0 || len(behind) > 0 {
-		c.Behind = rv.tablesOf(behind)
-	}
-	if len(unproven) > 0 {
-		c.Unproven = rv.tablesOf(unproven)
-	}
-	c.Written, c.Silent, c.Idle = rv.tablesOf(written), rv.tablesOf(silent),
-		rv.tablesOf(append(idle, idleBehind...))
-	c.SilentSinceTime = c.SilentSince.RFC3339()
-	c.CheckSQL = rv.CheckTables(slices.Concat(c.TornIn.IDs, c.Behind.IDs, c.Silent.IDs,
-		c.Unproven.IDs))
-	rv.offerCautiousT(c, safe)
+	verdict.SilentSinceTime = verdict.SilentSince.RFC3339()
+	verdict.Written = rv.tablesOf(doubtsWithRecentWrites(doubts))
+	rv.listDoubtfulTables(verdict, byClass)
+	rv.offerCautiousT(verdict, cautiousTime(relevant))
 }
 
-// offerCautiousT offers safe as a more careful T, with its price. Up to safe, all recently written
-// replicas are proven complete.
-//
-// It offers nothing if safe is not above the GC safe point, or is not earlier than both T and the
-// consistent time c.At(). Nor does it for reports of older releases, which have no activity.
-func (rv *review) offerCautiousT(c *plan.Consistency, safe mvcc.TS) {
+// doubtsBefore returns the doubts whose missing writes can be older than ts. Imported rows can have
+// timestamps of any age.
+func doubtsBefore(doubts []doubt, ts mvcc.TS) (out []doubt) {
+	for _, d := range doubts {
+		if d.Since < ts || d.importing {
+			out = append(out, d)
+		}
+	}
+	return out
+}
+
+func doubtsWithRecentWrites(doubts []doubt) (out []doubt) {
+	for _, d := range doubts {
+		if d.hasRecentWrites {
+			out = append(out, d)
+		}
+	}
+	return out
+}
+
+// classOfDoubt classifies a doubt by the end of its replica. The replica certainly has all commits
+// up to end.Proven, and shows no lag up to end.Believed.
+func classOfDoubt(d doubt, end *consistent.End, newestKept mvcc.TS, lagsMatter bool) doubtClass {
+	showsLag := lagsMatter && end.Believed < newestKept
+	switch {
+	case d.Fate == plan.FateIdle && showsLag:
+		return doubtIdleBehind
+	case d.Fate == plan.FateIdle:
+		return doubtIdle
+	case showsLag:
+		return doubtBehind
+	case end.Silent && d.hasRecentWrites && end.Proven < newestKept:
+		return doubtSilent
+	}
+	return doubtUnproven
+}
+
+// listDoubtfulTables puts the tables of each class into the verdict, with SQL to check them.
+func (rv *review) listDoubtfulTables(verdict *plan.Consistency, byClass map[doubtClass][]doubt) {
+	// Idle tables are named as behind only if no other table shows the lag.
+	behind, idle := byClass[doubtBehind], byClass[doubtIdle]
+	if len(behind) == 0 {
+		behind = byClass[doubtIdleBehind]
+	} else {
+		idle = append(idle, byClass[doubtIdleBehind]...)
+	}
+	// Without new doubts, keep those that addEarlierRepairDoubts has taken from an earlier repair.
+	if verdict.Behind.Regions == 0 || len(behind) > 0 {
+		verdict.Behind = rv.tablesOf(behind)
+	}
+	if unproven := byClass[doubtUnproven]; len(unproven) > 0 {
+		verdict.Unproven = rv.tablesOf(unproven)
+	}
+	verdict.Silent = rv.tablesOf(byClass[doubtSilent])
+	verdict.Idle = rv.tablesOf(idle)
+	verdict.CheckSQL = rv.CheckTables(slices.Concat(verdict.TornIn.IDs, verdict.Behind.IDs,
+		verdict.Silent.IDs, verdict.Unproven.IDs))
+}
+
+// cautiousTime returns the time up to which all recently written replicas are proven complete; 0 if
+// there is no such time.
+func cautiousTime(doubts []doubt) mvcc.TS {
+	earliest := mvcc.MaxTS
+	for _, d := range doubts {
+		if d.importing {
+			return 0 // imported rows can have timestamps of any age
+		}
+		if d.hasRecentWrites {
+			earliest = min(earliest, d.Since)
+		}
+	}
+	return earliest
+}
+
+// offerCautiousT offers the operator an earlier T, with its price. The verdict calls it SafeTS.
+func (rv *review) offerCautiousT(verdict *plan.Consistency, cautiousT mvcc.TS) {
 	gcSafePoint, _, _ := rv.SafePoint()
-	if safe <= gcSafePoint || safe >= min(c.At(), rv.lastTS()) || !rv.HasActivity() {
+	currentT := min(verdict.At(), rv.lastTS()) // the consistent time, or an earlier T of this plan
+	if cautiousT <= gcSafePoint || cautiousT >= currentT {
 		return
 	}
-	// Prefer the offer of the earlier plan that has chosen T (Found), if it is still safe.
+	if !rv.HasActivity() {
+		return // the reports are from an older release
+	}
+	// Prefer the offer of the earlier plan that has chosen T (Found), if it is early enough.
 	// Otherwise the stores count the price. The plan does not wait for that answer.
 	if earlier := rv.opt.Found; earlier != nil && earlier.SafePrice != nil &&
-		earlier.SafeTS <= safe {
-		c.SafeTS, c.SafePrice = earlier.SafeTS, earlier.SafePrice
-	} else if q := rv.priceQuestion(safe); rv.isAnswered(q) {
-		c.SafeTS, c.SafePrice = safe, rv.commitsAfter(safe)
+		earlier.SafeTS <= cautiousT {
+		verdict.SafeTS, verdict.SafePrice = earlier.SafeTS, earlier.SafePrice
+	} else if q := rv.priceQuestion(cautiousT); rv.isAnswered(q) {
+		verdict.SafeTS, verdict.SafePrice = cautiousT, rv.commitsAfter(cautiousT)
 	} else {
-		c.SafeTS = safe
+		verdict.SafeTS = cautiousT
 		rv.notes.pose(q, answerOptional)
 	}
-	c.SafeTime = c.SafeTS.RFC3339()
+	verdict.SafeTime = verdict.SafeTS.RFC3339()
 }
 
 // tablesOf names the tables of some doubts for the operator, and counts their regions. It names

@@ -26,7 +26,7 @@ func (rs *replicaSet) voidEntries(p *plan.PeerReport) (out []plan.Indexes) {
 	for _, o := range rs.peersOfSameHistory(p) {
 		raised = append(raised, rs.versions(o)...)
 	}
-	// A newer leader has replaced the entries after valid. Up to there, an entry is void if TiKV
+	// A newer leader has replaced the entries after validEnd. Up to there, an entry is void if TiKV
 	// checks its epoch, and the region had a version by then that refuses it.
 	valid := rs.validEnd(p)
 	for _, entries := range p.EntriesAbove(p.Applied) {
