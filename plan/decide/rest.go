@@ -17,8 +17,8 @@ import (
 // stores for the entries. The second finds the entries in the answers.
 
 // borrowedLog has the log entries that the repair gives an intact replica from other stores. Raft
-// could not send them: the logs that have them belong to replicas with gaps, or begin after the
-// data of these replicas. completeLog sets all fields.
+// could not send them: each log that has them belongs to a replica with gaps, or begins after the
+// applied index of its own replica. completeLog sets all fields.
 type borrowedLog struct {
 	after uint64 // the last entry that the replica has itself
 	// entries are the encoded entries that follow it, without a break.
