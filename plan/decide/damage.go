@@ -16,15 +16,15 @@ import (
 // brings a to c, so only d to f are a loss.
 
 // noteDamage adds a loss for each damaged range of the kept replica p that the join does not
-// repair. It looks only at the span in, and returns true if it has added a loss.
+// repair. It looks only at the given keys, and returns true if it has added a loss.
 //
 // o is the state of p after its unapplied entries. sources names the other replicas, and joined has
 // the records that they give. Both may be nil.
-func (cp *changePlanner) noteDamage(p *plan.PeerReport, o outcome, in plan.Span, sources *rowJoin,
+func (cp *changePlanner) noteDamage(p *plan.PeerReport, o outcome, keys plan.Span, sources *rowJoin,
 	joined *plan.JoinRows) bool {
 	before := len(cp.notes.losses)
 	for _, d := range cp.replicas.damageOf(p, o) {
-		span, ok := d.Cut(in.Start, in.End)
+		span, ok := d.Cut(keys.Start, keys.End)
 		if !ok {
 			continue
 		}
@@ -102,17 +102,17 @@ func rowsIn(j *plan.JoinRows, spans []plan.Span) int64 {
 	return int64(len(rows))
 }
 
-// joinAndNote returns the records that the kept replica p takes from the replicas in t; nil if
+// joinAndNote returns the records that the kept replica p takes from the sources; nil if
 // there are none. If p still lacks records in the span afterwards, joinAndNote notes that loss: in
 // the loss statement, for the store of p, and in the region's plan rp.
 func (cp *changePlanner) joinAndNote(rp *plan.RegionPlan, p *plan.PeerReport, o outcome,
-	in plan.Span,
-	t *rowJoin) *plan.JoinRows {
-	j, l := cp.joinRows(rp.ID, t), &rp.Loss
+	keys plan.Span,
+	sources *rowJoin) *plan.JoinRows {
+	j, l := cp.joinRows(rp.ID, sources), &rp.Loss
 	if j != nil {
 		cp.effects.joins[cp.replicas.group(p.RegionID)] = true
 	}
-	stillLacks := cp.noteDamage(p, o, in, t, j)
+	stillLacks := cp.noteDamage(p, o, keys, sources, j)
 	if stillLacks {
 		cp.effects.storeLacksRecords[p.StoreID] = true
 		if l.Certainty == plan.LossNone {

@@ -15,14 +15,15 @@ import (
 // always the first. notKept has the reason against each other replica, by store id; "" if it is
 // kept.
 //
-// at is the index at which the new raft logs begin. It is the last entry that may change anything
-// at or below T, but at least the lowest applied index of the candidates. A kept replica must reach
-// at with its own log. It may be further: the rewind deletes the versions of all later entries.
+// logStart is the index where the new raft logs begin. It is the last entry that may change
+// anything at or below T, but at least the lowest applied index of the candidates. A kept replica
+// must reach logStart with its own log. It may be further: the rewind deletes the versions of later
+// entries.
 //
 // For example, the best replica has applied entry 100. Entry 90 commits before T, and 91 to 100
 // write only after T. A replica that has applied 80 is kept if its log goes up to 90, but not if
 // the log ends at 85.
-func (dg *diagnosis) chooseEqualReplicas(g *group) (at uint64, kept []*plan.PeerReport,
+func (dg *diagnosis) chooseEqualReplicas(g *group) (logStart uint64, kept []*plan.PeerReport,
 	notKept map[uint64]string) {
 	best := g.best
 	bestEnd, _ := best.LogEnd()
@@ -67,24 +68,24 @@ func (dg *diagnosis) chooseEqualReplicas(g *group) (at uint64, kept []*plan.Peer
 			minApplied = min(minApplied, p.Applied)
 		}
 	}
-	// Then keep each candidate that can apply its own log up to the index at. There it must have
+	// Then keep each candidate that can apply its own log up to logStart. There it must have
 	// the same entry and the same epoch version as the best replica.
-	at = max(minApplied,
+	logStart = max(minApplied,
 		plan.LastAtOrBelow(g.peers, best, minApplied, g.outcome.index, dg.opt.ToTS))
 	kept = append(kept, best)
-	bestRegion, _ := g.outcome.region(best, at)
+	bestRegion, _ := g.outcome.region(best, logStart)
 	for _, p := range candidates {
 		reached := dg.replicas.follow(p)
-		ownRegion, _ := reached.region(p, at)
-		if reached.index < at || !logsMayAgree(best, p, at) ||
+		ownRegion, _ := reached.region(p, logStart)
+		if reached.index < logStart || !logsMayAgree(best, p, logStart) ||
 			ownRegion.Epoch.Version != bestRegion.Epoch.Version {
 			notKept[p.StoreID] = fmt.Sprintf("its log lacks entries up to %d, which change "+
-				"something at or below T", at)
+				"something at or below T", logStart)
 			continue
 		}
 		kept = append(kept, p)
 	}
-	return at, kept, notKept
+	return logStart, kept, notKept
 }
 
 // isComparedInPart tells whether the examination could not compare all rows of p, so that p may
