@@ -71,7 +71,7 @@ func addStoresWithShortSourceLog(stores map[uint64]bool, peers []*plan.PeerRepor
 // Normally, that is the last entry that p knows to be committed. It is the end of p's log instead,
 // if all of this is true:
 //   - The repair can apply the later entries.
-//   - Because of damage, raft may not keep them by itself.
+//   - Because of damage, raft might not keep them by itself.
 //   - No other log ends in a later term.
 //   - A majority has them, or may have had them.
 func (in *input) ackedEnd(p *plan.PeerReport, peers []*plan.PeerReport) (index, term uint64) {

@@ -16,7 +16,7 @@ import (
 // lost, or TiKV has not yet deleted the rows of a removed replica.
 type orphans struct {
 	plan.Span // of the region that adopts them
-	// store gets the new region, and rows count what it holds there.
+	// store gets the new region, and rows counts the rows that this store has in the span.
 	store uint64
 	rows  []plan.Held
 }

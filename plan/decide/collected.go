@@ -9,87 +9,123 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
-// This file checks whether GC has deleted versions that a rewind to T needs. The GC safe point does
-// not always tell. For example, the surviving stores lost contact with PD at 10:00, and PD later
-// raised the safe point to 11:00. A rewind to 9:59 may still be safe. So the planner asks the
-// stores whether their files have traces of a GC since T.
+// This file checks whether GC has deleted versions that a rewind to T needs. Normally, the GC safe
+// point decides, and package cluster reports it if it is above T or unknown.
+//
+// But the safe point does not always tell. For example, the surviving stores lost contact with PD
+// at 10:00, and PD later raised the safe point to 11:00. A rewind to 9:59 may still be safe. So the
+// planner asks the stores whether their files have traces of a GC since T.
+
+// checkGC adds to the loss statement the rows that were visible at T, and that GC may have
+// deleted. It returns true if there may be such rows, and false while answers are missing.
+func (rv *review) checkGC() (mayHaveDeleted bool) {
+	switch {
+	case rv.CutOff(rv.opt.ToTS):
+		// The safe point is above T or unknown, but the stores may have been cut off from the
+		// cluster before GC passed T. So the traces decide, and the plan must wait for them.
+		found := rv.noteTracedLosses(answerNeeded)
+		if found == nil {
+			return false
+		}
+		rv.addSafePointProblem(found)
+		return found.trace != problem.GCNone
+	case rv.rewindsWithUnsureSafePoint():
+		// Package cluster has reported the problem. The traces only add losses.
+		found := rv.noteTracedLosses(answerOptional)
+		return found != nil && found.trace != problem.GCNone
+	default:
+		// If the last repair has found that GC may have deleted rows, that still holds.
+		return slices.ContainsFunc(rv.reports.Stores, func(s *plan.StoreReport) bool {
+			return s.Earlier != nil && s.Earlier.Collected
+		})
+	}
+}
+
+// rewindsWithUnsureSafePoint tells whether the safe point permits the rewind, but is only a lower
+// bound: GC may have gone further.
+func (rv *review) rewindsWithUnsureSafePoint() bool {
+	safePoint, _, exact := rv.SafePoint()
+	// An old directory of PD may have missed later runs of GC.
+	onlyLowerBound := !exact || rv.HasOldPD()
+	// Reports without activity come from an older release, whose stores are not asked for traces.
+	return onlyLowerBound && safePoint <= rv.opt.ToTS && rv.rewinds() && rv.HasActivity()
+}
+
+// gcFinding sums up the search of all stores for traces of GC.
+type gcFinding struct {
+	trace    problem.GCTrace // the strongest one
+	stores   []uint64        // the stores with that trace
+	lostData string          // names the affected tables, indexes or keys; "" if there are none
+}
+
+// noteTracedLosses asks the stores for traces of GC, and adds the losses that follow from them. It
+// returns nil if the stores have yet to answer.
+func (rv *review) noteTracedLosses(needed bool) *gcFinding {
+	question := rv.gcTracesQuestion(rv.opt.ToTS)
+	// The schema at T tells which tables and indexes the affected keys belong to.
+	schema := rv.askSchema(rv.opt.ToTS, answerOptional)
+	if !rv.isAnswered(question) {
+		rv.notes.pose(question, needed)
+		return nil
+	}
+	gc := rv.newGCCheck(rv.Answers(question.ID), schema)
+	lostData := gc.addLosses()
+	trace, stores := gc.worstTrace()
+	if trace != problem.GCNone {
+		rv.doubtRowsFromLagging()
+	}
+	return &gcFinding{trace: trace, stores: stores, lostData: lostData}
+}
 
 func (rv *review) gcTracesQuestion(at mvcc.TS) *plan.Question {
 	return plan.AskCollected.Pose(fmt.Sprintf("collected-%s", at), rv.StoreIDs(),
 		"whether GC has deleted versions since "+at.String(), plan.TimeQuery{At: at})
 }
 
-// checkGC tells whether GC may have deleted versions that were visible at T. It adds the rows
-// concerned to the loss statement. While answers are missing, it returns false.
-//
-// Normally, the GC safe point decides, and package cluster has reported it if it is above T or
-// unknown. checkGC asks the stores for traces of GC in two cases only:
-//   - The safe point speaks against T, but the stores may have been cut off from the cluster before
-//     GC got that far (CutOff). Then the traces decide, and checkGC reports the problem.
-//   - The plan rewinds, and no reliable safe point is known. Then the traces only add losses.
-func (rv *review) checkGC() (collected bool) {
-	// at is T; 0 without a rewind.
-	at, cutOff := rv.opt.ToTS, rv.CutOff(rv.opt.ToTS)
-	safePoint, _, known := rv.SafePoint()
-	// An old directory of PD may have missed later runs of GC.
-	known = known && !rv.HasOldPD()
-	// Ask nothing outside of the two cases. Reports without activity come from an older release.
-	tracesAddLosses := !known && safePoint <= at && rv.rewinds() && rv.HasActivity()
-	if !cutOff && !tracesAddLosses {
-		// If the last repair has found that GC may have deleted rows, that still holds.
-		return slices.ContainsFunc(rv.reports.Stores, func(s *plan.StoreReport) bool {
-			return s.Earlier != nil && s.Earlier.Collected
-		})
-	}
-	q := rv.gcTracesQuestion(at)
-	// The schema at T tells which tables and indexes the affected keys belong to.
-	schema := rv.askSchema(at, answerOptional)
-	if !rv.isAnswered(q) {
-		waitForAnswer := cutOff
-		rv.notes.pose(q, waitForAnswer)
-		return false
-	}
-	gc := rv.newGCCheck(rv.Answers(q.ID), schema)
-	lostData := gc.addLosses() // names the affected tables, indexes or keys; "" if there are none
-	p := &problem.SafePointAboveT{T: at, SafePoint: safePoint, Data: lostData}
-	p.Trace, p.Stores = gc.worstTrace()
-	switch {
-	case !cutOff:
-		// Package cluster has reported the problem.
-	case safePoint > at:
-		rv.notes.addProblem(p)
-	case p.Severity() == problem.Error:
-		// The safe point is unknown, and the traces are strong enough for an error.
-		rv.notes.addProblem(&problem.UnknownSafePoint{})
-	}
-	if p.Trace == problem.GCNone {
-		return false
-	}
-	// At the keys of fromLagging, the plan copies rows from a replica that lags. Such a row may
-	// have been deleted before T, by a log entry that this replica has missed. GC may have removed
-	// the deletion from all other replicas, so the row would come back unnoticed.
+// doubtRowsFromLagging adds a possible loss where the plan copies rows from a replica that lags.
+// Such a row may have been deleted before T, by a log entry that this replica has missed. GC may
+// have removed the deletion from all other replicas, so the row would come back unnoticed.
+func (rv *review) doubtRowsFromLagging() {
 	for _, keys := range rv.effects.fromLagging {
 		rv.notes.lose(keys, plan.FatePossible, plan.LossGaps)
 	}
-	return true
 }
 
-// worstTrace returns the strongest trace of GC, and the stores that have it. From weak to strong:
-// no trace, GC cannot be ruled out, the files show possible work of GC (Seen), and destroyed
-// ranges.
-func (gc *gcCheck) worstTrace() (worst problem.GCTrace, stores []uint64) {
-	rank := func(t problem.GCTrace) int {
-		return plan.Btoi(t != problem.GCNone) + plan.Btoi(t.Seen()) +
-			plan.Btoi(t == problem.GCDestroyed)
+// addSafePointProblem reports a safe point that is above T or unknown. An unknown one is a problem
+// only if the traces are so strong that they would make a safe point above T an error.
+func (rv *review) addSafePointProblem(found *gcFinding) {
+	safePoint, _, _ := rv.SafePoint()
+	aboveT := &problem.SafePointAboveT{T: rv.opt.ToTS, SafePoint: safePoint,
+		Data: found.lostData, Trace: found.trace, Stores: found.stores}
+	if safePoint > rv.opt.ToTS {
+		rv.notes.addProblem(aboveT)
+	} else if aboveT.Severity() == problem.Error {
+		rv.notes.addProblem(&problem.UnknownSafePoint{})
 	}
+}
+
+// worstTrace returns the strongest trace of GC, and the stores that have it.
+func (gc *gcCheck) worstTrace() (worst problem.GCTrace, stores []uint64) {
 	worst = problem.GCNone
 	for _, store := range gc.StoreIDs() {
-		switch t := gc.traces[store]; {
-		case rank(t) > rank(worst):
-			worst, stores = t, []uint64{store}
-		case t == worst && t != problem.GCNone:
+		switch trace := gc.traces[store]; {
+		case traceStrength(trace) > traceStrength(worst):
+			worst, stores = trace, []uint64{store}
+		case trace == worst && trace != problem.GCNone:
 			stores = append(stores, store)
 		}
 	}
 	return worst, stores
+}
+
+func traceStrength(trace problem.GCTrace) int {
+	switch {
+	case trace == problem.GCDestroyed: // entire key ranges are deleted
+		return 3
+	case trace.Seen(): // the files show possible work of GC
+		return 2
+	case trace != problem.GCNone: // GC cannot be ruled out
+		return 1
+	}
+	return 0
 }

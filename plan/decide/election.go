@@ -1,43 +1,99 @@
 package decide
 
 import (
-	"cmp"
-	"fmt"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/cluster"
-	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// This file predicts the elections of a region if TiKV starts without a repair: who votes, and
-// whether the leader would have all entries.
+// This file predicts whether a region can elect a leader if TiKV starts without a repair.
+// electionstale.go predicts whether that leader may lack entries.
 //
-// Throughout, g has the surviving replicas of one region, and p and o are reports of such replicas.
-// q is only an entry in a peer list, so its store may have no replica: g.peerOn is then nil.
-//
-// A replica applies its committed entries after the start, and these may change its peer list.
-// A replica o ignores a candidate with an older epoch that is not in its peer list: o.ListensTo is
-// then false.
+// A group has the surviving replicas of one region. A member is only an entry in a peer list, so
+// its store may have no replica. A replica applies its committed entries after the start, and these
+// may change its peer list. So a candidate counts its votes by committedDescriptor.
 
-// takesPartInElections tells whether the replica p takes part in elections after TiKV has started.
-// It does not if the plan deletes it. Otherwise it needs usable data, or a complete snapshot. A
-// witness and a peer in the state Unavailable vote without data.
+// whyNoLeader returns a reason if no replica with data can win an election.
+func (dg *diagnosis) whyNoLeader(g *group) string {
+	if len(dg.pendingReplicas[g.id]) > 0 {
+		return "" // unapplied splits will create more replicas
+	}
+	for _, p := range g.peers {
+		if dg.isCandidateWithData(p) && dg.canWinElection(g, p) {
+			return ""
+		}
+	}
+	return "no replica with data can be elected: others have longer logs"
+}
+
+func (dg *diagnosis) isCandidateWithData(p *plan.PeerReport) bool {
+	own, _ := p.Region.PeerOn(p.StoreID)
+	return own.Role != raftstate.Learner && dg.replicas.isUsable(p) &&
+		dg.takesPartInElections(p) && !dg.replicas.knowsRemoval(p)
+}
+
+// canWinElection tells whether a majority of the candidate's own peer list would vote for it.
+func (dg *diagnosis) canWinElection(g *group, candidate *plan.PeerReport) bool {
+	grantsVote := func(member raftstate.Peer) bool {
+		if !dg.countsForQuorum(g, member) {
+			return false
+		}
+		voter := g.peerOn(member.StoreID)
+		if voter == nil {
+			return true // TiKV creates an empty replica, which votes for every candidate
+		}
+		// A voter does not listen to a candidate with an older epoch that is not in its peer list.
+		return voter.ListensTo(candidate) && compareEnd(voter, candidate) <= 0
+	}
+	return plan.Quorum(dg.replicas.committedDescriptor(candidate), grantsVote)
+}
+
+// countsForQuorum tells whether the plan may count on the vote of a member.
+func (dg *diagnosis) countsForQuorum(g *group, member raftstate.Peer) bool {
+	p := g.peerOn(member.StoreID)
+	if p == nil {
+		return dg.countsOnceCreated(g, member)
+	}
+	own, _ := p.Region.PeerOn(p.StoreID)
+	return own.ID == member.ID && dg.takesPartInElections(p) && !dg.replicas.knowsRemoval(p)
+}
+
+// countsOnceCreated is countsForQuorum for a member without a replica. TiKV can create one in two
+// ways. An unapplied split creates a replica with data. A raft message creates an empty replica.
+func (dg *diagnosis) countsOnceCreated(g *group, member raftstate.Peer) bool {
+	// If the plan deletes a replica of the region, an empty one does not count. Too few replicas
+	// with data would be left.
+	if slices.ContainsFunc(g.peers, dg.mustDelete) {
+		createdBySplit := dg.pendingReplicas[g.id]
+		return createdBySplit[member.StoreID]
+	}
+	newestDescriptor := dg.Latest(g.peers)
+	createdEitherWay := dg.willExist(newestDescriptor)
+	return createdEitherWay(member)
+}
+
+// takesPartInElections tells whether the replica p votes after TiKV has started.
 func (dg *diagnosis) takesPartInElections(p *plan.PeerReport) bool {
-	own, ok := p.Region.PeerOn(p.StoreID)
-	if !ok || dg.mustDelete(p) {
+	own, listed := p.Region.PeerOn(p.StoreID)
+	if !listed || dg.mustDelete(p) {
 		return false
 	}
-	// A peer on an abandoned store counts only if all replicas of its region are on such stores.
-	if dg.Abandoned(p.StoreID) &&
-		!slices.Contains(dg.Current(dg.replicas.group(p.RegionID).peers), p) {
+	// A replica on an abandoned store counts only if its region has none on other stores.
+	if dg.Abandoned(p.StoreID) && !dg.isAmongCurrent(p) {
 		return false
 	}
 	if p.State == raftstate.Applying {
 		return p.HasSnapshot()
 	}
-	return p.Usable || own.IsWitness || p.State == raftstate.Unavailable
+	votesWithoutData := own.IsWitness || p.State == raftstate.Unavailable
+	return p.Usable || votesWithoutData
+}
+
+// isAmongCurrent tells whether p is a current replica of its region. These are the replicas on
+// stores that are not abandoned. If there are none, all replicas are current.
+func (dg *diagnosis) isAmongCurrent(p *plan.PeerReport) bool {
+	return slices.Contains(dg.Current(dg.replicas.group(p.RegionID).peers), p)
 }
 
 // knowsRemoval tells whether the committed log entries of a peer remove the peer itself.
@@ -47,149 +103,19 @@ func (rs *replicaSet) knowsRemoval(p *plan.PeerReport) bool {
 	return !listed
 }
 
-// countsForQuorum tells whether the plan may count on the vote of q, a member in a peer list of g.
-//
-// If the store of q has a replica, that must be the same peer, must vote, and must not be about to
-// remove itself. If the store has none, q counts if TiKV will create it: by an unapplied split
-// (pendingReplicas), or empty, when it gets a raft message.
-//
-// An empty peer does not count if the plan also deletes a replica of the region. Too few replicas
-// with data would be left.
-func (dg *diagnosis) countsForQuorum(g *group, q raftstate.Peer) bool {
-	p := g.peerOn(q.StoreID)
-	if p == nil && slices.ContainsFunc(g.peers, dg.mustDelete) {
-		return dg.pendingReplicas[g.id][q.StoreID]
-	}
-	if p == nil {
-		return dg.willExist(dg.Latest(g.peers))(q)
-	}
-	own, _ := p.Region.PeerOn(p.StoreID)
-	return own.ID == q.ID && dg.takesPartInElections(p) && !dg.replicas.knowsRemoval(p)
-}
-
-// whyStaleLeader returns a reason if a majority can elect a leader that lacks committed entries of
-// another replica. This happens if disks lost synced writes, or if the stores are replicas from
-// different times. Such a leader would overwrite the last good replica.
-func (dg *diagnosis) whyStaleLeader(g *group) string {
-	// mayVote is for a q whose store has a replica. Unlike countsForQuorum, it also counts a
-	// replica without a raft state and an apply state. That replica starts like a new one, and
-	// votes for any candidate.
-	mayVote := func(q raftstate.Peer) bool {
-		p := g.peerOn(q.StoreID)
-		if dg.countsForQuorum(g, q) {
-			return true
-		}
-		return p.NoRaft && p.NoApply && !dg.mustDelete(p)
-	}
-	// behind tells whether q can vote, and lacks g.ackedIndex: the last entry that a client may
-	// have been told about. candidate is the epoch of the replica that asks for the vote.
-	behind := func(q raftstate.Peer, candidate raftstate.Epoch) bool {
-		p := g.peerOn(q.StoreID)
-		if p == nil {
-			// An unapplied split, or a message from another replica, can create an empty replica
-			// there. An empty replica votes for every candidate.
-			return dg.replicas.canBeCreated(g.id, q, candidate) &&
-				g.ackedIndex > raftstate.InitLogIndex
-		}
-		if !mayVote(q) {
-			return false
-		}
-		term, ok := p.TermAt(g.ackedIndex)
-		hasOtherEntry := ok && g.ackedTerm != 0 && term != g.ackedTerm
-		return p.Last < g.ackedIndex || hasOtherEntry
-	}
-	// The first case: empty replicas alone are a majority.
-	latest := dg.Latest(g.peers)
-	isEmpty := func(q raftstate.Peer) bool {
-		return g.peerOn(q.StoreID) == nil && behind(q, latest.Epoch)
-	}
-	if plan.Quorum(latest, isEmpty) {
-		return fmt.Sprintf("its other replicas are empty, and store %d has applied log entry %d",
-			cluster.Newest(g.peers).StoreID, g.ackedIndex)
-	}
-	// The second case: a replica p that is behind wins an election. Each replica counts votes by
-	// its own peer list. Replicas with longer logs do not vote for it.
-	for _, p := range g.peers {
-		afterCommit := dg.replicas.committedDescriptor(p)
-		own, _ := afterCommit.PeerOn(p.StoreID)
-		if own.Role == raftstate.Learner || !behind(own, p.Region.Epoch) {
-			continue
-		}
-		votesForP := func(q raftstate.Peer) bool {
-			o := g.peerOn(q.StoreID)
-			if o == nil {
-				return behind(q, p.Region.Epoch)
-			}
-			return mayVote(q) && o.ListensTo(p) && compareLogs(o, p) <= 0
-		}
-		if plan.Quorum(afterCommit, votesForP) {
-			electors := storesWhere(afterCommit.Peers, votesForP)
-			slices.Sort(electors)
-			return fmt.Sprintf(
-				"%s can elect a leader without log entry %d, which another store has",
-				text.Stores(electors), g.ackedIndex)
-		}
-	}
-	return ""
-}
-
-// canBeCreated tells whether a message from a replica with the epoch from would create the replica
-// q on a store that has none. A tombstone prevents this if its epoch is newer, if its region was
-// merged away, or if it is the tombstone of q or of a newer peer.
-func (rs *replicaSet) canBeCreated(region uint64, q raftstate.Peer, from raftstate.Epoch) bool {
-	if rs.Store(q.StoreID) == nil || rs.group(region).peerOn(q.StoreID) != nil {
+// canBeCreated tells whether a raft message with the sender's epoch would create the replica of a
+// member, on a store that has none. A tombstone prevents this if its epoch is newer, if its region
+// was merged away, or if it is the tombstone of this member or of a newer one.
+func (rs *replicaSet) canBeCreated(region uint64, member raftstate.Peer,
+	sender raftstate.Epoch) bool {
+	if rs.Store(member.StoreID) == nil || rs.group(region).peerOn(member.StoreID) != nil {
 		return false
 	}
 	prevents := func(t plan.Tombstone) bool {
-		newerEpoch := t.Epoch.ConfVer > from.ConfVer || t.Epoch.Version > from.Version
-		return t.StoreID == q.StoreID && (newerEpoch || t.Merged || t.Own >= q.ID)
+		newerEpoch := t.Epoch.ConfVer > sender.ConfVer || t.Epoch.Version > sender.Version
+		return t.StoreID == member.StoreID && (newerEpoch || t.Merged || t.Own >= member.ID)
 	}
 	return !slices.ContainsFunc(rs.tombstonesOf(region), prevents)
-}
-
-// whyNoLeader returns a reason if no replica with data can win an election. A candidate needs a
-// majority of its own configuration, with logs that are not longer than its log.
-func (dg *diagnosis) whyNoLeader(g *group) string {
-	if len(dg.pendingReplicas[g.id]) > 0 {
-		return "" // unapplied splits will create more replicas
-	}
-	for _, p := range g.peers {
-		own, _ := p.Region.PeerOn(p.StoreID)
-		if own.Role == raftstate.Learner || !dg.replicas.isUsable(p) ||
-			!dg.takesPartInElections(p) ||
-			dg.replicas.knowsRemoval(p) {
-			continue
-		}
-		afterCommit := dg.replicas.committedDescriptor(p)
-		votesForP := func(q raftstate.Peer) bool {
-			if !dg.countsForQuorum(g, q) {
-				return false
-			}
-			o := g.peerOn(q.StoreID)
-			if o == nil {
-				return true // an empty replica votes for every candidate
-			}
-			return o.ListensTo(p) && compareEnd(o, p) <= 0
-		}
-		if plan.Quorum(afterCommit, votesForP) {
-			return ""
-		}
-	}
-	return "no replica with data can be elected: others have longer logs"
-}
-
-// canElect tells whether one of peers could win a majority of its own peer list. It gets the votes
-// of all peers, and of each further member for which others returns true.
-func (rs *replicaSet) canElect(peers []*plan.PeerReport, others func(raftstate.Peer) bool) bool {
-	return slices.ContainsFunc(peers, func(p *plan.PeerReport) bool {
-		afterCommit := rs.committedDescriptor(p)
-		return plan.Quorum(afterCommit, func(q raftstate.Peer) bool {
-			return others(q) || slices.ContainsFunc(peers, func(o *plan.PeerReport) bool {
-				own, ok := o.Region.PeerOn(o.StoreID)
-				return ok && own.ID == q.ID
-			})
-		})
-	})
 }
 
 // whyObsoleteCanElect is for an obsolete region: newer regions have all its keys. It returns a
@@ -208,10 +134,23 @@ func (rs *replicaSet) whyObsoleteCanElect(g *group) string {
 	return ""
 }
 
-// compareLogs orders two logs as raft does in an election. Entries that a replica has applied, and
-// that its log lacks, do not count there.
-func compareLogs(a, b *plan.PeerReport) int {
-	return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.Last, b.Last))
+// canElect tells whether one of the replicas could win a majority of its own peer list. It gets the
+// votes of all these replicas, and of each further member for which alsoVotes returns true.
+func (rs *replicaSet) canElect(replicas []*plan.PeerReport,
+	alsoVotes func(raftstate.Peer) bool) bool {
+	votes := func(member raftstate.Peer) bool {
+		return alsoVotes(member) || includesMember(replicas, member)
+	}
+	return slices.ContainsFunc(replicas, func(candidate *plan.PeerReport) bool {
+		return plan.Quorum(rs.committedDescriptor(candidate), votes)
+	})
+}
+
+func includesMember(replicas []*plan.PeerReport, member raftstate.Peer) bool {
+	return slices.ContainsFunc(replicas, func(p *plan.PeerReport) bool {
+		own, listed := p.Region.PeerOn(p.StoreID)
+		return listed && own.ID == member.ID
+	})
 }
 
 // compareEnd orders two replicas by the last entry in their logs or in their data.

@@ -15,7 +15,7 @@ import (
 // For example, entry 12 has a commit record, and the log of the kept replica ends at 10. That
 // record does not count. The "result" below is the cluster as the plan leaves it.
 
-// keyQuestion asks stores for the records of the transaction start at a raw user key.
+// keyQuestion asks stores for the records with one start_ts at a raw user key.
 func keyQuestion(key raftstate.Key, start mvcc.TS, stores []uint64) *plan.Question {
 	return plan.AskKey.Pose(keyQuestionID(key, start), stores,
 		"whether the transaction with this start_ts committed: "+start.String(),

@@ -1,0 +1,152 @@
+package decide
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/consistent"
+	"github.com/tikv-repair/tikv-repair/plan/loss"
+)
+
+// A kept replica may lack its last writes. That matters most for the tables that were active when
+// the replica stopped receiving entries: they are possibly lost (FatePossible). The others get the
+// milder FateIdle. This file tells the two apart.
+//
+// A table is active if its silence is not much longer than its usual pauses. For example, a table
+// with pauses of up to 5 s is active for 20 s after its last write: see consistent.BeingWritten.
+
+// addByTable adds one doubt about missing writes for each table in the key range x, and for the
+// keys between the tables.
+func (df *doubtFinder) addByTable(x *piece, missing plan.Missing) {
+	activity, receivedUntil := df.replicas.activity(x), df.receivedUntil(x)
+	// The import of a replica may be for any of its tables.
+	anyMayBeActive := df.activeTablesUnknown(x.replica, activity, receivedUntil) ||
+		activity.Importing
+	df.catalog.Parts(x.span(), func(part plan.Span, table int64) {
+		writes, found := activityOfPart(activity, part, table)
+		active := found && consistent.BeingWritten(writes, receivedUntil)
+		lacksKnownWrite := df.txns.tableLacksWrite[pieceTable{x, table}]
+		d := doubt{
+			Finding:         loss.Finding{Span: part, Missing: missing},
+			piece:           x,
+			table:           table,
+			importing:       activity.Importing || writes.Importing,
+			hasRecentWrites: anyMayBeActive || active || lacksKnownWrite,
+		}
+		if !d.hasRecentWrites {
+			d.Fate = plan.FateIdle
+		}
+		df.doubts = append(df.doubts, d)
+	})
+}
+
+// receivedUntil returns until when the replica of x is believed to have received entries, at
+// most T.
+func (df *doubtFinder) receivedUntil(x *piece) mvcc.TS {
+	if end := df.historyEnds.At(x.start); end != nil {
+		return min(end.Heard, df.lastTS())
+	}
+	return df.lastWriteOf(x.replica.StoreID)
+}
+
+// lastWriteOf returns the time of the last write of a store, at most T.
+func (df *doubtFinder) lastWriteOf(store uint64) mvcc.TS {
+	return min(df.ends.stores[store].Last, df.lastTS())
+}
+
+// activeTablesUnknown tells whether the report cannot say which tables of a replica were active.
+func (df *doubtFinder) activeTablesUnknown(p *plan.PeerReport, activity plan.Activity,
+	receivedUntil mvcc.TS) bool {
+	store := df.Store(p.StoreID)
+	if !store.HasActivity() {
+		return true // the report is from an old release
+	}
+	if p.HasSnapshot() || (store.RawData && !p.Quiet()) {
+		return true // the activity covers neither unapplied snapshots nor writes of RawKV
+	}
+	// Some older releases report the mark of a replica, but not its tables.
+	writtenRecently := activity.Mark != 0 &&
+		activity.Mark >= consistent.Before(receivedUntil, consistent.Window)
+	return writtenRecently && activity.Tables == nil
+}
+
+// activityOfPart returns the writes to a part of a replica, if any are known. table is the table of
+// that part; 0: none.
+func activityOfPart(activity plan.Activity, part plan.Span, table int64) (
+	writes plan.TableActivity, found bool) {
+	i, found := slices.BinarySearchFunc(activity.Tables, table,
+		func(t plan.TableActivity, id int64) int { return cmp.Compare(t.Table, id) })
+	// The activity of table 0 is about keys without a table prefix. It says nothing about the
+	// unused table ids between two tables.
+	betweenTables := table == 0 && plan.TableOf(part.Start) != 0 && len(part.End) > 0
+	if !found || betweenTables {
+		return plan.TableActivity{}, false
+	}
+	return activity.Tables[i], true
+}
+
+// worsenIdlePartsOfActiveTables is for a table that is silent in one region, but active in another.
+// Its next write can have come to the silent region, so those keys are possibly lost after all.
+func (df *doubtFinder) worsenIdlePartsOfActiveTables() {
+	active := df.activeTables()
+	for i := range df.doubts {
+		d := &df.doubts[i]
+		if d.Fate != plan.FateIdle || !active[d.table] {
+			continue
+		}
+		d.Fate = plan.FatePossible
+		// The replica is believed to have the earlier writes. So the doubt begins at most one
+		// minute (Window) before it stopped receiving entries.
+		d.Since = max(d.Since, consistent.Before(df.receivedUntil(d.piece), consistent.Window))
+	}
+}
+
+// activeTables returns the tables that were active anywhere in the cluster.
+func (df *doubtFinder) activeTables() map[int64]bool {
+	active := map[int64]bool{}
+	for _, replica := range df.reports.Activity {
+		for _, writes := range replica.Tables {
+			if consistent.BeingWritten(writes, df.lastWriteOf(replica.StoreID)) {
+				active[writes.Table] = true
+			}
+		}
+	}
+	// A table can get frequent writes although each of its regions gets few. So also test the last
+	// writes of all its replicas on a store, as if one replica had got them.
+	for key, times := range df.lastWritesOfReplicas() {
+		writes := plan.TableActivity{Table: key.table, Last: times.Mark(),
+			PauseMS: times.Pause().Milliseconds()}
+		if consistent.BeingWritten(writes, df.lastWriteOf(key.store)) {
+			active[key.table] = true
+		}
+	}
+	for _, d := range df.doubts {
+		if d.hasRecentWrites {
+			active[d.table] = true
+		}
+	}
+	delete(active, 0) // 0 is no table
+	return active
+}
+
+type tableOnStore struct {
+	table int64
+	store uint64
+}
+
+// lastWritesOfReplicas returns, for each table and store, when each replica last wrote the table.
+func (df *doubtFinder) lastWritesOfReplicas() map[tableOnStore]*consistent.Recent {
+	times := map[tableOnStore]*consistent.Recent{}
+	for _, replica := range df.reports.Activity {
+		for _, writes := range replica.Tables {
+			key := tableOnStore{writes.Table, replica.StoreID}
+			if times[key] == nil {
+				times[key] = new(consistent.Recent)
+			}
+			times[key].Add(writes.Last)
+		}
+	}
+	return times
+}

@@ -1,0 +1,118 @@
+package decide
+
+import (
+	"cmp"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/consistent"
+)
+
+// consistent.Find computes the newest time that all kept replicas have reached. This file builds
+// its input: one consistent.Range, with the signs of a lag, for each piece that may lack writes. A
+// piece is a range of keys, with the replica that serves it after the repair.
+
+// evidenceOfTime returns the input of consistent.Find. incomplete are the spans that may lack rows
+// of any age, so that no choice of T helps them.
+func (rv *review) evidenceOfTime(oldestMissing lags) (
+	evidence *consistent.Evidence, incomplete []plan.Span) {
+	evidence = &consistent.Evidence{Newest: rv.newestCommit(), Stores: rv.ends.stores,
+		Behind: rv.ends.laggingReplicas, Undecided: rv.txns.undecided}
+	// If an entire site of DR Auto-Sync has survived, PD may know a time up to which it is
+	// complete.
+	if rv.ends.site != nil {
+		evidence.Floor = rv.ends.site.ConsistentTS
+	}
+	for i := range rv.keys.pieces {
+		x := &rv.keys.pieces[i]
+		if x.packed { // its regions need no decision
+			continue
+		}
+		if !x.hasReplica() {
+			incomplete = append(incomplete, x.span())
+			continue
+		}
+		if rv.lacksRowsOfAnyAge(x.replica) {
+			incomplete = append(incomplete, x.span())
+		}
+		if r, mayLag := rv.laggingRange(x, oldestMissing[x], evidence.Newest); mayLag {
+			evidence.Ranges = append(evidence.Ranges, r)
+		}
+	}
+	if evidence.Newest == 0 { // there are no transactions
+		return evidence, nil
+	}
+	return evidence, incomplete
+}
+
+// lacksRowsOfAnyAge tells whether a kept replica has gaps on a store with records that are lost for
+// good, or a log in which empty entries replace lost ones.
+func (rv *review) lacksRowsOfAnyAge(p *plan.PeerReport) bool {
+	lacksRecords := rv.effects.storeLacksRecords[p.StoreID] && rv.replicas.hasGaps(p)
+	return lacksRecords || rv.hasLogHoles(p)
+}
+
+// laggingRange describes where the replica of a piece ends. It returns false if the replica is
+// proven to lack nothing. oldestMissing is the time of the oldest write that the replica is known
+// to lack; 0: none. newestCommit is that of the cluster.
+func (rv *review) laggingRange(x *piece, oldestMissing, newestCommit mvcc.TS) (
+	r consistent.Range, mayLag bool) {
+	completeUntil := rv.provenCompleteUntil(x)
+	hasAllEntries := completeUntil == mvcc.MaxTS
+	if hasAllEntries && oldestMissing == 0 {
+		return consistent.Range{}, false
+	}
+	end := rv.keptReplicaEnd(x, oldestMissing)
+	lacksEntries := rv.ends.lacksCommitted(x)
+	writtenRecently := end.Mark >= consistent.Before(newestCommit, consistent.Reach)
+	switch {
+	case lacksEntries && writtenRecently:
+		// The missing entries may follow the replica's mark at once. Short makes Find assume so.
+		end.Short = true
+	case lacksEntries, !hasAllEntries && rv.otherSiteMayBeAhead(x.replica):
+		// If nothing dates the missing writes, assume the latest possible time.
+		end.Lacks = cmp.Or(oldestMissing, newestCommit)
+	}
+	return consistent.Range{Span: x.span(), Replica: end, Closed: completeUntil,
+		Others: x.otherStores()}, true
+}
+
+// provenCompleteUntil returns the time up to which the other replicas prove a piece complete. They
+// prove nothing for a stale piece, of which only an old replica is left.
+func (rv *review) provenCompleteUntil(x *piece) mvcc.TS {
+	until := rv.ends.completeUntil(x)
+	if _, stale := rv.effects.stale[string(x.start)]; stale {
+		return 0
+	}
+	return until
+}
+
+// keptReplicaEnd describes the last write of the replica of a piece, and the commits that it lacks.
+func (rv *review) keptReplicaEnd(x *piece, oldestMissing mvcc.TS) consistent.Replica {
+	activity := rv.replicas.activity(x)
+	end := replicaEnd(x.replica, activity)
+	// If an unapplied split gives these keys to a child region, their later writes are in the log
+	// of the child. So a replica that was written continuously may be cut off from them.
+	if activity.Busy && x.isSplitChild {
+		end.CutOff = true
+	}
+	end.Lacks, end.Locked = oldestMissing, rv.txns.oldestLockOnlyCommit[x]
+	return end
+}
+
+// otherSiteMayBeAhead tells whether one site of DR Auto-Sync is left, and the other one may have
+// committed without p. The sites were not in sync then, and the log of p ends amid writes.
+func (rv *review) otherSiteMayBeAhead(p *plan.PeerReport) bool {
+	site := rv.ends.site
+	return site != nil && site.DRState != "sync" && !p.Quiet()
+}
+
+// otherStores returns the stores of the region's replicas, without the one that serves the piece.
+func (x *piece) otherStores() (stores []uint64) {
+	for _, p := range x.group.peers {
+		if p != x.replica {
+			stores = append(stores, p.StoreID)
+		}
+	}
+	return stores
+}

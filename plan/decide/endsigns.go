@@ -1,0 +1,146 @@
+package decide
+
+import (
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/consistent"
+)
+
+// A replica without new writes may lag, or its region may just be idle. This file collects the
+// signs from which consistent.Find estimates when a replica or a store stopped getting writes.
+//
+// The reports tell two things about the time around the mark of a replica, its newest timestamp:
+//
+//	write write write write | CompactLog
+//	         Busy          mark   Quiet
+//
+// Busy is about the time before the mark: the region was written continuously. Quiet is about the
+// time after it: the log shows an idle region, usually by a CompactLog. If both hold, the workload
+// has ended. A replica that is busy and not quiet may have been cut off from its leader.
+
+// replicaEnd describes the last write of a replica.
+func replicaEnd(p *plan.PeerReport, a plan.Activity) consistent.Replica {
+	return consistent.Replica{Store: p.StoreID, Mark: a.Mark, CutOff: a.Busy && !p.Quiet(),
+		Pause: time.Duration(a.PauseMS) * time.Millisecond}
+}
+
+// storeEnds describes the last write of each store, by store id.
+func (le *logEnds) storeEnds() map[uint64]consistent.Store {
+	writes := map[uint64]storeWrites{}
+	for _, s := range le.reports.Stores {
+		writes[s.StoreID] = storeWrites{last: s.NewestCommit, marks: new(consistent.Recent)}
+	}
+	peersOf, g := le.reports.PeersOf(), group{}
+	for i, a := range le.reports.Activity {
+		// Look the peers up only when the region changes.
+		if i == 0 || a.RegionID != g.id {
+			g = group{id: a.RegionID, peers: peersOf(a.RegionID)}
+		}
+		if p := g.peerOn(a.StoreID); p != nil && p.Live() {
+			w := writes[a.StoreID]
+			w.add(p, a)
+			writes[a.StoreID] = w
+		}
+	}
+	ends := map[uint64]consistent.Store{}
+	for id, w := range writes {
+		ends[id] = consistent.Store{Last: w.last, Streaming: w.endAmidWorkload()}
+	}
+	return ends
+}
+
+// storeWrites sums up the activity of the replicas of one store.
+type storeWrites struct {
+	last mvcc.TS // of any replica
+	// Quiet replicas do not count for the other two fields.
+	marks          *consistent.Recent
+	newestBusyMark mvcc.TS
+}
+
+func (w *storeWrites) add(p *plan.PeerReport, a *plan.Activity) {
+	w.last = max(w.last, a.Mark)
+	if p.Quiet() {
+		return
+	}
+	w.marks.Add(a.Mark)
+	if a.Busy {
+		w.newestBusyMark = max(w.newestBusyMark, a.Mark)
+	}
+}
+
+// endAmidWorkload tells whether the store was still written continuously in the minute before its
+// last write. The workload has then probably gone on without the store.
+func (w *storeWrites) endAmidWorkload() bool {
+	minuteBefore := consistent.Before(w.last, consistent.Window)
+	if w.marks.Busy() { // the marks of many replicas lie close together, even if none is busy
+		return w.marks.Mark() > minuteBefore
+	}
+	return w.newestBusyMark > minuteBefore
+}
+
+// replicasBehind returns the replicas that lack writes which the best one of their region has.
+func (le *logEnds) replicasBehind() (lagging []consistent.Replica) {
+	for i := range le.replicas.groups {
+		g := &le.replicas.groups[i]
+		if g.best == nil {
+			continue
+		}
+		bestMark := le.reports.ActivityOf(g.id, g.best.StoreID).Mark
+		for _, p := range le.Current(g.peers) { // without those on abandoned stores
+			if end, lags := le.endBehindBest(g, p, bestMark); lags {
+				lagging = append(lagging, end)
+			}
+		}
+	}
+	return lagging
+}
+
+// endBehindBest describes the end of p, if p lacks writes of the best replica of its region.
+func (le *logEnds) endBehindBest(g *group, p *plan.PeerReport, bestMark mvcc.TS) (
+	end consistent.Replica, lags bool) {
+	lastIndex := max(p.Last, p.Applied)
+	end = replicaEnd(p, le.reports.ActivityOf(g.id, p.StoreID))
+	if g.best.Applied <= lastIndex || bestMark <= end.Mark {
+		return consistent.Replica{}, false
+	}
+	// The best replica truncates entries that p lacks only after a long lag.
+	laggedLong := g.best.Truncated.Index > lastIndex
+	// But a silence of more than ten minutes (Reach) may be a workload that had ended.
+	mayHaveBeenIdle := end.Mark < consistent.Before(bestMark, consistent.Reach)
+	// Short says that p has stopped receiving entries right at its mark.
+	end.Short = laggedLong && !mayHaveBeenIdle
+	// Lacks is the time of the oldest write that p lacks.
+	end.Lacks = min(bestMark, oldestWriteAfter(g.best, lastIndex, end.Mark))
+	return end, true
+}
+
+// oldestWriteAfter returns the time of the oldest write in the log of p that is after both index
+// and ts; mvcc.MaxTS if there is none.
+func oldestWriteAfter(p *plan.PeerReport, index uint64, ts mvcc.TS) mvcc.TS {
+	oldest := mvcc.MaxTS
+	for _, entries := range p.EntriesAbove(index) {
+		if entries.Write == nil {
+			continue
+		}
+		if written := max(entries.Write.MaxCommitTS, entries.Write.MaxStartTS); written > ts {
+			oldest = min(oldest, written)
+		}
+	}
+	return oldest
+}
+
+// activity returns when the replica of a piece was last written; zero if it has no recent writes.
+// The reported mark includes all committed entries. If the repair cannot apply some of them,
+// activity lowers the mark to their oldest timestamp.
+func (rs *replicaSet) activity(x *piece) plan.Activity {
+	a := rs.reports.ActivityOf(x.replica.RegionID, x.replica.StoreID)
+	for _, entries := range x.replica.EntriesAbove(rs.follow(x.replica).index) {
+		// The repair cannot apply these entries. Only committed writes count for the mark.
+		if entries.Write != nil && entries.Last <= x.replica.Commit {
+			a.Mark = min(a.Mark, entries.Write.MinTS())
+		}
+	}
+	return a
+}
