@@ -21,7 +21,7 @@ func RestartOf(p *Plan) restart.Input {
 	return Repaired(restart.Input{PD: p.PD, PDUnseen: p.PD == nil}, p)
 }
 
-// Repaired returns in with the facts of a plan: the work that is left to PD, the highest id and
+// Repaired adds the facts of a plan to an input: the work that is left to PD, the highest id and
 // timestamp, and the stores that the input does not list yet.
 func Repaired(in restart.Input, p *Plan) restart.Input {
 	const where = "the plan of the repair"

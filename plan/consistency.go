@@ -27,11 +27,21 @@ const (
 // a rewind to 12:00:00 deletes its rest. But the files often cannot tell whether A lags, or just
 // got no more writes. So there are three times, from the weakest guarantee to the strongest:
 //   - TS assumes that a replica without a sign of lag is complete.
-//   - SafeTS assumes only that the replicas without recent writes are complete.
+//   - SafeTS assumes only that the replicas without recent writes are complete. It is unrelated
+//     to TiKV's safe-ts.
 //   - Proven assumes nothing.
 //
-// Below, "the result" is the data after the repair. Its time is the T of the rewind, if there is
-// one. Each string named ...Time is the timestamp beside it, written for people.
+// The result of the repair should be complete until the T of its rewind, or else until the newest
+// commit. Suppose that this is 12:00:05. Four lists have the tables whose replicas end earlier.
+// These are their typical cases:
+//
+//	list      last write  evidence
+//	Behind    12:00:00    it was being written, and there is a sign of lag
+//	Unproven  12:00:00    it was being written, and there is no sign of lag
+//	Silent    11:00:00    steady writes stop abruptly, too long ago to count as a lag
+//	Idle      09:00:00    it was not being written
+//
+// Each string named ...Time is the timestamp beside it, written for people.
 type Consistency struct {
 	State Wholeness `json:"state"`
 
@@ -59,29 +69,26 @@ type Consistency struct {
 	Proven     mvcc.TS `json:"proven_ts,omitempty"`
 	ProvenTime string  `json:"proven_time,omitempty"`
 
-	// The remaining fields say why the transactions are not proven to be whole.
-
-	// Behind are the tables with replicas that end before the time of the result, although they
-	// were being written.
+	// Behind are the tables that probably lack writes.
 	Behind Tables `json:"behind,omitzero"`
-	// Unproven are the tables that were being written, and have replicas whose last write is before
-	// the time of the result. They show no lag, but the files cannot tell whether nothing was
-	// written later, or nothing was received.
+	// Unproven are the tables for which the files cannot tell whether nothing was written later, or
+	// nothing was received.
 	Unproven Tables `json:"unproven,omitzero"`
 	// SafeTS is the newest time at which all replicas with recent writes are proven complete; 0 if
 	// it is not between the safe point and TS. SafePrice is what a rewind to it deletes.
 	SafeTS    mvcc.TS `json:"safe_ts,omitempty"`
 	SafeTime  string  `json:"safe_time,omitempty"`
 	SafePrice *Price  `json:"safe_price,omitempty"`
-	// Idle are like Unproven, but show no recent write.
+	// Idle are the tables that are taken to be complete, because they show no recent write.
 	Idle Tables `json:"taken_for_idle,omitzero"`
-	// Silent are the tables that were being written until SilentSince, long before the end. Either
-	// their work has ended, or they lag.
+	// Silent are the tables that were being written until SilentSince, long before the others.
+	// Either their work has ended, or they lag.
 	Silent          Tables  `json:"silent,omitzero"`
 	SilentSince     mvcc.TS `json:"silent_since_ts,omitempty"`
 	SilentSinceTime string  `json:"silent_since_time,omitempty"`
-	// Incomplete are the tables that lack rows at every time: they have no replica, or only damaged
-	// ones.
+
+	// Incomplete are the tables that lack rows whichever T is chosen: they have no replica, or only
+	// damaged ones.
 	Incomplete Tables `json:"incomplete,omitzero"`
 	// GivenUp are the tables in which replicas have different rows, and no majority shows that the
 	// plan keeps the right ones. The operator has accepted that, or has to.
@@ -99,47 +106,19 @@ type Consistency struct {
 	// CheckSQL has an ADMIN CHECK TABLE for each table of TornIn, Behind, Silent and Unproven that
 	// the schema names. Users' tables come first.
 	CheckSQL []string `json:"check_sql,omitempty"`
-	// Written are the tables that were written shortly before the end of their replicas, and may
-	// lack later writes.
+	// Written serves the message about lost writes. It has the tables that were written shortly
+	// before the end of their replicas, and so may lack later writes.
 	Written Tables `json:"recently_written,omitzero"`
 	// Completed counts committed transactions whose locks the plan commits. Clients would roll them
 	// back, or fail on them.
 	Completed int `json:"completed_transactions,omitempty"`
 }
 
-// Lag is the sign that keeps the consistent time from being later.
-type Lag struct {
-	Sign  LagSign `json:"sign"`
-	Store uint64  `json:"store_id,omitempty"`
-	// In has the data of the replica that shows the sign. It is empty if an entire store shows it.
-	In Tables `json:"in,omitzero"`
-	// Torn counts the transactions that are proven to be torn without a rewind.
-	Torn int `json:"torn_without_rewind"`
-}
-
-// LagSign is how a replica, or a store, shows that it may lack writes.
-type LagSign string
-
-// The signs.
-const (
-	// SignStoreEnds: the store ends amid steady writes, or earlier than the other stores.
-	SignStoreEnds LagSign = "store-ends"
-	// SignFallsQuiet: a busy replica gets no more writes, while its store goes on.
-	SignFallsQuiet LagSign = "writes-stop"
-	// SignLacks: a raft log or another replica shows writes that the replica lacks.
-	SignLacks LagSign = "lacks-writes"
-	// SignLocked: the replica has locks of a transaction that commits after the replica's last
-	// write.
-	SignLocked LagSign = "locks-at-end"
-	// SignUndecided: a transaction has locks, and the commit record of its primary key may be lost.
-	SignUndecided LagSign = "no-commit-seen"
-)
-
 // Tables names the data in some regions.
 type Tables struct {
 	Regions int     `json:"regions"`
 	IDs     []int64 `json:"table_ids,omitempty"`
-	Names   string  `json:"names,omitempty"` // the first ones, for people, or keys
+	Names   string  `json:"names,omitempty"` // for people: the first few tables, or else keys
 }
 
 // Price is what a rewind deletes.
@@ -152,9 +131,8 @@ type Price struct {
 // Without any commit it returns 1, because 0 means "no time".
 func (c *Consistency) At() mvcc.TS { return cmp.Or(c.TS, c.Newest, 1) }
 
-// Verified is the strictest of three tests, before Holds and HoldsWithoutGC. It tells whether
-// transactions are proven whole, with one assumption: the tables without recent writes (Idle) have
-// missed none.
+// Verified tells whether transactions are proven whole, provided that the Idle tables have missed
+// no writes.
 func (c *Consistency) Verified() bool {
 	if c == nil {
 		return true

@@ -42,7 +42,7 @@ type Seek struct {
 	// Deleted also finds the rows that were deleted between DeletedAfter and At.
 	Deleted      bool    `json:"deleted,omitempty"`
 	DeletedAfter mvcc.TS `json:"deleted_after_ts,omitempty"`
-	// OnlyFirst saves the search for the last row, which takes some dozen seeks.
+	// OnlyFirst skips the search for the last row, which takes some dozen seeks.
 	OnlyFirst bool `json:"only_first,omitempty"`
 }
 

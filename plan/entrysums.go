@@ -6,7 +6,7 @@ import (
 )
 
 // EntrySums has the checksums of the last unapplied entries of a raft log, eight hex digits each.
-// No rows show yet what these entries hold, so only the logs can be compared.
+// The writes of these entries are not in the data yet, so only the logs can be compared.
 type EntrySums string
 
 const (
@@ -15,7 +15,7 @@ const (
 	MaxEntrySums = 32
 )
 
-// With returns the checksums with that of the next entry.
+// With appends the checksum of the next entry, and returns the result.
 func (s EntrySums) With(data []byte) EntrySums {
 	return s + EntrySums(fmt.Sprintf("%08x", crc32.ChecksumIEEE(data)))
 }

@@ -29,7 +29,7 @@ type Jobs struct {
 	Jobs []Job `json:"jobs,omitempty"`
 }
 
-// Job is a job that is open for some time.
+// Job is a job of TiDB, with the period in which it is open.
 type Job struct {
 	tidb.Job
 	Period

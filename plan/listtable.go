@@ -17,8 +17,8 @@ type regionLists struct {
 	peers, tombs ref
 }
 
-// listIndex maps a region id to its lists. Each line of a report looks up another one of a million
-// regions. That misses the processor's caches once here, and three times in a Go map.
+// listIndex maps a region id to its lists. Each line of a report looks up a different region,
+// out of a million. That misses the processor's caches once here, and three times in a Go map.
 type listIndex struct {
 	slots []regionLists // open addressing; a free slot has the id 0
 	// used counts the occupied slots. If more than three quarters are occupied, findOrAdd doubles

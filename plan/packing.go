@@ -115,7 +115,7 @@ func (in *Input) finishPacking() {
 	for _, id := range in.namedRegions() {
 		unpack(id)
 	}
-	// Visit the regions in the order of the arena. In that of the hash map, each record would miss
+	// Visit the regions in the order of the arena. In hash order, each record would miss
 	// the processor's caches.
 	regions := slices.AppendSeq(make([]regionLists, 0, k.lists.used), k.lists.all())
 	slices.SortFunc(regions, func(a, b regionLists) int { return cmp.Compare(a.peers, b.peers) })

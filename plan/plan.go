@@ -57,7 +57,7 @@ type Plan struct {
 	Regions   []RegionPlan     `json:"regions"`
 	Txns      []txn.TxnVerdict `json:"transactions"`        // with ToTS: by start_ts, primary
 	Questions []Question       `json:"questions,omitempty"` // by id
-	// Optional are questions without whose answers the plan is final, too. It then assumes the
+	// Optional are questions that may stay unanswered. The plan is then final, but assumes the
 	// worst, and may delete replicas that are intact.
 	Optional []Question `json:"optional_questions,omitempty"`
 	// Unchecked is the result of OpenChecks, for the readers of the file. Plans of older versions

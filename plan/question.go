@@ -53,7 +53,7 @@ func (k Kind[A, R]) Pose(id string, stores []uint64, reason string, argument A) 
 func (k Kind[A, R]) Is(q Question) bool { return q.Kind == string(k) }
 
 // Argument decodes the argument of a question. It refuses a field that this version does not know:
-// the answer would be that to another question.
+// by ignoring the field, the store would answer a different question.
 func (k Kind[A, R]) Argument(q Question) (argument A, err error) {
 	d := json.NewDecoder(bytes.NewReader(q.Argument))
 	d.DisallowUnknownFields()

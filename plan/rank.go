@@ -1,10 +1,7 @@
 package plan
 
 import (
-	"bytes"
 	"cmp"
-	"math"
-	"slices"
 
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -25,7 +22,7 @@ type Rank struct {
 	// Outvoted: the replica has a record that the majority contradicts.
 	Outvoted bool
 	// Forked is true if the logs of the two compared replicas have forked, and clients have last
-	// written to the other replica.
+	// written to the other replica. So it is valid for one call of Compare only.
 	Forked bool
 	// Contradicted: the replica's log contradicts committed entries of another replica.
 	Contradicted bool
@@ -44,15 +41,12 @@ type Rank struct {
 // gaps is worse than an intact one, however long its log is: nobody knows which rows it lacks.
 // Replicas on different stores are never equal, so the order of the stores cannot matter.
 func (a Rank) Compare(b Rank) int {
-	x, _ := a.Region.PeerOn(a.StoreID)
-	y, _ := b.Region.PeerOn(b.StoreID)
-	// Gaps do not count against a replica if the other one has missed an earlier repair.
-	gapsA := a.Gaps && !Outlived(b.Region, a.Region)
-	gapsB := b.Gaps && !Outlived(a.Region, b.Region)
+	peerA, _ := a.Region.PeerOn(a.StoreID)
+	peerB, _ := b.Region.PeerOn(b.StoreID)
 	return cmp.Or(
 		preferFalse(a.LastResort, b.LastResort),
 		preferFalse(a.Abandoned, b.Abandoned),
-		preferFalse(gapsA, gapsB),
+		preferFalse(a.hasRelevantGaps(b), b.hasRelevantGaps(a)),
 		preferFalse(a.Outvoted, b.Outvoted),
 		preferFalse(a.Forked, b.Forked),
 		preferFalse(a.Contradicted, b.Contradicted),
@@ -60,115 +54,27 @@ func (a Rank) Compare(b Rank) int {
 		cmp.Compare(a.Index, b.Index),
 		preferFalse(a.Snapshot, b.Snapshot),
 		cmp.Compare(a.Applied, b.Applied),
-		preferFalse(x.Role == raftstate.Learner, y.Role == raftstate.Learner),
-		cmp.Compare(y.ID, x.ID),
+		preferFalse(peerA.Role == raftstate.Learner, peerB.Role == raftstate.Learner),
+		cmp.Compare(peerB.ID, peerA.ID),
 		cmp.Compare(b.StoreID, a.StoreID))
+}
+
+// hasRelevantGaps tells whether a has gaps that count in a comparison with the other replica. They
+// do not count if the other one is out of date.
+func (a Rank) hasRelevantGaps(other Rank) bool {
+	if !a.Gaps {
+		return false
+	}
+	otherMissedRepair := Outlived(other.Region, a.Region)
+	return !otherMissedRepair
 }
 
 // preferFalse compares one flaw of two replicas. The result is positive if only b has it.
 func preferFalse(a, b bool) int { return Btoi(b) - Btoi(a) }
 
-// Outlived tells whether the replica with the descriptor a has missed an earlier repair that b has
-// gone through. A repair raises conf_ver by at least EpochMargin, which shows it. The replica of a
-// is then out of date, even if it is intact.
-func Outlived(a, b *raftstate.Region) bool {
-	return a.Epoch.ConfVer+raftstate.EpochMargin <= b.Epoch.ConfVer
-}
-
-// Recreated is the RangeVersion of a region that a recovery has created.
-const Recreated = math.MaxUint64
-
-// RangeVersion orders regions that have the same keys: the higher one is newer.
-//
-// Every split and merge raises the version, so the only normal region with version 1 is the first
-// one of a cluster, which has the entire key space. A recovery creates other regions with version 1
-// for keys that no store had. They are newer than replicas that come back later.
-func RangeVersion(r *raftstate.Region) uint64 {
-	if r.Epoch.Version <= 1 && len(r.StartKey)+len(r.EndKey) > 0 {
-		return Recreated
-	}
-	return r.Epoch.Version
-}
-
-// RankedSpan is a part of the key space in which no region begins or ends.
-type RankedSpan struct {
-	Span
-	// Replicas are the indexes of the replicas that have these keys, the best one first.
-	Replicas []int
-}
-
-// RankSpans divides the entire key space at the borders of the replicas, and ranks the replicas of
-// each part. If regions overlap, the one whose best replica has the higher RangeVersion comes
-// first. The result does not depend on the order of the replicas.
-func RankSpans(replicas []Rank) []RankedSpan {
-	borders := []raftstate.Key{nil}
-	for _, r := range replicas {
-		borders = append(borders, r.Region.StartKey, r.Region.EndKey)
-	}
-	compare := func(a, b raftstate.Key) int { return bytes.Compare(a, b) }
-	slices.SortFunc(borders, compare)
-	borders = slices.CompactFunc(borders,
-		func(a, b raftstate.Key) bool { return compare(a, b) == 0 })
-	out := make([]RankedSpan, len(borders))
-	for i := 1; i < len(borders); i++ {
-		out[i-1].End, out[i].Start = borders[i], borders[i]
-	}
-	for _, i := range BestFirst(replicas) {
-		r := replicas[i].Region
-		at, _ := slices.BinarySearchFunc(borders, r.StartKey, compare)
-		for ; at < len(out) && StartBeforeEnd(borders[at], r.EndKey); at++ {
-			out[at].Replicas = append(out[at].Replicas, i)
-		}
-	}
-	return out
-}
-
-// BestFirst sorts replicas of any regions, and returns their indexes. For each key, the first
-// replica in that order that has the key is the best one to read it from.
-func BestFirst(replicas []Rank) []int {
-	order := make([]int, len(replicas))
-	for i := range order {
-		order[i] = i
-	}
-	// Outlived is not transitive, so the ranking starts from a fixed order.
-	slices.SortStableFunc(order, func(i, j int) int {
-		a, b := replicas[i], replicas[j]
-		return cmp.Or(cmp.Compare(a.Region.ID, b.Region.ID), cmp.Compare(a.StoreID, b.StoreID),
-			preferFalse(b.Unsplit, a.Unsplit))
-	})
-	// Rank the replicas within each region.
-	slices.SortStableFunc(order, func(i, j int) int {
-		a, b := replicas[i], replicas[j]
-		if a.Region.ID != b.Region.ID {
-			return cmp.Compare(a.Region.ID, b.Region.ID)
-		}
-		return b.Compare(a)
-	})
-	// Across regions, the higher version wins. That must not undo the order within a region: a
-	// replica with gaps may have a higher version than an intact one. So limit each version to that
-	// of the better replicas of its region. beaten marks the replicas that are not on the best
-	// store of their region.
-	version, beaten := make([]uint64, len(replicas)), make([]bool, len(replicas))
-	var best Rank
-	var limit uint64
-	for _, i := range order {
-		r := replicas[i]
-		if best.Region == nil || best.Region.ID != r.Region.ID {
-			best, limit = r, Recreated
-		}
-		version[i] = min(RangeVersion(r.Region), limit)
-		if !r.Unsplit {
-			limit = version[i]
-		}
-		beaten[i] = r.StoreID != best.StoreID
-	}
-	// Rank across regions. Replicas that compare equal here keep the order from above.
-	slices.SortStableFunc(order, func(i, j int) int {
-		a, b := replicas[i], replicas[j]
-		return -cmp.Or(preferFalse(a.LastResort, b.LastResort),
-			preferFalse(a.Abandoned, b.Abandoned),
-			cmp.Compare(version[i], version[j]), preferFalse(beaten[i], beaten[j]),
-			preferFalse(a.Unsplit, b.Unsplit))
-	})
-	return order
+// Outlived tells whether the first replica has missed an earlier repair that the second has gone
+// through. The first is then out of date, even if it is intact. The descriptors show it, because a
+// repair raises conf_ver by at least EpochMargin.
+func Outlived(stale, repaired *raftstate.Region) bool {
+	return stale.Epoch.ConfVer+raftstate.EpochMargin <= repaired.Epoch.ConfVer
 }

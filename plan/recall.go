@@ -35,7 +35,7 @@ type Recall struct {
 }
 
 // Unidentified is the only line in the report of a store that has lost its identity, and cannot
-// tell it from its own regions.
+// derive that identity from its region records.
 type Unidentified struct {
 	Kind        string      `json:"kind"` // LineUnidentified
 	Fingerprint Fingerprint `json:"fingerprint"`

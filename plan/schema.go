@@ -101,7 +101,7 @@ func (t *SchemaTable) RowIDs() (ids []int64) {
 	return ids
 }
 
-// Table returns the table with an id, of a result of JoinSchemas; nil if there is none.
+// Table returns the table with an id; nil if there is none. s must come from JoinSchemas.
 func (s *Schema) Table(id int64) *SchemaTable {
 	i, ok := slices.BinarySearchFunc(s.Tables, id,
 		func(t SchemaTable, id int64) int { return cmp.Compare(t.ID, id) })
@@ -111,7 +111,7 @@ func (s *Schema) Table(id int64) *SchemaTable {
 	return &s.Tables[i]
 }
 
-// JoinSchemas returns the schema of which the stores have these parts. Its tables are sorted by id,
+// JoinSchemas combines the parts of the schema that the stores have. Its tables are sorted by id,
 // and have their counters. It leaves out the tables of databases that do not exist.
 func JoinSchemas(parts []*Schema) *Schema {
 	s := &Schema{Databases: map[int64]string{}}

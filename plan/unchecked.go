@@ -36,7 +36,7 @@ var checkTexts = map[Check]string{
 
 func (c Check) String() string { return checkTexts[c] }
 
-// checks has the check of each kind of question. That of all other kinds is CheckOther.
+// checks maps a kind of question to the check that it serves. Other kinds serve CheckOther.
 var checks = map[string]Check{
 	string(AskReplicaSum): CheckReplicas, string(AskRecordSum): CheckReplicas,
 	string(AskReport): CheckReplicas, string(AskHeld): CheckOrphans,

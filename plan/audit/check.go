@@ -80,7 +80,8 @@ type Violation struct {
 	What   string `json:"what"`
 	// Lost is set for lost writes that the plan does not name.
 	Lost *plan.LostEntries `json:"lost,omitempty"`
-	// Keys is set if the loss statement is too good for these keys. They have at best this Fate.
+	// Keys is set if the loss statement understates the loss at these keys. Fate is the best
+	// fate that it may state for them.
 	Keys *plan.Span `json:"keys,omitempty"`
 	Fate plan.Fate  `json:"fate,omitempty"`
 }

@@ -38,8 +38,8 @@ type Limits struct {
 	// be incomplete. 0: no torn transaction was found, which proves nothing.
 	TornAt   mvcc.TS `json:"torn_at,omitempty"`
 	TornTime string  `json:"torn_time,omitempty"`
-	// LogFloor: transactions that only the raft logs name were read from this start_ts on. 0: all
-	// were read.
+	// LogFloor: the search of the raft logs has left out transactions with a lower start_ts.
+	// 0: it has left out none.
 	LogFloor mvcc.TS `json:"log_floor,omitempty"`
 	// LocksBelow: only locks of transactions that began before it were read. 0: all were read.
 	LocksBelow mvcc.TS `json:"locks_below,omitempty"`

@@ -39,7 +39,7 @@ type Finding struct {
 	table int64 // 0: the span is outside of all tables, or Shared
 }
 
-// Catalog has the known tables of a cluster. A cluster without any is not one of TiDB.
+// Catalog has the known tables of a cluster. If there are none, the cluster does not serve TiDB.
 type Catalog struct {
 	plan.Layout
 	// ids are the ids of all known tables, sorted. Of adds the tables that only a finding shows.

@@ -11,8 +11,8 @@ import (
 var parserJargon = regexp.MustCompile(`(?i)^wal-[a-z-]+: |checksum|\bcrc|offset|\bblock\b|footer|` +
 	`magic|pebble|decod|corrupt|varint|compress|\bEOF\b`)
 
-// Brief returns What for a screen. If the reason comes from the parser of a damaged file, such as a
-// wrong checksum, Brief replaces it by the consequence for the operator.
+// Brief shortens the text j.What for a screen. If the reason comes from the parser of a damaged
+// file, such as a wrong checksum, Brief replaces it by the consequence for the operator.
 func (j JSON) Brief() string {
 	var d struct {
 		Reason  string `json:"reason"`

@@ -40,7 +40,7 @@ type UnresolvedLocks struct {
 	Store uint64        `json:"store_id,omitempty"`
 	Keys  int           `json:"keys"`
 	Txns  []mvcc.TxnKey `json:"transactions"`
-	More  bool          `json:"more_transactions,omitempty"` // than are listed
+	More  bool          `json:"more_transactions,omitempty"` // Txns is incomplete
 }
 
 func (*UnresolvedLocks) Name() string       { return "unresolved-locks" }

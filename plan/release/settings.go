@@ -89,7 +89,7 @@ func (c *settingsCheck) add(p *problem.RefusedSetting) {
 // These say what TiKV does if a setting has the wrong value.
 const startsAnyway, failsToStart = true, false
 
-// require adds a problem if the release would start with another value of a setting than want.
+// require adds a problem if a setting would not have the wanted value in the release.
 // byDefault counts if the configuration file lacks the setting, or is not known. starts says that
 // TiKV starts in spite of the wrong value.
 func (c *settingsCheck) require(name, want, byDefault, reason string, starts bool) {

@@ -17,7 +17,7 @@ import (
 // first is the limit for replicas, which completeReplicas raises again before the others. So
 // scheduleLimits[1:] are the limits that stay 0 until the end.
 
-// limitOf returns the value that the PD p has for the limit l of scheduleLimits. If p is nil or
+// limitOf returns PD's value for one of scheduleLimits. If p is nil or
 // lacks the limit, it returns PD's default, l.Value.
 func limitOf(p *pdstate.Summary, l pdstate.Limit) int {
 	if p != nil {

@@ -62,7 +62,7 @@ func (in Input) isNewPD() bool {
 		in.Stores[0].ClusterID != in.PD.ClusterID
 }
 
-// PDNumber is one number of the steps and its source.
+// PDNumber is a number that the steps use, with its source.
 type PDNumber struct {
 	Name   string `json:"name"`
 	Value  string `json:"value"`

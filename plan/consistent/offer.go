@@ -1,0 +1,75 @@
+package consistent
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+)
+
+// --to-ts consistent rewinds to the consistent time, plan.Consistency.TS: the newest time at which
+// no replica shows a lag. This file tells the operator whether that helps, and what it costs.
+
+// Cures tells whether --to-ts consistent would give a better result than the plan p.
+func Cures(p *plan.Plan) bool {
+	c := p.Consistency
+	if c == nil || c.TS == 0 {
+		return false // the planner sets TS only if there are later commits to delete
+	}
+	if p.Consistent {
+		return false // the plan already uses --to-ts consistent
+	}
+	if p.Alone {
+		return false // the plan is for one store, without the rest of its cluster
+	}
+	keepsLaterCommits := p.ToTS == 0 || p.ToTS > c.TS
+	cannotAccept := func(j problem.JSON) bool { return !j.Forceable }
+	return keepsLaterCommits && !slices.ContainsFunc(p.Problems, cannotAccept)
+}
+
+// Price says what a rewind to the consistent time deletes: "18 commits, the last 1.5s".
+func Price(c *plan.Consistency) string { return describePrice(c.Price, c.TS, c.Newest) }
+
+// SafePrice says what a rewind to c.SafeTS deletes. That is the more careful choice of T: all
+// replicas with recent writes are proven complete until then.
+func SafePrice(c *plan.Consistency) string { return describePrice(c.SafePrice, c.SafeTS, c.Newest) }
+
+func describePrice(p *plan.Price, at, newest mvcc.TS) string {
+	if p == nil {
+		return "all later commits"
+	}
+	about := ""
+	if p.Estimated {
+		about = "about "
+	}
+	last := max(0, newest.Time().Sub(at.Time()))
+	if last >= 50*time.Millisecond { // a shorter time would become 0s
+		last = last.Round(100 * time.Millisecond)
+	}
+	return fmt.Sprintf("%s%s, the last %s", about, text.Plural(p.Commits, "commit", "commits"),
+		last)
+}
+
+// Sign describes the evidence of a lagging replica that has determined the consistent time. The
+// sentence has no full stop, and its "there" means that time.
+func Sign(l *plan.Lag) string {
+	replica := fmt.Sprintf("a replica on store %d", l.Store)
+	if l.In.Names != "" {
+		replica = fmt.Sprintf("the replica of %s on store %d", l.In.Names, l.Store)
+	}
+	switch l.Sign {
+	case plan.SignStoreEnds:
+		return fmt.Sprintf("store %d ends there, and the cluster may have gone on", l.Store)
+	case plan.SignFallsQuiet:
+		return replica + " was busy, and then got no more writes. Its work may also have ended"
+	case plan.SignLocked:
+		return replica + " ends among the locks of a transaction"
+	case plan.SignUndecided:
+		return "a transaction has locks, and its commit record may be lost in: " + tableNames(l.In)
+	}
+	return replica + " lacks writes"
+}

@@ -1,0 +1,70 @@
+package plan
+
+import (
+	"bytes"
+	"reflect"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// Most replicas are healthy, and equal to the others of their region. This file recognizes them, so
+// that they can share memory.
+
+// isUsual tells whether a peer is usable and in the state Normal, has all its state records, and
+// has no gaps, no merge and no snapshot.
+func (r *PeerRecords) isUsual() bool {
+	return r.Usable && r.State == raftstate.Normal && !r.NoRaft && !r.NoApply && r.Reason == "" &&
+		r.Gaps == "" && r.MergeState == nil && r.Snapshot == nil && len(r.StartRules) == 0
+}
+
+// hasOnlyBasics tells whether isUsual is true, and no field about damage or overlaps is set. Then
+// the descriptor, the raft numbers and the log say everything about the peer.
+func (r *PeerRecords) hasOnlyBasics() bool {
+	return r.isUsual() && !r.OnlyLog && !r.PastCut && r.Overlaps == 0 && !r.Mended && !r.Differs &&
+		!r.Outvoted && !r.Restored && r.GapKeys == nil && r.Damage == nil && r.Doubt == nil &&
+		r.LockedAt == 0
+}
+
+// Plain tells whether a peer has no problem, no merge and no snapshot, and its log holds only
+// writes and CompactLog.
+func (r *PeerRecords) Plain() bool {
+	return r.isUsual() && r.Applied <= r.Last && !slices.ContainsFunc(r.Log, func(g LogGroup) bool {
+		plain := g.Kind == GroupEmpty || g.Kind == GroupWrite || g.Admin == sharedCompactLog
+		return !plain || g.Blocked != ""
+	})
+}
+
+// equal compares two groups of log entries.
+func (g LogGroup) equal(o LogGroup) bool {
+	sameWrite := g.Write == o.Write
+	if g.Write != nil && o.Write != nil {
+		sameWrite = *g.Write == *o.Write
+	}
+	same := sameWrite && equalAdmin(g.Admin, o.Admin)
+	// Without the pointers, == compares the other fields.
+	g.Write, o.Write, g.Admin, o.Admin = nil, nil, nil, nil
+	return same && g == o
+}
+
+// equal tells whether two replicas can share one PeerRecords. It is false unless hasOnlyBasics is
+// true for both.
+func (r *PeerRecords) equal(o *PeerRecords) bool {
+	return r.RegionID == o.RegionID && r.RaftNumbers == o.RaftNumbers && r.Sums == o.Sums &&
+		slices.EqualFunc(r.Log, o.Log, LogGroup.equal) && equalRegions(r.Region, o.Region) &&
+		r.hasOnlyBasics() && o.hasOnlyBasics()
+}
+
+func equalRegions(a, b *raftstate.Region) bool {
+	return a.Epoch == b.Epoch && bytes.Equal(a.StartKey, b.StartKey) &&
+		bytes.Equal(a.EndKey, b.EndKey) && slices.Equal(a.Peers, b.Peers) &&
+		a.IsInFlashback == b.IsInFlashback && a.FlashbackStartTS == b.FlashbackStartTS &&
+		a.ID == b.ID
+}
+
+func equalAdmin(a, b *raftstate.Admin) bool {
+	if a == b {
+		return true
+	}
+	return a != nil && b != nil && a.Type == b.Type && reflect.DeepEqual(a, b)
+}

@@ -1,0 +1,83 @@
+package plan
+
+import (
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// This file has the answers of a store to a RowQuery of the guard. The guard first compares the
+// RowDigests of two replicas. If these do not decide, it asks for each Row.
+
+// RowDigest sums up consecutive rows.
+type RowDigest struct {
+	Range int `json:"range"` // index in RowQuery.Ranges
+	Span
+	// If the store has divided the span by itself, all rows belong to this table and index.
+	Table int64       `json:"table_id,omitempty"`
+	Index int64       `json:"index_id,omitempty"`
+	Hash  Fingerprint `json:"hash,omitzero"` // zero: there are no rows
+
+	// RowCounts and Locks are the worst case: the loss if this replica is deleted, and no other has
+	// any of these rows. If that turns out to be so, the guard need not fetch the rows.
+	RowCounts
+	Locks int `json:"locks,omitempty"`
+	// FirstMissed is the key of the first row that this worst case would lose.
+	FirstMissed raftstate.Key `json:"first_missed,omitempty"`
+
+	// Ingests: the log entries ingest a file, which may bring any row.
+	Ingests bool `json:"ingests,omitempty"`
+	// Traced is true if the search in RowRange.Deletions was complete: the log has all these
+	// entries, and each lists the keys that it deletes.
+	Traced bool `json:"traced,omitempty"`
+}
+
+// RowCounts counts rows of one replica by how much of them the other replicas lack. A row is in
+// at most one count.
+type RowCounts struct {
+	// Lost: the newest version is missing, and no deletion explains that.
+	Lost RowCount `json:"lost,omitzero"`
+	// Gone: all versions are missing, and they are so old that GC can have removed them.
+	Gone RowCount `json:"gone,omitzero"`
+	// Partly: an older version above the safe point is missing.
+	Partly RowCount `json:"partly,omitzero"`
+}
+
+// RowCount is a number of rows, with their newest commit_ts.
+type RowCount struct {
+	Rows   int64   `json:"rows"`
+	Newest mvcc.TS `json:"newest_commit_ts"`
+}
+
+// Add adds o to c.
+func (c *RowCount) Add(o RowCount) { c.Rows, c.Newest = c.Rows+o.Rows, max(c.Newest, o.Newest) }
+
+// Row has the timestamps of one key.
+type Row struct {
+	Range    int           `json:"range"`              // index in RowQuery.Ranges
+	Key      raftstate.Key `json:"key"`                // encoded, as in a region's range
+	Versions []RowVersion  `json:"versions,omitempty"` // the newest first
+	Locks    []RowLock     `json:"locks,omitempty"`    // in the data and in the log entries
+}
+
+// RowVersion is a committed Put or Delete. Raw data of API V1 have no timestamps.
+type RowVersion struct {
+	Commit  mvcc.TS `json:"commit_ts,omitempty"`
+	Start   mvcc.TS `json:"start_ts,omitempty"`
+	Deleted bool    `json:"deleted,omitempty"`
+	NoValue bool    `json:"no_value,omitempty"` // the default column family lacks it
+	Logged  bool    `json:"logged,omitempty"`   // only a log entry has the version
+	// Sum is a hash of the record with its value; 0: not known.
+	Sum uint64 `json:"sum,omitempty,string"`
+}
+
+// Contradicts tells whether two versions with the same commit_ts are known to differ.
+func (v RowVersion) Contradicts(o RowVersion) bool {
+	return v.Sum != 0 && o.Sum != 0 && v.Sum != o.Sum
+}
+
+// RowLock is a prewrite.
+type RowLock struct {
+	Start   mvcc.TS       `json:"start_ts"`
+	Primary raftstate.Key `json:"primary"` // raw user key
+	Async   bool          `json:"async_commit,omitempty"`
+}
