@@ -6,7 +6,7 @@ import (
 )
 
 // After returns the descriptor and the state of a region after an admin command that takes effect,
-// and the regions that a split creates. a is nil if raft leaves a joint state by itself.
+// and the regions that a split creates. The command is nil if raft leaves a joint state by itself.
 //
 //	command                        compares    conf_ver    version                     range
 //	ChangePeer, ChangePeerV2       conf_ver    + changes

@@ -22,7 +22,7 @@ func (t EntryType) String() string {
 // MarshalText gives String.
 func (t EntryType) MarshalText() ([]byte, error) { return []byte(t.String()), nil }
 
-// Entry is eraftpb.Entry. In bytes, fields that are zero left out:
+// Entry is eraftpb.Entry. Its encoding has these fields, and omits those that are zero:
 //
 //	1 entry_type  enum    Normal 0, ConfChange 1, ConfChangeV2 2
 //	2 term        u64

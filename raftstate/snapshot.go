@@ -71,8 +71,8 @@ type SnapshotMeta struct {
 	Raw             []byte         `json:"-"` // the message's bytes, unknown fields included
 }
 
-// ParseSnapshotMeta decodes a SnapshotMeta. Errors are of class ErrCorrupt; families in another
-// number or order, which TiKV refuses, are one of them. The result does not share b.
+// ParseSnapshotMeta decodes a SnapshotMeta. Errors are of class ErrCorrupt. As in TiKV, a wrong
+// number or order of column families is an error. The result does not share b.
 func ParseSnapshotMeta(b []byte) (SnapshotMeta, error) {
 	var m raft_serverpb.SnapshotMeta
 	if err := m.Unmarshal(b); err != nil {

@@ -43,40 +43,29 @@ func (s *Store) Collected(t mvcc.TS) (plan.Collected, error) {
 	if base.Unreadable(err) {
 		w.compacted, err = true, nil
 	}
-	a := plan.Collected{Trace: problem.GCNone, Destroyed: w.destroyedSpans(), Searched: true}
-	switch {
-	case w.compacted:
-		a.Trace = problem.GCCompaction
-	case w.lastTombstoneSeq > w.firstSeqAfterT || w.unknownDeleted:
-		// A tombstone was written after a version newer than t, or has deleted an unknown record.
-		a.Trace = problem.GCTombstones
-	case snapshot:
-		a.Trace = problem.GCSnapshot
-	case !w.manifestSinceT.Complete:
-		// There is no trace. But RocksDB begins a new MANIFEST at each start, and this one may have
-		// begun after t. Then it does not show all SSTs that were deleted since t.
-		a.Trace = problem.GCRestarted
-	}
-	return a, err
+	return plan.Collected{Destroyed: w.destroyedSpans(), Trace: w.chooseTrace(snapshot),
+		Searched: true}, err
 }
 
 // gcWalk is the state of one call of Collected. It gathers the traces of GC in the write column
 // family, file by file.
 type gcWalk struct {
 	store *Store
-	// t is the time whose versions must still exist. late is t plus gcLife: the earliest moment at
-	// which the safe point can have passed t. A compaction before late is therefore harmless.
-	t, earliestGC mvcc.TS
+	// t is the time whose versions must still exist.
+	t mvcc.TS
+	// earliestGC is t plus gcLife. Before it, the safe point cannot have passed t, so a compaction
+	// is harmless.
+	earliestGC mvcc.TS
 	// manifestSinceT describes the edits of the MANIFEST after t.
 	manifestSinceT manifest.Since
 	// live has the ranges of the live replicas, sorted.
 	live []Span
 
-	// These are sequence numbers of RocksDB, which give the order of writes. firstSeqAfterT is that
-	// of the first record with a timestamp above t. earliestGCSeq is that of the first record at or
-	// above late. Both are ikey.MaxSeq until such a record is found. lastTombstoneSeq is that of
-	// the last tombstone that may hide a version.
-	firstSeqAfterT, earliestGCSeq, lastTombstoneSeq uint64
+	// RocksDB's sequence numbers give the order of writes. The first two are ikey.MaxSeq until such
+	// a record is found.
+	firstSeqAfterT   uint64 // the first record with a timestamp above t
+	earliestGCSeq    uint64 // the first record with a timestamp at or above earliestGC
+	lastTombstoneSeq uint64 // the last tombstone that may hide a version
 
 	// compacted is set when an SST, or the deletion of one, may be the work of a compaction that
 	// knew a safe point above t.
@@ -88,8 +77,26 @@ type gcWalk struct {
 	found []destroyedSpan
 }
 
+// chooseTrace returns the one trace to report. snapshot is the result of readTraces.
+func (w *gcWalk) chooseTrace(snapshot bool) problem.GCTrace {
+	tombstoneAfterT := w.lastTombstoneSeq > w.firstSeqAfterT
+	switch {
+	case w.compacted:
+		return problem.GCCompaction
+	case tombstoneAfterT || w.unknownDeleted:
+		return problem.GCTombstones
+	case snapshot:
+		return problem.GCSnapshot
+	case !w.manifestSinceT.Complete:
+		// There is no trace. But RocksDB begins a new MANIFEST at each start, and this one may have
+		// begun after t. Then it does not show all SSTs that were deleted since t.
+		return problem.GCRestarted
+	}
+	return problem.GCNone
+}
+
 // readTraces adds the traces in the files to w. It tells whether the store may have applied a
-// snapshot since the time w.late.
+// snapshot since w.earliestGC.
 func (w *gcWalk) readTraces() (snapshot bool, err error) {
 	if err := w.addFiles(); err != nil {
 		return false, err
@@ -113,60 +120,84 @@ func (w *gcWalk) addFiles() error {
 		return err
 	}
 	for _, f := range cf.Files() {
-		// times has the creation time that the SST itself records, and its newest commit_ts (Max),
-		// which is valid if Trust is set. f.Created is the creation time in the MANIFEST.
-		times := bounds.Of(f.Number)
-		created := time.Unix(max(int64(times.Created), f.Created().Unix()), 0)
-		// The MANIFEST of RocksDB 6.4 has no times, but it is older than each SST with a higher
-		// file number. If such an SST was created before w.t, the MANIFEST has all edits since w.t.
-		timeOnlyInSST := times.Created != 0 && f.Created().IsZero()
-		newerThanManifest := f.Number > w.store.DB.State.Number
-		manifestIntact := w.store.DB.Mended == nil
-		if timeOnlyInSST && newerThanManifest && manifestIntact && created.Before(w.t.Time()) {
+		sst := datedSST{file: f, props: bounds.Of(f.Number)}
+		if w.provesManifestOlderThanT(sst) {
 			w.manifestSinceT.Complete = true
 		}
-		// olderThan tells whether the SST was created before t, and has no version newer than w.t.
-		olderThan := func(t mvcc.TS) bool {
-			return times.Trust && times.Max <= w.t && created.Before(t.Time())
-		}
-		if olderThan(w.t) {
-			continue // the SST has no trace
-		}
-		// Once a compaction is found, the Trace is decided. Reading the levels below level 0 would
-		// then cost much, and tell little more.
-		if w.compacted && f.Level > 0 {
-			continue
-		}
-		flushed, err := w.addSST(f)
-		if err != nil {
+		if err := w.addSST(sst); err != nil {
 			return err
-		}
-		// An SST that no flush has written may come from a compaction that knew a safe point above
-		// w.t.
-		if !flushed && !olderThan(w.earliestGC) {
-			w.compacted = true
 		}
 	}
 	return nil
 }
 
-// addSST tells whether a flush has written an SST. If so, it passes the records to addRecords.
+// datedSST is an SST as the MANIFEST lists it, with the times from its own properties.
+type datedSST struct {
+	file  rocks.LevelFile
+	props TimeBound
+}
+
+// createdBefore compares t with the later of two creation times: in the SST and in the MANIFEST.
+func (s datedSST) createdBefore(t mvcc.TS) bool {
+	created := time.Unix(max(int64(s.props.Created), s.file.Created().Unix()), 0)
+	return created.Before(t.Time())
+}
+
+func (s datedSST) hasOnlyVersionsUpTo(t mvcc.TS) bool {
+	return s.props.Trust && s.props.Max <= t // Max, the newest commit_ts, is valid only with Trust
+}
+
+// provesManifestOlderThanT tells whether an SST was created after the MANIFEST, but before t. The
+// MANIFEST then has all edits since t. RocksDB 6.4 needs this proof, as its MANIFEST has no times.
+func (w *gcWalk) provesManifestOlderThanT(sst datedSST) bool {
+	db := w.store.DB
+	timeOnlyInSST := sst.props.Created != 0 && sst.file.Created().IsZero()
+	// Files are numbered in order of creation.
+	newerThanManifest := sst.file.Number > db.State.Number
+	manifestIntact := db.Mended == nil
+	return timeOnlyInSST && newerThanManifest && manifestIntact && sst.createdBefore(w.t)
+}
+
+// addSST adds the traces in one SST.
+func (w *gcWalk) addSST(sst datedSST) error {
+	onlyOldVersions := sst.hasOnlyVersionsUpTo(w.t)
+	if onlyOldVersions && sst.createdBefore(w.t) {
+		return nil
+	}
+	// Once a compaction is found, the Trace is decided. Reading the levels below level 0 would
+	// then cost much, and tell little more.
+	if w.compacted && sst.file.Level > 0 {
+		return nil
+	}
+	flushed, err := w.addRecordsIfFlushed(sst.file)
+	if err != nil {
+		return err
+	}
+	// An SST that no flush has written may come from a compaction that knew a safe point above t.
+	predatesGC := onlyOldVersions && sst.createdBefore(w.earliestGC)
+	if !flushed && !predatesGC {
+		w.compacted = true
+	}
+	return nil
+}
+
+// addRecordsIfFlushed adds the records of an SST, if a flush has written it.
 //
 // The properties show the origin. An ingested SST has an ExternalVersion. The output of a
 // compaction has a FileCreationTime, but no OldestKeyTime. A normal flush records an OldestKeyTime,
 // and the flush of recovered write-ahead logs records no FileCreationTime.
-func (w *gcWalk) addSST(f rocks.LevelFile) (flushed bool, err error) {
-	t, done, err := w.store.DB.CF(CFWrite).Table(f.FileMeta)
+func (w *gcWalk) addRecordsIfFlushed(f rocks.LevelFile) (flushed bool, err error) {
+	table, done, err := w.store.DB.CF(CFWrite).Table(f.FileMeta)
 	if err != nil {
 		return false, err
 	}
-	p := t.Props()
+	p := table.Props()
 	ingested := p.ExternalVersion != 0
 	fromCompaction := p.OldestKeyTime == 0 && p.FileCreationTime != 0
 	if ingested || fromCompaction {
 		return false, done()
 	}
-	err = w.addRecords(t.NewIter())
+	err = w.addRecords(table.NewIter())
 	return true, errors.Join(err, done())
 }
 
@@ -190,27 +221,35 @@ func (w *gcWalk) addRecords(it ikey.Iter) error {
 		if !bytes.Equal(key, row) {
 			row, belowRollback, rowChecked = append(row[:0], key...), false, false
 		}
-		if ts > w.t {
-			w.firstSeqAfterT = min(w.firstSeqAfterT, k.Seq)
-		}
-		if ts >= w.earliestGC {
-			w.earliestGCSeq = min(w.earliestGCSeq, k.Seq)
-		}
-		// Every record other than a put is a tombstone. A tombstone that follows a rollback record
-		// is no trace of GC: TiKV deletes the previous rollback record when it writes a new one.
+		w.noteFirstSeqs(ts, k.Seq)
 		if k.Kind == ikey.KindPut {
 			belowRollback = len(value) > 0 && value[0] == mvcc.WriteRollback
-		} else if !belowRollback {
-			w.lastTombstoneSeq = max(w.lastTombstoneSeq, k.Seq)
-			// The tombstone deletes a version up to w.t, and may have been written after w.t. So
-			// the reader may need that version. addTombstone finds out, once for each row.
-			if ts <= w.t && k.Seq > w.manifestSinceT.Seq && !rowChecked {
-				rowChecked = true
-				w.addTombstone(allRecords, key)
-			}
+			return
+		}
+		// The record is a tombstone. Below a rollback record, it is no trace of GC: TiKV deletes
+		// the previous rollback record when it writes a new one.
+		if belowRollback {
+			return
+		}
+		w.lastTombstoneSeq = max(w.lastTombstoneSeq, k.Seq)
+		// A reader at t may need the deleted version. addTombstone finds out, once for each row.
+		mayBeDeletedAfterT := k.Seq > w.manifestSinceT.Seq
+		if ts <= w.t && mayBeDeletedAfterT && !rowChecked {
+			rowChecked = true
+			w.addTombstone(allRecords, key)
 		}
 	})
 	return errors.Join(err, allRecords.Close())
+}
+
+// noteFirstSeqs lowers firstSeqAfterT and earliestGCSeq to a record, if it is new enough.
+func (w *gcWalk) noteFirstSeqs(ts mvcc.TS, seq uint64) {
+	if ts > w.t {
+		w.firstSeqAfterT = min(w.firstSeqAfterT, seq)
+	}
+	if ts >= w.earliestGC {
+		w.earliestGCSeq = min(w.earliestGCSeq, seq)
+	}
 }
 
 // snapshotSince tells whether the store may have applied a snapshot at or after a sequence number.

@@ -108,7 +108,8 @@ func (s *Store) eachRecordInSpan(b *sst.Batches, span plan.Span, fn func(ikey.Ke
 	return nil
 }
 
-// decodeVersionsFor returns a function that passes the write records among its arguments to fn.
+// decodeVersionsFor returns a function that decodes a write record, and passes it to fn.
+// That function ignores other records.
 func decodeVersionsFor(fn func(*Version)) func(ikey.Key, []byte) {
 	var v Version
 	return func(k ikey.Key, value []byte) {

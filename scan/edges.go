@@ -52,7 +52,8 @@ type edgeFinder struct {
 	undecodable bool
 }
 
-// findFrom goes to the first row that counts from a database key on. It returns false without one.
+// findFrom seeks to a database key, and then to the first row that counts. It returns false if
+// there is none.
 func (f *edgeFinder) findFrom(key []byte) bool {
 	if bytes.Compare(key, f.upper) >= 0 {
 		return false

@@ -15,7 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/txn"
 )
 
-// This file reads the locks of a store, and has package txn decide them: did the transaction of a
+// This file reads the locks of a store. Package txn then decides: did the transaction of a
 // lock commit, and when? The "evidence" for that are the commit records, rollback records and locks
 // of the transaction, above all at its primary key.
 

@@ -5,7 +5,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// KeptOut returns in out the regions of which TiKV cannot create a new replica on this store. Such
+// KeptOut first returns the regions of which TiKV cannot create a new replica on this store. Such
 // a region has a leftover apply state, no raft state, and either a tombstone or no region state.
 //
 // TiKV never cleans that up. When it starts, it deletes the apply state of a tombstone only

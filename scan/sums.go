@@ -22,7 +22,7 @@ type SumRule struct {
 }
 
 // Sum adds up the hashes of the records of a replica. Replicas with equal sums have the same
-// records. Replicas with other sums may still be equal for all readers. No file stores a Sum.
+// records. Replicas with different sums may still be equal for all readers. No file stores a Sum.
 type Sum struct {
 	// Kept covers the locks, the versions that GC must keep, and their values. Garbage covers the
 	// other Puts and Deletes.

@@ -110,8 +110,8 @@ func (r *CheckResult) Worst() problem.Severity {
 	return worst
 }
 
-// HasOtherReplicas tells whether a region of the store has a peer on another store. It may have if
-// its region records cannot be read.
+// HasOtherReplicas tells whether a region of the store has a peer on another store. It also returns
+// true if the region records cannot be read.
 func (r *CheckResult) HasOtherReplicas() bool {
 	return !r.regionsRead || slices.ContainsFunc(r.regions, func(region scan.Region) bool {
 		return region.Live() && len(region.State.Region.OtherStores(r.StoreID)) > 0

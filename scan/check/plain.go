@@ -135,9 +135,7 @@ func (w *shard) checkPlainRecord(user []byte, trailer uint64, value []byte) plai
 	if err != nil || !startFitsCommit(p.Type, p.StartTS, w.lastCommitTS) || p.NeedsDefault() {
 		return needsFullCheck
 	}
-	if p.Type == mvcc.WritePut || p.Type == mvcc.WriteDelete {
-		w.awaitsNewest, w.supersededAt = false, w.lastCommitTS
-	}
+	w.supersedeOlderVersions(p.Type, w.lastCommitTS)
 	w.sum.addVersion(w.lastCommitTS, p.Type, value)
 	w.counts.Writes++
 	return plainRecord

@@ -176,6 +176,14 @@ func (m *summer) addKept(ts mvcc.TS, record []byte) *uint64 {
 	return &m.current.Kept
 }
 
+// addOutOfOrder adds a record whose key may be higher than the next key, which can come from
+// another column family.
+func (m *summer) addOutOfOrder(key, record []byte) {
+	m.begin(key)
+	m.addKept(noTimestamp, record)
+	m.current = nil // the next key may be in an earlier region, so begin must look it up
+}
+
 // addVersion adds the next older version of the current key to Kept or to Garbage. It returns that
 // part, to which the caller adds the long value of the version.
 //

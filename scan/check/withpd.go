@@ -14,7 +14,7 @@ import (
 // This file finds three problems by comparing the stores with the data of PD: orphaned replicas,
 // new stores that PD has not accepted, and a GC that does not advance.
 //
-// In a pd.Evidence, Unknown returns those of some store ids that PD does not know. Damaged is a
+// In a pd.Evidence, Unknown selects the store ids that PD does not know. Damaged is a
 // description of PD's damage, or "". TSOFloor lies above all timestamps that PD has given out, and
 // serves as the present time.
 

@@ -23,7 +23,7 @@ type Cluster struct {
 // group of its own. But if there is exactly one other group, the two count as one cluster.
 func groupByCluster(fs base.FS, f Found) []Cluster {
 	out := []Cluster{}
-	// add joins one with all clusters that share an address with it.
+	// add merges a cluster with all clusters that share an address with it.
 	add := func(one Cluster) {
 		isShared := func(address string) bool { return slices.Contains(one.addresses, address) }
 		var rest []Cluster

@@ -21,7 +21,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/crypt"
 )
 
-// Keys says where the master keys of encrypted stores are. Without any it is the file that
+// Keys says where the master keys of encrypted stores are. The default is the file that
 // TiKV's configuration names in security.encryption.
 type Keys struct {
 	Files   []string

@@ -33,8 +33,8 @@ type Applied struct {
 	Stopped *Stop `json:"stopped,omitempty"`
 	// Committed is the last of the applied entries that is known to be committed.
 	Committed uint64 `json:"committed_index,omitempty"`
-	// Source is the store from whose log the last Appended entries come. They replace Replaced own
-	// entries that were never committed.
+	// Source is the store from whose log the last Appended entries come. Replaced counts the
+	// uncommitted own entries that they overwrite.
 	Source   string `json:"source,omitempty"`
 	Appended uint64 `json:"entries_appended,omitempty"`
 	Replaced uint64 `json:"entries_replaced,omitempty"`

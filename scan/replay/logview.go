@@ -14,7 +14,7 @@ import (
 // logView is the raft log from which the tool applies entries to a replica offline. A lagging
 // replica can take entries from another replica, src, as a follower does from its leader. The view
 // joins both logs, and writes nothing. With lastShared = 10, it reads the entries up to 10 from the
-// store s, and those from 11 on from src.
+// store, and those from 11 on from src.
 type logView struct {
 	store  *scan.Store
 	region uint64
@@ -99,7 +99,7 @@ func readDigests(walk func(from, to uint64, fn func(raftstate.Entry) error) erro
 		return m, nil
 	}
 	err := walk(from, to+1, func(e raftstate.Entry) error {
-		// Replicas may store one command in different bytes, so only its type and data count.
+		// Replicas may store one entry in different bytes, so only its type and data count.
 		h := sha256.New()
 		fmt.Fprintf(h, "%d ", e.Type)
 		h.Write(e.Data)

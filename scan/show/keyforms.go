@@ -21,7 +21,7 @@ func Decoded(key []byte) (user []byte, ok bool) {
 }
 
 // IsTableKey tells whether a user key is the prefix of a TiDB table, or is among its rows or
-// indexes, also in a keyspace. The encoded form of such a key is never one itself.
+// indexes, also in a keyspace. The encoded form of such a key is never a table key.
 func IsTableKey(user []byte) bool {
 	const keyspaceLen = 4    // 'x' and the keyspace id
 	const prefixLen = 9      // 't' and the table id

@@ -16,7 +16,7 @@ import (
 // Fact is one named value for people. A fact without a name continues the one before it.
 type Fact struct {
 	Name, Value string
-	// Minor: no repair depends on it. Store: it is one of the list of PD's stores.
+	// Minor: no repair depends on it. Store: it describes one of PD's stores.
 	Minor, Store bool
 }
 

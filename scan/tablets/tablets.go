@@ -3,12 +3,9 @@
 package tablets
 
 import (
-	"bytes"
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
-	"sort"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
@@ -31,17 +28,20 @@ const storeRecordsID = 0
 // Tablet is the data of one region in a store of partitioned-raft-kv: a RocksDB of its own without
 // a write-ahead log. The raft log has the newest writes. See raftstate.TabletRecords.
 //
-// scan.Store.DB joins all tablets. It also has the records that other stores keep in the key-value
-// database, so that all readers work unchanged.
+// For example, a tablet has all writes up to entry 40, and the log is committed up to 50. The
+// caller of Open must then replay the entries 41 to 50: Region has the applied index 40, and To is
+// 50.
 type Tablet struct {
-	// Region is the region before the log entries (Region.Apply.AppliedIndex, To] are applied.
+	// Region is the region before the replay.
 	Region scan.Region
-	To     uint64
-	// Log is the region with these entries. It differs from Region.ID if a split is among them that
-	// TiKV has not finished: then the new region begins as a copy of the old one.
+	// To is the index of the last entry to replay.
+	To uint64
+	// Log is the id of the region whose raft log is replayed, normally Region.ID. The child of an
+	// unfinished split begins as a copy of its parent, and uses the parent's log.
 	Log uint64
-	// Steps are the entries up to Known that change the region.
+	// Steps are the entries to replay that change the region, such as splits.
 	Steps []plan.RegionStep
+	// Known is the index at which the search for Steps ends: To, or the entry before a CommitMerge.
 	Known uint64
 	// Flushed has the last entry whose writes each column family has already.
 	Flushed map[string]uint64
@@ -68,8 +68,9 @@ type opener struct {
 	tablets []*Tablet
 }
 
-// Open sets the key-value database of a store whose raft store is open. The caller must apply the
-// log entries that the tablets lack.
+// Open joins all tablets into one database, s.DB. It adds the records that a store without tablets
+// has there, so that all readers work unchanged. The raft store of s must be open. The caller must
+// apply the log entries that the tablets lack.
 func Open(s *scan.Store, o rocks.Options) ([]*Tablet, error) {
 	log, ok := s.Raft.(*raftlog.Engine)
 	if !ok {
@@ -84,19 +85,8 @@ func Open(s *scan.Store, o rocks.Options) ([]*Tablet, error) {
 	if err := t.readRecords(); err != nil {
 		return nil, err
 	}
-	for _, id := range log.Groups() {
-		r := t.records[id]
-		// Lacks adds a problem to the damage of the store.
-		if _, there, _ := log.RaftState(id); there && len(r.States) == 0 {
-			s.Lacks(&problem.RaftLogDamage{Store: s.Ident.StoreID, Path: s.Layout.RaftDir,
-				Reason: fmt.Sprintf("region %d has a raft state, but no region state", id)})
-		}
-		if id == storeRecordsID || len(r.States) == 0 || isUninitialized(r) {
-			continue
-		}
-		if err := t.addTablet(id, r); err != nil {
-			return nil, err
-		}
+	if err := t.addTablets(); err != nil {
+		return nil, err
 	}
 	pieces, err := t.openTablets(o)
 	if err != nil {
@@ -127,57 +117,24 @@ func (t *opener) readRecords() error {
 	return nil
 }
 
-// addTablet finds the tablet of a region, and how the committed log entries that the tablet lacks
-// change the region.
-func (t *opener) addTablet(id uint64, r *raftstate.TabletRecords) error {
-	newest := &r.States[len(r.States)-1].RegionLocalState
-	x := &Tablet{Log: id, Region: scan.Region{ID: id, State: *newest}, finalState: *newest}
-	t.tablets = append(t.tablets, x)
-	if !x.Region.Live() {
-		return nil
-	}
-	// Find the newest tablet that exists. from becomes the last entry that need not be applied to
-	// it. It begins as the entry after which TiKV itself replays the log at its start.
-	//
-	// A newer tablet begins as a copy of the one before, with all writes up to its index. The
-	// tablet of a state after from may be missing, because the replay makes it again. The tablet of
-	// the state at from must exist, so the search ends there.
-	from := r.Replayed()
-	for i := len(r.States) - 1; i >= 0; i-- {
-		st := &r.States[i]
-		var err error
-		if x.dir, err = t.findTabletDir(id, &st.RegionLocalState, r); err != nil {
+// addTablets adds a Tablet for each initialized region.
+func (t *opener) addTablets() error {
+	for _, id := range t.log.Groups() {
+		r := t.records[id]
+		// Lacks adds a problem to the damage of the store.
+		if _, hasRaftState, _ := t.log.RaftState(id); hasRaftState && len(r.States) == 0 {
+			t.store.Lacks(&problem.RaftLogDamage{Store: t.store.Ident.StoreID,
+				Path:   t.store.Layout.RaftDir,
+				Reason: fmt.Sprintf("region %d has a raft state, but no region state", id)})
+		}
+		if id == storeRecordsID || len(r.States) == 0 || isUninitialized(r) {
+			continue
+		}
+		if err := t.addTablet(id, r); err != nil {
 			return err
 		}
-		if x.dir != "" || st.Index <= from {
-			x.Flushed, from = r.Flushed(st.TabletIndex), max(from, st.TabletIndex)
-			break
-		}
 	}
-	if st := r.At(from); st != nil {
-		x.Region.State = *st
-	}
-	raft, err := t.store.RaftStateOf(id)
-	if err != nil {
-		return err
-	}
-	apply := raftstate.InitialApplyState()
-	if n := len(r.Applies); n > 0 {
-		apply = r.Applies[n-1]
-	}
-	// Set the applied index to from. The zeros leave the commit index and its term unchanged.
-	if apply, err = raftstate.ParseRaftApplyState(apply.WithApplied(from, 0, 0)); err != nil {
-		return err
-	}
-	x.Region.Apply, x.To = &apply, from
-	// Apply the committed entries. If no other store has a voter, all entries are committed.
-	d := raftstate.Derive(raft, &apply)
-	if t.store.OnlyVoterHere(x.Region) {
-		x.To = max(from, d.Last)
-	} else {
-		x.To = max(from, min(d.Committed, d.Last))
-	}
-	return t.followRegionChanges(x, r.States[len(r.States)-1].Index)
+	return nil
 }
 
 // isUninitialized tells whether a message has made the peer, and it has no data yet. Its record has
@@ -185,94 +142,6 @@ func (t *opener) addTablet(id uint64, r *raftstate.TabletRecords) error {
 func isUninitialized(r *raftstate.TabletRecords) bool {
 	s := &r.States[len(r.States)-1]
 	return s.TabletIndex == 0 && s.State != raftstate.Tombstone
-}
-
-// findTabletDir returns the directory of a tablet; empty if there is none. After a split or a
-// snapshot, TiKV writes the state of the region before it moves the tablet to its place.
-func (t *opener) findTabletDir(id uint64, st *raftstate.RegionLocalState,
-	r *raftstate.TabletRecords) (string, error) {
-	fs, l := t.store.FS, t.store.Layout
-	dirs := []string{fs.PathJoin(l.KVDir, fmt.Sprintf("%d_%d", id, st.TabletIndex))}
-	if st.TabletIndex == raftstate.InitLogIndex {
-		dirs = append(dirs, fs.PathJoin(l.KVDir, fmt.Sprintf("split_%d_%d", id, st.TabletIndex)))
-	}
-	if p, ok := st.Region.PeerOn(t.store.Ident.StoreID); ok {
-		for _, a := range r.Applies {
-			if a.TruncatedState.Index == st.TabletIndex {
-				dirs = append(dirs, fs.PathJoin(l.Dir, "tablet_snap", fmt.Sprintf("rev_%d_%d_%d_%d",
-					id, p.ID, a.TruncatedState.Term, st.TabletIndex)))
-			}
-		}
-	}
-	for _, dir := range dirs {
-		if ok, err := base.Exists(fs, dir); ok || err != nil {
-			return dir, err
-		}
-	}
-	return "", nil
-}
-
-// errMerge ends the iteration over a log at a CommitMerge.
-var errMerge = errors.New("merge")
-
-// followRegionChanges sets x.Steps, x.Known and x.finalState from the log entries that change the
-// region. It stops before a merge, which needs the tablet of another region. stored is the index of
-// the newest stored region state; only later entries change x.finalState.
-func (t *opener) followRegionChanges(x *Tablet, stored uint64) error {
-	region, state := x.Region.State.Region, x.Region.State.State
-	from := x.Region.Apply.AppliedIndex
-	log := raftstate.NewFollower(x.Region.State, from)
-	x.Known = x.To
-	err := t.log.Entries(x.Log, from+1, raftlog.After(x.To), func(e raftstate.Entry) error {
-		c, err := log.Next(e)
-		switch {
-		case err != nil || !c.Changes():
-			return nil // an entry that does not decode ends the replay, which says so
-		case c.Admin != nil && c.Admin.Type == raftstate.AdminCommitMerge:
-			x.Known = e.Index - 1
-			return errMerge
-		}
-		region, state = log.Region, log.State
-		step := plan.RegionStep{Index: e.Index, Region: region}
-		if c.Admin != nil {
-			step.Type = c.Admin.Type
-		}
-		x.Steps = append(x.Steps, step)
-		for _, child := range c.Children {
-			if err := t.addSplitChild(x, e.Index, child); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	if base.Unreadable(err) {
-		t.store.Met(err)
-	} else if err != nil && !errors.Is(err, errMerge) {
-		return err
-	}
-	if n := len(x.Steps); n == 0 || x.Steps[n-1].Index <= stored {
-		return nil
-	}
-	const keepMergeState = true
-	x.finalState, err = x.finalState.Rewrite(state, region, keepMergeState)
-	return err
-}
-
-// addSplitChild adds a region that a split at index creates, unless the store has a record of it.
-func (t *opener) addSplitChild(parent *Tablet, index uint64, child raftstate.Region) error {
-	if r := t.records[child.ID]; r != nil && len(r.States) > 0 && !isUninitialized(r) {
-		return nil
-	}
-	const keepMergeState = false
-	after, err := raftstate.RegionLocalState{}.Rewrite(raftstate.Normal, child, keepMergeState)
-	if err != nil {
-		return err
-	}
-	c := *parent
-	c.Region.ID, c.To, c.Known, c.finalState = child.ID, index, index, after
-	c.Steps = slices.Clone(parent.Steps)
-	t.tablets = append(t.tablets, &c)
-	return nil
 }
 
 // openTablets opens the tablets, and decides which keys each of them has. If two regions overlap,
@@ -287,43 +156,50 @@ func (t *opener) openTablets(o rocks.Options) ([]rocks.Piece, error) {
 	var taken spans
 	ph := progress.Begin(t.store.FS, "opening the tablets").Items(len(byVersion), "regions")
 	defer ph.End()
-	for _, x := range byVersion {
+	for _, tablet := range byVersion {
 		if err := ph.Did(1); err != nil {
 			return nil, err
 		}
-		r := scan.Region{ID: x.Region.ID, State: x.finalState}
+		r := scan.Region{ID: tablet.Region.ID, State: tablet.finalState}
 		if !r.Live() {
 			continue
 		}
-		x.Spans = taken.take(r.Bounds())
-		if len(x.Spans) == 0 {
+		tablet.Spans = taken.take(r.Bounds())
+		if len(tablet.Spans) == 0 { // other regions have taken all its keys
 			var err error
-			if x.finalState, err = x.finalState.WithState(raftstate.Tombstone); err != nil {
+			tablet.finalState, err = tablet.finalState.WithState(raftstate.Tombstone)
+			if err != nil {
 				return nil, err
 			}
 			continue
 		}
-		if x.dir == "" {
-			t.store.Lacks(&problem.DamagedFile{Store: t.store.Ident.StoreID,
-				Regions: []uint64{r.ID},
-				Path: t.store.FS.PathJoin(t.store.Layout.KVDir,
-					fmt.Sprintf("%d_%d", r.ID, x.finalState.TabletIndex)),
-				Reason: "the tablet is missing"})
+		if tablet.dir == "" {
+			t.reportMissing(tablet)
 			continue
 		}
-		db := open[x.dir]
+		db := open[tablet.dir]
 		if db == nil {
 			var err error
-			if db, err = t.openTablet(x.dir, o); err != nil {
+			if db, err = t.openTablet(tablet.dir, o); err != nil {
 				return nil, err
 			}
-			open[x.dir] = db
+			open[tablet.dir] = db
 		}
-		for _, p := range x.Spans {
+		for _, p := range tablet.Spans {
 			out = append(out, rocks.Piece{DB: db, Lower: p.Lower, Upper: p.Upper})
 		}
 	}
 	return out, nil
+}
+
+// reportMissing adds a missing tablet to the damage of the store.
+func (t *opener) reportMissing(tablet *Tablet) {
+	id := tablet.Region.ID
+	t.store.Lacks(&problem.DamagedFile{Store: t.store.Ident.StoreID,
+		Regions: []uint64{id},
+		Path: t.store.FS.PathJoin(t.store.Layout.KVDir,
+			fmt.Sprintf("%d_%d", id, tablet.finalState.TabletIndex)),
+		Reason: "the tablet is missing"})
 }
 
 // openTablet opens one tablet. No command can mend it, so it opens without its MANIFEST, too. The
@@ -372,30 +248,4 @@ func (t *opener) addStateRecords() error {
 		}
 	}
 	return nil
-}
-
-// spans are sorted and disjoint ranges.
-type spans []Span
-
-// take adds a range and returns the parts of it that were not there.
-func (c *spans) take(lower, upper []byte) (free []Span) {
-	all := *c
-	first := sort.Search(len(all), func(i int) bool {
-		return bytes.Compare(all[i].Upper, lower) > 0
-	})
-	joined, next := Span{Lower: lower, Upper: upper}, first
-	for ; next < len(all) && bytes.Compare(all[next].Lower, upper) < 0; next++ {
-		o := all[next]
-		if bytes.Compare(lower, o.Lower) < 0 {
-			free = append(free, Span{Lower: lower, Upper: o.Lower})
-		}
-		lower = o.Upper
-		joined = Span{Lower: scan.MinKey(joined.Lower, o.Lower),
-			Upper: scan.MaxKey(joined.Upper, o.Upper)}
-	}
-	if bytes.Compare(lower, upper) < 0 {
-		free = append(free, Span{Lower: lower, Upper: upper})
-	}
-	*c = slices.Replace(all, first, next, joined)
-	return free
 }
