@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -108,7 +109,8 @@ func (f *Facts) unappliedProblem(p *plan.PeerReport) problem.Problem {
 	for _, g := range p.EntriesAbove(p.Applied) {
 		if w := g.Write; w != nil && w.MinCommitTS != 0 && w.MinCommitTS <= f.options.ToTS {
 			x.Versions += int64(w.Versions)
-			x.MinCommitTS, x.MaxCommitTS = w.MinCommitTS, w.MaxCommitTS
+			mvcc.Widen(&x.MinCommitTS, &x.MaxCommitTS, w.MinCommitTS)
+			mvcc.Widen(&x.MinCommitTS, &x.MaxCommitTS, w.MaxCommitTS)
 		}
 		x.Opaque += int64(plan.Btoi(g.Blocked != ""))
 	}
