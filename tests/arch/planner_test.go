@@ -46,7 +46,7 @@ func TestTypesOfPlanAreSmall(t *testing.T) {
 var plannerSteps = []struct{ results, code string }{
 	{"input borrowedLog", "input borrowedLog completeLogs unpackUnsettled"},
 	{"replicaSet group outcome regionChange", "replicaSet chooseReplicas"},
-	{"keyMap share piece claim", "keyMap replicaSet divideKeys divide appendPiece isSettled"},
+	{"keyMap share piece claim", "keyMap replicaSet divideKeys divide appendPiece"},
 	{"logEnds", "logEnds findEnds newLogEnds"},
 	{"transactions", "transactions txnJudge"},
 	{"diagnosis regionHealth", "diagnosis judgeRegions"},
