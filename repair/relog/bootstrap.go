@@ -17,10 +17,10 @@ import (
 // The initial state is known: the region has all keys, and one peer on the store that has founded
 // the cluster (tikv/tikv components/raftstore/src/store/bootstrap.rs initial_region).
 func (c *CatchUp) bootstrap() (found bool, err error) {
-	store, initialEpoch := c.s.Ident.StoreID, raftstate.Epoch{ConfVer: 1, Version: 1}
+	store, initialEpoch := c.store.Ident.StoreID, raftstate.Epoch{ConfVer: 1, Version: 1}
 	// SSTs have later records, over which the old entries must not be applied.
-	flushed := slices.ContainsFunc(c.s.DB.Names(), func(cf string) bool {
-		return len(c.s.DB.CF(cf).Files()) > 0
+	flushed := slices.ContainsFunc(c.store.DB.Names(), func(cf string) bool {
+		return len(c.store.DB.CF(cf).Files()) > 0
 	})
 	if len(c.replicas) > 0 || flushed || store == 0 {
 		return false, nil

@@ -26,15 +26,16 @@ import (
 // that ends it: a split at 60 gives the segments 51 to 60 and 61 to 80. Steps make the plan
 // recursive: a new region needs its parent to reach the split, and a merge needs its source.
 type CatchUp struct {
-	s        *scan.Store
+	store    *scan.Store
 	*history // all entries that the files of the raft store still hold, as segments
 	// replicas has the planned state of each region. readReplicas fills it from the database;
 	// bootstrap and applyStep add new regions.
 	replicas map[uint64]*replica
-	// sought are the regions without a record whose split findOrCreateReplica has looked for.
-	sought map[uint64]bool
-	// parts are the entries to apply again, in order. Apply restores their writes.
-	parts []logPart
+	// splitSearched are the regions without a record whose split findOrCreateReplica has looked
+	// for.
+	splitSearched map[uint64]bool
+	// toReplay are the entries to apply again, in order. Apply restores their writes.
+	toReplay []logPart
 }
 
 // replica is the state of one region while the plan follows its log.
@@ -69,7 +70,8 @@ func (l *Logs) PlanCatchUp() (*CatchUp, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &CatchUp{s: s, history: h, replicas: map[uint64]*replica{}, sought: map[uint64]bool{}}
+	c := &CatchUp{store: s, history: h, replicas: map[uint64]*replica{},
+		splitSearched: map[uint64]bool{}}
 	if err := c.readReplicas(); err != nil {
 		return nil, err
 	}
@@ -93,7 +95,7 @@ func (l *Logs) PlanCatchUp() (*CatchUp, error) {
 	// The keys of Parents are the regions that splits create. If the plan changes anything, create
 	// these, too. TiKV applies logs in parallel, and could reach a merge before its source exists.
 	for _, id := range slices.Sorted(maps.Keys(h.Parents)) {
-		if bootstrapped || len(c.parts) > 0 {
+		if bootstrapped || len(c.toReplay) > 0 {
 			if _, err := c.findOrCreateReplica(id); err != nil {
 				return nil, err
 			}
@@ -165,8 +167,8 @@ func firstLive(s *scan.Store, id uint64) (uint64, error) {
 // entries, and those whose ranges overlap.
 func (c *CatchUp) readReplicas() error {
 	var live []*replica
-	err := c.s.EachRegion(func(r scan.Region) error {
-		own, _ := r.State.Region.PeerOn(c.s.Ident.StoreID)
+	err := c.store.EachRegion(func(r scan.Region) error {
+		own, _ := r.State.Region.PeerOn(c.store.Ident.StoreID)
 		x := &replica{stored: r, region: r.State.Region, state: r.State.State}
 		canApply := x.state == raftstate.Normal || x.state == raftstate.Merging
 		x.frozen = !r.Live() || r.Apply == nil || own.IsWitness || !canApply
@@ -198,7 +200,7 @@ func (c *CatchUp) readReplicas() error {
 
 // applyCompacted brings a region to the last compacted entry of its log.
 func (c *CatchUp) applyCompacted(id uint64) error {
-	first, err := firstLive(c.s, id)
+	first, err := firstLive(c.store, id)
 	if err != nil || first <= raftstate.InitLogIndex+1 {
 		return base.IgnoreUnreadable(err)
 	}
@@ -233,7 +235,7 @@ func (c *CatchUp) finishMerge(source uint64) error {
 	if x := c.replicas[source]; x != nil && x.state == raftstate.Tombstone {
 		return nil
 	}
-	if raft, err := c.s.RaftStateOf(source); raft != nil || err != nil {
+	if raft, err := c.store.RaftStateOf(source); raft != nil || err != nil {
 		return base.IgnoreUnreadable(err)
 	}
 	if g := c.mergeOf(source); g != nil {
@@ -262,7 +264,7 @@ func (c *CatchUp) advancePastStep(g *segment) (bool, error) {
 // it, or hasSplit must prove it. Without a raft state, the region may have been merged away. The
 // entry must then be in the log that led to the merge, and the merge must be committed itself.
 func (c *CatchUp) isCommitted(g *segment) (bool, error) {
-	raft, err := c.s.RaftStateOf(g.region)
+	raft, err := c.store.RaftStateOf(g.region)
 	if err != nil {
 		return false, base.IgnoreUnreadable(err)
 	}
@@ -292,10 +294,10 @@ func (c *CatchUp) hasSplit(g *segment) bool {
 // findOrCreateReplica returns the replica of a region. If there is none yet, it advances the parent
 // past the split that creates the region. It returns nil if that is not possible.
 func (c *CatchUp) findOrCreateReplica(id uint64) (*replica, error) {
-	if c.replicas[id] != nil || c.sought[id] {
+	if c.replicas[id] != nil || c.splitSearched[id] {
 		return c.replicas[id], nil
 	}
-	c.sought[id] = true
+	c.splitSearched[id] = true
 	if g := c.splitOf(id); g != nil {
 		if _, err := c.advancePastStep(g); err != nil {
 			return nil, err
@@ -338,7 +340,7 @@ func (c *CatchUp) advance(x *replica, last *segment, index uint64) (bool, error)
 			return x.applyEntry(e)
 		})
 		part.to = x.applied
-		c.parts = append(c.parts, part)
+		c.toReplay = append(c.toReplay, part)
 		if err == nil && step != nil {
 			err = c.applyStep(x, seg, *step)
 		}
@@ -472,19 +474,19 @@ func (c *CatchUp) Apply() (changed []scan.Region, records int64, err error) {
 	if _, changed, err = c.Regions(); err != nil || len(changed) == 0 {
 		return nil, 0, err
 	}
-	// Any unflushed write may be lost. restore adds those of c.parts that the store lacks.
+	// Any unflushed write may be lost. restore adds those of c.toReplay that the store lacks.
 	lost := rows.Lost{Unflushed: true}
 	for _, cf := range rows.Families {
 		lost.Add(cf, plan.Span{}, 0, ikey.MaxSeq) // all keys, all sequence numbers
 	}
-	if records, _, err = restore(c.s, lost, c.parts, (*rows.Restorer).Restore); err != nil {
+	if records, _, err = restore(c.store, lost, c.toReplay, (*rows.Restorer).Restore); err != nil {
 		return nil, 0, err
 	}
 	// Write the new region states and apply states. Superseded keeps the stored region states.
-	ov := c.s.DB.NewOverlay()
-	c.s.Superseded = map[uint64][]byte{}
+	ov := c.store.DB.NewOverlay()
+	c.store.Superseded = map[uint64][]byte{}
 	for _, r := range changed {
-		c.s.Superseded[r.ID] = c.replicas[r.ID].stored.Raw
+		c.store.Superseded[r.ID] = c.replicas[r.ID].stored.Raw
 		kind, apply := ikey.KindDelete, []byte(nil)
 		if r.Apply != nil {
 			kind, apply = ikey.KindPut, r.Apply.Raw
@@ -494,6 +496,6 @@ func (c *CatchUp) Apply() (changed []scan.Region, records int64, err error) {
 		err = cmp.Or(err, stateErr, applyErr)
 	}
 	ov.Close()
-	readErr := c.s.ReadRegions()
+	readErr := c.store.ReadRegions()
 	return changed, records, cmp.Or(err, readErr)
 }

@@ -46,7 +46,7 @@ type restorePass struct {
 type storedRecord struct {
 	// exists: a reader finds the record. deleted: the record is a point tombstone. Both are false
 	// if the key has no record, or if a range tombstone covers it.
-	exists, deleted bool
+	exists, tombstone bool
 	// newer: the record is newer than all lost ones.
 	newer bool
 	value []byte // until the next lookup in the column family
@@ -79,7 +79,7 @@ func (r *Restorer) decide(changes *rocks.DB) (err error) {
 		x.findRewinds,
 		x.redoRangeDeletes,
 		x.restoreRaw,
-		x.restoreNeededValues,
+		x.restoreReferencedValues,
 		x.restoreWrites,
 		x.restoreLocks,
 	} {
@@ -100,7 +100,7 @@ func (x *restorePass) find(cf string, key []byte) (storedRecord, error) {
 	switch {
 	case p.Covered(): // by a range tombstone: neither flag is set
 	case have.kind == ikey.KindDelete || have.kind == ikey.KindSingleDelete:
-		have.deleted = true
+		have.tombstone = true
 	default:
 		have.exists, have.value = true, p.Value()
 	}
@@ -210,7 +210,7 @@ func (x *restorePass) restoreRaw() error {
 				return err
 			}
 			if row, ts, ok := mvcc.SplitKey(p.User()); versions && ok && mvcc.IsRawV2Prefix(row) {
-				if have.deleted {
+				if have.tombstone {
 					collected = append(collected[:0], row...)
 				}
 				if bytes.Equal(row, collected) || isRewound(x.rewinds, ts) {
@@ -252,7 +252,7 @@ func (x *restorePass) restoreWrites() error {
 		// The record comes back only if GC has not deleted it, and if it has its value.
 		state := valueThere
 		switch {
-		case have.deleted || bytes.Equal(row, collected):
+		case have.tombstone || bytes.Equal(row, collected):
 			state = valueDeleted
 		case v.NeedsDefault():
 			if state, err = x.restoreValue(row, v.StartTS); err != nil {

@@ -14,15 +14,16 @@ import (
 // default column family. A value comes back from the raft logs only if a write record or a lock
 // points to it, and the store has not deleted it on purpose.
 
-// restoreNeededValues restores the values of the write records and the locks that the store has.
-func (x *restorePass) restoreNeededValues() error {
+// restoreReferencedValues restores the values of the write records and the locks that the store
+// has.
+func (x *restorePass) restoreReferencedValues() error {
 	var row []byte
 	var needed []mvcc.TS
 	return eachNewest(x.logged.CF(scan.CFDefault), func(p *rocks.Pass) (err error) {
 		key, start, _ := mvcc.SplitKey(p.User())
 		if !bytes.Equal(key, row) {
 			row = append(row[:0], key...)
-			if needed, err = x.startsOf(row); err != nil {
+			if needed, err = x.referencedStarts(row); err != nil {
 				return err
 			}
 		}
@@ -31,7 +32,7 @@ func (x *restorePass) restoreNeededValues() error {
 		if err != nil {
 			return err
 		}
-		wanted := needs && !x.isRemoved(have)
+		wanted := needs && !x.tombstoneForbidsRestore(have)
 		if p.Kind() == ikey.KindPut && !wanted {
 			return nil
 		}
@@ -45,17 +46,17 @@ func (x *restorePass) restoreNeededValues() error {
 	})
 }
 
-// isRemoved tells whether the store has deleted a value on purpose, so that it must not come back.
-// A tombstone shows that, with two exceptions. If the lost records were in write-ahead logs
-// (Unflushed), the tombstone may be older than they are. If readers still need the lost values
-// (Needed), GC cannot have written it.
-func (x *restorePass) isRemoved(have storedRecord) bool {
-	return have.deleted && !x.lost.Unflushed && !x.lost.Needed
+// tombstoneForbidsRestore tells whether the store has deleted a value on purpose, so that it must
+// not come back. A tombstone shows that, with two exceptions. If the lost records were in
+// write-ahead logs (Unflushed), the tombstone may be older than they are. If readers still need the
+// lost values (Needed), GC cannot have written it.
+func (x *restorePass) tombstoneForbidsRestore(have storedRecord) bool {
+	return have.tombstone && !x.lost.Unflushed && !x.lost.Needed
 }
 
-// startsOf returns, in ascending order, the start_ts of each stored lock and write record of a row
-// that points to a value in the default column family.
-func (x *restorePass) startsOf(row []byte) (out []mvcc.TS, err error) {
+// referencedStarts returns, in ascending order, the start_ts of each stored lock and write record
+// of a row that points to a value in the default column family.
+func (x *restorePass) referencedStarts(row []byte) (out []mvcc.TS, err error) {
 	have, err := x.find(scan.CFLock, row)
 	if err != nil {
 		return nil, err
@@ -100,7 +101,7 @@ func (x *restorePass) valueOf(row []byte, start mvcc.TS) (valueState, storedReco
 	if err != nil {
 		return valueDeleted, have, err
 	}
-	if x.isRemoved(have) {
+	if x.tombstoneForbidsRestore(have) {
 		return valueDeleted, have, nil
 	}
 	if x.lost.has(scan.CFDefault, key) {
@@ -114,7 +115,7 @@ func (x *restorePass) valueOf(row []byte, start mvcc.TS) (valueState, storedReco
 	switch {
 	case have.exists:
 		return valueThere, have, x.loggedValues.Err()
-	case have.deleted:
+	case have.tombstone:
 		return valueDeleted, have, x.loggedValues.Err()
 	}
 	return valueLost, have, x.loggedValues.Err()

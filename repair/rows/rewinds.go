@@ -83,7 +83,7 @@ func (x *restorePass) findRewinds() (err error) {
 		switch {
 		case stored.exists:
 			kept = append(kept, ts)
-		case stored.deleted:
+		case stored.tombstone:
 			return nil // no evidence: a rewind leaves no tombstone of a version
 		case !x.lost.has(scan.CFWrite, p.User()): // missing, although no damage covers the key
 			if safeFromGC {
