@@ -17,7 +17,7 @@ import (
 //   - A region that needs a repair keeps a piece: rewrite rebuilds the region from its best
 //     replica.
 //   - A region that needs a repair keeps no piece: retire destroys its replicas.
-//   - A region needs no repair: removeHarmfulReplicas handles only its harmful replicas.
+//   - A region needs no repair: keepRegion handles only its harmful replicas.
 //   - A piece is kept by no region: fillHole or createFrom makes a new region for these keys.
 func planChanges(replicas *replicaSet, keys *keyMap, health *diagnosis,
 	commits map[string][]plan.LockCommit, n *notes) (*changes, *effects) {
@@ -45,7 +45,7 @@ func planChanges(replicas *replicaSet, keys *keyMap, health *diagnosis,
 		case health.of(g).needsRepair:
 			cp.retire(g)
 		default:
-			cp.removeHarmfulReplicas(g)
+			cp.keepRegion(g)
 		}
 	}
 	// Create regions for the pieces that no existing region keeps.
@@ -74,10 +74,10 @@ func planChanges(replicas *replicaSet, keys *keyMap, health *diagnosis,
 	return cp.changes, cp.effects
 }
 
-// removeHarmfulReplicas handles regions that need no repair. It destroys only the peers that must
+// keepRegion handles regions that need no repair. It destroys only the peers that must
 // not stay. Examples are a peer that keeps TiKV from starting, and one whose data are used for
 // another region.
-func (cp *changePlanner) removeHarmfulReplicas(g *group) {
+func (cp *changePlanner) keepRegion(g *group) {
 	// A region is obsolete if newer regions have all its keys.
 	if !cp.health.of(g).obsolete {
 		cp.changes.healthy++

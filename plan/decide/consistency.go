@@ -24,7 +24,7 @@ import (
 // counterLags are signs of a lag from TiDB's id counters. If the data use an id above its counter,
 // the replica with that counter has missed a write.
 func (rv *review) judgeConsistency(counterLags lags) (*plan.Consistency, []doubt) {
-	evidence, incomplete := rv.evidenceOfTime(mergedLags(rv.txns.lags, counterLags))
+	evidence, incomplete := rv.evidenceOfLags(mergedLags(rv.txns.lags, counterLags))
 	reached := consistent.Find(evidence)
 	doubts := rv.findDoubts(reached)
 	verdict := &plan.Consistency{

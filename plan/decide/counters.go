@@ -131,7 +131,7 @@ func (c *counterCheck) seekBelowMax(edges []plan.Edges) bool {
 				continue
 			}
 			counter.hasMax = true
-			c.noteLag(counter.piece, c.raisedBy(edges[at]))
+			c.noteLag(counter.piece, c.latestRaiseTS(edges[at]))
 			below := c.spans[at]
 			below.End = mvcc.EncodeBytes(nil, counter.FirstKey(last))
 			places = append(places, at)
@@ -253,7 +253,7 @@ func (c *counterCheck) checkGlobalID(above plan.Edges) {
 	}
 	c.GlobalID = restart.RaiseGlobalID(value, highest, scratch)
 	key, _ := tidb.GlobalIDRange()
-	c.noteLag(c.review.keys.pieceOf(key), cmp.Or(c.raisedBy(above), c.review.newestCommit()))
+	c.noteLag(c.review.keys.pieceOf(key), cmp.Or(c.latestRaiseTS(above), c.review.newestCommit()))
 }
 
 // checkTables adds the counters that have rows above them to Behind. edges are those of c.spans.
@@ -268,7 +268,7 @@ func (c *counterCheck) checkTables(edges []plan.Edges) {
 		unsure := x.skipped
 		for _, e := range edges[x.from:x.to] {
 			found.Highest, unsure = max(found.Highest, x.Of(e.Last.Key)), unsure || e.Unsure
-			c.noteLag(x.piece, c.raisedBy(e))
+			c.noteLag(x.piece, c.latestRaiseTS(e))
 		}
 		if unsure || x.hasMax {
 			c.Unchecked = append(c.Unchecked, found)
@@ -288,13 +288,13 @@ func (c *counterCheck) checkTables(edges []plan.Edges) {
 	}
 }
 
-// raisedBy returns a time by which TiDB must have raised a counter; 0 if none is known. e has rows
-// with ids above the stored counter. TiDB raises a counter before it uses an id, so the older row
-// gives that time.
+// latestRaiseTS returns a time by which TiDB must have raised a counter; 0 if none is known. e has
+// rows with ids above the stored counter. TiDB raises a counter before it uses an id, so the older
+// row gives that time.
 //
 // A row counts only if it is newer than the last write to the schema. An older row may be restored
 // or imported: its timestamp is from before its ingest, and proves no lag.
-func (c *counterCheck) raisedBy(e plan.Edges) (ts mvcc.TS) {
+func (c *counterCheck) latestRaiseTS(e plan.Edges) (ts mvcc.TS) {
 	for _, row := range []plan.Edge{e.First, e.Last} {
 		if row.TS > c.schema.Written {
 			ts = min(cmp.Or(ts, row.TS), row.TS)

@@ -61,13 +61,14 @@ func markUnableToCatchUp(peers []*plan.PeerReport, exam plan.Examination) {
 	for _, lost := range exam.Ingests {
 		if p := editPeer(peers,
 			plan.RegionStore{Region: lost.Region, Store: lost.Store}); p != nil {
-			giveGaps(p, fmt.Sprintf("it has lost the file that log entry %d ingests", lost.Index))
+			makeEntireRangeGap(p,
+				fmt.Sprintf("it has lost the file that log entry %d ingests", lost.Index))
 		}
 	}
 	for _, fork := range exam.Forks {
 		// The rows of this replica would depend on who becomes the leader.
 		if p := editPeer(peers, fork.Receiver); p != nil {
-			giveGaps(p, fmt.Sprintf("it lacks log entry %d, which differs between the others",
+			makeEntireRangeGap(p, fmt.Sprintf("it lacks log entry %d, which differs between the others",
 				fork.Conflict.Index))
 		}
 	}
@@ -205,7 +206,7 @@ func distrustSnapshots(peers []*plan.PeerReport, region uint64) {
 		}
 		if p.Live() && p.State == raftstate.Applying {
 			q := editPeer(peers, plan.RegionStore{Region: region, Store: p.StoreID})
-			giveGaps(q, "its snapshot may differ from the kept replica")
+			makeEntireRangeGap(q, "its snapshot may differ from the kept replica")
 		}
 	}
 }

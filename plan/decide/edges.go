@@ -35,7 +35,7 @@ func (rv *review) askEdgesWithDeletions(seek plan.Seek, spans []plan.Span, delet
 	type part struct {
 		span  int // index in spans
 		store uint64
-		at    int // index in the Spans of the store's query, and in its answer
+		index int // index in the Spans of the store's query, and in its answer
 	}
 	var parts []part
 	out := make([]plan.Edges, len(spans))
@@ -52,10 +52,10 @@ func (rv *review) askEdgesWithDeletions(seek plan.Seek, spans []plan.Span, delet
 		q := queries[store]
 		last := len(parts) - 1
 		sameSpanAndStore := last >= 0 && parts[last].span == i && parts[last].store == store
-		if sameSpanAndStore && bytes.Equal(q.Spans[parts[last].at].End, s.Start) {
-			q.Spans[parts[last].at].End = s.End
+		if sameSpanAndStore && bytes.Equal(q.Spans[parts[last].index].End, s.Start) {
+			q.Spans[parts[last].index].End = s.End
 		} else {
-			parts = append(parts, part{span: i, store: store, at: len(q.Spans)})
+			parts = append(parts, part{span: i, store: store, index: len(q.Spans)})
 			q.Spans = append(q.Spans, s)
 			if deletedAfter != nil {
 				q.SpansDeletedAfter = append(q.SpansDeletedAfter, deletedAfter[i])
@@ -103,21 +103,21 @@ func (rv *review) askEdgesWithDeletions(seek plan.Seek, spans []plan.Span, delet
 		return nil
 	}
 	for _, p := range parts {
-		out[p.span].Append(answers[p.store][p.at])
+		out[p.span].Append(answers[p.store][p.index])
 	}
 	return out
 }
 
 // committedIn returns the sorted start_ts of the transactions that have locks in spans, and whose
-// commit_ts is not above at. The store counts their locks as committed. At MaxTS, it counts every
-// lock of a write, and needs no list.
-func (rv *review) committedIn(spans []plan.Span, at mvcc.TS) []mvcc.TS {
-	if at == mvcc.MaxTS {
+// commit_ts is not above readTS. The store counts their locks as committed. At MaxTS, it counts
+// every lock of a write, and needs no list.
+func (rv *review) committedIn(spans []plan.Span, readTS mvcc.TS) []mvcc.TS {
+	if readTS == mvcc.MaxTS {
 		return nil
 	}
 	spans, starts := plan.Union(slices.Clone(spans)), map[mvcc.TS]bool{}
 	for _, l := range rv.reports.Locks {
-		if commit := rv.txns.commitTSByStart[l.StartTS]; commit != 0 && commit <= at &&
+		if commit := rv.txns.commitTSByStart[l.StartTS]; commit != 0 && commit <= readTS &&
 			plan.HasKey(spans, mvcc.EncodeBytes(nil, l.Key)) {
 			starts[l.StartTS] = true
 		}
@@ -139,15 +139,15 @@ func (rs *replicaSet) newKeptLogs() *keptLogs {
 }
 
 // add adds the unapplied entries of p, up to the last one that can be applied.
-func (k *keptLogs) add(p *plan.PeerReport) { k.addTo(p, k.replicas.follow(p).index, nil) }
+func (k *keptLogs) add(p *plan.PeerReport) { k.addUpTo(p, k.replicas.follow(p).index, nil) }
 
-// addTo adds the unapplied entries of p up to the index to. If one of them is a CommitMerge, it
+// addUpTo adds the unapplied entries of p up to the index to. If one of them is a CommitMerge, it
 // first adds the entries of the source region's replica on the same store.
 //
 // merge is nil, except in that recursive call, where it names the CommitMerge. This command carries
 // the last entries of the source. For example, the merge needs the source at index 20, and the
 // source's own log ends at 18. Then entries 19 and 20 come from merge.
-func (k *keptLogs) addTo(p *plan.PeerReport, to uint64, merge *plan.MergeEntries) {
+func (k *keptLogs) addUpTo(p *plan.PeerReport, to uint64, merge *plan.MergeEntries) {
 	if p == nil || to <= p.Applied || k.seen[p] {
 		return
 	}
@@ -155,7 +155,7 @@ func (k *keptLogs) addTo(p *plan.PeerReport, to uint64, merge *plan.MergeEntries
 	lastApplicable := k.replicas.follow(p).index
 	entries := k.replicas.entriesTo(p, min(to, lastApplicable),
 		func(source uint64, m sourceMerge) {
-			k.addTo(k.replicas.group(source).peerOn(p.StoreID), m.commit, &m.MergeEntries)
+			k.addUpTo(k.replicas.group(source).peerOn(p.StoreID), m.commit, &m.MergeEntries)
 		})
 	if entries == nil {
 		entries = &plan.ApplyLog{From: p.Applied}

@@ -11,8 +11,8 @@ import (
 // report of such a replica, copies it, and gives the copy gaps. The original stays unchanged.
 
 // editPeer replaces a live replica in peers by a copy, and returns that; nil if there is none.
-func editPeer(peers []*plan.PeerReport, at plan.RegionStore) *plan.PeerReport {
-	i := livePeer(peers, at)
+func editPeer(peers []*plan.PeerReport, replica plan.RegionStore) *plan.PeerReport {
+	i := livePeer(peers, replica)
 	if i < 0 {
 		return nil
 	}
@@ -28,9 +28,10 @@ func copyPeer(p *plan.PeerReport) *plan.PeerReport {
 }
 
 // livePeer returns the index of a replica in peers; -1: none.
-func livePeer(peers []*plan.PeerReport, at plan.RegionStore) int {
-	for i := firstPeer(peers, at.Region); i < len(peers) && peers[i].RegionID == at.Region; i++ {
-		if peers[i].StoreID == at.Store && peers[i].Live() {
+func livePeer(peers []*plan.PeerReport, replica plan.RegionStore) int {
+	for i := firstPeer(peers, replica.Region); i < len(peers) &&
+		peers[i].RegionID == replica.Region; i++ {
+		if peers[i].StoreID == replica.Store && peers[i].Live() {
 			return i
 		}
 	}
@@ -59,22 +60,22 @@ func markFault(q *plan.PeerReport, fault plan.ReplicaFault, explained bool) {
 	lacksTellsAll := !fault.Wrong && len(fault.Lacks) > 0
 	switch {
 	case fault.Wrong && !explained, q.Gaps == "" && !lacksTellsAll:
-		giveGaps(q, differsFromOthers)
+		makeEntireRangeGap(q, differsFromOthers)
 	case len(fault.Lacks) > 0:
-		addGaps(q, fault.Lacks)
+		addGapSpans(q, fault.Lacks)
 	}
 }
 
-// giveGaps makes the entire range of q a gap, for the reason why. It clears the fields that would
-// narrow the gap to some keys. Differs keeps a later checksum from proving q intact.
-func giveGaps(q *plan.PeerReport, why string) {
+// makeEntireRangeGap makes the entire range of q a gap, for the reason why. It clears the fields
+// that would narrow the gap to some keys. Differs keeps a later checksum from proving q intact.
+func makeEntireRangeGap(q *plan.PeerReport, why string) {
 	q.Differs, q.Gaps = true, why
 	q.GapKeys, q.Damage, q.Restored = nil, nil, false
 }
 
-// addGaps adds some spans to the gaps of q. They go into GapKeys, the keys at which q cannot be
+// addGapSpans adds some spans to the gaps of q. They go into GapKeys, the keys at which q cannot be
 // trusted, and into Damage, from which the loss statement is made.
-func addGaps(q *plan.PeerReport, rows []plan.Span) {
+func addGapSpans(q *plan.PeerReport, rows []plan.Span) {
 	// A reason in Gaps without GapKeys means the entire range. GapKeys must then stay empty.
 	anywhere := q.Gaps != "" && len(q.GapKeys) == 0
 	q.Damage, q.GapKeys = slices.Clone(q.Damages()), slices.Clone(q.GapKeys)

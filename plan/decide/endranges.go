@@ -12,9 +12,9 @@ import (
 // its input: one consistent.Range, with the signs of a lag, for each piece that may lack writes. A
 // piece is a range of keys, with the replica that serves it after the repair.
 
-// evidenceOfTime returns the input of consistent.Find. incomplete are the spans that may lack rows
+// evidenceOfLags returns the input of consistent.Find. incomplete are the spans that may lack rows
 // of any age, so that no choice of T helps them.
-func (rv *review) evidenceOfTime(oldestMissing lags) (
+func (rv *review) evidenceOfLags(oldestMissing lags) (
 	evidence *consistent.Evidence, incomplete []plan.Span) {
 	evidence = &consistent.Evidence{Newest: rv.newestCommit(), Stores: rv.ends.stores,
 		Behind: rv.ends.laggingReplicas, Undecided: rv.txns.undecided}

@@ -91,12 +91,12 @@ func (le *logEnds) completeUntil(x *piece) mvcc.TS {
 	g, beforeLog := x.group, x.replica.Region
 	afterLog, _ := g.outcome.region(x.replica, g.outcome.index)
 	provenUntil := func(ts mvcc.TS) bool {
-		return le.eachMajorityRemembers(g, afterLog, ts) &&
-			(afterLog == beforeLog || le.eachMajorityRemembers(g, beforeLog, ts))
+		return le.majoritiesProveComplete(g, afterLog, ts) &&
+			(afterLog == beforeLog || le.majoritiesProveComplete(g, beforeLog, ts))
 	}
 	const anyTime = 0
 	switch {
-	case !le.skewed && le.siteRemembers(g, afterLog) && le.siteRemembers(g, beforeLog):
+	case !le.skewed && le.siteProvesComplete(g, afterLog) && le.siteProvesComplete(g, beforeLog):
 		return mvcc.MaxTS
 	case le.earlierRepairLeftDoubts && isMajorityByItself(x.replica.StoreID, afterLog):
 		return 0 // that repair may have removed voters with more entries
@@ -132,19 +132,19 @@ func (le *logEnds) lacksCommitted(x *piece) bool {
 			})
 }
 
-// eachMajorityRemembers tells whether each majority of a region has a peer that remembers its
+// majoritiesProveComplete tells whether each majority of a region has a peer that remembers its
 // entries, and that was still running at ts. That is so if the other peers are no majority.
-func (le *logEnds) eachMajorityRemembers(g *group, region *raftstate.Region, ts mvcc.TS) bool {
+func (le *logEnds) majoritiesProveComplete(g *group, region *raftstate.Region, ts mvcc.TS) bool {
 	provesNothing := func(q raftstate.Peer) bool {
-		return !le.remembers(g, q) || le.lastRunning(q.StoreID) < ts
+		return !le.keepsAckedEntriesOf(g, q) || le.lastRunning(q.StoreID) < ts
 	}
 	return !plan.Quorum(region, provesNothing)
 }
 
-// remembers tells whether the kept replica provably has each committed entry that the peer q has
-// ever acknowledged. If each majority includes such a peer, no committed entry is lost. There is no
-// proof if the store of q is lost or abandoned, or has damaged raft logs.
-func (le *logEnds) remembers(g *group, q raftstate.Peer) bool {
+// keepsAckedEntriesOf tells whether the kept replica provably has each committed entry that the
+// peer q has ever acknowledged. If each majority includes such a peer, no committed entry is lost.
+// There is no proof if the store of q is lost or abandoned, or has damaged raft logs.
+func (le *logEnds) keepsAckedEntriesOf(g *group, q raftstate.Peer) bool {
 	s, p := le.Store(q.StoreID), g.peerOn(q.StoreID)
 	switch {
 	case s == nil || le.Abandoned(q.StoreID) || le.logDamaged[q.StoreID]:
@@ -164,10 +164,10 @@ func (le *logEnds) remembers(g *group, q raftstate.Peer) bool {
 	return own.ID == q.ID && !lostRaftState && coveredByKeptLog
 }
 
-// siteRemembers tells whether DR Auto-Sync proves that the plan keeps all committed entries of a
-// region. In the state sync, a commit needs a voter of each site that has voters. Any voter of the
-// site may have been that one, and learners never count.
-func (le *logEnds) siteRemembers(g *group, r *raftstate.Region) bool {
+// siteProvesComplete tells whether DR Auto-Sync proves that the plan keeps all committed entries of
+// a region. In the state sync, a commit needs a voter of each site that has voters. Any voter of
+// the site may have been that one, and learners never count.
+func (le *logEnds) siteProvesComplete(g *group, r *raftstate.Region) bool {
 	pd := le.site
 	// DRReserve is set if PD may have lost a later state.
 	if pd == nil || pd.DRState != "sync" || pd.DRReserve != "" {
@@ -179,7 +179,7 @@ func (le *logEnds) siteRemembers(g *group, r *raftstate.Region) bool {
 		if i >= 0 && q.Role != raftstate.Learner {
 			site := pd.Stores[i].Labels[sites.LabelKey]
 			before, seen := allRemember[site]
-			allRemember[site] = (before || !seen) && le.remembers(g, q)
+			allRemember[site] = (before || !seen) && le.keepsAckedEntriesOf(g, q)
 		}
 	}
 	return allRemember[sites.Primary] || allRemember[sites.DR]
@@ -198,7 +198,7 @@ func (le *logEnds) hasMinorityCommit(g *group) bool {
 	}
 	mayHaveEntry := func(q raftstate.Peer) bool {
 		p := g.peerOn(q.StoreID)
-		if p == nil || !le.remembers(g, q) {
+		if p == nil || !le.keepsAckedEntriesOf(g, q) {
 			return true
 		}
 		end, _ := p.LogEnd()

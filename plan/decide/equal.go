@@ -12,7 +12,7 @@ import (
 // several replicas of a region only if they are equal afterwards. This file finds them.
 
 // chooseEqualReplicas returns the replicas of the region g that a rewind keeps. The best replica is
-// always the first. notKept has the reason against each other replica, by store id; "" if it is
+// always the first. whyNotKept has the reason against each other replica, by store id; "" if it is
 // kept.
 //
 // logStart is the index where the new raft logs begin. It is the last entry that may change
@@ -24,10 +24,10 @@ import (
 // write only after T. A replica that has applied 80 is kept if its log goes up to 90, but not if
 // the log ends at 85.
 func (dg *diagnosis) chooseEqualReplicas(g *group) (logStart uint64, kept []*plan.PeerReport,
-	notKept map[uint64]string) {
+	whyNotKept map[uint64]string) {
 	best := g.best
 	bestEnd, _ := best.LogEnd()
-	notKept = map[uint64]string{}
+	whyNotKept = map[uint64]string{}
 	// First find the candidates: the replicas whose applied data can equal those of the best one.
 	// follow(p) predicts the state of p after its unapplied entries, and g.outcome is that state
 	// for the best replica.
@@ -62,7 +62,7 @@ func (dg *diagnosis) chooseEqualReplicas(g *group) (logStart uint64, kept []*pla
 		case dg.replicas.isComparedInPart(p) || dg.replicas.isComparedInPart(best):
 			why = "not all its rows could be compared with those of the kept replica"
 		}
-		notKept[p.StoreID] = why
+		whyNotKept[p.StoreID] = why
 		if why == "" {
 			candidates = append(candidates, p)
 			minApplied = min(minApplied, p.Applied)
@@ -79,13 +79,13 @@ func (dg *diagnosis) chooseEqualReplicas(g *group) (logStart uint64, kept []*pla
 		ownRegion, _ := reached.region(p, logStart)
 		if reached.index < logStart || !logsMayAgree(best, p, logStart) ||
 			ownRegion.Epoch.Version != bestRegion.Epoch.Version {
-			notKept[p.StoreID] = fmt.Sprintf("its log lacks entries up to %d, which change "+
+			whyNotKept[p.StoreID] = fmt.Sprintf("its log lacks entries up to %d, which change "+
 				"something at or below T", logStart)
 			continue
 		}
 		kept = append(kept, p)
 	}
-	return logStart, kept, notKept
+	return logStart, kept, whyNotKept
 }
 
 // isComparedInPart tells whether the examination could not compare all rows of p, so that p may

@@ -40,8 +40,8 @@ func (o outcome) span(p *plan.PeerReport) (start, end raftstate.Key) {
 // region returns the descriptor and the state of a replica after the log entry at index.
 func (o outcome) region(p *plan.PeerReport, index uint64) (*raftstate.Region, raftstate.PeerState) {
 	for i := len(o.changes) - 1; i >= 0; i-- {
-		if s := &o.changes[i]; s.index <= index {
-			return &s.after, s.state
+		if change := &o.changes[i]; change.index <= index {
+			return &change.after, change.state
 		}
 	}
 	return p.Region, p.State
@@ -69,7 +69,9 @@ func (rs *replicaSet) follow(p *plan.PeerReport) outcome {
 	halt := func(at uint64, why string) outcome {
 		o.index, o.whyStopped = at-1, why
 		o.term, _ = p.TermAt(at - 1)
-		o.changes = slices.DeleteFunc(o.changes, func(s regionChange) bool { return s.index >= at })
+		o.changes = slices.DeleteFunc(o.changes, func(change regionChange) bool {
+			return change.index >= at
+		})
 		return o
 	}
 	// Each g is one admin entry, or a run of similar entries. next is the index that must follow.
@@ -100,10 +102,10 @@ func (rs *replicaSet) follow(p *plan.PeerReport) outcome {
 			if why := rs.whyNotApplicable(p, g); why != "" {
 				return halt(first, why)
 			}
-			s := regionChange{index: first, admin: g.Admin}
-			s.after, s.state, s.children = cur.After(state, asApplied(p, cur, g))
-			o.changes = append(o.changes, s)
-			cur, state = &o.changes[len(o.changes)-1].after, s.state
+			change := regionChange{index: first, admin: g.Admin}
+			change.after, change.state, change.children = cur.After(state, asApplied(p, cur, g))
+			o.changes = append(o.changes, change)
+			cur, state = &o.changes[len(o.changes)-1].after, change.state
 			// Splits, merges and flashbacks check the version of the epoch, and also conf_ver.
 			mustApplyOffline = g.Admin != nil && g.Admin.Type.Checks().Version
 		}
@@ -139,14 +141,15 @@ func (rs *replicaSet) whyNotApplicable(p *plan.PeerReport, g plan.LogGroup) stri
 	}
 	id, epoch := g.Admin.Source.ID, g.Admin.Source.Epoch
 	source := rs.group(id)
-	s := source.peerOn(p.StoreID)
+	sourceReplica := source.peerOn(p.StoreID)
 	switch {
-	case s == nil || !rs.isUsable(s):
+	case sourceReplica == nil || !rs.isUsable(sourceReplica):
 		return fmt.Sprintf("it merges in region %d, which has no usable copy on this store", id)
-	case s.LacksMerge(g.Admin):
+	case sourceReplica.LacksMerge(g.Admin):
 		return fmt.Sprintf("it merges in region %d, whose log on this store ends at %d, before "+
-			"the %d entries that the merge carries", id, s.Last, g.Admin.SourceEntries)
-	case rs.follow(s).whyStopped != "" && rs.follow(s).index < min(g.Admin.Commit, s.Last):
+			"the %d entries that the merge carries", id, sourceReplica.Last, g.Admin.SourceEntries)
+	case rs.follow(sourceReplica).whyStopped != "" &&
+		rs.follow(sourceReplica).index < min(g.Admin.Commit, sourceReplica.Last):
 		return fmt.Sprintf("it merges in region %d, whose log on this store cannot be read", id)
 	case slices.ContainsFunc(source.peers, func(o *plan.PeerReport) bool {
 		return o.Region.Epoch.Version > epoch.Version
@@ -171,19 +174,19 @@ func (rs *replicaSet) entriesTo(p *plan.PeerReport, to uint64,
 		a.Rest, a.Holes = r.entries[:to-r.after], len(r.holes) > 0
 	}
 	a.Term, _ = p.TermAt(to)
-	for _, s := range rs.follow(p).changes {
-		if s.index > to {
+	for _, change := range rs.follow(p).changes {
+		if change.index > to {
 			break
 		}
-		step := plan.RegionStep{Index: s.index, Region: s.after}
-		if s.admin != nil {
-			step.Type = s.admin.Type
-			if s.admin.Type == raftstate.AdminCommitMerge {
-				m := plan.MergeEntries{RegionID: p.RegionID, Index: s.index}
-				if r := rs.borrowed[p]; r != nil && s.index > r.after {
-					m.Entry = r.entries[s.index-r.after-1]
+		step := plan.RegionStep{Index: change.index, Region: change.after}
+		if change.admin != nil {
+			step.Type = change.admin.Type
+			if change.admin.Type == raftstate.AdminCommitMerge {
+				m := plan.MergeEntries{RegionID: p.RegionID, Index: change.index}
+				if r := rs.borrowed[p]; r != nil && change.index > r.after {
+					m.Entry = r.entries[change.index-r.after-1]
 				}
-				merges(s.admin.Source.ID, sourceMerge{m, s.admin.Commit})
+				merges(change.admin.Source.ID, sourceMerge{m, change.admin.Commit})
 			}
 		}
 		a.Steps = append(a.Steps, step)
