@@ -34,7 +34,7 @@ func (b *ballot) presenceAnswer(replica int) string {
 	hasRow := func(i int) bool {
 		return !b.records[i].readsAsNothing(b.records[i].find(b.ts), b.safePoint)
 	}
-	older := k.findDecider(b.ts)
+	older := k.findChange(b.ts)
 	switch {
 	case older >= 0 && !k.readsAsNothing(older, b.safePoint):
 		return none
@@ -101,7 +101,7 @@ func (b *ballot) recordAnswer(replica int) string {
 func (b *ballot) isInvisible(replica int) bool {
 	k := b.records[replica]
 	i := k.find(b.ts)
-	return b.ts <= b.safePoint && (i < 0 || !k.decidesRow(i) || k.readsAsNothing(i, b.safePoint))
+	return b.ts <= b.safePoint && (i < 0 || !k.isChange(i) || k.readsAsNothing(i, b.safePoint))
 }
 
 // hasAllCommits tells whether a replica has applied all commits of the key up to Options.At, the

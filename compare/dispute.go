@@ -166,7 +166,7 @@ func (b *ballot) collectAnswers(answer func(replica int) string) *dispute {
 		}
 		d.answers[i], d.shownTS[i] = answer(i), b.ts
 		if k.find(b.ts) < 0 {
-			d.shownTS[i] = k.tsOf(k.findNewest(b.ts))
+			d.shownTS[i] = k.tsOf(k.findReadableChange(b.ts))
 		}
 	}
 	return d
@@ -187,7 +187,7 @@ func (b *ballot) lags(replica int) bool { return replica >= b.numAtIndex }
 // stops: a Put, a Delete, or an undecodable record.
 func (b *ballot) replicasWithChange() (replicas []int) {
 	for i, k := range b.records {
-		if j := k.find(b.ts); j >= 0 && k.decidesRow(j) && !b.outvoted[i] {
+		if j := k.find(b.ts); j >= 0 && k.isChange(j) && !b.outvoted[i] {
 			replicas = append(replicas, i)
 		}
 	}

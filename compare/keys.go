@@ -119,7 +119,7 @@ func (k *keyRecords) until(t mvcc.TS) *keyRecords {
 	out := k.filter(func(ts mvcc.TS) bool { return ts <= t })
 	out.cutAt = t
 	for i, v := range k.versions {
-		if v.ts > t && k.changesRow(i) {
+		if v.ts > t && k.isPutOrDelete(i) {
 			out.later = v.ts
 		}
 	}
@@ -146,8 +146,8 @@ func (k *keyRecords) filter(keep func(mvcc.TS) bool) *keyRecords {
 	return out
 }
 
-// changesRow tells whether a version is a Put or a Delete.
-func (k *keyRecords) changesRow(i int) bool {
+// isPutOrDelete tells whether a version is a Put or a Delete.
+func (k *keyRecords) isPutOrDelete(i int) bool {
 	w, err := mvcc.PeekWrite(k.record(i))
 	return err == nil && (w.Type == mvcc.WritePut || w.Type == mvcc.WriteDelete)
 }

@@ -56,8 +56,8 @@ func (c *comparison) confirmFromLogs(ctx context.Context, g *group) (some bool, 
 		return false, err
 	}
 	for _, log := range logs {
-		// In both cases, surviving has the doubted versions that this log supports.
-		for row, index := range log.surviving {
+		// In both cases, supportedFrom has the doubted versions that this log supports.
+		for row, index := range log.supportedFrom {
 			// A log may still have a version that an earlier rewind has deleted on purpose.
 			if v := g.doubted[row]; !isDenied(logs, row, index) && !c.isRewound(v.ts) {
 				v.confirmed, some = true, true
@@ -96,7 +96,7 @@ func (c *comparison) scanLogs(ctx context.Context, g *group) ([]*logScan, error)
 // row. One log is not trusted against another, because an entry can be wrong, too.
 func isDenied(logs []*logScan, row string, index uint64) bool {
 	return slices.ContainsFunc(logs, func(log *logScan) bool {
-		return log.doubted[row] != nil && log.first <= index && log.surviving[row] == 0
+		return log.doubted[row] != nil && log.first <= index && log.supportedFrom[row] == 0
 	})
 }
 
@@ -130,7 +130,7 @@ func (t *tally) findCollected(b *ballot) *dispute {
 	// The first n replicas are at the index of the region, and the others lag.
 	n := len(t.atIndex)
 	if slices.ContainsFunc(b.records[:n],
-		func(records *keyRecords) bool { return records.findNewest(mvcc.MaxTS) >= 0 }) {
+		func(records *keyRecords) bool { return records.findReadableChange(mvcc.MaxTS) >= 0 }) {
 		return nil
 	}
 	for i := n; i < len(b.records); i++ {

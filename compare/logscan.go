@@ -25,9 +25,10 @@ type logScan struct {
 	until   mvcc.TS                    // later versions do not count
 	// first and last are the entries that were read, without a hole.
 	first, last uint64
-	// surviving has the doubted versions that the entries so far support, by encoded key. The value
-	// is the index from which the version counts. An entry that may delete the row takes it out.
-	surviving map[string]uint64
+	// supportedFrom has the doubted versions that the entries so far support, by encoded key. The
+	// value is the index from which the version counts. An entry that may delete the row takes it
+	// out.
+	supportedFrom map[string]uint64
 }
 
 // newScans prepares the scans of one replica's log. The versions of case 1 share a scan of all
@@ -39,13 +40,13 @@ func (g *group) newScans(p *replica, until mvcc.TS) []*logScan {
 		if s == nil {
 			after := cmp.Or(v.laggingIndex, p.Truncated)
 			s = &logScan{doubted: map[string]*doubtedVersion{}, until: until, first: after + 1,
-				last: after, surviving: map[string]uint64{}}
+				last: after, supportedFrom: map[string]uint64{}}
 			byIndex[v.laggingIndex] = s
 		}
 		s.doubted[row] = v
 		// In case 2, no entry has to write the version. It counts until an entry deletes it.
 		if v.laggingIndex != notFromLag {
-			s.surviving[row] = s.first
+			s.supportedFrom[row] = s.first
 		}
 	}
 	return slices.Collect(maps.Values(byIndex))
@@ -74,12 +75,12 @@ func (s *logScan) add(e raftstate.Entry) {
 	s.last = e.Index
 	cmd, err := raftstate.Decode(e)
 	if err != nil {
-		clear(s.surviving)
+		clear(s.supportedFrom)
 		return
 	}
 	for _, q := range cmd.Requests {
 		if q.Op == raftstate.OpIngest || q.Op == raftstate.OpDeleteRange {
-			clear(s.surviving)
+			clear(s.supportedFrom)
 		} else if q.CF == scan.CFWrite {
 			s.addWrite(e.Index, q)
 		}
@@ -97,13 +98,13 @@ func (s *logScan) addWrite(index uint64, q raftstate.Request) {
 	switch {
 	case q.Op != raftstate.OpPut || err != nil:
 		// The entry may remove the version.
-		delete(s.surviving, string(key))
+		delete(s.supportedFrom, string(key))
 	case ts > v.ts && w.Type == mvcc.WriteDelete:
 		// The entry deletes the row at a later time.
-		delete(s.surviving, string(key))
+		delete(s.supportedFrom, string(key))
 	case ts == v.ts && w.Type == v.write.Type && w.StartTS == v.write.StartTS &&
 		bytes.Equal(w.ShortValue, v.write.ShortValue):
 		// The entry commits exactly the doubted version.
-		s.surviving[string(key)] = index
+		s.supportedFrom[string(key)] = index
 	}
 }

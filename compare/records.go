@@ -110,7 +110,7 @@ func (j *job) compareKey(key []byte, all []*keyRecords) {
 	}
 	// The loop only fetches the first dispute, if there is one. add votes on all of them.
 	for first := range b.disputes() {
-		j.add(j.Raw, b, first, b.disputes())
+		j.addDifferingKey(j.Raw, b, first, b.disputes())
 		return
 	}
 	// There is no dispute. But if GC may have passed the time of the comparison, a lagging replica
@@ -120,7 +120,7 @@ func (j *job) compareKey(key []byte, all []*keyRecords) {
 	}
 	if d := j.findCollected(b); d != nil {
 		b.mayBeCollected = true
-		j.add(j.Raw, b, d, slices.Values([]*dispute{d}))
+		j.addDifferingKey(j.Raw, b, d, slices.Values([]*dispute{d}))
 	}
 }
 

@@ -105,9 +105,11 @@ func (r *Region) noteUnsplit(store, parent uint64) {
 	r.Unsplit[store] = parent
 }
 
-// add counts a key that differs, and puts all its disputes to the vote. It keeps the first dispute
-// as an example for the operator. A key of a dropped table only counts in Region.Dropped.
-func (t *tally) add(mode scan.RawMode, b *ballot, first *dispute, all iter.Seq[*dispute]) {
+// addDifferingKey counts a key that differs, and puts all its disputes to the vote. It keeps the
+// first dispute as an example for the operator. A key of a dropped table only counts in
+// Region.Dropped.
+func (t *tally) addDifferingKey(mode scan.RawMode, b *ballot, first *dispute,
+	all iter.Seq[*dispute]) {
 	if t.isDropped(mode, b) {
 		t.out.Dropped++
 		return
@@ -143,7 +145,7 @@ func (t *tally) end() {
 	}) {
 		t.out.Odd = append(t.out.Odd, *t.odd[p])
 	}
-	if t.out.Unfounded == 0 && t.isUnfounded() {
+	if t.out.Unfounded == 0 && t.hasUnfoundedIndex() {
 		t.out.Unfounded = t.atIndex[0].store.StoreID
 	}
 	// Different raft logs are reported only if keys or region records differ, too.
@@ -187,14 +189,14 @@ func (t *tally) isSettledAtIndex() bool {
 	return !t.out.NoMajority && 0 < odd && odd == len(t.odd) && odd < len(t.atIndex)
 }
 
-// isUnfounded tells whether the highest applied index of the region seems false. For example, one
-// replica claims the index 900, all logs end at 500, and all replicas have the same rows. All of
-// this must hold:
+// hasUnfoundedIndex tells whether the highest applied index of the region seems false. For example,
+// one replica claims the index 900, all logs end at 500, and all replicas have the same rows. All
+// of this must hold:
 //   - Only one replica is at the index, and no raft log reaches that index.
 //   - The rows were read, and that replica has no newer record than the lagging ones.
 //   - No store lags behind a split that has created the region (parents).
 //   - A lagging replica has at least the same epoch, so the entries have not changed the region.
-func (t *tally) isUnfounded() bool {
+func (t *tally) hasUnfoundedIndex() bool {
 	if t.out.Unread || len(t.group.parents) > 0 || t.hasNewerRecord || len(t.atIndex) != 1 {
 		return false
 	}

@@ -19,8 +19,8 @@ import (
 type stance uint8
 
 const (
-	// hasOther: the dispute is about a lock, or the replica has a record that is no readable row.
-	hasOther stance = iota
+	// neither: the dispute is about a lock, or the replica has a record that is no readable row.
+	neither stance = iota
 	// holds: the replica has a Put with its value, or a Delete.
 	holds
 	// lacks: the replica has no record with that timestamp, or cannot read its value.
@@ -99,13 +99,13 @@ func (b *ballot) stance(replica int) stance {
 	case b.dispute.aboutLock && b.mayBeDestroyed && len(k.lock) == 0:
 		return lacks
 	case b.dispute.aboutLock:
-		return hasOther
+		return neither
 	case k.find(b.ts) < 0, b.lacksOnlyValue(replica):
 		return lacks
 	case b.commitText(replica) != abstains:
 		return holds
 	}
-	return hasOther
+	return neither
 }
 
 // commitText returns the unchanging parts of the disputed version in a replica, with the hash of

@@ -31,9 +31,9 @@ const (
 	unreadable = "unreadable "
 )
 
-// findNewest returns the index of the newest Put or Delete at or before t; -1 if there is none. It
-// skips a Put whose long value is missing or unreadable.
-func (k *keyRecords) findNewest(t mvcc.TS) int {
+// findReadableChange returns the index of the newest Put or Delete at or before t; -1 if there is
+// none. It skips a Put whose long value is missing or unreadable.
+func (k *keyRecords) findReadableChange(t mvcc.TS) int {
 	for i, v := range k.versions {
 		if v.ts <= t && k.isReadableChange(i) {
 			return i
@@ -53,17 +53,17 @@ func (k *keyRecords) tsOf(i int) mvcc.TS {
 	return k.versions[i].ts
 }
 
-// decidesRow tells whether a reader stops at a version: a Put, a Delete, or an undecodable one.
-func (k *keyRecords) decidesRow(i int) bool {
+// isChange tells whether a reader stops at a version: a Put, a Delete, or an undecodable one.
+func (k *keyRecords) isChange(i int) bool {
 	_, err := mvcc.PeekWrite(k.record(i))
-	return err != nil || k.changesRow(i)
+	return err != nil || k.isPutOrDelete(i)
 }
 
-// findDecider returns the index of the newest version at or before t that decides the row; -1:
+// findChange returns the index of the newest version at or before t that decides the row; -1:
 // none.
-func (k *keyRecords) findDecider(t mvcc.TS) int {
+func (k *keyRecords) findChange(t mvcc.TS) int {
 	for i, v := range k.versions {
-		if v.ts <= t && k.decidesRow(i) {
+		if v.ts <= t && k.isChange(i) {
 			return i
 		}
 	}
@@ -113,7 +113,7 @@ func (k *keyRecords) isNotAheadOf(o *keyRecords) bool {
 			return false
 		}
 	}
-	if k.tsOf(k.findNewest(mvcc.MaxTS)) > o.tsOf(o.findNewest(mvcc.MaxTS)) {
+	if k.tsOf(k.findReadableChange(mvcc.MaxTS)) > o.tsOf(o.findReadableChange(mvcc.MaxTS)) {
 		return false
 	}
 	if len(k.lock) == 0 || bytes.Equal(k.lock, o.lock) {

@@ -26,9 +26,9 @@ type comparison struct {
 	// that serve it afterwards.
 	replicas []*replica
 	serving  []*replica
-	// erased marks the case in which the store keeps its replica, and loses rows inside it: the
-	// repair empties the replica, or joins it with others.
-	erased bool
+	// keepsReplica marks the case in which the store keeps its replica, and loses rows inside it:
+	// the repair empties the replica, or joins it with others.
+	keepsReplica bool
 
 	// keepers are the serving replicas that the guard can read. beginComparison sets them.
 	keepers []*keeper

@@ -33,9 +33,9 @@ type loss struct {
 //   - lost and disputed: none.
 func (g *guard) findLosses(ctx context.Context, c *comparison, unread bool) (out []loss,
 	err error) {
-	for at, t := range c.spaces {
+	for space, t := range c.spaces {
 		var lostUnlessDropped missingRows
-		if !c.lagExplainsMissing(at.raw) {
+		if !c.lagExplainsMissing(space.raw) {
 			lostUnlessDropped.add(t.rows[maybeCollected])
 		}
 		if !c.hasSuccessor() && !unread {
@@ -43,7 +43,7 @@ func (g *guard) findLosses(ctx context.Context, c *comparison, unread bool) (out
 		}
 		unexcused := t.rows[lost]
 		if lostUnlessDropped.Rows > 0 {
-			dropped, err := g.isDropped(ctx, c.from, at, lostUnlessDropped.Newest)
+			dropped, err := g.isDropped(ctx, c.from, space, lostUnlessDropped.Newest)
 			if err != nil {
 				return nil, err
 			}
@@ -52,10 +52,11 @@ func (g *guard) findLosses(ctx context.Context, c *comparison, unread bool) (out
 			}
 		}
 		if unexcused.Rows > 0 {
-			out = append(out, loss{missingRows: unexcused, table: at.table})
+			out = append(out, loss{missingRows: unexcused, table: space.table})
 		}
 		if t.rows[disputed].Rows > 0 {
-			out = append(out, loss{missingRows: t.rows[disputed], table: at.table, disputed: true})
+			out = append(out,
+				loss{missingRows: t.rows[disputed], table: space.table, disputed: true})
 		}
 	}
 	return out, nil
@@ -124,9 +125,9 @@ func (c *comparison) isOfLaterRegion(k *keeper) bool {
 	return k.beforeRepair.Epoch.Version > c.deleted.Epoch.Version
 }
 
-// hasApplied tells whether k is a replica of the same region, and has applied at least as far as
+// isUpToDate tells whether k is a replica of the same region, and has applied at least as far as
 // the deleted one. If k then lacks a row, no pending snapshot or ingest will bring it.
-func (c *comparison) hasApplied(k *keeper) bool {
+func (c *comparison) isUpToDate(k *keeper) bool {
 	return c.deleted != nil && k.beforeRepair != nil && k.beforeRepair.ID == c.deleted.ID &&
 		!k.afterRepair.Applying &&
 		c.follows(k, (*replica).appliedIndex) && k.afterRepair.Applied >= c.deleted.appliedIndex()
@@ -152,7 +153,7 @@ func (c *comparison) entriesAhead(k *keeper) plan.Indexes {
 // replica, if another keeper does not lag. The leader may replace their rows by a snapshot, so a
 // row is not safe just because they have it.
 func (c *comparison) demoteLaggingKeepers() {
-	if !slices.ContainsFunc(c.keepers, c.hasApplied) {
+	if !slices.ContainsFunc(c.keepers, c.isUpToDate) {
 		return
 	}
 	var current []*keeper

@@ -16,9 +16,9 @@ import (
 // which any store can have in a span of which it has no replica. All stores share that query: a
 // list for each would grow with the product of stores and regions.
 
-// findRows returns the comparisons in which a store has rows to lose, and their stretches: one for
+// findRows returns the comparisons in which a store has rows to lose, and their row sets: one for
 // the transactional rows, and one for the RawKV pairs.
-func (g *guard) findRows(ctx context.Context) ([]*comparison, []*stretch, error) {
+func (g *guard) findRows(ctx context.Context) ([]*comparison, []*rowSet, error) {
 	replicaRanges, strayRanges := g.listRanges()
 	// Send both queries, even if the first one fails: a plan file must get all open questions.
 	replicasErr := g.fetchDigests(ctx, replicaRanges)
@@ -26,8 +26,8 @@ func (g *guard) findRows(ctx context.Context) ([]*comparison, []*stretch, error)
 	if err := cmp.Or(replicasErr, straysErr); err != nil {
 		return nil, nil, err
 	}
-	comparisons, stretches := g.matchAnswers(strayRanges)
-	return comparisons, stretches, nil
+	comparisons, sets := g.matchAnswers(strayRanges)
+	return comparisons, sets, nil
 }
 
 // listRanges returns the ranges of the two queries, in the order of g.comparisons.
@@ -56,34 +56,34 @@ func (g *guard) fetchStrayDigests(ctx context.Context, ranges []plan.RowRange) e
 	})
 }
 
-// matchAnswers returns the comparisons for which a store has sent digests, and their stretches. An
+// matchAnswers returns the comparisons for which a store has sent digests, and their row sets. An
 // answer names its range by its index in the query. So matchAnswers walks the comparisons in the
 // same order as listRanges, and counts along.
-func (g *guard) matchAnswers(strayRanges []plan.RowRange) (found []*comparison, out []*stretch) {
+func (g *guard) matchAnswers(strayRanges []plan.RowRange) (found []*comparison, out []*rowSet) {
 	replicaIndex, strayIndex := map[*member]int{}, 0
 	for c := range g.comparisons() {
-		var stretches []*stretch
+		var sets []*rowSet
 		switch {
 		case !c.isStray():
-			stretches = g.newStretches(c, c.from.digests, replicaIndex[c.from])
+			sets = g.newRowSets(c, c.from.digests, replicaIndex[c.from])
 			replicaIndex[c.from] += len(c.ranges(g.raw))
 		case len(c.from.strayDigests) > 0:
 			for !bytes.Equal(strayRanges[strayIndex].Start, c.span.Start) {
 				strayIndex++
 			}
-			stretches = g.newStretches(c, c.from.strayDigests, strayIndex)
+			sets = g.newRowSets(c, c.from.strayDigests, strayIndex)
 		}
-		if len(stretches) > 0 {
-			found, out = append(found, stretches[0].comparison), append(out, stretches...)
+		if len(sets) > 0 {
+			found, out = append(found, sets[0].comparison), append(out, sets...)
 		}
 	}
 	return found, out
 }
 
-// newStretches returns a stretch for each range of c that has digests. The stretches share one
+// newRowSets returns a row set for each range of c that has digests. The row sets share one
 // comparison. The ranges of c begin at firstIndex in the answer.
-func (g *guard) newStretches(c comparison, answer map[int][]plan.RowDigest,
-	firstIndex int) (out []*stretch) {
+func (g *guard) newRowSets(c comparison, answer map[int][]plan.RowDigest,
+	firstIndex int) (out []*rowSet) {
 	var begun *comparison
 	for i, rowRange := range c.ranges(g.raw) {
 		digests := answer[firstIndex+i]
@@ -93,7 +93,7 @@ func (g *guard) newStretches(c comparison, answer map[int][]plan.RowDigest,
 		if begun == nil {
 			begun = g.beginComparison(c)
 		}
-		out = append(out, &stretch{comparison: begun, rowRange: rowRange, open: digests})
+		out = append(out, &rowSet{comparison: begun, rowRange: rowRange, unsettled: digests})
 	}
 	return out
 }
@@ -104,7 +104,7 @@ func (g *guard) beginComparison(c comparison) *comparison {
 	// The keepers are the serving replicas that the guard can read. There are none to ask if the
 	// region begins empty, or if the repair has erased the rows.
 	for _, k := range c.serving {
-		if g.memberByID[k.store] != nil && !beginsEmpty(c.serving) && !c.erased {
+		if g.memberByID[k.store] != nil && !beginsEmpty(c.serving) && !c.keepsReplica {
 			c.keepers = append(c.keepers, newKeeper(k, c.replicas))
 		}
 	}
@@ -124,12 +124,14 @@ func (g *guard) beginComparison(c comparison) *comparison {
 
 // isStray tells whether the store's rows in the span belong to no replica. That is not known if the
 // store gives up replicas whose region records are lost (Forgets).
-func (c *comparison) isStray() bool { return c.deleted == nil && !c.erased && !c.from.Forgets }
+func (c *comparison) isStray() bool {
+	return c.deleted == nil && !c.keepsReplica && !c.from.Forgets
+}
 
-// ranges selects the rows that the store loses. With c.erased, the store keeps its replica, and
-// loses only the rows that the repair has deleted from it.
+// ranges selects the rows that the store loses. With c.keepsReplica, the store keeps its replica,
+// and loses only the rows that the repair has deleted from it.
 func (c *comparison) ranges(form plan.RawForm) (out []plan.RowRange) {
-	if c.erased {
+	if c.keepsReplica {
 		return []plan.RowRange{{Erased: true,
 			RegionID: replicaOn(c.serving, c.from.StoreID, afterRepair).ID}}
 	}
@@ -141,9 +143,9 @@ func (c *comparison) ranges(form plan.RawForm) (out []plan.RowRange) {
 
 // committedRows selects the rows of a span, with the committed entries of a replica; r may be nil.
 func committedRows(r *replica, span plan.Span, raw bool) plan.RowRange {
-	in := plan.RowRange{Span: span, Raw: raw}
+	rows := plan.RowRange{Span: span, Raw: raw}
 	if r != nil && r.commitIndex() > r.appliedIndex() {
-		in.RegionID, in.Applied, in.Last = r.ID, r.appliedIndex(), r.commitIndex()
+		rows.RegionID, rows.Applied, rows.Last = r.ID, r.appliedIndex(), r.commitIndex()
 	}
-	return in
+	return rows
 }

@@ -64,18 +64,18 @@ func Check(ctx context.Context, r Repair) (map[uint64][]problem.Problem, error) 
 	if err != nil {
 		return nil, err
 	}
-	// Round 1: fetch digests of the rows that the stores lose. A stretch is the transactional or
+	// Round 1: fetch digests of the rows that the stores lose. A row set is the transactional or
 	// the RawKV part of a comparison.
-	comparisons, stretches, err := g.findRows(ctx)
+	comparisons, sets, err := g.findRows(ctx)
 	if err != nil {
 		return nil, err
 	}
 	// Round 2: compare them with the digests of the keepers.
-	if err := g.compareDigests(ctx, stretches); err != nil {
+	if err := g.compareDigests(ctx, sets); err != nil {
 		return nil, err
 	}
 	// Round 3: where the digests differ, compare single rows.
-	if err := g.compareRows(ctx, stretches); err != nil {
+	if err := g.compareRows(ctx, sets); err != nil {
 		return nil, err
 	}
 	// Round 4: a lock that the keepers lack is a missing row if its transaction has committed.

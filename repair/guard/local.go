@@ -79,16 +79,16 @@ func rawForm(s *scan.Store) (plan.RawForm, error) {
 	case err != nil:
 		return plan.NoRawData, err
 	case mode == scan.RawNone:
-		return strayForm(s)
+		return formBesideTransactions(s)
 	case mode == scan.RawV2:
 		return plan.RawVersioned, nil
 	}
 	return plan.RawPairs, nil
 }
 
-// strayForm is rawForm for a store with transactional data. Such a store can still have RawKV pairs
-// between its long values. If BareKeys counts any, the result is RawStray.
-func strayForm(s *scan.Store) (plan.RawForm, error) {
+// formBesideTransactions is rawForm for a store with transactional data. Such a store can still
+// have RawKV pairs between its long values. If BareKeys counts any, the result is RawStray.
+func formBesideTransactions(s *scan.Store) (plan.RawForm, error) {
 	pairs, err := s.BareKeys()
 	if err != nil && !base.Unreadable(err) {
 		return plan.NoRawData, err
@@ -101,15 +101,15 @@ func strayForm(s *scan.Store) (plan.RawForm, error) {
 
 // Rows calls fn for the rows of all ranges, in the order of the query. fn may keep them.
 func (l Local) Rows(ctx context.Context, q plan.RowQuery, fn func(plan.Row) error) error {
-	for i, in := range q.Ranges {
-		r, parts := l.newReader(ctx, q, in), in.Parts
+	for i, rowRange := range q.Ranges {
+		r, parts := l.newReader(ctx, q, rowRange), rowRange.Parts
 		if parts == nil {
-			parts = []plan.Span{in.Span}
+			parts = []plan.Span{rowRange.Span}
 		}
 		for _, part := range parts {
-			for x := range r.rows(part) {
-				copied := plan.Row{Range: i, Key: bytes.Clone(x.Key), Locks: x.Locks,
-					Versions: append([]plan.RowVersion(nil), x.Versions...)}
+			for row := range r.rows(part) {
+				copied := plan.Row{Range: i, Key: bytes.Clone(row.Key), Locks: row.Locks,
+					Versions: append([]plan.RowVersion(nil), row.Versions...)}
 				if err := fn(copied); err != nil {
 					_ = r.close()
 					return err
@@ -156,7 +156,8 @@ func (l Local) Digests(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, 
 		// Each digest also carries two facts about the raft log. Ingests: an unapplied entry
 		// ingests an SST, which may bring any row. Traced: the search for deleted rows in the
 		// applied entries was complete.
-		d.next, d.raw = plan.RowDigest{Range: i, Ingests: r.log.Ingests, Traced: r.deletionsKnown},
+		d.current, d.raw = plan.RowDigest{Range: i, Ingests: r.overlay.Ingests,
+			Traced: r.deletionsKnown},
 			in.Raw
 		// Each given part gets one digest. Without parts, the store divides the range itself.
 		for _, part := range in.Parts {
@@ -185,11 +186,11 @@ type digester struct {
 	out         []plan.RowDigest
 	fullDigests int // digests that have ended because of their size
 
-	// next is the digest in progress, rows counts its rows, and hash covers them. add updates the
-	// three, and end resets them.
-	next plan.RowDigest
-	rows int
-	hash hash.Hash
+	// current is the digest in progress, rows counts its rows, and hash covers them. add updates
+	// the three, and end resets them.
+	current plan.RowDigest
+	rows    int
+	hash    hash.Hash
 	// buf is scratch space for the encoding of a row.
 	buf []byte
 }
@@ -201,7 +202,7 @@ func (d *digester) addErased(index int, e Erased) {
 		d.out = append(d.out, plan.RowDigest{Range: index, Span: h.Span, Table: h.Table,
 			RowCounts: plan.RowCounts{Lost: plan.RowCount{Rows: h.Rows, Newest: h.Last}}})
 	}
-	d.next, d.raw = plan.RowDigest{Range: index}, false
+	d.current, d.raw = plan.RowDigest{Range: index}, false
 	d.divide(func(yield func(*plan.Row) bool) {
 		for i := range e.ByJoin {
 			if !yield(&e.ByJoin[i]) {
@@ -219,15 +220,16 @@ func (d *digester) divide(rows iter.Seq[*plan.Row]) {
 		at := spaces.of(row.Key, d.raw)
 		doublings := d.fullDigests / digestsPerSize
 		full := d.rows >= digestRows<<doublings
-		otherSpace := d.rows > 0 && at != space{d.next.Table, d.next.Index, d.raw}
+		otherSpace := d.rows > 0 && at != space{d.current.Table, d.current.Index, d.raw}
 		if full || otherSpace {
 			d.fullDigests += plan.Btoi(full)
 			d.end()
 		}
 		if d.rows == 0 {
-			d.next.Start, d.next.Table, d.next.Index = bytes.Clone(row.Key), at.table, at.index
+			d.current.Start, d.current.Table, d.current.Index = bytes.Clone(row.Key), at.table,
+				at.index
 		}
-		d.next.End = append(append(d.next.End[:0], row.Key...), 0) // the next possible key
+		d.current.End = append(append(d.current.End[:0], row.Key...), 0) // the next possible key
 		d.add(row)
 	}
 	if d.rows > 0 {
@@ -251,29 +253,30 @@ func (d *digester) add(row *plan.Row) {
 	d.buf = append(b, 0)
 	d.hash.Write(d.buf)
 	d.rows++
-	d.next.Locks += len(row.Locks)
+	d.current.Locks += len(row.Locks)
 	// An empty otherRows stands for other replicas that have no record of this key.
 	worst, newest, _ := rowRule{raw: d.raw, safePoint: d.safePoint}.judge(row, otherRows{})
-	if worst != kept && d.next.FirstMissed == nil {
-		d.next.FirstMissed = bytes.Clone(row.Key)
+	if worst != kept && d.current.FirstMissed == nil {
+		d.current.FirstMissed = bytes.Clone(row.Key)
 	}
 	switch one := (plan.RowCount{Rows: 1, Newest: newest}); worst {
 	case lost:
-		d.next.Lost.Add(one)
+		d.current.Lost.Add(one)
 	case maybeCollected: // so old that GC may have deleted it on the other replicas
-		d.next.Gone.Add(one)
+		d.current.Gone.Add(one)
 	case partlyLost:
-		d.next.Partly.Add(one)
+		d.current.Partly.Add(one)
 	}
 }
 
 // end finishes the digest in progress, and begins the next one of the same range.
 func (d *digester) end() {
 	if d.rows > 0 {
-		d.next.Hash = plan.FingerprintOf(d.hash.Sum(nil))
+		d.current.Hash = plan.FingerprintOf(d.hash.Sum(nil))
 	}
-	d.out = append(d.out, d.next)
-	d.next = plan.RowDigest{Range: d.next.Range, Ingests: d.next.Ingests, Traced: d.next.Traced}
+	d.out = append(d.out, d.current)
+	d.current = plan.RowDigest{Range: d.current.Range, Ingests: d.current.Ingests,
+		Traced: d.current.Traced}
 	d.rows = 0
 	d.hash.Reset()
 }

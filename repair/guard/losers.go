@@ -28,7 +28,7 @@ func (g *guard) comparisons() iter.Seq[comparison] {
 			for _, s := range candidates {
 				own := replicaOn(serving, s.StoreID, afterRepair)
 				c := comparison{span: span, from: s, replicas: replicas, serving: serving,
-					deleted: replicaOn(replicas, s.StoreID, beforeRepair), erased: own != nil}
+					deleted: replicaOn(replicas, s.StoreID, beforeRepair), keepsReplica: own != nil}
 				if !c.mayLoseRows(own, changed) || yielded[own] {
 					continue
 				}

@@ -70,7 +70,7 @@ func (g *guard) unreadStores(c *comparison) (stores []uint64) {
 	for _, k := range c.keepers {
 		// A keeper that waits for a snapshot or an ingest may still get the rows, so it counts as
 		// unread. But if some keeper is up to date, that one shows all rows that can still come.
-		if k.waits && !slices.ContainsFunc(c.keepers, c.hasApplied) {
+		if k.waits && !slices.ContainsFunc(c.keepers, c.isUpToDate) {
 			stores = append(stores, k.store)
 		}
 	}
@@ -132,33 +132,33 @@ func (g *guard) isEmptiedByOperator(c *comparison) bool {
 // nobody has agreed to lose its rows.
 func (g *guard) findKnownLosses() {
 	for _, p := range g.Problems {
-		var at struct {
+		var details struct {
 			Store  uint64 `json:"store_id"`
 			Region uint64 `json:"region_id"`
 			Winner uint64 `json:"winner_store_id"`
 		}
-		if err := json.Unmarshal(p.Details, &at); err != nil {
+		if err := json.Unmarshal(p.Details, &details); err != nil {
 			continue
 		}
 		// A problem counts if it is an error, or if the operator has chosen a winner.
-		if p.Severity != problem.Error && at.Winner == 0 {
+		if p.Severity != problem.Error && details.Winner == 0 {
 			continue
 		}
 		switch p.Name {
 		case new(problem.OddReplica).Name():
-			if at.Winner != 0 {
-				g.knownLosses[subject{region: at.Region}] = true
+			if details.Winner != 0 {
+				g.knownLosses[subject{region: details.Region}] = true
 			}
 		case new(problem.CertainLoss).Name(), new(problem.RecreatedRegion).Name(),
 			new(problem.NoMajority).Name():
-			g.knownLosses[subject{region: at.Region}] = true
+			g.knownLosses[subject{region: details.Region}] = true
 		case new(problem.ReturnedStore).Name():
-			g.knownLosses[subject{store: at.Store}] = true
-			if s := g.memberByID[at.Store]; s != nil {
+			g.knownLosses[subject{store: details.Store}] = true
+			if s := g.memberByID[details.Store]; s != nil {
 				s.returned = true
 			}
 		case new(problem.LastReplica).Name(), new(problem.RefusedCopy).Name():
-			g.knownLosses[subject{at.Store, at.Region}] = true
+			g.knownLosses[subject{details.Store, details.Region}] = true
 		}
 	}
 	if g.Plan == nil {

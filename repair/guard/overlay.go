@@ -11,29 +11,29 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// A reader sees the stored rows of a replica, and on top of them an overlay (reader.log) of writes
+// A reader sees the stored rows of a replica, and on top of them an overlay of writes
 // from the raft log. This file fills the overlay, in up to two passes over the log. Each pass sets
 // its filter (Keep), tells the overlay where it starts (Begin), and adds the entries.
 
 // overlayUnapplied lays the writes of the unapplied entries over the data.
 func (r *reader) overlayUnapplied(s *scan.Store) {
-	r.log.Keep = func(request raftstate.Request) bool {
+	r.overlay.Keep = func(request raftstate.Request) bool {
 		return !r.rowRange.Raw || request.CF == scan.CFDefault
 	}
 	first := r.beginUnapplied(s)
-	r.forEachEntry(s, first, r.rowRange.Last, func(e raftstate.Entry) { r.log.Add(e) })
+	r.forEachEntry(s, first, r.rowRange.Last, func(e raftstate.Entry) { r.overlay.Add(e) })
 }
 
 // beginUnapplied starts the pass over the unapplied entries, and returns the first index to read.
 func (r *reader) beginUnapplied(s *scan.Store) (first uint64) {
 	region, _ := s.Region(r.rowRange.RegionID)
 	if r.rowRange.Version == 0 {
-		return r.log.Begin(region, r.rowRange.Applied)
+		return r.overlay.Begin(region, r.rowRange.Applied)
 	}
 	// The query states the epoch version. BeginExactly then refuses entries of another version, as
 	// TiKV does.
 	region.State.Region.Epoch.Version = r.rowRange.Version
-	return r.log.BeginExactly(region.State, r.rowRange.Applied)
+	return r.overlay.BeginExactly(region.State, r.rowRange.Applied)
 }
 
 // overlayDeletions lays the Delete records of some applied entries over the data. It takes no other
@@ -43,20 +43,20 @@ func (r *reader) beginUnapplied(s *scan.Store) (first uint64) {
 // For example, entry 95 has deleted a row, and GC has since removed both the row and its Delete
 // record. A replica that lags at 90 still has the row. Only entry 95 shows that it is not lost.
 func (r *reader) overlayDeletions(s *scan.Store, entries plan.Indexes) (complete bool) {
-	r.log.Keep = func(request raftstate.Request) bool {
+	r.overlay.Keep = func(request raftstate.Request) bool {
 		w, err := mvcc.PeekWrite(request.Value)
 		return request.CF == scan.CFWrite && err == nil && w.Type == mvcc.WriteDelete &&
 			!r.hasLostDeletion(s, request.Key)
 	}
-	first := r.log.Begin(scan.Region{}, entries.First-1) // without a region state
+	first := r.overlay.Begin(scan.Region{}, entries.First-1) // without a region state
 	understood := uint64(0)
 	r.forEachEntry(s, first, entries.Last, func(e raftstate.Entry) {
-		added := r.log.Add(e)
+		added := r.overlay.Add(e)
 		if added && namesItsRows(e) {
 			understood++
 		}
 	})
-	r.log.Ingests = false // these entries are applied, so none of their ingests is pending
+	r.overlay.Ingests = false // these entries are applied, so none of their ingests is pending
 	return understood == entries.Last-entries.First+1
 }
 

@@ -39,8 +39,8 @@ type reader struct {
 	// valueFormat says how this store encodes the expiry and the deletion flag in a RawKV value.
 	valueFormat scan.RawMode
 	now         uint64 // in seconds since 1970; 0: no raw pair has expired
-	// log has the writes of the log entries, which the cursor lays over the data.
-	log scan.LogOverlay
+	// overlay has the writes of the log entries, which the cursor lays over the data.
+	overlay scan.LogOverlay
 	// deletionsKnown is the result of overlayDeletions.
 	deletionsKnown bool
 	cursor         *scan.Cursor
@@ -55,7 +55,7 @@ func (l Local) newReader(ctx context.Context, query plan.RowQuery, rowRange plan
 	r := &reader{query: query, rowRange: rowRange, readsValues: !query.Primaries,
 		now: uint64(max(0, l.Now.Unix())),
 		// With History, a write in the log hides no stored record. The cursor yields both.
-		log: scan.LogOverlay{Spans: []plan.Span{rowRange.Span}, History: true}}
+		overlay: scan.LogOverlay{Spans: []plan.Span{rowRange.Span}, History: true}}
 	if rowRange.Raw {
 		format, err := s.RawMode()
 		r.noteError(err)
@@ -74,7 +74,7 @@ func (l Local) newReader(ctx context.Context, query plan.RowQuery, rowRange plan
 // selection returns the keys for the cursor. The form of RawKV keys comes from the query, and is
 // the same for all stores.
 func (r *reader) selection() scan.Selection {
-	keys := scan.Selection{Log: &r.log, SkipDamage: true}
+	keys := scan.Selection{Log: &r.overlay, SkipDamage: true}
 	keys.Lower, keys.Upper = scan.Bounds(r.rowRange.Span)
 	if !r.rowRange.Raw {
 		return keys

@@ -30,8 +30,8 @@ import (
 type round map[*member][]plan.RowRange
 
 // add returns the index of the range in the query of its store.
-func (r round) add(s *member, in plan.RowRange) int {
-	r[s] = append(r[s], in)
+func (r round) add(s *member, rowRange plan.RowRange) int {
+	r[s] = append(r[s], rowRange)
 	return len(r[s]) - 1
 }
 
@@ -73,55 +73,55 @@ func (s *member) askDigests(ctx context.Context, q plan.RowQuery) (map[int][]pla
 	return out, err
 }
 
-// stretch is one kind of rows in a comparison: its RawKV pairs, or its transactional rows.
-type stretch struct {
+// rowSet is one kind of rows in a comparison: its RawKV pairs, or its transactional rows.
+type rowSet struct {
 	*comparison
 	// rowRange selects these rows on the store that loses them.
 	rowRange plan.RowRange
-	// open are the digests whose rows are not yet found or counted as missing. findRows sets them,
-	// and compareDigests takes out those that it settles.
-	open []plan.RowDigest
+	// unsettled are the digests whose rows are not yet found or counted as missing. findRows sets
+	// them, and compareDigests takes out those that it settles.
+	unsettled []plan.RowDigest
 	// These are the results of round.add in the current round. They identify the answers.
 	fromIndex        int   // of the store that loses the rows
 	keeperIndexes    []int // one for each keeper
 	bystanderIndexes []int // one for each bystander
 }
 
-// addKeeperRanges adds the open parts of a stretch to the queries of its keepers, and returns these
-// parts. A part is the span of one digest. With history, the keepers also send the old versions
-// below the safe point.
-func (g *guard) addKeeperRanges(r round, s *stretch, history bool) (parts []plan.Span) {
-	for _, d := range s.open {
+// addKeeperRanges adds the unsettled parts of a row set to the queries of its keepers, and returns
+// these parts. A part is the span of one digest. With history, the keepers also send the old
+// versions below the safe point.
+func (g *guard) addKeeperRanges(r round, s *rowSet, history bool) (parts []plan.Span) {
+	for _, d := range s.unsettled {
 		parts = append(parts, d.Span)
 	}
 	s.keeperIndexes = s.keeperIndexes[:0]
 	for _, k := range s.keepers {
-		in := plan.RowRange{Span: s.span, Raw: s.rowRange.Raw, RegionID: k.ID,
+		rows := plan.RowRange{Span: s.span, Raw: s.rowRange.Raw, RegionID: k.ID,
 			Applied: k.afterRepair.Applied,
 			Last:    k.afterRepair.Last, Version: k.Epoch.Version, Parts: parts, History: history}
-		if !in.Raw {
+		if !rows.Raw {
 			// If the keeper is ahead in the log, the entries between may have deleted rows.
 			// Ask the keeper to show these deletions, even if GC has removed them from its data.
-			in.Deletions = s.entriesAhead(k)
+			rows.Deletions = s.entriesAhead(k)
 		}
-		s.keeperIndexes = append(s.keeperIndexes, r.add(g.memberByID[k.store], in))
+		s.keeperIndexes = append(s.keeperIndexes, r.add(g.memberByID[k.store], rows))
 	}
 	return parts
 }
 
 // compareDigests is the second round. It asks the keepers for a digest of each part. If a keeper
 // has the same digest, no row is missing. If no keeper has any row there, all rows are missing. The
-// other parts stay open for the third round.
-func (g *guard) compareDigests(ctx context.Context, all []*stretch) error {
+// other parts stay unsettled for the third round.
+func (g *guard) compareDigests(ctx context.Context, sets []*rowSet) error {
 	r := round{}
-	for _, s := range all {
+	for _, s := range sets {
 		const withHistory = false
 		g.addKeeperRanges(r, s, withHistory)
 	}
 	if err := g.fetchDigests(ctx, r); err != nil {
 		return err
 	}
-	for _, s := range all {
+	for _, s := range sets {
 		if err := g.settleDigests(s); err != nil {
 			return err
 		}
@@ -129,21 +129,21 @@ func (g *guard) compareDigests(ctx context.Context, all []*stretch) error {
 	return nil
 }
 
-// settleDigests takes those digests out of s.open that the keepers' digests decide.
-func (g *guard) settleDigests(s *stretch) error {
+// settleDigests takes those digests out of s.unsettled that the keepers' digests decide.
+func (g *guard) settleDigests(s *rowSet) error {
 	var open []plan.RowDigest
-	for i, d := range s.open {
+	for i, d := range s.unsettled {
 		// equal: a keeper has exactly these rows. anyRow: a keeper has any row in this part.
 		equal, anyRow := false, false
 		for j, k := range s.keepers {
 			answers := g.memberByID[k.store].digests[s.keeperIndexes[j]]
-			if len(answers) != len(s.open) {
+			if len(answers) != len(s.unsettled) {
 				return errors.New("guard: a store has not sent all digests")
 			}
 			equal = equal || answers[i].Hash == d.Hash
 			anyRow = anyRow || answers[i].Hash != plan.Fingerprint{}
 			// An ingest that TiKV has yet to apply may bring the keeper any row.
-			if answers[i].Ingests && !s.hasApplied(k) {
+			if answers[i].Ingests && !s.isUpToDate(k) {
 				k.waits = true
 			}
 			// Traced: the log shows every row that the entries in RowRange.Deletions delete.
@@ -160,14 +160,14 @@ func (g *guard) settleDigests(s *stretch) error {
 			g.countAllAsMissing(s, d)
 		}
 	}
-	s.open = open
+	s.unsettled = open
 	return nil
 }
 
 // countAllAsMissing counts all rows of a digest as missing. The store has classified them for this
 // case. d.Lost lose their newest version, d.Partly lose an older one, and d.Gone are so old that GC
 // may have deleted them.
-func (g *guard) countAllAsMissing(s *stretch, d plan.RowDigest) {
+func (g *guard) countAllAsMissing(s *rowSet, d plan.RowDigest) {
 	t := s.tally(space{d.Table, d.Index, s.rowRange.Raw})
 	for f, n := range map[fate]plan.RowCount{lost: d.Lost, maybeCollected: d.Gone,
 		partlyLost: d.Partly} {
@@ -180,10 +180,10 @@ func (g *guard) countAllAsMissing(s *stretch, d plan.RowDigest) {
 }
 
 // compareRows is the third round: it compares the parts that differ, row by row.
-func (g *guard) compareRows(ctx context.Context, all []*stretch) error {
+func (g *guard) compareRows(ctx context.Context, sets []*rowSet) error {
 	r := round{}
-	all = slices.DeleteFunc(all, func(s *stretch) bool { return len(s.open) == 0 })
-	for _, s := range all {
+	sets = slices.DeleteFunc(sets, func(s *rowSet) bool { return len(s.unsettled) == 0 })
+	for _, s := range sets {
 		g.addRowRanges(r, s)
 	}
 	streams := map[*member]*stream{}
@@ -202,7 +202,7 @@ func (g *guard) compareRows(ctx context.Context, all []*stretch) error {
 		return err
 	}
 	// All stores answer in the order of the ranges and keys, so one pass merges the streams.
-	for _, s := range all {
+	for _, s := range sets {
 		if err := firstStreamError(); err != nil {
 			return err
 		}
@@ -211,22 +211,22 @@ func (g *guard) compareRows(ctx context.Context, all []*stretch) error {
 	return firstStreamError()
 }
 
-// addRowRanges adds the open parts of a stretch to the queries of the store that loses the rows, of
-// the keepers, and of the bystanders.
-func (g *guard) addRowRanges(r round, s *stretch) {
+// addRowRanges adds the unsettled parts of a row set to the queries of the store that loses the
+// rows, of the keepers, and of the bystanders.
+func (g *guard) addRowRanges(r round, s *rowSet) {
 	const withHistory = true
 	s.rowRange.Parts = g.addKeeperRanges(r, s, withHistory)
 	s.fromIndex = r.add(s.from, s.rowRange)
 	for _, bystander := range s.bystanders {
-		in := committedRows(bystander, s.span, s.rowRange.Raw)
-		in.Parts, in.History = s.rowRange.Parts, true
+		rows := committedRows(bystander, s.span, s.rowRange.Raw)
+		rows.Parts, rows.History = s.rowRange.Parts, true
 		s.bystanderIndexes = append(s.bystanderIndexes,
-			r.add(g.memberByID[bystander.store], in))
+			r.add(g.memberByID[bystander.store], rows))
 	}
 }
 
-// countMissingRows looks for each row of a stretch in the streams of the other stores.
-func (g *guard) countMissingRows(streams map[*member]*stream, s *stretch) {
+// countMissingRows looks for each row of a row set in the streams of the other stores.
+func (g *guard) countMissingRows(streams map[*member]*stream, s *rowSet) {
 	var names spaceFinder
 	unversioned := s.rowRange.Raw && g.raw.Unversioned()
 	// A raw pair without versions is overwritten in place. If a keeper is ahead in the log,
@@ -242,8 +242,8 @@ func (g *guard) countMissingRows(streams map[*member]*stream, s *stretch) {
 	}
 }
 
-// seekOtherRows moves the streams of the keepers and bystanders of a stretch to a key.
-func (g *guard) seekOtherRows(streams map[*member]*stream, s *stretch, key []byte) (c otherRows) {
+// seekOtherRows moves the streams of the keepers and bystanders of a row set to a key.
+func (g *guard) seekOtherRows(streams map[*member]*stream, s *rowSet, key []byte) (c otherRows) {
 	for i, k := range s.keepers {
 		if v := streams[g.memberByID[k.store]]; v.seek(s.keeperIndexes[i], key) {
 			c.ofKeepers = append(c.ofKeepers, &v.row)
