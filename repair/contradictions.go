@@ -45,7 +45,7 @@ func (d *driver) examineResult(ctx context.Context) error {
 // findContradictions examines the repaired stores, and returns one sentence for each contradiction.
 // Unreadable data counts as one.
 func (d *driver) findContradictions(ctx context.Context) ([]string, error) {
-	r, err := d.examine(ctx, d.compareOptionsAfterRepair())
+	r, err := d.compareStores(ctx, d.compareOptionsAfterRepair())
 	if base.Unreadable(err) {
 		return []string{base.Reason(err)}, nil
 	}

@@ -60,7 +60,7 @@ type attempt struct {
 	// them for the summary.
 	droppedTails []string
 	// schema is the SQL schema by which the examination before the repair has skipped dropped
-	// tables; may be nil. examineForPlan sets it, so that the last examination skips them, too.
+	// tables; may be nil. updatePlannerInput sets it, so that the last examination skips them, too.
 	schema compare.Schema
 	// reports are the input from which decide has made the plan; nil if this run has not made it.
 	reports *plan.Input
@@ -72,8 +72,8 @@ type attempt struct {
 	members []*Member
 	// pdsWithMeta are the directories of PD that have a region-meta. findMetas sets them.
 	pdsWithMeta []ask.Store
-	// rowsCompared is set by runGuard if the guard had work to do, and has finished it.
-	rowsCompared bool
+	// guardFinished is set by runGuard if the guard had work to do, and has finished it.
+	guardFinished bool
 }
 
 // clusterStore is a store with its latest answers. driver.close clears the answers.

@@ -27,7 +27,7 @@ func (d *driver) examineBeforePlan(ctx context.Context) error {
 	if !d.mode.comparesAllRows {
 		o.At, o.Unread = 0, skipAllRows
 	}
-	err := d.examineForPlan(ctx, o)
+	err := d.updatePlannerInput(ctx, o)
 	// Before a new plan, only a rewind reads strictly. It will meet the same damage in a later
 	// step, which then refuses or starts a second attempt.
 	rewindHandlesDamage := d.mode.reading == agent.ReadStrict
@@ -56,7 +56,7 @@ func (d *driver) examineAtT(ctx context.Context) error {
 	}
 	d.options.Step("comparing the replicas at T")
 	before := d.options.Plan.Examination
-	if err := d.examineForPlan(ctx, o); err != nil {
+	if err := d.updatePlannerInput(ctx, o); err != nil {
 		return err
 	}
 	if planStaysValid(before, d.options.Plan.Examination) {
@@ -95,10 +95,10 @@ func (d *driver) canExamine() bool {
 		})
 }
 
-// examineForPlan examines the stores, and puts the result into the options of the planner.
-func (d *driver) examineForPlan(ctx context.Context, o compare.Options) error {
+// updatePlannerInput examines the stores, and puts the result into the options of the planner.
+func (d *driver) updatePlannerInput(ctx context.Context, o compare.Options) error {
 	o.SkipDamaged = true
-	r, err := d.examine(ctx, o)
+	r, err := d.compareStores(ctx, o)
 	if err != nil {
 		return err
 	}
@@ -109,9 +109,9 @@ func (d *driver) examineForPlan(ctx context.Context, o compare.Options) error {
 	return nil
 }
 
-// examine compares the stores as they are now. If it compares all regions, the result of the
+// compareStores compares the stores as they are now. If it compares all regions, the result of the
 // command records how much was covered.
-func (d *driver) examine(ctx context.Context, o compare.Options) (*examine.Result, error) {
+func (d *driver) compareStores(ctx context.Context, o compare.Options) (*examine.Result, error) {
 	var stores []ask.Store
 	for _, s := range d.stores {
 		stores = append(stores, s)

@@ -76,7 +76,7 @@ func (d *driver) finishPlanFile(reports *plan.Input) *Summary {
 			sum.Takes = max(sum.Takes, m.Preview.Takes()) // each store has a machine of its own
 		}
 	}
-	if d.rowsCompared { // apply need not look at the rows again
+	if d.guardFinished { // apply need not look at the rows again
 		p.RowsCompared = true
 	}
 	p.Previewed = sum.Loss != nil

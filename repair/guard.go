@@ -32,11 +32,11 @@ func (d *driver) runGuard(ctx context.Context) error {
 		return err
 	}
 	// The guard is idle, and compares nothing, if the repair writes and deletes no replica.
-	d.rowsCompared = !input.Idle()
+	d.guardFinished = !input.Idle()
 	if d.mode.planIsFixed {
 		return nil // for example, `apply` of a plan file that lacks the guard's results
 	}
-	saveGuardResults(d.plan, problemsByStore)
+	amendPlanAfterGuard(d.plan, problemsByStore)
 	return nil
 }
 
@@ -105,9 +105,9 @@ func guardRows(ctx context.Context, r guard.Repair,
 	return found, err
 }
 
-// saveGuardResults makes the guard's results a part of a new plan, and renews the plan's hash. A
+// amendPlanAfterGuard makes the guard's results a part of a new plan, and renews the plan's hash. A
 // run that continues the plan must tell the same losses.
-func saveGuardResults(p *plan.Plan, problemsByStore map[uint64][]problem.Problem) {
+func amendPlanAfterGuard(p *plan.Plan, problemsByStore map[uint64][]problem.Problem) {
 	// A returned store blocks the plan. Settle lifts that block if the repair keeps all its rows.
 	unblocked := guard.Settle(p, problemsByStore)
 	losesRows := len(p.Deleted) > 0 // guardRows has added them

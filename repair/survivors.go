@@ -26,7 +26,7 @@ func (d *driver) examineSurvivors(ctx context.Context) error {
 		if o.Regions == nil {
 			return nil
 		}
-		r, err := d.examine(ctx, o)
+		r, err := d.compareStores(ctx, o)
 		if err != nil || !r.HasFindings() {
 			return err
 		}

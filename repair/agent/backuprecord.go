@@ -30,18 +30,18 @@ func (p *backupRecord) decodeClusterPlan() (*plan.Plan, error) {
 
 // encodeBackupRecord implements Part.Record. It completes r, and returns a backupRecord as an
 // edit.Line: pieces of JSON that edit.Begin joins.
-func (a *storeChange) encodeBackupRecord(r *commit.Record) (any, error) {
-	r.RepairID, r.T, r.ToTime, r.Broken = a.plan.PlanID, a.plan.ToTS, a.plan.ToTS.RFC3339(),
-		a.brokenBefore
-	r.Damaged, r.RaftLost = a.heal != nil, a.raftLost
-	a.Result.Command, a.Result.PlanHash = r.Command, a.plan.Hash
-	cluster, err := a.plan.Encode()
+func (sc *storeChange) encodeBackupRecord(r *commit.Record) (any, error) {
+	r.RepairID, r.T, r.ToTime, r.Broken = sc.plan.PlanID, sc.plan.ToTS, sc.plan.ToTS.RFC3339(),
+		sc.brokenBefore
+	r.Damaged, r.RaftLost = sc.heal != nil, sc.raftLost
+	sc.Result.Command, sc.Result.PlanHash = r.Command, sc.plan.Hash
+	cluster, err := sc.plan.Encode()
 	if err != nil {
 		return nil, err
 	}
 	// json.Marshal would parse the large plan once more. So encode the record without the plan, and
 	// put the plan in the place of the null.
-	rest, err := json.Marshal(&backupRecord{Record: *r, PlanHash: a.plan.Hash, Preview: a.Result})
+	rest, err := json.Marshal(&backupRecord{Record: *r, PlanHash: sc.plan.Hash, Preview: sc.Result})
 	if err != nil {
 		return nil, err
 	}

@@ -10,11 +10,11 @@ import (
 // This file tells the progress display how much work is left on one store; see progress.Work. The
 // unit of work is one byte read. Written bytes and visits to regions are converted to that unit.
 //
-// A repair calls expectJob, expectPreview and expectChange, in this order. Each knows more than the
-// one before, and replaces its forecast.
+// A repair calls forecastFromJob, forecastFromPlan and forecastFromPreview, in this order. Each
+// knows more than the one before, and replaces its forecast.
 
-// expectJob forecasts a job on a store that was just opened.
-func expectJob(s *scan.Store, j Job, damageSearched bool) {
+// forecastFromJob forecasts a job on a store that was just opened.
+func forecastFromJob(s *scan.Store, j Job, damageSearched bool) {
 	if s.Layout.Tablets {
 		return
 	}
@@ -30,45 +30,45 @@ func expectJob(s *scan.Store, j Job, damageSearched bool) {
 	progress.Expect(s.FS, left)
 }
 
-// expectPreview forecasts the remaining work after the plan is made, and before the preview reads
-// the rows to rewind. It sets a.workAfter to the work that follows the commit.
-func (a *storeChange) expectPreview(o *Options) {
-	s, left := a.Store, int64(0)
-	a.workAfter = hashWork(s, a.plan)
-	if a.Change != nil {
-		rewritten := a.damagedBytes()
-		if a.storePlan.Rewind {
-			left = rewindReads(s, a.readsAllValues())
-			rewritten += newerBytes(s, a.plan)
+// forecastFromPlan forecasts the remaining work after the plan is made, and before the preview
+// reads the rows to rewind. It sets sc.workAfter to the work that follows the commit.
+func (sc *storeChange) forecastFromPlan(o *Options) {
+	s, left := sc.Store, int64(0)
+	sc.workAfter = hashWork(s, sc.plan)
+	if sc.Change != nil {
+		rewritten := sc.damagedBytes()
+		if sc.storePlan.Rewind {
+			left = rewindReads(s, sc.readsAllValues())
+			rewritten += newerBytes(s, sc.plan)
 		}
 		left += changeWork(s, rewritten, o.DryRun)
 	}
 	if !o.DryRun {
-		left += a.workAfter
+		left += sc.workAfter
 	}
 	progress.Expect(s.FS, left)
 }
 
-// expectChange forecasts the remaining work after the preview, and sets a.work. rewritten is the
-// size of the SSTs that the rewind has yet to write.
-func (a *storeChange) expectChange(o *Options, rewritten int64) {
-	s := a.Store
-	rewritten += a.damagedBytes()
-	a.work = progress.WorkOn(s.FS)
-	const dryRun = false // a.work is the forecast of the real repair, also in a dry run
-	a.work.Left = changeWork(s, rewritten, dryRun) + hashWork(s, a.plan)
-	a.work.Known = true
+// forecastFromPreview forecasts the remaining work after the preview, and sets sc.work. rewritten
+// is the size of the SSTs that the rewind has yet to write.
+func (sc *storeChange) forecastFromPreview(o *Options, rewritten int64) {
+	s := sc.Store
+	rewritten += sc.damagedBytes()
+	sc.work = progress.WorkOn(s.FS)
+	const dryRun = false // sc.work is the forecast of the real repair, also in a dry run
+	sc.work.Left = changeWork(s, rewritten, dryRun) + hashWork(s, sc.plan)
+	sc.work.Known = true
 	if o.DryRun {
 		progress.Expect(s.FS, changeWork(s, rewritten, o.DryRun))
 	} else {
-		progress.Expect(s.FS, a.work.Left)
+		progress.Expect(s.FS, sc.work.Left)
 	}
 }
 
 // readsAllValues tells whether the preview of a rewind reads the values of all rows at T. It does
 // not with --quick, or if an earlier pass has checked some rows.
-func (a *storeChange) readsAllValues() bool {
-	return !a.quick && plan.HasSpan(a.Store.Unchecked(), nil, nil) // nil, nil: all keys
+func (sc *storeChange) readsAllValues() bool {
+	return !sc.quick && plan.HasSpan(sc.Store.Unchecked(), nil, nil) // nil, nil: all keys
 }
 
 // rewindReads returns the bytes that the preview of a rewind reads.
@@ -122,13 +122,13 @@ func newerBytes(s *scan.Store, p *plan.Plan) (n int64) {
 }
 
 // damagedBytes returns the size of the SSTs that are healed.
-func (a *storeChange) damagedBytes() (n int64) {
-	if a.heal == nil {
+func (sc *storeChange) damagedBytes() (n int64) {
+	if sc.heal == nil {
 		return 0
 	}
-	for _, cf := range a.Store.DB.Names() {
-		for _, f := range a.Store.DB.CF(cf).Files() {
-			if a.heal.SSTs[f.Number] {
+	for _, cf := range sc.Store.DB.Names() {
+		for _, f := range sc.Store.DB.CF(cf).Files() {
+			if sc.heal.SSTs[f.Number] {
 				n += int64(f.Size)
 			}
 		}

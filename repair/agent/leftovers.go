@@ -15,12 +15,12 @@ import (
 
 // deleteOrphanRaftRecords deletes the logs and apply states of regions of which the store has no
 // record, so that TiKV can create replicas of them.
-func (a *storeChange) deleteOrphanRaftRecords() error {
-	remains, err := heal.FindRemains(a.Store)
+func (sc *storeChange) deleteOrphanRaftRecords() error {
+	remains, err := heal.FindRemains(sc.Store)
 	if err != nil {
 		return err
 	}
-	changed := a.changedRegions()
+	changed := sc.changedRegions()
 	for _, r := range remains {
 		// Skip a region for which the plan has an action of its own. Also skip one that an
 		// unapplied split of Parent will create again: TiKV then goes on with its log. That split
@@ -29,11 +29,11 @@ func (a *storeChange) deleteOrphanRaftRecords() error {
 		if changed[r.Region] || splitCreates {
 			continue
 		}
-		if err := commit.Forget(a.Store, r.Region, a.records, &a.raftBatch); err != nil {
+		if err := commit.Forget(sc.Store, r.Region, sc.records, &sc.raftBatch); err != nil {
 			return err
 		}
-		if a.plan.Mend != nil {
-			a.Result.Lines = append(a.Result.Lines, Line{Region: r.Region, Replaced: true,
+		if sc.plan.Mend != nil {
+			sc.Result.Lines = append(sc.Result.Lines, Line{Region: r.Region, Replaced: true,
 				Action: "delete its raft records, so that TiKV can create a replica again",
 				Before: "no replica", After: "not on this store"})
 		}
@@ -41,17 +41,17 @@ func (a *storeChange) deleteOrphanRaftRecords() error {
 	return nil
 }
 
-// dropWithoutValue cleans up after actions that can leave a transaction's records incomplete. It
+// cleanUpBrokenTxns cleans up after actions that can leave a transaction's records incomplete. It
 // deletes versions whose values are missing, and resolves or deletes broken locks. It adds the lost
 // versions to Result.Lost.
 //
 // Three kinds of action need that. Join takes records from other replicas, and may bring only a
 // part of a transaction. Apply.Holes replaces lost log entries by empty ones, so a commit may lack
 // its prewrite. Adopt gives a new region rows that belonged to no replica.
-func (a *storeChange) dropWithoutValue() error {
-	h := &heal.Healing{Store: a.Store}
+func (sc *storeChange) cleanUpBrokenTxns() error {
+	h := &heal.Healing{Store: sc.Store}
 	// After Join or Holes, search the entire store. Otherwise search only the adopted ranges.
-	searchAll := slices.ContainsFunc(a.storePlan.Actions, func(act plan.Action) bool {
+	searchAll := slices.ContainsFunc(sc.storePlan.Actions, func(act plan.Action) bool {
 		hasHoles := act.Apply != nil && act.Apply.Holes
 		return act.Join != nil || hasHoles
 	})
@@ -61,7 +61,7 @@ func (a *storeChange) dropWithoutValue() error {
 			return err
 		}
 	}
-	for _, act := range a.storePlan.Actions {
+	for _, act := range sc.storePlan.Actions {
 		if act.Adopt && !searchAll {
 			if err := h.FindBrokenIn(bounds(act.New.Region)); err != nil {
 				return err
@@ -74,7 +74,7 @@ func (a *storeChange) dropWithoutValue() error {
 	skipNoRegion := func(uint64) bool { return false }
 	lost, err := h.DropBroken(skipNoRegion, func(scan.Region) {})
 	if lost != nil {
-		a.Result.Lost = append(a.Result.Lost, problem.Describe([]problem.Problem{lost})...)
+		sc.Result.Lost = append(sc.Result.Lost, problem.Describe([]problem.Problem{lost})...)
 	}
 	return err
 }

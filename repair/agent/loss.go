@@ -74,11 +74,11 @@ func rewindOf(tx *edit.Tx) (*Rewind, error) {
 
 // addLossProblems adds the problems that the preview of a rewind shows on this store: an earlier
 // rewind past T, unreadable values, and the loss of most rows.
-func (a *storeChange) addLossProblems() {
-	p, id := a.Result.Preview, a.storePlan.StoreID
+func (sc *storeChange) addLossProblems() {
+	p, id := sc.Result.Preview, sc.storePlan.StoreID
 	if p.RewoundBefore != nil {
-		a.Problems = append(a.Problems, p.RewoundBefore)
+		sc.Problems = append(sc.Problems, p.RewoundBefore)
 	}
-	a.Problems = slices.Concat(a.Problems, rewrite.Unreadable(p.Unreadable, id, a.dir()),
+	sc.Problems = slices.Concat(sc.Problems, rewrite.Unreadable(p.Unreadable, id, sc.dir()),
 		rewrite.RowLoss(&p.All, id, p.ToTS, p.NewestCommitTS))
 }

@@ -24,30 +24,30 @@ const CommandMend = "mend"
 
 // describeMend copies the facts of a plan for one store into its result. That result is all that
 // the command prints, and later reports read it.
-func (a *storeChange) describeMend() {
-	r, m := a.Result, a.plan.Mend
+func (sc *storeChange) describeMend() {
+	r, m := sc.Result, sc.plan.Mend
 	r.Command = CommandMend
-	r.Losses = a.plan.Losses
-	r.MayLack = a.plan.Summary.Data // names the tables with losses
-	r.Gaps = m.Kept                 // the replicas that stay in spite of their gaps
+	r.Losses = sc.plan.Losses
+	r.MayLack = sc.plan.Summary.Data // names the tables with losses
+	r.Gaps = m.Kept                  // the replicas that stay in spite of their gaps
 	r.Kept = len(m.Kept) > 0
 	r.Unseen = m.Unseen // stores whose replicas the mend relies on without having read them
-	r.Counters = a.plan.Counters
-	for _, p := range a.plan.Problems {
+	r.Counters = sc.plan.Counters
+	for _, p := range sc.plan.Problems {
 		const noStore = 0 // At turns the JSON form into a problem, and can add a store to its place
-		a.Problems = append(slices.Clip(a.Problems), p.At(noStore))
+		sc.Problems = append(slices.Clip(sc.Problems), p.At(noStore))
 	}
-	r.Problems = problem.Describe(a.Problems)
+	r.Problems = problem.Describe(sc.Problems)
 }
 
 // finishMend describes the action on each region for the operator. It then completes the healing,
 // and adds the records that the mend deletes to the result.
-func (a *storeChange) finishMend() error {
+func (sc *storeChange) finishMend() error {
 	deleted := map[uint64]bool{}
-	for i := range a.Result.Lines {
-		switch line := &a.Result.Lines[i]; line.Kind {
+	for i := range sc.Result.Lines {
+		switch line := &sc.Result.Lines[i]; line.Kind {
 		case plan.ActionTombstone:
-			r, _ := a.Store.Region(line.Region)
+			r, _ := sc.Store.Region(line.Region)
 			line.Action, line.Replaced = "delete this replica, because "+line.Reason, true
 			line.Before, line.After = r.State.State.String(), raftstate.Tombstone.String()
 			deleted[line.Region] = true
@@ -55,14 +55,15 @@ func (a *storeChange) finishMend() error {
 			line.Action = "start from the applied state, because " + line.Reason
 		}
 	}
-	if a.heal == nil {
+	if sc.heal == nil {
 		return nil
 	}
 	// Delete the unusable records of the replicas that stay. lost only informs the operator, but
 	// problems can make the mend refuse.
-	lost, problems, err := a.heal.FinishMend(deleted)
-	a.Problems = append(a.Problems, problems...)
-	a.Result.Lost, a.Result.Locks = append(a.Result.Lost, problem.Describe(lost)...), a.heal.Locks
+	lost, problems, err := sc.heal.FinishMend(deleted)
+	sc.Problems = append(sc.Problems, problems...)
+	sc.Result.Lost, sc.Result.Locks = append(sc.Result.Lost, problem.Describe(lost)...),
+		sc.heal.Locks
 	return err
 }
 

@@ -151,7 +151,7 @@ func (a *agent) open(ctx context.Context, j Job) (*Opened, error) {
 	s.problems = report.StoreProblems(s.Store)
 	// Forecast the remaining work, for the display of progress.
 	const damageSearched = false
-	expectJob(s.Store, j, damageSearched)
+	forecastFromJob(s.Store, j, damageSearched)
 	o := a.state()
 	o.Load = loadOf(s.Store, j, cmp.Or(j.Threads, a.host.Threads))
 	note := func(to *[]string) func(string, ...any) {
@@ -181,7 +181,7 @@ var Salvage = ask.New("store/salvage", (*agent).salvage).Checked(ask.NotNil)
 func (a *agent) salvage(context.Context, ask.None) (*Opened, error) {
 	s := a.opened
 	const damageSearched = true
-	defer expectJob(s.Store, a.job, damageSearched)
+	defer forecastFromJob(s.Store, a.job, damageSearched)
 	err := s.salvage(a.job.Threads, a.job.Reading, a.job.Mend)
 	o := a.state()
 	if err != nil {

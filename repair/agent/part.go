@@ -68,127 +68,127 @@ type storeChange struct {
 
 // newStoreChange returns a change that is still empty. The caller must set its storePlan.
 func newStoreChange(s *openedStore, p *plan.Plan, threads int, memory int64) *storeChange {
-	a := &storeChange{plan: p, threads: threads, memory: memory, heal: s.heal,
+	sc := &storeChange{plan: p, threads: threads, memory: memory, heal: s.heal,
 		records: &rocks.Run{}, unapplied: []RegionLine{}}
-	a.Store, a.Problems = s.Store, s.problems
-	a.Result = &Result{RepairID: p.PlanID, PlanID: p.PlanID, ClusterID: p.ClusterID,
+	sc.Store, sc.Problems = s.Store, s.problems
+	sc.Result = &Result{RepairID: p.PlanID, PlanID: p.PlanID, ClusterID: p.ClusterID,
 		StoreID: s.Ident.StoreID, Dir: s.Layout.Dir, Lines: []Line{}, Problems: []problem.JSON{}}
 	if p.Mend != nil {
-		a.describeMend()
+		sc.describeMend()
 	}
 	// The actions note deleted rows here, for the guard.
-	a.erased = map[uint64]guard.Erased{}
-	a.Record, a.Verify = a.encodeBackupRecord, a.verifyAgainstPlan // called by Fence and Commit
-	return a
+	sc.erased = map[uint64]guard.Erased{}
+	sc.Record, sc.Verify = sc.encodeBackupRecord, sc.verifyAgainstPlan // called by Fence and Commit
+	return sc
 }
 
-// planChange turns the actions of the store's part and the healing into a.Change. It applies log
+// planChange turns the actions of the store's part and the healing into sc.Change. It applies log
 // entries to the store's view. planRewind adds the change of the SSTs later.
-func (a *storeChange) planChange(ctx context.Context, o *Options) error {
+func (sc *storeChange) planChange(ctx context.Context, o *Options) error {
 	// A problem that an action of the plan solves is no reason to refuse.
-	a.Problems = slices.DeleteFunc(slices.Clone(a.Problems),
-		func(p problem.Problem) bool { return plan.Solve(a.storePlan.Actions, p) })
-	a.describeHealing()
-	if err := a.deleteOrphanRaftRecords(); err != nil {
+	sc.Problems = slices.DeleteFunc(slices.Clone(sc.Problems),
+		func(p problem.Problem) bool { return plan.Solve(sc.storePlan.Actions, p) })
+	sc.describeHealing()
+	if err := sc.deleteOrphanRaftRecords(); err != nil {
 		return err
 	}
-	if err := a.noteBrokenRegions(); err != nil {
+	if err := sc.noteBrokenRegions(); err != nil {
 		return err
 	}
-	for _, act := range a.storePlan.Actions {
-		line, err := a.planAction(ctx, &act)
+	for _, act := range sc.storePlan.Actions {
+		line, err := sc.planAction(ctx, &act)
 		if err != nil {
 			return err
 		}
-		a.Result.Lines = append(a.Result.Lines, *line)
+		sc.Result.Lines = append(sc.Result.Lines, *line)
 	}
-	if err := a.dropWithoutValue(); err != nil {
+	if err := sc.cleanUpBrokenTxns(); err != nil {
 		return err
 	}
-	if a.plan.Mend != nil {
-		if err := a.finishMend(); err != nil {
+	if sc.plan.Mend != nil {
+		if err := sc.finishMend(); err != nil {
 			return err
 		}
 	}
-	if err := a.assembleChange(o); err != nil {
+	if err := sc.assembleChange(o); err != nil {
 		return err
 	}
-	a.expectPreview(o) // estimates the remaining work, for the progress display
+	sc.forecastFromPlan(o) // estimates the remaining work, for the progress display
 	return nil
 }
 
 // describeHealing copies the counts of the healing into the result. It moves the problems that the
 // healing solves to Result.Lost, so that they do not refuse the repair.
-func (a *storeChange) describeHealing() {
-	if a.heal == nil {
+func (sc *storeChange) describeHealing() {
+	if sc.heal == nil {
 		return
 	}
 	var lost, rest []problem.Problem
-	for _, p := range a.Problems {
+	for _, p := range sc.Problems {
 		if heal.Solves(p) {
 			lost = append(lost, p)
 		} else {
 			rest = append(rest, p)
 		}
 	}
-	a.Problems, a.Result.Lost = rest, problem.Describe(lost)
-	a.Result.Tables, a.Result.Locks = len(a.heal.SSTs), a.heal.Locks
-	a.Result.StaleLocks = a.heal.StaleLocks
-	a.Result.Restored, a.Result.DamagedSSTs = a.heal.Restored, a.heal.Paths()
+	sc.Problems, sc.Result.Lost = rest, problem.Describe(lost)
+	sc.Result.Tables, sc.Result.Locks = len(sc.heal.SSTs), sc.heal.Locks
+	sc.Result.StaleLocks = sc.heal.StaleLocks
+	sc.Result.Restored, sc.Result.DamagedSSTs = sc.heal.Restored, sc.heal.Paths()
 }
 
-// noteBrokenRegions sets a.brokenBefore, unless an earlier run has recorded that list.
-func (a *storeChange) noteBrokenRegions() error {
-	broken, err := commit.WontStart(a.Store)
+// noteBrokenRegions sets sc.brokenBefore, unless an earlier run has recorded that list.
+func (sc *storeChange) noteBrokenRegions() error {
+	broken, err := commit.WontStart(sc.Store)
 	if err != nil {
 		return err
 	}
-	if a.brokenBefore == nil {
-		changed := a.changedRegions()
-		a.brokenBefore = slices.DeleteFunc(broken, func(id uint64) bool { return changed[id] })
+	if sc.brokenBefore == nil {
+		changed := sc.changedRegions()
+		sc.brokenBefore = slices.DeleteFunc(broken, func(id uint64) bool { return changed[id] })
 	}
 	return nil
 }
 
 // changedRegions returns the regions for which the plan has an action on this store.
-func (a *storeChange) changedRegions() map[uint64]bool {
+func (sc *storeChange) changedRegions() map[uint64]bool {
 	changed := map[uint64]bool{}
-	for _, act := range a.storePlan.Actions {
+	for _, act := range sc.storePlan.Actions {
 		changed[act.RegionID] = true
 	}
 	return changed
 }
 
-// assembleChange sets a.Change from the output of the actions, and from the healing.
-func (a *storeChange) assembleChange(o *Options) (err error) {
-	c := &commit.Change{Store: a.Store, Records: a.records, Save: a.sstsToBackUp}
-	if a.heal != nil {
-		if err := a.heal.Complete(c, &a.raftBatch, o.Now); err != nil {
+// assembleChange sets sc.Change from the output of the actions, and from the healing.
+func (sc *storeChange) assembleChange(o *Options) (err error) {
+	c := &commit.Change{Store: sc.Store, Records: sc.records, Save: sc.sstsToBackUp}
+	if sc.heal != nil {
+		if err := sc.heal.Complete(c, &sc.raftBatch, o.Now); err != nil {
 			return err
 		}
-		c.Save, err = base.Existing(a.Store.FS, c.Save)
+		c.Save, err = base.Existing(sc.Store.FS, c.Save)
 		if err != nil {
 			return err
 		}
 	}
 	if c.Raft == nil { // the healing has not planned a new raft store
-		c.Raft, err = raftlog.PlanEdit(a.Store.Raft, &a.raftBatch, o.Now)
+		c.Raft, err = raftlog.PlanEdit(sc.Store.Raft, &sc.raftBatch, o.Now)
 		if err != nil {
 			return err
 		}
 	}
 	if !c.Raft.Empty() {
 		sum := c.Raft.Summary()
-		a.Result.Raft = &sum
+		sc.Result.Raft = &sum
 	}
-	a.Change = c
+	sc.Change = c
 	return nil
 }
 
 // verifyAgainstPlan returns why the written store is not as planned; "" if it is.
-func (a *storeChange) verifyAgainstPlan(ctx context.Context) (string, error) {
-	violations, err := verify.Part(ctx, a.Store, a.plan, a.storePlan, a.Tx, a.brokenBefore,
-		a.threads)
+func (sc *storeChange) verifyAgainstPlan(ctx context.Context) (string, error) {
+	violations, err := verify.Part(ctx, sc.Store, sc.plan, sc.storePlan, sc.Tx, sc.brokenBefore,
+		sc.threads)
 	if err != nil {
 		return "", err
 	}
@@ -196,15 +196,15 @@ func (a *storeChange) verifyAgainstPlan(ctx context.Context) (string, error) {
 		count := text.Plural(len(violations), "problem", "problems")
 		return fmt.Sprintf("%s (%s)", violations[0], count), nil
 	}
-	if a.wantsHashes {
-		a.Result.Hashes, err = a.hashReplicas(ctx)
+	if sc.wantsHashes {
+		sc.Result.Hashes, err = sc.hashReplicas(ctx)
 	}
 	return "", err
 }
 
 // hashReplicas returns the hashes of the replicas that a rewind keeps on several stores.
-func (a *storeChange) hashReplicas(ctx context.Context) (map[uint64]scan.RegionHash, error) {
-	phase := progress.Begin(a.Store.FS, "verify").Needs(progress.Bytes, 0, "")
+func (sc *storeChange) hashReplicas(ctx context.Context) (map[uint64]scan.RegionHash, error) {
+	phase := progress.Begin(sc.Store.FS, "verify").Needs(progress.Bytes, 0, "")
 	defer phase.End()
-	return verify.Hashes(ctx, a.Store, a.plan, phase.Meter)
+	return verify.Hashes(ctx, sc.Store, sc.plan, phase.Meter)
 }

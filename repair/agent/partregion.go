@@ -29,10 +29,10 @@ const maxPointDeletes = 100_000
 // that describes them to the operator. An action rewrites a replica, creates one, or makes it a
 // tombstone. act.New has the descriptor and the raft indexes that the replica must have afterwards.
 //
-// The store's files do not change yet. Changed rows go into the overlay of a.Store, region states
-// and apply states into a.records, and changes of the raft store into a.raftBatch.
-func (a *storeChange) planAction(ctx context.Context, act *plan.Action) (*Line, error) {
-	r, found := a.Store.Region(act.RegionID)
+// The store's files do not change yet. Changed rows go into the overlay of sc.Store, region states
+// and apply states into sc.records, and changes of the raft store into sc.raftBatch.
+func (sc *storeChange) planAction(ctx context.Context, act *plan.Action) (*Line, error) {
+	r, found := sc.Store.Region(act.RegionID)
 	line := &Line{Region: act.RegionID, Kind: act.Kind, Reason: act.Reason,
 		Before: "not on this store", After: replay.PeersText(act.New.Region)}
 	if found {
@@ -41,11 +41,11 @@ func (a *storeChange) planAction(ctx context.Context, act *plan.Action) (*Line, 
 	switch act.Kind {
 	case plan.ActionTombstone, plan.ActionRewrite, plan.ActionCreate:
 	default:
-		return nil, a.mismatchError(fmt.Sprintf("region %d: this version has no action %q",
+		return nil, sc.mismatchError(fmt.Sprintf("region %d: this version has no action %q",
 			act.RegionID, act.Kind), advice.Say("use the version that made the plan"))
 	}
 	if act.Kind == plan.ActionRewrite && !found {
-		return nil, a.mismatchError(fmt.Sprintf("region %d is not on this store", act.RegionID),
+		return nil, sc.mismatchError(fmt.Sprintf("region %d is not on this store", act.RegionID),
 			advice.Say("make the plan again from fresh reports"))
 	}
 	if act.Kind == plan.ActionCreate {
@@ -54,41 +54,41 @@ func (a *storeChange) planAction(ctx context.Context, act *plan.Action) (*Line, 
 	}
 	// First the rows: apply log entries, and fill gaps with the rows of other replicas.
 	if act.Apply != nil {
-		if err := a.applyEntries(act, r, line); err != nil {
+		if err := sc.applyEntries(act, r, line); err != nil {
 			return nil, err
 		}
 	}
 	if act.Join != nil {
-		joined, err := rows.Join(a.Store, act.Join, cmp.Or(a.plan.ToTS, mvcc.MaxTS))
+		joined, err := rows.Join(sc.Store, act.Join, cmp.Or(sc.plan.ToTS, mvcc.MaxTS))
 		if err != nil {
 			return nil, err
 		}
 		// Tell the guard which rows the join has deleted from the view.
-		a.erased[act.RegionID] = guard.Erased{ByJoin: joined.GivenUp}
+		sc.erased[act.RegionID] = guard.Erased{ByJoin: joined.GivenUp}
 		line.After += fmt.Sprintf("; %s from %s", text.Plural(joined.Added, "record", "records"),
 			text.Stores(act.Join.Stores()))
 	}
 	if act.Kind == plan.ActionTombstone {
 		// The entries above are applied even if the peer is destroyed: after a merge, the data of
 		// the source belong to the target.
-		return line, a.writeTombstone(act, r, line)
+		return line, sc.writeTombstone(act, r, line)
 	}
 	// A region that begins empty deletes the rows in its range. They are counted first, because the
 	// guard cannot read them from the view afterwards.
 	if act.DeleteData {
 		n := act.New.Region
-		held, err := guard.Held(ctx, a.Store, plan.Span{Start: n.StartKey, End: n.EndKey})
+		held, err := guard.Held(ctx, sc.Store, plan.Span{Start: n.StartKey, End: n.EndKey})
 		if err != nil {
 			return nil, err
 		}
-		a.erased[n.ID] = guard.Erased{ByEmptyRegion: held}
-		line.Deleted, err = a.deleteRange(n)
+		sc.erased[n.ID] = guard.Erased{ByEmptyRegion: held}
+		line.Deleted, err = sc.deleteRange(n)
 		if err != nil {
 			return nil, err
 		}
 	}
 	for _, c := range act.Commits {
-		if err := commitLock(a.Store, c); err != nil {
+		if err := commitLock(sc.Store, c); err != nil {
 			return nil, err
 		}
 	}
@@ -96,13 +96,13 @@ func (a *storeChange) planAction(ctx context.Context, act *plan.Action) (*Line, 
 		line.After += "; " + text.Plural(n, "key", "keys") + " of finished transactions committed"
 	}
 	// Then the raftstore's records of the peer.
-	if err := a.writeRegionRecords(act, r); err != nil {
+	if err := sc.writeRegionRecords(act, r); err != nil {
 		return nil, err
 	}
-	if err := a.writeRaftState(act); err != nil {
+	if err := sc.writeRaftState(act); err != nil {
 		return nil, err
 	}
-	if err := a.describeUnapplied(act, r, line); err != nil {
+	if err := sc.describeUnapplied(act, r, line); err != nil {
 		return nil, err
 	}
 	n := act.New
@@ -114,38 +114,38 @@ func (a *storeChange) planAction(ctx context.Context, act *plan.Action) (*Line, 
 }
 
 // put adds a new record of the raft column family to the change.
-func (a *storeChange) put(key, value []byte) {
-	a.records.Add(ikey.Key{User: key, Kind: ikey.KindPut}, value)
+func (sc *storeChange) put(key, value []byte) {
+	sc.records.Add(ikey.Key{User: key, Kind: ikey.KindPut}, value)
 }
 
 // corruptError returns the error for a region record that cannot be changed.
-func (a *storeChange) corruptError(op string, region uint64, err error) error {
-	return &base.Error{Class: base.ErrCorrupt, Op: op, Path: a.Store.Layout.KVDir, CF: scan.CFRaft,
-		Region: region, Err: err, Advice: a.regionAdvice(region)}
+func (sc *storeChange) corruptError(op string, region uint64, err error) error {
+	return &base.Error{Class: base.ErrCorrupt, Op: op, Path: sc.Store.Layout.KVDir, CF: scan.CFRaft,
+		Region: region, Err: err, Advice: sc.regionAdvice(region)}
 }
 
 // regionAdvice returns the next step after an error in the records of a region.
 // In advice.Say, %D is a data directory.
-func (a *storeChange) regionAdvice(region uint64) advice.Text {
+func (sc *storeChange) regionAdvice(region uint64) advice.Text {
 	return advice.Say("`region --region %d %D`; then plan again with --tombstone %d@%d if other "+
-		"replicas are sound", region, a.dir(), region, a.Store.Ident.StoreID)
+		"replicas are sound", region, sc.dir(), region, sc.Store.Ident.StoreID)
 }
 
 // writeTombstone marks a peer as destroyed. At the next start, TiKV deletes the data of the peer,
 // because no region covers them any more. The backup keeps the SSTs that hold these data.
-func (a *storeChange) writeTombstone(act *plan.Action, r scan.Region, line *Line) error {
+func (sc *storeChange) writeTombstone(act *plan.Action, r scan.Region, line *Line) error {
 	const keepMergeState = false
 	next, err := r.State.Rewrite(raftstate.Tombstone, act.New.Region, keepMergeState)
 	if err != nil {
-		return a.corruptError("write a tombstone", act.RegionID, err)
+		return sc.corruptError("write a tombstone", act.RegionID, err)
 	}
-	a.put(raftstate.RegionStateKey(act.RegionID), next.Raw)
+	sc.put(raftstate.RegionStateKey(act.RegionID), next.Raw)
 	// Delete the other records of the replica, such as its apply state, raft state and log.
-	if err := commit.Forget(a.Store, act.RegionID, a.records, &a.raftBatch); err != nil {
+	if err := commit.Forget(sc.Store, act.RegionID, sc.records, &sc.raftBatch); err != nil {
 		return err
 	}
 	if r.Live() {
-		ssts := commit.SaveSSTs(a.Store, r, &a.sstsToBackUp)
+		ssts := commit.SaveSSTs(sc.Store, r, &sc.sstsToBackUp)
 		line.After += fmt.Sprintf("; TiKV deletes its data at the next start (the backup "+
 			"keeps %s)", text.Plural(ssts, "SST", "SSTs"))
 	}
@@ -153,13 +153,13 @@ func (a *storeChange) writeTombstone(act *plan.Action, r scan.Region, line *Line
 }
 
 // applyEntries applies the log entries of an action to the overlay of the data.
-func (a *storeChange) applyEntries(act *plan.Action, r scan.Region, line *Line) error {
-	t, reason, err := replay.ApplyPlanned(a.Store, r, act.Apply)
+func (sc *storeChange) applyEntries(act *plan.Action, r scan.Region, line *Line) error {
+	t, reason, err := replay.ApplyPlanned(sc.Store, r, act.Apply)
 	if err != nil {
 		return err
 	}
 	if reason != "" {
-		e := commit.Mismatch(a.Store, a.plan, reason, Instead(a.plan))
+		e := commit.Mismatch(sc.Store, sc.plan, reason, Instead(sc.plan))
 		e.Region = r.ID
 		return e
 	}
@@ -174,11 +174,11 @@ func bounds(r raftstate.Region) (lower, upper []byte) {
 
 // deleteRange deletes all records of a region's range in the data column families, and returns
 // their number.
-func (a *storeChange) deleteRange(want raftstate.Region) (int64, error) {
+func (sc *storeChange) deleteRange(want raftstate.Region) (int64, error) {
 	lower, upper := bounds(want)
 	total := int64(0)
 	for _, name := range []string{scan.CFDefault, scan.CFLock, scan.CFWrite} {
-		v, err := a.Store.DB.CF(name).NewStream(lower, upper, nil)
+		v, err := sc.Store.DB.CF(name).NewStream(lower, upper, nil)
 		if err != nil {
 			return total, err
 		}
@@ -195,7 +195,7 @@ func (a *storeChange) deleteRange(want raftstate.Region) (int64, error) {
 		if err != nil {
 			return total, err
 		}
-		ov := a.Store.DB.NewOverlay()
+		ov := sc.Store.DB.NewOverlay()
 		if n > maxPointDeletes {
 			err = ov.Add(name, ikey.KindRangeDelete, lower, upper)
 		} else {
@@ -215,16 +215,16 @@ func (a *storeChange) deleteRange(want raftstate.Region) (int64, error) {
 }
 
 // writeRegionRecords writes the region state and the apply state of a kept or new peer.
-func (a *storeChange) writeRegionRecords(act *plan.Action, r scan.Region) error {
+func (sc *storeChange) writeRegionRecords(act *plan.Action, r scan.Region) error {
 	want := act.New
-	corrupt := func(op string, err error) error { return a.corruptError(op, act.RegionID, err) }
+	corrupt := func(op string, err error) error { return sc.corruptError(op, act.RegionID, err) }
 	keepMergeState := want.State == raftstate.Merging
 	next, err := r.State.Rewrite(want.State, want.Region, keepMergeState)
 	if err != nil {
 		return corrupt("rewrite the region state", err)
 	}
 	if !bytes.Equal(next.Raw, r.Raw) {
-		a.put(raftstate.RegionStateKey(act.RegionID), next.Raw)
+		sc.put(raftstate.RegionStateKey(act.RegionID), next.Raw)
 	}
 	// Change only those fields of the apply state that differ from the plan.
 	old := raftstate.RaftApplyState{}
@@ -258,18 +258,18 @@ func (a *storeChange) writeRegionRecords(act *plan.Action, r scan.Region) error 
 		}
 	}
 	if !bytes.Equal(applyState.Raw, old.Raw) {
-		a.put(raftstate.ApplyStateKey(act.RegionID), applyState.Raw)
+		sc.put(raftstate.ApplyStateKey(act.RegionID), applyState.Raw)
 	}
 	return nil
 }
 
 // writeRaftState writes the raft state of a kept or new peer, and deletes its log if the plan says
 // so.
-func (a *storeChange) writeRaftState(act *plan.Action) error {
+func (sc *storeChange) writeRaftState(act *plan.Action) error {
 	id, want := act.RegionID, act.New
 	old := raftstate.RaftLocalState{}
 	if act.Kind == plan.ActionRewrite {
-		st, err := a.Store.RaftStateOf(id)
+		st, err := sc.Store.RaftStateOf(id)
 		if err != nil && !base.Unreadable(err) { // the new state replaces a damaged one
 			return err
 		}
@@ -281,23 +281,23 @@ func (a *storeChange) writeRaftState(act *plan.Action) error {
 		Commit: want.Commit}, want.Last)
 	if err != nil {
 		return &base.Error{Class: base.ErrCorrupt, Op: "rewrite the raft state",
-			Path: a.Store.Layout.RaftDir, Region: id, Err: err, Advice: a.regionAdvice(id)}
+			Path: sc.Store.Layout.RaftDir, Region: id, Err: err, Advice: sc.regionAdvice(id)}
 	}
 	switch {
 	case act.Kind == plan.ActionCreate || act.Strategy == plan.DropUnapplied:
-		a.raftBatch.Clean(id)
+		sc.raftBatch.Clean(id)
 	case bytes.Equal(next.Raw, old.Raw):
 		return nil
 	}
-	return a.raftBatch.PutState(id, next)
+	return sc.raftBatch.PutState(id, next)
 }
 
 // describeUnapplied notes what a rewind does with the unapplied entries of a region.
-func (a *storeChange) describeUnapplied(act *plan.Action, r scan.Region, line *Line) error {
-	if !a.storePlan.Rewind || act.Kind != plan.ActionRewrite {
+func (sc *storeChange) describeUnapplied(act *plan.Action, r scan.Region, line *Line) error {
+	if !sc.storePlan.Rewind || act.Kind != plan.ActionRewrite {
 		return nil
 	}
-	raft, err := a.Store.RaftStateOf(r.ID)
+	raft, err := sc.Store.RaftStateOf(r.ID)
 	if err != nil && !base.Unreadable(err) { // with a damaged one, no entry is known
 		return err
 	}
@@ -316,6 +316,6 @@ func (a *storeChange) describeUnapplied(act *plan.Action, r scan.Region, line *L
 	if l.AppliedFirst >= l.Last {
 		l.Strategy = "apply"
 	}
-	a.unapplied = append(a.unapplied, l)
+	sc.unapplied = append(sc.unapplied, l)
 	return nil
 }

@@ -38,11 +38,11 @@ func (a *agent) takePlan(_ context.Context, sent *SentPlan) (ask.None, error) {
 }
 
 // switchPlan replaces the plan by its amended form, in which the store may have nothing to do.
-func (a *storeChange) switchPlan(amended *plan.Plan) {
-	a.plan, a.storePlan = amended, amended.Store(a.storePlan.StoreID)
-	a.Idle = a.storePlan.Idle()
-	if a.Idle {
-		a.Change = nil
+func (sc *storeChange) switchPlan(amended *plan.Plan) {
+	sc.plan, sc.storePlan = amended, amended.Store(sc.storePlan.StoreID)
+	sc.Idle = sc.storePlan.Idle()
+	if sc.Idle {
+		sc.Change = nil
 	}
 }
 
@@ -167,27 +167,27 @@ var MakePreview = ask.New("store/preview", reader.preview).Checked(hasResult)
 // hasResult validates the answer of a far end, so that callers need not test Result for nil.
 func hasResult[A any](_ A, p *Prepared) bool { return p != nil && p.Result != nil }
 
-func (v reader) preview(ctx context.Context, _ ask.None) (*Prepared, error) {
-	v.writer.options.Say = ask.SayOf(ctx)
-	if err := v.change.completePreview(ctx, v.writer.options); err != nil {
-		return nil, v.writer.explainStop(err)
+func (r reader) preview(ctx context.Context, _ ask.None) (*Prepared, error) {
+	r.writer.options.Say = ask.SayOf(ctx)
+	if err := r.change.completePreview(ctx, r.writer.options); err != nil {
+		return nil, r.writer.explainStop(err)
 	}
-	return v.writer.describeChange(), nil
+	return r.writer.describeChange(), nil
 }
 
 // completePreview reads the rows that the plan rewinds, and puts all problems into the result.
-func (a *storeChange) completePreview(ctx context.Context, o *Options) error {
-	if a.Change != nil {
-		if err := a.planRewind(ctx, o); err != nil {
+func (sc *storeChange) completePreview(ctx context.Context, o *Options) error {
+	if sc.Change != nil {
+		if err := sc.planRewind(ctx, o); err != nil {
 			return err
 		}
 		// If the plan is Previewed, the loss of its rewind was checked for the entire cluster.
 		// Otherwise apply checks it here, for this store alone.
-		if o.Command == CommandApply && a.storePlan.Rewind && !a.plan.Previewed {
-			a.addLossProblems()
+		if o.Command == CommandApply && sc.storePlan.Rewind && !sc.plan.Previewed {
+			sc.addLossProblems()
 		}
 	}
-	problem.Sort(a.Problems)
-	a.Result.Problems = problem.Describe(a.Problems)
+	problem.Sort(sc.Problems)
+	sc.Result.Problems = problem.Describe(sc.Problems)
 	return nil
 }

@@ -47,8 +47,8 @@ func (p *Preview) Takes() time.Duration {
 
 // fillPreview sets Result.Preview and Result.Rewind from the effect that planRewind has computed.
 // It adds estimates of the space and the time that the change takes.
-func (a *storeChange) fillPreview(ctx context.Context, o *Options, t mvcc.TS) error {
-	effect, store, change := a.Change.Effect, a.Store, a.Change
+func (sc *storeChange) fillPreview(ctx context.Context, o *Options, t mvcc.TS) error {
+	effect, store, change := sc.Change.Effect, sc.Store, sc.Change
 	newest, err := store.NewestCommit()
 	if err != nil {
 		return err
@@ -58,42 +58,42 @@ func (a *storeChange) fillPreview(ctx context.Context, o *Options, t mvcc.TS) er
 	if err != nil {
 		return err
 	}
-	r := a.describeRewind(t, newest)
+	r := sc.describeRewind(t, newest)
 	r.FilesKept = est.FilesLive
 	p := &Preview{Rewind: r, All: effect.Tally, Served: effect.Served,
 		Unreadable: effect.Unreadable, Locks: effect.Locks.Lines, FilesLive: est.FilesLive,
 		FilesToRewrite: est.FilesToRewrite,
 		SpaceNeeded:    est.Space + change.Raft.Bytes(), SpaceFree: -1}
-	// Forecast the remaining work, in a.work, and convert it to a duration. est.Ahead counts the
+	// Forecast the remaining work, in sc.work, and convert it to a duration. est.Ahead counts the
 	// bytes of SSTs that were already written while reading.
-	a.expectChange(o, est.Rewritten-est.Ahead)
-	took, _ := progress.Left(map[string][]progress.Work{"": {a.work}})
+	sc.forecastFromPreview(o, est.Rewritten-est.Ahead)
+	took, _ := progress.Left(map[string][]progress.Work{"": {sc.work}})
 	p.SecondsNeeded = took.Seconds()
 	if p.RewoundBefore, err = RewoundBefore(store, t); err != nil {
 		return err
 	}
-	intact := !store.DB.Salvaged && a.heal == nil
+	intact := !store.DB.Salvaged && sc.heal == nil
 	sameFiles := est.FilesToRewrite == 0 && !est.LogChanges && len(change.Remove) == 0
-	p.Unchanged = len(a.storePlan.Actions) == 0 && intact && sameFiles && keepsAllRecords(effect)
+	p.Unchanged = len(sc.storePlan.Actions) == 0 && intact && sameFiles && keepsAllRecords(effect)
 	if free, err := engine.FreeSpace(store.FS, store.Layout.KVDir); err == nil {
 		// SpaceNeeded includes the SSTs that were written ahead, so their space counts as free.
 		p.SpaceFree = int64(free) + est.Ahead
 	}
-	a.Result.Preview, a.Result.Rewind = p, r
+	sc.Result.Preview, sc.Result.Rewind = p, r
 	return nil
 }
 
 // describeRewind returns the counts of a rewind to t. newest is the store's newest commit.
-func (a *storeChange) describeRewind(t, newest mvcc.TS) *Rewind {
-	effect := a.Change.Effect
+func (sc *storeChange) describeRewind(t, newest mvcc.TS) *Rewind {
+	effect := sc.Change.Effect
 	r := &Rewind{State: commit.StateDryRun, ToTS: t, ToTime: t.RFC3339(),
 		NewestCommitTS: newest, NewestCommitTime: newest.RFC3339(),
 		VersionsRemoved: effect.VersionsRemoved, RowsChanged: effect.RowsChanged,
 		DefaultRows: effect.DefaultRows + effect.Locks.Rows, RawRemoved: effect.RawRemoved,
 		LocksRemoved: effect.LocksRemoved, LocksCommitted: effect.LocksCommitted,
-		FencesCleared: effect.GCFencesCleared, Unapplied: a.unapplied,
+		FencesCleared: effect.GCFencesCleared, Unapplied: sc.unapplied,
 		Problems: []problem.JSON{}}
-	for _, l := range a.unapplied {
+	for _, l := range sc.unapplied {
 		if l.AppliedFirst < l.Last { // the rewind deletes the entries that it does not apply
 			r.RegionsNeutralised++
 		}

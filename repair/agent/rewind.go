@@ -20,56 +20,56 @@ import (
 // preview. The log entries of all regions must already be applied to the store's view.
 //
 // If the plan does not rewind this store, planRewind reads nothing, and sets an empty effect.
-func (a *storeChange) planRewind(ctx context.Context, o *Options) error {
-	if !a.storePlan.Rewind {
-		a.keepAllVersions(o)
+func (sc *storeChange) planRewind(ctx context.Context, o *Options) error {
+	if !sc.storePlan.Rewind {
+		sc.keepAllVersions(o)
 		return nil
 	}
-	if err := a.refuseLostSSTs(o); err != nil {
+	if err := sc.refuseLostSSTs(o); err != nil {
 		return err
 	}
-	opts := a.rewriteOptions(a.plan.ToTS, o)
-	opts.Values, opts.Served = a.mustCheckValues(), servedSpans(a.plan, a.Store)
-	knownProblems, err := a.problemsBeforeReading()
+	opts := sc.rewriteOptions(sc.plan.ToTS, o)
+	opts.Values, opts.Served = sc.mustCheckValues(), servedSpans(sc.plan, sc.Store)
+	knownProblems, err := sc.problemsBeforeReading()
 	if err != nil {
 		return err
 	}
-	opts.Ahead = a.mayWriteAhead(o, knownProblems)
-	if err := a.readNewerVersions(ctx, o, opts); err != nil {
+	opts.Ahead = sc.mayWriteWhileReading(o, knownProblems)
+	if err := sc.readNewerVersions(ctx, o, opts); err != nil {
 		return err
 	}
 
-	endPhase := a.Change.SSTs.Phase("planning the new version")
+	endPhase := sc.Change.SSTs.Phase("planning the new version")
 	defer endPhase()
-	lockProblems, err := a.decideLocks()
+	lockProblems, err := sc.decideLocks()
 	if err != nil {
 		return err
 	}
 	// Remove the snapshots and import files from which TiKV could bring newer versions back.
-	files, fileProblems, err := rewrite.PendingFiles(a.Store, opts.T)
+	files, fileProblems, err := rewrite.PendingFiles(sc.Store, opts.T)
 	if err != nil {
 		return err
 	}
-	a.Change.Remove = append(a.Change.Remove, files...)
-	a.Problems = slices.Concat(a.Problems, knownProblems, lockProblems, fileProblems)
-	if rawKeys := a.Change.Effect.RawRemoved; rawKeys > 0 {
-		a.Problems = append(a.Problems, &problem.RawData{Store: a.storePlan.StoreID,
-			APIVersion: a.Store.Ident.APIVersion.String(), Keys: uint64(rawKeys)})
+	sc.Change.Remove = append(sc.Change.Remove, files...)
+	sc.Problems = slices.Concat(sc.Problems, knownProblems, lockProblems, fileProblems)
+	if rawKeys := sc.Change.Effect.RawRemoved; rawKeys > 0 {
+		sc.Problems = append(sc.Problems, &problem.RawData{Store: sc.storePlan.StoreID,
+			APIVersion: sc.Store.Ident.APIVersion.String(), Keys: uint64(rawKeys)})
 	}
-	return a.fillPreview(ctx, o, opts.T)
+	return sc.fillPreview(ctx, o, opts.T)
 }
 
-func (a *storeChange) keepAllVersions(o *Options) {
-	a.Change.SSTs = rewrite.KeepAll(a.Store, a.rewriteOptions(mvcc.MaxTS, o))
-	a.Change.Effect = rewrite.NewEffect()
+func (sc *storeChange) keepAllVersions(o *Options) {
+	sc.Change.SSTs = rewrite.KeepAll(sc.Store, sc.rewriteOptions(mvcc.MaxTS, o))
+	sc.Change.Effect = rewrite.NewEffect()
 	const bytesToRewrite = 0
-	a.expectChange(o, bytesToRewrite) // forecasts the remaining work
+	sc.forecastFromPreview(o, bytesToRewrite) // forecasts the remaining work
 }
 
-func (a *storeChange) rewriteOptions(t mvcc.TS, o *Options) rewrite.Options {
-	opts := rewrite.Options{T: t, Threads: a.threads, Memory: a.memory, Now: o.Now}
-	if a.heal != nil { // this repair also salvages damaged files
-		opts.Damaged = a.heal.SSTs
+func (sc *storeChange) rewriteOptions(t mvcc.TS, o *Options) rewrite.Options {
+	opts := rewrite.Options{T: t, Threads: sc.threads, Memory: sc.memory, Now: o.Now}
+	if sc.heal != nil { // this repair also salvages damaged files
+		opts.Damaged = sc.heal.SSTs
 	}
 	return opts
 }
@@ -77,15 +77,15 @@ func (a *storeChange) rewriteOptions(t mvcc.TS, o *Options) rewrite.Options {
 // refuseLostSSTs fails if the store has an SST that cannot be opened, and the repair does not heal
 // the store. The rewind itself might succeed without reading that file. But the file would stay in
 // the store, and RocksDB would not open the result.
-func (a *storeChange) refuseLostSSTs(o *Options) error {
-	if a.heal != nil {
+func (sc *storeChange) refuseLostSSTs(o *Options) error {
+	if sc.heal != nil {
 		return nil
 	}
-	for _, p := range a.Store.Damage() {
+	for _, p := range sc.Store.Damage() {
 		if f, ok := p.(*problem.DamagedFile); ok && f.CF != "" { // an SST
 			return &base.Error{Class: base.ErrCorrupt, Op: o.Command, Path: f.Path, CF: f.CF,
 				Reason: "a rewind needs a store without damage: " + f.Reason,
-				Advice: WithoutStore(a.dir(), a.storePlan.StoreID, nil)}
+				Advice: WithoutStore(sc.dir(), sc.storePlan.StoreID, nil)}
 		}
 	}
 	return nil
@@ -93,35 +93,35 @@ func (a *storeChange) refuseLostSSTs(o *Options) error {
 
 // mustCheckValues tells whether the rewind checks that the values at T can be read. It skips that
 // with --quick, or if an earlier pass over the store has checked all rows.
-func (a *storeChange) mustCheckValues() bool {
-	return !a.quick && len(a.Store.Unchecked()) > 0
+func (sc *storeChange) mustCheckValues() bool {
+	return !sc.quick && len(sc.Store.Unchecked()) > 0
 }
 
 // problemsBeforeReading returns the problems of a rewind that are known before any data is read.
-func (a *storeChange) problemsBeforeReading() (ps []problem.Problem, err error) {
-	if !a.plan.KnowsSafePoint() && !a.plan.Consistent { // else the plan has dealt with it
+func (sc *storeChange) problemsBeforeReading() (ps []problem.Problem, err error) {
+	if !sc.plan.KnowsSafePoint() && !sc.plan.Consistent { // else the plan has dealt with it
 		ps = append(ps, &problem.UnknownSafePoint{})
 	}
-	raw, err := report.RawProblem(a.Store)
+	raw, err := report.RawProblem(sc.Store)
 	if raw != nil {
 		ps = append(ps, raw)
 	}
 	return ps, err
 }
 
-// mayWriteAhead tells whether the rewriter may write the new SSTs already while it reads. It may if
-// no prompt follows, and no known problem refuses the repair.
-func (a *storeChange) mayWriteAhead(o *Options, known []problem.Problem) bool {
-	continuesEarlierRun := a.Tx != nil
-	promptFollows := !a.noPrompt && !continuesEarlierRun
-	return !o.DryRun && !promptFollows && commit.Refusal(o.Command, a.dir(), known, o.Force) == nil
+// mayWriteWhileReading tells whether the rewriter may write the new SSTs already while it reads. It
+// may if no prompt follows, and no known problem refuses the repair.
+func (sc *storeChange) mayWriteWhileReading(o *Options, known []problem.Problem) bool {
+	continuesEarlierRun := sc.Tx != nil
+	promptFollows := !sc.noPrompt && !continuesEarlierRun
+	return !o.DryRun && !promptFollows && commit.Refusal(o.Command, sc.dir(), known, o.Force) == nil
 }
 
 // readNewerVersions creates the rewriter, and lets it compute the effect.
-func (a *storeChange) readNewerVersions(ctx context.Context, o *Options,
+func (sc *storeChange) readNewerVersions(ctx context.Context, o *Options,
 	opts rewrite.Options) (err error) {
-	change := a.Change
-	if change.SSTs, err = rewrite.New(ctx, a.Store, opts); err != nil {
+	change := sc.Change
+	if change.SSTs, err = rewrite.New(ctx, sc.Store, opts); err != nil {
 		return err
 	}
 	o.Say("reading versions newer than %s", opts.T)
@@ -132,10 +132,10 @@ func (a *storeChange) readNewerVersions(ctx context.Context, o *Options,
 }
 
 // decideLocks chooses to commit or delete each lock: by this store's records alone, or by the plan.
-func (a *storeChange) decideLocks() ([]problem.Problem, error) {
-	rewriter, effect := a.Change.SSTs, a.Change.Effect
-	if a.alone {
+func (sc *storeChange) decideLocks() ([]problem.Problem, error) {
+	rewriter, effect := sc.Change.SSTs, sc.Change.Effect
+	if sc.alone {
 		return rewriter.DecideLocks(effect)
 	}
-	return rewriter.DecideLocksBy(effect, a.plan.Txns)
+	return rewriter.DecideLocksBy(effect, sc.plan.Txns)
 }

@@ -75,13 +75,13 @@ func withoutHosts(a Arguments) Arguments {
 // Register Args as the type of the arguments of these commands.
 func init() { Define[Args](ApplyTail, CutTail, Tombstone, SetPeers) }
 
-// regionEdit plans one run of a command of this package, beside the data of the store:
+// regionPlanner plans one run of a command of this package, beside the data of the store:
 //
 //  1. choose selects the regions.
 //  2. For apply-tail with Args.From, the control host sends the raft logs of those stores in
 //     batches. After each batch, planNext plans the regions of the batch.
 //  3. Args.Plan plans all regions that are left.
-type regionEdit struct {
+type regionPlanner struct {
 	*Edits
 	args Args
 	// pending are the regions that are not planned yet. choose sets them, and planNext takes them
@@ -99,14 +99,14 @@ type regionEdit struct {
 
 // Plan plans the change of the chosen regions that are left. It returns true if any region changes.
 func (a Args) Plan(e *Edits) (bool, error) {
-	err := e.regionEdit.planNext(len(e.regionEdit.pending))
+	err := e.planner.planNext(len(e.planner.pending))
 	return len(e.Result.Lines) > 0, err
 }
 
 // choose finds the regions to change. For each, it returns the log entries that the stores of
 // Args.From must send. They begin at the applied index, or at the last index if that is lower, so
 // that the logs overlap and can be compared.
-func (h *regionEdit) choose() (wanted []cluster.LogRange, err error) {
+func (h *regionPlanner) choose() (wanted []cluster.LogRange, err error) {
 	h.Problems = append(h.Problems, report.StoreProblems(h.Store)...)
 	if h.pending, err = h.chosenRegions(); err != nil {
 		return nil, err
@@ -131,7 +131,7 @@ func (h *regionEdit) choose() (wanted []cluster.LogRange, err error) {
 }
 
 // planNext plans the change of the next n regions.
-func (h *regionEdit) planNext(n int) error {
+func (h *regionPlanner) planNext(n int) error {
 	regions := h.pending[:n]
 	h.pending = h.pending[n:]
 	ph := progress.Begin(h.Store.FS, "planning the edits").Items(len(regions), "regions")
@@ -158,14 +158,14 @@ func (h *regionEdit) planNext(n int) error {
 }
 
 // refuse returns a usage error that suggests `tikv-repair region`. %D formats a data directory.
-func (h *regionEdit) refuse(region uint64, reason string) error {
+func (h *regionPlanner) refuse(region uint64, reason string) error {
 	return &base.Error{Class: base.ErrUsage, Op: string(h.command),
 		Path: h.Store.Layout.Dir, Region: region, Reason: reason,
 		Advice: advice.Say("`region %D`", h.Store.Layout.Dir)}
 }
 
 // chosenRegions returns the regions to look at, in the order of ids.
-func (h *regionEdit) chosenRegions() ([]scan.Region, error) {
+func (h *regionPlanner) chosenRegions() ([]scan.Region, error) {
 	var out []scan.Region
 	all := len(h.args.Regions) == 0
 	if all && h.command != ApplyTail && h.command != CutTail {

@@ -24,7 +24,7 @@ import (
 // change for the preview.
 
 // planRegion plans the change of one region. It returns nil if there is nothing to do.
-func (h *regionEdit) planRegion(rp *replay.RegionPlan) (*agent.Line, error) {
+func (h *regionPlanner) planRegion(rp *replay.RegionPlan) (*agent.Line, error) {
 	switch h.command {
 	case ApplyTail:
 		return h.applyTail(rp)
@@ -44,7 +44,7 @@ func (h *regionEdit) planRegion(rp *replay.RegionPlan) (*agent.Line, error) {
 //
 // If the only peer of the region is on this store, all entries of its log count as committed.
 // Otherwise, the raft records of this replica and of the sources tell how far the log is committed.
-func (h *regionEdit) applyTail(rp *replay.RegionPlan) (*agent.Line, error) {
+func (h *regionPlanner) applyTail(rp *replay.RegionPlan) (*agent.Line, error) {
 	before := rp.Derived
 	goal := replay.Goal{To: h.args.To}
 	for _, s := range h.sources {
@@ -87,7 +87,7 @@ func applyText(t replay.Applied) string {
 //
 // It adds a problem in three cases: TiKV would not start with the new records, the deleted entries
 // may change data, or the region has peers on other stores.
-func (h *regionEdit) cutTail(rp *replay.RegionPlan) (*agent.Line, error) {
+func (h *regionPlanner) cutTail(rp *replay.RegionPlan) (*agent.Line, error) {
 	if rp.Derived.Last == rp.Derived.Applied {
 		return nil, nil
 	}
@@ -169,7 +169,7 @@ func unappliedChanges(s raftlog.Store, rp *replay.RegionPlan) (int, error) {
 //
 // The new conf_ver has an unwanted effect: TiKV would also skip ingests, and admin commands such as
 // splits. So applySkipped first tries to apply these entries.
-func (h *regionEdit) setPeers(rp *replay.RegionPlan) (*agent.Line, error) {
+func (h *regionPlanner) setPeers(rp *replay.RegionPlan) (*agent.Line, error) {
 	r := rp.Region
 	if err := checkPeers(h.args.Peers, h.Store.Ident.StoreID); err != nil {
 		// Suggest the command that shows the region. %D stands for a data directory.
@@ -212,7 +212,7 @@ func (h *regionEdit) setPeers(rp *replay.RegionPlan) (*agent.Line, error) {
 
 // applySkipped applies the log up to the last entry that TiKV would skip with a higher conf_ver. It
 // returns nil if there is no such entry. An entry that cannot be applied is a problem.
-func (h *regionEdit) applySkipped(rp *replay.RegionPlan) (*replay.Applied, error) {
+func (h *regionPlanner) applySkipped(rp *replay.RegionPlan) (*replay.Applied, error) {
 	_, last, err := h.findSkipped(rp)
 	if last == 0 || err != nil {
 		return nil, err
@@ -240,7 +240,8 @@ func (h *regionEdit) applySkipped(rp *replay.RegionPlan) (*replay.Applied, error
 // findSkipped looks for unapplied entries, except conf changes, that TiKV would skip with a higher
 // conf_ver. It returns the first one, and the index of the last one. Both are zero if there is
 // none.
-func (h *regionEdit) findSkipped(rp *replay.RegionPlan) (first *problem.SkippedEntry, last uint64,
+func (h *regionPlanner) findSkipped(rp *replay.RegionPlan) (first *problem.SkippedEntry,
+	last uint64,
 	err error) {
 	id, current := rp.Region.ID, rp.Region.State.Region.Epoch
 	// TiKV skips an entry with an older epoch anyway, so only the others count.

@@ -35,9 +35,9 @@ type Edits struct {
 	options   *agent.Options
 	// planning describes the finished change for the preview, and adds advice to errors.
 	planning agent.Planning
-	// regionEdit is the planner's state for the commands of this package. It is nil for a command
+	// planner is the planner's state for the commands of this package. It is nil for a command
 	// that another package defines.
-	regionEdit *regionEdit
+	planner *regionPlanner
 	// brokenBefore are the regions that TiKV would not start before the edit, either. The
 	// verification ignores them.
 	brokenBefore []uint64

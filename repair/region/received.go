@@ -27,13 +27,13 @@ import (
 // Each call passes its error through planning.Stopped, which adds the state of the store and the
 // next step for the operator.
 var (
-	askTake      = ask.New("region/take", (*regionEdit).take)
-	askTakeFile  = ask.New("region/take-file", (*regionEdit).takeFile)
-	askPlanTaken = ask.New("region/plan-taken", (*regionEdit).planTaken)
+	askTake      = ask.New("region/take", (*regionPlanner).take)
+	askTakeFile  = ask.New("region/take-file", (*regionPlanner).takeFile)
+	askPlanTaken = ask.New("region/plan-taken", (*regionPlanner).planTaken)
 )
 
 // batch has the raft logs of the next regions to plan. Logs[i][k] is the log that source i has for
-// the region regionEdit.pending[k].
+// the region regionPlanner.pending[k].
 type batch struct {
 	Logs   [][]cluster.Log
 	Damage []problem.Portable // of the sources
@@ -62,7 +62,7 @@ func (l regionLog) ImportFile(m *raftstate.SST) (path, absent string) {
 }
 
 // take keeps a batch, and returns the SSTs that its regions may ingest and that the store lacks.
-func (h *regionEdit) take(_ context.Context, b batch) (lacking []raftstate.SST, err error) {
+func (h *regionPlanner) take(_ context.Context, b batch) (lacking []raftstate.SST, err error) {
 	defer func() { err = h.planning.Stopped(err) }()
 	for _, p := range b.Damage {
 		h.Problems = append(h.Problems, p.Unpack())
@@ -93,7 +93,7 @@ func (h *regionEdit) take(_ context.Context, b batch) (lacking []raftstate.SST, 
 
 // checkSourceHasLog refuses if no source has a log for a region that the operator has named: the
 // command could not change that region.
-func (h *regionEdit) checkSourceHasLog(region uint64) error {
+func (h *regionPlanner) checkSourceHasLog(region uint64) error {
 	var why string
 	for _, s := range h.sources {
 		_, absent, _ := s.logs[region].Log(region) // a log in memory has no error
@@ -108,7 +108,8 @@ func (h *regionEdit) checkSourceHasLog(region uint64) error {
 
 // missingSSTs returns the SSTs that the unapplied entries of a region ingest, in its own log and in
 // those of the sources, and that are not in import/.
-func (h *regionEdit) missingSSTs(own replay.Source, r scan.Region) (out []raftstate.SST, _ error) {
+func (h *regionPlanner) missingSSTs(own replay.Source, r scan.Region) (out []raftstate.SST,
+	_ error) {
 	logs, seen := []replay.Source{own}, map[string]bool{}
 	for _, s := range h.sources {
 		logs = append(logs, s.logs[r.ID])
@@ -139,7 +140,7 @@ func (h *regionEdit) missingSSTs(own replay.Source, r scan.Region) (out []raftst
 
 // eachEntryToApply calls fn for the entries of a log after the applied index of r, up to Args.To if
 // that is set.
-func (h *regionEdit) eachEntryToApply(log replay.Source, r scan.Region,
+func (h *regionPlanner) eachEntryToApply(log replay.Source, r scan.Region,
 	fn func(raftstate.Entry) error) error {
 	state, absent, err := log.Log(r.ID)
 	if err != nil {
@@ -164,7 +165,7 @@ type filePart struct {
 
 // takeFile receives the path or the next bytes of a source's SST, and keeps the SST until the run
 // ends.
-func (h *regionEdit) takeFile(_ context.Context, p filePart) (ask.None, error) {
+func (h *regionPlanner) takeFile(_ context.Context, p filePart) (ask.None, error) {
 	s, key := h.sources[p.Source], fileKey(&p.SST)
 	if p.Path != "" {
 		s.files[key] = p.Path
@@ -176,7 +177,7 @@ func (h *regionEdit) takeFile(_ context.Context, p filePart) (ask.None, error) {
 // appendTo appends data to the temporary copy of an SST, and creates the copy if it is new. In an
 // encrypted store, base.SpillSuffix makes the file system encrypt the copy, too.
 // Only one copy is open at a time, so all parts of an SST must come before the next SST.
-func (h *regionEdit) appendTo(s *source, key string, data []byte) (err error) {
+func (h *regionPlanner) appendTo(s *source, key string, data []byte) (err error) {
 	if s.files[key] == "" {
 		fs := h.Store.FS
 		closeErr := h.endCopy()
@@ -194,7 +195,7 @@ func (h *regionEdit) appendTo(s *source, key string, data []byte) (err error) {
 }
 
 // endCopy closes the last copy of an SST.
-func (h *regionEdit) endCopy() (err error) {
+func (h *regionPlanner) endCopy() (err error) {
 	if h.copying != nil {
 		err = h.copying.Close()
 		h.copying = nil
@@ -203,7 +204,7 @@ func (h *regionEdit) endCopy() (err error) {
 }
 
 // planTaken plans the regions of the last batch.
-func (h *regionEdit) planTaken(context.Context, ask.None) (ask.None, error) {
+func (h *regionPlanner) planTaken(context.Context, ask.None) (ask.None, error) {
 	if err := h.endCopy(); err != nil {
 		return ask.None{}, h.planning.Stopped(err)
 	}

@@ -85,16 +85,16 @@ type editStart struct {
 }
 
 // begin opens the store, and looks for an interrupted edit. It writes nothing for a new one.
-func (d *directory) begin(ctx context.Context, r request) (editStart, error) {
-	arguments, err := decoders[r.Command](r.Args)
+func (d *directory) begin(ctx context.Context, req request) (editStart, error) {
+	arguments, err := decoders[req.Command](req.Args)
 	if err != nil {
 		return editStart{}, err
 	}
-	s, err := d.openForEdit(r)
+	s, err := d.openForEdit(req)
 	if err != nil {
 		return editStart{}, err
 	}
-	e := d.attachEdits(ctx, s, r, arguments)
+	e := d.attachEdits(ctx, s, req, arguments)
 	published, err := e.continueEarlierRun() // sets e.Tx to the backup of that run
 	start := editStart{ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID, Fenced: e.Tx != nil,
 		Published: published}
@@ -111,13 +111,13 @@ func (d *directory) begin(ctx context.Context, r request) (editStart, error) {
 }
 
 // openForEdit locks and opens the store. Its error tells the operator the state of the store.
-func (d *directory) openForEdit(r request) (*scan.Store, error) {
+func (d *directory) openForEdit(req request) (*scan.Store, error) {
 	options := d.Scan
-	options.Mode = base.LockToWrite(r.DryRun)
+	options.Mode = base.LockToWrite(req.DryRun)
 	s, err := scan.Open(d.FS, d.local.Dir(), options)
 	if err != nil {
 		const begunWriting = false
-		return nil, commit.Stopped(d.FS, d.local.Dir(), string(r.Command), begunWriting, err)
+		return nil, commit.Stopped(d.FS, d.local.Dir(), string(req.Command), begunWriting, err)
 	}
 	d.opened = append(d.opened, s)
 	return s, nil
@@ -125,16 +125,16 @@ func (d *directory) openForEdit(r request) (*scan.Store, error) {
 
 // attachEdits returns empty Edits for the store. From now on, the directory answers askPlan, and
 // the questions of package agent that write these edits.
-func (d *directory) attachEdits(ctx context.Context, s *scan.Store, r request,
+func (d *directory) attachEdits(ctx context.Context, s *scan.Store, req request,
 	arguments Arguments) *Edits {
-	e := &Edits{command: r.Command, arguments: arguments, threads: cmp.Or(r.Threads, d.Threads)}
-	e.options = &agent.Options{Command: string(r.Command), Version: r.Version, Force: r.Force,
-		DryRun: r.DryRun, Now: r.Now, Typed: r.Typed, Say: ask.SayOf(ctx)}
+	e := &Edits{command: req.Command, arguments: arguments, threads: cmp.Or(req.Threads, d.Threads)}
+	e.options = &agent.Options{Command: string(req.Command), Version: req.Version, Force: req.Force,
+		DryRun: req.DryRun, Now: req.Now, Typed: req.Typed, Say: ask.SayOf(ctx)}
 	e.Part = agent.Part{
 		Store:  s,
 		Record: e.buildRecord, // called when the backup is made
 		Verify: e.verify,      // called when the change is published
-		Result: &agent.Result{Command: string(r.Command), Lines: []agent.Line{},
+		Result: &agent.Result{Command: string(req.Command), Lines: []agent.Line{},
 			Problems: []problem.JSON{}, ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID},
 	}
 	e.planning = agent.Begin(d.local, &e.Part, e.options)
@@ -150,9 +150,9 @@ func (d *directory) startChange(e *Edits) (wanted []cluster.LogRange, err error)
 	if !ok { // another package defines this command, with its own type of arguments
 		return nil, nil
 	}
-	e.regionEdit = &regionEdit{Edits: e, args: args, temp: d.Scan.TempDir}
-	d.local.Attach(e.regionEdit)
-	return e.regionEdit.choose()
+	e.planner = &regionPlanner{Edits: e, args: args, temp: d.Scan.TempDir}
+	d.local.Attach(e.planner)
+	return e.planner.choose()
 }
 
 // explainStop adds the state of the store and the next step to an error.

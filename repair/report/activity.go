@@ -41,26 +41,26 @@ type activity struct {
 	// importing: a file in import/ cannot be read, so it may be of any table.
 	importing bool
 	// bound is at or above every timestamp that was seen, committed or not.
-	bound mvcc.TS
-	split bool // an unapplied split was seen: later entries are of a part of the range
+	bound      mvcc.TS
+	afterSplit bool // an unapplied split was seen: later entries are of a part of the range
 }
 
 // The values of the argument sure below. Only a sure timestamp can raise the mark.
-const inData, onlyBound = true, false
+const raiseMark, keepMark = true, false
 
-// add adds timestamps of the replica. sure: they are in the data, or in committed entries.
-func (a *activity) add(sure bool, stamps ...mvcc.TS) {
+// addStamps adds timestamps of the replica. sure: they are in the data, or in committed entries.
+func (a *activity) addStamps(raisesMark bool, stamps ...mvcc.TS) {
 	for _, ts := range stamps {
 		a.bound = max(a.bound, ts)
-		if sure {
+		if raisesMark {
 			a.Add(ts)
 		}
 	}
 }
 
 // addWrite adds a write to an encoded key.
-func (a *activity) addWrite(sure bool, key []byte, stamps ...mvcc.TS) {
-	a.add(sure, stamps...)
+func (a *activity) addWrite(raisesMark bool, key []byte, stamps ...mvcc.TS) {
+	a.addStamps(raisesMark, stamps...)
 	t := a.table(plan.TableOf(key))
 	for _, ts := range stamps {
 		t.Add(ts)
@@ -69,8 +69,8 @@ func (a *activity) addWrite(sure bool, key []byte, stamps ...mvcc.TS) {
 
 // addVersion adds the timestamps of a write record. It ignores a start_ts after the commit_ts,
 // which only damage can cause. That timestamp would raise the mark, and so hide a lag.
-func (a *activity) addVersion(sure bool, key []byte, commit, start mvcc.TS) {
-	a.addWrite(sure, key, commit, min(start, commit))
+func (a *activity) addVersion(raisesMark bool, key []byte, commit, start mvcc.TS) {
+	a.addWrite(raisesMark, key, commit, min(start, commit))
 }
 
 // addIngest adds an ingest at an encoded key. Its rows have timestamps of any age, which prove
@@ -112,11 +112,11 @@ func (a *activity) line(store, region uint64) *plan.Activity {
 
 // addTimestamps adds the timestamps and the transactions of one log entry.
 func (g *grouper) addTimestamps(index uint64, cmd *raftstate.Command) {
-	a, region := &g.activity, g.p.Region
-	applied := index <= g.p.Applied
-	committed := applied || index <= g.p.Commit
+	a, region := &g.activity, g.peer.Region
+	applied := index <= g.peer.Applied
+	committed := applied || index <= g.peer.Commit
 	if !applied && cmd.Admin != nil && len(cmd.Admin.Splits) > 0 {
-		a.split = true
+		a.afterSplit = true
 	}
 	if cmd.Admin != nil && cmd.Admin.Type == raftstate.AdminCompactLog {
 		// Forget the earlier ingests. The log of an idle region keeps its last ingest for ever, and
@@ -135,9 +135,9 @@ func (g *grouper) addTimestamps(index uint64, cmd *raftstate.Command) {
 		case q.CF == scan.CFLock:
 			locks, shared, _ := mvcc.ParseLocks(q.Value) // check reports those that do not decode
 			for _, l := range locks {
-				a.addWrite(committed && !a.split, q.Key, l.StartTS, l.ForUpdateTS)
+				a.addWrite(committed && !a.afterSplit, q.Key, l.StartTS, l.ForUpdateTS)
 				if committed && !shared {
-					g.then.Do(func() { g.c.logged.Prewrite(region, l) })
+					g.then.Do(func() { g.collector.logged.Prewrite(region, l) })
 				}
 			}
 		case q.CF == scan.CFWrite:
@@ -146,13 +146,13 @@ func (g *grouper) addTimestamps(index uint64, cmd *raftstate.Command) {
 			if !ok || err != nil {
 				continue
 			}
-			a.addVersion(committed && !a.split, q.Key, ts, w.StartTS)
+			a.addVersion(committed && !a.afterSplit, q.Key, ts, w.StartTS)
 			// Note the commit, unless TiKV will skip the entry because of its epoch version. An
 			// applied entry may have been skipped, too: writeTxns checks that in the data.
-			epochFits := !a.split && epoch.Version == region.Epoch.Version
+			epochFits := !a.afterSplit && epoch.Version == region.Epoch.Version
 			if committed && w.Type != mvcc.WriteRollback && (applied || epochFits) {
 				start := w.StartTS
-				g.then.Do(func() { g.c.logged.Commit(region.ID, key, start, ts, applied) })
+				g.then.Do(func() { g.collector.logged.Commit(region.ID, key, start, ts, applied) })
 			}
 		}
 	}
@@ -195,7 +195,7 @@ func (c *collector) writeActivity() error {
 	}
 	walErr := c.store.EachLoggedVersion(func(v *scan.Version) {
 		if a := c.activityOf(c.finder.ID(v.Key)); a != nil {
-			a.addVersion(inData, v.Key[1:], v.TS, v.StartTS)
+			a.addVersion(raiseMark, v.Key[1:], v.TS, v.StartTS)
 		}
 	})
 	sstErr := c.addActivityInSSTs()
@@ -270,7 +270,7 @@ func (c *collector) addActivityInSSTs() error {
 			span := plan.Span{Start: start, End: end}
 			knownBusy := a.Busy() && !span.ManyTables()
 			if knownBusy || newest(f) < oldest {
-				a.add(onlyBound, newest(f))
+				a.addStamps(keepMark, newest(f))
 				return
 			}
 			spans = append(spans, span)
@@ -283,7 +283,7 @@ func (c *collector) addActivityInSSTs() error {
 		if err := c.store.InOrder(parts, func(part int, _ base.Then) error {
 			from, to := part*len(spans)/parts, (part+1)*len(spans)/parts
 			return c.store.EachVersionIn(f, spans[from:to], func(i int, v *scan.Version) {
-				activities[from+i].addVersion(inData, v.Key[1:], v.TS, v.StartTS)
+				activities[from+i].addVersion(raiseMark, v.Key[1:], v.TS, v.StartTS)
 			})
 		}); err != nil {
 			return err

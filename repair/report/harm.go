@@ -44,7 +44,7 @@ func (c *collector) harmOf(r scan.Region) Harm {
 func (c *collector) addHarm(p *plan.PeerReport, harm Harm) {
 	p.LockedAt = harm.LockedAt
 	if harm.Lacks != "" {
-		c.addHealedGaps(p, harm)
+		c.addGapsFromDamage(p, harm)
 	}
 	// Add the healing's reason why TiKV would not start the region, unless p has one already.
 	if harm.Stops != "" && p.Stops() == "" {
@@ -53,7 +53,7 @@ func (c *collector) addHarm(p *plan.PeerReport, harm Harm) {
 	}
 }
 
-func (c *collector) addHealedGaps(p *plan.PeerReport, harm Harm) {
+func (c *collector) addGapsFromDamage(p *plan.PeerReport, harm Harm) {
 	gaps := c.gaps[p.RegionID]
 	// The details describe only the new damage. If an earlier mend has left gaps, too, leave them
 	// out: any record may then be missing.

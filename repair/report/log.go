@@ -28,7 +28,7 @@ import (
 // runs them one after the other.
 func (c *collector) summarizeLog(p *plan.PeerReport, r scan.Region, first uint64,
 	then base.Then) error {
-	g := grouper{c: c, r: r, p: p, then: then, next: p.Truncated.Index + 1}
+	g := grouper{collector: c, region: r, peer: p, then: then, next: p.Truncated.Index + 1}
 	from, onUnreadable := max(g.next, first), c.store.MetThen(then)
 	err := raftlog.Readable(c.store.Raft, r.ID, from, p.Last+1, onUnreadable,
 		func(e raftstate.Entry) error {
@@ -53,9 +53,9 @@ func (c *collector) summarizeLog(p *plan.PeerReport, r scan.Region, first uint64
 
 // grouper combines similar log entries that follow each other.
 type grouper struct {
-	c *collector
-	r scan.Region
-	p *plan.PeerReport
+	collector *collector
+	region    scan.Region
+	peer      *plan.PeerReport
 	// then runs the changes of c in order, because several regions are read in parallel.
 	then base.Then
 	next uint64 // index of the next entry
@@ -71,21 +71,21 @@ func (g *grouper) addMissing(index uint64) {
 	for g.next < index {
 		// A group never crosses applied or commit.
 		last := index - 1
-		for _, b := range []uint64{g.p.Applied, g.p.Commit} {
+		for _, b := range []uint64{g.peer.Applied, g.peer.Commit} {
 			if g.next <= b && b < last {
 				last = b
 			}
 		}
 		g.out = append(g.out, plan.LogGroup{First: g.next, Last: last, Kind: plan.GroupMissing})
 		g.next = last + 1
-		g.p.Sums = "" // the checksums cover only the entries after the last hole
+		g.peer.Sums = "" // the checksums cover only the entries after the last hole
 	}
 }
 
 // runLimit returns the maximum number of entries in a group at index. Groups are short near the
 // applied index, because the replicas differ there.
 func (g *grouper) runLimit(index uint64) uint64 {
-	d := max(index, g.p.Applied) - min(index, g.p.Applied)
+	d := max(index, g.peer.Applied) - min(index, g.peer.Applied)
 	return max(8, d/4)
 }
 
@@ -124,20 +124,20 @@ func (g *grouper) addEntry(e raftstate.Entry) error {
 		one.Blocked = "it holds fields that this version does not know"
 	}
 	if one.Blocked == "" && one.Kind == plan.GroupWrite {
-		one.Blocked, one.StopsTiKV, err = replay.Blocked(g.c.store, g.r, cmd,
-			e.Index <= g.p.Applied)
+		one.Blocked, one.StopsTiKV, err = replay.Blocked(g.collector.store, g.region, cmd,
+			e.Index <= g.peer.Applied)
 		if err != nil {
 			return err
 		}
 	}
-	if one.Blocked != "" && e.Index > g.p.Applied {
+	if one.Blocked != "" && e.Index > g.peer.Applied {
 		g.activity.bound = mvcc.MaxTS // it may write anything
 	}
 	// The planner must also know the locks that unapplied entries would write.
-	if c, index := g.c, e.Index; index > g.p.Applied {
+	if c, index := g.collector, e.Index; index > g.peer.Applied {
 		for _, q := range cmd.Requests {
 			if q.Op == raftstate.OpPut && q.CF == scan.CFLock {
-				g.then.Do(func() { c.addUnappliedLock(g.r.ID, index, q) })
+				g.then.Do(func() { c.addUnappliedLock(g.region.ID, index, q) })
 			}
 		}
 	}
@@ -153,7 +153,7 @@ func (g *grouper) add(one plan.LogGroup) {
 		last := &g.out[n-1]
 		// A group ends at the applied index and at the commit index, so that all its entries are on
 		// the same side of each.
-		atBorder := last.Last == g.p.Applied || last.Last == g.p.Commit
+		atBorder := last.Last == g.peer.Applied || last.Last == g.peer.Commit
 		alike := last.Kind == one.Kind && last.Term == one.Term && last.Epoch == one.Epoch
 		hasRoom := last.Blocked == "" && last.Entries() < g.runLimit(one.First)
 		if alike && hasRoom && !atBorder {
@@ -238,7 +238,7 @@ func (c *collector) writeLocks() error {
 			// Each lock shows when the replica was written, even if it gets no line. key[1:] is the
 			// key without the prefix 'z'.
 			if a := c.activityOf(region); a != nil {
-				a.addWrite(inData, key[1:], one.StartTS, one.ForUpdateTS)
+				a.addWrite(raiseMark, key[1:], one.StartTS, one.ForUpdateTS)
 			}
 			if l.Shared || !c.selectLock(region, l.User, one) {
 				continue

@@ -27,7 +27,7 @@ type Estimate struct {
 // Read.
 func (w *Rewriter) Estimate(ctx context.Context, e *Effect) (*Estimate, error) {
 	out := &Estimate{}
-	ph := &draftWriter{rewriter: w}
+	writer := &draftWriter{rewriter: w}
 	for _, name := range w.store.DB.Names() {
 		cf := w.store.DB.CF(name)
 		out.LogBytes += cf.Log().Bytes()
@@ -41,7 +41,7 @@ func (w *Rewriter) Estimate(ctx context.Context, e *Effect) (*Estimate, error) {
 			if rule == nil || !w.isCandidate(name, f.Number) {
 				continue
 			}
-			changes, err := ph.mustChange(ctx, cf, f, rule)
+			changes, err := writer.mustChange(ctx, cf, f, rule)
 			if err != nil {
 				return nil, err
 			}

@@ -31,10 +31,10 @@ const (
 	minSSTRecords = 1 << 18
 )
 
-// filterKeys returns for how many keys the jobs of foldSpools may build Bloom filters at the same
-// time. An SST writer holds some bytes for each key until it writes its filter. The filters get
-// half of the memory limit, but at least room for minSSTRecords keys.
-func (w *Rewriter) filterKeys() int {
+// maxFilterKeys returns for how many keys the jobs of foldSpools may build Bloom filters at the
+// same time. An SST writer holds some bytes for each key until it writes its filter. The filters
+// get half of the memory limit, but at least room for minSSTRecords keys.
+func (w *Rewriter) maxFilterKeys() int {
 	if w.spill.Limit == 0 {
 		return math.MaxInt
 	}
@@ -57,7 +57,7 @@ func (p *draftWriter) fold(cf *rocks.CF, e *Effect, raft *rocks.Run) error {
 		memory := p.rewriter.spill.Limit // for new records; 0: no limit
 		exceedsMemory := memory > 0 && size > memory/4
 		if size > fewBytes || exceedsMemory {
-			recordsPerSST := min(max(n/targetSSTs, minSSTRecords), p.rewriter.filterKeys())
+			recordsPerSST := min(max(n/targetSSTs, minSSTRecords), p.rewriter.maxFilterKeys())
 			large = append(large, s.Split(recordsPerSST)...)
 			continue
 		}
@@ -145,7 +145,7 @@ func (p *draftWriter) foldSpools(cf *rocks.CF, s rocks.Spools) {
 		o := p.rewriter.foldOptions(cf, number)
 		// Wait for memory for the Bloom filter. If the filter can never fit, leave it out. TiKV
 		// then only reads more, until it compacts the SST.
-		if n, _ := s.Size(); n > p.rewriter.filterKeys() {
+		if n, _ := s.Size(); n > p.rewriter.maxFilterKeys() {
 			o.Filter = false
 		} else {
 			if err := p.filters.Acquire(ctx, int64(n)); err != nil {

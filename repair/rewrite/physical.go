@@ -98,7 +98,7 @@ func (w *Rewriter) physicalPass(ctx context.Context, sink Sink, e *Effect,
 		return nil, err
 	}
 	p := &draftWriter{rewriter: w, sink: sink, ctx: ctx, draft: newDraft(), numbers: numbers,
-		filters: semaphore.NewWeighted(int64(w.filterKeys()))}
+		filters: semaphore.NewWeighted(int64(w.maxFilterKeys()))}
 	p.number, p.seq = next, db.LastSeq+1
 	// Queue all jobs, with their file numbers, before any of them runs. fold queues the new L0
 	// SSTs, which go first because they are large.
