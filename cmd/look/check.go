@@ -46,7 +46,7 @@ func (a *App) checkCmd() *cobra.Command {
 			// Without --for, --pd is only one more directory to check.
 			args = append([]string{pd}, args...)
 		case release != "":
-			if err := a.readTarget(&o, args, pd); err != nil {
+			if err := a.prepareReleaseCheck(&o, args, pd); err != nil {
 				return err
 			}
 		}
@@ -89,15 +89,16 @@ type checkRun struct {
 
 	// diagnosis has the results of the rehearsal for a cluster.
 	diagnosis
-	// mending is the mend that check has rehearsed for its only store; nil if there is none.
-	mending *mendRehearsal
-	// deletion is the tombstone command that check has rehearsed instead; nil if there is none.
-	deletion *tombstoneRehearsal
+	// rehearsedMend is the mend that check has rehearsed for its only store; nil if there is none.
+	rehearsedMend *mendRehearsal
+	// rehearsedTombstone is the tombstone command that check has rehearsed instead; nil if there is
+	// none.
+	rehearsedTombstone *tombstoneRehearsal
 	// emptyDirs are the directories among Failed that have no data.
 	emptyDirs []string
-	// typedFor returns the flags of this run that another command has, too.
-	typedFor func(command string) []advice.Arg
-	looksIn  bool // --look-in is among them
+	// flagsSharedWith returns the flags of this run that another command has, too.
+	flagsSharedWith func(command string) []advice.Arg
+	hasLookInFlag   bool // --look-in is among them
 	// early: this is the quick check before a long one. It prints nothing.
 	early bool
 
@@ -156,7 +157,7 @@ func (a *App) check(ctx context.Context, dirs []string, o checkArgs, safePoint s
 			return err
 		}
 	}
-	c.options, c.typedFor, c.looksIn = o, a.TypedFor, len(a.lookIn) > 0
+	c.options, c.flagsSharedWith, c.hasLookInFlag = o, a.TypedFor, len(a.lookIn) > 0
 	// Before a long check, run a quick one, and say at once if the cluster needs recover.
 	if err := a.adviseEarly(ctx, c); err != nil {
 		return err
@@ -217,8 +218,8 @@ func (c *checkRun) isCluster(release string) bool {
 // hasDeployment tells whether the stores come from --tiup or --kube.
 func (c *checkRun) hasDeployment() bool { return c.deployment.Stores != nil }
 
-// isPartOfDeployment tells whether the operator has named only some stores of a deployment.
-func (c *checkRun) isPartOfDeployment() bool { return len(c.deployment.Stores) > len(c.storeDirs) }
+// checksOnlySomeNodes tells whether the operator has named only some stores of a deployment.
+func (c *checkRun) checksOnlySomeNodes() bool { return len(c.deployment.Stores) > len(c.storeDirs) }
 
 // isNarrowCheck tells whether the run only verifies checksums, or only asks whether another release
 // of TiKV would start.
@@ -364,7 +365,7 @@ type checkArgs struct {
 	Quick, Checksums, Joined bool
 	SafePoint                mvcc.TS
 	Sums                     *scan.SumRule // nil: nobody compares the replicas
-	// Release is the value of --for, and PD what readTarget has read for it.
+	// Release is the value of --for, and PD what prepareReleaseCheck has read for it.
 	Release string
 	PD      check.TargetPD
 	// MayRun: TiKV may run on a store. Running are the directories on which it is known to run.
@@ -372,10 +373,10 @@ type checkArgs struct {
 	Running []string
 }
 
-// readTarget prepares --for, which asks whether another release of TiKV would start. It refuses a
-// wrong release or configuration before any store is read. If pd names a directory, it fills o.PD
-// from that member.
-func (a *App) readTarget(o *checkArgs, dirs []string, pd string) error {
+// prepareReleaseCheck prepares --for, which asks whether another release of TiKV would start. It
+// refuses a wrong release or configuration before any store is read. If pd names a directory, it
+// fills o.PD from that member.
+func (a *App) prepareReleaseCheck(o *checkArgs, dirs []string, pd string) error {
 	config := a.Keys.Config
 	if slices.ContainsFunc(dirs, func(dir string) bool { return remote.Parse(dir).Remote() }) {
 		config = "" // it is on the hosts

@@ -111,8 +111,8 @@ func (c *checkRun) adjustForBadStore(r *recoverRehearsal) (changed bool) {
 func (c *checkRun) giveUpStore(r *recoverRehearsal, i int, why string) {
 	dir := c.usable[i].Dir
 	if dir == r.dirWithoutID { // the guess of its id has not helped
-		c.missing = slices.DeleteFunc(c.missing, r.isCandidate)
-		r.dirWithoutID, r.candidates = "", nil
+		c.missing = slices.DeleteFunc(c.missing, r.isPossibleIdentity)
+		r.dirWithoutID, r.possibleIdentities = "", nil
 	}
 	c.unusable = append(c.unusable, unusableDir{dir: dir, why: why})
 	c.usable = slices.Delete(c.usable, i, i+1)
@@ -121,7 +121,7 @@ func (c *checkRun) giveUpStore(r *recoverRehearsal, i int, why string) {
 
 // lacksClusterID tells whether no directory knows the id of the cluster. Each repair needs it.
 func (c *checkRun) lacksClusterID() bool {
-	if m := c.mending; m != nil && m.plan != nil && m.plan.ClusterID != 0 {
+	if m := c.rehearsedMend; m != nil && m.plan != nil && m.plan.ClusterID != 0 {
 		return false // a repair also reads the rest of a cut SST
 	}
 	return c.pdSummary == nil &&
@@ -141,22 +141,22 @@ func (c *checkRun) guessIdentity(r *recoverRehearsal, dir string) bool {
 	if len(candidates) < 2 {
 		return false
 	}
-	r.dirWithoutID, r.candidates = dir, candidates
+	r.dirWithoutID, r.possibleIdentities = dir, candidates
 	for _, m := range candidates[:len(candidates)-1] {
 		c.addMissing(m)
 	}
 	return true
 }
 
-// missingIfDirIs returns the stores that are missing if the directory without an id is candidate,
-// instead of the store that guessIdentity has guessed.
-func (c *checkRun) missingIfDirIs(candidate MissingStore) []MissingStore {
-	guessed := c.recovery.candidates[len(c.recovery.candidates)-1]
+// missingAssumingIdentity returns the stores that are missing if the directory without an id is
+// candidate, instead of the store that guessIdentity has guessed.
+func (c *checkRun) missingAssumingIdentity(candidate MissingStore) []MissingStore {
+	guessed := c.recovery.possibleIdentities[len(c.recovery.possibleIdentities)-1]
 	return slices.DeleteFunc(append(slices.Clone(c.missing), guessed),
 		func(m MissingStore) bool { return m.ID == candidate.ID })
 }
 
-// isCandidate tells whether the store without an id may be this one.
-func (r *recoverRehearsal) isCandidate(m MissingStore) bool {
-	return r != nil && slices.Contains(r.candidates, m)
+// isPossibleIdentity tells whether the store without an id may be this one.
+func (r *recoverRehearsal) isPossibleIdentity(m MissingStore) bool {
+	return r != nil && slices.Contains(r.possibleIdentities, m)
 }

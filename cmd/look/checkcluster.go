@@ -112,7 +112,7 @@ func (c *checkRun) unfitProblem(p *plan.Plan, rewinds bool) *problem.StoresUnfit
 // maySuggestRecover tells whether recover can be the next step. sound: no store has an error.
 func (c *checkRun) maySuggestRecover(sound bool) bool {
 	switch {
-	case c.hasBadSectors, c.lastRepair.Mixed(), c.hasUncheckedData(), c.isPartOfDeployment():
+	case c.hasBadSectors, c.lastRepair.Mixed(), c.hasUncheckedData(), c.checksOnlySomeNodes():
 		return false // the operator must deal with that first
 	case sound && c.isNarrowCheck():
 		return false

@@ -12,7 +12,7 @@ import (
 
 // command returns a command line with those flags of check that the command has, too.
 func (c *checkRun) command(name string, flags []advice.Arg, dirs []string) advice.Text {
-	args := slices.Concat(literal(name), flags, c.typedFor(name))
+	args := slices.Concat(literal(name), flags, c.flagsSharedWith(name))
 	for _, dir := range dirs {
 		args = append(args, advice.Arg{Text: dir, Kind: advice.Dir})
 	}

@@ -14,10 +14,10 @@ import (
 // nextWithoutRecover returns the next step for at least one error.
 func (c *checkRun) nextWithoutRecover(errors []problem.Problem) nextStep {
 	if i := slices.IndexFunc(c.Stores, runsWithDamagedFiles); i >= 0 {
-		return nextStep{text: c.adviseStopForMend(c.Stores[i].Dir), cures: isCuredByMend}
+		return nextStep{text: c.adviseStopForMend(c.Stores[i].Dir), covers: isCuredByMend}
 	}
 	if r := c.recovery; r != nil && r.fails() && base.Unreadable(r.err) {
-		return nextStep{text: joinAdvice(c.adviseCopy(), c.explainFailedRecover())}
+		return nextStep{text: joinAdvice(c.adviseLookIn(), c.explainFailedRecover())}
 	}
 	looksLikeJobForRecover := slices.ContainsFunc(errors, isCuredByRecover)
 	if c.hasRecoverPlan() && (len(c.recovery.refusals) > 0 || looksLikeJobForRecover) {
@@ -26,9 +26,9 @@ func (c *checkRun) nextWithoutRecover(errors []problem.Problem) nextStep {
 	if c.isSingleStore() {
 		return c.nextOfSingleStore(errors)
 	}
-	if c.isPartOfDeployment() && looksLikeJobForRecover { // too few stores to suggest recover
+	if c.checksOnlySomeNodes() && looksLikeJobForRecover { // too few stores to suggest recover
 		return nextStep{text: advice.Say("check all stores, for the command that repairs them: %s",
-			c.checkOfAll()), cures: isCuredByRecover}
+			c.checkOfAll()), covers: isCuredByRecover}
 	}
 	return c.nextFromAdviceOf(errors)
 }
@@ -39,7 +39,7 @@ func runsWithDamagedFiles(s checkedStore) bool {
 
 // adviseStopForMend says to stop the TiKV of dir. Only then can check rehearse a mend.
 func (c *checkRun) adviseStopForMend(dir string) advice.Text {
-	return joinAdvice(c.adviseCopy(), advice.Say("take one store at a time: stop its "+
+	return joinAdvice(c.adviseLookIn(), advice.Say("take one store at a time: stop its "+
 		"TiKV, and check it for the command that repairs it: %s",
 		c.command("check", nil, []string{dir})))
 }
@@ -47,20 +47,20 @@ func (c *checkRun) adviseStopForMend(dir string) advice.Text {
 // explainFailedRecover is for a rehearsal that has failed at damaged or missing files.
 func (c *checkRun) explainFailedRecover() advice.Text {
 	if c.lacksClusterID() {
-		return joinAdvice(c.adviseBringingBack(), adviseIDs)
+		return joinAdvice(c.adviseBringingServersBack(), adviseIDs)
 	}
 	return advice.Words("recover cannot repair this: " + base.Reason(c.recovery.err))
 }
 
 // nextOfSingleStore suggests the rehearsed mend or tombstone, or else the errors' own advice.
 func (c *checkRun) nextOfSingleStore(errors []problem.Problem) nextStep {
-	if rehearsed := c.nextOfStore(); rehearsed.text != nil {
+	if rehearsed := c.nextFromStoreRehearsal(); rehearsed.text != nil {
 		return rehearsed
 	}
 	next := c.nextFromAdviceOf(errors)
 	asksAboutOtherRelease := c.options.Release != "" // would that release of TiKV start?
 	if c.Stores[0].HasOtherReplicas() && !asksAboutOtherRelease {
-		next.text = joinAdvice(c.adviseClusterDown(), next.text)
+		next.text = joinAdvice(c.adviseIfClusterIsDown(), next.text)
 	}
 	return next
 }
@@ -73,7 +73,7 @@ func (c *checkRun) nextFromAdviceOf(errors []problem.Problem) nextStep {
 	if slices.ContainsFunc(errors, hasOtherAdvice) {
 		return nextStep{text: advice.Words("follow the next step of each error")}
 	}
-	return nextStep{text: joinAdvice(c.fillInDirs(first, c.dirWithAll(errors))), cures: isError}
+	return nextStep{text: joinAdvice(c.fillInDirs(first, c.dirWithAll(errors))), covers: isError}
 }
 
 // dirWithAll returns the directory that has all the errors; "" if there is none.
@@ -109,7 +109,7 @@ func (c *checkRun) nextIfRecoverChangesNothing() nextStep {
 			"recover would change nothing")
 	}
 	if !slices.ContainsFunc(errors, c.needsOwnStep) {
-		return nextStep{text: joinAdvice(why, c.adviseStart()), cures: isCuredByRecover}
+		return nextStep{text: joinAdvice(why, c.adviseStart()), covers: isCuredByRecover}
 	}
 	next := advice.Words("recover would change nothing: follow the next step of each error")
 	if c.awaitsResume() {

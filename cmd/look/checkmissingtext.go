@@ -11,9 +11,9 @@ import (
 // This file has the advice of check about missing servers: which they are, how to bring them back,
 // and how to replace them.
 
-// adviseBringingBack names the servers that check has not seen, and says how it can see them. It
-// returns nil if there are none.
-func (c *checkRun) adviseBringingBack() advice.Text {
+// adviseBringingServersBack names the servers that check has not seen, and says how it can see
+// them. It returns nil if there are none.
+func (c *checkRun) adviseBringingServersBack() advice.Text {
 	missing := c.describeMissing()
 	if missing == nil {
 		return nil
@@ -34,13 +34,14 @@ const shownServers = 6
 func (c *checkRun) describeMissing() advice.Text {
 	var names []string
 	for _, m := range c.missing {
-		if !c.recovery.isCandidate(m) {
+		if !c.recovery.isPossibleIdentity(m) {
 			names = append(names, m.String())
 		}
 	}
 	names = append(names, c.deployment.Gone.Others...)
-	if r := c.recovery; r != nil && r.candidates != nil {
-		names = append(names, fmt.Sprintf("all but one of the %d stores below", len(r.candidates)))
+	if r := c.recovery; r != nil && r.possibleIdentities != nil {
+		names = append(names,
+			fmt.Sprintf("all but one of the %d stores below", len(r.possibleIdentities)))
 	}
 	if len(names) == 0 {
 		return nil

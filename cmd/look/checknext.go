@@ -18,9 +18,9 @@ import (
 type nextStep struct {
 	// text is nil if check has no advice.
 	text advice.Text
-	// cures tells whether the step deals with a problem, which then needs no step of its own. It
+	// covers tells whether the step deals with a problem, which then needs no step of its own. It
 	// may be nil.
-	cures func(problem.Problem) bool
+	covers func(problem.Problem) bool
 }
 
 // next returns what to do about all directories. The first rule that has an answer wins: an
@@ -30,22 +30,22 @@ func (c *checkRun) next() nextStep {
 	errors := c.errors()
 	switch {
 	case c.lastRepair.Mixed(): // that also explains why the stores differ
-		return nextStep{text: c.lastRepair.Next, cures: func(problem.Problem) bool { return true }}
+		return nextStep{text: c.lastRepair.Next, covers: func(problem.Problem) bool { return true }}
 	case c.hasUncheckedData():
 		// Suggest nothing: a repair of the other stores would take that directory for lost.
 		return nextStep{}
 	case len(errors) == 0 && slices.ContainsFunc(c.allProblems(), hasType[*problem.Fenced]):
 		return nextStep{text: advice.Say("`status %D`", c.storeDirs),
-			cures: hasType[*problem.Fenced]}
+			covers: hasType[*problem.Fenced]}
 	}
 	// The cluster may have parts that check has not seen, such as another TidbCluster. Their
 	// servers look missing, but may be sound. So suggest no repair that would give them up.
-	if next := c.deployment.Live.adviseOutside(); next != nil && !c.isPartOfDeployment() {
-		return nextStep{text: joinAdvice(next, c.adviseEndOfHold()), cures: isCuredByRecover}
+	if next := c.deployment.Live.adviseOutside(); next != nil && !c.checksOnlySomeNodes() {
+		return nextStep{text: joinAdvice(next, c.adviseEndOfHold()), covers: isCuredByRecover}
 	}
 	if next := c.advisePDRepair(); next != nil {
-		return nextStep{text: next, cures: func(p problem.Problem) bool {
-			// The step cures a member that cannot start only if it contains that member's command.
+		return nextStep{text: next, covers: func(p problem.Problem) bool {
+			// The step covers a member that cannot start only if it contains that member's command.
 			return hasType[*problem.PDStart](p) && strings.Contains(next.String(), problem.Next(p))
 		}}
 	}
@@ -53,11 +53,11 @@ func (c *checkRun) next() nextStep {
 		return next
 	}
 	if c.needsRecover() {
-		return nextStep{text: c.adviseRecover(), cures: isCuredByRecover}
+		return nextStep{text: c.adviseRecover(), covers: isCuredByRecover}
 	}
 	if !slices.ContainsFunc(c.errorsOfStores(), c.needsOwnStep) {
 		if start := c.adviseStart(); start != nil {
-			return nextStep{text: start, cures: isAboutMissing}
+			return nextStep{text: start, covers: isAboutMissing}
 		}
 	}
 	if len(errors) == 0 {
@@ -98,7 +98,7 @@ func (c *checkRun) needsRecover() bool {
 		return false
 	case r.changesStores(), c.lastRepair.Next.Suggests("recover"):
 		return true
-	case r.isRefusedEarly():
+	case r.isRefusedBeforeFullPlan():
 		// Without a complete plan, the changes are unknown. So the problems of check decide.
 		return c.noQuorum || len(c.errorsOfStores()) > 0
 	}

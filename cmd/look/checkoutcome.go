@@ -37,10 +37,10 @@ func (r rehearsal) isOutcomeUnknown() bool { return errors.Is(r.err, repair.ErrT
 // changesStores tells whether the plan of the command has something to do.
 func (r rehearsal) changesStores() bool { return r.plan != nil && r.plan.Busy() > 0 }
 
-// isRefusedEarly tells whether the command is refused before it has a complete plan. Then it may
-// have work to do, although changesStores is false. A plan is incomplete if it has open questions
-// (it is not Final), or a problem that --force cannot accept.
-func (r rehearsal) isRefusedEarly() bool {
+// isRefusedBeforeFullPlan tells whether the command is refused before it has a complete plan. Then
+// it may have work to do, although changesStores is false. A plan is incomplete if it has open
+// questions (it is not Final), or a problem that --force cannot accept.
+func (r rehearsal) isRefusedBeforeFullPlan() bool {
 	isFatal := func(p problem.JSON) bool { return !p.Forceable }
 	return len(r.refusals) > 0 &&
 		(r.plan == nil || !r.plan.Final || slices.ContainsFunc(r.refusals, isFatal))

@@ -22,7 +22,7 @@ func (c *checkRun) hasLostPDQuorum() bool {
 
 // adviseRevival returns the next step if PD has lost its majority: resume gives it a new one.
 func (c *checkRun) adviseRevival() advice.Text {
-	goneServers := c.adviseBringingBack()
+	goneServers := c.adviseBringingServersBack()
 	return advice.Say("%s; ONLY if they are gone for good, let resume give PD a quorum: %s",
 		joinAdvice(goneServers, c.deployment.Live.adviseStop()), c.resumeCommand())
 }

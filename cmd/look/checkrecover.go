@@ -19,14 +19,14 @@ import (
 // adviseRecover returns the warnings about recover, followed by its command line.
 func (c *checkRun) adviseRecover() advice.Text {
 	r := c.recovery
-	bringBack := joinAdvice(c.adviseBringingBack(), c.adviseRaft())
-	warnings := joinAdvice(c.adviseCopy(), bringBack, r.adviseRewind(), c.adviseQuick(),
+	bringBack := joinAdvice(c.adviseBringingServersBack(), c.adviseRaft())
+	warnings := joinAdvice(c.adviseLookIn(), bringBack, r.adviseRewind(), c.adviseQuick(),
 		adviseRefusals(r.rehearsal), c.deployment.Live.adviseStop())
 	switch {
 	case bringBack == nil: // no server and no raft log is missing
 		return joinAdvice(warnings, advice.Say("%s. It shows a preview, and asks: %s", r.purpose(),
 			c.recoverCommand(c.missing)))
-	case r.candidates != nil:
+	case r.possibleIdentities != nil:
 		return joinAdvice(warnings, c.adviseForEachCandidate())
 	}
 	return joinAdvice(warnings, advice.Say("ONLY if they are gone for good, %s: %s", r.purpose(),
@@ -46,8 +46,8 @@ func (c *checkRun) adviseForEachCandidate() advice.Text {
 	r := c.recovery
 	next := advice.Say("%s has lost its id. ONLY if the other stores are gone for good, %s",
 		r.dirWithoutID, r.purpose())
-	for _, candidate := range r.candidates {
-		command := c.recoverCommand(c.missingIfDirIs(candidate))
+	for _, candidate := range r.possibleIdentities {
+		command := c.recoverCommand(c.missingAssumingIdentity(candidate))
 		next = joinAdvice(next, advice.Say("if it is %s: %s", candidate, command))
 	}
 	return next
@@ -150,16 +150,16 @@ func adviseRefusals(r rehearsal) (next advice.Text) {
 
 // adviseQuick says what the command leaves out, if it gets --quick from check.
 func (c *checkRun) adviseQuick() advice.Text {
-	if !slices.Contains(advice.FlagNames(c.typedFor("recover")), "quick") {
+	if !slices.Contains(advice.FlagNames(c.flagsSharedWith("recover")), "quick") {
 		return nil
 	}
 	return advice.Words("with --quick, the command finds no damage and no difference in old rows")
 }
 
-// adviseCopy suggests --look-in if a file is damaged, because an intact copy avoids the loss. It
+// adviseLookIn suggests --look-in if a file is damaged, because an intact copy avoids the loss. It
 // returns nil if the operator has given that flag already.
-func (c *checkRun) adviseCopy() advice.Text {
-	if c.looksIn || !slices.ContainsFunc(c.errors(), hasType[*problem.DamagedFile]) {
+func (c *checkRun) adviseLookIn() advice.Text {
+	if c.hasLookInFlag || !slices.ContainsFunc(c.errors(), hasType[*problem.DamagedFile]) {
 		return nil
 	}
 	return advice.Words("if a backup has a copy of a damaged file, add --look-in FOLDER")

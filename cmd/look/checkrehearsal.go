@@ -19,10 +19,10 @@ import (
 type recoverRehearsal struct {
 	// raftLost is --raft-lost, and rewinds is --to-ts consistent.
 	raftLost, rewinds bool
-	// dirWithoutID is a store that cannot tell its id, and candidates are the stores that it can
-	// be. guessIdentity sets both.
-	dirWithoutID string
-	candidates   []MissingStore
+	// dirWithoutID is a store that cannot tell its id, and possibleIdentities are the stores that
+	// it can be. guessIdentity sets both.
+	dirWithoutID       string
+	possibleIdentities []MissingStore
 	// storeID and clusterID are the flags of these names; 0: the command lacks them.
 	storeID, clusterID uint64
 	// onlyPlan stops the rehearsal as soon as it has a plan. That is faster, but misses the

@@ -27,19 +27,19 @@ func (c *checkRun) nextWhileRunning() nextStep {
 	switch {
 	case len(damaged) == 1 && isRestHealthy:
 		return nextStep{text: advice.Say("the other stores run, so this one can be repaired alone. For "+
-			"the command: %s", c.command("check", nil, damaged)), cures: isCuredByRecover}
+			"the command: %s", c.command("check", nil, damaged)), covers: isCuredByRecover}
 	case len(damaged) > 0: // a damaged store together with any other fault needs recover
 		return nextStep{}
 	case c.hasLostPDQuorum():
-		return nextStep{text: c.adviseRevival(), cures: isAboutMissing}
+		return nextStep{text: c.adviseRevival(), covers: isAboutMissing}
 	}
-	return nextStep{text: c.adviseUndamaged(down), cures: isAboutMissing}
+	return nextStep{text: c.adviseUndamaged(down), covers: isAboutMissing}
 }
 
 // adviseWiderCheck suggests a check of all stores, if the operator has named only some, and these
 // have no error. Otherwise it returns nil.
 func (c *checkRun) adviseWiderCheck() advice.Text {
-	if len(c.errors()) > 0 || !c.isPartOfDeployment() {
+	if len(c.errors()) > 0 || !c.checksOnlySomeNodes() {
 		return nil
 	}
 	return advice.Say("if the cluster does not serve, check all its stores: %s; "+

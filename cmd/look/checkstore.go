@@ -58,28 +58,30 @@ func (a *App) diagnoseStore(ctx context.Context, c *checkRun) (err error) {
 	// disk, to finish a repair, or to stop TiKV.
 	case c.hasBadSectors || c.lastRepair.Mixed() || s.Running || len(c.errors()) == 0:
 	case mendKindOf(s.CheckResult) != needsNoMend:
-		c.mending, err = a.findMendCommand(ctx, c)
-	case !s.HasOtherReplicas() && !c.isPartOfDeployment(): // the store is the entire cluster
+		c.rehearsedMend, err = a.findMendCommand(ctx, c)
+	case !s.HasOtherReplicas() && !c.checksOnlySomeNodes(): // the store is the entire cluster
 		err = a.diagnose(ctx, c) // rehearses recover
 	case len(findStuckRegions(c.errors())) > 0:
-		c.deletion, err = a.rehearseTombstone(ctx, c, findStuckRegions(c.errors()))
+		c.rehearsedTombstone, err = a.rehearseTombstone(ctx, c, findStuckRegions(c.errors()))
 	}
 	return err
 }
 
-// nextOfStore suggests the mend or the tombstone that diagnoseStore has rehearsed, unless the
-// rehearsal has failed. A refusal is no failure: it names problems that the operator must settle,
-// and becomes a part of the advice. The text of the result is nil if there is no suggestion.
-func (c *checkRun) nextOfStore() nextStep {
-	mending, deletion := c.mending, c.deletion
+// nextFromStoreRehearsal suggests the mend or the tombstone that diagnoseStore has rehearsed,
+// unless the rehearsal has failed. A refusal is no failure: it names problems that the operator
+// must settle, and becomes a part of the advice. The text of the result is nil if there is no
+// suggestion.
+func (c *checkRun) nextFromStoreRehearsal() nextStep {
+	mending, deletion := c.rehearsedMend, c.rehearsedTombstone
 	switch {
 	case mending != nil && !mending.fails():
-		return nextStep{text: c.adviseMend(mending), cures: isCuredByMend}
+		return nextStep{text: c.adviseMend(mending), covers: isCuredByMend}
 	case deletion != nil && !deletion.fails():
 		tombstone := c.command("tombstone", listFlagArgs("--regions", formatIDs(deletion.regions)),
 			c.storeDirs)
-		return nextStep{text: joinAdvice(c.adviseClusterDown(), adviseRefusals(deletion.rehearsal),
-			advice.Say("if the other stores run: %s", tombstone)), cures: stopsStart}
+		return nextStep{text: joinAdvice(c.adviseIfClusterIsDown(),
+			adviseRefusals(deletion.rehearsal),
+			advice.Say("if the other stores run: %s", tombstone)), covers: stopsStart}
 	}
 	return nextStep{}
 }
@@ -93,7 +95,7 @@ func (c *checkRun) adviseMend(m *mendRehearsal) advice.Text {
 	var conditions advice.Text
 	recoverMayHelp := len(m.refusals) > 0 && c.Stores[0].HasOtherReplicas()
 	if m.Others == plan.OthersWhole || recoverMayHelp {
-		conditions = c.adviseClusterDown()
+		conditions = c.adviseIfClusterIsDown()
 	}
 	instruction := "repair the store, then check again"
 	if m.Records {
@@ -109,13 +111,13 @@ func (c *checkRun) adviseMend(m *mendRehearsal) advice.Text {
 			"if the raft directory still exists, mount it, or name it "+
 				"with --raft-dir, and check again. Go on ONLY if it is gone for good"), conditions)
 	}
-	return joinAdvice(c.adviseCopy(), conditions, adviseRefusals(m.rehearsal),
+	return joinAdvice(c.adviseLookIn(), conditions, adviseRefusals(m.rehearsal),
 		advice.Say("%s: %s", instruction, c.command("mend", flags, c.storeDirs)))
 }
 
-// adviseClusterDown says, after the check of a single store, what to do if the other stores do not
-// run.
-func (c *checkRun) adviseClusterDown() advice.Text {
+// adviseIfClusterIsDown says, after the check of a single store, what to do if the other stores do
+// not run.
+func (c *checkRun) adviseIfClusterIsDown() advice.Text {
 	// With --tiup or --kube, the other stores are known.
 	if c.hasDeployment() {
 		return advice.Say("if the whole cluster is down, check all its stores: %s", c.checkOfAll())
@@ -153,7 +155,7 @@ func (c *checkRun) adviseSoundStore() advice.Text {
 			"store address\", add the directories of PD and of all other stores, and check again"),
 			next)
 	case s.HasOtherReplicas():
-		return joinAdvice(c.adviseClusterDown(), next,
+		return joinAdvice(c.adviseIfClusterIsDown(), next,
 			advice.Words("one store cannot show that its "+
 				"raft log has lost its end. If TiKV panics with \"to_commit\", see docs/errors.md"))
 	}

@@ -151,7 +151,7 @@ func (c *checkRun) addProblems(d *console.Doc, dirs []checkedDir, next nextStep,
 			}
 			all = append(all, entry)
 			// If the next step at the end of the output solves the problem, omit its own advice.
-			if next.cures != nil && next.cures(dir.problems[i]) {
+			if next.covers != nil && next.covers(dir.problems[i]) {
 				entry.Next, entry.Advice = "", nil
 			}
 			// Skip repetitions: two damaged places of one file can have the same short text.

@@ -54,7 +54,7 @@ func checked30(change func(r *check.CheckResult)) *checkRun {
 			append(c.storeDirs, r.Dir)
 	}
 	c.givenDirs, c.options.Joined = c.storeDirs, true
-	c.typedFor = func(string) []advice.Arg { return nil }
+	c.flagsSharedWith = func(string) []advice.Arg { return nil }
 	return c
 }
 
@@ -73,7 +73,7 @@ func TestCheckOf30DamagedStores(t *testing.T) {
 		r.Dropped = []string{r.Dir + ": " + long}
 	})
 	c.usable, c.recovery = c.Stores, &recoverRehearsal{rehearsal: rehearsal{err: repair.ErrTooLong}}
-	c.typedFor = func(string) []advice.Arg {
+	c.flagsSharedWith = func(string) []advice.Arg {
 		return listFlagArgs("--look-in", []string{"/old files"})
 	}
 	d := c.doc(c.next())

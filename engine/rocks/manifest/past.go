@@ -13,14 +13,14 @@ import (
 // A MANIFEST begins with a snapshot: edits that describe the version at its creation. They have no
 // NextFileNumber. The later edits are called changes here.
 type editTrail struct {
-	changes int         // number of changes so far
-	from    uint64      // LastSeq after the first change
-	removed bool        // the first change is that of ldb unsafe_remove_sst_file
-	logs    []logNumber // of each edit that has one, in order
-	ingests []uint64    // LastSeq after each ingested SST
-	created []uint32    // the column families that a change has added
-	clock   []tick      // the flushes and ingests whose time is known
-	drops   []Drop      // the edits that only delete SSTs
+	changes                int         // number of changes so far
+	seqAfterFirstChange    uint64      // LastSeq after the first change
+	beginsWithUnsafeRemove bool        // the first change is that of ldb unsafe_remove_sst_file
+	logs                   []logNumber // of each edit that has one, in order
+	ingests                []uint64    // LastSeq after each ingested SST
+	created                []uint32    // the column families that a change has added
+	clock                  []tick      // the flushes and ingests whose time is known
+	drops                  []Drop      // the edits that only delete SSTs
 }
 
 // logNumber is the LogNumber of one edit.
@@ -37,7 +37,7 @@ func (p *editTrail) note(s *State, e *Edit) {
 	if !snapshot {
 		p.changes++
 		if p.changes == 1 {
-			p.from, p.removed = s.LastSeq, isUnsafeRemove(e)
+			p.seqAfterFirstChange, p.beginsWithUnsafeRemove = s.LastSeq, isUnsafeRemove(e)
 		}
 		p.noteTime(s, e)
 	}
@@ -63,7 +63,7 @@ func (s *State) FlushedAt(cf uint32) uint64 {
 	if s.trail.changes == 0 {
 		return s.LastSeq
 	}
-	return s.trail.from
+	return s.trail.seqAfterFirstChange
 }
 
 // isUnsafeRemove tells whether the first change of a MANIFEST is that of ldb
@@ -74,7 +74,7 @@ func isUnsafeRemove(first *Edit) bool {
 
 // Tampered tells whether ldb unsafe_remove_sst_file has made the MANIFEST, and no RocksDB has
 // opened the database since.
-func (s *State) Tampered() bool { return s.trail.removed }
+func (s *State) Tampered() bool { return s.trail.beginsWithUnsafeRemove }
 
 // clone shares the slices with p. They are clipped, so that an append to the copy allocates anew.
 func (p editTrail) clone() editTrail {
@@ -102,7 +102,7 @@ func (s *State) Witness(names []string) *wal.Witness {
 	}
 	// An ingest can use a sequence number without a record in a WAL. So Ingests, which is complete
 	// from the number From on, explains jumps that would look like lost records.
-	w := &wal.Witness{From: s.trail.from, Ingests: s.trail.ingests,
+	w := &wal.Witness{From: s.trail.seqAfterFirstChange, Ingests: s.trail.ingests,
 		// Exact means that the oldest needed WAL is known. Either MinLogToKeep names it, or the
 		// default family was never flushed. TiKV's first write is to that family, so the first WAL
 		// is then still needed.

@@ -26,7 +26,7 @@ func (c *choice) replacedCertainty(t *table) certainty {
 		return notReplaced
 	}
 	sum := c.sumLinks(t)
-	if c.isProvenInput(t, sum) {
+	if c.hasDecisiveEvidence(t, sum) {
 		return certain
 	}
 	inherited := c.inheritedCertainty(t)
@@ -39,8 +39,8 @@ func (c *choice) replacedCertainty(t *table) certainty {
 	return inherited
 }
 
-// isProvenInput tells whether a finished output was surely made from t. sum is c.sumLinks(t).
-func (c *choice) isProvenInput(t *table, sum link) bool {
+// hasDecisiveEvidence tells whether a finished output was surely made from t. sum is c.sumLinks(t).
+func (c *choice) hasDecisiveEvidence(t *table, sum link) bool {
 	if sum.proving > 0 {
 		return true
 	}
