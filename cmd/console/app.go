@@ -101,10 +101,10 @@ type App struct {
 	ctx    context.Context // of the run
 	// stopProgress ends the progress display that begin has started.
 	stopProgress func()
-	// failed is the first error of FailWith. Run fails with it if the command itself succeeds.
-	failed error
-	// told is the error of Told. Run does not print it, because a document has said the same.
-	told error
+	// deferredErr is the first error of FailWith. Run fails with it if the command itself succeeds.
+	deferredErr error
+	// shownErr is the error of Told. Run does not print it, because a document has said the same.
+	shownErr error
 	// pendingDoc is the result that queueResult has queued, until flush prints it.
 	pendingDoc *Doc
 	// printed counts the lines of the current screen.
@@ -124,10 +124,10 @@ func New(e Env) *App {
 	a.Temp = e.FS.PathJoin(e.TempDir, "tikv-repair-"+rand.Text())
 	a.disk, a.Over = e.FS, a.pulse.Watch
 	a.FS = a.Over(e.FS)
-	a.Stderr = screenWriter{s: a.screen, w: e.Stderr, filter: new(filter)}
+	a.Stderr = screenWriter{s: a.screen, w: e.Stderr, escaper: new(escaper)}
 	stdout := screenWriter{s: a.screen, w: e.Stdout}
 	if a.Format().Terminal {
-		stdout.filter = new(filter)
+		stdout.escaper = new(escaper)
 	}
 	a.Stdout = stdout
 	a.Root = &cobra.Command{
@@ -228,7 +228,7 @@ func (a *App) Run(ctx context.Context, args []string) int {
 	}
 	removeErr := a.removeTemp()
 	a.stopProgress()
-	err = a.finalError(cmp.Or(err, removeErr, a.failed))
+	err = a.finalError(cmp.Or(err, removeErr, a.deferredErr))
 	status := ExitStatus(err)
 	if errors.Is(err, syscall.EPIPE) { // nobody reads any more
 		err, status = nil, 128+int(syscall.SIGPIPE)
@@ -237,7 +237,7 @@ func (a *App) Run(ctx context.Context, args []string) int {
 	if a.Hosts.runErr != nil {
 		*a.Hosts.runErr = err
 	} else if err != nil {
-		if err != a.told {
+		if err != a.shownErr {
 			a.PrintError(err)
 		}
 		a.Log.Error(err.Error(), "next", a.NextStep(err).String())
@@ -256,7 +256,7 @@ func (a *App) Run(ctx context.Context, args []string) int {
 func (a *App) execute(ctx context.Context, args []string) error {
 	a.Root.SetArgs(args)
 	commandErr := a.Root.ExecuteContext(ctx)
-	linesForError := a.errorLines(cmp.Or(commandErr, a.failed))
+	linesForError := a.errorLines(cmp.Or(commandErr, a.deferredErr))
 	printErr := a.flush(linesForError)
 	err := a.endSessions(cmp.Or(commandErr, printErr))
 	a.printHiddenDamage()
@@ -331,8 +331,8 @@ func (a *App) Warn(format string, args ...any) {
 
 // FailWith makes a run that has done its work fail with err in the end. The first error counts.
 func (a *App) FailWith(err error) {
-	if a.failed == nil {
-		a.failed = err
+	if a.deferredErr == nil {
+		a.deferredErr = err
 	}
 }
 
@@ -340,7 +340,7 @@ func (a *App) FailWith(err error) {
 // decides the exit status, and is printed only with --json.
 func (a *App) Told(err *base.Error) error {
 	if !a.JSON {
-		a.told = err
+		a.shownErr = err
 	}
 	return err
 }

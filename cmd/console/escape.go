@@ -38,13 +38,13 @@ func escapeExcept(s, kept string) string {
 	return b.String() + s[done:]
 }
 
-// filter escapes a stream, and keeps its lines and tabs. A write may end inside a character.
-type filter struct {
+// escaper escapes a stream, and keeps its lines and tabs. A write may end inside a character.
+type escaper struct {
 	mu   sync.Mutex
 	rest string // the start of a character
 }
 
-func (f *filter) escape(p []byte) []byte {
+func (f *escaper) escape(p []byte) []byte {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s := f.rest + string(p)

@@ -84,10 +84,10 @@ func (a *App) errorBlocks(err error) []block {
 }
 
 // errorLines returns how many lines err will take on the screen, below the result that waits to be
-// printed (pendingDoc). It returns 0 without such a result. It also returns 0 for a.told, an error
-// that is not printed because the result says the same.
+// printed (pendingDoc). It returns 0 without such a result. It also returns 0 for a.shownErr, an
+// error that is not printed because the result says the same.
 func (a *App) errorLines(err error) int {
-	if err == nil || err == a.told || a.pendingDoc == nil {
+	if err == nil || err == a.shownErr || a.pendingDoc == nil {
 		return 0
 	}
 	return linesOf((&Doc{blocks: a.errorBlocks(err)}).Text(a.messageFormat()))

@@ -44,8 +44,9 @@ var (
 type farEnd struct {
 	server *remote.Server
 	app    *App
-	// at answers the questions. It knows only the farEnd until begin replaces it with the store.
-	at atomic.Pointer[ask.Local]
+	// answerer answers the questions. It knows only the farEnd until begin replaces it with the
+	// store.
+	answerer atomic.Pointer[ask.Local]
 }
 
 // ServeFar is the far end of a session. It returns when the link ends.
@@ -57,8 +58,8 @@ func ServeFar(ctx context.Context, e Env, add func(*App), pipes io.ReadWriteClos
 	e.PipeColumns = 0 // the control host wraps
 	f := &farEnd{server: s, app: New(e)}
 	add(f.app)
-	f.at.Store(ask.NewLocal("", f))
-	ask.Serve(s, pipes, f.at.Load)
+	f.answerer.Store(ask.NewLocal("", f))
+	ask.Serve(s, pipes, f.answerer.Load)
 }
 
 // begin starts a run that lasts until the session ends. Its questions use the App as commands do.
@@ -83,7 +84,7 @@ func (f *farEnd) begin(_ context.Context, b beginRequest) (ask.None, error) {
 		at := a.Hosts.Stores.Local(b.At.Dir)
 		s.Defer(at.Close)
 		at.Attach(f)
-		f.at.Store(at)
+		f.answerer.Store(at)
 		close(ready)
 		<-sessionOver
 		return nil

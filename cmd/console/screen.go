@@ -25,16 +25,16 @@ type screen struct {
 type screenWriter struct {
 	s *screen
 	w io.Writer
-	// filter escapes control characters; nil: w is a file or a pipe, and gets the exact bytes.
-	filter *filter
+	// escaper escapes control characters; nil: w is a file or a pipe, and gets the exact bytes.
+	escaper *escaper
 	// transcript gets a copy of the plain text, for --html. It is nil until App.Record sets it.
 	transcript io.Writer
 }
 
 func (t screenWriter) Write(p []byte) (int, error) {
 	shown := p
-	if t.filter != nil {
-		shown = t.filter.escape(p)
+	if t.escaper != nil {
+		shown = t.escaper.escape(p)
 	}
 	if err := t.put(p, shown); err != nil {
 		return 0, err

@@ -83,7 +83,7 @@ func (a *app) runDeployed(cmd *cobra.Command, args []string, run func(dirs []str
 		return err
 	}
 	// The repair script for Kubernetes sets this variable to run only one part of a command.
-	if step := os.Getenv(scriptStep); step != "" && a.deployed.stopsServers() {
+	if step := os.Getenv(scriptStepEnv); step != "" && a.deployed.stopsServers() {
 		return a.runScriptStep(cmd.Context(), step)
 	}
 	dirs, err := a.setArguments(cmd)
@@ -149,7 +149,7 @@ func (a *app) setArguments(cmd *cobra.Command) (dirs []string, err error) {
 		a.useAddressesOfPD(cmd)
 	}
 	// Note the lost nodes in the user's cache, so that the next command does not wait for them.
-	if t.recordsLeftOut && !isSet(cmd, "dry-run") && len(t.leftOut) > 0 {
+	if t.isNewRepair && !isSet(cmd, "dry-run") && len(t.leftOut) > 0 {
 		a.writeNote(steps.LastRepair{LostNodes: t.leftOut.IDs()})
 	}
 	return append(t.argNodes.Dirs(), t.otherArgs...), err

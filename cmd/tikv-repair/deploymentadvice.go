@@ -49,7 +49,7 @@ func (t *deployed) shorten(command []advice.Arg) []advice.Arg {
 	if i := slices.Index(short, advice.Arg{Text: "--pd-url"}); i >= 0 {
 		short = slices.Delete(short, i, i+2)
 	}
-	if i := slices.Index(short, advice.Arg{Text: "--without"}); i >= 0 && t.recordsLeftOut &&
+	if i := slices.Index(short, advice.Arg{Text: "--without"}); i >= 0 && t.isNewRepair &&
 		slices.Contains(afterRepair, short[0].Text) {
 		return slices.Delete(short, i, i+2)
 	}

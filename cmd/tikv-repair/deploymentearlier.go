@@ -24,8 +24,8 @@ type earlierLosses struct {
 	notedLost deploy.Nodes
 	// lastRepair is the newest repair of the cluster.
 	lastRepair steps.LastRepair
-	// lostAtLastRepair are the nodes that this run leaves out because of lastRepair.
-	lostAtLastRepair deploy.Nodes
+	// outsideLastRepair are the nodes that this run leaves out because of lastRepair.
+	outsideLastRepair deploy.Nodes
 }
 
 // connectAndLeaveOutLost connects to nodes, finds the last repair, and leaves out the nodes that
@@ -93,9 +93,9 @@ func (a *app) leaveOutLostAtLastRepair(cmd *cobra.Command, hasBackup bool) {
 	if last.Undone {
 		why = "no part of " + last.ID + ". It is undone, so they do not count as lost"
 	}
-	t.lostAtLastRepair = t.leaveOut(lost, why)
+	t.outsideLastRepair = t.leaveOut(lost, why)
 	// Suggested commands need no --without for these nodes: they will find the same repair.
-	t.omittedFromAdvice = append(t.omittedFromAdvice, t.lostAtLastRepair...)
+	t.omittedFromAdvice = append(t.omittedFromAdvice, t.outsideLastRepair...)
 }
 
 // findStillLost returns the nodes of lost that are still lost. If the cluster has run since the

@@ -71,7 +71,8 @@ func (a *app) leaveOutFailedIDs(cmd *cobra.Command) {
 		if err != nil {
 			continue // it is no id
 		}
-		lostEarlier := len(t.lostAtLastRepair) > 0 && slices.Contains(t.lastRepair.FailedStores, id)
+		lostEarlier := len(t.outsideLastRepair) > 0 &&
+			slices.Contains(t.lastRepair.FailedStores, id)
 		if !lostEarlier && !slices.Contains(ids, id) {
 			ids = append(ids, id)
 		}

@@ -58,10 +58,11 @@ func (t *deployed) argsDuringHold(cmd *cobra.Command, args []string) ([]string, 
 	return args, nil
 }
 
-// leaveOutAsHoldDid leaves out the same nodes as the command that began the hold. It does nothing
-// for check, recover and reset: for a new repair, the operator has to name these nodes again.
-func (t *deployed) leaveOutAsHoldDid(cmd *cobra.Command) {
-	if !t.recordsLeftOut && cmd.Name() != "check" {
+// inheritHoldExclusions leaves out the same nodes as the command that began the hold. It does
+// nothing for check, recover and reset: for a new repair, the operator has to name these nodes
+// again.
+func (t *deployed) inheritHoldExclusions(cmd *cobra.Command) {
+	if !t.isNewRepair && cmd.Name() != "check" {
 		out := t.State().Scope.Out
 		// If the arguments name only such nodes, the operator wants to work on them. Keep them.
 		if len(t.namedByArgs.Without(out)) == 0 {

@@ -24,12 +24,12 @@ import (
 //   - lost: the operator has given it up, now or at the last repair.
 //   - left out: this run does not use it, for any reason. All other nodes are the remaining ones.
 
-// reachNodes connects to nodes, and leaves out those that are lost or no part of the cluster. It
-// fails if the command needs a node that cannot be reached. failedHosts are the hosts that
+// reachOrLeaveOut connects to nodes, and leaves out those that are lost or no part of the cluster.
+// It fails if the command needs a node that cannot be reached. failedHosts are the hosts that
 // --failed-stores names.
-func (a *app) reachNodes(cmd *cobra.Command, nodes deploy.Nodes, failedHosts []string) error {
+func (a *app) reachOrLeaveOut(cmd *cobra.Command, nodes deploy.Nodes, failedHosts []string) error {
 	t := a.deployed
-	t.leaveOutAsHoldDid(cmd) // a repair in progress has recorded the nodes that it leaves out
+	t.inheritHoldExclusions(cmd) // a repair in progress has recorded the nodes that it leaves out
 	a.connectAndLeaveOutLost(cmd, nodes.Without(t.leftOut))
 	// Find the nodes of the store ids in --failed-stores. A hold needs that even if the arguments
 	// name the stores: it must know whether they are all the stores that remain.

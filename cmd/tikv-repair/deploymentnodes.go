@@ -54,9 +54,9 @@ type exclusions struct {
 	omittedFromAdvice deploy.Nodes
 	// gone describes the silent or empty nodes that check goes on without.
 	gone look.Gone
-	// recordsLeftOut is true for recover and reset. They record the nodes that they leave out, so
+	// isNewRepair is true for recover and reset. They record the nodes that they leave out, so
 	// that the commands in afterRepair need no --without.
-	recordsLeftOut bool
+	isNewRepair bool
 }
 
 // afterRepair are the commands that are about the last repair.
@@ -66,7 +66,7 @@ var afterRepair = []string{"resume", "status", "undo", "clean", "discard"}
 // a.deployed. It fails if a needed node does not answer. Only status goes on in that case.
 func (a *app) selectNodes(cmd *cobra.Command, d deploy.Deployment, args []string) (err error) {
 	t := &deployed{Deployment: d, Topology: d.Topology()}
-	t.recordsLeftOut = cmd.Name() == "recover" || cmd.Name() == "reset"
+	t.isNewRepair = cmd.Name() == "recover" || cmd.Name() == "reset"
 	a.deployed, a.Hosts.Route, a.Hosts.Shorten = t, t.route, t.shorten
 	// If a repair keeps pods stopped (a hold), commands such as resume work on these pods.
 	if args, err = t.argsDuringHold(cmd, args); err != nil {
@@ -82,8 +82,8 @@ func (a *app) selectNodes(cmd *cobra.Command, d deploy.Deployment, args []string
 		return err
 	}
 	// If resume has only the last held servers to start, it needs no directory.
-	if cmd.Name() == "resume" && t.onlyHoldRemains() {
-		t.leaveOutAsHoldDid(cmd)
+	if cmd.Name() == "resume" && t.isResumeDoneWithPD() {
+		t.inheritHoldExclusions(cmd)
 		return nil
 	}
 	nodes, members := t.nodesOf(cmd)
@@ -92,7 +92,7 @@ func (a *app) selectNodes(cmd *cobra.Command, d deploy.Deployment, args []string
 		return console.Usagef("%s works on one store: name one of %s", cmd.Name(),
 			strings.Join(nodes.IDs(), ", "))
 	}
-	if err := a.reachNodes(cmd, slices.Concat(nodes, members), failedHosts); err != nil {
+	if err := a.reachOrLeaveOut(cmd, slices.Concat(nodes, members), failedHosts); err != nil {
 		return err
 	}
 	t.argNodes, t.pdFlagNodes = nodes.Without(t.leftOut), members.Without(t.leftOut)

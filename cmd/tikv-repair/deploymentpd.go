@@ -201,15 +201,15 @@ func (p *deployedPD) choose(r restart.Revival) (dir, url string, err error) {
 	return p.soleMember.Data.String(), p.soleMember.Advertised, nil
 }
 
-// giveUp keeps lost servers from starting with their old data. On Kubernetes, their pods would
-// start together with the others. So Deployment.GiveUp offers to delete their volumes. giveUp
-// passes it two lists:
+// giveUpLostVolumes keeps lost servers from starting with their old data. On Kubernetes, their pods
+// would start together with the others. So Deployment.GiveUp offers to delete their volumes.
+// giveUpLostVolumes passes it two lists:
 //   - lost are the servers whose old data the cluster no longer wants.
 //   - dangerous are those of them that PD could not refuse. If the operator keeps their volumes,
 //     GiveUp fails.
 //
-// giveUp does nothing under tiup, or if resume has already begun to start PD.
-func (p *deployedPD) giveUp(ctx context.Context) error {
+// giveUpLostVolumes does nothing under tiup, or if resume has already begun to start PD.
+func (p *deployedPD) giveUpLostVolumes(ctx context.Context) error {
 	t := p.deployed
 	if !t.stopsServers() || t.State().HasStarted(deploy.PD) {
 		return nil

@@ -55,7 +55,7 @@ func (t *deployed) planStop(ctx context.Context) (deploy.Change, error) {
 	scope := t.scope()
 	// The hold records the nodes that the repair leaves out. Only recover and reset change that
 	// list. The --without of any other command counts for this run only.
-	if state := t.State(); state.Holds && !t.recordsLeftOut {
+	if state := t.State(); state.Holds && !t.isNewRepair {
 		scope.Out = state.Scope.Out
 	}
 	return t.Stop(ctx, scope)

@@ -31,7 +31,7 @@ func (a *app) resumeDeployment(ctx context.Context, o resume.Options, yes bool) 
 		return nil, &base.Error{Class: base.ErrInUse, Op: "resume", Path: o.Cluster.Busy[0],
 			Err: base.ErrOtherRun, Advice: o.Cluster.Next}
 	}
-	if target.onlyHoldRemains() || target.isUnrepairedPart(state, o.Cluster.Phase) {
+	if target.isResumeDoneWithPD() || target.isUnrepairedPart(state, o.Cluster.Phase) {
 		return a.endHold(ctx, o.DryRun, yes)
 	}
 

@@ -28,7 +28,7 @@ func (a *app) endHold(ctx context.Context, dryRun, yes bool) (*resume.Result, er
 	// done is the result of an earlier resume. Its Left are the steps that people have to do.
 	if done := resume.ResultOf(state.Resume); done != nil && state.HasStarted(deploy.TiKV) {
 		res.ClusterID, res.Left = done.ClusterID, done.Left
-		t.spellRequests(res)
+		t.adaptCurlCommands(res)
 		title = "TiKV serves. resume now makes these changes:"
 		tidb := t.clientsToStart(deploy.EarlyClients...).Among(state.Held)
 		late := t.clientsToStart(deploy.LateClients...).Among(state.Held)
@@ -59,9 +59,9 @@ func (a *app) endHold(ctx context.Context, dryRun, yes bool) (*resume.Result, er
 	return res, nil
 }
 
-// onlyHoldRemains tells whether resume has done its work on PD, and only the end of the hold is
+// isResumeDoneWithPD tells whether resume has done its work on PD, and only the end of the hold is
 // left.
-func (t *deployed) onlyHoldRemains() bool {
+func (t *deployed) isResumeDoneWithPD() bool {
 	state := t.State()
 	if state.Finishing {
 		return true

@@ -97,7 +97,7 @@ func (l *launch) stopClients(ctx context.Context) error {
 
 func (l *launch) prepareAndStartPD(ctx context.Context) error {
 	// On Kubernetes, lost servers would start with the others. Offer to delete their volumes.
-	if err := l.pd.giveUp(ctx); err != nil {
+	if err := l.pd.giveUpLostVolumes(ctx); err != nil {
 		return err
 	}
 	// If PD needs a revival, make one member its only one.
@@ -177,7 +177,7 @@ func (l *launch) finish(ctx context.Context, res *resume.Result) {
 		res.Left = slices.Concat(res.Left, t.remainingClientSteps(),
 			t.LeftToDo(t.leftOut))
 	}
-	t.spellRequests(res)
+	t.adaptCurlCommands(res)
 }
 
 // clientsToStart returns the remaining clients of these roles that may start. It skips a client

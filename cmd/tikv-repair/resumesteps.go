@@ -76,9 +76,9 @@ func (t *deployed) startByHand(what string, changes ...deploy.Change) restart.St
 	return step
 }
 
-// spellRequests rewrites the curl commands in a result, so that they work on the control host. On
-// Kubernetes, for example, curl has to run in the pod of PD.
-func (t *deployed) spellRequests(res *resume.Result) {
+// adaptCurlCommands rewrites the curl commands in a result, so that they work on the control host.
+// On Kubernetes, for example, curl has to run in the pod of PD.
+func (t *deployed) adaptCurlCommands(res *resume.Result) {
 	curl := t.Curl(t.firstMember())
 	spell := func(lines []string) {
 		for i, line := range lines {

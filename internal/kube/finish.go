@@ -41,7 +41,7 @@ func (c *cluster) endHold(ctx context.Context, held deploy.Nodes) error {
 	// A running tidb-operator makes the missing pods by itself. If it is to stay paused, it must
 	// run for a moment now.
 	if r.WasPaused {
-		if err := c.letOperatorMake(ctx, wanted); err != nil {
+		if err := c.letOperatorMakePods(ctx, wanted); err != nil {
 			return err
 		}
 		c.console.Say("%s was paused before, and stays so. To end that: %s", c.name,

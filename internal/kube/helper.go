@@ -42,9 +42,9 @@ type helpers struct {
 const nodePatience, shortNodePatience = 3 * time.Minute, 10 * time.Second
 
 // Route returns the command that opens a shell beside a data directory. It starts a helper if the
-// server does not run, or if its container has no writable place for this program. doubted says
-// that the server was lost at the last look, and is not worth a long wait.
-func (c *cluster) Route(ctx context.Context, at remote.Address, doubted bool) (remote.Route,
+// server does not run, or if its container has no writable place for this program. probablyDown
+// says that the server was lost at the last look, and is not worth a long wait.
+func (c *cluster) Route(ctx context.Context, at remote.Address, probablyDown bool) (remote.Route,
 	error) {
 	s := c.serverOf(at.Host)
 	if s == nil { // a host of ssh
@@ -55,7 +55,7 @@ func (c *cluster) Route(ctx context.Context, at remote.Address, doubted bool) (r
 	}
 	pod, container := s.Host, string(s.Role)
 	if !c.runs(s) || s.container().hasReadOnlyRoot() {
-		if err := c.startHelper(ctx, s, doubted); err != nil {
+		if err := c.startHelper(ctx, s, probablyDown); err != nil {
 			return remote.Route{}, err
 		}
 		pod, container = helperPrefix+s.Host, helperContainer
@@ -117,8 +117,8 @@ func (c *cluster) checkReachable(s *server) error {
 }
 
 // startHelper returns when the helper of a server runs. If another run has made one, it uses that.
-// doubted says that the server was lost at the last look, and is not worth a long wait.
-func (c *cluster) startHelper(ctx context.Context, s *server, doubted bool) error {
+// probablyDown says that the server was lost at the last look, and is not worth a long wait.
+func (c *cluster) startHelper(ctx context.Context, s *server, probablyDown bool) error {
 	h, name := &c.helpers, helperPrefix+s.Host
 	h.mu.Lock()
 	err := h.absent[name]
@@ -129,7 +129,7 @@ func (c *cluster) startHelper(ctx context.Context, s *server, doubted bool) erro
 	limit := nodePatience
 	own := c.pods[s.Host]
 	foundNoNode := own != nil && !own.isPlaceholder() && own.Spec.NodeName == ""
-	if doubted || foundNoNode {
+	if probablyDown || foundNoNode {
 		limit = shortNodePatience
 	}
 	began, made := time.Now(), false
@@ -241,7 +241,7 @@ func (c *cluster) tidyHelpers(ctx context.Context) error {
 	if len(made) == 0 && !slices.ContainsFunc(slices.Collect(maps.Values(c.pods)), c.isHelper) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	readErr := c.readPods(ctx) // after an error, go on with the pods that were read last
 	var names []string

@@ -19,8 +19,8 @@ type kubectl struct {
 	context, namespace string
 }
 
-// callLimit bounds one call. No call waits for a change in the cluster.
-const callLimit = time.Minute
+// callTimeout bounds one call. No call waits for a change in the cluster.
+const callTimeout = time.Minute
 
 // calls bounds the processes that run at once. Each needs about 50 MB.
 var calls = make(chan struct{}, 8)
@@ -47,7 +47,7 @@ func (k kubectl) spell(args ...string) string {
 func (k kubectl) call(ctx context.Context, input []byte, args ...string) ([]byte, error) {
 	calls <- struct{}{}
 	defer func() { <-calls }()
-	limited, cancel := context.WithTimeout(ctx, callLimit)
+	limited, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	words := k.commandLine(args...)
 	cmd := exec.CommandContext(limited, words[0], words[1:]...)
@@ -67,7 +67,7 @@ func (k kubectl) call(ctx context.Context, input []byte, args ...string) ([]byte
 		e.Op, e.Reason = "run kubectl", "it is not in PATH"
 		e.Advice = advice.Words("install kubectl, and run the same command again")
 	case limited.Err() != nil:
-		e.Reason = "the API server has not answered within " + callLimit.String()
+		e.Reason = "the API server has not answered within " + callTimeout.String()
 	case e.Reason == "":
 		e.Reason = err.Error()
 	case isForbidden(e):

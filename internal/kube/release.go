@@ -17,7 +17,7 @@ import (
 // the StatefulSets to 0.
 //
 // So release removes the finalizer, and scales the StatefulSet up. A server without a StatefulSet
-// also needs letOperatorMake.
+// also needs letOperatorMakePods.
 //
 // The released servers are those whose hold ends. The wanted servers are those of them that must
 // get a new pod. The others, such as lost servers, may get one too.
@@ -78,7 +78,7 @@ func (c *cluster) isStuckAndGivenUp(p *pod, s *server) bool {
 	return isTerminating && s.hasData() && !c.claims[s.dataClaim()].hasVolume()
 }
 
-// describeRelease returns the effects of release, and of letOperatorMake.
+// describeRelease returns the effects of release, and of letOperatorMakePods.
 func (c *cluster) describeRelease(released, wanted deploy.Nodes) []string {
 	how := []string{"let " + listOf(released.IDs()) + " start"}
 	replicas := c.planReplicas(released, wanted)
@@ -116,9 +116,9 @@ func (c *cluster) withoutSet(nodes deploy.Nodes) deploy.Nodes {
 	return nodes.Where(func(n deploy.Node) bool { return c.sets[c.serverOf(n.Host).set] == nil })
 }
 
-// letOperatorMake ends the pause if some servers need the operator, and waits for their pods. The
-// held pods keep it from starting any other server.
-func (c *cluster) letOperatorMake(ctx context.Context, nodes deploy.Nodes) error {
+// letOperatorMakePods ends the pause if some servers need the operator, and waits for their pods.
+// The held pods keep it from starting any other server.
+func (c *cluster) letOperatorMakePods(ctx context.Context, nodes deploy.Nodes) error {
 	if len(c.withoutSet(nodes)) == 0 {
 		return nil
 	}

@@ -95,7 +95,7 @@ func (c *cluster) startPods(ctx context.Context, released, wanted deploy.Nodes) 
 		return err
 	}
 	// Only tidb-operator can make a pod that has no StatefulSet, so this may end the pause.
-	if err := c.letOperatorMake(ctx, wanted); err != nil {
+	if err := c.letOperatorMakePods(ctx, wanted); err != nil {
 		return err
 	}
 	return c.renewHoldIfUnpaused(ctx)

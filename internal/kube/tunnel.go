@@ -77,7 +77,7 @@ func (t *tunnels) start(ctx context.Context, k kubectl, pod, port string) error 
 		input.Close()
 		_ = cmd.Wait() // it ends by a signal
 	})
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	// If ctx ends while start waits, stop kubectl, which ends the loop below. The deferred call
 	// removes this hook, so that a working tunnel outlives ctx.
