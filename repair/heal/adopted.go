@@ -13,7 +13,7 @@ import (
 // "adopts" the leftover rows that the store still has in the range. These rows may be incomplete,
 // so the repair checks them with FindBrokenIn. The range need not have a region yet.
 func (h *Healing) FindBrokenIn(lower, upper []byte) error {
-	// findBrokenLocks searches the entire store, so add filters by the range. LockKey turns a user
+	// findBrokenLocks searches the entire store, so its results need a filter. LockKey turns a user
 	// key into its database key without a timestamp.
 	add := func(b brokenRecord) {
 		if key := mvcc.LockKey(b.userKey); bytes.Compare(lower, key) <= 0 &&

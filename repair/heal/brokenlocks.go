@@ -13,7 +13,8 @@ import (
 
 // This file is the part of FindBroken that finds the locks which must not stay in the store.
 
-// findBrokenLocks calls found for each lock that must be deleted. There are five reasons.
+// findBrokenLocks calls found for each lock that must be deleted or committed. There are five
+// reasons.
 //
 // resolved: the key has the commit record of the lock's transaction. The lock is back only because
 // its deletion is lost.

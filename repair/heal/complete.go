@@ -9,44 +9,57 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 )
 
-// This file turns a healing into changes of files.
+// A healing first changes only the view of a store. This file adds the changes of files that the
+// view cannot express: files to save or remove, a new MANIFEST for Titan, and a new raft store.
 
-// Complete adds the healing to the change of the store. batch has the other changes of the raft
-// store. Without damage in the raft store, the caller must plan its edit.
+// Complete adds the healing to the change of the store. batch has the caller's own changes of the
+// raft store. If the healing needs a new raft store, Complete plans it in c.Raft, with batch
+// included. Otherwise c.Raft stays nil, and the caller must pass batch to raftlog.PlanEdit.
 func (h *Healing) Complete(c *commit.Change, batch *raftlog.Batch, now time.Time) (err error) {
 	c.Save, c.Remove = append(c.Save, h.Save...), append(c.Remove, h.Remove...)
 	c.Titan = h.titanRecords()
-	if h.renewsRaft || h.Store.FoundRaft() {
-		c.Raft, err = h.renewRaft(c, batch, now)
+	if h.needsNewRaftStore() {
+		oldFiles := h.raftEngineFiles()
+		c.Remove = append(c.Remove, oldFiles...)
+		c.Raft, err = h.planNewRaftStore(oldFiles, batch, now)
 	}
 	return err
 }
 
+// needsNewRaftStore tells whether files of the raft store are damaged, or were found outside of its
+// directory. Appending a file to the old raft store would cure neither.
+func (h *Healing) needsNewRaftStore() bool { return h.renewsRaft || h.Store.FoundRaft() }
+
 // titanRecords returns the records of a new MANIFEST for Titan, if the old one is damaged or names
-// missing files.
+// missing blob files. The new one omits these files.
 func (h *Healing) titanRecords() [][]byte {
 	t := h.Store.Titan
 	if t == nil {
 		return nil
 	}
-	if len(t.Missing) == 0 && h.Store.TitanMended == nil {
+	omitted, manifestDamage := t.Missing, h.Store.TitanMended
+	if len(omitted) == 0 && manifestDamage == nil {
 		return nil
 	}
-	return t.Manifest().Records(t.Missing, t.Manifest().NextNumber)
+	return t.Manifest().Records(omitted, t.Manifest().NextNumber)
 }
 
-// renewRaft plans a new raft store, because files of the old one are damaged.
-func (h *Healing) renewRaft(c *commit.Change, batch *raftlog.Batch, now time.Time) (raftlog.Edit,
-	error) {
-	s := h.Store
-	var old []string
-	if rep := s.RaftReport; rep != nil {
-		for _, f := range rep.Files {
-			old = append(old, f.Path)
-		}
-		old = append(old, rep.Ignored...)
-		c.Remove = append(c.Remove, old...)
+// raftEngineFiles returns the paths of all files of raft-engine, even of those that it ignores.
+func (h *Healing) raftEngineFiles() (paths []string) {
+	report := h.Store.RaftReport
+	if report == nil {
+		return nil
 	}
+	for _, f := range report.Files {
+		paths = append(paths, f.Path)
+	}
+	return append(paths, report.Ignored...)
+}
+
+// planNewRaftStore plans a raft store that replaces oldFiles, and includes the changes of batch.
+func (h *Healing) planNewRaftStore(oldFiles []string, batch *raftlog.Batch,
+	now time.Time) (raftlog.Edit, error) {
+	s := h.Store
 	// The new raft store needs the entries after the truncated index of each live region. MaxUint64
 	// means that a region needs none.
 	needed := map[uint64]uint64{}
@@ -56,5 +69,5 @@ func (h *Healing) renewRaft(c *commit.Change, batch *raftlog.Batch, now time.Tim
 		}
 	}
 	first := func(region uint64) uint64 { return cmp.Or(needed[region], math.MaxUint64) }
-	return raftlog.PlanRenewal(s.FS, s.Raft, s.Layout.RaftDir, old, first, batch, now)
+	return raftlog.PlanRenewal(s.FS, s.Raft, s.Layout.RaftDir, oldFiles, first, batch, now)
 }

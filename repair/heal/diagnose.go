@@ -15,17 +15,24 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/pending"
 )
 
-// This file is the first phase of a healing. It finds out which files and regions are damaged.
+// This file is the first phase of a healing. It finds out which files and regions are damaged,
+// and notes them in the Healing. The later phases restore lost records from the raft logs, and
+// delete the records that stay unusable.
 
 // diagnose finds the damaged files, and the regions that TiKV could not run.
 func (h *Healing) diagnose(threads int, forMend bool) error {
-	// survey reads all records once. good are the SSTs with intact blocks. rewrite are those whose
-	// properties do not fit their records.
-	good, rewrite, err := h.survey(threads)
+	// survey reads all records once, and returns numbers of SSTs.
+	intactSSTs, sstsWithWrongProperties, err := h.survey(threads)
 	if err != nil {
 		return err
 	}
-	if err := h.listFileChanges(threads, good); err != nil {
+	if err := h.listFileChanges(threads, intactSSTs); err != nil {
+		return err
+	}
+	// Only the rows that survey has not found sound can point into a bad blob file. That stays so
+	// in the later phases, because the raft logs give back plain values and no blob pointers.
+	h.blobRanges = h.uncheckedRanges(allData)
+	if err := cmp.Or(h.findCollectedBlobs(), h.findBadStates()); err != nil {
 		return err
 	}
 	if forMend && h.Store.Titan == nil {
@@ -33,21 +40,21 @@ func (h *Healing) diagnose(threads int, forMend bool) error {
 			return err
 		}
 	}
-	for _, n := range rewrite {
+	for _, n := range sstsWithWrongProperties {
 		h.SSTs[n] = true
 	}
 	return h.ReadRegions(threads)
 }
 
-// listFileChanges lists the files that the healing replaces, removes, or saves in the backup. good
-// has the numbers of SSTs that are known to be intact, and that it does not read again.
-func (h *Healing) listFileChanges(threads int, good map[uint64]bool) error {
+// listFileChanges lists the damaged SSTs to write again (h.SSTs), the files to remove, and those to
+// save in the backup. It does not read intactSSTs again.
+func (h *Healing) listFileChanges(threads int, intactSSTs map[uint64]bool) error {
 	s := h.Store
 	if s.Layout.BadConfig != nil { // TiKV starts without the file, and writes a new one
 		h.Remove = append(h.Remove, s.FS.PathJoin(s.Layout.Dir, engine.LastConfig))
 	}
 	var err error
-	if h.SSTs, err = s.DB.FindDamage(max(threads, 2), good); err != nil {
+	if h.SSTs, err = s.DB.FindDamage(max(threads, 2), intactSSTs); err != nil {
 		return err
 	}
 	if err := s.FindUnlisted(); err != nil {
@@ -58,17 +65,21 @@ func (h *Healing) listFileChanges(threads int, good map[uint64]bool) error {
 	for _, p := range s.Unlisted { // the view has their records
 		h.Remove = append(h.Remove, p.Path)
 	}
-	for _, db := range []*rocks.DB{s.DB, s.RaftDB} {
-		if db != nil && db.Rebuilt != nil { // save the SSTs that a rebuilt MANIFEST omits
-			h.Save = slices.Concat(h.Save, db.Rebuilt.Replaced, db.Rebuilt.Unreadable)
-			for _, l := range db.Rebuilt.Lost {
-				h.Save = append(h.Save, l.Path)
-			}
-		}
+	h.saveOmittedSSTs(s.DB)
+	h.saveOmittedSSTs(s.RaftDB)
+	return nil
+}
+
+// saveOmittedSSTs lists for the backup the SSTs that a rebuilt MANIFEST omits. RocksDB would delete
+// them.
+func (h *Healing) saveOmittedSSTs(db *rocks.DB) {
+	if db == nil || db.Rebuilt == nil {
+		return
 	}
-	// These ranges stay valid after FromLogs, which adds plain values and no blob pointers.
-	h.blobRanges = h.uncheckedRanges(allData)
-	return cmp.Or(h.findCollectedBlobs(), h.findBadStates())
+	h.Save = slices.Concat(h.Save, db.Rebuilt.Replaced, db.Rebuilt.Unreadable)
+	for _, lost := range db.Rebuilt.Lost {
+		h.Save = append(h.Save, lost.Path)
+	}
 }
 
 // ReadRegions sets h.Stops and h.Ingests: the regions that TiKV would not start, or whose logs it
@@ -89,7 +100,8 @@ func (h *Healing) ReadRegions(threads int) error {
 		if err := ph.Did(1); err != nil || !r.Live() {
 			return err
 		}
-		why, err := commit.CannotGoOn(s, r, s.MetThen(then))
+		noteUnreadableEntry := s.MetThen(then)
+		why, err := commit.CannotGoOn(s, r, noteUnreadableEntry)
 		if err != nil {
 			return err
 		}
@@ -121,11 +133,13 @@ func (h *Healing) checkRaftFiles(threads int) error {
 		return nil
 	}
 	damaged, err := db.FindDamage(threads, nil)
-	if len(damaged)+len(db.Log.Problems) > 0 || db.Mended != nil {
+	if len(damaged) > 0 || hasBadWALOrManifest(db) {
 		h.renewsRaft = true
 	}
 	return err
 }
+
+func hasBadWALOrManifest(db *rocks.DB) bool { return len(db.Log.Problems) > 0 || db.Mended != nil }
 
 // BlobsDamaged tells whether values point to blob files that are damaged or missing.
 func (h *Healing) BlobsDamaged() bool { return len(h.damagedBlobs) > 0 }
@@ -134,13 +148,14 @@ func (h *Healing) BlobsDamaged() bool { return len(h.damagedBlobs) > 0 }
 // OPTIONS, encryption dictionaries and configuration count, too, and so does a lost identity.
 func (h *Healing) FilesDamaged() bool {
 	db := h.Store.DB
-	// badStates lacks a record that PD or another store has replaced in the view.
+	// badStates are the region records that do not decode. A bad record is not among them if one
+	// from PD or another store has replaced it in the view. So test for a gap, too.
 	lostState := db.CF(scan.CFRaft).GapIn(raftstate.RegionStateRange()) != nil
-	// Salvaged: the write-ahead logs were read past damage. Mended and TitanMended: the damage of a
-	// MANIFEST that had to be replaced.
-	badFiles := len(h.SSTs) > 0 || len(db.Log.Problems) > 0 || db.Salvaged || db.Mended != nil
+	badSSTs, walReadPastDamage := len(h.SSTs) > 0, db.Salvaged
+	badFiles := badSSTs || walReadPastDamage || hasBadWALOrManifest(db)
 	badRecords := len(h.badStates) > 0 || h.hasBadRecords || lostState || h.Store.IdentLost
-	badTitan := h.BlobsDamaged() || h.Store.TitanMended != nil
+	badTitanManifest := h.Store.TitanMended != nil
+	badTitan := h.BlobsDamaged() || badTitanManifest
 	l := h.Store.Layout
 	badSettings := len(l.BadOptions) > 0 || l.BadKeys != nil || l.BadConfig != nil
 	return badFiles || badRecords || badTitan || badSettings

@@ -15,24 +15,26 @@ import (
 // checksum with that of another replica. This file computes a plan.Doubt: the records that the
 // damage can have changed, and that the checksum must therefore cover.
 //   - Locks are always in doubt.
-//   - Writes adds the write records, and Values the default column family.
-//   - Since limits the write records to those after that time, and the newest version of each row.
+//   - Writes adds the newest version of each row, plus all write records after the time Since.
 //     So the lower Since is, the wider is the doubt.
-//   - Raw widens the doubt to all records, even those to which no write record or lock points.
+//   - Values adds their values in the default column family.
+//   - Raw means all records, even those to which no write record or lock points. RawKV data are
+//     one reason to set it. Ingests and range deletions are others.
 //   - States and Borrowed add no records. They say that the region's own states are unreliable.
 //
 // For example, a damaged SST of the write column family had versions from 100 on, and no
 // tombstones. The doubt is {Writes: true, Since: 99}. Doubt.Or returns the union of two doubts.
 
-// The two extremes of Doubt.Since.
+// The two extremes of Doubt.Since. No doubt about write records is smaller than
+// onlyNewestVersions: their checksum always covers the version that readers find.
 const (
-	allVersions   mvcc.TS = 0
-	noOldVersions         = mvcc.MaxTS
+	allVersions        mvcc.TS = 0
+	onlyNewestVersions         = mvcc.MaxTS
 )
 
 var (
 	// onlyLocks is the smallest doubt.
-	onlyLocks = plan.Doubt{Since: noOldVersions}
+	onlyLocks = plan.Doubt{Since: onlyNewestVersions}
 	// allTxnRecords covers all locks, write records and values of transactions.
 	allTxnRecords = plan.Doubt{Writes: true, Values: true, Since: allVersions}
 )
@@ -60,14 +62,15 @@ func (h *Healing) doubt(r scan.Region) plan.Doubt {
 }
 
 // doubtOfWAL returns the doubt that damaged write-ahead logs leave about a region, after the raft
-// log has restored as many of the lost writes as possible.
+// log has restored as many of the lost writes as possible. The "hole" is the unreadable part of the
+// write-ahead logs. Unlike the gap of an SST, it has no known keys. It leaves a region in one of
+// three states: walIntact, walRowsRestored (but not proven intact), or walLost.
 func (h *Healing) doubtOfWAL(r scan.Region) plan.Doubt {
 	s, state := h.Store, h.walOf(r)
 	if state == walIntact || h.onlyCFLostInWAL(r) == scan.CFLock {
 		return onlyLocks
 	}
-	cannotStart := h.Stops[r.ID] != ""
-	if cannotStart || !isHoleLocated(s) { // nothing limits the loss
+	if h.stopsTiKV(r) || !isHoleLocated(s) { // nothing limits the loss
 		return allTxnRecords
 	}
 	valuesLost := holeAffects(s, scan.CFDefault)
@@ -75,8 +78,9 @@ func (h *Healing) doubtOfWAL(r scan.Region) plan.Doubt {
 		// Write records of any age may be lost, and were not restored.
 		return plan.Doubt{Writes: true, Values: valuesLost, Since: allVersions}
 	}
-	// The write records are restored, or were flushed.
-	return plan.Doubt{Writes: true, Values: valuesLost, Since: noOldVersions}
+	// The write records are restored, or were flushed, so old versions need no comparison. But the
+	// region is not proven intact, so its current rows must still match those of another replica.
+	return plan.Doubt{Writes: true, Values: valuesLost, Since: onlyNewestVersions}
 }
 
 // doubtOfGap returns the doubt that a damaged SST leaves at its keys.
@@ -85,11 +89,11 @@ func (h *Healing) doubtOfGap(g rocks.Gap) plan.Doubt {
 	// Locks are always in doubt, and doubtOfStates handles the raft column family.
 	case g.CF == scan.CFLock || g.CF == scan.CFRaft:
 		return onlyLocks
-	// FindBroken has not searched the entire store, so any version may lack its value.
+	// The search for versions without values has not covered the entire store, so any may lack one.
 	case !h.searchedAll:
 		return allTxnRecords
-	case g.CF == scan.CFDefault: // FindBroken has found each version without a value
-		return plan.Doubt{Writes: true, Values: true, Since: noOldVersions}
+	case g.CF == scan.CFDefault: // that search has found each version without a value
+		return plan.Doubt{Writes: true, Values: true, Since: onlyNewestVersions}
 	}
 	return plan.Doubt{Writes: true, Since: h.timeBeforeVersionsOf(g)}
 }
@@ -115,8 +119,8 @@ func (h *Healing) timeBeforeVersionsOf(g rocks.Gap) mvcc.TS {
 }
 
 // doubtOfStates returns the doubt about a region whose region state or apply state may be lost.
-// No row is damaged then. But the data may lack log entries that now count as applied, because
-// the healing guesses that the entire log is applied.
+// Its rows are readable, but may be outdated. They may lack log entries that now count as applied,
+// because the healing guesses that the entire log is applied.
 //
 // TiKV compacts a log only after it has synced the apply state. So all entries in question are
 // still in the log, and the doubt covers their writes.
@@ -124,7 +128,7 @@ func (h *Healing) doubtOfStates(r scan.Region) plan.Doubt {
 	if !h.hasStateInGap(r) {
 		return onlyLocks
 	}
-	d := plan.Doubt{Writes: true, States: true, Since: noOldVersions}
+	d := plan.Doubt{Writes: true, States: true, Since: onlyNewestVersions}
 	d.Borrowed = slices.Contains(h.Store.Restored, r.ID) // PD or another store gave the descriptor
 	if !h.guessed[r.ID] && !h.isInGap(raftstate.ApplyStateKey(r.ID)) {
 		return d

@@ -14,14 +14,26 @@ import (
 )
 
 // This file tells whether a replica may still lack records after the healing, and at which keys.
+// Records are lost in four ways:
+//   - A part of an SST is unreadable. DB.Gaps lists the key ranges of these parts.
+//   - A record is "broken", such as a version without its value, and the healing deletes it.
+//   - A part of the write-ahead logs is unreadable. DB.Salvaged is then set.
+//   - Titan has lost values of RawKV.
 
-// Harms describes the damage of a region for the report. Lacks says why the region may lack
-// records, and Keys says where. Damage has the spans that the raft logs could not fill. Doubt has
-// the kinds of records that a checksum must cover to show that nothing is missing.
+// Harms describes the damage of a region for the report.
+//
+// For example, a bad block of the write column family had the rows a to f, and the raft logs have
+// restored a to c. Keys is then a to f, and Damage is only d to f.
 func (h *Healing) Harms(r scan.Region) report.Harm {
-	return report.Harm{Lacks: h.Lacks(r), Keys: h.gapKeys(r), Stops: h.Stops[r.ID],
-		Damage: h.Damage(r), Doubt: h.doubt(r), Guessed: h.guessed[r.ID],
-		LockedAt: h.lockedAt[r.ID]}
+	return report.Harm{
+		Lacks:    h.Lacks(r),       // why records may be missing; "": the replica is intact
+		Keys:     h.gapKeys(r),     // where they may be missing
+		Stops:    h.Stops[r.ID],    // why TiKV would not start with the replica
+		Damage:   h.Damage(r),      // the spans that the raft logs could not fill
+		Doubt:    h.doubt(r),       // which kinds of records to compare with another replica
+		Guessed:  h.guessed[r.ID],  // the apply state was lost, and the new one is a guess
+		LockedAt: h.lockedAt[r.ID], // the deleted stale locks were written up to this log index
+	}
 }
 
 // Gaps returns why a region may lack records, and at which keys. why is "" if the region is intact.
@@ -33,10 +45,35 @@ func (h *Healing) Gaps(r scan.Region) (why string, keys []plan.Gap) {
 	return why, keys
 }
 
+// maxGaps limits the size of the report of a region.
+const maxGaps = 100
+
+// anyCF stands for a column family that is not known.
+const anyCF = ""
+
 // gapKeys returns the spans in which a region with gaps may lack records. nil means anywhere in the
 // region: the damage has no known keys, or there are too many spans.
-func (h *Healing) gapKeys(r scan.Region) (out []plan.Gap) {
-	const maxGaps = 100 // limits the size of the report of a region
+func (h *Healing) gapKeys(r scan.Region) []plan.Gap {
+	var anywhere []plan.Gap
+	gaps := h.gapsWithKnownKeys(r)
+	// A damaged write-ahead log can have had any key. At best its column family is known.
+	if h.Store.DB.Salvaged {
+		cf := h.onlyCFLostInWAL(r)
+		if cf == anyCF {
+			return anywhere
+		}
+		entireRegion := plan.Span{Start: r.State.Region.StartKey, End: r.State.Region.EndKey}
+		gaps = append(gaps, plan.Gap{Span: entireRegion, CF: cf})
+	}
+	if h.hasStateInGap(r) || h.hasLostRawValues(r) || len(gaps) > maxGaps {
+		return anywhere
+	}
+	return gaps
+}
+
+// gapsWithKnownKeys returns the keys of a region that are in unreadable parts of SSTs, and the rows
+// that lose or gain a version when their broken records are deleted.
+func (h *Healing) gapsWithKnownKeys(r scan.Region) (out []plan.Gap) {
 	d := r.State.Region
 	add := func(cf string, first, last []byte) {
 		if s, ok := rows.SpanOf(first, last).Cut(d.StartKey, d.EndKey); ok {
@@ -50,20 +87,8 @@ func (h *Healing) gapKeys(r scan.Region) (out []plan.Gap) {
 	}
 	for _, b := range h.broken {
 		if b.region == r.ID && b.leavesGap() && len(out) <= maxGaps {
-			const anyCF = ""
 			add(anyCF, b.rowKey, b.rowKey)
 		}
-	}
-	// A damaged write-ahead log can have had any key. At best its column family is known.
-	if h.Store.DB.Salvaged {
-		if h.onlyCFLostInWAL(r) == "" {
-			return nil
-		}
-		out = append(out, plan.Gap{Span: plan.Span{Start: d.StartKey, End: d.EndKey},
-			CF: h.onlyCFLostInWAL(r)})
-	}
-	if h.hasStateInGap(r) || h.hasLostRawValues(r) || len(out) > maxGaps {
-		return nil
 	}
 	return out
 }
@@ -71,19 +96,10 @@ func (h *Healing) gapKeys(r scan.Region) (out []plan.Gap) {
 // Lacks returns why the data of a region may lack records that it has applied; "" if they are
 // intact.
 func (h *Healing) Lacks(r scan.Region) string {
-	lower, upper := r.Bounds()
-	for _, g := range h.Store.DB.Gaps() {
-		if g.CF != scan.CFRaft && string(g.First) < string(upper) &&
-			string(g.Last) >= string(lower) {
-			return "some of its rows cannot be read"
-		}
+	if h.hasUnreadableRows(r) {
+		return "some of its rows cannot be read"
 	}
-	lost := 0
-	for _, b := range h.broken {
-		if b.region == r.ID && !b.losesOnlyLock {
-			lost++
-		}
-	}
+	lost := h.countLostVersions(r)
 	switch {
 	case h.hasStateInGap(r):
 		return "its records may be old"
@@ -95,6 +111,26 @@ func (h *Healing) Lacks(r scan.Region) string {
 		return "it may lack writes of the damaged write-ahead log"
 	}
 	return ""
+}
+
+// hasUnreadableRows tells whether an unreadable part of an SST overlaps a region.
+func (h *Healing) hasUnreadableRows(r scan.Region) bool {
+	lower, upper := r.Bounds()
+	return slices.ContainsFunc(h.Store.DB.Gaps(), func(g rocks.Gap) bool {
+		return g.CF != scan.CFRaft && string(g.First) < string(upper) &&
+			string(g.Last) >= string(lower)
+	})
+}
+
+// countLostVersions counts the broken records of a region whose data are lost. A lock that can be
+// committed or rolled back loses no data, so it alone leaves the replica intact.
+func (h *Healing) countLostVersions(r scan.Region) (lost int) {
+	for _, b := range h.broken {
+		if b.region == r.ID && !b.losesOnlyLock {
+			lost++
+		}
+	}
+	return lost
 }
 
 // intactPredicate returns a function that tells whether a region has lost no record. Such a replica

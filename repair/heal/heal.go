@@ -32,7 +32,8 @@ type Healing struct {
 
 	// Options.
 
-	// Collected makes FindBroken also find old versions whose values GC has deleted.
+	// Collected is the option to also delete old versions whose values GC has collected. The
+	// operator asks for that with Mend.Records.
 	Collected bool
 	// mend has the options of the command mend; it is zero for other commands.
 	mend plan.Mend
@@ -111,6 +112,9 @@ type Healing struct {
 //
 // mend has the options of the command mend, if this is the store that the command writes. Otherwise
 // it is nil.
+//
+// A store without damage may still need a healing for its "leftovers". These are mainly the raft
+// logs of replicas that the store no longer has. With leftovers, all phases run.
 func All(s *scan.Store, threads int, mend *plan.Mend) (*Healing, error) {
 	h := &Healing{Store: s}
 	if mend != nil {
@@ -120,35 +124,50 @@ func All(s *scan.Store, threads int, mend *plan.Mend) (*Healing, error) {
 	if err := h.diagnose(threads, forMend); err != nil {
 		return nil, err
 	}
-	damaged := h.Damaged()
+	needsRestore := h.needsRestore()
 	leftovers, err := h.hasOnlyLeftovers(forMend)
 	if err != nil {
 		return nil, err
 	}
-	// Leftovers and the option Collected call for a clean-up even in a store without damage.
-	cleanUpAnyway := leftovers || h.Collected
-	hasStoppedRegions := len(h.Stops) > 0 // the raft logs may cure them
-	if !damaged && !cleanUpAnyway && !hasStoppedRegions {
+	if !needsRestore && !leftovers {
 		return nil, nil
 	}
-
 	if err := h.restore(threads); err != nil {
 		return nil, err
 	}
-	if !h.Damaged() && !cleanUpAnyway { // a region that has caught up now counts as damage
-		return nil, nil
+	if !h.needsCleanUp() && !leftovers {
+		return nil, nil // regions stop TiKV, but the raft logs have cured none of them
 	}
-
 	if err := h.cleanUp(); err != nil {
 		return nil, err
 	}
-	changesRecords := h.droppedRaw != nil || h.Broken() > 0 || h.Restored > 0
-	if !changesRecords && !leftovers && !h.Damaged() {
-		return nil, nil
+	if !h.changesStore() && !leftovers {
+		return nil, nil // the search that the operator has asked for has found nothing
 	}
 	s.Healed = true
 	return h, nil
 }
+
+// needsRestore tells whether phase 2 must run. It precedes each clean-up. It also runs for regions
+// that keep TiKV from starting, because compacted log entries may cure them.
+func (h *Healing) needsRestore() bool {
+	return h.needsCleanUp() || len(h.Stops) > 0
+}
+
+// needsCleanUp tells whether phase 3 must run. Phase 2 can make this true: if a region has applied
+// compacted entries again, the store had lost writes, and counts as damaged.
+func (h *Healing) needsCleanUp() bool {
+	return h.Damaged() || h.Collected
+}
+
+// changesStore tells, after all phases, whether the healing has anything to write.
+func (h *Healing) changesStore() bool {
+	changesRecords := h.droppedRaw != nil || h.Broken() > 0 || h.Restored > 0
+	return changesRecords || h.Damaged()
+}
+
+// stopsTiKV tells whether TiKV would not start with a region.
+func (h *Healing) stopsTiKV(r scan.Region) bool { return h.Stops[r.ID] != "" }
 
 // restore takes lost records back from the raft logs.
 func (h *Healing) restore(threads int) error {
@@ -172,10 +191,11 @@ func (h *Healing) cleanUp() error {
 	return h.dropRawIfAsked()
 }
 
-// hasOnlyLeftovers tells whether an otherwise undamaged store has the raft log of a replica that it
-// has lost. Such a log does not count if an unapplied split of a Parent creates the region again.
-// For a mend, remains without a log count, too, and so do missing ingest files and restored region
-// records.
+// hasOnlyLeftovers tells whether a store is undamaged, but has leftovers. These are:
+//   - The raft log of a replica that the store has lost. The log does not count if an unapplied
+//     split of a parent creates the region again.
+//   - For a mend, also the remains of such a replica without a log, missing ingest files, and
+//     region records that PD or another store has given back.
 func (h *Healing) hasOnlyLeftovers(forMend bool) (bool, error) {
 	if h.Damaged() {
 		return false, nil

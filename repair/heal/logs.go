@@ -95,7 +95,7 @@ func (h *Healing) seqsOfDamagedSSTs() map[uint64]seqRange {
 }
 
 // addMissingPuts reads some log entries of a region, and adds the records that they put to the
-// view, if the view lacks them. It skips unreadable entries. The function requests selects the
+// view, if the view lacks them. It skips unreadable entries. The callback selects the
 // requests of an entry that count. addMissingPuts adds no lock, because an unreadable entry may
 // have deleted it again.
 func addMissingPuts(s *scan.Store, r scan.Region, entries plan.Indexes,

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -20,7 +21,8 @@ import (
 // Damage can take one record of a row, and leave another that depends on it. For example, an SST of
 // the default column family is lost, and Puts in the write column family still point to its values.
 // TiKV fails when it reads such a row. This file cleans up, in the view of the store:
-//   - FindBroken restores lost values from the raft logs, and lists the records that stay broken.
+//   - FindBroken deletes the records that do not decode, and restores lost values from the raft
+//     logs. It lists the records that stay broken.
 //   - DropBroken deletes the listed records.
 
 // brokenRecord is a record that TiKV cannot use: a version without its value, a lock that cannot be
@@ -42,22 +44,29 @@ type brokenRecord struct {
 	commitRecord []byte
 	// lostValueKey is the database key of the value that the record lacks; nil: it lacks none.
 	lostValueKey []byte
-	// losesOnlyLock is set for a lock, unless its value is lost: that counts as a lost version.
+	// losesOnlyLock is true for a lock that lacks no value. Any other broken record means lost
+	// data.
 	losesOnlyLock bool
 	newest        bool // the record is the newest version of its row
 }
 
-// leavesGap tells whether the row of the record counts as a gap. It does, except for a lock that is
-// deleted without a commit record in its place.
-func (b brokenRecord) leavesGap() bool { return !b.losesOnlyLock || b.commitKey != nil }
+// leavesGap tells whether the versions of the row may differ from those of other replicas after
+// DropBroken. Deleting a lock alone changes no version.
+func (b brokenRecord) leavesGap() bool {
+	losesVersion, gainsVersion := !b.losesOnlyLock, b.commitKey != nil
+	return losesVersion || gainsVersion
+}
 
 type recordKey struct {
 	cf  string
 	key []byte
 }
 
-// FindBroken looks for broken records at the given user keys, in upper-case hex. If keys is empty,
-// it searches the entire store. A record gets its value back if the raft logs have it.
+// FindBroken lists broken records in h.broken, and also changes the view. It deletes the records
+// that do not decode, and gives a record its value back if the raft logs have it.
+//
+// keys limit the search, and are in upper-case hex. A user key selects all records of its row, and
+// a database key selects one record. Without keys, FindBroken searches the entire store.
 //
 // If lastReplica is true, no other store has these regions. Then a lock that this store cannot
 // decide is broken, too.
@@ -130,9 +139,12 @@ func (h *Healing) restoreValuesFromLogs(broken []brokenRecord) (int64, error) {
 	if len(spans) == 0 || s.Raft == nil {
 		return 0, nil
 	}
-	// Refill writes the records of these spans again. Needed does so even over a tombstone.
-	n, _, err := (&relog.Logs{Store: s}).Refill(rows.Lost{Newest: ikey.MaxSeq, Needed: true,
-		Spans: map[string][]plan.Span{scan.CFDefault: plan.Union(spans)}})
+	lostValues := rows.Lost{
+		Spans:  map[string][]plan.Span{scan.CFDefault: plan.Union(spans)},
+		Newest: ikey.MaxSeq, // no stored record counts as newer than the lost values
+		Needed: true,        // readers need them, so they come back even over a tombstone
+	}
+	n, _, err := (&relog.Logs{Store: s}).Refill(lostValues)
 	h.Restored += n
 	return n, err
 }
@@ -260,31 +272,41 @@ func (h *Healing) DropBroken(skip func(region uint64) bool, dropped func(scan.Re
 		case b.losesOnlyLock:
 			h.Locks++
 		default:
-			p.Versions++
-			key := mvcc.DescribeUserKey(b.userKey).String()
-			const keysNamed = 10
-			if len(p.Keys) < keysNamed && !slices.Contains(p.Keys, key) {
-				p.Keys = append(p.Keys, key)
-			}
+			addLostVersion(p, b.userKey)
 		}
 		if r, ok := finder.Find(b.rowKey); ok && !reported[r.ID] {
 			reported[r.ID] = true
 			dropped(r)
 		}
-		for _, d := range b.delete {
-			if err := ov.Add(d.cf, ikey.KindDelete, d.key, nil); err != nil {
-				return nil, err
-			}
-		}
-		if b.commitKey != nil {
-			err := ov.Add(b.commitKey.cf, ikey.KindPut, b.commitKey.key, b.commitRecord)
-			if err != nil {
-				return nil, err
-			}
+		if err := b.drop(ov); err != nil {
+			return nil, err
 		}
 	}
 	if p.Versions == 0 {
 		return nil, nil
 	}
 	return p, nil
+}
+
+// addLostVersion counts a lost version in p, and names the first few keys.
+func addLostVersion(p *problem.LostVersions, userKey []byte) {
+	p.Versions++
+	key := mvcc.DescribeUserKey(userKey).String()
+	const keysNamed = 10
+	if len(p.Keys) < keysNamed && !slices.Contains(p.Keys, key) {
+		p.Keys = append(p.Keys, key)
+	}
+}
+
+// drop deletes the record from the view. A committed lock gets its commit record instead.
+func (b brokenRecord) drop(ov *rocks.Overlay) error {
+	for _, d := range b.delete {
+		if err := ov.Add(d.cf, ikey.KindDelete, d.key, nil); err != nil {
+			return err
+		}
+	}
+	if b.commitKey == nil {
+		return nil
+	}
+	return ov.Add(b.commitKey.cf, ikey.KindPut, b.commitKey.key, b.commitRecord)
 }

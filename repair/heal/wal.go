@@ -14,7 +14,8 @@ import (
 
 // This file fills a hole in the middle of the write-ahead logs from the raft logs. It then decides
 // for each region whether the region has got everything back. DB.Log is the report about the
-// write-ahead logs, and its Problems are the damaged places that make up the hole.
+// write-ahead logs, and its Problems are the damaged places that make up the hole. The hole is
+// "located" if at least one such place is known.
 //
 // TiKV writes rows before their apply state. So an apply state from before the hole proves the
 // rows up to its index. For example, a region had applied 90 before the hole, and has applied 100
@@ -84,12 +85,17 @@ func lostInHole(s *scan.Store) (lost rows.Lost) {
 
 // walHole has the facts that decide the walState of each region. The maps are by region.
 type walHole struct {
-	store      *scan.Store
-	lost       rows.Lost
-	refilled   []plan.Span             // the keys whose raft logs reach back to before the hole
-	applied    map[uint64]relog.Around // Before is an applied index from before the hole, or 0
-	uncovered  map[uint64]bool         // deleted rows may be back
-	overlapped map[uint64]uint64       // not 0: an old range may be back
+	store *scan.Store
+	lost  rows.Lost
+	// refilled are the keys whose raft logs reach back to before the hole.
+	refilled []plan.Span
+	// applied has in Before an applied index from before the hole; 0: none is known.
+	applied map[uint64]relog.Around
+	// uncovered has the regions in which rows that GC had deleted may be visible again.
+	uncovered map[uint64]bool
+	// overlapped maps a region to a newer one that has some of its keys. The hole may then have had
+	// the record that took these keys from the older region.
+	overlapped map[uint64]uint64
 }
 
 // sstsHaveEarlierStates tells whether the SSTs have the apply states from before the hole. They do
@@ -115,7 +121,7 @@ func (w *walHole) finishRegion(r scan.Region) (walState, error) {
 		return walLost, w.addRemainingEntries(r)
 	case w.uncovered[r.ID] || w.overlapped[r.ID] != 0:
 		return walLost, nil
-	case !w.sstsHaveEarlierStates() && w.mayHaveAppliedSince(r):
+	case w.progressOf(r) == progressUnknown:
 		return walRowsRestored, nil // the replay may have included entries from before the hole
 	}
 	// The rows are right. Only the region record is still in question.
@@ -126,17 +132,37 @@ func (w *walHole) finishRegion(r scan.Region) (walState, error) {
 	return walIntact, err
 }
 
-// mayHaveAppliedSince tells whether a region's applied index is above the last one that is known
-// from before the hole.
-func (w *walHole) mayHaveAppliedSince(r scan.Region) bool {
-	return r.Apply.AppliedIndex > w.applied[r.ID].Before
+// applyProgress says what the apply states of a region show about the time since the hole began.
+type applyProgress int
+
+const (
+	// progressNone: the applied index is still the one from before the hole.
+	progressNone applyProgress = iota
+	// progressInWAL: the SSTs have the state from before the hole, and the readable part of the
+	// write-ahead logs has a higher applied index.
+	progressInWAL
+	// progressUnknown: the applied index is above the last one known from before the hole. But the
+	// SSTs may be newer than the hole, so they do not show at which entry it began.
+	progressUnknown
+)
+
+func (w *walHole) progressOf(r scan.Region) applyProgress {
+	switch {
+	case r.Apply.AppliedIndex <= w.applied[r.ID].Before:
+		return progressNone
+	case w.sstsHaveEarlierStates():
+		return progressInWAL
+	}
+	return progressUnknown
 }
 
-// mayLackLastEntries tells whether the raft store may have lost the last entries of a region, too,
-// while SSTs may have writes of them.
+// mayLackLastEntries tells whether a region may have applied entries of which neither its apply
+// state nor its raft log knows. The hole may have had the apply state, and damage of the raft store
+// may have cut off the entries (LogCut). Their writes may then be partly flushed and partly lost.
+// An apply state that has survived in the write-ahead logs is trusted to name the last applied
+// entry.
 func (w *walHole) mayLackLastEntries(r scan.Region) bool {
-	hasNewerStateInWAL := w.sstsHaveEarlierStates() && w.mayHaveAppliedSince(r)
-	return w.store.LogCut() && !hasNewerStateInWAL
+	return w.store.LogCut() && w.progressOf(r) != progressInWAL
 }
 
 // isRefilled tells whether the hole had no rows, or the raft logs reach back to it for all keys of
@@ -222,22 +248,22 @@ func (h *Healing) walOf(r scan.Region) walState {
 	switch {
 	case !h.Store.DB.Salvaged:
 		return walIntact
-	case h.Stops[r.ID] != "": // TiKV would not start with this region
+	case h.stopsTiKV(r):
 		return walLost
 	}
 	return h.wal[r.ID]
 }
 
 // onlyCFLostInWAL returns the only column family of a region that may lack records of the
-// write-ahead logs; "": any may. The lock column family is told apart, because no GC changes it.
+// write-ahead logs, or anyCF. The lock column family is told apart, because no GC changes it.
 func (h *Healing) onlyCFLostInWAL(r scan.Region) string {
 	s := h.Store
 	affectsOthers := holeAffects(s, scan.CFRaft) || holeAffects(s, scan.CFWrite) ||
 		holeAffects(s, scan.CFDefault)
-	if !affectsOthers && holeAffects(s, scan.CFLock) && h.Stops[r.ID] == "" {
+	if !affectsOthers && holeAffects(s, scan.CFLock) && !h.stopsTiKV(r) {
 		return scan.CFLock
 	}
-	return ""
+	return anyCF
 }
 
 // isHoleLocated tells whether any damaged place of the write-ahead logs is known.
