@@ -22,7 +22,7 @@ import (
 // TiKV. PlanCatchUp moves descriptors and indexes in memory; Apply puts them and the rows in the
 // view.
 //
-// A segment is a run of entries with one epoch version. Its "step" is the split or merge command
+// A segment is a part of a log with one epoch version. Its "step" is the split or merge command
 // that ends it: a split at 60 gives the segments 51 to 60 and 61 to 80. Steps make the plan
 // recursive: a new region needs its parent to reach the split, and a merge needs its source.
 type CatchUp struct {
@@ -31,8 +31,7 @@ type CatchUp struct {
 	// replicas has the planned state of each region. readReplicas fills it from the database;
 	// bootstrap and applyStep add new regions.
 	replicas map[uint64]*replica
-	// splitSearched are the regions without a record whose split findOrCreateReplica has looked
-	// for.
+	// splitSearched makes findOrCreateReplica try only once to create each missing region.
 	splitSearched map[uint64]bool
 	// toReplay are the entries to apply again, in order. Apply restores their writes.
 	toReplay []logPart
@@ -53,9 +52,10 @@ type replica struct {
 	truncated raftstate.TruncatedState
 	// term is that of the entry at applied; 0: the replica has applied nothing new.
 	term uint64
-	// frozen: the replica cannot apply entries. advance also sets it while it runs, against
-	// recursion, and leaves it set if an entry stops the replica.
+	// frozen: the replica cannot apply entries, from the start or since an entry has stopped it.
 	frozen bool
+	// advancing: advance is running for this replica.
+	advancing bool
 }
 
 // PlanCatchUp plans the CatchUp of the store, and changes nothing. It returns nil if no region
@@ -80,87 +80,43 @@ func (l *Logs) PlanCatchUp() (*CatchUp, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, id := range slices.Sorted(maps.Keys(h.Runs)) {
-		if err := c.applyCompacted(id); err != nil {
-			return nil, err
-		}
+	if err := c.advanceRegions(bootstrapped); err != nil {
+		return nil, err
 	}
-	// The keys of Targets are the sources of merges. TiKV has deleted the log of a merged region,
-	// so it cannot repeat the merge itself.
-	for _, id := range slices.Sorted(maps.Keys(h.Targets)) {
-		if err := c.finishMerge(id); err != nil {
-			return nil, err
-		}
-	}
-	// The keys of Parents are the regions that splits create. If the plan changes anything, create
-	// these, too. TiKV applies logs in parallel, and could reach a merge before its source exists.
-	for _, id := range slices.Sorted(maps.Keys(h.Parents)) {
-		if bootstrapped || len(c.toReplay) > 0 {
-			if _, err := c.findOrCreateReplica(id); err != nil {
-				return nil, err
-			}
-		}
-	}
+	// The history reads each log when it is first asked for, and keeps the first read error.
 	if h.err != nil {
 		return nil, h.err
 	}
 	return c, nil
 }
 
-// IsBehind tells whether the raft store shows a later state than the database.
-func IsBehind(s *scan.Store) (behind bool, err error) {
-	// Tablets (partitioned-raft-kv) never count as behind. A damaged write-ahead log always does.
-	if s.Layout.Tablets {
-		return false, nil
-	}
-	if len(s.DB.Log.Problems) > 0 {
-		return true, nil
-	}
-	logged, err := s.Raft.Regions()
-	if err != nil {
-		return false, err
-	}
-	// needs has, for each log, the first entry that the database expects in it; 0: the region has
-	// no record.
-	needs := make([]uint64, len(logged))
-	err = s.EachRegion(func(r scan.Region) error {
-		i, hasLog := slices.BinarySearch(logged, r.ID)
-		canApply := r.Live() && r.Apply != nil && r.State.State != raftstate.Applying
-		switch {
-		case hasLog && canApply:
-			needs[i] = r.Apply.TruncatedState.Index + 1
-		case hasLog:
-			needs[i] = ^uint64(0) // the replica needs no entry
-		case canApply && r.Apply.AppliedIndex > raftstate.InitLogIndex:
-			behind = true // the database has a running replica whose log is gone
-		}
-		return nil
-	})
-	if err != nil || behind {
-		return behind, err
-	}
-	// A log that begins after the expected entry was compacted at a state that the database lacks.
-	for i, id := range logged {
-		first, err := firstLive(s, id)
-		behind = first > cmp.Or(needs[i], raftstate.InitLogIndex+1)
-		if err != nil || behind {
-			return behind, err
+// advanceRegions plans the work that cannot be left to TiKV: compacted entries, merges and splits.
+func (c *CatchUp) advanceRegions(bootstrapped bool) error {
+	regionsWithLogs := slices.Sorted(maps.Keys(c.Runs))
+	for _, id := range regionsWithLogs {
+		if err := c.applyCompacted(id); err != nil {
+			return err
 		}
 	}
-	return false, nil
-}
-
-// firstLive returns the first index of a log that is not compacted; 0 without a raft state.
-func firstLive(s *scan.Store, id uint64) (uint64, error) {
-	first, _, ok, err := s.Raft.Bounds(id)
-	if ok || err != nil {
-		return first, err
+	// TiKV has deleted the log of a merged region, so it cannot repeat the merge itself.
+	targetsBySource := c.Targets
+	for _, source := range slices.Sorted(maps.Keys(targetsBySource)) {
+		if err := c.finishMerge(source); err != nil {
+			return err
+		}
 	}
-	raft, err := s.RaftStateOf(id)
-	if raft == nil {
-		return 0, err
+	if !bootstrapped && len(c.toReplay) == 0 {
+		return nil // no region has moved
 	}
-	return raft.LastIndex + 1, nil
+	// Create the children of splits, too. TiKV applies logs in parallel, and could reach a merge
+	// before its source exists.
+	parentsByChild := c.Parents
+	for _, child := range slices.Sorted(maps.Keys(parentsByChild)) {
+		if _, err := c.findOrCreateReplica(child); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // readReplicas fills c.replicas from the region records. It freezes the replicas that cannot apply
@@ -182,7 +138,13 @@ func (c *CatchUp) readReplicas() error {
 	if err != nil {
 		return err
 	}
-	// If damage has uncovered an old region record, its old entries would undo later ones.
+	freezeOverlapping(live)
+	return nil
+}
+
+// freezeOverlapping freezes the replicas that share keys. If damage has uncovered an old region
+// record, its old entries would undo later ones.
+func freezeOverlapping(live []*replica) {
 	slices.SortFunc(live, func(a, b *replica) int {
 		return bytes.Compare(a.region.StartKey, b.region.StartKey)
 	})
@@ -195,7 +157,6 @@ func (c *CatchUp) readReplicas() error {
 			widest = x
 		}
 	}
-	return nil
 }
 
 // applyCompacted brings a region to the last compacted entry of its log.
@@ -309,7 +270,8 @@ func (c *CatchUp) findOrCreateReplica(id uint64) (*replica, error) {
 // advance applies the entries up to index, which is in the segment last. It returns false if the
 // replica does not get there.
 func (c *CatchUp) advance(x *replica, last *segment, index uint64) (bool, error) {
-	if x.frozen || x.applied >= index {
+	// A merge advances other replicas, and must not come back to one that is advancing.
+	if x.frozen || x.advancing || x.applied >= index {
 		return x.applied >= index, nil
 	}
 	// Go back to the segment with the replica's next entry. There must be no hole on the way, and
@@ -324,9 +286,18 @@ func (c *CatchUp) advance(x *replica, last *segment, index uint64) (bool, error)
 	if seg.version != 0 && seg.version != x.region.Epoch.Version {
 		return false, nil
 	}
-	// A merge advances other replicas, and must not come back to this one. The replica stays frozen
-	// if an entry stops it.
-	x.frozen = true
+	x.advancing = true
+	err := c.applySegments(x, seg, index)
+	x.advancing, x.frozen = false, err != nil
+	if errors.Is(err, errStop) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// applySegments applies the entries up to index, from seg on, and adds them to c.toReplay. It
+// returns errStop at an entry that the plan cannot repeat.
+func (c *CatchUp) applySegments(x *replica, seg *segment, index uint64) error {
 	for ; x.applied < index; seg = seg.after {
 		part := logPart{seg, x.applied + 1, min(seg.last, index),
 			[]plan.Span{{Start: x.region.StartKey, End: x.region.EndKey}}}
@@ -344,14 +315,11 @@ func (c *CatchUp) advance(x *replica, last *segment, index uint64) (bool, error)
 		if err == nil && step != nil {
 			err = c.applyStep(x, seg, *step)
 		}
-		if errors.Is(err, errStop) {
-			return false, nil
-		} else if err != nil {
-			return false, err
+		if err != nil {
+			return err
 		}
 	}
-	x.frozen = false
-	return true, nil
+	return nil
 }
 
 // applyEntry moves the descriptor and the applied index past an entry that is no step. It returns

@@ -76,7 +76,7 @@ func (l *Logs) refill(lost rows.Lost, applied map[uint64]Around, chosen func(raf
 	}
 	records, ingested, err := restore(s, lost, parts, writeBack)
 	// The logs lack the rows of ingested files, so these keys may still lack records. But an
-	// ingested file passes no write-ahead log, and cannot be lost with one.
+	// ingested file is never in a write-ahead log, and cannot be lost with one.
 	if lost.Unflushed {
 		ingested = nil
 	}

@@ -23,8 +23,9 @@ import (
 //
 //  1. GC deletes old versions. Suppose that the log has a Put at timestamp 10 and a Delete at 20.
 //     If the store has a RocksDB tombstone for version 20, version 10 must not come back: the
-//     deleted row would reappear. A deleted value shows the work of GC just as that tombstone does.
-//     If the store shows neither, both versions come back, and version 20 still hides version 10.
+//     deleted row would reappear. Without the tombstone, both versions come back, and version 20
+//     still hides version 10. For a Put, a tombstone for its value in the default column family
+//     also shows that GC has deleted the version.
 //  2. TiKV deletes the rows of a dropped table. Their tombstones keep them from coming back, too.
 //     If TiKV has deleted entire SSTs, there are no tombstones, and the rows may come back.
 //  3. An earlier rewind has deleted versions and locks. They stay deleted.
@@ -32,6 +33,12 @@ import (
 //
 // A value of the default column family comes back only if a write record or a lock points to it. A
 // write record comes back only with its value. A lock comes back even if its value is lost.
+//
+// Reading the logs of all regions is slow, so a caller may first try with those of the damaged
+// regions (onlyDamagedRegions). That is enough to restore the values of stored records, and to
+// delete locks. Any other record may have been deleted by a rewind. A rewind shows as logged
+// versions that are missing outside of the damage, and the first try sees too few versions to tell.
+// So it ends with ErrMayBeRewound at such a record, and the caller repeats the pass with all logs.
 type restorePass struct {
 	*Restorer
 	// rewinds are the earlier rewinds of the store. findRewinds sets them in the first step.
@@ -44,7 +51,7 @@ type restorePass struct {
 
 // storedRecord is the newest record that a store has for a key.
 type storedRecord struct {
-	// exists: a reader finds the record. deleted: the record is a point tombstone. Both are false
+	// exists: a reader finds the record. tombstone: it is a point tombstone. Both are false
 	// if the key has no record, or if a range tombstone covers it.
 	exists, tombstone bool
 	// newer: the record is newer than all lost ones.
@@ -113,9 +120,8 @@ func (x *restorePass) redo(cf string, kind ikey.Kind, key, value []byte, have st
 	if needed, err := x.needsRedo(cf, kind, key, value, have); err != nil || !needed {
 		return err
 	}
-	// A rewind shows in logged versions that the store lacks although no damage explains it. The
-	// logs of the damaged regions alone have too few versions to rule one out, so give up. Deleting
-	// a lock is right with or without a rewind.
+	// An earlier rewind may have deleted the record on purpose, so ask the caller for all logs.
+	// Deleting a lock is right with or without a rewind.
 	deletesLock := kind != ikey.KindPut && cf == scan.CFLock
 	if x.onlyDamagedRegions && !deletesLock {
 		return ErrMayBeRewound

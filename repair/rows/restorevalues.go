@@ -14,42 +14,48 @@ import (
 // default column family. A value comes back from the raft logs only if a write record or a lock
 // points to it, and the store has not deleted it on purpose.
 
-// restoreReferencedValues restores the values of the write records and the locks that the store
-// has.
+// restoreReferencedValues restores the values to which stored write records and locks point. It
+// also repeats the logged deletions of values, because their tombstones may be lost.
+//
+// An earlier rewind does not matter here: if it has kept a record, it has kept its value, too.
 func (x *restorePass) restoreReferencedValues() error {
 	var row []byte
-	var needed []mvcc.TS
+	var starts []mvcc.TS // of the values to which the records of row point
 	return eachNewest(x.logged.CF(scan.CFDefault), func(p *rocks.Pass) (err error) {
 		key, start, _ := mvcc.SplitKey(p.User())
 		if !bytes.Equal(key, row) {
 			row = append(row[:0], key...)
-			if needed, err = x.referencedStarts(row); err != nil {
+			if starts, err = x.referencedStarts(row); err != nil {
 				return err
 			}
 		}
-		_, needs := slices.BinarySearch(needed, start)
-		have, err := x.find(scan.CFDefault, p.User())
-		if err != nil {
-			return err
-		}
-		wanted := needs && !x.tombstoneForbidsRestore(have)
-		if p.Kind() == ikey.KindPut && !wanted {
-			return nil
-		}
-		// Unlike redo, this need not rule out a rewind: a value comes back only for a stored
-		// record.
-		differs, err := x.needsRedo(scan.CFDefault, p.Kind(), p.User(), p.Value(), have)
-		if err != nil || !differs {
-			return err
-		}
-		return x.out.Add(scan.CFDefault, p.Kind(), p.User(), p.Value())
+		_, referenced := slices.BinarySearch(starts, start)
+		return x.repeatValueChange(p, referenced)
 	})
 }
 
-// tombstoneForbidsRestore tells whether the store has deleted a value on purpose, so that it must
-// not come back. A tombstone shows that, with two exceptions. If the lost records were in
-// write-ahead logs (Unflushed), the tombstone may be older than they are. If readers still need the
-// lost values (Needed), GC cannot have written it.
+// repeatValueChange repeats the logged put or delete of a value, if the store may have lost it.
+// Only a put needs a stored record that points to the value (referenced).
+func (x *restorePass) repeatValueChange(logged *rocks.Pass, referenced bool) error {
+	have, err := x.find(scan.CFDefault, logged.User())
+	if err != nil {
+		return err
+	}
+	mayComeBack := referenced && !x.tombstoneForbidsRestore(have)
+	if logged.Kind() == ikey.KindPut && !mayComeBack {
+		return nil
+	}
+	differs, err := x.needsRedo(scan.CFDefault, logged.Kind(), logged.User(), logged.Value(), have)
+	if err != nil || !differs {
+		return err
+	}
+	return x.out.Add(scan.CFDefault, logged.Kind(), logged.User(), logged.Value())
+}
+
+// tombstoneForbidsRestore tells whether the store has a tombstone that wins over a logged value.
+// A tombstone wins, with two exceptions. If the lost records were in write-ahead logs (Unflushed),
+// the tombstone may be older than they are. If readers still need the lost values (Needed), GC
+// cannot have written it.
 func (x *restorePass) tombstoneForbidsRestore(have storedRecord) bool {
 	return have.tombstone && !x.lost.Unflushed && !x.lost.Needed
 }
@@ -94,31 +100,34 @@ const (
 	valueDeleted
 )
 
-// valueOf looks for a value. For valueLogged, x.loggedValues is at the value.
+// valueOf looks for a value. For valueLogged, x.loggedValues is at the value. With an error,
+// the state means nothing.
 func (x *restorePass) valueOf(row []byte, start mvcc.TS) (valueState, storedRecord, error) {
 	key := mvcc.AppendTS(slices.Clip(row), start)
 	have, err := x.find(scan.CFDefault, key)
 	if err != nil {
 		return valueDeleted, have, err
 	}
-	if x.tombstoneForbidsRestore(have) {
-		return valueDeleted, have, nil
-	}
-	if x.lost.has(scan.CFDefault, key) {
-		logged := x.loggedValues.Find(key)
-		if logged && x.loggedValues.Kind() == ikey.KindPut && !x.loggedValues.Covered() {
-			return valueLogged, have, nil
-		}
-	} else if !have.exists { // it is missing outside of the damage, so it was deleted on purpose
-		return valueDeleted, have, nil
-	}
+	inDamage := x.lost.has(scan.CFDefault, key)
 	switch {
+	case x.tombstoneForbidsRestore(have):
+		return valueDeleted, have, nil
+	case !inDamage && !have.exists: // no damage explains that it is missing
+		return valueDeleted, have, nil
+	case inDamage && x.seekLoggedValue(key):
+		return valueLogged, have, nil
 	case have.exists:
 		return valueThere, have, x.loggedValues.Err()
-	case have.tombstone:
+	case have.tombstone: // a logged value would have won over this tombstone, but there is none
 		return valueDeleted, have, x.loggedValues.Err()
 	}
 	return valueLost, have, x.loggedValues.Err()
+}
+
+// seekLoggedValue moves x.loggedValues to a key, and tells whether the logs have a value for it.
+func (x *restorePass) seekLoggedValue(key []byte) (found bool) {
+	logged := x.loggedValues
+	return logged.Find(key) && logged.Kind() == ikey.KindPut && !logged.Covered()
 }
 
 // restoreValue restores the value of a transaction if that is necessary and possible.
