@@ -46,7 +46,7 @@ type edgeFinder struct {
 	// the result.
 	key  []byte
 	edge plan.Edge
-	// upper is a database key from which on no row counts. findFrom lowers it when it finds none.
+	// upper is the database key at which the search ends. findFrom lowers it when it finds none.
 	upper []byte
 	// undecodable is set when a key, a lock or a version does not decode.
 	undecodable bool

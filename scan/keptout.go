@@ -5,8 +5,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// KeptOut first returns the regions of which TiKV cannot create a new replica on this store. Such
-// a region has a leftover apply state, no raft state, and either a tombstone or no region state.
+// KeptOut returns two lists. The first has the regions of which TiKV cannot create a new replica on
+// this store. Such a region has a leftover apply state, no raft state, and either a tombstone or no
+// region state.
 //
 // TiKV never cleans that up. When it starts, it deletes the apply state of a tombstone only
 // together with a raft state (clear_stale_meta in fsm/store.rs). A new replica then finds the old

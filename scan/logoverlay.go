@@ -27,7 +27,7 @@ type LogOverlay struct {
 	Ingests bool
 
 	// Begin and BeginExactly set follower and after for each replica. follower tells which entries
-	// TiKV would refuse. Add keeps only the changes of entries above the index after.
+	// TiKV would refuse. Add keeps only the changes of entries with index > after.
 	follower *raftstate.Follower
 	after    uint64
 	changes  map[string][]change // by column family
@@ -43,7 +43,7 @@ type change struct {
 
 func compareChange(c change, key []byte) int { return bytes.Compare(c.key, key) }
 
-// Begin prepares the overlay to collect the writes of a replica's entries above the index after. It
+// Begin prepares the overlay to collect the writes of a replica's entries with index > after. It
 // returns the first index to pass to Add, which can be lower.
 //
 // For example, the replica has applied entry 10, and after is 15. Begin returns 11, because entry

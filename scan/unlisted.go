@@ -93,7 +93,7 @@ func (s *Store) FindUnlisted() error {
 var errReplaced = errors.New("a compaction has replaced the SST")
 
 // eachUnlisted calls fn for the unlisted SSTs. It skips those in Found.Surplus: ldb repair has made
-// them from write-ahead logs that the store has again.
+// them from write-ahead logs that are now back in the store.
 //
 // It does nothing in three cases. A store with tablets has no single MANIFEST. If the MANIFEST is
 // lost (Rebuilt), the list of live SSTs was itself made from the directory. And if TiKV runs (AsOf

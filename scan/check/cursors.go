@@ -14,7 +14,12 @@ import (
 )
 
 // This file reads keys and values at the three cursors of a shard: in the write, default and lock
-// column families. It reports those that cannot be read.
+// column families. It reports those that cannot be read. The mode of the shard decides what
+// happens to a value in a blob file of Titan:
+//   - The first pass of a check reads rows while it verifies their SSTs. It leaves an unreadable
+//     value to the second pass, which reads the rows again and reports it.
+//   - A survey gathers facts for a repair. It checks the pointer to the blob, and can mostly skip
+//     the blob itself.
 
 // findNextKey returns the smallest user key of the three cursors: encoded, with 'z', and without a
 // timestamp. It reports and skips keys that do not decode. ok is false if all cursors have left the
@@ -68,29 +73,37 @@ func (w *shard) reportBadRecord(cf string, key []byte, err error) {
 		Dir:    w.checker.result.Dir})
 }
 
-// readValue returns the value at a cursor, from a blob file if necessary. It returns false if a
-// survey skips the blob, or if the blob cannot be read. The error is then reported, or left to a
-// second pass through retryReason.
-func (w *shard) readValue(cf string, it *rocks.Stream) ([]byte, bool) {
+// readValue returns the value at a cursor, from a blob file if necessary. ok is false if the blob
+// is skipped or unreadable.
+func (w *shard) readValue(cf string, it *rocks.Stream) (value []byte, ok bool) {
 	if it.Kind() != ikey.KindBlobIndex {
 		return it.Value(), true
 	}
-	// A survey, which gathers facts for a repair, may skip most blobs. It reads such a blob only
-	// for the sum of a replica, and does not report its error.
-	maySkip := w.checker.survey && w.checkBlobIndex(it)
-	if maySkip && w.sum.current == nil {
+	if w.checker.survey {
+		if canSkipBlob := w.checkBlobIndex(it); canSkipBlob {
+			return w.readBlobIfSumming(cf, it)
+		}
+	}
+	value, err := w.store.Value(cf, it.Kind(), it.User(), it.Value())
+	if err != nil {
+		w.reportUnreadableBlob(cf, it.User(), err)
 		return nil, false
 	}
-	v, err := w.store.Value(cf, it.Kind(), it.User(), it.Value())
-	if err == nil {
-		return v, true
-	}
-	if maySkip {
-		return v, false
-	}
-	w.reportUnreadableBlob(cf, it.User(), err)
-	return nil, false
+	return value, true
 }
+
+// readBlobIfSumming reads a blob only if the checksum of a replica needs it. It reports no error.
+func (w *shard) readBlobIfSumming(cf string, it *rocks.Stream) (value []byte, ok bool) {
+	if !w.isSumming() {
+		return nil, false
+	}
+	value, err := w.store.Value(cf, it.Kind(), it.User(), it.Value())
+	return value, err == nil
+}
+
+func (w *shard) isSumming() bool { return w.sum.current != nil }
+
+func (w *shard) isFirstPass() bool { return w.reads != nil }
 
 func (w *shard) reportUnreadableBlob(cf string, key []byte, err error) {
 	w.checker.badBlob.Store(true)
@@ -98,8 +111,8 @@ func (w *shard) reportUnreadableBlob(cf string, key []byte, err error) {
 		w.checker.reportTitanError(err)
 		return
 	}
-	if w.reads != nil { // this is the first pass, which reports no problems
-		w.retryReason = err
+	if w.isFirstPass() {
+		w.retryReason = err // the second pass reports the value
 		return
 	}
 	if counted := w.checker.countValueOfDamagedFile(err); !counted {

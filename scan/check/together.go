@@ -97,7 +97,7 @@ func CheckTogether(results []*CheckResult, failed int) *Together {
 	return t
 }
 
-// OfRegions returns a result for CheckTogether of a store of which only the regions are known. Its
+// OfRegions builds a store's input to CheckTogether from its regions alone. Its
 // problems are their overlaps. splitting are the regions with an unapplied split.
 func OfRegions(dir string, id raftstate.StoreIdent, regions []scan.Region,
 	splitting []raftstate.Region) *CheckResult {

@@ -65,8 +65,8 @@ func (k *Keys) find(fs base.FS, s crypt.Seal) (keys [][]byte, err error) {
 	return k.readConfiguredKeys(fs, s)
 }
 
-// readConfiguredKeys reads those of the current and the previous key file of TiKV's configuration
-// that exist. It fails if there is none, or if a key management service has the master key.
+// readConfiguredKeys reads the current and the previous key file of TiKV's configuration, if
+// they exist. It fails if there is none, or if a key management service has the master key.
 func (k *Keys) readConfiguredKeys(fs base.FS, s crypt.Seal) (keys [][]byte, err error) {
 	refuse := func(next, format string, args ...any) error {
 		return &base.Error{Class: base.ErrUnsupported, Op: "open store", Path: s.Dir,

@@ -225,7 +225,7 @@ func (l *unappliedLog) endWith(merge *plan.MergeEntries, last uint64) error {
 		return err
 	}
 	if len(list) > 0 {
-		// Read the own log up to the index match, and the list after it.
+		// Read the own log up to lastShared, and the list after it.
 		l.view.src, l.view.lastShared = &ListSource{Region: l.region.ID, List: list},
 			list[0].Index-1
 	}

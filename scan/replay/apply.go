@@ -132,31 +132,35 @@ func (w *applier) apply(e raftstate.Entry) (reason string, err error) {
 		return fmt.Sprintf("it does not decode: %v", err), nil
 	}
 	// This code does not execute splits, merges or conf changes. The caller may have computed their
-	// results: w.log.steps has the descriptor after each such entry, by index.
-	//
-	// If that list covers this index (stepsKnown), a listed admin entry only sets the descriptor,
-	// and an unlisted one has no effect. Otherwise blockedBy stops at an entry that changes the
-	// region.
-	step, listed := w.log.steps[e.Index]
-	if listed && !isStep(cmd, step) {
+	// results in advance. Each result is a "step": the descriptor after the entry at an index.
+	if step, ok := w.log.steps[e.Index]; ok && !isStep(cmd, step) {
 		return fmt.Sprintf("the plan expects the command %s at this index", step.Type), nil
 	}
 	isAdmin := cmd.Admin != nil || cmd.Kind == raftstate.CommandConfChange
 	if isAdmin && w.log.stepsKnown(e.Index) {
-		if listed {
-			w.region.State.Region = step.Region
-		}
-		w.result.NoOps++
+		w.adoptAdminResult(e.Index)
 		return "", nil
 	}
+	return w.execute(cmd)
+}
+
+// adoptAdminResult passes an admin entry whose result the caller has computed. An entry without a
+// step leaves the descriptor unchanged.
+func (w *applier) adoptAdminResult(index uint64) {
+	if step, ok := w.log.steps[index]; ok {
+		w.region.State.Region = step.Region
+	}
+	w.result.NoOps++
+}
+
+// execute applies a command without a precomputed result, or returns why it cannot.
+func (w *applier) execute(cmd raftstate.Command) (reason string, err error) {
 	if reason := blockedBy(cmd, w.region.State.Region); reason != "" {
 		return reason, nil
 	}
-	// TiKV ingests an SST only if its conf_ver is that of the region. A plan of format 1 lists no
-	// conf changes, so the conf_ver here may be too old. The ingest would then seem refused,
-	// although TiKV applies it. So stop, and do not skip its rows.
-	if w.log.steps != nil && w.log.tablet == nil &&
-		ingestsForNewerPeers(cmd, w.region.State.Region) {
+	// TiKV ingests an SST only if its conf_ver is that of the region. If the conf_ver here is too
+	// old, the ingest seems refused, although TiKV applies it. So stop, and do not skip its rows.
+	if w.mayMissConfChanges() && ingestsForNewerPeers(cmd, w.region.State.Region) {
 		return "the plan does not have the change of the region's peers before this entry", nil
 	}
 	// An entry has no effect if it is no write, or if TiKV refuses it. A key outside the region is
@@ -173,6 +177,11 @@ func (w *applier) apply(e raftstate.Entry) (reason string, err error) {
 	}
 	return w.write(cmd.Requests)
 }
+
+// mayMissConfChanges tells whether the steps may come from a plan file. The oldest format of these
+// files lists no conf changes, and the format is not known here. The steps of a tablet (a region's
+// own RocksDB in partitioned-raft-kv) always come from its log.
+func (w *applier) mayMissConfChanges() bool { return w.log.steps != nil && w.log.tablet == nil }
 
 // write executes the requests of a write command: all of them or none.
 func (w *applier) write(requests []raftstate.Request) (reason string, err error) {
@@ -268,7 +277,7 @@ func (w *writes) applyTo(t *Applied, ov *rocks.Overlay) error {
 }
 
 // ingestsForNewerPeers tells whether a command ingests a file for a newer conf_ver than the region
-// has. Plans of format 1 do not list the entries that change peers.
+// has.
 func ingestsForNewerPeers(c raftstate.Command, r raftstate.Region) bool {
 	return slices.ContainsFunc(c.Requests, func(q raftstate.Request) bool {
 		return q.Op == raftstate.OpIngest && q.SST != nil && q.SST.Epoch.ConfVer > r.Epoch.ConfVer

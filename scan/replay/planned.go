@@ -42,7 +42,7 @@ func ApplyPlanned(s *scan.Store, r scan.Region, p *plan.ApplyLog) (t Applied, re
 		src.List = append(src.List, merged...)
 	}
 	if len(src.List) > 0 {
-		// Read the own log up to the index match, and src after it.
+		// Read the own log up to lastShared, and src after it.
 		log.src, log.lastShared = src, src.List[0].Index-1
 	}
 	// The steps are the entries that change the region. The map must exist even if it is empty:

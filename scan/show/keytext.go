@@ -70,7 +70,7 @@ func trimQuotes(text string) string {
 	return text
 }
 
-// PlainKey takes a text for the key itself, with its spaces and quotes. ok is false if the text is
+// PlainKey reads a text literally as a key, with its spaces and quotes. ok is false if the text is
 // hex, a list of bytes, or has a wrong escape.
 func PlainKey(text string) (key []byte, ok bool) {
 	inner := trimQuotes(strings.TrimSpace(text))

@@ -38,7 +38,7 @@ const (
 	Leftovers Kind = "leftovers" // of this tool
 )
 
-// Group are files of one kind in one directory.
+// Group describes the files of one kind in one directory.
 type Group struct {
 	Kind  Kind   `json:"kind"`
 	Dir   string `json:"dir"`

@@ -17,8 +17,13 @@ import (
 //
 // A region can have several tablets over time. Each is named by its TabletIndex, the log index at
 // which it was made, and begins with all writes up to that index.
+//
+// The result is a Tablet. It has two states of the region: Region is the state before the replay,
+// and finalState is the one that readers get afterwards. The replay reads the log of the region
+// with the id Tablet.Log, up to the index Tablet.To.
 
-// addTablet adds the Tablet of a region, and those of the regions that its replay splits off.
+// addTablet adds the Tablet of a region to t.tablets. If its replay has splits, followRegionChanges
+// adds the Tablets of the new regions, too.
 func (t *opener) addTablet(id uint64, records *raftstate.TabletRecords) error {
 	newest := &records.States[len(records.States)-1]
 	tablet := &Tablet{Log: id, Region: scan.Region{ID: id, State: newest.RegionLocalState},
@@ -27,6 +32,16 @@ func (t *opener) addTablet(id uint64, records *raftstate.TabletRecords) error {
 	if !tablet.Region.Live() {
 		return nil
 	}
+	if err := t.setReplayBounds(tablet, records); err != nil {
+		return err
+	}
+	return t.followRegionChanges(tablet, newest.Index)
+}
+
+// setReplayBounds finds the directory of a tablet and the last entry to replay. It takes
+// tablet.Region back from the newest stored state to the state at which the replay begins.
+func (t *opener) setReplayBounds(tablet *Tablet, records *raftstate.TabletRecords) error {
+	id := tablet.Region.ID
 	start, err := t.findReplayStart(id, records)
 	if err != nil {
 		return err
@@ -45,7 +60,7 @@ func (t *opener) addTablet(id uint64, records *raftstate.TabletRecords) error {
 	}
 	tablet.Region.Apply = &apply
 	tablet.To = max(start.applied, t.lastCommitted(tablet.Region, raft))
-	return t.followRegionChanges(tablet, newest.Index)
+	return nil
 }
 
 // replayStart is the tablet on which a replay builds.
@@ -61,7 +76,7 @@ type replayStart struct {
 // replay can begin after 45. If not, TiKV would make it again, and the search continues. It ends at
 // the tablet that was in use at 40, which must exist.
 func (t *opener) findReplayStart(id uint64, records *raftstate.TabletRecords) (replayStart, error) {
-	tikvReplaysAfter := records.Replayed()
+	tikvReplaysAfter := records.Replayed() // the last entry that needs no replay
 	for _, state := range slices.Backward(records.States) {
 		dir, err := t.findTabletDir(id, &state.RegionLocalState, records)
 		if err != nil {
@@ -125,9 +140,11 @@ func (t *opener) findTabletDir(id uint64, st *raftstate.RegionLocalState,
 // errMerge ends the iteration over a log at a CommitMerge.
 var errMerge = errors.New("merge")
 
-// followRegionChanges sets Steps, Known and finalState from the entries to replay. It stops before
-// a merge, which needs the tablet of another region. Only entries after newestStateIndex change
-// finalState, because the stored region state includes the others.
+// followRegionChanges lists in tablet.Steps the entries to replay that change the region. It stops
+// before a merge, which needs the tablet of another region. tablet.Known becomes the index up to
+// which the list is complete.
+//
+// Only steps after newestStateIndex change finalState. The stored region state includes the others.
 func (t *opener) followRegionChanges(tablet *Tablet, newestStateIndex uint64) error {
 	region, state := tablet.Region.State.Region, tablet.Region.State.State
 	from := tablet.Region.Apply.AppliedIndex
@@ -137,8 +154,10 @@ func (t *opener) followRegionChanges(tablet *Tablet, newestStateIndex uint64) er
 		func(e raftstate.Entry) error {
 			command, err := tracker.Next(e)
 			switch {
-			case err != nil || !command.Changes():
-				return nil // an entry that does not decode ends the replay, which says so
+			case err != nil:
+				return nil // skip it here: the replay itself will stop at this entry, and report it
+			case !command.Changes():
+				return nil
 			case command.Admin != nil && command.Admin.Type == raftstate.AdminCommitMerge:
 				tablet.Known = e.Index - 1
 				return errMerge
@@ -185,6 +204,7 @@ func (t *opener) addSplitChild(parent *Tablet, index uint64, child raftstate.Reg
 	if err != nil {
 		return err
 	}
+	// The child has no directory yet. It uses the parent's, and the parent's log up to the split.
 	tablet := *parent
 	tablet.Region.ID, tablet.finalState = child.ID, state
 	tablet.To, tablet.Known = index, index
