@@ -15,6 +15,71 @@ import (
 // store 1 loses the entry. Store 2 still has it, but with the commit index 7. Stores 1 and 3 could
 // now elect a leader that overwrites entry 8.
 
+// ackedEnd returns the last entry of the replica p that the plan must treat as committed. peers are
+// all replicas of its region.
+//
+// Normally, that is the last entry that p knows to be committed. It is the end of p's log instead,
+// if the later entries may be committed, and raft may lose them.
+func (in *input) ackedEnd(p *plan.PeerReport, peers []*plan.PeerReport) (index, term uint64) {
+	committed, committedTerm := p.CommittedEnd()
+	end, endTerm := p.LogEnd()
+	g := &group{peers: peers}
+	canApplyLaterEntries := end > committed && replayableEnd(p, committed) >= end
+	if canApplyLaterEntries &&
+		in.raftMayLoseEntries(g, p) &&
+		!anyLogEndsAfterTerm(peers, endTerm) &&
+		in.majorityMayHaveLogged(g, p, end) {
+		return end, endTerm
+	}
+	return committed, committedTerm
+}
+
+// raftMayLoseEntries tells whether the region g may elect a leader without entries of p that a
+// majority has logged. Only damage makes that possible.
+func (in *input) raftMayLoseEntries(g *group, p *plan.PeerReport) bool {
+	anyStoreLostEntries := len(in.storeLostEntries) > 0 // in the cluster, not only in this region
+	wiped := func(q raftstate.Peer) bool { return in.mayBeWiped(g, q) }
+	return losesVoteToGaps(p) || anyStoreLostEntries || slices.ContainsFunc(p.Region.Peers, wiped)
+}
+
+// losesVoteToGaps tells whether the report of p gives a reason for gaps. The plan deletes such a
+// replica, so it cannot vote against a candidate that lacks its entries.
+func losesVoteToGaps(p *plan.PeerReport) bool { return p.Gaps != "" }
+
+// mayBeWiped tells whether damage may have destroyed the entire replica of q. TiKV then creates the
+// peer again with an empty log, and that peer votes for any candidate.
+func (in *input) mayBeWiped(g *group, q raftstate.Peer) bool {
+	store := in.Store(q.StoreID)
+	return store != nil && store.Damaged && g.peerOn(q.StoreID) == nil
+}
+
+// anyLogEndsAfterTerm tells whether a later term has had a leader. That leader has already decided
+// which of the older entries to keep.
+func anyLogEndsAfterTerm(peers []*plan.PeerReport, term uint64) bool {
+	return slices.ContainsFunc(peers, func(p *plan.PeerReport) bool {
+		_, endTerm := p.LogEnd()
+		return endTerm > term
+	})
+}
+
+// majorityMayHaveLogged tells whether a majority has the entries of p up to end, or may have had
+// them before the damage.
+func (in *input) majorityMayHaveLogged(g *group, p *plan.PeerReport, end uint64) bool {
+	return plan.Quorum(in.Latest(g.peers), func(q raftstate.Peer) bool {
+		replica := g.peerOn(q.StoreID)
+		if replica == nil {
+			// A lost store may have had the entries. It counts only if p loses its vote: otherwise
+			// p itself defends the entries in an election.
+			storeLost := in.Store(q.StoreID) == nil
+			return in.mayBeWiped(g, q) || (storeLost && losesVoteToGaps(p))
+		}
+		if last, _ := replica.LogEnd(); last < end {
+			return in.storeLostEntries[q.StoreID]
+		}
+		return logsMayAgree(p, replica, end)
+	})
+}
+
 // findStoresThatLostEntries returns the stores that have lost entries of at least one raft
 // log. All logs of a store share their files. So on such a store, even a log that looks intact may
 // lack its last entries.
@@ -63,61 +128,4 @@ func addStoresWithShortSourceLog(stores map[uint64]bool, peers []*plan.PeerRepor
 			stores[p.StoreID] = true
 		}
 	}
-}
-
-// ackedEnd returns the last entry of the replica p that the plan must treat as committed. peers are
-// all replicas of its region.
-//
-// Normally, that is the last entry that p knows to be committed. It is the end of p's log instead,
-// if all of this is true:
-//   - The repair can apply the later entries.
-//   - Because of damage, raft might not keep them by itself.
-//   - No other log ends in a later term.
-//   - A majority has them, or may have had them.
-func (in *input) ackedEnd(p *plan.PeerReport, peers []*plan.PeerReport) (index, term uint64) {
-	index, term = p.CommittedEnd()
-	end, endTerm := p.LogEnd()
-	g := group{peers: peers}
-	// wiped tells whether damage may have destroyed the entire replica of q. TiKV then creates the
-	// peer again with an empty log, and that peer votes for any candidate.
-	wiped := func(q raftstate.Peer) bool {
-		s := in.Store(q.StoreID)
-		return s != nil && s.Damaged && g.peerOn(q.StoreID) == nil
-	}
-	// Stop if p has no later entries, or if the repair cannot apply all of them.
-	if end <= index || replayableEnd(p, index) < end {
-		return index, term
-	}
-	// If a majority has the entries (index, end], raft elects only a leader that has them. That
-	// fails if a store has lost entries or a replica. It also fails if p has gaps (Gaps is their
-	// reason): the plan deletes such a replica, so it does not vote.
-	raftKeepsThem := p.Gaps == "" && len(in.storeLostEntries) == 0 &&
-		!slices.ContainsFunc(p.Region.Peers, wiped)
-	// If another log ends in a later term, the leader of that term has decided about the entries.
-	hasNewerLeader := func(o *plan.PeerReport) bool {
-		_, later := o.LogEnd()
-		return later > endTerm
-	}
-	if raftKeepsThem || slices.ContainsFunc(peers, hasNewerLeader) {
-		return index, term
-	}
-	// The entries count if a majority has them, or may have had them.
-	mayHaveHadThem := func(q raftstate.Peer) bool {
-		o := g.peerOn(q.StoreID)
-		if o == nil {
-			// q has no replica to look at. If it was wiped, it may have had the entries. So may a
-			// lost store, which has no report. That counts only if p has gaps, and so cannot defend
-			// the entries in an election.
-			storeLost := in.Store(q.StoreID) == nil
-			return wiped(q) || (storeLost && p.Gaps != "")
-		}
-		if last, _ := o.LogEnd(); last < end {
-			return in.storeLostEntries[q.StoreID] // its store may have lost the entries
-		}
-		return logsMayAgree(p, o, end)
-	}
-	if plan.Quorum(in.Latest(peers), mayHaveHadThem) {
-		return end, endTerm
-	}
-	return index, term
 }

@@ -10,73 +10,103 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// planChanges turns the diagnosis into actions for each store. commits are the locks to commit, by
-// the start key of their piece.
+// This file turns the diagnosis of the regions into actions for each store.
 //
-// There are four cases:
-//   - A region that needs a repair keeps a piece: rewrite rebuilds the region from its best
-//     replica.
-//   - A region that needs a repair keeps no piece: retire destroys its replicas.
-//   - A region needs no repair: keepRegion handles only its harmful replicas.
-//   - A piece is kept by no region: fillHole or createFrom makes a new region for these keys.
+// A group is the surviving replicas of one region. Their ranges can overlap those of other regions,
+// for example after a missed split. So the planner has cut the key space into pieces. A piece is a
+// range of keys, with the newest replica that has them, if any. A region keeps at most one piece
+// (keptPiece) as its range. Other pieces may need new regions.
+
+// planChanges returns the actions, and their effects on the data. commits are the locks to commit
+// in each piece, by the start key of the piece.
 func planChanges(replicas *replicaSet, keys *keyMap, health *diagnosis,
 	commits map[string][]plan.LockCommit, n *notes) (*changes, *effects) {
 	cp := newChangePlanner(replicas, keys, health, commits, n)
-	// Count the regions to repair, to allocate their list only once.
-	toRepair := 0
-	for i := range replicas.groups {
-		toRepair += plan.Btoi(health.of(&replicas.groups[i]).needsRepair)
-	}
-	cp.changes.regions = slices.Grow(cp.changes.regions, toRepair)
+	cp.reserveRegionPlans()
 	// The rewrites come first. They may apply merges, and retire must know the sources of these
 	// merges (cp.sourceMerges).
-	needsRewrite := func(g *group) bool {
-		return health.of(g).needsRepair && keys.shareOf(g).keptPiece != nil
+	cp.rewriteRegions()
+	cp.retireOrKeepOtherRegions()
+	cp.createRegions()
+	cp.sortActions()
+	return cp.changes, cp.effects
+}
+
+// reserveRegionPlans allocates the list of the repaired regions at once.
+func (cp *changePlanner) reserveRegionPlans() {
+	toRepair := 0
+	for i := range cp.replicas.groups {
+		toRepair += plan.Btoi(cp.health.of(&cp.replicas.groups[i]).needsRepair)
 	}
-	for i := range replicas.groups {
-		if g := &replicas.groups[i]; needsRewrite(g) {
+	cp.changes.regions = slices.Grow(cp.changes.regions, toRepair)
+}
+
+// rewriteRegions rebuilds regions from their best replicas.
+func (cp *changePlanner) rewriteRegions() {
+	for i := range cp.replicas.groups {
+		if g := &cp.replicas.groups[i]; cp.needsRewrite(g) {
 			cp.rewrite(g)
 		}
 	}
-	for i := range replicas.groups {
-		switch g := &replicas.groups[i]; {
-		case len(g.peers) == 0 || needsRewrite(g):
-			// The region has no live replica, or the loop above has rewritten it.
-		case health.of(g).needsRepair:
-			cp.retire(g)
-		default:
+}
+
+func (cp *changePlanner) needsRewrite(g *group) bool {
+	return cp.health.of(g).needsRepair && cp.keys.shareOf(g).keptPiece != nil
+}
+
+func (cp *changePlanner) retireOrKeepOtherRegions() {
+	for i := range cp.replicas.groups {
+		g := &cp.replicas.groups[i]
+		if len(g.peers) == 0 || cp.needsRewrite(g) {
+			continue
+		}
+		if cp.health.of(g).needsRepair {
+			cp.retire(g) // it keeps no piece
+		} else {
 			cp.keepRegion(g)
 		}
 	}
-	// Create regions for the pieces that no existing region keeps.
-	for i, x := range keys.pieces {
-		switch {
-		case x.packed:
-			// Healthy regions have these keys.
-		case !x.hasReplica() && cp.Alone():
-			// The plan is for one store alone, and other stores have these keys.
-		case !x.hasReplica():
+}
+
+// createRegions makes new regions for the pieces that no existing region serves.
+func (cp *changePlanner) createRegions() {
+	for i := range cp.keys.pieces {
+		x := &cp.keys.pieces[i]
+		if x.packed {
+			continue // healthy regions have these keys
+		}
+		if cp.isHoleToFill(x) {
 			cp.fillHole(i)
-		case keys.shareOf(x.group).keptPiece == &keys.pieces[i]:
-			// The region of the replica keeps these keys.
-		case health.of(x.group).needsRepair || health.feedsNewRegion[x.replica]:
-			// The replica has the newest rows of the piece, but its region does not keep them. A
-			// new region takes the rows over.
-			cp.createFrom(x)
+		} else if cp.hasRowsWithoutRegion(x) {
+			cp.createFrom(*x)
 		}
 	}
-	for s := range cp.changes.actions {
-		slices.SortStableFunc(cp.changes.actions[s], func(a, b plan.Action) int {
+}
+
+// isHoleToFill tells whether no replica has the keys of a piece. If the plan is for one store
+// alone, that is no hole: the other stores have these keys.
+func (cp *changePlanner) isHoleToFill(x *piece) bool { return !x.hasReplica() && !cp.Alone() }
+
+// hasRowsWithoutRegion tells whether the plan takes the rows of a piece away from their region. A
+// region that needs no repair keeps all its rows, unless the diagnosis has given the replica to a
+// new region.
+func (cp *changePlanner) hasRowsWithoutRegion(x *piece) bool {
+	if !x.hasReplica() || x == cp.keys.shareOf(x.group).keptPiece {
+		return false
+	}
+	return cp.health.of(x.group).needsRepair || cp.health.feedsNewRegion[x.replica]
+}
+
+func (cp *changePlanner) sortActions() {
+	for _, actions := range cp.changes.actions {
+		slices.SortStableFunc(actions, func(a, b plan.Action) int {
 			return cmp.Or(cmp.Compare(a.Kind.Order(), b.Kind.Order()),
 				cmp.Compare(a.RegionID, b.RegionID))
 		})
 	}
-	return cp.changes, cp.effects
 }
 
-// keepRegion handles regions that need no repair. It destroys only the peers that must
-// not stay. Examples are a peer that keeps TiKV from starting, and one whose data are used for
-// another region.
+// keepRegion plans for a region that needs no repair, but may have single bad replicas.
 func (cp *changePlanner) keepRegion(g *group) {
 	// A region is obsolete if newer regions have all its keys.
 	if !cp.health.of(g).obsolete {
@@ -85,13 +115,7 @@ func (cp *changePlanner) keepRegion(g *group) {
 	// The plan rewinds one store alone, and the region has peers elsewhere. Its records must not
 	// change, so the plan can only report a bad replica.
 	if cp.Shared(g.peers) {
-		for _, p := range g.peers {
-			if why := cp.health.whyDelete(p); why != "" {
-				cp.notes.addProblem(&problem.RegionStart{Store: p.StoreID, Region: g.id,
-					Reason: why,
-					Others: p.Region.OtherStores(p.StoreID)})
-			}
-		}
+		cp.reportBadReplicas(g)
 		return
 	}
 	// Even such a region can lose data: rows that only replicas from before an earlier repair have,
@@ -102,15 +126,26 @@ func (cp *changePlanner) keepRegion(g *group) {
 	// Stores that have yet to apply a split could create this region with an old peer list, and
 	// elect a second leader. Tombstones on these stores prevent that.
 	cp.addTombstones(g, latest, cp.health.findUnbornRivals(g))
-	// Find the replicas that the newest descriptor no longer lists. They are dangerous if they can
-	// elect their own leader, also with the votes of empty peers that their messages create.
-	var unlisted []*plan.PeerReport
+	cp.removeHarmfulReplicas(g, &latest)
+}
+
+func (cp *changePlanner) reportBadReplicas(g *group) {
 	for _, p := range g.peers {
-		own, _ := p.Region.PeerOn(p.StoreID)
-		if q, listed := latest.PeerOn(p.StoreID); !listed || q.ID != own.ID {
-			unlisted = append(unlisted, p)
+		if why := cp.health.whyDelete(p); why != "" {
+			cp.notes.addProblem(&problem.RegionStart{Store: p.StoreID, Region: g.id,
+				Reason: why,
+				Others: p.Region.OtherStores(p.StoreID)})
 		}
 	}
+}
+
+// removeHarmfulReplicas removes the replicas that must not stay in a kept region. Examples are one
+// that keeps TiKV from starting, and one whose data are used for another region. latest is the
+// newest descriptor of the region.
+func (cp *changePlanner) removeHarmfulReplicas(g *group, latest *raftstate.Region) {
+	// Unlisted replicas are dangerous if they can elect their own leader, also with the votes of
+	// empty peers that their messages create.
+	unlisted := replicasNotListedIn(latest, g.peers)
 	unlistedCanElect := len(unlisted) > 0 &&
 		cp.replicas.canElect(unlisted, func(q raftstate.Peer) bool {
 			return cp.replicas.canBeCreated(g.id, q, unlisted[0].Region.Epoch)
@@ -121,28 +156,39 @@ func (cp *changePlanner) keepRegion(g *group) {
 		isUnlisted := slices.Contains(unlisted, p)
 		inSecondGroup := isUnlisted && unlistedCanElect
 		abandoned := cp.Abandoned(p.StoreID) && (cp.health.of(g).obsolete || isUnlisted)
-		if inSecondGroup || isLeftByInterruptedRepair(g, p) || abandoned {
+		switch {
+		case inSecondGroup || isLeftByInterruptedRepair(g, p) || abandoned:
 			cp.destroyPeer(p,
 				"it had been removed from the region, and could start as a second group",
-				withoutPeerOn(&latest, p.StoreID))
-			continue
-		}
-		if cp.health.mustDelete(p) {
+				withoutPeerOn(latest, p.StoreID))
+		case cp.health.mustDelete(p):
 			cp.replace(g, p)
-			continue
-		}
-		own, _ := p.Region.PeerOn(p.StoreID)
-		needsData := !own.IsWitness && !p.HasSnapshot()
-		if needsData && !p.Usable {
+		case needsOwnData(p) && !p.Usable:
 			cp.notes.addProblem(&problem.UnusablePeer{Store: p.StoreID, Region: p.RegionID,
 				Reason: p.Reason})
 		}
 	}
 }
 
-// replace handles a bad replica p in a region that otherwise needs no repair. If only its raft log
-// is damaged, and p can safely forget that log, the plan empties the log. Otherwise the plan
-// destroys p, and the region goes on with its other replicas.
+func replicasNotListedIn(region *raftstate.Region, replicas []*plan.PeerReport) []*plan.PeerReport {
+	var unlisted []*plan.PeerReport
+	for _, p := range replicas {
+		own, _ := p.Region.PeerOn(p.StoreID)
+		if q, listed := region.PeerOn(p.StoreID); !listed || q.ID != own.ID {
+			unlisted = append(unlisted, p)
+		}
+	}
+	return unlisted
+}
+
+func needsOwnData(p *plan.PeerReport) bool {
+	own, _ := p.Region.PeerOn(p.StoreID)
+	return !own.IsWitness && !p.HasSnapshot()
+}
+
+// replace discards the bad part of the replica p, so that the running cluster can replace it. If
+// only the raft log is damaged, and p can safely forget that log, the plan empties the log.
+// Otherwise the plan destroys p, and the region goes on with its other replicas.
 func (cp *changePlanner) replace(g *group, p *plan.PeerReport) {
 	if cp.health.mayDropLog(g, p) {
 		cp.emptyLog(g, p, p.Applied)
@@ -163,8 +209,29 @@ func (cp *changePlanner) replace(g *group, p *plan.PeerReport) {
 // retire destroys all replicas of a region if newer regions have its keys, or if no replica is
 // usable.
 func (cp *changePlanner) retire(g *group) {
-	// First explain the decision. A region gives its keys back if it began empty, as after
-	// tikv-ctl's recreate-region.
+	rp := cp.explainRetirement(g)
+	cp.noteOldReplicas(g)
+	// The raised conf_ver of the tombstones makes TiKV drop the messages of the old group.
+	record := *cp.Latest(g.peers)
+	record.Epoch.ConfVer = cp.NewEpoch().ConfVer
+	cp.blockOldGroup(g, record)
+	for i, p := range g.peers {
+		why := rp.Reason
+		if f, ok := cp.sourceMerges[plan.RegionStore{Region: g.id, Store: p.StoreID}]; ok {
+			rp.Decision, why = plan.DecisionMerged,
+				fmt.Sprintf("region %d merges it in", f.RegionID)
+		} else if !cp.replicas.isUsable(p) {
+			why = cp.replicas.whyUnusable(p)
+		}
+		rp.Survivors[i].Why = why
+		cp.destroyPeer(p, why, withoutPeerOn(&record, p.StoreID))
+	}
+	cp.changes.regions = append(cp.changes.regions, rp)
+}
+
+// explainRetirement tells the operator why a region ends, and whether rows are lost. A region gives
+// its keys back to older replicas if it began empty, as after tikv-ctl's recreate-region.
+func (cp *changePlanner) explainRetirement(g *group) plan.RegionPlan {
 	rp := cp.health.regionPlan(g, plan.DecisionSuperseded)
 	rp.Loss.Certainty = plan.LossNone
 	rp.Reason = "newer regions hold its keys"
@@ -182,22 +249,5 @@ func (cp *changePlanner) retire(g *group) {
 		rp.Loss = plan.Loss{Certainty: plan.LossCertain,
 			Notes: []string{"the region that gets its keys does not have its rows"}}
 	}
-	cp.noteOldReplicas(g)
-	// Then plan the tombstones. Their raised conf_ver makes TiKV drop the messages of the old
-	// group.
-	record := *cp.Latest(g.peers)
-	record.Epoch.ConfVer = cp.NewEpoch().ConfVer
-	cp.blockOldGroup(g, record)
-	for i, p := range g.peers {
-		why := rp.Reason
-		if f, ok := cp.sourceMerges[plan.RegionStore{Region: g.id, Store: p.StoreID}]; ok {
-			rp.Decision, why = plan.DecisionMerged,
-				fmt.Sprintf("region %d merges it in", f.RegionID)
-		} else if !cp.replicas.isUsable(p) {
-			why = cp.replicas.whyUnusable(p)
-		}
-		rp.Survivors[i].Why = why
-		cp.destroyPeer(p, why, withoutPeerOn(&record, p.StoreID))
-	}
-	cp.changes.regions = append(cp.changes.regions, rp)
+	return rp
 }

@@ -61,6 +61,7 @@ func (cp *changePlanner) findOrphans(x piece) (out []orphans, answered bool) {
 	// Take the best runs first, and skip each run that overlaps a taken one. taken is sorted by
 	// key, so only the two neighbours can overlap.
 	slices.SortStableFunc(all, func(a, b run) int {
+		// The newest commit_ts (Last) wins, and then the number of rows.
 		return cmp.Or(cmp.Compare(b.Last, a.Last), cmp.Compare(b.Rows, a.Rows))
 	})
 	for _, r := range all {

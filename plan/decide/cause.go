@@ -31,8 +31,8 @@ func (dg *diagnosis) causeOf(g *group) (plan.Cause, string) {
 // causeWithCounts returns a cause of the given kind, for a message such as "2 of 3 replicas are
 // lost". It puts each peer that cannot vote into one of three counts:
 //   - Lost: its store has no report, or was given up earlier.
-//   - Damaged: the plan must delete its replica, or its data are unusable. A witness, and a peer
-//     that applies a snapshot, lack usable data without any damage.
+//   - Damaged: the plan must delete its replica, or its data are unusable. Unusable data do not
+//     count for a witness, or during a snapshot: they are normal there.
 //   - Absent: any other reason. For example, the store has no replica of the region.
 //
 // If --tombstone or --recreate names a replica, the result is CauseByHand without counts.
@@ -60,6 +60,7 @@ func (dg *diagnosis) causeWithCounts(g *group, kind plan.CauseKind) plan.Cause {
 }
 
 // regionPlan returns the plan for an existing region, with its survivors and without the result.
+// It sets LostQuorum for each unhealthy region, also if the cause is another one.
 func (dg *diagnosis) regionPlan(g *group, d plan.Decision) plan.RegionPlan {
 	old := *dg.Latest(g.peers)
 	rp := plan.RegionPlan{ID: g.id, Range: dg.rangeOf(old), Decision: d,

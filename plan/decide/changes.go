@@ -51,10 +51,20 @@ type effects struct {
 	adopted map[string][]orphans
 	// gainsRows has the pieces that adopt rows, or take them from other replicas.
 	gainsRows map[string]bool
-	// stale has the pieces of which only an outdated replica is left. The value is true if the
-	// region has removed that replica from its peers.
+	// stale has the pieces of which only an outdated replica is left. Each key in the map is
+	// stale, also with the value false. See isStale and usesRemovedReplica.
 	stale map[string]bool
 }
+
+// isStale tells whether only an outdated replica of a piece is left.
+func (e *effects) isStale(x *piece) bool {
+	_, stale := e.stale[string(x.start)]
+	return stale
+}
+
+// usesRemovedReplica tells whether a piece is stale, and its region has even removed that replica
+// from its peers.
+func (e *effects) usesRemovedReplica(x *piece) bool { return e.stale[string(x.start)] }
 
 // changePlanner is one call of planChanges or planMend.
 type changePlanner struct {

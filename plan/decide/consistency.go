@@ -16,7 +16,8 @@ import (
 // 10:00 deletes it.
 //
 // The consistent time, verdict.TS, is the newest time at which no kept replica shows a lag. It is 0
-// if a rewind to that time would delete nothing. See docs/consistency.md.
+// if a rewind to that time would delete nothing. A replica can also lag without a sign.
+// verdict.Proven is the time up to which even that is ruled out. See docs/consistency.md.
 
 // judgeConsistency returns the verdict on transactions, and the doubts behind it: the key ranges
 // that may lack their last writes.
@@ -24,13 +25,38 @@ import (
 // counterLags are signs of a lag from TiDB's id counters. If the data use an id above its counter,
 // the replica with that counter has missed a write.
 func (rv *review) judgeConsistency(counterLags lags) (*plan.Consistency, []doubt) {
+	// Find the consistent time, and the keys that may lack writes.
 	evidence, incomplete := rv.evidenceOfLags(mergedLags(rv.txns.lags, counterLags))
-	reached := consistent.Find(evidence)
-	doubts := rv.findDoubts(reached)
-	verdict := &plan.Consistency{
-		TS:         reached.TS,
-		Newest:     evidence.Newest,
-		Proven:     reached.Proven,
+	times := consistent.Find(evidence)
+	doubts := rv.findDoubts(times)
+	verdict := rv.newVerdict(times, evidence.Newest, incomplete)
+	verdict.Collected = rv.checkGC() // whether GC may have deleted versions of T
+
+	// Count the torn transactions: first those that show now, then those of a previous repair.
+	tears := rv.tearsAfterRepair()
+	rv.countTears(verdict, tears)
+	rv.addEarlierRepairDoubts(verdict)
+
+	// The count and the consistent time now include the previous repair. Explain them.
+	verdict.SetBy = rv.decidingLag(times, verdict.Torn)
+	rv.priceConsistentTime(verdict)
+	rv.classifyDoubts(verdict, times, doubts)
+	rv.reportCurableTears(verdict, olderNonZero(oldestCurableTS(tears), rv.inheritedCurableTS()))
+
+	// Sum up, and write the timestamps for people.
+	verdict.State = wholenessOf(verdict)
+	verdict.Time, verdict.ProvenTime = verdict.TS.RFC3339(), verdict.Proven.RFC3339()
+	verdict.TornSinceTime = verdict.TornSince.RFC3339()
+	return verdict, doubts
+}
+
+// newVerdict copies the results of the steps so far. incomplete may lack rows of any age.
+func (rv *review) newVerdict(times *consistent.Time, newestCommit mvcc.TS,
+	incomplete []plan.Span) *plan.Consistency {
+	return &plan.Consistency{
+		TS:         times.TS,
+		Newest:     newestCommit,
+		Proven:     times.Proven,
 		Incomplete: rv.Tables(incomplete),
 		GivenUp:    rv.Tables(rv.disputedKeys()),
 		Unanswered: rv.txns.evidence.unanswered,
@@ -38,19 +64,6 @@ func (rv *review) judgeConsistency(counterLags lags) (*plan.Consistency, []doubt
 		Stuck:      rv.txns.stuckCount,
 		Completed:  rv.txns.completedCount,
 	}
-	verdict.Collected = rv.checkGC()
-
-	curableTS := rv.countTears(verdict)
-	earlierCurableTS := rv.addEarlierRepairDoubts(verdict)
-	verdict.SetBy = rv.decidingLag(reached, verdict.Torn)
-	rv.priceConsistentTime(verdict)
-	rv.classifyDoubts(verdict, reached, doubts)
-	rv.reportCurableTears(verdict, olderNonZero(curableTS, earlierCurableTS))
-
-	verdict.State = wholenessOf(verdict)
-	verdict.Time, verdict.ProvenTime = verdict.TS.RFC3339(), verdict.Proven.RFC3339()
-	verdict.TornSinceTime = verdict.TornSince.RFC3339()
-	return verdict, doubts
 }
 
 func mergedLags(a, b lags) lags {
@@ -81,49 +94,64 @@ func (rv *review) disputedKeys() (keys []plan.Span) {
 	return keys
 }
 
-// countTears counts in the verdict the transactions that are torn after the repair. A tear is one
-// key that a committed transaction has written, and that the repaired cluster lacks.
-//
-// A tear is curable if its key has a replica: that replica only lags, so an earlier T helps.
-// countTears returns the oldest commit_ts of the curable tears; 0 if there is none.
-func (rv *review) countTears(verdict *plan.Consistency) (curableTS mvcc.TS) {
-	torn, regions := map[mvcc.TS]bool{}, map[*piece]bool{}
-	var keys []plan.Span
-	for _, tear := range rv.txns.tears {
+// tearsAfterRepair returns the tears that the plan leaves. A tear is one key that a committed
+// transaction has written, and that the cluster lacks.
+func (rv *review) tearsAfterRepair() []*tear {
+	left := make([]*tear, 0, len(rv.txns.tears))
+	for i := range rv.txns.tears {
+		tear := &rv.txns.tears[i]
 		if tear.commitTS > rv.lastKeptTS() {
 			continue // the rewind deletes the transaction
 		}
 		if rv.effects.gainsRows[string(tear.piece.start)] {
 			continue // the repair adds rows to this range, and these may include the key
 		}
+		left = append(left, tear)
+	}
+	return left
+}
+
+// countTears sets how many transactions are torn, since when, and in which tables.
+func (rv *review) countTears(verdict *plan.Consistency, tears []*tear) {
+	torn, regions := map[mvcc.TS]bool{}, map[*piece]bool{}
+	var keys []plan.Span
+	for _, tear := range tears {
 		key := mvcc.EncodeBytes(nil, tear.key)
 		keys = append(keys, plan.Span{Start: key, End: append(key, 0)})
 		torn[tear.startTS] = true
 		verdict.TornSince = min(cmp.Or(verdict.TornSince, tear.commitTS), tear.commitTS)
 		regions[tear.piece] = true
+	}
+	verdict.Torn, verdict.TornIn = len(torn), rv.Tables(keys)
+	verdict.TornIn.Regions = len(regions)
+}
+
+// oldestCurableTS returns the oldest commit_ts of the curable tears; 0 if there is none. A tear is
+// curable if its key has a replica: that replica only lags, so an older T helps.
+func oldestCurableTS(tears []*tear) (curableTS mvcc.TS) {
+	for _, tear := range tears {
 		if tear.piece.hasReplica() {
 			curableTS = min(cmp.Or(curableTS, tear.commitTS), tear.commitTS)
 		}
 	}
-	verdict.Torn, verdict.TornIn = len(torn), rv.Tables(keys)
-	verdict.TornIn.Regions = len(regions)
 	return curableTS
 }
 
 // decidingLag describes the lag that has determined the consistent time; nil if there is none.
-func (rv *review) decidingLag(reached *consistent.Time, torn int) *plan.Lag {
-	if reached.TS == 0 {
+func (rv *review) decidingLag(times *consistent.Time, torn int) *plan.Lag {
+	if times.TS == 0 {
 		return nil
 	}
-	lag := &plan.Lag{Sign: reached.Cause.Sign, Store: reached.Cause.Store, Torn: torn}
-	if reached.Cause.Keys != nil {
-		lag.In = rv.Tables([]plan.Span{*reached.Cause.Keys})
+	lag := &plan.Lag{Sign: times.Cause.Sign, Store: times.Cause.Store, Torn: torn}
+	if times.Cause.Keys != nil {
+		lag.In = rv.Tables([]plan.Span{*times.Cause.Keys})
 	}
 	return lag
 }
 
 // priceConsistentTime sets how many commits a rewind to the consistent time deletes.
 func (rv *review) priceConsistentTime(verdict *plan.Consistency) {
+	// Found is set if a first plan has found T, and this is the second one.
 	if firstVerdict := rv.opt.Found; firstVerdict != nil && rv.rewinds() {
 		rv.takeOverFirstVerdict(verdict, firstVerdict)
 		return
@@ -151,7 +179,7 @@ func (rv *review) takeOverFirstVerdict(verdict, first *plan.Consistency) {
 	}
 }
 
-// reportCurableTears adds a problem if T leaves torn transactions that an earlier T would avoid.
+// reportCurableTears adds a problem if T leaves torn transactions that an older T would avoid.
 func (rv *review) reportCurableTears(verdict *plan.Consistency, curableTS mvcc.TS) {
 	// The rewind of one store (Alone) cannot judge that: it does not see the keys of other stores.
 	if rv.rewinds() && curableTS != 0 && !rv.Alone() {

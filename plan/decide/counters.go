@@ -75,8 +75,9 @@ func (rv *review) checkCounters(late lateKeys) (*restart.Counters, lags) {
 	if late.isEmpty() && !rv.doubtsCountersIn(plan.SchemaSpan) {
 		return nil, nil
 	}
+	needsAnswer := rv.opt.Consistent // --to-ts consistent
 	c := counterCheck{review: rv, ingested: late.ingested, lags: lags{},
-		schema: rv.askSchema(rv.lastTS(), rv.opt.Consistent)}
+		schema: rv.askSchema(rv.lastTS(), needsAnswer)}
 	if c.schema == nil {
 		return &restart.Counters{Unanswered: true}, c.lags
 	}
@@ -116,7 +117,7 @@ func (c *counterCheck) seek(spans []plan.Span, written []mvcc.TS) []plan.Edges {
 }
 
 // seekBelowMax handles spans whose last row has the highest possible id. A counter at that id would
-// leave no id for a new row, but the counter must still pass the other rows. So seekBelowMax
+// leave no id for a new row, but the counter must still exceed the other ids. So seekBelowMax
 // searches these spans again without that id, and overwrites their elements of edges. It returns
 // false if an answer is missing.
 func (c *counterCheck) seekBelowMax(edges []plan.Edges) bool {

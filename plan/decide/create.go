@@ -116,6 +116,7 @@ func (cp *changePlanner) noteHole(r raftstate.Region, o orphans, answered bool) 
 		NotAsked: !answered}
 	for _, s := range cp.StoreIDs() {
 		if cp.Store(s).MendDeleted {
+			// An undo of that mend may bring a replica back.
 			hole.Undo = append(hole.Undo, cp.Store(s).DataDir)
 		}
 		if cp.Store(s).RegionsLost {

@@ -13,8 +13,10 @@ import (
 // This file takes the answers, and assigns the ranges to the objects of the schema at T: the rows
 // of a table, or an index. dropped.go then decides which of them are losses.
 //
-// A store names the SSTs that its MANIFEST has deleted since the last flush or ingest before T.
-// That includes a compaction with an empty output, which may have removed a dropped table.
+// Each store also has one trace, which sums up the signs of GC since T:
+//   - GCNone: the store has searched its files, and found no sign.
+//   - GCUnsearched, GCRestarted: there is no sign, but the search was incomplete.
+//   - All others: there is a sign, and Seen is true. GCDestroyed means a destroyed range.
 
 // destroyedPart is the part of a destroyed range in one object, or outside of all of them.
 type destroyedPart struct {
@@ -42,6 +44,8 @@ func (rv *review) newGCCheck(answers []*plan.Answer, schema *plan.Schema) *gcChe
 	return gc
 }
 
+// addTrace notes the trace that a store has reported. gcMayHaveRun and schemaInDoubt follow from
+// these traces alone. They warn of deletions beyond the ranges that the stores can name.
 func (gc *gcCheck) addTrace(store uint64, answer *plan.Collected) {
 	gc.traces[store] = answer.Trace
 	// Without a search, the lack of a trace proves nothing.
@@ -95,13 +99,15 @@ func (gc *gcCheck) keptOn(store uint64, s plan.Span) (parts []plan.Span) {
 			continue
 		}
 		p := x.group.peerOn(store)
-		replicaStays := p != nil && !gc.effects.destroyed[p]
+		replicaStays := p != nil && !gc.planDeletes(p)
 		if x.replica.StoreID == store || replicaStays {
 			parts = append(parts, part)
 		}
 	}
 	return plan.Union(parts)
 }
+
+func (gc *gcCheck) planDeletes(p *plan.PeerReport) bool { return gc.effects.destroyed[p] }
 
 // cutByObject cuts a destroyed range at the borders of the objects.
 //
@@ -130,12 +136,17 @@ func (gc *gcCheck) cutByObject(d plan.Destroyed) (parts []destroyedPart) {
 		switch {
 		case !gc.schemaCovers(s):
 			add(s, destroyedPart{})
-		case gc.schemaInDoubt && plan.TableOf(s.Start) == plan.TableOf(s.End):
-			// GC may have deleted this table from the schema at T.
+		case gc.mayBeTableLostFromSchema(s):
 			add(s, destroyedPart{doubtful: true})
 		}
 	}
 	return parts
+}
+
+// mayBeTableLostFromSchema tells whether s may be a table that existed at T, although the schema at
+// T lacks it. For that, s must lie in a single table, and GC may have changed the schema.
+func (gc *gcCheck) mayBeTableLostFromSchema(s plan.Span) bool {
+	return gc.schemaInDoubt && plan.TableOf(s.Start) == plan.TableOf(s.End)
 }
 
 // schemaCovers tells whether the schema can say if a span had rows at T. The schema must be fully
@@ -145,11 +156,16 @@ func (gc *gcCheck) schemaCovers(s plan.Span) bool {
 		plan.TableOf(s.Start) != 0 && plan.TableOf(s.End) != 0
 }
 
-// hidesRowsOfT tells whether tombstones from after T hide rows that were visible at T.
+// hidesRowsOfT tells whether tombstones certainly hide rows that were visible at T. Early
+// tombstones may be from before or after T, so they prove no loss.
 func (part destroyedPart) hidesRowsOfT() bool { return part.Rows > 0 && !part.Early }
 
-// lostSSTsOfT tells whether SSTs with rows from before T were deleted. SSTs above the last level
-// may have had only deleted records (MaybeCompacted). They count only for a dropped object.
+// lostSSTsOfT tells whether SSTs with rows from before T were deleted.
+//
+// A store names the SSTs that its MANIFEST has deleted since the last flush or ingest before T.
+// That includes a compaction with an empty output, which may have removed a dropped table. But SSTs
+// above the last level may have had only deleted records (MaybeCompacted). So they count only for a
+// dropped object.
 func (part destroyedPart) lostSSTsOfT() bool {
 	dropped := part.object != nil && part.object.dropped
 	return part.OldSSTs && (!part.MaybeCompacted || dropped)

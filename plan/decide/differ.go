@@ -17,6 +17,9 @@ import (
 //
 // For example, stores 1 and 2 have a row that store 3 lacks at the same log index. The report of
 // store 3 gets a gap at that row, so the planner prefers the other two replicas.
+//
+// In a plan.Difference, Faults has each store that differs from the majority. Such a store is also
+// in Damaged if damage or GC explains its fault, and otherwise in Odd.
 
 // voteNotes is what a vote between replicas adds to the plan, besides the gaps of the losers.
 type voteNotes struct {
@@ -46,10 +49,10 @@ func withDifferences(reports plan.Input, opt plan.Options) (plan.Input, voteNote
 	}
 	markUnableToCatchUp(reports.Peers, exam)
 	withoutWinner := notes.settleDifferences(exam.Differences, reports, opt)
-	// If the rows were compared at a past time, GC may have caused gaps in all up-to-date replicas.
-	// A replica that lags too far for a full comparison (InPart) would then win as the only one
-	// without gaps. markLagging gives it gaps, too.
-	if exam.At != 0 {
+	if comparedInPast := exam.At != 0; comparedInPast {
+		// Suppose that GC has since deleted old versions on stores 1 and 2, so both now have gaps.
+		// Store 3 lags too far for a full comparison (InPart), and would win as the only one
+		// without gaps. So it gets gaps, too. With --winner, the operator has already chosen.
 		markLagging(withoutWinner, exam.InPart, reports.Peers)
 	}
 	return reports, notes
@@ -80,17 +83,11 @@ func (vn *voteNotes) settleDifferences(differences []plan.Difference, reports pl
 	opt plan.Options) (withoutWinner []plan.Difference) {
 	refuted := replicaWithImpossibleIndex(reports, opt)
 	for _, d := range differences {
-		if comparedAtImpossibleIndex(d, refuted) && opt.Winners[d.Region] != refuted.StoreID {
-			continue // withWrongRecordsMarked deals with that replica
-		}
-		if d.Rivals {
-			continue // the raft logs differ, so a majority means nothing: see whyHistoriesDiffer
+		if !isComparisonValid(d, refuted, opt) {
+			continue
 		}
 		winner := winnerOf(d, opt)
-		// d.Faults has the replicas that differ from the majority. A winner from within the
-		// majority changes nothing.
-		_, winnerIsOdd := d.Faults[winner]
-		if d.NoMajority || (winner != 0 && winnerIsOdd) {
+		if d.NoMajority || winnerOverrulesMajority(d, winner) {
 			vn.settleByChoice(d, reports.Peers, winner)
 		} else {
 			vn.settleByMajority(d, reports.Peers)
@@ -100,6 +97,26 @@ func (vn *voteNotes) settleDifferences(differences []plan.Difference, reports pl
 		}
 	}
 	return withoutWinner
+}
+
+// isComparisonValid tells whether the rows can show which replica is right. If not, later steps
+// decide by the raft records: whyHistoriesDiffer and withWrongRecordsMarked.
+func isComparisonValid(d plan.Difference, refuted *plan.PeerReport, opt plan.Options) bool {
+	if d.Rivals {
+		return false // the raft logs differ, so a majority means nothing
+	}
+	if comparedAtImpossibleIndex(d, refuted) {
+		// If --winner names the refuted replica, the operator vouches for it.
+		return opt.Winners[d.Region] == refuted.StoreID
+	}
+	return true
+}
+
+// winnerOverrulesMajority tells whether --winner names a store that differs from the majority. A
+// winner from within the majority changes nothing.
+func winnerOverrulesMajority(d plan.Difference, winner uint64) bool {
+	_, differs := d.Faults[winner]
+	return winner != 0 && differs
 }
 
 // comparedAtImpossibleIndex tells whether d involves the refuted replica, which may be nil. That
@@ -128,8 +145,9 @@ func (vn *voteNotes) settleByMajority(d plan.Difference, peers []*plan.PeerRepor
 	const noWinner = 0
 	markFaults(d, peers, d.Faults, trustedReplica(d, peers, noWinner))
 	if len(d.Odd) > 0 {
+		keysOnlyOnLosers := d.Alone() // how many keys have a version that the majority lacks
 		vn.problems = append(vn.problems, &problem.OddReplica{Replicas: d.Replicas, Odd: d.Odd,
-			Replaced: true, Alone: d.Alone()})
+			Replaced: true, Alone: keysOnlyOnLosers})
 	}
 }
 
@@ -144,6 +162,20 @@ func (vn *voteNotes) settleByChoice(d plan.Difference, peers []*plan.PeerReport,
 	distrustSnapshots(peers, d.Region)
 	markFaults(d, peers, faultsAfterChoice(d, chosen.StoreID), chosen)
 	vn.problems = append(vn.problems, problemOfChoice(d, chosen, winner))
+}
+
+// distrustSnapshots gives gaps to the replicas of a region that have yet to apply a snapshot. They
+// were not compared, so they may have any of the disputed records afterwards.
+func distrustSnapshots(peers []*plan.PeerReport, region uint64) {
+	for _, p := range peers[firstPeer(peers, region):] {
+		if p.RegionID != region {
+			break
+		}
+		if p.Live() && p.State == raftstate.Applying {
+			q := editPeer(peers, plan.RegionStore{Region: region, Store: p.StoreID})
+			makeEntireRangeGap(q, "its snapshot may differ from the kept replica")
+		}
+	}
 }
 
 // faultsAfterChoice returns the fault of each store's replica, if only the chosen one is right.
@@ -197,28 +229,14 @@ func markFaults(d plan.Difference, peers []*plan.PeerReport, faults map[uint64]p
 	}
 }
 
-// distrustSnapshots gives gaps to the replicas of a region that have yet to apply a snapshot. They
-// were not compared, so they may have any of the disputed records afterwards.
-func distrustSnapshots(peers []*plan.PeerReport, region uint64) {
-	for _, p := range peers[firstPeer(peers, region):] {
-		if p.RegionID != region {
-			break
-		}
-		if p.Live() && p.State == raftstate.Applying {
-			q := editPeer(peers, plan.RegionStore{Region: region, Store: p.StoreID})
-			makeEntireRangeGap(q, "its snapshot may differ from the kept replica")
-		}
-	}
-}
-
 // trustedReplica returns the replica of the winner, or else the best one that the majority does not
 // contradict. Without a majority, any may be right. It returns nil if there is no such replica.
 func trustedReplica(d plan.Difference, peers []*plan.PeerReport, winner uint64) *plan.PeerReport {
 	var candidates []*plan.PeerReport
 	for _, store := range d.Stores {
 		i := livePeer(peers, d.On(store))
-		_, odd := d.Faults[store]
-		mayBeRight := winner == 0 && (d.NoMajority || !odd)
+		_, differs := d.Faults[store]
+		mayBeRight := winner == 0 && (d.NoMajority || !differs)
 		if i >= 0 && (store == winner || mayBeRight) {
 			candidates = append(candidates, peers[i])
 		}

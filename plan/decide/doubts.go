@@ -16,6 +16,9 @@ import (
 // the milder FateIdle: see doubtsidle.go.
 //
 // A piece is a range of keys, with the replica that serves it after the repair.
+//
+// All times are inclusive: a doubt since 100 says that the writes up to 100 are there. So if a
+// commit at 100 may be missing, the doubt is since 99.
 
 // doubt is a part of a piece that may lack the writes after Finding.Since. The loss statement and
 // the verdict on transactions are made from the same doubts, so they cannot contradict each other.
@@ -35,8 +38,7 @@ type doubt struct {
 // every doubt has to end up here.
 type doubtFinder struct {
 	*review
-	// historyEnds.At(key) tells up to which time a piece has its writes; nil if it has the last
-	// ones.
+	// historyEnds has, besides the consistent time, the end of each piece. Use endOf to read it.
 	historyEnds *consistent.Time
 	// catalog cuts a piece into its tables.
 	catalog *loss.Catalog
@@ -54,28 +56,31 @@ func (rv *review) findDoubts(historyEnds *consistent.Time) []doubt {
 		}
 	}
 	if len(df.doubts)+len(rv.notes.losses) == 0 {
-		return nil
+		return nil // nothing is missing, so no lock can have lost its commit record
 	}
 	df.addOpenLocks()
 	df.worsenIdlePartsOfActiveTables()
 	return slices.DeleteFunc(df.doubts, func(d doubt) bool { return !df.keepsWritesAfter(d.Since) })
 }
 
+// endOf tells up to which time a piece has its writes; nil if it has the last ones.
+func (df *doubtFinder) endOf(x *piece) *consistent.End { return df.historyEnds.At(x.start) }
+
 // keepsWritesAfter is false if the rewind deletes all writes after ts. It then does not matter
-// whether some of them are missing.
+// whether some of them are missing. lastTS is T, or mvcc.MaxTS without a rewind.
 func (df *doubtFinder) keepsWritesAfter(ts mvcc.TS) bool { return ts < df.lastTS() }
 
 // addUnprovenLogEnd adds doubts for a piece if its region may have committed more entries than the
 // kept replica has received.
 func (df *doubtFinder) addUnprovenLogEnd(x *piece) {
-	end := df.historyEnds.At(x.start)
+	end := df.endOf(x)
 	if end == nil {
 		return
 	}
 	missing := plan.Missing{Fate: plan.FatePossible, Cause: df.whyEndUnproven(x), Since: end.Proven}
 	// A replica that its region has removed gets no more writes. Its silence does not show that a
 	// table was idle, so the entire piece is possibly lost.
-	if removed := df.effects.stale[string(x.start)]; removed {
+	if df.effects.usesRemovedReplica(x) {
 		df.addEntirePiece(x, loss.Finding{Span: x.span(), Missing: missing})
 	} else {
 		df.addByTable(x, missing)
@@ -102,7 +107,7 @@ func (df *doubtFinder) addLostEntries(x *piece) {
 		// A region can have several pieces. Count its lost rows once, at the piece that it keeps.
 		if df.isCertainLoss(x.group, lost) && x == df.keys.shareOf(x.group).keptPiece {
 			f.Fate, f.Rows = plan.FateLost, int64(lost.Versions)
-			f.Shared = true // the table of these rows is unknown
+			f.Shared = true // the table of these rows is unknown, so all share one count
 		}
 		df.addEntirePiece(x, f)
 	}
@@ -116,10 +121,14 @@ func (df *doubtFinder) isCertainLoss(g *group, lost plan.LostEntries) bool {
 
 // timeBeforeEntries returns a time before all writes of the lost entries; 0 if they can be of any
 // age.
+//
+// For example, the kept replica has all commits until 100, so the doubt is since 100. In a rewind
+// to 90 with a lost commit at 80, it is since 79.
 func (df *doubtFinder) timeBeforeEntries(x *piece, lost plan.LostEntries) mvcc.TS {
 	if lastKeptEntry := x.group.outcome.index; lost.First <= lastKeptEntry {
-		return 0
+		return 0 // the mark dates only entries after the kept log, and these begin within it
 	}
+	// A commit record can arrive a few seconds after its commit_ts. Decided subtracts that delay.
 	hasCommitsUntil := consistent.Decided(df.replicas.activity(x).Mark)
 	if !df.rewinds() {
 		return hasCommitsUntil
@@ -141,8 +150,11 @@ func (df *doubtFinder) addOpenLocks() {
 		if df.isOutcomeKnown(txn.Primary, txn.StartTS) {
 			continue
 		}
-		lowestCommitTS := txn.earliest()
-		since := max(df.commitWouldShowUntil(txn.Primary, txn.keys), lowestCommitTS-1)
+		// A lost commit must be after both limits. If the replicas would show a commit until 100,
+		// and the locks allow none before 120, the doubt is since 119.
+		wouldShowUntil := df.commitWouldShowUntil(txn.Primary, txn.keys)
+		impossibleUntil := txn.earliest() - 1
+		since := max(wouldShowUntil, impossibleUntil)
 		for _, lock := range txn.locks {
 			x := df.keys.pieceOf(lock.Key)
 			if df.keepsWritesAfter(since) && df.txns.evidence.isKept(lock) && x.hasReplica() {
@@ -178,7 +190,7 @@ func (df *doubtFinder) keyShowsCommitUntil(key string, isPrimary bool) mvcc.TS {
 	if !x.hasReplica() {
 		return 0
 	}
-	switch end := df.historyEnds.At(x.start); {
+	switch end := df.endOf(x); {
 	case end == nil:
 		return mvcc.MaxTS
 	case isPrimary:

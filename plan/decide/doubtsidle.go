@@ -21,7 +21,7 @@ import (
 // keys between the tables.
 func (df *doubtFinder) addByTable(x *piece, missing plan.Missing) {
 	activity, receivedUntil := df.replicas.activity(x), df.receivedUntil(x)
-	// The import of a replica may be for any of its tables.
+	// An import that runs on the replica may write to any of its tables.
 	anyMayBeActive := df.activeTablesUnknown(x.replica, activity, receivedUntil) ||
 		activity.Importing
 	df.catalog.Parts(x.span(), func(part plan.Span, table int64) {
@@ -45,8 +45,8 @@ func (df *doubtFinder) addByTable(x *piece, missing plan.Missing) {
 // receivedUntil returns until when the replica of x is believed to have received entries, at
 // most T.
 func (df *doubtFinder) receivedUntil(x *piece) mvcc.TS {
-	if end := df.historyEnds.At(x.start); end != nil {
-		return min(end.Heard, df.lastTS())
+	if end := df.endOf(x); end != nil {
+		return min(end.Heard, df.lastTS()) // Heard: until when it probably got entries
 	}
 	return df.lastWriteOf(x.replica.StoreID)
 }

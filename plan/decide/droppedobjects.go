@@ -22,7 +22,8 @@ type object struct {
 
 	// dropped: a later schema lacks it, or TiDB has given its keys to GC. markDropped sets it.
 	dropped bool
-	// Whether it has keys at T. Both are false until markEmpty has got its answers.
+	// Whether it has keys at T. Both are false until markEmpty has got its answers, and
+	// if an answer is unsure.
 	filled, empty bool
 }
 
@@ -71,6 +72,7 @@ func (gc *gcCheck) askDrops(gcLimit mvcc.TS) (drops []plan.Span) {
 		func(q plan.KeptRows) plan.KeptRows { return q })
 	for _, a := range answers {
 		for _, drop := range a.Ranges {
+			// List is the id of the system table that has recorded the drop.
 			mayBeDeleted := drop.TS <= gcLimit || drop.List == doneTable
 			if drop.TS > gc.opt.ToTS && mayBeDeleted {
 				drops = append(drops, drop.Span)

@@ -6,32 +6,44 @@ import (
 )
 
 // A repair removes evidence, such as the lost peers of a region. To a second repair, the stores
-// then look better than they are. So if TiKV has not run since, each report carries the earlier
-// verdict on transactions. This file adds its doubts to the new verdict.
+// then look better than they are. So if TiKV has not run since, each report carries the previous
+// verdict on transactions, in its field Earlier. This file adds its doubts to the new verdict.
 //
-// A verdict has several lists of tables (plan.Tables). A list is empty if it counts 0 Regions.
+// These parts of a verdict matter here:
+//   - TS, the consistent time, is the newest time at which no replica shows a lag. It is 0 if no
+//     commit is newer, so that a rewind would gain nothing.
+//   - SafeTS is more cautious: up to it, all replicas with recent writes are proven complete.
+//   - Unproven, Behind, Incomplete and GivenUp list tables. A list with 0 Regions is empty.
 
-// addEarlierRepairDoubts adds the doubts of the last repair to the verdict. That repair may have
-// left torn transactions that an earlier T would delete. The result is then their oldest commit_ts,
-// and otherwise 0.
-func (rv *review) addEarlierRepairDoubts(verdict *plan.Consistency) (curableTS mvcc.TS) {
+// addEarlierRepairDoubts adds the doubts of the previous repair to the verdict.
+func (rv *review) addEarlierRepairDoubts(verdict *plan.Consistency) {
 	for _, s := range rv.reports.Stores {
-		earlier := s.Earlier
-		if earlier == nil {
-			continue
+		if s.Earlier != nil {
+			rv.inheritDoubts(verdict, s.Earlier)
 		}
-		rv.inheritUnproven(verdict, earlier)
-		if earlier.Holds() {
-			continue // that repair has found nothing against whole transactions
-		}
-		inheritMissingRows(verdict, earlier)
-		if earlier.TS == 0 {
-			continue // no commit was later than its consistent time
-		}
-		rv.inheritLag(verdict, earlier)
-		if rv.keepsCurableTears(earlier) {
-			rv.inheritTears(verdict, earlier)
-			curableTS = earlier.TornSince
+	}
+}
+
+func (rv *review) inheritDoubts(verdict, previous *plan.Consistency) {
+	rv.inheritUnproven(verdict, previous)
+	if previous.Holds() {
+		return // that repair has found no torn transaction, no lag and no missing rows
+	}
+	inheritMissingRows(verdict, previous)
+	if previous.TS != 0 {
+		rv.inheritLag(verdict, previous)
+	}
+	if rv.keepsCurableTears(previous) {
+		rv.inheritTears(verdict, previous)
+	}
+}
+
+// inheritedCurableTS returns the oldest commit_ts of the transactions that the previous repair has
+// left torn, if an older T would delete them. Otherwise it returns 0.
+func (rv *review) inheritedCurableTS() (curableTS mvcc.TS) {
+	for _, s := range rv.reports.Stores {
+		if s.Earlier != nil && rv.keepsCurableTears(s.Earlier) {
+			curableTS = s.Earlier.TornSince
 		}
 	}
 	return curableTS
@@ -39,44 +51,47 @@ func (rv *review) addEarlierRepairDoubts(verdict *plan.Consistency) (curableTS m
 
 // inheritUnproven takes over the tables that were being written, and may lag without a sign. They
 // are proven complete up to SafeTS, so a rewind to that time ends the doubt.
-func (rv *review) inheritUnproven(verdict, earlier *plan.Consistency) {
-	if rv.lastKeptTS() > earlier.SafeTS && earlier.Unproven.Regions > verdict.Unproven.Regions {
-		verdict.Unproven = earlier.Unproven
+func (rv *review) inheritUnproven(verdict, previous *plan.Consistency) {
+	if rv.lastKeptTS() > previous.SafeTS && previous.Unproven.Regions > verdict.Unproven.Regions {
+		verdict.Unproven = previous.Unproven
 	}
 }
 
 // inheritMissingRows takes over the tables whose rows are lost or given up. No T brings them back.
-func inheritMissingRows(verdict, earlier *plan.Consistency) {
+func inheritMissingRows(verdict, previous *plan.Consistency) {
 	if verdict.Incomplete.Regions == 0 {
-		verdict.Incomplete = earlier.Incomplete
+		verdict.Incomplete = previous.Incomplete
 	}
 	if verdict.GivenUp.Regions == 0 {
-		verdict.GivenUp = earlier.GivenUp
+		verdict.GivenUp = previous.GivenUp
 	}
 }
 
-// inheritLag takes over the consistent time (TS): the newest time at which no replica showed a lag.
-// If this repair keeps later commits, the tables that lagged then still do.
-func (rv *review) inheritLag(verdict, earlier *plan.Consistency) {
-	verdict.TS = olderNonZero(verdict.TS, earlier.TS)
-	if rv.lastKeptTS() > earlier.TS && verdict.Behind.Regions == 0 {
-		verdict.Behind = earlier.Behind
+// inheritLag takes over the consistent time. If this repair keeps later commits, the tables
+// that lagged then still do.
+func (rv *review) inheritLag(verdict, previous *plan.Consistency) {
+	verdict.TS = olderNonZero(verdict.TS, previous.TS)
+	if rv.lastKeptTS() > previous.TS && verdict.Behind.Regions == 0 {
+		verdict.Behind = previous.Behind
 	}
 }
 
-// keepsCurableTears tells whether this repair keeps the oldest torn transaction of the earlier one,
-// although a rewind to the earlier consistent time would delete it.
-func (rv *review) keepsCurableTears(earlier *plan.Consistency) bool {
-	oldestCommit := earlier.TornSince
-	return earlier.Torn != 0 && earlier.TS < oldestCommit && oldestCommit <= rv.lastKeptTS()
+// keepsCurableTears tells whether this repair keeps the oldest torn transaction of the previous
+// one, although a rewind to the previous consistent time would delete it.
+func (rv *review) keepsCurableTears(previous *plan.Consistency) bool {
+	if previous.Torn == 0 || previous.TS == 0 {
+		return false
+	}
+	oldestCommit := previous.TornSince
+	return previous.TS < oldestCommit && oldestCommit <= rv.lastKeptTS()
 }
 
 // inheritTears takes over the torn transactions. A rewind may delete some of them. Then only the
 // oldest one is certain.
-func (rv *review) inheritTears(verdict, earlier *plan.Consistency) {
-	verdict.TornSince = olderNonZero(verdict.TornSince, earlier.TornSince)
-	if !rv.rewinds() && earlier.Torn > verdict.Torn {
-		verdict.Torn, verdict.TornIn = earlier.Torn, earlier.TornIn
+func (rv *review) inheritTears(verdict, previous *plan.Consistency) {
+	verdict.TornSince = olderNonZero(verdict.TornSince, previous.TornSince)
+	if !rv.rewinds() && previous.Torn > verdict.Torn {
+		verdict.Torn, verdict.TornIn = previous.Torn, previous.TornIn
 	}
 	verdict.Torn = max(verdict.Torn, 1)
 }

@@ -9,6 +9,13 @@ import (
 
 // A comparison can show that a replica is worse than its store has reported. This file finds the
 // report of such a replica, copies it, and gives the copy gaps. The original stays unchanged.
+//
+// A report describes its gaps with these fields:
+//   - Gaps is their reason, as a sentence; "" if the replica is intact.
+//   - GapKeys narrows them to some keys. A reason without GapKeys means the entire range.
+//   - Damage lists the lost records, for the loss statement. If it is empty, the method Damages
+//     derives that list from the gaps.
+//   - Restored says that the raft log has given all records back, so that nothing is lost.
 
 // editPeer replaces a live replica in peers by a copy, and returns that; nil if there is none.
 func editPeer(peers []*plan.PeerReport, replica plan.RegionStore) *plan.PeerReport {
@@ -29,8 +36,8 @@ func copyPeer(p *plan.PeerReport) *plan.PeerReport {
 
 // livePeer returns the index of a replica in peers; -1: none.
 func livePeer(peers []*plan.PeerReport, replica plan.RegionStore) int {
-	for i := firstPeer(peers, replica.Region); i < len(peers) &&
-		peers[i].RegionID == replica.Region; i++ {
+	first := firstPeer(peers, replica.Region)
+	for i := first; i < len(peers) && peers[i].RegionID == replica.Region; i++ {
 		if peers[i].StoreID == replica.Store && peers[i].Live() {
 			return i
 		}
@@ -51,39 +58,42 @@ const differsFromOthers = "it differs from other replicas"
 // markFault gives the replica q the gaps that a comparison has found. fault.Wrong means that q has
 // a record that the majority contradicts. fault.Lacks covers rows that q only lacks. explained is
 // true if known damage or GC accounts for the difference.
-//
-// The entire range becomes a gap if a wrong record has no explanation. It also does if q had no
-// gaps so far, and Lacks does not describe the fault completely. Otherwise only Lacks is added.
 func markFault(q *plan.PeerReport, fault plan.ReplicaFault, explained bool) {
-	q.Differs, q.OnlyLog = true, false
+	q.Differs = true
+	q.OnlyLog = false // the damage is no longer limited to the raft log
 	q.Outvoted = q.Outvoted || fault.Wrong
-	lacksTellsAll := !fault.Wrong && len(fault.Lacks) > 0
-	switch {
-	case fault.Wrong && !explained, q.Gaps == "" && !lacksTellsAll:
+	if !isFaultLocated(q, fault, explained) {
 		makeEntireRangeGap(q, differsFromOthers)
-	case len(fault.Lacks) > 0:
+	} else if len(fault.Lacks) > 0 {
 		addGapSpans(q, fault.Lacks)
 	}
 }
 
-// makeEntireRangeGap makes the entire range of q a gap, for the reason why. It clears the fields
-// that would narrow the gap to some keys. Differs keeps a later checksum from proving q intact.
+// isFaultLocated tells whether the known gaps of q and fault.Lacks cover the fault. Otherwise any
+// key of q may be affected.
+func isFaultLocated(q *plan.PeerReport, fault plan.ReplicaFault, explained bool) bool {
+	hasKnownGaps := q.Gaps != ""
+	if fault.Wrong {
+		return explained && hasKnownGaps
+	}
+	return hasKnownGaps || len(fault.Lacks) > 0
+}
+
+// makeEntireRangeGap distrusts all keys of q. Differs keeps a later checksum from proving q intact.
 func makeEntireRangeGap(q *plan.PeerReport, why string) {
 	q.Differs, q.Gaps = true, why
 	q.GapKeys, q.Damage, q.Restored = nil, nil, false
 }
 
-// addGapSpans adds some spans to the gaps of q. They go into GapKeys, the keys at which q cannot be
-// trusted, and into Damage, from which the loss statement is made.
+// addGapSpans adds some spans to the gaps of q, and to its losses.
 func addGapSpans(q *plan.PeerReport, rows []plan.Span) {
-	// A reason in Gaps without GapKeys means the entire range. GapKeys must then stay empty.
-	anywhere := q.Gaps != "" && len(q.GapKeys) == 0
+	entireRangeIsGap := q.Gaps != "" && len(q.GapKeys) == 0
 	q.Damage, q.GapKeys = slices.Clone(q.Damages()), slices.Clone(q.GapKeys)
 	q.Gaps, q.Restored = cmp.Or(q.Gaps, differsFromOthers), false
 	for _, s := range rows {
 		gap := plan.Gap{Span: s}
 		q.Damage = append(q.Damage, plan.Damage{Gap: gap, Cause: plan.LossGaps})
-		if !anywhere {
+		if !entireRangeIsGap { // GapKeys would narrow that gap
 			q.GapKeys = append(q.GapKeys, gap)
 		}
 	}

@@ -113,6 +113,7 @@ func (rs *replicaSet) canBeCreated(region uint64, member raftstate.Peer,
 	}
 	prevents := func(t plan.Tombstone) bool {
 		newerEpoch := t.Epoch.ConfVer > sender.ConfVer || t.Epoch.Version > sender.Version
+		// Own is the id of the peer that has left the tombstone.
 		return t.StoreID == member.StoreID && (newerEpoch || t.Merged || t.Own >= member.ID)
 	}
 	return !slices.ContainsFunc(rs.tombstonesOf(region), prevents)

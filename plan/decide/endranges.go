@@ -1,8 +1,6 @@
 package decide
 
 import (
-	"cmp"
-
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
@@ -11,6 +9,12 @@ import (
 // consistent.Find computes the newest time that all kept replicas have reached. This file builds
 // its input: one consistent.Range, with the signs of a lag, for each piece that may lack writes. A
 // piece is a range of keys, with the replica that serves it after the repair.
+//
+// A consistent.Replica has four signs of a lag:
+//   - CutOff (bool): its log ends amid writes, so it is suspected to lack later ones.
+//   - Short (bool): it is known to lack entries, and counts as having stopped at its mark.
+//   - Lacks (timestamp): the oldest write that it lacks. It has stopped then, or before.
+//   - Locked (timestamp): the oldest commit after its mark of which it has only locks.
 
 // evidenceOfLags returns the input of consistent.Find. incomplete are the spans that may lack rows
 // of any age, so that no choice of T helps them.
@@ -19,7 +23,7 @@ func (rv *review) evidenceOfLags(oldestMissing lags) (
 	evidence = &consistent.Evidence{Newest: rv.newestCommit(), Stores: rv.ends.stores,
 		Behind: rv.ends.laggingReplicas, Undecided: rv.txns.undecided}
 	// If an entire site of DR Auto-Sync has survived, PD may know a time up to which it is
-	// complete.
+	// complete. That time is a lower bound (Floor) for the ends of the replicas.
 	if rv.ends.site != nil {
 		evidence.Floor = rv.ends.site.ConsistentTS
 	}
@@ -58,45 +62,52 @@ func (rv *review) lacksRowsOfAnyAge(p *plan.PeerReport) bool {
 func (rv *review) laggingRange(x *piece, oldestMissing, newestCommit mvcc.TS) (
 	r consistent.Range, mayLag bool) {
 	completeUntil := rv.provenCompleteUntil(x)
-	hasAllEntries := completeUntil == mvcc.MaxTS
-	if hasAllEntries && oldestMissing == 0 {
+	if completeUntil == mvcc.MaxTS && oldestMissing == 0 {
 		return consistent.Range{}, false
 	}
-	end := rv.keptReplicaEnd(x, oldestMissing)
-	lacksEntries := rv.ends.lacksCommitted(x)
-	writtenRecently := end.Mark >= consistent.Before(newestCommit, consistent.Reach)
-	switch {
-	case lacksEntries && writtenRecently:
-		// The missing entries may follow the replica's mark at once. Short makes Find assume so.
-		end.Short = true
-	case lacksEntries, !hasAllEntries && rv.otherSiteMayBeAhead(x.replica):
-		// If nothing dates the missing writes, assume the latest possible time.
-		end.Lacks = cmp.Or(oldestMissing, newestCommit)
+	end := rv.keptReplicaEnd(x)
+	knownToLackEntries := rv.ends.lacksCommitted(x)
+	// If the region was in use, the first missing write may have come right after the mark.
+	end.Short = knownToLackEntries && !isLongBefore(end.Mark, newestCommit)
+	end.Lacks = oldestMissing
+
+	lagIsUndated := !end.Short && oldestMissing == 0
+	if lagIsUndated && (knownToLackEntries || rv.otherSiteMayBeAhead(x.replica)) {
+		// Lacks says when the replica has stopped at the latest. Only the newest commit of the
+		// cluster limits that time.
+		end.Lacks = newestCommit
 	}
 	return consistent.Range{Span: x.span(), Replica: end, Closed: completeUntil,
 		Others: x.otherStores()}, true
 }
 
-// provenCompleteUntil returns the time up to which the other replicas prove a piece complete. They
-// prove nothing for a stale piece, of which only an old replica is left.
+// isLongBefore tells whether mark is more than ten minutes (Reach) before ts. Such a long silence
+// does not count as a lag, because clients may just have stopped writing to the region.
+func isLongBefore(mark, ts mvcc.TS) bool {
+	oldestRecentTS := consistent.Before(ts, consistent.Reach)
+	return mark < oldestRecentTS
+}
+
+// provenCompleteUntil returns the time up to which the other replicas prove a piece complete;
+// mvcc.MaxTS if it has all entries. They prove nothing if only an outdated replica is left.
 func (rv *review) provenCompleteUntil(x *piece) mvcc.TS {
 	until := rv.ends.completeUntil(x)
-	if _, stale := rv.effects.stale[string(x.start)]; stale {
+	if rv.effects.isStale(x) {
 		return 0
 	}
 	return until
 }
 
-// keptReplicaEnd describes the last write of the replica of a piece, and the commits that it lacks.
-func (rv *review) keptReplicaEnd(x *piece, oldestMissing mvcc.TS) consistent.Replica {
+// keptReplicaEnd describes the last write of the replica of a piece, with CutOff and Locked.
+func (rv *review) keptReplicaEnd(x *piece) consistent.Replica {
 	activity := rv.replicas.activity(x)
 	end := replicaEnd(x.replica, activity)
 	// If an unapplied split gives these keys to a child region, their later writes are in the log
-	// of the child. So a replica that was written continuously may be cut off from them.
+	// of the child. This replica lacks that log. If it was busy, such writes are likely.
 	if activity.Busy && x.isSplitChild {
 		end.CutOff = true
 	}
-	end.Lacks, end.Locked = oldestMissing, rv.txns.oldestLockOnlyCommit[x]
+	end.Locked = rv.txns.oldestLockOnlyCommit[x]
 	return end
 }
 

@@ -56,11 +56,14 @@ func findEnds(replicas *replicaSet, keys *keyMap) *logEnds {
 	return le
 }
 
-// newLogEnds sets the fields that are about entire stores. It only stores keys, which may be nil.
+// newLogEnds sets the fields that are about entire stores. The argument keys may be nil.
 func newLogEnds(replicas *replicaSet, keys *keyMap) *logEnds {
 	le := &logEnds{input: replicas.input, replicas: replicas, keys: keys,
 		logDamaged: map[uint64]bool{}, site: replicas.WholeSite()}
 	for _, s := range le.reports.Stores {
+		// Earlier is the verdict of the previous repair, if any. It holds if that repair has
+		// checked transactions, and found no tear, lag or missing row. Doubts about GC do not count
+		// here.
 		if !s.Earlier.HoldsWithoutGC() {
 			le.earlierRepairLeftDoubts = true
 		}
@@ -76,13 +79,19 @@ func newLogEnds(replicas *replicaSet, keys *keyMap) *logEnds {
 
 // hasLostLogEnd tells whether damage has left the commit index of p beyond its log. Such an index
 // alone is no damage: TiKV may apply entries before it has logged them. It is damage if TiKV cannot
-// run the replica. Stops then gives a reason.
+// run the replica.
 func hasLostLogEnd(p *plan.PeerReport) bool {
-	return p.Live() && p.State != raftstate.Applying && p.Commit > p.Last && p.Stops() != ""
+	if !p.Live() || p.State == raftstate.Applying || p.Commit <= p.Last {
+		return false
+	}
+	whyTiKVFails := p.Stops()
+	return whyTiKVFails != ""
 }
 
 // completeUntil returns the time up to which a piece provably has all committed entries. It is
-// mvcc.MaxTS if the piece lacks nothing, and 0 if nothing is proven.
+// mvcc.MaxTS if the piece lacks nothing, and 0 if nothing is proven. It tries two proofs:
+//  1. With DR Auto-Sync, each commit has reached the surviving site.
+//  2. Each majority includes a survivor.
 func (le *logEnds) completeUntil(x *piece) mvcc.TS {
 	if !x.hasReplica() || le.lacksCommitted(x) {
 		return 0
@@ -90,19 +99,27 @@ func (le *logEnds) completeUntil(x *piece) mvcc.TS {
 	// Each proof must hold for the peer lists before and after the unapplied entries.
 	g, beforeLog := x.group, x.replica.Region
 	afterLog, _ := g.outcome.region(x.replica, g.outcome.index)
+	if !le.skewed && le.siteProvesComplete(g, afterLog) && le.siteProvesComplete(g, beforeLog) {
+		return mvcc.MaxTS
+	}
+	if le.earlierRepairLeftDoubts && isMajorityByItself(x.replica.StoreID, afterLog) {
+		// This majority proves nothing: that repair may have removed voters with more entries.
+		return 0
+	}
+	return le.provenByMajoritiesUntil(g, beforeLog, afterLog)
+}
+
+// provenByMajoritiesUntil is the second proof of completeUntil, and has the same results.
+func (le *logEnds) provenByMajoritiesUntil(g *group, beforeLog,
+	afterLog *raftstate.Region) mvcc.TS {
 	provenUntil := func(ts mvcc.TS) bool {
 		return le.majoritiesProveComplete(g, afterLog, ts) &&
 			(afterLog == beforeLog || le.majoritiesProveComplete(g, beforeLog, ts))
 	}
-	const anyTime = 0
-	switch {
-	case !le.skewed && le.siteProvesComplete(g, afterLog) && le.siteProvesComplete(g, beforeLog):
-		return mvcc.MaxTS
-	case le.earlierRepairLeftDoubts && isMajorityByItself(x.replica.StoreID, afterLog):
-		return 0 // that repair may have removed voters with more entries
-	case !provenUntil(anyTime):
-		return 0
-	case !le.skewed:
+	if !provenUntil(0) {
+		return 0 // too few survivors, no matter when they have stopped
+	}
+	if !le.skewed {
 		return mvcc.MaxTS
 	}
 	// The stores are of different moments, so each vouches only for the time in which it ran.
@@ -125,15 +142,17 @@ func isMajorityByItself(store uint64, region *raftstate.Region) bool {
 //   - Another replica has won a part of its range, so it has missed a split or a merge.
 //   - A survivor knows of a committed entry after the last one that the plan keeps.
 func (le *logEnds) lacksCommitted(x *piece) bool {
-	return x.replica != x.group.best || !x.isEntireClaim() ||
-		slices.ContainsFunc(le.Current(x.group.peers),
-			func(p *plan.PeerReport) bool {
-				return max(p.Applied, p.Commit) > x.group.outcome.index
-			})
+	if x.replica != x.group.best || !x.isEntireClaim() {
+		return true
+	}
+	survivors := le.Current(x.group.peers) // without those on abandoned stores, if others exist
+	return slices.ContainsFunc(survivors, func(p *plan.PeerReport) bool {
+		return max(p.Applied, p.Commit) > x.group.outcome.index
+	})
 }
 
-// majoritiesProveComplete tells whether each majority of a region has a peer that remembers its
-// entries, and that was still running at ts. That is so if the other peers are no majority.
+// majoritiesProveComplete tells whether each majority includes a peer that still ran at ts, and
+// whose entries the plan keeps. That is so if the other peers are no majority.
 func (le *logEnds) majoritiesProveComplete(g *group, region *raftstate.Region, ts mvcc.TS) bool {
 	provesNothing := func(q raftstate.Peer) bool {
 		return !le.keepsAckedEntriesOf(g, q) || le.lastRunning(q.StoreID) < ts
@@ -173,16 +192,16 @@ func (le *logEnds) siteProvesComplete(g *group, r *raftstate.Region) bool {
 	if pd == nil || pd.DRState != "sync" || pd.DRReserve != "" {
 		return false
 	}
-	sites, allRemember := pd.Left.Sites, map[string]bool{}
+	sites, keepsAllOf := pd.Left.Sites, map[string]bool{}
 	for _, q := range r.Peers {
 		i := slices.IndexFunc(pd.Stores, func(s pdstate.Store) bool { return s.ID == q.StoreID })
 		if i >= 0 && q.Role != raftstate.Learner {
 			site := pd.Stores[i].Labels[sites.LabelKey]
-			before, seen := allRemember[site]
-			allRemember[site] = (before || !seen) && le.keepsAckedEntriesOf(g, q)
+			before, seen := keepsAllOf[site]
+			keepsAllOf[site] = (before || !seen) && le.keepsAckedEntriesOf(g, q)
 		}
 	}
-	return allRemember[sites.Primary] || allRemember[sites.DR]
+	return keepsAllOf[sites.Primary] || keepsAllOf[sites.DR]
 }
 
 // hasMinorityCommit tells whether an entry of a region is committed, although no majority can have

@@ -19,8 +19,12 @@ import (
 // Busy is about the time before the mark: the region was written continuously. Quiet is about the
 // time after it: the log shows an idle region, usually by a CompactLog. If both hold, the workload
 // has ended. A replica that is busy and not quiet may have been cut off from its leader.
+//
+// That suspicion is the sign CutOff. The sign Short is stronger: another replica proves that this
+// one lacks entries, and it counts as having stopped at its mark.
 
-// replicaEnd describes the last write of a replica.
+// replicaEnd describes the last write of a replica. Pause is the longest time between two of its
+// recent writes.
 func replicaEnd(p *plan.PeerReport, a plan.Activity) consistent.Replica {
 	return consistent.Replica{Store: p.StoreID, Mark: a.Mark, CutOff: a.Busy && !p.Quiet(),
 		Pause: time.Duration(a.PauseMS) * time.Millisecond}
@@ -46,7 +50,7 @@ func (le *logEnds) storeEnds() map[uint64]consistent.Store {
 	}
 	ends := map[uint64]consistent.Store{}
 	for id, w := range writes {
-		ends[id] = consistent.Store{Last: w.last, Streaming: w.endAmidWorkload()}
+		ends[id] = consistent.Store{Last: w.last, Streaming: w.wasStreaming()}
 	}
 	return ends
 }
@@ -70,11 +74,13 @@ func (w *storeWrites) add(p *plan.PeerReport, a *plan.Activity) {
 	}
 }
 
-// endAmidWorkload tells whether the store was still written continuously in the minute before its
+// wasStreaming tells whether the store was still written continuously in the minute before its
 // last write. The workload has then probably gone on without the store.
-func (w *storeWrites) endAmidWorkload() bool {
+func (w *storeWrites) wasStreaming() bool {
 	minuteBefore := consistent.Before(w.last, consistent.Window)
-	if w.marks.Busy() { // the marks of many replicas lie close together, even if none is busy
+	// The writes may be spread over so many replicas that none of them is busy. So apply the same
+	// test to their marks, as if these were the writes of one replica.
+	if busyTogether := w.marks.Busy(); busyTogether {
 		return w.marks.Mark() > minuteBefore
 	}
 	return w.newestBusyMark > minuteBefore
@@ -105,15 +111,20 @@ func (le *logEnds) endBehindBest(g *group, p *plan.PeerReport, bestMark mvcc.TS)
 	if g.best.Applied <= lastIndex || bestMark <= end.Mark {
 		return consistent.Replica{}, false
 	}
-	// The best replica truncates entries that p lacks only after a long lag.
-	laggedLong := g.best.Truncated.Index > lastIndex
-	// But a silence of more than ten minutes (Reach) may be a workload that had ended.
-	mayHaveBeenIdle := end.Mark < consistent.Before(bestMark, consistent.Reach)
-	// Short says that p has stopped receiving entries right at its mark.
-	end.Short = laggedLong && !mayHaveBeenIdle
+	end.Short = stoppedAtMark(lastIndex, end.Mark, g.best, bestMark)
 	// Lacks is the time of the oldest write that p lacks.
 	end.Lacks = min(bestMark, oldestWriteAfter(g.best, lastIndex, end.Mark))
 	return end, true
+}
+
+// stoppedAtMark tells whether a lagging replica, which ends at lastIndex and mark, counts as having
+// lost contact right after its last write.
+func stoppedAtMark(lastIndex uint64, mark mvcc.TS, best *plan.PeerReport, bestMark mvcc.TS) bool {
+	if isLongBefore(mark, bestMark) { // by more than ten minutes
+		return false // the region may have been idle at first, and the lag may have begun later
+	}
+	// The best replica truncates entries that another one lacks only after a lasting lag.
+	return best.Truncated.Index > lastIndex
 }
 
 // oldestWriteAfter returns the time of the oldest write in the log of p that is after both index
@@ -132,6 +143,8 @@ func oldestWriteAfter(p *plan.PeerReport, index uint64, ts mvcc.TS) mvcc.TS {
 }
 
 // activity returns when the replica of a piece was last written; zero if it has no recent writes.
+// A piece is a range of keys, with the replica that serves it after the repair.
+//
 // The reported mark includes all committed entries. If the repair cannot apply some of them,
 // activity lowers the mark to their oldest timestamp.
 func (rs *replicaSet) activity(x *piece) plan.Activity {

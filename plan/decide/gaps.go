@@ -48,8 +48,11 @@ func (rs *replicaSet) whyGaps(p *plan.PeerReport, o outcome) string {
 	return ""
 }
 
-// missedRepairOf tells whether an earlier repair has continued the region with b, and without a.
-func missedRepairOf(a, b *plan.PeerReport) bool { return plan.Outlived(a.Region, b.Region) }
+// missedRepairOf tells whether an earlier repair has continued the region with the replica kept,
+// and without the replica left.
+func missedRepairOf(left, kept *plan.PeerReport) bool {
+	return plan.Outlived(left.Region, kept.Region)
+}
 
 // isAsReported tells whether the report and the answers of a store completely describe the piece x.
 // They do not if its replica takes log entries from other stores (borrowed), has yet to apply a
