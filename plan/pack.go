@@ -21,7 +21,7 @@ import (
 func (p *PeerReport) isPackable() bool {
 	r := p.Region
 	own, listed := r.PeerOn(p.StoreID)
-	if !listed || own.IsWitness || !p.hasOnlyBasics() {
+	if !listed || own.IsWitness || !p.isShareable() {
 		return false
 	}
 	plainDescriptor := r.ID == p.RegionID && !r.IsInFlashback && r.FlashbackStartTS == 0 &&

@@ -11,17 +11,18 @@ import (
 // Most replicas are healthy, and equal to the others of their region. This file recognizes them, so
 // that they can share memory.
 
-// isUsual tells whether a peer is usable and in the state Normal, has all its state records, and
+// isHealthy tells whether a peer is usable and in the state Normal, has all its state records, and
 // has no gaps, no merge and no snapshot.
-func (r *PeerRecords) isUsual() bool {
+func (r *PeerRecords) isHealthy() bool {
 	return r.Usable && r.State == raftstate.Normal && !r.NoRaft && !r.NoApply && r.Reason == "" &&
 		r.Gaps == "" && r.MergeState == nil && r.Snapshot == nil && len(r.StartRules) == 0
 }
 
-// hasOnlyBasics tells whether isUsual is true, and no field about damage or overlaps is set. Then
+// isShareable tells whether isHealthy is true, and no field about damage or overlaps is set. Then
 // the descriptor, the raft numbers and the log say everything about the peer.
-func (r *PeerRecords) hasOnlyBasics() bool {
-	return r.isUsual() && !r.OnlyLog && !r.PastCut && r.Overlaps == 0 && !r.Mended && !r.Differs &&
+func (r *PeerRecords) isShareable() bool {
+	return r.isHealthy() && !r.OnlyLog && !r.PastCut && r.Overlaps == 0 && !r.Mended &&
+		!r.Differs &&
 		!r.Outvoted && !r.Restored && r.GapKeys == nil && r.Damage == nil && r.Doubt == nil &&
 		r.LockedAt == 0
 }
@@ -29,10 +30,11 @@ func (r *PeerRecords) hasOnlyBasics() bool {
 // Plain tells whether a peer has no problem, no merge and no snapshot, and its log holds only
 // writes and CompactLog.
 func (r *PeerRecords) Plain() bool {
-	return r.isUsual() && r.Applied <= r.Last && !slices.ContainsFunc(r.Log, func(g LogGroup) bool {
-		plain := g.Kind == GroupEmpty || g.Kind == GroupWrite || g.Admin == sharedCompactLog
-		return !plain || g.Blocked != ""
-	})
+	return r.isHealthy() && r.Applied <= r.Last &&
+		!slices.ContainsFunc(r.Log, func(g LogGroup) bool {
+			plain := g.Kind == GroupEmpty || g.Kind == GroupWrite || g.Admin == sharedCompactLog
+			return !plain || g.Blocked != ""
+		})
 }
 
 // equal compares two groups of log entries.
@@ -47,12 +49,12 @@ func (g LogGroup) equal(o LogGroup) bool {
 	return same && g == o
 }
 
-// equal tells whether two replicas can share one PeerRecords. It is false unless hasOnlyBasics is
+// equal tells whether two replicas can share one PeerRecords. It is false unless isShareable is
 // true for both.
 func (r *PeerRecords) equal(o *PeerRecords) bool {
 	return r.RegionID == o.RegionID && r.RaftNumbers == o.RaftNumbers && r.Sums == o.Sums &&
 		slices.EqualFunc(r.Log, o.Log, LogGroup.equal) && equalRegions(r.Region, o.Region) &&
-		r.hasOnlyBasics() && o.hasOnlyBasics()
+		r.isShareable() && o.isShareable()
 }
 
 func equalRegions(a, b *raftstate.Region) bool {

@@ -24,7 +24,7 @@ import (
 //   - It must not call a region complete if a majority of its voters is on lost stores. These may
 //     have committed entries that no survivor has.
 func (c *checker) checkLossStatement() {
-	c.checkNamesLostEntries()
+	c.checkAdmitsLostEntries()
 	if c.p.Losses == nil {
 		return
 	}
@@ -104,12 +104,12 @@ func (c *checker) reportUnderstatedLoss(store uint64, r *raftstate.Region, fate 
 		Keys: &plan.Span{Start: r.StartKey, End: r.EndKey}, Fate: fate})
 }
 
-// checkNamesLostEntries tests that the plan admits each loss of committed log entries.
+// checkAdmitsLostEntries tests that the plan admits each loss of committed log entries.
 //
 // For example, the plan keeps a replica whose log ends at 20, and a damaged replica has committed
 // entries up to 25. The plan of the region must then list lost entries up to 25. And the loss
 // statement must call no key of the region complete.
-func (c *checker) checkNamesLostEntries() {
+func (c *checker) checkAdmitsLostEntries() {
 	kept := map[uint64]*peerAfter{} // by region id: the changed voter with the longest log
 	for i := range c.changed {
 		peer := &c.changed[i]

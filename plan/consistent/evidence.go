@@ -76,8 +76,9 @@ type Range struct {
 	Closed mvcc.TS
 }
 
-// replica returns the serving replica, with the time up to which it has all entries as its mark.
-func (r *Range) replica() Replica {
+// withProvenMark returns the serving replica, with the time up to which it has all entries as its
+// mark.
+func (r *Range) withProvenMark() Replica {
 	out := r.Replica
 	if r.Closed != mvcc.MaxTS {
 		out.Mark = max(r.Mark, r.Closed)

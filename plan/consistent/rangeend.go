@@ -36,7 +36,7 @@ type End struct {
 
 // rangeEnd returns the proven and the believed end of a range.
 func (m *model) rangeEnd(rng *Range) End {
-	r, store := rng.replica(), m.latestStoreEnd(rng)
+	r, store := rng.withProvenMark(), m.latestStoreEnd(rng)
 	end := End{
 		Proven:  m.completeUntil(r, Before(r.Mark, prewriteDelay)),
 		Decided: m.completeUntil(r, Before(r.Mark, commitDelay)),
@@ -47,7 +47,7 @@ func (m *model) rangeEnd(rng *Range) End {
 	case lags:
 		end.Believed, end.believedDecided = end.Proven, end.Decided
 		end.cause = Cause{sign, rng.Store, &rng.Span}
-	case store.limitsT:
+	case store.mayMissWrites:
 		// The cluster may have gone on after the end of the store.
 		commits := m.completeUntil(r, Before(store.ts, maxUnseenLag+prewriteDelay))
 		records := m.completeUntil(r, Before(store.ts, commitDelay))
@@ -70,12 +70,12 @@ func (m *model) rangeEnd(rng *Range) End {
 // entries of the region's other replicas. So of all their stores, the one that ends last counts.
 // That does not hold for a replica that is known to lack writes.
 func (m *model) latestStoreEnd(rng *Range) storeEnd {
-	latest := m.ends[rng.Store]
+	latest := m.storeEnds[rng.Store]
 	if rng.lacksWrites() {
 		return latest
 	}
 	for _, id := range rng.Others {
-		if other := m.ends[id]; other.ts > latest.ts {
+		if other := m.storeEnds[id]; other.ts > latest.ts {
 			latest = other
 		}
 	}

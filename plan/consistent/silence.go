@@ -27,11 +27,11 @@ func (m *model) nextWriteDue(r Replica) mvcc.TS {
 // isNearStoreEnd tells whether a replica fell silent at most Reach before the end of its store. It
 // is false if the store itself has long been silent.
 func (m *model) isNearStoreEnd(r Replica) bool {
-	end := m.ends[r.Store]
+	end := m.storeEnds[r.Store]
 	return !end.silent && r.Mark >= Before(end.ts, Reach)
 }
 
-// overduePauses returns a factor k. A busy replica counts as lagging if it is silent for more than
+// pauseFactorFor returns a factor k. A busy replica counts as lagging if it is silent for more than
 // k times its longest recent pause. n is the number of busy replicas: the more there are, the
 // longer one of them can be silent by chance.
 //
@@ -40,7 +40,7 @@ func (m *model) isNearStoreEnd(r Replica) bool {
 // of 20 clusters. For example, n = 100 gives k = 4.
 //
 // For only a few replicas, k is 0: it costs little to go back to their oldest mark.
-func overduePauses(n int) (k time.Duration) {
+func pauseFactorFor(n int) (k time.Duration) {
 	const few = 8
 	if n <= few {
 		return 0

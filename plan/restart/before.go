@@ -12,7 +12,7 @@ func BeforeStart(in Input) []Step {
 	if in.Repair != nil {
 		s.addSetMetaAside()
 	}
-	s.setConfigAside()
+	s.addSetConfigAside()
 	s.addStartPD()
 	// resume can start PD in two cases: it revives the member in.ReviveAt, or a majority of the
 	// members starts as usual (PDRouteStart). The start is then the last step, and is left out.

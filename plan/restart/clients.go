@@ -6,7 +6,7 @@ import "slices"
 // and TiFlash go on from writes that may no longer exist. So all clients stop before TiKV starts.
 
 // hasNoTiDB tells that the repair has found a cluster without TiDB.
-func (s *stepBuilder) hasNoTiDB() bool { return s.in.Repair != nil && s.in.Repair.NoTiDB }
+func (s *stepBuilder) hasNoTiDB() bool { return s.input.Repair != nil && s.input.Repair.NoTiDB }
 
 // clientsName returns how a step names the clients that may start as soon as TiKV serves.
 func (s *stepBuilder) clientsName() string {
@@ -16,9 +16,9 @@ func (s *stepBuilder) clientsName() string {
 	return "TiDB"
 }
 
-// stopClients adds the step that stops all clients of TiKV, if there was a repair.
-func (s *stepBuilder) stopClients() {
-	if s.in.Repair == nil {
+// addStopClients adds the step that stops all clients of TiKV, if there was a repair.
+func (s *stepBuilder) addStopClients() {
+	if s.input.Repair == nil {
 		return
 	}
 	step := Step{Kind: KindStopClients,
@@ -31,15 +31,15 @@ func (s *stepBuilder) stopClients() {
 	s.add(step)
 }
 
-// startClients adds the steps that start the clients and raise TiDB's counters, if there was a
+// addStartClients adds the steps that start the clients and raise TiDB's counters, if there was a
 // repair.
-func (s *stepBuilder) startClients() {
-	if s.in.Repair == nil {
+func (s *stepBuilder) addStartClients() {
+	if s.input.Repair == nil {
 		return
 	}
 	step := Step{Kind: KindStartClients, What: "Start " + s.clientsName(),
 		Why: "all keys have a leader, so TiKV serves while PD completes the replicas"}
-	counters := s.in.Repair.Counters.Steps()
+	counters := s.input.Repair.Counters.Steps()
 	if Has(counters, KindCounters) {
 		step.What = "Keep applications from connecting to TiDB, and start it"
 	}
@@ -67,8 +67,8 @@ func WithStartOfTiDB(steps []Step, done int, launches bool) []Step {
 			return steps
 		}
 	}
-	s := stepBuilder{in: Input{Repair: &AfterRepair{}}}
-	s.startClients()
+	s := stepBuilder{input: Input{Repair: &AfterRepair{}}}
+	s.addStartClients()
 	insertAt := max(startOfTiKV+1, done)
 	rest := slices.DeleteFunc(slices.Clone(steps[insertAt:]), isLateRestart)
 	return slices.Concat(steps[:insertAt], s.steps, rest)

@@ -42,12 +42,12 @@ func (s *stepBuilder) mayUseStrictLabels() bool {
 	//   - Another release of TiKV will start. A late tombstone would reset the cluster version.
 	//   - The setting is on already.
 	//   - LostLabel is one of the location-labels, so PD would accept it.
-	if !s.in.NoRegions || s.in.Release != "" || s.pd.StrictLabels ||
+	if !s.input.NoRegions || s.input.Release != "" || s.pd.StrictLabels ||
 		slices.Contains(s.pd.LocationLabels, LostLabel) {
 		return false
 	}
 	// PD must know each store that stays, or its labels cannot be checked here.
-	for _, st := range s.in.Stores {
+	for _, st := range s.input.Stores {
 		if len(s.pd.Unknown([]uint64{st.StoreID})) > 0 {
 			return false
 		}
@@ -60,8 +60,8 @@ func (s *stepBuilder) mayUseStrictLabels() bool {
 	})
 }
 
-// refuseLostStores lets PD refuse the lost stores until they are tombstones.
-func (s *stepBuilder) refuseLostStores() {
+// addRefuseLostStores lets PD refuse the lost stores until they are tombstones.
+func (s *stepBuilder) addRefuseLostStores() {
 	if len(s.tombstones) == 0 || !s.mayUseStrictLabels() {
 		return
 	}
@@ -78,10 +78,10 @@ func (s *stepBuilder) refuseLostStores() {
 	s.add(step)
 }
 
-// acceptAnyLabels adds the step that switches strictly-match-label off again, if refuseLostStores
-// or an earlier attempt has switched it on.
-func (s *stepBuilder) acceptAnyLabels() {
-	if !s.in.LeftStrict && !Has(s.steps, KindStrictLabels) {
+// addAcceptAnyLabels adds the step that switches strictly-match-label off again, if
+// addRefuseLostStores or an earlier attempt has switched it on.
+func (s *stepBuilder) addAcceptAnyLabels() {
+	if !s.input.LeftStrict && !Has(s.steps, KindStrictLabels) {
 		return
 	}
 	step := Step{Kind: KindAnyLabels, Stores: s.tombstones,

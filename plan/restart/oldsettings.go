@@ -14,7 +14,7 @@ import (
 // faster. This file restores the old values, and lists those that still differ.
 //
 // scheduleLimits has the limits of the schedulers, with PD's defaults. The steps set all to 0. The
-// first is the limit for replicas, which completeReplicas raises again before the others. So
+// first is the limit for replicas, which addCompleteReplicas raises again before the others. So
 // scheduleLimits[1:] are the limits that stay 0 until the end.
 
 // limitOf returns PD's value for one of scheduleLimits. If p is nil or
@@ -41,9 +41,9 @@ func Halted(p *pdstate.Summary) bool {
 // DefaultLimits returns the limits of a new PD.
 func DefaultLimits() []pdstate.Limit { return slices.Clone(scheduleLimits) }
 
-// resumeSchedulers adds the step that restores the schedule limits and the store limits. If the old
-// schedule limits are unknown, or were left at 0 by an earlier attempt, it sets PD's defaults.
-func (s *stepBuilder) resumeSchedulers() {
+// addResumeSchedulers adds the step that restores the schedule limits and the store limits. If the
+// old schedule limits are unknown, or were left at 0 by an earlier attempt, it sets PD's defaults.
+func (s *stepBuilder) addResumeSchedulers() {
 	step := Step{What: "Start PD's other schedulers again",
 		Why: "now all regions have their replicas"}
 	limits, halted := map[string]int{}, Halted(s.pd)
@@ -61,7 +61,7 @@ func (s *stepBuilder) resumeSchedulers() {
 		step.Warnings = []string{"PD had 0 for all of these limits, as after an earlier attempt " +
 			"at these steps. This sets the defaults: if your cluster had other values, use them"}
 	case limitOf(s.pd, replicaLimit) == 0:
-		// The operator had chosen 0, and completeReplicas has raised it.
+		// The operator had chosen 0, and addCompleteReplicas has raised it.
 		limits[replicaLimit.Name] = 0
 	}
 	var stores []uint64

@@ -17,11 +17,11 @@ import (
 // builds texts and commands, and runs nothing.
 //
 //	cure         remedy                                             method
-//	CureClean    set aside a LevelDB that PD creates anew           cureFiles
-//	CureMove     move away files that PD does not need (f.Spare)    cureFiles
+//	CureClean    set aside a LevelDB that PD creates anew           addCureFiles
+//	CureMove     move away files that PD does not need (f.Spare)    addCureFiles
 //	CureDisarm   clear etcd's NOSPACE alarm                         addClearAlarm
-//	CureRules    override placement rules that PD refuses to load   cureRules
-//	CureReplace  remove the member, and let it join without data    replaceMembers
+//	CureRules    override placement rules that PD refuses to load   addCureRules
+//	CureReplace  remove the member, and let it join without data    addReplaceMembers
 
 // FaultProblems returns a problem for each fault: a warning if PD starts in spite of the fault, and
 // otherwise an error.
@@ -81,8 +81,8 @@ func (s *stepBuilder) faultsCuredBy(cure pdstate.Cure) []pdstate.Fault {
 	})
 }
 
-// cureFiles adds the steps that set the damaged files aside that PD can do without.
-func (s *stepBuilder) cureFiles() {
+// addCureFiles adds the steps that set the damaged files aside that PD can do without.
+func (s *stepBuilder) addCureFiles() {
 	for _, f := range append(s.faultsCuredBy(pdstate.CureMove),
 		s.faultsCuredBy(pdstate.CureClean)...) {
 		step := Step{What: "Set the damaged files of PD aside", Why: f.Reason,
@@ -150,16 +150,16 @@ func (s *stepBuilder) cureRulesRequest(c *pdstate.RuleCure) pdstate.Request {
 	return post("/v3/kv/txn", map[string]any{"success": puts})
 }
 
-// cureRules overrides the placement rules with which no member can become the leader. url is where
-// PD listens meanwhile; "": at its usual address.
-func (s *stepBuilder) cureRules(url string) {
+// addCureRules overrides the placement rules with which no member can become the leader. url is
+// where PD listens meanwhile; "": at its usual address.
+func (s *stepBuilder) addCureRules(url string) {
 	f := s.ruleFault()
 	if f == nil {
 		return
 	}
 	// curl takes PD's address from the builder, so use a copy of the builder with url.
 	atURL := *s
-	atURL.in.URL = cmp.Or(url, s.in.URL)
+	atURL.input.URL = cmp.Or(url, s.input.URL)
 	s.add(Step{What: "Run this command, and do the next step while it waits. It adds the rule " +
 		"group " + f.Rules.Group.ID + ", which overrides the wrong placement rules with " +
 		Demand(f.Rules.Rules[0]),
@@ -181,8 +181,8 @@ func (s *stepBuilder) lostText() string {
 	return strings.Join(parts, "; ")
 }
 
-// replaceMembers gives each lost member a new directory, when a majority runs without them.
-func (s *stepBuilder) replaceMembers() {
+// addReplaceMembers gives each lost member a new directory, when a majority runs without them.
+func (s *stepBuilder) addReplaceMembers() {
 	for _, f := range s.faultsCuredBy(pdstate.CureReplace) {
 		// A damaged directory may not tell the name of its member. Lost lists the members without a
 		// usable directory, by name or else by URL. If it has a single name, this is the member.

@@ -164,19 +164,19 @@ func canSatisfy(rules []pdstate.Rule, stores []pdstate.Store) bool {
 // maxRuleNames bounds the rules that a step names.
 const maxRuleNames = 10
 
-// relaxPlacementRules changes the rules that the remaining stores cannot satisfy. PD promotes no
+// addRelaxPlacementRules changes the rules that the remaining stores cannot satisfy. PD promotes no
 // learner and replaces no replica of such a rule.
-func (s *stepBuilder) relaxPlacementRules() {
+func (s *stepBuilder) addRelaxPlacementRules() {
 	if s.pd == nil || len(s.pd.Rules) == 0 {
-		s.lowerMaxReplicas()
+		s.addLowerMaxReplicas()
 		return
 	}
-	if len(s.in.Stores) == 0 {
+	if len(s.input.Stores) == 0 {
 		return
 	}
 	rules, stores := s.pd.Rules, s.remainingStores()
 	// If the stopped PD cannot load its rules, include those that the cure of this fault adds.
-	if f := s.ruleFault(); f != nil && s.in.Live == nil {
+	if f := s.ruleFault(); f != nil && s.input.Live == nil {
 		rules = slices.Concat(rules, f.Rules.Rules)
 	}
 	for _, id := range s.pd.Unknown(slices.Sorted(maps.Keys(s.stays))) {
@@ -196,14 +196,14 @@ func (s *stepBuilder) relaxPlacementRules() {
 	onlyDefault := len(changes) == 1 && first.Old.GroupID == "pd" && first.Old.ID == "default"
 	followsSettings := len(first.Old.LabelConstraints) == 0 && !s.pd.OwnDefaultRule
 	if onlyDefault && followsSettings && first.New != nil {
-		s.relaxDefaultRule(first.Old, *first.New, why)
+		s.addRelaxDefaultRule(first.Old, *first.New, why)
 		return
 	}
-	s.relaxInBatch(changes, why)
+	s.addRelaxInBatch(changes, why)
 }
 
-// relaxInBatch adds the step that makes all changes in one request.
-func (s *stepBuilder) relaxInBatch(changes []ruleChange, why string) {
+// addRelaxInBatch adds the step that makes all changes in one request.
+func (s *stepBuilder) addRelaxInBatch(changes []ruleChange, why string) {
 	var names []string
 	hasRuleOfTiDB := false
 	var batch, restoreBatch []any
@@ -238,9 +238,9 @@ func (s *stepBuilder) relaxInBatch(changes []ruleChange, why string) {
 
 const laterStores = "when you have added stores, set the old value again"
 
-// relaxDefaultRule changes the only rule that most clusters have, through PD's replication
+// addRelaxDefaultRule changes the only rule that most clusters have, through PD's replication
 // configuration: if both are equal, PD keeps them so.
-func (s *stepBuilder) relaxDefaultRule(old, relaxed pdstate.Rule, why string) {
+func (s *stepBuilder) addRelaxDefaultRule(old, relaxed pdstate.Rule, why string) {
 	config := func(r pdstate.Rule) pdstate.Request {
 		body := map[string]any{"max-replicas": r.Count}
 		if old.IsolationLevel != relaxed.IsolationLevel {
@@ -261,9 +261,9 @@ func (s *stepBuilder) relaxDefaultRule(old, relaxed pdstate.Rule, why string) {
 	s.add(step)
 }
 
-// lowerMaxReplicas lowers max-replicas if no placement rules are known: with a new PD, an unread
+// addLowerMaxReplicas lowers max-replicas if no placement rules are known: with a new PD, an unread
 // PD, or rules that are off.
-func (s *stepBuilder) lowerMaxReplicas() {
+func (s *stepBuilder) addLowerMaxReplicas() {
 	have := s.possibleReplicas()
 	want := 3 // PD's default
 	if s.pd != nil && s.pd.MaxReplicas != 0 {
@@ -287,10 +287,10 @@ func (s *stepBuilder) lowerMaxReplicas() {
 
 // possibleReplicas is how many replicas a region can have.
 func (s *stepBuilder) possibleReplicas() int {
-	if s.in.Repair != nil && s.in.Repair.Replicas != 0 {
-		return s.in.Repair.Replicas
+	if s.input.Repair != nil && s.input.Repair.Replicas != 0 {
+		return s.input.Repair.Replicas
 	}
-	return len(s.in.Stores)
+	return len(s.input.Stores)
 }
 
 func (s *stepBuilder) remainingText() string {

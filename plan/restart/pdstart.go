@@ -14,33 +14,33 @@ import (
 // (in.ReviveAt), one step announces that. Otherwise the route decides: a majority starts as usual,
 // the newest member goes on alone, or pd-recover makes a new PD.
 //
-// The other calls add steps only if PD's directories have a certain fault. cureFiles sets damaged
-// files aside, and addClearAlarm clears etcd's NOSPACE alarm. cureRules overrides wrong placement
-// rules, at the given URL, or at PD's usual one for "". replaceMembers replaces members that cannot
-// start.
+// The other calls add steps only if PD's directories have a certain fault. addCureFiles sets
+// damaged files aside, and addClearAlarm clears etcd's NOSPACE alarm. addCureRules overrides wrong
+// placement rules, at the given URL, or at PD's usual one for "". addReplaceMembers replaces
+// members that cannot start.
 func (s *stepBuilder) addStartPD() {
-	s.cureFiles()
-	if s.in.ReviveAt != "" {
-		s.revive()
+	s.addCureFiles()
+	if s.input.ReviveAt != "" {
+		s.addRevive()
 		return
 	}
 	switch s.route {
 	case PDRouteStart:
 		s.addClearAlarm()
 		const atUsualURL = ""
-		s.cureRules(atUsualURL)
-		s.startAll()
-		s.replaceMembers()
+		s.addCureRules(atUsualURL)
+		s.addStartAll()
+		s.addReplaceMembers()
 	case PDRouteForce:
-		s.forceNewCluster()
+		s.addForceNewCluster()
 		s.addClearAlarm()
 	case PDRouteRecover:
-		s.recoverPD()
+		s.addRecoverPD()
 	}
 }
 
-// startAll adds the step that starts all usable members of PD as usual. They are a majority.
-func (s *stepBuilder) startAll() {
+// addStartAll adds the step that starts all usable members of PD as usual. They are a majority.
+func (s *stepBuilder) addStartAll() {
 	p := s.pd
 	usable := slices.Clone(p.Dirs)
 	for _, f := range s.faultsCuredBy(pdstate.CureReplace) {
@@ -63,11 +63,11 @@ func (s *stepBuilder) startAll() {
 	s.add(step)
 }
 
-// forceNewCluster adds the steps that make a cluster of the newest member alone. The members that
-// were not given may still exist, so it asks first.
+// addForceNewCluster adds the steps that make a cluster of the newest member alone. The members
+// that were not given may still exist, so it asks first.
 //
 // etcd then drops the log entries above HardState.commit: usually one, at the moment of the kill.
-func (s *stepBuilder) forceNewCluster() {
+func (s *stepBuilder) addForceNewCluster() {
 	p := s.pd
 	ask := Step{What: fmt.Sprintf("Do the other PD members (%s) still have their disks? Then run "+
 		"this command on each, start all members as usual, and leave out the next step",
@@ -91,7 +91,7 @@ func (s *stepBuilder) forceNewCluster() {
 	dir, hostComment := splitHost(p.Newest.Dir)
 	d, port := advice.Quote(dir), peerPort(p.Newest.PeerURLs)
 	peerURL, clientURL := "http://127.0.0.1:"+port, "http://127.0.0.2:"+port
-	s.cureRules(clientURL)
+	s.addCureRules(clientURL)
 	// The command runs the member until it is the leader, and then stops it. On loopback, no TiKV
 	// or TiDB reaches it. Its own peer port is free while it is stopped.
 	runAlone := fmt.Sprintf("%s --name=%s --data-dir=%s --force-new-cluster -L error "+
@@ -120,11 +120,11 @@ func peerPort(urls []string) string {
 	return "2380"
 }
 
-// emptyPDStep returns the step that starts a PD without data. s.lostPD is the PD whose directories
-// the operator has given; nil if there were none. If it is Dead, none of its members can start. If
-// it is not Dead, it is already a new and empty PD, which only has to start.
+// emptyPDStep returns the step that starts a PD without data. s.replacedPD is the PD whose
+// directories the operator has given; nil if there were none. If it is Dead, none of its members
+// can start. If it is not Dead, it is already a new and empty PD, which only has to start.
 func (s *stepBuilder) emptyPDStep() Step {
-	old := s.lostPD
+	old := s.replacedPD
 	if old != nil && !old.Dead {
 		return Step{What: "Start the new PD, and no TiKV yet: " + old.Newest.Dir,
 			Why: "this PD is empty, and knows nothing of the stores. If a directory of the old " +
@@ -155,13 +155,13 @@ func (s *stepBuilder) emptyPDStep() Step {
 	return step
 }
 
-// recoverPD adds the steps that start an empty PD, and run pd-recover on it.
-func (s *stepBuilder) recoverPD() {
+// addRecoverPD adds the steps that start an empty PD, and run pd-recover on it.
+func (s *stepBuilder) addRecoverPD() {
 	cluster := uint64(0)
-	if len(s.in.Stores) > 0 {
-		cluster = s.in.Stores[0].ClusterID
-	} else if s.lostPD != nil {
-		cluster = s.lostPD.ClusterID
+	if len(s.input.Stores) > 0 {
+		cluster = s.input.Stores[0].ClusterID
+	} else if s.replacedPD != nil {
+		cluster = s.replacedPD.ClusterID
 	}
 	s.add(s.emptyPDStep())
 	s.add(Step{

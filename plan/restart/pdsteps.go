@@ -93,58 +93,58 @@ type AfterRepair struct {
 func Steps(in Input) []Step {
 	s := newStepBuilder(in)
 	if in.Edited && in.Live != nil { // PD keeps its regions and its settings
-		s.setConfigAside()
-		s.setClusterVersion()
+		s.addSetConfigAside()
+		s.addSetClusterVersion()
 		s.addStartTiKV()
-		s.removePeers()
-		s.discardBackups()
+		s.addRemovePeers()
+		s.addDiscardBackups()
 		return s.steps
 	}
-	s.stopClients()
+	s.addStopClients()
 	if in.Live == nil {
-		s.askForDirs()
+		s.addAskForDirs()
 		if s.route == PDRouteUnseen {
 			return s.steps // the suggested inspect --pd-steps prints the remaining steps
 		}
 		s.addSetMetaAside()
 	}
-	s.setConfigAside()
+	s.addSetConfigAside()
 	if in.Live == nil {
 		s.addStartPD()
 	}
-	s.cancelScaleIn()
-	s.raiseIDs()
-	s.raiseTimestamps()
-	s.deleteRecoveringMarker()
-	s.removeTombstones()
-	s.tombstoneLostStores()
-	s.relaxPlacementRules()
-	s.endDRAutoSync()
-	s.stopSchedulers()
-	s.setClusterVersion()
-	s.refuseLostStores()
+	s.addCancelScaleIn()
+	s.addRaiseIDs()
+	s.addRaiseTimestamps()
+	s.addDeleteRecoveringMarker()
+	s.addRemoveTombstones()
+	s.addTombstoneLostStores()
+	s.addRelaxPlacementRules()
+	s.addEndDRAutoSync()
+	s.addStopSchedulers()
+	s.addSetClusterVersion()
+	s.addRefuseLostStores()
 	s.addStartTiKV()
-	s.startClients()
-	s.acceptAnyLabels()
-	s.completeReplicas()
-	s.removePeers()
-	s.resumeSchedulers()
+	s.addStartClients()
+	s.addAcceptAnyLabels()
+	s.addCompleteReplicas()
+	s.addRemovePeers()
+	s.addResumeSchedulers()
 	s.addDataChecks()
 	s.addSkippedChecks()
-	s.discardBackups()
+	s.addDiscardBackups()
 	return s.steps
 }
 
-// stepBuilder makes the list of steps for one Input. A method such as raiseIDs or addStartTiKV does
-// not touch the cluster: it only appends its steps, if the cluster needs them. newStepBuilder sets
-// all fields but the last two.
+// stepBuilder makes the list of steps for one Input. A method such as addRaiseIDs or addStartTiKV
+// does not touch the cluster: it only appends its steps, if the cluster needs them. newStepBuilder
+// sets all fields but the last two.
 type stepBuilder struct {
-	in Input
+	input Input
 	// pd is the state of PD that the steps start from: in.Live if PD runs, or else in.PD. It is nil
 	// if PD was not read, or has yet to be made anew.
 	pd *pdstate.Summary
-	// lostPD is the PD of the input if the steps make a new one. in.PD is nil then.
-	lostPD *pdstate.Summary
+	// replacedPD is the PD of the input if the steps make a new one. in.PD is nil then.
+	replacedPD *pdstate.Summary
 	// pdFaults are the faults in the directories of PD's members.
 	pdFaults []pdstate.Fault
 	// route says how PD gets a quorum again: by a normal start (PDRouteStart), by
@@ -166,7 +166,7 @@ type stepBuilder struct {
 // newStepBuilder finds the highest known id and timestamp, and the PD that the steps are for: the
 // running one (in.Live), or else the stopped one.
 func newStepBuilder(in Input) *stepBuilder {
-	s := &stepBuilder{in: in, pd: in.PD, route: in.Route(), maxID: in.MaxID, maxTS: in.MaxTS,
+	s := &stepBuilder{input: in, pd: in.PD, route: in.Route(), maxID: in.MaxID, maxTS: in.MaxTS,
 		stays: map[uint64]bool{}}
 	raise := func(id pdstate.IDFound, ts pdstate.TSFound) {
 		if id.Value > s.maxID.Value {
@@ -190,9 +190,9 @@ func newStepBuilder(in Input) *stepBuilder {
 		}
 		// pd-recover makes a new PD, which has none of the old one's stores and settings.
 		if s.route == PDRouteRecover {
-			s.lostPD, s.pd, s.in.PD = p, nil, nil
+			s.replacedPD, s.pd, s.input.PD = p, nil, nil
 			if len(p.Newest.ClientURLs) > 0 {
-				s.in.URL = cmp.Or(in.URL, p.Newest.ClientURLs[0])
+				s.input.URL = cmp.Or(in.URL, p.Newest.ClientURLs[0])
 			}
 		}
 	}
@@ -208,26 +208,26 @@ func (s *stepBuilder) add(p Step) { s.steps = append(s.steps, p) }
 // isFromMinority tells that PD continues from less than a majority of its members. The lost members
 // may have reserved more ids and timestamps.
 func (s *stepBuilder) isFromMinority() bool {
-	if s.in.Live == nil {
+	if s.input.Live == nil {
 		return s.route == PDRouteForce
 	}
 	// If its old members are unknown, a PD that runs counts as a minority, unless its directories
 	// have shown that it can start as usual.
-	if s.in.PD == nil || len(s.in.PD.MemberIDs) == 0 {
+	if s.input.PD == nil || len(s.input.PD.MemberIDs) == 0 {
 		return s.route != PDRouteStart
 	}
 	// Count the members of the stopped PD that the running one still has.
 	old := 0
-	for _, id := range s.in.PD.MemberIDs {
-		if slices.Contains(s.in.Live.MemberIDs, id) {
+	for _, id := range s.input.PD.MemberIDs {
+		if slices.Contains(s.input.Live.MemberIDs, id) {
 			old++
 		}
 	}
-	return old <= len(s.in.PD.MemberIDs)/2
+	return old <= len(s.input.PD.MemberIDs)/2
 }
 
-// askForDirs asks for directories of the cluster that were not read.
-func (s *stepBuilder) askForDirs() {
+// addAskForDirs asks for directories of the cluster that were not read.
+func (s *stepBuilder) addAskForDirs() {
 	command := advice.Say("`inspect --pd-steps PD-DIR… DIR…`").String()
 	switch {
 	case s.route == PDRouteUnseen:
@@ -237,7 +237,7 @@ func (s *stepBuilder) askForDirs() {
 			Commands: []string{command},
 			Warnings: []string{"if every PD directory is lost, leave out PD-DIR: the steps then " +
 				"make a new PD"}})
-	case len(s.in.Stores) == 0:
+	case len(s.input.Stores) == 0:
 		s.add(Step{What: "Give the directories of all stores, too",
 			Why: "stores may have seen larger ids and later timestamps than PD, and these " +
 				"corrupt data if PD gives them out again",
@@ -263,9 +263,10 @@ func (s *stepBuilder) addSetMetaAside() {
 	)
 }
 
-// setConfigAside adds the step that moves last_tikv.toml out of the stores whose path has changed.
-func (s *stepBuilder) setConfigAside() {
-	if r := s.in.Repair; r != nil && len(r.MovedDirs) > 0 {
+// addSetConfigAside adds the step that moves last_tikv.toml out of the stores whose path has
+// changed.
+func (s *stepBuilder) addSetConfigAside() {
+	if r := s.input.Repair; r != nil && len(r.MovedDirs) > 0 {
 		dirs, machines := uniqueDirs(r.MovedDirs)
 		s.add(Step{What: "Only if TiKV is to see the stores at these paths, set last_tikv.toml " +
 			"aside" + machines + ". Do not if a container mounts them where TiKV ran, or if " +

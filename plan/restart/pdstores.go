@@ -15,7 +15,7 @@ import (
 //
 // The methods send nothing: they append steps, which resume or the operator carries out later. s.pd
 // is the state of PD from which the steps start. It is nil if PD was not read, or has yet to be
-// made anew. s.in.Repair has the facts from the repair; nil if there was none.
+// made anew. s.input.Repair has the facts from the repair; nil if there was none.
 
 // SetUp returns the request that sets an Offline store to Up, and so ends its scale-in.
 //
@@ -40,9 +40,9 @@ func (s *stepBuilder) storesInScaleIn() (ids []uint64) {
 	return ids
 }
 
-// cancelScaleIn ends the scale-in of stores that stay: they may have the last replicas (tikv/pd
+// addCancelScaleIn ends the scale-in of stores that stay: they may have the last replicas (tikv/pd
 // release-8.5 server/cluster/cluster.go checkStores).
-func (s *stepBuilder) cancelScaleIn() {
+func (s *stepBuilder) addCancelScaleIn() {
 	for _, id := range s.storesInScaleIn() {
 		step := Step{Kind: KindCancelScaleIn, Stores: []uint64{id},
 			What: fmt.Sprintf("End the scale-in of store %d", id),
@@ -58,10 +58,10 @@ func (s *stepBuilder) cancelScaleIn() {
 	}
 }
 
-// removeTombstones makes PD accept stores that it has as tombstones. PD cannot change the state
+// addRemoveTombstones makes PD accept stores that it has as tombstones. PD cannot change the state
 // Tombstone, but it registers a store that it does not know (tikv/pd release-8.5
 // server/cluster/cluster.go UpStore, putStoreImpl).
-func (s *stepBuilder) removeTombstones() {
+func (s *stepBuilder) addRemoveTombstones() {
 	var staying, others []uint64
 	for _, st := range s.storesIn(pdstate.StoreTombstone) {
 		if s.stays[st.ID] {
@@ -71,8 +71,8 @@ func (s *stepBuilder) removeTombstones() {
 		}
 	}
 	// Without PD's state, use the list that the repair has recorded.
-	if s.pd == nil && s.in.Repair != nil {
-		staying = s.in.Repair.TombstoneStores
+	if s.pd == nil && s.input.Repair != nil {
+		staying = s.input.Repair.TombstoneStores
 	}
 	if len(staying) == 0 {
 		return
@@ -102,14 +102,14 @@ func (s *stepBuilder) storesIn(state string) []pdstate.Store {
 	return out
 }
 
-// tombstoneLostStores adds the step that deletes the lost stores from PD, so that PD refuses their
-// old disks.
-func (s *stepBuilder) tombstoneLostStores() {
+// addTombstoneLostStores adds the step that deletes the lost stores from PD, so that PD refuses
+// their old disks.
+func (s *stepBuilder) addTombstoneLostStores() {
 	var failed []uint64
-	if s.in.Repair != nil {
-		failed = s.in.Repair.FailedStores
+	if s.input.Repair != nil {
+		failed = s.input.Repair.FailedStores
 	}
-	if s.pd == nil || len(s.in.Stores) == 0 {
+	if s.pd == nil || len(s.input.Stores) == 0 {
 		// PD's list cannot be compared with the given stores. If PD's directories were not read
 		// (PDRouteUnseen), use the ids of the repair unchecked.
 		if len(failed) > 0 && s.route == PDRouteUnseen {
@@ -122,7 +122,7 @@ func (s *stepBuilder) tombstoneLostStores() {
 	var names []string
 	for _, st := range s.pd.Stores {
 		lost := !s.stays[st.ID] && !st.TiFlash()
-		if s.in.Repair != nil {
+		if s.input.Repair != nil {
 			lost = slices.Contains(failed, st.ID)
 		}
 		if lost && st.State != pdstate.StoreTombstone {
@@ -132,9 +132,9 @@ func (s *stepBuilder) tombstoneLostStores() {
 	}
 	// Warn of the ids in --failed-stores that PD does not know: they may be mistyped. But PD may
 	// have forgotten a store. So an id is also fine if the old data of PD have it: those from
-	// before its start (s.in.PD), or from before it is made anew (s.lostPD).
+	// before its start (s.input.PD), or from before it is made anew (s.replacedPD).
 	warnings, unknown := s.lostStoreWarnings(), s.pd.Unknown(failed)
-	if old := cmp.Or(s.in.PD, s.lostPD); old != nil {
+	if old := cmp.Or(s.input.PD, s.replacedPD); old != nil {
 		unknown = old.Unknown(unknown)
 	} else if len(s.pd.Stores) == 0 { // a new PD knows no store
 		unknown = nil
@@ -156,7 +156,7 @@ func (s *stepBuilder) tombstoneLostStores() {
 // lostStoreWarnings returns a warning if no plan names the lost stores: then all stores without a
 // directory count as lost.
 func (s *stepBuilder) lostStoreWarnings() []string {
-	if s.in.Repair != nil {
+	if s.input.Repair != nil {
 		return nil
 	}
 	return []string{"this step takes every store for lost whose directory you did not give"}
@@ -184,7 +184,7 @@ func (s *stepBuilder) addTombstoneStep(ids []uint64, what string, warnings []str
 func (s *stepBuilder) remainingStores() []pdstate.Store {
 	var out []pdstate.Store
 	for _, st := range s.pd.Stores {
-		gone := s.in.Repair != nil && slices.Contains(s.in.Repair.FailedStores, st.ID)
+		gone := s.input.Repair != nil && slices.Contains(s.input.Repair.FailedStores, st.ID)
 		liveTiFlash := st.TiFlash() && !gone && st.State != pdstate.StoreTombstone
 		if s.stays[st.ID] || liveTiFlash {
 			out = append(out, st)

@@ -10,11 +10,11 @@ import (
 // read all SSTs, and has not compared all rows. The steps make up for that once the cluster runs
 // again.
 func (s *stepBuilder) addSkippedChecks() {
-	if s.in.Repair == nil || !s.in.Repair.Quick {
+	if s.input.Repair == nil || !s.input.Repair.Quick {
 		return
 	}
 	var dirs []string
-	for _, st := range s.in.Stores {
+	for _, st := range s.input.Stores {
 		dirs = append(dirs, st.Dir)
 	}
 	add := func(what, why, command string) {

@@ -60,10 +60,11 @@ func (r Revival) Request(now time.Time) pdstate.Request {
 	return post("/v3/kv/txn", map[string]any{"success": puts})
 }
 
-// revive adds the step that tells the operator about the Revival on Input.ReviveAt, and its risks.
-func (s *stepBuilder) revive() {
+// addRevive adds the step that tells the operator about the Revival on Input.ReviveAt, and its
+// risks.
+func (s *stepBuilder) addRevive() {
 	if s.route == PDRouteRecover {
-		s.add(Step{What: "Make a new PD with the id of this cluster, and start it: " + s.in.ReviveAt,
+		s.add(Step{What: "Make a new PD with the id of this cluster, and start it: " + s.input.ReviveAt,
 			Why: "no member of PD is left",
 			Warnings: []string{
 				"go on only if the disks of all members are lost for ever. Never start one again",
@@ -73,7 +74,7 @@ func (s *stepBuilder) revive() {
 		return
 	}
 	p := s.pd
-	if s.in.PDMoved {
+	if s.input.PDMoved {
 		s.add(Step{What: "Make " + memberLabel(p.Newest) + " the only member of PD, and start it",
 			Why: "its data come from " + strings.Join(p.Newest.PeerURLs, ", "),
 			Warnings: []string{"if the cluster at that address still runs, first cut the network " +

@@ -15,7 +15,8 @@ import (
 // sends their requests to PD, or the operator types their commands.
 //
 // Step.Done tells the operator how to see that a step is finished. Request.Done is different: if PD
-// refuses a request with that text, there was nothing to do. s.in.Repair is nil without a repair.
+// refuses a request with that text, there was nothing to do. s.input.Repair is nil without a
+// repair.
 
 // maxPeerCommands bounds the printed commands that remove peers.
 const maxPeerCommands = 20
@@ -29,13 +30,13 @@ const (
 func (s *stepBuilder) addStartTiKV() {
 	step := Step{Kind: KindStart, What: "Start TiKV on all stores that stay",
 		Why: "PD must have done all steps above before the first store registers"}
-	for _, st := range s.in.Stores {
+	for _, st := range s.input.Stores {
 		step.Stores = append(step.Stores, st.StoreID)
 	}
 	// Check the count first: a PD that knows no region yet also reports no holes.
 	step.Done = s.curlGet("regions/count") + " shows more than 0. After that, " +
 		s.curlGet("regions/range-holes") + " shows []"
-	if r := s.in.Repair; r != nil && r.mayLose() && !r.NoTiDB {
+	if r := s.input.Repair; r != nil && r.mayLose() && !r.NoTiDB {
 		step.Warnings = []string{"stop log backups (br log stop): they would go on from a state " +
 			"that no longer exists"}
 	}
@@ -46,18 +47,18 @@ func (s *stepBuilder) addStartTiKV() {
 // That is so after a rewind (ToTime), or if tables may have lost rows (Tables).
 func (r *AfterRepair) mayLose() bool { return r.ToTime != "" || len(r.Tables) > 0 }
 
-// completeReplicas lets PD promote learners and add peers. With placement rules PD promotes a
+// addCompleteReplicas lets PD promote learners and add peers. With placement rules PD promotes a
 // learner only when the rule has all its peers (tikv/pd release-8.5
-// pkg/schedule/checker/rule_checker.go fixRulePeer): relaxPlacementRules has lowered the rules to
-// the stores that stay.
-func (s *stepBuilder) completeReplicas() {
+// pkg/schedule/checker/rule_checker.go fixRulePeer): addRelaxPlacementRules has lowered the rules
+// to the stores that stay.
+func (s *stepBuilder) addCompleteReplicas() {
 	// Keep PD's replica-schedule-limit. If it is 0, PD would add no replicas, so use the default.
 	scheduleLimit := cmp.Or(limitOf(s.pd, replicaLimit), replicaLimit.Value)
 	step := Step{Kind: KindComplete, What: "Let PD complete the replicas of all regions",
 		Why: fmt.Sprintf("PD adds the replicas that were lost, up to %d a minute to each store",
 			addPeerFast),
 		Done: s.curlGet("regions/check/miss-peer") + ` shows "count": 0`}
-	if r := s.in.Repair; r != nil && r.Learners > 0 {
+	if r := s.input.Repair; r != nil && r.Learners > 0 {
 		step.What = "Let PD promote the learners and complete the replicas"
 		step.Why = fmt.Sprintf("the repair left one voter in %s. The other replicas are learners "+
 			"until PD promotes them", text.Plural(r.Learners, "region", "regions"))
@@ -82,15 +83,15 @@ func storesLimit(of string, rate float64) pdstate.Request {
 	return r
 }
 
-// removePeers adds the step that removes the peers of destroyed replicas from their regions. PD
+// addRemovePeers adds the step that removes the peers of destroyed replicas from their regions. PD
 // would not replace them by itself, because their stores are up (tikv/pd release-8.5
 // pkg/schedule/checker/rule_checker.go fixRulePeer).
-func (s *stepBuilder) removePeers() {
+func (s *stepBuilder) addRemovePeers() {
 	var peers []DestroyedPeer
-	if s.in.Repair != nil {
-		peers = slices.Clone(s.in.Repair.RemovePeers)
+	if s.input.Repair != nil {
+		peers = slices.Clone(s.input.Repair.RemovePeers)
 	}
-	for _, st := range s.in.Stores {
+	for _, st := range s.input.Stores {
 		peers = append(peers, st.Destroyed...)
 	}
 	if len(peers) == 0 {
@@ -121,7 +122,7 @@ func (s *stepBuilder) removePeers() {
 
 // addDataChecks lists what people do when TiKV serves again after a repair.
 func (s *stepBuilder) addDataChecks() {
-	r := s.in.Repair
+	r := s.input.Repair
 	if r == nil {
 		return
 	}
@@ -144,19 +145,19 @@ func (s *stepBuilder) addDataChecks() {
 		after(Step{What: what, Why: why})
 	}
 	if !r.NoTiDB {
-		s.checkTables()
+		s.addCheckTables()
 	}
 }
 
-// checkTables names the tables whose rows and index entries may differ.
-func (s *stepBuilder) checkTables() {
+// addCheckTables names the tables whose rows and index entries may differ.
+func (s *stepBuilder) addCheckTables() {
 	const why = "rows and index entries of these tables are in different regions, and the " +
 		"repair may have lost some of them"
 	var names []string
 	var unnamed []int64
 	seen := map[string]bool{}
-	for _, id := range s.in.Repair.Tables {
-		if name := s.in.Repair.TableNames[id]; name == "" {
+	for _, id := range s.input.Repair.Tables {
+		if name := s.input.Repair.TableNames[id]; name == "" {
 			unnamed = append(unnamed, id)
 		} else if !seen[name] { // partitions have ids of their own
 			names, seen[name] = append(names, name), true

@@ -15,20 +15,20 @@ import (
 // method only appends a step, with its text and its HTTP requests. It sends nothing.
 //
 // The methods look at three states of PD, each of which may be nil:
-//   - s.in.PD was read from the directories of the stopped PD.
-//   - s.in.Live was read from the running PD.
+//   - s.input.PD was read from the directories of the stopped PD.
+//   - s.input.Live was read from the running PD.
 //   - s.pd is the state that the steps start from: Live if PD runs, and otherwise PD.
 
 // recoveringMarker is the path of the marker snapshot-recovering in PD's API.
 const recoveringMarker = "admin/cluster/markers/snapshot-recovering"
 
-// raiseIDs adds a step that lets PD continue at s.newID, far above all known ids, if PD could
+// addRaiseIDs adds a step that lets PD continue at s.newID, far above all known ids, if PD could
 // otherwise give out an id twice.
 //
 // PD accepts a new bound only while the marker snapshot-recovering is set. It does not check that
 // the new bound is higher (tikv/pd release-8.5 server/api/admin.go recoverAllocID).
-func (s *stepBuilder) raiseIDs() {
-	if s.route == PDRouteRecover && s.in.Live == nil {
+func (s *stepBuilder) addRaiseIDs() {
+	if s.route == PDRouteRecover && s.input.Live == nil {
 		return // an earlier step makes a new PD with pd-recover, which sets the ids
 	}
 	why := fmt.Sprintf("the largest known id is %d (%s)", s.maxID.Value, s.maxID.Where)
@@ -54,7 +54,7 @@ func (s *stepBuilder) raiseIDs() {
 	}
 	why += ". Ids that are given out twice corrupt data"
 	if s.pd != nil && pdstate.Before(s.pd.ClusterVersion, 6, 3) {
-		s.raiseIDsInEtcd(why)
+		s.addRaiseIDsInEtcd(why)
 		return
 	}
 	step := Step{What: fmt.Sprintf("Raise the ids that PD gives out to %d", s.newID), Why: why,
@@ -69,18 +69,18 @@ func (s *stepBuilder) raiseIDs() {
 }
 
 // hasRaisedIDs tells whether the ids of a running PD were raised since it was stopped.
-// A jump by at least IDMargin counts as the work of raiseIDs.
+// A jump by at least IDMargin counts as the work of addRaiseIDs.
 func (s *stepBuilder) hasRaisedIDs() bool {
 	base := s.maxID.Value // without the directories of PD
-	if s.in.PD != nil {
-		base = s.in.PD.AllocID.Value
+	if s.input.PD != nil {
+		base = s.input.PD.AllocID.Value
 	}
-	return s.in.Live != nil && s.in.Live.AllocID.Value >= base+IDMargin
+	return s.input.Live != nil && s.input.Live.AllocID.Value >= base+IDMargin
 }
 
-// raiseIDsInEtcd raises the ids of a PD that lacks the request (before 6.3): it writes their bound
-// into PD's etcd. A new leader continues above it.
-func (s *stepBuilder) raiseIDsInEtcd(why string) {
+// addRaiseIDsInEtcd raises the ids of a PD that lacks the request (before 6.3): it writes their
+// bound into PD's etcd. A new leader continues above it.
+func (s *stepBuilder) addRaiseIDsInEtcd(why string) {
 	key := fmt.Sprintf("/pd/%d/alloc_id", s.pd.ClusterID)
 	step := Step{Kind: KindLeader, Why: why,
 		What: fmt.Sprintf("Raise the ids that PD gives out to %d. Then restart PD", s.newID),
@@ -93,12 +93,12 @@ func (s *stepBuilder) raiseIDsInEtcd(why string) {
 
 // seenIDs are the largest ids outside PD.
 func (s *stepBuilder) seenIDs() []pdstate.IDFound {
-	ids := []pdstate.IDFound{s.in.MaxID}
-	for _, st := range s.in.Stores {
+	ids := []pdstate.IDFound{s.input.MaxID}
+	for _, st := range s.input.Stores {
 		ids = append(ids, st.MaxID)
 	}
-	if s.in.PD != nil {
-		ids = append(ids, s.in.PD.MaxID)
+	if s.input.PD != nil {
+		ids = append(ids, s.input.PD.MaxID)
 	}
 	return ids
 }
@@ -107,16 +107,16 @@ func (s *stepBuilder) seenIDs() []pdstate.IDFound {
 // The warning of that step says what to do.
 const TooFarAhead = "too larger than now"
 
-// raiseTimestamps adds a step that raises PD's timestamps above s.maxTS, the highest known one.
+// addRaiseTimestamps adds a step that raises PD's timestamps above s.maxTS, the highest known one.
 //
 // PD continues after the end of its saved TSO window (Window). So no step is needed if that window
 // covers s.maxTS. The exception is a PD of which only a minority is left: its lost members may have
 // saved a later window.
-func (s *stepBuilder) raiseTimestamps() {
+func (s *stepBuilder) addRaiseTimestamps() {
 	if s.maxTS.Value == 0 {
 		return
 	}
-	windowCovers := s.in.PD != nil && s.in.PD.Window.Value >= s.maxTS.Value
+	windowCovers := s.input.PD != nil && s.input.PD.Window.Value >= s.maxTS.Value
 	if windowCovers && !s.isFromMinority() {
 		return
 	}
@@ -147,8 +147,9 @@ func timestampFloor(ts mvcc.TS) mvcc.TS {
 	return mvcc.FromTime(ts.Time().Add(time.Second), lastOfMillisecond)
 }
 
-// deleteRecoveringMarker adds the step that deletes the marker snapshot-recovering, if PD has it.
-func (s *stepBuilder) deleteRecoveringMarker() {
+// addDeleteRecoveringMarker adds the step that deletes the marker snapshot-recovering, if PD has
+// it.
+func (s *stepBuilder) addDeleteRecoveringMarker() {
 	if s.pd != nil && slices.Contains(s.pd.Markers, "snapshot-recovering") {
 		step := Step{What: "Delete the marker snapshot-recovering, unless you are restoring " +
 			"volume snapshots with BR",
@@ -167,9 +168,9 @@ var scheduleLimits = []pdstate.Limit{replicaLimit,
 
 var replicaLimit = pdstate.Limit{Name: "replica-schedule-limit", Value: 64}
 
-// stopSchedulers adds the step that sets all schedule limits to 0. completeReplicas and
-// resumeSchedulers raise them again.
-func (s *stepBuilder) stopSchedulers() {
+// addStopSchedulers adds the step that sets all schedule limits to 0. addCompleteReplicas and
+// addResumeSchedulers raise them again.
+func (s *stepBuilder) addStopSchedulers() {
 	off := map[string]int{}
 	for _, l := range scheduleLimits {
 		off[l.Name] = 0
@@ -180,9 +181,9 @@ func (s *stepBuilder) stopSchedulers() {
 	s.add(step)
 }
 
-// endDRAutoSync ends DR Auto-Sync when one of its two sites is gone.
-func (s *stepBuilder) endDRAutoSync() {
-	if s.pd == nil || s.pd.Sites == nil || len(s.in.Stores) == 0 {
+// addEndDRAutoSync ends DR Auto-Sync when one of its two sites is gone.
+func (s *stepBuilder) addEndDRAutoSync() {
+	if s.pd == nil || s.pd.Sites == nil || len(s.input.Stores) == 0 {
 		return
 	}
 	d := s.pd.Sites
@@ -207,18 +208,18 @@ func (s *stepBuilder) endDRAutoSync() {
 	}
 }
 
-// setClusterVersion lets another release of TiKV register. It comes last: PD sets the version again
-// with a new tombstone (tikv/pd release-8.5 server/cluster/cluster.go BuryStoreLocked).
-func (s *stepBuilder) setClusterVersion() {
-	alreadySet := s.pd != nil && s.pd.ClusterVersion == s.in.Release
-	if s.in.Release == "" || alreadySet {
+// addSetClusterVersion lets another release of TiKV register. It comes last: PD sets the version
+// again with a new tombstone (tikv/pd release-8.5 server/cluster/cluster.go BuryStoreLocked).
+func (s *stepBuilder) addSetClusterVersion() {
+	alreadySet := s.pd != nil && s.pd.ClusterVersion == s.input.Release
+	if s.input.Release == "" || alreadySet {
 		return
 	}
-	step := Step{What: "Set PD's cluster version to " + s.in.Release,
+	step := Step{What: "Set PD's cluster version to " + s.input.Release,
 		Why: "PD refuses TiKV of an older release. Do this directly before you start TiKV: PD " +
 			"sets the version again when a lost store becomes a tombstone",
-		Done: s.curlGet("config/cluster-version") + " shows " + s.in.Release}
+		Done: s.curlGet("config/cluster-version") + " shows " + s.input.Release}
 	s.addRequests(&step, post("config/cluster-version",
-		map[string]string{"cluster-version": s.in.Release}))
+		map[string]string{"cluster-version": s.input.Release}))
 	s.add(step)
 }

@@ -85,12 +85,12 @@ func (p Step) Automatic() bool { return len(p.Requests) > 0 }
 // command line.
 //
 // repaired has either data directories, or "--plan" and a file.
-func Short(in Input, repaired ...string) []Step {
+func Short(in Input, repairArgs ...string) []Step {
 	s := newStepBuilder(in)
 	if s.route == PDRouteUnseen {
 		// PD's directories were not read. resume reads what it needs from the running PD.
-		s.stopClients()
-		s.setConfigAside()
+		s.addStopClients()
+		s.addSetConfigAside()
 		s.add(Step{What: "Start PD as usual, and no TiKV yet",
 			Warnings: []string{advice.Say("if all directories of PD are lost, make a new PD " +
 				"first: `inspect --pd-steps DIR…`").String(),
@@ -104,9 +104,9 @@ func Short(in Input, repaired ...string) []Step {
 	}
 	// In advice.Say, backticks enclose a command of tikv-repair. %D takes data directories, and %F
 	// a file.
-	resume := advice.Say("`resume --pd-url %s %D`", s.url(), repaired)
-	if len(repaired) == 2 && repaired[0] == "--plan" {
-		resume = advice.Say("`resume --pd-url %s --plan %F`", s.url(), repaired[1])
+	resume := advice.Say("`resume --pd-url %s %D`", s.url(), repairArgs)
+	if len(repairArgs) == 2 && repairArgs[0] == "--plan" {
+		resume = advice.Say("`resume --pd-url %s --plan %F`", s.url(), repairArgs[1])
 	}
 	var certificates []advice.Arg
 	for flag := range strings.FieldsSeq(s.tlsFlags()) {
@@ -136,7 +136,7 @@ func (s *stepBuilder) addRequests(p *Step, reqs ...pdstate.Request) {
 		p.Requests = append(p.Requests, r)
 		// Live is set if resume talks to a running PD. The command is then only shown, so a long
 		// body can be left out.
-		if s.in.Live != nil && len(r.Body) > longestShown {
+		if s.input.Live != nil && len(r.Body) > longestShown {
 			r.Body = fmt.Sprintf("… %d bytes …", len(r.Body))
 		}
 		p.Commands = append(p.Commands, s.curl(r))
@@ -150,8 +150,8 @@ const unknownURL = "PD-URL"
 // url returns a client URL of PD. PD's directory has the client URLs of its last leader only.
 func (s *stepBuilder) url() string {
 	switch {
-	case s.in.URL != "":
-		return strings.TrimSuffix(s.in.URL, "/")
+	case s.input.URL != "":
+		return strings.TrimSuffix(s.input.URL, "/")
 	case s.pd != nil && len(s.pd.Newest.ClientURLs) > 0:
 		return s.pd.Newest.ClientURLs[0]
 	}
@@ -187,7 +187,7 @@ func (s *stepBuilder) curl(r pdstate.Request) string {
 
 // Curl is the command that sends a request to the PD at url.
 func Curl(url string, r pdstate.Request) string {
-	return (&stepBuilder{in: Input{URL: url}}).curl(r)
+	return (&stepBuilder{input: Input{URL: url}}).curl(r)
 }
 
 // curlGet is the command that shows a part of PD's state.
