@@ -16,7 +16,7 @@ import (
 // replica, it is intact, too.
 //
 // For example, store 1 has a damaged SST block with the keys c to f. Its replica has applied entry
-// 10, and the intact replica on store 2 has applied 12. Both stores sum up c to f at entry 12:
+// 10, and the intact replica on store 2 has applied 12. Both stores checksum c to f at entry 12:
 // store 1 adds the writes of 11 and 12 from its log. If the sums are equal, the planner clears the
 // gaps.
 //

@@ -16,7 +16,8 @@ import (
 // the gap of the other.
 
 // proveByEachOther compares the suspects among the replicas of one region, at their highest applied
-// index. It adds to pr.proven or to pr.sharedDamage.
+// index. It adds the intact ones to pr.proven. If all replicas are equally damaged, it may note
+// the region in pr.sharedDamage instead, so that the plan does not delete them for their gaps.
 func (pr *prover) proveByEachOther(peers []*plan.PeerReport) {
 	suspects := slices.DeleteFunc(slices.Clone(peers),
 		func(p *plan.PeerReport) bool { return !pr.isSuspect(p) })
@@ -31,13 +32,14 @@ func (pr *prover) proveByEachOther(peers []*plan.PeerReport) {
 	if len(suspects) < 2 {
 		return
 	}
-	q := pr.question(suspects, furthest.RegionID, furthest.Applied, nil)
+	var noMerges []plan.MergeSource
+	q := pr.question(suspects, furthest.RegionID, furthest.Applied, noMerges)
 	for _, equals := range pr.compare(q, suspects...) {
-		// Damages leaves out the gaps that the raft logs have filled. Trust that only if all sums
-		// agree.
-		damageOf := gapsOf
+		// A replica may have restored its lost records from its raft log. Trust that only if all
+		// sums agree.
+		damageOf := allGaps
 		if len(equals) == len(suspects) {
-			damageOf = (*plan.PeerReport).Damages
+			damageOf = unrestoredDamage
 		}
 		shared := sharedDamage(equals, damageOf)
 		switch {
@@ -57,32 +59,42 @@ func (pr *prover) proveByEachOther(peers []*plan.PeerReport) {
 // gaps outside of the range there.
 func (pr *prover) isComparable(p, furthest *plan.PeerReport) bool {
 	keys := []plan.Span{spanOf(furthest.Region)}
-	// routes tests the doubts of its first replica only, and here both are suspects.
+	// A route is the way of a replica through its unapplied entries to that index; nil if there is
+	// none. routes takes a suspect and a replica that confirms it. Here, each plays both roles.
 	own, _ := pr.routes(p, furthest, keys)
 	theirs, _ := pr.routes(furthest, p, keys)
 	if own == nil || theirs == nil {
 		return false
 	}
-	needsMerge := len(own.sources) > 0
-	return !needsMerge && len(outside(pr.doubtedKeys(p), furthest.Region)) == 0
+	return !own.hasMerge() && len(outside(pr.doubtedKeys(p), furthest.Region)) == 0
 }
 
-// mayKeepAll tells whether a region may keep replicas that are all equally damaged. The other
-// voters must be stopped, so that their reports still hold.
+// mayKeepAll tells whether a region may keep replicas that are all equally damaged.
 func (pr *prover) mayKeepAll(equals []*plan.PeerReport, region *raftstate.Region) bool {
 	if pr.rewinds() {
 		return false
 	}
-	votersStopped := pr.opt.Mend.Sees(region)
-	cannotStay := func(p *plan.PeerReport) bool { return p.Doubts().States || p.Mended }
-	return votersStopped && !slices.ContainsFunc(equals, cannotStay)
+	// The command mend repairs one store while others may run, and so outdate their reports. Sees
+	// is true if all other voters are stopped, as they always are for other commands.
+	reportsStillHold := pr.opt.Mend.Sees(region)
+	return reportsStillHold && !slices.ContainsFunc(equals, needsMoreThanEqualRows)
 }
 
-// gapsOf returns the gaps of a replica, whether or not its raft log has filled them.
-func gapsOf(p *plan.PeerReport) []plan.Damage {
-	q := *p.PeerRecords
-	q.Damage, q.Restored = nil, false
-	return (&plan.PeerReport{PeerRecords: &q}).Damages()
+// needsMoreThanEqualRows tells whether equal sums are not enough to leave p as it is. They do not
+// cover a region state or an apply state that may be wrong. And if an earlier mend has kept p with
+// its gaps, this plan is meant to replace p.
+func needsMoreThanEqualRows(p *plan.PeerReport) bool { return p.Doubts().States || p.Mended }
+
+// unrestoredDamage returns the spans in which p may have lost records for good.
+func unrestoredDamage(p *plan.PeerReport) []plan.Damage { return p.Damages() }
+
+// allGaps returns the gaps of p, including those that its raft log has filled.
+func allGaps(p *plan.PeerReport) []plan.Damage {
+	// Two fields narrow the gaps down: Damage lists the parts that are still lost, and Restored
+	// says that none is. Without both, Damages returns each gap in full.
+	onlyGaps := *p.PeerRecords
+	onlyGaps.Damage, onlyGaps.Restored = nil, false
+	return (&plan.PeerReport{PeerRecords: &onlyGaps}).Damages()
 }
 
 // sharedDamage returns the records that each of some replicas may lack.

@@ -14,10 +14,12 @@ import (
 // comparison. routes checks that it is possible, question chooses the records to sum up, and
 // compare reads the answers of the stores.
 
-// routes checks that two replicas of a region can be compared at the higher of their applied
-// indexes. It returns a route for each: own for p, and theirs for other. A route describes how a
-// store gets to that index through its unapplied entries. Its peers are the replicas of the store
-// that hold the keys now, and its sources are the regions that merge in on the way.
+// routes checks that the suspect p can be compared with another replica of its region, at the
+// higher of their applied indexes. It returns the route of each replica: the way through its
+// unapplied entries to that index, with the descriptor and the peer state at the end.
+//
+// For example, p has applied entry 100, and other 105. Then own leads through the entries 101 to
+// 105, and theirs through none.
 //
 // Both results are nil if even intact replicas could have different rows there, or if a store
 // cannot compute its rows at that index.
@@ -31,7 +33,8 @@ func (pr *prover) routes(p, other *plan.PeerReport, keys []plan.Span) (own, thei
 		!own.region.Equal(*theirs.region) {
 		return nil, nil
 	}
-	if p.Doubts().States && !confirmsStates(other, p, index) {
+	statesMayBeWrong := p.Doubts().States
+	if statesMayBeWrong && !confirmsStates(other, p, index) {
 		return nil, nil
 	}
 	// A rewind may drop the unapplied entries that make the replicas equal. So both routes must be
@@ -42,15 +45,16 @@ func (pr *prover) routes(p, other *plan.PeerReport, keys []plan.Span) (own, thei
 	return own, theirs
 }
 
-// confirmsStates tells whether witness confirms a replica whose region state or apply state may be
-// a guess. witness must know that the entry at index is committed, and have the same descriptor.
+// confirmsStates tells whether reference confirms the region state and the apply state of suspect.
+// If damage has destroyed an apply state, the tool guesses that the entire log is applied. So
+// reference must know that the entry at index is committed, and have the same descriptor.
 //
-// Neither may have an unapplied split or merge. After a guess, the log begins one entry later, and
-// a merge may need that entry.
-func confirmsStates(witness, doubted *plan.PeerReport, index uint64) bool {
-	committed := index <= max(witness.Applied, witness.Commit)
-	return committed && doubted.Region.Equal(*witness.Region) &&
-		!doubted.SplitsOrMerges() && !witness.SplitsOrMerges()
+// Neither may have an unapplied split or merge. With a guessed apply state, the log begins one
+// entry later than it did, and a merge may need that entry.
+func confirmsStates(reference, suspect *plan.PeerReport, index uint64) bool {
+	committed := index <= max(reference.Applied, reference.Commit)
+	return committed && suspect.Region.Equal(*reference.Region) &&
+		!suspect.SplitsOrMerges() && !reference.SplitsOrMerges()
 }
 
 // sumQuestion is a question for sums of replicas, before its stores are known.
@@ -62,10 +66,7 @@ type sumQuestion struct {
 }
 
 // question builds the question for sums at the log entry index of a region. The sums cover the gaps
-// of all suspects, and only the kinds of records that the damage can have changed.
-//
-// Each store runs GC by itself, so intact replicas differ in old versions. The sums therefore omit
-// the versions that GC may delete at q.SafePoint.
+// of all suspects. sources are the regions that merge into the region before that entry.
 func (pr *prover) question(suspects []*plan.PeerReport, region, index uint64,
 	sources []plan.MergeSource) sumQuestion {
 	slices.SortFunc(sources, func(a, b plan.MergeSource) int {
@@ -73,6 +74,7 @@ func (pr *prover) question(suspects []*plan.PeerReport, region, index uint64,
 	})
 	q := sumQuestion{kind: plan.AskReplicaSum, ReplicaQuery: plan.ReplicaQuery{RegionID: region,
 		Last: index, Sources: slices.Compact(sources)}}
+	// doubt collects the kinds of records that damage can have changed. The sums cover only these.
 	doubt := plan.Doubt{Since: mvcc.MaxTS}
 	for _, p := range suspects {
 		doubt = doubt.Or(p.Doubts())
@@ -80,20 +82,13 @@ func (pr *prover) question(suspects []*plan.PeerReport, region, index uint64,
 	}
 	q.Spans = plan.Union(q.Spans)
 	switch {
-	case !doubt.Writes:
+	case !doubt.Writes: // the write column family is intact
 		q.OnlyLocks = true
-	case doubt.Raw || pr.hasRawData:
+	case doubt.Raw || pr.hasRawData: // some records may belong to no row, as in RawKV
 		q.kind = plan.AskRecordSum
-	case pr.rewinds():
-		// The rewind needs the versions of T, even if the safe point is later.
-		q.NoValues, q.SafePoint = !doubt.Values, min(pr.safePoint, pr.opt.ToTS)
-	case pr.safePointIsExact:
-		q.NoValues, q.SafePoint = !doubt.Values, pr.safePoint
 	default:
-		// GC may have gone beyond pr.safePoint. Cover the newest version of each row, and older
-		// ones only after doubt.Since, where damage can have changed them. If only one store has
-		// collected these, the sums differ, and prove nothing.
-		q.NoValues, q.SafePoint, q.Since = !doubt.Values, pr.safePoint, doubt.Since
+		q.NoValues = !doubt.Values // skip the default column family if it is intact
+		q.SafePoint, q.Since = pr.versionLimits(doubt.Since)
 	}
 	q.id = fmt.Sprintf("replica-%d-%s", q.RegionID, plan.FingerprintOf(fmt.Appendf(nil,
 		"%s %d %d %d %t %t %x %v", q.kind, q.Last, q.SafePoint, q.Since, q.OnlyLocks, q.NoValues,
@@ -101,34 +96,65 @@ func (pr *prover) question(suspects []*plan.PeerReport, region, index uint64,
 	return q
 }
 
-// compare divides replicas into classes with the same answer to a question. A replica that has no
-// sums is in no class. If answers are missing, compare asks for them, and returns no class.
-func (pr *prover) compare(q sumQuestion, peers ...*plan.PeerReport) (classes [][]*plan.PeerReport) {
-	var sums [][]plan.RowSum // of each class
-	unanswered := false
+// versionLimits chooses the versions that sums cover. Each store runs GC by itself, so intact
+// replicas differ in old versions. The sums therefore omit those that GC may delete at safePoint.
+// If since is not 0, they also omit the versions up to since, except for the newest of each row.
+func (pr *prover) versionLimits(damagedSince mvcc.TS) (safePoint, since mvcc.TS) {
+	switch {
+	case pr.rewinds():
+		// The rewind needs the versions of T, even if the safe point is later.
+		return min(pr.safePoint, pr.opt.ToTS), 0
+	case pr.safePointIsExact:
+		return pr.safePoint, 0
+	}
+	// GC may have gone beyond pr.safePoint. So cover old versions only where damage can have
+	// changed them. If only one store has collected these, the sums differ, and prove nothing.
+	return pr.safePoint, damagedSince
+}
+
+// compare divides replicas into classes with the same sums. It asks for the answers that are
+// missing.
+func (pr *prover) compare(q sumQuestion, peers ...*plan.PeerReport) [][]*plan.PeerReport {
+	var answers []replicaSums
 	for _, p := range peers {
-		a := q.kind.Value(pr.Answer(q.id, p.StoreID))
-		if a == nil {
+		if answer := q.kind.Value(pr.Answer(q.id, p.StoreID)); answer != nil {
+			answers = append(answers, replicaSums{p, answer.Sums})
+		} else {
 			pr.askForSums(q, p.StoreID)
-			unanswered = true
-			continue
-		}
-		i := slices.IndexFunc(sums, func(s []plan.RowSum) bool {
-			return slices.EqualFunc(s, a.Sums,
-				func(a, b plan.RowSum) bool { return a.Sum == b.Sum })
-		})
-		if i >= 0 {
-			classes[i] = append(classes[i], p)
-		} else if len(a.Sums) == len(q.Spans) {
-			sums, classes = append(sums, a.Sums), append(classes, []*plan.PeerReport{p})
 		}
 	}
-	// With assumesEqual, the prover only looks ahead for the questions of the next round.
-	if unanswered && pr.assumesEqual {
+	switch {
+	case len(answers) == len(peers):
+		return classesOfEqualSums(answers, len(q.Spans))
+	case pr.assumesEqual:
+		// This prover is a trial run. It finds the questions that would follow from equal sums, so
+		// that the stores can answer them in the same round.
 		return [][]*plan.PeerReport{peers}
 	}
-	if unanswered {
-		return nil
+	return nil // nothing is proven until all stores have answered
+}
+
+// replicaSums is the answer for one replica.
+type replicaSums struct {
+	replica *plan.PeerReport
+	sums    []plan.RowSum
+}
+
+// classesOfEqualSums groups replicas by their sums. It leaves out those without a sum for each
+// span.
+func classesOfEqualSums(answers []replicaSums, spanCount int) (classes [][]*plan.PeerReport) {
+	sameSum := func(a, b plan.RowSum) bool { return a.Sum == b.Sum }
+	var sumsOfClass [][]plan.RowSum
+	for _, answer := range answers {
+		i := slices.IndexFunc(sumsOfClass, func(sums []plan.RowSum) bool {
+			return slices.EqualFunc(sums, answer.sums, sameSum)
+		})
+		if i >= 0 {
+			classes[i] = append(classes[i], answer.replica)
+		} else if len(answer.sums) == spanCount {
+			sumsOfClass = append(sumsOfClass, answer.sums)
+			classes = append(classes, []*plan.PeerReport{answer.replica})
+		}
 	}
 	return classes
 }

@@ -1,7 +1,6 @@
 package decide
 
 import (
-	"cmp"
 	"encoding/json"
 	"maps"
 	"slices"
@@ -52,54 +51,75 @@ func Jobs(in plan.Input) (periods []plan.JobPeriod, questions []plan.Question) {
 	return periods, questions
 }
 
-// checkJobs tests whether a job is open at T. If so, a plan that rewinds gets the problem JobAtT,
-// which suggests the nearest times before and after the job. late has the keys that were ingested
-// after T.
+// checkJobs keeps a rewind out of the middle of a job. late has the keys that were ingested after
+// T. consistentTS is the newest time that all replicas have reached; 0 if none lags.
 //
-// With --to-ts consistent, the planner runs twice. The first plan does not rewind. It only proposes
-// consistentTS as T: the newest time that all replicas have reached. If a job is open then,
-// checkJobs tries to move T before the job, by at most cheapStep. For example, consistentTS is
-// 12:00:05, and a job began at 12:00:02. T then moves to just before 12:00:02.
-//
-// step describes that move; nil if T has not moved. The second plan, which rewinds, returns the
-// step of the first one.
-func (rv *review) checkJobs(late lateKeys, consistentTS mvcc.TS) (step *plan.JobStep) {
-	at := rv.opt.ToTS
-	onlyProposesT := !rv.rewinds() && (rv.opt.Consistent || rv.opt.FindsT)
-	if onlyProposesT {
-		at = consistentTS
-	} else if rv.opt.Found != nil { // the result of the first plan
-		step = rv.opt.Found.Step
+// With --to-ts consistent, the planner runs twice. The first plan only proposes T, and may move it
+// before a job. The second plan rewinds. In both, checkJobs returns that move; nil if there is
+// none.
+func (rv *review) checkJobs(late lateKeys, consistentTS mvcc.TS) *plan.JobStep {
+	if rv.onlyProposesT() {
+		return rv.moveTBeforeJob(late, consistentTS)
 	}
+	if rv.rewinds() {
+		rv.refuseTInJob(late, consistentTS)
+	}
+	if firstPlan := rv.opt.Found; firstPlan != nil {
+		return firstPlan.Step
+	}
+	return nil
+}
+
+// onlyProposesT tells whether this plan looks for a T, and leaves the rewind to a second plan. The
+// operator asks for that with --to-ts consistent, and a caller with FindsT.
+func (rv *review) onlyProposesT() bool {
+	return !rv.rewinds() && (rv.opt.Consistent || rv.opt.FindsT)
+}
+
+// moveTBeforeJob moves the proposed T back by at most cheapStep, if that avoids a job. Otherwise it
+// returns nil. For example, T is 12:00:05, and a job began at 12:00:02. T then moves to just before
+// 12:00:02.
+func (rv *review) moveTBeforeJob(late lateKeys, proposed mvcc.TS) *plan.JobStep {
+	periods := rv.periodsToAvoid(proposed, late)
+	open := periodAt(periods, proposed)
+	if open == nil {
+		return nil
+	}
+	before := rv.goodBefore(periods, proposed)
+	if !isUsableTime(before) || proposed.Time().Sub(before.TS.Time()) > cheapStep {
+		return nil
+	}
+	return &plan.JobStep{From: proposed, Job: open.At(proposed)[0], To: before.TS}
+}
+
+// refuseTInJob adds the problem JobAtT if a job is open at the T of the rewind. The problem
+// suggests the nearest times before and after the job. Neither may be later than consistentTS.
+func (rv *review) refuseTInJob(late lateKeys, consistentTS mvcc.TS) {
+	t := rv.opt.ToTS
+	periods := rv.periodsToAvoid(t, late)
+	open := periodAt(periods, t)
+	if open == nil {
+		return
+	}
+	limit := mvcc.MaxTS
+	if consistentTS != 0 {
+		limit = consistentTS
+	}
+	before, after := rv.goodBefore(periods, min(t, limit)), goodAfter(open, limit)
+	jobs := open.At(t)
+	n := min(len(jobs), jobsNamed)
+	rv.notes.addProblem(&problem.JobAtT{T: t, Jobs: jobs[:n], More: len(jobs) - n,
+		Before: rv.addPrice(before), After: rv.addPrice(after)})
+}
+
+// periodsToAvoid asks the stores for the jobs, and returns the periods in which t must not lie.
+func (rv *review) periodsToAvoid(t mvcc.TS, late lateKeys) []plan.JobPeriod {
 	// There is no T, or no commit after T. To TiDB, the result then looks like a crash, after which
 	// it continues its jobs.
-	if at == 0 || at >= rv.newestCommit() {
-		return step
+	if t == 0 || t >= rv.newestCommit() {
+		return nil
 	}
-	periods := plan.JobPeriods(rv.dropLeftovers(rv.askJobs(at), at, late))
-	period := periodAt(periods, at)
-	if period == nil {
-		return step
-	}
-	// A job is open. before and after are the nearest times without a job. If such a time is not
-	// usable, its field None has the reason.
-	jobs, before := period.At(at), rv.goodBefore(periods, min(at, cmp.Or(consistentTS, at)))
-	if !rv.rewinds() {
-		if before.None == "" && at.Time().Sub(before.TS.Time()) <= cheapStep {
-			step = &plan.JobStep{From: at, Job: jobs[0], To: before.TS}
-		}
-		return step
-	}
-	after := problem.GoodTime{TS: period.End}
-	if period.End == 0 {
-		after = problem.GoodTime{None: problem.NeverEnded}
-	} else if consistentTS != 0 && period.End > consistentTS {
-		after = problem.GoodTime{None: problem.NotConsistent}
-	}
-	n := min(len(jobs), jobsNamed)
-	rv.notes.addProblem(&problem.JobAtT{T: at, Jobs: jobs[:n], More: len(jobs) - n,
-		Before: rv.addPrice(before), After: rv.addPrice(after)})
-	return step
+	return plan.JobPeriods(rv.dropLeftovers(rv.askJobs(t), t, late))
 }
 
 // dropLeftovers removes the leftovers from jobs. A leftover is a restore that has never ended, most
@@ -144,11 +164,25 @@ func (rv *review) goodBefore(periods []plan.JobPeriod, ts mvcc.TS) problem.GoodT
 	return problem.GoodTime{TS: ts}
 }
 
+// goodAfter returns the end of a period, if it has ended by consistentTS.
+func goodAfter(period *plan.JobPeriod, consistentTS mvcc.TS) problem.GoodTime {
+	switch {
+	case period.End == 0:
+		return problem.GoodTime{None: problem.NeverEnded}
+	case period.End > consistentTS:
+		return problem.GoodTime{None: problem.NotConsistent}
+	}
+	return problem.GoodTime{TS: period.End}
+}
+
+// isUsableTime tells whether t has a time, and not a reason why there is none.
+func isUsableTime(t problem.GoodTime) bool { return t.None == "" }
+
 // addPrice adds the number of commits that a rewind to the suggested time t would delete. It skips
 // the count if the operator has accepted JobAtT, and so needs no other time. The question is
 // optional.
 func (rv *review) addPrice(t problem.GoodTime) problem.GoodTime {
-	if t.None != "" || slices.Contains(rv.opt.Forced, new(problem.JobAtT).Name()) {
+	if !isUsableTime(t) || slices.Contains(rv.opt.Forced, new(problem.JobAtT).Name()) {
 		return t
 	}
 	if !rv.HasActivity() {
@@ -169,12 +203,12 @@ func periodAt(periods []plan.JobPeriod, ts mvcc.TS) *plan.JobPeriod {
 }
 
 // askJobs asks the stores for the jobs of all times. It returns nil if the cluster has no TiDB, or
-// if a store has yet to answer. at does not filter the jobs. It only selects the schema with which
-// the stores decode TiDB's job tables.
-func (rv *review) askJobs(at mvcc.TS) []plan.Job {
+// if a store has yet to answer. schemaTS selects the schema with which the stores decode TiDB's job
+// tables.
+func (rv *review) askJobs(schemaTS mvcc.TS) []plan.Job {
 	// If needed is true, the plan is not final without the answers.
 	needed := (rv.rewinds() || rv.opt.Consistent) && rv.hasSystemTables()
-	schema := rv.askSchema(at, needed)
+	schema := rv.askSchema(schemaTS, needed)
 	if schema == nil {
 		return nil
 	}

@@ -53,7 +53,7 @@ func (dg *diagnosis) mayDropLog(g *group, p *plan.PeerReport) bool {
 
 // canKeepRowsWithoutLog has the conditions of mayDropLog that do not compare the logs of voters.
 func (dg *diagnosis) canKeepRowsWithoutLog(g *group, p *plan.PeerReport) bool {
-	// Only the log of p may be damaged. The reports must also show the state in which the other
+	// p must be intact except for its log. The reports must also show the state in which the other
 	// voters will start. The command mend lets other stores run, so Sees checks that these voters
 	// are stopped. Sees is true for all other commands.
 	onlyLogWrong := p.OnlyLog && p.Gaps == "" && dg.replicas.isUsable(p) &&

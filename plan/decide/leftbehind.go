@@ -10,10 +10,16 @@ import (
 )
 
 // The cluster may have gone on without a replica, for example after a split or an earlier repair.
-// This file reports the two losses that can follow:
-//   - The plan keeps the replica, because no other has its keys. It is stale: it may lack the later
-//     writes of the cluster.
-//   - The replica is old: it may have rows of its own, which the rest of the cluster lacks.
+// Each side may then have writes that the other lacks. This file reports both losses:
+//   - A stale piece may lack the later writes of the cluster. A piece is a key range with the
+//     replica that serves it after the repair. Here, no newer replica of these keys survives.
+//   - An old replica may have rows of its own, which the rest of the cluster lacks.
+//
+// A group g has the surviving replicas of one region, and g.best is the one to keep. The share of a
+// group sums up which pieces its replicas serve.
+//
+// One case is left out, because keyMap.giveKeysBack reports it: a region was created empty over the
+// keys of an older one. The new region then gives the keys back, or one of the two loses its rows.
 
 // noteStale adds the problem StaleCopy if the replica that serves the piece x is out of date. Newer
 // regions, a tombstone or PD can show that the keys went on without it. Their later writes may be
@@ -24,9 +30,7 @@ import (
 // the writes since the split.
 func (cp *changePlanner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
 	if cp.keys.shareOf(g).givesKeysBack && x.replica == g.best {
-		// The region was created empty over the keys of an older one, and the plan gives keys back
-		// to the older region. keyMap.giveKeysBack has reported that.
-		return
+		return // reported already
 	}
 	if why := cp.whyPieceIsStale(g, x); why != "" {
 		rp.Decision = plan.DecisionStale
@@ -46,11 +50,17 @@ func (cp *changePlanner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
 // whyPieceIsStale returns the evidence that the keys of x went on without its replica, or "".
 func (cp *changePlanner) whyPieceIsStale(g *group, x *piece) string {
 	switch {
-	case x.replica != g.best || !x.isEntireClaim():
+	case x.replica != g.best || !x.isEntireClaim(): // x is only a remnant of its replica's range
 		return "newer regions hold the rest of its keys, and nobody else has these"
 	case x.isSplitChild:
 		return cp.health.whyLeftBehind(x.region.ID, x.region, nil)
 	}
+	return cp.whySurvivorsWereRemoved(g)
+}
+
+// whySurvivorsWereRemoved returns the evidence that the region has removed all replicas of g from
+// its peers, or "". The evidence is a newer descriptor in a tombstone or in PD.
+func (cp *changePlanner) whySurvivorsWereRemoved(g *group) string {
 	return cp.health.whyLeftBehind(g.id, cp.Latest(g.peers), g.peers)
 }
 
@@ -68,8 +78,10 @@ func (cp *changePlanner) whyOlderThanPD(g *group, x *piece) string {
 // reportStalePiece records x as stale, gives its region a possible loss, and adds the problem.
 func (cp *changePlanner) reportStalePiece(rp *plan.RegionPlan, g *group, x *piece, why string,
 	severity problem.Severity) {
-	removedByRegion := cp.health.whyLeftBehind(g.id, cp.Latest(g.peers), g.peers) != ""
-	cp.effects.stale[string(x.start)] = removedByRegion // false also marks the piece as stale
+	// Each stale piece gets an entry. Later steps also need to know whether its replica was
+	// removed: such a replica gets no writes, so its silence does not show that a table was idle.
+	wasRemoved := cp.whySurvivorsWereRemoved(g) != ""
+	cp.effects.stale[string(x.start)] = wasRemoved
 	if rp.Loss.Certainty == plan.LossNone {
 		rp.Loss.Certainty = plan.LossPossible
 	}
@@ -83,55 +95,65 @@ func (cp *changePlanner) reportStalePiece(rp *plan.RegionPlan, g *group, x *piec
 // an earlier repair. It lists them in cp.changes.oldReplicas. Their ranges become a possible loss,
 // because they may have rows that no newer replica has.
 func (cp *changePlanner) noteOldReplicas(g *group) {
-	// These flags mean that a region which was created empty overlaps an older one, and g is one of
-	// the two. keyMap.giveKeysBack has reported that already.
-	if cp.keys.shareOf(g).getsKeysBack || cp.keys.shareOf(g).givesKeysBack ||
-		cp.keys.shareOf(g).losesRows {
-		return
+	if share := cp.keys.shareOf(g); share.getsKeysBack || share.givesKeysBack || share.losesRows {
+		return // reported already
 	}
 	latest := cp.Latest(g.peers)
 	for _, p := range g.peers {
-		own, _ := p.Region.PeerOn(p.StoreID)
-		listed, _ := latest.PeerOn(p.StoreID)
-		if !cp.replicas.isUsable(p) {
-			continue
-		}
-		// Newer regions have all keys of g, or the newest descriptor no longer lists this peer.
-		superseded := cp.keys.shareOf(g).piecesWon == 0 || own.ID != listed.ID
-		// The replica is old in three cases:
-		//   - An earlier repair or PD has given up its store.
-		//   - PD no longer has the region, and no merge explains that.
-		//   - It is superseded, and a repair lies between it and the present owner of its keys.
-		switch {
-		case cp.Abandoned(p.StoreID),
-			cp.DeletedInPD(g.id) && !cp.isMergedAway(p),
-			superseded && cp.isRepairedSince(p):
+		if cp.replicas.isUsable(p) && cp.isOldReplica(g, p, latest) {
 			cp.changes.oldReplicas[p.StoreID] = append(cp.changes.oldReplicas[p.StoreID], g.id)
 			cp.notes.lose(spanOf(p.Region), plan.FatePossible, plan.LossDeleted)
 		}
 	}
 }
 
-// isMergedAway tells whether a merge explains that a replica's region is gone. Then each region
-// that has its keys now has a higher version, and a conf_ver that no repair has raised.
-func (cp *changePlanner) isMergedAway(p *plan.PeerReport) bool {
-	was := p.Region.Epoch
-	return !slices.ContainsFunc(cp.keys.piecesOf(p.Region.StartKey, p.Region.EndKey),
-		func(x piece) bool {
-			return x.hasReplica() && x.replica != p && (x.region.Epoch.Version <= was.Version ||
-				x.region.Epoch.ConfVer >= was.ConfVer+raftstate.EpochMargin)
-		})
+// isOldReplica tells whether the cluster has gone on without p, and perhaps without its rows.
+// latest is the newest descriptor in g.
+func (cp *changePlanner) isOldReplica(g *group, p *plan.PeerReport, latest *raftstate.Region) bool {
+	if cp.Abandoned(p.StoreID) { // by an earlier repair, or by PD
+		return true
+	}
+	if cp.DeletedInPD(g.id) && cp.lostKeysWithoutMerge(p) {
+		return true
+	}
+	own, _ := p.Region.PeerOn(p.StoreID)
+	listed, _ := latest.PeerOn(p.StoreID)
+	peerWasRemoved := own.ID != listed.ID
+	regionServesNoKeys := cp.keys.shareOf(g).piecesWon == 0
+	return (peerWasRemoved || regionServesNoKeys) && cp.isRepairedSince(p)
 }
 
-// isRepairedSince tells whether an earlier repair separates a replica from the region that has its
-// keys now. That region was created empty by a recovery, or has taken writes as a separate raft
-// group. Or the replica's conf_ver is so high that only a repair can have raised it.
+// lostKeysWithoutMerge tells whether another replica serves keys of p, and no merge explains that.
+// A merge raises the version. Only a repair raises conf_ver by as much as EpochMargin.
+func (cp *changePlanner) lostKeysWithoutMerge(p *plan.PeerReport) bool {
+	for _, x := range cp.keys.piecesOf(p.Region.StartKey, p.Region.EndKey) {
+		if !x.hasReplica() || x.replica == p {
+			continue
+		}
+		was, now := p.Region.Epoch, x.region.Epoch
+		fitsMerge := now.Version > was.Version && now.ConfVer < was.ConfVer+raftstate.EpochMargin
+		if !fitsMerge {
+			return true
+		}
+	}
+	return false
+}
+
+// isRepairedSince tells whether an earlier repair separates p from an owner: a region that has keys
+// of p now.
 func (cp *changePlanner) isRepairedSince(p *plan.PeerReport) bool {
-	return slices.ContainsFunc(cp.keys.piecesOf(p.Region.StartKey, p.Region.EndKey),
-		func(x piece) bool {
-			return x.hasReplica() && (x.version == plan.Recreated || x.tookWritesAlone ||
-				plan.Outlived(x.region, p.Region))
-		})
+	for _, owner := range cp.keys.piecesOf(p.Region.StartKey, p.Region.EndKey) {
+		if !owner.hasReplica() {
+			continue
+		}
+		switch {
+		case owner.version == plan.Recreated, // a recovery has created the owner empty
+			owner.tookWritesAlone,                 // it has run as a separate raft group
+			plan.Outlived(owner.region, p.Region): // it has missed a repair that p went through
+			return true
+		}
+	}
+	return false
 }
 
 // noteKeysLostToRival handles a split brain: another tool has divided the replicas into two sides,

@@ -22,8 +22,7 @@ import (
 // judgeForMend finds the regions that need a repair, and the replicas that must be deleted.
 func judgeForMend(replicas *replicaSet, keys *keyMap, n *notes) *diagnosis {
 	dg := newDiagnosis(replicas, keys)
-	// Mend may give up a merge only if there are other stores to finish it.
-	if m := dg.opt.Mend; isVouched(m) || !m.Alone {
+	if othersCanFinishMerges(dg.opt.Mend) {
 		dg.markDamagedMerges()
 	}
 	dg.judge()
@@ -36,10 +35,18 @@ func judgeForMend(replicas *replicaSet, keys *keyMap, n *notes) *diagnosis {
 	return dg
 }
 
+// othersCanFinishMerges tells whether mend may leave a merge to other stores. They must be given,
+// or the operator must call them intact.
+func othersCanFinishMerges(m *plan.Mend) bool {
+	othersAreGiven := !m.Alone
+	return othersAreGiven || isVouched(m)
+}
+
 // isVouched tells whether mend sees no other store, and the operator says that these are intact.
 func isVouched(m *plan.Mend) bool { return m.Alone && m.Others == plan.OthersWhole }
 
 // areOtherVotersStopped tells whether all other voters of the region of p are given and stopped.
+// Only then does mend "see" the state in which they will start.
 func (dg *diagnosis) areOtherVotersStopped(p *plan.PeerReport) bool {
 	return dg.opt.Mend.Sees(p.Region)
 }
@@ -77,7 +84,7 @@ func (dg *diagnosis) markRegionsAwaitingLogs(n *notes) {
 	for _, q := range n.questions {
 		if plan.AskLog.Is(*q) {
 			log, _ := plan.AskLog.Argument(*q) // the planner has encoded it itself, so it decodes
-			dg.of(dg.replicas.group(log.RegionID)).needsRepair = true
+			dg.markUnreliable(dg.replicas.group(log.RegionID))
 		}
 	}
 }
@@ -88,16 +95,24 @@ func (dg *diagnosis) markRegionsWithLostLogs() {
 	for i := range dg.replicas.groups {
 		g := &dg.replicas.groups[i]
 		if len(g.peers) > 0 && plan.Quorum(dg.Latest(g.peers), lostEntries) {
-			dg.of(g).needsRepair = true
+			dg.markUnreliable(g)
 		}
 	}
 }
 
+// markUnreliable keeps mend from relying on a region, by counting it as one that needs a repair.
+func (dg *diagnosis) markUnreliable(g *group) { dg.of(g).needsRepair = true }
+
 // isServedWithoutRepair tells whether healthy regions serve all keys of the replica p.
 func (dg *diagnosis) isServedWithoutRepair(p *plan.PeerReport) bool {
 	for _, piece := range dg.keys.piecesOf(p.Region.StartKey, p.Region.EndKey) {
-		if !piece.hasReplica() || dg.of(piece.group).needsRepair ||
-			dg.feedsNewRegion[piece.replica] {
+		// A piece is a key range with its newest replica.
+		if !piece.hasReplica() || dg.of(piece.group).needsRepair {
+			return false
+		}
+		// Only an outdated replica has these keys. A repair would have to make a new region of
+		// them.
+		if dg.feedsNewRegion[piece.replica] {
 			return false
 		}
 	}
@@ -106,16 +121,12 @@ func (dg *diagnosis) isServedWithoutRepair(p *plan.PeerReport) bool {
 
 // hasUnmendedDamage tells whether the replica p has damage that no earlier mend has handled.
 func (dg *diagnosis) hasUnmendedDamage(p *plan.PeerReport) bool {
-	whyGaps := p.Gaps
-	switch dg.whyDelete(p) {
-	case "":
-		return false
-	case mergePartnerDeleted: // only another replica of its merge is damaged
-		return false
-	case whyGaps: // p only has gaps, and an earlier mend may have kept it with these
-		return !p.Mended
-	}
-	return true
+	why := dg.whyDelete(p)
+	hasOwnDamage := why != "" && why != mergePartnerDeleted
+	// p.Gaps describes the gaps. whyDelete returns that text only if p has no other damage.
+	hasOnlyGaps := why == p.Gaps
+	keptByEarlierMend := hasOnlyGaps && p.Mended
+	return hasOwnDamage && !keptByEarlierMend
 }
 
 // mayHaveForgotten tells whether a replica of the mended store may have lost a vote or log entries
@@ -130,13 +141,19 @@ func (dg *diagnosis) mayHaveForgotten(p *plan.PeerReport) bool {
 	return !canCompare
 }
 
-// mayKeep tells whether mend may keep the damaged replica p, in a region with other peers.
+// mayKeep tells whether mend may keep p, although there is a reason to delete it. The region of p
+// has other peers.
 func (dg *diagnosis) mayKeep(p *plan.PeerReport) bool {
 	m := dg.opt.Mend
-	if m.Alone {
-		return m.Others == plan.OthersLost || !dg.hasUnmendedDamage(p)
+	switch {
+	case m.Alone && m.Others == plan.OthersLost:
+		return true // no store could send the replica back
+	case m.Alone:
+		// p may stay if an earlier mend has kept it, or if only its merge partner is damaged.
+		return !dg.hasUnmendedDamage(p)
 	}
 	// To keep a replica with a damaged raft log, mend may have to change that log. But a later
-	// plan for all stores needs the log as evidence.
+	// plan for all stores needs the log as evidence. hasIntactLog rules out that TiKV fails on p,
+	// and that the logs of the store may be cut. storeLostEntries says that they do lack entries.
 	return dg.hasIntactLog(p) && !dg.storeLostEntries[m.Store]
 }

@@ -121,8 +121,8 @@ func (g *group) peerOn(store uint64) *plan.PeerReport {
 	return nil
 }
 
-// isUsable tells whether the region can keep a replica: the data are complete. Its log may be
-// damaged.
+// isUsable tells whether the region can keep a replica: it has data, and is not refused. It may
+// have gaps, or a damaged log.
 func (rs *replicaSet) isUsable(p *plan.PeerReport) bool { return isUsable(p, rs.refused) }
 
 func isUsable(p *plan.PeerReport, refused refusals) bool {

@@ -43,7 +43,7 @@ func completeLogs(in *input, refused refusals, n *notes) *input {
 		return in
 	}
 	out := *in
-	// ackedEnd reads storeLostEntries.
+	// Set storeLostEntries first: ackedEnd needs it to tell which entries count as committed.
 	out.storeLostEntries, out.borrowed = findStoresThatLostEntries(in.reports),
 		map[*plan.PeerReport]*borrowedLog{}
 	peers := in.reports.Peers // sorted by region

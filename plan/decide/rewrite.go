@@ -20,48 +20,75 @@ import (
 // If possible, the region keeps its log and the version of its epoch, so that TiKV applies the
 // unapplied writes. Otherwise the repair applies them, empties the log, and raises the version.
 
-// rewrite plans the repair of the region whose surviving replicas are g.
-func (cp *changePlanner) rewrite(g *group) {
+// regionRewrite has the decisions for one region.
+type regionRewrite struct {
 	// keptKeys is the range of the region, without the keys that newer regions have taken.
-	keptKeys := cp.keys.shareOf(g).keptPiece
-	loss := cp.noteLostEntries(g)
-	rowSources := cp.findRowSources(g.best, g.outcome, keptKeys.span())
-	emptiesLog := cp.needsEmptyLog(g, rowSources)
-	desc := cp.planDescriptor(g, emptiesLog)
+	keptKeys   *piece
+	emptiesLog bool
+	desc       raftstate.Region // the new descriptor
+	members    membership
+	joinedRows *plan.JoinRows // the rows that the best replica takes from others, or nil
+}
 
-	rp := cp.health.regionPlan(g, plan.DecisionRewrite)
+// rewrite plans the repair of the region whose surviving replicas are g. g.best is the best
+// replica, and g.outcome is its state after the last log entry that it can apply.
+func (cp *changePlanner) rewrite(g *group) {
+	rw, rp := cp.decideRewrite(g)
+	// Report if the best replica is out of date: clients may have written its keys elsewhere.
+	cp.noteStale(&rp, g, rw.keptKeys)
+	cp.noteKeysLostToRival(g)
+	cp.addRewriteActions(g, rw, rp.Reason)
+	cp.addRewrittenRegion(g, rp, rw.members)
+}
+
+// decideRewrite chooses the data, the descriptor and the members of the region. rp describes the
+// result to the operator.
+func (cp *changePlanner) decideRewrite(g *group) (rw regionRewrite, rp plan.RegionPlan) {
+	rw.keptKeys = cp.keys.shareOf(g).keptPiece
+	loss := cp.noteLostEntries(g)
+	rowSources := cp.findRowSources(g.best, g.outcome, rw.keptKeys.span())
+	rw.emptiesLog = cp.needsEmptyLog(g, rw.keptKeys, rowSources)
+	rw.desc = cp.planDescriptor(g, rw.keptKeys, rw.emptiesLog)
+
+	rp = cp.health.regionPlan(g, cp.rewriteDecision(g))
 	rp.Loss = loss
-	joinedRows := cp.joinAndNote(&rp, g.best, g.outcome, keptKeys.span(), rowSources)
+	rw.joinedRows = cp.joinAndNote(&rp, g.best, g.outcome, rw.keptKeys.span(), rowSources)
+	cp.noteSnapshotInRewind(g)
+
+	rw.members = cp.chooseMembers(g, rw.desc, rw.emptiesLog)
+	rw.desc.Peers = cp.newPeerList(g, rw.members.kept)
+	rp.New, rp.Range, rp.WinnerStore = rw.desc, cp.rangeOf(rw.desc), g.best.StoreID
+	return rw, rp
+}
+
+// noteSnapshotInRewind adds a problem if a rewind keeps a replica that has yet to apply a snapshot.
+func (cp *changePlanner) noteSnapshotInRewind(g *group) {
 	if g.best.HasSnapshot() && cp.rewinds() {
 		cp.notes.addProblem(&problem.RegionState{Store: g.best.StoreID, Region: g.id,
 			State: g.best.State.String()})
 	}
+}
 
-	members := cp.chooseMembers(g, &desc, emptiesLog)
-	desc.Peers = cp.newPeerList(g, members.kept)
-	rp.New, rp.Range, rp.WinnerStore = desc, cp.rangeOf(desc), g.best.StoreID
-	rp.Decision = cp.rewriteDecision(g)
-	// Report if the best replica is out of date: clients may have written its keys elsewhere.
-	cp.noteStale(&rp, g, keptKeys)
-	cp.noteKeysLostToRival(g)
-
-	for _, p := range members.kept {
-		action := cp.planKeptReplica(g, p, desc, members.applyTo, emptiesLog)
-		action.Reason = rp.Reason
+// addRewriteActions tells each store what to do with its replica of the region.
+func (cp *changePlanner) addRewriteActions(g *group, rw regionRewrite, reason string) {
+	for _, p := range rw.members.kept {
+		action := cp.planKeptReplica(g, p, rw.desc, rw.members.applyTo, rw.emptiesLog)
+		action.Reason = reason
 		if p == g.best {
-			action.Join, action.Commits = joinedRows, cp.locksToCommit[string(keptKeys.start)]
+			action.Join = rw.joinedRows
+			// The locks of each kept range are listed under its start key.
+			action.Commits = cp.locksToCommit[string(rw.keptKeys.start)]
 		}
 		cp.addAction(p.StoreID, action)
 	}
-	tombstone := tombstoneDescriptor(g, desc)
-	cp.dropUnlisted(g, &desc, tombstone, members.kept, members.whyDropped)
+	tombstone := tombstoneDescriptor(g, rw.desc)
+	cp.dropUnlisted(g, rw.members, rw.desc.Epoch.Version, tombstone)
 	cp.blockOldGroup(g, tombstone) // on the stores of old peers that have no replica
-	cp.addRewrittenRegion(g, rp, members)
 }
 
 // needsEmptyLog tells whether TiKV cannot go on with the log of the best replica. rowSources is nil
 // if that replica takes no rows from others.
-func (cp *changePlanner) needsEmptyLog(g *group, rowSources *rowJoin) bool {
+func (cp *changePlanner) needsEmptyLog(g *group, keptKeys *piece, rowSources *rowJoin) bool {
 	best := g.best
 	if best.HasSnapshot() {
 		return false // TiKV has yet to apply the snapshot, and the raft indexes stay as they are
@@ -69,30 +96,42 @@ func (cp *changePlanner) needsEmptyLog(g *group, rowSources *rowJoin) bool {
 	if rowSources != nil {
 		return true // no log entry has the new rows, so the other replicas need a snapshot
 	}
-	afterLog, state := g.outcome.region(best, g.outcome.index)
+	afterLog, state := g.regionAfterLog()
 	if state != raftstate.Normal {
 		return true
 	}
 	// The repair changes data if it rewinds, commits locks, or applies entries that it has borrowed
 	// from the log of another store.
 	changesData := cp.rewinds() || cp.health.of(g).commitsLocks || cp.borrowed[best] != nil
-	changesRange := !cp.keys.shareOf(g).keptPiece.isEntireClaim()
-	hasInapplicableEntry := g.outcome.whyStopped != ""
-	logIsBroken := hasInapplicableEntry || best.Stops() != "" || best.Applied > best.Last ||
-		slices.ContainsFunc(best.Log, func(e plan.LogGroup) bool {
-			return e.Kind == plan.GroupMissing
-		})
+	// A replica claims the range that it has after its log.
+	changesRange := !keptKeys.isEntireClaim()
 	// TiKV creates no replica on a store that has a tombstone with a newer version.
 	needsNewVersion := slices.ContainsFunc(cp.tombstonesOf(g.id),
 		func(t plan.Tombstone) bool { return t.Epoch.Version > afterLog.Epoch.Version })
-	return changesData || changesRange || logIsBroken || needsNewVersion
+	return changesData || changesRange || g.bestLogIsBroken() || needsNewVersion
+}
+
+// regionAfterLog returns the descriptor and the state of the best replica, once it has applied its
+// log as far as it can.
+func (g *group) regionAfterLog() (*raftstate.Region, raftstate.PeerState) {
+	return g.outcome.region(g.best, g.outcome.index)
+}
+
+// bestLogIsBroken tells whether the log of the best replica lacks entries, or cannot be applied.
+func (g *group) bestLogIsBroken() bool {
+	hasInapplicableEntry := g.outcome.whyStopped != ""
+	whyTiKVWouldFail := g.best.Stops()
+	endsBeforeData := g.best.Applied > g.best.Last
+	isMissing := func(e plan.LogGroup) bool { return e.Kind == plan.GroupMissing }
+	return hasInapplicableEntry || whyTiKVWouldFail != "" || endsBeforeData ||
+		slices.ContainsFunc(g.best.Log, isMissing)
 }
 
 // planDescriptor returns the new descriptor of a region, still with the old peers. If the region is
 // in a flashback, it ends the flashback, and reports that as a problem.
-func (cp *changePlanner) planDescriptor(g *group, emptiesLog bool) raftstate.Region {
-	afterLog, _ := g.outcome.region(g.best, g.outcome.index)
-	keptKeys := cp.keys.shareOf(g).keptPiece
+func (cp *changePlanner) planDescriptor(g *group, keptKeys *piece,
+	emptiesLog bool) raftstate.Region {
+	afterLog, _ := g.regionAfterLog()
 	desc := *afterLog
 	desc.StartKey, desc.EndKey = keptKeys.start, keptKeys.end
 	desc.Epoch.ConfVer = cp.NewEpoch().ConfVer
@@ -138,8 +177,7 @@ func (cp *changePlanner) planKeptReplica(g *group, p *plan.PeerReport, desc raft
 // newState returns the values of a kept peer's records after the repair. desc is the new
 // descriptor, and applyTo the index up to which the repair applies the log.
 func (cp *changePlanner) newState(g *group, p *plan.PeerReport, desc raftstate.Region,
-	applyTo uint64,
-	strategy plan.UnappliedStrategy) plan.NewState {
+	applyTo uint64, strategy plan.UnappliedStrategy) plan.NewState {
 	s := plan.NewState{State: raftstate.Normal, Region: desc, Applied: p.Applied,
 		AppliedTerm: p.AppliedTerm,
 		Truncated:   p.Truncated, Last: p.Last, LastTerm: p.LastTerm, Commit: p.HardCommit,

@@ -6,9 +6,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// rowJoin describes how a kept replica fills its gaps with the rows of other replicas. For example,
-// store 1 has lost an SST with the rows a to c, and store 2 one with x to z. The plan keeps store
-// 1, and gives it a to c from store 2.
+// rowJoin describes how a kept replica takes the rows that it lacks from other replicas, its
+// sources. It can lack rows for two reasons:
+//   - Gaps. Store 1 has lost an SST with the rows a to c, and store 2 one with x to z. The plan
+//     keeps store 1, and gives it a to c from store 2.
+//   - Lost log entries. The kept replica has applied entry 10, and no log has entry 11 any more. A
+//     source that has applied 11 has its rows. Without such a source, the join can still take the
+//     rows of entry 12 and later from a log.
 //
 // findRowSources chooses the keys and the source replicas from the reports. joinRows then asks the
 // stores for the rows. repair/rows has the rules for single rows.
@@ -24,8 +28,8 @@ type rowJoin struct {
 	// into.
 	lacksEntries bool
 
-	// joinRows sets these. upToDateSpans has, for each source, the spans in which it has all log
-	// entries.
+	// joinRows sets these. upToDateSpans has, for each source, the spans in which that source has
+	// all log entries.
 	upToDateSpans [][]plan.Span
 	awaitsAnswers bool
 }
@@ -39,22 +43,20 @@ func (cp *changePlanner) findRowSources(kept *plan.PeerReport, afterLog outcome,
 	}
 	gaps := cp.replicas.gapSpans(kept, afterLog, keyRange, anyCF)
 	firstLost := cp.firstLostEntry(kept)
-	join := &rowJoin{kept: kept, afterLog: afterLog,
-		lacksEntries: firstLost != 0 || cp.givesUpMerge(keyRange)}
-	switch {
-	case join.lacksEntries:
-		join.spans = []plan.Span{keyRange} // lost entries may have written any key
-	case len(gaps) > 0:
-		join.spans = gaps
-	default:
+	lacksEntries := firstLost != 0 || cp.givesUpMerge(keyRange)
+	if len(gaps) == 0 && !lacksEntries {
 		return nil
 	}
-	join.sources = cp.replicasWithRows(join)
-	join.onlyLogs = len(gaps) == 0 && !join.sourceMayHaveApplied(firstLost, keyRange)
-	if join.onlyLogs {
-		join.sources = slices.DeleteFunc(join.sources, func(p *plan.PeerReport) bool {
-			return !join.logAddsWrites(p)
-		})
+	join := &rowJoin{kept: kept, afterLog: afterLog, spans: gaps, lacksEntries: lacksEntries}
+	if lacksEntries {
+		join.spans = []plan.Span{keyRange} // lost entries may have written any key
+	}
+	candidates := cp.replicasWithRows(join)
+	needsTheirData := len(gaps) > 0 || join.anyMayHaveApplied(candidates, firstLost, keyRange)
+	if needsTheirData {
+		join.sources = candidates
+	} else {
+		join.sources, join.onlyLogs = join.withUsefulLogs(candidates), true
 	}
 	if len(join.sources) == 0 {
 		return nil
@@ -73,8 +75,12 @@ func (cp *changePlanner) mayTakeRows(kept *plan.PeerReport, afterLog outcome) bo
 		return false
 	}
 	namedAsWinner := cp.replicas.winners[kept.RegionID] != 0
-	if namedAsWinner && intact || cp.Store(kept.StoreID).RawData {
+	if namedAsWinner && intact {
+		// The operator has chosen these rows with --winner, and there is no gap to fill.
 		return false
+	}
+	if cp.Store(kept.StoreID).RawData {
+		return false // a join works on versions and locks, and data of RawKV have neither
 	}
 	// No log entry has the new rows, so the repair must empty the log to force snapshots. It
 	// cannot do that if the log has entries that only TiKV can apply.
@@ -94,11 +100,11 @@ func (cp *changePlanner) firstLostEntry(kept *plan.PeerReport) uint64 {
 	return 0
 }
 
-// sourceMayHaveApplied tells whether a source may have the lost writes in its data, so that the
-// logs are not enough. Such a source has applied a lost entry, or has the keys in another region on
-// another store.
-func (join *rowJoin) sourceMayHaveApplied(firstLost uint64, keyRange plan.Span) bool {
-	return slices.ContainsFunc(join.sources, func(p *plan.PeerReport) bool {
+// anyMayHaveApplied tells whether a candidate may have the lost writes in its data. Such a replica
+// has applied a lost entry, or has the keys in another region on another store.
+func (join *rowJoin) anyMayHaveApplied(candidates []*plan.PeerReport, firstLost uint64,
+	keyRange plan.Span) bool {
+	return slices.ContainsFunc(candidates, func(p *plan.PeerReport) bool {
 		if p.RegionID == join.kept.RegionID {
 			return p != join.kept && firstLost != 0 && p.Applied >= firstLost
 		}
@@ -107,8 +113,8 @@ func (join *rowJoin) sourceMayHaveApplied(firstLost uint64, keyRange plan.Span) 
 	})
 }
 
-// givesUpMerge tells whether the plan gives up a merge of a region in a span. The log of the other
-// region may have later writes to the span.
+// givesUpMerge tells whether the plan gives up a merge whose source region overlaps keyRange. After
+// the CommitMerge, the log of the target region may have writes to these keys.
 func (cp *changePlanner) givesUpMerge(keyRange plan.Span) bool {
 	// A merge is given up if the plan changes the target region, and does not apply its log as far
 	// as the merge.
@@ -124,6 +130,12 @@ func (cp *changePlanner) givesUpMerge(keyRange plan.Span) bool {
 func mergesIn(e plan.LogGroup, s plan.Span) bool {
 	return e.Admin != nil && e.Admin.Source != nil &&
 		plan.Overlaps(e.Admin.Source.StartKey, e.Admin.Source.EndKey, s.Start, s.End)
+}
+
+// withUsefulLogs returns the candidates whose logs add writes to the kept replica.
+func (join *rowJoin) withUsefulLogs(candidates []*plan.PeerReport) []*plan.PeerReport {
+	addsNothing := func(p *plan.PeerReport) bool { return !join.logAddsWrites(p) }
+	return slices.DeleteFunc(candidates, addsNothing)
 }
 
 // logAddsWrites tells whether the unapplied entries of p have writes that the kept replica does not

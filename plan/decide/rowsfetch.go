@@ -14,8 +14,12 @@ import (
 // source replica gets these sums, and sends its rows where they differ. A join that takes rows only
 // from raft logs (onlyLogs) skips the first round.
 //
-// The result also says where each replica is intact. There, a record that the replica lacks was
-// deleted, and not lost.
+// A source that lags has a backlog: the log entries that it lacks. The planner gets them from
+// another store, and sends them with the question. The source answers as if it had applied them.
+//
+// The result also says where each replica is intact: it has no gap there, and all log entries. A
+// record that an intact replica lacks was deleted, and not lost. A plan.Intact says this for one
+// span, with one flag for the write column family and one for the locks.
 
 // rowFetch is the state of one call of joinRows.
 type rowFetch struct {
@@ -41,7 +45,9 @@ func (cp *changePlanner) joinRows(region uint64, join *rowJoin) *plan.JoinRows {
 	if ts, _, known := cp.SafePoint(); known {
 		safePoint = ts
 	}
-	// Above resolved, an open lock may need any commit record, so the stores send them all.
+	// Up to the time resolved, the stores send only the newest version of each row. Above it, they
+	// send all. An open lock may need any commit record, a reader any version above the safe point,
+	// and a rewind the version at T (lastTS).
 	resolved := min(cp.locksResolved(), safePoint, cp.lastTS())
 	fetch := startRowFetch(cp, region, join, resolved)
 	if !join.onlyLogs {
@@ -93,41 +99,59 @@ func (f *rowFetch) askSums() *plan.RowSums {
 
 // sourceAwaitsEntries tells whether a source needs log entries that another store has yet to send.
 func (f *rowFetch) sourceAwaitsEntries() bool {
-	return slices.ContainsFunc(f.sourceIntact, func(s intactSpans) bool { return s.awaitsEntries })
+	return slices.ContainsFunc(f.sourceIntact,
+		func(s intactSpans) bool { return s.backlog.awaitsEntries })
 }
 
-// collectRows asks each source for the rows that differ, and returns those that have come.
+// collectRows asks each source for the rows that differ, and returns those that have come. Each
+// span of rows says whether its source and the kept replica are intact there.
 func (f *rowFetch) collectRows() (rows []plan.Rows) {
-	keptIntactAt := map[string]plan.Intact{} // by the start key of each sum
-	for _, sum := range f.query.Sums {
-		keptIntactAt[string(sum.Start)] = f.keptIntact.at(sum.Span)
-	}
+	var answered []sourceDiff
 	for i, source := range f.sources {
 		intact := f.sourceIntact[i]
-		answer := f.askRows(source, intact.entries)
+		answer := f.askRows(source, intact.backlog.entries)
 		if answer == nil {
 			f.awaitsAnswers = true
 			continue
 		}
-		differs := map[string]bool{}
+		diff := sourceDiff{intact: intact, differsAt: map[string]bool{}}
 		for _, r := range answer.Rows {
-			differs[string(r.Start)] = true
+			diff.differsAt[string(r.Start)] = true
 			r.IntactIn = intact.at(r.Span)
-			r.Intact = r.IntactIn.All()
+			r.Intact = r.IntactIn.All() // in both column families
 			rows = append(rows, r)
 			f.planner.noteRowsFromLagging(f.rowJoin, i, r)
 		}
-		// Where the sums are equal, the kept replica is as intact as this source.
+		answered = append(answered, diff)
+	}
+	confirmed := f.confirmKept(answered)
+	for i := range rows {
+		rows[i].KeptIntactIn = confirmed[string(rows[i].Start)]
+	}
+	return rows
+}
+
+// sourceDiff says where one source is intact, and where it differs from the kept replica.
+type sourceDiff struct {
+	intact    intactSpans
+	differsAt map[string]bool // by the start key of a sum
+}
+
+// confirmKept returns, by the start key of each sum, in which column families the kept replica is
+// intact. It is so by itself, or because it has the same sum as a source that is intact.
+func (f *rowFetch) confirmKept(sources []sourceDiff) map[string]plan.Intact {
+	confirmed := map[string]plan.Intact{}
+	for _, sum := range f.query.Sums {
+		confirmed[string(sum.Start)] = f.keptIntact.at(sum.Span)
+	}
+	for _, source := range sources {
 		for _, sum := range f.query.Sums {
-			if start := string(sum.Start); !differs[start] {
-				keptIntactAt[start] = keptIntactAt[start].Or(intact.at(sum.Span))
+			if start := string(sum.Start); !source.differsAt[start] {
+				confirmed[start] = confirmed[start].Or(source.intact.at(sum.Span))
 			}
 		}
 	}
-	for i := range rows {
-		rows[i].KeptIntactIn = keptIntactAt[string(rows[i].Start)]
-	}
-	return rows
+	return confirmed
 }
 
 // askRows returns the differing rows of a source, once it has caught up with missingEntries. If its

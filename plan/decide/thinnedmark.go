@@ -11,18 +11,28 @@ import (
 // its report, so that the planner treats it like a damaged replica, and fills it from the others.
 
 // markThinned changes the report p to say that the replica may lack records at any key.
+//
+// A report has no field for "thinned". Two flags together have the right effect:
+//   - Differs says that a comparison has found the gap, and no damaged file.
+//   - Restored keeps the gap out of the loss statement, as if the raft log had filled it. The plan
+//     already tells the operator that GC may have deleted rows.
+//
+// A replica that has other gaps does not get Restored, because that would hide their losses.
 func markThinned(p *plan.PeerReport) {
-	wasIntact := p.Gaps == ""
-	if wasIntact {
+	if wasIntact := p.Gaps == ""; wasIntact {
 		p.Gaps = "its rows at T differ from those of another replica"
-		// Restored keeps the gap out of the loss statement. The plan already tells the operator
-		// that GC may have deleted rows.
 		p.Restored = true
 	}
-	// Damages may derive the losses of earlier gaps from GapKeys, so save them before clearing it.
-	p.Damage = p.Damages()
-	p.GapKeys = nil  // the gap covers the entire region
-	p.Differs = true // a comparison has found the gap
+	p.Differs = true
+	widenGapToRegion(p)
+}
+
+// widenGapToRegion extends the gaps of p to all its keys, but leaves its reported losses as they
+// are.
+func widenGapToRegion(p *plan.PeerReport) {
+	lossesSoFar := p.Damages()
+	p.GapKeys = nil        // a gap without keys covers the entire region
+	p.Damage = lossesSoFar // without this list, the entire gap could count as a loss
 }
 
 // isThinned tells whether the only gaps of a replica are those of markThinned.

@@ -39,7 +39,8 @@ func (tj *txnJudge) noteIfUndecided(t *lockedTxn) {
 
 // noteMissingWrites records the writes of a committed transaction that kept replicas lack.
 func (tj *txnJudge) noteMissingWrites(t *lockedTxn, commit mvcc.TS) {
-	// A key with neither a lock nor a record tears it, unless GC may have deleted the record.
+	// A key with neither a lock nor a record tears the transaction, unless GC may have
+	// deleted the record.
 	for _, key := range t.keys {
 		if tj.txns.evidence.state([]byte(key), t.StartTS) == keyMissing &&
 			!tj.mayBeCollected(commit) {

@@ -19,6 +19,9 @@ import (
 // transaction. For example, key B has a commit record, but the replica of the primary key A lags,
 // and still has the lock. The plan then commits A itself.
 //
+// The rules of two-phase and async commit are in txn.Judge. Given the records at the keys of a
+// transaction, these rules tell its outcome. This file gets the records, and acts on the outcome.
+//
 // The planner reads no store. It adds questions to the plan, and runs again with the answers. A
 // plan is not final while a "needed" question is open.
 //
@@ -46,14 +49,17 @@ type transactions struct {
 	regionsWithLocksToCommit   []*group
 	completedCount, stuckCount int
 
+	// The other fields are signs that kept replicas lag.
+
 	// tears are the keys that committed transactions lack.
 	tears []tear
 	// lags has the oldest write that each piece is known to lack.
 	lags lags
-	// oldestLockOnlyCommit has the pieces whose replica got a lock, but ends before the commit of
-	// that lock. The value is the oldest such commit_ts.
+	// oldestLockOnlyCommit has, for a piece, the oldest commit_ts of a transaction of which it has
+	// only the lock. For example, its log ends at time 10 with a lock, and another region shows
+	// the commit at 12. The piece may then lack other keys of that transaction.
 	oldestLockOnlyCommit map[*piece]mvcc.TS
-	// tableLacksWrite has the tables of the writes in the three fields above.
+	// tableLacksWrite says in which tables of a piece any of these signs was found.
 	tableLacksWrite map[pieceTable]bool
 }
 
@@ -61,9 +67,9 @@ type transactions struct {
 type txnJudge struct {
 	*input
 	replicas *replicaSet
-	keys     *keyMap
-	ends     *logEnds
-	notes    *notes
+	keys     *keyMap  // the pieces
+	ends     *logEnds // knows whether kept replicas may lack committed log entries
+	notes    *notes   // collects the questions and problems of the plan
 	txns     *transactions
 }
 
@@ -113,17 +119,24 @@ func (tj *txnJudge) decideLocksAtT() {
 func (tj *txnJudge) finishCommittedTxns() {
 	locked := tj.lockedTxns(tj.lastTS())
 	rules := tj.newCommitRules(locked)
-	mayLag := tj.ends.mayLag()
-	if mayLag {
-		tj.searchCommits(rules, locked)
-	} else {
-		// Clients resolve the locks. Only damage or an earlier repair can have left one that they
-		// fail on.
-		locked = slices.DeleteFunc(locked, func(t *lockedTxn) bool { return !tj.mayBeStuck(t) })
+	if !tj.ends.mayLag() {
+		// No replica lacks entries, so clients resolve the locks. They get stuck only on an async
+		// commit that has lost a key, through damage or an earlier repair.
+		clientsResolve := func(t *lockedTxn) bool { return !tj.mayBeStuck(t) }
+		tj.finishIfCommitted(rules, slices.DeleteFunc(locked, clientsResolve), answerOptional)
+		return
 	}
+	// Without a rewind, an unknown outcome is no problem, so it does not matter here whether the
+	// search is still pending.
+	tj.searchCommits(rules, locked)
 	// The plan waits for the answers only if they can change the T of --to-ts consistent.
-	// Otherwise, a plan without the answers leaves the locks as they are.
-	needed := mayLag && tj.opt.Consistent
+	needed := tj.opt.Consistent
+	tj.finishIfCommitted(rules, locked, needed)
+}
+
+// finishIfCommitted finds the outcome of each transaction, and plans to finish the committed ones.
+// While answers about a transaction are missing, its locks stay as they are.
+func (tj *txnJudge) finishIfCommitted(rules *txn.Judge, locked []*lockedTxn, needed bool) {
 	for _, t := range locked {
 		v, answered := tj.findOutcome(rules, t, needed)
 		if !answered {

@@ -12,8 +12,17 @@ import (
 // A doubt is a key range that may lack the writes after some time (Since). A transaction with a key
 // there may be torn. This file turns the doubts into the lists of tables in the verdict on
 // transactions. The loss statement has the same doubts, so both agree.
+//
+// The times in this file, for an example with one lagging replica:
+//
+//	12:00:01  end.Proven      the replica certainly has all commits up to here; its doubts begin
+//	12:00:03  end.Believed    up to here, nothing shows that it lags
+//	12:00:05  verdict.Newest  the newest commit on any store
+//
+// Two times follow for the cluster. Up to the consistent time (verdict.TS), no replica shows a lag:
+// 12:00:03. Up to the cautious T (verdict.SafeTS), all busy replicas are proven complete: 12:00:01.
 
-// doubtClass says how much points to missing writes in the table of a doubt.
+// doubtClass grades the evidence that the table of a doubt lacks writes.
 //
 // For example, the repair keeps commits up to 12:00:05, and the last write of a busy replica is
 // from 12:00:03. With a sign that it has missed a write, its table is behind. Without one, the
@@ -31,13 +40,13 @@ const (
 	doubtIdle       // its replica shows none
 )
 
-// classifyDoubts sorts the doubts into the lists of the verdict. ends says, for each key, up to
-// which time the kept replica has all commits.
+// classifyDoubts sorts the doubts into the lists of the verdict. ends has the times Proven and
+// Believed of each kept replica.
 func (rv *review) classifyDoubts(verdict *plan.Consistency, ends *consistent.Time, doubts []doubt) {
-	newestKept := min(rv.lastTS(), verdict.Newest) // the newest commit; at most T, in a rewind
-	// verdict.TS is the newest time at which no replica shows a lag; 0 if that includes all
-	// commits.
-	lagsMatter := verdict.TS != 0 && newestKept > verdict.TS
+	newestKept := min(rv.lastTS(), verdict.Newest) // lastTS is T in a rewind, and otherwise MaxTS
+	someReplicaLags := verdict.TS != 0
+	// A rewind to the consistent time, or further back, deletes the commits that a lag has torn.
+	lagsMatter := someReplicaLags && newestKept > verdict.TS
 	relevant := doubtsBefore(doubts, newestKept)
 	byClass := map[doubtClass][]doubt{}
 	for _, d := range relevant {
@@ -74,14 +83,17 @@ func doubtsWithRecentWrites(doubts []doubt) (out []doubt) {
 	return out
 }
 
-// classOfDoubt classifies a doubt by the end of its replica. The replica certainly has all commits
-// up to end.Proven, and shows no lag up to end.Believed.
+// classOfDoubt classifies a doubt by the end of its replica.
+//
+// A table can count as being written because of its other regions. hasRecentWrites is stricter: the
+// keys of the doubt themselves were being written. Only then does their silence mean something.
 func classOfDoubt(d doubt, end *consistent.End, newestKept mvcc.TS, lagsMatter bool) doubtClass {
 	showsLag := lagsMatter && end.Believed < newestKept
+	tableIsIdle := d.Fate == plan.FateIdle
 	switch {
-	case d.Fate == plan.FateIdle && showsLag:
+	case tableIsIdle && showsLag:
 		return doubtIdleBehind
-	case d.Fate == plan.FateIdle:
+	case tableIsIdle:
 		return doubtIdle
 	case showsLag:
 		return doubtBehind
@@ -113,8 +125,8 @@ func (rv *review) listDoubtfulTables(verdict *plan.Consistency, byClass map[doub
 		verdict.Silent.IDs, verdict.Unproven.IDs))
 }
 
-// cautiousTime returns the time up to which all recently written replicas are proven complete; 0 if
-// there is no such time.
+// cautiousTime returns the time up to which all recently written keys are proven complete. That is
+// MaxTS if no doubt has recent writes, and 0 if an import leaves no time safe.
 func cautiousTime(doubts []doubt) mvcc.TS {
 	earliest := mvcc.MaxTS
 	for _, d := range doubts {
@@ -131,7 +143,8 @@ func cautiousTime(doubts []doubt) mvcc.TS {
 // offerCautiousT offers the operator an earlier T, with its price. The verdict calls it SafeTS.
 func (rv *review) offerCautiousT(verdict *plan.Consistency, cautiousT mvcc.TS) {
 	gcSafePoint, _, _ := rv.SafePoint()
-	currentT := min(verdict.At(), rv.lastTS()) // the consistent time, or an earlier T of this plan
+	consistentT := verdict.At() // verdict.TS, or the newest commit if no replica lags
+	currentT := min(consistentT, rv.lastTS())
 	if cautiousT <= gcSafePoint || cautiousT >= currentT {
 		return
 	}

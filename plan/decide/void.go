@@ -14,8 +14,8 @@ import (
 // For example, entry 20 splits a region, and raises the version of its epoch from 5 to 6. Entry 21
 // is a write that was proposed with version 5. Raft commits it, but TiKV refuses to apply it.
 //
-// In this file, "version" always means that of the epoch. A report describes a log in groups of
-// consecutive entries, First to Last, with the same kind, term and epoch.
+// In this file, "version" always means that of the epoch. A report describes a log in runs of
+// consecutive entries (plan.LogGroup), First to Last, with the same kind, term and epoch.
 
 // voidEntries returns the unapplied entries of a replica whose records no other replica may take:
 // TiKV refuses them for their epoch, or a newer leader has replaced them. A refused one-phase
@@ -26,20 +26,10 @@ func (rs *replicaSet) voidEntries(p *plan.PeerReport) (out []plan.Indexes) {
 	for _, o := range rs.peersOfSameHistory(p) {
 		raised = append(raised, rs.versions(o)...)
 	}
-	// A newer leader has replaced the entries after validEnd. Up to there, an entry is void if TiKV
-	// checks its epoch, and the region had a version by then that refuses it.
-	valid := rs.validEnd(p)
+	valid := rs.validEnd(p) // a newer leader has replaced the entries after it
 	for _, entries := range p.EntriesAbove(p.Applied) {
-		epochChecked := entries.Kind == plan.GroupWrite || entries.Admin != nil
-		refuses := func(v versionAt) bool {
-			// v.version is only a lower bound, so it proves a refusal only if it is above the
-			// version of the entries. conf_ver is not tracked, and is assumed to match.
-			atLeast := raftstate.Epoch{ConfVer: entries.Epoch.ConfVer,
-				Version: max(v.version, entries.Epoch.Version)}
-			return v.index <= entries.First &&
-				atLeast.Refuses(entries.Epoch, entries.Admin) != raftstate.NotRefused
-		}
-		if epochChecked && entries.First <= valid && slices.ContainsFunc(raised, refuses) {
+		if entries.First <= valid && needsCurrentVersion(entries) &&
+			hasOldVersion(entries, raised) {
 			out = append(out, plan.Indexes{First: entries.First, Last: min(entries.Last, valid)})
 		}
 	}
@@ -49,11 +39,29 @@ func (rs *replicaSet) voidEntries(p *plan.PeerReport) (out []plan.Indexes) {
 	return out
 }
 
+// needsCurrentVersion tells whether TiKV refuses these entries if their version is not that of the
+// region. This file does not track conf_ver, and assumes that it matches.
+func needsCurrentVersion(entries plan.LogGroup) bool {
+	if entries.Admin != nil {
+		return entries.Admin.Type.Checks().Version
+	}
+	return entries.Kind == plan.GroupWrite
+}
+
+// hasOldVersion tells whether the region had passed the version of the entries when it reached
+// them. raised has only lower bounds, so a lower version there proves nothing.
+func hasOldVersion(entries plan.LogGroup, raised []versionAt) bool {
+	return slices.ContainsFunc(raised, func(v versionAt) bool {
+		return v.index <= entries.First && v.version > entries.Epoch.Version
+	})
+}
+
 // peersOfSameHistory returns p, and the replicas of its region whose logs can be compared with that
 // of p. It leaves out a replica that is known to be old, as on an abandoned store. It also leaves
 // one out if an earlier repair has continued the region with only one of the two (missedRepairOf).
 func (rs *replicaSet) peersOfSameHistory(p *plan.PeerReport) []*plan.PeerReport {
-	return slices.DeleteFunc(slices.Clone(rs.group(p.RegionID).peers),
+	replicas := rs.group(p.RegionID).peers
+	return slices.DeleteFunc(slices.Clone(replicas),
 		func(o *plan.PeerReport) bool {
 			return o != p && (rs.isGivenUp(o) || missedRepairOf(o, p) || missedRepairOf(p, o))
 		})
@@ -62,8 +70,8 @@ func (rs *replicaSet) peersOfSameHistory(p *plan.PeerReport) []*plan.PeerReport 
 // versionAt says that a region had at least this version when it applied the entry at index.
 type versionAt struct{ index, version uint64 }
 
-// versions returns how the version of a region grows along the log of a replica. Unlike follow, it
-// goes on after entries that cannot be read: the epoch in a header is one that the region has had.
+// versions returns how the version of a region grows along the log of a replica. It goes on
+// even after entries that cannot be read: the epoch in a header is one that the region has had.
 func (rs *replicaSet) versions(p *plan.PeerReport) []versionAt {
 	// The Follower applies the commands to the descriptor, as TiKV would.
 	log := raftstate.NewFollower(raftstate.RegionLocalState{Region: *p.Region}, p.Applied)
@@ -92,33 +100,45 @@ func (rs *replicaSet) versions(p *plan.PeerReport) []versionAt {
 // has the entries 8 to 10 of term 6. Another log has term 6 up to entry 9, and then term 7. The
 // result is 9.
 func (rs *replicaSet) validEnd(p *plan.PeerReport) uint64 {
-	peers, newestTerm := rs.peersOfSameHistory(p), uint64(0)
+	peers := rs.peersOfSameHistory(p)
+	var newestTerm uint64
 	for _, other := range peers {
-		_, term := other.LogEnd()
-		newestTerm = max(newestTerm, term)
+		newestTerm = max(newestTerm, termAtLogEnd(other))
 	}
-	end, term := p.LogEnd()
-	if term == newestTerm {
-		return end
+	if last, term := p.LogEnd(); term == newestTerm {
+		return last
 	}
-	// Begin with the committed entries, and add those that a log of the newest term also has.
-	end, _ = p.CommittedEnd()
-	for _, entries := range p.EntriesAbove(end) {
+	endsEarlier := func(other *plan.PeerReport) bool { return termAtLogEnd(other) < newestTerm }
+	return lastConfirmedEntry(p, slices.DeleteFunc(peers, endsEarlier), newestTerm)
+}
+
+// lastConfirmedEntry returns the last entry of p that is committed, or that one of newestLogs also
+// has. These logs end in newestTerm, and that of p does not.
+func lastConfirmedEntry(p *plan.PeerReport, newestLogs []*plan.PeerReport,
+	newestTerm uint64) uint64 {
+	committed, _ := p.CommittedEnd()
+	confirmed := committed
+	for _, entries := range p.EntriesAbove(committed) {
 		if entries.Kind == plan.GroupMissing {
 			continue
 		}
+		// Only a damaged log has such entries, and yet reports a lower term at its end. No newer
+		// leader is known that could have replaced them.
 		if entries.Term >= newestTerm {
-			end = entries.Last
+			confirmed = entries.Last
 		}
-		for _, other := range peers {
-			if _, term := other.LogEnd(); term == newestTerm {
-				if last := lastOfTerm(other, entries.Term); last >= entries.First {
-					end = max(end, min(last, entries.Last))
-				}
+		for _, other := range newestLogs {
+			if last := lastOfTerm(other, entries.Term); last >= entries.First {
+				confirmed = max(confirmed, min(last, entries.Last))
 			}
 		}
 	}
-	return end
+	return confirmed
+}
+
+func termAtLogEnd(p *plan.PeerReport) uint64 {
+	_, term := p.LogEnd()
+	return term
 }
 
 // lastOfTerm returns the last entry of a term that a replica is known to have; 0 if there is none.
