@@ -8,45 +8,56 @@ import (
 
 // A ballot b has the records of one key in all replicas of a region. To compare the version at
 // b.ts, each replica answers four questions, and this file has a method for each. Replicas agree if
-// they return equal strings. A replica abstains if GC or its lag excuses it. If b.mayBeAbsent is
-// set, any replica may lack the version.
-
-// presenceAnswer says whether a replica has the Put or Delete at b.ts: present or none. The replica
-// abstains if GC or its lag can explain a missing record.
+// they return equal strings. A replica abstains if GC or its lag excuses it.
 //
-// For example, the safe point is 100, and replica A has a Delete at 90. B has no version of the
-// key. B answers present, because GC deletes a Delete together with all older versions. C has only
-// a Put at 80. C answers none, because its readers find a row that should be deleted.
+// A change is a version at which a reader stops: a Put, a Delete, or an undecodable record.
+// b.mayBeAbsent means that any replica may lack the version. Either a newer change lets GC delete
+// it, or only some replicas have sent the key. The find methods return a position among the
+// versions of the key, or -1.
+
+// presenceAnswer says whether readers of a replica see the effect of the change at b.ts: present or
+// none.
 func (b *ballot) presenceAnswer(replica int) string {
-	k, withChange := b.records[replica], b.replicasWithChange()
+	withChange := b.replicasWithChange()
 	switch {
 	case b.mayBeAbsent || len(withChange) == 0:
 		return abstains
 	case slices.Contains(withChange, replica):
 		return present
 	case !b.hasAllCommits(replica):
-		return abstains
+		return abstains // it may still apply the change
 	case b.ts > b.safePoint:
+		return none // too new for GC
+	}
+	return b.presenceAfterGC(b.records[replica], withChange)
+}
+
+// presenceAfterGC answers for a replica that lacks a change at or below the safe point. That is a
+// fault only if a reader at the safe point gets another result than on the replicas withChange.
+func (b *ballot) presenceAfterGC(records *keyRecords, withChange []int) string {
+	older := records.findChange(b.ts)
+	hasOlderChange := older >= 0
+	if hasOlderChange && !records.readsAsNothing(older, b.safePoint) {
+		// Readers find an outdated row: for example, a Put at 80 without the Delete at 90.
 		return none
 	}
-	// The replica lacks a version at or below the safe point. That is a fault only if a reader at
-	// the safe point gets another result here than on the replicas with the version.
-	hasRow := func(i int) bool {
-		return !b.records[i].readsAsNothing(b.records[i].find(b.ts), b.safePoint)
-	}
-	older := k.findChange(b.ts)
-	switch {
-	case older >= 0 && !k.readsAsNothing(older, b.safePoint):
-		return none
-	case !slices.ContainsFunc(withChange, hasRow):
-		// No reader finds a row, here or there.
+	if !slices.ContainsFunc(withChange, b.showsRow) {
+		// Readers find no row, here or there, so the change has its effect. GC removes a Delete
+		// together with all older versions.
 		return present
-	case older < 0 && !slices.ContainsFunc(withChange, b.hasAllCommits):
-		// Only lagging replicas have the row. An entry that they lack may have deleted it, and GC
-		// may then have removed both versions here.
+	}
+	onlyLaggingHaveRow := !slices.ContainsFunc(withChange, b.hasAllCommits)
+	if onlyLaggingHaveRow && !hasOlderChange {
+		// An entry that they lack may have deleted the row, and GC then both versions here.
 		return abstains
 	}
 	return none
+}
+
+// showsRow tells whether a replica's change at b.ts gives a row to a reader at the safe point.
+func (b *ballot) showsRow(replica int) bool {
+	k := b.records[replica]
+	return !k.readsAsNothing(k.find(b.ts), b.safePoint)
 }
 
 // headAnswer returns the parts of a Put or a Delete that never change.

@@ -9,56 +9,81 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// This file cuts a region into the areas that narrow looks at. Its round 2 hashes the keys of an
-// area in buckets, and round 3 reads the buckets that differ.
+// To find the keys at which replicas differ, the stores hash their keys in buckets, and then send
+// the buckets that differ. This file cuts a region into the areas for that search. An Area is a
+// span, read either as transactional rows or as RawKV pairs. A job is the search in one area.
 //
 // A tally has the replicas of one region. Those in atIndex are at the region's index, the highest
 // applied one, and the others are lagging. Garbage means the old versions that GC may delete.
 
-// jobs divides the keys of a region into the areas that rounds 2 and 3 must look at. It covers the
-// keys that are in the ranges of all replicas at the region's index.
-//
-// If these replicas have equal sums, only the areas that a lagging replica overlaps need a look. If
-// garbage is true, old versions must be compared, too, so no area is left out.
-func (t *tally) jobs(garbage bool) (out []*job) {
-	common := t.atIndex[0].Span() // the keys that all replicas at the index have
-	agree := true                 // their sums of the records that GC must keep are equal
-	keys := int64(0)              // the most keys that one of them has
-	for _, p := range t.atIndex {
-		keys = max(keys, p.sum.Keys)
-		common = common.Within(p.Span())
-		agree = agree && p.sum.Kept == t.atIndex[0].sum.Kept
-	}
-	// Cut at the borders of the lagging replicas. Each then has all of an area or nothing of it, so
-	// that a smaller range makes no bucket differ.
-	borders := [][]byte{common.Lower, common.Upper}
-	for _, p := range t.lagging {
-		if s := common.Within(p.Span()); !s.Empty() {
-			borders = append(borders, s.Lower, s.Upper)
-		}
-	}
-	slices.SortFunc(borders, bytes.Compare)
-	for i := 1; i < len(borders) && !common.Empty(); i++ {
-		s := cluster.Span{Lower: borders[i-1], Upper: borders[i]}
-		// With a lagging replica, the hashes cover all records, garbage included (Exact). Its
-		// newest version may be garbage on the others, and must still be equal. Without one,
-		// the hashes leave garbage out, and Garbage asks for the keys that have any.
-		hasLagging := slices.ContainsFunc(t.lagging, func(p *replica) bool { return p.overlaps(s) })
-		if agree && !hasLagging && !garbage {
+// jobs returns a job for each area in which the replicas may differ. With compareGarbage, old
+// versions must be compared, too, so no area is left out.
+func (t *tally) jobs(compareGarbage bool) (out []*job) {
+	sumsAgree, buckets := t.keptSumsAgree(), t.bucketCount()
+	for _, span := range t.cutAtLaggingBorders(t.commonSpan()) {
+		area := Area{Span: span, Buckets: buckets}
+		switch {
+		case slices.ContainsFunc(t.lagging, func(p *replica) bool { return p.overlaps(span) }):
+			// Hash all records. The newest version of a lagging replica may be garbage on the
+			// others, and must still be equal.
+			area.Exact = true
+		case compareGarbage:
+			// The hashes leave garbage out, so also fetch each key that has any.
+			area.Garbage = true
+		case sumsAgree:
 			continue
 		}
-		a := Area{Span: s, Buckets: 1 + int(keys/keysPerBucket), Exact: hasLagging,
-			Garbage: garbage && !hasLagging}
-		for _, part := range t.splitByForm(a, agree) {
+		for _, part := range t.splitByForm(area, sumsAgree) {
 			out = append(out, &job{tally: t, Area: part})
 		}
 	}
 	return slices.DeleteFunc(out, func(j *job) bool { return j.Empty() })
 }
 
-// splitByForm returns a copy of an area for each way in which its keys must be read: as pairs of
-// RawKV, or as transactional rows. The area itself selects the latter. sumsAgree tells whether the
-// replicas at the region's index have equal sums.
+// keptSumsAgree tells whether the replicas at the index have equal checksums, garbage aside.
+func (t *tally) keptSumsAgree() bool {
+	differs := func(p *replica) bool { return p.sum.Kept != t.atIndex[0].sum.Kept }
+	return !slices.ContainsFunc(t.atIndex, differs)
+}
+
+func (t *tally) bucketCount() int {
+	mostKeys := int64(0)
+	for _, p := range t.atIndex {
+		mostKeys = max(mostKeys, p.sum.Keys)
+	}
+	return 1 + int(mostKeys/keysPerBucket)
+}
+
+// commonSpan returns the keys that are in the ranges of all replicas at the index.
+func (t *tally) commonSpan() cluster.Span {
+	common := t.atIndex[0].Span()
+	for _, p := range t.atIndex {
+		common = common.Within(p.Span())
+	}
+	return common
+}
+
+// cutAtLaggingBorders divides a span so that each lagging replica has all of a part, or nothing of
+// it. A smaller range then makes no bucket differ. Parts may be empty.
+func (t *tally) cutAtLaggingBorders(span cluster.Span) (parts []cluster.Span) {
+	if span.Empty() {
+		return nil
+	}
+	borders := [][]byte{span.Lower, span.Upper}
+	for _, p := range t.lagging {
+		if s := span.Within(p.Span()); !s.Empty() {
+			borders = append(borders, s.Lower, s.Upper)
+		}
+	}
+	slices.SortFunc(borders, bytes.Compare)
+	for i := 1; i < len(borders); i++ {
+		parts = append(parts, cluster.Span{Lower: borders[i-1], Upper: borders[i]})
+	}
+	return parts
+}
+
+// splitByForm takes an area of transactional rows. If the cluster can have RawKV pairs, it adds a
+// copy that reads those. If it can have nothing else, only the copy is returned.
 func (t *tally) splitByForm(area Area, sumsAgree bool) []Area {
 	switch t.c.cluster.Raw {
 	case scan.RawV1TTL: // TiKV refuses transactions then
@@ -94,8 +119,8 @@ func (t *tally) splitForAPIV1(area Area, sumsAgree bool) []Area {
 	return append(t.strayAreas(pairs, sumsAgree), area)
 }
 
-// strayAreas narrows an area of pairs to the stray ones, which lie between the values of
-// transactions. It returns nil if these need no look.
+// strayAreas handles stores with transactions. A RawKV pair between their long values is called
+// stray, and store.BareKeys counts the known ones. The result is nil if they need no search.
 func (t *tally) strayAreas(pairs Area, sumsAgree bool) []Area {
 	pairs.OnlyStray = true
 	hasKnownStrays := func(p *replica) bool { return p.store.BareKeys > 0 }

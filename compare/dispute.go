@@ -68,8 +68,9 @@ type ballot struct {
 	numAtIndex int
 	// safePoint is the time up to which GC may have deleted versions.
 	safePoint mvcc.TS
-	// onlyShared limits the comparison to versions that several replicas have. It is set if the key
-	// was fetched only from the replicas with garbage there, so that the others seem to be empty.
+	// onlyShared limits the comparison to versions that several replicas have. It is set if a
+	// store has sent the key only because it has old versions there. Other stores may have the key
+	// without sending it.
 	onlyShared bool
 	// mayBeCollected: GC can have deleted the version that a reader at Options.At finds.
 	mayBeCollected bool

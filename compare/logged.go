@@ -11,23 +11,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// If the replicas of a region differ at a key, they vote, and the majority wins. A ballot has the
-// records of that key in each replica, and the commit_ts in dispute (ts). The replicas are
-// compared at the index of the region (group.index), which is their highest applied index. A
-// replica that cannot reach that index lags.
-//
-// A vote can discard a real version, so this file asks the raft logs, too. The first comparison
-// notes such a version as doubted. If confirmFromLogs confirms it, the region is compared again,
-// and the replicas that lack the version have no vote on it. There are two cases.
+// Replicas that differ at a key vote on it, and the vote can discard a real version. So the first
+// comparison notes each such version as "doubted", and this file looks for it in the raft logs. If
+// they confirm it, the region is compared again, and replicas that lack the version have no vote.
 //
 // Case 1: the majority lacks the version. It can be wrong, because a snapshot copies the faults of
-// its sender. The version is confirmed if a log has the entry that commits it, and no later entry
-// deletes the row.
+// its sender. A log must have the entry that commits the version, and no later deletion of the row.
 //
-// Case 2: the comparison is at a time below the GC safe point, and only a lagging replica still has
-// the row. GC may have deleted it on the others. The version is confirmed if none of the entries
-// that this replica lacks deletes the row by that time. They may update the row, so a confirmed
-// version can be too old.
+// Case 2: the replicas are compared at a time T below the GC safe point. Replica A lags at index
+// 90, and has a row. The others, at 100, have none. Either the row was deleted by T, or GC has
+// removed it since. If entries 91 to 100 do not delete the row by T, A's version is confirmed.
+// They may update the row, so a confirmed version can be too old.
+//
+// A group g has the replicas of one region, and g.index is their highest applied index. A ballot
+// has their records of one key.
 
 // doubtedVersion is a version that a replica has, and that the vote would give up.
 type doubtedVersion struct {
@@ -56,7 +53,8 @@ func (c *comparison) confirmFromLogs(ctx context.Context, g *group) (some bool, 
 		return false, err
 	}
 	for _, log := range logs {
-		// In both cases, supportedFrom has the doubted versions that this log supports.
+		// A log supports a version from some index on: from the entry that commits it (case 1), or
+		// from the first entry that the lagging replica lacks (case 2).
 		for row, index := range log.supportedFrom {
 			// A log may still have a version that an earlier rewind has deleted on purpose.
 			if v := g.doubted[row]; !isDenied(logs, row, index) && !c.isRewound(v.ts) {
@@ -96,7 +94,9 @@ func (c *comparison) scanLogs(ctx context.Context, g *group) ([]*logScan, error)
 // row. One log is not trusted against another, because an entry can be wrong, too.
 func isDenied(logs []*logScan, row string, index uint64) bool {
 	return slices.ContainsFunc(logs, func(log *logScan) bool {
-		return log.doubted[row] != nil && log.first <= index && log.supportedFrom[row] == 0
+		hasSearched := log.doubted[row] != nil && log.first <= index
+		supports := log.supportedFrom[row] != 0
+		return hasSearched && !supports
 	})
 }
 
@@ -123,39 +123,46 @@ func (g *group) noteDoubted(b *ballot, holder int, laggingIndex uint64) {
 	g.doubted[string(b.logKey())] = &doubtedVersion{ts: b.ts, write: w, laggingIndex: laggingIndex}
 }
 
-// findCollected handles case 2 for the key of a ballot. It looks for a row that a lagging replica
-// has, while no replica at the index has a readable Put or Delete. If the logs have confirmed the
-// row, it returns a dispute about it. Otherwise it notes the row as doubted, and returns nil.
+// findCollected handles case 2: only a lagging replica has the row of a ballot. If the logs have
+// confirmed the row, it returns a dispute, which is a question for the vote. Otherwise it notes the
+// row as doubted, and returns nil.
 func (t *tally) findCollected(b *ballot) *dispute {
-	// The first n replicas are at the index of the region, and the others lag.
-	n := len(t.atIndex)
-	if slices.ContainsFunc(b.records[:n],
-		func(records *keyRecords) bool { return records.findReadableChange(mvcc.MaxTS) >= 0 }) {
+	firstLagging := len(t.atIndex)
+	hasPutOrDelete := func(k *keyRecords) bool { return k.findReadableChange(mvcc.MaxTS) >= 0 }
+	if slices.ContainsFunc(b.records[:firstLagging], hasPutOrDelete) {
 		return nil
 	}
-	for i := n; i < len(b.records); i++ {
+	for i := firstLagging; i < len(b.records); i++ {
 		records, lagging := b.records[i], b.replicas[i]
 		version := records.findVisible(mvcc.MaxTS)
-		sameRange := lagging.Region.ID == t.group.id &&
-			lagging.Region.Epoch.Version == t.atIndex[0].Region.Epoch.Version
-		// Skip a replica without a readable row. Also skip one from before a split or a merge: the
-		// entries that it lacks may be in the log of another region.
-		if version < 0 || !records.isReadableChange(version) || !sameRange {
+		hasReadableRow := version >= 0 && records.isReadableChange(version)
+		if !hasReadableRow || !t.hasCurrentRange(lagging) {
 			continue
 		}
-		// The replicas at the index answer that they lack the row, and this one that it has the
-		// row. The other lagging replicas abstain.
-		d := newDispute(len(b.records))
-		copy(d.answers, slices.Repeat([]string{none}, n))
-		d.shownTS[i], d.answers[i] = records.tsOf(version), present
-		// isConfirmed and noteDoubted take the version from the ballot.
-		b.dispute, b.ts = d, d.shownTS[i]
+		t.openDispute(b, i, records.tsOf(version))
 		if t.group.isConfirmed(b) {
-			return d
+			return b.dispute
 		}
 		t.group.noteDoubted(b, i, lagging.Index)
 	}
 	return nil
+}
+
+// hasCurrentRange is false for a replica from before a split or a merge. The entries that it lacks
+// may be in the log of another region.
+func (t *tally) hasCurrentRange(p *replica) bool {
+	return p.Region.ID == t.group.id && p.Region.Epoch.Version == t.atIndex[0].Region.Epoch.Version
+}
+
+// openDispute makes the version at ts the disputed one of a ballot. The lagging replica holder has
+// it, the replicas at the region's index lack it, and all others abstain.
+func (t *tally) openDispute(b *ballot, holder int, ts mvcc.TS) {
+	d := newDispute(len(b.records))
+	for i := range t.atIndex {
+		d.answers[i] = none
+	}
+	d.shownTS[holder], d.answers[holder] = ts, present
+	b.dispute, b.ts = d, ts
 }
 
 // logKey returns the encoded key as a raft log has it: without the prefix z of the database.

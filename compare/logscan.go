@@ -16,7 +16,7 @@ import (
 // A version is doubted if a replica has it, and the vote of the replicas would give it up. This
 // file reads one raft log to see whether such a version is real. There are two cases, as in
 // logged.go:
-//  1. The majority lacks the version. An entry must commit it, and no later one delete the row.
+//  1. The majority lacks the version. An entry must commit it. No later entry may delete the row.
 //  2. Only a replica that has stopped at laggingIndex has it. No later entry may delete the row.
 
 // logScan looks for doubted versions in one raft log.

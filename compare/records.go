@@ -11,12 +11,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// This file is the last round of narrow. A job is one area of a region, and embeds its tally. The
-// stores send the keys of the buckets whose hashes differ (the wanted ones), and on request all
-// keys with garbage. The replicas then vote on each key that differs.
+// Replicas are compared in three rounds: by their checksums, by hashes of buckets of keys, and by
+// their records. This file is the third round. The stores stream the keys of the "wanted" buckets,
+// whose hashes differ. The replicas then vote on each key whose records differ.
 //
-// A tally has the replicas of one region. Those in atIndex are at the region's index, the highest
-// applied one, and the others are lagging. Garbage means the old versions that GC may delete.
+// A job covers one span of a region. j.all lists its replicas: first those at the highest applied
+// index (j.atIndex), then the lagging ones. Readers and records are in the same order.
 
 // compareRecords compares the wanted records of the jobs, with one stream from each store.
 func (c *comparison) compareRecords(ctx context.Context, jobs []*job) error {
@@ -29,17 +29,11 @@ func (c *comparison) compareRecords(ctx context.Context, jobs []*job) error {
 		readers[m] = &keyReader{in: s}
 	}
 	for _, j := range jobs {
-		var in []*keyReader
-		var err error
-		for _, p := range j.all() {
-			r := readers[p.store]
-			in = append(in, r)
-			err = errors.Join(err, r.next())
-		}
+		ofReplicas, err := j.startReaders(readers)
 		if err != nil {
 			return err
 		}
-		if err := j.merge(in); err != nil {
+		if err := j.merge(ofReplicas); err != nil {
 			return err
 		}
 	}
@@ -51,23 +45,27 @@ func (c *comparison) compareRecords(ctx context.Context, jobs []*job) error {
 	return nil
 }
 
+// startReaders returns the reader of each replica, moved to its first key in the job.
+func (j *job) startReaders(byStore map[*cluster.Member]*keyReader) (out []*keyReader, err error) {
+	for _, p := range j.all() {
+		r := byStore[p.store]
+		out = append(out, r)
+		err = errors.Join(err, r.next())
+	}
+	return out, err
+}
+
 // merge reads the streams of the replicas in key order, and calls compareKey for each key whose
 // records differ.
-func (j *job) merge(in []*keyReader) error {
-	keys := make([]*keyRecords, len(in))
+func (j *job) merge(readers []*keyReader) error {
+	keys := make([]*keyRecords, len(readers))
 	var key []byte
 	for {
-		// Find the smallest key. A stream has an empty key at the end of the area.
-		key = key[:0]
-		for _, r := range in {
-			if len(r.key) > 0 && (len(key) == 0 || bytes.Compare(r.key, key) < 0) {
-				key = append(key[:0], r.key...)
-			}
-		}
+		key = append(key[:0], smallestKey(readers)...)
 		if len(key) == 0 {
 			return nil
 		}
-		for i, r := range in {
+		for i, r := range readers {
 			keys[i] = &r.item
 			if !bytes.Equal(r.key, key) {
 				keys[i] = &keyRecords{}
@@ -80,7 +78,7 @@ func (j *job) merge(in []*keyReader) error {
 			func(k *keyRecords) bool { return !k.hasSameRecords(keys[0]) }) {
 			j.compareKey(key, keys)
 		}
-		for _, r := range in {
+		for _, r := range readers {
 			if bytes.Equal(r.key, key) {
 				if err := r.next(); err != nil {
 					return err
@@ -90,34 +88,48 @@ func (j *job) merge(in []*keyReader) error {
 	}
 }
 
-// compareKey lets the replicas vote on a key whose records differ, unless GC or a lag explains the
-// difference. all has the records of each replica, in the order of j.all: the lagging replicas
-// last.
-//
-// A ballot holds these records for the vote. Each of its disputes is one lock or version on which
-// the replicas disagree.
-func (j *job) compareKey(key []byte, all []*keyRecords) {
-	// A key outside of the wanted buckets was sent only by the replicas that have garbage there.
-	// Then only the versions that several replicas share can be compared.
+// smallestKey returns nil if all readers are at the end of the job, where their keys are empty.
+func smallestKey(readers []*keyReader) (key []byte) {
+	for _, r := range readers {
+		if len(r.key) > 0 && (key == nil || bytes.Compare(r.key, key) < 0) {
+			key = r.key
+		}
+	}
+	return key
+}
+
+// compareKey lets the replicas vote on a key whose records differ. A ballot holds these records.
+// Each of its disputes is a difference in one lock or version that neither GC nor a lag explains.
+func (j *job) compareKey(key []byte, records []*keyRecords) {
+	// A store may also send a key outside of the wanted buckets, because it has old versions that
+	// the hashes leave out. Other stores may not send it, so only shared versions can be compared.
 	b := &ballot{key: key, replicas: j.all(), numAtIndex: len(j.atIndex),
-		safePoint:  j.c.gcHorizon(),
-		onlyShared: !j.wants(key)}
-	for _, k := range all {
+		safePoint: j.c.gcHorizon(), onlyShared: !j.wants(key)}
+	for _, k := range records {
 		b.records = append(b.records, k.until(j.c.options.until()))
 	}
 	if !b.onlyShared && !j.hasNewerRecord {
-		j.hasNewerRecord = j.showsLead(b, all)
+		j.hasNewerRecord = j.showsLead(b, records)
 	}
-	// The loop only fetches the first dispute, if there is one. add votes on all of them.
-	for first := range b.disputes() {
-		j.addDifferingKey(j.Raw, b, first, b.disputes())
+	if example := b.firstDispute(); example != nil {
+		j.addDifferingKey(j.Raw, b, example, b.disputes())
 		return
 	}
-	// There is no dispute. But if GC may have passed the time of the comparison, a lagging replica
-	// may have a row of that time which the others have deleted.
-	if b.onlyShared || j.Raw != scan.RawNone || !j.c.isReadBelowGC() {
-		return
+	if !b.onlyShared && j.Raw == scan.RawNone && j.c.isReadBelowGC() {
+		j.addIfCollected(b)
 	}
+}
+
+func (b *ballot) firstDispute() *dispute {
+	for d := range b.disputes() {
+		return d
+	}
+	return nil
+}
+
+// addIfCollected is for a comparison at a past time that GC may have passed. A lagging replica may
+// then have a row of that time which GC has deleted on the others.
+func (j *job) addIfCollected(b *ballot) {
 	if d := j.findCollected(b); d != nil {
 		b.mayBeCollected = true
 		j.addDifferingKey(j.Raw, b, d, slices.Values([]*dispute{d}))
@@ -125,12 +137,16 @@ func (j *job) compareKey(key []byte, all []*keyRecords) {
 }
 
 // showsLead tells whether the first replica has a record of the key that no lagging replica has
-// reached. That confirms its applied index, which can be false. A key of a dropped table does not
-// count. Any raw pair that differs does.
+// reached. Without such a key, hasUnfoundedIndex may conclude that the replica has applied fewer
+// entries than it claims. A key of a dropped table does not count. Any raw pair that differs does.
 func (j *job) showsLead(b *ballot, records []*keyRecords) bool {
 	if j.Raw != scan.RawNone {
 		return true
 	}
-	first, lagging := records[0], records[b.numAtIndex:]
-	return !slices.ContainsFunc(lagging, first.isNotAheadOf) && !j.isDropped(j.Raw, b)
+	for _, lagging := range records[b.numAtIndex:] {
+		if !records[0].isAheadOf(lagging) {
+			return false
+		}
+	}
+	return !j.isDropped(j.Raw, b)
 }

@@ -15,14 +15,17 @@ import (
 // Replicas of a region that have applied the same log index must have the same region record and
 // the same rows. Where they differ, they vote. For example, stores 1 and 2 have a version of a key,
 // and store 3 lacks it. Store 3 loses the vote, and is "blamed": the result lists it as odd.
+// The region is compared at its highest applied index. A replica that is not at that index is
+// "apart". Either it lags, and only the rows that it has are compared. Or it is excluded, like a
+// witness, and is not compared at all. The index is "unfounded" if one replica claims it, but
+// neither the raft logs nor the rows bear that out. The caller then compares again without it.
 //
-// A dispute is one record on which the replicas disagree. Its answers have one string for each
-// replica, and equal strings are votes for the same side. A ballot has the records of all replicas
-// for one key, and can lead to several disputes.
+// A ballot has the records of all replicas for one key. A dispute is one record in it on which the
+// replicas disagree.
 
 // tally collects the differences between the replicas of one region, and the replicas that are to
-// blame for them. newTally begins it, compareRegionRecords and add hold the votes, and end writes
-// the verdict.
+// blame for them. newTally begins it, compareRegionRecords and addDifferingKey hold the votes,
+// and end writes the verdict.
 type tally struct {
 	c     *comparison
 	group *group
@@ -34,7 +37,7 @@ type tally struct {
 	out     *Region
 	// odd has the replicas that contradict the majority. blame adds them.
 	odd map[*replica]*Odd
-	// examples are the first keys that differ, at most Options.Rows. add appends to it.
+	// examples are the first keys that differ, at most Options.Rows.
 	examples []listedKey
 	// hasNewerRecord is set by compareKey if a replica at the index has a record that no lagging
 	// one has. That is evidence that it has really applied more entries.
@@ -46,8 +49,10 @@ func (t *tally) all() []*replica { return slices.Concat(t.atIndex, t.lagging) }
 // newTally resets the result of a region, and sorts its replicas by whether they have reached its
 // index.
 func (c *comparison) newTally(g *group, out *Region) *tally {
+	// Keep the id of the store whose index an earlier comparison has found unfounded; 0: none.
+	unfoundedStore := c.unfoundedResults[g.id].Unfounded
 	*out = Region{RegionID: g.id, Index: g.index, Verdict: Equal, StoreIDs: []uint64{},
-		Unfounded: c.unfoundedResults[g.id].Unfounded}
+		Unfounded: unfoundedStore}
 	t := &tally{c: c, group: g, out: out, odd: map[*replica]*Odd{}}
 	for _, p := range g.replicas {
 		t.addReplica(p)
@@ -58,7 +63,8 @@ func (c *comparison) newTally(g *group, out *Region) *tally {
 	if len(g.parents) > 0 && len(t.atIndex) < 2 {
 		out.Verdict = Unclear // no two replicas can be compared completely
 	}
-	// Rivals says that the replicas have different raft logs. end revises it after the votes.
+	// Rivals reports that the replicas have different raft logs. Diverging peers or terms show that
+	// now. After the votes, setVerdict also considers diverging committed entries.
 	out.Rivals = g.peersDiverge || t.termsDiffer()
 	return t
 }
@@ -82,7 +88,10 @@ func (t *tally) addReplica(p *replica) {
 	}
 	out.Verdict = Unclear
 	out.Apart = append(out.Apart, Apart{StoreID: store, Index: p.appliedIndex(),
-		Reason: p.whyApart, NoData: p.excluded, Replaced: p.replaced})
+		Reason:   p.whyApart,
+		NoData:   p.excluded, // its rows are not compared
+		Replaced: p.replaced, // TiKV will delete it, or send it a snapshot
+	})
 	if !p.excluded {
 		t.lagging = append(t.lagging, p)
 	}
@@ -109,23 +118,27 @@ func (r *Region) noteUnsplit(store, parent uint64) {
 // first dispute as an example for the operator. A key of a dropped table only counts in
 // Region.Dropped.
 func (t *tally) addDifferingKey(mode scan.RawMode, b *ballot, first *dispute,
-	all iter.Seq[*dispute]) {
+	disputes iter.Seq[*dispute]) {
 	if t.isDropped(mode, b) {
 		t.out.Dropped++
 		return
 	}
-	// In a comparison at a past time, GC may have deleted the version of that time on only some
-	// replicas. Tell the vote if that is possible. There are two cases: a later commit (k.later)
-	// has made the version garbage, or the table was dropped since.
-	hidden := slices.ContainsFunc(b.records,
-		func(k *keyRecords) bool { return k.later != 0 && k.later <= t.c.gcHorizon() })
-	b.mayBeDestroyed = t.c.isReadBelowGC() && isDroppedIn(t.c.schema, mode, b.key)
-	b.mayBeCollected = b.mayBeCollected || hidden || b.mayBeDestroyed
+	t.notePossibleGC(mode, b)
 	t.out.Keys++
-	t.voteOnKey(b, all)
+	t.voteOnKey(b, disputes)
 	if len(t.examples) < t.c.options.Rows {
 		t.examples = append(t.examples, listedKey{bytes.Clone(userKey(mode, b.key)), first})
 	}
+}
+
+// notePossibleGC is for a comparison at a past time. It tells the vote whether GC may have deleted
+// the version of that time on only some replicas. Either a later commit (k.later) has made the
+// version garbage, or the table was dropped since (mayBeDestroyed).
+func (t *tally) notePossibleGC(mode scan.RawMode, b *ballot) {
+	overwritten := slices.ContainsFunc(b.records,
+		func(k *keyRecords) bool { return k.later != 0 && k.later <= t.c.gcHorizon() })
+	b.mayBeDestroyed = t.c.isReadBelowGC() && isDroppedIn(t.c.schema, mode, b.key)
+	b.mayBeCollected = b.mayBeCollected || overwritten || b.mayBeDestroyed
 }
 
 // userKey returns the key that a client knows.
@@ -148,6 +161,10 @@ func (t *tally) end() {
 	if t.out.Unfounded == 0 && t.hasUnfoundedIndex() {
 		t.out.Unfounded = t.atIndex[0].store.StoreID
 	}
+	t.setVerdict()
+}
+
+func (t *tally) setVerdict() {
 	// Different raft logs are reported only if keys or region records differ, too.
 	if t.out.Keys == 0 && t.out.Record == "" && len(t.odd) == 0 {
 		t.out.Rivals = false

@@ -126,8 +126,8 @@ func (b *ballot) isKept(odd []int) bool {
 	return false
 }
 
-// countVotes returns the places of the replicas that contradict the majority of those with a vote,
-// and the number of votes. It returns false if there is no majority.
+// countVotes returns the positions of the replicas that contradict the majority of those with a
+// vote, and the number of votes. It returns false if there is no majority.
 func (d *dispute) countVotes(hasVote func(replica int) bool) (odd []int, votes int, ok bool) {
 	count := map[string]int{}
 	for i, s := range d.answers {

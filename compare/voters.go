@@ -13,13 +13,24 @@ import (
 // nearly always counts, and one that may have lost it does not.
 //
 // A ballot b has the records of one key, b.records[i] those of replica i. The disputed record is
-// the lock, or the version at b.ts. b.dispute.answers[i] describes it in replica i.
+// the lock, or the version at b.ts. A replica's answer is the side that it votes for. Its stance
+// decides whether that vote counts. For example, in a dispute about the long value of a Put:
+//
+//	the replica has      b.dispute.answers[i]   stance
+//	the Put and value    the value's hash       holds
+//	the Put alone        noValue                lacks
+//	a damaged value      unreadable + a suffix  lacks
+//	no Put               abstains               lacks
+//
+// In a dispute about the flags of a record, the answer is the entire record. The tally t has the
+// facts of the region, such as its known damage.
 
 // stance is what a replica has of the disputed record in a dispute.
 type stance uint8
 
 const (
-	// neither: the dispute is about a lock, or the replica has a record that is no readable row.
+	// neither: the rules for rows do not apply, as for a lock or a rollback. The replica has a vote
+	// if it is intact.
 	neither stance = iota
 	// holds: the replica has a Put with its value, or a Delete.
 	holds
@@ -59,7 +70,8 @@ func (t *tally) mayHaveLostRecord(b *ballot, replica int) bool {
 // it has lost the newer form. For that, an intact replica must hold the record in another form.
 //
 // TiKV overwrites such a record in two cases. A raw pair without a timestamp (b.ts is 0) gets a new
-// value. Or a rollback sets a flag in a commit record, which leaves its commitText the same.
+// value. Or a rollback sets a flag in a commit record, which changes the answer, but not the
+// commitText.
 func (t *tally) mayBeUncovered(b *ballot, replica int) bool {
 	for i := range b.records {
 		sameRecord := b.ts == 0 || b.commitText(i) == b.commitText(replica)
@@ -84,7 +96,9 @@ func (t *tally) mayHaveLostDeletion(b *ballot, replica int) bool {
 	if damagedAtAnyKey || b.ts > t.c.gcHorizon() {
 		return false
 	}
-	for i, k := range b.records[:len(t.atIndex)] { // the lagging replicas come after these
+	notLagging := b.records[:len(t.atIndex)]
+	for i, k := range notLagging {
+		// A replica without versions holds nothing, so hasVote does not come back here.
 		if len(k.versions) == 0 && t.hasVote(b, i) {
 			return true
 		}

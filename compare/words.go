@@ -14,16 +14,23 @@ import (
 // A keyRecords has the lock and the versions of one user key in one replica. The methods name a
 // version by its index in k.versions; 0 is the newest. A long value is a value in the default
 // column family, and keyRecords has only its hash.
+//
+// A change is a version at which a reader stops, unlike a rollback or a Lock. There are three
+// lookups for the newest one:
+//
+//	findChange          any change            Does a replica show an outdated row?
+//	findReadableChange  skips damaged ones    How far has a replica come with the key?
+//	findVisible         -1 for a deleted row  Does a client get a row?
 
 const (
-	// abstains is the answer of a replica that need not have a record. GC may have deleted it, or a
-	// log entry that the replica has yet to apply may write it.
+	// abstains is the empty answer, which is no vote. The replica has no record of the kind in
+	// question, or GC or its lag excuses it.
 	abstains = ""
 	// none is the answer of a replica that lacks a record which it should have.
 	none = "none"
 	// present is the answer of a replica that has a record, in whatever form.
 	present = "present"
-	// invisible is the answer of a replica in which no reader gets the record.
+	// invisible is the answer of a replica whose record, if any, gives no row to a client.
 	invisible = "unread"
 	// noValue is the answer of a replica that has a record, and lacks its long value.
 	noValue = "no value"
@@ -43,6 +50,7 @@ func (k *keyRecords) findReadableChange(t mvcc.TS) int {
 }
 
 // isReadableChange tells whether a version is a Delete, or a Put whose value can be read.
+// Exactly these versions have a commitText.
 func (k *keyRecords) isReadableChange(i int) bool { return k.commitText(i) != abstains }
 
 // tsOf returns the timestamp of a version; 0 for the index -1.
@@ -59,8 +67,7 @@ func (k *keyRecords) isChange(i int) bool {
 	return err != nil || k.isPutOrDelete(i)
 }
 
-// findChange returns the index of the newest version at or before t that decides the row; -1:
-// none.
+// findChange returns the index of the newest version at or before t that is a change, or -1.
 func (k *keyRecords) findChange(t mvcc.TS) int {
 	for i, v := range k.versions {
 		if v.ts <= t && k.isChange(i) {
@@ -96,40 +103,45 @@ func (k *keyRecords) hasSameVersion(i int, o *keyRecords, j int) bool {
 	return here == there && a == b
 }
 
-// isNotAheadOf tells whether the replica o has come at least as far with a key as k. If not, that
-// is evidence that k has applied more log entries. Two things must hold:
-//   - The newest version of o is at least as new as that of k.
-//   - If k has a lock, o has the same lock, or the commit or rollback of its transaction.
-//
-// The result is also true if k has no lock, and a reader finds no row in either replica. GC may
-// have removed the versions of a deleted row from o, so they prove nothing.
-func (k *keyRecords) isNotAheadOf(o *keyRecords) bool {
-	if len(k.lock) == 0 && k.findVisible(mvcc.MaxTS) < 0 && o.findVisible(mvcc.MaxTS) < 0 {
-		return true
+// isAheadOf tells whether k has a version or a lock that another replica has yet to get. That is
+// evidence that k has applied more log entries.
+func (k *keyRecords) isAheadOf(other *keyRecords) bool {
+	if len(k.lock) == 0 && !k.hasRow() && !other.hasRow() {
+		return false // GC may have removed the versions of the deleted row from other
 	}
-	// o lags if its newest record, or its newest Put or Delete, is older than that of k.
-	if len(k.versions) > 0 {
-		if len(o.versions) == 0 || o.versions[0].ts < k.versions[0].ts {
-			return false
-		}
-	}
-	if k.tsOf(k.findReadableChange(mvcc.MaxTS)) > o.tsOf(o.findReadableChange(mvcc.MaxTS)) {
+	return k.hasNewerVersionThan(other) || k.hasNewerChangeThan(other) || k.hasLockUnknownTo(other)
+}
+
+func (k *keyRecords) hasRow() bool { return k.findVisible(mvcc.MaxTS) >= 0 }
+
+func (k *keyRecords) hasNewerVersionThan(other *keyRecords) bool {
+	if len(k.versions) == 0 {
 		return false
 	}
-	if len(k.lock) == 0 || bytes.Equal(k.lock, o.lock) {
-		return true
+	return len(other.versions) == 0 || k.versions[0].ts > other.versions[0].ts
+}
+
+func (k *keyRecords) hasNewerChangeThan(other *keyRecords) bool {
+	own, others := k.findReadableChange(mvcc.MaxTS), other.findReadableChange(mvcc.MaxTS)
+	return k.tsOf(own) > other.tsOf(others)
+}
+
+// hasLockUnknownTo tells whether other has neither the lock of k, nor a commit or rollback record
+// of each transaction in that lock.
+func (k *keyRecords) hasLockUnknownTo(other *keyRecords) bool {
+	if len(k.lock) == 0 || bytes.Equal(k.lock, other.lock) {
+		return false
 	}
-	// o lacks the lock. It must have a commit or rollback record of each transaction in that lock.
 	locks, _, err := mvcc.ParseLocks(k.lock)
 	if err != nil {
-		return false
+		return true
 	}
 	for _, l := range locks {
-		if !o.hasWriteOf(l.StartTS) {
-			return false
+		if !other.hasWriteOf(l.StartTS) {
+			return true
 		}
 	}
-	return true
+	return false
 }
 
 // hasWriteOf tells whether the key has a commit or rollback record of a transaction.
