@@ -15,7 +15,73 @@ import (
 // firstReservedID is below the ids of TiDB's own tables, which count from the top.
 const firstReservedID = 1 << 40
 
-// fetchSchema returns the tables that a store knows.
+// isDropped tells whether some rows belong to a dropped table or index, so that deleting them is no
+// loss. owner is the store with the rows, and written is their newest commit. If the schemas do not
+// show a drop, the result is false.
+func (g *guard) isDropped(ctx context.Context, owner *member, ids space,
+	written mvcc.TS) (bool, error) {
+	p := g.Plan
+	if ids.table == 0 { // rows outside of tables are never dropped
+		return false, nil
+	}
+	// In a rewind, GC may have gone beyond T, and deleted the definition of a table that existed
+	// then. A missing definition then proves nothing.
+	if p != nil && p.ToTS != 0 && p.MayBeCollected() {
+		return false, nil
+	}
+	if p != nil && p.SameRows != nil && len(p.SameRows.Tables) > 0 {
+		schemaAtT := p.SameRows.Tables // only the plan of a rewind has it
+		indexes, exists := schemaAtT[ids.table]
+		return !exists || ids.isIndexMissingFrom(indexes), nil
+	}
+	// Otherwise, the schemas of the stores decide.
+	for _, s := range g.members {
+		if _, err := g.fetchSchema(ctx, s); err != nil {
+			return false, err
+		}
+	}
+	if table := g.newestDefinitionElsewhere(owner, ids.table); table.ID != 0 {
+		// The table exists. An index is dropped if a definition newer than its rows lacks it.
+		return ids.isIndexMissingFrom(table.Indexes) && table.CommitTS > written, nil
+	}
+	return slices.ContainsFunc(g.members, func(s *member) bool {
+		return g.schemaShowsDrop(s, owner, ids.table, written)
+	}), nil
+}
+
+func (s space) isIndexMissingFrom(indexes []int64) bool {
+	return s.index != 0 && !slices.Contains(indexes, s.index)
+}
+
+// newestDefinitionElsewhere returns the latest definition of a table on the stores other than
+// owner. Its ID is 0 if they have none. So an owner that has missed the drop, and still has both
+// the rows and their definition, does not keep the table alive.
+func (g *guard) newestDefinitionElsewhere(owner *member, table int64) (newest plan.TableName) {
+	for _, s := range g.members {
+		if t, exists := s.tables[table]; exists && s != owner && t.CommitTS >= newest.CommitTS {
+			newest = t
+		}
+	}
+	return newest
+}
+
+// schemaShowsDrop tells whether the schema of s lacks a table, and is not just older than it.
+func (g *guard) schemaShowsDrop(s, owner *member, table int64, written mvcc.TS) bool {
+	_, exists := s.tables[table]
+	switch {
+	case exists:
+		return false
+	case s.partialSchema: // the definition may be unreadable
+		return false
+	case s == owner:
+		// The table was created before its rows were written. A schema that is complete up to then
+		// has had the table.
+		return len(s.tables) > 0 && g.hasSchemaUpTo(written)
+	}
+	return hasLaterTable(s.tables, table) // table ids ascend
+}
+
+// fetchSchema returns the tables that a store knows, and keeps them in s.tables.
 func (g *guard) fetchSchema(ctx context.Context, s *member) (map[int64]plan.TableName, error) {
 	if s.tables != nil {
 		return s.tables, nil
@@ -27,60 +93,6 @@ func (g *guard) fetchSchema(ctx context.Context, s *member) (map[int64]plan.Tabl
 		s.tables[t.ID] = t
 	}
 	return s.tables, err
-}
-
-// isDropped tells whether some rows belong to a dropped table or index, so that deleting them is no
-// loss. from is the store with the rows, and at names their table and index. written is their
-// newest commit. If the schemas do not show a drop, the result is false.
-func (g *guard) isDropped(ctx context.Context, from *member, at space,
-	written mvcc.TS) (bool, error) {
-	p := g.Plan
-	if at.table == 0 { // rows outside of tables are never dropped
-		return false, nil
-	}
-	// In a rewind, GC may have gone beyond T, and deleted the definition of a table that existed
-	// then. A missing definition then proves nothing.
-	if p != nil && p.ToTS != 0 && p.MayBeCollected() {
-		return false, nil
-	}
-	// The plan of a rewind may list the tables and indexes at T.
-	if p != nil && p.SameRows != nil && len(p.SameRows.Tables) > 0 {
-		indexes, exists := p.SameRows.Tables[at.table]
-		lacksIndex := at.index != 0 && !slices.Contains(indexes, at.index)
-		return !exists || lacksIndex, nil
-	}
-	// Otherwise, the schemas of the stores decide. newest is the latest definition of the table on
-	// the other stores.
-	var newest plan.TableName
-	// A schema may lack the table just because it is too old. outlived means that a schema lacks
-	// the table although it is new enough.
-	outlived := false
-	for _, s := range g.members {
-		tables, err := g.fetchSchema(ctx, s)
-		if err != nil {
-			return false, err
-		}
-		t, exists := tables[at.table]
-		switch {
-		case !exists && s.partialSchema: // no evidence: the definition may be unreadable
-		// The store's own schema is new enough if no change up to the time of the rows is lost.
-		case s == from:
-			if !exists && len(tables) > 0 && g.hasSchemaUpTo(written) {
-				outlived = true
-			}
-		// Table ids ascend, so a schema with a later table is new enough.
-		case !exists:
-			outlived = outlived || hasLaterTable(tables, at.table)
-		case t.CommitTS >= newest.CommitTS:
-			newest = t
-		}
-	}
-	if newest.ID == 0 {
-		return outlived, nil
-	}
-	// The table exists. An index is dropped if a definition that is newer than its rows lacks it.
-	lacksIndex := at.index != 0 && !slices.Contains(newest.Indexes, at.index)
-	return lacksIndex && newest.CommitTS > written, nil
 }
 
 // hasSchemaUpTo tells whether the stores have all changes of the schema up to the time t. The

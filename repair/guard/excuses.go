@@ -13,6 +13,9 @@ import (
 // For example, the deleted replica has stopped at index 90 with an old row, and a keeper at index
 // 100 has no version of that row. That need not be a loss: entry 95 may have deleted the row, and
 // GC then all its versions. A keeper at index 90 has no such excuse.
+//
+// c.from is the store that loses the rows. If they lie outside of its replicas, c.deleted is nil,
+// and there are no log indexes to compare.
 
 // loss has the rows that a store loses in one space of a comparison. A space is the rows of one
 // table, one index, or all RawKV pairs.
@@ -30,7 +33,8 @@ type loss struct {
 //   - partlyLost (only an older version or a lock is missing): a keeper continues the deleted
 //     replica, or the table or index is dropped. If unread is true, replicas that the guard cannot
 //     read may have these rows, which excuses them, too.
-//   - lost and disputed: none.
+//   - lost: no excuse.
+//   - disputed (a keeper has another record at the same timestamp, without a majority): no excuse.
 func (g *guard) findLosses(ctx context.Context, c *comparison, unread bool) (out []loss,
 	err error) {
 	for space, t := range c.spaces {
@@ -68,33 +72,39 @@ func (g *guard) findLosses(ctx context.Context, c *comparison, unread bool) (out
 func (c *comparison) lagExplainsMissing(raw bool) bool {
 	return slices.ContainsFunc(c.keepers, func(k *keeper) bool {
 		switch {
-		case !c.follows(k, (*replica).appliedIndex):
+		case !c.followsApplied(k):
 			return false
 		// There are no indexes to compare, so a keeper that follows counts as ahead.
 		case c.deleted == nil || k.beforeRepair.ID != c.deleted.ID:
 			return true
-		// Any later entry can delete or replace a raw pair, and leave no trace.
+		// Any later entry can delete or replace a raw pair, and leave no trace. The keeper's rows
+		// include its unapplied entries, so these count, too.
 		case raw:
 			return k.lastIndex() > c.deleted.appliedIndex()
 		}
-		// If the keeper's log still has the entries by which it is ahead, we know which
-		// rows they delete. Its lead then excuses no other row.
+		// GC can hide only a deletion that the keeper has applied. If its log still has the entries
+		// by which it is ahead, we know which rows they delete. Its lead then excuses no other row.
 		return k.beforeRepair.appliedIndex() > c.deleted.commitIndex() && !k.deletionsKnown
 	})
 }
 
 // hasSuccessor tells whether some keeper follows the deleted replica up to its commit index.
+// The compared rows include the committed entries, so such a keeper has received them all.
 func (c *comparison) hasSuccessor() bool {
 	return slices.ContainsFunc(c.keepers, func(k *keeper) bool {
 		return c.follows(k, (*replica).commitIndex)
 	})
 }
 
+// followsApplied tells whether k follows the deleted replica up to its applied index. It has then
+// received all rows in that replica's data.
+func (c *comparison) followsApplied(k *keeper) bool { return c.follows(k, (*replica).appliedIndex) }
+
 // follows tells whether the keeper k continues the history of the deleted replica. If so, k has had
 // the same rows, and may have resolved their locks or collected their versions since.
 //
-// Within one region, the log of k must reach index(c.deleted). The caller passes the applied or the
-// commit index of the deleted replica.
+// Within one region, the log of k must reach index(c.deleted). index is a function because
+// c.deleted may be nil.
 func (c *comparison) follows(k *keeper, index func(*replica) uint64) bool {
 	switch {
 	// There is no common history if the cluster has gone on without the store that loses the rows
@@ -130,14 +140,15 @@ func (c *comparison) isOfLaterRegion(k *keeper) bool {
 func (c *comparison) isUpToDate(k *keeper) bool {
 	return c.deleted != nil && k.beforeRepair != nil && k.beforeRepair.ID == c.deleted.ID &&
 		!k.afterRepair.Applying &&
-		c.follows(k, (*replica).appliedIndex) && k.afterRepair.Applied >= c.deleted.appliedIndex()
+		c.followsApplied(k) && k.afterRepair.Applied >= c.deleted.appliedIndex()
 }
 
 // entriesAhead returns the log entries by which a keeper is ahead of the deleted replica. For
 // example, the deleted replica has committed up to 90, and the keeper has applied up to 100. The
 // result is then 91 to 100. It is empty if a split or a merge is between the two replicas.
 func (c *comparison) entriesAhead(k *keeper) plan.Indexes {
-	if !c.follows(k, (*replica).appliedIndex) || c.deleted == nil || c.deleted.described == nil {
+	indexesKnown := c.deleted != nil && c.deleted.described != nil // its store has reported them
+	if !c.followsApplied(k) || !indexesKnown {
 		return plan.Indexes{}
 	}
 	sameRange := k.beforeRepair.ID == c.deleted.ID &&
@@ -158,7 +169,7 @@ func (c *comparison) demoteLaggingKeepers() {
 	}
 	var current []*keeper
 	for _, k := range c.keepers {
-		if k.action == nil && !c.follows(k, (*replica).appliedIndex) && !c.isOfLaterRegion(k) {
+		if k.action == nil && !c.followsApplied(k) && !c.isOfLaterRegion(k) {
 			c.bystanders = append(c.bystanders, k.replica)
 		} else {
 			current = append(current, k)

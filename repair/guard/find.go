@@ -10,7 +10,9 @@ import (
 )
 
 // This file is the first round of the guard: the stores send digests of the rows that they lose. A
-// comparison c names such a store (c.from) and a span. Most spans have no such rows.
+// comparison c names such a store (c.from) and a span. Most spans have no such rows. The store
+// loses a replica there (c.deleted), or rows inside a replica that it keeps (c.keepsReplica), or
+// stray rows. A rowSet holds the digests that the later rounds must look for on other stores.
 //
 // Each store gets two queries. The first is about its own replicas. The second is about stray rows,
 // which any store can have in a span of which it has no replica. All stores share that query: a
@@ -32,7 +34,7 @@ func (g *guard) findRows(ctx context.Context) ([]*comparison, []*rowSet, error) 
 
 // listRanges returns the ranges of the two queries, in the order of g.comparisons.
 func (g *guard) listRanges() (replicaRanges round, strayRanges []plan.RowRange) {
-	replicaRanges = round{}
+	replicaRanges = round{} // a list of ranges for each store
 	for c := range g.comparisons() {
 		if !c.isStray() {
 			replicaRanges[c.from] = append(replicaRanges[c.from], c.ranges(g.raw)...)
@@ -60,7 +62,8 @@ func (g *guard) fetchStrayDigests(ctx context.Context, ranges []plan.RowRange) e
 // answer names its range by its index in the query. So matchAnswers walks the comparisons in the
 // same order as listRanges, and counts along.
 func (g *guard) matchAnswers(strayRanges []plan.RowRange) (found []*comparison, out []*rowSet) {
-	replicaIndex, strayIndex := map[*member]int{}, 0
+	replicaIndex := map[*member]int{} // where the ranges of c begin in the query of its store
+	strayIndex := 0                   // where they begin in strayRanges
 	for c := range g.comparisons() {
 		var sets []*rowSet
 		switch {
@@ -100,26 +103,45 @@ func (g *guard) newRowSets(c comparison, answer map[int][]plan.RowDigest,
 
 // beginComparison prepares a comparison in whose span the store has rows.
 func (g *guard) beginComparison(c comparison) *comparison {
-	c.replicas, c.spaces = slices.Clone(c.replicas), map[space]*tally{}
-	// The keepers are the serving replicas that the guard can read. There are none to ask if the
-	// region begins empty, or if the repair has erased the rows.
-	for _, k := range c.serving {
-		if g.memberByID[k.store] != nil && !beginsEmpty(c.serving) && !c.keepsReplica {
-			c.keepers = append(c.keepers, newKeeper(k, c.replicas))
+	c.replicas = slices.Clone(c.replicas) // g.comparisons reuses the slice
+	c.spaces = map[space]*tally{}         // will count the missing rows of each table and index
+	c.keepers = g.findKeepers(&c)
+	if len(c.keepers) > 0 {
+		c.bystanders = c.findBystanders()
+	}
+	c.demoteLaggingKeepers()
+	return &c
+}
+
+// findKeepers returns the replicas on which to look for the rows: those that serve the span after
+// the repair, and that the guard can read. There are none to ask if the region begins empty, or if
+// the repair has deleted the rows from a serving replica.
+func (g *guard) findKeepers(c *comparison) (found []*keeper) {
+	if beginsEmpty(c.serving) || c.keepsReplica {
+		return nil
+	}
+	for _, r := range c.serving {
+		if g.memberByID[r.store] != nil {
+			found = append(found, newKeeper(r, c.replicas))
 		}
 	}
-	// The bystanders are the old replicas of other stores that do not serve the span afterwards.
+	return found
+}
+
+// findBystanders returns the old replicas of other stores that do not serve the span afterwards.
+// They save no row, but are evidence of who is right if a keeper differs.
+func (c *comparison) findBystanders() (found []*replica) {
 	for _, r := range c.replicas {
-		if len(c.keepers) == 0 || r.described == nil || r.store == c.from.StoreID {
+		readable := r.described != nil
+		if !readable || r.store == c.from.StoreID {
 			continue
 		}
 		isOld := r == replicaOn(c.replicas, r.store, beforeRepair)
 		if isOld && replicaOn(c.serving, r.store, afterRepair) == nil {
-			c.bystanders = append(c.bystanders, r)
+			found = append(found, r)
 		}
 	}
-	c.demoteLaggingKeepers()
-	return &c
+	return found
 }
 
 // isStray tells whether the store's rows in the span belong to no replica. That is not known if the

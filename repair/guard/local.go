@@ -20,6 +20,12 @@ import (
 // file is the side of one store, and runs beside its data. Describe lists the replicas. Digests
 // returns one hash for each run of consecutive rows, so that the guard can compare stores without
 // fetching their rows. Rows returns the rows themselves, where digests are not enough.
+//
+// The guard asks for digests in three ways:
+//   - Which rows does this store lose? The store divides each range into digests by itself.
+//   - Does this store have the same rows? The range lists Parts, and each part gets one digest.
+//   - Does this store have rows outside of its replicas? The query has Strays set. All stores get
+//     the same ranges, and each skips those in its own live replicas.
 
 // Local answers the guard from an opened store. The repair's changes are in its overlay.
 type Local struct {
@@ -31,7 +37,7 @@ type Local struct {
 	Erased map[uint64]Erased
 	// Schema returns the tables in the schema that the store has.
 	Schema func(context.Context) (Schema, error)
-	// Failed adds the state of the store to an error; may be nil.
+	// Failed wraps an error with the state of the store; may be nil.
 	Failed func(error) error
 }
 
@@ -133,47 +139,36 @@ const (
 // Digests returns the digests of all ranges, in the order of the query.
 func (l Local) Digests(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, error) {
 	d := digester{hash: sha256.New(), safePoint: q.SafePoint}
-	// All stores get the same query for stray rows. Each skips the ranges in its own live replicas.
-	var liveSpans []plan.Span
+	var skipped []plan.Span
 	if q.Strays {
-		for i := range l.Store.Regions {
-			if r := &l.Store.Regions[i]; r.Live() {
-				region := &r.State.Region
-				liveSpans = append(liveSpans, plan.Span{Start: region.StartKey, End: region.EndKey})
-			}
-		}
+		skipped = l.liveSpans()
 	}
-	liveSpans = plan.Union(liveSpans)
-	for i, in := range q.Ranges {
-		if plan.HasKey(liveSpans, in.Start) {
+	for i, rowRange := range q.Ranges {
+		if plan.HasKey(skipped, rowRange.Start) {
 			continue
 		}
-		if in.Erased { // the rows are gone from the view, so use the notes of the repair
-			d.addErased(i, l.Erased[in.RegionID])
+		if rowRange.Erased { // the rows are gone from the view, so use the notes of the repair
+			d.addErased(i, l.Erased[rowRange.RegionID])
 			continue
 		}
-		r := l.newReader(ctx, q, in)
-		// Each digest also carries two facts about the raft log. Ingests: an unapplied entry
-		// ingests an SST, which may bring any row. Traced: the search for deleted rows in the
-		// applied entries was complete.
-		d.current, d.raw = plan.RowDigest{Range: i, Ingests: r.overlay.Ingests,
-			Traced: r.deletionsKnown},
-			in.Raw
-		// Each given part gets one digest. Without parts, the store divides the range itself.
-		for _, part := range in.Parts {
-			for row := range r.rows(part) {
-				d.add(row)
-			}
-			d.end()
-		}
-		if in.Parts == nil {
-			d.divide(r.rows(in.Span))
-		}
+		r := l.newReader(ctx, q, rowRange)
+		d.addRange(i, r)
 		if err := r.close(); err != nil {
 			return nil, err
 		}
 	}
 	return d.out, nil
+}
+
+func (l Local) liveSpans() []plan.Span {
+	var live []plan.Span
+	for i := range l.Store.Regions {
+		if r := &l.Store.Regions[i]; r.Live() {
+			region := &r.State.Region
+			live = append(live, plan.Span{Start: region.StartKey, End: region.EndKey})
+		}
+	}
+	return plan.Union(live)
 }
 
 // digester makes digests. A digest is the hash and the counts of consecutive rows. It lets the
@@ -193,6 +188,29 @@ type digester struct {
 	hash    hash.Hash
 	// buf is scratch space for the encoding of a row.
 	buf []byte
+}
+
+// addRange makes the digests of a reader's range. index is the position of the range in the query.
+func (d *digester) addRange(index int, r *reader) {
+	d.raw = r.rowRange.Raw
+	// end copies these three fields into each further digest of the range.
+	d.current = plan.RowDigest{
+		Range: index,
+		// An unapplied entry ingests an SST, which may bring any row.
+		Ingests: r.overlay.Ingests,
+		// The range asks which rows some applied entries have deleted, and the log shows them all.
+		Traced: r.deletionsKnown,
+	}
+	if r.rowRange.Parts == nil {
+		d.divide(r.rows(r.rowRange.Span))
+		return
+	}
+	for _, part := range r.rowRange.Parts {
+		for row := range r.rows(part) {
+			d.add(row)
+		}
+		d.end()
+	}
 }
 
 // addErased makes the digests of erased rows. index is the position of their range in the query.
@@ -237,8 +255,7 @@ func (d *digester) divide(rows iter.Seq[*plan.Row]) {
 	}
 }
 
-// add hashes a row into the digest in progress. It also counts the loss for the case that no other
-// replica has the row. If that case comes true, the guard need not fetch the rows.
+// add hashes a row into the digest in progress, and counts it.
 func (d *digester) add(row *plan.Row) {
 	// After the key, a tag byte begins each element: 1 to 4 a version, 'L' a lock, and 0 the end.
 	b := append(binary.AppendUvarint(d.buf[:0], uint64(len(row.Key))), row.Key...)
@@ -254,6 +271,12 @@ func (d *digester) add(row *plan.Row) {
 	d.hash.Write(d.buf)
 	d.rows++
 	d.current.Locks += len(row.Locks)
+	d.countPossibleLoss(row)
+}
+
+// countPossibleLoss counts the loss for the case that no other replica has the row. If that case
+// comes true, the guard need not fetch the rows.
+func (d *digester) countPossibleLoss(row *plan.Row) {
 	// An empty otherRows stands for other replicas that have no record of this key.
 	worst, newest, _ := rowRule{raw: d.raw, safePoint: d.safePoint}.judge(row, otherRows{})
 	if worst != kept && d.current.FirstMissed == nil {

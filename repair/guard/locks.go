@@ -38,7 +38,8 @@ func (g *guard) decideLocks(ctx context.Context, comparisons []*comparison) erro
 }
 
 // talliesToDecide returns the tallies whose missing locks matter. It skips a comparison if a keeper
-// continues the deleted replica, or if a replica that the guard cannot read may have the locks.
+// has had the same locks, and may have resolved them (hasSuccessor). It also skips one if a replica
+// that the guard cannot read may have the locks.
 func (g *guard) talliesToDecide(comparisons []*comparison) (tallies []*tally) {
 	for _, c := range comparisons {
 		if !c.hasSuccessor() && !g.hasUnreadKeepers(c) {

@@ -5,7 +5,15 @@ import (
 	"slices"
 )
 
-// This file finds out which store may lose rows in which span. It reads no rows.
+// This file finds out which store may lose rows in which span. It reads no rows. A store can
+// lose rows in three ways:
+//   - The repair deletes its replica, or its stray rows, which belong to no replica.
+//   - The store keeps its replica, but the repair erases rows inside it.
+//   - The store has lost some region records, and the repair gives up these replicas (Forgets).
+//     Their ranges are unknown, so any span may be affected.
+//
+// findRows walks the comparisons twice: to build its queries, and to match the answers. In between,
+// it sets member.strayDigests. So only the second walk knows which stores have stray rows.
 
 // comparisons divides the key space at the borders of all replicas. It yields one comparison for
 // each span and each store that may lose rows there, in key order.
@@ -13,8 +21,6 @@ import (
 // The slice comparison.replicas is reused, so a caller that keeps it must copy it.
 func (g *guard) comparisons() iter.Seq[comparison] {
 	return func(yield func(comparison) bool) {
-		// A store that gives up replicas without region records (Forgets) may lose rows in any
-		// span.
 		forgets := slices.ContainsFunc(g.members, func(s *member) bool { return s.Forgets })
 		yielded := map[*replica]bool{} // the serving replicas that have their comparison
 		var candidates []*member
@@ -59,9 +65,9 @@ func (c *comparison) mayLoseRows(own *replica, spanChanged bool) bool {
 
 // appendCandidates appends the stores to consider for the span that has these replicas.
 //
-// A store without a replica in the span can still have stray rows there. findRows asks all such
-// stores with one query, so the first one stands for them all. Once a store has answered with stray
-// rows, it is always a candidate.
+// A store without a replica in the span can still have stray rows there. All such stores get the
+// same query, so the first walk needs only one of them to put the span into that query. The second
+// walk also gets each store that has answered with stray rows.
 func (g *guard) appendCandidates(stores []*member, replicas []*replica) []*member {
 	straysCovered := false
 	for _, s := range g.members {

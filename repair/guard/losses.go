@@ -3,6 +3,7 @@ package guard
 import (
 	"context"
 	"encoding/json"
+	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -12,6 +13,12 @@ import (
 // When all rows are compared, this file chooses the problem under which a missing row is reported.
 // The row is "not compared" if a store that the guard cannot read may still have it. Otherwise it
 // is lost for certain, which is only a warning if the operator already knows of the loss.
+//
+// A comparison c covers one span of the store c.from, which loses rows there. It names:
+//   - replicas: all replicas of the span, before and after the repair.
+//   - serving: those that serve it afterwards. If they "begin empty", they are a new, empty region.
+//   - keepers: the serving replicas on which the guard has looked for the rows.
+//   - deleted: the replica that had the rows; nil if they belong to no known replica.
 
 // recordLosses adds the missing rows of c to a problem of the store that loses them. It leaves out
 // the harmless ones, such as old rows that GC may have deleted on the keepers.
@@ -44,62 +51,81 @@ func (s *member) lossDraft(known bool) *problemDraft {
 
 // hasUnreadKeepers tells whether replicas that the guard cannot read may keep the rows of a
 // comparison. Missing rows are then reported as not compared, instead of as deleted.
-//
-// There are two cases. The rows may be of a replica whose record is lost, and no known replica
-// serves them: then nothing tells where its peers are. Or unreadStores names a store, and no new,
-// empty region replaces the rows.
 func (g *guard) hasUnreadKeepers(c *comparison) bool {
-	if c.from.Forgets && c.deleted == nil && len(c.serving) == 0 {
-		return true
+	regionRecordMayBeLost := c.from.Forgets && c.deleted == nil
+	if regionRecordMayBeLost && len(c.serving) == 0 {
+		return true // nothing tells where the peers of that region are
 	}
+	// A new, empty region replaces the rows on all stores.
 	return !beginsEmpty(c.serving) && len(g.unreadStores(c)) > 0
 }
 
-// unreadStores returns the stores that may keep the rows of a span, and that the guard cannot read.
-func (g *guard) unreadStores(c *comparison) (stores []uint64) {
-	old, serving := c.deleted, c.serving
-	// add notes a store if the guard cannot read it, and it still exists. A store that is missing
-	// in a plan for the entire cluster is lost. Without a plan, or with a plan for one store
-	// (Alone), all stores are taken to exist.
-	add := func(store uint64) {
-		if g.memberByID[store] == nil &&
-			(g.Plan == nil || g.Plan.Alone || g.Plan.Store(store) != nil) {
-			stores = append(stores, store)
-		}
+// unreadStores returns the stores that may keep the rows of a span, unseen by the guard.
+func (g *guard) unreadStores(c *comparison) []uint64 {
+	stores := append(c.waitingStores(), g.onlyUnreadable(g.possibleHolders(c))...)
+	if len(stores) > 0 || len(c.serving) > 0 {
+		return stores
 	}
+	// No known replica serves the span. A region that the plan does not list may do so, on any
+	// store.
+	allStores := slices.Collect(maps.Keys(g.actions))
+	return g.onlyUnreadable(allStores)
+}
+
+// waitingStores returns the stores of the keepers that may still get the rows by a snapshot or an
+// ingest. But if some keeper is up to date, that one shows all rows that can still come.
+func (c *comparison) waitingStores() (stores []uint64) {
 	for _, k := range c.keepers {
-		// A keeper that waits for a snapshot or an ingest may still get the rows, so it counts as
-		// unread. But if some keeper is up to date, that one shows all rows that can still come.
 		if k.waits && !slices.ContainsFunc(c.keepers, c.isUpToDate) {
 			stores = append(stores, k.store)
 		}
 	}
-	for _, r := range serving {
-		add(r.store)
+	return stores
+}
+
+// possibleHolders returns the stores that may have a replica of the span after the repair.
+func (g *guard) possibleHolders(c *comparison) (stores []uint64) {
+	for _, r := range c.serving {
+		stores = append(stores, r.store)
 	}
-	if len(serving) > 0 && serving[0].isWritten() {
-		return stores // a region that the repair writes replaces all other replicas
+	// A region that the repair writes replaces all other replicas. So either all serving replicas
+	// are written, or none.
+	if len(c.serving) > 0 && c.serving[0].isWritten() {
+		return stores
 	}
-	// Any other peer of these regions may keep the rows, unless the repair deletes it.
-	regions := slices.Clone(serving)
-	if old != nil {
-		regions = append(regions, old)
+	for _, r := range c.serving {
+		stores = g.appendRemainingPeers(stores, r)
 	}
-	for _, r := range regions {
-		for _, p := range r.Peers {
-			if !g.tombstones[subject{p.StoreID, r.ID}] {
-				add(p.StoreID)
-			}
-		}
+	if c.deleted != nil {
+		stores = g.appendRemainingPeers(stores, c.deleted)
 	}
-	// No known replica serves the span. A region that the plan does not list may do so, on any
-	// store.
-	if len(stores)+len(serving) == 0 {
-		for store := range g.actions {
-			add(store)
+	return stores
+}
+
+// appendRemainingPeers appends the stores of those peers of r that the repair does not delete.
+func (g *guard) appendRemainingPeers(stores []uint64, r *replica) []uint64 {
+	for _, p := range r.Peers {
+		if !g.tombstones[subject{p.StoreID, r.ID}] {
+			stores = append(stores, p.StoreID)
 		}
 	}
 	return stores
+}
+
+// onlyUnreadable returns those stores that still exist, and that the guard cannot read.
+func (g *guard) onlyUnreadable(stores []uint64) (unreadable []uint64) {
+	for _, store := range stores {
+		if g.memberByID[store] == nil && !g.isStoreLost(store) {
+			unreadable = append(unreadable, store)
+		}
+	}
+	return unreadable
+}
+
+// isStoreLost tells whether a plan for the entire cluster lacks a store. Without a plan, or with a
+// plan for one store (Alone), all stores are taken to exist.
+func (g *guard) isStoreLost(store uint64) bool {
+	return g.Plan != nil && !g.Plan.Alone && g.Plan.Store(store) == nil
 }
 
 // isKnownLoss tells whether the operator has asked for the loss of the rows of c, or must already

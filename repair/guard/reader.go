@@ -22,6 +22,10 @@ import (
 // A write that is still only in the raft log counts, too. For example, a key has a stored version
 // at 10, and an unapplied entry commits one at 20. The row then has both, and the second is marked
 // as Logged.
+//
+// A replica that is ahead may have deleted a row, and GC may have removed the Delete record since.
+// That would look like a loss. So rowRange.Deletions can name applied entries, whose Delete records
+// the reader takes from the log, too.
 
 // reader reads the rows of one range of a query, beside the data and forward only. It merges the
 // stored records with the writes of the log entries that the range names. It skips records that
@@ -41,7 +45,7 @@ type reader struct {
 	now         uint64 // in seconds since 1970; 0: no raw pair has expired
 	// overlay has the writes of the log entries, which the cursor lays over the data.
 	overlay scan.LogOverlay
-	// deletionsKnown is the result of overlayDeletions.
+	// deletionsKnown means that the log shows every row that rowRange.Deletions have deleted.
 	deletionsKnown bool
 	cursor         *scan.Cursor
 	// err is the first error other than damage. noteError sets it, and close returns it.
@@ -52,10 +56,10 @@ type reader struct {
 // the errors of the setup.
 func (l Local) newReader(ctx context.Context, query plan.RowQuery, rowRange plan.RowRange) *reader {
 	s := l.Store
+	const yieldStoredToo = true // a write in the log hides no stored record
 	r := &reader{query: query, rowRange: rowRange, readsValues: !query.Primaries,
-		now: uint64(max(0, l.Now.Unix())),
-		// With History, a write in the log hides no stored record. The cursor yields both.
-		overlay: scan.LogOverlay{Spans: []plan.Span{rowRange.Span}, History: true}}
+		now:     uint64(max(0, l.Now.Unix())),
+		overlay: scan.LogOverlay{Spans: []plan.Span{rowRange.Span}, History: yieldStoredToo}}
 	if rowRange.Raw {
 		format, err := s.RawMode()
 		r.noteError(err)
@@ -71,8 +75,8 @@ func (l Local) newReader(ctx context.Context, query plan.RowQuery, rowRange plan
 	return r
 }
 
-// selection returns the keys for the cursor. The form of RawKV keys comes from the query, and is
-// the same for all stores.
+// selection returns the keys for the cursor. rowRange.Raw says whether to read RawKV pairs.
+// query.Raw says how the cluster encodes their keys, and keys.Raw passes that on to the cursor.
 func (r *reader) selection() scan.Selection {
 	keys := scan.Selection{Log: &r.overlay, SkipDamage: true}
 	keys.Lower, keys.Upper = scan.Bounds(r.rowRange.Span)
@@ -157,10 +161,17 @@ func (r *reader) addLogged(out *plan.Row, row *scan.Row) {
 		switch {
 		case !there:
 			out.Versions = slices.Insert(out.Versions, i, v)
-		case v.Sum != 0 || out.Versions[i].NoValue: // the entry replaces the record
+		case replacesStored(v, out.Versions[i]):
 			out.Versions[i] = v
 		}
 	}
+}
+
+// replacesStored chooses between a logged and a stored version with the same timestamp. The logged
+// one wins, unless its value is unknown and the stored one may still have a value.
+func replacesStored(logged, stored plan.RowVersion) bool {
+	valueKnown := logged.Sum != 0
+	return valueKnown || stored.NoValue
 }
 
 // addLocks adds the prewrites in the data and in the log entries, once for each transaction.
@@ -204,23 +215,28 @@ func (r *reader) decodeVersion(row *scan.Row, rec scan.Record,
 	if w.Type != mvcc.WritePut && !v.Deleted && !showsCommit {
 		return v, false
 	}
-	if !withSum {
-		return v, true
-	}
-	if !w.NeedsDefault() {
-		v.Sum = sumOf(v, w.ShortValue)
-	} else {
-		value, found, err := r.cursor.Value(w.StartTS)
-		r.noteError(err)
-		if found && err == nil {
-			v.Sum = sumOf(v, value)
-		} else {
-			// The value of a version in the log may be in an entry outside the query. So only a
-			// stored version counts as one without its value.
-			v.NoValue = !rec.Logged
-		}
+	if withSum {
+		return r.withValueSum(v, &w), true
 	}
 	return v, true
+}
+
+// withValueSum completes a transactional version with the hash of its value, or with NoValue.
+func (r *reader) withValueSum(v plan.RowVersion, w *mvcc.Write) plan.RowVersion {
+	if !w.NeedsDefault() {
+		v.Sum = sumOf(v, w.ShortValue)
+		return v
+	}
+	value, found, err := r.cursor.Value(w.StartTS)
+	r.noteError(err)
+	if !found || err != nil {
+		// The value of a version in the log may be in an entry outside the query. So only a stored
+		// version counts as one without its value.
+		v.NoValue = !v.Logged
+		return v
+	}
+	v.Sum = sumOf(v, value)
+	return v
 }
 
 // decodePair completes the version of a raw pair. One that has expired counts as deleted: each

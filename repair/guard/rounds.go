@@ -131,7 +131,7 @@ func (g *guard) compareDigests(ctx context.Context, sets []*rowSet) error {
 
 // settleDigests takes those digests out of s.unsettled that the keepers' digests decide.
 func (g *guard) settleDigests(s *rowSet) error {
-	var open []plan.RowDigest
+	var unsettled []plan.RowDigest
 	for i, d := range s.unsettled {
 		// equal: a keeper has exactly these rows. anyRow: a keeper has any row in this part.
 		equal, anyRow := false, false
@@ -142,26 +142,40 @@ func (g *guard) settleDigests(s *rowSet) error {
 			}
 			equal = equal || answers[i].Hash == d.Hash
 			anyRow = anyRow || answers[i].Hash != plan.Fingerprint{}
-			// An ingest that TiKV has yet to apply may bring the keeper any row.
-			if answers[i].Ingests && !s.isUpToDate(k) {
-				k.waits = true
-			}
-			// Traced: the log shows every row that the entries in RowRange.Deletions delete.
-			k.deletionsKnown = k.deletionsKnown || answers[i].Traced
+			s.noteKeeperFacts(k, &answers[i])
 		}
 		switch {
 		case equal:
-			s.hasCommonVersion = true
-		// The third round must see the single rows. It also collects the locks, of which a
-		// digest has only the number.
-		case anyRow, d.Locks > 0 && !g.hasUnreadKeepers(s.comparison):
-			open = append(open, d)
+			s.hasCommonVersion = true // evidence that a keeper shares the history of the store
+		case anyRow, g.needsLocks(s, d):
+			unsettled = append(unsettled, d)
 		default:
 			g.countAllAsMissing(s, d)
 		}
 	}
-	s.unsettled = open
+	s.unsettled = unsettled
 	return nil
+}
+
+// noteKeeperFacts keeps two facts about a keeper's raft log. recordLosses later needs them to
+// decide whether a missing row is a loss.
+func (c *comparison) noteKeeperFacts(k *keeper, answer *plan.RowDigest) {
+	// A pending ingest may still bring the rows, unless the keeper has already applied as far as
+	// the deleted replica.
+	if answer.Ingests && !c.isUpToDate(k) {
+		k.waits = true
+	}
+	// The log shows each row that the keeper has deleted since. Its lead excuses no other row.
+	if answer.Traced {
+		k.deletionsKnown = true
+	}
+}
+
+// needsLocks tells whether the third round must fetch the locks of a digest, which has only their
+// number. If a store that the guard cannot read may have the rows, decideLocks ignores the locks.
+// The missing rows are then reported as "not compared", and their counts are enough.
+func (g *guard) needsLocks(s *rowSet, d plan.RowDigest) bool {
+	return d.Locks > 0 && !g.hasUnreadKeepers(s.comparison)
 }
 
 // countAllAsMissing counts all rows of a digest as missing. The store has classified them for this
@@ -187,15 +201,15 @@ func (g *guard) compareRows(ctx context.Context, sets []*rowSet) error {
 		g.addRowRanges(r, s)
 	}
 	streams := map[*member]*stream{}
-	for _, s := range g.members {
-		if len(r[s]) > 0 {
-			streams[s] = newStream(ctx, s.Store, g.query(r[s]))
-			defer streams[s].stop()
+	for _, store := range g.members {
+		if len(r[store]) > 0 {
+			streams[store] = newStream(ctx, store.Store, g.query(r[store]))
+			defer streams[store].stop()
 		}
 	}
 	firstStreamError := func() (err error) {
-		for _, s := range g.members {
-			if v := streams[s]; v != nil {
+		for _, store := range g.members {
+			if v := streams[store]; v != nil {
 				err = cmp.Or(err, v.err)
 			}
 		}
