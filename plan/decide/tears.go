@@ -127,13 +127,13 @@ func (tj *txnJudge) isWorthAsking(x *piece, key []byte, logged *plan.LoggedTxn) 
 		return false // the rewind deletes the transaction
 	}
 	// A commit record is written some time after its commit_ts, so Decided subtracts a margin.
-	hasCommitsUntil := consistent.Decided(tj.hasEntriesUntil(x))
+	hasCommitsUntil := consistent.Decided(tj.logEndTime(x))
 	return hasCommitsUntil < logged.CommitTS
 }
 
-// hasEntriesUntil returns the time up to which the replica of x has all log entries. That is its
+// logEndTime returns the time up to which the replica of x has all log entries. That is its
 // mark, unless raft's majorities prove a later time.
-func (tj *txnJudge) hasEntriesUntil(x *piece) mvcc.TS {
+func (tj *txnJudge) logEndTime(x *piece) mvcc.TS {
 	return max(tj.ends.completeUntil(x), tj.replicas.activity(x).Mark)
 }
 

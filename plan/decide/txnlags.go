@@ -61,7 +61,7 @@ func (tj *txnJudge) noteLockOnlyCommits(t *lockedTxn, commit mvcc.TS) {
 	for _, l := range t.locks {
 		x := tj.keys.pieceOf(l.Key)
 		if tj.txns.evidence.isKept(l) && !tj.mayBeCollected(commit) &&
-			tj.hasEntriesUntil(x) < commit {
+			tj.logEndTime(x) < commit {
 			oldest[x] = min(cmp.Or(oldest[x], commit), commit)
 			tj.txns.tableLacksWrite[pieceTable{x, tableOf(l.Key)}] = true
 		}
