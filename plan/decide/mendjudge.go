@@ -154,6 +154,6 @@ func (dg *diagnosis) mayKeep(p *plan.PeerReport) bool {
 	}
 	// To keep a replica with a damaged raft log, mend may have to change that log. But a later
 	// plan for all stores needs the log as evidence. hasIntactLog rules out that TiKV fails on p,
-	// and that the logs of the store may be cut. storeLostEntries says that they do lack entries.
+	// and that the logs of the store may be cut. storeLostEntries adds other signs of a loss.
 	return dg.hasIntactLog(p) && !dg.storeLostEntries[m.Store]
 }
