@@ -23,6 +23,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
+// This file has the life of one run. New builds an App, and the caller adds its commands to
+// App.Root. Run then executes a command line, cleans up, and turns the error into an exit status.
+
 // Env is everything that the tool uses of its machine. Tests replace it.
 type Env struct {
 	Version        string // of the tool
@@ -34,21 +37,24 @@ type Env struct {
 	CacheDir string
 	Now      func() time.Time
 	// Every calls do at intervals of d, until stop has returned.
-	Every      func(d time.Duration, do func()) (stop func())
-	Columns    func() int // of the terminal that stderr is; 0 is unknown
-	OutColumns func() int // columns of the terminal that stdout is; 0 or nil: it is none
+	Every func(d time.Duration, do func()) (stop func())
+	// Columns returns the width of the terminal on stderr; 0 if it is unknown.
+	Columns func() int
+	// OutColumns returns the width of the terminal on stdout. Without one, it is nil or returns 0.
+	OutColumns func() int
 	// PipeColumns is the width of messages, and of a screen in a pipe or a file; 0: any.
 	PipeColumns int
-	Colors      bool // terminals have them, and the operator wants them
-	// Terminal: stderr is one, and progress may move.
+	Colors      bool // use colours on a terminal
+	// Terminal is true if stderr is a terminal, so that a progress bar can be redrawn.
 	Terminal bool
-	// Answers: stdin is a terminal, so the operator can answer a prompt.
+	// Answers is true if stdin is a terminal, so the operator can answer a prompt.
 	Answers bool
 	// Limit holds the entire process to --threads and --memory. It may be nil.
 	Limit func(threads int, memory int64)
 	// SpareThreads adds threads for a command that writes many SSTs. It may be nil.
 	SpareThreads func()
-	// Patience is how long check reads data before it prints its command; 0: a minute.
+	// Patience limits the time for which check reads data before it suggests a repair. 0 means one
+	// minute.
 	Patience time.Duration
 	// Remote has the hooks with which tests replace the network.
 	Remote remote.Options
@@ -82,14 +88,17 @@ type App struct {
 	// Hosts are the links to stores on other hosts.
 	Hosts Hosts
 
-	// Next is the last next step that was printed; see Doc.Next.
+	// Next is the most recently printed advice on what to type next; see Doc.Next.
 	Next advice.Text
-	// Instead maps the name of a command to another command that does the same and has more flags.
-	// That other command ends with DIR…. Fit suggests it if a next step needs such a flag.
+	// Instead has substitutes for commands that lack some flags. For example, "reset" maps to
+	// `recover --to-ts T DIR…`. If advice needs a flag that only recover has, App.Fit suggests that
+	// line, with the flag before its last word.
 	Instead map[string]advice.Text
-	// Judge may replace the error with which a run ends; it may be nil.
+	// Judge is an optional hook that may replace the final error of a run. Package look uses it to
+	// blame a failing disk.
 	Judge func(error) error
-	// Over puts the layers of FS over another file system.
+	// Over wraps another file system in the same layers as FS: those of App.Layer, such as
+	// decryption, and pulse.
 	Over func(base.FS) base.FS
 	// disk is Env.FS as New got it. It counts no bytes, and still works after Ctrl-C.
 	disk base.FS
@@ -97,13 +106,13 @@ type App struct {
 	pulse  *progress.Pulse
 	total  total
 	screen *screen
-	cmd    *cobra.Command  // that runs; nil before the command line is parsed
+	cmd    *cobra.Command  // the running command; nil before begin
 	ctx    context.Context // of the run
 	// stopProgress ends the progress display that begin has started.
 	stopProgress func()
 	// deferredErr is the first error of FailWith. Run fails with it if the command itself succeeds.
 	deferredErr error
-	// shownErr is the error of Told. Run does not print it, because a document has said the same.
+	// shownErr is an error that the printed result already explains, so Run does not print it.
 	shownErr error
 	// pendingDoc is the result that queueResult has queued, until flush prints it.
 	pendingDoc *Doc
@@ -124,12 +133,23 @@ func New(e Env) *App {
 	a.Temp = e.FS.PathJoin(e.TempDir, "tikv-repair-"+rand.Text())
 	a.disk, a.Over = e.FS, a.pulse.Watch
 	a.FS = a.Over(e.FS)
-	a.Stderr = screenWriter{s: a.screen, w: e.Stderr, escaper: new(escaper)}
-	stdout := screenWriter{s: a.screen, w: e.Stdout}
+	a.wrapOutput()
+	a.buildRootCommand()
+	return a
+}
+
+// wrapOutput sends stderr and stdout through the screen, which also has the progress display.
+// Control characters are escaped, except on a stdout that is a file or a pipe.
+func (a *App) wrapOutput() {
+	a.Stderr = screenWriter{s: a.screen, w: a.Stderr, escaper: new(escaper)}
+	stdout := screenWriter{s: a.screen, w: a.Stdout}
 	if a.Format().Terminal {
 		stdout.escaper = new(escaper)
 	}
 	a.Stdout = stdout
+}
+
+func (a *App) buildRootCommand() {
 	a.Root = &cobra.Command{
 		Use:   "tikv-repair",
 		Short: "Repair stopped TiKV stores",
@@ -137,11 +157,11 @@ func New(e Env) *App {
 			"It ends with the command that repairs the cluster. Every repair shows a\n" +
 			"preview, asks, and keeps the old files.",
 		SilenceErrors: true, SilenceUsage: true, DisableSuggestions: true,
-		Version:           e.Version,
+		Version:           a.Version,
 		CompletionOptions: cobra.CompletionOptions{HiddenDefaultCmd: true},
 		PersistentPreRunE: a.begin,
 	}
-	a.Root.SetIn(e.Stdin)
+	a.Root.SetIn(a.Stdin)
 	a.Root.SetOut(a.Stdout)
 	a.Root.SetErr(a.Stderr)
 	a.Root.SetHelpFunc(func(cmd *cobra.Command, _ []string) {
@@ -150,7 +170,6 @@ func New(e Env) *App {
 	a.Root.SetVersionTemplate("tikv-repair {{.Version}}\n")
 	a.Root.SetFlagErrorFunc(flagError)
 	a.addFlags(a.Root.PersistentFlags())
-	return a
 }
 
 // Layer puts a file system between the commands and the disk.
@@ -193,6 +212,7 @@ func (a *App) begin(cmd *cobra.Command, args []string) error {
 	a.parsed, a.cmd, a.operands = true, cmd, args
 	a.Args = withPlainSwitches(a.Args, cmd.Flags())
 	a.Hosts.commandLineFlags = a.typedFlags()
+	a.Hosts.hasRemoteStore = a.namesRemoteStore(args)
 	if err := a.checkFlagHosts(args); err != nil {
 		return err
 	}
@@ -233,15 +253,7 @@ func (a *App) Run(ctx context.Context, args []string) int {
 	if errors.Is(err, syscall.EPIPE) { // nobody reads any more
 		err, status = nil, 128+int(syscall.SIGPIPE)
 	}
-	// A far end leaves its error to the control host, which prints it.
-	if a.Hosts.runErr != nil {
-		*a.Hosts.runErr = err
-	} else if err != nil {
-		if err != a.shownErr {
-			a.PrintError(err)
-		}
-		a.Log.Error(err.Error(), "next", a.NextStep(err).String())
-	}
+	a.reportFinalError(err)
 	a.Log.Info("tikv-repair ends", "exit_status", fmt.Sprint(status))
 	if err := a.Log.close(); err != nil {
 		a.PrintError(err)
@@ -250,6 +262,21 @@ func (a *App) Run(ctx context.Context, args []string) int {
 		}
 	}
 	return status
+}
+
+// reportFinalError prints and logs the error of the run, if there is one.
+func (a *App) reportFinalError(err error) {
+	if a.Hosts.runErr != nil { // a far end leaves its error to the control host, which prints it
+		*a.Hosts.runErr = err
+		return
+	}
+	if err == nil {
+		return
+	}
+	if err != a.shownErr {
+		a.PrintError(err)
+	}
+	a.Log.Error(err.Error(), "next", a.NextStep(err).String())
 }
 
 // execute runs the command. Even if that fails, it prints the queued result, and ends the sessions.

@@ -12,7 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
-// TakesList marks a flag of another type than List, whose value the command passes to SplitList.
+// TakesList marks a flag that is not a List, but whose value the command passes to SplitList.
 const TakesList = "list"
 
 func isList(f *pflag.Flag) bool {

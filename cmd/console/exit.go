@@ -112,7 +112,7 @@ func NextStep(err error, dirs []string) advice.Text {
 	return next
 }
 
-// NextStep is the function NextStep for the directories of the running command.
+// NextStep returns what to type after err, with the directories of the running command.
 func (a *App) NextStep(err error) advice.Text {
 	var dirs []string
 	// The arguments are data directories if the usage line of the command ends with DIR or DIR….

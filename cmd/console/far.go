@@ -15,6 +15,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
+// The control host is the machine on which the operator types the command. For each HOST:DIR it
+// starts this program on HOST: that process is the far end. Their session consists of askBegin, the
+// questions of the command, and askEnd.
+
 // FarStores is what the console needs to know of stores to reach them.
 type FarStores interface {
 	// AddFlags defines the store flags at the far end.
@@ -25,8 +29,8 @@ type FarStores interface {
 
 // beginRequest tells a far end how the control host reaches it, and gives it its flags.
 type beginRequest struct {
-	At      remote.Address
-	Carried []advice.Arg // see Hosts.carriedFlags
+	At      remote.Address // the HOST:DIR of the store
+	Carried []advice.Arg   // see Hosts.carriedFlags
 	Flags   []string
 }
 
@@ -37,10 +41,6 @@ var (
 )
 
 // farEnd is the state of this program when it serves a store on another host.
-//
-// The control host is the machine on which the operator types the command. For each HOST:DIR it
-// starts this program on HOST: that process is the far end. Their session consists of askBegin, the
-// questions of the command, and askEnd.
 type farEnd struct {
 	server *remote.Server
 	app    *App
@@ -49,50 +49,42 @@ type farEnd struct {
 	answerer atomic.Pointer[ask.Local]
 }
 
-// ServeFar is the far end of a session. It returns when the link ends.
-func ServeFar(ctx context.Context, e Env, add func(*App), pipes io.ReadWriteCloser) {
+// ServeFar is the far end of a session. It returns when the link ends. setUp prepares the new
+// App, and must set its Hosts.Stores.
+func ServeFar(ctx context.Context, e Env, setUp func(*App), pipes io.ReadWriteCloser) {
 	s := remote.NewServer(ctx)
 	notes := WriterFunc(func(p []byte) error { return sendNote(s.Notes(), note{Text: string(p)}) })
 	e.Stdin, e.Stdout, e.Stderr = strings.NewReader(""), notes, notes
 	e.OutColumns, e.Terminal, e.Answers, e.Colors = nil, false, false, false
 	e.PipeColumns = 0 // the control host wraps
 	f := &farEnd{server: s, app: New(e)}
-	add(f.app)
+	setUp(f.app)
 	f.answerer.Store(ask.NewLocal("", f))
 	ask.Serve(s, pipes, f.answerer.Load)
 }
 
-// begin starts a run that lasts until the session ends. Its questions use the App as commands do.
-// It leaves the progress and the error of the run to the control host.
-func (f *farEnd) begin(_ context.Context, b beginRequest) (ask.None, error) {
-	a, s := f.app, f.server
-	// The run is a command that only sets the store up, and then waits for the end of the session.
-	ready := make(chan struct{})       // closed when the store can answer
-	sessionOver := make(chan struct{}) // closed to let the command return
-	runResult := make(chan error, 1)   // gets runErr when Run has returned
-	var runErr error
-	a.progress = "none"
-	a.Hosts.runErr = &runErr // Run stores its error here, and does not print it
-	a.Hosts.notes, a.Hosts.origin = s.Notes(), &b
+// begin prepares the store, and returns as soon as it can answer questions.
+//
+// Questions need an App in the middle of App.Run, which parses the flags, sets the limits, and
+// cleans up afterwards. So begin runs a command in the background that lasts as long as the
+// session.
+func (f *farEnd) begin(_ context.Context, request beginRequest) (ask.None, error) {
+	a := f.app
+	a.progress = "none" // the control host shows it
+	a.Hosts.notes, a.Hosts.origin = f.server.Notes(), &request
 	a.Hosts.Stores.AddFlags(a.Root.Flags())
+
+	ready := make(chan struct{})
+	runResult := make(chan error, 1)
 	a.Root.RunE = func(*cobra.Command, []string) error {
-		s.Show(a.pulse.Sign)
-		s.Defer(func() error {
-			close(sessionOver)
-			return <-runResult
-		})
-		at := a.Hosts.Stores.Local(b.At.Dir)
-		s.Defer(at.Close)
-		at.Attach(f)
-		f.answerer.Store(at)
+		f.server.Show(a.pulse.Sign) // the source of the progress that the control host gets
+		sessionOver := f.deferEndOfRun(runResult)
+		f.serveStore(request.At.Dir)
 		close(ready)
 		<-sessionOver
 		return nil
 	}
-	go func() {
-		a.Run(s.Context(), b.Flags)
-		runResult <- runErr
-	}()
+	go func() { runResult <- f.run(request.Flags) }()
 	select {
 	case <-ready:
 		return ask.None{}, nil
@@ -101,17 +93,53 @@ func (f *farEnd) begin(_ context.Context, b beginRequest) (ask.None, error) {
 	}
 }
 
-// end frees the locks, and returns the error of the far end's own run. failed is the error of the
-// control host. If App.Judge replaces that error, judged is the replacement.
-func (f *farEnd) end(_ context.Context, failed *base.Portable) (judged *base.Portable, _ error) {
-	a := f.app
-	if err := failed.Unpack(); err != nil && a.Judge != nil {
-		if replaced := a.Judge(err); replaced != err {
-			judged = base.Pack(replaced)
-		}
-		a.Judge = nil
+// run calls App.Run, and returns its error instead of printing it.
+func (f *farEnd) run(flags []string) error {
+	var err error
+	f.app.Hosts.runErr = &err
+	f.app.Run(f.server.Context(), flags)
+	return err
+}
+
+// deferEndOfRun returns a channel that the server closes at the end of the session. The server then
+// waits for runResult, so that App.Run can clean up.
+func (f *farEnd) deferEndOfRun(runResult <-chan error) <-chan struct{} {
+	sessionOver := make(chan struct{})
+	f.server.Defer(func() error {
+		close(sessionOver)
+		return <-runResult
+	})
+	return sessionOver
+}
+
+// serveStore lets the store in dir answer all further questions. The server calls its deferred
+// functions in reverse order, so it closes the store before it ends the run.
+func (f *farEnd) serveStore(dir string) {
+	store := f.app.Hosts.Stores.Local(dir)
+	f.server.Defer(store.Close)
+	store.Attach(f) // for askEnd
+	f.answerer.Store(store)
+}
+
+// end closes the store, which frees its locks, and ends the run. Its error is that of these two
+// steps. Its answer is a replacement for commandErr, the error of the control host, or nil.
+func (f *farEnd) end(_ context.Context, commandErr *base.Portable) (*base.Portable, error) {
+	replacement := f.explainFailure(commandErr.Unpack())
+	return replacement, f.server.End()
+}
+
+// explainFailure returns a better error than commandErr, or nil. The hook App.Judge may know a
+// cause that only this host can see, such as a failing disk.
+func (f *farEnd) explainFailure(commandErr error) *base.Portable {
+	if commandErr == nil || f.app.Judge == nil {
+		return nil
 	}
-	return judged, f.server.End()
+	explained := f.app.Judge(commandErr)
+	f.app.Judge = nil // or App.Run would report the same cause again
+	if explained == commandErr {
+		return nil
+	}
+	return base.Pack(explained)
 }
 
 // Locate returns a path of this run as the operator types it on the control host.

@@ -13,6 +13,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
+// If stores are on other hosts, each path in a flag must be opened on the right host. There are two
+// kinds of such flags:
+//   - Flags of type Places, such as --other-store, name more data directories, on any host.
+//   - Flags of type Directory or Directories, such as --raft-dir, name a path that belongs to a
+//     store among the arguments. That path is on the host of the store.
+//
+// Two functions read a value. Place makes a local path absolute, and keeps HOST:DIR as it is.
+// remote.Parse only splits the text into host and directory.
+
 // typedFlag is one occurrence of a flag on the command line. The run passes such flags on to
 // suggested commands, and to the far ends: the processes that serve stores on other hosts.
 type typedFlag struct {
@@ -56,8 +65,11 @@ func (f typedFlag) argsFor(s *remote.Session) []string {
 // lookInFolders returns the folders of --look-in on the host of s.
 func (h *Hosts) lookInFolders(s *remote.Session) (paths []string) {
 	for _, f := range h.commandLineFlags {
-		if on := f.argsFor(s); f.Name == "look-in" && f.value != "" && on != nil {
-			paths = append(paths, strings.TrimPrefix(on[0], "--look-in="))
+		if f.Name != "look-in" || f.value == "" {
+			continue
+		}
+		if args := f.argsFor(s); args != nil {
+			paths = append(paths, strings.TrimPrefix(args[0], "--look-in="))
 		}
 	}
 	return paths
@@ -66,52 +78,62 @@ func (h *Hosts) lookInFolders(s *remote.Session) (paths []string) {
 // fdPath matches the names of a process for its own open files, such as those of <(…).
 var fdPath = regexp.MustCompile(`^/(dev/stdin$|dev/fd/|proc/self/fd/)`)
 
-// checkFlagHosts refuses a path on a host that has none of the command's directories, and a pipe of
-// this machine as a file of a host.
-func (a *App) checkFlagHosts(args []string) error {
-	deployed := NamesDeployment(a.cmd)
-	// Find out whether any store is remote. Arguments name stores, and so do the flags for lists of
-	// directories, except --pd.
-	places := slices.Clone(args)
+// namesRemoteStore tells whether the command line names a store on another host.
+func (a *App) namesRemoteStore(args []string) bool {
+	if NamesDeployment(a.cmd) {
+		return true
+	}
+	stores := slices.Clone(args)
 	for _, f := range a.Hosts.commandLineFlags {
-		if _, ok := f.Value.(*Places); ok && f.Name != "pd" {
-			places = append(places, f.value)
+		if _, isDataDir := f.Value.(*Places); isDataDir && f.Name != "pd" {
+			stores = append(stores, f.value)
 		}
 	}
-	far := deployed || slices.ContainsFunc(places, func(arg string) bool {
-		place, _ := Place(arg) // the command reports the error
+	return slices.ContainsFunc(stores, func(store string) bool {
+		place, _ := Place(store) // the command reports the error
 		return remote.Parse(place).Remote()
 	})
-	a.Hosts.hasRemoteStore = far
+}
+
+// checkFlagHosts refuses the paths in flags that the host of a store could not open.
+func (a *App) checkFlagHosts(args []string) error {
 	for _, f := range a.Hosts.commandLineFlags {
 		if !f.isPathOnStoreHost() {
 			continue
 		}
-		if far && fdPath.MatchString(remote.Parse(f.value).Dir) {
+		if a.Hosts.hasRemoteStore && fdPath.MatchString(remote.Parse(f.value).Dir) {
 			return &base.Error{Class: base.ErrUsage, Op: "usage",
 				Reason: fmt.Sprintf("--%s %s: this path is looked for on the host of the store, "+
 					"so it cannot be a pipe of this machine", f.Name, f.value),
 				Advice: advice.Words("name a file on that host")}
 		}
-		if deployed {
+		if NamesDeployment(a.cmd) { // the hosts of --tiup or --kube are not known yet
 			continue
 		}
-		place, err := Place(f.value)
-		if err != nil {
-			continue
-		}
-		at := remote.Parse(place)
-		onSameHost := func(arg string) bool { return remote.Parse(arg).Host == at.Host }
-		if at.Remote() && !slices.ContainsFunc(args, onSameHost) {
-			return Usagef("--%s %s: this flag names a path on the host of the store, and no store "+
-				"is on %s", f.Name, f.value, at.Host)
+		if err := f.requireHostAmong(args); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// PlacesBeside returns the directories of a flag, for a command that changes s. A plain path that
-// this machine lacks is on the host of s.
+// requireHostAmong refuses a value HOST:PATH if none of stores is on HOST.
+func (f typedFlag) requireHostAmong(stores []string) error {
+	place, err := Place(f.value)
+	if err != nil {
+		return nil // there is no host to compare
+	}
+	address := remote.Parse(place)
+	onSameHost := func(store string) bool { return remote.Parse(store).Host == address.Host }
+	if address.Remote() && !slices.ContainsFunc(stores, onSameHost) {
+		return Usagef("--%s %s: this flag names a path on the host of the store, and no store "+
+			"is on %s", f.Name, f.value, address.Host)
+	}
+	return nil
+}
+
+// PlacesBeside returns the values of a flag as DIR or HOST:DIR, for a command that changes s. If s
+// is h1:/data, "--from /old" means h1:/old, unless this machine has /old.
 func (a *App) PlacesBeside(s Store, flag string) (places []string, _ error) {
 	for _, f := range a.Hosts.commandLineFlags {
 		if f.Name != flag {
@@ -123,10 +145,13 @@ func (a *App) PlacesBeside(s Store, flag string) (places []string, _ error) {
 		}
 		if s.Session != nil && !remote.Parse(place).Remote() {
 			if here, _ := base.Exists(a.FS, place); !here {
-				place = s.Session.Path(s.Session.Abs(f.value))
+				place = placeOnHost(s.Session, f.value)
 			}
 		}
 		places = append(places, place)
 	}
 	return places, nil
 }
+
+// placeOnHost returns HOST:DIR for a path on the host of s.
+func placeOnHost(s *remote.Session, path string) string { return s.Path(s.Abs(path)) }

@@ -2,7 +2,8 @@
 // questions, output, errors and exit statuses.
 //
 // help.txt has the help texts. doc.go and render.go print tables, problems and colours. flags.go
-// and args.go read lists and arguments. far.go is the end of a command on another host.
+// and args.go read lists and arguments. far.go serves a store to a command that runs on another
+// host.
 package console
 
 import (
@@ -73,8 +74,8 @@ func Main(version string, add func(*App)) (status int) {
 	return a.Run(ctx, os.Args[1:])
 }
 
-// limitProcess makes all goroutines of the process share some threads, or all cores if they are
-// fewer. It tells the garbage collector how much memory the process may use.
+// limitProcess limits the threads that run goroutines, to at most the number of cores.
+// It tells the garbage collector how much memory the process may use.
 func limitProcess(threads int, memory int64) {
 	if threads < runtime.GOMAXPROCS(0) {
 		runtime.GOMAXPROCS(threads)

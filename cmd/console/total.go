@@ -85,7 +85,7 @@ type reading struct {
 	known bool
 	share float64
 	left  time.Duration
-	// stores are those that work; there is at least one.
+	// stores are the busy stores; there is at least one.
 	stores []storeSign
 }
 

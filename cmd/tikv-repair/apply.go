@@ -103,7 +103,7 @@ func (a *app) apply(ctx context.Context, dir string, o *applyOptions) error {
 	})
 }
 
-// readGivenPlan returns the plan of apply, and the problems of --force. It makes sure that the
+// readGivenPlan returns the plan of apply, and the problem names in --force. It makes sure that the
 // result can be written.
 func (a *app) readGivenPlan(o *applyOptions) (p *plan.Plan, forced []string, err error) {
 	if p, err = a.readPlanFile(o.plan); err != nil {

@@ -47,7 +47,7 @@ func keptPlanDoc(file string, dirs, pds []string) *console.Doc {
 }
 
 // applyAll carries out an entire plan as recover does: all stores are fenced before the first one
-// changes. It leaves the comparison of the replicas, and the fences, to release.
+// changes. The command release later compares the replicas, and removes the fences.
 func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) error {
 	p, forced, err := a.readGivenPlan(o)
 	flagsErr := a.OneStore(dirs) // refuses one --raft-dir or the like for several stores

@@ -89,7 +89,8 @@ func (a *app) runDiscard(ctx context.Context, args []string, flags backupOptions
 // forbidsDiscard tells whether a mixed repair still needs the backup, to be finished or undone.
 func forbidsDiscard(state backup.State, repairID string) bool {
 	isOtherRepair := repairID != "" && repairID != state.RepairID // it may be deleted, to make room
-	lockedByOtherRun := len(state.Busy) > 0                       // that lock refuses instead
+	// If another run has locked a store, discard fails at that lock anyway.
+	lockedByOtherRun := len(state.Busy) > 0
 	return state.Mixed() && !lockedByOtherRun && !isOtherRepair
 }
 

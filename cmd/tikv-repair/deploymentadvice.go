@@ -10,50 +10,74 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
 )
 
-// This file adapts suggested commands to --tiup and --kube.
+// Shared code suggests commands with one HOST:DIR for each store. An operator who has typed --tiup
+// or --kube need not type these directories. This file shortens the suggested commands.
 
 // shorten takes the directories out of a suggested command, if --tiup or --kube alone selects the
-// same nodes. It then also drops --pd-url, and a --without that the repair records.
+// same nodes. That flag selects the remaining nodes: all but those that the run leaves out.
 //
 // For example, "undo --tiup prod h1:/data h2:/data" becomes "undo --tiup prod", if these two are
-// all stores that are not left out.
+// the only remaining stores.
 func (t *deployed) shorten(command []advice.Arg) []advice.Arg {
-	// Copy the command without its directories. Track the stores that it does not name.
-	var short []advice.Arg
-	unnamed := t.remaining(deploy.TiKV)
-	for _, arg := range command {
-		named := t.remaining(deploy.TiKV, deploy.PD).Named(arg.Text)
-		switch {
-		case arg.Kind == advice.Dir && len(named) > 0:
-			unnamed = unnamed.Without(named)
-		case arg.Kind == advice.Dir: // it belongs to no node that is left
-			return t.withPodNames(command)
-		case arg.Text == "DIR…":
-			unnamed = nil
-		case !strings.HasPrefix(arg.Text, "PD-DIR"):
-			short = append(short, arg)
-			continue
-		}
-		// A directory or its placeholder was dropped. Drop its flag, too.
-		if n := len(short) - 1; short[n].Text == "--pd" {
-			short = short[:n]
-		}
+	if t.needsDirs(command) {
+		return t.withPodNames(command)
 	}
-	// A command for only some stores must name them. But resume finds held servers itself.
-	if len(unnamed) > 0 {
-		resumesHold := command[0].Text == "resume" && t.isHolding()
-		if !resumesHold {
-			return t.withPodNames(command)
-		}
-	}
-	if i := slices.Index(short, advice.Arg{Text: "--pd-url"}); i >= 0 {
-		short = slices.Delete(short, i, i+2)
-	}
-	if i := slices.Index(short, advice.Arg{Text: "--without"}); i >= 0 && t.isNewRepair &&
-		slices.Contains(afterRepair, short[0].Text) {
-		return slices.Delete(short, i, i+2)
+	short := dropFlag(withoutDirs(command), "--pd-url")
+	// recover and reset save their --without, and commands such as resume and undo read it.
+	if t.isNewRepair && slices.Contains(afterRepair, short[0].Text) {
+		return dropFlag(short, "--without")
 	}
 	return short
+}
+
+// needsDirs tells whether a command would select other nodes if it had no directories.
+func (t *deployed) needsDirs(command []advice.Arg) bool {
+	unnamedStores := t.remaining(deploy.TiKV)
+	for _, arg := range command {
+		switch {
+		case arg.Kind == advice.Dir:
+			owners := t.remaining(deploy.TiKV, deploy.PD).Named(arg.Text)
+			if len(owners) == 0 {
+				return true
+			}
+			unnamedStores = unnamedStores.Without(owners)
+		case arg.Text == "DIR…": // the placeholder for all stores
+			unnamedStores = nil
+		}
+	}
+	if len(unnamedStores) == 0 {
+		return false
+	}
+	// A command for only some stores must name them. But resume finds held servers itself.
+	resumesHold := command[0].Text == "resume" && t.isHolding()
+	return !resumesHold
+}
+
+// withoutDirs returns a copy of command without its directories, and without the --pd before them.
+func withoutDirs(command []advice.Arg) []advice.Arg {
+	var kept []advice.Arg
+	for _, arg := range command {
+		if !isDirOrPlaceholder(arg) {
+			kept = append(kept, arg)
+			continue
+		}
+		if last := len(kept) - 1; kept[last].Text == "--pd" {
+			kept = kept[:last]
+		}
+	}
+	return kept
+}
+
+func isDirOrPlaceholder(arg advice.Arg) bool {
+	return arg.Kind == advice.Dir || arg.Text == "DIR…" || strings.HasPrefix(arg.Text, "PD-DIR")
+}
+
+// dropFlag deletes a flag and its value from command, in place.
+func dropFlag(command []advice.Arg, flag string) []advice.Arg {
+	if i := slices.Index(command, advice.Arg{Text: flag}); i >= 0 {
+		return slices.Delete(command, i, i+2)
+	}
+	return command
 }
 
 // flagsWithDir take a data directory, and no name of a node.

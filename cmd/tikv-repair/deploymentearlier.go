@@ -41,8 +41,7 @@ func (a *app) connectAndLeaveOutLost(cmd *cobra.Command, nodes deploy.Nodes) {
 		a.writeNote(t.lastRepair)
 	case !hasBackup && note.ID != "":
 		// Only the note still knows the repair, and it cannot rule out that TiKV has run since.
-		t.lastRepair = note
-		t.lastRepair.InPlace = false
+		t.lastRepair = assumeRunSince(note)
 	}
 	a.leaveOutLostAtLastRepair(cmd, hasBackup)
 }
@@ -63,12 +62,20 @@ func (a *app) findLastRepair(ctx context.Context,
 
 // confirmsNote tells whether a repair has given up all noted nodes, and TiKV has not run since.
 func (t *deployed) confirmsNote(last steps.LastRepair) bool {
-	return !mayHaveRunSince(last) && last.LostNodes != nil &&
+	// Only a repair under --tiup or --kube lists lost nodes, as the note does.
+	listsNodes := last.LostNodes != nil
+	return !mayHaveRunSince(last) && listsNodes &&
 		len(t.notedLost.Without(t.nodesLostAt(last))) == 0
 }
 
 // mayHaveRunSince tells whether TiKV may have run since a repair began.
 func mayHaveRunSince(last steps.LastRepair) bool { return !last.InPlace }
+
+// assumeRunSince returns a copy of last for which mayHaveRunSince is true.
+func assumeRunSince(last steps.LastRepair) steps.LastRepair {
+	last.InPlace = false
+	return last
+}
 
 // isBackupDiscarded tells whether the stores lack the backup of the noted repair. They then know no
 // repair, or only an older one that is undone.
@@ -81,8 +88,9 @@ func isBackupDiscarded(note, onStores steps.LastRepair) bool {
 // servers have replaced them.
 func (a *app) leaveOutLostAtLastRepair(cmd *cobra.Command, hasBackup bool) {
 	t, last := a.deployed, a.deployed.lastRepair
-	// After an undo, no node counts as lost, except for the commands about that backup.
-	if last.Undone && !slices.Contains([]string{"status", "undo", "discard"}, cmd.Name()) {
+	// After an undo, no node counts as lost. The commands about the backup still leave these nodes
+	// out, because they took no part in the repair.
+	if last.Undone && !slices.Contains(backupCommands, cmd.Name()) {
 		return
 	}
 	lost := t.nodesLostAt(last).Without(t.namedByArgs)
@@ -98,30 +106,42 @@ func (a *app) leaveOutLostAtLastRepair(cmd *cobra.Command, hasBackup bool) {
 	t.omittedFromAdvice = append(t.omittedFromAdvice, t.outsideLastRepair...)
 }
 
-// findStillLost returns the nodes of lost that are still lost. If the cluster has run since the
-// repair, new servers may have replaced some. hasBackup: the stores still have the repair's backup.
+// findStillLost returns the nodes of lost that are still lost. The cluster may have run since the
+// repair, so a new server may have the address of a lost one. hasBackup tells whether the stores
+// still have the repair's backup.
 func (a *app) findStillLost(cmd *cobra.Command, lost deploy.Nodes, hasBackup bool) deploy.Nodes {
-	t := a.deployed
-	readStoreIDs := hasBackup
-	probed := a.probe(cmd.Context(), t.tried.Among(lost), readStoreIDs)
+	t, ctx := a.deployed, cmd.Context()
+	if !hasBackup {
+		// The note may be out of date, so it alone excludes no node that answers and has data.
+		probed := a.probe(ctx, t.tried.Among(lost), onlyListDirs)
+		return lost.Where(func(n deploy.Node) bool { return isStillAbsent(n, probed) })
+	}
+	probed := a.probe(ctx, t.tried.Among(lost), openStores)
 	return lost.Where(func(n deploy.Node) bool {
-		state, tried := probed[n]
-		switch {
-		case n.Role != deploy.TiKV && hasBackup && t.ignoresReturnedPDAndClients(cmd):
+		if isStillAbsent(n, probed) {
 			return true
-		// Nothing new is known of this node. A store or a member stays lost; a client does not.
-		case !tried:
-			return n.Role == deploy.TiKV || n.Role == deploy.PD
-		case state.Gone: // it is empty, or cannot be reached
-			return true
-		case n.Role == deploy.TiKV && hasBackup:
-			// Highest is the highest store id in the repair's plan. A store that is stopped, and
-			// has no higher id, is taken for the lost one.
-			joinedAfterRepair := state.Store > t.lastRepair.Highest
-			return !state.Runs && !joinedAfterRepair
 		}
-		return false
+		if n.Role == deploy.TiKV {
+			return !t.isReplacementStore(probed[n])
+		}
+		return t.ignoresReturnedPDAndClients(cmd)
 	})
+}
+
+// isStillAbsent tells whether a lost node is empty or unreachable. Without a probe, it assumes so
+// for TiKV and PD. Clients, such as TiDB, are never probed, so that assumption would keep them lost
+// for ever.
+func isStillAbsent(n deploy.Node, probed map[deploy.Node]probeResult) bool {
+	if result, ok := probed[n]; ok {
+		return result.Gone
+	}
+	return n.Role == deploy.TiKV || n.Role == deploy.PD
+}
+
+// isReplacementStore tells whether the store on a lost node counts as a new one. It does if it
+// runs, or if its id is higher than all store ids in the repair's plan.
+func (t *deployed) isReplacementStore(found probeResult) bool {
+	return found.Runs || found.Store > t.lastRepair.Highest
 }
 
 // ignoresReturnedPDAndClients tells whether lost members of PD and lost clients stay left out even
@@ -130,7 +150,8 @@ func (a *app) findStillLost(cmd *cobra.Command, lost deploy.Nodes, hasBackup boo
 //
 // On Kubernetes, the hold records the lost nodes instead, and new servers later get their names.
 func (t *deployed) ignoresReturnedPDAndClients(cmd *cobra.Command) bool {
-	return slices.Contains(afterRepair, cmd.Name()) && !t.stopsServers()
+	underTiup := !t.stopsServers()
+	return underTiup && slices.Contains(afterRepair, cmd.Name())
 }
 
 var askLastRepair = ask.New("deploy/last-repair",
@@ -143,8 +164,9 @@ var askLastRepair = ask.New("deploy/last-repair",
 func (a *app) askForLastRepair(ctx context.Context, nodes deploy.Nodes) (last steps.LastRepair) {
 	a.TryReach(nodes.Dirs()) // opens all sessions in parallel; later calls reuse them
 	stores := nodes.Of(deploy.TiKV)
+	endpoints := a.AtAll(a.TryReach(stores.Dirs()))
 	// Skip a store that fails to answer. The command reports its error later.
-	answers := askLastRepair.Try(ctx, a.AtAll(a.TryReach(stores.Dirs())), ask.None{})
+	answers := askLastRepair.Try(ctx, endpoints, ask.None{})
 	for _, o := range answers {
 		if o.Err == nil && o.Answer.Supersedes(last) {
 			last = o.Answer
@@ -159,7 +181,8 @@ func (a *app) askForLastRepair(ctx context.Context, nodes deploy.Nodes) (last st
 	return last
 }
 
-// nodesLostAt returns the nodes that a repair has taken for lost.
+// nodesLostAt returns the nodes that a repair has taken for lost. A repair knows them in three
+// forms: by node id from the deployment, and by store address or member name from PD's data.
 func (t *deployed) nodesLostAt(last steps.LastRepair) deploy.Nodes {
 	return t.Nodes.Where(func(n deploy.Node) bool {
 		isLostStore := n.Role == deploy.TiKV && slices.ContainsFunc(last.LostStores, n.HasAddress)

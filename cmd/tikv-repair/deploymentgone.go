@@ -31,25 +31,49 @@ func (a *app) leaveOutGone(ctx context.Context, failure connectErrors) {
 	if len(gone) == 0 || len(nodes.Without(gone).Of(deploy.TiKV)) == 0 {
 		return
 	}
-	// Describe the nodes in t.gone, from which check builds its advice and its exit status.
-	silent := gone.Where(func(n deploy.Node) bool { return !probed[n].Empty })
-	known := a.readPDSummary(ctx).Stores
-	stores := currentStores(gone, known)
-	t.gone = look.Gone{Members: len(gone.Of(deploy.PD)), Class: base.ErrNotStore}
-	if len(silent) > 0 {
-		t.gone.Class = base.ErrIO
-		if failure[silent[0]] != nil {
-			a.PrintError(groupByCause(silent, failure)[0])
+	silentServers := gone.Where(func(n deploy.Node) bool { return !probed[n].Empty })
+	storesInPD := a.readPDSummary(ctx).Stores
+	var silentClients deploy.Nodes
+	if len(silentServers) > 0 {
+		if failure[silentServers[0]] != nil {
+			a.PrintError(groupByCause(silentServers, failure)[0])
 		}
-		silent = append(silent, a.findSilentClients(silent)...)
+		silentClients = a.findSilentClients(silentServers)
 	}
-	lostHosts := t.noteGoneStores(stores, silent, known)
-	others := slices.Concat(gone, silent.Without(gone)).Without(stores)
-	t.noteOtherGoneNodes(others, lostHosts, failure)
-	// Keep these nodes out of the --without that every suggested command gets.
-	outAsSilent := t.leaveOut(silent, look.NoAnswer)
-	outAsEmpty := t.leaveOut(gone, look.NoData)
-	t.omittedFromAdvice = slices.Concat(t.omittedFromAdvice, outAsSilent, outAsEmpty)
+	found := goneNodes{servers: gone, silentServers: silentServers, silentClients: silentClients}
+	t.fillGoneAdvice(found, storesInPD, failure)
+	t.leaveOutForThisRun(found)
+}
+
+// goneNodes are the nodes that check goes on without.
+type goneNodes struct {
+	servers       deploy.Nodes // TiKV and PD, silent or empty
+	silentServers deploy.Nodes // a subset of servers
+	silentClients deploy.Nodes // such as TiDB
+}
+
+func (g goneNodes) all() deploy.Nodes    { return slices.Concat(g.servers, g.silentClients) }
+func (g goneNodes) silent() deploy.Nodes { return slices.Concat(g.silentServers, g.silentClients) }
+
+// fillGoneAdvice sets t.gone. From it, check takes its exit status, and the flags with which
+// the operator can declare the nodes lost.
+func (t *deployed) fillGoneAdvice(gone goneNodes, storesInPD []pdstate.Store,
+	failure connectErrors) {
+	t.gone = look.Gone{Members: len(gone.servers.Of(deploy.PD)), Class: base.ErrNotStore}
+	if len(gone.silentServers) > 0 {
+		t.gone.Class = base.ErrIO
+	}
+	stores := currentStores(gone.servers, storesInPD)
+	lostHosts := t.noteGoneStores(stores, gone.silent(), storesInPD)
+	t.noteOtherGoneNodes(gone.all().Without(stores), lostHosts, failure)
+}
+
+// leaveOutForThisRun leaves out the nodes. Suggested commands do not inherit this exclusion,
+// because the operator has yet to decide whether they are lost.
+func (t *deployed) leaveOutForThisRun(gone goneNodes) {
+	silent := t.leaveOut(gone.silent(), look.NoAnswer)
+	empty := t.leaveOut(gone.servers.Without(gone.silentServers), look.NoData)
+	t.omittedFromAdvice = slices.Concat(t.omittedFromAdvice, silent, empty)
 }
 
 // probeForCheck looks which nodes are silent or empty.
@@ -71,11 +95,13 @@ func (a *app) probeForCheck(ctx context.Context, nodes deploy.Nodes) map[deploy.
 // its members of PD and its clients.
 func (t *deployed) noteGoneStores(stores, silent deploy.Nodes, known []pdstate.Store) []string {
 	var lostHosts []string
+	silentStores := stores.Among(silent)
 	for _, n := range stores {
 		m := look.MissingStore{Address: addressIn(known, n), Node: n.ID(), Why: look.NoData}
 		if slices.Contains(silent, n) {
 			m.Why = look.NoAnswer
-			if len(t.remaining(deploy.TiKV).Named(n.Host).Without(stores.Among(silent))) == 0 {
+			storesOfHost := t.remaining(deploy.TiKV).Named(n.Host)
+			if len(storesOfHost.Without(silentStores)) == 0 {
 				m.Host, lostHosts = n.Host, append(lostHosts, n.Host)
 			}
 		}
@@ -141,7 +167,15 @@ func (a *app) adviseLost(cmd *cobra.Command, err error, silent deploy.Nodes) err
 		return err
 	}
 	// First advise how to bring the nodes back, and only then how to give them up.
-	next := base.Advice(err)
+	bringBack := t.adviseBringingBack(base.Advice(err), gone, silent)
+	flags := a.suggestLossFlags(cmd, gone)
+	return advise(err,
+		advice.Say("%s; only if their disks are lost for ever, add: %s", bringBack, flags))
+}
+
+// adviseBringingBack returns how to get the gone nodes back. next is the advice for the silent
+// ones.
+func (t *deployed) adviseBringingBack(next advice.Text, gone, silent deploy.Nodes) advice.Text {
 	if empty := gone.Without(silent); len(silent) == 0 {
 		next = advice.Say("mount the disks of %s", strings.Join(empty.IDs(), ", "))
 	} else if len(empty) > 0 {
@@ -150,15 +184,18 @@ func (a *app) adviseLost(cmd *cobra.Command, err error, silent deploy.Nodes) err
 	if t.lastRepair.Undone && len(gone.Among(t.nodesLostAt(t.lastRepair))) > 0 {
 		next = advice.Say("%s; %s is undone, so no node counts as lost", next, t.lastRepair.ID)
 	}
+	return next
+}
+
+// suggestLossFlags returns the flags of cmd that declare the gone nodes lost.
+func (a *app) suggestLossFlags(cmd *cobra.Command, gone deploy.Nodes) advice.Text {
 	ids := func(nodes deploy.Nodes) string { return strings.Join(nodes.IDs(), ",") }
-	flags := advice.Say("`--without %s`", ids(gone))
-	kv := currentStores(gone, a.readPDSummary(cmd.Context()).Stores)
-	if len(kv) > 0 && cmd.Flag("failed-stores") != nil {
-		flags = advice.Say("`--failed-stores %s`", ids(kv))
-		if rest := gone.Without(kv); len(rest) > 0 {
-			flags = advice.Say("`--failed-stores %s --without %s`", ids(kv), ids(rest))
-		}
+	stores := currentStores(gone, a.readPDSummary(cmd.Context()).Stores)
+	if len(stores) == 0 || cmd.Flag("failed-stores") == nil {
+		return advice.Say("`--without %s`", ids(gone))
 	}
-	return advise(err,
-		advice.Say("%s; only if their disks are lost for ever, add: %s", next, flags))
+	if others := gone.Without(stores); len(others) > 0 {
+		return advice.Say("`--failed-stores %s --without %s`", ids(stores), ids(others))
+	}
+	return advice.Say("`--failed-stores %s`", ids(stores))
 }

@@ -27,13 +27,16 @@ func (t *deployed) command(name string) advice.Text {
 	return advice.Text{{Command: append([]advice.Arg{{Text: name}}, t.Flag.Args()...)}}
 }
 
-// remindOfHold says that servers stay stopped, unless the result of the command does.
+// remindOfHold says that servers stay stopped, unless the output already suggests resume.
 func (a *app) remindOfHold(cmd *cobra.Command) {
 	t := a.deployed
 	if t.isHolding() && changesServerFiles(cmd) && !a.ResultSays(advice.Program+" resume") {
 		a.Say("the servers stay stopped until you type: %s", t.command("resume"))
 	}
 }
+
+// backupCommands are the commands about the backup of a repair.
+var backupCommands = []string{"status", "undo", "discard"}
 
 // argsDuringHold returns the arguments of a command. While only some servers are held, resume gets
 // the held nodes as its arguments. So do status, undo and discard, if they have none. While the
@@ -52,37 +55,52 @@ func (t *deployed) argsDuringHold(cmd *cobra.Command, args []string) ([]string, 
 		return state.Scope.Nodes.IDs(), nil
 	case len(args) > 0 || holdsEntireCluster:
 		return args, nil
-	case name != "clean" && slices.Contains(afterRepair, name):
+	case slices.Contains(backupCommands, name):
 		return state.Scope.Nodes.IDs(), nil
 	}
 	return args, nil
 }
 
-// inheritHoldExclusions leaves out the same nodes as the command that began the hold. It does
-// nothing for check, recover and reset: for a new repair, the operator has to name these nodes
-// again.
+// inheritHoldExclusions leaves out the same nodes as the command that began the hold.
 func (t *deployed) inheritHoldExclusions(cmd *cobra.Command) {
-	if !t.isNewRepair && cmd.Name() != "check" {
-		out := t.State().Scope.Out
-		// If the arguments name only such nodes, the operator wants to work on them. Keep them.
-		if len(t.namedByArgs.Without(out)) == 0 {
-			out = out.Without(t.namedByArgs)
-		}
-		t.omittedFromAdvice = append(t.omittedFromAdvice,
-			t.leaveOut(out, "no part of the repair")...)
+	// For a new repair, and for the check that suggests one, the operator must name the nodes
+	// again.
+	if t.isNewRepair || cmd.Name() == "check" {
+		return
 	}
+	excluded := t.State().Scope.Out
+	namesOnlyExcluded := len(t.namedByArgs.Without(excluded)) == 0
+	if namesOnlyExcluded { // the operator wants to work on just these nodes
+		excluded = excluded.Without(t.namedByArgs)
+	}
+	newlyLeftOut := t.leaveOut(excluded, "no part of the repair")
+	// Suggested commands need no --without for these nodes: they will read the same record.
+	t.omittedFromAdvice = append(t.omittedFromAdvice, newlyLeftOut...)
 }
 
 // adviseOnHold returns s, the state of a repair, with a next step that takes the hold into account.
 // The stores do not know that their servers stay stopped until resume. t may be nil.
 func (t *deployed) adviseOnHold(s backup.State) backup.State {
-	if t.stopsServers() && !t.isHolding() && s.Phase == backup.Untouched && len(s.NotReached) > 0 {
-		s.Next = t.command("check") // no repair has begun, so the missing stores hide none
-	}
-	// A mixed repair, or another run at work, keeps its own next step.
-	if !t.isHolding() || s.Mixed() || len(s.Busy) > 0 {
+	if !t.stopsServers() {
 		return s
 	}
+	if !t.isHolding() {
+		// A repair begins with a hold. Without one, no repair has begun on the unreached stores
+		// either.
+		if s.Phase == backup.Untouched && len(s.NotReached) > 0 {
+			s.Next = t.command("check")
+		}
+		return s
+	}
+	// A mixed repair, or another run at work, keeps its own next step.
+	if s.Mixed() || len(s.Busy) > 0 {
+		return s
+	}
+	return t.adviseEndOfHold(s)
+}
+
+// adviseEndOfHold returns s with a next step that leads to resume.
+func (t *deployed) adviseEndOfHold(s backup.State) backup.State {
 	state, resume := t.State(), t.command("resume")
 	resumeHasStartedServers := state.Finishing || len(state.Held) < len(state.Scope.Nodes)
 	switch {

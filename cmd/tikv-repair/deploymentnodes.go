@@ -44,18 +44,20 @@ type typedSelection struct {
 	otherArgs      []string // the arguments that name no node
 }
 
-// exclusions describes the nodes that the run does not use. leaveOut adds to them.
+// exclusions describes the nodes that the run does not use. There are three kinds:
+//  1. The operator excludes the node, as with --without. Suggested commands must repeat that.
+//  2. The last repair, a hold or a scaling excludes it. The next command finds that out itself.
+//  3. check finds it silent or empty. The operator has yet to decide whether it is lost.
 type exclusions struct {
-	leftOut      deploy.Nodes
-	leftOutLines []string // for the screen: each has a group of nodes, and the reason
-	// Suggested commands list the nodes of leftOut in --without, except omittedFromAdvice. For most
-	// of these, the next command needs no flag. Others are only silent or empty, and the operator
-	// must decide whether they are lost.
+	leftOut      deploy.Nodes // all three kinds; leaveOut adds to them
+	leftOutLines []string     // for the screen: each has a group of nodes, and the reason
+	// omittedFromAdvice are the nodes of leftOut that suggested commands do not list in --without,
+	// such as kinds 2 and 3.
 	omittedFromAdvice deploy.Nodes
-	// gone describes the silent or empty nodes that check goes on without.
+	// gone describes kind 3, for the advice of check.
 	gone look.Gone
-	// isNewRepair is true for recover and reset. They record the nodes that they leave out, so
-	// that the commands in afterRepair need no --without.
+	// isNewRepair is true for recover and reset. They save leftOut, so that the commands in
+	// afterRepair need no --without.
 	isNewRepair bool
 }
 
@@ -81,21 +83,30 @@ func (a *app) selectNodes(cmd *cobra.Command, d deploy.Deployment, args []string
 	if t.otherArgs, err = t.resolveArgs(args); err != nil {
 		return err
 	}
-	// If resume has only the last held servers to start, it needs no directory.
+	// If an earlier resume has done the work on PD, this one only ends the hold. It reads no
+	// directory, and just leaves out the same nodes as the repair.
 	if cmd.Name() == "resume" && t.isResumeDoneWithPD() {
 		t.inheritHoldExclusions(cmd)
 		return nil
 	}
-	nodes, members := t.nodesOf(cmd)
+	return a.connectAndSelect(cmd, failedHosts)
+}
+
+// connectAndSelect connects to the nodes that the command asks for, and sets argNodes and
+// pdFlagNodes to those that it can use.
+func (a *app) connectAndSelect(cmd *cobra.Command, failedHosts []string) error {
+	t := a.deployed
+	nodes, pdNodes := t.nodesOf(cmd)
 	// The usage line of a command for several stores ends with "DIR…" instead.
 	if len(nodes) > 1 && strings.HasSuffix(cmd.Use, " DIR") {
 		return console.Usagef("%s works on one store: name one of %s", cmd.Name(),
 			strings.Join(nodes.IDs(), ", "))
 	}
-	if err := a.reachOrLeaveOut(cmd, slices.Concat(nodes, members), failedHosts); err != nil {
+	// This adds the nodes that turn out to be lost to t.leftOut.
+	if err := a.reachOrLeaveOut(cmd, slices.Concat(nodes, pdNodes), failedHosts); err != nil {
 		return err
 	}
-	t.argNodes, t.pdFlagNodes = nodes.Without(t.leftOut), members.Without(t.leftOut)
+	t.argNodes, t.pdFlagNodes = nodes.Without(t.leftOut), pdNodes.Without(t.leftOut)
 	return nil
 }
 
@@ -140,7 +151,7 @@ func (t *deployed) unknownNodeError(name string) error {
 }
 
 // nodesOf returns the nodes for the arguments of a command, and those that it needs for --pd.
-func (t *deployed) nodesOf(cmd *cobra.Command) (nodes, members deploy.Nodes) {
+func (t *deployed) nodesOf(cmd *cobra.Command) (nodes, pdNodes deploy.Nodes) {
 	requested := t.requestedNodes(cmd)
 	switch cmd.Name() {
 	case "recover", "reset", "collect", "apply": // their arguments are stores only

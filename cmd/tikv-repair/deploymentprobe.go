@@ -30,7 +30,7 @@ func (a *app) probe(ctx context.Context, nodes deploy.Nodes,
 	return seen
 }
 
-// The values for the argument identify of probe.
+// These constants name the two values of probe's last argument.
 const onlyListDirs, openStores = false, true
 
 // probeResult is what probe has found in the data directory of a node.

@@ -18,6 +18,8 @@ import (
 // A command that writes needs stopped servers. Under tiup, people stop them, and the tool only
 // checks that. On Kubernetes, the tool stops them after a confirmation. That begins a hold: the
 // servers stay stopped until resume.
+//
+// So a stop has a purpose even if no server runs: the hold keeps Kubernetes from starting one.
 
 // selectAndStop selects the nodes of a command, and stops their servers if it needs that. It
 // reaches them before it stops any, so that a forgotten lost node costs no outage.
@@ -53,10 +55,10 @@ func (a *app) selectAndStop(cmd *cobra.Command, d deploy.Deployment, args []stri
 // stop them.
 func (t *deployed) planStop(ctx context.Context) (deploy.Change, error) {
 	scope := t.scope()
-	// The hold records the nodes that the repair leaves out. Only recover and reset change that
-	// list. The --without of any other command counts for this run only.
-	if state := t.State(); state.Holds && !t.isNewRepair {
-		scope.Out = state.Scope.Out
+	// Stop saves scope.Out, the nodes that are left out, for later commands. During a hold, only a
+	// new repair may replace the saved list. Any other --without counts for this run only.
+	if t.isHolding() && !t.isNewRepair {
+		scope.Out = t.State().Scope.Out
 	}
 	return t.Stop(ctx, scope)
 }
@@ -78,15 +80,19 @@ func (a *app) confirmAndStop(cmd *cobra.Command, stop deploy.Change) error {
 // needsStop tells whether the servers of a command must be stopped. It refuses a command for which
 // they would be stopped in vain.
 func (a *app) needsStop(cmd *cobra.Command) (bool, error) {
-	if state := a.deployed.State(); state.Stops { // the tool stops the servers, so they may run now
-		switch cmd.Name() {
-		case "resume":
-			return a.resumeNeedsStop(cmd, state)
-		case "undo":
-			return a.undoNeedsStop(cmd, state)
-		case "release":
-			return a.releaseNeedsStop(cmd, state)
-		}
+	state := a.deployed.State()
+	toolCanStop := state.Stops
+	if !toolCanStop {
+		return changesServerFiles(cmd), nil
+	}
+	// The cluster may be serving. These commands must not cause an outage if they have no work.
+	switch cmd.Name() {
+	case "resume":
+		return a.resumeNeedsStop(cmd, state)
+	case "undo":
+		return a.undoNeedsStop(cmd, state)
+	case "release":
+		return a.releaseNeedsStop(cmd, state)
 	}
 	return changesServerFiles(cmd), nil
 }
@@ -113,7 +119,7 @@ func (a *app) resumeNeedsStop(cmd *cobra.Command, state deploy.State) (bool, err
 		return true, nil
 	case len(state.Running.Of(deploy.Servers...)) == 0: // a hold costs no service
 		return true, nil
-	case state.Holds:
+	case state.Holds: // a hold exists already
 		return false, nil
 	}
 	return false, &base.Error{Class: base.ErrUsage, Op: cmd.Name(),
@@ -124,6 +130,7 @@ func (a *app) resumeNeedsStop(cmd *cobra.Command, state deploy.State) (bool, err
 // undoNeedsStop lets undo stop running servers only if there is a repair to undo.
 func (a *app) undoNeedsStop(cmd *cobra.Command, state deploy.State) (bool, error) {
 	if len(state.Running.Among(a.deployed.argNodes)) == 0 {
+		// No selected server runs, but none may start while undo writes.
 		return changesServerFiles(cmd), nil
 	}
 	if _, err := a.requireOpenRepair(cmd); err != nil {
@@ -133,7 +140,8 @@ func (a *app) undoNeedsStop(cmd *cobra.Command, state deploy.State) (bool, error
 }
 
 // releaseNeedsStop is usually false, because release only takes the fences away. The exception is a
-// mixed repair whose servers run without a hold.
+// mixed repair whose servers run without a hold: its stores disagree, and nothing keeps them
+// stopped.
 func (a *app) releaseNeedsStop(cmd *cobra.Command, state deploy.State) (bool, error) {
 	if len(state.Running.Among(a.deployed.argNodes)) == 0 {
 		return false, nil

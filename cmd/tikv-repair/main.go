@@ -2,8 +2,8 @@
 //
 // This package has the commands that write, most in a file of their name; release is in apply.go,
 // and discard in backup.go. deployment*.go choose the nodes for --tiup and --kube, state.go refuses
-// commands during an unfinished repair, and released.go keeps old names. Package look has the
-// commands that read.
+// commands during an unfinished repair, and released.go keeps the names of earlier versions.
+// Package look has the commands that read.
 package main
 
 import (

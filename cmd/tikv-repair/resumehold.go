@@ -15,55 +15,77 @@ import (
 // stateReleased is the state of a resume that has only let held servers go.
 const stateReleased = "released"
 
+// holdEnding is what one run of resume does with the held servers.
+type holdEnding struct {
+	title  string // printed above the change
+	change deploy.Change
+	result *resume.Result // its Left are the manual steps to print after the change
+}
+
 // endHold lets held servers start, after a confirmation. It sends no request to PD.
-//
-// If no repair waits for resume, it releases all servers at once. After a repair, TiKV already
-// serves, and only clients are still held, because people had steps to do first. If both TiDB and
-// late clients (TiFlash, TiCDC and others) are held, it starts only TiDB. The next resume then
-// releases the late clients.
 func (a *app) endHold(ctx context.Context, dryRun, yes bool) (*resume.Result, error) {
-	t, state := a.deployed, a.deployed.State()
-	res := &resume.Result{State: stateReleased, Steps: []restart.Step{}, Left: []restart.Step{}}
-	title, change := "No repair waits for resume. It only makes these changes:", t.Finish(nil)
-	// done is the result of an earlier resume. Its Left are the steps that people have to do.
-	if done := resume.ResultOf(state.Resume); done != nil && state.HasStarted(deploy.TiKV) {
-		res.ClusterID, res.Left = done.ClusterID, done.Left
-		t.adaptCurlCommands(res)
-		title = "TiKV serves. resume now makes these changes:"
-		tidb := t.clientsToStart(deploy.EarlyClients...).Among(state.Held)
-		late := t.clientsToStart(deploy.LateClients...).Among(state.Held)
-		switch {
-		case len(tidb) > 0:
-			title = "Keep applications from connecting to TiDB. resume now makes these changes:"
-			if len(late) > 0 {
-				change, res.Left = t.Start(tidb), append(res.Left, t.remainingClientSteps()...)
-			}
-		case len(late) > 0:
-			a.SpellSteps(res.Left)
-			a.ShowDoc(look.RestartDoc(res.Left))
-			res.Left = res.Left[:0]
-			title = "Do the steps above that concern these clients. resume then makes these changes:"
-		}
-	}
-	a.showChanges(title, change)
+	ending := a.prepareHoldEnding()
+	a.showChanges(ending.title, ending.change)
 	if dryRun {
-		res.State = resume.StateDryRun
-		return res, nil
+		ending.result.State = resume.StateDryRun
+		return ending.result, nil
 	}
 	if err := a.confirm("resume", "Let these servers start?", yes); err != nil {
 		return nil, err
 	}
-	if err := change.Run(ctx); err != nil {
+	if err := ending.change.Run(ctx); err != nil {
 		return nil, err
 	}
-	return res, nil
+	return ending.result, nil
+}
+
+// prepareHoldEnding chooses the servers to start, and prints any manual steps that must come first.
+func (a *app) prepareHoldEnding() holdEnding {
+	cluster, state := a.deployed, a.deployed.State()
+	releaseAll := cluster.Finish(nil) // Kubernetes needs no list of nodes
+	result := &resume.Result{State: stateReleased, Steps: []restart.Step{}, Left: []restart.Step{}}
+	earlier := resume.ResultOf(state.Resume)
+	if earlier == nil || !state.HasStarted(deploy.TiKV) {
+		return holdEnding{"No repair waits for resume. It only makes these changes:", releaseAll, result}
+	}
+
+	// An earlier resume has started TiKV. It has kept clients held, because people had manual steps
+	// to do first.
+	result.ClusterID, result.Left = earlier.ClusterID, earlier.Left
+	cluster.adaptCurlCommands(result)
+	tidb := cluster.clientsToStart(deploy.EarlyClients...).Among(state.Held)
+	late := cluster.clientsToStart(deploy.LateClients...).Among(state.Held) // TiFlash, TiCDC, ...
+	const tidbTitle = "Keep applications from connecting to TiDB. resume now makes these changes:"
+	switch {
+	case len(tidb) > 0 && len(late) > 0:
+		// Start only TiDB. The next resume releases the late clients.
+		startTiDB := cluster.Start(tidb)
+		result.Left = append(result.Left, cluster.remainingClientSteps()...)
+		return holdEnding{tidbTitle, startTiDB, result}
+	case len(tidb) > 0:
+		return holdEnding{tidbTitle, releaseAll, result}
+	case len(late) > 0:
+		// Late clients have copies or jobs from before the repair, so the manual steps come first.
+		// Print them now, and not again with the result.
+		a.showManualSteps(result.Left)
+		result.Left = result.Left[:0]
+		const title = "Do the steps above that concern these clients. resume then makes these changes:"
+		return holdEnding{title, releaseAll, result}
+	default:
+		return holdEnding{"TiKV serves. resume now makes these changes:", releaseAll, result}
+	}
+}
+
+func (a *app) showManualSteps(steps []restart.Step) {
+	a.SpellSteps(steps)
+	a.ShowDoc(look.RestartDoc(steps))
 }
 
 // isResumeDoneWithPD tells whether resume has done its work on PD, and only the end of the hold is
 // left.
 func (t *deployed) isResumeDoneWithPD() bool {
 	state := t.State()
-	if state.Finishing {
+	if state.Finishing { // an interrupted run has begun to end the hold
 		return true
 	}
 	return state.HasStarted(deploy.TiKV) && resume.ResultOf(state.Resume) != nil

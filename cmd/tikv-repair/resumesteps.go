@@ -64,7 +64,7 @@ func (t *deployed) remainingClientSteps() (steps []restart.Step) {
 }
 
 // startByHand returns a step with the title what, and the shell commands of changes. On Kubernetes,
-// a change has no such commands. The step then says to run resume again, whose endHold makes it.
+// a change has no such commands. The step then says to run resume again; see endHold.
 func (t *deployed) startByHand(what string, changes ...deploy.Change) restart.Step {
 	step := restart.Step{What: what}
 	for _, c := range changes {

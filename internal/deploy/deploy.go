@@ -24,9 +24,9 @@ type Deployment interface {
 	Topology() Topology
 	State() State
 
-	// Route returns the way to a shell beside a data directory. doubted says that the host was lost
-	// at the last look, so that it is not worth a long wait.
-	Route(ctx context.Context, at remote.Address, doubted bool) (remote.Route, error)
+	// Route returns the way to a shell beside a data directory. probablyDown shortens the wait
+	// for a host that an earlier command has given up.
+	Route(ctx context.Context, dir remote.Address, probablyDown bool) (remote.Route, error)
 	// ReachPD returns the way to the API of a member of PD. The member need not run yet.
 	ReachPD(ctx context.Context, url string) (api.Options, error)
 	// Curl returns the beginning of the curl command in a printed step that calls a PD member's
@@ -62,16 +62,17 @@ type Starter interface {
 	// LeftToDo returns the steps that remain for the operator, for the nodes that resume has left
 	// out.
 	LeftToDo(out Nodes) []restart.Step
-	// KeepResume keeps the state file of resume for State.Resume.
+	// KeepResume saves the file in which resume notes its progress. On Kubernetes, another machine
+	// can then continue an interrupted resume.
 	KeepResume(ctx context.Context, state []byte) error
 
 	// Server says how to run a member of PD beside its directory.
 	Server(member Node) resume.Server
 	// HasMoved tells whether a member with this peer URL in its data comes from another deployment.
 	HasMoved(peerURL string) bool
-	// ProvidePD returns the steps after which a member can run a new PD. answers is true if the
+	// ProvidePD returns the steps after which a member can run a new PD. reachable is true if the
 	// data directory of the member can be reached.
-	ProvidePD(member Node, answers bool) []restart.Step
+	ProvidePD(member Node, reachable bool) []restart.Step
 }
 
 // Topology names a cluster and its servers.
@@ -81,28 +82,30 @@ type Topology struct {
 	// Tool starts the servers, and Flag names the cluster in a command line.
 	Tool string
 	Flag advice.Flag
-	// Source differs between clusters that have the same name and the same nodes.
+	// Source is the path of tiup's meta file, or the context of kubectl. It tells apart clusters
+	// that have the same name and the same nodes.
 	Source string
 }
 
 // State is what a deployment itself knows of a repair. It is zero if people stop the servers.
 type State struct {
-	// Stops: a repair stops the servers itself. So they may run when a command begins.
+	// Stops is true if this program can stop the servers. People then need not stop them first.
 	Stops bool
 	// Running are the servers that run, and have not just crashed.
 	Running Nodes
 	// Outside names the parts of the cluster that are not among the nodes, and that the deployment
 	// can neither reach nor stop. If there are any, Stop refuses to stop the cluster.
 	Outside []string
-	// Holds: a repair has begun to stop servers, and resume has not finished. The other fields are
-	// only set then.
+
+	// Holds is true from the time a repair begins to stop servers until resume has finished. The
+	// fields below are set only during that time.
 	Holds bool
 	// Scope is that of the repair. Held are the servers that resume has yet to start.
 	Scope Scope
 	Held  Nodes
 	// Finishing: an interrupted run has begun Finish.
 	Finishing bool
-	// Resume is the last state that KeepResume has got.
+	// Resume is the content of the file in which resume notes its progress; nil if none is saved.
 	Resume []byte
 }
 
@@ -110,12 +113,15 @@ type State struct {
 func (s State) HasStarted(role Role) bool { return s.Holds && len(s.Held.Of(role)) == 0 }
 
 // Scope is the part of a cluster that a command is about.
+//
+// For example, in "recover tikv-0 --without pd-2", Named is tikv-0, and Out is pd-2. Nodes has
+// tikv-0 and the other members of PD, because recover also needs their directories.
 type Scope struct {
-	// Nodes are the servers whose directories it uses. Out are those that it leaves out.
+	// Nodes are the servers whose directories the command uses. Out are those that it leaves out.
 	Nodes, Out Nodes
-	// Named are the servers among its arguments.
+	// Named are the servers that the operator has typed as arguments.
 	Named Nodes
-	// Whole: Nodes has all stores that are not Out.
+	// Whole is true if Nodes has all stores that are not in Out.
 	Whole bool
 }
 

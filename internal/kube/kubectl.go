@@ -79,8 +79,8 @@ func (k kubectl) call(ctx context.Context, input []byte, args ...string) ([]byte
 var adviseRole = advice.Words("ask for the Role of docs/runbooks/kubernetes.md, and run the " +
 	"same command again")
 
-// isForbidden tells whether the user lacks a permission. A quota or a policy forbids in other
-// words.
+// isForbidden tells whether the user lacks a permission. The refusal of a quota or a policy has
+// a different message.
 func isForbidden(err error) bool { return says(err, "is forbidden: User") }
 
 // says tells whether kubectl has failed with these words.

@@ -39,7 +39,7 @@ func (c *cluster) ReachPD(ctx context.Context, url string) (way api.Options, err
 	return way, err
 }
 
-// readClientSecret returns the certificate with which both operators call PD.
+// readClientSecret returns the certificate with which tidb-operator 1 and 2 call PD.
 func (c *cluster) readClientSecret(ctx context.Context) (*tls.Config, error) {
 	name := c.name + "-cluster-client-secret"
 	secrets, err := get[struct{ Data map[string][]byte }](ctx, c.kubectl, "secrets", name)

@@ -102,7 +102,7 @@ func (c *cluster) startPods(ctx context.Context, released, wanted deploy.Nodes) 
 }
 
 // renewHoldIfUnpaused holds the remaining servers again, because a running tidb-operator may have
-// made their StatefulSets. If the hold had paused tidb-operator, it does so again.
+// made their StatefulSets. It also renews the pause of tidb-operator, if the hold has one.
 func (c *cluster) renewHoldIfUnpaused(ctx context.Context) error {
 	if c.paused {
 		return nil

@@ -30,25 +30,6 @@ const (
 	graceSeconds = 30
 )
 
-func (p *pod) isPlaceholder() bool { return p.Spec.SchedulerName == noScheduler }
-
-func (p *pod) hasFinalizer() bool { return p != nil && slices.Contains(p.Finalizers, finalizer) }
-
-func (p *pod) isHeld() bool { return p.hasFinalizer() && p.Deleted != "" }
-
-// isStopped tells whether nothing is left to do for the hold of a pod. On a dead node, a pod never
-// ends. It cannot start again either: a kubelet that returns finds it deleted.
-func (c *cluster) isStopped(p *pod) bool {
-	if p == nil || p.Deleted == "" {
-		return false
-	}
-	// c.nodes is nil if the user may not read the nodes of Kubernetes. Then assume a dead node for
-	// each pod that the repair leaves out.
-	mayBeDead := c.nodes == nil && slices.Contains(c.record.Out, p.Name)
-	endedInHold := p.isHeld() && p.hasEnded()
-	return endedInHold || c.isOnDeadNode(p) || mayBeDead
-}
-
 // Stop returns the change that holds the servers of scope. It changes nothing itself. The change is
 // empty if these servers are held already, and the record is up to date.
 func (c *cluster) Stop(ctx context.Context, scope deploy.Scope) (deploy.Change, error) {
@@ -73,52 +54,82 @@ func (c *cluster) Stop(ctx context.Context, scope deploy.Scope) (deploy.Change, 
 }
 
 // planHold returns the record of the hold that a command needs. Servers that are held already stay
-// held. It refuses in three cases:
-//   - The entire cluster must stop, but has parts that this deployment cannot stop (c.outside).
-//   - A command for some pods would stop the entire cluster, which resume has begun to start.
-//   - A command for some pods needs other servers than the user has named, such as PD.
+// held.
 func (c *cluster) planHold(scope deploy.Scope) (record, error) {
-	r, all := c.record, c.allNodes()
-	if len(r.Pods) == 0 {
-		// A new hold notes the present state, which resume restores.
+	r := c.record
+	if isNewHold := len(r.Pods) == 0; isNewHold { // note the present state, which resume restores
 		r.WasPaused = c.paused
-		suspended := c.wakePatch != "" // by suspendAction of tidb-operator
-		for _, s := range c.servers {
-			if p := c.pods[s.Host]; p != nil && p.Deleted == "" && !suspended {
-				r.Existed = append(r.Existed, s.Host)
-			}
-		}
+		r.Existed = append(r.Existed, c.podsToRestore()...)
 	}
-	// If no server has a pod, no store can start again without the others.
-	isDown := !slices.ContainsFunc(all.Of(deploy.Servers...),
-		func(n deploy.Node) bool { return c.pods[n.Host] != nil && c.pods[n.Host].Deleted == "" })
-	unnamed := scope.Nodes.Without(scope.Named)
-	// Hold the entire cluster if the command is about all stores, if it is held already, or if it
-	// is down. Otherwise hold only the servers that the user has named.
-	switch whole := scope.Whole || r.Whole || isDown; {
-	case whole && len(c.outside) > 0:
+	// Forget the progress of resume, so that the servers that it has started are held again.
+	r.Started, r.Finishing = nil, false
+
+	asksForCluster, holdsCluster := scope.Whole, r.Whole
+	// If the cluster is down, a repaired store cannot start alone: it needs PD to start, too.
+	if asksForCluster || holdsCluster || c.isDown() {
+		return c.extendToCluster(r, scope)
+	}
+	return c.extendToNamedPods(r, scope)
+}
+
+// extendToCluster returns r as a hold of all servers.
+func (c *cluster) extendToCluster(r record, scope deploy.Scope) (record, error) {
+	if len(c.outside) > 0 {
 		return r, c.refuse("it cannot stop these parts of the cluster: "+listOf(c.outside),
 			"see \"Several TidbClusters\" in docs/runbooks/kubernetes.md")
-	case whole && !scope.Whole && (len(r.Started) > 0 || r.Finishing):
+	}
+	asksForCluster, holdsCluster := scope.Whole, r.Whole
+	resumeHasBegun := len(c.record.Started) > 0 || c.record.Finishing
+	if resumeHasBegun && !asksForCluster {
 		return r, c.refuse("resume has begun to start the cluster",
 			"let resume finish first; or name no pod, to stop the whole cluster again")
-	case whole:
-		if !r.Whole {
-			r.Replicas = c.countReplicas(all)
-		}
-		r.Whole, r.Pods = true, all.IDs()
-	case len(unnamed) > 0:
+	}
+
+	nodes := c.allNodes()
+	if !holdsCluster { // count before the hold scales the StatefulSets to 0
+		r.Replicas = c.countReplicas(nodes)
+	}
+	if asksForCluster { // later commands leave out the same servers
+		r.Out = nodes.Among(scope.Out).IDs()
+	}
+	r.Whole, r.Pods = true, nodes.IDs()
+	return r, nil
+}
+
+// extendToNamedPods returns r with the servers that the user has named. It refuses if the command
+// also needs other servers, such as PD.
+func (c *cluster) extendToNamedPods(r record, scope deploy.Scope) (record, error) {
+	needed := scope.Nodes
+	if unnamed := needed.Without(scope.Named); len(unnamed) > 0 {
 		return r, c.refuse("it would stop "+listOf(unnamed.IDs())+", while other stores may serve",
 			"to repair the whole cluster, name no pod. For one store, check its pod")
-	default:
-		r.Pods = all.Named(append(scope.Nodes.IDs(), r.Pods...)...).IDs()
 	}
-	if scope.Whole {
-		r.Out = all.Among(scope.Out).IDs()
-	}
-	// The servers that resume has started are held again.
-	r.Started, r.Finishing = nil, false
+	r.Pods = c.allNodes().Named(append(needed.IDs(), r.Pods...)...).IDs()
 	return r, nil
+}
+
+// podsToRestore returns the pods that exist now, and must exist again after the hold.
+func (c *cluster) podsToRestore() (names []string) {
+	if suspended := c.wakePatch != ""; suspended { // by suspendAction of tidb-operator
+		return nil
+	}
+	for _, s := range c.servers {
+		if c.hasUndeletedPod(s.Host) {
+			names = append(names, s.Host)
+		}
+	}
+	return names
+}
+
+// isDown tells whether all pods of TiKV and PD are missing or deleted.
+func (c *cluster) isDown() bool {
+	return !slices.ContainsFunc(c.allNodes().Of(deploy.Servers...),
+		func(n deploy.Node) bool { return c.hasUndeletedPod(n.Host) })
+}
+
+func (c *cluster) hasUndeletedPod(name string) bool {
+	p := c.pods[name]
+	return p != nil && p.Deleted == ""
 }
 
 func (c *cluster) refuse(reason, next string) error {
@@ -137,7 +148,8 @@ func (c *cluster) countReplicas(nodes deploy.Nodes) map[string]int {
 	return replicas
 }
 
-// heldBy returns the servers that a record keeps stopped.
+// heldBy returns the servers that a record keeps stopped: its pods, except those of the roles that
+// resume has started.
 func (c *cluster) heldBy(r record) deploy.Nodes {
 	nodes := c.allNodes().Named(r.Pods...)
 	return nodes.Without(nodes.Of(r.Started...))
@@ -277,6 +289,25 @@ func (c *cluster) holdPods(ctx context.Context, nodes deploy.Nodes) (string, err
 		err = nil
 	}
 	return "the end of " + listOf(waiting), err
+}
+
+func (p *pod) isPlaceholder() bool { return p.Spec.SchedulerName == noScheduler }
+
+func (p *pod) hasFinalizer() bool { return p != nil && slices.Contains(p.Finalizers, finalizer) }
+
+func (p *pod) isHeld() bool { return p.hasFinalizer() && p.Deleted != "" }
+
+// isStopped tells whether nothing is left to do for the hold of a pod. On a dead node, a pod never
+// ends. It cannot start again either: a kubelet that returns finds it deleted.
+func (c *cluster) isStopped(p *pod) bool {
+	if p == nil || p.Deleted == "" {
+		return false
+	}
+	// c.nodes is nil if the user may not read the nodes of Kubernetes. Then assume a dead node for
+	// each pod that the repair leaves out.
+	mayBeDead := c.nodes == nil && slices.Contains(c.record.Out, p.Name)
+	endedInHold := p.isHeld() && p.hasEnded()
+	return endedInHold || c.isOnDeadNode(p) || mayBeDead
 }
 
 // newPlaceholder returns a pod that only takes the name of a server. It is like a pod of TiKV, so

@@ -16,7 +16,7 @@ import (
 // kubectl port-forward process, and replaces it when another pod is wanted.
 type tunnels struct {
 	mu sync.Mutex
-	// pod is where it leads, and address where it listens. stop ends it; nil: none runs.
+	// The tunnel leads to pod, and listens at address. stop ends it; nil: none runs.
 	pod, address string
 	stop         func()
 }
