@@ -82,7 +82,7 @@ func (d *driver) compareOptionsAfterRepair() compare.Options {
 		return o
 	}
 	rewoundOnSeveralStores := verify.Kept(d.plan)
-	o.Unread = skipRowsExcept(rewoundOnSeveralStores)
+	o = withRowsOnlyIn(o, rewoundOnSeveralStores)
 	return o
 }
 

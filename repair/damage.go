@@ -11,29 +11,16 @@ import (
 
 // `reset` and --quick skip the slow search for damage, but may meet damage anyway. The checks in
 // this file then return agent.ErrDamageMet, and the driver begins a second attempt that searches
-// all files. That attempt heals the damage, unless it is a rewind by `reset`.
-
-// refusesDamage tells whether this is the second attempt of a rewind by `reset`. It only shows the
-// preview, and then fails with damageRefusal.
-func (d *driver) refusesDamage() bool {
-	return d.mode.isReset && d.options.damageMet != nil && d.options.Plan.ToTS != 0
-}
-
-// damageRefusal returns the error with which reset refuses a damaged store.
-func (d *driver) damageRefusal() error {
-	s := d.stores[0] // if the error names no store
-	for _, named := range d.stores {
-		if named.Dir() == base.StoreOf(d.options.damageMet) {
-			s = named
-			break
-		}
-	}
-	return &base.Error{Class: base.ErrCorrupt, Op: d.options.Command, Path: s.Dir(),
-		Err: d.options.damageMet,
-		Reason: "a rewind needs a store without damage; the preview lacks the rows that " +
-			"cannot be read",
-		Advice: agent.WithoutStore(s.Dir(), s.StoreID, d.options.damageMet)}
-}
+// all files. For a new plan, the cases are:
+//
+//	command             first attempt                       second attempt
+//	--quick without T   searches if opening shows damage    heals
+//	--quick with T      never searches (ReadStrict)         heals
+//	reset to T          never searches, fails at damage     none
+//	the same, dry run   never searches                      previews, then refuses
+//
+// In the first attempt, mode.retriesOnDamage says that a second one is possible, and
+// mode.healsOnRetry that it would heal. A given or continued plan has no second attempt.
 
 // checkDamageAtOpen fails if opening a store has shown damage with which this attempt cannot go on.
 func (d *driver) checkDamageAtOpen(s *clusterStore, opened *agent.Opened) error {
@@ -42,7 +29,8 @@ func (d *driver) checkDamageAtOpen(s *clusterStore, opened *agent.Opened) error 
 			Reason: "there is no preview, because region records are lost: they say which " +
 				"rows the store has", Err: d.options.damageMet}
 	}
-	if opened.Damaged && d.mode.reading == agent.ReadStrict && d.mode.healsOnRetry() {
+	isQuickRewind := d.neverSearches() && d.mode.healsOnRetry()
+	if opened.Damaged && isQuickRewind {
 		return agent.ErrDamageMet
 	}
 	return nil
@@ -71,8 +59,39 @@ func (d *driver) checkNoDamageMet(ctx context.Context, reports *plan.Input) erro
 		})
 }
 
-// skippedSearch tells whether a store was not searched for damage. Either the store says so, or the
-// attempt is strict, and has never asked for a search.
+// skippedSearch tells whether a store was not searched for damage.
 func (d *driver) skippedSearch(s *clusterStore) bool {
-	return s.Unread || d.mode.reading == agent.ReadStrict
+	storeSkippedSearch := s.Unread
+	return storeSkippedSearch || d.neverSearches()
+}
+
+// neverSearches tells whether this attempt asks no store to search for damage.
+func (d *driver) neverSearches() bool { return d.mode.reading == agent.ReadStrict }
+
+// refusesDamage tells whether this is the second attempt of a rewind by `reset`. It only shows the
+// preview, and then fails with damageRefusal.
+func (d *driver) refusesDamage() bool {
+	secondAttempt := d.options.damageMet != nil
+	rewinds := d.options.Plan.ToTS != 0
+	return d.mode.isReset && secondAttempt && rewinds
+}
+
+// damageRefusal returns the error with which reset refuses a damaged store.
+func (d *driver) damageRefusal() error {
+	s := d.damagedStore()
+	return &base.Error{Class: base.ErrCorrupt, Op: d.options.Command, Path: s.Dir(),
+		Err: d.options.damageMet,
+		Reason: "a rewind needs a store without damage; the preview lacks the rows that " +
+			"cannot be read",
+		Advice: agent.WithoutStore(s.Dir(), s.StoreID, d.options.damageMet)}
+}
+
+// damagedStore returns the store at which the first attempt has met damage.
+func (d *driver) damagedStore() *clusterStore {
+	for _, s := range d.stores {
+		if s.Dir() == base.StoreOf(d.options.damageMet) {
+			return s
+		}
+	}
+	return d.stores[0] // the error names no store
 }

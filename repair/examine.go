@@ -25,13 +25,13 @@ func (d *driver) examineBeforePlan(ctx context.Context) error {
 	}
 	o := d.compareOptions(d.options.Plan.ToTS)
 	if !d.mode.comparesAllRows {
-		o.At, o.Unread = 0, skipAllRows
+		o = withoutRows(o)
 	}
 	err := d.updatePlannerInput(ctx, o)
-	// Before a new plan, only a rewind reads strictly. It will meet the same damage in a later
-	// step, which then refuses or starts a second attempt.
-	rewindHandlesDamage := d.mode.reading == agent.ReadStrict
-	if rewindHandlesDamage && base.Unreadable(err) {
+	if d.neverSearches() && base.Unreadable(err) {
+		// A rewind by `reset` or with --quick has not searched for damage, so data may be
+		// unreadable. Ignore that here. The rewind meets the same damage in a later step, which
+		// then refuses or starts a second attempt.
 		return nil
 	}
 	return err
@@ -48,11 +48,12 @@ func (d *driver) examineAtT(ctx context.Context) error {
 	// T, and all regions must be read.
 	gcMayHavePassedT := d.plan.MayBeCollected()
 	if !gcMayHavePassedT {
+		// Only the regions that the rewind keeps on several stores need a comparison.
 		keptOnSeveralStores := verify.Kept(d.plan)
 		if len(keptOnSeveralStores) == 0 {
 			return nil
 		}
-		o.Unread = skipRowsExcept(keptOnSeveralStores)
+		o = withRowsOnlyIn(o, keptOnSeveralStores)
 	}
 	d.options.Step("comparing the replicas at T")
 	before := d.options.Plan.Examination
@@ -82,6 +83,7 @@ func (d *driver) needsExaminationAtT() bool {
 // planStaysValid tells whether a plan that rests on one examination also holds after the next.
 func planStaysValid(before, after plan.Examination) bool {
 	noDifferences := len(before.Differences) == 0 && len(after.Differences) == 0
+	// InPart lists replicas that could not be compared at the log index of the others.
 	allAtSameLogIndex := len(after.InPart) == 0
 	return noDifferences && allAtSameLogIndex
 }
@@ -116,10 +118,7 @@ func (d *driver) compareStores(ctx context.Context, o compare.Options) (*examine
 	for _, s := range d.stores {
 		stores = append(stores, s)
 	}
-	if err := ask.Each(ctx, stores, d.options.Threads,
-		func(ctx context.Context, _ int, s ask.Store) error {
-			return agent.Examine.Do(ctx, s, ask.None{})
-		}); err != nil {
+	if err := ask.Each(ctx, stores, d.options.Threads, enableComparison); err != nil {
 		return nil, err
 	}
 	r, err := examine.Stores(ctx, stores, o)
@@ -127,6 +126,11 @@ func (d *driver) compareStores(ctx context.Context, o compare.Options) (*examine
 		d.result.Coverage = r.Coverage()
 	}
 	return r, err
+}
+
+// enableComparison sets a store up to answer the questions of examine.Stores.
+func enableComparison(ctx context.Context, _ int, s ask.Store) error {
+	return agent.Examine.Do(ctx, s, ask.None{})
 }
 
 // rowsShown is how many rows a problem lists of a region whose replicas differ.
@@ -146,10 +150,17 @@ func (d *driver) compareOptions(readTS mvcc.TS) compare.Options {
 	}
 }
 
-// skipAllRows is the compare.Options.Unread that compares only region records.
+// withoutRows narrows a comparison to the region records. Options.Unread selects the regions whose
+// rows are skipped.
+func withoutRows(o compare.Options) compare.Options {
+	o.At, o.Unread = 0, skipAllRows
+	return o
+}
+
 func skipAllRows(uint64) bool { return true }
 
-// skipRowsExcept returns a compare.Options.Unread that compares rows only in the given regions.
-func skipRowsExcept(regions map[uint64]bool) func(uint64) bool {
-	return func(region uint64) bool { return !regions[region] }
+// withRowsOnlyIn narrows a comparison of rows to the given regions.
+func withRowsOnlyIn(o compare.Options, regions map[uint64]bool) compare.Options {
+	o.Unread = func(region uint64) bool { return !regions[region] }
+	return o
 }

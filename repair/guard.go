@@ -20,12 +20,14 @@ func (d *driver) runGuard(ctx context.Context) error {
 		return nil // the interrupted run has passed the guard, and the stores may be half changed
 	}
 	if d.plan.RowsCompared {
-		return nil // the plan file has the guard's results
+		return nil // `plan` has run the guard, and has put the results into the plan file
 	}
 	input := guard.Repair{Plan: d.plan, Stores: d.storesToGuard(),
 		SafePoint: guardSafePoint(d.plan, d.options.Plan, d.options.PD)}
 	problemsByStore, err := guardRows(ctx, input, d.members)
 	if awaitsAnswerFiles(err) {
+		// The command `plan` reaches no store: the operator carries questions and answers as
+		// files. A later run of `plan` has the answers, and runs the guard.
 		return nil
 	}
 	if err != nil {
@@ -105,17 +107,23 @@ func guardRows(ctx context.Context, r guard.Repair,
 	return found, err
 }
 
-// amendPlanAfterGuard makes the guard's results a part of a new plan, and renews the plan's hash. A
+// amendPlanAfterGuard updates a new plan if the guard has unblocked it, or has found lost rows. A
 // run that continues the plan must tell the same losses.
 func amendPlanAfterGuard(p *plan.Plan, problemsByStore map[uint64][]problem.Problem) {
 	// A returned store blocks the plan. Settle lifts that block if the repair keeps all its rows.
 	unblocked := guard.Settle(p, problemsByStore)
 	losesRows := len(p.Deleted) > 0 // guardRows has added them
 	if unblocked || losesRows {
+		// Replace the plan's loss statement and its verdict on transactions by those that include
+		// the guard's results. Then renew the plan's hash.
 		p.KeepGuarded()
 		p.Seal()
 	}
 }
 
 // isBlockedForGood tells whether a plan will be refused, regardless of the guard's results.
-func isBlockedForGood(p *plan.Plan) bool { return !guard.Decides(p) }
+// The guard can solve only one kind of blocking problem, that of a returned store.
+func isBlockedForGood(p *plan.Plan) bool {
+	applicableIfGuardPasses := guard.Decides(p)
+	return !applicableIfGuardPasses
+}

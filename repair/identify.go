@@ -62,7 +62,8 @@ func (d *driver) restoreLostRecords(ctx context.Context) error {
 }
 
 // makeOffer chooses the descriptors for a store that may have lost region records. It repeats an
-// offer that d.recalls has. It records a new offer there if other stores may have added to it.
+// offer that d.recalls has. If a new offer may include descriptors of other stores, makeOffer
+// adds it to d.recalls.
 func (d *driver) makeOffer(s *clusterStore,
 	ofOtherStores map[uint64]raftstate.Region) []raftstate.Region {
 	for _, recall := range d.recalls {

@@ -113,7 +113,7 @@ type Options struct {
 	Version string          // of the tool
 	Force   map[string]bool // accepted problems
 	DryRun  bool
-	// Now is the start of the repair. That of an interrupted run replaces it.
+	// Now is the start of the repair. If the run continues an earlier one, it is the earlier start.
 	Now time.Time
 	// Say tells the operator which step begins.
 	Say func(format string, args ...any)

@@ -104,8 +104,9 @@ func (s *openedStore) writeNewReport(ctx context.Context, out io.Writer, o Colle
 	// The question or the plan carries the recall. collect has restored only that of the plan.
 	o.Recall = cmp.Or(request.Recall, recallOf(o.Plan, s.Ident.StoreID))
 	if request.Recall != nil {
-		const anyCause = false // a damaged file must explain the loss of each record
-		if err := heal.RestoreRegions(s.Store, request.Recall.Regions, anyCause); err != nil {
+		const acceptUnexplained = false // a damaged file must explain the loss of each record
+		if err := heal.RestoreRegions(s.Store, request.Recall.Regions,
+			acceptUnexplained); err != nil {
 			return err
 		}
 	}

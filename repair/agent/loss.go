@@ -67,7 +67,7 @@ func rewindOf(tx *edit.Tx) (*Rewind, error) {
 		return nil, err
 	}
 	if res.Rewind == nil && res.Totals != nil && res.Totals.ToTS != 0 {
-		return (*Rewind)(res.Totals), nil // of v0.1.0, for a single store
+		return (*Rewind)(res.Totals), nil // v0.1.0 kept a single store's rewind in Totals
 	}
 	return res.Rewind, nil
 }

@@ -98,7 +98,7 @@ type Opened struct {
 	// Unread: Salvage has not read the SSTs.
 	Unread bool
 	Load   Load // how much the job has to read; only Open sets it
-	// Warnings are no reason to refuse. Notes are those that are usual after a restore.
+	// Warnings are no reason to refuse. Notes are the warnings that are usual after a restore.
 	Warnings, Notes []string
 	// DroppedTails describes the incomplete ends of files, as a killed process leaves them.
 	DroppedTails []string

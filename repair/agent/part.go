@@ -28,13 +28,17 @@ const (
 	CommandReset   = "reset"
 )
 
-// storeChange turns one store's part of a plan into a commit.Change, in these calls of the driver:
+// storeChange translates the planner's actions for one store into changes of its files. Its input
+// is storePlan, and its output is Change. It works in these calls of the driver:
 //   - Prepare creates it, and calls planChange for the actions on regions.
 //   - MakePreview adds the rewind.
 //   - Commit writes the files. Until then, the changes are only in the store's view.
-//
-// The embedded Part has the Store, the Change, the Result for the operator, and the backup (Tx).
 type storeChange struct {
+	// Part has all that is needed to write a store, with or without a plan:
+	//   - the opened Store, and the Change of its files
+	//   - the Problems that refuse the repair, and the Result for the operator
+	//   - the backup (Tx), and the callbacks Record and Verify
+	//   - erased, in which the actions note deleted rows for the guard
 	Part
 	// plan is the plan of the cluster, and storePlan this store's share of it. TakePlan replaces
 	// both when the previews have amended the plan.
@@ -76,32 +80,29 @@ func newStoreChange(s *openedStore, p *plan.Plan, threads int, memory int64) *st
 	if p.Mend != nil {
 		sc.describeMend()
 	}
-	// The actions note deleted rows here, for the guard.
 	sc.erased = map[uint64]guard.Erased{}
 	sc.Record, sc.Verify = sc.encodeBackupRecord, sc.verifyAgainstPlan // called by Fence and Commit
 	return sc
 }
 
-// planChange turns the actions of the store's part and the healing into sc.Change. It applies log
+// planChange turns the actions of storePlan and the healing into sc.Change. It applies log
 // entries to the store's view. planRewind adds the change of the SSTs later.
 func (sc *storeChange) planChange(ctx context.Context, o *Options) error {
-	// A problem that an action of the plan solves is no reason to refuse.
-	sc.Problems = slices.DeleteFunc(slices.Clone(sc.Problems),
-		func(p problem.Problem) bool { return plan.Solve(sc.storePlan.Actions, p) })
-	sc.describeHealing()
+	sc.dropProblemsSolvedByActions()
+	if sc.heal != nil {
+		sc.moveHealedProblemsToLosses()
+		sc.copyHealingCounts()
+	}
 	if err := sc.deleteOrphanRaftRecords(); err != nil {
 		return err
 	}
 	if err := sc.noteBrokenRegions(); err != nil {
 		return err
 	}
-	for _, act := range sc.storePlan.Actions {
-		line, err := sc.planAction(ctx, &act)
-		if err != nil {
-			return err
-		}
-		sc.Result.Lines = append(sc.Result.Lines, *line)
+	if err := sc.planActions(ctx); err != nil {
+		return err
 	}
+	// The actions may have left versions without their values, or broken locks.
 	if err := sc.cleanUpBrokenTxns(); err != nil {
 		return err
 	}
@@ -117,24 +118,42 @@ func (sc *storeChange) planChange(ctx context.Context, o *Options) error {
 	return nil
 }
 
-// describeHealing copies the counts of the healing into the result. It moves the problems that the
-// healing solves to Result.Lost, so that they do not refuse the repair.
-func (sc *storeChange) describeHealing() {
-	if sc.heal == nil {
-		return
-	}
-	var lost, rest []problem.Problem
+// dropProblemsSolvedByActions keeps such problems from refusing the repair.
+func (sc *storeChange) dropProblemsSolvedByActions() {
+	isSolved := func(p problem.Problem) bool { return plan.Solve(sc.storePlan.Actions, p) }
+	sc.Problems = slices.DeleteFunc(slices.Clone(sc.Problems), isSolved)
+}
+
+// moveHealedProblemsToLosses moves the problems that the healing solves to Result.Lost. The healing
+// drops unreadable data. So such a problem no longer refuses the repair, but describes a loss.
+func (sc *storeChange) moveHealedProblemsToLosses() {
+	var healed, remaining []problem.Problem
 	for _, p := range sc.Problems {
 		if heal.Solves(p) {
-			lost = append(lost, p)
+			healed = append(healed, p)
 		} else {
-			rest = append(rest, p)
+			remaining = append(remaining, p)
 		}
 	}
-	sc.Problems, sc.Result.Lost = rest, problem.Describe(lost)
-	sc.Result.Tables, sc.Result.Locks = len(sc.heal.SSTs), sc.heal.Locks
-	sc.Result.StaleLocks = sc.heal.StaleLocks
+	sc.Problems, sc.Result.Lost = remaining, problem.Describe(healed)
+}
+
+func (sc *storeChange) copyHealingCounts() {
+	sc.Result.Tables = len(sc.heal.SSTs) // "tables" as in RocksDB, not in SQL
+	sc.Result.Locks, sc.Result.StaleLocks = sc.heal.Locks, sc.heal.StaleLocks
 	sc.Result.Restored, sc.Result.DamagedSSTs = sc.heal.Restored, sc.heal.Paths()
+}
+
+// planActions plans each action on a region, and describes it in a line of the result.
+func (sc *storeChange) planActions(ctx context.Context) error {
+	for _, act := range sc.storePlan.Actions {
+		line, err := sc.planAction(ctx, &act)
+		if err != nil {
+			return err
+		}
+		sc.Result.Lines = append(sc.Result.Lines, *line)
+	}
+	return nil
 }
 
 // noteBrokenRegions sets sc.brokenBefore, unless an earlier run has recorded that list.

@@ -82,8 +82,8 @@ func Instead(p *plan.Plan) advice.Text {
 	return advice.Say("`undo DIR`, on each store that the plan has fenced; then %s", again)
 }
 
-// OneCommand tells whether recover or reset made the plan for several directories, and not the
-// command plan. In the first release, recover had the name "drop-peers".
+// OneCommand tells whether `recover` or `reset` made the plan for several directories. It is false
+// for a plan by `plan`. In the first release, recover had the name "drop-peers".
 func OneCommand(planID string) bool {
 	return slices.ContainsFunc([]string{"recover-", "reset-", "drop-peers-"},
 		func(command string) bool { return strings.HasPrefix(planID, command) })

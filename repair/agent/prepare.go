@@ -23,7 +23,12 @@ import (
 //     files.
 //  3. MakePreview adds the rewind, if the plan has one, and returns the preview for the operator.
 //
-// Only the later call Commit puts the change in place.
+// If no prompt follows, MakePreview may already stage the SSTs of the rewind. Only the later call
+// Commit publishes files.
+//
+// An agent is the state of the store between the calls. Its field change, a storeChange, computes
+// the changes, and collects them in a Part. The agent embeds a writer, which later writes that
+// Part.
 
 // TakePlan gives the store the plan. The driver may send the plan again after Prepare, when the
 // previews have amended it.
@@ -54,7 +59,7 @@ type Preparation struct {
 	PDDirs  []string
 	Dirs    []string
 	Elapsed time.Duration // since the command began
-	// Unasked: nobody waits for the preview, so a rewind may write SSTs while it reads.
+	// Unasked means that no prompt follows the preview, so a rewind may stage SSTs while it reads.
 	Unasked bool
 	// OnePart means that this run has only this store, although the plan may have others. If the
 	// store has lost its identity or region records, it takes them from the plan.
@@ -132,7 +137,7 @@ func (a *agent) startChange(ctx context.Context, args Preparation) {
 	change.noPrompt = args.Unasked
 	change.Result.PDDirs, change.Result.RepairDirs = args.PDDirs, args.Dirs
 	a.change = change
-	a.attachReaders(a.local, change)
+	a.writer.attachReaders(a.local, change)
 	a.options.Say, a.options.Force = ask.SayOf(ctx), maps.Clone(args.Force)
 	a.options.startClock(a.job.Now, args.Elapsed)
 }
@@ -140,9 +145,9 @@ func (a *agent) startChange(ctx context.Context, args Preparation) {
 // mustStayFenced tells whether this run leaves the fence to the command release. apply can run
 // store by store, and no TiKV may start before all changed stores are done.
 func (a *agent) mustStayFenced(args Preparation) bool {
-	changedStores := a.plan.Busy()
-	changesOnlyAnother := changedStores == 1 && args.OnePart && a.change.Idle
-	return a.options.Command == CommandApply && (changedStores > 1 || changesOnlyAnother)
+	changedStoreCount := a.plan.Busy()
+	changesOnlyAnother := changedStoreCount == 1 && args.OnePart && a.change.Idle
+	return a.options.Command == CommandApply && (changedStoreCount > 1 || changesOnlyAnother)
 }
 
 // attachReaders makes a store answer the guard, package rewindlimits and MakePreview. The answers
@@ -153,11 +158,11 @@ func (w *writer) attachReaders(local *ask.Local, change *storeChange) {
 	local.Attach(reader{w, change})
 }
 
-// reader answers the questions that only read a prepared store. It is a type of its own, because
-// the command collect answers such questions from a plan file. collect attaches no agent and no
-// writer, so a plan file cannot make it write.
+// reader answers MakePreview. A directory answers a question only if the receiver of its method was
+// passed to local.Attach. The command collect, which answers questions from a plan file, passes a
+// reader, but no agent or writer. So a plan file cannot call Fence or Commit.
 type reader struct {
-	writer *writer
+	writer *writer // only for its options, and to describe the change or an error
 	change *storeChange
 }
 
@@ -177,7 +182,7 @@ func (r reader) preview(ctx context.Context, _ ask.None) (*Prepared, error) {
 
 // completePreview reads the rows that the plan rewinds, and puts all problems into the result.
 func (sc *storeChange) completePreview(ctx context.Context, o *Options) error {
-	if sc.Change != nil {
+	if sc.Change != nil { // nil: there is nothing to write
 		if err := sc.planRewind(ctx, o); err != nil {
 			return err
 		}

@@ -17,8 +17,8 @@ import (
 )
 
 // Result describes the change of one store: first as planned, and after Commit with its outcome.
-// The backup keeps it as result.json. The command release, which removes the fences after a repair
-// store by store, needs the results of all stores.
+// The backup keeps it as result.json. The command release, which removes the fences after a
+// store-by-store repair, needs the results of all stores.
 type Result struct {
 	RepairID  string `json:"repair_id"`
 	PlanID    string `json:"plan_id"` // the same

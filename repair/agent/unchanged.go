@@ -23,7 +23,7 @@ func (sc *storeChange) checkUnchanged() error {
 		return sc.mismatchError("an older version of tikv-repair made the plan: "+sc.plan.Outdated,
 			Instead(sc.plan))
 	}
-	if sc.storePlan.Heal && sc.heal == nil { // an interrupted run, or apply
+	if sc.storePlan.Heal && sc.heal == nil { // in apply, or when a run continues
 		var err error
 		if sc.heal, err = heal.All(sc.Store, sc.threads, sc.plan.Mend.Asked()); err != nil {
 			return err

@@ -30,7 +30,7 @@ import (
 // The journal in the backup (Tx.J) records the progress. After an interruption, Part.Resume
 // continues from there.
 
-// Part is the planned change of one store, beside its data.
+// Part is the planned change of one store. It exists only on the store's host.
 type Part struct {
 	Store    *scan.Store
 	Problems []problem.Problem

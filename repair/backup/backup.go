@@ -26,7 +26,8 @@ type DirStatus struct {
 	Dir      string `json:"-"`
 	Repairs  []*Backup
 	Journals []Journal // of Repairs
-	// Mark says whose panic_mark_file is there, if it belongs to none of the repairs.
+	// Mark is a message about a panic_mark_file that belongs to none of the Repairs. TiKV has
+	// written that file, or a repair whose backup is lost.
 	Mark string
 	PD   bool
 	// Busy: a run of tikv-repair has locked the store. Empty: the directory has no store.
@@ -61,7 +62,8 @@ type choice struct {
 
 // Chosen is the answer of askChoose.
 type Chosen struct {
-	// Backup is Unchanged if there is nothing to do.
+	// Backup is the chosen repair. Backup.Unchanged is set if the directory has nothing to undo or
+	// to discard.
 	Backup *Backup
 	// Before has the fingerprints of all stores that the plan of the repair changes, by store id.
 	Before    map[uint64]plan.Fingerprint
@@ -102,12 +104,15 @@ const (
 	UndoRestore UndoStep = "restore"
 )
 
-// UndoAll takes back one repair in all its directories: it checks all, fences all, undoes all, and
-// then releases all. So TiKV never finds an old store and a repaired one that both can start. After
-// a crash or a cut link, the same call continues. It returns a result for each directory.
+// UndoAll takes back one repair, and returns a result for each directory. An undone store and a
+// repaired one must never both be able to start. So UndoAll first checks and fences dirs, and the
+// other stores of the repair that it can reach. Then there are two cases:
+//   - None of these other stores has changes to take back, for example because dirs are all stores.
+//     UndoAll undoes the repair everywhere, and then removes the fences.
+//   - One of them still has the changes. UndoAll undoes only dirs. All fences stay until a later
+//     call has undone the last store.
 //
-// It also fences the other stores of the repair that it can reach. Then all fences stay, until a
-// later call has undone the last of these stores.
+// After a crash or a cut link, the same call continues.
 func UndoAll(ctx context.Context, dirs []ask.Store, o Options) ([]*Backup, error) {
 	const discard = false
 	g := newGroup(dirs, o, discard)
@@ -135,22 +140,15 @@ func UndoAll(ctx context.Context, dirs []ask.Store, o Options) ([]*Backup, error
 
 // runUndoSteps fences, restores and releases the directories. Options.Until can end it earlier.
 func (g *group) runUndoSteps(ctx context.Context) error {
-	// If one of g.others, which the operator has not given, is still repaired, no store may start.
-	// The given stores are then restored, but keep their fences.
+	// No store may start while a store that was not given still has the changes of the repair.
 	stayFenced := g.hasOthersToUndo()
-	err := g.each(ctx, func(ctx context.Context, d *groupDir) error {
-		return askFence.Do(ctx, d, ask.None{})
-	})
-	if err != nil || g.options.Until == UndoFence {
+	if err := g.fenceAll(ctx); err != nil {
 		return err
 	}
-	err = g.each(ctx, func(ctx context.Context, d *groupDir) error {
-		if d.other && stayFenced {
-			return nil // a store that was not given only gets its fence
-		}
-		return askUndo.Do(ctx, d, ask.None{})
-	})
-	if err != nil {
+	if g.options.Until == UndoFence {
+		return nil
+	}
+	if err := g.restoreFiles(ctx, stayFenced); err != nil {
 		return err
 	}
 	if g.options.Until != "" { // each step that Until can name is done
@@ -163,6 +161,23 @@ func (g *group) runUndoSteps(ctx context.Context) error {
 	}
 	return g.each(ctx, func(ctx context.Context, d *groupDir) error {
 		return d.setBackup(askRelease.Of(ctx, d, stayFenced))
+	})
+}
+
+func (g *group) fenceAll(ctx context.Context) error {
+	return g.each(ctx, func(ctx context.Context, d *groupDir) error {
+		return askFence.Do(ctx, d, ask.None{})
+	})
+}
+
+// restoreFiles undoes the repair in the given directories. Without onlyGiven, it includes the other
+// stores. These have no files to take back then, so the step only concludes their undo.
+func (g *group) restoreFiles(ctx context.Context, onlyGiven bool) error {
+	return g.each(ctx, func(ctx context.Context, d *groupDir) error {
+		if d.other && onlyGiven {
+			return nil
+		}
+		return askUndo.Do(ctx, d, ask.None{})
 	})
 }
 
@@ -290,13 +305,13 @@ func (g *group) choose(ctx context.Context) error {
 		for _, d := range g.dirs {
 			dirs = append(dirs, d.Store)
 		}
-		all := StatusAll(ctx, dirs)
-		for _, s := range all {
+		statuses := StatusAll(ctx, dirs)
+		for _, s := range statuses {
 			if s.Err != nil {
 				return s.Err
 			}
 		}
-		g.agreeOnRepair(all)
+		g.agreeOnRepair(statuses)
 	}
 	return g.each(ctx, func(ctx context.Context, d *groupDir) error {
 		c, err := askChoose.Of(ctx, d, d.request)
@@ -307,30 +322,30 @@ func (g *group) choose(ctx context.Context) error {
 	})
 }
 
-// agreeOnRepair chooses one repair for all directories, and puts its id into their requests. all[i]
-// is the status of g.dirs[i].
+// agreeOnRepair chooses one repair for all directories, and puts its id into their requests.
+// statuses[i] is the status of g.dirs[i].
 //
 // A directory must not choose by itself. For example, an interrupted undo has taken repair B back
 // on store 1 only. Store 2 would choose B again, but store 1 would choose the older repair A.
-func (g *group) agreeOnRepair(all []*DirStatus) {
-	target := g.target(all)
+func (g *group) agreeOnRepair(statuses []*DirStatus) {
+	target := g.target(statuses)
 	if target == nil {
 		return // askChoose says what is missing
 	}
 	g.repairID = target.RepairID
-	withPD := slices.ContainsFunc(all, func(s *DirStatus) bool { return s.PD })
+	withPD := slices.ContainsFunc(statuses, func(s *DirStatus) bool { return s.PD })
 	for i, d := range g.dirs {
 		r := &d.request
 		r.RepairID, r.Optional, r.LeavePD = g.repairID, true, withPD
 		// In a directory of PD, a repair of the cluster has only moved the cache region-meta.
-		d.onlyPDCache = all[i].PD && target.hasClusterWideID()
+		d.onlyPDCache = statuses[i].PD && target.hasClusterWideID()
 		if d.onlyPDCache {
 			r.Plan.Plan = nil
 		}
 		// A command that repairs directories one by one, such as clean, gives each an id of its
 		// own. Unless the operator has named an id, such repairs count as one if they have the same
 		// command, and are both fenced or both not.
-		own := g.defaultRepair(all[i])
+		own := g.defaultRepair(statuses[i])
 		if own == nil || g.options.RepairID != "" {
 			continue
 		}
@@ -348,7 +363,7 @@ func (g *group) agreeOnRepair(all []*DirStatus) {
 //
 // The clocks of hosts can differ, so the order within a directory counts first: see isCovered. The
 // start time decides only between the repairs that are left.
-func (g *group) target(all []*DirStatus) (newest *Backup) {
+func (g *group) target(statuses []*DirStatus) (newest *Backup) {
 	var undone *Backup
 	later := func(a, b *Backup) *Backup {
 		if a == nil || b.Started > a.Started {
@@ -356,16 +371,16 @@ func (g *group) target(all []*DirStatus) (newest *Backup) {
 		}
 		return a
 	}
-	for _, s := range all {
+	for _, s := range statuses {
 		for _, b := range s.Repairs {
 			switch {
 			case g.repairID == b.RepairID, g.repairID == "" && b.Fenced:
 				return b
 			case g.repairID != "": // the operator has named another repair
 			// A repair is covered if some directory has a newer one on top of it.
-			case b == g.defaultRepair(s) && !g.isCovered(b, all):
+			case b == g.defaultRepair(s) && !g.isCovered(b, statuses):
 				newest = later(newest, b)
-			case b.Undone() && !g.isCovered(b, all):
+			case b.Undone() && !g.isCovered(b, statuses):
 				undone = later(undone, b)
 			}
 		}
@@ -388,8 +403,8 @@ func (g *group) defaultRepair(s *DirStatus) *Backup {
 // isCovered tells whether some directory has b, and a newer repair that the command must prefer.
 // For discard, that is any newer repair. For undo, a repair in place is covered by a newer one in
 // place, and an undone repair by a newer undone one.
-func (g *group) isCovered(b *Backup, all []*DirStatus) bool {
-	return slices.ContainsFunc(all, func(s *DirStatus) bool {
+func (g *group) isCovered(b *Backup, statuses []*DirStatus) bool {
+	return slices.ContainsFunc(statuses, func(s *DirStatus) bool {
 		i := slices.IndexFunc(s.Repairs, func(r *Backup) bool { return r.RepairID == b.RepairID })
 		switch {
 		case i < 0:

@@ -15,7 +15,8 @@ import (
 // the backup of a store lists these directories of PD, in Result.PDDirs.
 //
 // Each store's own undo or discard handles the listed directories on its host. That is enough if
-// both are on the control host. In the other cases, this file connects to the directory:
+// the store and PD are on the control host. In the other cases, this file connects to the
+// directory:
 //
 //	store   listed   places to try
 //	any     k:/pd    k:/pd

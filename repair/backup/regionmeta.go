@@ -24,8 +24,8 @@ const metaIsBack = "region-meta of PD is back: "
 // the repaired store it only adds a note: these directories belong to the original.
 func pdDirsOf(t *edit.Tx, notes *[]string) []string {
 	r := new(agent.Result)
-	// Without a readable result, no directory is known. If the result was never written, there is
-	// none: a repair moves region-meta only after it has written all results.
+	// Without a readable result, no directory is known. If the result was never written, PD has
+	// no backup: a repair moves region-meta only after it has written all results.
 	if t.Result(r) != nil {
 		return nil
 	}

@@ -13,8 +13,71 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// Journal sums up the backup of one repair in one directory. StateOf combines the Journals of all
-// directories into the state of the cluster, and the next command to suggest.
+// Survey returns the status of dirs, followed by that of the other stores of their repairs. The
+// operator may name only one store, while its repair is unfinished on another one.
+//
+// The backups usually record where the other stores are. If they do not, Survey tries the places in
+// known. reach connects to places, each DIR or HOST:DIR.
+func Survey(ctx context.Context, dirs []ask.Store, known []string,
+	reach func(places []string) []ask.Store) []*DirStatus {
+	statuses := StatusAll(ctx, dirs)
+	for _, s := range StatusAll(ctx, reach(placesToSurvey(statuses, known))) {
+		s.addedBySurvey = true
+		if s.Err == nil && s.Empty {
+			s.Err = errors.New("there is no store")
+		}
+		statuses = append(statuses, s)
+	}
+	return statuses
+}
+
+// placesToSurvey returns where the stores that were not given may be, sorted. It adds the known
+// places in three cases, in which the backups do not tell:
+//   - Only directories of PD were given.
+//   - The repair was made by apply.
+//   - A store has moved since the repair.
+func placesToSurvey(given []*DirStatus, known []string) []string {
+	var places []string
+	recordsUnusable := false
+	for _, r := range repairsOf(given) {
+		if !r.needsOtherStores() {
+			continue
+		}
+		places = append(places, r.placesNotAsked()...) // recorded in the backup, but not given
+		if !r.isAtRecordedPlaces() {                   // after apply or a move
+			recordsUnusable = true
+		}
+	}
+	if hasOnlyPD(given) || recordsUnusable {
+		places = append(places, known...)
+	}
+	places = slices.DeleteFunc(places, func(place string) bool {
+		return slices.ContainsFunc(given, func(s *DirStatus) bool { return s.Dir == place })
+	})
+	slices.Sort(places)
+	return slices.Compact(places)
+}
+
+// needsOtherStores tells whether the repair may be unfinished on a store that was not given.
+func (r *clusterRepair) needsOtherStores() bool {
+	countNotGiven, _ := r.storesNotGiven()
+	begun := r.phase != Untouched
+	tikvHasRunSince := r.phase == InService
+	return countNotGiven > 0 && begun && !tikvHasRunSince
+}
+
+func hasOnlyPD(statuses []*DirStatus) bool {
+	for _, s := range statuses {
+		if !s.PD {
+			return false
+		}
+	}
+	return true
+}
+
+// Journal is a summary of one backup: of its journal file, its plan and its result. A DirStatus has
+// one for each repair. StateOf combines them into the state of the cluster, and the next command to
+// suggest.
 type Journal struct {
 	RepairID, Command, Started string
 	State                      edit.State
@@ -27,9 +90,9 @@ type Journal struct {
 	Rejected string
 	// Idle: the plan changes nothing on this store.
 	Idle bool
-	// Kept: mend has kept replicas with gaps, which only recover can fill.
+	// Kept means "gaps kept": mend has kept replicas with gaps, which only recover can fill.
 	Kept bool
-	// LookedIn: the repair uses files from outside the store.
+	// LookedIn means that the repair has looked in other directories, and uses files from there.
 	LookedIn bool
 	// RaftLost: the command had --raft-lost.
 	RaftLost bool
@@ -43,9 +106,9 @@ type Journal struct {
 
 // Decisions are the parts of a plan from which its command can be built again.
 type Decisions struct {
-	// Stores are all stores of the plan. Changes are those that it changes.
-	// Failed are the stores that it gives up.
-	Stores, Changes, Failed []uint64
+	Stores  []uint64 // ids of all stores of the plan
+	Changes []uint64 // ids of the stores that it changes
+	Failed  []uint64 // ids of the stores that it gives up
 	// Consistent means that the planner was asked to choose T. Mend stands for the command mend,
 	// and Quick for --quick. Outdated means that the plan has an older format, which this version
 	// cannot apply.
@@ -72,41 +135,6 @@ func decisionsOf(p *plan.Plan) *Decisions {
 		d.PDURL = p.PD.Newest.ClientURLs[0]
 	}
 	return d
-}
-
-// Survey returns the status of dirs, followed by that of the other stores of their repairs. The
-// operator may name only one store, while its repair is unfinished on another one.
-//
-// The backups usually record where the other stores are. If they do not, Survey tries the places in
-// known. reach connects to places, each DIR or HOST:DIR.
-func Survey(ctx context.Context, dirs []ask.Store, known []string,
-	reach func(places []string) []ask.Store) []*DirStatus {
-	all := StatusAll(ctx, dirs)
-	var places []string
-	// The backups do not tell where the other stores are if only PD was given, after apply, and
-	// if a store has moved.
-	placesUnknown := !slices.ContainsFunc(all, func(s *DirStatus) bool { return !s.PD })
-	for _, r := range repairsOf(all) {
-		if n, _ := r.storesNotGiven(); n > 0 && r.phase != InService && r.phase != Untouched {
-			places = append(places, r.placesNotAsked()...)
-			placesUnknown = placesUnknown || !r.isAtRecordedPlaces()
-		}
-	}
-	if placesUnknown {
-		places = append(places, known...)
-	}
-	places = slices.DeleteFunc(places, func(place string) bool {
-		return slices.ContainsFunc(all, func(s *DirStatus) bool { return s.Dir == place })
-	})
-	slices.Sort(places)
-	for _, s := range StatusAll(ctx, reach(slices.Compact(places))) {
-		s.addedBySurvey = true
-		if s.Err == nil && s.Empty {
-			s.Err = errors.New("there is no store")
-		}
-		all = append(all, s)
-	}
-	return all
 }
 
 // isBusy tells whether a run of tikv-repair has locked a store. It takes no lock itself: that could

@@ -102,8 +102,8 @@ func (h *regionPlanner) cutTail(rp *replay.RegionPlan) (*agent.Line, error) {
 	h.Put(raftstate.ApplyStateKey(rp.Region.ID), d.Apply.Raw)
 	terms := &raftlog.Terms{Store: h.Store.Raft, Region: rp.Region.ID}
 	// CheckStart adds a problem if TiKV would not start the region. The raft store still has the
-	// old log, so EntryTerm hides the entries that will be deleted. Without d.History, these are
-	// all.
+	// old log, so EntryTerm hides the entries that will be deleted. Without d.History, all
+	// entries will be deleted.
 	h.CheckStart(raftstate.StartInput{Region: rp.Region.State, Raft: &d.Raft, Apply: &d.Apply,
 		EntryTerm: func(index uint64) (uint64, bool) {
 			if !d.History || index > d.Index {

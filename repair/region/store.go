@@ -25,12 +25,18 @@ import (
 )
 
 // An edit is a command that changes one store by hand, such as tombstone or set-peers. This file is
-// its side beside the data. Edit, on the control host, asks in this order:
+// its side beside the data. The function Edit, on the control host, asks in this order:
 //   - askBegin opens the store. For apply-tail, the answer names the log entries that other stores,
 //     the sources, should send next.
 //   - askPlan computes the change. The questions of package agent then fence the store and write
 //     it.
 //   - askClose closes the store.
+//
+// Each question is a method. It can be asked once local.Attach has got a value of the method's
+// receiver type. So each of these values enables more questions:
+//   - directory exists from the start, and opens and closes the store.
+//   - Edits collects the changes of the opened store, and answers askPlan.
+//   - regionPlanner computes these changes, and receives the log entries of the sources.
 var (
 	askBegin = ask.New("region/begin", (*directory).begin)
 	askPlan  = ask.New("region/plan", (*Edits).plan).Checked(func(_ ask.None, p plannedEdit) bool {
@@ -47,7 +53,7 @@ type directory struct {
 	opened []io.Closer
 }
 
-// Attach makes a directory answer Edit. It opens nothing.
+// Attach makes a directory answer askBegin and askClose. It opens nothing.
 func Attach(local *ask.Local, h agent.Host) {
 	d := &directory{Host: h, local: local}
 	local.Attach(d)
@@ -66,7 +72,7 @@ func (d *directory) close(context.Context, ask.None) (ask.None, error) {
 // request has the fields of Options that the store needs.
 type request struct {
 	Command Command
-	Args    json.RawMessage
+	Args    json.RawMessage // the encoded Arguments of the command
 	Force   map[string]bool
 	DryRun  bool
 	Threads int
@@ -95,9 +101,10 @@ func (d *directory) begin(ctx context.Context, req request) (editStart, error) {
 		return editStart{}, err
 	}
 	e := d.attachEdits(ctx, s, req, arguments)
-	published, err := e.continueEarlierRun() // sets e.Tx to the backup of that run
-	start := editStart{ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID, Fenced: e.Tx != nil,
-		Published: published}
+	published, err := e.continueEarlierRun()
+	hasEarlierBackup := e.Tx != nil // continueEarlierRun sets Tx
+	start := editStart{ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID,
+		Fenced: hasEarlierBackup, Published: published}
 	if err != nil {
 		return start, e.explainStop(err)
 	}
@@ -130,6 +137,8 @@ func (d *directory) attachEdits(ctx context.Context, s *scan.Store, req request,
 	e := &Edits{command: req.Command, arguments: arguments, threads: cmp.Or(req.Threads, d.Threads)}
 	e.options = &agent.Options{Command: string(req.Command), Version: req.Version, Force: req.Force,
 		DryRun: req.DryRun, Now: req.Now, Typed: req.Typed, Say: ask.SayOf(ctx)}
+	// Edits embeds the Part, which package agent writes. Part also has e.Change, the change of the
+	// files, and e.Tx, the backup. Both are still nil.
 	e.Part = agent.Part{
 		Store:  s,
 		Record: e.buildRecord, // called when the backup is made
@@ -137,6 +146,7 @@ func (d *directory) attachEdits(ctx context.Context, s *scan.Store, req request,
 		Result: &agent.Result{Command: string(req.Command), Lines: []agent.Line{},
 			Problems: []problem.JSON{}, ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID},
 	}
+	// e.planning is the handle by which package agent describes the change, or explains an error.
 	e.planning = agent.Begin(d.local, &e.Part, e.options)
 	d.local.Attach(e)
 	return e
@@ -146,8 +156,9 @@ func (d *directory) attachEdits(ctx context.Context, s *scan.Store, req request,
 // returns the log entries that it wants from the sources.
 func (d *directory) startChange(e *Edits) (wanted []cluster.LogRange, err error) {
 	e.Change = &commit.Change{Store: e.Store, Effect: rewrite.NewEffect(), Records: &rocks.Run{}}
-	args, ok := e.arguments.(Args)
-	if !ok { // another package defines this command, with its own type of arguments
+	// Arguments is an interface. The commands of this package implement it with the struct Args.
+	args, isOwnCommand := e.arguments.(Args)
+	if !isOwnCommand {
 		return nil, nil
 	}
 	e.planner = &regionPlanner{Edits: e, args: args, temp: d.Scan.TempDir}
@@ -185,7 +196,7 @@ func (e *Edits) plan(context.Context, ask.None) (plannedEdit, error) {
 // nil if there is nothing to change.
 func (e *Edits) buildChange() error {
 	s := e.Store
-	changes, err := e.arguments.Plan(e)
+	hasChanges, err := e.arguments.Plan(e)
 	if err != nil {
 		return err
 	}
@@ -201,7 +212,7 @@ func (e *Edits) buildChange() error {
 	}
 	problem.Sort(e.Problems)
 	e.Result.Problems = problem.Describe(e.Problems)
-	if !changes {
+	if !hasChanges {
 		e.Change = nil
 		return nil
 	}

@@ -45,15 +45,16 @@ type activity struct {
 	afterSplit bool // an unapplied split was seen: later entries are of a part of the range
 }
 
-// The values of the argument sure below. Only a sure timestamp can raise the mark.
+// The values of the argument raisesMark. A timestamp may raise the mark only if it is in the data,
+// or in a committed entry.
 const raiseMark, keepMark = true, false
 
-// addStamps adds timestamps of the replica. sure: they are in the data, or in committed entries.
+// addStamps adds timestamps of the replica. They always count for the bound.
 func (a *activity) addStamps(raisesMark bool, stamps ...mvcc.TS) {
 	for _, ts := range stamps {
 		a.bound = max(a.bound, ts)
 		if raisesMark {
-			a.Add(ts)
+			a.Recent.Add(ts)
 		}
 	}
 }
@@ -110,51 +111,86 @@ func (a *activity) line(store, region uint64) *plan.Activity {
 	return l
 }
 
-// addTimestamps adds the timestamps and the transactions of one log entry.
+// entryFacts say how far the writes of one log entry count.
+type entryFacts struct {
+	applied, committed bool
+	// raisesMark holds for a committed entry, unless it follows an unapplied split. Such an entry
+	// concerns only a part of the range.
+	raisesMark bool
+	// epochFits means that TiKV will not skip the entry because of its epoch version.
+	epochFits bool
+}
+
+// addTimestamps is called for each entry by the grouper, which walks the raft log of one replica.
+// It adds the entry's timestamps to the activity, and notes its transactions for writeTxns.
 func (g *grouper) addTimestamps(index uint64, cmd *raftstate.Command) {
-	a, region := &g.activity, g.peer.Region
 	applied := index <= g.peer.Applied
 	committed := applied || index <= g.peer.Commit
-	if !applied && cmd.Admin != nil && len(cmd.Admin.Splits) > 0 {
+	g.activity.noteAdminCommand(cmd, applied)
+	epoch, _ := cmd.Epoch()
+	entry := entryFacts{
+		applied:    applied,
+		committed:  committed,
+		raisesMark: committed && !g.activity.afterSplit,
+		epochFits:  !g.activity.afterSplit && epoch.Version == g.peer.Region.Epoch.Version,
+	}
+	for i := range cmd.Requests {
+		switch request := &cmd.Requests[i]; {
+		case request.SST != nil:
+			g.activity.addIngest(request.SST.Start)
+		case request.Op != raftstate.OpPut:
+			continue
+		case request.CF == scan.CFLock:
+			g.addLockRecord(entry, request.Key, request.Value)
+		case request.CF == scan.CFWrite:
+			g.addWriteRecord(entry, request.Key, request.Value)
+		}
+	}
+}
+
+// noteAdminCommand notes an unapplied split, or a compaction of the log.
+func (a *activity) noteAdminCommand(cmd *raftstate.Command, applied bool) {
+	if cmd.Admin == nil {
+		return
+	}
+	if !applied && len(cmd.Admin.Splits) > 0 {
 		a.afterSplit = true
 	}
-	if cmd.Admin != nil && cmd.Admin.Type == raftstate.AdminCompactLog {
+	if cmd.Admin.Type == raftstate.AdminCompactLog {
 		// Forget the earlier ingests. The log of an idle region keeps its last ingest for ever, and
 		// the import would never seem to end.
 		a.ingested = nil
 	}
-	// Only a committed entry can raise the mark of the replica. After an unapplied split, none can:
-	// the later entries concern only a part of the range.
-	epoch, _ := cmd.Epoch()
-	for i := range cmd.Requests {
-		switch q := &cmd.Requests[i]; {
-		case q.SST != nil:
-			a.addIngest(q.SST.Start)
-		case q.Op != raftstate.OpPut:
-			continue
-		case q.CF == scan.CFLock:
-			locks, shared, _ := mvcc.ParseLocks(q.Value) // check reports those that do not decode
-			for _, l := range locks {
-				a.addWrite(committed && !a.afterSplit, q.Key, l.StartTS, l.ForUpdateTS)
-				if committed && !shared {
-					g.then.Do(func() { g.collector.logged.Prewrite(region, l) })
-				}
-			}
-		case q.CF == scan.CFWrite:
-			key, ts, ok := mvcc.SplitLogKey(q.Key)
-			w, err := mvcc.PeekWrite(q.Value)
-			if !ok || err != nil {
-				continue
-			}
-			a.addVersion(committed && !a.afterSplit, q.Key, ts, w.StartTS)
-			// Note the commit, unless TiKV will skip the entry because of its epoch version. An
-			// applied entry may have been skipped, too: writeTxns checks that in the data.
-			epochFits := !a.afterSplit && epoch.Version == region.Epoch.Version
-			if committed && w.Type != mvcc.WriteRollback && (applied || epochFits) {
-				start := w.StartTS
-				g.then.Do(func() { g.collector.logged.Commit(region.ID, key, start, ts, applied) })
-			}
+}
+
+// addLockRecord adds the timestamps of a logged lock, and notes its prewrite.
+func (g *grouper) addLockRecord(entry entryFacts, key, value []byte) {
+	region := g.peer.Region
+	locks, shared, _ := mvcc.ParseLocks(value) // check reports those that do not decode
+	for _, l := range locks {
+		g.activity.addWrite(entry.raisesMark, key, l.StartTS, l.ForUpdateTS)
+		if entry.committed && !shared {
+			// Regions are read in parallel, so then.Do queues each change of the shared collector.
+			g.then.Do(func() { g.collector.logged.Prewrite(region, l) })
 		}
+	}
+}
+
+// addWriteRecord adds the timestamps of a logged write record, and notes its commit.
+func (g *grouper) addWriteRecord(entry entryFacts, key, value []byte) {
+	row, commitTS, ok := mvcc.SplitLogKey(key)
+	write, err := mvcc.PeekWrite(value)
+	if !ok || err != nil {
+		return
+	}
+	g.activity.addVersion(entry.raisesMark, key, commitTS, write.StartTS)
+	// TiKV may have skipped an applied entry, too. writeTxns checks that in the data.
+	takesEffect := entry.committed && (entry.applied || entry.epochFits)
+	if takesEffect && write.Type != mvcc.WriteRollback {
+		region, startTS := g.peer.Region.ID, write.StartTS
+		g.then.Do(func() {
+			g.collector.logged.Commit(region, row, startTS, commitTS, entry.applied)
+		})
 	}
 }
 
@@ -258,38 +294,47 @@ func (c *collector) addActivityInSSTs() error {
 			if a == nil {
 				return
 			}
-			// oldest is the time from which versions matter for the rhythm of this replica.
-			mark := cmp.Or(a.Mark(), consistent.Before(c.head.MaxTS, consistent.Reach))
-			oldest := consistent.Before(mark, consistent.Window)
-			if a.Mark() != 0 && !a.Busy() { // a slow rhythm shows only in a longer time
-				oldest = consistent.Before(mark, consistent.Reach)
-			}
 			// Skip the SST if it is too old, or if the replica is already known to be busy. A busy
 			// region of several tables is still read, because some tables may not have shown yet. A
 			// skipped SST only raises the bound, and not the mark.
 			span := plan.Span{Start: start, End: end}
 			knownBusy := a.Busy() && !span.ManyTables()
-			if knownBusy || newest(f) < oldest {
+			if knownBusy || newest(f) < a.relevantSince(c.head.MaxTS) {
 				a.addStamps(keepMark, newest(f))
 				return
 			}
 			spans = append(spans, span)
 			activities = append(activities, a)
 		})
-		// Read parts of the SST in parallel. That needs no lock, because each span has an activity
-		// of its own. A block between two parts is read twice, so parts must not be too small.
-		const leastPart = 256 << 10
-		parts := min(len(spans), 1+int(f.Size/leastPart))
-		if err := c.store.InOrder(parts, func(part int, _ base.Then) error {
-			from, to := part*len(spans)/parts, (part+1)*len(spans)/parts
-			return c.store.EachVersionIn(f, spans[from:to], func(i int, v *scan.Version) {
-				activities[from+i].addVersion(raiseMark, v.Key[1:], v.TS, v.StartTS)
-			})
-		}); err != nil {
+		if err := c.addVersionsOfSST(f, spans, activities); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// relevantSince returns the time from which versions matter for the rhythm of the replica.
+func (a *activity) relevantSince(newestOfStore mvcc.TS) mvcc.TS {
+	mark := cmp.Or(a.Mark(), consistent.Before(newestOfStore, consistent.Reach))
+	if a.Mark() != 0 && !a.Busy() { // a slow rhythm shows only in a longer time
+		return consistent.Before(mark, consistent.Reach)
+	}
+	return consistent.Before(mark, consistent.Window)
+}
+
+// addVersionsOfSST adds the versions in spans[i] to activities[i]. It reads parts of the SST in
+// parallel. That needs no lock, because each span has an activity of its own.
+func (c *collector) addVersionsOfSST(f rocks.LevelFile, spans []plan.Span,
+	activities []*activity) error {
+	// A block between two parts is read twice, so parts must not be too small.
+	const leastPart = 256 << 10
+	parts := min(len(spans), 1+int(f.Size/leastPart))
+	return c.store.InOrder(parts, func(part int, _ base.Then) error {
+		from, to := part*len(spans)/parts, (part+1)*len(spans)/parts
+		return c.store.EachVersionIn(f, spans[from:to], func(i int, v *scan.Version) {
+			activities[from+i].addVersion(raiseMark, v.Key[1:], v.TS, v.StartTS)
+		})
+	})
 }
 
 // writeTxns writes a line for each committed transaction in the raft logs. If an applied entry has

@@ -39,7 +39,7 @@ func WriteFile(fs base.FS, path string, write func(io.Writer) error) error {
 	})
 }
 
-// ReadFiles adds the lines of report files to in, and closes it.
+// ReadFiles adds the lines of report files to the planner's input, and then closes that input.
 func ReadFiles(fs base.FS, paths []string, in *plan.Input) error {
 	size := int64(0)
 	for _, path := range paths {

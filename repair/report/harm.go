@@ -10,24 +10,27 @@ import (
 // each region has suffered, and tells them through Options.Harm. This file puts them into the
 // report of the replica.
 
-// Harm describes the effect of damaged files on one region. Lacks and Keys become Gaps and GapKeys
-// in the report.
+// Harm describes the effect of damaged files on one region.
+//
+// For example, a block with the keys a to m is unreadable, so Keys has that span. The healing then
+// restores records from the raft log. If the log has them all, Damage is empty.
 type Harm struct {
-	// Lacks says why the replica may lack records; "": it is intact, and Keys, Damage and Doubt
-	// are ignored.
+	// Lacks is a message: the reason why the replica has gaps. If it is "", the replica is intact,
+	// and Keys, Damage and Doubt are ignored.
 	Lacks string
-	// Keys are the rows that may lack records; nil: any row.
+	// Keys are the gaps before the replay of the raft log; nil: they may be anywhere.
 	Keys []plan.Gap
-	// Stops says why TiKV would not start the replica.
+	// Stops is a message: the reason why TiKV would not start the replica.
 	Stops string
-	// Damage has the spans that may still lack records after the healing has used the raft log.
+	// Damage has the gaps that are left after the replay.
 	Damage []plan.Damage
-	// Doubt says which records must match another replica to prove that none is missing.
+	// Doubt selects records for a checksum. If another replica has the same checksum, no record is
+	// missing after all.
 	Doubt plan.Doubt
-	// Guessed: its apply state was lost, and the new one is a guess.
+	// Guessed: the replica's apply state was lost, and the new one is a guess.
 	Guessed bool
-	// LockedAt is 0 unless the repair deletes stale locks. The log entries that wrote these locks
-	// have at most this index.
+	// LockedAt is a log index. The stale locks that the repair deletes were written at or before
+	// it. It is 0 if there are none.
 	LockedAt uint64
 }
 
@@ -53,20 +56,27 @@ func (c *collector) addHarm(p *plan.PeerReport, harm Harm) {
 	}
 }
 
+// addGapsFromDamage records that the replica has gaps, and if possible where.
 func (c *collector) addGapsFromDamage(p *plan.PeerReport, harm Harm) {
 	gaps := c.gaps[p.RegionID]
-	// The details describe only the new damage. If an earlier mend has left gaps, too, leave them
-	// out: any record may then be missing.
-	if gaps.isIntact() {
+	// harm locates only the new damage. If an earlier mend has left gaps, too, any record may be
+	// missing. The report then gets only the reason.
+	noEarlierGaps := gaps.isIntact()
+	if noEarlierGaps {
 		gaps.keys = harm.Keys
-		p.Damage, p.Doubt = harm.Damage, &harm.Doubt
-		// Restored means that the raft log has given all records back. But an earlier repair may
-		// have written records that no raft log has.
-		p.Restored = len(harm.Damage) == 0 && !c.repaired
-		if c.repaired {
-			p.Doubt.Since = 0 // versions of any age are in doubt
-		}
+		c.addDamageDetails(p, harm)
 	}
 	gaps.reason = harm.Lacks
 	c.gaps[p.RegionID] = gaps
+}
+
+// addDamageDetails tells the planner which records may be missing after the replay of the raft log.
+func (c *collector) addDamageDetails(p *plan.PeerReport, harm Harm) {
+	p.Damage, p.Doubt = harm.Damage, &harm.Doubt
+	// Restored means that the raft log has given all records back. But an earlier repair may have
+	// written records that no raft log has.
+	p.Restored = len(harm.Damage) == 0 && !c.repaired
+	if c.repaired {
+		p.Doubt.Since = 0 // versions of any age are in doubt
+	}
 }

@@ -24,8 +24,8 @@ import (
 // summarizeLog describes the log entries in (truncated, last] as groups of similar entries, in
 // p.Log. An unreadable entry counts as missing. first is the first index that the raft store has.
 //
-// Several regions are read in parallel. So changes of the collector are queued with then, which
-// runs them one after the other.
+// Several regions are read in parallel. So then.Do queues the changes of the collector, and they
+// run one after the other.
 func (c *collector) summarizeLog(p *plan.PeerReport, r scan.Region, first uint64,
 	then base.Then) error {
 	g := grouper{collector: c, region: r, peer: p, then: then, next: p.Truncated.Index + 1}

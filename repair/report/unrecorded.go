@@ -11,7 +11,7 @@ func Unrecorded(s *scan.Store) (out []uint64) {
 		return nil
 	}
 	cf := s.DB.CF(scan.CFRaft)
-	logged, _ := s.Raft.Regions() // the readers of the logs report an error
+	logged, _ := s.Raft.Regions() // ignore the error: the readers of the logs report it
 	for _, id := range logged {
 		key := raftstate.RegionStateKey(id)
 		if cf.GapAt(key) == nil {

@@ -25,7 +25,8 @@ import (
 const (
 	// fewBytes is the size up to which new records go into the SST of the WAL.
 	fewBytes = 2 << 20
-	// More records go into about targetSSTs SSTs. With many, TiKV would throttle writes.
+	// Above fewBytes, the records go into about targetSSTs SSTs. With many SSTs, TiKV would
+	// throttle writes.
 	targetSSTs = 4
 	// minSSTRecords is the size below which an SST is not worth its place on level 0.
 	minSSTRecords = 1 << 18

@@ -18,7 +18,8 @@ import (
 
 // handlePlainRows handles the next rows as long as they are plain, and until r.rows reaches limit.
 func (r *shardReader) handlePlainRows(limit int) (err error) {
-	// Groups stops at the latest before a row that the callback does not handle.
+	// If the callback does not handle a row, Groups stops before that row. It may also stop
+	// earlier.
 	records := r.records.Groups(func(row []rocks.Part) (handled bool) {
 		if r.rows >= limit || err != nil {
 			return false
@@ -88,7 +89,7 @@ func classifyRow(row []rocks.Part, t mvcc.TS) (mvcc.Reading, rowKind) {
 				continue
 			}
 			// Once the read has its version (Ended), an older record matters only for its
-			// gc_fence. A bare record has none.
+			// gc_fence. A bare record (only type, start_ts and short value) has none.
 			if atT.Ended && mvcc.IsBareWrite(value) {
 				continue
 			}
@@ -110,7 +111,7 @@ func (r *shardReader) countRemovedIn(part *rocks.Part) error {
 		if part.Hidden(k) || ikey.Kind(part.Trailer(k)) != ikey.KindPut {
 			continue
 		}
-		if err := r.countRemoved(part.User(k), part.Value(k)); err != nil {
+		if err := r.handleRemovedRecord(part.User(k), part.Value(k)); err != nil {
 			return err
 		}
 	}

@@ -11,14 +11,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// This file counts the effect of a rewind to T on one row of the write column family, record by
-// record. It handles any row; plainrows.go has a fast path for the usual ones.
+// This file works out a rewind to T for one row of the write column family, record by record. It
+// counts the loss, marks the files to rewrite, and queues the deletion of long values from the
+// default column family. It handles any row; plainrows.go has a fast path for the usual ones.
 //
 // The rewind deletes each record "above T", whose timestamp is newer than T. From older records, it
 // clears a gc_fence above T. Touch marks the file of the current record to be written again.
 //
 // r.records also yields the records that RocksDB hides, because they are overwritten or deleted.
 // Only the visible records count as a loss.
+//
+// r.rewind simulates two reads of the row: Before the rewind, and After it. Their method See takes
+// the visible records, newest first. A kept record goes to both reads, and a deleted one only to
+// Before. A read has Ended when it has met the deciding version, and has Found the row if that
+// version gives it a value.
 
 // handleNextRow handles the next row record by record.
 func (r *shardReader) handleNextRow() error {
@@ -30,8 +36,8 @@ func (r *shardReader) handleNextRow() error {
 	}
 	r.beginRow(prefix)
 	r.lastKey = r.lastKey[:0]
-	// Until Leave, read the settled (old, and otherwise skipped) SSTs, too. They may have older
-	// versions of this row.
+	// The iterator usually skips SSTs that are too old for the rewind to change. But they may have
+	// older versions of this row. Join includes these SSTs, and Leave excludes them again.
 	r.records.Join(r.row)
 	for r.records.Valid() && bytes.HasPrefix(r.records.User(), r.row) {
 		handle := r.handleRecord
@@ -69,7 +75,9 @@ func (r *shardReader) handleRecord() error {
 		r.rowChanged = true
 	}
 	if r.records.Kind() != ikey.KindPut {
-		if visible { // so it is no deletion
+		// The other kinds are RocksDB's deletions, which are never visible, and KindBlobIndex, a
+		// pointer into a Titan blob file.
+		if visible {
 			return r.blobError()
 		}
 		return nil
@@ -78,7 +86,7 @@ func (r *shardReader) handleRecord() error {
 		return r.handleKeptRecord(key, ts, visible)
 	}
 	if visible {
-		return r.countRemoved(key, r.records.Value())
+		return r.handleRemovedRecord(key, r.records.Value())
 	}
 	return nil
 }
@@ -94,7 +102,7 @@ func (r *shardReader) handleKeptRecord(key []byte, ts mvcc.TS, visible bool) err
 		return err
 	}
 	if visible {
-		r.rewind.See(ts, write)
+		r.rewind.See(ts, write) // both reads
 	}
 	if write.Rewind(r.rewriter.options.T, ts) == mvcc.ClearGCFence {
 		r.rowChanged = true
@@ -132,8 +140,8 @@ func (r *shardReader) trackVisibility() bool {
 	return !r.records.Covered()
 }
 
-// countRemoved counts a visible record of the current row that is above T.
-func (r *shardReader) countRemoved(key, value []byte) error {
+// handleRemovedRecord handles a visible record of the current row that is above T.
+func (r *shardReader) handleRemovedRecord(key, value []byte) error {
 	var write mvcc.Peeked
 	if err := r.peek(&write, key, value); err != nil {
 		return err
@@ -155,11 +163,16 @@ func (r *shardReader) countRemoved(key, value []byte) error {
 		r.removedData = true
 	}
 	if write.NeedsDefault() {
-		r.effect.DefaultRows++
-		r.defaultKey = mvcc.AppendTS(append(r.defaultKey[:0], r.row...), write.StartTS)
-		r.defaults.Add(ikey.Key{User: r.defaultKey, Kind: ikey.KindDelete}, nil)
+		r.deleteLongValue(write.StartTS)
 	}
 	return nil
+}
+
+// deleteLongValue queues the deletion of a value of the current row from the default column family.
+func (r *shardReader) deleteLongValue(startTS mvcc.TS) {
+	r.effect.DefaultRows++
+	r.defaultKey = mvcc.AppendTS(append(r.defaultKey[:0], r.row...), startTS)
+	r.defaults.Add(ikey.Key{User: r.defaultKey, Kind: ikey.KindDelete}, nil)
 }
 
 // clearGCFence arranges that the current record loses its gc_fence above T.
@@ -186,11 +199,10 @@ func (r *shardReader) clearGCFence(write mvcc.Peeked, visible bool) {
 		write.WithoutGCFence(r.records.Value()))
 }
 
-// countRow counts one row. now is the result of a read today, and atT that of a read at T. Ended
-// means that the reader has met a deciding version, and Found that this version gives it a row.
+// countRow counts one row. now is the read before the rewind, and atT the read after it.
 //
 // With Options.Values, countRow also checks that the long value at T is readable; atT.Start is 0 if
-// there is none. If the pass skips settled SSTs, it checks only changed rows.
+// there is none. If the pass skips old SSTs, it checks only changed rows.
 func (r *shardReader) countRow(row []byte, now, atT *mvcc.Reading, changed bool) error {
 	t := r.tallies.of(row)
 	if now.Found {

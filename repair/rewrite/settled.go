@@ -44,8 +44,8 @@ type sstFacts struct {
 //     numbers ascend, so each SST counts as no older than those with smaller numbers.
 //   - SettledBefore covers what the SSTs do not show.
 //
-// There is a second reason, which needs no clock. A gc_fence belongs to a transaction that was
-// rolled back at the commit timestamp of the record, after another commit. The versions of a
+// The rule also holds for a reason that needs no clock. A gc_fence belongs to a transaction that
+// was rolled back at the commit timestamp of the record, after another commit. The versions of a
 // settled SST are older than t by SettledBefore, and no transaction lives that long.
 //
 // RocksDB gives no creation time to received, restored and other ingested SSTs. They are never

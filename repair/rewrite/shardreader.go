@@ -35,7 +35,7 @@ type shardReader struct {
 	rowChanged  bool           // the rewind deletes or changes one of its records
 	removedData bool           // the rewind deletes a Put or a Delete
 	// rowCounter and rowTable point into tallies, at the numbers to which the row adds.
-	// countRemoved looks them up at the first deleted version; until then, rowTable is nil.
+	// handleRemovedRecord looks them up at the first deleted version; until then, rowTable is nil.
 	rowCounter *counter
 	rowTable   *TableLoss
 	lastKey    []byte // user key in the last call of trackVisibility

@@ -14,7 +14,7 @@ import (
 // short value keeps its value in the default column family, where it may be damaged or missing. The
 // caller passes such Puts to check.
 //
-// read and close accept a nil receiver.
+// bytesRead and close accept a nil receiver.
 type valueChecker struct {
 	store *scan.Store
 	in    *scan.Values
