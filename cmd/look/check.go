@@ -77,47 +77,45 @@ type checkedTogether struct {
 	examine.Coverage
 }
 
-// checkRun is the state of one run of check. Its exported fields are the result for --json.
-type checkRun struct {
+// checkOutput is the result of check for --json.
+type checkOutput struct {
 	Stores   []checkedStore   `json:"stores"`
 	PD       []checkedPD      `json:"pd,omitempty"`
 	Together *checkedTogether `json:"together,omitempty"`
-	// State points to lastRepair if the last repair is mixed. Otherwise it is nil.
+	// State is nil unless the last repair is mixed.
 	State *backup.State `json:"cluster_state,omitempty"`
 	// failures has the directories that could not be checked (Failed), and the first such error.
 	failures
+}
 
-	// diagnosis has the results of the rehearsal for a cluster.
-	diagnosis
-	// rehearsedMend is the mend that check has rehearsed for its only store; nil if there is none.
-	rehearsedMend *mendRehearsal
-	// rehearsedTombstone is the tombstone command that check has rehearsed instead; nil if there is
-	// none.
-	rehearsedTombstone *tombstoneRehearsal
-	// emptyDirs are the directories among Failed that have no data.
-	emptyDirs []string
+// checkRun is the working state of one run of check, in the order in which the steps fill it.
+type checkRun struct {
+	checkOutput
+
+	// From the command line:
+	givenDirs         []string
+	storeDirs, pdDirs []string // givenDirs, divided by kind
+	deployment        Nodes    // empty without --tiup and --kube
+	options           checkArgs
+	hasLookInFlag     bool
 	// flagsSharedWith returns the flags of this run that another command has, too.
 	flagsSharedWith func(command string) []advice.Arg
-	hasLookInFlag   bool // --look-in is among them
-	// early: this is the quick check before a long one. It prints nothing.
-	early bool
+	early           bool // this is the silent, quick check before a long one
 
-	// deployment is a copy of App.Nodes; empty without --tiup and --kube.
-	deployment Nodes
-	// lastRepair says how far the last repair has come. inspectAll sets it.
-	lastRepair backup.State
-	// givenDirs are all directories of the command. storeDirs and pdDirs divide them by kind.
-	givenDirs, storeDirs, pdDirs []string
-	// options say how each store is checked.
-	options checkArgs
-	// crossCheck has the problems between directories. checkTogether sets it.
-	crossCheck check.Together
-	// compareOptions say how replicas are compared. checkEach sets them when it has read PD.
-	compareOptions compare.Options
-	// coverage counts the regions that checkReplicas has compared.
-	coverage examine.Coverage
-	// hasBadSectors is set by checkEach if the disk of a store cannot read some sectors.
-	hasBadSectors bool
+	// From each directory alone:
+	emptyDirs      []string        // the directories among Failed that have no data
+	hasBadSectors  bool            // on the disk of any store
+	compareOptions compare.Options // for replicas; they depend on PD
+	lastRepair     backup.State
+
+	// From the comparison of the directories:
+	crossCheck check.Together   // the problems between them
+	coverage   examine.Coverage // counts the compared regions
+
+	// From the rehearsals. A run rehearses at most one of recover, mend and tombstone.
+	diagnosis          // the missing stores, and the rehearsed recover
+	rehearsedMend      *mendRehearsal
+	rehearsedTombstone *tombstoneRehearsal
 }
 
 // Spell implements console.Advised.
@@ -136,28 +134,10 @@ func (c *checkRun) Spell(spell advice.Speller) {
 // check checks the directories of stores and of PD. It prints their problems, and one next
 // step.
 func (a *App) check(ctx context.Context, dirs []string, o checkArgs, safePoint string) error {
-	c := &checkRun{Stores: []checkedStore{}, failures: failures{Failed: []failedDir{}},
-		givenDirs: dirs}
-	c.storeDirs, c.pdDirs = a.splitPD(dirs)
-	// Refuse flags such as --raft-dir if they would apply to several stores of a host.
-	if err := a.OneStore(c.storeDirs); err != nil {
+	c, err := a.prepareCheck(dirs, o, safePoint)
+	if err != nil {
 		return err
 	}
-	// For check, an unreadable sector has the exit status of a problem that it has found.
-	a.badSectorClass = base.ErrProblems
-	c.givenDirs, c.deployment = a.names(dirs), a.Nodes
-	o.Joined = c.isCluster(o.Release)
-	// Live is set on Kubernetes, where servers may still run during a check.
-	if live := c.deployment.Live; live != nil && o.Release == "" {
-		o.MayRun, o.Running = true, live.Running
-	}
-	if safePoint != "" {
-		var err error
-		if o.SafePoint, err = ParseSafePoint(safePoint); err != nil {
-			return err
-		}
-	}
-	c.options, c.flagsSharedWith, c.hasLookInFlag = o, a.TypedFor, len(a.lookIn) > 0
 	// Before a long check, run a quick one, and say at once if the cluster needs recover.
 	if err := a.adviseEarly(ctx, c); err != nil {
 		return err
@@ -180,11 +160,42 @@ func (a *App) check(ctx context.Context, dirs []string, o checkArgs, safePoint s
 	if err := a.OutputDoc(c, c.doc(next)); err != nil {
 		return err
 	}
-	// Choose the exit status. Told keeps the verdict from being printed twice. Gone.Class is set if
+	return a.exitErrorOfCheck(c, next, len(dirs))
+}
+
+func (a *App) prepareCheck(dirs []string, o checkArgs, safePoint string) (*checkRun, error) {
+	c := &checkRun{}
+	c.Stores, c.Failed = []checkedStore{}, []failedDir{} // not null in JSON
+	c.storeDirs, c.pdDirs = a.splitPD(dirs)
+	// Refuse flags such as --raft-dir if they would apply to several stores of a host.
+	if err := a.OneStore(c.storeDirs); err != nil {
+		return nil, err
+	}
+	// For check, an unreadable sector has the exit status of a problem that it has found.
+	a.badSectorClass = base.ErrProblems
+	c.givenDirs, c.deployment = a.names(dirs), a.Nodes
+	o.Joined = c.isCluster(o.Release) // the results of the stores will be compared
+	// Live is set on Kubernetes, where servers may still run during a check.
+	if live := c.deployment.Live; live != nil && o.Release == "" {
+		o.MayRun, o.Running = true, live.Running
+	}
+	if safePoint != "" {
+		var err error
+		if o.SafePoint, err = ParseSafePoint(safePoint); err != nil {
+			return nil, err
+		}
+	}
+	c.options, c.flagsSharedWith, c.hasLookInFlag = o, a.TypedFor, len(a.lookIn) > 0
+	return c, nil
+}
+
+// exitErrorOfCheck returns the error that decides the exit status; nil if the check has passed.
+func (a *App) exitErrorOfCheck(c *checkRun, next nextStep, dirCount int) error {
+	// Told keeps the verdict from being printed twice. Gone.Class is set if
 	// a node of the deployment is silent or empty. That fails the check, even if all other nodes
 	// are sound.
 	switch mark, verdict := c.verdict(); {
-	case c.firstErr != nil && len(dirs) == 1:
+	case c.firstErr != nil && dirCount == 1:
 		return c.firstErr
 	case c.firstErr != nil:
 		return a.Told(&base.Error{Class: console.ClassOf(c.firstErr), Op: "check", Reason: verdict})
@@ -197,12 +208,11 @@ func (a *App) check(ctx context.Context, dirs []string, o checkArgs, safePoint s
 }
 
 // isCluster tells whether the directories are judged as a cluster, and not as one store alone.
-// release is the value of --for.
 func (c *checkRun) isCluster(release string) bool {
 	switch {
 	case len(c.storeDirs) > 1:
 		return true
-	case release != "":
+	case release != "": // --for only asks whether that release of TiKV would open this store
 		return false
 	case len(c.pdDirs) > 0:
 		return true

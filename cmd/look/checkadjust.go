@@ -13,6 +13,9 @@ import (
 // This file changes the recover that check will suggest, if its rehearsal is refused or fails. The
 // command line has three sources: c.usable gives its directories, c.missing its --failed-stores,
 // and the recoverRehearsal its other flags. After each change, check rehearses again.
+//
+// A given directory is usable until check gives it up. A store id is "unseen" if PD or a region
+// lists it, but no usable directory has it. It is missing once the command declares it failed.
 
 // adjust makes at most one kind of change to the command that r has rehearsed.
 func (c *checkRun) adjust(r *recoverRehearsal) (changed bool) {
@@ -32,9 +35,13 @@ func (c *checkRun) adjust(r *recoverRehearsal) (changed bool) {
 	return c.adjustForBadStore(r)
 }
 
-// dropPresentStores takes the stores off c.missing that a failed rehearsal has found in a given
-// directory, and returns whether there were any. check can have read another id there: it also
-// reads damaged files that a repair leaves out. Gone nodes stay, because they have no directory.
+// dropPresentStores takes the stores off c.missing that the rehearsal has found after all, and
+// returns whether there were any.
+//
+// check also reads damaged files that a repair leaves out, so the two can disagree. For example,
+// check reads the id 7 in a directory, and so misses store 5. recover reads the id 5 there, and
+// refuses --failed-stores 5. A silent or empty node (isGoneNode) has no directory, and stays
+// missing.
 func (c *checkRun) dropPresentStores(err error) bool {
 	noPlan, ok := errors.AsType[*repair.NoPlanError](err)
 	if !ok {
@@ -78,33 +85,46 @@ func (c *checkRun) adjustForBadStore(r *recoverRehearsal) (changed bool) {
 		return false
 	}
 	i := slices.Index(c.usableDirs(), base.StoreOf(r.err))
-	if i < 0 { // the error names no usable store
+	switch {
+	case i < 0: // the error names no usable store
+		return false
+	case isEmpty:
+		return c.giveUpUnlessLast(r, i, "has no data")
+	}
+	return c.adjustForDamagedStore(r, i)
+}
+
+// adjustForDamagedStore is adjust for a rehearsal that cannot read c.usable[i].
+func (c *checkRun) adjustForDamagedStore(r *recoverRehearsal, i int) (changed bool) {
+	// Giving up the store does not help if the operator must supply the id of the cluster.
+	if c.lacksClusterID() {
 		return false
 	}
-	// Giving up a damaged store does not help if the operator must supply the id of the cluster.
-	if c.lacksClusterID() && !isEmpty {
-		return false
-	}
-	s := c.usable[i]
-	if s.StoreID == 0 && !isEmpty && r.dirWithoutID == "" {
-		guessed := c.guessIdentity(r, s.Dir)
-		if guessed {
+	if store := c.usable[i]; store.StoreID == 0 && r.dirWithoutID == "" {
+		if guessed := c.guessIdentity(r, store.Dir); guessed {
 			return true
 		}
 	}
+	return c.giveUpUnlessLast(r, i, "cannot be read")
+}
+
+// giveUpUnlessLast gives up c.usable[i]. The last store cannot be given up, and gets one more try
+// with its ids as flags.
+func (c *checkRun) giveUpUnlessLast(r *recoverRehearsal, i int, why string) (changed bool) {
 	if len(c.usable) == 1 {
-		// The last store cannot be given up. Try once more, with --store-id and --cluster-id. check
-		// may have read these ids from a damaged block, which the repair does not use.
-		untried := r.storeID == 0 && s.StoreID != 0
-		r.storeID, r.clusterID = s.StoreID, s.ClusterID
-		return untried
+		return r.setIDFlags(c.usable[i])
 	}
-	if isEmpty {
-		c.giveUpStore(r, i, "has no data")
-	} else {
-		c.giveUpStore(r, i, "cannot be read")
-	}
+	c.giveUpStore(r, i, why)
 	return true
+}
+
+// setIDFlags sets --store-id and --cluster-id. check may have read these ids from a damaged block,
+// which the repair does not use. The flags are not new if r has them already, or if the id is
+// unknown.
+func (r *recoverRehearsal) setIDFlags(store checkedStore) (areNew bool) {
+	areNew = r.storeID == 0 && store.StoreID != 0
+	r.storeID, r.clusterID = store.StoreID, store.ClusterID
+	return areNew
 }
 
 // giveUpStore moves c.usable[i] to the unusable directories, and updates c.missing.
@@ -121,8 +141,10 @@ func (c *checkRun) giveUpStore(r *recoverRehearsal, i int, why string) {
 
 // lacksClusterID tells whether no directory knows the id of the cluster. Each repair needs it.
 func (c *checkRun) lacksClusterID() bool {
+	// For a single store, check may have rehearsed mend. That repair salvages the records of a
+	// truncated SST, and so can find an id that check has not found.
 	if m := c.rehearsedMend; m != nil && m.plan != nil && m.plan.ClusterID != 0 {
-		return false // a repair also reads the rest of a cut SST
+		return false
 	}
 	return c.pdSummary == nil &&
 		!slices.ContainsFunc(c.Stores, func(s checkedStore) bool { return s.ClusterID != 0 })
@@ -156,7 +178,7 @@ func (c *checkRun) missingAssumingIdentity(candidate MissingStore) []MissingStor
 		func(m MissingStore) bool { return m.ID == candidate.ID })
 }
 
-// isPossibleIdentity tells whether the store without an id may be this one.
+// isPossibleIdentity tells whether the store without an id may be m. r may be nil.
 func (r *recoverRehearsal) isPossibleIdentity(m MissingStore) bool {
 	return r != nil && slices.Contains(r.possibleIdentities, m)
 }

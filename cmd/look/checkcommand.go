@@ -58,7 +58,7 @@ func listFlagArgs(flag string, values []string) []advice.Arg {
 	return []advice.Arg{{Text: flag}, {Text: strings.Join(values, ","), Kind: advice.Value}}
 }
 
-// formatIDs returns ids in their order, each once.
+// formatIDs returns the ids sorted, each once.
 func formatIDs(ids []uint64) (out []string) {
 	for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
 		out = append(out, fmt.Sprint(id))

@@ -10,17 +10,26 @@ import (
 
 // This file chooses the next step if check has found errors, but does not advise recover. Either
 // the rehearsal of recover (c.recovery) has failed, or it would change nothing, or there was none.
+// A refused recover that would change nothing ends here, too.
+//
+// Each error has its own advice. nextStep.covers selects the errors whose advice the chosen step
+// replaces.
 
 // nextWithoutRecover returns the next step for at least one error.
 func (c *checkRun) nextWithoutRecover(errors []problem.Problem) nextStep {
+	// A running store needs mend.
 	if i := slices.IndexFunc(c.Stores, runsWithDamagedFiles); i >= 0 {
 		return nextStep{text: c.adviseStopForMend(c.Stores[i].Dir), covers: isCuredByMend}
 	}
+	// The damage is too much even for recover.
 	if r := c.recovery; r != nil && r.fails() && base.Unreadable(r.err) {
 		return nextStep{text: joinAdvice(c.adviseLookIn(), c.explainFailedRecover())}
 	}
 	looksLikeJobForRecover := slices.ContainsFunc(errors, isCuredByRecover)
-	if c.hasRecoverPlan() && (len(c.recovery.refusals) > 0 || looksLikeJobForRecover) {
+	// The caller has decided against recover, so a plan that exists is of no help. Say so if a
+	// refusal or the kind of the errors points to recover.
+	hasUselessPlan := c.hasRecoverPlan()
+	if hasUselessPlan && (len(c.recovery.refusals) > 0 || looksLikeJobForRecover) {
 		return c.nextIfRecoverChangesNothing()
 	}
 	if c.isSingleStore() {
@@ -69,6 +78,7 @@ func (c *checkRun) nextOfSingleStore(errors []problem.Problem) nextStep {
 // operator to each error.
 func (c *checkRun) nextFromAdviceOf(errors []problem.Problem) nextStep {
 	first := problem.Advice(errors[0])
+	// problem.Next is problem.Advice as a string.
 	hasOtherAdvice := func(p problem.Problem) bool { return problem.Next(p) != first.String() }
 	if slices.ContainsFunc(errors, hasOtherAdvice) {
 		return nextStep{text: advice.Words("follow the next step of each error")}
@@ -90,6 +100,21 @@ func (c *checkRun) dirWithAll(errors []problem.Problem) string {
 // would change nothing. Two kinds of errors allow a start all the same, and the advice explains
 // why. If any other error needs its own step, the advice points to these steps.
 func (c *checkRun) nextIfRecoverChangesNothing() nextStep {
+	why, remaining := c.explainErrorsThatAllowStart()
+	if !slices.ContainsFunc(remaining, c.needsOwnStep) {
+		// The start replaces the advice of the errors that would normally call for recover.
+		return nextStep{text: joinAdvice(why, c.adviseStart()), covers: isCuredByRecover}
+	}
+	next := advice.Words("recover would change nothing: follow the next step of each error")
+	if c.awaitsResume() {
+		next = joinAdvice(next, c.adviseResume())
+	}
+	return nextStep{text: next}
+}
+
+// explainErrorsThatAllowStart says why the cluster can start despite some errors of the stores. It
+// also returns the errors that it has not explained.
+func (c *checkRun) explainErrorsThatAllowStart() (advice.Text, []problem.Problem) {
 	var why advice.Text
 	errors := c.errorsOfStores()
 	// explain takes the errors of one kind off the list. If there were any, it adds words to why.
@@ -108,12 +133,5 @@ func (c *checkRun) nextIfRecoverChangesNothing() nextStep {
 		explain(isDifference, "without the missing stores, GC can explain these differences, so "+
 			"recover would change nothing")
 	}
-	if !slices.ContainsFunc(errors, c.needsOwnStep) {
-		return nextStep{text: joinAdvice(why, c.adviseStart()), covers: isCuredByRecover}
-	}
-	next := advice.Words("recover would change nothing: follow the next step of each error")
-	if c.awaitsResume() {
-		next = joinAdvice(next, c.adviseResume())
-	}
-	return nextStep{text: next}
+	return why, errors
 }

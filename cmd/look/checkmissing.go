@@ -20,7 +20,7 @@ type MissingStore struct {
 	ID      uint64
 	Address string
 	Node    string // of a deployment
-	Host    string // of the node, if it is silent with all its servers
+	Host    string // the node's host, if no server there answers
 	Why     string // NoData or NoAnswer
 }
 

@@ -10,6 +10,10 @@ import (
 
 // This file has the advice of check about missing servers: which they are, how to bring them back,
 // and how to replace them.
+//
+// c.missing has the stores for which check has no usable directory. With --tiup or --kube, that
+// includes the "gone" nodes, which are silent or empty. c.unusable has the given directories that
+// are empty, unreadable, or of another cluster.
 
 // adviseBringingServersBack names the servers that check has not seen, and says how it can see
 // them. It returns nil if there are none.
@@ -32,17 +36,7 @@ const shownServers = 6
 
 // describeMissing names the servers that check has not seen; nil if there are none.
 func (c *checkRun) describeMissing() advice.Text {
-	var names []string
-	for _, m := range c.missing {
-		if !c.recovery.isPossibleIdentity(m) {
-			names = append(names, m.String())
-		}
-	}
-	names = append(names, c.deployment.Gone.Others...)
-	if r := c.recovery; r != nil && r.possibleIdentities != nil {
-		names = append(names,
-			fmt.Sprintf("all but one of the %d stores below", len(r.possibleIdentities)))
-	}
+	names := c.missingServerNames()
 	if len(names) == 0 {
 		return nil
 	}
@@ -50,6 +44,30 @@ func (c *checkRun) describeMissing() advice.Text {
 		names = append(names[:shownServers], fmt.Sprintf("and %d more", more))
 	}
 	return joinAdvice(c.describeUnusable(), advice.Words("missing: "+strings.Join(names, ", ")))
+}
+
+// missingServerNames lists the missing stores, and then the other gone nodes, such as members of
+// PD.
+//
+// A given directory may have lost its store id. If it can be store 4, 5 or 6, then two of these
+// are missing, but check cannot tell which. They share one entry. It refers to the end of the
+// advice, which has a command for each possible identity.
+func (c *checkRun) missingServerNames() (names []string) {
+	var possibleIdentities []MissingStore
+	if c.recovery != nil {
+		possibleIdentities = c.recovery.possibleIdentities
+	}
+	for _, m := range c.missing {
+		if !slices.Contains(possibleIdentities, m) {
+			names = append(names, m.String())
+		}
+	}
+	names = append(names, c.deployment.Gone.Others...)
+	if possibleIdentities != nil {
+		names = append(names,
+			fmt.Sprintf("all but one of the %d stores below", len(possibleIdentities)))
+	}
+	return names
 }
 
 // describeUnusable names the directories that no repair can use; nil if there are none.
@@ -64,8 +82,8 @@ func (c *checkRun) describeUnusable() (out advice.Text) {
 // store at the address of an old one until then. That matters only if a directory is unusable, or a
 // node is empty. Otherwise the result is nil.
 func (c *checkRun) adviseReplacement() (next advice.Text) {
-	emptied := func(m MissingStore) bool { return m.Why == NoData }
-	if len(c.unusable) == 0 && !slices.ContainsFunc(c.missing, emptied) {
+	isEmptyNode := func(m MissingStore) bool { return m.Why == NoData }
+	if len(c.unusable) == 0 && !slices.ContainsFunc(c.missing, isEmptyNode) {
 		return nil
 	}
 	curl, url := "curl", "http://PD-HOST:2379"
@@ -77,7 +95,7 @@ func (c *checkRun) adviseReplacement() (next advice.Text) {
 	}
 	for _, m := range c.missing {
 		// A node that is only silent may still have its data.
-		if m.ID != 0 && (!m.isGoneNode() || emptied(m)) {
+		if m.ID != 0 && (!m.isGoneNode() || isEmptyNode(m)) {
 			request := advice.Quote(fmt.Sprintf("%s/pd/api/v1/store/%d?force", url, m.ID))
 			next = joinAdvice(next, advice.Say("ONLY if the data of store %d is gone for good, let "+
 				"PD give it up, so that a new store can start there: %s -X DELETE %s",

@@ -25,14 +25,15 @@ type nextStep struct {
 
 // next returns what to do about all directories. The first rule that has an answer wins: an
 // unfinished repair, unseen parts of the cluster, PD, running stores, recover, a start without a
-// repair, and at last the advice of the errors themselves.
+// repair, and finally the advice of the errors themselves.
 func (c *checkRun) next() nextStep {
 	errors := c.errors()
 	switch {
 	case c.lastRepair.Mixed(): // that also explains why the stores differ
 		return nextStep{text: c.lastRepair.Next, covers: func(problem.Problem) bool { return true }}
 	case c.hasUncheckedData():
-		// Suggest nothing: a repair of the other stores would take that directory for lost.
+		// A directory could not be checked. Suggest nothing: a repair of the other stores would
+		// take that store for lost.
 		return nextStep{}
 	case len(errors) == 0 && slices.ContainsFunc(c.allProblems(), hasType[*problem.Fenced]):
 		return nextStep{text: advice.Say("`status %D`", c.storeDirs),
@@ -83,26 +84,35 @@ func (c *checkRun) advisePDRepair() advice.Text {
 }
 
 // needsRecover tells whether check ends with recover.
+//
+// check first rehearses recover without a rewind, often only as far as the plan. It may then
+// rehearse again, with a rewind or with all steps. c.recovery has the outcome that counts.
 func (c *checkRun) needsRecover() bool {
 	r := c.recovery
 	switch {
 	case r == nil:
 		return false
-	case r.isOutcomeUnknown():
-		// Decide by the problems that check has found. A plan from an earlier rehearsal counts,
-		// too: check goes on after a plan only at a sign of damage, or if that plan calls for a
-		// repair.
-		return c.noQuorum || r.planWithoutRewind != nil ||
-			slices.ContainsFunc(c.errorsOfStores(), isCuredByRecover)
-	case r.fails():
+	case r.isOutcomeUnknown(): // the rehearsal would take too long, or stores run
+		return c.hasSignsForRecover()
+	case r.fails(): // with an error that is no refusal, such as an unreadable file
 		return false
 	case r.changesStores(), c.lastRepair.Next.Suggests("recover"):
 		return true
 	case r.isRefusedBeforeFullPlan():
-		// Without a complete plan, the changes are unknown. So the problems of check decide.
+		// The operator must settle a problem first. Until then the changes are unknown, so the
+		// problems of check decide.
 		return c.noQuorum || len(c.errorsOfStores()) > 0
 	}
 	return false
+}
+
+// hasSignsForRecover decides in place of a rehearsal whose outcome is unknown.
+func (c *checkRun) hasSignsForRecover() bool {
+	// If a cluster shows no damage and its first plan calls for no repair, check stops at that
+	// plan, with a known outcome. So a first plan with an unknown outcome is itself a sign.
+	wentPastFirstPlan := c.recovery.planWithoutRewind != nil
+	return c.noQuorum || wentPastFirstPlan ||
+		slices.ContainsFunc(c.errorsOfStores(), isCuredByRecover)
 }
 
 // hasRecoverPlan tells whether check has rehearsed recover, and has got as far as a plan.

@@ -58,7 +58,7 @@ func (r rehearsal) lacksRaftDir() bool {
 	return r.fails() && base.Advice(r.err).HasFlag("raft-lost")
 }
 
-// isWorse tells whether r fails, or is refused for a kind of problem that does not refuse other.
+// isWorse tells whether r fails, or has a kind of refusal that the other rehearsal lacks.
 func isWorse(r, other rehearsal) bool {
 	return r.fails() || slices.ContainsFunc(r.refusals, func(p problem.JSON) bool {
 		return !slices.ContainsFunc(other.refusals,

@@ -49,8 +49,8 @@ func isDifference(p problem.Problem) bool {
 	return hasType[*problem.OddReplica](p) || hasType[*problem.NoMajority](p)
 }
 
-// isAboutMissing tells whether a problem only says that stores are missing. These are keys that a
-// store which was not given may hold, peers on such a store, and a new store without data.
+// isAboutMissing tells whether a problem only says that stores are missing. It reports keys that
+// may be on a missing store, peers on such a store, or a new store without data.
 func isAboutMissing(p problem.Problem) bool {
 	gap, ok := p.(*problem.ClusterGap)
 	mayBeOnUnseenStore := ok && gap.Unseen

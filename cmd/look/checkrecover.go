@@ -14,7 +14,12 @@ import (
 
 // This file writes the advice to run recover. c.recovery has the flags that check has found in its
 // rehearsals, which are silent dry runs. The command gives up the stores in c.missing. So the
-// advice first says how to bring them back, and names each other loss, before the command.
+// advice first says how to bring them back, and warns of all further losses.
+//
+// Two flags of the command name absent servers:
+//   - --failed-stores has the missing stores, for which check has no usable directory.
+//   - --without has the nodes of a deployment that recover must not open. They are silent or empty
+//     (Gone.Without), or check has found their directories unusable.
 
 // adviseRecover returns the warnings about recover, followed by its command line.
 func (c *checkRun) adviseRecover() advice.Text {
@@ -53,9 +58,9 @@ func (c *checkRun) adviseForEachCandidate() advice.Text {
 	return next
 }
 
-// recoverCommand returns the rehearsed command line, with lost as its --failed-stores.
-func (c *checkRun) recoverCommand(lost []MissingStore) advice.Text {
-	flags := slices.Concat(listFlagArgs("--failed-stores", c.failedStoreNames(lost)),
+// recoverCommand returns the rehearsed command line, with the missing stores as --failed-stores.
+func (c *checkRun) recoverCommand(missing []MissingStore) advice.Text {
+	flags := slices.Concat(listFlagArgs("--failed-stores", c.failedStoreNames(missing)),
 		listFlagArgs("--without", c.nodesToLeaveOut(c.deployment.Gone.Without)))
 	if c.recovery.raftLost {
 		flags = append(flags, literal("--raft-lost")...)
@@ -79,20 +84,21 @@ func (c *checkRun) recoverCommand(lost []MissingStore) advice.Text {
 	return c.command("recover", flags, c.usableDirs())
 }
 
-// failedStoreNames names each lost store by its host, or else by its node, or else by its id.
-func (c *checkRun) failedStoreNames(lost []MissingStore) []string {
+// failedStoreNames names each missing store by its host, or else by its node, or else by its id.
+func (c *checkRun) failedStoreNames(missing []MissingStore) []string {
 	var nodes, ids []string
-	for _, m := range lost {
+	for _, m := range missing {
 		if name := cmp.Or(m.Host, m.Node); name == "" {
 			ids = append(ids, fmt.Sprint(m.ID))
 		} else if !slices.Contains(nodes, name) {
 			nodes = append(nodes, name)
 		}
 	}
-	// Only PD links a node to its id. Without PD, lost may have the node tikv-2 and the id 5, which
-	// can be the same store, or 5 can be TiFlash. So omit the ids if recover can work them out. For
-	// that it needs the ids of all surviving stores.
-	if slices.ContainsFunc(lost, lacksStoreID) && c.knowsAllSurvivorIDs() {
+	// Only PD links a node to its store id. Without PD, the list may have the node tikv-2, and the
+	// id 5 from the regions. Passing both could name one store twice, or declare a TiFlash
+	// store failed. So pass only the nodes if recover can work out their ids. For that it needs the
+	// ids of all surviving stores.
+	if slices.ContainsFunc(missing, lacksStoreID) && c.knowsAllSurvivorIDs() {
 		return nodes
 	}
 	return append(nodes, ids...)
@@ -102,7 +108,8 @@ func (c *checkRun) failedStoreNames(lost []MissingStore) []string {
 func lacksStoreID(m MissingStore) bool { return m.ID == 0 }
 
 // knowsAllSurvivorIDs tells whether the ids of all surviving stores are known. They are not if a
-// directory is unusable, if --without hides a store (Excluded), or if a store has lost its id.
+// directory is unusable, if the operator has excluded a store from check, or if a store has lost
+// its id.
 func (c *checkRun) knowsAllSurvivorIDs() bool {
 	return len(c.unusable) == 0 && !c.deployment.Excluded &&
 		!slices.ContainsFunc(c.usable, func(s checkedStore) bool { return s.StoreID == 0 })

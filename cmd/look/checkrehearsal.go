@@ -13,7 +13,7 @@ import (
 
 // This file finds the flags of the recover that check suggests, by trial. It rehearses the command:
 // it makes a dry run that prints nothing. If the rehearsal asks for a flag, such as --raft-lost, it
-// adds that flag and rehearses again. At last it decides for or against a rewind.
+// adds that flag and rehearses again. Finally it decides for or against a rewind.
 
 // recoverRehearsal is a command line of recover for the usable stores, and its rehearsal.
 type recoverRehearsal struct {

@@ -28,7 +28,7 @@ type mendRehearsal struct {
 // to know the state of the other replicas, it assumes that they are intact. It fails only if it is
 // interrupted.
 func (a *App) findMendCommand(ctx context.Context, c *checkRun) (*mendRehearsal, error) {
-	// Records is --key all: no file is damaged, but single records are broken.
+	// If no file is damaged, but single records are broken, mend needs --key all (Mend.Records).
 	kind := mendKindOf(c.Stores[0].CheckResult)
 	m := &mendRehearsal{Mend: plan.Mend{Records: kind == needsRecordMend}}
 	asksForOthers := func(p problem.JSON) bool {

@@ -80,7 +80,7 @@ func firstPartLen(facts []show.Fact) int {
 	return len(facts)
 }
 
-// The values for the argument verbose of exceptions.
+// These constants tell the function exceptions how to show the problems of write-ahead logs.
 const countWALProblems, listWALProblems = false, true
 
 // addOverview adds the first problems and warnings of all directories, and a table with one row for

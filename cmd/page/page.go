@@ -128,7 +128,7 @@ func (p *Page) Write(fs base.FS, file string, failed error) error {
 	return base.ReplacePrivate(fs, file, report.TempSuffix, out.Bytes())
 }
 
-// command returns the command line. It lacks the words of without.
+// command returns the command line, without the given arguments.
 func (p *Page) command(without ...string) advice.Text {
 	return console.Line(slices.DeleteFunc(slices.Clone(p.Args), func(a string) bool {
 		return slices.Contains(without, a)

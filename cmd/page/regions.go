@@ -59,13 +59,13 @@ type regionMap struct {
 	Texts  []string   `json:"texts"` // each is stored once, and shared by the regions
 	After  bool       `json:"after"` // there is a plan
 
+	ID    []int64 `json:"id"`    // as differences
+	Start []int   `json:"start"` // as differences
+	Width []int   `json:"width"`
 	// Before and Then have the states of the replicas, before and after the repair. Each element is
 	// an index of Texts. The text "0 3 1 9" means: healthy (3) on Stores[0], lost (9) on Stores[1].
-	ID     []int64 `json:"id"`    // as differences
-	Start  []int   `json:"start"` // as differences
-	Width  []int   `json:"width"`
-	Before []int   `json:"before"`
-	Then   []int   `json:"then"`
+	Before []int `json:"before"`
+	Then   []int `json:"then"`
 	// Was and Is are the state of the region as clients see it, before and after the repair.
 	Was  []state `json:"was"`
 	Is   []state `json:"is"`

@@ -25,31 +25,33 @@ import (
 // while a command runs. buildView turns them into a verdict, grouped problems, a map of the
 // regions, and a list of SQL tables.
 type view struct {
-	Page                *Page
-	CSS                 template.CSS
-	JS                  template.JS
-	Title, Line, Output string
-	Mood                string // ok, warning, error
-	Verdict, Error      string
-	Next                advice.Text
-	Tiles               []tile
-	Facts               []fact
-	Problems            []*group
-	Count               int // of the problems
-	Time                *timeLine
-	Map                 *regionMap
-	Tables              []tableLine
-	Data                string // the map for the script
-	Hash                string // of the script: the browser runs no other
-	Lines               string // how long the output is
-	Open                bool   // show the output unfolded
+	Page           *Page
+	CSS            template.CSS
+	JS             template.JS
+	Title          string
+	Line           string // the command line
+	Output         string // the text that the command has printed
+	Mood           string // ok, warning, error
+	Verdict, Error string
+	Next           advice.Text
+	Tiles          []tile
+	Facts          []fact
+	Problems       []*group
+	Count          int // of the problems
+	Time           *timeLine
+	Map            *regionMap
+	Tables         []tableLine
+	Data           string // Map, packed for the script
+	Hash           string // of the script: the browser runs no other
+	Lines          string // the length of Output, such as "12 lines"
+	Open           bool   // show the output unfolded
 }
 
 // tableLine counts the regions with rows of a table by state.
 type tableLine struct {
 	Name    string
 	Regions int
-	Parts   []statePart
+	Parts   []statePart // such as "2 lost", "5 healthy"
 	Loss    string
 }
 
@@ -106,62 +108,91 @@ func (p *Page) buildView(failed error) (*view, error) {
 	return v, nil
 }
 
-// tables counts the regions of each table, the worst tables first.
+// tables counts the regions of each table, the worst tables first. A higher state is worse.
+// Here and below, a region is an index into the columns of m, such as m.Width.
 func (m *regionMap) tables() []tableLine {
-	// The boundaries of all regions cut the key space into numbered parts. The region with the
-	// index r covers m.Width[r] parts, and a table covers the parts [First, End). Old and new
-	// regions may overlap, so first find the owner of each part: the index of the region that
-	// serves it.
-	const noRegion = -1
-	owner := slices.Repeat([]int{noRegion}, len(m.Keys))
-	start := 0
-	for r, delta := range m.Start {
-		start += delta // m.Start is delta-encoded; start is the first part of the region
-		// The states up to outdated are those of regions whose keys belong to others.
-		if m.stateOf(r) > outdated {
-			for i := start; i < start+m.Width[r]; i++ {
-				owner[i] = r
-			}
-		}
-	}
+	owners := m.ownersOfSegments()
 	var out []tableLine
 	worst := map[string]state{}
 	for _, t := range m.Tables {
-		line, counts := tableLine{Name: t.Name}, make([]int, len(stateNames))
-		harmed := make([]int, len(harmTexts))
-		// Count the regions of the table by state, and by harm: how much of their data is lost. A
-		// region with several parts counts only at the first one.
-		for i := t.First; i < t.End; i++ {
-			r := owner[i]
-			isCounted := i > t.First && r == owner[i-1]
-			if r != noRegion && !isCounted {
-				counts[m.stateOf(r)]++
-				harmed[m.harm[r]]++
-				line.Regions++
-			}
+		regions := regionsOfTable(t, owners)
+		for _, region := range regions {
+			worst[t.Name] = max(worst[t.Name], m.stateOf(region))
 		}
-		// Describe both counts, from the worst value down. empty is the worst state.
-		for s := empty; s > none; s-- {
-			if counts[s] > 0 {
-				line.Parts = append(line.Parts, statePart{s,
-					fmt.Sprintf("%d %s", counts[s], stateNames[s])})
-				worst[t.Name] = max(worst[t.Name], s)
-			}
-		}
-		var losses []string
-		for h := allData; h > noHarm; h-- {
-			if harmed[h] > 0 {
-				losses = append(losses, fmt.Sprintf(harmTexts[h],
-					text.Plural(harmed[h], "region", "regions")))
-			}
-		}
-		line.Loss = strings.Join(losses, "; ")
-		out = append(out, line)
+		out = append(out, tableLine{Name: t.Name, Regions: len(regions),
+			Parts: m.describeStates(regions), Loss: m.describeLosses(regions)})
 	}
 	slices.SortStableFunc(out, func(a, b tableLine) int {
 		return cmp.Or(cmp.Compare(worst[b.Name], worst[a.Name]), cmp.Compare(b.Regions, a.Regions))
 	})
 	return out
+}
+
+// noRegion is the owner of a segment that no region serves.
+const noRegion = -1
+
+// ownersOfSegments returns the region that serves each segment. A segment has the keys between two
+// neighbouring boundaries in m.Keys. Old and new regions may overlap, so not every region is an
+// owner.
+func (m *regionMap) ownersOfSegments() []int {
+	owners := slices.Repeat([]int{noRegion}, len(m.Keys))
+	firstSegment := 0
+	for region, distanceFromPrevious := range m.Start {
+		firstSegment += distanceFromPrevious
+		if !m.stateOf(region).ownsKeys() {
+			continue
+		}
+		for i := range m.Width[region] {
+			owners[firstSegment+i] = region
+		}
+	}
+	return owners
+}
+
+// ownsKeys is false for a region whose keys belong to other regions.
+func (s state) ownsKeys() bool { return s != none && s != replaced && s != outdated }
+
+// regionsOfTable returns the owners of the segments of t, in key order.
+func regionsOfTable(t table, owners []int) (regions []int) {
+	previous := noRegion
+	for segment := t.First; segment < t.End; segment++ {
+		owner := owners[segment]
+		if owner != noRegion && owner != previous {
+			regions = append(regions, owner)
+		}
+		previous = owner
+	}
+	return regions
+}
+
+// describeStates counts regions by state, the worst state first.
+func (m *regionMap) describeStates(regions []int) (parts []statePart) {
+	counts := make([]int, len(stateNames))
+	for _, region := range regions {
+		counts[m.stateOf(region)]++
+	}
+	for s, count := range slices.Backward(counts) {
+		if count > 0 {
+			parts = append(parts, statePart{state(s), fmt.Sprintf("%d %s", count, stateNames[s])})
+		}
+	}
+	return parts
+}
+
+// describeLosses counts regions by how much of their data is lost, the greatest harm first.
+func (m *regionMap) describeLosses(regions []int) string {
+	counts := make([]int, len(harmTexts))
+	for _, region := range regions {
+		counts[m.harm[region]]++
+	}
+	var losses []string
+	for h := allData; h > noHarm; h-- {
+		if counts[h] > 0 {
+			losses = append(losses, fmt.Sprintf(harmTexts[h],
+				text.Plural(counts[h], "region", "regions")))
+		}
+	}
+	return strings.Join(losses, "; ")
 }
 
 // stateOf returns the state of a region after the repair. If there is no plan, it returns the
