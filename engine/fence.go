@@ -67,7 +67,7 @@ func (o editOrder) isAfter(p editOrder) bool {
 	return cmp.Or(cmp.Compare(o.Sequence, p.Sequence), cmp.Compare(o.Started, p.Started)) > 0
 }
 
-// guessZeroedFencePlan returns the plan id for a panic_mark_file that consists of size NUL bytes;
+// guessZeroedFencePlan returns the plan id for a panic_mark_file that has only NUL bytes;
 // "" if no repair has a backup. A copy of a failing disk has zeros for unreadable blocks. TiKV's
 // own file is empty, so such a file was a fence.
 //

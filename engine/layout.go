@@ -17,7 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/titan"
 )
 
-// Overrides are directories that the operator names. Discover looks for those that are empty.
+// Overrides are directories that the operator names. Discover looks for the unnamed ones.
 type Overrides struct {
 	WALDir     string // kv WAL
 	RaftDir    string // raft-engine's directory or the raft RocksDB's

@@ -53,7 +53,7 @@ func (l *Layout) lockFiles(fs base.FS) []lockFile {
 // If a running process holds a lock, the error has class ErrInUse and names the process if the
 // kernel knows it. A shared lock needs only read permission, so it works on a read-only mount. An
 // exclusive lock needs write permission. A writer and its preview are refused if a part of the
-// store is Shared.
+// store is a link into another store (Layout.Shared).
 func (l *Layout) Lock(fs base.FS, mode base.LockMode) (*Locks, error) {
 	if mode != base.LockShared && len(l.Shared) > 0 {
 		return nil, l.Shared[0].refusal(l.Dir)

@@ -137,8 +137,8 @@ func isWithin(path, dir string) bool {
 	return path == dir || strings.HasPrefix(path, strings.TrimSuffix(dir, "/")+"/")
 }
 
-// freezeDir opens the files in a directory and below it. It only adds logs and dictionaries to
-// logs, for the caller to open later. old has the files of the previous pass.
+// freezeDir opens the files in a directory and below it. The caller opens log files and
+// dictionaries later, so these are only listed in *logs. old has the files of the previous pass.
 func (f *Frozen) freezeDir(dir string, old map[string]*frozenFile, logs *[]string,
 	stop func() error) error {
 	d := frozenDir{}

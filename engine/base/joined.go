@@ -73,7 +73,7 @@ func (j *jsonTranscoder) detectEncoding(b []byte) int {
 		return 3
 	case bytes.HasPrefix(b, []byte("\xff\xfe")), bytes.HasPrefix(b, []byte("\xfe\xff")):
 		return 2
-	case b[0] == 0x1a: // the command copy of Windows ends a joined file with it
+	case b[0] == 0x1a: // on Windows, "copy a+b" appends this byte
 		return 1
 	case len(b) > 1 && b[0] != 0 && b[1] == 0:
 		j.utf16Order = binary.LittleEndian

@@ -17,7 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 )
 
-// OpenText opens a text that a person has supplied: a file or a pipe, also compressed by gzip. The
+// OpenText opens a text that a person has supplied: a file or a pipe, optionally gzipped. The
 // reader gives UTF-8 without a byte order mark if the file has UTF-16 or such a mark. It passes all
 // other bytes on as they are, so that a parser can name the line of a wrong one.
 func OpenText(fs FS, name string) (io.ReadCloser, error) {

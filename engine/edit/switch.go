@@ -11,7 +11,7 @@ type Switch struct {
 	Path string `json:"path"`
 	Old  string `json:"old"`
 	New  string `json:"new"`
-	// Absent: the file did not exist. Damaged is its old content if that is no text.
+	// Absent: the file did not exist. Damaged is its old content if that is not valid UTF-8.
 	Absent  bool   `json:"absent,omitempty"`
 	Damaged []byte `json:"damaged,omitempty"`
 }

@@ -24,7 +24,7 @@ import (
 //   - Cuts: truncated files. Undo appends the tails that were cut off.
 //   - Renames: directories that were moved into the backup. Undo moves them back.
 
-// Undo restores the store of before the edit. It works in any state until TiKV is started on the
+// Undo returns the store to its old state. It works in any state until TiKV is started on the
 // result, and it is idempotent. It refuses (ErrPlanMismatch) if a switched file holds neither its
 // old nor its new content, or if an engine has written to a new log file. A start that the fence
 // stopped is no reason to refuse: it rewrites only last_tikv.toml.

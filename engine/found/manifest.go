@@ -13,9 +13,8 @@ import (
 // look for. For example, fsck has moved the MANIFEST to lost+found/#1234. Such a stray file is a
 // candidate. It may also be outdated, or belong to another store, so it must be tested.
 //
-// The search moves no file. A placement pairs a candidate with the path where it belongs, and
-// Result.View is a file system that shows the candidate at that path. r.with returns a copy of a
-// Result with more placements. A guess is a run of log files that the caller has yet to accept.
+// The search moves no file. It tests a candidate in a copy of the Result, whose View is a file
+// system that shows the candidate at the path where it belongs.
 
 // database is a RocksDB of the store.
 type database struct {
@@ -29,37 +28,30 @@ type database struct {
 //
 // It keeps the store's own MANIFEST if that is complete and not the work of ldb repair. Otherwise
 // it takes the newest candidate that acceptManifest accepts.
-//
-// Two methods of manifest.State decide this. Repaired tells that ldb repair has written the
-// MANIFEST. Complete returns an error if the MANIFEST seems to have lost its last records.
-// isWrongFile(err) means that a file is missing, damaged or of an unsupported format; the search
-// goes on after such an error.
 func (s *search) searchDatabase(r *Result, db database) ([]guess, error) {
-	own, err := manifest.Load(s.fs, db.dir)
-	if isWrongFile(err) { // CURRENT alone may be damaged
-		own, err = manifest.LoadNewest(s.fs, db.dir, db.families)
-	}
-	if err != nil && !isWrongFile(err) {
+	own, err := s.loadOwnManifest(db)
+	if err != nil {
 		return nil, err
 	}
-	// Try the store's own MANIFEST. Each attempt works on a copy of r, so it can be dropped.
 	if own != nil && !own.Repaired() {
 		trial := *r
 		if err := s.addSSTs(&trial, db, own); err != nil {
 			return nil, err
 		}
-		if err := own.Complete(trial.View, db.dir, db.families); err == nil {
-			*r = trial
-			return s.guessWALs(r.View, db, own)
-		} else if !isWrongFile(err) {
+		complete, err := isComplete(own, trial.View, db)
+		if err != nil {
 			return nil, err
 		}
+		if complete {
+			*r = trial
+			return s.guessWALs(r.View, db, own)
+		}
 	}
-	all, err := s.readManifestCandidates(r, db)
+	candidates, err := s.readManifestCandidates(r, db)
 	if err != nil {
 		return nil, err
 	}
-	for _, candidate := range all {
+	for _, candidate := range candidates {
 		trial := r.with(candidate.placement)
 		if err := s.addSSTs(&trial, db, candidate.State); err != nil {
 			return nil, err
@@ -82,6 +74,28 @@ func (s *search) searchDatabase(r *Result, db database) ([]guess, error) {
 	return nil, s.addSSTs(r, db, own)
 }
 
+// loadOwnManifest returns the MANIFEST in the directory of db. A missing, damaged or unsupported
+// file (isWrongFile) is no error: the search goes on without it.
+func (s *search) loadOwnManifest(db database) (*manifest.State, error) {
+	own, err := manifest.Load(s.fs, db.dir)
+	if isWrongFile(err) { // CURRENT alone may be damaged
+		own, err = manifest.LoadNewest(s.fs, db.dir, db.families)
+	}
+	if err != nil && !isWrongFile(err) {
+		return nil, err
+	}
+	return own, nil
+}
+
+// isComplete is false if the MANIFEST st seems to have lost its last records.
+func isComplete(st *manifest.State, view *base.View, db database) (bool, error) {
+	err := st.Complete(view, db.dir, db.families)
+	if err != nil && !isWrongFile(err) {
+		return false, err
+	}
+	return err == nil, nil
+}
+
 // manifestCandidate is a candidate that reads as a MANIFEST.
 type manifestCandidate struct {
 	placement
@@ -93,27 +107,24 @@ type manifestCandidate struct {
 // at the path that CURRENT names.
 func (s *search) readManifestCandidates(r *Result, db database) (all []manifestCandidate,
 	err error) {
-	path, number, err := manifest.Current(s.fs, db.dir)
+	currentPath, currentNumber, err := manifest.Current(s.fs, db.dir)
 	if err != nil && !isWrongFile(err) {
 		return nil, err
 	}
 	for _, c := range s.candidates {
-		kind, n, named := manifest.ParseFileName(c.name(s.fs))
-		// c.name is the file's former name in a store; "" if that is lost, as after fsck.
-		if c.name(s.fs) != "" && kind != manifest.FileManifest {
+		formerName := c.name(s.fs) // "" if it is lost, as after fsck
+		kind, formerNumber, _ := manifest.ParseFileName(formerName)
+		if formerName != "" && kind != manifest.FileManifest {
 			continue
 		}
-		at := path
-		if at == "" { // without CURRENT, the MANIFEST with the highest number counts
+		path, number := currentPath, currentNumber
+		if currentPath == "" { // without CURRENT, the MANIFEST with the highest number counts
 			const aboveUsualNumbers = 1 << 32
-			number = max(n, aboveUsualNumbers)
-			at = s.fs.PathJoin(db.dir, manifest.ManifestName(number))
+			number = max(formerNumber, aboveUsualNumbers)
+			path = s.fs.PathJoin(db.dir, manifest.ManifestName(number))
 		}
-		p := s.placeAt(c, Manifest, at, db.raft)
-		if named { // an encrypted file has the key of its own name
-			p.source = s.placeAt(c, Manifest, s.fs.PathJoin(db.dir, c.name(s.fs)), db.raft).source
-		}
-		st, err := manifest.LoadFile(r.View.With(at, p.source), at, number)
+		p := s.placeManifest(c, db, path)
+		st, err := manifest.LoadFile(r.View.With(path, p.source), path, number)
 		if err != nil && !isWrongFile(err) {
 			return nil, err
 		}
@@ -126,6 +137,19 @@ func (s *search) readManifestCandidates(r *Result, db database) (all []manifestC
 			cmp.Compare(len(b.Records), len(a.Records)))
 	})
 	return all, nil
+}
+
+// placeManifest pairs c with the path at which a view will show it.
+//
+// The source of a placement opens and decrypts the file. The encryption key belongs to the file's
+// former name. So if that name is known, the source comes from a placement under that name.
+func (s *search) placeManifest(c *candidate, db database, path string) placement {
+	p := s.placeAt(c, Manifest, path, db.raft)
+	formerName := c.name(s.fs)
+	if _, _, isKnown := manifest.ParseFileName(formerName); isKnown {
+		p.source = s.placeAt(c, Manifest, s.fs.PathJoin(db.dir, formerName), db.raft).source
+	}
+	return p
 }
 
 // acceptManifest tells whether the found MANIFEST st is the latest one of this database. An
@@ -212,12 +236,9 @@ func (s *search) acceptManifest(r *Result, db database, st *manifest.State, wals
 	}
 	r.Surplus = append(r.Surplus, surplus...)
 	// With SSTs that st does not name, there must be no sign that st has lost its end.
-	err = st.Complete(r.View, db.dir, db.families)
-	if err == nil || unnamed == 0 {
+	complete, err := isComplete(st, r.View, db)
+	if unnamed == 0 {
 		return true, nil
 	}
-	if isWrongFile(err) {
-		return false, nil
-	}
-	return false, err
+	return complete, err
 }

@@ -106,8 +106,8 @@ func decodeBatchHeader(b []byte, left int64) (batchHeader, error) {
 //	02 command    01 clean  |  02 compact, index uvarint: drops entries below index
 //	03 key value  01 put, key length uvarint, key, value length uvarint, value  |  02 delete, key length uvarint, key
 //
-// A tail offset is the end of an entry in the decoded entries block. It runs on over all entries
-// items of the batch: an entry begins where the one before it ends, whatever its group.
+// A tail offset is the end of an entry in the decoded entries block. All items of a batch share
+// that block: an entry begins where the one before it ends, whatever its group.
 const (
 	itemEntries = 1
 	itemCommand = 2

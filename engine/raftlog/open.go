@@ -27,7 +27,7 @@ type Options struct {
 	// Keep is how many bytes of entries stay in memory once they were read. A repair looks at the
 	// live entries of all regions several times.
 	Keep int64
-	// Threads may work on the files; 0 means 1. Only one of them reads.
+	// Threads is how many goroutines may work on the files; 0 means 1. Only one of them reads.
 	Threads int
 	// Before is an earlier view of the same directories, or nil. If files were only added since,
 	// Open reads only those.

@@ -9,6 +9,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/rebuild"
 )
 
+// This file opens a RocksDB directory for reading, in two steps. It first loads the version: the
+// live SSTs (tables) and their levels. It then replays the write-ahead logs. A version is "rebuilt"
+// if it is inferred from the tables themselves, without a MANIFEST.
+
 // Options of Open.
 type Options struct {
 	// WALDir is where the *.log files are; empty means the database directory.
@@ -25,34 +29,39 @@ type Options struct {
 	// Stop is called regularly while the logs are replayed; its error ends the replay. It may be
 	// nil.
 	Stop func() error
-	// HeadProps and Bound let the caller summarize each SST without reading its records. For TiKV,
-	// the summary has the lowest and the highest timestamp. CF.Heads returns the summaries.
+	// HeadProps names the table properties from which the function Bound computes the bounds of an
+	// SST, without reading its records. For TiKV, these are the lowest and the highest timestamp.
+	// CF.Heads returns the bounds of all SSTs.
 	//
-	// HeadProps names the table properties to read. Bound gets their stored values in that order,
-	// nil for an absent one, and returns the summary. It must not keep the values, and is called
-	// from several goroutines.
+	// The function gets the stored values in the order of HeadProps, nil for an absent one. It must
+	// not keep the values, and is called from several goroutines.
 	HeadProps []string
 	Bound     func(values [][]byte) Bound
 	// TablePath gives the path of a staged table. Nil or "" means the usual path.
 	TablePath func(number uint64) string
 	// SkipDamage makes iterators continue after damaged blocks and tables. DB.Gaps lists them.
 	SkipDamage bool
-	// Logs says which records of damaged write-ahead logs the view has.
+	// Logs is the policy for damaged write-ahead logs: stop at the damage, or read on after it.
 	Logs LogUse
-	// Logged promises that the database writes all records through the write-ahead logs. Open then
+	// Logged promises that the database never writes with the write-ahead log disabled. Open then
 	// also looks for missing logs that the MANIFEST does not track, for example by a jump in the
 	// sequence numbers.
 	Logged bool
-	// Manifest says what happens if CURRENT or the MANIFEST is damaged. Rebuild is for a version
-	// that is made from the tables.
+	// Manifest says from where Open may take the version:
+	//   - ManifestNeeded: only from the MANIFEST that CURRENT names. Damage is an error.
+	//   - ManifestMended: after damage, also from the newest intact MANIFEST, or else by a rebuild.
+	//     DB.Mended then holds the damage that Open has worked around.
+	//   - ManifestIgnored: only by a rebuild.
 	Manifest ManifestUse
-	Rebuild  rebuild.Options
+	// Rebuild describes the column families, mainly for a rebuild. DB.Rebuilt is the report of that
+	// rebuild; nil if there was none.
+	Rebuild rebuild.Options
 	// Repairs returns the files that repairs have replaced. It is only called without a usable
 	// MANIFEST, and may be nil.
 	Repairs func() ([]manifest.Replaced, error)
 
 	// Before is an earlier view of the same directory, or nil. The directory must have been locked
-	// since. The new view reuses its summaries of SSTs.
+	// since. The new view reuses its bounds of SSTs.
 	Before *DB
 
 	// joinedPaths is set only by Join, which shows several databases as one. Its table n is the
@@ -60,17 +69,18 @@ type Options struct {
 	joinedPaths []string
 }
 
-// Open rebuilds the version from CURRENT and the MANIFEST and replays the logs into memory, as
+// Open loads the version from CURRENT and the MANIFEST and replays the logs into memory, as
 // DB::Open does with point-in-time recovery. It writes only to the spill directory. Errors are of
 // class ErrCorrupt, ErrUnsupported or ErrIO.
 //
-// Damaged logs are no error: see DB.Log and DB.Salvaged. A caller that writes must refuse damaged
-// logs, unless the operator accepts them.
+// Damaged logs are no error: see DB.Log, the report of the replay, and DB.Salvaged. A caller that
+// writes must refuse damaged logs, unless the operator accepts them.
 func Open(fs base.FS, dir string, o Options) (*DB, error) {
 	db := &DB{FS: fs, Dir: dir, WALDir: o.WALDir, State: o.State, spill: o.Spill,
 		headProps: o.HeadProps, bound: o.Bound, stagedPath: o.TablePath,
-		walOnlyCFs: o.Rebuild.Written, joinedPaths: o.joinedPaths,
-		cfs: map[string]*CF{}}
+		joinedPaths: o.joinedPaths, cfs: map[string]*CF{},
+		// These families ingest no SSTs, so the logs may still have all records of a lost table.
+		walOnlyCFs: o.Rebuild.Written}
 	if o.Before != nil {
 		db.earlierHeads = o.Before.heads()
 	}

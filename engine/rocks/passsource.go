@@ -21,7 +21,7 @@ type passSource struct {
 	mem     *memIter             // a chunk of the Log in memory
 	spilled *sst.Reader          // a chunk of the Log that was moved to a temporary SST
 
-	ingested bool // files is no live SST, but one that an overlay has added to the Log
+	ingested bool // the SST in files is not live: an overlay has added it to the Log
 	isAside  bool // the pass reads this source only on request (aside.go)
 
 	// user and trailer are the internal key of the current record. Every move sets them.

@@ -60,7 +60,7 @@ func (cf *CF) withRangeDels(lower, upper []byte) ([]*manifest.FileMeta, error) {
 		if heads == nil {
 			return nil, err
 		}
-		// An error beside the heads only reports lost tables. heads.dels includes these.
+		// If heads is set, err only reports lost tables. heads.dels includes these.
 		files = files[:0]
 	}
 	for _, f := range heads.dels {

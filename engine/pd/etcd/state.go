@@ -60,7 +60,7 @@ type State struct {
 	History []KV
 	Members []Member // ascending by id
 
-	// Damage lists what could not be read and did not keep the rest from being used; each is of
+	// Damage lists the read errors after which the other data was still usable. Each is of
 	// class base.ErrCorrupt.
 	Damage []error
 

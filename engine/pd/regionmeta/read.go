@@ -56,8 +56,8 @@ type Meta struct {
 	HistoryIndex uint64 `json:"history_index,omitempty"`
 	// Unknown are keys of no known form.
 	Unknown []string `json:"unknown_keys,omitempty"`
-	// Damage says what did not read cleanly, in sentences; what PD itself would start with can be
-	// less than Records, or older. A log that was cut between two records looks intact.
+	// Damage has a sentence for each read error. PD itself may then start with fewer or older
+	// records than Records. A log that was cut between two records looks intact.
 	Damage []string `json:"damage,omitempty"`
 }
 

@@ -13,9 +13,9 @@ import (
 // A MANIFEST begins with a snapshot: edits that describe the version at its creation. They have no
 // NextFileNumber. The later edits are called changes here.
 type editTrail struct {
-	changes                int         // number of changes so far
-	seqAfterFirstChange    uint64      // LastSeq after the first change
-	beginsWithUnsafeRemove bool        // the first change is that of ldb unsafe_remove_sst_file
+	changes                int // number of changes so far
+	seqAfterFirstChange    uint64
+	beginsWithUnsafeRemove bool        // see isUnsafeRemove
 	logs                   []logNumber // of each edit that has one, in order
 	ingests                []uint64    // LastSeq after each ingested SST
 	created                []uint32    // the column families that a change has added
@@ -100,45 +100,66 @@ func (s *State) Witness(names []string) *wal.Witness {
 	if s.Repaired() {
 		return nil
 	}
-	// An ingest can use a sequence number without a record in a WAL. So Ingests, which is complete
-	// from the number From on, explains jumps that would look like lost records.
-	w := &wal.Witness{From: s.trail.seqAfterFirstChange, Ingests: s.trail.ingests,
-		// Exact means that the oldest needed WAL is known. Either MinLogToKeep names it, or the
-		// default family was never flushed. TiKV's first write is to that family, so the first WAL
-		// is then still needed.
-		Exact: s.MinLogToKeep > 0 || s.CFs[0].LogNumber == 0}
-	// When RocksDB opens, it writes a new MANIFEST, then a WAL, and then OPTIONS. Opened is the
-	// number of the first OPTIONS file after this MANIFEST. A WAL with a lower number has existed.
-	for _, name := range names {
-		kind, n, ok := ParseFileName(name)
-		writtenAfterManifest := ok && kind == FileOptions && n > s.Number
-		if !writtenAfterManifest {
-			continue
-		}
-		if w.Opened == 0 || n < w.Opened {
-			w.Opened = n
-		}
+	return &wal.Witness{
+		Logs:   s.provenWALs(),
+		Opened: s.optionsNumberOfLastOpen(names),
+		Exact:  s.knowsOldestNeededWAL(),
+		// An ingest can use a sequence number without a record in a WAL. That jump must not look
+		// like lost records.
+		Ingests: s.trail.ingests,
+		From:    s.trail.seqAfterFirstChange, // earlier ingests are unknown
 	}
-	// Logs gets the LogNumbers that are the numbers of real WALs. A flush gives one column family
-	// such a number. But a recovery or a repair gives all families a number that no WAL may ever
-	// have had. Only the lowest LogNumber can be of that kind. So it counts only if changes gave it
-	// to some families, and not to all.
+}
+
+// provenWALs returns the numbers of the WALs that have surely existed, ascending. It ignores those
+// below the lowest current LogNumber of the column families.
+func (s *State) provenWALs() (numbers []uint64) {
 	lowest := s.lowestLog()
-	cfsWithLowest := map[uint32]bool{}
 	for _, l := range s.trail.logs {
 		if l.log > lowest {
-			w.Logs = append(w.Logs, l.log)
-		} else if l.log == lowest && !l.snapshot {
-			cfsWithLowest[l.cf] = true
+			numbers = append(numbers, l.log)
 		}
 	}
-	if len(cfsWithLowest) > 0 && len(cfsWithLowest) < len(s.CFs) {
-		w.Logs = append(w.Logs, lowest)
+	// Only the lowest LogNumber can come from a recovery or a repair, and so may name no real WAL.
+	if s.wasSetByFlush(lowest) {
+		numbers = append(numbers, lowest)
 	}
 	if s.MinLogToKeep > lowest {
-		w.Logs = append(w.Logs, s.MinLogToKeep)
+		numbers = append(numbers, s.MinLogToKeep)
 	}
-	slices.Sort(w.Logs)
-	w.Logs = slices.Compact(w.Logs)
-	return w
+	slices.Sort(numbers)
+	return slices.Compact(numbers)
+}
+
+// wasSetByFlush tells whether a LogNumber surely comes from a flush. A flush sets the number of one
+// column family, but a recovery or a repair sets that of all. For example, if changes gave 12 to
+// two of four families, 000012.log has existed. If they gave 12 to all four, that is not sure.
+func (s *State) wasSetByFlush(log uint64) bool {
+	families := map[uint32]bool{}
+	for _, l := range s.trail.logs {
+		if l.log == log && !l.snapshot {
+			families[l.cf] = true
+		}
+	}
+	return len(families) > 0 && len(families) < len(s.CFs)
+}
+
+// optionsNumberOfLastOpen returns the number of the first OPTIONS file after this MANIFEST; 0 if
+// there is none. When RocksDB opens, it writes a new MANIFEST, then a WAL, and then OPTIONS. So a
+// WAL with a lower number has existed.
+func (s *State) optionsNumberOfLastOpen(names []string) (first uint64) {
+	for _, name := range names {
+		kind, n, ok := ParseFileName(name)
+		isLaterOptions := ok && kind == FileOptions && n > s.Number
+		if isLaterOptions && (first == 0 || n < first) {
+			first = n
+		}
+	}
+	return first
+}
+
+// knowsOldestNeededWAL is true if MinLogToKeep names that WAL, or if the default family was never
+// flushed. TiKV's first write is to that family, so the first WAL is then still needed.
+func (s *State) knowsOldestNeededWAL() bool {
+	return s.MinLogToKeep > 0 || s.CFs[0].LogNumber == 0
 }

@@ -12,7 +12,11 @@ import (
 //   - Report.Unsure: a table is kept, but shares so many keys with another that it may be its
 //     input.
 //
-// t.facts.links leads from t to its possible outputs, and counts the keys for and against each.
+// t.facts.links leads from t to each possible output of a compaction of t. A link counts the keys
+// that the two tables share:
+//   - proving, refuting: the key shows that the output was made from t, or speaks against that.
+//   - equalValue, otherValue: only the values can be compared. comparedByValue is their sum.
+//   - overwritten: the output has a newer record of the key.
 
 // reportDropped reports a table that is not live: a replaced input, or an unfinished output.
 func (b *builder) reportDropped(c *choice, t *table) {
@@ -46,8 +50,9 @@ func (b *builder) reportDoubtfulLive(c *choice, live []*table) {
 // did finish, t is in fact replaced.
 func (c *choice) findUnfinishedOutput(t *table) (oldest *table) {
 	for output, l := range t.facts.links {
-		if !c.installed[output] && l.proving+l.comparedByValue() > l.refuting &&
-			(oldest == nil || output.Number < oldest.Number) {
+		isUnfinished := !c.installed[output]
+		seemsMadeFromTable := l.proving+l.comparedByValue() > l.refuting
+		if isUnfinished && seemsMadeFromTable && (oldest == nil || output.Number < oldest.Number) {
 			oldest = output
 		}
 	}
@@ -57,17 +62,8 @@ func (c *choice) findUnfinishedOutput(t *table) (oldest *table) {
 // findPossibleOutput returns the oldest table that may have been made from the live table t, if the
 // evidence is too strong to ignore. Otherwise it returns nil.
 func (c *choice) findPossibleOutput(t *table) (oldest *table) {
-	sum := c.sumLinks(t)
-	// One of these signs is needed:
-	//   - Equal values are more than a sixteenth of the evidence that t is live.
-	//   - The shared keys outweigh the refuting ones, and the next flush is gone.
-	liveEvidence := sum.otherValue + t.facts.newestPuts + refutingWeight*sum.refuting
-	manyEqual := 16*sum.equalValue > liveEvidence
-	if !manyEqual {
-		sharesKeys := sum.comparedByValue() > refutingWeight*sum.refuting
-		if !sharesKeys || !c.isNextFlushGone(t) {
-			return nil
-		}
+	if !c.hasSignOfCompaction(t) {
+		return nil
 	}
 	for output, l := range t.facts.links {
 		if l.comparedByValue() > 0 && (oldest == nil || output.Number < oldest.Number) {
@@ -77,16 +73,35 @@ func (c *choice) findPossibleOutput(t *table) (oldest *table) {
 	return oldest
 }
 
-// small is the largest number of records of a table that a compaction is assumed to drop entirely.
-// findRecentCompactions also uses it as a distance between file numbers.
-const small = 32
+// hasSignOfCompaction tells whether the values or the sequence numbers suggest that t is replaced.
+func (c *choice) hasSignOfCompaction(t *table) bool {
+	sum := c.sumLinks(t)
+	// Equal values look like copies. Other values speak for a live table, and so do current values
+	// that no later table has (newestPuts). A sixteenth of that evidence is enough for a doubt.
+	liveEvidence := sum.otherValue + t.facts.newestPuts + refutingWeight*sum.refuting
+	if 16*sum.equalValue > liveEvidence {
+		return true
+	}
+	// A compaction that has taken the flush after t takes older tables such as t, too. That flush
+	// may have overwritten the rows of t, so here a shared key counts even with another value.
+	sharesKeys := sum.comparedByValue() > refutingWeight*sum.refuting
+	return sharesKeys && c.isNextFlushGone(t)
+}
+
+const (
+	// maxSmallRecords is the size of the largest table that a compaction is assumed to drop
+	// entirely.
+	maxSmallRecords = 32
+	// inputNumberSpread is how close the file numbers of a compaction's inputs are assumed to be.
+	inputNumberSpread = 32
+)
 
 // recentCompaction is the sign of a recent compaction: an output, one of whose inputs still exists.
 // Other inputs of that compaction may then exist, too.
 type recentCompaction struct {
 	output *table
-	// below bounds the file numbers of these other inputs. They are older than the output, and are
-	// assumed to be fewer than small numbers after the known input.
+	// These other inputs have file numbers below this one: they are older than the output, and
+	// not much younger than the known input.
 	below uint64
 }
 
@@ -97,7 +112,8 @@ func (c *choice) findRecentCompactions() (out []recentCompaction) {
 	for _, t := range c.tables {
 		for output, l := range t.facts.links {
 			if (c.replaced[t] == certain || !c.installed[output]) && l.suggestsCopy() {
-				out = append(out, recentCompaction{output, min(output.Number, t.Number+small)})
+				below := min(output.Number, t.Number+inputNumberSpread)
+				out = append(out, recentCompaction{output, below})
 			}
 		}
 	}
@@ -112,11 +128,11 @@ func (c *choice) findRecentCompactions() (out []recentCompaction) {
 // That is only assumed if t is small, shares no key with any younger table, and has a number below
 // the limit of a recent compaction.
 func findOutputOfSmallTable(t *table, recent []recentCompaction) *table {
-	if t.facts.records > small {
+	if t.facts.records > maxSmallRecords {
 		return nil
 	}
 	for _, l := range t.facts.links {
-		if l.proving+l.comparedByValue()+l.overwritten > 0 {
+		if sharedKeys := l.proving + l.comparedByValue() + l.overwritten; sharedKeys > 0 {
 			return nil
 		}
 	}

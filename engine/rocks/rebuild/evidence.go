@@ -11,15 +11,21 @@ import (
 // Without a MANIFEST, nothing lists the live SSTs (tables). The directory may hold both the inputs
 // and the outputs of a compaction. This file collects evidence of which table was made from which,
 // by comparing their records of the same key. For example, 10.sst has a put with sequence number 7:
-//   - 12.sst has the key with number 7, too. A compaction has copied the put.
-//   - 12.sst has the same value with number 0. That is a copy on the last level, or a second write.
-//   - 12.sst has the key with number 9. The key was overwritten, which needs no compaction.
+//
+//	12.sst has                     counter      was 12.sst made from 10.sst?
+//	the key with number 7          proving      yes: a compaction has copied the put
+//	the same value with number 0   equalValue   likely: the last level sets numbers to 0
+//	another value with number 0    otherValue   less likely
+//	an older value with number 0   refuting     no: a compaction would have kept the put
+//	the key with number 9          overwritten  open: a second write needs no compaction
+//	only the keys around it        absent       if so, the compaction has dropped the put
 //
 // compareKey is called once for each user key of a column family. It only counts such cases, in the
 // facts of each table. live.go decides from the counts.
 //
-// An output has a higher file number than its inputs: it is a "younger" table. Ingested tables are
-// special. No compaction has made them, and their sequence number may be only a guess (seqGuessed).
+// A table is "younger" if it has a higher file number, as an output has. A record is "newer" if it
+// was written later. So a younger table can have older records. No compaction has made an ingested
+// table, and its sequence number may be only a guess (seqGuessed).
 
 // compareKey adds the evidence of one user key to the facts of each table, and to r, which orders
 // the tables among each other. group has the key's records from all tables, and is sorted here,
@@ -49,7 +55,7 @@ func noteSources(group []record) {
 		}
 		sources = sources[:0]
 		for _, original := range group {
-			if mayBeCopy(original, rec) && !slices.Contains(sources, original.table) {
+			if rec.mayBeCopyOf(original) && !slices.Contains(sources, original.table) {
 				sources = append(sources, original.table)
 			}
 		}
@@ -61,33 +67,39 @@ func noteSources(group []record) {
 // noteNewestRecord collects the evidence from the record that decides the current value of a key.
 func noteNewestRecord(r *relations, key []byte, group []record, open cursors) {
 	newest, lastCopy := findNewest(group)
-	// A compaction drops a deletion, or moves a record to the last level, only together with the
-	// older records of the key. So if newest's table turns out to be replaced, the tables with
-	// these older records count as replaced, too.
 	copiedToLastLevel := lastCopy.table != newest.table
 	if !isPut(newest.kind) || copiedToLastLevel {
-		for _, rec := range group {
-			if rec.table != newest.table && !rec.table.ingested && isOlder(rec, newest) {
-				addToSet(r.compactedWith, rec.table, newest.table)
-			}
-		}
+		r.noteCompactedWith(newest, group)
 	}
 	if isPut(newest.kind) {
-		lastCopy.table.facts.newestPuts++
+		lastCopy.table.facts.newestPuts++ // dropping this table could lose a current value
 		noteAbsentPut(lastCopy.table, key, group, open)
+	}
+}
+
+// noteCompactedWith ties the tables with older records of a key to the table of its newest record.
+// A compaction drops a deletion, or moves a record to the last level, only together with the older
+// records. For example, 11.sst deletes a put of 10.sst. If a compaction has replaced 11.sst, then
+// 10.sst counts as replaced, too. Keeping it alone would bring the deleted row back.
+func (r *relations) noteCompactedWith(newest record, group []record) {
+	for _, rec := range group {
+		if rec.table != newest.table && !rec.table.ingested && isOlder(rec, newest) {
+			addToSet(r.compactedWith, rec.table, newest.table)
+		}
 	}
 }
 
 // findNewest returns the newest record, from the youngest table that has it with its sequence
 // number. lastCopy is its youngest possible copy, which may have lost that number on the last
-// level. Without such a copy, both are the same.
+// level. Without such a copy, both are the same. For example, newest has the number 7 in
+// 10.sst, and lastCopy has the same value with the number 0 in 12.sst.
 func findNewest(group []record) (newest, lastCopy record) {
 	newest, lastCopy = group[0], group[0]
 	for _, rec := range group[1:] {
 		if rec.table.Number > newest.table.Number && rec.seq == newest.seq {
 			newest = rec
 		}
-		if rec.table.Number > lastCopy.table.Number && mayBeCopy(group[0], rec) {
+		if rec.table.Number > lastCopy.table.Number && rec.mayBeCopyOf(group[0]) {
 			lastCopy = rec
 		}
 	}
@@ -129,6 +141,8 @@ func comparePairs(r *relations, group []record) {
 				continue
 			}
 			r.noteOverwrite(a, b)
+			// The order is unknown if the number of b was cleared, or that of a is a guess. Then
+			// compare the values. Of several records in the supposed input, only the newest counts.
 			seqsProveNothing := b.seq == 0 || a.table.seqGuessed
 			if newestInTable && seqsProveNothing && b.table.mayBeOutputOf(a.table) {
 				a.table.facts.linkTo(b.table).countByValue(a, b, group)
@@ -150,7 +164,7 @@ func noteSameRecord(a, b *table) {
 
 // noteOverwrite notes the order of two records, as their sequence numbers show it.
 func (r *relations) noteOverwrite(newer, older record) {
-	if !mayBeCopy(newer, older) { // a copy with the number 0 only looks older
+	if !older.mayBeCopyOf(newer) { // a copy with the number 0 only looks older
 		addToSet(r.mustBeAbove, newer.table, older.table)
 	}
 	if newer.table.mayBeOutputOf(older.table) && !older.table.ingested {
@@ -161,7 +175,7 @@ func (r *relations) noteOverwrite(newer, older record) {
 // countByValue classifies two records whose sequence numbers prove nothing. They are from a
 // supposed input of a compaction, and from its supposed output.
 func (l *link) countByValue(input, output record, group []record) {
-	if mayBeCopy(input, output) {
+	if output.mayBeCopyOf(input) {
 		l.equalValue++
 		return
 	}
@@ -180,25 +194,25 @@ func (l *link) countByValue(input, output record, group []record) {
 	}
 	// Nor would such a compaction have copied a record that the input has overwritten.
 	copiesOverwritten := slices.ContainsFunc(group, func(third record) bool {
-		return mayBeCopy(third, output) && isOlder(third, input)
+		return output.mayBeCopyOf(third) && isOlder(third, input)
 	})
 	if copiesOverwritten {
 		l.refuting++
 	}
 }
 
-// mayBeCopy tells whether the record b of a younger table can be a copy of a.
-func mayBeCopy(a, b record) bool {
-	equal := a.kind == b.kind && a.valueHash == b.valueHash
+// mayBeCopyOf tells whether a compaction can have made rec from original.
+func (rec record) mayBeCopyOf(original record) bool {
+	equal := original.kind == rec.kind && original.valueHash == rec.valueHash
 	switch {
-	case !b.table.mayBeOutputOf(a.table):
+	case !rec.table.mayBeOutputOf(original.table):
 		return false
-	case a.table.seqGuessed: // its true sequence number is not known
+	case original.table.seqGuessed: // its true sequence number is not known
 		return equal
-	case b.seq == 0:
+	case rec.seq == 0:
 		return equal
 	}
-	return a.seq == b.seq // a compaction filter may have changed the value
+	return original.seq == rec.seq // a compaction filter may have changed the value
 }
 
 // isOlder tells whether the record a was surely written before b.

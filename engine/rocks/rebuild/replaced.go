@@ -15,7 +15,7 @@ const refutingWeight = 16
 // replacedCertainty returns how sure it is that a finished compaction has replaced t. The rules, in
 // this order:
 //   - If t is known to be live, it is not replaced.
-//   - If a finished output was made from t, the replacement is certain.
+//   - With decisive evidence that a finished output was made from t, the replacement is certain.
 //   - If a table that hides records of t (compactedWith) is replaced, t is replaced just as surely.
 //   - If the finished outputs mostly have the same values as t, the replacement is likely.
 //
@@ -39,61 +39,71 @@ func (c *choice) replacedCertainty(t *table) certainty {
 	return inherited
 }
 
-// hasDecisiveEvidence tells whether a finished output was surely made from t. sum is c.sumLinks(t).
+// hasDecisiveEvidence tells whether t counts as an input of a finished compaction. Two proofs and
+// two strong heuristics are each enough. sum is c.sumLinks(t).
 func (c *choice) hasDecisiveEvidence(t *table, sum link) bool {
-	if sum.proving > 0 {
-		return true
-	}
-	// Shared keys without comparable sequence numbers are proof only if t is a flush, and the next
-	// flush is already compacted.
-	sharesKeys := sum.comparedByValue() > refutingWeight*sum.refuting
-	if sharesKeys && c.looksLikeFlush(t) && c.isNextFlushGone(t) {
+	if sum.proving > 0 || c.looksLikeCompactedFlush(t, sum) {
 		return true
 	}
 	for output, l := range t.facts.links {
-		if c.isFinishedOutput(output) && c.wasInput(l, c.hasSurvivingInput[output], sum.refuting) {
+		if !c.isFinishedOutput(output) {
+			continue
+		}
+		if l.provesNotBothLive() || c.looksLikeRetainedInput(output, l, sum.refuting) {
 			return true
 		}
 	}
 	return false
 }
 
-// inheritedCertainty returns how surely a table is replaced that must have been compacted together
-// with t, for example because it deletes a key of t.
+// provesNotBothLive tells whether no order of levels fits the two tables. The younger table has
+// newer records of some keys, so it cannot be on a deeper level than the older one. It has other
+// shared keys with the sequence number 0 of the last level, so it cannot be on a higher level
+// either.
+func (l *link) provesNotBothLive() bool { return l.overwritten > 0 && l.comparedByValue() > 0 }
+
+// looksLikeCompactedFlush tells whether t is a flush that shares keys with finished outputs, while
+// the next flush is already compacted.
+func (c *choice) looksLikeCompactedFlush(t *table, sum link) bool {
+	sharesKeys := sum.comparedByValue() > refutingWeight*sum.refuting
+	return sharesKeys && c.looksLikeFlush(t) && c.isNextFlushGone(t)
+}
+
+// looksLikeRetainedInput tells whether the older table of l seems to be an input of output that
+// RocksDB has not deleted yet. refuting is that table's sum over all finished outputs.
+//
+// A long read keeps all inputs of a compaction on disk. For example, 9.sst has certainly replaced
+// 5.sst, which still exists. Then the other inputs should exist, too. If 6.sst has mostly the same
+// values as 9.sst, it is taken for one of them.
+func (c *choice) looksLikeRetainedInput(output *table, l *link, refuting int) bool {
+	return c.hasSurvivingInput[output] && l.equalValue > l.otherValue+refutingWeight*refuting
+}
+
+// inheritedCertainty returns the highest certainty among the tables that hide records of t. For
+// example, 11.sst deletes a put of t. A compaction drops the deletion only together with the put.
+// So if 11.sst is likely replaced, t is likely replaced, too.
 func (c *choice) inheritedCertainty(t *table) certainty {
 	if c.recordsLost { // the deletion may have been copied into a lost table, and not dropped
 		return notReplaced
 	}
 	highest := notReplaced
-	for other := range c.compactedWith[t] {
-		l := other.facts.links[t]
-		mayBeItsOutput := l != nil && l.suggestsCopy()
-		if !mayBeItsOutput {
-			highest = max(highest, c.replaced[other])
+	for hider := range c.compactedWith[t] {
+		// If t has copies of the hider's records, t may be the output of that compaction, and not a
+		// second input.
+		if l := hider.facts.links[t]; l != nil && l.suggestsCopy() {
+			continue
 		}
+		highest = max(highest, c.replaced[hider])
 	}
 	return highest
-}
-
-// wasInput tells whether the older table of l was an input of the compaction that made the younger
-// one. refuting is the older table's sum over all finished outputs. There are two proofs:
-//   - The two cannot both be live. The younger table has newer records of some keys, so it cannot
-//     be on a deeper level than the older one. It has other shared keys with the sequence number 0
-//     of the last level, so it cannot be on a higher level either.
-//   - Another input of that compaction still exists, and the values are mostly equal. A replaced
-//     file stays while a reader uses the old version, and that reader keeps all inputs. So the
-//     equal values count as copies.
-func (c *choice) wasInput(l *link, hasSurvivingInput bool, refuting int) bool {
-	cannotBothBeLive := l.overwritten > 0 && l.comparedByValue() > 0
-	looksCopied := hasSurvivingInput && l.equalValue > l.otherValue+refutingWeight*refuting
-	return cannotBothBeLive || looksCopied
 }
 
 // isNextFlushGone tells whether the writes right after those of t seem to be compacted to the last
 // level. Such a compaction takes the older tables, too, so this suggests that t is replaced.
 //
-// It probes one sequence number a little after t: for a table with 100 to 180, that is 191. The
-// result is true if no table and no write-ahead log covers this number, but one has later numbers.
+// It probes one sequence number that the next flush should have had, an eighth of t's range after
+// t. For a table with 100 to 180, that is 191. The result is true if no table and no write-ahead
+// log covers this number, but one has later numbers.
 // Ingested tables do not count, because they are no flushes.
 func (c *choice) isNextFlushGone(t *table) bool {
 	probeSeq := t.LargestSeq + 1 + (t.LargestSeq-t.SmallestSeq)/8
@@ -121,13 +131,14 @@ func (c *choice) looksLikeFlush(t *table) bool {
 	return c.onlyCF && 2*t.facts.records > t.LargestSeq-t.SmallestSeq
 }
 
-// isFinishedOutput tells whether the compaction that made a table was complete.
+// isFinishedOutput tells whether the compaction that made a table was complete. Either the
+// table has reached the MANIFEST (installed), or a later compaction has replaced it.
 func (c *choice) isFinishedOutput(t *table) bool {
 	return c.installed[t] || c.replaced[t] != notReplaced
 }
 
-// sumLinks adds up the links from t to the outputs of finished compactions. It leaves overwritten
-// and absent at 0.
+// sumLinks adds up the links from t to the outputs of finished compactions. It sums only the
+// four counters that its callers weigh.
 func (c *choice) sumLinks(t *table) (sum link) {
 	for output, l := range t.facts.links {
 		if c.isFinishedOutput(output) {

@@ -97,7 +97,7 @@ func openError(path, cf string, err error) error {
 // Open opens a table and checks footer, metaindex, properties and index. Errors have class
 // ErrCorrupt for damaged bytes, ErrUnsupported for refused features, and ErrIO for errors of the
 // file system. With o.Skip, Open salvages the data blocks of a damaged or refused table. A damaged
-// table without any opens as an empty one, and is reported as a gap.
+// table without readable blocks opens as an empty one, and is reported as a gap.
 func Open(fs base.FS, path string, o ReaderOptions) (*Reader, error) {
 	r, err := open(fs, path, o)
 	maySalvage := base.Unreadable(err) || errors.Is(err, base.ErrUnsupported)

@@ -16,7 +16,7 @@ func (r *Reader) VerifyChecksums() error { return r.verify(withData, nil) }
 // VerifyMetaChecksums is VerifyChecksums without the data blocks.
 func (r *Reader) VerifyMetaChecksums() error { return r.verify(withoutData, nil) }
 
-// VerifySteps is VerifyChecksums with a callback. After each read and verified part of the file it
+// VerifySteps is VerifyChecksums with a callback. Whenever it has verified a part of the file, it
 // calls step with the number of stored bytes. An error of step ends the verification.
 func (r *Reader) VerifySteps(step func(n int) error) error { return r.verify(withData, step) }
 
