@@ -24,26 +24,21 @@ const (
 //
 // A kept replica may lack the last writes of its region. Suppose that the replica of region A ends
 // at 12:00:00, and that of B at 12:00:05. A transaction that wrote to both at 12:00:03 is torn, and
-// a rewind to 12:00:00 deletes its rest. But the files often cannot tell whether A lags, or just
-// got no more writes. So there are three times, from the weakest guarantee to the strongest:
-//   - TS assumes that a replica without a sign of lag is complete.
-//   - SafeTS assumes only that the replicas without recent writes are complete. It is unrelated
-//     to TiKV's safe-ts.
-//   - Proven assumes nothing.
+// a rewind to 12:00:00 deletes its keys in B. But the files often cannot tell whether A lags, or
+// just got no more writes. So there are three candidates for T. Each trusts fewer replicas to be
+// complete without a proof:
 //
-// The result of the repair should be complete until the T of its rewind, or else until the newest
-// commit. Suppose that this is 12:00:05. Four lists have the tables whose replicas end earlier.
-// These are their typical cases:
-//
-//	list      last write  evidence
-//	Behind    12:00:00    it was being written, and there is a sign of lag
-//	Unproven  12:00:00    it was being written, and there is no sign of lag
-//	Silent    11:00:00    steady writes stop abruptly, too long ago to count as a lag
-//	Idle      09:00:00    it was not being written
+//	time    trusts idle replicas  trusts recently written replicas
+//	TS      yes                   yes, if they show no sign of lag
+//	SafeTS  yes                   no
+//	Proven  no                    no
 //
 // Each string named ...Time is the timestamp beside it, written for people.
 type Consistency struct {
+	// State is the summary. The methods Holds and Verified give finer grades.
 	State Wholeness `json:"state"`
+
+	// The torn transactions.
 
 	// Torn counts the transactions that are proven to be torn; there may be more. TornSince is
 	// their oldest commit_ts. TornIn has their missing keys.
@@ -51,6 +46,8 @@ type Consistency struct {
 	TornSince     mvcc.TS `json:"torn_since_ts,omitempty"`
 	TornSinceTime string  `json:"torn_since_time,omitempty"`
 	TornIn        Tables  `json:"torn_in,omitzero"`
+
+	// The rewind that the plan offers.
 
 	// TS is the newest time at which no replica shows a lag. It is 0 if no commit is later: then a
 	// rewind would gain nothing.
@@ -69,13 +66,23 @@ type Consistency struct {
 	Proven     mvcc.TS `json:"proven_ts,omitempty"`
 	ProvenTime string  `json:"proven_time,omitempty"`
 
+	// The tables whose replicas end before the newest commit, or before T if the plan rewinds.
+	// If that time is 12:00:05, these are the typical cases:
+	//
+	//	list      last write  evidence
+	//	Behind    12:00:00    it was being written, and there is a sign of lag
+	//	Unproven  12:00:00    it was being written, and there is no sign of lag
+	//	Idle      09:00:00    it was not being written
+	//	Silent    11:00:00    steady writes stop abruptly, too long ago to count as a lag
+
 	// Behind are the tables that probably lack writes.
 	Behind Tables `json:"behind,omitzero"`
 	// Unproven are the tables for which the files cannot tell whether nothing was written later, or
 	// nothing was received.
 	Unproven Tables `json:"unproven,omitzero"`
-	// SafeTS is the newest time at which all replicas with recent writes are proven complete; 0 if
-	// it is not between the safe point and TS. SafePrice is what a rewind to it deletes.
+	// SafeTS is the remedy for Unproven: the newest time at which all recently written replicas are
+	// proven complete. It is 0 if it is not between the safe point and TS. It is unrelated to
+	// TiKV's safe-ts. SafePrice is what a rewind to it deletes.
 	SafeTS    mvcc.TS `json:"safe_ts,omitempty"`
 	SafeTime  string  `json:"safe_time,omitempty"`
 	SafePrice *Price  `json:"safe_price,omitempty"`
@@ -86,6 +93,8 @@ type Consistency struct {
 	Silent          Tables  `json:"silent,omitzero"`
 	SilentSince     mvcc.TS `json:"silent_since_ts,omitempty"`
 	SilentSinceTime string  `json:"silent_since_time,omitempty"`
+
+	// Other obstacles to a proof.
 
 	// Incomplete are the tables that lack rows whichever T is chosen: they have no replica, or only
 	// damaged ones.
@@ -103,11 +112,13 @@ type Consistency struct {
 	// Stuck counts committed transactions whose primary key the plan cannot commit.
 	Stuck int `json:"stuck_transactions,omitempty"`
 
+	// Details for messages. They do not affect State.
+
 	// CheckSQL has an ADMIN CHECK TABLE for each table of TornIn, Behind, Silent and Unproven that
 	// the schema names. Users' tables come first.
 	CheckSQL []string `json:"check_sql,omitempty"`
-	// Written serves the message about lost writes. It has the tables that were written shortly
-	// before the end of their replicas, and so may lack later writes.
+	// Written are the tables that the message about lost writes names. They were written shortly
+	// before the end of their replicas, with or without a sign of lag.
 	Written Tables `json:"recently_written,omitzero"`
 	// Completed counts committed transactions whose locks the plan commits. Clients would roll them
 	// back, or fail on them.
@@ -132,7 +143,12 @@ type Price struct {
 func (c *Consistency) At() mvcc.TS { return cmp.Or(c.TS, c.Newest, 1) }
 
 // Verified tells whether transactions are proven whole, provided that the Idle tables have missed
-// no writes.
+// no writes. It is one of four grades. Each tolerates one doubt more:
+//
+//	State == TxnsWhole  no doubt
+//	Verified            Idle
+//	Holds               Idle, Unproven
+//	HoldsWithoutGC      Idle, Unproven, Collected
 func (c *Consistency) Verified() bool {
 	if c == nil {
 		return true

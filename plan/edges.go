@@ -21,7 +21,7 @@ type EdgesQuery struct {
 	// Committed has the start_ts of the transactions that have committed by At, sorted. The store
 	// reads their remaining locks as versions.
 	Committed []mvcc.TS `json:"committed,omitempty"`
-	// SpansDeletedAfter has a Seek.DeletedAfter for each span; nil: all spans have that of Seek.
+	// SpansDeletedAfter has a Seek.DeletedAfter for each span; nil: Seek applies unchanged.
 	SpansDeletedAfter []mvcc.TS `json:"spans_deleted_after_ts,omitempty"`
 }
 

@@ -1,10 +1,11 @@
 package plan
 
-// Lag is the sign that keeps the consistent time from being later.
+// Lag is the sign of a lagging replica that has set the consistent T.
 type Lag struct {
 	Sign  LagSign `json:"sign"`
 	Store uint64  `json:"store_id,omitempty"`
-	// In has the data of the replica that shows the sign. It is empty if an entire store shows it.
+	// In names the tables of the replica that shows the sign. It is empty if an entire store shows
+	// it.
 	In Tables `json:"in,omitzero"`
 	// Torn counts the transactions that are proven to be torn without a rewind.
 	Torn int `json:"torn_without_rewind"`

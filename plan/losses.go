@@ -82,7 +82,7 @@ type Losses struct {
 	// CompleteTables counts the known tables of which every key is proven complete.
 	CompleteTables int `json:"complete_tables"`
 	// Ranges are sorted and do not overlap. Those of a plan cover all keys. A range that is not
-	// complete lies in one table, or outside of all known tables, unless it has Tables.
+	// complete lies in one table, or outside of all known tables, unless LossRange.Tables is set.
 	Ranges []LossRange `json:"ranges"`
 	Layout
 }

@@ -48,7 +48,7 @@ type Options struct {
 	Mend *Mend
 	// Examination is empty if nobody has compared the stores.
 	Examination Examination
-	// Unexamined: nobody can compare them, because only their reports are here.
+	// Unexamined: nobody can compare the stores, because only their reports are here.
 	Unexamined bool
 	Forced     []string // names of problems that the operator accepts
 }

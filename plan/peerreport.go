@@ -6,7 +6,8 @@ import (
 
 // This file defines the "region" line of a report: all that the planner knows about one peer.
 
-// PeerReport is one region record of one store. Input keeps tombstones as Tombstone.
+// PeerReport is one region record of one store. For a tombstone, Input keeps only the
+// smaller type Tombstone.
 //
 // A million regions have three million peers. To save memory, most fields are in PeerRecords, which
 // equal replicas share.

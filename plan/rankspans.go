@@ -10,7 +10,12 @@ import (
 )
 
 // Replicas of different regions can have the same keys, for example if one has missed a split.
-// Rank.Compare orders the replicas of one region. This file orders them across regions.
+// A Rank describes one replica, and Rank.Compare orders those of one region. This file orders them
+// across regions.
+//
+// A replica with an unapplied split has several Ranks. Suppose that its log splits [a, m) off
+// region 7, which has [a, z). One Rank is then the parent [m, z). Another is the future child
+// [a, m), which is marked Unsplit, and competes with the id 7 and the log of its parent.
 
 // RankedSpan is a part of the key space in which no region begins or ends.
 type RankedSpan struct {
@@ -54,21 +59,34 @@ func compareBorders(a, b raftstate.Key) int { return bytes.Compare(a, b) }
 
 // BestFirst sorts replicas of any regions, and returns their indexes. For each key, the first
 // replica in that order that has the key is the best one to read it from.
+//
+// The first of these rules that tells two replicas apart decides:
+//  1. A LastResort replica comes last. It counts only for keys that no other replica has.
+//  2. A replica on an abandoned store comes after the others, because its data are old.
+//  3. The higher version comes first, because each split and merge raises the version.
+//  4. A replica on the best store of its region comes first. So rule 5 cannot put a future child
+//     of the best replica after a worse replica.
+//  5. An existing region comes before a future child.
 func BestFirst(replicas []Rank) []int {
 	order := orderWithinRegions(replicas)
 	version, onBestStore := cappedVersions(replicas, order), findOnBestStore(replicas, order)
 	// Replicas that compare equal here keep their order within the region.
 	slices.SortStableFunc(order, func(i, j int) int {
 		a, b := replicas[i], replicas[j]
-		return -cmp.Or( // negated, so that the better replica comes first
-			preferFalse(a.LastResort, b.LastResort),
-			preferFalse(a.Abandoned, b.Abandoned),
-			cmp.Compare(version[i], version[j]),
-			preferFalse(!onBestStore[i], !onBestStore[j]),
-			preferFalse(a.Unsplit, b.Unsplit))
+		return cmp.Or(
+			trueLast(a.LastResort, b.LastResort),
+			trueLast(a.Abandoned, b.Abandoned),
+			higherFirst(version[i], version[j]),
+			trueFirst(onBestStore[i], onBestStore[j]),
+			trueLast(a.Unsplit, b.Unsplit))
 	})
 	return order
 }
+
+func trueLast(a, b bool) int      { return Btoi(a) - Btoi(b) }
+func trueFirst(a, b bool) int     { return trueLast(b, a) }
+func higherFirst(a, b uint64) int { return cmp.Compare(b, a) }
+func betterFirst(a, b Rank) int   { return b.Compare(a) }
 
 // orderWithinRegions returns the indexes of the replicas by region id, the best of each region
 // first.
@@ -77,18 +95,19 @@ func orderWithinRegions(replicas []Rank) []int {
 	for i := range order {
 		order[i] = i
 	}
-	// Outlived is not transitive, so the ranking starts from a fixed order.
+	// Rank.Compare is not transitive: it ignores gaps if the other replica has missed a repair.
+	// So the result of a sort depends on its input. Start from a fixed order.
 	slices.SortStableFunc(order, func(i, j int) int {
 		a, b := replicas[i], replicas[j]
 		return cmp.Or(cmp.Compare(a.Region.ID, b.Region.ID), cmp.Compare(a.StoreID, b.StoreID),
-			preferFalse(b.Unsplit, a.Unsplit))
+			trueLast(a.Unsplit, b.Unsplit))
 	})
 	slices.SortStableFunc(order, func(i, j int) int {
 		a, b := replicas[i], replicas[j]
 		if a.Region.ID != b.Region.ID {
 			return cmp.Compare(a.Region.ID, b.Region.ID)
 		}
-		return b.Compare(a)
+		return betterFirst(a, b)
 	})
 	return order
 }
@@ -107,7 +126,7 @@ func cappedVersions(replicas []Rank, order []int) []uint64 {
 			limit = noLimit
 		}
 		versions[i] = min(RangeVersion(replicas[i].Region), limit)
-		if !replicas[i].Unsplit { // the future child of a split only borrows the id of this region
+		if !replicas[i].Unsplit { // the version of a future child is that of another region
 			limit = versions[i]
 		}
 	}

@@ -51,30 +51,32 @@ type StoreReport struct {
 	RawData   bool   `json:"raw_data,omitempty"`                // RawKV data
 	RawBeside bool   `json:"raw_beside_transactions,omitempty"` // raw keys of API V1
 
-	// Salvaged is true if records are missing in the middle of the WAL, so that TiKV does not open
-	// the key-value database. Any replica on this store may lack some writes.
+	// Salvaged is true if the WAL has a hole: records are missing in its middle, so that TiKV does
+	// not open the key-value database. Any replica on this store may lack some writes.
 	Salvaged bool `json:"salvaged,omitempty"`
 	// Damaged is true if files of the store are damaged, and the repair takes the unreadable parts
-	// out. The replicas that this harms say so.
+	// out. PeerRecords.Gaps marks the replicas that lose records.
 	Damaged bool `json:"damaged,omitempty"`
 	// Quick is true with --quick: the search for damage has skipped old data.
 	Quick bool `json:"quick,omitempty"`
 
-	// RegionsLost is a suspicion: damage may have taken region records, so the store may have rows
-	// outside of all regions. The next two lists name the known cases, and may overlap.
+	// RegionsLost is true if damage may have destroyed region records. The store may then have rows
+	// outside of all regions. A raft log without a region record shows which region is affected.
 	RegionsLost bool `json:"regions_lost,omitempty"`
-	// Unrecorded are the regions that have a raft log, and whose record was in a damaged SST.
+	// Unrecorded are the regions that have a raft log, and whose record was in a damaged SST. The
+	// repair recalls their descriptors from the other stores.
 	Unrecorded []uint64 `json:"regions_without_record,omitempty"`
-	// LostRecords also covers other damage, such as that of the WAL: a raft log with entries and
-	// without a record is enough, unless an unapplied split is about to create that region.
+	// LostRecords are the regions that have log entries and no record, from any kind of damage.
+	// TiKV would delete their rows, so mend reports them unless other stores serve their keys.
+	// The list leaves out regions that an unapplied split will create.
 	LostRecords []uint64 `json:"lost_region_records,omitempty"`
 
 	// LogCut is true if the raft store is damaged, so that any raft log may lack its end.
 	LogCut bool `json:"raft_log_cut,omitempty"`
 	// Recall has the lost records that the store was given for this report; nil: none.
 	Recall *Recall `json:"recall,omitempty"`
-	// Logs has the last log entry of each region of which the store has a log and no record. An
-	// unapplied split can create such a region again.
+	// Logs has the last index of each raft log without a region record, by region id. An unapplied
+	// split can create such a region again, which then finds that log.
 	Logs map[uint64]uint64 `json:"logs_without_region,omitempty"`
 
 	// Fingerprint of the store: ids, CURRENT, live files and sizes, WAL sizes, region records and
@@ -110,8 +112,9 @@ type StoreReport struct {
 	// FailedBefore are the stores that earlier repairs counted as failed for good. If one of them
 	// comes back, its data are old.
 	FailedBefore []uint64 `json:"failed_before,omitempty"`
-	// Earlier is the doubt that the last repair has left about the transactions, if TiKV has not
-	// run since. The repair has removed some evidence for it, such as the lost peers.
+	// Earlier is the last repair's verdict on transactions, if it left a doubt and TiKV has not run
+	// since. The planner cannot derive it again: that repair has removed evidence, such as lost
+	// peers.
 	Earlier *Consistency `json:"earlier_repair,omitempty"`
 	// MendDeleted: a mend that can be undone has deleted replicas from the store.
 	MendDeleted bool           `json:"mend_deleted,omitempty"`

@@ -5,40 +5,45 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// This file has the answers of a store to a RowQuery of the guard. The guard first compares the
-// RowDigests of two replicas. If these do not decide, it asks for each Row.
+// The guard searches for rows that a plan would delete, and that no other replica has. This file
+// has the answers of a store to its RowQuery. The guard first compares the RowDigests of two
+// replicas. If these do not decide, it asks for each Row.
 
-// RowDigest sums up consecutive rows.
+// RowDigest describes consecutive rows of one replica in two ways. Its hash shows whether another
+// replica has the same rows. Its counts say what is lost if no other replica has any of them.
 type RowDigest struct {
 	Range int `json:"range"` // index in RowQuery.Ranges
 	Span
-	// If the store has divided the span by itself, all rows belong to this table and index.
+	// A query can prescribe the span of each digest (RowRange.Parts). If it does not, the store
+	// chooses spans that lie within one table and index, and names these here.
 	Table int64       `json:"table_id,omitempty"`
 	Index int64       `json:"index_id,omitempty"`
 	Hash  Fingerprint `json:"hash,omitzero"` // zero: there are no rows
 
-	// RowCounts and Locks are the worst case: the loss if this replica is deleted, and no other has
-	// any of these rows. If that turns out to be so, the guard need not fetch the rows.
+	// The next three fields are the worst case. The store counts as if no other replica had any of
+	// these rows. If that turns out to be true, the guard need not fetch the rows.
 	RowCounts
 	Locks int `json:"locks,omitempty"`
 	// FirstMissed is the key of the first row that this worst case would lose.
 	FirstMissed raftstate.Key `json:"first_missed,omitempty"`
 
-	// Ingests: the log entries ingest a file, which may bring any row.
+	// Ingests is true if the unapplied entries ingest a file, which may bring any row.
 	Ingests bool `json:"ingests,omitempty"`
-	// Traced is true if the search in RowRange.Deletions was complete: the log has all these
-	// entries, and each lists the keys that it deletes.
+	// A row that a client has deleted looks lost once GC has removed its versions. So a query can
+	// name applied log entries (RowRange.Deletions) that the store searches for deletions. Traced
+	// is true if that search was complete: each entry is still in the log, and lists the deleted
+	// keys.
 	Traced bool `json:"traced,omitempty"`
 }
 
 // RowCounts counts rows of one replica by how much of them the other replicas lack. A row is in
 // at most one count.
 type RowCounts struct {
-	// Lost: the newest version is missing, and no deletion explains that.
+	// Lost are rows whose newest version the others lack, while no deletion explains that.
 	Lost RowCount `json:"lost,omitzero"`
-	// Gone: all versions are missing, and they are so old that GC can have removed them.
+	// Gone are rows that the others lack entirely, but so old that GC can have removed them.
 	Gone RowCount `json:"gone,omitzero"`
-	// Partly: an older version above the safe point is missing.
+	// Partly are rows of which the others lack only an older version above the safe point.
 	Partly RowCount `json:"partly,omitzero"`
 }
 

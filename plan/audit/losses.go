@@ -28,17 +28,31 @@ func (c *checker) checkLossStatement() {
 	if c.p.Losses == nil {
 		return
 	}
-	// The ranges must follow each other from the first key to the last.
-	var at []byte
-	for i, r := range c.p.Losses.Ranges {
-		isLast, endless := i == len(c.p.Losses.Ranges)-1, len(r.End) == 0
-		if !bytes.Equal(r.Start, at) || endless != isLast || !plan.StartBeforeEnd(r.Start, r.End) {
-			c.report(noStore, noRegion,
-				"the loss statement does not have each key once, from %X on", at)
-			return
-		}
-		at = r.End
+	if key, found := firstBreak(c.p.Losses.Ranges); found {
+		c.report(noStore, noRegion,
+			"the loss statement does not have each key once, from %X on", key)
+		return
 	}
+	c.checkFatesOfChanged()
+}
+
+// firstBreak returns the key at which the ranges fail to follow each other from the first key to
+// the last.
+func firstBreak(ranges []plan.LossRange) (key []byte, found bool) {
+	var next []byte
+	for i, r := range ranges {
+		isLast, endless := i == len(ranges)-1, len(r.End) == 0
+		if !bytes.Equal(r.Start, next) || endless != isLast ||
+			!plan.StartBeforeEnd(r.Start, r.End) {
+			return next, true
+		}
+		next = r.End
+	}
+	return nil, false
+}
+
+// checkFatesOfChanged applies the three rules of checkLossStatement to each changed replica.
+func (c *checker) checkFatesOfChanged() {
 	// A lost majority is harmless in two cases. A rewind needs only the commits up to T. And in the
 	// state sync of DR Auto-Sync, each commit has reached both sites.
 	needsMajority := c.p.ToTS == 0 &&
@@ -110,9 +124,27 @@ func (c *checker) reportUnderstatedLoss(store uint64, r *raftstate.Region, fate 
 // entries up to 25. The plan of the region must then list lost entries up to 25. And the loss
 // statement must call no key of the region complete.
 func (c *checker) checkAdmitsLostEntries() {
-	kept := map[uint64]*peerAfter{} // by region id: the changed voter with the longest log
+	kept := c.keptVoters()
+	replicas := c.liveReplicasOf(kept)
+	admitted := c.admittedLostEntries()
+	for _, r := range c.in.Peers {
+		voter := kept[r.RegionID]
+		if voter == nil || !r.Live() || c.rewindNeedsNoMore(voter, r, replicas[r.RegionID]) {
+			continue
+		}
+		if voter.lacksCommittedOf(r) {
+			c.requireAdmitted(voter, r, admitted[r.RegionID])
+		}
+	}
+}
+
+// keptVoters returns the changed voter with the longest log, by region id.
+func (c *checker) keptVoters() map[uint64]*peerAfter {
+	kept := map[uint64]*peerAfter{}
 	for i := range c.changed {
 		peer := &c.changed[i]
+		// A new replica has no old log. If the plan only empties the log of a replica, the other
+		// voters must have its entries, and checkForgetsSafely tests that.
 		if peer.before == nil || peer.onlyLosesLog() {
 			continue
 		}
@@ -123,49 +155,72 @@ func (c *checker) checkAdmitsLostEntries() {
 			kept[peer.region.ID] = peer
 		}
 	}
-	peers := map[uint64][]*plan.PeerReport{} // by region id: of the regions that change
+	return kept
+}
+
+// liveReplicasOf returns the reports of all live replicas of the kept voters' regions, by region
+// id.
+func (c *checker) liveReplicasOf(kept map[uint64]*peerAfter) map[uint64][]*plan.PeerReport {
+	replicas := map[uint64][]*plan.PeerReport{}
 	for _, r := range c.in.Peers {
 		if kept[r.RegionID] != nil && r.Live() {
-			peers[r.RegionID] = append(peers[r.RegionID], r)
+			replicas[r.RegionID] = append(replicas[r.RegionID], r)
 		}
 	}
-	loss := map[uint64]*plan.Loss{}
+	return replicas
+}
+
+// admittedLostEntries returns the log entries that the plan lists as lost, by region id.
+func (c *checker) admittedLostEntries() map[uint64][]plan.LostEntries {
+	admitted := map[uint64][]plan.LostEntries{}
 	for i := range c.p.Regions {
-		loss[c.p.Regions[i].ID] = &c.p.Regions[i].Loss
+		admitted[c.p.Regions[i].ID] = c.p.Regions[i].Loss.Entries
 	}
-	for _, r := range c.in.Peers {
-		winner := kept[r.RegionID]
-		if winner == nil || !r.Live() {
-			continue
-		}
-		// Compare each reported replica r with the replica that its region keeps.
-		keptEnd := max(winner.act.New.Applied, winner.act.New.Last)
-		committed, term := r.CommittedEnd()
-		if c.p.ToTS != 0 &&
-			plan.LastAtOrBelow(peers[r.RegionID], r, keptEnd, committed, c.p.ToTS) <= keptEnd {
-			continue // the entries after keptEnd are all newer than T
-		}
-		// Nothing is lost if the kept log is long enough, and the logs have not diverged. Different
-		// terms at the same index show a divergence.
-		keptTerm, known := winner.before.TermAt(min(committed, keptEnd))
-		otherTerm, _ := r.TermAt(min(committed, keptEnd))
-		termsDiffer := known && term != 0 && keptTerm != otherTerm
-		if committed <= keptEnd && !termsDiffer {
-			continue
-		}
-		// Entries are lost. Both the plan of the region and the loss statement must say so.
-		namesThem := func(e plan.LostEntries) bool { return e.Last >= committed }
-		stated := loss[r.RegionID]
-		if stated == nil || !slices.ContainsFunc(stated.Entries, namesThem) {
-			c.report(r.StoreID, r.RegionID,
-				"it has log entries up to %d, but the result lacks some of them", committed)
-			c.violations[len(c.violations)-1].Lost = &plan.LostEntries{StoreID: r.StoreID,
-				First: min(committed, keptEnd+1),
-				Last:  committed, Applied: committed <= r.Applied,
-				Why: "the kept copy lacks them"}
-		} else {
-			c.requireNotComplete(winner.store, winner.region,
-				fmt.Sprintf("store %d has log entries that it lacks", r.StoreID))
-		}
+	return admitted
+}
+
+// lastKeptIndex returns the last log entry that a changed replica has after the plan.
+func (l *peerAfter) lastKeptIndex() uint64 { return max(l.act.New.Applied, l.act.New.Last) }
+
+// rewindNeedsNoMore tells whether the plan rewinds, and all entries that other has committed beyond
+// the kept log are newer than T. Any of the region's replicas can show the time of an entry.
+func (c *checker) rewindNeedsNoMore(kept *peerAfter, other *plan.PeerReport,
+	replicas []*plan.PeerReport) bool {
+	if c.p.ToTS == 0 {
+		return false
 	}
+	keptEnd := kept.lastKeptIndex()
+	committed, _ := other.CommittedEnd()
+	lastNeeded := plan.LastAtOrBelow(replicas, other, keptEnd, committed, c.p.ToTS)
+	return lastNeeded <= keptEnd
+}
+
+// lacksCommittedOf tells whether a kept replica lacks entries that other has committed. Either its
+// log is too short, or the logs have diverged: they have different terms at the same index.
+func (l *peerAfter) lacksCommittedOf(other *plan.PeerReport) bool {
+	committed, otherTerm := other.CommittedEnd()
+	if committed > l.lastKeptIndex() {
+		return true
+	}
+	keptTerm, keptKnown := l.before.TermAt(committed)
+	otherKnown := otherTerm != 0 // a report does not have the term of every entry
+	return keptKnown && otherKnown && keptTerm != otherTerm
+}
+
+// requireAdmitted tests that both the plan of the region and the loss statement admit the loss of
+// entries that other has committed.
+func (c *checker) requireAdmitted(kept *peerAfter, other *plan.PeerReport,
+	admitted []plan.LostEntries) {
+	committed, _ := other.CommittedEnd()
+	if slices.ContainsFunc(admitted, func(e plan.LostEntries) bool { return e.Last >= committed }) {
+		c.requireNotComplete(kept.store, kept.region,
+			fmt.Sprintf("store %d has log entries that it lacks", other.StoreID))
+		return
+	}
+	c.report(other.StoreID, other.RegionID,
+		"it has log entries up to %d, but the result lacks some of them", committed)
+	c.violations[len(c.violations)-1].Lost = &plan.LostEntries{StoreID: other.StoreID,
+		First: min(committed, kept.lastKeptIndex()+1),
+		Last:  committed, Applied: committed <= other.Applied,
+		Why: "the kept copy lacks them"}
 }

@@ -1,16 +1,18 @@
 package consistent
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// This file defines the input of Find. A replica lags if it stopped receiving log entries while the
-// cluster went on. It is busy if it was written all the time until its mark.
+// After a loss of stores, a surviving replica may lag: it stopped receiving log entries while the
+// cluster went on. Find looks for the newest time that all replicas have reached, so that a rewind
+// to it leaves no torn transaction. This file defines the input of Find.
 
-// Evidence is what the reports say about the ends of all replicas.
+// Evidence is what the reports say about the last writes that each replica has received.
 type Evidence struct {
 	Stores map[uint64]Store
 	// Ranges are sorted. They may leave out those that lack nothing.
@@ -18,50 +20,62 @@ type Evidence struct {
 	// Behind are replicas that lack writes which another one has.
 	Behind    []Replica
 	Undecided []Undecided
-	// Newest is the newest commit_ts of the result.
+	// Newest is the newest commit_ts in the replicas that the repair keeps.
 	Newest mvcc.TS
-	// Floor is a time that PD proves to be complete; 0: none.
+	// Floor is a time up to which the replicas have all commits, as PD's data prove; 0: none.
 	Floor mvcc.TS
 }
 
 // Store describes the last writes of a store.
 type Store struct {
 	Last mvcc.TS // the newest mark of its replicas
-	// Streaming is true if the store was still busy shortly before Last. So the workload has
-	// probably gone on without it.
+	// Streaming is true if the store was still written steadily shortly before Last. So the
+	// workload has probably gone on without it.
 	Streaming bool
 }
 
 // Replica describes the last writes of a replica, and the evidence that it lacks later ones.
+//
+// For example, for a replica whose mark is 12:00:00:
+//
+//	evidence                                 field             it stopped receiving
+//	steady writes end at the mark            CutOff = true     perhaps at about 12:00:00
+//	it lacks entries of an unknown time      Short = true      at 12:00:00, to be safe
+//	it lacks a write of 12:00:07             Lacks = 12:00:07  between 12:00:00 and 12:00:07
 type Replica struct {
 	Store uint64
-	// Mark is the newest timestamp of the replica. Pause is the longest time between two of its
-	// last timestamps. Both come from plan.Activity.
-	Mark  mvcc.TS
+	// Mark is the newest timestamp of the replica.
+	Mark mvcc.TS
+	// Pause is the longest time between two of its last timestamps; 0 if it has too few to tell.
 	Pause time.Duration
-	// The next four fields are the evidence of a lag.
-	//
-	// CutOff is a suspicion: the replica was busy, and its log ends amid writes.
+
+	// CutOff is true if the replica was busy: its log ends amid steady writes. That proves no lag.
 	CutOff bool
-	// Short is true if the replica is known to lack committed entries, and the first of them may
-	// come directly after its mark. The replica then counts as having stopped at its mark.
+	// Short is true if its log is known to be too short: it lacks committed entries, which may be
+	// as old as its mark.
 	Short bool
 	// Lacks is the time of the oldest write that the replica is known to lack; 0 if none is known.
-	// The replica has stopped at that time or earlier.
 	Lacks mvcc.TS
-	// Locked is set if the replica has locks of transactions that have committed after its mark. It
-	// is their oldest commit_ts. No record lists the keys of a large transaction, so the replica
-	// may have received only some of its prewrites.
+	// Locked is the oldest commit_ts after Mark of a transaction that still has locks in the
+	// replica; 0: none. No record lists the keys of a large transaction, so the replica may have
+	// received only some of its prewrites.
 	Locked mvcc.TS
 }
+
+// wasBusy tells whether the replica was written all the time until its mark.
+func (r Replica) wasBusy() bool { return r.CutOff }
+
+// oldestMissingTS returns the time of the oldest write that is known to be missing, or mvcc.MaxTS.
+func (r Replica) oldestMissingTS() mvcc.TS { return cmp.Or(r.Lacks, mvcc.MaxTS) }
 
 // lacksWrites tells whether the replica is known to lack writes.
 func (r Replica) lacksWrites() bool { return r.Short || r.Lacks != 0 }
 
-// wasLongIdleBefore tells whether a rarely written replica had been silent for more than Reach.
+// wasLongIdleBefore tells whether a rarely written replica had been silent at ts for more
+// than Reach (10 minutes). So long a silence is no sign of lag: the workload may have ended.
 func (r Replica) wasLongIdleBefore(ts mvcc.TS) bool {
 	rarelyWritten := r.Pause == 0 || r.Pause > Reach
-	return rarelyWritten && r.Mark < Before(ts, Reach)
+	return rarelyWritten && r.Mark < minus(ts, Reach)
 }
 
 // Range is a part of the key space, with the replica that serves it after the repair.

@@ -41,7 +41,7 @@ func Find(e *Evidence) *Time {
 
 // Time is the result of Find.
 type Time struct {
-	// TS is the newest time before all believed ends; 0 if no commit is later.
+	// TS is the newest time before all believed ends; 0 if the newest commit is before them, too.
 	TS mvcc.TS
 	// Proven is the newest time before all proven ends. It is at most Evidence.Newest.
 	Proven mvcc.TS

@@ -1,15 +1,22 @@
 package consistent
 
 import (
-	"cmp"
-
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
 // This file finds the time up to which one range is complete. The mark of its replica proves such a
-// time. If the replica shows no lag, it is believed to be complete for longer: until its store
-// ends.
+// time, but the mark of an idle replica is very old. So a replica without a sign of lag is believed
+// to be complete until the end of its store. That is when the first replica on the store began to
+// lag, or else the store's newest mark. For example:
+//
+//	08:59:59.5  Proven: the mark minus prewriteDelay
+//	09:00:00    the mark of an idle replica
+//	11:59:58.5  Believed: the end of the store minus maxUnseenLag and prewriteDelay
+//	12:00:00    the end of its store
+//
+// The delays are needed because an entry can reach the log after its commit_ts: a prewrite by
+// prewriteDelay (0.5 s), and a commit record by commitDelay (3 s).
 
 // End says up to which time a range is complete. There are two meanings of complete, and each has a
 // proven and a believed time:
@@ -22,11 +29,12 @@ type End struct {
 	// mvcc.MaxTS if nothing shows an end.
 	Proven, Believed mvcc.TS
 	Decided          mvcc.TS // at most Proven
-	// Heard is until when the replica is believed to have received entries. A table that was
-	// silent then was idle.
+	// Heard is until when the replica is believed to have received entries. If the writes to a
+	// table had ceased by then, that table counts as idle, and not as lagging.
 	Heard mvcc.TS
-	// Silent is true if the replica, or its store, fell silent more than Reach before the others.
-	// That may be a lag, or a workload that has ended. Believed does not take it for a lag.
+	// Silent is true if the writes to the replica, or its store, stop more than Reach (10 minutes)
+	// before the others. The workload may have ended, so this is only reported, and is no sign of
+	// lag.
 	Silent bool
 
 	believedDecided mvcc.TS
@@ -38,8 +46,8 @@ type End struct {
 func (m *model) rangeEnd(rng *Range) End {
 	r, store := rng.withProvenMark(), m.latestStoreEnd(rng)
 	end := End{
-		Proven:  m.completeUntil(r, Before(r.Mark, prewriteDelay)),
-		Decided: m.completeUntil(r, Before(r.Mark, commitDelay)),
+		Proven:  m.completeUntil(r, minus(r.Mark, prewriteDelay)),
+		Decided: m.completeUntil(r, minus(r.Mark, commitDelay)),
 	}
 	end.Heard, end.Silent = m.lastHeard(r, store)
 
@@ -48,9 +56,11 @@ func (m *model) rangeEnd(rng *Range) End {
 		end.Believed, end.believedDecided = end.Proven, end.Decided
 		end.cause = Cause{sign, rng.Store, &rng.Span}
 	case store.mayMissWrites:
-		// The cluster may have gone on after the end of the store.
-		commits := m.completeUntil(r, Before(store.ts, maxUnseenLag+prewriteDelay))
-		records := m.completeUntil(r, Before(store.ts, commitDelay))
+		// The cluster may have gone on after the end of the store. The margins are assumptions of
+		// docs/consistency.md: a replica may be maxUnseenLag (1 s) behind its store without a sign.
+		// For commit records, the longer commitDelay is the entire margin.
+		commits := m.completeUntil(r, minus(store.ts, maxUnseenLag+prewriteDelay))
+		records := m.completeUntil(r, minus(store.ts, commitDelay))
 		end.Believed, end.believedDecided = max(end.Proven, commits), max(end.Decided, records)
 		end.cause = store.cause
 	default:
@@ -85,12 +95,8 @@ func (m *model) latestStoreEnd(rng *Range) storeEnd {
 // completeUntil corrects an estimate of the time up to which a replica has all commits. The time
 // that PD proves (Floor) raises the estimate. The result is before any write that the replica
 // lacks.
-//
-// An entry can follow its commit_ts by some delay. So callers subtract that delay from the time up
-// to which the replica has all entries.
 func (m *model) completeUntil(r Replica, estimate mvcc.TS) mvcc.TS {
-	oldestMissingWrite := cmp.Or(r.Lacks, mvcc.MaxTS)
-	return min(max(estimate, m.Floor), oldestMissingWrite-1)
+	return min(max(estimate, m.Floor), r.oldestMissingTS()-1)
 }
 
 // lastHeard returns End.Heard and End.Silent for a replica.
@@ -99,21 +105,22 @@ func (m *model) lastHeard(r Replica, store storeEnd) (heard mvcc.TS, silent bool
 		return r.Mark, false
 	}
 	if m.isOverdue(r) {
-		// If it fell silent long before the end of its store, its work may have ended.
+		// It was busy, and its next write never came. Near the end of its store, that is a sign of
+		// lag. Long before, its workload may have ended.
 		return r.Mark, !m.isNearStoreEnd(r)
 	}
 	// The long silence of a store matters only for replicas that were written in the last minute
 	// (Window) before that silence.
-	writtenAtEnd := r.Mark != 0 && r.Mark >= Before(store.ts, Window)
+	writtenAtEnd := r.Mark != 0 && r.Mark >= minus(store.ts, Window)
 	return store.ts, store.silent && writtenAtEnd
 }
 
 // ownSignOfLag returns the sign, if any, that a replica stopped receiving entries at its mark.
 func (m *model) ownSignOfLag(r Replica) (sign plan.LagSign, lags bool) {
 	switch {
-	case r.Short:
+	case r.Short: // it lacks committed entries
 		return plan.SignLacks, true
-	case m.fellSilentRecently(r):
+	case m.fellSilentRecently(r): // overdue, and near the end of its store
 		return plan.SignFallsQuiet, true
 	}
 	return "", false

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -16,8 +15,14 @@ import (
 //
 // A lag is proven if the replica is known to lack a write. It is suspected if a busy replica just
 // fell silent. A silence of more than Reach (10 minutes) is not suspect: the work may have ended.
+//
+// For example, on one store:
+//
+//	11:58  the busy replica A falls silent           3. a suspected lag moves the end here
+//	11:59  replica B ends, and lacks the next write  2. a proven lag moves the end here
+//	12:00  the newest mark of any replica            1. without a lag, the store ends here
 
-// stopWindow is the period in which a replica stopped receiving entries.
+// stopWindow says when a lag began: the replica stopped at an unknown moment between two times.
 type stopWindow struct {
 	earliest, latest mvcc.TS
 	// cause names the sign and the replica for the operator.
@@ -28,8 +33,8 @@ type stopWindow struct {
 type storeEnd struct {
 	// ts is when the first lag on the store began, or else the store's newest mark.
 	ts mvcc.TS
-	// mayMissWrites is true if the cluster may have gone on after ts. Only then does ts limit the
-	// believed ends of the store's ranges.
+	// mayMissWrites is true if the cluster may have gone on after ts. A consistent T must then be
+	// before ts.
 	mayMissWrites bool
 	// silent is true if the store shows no lag, and its newest mark is more than Reach before the
 	// newest commit. Its work may just have ended.
@@ -41,7 +46,7 @@ type storeEnd struct {
 type model struct {
 	*Evidence
 	// A busy replica may be silent for pauseFactor times its longest pause.
-	pauseFactor time.Duration
+	pauseFactor int
 	// storeEnds has the end of each store, by store id.
 	storeEnds map[uint64]storeEnd
 }
@@ -54,7 +59,7 @@ func newModel(e *Evidence) *model {
 	for id := range e.Stores {
 		m.storeEnds[id] = m.endByProvenLags(id, proven[id])
 	}
-	// A silence counts only shortly before the end of its store, so this needs the ends from above.
+	// Suspected lags need a second pass: the 10 minutes of Reach count back from the ends above.
 	for id, lags := range m.withSuspectedLags(proven) {
 		m.storeEnds[id] = m.revisedEnd(id, lags)
 	}
@@ -65,10 +70,7 @@ func newModel(e *Evidence) *model {
 func (m *model) provenLags() map[uint64][]stopWindow {
 	lags := map[uint64][]stopWindow{}
 	note := func(r Replica, keys *plan.Span) {
-		// The lock of a committed transaction counts as a missing write, too.
-		if r.Locked != 0 && !m.isCommitUnderWay(r) {
-			r.Lacks = min(cmp.Or(r.Lacks, r.Locked), r.Locked)
-		}
+		r = m.withLockAsMissingWrite(r)
 		if r.lacksWrites() {
 			l := m.provenStop(r)
 			l.cause = Cause{plan.SignLacks, r.Store, keys}
@@ -78,10 +80,26 @@ func (m *model) provenLags() map[uint64][]stopWindow {
 	for i := range m.Ranges {
 		note(m.Ranges[i].withProvenMark(), &m.Ranges[i].Span)
 	}
-	for _, r := range m.Behind {
+	for _, r := range m.Behind { // these lack writes that another replica has
 		note(r, nil)
 	}
 	return lags
+}
+
+// withLockAsMissingWrite returns r with one more missing write, if r has only the lock of a
+// committed transaction. r.Locked is the commit_ts of that transaction.
+func (m *model) withLockAsMissingWrite(r Replica) Replica {
+	if r.Locked != 0 && !m.isCommitUnderWay(r) {
+		r.Lacks = min(r.oldestMissingTS(), r.Locked)
+	}
+	return r
+}
+
+// isCommitUnderWay tells whether the locks of a replica are those of a commit in the last moments
+// of its store. These are no sign of a lag.
+func (m *model) isCommitUnderWay(r Replica) bool {
+	last := m.Stores[r.Store].Last
+	return minus(last, commitDelay) < r.Locked && r.Locked <= last
 }
 
 // endByProvenLags returns the end of a store, without regard to replicas that only fell silent.
@@ -90,10 +108,10 @@ func (m *model) endByProvenLags(store uint64, proven []stopWindow) storeEnd {
 	switch {
 	case len(proven) > 0:
 		end.mayMissWrites = true
-	case s.Last < Before(m.Newest, Reach):
+	case s.Last < minus(m.Newest, Reach):
 		end.silent = true // without a proof, so long a silence is no lag: the work may have ended
 	default:
-		endsAmidWrites, endsEarly := s.Streaming, s.Last < Before(m.Newest, maxUnseenLag)
+		endsAmidWrites, endsEarly := s.Streaming, s.Last < minus(m.Newest, maxUnseenLag)
 		end.mayMissWrites = endsAmidWrites || endsEarly
 	}
 	return end
@@ -111,7 +129,7 @@ func (m *model) withSuspectedLags(proven map[uint64][]stopWindow) map[uint64][]s
 	return lags
 }
 
-// revisedEnd returns the end of a store that has lags. It is never later than the known end.
+// revisedEnd returns the end of a store after the second pass. That can only move the end back.
 func (m *model) revisedEnd(store uint64, lags []stopWindow) storeEnd {
 	end := m.storeEnds[store]
 	if first := m.firstStop(store, lags); first.ts < end.ts {
@@ -120,34 +138,28 @@ func (m *model) revisedEnd(store uint64, lags []stopWindow) storeEnd {
 	return storeEnd{ts: end.ts, cause: end.cause, mayMissWrites: true}
 }
 
-// isCommitUnderWay tells whether the locks of a replica are those of a commit in the last moments
-// of its store. These are no sign of a lag.
-func (m *model) isCommitUnderWay(r Replica) bool {
-	last := m.Stores[r.Store].Last
-	return Decided(last) < r.Locked && r.Locked <= last
-}
-
-// provenStop returns the lag of a replica that is known to lack writes. As a rule, it has stopped
-// between its mark and its oldest missing write.
+// provenStop returns the stopWindow of a replica that is known to lack writes. As a rule, it has
+// stopped between its mark and its oldest missing write.
 func (m *model) provenStop(r Replica) stopWindow {
-	missingWrite := cmp.Or(r.Lacks, mvcc.MaxTS)
+	missingWrite := r.oldestMissingTS()
 	fromMarkTo := func(latest mvcc.TS) stopWindow {
 		return stopWindow{earliest: min(r.Mark, latest), latest: latest}
 	}
 	switch {
-	case r.Short: // its missing entries may come directly after its mark
+	case r.Short: // it lacks committed entries that may be as old as its mark
 		return fromMarkTo(min(missingWrite, r.Mark))
-	case r.CutOff: // it was busy, and may have missed an earlier write
+	case r.wasBusy(): // it may already have missed its next regular write
 		return fromMarkTo(min(missingWrite, m.nextWriteDue(r)))
 	case r.wasLongIdleBefore(missingWrite) && m.Floor == 0:
-		// Going back to its old mark would cost many commits, and PD proves no time (Floor) that
-		// bounds this cost. So assume that it stopped just at the missing write.
+		// A T at its old mark would delete many commits, so assume that it stopped just at the
+		// missing write. This is not needed if PD proves that all commits up to m.Floor have
+		// arrived: T need not go back further than that.
 		return stopWindow{earliest: missingWrite, latest: missingWrite}
 	}
 	return fromMarkTo(missingWrite)
 }
 
-// firstStop returns when the first lag on a store began. The end of the store counts as a lag, too.
+// firstStop returns when the first lag on a store began. It is at most the store's newest mark.
 //
 // Each lag is a period in which a replica has stopped. firstStop takes the period that ends first,
 // and all that end at most sameCauseWindow later. It assumes that one event has stopped all these
@@ -162,7 +174,7 @@ func (m *model) firstStop(store uint64, lags []stopWindow) (end storeEnd) {
 	})
 	end.cause = first.cause
 	for _, l := range lags {
-		if Before(l.latest, sameCauseWindow) <= first.latest {
+		if minus(l.latest, sameCauseWindow) <= first.latest {
 			end.ts = max(end.ts, min(l.earliest, first.latest))
 		}
 	}

@@ -9,7 +9,12 @@ import (
 )
 
 // This file puts a plan.Consistency into words for the operator. That is the planner's answer to
-// the question whether all transactions are whole after the repair.
+// the question whether all transactions are whole after the repair. There are four answers:
+//
+//	proven whole   no doubt is left
+//	whole, if ...  the only doubt is whether tables without recent writes (Idle) have missed some
+//	not provable   there is an obstacle to a proof
+//	TORN           a transaction is known to lack keys
 
 // Verdict says whether transactions are whole, in sentences without a full stop. The first one
 // begins with the state. It returns nil for the plan of an older version.
@@ -29,10 +34,9 @@ func Verdict(c *plan.Consistency) []string {
 func describeState(c *plan.Consistency) []string {
 	obstacles := describeObstacles(c)
 	switch {
-	case c.State == plan.TxnsWhole:
+	case c.State == plan.TxnsWhole: // the planner sets this state only without obstacles
 		return append([]string{"proven whole"}, obstacles...)
-	case c.Verified(): // there are no obstacles
-		// The only doubt left is about tables without recent writes: they may have missed some.
+	case c.Verified(): // no obstacle, but Idle tables
 		return []string{"whole, if these were idle at the end: " + tableNames(c.Idle),
 			"all other regions are proven to be complete"}
 	case c.State == plan.TxnsNotProvable:
@@ -55,8 +59,10 @@ func describeObstacles(c *plan.Consistency) (out []string) {
 	sayIf(c.Incomplete.Regions > 0, "%s", Lost(c))
 	sayIf(c.GivenUp.Regions > 0, "rows are given up, or chosen without a majority, in: %s",
 		tableNames(c.GivenUp))
+	// Behind tables show a sign of lag.
 	sayIf(c.Torn == 0 && c.Behind.Regions > 0, "replicas end at different times. Commits after %s "+
 		"may lack keys in: %s", c.Time, tableNames(c.Behind))
+	// The writes to Silent tables stop long before the others.
 	// Only the operator can tell whether the clients stopped writing, or the replicas lag.
 	sayIf(c.Silent.Regions > 0, "writes end abruptly in: %s. If they have gone on in truth, use "+
 		"--to-ts %s (%s)", tableNames(c.Silent), c.SilentSince, c.SilentSinceTime)
@@ -66,18 +72,21 @@ func describeObstacles(c *plan.Consistency) (out []string) {
 	sayIf(c.Collected, "GC may have deleted rows of that time")
 	sayIf(c.OldVersion, "an older version made the reports: run collect again")
 	sayIf(c.Unanswered, "the stores have yet to answer the questions of this plan")
-	noOtherObstacle := c.Holds()
-	sayIf(noOtherObstacle && c.Unproven.Regions != 0,
+	// Unproven tables were being written, and show no sign of lag. This weakest doubt is named only
+	// if none of the above applies (Holds).
+	sayIf(c.Holds() && c.Unproven.Regions != 0,
 		"no torn one was found, but a replica may lag unseen in: %s", tableNames(c.Unproven))
 	return out
 }
 
-// Lost names the tables without an intact replica. They lack rows whichever T is chosen.
+// Lost returns the sentence about tables without an intact replica. They lack rows "at every time":
+// no choice of T helps.
 func Lost(c *plan.Consistency) string {
 	return "rows are missing at every time in: " + tableNames(c.Incomplete)
 }
 
-// Loss says which data may lack their last writes, in sentences without a full stop.
+// Loss says which data may lack their last writes, in sentences without a full stop. Unlike Lost,
+// it is about replicas that end too early.
 func Loss(p *plan.Plan) []string {
 	if canNarrowToRecentTables(p) {
 		return []string{"the last writes in: " + p.Consistency.Written.Names,

@@ -86,7 +86,7 @@ type ReplicaGap struct {
 	Replicas []ReplicaIndex `json:"replicas"`
 	Entries  uint64         `json:"entries"` // applied by some replicas only
 	// Newest is the largest commit_ts in these entries; 0: they hold none. Partial: not all of them
-	// are in a log any more, so that it is the largest of those that are.
+	// are in a log any more, and Newest covers only the remaining entries.
 	Newest     mvcc.TS `json:"newest_commit_ts,omitempty"`
 	NewestTime string  `json:"newest_commit_time,omitempty"`
 	Partial    bool    `json:"partial,omitempty"`

@@ -113,7 +113,8 @@ type limitsEvidence struct {
 	stores []Store
 	// logged are the locks in unapplied log entries, by store and user key.
 	logged []map[string][]mvcc.Lock
-	// commits are those in unapplied log entries and at keys that logs name, by start_ts.
+	// commits maps start_ts to commit_ts. It has the commit records in unapplied entries, and those
+	// in the data at keys that a raft log mentions.
 	commits map[mvcc.TS]mvcc.TS
 	// commitOf is Input.CommitOf, which searches the data of all stores; it may be nil.
 	commitOf func(start mvcc.TS) (mvcc.TS, error)

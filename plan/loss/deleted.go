@@ -31,71 +31,114 @@ func AddDeleted(p *plan.Plan, d *problem.RowsDeleted) {
 // withGivenUp returns a copy of the verdict c that lists the tables of the deleted rows in GivenUp.
 // The transactions of these rows may have other keys that stay, so they are no longer proven whole.
 func withGivenUp(c plan.Consistency, d *problem.RowsDeleted) *plan.Consistency {
-	const mostNames = 5
 	if c.State == plan.TxnsWhole {
 		c.State = plan.TxnsNotProvable
 	}
-	tables := &c.GivenUp
-	tables.Regions = max(tables.Regions, len(d.Regions), 1)
+	// Regions is a lower bound: several stores may report the same regions, so a sum could be too
+	// high. It is at least 1 even for rows outside of all regions, because 0 means "none given up".
+	c.GivenUp.Regions = max(c.GivenUp.Regions, len(d.Regions), 1)
 	for _, t := range d.Rows.Tables {
-		if t.ID == 0 || slices.Contains(tables.IDs, t.ID) {
-			continue
-		}
-		tables.IDs = append(slices.Clip(tables.IDs), t.ID)
-		switch n := len(tables.IDs); {
-		case tables.Names == "":
-			tables.Names = t.Name
-		case n <= mostNames:
-			tables.Names += ", " + t.Name
-		case n == mostNames+1:
-			tables.Names += " and more"
-		}
+		c.GivenUp = withTable(c.GivenUp, t.ID, t.Name)
 	}
 	return &c
 }
 
-// withDeleted returns a new loss statement with the losses of l and the deleted rows.
+// noTable is the table id of rows outside of all tables.
+const noTable = 0
+
+// withTable returns tables with one more table, unless it is listed already.
+func withTable(tables plan.Tables, id int64, name string) plan.Tables {
+	const mostNames = 5
+	if id == noTable || slices.Contains(tables.IDs, id) {
+		return tables
+	}
+	tables.IDs = append(slices.Clip(tables.IDs), id)
+	switch n := len(tables.IDs); {
+	case tables.Names == "":
+		tables.Names = name
+	case n <= mostNames:
+		tables.Names += ", " + name
+	case n == mostNames+1:
+		tables.Names += " and more"
+	}
+	return tables
+}
+
+// withDeleted returns a new loss statement with the old losses and the deleted rows.
 //
-// Catalog.OfCluster makes a statement from table names and Findings, the ranges that are not proven
-// complete. withDeleted reconstructs both inputs from l, adds the deleted rows, and calls it again.
-func withDeleted(l *plan.Losses, deleted []*problem.RowsDeleted) *plan.Losses {
-	namedBefore := tablesOf(l.Ranges)
-	// l does not say whether TiDB's schema was known. Assume so if all its entries have names.
-	catalog := &Catalog{Layout: l.Layout, names: maps.Clone(namedBefore),
-		schema: !slices.ContainsFunc(l.Tables, func(t plan.TableLoss) bool { return t.Name == "" })}
-	var found []Finding
-	for _, r := range l.Ranges {
-		if r.Fate != plan.FateComplete {
-			// Shared keeps the range from being cut at the borders of its tables.
-			found = append(found, Finding{Span: r.Span, Missing: r.Missing,
-				Shared: len(r.Tables) > 0})
+// A statement is built from a Catalog of tables, and from Findings: the ranges that are not proven
+// complete. The plan keeps neither, so both are taken from the old statement.
+func withDeleted(old *plan.Losses, deleted []*problem.RowsDeleted) *plan.Losses {
+	findings := findingsFrom(old)
+	for _, d := range deleted {
+		for _, rows := range d.Ranges {
+			findings = append(findings,
+				Finding{Span: spanOfRows(rows), Missing: lossOfRows(rows, old)})
 		}
 	}
+	statement := catalogFrom(old, deleted).OfCluster(findings)
+
+	// The catalog lacks the complete tables, so derive their number from the old one.
+	newlyAffected := len(tablesOf(statement.Ranges)) - len(tablesOf(old.Ranges))
+	statement.CompleteTables = max(0, old.CompleteTables-newlyAffected)
+	return statement
+}
+
+// findingsFrom returns a finding for each range of a statement that is not complete.
+func findingsFrom(statement *plan.Losses) (findings []Finding) {
+	for _, r := range statement.Ranges {
+		if r.Fate == plan.FateComplete {
+			continue
+		}
+		// If a range lists tables, they share the loss: nobody knows which of them has it. Such a
+		// range must not be cut at their borders.
+		findings = append(findings,
+			Finding{Span: r.Span, Missing: r.Missing, Shared: len(r.Tables) > 0})
+	}
+	return findings
+}
+
+// spanOfRows returns the keys of deleted rows, narrowed to their table if they have one.
+func spanOfRows(rows problem.KeyRows) plan.Span {
+	inTable, overlaps := plan.TableSpan(rows.Table).Cut(rows.Start, rows.End)
+	if overlaps && rows.Table != noTable {
+		return inTable
+	}
+	return plan.Span{Start: rows.Start, End: rows.End}
+}
+
+// lossOfRows returns the fate of deleted rows, and its cause.
+func lossOfRows(rows problem.KeyRows, old *plan.Losses) plan.Missing {
+	if !rows.Disputed {
+		return plan.Missing{Fate: plan.FateLost, Cause: plan.LossDeleted, Rows: rows.Rows}
+	}
+	// The replicas differ in these rows, and the kept one may be right. So the loss is only
+	// possible. If --winner has chosen the replica (LossChosen), that stays the cause.
+	if known := old.At(rows.Start); known != nil && known.Cause == plan.LossChosen {
+		return plan.Missing{Fate: plan.FatePossible, Cause: plan.LossChosen, Rows: rows.Rows}
+	}
+	return plan.Missing{Fate: plan.FatePossible, Cause: plan.LossDisputed, Rows: rows.Rows}
+}
+
+// catalogFrom returns a catalog of the tables that the old statement or the deleted rows name.
+func catalogFrom(old *plan.Losses, deleted []*problem.RowsDeleted) *Catalog {
+	names := tablesOf(old.Ranges)
 	for _, d := range deleted {
 		for _, t := range d.Rows.Tables {
-			catalog.names[t.ID] = t.Name
-		}
-		for _, r := range d.Ranges {
-			span := plan.Span{Start: r.Start, End: r.End}
-			if in, ok := plan.TableSpan(r.Table).Cut(r.Start, r.End); ok && r.Table != 0 {
-				span = in
-			}
-			missing := plan.Missing{Fate: plan.FateLost, Cause: plan.LossDeleted, Rows: r.Rows}
-			// The replicas differ in these rows, and the kept one may be right. So the loss is only
-			// possible. If --winner has chosen the replica (LossChosen), that stays the cause.
-			if r.Disputed {
-				missing.Fate, missing.Cause = plan.FatePossible, plan.LossDisputed
-				if known := l.At(r.Start); known != nil && known.Cause == plan.LossChosen {
-					missing.Cause = plan.LossChosen
-				}
-			}
-			found = append(found, Finding{Span: span, Missing: missing})
+			names[t.ID] = t.Name
 		}
 	}
-	delete(catalog.names, 0) // the id 0 stands for rows outside of tables
-	catalog.ids = slices.Sorted(maps.Keys(catalog.names))
-	out := catalog.OfCluster(found)
-	// Each table that the statement names for the first time is no longer complete.
-	out.CompleteTables = max(0, l.CompleteTables+len(namedBefore)-len(tablesOf(out.Ranges)))
-	return out
+	delete(names, noTable)
+	// A statement does not say whether TiDB's schema was known. Assume so if all tables have names.
+	return &Catalog{Layout: old.Layout, names: names, ids: slices.Sorted(maps.Keys(names)),
+		schema: allHaveNames(old.Tables)}
+}
+
+func allHaveNames(tables []plan.TableLoss) bool {
+	for _, t := range tables {
+		if t.Name == "" {
+			return false
+		}
+	}
+	return true
 }

@@ -24,7 +24,7 @@ type UnlistedSST struct {
 	Dir   string `json:"dir"`
 	Path  string `json:"path"`
 	CF    string `json:"cf"`
-	// Keys counts the keys with such records. Tables divides them among the first tables of TiDB,
+	// Keys counts the keys with such records. Tables has the counts of the first few SQL tables,
 	// and Others counts the rest.
 	Keys   uint64      `json:"keys"`
 	Tables []TableKeys `json:"tables,omitempty"`

@@ -19,7 +19,7 @@ import (
 // JobAtT: a DDL job, an import or a restore is open at T.
 type JobAtT struct {
 	T    mvcc.TS    `json:"to_ts"`
-	Jobs []tidb.Job `json:"jobs"` // the first of the open jobs; More counts the rest
+	Jobs []tidb.Job `json:"jobs"` // the first few open jobs; More counts the rest
 	More int        `json:"more_jobs,omitempty"`
 	// Before and After are the nearest times without an open job.
 	Before GoodTime `json:"before,omitzero"`

@@ -34,7 +34,7 @@ func (*StoreTwice) Name() string       { return "store-twice" }
 func (*StoreTwice) Severity() Severity { return Error }
 func (p *StoreTwice) Where() string    { return atStore(p.Store) }
 
-// ClusterStart: TiKV would not start on some of the stores. One repair of all stores mends that.
+// ClusterStart: TiKV would not start on some of the stores. One repair of all stores fixes that.
 type ClusterStart struct {
 	Stores []uint64 `json:"store_ids"`
 	Dirs   []string `json:"dirs"` // of all stores of the cluster that were given

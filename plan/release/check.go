@@ -16,7 +16,7 @@ type Found struct {
 	Count int
 }
 
-// Store is what decides whether a release opens a store.
+// Store has the facts that decide whether a release of TiKV can open a store.
 type Store struct {
 	Dir string
 	ID  uint64

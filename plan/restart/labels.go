@@ -28,6 +28,8 @@ func strictLabels(on bool) pdstate.Request {
 // LeftStrict tells whether an unfinished attempt at the steps, and not the operator, has switched
 // strictly-match-label on. Such an attempt leaves two more signs: PD's schedulers are stopped
 // (Halted), and a store has LostLabel.
+//
+// Call it before the old scheduling limits are put back into p.
 func LeftStrict(p *pdstate.Summary) bool {
 	return p.StrictLabels && Halted(p) && slices.ContainsFunc(p.Stores, func(s pdstate.Store) bool {
 		return s.Labels[LostLabel] != ""

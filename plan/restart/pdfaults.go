@@ -81,7 +81,7 @@ func (s *stepBuilder) faultsCuredBy(cure pdstate.Cure) []pdstate.Fault {
 	})
 }
 
-// addCureFiles adds the steps that set the damaged files aside that PD can do without.
+// addCureFiles adds the steps that set damaged files aside, if PD can do without them.
 func (s *stepBuilder) addCureFiles() {
 	for _, f := range append(s.faultsCuredBy(pdstate.CureMove),
 		s.faultsCuredBy(pdstate.CureClean)...) {

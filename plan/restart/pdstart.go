@@ -11,13 +11,15 @@ import (
 )
 
 // addStartPD adds the steps after which PD serves again. If resume revives a member itself
-// (in.ReviveAt), one step announces that. Otherwise the route decides: a majority starts as usual,
-// the newest member goes on alone, or pd-recover makes a new PD.
+// (Input.ReviveAt), one step announces that. Otherwise the route decides: a majority starts as
+// usual, the newest member goes on alone, or pd-recover makes a new PD.
 //
-// The other calls add steps only if PD's directories have a certain fault. addCureFiles sets
-// damaged files aside, and addClearAlarm clears etcd's NOSPACE alarm. addCureRules overrides wrong
-// placement rules, at the given URL, or at PD's usual one for "". addReplaceMembers replaces
-// members that cannot start.
+// Four methods add steps only if PD's directories have a certain fault:
+//   - addCureFiles sets damaged files aside.
+//   - addClearAlarm clears etcd's NOSPACE alarm.
+//   - addCureRules overrides placement rules with which PD gets no leader. Its command retries
+//     until PD listens, so it comes directly before the step that starts PD.
+//   - addReplaceMembers replaces members that cannot start.
 func (s *stepBuilder) addStartPD() {
 	s.addCureFiles()
 	if s.input.ReviveAt != "" {
@@ -32,8 +34,9 @@ func (s *stepBuilder) addStartPD() {
 		s.addStartAll()
 		s.addReplaceMembers()
 	case PDRouteForce:
+		s.addAskForMembers()
 		s.addForceNewCluster()
-		s.addClearAlarm()
+		s.addClearAlarm() // etcd needs a quorum for this, and has none before
 	case PDRouteRecover:
 		s.addRecoverPD()
 	}
@@ -63,31 +66,33 @@ func (s *stepBuilder) addStartAll() {
 	s.add(step)
 }
 
-// addForceNewCluster adds the steps that make a cluster of the newest member alone. The members
-// that were not given may still exist, so it asks first.
+// addAskForMembers adds the question whether the members that were not given still exist. They
+// cannot return after addForceNewCluster.
+func (s *stepBuilder) addAskForMembers() {
+	p := s.pd
+	missing := p.Lost // members that were not given, or cannot start
+	unstartable := s.faultsCuredBy(pdstate.CureReplace)
+	allWereGiven := len(unstartable) > 0 && len(unstartable) >= len(missing)
+	if allWereGiven {
+		return
+	}
+	ask := Step{What: fmt.Sprintf("Do the other PD members (%s) still have their disks? Then run "+
+		"this command on each, start all members as usual, and leave out the next step",
+		strings.Join(missing, ", ")),
+		Why: fmt.Sprintf("only %d of %d members was given. The next step makes a new cluster of "+
+			"it, and the others can never return", p.Given, p.Voters),
+		Commands: []string{advice.Say("`clean PD-DIR`").String()}}
+	for _, f := range unstartable {
+		ask.Warnings = append(ask.Warnings, f.Dir+" does not count. It cannot start: "+f.Reason)
+	}
+	s.add(ask)
+}
+
+// addForceNewCluster adds the steps that make a cluster of the newest member alone.
 //
 // etcd then drops the log entries above HardState.commit: usually one, at the moment of the kill.
 func (s *stepBuilder) addForceNewCluster() {
 	p := s.pd
-	ask := Step{What: fmt.Sprintf("Do the other PD members (%s) still have their disks? Then run "+
-		"this command on each, start all members as usual, and leave out the next step",
-		strings.Join(p.Lost, ", ")),
-		Why: fmt.Sprintf("only %d of %d members was given. The next step makes a new cluster of "+
-			"it, and the others can never return", p.Given, p.Voters),
-		Commands: []string{advice.Say("`clean PD-DIR`").String()}}
-	lost := s.faultsCuredBy(pdstate.CureReplace)
-	for _, f := range lost {
-		ask.Warnings = append(ask.Warnings, f.Dir+" does not count. It cannot start: "+f.Reason)
-	}
-	// p.Lost names all members without a usable directory. lost has the faults of those that were
-	// given, and cannot start. If these account for all of p.Lost, there is nothing to ask.
-	if len(lost) == 0 || len(lost) < len(p.Lost) {
-		s.add(ask)
-	}
-	alone := "it is the newest member: " + p.Why
-	if len(lost) > 0 {
-		alone = "it is the newest member that can start (" + s.lostText() + ")"
-	}
 	dir, hostComment := splitHost(p.Newest.Dir)
 	d, port := advice.Quote(dir), peerPort(p.Newest.PeerURLs)
 	peerURL, clientURL := "http://127.0.0.1:"+port, "http://127.0.0.2:"+port
@@ -102,10 +107,18 @@ func (s *stepBuilder) addForceNewCluster() {
 	restoreOwner := fmt.Sprintf("chown -R --reference=%s %s", d, d)
 	s.add(Step{What: "Only if the other members are lost for ever: let " + memberLabel(p.Newest) +
 		" forget them. After that, start it as usual",
-		Why:      alone + ". Alone, it cannot get a majority",
+		Why:      s.whyThisMember() + ". Alone, it cannot get a majority",
 		Commands: []string{runAlone + hostComment, restoreOwner + hostComment},
 		Done:     s.curlGet("members") + " shows one member, which is the leader",
 		Warnings: s.forceWarnings()})
+}
+
+// whyThisMember returns the reason for the choice of the member that goes on alone.
+func (s *stepBuilder) whyThisMember() string {
+	if len(s.faultsCuredBy(pdstate.CureReplace)) > 0 {
+		return "it is the newest member that can start (" + s.lostText() + ")"
+	}
+	return "it is the newest member: " + s.pd.Why
 }
 
 // peerPort returns the port at which a member talks to the others.
@@ -120,13 +133,13 @@ func peerPort(urls []string) string {
 	return "2380"
 }
 
-// emptyPDStep returns the step that starts a PD without data. s.replacedPD is the PD whose
-// directories the operator has given; nil if there were none. If it is Dead, none of its members
-// can start. If it is not Dead, it is already a new and empty PD, which only has to start.
+// emptyPDStep returns the step that starts a PD without data. The operator has given no directory
+// of PD, or only members that cannot start (Dead), or a PD that is already new and empty.
 func (s *stepBuilder) emptyPDStep() Step {
-	old := s.replacedPD
-	if old != nil && !old.Dead {
-		return Step{What: "Start the new PD, and no TiKV yet: " + old.Newest.Dir,
+	given := s.pdBeforeRecover
+	isAlreadyNew := given != nil && !given.Dead
+	if isAlreadyNew {
+		return Step{What: "Start the new PD, and no TiKV yet: " + given.Newest.Dir,
 			Why: "this PD is empty, and knows nothing of the stores. If a directory of the old " +
 				"PD is left on any machine, give it to this command instead"}
 	}
@@ -139,17 +152,17 @@ func (s *stepBuilder) emptyPDStep() Step {
 			"--advertise-client-urls=PD-URL"},
 		Warnings: []string{"do not use the start script of the old PD: it waits for the lost " +
 			"members for ever"}}
-	if old != nil {
+	if given != nil {
 		step.Why = "PD cannot start: " + s.lostText()
-		if old.Voters != 1 {
+		if given.Voters != 1 {
 			step.Warnings = append([]string{"if the directory of another member is left on any " +
 				"machine, make no new PD: give that directory to this command, too"},
 				step.Warnings...)
 		}
-		if old.ClusterID != 0 {
+		if given.ClusterID != 0 {
 			step.Warnings = append(step.Warnings,
 				advice.Say("keep the old directory: `inspect --json %D` shows its configuration "+
-					"and its rules", old.Newest.Dir).String())
+					"and its rules", given.Newest.Dir).String())
 		}
 	}
 	return step
@@ -160,8 +173,8 @@ func (s *stepBuilder) addRecoverPD() {
 	cluster := uint64(0)
 	if len(s.input.Stores) > 0 {
 		cluster = s.input.Stores[0].ClusterID
-	} else if s.replacedPD != nil {
-		cluster = s.replacedPD.ClusterID
+	} else if s.pdBeforeRecover != nil {
+		cluster = s.pdBeforeRecover.ClusterID
 	}
 	s.add(s.emptyPDStep())
 	s.add(Step{

@@ -1,6 +1,6 @@
 // Package restart lists what PD and TiKV need before a cluster serves again: the steps of the
-// operator, and the settings that TiKV took from a file which a repair sets aside. It is pure:
-// package resume/steps reads its input, and package resume sends the steps to PD.
+// operator, and the settings that TiKV took from last_tikv.toml, which a repair sets aside. It is
+// pure: package resume/steps reads its input, and package resume sends the steps to PD.
 package restart
 
 import (
@@ -17,7 +17,8 @@ const IDMargin = 100_000_000
 
 // Input is the knowledge about a stopped cluster from which Steps works.
 type Input struct {
-	// PD is nil if no directory of PD exists any more. PDUnseen: nobody has looked for one.
+	// PD was read from the directories of the stopped PD; nil if none exists any more.
+	// PDUnseen: nobody has looked for one.
 	PD       *pdstate.Summary `json:"pd,omitempty"`
 	PDUnseen bool             `json:"pd_unseen,omitempty"`
 	// Live is the state of a PD that runs, and URL its address. PD is then the PD that was stopped.
@@ -26,8 +27,7 @@ type Input struct {
 	// NoRegions: the running PD knows no region.
 	NoRegions bool `json:"-"`
 	// LeftStrict: PD's strictly-match-label is on because of an unfinished attempt at the steps,
-	// and not by the operator's choice. The function LeftStrict recognizes such an attempt by the
-	// stopped schedulers. So call it before the old scheduling limits are put back into Live.
+	// and not by the operator's choice.
 	LeftStrict bool `json:"-"`
 	// ReviveAt names the member that resume makes the only one of PD. If it is empty, the operator
 	// has to do that.
@@ -46,7 +46,7 @@ type Input struct {
 	// Edited: no plan was applied, but mend or a command for single regions has changed a store.
 	// The cluster may have more stores than Stores.
 	Edited bool `json:"-"`
-	// PlanID names that repair. Backups are the directories with its backups; none: unknown.
+	// PlanID is the id of the repair. Backups are the directories with its backups; none: unknown.
 	PlanID  string   `json:"plan_id,omitempty"`
 	Backups []string `json:"backups,omitempty"`
 	// MaxID and MaxTS come from the plan of the repair.
@@ -71,7 +71,7 @@ type AfterRepair struct {
 	// Tombstone.
 	FailedStores    []uint64 `json:"failed_stores,omitempty"`
 	TombstoneStores []uint64 `json:"tombstone_stores,omitempty"`
-	Replicas        int      `json:"replicas,omitempty"` // stores that stay
+	Replicas        int      `json:"replicas,omitempty"` // number of stores that stay
 	ToTime          string   `json:"to_time,omitempty"`  // of a rewind
 	// Tables are the ids of the tables that may lack writes.
 	Tables []int64 `json:"table_ids,omitempty"`
@@ -140,11 +140,12 @@ func Steps(in Input) []Step {
 // sets all fields but the last two.
 type stepBuilder struct {
 	input Input
-	// pd is the state of PD that the steps start from: in.Live if PD runs, or else in.PD. It is nil
-	// if PD was not read, or has yet to be made anew.
+	// pd is the state of PD that the steps start from: input.Live if PD runs, or else input.PD. It
+	// is nil if PD was not read, or has yet to be made anew.
 	pd *pdstate.Summary
-	// replacedPD is the PD of the input if the steps make a new one. in.PD is nil then.
-	replacedPD *pdstate.Summary
+	// If pd-recover makes a new PD, the old stores and settings no longer count. newStepBuilder
+	// then moves input.PD to pdBeforeRecover, and sets input.PD to nil.
+	pdBeforeRecover *pdstate.Summary
 	// pdFaults are the faults in the directories of PD's members.
 	pdFaults []pdstate.Fault
 	// route says how PD gets a quorum again: by a normal start (PDRouteStart), by
@@ -168,39 +169,46 @@ type stepBuilder struct {
 func newStepBuilder(in Input) *stepBuilder {
 	s := &stepBuilder{input: in, pd: in.PD, route: in.Route(), maxID: in.MaxID, maxTS: in.MaxTS,
 		stays: map[uint64]bool{}}
-	raise := func(id pdstate.IDFound, ts pdstate.TSFound) {
-		if id.Value > s.maxID.Value {
-			s.maxID = id
-		}
-		if ts.Value > s.maxTS.Value {
-			s.maxTS = ts
-		}
-	}
 	for _, st := range in.Stores {
 		s.stays[st.StoreID] = true
-		raise(st.MaxID, st.MaxTS)
+		s.noteUsed(st.MaxID, st.MaxTS)
 	}
-	if p := s.pd; p != nil {
-		s.pdFaults = p.Faults
-		// PD may have given out ids up to AllocID, and timestamps up to Window. Ignore an empty PD
-		// with another cluster id: it has never served these stores.
-		if !in.isNewPD() {
-			raise(p.MaxID, p.Window)
-			raise(p.AllocID, pdstate.TSFound{})
-		}
-		// pd-recover makes a new PD, which has none of the old one's stores and settings.
-		if s.route == PDRouteRecover {
-			s.replacedPD, s.pd, s.input.PD = p, nil, nil
-			if len(p.Newest.ClientURLs) > 0 {
-				s.input.URL = cmp.Or(in.URL, p.Newest.ClientURLs[0])
-			}
-		}
+	if in.PD != nil {
+		s.noteStoppedPD(in.PD)
 	}
 	s.newID = s.maxID.Value + IDMargin
 	if in.Live != nil {
 		s.pd = in.Live
 	}
 	return s
+}
+
+// noteStoppedPD takes over the faults, ids and timestamps from the directories of PD.
+func (s *stepBuilder) noteStoppedPD(p *pdstate.Summary) {
+	s.pdFaults = p.Faults
+	// PD may have given out ids up to AllocID, and timestamps up to Window. Ignore an empty PD
+	// with another cluster id: it has never served these stores.
+	if !s.input.isNewPD() {
+		s.noteUsed(p.MaxID, p.Window)
+		s.noteUsed(p.AllocID, pdstate.TSFound{})
+	}
+	// pd-recover makes a new PD, which has none of the old one's stores and settings.
+	if s.route == PDRouteRecover {
+		s.pdBeforeRecover, s.pd, s.input.PD = p, nil, nil
+		if len(p.Newest.ClientURLs) > 0 {
+			s.input.URL = cmp.Or(s.input.URL, p.Newest.ClientURLs[0])
+		}
+	}
+}
+
+// noteUsed raises maxID and maxTS to an id and a timestamp that may be in use.
+func (s *stepBuilder) noteUsed(id pdstate.IDFound, ts pdstate.TSFound) {
+	if id.Value > s.maxID.Value {
+		s.maxID = id
+	}
+	if ts.Value > s.maxTS.Value {
+		s.maxTS = ts
+	}
 }
 
 func (s *stepBuilder) add(p Step) { s.steps = append(s.steps, p) }

@@ -19,11 +19,12 @@ import (
 
 // SetUp returns the request that sets an Offline store to Up, and so ends its scale-in.
 //
-// If the store was removed with force, PD refuses with "physically destroyed". Done makes that
-// refusal count as no error. PD accepts such a store only after it has forgotten its tombstone.
+// If the store was removed with force, PD refuses, and the request tolerates that. PD accepts such
+// a store only after it has forgotten its tombstone.
 func SetUp(store uint64) pdstate.Request {
+	const toleratedError = "physically destroyed"
 	return pdstate.Request{Method: "POST", Path: fmt.Sprintf("store/%d/state?state=Up", store),
-		Done: "physically destroyed"}
+		Done: toleratedError}
 }
 
 // ForgetTombstones returns the request that deletes the records of all Tombstone stores. These
@@ -117,28 +118,9 @@ func (s *stepBuilder) addTombstoneLostStores() {
 		}
 		return
 	}
-	// A repair names the lost stores. Without one, each TiKV store that was not given is lost.
-	var ids []uint64
-	var names []string
-	for _, st := range s.pd.Stores {
-		lost := !s.stays[st.ID] && !st.TiFlash()
-		if s.input.Repair != nil {
-			lost = slices.Contains(failed, st.ID)
-		}
-		if lost && st.State != pdstate.StoreTombstone {
-			ids = append(ids, st.ID)
-			names = append(names, fmt.Sprintf("%d (%s, %s)", st.ID, st.Address, st.State))
-		}
-	}
-	// Warn of the ids in --failed-stores that PD does not know: they may be mistyped. But PD may
-	// have forgotten a store. So an id is also fine if the old data of PD have it: those from
-	// before its start (s.input.PD), or from before it is made anew (s.replacedPD).
-	warnings, unknown := s.lostStoreWarnings(), s.pd.Unknown(failed)
-	if old := cmp.Or(s.input.PD, s.replacedPD); old != nil {
-		unknown = old.Unknown(unknown)
-	} else if len(s.pd.Stores) == 0 { // a new PD knows no store
-		unknown = nil
-	}
+	ids, names := s.storesToTombstone()
+	unknown := s.neverKnownToPD(failed)
+	warnings := s.lostStoreWarnings()
 	if len(unknown) > 0 {
 		warnings = append(warnings, "PD does not know "+text.Stores(unknown)+
 			": check the ids given with --failed-stores")
@@ -152,6 +134,42 @@ func (s *stepBuilder) addTombstoneLostStores() {
 	}
 	s.addTombstoneStep(ids, what, warnings)
 }
+
+// storesToTombstone returns the lost stores in PD's list that are no tombstones yet.
+func (s *stepBuilder) storesToTombstone() (ids []uint64, names []string) {
+	for _, st := range s.pd.Stores {
+		if s.isLost(st) && st.State != pdstate.StoreTombstone {
+			ids = append(ids, st.ID)
+			names = append(names, fmt.Sprintf("%d (%s, %s)", st.ID, st.Address, st.State))
+		}
+	}
+	return ids, names
+}
+
+// isLost tells whether the repair names a store as lost. Without a repair, each TiKV store that was
+// not given is lost.
+func (s *stepBuilder) isLost(st pdstate.Store) bool {
+	if s.input.Repair != nil {
+		return slices.Contains(s.input.Repair.FailedStores, st.ID)
+	}
+	return !s.stays[st.ID] && !st.TiFlash()
+}
+
+// neverKnownToPD returns the store ids that may be mistyped: PD does not know them now, and did not
+// know them when it was stopped. The second test is needed because PD can forget a store.
+func (s *stepBuilder) neverKnownToPD(ids []uint64) []uint64 {
+	unknownNow := s.pd.Unknown(ids)
+	if stopped := s.stoppedPD(); stopped != nil {
+		return stopped.Unknown(unknownNow)
+	}
+	if len(s.pd.Stores) == 0 { // a new PD knows no store
+		return nil
+	}
+	return unknownNow
+}
+
+// stoppedPD returns the state in PD's directories, even if pd-recover replaces it; nil: not read.
+func (s *stepBuilder) stoppedPD() *pdstate.Summary { return cmp.Or(s.input.PD, s.pdBeforeRecover) }
 
 // lostStoreWarnings returns a warning if no plan names the lost stores: then all stores without a
 // directory count as lost.

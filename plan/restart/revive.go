@@ -12,7 +12,7 @@ import (
 // Revival makes one member the only one, when a majority of PD's members is lost. resume does it
 // if it can run pd-server on the hosts.
 type Revival struct {
-	// Dir is the directory of the newest member. If it is empty, all members are lost, and the PD
+	// Dir is the directory of the newest member. If Dir is "", all members are lost, and the PD
 	// is a new one.
 	Dir       string
 	ClusterID uint64

@@ -28,29 +28,9 @@ const recoveringMarker = "admin/cluster/markers/snapshot-recovering"
 // PD accepts a new bound only while the marker snapshot-recovering is set. It does not check that
 // the new bound is higher (tikv/pd release-8.5 server/api/admin.go recoverAllocID).
 func (s *stepBuilder) addRaiseIDs() {
-	if s.route == PDRouteRecover && s.input.Live == nil {
-		return // an earlier step makes a new PD with pd-recover, which sets the ids
-	}
-	why := fmt.Sprintf("the largest known id is %d (%s)", s.maxID.Value, s.maxID.Where)
-	if p := s.pd; p != nil {
-		seen := slices.MaxFunc(append(s.seenIDs(), p.MaxID), func(a, b pdstate.IDFound) int {
-			return cmp.Compare(a.Value, b.Value)
-		})
-		// PD continues at AllocID, so that must be at least the highest known id. If only a
-		// minority of PD's members is left, the lost ones may have given out more ids. Then the
-		// step is needed anyway, unless an earlier run has done it.
-		enough := p.AllocID.Value >= seen.Value
-		switch {
-		case enough && (!s.isFromMinority() || s.hasRaisedIDs()):
-			return
-		case enough:
-			why = fmt.Sprintf(
-				"PD would continue at %d, and its lost members may have given out more",
-				p.AllocID.Value)
-		default:
-			why = fmt.Sprintf("PD would continue at %d (%s), and the largest known id is %d (%s)",
-				p.AllocID.Value, p.AllocID.Where, seen.Value, seen.Where)
-		}
+	why, needed := s.whyRaiseIDs()
+	if !needed {
+		return
 	}
 	why += ". Ids that are given out twice corrupt data"
 	if s.pd != nil && pdstate.Before(s.pd.ClusterVersion, 6, 3) {
@@ -68,14 +48,53 @@ func (s *stepBuilder) addRaiseIDs() {
 	s.add(step)
 }
 
-// hasRaisedIDs tells whether the ids of a running PD were raised since it was stopped.
-// A jump by at least IDMargin counts as the work of addRaiseIDs.
-func (s *stepBuilder) hasRaisedIDs() bool {
-	base := s.maxID.Value // without the directories of PD
-	if s.input.PD != nil {
-		base = s.input.PD.AllocID.Value
+// whyRaiseIDs tells whether PD could give out an id twice, and gives the reason for the operator.
+func (s *stepBuilder) whyRaiseIDs() (why string, needed bool) {
+	if s.route == PDRouteRecover && s.input.Live == nil {
+		return "", false // an earlier step makes a new PD with pd-recover, which sets the ids
 	}
-	return s.input.Live != nil && s.input.Live.AllocID.Value >= base+IDMargin
+	if s.pd == nil { // nobody knows where PD would continue
+		return fmt.Sprintf("the largest known id is %d (%s)", s.maxID.Value, s.maxID.Where), true
+	}
+	next, used := s.pd.AllocID, s.largestUsedID()
+	if next.Value < used.Value {
+		return fmt.Sprintf("PD would continue at %d (%s), and the largest known id is %d (%s)",
+			next.Value, next.Where, used.Value, used.Where), true
+	}
+	if s.isFromMinority() && !s.hasRaisedIDs() {
+		return fmt.Sprintf("PD would continue at %d, and its lost members may have given out more",
+			next.Value), true
+	}
+	return "", false
+}
+
+// largestUsedID returns the largest id in the records of the plan, the stores and PD. Unlike
+// s.maxID, it leaves out ids that PD has only reserved (AllocID). s.pd must not be nil.
+func (s *stepBuilder) largestUsedID() pdstate.IDFound {
+	ids := []pdstate.IDFound{s.input.MaxID} // from the plan
+	for _, st := range s.input.Stores {
+		ids = append(ids, st.MaxID)
+	}
+	if stopped := s.input.PD; stopped != nil {
+		ids = append(ids, stopped.MaxID)
+	}
+	ids = append(ids, s.pd.MaxID)
+	return slices.MaxFunc(ids, func(a, b pdstate.IDFound) int {
+		return cmp.Compare(a.Value, b.Value)
+	})
+}
+
+// hasRaisedIDs tells whether an earlier run has done the step of addRaiseIDs. The sign is that the
+// ids of the running PD have jumped by at least IDMargin since it was stopped.
+func (s *stepBuilder) hasRaisedIDs() bool {
+	running, stopped := s.input.Live, s.input.PD
+	if running == nil {
+		return false
+	}
+	if stopped == nil { // the largest known id is the best estimate of where it stopped
+		return running.AllocID.Value >= s.maxID.Value+IDMargin
+	}
+	return running.AllocID.Value >= stopped.AllocID.Value+IDMargin
 }
 
 // addRaiseIDsInEtcd raises the ids of a PD that lacks the request (before 6.3): it writes their
@@ -89,18 +108,6 @@ func (s *stepBuilder) addRaiseIDsInEtcd(why string) {
 		"value": binary.BigEndian.AppendUint64(nil, s.newID)})
 	s.addRequests(&step, put)
 	s.add(step)
-}
-
-// seenIDs are the largest ids outside PD.
-func (s *stepBuilder) seenIDs() []pdstate.IDFound {
-	ids := []pdstate.IDFound{s.input.MaxID}
-	for _, st := range s.input.Stores {
-		ids = append(ids, st.MaxID)
-	}
-	if s.input.PD != nil {
-		ids = append(ids, s.input.PD.MaxID)
-	}
-	return ids
 }
 
 // TooFarAhead is a part of PD's answer if it refuses to raise its timestamps by 24 hours or more.
@@ -136,7 +143,8 @@ func (s *stepBuilder) addRaiseTimestamps() {
 			"back: " + s.curl(post("admin/reset-ts",
 			map[string]any{"tso": fmt.Sprint(uint64(floor)), "force-use-larger": true}))}}
 	reset := post("admin/reset-ts", map[string]string{"tso": fmt.Sprint(uint64(floor))})
-	reset.Done = "smaller than now" // this refusal means that there is nothing to do
+	const toleratedError = "smaller than now" // the timestamps are late enough already
+	reset.Done = toleratedError
 	s.addRequests(&step, reset)
 	s.add(step)
 }

@@ -23,7 +23,7 @@ type Step struct {
 	Run      advice.Text `json:"-"`
 	Done     string      `json:"done,omitempty"` // how to see that the step is done
 	Warnings []string    `json:"warnings,omitempty"`
-	// Later says when to take the step back, and LaterCommand how.
+	// Some steps are temporary. Later says when to revert the step, and LaterCommand how.
 	Later        string            `json:"later,omitempty"`
 	LaterCommand string            `json:"later_command,omitempty"`
 	Requests     []pdstate.Request `json:"requests,omitempty"`
@@ -35,40 +35,44 @@ type Step struct {
 	Peers []DestroyedPeer `json:"peers,omitempty"`
 }
 
-// Kind names the steps after which resume waits, and those that people must not miss.
+// Kind marks a step for which resume does more than send requests: it waits for an effect, or tells
+// the operator to act. Other steps have no kind.
 type Kind string
 
 // The kinds. Their values are in --json and in the state files of resume.
 const (
-	// KindByHand is for people who do not use resume.
+	// KindByHand sets PD's stored regions aside. Only an operator who does not use resume does it.
 	KindByHand Kind = "by-hand"
-	// KindStopClients is for people, or for tiup. KindStart waits until PD shows no clients.
+	// KindStopClients stops TiDB and all other clients. The operator or tiup does it.
 	KindStopClients Kind = "stop-clients"
-	// KindLeader waits until PD has elected a leader again.
+	// KindLeader changes PD in a way that needs a new leader, and waits for the election.
 	KindLeader Kind = "leader"
-	// KindCancelScaleIn waits until PD accepts a store that it was removing.
+	// KindCancelScaleIn ends the scale-in of a store that stays, and waits until PD accepts the
+	// store.
 	KindCancelScaleIn Kind = "keep"
 	// KindTombstone removes the lost stores, and waits until they are tombstones.
 	KindTombstone Kind = "bury"
 	// KindStrictLabels gives the lost stores an extra label, and turns on strictly-match-label. PD
 	// then refuses them at once, so TiKV can start before they are tombstones.
 	KindStrictLabels Kind = "bar"
-	// KindAnyLabels waits for the tombstones, and then takes KindStrictLabels back.
+	// KindAnyLabels reverts KindStrictLabels, once the lost stores are tombstones.
 	KindAnyLabels Kind = "unbar"
 	// KindRules changes placement rules. PD may refuse that until a store has registered.
 	KindRules Kind = "rules"
-	// KindStart lets people start TiKV, and waits until every region has a leader.
+	// KindStart lets the operator start TiKV, once PD shows no clients.
+	// It waits until every region has a leader.
 	KindStart Kind = "start"
 	// KindStartClients starts TiDB, or lets people start it.
 	KindStartClients Kind = "start-clients"
-	// KindComplete waits until every region has all replicas.
+	// KindComplete lets PD add the lost replicas, and waits until every region has all of them.
 	KindComplete Kind = "complete"
 	// KindReplace removes destroyed peers, and then waits like KindComplete.
 	KindReplace Kind = "replace"
-	// KindCounters is for people, who must do it before applications reach TiDB. So resume leaves
-	// the start of TiDB to them.
+	// KindCounters has the operator correct TiDB's id counters, such as AUTO_INCREMENT.
+	// Applications must not connect before that, so resume leaves the start of TiDB to the
+	// operator.
 	KindCounters Kind = "counters"
-	// KindAfter is for people, when the cluster serves again.
+	// KindAfter has the operator check the data or delete the backups, when the cluster serves.
 	KindAfter Kind = "after"
 )
 
@@ -80,11 +84,10 @@ func Has(steps []Step, k Kind) bool {
 // Automatic tells whether resume does the step.
 func (p Step) Automatic() bool { return len(p.Requests) > 0 }
 
-// Short returns the steps for an operator who uses resume: those that come before the first request
-// to PD, and then the command resume itself. repaired are the arguments that name the repair on its
-// command line.
+// Short returns the short form of Steps, for an operator who uses resume. The command resume
+// replaces all steps from the first request to PD on.
 //
-// repaired has either data directories, or "--plan" and a file.
+// repairArgs name the repair on that command line: data directories, or "--plan" and a file.
 func Short(in Input, repairArgs ...string) []Step {
 	s := newStepBuilder(in)
 	if s.route == PDRouteUnseen {
@@ -96,12 +99,38 @@ func Short(in Input, repairArgs ...string) []Step {
 				"first: `inspect --pd-steps DIR…`").String(),
 				advice.Say("if PD does not start: `check PD-DIR`").String()}})
 	} else {
-		all := Steps(in)
-		first := slices.IndexFunc(all, Step.Automatic)
-		s.steps = slices.DeleteFunc(all[:first:first], func(p Step) bool {
-			return p.Kind == KindByHand
-		})
+		s.steps = stepsBeforeResume(in)
 	}
+	s.addRunResume(repairArgs)
+	return s.steps
+}
+
+// stepsBeforeResume returns the steps that the operator must do before resume can talk to PD.
+func stepsBeforeResume(in Input) []Step {
+	steps := Steps(in)
+	// The steps for a stopped PD always have a request: the one that stops the schedulers.
+	firstAutomatic := slices.IndexFunc(steps, Step.Automatic)
+	manual := slices.Clip(steps[:firstAutomatic])
+	return slices.DeleteFunc(manual, func(p Step) bool { return p.Kind == KindByHand })
+}
+
+// addRunResume adds the step in which the operator runs resume.
+func (s *stepBuilder) addRunResume(repairArgs []string) {
+	resume := s.resumeCommand(repairArgs)
+	step := Step{What: "Let tikv-repair prepare PD. It tells you when to start TiKV",
+		Commands: []string{resume.String()}, Run: resume}
+	if s.input.Repair != nil {
+		step.What += ", and when to start " + s.clientsName()
+	}
+	if ids := s.storesInScaleIn(); len(ids) > 0 {
+		step.Warnings = []string{"a scale-in of " + text.Stores(ids) + " is under way, and PD " +
+			"would refuse TiKV there. resume ends the scale-in: wipe no store"}
+	}
+	s.add(step)
+}
+
+// resumeCommand returns the command line of resume.
+func (s *stepBuilder) resumeCommand(repairArgs []string) advice.Text {
 	// In advice.Say, backticks enclose a command of tikv-repair. %D takes data directories, and %F
 	// a file.
 	resume := advice.Say("`resume --pd-url %s %D`", s.url(), repairArgs)
@@ -114,23 +143,13 @@ func Short(in Input, repairArgs ...string) []Step {
 	}
 	// The flags follow the first word of the command.
 	resume[0].Command = slices.Insert(resume[0].Command, 1, certificates...)
-	step := Step{What: "Let tikv-repair prepare PD. It tells you when to start TiKV",
-		Commands: []string{resume.String()}, Run: resume}
-	if in.Repair != nil {
-		step.What += ", and when to start " + s.clientsName()
-	}
-	if ids := s.storesInScaleIn(); len(ids) > 0 {
-		step.Warnings = []string{"a scale-in of " + text.Stores(ids) + " is under way, and PD " +
-			"would refuse TiKV there. resume ends the scale-in: wipe no store"}
-	}
-	s.add(step)
-	return s.steps
+	return resume
 }
 
 // longestShown bounds the body of a request that resume shows before it sends it.
 const longestShown = 64 << 10
 
-// addRequests adds a request to a step, and the command that sends it by hand.
+// addRequests adds requests to a step, each with the command that sends it by hand.
 func (s *stepBuilder) addRequests(p *Step, reqs ...pdstate.Request) {
 	for _, r := range reqs {
 		p.Requests = append(p.Requests, r)

@@ -24,9 +24,11 @@ const (
 	OutcomeCommitted
 	// OutcomeRolledBack: it can never commit.
 	OutcomeRolledBack
-	// OutcomePending: not decided. TiKV would commit it after T, or roll it back.
+	// OutcomePending: the primary key is still locked, so it is known not to have committed yet.
+	// TiKV would commit it after T, or roll it back.
 	OutcomePending
-	// OutcomeLate: not decided, but it cannot have committed at or before T.
+	// OutcomeLate: it may have committed, but only after T. For example, its primary key is on a
+	// store that was not given, and one of its locks has a min_commit_ts after T.
 	OutcomeLate
 )
 
@@ -95,15 +97,7 @@ func (c *verdictCache) keep(k mvcc.TxnKey, v Verdict) {
 	c.byTxn[k] = v
 }
 
-// Verdict returns the outcome of one transaction, with the primary key p and the start_ts S. The
-// first rule that fits decides:
-//  1. a Put, Delete or Lock record of p with start_ts S: committed at its commit_ts;
-//  2. a Rollback or overlapped rollback of p at S: rolled back;
-//  3. a Put, Delete or Lock record with start_ts S at any other key: committed there. The region of
-//     p lags, and clients, who only ask p, would tear the transaction;
-//  4. a lock of p with start_ts S: pessimistic → nothing was decided; async commit → judgeAsync;
-//     otherwise nothing was decided;
-//  5. nothing: rolled back, because the primary is the first to be prewritten and the last to go.
+// Verdict returns the outcome of one transaction. examine has the rules.
 func (j *Judge) Verdict(k mvcc.TxnKey) (Verdict, error) {
 	// A store that carries out a plan gets the verdicts from that plan. They are final.
 	if v, ok := j.given[k]; ok {
@@ -120,7 +114,11 @@ func (j *Judge) Verdict(k mvcc.TxnKey) (Verdict, error) {
 	return v, nil
 }
 
-// examine applies the rules of Verdict, without the cache. It tries rule 3 last.
+// examine looks for the outcome in three places, in this order:
+//  1. A write record of the primary key is final: committed, or rolled back.
+//  2. Without such a record, the locks give a provisional verdict.
+//  3. A commit record at any other key overrides that verdict: committed. The region of the primary
+//     key lags then. Clients ask only the primary key, and would tear the transaction.
 func (j *Judge) examine(k mvcc.TxnKey) (Verdict, error) {
 	v, decided, err := j.judgeByPrimaryRecord(k)
 	if err != nil {
@@ -134,7 +132,7 @@ func (j *Judge) examine(k mvcc.TxnKey) (Verdict, error) {
 		return Verdict{}, err
 	}
 	if v.Outcome == OutcomeCommitted || v.Outcome == OutcomeLate {
-		return v, nil // the search for rule 3 is expensive, and would change nothing
+		return v, nil // the search of step 3 is expensive, and would change nothing
 	}
 	commit, err := j.evidence.CommitOf(k.StartTS)
 	if err != nil {
@@ -146,7 +144,9 @@ func (j *Judge) examine(k mvcc.TxnKey) (Verdict, error) {
 	return v, nil
 }
 
-// judgeByPrimaryRecord applies rules 1 and 2 of Verdict. It returns false if neither fits.
+// judgeByPrimaryRecord looks for the transaction's write record at its primary key. A Put, Delete
+// or Lock means committed. A Rollback, also an overlapped one, means rolled back. It returns false
+// if it finds neither.
 func (j *Judge) judgeByPrimaryRecord(k mvcc.TxnKey) (Verdict, bool, error) {
 	p := []byte(k.Primary)
 	if !j.evidence.Here(p) {
@@ -170,7 +170,12 @@ func (j *Judge) judgeByPrimaryRecord(k mvcc.TxnKey) (Verdict, bool, error) {
 	return Verdict{}, false, nil
 }
 
-// judgeByLocks applies rules 4 and 5 of Verdict.
+// judgeByLocks decides a transaction by the lock of its primary key:
+//
+//	the key cannot be read  OutcomeUnknown or OutcomeLate, see unknownVerdict
+//	no lock                 OutcomeRolledBack: the primary is prewritten first, and removed last
+//	an async-commit lock    see judgeAsync
+//	any other lock          OutcomePending
 func (j *Judge) judgeByLocks(k mvcc.TxnKey) (Verdict, error) {
 	p := []byte(k.Primary)
 	if !j.evidence.Here(p) {
@@ -228,69 +233,35 @@ func (j *Judge) unknownVerdict(k mvcc.TxnKey, why string) Verdict {
 	return Verdict{Outcome: OutcomeUnknown, Reason: why}
 }
 
-// judgeAsync decides a transaction whose primary p holds an async-commit lock and has no record. It
-// is committed as soon as every key is prewritten, at the largest min_commit_ts, although no record
-// says so. Its keys are p and the list in p's lock.
-//   - a Put, Delete or Lock record with start_ts S at any key: committed there, so everywhere;
-//   - a key locked without the async mark: the client fell back to two-phase commit, in which p's
-//     record would come first, so nothing was decided;
-//   - a min_commit_ts above T on any key: not at ≤ T, whatever the others say;
-//   - a key that cannot be seen: unknown;
-//   - a key without a prewritten lock: not committed;
-//   - otherwise committed at C = max min_commit_ts.
-//
-// Invariant of a verdict "committed" from locks: C > S.
+// judgeAsync decides a transaction whose primary key has an async-commit lock and no record. It is
+// committed as soon as every key is prewritten, at the largest min_commit_ts, although no record
+// says so.
 func (j *Judge) judgeAsync(k mvcc.TxnKey, primary mvcc.Lock) (Verdict, error) {
-	var (
-		maxCommit                       = primary.MinCommitTS
-		unseen, missing, fellBack       []byte
-		isUnseen, isMissing, isFallback bool
-	)
-	for _, key := range primary.Secondaries {
-		if !j.evidence.Here(key) {
-			unseen, isUnseen = key, true
-			continue
-		}
-		commit, w, found, err := j.evidence.WriteByStart(key, k.StartTS)
-		if err != nil {
-			return Verdict{}, err
-		}
-		if found {
-			return j.committedVerdict(commit, fmt.Sprintf(
-					"async commit: key %s committed at %s (record %c)", text.Hex(key), commit,
-					w.Type)),
-				nil
-		}
-		l, ok, err := j.lockOf(key, k.StartTS)
-		switch {
-		case errors.Is(err, ErrHidden):
-			unseen, isUnseen = key, true
-		case err != nil:
-			return Verdict{}, err
-		case !ok || l.Pessimistic():
-			missing, isMissing = key, true
-		case !l.AsyncCommit:
-			fellBack, isFallback = key, true
-		default:
-			maxCommit = max(maxCommit, l.MinCommitTS)
-		}
+	s, err := j.readSecondaries(k, primary)
+	if err != nil {
+		return Verdict{}, err
 	}
+	if s.committed.Outcome == OutcomeCommitted { // at one key, and so at all
+		return s.committed, nil
+	}
+	maxCommit := max(primary.MinCommitTS, s.maxMinCommit)
 	switch {
-	case isFallback:
+	case s.twoPhase.found: // a two-phase commit writes the record of the primary key first
 		return Verdict{Outcome: OutcomePending, Reason: fmt.Sprintf(
 			"async commit fell back to two phases at key %s and the primary has no record: the "+
-				"transaction did not commit", text.Hex(fellBack))}, nil
-	case maxCommit > j.toTS && (isUnseen || isMissing):
+				"transaction did not commit", text.Hex(s.twoPhase.key))}, nil
+	case maxCommit > j.toTS && (s.unreadable.found || s.missing.found):
 		return Verdict{Outcome: OutcomeLate, Reason: fmt.Sprintf(
 			"async commit: a min_commit_ts of %s is after T, so it cannot have committed at or before T", maxCommit)}, nil
-	case isUnseen:
+	case s.unreadable.found:
 		return j.unknownVerdict(k, fmt.Sprintf(
-			"async commit: key %s cannot be read in the given stores", text.Hex(unseen))), nil
-	case isMissing:
+			"async commit: key %s cannot be read in the given stores",
+			text.Hex(s.unreadable.key))), nil
+	case s.missing.found:
 		return Verdict{Outcome: OutcomeRolledBack, Reason: fmt.Sprintf(
 			"async commit: key %s was never prewritten, so the transaction did not commit",
-			text.Hex(missing))}, nil
-	case maxCommit <= k.StartTS:
+			text.Hex(s.missing.key))}, nil
+	case maxCommit <= k.StartTS: // no valid commit_ts
 		return Verdict{Outcome: OutcomeUnknown, Reason: fmt.Sprintf(
 			"async commit: no key is missing but the largest min_commit_ts %s is not above start_ts", maxCommit)}, nil
 	}
@@ -298,6 +269,59 @@ func (j *Judge) judgeAsync(k mvcc.TxnKey, primary mvcc.Lock) (Verdict, error) {
 		fmt.Sprintf("async commit: %s prewritten, none missing, so it "+
 			"committed at %s",
 			text.Plural(1+len(primary.Secondaries), "key", "keys"), maxCommit)), nil
+}
+
+// secondaries is the state of the other keys of an async commit.
+type secondaries struct {
+	// committed is set if a key has a commit record. The other fields are empty then.
+	committed Verdict
+	// maxMinCommit is the largest min_commit_ts of their async-commit locks.
+	maxMinCommit mvcc.TS
+
+	unreadable exampleKey // damaged, or on a store that was not given
+	missing    exampleKey // has no prewritten lock
+	twoPhase   exampleKey // has a lock of a two-phase commit
+}
+
+// exampleKey is one of the keys in a certain state, if there are any.
+type exampleKey struct {
+	key   []byte
+	found bool
+}
+
+// readSecondaries reads the keys that the primary lock of an async commit lists.
+func (j *Judge) readSecondaries(k mvcc.TxnKey, primary mvcc.Lock) (secondaries, error) {
+	var s secondaries
+	for _, key := range primary.Secondaries {
+		example := exampleKey{key: key, found: true}
+		if !j.evidence.Here(key) {
+			s.unreadable = example
+			continue
+		}
+		commit, w, found, err := j.evidence.WriteByStart(key, k.StartTS)
+		if err != nil {
+			return secondaries{}, err
+		}
+		if found {
+			v := j.committedVerdict(commit, fmt.Sprintf(
+				"async commit: key %s committed at %s (record %c)", text.Hex(key), commit, w.Type))
+			return secondaries{committed: v}, nil
+		}
+		l, ok, err := j.lockOf(key, k.StartTS)
+		switch {
+		case errors.Is(err, ErrHidden):
+			s.unreadable = example
+		case err != nil:
+			return secondaries{}, err
+		case !ok || l.Pessimistic():
+			s.missing = example
+		case !l.AsyncCommit:
+			s.twoPhase = example
+		default:
+			s.maxMinCommit = max(s.maxMinCommit, l.MinCommitTS)
+		}
+	}
+	return s, nil
 }
 
 // TxnVerdict is the verdict on one transaction, as a plan carries it to all stores. A Decider does
