@@ -55,13 +55,13 @@ func appendID(b []byte, id int64) []byte {
 // with "t" and the id, whose first byte is 0x80. The encoding puts a marker after each 8 bytes.
 func TableOf(k []byte) int64 {
 	// The key begins: "t", 7 bytes of the id, the marker 0xFF, the last byte of the id.
-	const marker, twoGroups = 8, 18
-	if len(k) < twoGroups || k[0] != 't' || k[1] != 0x80 || k[marker] != 0xFF {
+	const markerOffset, twoGroups = 8, 18
+	if len(k) < twoGroups || k[0] != 't' || k[1] != 0x80 || k[markerOffset] != 0xFF {
 		return 0
 	}
 	var id [8]byte
-	copy(id[:], k[1:marker])
-	id[7] = k[marker+1]
+	copy(id[:], k[1:markerOffset])
+	id[7] = k[markerOffset+1]
 	return int64(binary.BigEndian.Uint64(id[:]) ^ signBit)
 }
 

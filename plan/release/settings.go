@@ -66,7 +66,7 @@ func checkSettings(v Version, s Store, config Settings) []problem.Problem {
 	return c.out
 }
 
-const defaultTTL = "false" // of storage.enable-ttl
+const defaultEnableTTL = "false" // of storage.enable-ttl
 
 const changedReason = "it does not start (\"critical config check failed\"): " +
 	"last_tikv.toml has another value"
@@ -138,7 +138,8 @@ func (c *settingsCheck) checkDefaults() {
 			"it does not start if the store has other data than TiDB's", failsToStart)
 	}
 	if c.isAPIV2() && (c.s.APIV2 || c.s.OnlyTiDB) { // src/storage/config.rs validate
-		c.require("storage.enable-ttl", "true", defaultTTL, "it does not start: API V2 needs TTL",
+		c.require("storage.enable-ttl", "true", defaultEnableTTL,
+			"it does not start: API V2 needs TTL",
 			failsToStart)
 	}
 }
@@ -190,8 +191,8 @@ func (c *settingsCheck) checkAgainstLastConfig() {
 	if !c.s.APIV2 && !c.isAPIV2() {
 		ttl := last["storage.enable-ttl"]
 		if ttl == "" {
-			ttl = defaultTTL
+			ttl = defaultEnableTTL
 		}
-		c.require("storage.enable-ttl", ttl, defaultTTL, changedReason, failsToStart)
+		c.require("storage.enable-ttl", ttl, defaultEnableTTL, changedReason, failsToStart)
 	}
 }

@@ -105,7 +105,7 @@ func (c *cluster) addStores(p *plan.Plan, in *plan.Input, written map[uint64]int
 		s.disk.stores = append(s.disk.stores, s)
 		s.disk.free = min(s.disk.free, int64(s.Free))
 		// TiKV resizes space_placeholder_file at its start. s.Placeholder is the size today.
-		s.disk.growth += s.written + s.placeholder() - int64(s.Placeholder)
+		s.disk.growth += s.written + s.nextPlaceholder() - int64(s.Placeholder)
 	}
 	return len(c.order) > 0 && !slices.ContainsFunc(c.order,
 		func(s *store) bool { return s.disk == nil })
@@ -114,17 +114,17 @@ func (c *cluster) addStores(p *plan.Plan, in *plan.Input, written map[uint64]int
 // capacity is the size of the store as TiKV reports it to PD.
 func (s *store) capacity() int64 { return int64(min(s.Size, cmp.Or(s.Capacity, s.Size))) }
 
-// reserve is the free space below which TiKV refuses writes. At each start, TiKV allocates a fifth
-// of it as a file (tikv/tikv release-8.5 components/server/src/common.rs init_fs).
-func (s *store) reserve() int64 {
+// reservedBytes is the free space below which TiKV refuses writes. At each start, TiKV allocates a
+// fifth of it as a file (tikv/tikv release-8.5 components/server/src/common.rs init_fs).
+func (s *store) reservedBytes() int64 {
 	if s.Reserve == 0 {
 		return 0
 	}
 	return max(int64(s.Reserve), s.capacity()/20)
 }
 
-// placeholder returns the size of space_placeholder_file after the next start of TiKV.
-func (s *store) placeholder() int64 { return s.reserve() / 5 }
+// nextPlaceholder returns the size of space_placeholder_file after the next start of TiKV.
+func (s *store) nextPlaceholder() int64 { return s.reservedBytes() / 5 }
 
 // floor returns the space that a store must keep free, and the setting that says so. PD's ratio
 // counts only if the store receives replicas.
@@ -134,10 +134,10 @@ func (c *cluster) floor(s *store, receives bool) (int64, problem.SpaceLimit) {
 		low = min(low, muchRoom)
 	}
 	switch {
-	case receives && low > s.reserve():
+	case receives && low > s.reservedBytes():
 		return low, problem.LowSpaceRatio
-	case s.reserve() > 0:
-		return s.reserve(), problem.ReserveSpace
+	case s.reservedBytes() > 0:
+		return s.reservedBytes(), problem.ReserveSpace
 	}
 	return 0, ""
 }
@@ -145,7 +145,7 @@ func (c *cluster) floor(s *store, receives bool) (int64, problem.SpaceLimit) {
 // roomBelowCapacity is the room that raftstore.capacity leaves for new replicas. TiKV counts its
 // own files against it, and not those of the backup.
 func (s *store) roomBelowCapacity() int64 {
-	return s.capacity() - max(int64(s.Data)-s.deleted, 0) - s.placeholder()
+	return s.capacity() - max(int64(s.Data)-s.deleted, 0) - s.nextPlaceholder()
 }
 
 // room is how much a store can still receive. A store with an unknown disk takes everything.
@@ -278,7 +278,7 @@ func (c *cluster) shortages(d *disk) (out []problem.Problem) {
 	for _, s := range d.stores {
 		floor, limit := c.floor(s, s.copied > 0)
 		total.Stores = append(total.Stores, s.id)
-		total.Written += uint64(s.written + max(s.placeholder()-int64(s.Placeholder), 0))
+		total.Written += uint64(s.written + max(s.nextPlaceholder()-int64(s.Placeholder), 0))
 		total.Copied += uint64(s.copied)
 		total.Pinned += uint64(s.written + s.deleted)
 		if uint64(floor) > total.Floor {

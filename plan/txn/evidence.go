@@ -29,9 +29,9 @@ type Evidence interface {
 // ErrHidden is the error of Evidence for a key whose records are damaged.
 var ErrHidden = errors.New("the records of the key are damaged")
 
-// localEvidence is the Evidence of a store that carries out a plan. The plan has the outcome of
-// each transaction, so the store itself decides none.
-type localEvidence struct{ Evidence }
+// undecidingEvidence is the Evidence of a store that carries out a plan. The plan has the outcome
+// of each transaction, so the store itself decides none.
+type undecidingEvidence struct{ Evidence }
 
-func (localEvidence) Here([]byte) bool                  { return false }
-func (localEvidence) CommitOf(mvcc.TS) (mvcc.TS, error) { return 0, nil }
+func (undecidingEvidence) Here([]byte) bool                  { return false }
+func (undecidingEvidence) CommitOf(mvcc.TS) (mvcc.TS, error) { return 0, nil }

@@ -84,7 +84,7 @@ func NewDecider(t mvcc.TS, ev Evidence) *Decider {
 // lock belongs to another version. If the plan does not have the transaction of a lock, and rules 1
 // and 2 do not decide, the lock is reported as UnresolvedLocks.
 func NewVerdictDecider(t mvcc.TS, verdicts []TxnVerdict, local Evidence) *Decider {
-	d := NewDecider(t, localEvidence{local})
+	d := NewDecider(t, undecidingEvidence{local})
 	d.judge.given = make(map[mvcc.TxnKey]Verdict, len(verdicts))
 	for _, v := range verdicts {
 		d.judge.given[v.Txn] = v.Verdict
@@ -95,8 +95,8 @@ func NewVerdictDecider(t mvcc.TS, verdicts []TxnVerdict, local Evidence) *Decide
 // With returns a Decider that knows the noted locks of d and uses other evidence about the same
 // stores. So several goroutines can decide. Do not call d.Note afterwards.
 func (d *Decider) With(ev Evidence) *Decider {
-	if _, ok := d.judge.evidence.(localEvidence); ok {
-		ev = localEvidence{ev}
+	if _, ok := d.judge.evidence.(undecidingEvidence); ok {
+		ev = undecidingEvidence{ev}
 	}
 	j := NewJudge(d.judge.toTS, ev)
 	j.late, j.given, j.verdicts = d.judge.late, d.judge.given, d.judge.verdicts
