@@ -23,8 +23,8 @@ type ClusterOptions struct {
 	Typed []advice.Flag
 	// Plan has the options for the planner.
 	Plan plan.Options
-	// Given is a finished plan, for `apply`. The stores then stay fenced until the operator runs
-	// `release`. If Given is nil, Cluster makes the plan.
+	// Given is a finished plan, for `apply`. If it changes several stores, they stay fenced until
+	// the operator runs `release`. If Given is nil, Cluster makes the plan.
 	Given  *plan.Plan
 	PD     []*plan.PDReport
 	PDDirs []ask.Store // the repair sets their region-meta aside
