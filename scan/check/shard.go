@@ -187,7 +187,7 @@ func (w *shard) open() (err error) {
 	if w.locks, err = newCursor(scan.CFLock); err != nil {
 		return err
 	}
-	if w.reads != nil {
+	if w.isFirstPass() {
 		return nil
 	}
 	cf := scan.CFWrite
@@ -269,7 +269,7 @@ func (w *shard) countRecords(ctx context.Context, n int, key []byte) error {
 
 // reportProgress reports the bytes read to the meter, if the SSTs are read for the first time.
 func (w *shard) reportProgress() {
-	if w.reads == nil {
+	if !w.isFirstPass() {
 		return
 	}
 	n := int64(0)

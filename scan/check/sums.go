@@ -93,7 +93,7 @@ func sumsOf(shards []*shard) map[uint64]scan.Sum {
 	return out
 }
 
-// keepSums caches in the store the sums that Check has computed in its first pass over the records.
+// keepSums caches in the store the sums that the first pass of Records has computed.
 // It leaves out each region that overlaps a failed shard, because that sum may be incomplete.
 func (c *checker) keepSums() {
 	if c.summing == nil || c.firstPass == nil {

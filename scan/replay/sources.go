@@ -12,7 +12,7 @@ import (
 // Before TiKV applies a CommitMerge, it brings the source region on the same store to the commit
 // index of the merge. This file does the same. For example, region 8 has an unapplied entry that
 // merges region 7 in, at index 50 of region 7. If region 7 has applied only up to 47, its entries
-// 48 to 50 must be applied first.
+// 48 to 50 must be applied first. "Source" here means the merged region, and not the type Source.
 //
 // A Course is a dry run of a region's unapplied entries. It lists the entries that change the
 // descriptor, and End is the last index that it has reached.
