@@ -24,7 +24,7 @@ type Route struct {
 
 // Logins has one login for each host and user. The zero value has none yet.
 type Logins struct {
-	all sync.Map // *login by the arguments of ssh
+	all sync.Map // *sharedLogin by the arguments of ssh
 }
 
 // sharedLogin is the one ssh connection to a host, which the sessions of all its stores share. Its

@@ -178,7 +178,7 @@ func (c *checkRun) missingAssumingIdentity(candidate MissingStore) []MissingStor
 		func(m MissingStore) bool { return m.ID == candidate.ID })
 }
 
-// isPossibleIdentity tells whether the store without an id may be m. r may be nil.
+// isPossibleIdentity tells whether the store without an id may be m.
 func (r *recoverRehearsal) isPossibleIdentity(m MissingStore) bool {
-	return r != nil && slices.Contains(r.possibleIdentities, m)
+	return slices.Contains(r.possibleIdentities, m)
 }

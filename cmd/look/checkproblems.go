@@ -7,7 +7,7 @@ import (
 )
 
 // This file selects among the problems that check has found. Most predicates serve as
-// nextStep.cures: they tell which problems a suggested command deals with.
+// nextStep.covers: they tell which problems a suggested command deals with.
 
 // allProblems returns the problems of all directories.
 func (c *checkRun) allProblems() (all []problem.Problem) {

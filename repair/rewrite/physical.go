@@ -19,8 +19,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// This file writes the new SSTs of a store. A rewind to T has two passes over the candidates, the
-// SSTs that may have a record newer than T:
+// This file writes the new SSTs of a store. A rewind to T rewrites only candidates, the SSTs that
+// may have a record newer than T, and damaged SSTs. It has two passes:
 //   - The logical pass (Read) has run before. For each candidate of the write column family, it has
 //     counted the records to delete or change, in Rewriter.changed.
 //   - The physical pass (Write) keeps an SST without such records, and drops an SST of which no

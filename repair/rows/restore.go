@@ -24,8 +24,8 @@ import (
 //  1. GC deletes old versions. Suppose that the log has a Put at timestamp 10 and a Delete at 20.
 //     If the store has a RocksDB tombstone for version 20, version 10 must not come back: the
 //     deleted row would reappear. Without the tombstone, both versions come back, and version 20
-//     still hides version 10. For a Put, a tombstone for its value in the default column family
-//     also shows that GC has deleted the version.
+//     still hides version 10. A Put also counts as deleted by GC if its long value was deleted on
+//     purpose: see valueOf.
 //  2. TiKV deletes the rows of a dropped table. Their tombstones keep them from coming back, too.
 //     If TiKV has deleted entire SSTs, there are no tombstones, and the rows may come back.
 //  3. An earlier rewind has deleted versions and locks. They stay deleted.
