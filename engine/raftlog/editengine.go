@@ -80,7 +80,8 @@ func (p *engineEdit) choosePaths() error {
 		}
 	}
 	if p.version == 0 {
-		// No file has a readable header. Use version 1, which every release reads.
+		// No file has a readable header. Use version 1, which every release reads. raft-engine,
+		// too, makes such a file anew as version 1.
 		p.version = 1
 	}
 	name := func(seq uint64) string { return e.fs.PathJoin(e.dir, FileName(Append, seq)) }

@@ -123,7 +123,7 @@ func stoppedAtMark(lastIndex uint64, mark mvcc.TS, best *plan.PeerReport, bestMa
 	if isLongBefore(mark, bestMark) { // by more than ten minutes
 		return false // the region may have been idle at first, and the lag may have begun later
 	}
-	// The best replica truncates entries that another one lacks only after a lasting lag.
+	// The leader truncates entries that a follower lacks only after a long lag.
 	return best.Truncated.Index > lastIndex
 }
 

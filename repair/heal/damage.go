@@ -89,7 +89,6 @@ func (h *Healing) cachedLossOf(g rocks.Gap) *gapLoss {
 
 // lossOf returns the keys of a gap that still lack records, and whether rows are lost for certain.
 func (h *Healing) lossOf(g rocks.Gap) *gapLoss {
-	const anyCF = ""
 	mayBeRaw := h.mayBeRaw(rows.SpanOf(g.First, g.Last))
 	switch {
 	case g.CF == scan.CFLock: // a lost lock is no lost row

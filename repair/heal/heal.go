@@ -73,6 +73,8 @@ type Healing struct {
 	// Results of phase 2, restore.
 
 	// Restored counts the records taken from the raft logs, including values that phase 3 takes.
+	// Store.Restored is different: it lists the regions whose descriptors came from PD or other
+	// stores.
 	Restored int64
 	// CaughtUp are the regions that have applied compacted log entries again.
 	CaughtUp []scan.Region
