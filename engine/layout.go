@@ -155,7 +155,7 @@ func Discover(fs base.FS, dir string, o Overrides) (*Layout, error) {
 	return l, nil
 }
 
-// discovery is the state of one Discover. Each step fills in a part of the layout l.
+// discovery is the state of one Discover. Each step fills in a part of the layout.
 type discovery struct {
 	fs        base.FS
 	layout    *Layout

@@ -14,7 +14,7 @@
 // placeholder, which is held in the same way. That works for one pod as for all, and lets PD start
 // before TiKV even under tidb-operator v2, which would start them together (start.go).
 //
-// A repair of the whole cluster also pauses the operator, whose failover would delete claims, and
+// A repair of the entire cluster also pauses the operator, whose failover would delete claims, and
 // scales the StatefulSets to 0, because a pod that is being deleted accepts no finalizer.
 //
 // A ConfigMap records the hold before its first change, and is deleted after its last one

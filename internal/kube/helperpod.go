@@ -22,7 +22,7 @@ const helperPrefix, helperContainer = "repair-", "repair"
 // templatesVariable names a directory with tikv.yaml and pd.yaml: see docs/fleet/kubernetes.
 const templatesVariable = "TIKV_REPAIR_POD_TEMPLATES"
 
-// readTemplates reads the operator's optional additions to the helpers. Each file is the manifest
+// readTemplates reads the user's optional additions to the helpers. Each file is the manifest
 // of a Job, and newHelper lays its pod template over the generated pod.
 func (h *helpers) readTemplates(fs base.FS) error {
 	dir := os.Getenv(templatesVariable)

@@ -27,7 +27,7 @@ func (c *cluster) listTidbClusters(ctx context.Context) ([]tidbCluster, error) {
 	return all, err
 }
 
-// findOutside names the parts of the cluster that our own TidbCluster does not run. all are the
+// findOutside names the parts of the cluster that own, our TidbCluster, does not run. all are the
 // TidbClusters that the user can list.
 //
 // It first reads the specs: own may use servers elsewhere, or another TidbCluster may have joined

@@ -362,7 +362,7 @@ func (c *cluster) setPaused(ctx context.Context, paused bool) error {
 	return nil
 }
 
-// AdviseStop returns the next step for an operator whose command has met a running server.
+// AdviseStop returns the next step for a user whose command has met a running server.
 func (c *cluster) AdviseStop(deploy.Scope) advice.Text {
 	if c.console.Command == "resume" {
 		return advice.Words("if a lost node still runs, power it off, and run the same command again")

@@ -41,7 +41,7 @@ func assemble(in *input, c *changes, n *notes) *plan.Plan {
 			p.Questions = append(p.Questions, *n.questions[id])
 		}
 	}
-	// Optional questions do not hold the plan up: without their answers, it assumes the worst.
+	// Optional questions do not hold the plan up.
 	p.Final = len(p.Questions) == 0
 	// After the repair, PD must allocate ids and timestamps above all that are in use.
 	p.Floors = plan.Floors{AllocID: max(c.lastID, in.MaxID()), TSO: in.MaxTS(),

@@ -51,7 +51,7 @@ func (dg *diagnosis) areOtherVotersStopped(p *plan.PeerReport) bool {
 	return dg.opt.Mend.Sees(p.Region)
 }
 
-// mergePartnerDeleted is the reason that whyDelete gives for a replica in dg.inDamagedMerge.
+// mergePartnerDeleted is whyDelete's reason for an otherwise intact replica in dg.inDamagedMerge.
 const mergePartnerDeleted = "it cannot finish a merge without a replica that is deleted"
 
 // markDamagedMerges fills dg.inDamagedMerge with the replicas that mend must delete together. For

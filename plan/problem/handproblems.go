@@ -21,7 +21,7 @@ type OtherReplicas struct {
 	Regions int      `json:"regions"`
 	First   uint64   `json:"first_region_id"`
 	Others  []uint64 `json:"other_stores"` // of the first region
-	// Keys is true if mend was asked to delete single broken records (--key). recover does not do
+	// Keys is true if mend was asked to delete broken records (--key). recover does not do
 	// that, so the advice prefers mend with --other-store.
 	Keys bool `json:"keys,omitempty"`
 	// Seen is true if mend was given other stores, but these cannot serve the regions without this

@@ -49,7 +49,7 @@ type keeper struct {
 	// beforeRepair is the replica that the keeper's store has in the span before the repair; nil:
 	// none.
 	beforeRepair *replica
-	afterRepair  Replica // after the repair
+	afterRepair  Replica
 	// waits: TiKV has yet to apply a snapshot or an ingest, which may bring any row.
 	waits bool
 	// deletionsKnown means that the keeper is ahead of the deleted replica, and that its log shows

@@ -110,8 +110,8 @@ func (c *comparison) follows(k *keeper, index func(*replica) uint64) bool {
 	// There is no common history if the cluster has gone on without the store that loses the rows
 	// (returned). Nor is there one if the keeper is new on its store, begins empty (DeleteData), or
 	// takes over rows that belonged to no replica (Adopt).
-	case c.from.returned, k.beforeRepair == nil, k.action != nil &&
-		(k.action.DeleteData || k.action.Adopt):
+	case c.from.returned, k.beforeRepair == nil,
+		k.action != nil && (k.action.DeleteData || k.action.Adopt):
 		return false
 	// The rows belong to no replica, so there is no index. A version in common is the evidence,
 	// unless the store may have lost raft logs with entries that nobody else has.

@@ -21,6 +21,27 @@ import (
 //
 // A fate is not yet a loss. findLosses may excuse a partlyLost or maybeCollected row, because GC or
 // a dropped table explains why it is missing.
+//
+// With the rest of the package, that gives these rules for the newest version of a row:
+//
+//	the keepers have                                         the row is
+//	it with its value, or its lock                           kept
+//	a newer version below the safe point                     kept
+//	another record or value at its timestamp                 kept if most replicas have that one
+//	only an older version, or this one without its value     lost
+//	nothing, and a replica has a later deletion              deleted by a client
+//	nothing, and it is a raw pair that has expired           deleted by a client
+//	nothing, and it is newer than the safe point             lost
+//	nothing, and its table or index is dropped               deleted by GC
+//	nothing, and the deleted replica is behind in the log    deleted by GC
+//	nothing, in all other cases                              lost
+//
+// To be behind is no excuse if a log still has all entries in between, and none deletes the row.
+//
+// A missing older version or lock is a loss, too, unless the table is dropped, or a keeper
+// continues the deleted replica: its log reaches as far. A keeper of another region needs a higher
+// version, and a row in common or the tombstone of the merge. No keeper continues a replica of a
+// store that has returned after a repair without it.
 
 // outcome says what a keeper has in the place of one version of the deleted replica. The outcomes
 // go from worst to best.
