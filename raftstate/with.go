@@ -6,7 +6,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// The With methods return a changed copy of a raft record. A parsed record keeps its stored
+// The methods in this file return a changed copy of a raft record. A parsed record keeps its stored
 // protobuf bytes in Raw. The methods patch single fields in these bytes, so that fields unknown to
 // this tool survive. They then parse the new bytes, to verify the patch. A record without Raw is
 // encoded from scratch.

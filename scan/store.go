@@ -184,7 +184,7 @@ type Store struct {
 	locks      *engine.Locks
 	frozen     *base.Frozen // the files of a running store
 	options    Options
-	// temp names the store's subdirectory of o.TempDir. Spill sets it on first use.
+	// temp names the store's subdirectory of Options.TempDir. Spill sets it on first use.
 	temp string
 }
 

@@ -214,7 +214,7 @@ func (a *App) write(w io.Writer, d *Doc, f Format) error {
 	text := d.Text(f)
 	a.printed.Add(int64(linesOf(text)))
 	if t, ok := w.(screenWriter); ok {
-		return t.put(nil, []byte(text)) // for the transcript, and for the screen
+		return t.put(nil, []byte(text)) // nil: nothing for the transcript
 	}
 	_, err := io.WriteString(w, text)
 	return err

@@ -1,6 +1,7 @@
 // Package rocks reads a stopped RocksDB directory of TiKV without RocksDB. It merges MANIFEST,
 // write-ahead logs and SSTs into one view per column family. RocksDB's own rules decide which
 // records are visible.
+//
 // open.go builds the view. selfcheck.go decides which SSTs count as damaged. change.go drafts an
 // edit of the MANIFEST.
 package rocks
