@@ -150,7 +150,7 @@ const AskSums Kind[SumsQuery, RowSums] = "sums"
 // SumsQuery names the rows of a replica to checksum.
 //
 // Resolved, here and in DiffQuery, is a time before which no remaining lock has started. Write
-// records up to that time are not needed to decide a lock.
+// records up to that time are not needed to decide a lock. It equals JoinRows.Resolved.
 type SumsQuery struct {
 	RegionID uint64  `json:"region_id,omitempty"`
 	Spans    []Span  `json:"spans,omitempty"`

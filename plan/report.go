@@ -52,7 +52,8 @@ type StoreReport struct {
 	RawBeside bool   `json:"raw_beside_transactions,omitempty"` // raw keys of API V1
 
 	// Salvaged is true if the WAL has a hole: records are missing in its middle, so that TiKV does
-	// not open the key-value database. Any replica on this store may lack some writes.
+	// not open the key-value database. Any replica on this store may lack some writes, so
+	// Input.AddPeer sets its Gaps.
 	Salvaged bool `json:"salvaged,omitempty"`
 	// Damaged is true if files of the store are damaged, and the repair takes the unreadable parts
 	// out. PeerRecords.Gaps marks the replicas that lose records.

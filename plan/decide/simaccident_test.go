@@ -13,7 +13,7 @@ const (
 	cleanStop  simKind = iota // nothing: the plan must not change anything
 	storesLost                // some stores are gone for good
 	// powerFailure: the key-value data go back to some moment behind their last sync; the raft logs
-	// are whole. Stores may be lost, too.
+	// are intact. Stores may be lost, too.
 	powerFailure
 	lyingDisks        // both go back, to different moments: promises to others are forgotten
 	restoredSnapshots // each store is a replica of another moment

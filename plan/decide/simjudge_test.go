@@ -75,7 +75,7 @@ func (c *simCluster) served() []bool {
 	return out
 }
 
-// judge tells whether the cluster that runs now is whole: each key has one leader, and all replicas
+// judge tells whether the cluster that runs now is sound: each key has one leader, and all replicas
 // are equal.
 func (c *simCluster) judge() error {
 	var leaders []*simPeer

@@ -77,7 +77,7 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 		// Window is the period in which writes may be missing.
 		p.Summary.Window = rv.describeWindow(verdict)
 	}
-	if p.Final { // the plan has no open questions
+	if p.Final { // only optional questions can be open
 		p.PD, p.AfterRepair = plan.JoinPDSummaries(in.reports.PD), plan.AfterRepair(p, in.reports)
 		p.AfterRepair.NoTiDB = in.Layout.NoTiDB
 	}

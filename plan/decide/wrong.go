@@ -70,7 +70,7 @@ func (c *recordCheck) checkReplica(p *plan.PeerReport, peers []*plan.PeerReport)
 		marked := c.markUnusable(p, "its region record is not that of store %d", refuter.StoreID)
 		marked.Region = new(withPossibleRange(*p.Region, []*plan.PeerReport{refuter}))
 	case p.State == raftstate.Applying:
-	// The remaining rules do not hold while a replica applies a snapshot.
+		// The remaining rules do not hold while a replica applies a snapshot.
 	default:
 		c.checkStatesAndLog(p, peers)
 	}

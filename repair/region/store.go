@@ -106,13 +106,13 @@ func (d *directory) begin(ctx context.Context, req request) (editStart, error) {
 	start := editStart{ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID,
 		Fenced: hasEarlierBackup, Published: published}
 	if err != nil {
-		return start, e.explainStop(err)
+		return start, e.planning.Stopped(err)
 	}
 	if published {
 		return start, nil
 	}
 	if start.Wanted, err = d.startChange(e); err != nil {
-		return start, e.explainStop(err)
+		return start, e.planning.Stopped(err)
 	}
 	return start, nil
 }
@@ -166,9 +166,6 @@ func (d *directory) startChange(e *Edits) (wanted []cluster.LogRange, err error)
 	return e.planner.choose()
 }
 
-// explainStop adds the state of the store and the next step to an error.
-func (e *Edits) explainStop(err error) error { return e.planning.Stopped(err) }
-
 // plannedEdit is the planned change, with the replicas that it writes or deletes.
 type plannedEdit struct {
 	*agent.Prepared
@@ -186,7 +183,7 @@ func (p *plannedEdit) Locate(h ask.Host) {
 func (e *Edits) plan(context.Context, ask.None) (plannedEdit, error) {
 	if e.Change != nil { // nil: an earlier run has published the change
 		if err := e.buildChange(); err != nil {
-			return plannedEdit{}, e.explainStop(err)
+			return plannedEdit{}, e.planning.Stopped(err)
 		}
 	}
 	return plannedEdit{e.planning.Prepared(), e.Actions}, nil

@@ -172,7 +172,8 @@ func (c *collector) isIngestedAfter(f rocks.LevelFile, second uint64) (bool, err
 		return false, err
 	}
 	p := t.Props()
-	// A flush sets OldestKeyTime, and a compaction does not. Both set FileCreationTime.
+	// Only a compaction sets FileCreationTime without OldestKeyTime. A normal flush sets both, and
+	// the flush of recovered write-ahead logs sets no FileCreationTime.
 	compacted := p.OldestKeyTime == 0 && p.FileCreationTime != 0 && f.Level == manifest.NumLevels-1
 	ingested := p.ExternalVersion != 0
 	compactedLate := compacted && p.CreationTime > second

@@ -56,7 +56,7 @@ type grouper struct {
 	collector *collector
 	region    scan.Region
 	peer      *plan.PeerReport
-	// then runs the changes of c in order, because several regions are read in parallel.
+	// then runs the changes of the collector in order, because regions are read in parallel.
 	then base.Then
 	next uint64 // index of the next entry
 	// out has the groups so far. add extends the last group, or appends one.
