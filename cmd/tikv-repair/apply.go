@@ -18,9 +18,9 @@ import (
 )
 
 // apply and release are the last two commands of a repair with a plan file. The operator runs apply
-// on each store. It writes that store's part of the plan, saves its result with -o, and leaves the
-// fence, because the other stores may not be repaired yet. release then checks the results of all
-// stores, and removes the fence, so that TiKV can start.
+// on each store. It writes that store's part of the plan, and saves its result with -o. If the plan
+// changes several stores, apply leaves the fence, because the others may not be repaired yet.
+// release then checks the results of all stores, and removes the fence, so that TiKV can start.
 
 type applyOptions struct {
 	writeFlags

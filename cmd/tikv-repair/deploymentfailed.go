@@ -241,8 +241,8 @@ func (a *app) resolveFailedWithoutPD(cmd *cobra.Command, survivors deploy.Nodes)
 		lost = lost.Without(t.nodesLostAt(t.lastRepair))
 	}
 	// Do not guess if the flag has other values too, such as ids. Each store of the deployment must
-	// also be accounted for: lost, a survivor, or left out by the tool itself (implied). Otherwise
-	// a missing id could be that of a sound store.
+	// also be accounted for: lost, a survivor, or left out by the tool itself (omittedFromAdvice).
+	// Otherwise a missing id could be that of a sound store.
 	unaccounted := t.Nodes.Of(deploy.TiKV).Without(slices.Concat(lost, survivors,
 		t.omittedFromAdvice))
 	if len(*failed) > 0 || len(lost) == 0 || len(unaccounted) > 0 {

@@ -15,7 +15,7 @@ import (
 // This file finds out which SQL tables a cluster has, and which of them lie in a key range. So a
 // message can say "shop.orders" instead of a range of keys.
 //
-// Two fields of Facts have the tables. in.Tables has the names that the stores have read from
+// Two fields of Facts have the tables. input.Tables has the names that the stores have read from
 // TiDB's schema. tables has the sorted ids of all known tables, also of those that only a key
 // shows.
 

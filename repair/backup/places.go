@@ -7,7 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
-// The backup of a store records the places of all stores of its repair, as the operator typed them.
+// The backup of a store records the places of all stores of its repair, as the repair reached them.
 // An undo may be typed on another machine, where the same names mean other directories. This file
 // translates them. For example:
 //

@@ -97,7 +97,7 @@ type Operation struct {
 // of that file depends on the command, so anyRecord has the fields of several forms.
 type anyRecord struct {
 	commit.Record
-	// Preview is set if the store has applied its part of a plan.
+	// Preview is set if the repair is the store's part of a plan, finished or not.
 	Preview *struct {
 		Regions []agent.Line    `json:"regions"`
 		Rewind  json.RawMessage `json:"rewind"`

@@ -92,13 +92,13 @@ type Journal struct {
 	Idle bool
 	// Kept means "gaps kept": mend has kept replicas with gaps, which only recover can fill.
 	Kept bool
-	// LookedIn means that the repair has looked in other directories, and uses files from there.
+	// LookedIn: the repair uses files from outside the store, or SSTs that the MANIFEST lacks.
 	LookedIn bool
 	// RaftLost: the command had --raft-lost.
 	RaftLost bool
 	// Typed are flags of the operator's command line, for suggesting the same command again.
 	Typed []advice.Flag
-	// Places are the directories of the repair, as the operator typed them. PDs are those of PD.
+	// Places are the directories of the repair, as it has reached them. PDs are those of PD.
 	Places, PDs []string
 	// Plan is nil for a command that needs none.
 	Plan *Decisions
