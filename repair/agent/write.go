@@ -22,7 +22,7 @@ import (
 
 // This file writes the planned change of one store. The control host leads all stores through these
 // questions, in this order:
-// - CheckDisk and CheckSpace refuse before the store is changed. A dry run then ends with Measure.
+//   - CheckDisk and CheckSpace refuse before the store changes. A dry run then ends with Measure.
 //   - Fence makes the backup, and keeps TiKV from starting.
 //   - Commit writes, publishes and verifies the new files.
 //   - Release removes the fence, after all stores have committed.
