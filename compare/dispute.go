@@ -30,7 +30,7 @@ import (
 type dispute struct {
 	aboutLock bool // false: about a version
 	// shownTS has, for each replica, the version to show to the operator. That is the disputed one,
-	// or the next older one if the replica lacks it; 0: none.
+	// or the next older readable Put or Delete if the replica lacks it; 0: none.
 	shownTS []mvcc.TS
 	// answers has a string for each replica that describes its record. Replicas agree if their
 	// strings are equal. words.go has the special ones, such as abstains.

@@ -163,8 +163,7 @@ func (k gcView) appendRequired(dst, key []byte) []byte {
 // value is missing or unreadable does not count.
 func (k gcView) hasGarbage() bool {
 	for i := range k.versions {
-		// commitText returns abstains for any record that is not a Delete or a readable Put.
-		if !k.isRequired(i) && k.commitText(i) != abstains {
+		if !k.isRequired(i) && k.isReadableChange(i) {
 			return true
 		}
 	}

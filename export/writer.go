@@ -65,9 +65,8 @@ func newWriter(t *Table, opts Options, w, unfit io.Writer) *writer {
 		quoted = append(quoted, string(tidb.AppendCSV(nil, tidb.Value{Form: tidb.Text,
 			Data: []byte(c.Name)})))
 	}
-	result.insert = "INSERT INTO " + tidb.Quote(string(t.Info.Name)) + " (" + strings.Join(names,
-		",") +
-		") VALUES\n"
+	result.insert = "INSERT INTO " + tidb.Quote(string(t.Info.Name)) + " (" +
+		strings.Join(names, ",") + ") VALUES\n"
 	result.head = t.session()
 	if f == CSV {
 		result.head = strings.Join(quoted, ",") + "\r\n"

@@ -57,7 +57,7 @@ func (d LockDecision) Visible() (w mvcc.Write, commitTS mvcc.TS, ok bool) {
 
 // Decider decides what a rewind to T does with each lock of a set of stores. The decisions also
 // serve a read at T that changes nothing. The first rule that fits decides:
-// 1. The lock's start_ts, for_update_ts or min_commit_ts is after T, so its commit is, too: Remove.
+//  1. The lock's start_ts, for_update_ts or min_commit_ts is after T, and so is any commit: Remove.
 //  2. The lock is pessimistic or shared, and so holds no data: Remove.
 //  3. The given stores cannot tell the outcome of the transaction (Judge.Verdict): Undecided.
 //  4. The transaction has committed at or before T: Commit.
