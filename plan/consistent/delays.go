@@ -23,11 +23,8 @@ const (
 	Reach = 10 * time.Minute
 )
 
-// Before returns the timestamp that is d before ts; 0 if there is none.
-func Before(ts mvcc.TS, d time.Duration) mvcc.TS { return minus(ts, d) }
-
-// minus subtracts d from ts, down to 0. mvcc.MaxTS means "no end", and does not change.
-func minus(ts mvcc.TS, d time.Duration) mvcc.TS {
+// Before subtracts d from ts, down to 0. mvcc.MaxTS means "no end", and does not change.
+func Before(ts mvcc.TS, d time.Duration) mvcc.TS {
 	if ts == mvcc.MaxTS {
 		return ts
 	}
@@ -42,4 +39,4 @@ func tsDistance(d time.Duration) mvcc.TS {
 
 // Decided returns the time up to which a replica has all commit records, if it has all entries up
 // to end.
-func Decided(end mvcc.TS) mvcc.TS { return minus(end, commitDelay) }
+func Decided(end mvcc.TS) mvcc.TS { return Before(end, commitDelay) }

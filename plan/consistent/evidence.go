@@ -44,7 +44,7 @@ type Store struct {
 //	it lacks a write of 12:00:07             Lacks = 12:00:07  between 12:00:00 and 12:00:07
 type Replica struct {
 	Store uint64
-	// Mark is the newest timestamp of the replica.
+	// Mark is the newest timestamp in the replica's data and its committed log entries.
 	Mark mvcc.TS
 	// Pause is the longest time between two of its last timestamps; 0 if it has too few to tell.
 	Pause time.Duration
@@ -75,7 +75,7 @@ func (r Replica) lacksWrites() bool { return r.Short || r.Lacks != 0 }
 // than Reach (10 minutes). So long a silence is no sign of lag: the workload may have ended.
 func (r Replica) wasLongIdleBefore(ts mvcc.TS) bool {
 	rarelyWritten := r.Pause == 0 || r.Pause > Reach
-	return rarelyWritten && r.Mark < minus(ts, Reach)
+	return rarelyWritten && r.Mark < Before(ts, Reach)
 }
 
 // Range is a part of the key space, with the replica that serves it after the repair.

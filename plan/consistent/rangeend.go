@@ -33,8 +33,7 @@ type End struct {
 	// table had ceased by then, that table counts as idle, and not as lagging.
 	Heard mvcc.TS
 	// Silent is true if the writes to the replica, or its store, stop more than Reach (10 minutes)
-	// before the others. The workload may have ended, so this is only reported, and is no sign of
-	// lag.
+	// before the others. The workload may have ended, so Believed does not take that for a lag.
 	Silent bool
 
 	believedDecided mvcc.TS
@@ -46,8 +45,8 @@ type End struct {
 func (m *model) rangeEnd(rng *Range) End {
 	r, store := rng.withProvenMark(), m.latestStoreEnd(rng)
 	end := End{
-		Proven:  m.completeUntil(r, minus(r.Mark, prewriteDelay)),
-		Decided: m.completeUntil(r, minus(r.Mark, commitDelay)),
+		Proven:  m.completeUntil(r, Before(r.Mark, prewriteDelay)),
+		Decided: m.completeUntil(r, Before(r.Mark, commitDelay)),
 	}
 	end.Heard, end.Silent = m.lastHeard(r, store)
 
@@ -59,8 +58,8 @@ func (m *model) rangeEnd(rng *Range) End {
 		// The cluster may have gone on after the end of the store. The margins are assumptions of
 		// docs/consistency.md: a replica may be maxUnseenLag (1 s) behind its store without a sign.
 		// For commit records, the longer commitDelay is the entire margin.
-		commits := m.completeUntil(r, minus(store.ts, maxUnseenLag+prewriteDelay))
-		records := m.completeUntil(r, minus(store.ts, commitDelay))
+		commits := m.completeUntil(r, Before(store.ts, maxUnseenLag+prewriteDelay))
+		records := m.completeUntil(r, Before(store.ts, commitDelay))
 		end.Believed, end.believedDecided = max(end.Proven, commits), max(end.Decided, records)
 		end.cause = store.cause
 	default:
@@ -111,7 +110,7 @@ func (m *model) lastHeard(r Replica, store storeEnd) (heard mvcc.TS, silent bool
 	}
 	// The long silence of a store matters only for replicas that were written in the last minute
 	// (Window) before that silence.
-	writtenAtEnd := r.Mark != 0 && r.Mark >= minus(store.ts, Window)
+	writtenAtEnd := r.Mark != 0 && r.Mark >= Before(store.ts, Window)
 	return store.ts, store.silent && writtenAtEnd
 }
 

@@ -53,7 +53,7 @@ func (r *Recent) Mark() mvcc.TS {
 }
 
 // Busy tells whether the region was written all the time until its mark.
-func (r *Recent) Busy() bool { return r.Regular() && r.newest[0] >= minus(r.Mark(), Window) }
+func (r *Recent) Busy() bool { return r.Regular() && r.newest[0] >= Before(r.Mark(), Window) }
 
 // Regular tells whether there are enough timestamps for Pause to show a rhythm.
 func (r *Recent) Regular() bool { return len(r.newest) == busyStamps }
@@ -79,5 +79,5 @@ const (
 // always counts as being written.
 func BeingWritten(t plan.TableActivity, at mvcc.TS) bool {
 	pause := time.Duration(t.PauseMS) * time.Millisecond
-	return t.Importing || t.Last >= minus(at, min(max(silentPauses*pause, minSilence), Reach))
+	return t.Importing || t.Last >= Before(at, min(max(silentPauses*pause, minSilence), Reach))
 }

@@ -35,7 +35,7 @@ func (m *model) nextWriteDue(r Replica) mvcc.TS {
 // is false if the store itself has long been silent.
 func (m *model) isNearStoreEnd(r Replica) bool {
 	end := m.storeEnds[r.Store]
-	return !end.silent && r.Mark >= minus(end.ts, Reach)
+	return !end.silent && r.Mark >= Before(end.ts, Reach)
 }
 
 // pauseFactorFor returns k, the value of model.pauseFactor. A busy replica counts as lagging if it

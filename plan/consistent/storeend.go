@@ -33,8 +33,8 @@ type stopWindow struct {
 type storeEnd struct {
 	// ts is when the first lag on the store began, or else the store's newest mark.
 	ts mvcc.TS
-	// mayMissWrites is true if the cluster may have gone on after ts. A consistent T must then be
-	// before ts.
+	// mayMissWrites is true if the cluster may have gone on after ts. Only then does ts limit the
+	// believed ends of the store's ranges.
 	mayMissWrites bool
 	// silent is true if the store shows no lag, and its newest mark is more than Reach before the
 	// newest commit. Its work may just have ended.
@@ -99,7 +99,7 @@ func (m *model) withLockAsMissingWrite(r Replica) Replica {
 // of its store. These are no sign of a lag.
 func (m *model) isCommitUnderWay(r Replica) bool {
 	last := m.Stores[r.Store].Last
-	return minus(last, commitDelay) < r.Locked && r.Locked <= last
+	return Before(last, commitDelay) < r.Locked && r.Locked <= last
 }
 
 // endByProvenLags returns the end of a store, without regard to replicas that only fell silent.
@@ -108,10 +108,10 @@ func (m *model) endByProvenLags(store uint64, proven []stopWindow) storeEnd {
 	switch {
 	case len(proven) > 0:
 		end.mayMissWrites = true
-	case s.Last < minus(m.Newest, Reach):
+	case s.Last < Before(m.Newest, Reach):
 		end.silent = true // without a proof, so long a silence is no lag: the work may have ended
 	default:
-		endsAmidWrites, endsEarly := s.Streaming, s.Last < minus(m.Newest, maxUnseenLag)
+		endsAmidWrites, endsEarly := s.Streaming, s.Last < Before(m.Newest, maxUnseenLag)
 		end.mayMissWrites = endsAmidWrites || endsEarly
 	}
 	return end
@@ -174,7 +174,7 @@ func (m *model) firstStop(store uint64, lags []stopWindow) (end storeEnd) {
 	})
 	end.cause = first.cause
 	for _, l := range lags {
-		if minus(l.latest, sameCauseWindow) <= first.latest {
+		if Before(l.latest, sameCauseWindow) <= first.latest {
 			end.ts = max(end.ts, min(l.earliest, first.latest))
 		}
 	}
