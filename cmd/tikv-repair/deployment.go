@@ -74,15 +74,18 @@ func (a *app) runDeployed(cmd *cobra.Command, args []string, run func(dirs []str
 			a.Warn("%v; %s", err, base.Advice(err))
 		}
 	}
+	// Suggested commands must repeat --tiup or --kube with the value that the deployment gives.
 	if err := a.SetHostFlag(d.Topology().Flag); err != nil {
 		return err
 	}
+	// This sets a.deployed: the deployment, together with the nodes selected for this command.
 	err = a.selectAndStop(cmd, d, args)
 	a.sayLeftOut()
 	if err != nil {
 		return err
 	}
-	// The repair script for Kubernetes sets this variable to run only one part of a command.
+	// docs/fleet/kubernetes/repair.sh sets this variable to only stop the servers, or only start
+	// PD.
 	if step := os.Getenv(scriptStepEnv); step != "" && a.deployed.stopsServers() {
 		return a.runScriptStep(cmd.Context(), step)
 	}
@@ -105,8 +108,8 @@ func (a *app) openDeployment(cmd *cobra.Command) (deploy.Deployment, error) {
 			return yes, err
 		},
 		Reach: func(nodes deploy.Nodes) ([]ask.Store, error) {
-			stores, err := a.Reach(nodes.Dirs())
-			return a.AtAll(stores), err
+			places, err := a.Reach(nodes.Dirs())
+			return a.AtAll(places), err // a handle for calls to each directory
 		}}
 	if f := cmd.Flag("kube"); f.Changed {
 		return kube.Open(cmd.Context(), a.FS, f.Value.String(), c)
@@ -117,10 +120,13 @@ func (a *app) openDeployment(cmd *cobra.Command) (deploy.Deployment, error) {
 // adviseOnNodes replaces the advice of err if a node runs or is empty. The deployment then has
 // better advice than the command.
 func (a *app) adviseOnNodes(cmd *cobra.Command, err error) error {
-	switch t, class := a.deployed, console.ClassOf(err); {
-	case t == nil || (!t.entireCluster && t.namedByArgs == nil): // the command has used no node
+	cluster, class := a.deployed, console.ClassOf(err)
+	usedNoNode := cluster == nil || (!cluster.entireCluster && cluster.namedByArgs == nil)
+	switch {
+	case usedNoNode: // keep the advice
 	case errors.Is(class, base.ErrInUse) && !errors.Is(err, base.ErrOtherRun):
-		return advise(err, t.AdviseStop(t.scope()))
+		// The directory is in use, but not by another run of this tool: its server must stop.
+		return advise(err, cluster.AdviseStop(cluster.scope()))
 	case errors.Is(class, base.ErrNotStore):
 		return a.adviseLost(cmd, err, nil)
 	}
@@ -129,37 +135,38 @@ func (a *app) adviseOnNodes(cmd *cobra.Command, err error) error {
 
 // setArguments returns the directories of a command, and sets the flags that name nodes.
 func (a *app) setArguments(cmd *cobra.Command) (dirs []string, err error) {
-	t := a.deployed
+	cluster := a.deployed
 	// Suggested commands copy --without from this one. Complete the flag, so that they leave out
 	// the same nodes.
-	if named := t.leftOut.Without(t.omittedFromAdvice); len(named) > 0 {
-		*listFlag(cmd, "without"), cmd.Flag("without").Changed = t.names(named), true
+	if named := cluster.leftOut.Without(cluster.omittedFromAdvice); len(named) > 0 {
+		*listFlag(cmd, "without"), cmd.Flag("without").Changed = cluster.names(named), true
 	}
-	a.Nodes = t.describeNodes()
-	if cmd.Name() == "check" && t.stopsServers() {
+	a.Nodes = cluster.describeNodes()
+	if cmd.Name() == "check" && cluster.stopsServers() {
 		a.Nodes.Live = a.describeLive(cmd.Context())
 	}
-	if err := a.setPD(cmd, t.pdFlagNodes); err != nil {
+	if err := a.setPD(cmd, cluster.pdFlagNodes); err != nil {
 		return nil, err
 	}
 	// The planner needs the nodes in --failed-stores as ids, or as addresses that PD knows.
 	if cmd.Name() == "recover" && !cmd.Flags().Changed("pd") {
-		err = a.resolveFailedWithoutPD(cmd, t.argNodes)
+		err = a.resolveFailedWithoutPD(cmd, cluster.argNodes)
 	} else {
 		a.useAddressesOfPD(cmd)
 	}
 	// Note the lost nodes in the user's cache, so that the next command does not wait for them.
-	if t.isNewRepair && !isSet(cmd, "dry-run") && len(t.leftOut) > 0 {
-		a.writeNote(steps.LastRepair{LostNodes: t.leftOut.IDs()})
+	if cluster.isNewRepair && !isSet(cmd, "dry-run") && len(cluster.leftOut) > 0 {
+		a.writeNote(steps.LastRepair{LostNodes: cluster.leftOut.IDs()})
 	}
-	return append(t.argNodes.Dirs(), t.otherArgs...), err
+	return append(cluster.argNodes.Dirs(), cluster.otherArgs...), err
 }
 
 // describeNodes returns the cluster as the commands of package look see it.
 func (t *deployed) describeNodes() look.Nodes {
 	nodes := look.Nodes{Stores: t.remaining(deploy.TiKV).Dirs(),
 		PDs: t.remaining(deploy.PD).Dirs(),
-		IDs: map[string]string{}, Gone: t.gone, Excluded: len(t.namedByWithout.Of(deploy.TiKV)) > 0}
+		IDs: map[string]string{}, Gone: t.gone,
+		Excluded: len(t.namedByWithout.Of(deploy.TiKV)) > 0}
 	for _, n := range t.remaining(deploy.TiKV) {
 		nodes.IDs[n.Data.String()] = n.ID()
 	}
@@ -167,19 +174,21 @@ func (t *deployed) describeNodes() look.Nodes {
 }
 
 // describeLive tells check about the servers that run. If check is about the entire cluster, it
-// also takes the running members of PD out of t.argNodes, and asks PD over the network instead.
+// also takes the running members of PD out of cluster.argNodes, and asks PD over the network
+// instead.
 func (a *app) describeLive(ctx context.Context) *look.Live {
-	t := a.deployed
-	state := t.State()
-	live := &look.Live{Running: state.Running.Dirs(), Holds: state.Holds, HasMoved: t.HasMoved,
-		Curl: t.Curl(t.firstMember()), Outside: state.Outside}
-	if !t.entireCluster {
+	cluster := a.deployed
+	state := cluster.State()
+	live := &look.Live{Running: state.Running.Dirs(), Holds: state.Holds,
+		HasMoved: cluster.HasMoved,
+		Curl:     cluster.Curl(cluster.firstMember()), Outside: state.Outside}
+	if !cluster.entireCluster {
 		return live
 	}
 	// The files of a running PD cannot be read.
-	for n, m := range a.askMembers(ctx, t.argNodes.Of(deploy.PD)) {
+	for n, m := range a.askMembers(ctx, cluster.argNodes.Of(deploy.PD)) {
 		if m.State == resume.MemberRunning {
-			t.argNodes, live.PDRuns = t.argNodes.Without(deploy.Nodes{n}), true
+			cluster.argNodes, live.PDRuns = cluster.argNodes.Without(deploy.Nodes{n}), true
 		}
 	}
 	if live.PDRuns {
