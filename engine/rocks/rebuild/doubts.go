@@ -15,16 +15,19 @@ import (
 // t.facts.links leads from t to each possible output of a compaction of t. A link counts the keys
 // that the two tables share:
 //   - proving, refuting: the key shows that the output was made from t, or speaks against that.
-//   - equalValue, otherValue: only the values can be compared. comparedByValue is their sum.
+//   - equalValue, otherValue: the sequence numbers prove nothing, because the output's is 0 or
+//     t's is guessed. So the values are compared. comparedByValue is the sum of both counts.
 //   - overwritten: the output has a newer record of the key.
 
 // reportDropped reports a table that is not live: a replaced input, or an unfinished output.
 func (b *builder) reportDropped(c *choice, t *table) {
 	b.report.Replaced = append(b.report.Replaced, t.path) // this list has both kinds
+	// unorderedRangeDel: a range tombstone of t may be older or newer than another table's records.
 	tombstoneAgeUnknown := t.facts.unorderedRangeDel && c.replaced[t] != certain
 	tombstoneDroppedByGuess := len(t.dels) > 0 && c.replaced[t] == likely
 	if tombstoneAgeUnknown || tombstoneDroppedByGuess {
-		b.report.Ranges = append(b.report.Ranges, b.newDoubt(t, t)) // it names no second table
+		// A doubt names a table and its possible output. This one is only about t.
+		b.report.Ranges = append(b.report.Ranges, b.newDoubt(t, t))
 	}
 }
 
@@ -76,14 +79,17 @@ func (c *choice) findPossibleOutput(t *table) (oldest *table) {
 // hasSignOfCompaction tells whether the values or the sequence numbers suggest that t is replaced.
 func (c *choice) hasSignOfCompaction(t *table) bool {
 	sum := c.sumLinks(t)
-	// Equal values look like copies. Other values speak for a live table, and so do current values
-	// that no later table has (newestPuts). A sixteenth of that evidence is enough for a doubt.
+	// Equal values look like copies made by a compaction. Other values speak for a live table, and
+	// so do current values that no later table has (newestPuts). The weights are heuristics. The
+	// threshold is low, since the result is only a reported doubt.
 	liveEvidence := sum.otherValue + t.facts.newestPuts + refutingWeight*sum.refuting
-	if 16*sum.equalValue > liveEvidence {
+	const equalValueWeight = 16
+	if equalValueWeight*sum.equalValue > liveEvidence {
 		return true
 	}
-	// A compaction that has taken the flush after t takes older tables such as t, too. That flush
-	// may have overwritten the rows of t, so here a shared key counts even with another value.
+	// Suppose that the SST flushed next after t is gone. The compaction that consumed it has
+	// probably consumed the older t, too. That SST may have overwritten the rows of t, so here a
+	// shared key counts even with another value.
 	sharesKeys := sum.comparedByValue() > refutingWeight*sum.refuting
 	return sharesKeys && c.isNextFlushGone(t)
 }
