@@ -44,7 +44,7 @@ type Plan struct {
 	// descriptors of regions with replicas on other stores, and leaves the keys that only those
 	// have.
 	Alone        bool     `json:"alone,omitempty"`
-	Mend         *Mended  `json:"mend,omitempty"`
+	Mend         *Mended  `json:"mend,omitempty"` // the decisions of a mend; else nil
 	FailedStores []uint64 `json:"failed_stores"`
 	LostNodes    []string `json:"lost_nodes,omitempty"` // from Options.LostNodes
 	// ByHand are the operator's decisions about single regions.
@@ -60,27 +60,29 @@ type Plan struct {
 	// Optional are questions that may stay unanswered. The plan is then final, but assumes the
 	// worst, and may delete replicas that are intact.
 	Optional []Question `json:"optional_questions,omitempty"`
-	// Unchecked is the result of OpenChecks, for the readers of the file. Plans of older versions
-	// lack it.
+	// Unchecked lists the checks whose missing answers can still change an action or the loss
+	// statement. It is for the readers of the file. Plans of older versions lack it.
 	Unchecked []Check `json:"unchecked,omitempty"`
 	Summary   Summary `json:"summary"`
-	// Losses is the loss statement as far as the reports tell it. Loss returns it with the rows
-	// that the guard has found.
+	// Losses is the loss statement from the reports alone. The guard may later find more lost rows
+	// (Deleted), which gives a second statement (Guarded). The method Loss returns the current one.
 	Losses *Losses `json:"losses,omitempty"`
-	// SameRows is set if a rewind changes a region with several replicas. Plans of older versions
-	// lack it, and all stores hash their replicas for such a plan as those versions did.
+	// SameRows names the tables to hash when verifying that replicas are equal after a rewind. It
+	// is set if a rewind changes a region with several replicas. Plans of older versions lack it,
+	// and the stores then hash as those versions did.
 	SameRows *SameRows `json:"same_rows,omitempty"`
-	// Consistency is nil in plans of older versions.
+	// Consistency says whether transactions stay whole. It is nil in plans of older versions.
 	Consistency *Consistency `json:"consistency,omitempty"`
-	// Counters is nil if no counter of TiDB needs anything.
+	// Counters names TiDB's id counters that may be below ids in the repaired data; nil: none.
 	Counters *restart.Counters `json:"counters,omitempty"`
 	Problems []problem.JSON    `json:"problems"` // sorted; accepted ones included
 	// Previewed: all stores have counted the loss of the rewind, and Problems has the verdict.
 	Previewed bool `json:"previewed,omitempty"`
 	// RowsCompared: the guard has compared the rows of all stores, and Problems has its findings.
 	RowsCompared bool     `json:"rows_compared,omitempty"`
-	Forced       []string `json:"forced,omitempty"`
-	Floors       Floors   `json:"floors"`
+	Forced       []string `json:"forced,omitempty"` // the problems accepted with --force
+	// PD must allocate ids and timestamps above these.
+	Floors Floors `json:"floors"`
 
 	// PD is nil when the plan was made without PD. restart.Steps(RestartOf(plan)) lists the steps
 	// after the repair.

@@ -48,11 +48,11 @@ type StoreReport struct {
 	RaftStore string `json:"raft_store"` // "raft-engine" or "raftdb"
 	// TiKV names the releases that the files point to.
 	TiKV      string `json:"tikv,omitempty"`
-	RawData   bool   `json:"raw_data,omitempty"`                // RawKV data
-	RawBeside bool   `json:"raw_beside_transactions,omitempty"` // raw keys of API V1
+	RawData   bool   `json:"raw_data,omitempty"`                // the store has RawKV data
+	RawBeside bool   `json:"raw_beside_transactions,omitempty"` // mixed with transactions (V1)
 
-	// Salvaged is true if the WAL has a hole: records are missing in its middle, so that TiKV does
-	// not open the key-value database. Any replica on this store may lack some writes, so
+	// Salvaged is true if the tool had to skip a hole in the middle of the WAL to read the store.
+	// TiKV does not open such a database. Any replica on this store may lack some writes, so
 	// Input.AddPeer sets its Gaps.
 	Salvaged bool `json:"salvaged,omitempty"`
 	// Damaged is true if files of the store are damaged, and the repair takes the unreadable parts
@@ -61,8 +61,12 @@ type StoreReport struct {
 	// Quick is true with --quick: the search for damage has skipped old data.
 	Quick bool `json:"quick,omitempty"`
 
-	// RegionsLost is true if damage may have destroyed region records. The store may then have rows
-	// outside of all regions. A raft log without a region record shows which region is affected.
+	// The next three fields and Logs are about missing region records. A raft log without a record
+	// shows which region is affected. Logs describes such logs even without damage. Unrecorded is
+	// for restoring records, and LostRecords for warning the operator.
+	//
+	// RegionsLost is true if damage may have destroyed any region record. The store may then have
+	// rows outside of all regions.
 	RegionsLost bool `json:"regions_lost,omitempty"`
 	// Unrecorded are the regions that have a raft log, and whose record was in a damaged SST. The
 	// repair recalls their descriptors from the other stores.
@@ -74,7 +78,8 @@ type StoreReport struct {
 
 	// LogCut is true if the raft store is damaged, so that any raft log may lack its end.
 	LogCut bool `json:"raft_log_cut,omitempty"`
-	// Recall has the lost records that the store was given for this report; nil: none.
+	// Recall has the identity or region records that the store has lost, as PD and the other
+	// stores know them. The report was made with these replacements. nil: there are none.
 	Recall *Recall `json:"recall,omitempty"`
 	// Logs has the last index of each raft log without a region record, by region id. An unapplied
 	// split can create such a region again, which then finds that log.

@@ -10,7 +10,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// A store without a report may have newer data than all others. This file finds such stores.
+// A store without a report may have newer data than all others. This file finds such stores, and
+// normally makes a problem of each.
+//
+// The exception is a rewind of a single store without its cluster (Alone). Its problems say instead
+// that the replicas will differ, and which unapplied entries stay in the logs.
 
 // findMissing fills f.missing with the stores that a region or PD lists, and that owe a report.
 func (f *Facts) findMissing(s *regionSurvey) {
@@ -57,7 +61,8 @@ func (f *Facts) excusedStores() map[uint64]bool {
 // Alone tells whether the plan rewinds one store without its cluster. The operator has to accept
 // that the replicas on the other stores then differ.
 func (f *Facts) Alone() bool {
-	return f.options.ToTS != 0 && len(f.ids) == 1 && len(f.missing) > 0
+	oneStoreReported := len(f.ids) == 1
+	return f.options.ToTS != 0 && oneStoreReported && len(f.missing) > 0
 }
 
 // Shared tells whether a region has a peer on a store that was not given, and the plan rewinds this
@@ -101,18 +106,22 @@ func (f *Facts) loneRewindProblems(missing []uint64) (out []problem.Problem) {
 	return out
 }
 
-// unappliedProblem reports the unapplied entries that a rewind of one store alone leaves: TiKV may
-// apply them afterwards.
+// unappliedProblem reports the unapplied entries that a rewind of one store alone leaves in the
+// log (strategy "left"). TiKV may apply them afterwards.
+//
+// Versions counts data that belong to the state at T, but are not applied yet. The report only has
+// sums for runs of entries, so an entire run counts if its oldest commit is at or before T.
 func (f *Facts) unappliedProblem(p *plan.PeerReport) problem.Problem {
 	x := &problem.UnappliedData{Store: p.StoreID, Region: p.RegionID, Strategy: "left",
 		Applied: p.Applied, Commit: p.Commit, Last: p.Last}
-	for _, g := range p.EntriesAbove(p.Applied) {
-		if w := g.Write; w != nil && w.MinCommitTS != 0 && w.MinCommitTS <= f.options.ToTS {
+	for _, run := range p.EntriesAbove(p.Applied) {
+		if w := run.Write; w != nil && w.MinCommitTS != 0 && w.MinCommitTS <= f.options.ToTS {
 			x.Versions += int64(w.Versions)
 			mvcc.Widen(&x.MinCommitTS, &x.MaxCommitTS, w.MinCommitTS)
 			mvcc.Widen(&x.MinCommitTS, &x.MaxCommitTS, w.MaxCommitTS)
 		}
-		x.Opaque += int64(plan.Btoi(g.Blocked != ""))
+		// Blocked says why an entry cannot be applied offline. Such an entry is a run of its own.
+		x.Opaque += int64(plan.Btoi(run.Blocked != ""))
 	}
 	return x
 }

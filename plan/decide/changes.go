@@ -9,16 +9,21 @@ import (
 // changes is copied into the plan. effects is for the review, the later stage that tells the
 // operator which data are lost.
 //
-// A group is the surviving replicas of one region. A piece is a range of keys together with the
-// newest replica that has them, if any. It can be smaller than that replica's range, because a
-// replica that has missed a split overlaps newer regions.
+// The types here use two units:
+//   - A group is the surviving replicas of one region.
+//   - A piece is a range of keys, with the newest surviving replica that has them, if any.
+//
+// For example, region 7 [a, z) has split into 8 [a, m) and 7 [m, z). Store 1 has missed the split,
+// and only region 8 survives elsewhere. The piece [a, m) then uses region 8. The piece [m, z) has
+// only the outdated replica on store 1.
 
 // changes is what the plan does to the stores. planChanges or planMend sets all fields.
 type changes struct {
 	// actions has the work of each store, and regions explains it for each region.
 	actions map[uint64][]plan.Action
 	regions []plan.RegionPlan
-	// healthy counts the regions that need no repair, with the packed ones.
+	// healthy counts the regions that need no repair, including those whose reports are only
+	// kept in compact form (packed).
 	healthy int
 	// oldReplicas has, for each store, the regions that have gone on without its replica.
 	oldReplicas map[uint64][]uint64
@@ -38,7 +43,7 @@ type effects struct {
 	storeLacksRecords map[uint64]bool
 	// lostEntries has the committed log entries that the kept replica of a region lacks.
 	lostEntries map[*group][]plan.LostEntries
-	// joins has the regions whose replica takes rows from other replicas.
+	// joins has the regions whose kept replica fills its gaps with rows of other replicas.
 	joins map[*group]bool
 	// fromLagging are the keys at which a rewind takes rows from a replica that cannot catch up
 	// with the log. They are a possible loss if GC has run.
@@ -46,13 +51,13 @@ type effects struct {
 
 	// The key of the next three maps is the start key of a piece.
 	//
-	// adopted is for pieces without a usable replica. It has the rows that a store still holds at
-	// these keys, and that the new region takes over.
+	// adopted is for pieces without a usable replica, for which the plan creates a region. It has
+	// the leftover rows (orphans) that a store holds at these keys. The new region takes them over.
 	adopted map[string][]orphans
-	// gainsRows has the pieces that adopt rows, or take them from other replicas.
+	// gainsRows has the pieces that get rows in either way: by a join, or by adoption.
 	gainsRows map[string]bool
-	// stale has the pieces of which only an outdated replica is left. Each key in the map is
-	// stale, also with the value false. See isStale and usesRemovedReplica.
+	// stale holds two facts. A piece has an entry if only an outdated replica of it is left. The
+	// value tells whether the region had also removed that replica from its peers.
 	stale map[string]bool
 }
 

@@ -17,12 +17,16 @@ import (
 // planner asks the stores whether their files have traces of a GC since T.
 
 // checkGC adds to the loss statement the rows that were visible at T, and that GC may have
-// deleted. It returns true if there may be such rows, and false while answers are missing.
+// deleted. It returns true if there may be such rows.
+//
+// false is no proof of safety: the stores may have yet to answer. The plan then has the question.
 func (rv *review) checkGC() (mayHaveDeleted bool) {
+	tracesDecide := rv.CutOff(rv.opt.ToTS)
 	switch {
-	case rv.CutOff(rv.opt.ToTS):
-		// The safe point is above T or unknown, but the stores may have been cut off from the
-		// cluster before GC passed T. So the traces decide, and the plan must wait for them.
+	case tracesDecide:
+		// The safe point is above T or unknown, but GC may never have passed T on these stores.
+		// The plan waits for the traces. The severity of the problem depends on them, so the
+		// problem is reported here.
 		found := rv.noteTracedLosses(answerNeeded)
 		if found == nil {
 			return false
@@ -34,7 +38,7 @@ func (rv *review) checkGC() (mayHaveDeleted bool) {
 		found := rv.noteTracedLosses(answerOptional)
 		return found != nil && found.trace != problem.GCNone
 	default:
-		// If the last repair has found that GC may have deleted rows, that still holds.
+		// If the last repair has found that GC may have deleted rows (Collected), that still holds.
 		return slices.ContainsFunc(rv.reports.Stores, func(s *plan.StoreReport) bool {
 			return s.Earlier != nil && s.Earlier.Collected
 		})
@@ -47,8 +51,9 @@ func (rv *review) rewindsWithUnsureSafePoint() bool {
 	safePoint, _, exact := rv.SafePoint()
 	// An old directory of PD may have missed later runs of GC.
 	onlyLowerBound := !exact || rv.HasOldPD()
-	// Reports without activity come from an older release, whose stores are not asked for traces.
-	return onlyLowerBound && safePoint <= rv.opt.ToTS && rv.rewinds() && rv.HasActivity()
+	// Stores whose reports have an older format are not asked for traces.
+	newReportFormat := rv.HasActivity()
+	return onlyLowerBound && safePoint <= rv.opt.ToTS && rv.rewinds() && newReportFormat
 }
 
 // gcFinding sums up the search of all stores for traces of GC.
@@ -92,7 +97,8 @@ func (rv *review) doubtRowsFromLagging() {
 }
 
 // addSafePointProblem reports a safe point that is above T or unknown. An unknown one is a problem
-// only if the traces are so strong that they would make a safe point above T an error.
+// only if the files show a trace of GC, or rows may be missing. SafePointAboveT has the severity
+// Error in just these cases, so its Severity serves as the test.
 func (rv *review) addSafePointProblem(found *gcFinding) {
 	safePoint, _, _ := rv.SafePoint()
 	aboveT := &problem.SafePointAboveT{T: rv.opt.ToTS, SafePoint: safePoint,

@@ -8,10 +8,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/txn"
 )
 
-// The price of a rewind is the number of commits that it deletes. The stores count them.
-// rv.ask tells whether they have answered. If not, it adds the question to the plan, and the
-// planner runs again with the answers. If a report is from an older release (HasActivity is false),
-// the planner does not ask for the price.
+// The price of a rewind is the number of commits that it deletes. Only the stores can count them,
+// so the planner needs two runs. In the first, rv.ask adds the question to the plan, and returns
+// false. In the second, the answers are there, and rv.ask returns true.
 
 func (rv *review) priceQuestion(at mvcc.TS) *plan.Question {
 	return plan.AskNewer.Pose(fmt.Sprintf("newer-%s", at), rv.StoreIDs(),
@@ -27,29 +26,30 @@ func (rv *review) askAhead(at mvcc.TS) {
 			return
 		}
 	}
-	if rv.HasActivity() {
+	if newReportFormat := rv.HasActivity(); newReportFormat {
 		rv.ask(rv.priceQuestion(at), answerOptional)
 	}
-	// If the GC safe point is unknown or above that time (CutOff), the rewind will also need to
-	// know whether GC has really run on these stores.
+	// CutOff: the GC safe point is unknown or above that time, and traces of GC in the files
+	// decide whether the rewind is safe. Ask for these traces now, too.
 	if rv.opt.Consistent && rv.CutOff(at) {
 		rv.ask(rv.gcTracesQuestion(at), answerOptional)
 	}
 }
 
-// setPrice sets c.Price to the number of commits that a rewind to c.TS deletes, once the stores
-// have counted them.
+// setPrice sets c.Price once the stores have counted it, or withdraws a needless rewind. c.TS is
+// the proposed time of the rewind. The plan itself rewinds only if its options have a T (rewinds).
 //
-// If that number is 0, nothing is torn, and the plan does not rewind yet, a rewind would gain
+// If the price is 0, nothing is torn, and the plan does not rewind yet, a rewind would gain
 // nothing. setPrice then clears c.TS. With --to-ts consistent, the count thus decides about the
 // rewind, so the plan waits for it.
 func (rv *review) setPrice(c *plan.Consistency) {
 	mayNeedNoRewind := c.Torn == 0 && !rv.rewinds()
-	if !rv.HasActivity() {
+	if oldReportFormat := !rv.HasActivity(); oldReportFormat {
 		return
 	}
-	needed := rv.opt.Consistent && mayNeedNoRewind
-	if answered := rv.ask(rv.priceQuestion(c.TS), needed); !answered {
+	plannerChoosesT := rv.opt.Consistent // --to-ts consistent
+	mustWait := plannerChoosesT && mayNeedNoRewind
+	if answered := rv.ask(rv.priceQuestion(c.TS), mustWait); !answered {
 		return
 	}
 	c.Price = rv.commitsAfter(c.TS)
