@@ -11,16 +11,23 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// The guard searches for rows that a plan would delete, and that no other replica has. This file
-// lets it read a store.
+// The guard searches for rows that a plan would delete, and that no other replica has. It sends
+// questions to each store before the repair writes. This file builds the guard.Local that answers
+// them on the host of the store.
 
-// setPart sets the part, and lets the guard read the store's view, which has the planned change.
-func (w *writer) setPart(local *ask.Local, part *Part) {
+// setPart remembers the planned change of the store, and prepares for the guard's questions.
+// part.Store is the opened store, with that change in its overlay.
+//
+// dispatcher runs the questions to this data directory. It gives each question the attached value
+// of the type that the question takes: for the guard, a guard.Local.
+func (w *writer) setPart(dispatcher *ask.Local, part *Part) {
 	w.part = part
 	g := Guarded(part.Store, w.options.Now)
+	// The overlay already hides some rows that the repair deletes. The guard cannot read these
+	// rows, so it gets a description of them.
 	g.Erased = part.erased
-	g.Failed = w.explainStop // wraps the errors of the guard
-	local.Attach(g)
+	g.Failed = w.explainStop // a callback: adds the store's state and the next step to an error
+	dispatcher.Attach(g)
 }
 
 // Guarded returns the state with which an opened store answers the guard.

@@ -14,15 +14,17 @@ import (
 // --failed-stores 4,5 --pd PD-DIR DIR1 DIR2". This file rebuilds that command from the backups:
 // from the plan, and from the flags that the operator typed (Typed).
 //
-// An advice.Text is a list of elements. In advice.Say, each pair of backquotes makes one element.
-// Its arguments are in the field Flags if they begin with a flag, and otherwise in Command. %D is a
-// data directory.
+// The command is built in pieces, which joinCommandLine puts on one line:
+//
+//	advice.Say("`recover`")       one element, with "recover" in its field Command
+//	advice.Say("`--pd %D`", dir)  one element, with both words in Flags; %D is a directory
 
 // recoverOrResetCommand returns recover or reset, with the flags that repeat the operator's
-// decisions in the plan. A run counts as the same repair only if its agent.Arguments are equal. The
-// result has one element for each flag, and no directories: pass it to joinCommandLine.
+// decisions. With other decisions, the command would not count as the same repair. The result has
+// one element for each flag, and no directories: pass it to joinCommandLine.
 func (r *clusterRepair) recoverOrResetCommand() advice.Text {
-	p, t := r.Plan, advice.Say("`recover`")
+	// r.Plan is not a plan.Plan, but an extract of it (Decisions).
+	decisions, t := r.Plan, advice.Say("`recover`")
 	add := func(format string, args ...any) { t = append(t, advice.Say(format, args...)...) }
 	if strings.HasPrefix(r.RepairID, "reset-") {
 		t = advice.Say("`reset`")
@@ -30,22 +32,22 @@ func (r *clusterRepair) recoverOrResetCommand() advice.Text {
 	if r.hasJournal(func(j dirJournal) bool { return j.RaftLost }) {
 		add("`--raft-lost`")
 	}
-	if p.Quick { // without it, the command can meet damage that the plan does not know
+	if decisions.Quick { // without it, the command can meet damage that the plan does not know
 		add("`--quick`")
 	}
-	if len(p.Failed) > 0 {
-		add("`--failed-stores %s`", strings.ReplaceAll(text.IDs(p.Failed), " ", ""))
+	if len(decisions.Failed) > 0 {
+		add("`--failed-stores %s`", strings.ReplaceAll(text.IDs(decisions.Failed), " ", ""))
 	}
-	if p.Consistent {
+	if decisions.Consistent {
 		add("`--to-ts consistent`")
 	} else if r.ToTS != 0 {
 		add("`--to-ts %s`", r.ToTS)
 	}
-	for _, h := range p.ByHand {
+	for _, h := range decisions.ByHand {
 		t = append(t, byHandFlag(h)...)
 	}
-	if len(p.Forced) > 0 {
-		add("`--force=%s`", strings.Join(p.Forced, ","))
+	if len(decisions.Forced) > 0 {
+		add("`--force=%s`", strings.Join(decisions.Forced, ","))
 	}
 	return t
 }
@@ -79,10 +81,13 @@ func joinCommandLine(t advice.Text, pds, stores []string) advice.Text {
 
 // The backups come from hosts that are not trusted, so status prints only the commands and flags
 // that are listed here. None of them runs another program, or answers a prompt.
+//
+// Each list of flags extends the one before it.
 var (
 	// storeFlags tell any command where the files of a store are, and how to read them.
 	storeFlags = []string{"wal-dir", "raft-dir", "raft-wal-dir", "titan-dir", "config",
 		"master-key-file", advice.SecretFlag, "memory", "threads"}
+	// applyFlags are those of the command apply.
 	applyFlags = slices.Concat(storeFlags, []string{"look-in"})
 	// clusterFlags are those of recover and reset, without the decisions that their plan has. The
 	// plan is more exact: a typed T or address can have another meaning later.

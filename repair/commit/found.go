@@ -16,10 +16,11 @@ import (
 // Found files are files that a damaged store lacks, and that were found elsewhere, as with
 // --look-in. The store reads them from there until the repair puts them back.
 
-// stageFoundFiles stages the SSTs and blob files that were found elsewhere.
+// stageFoundFiles stages the SSTs and blob files that were found elsewhere. Found files of other
+// kinds are not put back: the repair writes their content into new files.
 func (c *Change) stageFoundFiles(tx *edit.Tx) error {
 	for _, f := range c.Store.Found.Files {
-		if f.Kept() {
+		if isSSTOrBlob := f.Kept(); isSSTOrBlob {
 			if err := tx.PutBack(f.Path); err != nil {
 				return err
 			}
@@ -28,8 +29,8 @@ func (c *Change) stageFoundFiles(tx *edit.Tx) error {
 	return nil
 }
 
-// publish puts the staged files in place. The found files are then in the store's own directories,
-// so the store stops reading them from elsewhere.
+// publish puts all staged files in place, and ends the redirection to found files. Until then,
+// the file system Found.View shows each found file at the path where it belongs.
 func (c *Change) publish(tx *edit.Tx) error {
 	if err := tx.Publish(); err != nil {
 		return err
@@ -40,9 +41,11 @@ func (c *Change) publish(tx *edit.Tx) error {
 	return nil
 }
 
-// Listing returns a hash of the names and sizes of a store's logs and MANIFESTs. Unlike a
-// fingerprint, it does not depend on files that were found elsewhere: they may be gone at the time
-// of an undo.
+// Listing returns a hash of the names and sizes of a store's logs and MANIFESTs.
+//
+// A repair that uses found files records this hash, and undo compares it to verify that the old
+// state is back. The usual fingerprint cannot serve: it depends on the found files, which may be
+// gone by then.
 func Listing(fs base.FS, l *engine.Layout) (string, error) {
 	h := sha256.New()
 	for i, dir := range []string{l.KVDir, l.KVWALDir, l.TitanDir, l.RaftDir, l.RaftWALDir,

@@ -13,8 +13,8 @@ import (
 
 // This file is the part of FindBroken that finds the locks which must not stay in the store.
 
-// findBrokenLocks calls found for each lock that must be deleted or committed. There are five
-// reasons.
+// findBrokenLocks calls found for each lock that must be deleted or committed. It first selects
+// the locks, for any of five reasons.
 //
 // resolved: the key has the commit record of the lock's transaction. The lock is back only because
 // its deletion is lost.
@@ -34,7 +34,8 @@ func (h *Healing) findBrokenLocks(keys []string, lastReplica bool, found func(br
 	}
 	defer ev.Close()
 	_, err = h.Store.DecideLocks(mvcc.MaxTS, func(d txn.LockDecision) error {
-		commit, _, resolved, err := ev.WriteByStart(d.UserKey, d.Lock.StartTS)
+		// commitTS is that of the commit record, or 0 without one. A rollback does not count.
+		commitTS, _, resolved, err := ev.WriteByStart(d.UserKey, d.Lock.StartTS)
 		if err != nil {
 			return err
 		}
@@ -52,17 +53,22 @@ func (h *Healing) findBrokenLocks(keys []string, lastReplica bool, found func(br
 		if !resolved && !named && !lacksValue && !mustCommit && !undecidable {
 			return nil
 		}
-		// The lock will be deleted. The cases add the rest of its commit or rollback.
+		// Each selected lock is deleted. Further changes depend on the state of its transaction.
+		// A named lock, for example, can be committed or rolled back. If the outcome is unknown,
+		// the lock gets no commit record, and its value is kept.
+		//
+		// losesOnlyLock means that no data count as lost. That includes a rollback, whose value
+		// was never committed.
 		b := brokenRecord{userKey: bytes.Clone(d.UserKey), losesOnlyLock: !lacksValue,
 			delete: []recordKey{{scan.CFLock, mvcc.LockKey(d.UserKey)}}}
 		switch {
 		case lacksValue:
 			b.lostValueKey = mvcc.DataKey(d.UserKey, d.Lock.StartTS)
-		case resolved && commit > 0: // the version is there, so only the lock is deleted
+		case resolved && commitTS > 0: // the version is there, so only the lock is deleted
 		case d.Act == txn.Commit:
 			b.commitKey = &recordKey{scan.CFWrite, mvcc.DataKey(d.UserKey, d.CommitTS)}
 			b.commitRecord = d.Record().Append(nil)
-		case d.DefaultRow: // a rollback deletes the value, too
+		case d.DefaultRow: // rolled back, with a value in the default column family
 			b.delete = append(b.delete,
 				recordKey{scan.CFDefault, mvcc.DataKey(d.UserKey, d.Lock.StartTS)})
 		}
@@ -72,7 +78,8 @@ func (h *Healing) findBrokenLocks(keys []string, lastReplica bool, found func(br
 	return err
 }
 
-// lockLacksValue tells whether a lock still needs a value that is missing or unreadable.
+// lockLacksValue tells whether a lock still needs a value in the default column family that is
+// missing or unreadable. A shared lock (d.Shared) holds no data, so it needs none.
 func (h *Healing) lockLacksValue(d txn.LockDecision, resolved bool) (bool, error) {
 	if !d.Lock.NeedsDefault() || resolved || d.Shared {
 		return false, nil

@@ -47,8 +47,8 @@ func (h *Healing) refillWAL(raftLogs *relog.Logs) (err error) {
 			return err
 		}
 	}
-	restored, refilled, err := raftLogs.Refill(hole.lost)
-	h.Restored += restored
+	recordCount, coveredKeys, err := raftLogs.Refill(hole.lost)
+	h.Restored += recordCount
 	if err != nil {
 		return err
 	}
@@ -58,11 +58,11 @@ func (h *Healing) refillWAL(raftLogs *relog.Logs) (err error) {
 	if hole.applied, err = relog.AppliedAround(s, hole.lost); err != nil {
 		return err
 	}
-	hole.refilled, hole.overlapped = refilled, s.RegionFinder().Overlapped()
+	hole.refilled, hole.overlapped = coveredKeys, s.RegionFinder().Overlapped()
 	h.wal = map[uint64]walState{}
 	return s.EachRegion(func(r scan.Region) (err error) {
 		if r.Live() && r.Apply != nil {
-			h.wal[r.ID], err = hole.finishRegion(r)
+			h.wal[r.ID], err = hole.gradeAndTopUp(r)
 		}
 		return err
 	})
@@ -89,7 +89,7 @@ type walHole struct {
 	lost  rows.Lost
 	// refilled are the keys whose raft logs reach back to before the hole.
 	refilled []plan.Span
-	// applied has in Before an applied index from before the hole; 0: none is known.
+	// applied[id].Before is an index that the region had applied before the hole; 0: unknown.
 	applied map[uint64]relog.Around
 	// uncovered has the regions in which rows that GC had deleted may be visible again.
 	uncovered map[uint64]bool
@@ -98,22 +98,25 @@ type walHole struct {
 	overlapped map[uint64]uint64
 }
 
-// sstsHaveEarlierStates tells whether the SSTs have the apply states from before the hole. They do
-// if the raft column family was not flushed after any damaged place.
-func (w *walHole) sstsHaveEarlierStates() bool { return w.lost.Unflushed }
+// sstStatesPredateHole tells whether all apply states in SSTs are older than the hole. That holds
+// if the raft column family has had no flush since the hole began (Unflushed).
+func (w *walHole) sstStatesPredateHole() bool { return w.lost.Unflushed }
 
 // leavesAllRegionsLost tells whether too little is known to count any region as restored.
+//
+// If the apply states in the SSTs predate the hole, each region is always graded. Otherwise,
+// grading needs a located hole, and a store without RawKV data of API V2.
 func (w *walHole) leavesAllRegionsLost() bool {
-	if w.sstsHaveEarlierStates() {
+	if w.sstStatesPredateHole() {
 		return false
 	}
 	// findUncoveredByGC does not see the GC of RawKV data in API V2.
 	return w.store.HasRawV2() || !isHoleLocated(w.store)
 }
 
-// finishRegion returns the state of a region after the refill. If the refill has not covered the
-// region, finishRegion adds the rows of the entries that its raft log still has.
-func (w *walHole) finishRegion(r scan.Region) (walState, error) {
+// gradeAndTopUp returns the state of a region after the refill. If the refill has not covered the
+// region, gradeAndTopUp adds the rows of the entries that its raft log still has.
+func (w *walHole) gradeAndTopUp(r scan.Region) (walState, error) {
 	switch {
 	case w.mayLackLastEntries(r):
 		return walLost, nil
@@ -150,7 +153,7 @@ func (w *walHole) progressOf(r scan.Region) applyProgress {
 	switch {
 	case r.Apply.AppliedIndex <= w.applied[r.ID].Before:
 		return progressNone
-	case w.sstsHaveEarlierStates():
+	case w.sstStatesPredateHole():
 		return progressInWAL
 	}
 	return progressUnknown
@@ -176,7 +179,7 @@ func (w *walHole) isRefilled(r scan.Region) bool {
 // began. It does nothing if the first of these entries is unknown.
 func (w *walHole) addRemainingEntries(r scan.Region) error {
 	appliedBefore := w.applied[r.ID].Before
-	if appliedBefore == 0 || !w.sstsHaveEarlierStates() {
+	if appliedBefore == 0 || !w.sstStatesPredateHole() {
 		return nil
 	}
 	entries := plan.Indexes{First: appliedBefore + 1, Last: r.Apply.AppliedIndex}

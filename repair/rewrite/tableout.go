@@ -15,63 +15,67 @@ import (
 // survive the rewind, and finish completes the file. After an error, call abandon. The file is
 // created only with the first record, so no file appears if all records are deleted.
 type sstOut struct {
-	// p is the pass that writes all new SSTs. Its sink stages the files, or only counts their
-	// bytes. p.draft collects its results.
+	// p is shared by all new SSTs of the rewind. p.sink stages the files, or only counts
+	// their bytes. p.draft lists the finished files.
 	p *draftWriter
 	o sst.WriterOptions
 	// final is the path that the SST has once it is published.
 	final string
 	// file is nil before open, and again after finish or abandon.
 	file vfs.File
-	// fates says which records of the current batch to drop, and which get a new value. writeBatch
+	// edits says which records of the current batch to drop, and which get a new value. writeBatch
 	// reuses it for each batch.
-	fates fates
+	edits fates
 	// read is the stored size of the old SST's blocks before the current batch.
 	read int64
 	*sst.Writer
 }
 
+// newSST prepares an SST with the codec o.Compression. Each block names its own codec, so the
+// writer can use the faster Snappy instead:
+//   - for LZ4 always (o.Quick), because the blocks have about the same size;
+//   - for ZSTD only while the new SST stays within the size of the old one (Allow).
 func (p *draftWriter) newSST(o sst.WriterOptions) *sstOut {
 	fs := p.rewriter.store.FS
-	o.Quick = true // compress with Snappy in place of LZ4, which is slower here
+	o.Quick = true
 	return &sstOut{p: p, o: o,
 		final: fs.PathJoin(p.rewriter.store.DB.Dir, manifest.TableName(o.FileNumber))}
 }
 
 // open creates the file, unless that is done.
-func (t *sstOut) open() (err error) {
-	if t.Writer != nil {
+func (out *sstOut) open() (err error) {
+	if out.Writer != nil {
 		return nil
 	}
-	t.file, err = t.p.sink.Create(t.final)
+	out.file, err = out.p.sink.Create(out.final)
 	if err != nil {
 		return err
 	}
-	t.file = base.WriteDirect(t.file)
-	t.Writer = sst.NewWriter(t.file, t.o)
+	out.file = base.WriteDirect(out.file)
+	out.Writer = sst.NewWriter(out.file, out.o)
 	return nil
 }
 
 // abandon closes the file of an incomplete SST.
-func (t *sstOut) abandon() {
-	if t.file != nil {
-		t.file.Close()
-		t.file = nil
+func (out *sstOut) abandon() {
+	if out.file != nil {
+		out.file.Close()
+		out.file = nil
 	}
 }
 
 // filter adds the records of r that the rule keeps or changes.
-func (t *sstOut) filter(ctx context.Context, r *sst.Reader, rule batchRule) error {
+func (out *sstOut) filter(ctx context.Context, r *sst.Reader, rule batchRule) error {
 	in := r.NewBatches()
 	defer in.Close()
 	var reported int64
 	for in.Next() {
-		t.p.rewriter.reportBytes(in.Loaded() - reported)
+		out.p.rewriter.reportBytes(in.Loaded() - reported)
 		reported = in.Loaded()
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		if err := t.writeBatch(in, rule); err != nil {
+		if err := out.writeBatch(in, rule); err != nil {
 			return err
 		}
 	}
@@ -80,9 +84,9 @@ func (t *sstOut) filter(ctx context.Context, r *sst.Reader, rule batchRule) erro
 
 // writeBatch adds the records of a batch that the rule keeps or changes. If it keeps all of them,
 // writeBatch copies the block.
-func (t *sstOut) writeBatch(in *sst.Batches, rule batchRule) error {
-	decided, oldBytes := &t.fates, t.read
-	t.read = in.Loaded()
+func (out *sstOut) writeBatch(in *sst.Batches, rule batchRule) error {
+	decided, oldBytes := &out.edits, out.read
+	out.read = in.Loaded()
 	decided.reset(in.Len())
 	if err := rule(&in.Batch, decided); err != nil {
 		return err
@@ -90,21 +94,21 @@ func (t *sstOut) writeBatch(in *sst.Batches, rule batchRule) error {
 	if decided.dropped == in.Len() {
 		return nil
 	}
-	if err := t.open(); err != nil {
+	if err := out.open(); err != nil {
 		return err
 	}
-	// Snappy is faster than ZSTD, but needs more space. Allow Snappy as long as the new SST is no
+	// In a ZSTD file, allow the larger Snappy blocks as long as the new SST is no
 	// larger than the part of the old SST that it replaces so far.
-	t.Allow(oldBytes)
-	if decided.dropped+len(decided.changed) == 0 && !t.p.rewriter.options.NoBlockCopy {
-		if done, err := t.CopyBlock(in); done || err != nil {
+	out.Allow(oldBytes)
+	if decided.dropped+len(decided.changed) == 0 && !out.p.rewriter.options.NoBlockCopy {
+		if done, err := out.CopyBlock(in); done || err != nil {
 			return err
 		}
 	}
 	// changed has the new values, sorted by the position i of their records in the batch.
 	changed := decided.changed
 	if len(changed) == 0 {
-		return t.AddBatch(&in.Batch, decided.drop)
+		return out.AddBatch(&in.Batch, decided.drop)
 	}
 	for i, drop := range decided.drop {
 		if drop {
@@ -114,7 +118,7 @@ func (t *sstOut) writeBatch(in *sst.Batches, rule batchRule) error {
 		if len(changed) > 0 && changed[0].i == i {
 			v, changed = changed[0].value, changed[1:]
 		}
-		if err := t.Add(in.Key(i), v); err != nil {
+		if err := out.Add(in.Key(i), v); err != nil {
 			return err
 		}
 	}
@@ -127,37 +131,37 @@ const likeManifest = ""
 // finish adds the range tombstones dels, syncs and closes the SST, and hands it to the sink. It
 // returns nil if the SST would be empty. like is the path of a file whose owner and mode the SST
 // gets, or likeManifest.
-func (t *sstOut) finish(dels []ikey.RangeDel, like string) (*sst.Meta, error) {
-	p := t.p
-	if t.Writer == nil && len(dels) == 0 {
+func (out *sstOut) finish(dels []ikey.RangeDel, like string) (*sst.Meta, error) {
+	p := out.p
+	if out.Writer == nil && len(dels) == 0 {
 		return nil, nil
 	}
-	if err := t.open(); err != nil {
+	if err := out.open(); err != nil {
 		return nil, err
 	}
 	for _, d := range dels {
-		if err := t.AddRangeDel(d); err != nil {
+		if err := out.AddRangeDel(d); err != nil {
 			return nil, err
 		}
 	}
-	meta, err := t.Finish()
+	meta, err := out.Finish()
 	if err != nil {
 		return nil, err
 	}
-	if err = t.file.Sync(); err != nil {
-		return nil, base.IO("sync", t.final, err)
+	if err = out.file.Sync(); err != nil {
+		return nil, base.IO("sync", out.final, err)
 	}
-	err = t.file.Close()
-	t.file = nil
+	err = out.file.Close()
+	out.file = nil
 	if err != nil {
-		return nil, base.IO("close", t.final, err)
+		return nil, base.IO("close", out.final, err)
 	}
 	if like == likeManifest {
 		if like, err = base.Like(p.rewriter.store.FS, p.rewriter.store.DB.State.Path); err != nil {
 			return nil, err
 		}
 	}
-	return &meta, p.addToSink(t.o.FileNumber, t.final, like, meta.Size)
+	return &meta, p.addToSink(out.o.FileNumber, out.final, like, meta.Size)
 }
 
 // addToSink hands a complete SST to the sink.
