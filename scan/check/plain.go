@@ -41,11 +41,12 @@ func (w *shard) checkPlainRows(ctx context.Context) error {
 	}
 	w.key = w.key[:0] // the current row: none yet
 	for w.writes.Valid() && bytes.Compare(w.writes.User(), limit) < 0 {
-		// Take a run of records from one batch, or only the current record if the stream offers no
-		// batch. n counts the plain records, which the cursor then skips.
-		b, from, to := w.writes.Stretch(limit)
+		// Check records until one is not plain, and count the plain ones in n. Stretch returns the
+		// next records as the positions [from, to) of an SST's batch. Without a batch, as in a
+		// memtable, check only the current record.
+		batch, from, to := w.writes.Stretch(limit)
 		n, got := 0, plainRecord
-		if b == nil {
+		if batch == nil {
 			trailer := w.writes.Seq()<<kindBits | uint64(w.writes.Kind())
 			got = w.checkPlainRecord(w.writes.User(), trailer, w.writes.Value())
 			if got == plainRecord {
@@ -53,29 +54,32 @@ func (w *shard) checkPlainRows(ctx context.Context) error {
 			}
 		} else {
 			for i := from; i < to; i++ {
-				got = w.checkPlainRecord(b.User(i), b.Trailer(i), b.Value(i))
+				got = w.checkPlainRecord(batch.User(i), batch.Trailer(i), batch.Value(i))
 				if got != plainRecord {
 					break
 				}
 				n++
 			}
 		}
+		// Move the cursor past the plain records.
 		if n > 0 {
 			if err := w.countRecords(ctx, n, w.writes.User()); err != nil {
 				return err
 			}
-			if b == nil {
+			if batch == nil {
 				w.writes.Next()
 			} else {
-				w.writes.Skip(from + n)
+				nextPosition := from + n
+				w.writes.Skip(nextPosition)
 			}
 		}
 		switch got {
 		case malformedKey:
-			return nil
+			return nil // the caller's slow path continues at this key
 		case needsFullCheck:
-			// The full check tracks which default rows the key needs. The records so far needed
-			// none, so clear the state of an earlier key.
+			// The full check lists the values that a row must have (needed) or may have
+			// (optionalValues) in the default column family. This row has none so far, so clear
+			// the state of the previous row.
 			w.needed, w.optionalValues, w.hasBadRecord = w.needed[:0], w.optionalValues[:0], false
 			return w.checkRestOfKey(ctx)
 		}
@@ -107,7 +111,8 @@ func (w *shard) checkPlainRecord(user []byte, trailer uint64, value []byte) plai
 			return malformedKey
 		}
 		w.key = append(w.key[:0], prefix...)
-		w.awaitsNewest, w.supersededAt = true, 0 // the row has had no Put or Delete yet
+		// The row's newest Put or Delete is still to come, so nothing supersedes a version yet.
+		w.awaitsNewest, w.supersededAt = true, 0
 		w.lastCommitTS = ts
 		w.sum.begin(prefix)
 	} else {
