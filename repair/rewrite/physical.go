@@ -302,8 +302,9 @@ func (t *replacement) end() (*manifest.FileMeta, error) {
 		// tombstone can end.
 		meta.Smallest, meta.Largest = t.old.Smallest, t.old.Largest
 	}
-	newSST := rocks.MetaOf(t.o.FileNumber, *meta, t.old.FileMeta, t.p.rewriter.options.Now)
-	return newSST, t.p.readBack(t.cf, rocks.LevelFile{Level: t.old.Level, FileMeta: newSST})
+	newSST := rocks.MetaOf(t.options.FileNumber, *meta, t.old.FileMeta,
+		t.owner.rewriter.options.Now)
+	return newSST, t.owner.readBack(t.cf, rocks.LevelFile{Level: t.old.Level, FileMeta: newSST})
 }
 
 // recordReplacement adds the filtered copy of an SST to the draft; nil if no record is left.

@@ -15,10 +15,10 @@ import (
 // survive the rewind, and finish completes the file. After an error, call abandon. The file is
 // created only with the first record, so no file appears if all records are deleted.
 type sstOut struct {
-	// p is shared by all new SSTs of the rewind. p.sink stages the files, or only counts
-	// their bytes. p.draft lists the finished files.
-	p *draftWriter
-	o sst.WriterOptions
+	// owner is shared by all new SSTs of the rewind. Its sink stages the files, or only counts
+	// their bytes. Its draft lists the finished files.
+	owner   *draftWriter
+	options sst.WriterOptions
 	// final is the path that the SST has once it is published.
 	final string
 	// file is nil before open, and again after finish or abandon.
@@ -38,7 +38,7 @@ type sstOut struct {
 func (p *draftWriter) newSST(o sst.WriterOptions) *sstOut {
 	fs := p.rewriter.store.FS
 	o.Quick = true
-	return &sstOut{p: p, o: o,
+	return &sstOut{owner: p, options: o,
 		final: fs.PathJoin(p.rewriter.store.DB.Dir, manifest.TableName(o.FileNumber))}
 }
 
@@ -47,12 +47,12 @@ func (out *sstOut) open() (err error) {
 	if out.Writer != nil {
 		return nil
 	}
-	out.file, err = out.p.sink.Create(out.final)
+	out.file, err = out.owner.sink.Create(out.final)
 	if err != nil {
 		return err
 	}
 	out.file = base.WriteDirect(out.file)
-	out.Writer = sst.NewWriter(out.file, out.o)
+	out.Writer = sst.NewWriter(out.file, out.options)
 	return nil
 }
 
@@ -70,7 +70,7 @@ func (out *sstOut) filter(ctx context.Context, r *sst.Reader, rule batchRule) er
 	defer in.Close()
 	var reported int64
 	for in.Next() {
-		out.p.rewriter.reportBytes(in.Loaded() - reported)
+		out.owner.rewriter.reportBytes(in.Loaded() - reported)
 		reported = in.Loaded()
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -100,7 +100,7 @@ func (out *sstOut) writeBatch(in *sst.Batches, rule batchRule) error {
 	// In a ZSTD file, allow the larger Snappy blocks as long as the new SST is no
 	// larger than the part of the old SST that it replaces so far.
 	out.Allow(oldBytes)
-	if decided.dropped+len(decided.changed) == 0 && !out.p.rewriter.options.NoBlockCopy {
+	if decided.dropped+len(decided.changed) == 0 && !out.owner.rewriter.options.NoBlockCopy {
 		if done, err := out.CopyBlock(in); done || err != nil {
 			return err
 		}
@@ -132,7 +132,7 @@ const likeManifest = ""
 // returns nil if the SST would be empty. like is the path of a file whose owner and mode the SST
 // gets, or likeManifest.
 func (out *sstOut) finish(dels []ikey.RangeDel, like string) (*sst.Meta, error) {
-	p := out.p
+	p := out.owner
 	if out.Writer == nil && len(dels) == 0 {
 		return nil, nil
 	}
@@ -161,7 +161,7 @@ func (out *sstOut) finish(dels []ikey.RangeDel, like string) (*sst.Meta, error) 
 			return nil, err
 		}
 	}
-	return &meta, p.addToSink(out.o.FileNumber, out.final, like, meta.Size)
+	return &meta, p.addToSink(out.options.FileNumber, out.final, like, meta.Size)
 }
 
 // addToSink hands a complete SST to the sink.
