@@ -4,6 +4,7 @@ import (
 	_ "embed"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"text/template"
@@ -87,7 +88,28 @@ func InstallCRDs(t testing.TB) {
 			map[string]string{"Group": group, "Kind": kind, "Plural": strings.ToLower(kind) + "s"}))
 	}
 	Kubectl(t, all.String(), "create", "-f", "-")
-	Kubectl(t, "", "wait", "--timeout=3m", "--for=condition=established", "crd", "--all")
+	AwaitCRDs(t)
+}
+
+// AwaitCRDs waits until the API server serves all CRDs. It does not use "kubectl wait", which fails
+// at once on a CRD that has no conditions yet.
+func AwaitCRDs(t testing.TB) {
+	t.Helper()
+	type condition struct{ Type, Status string }
+	Await(t, "the CRDs", func() bool {
+		var crds struct {
+			Items []struct {
+				Status struct{ Conditions []condition }
+			}
+		}
+		must(t, json.Unmarshal([]byte(Kubectl(t, "", "get", "crd", "-o", "json")), &crds))
+		for _, crd := range crds.Items {
+			if !slices.Contains(crd.Status.Conditions, condition{"Established", "True"}) {
+				return false
+			}
+		}
+		return true
+	})
 }
 
 // Deploy makes a cluster. secrets has the files of each Secret. The pods of TiKV mount "key".

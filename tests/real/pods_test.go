@@ -107,7 +107,7 @@ func (p *pods) startOperator(folder string) {
 		return
 	}
 	p.kubectl("create", "--validate=false", "-f", filepath.Join(folder, "crd")+"/")
-	p.kubectl("wait", "--timeout=3m", "--for=condition=established", "crd", "--all")
+	kubesim.AwaitCRDs(p.T)
 	if p.Operator == 1 {
 		p.sim.Spawn("env", "NAMESPACE=default", filepath.Join(folder, "controller-manager"),
 			"-resync-duration=5s")
