@@ -148,7 +148,7 @@ func (r *borrowedLog) fillHole(receiver *plan.PeerReport, peers []*plan.PeerRepo
 	end uint64) bool {
 	// last is the last entry of the hole. Look at the first readable entry after end in each log,
 	// and take the shortest hole.
-	last, term := uint64(0), receiver.LastTerm
+	var last, term uint64
 	for _, p := range peers {
 		for _, entries := range p.EntriesAbove(end) {
 			if entries.Kind == plan.GroupMissing {
@@ -159,7 +159,8 @@ func (r *borrowedLog) fillHole(receiver *plan.PeerReport, peers []*plan.PeerRepo
 			canFollowHole := entries.Kind == plan.GroupEmpty || sameDescriptor
 			shortest := last == 0 || entries.First-1 < last
 			if canFollowHole && entries.First > end+1 && shortest {
-				last = entries.First - 1
+				// If p does not know the term of last, take the lowest one that is possible.
+				last, term = entries.First-1, receiver.LastTerm
 				if t, ok := p.TermAt(last); ok {
 					term = t
 				}

@@ -1,0 +1,32 @@
+package decide
+
+import (
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// The receiver's log ends at 10, in term 6. One log goes on at 14 in term 7, and another at 21 in
+// term 9. The entries 11 to 13 must not get term 9: terms never fall along a log.
+func TestFilledHoleTakesNoTermOfALongerOne(t *testing.T) {
+	newPeer := func() *plan.PeerReport { return &plan.PeerReport{PeerRecords: &plan.PeerRecords{}} }
+	near, far := newPeer(), newPeer()
+	near.Log = []plan.LogGroup{{First: 11, Last: 13, Kind: plan.GroupMissing},
+		{First: 14, Last: 20, Term: 7, Kind: plan.GroupEmpty}}
+	far.Truncated.Index, far.Truncated.Term = 20, 9
+	far.Log = []plan.LogGroup{{First: 21, Last: 25, Term: 9, Kind: plan.GroupEmpty}}
+
+	for name, peers := range map[string][]*plan.PeerReport{
+		"the shorter hole comes first": {near, far},
+		"the longer hole comes first":  {far, near},
+	} {
+		receiver := newPeer()
+		receiver.Region, receiver.Last, receiver.LastTerm = &raftstate.Region{}, 10, 6
+		filled := new(borrowedLog).fillHole(receiver, peers, 10)
+		if !filled || receiver.Last != 13 || receiver.LastTerm != 6 {
+			t.Errorf("%s: the log ends at %d in term %d, want 13 in term 6", name, receiver.Last,
+				receiver.LastTerm)
+		}
+	}
+}
