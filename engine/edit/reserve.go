@@ -47,7 +47,10 @@ func (t *Tx) UndoBytes() int64 {
 // gets a reserve of its own.
 func (t *Tx) reserveSpace() error {
 	need := t.UndoBytes()
-	for _, p := range t.reservePaths() {
+	for i, p := range t.reservePaths() {
+		if i > 0 {
+			need = undoSlack // the further reserves need no room for the journal
+		}
 		if st, err := t.fs.Stat(p); err == nil && st.Size() >= need {
 			continue
 		}
@@ -55,7 +58,6 @@ func (t *Tx) reserveSpace() error {
 			t.fs.PathDir(p)); err != nil {
 			return err
 		}
-		need = undoSlack // the further reserves need no room for the journal
 	}
 	return nil
 }
