@@ -33,6 +33,7 @@ type raftLog struct {
 	record  func(region uint64, key string, value []byte) []byte // nil: delete it
 	entries func(region uint64, list []raftstate.Entry) []raftstate.Entry
 	waits   bool // a message has made a peer of a region, and it has no snapshot yet
+	stray   bool // the id 0, which is no region, has a raft state
 }
 
 func (l raftLog) write(t *testing.T, fs base.FS, dir string) {
@@ -74,6 +75,10 @@ func (l raftLog) write(t *testing.T, fs base.FS, dir string) {
 			Peers:       []*metapb.Peer{{Id: 9991, StoreId: 1}, {Id: 9992, StoreId: 2}}}}
 		v, e := state.Marshal()
 		err = errors.Join(err, e, b.Put(999, []byte("\x03\x00\x00\x00\x00\x00\x00\x00\x00"), v))
+	}
+	if l.stray {
+		state, _, _ := log.RaftState(6)
+		err = errors.Join(err, b.Put(0, []byte("R"), state))
 	}
 	for _, f := range rep.Files {
 		err = errors.Join(err, fs.Remove(f.Path))
@@ -170,6 +175,7 @@ func TestTabletsEqualWhatClientsRead(t *testing.T) {
 		{name: "one family flushed", log: &raftLog{record: unflushed("\x00\x01\x03")},
 			without: newest},
 		{name: "a peer waits for its snapshot", log: &raftLog{waits: true}},
+		{name: "a raft state among the records of the store", log: &raftLog{stray: true}},
 		{name: "a tablet is missing", without: []string{"6_5"}, damage: "damaged-file"},
 		{name: "a tablet is missing that TiKV relies on", damage: "damaged-file",
 			without: []string{"4_187"}, log: &raftLog{record: relied}},

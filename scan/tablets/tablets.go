@@ -120,6 +120,9 @@ func (t *opener) readRecords() error {
 // addTablets adds a Tablet for each initialized region.
 func (t *opener) addTablets() error {
 	for _, id := range t.log.Groups() {
+		if id == storeRecordsID {
+			continue
+		}
 		r := t.records[id]
 		// Lacks adds a problem to the damage of the store.
 		if _, hasRaftState, _ := t.log.RaftState(id); hasRaftState && len(r.States) == 0 {
@@ -127,7 +130,7 @@ func (t *opener) addTablets() error {
 				Path:   t.store.Layout.RaftDir,
 				Reason: fmt.Sprintf("region %d has a raft state, but no region state", id)})
 		}
-		if id == storeRecordsID || len(r.States) == 0 || isUninitialized(r) {
+		if len(r.States) == 0 || isUninitialized(r) {
 			continue
 		}
 		if err := t.addTablet(id, r); err != nil {
