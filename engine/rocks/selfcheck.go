@@ -16,13 +16,13 @@ import (
 
 // The numbers of the rules that SelfCheck lists.
 const (
-	ruleFiles     = 1
-	ruleLevels    = 2
-	ruleBounds    = 3
-	ruleL0Order   = 4
-	ruleLastSeq   = 5
-	ruleNextFile  = 6
-	ruleLogNumber = 7
+	RuleFiles     = 1
+	RuleLevels    = 2
+	RuleBounds    = 3
+	RuleL0Order   = 4
+	RuleLastSeq   = 5
+	RuleNextFile  = 6
+	RuleLogNumber = 7
 )
 
 // Violation is one broken rule of SelfCheck.
@@ -137,12 +137,12 @@ func (db *DB) SelfCheckWith(o SelfCheckOptions) []Violation {
 	for _, m := range db.State.CFs {
 		c.checkLevels(m)
 		if m.LogNumber > db.State.NextFile {
-			c.add(ruleLogNumber, m.Name, "", "log number %d is above the next file number %d",
+			c.add(RuleLogNumber, m.Name, "", "log number %d is above the next file number %d",
 				m.LogNumber, db.State.NextFile)
 		}
 	}
 	if db.LastSeq >= ikey.MaxSeq {
-		c.add(ruleLastSeq, "", db.State.Path, "the last sequence is %d", db.LastSeq)
+		c.add(RuleLastSeq, "", db.State.Path, "the last sequence is %d", db.LastSeq)
 	}
 	c.checkFileNumbers()
 	return c.violations
@@ -170,12 +170,12 @@ func (c *selfCheck) add(rule int, cf, path, format string, args ...any) {
 func (c *selfCheck) checkMeta(cf *CF, f LevelFile) {
 	name := cf.Meta.Name
 	if other, dup := c.cfOfFile[f.Number]; dup {
-		c.add(ruleFiles, name, c.db.tables.path(f.Number), "the number is also in column family %s",
+		c.add(RuleFiles, name, c.db.tables.path(f.Number), "the number is also in column family %s",
 			other)
 	}
 	c.cfOfFile[f.Number] = name
 	if f.LargestSeq > c.db.LastSeq {
-		c.add(ruleLastSeq, name, c.db.tables.path(f.Number),
+		c.add(RuleLastSeq, name, c.db.tables.path(f.Number),
 			"largest sequence %d is above the last sequence %d", f.LargestSeq, c.db.LastSeq)
 	}
 }
@@ -196,12 +196,12 @@ func checkTable(fs base.FS, path, cf string, f LevelFile,
 	r, err := sst.Open(fs, path, sst.ReaderOptions{CF: cf, Size: int64(f.Size),
 		LargestSeq: f.LargestSeq})
 	if err != nil {
-		return []Violation{{Rule: ruleFiles, CF: cf, Path: path, Err: err}}
+		return []Violation{{Rule: RuleFiles, CF: cf, Path: path, Err: err}}
 	}
 	opened(r)
 	metaErr := c.readWithFilter(cf, path, f, r)
 	if err := errors.Join(metaErr, r.Close()); err != nil {
-		return []Violation{{Rule: ruleFiles, CF: cf, Path: path, Err: err}}
+		return []Violation{{Rule: RuleFiles, CF: cf, Path: path, Err: err}}
 	}
 	return c.violations
 }
@@ -240,10 +240,10 @@ func (c *selfCheck) checkPresent(cf *CF, f LevelFile) {
 	}
 	switch {
 	case err != nil:
-		c.violations = append(c.violations, Violation{Rule: ruleFiles, CF: name, Path: path,
+		c.violations = append(c.violations, Violation{Rule: RuleFiles, CF: name, Path: path,
 			Err: base.IO("stat", path, err)})
 	case f.Size != 0 && uint64(st.Size()) != f.Size:
-		c.add(ruleFiles, name, path, "file has %d bytes, the MANIFEST says %d", st.Size(), f.Size)
+		c.add(RuleFiles, name, path, "file has %d bytes, the MANIFEST says %d", st.Size(), f.Size)
 	}
 }
 
@@ -253,7 +253,7 @@ func (c *selfCheck) checkFile(cf *CF, f LevelFile, deep bool) {
 	r, done, err := cf.Table(f.FileMeta)
 	if err != nil {
 		c.violations = append(c.violations,
-			Violation{Rule: ruleFiles, CF: name, Path: path, Err: err})
+			Violation{Rule: RuleFiles, CF: name, Path: path, Err: err})
 		return
 	}
 	defer done()
@@ -263,7 +263,7 @@ func (c *selfCheck) checkFile(cf *CF, f LevelFile, deep bool) {
 	// readAll verifies the checksums of the data blocks.
 	if err := r.VerifyMetaChecksums(); err != nil {
 		c.violations = append(c.violations,
-			Violation{Rule: ruleFiles, CF: name, Path: path, Err: err})
+			Violation{Rule: RuleFiles, CF: name, Path: path, Err: err})
 		return
 	}
 	c.readAll(name, path, f, r)
@@ -281,19 +281,19 @@ func (c *selfCheck) readAll(name, path string, f LevelFile, r *sst.Reader) {
 			continue // read on: in.Next verifies the checksums of the later blocks
 		}
 		if n == 0 && isBefore(in.Key(0), f.Smallest) {
-			c.add(ruleBounds, name, path, "first record %s is below the boundary %s", in.Key(0),
+			c.add(RuleBounds, name, path, "first record %s is below the boundary %s", in.Key(0),
 				f.Smallest)
 		}
 		for i := 0; good && i < in.Len(); i++ {
 			if seq := in.Trailer(i) >> 8; seq < lowest || seq > highest {
-				c.add(ruleBounds, name, path, "sequence of %s is outside [%d, %d]", in.Key(i),
+				c.add(RuleBounds, name, path, "sequence of %s is outside [%d, %d]", in.Key(i),
 					f.SmallestSeq, f.LargestSeq)
 				good = false
 			}
 		}
 		if c.filter != nil {
 			if key := c.filter.Denied(&in.Batch); key != nil {
-				c.add(ruleBounds, name, path,
+				c.add(RuleBounds, name, path,
 					"the filter denies the key %X, which is in the table", key)
 				return
 			}
@@ -301,7 +301,7 @@ func (c *selfCheck) readAll(name, path string, f LevelFile, r *sst.Reader) {
 		if c.o.Batch != nil {
 			if err := c.o.Batch(name, f, n, in); err != nil {
 				c.violations = append(c.violations,
-					Violation{Rule: ruleBounds, CF: name, Path: path, Err: err})
+					Violation{Rule: RuleBounds, CF: name, Path: path, Err: err})
 				return
 			}
 		}
@@ -309,9 +309,9 @@ func (c *selfCheck) readAll(name, path string, f LevelFile, r *sst.Reader) {
 		last = ikey.Key{User: append(last.User[:0], k.User...), Seq: k.Seq, Kind: k.Kind}
 	}
 	if err := in.Err(); err != nil {
-		rule := ruleBounds
+		rule := RuleBounds
 		if errors.Is(err, base.ErrIO) {
-			rule = ruleFiles
+			rule = RuleFiles
 		}
 		c.violations = append(c.violations, Violation{Rule: rule, CF: name, Path: path, Err: err})
 		return
@@ -320,18 +320,18 @@ func (c *selfCheck) readAll(name, path string, f LevelFile, r *sst.Reader) {
 		return
 	}
 	if n > 0 && isBefore(f.Largest, last) {
-		c.add(ruleBounds, name, path, "last record %s is above the boundary %s", last, f.Largest)
+		c.add(RuleBounds, name, path, "last record %s is above the boundary %s", last, f.Largest)
 	}
 	dels, err := r.RangeDels()
 	if err != nil {
 		c.violations = append(c.violations,
-			Violation{Rule: ruleBounds, CF: name, Path: path, Err: err})
+			Violation{Rule: RuleBounds, CF: name, Path: path, Err: err})
 		return
 	}
 	// A tombstone may end outside the boundaries, see TableRangeDels.
 	for _, d := range dels {
 		if d.Seq < f.SmallestSeq || d.Seq > f.LargestSeq {
-			c.add(ruleBounds, name, path, "range tombstone sequence %d is outside [%d, %d]", d.Seq,
+			c.add(RuleBounds, name, path, "range tombstone sequence %d is outside [%d, %d]", d.Seq,
 				f.SmallestSeq, f.LargestSeq)
 		}
 	}
@@ -350,7 +350,7 @@ func (c *selfCheck) checkLevels(m *manifest.CF) {
 		for i := 1; l > 0 && i < len(files); i++ {
 			a, b := files[i-1], files[i]
 			if ikey.Compare(a.Largest, b.Smallest) >= 0 {
-				c.add(ruleLevels, m.Name, "",
+				c.add(RuleLevels, m.Name, "",
 					"level %d: file %d ends at %s, file %d starts at %s", l,
 					a.Number, a.Largest, b.Number, b.Smallest)
 			}
@@ -379,10 +379,10 @@ func (c *selfCheck) checkL0Order(name string, a, b *manifest.FileMeta) {
 	key, bad, err := newerInOlder(cf, a, b)
 	if err != nil {
 		c.violations = append(c.violations,
-			Violation{Rule: ruleL0Order, CF: name, Path: c.db.tables.path(a.Number),
+			Violation{Rule: RuleL0Order, CF: name, Path: c.db.tables.path(a.Number),
 				Err: err})
 	} else if bad {
-		c.add(ruleL0Order, name, "",
+		c.add(RuleL0Order, name, "",
 			"L0: file %d (epoch %d, up to sequence %d) counts as newer than file "+
 				"%d (epoch %d, up to sequence %d), which has a newer record or tombstone for %s",
 			a.Number, a.Epoch, a.LargestSeq, b.Number, b.Epoch, b.LargestSeq, key)
@@ -441,7 +441,7 @@ func (c *selfCheck) checkFileNumbers() {
 		names, err := c.db.FS.List(dir)
 		if err != nil {
 			c.violations = append(c.violations,
-				Violation{Rule: ruleNextFile, Path: dir, Err: base.IO("list", dir, err)})
+				Violation{Rule: RuleNextFile, Path: dir, Err: base.IO("list", dir, err)})
 			continue
 		}
 		for _, n := range names {
@@ -453,7 +453,7 @@ func (c *selfCheck) checkFileNumbers() {
 			}
 			isCurrentManifest := kind == manifest.FileManifest && no == c.db.State.Number
 			if _, live := c.cfOfFile[no]; live || isCurrentManifest {
-				c.add(ruleNextFile, "", c.db.FS.PathJoin(dir, n),
+				c.add(RuleNextFile, "", c.db.FS.PathJoin(dir, n),
 					"number %d is above the next file number %d: the engine would delete it", no,
 					next)
 			}
@@ -461,7 +461,7 @@ func (c *selfCheck) checkFileNumbers() {
 	}
 	for no, cf := range c.cfOfFile {
 		if no > next {
-			c.add(ruleNextFile, cf, c.db.tables.path(no),
+			c.add(RuleNextFile, cf, c.db.tables.path(no),
 				"number %d is above the next file number %d", no, next)
 		}
 	}

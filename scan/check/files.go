@@ -58,12 +58,6 @@ func (c *checker) checkAllSSTs(ctx context.Context, db *rocks.DB) error {
 	return c.checkSSTs(ctx, db, unconfirmed)
 }
 
-// Two of the numbered rules of rocks.DB.SelfCheck.
-const (
-	ruleBounds   = 3 // the records of an SST agree with its metadata
-	ruleNextFile = 6 // about file numbers; its check lists the directory
-)
-
 // isData reports whether a column family of the key-value database holds data of regions.
 func isData(cf string) bool {
 	return cf == scan.CFWrite || cf == scan.CFDefault || cf == scan.CFLock
@@ -79,7 +73,7 @@ func (c *checker) checkVersionRules(db *rocks.DB) {
 		case f.Err == nil: // no read has failed, but a rule is broken
 			c.add(&problem.VersionRule{Store: c.storeID(), Rule: f.Rule, Path: f.Path, CF: f.CF,
 				Reason: f.Reason})
-		case f.Rule == ruleNextFile: // a directory that cannot be listed
+		case f.Rule == rocks.RuleNextFile: // a directory that cannot be listed
 			c.reportError("database directory", f.Err)
 		case !c.isReported(f.Err):
 			c.reportFileError(&problem.DamagedFile{Store: c.storeID(), Path: f.Path, CF: f.CF},
@@ -157,7 +151,7 @@ func (c *checker) checkSST(ctx context.Context, cf *rocks.CF, f rocks.LevelFile)
 	}
 	n := t.records + t.props.NumRangeDels
 	if t.props.NumEntries != 0 && t.props.NumEntries != n {
-		t.reportRule(ruleBounds,
+		t.reportRule(rocks.RuleBounds,
 			fmt.Sprintf("it holds %d records, its properties say %d", n, t.props.NumEntries))
 		return nil
 	}
