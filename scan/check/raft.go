@@ -32,9 +32,11 @@ func (c *checker) checkRaft(ctx context.Context) error {
 		st, err := s.RaftStateOf(r.ID)
 		if err != nil {
 			c.reportError(fmt.Sprintf("raft state of region %d", r.ID), err)
+			c.unappliedUnread = true
 			continue
 		}
 		states[r.ID] = st
+		c.unappliedUnread = c.unappliedUnread || c.badApply[r.ID]
 		// Without a readable apply state, or during a snapshot, the extent of the log is not known.
 		if !c.badApply[r.ID] && r.State.State != raftstate.Applying {
 			logs[r.ID] = raftstate.Derive(st, r.Apply)
@@ -110,6 +112,7 @@ func (c *checker) checkRaftLog(ctx context.Context, r scan.Region, d raftstate.D
 	}
 	const missing = "missing"
 	reportLost := func(from, to uint64, why string) {
+		c.unappliedUnread = c.unappliedUnread || to > d.Applied
 		c.add(&problem.RaftEntries{Store: c.storeID(), Region: region, From: from, To: to,
 			Applied: d.Applied, Reason: why, Others: r.State.Region.OtherStores(c.storeID()),
 			// If only the oldest applied entries are missing, the log looks compacted. That does
@@ -168,6 +171,7 @@ func (c *checker) checkRaftLog(ctx context.Context, r scan.Region, d raftstate.D
 		return err
 	case err != nil:
 		c.reportRaftDamage(err)
+		c.unappliedUnread = c.unappliedUnread || d.Last > d.Applied
 	case expected <= d.Last:
 		reportLost(expected, d.Last, missing)
 	}

@@ -368,6 +368,42 @@ func TestCheckImports(t *testing.T) {
 	}
 }
 
+// An unapplied entry that cannot be read may be an ingest. Then no file in import/ is a leftover.
+func TestCheckImportsBesideUnreadEntries(t *testing.T) {
+	const region = 8
+	for name, damage := range map[string]func(last uint64) op{
+		"the entry is missing": func(last uint64) op {
+			return op{scan.CFDefault, raftstate.RaftLogKey(region, last), nil}
+		},
+		"the entry does not decode": func(last uint64) op {
+			return op{scan.CFDefault, raftstate.RaftLogKey(region, last), []byte{0xFF}}
+		},
+		"the raft state does not decode": func(uint64) op {
+			return op{scan.CFDefault, raftstate.RaftStateKey(region), []byte{0xFF}}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := admit(t, "single-raftdb")
+			r := p.regionOf(region)
+			lower, _ := r.Bounds()
+			file := raftstate.ImportName{UUID: raftstate.Key("0123456789abcdef"), Region: region,
+				Epoch: r.State.Region.Epoch, CF: "write"}
+			p.must(p.fs.MkdirAll(p.path("import"), 0o755))
+			p.table(p.path("import", file.String()), "write", append(bytes.Clone(lower), 1))
+			p.tail(region, true, nil)
+			p.look(func(s *scan.Store) {
+				state, err := s.RaftStateOf(region)
+				p.must(err)
+				p.raft(damage(state.LastIndex))
+			})
+			got := found(checkDir(t, p.base(), p.dir, false))
+			if got == "" || strings.Contains(got, "leftover-files") {
+				t.Errorf("got %q, want the damage and no leftovers", got)
+			}
+		})
+	}
+}
+
 // A peer that a message created has a vote and nothing else until its snapshot comes; anything more
 // is left over, in either raft store.
 func TestCheckRegionLeftovers(t *testing.T) {
