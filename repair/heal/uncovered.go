@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/repair/rows"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -17,41 +18,61 @@ import (
 //
 // Two levels meet here. Put and Delete (mvcc.WritePut, mvcc.WriteDelete) are versions of a row.
 // RocksDB stores both as records of ikey.KindPut. GC removes such a record with a tombstone.
+//
+// RawKV in API V2 has versions and a GC, too, in the default column family. There, a value that has
+// expired acts like a Delete.
 
-// findUncoveredByGC returns the regions in which a deleted row may be visible again. It checks each
-// row that has a tombstone in the write-ahead logs after the damage. lastSeq is the last sequence
-// number that TiKV has written; higher ones belong to this repair.
-func findUncoveredByGC(s *scan.Store, lastSeq uint64) (regions map[uint64]bool, err error) {
-	cf := s.DB.CF(scan.CFWrite)
-	p, err := cf.NewPass(allData.lower, allData.upper)
-	if err != nil {
-		return nil, err
+// findUncoveredByGC returns the regions in which a deleted row may be visible again, because the
+// hole has the records in lost. lastSeq is the last sequence number that TiKV has written; higher
+// ones belong to this repair.
+func findUncoveredByGC(s *scan.Store, lost rows.Lost, lastSeq uint64) (map[uint64]bool, error) {
+	versioned := []string{scan.CFWrite}
+	if s.HasRawV2() {
+		versioned = append(versioned, scan.CFDefault)
 	}
-	// Tombstones in SSTs do not matter: their flush has saved the earlier batches, too.
-	logged := cf.Log().Iter()
-	defer func() { err = cmp.Or(err, logged.Err(), logged.Close(), p.Close()) }()
-	walk := versionWalk{pass: p, firstSeq: firstSeqOfHole(s), lastSeq: lastSeq}
-	regions = map[uint64]bool{}
-	finder := s.RegionFinder()
-	for ok := logged.First(); ok; ok = logged.Next() {
-		k := logged.Key()
-		row, _, isVersion := mvcc.SplitKey(k.User)
-		if !isVersion || !walk.isTombstoneAfterDamage(k.Kind, k.Seq) {
+	regions := map[uint64]bool{}
+	for _, cf := range versioned {
+		if len(lost.Spans[cf]) == 0 {
 			continue
 		}
-		if walk.findUncoveredPut(row) {
-			regions[finder.ID(k.User)] = true
+		walk := versionWalk{cf: cf, firstSeq: firstSeqOfHole(s), lastSeq: lastSeq}
+		if err := walk.addUncoveredRegions(s, regions); err != nil {
+			return nil, err
 		}
 	}
 	return regions, nil
 }
 
-// versionWalk reads the write column family, including the records under tombstones.
+// versionWalk reads the versions in a column family, including the records under tombstones.
 type versionWalk struct {
-	pass *rocks.Pass
+	cf string // CFWrite for transactions, or CFDefault for RawKV
 	// firstSeq and lastSeq bound the sequence numbers that TiKV has written since the damage.
 	firstSeq, lastSeq uint64
-	key               []byte // of the current version
+
+	pass *rocks.Pass // addUncoveredRegions opens it
+	key  []byte      // of the current version
+}
+
+// addUncoveredRegions checks each row with a tombstone in the write-ahead logs after the damage.
+func (w *versionWalk) addUncoveredRegions(s *scan.Store, regions map[uint64]bool) (err error) {
+	cf := s.DB.CF(w.cf)
+	if w.pass, err = cf.NewPass(allData.lower, allData.upper); err != nil {
+		return err
+	}
+	// Tombstones in SSTs do not matter: their flush has saved the earlier batches, too.
+	logged := cf.Log().Iter()
+	defer func() { err = cmp.Or(err, logged.Err(), logged.Close(), w.pass.Close()) }()
+	finder := s.RegionFinder()
+	for ok := logged.First(); ok; ok = logged.Next() {
+		k := logged.Key()
+		row, _, hasTS := mvcc.SplitKey(k.User)
+		// The default column family also has the values of transactions.
+		isVersion := hasTS && (w.cf == scan.CFWrite || mvcc.IsRawV2Prefix(row))
+		if isVersion && w.isTombstoneAfterDamage(k.Kind, k.Seq) && w.findUncoveredPut(row) {
+			regions[finder.ID(k.User)] = true
+		}
+	}
+	return nil
 }
 
 // versionRole is the part that a version plays in bringing a deleted row back.
@@ -94,32 +115,50 @@ func (w *versionWalk) readRole() versionRole {
 	if inWAL && w.isTombstoneAfterDamage(p.Kind(), p.Seq()) {
 		return w.readUnderTombstone()
 	}
-	if p.Kind() != ikey.KindPut {
+	if !holdsValue(p.Kind()) {
 		return irrelevant
 	}
-	write, _ := mvcc.ParseWrite(p.Value())
+	mayShow, mayHide := w.readEffect()
 	switch {
-	case p.Covered() || write.Type == mvcc.WriteDelete:
+	case p.Covered():
 		return hidesRow
-	case write.Type == mvcc.WritePut:
+	case mayShow:
 		return visiblePut
+	case mayHide:
+		return hidesRow
 	}
 	return irrelevant
 }
 
 // readUnderTombstone moves to the record that GC has removed, and returns its role.
 func (w *versionWalk) readUnderTombstone() versionRole {
-	for w.isInVersion() && w.pass.Kind() != ikey.KindPut {
+	for w.isInVersion() && !holdsValue(w.pass.Kind()) {
 		w.pass.Next()
 	}
 	if !w.isInVersion() { // the record is gone, so it may have been a Delete
 		return removedDelete
 	}
-	write, err := mvcc.ParseWrite(w.pass.Value())
-	if err != nil || write.Type == mvcc.WriteDelete {
+	if _, mayHide := w.readEffect(); mayHide {
 		return removedDelete
 	}
 	return irrelevant
+}
+
+// readEffect tells whether the current record may show its row to a reader, and whether it may hide
+// the row. Both are possible if the record can expire, is in a blob file, or does not decode.
+func (w *versionWalk) readEffect() (mayShow, mayHide bool) {
+	if w.pass.Kind() != ikey.KindPut {
+		return true, true
+	}
+	if w.cf == scan.CFDefault {
+		_, expire, deleted, err := mvcc.ParseRawV2(w.pass.Value())
+		return !deleted, err != nil || deleted || expire != 0
+	}
+	write, err := mvcc.ParseWrite(w.pass.Value())
+	if err != nil {
+		return true, true
+	}
+	return write.Type == mvcc.WritePut, write.Type == mvcc.WriteDelete
 }
 
 // isInVersion tells whether the pass is still at a record of the current version.
@@ -128,5 +167,8 @@ func (w *versionWalk) isInVersion() bool {
 }
 
 func (w *versionWalk) isTombstoneAfterDamage(kind ikey.Kind, seq uint64) bool {
-	return kind != ikey.KindPut && w.firstSeq <= seq && seq <= w.lastSeq
+	return !holdsValue(kind) && w.firstSeq <= seq && seq <= w.lastSeq
 }
+
+// holdsValue is false for tombstones. Titan replaces a long value with an index into a blob file.
+func holdsValue(kind ikey.Kind) bool { return kind == ikey.KindPut || kind == ikey.KindBlobIndex }

@@ -42,18 +42,16 @@ func (h *Healing) refillWAL(raftLogs *relog.Logs) (err error) {
 	s := h.Store
 	hole := walHole{store: s, lost: lostInHole(s)}
 	// Lost deletions of GC can bring deleted rows back, and no raft log has these deletions.
-	if len(hole.lost.Spans[scan.CFWrite]) > 0 {
-		if hole.uncovered, err = findUncoveredByGC(s, lastSeqOfTiKV(s.DB)); err != nil {
-			return err
-		}
+	if hole.uncovered, err = findUncoveredByGC(s, hole.lost, lastSeqOfTiKV(s.DB)); err != nil {
+		return err
 	}
 	recordCount, coveredKeys, err := raftLogs.Refill(hole.lost)
 	h.Restored += recordCount
 	if err != nil {
 		return err
 	}
-	if hole.leavesAllRegionsLost() {
-		return nil
+	if !isHoleLocated(s) {
+		return nil // too little is known to count any region as restored
 	}
 	if hole.applied, err = relog.AppliedAround(s, hole.lost); err != nil {
 		return err
@@ -101,18 +99,6 @@ type walHole struct {
 // sstStatesPredateHole tells whether all apply states in SSTs are older than the hole. That holds
 // if the raft column family has had no flush since the hole began (Unflushed).
 func (w *walHole) sstStatesPredateHole() bool { return w.lost.Unflushed }
-
-// leavesAllRegionsLost tells whether too little is known to count any region as restored.
-//
-// If the apply states in the SSTs predate the hole, each region is always graded. Otherwise,
-// grading needs a located hole, and a store without RawKV data of API V2.
-func (w *walHole) leavesAllRegionsLost() bool {
-	if w.sstStatesPredateHole() {
-		return false
-	}
-	// findUncoveredByGC does not see the GC of RawKV data in API V2.
-	return w.store.HasRawV2() || !isHoleLocated(w.store)
-}
 
 // gradeAndTopUp returns the state of a region after the refill. If the refill has not covered the
 // region, gradeAndTopUp adds the rows of the entries that its raft log still has.
