@@ -77,24 +77,26 @@ type lossLayout struct {
 	maxNames  int // in each line
 }
 
+// limitLines keeps the first n lines, and merges the others into one more. merged tells whether
+// that last line replaces several.
+func limitLines(lines [][]plan.TableLoss, n int) (_ [][]plan.TableLoss, merged bool) {
+	if len(lines) <= n+1 {
+		return lines, false
+	}
+	return append(lines[:n:n], slices.Concat(lines[n:]...)), true
+}
+
 func (l lossLayout) facts(lines [][]plan.TableLoss) (facts []Fact) {
-	const withCause, withoutCause = true, false
+	lines, merged := limitLines(lines, l.maxLines)
 	for i, line := range lines {
-		if rest := lines[i:]; i == l.maxLines && len(rest) > 1 {
-			// The remaining losses may have different causes.
-			summary := sumUpLosses(slices.Concat(rest...), l.maxNames, withoutCause)
-			return append(facts, Fact{l.certainty, summary})
-		}
-		facts = append(facts, Fact{l.certainty, sumUpLosses(line, l.maxNames, withCause)})
+		hasOneCause := !merged || i < l.maxLines
+		facts = append(facts, Fact{l.certainty, sumUpLosses(line, l.maxNames, hasOneCause)})
 	}
 	return facts
 }
 
 func unlikelyFacts(lines [][]plan.TableLoss, maxNames int) (facts []Fact) {
-	if len(lines) > maxLossLines { // the rest shares the last line
-		rest := slices.Concat(lines[maxLossLines:]...)
-		lines = append(lines[:maxLossLines], rest)
-	}
+	lines, _ = limitLines(lines, maxLossLines)
 	for _, line := range lines {
 		facts = append(facts,
 			Fact{Unlikely, labels(line, maxNames) + ": no sign of a recent write"})
