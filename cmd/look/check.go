@@ -152,10 +152,9 @@ func (a *App) check(ctx context.Context, dirs []string, o checkArgs, safePoint s
 	c.addToPage(a.Page)
 	next := c.next()
 	next.text = a.Fit(next.text) // suggest no flag that the command lacks
-	// Holes are sectors that a disk of this machine cannot read. hasBadSectors also covers other
-	// hosts.
-	if c.hasBadSectors || len(a.rescue.Holes()) > 0 {
-		next = nextStep{} // reportFailingDisk gives the advice: copy the store first
+	// DiskFails knows only this machine. hasBadSectors also covers other hosts.
+	if c.hasBadSectors || base.DiskFails(a.FS) != nil {
+		next = nextStep{} // reportFailingDisk gives the advice
 	}
 	if err := a.OutputDoc(c, c.doc(next)); err != nil {
 		return err

@@ -18,9 +18,12 @@ import (
 // advises copying the store, even if err is nil. These sectors may be the cause of all other
 // damage.
 func (a *App) reportFailingDisk(err error) error {
-	holes := a.rescue.Holes()
-	if len(holes) == 0 || base.IsInterrupted(err) {
+	if base.IsInterrupted(err) {
 		return err
+	}
+	holes := a.rescue.Holes()
+	if len(holes) == 0 {
+		return a.reportTransientError(err)
 	}
 	for _, h := range holes {
 		a.Warn("the disk cannot read %s", h)
@@ -36,6 +39,22 @@ func (a *App) reportFailingDisk(err error) error {
 		out.Class, out.Advice = base.ErrPartial, commit.CopyAndUndo
 	}
 	return out
+}
+
+// reportTransientError replaces err, even a nil one, if a read has had a transient error. Each
+// result or refusal of such a run may be wrong.
+func (a *App) reportTransientError(err error) error {
+	transient, class := base.TransientError(a.FS), console.ClassOf(err)
+	switch {
+	case transient == nil:
+		return err
+	case errors.Is(class, base.ErrPartial): // it says how to finish the repair
+		return err
+	case errors.Is(class, base.ErrIO) && base.IsTransient(err): // it names the cause itself
+		return err
+	}
+	return &base.Error{Class: base.ErrIO, Op: "the result may be wrong", Err: transient,
+		Advice: base.Advice(transient)}
 }
 
 // failingDiskAdvice returns the next step if the disk fails: copy the store, and repair the copy.

@@ -178,7 +178,7 @@ func (a *app) writeReport(ctx context.Context, stores []console.Store, file stri
 		for _, s := range all {
 			c.Stores, c.tablets = append(c.Stores, s.Store), c.tablets || s.Tablets
 		}
-		return err
+		return cmp.Or(err, base.TransientError(a.FS)) // it may have hit the files of PD
 	})
 	return c, err
 }
@@ -295,7 +295,8 @@ func collectStore(a look.Job, ctx context.Context, c collectArgs, out io.Writer)
 	defer s.Close()
 	a.TellOpened(s)
 	r.Store, r.Tablets = collectedStore{a.Name, s.Ident.StoreID, int(regions)}, s.Layout.Tablets
-	return r, err
+	// The planner would take the effects of a transient error for damage.
+	return r, cmp.Or(err, base.TransientError(a.FS))
 }
 
 // doc returns the text of the result, with the next command. answers is true for --answer.

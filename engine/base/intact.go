@@ -10,7 +10,8 @@ import (
 //
 // The Rescue layer below fs returns zeros for an unreadable sector, and remembers it. From then on,
 // DiskFails returns an error, and so does each method in this file that would write. So these zeros
-// never replace data that another attempt might still read.
+// never replace data that another attempt might still read. A transient error of a read stops the
+// writes in the same way.
 func Intact(fs FS) FS { return intactFS{fs} }
 
 type intactFS struct{ FS }

@@ -6,6 +6,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -16,13 +17,16 @@ import (
 // find it like any other damage, so no reader needs code for read errors.
 //
 // The Rescue remembers these places. DiskFails reports them, so that no repair writes onto such a
-// disk.
+// disk. The same holds for transient errors, see transient.go.
 type Rescue struct {
 	mu sync.Mutex
 	// holes has one entry for each file with a read error. add merges new sectors into it.
 	holes []Hole
 	// known has each argument of add, so that a repeated read does not count twice.
 	known map[Hole]bool
+
+	// transient is set once, by noteIfTransient. It needs no mu.
+	transient atomic.Pointer[Error]
 }
 
 // Hole is what the disk could not read of a file.
@@ -88,6 +92,7 @@ func (f rescueFS) List(name string) ([]string, error) {
 // recordMetadataError records an EIO of open, stat or list as a Hole, and returns it with class
 // ErrCorrupt. It returns other errors unchanged.
 func (f rescueFS) recordMetadataError(op, name string, err error) error {
+	f.r.noteIfTransient(op, name, err)
 	if !errors.Is(err, syscall.EIO) {
 		return err
 	}
@@ -102,6 +107,12 @@ type rescueFile struct {
 	r    *Rescue
 	name string
 	pos  int64
+}
+
+func (f *rescueFile) Stat() (vfs.FileInfo, error) {
+	st, err := f.File.Stat()
+	f.r.noteIfTransient("stat", f.name, err)
+	return st, err
 }
 
 func (f *rescueFile) Read(p []byte) (int, error) {
@@ -120,6 +131,7 @@ func (f *rescueFile) Read(p []byte) (int, error) {
 // zeros. After 16 such sectors, it treats the rest of p as unreadable.
 func (f *rescueFile) ReadAt(p []byte, off int64) (int, error) {
 	n, err := f.File.ReadAt(p, off)
+	f.r.noteIfTransient("read", f.name, err)
 	if !errors.Is(err, syscall.EIO) {
 		return n, err
 	}
@@ -141,6 +153,7 @@ func (f *rescueFile) ReadAt(p []byte, off int64) (int, error) {
 		const patience = 16
 		if bad < patience {
 			_, err = f.File.ReadAt(part, at)
+			f.r.noteIfTransient("read", f.name, err)
 		}
 		if err != nil && err != io.EOF {
 			if !errors.Is(err, syscall.EIO) {
@@ -178,14 +191,22 @@ func (r *Rescue) add(h Hole) {
 // Rescue. A repair then writes nothing: a failing disk is no place for a last copy, and zeros must
 // not take the place of data that another attempt might read.
 func DiskFails(fs vfs.FS) error {
+	r := rescueOf(fs)
+	if r == nil {
+		return nil
+	}
+	if holes := r.Holes(); len(holes) > 0 {
+		return &Error{Class: ErrIO, Op: "write", Reason: "the disk cannot read " +
+			holes[0].String() + ", so nothing is written onto it", Advice: FailingDisk}
+	}
+	return TransientError(fs)
+}
+
+// rescueOf returns the Rescue among the layers of fs, or nil.
+func rescueOf(fs vfs.FS) *Rescue {
 	for ; fs != nil; fs = fs.Unwrap() {
-		f, ok := fs.(rescueFS)
-		if !ok {
-			continue
-		}
-		if holes := f.r.Holes(); len(holes) > 0 {
-			return &Error{Class: ErrIO, Op: "write", Reason: "the disk cannot read " +
-				holes[0].String() + ", so nothing is written onto it", Advice: FailingDisk}
+		if f, ok := fs.(rescueFS); ok {
+			return f.r
 		}
 	}
 	return nil

@@ -65,7 +65,7 @@ func Stopped(fs base.FS, dir, command string, begun bool, err error) error {
 		// A failing disk must be copied first. Otherwise the error's own advice replaces the rerun,
 		// or precedes it after an I/O error.
 		switch own := base.Advice(err); {
-		case own.String() == base.FailingDisk.String() || base.DiskFails(fs) != nil:
+		case advisesCopy(err) || advisesCopy(base.DiskFails(fs)):
 			next = CopyAndUndo
 		case own != nil && class != base.ErrIO:
 			next = own
@@ -154,3 +154,6 @@ func isOSError(err error) bool {
 	var no syscall.Errno
 	return errors.As(err, &path) || errors.As(err, &link) || errors.As(err, &no)
 }
+
+// advisesCopy tells whether err is that of a disk with bad sectors.
+func advisesCopy(err error) bool { return base.Advice(err).String() == base.FailingDisk.String() }
