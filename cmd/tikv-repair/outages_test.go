@@ -28,6 +28,12 @@ func TestPastedOutages(t *testing.T) {
 	simulate(t, fmt.Sprint("paste:1-", fixtures.Sample(40, 300)))
 }
 
+// TestFlakyOutages plays the same outages on a disk whose reads can fail.
+func TestFlakyOutages(t *testing.T) {
+	fixtures.Long(t)
+	simulate(t, fmt.Sprint("flaky:1-", fixtures.Sample(6, 100)))
+}
+
 // simulate plays the seeds that a text names. See faults.ParseSeeds.
 func simulate(t *testing.T, text string) {
 	seeds, err := faults.ParseSeeds(text)

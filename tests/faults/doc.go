@@ -8,6 +8,7 @@
 //	life.go      transactions, splits, a dropped table, GC and lag; live.go writes them to the stores
 //	outage.go    up to four faults on any stores; strike.go applies them
 //	operator.go  a person who types a repair, and then does what the program prints
+//	flaky.go     reads that fail once, and must not change the plan
 //	judge.go     what must hold afterwards; rows.go has the true rows, disks.go what was left of them
 //	simulate.go  runs seeds, and shrinks one that fails
 //

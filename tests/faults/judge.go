@@ -38,6 +38,7 @@ const (
 	hostMistaken       findingKind = "a host that answers is taken for lost"
 	notUndone          findingKind = "undo leaves a change"
 	refusalWrote       findingKind = "a refusal has written"
+	flakyReadMatters   findingKind = "a read that fails once changes the plan"
 	badStatus          findingKind = "a wrong exit status"
 	crash              findingKind = "a panic"
 )

@@ -182,6 +182,9 @@ func (p *person) repairOnce() bool {
 		if p.way == byReset && len(p.failed)+len(p.winners)+len(p.moreArgs) > 0 {
 			p.way = byRecover // reset lacks these flags
 		}
+		if p.flaky {
+			p.judgeFlakyReads()
+		}
 		var s screen
 		if p.way == byFiles {
 			s = p.repairByFiles()

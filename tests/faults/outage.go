@@ -16,6 +16,7 @@ type outage struct {
 	life   *life
 	blows  []blow
 	repair firstRepair
+	flaky  bool // reads fail, see flaky.go
 	pastes bool // the operator is that of paste.go
 	// withTiup: that operator has the cluster of hosts.go. pdURL is then the address of its PD.
 	withTiup bool

@@ -90,12 +90,17 @@ type Seeds struct {
 	Without []int
 	// Pastes: the operator only types check, and pastes its last command.
 	Pastes bool
+	// Flaky: each repair is first planned on a disk whose reads can fail. It excludes Pastes.
+	Flaky bool
 
 	pdURL string // of a PD that does not serve; Simulate sets it
 }
 
-// pastePrefix begins the text of Seeds with Pastes.
-const pastePrefix = "paste:"
+// These prefixes begin the text of Seeds with Pastes, or with Flaky.
+const (
+	pastePrefix = "paste:"
+	flakyPrefix = "flaky:"
+)
 
 // draw makes the outage of one of the seeds.
 func (s Seeds) draw(t testing.TB, seed uint64) *outage {
@@ -103,6 +108,7 @@ func (s Seeds) draw(t testing.TB, seed uint64) *outage {
 	if s.Pastes {
 		return o.pasting(s.pdURL)
 	}
+	o.flaky = s.Flaky
 	return o
 }
 
@@ -111,6 +117,9 @@ func (s Seeds) String() string {
 	text := fmt.Sprint(s.First)
 	if s.Pastes {
 		text = pastePrefix + text
+	}
+	if s.Flaky {
+		text = flakyPrefix + text
 	}
 	if s.Last != s.First {
 		text += fmt.Sprint("-", s.Last)
@@ -124,9 +133,12 @@ func (s Seeds) String() string {
 }
 
 // ParseSeeds reads "FIRST-LAST", "SEED", or "SEED/1,3" for a seed without its faults 1 and 3.
-// Each may follow "paste:".
+// Each may follow "paste:" or "flaky:".
 func ParseSeeds(text string) (s Seeds, err error) {
 	text, s.Pastes = strings.CutPrefix(text, pastePrefix)
+	if !s.Pastes {
+		text, s.Flaky = strings.CutPrefix(text, flakyPrefix)
+	}
 	seeds, without, _ := strings.Cut(text, "/")
 	first, last, many := strings.Cut(seeds, "-")
 	if !many {
@@ -207,7 +219,8 @@ func reportFailure(t *testing.T, o *outage, run played, program Program) {
 		}
 		told[f.kind] = true
 	}
-	replayed := Seeds{First: o.seed, Last: o.seed, Without: without, Pastes: o.pastes}
+	replayed := Seeds{First: o.seed, Last: o.seed, Without: without, Pastes: o.pastes,
+		Flaky: o.flaky}
 	t.Errorf("%s\nreplay: make outages OUTAGES=%s", &b, replayed)
 }
 
