@@ -34,6 +34,10 @@ func (e Examination) HasFindings() bool {
 }
 
 // With returns the findings of both examinations. A region can then have several differences.
+//
+// later is a second look at a few regions, without the replicas that a plan deletes. So InPart and
+// Rewind stay those of e: later lists each deleted replica as InPart, and has seen too few regions
+// to judge a rewind.
 func (e Examination) With(later Examination) Examination {
 	e.Differences = slices.Concat(e.Differences, later.Differences)
 	slices.SortStableFunc(e.Differences,
