@@ -31,7 +31,7 @@ func TestPastedOutages(t *testing.T) {
 // TestFlakyOutages plays the same outages on a disk whose reads can fail.
 func TestFlakyOutages(t *testing.T) {
 	fixtures.Long(t)
-	simulate(t, fmt.Sprint("flaky:1-", fixtures.Sample(6, 100)))
+	simulate(t, fmt.Sprint("flaky:1-", fixtures.Sample(10, 100)))
 }
 
 // simulate plays the seeds that a text names. See faults.ParseSeeds.
