@@ -32,7 +32,7 @@ func (r *Rescue) noteIfTransient(op, path string, err error) {
 	if !IsTransient(err) {
 		return
 	}
-	next := "check the mount and the load of this machine; the files may be intact"
+	next := "the files may be intact: check the mount and the free memory before you try again"
 	if errors.Is(err, syscall.EMFILE) {
 		next = moreFiles
 	}
