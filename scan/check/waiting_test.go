@@ -271,6 +271,18 @@ func (p *patient) tail(region uint64, committed bool,
 	})
 }
 
+// addImport writes the SST that the entry of tail ingests, and returns its path.
+func (p *patient) addImport(region uint64) string {
+	r := p.regionOf(region)
+	lower, _ := r.Bounds()
+	name := raftstate.ImportName{UUID: raftstate.Key("0123456789abcdef"), Region: region,
+		Epoch: r.State.Region.Epoch, CF: "write"}
+	p.must(p.fs.MkdirAll(p.path("import"), 0o755))
+	path := p.path("import", name.String())
+	p.table(path, "write", append(bytes.Clone(lower), 1), append(bytes.Clone(lower), 2))
+	return path
+}
+
 // A file that a log entry is going to ingest has to be there and to read; what else lies in import/
 // is summed up.
 func TestCheckImports(t *testing.T) {
@@ -339,13 +351,7 @@ func TestCheckImports(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := admit(t, "single-raftdb")
-			r := p.regionOf(region)
-			lower, _ := r.Bounds()
-			name := raftstate.ImportName{UUID: raftstate.Key("0123456789abcdef"), Region: region,
-				Epoch: r.State.Region.Epoch, CF: "write"}
-			p.must(p.fs.MkdirAll(p.path("import"), 0o755))
-			path := p.path("import", name.String())
-			p.table(path, "write", append(bytes.Clone(lower), 1), append(bytes.Clone(lower), 2))
+			path := p.addImport(region)
 			p.write(p.path("import", "notes.txt"), nil)
 			c.hurt(p, path)
 			got := checkDir(t, p.base(), p.dir, false)
@@ -384,12 +390,7 @@ func TestCheckImportsBesideUnreadEntries(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := admit(t, "single-raftdb")
-			r := p.regionOf(region)
-			lower, _ := r.Bounds()
-			file := raftstate.ImportName{UUID: raftstate.Key("0123456789abcdef"), Region: region,
-				Epoch: r.State.Region.Epoch, CF: "write"}
-			p.must(p.fs.MkdirAll(p.path("import"), 0o755))
-			p.table(p.path("import", file.String()), "write", append(bytes.Clone(lower), 1))
+			p.addImport(region)
 			p.tail(region, true, nil)
 			p.look(func(s *scan.Store) {
 				state, err := s.RaftStateOf(region)
