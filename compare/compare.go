@@ -43,6 +43,10 @@ type Options struct {
 	// may have passed At, it may have deleted a version of that time on some replicas. These are
 	// reported as lacking the version, but not as wrong.
 	At mvcc.TS
+	// Reader: SafePoint is only the time of a reader, and GC may have gone further.
+	//
+	// Deprecated: use At and Stale.
+	Reader bool
 	// NoStrayPairs leaves out raw pairs beside transactional data.
 	NoStrayPairs bool
 	// SkipDamaged compares a replica with known damage by its sum. It reads its keys only if they
@@ -147,6 +151,10 @@ type Apart struct {
 	NoData bool `json:"not_compared,omitempty"`
 	// Replaced: TiKV deletes it when it starts, or sends it a snapshot.
 	Replaced bool `json:"replaced_by_tikv,omitempty"`
+	// Ingest is the entry at which TiKV will panic; nil: there is none.
+	//
+	// Deprecated: use Result.LostIngests.
+	Ingest *problem.IngestFile `json:"-"`
 }
 
 // Odd is a store that contradicts the majority.
@@ -204,6 +212,9 @@ func (c *comparison) isReadBelowGC() bool {
 // opened with cluster.Options.Applied, and each store needs Attach. Replicas that lag get the
 // missing log entries in memory, so the cluster must not be used for anything else afterwards.
 func Run(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, error) {
+	if o.Reader {
+		o.At, o.Stale = o.SafePoint, true
+	}
 	out := &Result{Regions: []Region{}}
 	c := &comparison{options: o, cluster: stores, out: out,
 		damaged:          map[*cluster.Member][]cluster.Span{},

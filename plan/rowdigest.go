@@ -34,6 +34,8 @@ type RowDigest struct {
 	// is true if that search was complete: each entry is still in the log, and lists the deleted
 	// keys.
 	Traced bool `json:"traced,omitempty"`
+	// Deprecated: only the answers of release 0.4.0 set Damaged. Use StoreReport.Damaged.
+	Damaged bool `json:"damaged,omitempty"`
 }
 
 // RowCounts counts rows of one replica by how much of them the other replicas lack. A row is in

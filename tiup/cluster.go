@@ -32,20 +32,11 @@ type Cluster struct {
 	// UserUnits: the servers are units of systemctl --user.
 	UserUnits bool
 	Nodes     deploy.Nodes
-	// installations has the place of each node, by its ID.
-	installations map[string]installation
 	// ScaleOut is the path of the lock file of an unfinished scale-out; "" if there is none. While
 	// Locked is true, tiup refuses start, stop and restart. Otherwise the operator has set it
 	// aside: see Unlock.
 	ScaleOut string
 	Locked   bool
-}
-
-// installation is where tiup has installed a server.
-type installation struct {
-	// home has the program, its configuration and its certificates.
-	home    string
-	sshPort int
 }
 
 // asideSuffix ends the name of the lock of a scale-out while tiup is not to see it.
@@ -77,7 +68,7 @@ func (c *Cluster) SSHFlags(at remote.Address) (flags []string) {
 	if c.SSHKey != "" {
 		flags = []string{"-i", c.SSHKey}
 	}
-	if port := c.installations[c.Nodes[i].ID()].sshPort; port != 22 {
+	if port := c.Nodes[i].SSHPort; port != 22 {
 		flags = append(flags, "-p", strconv.Itoa(port))
 	}
 	return flags
@@ -183,7 +174,7 @@ func (c *Cluster) parseMeta(b []byte) (m meta, err error) {
 		return m, err
 	}
 	c.Version = m.Version
-	if c.Nodes, c.installations, err = m.nodes(); err != nil {
+	if c.Nodes, err = m.nodes(); err != nil {
 		return m, err
 	}
 	if len(c.Nodes.Of(deploy.TiKV)) == 0 {
@@ -208,7 +199,7 @@ func (c *Cluster) readScaleOut(fs base.FS, lock string) {
 	if yaml.Unmarshal(b, &m.Topology) != nil {
 		return
 	}
-	added, _, _ := m.nodes()
+	added, _ := m.nodes()
 	for i, n := range c.Nodes {
 		c.Nodes[i].New = slices.Contains(added.IDs(), n.ID())
 	}
@@ -216,8 +207,8 @@ func (c *Cluster) readScaleOut(fs base.FS, lock string) {
 
 // nodes returns all servers of the topology, and where each is installed, by node ID. It refuses a
 // user or a host that is not safe to give to ssh.
-func (m *meta) nodes() (all deploy.Nodes, places map[string]installation, err error) {
-	t, places := &m.Topology, map[string]installation{}
+func (m *meta) nodes() (all deploy.Nodes, err error) {
+	t := &m.Topology
 	for _, group := range []struct {
 		role      deploy.Role
 		port      int
@@ -239,19 +230,19 @@ func (m *meta) nodes() (all deploy.Nodes, places map[string]installation, err er
 		{deploy.SparkWorker, 7078, t.SparkWorker},
 	} {
 		for _, i := range group.instances {
-			n, at := m.node(group.role, cmp.Or(i.ClientPort, i.TCPPort, i.Port, group.port), i)
+			n := m.node(group.role, cmp.Or(i.ClientPort, i.TCPPort, i.Port, group.port), i)
 			if remote.Parse(n.Data.String()) != n.Data || !n.Data.Remote() {
-				return nil, nil, fmt.Errorf("%q is not a user and a host", n.Data.Login())
+				return nil, fmt.Errorf("%q is not a user and a host", n.Data.Login())
 			}
-			all, places[n.ID()] = append(all, n), at
+			all = append(all, n)
 		}
 	}
-	return all, places, nil
+	return all, nil
 }
 
 // node converts one server, and fills in tiup's defaults. A relative deploy_dir is below the home
 // of the user, and a relative data_dir is below the deploy_dir.
-func (m *meta) node(role deploy.Role, port int, i instance) (deploy.Node, installation) {
+func (m *meta) node(role deploy.Role, port int, i instance) deploy.Node {
 	g := m.Topology.Global
 	user, sub := cmp.Or(m.User, g.User, "tidb"), fmt.Sprintf("%s-%d", role, port)
 	below := func(parent, dir string) string {
@@ -282,5 +273,6 @@ func (m *meta) node(role deploy.Role, port int, i instance) (deploy.Node, instal
 		n.PeerURL = cmp.Or(i.PeerAddr,
 			scheme+net.JoinHostPort(i.Host, strconv.Itoa(cmp.Or(i.PeerPort, 2380))))
 	}
-	return n, installation{home, cmp.Or(i.SSHPort, g.SSHPort, 22)}
+	n.Deploy, n.SSHPort = home, cmp.Or(i.SSHPort, g.SSHPort, 22)
+	return n
 }

@@ -2,7 +2,6 @@ package tiup
 
 import (
 	"context"
-	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -82,7 +81,7 @@ func (d deployment) Stop(ctx context.Context, s deploy.Scope) (deploy.Change, er
 	states := make([]UnitState, len(stores))
 	err = ask.Each(ctx, stores, ask.InTurn,
 		func(ctx context.Context, i int, at ask.Store) (err error) {
-			name := fmt.Sprintf("%s-%d.service", s.Nodes[i].Role, s.Nodes[i].Port)
+			name := s.Nodes[i].Unit()
 			states[i], err = askUnit.Of(ctx, at, Unit{Name: name, User: d.UserUnits})
 			return err
 		})
@@ -194,7 +193,7 @@ func (d deployment) LeftToDo(out deploy.Nodes) (steps []restart.Step) {
 // Server returns where tiup has put the program, the configuration and the certificates of a PD
 // member.
 func (d deployment) Server(n deploy.Node) resume.Server {
-	home := d.installations[n.ID()].home
+	home := n.Deploy
 	in := func(file string) string { return path.Join(home, file) }
 	s := resume.Server{Name: n.Name, PeerURL: n.PeerURL, Home: home,
 		Program: in("bin/pd-server"), Config: in("conf/pd.toml")}
@@ -219,7 +218,7 @@ func (d deployment) ProvidePD(n deploy.Node, answers bool) (steps []restart.Step
 	}
 	ssh := strings.Join(slices.Concat([]string{"ssh"}, d.SSHFlags(n.Data),
 		[]string{n.Data.Login()}), " ")
-	home := d.installations[n.ID()].home
+	home := n.Deploy
 	in := func(file string) string { return advice.Quote(path.Join(home, file)) }
 	server := in("bin/pd-server")
 	dirs := []string{in("bin"), in("conf"), in("log"), in("scripts"), advice.Quote(n.Data.Dir)}

@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"fmt"
 	"net"
 	"path"
 	"slices"
@@ -63,7 +64,14 @@ type Node struct {
 	Data remote.Address
 	// Offline: a scale-in has begun to remove the node. New: a scale-out has yet to start it.
 	Offline, New bool
+	// Deploy is the directory in which tiup has installed the server, and SSHPort is that of its
+	// host. A pod has neither. Other programs read them through tiup.Node.
+	Deploy  string
+	SSHPort int
 }
+
+// Unit returns the name in systemd of a server that tiup has installed.
+func (n Node) Unit() string { return fmt.Sprintf("%s-%d.service", n.Role, n.Port) }
 
 // ID returns HOST:PORT, as tiup cluster display prints it, or the name of a pod.
 func (n Node) ID() string {

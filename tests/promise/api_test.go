@@ -25,7 +25,8 @@ import (
 
 const module = "github.com/tikv-repair/tikv-repair/"
 
-// promised are the packages that other programs may import.
+// promised are the packages whose entire declarations are stored for each release. TestAPINames
+// covers all importable packages.
 var promised = []string{"mvcc", "raftstate", "tidb"}
 
 // Whoever compiled against a release compiles against today's packages. STORE_RELEASE=COMMIT writes
@@ -33,7 +34,9 @@ var promised = []string{"mvcc", "raftstate", "tidb"}
 func TestAPI(t *testing.T) {
 	if release := os.Getenv("STORE_RELEASE"); release != "" {
 		for name, p := range loadAPI(t, source(t, release)).packages {
-			write(t, filepath.Join(release, name+".api.txt"), declarations(p))
+			if slices.Contains(promised, name) {
+				write(t, filepath.Join(release, name+".api.txt"), declarations(p))
+			}
 		}
 	}
 	root, err := fixtures.ModuleRoot()
@@ -54,7 +57,7 @@ func TestAPI(t *testing.T) {
 	}
 }
 
-// checkout has the types of the promised packages, and reads those of their imports.
+// checkout has the types of the importable packages, and reads those of their imports.
 type checkout struct {
 	types.Importer
 	files    *token.FileSet
@@ -66,11 +69,9 @@ func loadAPI(t *testing.T, root string) *checkout {
 	c := &checkout{files: token.NewFileSet(), packages: map[string]*types.Package{}}
 	cmd := exec.Command("go", "list", "-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}")
 	cmd.Dir, cmd.Stderr = root, os.Stderr
-	for _, name := range promised {
-		if _, err := os.Stat(filepath.Join(root, name)); err == nil {
-			c.packages[name] = nil
-			cmd.Args = append(cmd.Args, "./"+name)
-		}
+	for _, name := range importable(t, root) {
+		c.packages[name] = nil
+		cmd.Args = append(cmd.Args, "./"+name)
 	}
 	list, err := cmd.Output()
 	must(t, err)
@@ -87,6 +88,20 @@ func loadAPI(t *testing.T, root string) *checkout {
 		must(t, err)
 	}
 	return c
+}
+
+// importable returns the packages of a checkout that another module can import, but for the tests.
+func importable(t *testing.T, root string) (names []string) {
+	cmd := exec.Command("go", "list", "-f", `{{if ne .Name "main"}}{{.ImportPath}}{{end}}`, "./...")
+	cmd.Dir, cmd.Stderr = root, os.Stderr
+	list, err := cmd.Output()
+	must(t, err)
+	for path := range strings.FieldsSeq(string(list)) {
+		if !strings.Contains(path, "/internal/") && !strings.HasPrefix(path, module+"tests/") {
+			names = append(names, strings.TrimPrefix(path, module))
+		}
+	}
+	return names
 }
 
 // parse reads a file of declarations.

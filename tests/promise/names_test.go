@@ -1,0 +1,134 @@
+package promise
+
+import (
+	"fmt"
+	"go/types"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+)
+
+// Each exported name of each importable package of a release still exists, and has the same type.
+// That includes fields and methods. STORE_RELEASE=COMMIT writes COMMIT/names.txt.
+func TestAPINames(t *testing.T) {
+	if release := os.Getenv("STORE_RELEASE"); release != "" {
+		names := exportedNames(loadAPI(t, source(t, release)))
+		var list []byte
+		for _, name := range slices.Sorted(maps.Keys(names)) {
+			list = fmt.Appendf(list, "%s\t%s\n", name, names[name])
+		}
+		must(t, os.WriteFile(filepath.Join(release, "names.txt"), list, 0o644))
+	}
+	root, err := fixtures.ModuleRoot()
+	must(t, err)
+	today := exportedNames(loadAPI(t, root))
+	// A type may have moved, if an alias has taken its place.
+	resolveAliases := func(declaration string) string {
+		return qualifiedName.ReplaceAllStringFunc(declaration, func(name string) string {
+			if target, isType := strings.CutPrefix(today[name], "type "); isType {
+				return target
+			}
+			return name
+		})
+	}
+	// Release 0.5.0 has changed some types of 0.4.0. Go cannot have both, so the later one counts.
+	released := map[string]string{}
+	for _, release := range namedReleases {
+		list, err := os.ReadFile(filepath.Join(release, "names.txt"))
+		must(t, err)
+		for line := range strings.Lines(string(list)) {
+			name, was, _ := strings.Cut(strings.TrimSpace(line), "\t")
+			released[name] = was
+		}
+	}
+	if stored := Files(t, "names.txt"); len(stored) != len(namedReleases) {
+		t.Errorf("namedReleases lacks one of %q", stored)
+	}
+	for name, was := range released {
+		if now := today[name]; now != was && resolveAliases(now) != resolveAliases(was) {
+			t.Errorf("%s was released as %q, and is %q", name, was, now)
+		}
+	}
+}
+
+// namedReleases are the releases with a names.txt, the oldest first.
+var namedReleases = []string{"f79e18b", "f488a93"}
+
+var qualifiedName = regexp.MustCompile(`[\w/]+\.\w+`)
+
+// exportedNames maps names such as "plan/txn.Sample.Add" to their kinds and types.
+func exportedNames(c *checkout) map[string]string {
+	names := map[string]string{}
+	for path, p := range c.packages {
+		for _, name := range p.Scope().Names() {
+			o := p.Scope().Lookup(name)
+			if !o.Exported() {
+				continue
+			}
+			names[path+"."+name] = describe(o)
+			if _, isType := o.(*types.TypeName); !isType {
+				continue
+			}
+			for _, member := range memberNames(o.Type()) {
+				const addressable = true
+				m, _, _ := types.LookupFieldOrMethod(o.Type(), addressable, p, member)
+				if m != nil && m.Exported() {
+					names[path+"."+name+"."+member] = describe(m)
+				}
+			}
+		}
+	}
+	return names
+}
+
+// memberNames returns the names of the methods and fields of a type, also of promoted ones.
+func memberNames(t types.Type) (names []string) {
+	if pointer, ok := t.(*types.Pointer); ok {
+		t = pointer.Elem()
+	}
+	for _, receiver := range []types.Type{t, types.NewPointer(t)} {
+		for m := range types.NewMethodSet(receiver).Methods() {
+			names = append(names, m.Obj().Name())
+		}
+	}
+	if s, ok := t.Underlying().(*types.Struct); ok {
+		for f := range s.Fields() {
+			names = append(names, f.Name())
+			if f.Embedded() {
+				names = append(names, memberNames(f.Type())...)
+			}
+		}
+	}
+	return names
+}
+
+// No program can depend on the name of a parameter, or on that of an unexported type.
+var (
+	parameterName  = regexp.MustCompile(`(\(|, )\w+ `)
+	unexportedType = regexp.MustCompile(`(\w)\.[a-z]\w*([^\w/.]|$)`)
+)
+
+// describe returns the kind and the type of an object: "var []mvcc.TS".
+func describe(o types.Object) string {
+	text := strings.ReplaceAll(types.Unalias(o.Type()).String(), module, "")
+	text = unexportedType.ReplaceAllString(parameterName.ReplaceAllString(text, "$1"), "$1._$2")
+	// A single result has parentheses only if it has a name.
+	text = singleResult.ReplaceAllString(text, ") $1")
+	switch o.(type) {
+	case *types.Const:
+		return "const " + text
+	case *types.Var:
+		return "var " + text
+	case *types.TypeName:
+		return "type " + text
+	}
+	return text
+}
+
+var singleResult = regexp.MustCompile(`\) \(((?:[^(),]|\([^()]*\))*)\)`)
