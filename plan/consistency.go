@@ -73,7 +73,7 @@ type Consistency struct {
 	//	Behind    12:00:00    it was being written, and there is a sign of lag
 	//	Unproven  12:00:00    it was being written, and there is no sign of lag
 	//	Idle      09:00:00    it was not being written
-	//	Silent    11:00:00    steady writes stop abruptly, too long ago to count as a lag
+	//	Silent    11:00:00    a lag is only suspected, and too long ago to move T
 
 	// Behind are the tables that probably lack writes.
 	Behind Tables `json:"behind,omitzero"`
@@ -89,10 +89,12 @@ type Consistency struct {
 	// Idle are the tables that are taken to be complete, because they show no recent write.
 	Idle Tables `json:"taken_for_idle,omitzero"`
 	// Silent are the tables that were being written until SilentSince, long before the others.
-	// Either their work has ended, or they lag.
+	// Either their work has ended, perhaps with a leftover lock, or they lag. SilentPrice is what
+	// a rewind to that time deletes.
 	Silent          Tables  `json:"silent,omitzero"`
 	SilentSince     mvcc.TS `json:"silent_since_ts,omitempty"`
 	SilentSinceTime string  `json:"silent_since_time,omitempty"`
+	SilentPrice     *Price  `json:"silent_price,omitempty"`
 
 	// Other obstacles to a proof.
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -43,6 +44,11 @@ func (r Run) addTxnVerdict(d *console.Doc, p *plan.Plan, when string) {
 		}
 		d.Line("For %s, return to %s%s. That deletes %s:", what, c.Time, when, consistent.Price(c))
 		d.Command("%s", r.Consistent)
+	} else if c.SilentSince != 0 {
+		d.Line("That is usual after a batch, or a killed client. You can go on, and check these " +
+			"tables later.")
+		r.offerT(d, c.SilentSince, fmt.Sprintf("If their writes went on, return to that time%s. "+
+			"That deletes %s:", when, consistent.SilentPrice(c)))
 	} else if c.Holds() && !c.Verified() {
 		r.offerProof(d, p, when)
 	}
@@ -61,14 +67,18 @@ func (r Run) offerProof(d *console.Doc, p *plan.Plan, when string) {
 	if c.SafeTS == 0 {
 		return
 	}
-	offer := fmt.Sprintf("Or, for a proof, return to %s%s. That deletes %s:", c.SafeTime, when,
-		consistent.SafePrice(c))
+	r.offerT(d, c.SafeTS, fmt.Sprintf("Or, for a proof, return to %s%s. That deletes %s:",
+		c.SafeTime, when, consistent.SafePrice(c)))
+}
+
+// offerT adds an offer, and the command that rewinds to t.
+func (r Run) offerT(d *console.Doc, t mvcc.TS, offer string) {
 	if r.WithT == nil {
-		d.Line("%s --to-ts %s", offer, c.SafeTS)
+		d.Line("%s --to-ts %s", offer, t)
 		return
 	}
 	d.Line("%s", offer)
-	d.Command("%s", r.WithT(c.SafeTS.String()))
+	d.Command("%s", r.WithT(t.String()))
 }
 
 // addCheckSQL adds the SQL that looks for torn transactions in the tables in doubt.

@@ -60,6 +60,8 @@ type Replica struct {
 	// replica; 0: none. No record lists the keys of a large transaction, so the replica may have
 	// received only some of its prewrites.
 	Locked mvcc.TS
+	// Quiet is true if its log shows that it has heard from its leader after its last write.
+	Quiet bool
 }
 
 // wasBusy tells whether the replica was written all the time until its mark.
@@ -70,6 +72,15 @@ func (r Replica) oldestMissingTS() mvcc.TS { return cmp.Or(r.Lacks, mvcc.MaxTS) 
 
 // lacksWrites tells whether the replica is known to lack writes.
 func (r Replica) lacksWrites() bool { return r.Short || r.Lacks != 0 }
+
+// endsInTransaction tells whether the log of a replica breaks off in the middle of a committed
+// transaction. The replica has only its locks, and has not heard from its leader since. It was also
+// expecting more: it was busy, or the transaction went on for long after its mark.
+//
+// A client that dies leaves such locks, too, but the leader then soon compacts the log.
+func (r Replica) endsInTransaction() bool {
+	return r.Locked != 0 && !r.Quiet && (r.wasBusy() || r.Mark < Before(r.Locked, suspicionReach))
+}
 
 // wasLongIdleBefore tells whether a rarely written replica had been silent at ts for more
 // than Reach (10 minutes). So long a silence is no sign of lag: the workload may have ended.

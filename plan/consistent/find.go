@@ -20,7 +20,7 @@ import (
 // first of them shows a sign of lag. For example, on one store:
 //
 //	09:00  the last write to the idle replica A    about here: the proven end of A
-//	11:58  the busy replica B falls silent         about here: the believed end of A
+//	11:58  replica B ends, and lacks writes        about here: the believed end of A
 //	12:00  the last write to any replica
 
 // Find returns where each range ends, and the newest time before all these ends.

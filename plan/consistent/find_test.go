@@ -40,6 +40,7 @@ func TestWhereReplicasEnd(t *testing.T) {
 	slow := func(d time.Duration) Range { return Range{Replica: Replica{Mark: ago(d), Pause: m}} }
 	lacks := func(r Range, d time.Duration) Range { r.Lacks = ago(d); return r }
 	locked := func(r Range, d time.Duration) Range { r.Locked = ago(d); return r }
+	quiet := func(r Range) Range { r.Quiet = true; return r }
 	on2 := func(r Range) Range { r.Store = 2; return r }
 	many := slices.Clip(slices.Repeat([]Range{hot(0)}, 8))
 	of := func(ranges ...Range) Evidence { return Evidence{Ranges: ranges} }
@@ -55,8 +56,22 @@ func TestWhereReplicasEnd(t *testing.T) {
 		{"a busy region is silent for one of its pauses", of(hot(0), busy(5*s, 5*s)),
 			ago(5*s + prewriteDelay), 0},
 		{"among many busy ones", of(append(many, busy(5*s, 5*s))...), ago(slack), 0},
-		{"for many of its pauses", of(append(many, busy(20*s, s))...), ago(20*s + prewriteDelay),
-			0},
+		{"for many of its pauses", of(append(many, busy(20*s, s))...), ago(slack), 1},
+		{"in the last seconds", of(append(many, busy(5*s, s/10))...), ago(5*s + prewriteDelay), 0},
+		{"one silence does not lead to the next", of(hot(0), hot(5*s), hot(10*s), hot(15*s)),
+			ago(5*s + slack), 2},
+		{"nor does a write that was under way", of(lacks(hot(0), 0), hot(9*m)), ago(slack), 1},
+		{"nor a store that has stopped", of(on2(hot(0)), lacks(hot(m), m-s), hot(9*m)),
+			ago(m + slack), 1},
+		{"but a store that catches up does", of(hot(0), lacks(hot(m), m-s), hot(9*m)),
+			ago(9*m + prewriteDelay), 0},
+		{"a forgotten lock", of(hot(0), locked(rare(12*m), 12*m-s)), ago(slack), 1},
+		{"of a minute ago", of(hot(0), locked(rare(m), m-s)), ago(slack), 1},
+		{"of a long transaction, and the log was compacted since",
+			of(hot(0), quiet(locked(rare(5*m), m))), ago(slack), 1},
+		{"a busy log breaks off at a lock", of(hot(0), locked(hot(m), m-s)),
+			ago(m + prewriteDelay), 0},
+		{"hours ago", of(hot(0), locked(hot(6*h), 6*h-s)), ago(slack), 1},
 		{"since long ago", of(hot(0), hot(h)), ago(slack), 1},
 		{"a lag of an hour: one tear shows it for the whole store",
 			of(hot(0), lacks(hot(h), 5*s), hot(h+2*s), hot(year)), ago(h + 2*s + slack), 1},
@@ -129,6 +144,32 @@ func TestPriceDoesNotGrowWithTheRegions(t *testing.T) {
 		slices.Sort(prices)
 		if prices[len(prices)*3/4] > maxUnseenLag+prewriteDelay+100*time.Millisecond {
 			t.Errorf("%d regions: %v", regions, prices)
+		}
+	}
+}
+
+// No replica lags. Regions fall quiet, and clients leave locks, at any time.
+func TestSuspicionsCostSeconds(t *testing.T) {
+	rng := fixtures.Rand(t)
+	for _, regions := range append(slices.Repeat([]int{2, 5, 50, 500}, 50), 50_000) {
+		e := Evidence{Ranges: []Range{{Replica: Replica{Mark: ago(0), CutOff: true}}}}
+		for i := range regions {
+			age := time.Duration(rng.Float64() * float64(time.Second<<(i%16)))
+			r := Replica{Mark: ago(age), CutOff: true, Pause: time.Millisecond}
+			if rng.Float64() < 0.5 {
+				r = Replica{Mark: ago(age + time.Second), Locked: ago(age), Quiet: i%3 == 0}
+			}
+			e.Ranges = append(e.Ranges, Range{Replica: r})
+			e.Undecided = append(e.Undecided, Undecided{ago(age), fmt.Appendf(nil, "%05d", i)})
+		}
+		got := Find(evidence(e))
+		if got.TS < ago(10*time.Second) {
+			t.Fatalf("%d regions: T is %s before the end", regions, end.Sub(got.TS.Time()))
+		}
+		for i, r := range e.Ranges {
+			if max(r.Mark, r.Locked) < got.TS && !got.ends[i].Silent {
+				t.Fatalf("T is after the sign of %+v, which is not named", r.Replica)
+			}
 		}
 	}
 }

@@ -38,6 +38,11 @@ func Price(c *plan.Consistency) string { return describePrice(c.Price, c.TS, c.N
 // replicas with recent writes are proven complete until then.
 func SafePrice(c *plan.Consistency) string { return describePrice(c.SafePrice, c.SafeTS, c.Newest) }
 
+// SilentPrice says what a rewind to c.SilentSince deletes. That T is before each suspected lag.
+func SilentPrice(c *plan.Consistency) string {
+	return describePrice(c.SilentPrice, c.SilentSince, c.Newest)
+}
+
 func describePrice(p *plan.Price, at, newest mvcc.TS) string {
 	if p == nil {
 		return "all later commits"

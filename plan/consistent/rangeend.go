@@ -32,8 +32,8 @@ type End struct {
 	// Heard is until when the replica is believed to have received entries. If the writes to a
 	// table had ceased by then, that table counts as idle, and not as lagging.
 	Heard mvcc.TS
-	// Silent is true if the writes to the replica, or its store, stop more than Reach (10 minutes)
-	// before the others. The workload may have ended, so Believed does not take that for a lag.
+	// Silent is true if a lag is suspected, but too long before the end to move Believed. Either
+	// the writes to the replica or to its store stop there, or the replica has a leftover lock.
 	Silent bool
 
 	believedDecided mvcc.TS
@@ -66,11 +66,13 @@ func (m *model) rangeEnd(rng *Range) End {
 		end.Believed, end.believedDecided = mvcc.MaxTS, mvcc.MaxTS
 	}
 
-	if r.Locked != 0 {
+	if m.hasRecentLock(r) {
 		// The replica may have only some keys of a transaction that has committed at r.Locked.
 		if limit := max(end.Proven, r.Locked-1); limit < end.Believed {
 			end.Believed, end.cause = limit, Cause{plan.SignLocked, rng.Store, &rng.Span}
 		}
+	} else if r.Locked != 0 {
+		end.Silent = true
 	}
 	return end
 }

@@ -10,8 +10,8 @@ import (
 // A busy replica that gets no more writes may lag. But it may also pause by chance, or its workload
 // may have ended. This file decides which silences count as a lag. Two conditions must hold:
 //   - The next write of the replica is overdue, while other replicas on its store still get writes.
-//   - The silence began at most Reach (10 minutes) before the end of the store. A store ends when
-//     the first of its replicas begins to lag, or else at its newest mark.
+//   - The silence began after the horizon of the store: as a rule, in its last seconds. See
+//     storeend.go.
 
 // fellSilentRecently tells whether the silence of a replica is too long for a pause, and recent
 // enough to count as a lag.
@@ -31,11 +31,10 @@ func (m *model) nextWriteDue(r Replica) mvcc.TS {
 	return r.Mark + tsDistance(time.Duration(m.pauseFactor)*r.Pause)
 }
 
-// isNearStoreEnd tells whether a replica fell silent at most Reach before the end of its store. It
-// is false if the store itself has long been silent.
+// isNearStoreEnd tells whether a replica fell silent after the horizon of its store. It is false if
+// the store itself has long been silent.
 func (m *model) isNearStoreEnd(r Replica) bool {
-	end := m.storeEnds[r.Store]
-	return !end.silent && r.Mark >= Before(end.ts, Reach)
+	return !m.storeEnds[r.Store].silent && max(r.Mark, m.Floor) >= m.horizons[r.Store]
 }
 
 // pauseFactorFor returns k, the value of model.pauseFactor. A busy replica counts as lagging if it

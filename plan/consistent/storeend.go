@@ -13,12 +13,16 @@ import (
 // show that. So all replicas of a store are believed to end where the first of them shows a lag.
 // This file finds that time for each store.
 //
-// A lag is proven if the replica is known to lack a write. It is suspected if a busy replica just
-// fell silent. A silence of more than Reach (10 minutes) is not suspect: the work may have ended.
+// A lag is proven if the replica is known to lack a write. That moves the end as far as needed.
+//
+// A lag is only suspected if a busy replica falls silent, or has a leftover lock. Both happen daily
+// in a healthy cluster, so they count only in the last seconds of the store (suspicionReach). That
+// changes if the store is known to have got the entries of some regions much later than those of
+// others. A suspicion then counts for up to 10 minutes (Reach).
 //
 // For example, on one store:
 //
-//	11:58  the busy replica A falls silent           3. a suspected lag moves the end here
+//	11:58  the busy replica A falls silent           3. only after 2, this moves the end here
 //	11:59  replica B ends, and lacks the next write  2. a proven lag moves the end here
 //	12:00  the newest mark of any replica            1. without a lag, the store ends here
 
@@ -49,17 +53,20 @@ type model struct {
 	pauseFactor int
 	// storeEnds has the end of each store, by store id.
 	storeEnds map[uint64]storeEnd
+	// horizons has the time before which a suspicion does not count as a lag, by store id.
+	horizons map[uint64]mvcc.TS
 }
 
 // newModel finds the end of each store.
 func newModel(e *Evidence) *model {
-	m := &model{Evidence: e, storeEnds: map[uint64]storeEnd{},
+	m := &model{Evidence: e, storeEnds: map[uint64]storeEnd{}, horizons: map[uint64]mvcc.TS{},
 		pauseFactor: pauseFactorFor(countBusy(e.Ranges))}
 	proven := m.provenLags()
 	for id := range e.Stores {
 		m.storeEnds[id] = m.endByProvenLags(id, proven[id])
+		m.horizons[id] = m.horizonOf(id)
 	}
-	// Suspected lags need a second pass: the 10 minutes of Reach count back from the ends above.
+	// Suspected lags need a second pass: the horizons depend on the ends above.
 	for id, lags := range m.withSuspectedLags(proven) {
 		m.storeEnds[id] = m.revisedEnd(id, lags)
 	}
@@ -70,10 +77,13 @@ func newModel(e *Evidence) *model {
 func (m *model) provenLags() map[uint64][]stopWindow {
 	lags := map[uint64][]stopWindow{}
 	note := func(r Replica, keys *plan.Span) {
-		r = m.withLockAsMissingWrite(r)
+		sign := plan.SignLacks
+		if m.lockShowsLag(r) && r.Locked < r.oldestMissingTS() {
+			r.Lacks, sign = r.Locked, plan.SignLocked
+		}
 		if r.lacksWrites() {
 			l := m.provenStop(r)
-			l.cause = Cause{plan.SignLacks, r.Store, keys}
+			l.cause = Cause{sign, r.Store, keys}
 			lags[r.Store] = append(lags[r.Store], l)
 		}
 	}
@@ -86,13 +96,24 @@ func (m *model) provenLags() map[uint64][]stopWindow {
 	return lags
 }
 
-// withLockAsMissingWrite returns r with one more missing write, if r has only the lock of a
-// committed transaction. r.Locked is the commit_ts of that transaction.
-func (m *model) withLockAsMissingWrite(r Replica) Replica {
-	if r.Locked != 0 && !m.isCommitUnderWay(r) {
-		r.Lacks = min(r.oldestMissingTS(), r.Locked)
+// lockShowsLag tells whether the locks of a replica count as a missing write: their commit.
+func (m *model) lockShowsLag(r Replica) bool {
+	return r.endsInTransaction() && !m.isCommitUnderWay(r) &&
+		r.Locked >= Before(m.Stores[r.Store].Last, Reach)
+}
+
+// hasRecentLock tells whether a replica has only the locks of a commit after the horizon.
+func (m *model) hasRecentLock(r Replica) bool {
+	return r.Locked != 0 && r.Locked >= m.horizons[r.Store]
+}
+
+// horizonOf returns the horizon of a store, from the end that its proven lags give it.
+func (m *model) horizonOf(store uint64) mvcc.TS {
+	lastSeconds := Before(m.Stores[store].Last, suspicionReach)
+	if end := m.storeEnds[store].ts; end < lastSeconds {
+		return Before(end, Reach)
 	}
-	return r
+	return lastSeconds
 }
 
 // isCommitUnderWay tells whether the locks of a replica are those of a commit in the last moments
@@ -117,13 +138,21 @@ func (m *model) endByProvenLags(store uint64, proven []stopWindow) storeEnd {
 	return end
 }
 
-// withSuspectedLags returns the proven lags, and those of the busy replicas that fell silent.
+// withSuspectedLags returns the proven lags, and the suspected ones after the horizon.
 func (m *model) withSuspectedLags(proven map[uint64][]stopWindow) map[uint64][]stopWindow {
 	lags := maps.Clone(proven)
 	for i := range m.Ranges {
-		if r := m.Ranges[i].withProvenMark(); m.fellSilentRecently(r) {
-			cause := Cause{plan.SignFallsQuiet, r.Store, &m.Ranges[i].Span}
-			lags[r.Store] = append(lags[r.Store], stopWindow{r.Mark, m.nextWriteDue(r), cause})
+		r, keys := m.Ranges[i].withProvenMark(), &m.Ranges[i].Span
+		suspect := func(sign plan.LagSign, latest mvcc.TS) {
+			earliest := max(r.Mark, m.horizons[r.Store])
+			lags[r.Store] = append(lags[r.Store],
+				stopWindow{earliest, latest, Cause{sign, r.Store, keys}})
+		}
+		if m.fellSilentRecently(r) {
+			suspect(plan.SignFallsQuiet, m.nextWriteDue(r))
+		}
+		if m.hasRecentLock(r) && !m.isCommitUnderWay(r) {
+			suspect(plan.SignLocked, r.Locked)
 		}
 	}
 	return lags

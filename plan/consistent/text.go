@@ -62,10 +62,10 @@ func describeObstacles(c *plan.Consistency) (out []string) {
 	// Behind tables show a sign of lag.
 	sayIf(c.Torn == 0 && c.Behind.Regions > 0, "replicas end at different times. Commits after %s "+
 		"may lack keys in: %s", c.Time, tableNames(c.Behind))
-	// The writes to Silent tables stop long before the others.
-	// Only the operator can tell whether the clients stopped writing, or the replicas lag.
-	sayIf(c.Silent.Regions > 0, "writes end abruptly in: %s. If they have gone on in truth, use "+
-		"--to-ts %s (%s)", tableNames(c.Silent), c.SilentSince, c.SilentSinceTime)
+	// Only the operator can tell whether the clients of Silent tables have stopped, or their
+	// replicas lag.
+	sayIf(c.Silent.Regions > 0, "writes end abruptly, or with a leftover lock, in: %s. That may "+
+		"be a lag since %s", tableNames(c.Silent), c.SilentSinceTime)
 	sayIf(c.Stuck > 0,
 		"clients cannot finish %s: run recover again after TiKV has applied its logs",
 		text.Plural(c.Stuck, "committed transaction", "committed transactions"))

@@ -30,6 +30,9 @@ func (rv *review) inheritDoubts(verdict, previous *plan.Consistency) {
 		return // that repair has found no torn transaction, no lag and no missing rows
 	}
 	inheritMissingRows(verdict, previous)
+	if previous.Silent.Regions > 0 && rv.lastKeptTS() > previous.SilentSince {
+		verdict.Silent, verdict.SilentSince = previous.Silent, previous.SilentSince
+	}
 	if previous.TS != 0 {
 		rv.inheritLag(verdict, previous)
 	}

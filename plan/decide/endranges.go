@@ -105,7 +105,7 @@ func (rv *review) keptReplicaEnd(x *piece) consistent.Replica {
 	// If an unapplied split gives these keys to a child region, their later writes are in the log
 	// of the child. This replica lacks that log. If it was busy, such writes are likely.
 	if activity.Busy && x.isSplitChild {
-		end.CutOff = true
+		end.CutOff, end.Quiet = true, false
 	}
 	end.Locked = rv.txns.oldestLockOnlyCommit[x]
 	return end

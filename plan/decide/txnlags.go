@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/plan/txn"
 )
@@ -47,9 +48,11 @@ func (tj *txnJudge) noteMissingWrites(t *lockedTxn, commit mvcc.TS) {
 			tj.txns.addTear(t.StartTS, commit, []byte(key), tj.keys.pieceOf([]byte(key)))
 		}
 	}
-	// A two-phase commit commits its primary first. If that is still locked, its replica lags.
+	// A two-phase commit commits its primary first. If that is still locked, its replica lags. An
+	// async commit sends all commits at once, so a client that dies can leave any key locked.
 	primary := []byte(t.Primary)
-	if tj.txns.evidence.state(primary, t.StartTS) == keyLocked {
+	async := slices.ContainsFunc(t.locks, func(l *plan.LockReport) bool { return l.AsyncCommit })
+	if !async && tj.txns.evidence.state(primary, t.StartTS) == keyLocked {
 		tj.txns.addMissingWrite(tj.keys.pieceOf(primary), primary, commit)
 	}
 }

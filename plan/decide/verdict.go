@@ -32,7 +32,7 @@ type doubtClass int
 const (
 	// The table was being written, and:
 	doubtBehind   doubtClass = iota // its replica shows a lag
-	doubtSilent                     // its writes stop long before the others do
+	doubtSilent                     // a lag is suspected, long before the end
 	doubtUnproven                   // nothing shows a lag, and nothing rules it out
 
 	// The table was not being written, and:
@@ -58,6 +58,9 @@ func (rv *review) classifyDoubts(verdict *plan.Consistency, ends *consistent.Tim
 		}
 	}
 	verdict.SilentSinceTime = verdict.SilentSince.RFC3339()
+	if since := verdict.SilentSince; since != 0 && rv.ask(rv.priceQuestion(since), answerOptional) {
+		verdict.SilentPrice = rv.commitsAfter(since)
+	}
 	verdict.Written = rv.tablesOf(doubtsWithRecentWrites(doubts))
 	rv.listDoubtfulTables(verdict, byClass)
 	rv.offerCautiousT(verdict, cautiousTime(relevant))
@@ -119,7 +122,9 @@ func (rv *review) listDoubtfulTables(verdict *plan.Consistency, byClass map[doub
 	if unproven := byClass[doubtUnproven]; len(unproven) > 0 {
 		verdict.Unproven = rv.tablesOf(unproven)
 	}
-	verdict.Silent = rv.tablesOf(byClass[doubtSilent])
+	if silent := byClass[doubtSilent]; len(silent) > 0 {
+		verdict.Silent = rv.tablesOf(silent)
+	}
 	verdict.Idle = rv.tablesOf(idle)
 	verdict.CheckSQL = rv.CheckTables(slices.Concat(verdict.TornIn.IDs, verdict.Behind.IDs,
 		verdict.Silent.IDs, verdict.Unproven.IDs))
