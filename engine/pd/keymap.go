@@ -69,6 +69,7 @@ var keyRules = []keyRule{
 	{"R/tso/keyspace_groups/membership/*", "keyspace group of the TSO service", nil},
 	{"C/tso/*/gta/timestamp", "", (*decoder).decodeTSOWindow},
 	{"C/**", "registry of a PD microservice (leased)", nil},
+	{"resource_group/settings/**", "", (*decoder).decodeResourceGroup},
 	{"resource_group/**", "resource control", nil},
 	{"R/cluster/markers/*", "", (*decoder).decodeMarker},
 	{"R/affinity_groups/**", "affinity group", nil},

@@ -68,7 +68,10 @@ type Knowledge struct {
 	Rules      []pdstate.Rule      `json:"placement_rules"`
 	RuleGroups []pdstate.RuleGroup `json:"rule_groups"`
 	LabelRules []LabelRule         `json:"region_label_rules"`
-	Keyspaces  []Keyspace          `json:"keyspaces"`
+
+	ResourceGroups []pdstate.ResourceGroup `json:"resource_groups,omitempty"`
+
+	Keyspaces []Keyspace `json:"keyspaces"`
 	// Schedulers are the persisted configurations by name. Config has the persisted sections of
 	// PD's configuration that are not empty. They override the configuration file at the next
 	// start.

@@ -40,18 +40,19 @@ var mayImport = map[string][]string{
 	// Decoding and file access are not for the command line: of the engine it sees the error
 	// classes and the seam. Only the console draws the progress.
 	"cmd/look": {"cmd/console", "cmd/evidence", "cmd/page", "cmd/preview", "resume", "repair",
-		"cluster", "examine", "export",
+		"cluster", "examine", "export", "internal/choice",
 		"compare", "scan", "plan", "engine/base", "mvcc", "pdstate", "raftstate"},
 
 	"cmd/evidence": {"cmd/console", "plan", "mvcc"},
-	"cmd/preview":  {"cmd/console", "cmd/evidence", "repair", "plan", "mvcc"},
+	"cmd/preview":  {"cmd/console", "cmd/evidence", "repair", "plan", "tidb", "mvcc"},
 	"cmd/page": {"cmd/console", "cmd/preview", "repair", "scan", "plan", "engine/base", "mvcc",
 		"raftstate"},
 	"cmd/console": {"engine/base", "engine/progress", "plan/problem", "plan/text",
 		"internal/smallpages"},
-	"resume": {"repair", "scan", "plan", "engine", "mvcc", "pdstate", "raftstate"},
+	"resume": {"repair", "scan", "plan", "engine", "mvcc", "pdstate", "raftstate",
+		"internal/pdschema", "tidb"},
 	"repair": {"examine", "compare", "cluster", "scan", "plan", "engine", "tidb", "mvcc",
-		"pdstate", "raftstate"},
+		"pdstate", "raftstate", "internal/pdschema"},
 	"examine": {"compare", "export", "cluster", "scan", "plan", "engine/base", "mvcc",
 		"raftstate"},
 	"repair/rewrite": {"repair/report", "scan", "plan", "engine", "mvcc", "raftstate"},
@@ -60,14 +61,15 @@ var mayImport = map[string][]string{
 	"export":         {"cluster", "scan", "plan", "engine", "tidb", "mvcc", "raftstate"},
 	"scan":           {"plan", "engine", "mvcc", "pdstate", "raftstate"},
 	"scan/masterkey": {"engine"},
-	"plan":           {"tidb", "mvcc", "pdstate", "raftstate"},
+	"plan":           {"internal/pdschema", "tidb", "mvcc", "pdstate", "raftstate"},
 	"plan/audit":     {"plan", "mvcc", "raftstate"},
 	"plan/cluster":   {"plan", "tidb", "mvcc", "pdstate", "raftstate"},
 	// The planner uses these; they know nothing of it.
-	"plan/txn":     {"plan/problem", "plan/text", "mvcc", "raftstate"},
-	"plan/restart": {"plan/problem", "plan/text", "mvcc", "pdstate", "raftstate"},
+	"plan/txn": {"plan/problem", "plan/text", "mvcc", "raftstate"},
+	"plan/restart": {"plan/problem", "plan/text", "mvcc", "pdstate", "raftstate",
+		"internal/pdschema", "tidb"},
 	"plan/release": {"plan/problem", "mvcc", "raftstate"},
-	"plan/problem": {"plan/text", "tidb", "mvcc", "pdstate", "raftstate"},
+	"plan/problem": {"plan/text", "internal/pdschema", "tidb", "mvcc", "pdstate", "raftstate"},
 	"plan/text":    {"mvcc"},
 	"remote":       {"engine/base", "engine/progress"},
 	"ask":          {"engine/base"},
@@ -82,6 +84,9 @@ var mayImport = map[string][]string{
 	"internal/kube": {"internal/deploy", "resume", "plan/restart", "engine/base",
 		"engine/progress", "engine/pd/api"},
 	"tiup": {"internal/deploy", "resume", "plan/restart", "engine/base", "engine/pd/api"},
+	// Decisions.
+	"internal/pdschema": {"tidb", "mvcc", "pdstate"},
+	"internal/choice":   {"repair", "plan", "engine/base", "mvcc"},
 	// It must be initialised before all others.
 	"internal/smallpages": {},
 	// Leaves of the engine.
@@ -99,7 +104,8 @@ var mayImport = map[string][]string{
 }
 
 // pure rooms see no files, no clock, no log, no network and no process.
-var pure = []string{"advice", "mvcc", "raftstate", "pdstate", "tidb", "plan"}
+var pure = []string{"advice", "mvcc", "raftstate", "pdstate", "tidb", "plan",
+	"internal/pdschema"}
 
 var impureImports = []string{"os", "os/", "io/fs", "io/ioutil", "log", "log/", "net", "net/",
 	"syscall", "path/filepath", "math/rand",
