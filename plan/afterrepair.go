@@ -39,7 +39,7 @@ func Repaired(in restart.Input, p *Plan) restart.Input {
 				}
 			}
 		}
-		in.Repair, in.PlanID = &work, p.PlanID
+		in.Repair, in.PlanID, in.Schema = &work, p.PlanID, a.Schema
 	}
 	// PD must allocate its next ids and timestamps above the floors.
 	in.MaxID = pdstate.IDFound{Value: p.Floors.AllocID, Where: where}

@@ -5,12 +5,17 @@ import (
 	"encoding/json"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/internal/pdschema"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
 // AskSchema asks a store for the part of TiDB's schema that its kept replicas have at a time.
 const AskSchema Kind[SchemaQuery, Schema] = "schema"
+
+// AskPDSchema is AskSchema for the definitions that PD must fit: placement, attributes and resource
+// groups.
+const AskPDSchema Kind[SchemaQuery, pdschema.Schema] = "pd-schema"
 
 // SchemaQuery names a time, and the keys of the schema that one store keeps.
 type SchemaQuery struct {

@@ -4,13 +4,14 @@ import (
 	"io"
 
 	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/internal/pdschema"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/decide"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 )
 
-// Commands that only read can ask the planner which times are fit for a rewind. That needs the
-// reports of the stores, but no driver.
+// Commands that only read can ask the planner which times are fit for a rewind, and for the
+// schema. That needs the reports of the stores, but no driver.
 
 // Reports writes the result of report.Collect for some stores, one after the other. The stores must
 // have their raft logs.
@@ -40,18 +41,26 @@ func FindConsistent(reports Reports) (*plan.Consistency, error) {
 
 // FindJobs returns the periods in which a DDL job, an import or a restore was running. A rewind of
 // these stores refuses a T in such a period.
-func FindJobs(reports Reports) ([]plan.JobPeriod, error) {
+func FindJobs(reports Reports) ([]plan.JobPeriod, error) { return find(reports, decide.Jobs) }
+
+// FindPDSchema returns the definitions of TiDB that PD must fit; nil without a TiDB.
+func FindPDSchema(reports Reports) (*pdschema.Schema, error) {
+	return find(reports, decide.PDSchema)
+}
+
+// find lets the stores answer the questions of read, until it has none.
+func find[R any](reports Reports, read func(plan.Input) (R, []plan.Question)) (none R, _ error) {
 	var in plan.Input
 	var o report.Options
 	for range maxRounds {
 		if err := reports.collect(&in, o); err != nil {
-			return nil, err
+			return none, err
 		}
-		periods, questions := decide.Jobs(in)
+		result, questions := read(in)
 		if len(questions) == 0 {
-			return periods, nil
+			return result, nil
 		}
 		o = report.Options{Questions: questions, PlanID: "read"}
 	}
-	return nil, ask.ErrUnanswered
+	return none, ask.ErrUnanswered
 }

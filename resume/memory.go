@@ -96,10 +96,11 @@ func (m *savedState) stepsForPeople() []restart.Step {
 }
 
 // stepsToRevertLater returns the done steps, of this run and of earlier ones, that people must
-// revert later. If a run for another plan replaces this state, it keeps them as Earlier.
+// revert later, or that have old values of PD. If a run for another plan replaces this state, it
+// keeps them as Earlier.
 func (m *savedState) stepsToRevertLater() []restart.Step {
 	return slices.DeleteFunc(slices.Concat(m.Steps[:m.Done], m.Earlier),
-		func(s restart.Step) bool { return s.Later == "" })
+		func(s restart.Step) bool { return s.Later == "" && s.Undo == nil })
 }
 
 // readState reads a state file. It returns nil if there is none.

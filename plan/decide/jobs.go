@@ -2,13 +2,11 @@ package decide
 
 import (
 	"encoding/json"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/cluster"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
@@ -28,27 +26,9 @@ const jobsNamed = 3
 // If Jobs returns questions, the periods are incomplete. The caller must get the answers from the
 // stores, and call it again.
 func Jobs(in plan.Input) (periods []plan.JobPeriod, questions []plan.Question) {
-	in = in.Sorted().UnpackAll()
-	facts, _ := cluster.New(in, plan.Options{})
-	// cluster.New returns nil if the reports do not belong together.
-	if facts == nil {
-		return nil, nil
-	}
-	// The jobs must be read from the replicas that a repair would keep. Run the first steps of the
-	// planner to find these replicas. n collects the questions to the stores.
-	n := newNotes()
-	var noneRefused refusals
-	completed := completeLogs(&input{Facts: facts, reports: in}, noneRefused, n)
-	replicas := chooseReplicas(completed, noneRefused, n)
-	keys := divideKeys(replicas, n)
-	ends := findEnds(replicas, keys)
-	txns := decideTransactions(replicas, keys, ends, n)
-	jobs := newReview(replicas, keys, ends, txns, new(effects), n).askJobs(mvcc.MaxTS)
-	periods = plan.JobPeriods(slices.DeleteFunc(jobs, plan.Job.MayBeLeftover))
-	for _, id := range slices.Sorted(maps.Keys(n.questions)) {
-		questions = append(questions, *n.questions[id])
-	}
-	return periods, questions
+	return readKept(in, func(rv *review) []plan.JobPeriod {
+		return plan.JobPeriods(slices.DeleteFunc(rv.askJobs(mvcc.MaxTS), plan.Job.MayBeLeftover))
+	})
 }
 
 // checkJobs keeps a rewind out of the middle of a job. late has the keys that were ingested after

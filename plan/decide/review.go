@@ -1,8 +1,12 @@
 package decide
 
 import (
+	"maps"
+	"slices"
+
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/cluster"
 )
 
 // review works out what the operator must know about the cluster after the repair: whether
@@ -27,6 +31,30 @@ type review struct {
 func newReview(replicas *replicaSet, keys *keyMap, ends *logEnds, txns *transactions, e *effects,
 	n *notes) *review {
 	return &review{replicas.input, replicas, keys, ends, txns, e, n, map[mvcc.TS]*plan.Schema{}}
+}
+
+// readKept lets read ask about the replicas that a repair would keep, without making a plan. It
+// returns the result of read, and the questions that the stores have yet to answer. The result is
+// zero if the reports do not belong together.
+func readKept[R any](in plan.Input, read func(*review) R) (result R, questions []plan.Question) {
+	in = in.Sorted().UnpackAll()
+	facts, _ := cluster.New(in, plan.Options{})
+	if facts == nil {
+		return result, nil
+	}
+	// The first steps of the planner find these replicas.
+	n := newNotes()
+	var noneRefused refusals
+	completed := completeLogs(&input{Facts: facts, reports: in}, noneRefused, n)
+	replicas := chooseReplicas(completed, noneRefused, n)
+	keys := divideKeys(replicas, n)
+	ends := findEnds(replicas, keys)
+	txns := decideTransactions(replicas, keys, ends, n)
+	result = read(newReview(replicas, keys, ends, txns, new(effects), n))
+	for _, id := range slices.Sorted(maps.Keys(n.questions)) {
+		questions = append(questions, *n.questions[id])
+	}
+	return result, questions
 }
 
 // ask tells whether the stores have answered a question. If not, it adds the question to the plan.

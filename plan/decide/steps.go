@@ -59,6 +59,8 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 	// Look for ids in the data that are above TiDB's id counters. Such an id also shows that the
 	// replica with the counter lags, which matters for the verdict on whole transactions.
 	counters, counterLags := rv.checkCounters(late)
+	definitions := rv.askPDSchema()
+	rv.comparePD(definitions)
 	verdict, doubts := rv.judgeConsistency(counterLags)
 	// If a DDL job, an import or a restore is open at T, the verdict may suggest an earlier T.
 	verdict.Step = rv.checkJobs(late, verdict.TS)
@@ -79,7 +81,7 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 	}
 	if p.Final { // only optional questions can be open
 		p.PD, p.AfterRepair = plan.JoinPDSummaries(in.reports.PD), plan.AfterRepair(p, in.reports)
-		p.AfterRepair.NoTiDB = in.Layout.NoTiDB
+		p.AfterRepair.NoTiDB, p.AfterRepair.Schema = in.Layout.NoTiDB, definitions
 	}
 	p.Seal() // computes the hash, so it comes last
 	return &draft{p, replicas.refused}, nil

@@ -1,6 +1,7 @@
 package problem
 
 import (
+	"github.com/tikv-repair/tikv-repair/internal/pdschema"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
@@ -127,3 +128,15 @@ type GCStalled struct {
 func (*GCStalled) Name() string       { return "gc-stalled" }
 func (*GCStalled) Severity() Severity { return Info }
 func (*GCStalled) Where() string      { return "" }
+
+// PDSchema: PD has other placement rules, attributes or resource groups than TiDB's schema.
+type PDSchema struct {
+	Differences []pdschema.Difference `json:"differences"`
+}
+
+func (*PDSchema) Name() string       { return "pd-schema" }
+func (*PDSchema) Severity() Severity { return Warning }
+func (*PDSchema) Where() string      { return "" }
+
+// List names the first differences.
+func (p *PDSchema) List() string { return pdschema.List(p.Differences) }

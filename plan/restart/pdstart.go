@@ -186,9 +186,8 @@ func (s *stepBuilder) addRecoverPD() {
 		Commands: []string{fmt.Sprintf("%s -endpoints %s -cluster-id %d -alloc-id %d",
 			s.program("pd-recover"), advice.Quote(s.url()), cluster, s.newID)},
 		Warnings: []string{
-			"a new PD has no configuration, placement rules, keyspaces or resource " +
-				"groups: set them before you start TiKV. Changefeeds and log backups have ended: " +
-				"start them anew",
+			"a new PD has no configuration, no keyspaces, and no rules that were set by hand or by " +
+				"ALTER RANGE: set them again. Changefeeds and log backups have ended: start them anew",
 		}})
 }
 

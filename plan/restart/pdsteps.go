@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/internal/pdschema"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
@@ -43,6 +44,8 @@ type Input struct {
 	Regions int `json:"regions,omitempty"`
 	// Repair is nil when these stores were not repaired since they last ran.
 	Repair *AfterRepair `json:"repair,omitempty"`
+	// Schema has the definitions that PD must fit; nil without a TiDB.
+	Schema *pdschema.Schema `json:"-"`
 	// Edited: no plan was applied, but mend or a command for single regions has changed a store.
 	// The cluster may have more stores than Stores.
 	Edited bool `json:"-"`
@@ -80,6 +83,8 @@ type AfterRepair struct {
 	MovedDirs  []string         `json:"moved_dirs,omitempty"` // last_tikv.toml names another directory
 	// NoTiDB: the stores show that the cluster has no TiDB.
 	NoTiDB bool `json:"no_tidb,omitempty"`
+	// Schema has the definitions that PD must fit; nil without a TiDB, and in older plans.
+	Schema *pdschema.Schema `json:"schema,omitempty"`
 	// Quick: the repair has skipped old data of a store.
 	Quick bool `json:"quick,omitempty"`
 	// Counters are TiDB's id counters that may be lower than the ids in the repaired rows. They
@@ -116,6 +121,7 @@ func Steps(in Input) []Step {
 	s.addRaiseIDs()
 	s.addRaiseTimestamps()
 	s.addDeleteRecoveringMarker()
+	laterForSchema := s.addFitSchema()
 	s.addRemoveTombstones()
 	s.addTombstoneLostStores()
 	s.addRelaxPlacementRules()
@@ -129,6 +135,7 @@ func Steps(in Input) []Step {
 	s.addCompleteReplicas()
 	s.addRemovePeers()
 	s.addResumeSchedulers()
+	s.steps = append(s.steps, laterForSchema...)
 	s.addDataChecks()
 	s.addSkippedChecks()
 	s.addDiscardBackups()

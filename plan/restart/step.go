@@ -27,6 +27,8 @@ type Step struct {
 	Later        string            `json:"later,omitempty"`
 	LaterCommand string            `json:"later_command,omitempty"`
 	Requests     []pdstate.Request `json:"requests,omitempty"`
+	// Undo has the values that the requests replace, as requests that would set them again.
+	Undo []pdstate.Request `json:"undo_requests,omitempty"`
 	// Discards: the step deletes the backups of the repair.
 	Discards bool `json:"discards,omitempty"`
 	// Stores are the stores that the step keeps, removes or starts.

@@ -30,10 +30,7 @@ func (c *collector) schemaAt(ctx context.Context, q plan.SchemaQuery) (s plan.Sc
 		if value == nil { // the key does not exist at that time
 			return nil
 		}
-		if err := addToSchema(&s, r.user, value, written); err != nil {
-			return errUnreadable // eachKeptRow skips the row, and calls the result partial
-		}
-		return nil
+		return asUnreadable(addToSchema(&s, r.user, value, written))
 	})
 	return s, err
 }

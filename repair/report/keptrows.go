@@ -32,6 +32,14 @@ type version struct {
 // errUnreadable is the error of a row whose value is missing, or does not decode.
 var errUnreadable = errors.New("the row cannot be read")
 
+// asUnreadable turns the error of a decoder into errUnreadable, so that eachKeptRow skips the row.
+func asUnreadable(err error) error {
+	if err != nil {
+		return errUnreadable
+	}
+	return nil
+}
+
 func isUnreadableRow(err error) bool {
 	return base.Unreadable(err) || errors.Is(err, errUnreadable)
 }

@@ -41,10 +41,12 @@ var (
 	readPlan = ask.NewOutput("steps/plan", local.writePlan)
 )
 
-// facts is what the steps need of one data directory. collectFacts sets Store, and readRepairs the
-// other fields.
+// facts is what the steps need of one data directory. collectFacts sets the first two fields, and
+// readRepairs the others.
 type facts struct {
 	Store *restart.KeptStore // nil: the directory is PD's
+	// HasDatabases: the store has a part of TiDB's schema.
+	HasDatabases bool
 	// Destroyed are the peers that edits have destroyed, and that their regions still list.
 	// Dirs.Read copies them into Store.
 	Destroyed []restart.DestroyedPeer
@@ -80,6 +82,9 @@ func (l local) collectFacts(_ context.Context, tablets bool) (facts, error) {
 		StoreID: s.Ident.StoreID, MaxID: pdstate.IDFound{Value: m.ID, Where: m.IDWhere},
 		MaxTS: pdstate.TSFound{Value: m.TS, Where: m.TSWhere}, Moved: s.Layout.StaleConfig()}}
 	if err := d.readRepairs(s); err != nil {
+		return facts{}, err
+	}
+	if d.HasDatabases, err = hasDatabases(s); err != nil {
 		return facts{}, err
 	}
 	return d, s.Close()

@@ -126,7 +126,10 @@ func (d Dirs) Read(ctx context.Context) (restart.Input, *backup.Outline, error) 
 		in.Edited = true
 		repaired = &backup.Outline{Plan: &plan.Plan{PlanID: editID, ClusterID: cluster}}
 	}
-	return in, repaired, nil
+	if in.Schema == nil {
+		in.Schema, err = d.readSchema(ctx, all)
+	}
+	return in, repaired, err
 }
 
 func (d Dirs) names() (dirs []string) {
