@@ -59,7 +59,19 @@ type TableActivity struct {
 	PauseMS int64 `json:"pause_ms,omitempty"`
 	// Importing: the log ends with an ingest into the table, or a file of it waits in import/.
 	Importing bool `json:"importing,omitempty"`
+	// Ingest tells more about Importing; 0 in reports of older versions.
+	Ingest Ingest `json:"ingest,omitempty"`
 }
+
+// Ingest is a sign of an import into a table. Of several signs, the highest counts.
+type Ingest int
+
+// The signs.
+const (
+	IngestedIndex Ingest = iota + 1 // the log has an ingest of index entries
+	IngestedRows                    // the log has an ingest of rows
+	IngestWaits                     // a file waits in import/
+)
 
 // LoggedTxn is a committed transaction whose prewrites are still in a raft log. Commit records name
 // no other keys, but prewrites do: the primary, and the secondaries of an async commit. If one of

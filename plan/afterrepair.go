@@ -28,6 +28,7 @@ func Repaired(in restart.Input, p *Plan) restart.Input {
 	if a := p.AfterRepair; a != nil {
 		work := *a
 		work.RemovePeers, work.Counters = withPeerIDs(p, a.RemovePeers), p.Counters
+		work.OpenJobs = p.OpenJobs
 		// A store is "moved" if its last_tikv.toml names another directory. The plan's list of such
 		// stores may be outdated, because clean may have run since. So if in describes all stores,
 		// take the list from there.

@@ -27,6 +27,8 @@ type JobsQuery struct {
 // Jobs answers AskJobs.
 type Jobs struct {
 	Jobs []Job `json:"jobs,omitempty"`
+	// Imported are the tables of the imports that have ended, at any time.
+	Imported []int64 `json:"imported_table_ids,omitempty"`
 }
 
 // Job is a job of TiDB, with the period in which it is open.

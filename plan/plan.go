@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/plan/txn"
 	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
 // PlanFormat is the version of a plan file. DecodePlan also reads older versions.
@@ -73,6 +74,10 @@ type Plan struct {
 	SameRows *SameRows `json:"same_rows,omitempty"`
 	// Consistency says whether transactions stay whole. It is nil in plans of older versions.
 	Consistency *Consistency `json:"consistency,omitempty"`
+	// OpenJobs may have too few or too many ingested rows after the repair.
+	OpenJobs []restart.OpenJob `json:"open_jobs,omitempty"`
+	// JobsTakenBack are the DDL jobs and the imports that began after ToTS, the oldest first.
+	JobsTakenBack []tidb.Job `json:"jobs_taken_back,omitempty"`
 	// Counters names TiDB's id counters that may be below ids in the repaired data; nil: none.
 	Counters *restart.Counters `json:"counters,omitempty"`
 	Problems []problem.JSON    `json:"problems"` // sorted; accepted ones included

@@ -72,3 +72,9 @@ func (s Span) ManyTables() bool {
 	}
 	return Overlaps(s.Start, s.End, raftstate.Key("t\x80"), raftstate.Key("t\x81"))
 }
+
+// IsIndexKey tells whether an encoded key is that of an index entry: "_i" follows the table id.
+func IsIndexKey(k []byte) bool {
+	const afterID = 10
+	return len(k) > afterID+1 && k[afterID+1] == 'i' && k[afterID] == '_' && TableOf(k) != 0
+}

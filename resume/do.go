@@ -35,8 +35,9 @@ func (r *run) doSteps(ctx context.Context) error {
 		switch {
 		case s.Automatic():
 			r.Say("%s", s.What)
-		case s.Kind == "": // a step for the operator
-			r.Say("for you: %s: %s", s.What, strings.Join(s.Commands, "; "))
+		case s.Kind == "", s.Kind == restart.KindJob: // a step for the operator
+			r.Say("for you: %s: %s", s.What,
+				strings.ReplaceAll(strings.Join(s.Commands, "; "), ";; ", "; "))
 		}
 		err := r.beginStep(ctx, s)
 		if err != nil && s.Kind == restart.KindRules {

@@ -82,7 +82,8 @@ func (m *savedState) stepsForPeople() []restart.Step {
 		if s.Run == nil && s.Discards {
 			s.Run = m.Discard
 		}
-		if s.Kind == restart.KindAfter || s.Kind == restart.KindCounters {
+		if s.Kind == restart.KindAfter || s.Kind == restart.KindCounters ||
+			s.Kind == restart.KindJob {
 			left = append(left, s)
 		}
 	}

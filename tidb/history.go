@@ -43,10 +43,8 @@ const (
 	removePartitioning  = 72
 )
 
-// backfills tells whether a type of DDL job may build an index from the rows of its table.
-func backfills(jobType int) bool {
-	return slices.Contains([]int{addIndex, modifyColumn, addPrimaryKey, multiSchemaChange}, jobType)
-}
+// backfillTypes are the types of DDL jobs that may build an index from the rows of their table.
+var backfillTypes = []int{addIndex, modifyColumn, addPrimaryKey, multiSchemaChange}
 
 // ParseFinishedJob reads the value of a key in HistoryRange. It returns nil for a job that has
 // failed, or that sets none of NewTableID, Backfills and Attributes.
@@ -66,7 +64,8 @@ func ParseFinishedJob(value []byte) (*FinishedJob, error) {
 	if x.State != done && x.State != synced {
 		return nil, nil
 	}
-	job := &FinishedJob{ID: x.ID, TableID: x.TableID, Backfills: backfills(x.Type)}
+	job := &FinishedJob{ID: x.ID, TableID: x.TableID,
+		Backfills: slices.Contains(backfillTypes, x.Type)}
 	switch x.Type {
 	case tableAttributes, partitionAttributes:
 		after, err := ParseTable(x.Binlog.TableInfo)

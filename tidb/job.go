@@ -27,10 +27,37 @@ const (
 
 // Job is work of TiDB or BR that takes several transactions.
 type Job struct {
-	Kind   JobKind `json:"job_kind"`
-	ID     int64   `json:"job_id,omitempty"`
-	Action string  `json:"action,omitempty"` // such as ADD INDEX
-	Table  string  `json:"table,omitempty"`
+	Kind    JobKind `json:"job_kind"`
+	ID      int64   `json:"job_id,omitempty"`
+	Action  string  `json:"action,omitempty"` // such as ADD INDEX
+	Table   string  `json:"table,omitempty"`
+	TableID int64   `json:"table_id,omitempty"` // of a DDL job or an import; 0: unknown
+}
+
+// Ingests tells whether the job may write its rows or index entries as SSTs. Their timestamps are
+// older than the ingest, so no rewind cuts them at T.
+func (j Job) Ingests() bool {
+	if j.Kind != JobDDL {
+		return j.Kind == JobImport || j.Kind == JobRestore
+	}
+	return slices.ContainsFunc(backfillTypes, func(t int) bool { return ddlActions[t] == j.Action })
+}
+
+// Resumes tells whether TiDB can continue or cancel the job after a rewind into it. A restore needs
+// BR, and FLASHBACK CLUSTER keeps a state in each region.
+func (j Job) Resumes() bool {
+	return j.Kind != JobRestore && j.Action != ddlActions[flashbackCluster]
+}
+
+// CancelSQL returns the statement that cancels a job which Ingests; "" for other jobs.
+func (j Job) CancelSQL() string {
+	switch {
+	case j.Kind == JobImport:
+		return fmt.Sprintf("CANCEL IMPORT JOB %d;", j.ID)
+	case j.Kind == JobDDL && j.Ingests():
+		return fmt.Sprintf("ADMIN CANCEL DDL JOBS %d;", j.ID)
+	}
+	return ""
 }
 
 func (j Job) String() string {
@@ -71,10 +98,19 @@ const restoreDatabase = "__TiDB_BR_Temporary_"
 
 // ddlActions names the types of DDL jobs. Source: pingcap/tidb v8.5 pkg/meta/model/job.go.
 var ddlActions = map[int]string{1: "CREATE DATABASE", 2: "DROP DATABASE", 3: "CREATE TABLE",
-	dropTable: "DROP TABLE", 5: "ADD COLUMN", 6: "DROP COLUMN", 7: "ADD INDEX", 8: "DROP INDEX",
-	truncateTable: "TRUNCATE TABLE", 12: "MODIFY COLUMN", 14: "RENAME TABLE", 19: "ADD PARTITION",
-	20: "DROP PARTITION", 23: "TRUNCATE PARTITION", 32: "ADD PRIMARY KEY",
-	42: "EXCHANGE PARTITION", 62: "FLASHBACK CLUSTER", 64: "REORGANIZE PARTITION"}
+	dropTable: "DROP TABLE", 5: "ADD COLUMN", 6: "DROP COLUMN", addIndex: "ADD INDEX",
+	8: "DROP INDEX", 9: "ADD FOREIGN KEY", 10: "DROP FOREIGN KEY", truncateTable: "TRUNCATE TABLE",
+	modifyColumn: "MODIFY COLUMN", 14: "RENAME TABLE", 19: "ADD PARTITION", 20: "DROP PARTITION",
+	21: "CREATE VIEW", 23: "TRUNCATE PARTITION", 24: "DROP VIEW", 25: "FLASHBACK TABLE",
+	30: "SET TIFLASH REPLICA", addPrimaryKey: "ADD PRIMARY KEY", 33: "DROP PRIMARY KEY",
+	34: "CREATE SEQUENCE", 36: "DROP SEQUENCE", 42: "EXCHANGE PARTITION", 47: "RENAME TABLE",
+	tableAttributes: "ATTRIBUTES", partitionAttributes: "ATTRIBUTES",
+	51: "CREATE PLACEMENT POLICY", 52: "ALTER PLACEMENT POLICY", 53: "DROP PLACEMENT POLICY",
+	54: "PLACEMENT POLICY", 55: "PLACEMENT POLICY", 56: "PLACEMENT POLICY", 60: "CREATE TABLE",
+	multiSchemaChange: "ALTER TABLE", flashbackCluster: "FLASHBACK CLUSTER",
+	64: "REORGANIZE PARTITION", 65: "TTL", 67: "REMOVE TTL", 68: "CREATE RESOURCE GROUP",
+	69: "ALTER RESOURCE GROUP", 70: "DROP RESOURCE GROUP", partitionBy: "PARTITION BY",
+	removePartitioning: "REMOVE PARTITIONING"}
 
 // Jobs finds jobs in the schema, in the job queues of TiDB up to v6.1, and in the job tables.
 type Jobs struct {
@@ -104,11 +140,11 @@ func (j *Jobs) Open(key, value []byte) (*Job, error) {
 	// Four kinds of keys can show a job: a row of a job table, the database of a restore, the
 	// schema of a changing table, and an element of a DDL queue in the meta keys.
 	if id, _ := SplitRow(key); id != 0 {
-		i := slices.IndexFunc(j.tables, func(t *TableInfo) bool { return t.ID == id })
-		if i < 0 {
-			return nil, nil
+		job, ended, err := j.jobOfRow(key, value)
+		if ended {
+			return nil, err
 		}
-		return jobOfRow(jobTables[string(j.tables[i].Name)], j.rows[i], key, value)
+		return job, err
 	}
 	if _, ok := DatabaseKey(key); ok {
 		db, err := ParseDatabase(value)
@@ -132,38 +168,54 @@ func (j *Jobs) Open(key, value []byte) (*Job, error) {
 	return nil, nil
 }
 
-func jobOfRow(kind JobKind, rows *Rows, key, value []byte) (*Job, error) {
+// Imported returns the table of an IMPORT INTO, if a user key and its value show that this job has
+// ended; else 0. TiDB keeps such rows for ever.
+func (j *Jobs) Imported(key, value []byte) int64 {
+	if job, ended, _ := j.jobOfRow(key, value); ended && job.Kind == JobImport {
+		return job.TableID
+	}
+	return 0
+}
+
+// jobOfRow decodes a row of a job table. It returns nil for any other key.
+func (j *Jobs) jobOfRow(key, value []byte) (_ *Job, ended bool, _ error) {
+	table, _ := SplitRow(key)
+	i := slices.IndexFunc(j.tables, func(t *TableInfo) bool { return t.ID == table })
+	if i < 0 {
+		return nil, false, nil
+	}
+	kind, rows := jobTables[string(j.tables[i].Name)], j.rows[i]
 	values, err := rows.Decode(key, value)
 	if values == nil { // else only single values are wrong
-		return nil, errors.Join(errors.New("the row of a job does not decode"), err)
+		return nil, false, errors.Join(errors.New("the row of a job does not decode"), err)
 	}
-	column := map[name][]byte{}
+	column := map[name]string{}
 	for i, c := range rows.Columns {
-		column[c.Name] = values[i].Data
+		column[c.Name] = string(values[i].Data)
 	}
 	if kind == JobDDL {
-		return ddlJob(column["job_meta"]), nil
+		return ddlJob([]byte(column["job_meta"])), false, nil
 	}
-	state := string(column["status"]) + string(column["state"]) // a table has one of the two
-	if slices.Contains(endStates, state) {
-		return nil, nil
-	}
-	id, _ := strconv.ParseInt(string(column["id"]), 10, 64)
-	return &Job{Kind: kind, ID: id, Action: string(column["type"]),
-		Table: qualifiedName(string(column["table_schema"]), string(column["table_name"]))}, nil
+	job := &Job{Kind: kind, Action: column["type"],
+		Table: qualifiedName(column["table_schema"], column["table_name"])}
+	job.ID, _ = strconv.ParseInt(column["id"], 10, 64)
+	job.TableID, _ = strconv.ParseInt(column["table_id"], 10, 64)
+	state := column["status"] + column["state"] // a table has one of the two
+	return job, slices.Contains(endStates, state), nil
 }
 
 // ddlJob describes a queued DDL job. Every job in a queue is unfinished, so JSON that does not
 // decode only leaves the job without a name.
 func ddlJob(meta []byte) *Job {
 	var x struct {
-		ID     int64  `json:"id"`
-		Type   int    `json:"type"`
-		Schema string `json:"schema_name"`
-		Table  string `json:"table_name"`
+		ID      int64  `json:"id"`
+		Type    int    `json:"type"`
+		Schema  string `json:"schema_name"`
+		Table   string `json:"table_name"`
+		TableID int64  `json:"table_id"`
 	}
 	_ = json.Unmarshal(meta, &x)
-	return &Job{Kind: JobDDL, ID: x.ID, Action: ddlActions[x.Type],
+	return &Job{Kind: JobDDL, ID: x.ID, Action: ddlActions[x.Type], TableID: x.TableID,
 		Table: qualifiedName(x.Schema, x.Table)}
 }
 

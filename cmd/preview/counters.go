@@ -2,12 +2,20 @@ package preview
 
 import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
 // addCounterSteps says how to raise the counters of TiDB that are behind the data, or may be.
-func addCounterSteps(d *console.Doc, c *restart.Counters) {
-	for _, s := range c.Steps() {
+func addCounterSteps(d *console.Doc, c *restart.Counters) { addSQLSteps(d, c.Steps()) }
+
+// addJobSteps says how to cancel and check the jobs that a plan leaves open.
+func addJobSteps(d *console.Doc, p *plan.Plan) {
+	addSQLSteps(d, mapSlice(p.OpenJobs, restart.OpenJob.Step))
+}
+
+func addSQLSteps(d *console.Doc, steps []restart.Step) {
+	for _, s := range steps {
 		d.Gap()
 		d.Verdict(console.Warning, "%s.", s.What)
 		lines := d.Indent()

@@ -30,9 +30,9 @@ func addDone(d *console.Doc, verified bool, seconds float64, what string) {
 
 // isVerified tells whether a repair may end with "Done and verified", instead of only "Done". Its
 // transactions must be verified as whole, and no id counter of TiDB may be behind the data. The
-// plan must also delete no rows that a store still had (p.Deleted).
+// plan must also delete no rows that a store still had (p.Deleted), and cut no job that ingests.
 func isVerified(p *plan.Plan) bool {
-	return p.Verdict().Verified() && p.Counters.Holds() && len(p.Deleted) == 0
+	return p.Verdict().Verified() && p.Counters.Holds() && len(p.Deleted)+len(p.OpenJobs) == 0
 }
 
 // givesUpRows tells whether the repair of one store may have lost rows, so that it must not be
@@ -49,11 +49,12 @@ func givesUpRows(res *agent.Result) bool {
 }
 
 // Transactions repeats the verdict of a plan on transactions when the stores have been written,
-// and adds the steps for TiDB's counters.
+// and adds the steps for TiDB's jobs and counters.
 func (r Run) Transactions(p *plan.Plan) *console.Doc {
 	d := new(console.Doc)
 	r.addTxnVerdict(d, p, " before TiKV starts")
 	addCheckSQL(d, p)
+	addJobSteps(d, p)
 	addCounterSteps(d, p.Counters)
 	return d
 }

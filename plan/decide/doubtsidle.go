@@ -26,6 +26,7 @@ func (df *doubtFinder) addByTable(x *piece, missing plan.Missing) {
 		activity.Importing
 	df.catalog.Parts(x.span(), func(part plan.Span, table int64) {
 		writes, found := activityOfPart(activity, part, table)
+		writes = df.jobs.withoutEnded(writes)
 		active := found && consistent.BeingWritten(writes, receivedUntil)
 		lacksKnownWrite := df.txns.tableLacksWrite[pieceTable{x, table}]
 		d := doubt{
@@ -108,7 +109,8 @@ func (df *doubtFinder) activeTables() map[int64]bool {
 	active := map[int64]bool{}
 	for _, replica := range df.reports.Activity {
 		for _, writes := range replica.Tables {
-			if consistent.BeingWritten(writes, df.lastWriteOf(replica.StoreID)) {
+			if consistent.BeingWritten(df.jobs.withoutEnded(writes),
+				df.lastWriteOf(replica.StoreID)) {
 				active[writes.Table] = true
 			}
 		}

@@ -36,10 +36,10 @@ func (rv *review) checkLateRows() (late lateKeys) {
 	logged, unsure := rv.ingestsShownByLogs(answers), rv.ingestsSuggestedBySSTs(answers)
 	late.reused = rv.checkReusedIDs()
 	late.ingested = plan.Union(slices.Concat(logged, unsure))
-	// Report each key only once, by its strongest evidence: a reused id, then a log entry, then an
-	// SST.
-	logged = plan.Outside(logged, late.reused)
-	unsure = plan.Outside(unsure, late.reused)
+	// Report each key only once, by its strongest evidence: an open job or a reused id, then a log
+	// entry, then an SST.
+	reported := plan.Union(slices.Concat(late.reused, rv.jobs.ingesting))
+	logged, unsure = plan.Outside(logged, reported), plan.Outside(unsure, reported)
 	unsure = slices.DeleteFunc(unsure, func(s plan.Span) bool { return plan.Touches(logged, s) })
 	const shownByLog, shownBySST = true, false
 	rv.reportKeptIngests(logged, shownByLog)

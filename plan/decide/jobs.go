@@ -7,6 +7,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
@@ -27,7 +28,8 @@ const jobsNamed = 3
 // stores, and call it again.
 func Jobs(in plan.Input) (periods []plan.JobPeriod, questions []plan.Question) {
 	return readKept(in, func(rv *review) []plan.JobPeriod {
-		return plan.JobPeriods(slices.DeleteFunc(rv.askJobs(mvcc.MaxTS), plan.Job.MayBeLeftover))
+		return plan.JobPeriods(slices.DeleteFunc(rv.askJobs(mvcc.MaxTS).Jobs,
+			plan.Job.MayBeLeftover))
 	})
 }
 
@@ -69,7 +71,16 @@ func (rv *review) moveTBeforeJob(late lateKeys, proposed mvcc.TS) *plan.JobStep 
 	if !isUsableTime(before) || proposed.Time().Sub(before.TS.Time()) > cheapStep {
 		return nil
 	}
+	// Without a lag, the entire rewind must stay cheap.
+	lastSeconds := consistent.Before(rv.newestCommit(), consistent.SuspicionPrice)
+	if before.TS < lastSeconds && lastSeconds <= proposed && allResume(open.At(proposed)) {
+		return nil
+	}
 	return &plan.JobStep{From: proposed, Job: open.At(proposed)[0], To: before.TS}
+}
+
+func allResume(jobs []tidb.Job) bool {
+	return !slices.ContainsFunc(jobs, func(j tidb.Job) bool { return !j.Resumes() })
 }
 
 // refuseTInJob adds the problem JobAtT if a job is open at the T of the rewind. The problem
@@ -89,7 +100,7 @@ func (rv *review) refuseTInJob(late lateKeys, consistentTS mvcc.TS) {
 	jobs := open.At(t)
 	n := min(len(jobs), jobsNamed)
 	rv.notes.addProblem(&problem.JobAtT{T: t, Jobs: jobs[:n], More: len(jobs) - n,
-		Before: rv.addPrice(before), After: rv.addPrice(after)})
+		Before: rv.addPrice(before), After: rv.addPrice(after), Resumes: allResume(jobs)})
 }
 
 // periodsToAvoid asks the stores for the jobs, and returns the periods in which t must not lie.
@@ -99,7 +110,7 @@ func (rv *review) periodsToAvoid(t mvcc.TS, late lateKeys) []plan.JobPeriod {
 	if t == 0 || t >= rv.newestCommit() {
 		return nil
 	}
-	return plan.JobPeriods(rv.dropLeftovers(rv.askJobs(t), t, late))
+	return plan.JobPeriods(rv.dropLeftovers(rv.askJobs(t).Jobs, t, late))
 }
 
 // dropLeftovers removes the leftovers from jobs. A leftover is a restore that has never ended, most
@@ -182,15 +193,15 @@ func periodAt(periods []plan.JobPeriod, ts mvcc.TS) *plan.JobPeriod {
 	return nil
 }
 
-// askJobs asks the stores for the jobs of all times. It returns nil if the cluster has no TiDB, or
+// askJobs asks the stores for the jobs of all times. It returns none if the cluster has no TiDB, or
 // if a store has yet to answer. schemaTS selects the schema with which the stores decode TiDB's job
 // tables.
-func (rv *review) askJobs(schemaTS mvcc.TS) []plan.Job {
+func (rv *review) askJobs(schemaTS mvcc.TS) (all plan.Jobs) {
 	// If needed is true, the plan is not final without the answers.
 	needed := (rv.rewinds() || rv.opt.Consistent) && rv.hasSystemTables()
 	schema := rv.askSchema(schemaTS, needed)
 	if schema == nil {
-		return nil
+		return all
 	}
 	// Jobs show in three places: the schema records, the DDL queues, and the job tables in the
 	// database mysql. Only a table with the name of a job table has Info.
@@ -211,11 +222,10 @@ func (rv *review) askJobs(schemaTS mvcc.TS) []plan.Job {
 			return plan.JobsQuery{KeptRows: rows, Tables: tables}
 		})
 	if !answered {
-		return nil
+		return all
 	}
-	var jobs []plan.Job
 	for _, a := range answers {
-		jobs = append(jobs, a.Jobs...)
+		all.Jobs, all.Imported = append(all.Jobs, a.Jobs...), append(all.Imported, a.Imported...)
 	}
-	return jobs
+	return all
 }

@@ -26,11 +26,14 @@ type review struct {
 
 	// schemas keeps the schemas that askSchema has put together, by their time.
 	schemas map[mvcc.TS]*plan.Schema
+	// jobs is the result of findJobsLeft; zero for mend.
+	jobs jobsLeft
 }
 
 func newReview(replicas *replicaSet, keys *keyMap, ends *logEnds, txns *transactions, e *effects,
 	n *notes) *review {
-	return &review{replicas.input, replicas, keys, ends, txns, e, n, map[mvcc.TS]*plan.Schema{}}
+	return &review{input: replicas.input, replicas: replicas, keys: keys, ends: ends, txns: txns,
+		effects: e, notes: n, schemas: map[mvcc.TS]*plan.Schema{}}
 }
 
 // readKept lets read ask about the replicas that a repair would keep, without making a plan. It

@@ -54,13 +54,14 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 
 	// All is decided. The review only describes the result.
 	rv := newReview(replicas, keys, ends, txns, effects, n)
+	definitions := rv.askPDSchema()
+	rv.comparePD(definitions)
+	rv.jobs = rv.findJobsLeft(definitions)
 	// late has the keys that were imported after T with older timestamps, so a rewind keeps them.
 	late := rv.checkLateRows()
 	// Look for ids in the data that are above TiDB's id counters. Such an id also shows that the
 	// replica with the counter lags, which matters for the verdict on whole transactions.
 	counters, counterLags := rv.checkCounters(late)
-	definitions := rv.askPDSchema()
-	rv.comparePD(definitions)
 	verdict, doubts := rv.judgeConsistency(counterLags)
 	// If a DDL job, an import or a restore is open at T, the verdict may suggest an earlier T.
 	verdict.Step = rv.checkJobs(late, verdict.TS)
@@ -71,6 +72,7 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 
 	p := assemble(in, changes, n)
 	p.Txns, p.Counters, p.Consistency = txns.verdicts, counters, verdict
+	p.OpenJobs, p.JobsTakenBack = rv.jobs.open, rv.jobs.takenBack
 	p.Losses = rv.stateLosses(doubts)
 	p.Summary = summarise(in, changes, effects)
 	if in.rewinds() {

@@ -3,6 +3,7 @@ package problem
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -27,6 +28,8 @@ type JobAtT struct {
 	// Leftover is true if the jobs are restores that have never ended, and nothing was ingested
 	// after T. They have probably failed before T, so the problem is only a warning.
 	Leftover bool `json:"leftover,omitempty"`
+	// Resumes is true if TiDB can continue or cancel all open jobs. The operator can then keep T.
+	Resumes bool `json:"resumes,omitempty"`
 }
 
 func (*JobAtT) Name() string  { return "job-at-t" }
@@ -48,6 +51,23 @@ func (p *JobAtT) JobNames() string {
 		names = append(names, text.Plural(p.More, "more job", "more jobs"))
 	}
 	return strings.Join(names, ", ")
+}
+
+// IsBeforeNear tells whether the good time before the jobs is at most 10 s before T. An earlier one
+// is never the first advice: a job can run for hours.
+func (p *JobAtT) IsBeforeNear() bool {
+	return p.Before.TS != 0 && p.T.Time().Sub(p.Before.TS.Time()) <= 10*time.Second
+}
+
+// CancelSQL returns the statements that cancel the jobs which ingest SSTs, without semicolons.
+func (p *JobAtT) CancelSQL() string {
+	var all []string
+	for _, j := range p.Jobs {
+		if sql := j.CancelSQL(); sql != "" {
+			all = append(all, strings.TrimSuffix(sql, ";"))
+		}
+	}
+	return strings.Join(all, ", ")
 }
 
 // GoodTime is a T to choose instead, or the reason why there is none.

@@ -31,8 +31,8 @@ func (s *stepBuilder) addStopClients() {
 	s.add(step)
 }
 
-// addStartClients adds the steps that start the clients and raise TiDB's counters, if there was a
-// repair.
+// addStartClients adds the steps that start the clients, cancel TiDB's open jobs and raise its
+// counters, if there was a repair.
 func (s *stepBuilder) addStartClients() {
 	if s.input.Repair == nil {
 		return
@@ -44,6 +44,9 @@ func (s *stepBuilder) addStartClients() {
 		step.What = "Keep applications from connecting to TiDB, and start it"
 	}
 	s.add(step)
+	for _, j := range s.input.Repair.OpenJobs {
+		s.add(j.Step())
+	}
 	for _, p := range counters {
 		s.add(p)
 	}

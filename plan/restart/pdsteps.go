@@ -90,6 +90,8 @@ type AfterRepair struct {
 	// Counters are TiDB's id counters that may be lower than the ids in the repaired rows. They
 	// come from the plan.
 	Counters *Counters `json:"-"`
+	// OpenJobs come from the plan, too.
+	OpenJobs []OpenJob `json:"-"`
 }
 
 // Steps lists the steps until the cluster serves again, in this order (docs/formats/pd-data.md

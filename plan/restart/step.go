@@ -74,6 +74,8 @@ const (
 	// Applications must not connect before that, so resume leaves the start of TiDB to the
 	// operator.
 	KindCounters Kind = "counters"
+	// KindJob has the operator cancel a job of TiDB, as soon as TiDB runs.
+	KindJob Kind = "job"
 	// KindAfter has the operator check the data or delete the backups, when the cluster serves.
 	KindAfter Kind = "after"
 )

@@ -37,7 +37,7 @@ type activity struct {
 	tables map[int64]*consistent.Recent
 	// ingested are the tables with an ingest after the last compaction of the log, or with a file
 	// in import/.
-	ingested []int64
+	ingested map[int64]plan.Ingest
 	// importing: a file in import/ cannot be read, so it may be of any table.
 	importing bool
 	// bound is at or above every timestamp that was seen, committed or not.
@@ -76,11 +76,13 @@ func (a *activity) addVersion(raisesMark bool, key []byte, commit, start mvcc.TS
 
 // addIngest adds an ingest at an encoded key. Its rows have timestamps of any age, which prove
 // nothing.
-func (a *activity) addIngest(key []byte) {
-	if id := plan.TableOf(key); !slices.Contains(a.ingested, id) {
-		a.ingested = append(a.ingested, id)
-		a.table(id)
+func (a *activity) addIngest(key []byte, sign plan.Ingest) {
+	if a.ingested == nil {
+		a.ingested = map[int64]plan.Ingest{}
 	}
+	id := plan.TableOf(key)
+	a.ingested[id] = max(a.ingested[id], sign)
+	a.table(id)
 }
 
 // table returns the timestamps of a table, and adds the table if it is new.
@@ -106,7 +108,7 @@ func (a *activity) line(store, region uint64) *plan.Activity {
 	for _, id := range slices.Sorted(maps.Keys(a.tables)) {
 		l.Tables = append(l.Tables, plan.TableActivity{Table: id, Last: a.tables[id].Mark(),
 			PauseMS:   a.tables[id].Pause().Milliseconds(),
-			Importing: slices.Contains(a.ingested, id)})
+			Importing: a.ingested[id] != 0, Ingest: a.ingested[id]})
 	}
 	return l
 }
@@ -136,8 +138,10 @@ func (g *grouper) addTimestamps(index uint64, cmd *raftstate.Command) {
 	}
 	for i := range cmd.Requests {
 		switch request := &cmd.Requests[i]; {
+		case request.SST != nil && plan.IsIndexKey(request.SST.End):
+			g.activity.addIngest(request.SST.Start, plan.IngestedIndex)
 		case request.SST != nil:
-			g.activity.addIngest(request.SST.Start)
+			g.activity.addIngest(request.SST.Start, plan.IngestedRows)
 		case request.Op != raftstate.OpPut:
 			continue
 		case request.CF == scan.CFLock:
@@ -262,7 +266,7 @@ func (c *collector) addWaitingImports() error {
 			c.active[id] = new(activity)
 		}
 		if len(key) > 0 {
-			c.active[id].addIngest(key[1:])
+			c.active[id].addIngest(key[1:], plan.IngestWaits)
 		} else {
 			c.active[id].importing = true
 		}

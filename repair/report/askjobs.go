@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
@@ -23,6 +24,13 @@ func (c *collector) readJobs(ctx context.Context, q plan.JobsQuery) (a plan.Jobs
 	_, err = c.eachKeptRow(ctx, q.KeptRows, func(r *keptRow) error {
 		jobs, err := r.jobs(reader)
 		a.Jobs = append(a.Jobs, jobs...)
+		if table, _ := tidb.SplitRow(r.user); err != nil || table == 0 {
+			return err
+		}
+		newest, err := r.at(mvcc.MaxTS)
+		if table := reader.Imported(r.user, newest); table != 0 {
+			a.Imported = append(a.Imported, table)
+		}
 		return err
 	})
 	return a, err
